@@ -79,6 +79,9 @@ type RaftConfig struct {
 
 // TickConfig is the pace of ticks.
 type TickConfig struct {
+	// Clock, if not nil, replaces the wall clock of a single node. While it stands still, each tick is one Step after the last.
+	Clock func() time.Time
+
 	Fast  time.Duration // while somebody waits for what is appended, and the cluster keeps up with it
 	Full  time.Duration // while it is full, or what is appended goes on to other systems; between the two as it fills
 	Lazy  time.Duration // while nobody waits for what is appended, unless LazyBytes come to a node in less; at least Full

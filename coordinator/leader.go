@@ -214,7 +214,7 @@ func (l *leadership) propose(ctx context.Context, cmd *internalv1.Command) (*int
 
 func (l *leadership) stampAndCommit(ctx context.Context, cmd *internalv1.Command) (*internalv1.CommandResult, error) {
 	at, tick := l.time()
-	stamped := &internalv1.Command{Version: catalog.CommandVersion(l.c.State(), cmd), TimeUs: at, Tick: uint64(tick), By: cmd.By, Origin: cmd.Origin, Op: cmd.Op}
+	stamped := &internalv1.Command{Version: catalog.CommandVersion(l.c.State(), cmd), TimeUs: at, Tick: uint64(tick), By: cmd.By, Origin: cmd.Origin, ForJob: cmd.ForJob, Op: cmd.Op}
 	if err := l.tryOut(stamped); err != nil {
 		return nil, err
 	}
@@ -507,6 +507,9 @@ func smoothSkew(estimate, measured int64, known bool) int64 {
 // wall is the time that ticks follow, in microseconds since the epoch: the median of the nodes' clocks when at least
 // three tell theirs, so that one which is wrong or steps, the leader's own included, doesn't matter. l.mu is held.
 func (l *leadership) wall(now time.Time) uint64 {
+	if clock := l.c.cfg.Ticks.Clock; clock != nil {
+		return uint64(clock().UnixMicro())
+	}
 	steady := l.clock.at(now)
 	own := now.Add(l.c.cfg.WallOffset).UnixMicro() - steady
 	skews := make([]int64, 0, 8)

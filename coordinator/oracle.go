@@ -141,7 +141,11 @@ func (o *oracle) issue(now time.Time, wall uint64) (t ids.Tick, ok bool) {
 		return 0, false
 	}
 	next := ids.Tick(wall)
-	if next <= o.last {
+	if o.cfg.Clock != nil {
+		if next = max(next+o.cfg.Step-1, o.last+o.cfg.Step); next > o.ceiling { // a tick on the way would depend on the reservations
+			return 0, false
+		}
+	} else if next <= o.last {
 		slow := ids.Tick(max(now.Sub(o.issued), 0).Microseconds() / 2)
 		next = o.last + max(slow, 1)
 	}

@@ -21,6 +21,9 @@ func (l *leadership) tickLoop() {
 		now := time.Now()
 		next := l.tick(now)
 		l.paceRaft(now, l.rests(now))
+		if l.c.cfg.Ticks.Clock != nil { // it may move at any time
+			next = now.Add(l.c.cfg.Ticks.Fast)
+		}
 		timer.Reset(max(time.Until(l.heartbeats.sooner(next)), 0))
 	}
 }
@@ -40,6 +43,9 @@ func (l *leadership) tick(now time.Time) time.Time {
 	l.selfReport(now)
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	if l.c.cfg.Ticks.Clock != nil && l.wall(now) > uint64(l.oracle.last) {
+		l.oracle.activity(now)
+	}
 	if due := l.oracle.due(now); now.Before(due) {
 		return due
 	}

@@ -31,5 +31,8 @@ func (l *leadership) tryOut(cmd *internalv1.Command) (err error) {
 		*internalv1.Command_CreateIndex, *internalv1.Command_AlterColumns, *internalv1.Command_AlterType:
 		return l.c.cfg.Check(was, st)
 	}
+	if cmd.GetUpdateJob().GetDeployment() != nil {
+		return l.c.cfg.Check(was, st)
+	}
 	return nil // it brings no definition
 }

@@ -100,7 +100,9 @@ func (n *Node) composeReads() error {
 		AvroSource:     n.avro.Source, Valid: n.valid.Add, Written: n.written.Newest, Awaits: n.coord.AwaitTicks,
 		Serving: n.scope.Serving(), WhileServing: n.scope.WhileServing, Guarded: n.scope.Guarded,
 	})
-	n.loops = append(n.loops, func(ctx context.Context) error { return n.reads.RunBackground(ctx, &n.chores) })
+	if n.cfg.Env.TestClock == nil { // column files cannot store watermark markers
+		n.loops = append(n.loops, func(ctx context.Context) error { return n.reads.RunBackground(ctx, &n.chores) })
+	}
 	n.records = &logreader.Reader{Self: n.id, Applied: &n.applied, Scope: n.scope, Peers: n.peers, Logs: n.host, Reads: n.reads, Readers: readers, Governor: n.resources, Avro: n.avro}
 	n.fanout = fanout.New(fanout.Config{
 		Catalog: &n.applied, Scope: n.scope, Gateway: n.gateway, Follower: n.follower, Logs: n.records, Memory: n.queries, Readers: readers, Written: n.written.Newest,

@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"fmt"
+	"math"
 	"net"
 	"os"
 	"path/filepath"
@@ -90,6 +91,9 @@ func (n *Node) composeEngine() (err error) {
 func (n *Node) newCoordinator() (*coordinator.Coordinator, error) {
 	cfg := coordinator.DefaultConfig()
 	cfg.Ticks.Step = progress.TickStep
+	if cfg.Ticks.Clock = n.cfg.Env.TestClock; cfg.Ticks.Clock != nil {
+		cfg.Ticks.Hold = time.Nanosecond // each tick moves the time, so there must be few
+	}
 	grpcAddress, err := reachable(n.ports.shared.Addr(), n.cfg.Advertise)
 	if err != nil {
 		return nil, err
@@ -212,6 +216,9 @@ const crashesDir = "crashes"
 func (n *Node) newRuntime(failed chan<- struct{}) (*views.Runtime, error) {
 	cfg := views.DefaultConfig()
 	cfg.NodeID, cfg.Workers = n.id, runtime.GOMAXPROCS(0)
+	if n.cfg.Env.TestClock != nil {
+		cfg.RetainTicks = math.MaxInt64 / 1000 // as a duration, it must not overflow
+	}
 	b := n.budget
 	cfg.DirtyBytes, cfg.CacheBytes, cfg.ExchangeBytes, cfg.DecodedBytes = b.Dirty, b.State, b.Exchange, b.Decoded
 	cfg.ChunkBytes = int(min(max(b.Exchange/64, minChunk), int64(cfg.ChunkBytes))) // each feed may exceed its share by one chunk

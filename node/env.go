@@ -16,6 +16,9 @@ type Env struct {
 	FS vfs.FS
 	// WallOffset is added to the wall clock from which the node derives ticks and the cluster's time.
 	WallOffset time.Duration
+	// TestClock, if not nil, replaces the wall clock of a single node that runs the tests of a project. Its ticks then advance only as far as they
+	// must to differ, views keep all their changes, and projects are applied without connectors and receivers.
+	TestClock func() time.Time
 	// OwnsProcess says that the node is the only user of its process, with Budget.Heap as the memory limit. It then measures the heap, divides the
 	// processors, and receives the report of a crash.
 	OwnsProcess bool
@@ -35,4 +38,9 @@ func (e Env) fs() vfs.FS {
 	return e.FS
 }
 
-func (e Env) now() time.Time { return time.Now().Add(e.WallOffset) }
+func (e Env) now() time.Time {
+	if e.TestClock != nil {
+		return e.TestClock()
+	}
+	return time.Now().Add(e.WallOffset)
+}

@@ -49,6 +49,7 @@ import (
 	"github.com/millrace/millrace/service/governor"
 	"github.com/millrace/millrace/service/monitor"
 	"github.com/millrace/millrace/service/promquery"
+	"github.com/millrace/millrace/service/replacer"
 	"github.com/millrace/millrace/service/rotation"
 	"github.com/millrace/millrace/service/rules"
 	"github.com/millrace/millrace/service/sinks"
@@ -123,6 +124,7 @@ type Node struct {
 	connectors *connectors.Runners
 	generator  *generator.Generator
 	alerts     *alerts.Service
+	replacer   *replacer.Replacer
 	widener    *widener.Widener
 	eventTimes *eventtimes.Recorder
 	backups    *backups.Service

@@ -38,7 +38,7 @@ func (n *Node) composeServices() {
 		Self: n.id, Started: n.started, Applied: &n.applied, Startup: n.views, SQL: n.sessions, Follower: n.follower, Clock: n.host, Now: n.now,
 		Network: n.cfg.Env.network(), Chores: &n.chores, Metrics: n.metrics, Tracer: n.tracer, Log: n.log,
 	})
-	views := replacer.New(replacer.Deps{Applied: &n.applied, Coord: n.coord, Stats: n.stats, Sinks: n.sinks, Rows: n.gateway, Log: n.log, StatementTimeout: n.cfg.StatementTimeout})
+	n.replacer = replacer.New(replacer.Deps{Applied: &n.applied, Coord: n.coord, Stats: n.stats, Sinks: n.sinks, Rows: n.gateway, Log: n.log, StatementTimeout: n.cfg.StatementTimeout})
 	n.eventTimes = eventtimes.New(eventtimes.Deps{Applied: &n.applied, Coord: n.coord, Logs: n.gateway, Log: n.log})
 	n.backups = backups.New(backups.Deps{
 		Self: n.id, Applied: &n.applied, Scope: n.scope, Log: n.log, Audit: n.gate, Peers: n.peers, Coord: n.coord, Kafka: n.servers.kafka,
@@ -53,8 +53,8 @@ func (n *Node) composeServices() {
 		Logs: n.host, Views: n.runtime, Topics: n.topics.Writer, Archive: n.archive, LogStore: n.stores.log, StateStore: n.stores.state, StatementTimeout: n.cfg.StatementTimeout,
 	})
 	runner := jobs.NewRunner(jobs.Deps{
-		Steps: n.jobSteps(), Applied: &n.applied, Coord: n.coord, Views: views, Logs: n.widener, Stats: n.stats, Snapshots: n.sources, Log: n.log.With("part", "jobs"),
-		Erasures: n.erasures, StatementTimeout: n.cfg.StatementTimeout,
+		Steps: n.jobSteps(), Applied: &n.applied, Coord: n.coord, Views: n.replacer, Logs: n.widener, Stats: n.stats, Snapshots: n.sources, Log: n.log.With("part", "jobs"),
+		Erasures: n.erasures, Projects: n.sessions, StatementTimeout: n.cfg.StatementTimeout,
 	})
 	n.loops = append(n.loops, n.archive.Run, n.sinks.Run, n.generator.Run, n.alerts.Run, runner.Run, n.eventTimes.Run)
 }

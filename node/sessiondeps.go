@@ -26,6 +26,7 @@ import (
 	"github.com/millrace/millrace/session/admin"
 	"github.com/millrace/millrace/session/connectorddl"
 	"github.com/millrace/millrace/session/ddl"
+	"github.com/millrace/millrace/session/project"
 	"github.com/millrace/millrace/session/queuesql"
 	"github.com/millrace/millrace/session/show"
 	"github.com/millrace/millrace/session/txn"
@@ -54,7 +55,11 @@ func (n *Node) sessionConfig() session.Config {
 		Log: n.log, Catalog: &n.applied, Statements: statements, Follower: n.follower, Fanout: n.fanout, Lifetime: n.scope, Member: n.coord, Auditor: n.audit, Metrics: n.metrics,
 		Engine: engine, Cluster: cluster, Registry: sessionRegistry{n.registry}, Stats: n.stats, Monitor: sessionMonitor{n.monitor, n.alerts, n.servers.kafka},
 		Activity: n.activity.Tracker, PromQL: n.promQL, Erasures: n.erasures,
-		Lists:  show.Lists{Resources: n.monitor, Backups: n.backups, Statements: n.activity, Usage: n.governor, Logs: n.servers.kafka, Subjects: sessionRegistry{n.registry}, Queues: n.queues, Rules: n.rules},
+		Lists: show.Lists{Resources: n.monitor, Backups: n.backups, Statements: n.activity, Usage: n.governor, Logs: n.servers.kafka, Subjects: sessionRegistry{n.registry}, Queues: n.queues, Rules: n.rules},
+		Projects: project.Config{
+			Catalog: &n.applied, Leader: n.coord, Stats: n.stats, Logs: n.truncator, Views: n.replacer, Records: n.records, Gateway: n.gateway, Memory: n.queries,
+			Offline: n.cfg.Env.TestClock != nil,
+		},
 		Queues: queuesql.Config{Catalog: &n.applied, Queues: n.queues, Changelogs: n.sources, Serving: n.scope.Serving()},
 		Admin: admin.Config{
 			Catalog: &n.applied, Auditor: n.audit, Statements: n.activity, Groups: sessionGroups{n.servers.kafka}, Receivers: n.alerts,

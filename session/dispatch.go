@@ -12,6 +12,7 @@ import (
 	"github.com/millrace/millrace/session/admin"
 	"github.com/millrace/millrace/session/authz"
 	"github.com/millrace/millrace/session/connectorddl"
+	"github.com/millrace/millrace/session/project"
 	"github.com/millrace/millrace/session/resolve"
 	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/session/show"
@@ -125,6 +126,8 @@ func (s *Session) prepare(ctx context.Context, st syntax.Statement, given []reco
 		d.Output = show.Columns(st)
 	case *syntax.Verify:
 		d.Output = connectorddl.VerifyFields
+	case *syntax.Project:
+		d.Output = project.Columns(st)
 	case *syntax.ResetOffsets:
 		d.Output = admin.ResetFields
 	case *syntax.Subscribe:
@@ -351,6 +354,8 @@ func (s *Session) dispatchAdmin(ctx context.Context, st syntax.Statement, out re
 		return s.ddl.ChangeResourceGroup(ctx, st, out)
 	case *syntax.CancelStatement:
 		return s.admin.CancelStatement(ctx, st)
+	case *syntax.Project:
+		return s.projects().Execute(ctx, st, out)
 	case *syntax.CancelJob:
 		return s.ddl.CancelJob(ctx, st, out)
 	case *syntax.ResetOffsets:

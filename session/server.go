@@ -21,6 +21,7 @@ import (
 	"github.com/millrace/millrace/session/connectorddl"
 	"github.com/millrace/millrace/session/ddl"
 	"github.com/millrace/millrace/session/notify"
+	"github.com/millrace/millrace/session/project"
 	"github.com/millrace/millrace/session/queuesql"
 	"github.com/millrace/millrace/session/show"
 	"github.com/millrace/millrace/session/txn"
@@ -94,6 +95,7 @@ type Config struct {
 	Queues     queuesql.Config
 	Activity   *activity.Tracker
 	PromQL     *promquery.Service
+	Projects   project.Config
 }
 
 // Server holds what the sessions of a node share. It can be allocated before Init, because some of its dependencies also depend on it.

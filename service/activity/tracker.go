@@ -85,7 +85,8 @@ func sessionKind(st syntax.Statement, cursor bool) (kind resource.SessionKind, l
 	switch st.(type) {
 	case *syntax.Subscribe:
 		return resource.Subscriptions, true
-	case *syntax.Select, *syntax.Insert, *syntax.Update, *syntax.Delete, *syntax.Erase, *syntax.Merge, *syntax.WithChanges, *syntax.CreateTableAs, *syntax.ExplainStatement:
+	case *syntax.Select, *syntax.Insert, *syntax.Update, *syntax.Delete, *syntax.Erase, *syntax.Merge, *syntax.WithChanges, *syntax.CreateTableAs, *syntax.ExplainStatement,
+		*syntax.Project:
 		if cursor {
 			return resource.Cursors, true
 		}

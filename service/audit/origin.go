@@ -79,6 +79,9 @@ func originOf(cmd *internalv1.Command) *internalv1.Origin {
 
 // originOfJob lists each kind of change that a job makes once.
 func originOfJob(start *internalv1.StartJob) *internalv1.Origin {
+	if project := start.Plan.GetProject(); project != nil {
+		return &internalv1.Origin{Action: "APPLY PROJECT", Also: project.Changes}
+	}
 	var all []*internalv1.Origin
 	for _, step := range start.Plan.GetSteps() {
 		for _, change := range step.Changes {

@@ -74,6 +74,8 @@ func (x *execution) advance(ctx context.Context, job *internalv1.Job) error {
 		err = x.inspect(ctx, job)
 	case job.Kind == internalv1.Job_KIND_ERASE:
 		err = x.Erasures.Perform(ctx, job)
+	case job.Kind == internalv1.Job_KIND_APPLY_PROJECT:
+		err = x.Projects.ApplyStep(ctx, job, plan.Project, done)
 	case isBuild(job):
 		err = x.awaitBuild(ctx, job)
 	default:
@@ -104,7 +106,7 @@ func (x *execution) handle(ctx context.Context, job *internalv1.Job, err error) 
 	}
 	undoing, delays := job.State == internalv1.Job_STATE_UNDOING, stepRetries
 	// A job that cannot be undone, or that nobody waits for, must not fail because a node is down.
-	patient := undoing || job.Irreversible || job.Token == 0
+	patient := undoing || job.Irreversible || job.Token == 0 || job.Kind == internalv1.Job_KIND_APPLY_PROJECT
 	again := Transient(err) && (patient || time.Since(x.failingSince) < x.StatementTimeout)
 	if f, ok := errors.AsType[*fault.Error](err); ok && f.SQLState == catalog.InconsistentState {
 		again, delays = true, inspectionRetries

@@ -31,6 +31,12 @@ type Views interface {
 	HasReplaced(*catalogcache.Snapshot) bool
 }
 
+// Projects does the steps of APPLY PROJECT. See project.Applier.
+type Projects interface {
+	// ApplyStep does the work of a job's current step. done is the request that will complete it.
+	ApplyStep(ctx context.Context, job *internalv1.Job, project *internalv1.Project, done *internalv1.UpdateJob) error
+}
+
 // Logs completes the widening of a table's log. See widener.Widener.
 type Logs interface {
 	Complete(ctx context.Context, log uint64)
@@ -51,6 +57,7 @@ type Deps struct {
 	Stats     Statistics
 	Snapshots Snapshots
 	Erasures  Erasures
+	Projects  Projects
 	Log       *slog.Logger
 	// StatementTimeout is how long a step of a job that can still be undone is repeated after transient errors.
 	StatementTimeout time.Duration

@@ -137,6 +137,7 @@ var rules = map[reflect.Type]rule{
 	reflect.TypeFor[*syntax.Show]():     statementRule((*Principal).mayShow),
 	reflect.TypeFor[*syntax.Describe](): statementRule((*Principal).mayDescribe),
 
+	reflect.TypeFor[*syntax.Project]():          free, // each statement of the project has its own rule
 	reflect.TypeFor[*syntax.Provided]():         free,
 	reflect.TypeFor[*syntax.VacuumFull]():       free, // as in PostgreSQL, it skips the tables of other owners
 	reflect.TypeFor[*syntax.InsertCall]():       byPlan,
@@ -165,6 +166,9 @@ func superusers(pr *Principal, st syntax.Statement) error {
 func StatementTag(st syntax.Statement) string {
 	if report, ok := st.(*syntax.ReportJobs); ok {
 		return string(report.Verb)
+	}
+	if project, ok := st.(*syntax.Project); ok {
+		return project.Tag()
 	}
 	name := reflect.TypeOf(st).Elem().Name()
 	out := make([]byte, 0, len(name)+2)

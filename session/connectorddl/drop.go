@@ -19,6 +19,9 @@ import (
 // DropExternalObjects removes what dropped sources and sinks keep in other systems, such as a replication slot. before is the catalog before the
 // drop. If the other system does not respond, out receives a notice, unless it is nil.
 func (ex *Executor) DropExternalObjects(ctx context.Context, before *catalogcache.Snapshot, out result.Output) error {
+	if ex.DryRun != nil {
+		return nil
+	}
 	after := ex.catalog.Snapshot()
 	for _, def := range before.State.Streams {
 		if def.Connector == nil || catalogcache.IsLane(def) || after.Streams[ids.StreamID(def.Stream.Id)] != nil {

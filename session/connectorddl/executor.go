@@ -44,6 +44,9 @@ type Config struct {
 
 // Executor runs the statements of one session.
 type Executor struct {
+	// DryRun is the cluster's catalog if the session changes only a private copy. Other systems are then contacted only to describe a new source.
+	DryRun *catalogcache.Snapshot
+
 	binder  *Binder
 	sources Sources
 	cluster Cluster

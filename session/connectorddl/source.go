@@ -9,9 +9,26 @@ import (
 
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/sql/syntax"
 )
 
 func sourceOptions(c *connect.Connector) []connect.Option { return c.Source }
+
+// knownSource describes a source in a dry run by the stream or table that exists for it, or returns nil.
+func (ex *Executor) knownSource(st *syntax.CreateStream) *connect.Description {
+	if ex.DryRun == nil {
+		return nil
+	}
+	o := ex.DryRun.ByName[st.Name]
+	if o == nil || o.Connector == nil {
+		return nil
+	}
+	d := &connect.Description{Columns: o.Columns, Key: o.Stream.PrimaryKey}
+	if _, stated := st.Option("format"); !stated {
+		d.Format = o.Stream.Format
+	}
+	return d
+}
 
 // describeSource asks a connector what a new stream or table would read.
 func describeSource(ctx context.Context, c *connect.Connector, spec connect.SourceSpec) (*connect.Description, error) {

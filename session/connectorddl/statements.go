@@ -113,7 +113,7 @@ func (ex *Executor) CreateConnection(ctx context.Context, st *syntax.CreateConne
 		if err != nil {
 			return "", err
 		}
-		if check := b.connector.Check; check != nil {
+		if check := b.connector.Check; check != nil && ex.DryRun == nil {
 			if err := ex.callConnector(ctx, b, func(ctx context.Context) error { return check(ctx, b.options) }); err != nil {
 				return "", err
 			}
@@ -155,7 +155,10 @@ func (ex *Executor) newSource(ctx context.Context, st *syntax.CreateStream, key 
 	spec := connect.SourceSpec{
 		ID: ex.catalog.Snapshot().State.ClusterId + "/new", Name: st.Name, Options: b.options, Columns: st.Schema(), Key: key, Table: table, Format: st.Format(), Log: ex.binder.log,
 	}
-	var d *connect.Description
+	d := ex.knownSource(st)
+	if d != nil {
+		return d, b.def, nil
+	}
 	err = ex.callConnector(ctx, b, func(ctx context.Context) (err error) {
 		d, err = describeSource(ctx, b.connector, spec)
 		return err
@@ -280,6 +283,9 @@ func (ex *Executor) checkSink(ctx context.Context, st *syntax.CreateSink, def *i
 	spec.ID = ex.catalog.Snapshot().State.ClusterId + "/new"
 	if err := ex.binder.checkTargetUnused(ex.catalog.Snapshot(), b.connector, spec); err != nil {
 		return b.place(err)
+	}
+	if ex.DryRun != nil {
+		return nil
 	}
 	notice := ""
 	err = ex.callConnector(ctx, b, func(ctx context.Context) (err error) {

@@ -50,6 +50,7 @@ func (ex *Executor) CreateStream(ctx context.Context, st *syntax.CreateStream, o
 	if err := ex.names.QualifySequences(ctx, def.Columns...); err != nil {
 		return "", err
 	}
+	def.WatermarkMarkers = st.WatermarkMarkers
 	// Errors that only the codec can detect, such as an invalid protobuf descriptor, must prevent the creation.
 	if def.Source != nil {
 		def.Source.Partitions = uint32(ex.catalog.Snapshot().Partitions())

@@ -74,7 +74,7 @@ func (ex *Executor) CreateView(ctx context.Context, st *syntax.CreateView, out r
 				return "", err
 			}
 		}
-		if !st.StartNow {
+		if !st.StartNow && !ex.dry {
 			if err := ex.warnOfTemporalBackfill(ctx, st.Name, planned.plan, out); err != nil {
 				return "", err
 			}
@@ -102,6 +102,9 @@ const newColumnsWait = 5 * time.Second
 
 // retryWhileReplaced calls create again while an input of the view is being replaced, for at most the statement timeout.
 func (ex *Executor) retryWhileReplaced(ctx context.Context, text string, create func(context.Context) error) error {
+	if ex.dry {
+		return create(ctx)
+	}
 	ctx, cancel := retry.WithinDeadline(ctx, ex.tx.Timeout())
 	defer cancel()
 	began := time.Now()
@@ -147,7 +150,7 @@ func (ex *Executor) proposeView(ctx context.Context, st *syntax.CreateView, aler
 		res, err = ex.proposePlanned(ctx, st, v, alert)
 		return err
 	})
-	if err == nil && st.Replace && res.ObjectId >= firstNew { // an alert may be updated in place
+	if err == nil && st.Replace && res.ObjectId >= firstNew && !ex.dry { // an alert may be updated in place
 		err = ex.describeReplacement(ctx, res.ObjectId, out)
 	}
 	return res, err
@@ -178,6 +181,9 @@ func (ex *Executor) proposePlanned(ctx context.Context, st *syntax.CreateView, v
 	}
 	if create.Def.CheckedReads, err = ex.names.CheckedReads(ex.catalog.Snapshot(), &sql.Object{Name: st.Name, Text: st.Text(), DependsOn: v.depends}); err != nil {
 		return nil, err
+	}
+	if ex.drafting {
+		return ex.draftView(ctx, create.Def)
 	}
 	if st.Replace { // after the commit, which may drop dependents
 		if res, err := ex.keepUnchanged(ctx, create.Def); res != nil || err != nil {

@@ -43,7 +43,7 @@ func (ex *Executor) CreateFunction(ctx context.Context, st *syntax.CreateFunctio
 	before := ex.catalog.Snapshot()
 	old, was := before.Function(def.Name)
 	if old != nil && st.Replace {
-		if err := sameShape(was, &st.Function); err != nil {
+		if err := CheckSameShape(was, &st.Function); err != nil {
 			return "", err
 		}
 	}
@@ -77,8 +77,8 @@ func checkJavaScript(st *syntax.CreateFunction) error {
 	return javascript.Check(&javascript.Function{Name: st.Name, Source: st.JavaScriptSource()})
 }
 
-// sameShape rejects a replacement of a function that would break existing calls.
-func sameShape(was, is *syntax.Function) error {
+// CheckSameShape rejects a replacement of a function that would break existing calls.
+func CheckSameShape(was, is *syntax.Function) error {
 	if was == nil || was.Broken != nil {
 		return nil
 	}

@@ -75,15 +75,26 @@ func (ex *Executor) trimmedStreams(ctx context.Context, c *catalogcache.Snapshot
 
 // lostInputWarnings names the inputs of a new view that no longer have all the rows that the old view may have read.
 func lostInputWarnings(c *catalogcache.Snapshot, def *internalv1.ViewDef, trimmed map[uint64]bool) (out []string) {
+	if def.StartNow && def.StartTick == 0 {
+		trimmed = nil
+	}
+	for _, id := range LostInputs(c, def, trimmed, def.CreatedTick) {
+		out = append(out, fmt.Sprintf("retention or TRUNCATE has removed rows of %q; %q is rebuilt from the remaining rows, and loses what it had computed from the others",
+			c.NameOf(id), def.Name))
+	}
+	return out
+}
+
+// LostInputs returns the inputs of a view that have lost rows by a tick. trimmed has the streams that have.
+func LostInputs(c *catalogcache.Snapshot, def *internalv1.ViewDef, trimmed map[uint64]bool, tick uint64) (out []uint64) {
 	for _, id := range depgraph.InputsOf(def) {
-		lost := trimmed[id] && (!def.StartNow || def.StartTick != 0)
+		lost := trimmed[id] || trimmed[c.Streams[ids.StreamID(id)].GetStream().GetLog()]
 		if input := c.Objects[ids.StreamID(id)]; input != nil {
 			retention := uint64(input.Plan.Retention)
-			lost = retention > 0 && oldestInput(c, id)+retention < def.CreatedTick
+			lost = retention > 0 && oldestInput(c, id)+retention < tick
 		}
 		if lost {
-			out = append(out, fmt.Sprintf("retention or TRUNCATE has removed rows of %q; %q is rebuilt from the remaining rows, and loses what it had computed from the others",
-				c.NameOf(id), def.Name))
+			out = append(out, id)
 		}
 	}
 	return out

@@ -31,10 +31,7 @@ func (ex *Executor) planReplacement(ctx context.Context, create *internalv1.Crea
 		return nil
 	}
 	old := before.Views[ids.StreamID(o.ID)]
-	create.Def.Comments = maps.Clone(old.Comments)
-	maps.DeleteFunc(create.Def.Comments, func(column, _ string) bool {
-		return column != "" && catalogcache.SchemaOf(create.Def.Columns).Index(column) < 0
-	})
+	keepComments(old, create.Def)
 	_, _, err := catalog.Try(before.State, createViewCommand(create))
 	if fault.HasReason(err, catalog.ReasonDependents) {
 		create.FirstId, err = before.State.NextObjectId, catalog.CheckReplacementColumns(before.State, old, create.Def)
@@ -50,6 +47,14 @@ func (ex *Executor) planReplacement(ctx context.Context, create *internalv1.Crea
 		err = ex.checkReaders(create.Def.Name, before, after)
 	}
 	return err
+}
+
+// keepComments gives a replacement the comments on the old view and on its remaining columns.
+func keepComments(old, def *internalv1.ViewDef) {
+	def.Comments = maps.Clone(old.Comments)
+	maps.DeleteFunc(def.Comments, func(column, _ string) bool {
+		return column != "" && catalogcache.SchemaOf(def.Columns).Index(column) < 0
+	})
 }
 
 // preview returns the catalog as it will be when def has replaced a view.
@@ -120,6 +125,11 @@ func (ex *Executor) checkReaders(name string, before, after *catalogcache.Snapsh
 			}
 		}
 	}
+	return checkKeys(name, before, after)
+}
+
+// checkKeys rejects a replacement after which a sink or the Kafka topic of a view could not identify rows.
+func checkKeys(name string, before, after *catalogcache.Snapshot) error {
 	for i, s := range after.State.Sinks {
 		if s == before.State.Sinks[i] || s.Connector.Options["key"] != "" {
 			continue

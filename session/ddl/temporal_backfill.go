@@ -13,7 +13,7 @@ import (
 // warnOfTemporalBackfill warns if a new view joins existing records by their arrival time. The rows that were current when those records arrived
 // are no longer known, so the view joins them with today's rows, and differs from a view that has existed all along.
 func (ex *Executor) warnOfTemporalBackfill(ctx context.Context, view string, p *plan.Plan, out result.Output) error {
-	arriving := arrivalJoinInputs(p)
+	arriving := ArrivalJoinInputs(p)
 	if len(arriving) == 0 {
 		return nil
 	}
@@ -32,8 +32,8 @@ func (ex *Executor) warnOfTemporalBackfill(ctx context.Context, view string, p *
 	return nil
 }
 
-// arrivalJoinInputs returns the IDs of the relations that feed the left side of a temporal join by arrival time.
-func arrivalJoinInputs(p *plan.Plan) map[uint64]bool {
+// ArrivalJoinInputs returns the IDs of the relations that feed the left side of a temporal join by arrival time.
+func ArrivalJoinInputs(p *plan.Plan) map[uint64]bool {
 	type position struct{ stage, op int }
 	objects, seen := map[uint64]bool{}, map[position]bool{}
 	var visit func(at position)

@@ -43,6 +43,9 @@ func (ex *Executor) AlterPartitions(ctx context.Context, st *syntax.AlterPartiti
 	if err := ex.tx.CommitBeforeDDL(ctx); err != nil {
 		return "", err
 	}
+	if ex.dry {
+		return tag, nil
+	}
 	widen := ex.widenView
 	switch o.Kind {
 	case syntax.ObjectStream:

@@ -54,6 +54,12 @@ func (ex *Executor) jobProgress(c *catalogcache.Snapshot, job *internalv1.Job, t
 	if int(job.Step) < len(job.Steps) {
 		step = job.Steps[job.Step]
 	}
+	staged := catalog.StagedViews(catalog.DeploymentOf(job))
+	for _, view := range staged {
+		if v := totals[view.Id]; v != nil {
+			done += v.Progress / float64(catalog.ViewWidth(c.State, view)*len(staged))
+		}
+	}
 	switch view := jobs.BuiltView(c, job); {
 	case view == nil || totals[view.Id] == nil:
 	case job.Kind == internalv1.Job_KIND_BUILD_INDEX:

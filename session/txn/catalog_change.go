@@ -19,7 +19,7 @@ import (
 func (tc *Controller) Propose(ctx context.Context, c *internalv1.Command) (*internalv1.CommandResult, error) {
 	ctx, cancel := context.WithTimeout(ctx, tc.engine.limits.StatementTimeout)
 	defer cancel()
-	if err := tc.engine.auditor.Attribute(c, tc.auth.Current()); err != nil {
+	if err := tc.attribute(c); err != nil {
 		return nil, err
 	}
 	res, err := tc.engine.leader.Propose(ctx, c)
@@ -32,10 +32,18 @@ func (tc *Controller) Propose(ctx context.Context, c *internalv1.Command) (*inte
 	return res, tc.AwaitEffect(ctx, res.Index)
 }
 
+// attribute records for whom a command is proposed.
+func (tc *Controller) attribute(c *internalv1.Command) error {
+	if c.ForJob = tc.ForJob; c.ForJob != nil {
+		c.By = tc.auth.Current().Role
+	}
+	return tc.engine.auditor.Attribute(c, tc.auth.Current())
+}
+
 // RunJob is Propose for a change with several steps. See jobs.Client.Run.
 func (tc *Controller) RunJob(ctx context.Context, req jobs.Request) (*internalv1.CommandResult, error) {
 	cmd := &internalv1.Command{Op: &internalv1.Command_StartJob{StartJob: req.Start}}
-	if err := tc.engine.auditor.Attribute(cmd, tc.auth.Current()); err != nil {
+	if err := tc.attribute(cmd); err != nil {
 		return nil, err
 	}
 	// A source that alters its own table is restarted by that change. If this canceled the job, the source would start the same job forever.

@@ -125,6 +125,11 @@ func NewEngine(c Config) *Engine {
 	}
 }
 
+// ForCatalog returns an engine that can only change a private catalog.
+func (en *Engine) ForCatalog(catalog *catalogcache.Applied, leader Leader, jobs Jobs) *Engine {
+	return &Engine{limits: en.limits, catalog: catalog, gateway: en.gateway, memory: en.memory, written: en.written, leader: leader, auditor: en.auditor, jobs: jobs}
+}
+
 // Limits returns the limits that the engine was configured with.
 func (en *Engine) Limits() Limits { return en.limits }
 

@@ -45,6 +45,9 @@ type Controller struct {
 	Followed         bool     // more statements follow before the client waits for the result; see implicit.go
 	NotifiedAt       ids.Tick // the tick of the session's last notifications, until its client has received them
 
+	// ForJob, unless it is nil, makes catalog changes fail once that job has been canceled or taken over.
+	ForJob *internalv1.UpdateJob
+
 	engine   *Engine
 	catalog  *catalogcache.Applied
 	auth     *authz.Principal

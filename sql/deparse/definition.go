@@ -50,7 +50,15 @@ func Definition(o *sql.Object) (string, error) {
 		items = append(items, "WATERMARK FOR "+syntax.NameText(w)+" AS "+syntax.NameText(w)+" - INTERVAL "+syntax.LiteralText(syntax.DurationText(s.WatermarkDelayUs)))
 	}
 	text := what + qualifiedName(o) + " (\n  " + strings.Join(items, ",\n  ") + "\n)"
-	options := optionsOf(s)
+	if options := Options(o); len(options) > 0 {
+		text += " WITH (" + strings.Join(options, ", ") + ")"
+	}
+	return text, nil
+}
+
+// Options returns the options of a stream or table, each as "name = value".
+func Options(o *sql.Object) []string {
+	options := optionsOf(o.Stream)
 	if o.Kind == syntax.ObjectStream {
 		options = append(options, syntax.TieringText(o.Configs)...)
 	}
@@ -60,10 +68,7 @@ func Definition(o *sql.Object) (string, error) {
 	if o.Topic != "" {
 		options = append([]string{syntax.OptionTopic + " = " + syntax.LiteralText(o.Topic)}, options...)
 	}
-	if len(options) > 0 {
-		text += " WITH (" + strings.Join(options, ", ") + ")"
-	}
-	return text, nil
+	return options
 }
 
 // keyText declares the primary key that a table was made with, and its name where that isn't the usual one.

@@ -1,6 +1,8 @@
 package parser
 
 import (
+	"iter"
+
 	"github.com/millrace/millrace/sql/parser/cursor"
 	"github.com/millrace/millrace/sql/parser/ddl"
 	"github.com/millrace/millrace/sql/syntax"
@@ -52,24 +54,45 @@ func (p *Parser) Parse(text string) ([]syntax.Statement, error) {
 		defer src.ReportTruncated(p.Cut)
 	}
 	var out []syntax.Statement
-	tokens, sc := src.Tokens(), &script{}
-	for start := 0; start < len(tokens); {
-		end := start + ddl.FunctionEnd(cursor.New(src, tokens[start:]))
-		for end < len(tokens) && tokens[end].Kind != token.Semicolon {
-			end++
+	sc := &script{}
+	for part := range statementTokens(src) {
+		if pos, exceeded := token.ExceedsNesting(part, syntax.MaxNesting); exceeded {
+			return nil, src.Fail(pos, syntax.StateTooDeep, "reduce the nesting, or split the statement", "statement nesting exceeds %d levels", syntax.MaxNesting)
 		}
-		if part := tokens[start:end]; len(part) > 0 {
-			if pos, exceeded := token.ExceedsNesting(part, syntax.MaxNesting); exceeded {
-				return nil, src.Fail(pos, syntax.StateTooDeep, "reduce the nesting, or split the statement", "statement nesting exceeds %d levels", syntax.MaxNesting)
-			}
-			c := cursor.New(src, part)
-			s, err := sc.statement(c)
-			if err != nil {
-				return nil, ddl.RefineSyntaxError(c, err)
-			}
-			out = append(out, s)
+		c := cursor.New(src, part)
+		s, err := sc.statement(c)
+		if err != nil {
+			return nil, ddl.RefineSyntaxError(c, err)
 		}
-		start = end + 1
+		out = append(out, s)
+	}
+	return out, nil
+}
+
+// statementTokens returns the tokens of each statement that is not empty.
+func statementTokens(src *syntax.Source) iter.Seq[[]token.Token] {
+	return func(yield func([]token.Token) bool) {
+		for tokens, start := src.Tokens(), 0; start < len(tokens); {
+			end := start + ddl.FunctionEnd(cursor.New(src, tokens[start:]))
+			for end < len(tokens) && tokens[end].Kind != token.Semicolon {
+				end++
+			}
+			if end > start && !yield(tokens[start:end]) {
+				return
+			}
+			start = end + 1
+		}
+	}
+}
+
+// Split returns the positions of the statements in a text, without parsing them.
+func Split(text string) (out []syntax.Span, _ error) {
+	src, err := syntax.NewSource(text, "", nil, nil)
+	if err != nil {
+		return nil, err
+	}
+	for part := range statementTokens(src) {
+		out = append(out, syntax.Span{From: part[0].From, To: part[len(part)-1].To})
 	}
 	return out, nil
 }

@@ -46,6 +46,8 @@ func (sc *script) statement(c *cursor.Cursor) (syntax.Statement, error) {
 		return receive(c)
 	case "acknowledge", "reject", "extend":
 		return reportJobs(c)
+	case "dump", "plan", "apply", "rehearse":
+		return sc.project(c)
 	case "verify":
 		return verify(c)
 	case "subscribe":

@@ -100,6 +100,8 @@ type CreateStream struct {
 	Connector *Connector
 	// FromTable says that the statement was CREATE TABLE, as Flink declares what is a stream here.
 	FromTable bool
+	// WatermarkMarkers is not part of the text; see millracev1.Stream.
+	WatermarkMarkers bool
 }
 
 // ColumnDef is a column as CREATE and ALTER declare it.

@@ -1,0 +1,84 @@
+package ddl
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/millrace/millrace/catalog"
+	"github.com/millrace/millrace/cluster/catalogcache"
+	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/session/txn"
+	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/syntax"
+)
+
+// DryRun declares that the session changes only a private catalog, whose new objects have no rows. constants evaluates the defaults of new columns.
+func (ex *Executor) DryRun(constants *txn.Reader) { ex.dry, ex.alter.reader = true, constants }
+
+// SetDrafting selects whether the views of a dry run become part of a deployment. The caller then rebuilds their dependents.
+func (ex *Executor) SetDrafting(on bool) { ex.drafting = on }
+
+// draftView proposes a materialized view or alert, unless the existing one computes the same rows.
+func (ex *Executor) draftView(ctx context.Context, def *internalv1.ViewDef) (*internalv1.CommandResult, error) {
+	c := ex.catalog.Snapshot()
+	o := c.ByName[def.Name]
+	if o == nil || !c.Graph.Node(o.ID).IsMaterialized() {
+		return ex.tx.Propose(ctx, createViewCommand(&internalv1.CreateView{Def: def}))
+	}
+	old := c.Views[ids.StreamID(o.ID)]
+	if ReplacedInput(c, o.ID) != "" || !ex.sameView(c, old, def) {
+		if keepComments(old, def); old.StartNow && def.StartNow {
+			def.StartTick = cmp.Or(old.StartTick, old.CreatedTick)
+		}
+		return ex.draftReplacement(ctx, def)
+	}
+	if a := def.Alert; a != nil && !slices.Equal(o.Alert.Options(), (&syntax.AlertSettings{NotifyAll: a.NotifyAll, Notify: a.Notify, Severity: a.Severity, Summary: a.Summary}).Options()) {
+		return ex.tx.Propose(ctx, &internalv1.Command{Op: &internalv1.Command_AlterAlert{AlterAlert: &internalv1.AlterAlert{
+			Name: def.Name, SetNotify: true, Notify: a.Notify, NotifyAll: a.NotifyAll, Severity: &a.Severity, Summary: &a.Summary,
+		}}})
+	}
+	return &internalv1.CommandResult{}, nil
+}
+
+// DraftRebuild proposes a new plan of the stored text of a materialized view or alert, whose input has been replaced.
+func (ex *Executor) DraftRebuild(ctx context.Context, view *sql.Object) error {
+	c := ex.catalog.Snapshot()
+	rebuilt, err := ex.replan(c, view)
+	if err != nil {
+		return errBreaksDependent(ReplacedInput(c, view.ID), view, err)
+	}
+	_, err = ex.draftReplacement(ctx, catalog.Rebuilt(c.Views[ids.StreamID(view.ID)], rebuilt))
+	return err
+}
+
+func (ex *Executor) draftReplacement(ctx context.Context, def *internalv1.ViewDef) (*internalv1.CommandResult, error) {
+	before := ex.catalog.Snapshot()
+	res, err := ex.tx.Propose(ctx, createViewCommand(&internalv1.CreateView{Def: def}))
+	if err != nil {
+		return nil, err
+	}
+	return res, checkKeys(def.Name, before, ex.catalog.Snapshot())
+}
+
+// ReplacedInput returns the name of a replaced materialized view or alert that an object reads, or "".
+func ReplacedInput(c *catalogcache.Snapshot, id uint64) string {
+	for _, input := range c.Graph.Inputs(id) {
+		if n := c.Graph.Node(input); n.IsMaterialized() && n.ReplacedBy != 0 {
+			return n.Name
+		}
+	}
+	return ""
+}
+
+// ColumnReaders returns the IDs of the views, policies and sinks that read a column.
+func (ex *Executor) ColumnReaders(of *sql.Object, column string) (out []uint64) {
+	c := ex.catalog.Snapshot()
+	for _, r := range c.ReadersOf(of) {
+		if !ex.alter.unaffectedBy(c, r, of, map[string]string{column: noName}) {
+			out = append(out, r.ID)
+		}
+	}
+	return out
+}

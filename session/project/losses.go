@@ -1,0 +1,150 @@
+package project
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/millrace/millrace/cluster/peers"
+	"github.com/millrace/millrace/cluster/stats"
+	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/retry"
+	"github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/session/ddl"
+	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/syntax"
+)
+
+// size is the amount of data in a relation.
+type size struct{ rows, bytes uint64 }
+
+func (s *size) add(more size) { s.rows, s.bytes = s.rows+more.rows, s.bytes+more.bytes }
+
+// sizes has the statistics of the cluster's relations.
+type sizes struct {
+	of      map[uint64]size // by ID
+	trimmed map[uint64]bool // the streams that have lost records
+}
+
+// measure collects the statistics once. It needs all partitions, because a missing one could hide a loss.
+func (x *comparison) measure(ctx context.Context) error {
+	if x.sizes != nil {
+		return nil
+	}
+	ctx, cancel := retry.WithinDeadline(ctx, x.Tx.Timeout())
+	defer cancel()
+	return retry.Do(ctx, retry.Promptly, func(int) (bool, error) {
+		nodes, _ := x.Stats.All(ctx, &internalv1.StatsRequest{}, peers.AskTimeout)
+		found, views, missing := map[uint64]size{}, map[uint64]*stats.ViewTotals{}, x.current.Partitions()
+		for _, node := range nodes {
+			missing -= len(node.Partitions)
+			stats.AddViews(views, node)
+			for _, s := range node.Streams {
+				sum := found[x.current.Whole(s.Stream)]
+				sum.add(size{s.Records, s.Bytes})
+				found[x.current.Whole(s.Stream)] = sum
+			}
+		}
+		if missing > 0 {
+			return true, fault.New(fault.Unavailable, "%d partitions are unavailable, so it is not known what would be lost; retry, or check millrace cluster status", missing)
+		}
+		for id, v := range views {
+			found[id] = size{v.Rows, v.StateSize}
+		}
+		x.sizes = &sizes{found, stats.TrimmedStreams(x.current.Snapshot, nodes)}
+		return false, nil
+	})
+}
+
+// assess adds to the changes how much input they read, and what they lose.
+func (m *migration) assess(ctx context.Context) error {
+	for _, c := range m.changes {
+		if err := m.measure(ctx); err != nil {
+			return err
+		}
+		if c.isMaterialized() && c.action != actionDrop && c.action != actionAlter {
+			c.input = m.inputOf(m.box.catalog().ByName[c.name])
+		}
+		old, existed := m.current.byKey[c.key()]
+		if existed && c.action != actionAlter {
+			c.losses = append(c.losses, m.lostWith(old, c.action)...)
+		}
+		if c.action == actionRecreate && (old.isQuery() || old.hasLog()) {
+			c.losses = append(c.losses, "its subscribers and the privileges on it")
+		}
+	}
+	return nil
+}
+
+// inputOf estimates what the backfill of a view reads. An input that is rebuilt too counts with its present size.
+func (m *migration) inputOf(view *sql.Object) *size {
+	total, c := &size{}, m.box.catalog()
+	if def := c.Views[ids.StreamID(view.ID)]; def.StartNow && def.StartTick == 0 {
+		return total
+	}
+	for _, id := range c.Graph.Inputs(view.ID) {
+		name := c.Graph.Node(id).Name
+		if s := c.Streams[ids.StreamID(id)]; s != nil {
+			id = c.LogOf(s.Stream).Id
+		} else if old := m.current.ByName[name]; old != nil {
+			id = old.ID
+		}
+		if m.Auth.Sees(name) {
+			total.add(m.sizes.of[id])
+		}
+	}
+	return total
+}
+
+// lostWith describes the data that cannot be recovered once an object is dropped or rebuilt.
+func (m *migration) lostWith(o object, action string) (losses []string) {
+	c := m.current
+	switch o.kind {
+	case syntax.ObjectStream:
+		if c.ByName[o.name].Topic == "" {
+			losses = []string{fmt.Sprintf("all its records (%d now)", m.sizes.of[o.id].rows)}
+		}
+	case syntax.ObjectTable:
+		losses = []string{fmt.Sprintf("all its rows (%d now)", m.sizes.of[o.id].rows)}
+	case syntax.ObjectQueue:
+		losses = []string{"the state of its jobs, and its dead letters"}
+	case syntax.ObjectSink:
+		losses = []string{"its position"}
+	case syntax.ObjectSequence:
+		losses = []string{"its current value"}
+	case syntax.ObjectReceiver:
+		losses = []string{"its credentials, which a dump does not have"}
+	case syntax.ObjectView, syntax.ObjectAlert:
+		losses = m.notRecomputable(c.ByName[o.name])
+		was := c.Views[ids.StreamID(o.id)]
+		if next := m.box.catalog().ByName[o.name]; next != nil && next.Plan != nil {
+			if is := m.box.catalog().Views[ids.StreamID(next.ID)]; is.StartNow && is.StartTick == 0 {
+				losses = append(losses, "all its rows, because the new version has start = 'now'")
+			}
+		}
+		if action != actionRebuild && (c.ByName[o.name].Changelog != "" || c.HasTopic(was.Id)) {
+			losses = append(losses, "its recorded changes")
+		}
+	}
+	return losses
+}
+
+// notRecomputable describes the results of an existing view that its inputs no longer yield.
+func (m *migration) notRecomputable(view *sql.Object) (losses []string) {
+	c := m.current
+	for _, id := range ddl.LostInputs(c.Snapshot, c.Views[ids.StreamID(view.ID)], m.sizes.trimmed, uint64(m.box.tick)) {
+		why := "retention or TRUNCATE"
+		if retention := c.Streams[ids.StreamID(id)].GetStream().GetRetentionUs(); retention > 0 {
+			why = "a retention of " + periodText(retention)
+		}
+		losses = append(losses, fmt.Sprintf("what it has computed from the rows that %s has removed from %q", why, c.NameOf(id)))
+	}
+	for _, id := range slices.Sorted(maps.Keys(ddl.ArrivalJoinInputs(view.Plan))) {
+		if m.sizes.of[id].rows > 0 {
+			losses = append(losses, fmt.Sprintf("the past versions of rows that it has joined with %q", c.NameOf(id)))
+		}
+	}
+	return losses
+}

@@ -1,0 +1,309 @@
+package project
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/millrace/millrace/catalog"
+	"github.com/millrace/millrace/internal/fault"
+	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/deparse"
+	"github.com/millrace/millrace/sql/syntax"
+)
+
+// alteration is the difference between an existing stream or table and the desired one.
+type alteration struct {
+	*migration
+	object
+	have, want *sql.Object
+	late       bool // the new views are in use, so data may be removed
+}
+
+func (m *migration) alteration(o object) *alteration {
+	return &alteration{m, o, m.box.catalog().ByName[o.name], m.desired.ByName[o.name], m.switched != nil}
+}
+
+// alterRelation changes the options, columns and constraints of a stream or table, as far as the current phase allows.
+func (m *migration) alterRelation(ctx context.Context, o object) error {
+	if o.implicit {
+		return m.alteration(o).setRetention(ctx)
+	}
+	if m.sources[o.key()] == nil { // rules have asked for it, and accept it as it is
+		return nil
+	}
+	if a := m.alteration(o); a.fixedDifference() != "" {
+		return m.dropFirst(o, a.fixedDifference()+" cannot be altered", a.have.ID)
+	}
+	for _, step := range []func(*alteration, context.Context) error{
+		(*alteration).dropColumns, (*alteration).changeColumns, (*alteration).changeConstraints, (*alteration).setOptions, (*alteration).setRetention,
+	} {
+		if err := step(m.alteration(o), ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// alter adds one ALTER statement, unless it has no actions.
+func (a *alteration) alter(ctx context.Context, actions []string, losses ...string) error {
+	if len(actions) == 0 {
+		return nil
+	}
+	if err := a.add(ctx, a.object, "ALTER "+reference(a.desired.Snapshot, a.object)+" "+strings.Join(actions, ", ")); err != nil {
+		return err
+	}
+	if c := a.note(a.object, actionAlter, actions...); a.have.Stream.Id < a.current.State.NextObjectId {
+		c.losses = append(c.losses, losses...)
+	}
+	return nil
+}
+
+// alterableOptions has the options that ALTER can set, apart from the retention, and the value that restores the default. An option without such a
+// value stays as it is if the project does not state it.
+var alterableOptions = map[string]string{
+	syntax.OptionMaxAhead: syntax.LiteralText(syntax.MaxAheadText(syntax.DefaultMaxAhead)), syntax.OptionQuietAfter: "'none'",
+	syntax.OptionPartitions: "", syntax.OptionSubject: "", syntax.OptionLocalRetention: "", syntax.OptionArchive: "", syntax.OptionSealAfter: "",
+	"reading": "", "time_unit": "", "date_order": "",
+}
+
+func optionsOf(o *sql.Object) map[string]string {
+	out := map[string]string{}
+	for _, option := range deparse.Options(o) {
+		if name, value, _ := strings.Cut(option, " = "); name != syntax.OptionRetention && name != syntax.OptionRetentionBytes {
+			out[name] = value
+		}
+	}
+	return out
+}
+
+func primaryKey(o *sql.Object) []string {
+	columns, _ := o.PrimaryKey()
+	return sql.ColumnNames(o.Columns, columns)
+}
+
+// fixedDifference names a difference that no ALTER can remove, or returns "".
+func (a *alteration) fixedDifference() string {
+	have, want := optionsOf(a.have), optionsOf(a.want)
+	for _, name := range append(slices.Sorted(maps.Keys(want)), slices.Sorted(maps.Keys(have))...) {
+		if _, alterable := alterableOptions[name]; !alterable && have[name] != want[name] {
+			return "its option " + name
+		}
+	}
+	was, is := a.have.Stream, a.want.Stream
+	if was.WatermarkColumn != is.WatermarkColumn || was.WatermarkDelayUs != is.WatermarkDelayUs {
+		return "its watermark"
+	}
+	if key := primaryKey(a.have); len(key) > 0 && !a.have.HasAddedKey() && !slices.Equal(key, primaryKey(a.want)) {
+		return "its primary key"
+	}
+	for _, name := range append([]string{was.Key, was.WatermarkColumn}, was.PrimaryKey...) {
+		if c, d := column(a.have, name), column(a.want, name); c != nil && (d == nil || c.Type != d.Type || !sameSQL(c.Generated, d.Generated)) {
+			return fmt.Sprintf("its column %q", name)
+		}
+	}
+	return ""
+}
+
+// column returns a visible column, or nil.
+func column(o *sql.Object, name string) *millracev1.Column {
+	if at := o.Columns.Index(name); at >= 0 && !o.Hides(at) {
+		return o.Stream.Columns[at]
+	}
+	return nil
+}
+
+// dropColumns drops the columns that are not desired, and those that must be added again because they cannot be altered.
+func (a *alteration) dropColumns(ctx context.Context) error {
+	var actions, losses []string
+	for _, f := range a.have.Columns {
+		was, is := column(a.have, f.Name), column(a.want, f.Name)
+		switch {
+		case was == nil, is == nil && !a.late && !a.obstacles.earlyColumns[a.name]:
+			continue
+		case is != nil && sameSQL(was.Generated, is.Generated) && (a.kind == syntax.ObjectTable || was.Type == is.Type):
+			continue
+		}
+		switch readers := a.box.ddl().ColumnReaders(a.have, f.Name); {
+		case len(readers) == 0:
+		case a.late && !a.obstacles.earlyColumns[a.name]: // a new view selects all columns, or a sink writes them
+			a.obstacles.earlyColumns[a.name] = true
+			return &obstacle{}
+		default:
+			return a.dropFirst(a.object, fmt.Sprintf("its column %q is dropped", f.Name), readers...)
+		}
+		actions, a.dropsFrom = append(actions, "DROP COLUMN "+syntax.NameText(f.Name)), append(a.dropsFrom, a.have.ID)
+		if was.Generated == "" || is != nil && is.Generated == "" {
+			losses = append(losses, fmt.Sprintf("the values of column %q", f.Name))
+		}
+	}
+	return a.alter(ctx, actions, losses...)
+}
+
+func (a *alteration) changeColumns(ctx context.Context) error {
+	var actions, losses []string
+	var readers []uint64 // of the columns that change their type
+	for _, f := range a.want.Columns {
+		was, is := column(a.have, f.Name), column(a.want, f.Name)
+		if is == nil {
+			continue
+		}
+		if was == nil {
+			actions = append(actions, "ADD COLUMN "+columnText(a.desired.Snapshot, a.want, f))
+			continue
+		}
+		changes := columnChanges(was, is, slices.Contains(primaryKey(a.want), f.Name))
+		if to := columnType(a.desired.Snapshot, is, f); to != columnType(a.desired.Snapshot, was, a.have.Columns[a.have.Columns.Index(f.Name)]) {
+			if was.Type != is.Type {
+				to += " USING " + syntax.NameText(f.Name) + "::" + to
+			}
+			changes = slices.Insert(changes, 0, "TYPE "+to)
+			readers, a.dropsFrom = append(readers, a.box.ddl().ColumnReaders(a.have, f.Name)...), append(a.dropsFrom, a.have.ID)
+			// A narrower integer or text type is validated. Other types round.
+			if was.Type != is.Type || is.Declared != "" && f.Type != record.BigInt && f.Type != record.Text {
+				losses = append(losses, fmt.Sprintf("the precision of column %q, if its new type rounds values", f.Name))
+			}
+		}
+		for _, change := range changes {
+			actions = append(actions, "ALTER COLUMN "+syntax.NameText(f.Name)+" "+change)
+		}
+	}
+	err := a.alter(ctx, actions, losses...)
+	if len(readers) > 0 && (fault.HasReason(err, catalog.ReasonDependents) || fault.KindOf(err) == fault.Unsupported) {
+		return a.dropFirst(a.object, "a column changes its type", readers...)
+	}
+	return err
+}
+
+// columnChanges returns the actions of ALTER COLUMN other than TYPE.
+func columnChanges(was, is *millracev1.Column, inKey bool) (out []string) {
+	identity := map[millracev1.Identity]string{
+		millracev1.Identity_IDENTITY_ALWAYS: "ALWAYS", millracev1.Identity_IDENTITY_BY_DEFAULT: "BY DEFAULT", millracev1.Identity_IDENTITY_SERIAL: "BY DEFAULT",
+	}
+	add := func(needed bool, action string) {
+		if needed {
+			out = append(out, action)
+		}
+	}
+	from, to := identity[was.Identity], identity[is.Identity]
+	add(from != to && from != "", "DROP IDENTITY")
+	add(from == "" && was.Default != "" && (is.Default == "" || to != ""), "DROP DEFAULT")
+	add(to == "" && is.Default != "" && !sameSQL(was.Default, is.Default), "SET DEFAULT "+syntax.ShownDefault(is.Default))
+	add(!inKey && is.NotNull && !was.NotNull, "SET NOT NULL")
+	add(!inKey && was.NotNull && !is.NotNull, "DROP NOT NULL")
+	add(from != to && to != "", "ADD GENERATED "+to+" AS IDENTITY")
+	return out
+}
+
+// constraints returns the constraints of a table as SQL, by name.
+func constraints(o *sql.Object) map[string]string {
+	out := map[string]string{}
+	for _, c := range o.Stream.Checks {
+		out[c.Name] = "CHECK (" + c.Expression + ")"
+	}
+	for _, u := range o.Uniques {
+		if !u.Bare {
+			out[u.Name] = deparse.UniqueText(o, &u)
+		}
+	}
+	for _, r := range o.References {
+		out[r.Name] = deparse.ReferenceText(o, &r)
+	}
+	if _, name := o.PrimaryKey(); name != "" {
+		out[name] = "PRIMARY KEY (" + syntax.NameList(primaryKey(o)) + ")"
+	}
+	return out
+}
+
+// constraintActions returns the actions for the foreign keys to add, or for all other differences of the constraints.
+func (a *alteration) constraintActions(foreignKeys bool) (actions []string) {
+	have, want := constraints(a.have), constraints(a.want)
+	if slices.Equal(primaryKey(a.have), primaryKey(a.want)) { // its name does not matter
+		_, was := a.have.PrimaryKey()
+		_, is := a.want.PrimaryKey()
+		delete(have, was)
+		delete(want, is)
+	}
+	for _, name := range slices.Sorted(maps.Keys(have)) {
+		if !sameSQL(have[name], want[name]) && isForeignKey(want[name]) == foreignKeys {
+			actions = append(actions, "DROP CONSTRAINT "+syntax.NameText(name))
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(want)) {
+		if !sameSQL(have[name], want[name]) && isForeignKey(want[name]) == foreignKeys {
+			actions = append(actions, "ADD CONSTRAINT "+syntax.NameText(name)+" "+want[name])
+		}
+	}
+	return actions
+}
+
+func isForeignKey(constraint string) bool { return strings.HasPrefix(constraint, "FOREIGN KEY") }
+
+func (a *alteration) changeConstraints(ctx context.Context) error {
+	return a.alter(ctx, a.constraintActions(false))
+}
+
+// addForeignKeys runs when all tables exist.
+func (m *migration) addForeignKeys(ctx context.Context, o object) error {
+	if o.kind != syntax.ObjectTable {
+		return nil
+	}
+	a := m.alteration(o)
+	return a.alter(ctx, a.constraintActions(true))
+}
+
+func (a *alteration) setOptions(ctx context.Context) error {
+	have, want := optionsOf(a.have), optionsOf(a.want)
+	have[syntax.OptionPartitions], want[syntax.OptionPartitions] = strconv.Itoa(a.box.catalog().Width(a.have)), a.stated(syntax.OptionPartitions)
+	have["reading"], want["reading"] = strconv.Itoa(record.ReadingVersion(a.have.Stream.Reading)), a.stated("reading")
+	for _, name := range slices.Sorted(maps.Keys(alterableOptions)) {
+		// The sandbox does not widen a relation, so the difference is still there in the last phase.
+		if value := cmp.Or(want[name], alterableOptions[name]); have[name] != want[name] && value != "" && (name != syntax.OptionPartitions || !a.late) {
+			if err := a.alter(ctx, []string{"SET (" + name + " = " + value + ")"}); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// stated returns the value of an option in the relation's statement, or "".
+func (a *alteration) stated(name string) string {
+	parsed := a.sources[a.key()].parsed
+	if table, ok := parsed.(*syntax.CreateTable); ok {
+		parsed = &table.CreateStream
+	}
+	option, _ := parsed.(*syntax.CreateStream).Option(name)
+	return option.Value
+}
+
+// setRetention extends a retention at once, but shortens it only when the new views have read their input.
+func (a *alteration) setRetention(ctx context.Context) error {
+	was, is := a.have.Stream, a.want.Stream
+	for _, r := range []struct {
+		option, text string
+		have, want   int64
+	}{
+		{syntax.OptionRetention, syntax.LiteralText(periodText(is.RetentionUs)), (was.RetentionUs + 999) / 1000, (is.RetentionUs + 999) / 1000},
+		{syntax.OptionRetentionBytes, strconv.FormatInt(is.RetentionBytes, 10), was.RetentionBytes, is.RetentionBytes},
+	} {
+		var losses []string
+		if r.want == 0 {
+			r.text = "0"
+		} else if r.have == 0 || r.want < r.have {
+			losses = []string{"the records beyond its new " + r.option}
+		}
+		if r.have != r.want && was.Log == 0 && (losses == nil || a.late) {
+			if err := a.alter(ctx, []string{"SET (" + r.option + " = " + r.text + ")"}, losses...); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
