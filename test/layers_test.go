@@ -27,14 +27,15 @@ var layers = []struct {
 	{1, "record"}, {1, "ring"}, {1, "storage"}, {1, "certs"}, {1, "objstore"},
 	{2, "plan"}, {2, "datagen"}, {2, "connect"}, {2, "access"},
 	{3, "catalog"}, {3, "sql"}, {3, "dataflow"},
-	{4, "partition"}, {4, "views"}, {4, "coordinator"}, {4, "fileload"},
+	{4, "partition"}, {4, "views"}, {4, "coordinator"}, {4, "fileload"}, {4, "projectdir"},
 	{5, "cluster/"}, {5, "client"},
 	{6, "service/"}, {6, "agent"}, {6, "backup/restore"}, {2, "backup"}, // the first match counts
 	{7, "session"},
 	{8, "server/"},
 	{9, "node"}, {9, "examples"},
-	{10, "cmd/"},
-	{11, "test"}, {11, "packaging/"},
+	{10, "scenario"},
+	{11, "cmd/"},
+	{12, "test"}, {12, "packaging/"},
 }
 
 // clientSide lists the directories whose code runs outside a node, and serverSide those with which they share no imports in either direction.
@@ -74,6 +75,7 @@ var siblings = map[string]map[string][]string{
 		"exchange":    {"closedticks", "graph", "progress", "shuffle", "source"},
 		"graph":       {"closedticks", "progress", "store"},
 		"quarantine":  {"memory"},
+		"replay":      {"graph", "progress"},
 		"shipping":    {"closedticks", "graph", "progress"},
 		"shuffle":     {"progress"},
 		"source":      {"closedticks", "graph", "memory", "progress", "scheduler", "shuffle", "store"},
@@ -88,13 +90,14 @@ var siblings = map[string]map[string][]string{
 		"rules":      {"promquery"},
 	},
 	"session": {
-		".":            {"admin", "authz", "connectorddl", "ddl", "locks", "notify", "panels", "queuesql", "resolve", "result", "roles", "show", "txn"},
+		".":            {"admin", "authz", "connectorddl", "ddl", "locks", "notify", "panels", "project", "queuesql", "resolve", "result", "roles", "show", "txn"},
 		"admin":        {"authz", "result", "txn"},
 		"connectorddl": {"authz", "resolve", "result", "txn"},
 		"ddl":          {"authz", "connectorddl", "panels", "resolve", "result", "roles", "txn"},
 		"locks":        {"result", "txn"},
 		"notify":       {"txn"},
 		"panels":       {"authz", "resolve", "txn"},
+		"project":      {"authz", "ddl", "queuesql", "result", "txn"},
 		"queuesql":     {"authz", "result", "txn"},
 		"resolve":      {"authz"},
 		"roles":        {"authz", "resolve", "result", "txn"},
@@ -201,7 +204,7 @@ var dependsOnUsers = []string{
 	"catalog/depgraph/", "sql/", "proto/", "test/",
 	"catalog/functions.go", "catalog/rebuild.go", "catalog/restore_relation.go", "cluster/catalogcache/catalog.go",
 	"session/connectorddl/statements.go", "session/ddl/functions.go", "session/resolve/plan.go",
-	"catalog/policies.go", "session/roles/policies.go",
+	"catalog/deployment.go", "catalog/policies.go", "session/roles/policies.go",
 }
 
 // Code that walks the dependencies by hand forgets some, so it must ask the graph.
