@@ -34,10 +34,11 @@ type result struct {
 	Notices   []string
 	Error     *mistake
 	Took      time.Duration
-	Tick      ids.Tick // that it was read at, or written
-	Plan      bool     // lines of EXPLAIN
-	Unrun     int      // statements behind one that failed
-	Query     string   // the whole text of a SELECT, which can become a panel
+	Tick      ids.Tick  // that it was read at, or written
+	Plan      bool      // lines of EXPLAIN
+	Unrun     int       // statements behind one that failed
+	Query     string    // the whole text of a SELECT, which can become a panel
+	Timeline  *timeline // of a rehearsal
 
 	chart *chart.Builder // nil unless the statement is a SELECT
 }
@@ -54,6 +55,9 @@ func (r *result) Schema(s record.Schema) error {
 func (r *result) take(d *record.Delta) error {
 	if r.chart != nil {
 		r.chart.Add(d)
+	}
+	if r.Timeline != nil {
+		r.Timeline.add(d)
 	}
 	for i := range d.N {
 		for range d.Weight(i) {
@@ -120,9 +124,15 @@ func (s *Server) runAll(ctx context.Context, text string, all []syntax.Statement
 		if _, ok := st.(*syntax.Select); ok {
 			r.Query = st.Text()
 		}
+		if p, ok := st.(*syntax.Project); ok && p.Verb == syntax.RehearseProject {
+			r.Timeline = &timeline{}
+		}
 		began := time.Now()
 		r.Tag, err = session.Execute(ctx, st, resultOutput{r})
 		r.Took, r.Tick = time.Since(began), session.Seen()
+		if r.Timeline != nil {
+			r.Timeline.layOut(r.Tick)
+		}
 		out = append(out, r)
 		if err != nil && !errors.Is(err, errMost) {
 			r.Error, r.Unrun = mistakeIn(text, err).orStatement(text, all[:i+1]), len(all)-1-i

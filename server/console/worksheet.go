@@ -287,6 +287,9 @@ func (s *Server) runSheet(r *http.Request) (string, error) {
 	if err != nil {
 		return "", err
 	}
+	if r.PostForm.Get("do") == "rehearse" {
+		w.Text = withRehearsals(w.Text)
+	}
 	all, err := s.parseSheet(w.Text)
 	if err != nil {
 		s.noteUnparsed(r.Context(), err)

@@ -36,6 +36,7 @@ func TestEditor(t *testing.T) {
 
 	t.Run("completion", func(t *testing.T) { s.completion(t, browser, axe) })
 	t.Run("errors", func(t *testing.T) { s.errorMarks(t, browser) })
+	t.Run("rehearsal", func(t *testing.T) { s.rehearsal(t, browser, axe) })
 	t.Run("objects and history", func(t *testing.T) { s.shelf(t, browser, axe) })
 
 	s.exec(t, "BEGIN; CREATE ROLE ana LOGIN PASSWORD 'ana-secret'; GRANT SELECT ON sample_traffic TO ana; COMMIT")
