@@ -16,6 +16,7 @@ func (w *world) checkAll() {
 		w.checkSubscriber(s)
 	}
 	w.checkMetrics()
+	w.checkProject()
 }
 
 func (w *world) check(o *object) {

@@ -134,10 +134,11 @@ type model struct {
 	objects    []*object // in the order of their creation, so an object follows those that it reads
 	partitions int
 	metrics    metricsModel
+	project    int // the seed of the applied project; 0: none
 }
 
 func (m *model) clone() *model {
-	c := &model{partitions: m.partitions, metrics: m.metrics}
+	c := &model{partitions: m.partitions, metrics: m.metrics, project: m.project}
 	for _, o := range m.objects {
 		copied := *o
 		c.objects = append(c.objects, &copied)

@@ -20,7 +20,8 @@ type operation struct {
 // operations has one family for each file ops_*.go.
 var operations = slices.Concat(
 	relationOperations, rowOperations, columnOperations, constraintOperations, viewOperations, pauseOperations, policyOperations, objectOperations,
-	sinkOperations, queueOperations, metricOperations, sourceOperations, readerOperations, kafkaOperations, backupOperations, erasureOperations, httpOperations, clusterOperations,
+	sinkOperations, queueOperations, metricOperations, sourceOperations, readerOperations, kafkaOperations, backupOperations, erasureOperations, httpOperations,
+	projectOperations, clusterOperations,
 )
 
 func findOperation(name string) *operation {

@@ -55,6 +55,20 @@ func TestGrownNode(t *testing.T) {
 	}
 }
 
+// TestDumpedNode dumps the objects of an earlier release. Their plan must be empty, although they were planned differently.
+func TestDumpedNode(t *testing.T) {
+	for _, release := range releases {
+		t.Run(release, func(t *testing.T) {
+			t.Parallel()
+			n, dir := process.New(t), t.TempDir()
+			unpack(t, fixture(release, "node.tar.gz"), n.Dir)
+			n.Restart()
+			run(t, n.Program, "dump", dir, "--data", n.Dir)
+			run(t, n.Program, "plan", dir, "--check", "--data", n.Dir)
+		})
+	}
+}
+
 // TestKilledCluster opens the data directories of three nodes that were killed at once.
 func TestKilledCluster(t *testing.T) {
 	for _, release := range releases {
