@@ -31,7 +31,7 @@ type Views interface {
 	HasReplaced(*catalogcache.Snapshot) bool
 }
 
-// Projects does the steps of APPLY PROJECT. See project.Applier.
+// Projects does the steps of APPLY PROJECT. See session.Server.
 type Projects interface {
 	// ApplyStep does the work of a job's current step. done is the request that will complete it.
 	ApplyStep(ctx context.Context, job *internalv1.Job, project *internalv1.Project, done *internalv1.UpdateJob) error

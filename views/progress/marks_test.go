@@ -57,7 +57,7 @@ func TestClockIsDeterministic(t *testing.T) {
 		p.Streams[0].Behind, p.Streams[1].Behind, p.Streams[1].Awaited = 150*rng.Int64N(2), 400*rng.Int64N(2), rng.IntN(2) == 0
 		cut := Cut{Tick: 1000, Positions: make([]Position, 4)}
 		sparse := startClock(p, cut)
-		steps, want := []MarkStep{sparse.step()}, map[ids.Tick]operator.Marks{1000: operator.NoMarks}
+		steps, want := []MarkStep{sparse.CurrentStep()}, map[ids.Tick]operator.Marks{1000: operator.NoMarks}
 		for tick := ids.Tick(1001); tick <= 3000; tick++ {
 			restored := startClock(p, cut)
 			if s := rng.IntN(300); s < 4 {
