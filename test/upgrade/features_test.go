@@ -2,8 +2,8 @@ package upgrade
 
 // newFeatures has a statement for each feature that the previous release lacks. They run in order, after featureSetup.
 var newFeatures = []string{
-	"APPLY PROJECT (FILE 'a.sql' AS 'CREATE MATERIALIZED VIEW deployed AS SELECT a FROM added') WITH (keep = true)",
 	"CREATE VIEW guarded WITH (security_barrier) AS SELECT a FROM added",
+	"APPLY PROJECT (FILE 'a.sql' AS 'CREATE MATERIALIZED VIEW deployed AS SELECT a FROM added') WITH (keep = true)",
 	"ALTER VIEW unguarded SET (security_barrier)",
 	"CREATE MATERIALIZED VIEW flat AS SELECT ST_Force2D(ST_Point(a, a)) FROM added",
 	"CREATE RECURSIVE VIEW counted (n) AS SELECT 1",
