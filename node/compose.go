@@ -77,6 +77,7 @@ func (n *Node) newIdleMeter() func() float64 {
 	}
 	meter := &resource.IdleMeter{Processors: runtime.GOMAXPROCS(0)}
 	meter.Idle() // the first call has no result
+	meter.Idle() // starts the first interval
 	return meter.Idle
 }
 
@@ -191,6 +192,6 @@ func (n *Node) ticked(t ids.Tick, index uint64) {
 	now := time.Now()
 	n.chores.Awake(now)
 	if n.cfg.OnTick != nil {
-		n.cfg.OnTick(now, n.resources.Contended())
+		n.cfg.OnTick(now, n.resources)
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/internal/encryption"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/resource"
 	"github.com/millrace/millrace/objstore"
 	"github.com/millrace/millrace/partition"
 	"github.com/millrace/millrace/proto/internalv1"
@@ -72,7 +73,7 @@ type Config struct {
 	OpenArchive  func(url string) (objstore.Store, error)
 	ArchiveGrace time.Duration // how long a segment stays in the archive after its records have expired
 	// OnTick, if not nil, is called for each tick. Ticks are infrequent only while the cluster is idle.
-	OnTick func(now time.Time, contended bool)
+	OnTick func(now time.Time, resources *resource.Governor)
 	// BeforeJobStep, if not nil, is called before this node runs a step of a job. It may block until its context ends.
 	BeforeJobStep func(context.Context, *internalv1.Job)
 

@@ -64,6 +64,7 @@ func (n *Node) composeEngine() (err error) {
 		return err
 	}
 	n.resources = n.newResources()
+	n.stores.state.Throttle(n.resources.BackgroundPart)
 	failed := make(chan struct{}, 1)
 	if n.runtime, err = n.newRuntime(failed); err != nil {
 		return err
@@ -204,7 +205,7 @@ func (n *Node) newResources() *resource.Governor {
 	cfg := resource.Config{ViewBytes: n.budget.Heap / 2, QueryBytes: n.cfg.QueriesBytes}
 	if n.cfg.Env.OwnsProcess {
 		cfg.Processors, cfg.HeapBytes, cfg.ProcessBytes = runtime.GOMAXPROCS(0), n.budget.Heap, n.budget.Total
-		cfg.WorkerBytes = javascript.WorkerBytes
+		cfg.WorkerBytes, cfg.IdleProcessors = javascript.WorkerBytes, n.newIdleMeter()
 	}
 	return resource.NewGovernor(cfg)
 }

@@ -43,6 +43,7 @@ type disk struct {
 	mu      sync.Mutex
 	names   map[string]bool // of the overlay
 
+	throttle    throttle
 	removals    *removals
 	journals    *journals    // nil in a state store
 	beforeTable func() error // called before a table that a flush has made is synced; nil in a log store
@@ -139,6 +140,7 @@ func (d *disk) Create(name string, category vfs.DiskWriteCategory) (vfs.File, er
 			}
 			d.listJournal(name)
 			w := d.wrap(f, name)
+			w.category = category
 			w.flushed = category == flushCategory && strings.HasSuffix(name, ".sst")
 			return w, nil
 		}
@@ -305,7 +307,8 @@ type diskFile struct {
 	name         string
 	journal, wal bool
 	manifest     bool
-	flushed      bool  // a table that a flush makes
+	flushed      bool // a table that a flush makes
+	category     vfs.DiskWriteCategory
 	written      int64 // bytes
 	ahead        fillAhead
 	copy         vfs.File // of a table that was being written when the disk froze: its copy in memory, where it goes on
@@ -337,6 +340,9 @@ func (f *diskFile) Write(p []byte) (n int, err error) {
 		}
 		if n, err = f.f.Write(p); err == nil {
 			f.written += int64(n)
+			if f.category == flushCategory || f.category == compactionCategory {
+				f.d.throttle.rest(f.category == flushCategory)
+			}
 			return n, nil
 		}
 		f.d.freeze(err)

@@ -16,6 +16,7 @@ const rewriteAfter = time.Minute
 // pebbleOptions are what both stores have in common and what sets them apart. The caller releases the cache.
 func (s *Store) pebbleOptions(o Options) (*pebble.Options, error) {
 	logger := pebbleLog{s}
+	s.disk.throttle.memTable = int64(o.MemTableBytes)
 	po := &pebble.Options{
 		FS:                 s.disk,
 		Lock:               s.lock,
@@ -152,6 +153,7 @@ func (s *Store) listener(logger pebble.Logger) *pebble.EventListener {
 				s.purger.manifest.Store(uint64(i.FileNum))
 			}
 		},
+		FlushBegin:    func(pebble.FlushInfo) { s.disk.throttle.committed.Store(0) },
 		FlushEnd:      func(pebble.FlushInfo) { s.pressure.notify() },
 		CompactionEnd: func(pebble.CompactionInfo) { s.pressure.notify() },
 	}

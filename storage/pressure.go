@@ -53,6 +53,7 @@ func (p *pressure) start(db *pebble.DB, d *disk) {
 			m := db.Metrics()
 			behind := m.Levels[0].Sublevels >= stopSublevels && m.Compact.NumInProgress > 0
 			p.set(behind)
+			d.throttle.deep.Store(m.Levels[0].Sublevels >= hurrySublevels)
 			if again = nil; behind { // a compaction still counts as running when it reports its end
 				again = time.After(lookEvery)
 			}

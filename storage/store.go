@@ -253,6 +253,7 @@ func (s *Store) Commit(b *Batch, sync bool) error {
 	s.pressure.wait(s.disk.frozen)
 	size := int64(b.Len())
 	b.committed = true
+	s.disk.throttle.committed.Add(size)
 	wo := pebble.NoSync
 	if sync && s.kind == kindLog {
 		wo = pebble.Sync

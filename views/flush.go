@@ -66,6 +66,8 @@ func (t *target) settle(c *progress.Cut) error {
 	t.wantsCut.Store(age > old/2 || total > cfg.DirtyBytes/2)
 	if int64(dirty) > cfg.DirtyBytes/2 || (total > cfg.DirtyBytes || spent && total > cfg.DirtyBytes/2) && dirty > little ||
 		int64(t.data.PlacedBytes()) > cfg.DirtyBytes/2 || t.data.Overfull() || age > old {
+		t.account.Begin(t.applied < t.view.Created)
+		defer t.account.End()
 		return t.flush()
 	}
 	t.data.ForgetDeltas(t.rt.share(cfg.RecentBytes))

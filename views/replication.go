@@ -111,3 +111,6 @@ func (rt *Runtime) retains(v *view) bool {
 	}
 	return false
 }
+
+// BackgroundPart implements shipping.Target.
+func (t *target) BackgroundPart() float64 { return t.view.usage.BackgroundPart() }

@@ -29,7 +29,7 @@ type logID struct {
 // RunBackground builds the summaries of the logs that this node leads, the column files of all its logs, and the column copies of
 // its tables, until ctx ends.
 func (pr Partitions) RunBackground(ctx context.Context, clock *chores.Clock) error {
-	pace := &pacer{host: pr.n.host, idle: pr.n.idle, loadAt: time.Now()}
+	pace := &pacer{host: pr.n.host, idle: pr.n.idle, part: pr.n.queries.Governor.BackgroundPart, loadAt: time.Now()}
 	summaries, files := &summarizer{n: pr.n, pace: pace}, &sealer{n: pr.n, pace: pace}
 	turn := clock.Every(maintainEvery)
 	defer turn.Stop()

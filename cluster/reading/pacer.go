@@ -22,12 +22,15 @@ const (
 	// Below quietShare, work rests for sliceRest after each workSlice. A column file takes a tenth of a second or more, and occupying a processor
 	// for that long would show in the tail latency of appends and views.
 	workSlice, sliceRest = time.Millisecond, 3 * time.Millisecond
+	// maxSlice bounds the work that one rest pays for while background work is slowed. A longer time was probably spent waiting.
+	maxSlice = 10 * time.Millisecond
 )
 
 // pacer limits the processor time of summarizing and sealing, which one goroutine does.
 type pacer struct {
 	host *partition.Host
 	idle func() float64 // see Deps.IdleProcessors
+	part func() float64 // see resource.Governor.BackgroundPart
 
 	load      partition.Load // at loadAt
 	loadAt    time.Time
@@ -46,12 +49,12 @@ func (p *pacer) begin() {
 
 // step is called often during a piece of work, and lets other work run.
 func (p *pacer) step() {
-	if time.Since(p.sliceFrom) < workSlice || p.currentShare() >= quietShare {
+	if time.Since(p.sliceFrom) < workSlice || p.currentShare() >= quietShare && p.part() == 1 {
 		p.turn.Check()
 		return
 	}
 	from := time.Now()
-	time.Sleep(sliceRest)
+	time.Sleep(max(sliceRest, time.Duration(float64(min(from.Sub(p.sliceFrom), maxSlice))*(1/p.part()-1))))
 	p.turn.End()
 	p.sliceFrom = time.Now()
 	p.rested += p.sliceFrom.Sub(from)
@@ -59,7 +62,7 @@ func (p *pacer) step() {
 
 // pause sleeps in proportion to the work since the last pause.
 func (p *pacer) pause(ctx context.Context) error {
-	share := p.currentShare()
+	share := min(p.currentShare(), p.part())
 	sleep := time.Duration(float64(time.Since(p.workFrom)-p.rested) * (1 - share) / share)
 	err := retry.Pause(ctx, max(0, min(sleep, maintainEvery)-p.rested))
 	p.begin()

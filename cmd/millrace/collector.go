@@ -5,6 +5,7 @@ import (
 	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
+	"sync/atomic"
 	"time"
 )
 
@@ -14,14 +15,19 @@ import (
 const (
 	// leastGarbage is how much garbage a node may have in any case, in bytes, unless its heap is smaller than that.
 	leastGarbage = 64 << 20
+	// sharedGarbage is the same while heavy work is slowed for light work, which each collection delays. The memory limit still applies.
+	sharedGarbage = 160 << 20
 	// collectorPause is the time between two collections of a node that makes garbage faster: each takes some 10 ms of a processor.
 	collectorPause = 100 * time.Millisecond
 )
 
 // collectorPercent is the garbage that may gather until the collector runs, in percent of what is in use: live bytes, of which the collector
-// looks at scanned, while perSecond bytes are allocated. It is never more than Go's 100.
-func collectorPercent(live, scanned uint64, perSecond float64) int {
+// looks at scanned, while perSecond bytes are allocated. It is more than Go's 100 only if shared is set.
+func collectorPercent(live, scanned uint64, perSecond float64, shared bool) int {
 	garbage := max(max(leastGarbage, uint64(perSecond*collectorPause.Seconds()))+2*scanned, live/8)
+	if shared && live > 0 && min(live, garbage) < sharedGarbage {
+		return int(100 * sharedGarbage / live)
+	}
 	if live <= garbage {
 		return 100
 	}
@@ -29,9 +35,9 @@ func collectorPercent(live, scanned uint64, perSecond float64) int {
 }
 
 // paceCollector sets the collector's percentage after each of its runs, unless the user has set one.
-func paceCollector() {
+func paceCollector(shared *atomic.Bool) {
 	if os.Getenv("GOGC") == "" {
-		awaitCollection(&collection{at: time.Now()})
+		awaitCollection(&collection{at: time.Now()}, shared)
 	}
 }
 
@@ -41,16 +47,16 @@ type collection struct {
 	allocated uint64
 }
 
-func awaitCollection(last *collection) {
+func awaitCollection(last *collection, shared *atomic.Bool) {
 	runtime.SetFinalizer(last, func(last *collection) {
 		figures := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/total:bytes"}, {Name: "/gc/gogc:percent"}, {Name: "/gc/heap/allocs:bytes"}}
 		metrics.Read(figures)
 		now := &collection{time.Now(), figures[3].Value.Uint64()}
 		perSecond := float64(now.allocated-last.allocated) / max(now.at.Sub(last.at), time.Millisecond).Seconds()
-		is, want := int(figures[2].Value.Uint64()), collectorPercent(figures[0].Value.Uint64(), figures[1].Value.Uint64(), perSecond)
+		is, want := int(figures[2].Value.Uint64()), collectorPercent(figures[0].Value.Uint64(), figures[1].Value.Uint64(), perSecond, shared.Load())
 		if want > is+is/8 || want < is-is/8 { // setting it stops the world
 			debug.SetGCPercent(want)
 		}
-		awaitCollection(now)
+		awaitCollection(now, shared)
 	})
 }

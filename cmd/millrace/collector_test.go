@@ -3,6 +3,7 @@ package main
 import (
 	"runtime"
 	"runtime/debug"
+	"sync/atomic"
 	"testing"
 )
 
@@ -20,8 +21,13 @@ func TestCollectorPercent(t *testing.T) {
 		{640 * mib, 640 * mib, 0, 100},
 		{6400 * mib, 64 * mib, 0, 12},
 	} {
-		if got := collectorPercent(c.live, c.scanned, float64(c.perSecond)); got != c.want {
+		if got := collectorPercent(c.live, c.scanned, float64(c.perSecond), false); got != c.want {
 			t.Errorf("%d MiB, of which %d are looked at, and %d a second: %d %%, want %d", c.live/mib, c.scanned/mib, c.perSecond/mib, got, c.want)
+		}
+	}
+	for live, want := range map[uint64]int{0: 100, 40 * mib: 400, 320 * mib: 50, 6400 * mib: 12} {
+		if got := collectorPercent(live, 0, 0, true); got != want {
+			t.Errorf("%d MiB beside light work: %d %%, want %d", live/mib, got, want)
 		}
 	}
 }
@@ -30,7 +36,7 @@ func TestCollectorPercent(t *testing.T) {
 func TestPaceCollector(t *testing.T) {
 	t.Setenv("GOGC", "")
 	defer debug.SetGCPercent(100)
-	paceCollector()
+	paceCollector(new(atomic.Bool))
 	for range 3 {
 		debug.SetGCPercent(300)
 		for debug.SetGCPercent(300) == 300 { // until somebody else has changed it

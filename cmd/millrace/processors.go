@@ -3,7 +3,10 @@ package main
 import (
 	"os"
 	"runtime"
+	"sync/atomic"
 	"time"
+
+	"github.com/millrace/millrace/internal/resource"
 )
 
 // While any of a process's threads is awake, another one of Go's runtime looks every 20 µs what the others do, unless there is one processor, and each goroutine that
@@ -78,5 +81,16 @@ func paceProcessors() func(now time.Time, contended bool) {
 		if rests {
 			p.tick(now)
 		}
+	}
+}
+
+// tuneRuntime returns a node.Config.OnTick that adapts the number of processors and the collector to the node's load.
+func tuneRuntime() func(time.Time, *resource.Governor) {
+	var shared atomic.Bool
+	paceCollector(&shared)
+	setProcessors := paceProcessors()
+	return func(now time.Time, g *resource.Governor) {
+		shared.Store(g.BackgroundPart() < 1)
+		setProcessors(now, g.Contended())
 	}
 }

@@ -83,8 +83,7 @@ Flags override the file.`,
 		heap := cfg.Budget().Heap
 		debug.SetMemoryLimit(heap)
 		cfg.Env.OwnsProcess = true
-		paceCollector()
-		cfg.OnTick = paceProcessors()
+		cfg.OnTick = tuneRuntime()
 		// The collector runs when the heap has doubled, and delays records by some milliseconds each time. What a small node has doubles
 		// several times a second; with this beside it, which is never touched and so takes no memory, it has room for more garbage first.
 		ballast := make([]byte, min(heap/32, mostBallast))

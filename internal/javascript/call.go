@@ -79,8 +79,10 @@ func (l *lease) run(task *resource.Meter, f *Function, calls [][]byte, reply fun
 		p := l.worker
 		spare := context.AfterFunc(l.ctx, func() { p.cmd.Process.Kill() })
 		slow := time.AfterFunc(patience, func() {
-			if c := l.claim.Consumer; c != nil && c.Shared() && !p.lowered.Swap(true) {
-				lowerPriority(p.cmd.Process.Pid)
+			if c := l.claim.Consumer; c != nil && c.Shared() {
+				if c.NoteSlowWorker(); !p.lowered.Swap(true) {
+					lowerPriority(p.cmd.Process.Pid)
+				}
 			}
 		})
 		unwatch := func() {}

@@ -71,7 +71,7 @@ func (p *pool) acquire(task *resource.Meter, f *Function) (*lease, error) {
 		if c.Kind() == resource.View {
 			l.caller.view, l.urgent = c, l.claim.Class == resource.Live && !c.Busy()
 		}
-		if c.Shared() && !l.urgent {
+		if c.Shared() {
 			l.width = max(1, p.width-1)
 		}
 		if task.End() {

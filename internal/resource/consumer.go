@@ -47,8 +47,10 @@ type Consumer struct {
 	held, peak atomic.Int64 // bytes
 	cpu        atomic.Int64 // nanoseconds
 	debt       debt         // see Busy
+	doubtedAt  atomic.Int64 // when the last step ended that counted as a doubtfulStep
 	wasBusy    atomic.Int64 // when it last was; 0: never
 	catchesUp  atomic.Int64 // until when; see CatchUp
+	slowed     slowdown
 }
 
 // Start returns a new consumer in its role's group. The caller must call Close.

@@ -97,11 +97,14 @@ func (c *Consumer) charge(class Class, spent, now int64) {
 	t := c.tenant.Load()
 	c.cpu.Add(spent)
 	t.cpu.Add(spent)
-	limit := spent
-	if spent > int64(doubtfulStep) && t.hasLightWork(now) {
-		limit = int64(doubtfulStep)
+	switch {
+	case spent <= int64(doubtfulStep) || !t.hasLightWork(now):
+		c.debt.add(spent, spent, now)
+	case now-spent >= c.doubtedAt.Load(): // all tasks of the consumer see the same stall
+		c.doubtedAt.Store(now)
+		c.debt.add(spent, int64(doubtfulStep), now)
 	}
-	if c.debt.add(spent, limit, now); c.spec.Kind == Statement && c.cpu.Load() >= int64(lightStatement) {
+	if c.spec.Kind == Statement && c.cpu.Load() >= int64(lightStatement) {
 		t.statements.add(spent, spent, now)
 	}
 	if !c.busyAt(now) {
@@ -198,6 +201,7 @@ func (q *cpuQueue) dispatch(now int64) {
 	patience, shared := blockedAfter, q.gov.light.steady(now)
 	if shared {
 		patience *= 4 // a long step is more likely than a blocked task, and a second task beside it would delay the light work
+		q.pace.begin(now)
 	} else {
 		q.pace.lift()
 	}

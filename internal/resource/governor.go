@@ -26,6 +26,8 @@ type Config struct {
 	ProcessBytes int64 // the budget for the heap and the stores together
 	// WorkerBytes, if not nil, returns the memory of the node's worker processes. It is called often.
 	WorkerBytes func() int64
+	// IdleProcessors, if not nil, returns the average number of idle processors since its last call.
+	IdleProcessors func() float64
 }
 
 // Limits are the settings of a resource group on each node. A zero means the default weight, or no limit.

@@ -27,7 +27,7 @@ type Meter struct {
 	yield yield.Turn
 	skip  uint8 // calls of Step until the next Check
 	queue bool  // the next Check waits for a turn, however soon it comes
-	heavy bool  // the piece began as heavy work beside light work, so Step skips nothing
+	heavy bool  // the piece is heavy work beside light work, so Step skips nothing
 
 	last      int64 // up to when the time has been charged; 0 outside Begin and End
 	spent     int64 // in this piece of work, at least
@@ -118,6 +118,7 @@ func (m *Meter) Check() error {
 	m.seen.Store(now)
 	if g.cfg.Processors > 0 && c.busyAt(now) && (!m.hasTurn.Load() || now > m.turnEnds) {
 		m.takeTurn(now)
+		m.heavy = m.heavy || c.sharedAt(now)
 	}
 	m.yield.Check()
 	m.last = g.now()

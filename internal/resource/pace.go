@@ -1,6 +1,7 @@
 package resource
 
 import (
+	"cmp"
 	"math"
 	"sync/atomic"
 	"time"
@@ -75,17 +76,19 @@ func (c *Consumer) sharedAt(now int64) bool {
 const (
 	// probeInterval is how often a shared node measures how late a goroutine wakes, while busy consumers run.
 	probeInterval = 4 * time.Millisecond
-	// toleratedDelay is the lateness from which busy consumers get less time. It exceeds one time slice of the operating system.
-	toleratedDelay = 4500 * time.Microsecond
+	// toleratedDelay is the lateness from which busy consumers get less time. A replicated append meets that delay several times.
+	toleratedDelay = 3 * time.Millisecond
+	// idleReserve is how many of the idle processors heavy work does not get at first.
+	idleReserve = 0.75
 	// maxRest bounds the wait that one long step causes.
 	maxRest = 500 * time.Millisecond
 )
 
 // These are parts of all processors.
 const (
-	firstPace    = 0.5
+	firstPace    = 0.5  // at most
 	paceDecrease = 0.7  // a factor, for each late probe
-	paceIncrease = 0.1  // per second
+	paceIncrease = 0.3  // of the limit, per second, which balances about one late probe
 	leastPace    = 0.04 // for a group with the default weight
 	// leastSharingPace is for a role that has light work too, as in a cluster with only one role.
 	leastSharingPace = 0.1
@@ -99,38 +102,59 @@ const catchUpTime = 20 * time.Second
 // CatchUp exempts a view from the pace for a while. A light view is busy while it replays the input since its last checkpoint, and its readers wait.
 func (c *Consumer) CatchUp() { c.catchesUp.Store(c.gov.now() + int64(catchUpTime)) }
 
-// pace limits the CPU time that busy consumers use together on a shared node. It follows the delay that light work sees, by additive increase and
-// multiplicative decrease. That delay includes what the CPU queue cannot see: garbage collection, page faults and other processes.
+// pace limits the CPU time that busy consumers use together on a shared node. It follows the delay that light work sees: it rises slowly
+// and falls quickly. That delay includes what the CPU queue cannot see: garbage collection, page faults and other processes.
 type pace struct {
 	limit atomic.Uint64 // bits of a part of all processors; 0: the node is not shared
-	owed  atomic.Int64  // time that settle has yet to add to paid
+	// Claims whose least part is above the limit do not rest for the others, or they would not get that part.
+	usual, raised rest
+	slowed        slowdown
+	first         atomic.Uint64 // bits of the limit with which heavy work starts; 0: firstPace
+	probed        int64         // when observe last ran; guarded by the CPU queue's lock
+}
 
-	// The CPU queue's lock guards these.
-	paid   int64 // until when busy consumers must rest
-	probed int64 // when observe last ran
+// rest is the time for which some claims must wait.
+type rest struct {
+	owed  atomic.Int64 // that settle has yet to add to until
+	until int64        // guarded by the CPU queue's lock
 }
 
 func (p *pace) part() float64 { return math.Float64frombits(p.limit.Load()) }
 
 // observe adapts the pace to one measurement.
 func (p *pace) observe(now int64, late time.Duration) {
-	part := p.part()
+	part, elapsed := max(p.part(), leastPace), time.Duration(min(now-p.probed, int64(maxRest))).Seconds()
 	switch {
-	case part == 0:
-		part = firstPace
 	case late > toleratedDelay:
 		part = max(part*paceDecrease, leastPace)
 	default:
-		part = min(part+paceIncrease*time.Duration(min(now-p.probed, int64(maxRest))).Seconds(), 1)
+		part = min(part*(1+paceIncrease*elapsed), 1)
 	}
 	p.probed = now
 	p.limit.Store(math.Float64bits(part))
 }
 
+// begin sets the first limit if heavy work is only starting.
+func (p *pace) begin(now int64) {
+	if p.part() == 0 || now-p.probed > int64(maxRest) {
+		p.probed = now
+		p.limit.Store(cmp.Or(p.first.Load(), math.Float64bits(firstPace)))
+	}
+}
+
+// MeasureIdle derives the pace with which heavy work starts from the machine's idle processors. Otherwise light work would be delayed until the probes
+// have found the limit. One goroutine calls it about once a second.
+func (g *Governor) MeasureIdle() {
+	if g.cfg.IdleProcessors != nil && g.light.steady(g.now()) {
+		part := (g.cfg.IdleProcessors() - idleReserve) / float64(g.cfg.Processors)
+		g.cpu.pace.first.Store(math.Float64bits(min(max(part, leastPace), firstPace)))
+	}
+}
+
 // lift removes the limit.
 func (p *pace) lift() {
 	p.limit.Store(0)
-	p.paid = 0
+	p.usual.until, p.raised.until = 0, 0
 }
 
 // processors returns how many processors a claim may use. limited is false if it is exempt. A table is, because writes to it wait for its ticks.
@@ -148,22 +172,38 @@ func (p *pace) processors(a Claim, now int64) (n float64, limited bool) {
 	return part * float64(a.Consumer.gov.cfg.Processors), part < 1
 }
 
+// restOf returns the rest that applies to a claim that may use n processors.
+func (p *pace) restOf(a Claim, n float64) *rest {
+	if n > p.part()*float64(a.Consumer.gov.cfg.Processors) {
+		return &p.raised
+	}
+	return &p.usual
+}
+
 // admits reports whether a claim's task may start a turn beside a number of running ones.
 func (p *pace) admits(a Claim, running int, now int64) bool {
 	n, limited := p.processors(a, now)
-	return !limited || p.paid <= now && float64(running) < n || a.hasCredit()
+	return !limited || p.restOf(a, n).until <= now && float64(running) < n || a.hasCredit()
 }
 
 // charge counts CPU time of a busy consumer. It needs no lock.
 func (p *pace) charge(a Claim, spent, now int64) {
 	if n, limited := p.processors(a, now); limited {
-		p.owed.Add(int64(float64(spent) / n))
+		p.restOf(a, n).owed.Add(int64(float64(spent) / n))
+		part := n / float64(a.Consumer.gov.cfg.Processors)
+		a.Consumer.slowed.note(part, now)
+		p.slowed.note(part, now)
 	}
 }
 
 // settle turns the charges into rest. The work that they are for has taken about one turn of that time already.
 func (p *pace) settle(now int64) {
-	if owed := p.owed.Swap(0); owed > 0 {
-		p.paid = min(max(p.paid, now-int64(turnLength+probeInterval))+owed, now+int64(maxRest))
+	p.usual.settle(now)
+	p.raised.settle(now)
+}
+
+func (r *rest) settle(now int64) {
+	if owed := r.owed.Swap(0); owed > 0 {
+		r.until = min(max(r.until, now-int64(turnLength+probeInterval))+owed, now+int64(maxRest))
 	}
 }

@@ -25,6 +25,7 @@ type pacedRun struct {
 	lightID   uint64        // of the light view
 	handsOn   bool          // it reports only before each step, and is interrupted after it
 	calm      bool          // the light view is not delayed
+	rival     bool          // another role runs an endless statement, which gets half the time of live views
 }
 
 // processors returns how many the heavy work uses on average, after the pace has settled.
@@ -76,6 +77,9 @@ func (r pacedRun) processors(t *testing.T) (used float64) {
 				time.Sleep(20 * time.Millisecond)
 			}
 		}()
+		if r.rival {
+			go compute(g.Start(ctx, Spec{Kind: Statement, Role: bob}))
+		}
 		time.Sleep(10 * time.Second)
 		before := g.CPUByRole()[r.role]
 		time.Sleep(12 * time.Second)
@@ -125,6 +129,62 @@ func TestOneStallDoesNotMakeLightWorkBusy(t *testing.T) {
 	})
 }
 
+func TestStallCountsOnceForAllTasks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newGovernor(Config{Processors: 2}, Limits{})
+		keepLight(g, ann)
+		c := g.Start(t.Context(), Spec{Role: ann})
+		var all sync.WaitGroup
+		for range 3 {
+			all.Go(func() {
+				m := c.NewMeter(c)
+				m.Begin(Live)
+				time.Sleep(100 * time.Millisecond)
+				m.End()
+			})
+		}
+		if all.Wait(); c.Busy() {
+			t.Error("one stall has made the view busy")
+		}
+	})
+}
+
+func TestHeavyWorkStartsWithIdleProcessors(t *testing.T) {
+	for idle, want := range map[float64]struct{ processors, background float64 }{0.5: {0.08, 0.15}, 1.25: {0.5, 0.25}, 2: {1, 0.5}} {
+		synctest.Test(t, func(t *testing.T) {
+			g := newGovernor(Config{Processors: 2, IdleProcessors: func() float64 { return idle }}, Limits{})
+			keepLight(g, ann)
+			g.MeasureIdle()
+			heavy, light := g.Start(t.Context(), Spec{Kind: Statement, Role: bob}), g.Start(t.Context(), Spec{Role: ann})
+			go compute(heavy)
+			time.Sleep(100 * time.Millisecond)
+			before := heavy.Usage().CPU
+			time.Sleep(500 * time.Millisecond)
+			if got := 2 * (heavy.Usage().CPU - before).Seconds(); math.Abs(got/want.processors-1) > 0.3 {
+				t.Errorf("with %v idle processors, the heavy work used %.2f, want %v", idle, got, want.processors)
+			}
+			if got := g.BackgroundPart(); math.Abs(got/want.background-1) > 0.3 || heavy.BackgroundPart() != got || light.BackgroundPart() != 1 {
+				t.Errorf("with %v idle processors, the background parts are %.2f, %.2f and %.2f", idle, got, heavy.BackgroundPart(), light.BackgroundPart())
+			}
+			if time.Sleep(2 * backgroundLag); g.BackgroundPart() != 1 {
+				t.Error("background work is still slowed after the light work has ended")
+			}
+			heavy.Close()
+			time.Sleep(time.Second)
+		})
+	}
+}
+
+// compute keeps one task of a statement busy until it ends.
+func compute(c *Consumer) {
+	m := c.NewMeter(c)
+	m.Begin(AdHoc)
+	defer m.End()
+	for c.Err() == nil && m.Check() == nil {
+		time.Sleep(time.Millisecond)
+	}
+}
+
 // keepLight gives a role light work that counts as steady for the next half second.
 func keepLight(g *Governor, role uint64) {
 	m := g.Start(context.Background(), Spec{Role: role}).NewMeter(context.Background())
@@ -146,6 +206,7 @@ func TestPace(t *testing.T) {
 		"steps that hand on results":  {pacedRun{role: bob, class: AdHoc, lightRole: ann, handsOn: true}, 0.16},
 		"another role's live views":   {pacedRun{role: bob, class: Live, lightRole: ann}, 0.16},
 		"the same role's live views":  {pacedRun{role: ann, class: Live, lightRole: ann}, 2},
+		"the same beside a rival":     {pacedRun{role: ann, class: Live, lightRole: ann, rival: true}, 2 * 2.0 / 3},
 		"views and their own reads":   {pacedRun{role: ann, class: Backfill, view: true, lightRole: ann, reads: true}, 4},
 		"views and others' reads":     {pacedRun{role: bob, class: Live, view: true, lightRole: ann, reads: true}, 0.16},
 		"queries and their own reads": {pacedRun{role: ann, class: AdHoc, lightRole: ann, reads: true}, 0.4},

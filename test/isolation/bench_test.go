@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"runtime/debug"
 	"slices"
 	"strconv"
 	"strings"
@@ -79,6 +80,7 @@ var carelessWorkloads = []careless{
 
 // TestBesideCarelessWorkloads measures a well-behaved tenant beside each careless workload, and prints a Markdown table.
 func TestBesideCarelessWorkloads(t *testing.T) {
+	defer debug.SetGCPercent(debug.SetGCPercent(1000)) // the client's own collections would count as latency
 	for size := range strings.SplitSeq(*sizes, ",") {
 		count, err := strconv.Atoi(size)
 		if err != nil {

@@ -77,7 +77,7 @@ func (s *Shipper) sendShard(stream internalv1.Shipping_FetchServer, k Key, snap 
 				return fault.New(fault.Unavailable, "state replication: this node is stopping")
 			}
 		}
-		s.pay(now, len(m.Changes))
+		s.pay(now, len(m.Changes), 1)
 		for len(m.Changes) > s.cfg.ChunkBytes { // a single pair may be larger than any message
 			if err := stream.Send(&internalv1.FetchResponse{Changes: m.Changes[:s.cfg.ChunkBytes]}); err != nil {
 				return err

@@ -527,7 +527,7 @@ func (o *session) send(out *outShard, from, to Mark, p *internalv1.ShipPiece, ch
 	p.To, p.Origin, p.Floor = uint64(to.Tick), to.Origin, uint64(to.Floor)
 	out.there.Created, out.there.Tick, out.there.Origin, out.there.Floor = to.Created, to.Tick, to.Origin, max(out.there.Floor, to.Floor)
 	now := time.Now()
-	o.s.pay(now, len(changes))
+	o.s.pay(now, len(changes), out.shard.writer.target.BackgroundPart())
 	o.unacked += int64(len(changes))
 	for {
 		n := min(len(changes), o.s.cfg.ChunkBytes)

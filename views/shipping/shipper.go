@@ -322,13 +322,13 @@ func (s *Shipper) pause(now time.Time) time.Duration {
 // shipBurst is how much may be sent at once after a silence, in time at the full rate.
 const shipBurst = 50 * time.Millisecond
 
-// pay charges bytes that are being sent to the rate limit.
-func (s *Shipper) pay(now time.Time, bytes int) {
+// pay charges bytes that are being sent to a part of the rate limit.
+func (s *Shipper) pay(now time.Time, bytes int, part float64) {
 	s.paceMu.Lock()
 	defer s.paceMu.Unlock()
 	if least := now.Add(-shipBurst); s.paced.Before(least) {
 		s.paced = least
 	}
-	s.paced = s.paced.Add(time.Duration(float64(bytes) / float64(s.cfg.BytesPerSecond) * float64(time.Second)))
+	s.paced = s.paced.Add(time.Duration(float64(bytes) / part / float64(s.cfg.BytesPerSecond) * float64(time.Second)))
 	s.counts.sent.Add(int64(bytes))
 }

@@ -49,12 +49,13 @@ type pair struct {
 	done ids.Tick
 }
 
-func (p *pair) ClusterID() string  { return "test" }
-func (p *pair) ReplicaDurable()    {}
-func (p *pair) StoredBytes() int64 { return 50 }
-func (p *pair) Background() bool   { return false }
-func (p *pair) Failed() bool       { return false }
-func (p *pair) Fail(err error)     { p.t.Error(err) }
+func (p *pair) ClusterID() string       { return "test" }
+func (p *pair) ReplicaDurable()         {}
+func (p *pair) StoredBytes() int64      { return 50 }
+func (p *pair) Background() bool        { return false }
+func (p *pair) BackgroundPart() float64 { return 1 }
+func (p *pair) Failed() bool            { return false }
+func (p *pair) Fail(err error)          { p.t.Error(err) }
 
 func (p *pair) Lookup(Key) (v *graph.View, primary, ready bool) { return p.view, false, true }
 

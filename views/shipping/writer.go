@@ -15,6 +15,8 @@ type Target interface {
 	StoredBytes() int64
 	// Background reports whether the shard may be sent after the others, because it is in its backfill.
 	Background() bool
+	// BackgroundPart returns the part of Config.BytesPerSecond that the shard may use now, above 0 and up to 1.
+	BackgroundPart() float64
 	// TryPause acquires the target's lock and returns it for the caller to unlock, or returns nil if the target is busy. If flushed is true,
 	// the stored state is that of the tick done.
 	TryPause() (done ids.Tick, flushed bool, held sync.Locker)
