@@ -46,6 +46,8 @@ type Source struct {
 	Plan    *plan.Plan
 	// SwapTick returns the tick at which the view replaced another one, or 0. It may be nil.
 	SwapTick func(context.Context) (ids.Tick, error)
+	// Warning returns the value of WarningHeader, or "". It may be nil.
+	Warning func() string
 }
 
 // Writer writes the logs of the partitions whose primary is here.
@@ -118,7 +120,7 @@ func (w *Writer) Run(ctx context.Context) error {
 func (w *Writer) keep(ctx context.Context, at Place, from Source) {
 	said := ""
 	for ctx.Err() == nil {
-		f := &follower{Writer: w, at: at, rows: newRows(from), swapTick: from.SwapTick}
+		f := &follower{Writer: w, at: at, rows: newRows(from), swapTick: from.SwapTick, warning: from.Warning}
 		err := f.follow(ctx)
 		if err != nil && ctx.Err() == nil && !fault.Retryable(err) && err.Error() != said {
 			said = err.Error()

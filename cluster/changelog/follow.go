@@ -21,6 +21,8 @@ const (
 	// view's id: a view that took the place of another has the same log, but the rows that it had at a tick aren't those that the log has.
 	TickHeader = "tick"
 	LastHeader = "last"
+	// WarningHeader accompanies LastHeader while the view is incomplete.
+	WarningHeader = "warning"
 
 	// batchBytes is from what size on a tick's changes go on in another batch.
 	batchBytes = 512 << 10
@@ -36,6 +38,7 @@ type follower struct {
 	rows *rows
 
 	swapTick func(context.Context) (ids.Tick, error) // see Source
+	warning  func() string
 
 	next  ids.Offset // of the next batch
 	batch recordbatch.Builder
@@ -177,6 +180,11 @@ func (f *follower) add(ctx context.Context, last bool) error {
 		r.Headers.Add(TickHeader, strconv.AppendUint(nil, uint64(f.tick), 10))
 		if last && i == f.held.times-1 {
 			r.Headers.Add(LastHeader, []byte(f.viewID()))
+			if f.warning != nil {
+				if text := f.warning(); text != "" {
+					r.Headers.Add(WarningHeader, []byte(text))
+				}
+			}
 		}
 		f.batch.Add(&r)
 		if f.batch.Bytes() >= batchBytes {

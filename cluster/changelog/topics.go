@@ -38,6 +38,7 @@ func (t *Topics) Configure(c *catalogcache.Snapshot) {
 		source.SwapTick = func(ctx context.Context) (ids.Tick, error) {
 			return t.Applied.AgreedSwapTick(ctx, ids.StreamID(view.ID))
 		}
+		source.Warning = func() string { return t.Applied.Snapshot().IncompleteWarning(view.ID) }
 		for _, p := range c.State.Partitions[:c.ViewWidth(view.ID)] {
 			if ids.NodeID(p.Primary) == t.Self {
 				wanted[Place{Log: ids.StreamID(s.Stream.Id), View: ids.StreamID(view.ID), Partition: ids.PartitionID(p.Id)}] = source

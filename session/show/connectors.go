@@ -3,6 +3,7 @@ package show
 import (
 	"context"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/millrace/millrace/access"
@@ -69,12 +70,16 @@ func (ex *Executor) showSinks(ctx context.Context) (*result.Table, error) {
 	t, now := result.NewTable(sinksFields...), time.Now()
 	for _, x := range sinks {
 		st := x.Status
+		lastError := ex.auth.Redact(x.Reads, st.Error)
+		if warning := ex.catalog.Snapshot().IncompleteWarning(st.Object); warning != "" {
+			lastError = strings.TrimSuffix(warning+"; "+lastError, "; ")
+		}
 		var tick any
 		if st.Tick > 0 {
 			tick = int64(st.Tick)
 		}
 		t.Add(x.Name, x.By.Type, x.Reads, st.State, result.OrNull(x.Node), tick, timeOrNull(int64(st.Tick)), seconds(x.Behind(now)), int64(st.Rows), int64(st.Refused), int64(st.HeldBytes),
-			int64(st.Retries), result.OrNull(ex.auth.Redact(x.Reads, st.Error)), timeOrNull(st.ErrorUs))
+			int64(st.Retries), result.OrNull(lastError), timeOrNull(st.ErrorUs))
 	}
 	return t, nil
 }
