@@ -363,7 +363,7 @@ func (a *application) restartView(c *internalv1.RestartView) error {
 		return err
 	}
 	def := proto.CloneOf(a.st.Views[at])
-	def.CreatedTick, def.Incomplete = a.cmd.Tick, ""
+	def.CreatedTick, def.Incomplete, def.AsideKeys = a.cmd.Tick, "", nil
 	a.st.Views = slices.Clone(a.st.Views)
 	a.st.Views[at] = def
 	a.changed = true

@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"cmp"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
@@ -11,6 +12,9 @@ import (
 
 // maxPauseReason bounds ViewPause.Reason and ViewDef.Incomplete, in bytes.
 const maxPauseReason = 2048
+
+// MaxAsideKeys bounds ViewDef.AsideKeys.
+const MaxAsideKeys = 16
 
 // MayPause reports whether a view can be paused for a limit. Writers depend on a table, and a replacement that exceeds a limit is abandoned instead.
 func MayPause(st *internalv1.ClusterState, def *internalv1.ViewDef) bool {
@@ -44,16 +48,14 @@ func (a *application) controlView(c *internalv1.ControlView) error {
 	case *internalv1.ControlView_Recompute:
 		if was.Pause != nil && a.cmd.Tick > was.CreatedTick {
 			def := a.reloadView(at)
-			def.Pause, def.Incomplete, def.CreatedTick, def.Recomputations = nil, "", a.cmd.Tick, was.Recomputations+1
+			def.Pause, def.Incomplete, def.AsideKeys, def.CreatedTick, def.Recomputations = nil, "", nil, a.cmd.Tick, was.Recomputations+1
 		}
 	case *internalv1.ControlView_Release:
 		if was.Pause != nil && !was.Pause.Released {
 			a.reloadView(at).Pause.Released = true
 		}
 	case *internalv1.ControlView_SetAside:
-		if was.Incomplete == "" && action.SetAside != "" {
-			a.reloadView(at).Incomplete = cutReason(action.SetAside)
-		}
+		a.setAside(at, c)
 	case *internalv1.ControlView_ResourceGroup:
 		if err := a.checkResourceGroup(action.ResourceGroup); err != nil {
 			return err
@@ -91,6 +93,26 @@ func (a *application) pauseView(at int, pause *internalv1.ViewPause) error {
 		def.Recomputations = 0
 	}
 	return nil
+}
+
+// setAside marks a view as incomplete, and records the command's key if it has one.
+func (a *application) setAside(at int, c *internalv1.ControlView) {
+	was := a.st.Views[at]
+	if c.GetSetAside() == "" || c.Key == nil && was.Incomplete != "" || c.Key != nil && !MaySetAside(a.st, was, c.Key, c.Epoch) {
+		return
+	}
+	def := a.reloadView(at)
+	if def.Incomplete = cmp.Or(def.Incomplete, cutReason(c.GetSetAside())); c.Key != nil {
+		key := proto.CloneOf(c.Key)
+		key.RecordedTick = a.cmd.Tick
+		def.AsideKeys = append(def.AsideKeys, key)
+	}
+}
+
+// MaySetAside reports whether a view can continue without a key that has failed in an epoch. The primary of a later epoch may have computed the tick
+// with the key.
+func MaySetAside(st *internalv1.ClusterState, def *internalv1.ViewDef, key *internalv1.AsideKey, epoch uint64) bool {
+	return MayPause(st, def) && len(def.AsideKeys) < MaxAsideKeys && int(key.Partition) < len(st.Partitions) && st.Partitions[key.Partition].Epoch == epoch
 }
 
 // reloadView is editView for a change after which the nodes load the view again.

@@ -47,6 +47,23 @@ func TestStaleDecisionsAreIgnored(t *testing.T) {
 	a.refused(sqlInUse, commandOf(resume()))
 }
 
+func TestAsideKeysAreFencedAndBounded(t *testing.T) {
+	a, id := stateWithView(t)
+	setAside := func(epoch uint64) *internalv1.ViewDef {
+		a.ok(0, commandOf(&internalv1.ControlView{Id: id, Key: &internalv1.AsideKey{}, Epoch: epoch, Action: &internalv1.ControlView_SetAside{SetAside: "too large"}}))
+		return a.st.Views[0]
+	}
+	a.st.Partitions = []*internalv1.PartitionConfig{{Epoch: 2}}
+	if def := setAside(1); def.Incomplete != "" || len(def.AsideKeys) > 0 {
+		t.Errorf("a former primary has set a key aside: %v", def)
+	}
+	for i := 1; i <= MaxAsideKeys+1; i++ {
+		if def := setAside(2); def.Incomplete == "" || len(def.AsideKeys) != min(i, MaxAsideKeys) {
+			t.Fatalf("after %d keys: %v", i, def)
+		}
+	}
+}
+
 func TestResourceGroups(t *testing.T) {
 	a, id := stateWithView(t)
 	const create, alter, drop = internalv1.ChangeResourceGroup_ACTION_CREATE, internalv1.ChangeResourceGroup_ACTION_ALTER, internalv1.ChangeResourceGroup_ACTION_DROP

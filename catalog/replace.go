@@ -61,7 +61,7 @@ func (a *application) addReplacement(def *internalv1.ViewDef, old, group uint64)
 	def.Id, def.CreatedTick, def.Replaces, def.ReplacementGroup = a.st.NextObjectId, a.cmd.Tick, old, group
 	was := a.st.Views[a.view(old)]
 	def.Indexes, def.ResourceGroup = keptIndexes(was, def), was.ResourceGroup
-	def.Pause, def.Run, def.Recomputations, def.Incomplete = nil, 0, 0, ""
+	def.Pause, def.Run, def.Recomputations, def.Incomplete, def.AsideKeys = nil, 0, 0, "", nil
 	def.KeylessPartition = was.KeylessPartition % uint32(ViewWidth(a.st, def))
 	a.st.NextObjectId++
 	a.st.Views = append(slices.Clip(a.st.Views), def)

@@ -72,6 +72,10 @@ func (f *Fragment) add(b *operator.Builder) error {
 		if m, ok := op.(operator.MultiInput); ok {
 			to = m.Port(n)
 		}
+		if k, ok := op.(operator.Keyed); ok && b.Env.Keys != nil && len(k.KeyColumns(n)) > 0 {
+			from := &f.links[in]
+			f.gates = append(f.gates, keyGate{op: b.Index, clause: operator.Clause(b.Op.Kind), in: from, reader: len(from.Readers()), cols: k.KeyColumns(n), errs: f.errs})
+		}
 		f.links[in].Connect(to)
 	}
 	if due, ok := op.(operator.WatermarkDriven); ok && b.Op.ByTick {

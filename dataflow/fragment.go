@@ -40,6 +40,7 @@ type Fragment struct {
 	chunk record.Delta
 	due   []operator.WatermarkDriven
 	times []operator.ClockDriven
+	gates []keyGate // for the inputs of keyed operators, with Env.Keys
 
 	spilling spill.Pool
 	ended    []bool // by operator, whether EndEarly has ended its tick; may be nil

@@ -253,6 +253,7 @@ func (n *Node) newRuntime(failed chan<- struct{}) (*views.Runtime, error) {
 		},
 		Restart: n.restartView, AvroSource: n.avro.Request, Valid: n.valid.Add, Readable: n.metrics.Readable,
 		Chores: &n.chores, OnReplicaNeeds: n.coord.NeedsChanged,
+		NewestTick: func() ids.Tick { tick, _ := n.coord.LastTick(); return tick },
 	})
 }
 

@@ -103,28 +103,44 @@ func joinAppends(op *Op) bool {
 func (p *Plan) AppendOnly() []bool {
 	out := make([]bool, len(p.Stages))
 	for i := range p.Stages {
-		ops := p.Stages[i].Ops
-		appends := make([]bool, len(ops))
-		for k := range ops {
-			op := &ops[k]
-			inputs := op.Inputs
-			appends[k] = kinds[op.Kind].appends.of(op)
-			switch {
-			case op.Kind == OpInput:
-				appends[k] = op.Input != nil && op.Input.Stage >= 0 && op.Input.Stage < i && out[op.Input.Stage]
-			case op.Kind == OpTemporalJoin && op.TemporalJoin != nil && op.TemporalJoin.Appended && len(inputs) == 2:
-				inputs = inputs[:1] // whatever happens on the right: no row is taken back
-			}
-			for _, in := range inputs {
-				appends[k] = appends[k] && in >= 0 && in < k && appends[in]
-			}
-		}
-		out[i] = len(ops) > 0 && appends[len(ops)-1]
+		appends := p.appendingOps(i, out)
+		out[i] = len(appends) > 0 && appends[len(appends)-1]
 	}
 	if p.Retention > 0 && len(out) > 0 {
 		out[len(out)-1] = !p.RetainsChanges()
 	}
 	return out
+}
+
+// appendingOps reports for each operator of stage i whether it retracts no rows, given the same for the earlier stages.
+func (p *Plan) appendingOps(i int, stages []bool) []bool {
+	ops := p.Stages[i].Ops
+	appends := make([]bool, len(ops))
+	for k := range ops {
+		op := &ops[k]
+		inputs := op.Inputs
+		appends[k] = kinds[op.Kind].appends.of(op)
+		switch {
+		case op.Kind == OpInput:
+			appends[k] = op.Input != nil && op.Input.Stage >= 0 && op.Input.Stage < i && stages[op.Input.Stage]
+		case op.Kind == OpTemporalJoin && op.TemporalJoin != nil && op.TemporalJoin.Appended && len(inputs) == 2:
+			inputs = inputs[:1] // whatever happens on the right: no row is taken back
+		}
+		for _, in := range inputs {
+			appends[k] = appends[k] && in >= 0 && in < k && appends[in]
+		}
+	}
+	return appends
+}
+
+// ReadsOnlyAppends reports whether no input row of an operator is ever retracted.
+func (p *Plan) ReadsOnlyAppends(stage, index int) bool {
+	op := &p.Stages[stage].Ops[index]
+	if op.Aggregate != nil { // its input may be partial aggregates, which can stand for retractions
+		return op.Aggregate.AppendOnly
+	}
+	appends := p.appendingOps(stage, p.AppendOnly())
+	return !slices.ContainsFunc(op.Inputs, func(in int) bool { return !appends[in] })
 }
 
 // DependsOnHistory reports whether the output can depend on when or in which order the input rows arrived, or on rows that were retracted since.

@@ -187,6 +187,8 @@ type Deps struct {
 	AvroSource formats.AvroSource
 	// Valid, if not nil, is notified of offsets of a stream's own log, from up to to, whose records have all been decoded. It must not block.
 	Valid func(p ids.PartitionID, stream ids.StreamID, from, to ids.Offset)
+	// NewestTick, if not nil, returns the newest tick that this node has received, or 0.
+	NewestTick func() ids.Tick
 	// Tracer may be nil.
 	Tracer Tracer
 	// Readable, if not nil, hears how old a tick with new rows of a view was when it could be read in all partitions here. It is called for

@@ -163,9 +163,10 @@ type Failure struct {
 	Since       time.Time
 	Tick        ids.Tick // that could not be computed
 	MemoryLimit int64
+	LargeKey    *LargeKey // may be nil
 }
 
-// SetsAside reports whether the view could continue without a key.
+// SetsAside reports whether MATCH_RECOGNIZE could continue without a key.
 func (f Failure) SetsAside() bool {
 	return f.Def.Incomplete == "" && fault.HasReason(f.Err, operator.ReasonKeyLimit)
 }
@@ -176,7 +177,7 @@ func (rt *Runtime) Failures() (out []Failure) {
 		if f := v.failed.Load(); f != nil && v.pause.def == nil {
 			tick := cmp.Or(ids.Tick(v.failedTick.Load()), rt.closed.Highest())
 			tick += (progress.TickStep - tick%progress.TickStep) % progress.TickStep // a sub-tick belongs to the commit that follows it
-			out = append(out, Failure{Def: v.Def, Err: f.err, Since: f.at, Tick: tick, MemoryLimit: v.usage.MemoryLimit()})
+			out = append(out, Failure{Def: v.Def, Err: f.err, Since: f.at, Tick: tick, MemoryLimit: v.usage.MemoryLimit(), LargeKey: v.largeKey.Load()})
 		}
 	}
 	return out
@@ -202,7 +203,18 @@ func (rt *Runtime) MayBeCorrected(id ids.StreamID, tick ids.Tick) bool {
 	for _, l := range rt.tablesBelow(v) {
 		rt.closed.EachWithData(l.StoredIn(), rt.all.Load().primaries, func(_ int, _, last ids.Tick) { changed = changed || last > tick })
 	}
-	return changed && !rt.restartLoses(v.View) && !rt.historyMatters(v)
+	return changed && rt.mayRecompute(v)
+}
+
+// MayRecompute reports whether computing a view again from the start loses nothing.
+func (rt *Runtime) MayRecompute(id ids.StreamID) bool {
+	rt.mu.Lock()
+	defer rt.mu.Unlock()
+	return rt.views[id] != nil && rt.mayRecompute(rt.views[id])
+}
+
+func (rt *Runtime) mayRecompute(v *view) bool {
+	return !rt.restartLoses(v.View) && !rt.historyMatters(v)
 }
 
 // tablesBelow returns the logs of the tables that a view reads, also through other views. The caller holds mu.

@@ -40,13 +40,14 @@ const (
 // order of the events that they report.
 type Runtime struct {
 	// immutable; see Deps
-	cfg      Config
-	store    Store
-	logs     source.LogReader
-	log      *slog.Logger
-	tracer   Tracer
-	readable func(view ids.StreamID, age time.Duration)
-	chores   *chores.Clock
+	cfg        Config
+	store      Store
+	logs       source.LogReader
+	log        *slog.Logger
+	tracer     Tracer
+	newestTick func() ids.Tick
+	readable   func(view ids.StreamID, age time.Duration)
+	chores     *chores.Clock
 
 	onFailure  func()
 	quarantine Quarantine
@@ -127,7 +128,7 @@ func New(cfg Config, d Deps) (*Runtime, error) {
 	}
 	rt := &Runtime{
 		onFailure: d.OnFailure, quarantine: d.Quarantine,
-		cfg: cfg, store: d.Store, logs: d.Logs, log: d.Logger.With("part", "stage"), tracer: d.Tracer, readable: d.Readable, chores: d.Chores,
+		cfg: cfg, store: d.Store, logs: d.Logs, log: d.Logger.With("part", "stage"), tracer: d.Tracer, readable: d.Readable, newestTick: d.NewestTick, chores: d.Chores,
 		views: map[ids.StreamID]*view{}, sources: map[sourceKey]*source.Source{}, targets: map[targetKey]*target{}, stored: map[ids.PartitionID]bool{},
 
 		closed:     closedticks.NewTracker(),

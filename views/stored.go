@@ -72,8 +72,8 @@ const newViewAge = 3 * time.Second
 // loadTarget makes a target from what the state store has of it; from nothing, if it has nothing.
 func loadTarget(rt *Runtime, v *view, plan *graph.Target, p ids.PartitionID) (*target, error) {
 	sources := len(plan.Inflows(p))
-	t := &target{rt: rt, view: v, plan: plan, p: p, since: time.Now()}
-	if t.since.Sub(time.UnixMicro(int64(v.Created))) > newViewAge { // after a restart, a failover, a move or a pause
+	t := &target{rt: rt, view: v, plan: plan, p: p, since: time.Now(), firstNew: rt.openTick()}
+	if t.since.Sub(time.UnixMicro(int64(max(v.Created, v.lastSetAside())))) > newViewAge { // after a restart, a failover, a move or a pause
 		v.usage.CatchUp()
 	}
 	t.Join(&v.tasks, true)

@@ -27,13 +27,14 @@ type target struct {
 	scheduler.TaskState
 
 	// immutable once its group is made
-	rt     *Runtime
-	view   *view
-	plan   *graph.Target
-	p      ids.PartitionID
-	group  *group
-	loaded progress.Cut // stored positions that it began with
-	since  time.Time    // when it was loaded
+	rt       *Runtime
+	view     *view
+	plan     *graph.Target
+	p        ids.PartitionID
+	group    *group
+	loaded   progress.Cut // stored positions that it began with
+	since    time.Time    // when it was loaded
+	firstNew ids.Tick     // the open tick at that time
 
 	// Immutable too, of a target that lacked state before; see heldTarget.
 	lost       []lostInput
@@ -66,15 +67,16 @@ type target struct {
 	positions storedCut
 
 	// guarded by mu as well: what the runtime was told, so that its sums stay right
-	accounted int            // dirty bytes
-	counted   int            // bytes of state in memory
-	warm      bool           // counted among the targets that have a cache
-	scratch   int64          // bytes that the operators keep to work in
-	pushed    int64          // see workBytes, of the rows of the tick so far
-	account   memory.Account // what the operators hold of it
-	tick      ids.Tick       // that the operators are working on; 0: none
-	largest   int64          // the same of the rows in and out of a tick, since the fragment was made
-	worked    time.Time      // last
+	accounted int               // dirty bytes
+	counted   int               // bytes of state in memory
+	warm      bool              // counted among the targets that have a cache
+	scratch   int64             // bytes that the operators keep to work in
+	pushed    int64             // see workBytes, of the rows of the tick so far
+	account   memory.Account    // what the operators hold of it
+	keys      operator.KeyUsage // the same by key
+	tick      ids.Tick          // that the operators are working on; 0: none
+	largest   int64             // the same of the rows in and out of a tick, since the fragment was made
+	worked    time.Time         // last
 
 	// for who can't wait for mu
 	bulk      atomic.Bool                      // still in the history
@@ -241,7 +243,7 @@ func (t *target) prepare() error {
 	number := (t.p + width - t.view.Keyless) % width
 	var err error
 	t.frag, err = dataflow.New(t.plan.Ops, operator.Env{Mode: dataflow.Live, State: t.data.State(), Partition: number, AppendOnly: t.plan.AppendOnly, Room: t.rt.memory.Buffers(), Watch: t.watchOps,
-		Withhold: t.rt.upgraded.Load(), Meter: t.account.Meter, PartBytes: t.view.usage.PartBytes(), SetAside: t.view.Def.Incomplete != ""})
+		Withhold: t.rt.upgraded.Load(), Meter: t.account.Meter, PartBytes: t.view.usage.PartBytes(), SetAside: t.view.Def.Incomplete != "", Keys: &t.keys})
 	return err
 }
 
@@ -259,6 +261,7 @@ func (t *target) watch(more int64) error {
 		return fault.New(fault.Canceled, "partition %d of view %q has stopped on this node", t.p, t.view.Name)
 	}
 	t.account.AwaitTurn(&t.hurry)
+	t.keys.Grow(more)
 	return t.account.Grow(more)
 }
 
@@ -272,7 +275,7 @@ func (t *target) watchState(more int64) error {
 
 // beginWork starts the operators' work on a tick. mu is held from here until endWork.
 func (t *target) beginWork(tick ids.Tick) {
-	t.tick = tick
+	t.tick, t.keys = tick, operator.KeyUsage{}
 	t.account.Begin(tick <= t.view.Created)
 }
 
@@ -281,6 +284,7 @@ func (t *target) endWork(err error) {
 	t.account.End()
 	if err != nil && !errors.Is(err, fault.Of(fault.Canceled)) {
 		t.view.failedTick.CompareAndSwap(0, uint64(t.tick))
+		t.blameKey(err)
 	}
 	if t.tick = 0; t.partial == 0 {
 		t.account.Free()
@@ -290,6 +294,7 @@ func (t *target) endWork(err error) {
 
 // push gives the operators the items' rows and their senders their credit back.
 func (t *target) push(items []item) error {
+	t.applyAsideKeys()
 	t.frag.Expect(itemRows(items))
 	view, _ := t.rt.ranges.Get().(*record.Delta)
 	if view == nil {

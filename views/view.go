@@ -34,6 +34,7 @@ type view struct {
 
 	failed     atomic.Pointer[failure] // why it stopped on this node
 	failedTick atomic.Uint64           // the tick that it could not compute, if that is known
+	largeKey   atomic.Pointer[LargeKey]
 	indexes    atomic.Pointer[[]store.Index]
 	restarting atomic.Bool // somebody was asked to let it begin anew
 

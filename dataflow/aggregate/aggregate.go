@@ -29,6 +29,7 @@ type Operator struct {
 	aggs     []plan.Agg
 	out      *operator.Link
 	errs     *kernel.Faults
+	usage    *operator.KeyUsage
 	state    opstate.State
 	table    *batch.GroupTable
 	rows     []int64
@@ -95,6 +96,14 @@ func (a *Operator) NextDue() (int64, bool) {
 		return a.variant.NextDue()
 	}
 	return operator.NoWatermark, a.global && !a.started
+}
+
+// KeyColumns implements operator.Keyed.
+func (a *Operator) KeyColumns(int) (cols []int) {
+	for _, k := range a.keyOrder {
+		cols = append(cols, a.keys[k])
+	}
+	return cols
 }
 
 // Push implements operator.Port.
@@ -488,7 +497,12 @@ func (a *Operator) flushGroups(n int) error {
 				continue
 			}
 			a.key = append(a.key[:0], a.stored[at]...)
-			if err := a.flushGroup(s, n); err != nil {
+			a.usage.Begin()
+			err := a.flushGroup(s, n)
+			if a.usage.End() {
+				a.usage.Name(a.index, a.stored[at][1:])
+			}
+			if err != nil {
 				return err
 			}
 			if err := a.flushBuf(); err != nil {

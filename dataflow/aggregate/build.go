@@ -16,7 +16,7 @@ import (
 func New(b *operator.Builder) (*Operator, error) {
 	p := b.Op.Aggregate
 	a := &Operator{
-		index: b.Index, phase: p.Phase, keys: p.Keys, aggs: p.Aggs, out: b.Out, errs: b.Faults, state: b.Env.State,
+		index: b.Index, usage: b.Env.Keys, phase: p.Phase, keys: p.Keys, aggs: p.Aggs, out: b.Out, errs: b.Faults, state: b.Env.State,
 		keep: b.Persistent, own: record.NewDelta(b.Out.Schema, 0), size: batch.NewChunkSize(b.Out.Schema),
 	}
 	a.buf = a.own

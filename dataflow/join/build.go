@@ -17,7 +17,7 @@ import (
 func New(b *operator.Builder) (*Operator, error) {
 	p := b.Op.Join
 	j := &Operator{
-		index: b.Index, keep: b.Persistent, state: b.Env.State, out: b.Out, passed: timeindex.LastExpiredBucket(operator.NoWatermark),
+		index: b.Index, usage: b.Env.Keys, keep: b.Persistent, state: b.Env.State, out: b.Out, passed: timeindex.LastExpiredBucket(operator.NoWatermark),
 		limit: maxSegment, hashed: maxHashed, pairs: true, matched: p.Kind == plan.JoinSemi,
 	}
 	j.appender, _ = b.Env.State.(opstate.Appender)

@@ -27,6 +27,7 @@ type Operator struct {
 	state    opstate.State
 	appender opstate.Appender // state, if it is one
 	out      *operator.Link
+	usage    *operator.KeyUsage
 	sides    [2]joinSide
 	limit    int  // see maxSegment
 	hashed   int  // see maxHashed
@@ -139,6 +140,9 @@ type segRef struct {
 
 // Port implements operator.MultiInput.
 func (j *Operator) Port(i int) operator.Port { return &joinPort{j, &j.sides[i]} }
+
+// KeyColumns implements operator.Keyed.
+func (j *Operator) KeyColumns(input int) []int { return j.sides[input].keys }
 
 // Push implements operator.Port.
 func (j *Operator) Push(*record.Delta) error {
@@ -273,7 +277,13 @@ func (j *Operator) join() error {
 // probeAll joins the rows of all keys of the tick.
 func (j *Operator) probeAll() error {
 	for slot := range j.table.Len() {
-		if err := j.probe(slot); err != nil {
+		j.usage.Begin()
+		err := j.probe(slot)
+		if j.usage.End() {
+			j.keyOf(slot, 0)
+			j.usage.Name(j.index, j.key[2:])
+		}
+		if err != nil {
 			return err
 		}
 	}

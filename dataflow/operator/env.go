@@ -36,8 +36,10 @@ type Env struct {
 	Meter func() *resource.Meter
 	// PartBytes, if not 0, lowers the size of the function results at which a filter or projection takes fewer rows at a time.
 	PartBytes int
-	// SetAside lets keyed operators continue without a key that exceeds a limit. Otherwise they fail with ReasonKeyLimit.
+	// SetAside lets MATCH_RECOGNIZE continue without a key that exceeds one of its limits. Otherwise it fails with ReasonKeyLimit.
 	SetAside bool
+	// Keys, if set, is notified of the key that a Keyed operator is processing.
+	Keys *KeyUsage
 	// Room is an optional pool for the variable-length values of a tick.
 	Room *buffer.Pool
 	// System resolves the functions of plan.ExprSystem. It may be nil.
@@ -59,7 +61,7 @@ func (e *Env) Statement() expr.Statement { return expr.Statement{Now: e.NowTick,
 
 // NestedEnv returns the environment of a fragment that an operator runs as a part of itself.
 func NestedEnv(env Env, state opstate.State) Env {
-	env.State, env.AppendOnly, env.Spill, env.Pass, env.PassAfter = state, false, nil, nil, 0
+	env.State, env.AppendOnly, env.Spill, env.Pass, env.PassAfter, env.Keys = state, false, nil, nil, 0, nil
 	return env
 }
 

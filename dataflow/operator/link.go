@@ -91,6 +91,13 @@ var keepers = map[plan.OpKind]string{
 // Connect adds a reader.
 func (l *Link) Connect(to Port) { l.to = append(l.to, to) }
 
+// Intercept replaces the reader at a position in Readers, and returns the previous one.
+func (l *Link) Intercept(reader int, by Port) Port {
+	was := l.to[reader]
+	l.to[reader] = by
+	return was
+}
+
 // Count adds to Rows the rows that the operator has produced without calling Emit.
 func (l *Link) Count(rows uint64) { l.rows += rows }
 

@@ -2,10 +2,8 @@ package pattern
 
 import (
 	"fmt"
-	"strings"
 
-	"github.com/millrace/millrace/dataflow/expr/kernel"
-	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/dataflow/operator"
 )
 
 // A key that exceeds a limit is set aside permanently. Restarting its search later could report a match that begins within one that was lost.
@@ -38,11 +36,7 @@ func (m *matcher) leaveOut(rows []int32) error {
 	if len(rows) > 0 {
 		in, last := &m.pending.Rows, int(rows[len(rows)-1])
 		m.advanceTo(in.Cols[m.time].Ints[last])
-		values := make([]string, len(m.plan.Keys))
-		for i, c := range m.plan.Keys {
-			values[i] = kernel.Abbreviate(record.AppendJSON(nil, &in.Cols[c], last))
-		}
-		key := strings.ToValidUTF8(strings.Join(values, ", "), "")
+		key := operator.KeyText(in, m.plan.Keys, last)
 		m.errs.LeaveOut(fmt.Errorf("MATCH_RECOGNIZE has set the key (%s) aside, because its partial matches exceeded a limit", key), int64(len(rows)))
 	}
 	return m.save()

@@ -30,6 +30,7 @@ type window struct {
 	all      bool                                                   // a function needs all rows of a partition
 	instead  func(p *placedRows, from, to int, out []record.Column) // of funcs, if set
 	out      *operator.Link
+	usage    *operator.KeyUsage
 	keep     bool
 	merge    *batch.Consolidator
 	rows     *record.Delta // the tick's changes
@@ -105,7 +106,7 @@ func New(b *operator.Builder) (operator.Operator, error) {
 // makeWindow returns a window without functions.
 func makeWindow(b *operator.Builder, keys []int, order []plan.SortKey) *window {
 	w := &window{
-		index: b.Index, state: b.Env.State,
+		index: b.Index, state: b.Env.State, usage: b.Env.Keys,
 		keyOrder: slices.Clone(keys), order: order, out: b.Out, keep: b.Persistent, tree: rowtree.New(b.Env.State, b.Index),
 		merge: batch.NewConsolidator(b.In.Schema, true), rows: record.NewDelta(b.In.Schema, 0), emitted: record.NewDelta(b.Out.Schema, 0),
 	}
@@ -132,6 +133,9 @@ func (w *window) Push(in *record.Delta) error {
 	}
 	return w.merge.Add(in)
 }
+
+// KeyColumns implements operator.Keyed.
+func (w *window) KeyColumns(int) []int { return w.keyOrder }
 
 // placeBytes is about the memory that EndTick needs for each copy of a row.
 const placeBytes = 48
@@ -184,7 +188,12 @@ func (w *window) apply(horizon int64) error {
 		for hi < len(w.changes) && bytes.Equal(prefix, w.changes[hi].Bytes[:w.changes[hi].PartitionEnd]) {
 			hi++
 		}
-		if err := w.change(prefix, w.changes[lo:hi]); err != nil {
+		w.usage.Begin()
+		err := w.change(prefix, w.changes[lo:hi])
+		if w.usage.End() {
+			w.usage.Name(w.index, prefix)
+		}
+		if err != nil {
 			return err
 		}
 		if w.trim != nil {

@@ -8254,6 +8254,9 @@ type ControlView struct {
 	Run         *uint64 `protobuf:"varint,2,opt,name=run,proto3,oneof" json:"run,omitempty"`
 	CreatedTick uint64  `protobuf:"varint,3,opt,name=created_tick,json=createdTick,proto3" json:"created_tick,omitempty"`
 	Name        string  `protobuf:"bytes,10,opt,name=name,proto3" json:"name,omitempty"` // for the audit log
+	// With set_aside, a key to add to ViewDef.aside_keys. The command has no effect unless the key's partition still has the epoch.
+	Key   *AsideKey `protobuf:"bytes,11,opt,name=key,proto3" json:"key,omitempty"`
+	Epoch uint64    `protobuf:"varint,12,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	// Types that are valid to be assigned to Action:
 	//
 	//	*ControlView_Pause
@@ -8323,6 +8326,20 @@ func (x *ControlView) GetName() string {
 		return x.Name
 	}
 	return ""
+}
+
+func (x *ControlView) GetKey() *AsideKey {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *ControlView) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
 }
 
 func (x *ControlView) GetAction() isControlView_Action {
@@ -9435,13 +9452,15 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"generation\x18\a \x01(\x04R\n" +
 	"generation\x12\x16\n" +
 	"\x06sealed\x18\b \x01(\bR\x06sealed\x12\x14\n" +
-	"\x05build\x18\t \x01(\tR\x05build\"\xd4\x02\n" +
+	"\x05build\x18\t \x01(\tR\x05build\"\x9c\x03\n" +
 	"\vControlView\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x15\n" +
 	"\x03run\x18\x02 \x01(\x04H\x01R\x03run\x88\x01\x01\x12!\n" +
 	"\fcreated_tick\x18\x03 \x01(\x04R\vcreatedTick\x12\x12\n" +
 	"\x04name\x18\n" +
-	" \x01(\tR\x04name\x127\n" +
+	" \x01(\tR\x04name\x120\n" +
+	"\x03key\x18\v \x01(\v2\x1e.millrace.internal.v1.AsideKeyR\x03key\x12\x14\n" +
+	"\x05epoch\x18\f \x01(\x04R\x05epoch\x127\n" +
 	"\x05pause\x18\x04 \x01(\v2\x1f.millrace.internal.v1.ViewPauseH\x00R\x05pause\x12\x18\n" +
 	"\x06resume\x18\x05 \x01(\bH\x00R\x06resume\x12\x1e\n" +
 	"\trecompute\x18\x06 \x01(\bH\x00R\trecompute\x12\x1a\n" +
@@ -9681,10 +9700,11 @@ var file_millrace_internal_v1_control_proto_goTypes = []any{
 	(*SecretDef)(nil),                // 159: millrace.internal.v1.SecretDef
 	(*ConnectionDef)(nil),            // 160: millrace.internal.v1.ConnectionDef
 	(*SinkDef)(nil),                  // 161: millrace.internal.v1.SinkDef
-	(*ViewPause)(nil),                // 162: millrace.internal.v1.ViewPause
-	(*QueueDef)(nil),                 // 163: millrace.internal.v1.QueueDef
-	(*QueueOptions)(nil),             // 164: millrace.internal.v1.QueueOptions
-	(*ExpiredRows)(nil),              // 165: millrace.internal.v1.ExpiredRows
+	(*AsideKey)(nil),                 // 162: millrace.internal.v1.AsideKey
+	(*ViewPause)(nil),                // 163: millrace.internal.v1.ViewPause
+	(*QueueDef)(nil),                 // 164: millrace.internal.v1.QueueDef
+	(*QueueOptions)(nil),             // 165: millrace.internal.v1.QueueOptions
+	(*ExpiredRows)(nil),              // 166: millrace.internal.v1.ExpiredRows
 }
 var file_millrace_internal_v1_control_proto_depIdxs = []int32{
 	121, // 0: millrace.internal.v1.Command.origin:type_name -> millrace.internal.v1.Origin
@@ -9857,35 +9877,36 @@ var file_millrace_internal_v1_control_proto_depIdxs = []int32{
 	98,  // 167: millrace.internal.v1.ClusterOverview.moves:type_name -> millrace.internal.v1.PartitionMove
 	136, // 168: millrace.internal.v1.MemberStatus.state:type_name -> millrace.internal.v1.MemberState
 	85,  // 169: millrace.internal.v1.MemberStatus.report:type_name -> millrace.internal.v1.NodeReport
-	162, // 170: millrace.internal.v1.ControlView.pause:type_name -> millrace.internal.v1.ViewPause
-	3,   // 171: millrace.internal.v1.ChangeResourceGroup.action:type_name -> millrace.internal.v1.ChangeResourceGroup.Action
-	120, // 172: millrace.internal.v1.ChangeResourceGroup.limits:type_name -> millrace.internal.v1.ChangeResourceGroup.LimitsEntry
-	163, // 173: millrace.internal.v1.CreateQueue.def:type_name -> millrace.internal.v1.QueueDef
-	137, // 174: millrace.internal.v1.CreateQueue.dead_letters:type_name -> millrace.internal.v1.StreamDef
-	137, // 175: millrace.internal.v1.CreateQueue.changes:type_name -> millrace.internal.v1.StreamDef
-	164, // 176: millrace.internal.v1.AlterQueue.options:type_name -> millrace.internal.v1.QueueOptions
-	163, // 177: millrace.internal.v1.ChangeShareGroup.subscribe:type_name -> millrace.internal.v1.QueueDef
-	165, // 178: millrace.internal.v1.RecordSwap.ExpiredEntry.value:type_name -> millrace.internal.v1.ExpiredRows
-	51,  // 179: millrace.internal.v1.Retyping.View.view:type_name -> millrace.internal.v1.ViewText
-	83,  // 180: millrace.internal.v1.Control.Propose:input_type -> millrace.internal.v1.ProposeRequest
-	85,  // 181: millrace.internal.v1.Control.Attach:input_type -> millrace.internal.v1.NodeReport
-	91,  // 182: millrace.internal.v1.Control.Ping:input_type -> millrace.internal.v1.PingRequest
-	95,  // 183: millrace.internal.v1.Control.Overview:input_type -> millrace.internal.v1.OverviewRequest
-	93,  // 184: millrace.internal.v1.Control.Barrier:input_type -> millrace.internal.v1.BarrierRequest
-	101, // 185: millrace.internal.v1.Control.RemoveNode:input_type -> millrace.internal.v1.RemoveMemberRequest
-	99,  // 186: millrace.internal.v1.Control.RecoverPartition:input_type -> millrace.internal.v1.RecoverPartitionRequest
-	84,  // 187: millrace.internal.v1.Control.Propose:output_type -> millrace.internal.v1.ProposeResponse
-	90,  // 188: millrace.internal.v1.Control.Attach:output_type -> millrace.internal.v1.TickNotice
-	92,  // 189: millrace.internal.v1.Control.Ping:output_type -> millrace.internal.v1.PingResponse
-	96,  // 190: millrace.internal.v1.Control.Overview:output_type -> millrace.internal.v1.ClusterOverview
-	94,  // 191: millrace.internal.v1.Control.Barrier:output_type -> millrace.internal.v1.BarrierResponse
-	84,  // 192: millrace.internal.v1.Control.RemoveNode:output_type -> millrace.internal.v1.ProposeResponse
-	100, // 193: millrace.internal.v1.Control.RecoverPartition:output_type -> millrace.internal.v1.RecoverPartitionResponse
-	187, // [187:194] is the sub-list for method output_type
-	180, // [180:187] is the sub-list for method input_type
-	180, // [180:180] is the sub-list for extension type_name
-	180, // [180:180] is the sub-list for extension extendee
-	0,   // [0:180] is the sub-list for field type_name
+	162, // 170: millrace.internal.v1.ControlView.key:type_name -> millrace.internal.v1.AsideKey
+	163, // 171: millrace.internal.v1.ControlView.pause:type_name -> millrace.internal.v1.ViewPause
+	3,   // 172: millrace.internal.v1.ChangeResourceGroup.action:type_name -> millrace.internal.v1.ChangeResourceGroup.Action
+	120, // 173: millrace.internal.v1.ChangeResourceGroup.limits:type_name -> millrace.internal.v1.ChangeResourceGroup.LimitsEntry
+	164, // 174: millrace.internal.v1.CreateQueue.def:type_name -> millrace.internal.v1.QueueDef
+	137, // 175: millrace.internal.v1.CreateQueue.dead_letters:type_name -> millrace.internal.v1.StreamDef
+	137, // 176: millrace.internal.v1.CreateQueue.changes:type_name -> millrace.internal.v1.StreamDef
+	165, // 177: millrace.internal.v1.AlterQueue.options:type_name -> millrace.internal.v1.QueueOptions
+	164, // 178: millrace.internal.v1.ChangeShareGroup.subscribe:type_name -> millrace.internal.v1.QueueDef
+	166, // 179: millrace.internal.v1.RecordSwap.ExpiredEntry.value:type_name -> millrace.internal.v1.ExpiredRows
+	51,  // 180: millrace.internal.v1.Retyping.View.view:type_name -> millrace.internal.v1.ViewText
+	83,  // 181: millrace.internal.v1.Control.Propose:input_type -> millrace.internal.v1.ProposeRequest
+	85,  // 182: millrace.internal.v1.Control.Attach:input_type -> millrace.internal.v1.NodeReport
+	91,  // 183: millrace.internal.v1.Control.Ping:input_type -> millrace.internal.v1.PingRequest
+	95,  // 184: millrace.internal.v1.Control.Overview:input_type -> millrace.internal.v1.OverviewRequest
+	93,  // 185: millrace.internal.v1.Control.Barrier:input_type -> millrace.internal.v1.BarrierRequest
+	101, // 186: millrace.internal.v1.Control.RemoveNode:input_type -> millrace.internal.v1.RemoveMemberRequest
+	99,  // 187: millrace.internal.v1.Control.RecoverPartition:input_type -> millrace.internal.v1.RecoverPartitionRequest
+	84,  // 188: millrace.internal.v1.Control.Propose:output_type -> millrace.internal.v1.ProposeResponse
+	90,  // 189: millrace.internal.v1.Control.Attach:output_type -> millrace.internal.v1.TickNotice
+	92,  // 190: millrace.internal.v1.Control.Ping:output_type -> millrace.internal.v1.PingResponse
+	96,  // 191: millrace.internal.v1.Control.Overview:output_type -> millrace.internal.v1.ClusterOverview
+	94,  // 192: millrace.internal.v1.Control.Barrier:output_type -> millrace.internal.v1.BarrierResponse
+	84,  // 193: millrace.internal.v1.Control.RemoveNode:output_type -> millrace.internal.v1.ProposeResponse
+	100, // 194: millrace.internal.v1.Control.RecoverPartition:output_type -> millrace.internal.v1.RecoverPartitionResponse
+	188, // [188:195] is the sub-list for method output_type
+	181, // [181:188] is the sub-list for method input_type
+	181, // [181:181] is the sub-list for extension type_name
+	181, // [181:181] is the sub-list for extension extendee
+	0,   // [0:181] is the sub-list for field type_name
 }
 
 func init() { file_millrace_internal_v1_control_proto_init() }

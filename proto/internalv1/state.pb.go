@@ -3331,9 +3331,10 @@ type ViewDef struct {
 	Expired        *ExpiredRows `protobuf:"bytes,185,opt,name=expired,proto3" json:"expired,omitempty"`
 	ResourceGroup  string       `protobuf:"bytes,200,opt,name=resource_group,json=resourceGroup,proto3" json:"resource_group,omitempty"` // empty: that of its owner
 	Pause          *ViewPause   `protobuf:"bytes,201,opt,name=pause,proto3" json:"pause,omitempty"`
-	Run            uint64       `protobuf:"varint,202,opt,name=run,proto3" json:"run,omitempty"`                       // raised by each change after which the nodes must load the view again from its stored state
-	Incomplete     string       `protobuf:"bytes,203,opt,name=incomplete,proto3" json:"incomplete,omitempty"`          // if set, keys that exceed a limit are set aside, and this is the first such error
-	Recomputations uint32       `protobuf:"varint,204,opt,name=recomputations,proto3" json:"recomputations,omitempty"` // consecutive attempts to compute the paused view again from corrected data
+	Run            uint64       `protobuf:"varint,202,opt,name=run,proto3" json:"run,omitempty"`                             // raised by each change after which the nodes must load the view again from its stored state
+	Incomplete     string       `protobuf:"bytes,203,opt,name=incomplete,proto3" json:"incomplete,omitempty"`                // if set, keys that exceed a limit are set aside, and this is the first such error
+	Recomputations uint32       `protobuf:"varint,204,opt,name=recomputations,proto3" json:"recomputations,omitempty"`       // consecutive attempts to compute the paused view again from corrected data
+	AsideKeys      []*AsideKey  `protobuf:"bytes,205,rep,name=aside_keys,json=asideKeys,proto3" json:"aside_keys,omitempty"` // in the order in which they were recorded; only with incomplete
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -3620,6 +3621,98 @@ func (x *ViewDef) GetRecomputations() uint32 {
 	return 0
 }
 
+func (x *ViewDef) GetAsideKeys() []*AsideKey {
+	if x != nil {
+		return x.AsideKeys
+	}
+	return nil
+}
+
+// AsideKey is a key that needed too much memory. One operator ignores its rows in one partition.
+type AsideKey struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Stage         uint32                 `protobuf:"varint,1,opt,name=stage,proto3" json:"stage,omitempty"`
+	Operator      uint32                 `protobuf:"varint,2,opt,name=operator,proto3" json:"operator,omitempty"`
+	Partition     uint32                 `protobuf:"varint,3,opt,name=partition,proto3" json:"partition,omitempty"`
+	Hash          uint64                 `protobuf:"fixed64,4,opt,name=hash,proto3" json:"hash,omitempty"`
+	FromTick      uint64                 `protobuf:"varint,5,opt,name=from_tick,json=fromTick,proto3" json:"from_tick,omitempty"`             // the first tick without the key
+	RecordedTick  uint64                 `protobuf:"varint,6,opt,name=recorded_tick,json=recordedTick,proto3" json:"recorded_tick,omitempty"` // set by the catalog
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AsideKey) Reset() {
+	*x = AsideKey{}
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AsideKey) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AsideKey) ProtoMessage() {}
+
+func (x *AsideKey) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AsideKey.ProtoReflect.Descriptor instead.
+func (*AsideKey) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *AsideKey) GetStage() uint32 {
+	if x != nil {
+		return x.Stage
+	}
+	return 0
+}
+
+func (x *AsideKey) GetOperator() uint32 {
+	if x != nil {
+		return x.Operator
+	}
+	return 0
+}
+
+func (x *AsideKey) GetPartition() uint32 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+func (x *AsideKey) GetHash() uint64 {
+	if x != nil {
+		return x.Hash
+	}
+	return 0
+}
+
+func (x *AsideKey) GetFromTick() uint64 {
+	if x != nil {
+		return x.FromTick
+	}
+	return 0
+}
+
+func (x *AsideKey) GetRecordedTick() uint64 {
+	if x != nil {
+		return x.RecordedTick
+	}
+	return 0
+}
+
 // ExpiredRows describes the rows that had expired when a view replaced another one. Its readers keep the versions that they have seen.
 type ExpiredRows struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3632,7 +3725,7 @@ type ExpiredRows struct {
 
 func (x *ExpiredRows) Reset() {
 	*x = ExpiredRows{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[27]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3644,7 +3737,7 @@ func (x *ExpiredRows) String() string {
 func (*ExpiredRows) ProtoMessage() {}
 
 func (x *ExpiredRows) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[27]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3657,7 +3750,7 @@ func (x *ExpiredRows) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpiredRows.ProtoReflect.Descriptor instead.
 func (*ExpiredRows) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{27}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ExpiredRows) GetTick() uint64 {
@@ -3693,7 +3786,7 @@ type CheckedRead struct {
 
 func (x *CheckedRead) Reset() {
 	*x = CheckedRead{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[28]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3705,7 +3798,7 @@ func (x *CheckedRead) String() string {
 func (*CheckedRead) ProtoMessage() {}
 
 func (x *CheckedRead) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[28]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3718,7 +3811,7 @@ func (x *CheckedRead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckedRead.ProtoReflect.Descriptor instead.
 func (*CheckedRead) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{28}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *CheckedRead) GetObject() uint64 {
@@ -3755,7 +3848,7 @@ type ViewInput struct {
 
 func (x *ViewInput) Reset() {
 	*x = ViewInput{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[29]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3767,7 +3860,7 @@ func (x *ViewInput) String() string {
 func (*ViewInput) ProtoMessage() {}
 
 func (x *ViewInput) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[29]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3780,7 +3873,7 @@ func (x *ViewInput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ViewInput.ProtoReflect.Descriptor instead.
 func (*ViewInput) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{29}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ViewInput) GetPlanned() uint64 {
@@ -3823,7 +3916,7 @@ type ViewWidening struct {
 
 func (x *ViewWidening) Reset() {
 	*x = ViewWidening{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[30]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3835,7 +3928,7 @@ func (x *ViewWidening) String() string {
 func (*ViewWidening) ProtoMessage() {}
 
 func (x *ViewWidening) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[30]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3848,7 +3941,7 @@ func (x *ViewWidening) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ViewWidening.ProtoReflect.Descriptor instead.
 func (*ViewWidening) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{30}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ViewWidening) GetFrom() uint64 {
@@ -3890,7 +3983,7 @@ type AlertDef struct {
 
 func (x *AlertDef) Reset() {
 	*x = AlertDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[31]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3902,7 +3995,7 @@ func (x *AlertDef) String() string {
 func (*AlertDef) ProtoMessage() {}
 
 func (x *AlertDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[31]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3915,7 +4008,7 @@ func (x *AlertDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlertDef.ProtoReflect.Descriptor instead.
 func (*AlertDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{31}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *AlertDef) GetLabels() []string {
@@ -3995,7 +4088,7 @@ type ReceiverDef struct {
 
 func (x *ReceiverDef) Reset() {
 	*x = ReceiverDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[32]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4007,7 +4100,7 @@ func (x *ReceiverDef) String() string {
 func (*ReceiverDef) ProtoMessage() {}
 
 func (x *ReceiverDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[32]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4020,7 +4113,7 @@ func (x *ReceiverDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceiverDef.ProtoReflect.Descriptor instead.
 func (*ReceiverDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{32}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ReceiverDef) GetId() uint64 {
@@ -4073,7 +4166,7 @@ type SilenceDef struct {
 
 func (x *SilenceDef) Reset() {
 	*x = SilenceDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[33]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4085,7 +4178,7 @@ func (x *SilenceDef) String() string {
 func (*SilenceDef) ProtoMessage() {}
 
 func (x *SilenceDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[33]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4098,7 +4191,7 @@ func (x *SilenceDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SilenceDef.ProtoReflect.Descriptor instead.
 func (*SilenceDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{33}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *SilenceDef) GetId() uint64 {
@@ -4163,7 +4256,7 @@ type PlainViewDef struct {
 
 func (x *PlainViewDef) Reset() {
 	*x = PlainViewDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[34]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4175,7 +4268,7 @@ func (x *PlainViewDef) String() string {
 func (*PlainViewDef) ProtoMessage() {}
 
 func (x *PlainViewDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[34]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4188,7 +4281,7 @@ func (x *PlainViewDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlainViewDef.ProtoReflect.Descriptor instead.
 func (*PlainViewDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{34}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *PlainViewDef) GetId() uint64 {
@@ -4280,7 +4373,7 @@ type Former struct {
 
 func (x *Former) Reset() {
 	*x = Former{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[35]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4292,7 +4385,7 @@ func (x *Former) String() string {
 func (*Former) ProtoMessage() {}
 
 func (x *Former) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[35]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4305,7 +4398,7 @@ func (x *Former) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Former.ProtoReflect.Descriptor instead.
 func (*Former) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{35}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Former) GetObject() uint64 {
@@ -4342,7 +4435,7 @@ type IndexDef struct {
 
 func (x *IndexDef) Reset() {
 	*x = IndexDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[36]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4354,7 +4447,7 @@ func (x *IndexDef) String() string {
 func (*IndexDef) ProtoMessage() {}
 
 func (x *IndexDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[36]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4367,7 +4460,7 @@ func (x *IndexDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IndexDef.ProtoReflect.Descriptor instead.
 func (*IndexDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{36}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *IndexDef) GetId() uint64 {
@@ -4786,7 +4879,7 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"deferrable\x12\x1a\n" +
 	"\bdeferred\x18\t \x01(\bR\bdeferred\x12\x1c\n" +
 	"\tunchecked\x18\n" +
-	" \x01(\bR\tunchecked\"\xc4\v\n" +
+	" \x01(\bR\tunchecked\"\x84\f\n" +
 	"\aViewDef\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x10\n" +
@@ -4836,10 +4929,19 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"\n" +
 	"incomplete\x18\xcb\x01 \x01(\tR\n" +
 	"incomplete\x12'\n" +
-	"\x0erecomputations\x18\xcc\x01 \x01(\rR\x0erecomputations\x1a;\n" +
+	"\x0erecomputations\x18\xcc\x01 \x01(\rR\x0erecomputations\x12>\n" +
+	"\n" +
+	"aside_keys\x18\xcd\x01 \x03(\v2\x1e.millrace.internal.v1.AsideKeyR\tasideKeys\x1a;\n" +
 	"\rCommentsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"M\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xb0\x01\n" +
+	"\bAsideKey\x12\x14\n" +
+	"\x05stage\x18\x01 \x01(\rR\x05stage\x12\x1a\n" +
+	"\boperator\x18\x02 \x01(\rR\boperator\x12\x1c\n" +
+	"\tpartition\x18\x03 \x01(\rR\tpartition\x12\x12\n" +
+	"\x04hash\x18\x04 \x01(\x06R\x04hash\x12\x1b\n" +
+	"\tfrom_tick\x18\x05 \x01(\x04R\bfromTick\x12#\n" +
+	"\rrecorded_tick\x18\x06 \x01(\x04R\frecordedTick\"M\n" +
 	"\vExpiredRows\x12\x12\n" +
 	"\x04tick\x18\x01 \x01(\x04R\x04tick\x12\x16\n" +
 	"\x06column\x18\x02 \x01(\tR\x06column\x12\x12\n" +
@@ -4940,7 +5042,7 @@ func file_millrace_internal_v1_state_proto_rawDescGZIP() []byte {
 }
 
 var file_millrace_internal_v1_state_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_millrace_internal_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 49)
+var file_millrace_internal_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 50)
 var file_millrace_internal_v1_state_proto_goTypes = []any{
 	(MemberState)(0),         // 0: millrace.internal.v1.MemberState
 	(ViewPause_Cause)(0),     // 1: millrace.internal.v1.ViewPause.Cause
@@ -4974,121 +5076,123 @@ var file_millrace_internal_v1_state_proto_goTypes = []any{
 	(*UniqueDef)(nil),        // 29: millrace.internal.v1.UniqueDef
 	(*ForeignKeyDef)(nil),    // 30: millrace.internal.v1.ForeignKeyDef
 	(*ViewDef)(nil),          // 31: millrace.internal.v1.ViewDef
-	(*ExpiredRows)(nil),      // 32: millrace.internal.v1.ExpiredRows
-	(*CheckedRead)(nil),      // 33: millrace.internal.v1.CheckedRead
-	(*ViewInput)(nil),        // 34: millrace.internal.v1.ViewInput
-	(*ViewWidening)(nil),     // 35: millrace.internal.v1.ViewWidening
-	(*AlertDef)(nil),         // 36: millrace.internal.v1.AlertDef
-	(*ReceiverDef)(nil),      // 37: millrace.internal.v1.ReceiverDef
-	(*SilenceDef)(nil),       // 38: millrace.internal.v1.SilenceDef
-	(*PlainViewDef)(nil),     // 39: millrace.internal.v1.PlainViewDef
-	(*Former)(nil),           // 40: millrace.internal.v1.Former
-	(*IndexDef)(nil),         // 41: millrace.internal.v1.IndexDef
-	nil,                      // 42: millrace.internal.v1.ResourceGroupDef.LimitsEntry
-	nil,                      // 43: millrace.internal.v1.ConnectionDef.OptionsEntry
-	nil,                      // 44: millrace.internal.v1.ConnectionDef.SecretsEntry
-	nil,                      // 45: millrace.internal.v1.Connector.OptionsEntry
-	nil,                      // 46: millrace.internal.v1.Connector.SecretsEntry
-	nil,                      // 47: millrace.internal.v1.StreamDef.ConfigsEntry
-	nil,                      // 48: millrace.internal.v1.StreamDef.CommentsEntry
-	nil,                      // 49: millrace.internal.v1.StreamDef.ConstraintCommentsEntry
-	nil,                      // 50: millrace.internal.v1.ViewDef.CommentsEntry
-	nil,                      // 51: millrace.internal.v1.ViewWidening.WatermarksEntry
-	nil,                      // 52: millrace.internal.v1.ReceiverDef.OptionsEntry
-	nil,                      // 53: millrace.internal.v1.PlainViewDef.CommentsEntry
-	(*Access)(nil),           // 54: millrace.internal.v1.Access
-	(*Change)(nil),           // 55: millrace.internal.v1.Change
-	(*DashboardDef)(nil),     // 56: millrace.internal.v1.DashboardDef
-	(*QueueDef)(nil),         // 57: millrace.internal.v1.QueueDef
-	(*RuleFileDef)(nil),      // 58: millrace.internal.v1.RuleFileDef
-	(*ErasedRecords)(nil),    // 59: millrace.internal.v1.ErasedRecords
-	(*ErasurePlace)(nil),     // 60: millrace.internal.v1.ErasurePlace
-	(*v1.Check)(nil),         // 61: millrace.v1.Check
-	(*v1.Stream)(nil),        // 62: millrace.v1.Stream
-	(*v1.Column)(nil),        // 63: millrace.v1.Column
-	(*RowPolicy)(nil),        // 64: millrace.internal.v1.RowPolicy
+	(*AsideKey)(nil),         // 32: millrace.internal.v1.AsideKey
+	(*ExpiredRows)(nil),      // 33: millrace.internal.v1.ExpiredRows
+	(*CheckedRead)(nil),      // 34: millrace.internal.v1.CheckedRead
+	(*ViewInput)(nil),        // 35: millrace.internal.v1.ViewInput
+	(*ViewWidening)(nil),     // 36: millrace.internal.v1.ViewWidening
+	(*AlertDef)(nil),         // 37: millrace.internal.v1.AlertDef
+	(*ReceiverDef)(nil),      // 38: millrace.internal.v1.ReceiverDef
+	(*SilenceDef)(nil),       // 39: millrace.internal.v1.SilenceDef
+	(*PlainViewDef)(nil),     // 40: millrace.internal.v1.PlainViewDef
+	(*Former)(nil),           // 41: millrace.internal.v1.Former
+	(*IndexDef)(nil),         // 42: millrace.internal.v1.IndexDef
+	nil,                      // 43: millrace.internal.v1.ResourceGroupDef.LimitsEntry
+	nil,                      // 44: millrace.internal.v1.ConnectionDef.OptionsEntry
+	nil,                      // 45: millrace.internal.v1.ConnectionDef.SecretsEntry
+	nil,                      // 46: millrace.internal.v1.Connector.OptionsEntry
+	nil,                      // 47: millrace.internal.v1.Connector.SecretsEntry
+	nil,                      // 48: millrace.internal.v1.StreamDef.ConfigsEntry
+	nil,                      // 49: millrace.internal.v1.StreamDef.CommentsEntry
+	nil,                      // 50: millrace.internal.v1.StreamDef.ConstraintCommentsEntry
+	nil,                      // 51: millrace.internal.v1.ViewDef.CommentsEntry
+	nil,                      // 52: millrace.internal.v1.ViewWidening.WatermarksEntry
+	nil,                      // 53: millrace.internal.v1.ReceiverDef.OptionsEntry
+	nil,                      // 54: millrace.internal.v1.PlainViewDef.CommentsEntry
+	(*Access)(nil),           // 55: millrace.internal.v1.Access
+	(*Change)(nil),           // 56: millrace.internal.v1.Change
+	(*DashboardDef)(nil),     // 57: millrace.internal.v1.DashboardDef
+	(*QueueDef)(nil),         // 58: millrace.internal.v1.QueueDef
+	(*RuleFileDef)(nil),      // 59: millrace.internal.v1.RuleFileDef
+	(*ErasedRecords)(nil),    // 60: millrace.internal.v1.ErasedRecords
+	(*ErasurePlace)(nil),     // 61: millrace.internal.v1.ErasurePlace
+	(*v1.Check)(nil),         // 62: millrace.v1.Check
+	(*v1.Stream)(nil),        // 63: millrace.v1.Stream
+	(*v1.Column)(nil),        // 64: millrace.v1.Column
+	(*RowPolicy)(nil),        // 65: millrace.internal.v1.RowPolicy
 }
 var file_millrace_internal_v1_state_proto_depIdxs = []int32{
 	22, // 0: millrace.internal.v1.ClusterState.members:type_name -> millrace.internal.v1.Member
 	23, // 1: millrace.internal.v1.ClusterState.partitions:type_name -> millrace.internal.v1.PartitionConfig
 	24, // 2: millrace.internal.v1.ClusterState.streams:type_name -> millrace.internal.v1.StreamDef
 	31, // 3: millrace.internal.v1.ClusterState.views:type_name -> millrace.internal.v1.ViewDef
-	39, // 4: millrace.internal.v1.ClusterState.plain_views:type_name -> millrace.internal.v1.PlainViewDef
-	37, // 5: millrace.internal.v1.ClusterState.receivers:type_name -> millrace.internal.v1.ReceiverDef
-	38, // 6: millrace.internal.v1.ClusterState.silences:type_name -> millrace.internal.v1.SilenceDef
+	40, // 4: millrace.internal.v1.ClusterState.plain_views:type_name -> millrace.internal.v1.PlainViewDef
+	38, // 5: millrace.internal.v1.ClusterState.receivers:type_name -> millrace.internal.v1.ReceiverDef
+	39, // 6: millrace.internal.v1.ClusterState.silences:type_name -> millrace.internal.v1.SilenceDef
 	21, // 7: millrace.internal.v1.ClusterState.kafka_entities:type_name -> millrace.internal.v1.KafkaEntity
 	17, // 8: millrace.internal.v1.ClusterState.secrets:type_name -> millrace.internal.v1.SecretDef
 	18, // 9: millrace.internal.v1.ClusterState.connections:type_name -> millrace.internal.v1.ConnectionDef
 	20, // 10: millrace.internal.v1.ClusterState.sinks:type_name -> millrace.internal.v1.SinkDef
-	54, // 11: millrace.internal.v1.ClusterState.access:type_name -> millrace.internal.v1.Access
-	55, // 12: millrace.internal.v1.ClusterState.changes:type_name -> millrace.internal.v1.Change
+	55, // 11: millrace.internal.v1.ClusterState.access:type_name -> millrace.internal.v1.Access
+	56, // 12: millrace.internal.v1.ClusterState.changes:type_name -> millrace.internal.v1.Change
 	14, // 13: millrace.internal.v1.ClusterState.schemas:type_name -> millrace.internal.v1.SchemaDef
 	15, // 14: millrace.internal.v1.ClusterState.sequences:type_name -> millrace.internal.v1.SequenceDef
 	16, // 15: millrace.internal.v1.ClusterState.types:type_name -> millrace.internal.v1.TypeDef
 	28, // 16: millrace.internal.v1.ClusterState.locks:type_name -> millrace.internal.v1.AdvisoryLock
 	13, // 17: millrace.internal.v1.ClusterState.functions:type_name -> millrace.internal.v1.FunctionDef
 	12, // 18: millrace.internal.v1.ClusterState.archive:type_name -> millrace.internal.v1.ArchiveDef
-	56, // 19: millrace.internal.v1.ClusterState.dashboards:type_name -> millrace.internal.v1.DashboardDef
+	57, // 19: millrace.internal.v1.ClusterState.dashboards:type_name -> millrace.internal.v1.DashboardDef
 	10, // 20: millrace.internal.v1.ClusterState.jobs:type_name -> millrace.internal.v1.Job
 	10, // 21: millrace.internal.v1.ClusterState.finished_jobs:type_name -> millrace.internal.v1.Job
 	9,  // 22: millrace.internal.v1.ClusterState.lost_ticks:type_name -> millrace.internal.v1.LostTicks
 	7,  // 23: millrace.internal.v1.ClusterState.resource_groups:type_name -> millrace.internal.v1.ResourceGroupDef
-	57, // 24: millrace.internal.v1.ClusterState.queues:type_name -> millrace.internal.v1.QueueDef
-	58, // 25: millrace.internal.v1.ClusterState.rule_files:type_name -> millrace.internal.v1.RuleFileDef
+	58, // 24: millrace.internal.v1.ClusterState.queues:type_name -> millrace.internal.v1.QueueDef
+	59, // 25: millrace.internal.v1.ClusterState.rule_files:type_name -> millrace.internal.v1.RuleFileDef
 	6,  // 26: millrace.internal.v1.ClusterState.erasures:type_name -> millrace.internal.v1.Erasure
-	59, // 27: millrace.internal.v1.Erasure.erased:type_name -> millrace.internal.v1.ErasedRecords
+	60, // 27: millrace.internal.v1.Erasure.erased:type_name -> millrace.internal.v1.ErasedRecords
 	9,  // 28: millrace.internal.v1.Erasure.lost_ticks:type_name -> millrace.internal.v1.LostTicks
-	60, // 29: millrace.internal.v1.Erasure.places:type_name -> millrace.internal.v1.ErasurePlace
-	42, // 30: millrace.internal.v1.ResourceGroupDef.limits:type_name -> millrace.internal.v1.ResourceGroupDef.LimitsEntry
+	61, // 29: millrace.internal.v1.Erasure.places:type_name -> millrace.internal.v1.ErasurePlace
+	43, // 30: millrace.internal.v1.ResourceGroupDef.limits:type_name -> millrace.internal.v1.ResourceGroupDef.LimitsEntry
 	1,  // 31: millrace.internal.v1.ViewPause.cause:type_name -> millrace.internal.v1.ViewPause.Cause
 	2,  // 32: millrace.internal.v1.Job.kind:type_name -> millrace.internal.v1.Job.Kind
 	3,  // 33: millrace.internal.v1.Job.state:type_name -> millrace.internal.v1.Job.State
 	11, // 34: millrace.internal.v1.Job.error:type_name -> millrace.internal.v1.JobError
 	27, // 35: millrace.internal.v1.Job.session:type_name -> millrace.internal.v1.Session
-	40, // 36: millrace.internal.v1.FunctionDef.reads:type_name -> millrace.internal.v1.Former
-	61, // 37: millrace.internal.v1.TypeDef.checks:type_name -> millrace.v1.Check
-	43, // 38: millrace.internal.v1.ConnectionDef.options:type_name -> millrace.internal.v1.ConnectionDef.OptionsEntry
-	44, // 39: millrace.internal.v1.ConnectionDef.secrets:type_name -> millrace.internal.v1.ConnectionDef.SecretsEntry
-	45, // 40: millrace.internal.v1.Connector.options:type_name -> millrace.internal.v1.Connector.OptionsEntry
-	46, // 41: millrace.internal.v1.Connector.secrets:type_name -> millrace.internal.v1.Connector.SecretsEntry
+	41, // 36: millrace.internal.v1.FunctionDef.reads:type_name -> millrace.internal.v1.Former
+	62, // 37: millrace.internal.v1.TypeDef.checks:type_name -> millrace.v1.Check
+	44, // 38: millrace.internal.v1.ConnectionDef.options:type_name -> millrace.internal.v1.ConnectionDef.OptionsEntry
+	45, // 39: millrace.internal.v1.ConnectionDef.secrets:type_name -> millrace.internal.v1.ConnectionDef.SecretsEntry
+	46, // 40: millrace.internal.v1.Connector.options:type_name -> millrace.internal.v1.Connector.OptionsEntry
+	47, // 41: millrace.internal.v1.Connector.secrets:type_name -> millrace.internal.v1.Connector.SecretsEntry
 	19, // 42: millrace.internal.v1.SinkDef.connector:type_name -> millrace.internal.v1.Connector
 	0,  // 43: millrace.internal.v1.Member.state:type_name -> millrace.internal.v1.MemberState
-	62, // 44: millrace.internal.v1.StreamDef.stream:type_name -> millrace.v1.Stream
-	47, // 45: millrace.internal.v1.StreamDef.configs:type_name -> millrace.internal.v1.StreamDef.ConfigsEntry
+	63, // 44: millrace.internal.v1.StreamDef.stream:type_name -> millrace.v1.Stream
+	48, // 45: millrace.internal.v1.StreamDef.configs:type_name -> millrace.internal.v1.StreamDef.ConfigsEntry
 	19, // 46: millrace.internal.v1.StreamDef.connector:type_name -> millrace.internal.v1.Connector
-	48, // 47: millrace.internal.v1.StreamDef.comments:type_name -> millrace.internal.v1.StreamDef.CommentsEntry
+	49, // 47: millrace.internal.v1.StreamDef.comments:type_name -> millrace.internal.v1.StreamDef.CommentsEntry
 	29, // 48: millrace.internal.v1.StreamDef.uniques:type_name -> millrace.internal.v1.UniqueDef
 	30, // 49: millrace.internal.v1.StreamDef.references:type_name -> millrace.internal.v1.ForeignKeyDef
 	27, // 50: millrace.internal.v1.StreamDef.temporary:type_name -> millrace.internal.v1.Session
-	49, // 51: millrace.internal.v1.StreamDef.constraint_comments:type_name -> millrace.internal.v1.StreamDef.ConstraintCommentsEntry
+	50, // 51: millrace.internal.v1.StreamDef.constraint_comments:type_name -> millrace.internal.v1.StreamDef.ConstraintCommentsEntry
 	26, // 52: millrace.internal.v1.StreamDef.widening:type_name -> millrace.internal.v1.TableWidening
 	25, // 53: millrace.internal.v1.StreamDef.later_functions:type_name -> millrace.internal.v1.LaterFunction
 	4,  // 54: millrace.internal.v1.TableWidening.phase:type_name -> millrace.internal.v1.TableWidening.Phase
 	27, // 55: millrace.internal.v1.AdvisoryLock.session:type_name -> millrace.internal.v1.Session
-	61, // 56: millrace.internal.v1.UniqueDef.where:type_name -> millrace.v1.Check
-	63, // 57: millrace.internal.v1.ViewDef.columns:type_name -> millrace.v1.Column
-	41, // 58: millrace.internal.v1.ViewDef.indexes:type_name -> millrace.internal.v1.IndexDef
-	40, // 59: millrace.internal.v1.ViewDef.reads:type_name -> millrace.internal.v1.Former
-	36, // 60: millrace.internal.v1.ViewDef.alert:type_name -> millrace.internal.v1.AlertDef
-	50, // 61: millrace.internal.v1.ViewDef.comments:type_name -> millrace.internal.v1.ViewDef.CommentsEntry
+	62, // 56: millrace.internal.v1.UniqueDef.where:type_name -> millrace.v1.Check
+	64, // 57: millrace.internal.v1.ViewDef.columns:type_name -> millrace.v1.Column
+	42, // 58: millrace.internal.v1.ViewDef.indexes:type_name -> millrace.internal.v1.IndexDef
+	41, // 59: millrace.internal.v1.ViewDef.reads:type_name -> millrace.internal.v1.Former
+	37, // 60: millrace.internal.v1.ViewDef.alert:type_name -> millrace.internal.v1.AlertDef
+	51, // 61: millrace.internal.v1.ViewDef.comments:type_name -> millrace.internal.v1.ViewDef.CommentsEntry
 	13, // 62: millrace.internal.v1.ViewDef.calls:type_name -> millrace.internal.v1.FunctionDef
-	34, // 63: millrace.internal.v1.ViewDef.inputs:type_name -> millrace.internal.v1.ViewInput
-	35, // 64: millrace.internal.v1.ViewDef.widening:type_name -> millrace.internal.v1.ViewWidening
-	33, // 65: millrace.internal.v1.ViewDef.checked_reads:type_name -> millrace.internal.v1.CheckedRead
-	32, // 66: millrace.internal.v1.ViewDef.expired:type_name -> millrace.internal.v1.ExpiredRows
+	35, // 63: millrace.internal.v1.ViewDef.inputs:type_name -> millrace.internal.v1.ViewInput
+	36, // 64: millrace.internal.v1.ViewDef.widening:type_name -> millrace.internal.v1.ViewWidening
+	34, // 65: millrace.internal.v1.ViewDef.checked_reads:type_name -> millrace.internal.v1.CheckedRead
+	33, // 66: millrace.internal.v1.ViewDef.expired:type_name -> millrace.internal.v1.ExpiredRows
 	8,  // 67: millrace.internal.v1.ViewDef.pause:type_name -> millrace.internal.v1.ViewPause
-	51, // 68: millrace.internal.v1.ViewWidening.watermarks:type_name -> millrace.internal.v1.ViewWidening.WatermarksEntry
-	52, // 69: millrace.internal.v1.ReceiverDef.options:type_name -> millrace.internal.v1.ReceiverDef.OptionsEntry
-	63, // 70: millrace.internal.v1.PlainViewDef.columns:type_name -> millrace.v1.Column
-	40, // 71: millrace.internal.v1.PlainViewDef.reads:type_name -> millrace.internal.v1.Former
-	53, // 72: millrace.internal.v1.PlainViewDef.comments:type_name -> millrace.internal.v1.PlainViewDef.CommentsEntry
-	27, // 73: millrace.internal.v1.PlainViewDef.temporary:type_name -> millrace.internal.v1.Session
-	64, // 74: millrace.internal.v1.PlainViewDef.policy:type_name -> millrace.internal.v1.RowPolicy
-	75, // [75:75] is the sub-list for method output_type
-	75, // [75:75] is the sub-list for method input_type
-	75, // [75:75] is the sub-list for extension type_name
-	75, // [75:75] is the sub-list for extension extendee
-	0,  // [0:75] is the sub-list for field type_name
+	32, // 68: millrace.internal.v1.ViewDef.aside_keys:type_name -> millrace.internal.v1.AsideKey
+	52, // 69: millrace.internal.v1.ViewWidening.watermarks:type_name -> millrace.internal.v1.ViewWidening.WatermarksEntry
+	53, // 70: millrace.internal.v1.ReceiverDef.options:type_name -> millrace.internal.v1.ReceiverDef.OptionsEntry
+	64, // 71: millrace.internal.v1.PlainViewDef.columns:type_name -> millrace.v1.Column
+	41, // 72: millrace.internal.v1.PlainViewDef.reads:type_name -> millrace.internal.v1.Former
+	54, // 73: millrace.internal.v1.PlainViewDef.comments:type_name -> millrace.internal.v1.PlainViewDef.CommentsEntry
+	27, // 74: millrace.internal.v1.PlainViewDef.temporary:type_name -> millrace.internal.v1.Session
+	65, // 75: millrace.internal.v1.PlainViewDef.policy:type_name -> millrace.internal.v1.RowPolicy
+	76, // [76:76] is the sub-list for method output_type
+	76, // [76:76] is the sub-list for method input_type
+	76, // [76:76] is the sub-list for extension type_name
+	76, // [76:76] is the sub-list for extension extendee
+	0,  // [0:76] is the sub-list for field type_name
 }
 
 func init() { file_millrace_internal_v1_state_proto_init() }
@@ -5107,7 +5211,7 @@ func file_millrace_internal_v1_state_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millrace_internal_v1_state_proto_rawDesc), len(file_millrace_internal_v1_state_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   49,
+			NumMessages:   50,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

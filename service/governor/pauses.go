@@ -36,6 +36,24 @@ func release(def *internalv1.ViewDef) *internalv1.ControlView {
 	return cmd
 }
 
+func recompute(def *internalv1.ViewDef) *internalv1.ControlView {
+	cmd := control(def)
+	cmd.Action = &internalv1.ControlView_Recompute{Recompute: true}
+	return cmd
+}
+
+func setAside(def *internalv1.ViewDef, reason string) *internalv1.ControlView {
+	cmd := control(def)
+	cmd.Action = &internalv1.ControlView_SetAside{SetAside: reason}
+	return cmd
+}
+
+// maySetAside reports whether a view can continue without a key.
+func (s *Service) maySetAside(c *catalogcache.Snapshot, def *internalv1.ViewDef, k *views.LargeKey) bool {
+	primary, _ := c.Primary(ids.PartitionID(k.Key.Partition))
+	return primary == s.Self && catalog.MaySetAside(c.State, def, k.Key, uint64(k.Epoch))
+}
+
 // forFailures pauses the views that have exceeded a limit on this node. Any other failure may end with a restart of the node, so it stays local until
 // the view has held its input for too long.
 func (s *Service) forFailures(c *catalogcache.Snapshot, failures []views.Failure) (out []*internalv1.ControlView) {
@@ -47,8 +65,10 @@ func (s *Service) forFailures(c *catalogcache.Snapshot, failures []views.Failure
 		p := &internalv1.ViewPause{Cause: views.CauseOf(f.Err), Reason: f.Err.Error(), SqlState: views.SQLStateOf(f.Err), Tick: uint64(f.Tick), LimitBytes: f.MemoryLimit}
 		switch {
 		case f.SetsAside():
-			cmd := control(def)
-			cmd.Action = &internalv1.ControlView_SetAside{SetAside: p.Reason}
+			out = append(out, setAside(def, p.Reason))
+		case f.LargeKey != nil && s.maySetAside(c, def, f.LargeKey):
+			cmd := setAside(def, p.Reason)
+			cmd.Key, cmd.Epoch = f.LargeKey.Key, uint64(f.LargeKey.Epoch)
 			out = append(out, cmd)
 		case p.Cause != 0 && catalog.MayPause(c.State, def):
 			out = append(out, s.pause(def, p))
@@ -72,15 +92,16 @@ func (s *Service) forPauses(c *catalogcache.Snapshot, d disk, now time.Time) (ou
 		node := c.Members[ids.NodeID(p.Node)]
 		mine := p.Node == string(s.Self) || (node == nil || node.State == internalv1.MemberState_MEMBER_STATE_REMOVED) && s.Coord.IsLeader()
 		forData := p.Cause == internalv1.ViewPause_CAUSE_MEMORY || p.Cause == internalv1.ViewPause_CAUSE_LIMIT
+		memoryRaised := p.Cause == internalv1.ViewPause_CAUSE_MEMORY && mine && s.Views.MemoryLimit(id) > p.LimitBytes
 		switch {
-		case p.Cause == internalv1.ViewPause_CAUSE_MEMORY && mine && s.Views.MemoryLimit(id) > p.LimitBytes,
+		case memoryRaised && len(def.AsideKeys) > 0 && p.Tick <= def.AsideKeys[0].RecordedTick && s.Views.MayRecompute(id):
+			out = append(out, recompute(def)) // setting the key aside did not help, so it was no larger than others
+		case memoryRaised,
 			p.Cause == internalv1.ViewPause_CAUSE_DISK_LOW && mine && age >= minDiskPause && d.free >= d.resumeAbove(p.LimitBytes),
 			p.Cause == internalv1.ViewPause_CAUSE_DISK_QUOTA && s.Coord.IsLeader() && quotaRaised(c, def):
 			out = append(out, resume(def))
 		case forData && age >= recomputeDelays.Delay(int(def.Recomputations)+1) && s.Views.MayBeCorrected(id, ids.Tick(p.Tick)):
-			cmd := control(def)
-			cmd.Action = &internalv1.ControlView_Recompute{Recompute: true}
-			out = append(out, cmd)
+			out = append(out, recompute(def))
 		case !p.Released && (age >= c.Hold(def) && s.Coord.IsLeader() || d.needsInput()):
 			out = append(out, release(def))
 		}

@@ -46,6 +46,7 @@ type Views interface {
 	Usages() []views.Usage
 	MemoryLimit(ids.StreamID) int64
 	MayBeCorrected(view ids.StreamID, tick ids.Tick) bool
+	MayRecompute(view ids.StreamID) bool
 }
 
 // Deps lists the components that a Service uses.
@@ -115,6 +116,7 @@ func (s *Service) Run(ctx context.Context) error {
 }
 
 func (s *Service) round(ctx context.Context, c *catalogcache.Snapshot) {
+	s.Resources.MeasureIdle()
 	s.LogStore.Short() // measures the free space again
 	logs := s.LogStore.Metrics()
 	d := disk{free: int64(logs.DiskFreeBytes), reserve: int64(logs.DiskReserveBytes)}
@@ -160,6 +162,8 @@ func (s *Service) apply(ctx context.Context, commands []*internalv1.ControlView)
 		switch action := cmd.Action.(type) {
 		case *internalv1.ControlView_Pause:
 			s.Log.Warn("paused a view", "view", cmd.Name, "reason", action.Pause.Reason)
+		case *internalv1.ControlView_SetAside:
+			s.Log.Warn("a view continues without a key", "view", cmd.Name, "reason", action.SetAside)
 		case *internalv1.ControlView_Release:
 			s.Log.Warn("a paused view no longer holds its input", "view", cmd.Name)
 		default:

@@ -57,7 +57,7 @@ func pauseProblems(f Facts) (out []Problem) {
 	for _, v := range f.Incomplete {
 		out = append(out, Problem{Name: ViewIncomplete, Object: v.Name, Severity: Warning,
 			Text:   fmt.Sprintf("the result of view %s is incomplete, because it has set keys aside: %s", v.Name, v.Reason),
-			Advice: "SHOW VIEWS reports the latest such key; correct the query with CREATE OR REPLACE"})
+			Advice: "SHOW VIEWS reports the latest such key; correct the query or exclude the key with CREATE OR REPLACE, or REBUILD the view once the key fits the limit"})
 	}
 	return out
 }

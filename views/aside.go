@@ -1,0 +1,63 @@
+package views
+
+import (
+	"time"
+
+	"github.com/millrace/millrace/dataflow/operator"
+	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/resource"
+	internalv1 "github.com/millrace/millrace/proto/internalv1"
+)
+
+// LargeKey is a key for which a view has run out of memory, and without which it could continue.
+type LargeKey struct {
+	Key   *internalv1.AsideKey
+	Epoch ids.Epoch // of the key's partition at the failure
+}
+
+// openTick returns a tick that no node has computed yet.
+func (rt *Runtime) openTick() ids.Tick {
+	if rt.newestTick != nil {
+		if tick := rt.newestTick(); tick != 0 {
+			return tick
+		}
+	}
+	return ids.Tick(time.Now().UnixMicro())
+}
+
+// lastSetAside returns the tick at which the view's newest key was set aside, or 0.
+func (v *view) lastSetAside() ids.Tick {
+	if keys := v.Def.AsideKeys; len(keys) > 0 {
+		return ids.Tick(keys[len(keys)-1].RecordedTick)
+	}
+	return 0
+}
+
+// applyAsideKeys makes the operators ignore the keys that are set aside at the current tick. Earlier ticks must be replayed with these keys, because
+// later stages may have stored their output. The caller holds mu.
+func (t *target) applyAsideKeys() {
+	for _, k := range t.view.Def.AsideKeys {
+		if int(k.Stage) == t.plan.Index && ids.PartitionID(k.Partition) == t.p && ids.Tick(k.FromTick) <= t.tick {
+			t.frag.SetAside(operator.Key{Operator: byte(k.Operator), Hash: k.Hash})
+		}
+	}
+}
+
+// blameKey records the key that has caused the error of the current tick, if there is one. A pause loses nothing, so it is preferred in doubt. The
+// caller holds mu.
+func (t *target) blameKey(err error) {
+	// A replay must give the same output. An earlier tick may have been computed with the key, and the pieces of a backfill all have one tick.
+	if t.tick < t.firstNew || t.tick <= t.view.Created || !fault.HasReason(err, resource.ReasonViewMemory) {
+		return
+	}
+	limit := t.view.usage.MemoryLimit()
+	key, found := t.keys.Dominant(limit / 4)
+	if !found || t.account.Held() < limit/2 || !t.frag.CanSetAside(key.Operator) || !t.view.Plan.ReadsOnlyAppends(t.plan.Index, int(key.Operator)) {
+		return
+	}
+	t.view.largeKey.CompareAndSwap(nil, &LargeKey{
+		Key:   &internalv1.AsideKey{Stage: uint32(t.plan.Index), Operator: uint32(key.Operator), Partition: uint32(t.p), Hash: key.Hash, FromTick: uint64(t.tick)},
+		Epoch: ids.Epoch(t.rt.latest.Load().Partitions[t.p].Epoch),
+	})
+}
