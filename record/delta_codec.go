@@ -38,15 +38,31 @@ var littleEndian = binary.NativeEndian.Uint16([]byte{1, 0}) == 1
 // MarshalDelta appends d, for storage and for peers; UnmarshalDelta reads it.
 func MarshalDelta(dst []byte, d *Delta) []byte {
 	base := len(dst)
-	dst = slices.Grow(dst, EncodedBytes(d))
-	dst = append(dst, deltaVersion, weightFlag(d))
-	dst = appendDeltaHead(dst, d, nil)
-	dst = pad(dst, base)
-	if d.Weights != nil {
-		dst = appendInts(dst, d.Weights[:d.N])
-	}
+	dst = appendPreamble(slices.Grow(dst, EncodedBytes(d)), d)
 	for k := range d.Cols {
 		dst = appendColumn(dst, base, &d.Cols[k], d.N)
+	}
+	return dst
+}
+
+// WriteDelta passes the encoding of MarshalDelta to write in parts, which write must not keep. It does not copy variable-length values.
+func WriteDelta(d *Delta, write func([]byte)) {
+	part := appendPreamble(nil, d)
+	write(part)
+	for k := range d.Cols {
+		var values []byte
+		part, values = appendArrays(part[:0], 0, &d.Cols[k], d.N)
+		write(part)
+		write(values)
+		write(make([]byte, padded(len(values))-len(values)))
+	}
+}
+
+// appendPreamble appends all that precedes the columns.
+func appendPreamble(dst []byte, d *Delta) []byte {
+	dst = pad(appendDeltaHead(append(dst, deltaVersion, weightFlag(d)), d, nil), len(dst))
+	if d.Weights != nil {
+		dst = appendInts(dst, d.Weights[:d.N])
 	}
 	return dst
 }
@@ -120,6 +136,12 @@ func uvarintBytes(v uint64) int { return (bits.Len64(v|1) + 6) / 7 }
 func padded(n int) int { return (n + 7) &^ 7 }
 
 func appendColumn(dst []byte, base int, c *Column, n int) []byte {
+	dst, values := appendArrays(dst, base, c, n)
+	return pad(append(dst, values...), base)
+}
+
+// appendArrays appends a column's fixed-width arrays, and returns the variable-length values that follow them.
+func appendArrays(dst []byte, base int, c *Column, n int) (out, values []byte) {
 	if c.Validity != nil {
 		dst = pad(append(dst, c.Validity[:(n+7)>>3]...), base)
 	}
@@ -149,10 +171,9 @@ func appendColumn(dst []byte, base int, c *Column, n int) []byte {
 				dst = binary.LittleEndian.AppendUint32(dst, uint32(v-first))
 			}
 		}
-		dst = pad(dst, base)
-		dst = append(dst, c.Bytes[first:c.Offsets[n]]...)
+		values = c.Bytes[first:c.Offsets[n]]
 	}
-	return pad(dst, base)
+	return pad(dst, base), values
 }
 
 func appendInts(dst []byte, v []int64) []byte {

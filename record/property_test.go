@@ -373,7 +373,7 @@ func TestPieces(t *testing.T) {
 		}
 		err := d.Pieces(most, func(piece *Delta) error {
 			raw := MarshalDelta(nil, piece)
-			if len(raw) > most && piece.N > pieceRows {
+			if len(raw) > most && piece.N > 1 {
 				t.Fatalf("a piece of %d rows has %d bytes, more than %d", piece.N, len(raw), most)
 			}
 			got, err := UnmarshalDelta(raw, s)
@@ -400,6 +400,10 @@ func TestMarshalDelta(t *testing.T) {
 		src := MarshalDelta(slices.Clone(prefix), d)[len(prefix):]
 		if n := EncodedBytes(d); n != len(src) {
 			t.Fatalf("%d bytes, not %d", len(src), n)
+		}
+		var written []byte
+		if WriteDelta(d, func(p []byte) { written = append(written, p...) }); !slices.Equal(written, src) {
+			t.Fatalf("WriteDelta gives %x, want %x", written, src)
 		}
 		got, err := UnmarshalDelta(src, s)
 		if err != nil {

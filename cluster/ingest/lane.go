@@ -99,7 +99,8 @@ func (l *lane) send(ctx context.Context) {
 		var o *openBatch
 		switch {
 		case len(l.full) > 0:
-			o, l.full = l.full[0], l.full[1:]
+			o, l.full[0] = l.full[0], nil // or an idle lane would keep its last batches in memory
+			l.full = l.full[1:]
 		case l.open != nil:
 			o, l.open = l.open, nil
 		}

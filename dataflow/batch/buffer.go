@@ -61,11 +61,12 @@ func (g *Buffer) makeRoom(c, more int) error {
 	if n > g.sizes[c]/8 {
 		n = max(n, g.sizes[c]+g.sizes[c]/16)
 	}
-	// Doubling a large column would waste as much heap as the tick needs, and the heap guard cannot tell that from rows.
-	growth := max(min(len(to.Bytes), 1<<20), len(to.Bytes)/4)
-	to.Bytes = g.pool.Room(to.Bytes, max(n-len(to.Bytes), growth))
+	to.Bytes = g.pool.Room(to.Bytes, max(n-len(to.Bytes), growth(len(to.Bytes))))
 	return nil
 }
+
+// growth returns the bytes to add to a full column. Doubling a large one would waste as much heap as the tick needs, and no account includes that.
+func growth(size int) int { return max(min(size, 1<<20), size/4) }
 
 // PushRows is like Push for a subset of the rows, given in ascending order.
 func (g *Buffer) PushRows(in *record.Delta, rows []int32) error {
@@ -146,6 +147,6 @@ func FreeVarlen(pool *buffer.Pool, d *record.Delta) {
 // GrowVarlen reserves more bytes in a variable-length column, which must not share its memory.
 func GrowVarlen(pool *buffer.Pool, c *record.Column, more int) {
 	if len(c.Bytes)+more > cap(c.Bytes) {
-		c.Bytes = pool.Room(c.Bytes, max(more, len(c.Bytes)))
+		c.Bytes = pool.Room(c.Bytes, max(more, growth(len(c.Bytes))))
 	}
 }

@@ -45,6 +45,7 @@ type Consumer struct {
 	closed  atomic.Bool
 
 	held, peak atomic.Int64 // bytes
+	firstHeap  atomic.Int64 // see grewHeap
 	cpu        atomic.Int64 // nanoseconds
 	debt       debt         // see Busy
 	doubtedAt  atomic.Int64 // when the last step ended that counted as a doubtfulStep

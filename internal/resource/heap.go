@@ -63,15 +63,23 @@ func (g *Governor) checkHeap(c *Consumer, headroom, baseline int64) error {
 	if g.cfg.HeapBytes == 0 || !g.needsCollection(c, headroom) {
 		return nil
 	}
-	victim := g.relieveHeap(c, headroom, baseline)
-	if victim == nil || victim == c {
-		return c.Stopped()
+	for until := time.Now().Add(evictionWait); ; {
+		victim := g.relieveHeap(c, headroom, baseline)
+		if victim == nil || victim == c {
+			return c.Stopped()
+		}
+		for victim.held.Load() > g.cfg.HeapBytes/32 && c.Err() == nil && time.Now().Before(until) {
+			time.Sleep(time.Millisecond)
+		}
+		// The victim's memory is only garbage so far, and other tasks have waited for it too.
+		if time.Now().After(until) || !g.critical(readHeap().objects+headroom) {
+			return c.Stopped()
+		}
 	}
-	for until := time.Now().Add(evictionWait); victim.held.Load() > g.cfg.HeapBytes/32 && c.Err() == nil && time.Now().Before(until); {
-		time.Sleep(time.Millisecond)
-	}
-	return c.Stopped()
 }
+
+// critical reports whether a heap of some size leaves too little of the margin for the allocations between two checks.
+func (g *Governor) critical(heap int64) bool { return heap > g.cfg.HeapBytes+2*heapSlack }
 
 // relieveHeap collects the garbage. If that is not enough, it stops a consumer and returns it.
 func (g *Governor) relieveHeap(c *Consumer, headroom, baseline int64) *Consumer {
@@ -98,7 +106,7 @@ func (g *Governor) relieveHeap(c *Consumer, headroom, baseline int64) *Consumer 
 	if live+headroom > g.cfg.HeapBytes+heapSlack { // the heap is too large even without that worker
 		watched = nil
 	}
-	victim, err := g.largestOnHeap(c, unreported, watched)
+	victim, err := g.largestOnHeap(c, live, unreported, watched)
 	if victim == nil { // the node needs the memory for something else, such as thousands of views
 		g.heap.settled.Store(live + headroom)
 		return nil
@@ -107,12 +115,21 @@ func (g *Governor) relieveHeap(c *Consumer, headroom, baseline int64) *Consumer 
 	return victim
 }
 
+// grewHeap reports whether c is a statement since whose first check the live heap has grown much. Each statement has buffers outside its
+// account, so many of them can fill the heap although none is large.
+func (c *Consumer) grewHeap(live int64) bool {
+	return c.spec.Kind == Statement && !c.spec.Protected && live-c.firstHeap.Load() > heapSlack
+}
+
 // needsCollection reports whether a collection is needed to know that headroom more bytes fit, or to protect light work from c's garbage.
 //
 // A busy consumer that keeps allocating during a collection drives the heap past its goal, and Go then stalls every goroutine that allocates until
 // the collection ends. The consumer therefore starts it earlier than Go would, and waits for it.
 func (g *Governor) needsCollection(c *Consumer, headroom int64) bool {
 	h, now := readHeap(), g.now()
+	if c.firstHeap.Load() == 0 {
+		c.firstHeap.Store(h.live)
+	}
 	if c.busyAt(now) && c.sharedAt(now) && h.objects-h.live > max((h.goal-h.live)*3/5, minGarbage) {
 		return true
 	}
@@ -120,11 +137,14 @@ func (g *Governor) needsCollection(c *Consumer, headroom int64) bool {
 }
 
 // largestOnHeap returns the consumer whose end would free the most memory, and its error. It returns nil if none is large.
-func (g *Governor) largestOnHeap(c *Consumer, unreported int64, watched *workerSize) (*Consumer, error) {
+func (g *Governor) largestOnHeap(c *Consumer, live, unreported int64, watched *workerSize) (*Consumer, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	var victim *Consumer
 	most := g.cfg.HeapBytes / 16
+	if g.critical(live) {
+		most /= 4
+	}
 	for o := range g.notable {
 		if held := o.held.Load(); held > most && !o.spec.Protected {
 			victim, most = o, held
@@ -134,6 +154,9 @@ func (g *Governor) largestOnHeap(c *Consumer, unreported int64, watched *workerS
 		victim = watched.owner
 	}
 	if victim == nil && unreported > g.cfg.HeapBytes/4 && !c.spec.Protected && g.Held(View)+g.Held(Statement) < unreported/4 {
+		victim = c
+	}
+	if victim == nil && g.critical(live) && c.grewHeap(live) {
 		victim = c
 	}
 	if victim == nil {

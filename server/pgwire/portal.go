@@ -229,7 +229,7 @@ func (p *pump) next(max int64) (rows []byte, n int64, over bool, change <-chan s
 		n++
 	}
 	if p.chunks[0] = chunk[end:]; end == len(chunk) {
-		p.chunks = p.chunks[1:]
+		p.chunks[0], p.chunks = nil, p.chunks[1:]
 	}
 	p.bytes -= int64(end)
 	p.shared.Add(-int64(end))

@@ -1,6 +1,7 @@
 package source
 
 import (
+	"slices"
 	"sync"
 	"time"
 
@@ -42,7 +43,7 @@ func (d *workspacePool) take(s *Source) (*workspace, error) {
 	d.mu.Lock()
 	if n := len(d.free); n > 0 {
 		w := d.free[n-1]
-		d.free = d.free[:n-1]
+		d.free = slices.Delete(d.free, n-1, n)
 		d.mu.Unlock()
 		w.user = s
 		return w, nil

@@ -120,12 +120,18 @@ func (d *TickDelta) encodedBytes() int {
 	return len(d.raw)
 }
 
+// maxEncodedCopy is the size in bytes up to which a delta is encoded as a whole. No account includes that copy.
+const maxEncodedCopy = 4 << 20
+
 // encode adds the delta to a block; it takes n bytes there.
 func (d *TickDelta) encode(block *storage.LongValue, n int) {
-	if d.rows != nil {
-		record.MarshalDelta(block.Room(n)[:0], d.rows)
-	} else {
+	switch {
+	case d.rows == nil:
 		block.Add(d.raw)
+	case n > maxEncodedCopy:
+		record.WriteDelta(d.rows, block.Add)
+	default:
+		record.MarshalDelta(block.Room(n)[:0], d.rows)
 	}
 }
 

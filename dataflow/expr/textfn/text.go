@@ -308,19 +308,25 @@ var padImpls = map[string]kernel.Impl{
 	"rpad(text, bigint, text)": kernel.TernaryBytes(kernel.GetBytes, kernel.GetInt, kernel.GetBytes, func(dst, a []byte, n int64, with []byte) ([]byte, error) {
 		return pad(dst, a, n, with, false)
 	}),
-	"repeat(text, bigint)": kernel.BinaryBytes(kernel.GetBytes, kernel.GetInt, func(dst, a []byte, n int64) ([]byte, error) {
-		if n <= 0 || len(a) == 0 {
-			return dst, nil
-		}
-		if n > kernel.MaxTextBytes/int64(len(a)) {
-			return dst, kernel.ErrTextLength
-		}
-		dst = buffer.Grow(dst, int(n)*len(a))
-		for range n {
-			dst = append(dst, a...)
-		}
+	"repeat(text, bigint)": {New: func() kernel.Func { return kernel.EachBytes(repeat) }},
+}
+
+func repeat(c *kernel.Call, dst []byte, i int) ([]byte, error) {
+	a, n := kernel.BytesArg(c, 0, i), kernel.IntArg(c, 1, i)
+	if n <= 0 || len(a) == 0 {
 		return dst, nil
-	}),
+	}
+	if n > kernel.MaxTextBytes/int64(len(a)) {
+		return dst, kernel.ErrTextLength
+	}
+	if !c.Faults().Building(int(n) * len(a)) {
+		return dst, kernel.ErrResultSize
+	}
+	dst = buffer.Grow(dst, int(n)*len(a))
+	for range n {
+		dst = append(dst, a...)
+	}
+	return dst, nil
 }
 
 // concatenation is the operator ||. A recursion or a user-defined aggregate can double a value with it in every step.
