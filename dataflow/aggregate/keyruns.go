@@ -66,11 +66,7 @@ func (r *keyRuns) sortKeys(one, two []int64) {
 	first := r.keys[r.order[0]]
 	common := len(first)
 	for _, s := range r.order[1:] {
-		key := r.keys[s]
-		common = min(common, len(key))
-		for common > 0 && string(first[:common]) != string(key[:common]) {
-			common--
-		}
+		common = buffer.CommonPrefix(first[:common], r.keys[s])
 	}
 	r.heads = buffer.Resize(r.heads, len(r.order))
 	for i, s := range r.order {

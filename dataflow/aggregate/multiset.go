@@ -334,11 +334,7 @@ func (m *multiset) sortValues(changes []int32) {
 		first := v.At(int(changes[0]))
 		common := len(first)
 		for _, c := range changes[1:] {
-			value := v.At(int(c))
-			common = min(common, len(value))
-			for common > 0 && string(first[:common]) != string(value[:common]) {
-				common--
-			}
+			common = buffer.CommonPrefix(first[:common], v.At(int(c)))
 		}
 		for i, c := range changes {
 			var head [8]byte

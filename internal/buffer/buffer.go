@@ -44,3 +44,12 @@ func Fill[T any](s []T, v T) {
 		s[i] = v
 	}
 }
+
+// CommonPrefix returns the number of leading bytes that a and b share.
+func CommonPrefix(a, b []byte) (n int) {
+	if n = min(len(a), len(b)); string(a[:n]) != string(b[:n]) {
+		for n = 0; a[n] == b[n]; n++ {
+		}
+	}
+	return n
+}

@@ -2,6 +2,7 @@ package buffer
 
 import (
 	"slices"
+	"strings"
 	"testing"
 )
 
@@ -24,6 +25,18 @@ func TestPieces(t *testing.T) {
 		}
 		if Clear(s); slices.ContainsFunc(s, func(v int64) bool { return v != 0 }) {
 			t.Errorf("%d elements aren't cleared", length)
+		}
+	}
+}
+
+func TestCommonPrefix(t *testing.T) {
+	long := strings.Repeat("x", 8<<20) // a quadratic search would not end
+	for _, c := range []struct {
+		a, b string
+		want int
+	}{{"", "a", 0}, {"a", "b", 0}, {"ab", "abc", 2}, {"abc", "ab", 2}, {"abc", "abd", 2}, {long + "a" + long, long + "b" + long, len(long)}} {
+		if got := CommonPrefix([]byte(c.a), []byte(c.b)); got != c.want {
+			t.Errorf("%.9q and %.9q share %d bytes, want %d", c.a, c.b, got, c.want)
 		}
 	}
 }

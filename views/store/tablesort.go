@@ -5,6 +5,8 @@ import (
 	"cmp"
 	"encoding/binary"
 	"slices"
+
+	"github.com/millrace/millrace/internal/buffer"
 )
 
 // keyHead is an entry with the eight bytes of its key behind what all keys begin with.
@@ -25,11 +27,7 @@ func (t *table) sortBehind(indices []int32, known int) {
 	first := t.key(indices[0])
 	common := len(first)
 	for _, i := range indices[1:] {
-		key := t.key(i)
-		common = min(common, len(key))
-		for common > 0 && !bytes.Equal(first[:common], key[:common]) {
-			common--
-		}
+		common = buffer.CommonPrefix(first[:common], t.key(i))
 	}
 	if common <= known {
 		slices.SortFunc(indices, func(a, b int32) int { return bytes.Compare(t.key(a), t.key(b)) })
