@@ -106,7 +106,7 @@ func (f *Fold) Add(from []record.Column, args []int, i int) {
 	if f.started {
 		// The step's result is counted. The copy and the previous state are as large.
 		if next := f.step.Eval(&f.row).Col; f.own.Building(len(next.Bytes) + len(f.row.Cols[0].Bytes)) {
-			f.next.AppendFrom(next, 0)
+			f.keepNext(next)
 		} else {
 			f.next.AppendNull()
 		}
@@ -116,6 +116,17 @@ func (f *Fold) Add(from []record.Column, args []int, i int) {
 		f.started = true
 	}
 	f.row.Cols[0], f.next = f.next, f.row.Cols[0]
+}
+
+// keepNext copies the result of a step.
+func (f *Fold) keepNext(from *record.Column) {
+	if !from.Type.Varlen() || from.Null(0) {
+		f.next.AppendFrom(from, 0)
+		return
+	}
+	f.next.AppendBytes(nil)
+	f.next.Bytes = f.own.Append(f.next.Bytes, from.At(0))
+	f.next.Offsets[1] = int32(len(f.next.Bytes))
 }
 
 // Result appends the aggregate of the rows so far, or returns the error of a step or of the final function.

@@ -1,6 +1,9 @@
 package kernel
 
-import "github.com/millrace/millrace/internal/resource"
+import (
+	"github.com/millrace/millrace/internal/buffer"
+	"github.com/millrace/millrace/internal/resource"
+)
 
 // reportBytes is after how many bytes of results Host.Watch is called.
 const reportBytes = 256 << 10
@@ -41,6 +44,15 @@ func (f *Faults) Work(n int) {
 	if f.work += n; f.work >= reportBytes {
 		f.report(0)
 	}
+}
+
+// Append is like append for a value of any size, whose copying the host can slow down.
+func (f *Faults) Append(dst, value []byte) []byte {
+	for dst = buffer.Grow(dst, len(value)); len(value) > reportBytes; value = value[reportBytes:] {
+		dst = append(dst, value[:reportBytes]...)
+		f.Work(reportBytes)
+	}
+	return append(dst, value...)
 }
 
 // Building announces that the result in progress will have at least n bytes, and reports whether the kernel may continue. A kernel whose result can

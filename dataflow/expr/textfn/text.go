@@ -339,7 +339,7 @@ var concatenation = kernel.Impl{New: func() kernel.Func {
 		if !c.Faults().Building(len(a) + len(b)) {
 			return dst, kernel.ErrResultSize
 		}
-		return buffer.Append(buffer.Append(buffer.Grow(dst, len(a)+len(b)), a), b), nil
+		return c.Faults().Append(c.Faults().Append(buffer.Grow(dst, len(a)+len(b)), a), b), nil
 	})
 }}
 
