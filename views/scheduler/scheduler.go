@@ -59,6 +59,7 @@ type Group struct {
 	here   int    // workers
 	queued bool   // it is among the scheduler's, or a worker is here
 	behind bool   // it is busy, and so has no priority over the light groups that clients wait for
+	ahead  bool   // it is light and has waited for busy groups, so it has priority until its queue is empty
 
 	awaited atomic.Int32 // by so many readers and subscribers; needs no lock
 	busy    atomic.Int64 // nanoseconds
@@ -72,7 +73,7 @@ func (l *Group) AddBusy(d time.Duration) { l.busy.Add(int64(d)) }
 
 func (l *Group) waits() bool { return len(l.ready)+len(l.later) > 0 }
 
-func (l *Group) urgent() bool { return l.waits() && l.awaited.Load() > 0 && !l.behind }
+func (l *Group) urgent() bool { return l.waits() && (l.ahead || l.awaited.Load() > 0 && !l.behind) }
 
 func (l *Group) heavy() bool { return l != nil && l.Consumer != nil && l.Consumer.Busy() }
 
@@ -235,7 +236,7 @@ func (s *Scheduler) queue(t Task) {
 		l.ready = append(l.ready, t)
 	}
 	if !l.queued {
-		l.queued = true
+		l.queued, l.ahead = true, false
 		s.line(l)
 	}
 }
@@ -248,7 +249,7 @@ func (s *Scheduler) line(l *Group) {
 	} else if awaited {
 		s.lightAt = time.Now()
 	}
-	if awaited && !l.behind {
+	if l.ahead = l.ahead && !l.heavy(); l.ahead || awaited && !l.behind {
 		s.first = append(s.first, l)
 	} else {
 		s.live = append(s.live, l)
@@ -314,7 +315,7 @@ func (s *Scheduler) lookLater() {
 		return
 	}
 	wait := longPiece
-	if len(s.first) > 0 {
+	if len(s.first) > 0 || len(s.live) > 0 && s.protectsLight() {
 		wait = lightPatience
 	}
 	if at := time.Now().Add(wait); s.looksAt.IsZero() || at.Before(s.looksAt) {
@@ -339,14 +340,40 @@ func (s *Scheduler) look() {
 			w.long = true
 			s.long++
 			s.endPiece(w)
+			if w.of != nil {
+				w.of.ahead = false
+			}
 			s.leave(w) // the view's other tasks needn't wait for this one
 		}
 	}
+	s.promoteLight()
 	s.looksAt = time.Time{}
 	if !s.closed {
 		s.fill()
 	}
 	s.lookLater()
+}
+
+// promoteLight gives waiting light groups to the extra worker if busy groups occupy all others. A client may wait for such a group through another node,
+// or the group may have looked busy when it was queued. Called with mu held.
+func (s *Scheduler) promoteLight() {
+	if s.usual < s.size || !s.protectsLight() {
+		return
+	}
+	var running []*Group
+	for w := range s.workers {
+		if w.usual && !w.heavy() {
+			return
+		}
+		running = append(running, w.of)
+	}
+	s.live = slices.DeleteFunc(s.live, func(l *Group) bool {
+		if l.ahead = !l.heavy() && !slices.Contains(running, l); l.ahead {
+			s.first = append(s.first, l)
+			s.cond.Signal()
+		}
+		return l.ahead
+	})
 }
 
 // fill starts the workers that are missing. Called with mu held.

@@ -165,3 +165,29 @@ func TestAwaitedViews(t *testing.T) {
 }
 
 func TestMain(m *testing.M) { leaks.Main(m) }
+
+// A client may wait for a light view through another node, so the view must not wait until the pieces of a busy one count as long.
+func TestLightGroupPassesBusyWorkers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := New(nil)
+		go s.Run(t.Context(), 2)
+		var awaited, busy, light Group
+		wake := func(g *Group, fn func()) {
+			s.Wake(&funcTask{TaskState: TaskState{together: g}, fn: fn})
+			synctest.Wait()
+		}
+		s.Prioritize(&awaited)
+		wake(&awaited, func() {})
+		var heavyPieces, lightPieces atomic.Int64
+		for range 4 {
+			wake(&busy, func() { heavyPieces.Add(1); <-t.Context().Done() })
+		}
+		for range 8 {
+			wake(&light, func() { lightPieces.Add(1) })
+		}
+		time.Sleep(heavyPiece + 2*lightPatience)
+		if h, l := heavyPieces.Load(), lightPieces.Load(); h != 2 || l != 8 {
+			t.Errorf("%d heavy and %d light pieces have started, want 2 and 8", h, l)
+		}
+	})
+}
