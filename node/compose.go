@@ -77,7 +77,6 @@ func (n *Node) newIdleMeter() func() float64 {
 	}
 	meter := &resource.IdleMeter{Processors: runtime.GOMAXPROCS(0)}
 	meter.Idle() // the first call has no result
-	meter.Idle() // starts the first interval
 	return meter.Idle
 }
 

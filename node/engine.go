@@ -65,6 +65,7 @@ func (n *Node) composeEngine() (err error) {
 	}
 	n.resources = n.newResources()
 	n.stores.state.Throttle(n.resources.BackgroundPart)
+	n.stores.log.Throttle(n.resources.BackgroundPart)
 	failed := make(chan struct{}, 1)
 	if n.runtime, err = n.newRuntime(failed); err != nil {
 		return err

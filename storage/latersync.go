@@ -94,6 +94,12 @@ const (
 
 // writePiece writes a part of a value to its file.
 func (s *Store) writePiece(f *valueFile, p []byte, offset int64) error {
+	for t := &s.disk.throttle; len(p) > throttledBytes && t.currentPart() < 1; t.rest(false) {
+		if err := s.writePiece(f, p[:throttledBytes], offset); err != nil {
+			return err
+		}
+		p, offset = p[throttledBytes:], offset+throttledBytes
+	}
 	if err := s.enter(); err != nil {
 		return err
 	}
@@ -120,7 +126,7 @@ func (s *Store) writePiece(f *valueFile, p []byte, offset int64) error {
 // disk slows those who write only once it is far behind.
 func (v *values) push(f *valueFile, end int64) error {
 	more, l := end-f.pushed, &v.later
-	if more < writebackBytes {
+	if more < throttledBytes || more < writebackBytes && v.d.throttle.currentPart() >= 1 {
 		return nil
 	}
 	wait := l.behind.Load() > l.most

@@ -153,9 +153,11 @@ func (s *Store) listener(logger pebble.Logger) *pebble.EventListener {
 				s.purger.manifest.Store(uint64(i.FileNum))
 			}
 		},
-		FlushBegin:    func(pebble.FlushInfo) { s.disk.throttle.committed.Store(0) },
-		FlushEnd:      func(pebble.FlushInfo) { s.pressure.notify() },
-		CompactionEnd: func(pebble.CompactionInfo) { s.pressure.notify() },
+		WriteStallBegin: func(pebble.WriteStallBeginInfo) { s.disk.throttle.stalled.Store(true) },
+		WriteStallEnd:   func() { s.disk.throttle.stalled.Store(false) },
+		FlushBegin:      func(pebble.FlushInfo) { s.disk.throttle.committed.Store(0) },
+		FlushEnd:        func(pebble.FlushInfo) { s.pressure.notify() },
+		CompactionEnd:   func(pebble.CompactionInfo) { s.pressure.notify() },
 	}
 	both := pebble.TeeEventListener(events, own)
 	return &both

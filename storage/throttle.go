@@ -11,6 +11,8 @@ const (
 	throttleSlice = 500 * time.Microsecond
 	// maxThrottledWork bounds the work that one rest pays for. A longer time was probably spent waiting.
 	maxThrottledWork = 5 * time.Millisecond
+	// throttledBytes is how much of a value file a throttled store gives to the disk at once. The fsync of an append waits for those bytes.
+	throttledBytes = 1 << 20
 	// hurrySublevels is the number of layers in level 0 from which nothing is throttled. It is well below stopSublevels.
 	hurrySublevels = 12
 )
@@ -21,6 +23,7 @@ type throttle struct {
 	memTable  int64        // bytes
 	committed atomic.Int64 // bytes since the last flush began
 	deep      atomic.Bool  // level 0 has hurrySublevels
+	stalled   atomic.Bool  // commits wait for a free memtable
 
 	// mu is held during a rest. All writers rest together, or those of a table and of its blob file would count each other's rests as work.
 	mu     sync.Mutex
@@ -30,14 +33,17 @@ type throttle struct {
 // Throttle makes flushes and compactions work only for a part of the time, as long as the store keeps up. part returns a value above 0 and up to 1.
 func (s *Store) Throttle(part func() float64) { s.disk.throttle.part.Store(&part) }
 
-// rest is called after each write of a flush or compaction.
-func (t *throttle) rest(flush bool) {
-	get := t.part.Load()
-	if get == nil {
-		return
+func (t *throttle) currentPart() float64 {
+	if get := t.part.Load(); get != nil {
+		return (*get)()
 	}
-	part := (*get)()
-	if part >= 1 || t.deep.Load() || flush && t.committed.Load() >= t.memTable/2 {
+	return 1
+}
+
+// rest is called after each write of a flush or compaction, and between the parts of a large value.
+func (t *throttle) rest(flush bool) {
+	part := t.currentPart()
+	if part >= 1 || t.deep.Load() || t.stalled.Load() || flush && t.committed.Load() >= t.memTable/2 {
 		return
 	}
 	t.mu.Lock()
