@@ -16,7 +16,9 @@ const (
 	// leastGarbage is how much garbage a node may have in any case, in bytes, unless its heap is smaller than that.
 	leastGarbage = 64 << 20
 	// sharedGarbage is the same while heavy work is slowed for light work, which each collection delays. The memory limit still applies.
-	sharedGarbage = 160 << 20
+	sharedGarbage = 256 << 20
+	// sharedGarbageTime is how long that lasts after the heavy work. Such work tends to return, and releasing and regaining the memory causes delays too.
+	sharedGarbageTime = time.Minute
 	// collectorPause is the time between two collections of a node that makes garbage faster: each takes some 10 ms of a processor.
 	collectorPause = 100 * time.Millisecond
 )

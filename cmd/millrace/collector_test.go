@@ -25,7 +25,7 @@ func TestCollectorPercent(t *testing.T) {
 			t.Errorf("%d MiB, of which %d are looked at, and %d a second: %d %%, want %d", c.live/mib, c.scanned/mib, c.perSecond/mib, got, c.want)
 		}
 	}
-	for live, want := range map[uint64]int{0: 100, 40 * mib: 400, 320 * mib: 50, 6400 * mib: 12} {
+	for live, want := range map[uint64]int{0: 100, 40 * mib: 640, 320 * mib: 80, 6400 * mib: 12} {
 		if got := collectorPercent(live, 0, 0, true); got != want {
 			t.Errorf("%d MiB beside light work: %d %%, want %d", live/mib, got, want)
 		}

@@ -87,10 +87,14 @@ func paceProcessors() func(now time.Time, contended bool) {
 // tuneRuntime returns a node.Config.OnTick that adapts the number of processors and the collector to the node's load.
 func tuneRuntime() func(time.Time, *resource.Governor) {
 	var shared atomic.Bool
+	var sharedUntil time.Time
 	paceCollector(&shared)
 	setProcessors := paceProcessors()
 	return func(now time.Time, g *resource.Governor) {
-		shared.Store(g.BackgroundPart() < 1)
+		if g.BackgroundPart() < 1 {
+			sharedUntil = now.Add(sharedGarbageTime)
+		}
+		shared.Store(now.Before(sharedUntil))
 		setProcessors(now, g.Contended())
 	}
 }

@@ -18,13 +18,6 @@ import (
 // requestTimeout ends a worker that neither answers nor enforces its own limits, for example because it has been stopped.
 const requestTimeout = time.Minute
 
-const (
-	// slowRequest is the time after which a request lowers its worker's priority, if the node has light work too.
-	slowRequest = 20 * time.Millisecond
-	// startAllowance is added to it if an urgent request has to start its worker.
-	startAllowance = 200 * time.Millisecond
-)
-
 // Check compiles a function and returns its syntax error, if any.
 func Check(f *Function) error { return Call(nil, f, nil, nil) }
 
@@ -69,7 +62,7 @@ func (l *lease) run(task *resource.Meter, f *Function, calls [][]byte, reply fun
 	for {
 		reused, patience := l.worker != nil, slowRequest
 		if !reused {
-			if l.urgent {
+			if l.urgent && l.claim.Consumer.WorkerPart() == 1 {
 				patience += startAllowance
 			}
 			if l.worker, err = start(); err != nil {
@@ -78,20 +71,14 @@ func (l *lease) run(task *resource.Meter, f *Function, calls [][]byte, reply fun
 		}
 		p := l.worker
 		spare := context.AfterFunc(l.ctx, func() { p.cmd.Process.Kill() })
-		slow := time.AfterFunc(patience, func() {
-			if c := l.claim.Consumer; c != nil && c.Shared() {
-				if c.NoteSlowWorker(); !p.lowered.Swap(true) {
-					lowerPriority(p.cmd.Process.Pid)
-				}
-			}
-		})
+		unpace := p.pace(task, patience)
 		unwatch := func() {}
 		if l.large && task != nil {
 			unwatch = task.WatchWorker(p.cmd.Process.Pid, MaxMemory)
 		}
 		started, err := p.exchange(request, calls, reply)
 		unwatch()
-		slow.Stop()
+		unpace()
 		if spare() && !errors.Is(err, errBroken) {
 			return 0, err
 		}
@@ -148,7 +135,7 @@ func start() (*process, error) {
 	defer stdout.Close()
 	p := &process{pipes: [2]*os.File{requests, replies}, requests: bufio.NewWriter(requests), replies: bufio.NewReader(replies), exited: make(chan struct{})}
 	// The worker inherits no environment, which may contain credentials. Its second thread runs the watchdog.
-	p.cmd = &exec.Cmd{Path: program, Args: []string{os.Args[0], WorkerFlag}, Env: []string{"GOMAXPROCS=2"}, Stdin: stdin, Stdout: stdout}
+	p.cmd = &exec.Cmd{Path: program, Args: []string{os.Args[0], WorkerFlag}, Env: []string{"GOMAXPROCS=2"}, Stdin: stdin, Stdout: stdout, SysProcAttr: workerAttributes()}
 	if err := p.cmd.Start(); err != nil {
 		requests.Close()
 		replies.Close()
@@ -174,11 +161,15 @@ func (p *process) stop() int {
 
 var errBroken = errors.New("the worker does not answer")
 
+func (p *process) setDeadline(t time.Time) {
+	for _, pipe := range p.pipes {
+		pipe.SetDeadline(t) // not supported on Windows, where the worker's own limits remain
+	}
+}
+
 // exchange sends one request and reads its replies. started reports whether the worker answered at all.
 func (p *process) exchange(f Request, calls [][]byte, reply func(int, []byte, error)) (started bool, err error) {
-	for _, pipe := range p.pipes {
-		pipe.SetDeadline(time.Now().Add(requestTimeout)) // not supported on Windows, where the worker's own limits remain
-	}
+	p.setDeadline(time.Now().Add(requestTimeout))
 	// The worker reads a whole request before it answers, so writing cannot deadlock. Flush reports the errors of the writes.
 	json.NewEncoder(p.requests).Encode(f)
 	for _, args := range calls {

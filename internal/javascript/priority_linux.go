@@ -20,3 +20,11 @@ func lowerPriority(pid int) {
 		}
 	}
 }
+
+// workerAttributes resumes a suspended worker when the node dies, so that it can exit.
+func workerAttributes() *syscall.SysProcAttr { return &syscall.SysProcAttr{Pdeathsig: syscall.SIGCONT} }
+
+// suspend stops a worker until resume is called, and reports whether it could.
+func suspend(p *os.Process) bool { return p.Signal(syscall.SIGSTOP) == nil }
+
+func resume(p *os.Process) { _ = p.Signal(syscall.SIGCONT) } // fails only if the worker has ended

@@ -45,3 +45,13 @@ func (c *Consumer) NoteSlowWorker() {
 		p.slowed.note(math.Float64frombits(first), c.gov.now())
 	}
 }
+
+// WorkerPart returns the part of the time for which another process may compute for the consumer.
+func (c *Consumer) WorkerPart() float64 {
+	if !c.crowdsAt(c.gov.now()) {
+		return 1
+	}
+	_, limits := c.Group()
+	part := max(math.Float64frombits(c.gov.cpu.pace.first.Load()), leastPace*float64(limits.CPUWeight)/DefaultWeight)
+	return min(max(part*float64(c.gov.cfg.Processors), leastBackgroundPart), 1)
+}

@@ -40,6 +40,8 @@ const (
 	debtFactor = 4
 	busyDebt   = 80 * time.Millisecond
 	maxDebt    = 400 * time.Millisecond
+	// crowdedDebt replaces busyDebt for a role without light work on a crowded machine, where those 20 ms would delay the other roles.
+	crowdedDebt = busyDebt / 4
 	// doubtfulStep is the most that one step counts for in a role that has light work. The process may have been stalled, so it takes two such steps.
 	doubtfulStep = 15 * time.Millisecond
 )
@@ -63,7 +65,13 @@ func (s *share) charge(floor *atomic.Int64, cost int64) {
 // Busy reports whether the consumer has recently used much CPU time. Only busy consumers wait for a processor, so light work always goes first.
 func (c *Consumer) Busy() bool { return c.busyAt(c.gov.now()) }
 
-func (c *Consumer) busyAt(now int64) bool { return c.debt.high(now) || c.floods(now) }
+func (c *Consumer) busyAt(now int64) bool { return c.isHigh(&c.debt, now) || c.floods(now) }
+
+// isHigh reports whether a debt of the consumer, or of its role, makes it busy.
+func (c *Consumer) isHigh(d *debt, now int64) bool {
+	owed := time.Duration(d.Load() - now)
+	return owed > busyDebt || owed > crowdedDebt && c.crowdsAt(now)
+}
 
 // floods reports whether c is one of many short statements of a role that together delay the light work of other roles.
 func (c *Consumer) floods(now int64) bool {
@@ -72,7 +80,7 @@ func (c *Consumer) floods(now int64) bool {
 
 func (c *Consumer) roleFloods(now int64) bool {
 	t := c.tenant.Load()
-	return t.statements.high(now) && c.gov.light.steady(now) && !t.hasLightWork(now)
+	return c.isHigh(&t.statements, now) && c.gov.light.steady(now) && !t.hasLightWork(now)
 }
 
 func (t *tenant) hasLightWork(now int64) bool {
@@ -86,8 +94,6 @@ type debt struct{ atomic.Int64 }
 func (d *debt) add(spent, limit, now int64) {
 	d.Store(min(max(d.Load(), now-spent)+spent+(debtFactor-1)*min(spent, limit), now+int64(maxDebt)))
 }
-
-func (d *debt) high(now int64) bool { return d.Load()-now > int64(busyDebt) }
 
 // keep restores a debt after a wait for a processor, which is no rest. before is its value when the wait began.
 func (d *debt) keep(before, waited int64) { d.Store(max(d.Load(), before+waited)) }
@@ -249,7 +255,7 @@ func (q *cpuQueue) choose(now int64) (next int) {
 	next = -1
 	for i, m := range q.waiting {
 		switch {
-		case !q.pace.admits(m.claim, len(q.running), now):
+		case !q.pace.admits(m.claim, q.running, now):
 		case i == 0 && now-m.queued >= int64(maxWait) && now-q.overdue >= int64(overdueInterval):
 			q.overdue = now
 			return 0

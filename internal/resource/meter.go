@@ -88,6 +88,13 @@ func (m *Meter) Resume() {
 	m.heavy = m.queue || c.spec.Kind == Statement && c.roleFloods(m.last)
 }
 
+// Exclude keeps a wait since the last report from being charged.
+func (m *Meter) Exclude(waited time.Duration) {
+	if m.last != 0 {
+		m.last += int64(waited)
+	}
+}
+
 // Step is Check for work that comes in many steps. While they take only microseconds, it skips most of them.
 func (m *Meter) Step() error {
 	if m.skip > 0 && !m.heavy {

@@ -151,6 +151,14 @@ func (g *Governor) MeasureIdle() {
 	}
 }
 
+// crowdsAt reports whether even a short burst of the consumer's work would delay other roles: only they have steady light work, and the machine has
+// less than one idle processor beyond the reserve.
+func (c *Consumer) crowdsAt(now int64) bool {
+	g := c.gov
+	first := math.Float64frombits(g.cpu.pace.first.Load())
+	return first > 0 && first < firstPace && first*float64(g.cfg.Processors) < 1 && g.light.steady(now) && !c.tenant.Load().hasLightWork(now)
+}
+
 // lift removes the limit.
 func (p *pace) lift() {
 	p.limit.Store(0)
@@ -180,10 +188,19 @@ func (p *pace) restOf(a Claim, n float64) *rest {
 	return &p.usual
 }
 
-// admits reports whether a claim's task may start a turn beside a number of running ones.
-func (p *pace) admits(a Claim, running int, now int64) bool {
+// admits reports whether a claim's task may start a turn beside the running ones. A claim with credit does not wait for others.
+func (p *pace) admits(a Claim, running []*Meter, now int64) bool {
 	n, limited := p.processors(a, now)
-	return !limited || p.restOf(a, n).until <= now && float64(running) < n || a.hasCredit()
+	if !limited || p.restOf(a, n).until <= now && float64(len(running)) < n {
+		return true
+	}
+	t, own := a.Consumer.tenant.Load(), 0
+	for _, m := range running {
+		if m.claim.Consumer.tenant.Load() == t {
+			own++
+		}
+	}
+	return a.hasCredit() && (float64(own) < n || t.hasLightWork(now))
 }
 
 // charge counts CPU time of a busy consumer. It needs no lock.

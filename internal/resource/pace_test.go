@@ -223,3 +223,28 @@ func TestPace(t *testing.T) {
 		}
 	}
 }
+
+func TestCrowdedMachineSlowsOtherRolesSooner(t *testing.T) {
+	for name, c := range map[string]struct {
+		idle   float64
+		role   uint64
+		busy   bool
+		worker float64
+	}{
+		"idle processors":            {6, bob, false, 1},
+		"few idle processors":        {1.25, bob, true, 0.5},
+		"no idle processors":         {0, bob, true, 8 * leastPace},
+		"the role of the light work": {0, ann, false, 1},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			g := newGovernor(Config{Processors: 8, IdleProcessors: func() float64 { return c.idle }}, Limits{})
+			keepLight(g, ann)
+			g.MeasureIdle()
+			view := g.Start(t.Context(), Spec{Role: c.role})
+			view.charge(Live, int64(10*time.Millisecond), g.now())
+			if view.Busy() != c.busy || view.WorkerPart() != c.worker {
+				t.Errorf("%s: busy after 10 ms: %v, the worker's part: %v; want %v and %v", name, view.Busy(), view.WorkerPart(), c.busy, c.worker)
+			}
+		})
+	}
+}

@@ -116,6 +116,29 @@ func TestHeapGuardStopsLargestConsumer(t *testing.T) {
 	runtime.KeepAlive(live)
 }
 
+func TestHeapGuardStopsSmallConsumersOnlyWhenCritical(t *testing.T) {
+	runtime.GC()
+	limit := readHeap().live + 16*mib
+	g := newGovernor(Config{ViewBytes: 1 << 40, QueryBytes: 1 << 40, HeapBytes: limit, ProcessBytes: -2 * heapSlack}, Limits{})
+	view, early, late := start(t, g, Spec{}, 0), start(t, g, Spec{Kind: Statement}, 0), start(t, g, Spec{Kind: Statement}, 0)
+	check := func(c *Consumer) error {
+		g.heap.settled.Store(0)
+		return c.Grow(0, heapCheckBytes)
+	}
+	err := errors.Join(check(early), view.Grow(limit/32, 0))
+	defer runtime.KeepAlive(make([]byte, 64*mib))
+	if err = errors.Join(err, check(view), check(early)); err != nil {
+		t.Fatalf("within twice the slack: %v", err)
+	}
+	defer runtime.KeepAlive(make([]byte, 32*mib))
+	wantError(t, check(view), ReasonViewMemory, "--memory")
+	view.Shrink(limit / 32)
+	wantError(t, check(early), ReasonQueryMemory, "--memory")
+	if err := check(late); err != nil {
+		t.Errorf("a statement was blamed for memory that is older than it: %v", err)
+	}
+}
+
 func TestHeapBorrowsWhatTheProcessDoesNotUse(t *testing.T) {
 	_, known := ResidentBytes()
 	roomy, full := newGovernor(Config{HeapBytes: 100 * mib, ProcessBytes: 1 << 40}, Limits{}), newGovernor(Config{HeapBytes: 100 * mib, ProcessBytes: -2 * heapSlack}, Limits{})
