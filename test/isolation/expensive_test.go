@@ -139,7 +139,7 @@ func outcomeOf(t *testing.T, err error, statement string) string {
 		return "finished"
 	}
 	for text, outcome := range map[string]string{"is paused": "paused", "53200": "rejected", "54000": "rejected", "57014": "timed out", "0A000": "unsupported",
-		"max_staleness": "lagging"} {
+		"max_staleness": "lagging", "is still backfilling": "lagging"} {
 		if strings.Contains(err.Error(), text) && (text == "is paused" || !strings.Contains(err.Error(), "is paused")) {
 			return outcome
 		}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"os/exec"
 	"strings"
 	"testing"
 
@@ -60,6 +61,41 @@ func TestLargeKeyIsSetAside(t *testing.T) {
 			await(t, url, "SELECT n FROM sums", one(fmt.Sprint(20*c.sumOf(3))))
 		})
 	}
+}
+
+// A rename and a restore keep both the excluded key and the warning. A widening, which would change the rows, is rejected. An erasure
+// computes the view again with all keys.
+func TestIncompleteViewNeverLooksComplete(t *testing.T) {
+	t.Parallel()
+	n := startLimited(t, 1, "SELECT k, max(n) AS n FROM ("+runningText+") r GROUP BY k")[0]
+	n.SQL("INSERT INTO s SELECT 'busy', g FROM generate_series(1, 1000) g UNION ALL SELECT 'calm', 1")
+	awaitRow(t, n.URL(), "SHOW VIEWS", `^v\|incomplete\|`)
+	n.SQL("ALTER MATERIALIZED VIEW v RENAME TO w; ALTER STREAM s RENAME TO events")
+	n.SQL("INSERT INTO events VALUES ('calm', 2), ('busy', 1001)")
+	const all = "SELECT n FROM w ORDER BY k"
+	await(t, n.URL(), all, one("64"))
+	awaitRow(t, n.URL(), "SHOW VIEWS", `^w\|incomplete\|`)
+
+	command := func(args ...string) {
+		if out, err := exec.Command(process.Binary(t), args...).CombinedOutput(); err != nil {
+			t.Fatalf("%v: %v\n%s", args, err, out)
+		}
+	}
+	backup := "file://" + t.TempDir()
+	command("backup", backup, "--addr", n.GRPC)
+	n.Stop()
+	n = process.New(t, "--memory", "512MiB")
+	command("restore", backup, "--data", n.Dir)
+	n.Restart()
+	command("cluster", "grow", "--partitions", "6", "--addr", n.GRPC)
+	await(t, n.URL(), all, one("64"))
+	n.SQL("ALTER RESOURCE GROUP default RESET (memory_share)")
+	fails(t, n.URL(), "ALTER MATERIALIZED VIEW w SET (partitions = 6)", "0A000", "different rows")
+	awaitRow(t, n.URL(), "SHOW VIEWS", `^w\|incomplete\|`)
+
+	n.SQL("ERASE FROM events WHERE id > 3")
+	await(t, n.URL(), all, one("96"), one("64"))
+	awaitRow(t, n.URL(), "SHOW VIEWS", `^w\|live\|`)
 }
 
 func TestSinksAndConsumersAreWarned(t *testing.T) {
