@@ -68,7 +68,7 @@ func (g *Governor) checkHeap(c *Consumer, headroom, baseline int64) error {
 		if victim == nil || victim == c {
 			return c.Stopped()
 		}
-		for victim.held.Load() > g.cfg.HeapBytes/32 && c.Err() == nil && time.Now().Before(until) {
+		for victim.held.Load() > g.cfg.HeapBytes/64 && c.Err() == nil && time.Now().Before(until) {
 			time.Sleep(time.Millisecond)
 		}
 		// The victim's memory is only garbage so far, and other tasks have waited for it too.

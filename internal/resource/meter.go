@@ -91,7 +91,7 @@ func (m *Meter) Resume() {
 // Exclude keeps a wait since the last report from being charged.
 func (m *Meter) Exclude(waited time.Duration) {
 	if m.last != 0 {
-		m.last += int64(waited)
+		m.last = min(m.last+int64(waited), m.claim.Consumer.gov.now())
 	}
 }
 

@@ -156,7 +156,8 @@ func (g *Governor) MeasureIdle() {
 func (c *Consumer) crowdsAt(now int64) bool {
 	g := c.gov
 	first := math.Float64frombits(g.cpu.pace.first.Load())
-	return first > 0 && first < firstPace && first*float64(g.cfg.Processors) < 1 && g.light.steady(now) && !c.tenant.Load().hasLightWork(now)
+	scarce := first == leastPace || first > 0 && first < min(firstPace, 1/float64(g.cfg.Processors))
+	return scarce && c.sharedAt(now) && !c.tenant.Load().hasLightWork(now)
 }
 
 // lift removes the limit.

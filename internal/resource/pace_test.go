@@ -240,7 +240,7 @@ func TestCrowdedMachineSlowsOtherRolesSooner(t *testing.T) {
 			g := newGovernor(Config{Processors: 8, IdleProcessors: func() float64 { return c.idle }}, Limits{})
 			keepLight(g, ann)
 			g.MeasureIdle()
-			view := g.Start(t.Context(), Spec{Role: c.role})
+			view := g.Start(t.Context(), Spec{ID: heavyID, Role: c.role})
 			view.charge(Live, int64(10*time.Millisecond), g.now())
 			if view.Busy() != c.busy || view.WorkerPart() != c.worker {
 				t.Errorf("%s: busy after 10 ms: %v, the worker's part: %v; want %v and %v", name, view.Busy(), view.WorkerPart(), c.busy, c.worker)

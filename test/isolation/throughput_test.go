@@ -37,8 +37,11 @@ func BenchmarkUndisturbed(b *testing.B) {
 			nodes[0].Program = *baseline
 			nodes[0].Restart()
 			for _, n := range nodes {
-				n.SQL("%s", `CREATE STREAM s (k BIGINT, n BIGINT) WITH (seal_after = 'never'); CREATE TABLE regions (k BIGINT PRIMARY KEY, region BIGINT);
+				n.SQL("%s", `CREATE STREAM s (k BIGINT, n BIGINT); CREATE TABLE regions (k BIGINT PRIMARY KEY, region BIGINT);
 					INSERT INTO regions SELECT g, g % 10 FROM generate_series(0, 50000) g; CREATE MATERIALIZED VIEW v AS `+c.query)
+				if _, err := n.Try("ALTER STREAM s SET (seal_after = 'never')"); err != nil && n != nodes[0] { // an old baseline never seals
+					b.Fatal(err)
+				}
 			}
 			var ratios []float64
 			for pair := range warmUp + pairs {

@@ -142,6 +142,8 @@ const (
 	lightMemory = time.Second
 	// lightPatience is how long such a group waits for the extra worker, and bounds Delay meanwhile.
 	lightPatience = 5 * time.Millisecond
+	// maxPromoted bounds the groups that promoteLight puts before the next one that a client waits for.
+	maxPromoted = 4
 	// bulkChoices bounds the background tasks among which the next one is chosen.
 	bulkChoices = 64
 )
@@ -368,7 +370,7 @@ func (s *Scheduler) promoteLight() {
 		running = append(running, w.of)
 	}
 	s.live = slices.DeleteFunc(s.live, func(l *Group) bool {
-		if l.ahead = !l.heavy() && !slices.Contains(running, l); l.ahead {
+		if l.ahead = len(s.first) < maxPromoted && !l.heavy() && !slices.Contains(running, l); l.ahead {
 			s.first = append(s.first, l)
 			s.cond.Signal()
 		}
