@@ -6,8 +6,9 @@ import (
 	"cmp"
 	"flag"
 	"fmt"
+	"math"
 	"math/rand/v2"
-	"slices"
+	"os"
 	"testing"
 	"time"
 
@@ -17,13 +18,14 @@ import (
 
 var baseline = flag.String("baseline", "", "the binary with which BenchmarkUndisturbed compares")
 
-// BenchmarkUndisturbed reports the speed from a producer to a view's result, relative to another binary, as the median of pairs that alternate.
+// BenchmarkUndisturbed reports the speed from a producer to a view's result, relative to another binary, as the geometric mean of
+// pairs that alternate, with its standard error.
 func BenchmarkUndisturbed(b *testing.B) {
 	if *baseline == "" {
 		b.Fatal("pass -baseline BINARY")
 	}
-	const warmUp, pairs = 3, 41
-	records := make([][]byte, 200_000)
+	const pairs = 24
+	records := make([][]byte, 600_000)
 	for i := range records {
 		records[i] = fmt.Appendf(nil, `{"k":%d,"n":%d}`, rand.IntN(50_000), rand.IntN(1e6))
 	}
@@ -33,27 +35,33 @@ func BenchmarkUndisturbed(b *testing.B) {
 		{"window", "SELECT k, n - lag(n) OVER (PARTITION BY k % 1000 ORDER BY k) AS n FROM (SELECT k, sum(n) AS n FROM s GROUP BY k) g"},
 	} {
 		b.Run(c.name, func(b *testing.B) {
-			nodes := []*process.Node{process.New(b), process.Start(b)}
-			nodes[0].Program = *baseline
-			nodes[0].Restart()
-			for _, n := range nodes {
-				n.SQL("%s", `CREATE STREAM s (k BIGINT, n BIGINT); CREATE TABLE regions (k BIGINT PRIMARY KEY, region BIGINT);
-					INSERT INTO regions SELECT g, g % 10 FROM generate_series(0, 50000) g; CREATE MATERIALIZED VIEW v AS `+c.query)
-				if _, err := n.Try("ALTER STREAM s SET (seal_after = 'never')"); err != nil && n != nodes[0] { // an old baseline never seals
-					b.Fatal(err)
-				}
-			}
-			var ratios []float64
-			for pair := range warmUp + pairs {
+			programs := [2]string{*baseline, process.Binary(b)}
+			var sum, squares float64
+			for pair := range pairs {
 				var took [2]float64
 				for _, i := range []int{pair % 2, 1 - pair%2} {
-					took[i] = timeToResult(b, nodes[i], records).Seconds()
+					took[i] = timeAlone(b, programs[i], c.query, records).Seconds()
 				}
-				ratios = append(ratios, took[0]/took[1])
+				ratio := math.Log(took[0] / took[1])
+				sum, squares = sum+ratio, squares+ratio*ratio
 			}
-			b.ReportMetric(slices.Sorted(slices.Values(ratios[warmUp:]))[pairs/2], "speed")
+			b.ReportMetric(math.Exp(sum/pairs), "speed")
+			b.ReportMetric(math.Sqrt((squares-sum*sum/pairs)/(pairs-1)/pairs), "error")
 		})
 	}
+}
+
+// timeAlone measures a new node after a warm-up. If both nodes of a pair kept running, the background work of one would slow the other.
+func timeAlone(b *testing.B, program, query string, records [][]byte) time.Duration {
+	n := process.New(b)
+	n.Program = program
+	n.Restart()
+	defer os.RemoveAll(n.Dir)
+	defer n.Kill()
+	n.SQL("%s", `CREATE STREAM s (k BIGINT, n BIGINT); CREATE TABLE regions (k BIGINT PRIMARY KEY, region BIGINT);
+		INSERT INTO regions SELECT g, g % 10 FROM generate_series(0, 50000) g; CREATE MATERIALIZED VIEW v AS `+query)
+	timeToResult(b, n, records[:len(records)/3])
+	return timeToResult(b, n, records)
 }
 
 func timeToResult(b *testing.B, n *process.Node, records [][]byte) time.Duration {
