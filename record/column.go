@@ -113,7 +113,11 @@ func (c *Column) AppendInterval(v Interval) { c.Intervals = append(c.Intervals, 
 
 // AppendBytes copies v to a varlen column.
 func (c *Column) AppendBytes(v []byte) {
-	c.Bytes = buffer.Append(c.Bytes, v)
+	if len(v) <= min(cap(c.Bytes)-len(c.Bytes), 1<<10) { // saves a call for most values
+		c.Bytes = append(c.Bytes, v...)
+	} else {
+		c.Bytes = buffer.Append(c.Bytes, v)
+	}
 	c.Offsets = append(c.Offsets, int32(len(c.Bytes)))
 	c.grow()
 }
