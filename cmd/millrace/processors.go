@@ -54,7 +54,7 @@ func (p *processors) wake() {
 
 // paceProcessors returns the function for node.Config.OnTick.
 //
-// While views or statements keep all processors busy, the node has some spare ones. Package resource keeps that work off them, so appends and light
+// While the node is contended, it has some spare processors. Package resource keeps heavy work off them, so appends and light
 // reads find a free processor, and the operating system, unlike Go, lets a thread that wakes go ahead of one that computes.
 func paceProcessors() func(now time.Time, contended bool) {
 	all, given := runtime.GOMAXPROCS(0), os.Getenv("GOMAXPROCS") != ""

@@ -119,15 +119,19 @@ func (c *Consumer) charge(class Class, spent, now int64) {
 	c.list()
 	c.gov.busyAt.Store(now)
 	c.wasBusy.Store(now)
+	if c.sharedAt(now) || c.spec.Kind == Statement && c.cpu.Load() >= int64(longWork) {
+		c.gov.contendedAt.Store(now)
+	}
 	c.gov.cpu.pace.charge(Claim{c, class}, spent, now)
 	cost := spent * classCost[class]
 	t.shares[class].charge(&t.group.floor, cost)
 	t.group.share.charge(&c.gov.floor, cost*DefaultWeight/t.group.limits.Load().CPUWeight)
 }
 
-// Contended reports whether any consumer has been busy in the last two seconds.
+// Contended reports whether, in the last two seconds, a consumer has been busy beside light work, or a statement or a tick has been long. A view that
+// only works through many short ticks does not count.
 func (g *Governor) Contended() bool {
-	at := g.busyAt.Load()
+	at := g.contendedAt.Load()
 	return at != 0 && g.now()-at < int64(2*time.Second)
 }
 

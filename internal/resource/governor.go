@@ -52,7 +52,9 @@ type Governor struct {
 	cpu     cpuQueue
 	heap    heapGuard
 	floor   atomic.Int64 // see share
-	busyAt  atomic.Int64 // see Contended
+	busyAt  atomic.Int64 // when a consumer last was
+
+	contendedAt atomic.Int64 // see Contended
 
 	light                  lightWork
 	lightViews, lightRoles lightSource // the light work by view, and the light statements by role

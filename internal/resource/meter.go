@@ -17,7 +17,7 @@ const (
 	skippedSteps = 7
 )
 
-// longWork is the CPU time after which a piece of work is blamed for memory that nobody has reported.
+// longWork is the CPU time after which a piece of work makes the node contended, and is blamed for memory that nobody has reported.
 const longWork = 250 * time.Millisecond
 
 // Meter measures the CPU time of one task, which is a goroutine's work for a consumer. It is not safe for concurrent use.
@@ -122,7 +122,9 @@ func (m *Meter) Check() error {
 	}
 	c.charge(m.claim.Class, now-m.last, now)
 	m.spent += min(now-m.last, int64(turnLength)) // a longer gap may have been a stall of the whole process
-	m.seen.Store(now)
+	if m.seen.Store(now); m.spent >= int64(longWork) {
+		g.contendedAt.Store(now)
+	}
 	if g.cfg.Processors > 0 && c.busyAt(now) && (!m.hasTurn.Load() || now > m.turnEnds) {
 		m.takeTurn(now)
 		m.heavy = m.heavy || c.sharedAt(now)

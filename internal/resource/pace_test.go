@@ -248,3 +248,34 @@ func TestCrowdedMachineSlowsOtherRolesSooner(t *testing.T) {
 		})
 	}
 }
+
+func TestShortTicksAloneAreNoContention(t *testing.T) {
+	for name, c := range map[string]struct {
+		kind        Kind
+		pieceMillis int
+		light, want bool
+	}{
+		"short ticks":                   {View, 50, false, false},
+		"short ticks beside light work": {View, 50, true, true},
+		"a long tick":                   {View, 400, false, true},
+		"a long statement":              {Statement, 50, false, true},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			g := newGovernor(Config{}, Limits{})
+			if c.light {
+				keepLight(g, ann)
+			}
+			m := g.Start(t.Context(), Spec{Kind: c.kind, ID: heavyID, Role: bob}).NewMeter(t.Context())
+			for range 400 / c.pieceMillis {
+				m.Begin(Live)
+				for i := 0; i < c.pieceMillis && m.Check() == nil; i++ {
+					time.Sleep(time.Millisecond)
+				}
+				m.End()
+			}
+			if g.Contended() != c.want {
+				t.Errorf("%s: contended is %v", name, !c.want)
+			}
+		})
+	}
+}
