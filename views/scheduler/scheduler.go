@@ -61,6 +61,8 @@ type Group struct {
 	behind bool   // it is busy, and so has no priority over the light groups that clients wait for
 	ahead  bool   // it is light and has waited for busy groups, so it has priority until its queue is empty
 
+	lightAt time.Time // when it last had work while it was light and awaited
+
 	awaited atomic.Int32 // by so many readers and subscribers; needs no lock
 	busy    atomic.Int64 // nanoseconds
 }
@@ -108,6 +110,7 @@ type Scheduler struct {
 	looker  *time.Timer // runs look
 	looksAt time.Time   // when it does; zero: it is not set
 	lightAt time.Time   // when a light group that a client waits for last had work
+	otherAt time.Time   // the same, among the groups other than that one
 	wg      sync.WaitGroup
 
 	idle   atomic.Bool // no live task waits or runs
@@ -249,7 +252,11 @@ func (s *Scheduler) line(l *Group) {
 	if l.behind = awaited && l.heavy(); l.behind {
 		l.behind = s.protectsLight()
 	} else if awaited {
+		if !l.lightAt.Equal(s.lightAt) {
+			s.otherAt = s.lightAt
+		}
 		s.lightAt = time.Now()
+		l.lightAt = s.lightAt
 	}
 	if l.ahead = l.ahead && !l.heavy(); l.ahead || awaited && !l.behind {
 		s.first = append(s.first, l)
@@ -260,6 +267,11 @@ func (s *Scheduler) line(l *Group) {
 
 // protectsLight reports whether clients are waiting for light groups. Otherwise a busy group has the whole node. Called with mu held.
 func (s *Scheduler) protectsLight() bool { return time.Since(s.lightAt) < lightMemory }
+
+// protectsOnly reports whether l is the only reason for protectsLight. A group needs no protection from itself. Called with mu held.
+func (s *Scheduler) protectsOnly(l *Group) bool {
+	return l != nil && l.lightAt.Equal(s.lightAt) && time.Since(s.otherAt) >= lightMemory
+}
 
 // enter brings a worker to the next view, and leave ends its visit. Called with mu held.
 func (s *Scheduler) enter(w *worker) {
@@ -398,7 +410,7 @@ func (s *Scheduler) Delay() time.Duration {
 	}
 	if d > lightPatience && s.protectsLight() {
 		for w := range s.workers {
-			if !w.since.IsZero() && w.heavy() {
+			if !w.since.IsZero() && w.heavy() && !s.protectsOnly(w.of) {
 				return lightPatience
 			}
 		}

@@ -191,3 +191,30 @@ func TestLightGroupPassesBusyWorkers(t *testing.T) {
 		}
 	})
 }
+
+// Longer ticks let a view catch up, so only another view's clients may keep them short.
+func TestDelayIsBoundedOnlyForOtherGroups(t *testing.T) {
+	for _, c := range []struct {
+		awaited []int // in this order; group 0 then becomes busy
+		want    time.Duration
+	}{{[]int{0, 0}, 2 * heavyPiece}, {[]int{0, 1}, lightPatience}, {[]int{1, 0, 0}, lightPatience}} {
+		synctest.Test(t, func(t *testing.T) {
+			s := New(nil)
+			go s.Run(t.Context(), 1)
+			var groups [2]Group
+			for _, i := range c.awaited {
+				s.Prioritize(&groups[i])
+				s.Wake(&funcTask{TaskState: TaskState{together: &groups[i]}, fn: func() {}})
+				time.Sleep(time.Millisecond)
+				s.Deprioritize(&groups[i])
+			}
+			for range 2 {
+				s.Wake(&funcTask{TaskState: TaskState{together: &groups[0]}, fn: func() { <-t.Context().Done() }})
+			}
+			time.Sleep(2 * heavyPiece)
+			if got := s.Delay(); got != c.want {
+				t.Errorf("after clients have waited for %v, the delay is %v, want %v", c.awaited, got, c.want)
+			}
+		})
+	}
+}
