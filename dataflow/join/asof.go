@@ -199,6 +199,11 @@ func (j *asOfJoin) apply(g *asOfGroup) error {
 		}
 		s.cursor.Reset()
 	}
+	for _, changes := range g.changes {
+		if err := operator.Sort(j.out.Link(), changes, func(a, b rowtree.Change) int { return a.Key().Compare(b.Key()) }); err != nil {
+			return err
+		}
+	}
 	if changes := netChanges(g.changes[1]); len(changes) > 0 {
 		if err := j.changeRight(changes); err != nil {
 			return err
@@ -221,9 +226,8 @@ func (j *asOfJoin) apply(g *asOfGroup) error {
 	return j.sides[0].tree.Apply(changes)
 }
 
-// netChanges sorts changes in place and adds up the weights of equal rows.
+// netChanges adds up the weights of equal rows in place. The changes must be sorted.
 func netChanges(changes []rowtree.Change) []rowtree.Change {
-	slices.SortFunc(changes, func(a, b rowtree.Change) int { return a.Key().Compare(b.Key()) })
 	out := changes[:0]
 	for _, c := range changes {
 		if n := len(out); n > 0 && bytes.Equal(out[n-1].Bytes, c.Bytes) {

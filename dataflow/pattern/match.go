@@ -276,7 +276,9 @@ func (m *matcher) hold(tick ids.Tick) error {
 		m.rest = append(m.rest, int32(i))
 	}
 	// Ties are ordered too, so that every replica divides the rows into the same blocks.
-	slices.SortFunc(m.rest, m.compare)
+	if err := operator.Sort(m.output.out, m.rest, m.compare); err != nil {
+		return err
+	}
 	var block record.Delta
 	for rows := range slices.Chunk(m.rest, matchBlockRows) {
 		block.Gather(in, rows, nil)
@@ -313,7 +315,9 @@ func (m *matcher) process(limit int64) error {
 		if len(m.picked) == 0 {
 			continue
 		}
-		slices.SortFunc(m.picked, m.compare)
+		if err := operator.Sort(m.output.out, m.picked, m.compare); err != nil {
+			return err
+		}
 		if err := m.processKey(m.picked); err != nil {
 			return err
 		}
