@@ -61,6 +61,9 @@ type Operator struct {
 	here   []groupRow // of one segment
 	places []uint64   // see bySegment
 	segs   []segRef
+
+	ahead      [][]byte // the keys of the last prefetch, in aheadBytes
+	aheadBytes []byte
 }
 
 // joinSide is one of the inputs.
@@ -277,6 +280,9 @@ func (j *Operator) join() error {
 // probeAll joins the rows of all keys of the tick.
 func (j *Operator) probeAll() error {
 	for slot := range j.table.Len() {
+		if slot%prefetchSlots == 0 {
+			j.prefetch(slot)
+		}
 		j.usage.Begin()
 		err := j.probe(slot)
 		if j.usage.End() {

@@ -77,6 +77,8 @@ type Appender interface {
 type Warmer interface {
 	// Warm is called before Get or Set of these keys. It changes nothing.
 	Warm(keys [][]byte)
+	// NeedsWarming reports whether the state is large enough for Warm to have an effect.
+	NeedsWarming() bool
 }
 
 // Expecter is a State that can allocate space in advance.

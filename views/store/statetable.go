@@ -200,6 +200,11 @@ func (s *stateTable) Warm(keys [][]byte) {
 	}
 }
 
+// NeedsWarming implements opstate.Warmer.
+func (s *stateTable) NeedsWarming() bool {
+	return len(s.young.slots) >= warmSlots || s.old != nil && len(s.old.slots) >= warmSlots
+}
+
 // Expect implements opstate.Expecter.
 func (s *stateTable) Expect(keys int) bool {
 	s.young.reserve(keys)

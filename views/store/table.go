@@ -139,8 +139,8 @@ func (t *table) find(key []byte) int32 {
 	}
 }
 
-// warmSlots is the size of a table from which on what a search reads isn't in the processor's cache any more.
-const warmSlots = 1 << 14
+// warmSlots is the size from which a table is unlikely to be in the CPU cache, which it shares with the tables of all other partitions.
+const warmSlots = 1 << 11
 
 // warm reads what find will read for each of the keys: its slot, its entry, its key and the value behind. When the table is large each of these waits for
 // memory. Here the waits overlap, as no key's depend on another one's.
@@ -153,21 +153,24 @@ func (t *table) warm(keys [][]byte) {
 	for i, key := range keys {
 		t.spots[i] = t.hash(key)
 	}
-	for i, h := range t.spots {
-		if x := t.slots[h&mask]; x>>32 == h>>32 {
-			t.spots[i] = uint64(uint32(x))
-		} else {
-			t.spots[i] = 0
+	for _, h := range t.spots {
+		sum += byte(t.slots[h&mask])
+	}
+	found := t.spots[:0]
+	for _, h := range t.spots {
+		for s := h & mask; t.slots[s] != 0; s = (s + 1) & mask {
+			if x := t.slots[s]; x>>32 == h>>32 {
+				found = append(found, uint64(uint32(x)-1))
+				break
+			}
 		}
 	}
-	for i, at := range t.spots {
-		if at > 0 {
-			t.spots[i] = t.entries[at-1].key + 1
-		}
+	for _, i := range found {
+		sum += byte(t.entries[i].key) + byte(t.entries[i].valueLen) // an entry can span two cache lines
 	}
-	for _, ref := range t.spots {
-		if ref > 0 {
-			sum += t.at(ref-1, 1)[0]
+	for _, i := range found {
+		if e := &t.entries[i]; e.keyLen > 0 && e.valueLen > 0 {
+			sum += t.at(e.key, 1)[0] + t.at(e.value, 1)[0]
 		}
 	}
 	t.touched = sum // or the compiler would see that nobody needs the sum
