@@ -2,6 +2,7 @@ package window
 
 import (
 	"bytes"
+	"cmp"
 	"slices"
 
 	"github.com/millrace/millrace/dataflow/batch"
@@ -216,7 +217,7 @@ func (w *window) apply(horizon int64) error {
 // gatherChanges fills changes from rows, in the order of their keys.
 func (w *window) gatherChanges() error {
 	w.buf, w.changes = w.buf[:0], w.changes[:0]
-	type ends struct{ prefix, sorted, end int }
+	type ends struct{ from, prefix, sorted, end int }
 	at := make([]ends, w.rows.N)
 	for i := range w.rows.N {
 		from := len(w.buf)
@@ -229,23 +230,28 @@ func (w *window) gatherChanges() error {
 		}
 		at[i].sorted = len(w.buf) - from
 		w.buf = record.AppendRow(w.buf, w.rows, w.part.cols, i)
-		at[i].end = len(w.buf)
+		at[i].from, at[i].end = from, len(w.buf)
 		if w.expiry != nil && !w.rows.Cols[w.keyOrder[0]].Null(i) {
 			w.expiry.Note(w.rows.Cols[w.keyOrder[0]].Ints[i])
 		}
 	}
-	from := 0
-	for i, e := range at {
-		w.changes = append(w.changes, rowtree.Change{Bytes: w.buf[from:e.end:e.end], PartitionEnd: e.prefix, OrderEnd: e.sorted, Weight: w.rows.Weights[i]})
-		from = e.end
-	}
+	key := func(i int) []byte { return w.buf[at[i].from:][:at[i].sorted] }
+	row := func(i int) []byte { return w.buf[at[i].from:at[i].end:at[i].end] }
+	order := abbreviate(len(at), key)
 	// A key that is the beginning of another one's can't be of the same partition and order.
-	err := operator.Sort(w.out, w.changes, func(a, b rowtree.Change) int {
-		if c := bytes.Compare(a.Bytes[:a.OrderEnd], b.Bytes[:b.OrderEnd]); c != 0 {
+	err := operator.Sort(w.out, order, func(a, b abbreviation) int {
+		if a.key != b.key {
+			return cmp.Compare(a.key, b.key)
+		}
+		if c := bytes.Compare(key(a.row), key(b.row)); c != 0 {
 			return c
 		}
-		return bytes.Compare(a.Bytes[a.OrderEnd:], b.Bytes[b.OrderEnd:])
+		return bytes.Compare(row(a.row), row(b.row))
 	})
+	w.changes = slices.Grow(w.changes, len(order))
+	for _, a := range order {
+		w.changes = append(w.changes, rowtree.Change{Bytes: row(a.row), PartitionEnd: at[a.row].prefix, OrderEnd: at[a.row].sorted, Weight: w.rows.Weights[a.row]})
+	}
 	if cap(w.buf) > 16*buffer.KeptBytes {
 		w.buf = nil
 	}
