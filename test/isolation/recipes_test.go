@@ -74,6 +74,7 @@ var explosive = []recipe{
 	{query: "SELECT k, length(doubled(id ORDER BY id)) AS n FROM {in} e GROUP BY k"},
 	{query: "SELECT id, glued(pad) OVER (PARTITION BY k ORDER BY id) AS path FROM {in} e"},
 	{query: "SELECT id, repeat(left(pad, 100), 100000) AS pad FROM {in} e"},
+	{query: "SELECT id, lpad(pad, 4000000, '€') AS pad, array_fill(left(pad, 100), ARRAY[50000]) AS copies FROM {in} e"},
 	{query: "SELECT id, md5(concat(p, p, p, p, p, p, p, p, p, p, p, p, p, p, p, p, p, p, p, p)) AS h FROM (SELECT id, repeat(left(pad, 100), 150000) AS p FROM {in} e) r"},
 	{query: "SELECT id, length(regexp_replace(left(pad, 30000), '.', left(pad, 30000), 'g')) AS n FROM {in} e"},
 	{query: "SELECT id, c FROM {in} e, regexp_split_to_table(left(pad, 500000), '') AS c"},

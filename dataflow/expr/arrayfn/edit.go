@@ -130,6 +130,9 @@ func (k *arrayKernel) fill() kernel.Func {
 			if len(k.a.Bytes) > kernel.MaxTextBytes {
 				return dst, kernel.ErrTextLength
 			}
+			if !c.Faults().Building(len(k.a.Bytes)) {
+				return dst, kernel.ErrResultSize
+			}
 		}
 		return k.giveShaped(dst, shape), nil
 	})

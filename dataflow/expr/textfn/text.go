@@ -290,25 +290,22 @@ func concatWS(c *kernel.Call, dst []byte, i int) ([]byte, error) {
 
 // padImpls is functions that cut or fill the ends of a text.
 var padImpls = map[string]kernel.Impl{
-	"trim(text)":        kernel.UnaryBytes(kernel.GetBytes, func(dst, a []byte) ([]byte, error) { return append(dst, bytes.Trim(a, " ")...), nil }),
-	"ltrim(text)":       kernel.UnaryBytes(kernel.GetBytes, func(dst, a []byte) ([]byte, error) { return append(dst, bytes.TrimLeft(a, " ")...), nil }),
-	"rtrim(text)":       kernel.UnaryBytes(kernel.GetBytes, func(dst, a []byte) ([]byte, error) { return append(dst, bytes.TrimRight(a, " ")...), nil }),
-	"trim(text, text)":  kernel.BinaryBytes(kernel.GetBytes, kernel.GetBytes, trimSides(true, true)),
-	"ltrim(text, text)": kernel.BinaryBytes(kernel.GetBytes, kernel.GetBytes, trimSides(true, false)),
-	"rtrim(text, text)": kernel.BinaryBytes(kernel.GetBytes, kernel.GetBytes, trimSides(false, true)),
-	"lpad(text, bigint)": kernel.BinaryBytes(kernel.GetBytes, kernel.GetInt, func(dst, a []byte, n int64) ([]byte, error) {
-		return pad(dst, a, n, []byte(" "), true)
-	}),
-	"lpad(text, bigint, text)": kernel.TernaryBytes(kernel.GetBytes, kernel.GetInt, kernel.GetBytes, func(dst, a []byte, n int64, with []byte) ([]byte, error) {
-		return pad(dst, a, n, with, true)
-	}),
-	"rpad(text, bigint)": kernel.BinaryBytes(kernel.GetBytes, kernel.GetInt, func(dst, a []byte, n int64) ([]byte, error) {
-		return pad(dst, a, n, []byte(" "), false)
-	}),
-	"rpad(text, bigint, text)": kernel.TernaryBytes(kernel.GetBytes, kernel.GetInt, kernel.GetBytes, func(dst, a []byte, n int64, with []byte) ([]byte, error) {
-		return pad(dst, a, n, with, false)
-	}),
-	"repeat(text, bigint)": {New: func() kernel.Func { return kernel.EachBytes(repeat) }},
+	"trim(text)":               kernel.UnaryBytes(kernel.GetBytes, func(dst, a []byte) ([]byte, error) { return append(dst, bytes.Trim(a, " ")...), nil }),
+	"ltrim(text)":              kernel.UnaryBytes(kernel.GetBytes, func(dst, a []byte) ([]byte, error) { return append(dst, bytes.TrimLeft(a, " ")...), nil }),
+	"rtrim(text)":              kernel.UnaryBytes(kernel.GetBytes, func(dst, a []byte) ([]byte, error) { return append(dst, bytes.TrimRight(a, " ")...), nil }),
+	"trim(text, text)":         kernel.BinaryBytes(kernel.GetBytes, kernel.GetBytes, trimSides(true, true)),
+	"ltrim(text, text)":        kernel.BinaryBytes(kernel.GetBytes, kernel.GetBytes, trimSides(true, false)),
+	"rtrim(text, text)":        kernel.BinaryBytes(kernel.GetBytes, kernel.GetBytes, trimSides(false, true)),
+	"lpad(text, bigint)":       padding(true),
+	"lpad(text, bigint, text)": padding(true),
+	"rpad(text, bigint)":       padding(false),
+	"rpad(text, bigint, text)": padding(false),
+	"repeat(text, bigint)":     {New: func() kernel.Func { return kernel.EachBytes(repeat) }},
+}
+
+func padding(left bool) kernel.Impl {
+	k := kernel.EachBytes(func(c *kernel.Call, dst []byte, i int) ([]byte, error) { return pad(c, dst, i, left) })
+	return kernel.Impl{New: func() kernel.Func { return k }}
 }
 
 func repeat(c *kernel.Call, dst []byte, i int) ([]byte, error) {
@@ -374,7 +371,11 @@ func trimSides(left, right bool) func(dst, a, set []byte) ([]byte, error) {
 }
 
 // pad appends a filled up to n characters, or cut to as many.
-func pad(dst, a []byte, n int64, with []byte, left bool) ([]byte, error) {
+func pad(c *kernel.Call, dst []byte, i int, left bool) ([]byte, error) {
+	a, n, with := kernel.BytesArg(c, 0, i), kernel.IntArg(c, 1, i), []byte(" ")
+	if len(c.Args) > 2 {
+		with = kernel.BytesArg(c, 2, i)
+	}
 	if n <= 0 {
 		return dst, nil
 	}
@@ -385,10 +386,14 @@ func pad(dst, a []byte, n int64, with []byte, left bool) ([]byte, error) {
 	if n > kernel.MaxTextBytes/utf8.UTFMax {
 		return dst, kernel.ErrTextLength
 	}
-	if !left {
+	size := int64(utf8.RuneCount(with))
+	total := len(a) + int((n-have)/size)*len(with) + RuneOffset(with, (n-have)%size)
+	if !c.Faults().Building(total) {
+		return dst, kernel.ErrResultSize
+	}
+	if dst = buffer.Grow(dst, total); !left {
 		dst = append(dst, a...)
 	}
-	size := int64(utf8.RuneCount(with))
 	for missing := n - have; missing > 0; missing -= size {
 		dst = append(dst, with[:RuneOffset(with, missing)]...)
 	}
