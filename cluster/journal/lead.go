@@ -2,6 +2,7 @@ package journal
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -175,7 +176,8 @@ func (l *Lead) take() []*request {
 	if n == 0 {
 		return nil
 	}
-	out := l.queue[:n:n]
+	out := slices.Clone(l.queue[:n])
+	clear(l.queue[:n]) // or an idle queue would keep the finished requests
 	l.queue = l.queue[n:]
 	l.queued -= bytes
 	return out

@@ -113,7 +113,7 @@ func (s *Recycler) NewDelta(schema record.Schema, d *record.Delta) *record.Delta
 	defer s.mu.Unlock()
 	if n := len(s.spares); n > 0 && len(s.spares[n-1].Cols) == len(schema) {
 		spare := s.spares[n-1]
-		s.spares = s.spares[:n-1]
+		s.spares[n-1], s.spares = nil, s.spares[:n-1]
 		return spare
 	}
 	return record.NewDelta(schema, d.N)
