@@ -6,6 +6,7 @@ import (
 	"io"
 	"net/http"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/millrace/millrace/test/process"
@@ -213,6 +214,27 @@ func TestJavaScriptStops(t *testing.T) {
 	process.Eventually(t, func() error {
 		if running := runningChildren(n.PID()); running > 0 {
 			return fmt.Errorf("%d workers are running", running)
+		}
+		return nil
+	})
+}
+
+// A node suspends workers to slow them, and may be killed meanwhile.
+func TestSuspendedWorkerEndsWithItsNode(t *testing.T) {
+	t.Parallel()
+	n := process.Start(t)
+	n.SQL("%s", functions+"; SELECT spin(1)")
+	workers := children(n.PID())
+	if len(workers) == 0 || !isWorker(workers[0]) {
+		t.Fatalf("the node has no worker among %v", workers)
+	}
+	if err := syscall.Kill(workers[0], syscall.SIGSTOP); err != nil {
+		t.Fatal(err)
+	}
+	n.Kill()
+	process.Eventually(t, func() error {
+		if isWorker(workers[0]) {
+			return fmt.Errorf("worker %d still exists", workers[0])
 		}
 		return nil
 	})

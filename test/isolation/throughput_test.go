@@ -16,7 +16,10 @@ import (
 	"github.com/millrace/millrace/test/process"
 )
 
-var baseline = flag.String("baseline", "", "the binary with which BenchmarkUndisturbed compares")
+var (
+	baseline = flag.String("baseline", "", "the binary with which BenchmarkUndisturbed compares")
+	pairs    = flag.Int("pairs", 150, "how many pairs it measures for each view")
+)
 
 // BenchmarkUndisturbed reports the speed from a producer to a view's result, relative to another binary, as the geometric mean of
 // pairs that alternate, with its standard error.
@@ -24,7 +27,6 @@ func BenchmarkUndisturbed(b *testing.B) {
 	if *baseline == "" {
 		b.Fatal("pass -baseline BINARY")
 	}
-	const pairs = 24
 	records := make([][]byte, 600_000)
 	for i := range records {
 		records[i] = fmt.Appendf(nil, `{"k":%d,"n":%d}`, rand.IntN(50_000), rand.IntN(1e6))
@@ -37,7 +39,7 @@ func BenchmarkUndisturbed(b *testing.B) {
 		b.Run(c.name, func(b *testing.B) {
 			programs := [2]string{*baseline, process.Binary(b)}
 			var sum, squares float64
-			for pair := range pairs {
+			for pair := range *pairs {
 				var took [2]float64
 				for _, i := range []int{pair % 2, 1 - pair%2} {
 					took[i] = timeAlone(b, programs[i], c.query, records).Seconds()
@@ -45,8 +47,9 @@ func BenchmarkUndisturbed(b *testing.B) {
 				ratio := math.Log(took[0] / took[1])
 				sum, squares = sum+ratio, squares+ratio*ratio
 			}
-			b.ReportMetric(math.Exp(sum/pairs), "speed")
-			b.ReportMetric(math.Sqrt((squares-sum*sum/pairs)/(pairs-1)/pairs), "error")
+			n := float64(*pairs)
+			b.ReportMetric(math.Exp(sum/n), "speed")
+			b.ReportMetric(math.Sqrt((squares-sum*sum/n)/(n-1)/n), "error")
 		})
 	}
 }
