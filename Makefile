@@ -180,7 +180,7 @@ bench-memory: build # RSS of a node with 256 MiB and 2.8 GB of state in all it d
 	$(GO) run ./test/bench -memory $(FLAGS)
 
 .PHONY: bench-isolation
-bench-isolation: build # a well-behaved tenant beside each of 23 careless workloads, on one node and on three; twelve minutes; FLAGS="-nodes 1 -only JavaScript -restart -cgroup DIR"
+bench-isolation: build # a well-behaved tenant beside each of 23 careless workloads, on one node and on three; twelve minutes; FLAGS="-nodes 1 -only JavaScript -queue -restart -cgroup DIR"
 	MILLRACE_BINARY=$(CURDIR)/bin/millrace $(GO) test -C test/isolation -vet=off -tags bench,pebblegozstd -count=1 -timeout 0 -run '^TestBesideCarelessWorkloads$$' $(FLAGS)
 
 .PHONY: bench-move

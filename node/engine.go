@@ -174,6 +174,7 @@ func (n *Node) newHost() (*partition.Host, error) {
 	cfg.TickBytes, cfg.Viewed = n.budget.Tick(), func(stream ids.StreamID) bool { return n.runtime.Reads(stream) }
 	cfg.CompactBytes, cfg.CompactDelay = n.cfg.CompactBytes, views.DefaultConfig().RetainTicks
 	cfg.Vital = n.vital
+	cfg.OnBatch = func(stream ids.StreamID, bytes int64) { n.governor.NoteAppend(stream, bytes) }
 	// Two fifths of the budget are for the two uploads, two for cached blocks, and one for blocks in flight.
 	cfg.Tiering.Store, cfg.Tiering.SegmentBytes, cfg.Tiering.CacheBytes = n.location.Segments(), int(n.budget.Archive/5), 2*n.budget.Archive/5
 	cfg.Tiering.LiveLowWater = func(p ids.PartitionID, stream ids.StreamID) ids.Offset { return n.runtime.LiveLowWater(stream, p) }

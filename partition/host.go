@@ -407,6 +407,9 @@ func (h *Host) take(p ids.PartitionID, wait patience, done func(replica.AppendRe
 		refuse(err)
 		return
 	}
+	if h.cfg.OnBatch != nil {
+		h.cfg.OnBatch(q.Stream, int64(q.Uncompressed))
+	}
 	var out outcome
 	hd.mu.Lock()
 	if hd.r.Removed() || h.stopped.Load() { // while it waited for room

@@ -277,6 +277,9 @@ func (h *Host) receiveAppend(in *inbound, a *internalv1.LogAppend) error {
 		// Damaged on the way: the primary begins anew on another stream.
 		return fault.Wrap(fault.Corrupted, err, "unexpected message from node %s for partition %d", in.from, a.Partition)
 	}
+	if h.cfg.OnBatch != nil && !in.bulk {
+		m.EachBatch(h.cfg.OnBatch)
+	}
 	h.receiveOn(in, a.Partition, a.Term, func(r *replica.Replica) { r.Receive(h.now(), in.from, m) })
 	return nil
 }

@@ -134,6 +134,9 @@ func (t *together) append() {
 		t.of[i].r.AppendTogether(now, q)
 		h.counts.appends.Add(1)
 		h.counts.appendBytes.Add(int64(t.reqs[i].Batch.UncompressedBytes))
+		if h.cfg.OnBatch != nil {
+			h.cfg.OnBatch(q.Stream, int64(t.reqs[i].Batch.UncompressedBytes))
+		}
 	}
 	h.writer.enqueueTogether(t.hosts)
 	var out outcome

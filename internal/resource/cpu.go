@@ -80,7 +80,7 @@ func (c *Consumer) floods(now int64) bool {
 
 func (c *Consumer) roleFloods(now int64) bool {
 	t := c.tenant.Load()
-	return c.isHigh(&t.statements, now) && c.gov.light.steady(now) && !t.hasLightWork(now)
+	return c.isHigh(&t.statements, now) && c.sharedAt(now) && !t.hasLightWork(now)
 }
 
 func (t *tenant) hasLightWork(now int64) bool {
@@ -208,7 +208,7 @@ func (q *cpuQueue) remove(m *Meter) {
 
 // dispatch gives the free processors to waiting tasks. The caller holds mu.
 func (q *cpuQueue) dispatch(now int64) {
-	patience, shared := blockedAfter, q.gov.light.steady(now)
+	patience, shared := blockedAfter, q.gov.hasLightWork(now)
 	if shared {
 		patience *= 4 // a long step is more likely than a blocked task, and a second task beside it would delay the light work
 		q.pace.begin(now)

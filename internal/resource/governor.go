@@ -58,6 +58,7 @@ type Governor struct {
 
 	light                  lightWork
 	lightViews, lightRoles lightSource // the light work by view, and the light statements by role
+	lightAppends           lightSource // by the stream's owner; not a part of light
 
 	byRole atomic.Pointer[map[uint64]*tenant] // each role in its own group; immutable
 
@@ -86,6 +87,9 @@ type tenant struct {
 
 	statements                  debt // of those that are not light
 	lightViews, lightStatements lightWork
+
+	appends      debt // to the role's streams
+	lightAppends lightWork
 }
 
 type tenantKey struct {

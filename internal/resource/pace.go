@@ -61,12 +61,19 @@ func (c *Consumer) noteLight(now int64) {
 	}
 }
 
+func (g *Governor) hasLightWork(now int64) bool {
+	return g.light.steady(now) || g.lightAppends.all.steady(now)
+}
+
 // Shared reports whether light work that the consumer must not delay runs steadily on its node.
 func (c *Consumer) Shared() bool { return c.sharedAt(c.gov.now()) }
 
 // sharedAt disregards, for a view, its own light pieces and the statements of its role, which probably read it or wait for it.
 func (c *Consumer) sharedAt(now int64) bool {
 	g := c.gov
+	if g.lightAppends.steadyBesides(c.Role(), now) {
+		return true
+	}
 	if steady := g.light.steady(now); !steady || c.spec.Kind != View {
 		return steady
 	}
@@ -145,7 +152,7 @@ func (p *pace) begin(now int64) {
 // MeasureIdle derives the pace with which heavy work starts from the machine's idle processors. Otherwise light work would be delayed until the probes
 // have found the limit. One goroutine calls it about once a second.
 func (g *Governor) MeasureIdle() {
-	if g.cfg.IdleProcessors != nil && g.light.steady(g.now()) {
+	if g.cfg.IdleProcessors != nil && g.hasLightWork(g.now()) {
 		part := (g.cfg.IdleProcessors() - idleReserve) / float64(g.cfg.Processors)
 		g.cpu.pace.first.Store(math.Float64bits(min(max(part, leastPace), firstPace)))
 	}

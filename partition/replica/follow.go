@@ -16,6 +16,13 @@ type Message struct {
 	entries []*entry
 }
 
+// EachBatch calls fn with the stream and the uncompressed size of each entry.
+func (m Message) EachBatch(fn func(stream ids.StreamID, bytes int64)) {
+	for _, e := range m.entries {
+		fn(e.Stream, int64(e.Uncompressed))
+	}
+}
+
 // DecodeAppend verifies a message's entries. The driver calls it without the replica's lock. Errors: Corrupted.
 func DecodeAppend(m *internalv1.LogAppend) (Message, error) {
 	out := Message{LogAppend: m}

@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/peers"
@@ -93,6 +94,17 @@ func (s *Service) Configure(st *internalv1.ClusterState) {
 		roles[r.Id] = resource.Role{Name: r.Name, Group: r.ResourceGroup}
 	}
 	s.Resources.Configure(groups, roles)
+}
+
+// NoteAppend reports a batch as work of its stream's owner, unless the cluster writes that stream, in which case no client waits for it.
+func (s *Service) NoteAppend(stream ids.StreamID, bytes int64) {
+	c := s.Applied.Snapshot()
+	if c == nil {
+		return
+	}
+	if def := c.Streams[stream]; def != nil && !def.Internal && def.Connector == nil && def.ChangelogOf == 0 {
+		s.Resources.NoteAppend(c.Policy.Owner(access.Object{Class: access.Relation, Name: def.Stream.Name}), bytes)
+	}
 }
 
 // Run makes decisions until ctx ends.

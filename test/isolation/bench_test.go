@@ -30,6 +30,7 @@ var (
 	runs     = flag.Int("runs", 3, "how often it runs each workload; a p99 is the median of the runs, and the other figures are the worst")
 	cgroup   = flag.String("cgroup", "", "a writable memory cgroup, below which each node gets a hard limit of --memory plus 150 MiB")
 	backfill = flag.Bool("backfill", false, "create each careless view after its first rows, not before")
+	queue    = flag.Bool("queue", false, "the tenant only appends, and has no view or alert")
 	restarts = flag.Bool("restart", false, "also restart a node under each workload that has views, and measure its memory then")
 )
 
@@ -300,6 +301,9 @@ func newTenant(t *testing.T, n *process.Node) *tenant {
 	run(t, as(n, "ann"), `CREATE STREAM orders (shop BIGINT, amount BIGINT); CREATE STREAM levels (level BIGINT);
 		CREATE MATERIALIZED VIEW totals AS SELECT shop, sum(amount) AS amount FROM orders GROUP BY shop;
 		CREATE ALERT high AS SELECT max(level) AS level FROM levels HAVING max(level) % 2 = 1`)
+	if *queue {
+		run(t, as(n, "ann"), "DROP MATERIALIZED VIEW totals; DROP ALERT high")
+	}
 	g := &tenant{t: t, node: n}
 	g.connect()
 	return g
@@ -343,6 +347,9 @@ func quantile(all []time.Duration, q float64) time.Duration {
 }
 
 func (s *samples) result() result {
+	if *queue {
+		return result{p99: [3]time.Duration{quantile(s.appends, .99)}, errors: s.errors}
+	}
 	return result{p99: [3]time.Duration{quantile(s.appends, .99), quantile(s.reads, .99), quantile(s.views, .99)}, alert: quantile(s.alerts, 1), errors: s.errors}
 }
 
@@ -374,19 +381,23 @@ func (g *tenant) measure(length time.Duration, disturb func()) *samples {
 		})
 		s.add(&s.appends, time.Now(), cmp.Or(err, p.Close(ctx)))
 	})
-	all.Go(func() {
+	read := all.Go
+	if *queue {
+		read = func(func()) {}
+	}
+	read(func() {
 		repeat(5*time.Millisecond, func(i int) {
 			began := time.Now()
 			s.add(&s.reads, began, g.reader.try(fmt.Sprint("SELECT amount FROM totals WHERE shop = ", i%1000)))
 		})
 	})
-	all.Go(func() {
+	read(func() {
 		repeat(20*time.Millisecond, func(int) {
 			began := time.Now()
 			s.add(&s.views, began, cmp.Or(g.writer.try("INSERT INTO orders VALUES (-1, 1)"), g.writer.try("SELECT amount FROM totals WHERE shop = -1")))
 		})
 	})
-	all.Go(func() {
+	read(func() {
 		ctx, cancel := context.WithTimeout(ctx, length+time.Minute)
 		defer cancel()
 		var began time.Time
