@@ -78,7 +78,7 @@ type Config struct {
 
 	// MuchAppended, if set, is called with each muchBytes that are appended here, and a replica's lock. It must not block.
 	MuchAppended func()
-	// OnBatch, if not nil, is called with the uncompressed size of each new batch that a primary or a follower receives. It must not block.
+	// OnBatch, if not nil, is called with the size of each new batch that a primary or a follower receives. It must not block.
 	OnBatch func(stream ids.StreamID, bytes int64)
 	// RetentionInterval is how often old batches are removed.
 	RetentionInterval time.Duration

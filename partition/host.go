@@ -408,7 +408,7 @@ func (h *Host) take(p ids.PartitionID, wait patience, done func(replica.AppendRe
 		return
 	}
 	if h.cfg.OnBatch != nil {
-		h.cfg.OnBatch(q.Stream, int64(q.Uncompressed))
+		h.cfg.OnBatch(q.Stream, q.RecordBytes)
 	}
 	var out outcome
 	hd.mu.Lock()

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -392,4 +393,27 @@ func TestTrimmed(t *testing.T) {
 			}
 		}
 	}
+}
+
+// The header of a Kafka batch has no uncompressed size. Without a size, a bulk load would count as light work.
+func TestEveryReplicaReportsBatchSizes(t *testing.T) {
+	t.Parallel()
+	value := strings.Repeat("x", 1000)
+	var reported sync.Map
+	c := newCluster(t, 3, 1, func(cfg *Config) {
+		cfg.OnBatch = func(stream ids.StreamID, bytes int64) {
+			if bytes >= int64(len(value)) {
+				reported.Store(fmt.Sprint(cfg.Node, stream), true)
+			}
+		}
+	}).startAll()
+	eventually(t, "three nodes have reported both kinds of batch", func() bool {
+		c.mustRecords(0, 1, batchtest.Kafka(-1, -1, -1, 0, value))
+		c.must(0, 2, batchtest.Native(0, 0, value))
+		count := 0
+		for range reported.Range {
+			count++
+		}
+		return count == 6
+	})
 }

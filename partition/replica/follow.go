@@ -16,10 +16,10 @@ type Message struct {
 	entries []*entry
 }
 
-// EachBatch calls fn with the stream and the uncompressed size of each entry.
+// EachBatch calls fn with the stream and the uncompressed size of each entry. Of a Kafka record batch, only the stored size is known.
 func (m Message) EachBatch(fn func(stream ids.StreamID, bytes int64)) {
 	for _, e := range m.entries {
-		fn(e.Stream, int64(e.Uncompressed))
+		fn(e.Stream, int64(max(e.Uncompressed, e.PayloadLen)))
 	}
 }
 
