@@ -82,7 +82,7 @@ var plantedMistakes = []plantedMistake{
 	{
 		name: "a scan omits the rows of column files", file: "cluster/reading/logwalk_columns.go",
 		from: "return w.scanner.Emit(w.emit)", to: "if MISTAKE {\nreturn nil\n}\nreturn w.scanner.Emit(w.emit)",
-		needs: []string{`^insert .*into=stream`, `^sleep`}, caught: []string{"rows", "restore"},
+		needs: []string{`^insert .*into=stream`, `^sleep`}, caught: []string{"rows", "restore", "metrics"},
 	},
 	{
 		name: "a spread query loses the rows for other nodes", file: "cluster/reading/outlet.go",
