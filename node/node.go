@@ -29,6 +29,7 @@ import (
 	"github.com/millrace/millrace/cluster/truncate"
 	"github.com/millrace/millrace/coordinator"
 	"github.com/millrace/millrace/internal/chores"
+	"github.com/millrace/millrace/internal/damage"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/lifetime"
@@ -84,6 +85,7 @@ type Node struct {
 
 	ports      ports
 	stores     stores
+	damage     *damage.Registry
 	adminToken bool // this process has written adminFile
 
 	// The engine; see engine.go.
@@ -202,7 +204,8 @@ func (n *Node) open() error {
 	if err := n.cfg.Encryption.Load(); err != nil {
 		return err
 	}
-	n.stores = stores{master: n.cfg.Encryption, fs: n.cfg.Env.fs(), dir: n.cfg.DataDir, logger: n.log}
+	n.damage = damage.NewRegistry(n.log)
+	n.stores = stores{damage: n.damage, master: n.cfg.Encryption, fs: n.cfg.Env.fs(), dir: n.cfg.DataDir, logger: n.log}
 	if err := n.stores.open(n.budget, n.cfg.DiskReserve, n.metrics.Synced); err != nil {
 		return err
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/millrace/millrace/internal/damage"
 	"github.com/millrace/millrace/internal/encryption"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/record"
@@ -22,6 +23,7 @@ type stores struct {
 	master *encryption.Master
 	dir    string
 	logger *slog.Logger
+	damage *damage.Registry
 	log    *storage.Store // the logs of the partitions and of Raft
 	state  *storage.Store // the state of views
 }
@@ -42,7 +44,7 @@ func (s *stores) open(budget Budget, reserve int64, synced func(time.Duration)) 
 		return err
 	}
 	options := storage.DefaultOptions()
-	options.FS, options.Logger, options.Master = s.fs, s.logger, s.master
+	options.FS, options.Logger, options.Master, options.Damage = s.fs, s.logger, s.master, s.damage
 	options.OnSync, options.DecryptedBytes = synced, budget.Decrypted
 	options.CacheBytes, options.MemTableBytes = budget.BlockCache/4, int(budget.Tables/tablesInMemory)
 	options.HighWaterBytes, options.ReserveBytes = uint64(reserve), uint64(reserve/2)

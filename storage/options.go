@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/millrace/millrace/internal/arrays"
+	"github.com/millrace/millrace/internal/damage"
 	"github.com/millrace/millrace/internal/encryption"
 	"github.com/millrace/millrace/internal/fault"
 )
@@ -42,6 +43,8 @@ type Options struct {
 	ReserveBytes uint64
 	// Arrays tells what a block of a view's rows consists of, which makes it smaller on the disk; nil: that isn't known.
 	Arrays func(block []byte) []arrays.Array
+	// Damage receives reports of damaged files. It may be nil.
+	Damage *damage.Registry
 	// Logger gets Pebble's warnings and errors, and its events at debug level.
 	Logger *slog.Logger
 	// OnSync, if not nil, hears how long each fsync of the write-ahead log took. It must not block.
