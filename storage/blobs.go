@@ -1,68 +1,238 @@
 package storage
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"hash/crc32"
+	"io"
+	"maps"
+	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
 
+	"github.com/cockroachdb/errors/oserror"
 	"github.com/cockroachdb/pebble/v2"
-	"github.com/cockroachdb/pebble/v2/sstable"
-	"github.com/cockroachdb/pebble/v2/sstable/blob"
+	"github.com/cockroachdb/pebble/v2/sstable/block"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/millrace/millrace/internal/fault"
 )
 
-// checkBlob looks whether Pebble can read a blob file's end. Pebble 2.1.7 panics when it can't (fileCacheHandle's
-// findOrCreateBlob reports the damage without saying of what), in whichever goroutine reads; an error that isn't one of
-// Pebble's own for damage, which this returns, is passed on instead. It closes f on an error.
-func checkBlob(f vfs.File, name string) error {
-	readable, err := sstable.NewSimpleReadable(f)
-	if err == nil {
-		_, err = blob.NewFileReader(context.Background(), readable, blob.FileReaderOptions{})
-	}
-	if err == nil {
-		return nil
-	}
-	_ = f.Close()
-	return fault.New(fault.Corrupted, "the blob file %s is damaged: %v", name, err).WithReason(ReasonCorrupted)
+// Pebble 2.1.7 panics when it finds a blob file missing, its footer damaged, or a block damaged during a rewrite. It passes on other errors, so
+// blob files are verified below Pebble.
+const (
+	blobSuffix = ".blob"
+	blobFooter = 38 // bytes, which begin with their checksum
+
+	blobRewriteCategory vfs.DiskWriteCategory = "pebble-blob-file-rewrite"
+)
+
+func isBlob(name string) bool { return strings.HasSuffix(name, blobSuffix) }
+
+// unreadable reports whether a read has failed because the data is gone: the file is too short, or the disk cannot read a sector.
+func unreadable(err error) bool { return errors.Is(err, io.EOF) || errors.Is(err, syscall.EIO) }
+
+// badBlobError marks the cause of a failed read from a blob file. Such an error concerns only the reader, and does not freeze the disk.
+type badBlobError struct{ error }
+
+func isBadBlob(err error) bool { return errors.As(err, new(badBlobError)) }
+
+// badBlobs are the existing blob files from which a read has failed. While there are any, compactions move only references to values. Pebble would
+// otherwise retry the same compaction forever.
+type badBlobs struct {
+	listed  atomic.Bool              // Pebble knows all blob files; see replaceMissingBlobs
+	rewrite atomic.Pointer[diskFile] // the output of the running rewrite of a blob file
+
+	mu    sync.Mutex
+	names map[string]bool // base names
 }
 
-// checkBlobs looks whether all blob files are there that the tables have values in. Pebble looks for tables only when it is
-// opened, and panics when it reads a value whose file was gone then.
-func checkBlobs(db *pebble.DB, d *disk) error {
-	for {
-		v := db.DebugCurrentVersion()
-		it, err := db.NewIter(nil) // keeps the files of a version
+func (b *badBlobs) add(name string) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.names == nil {
+		b.names = map[string]bool{}
+	}
+	b.names[name] = true
+}
+
+func (b *badBlobs) remove(name string) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	delete(b.names, name)
+}
+
+// clear lets compactions copy values again. No table should refer to a damaged value any longer.
+func (b *badBlobs) clear() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	clear(b.names)
+}
+
+func (b *badBlobs) list() []string {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return slices.Collect(maps.Keys(b.names))
+}
+
+func (b *badBlobs) any() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return len(b.names) > 0
+}
+
+// blobError notes a damaged blob file. It returns other errors unchanged.
+func (d *disk) blobError(name string, err error) error {
+	if err == nil || !unreadable(err) && !oserror.IsNotExist(err) && fault.KindOf(err) != fault.Corrupted {
+		return err
+	}
+	d.badBlobs.add(d.PathBase(name))
+	return fault.Wrap(fault.Corrupted, badBlobError{err}, "cannot read the damaged blob file %s", name).WithReason(ReasonCorrupted)
+}
+
+func (d *disk) openBlob(name string, opts []vfs.OpenOption) (vfs.File, error) {
+	f, err := d.fs.Open(name, opts...)
+	if err != nil {
+		return nil, d.blobError(name, err)
+	}
+	info, err := f.Stat()
+	if err == nil && info.Size() < blobFooter {
+		err = corrupted("the file was lost or truncated")
+	}
+	if err != nil {
+		_ = f.Close()
+		return nil, d.blobError(name, err)
+	}
+	below, _ := unencrypted(f, 0)
+	_, verified := below.(*verifiedFile)
+	return &blobFile{f, d, name, info.Size(), verified}, nil
+}
+
+// blobFile verifies Pebble's reads, each of which is the footer or one block with its trailer.
+type blobFile struct {
+	vfs.File
+	d        *disk
+	name     string
+	size     int64
+	verified bool // by the checksums in its sidecar
+}
+
+func (f *blobFile) ReadAt(p []byte, offset int64) (int, error) {
+	n, err := f.File.ReadAt(p, offset)
+	if err == nil && !f.verified && n >= block.TrailerLen {
+		data, sum := p[:n-4], p[n-4:]
+		if offset == f.size-blobFooter {
+			data, sum = p[4:], p[:4]
+		}
+		if crc32.Checksum(data, castagnoli) != pebbleCRC(sum) {
+			err = corrupted("checksum mismatch in the block at offset %d", offset)
+		}
+	}
+	return n, f.d.blobError(f.name, err)
+}
+
+// endBlobRewrite removes the output of a rewrite that has failed on a damaged value. Pebble leaves it behind.
+func (d *disk) endBlobRewrite(info pebble.BlobFileRewriteInfo) {
+	if f := d.badBlobs.rewrite.Swap(nil); f != nil && isBadBlob(info.Err) {
+		d.freeze(d.Remove(f.name)) // Pebble may still be writing its last block, so the file stays open
+	}
+}
+
+// reopenError means that the store must be opened once more.
+type reopenError struct{ error }
+
+// replaceMissingBlobs creates an empty file for each missing blob file, and then returns a reopenError, because Pebble lists its files only once.
+func (s *Store) replaceMissingBlobs() error {
+	err := s.withTree(func(t tree) error {
+		names, err := s.disk.List(s.dir)
 		if err != nil {
 			return err
 		}
-		if db.DebugCurrentVersion() != v { // of another one
-			if err := it.Close(); err != nil {
+		for _, name := range names {
+			delete(t.files, name)
+		}
+		for name := range t.files {
+			if isBlob(name) {
+				if err := s.disk.do(func() error { return writeFile(s.disk.redundant.FS, s.disk.PathJoin(s.dir, name), nil) }); err != nil {
+					return err
+				}
+				err = reopenError{corrupted("the blob file %s is missing", name)}
+			}
+		}
+		return err
+	})
+	s.disk.badBlobs.listed.Store(err == nil)
+	return err
+}
+
+// badBlobRanges returns the ranges of the tables that refer to damaged blob files.
+func (s *Store) badBlobRanges() (ranges []keyRange) {
+	bad, tree := s.disk.badBlobs.list(), s.tree()
+	for _, t := range tree.tables {
+		if slices.ContainsFunc(t.blobs, func(id uint64) bool { return slices.Contains(bad, tree.blobNames[id]) }) {
+			ranges = append(ranges, keyRange{t.first, append(slices.Clone(t.last), 0)})
+		}
+	}
+	if len(ranges) == 0 {
+		return nil
+	}
+	return mergeRanges(ranges, len(ranges))
+}
+
+// eachBadValue calls visit with each key of the ranges whose value is in a damaged part of a blob file. It holds no iterator during a callback.
+func (s *Store) eachBadValue(ranges []keyRange, pace func(bytes int) error, visit func(key []byte, length int) error) error {
+	for _, r := range ranges {
+		for more := true; more; {
+			it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: r.lo, UpperBound: r.hi})
+			if err != nil {
 				return err
 			}
-			continue
-		}
-		names, err := d.List(d.dir)
-		if err == nil {
-			there := make(map[string]bool, len(names))
-			for _, n := range names {
-				there[n] = true
-			}
-			for f := range v.BlobFiles.All() {
-				if name := f.Physical.FileNum.String() + blobSuffix; err == nil && !there[name] {
-					err = lostBlob(name)
+			var key []byte
+			var length, read int
+			for more = it.First(); more; more = it.Next() {
+				value := it.LazyValue()
+				key, length = append(key[:0], it.Key()...), value.Len()
+				read += len(key) + length
+				if _, err = it.ValueAndErr(); err != nil || read >= scrubBytes {
+					break
 				}
 			}
+			if err = cmp.Or(err, it.Close()); more && isBadBlob(err) {
+				err = visit(key, length)
+			}
+			if err := cmp.Or(err, pace(read)); err != nil {
+				return err
+			}
+			r.lo = append(key, 0)
 		}
-		return errors.Join(err, it.Close())
 	}
+	return nil
 }
 
-func lostBlob(name string) error {
-	return fault.New(fault.Corrupted, "the blob file %s is missing", name).WithReason(ReasonCorrupted)
+// abandonBadValues replaces each damaged value in a log store's blob files by a reference to lostFile, so that a purge can remove these files.
+// Reading such a key still returns Corrupted.
+func (s *Store) abandonBadValues(ctx context.Context) error {
+	return s.eachBadValue(s.badBlobRanges(), func(int) error { return ctx.Err() }, func(key []byte, length int) error {
+		s.life.Lock() // excludes commits, one of which may repair or delete the key
+		defer s.life.Unlock()
+		value, closer, err := s.db.Get(key)
+		switch err = found(value, closer, err); {
+		case err == nil:
+			return closer.Close()
+		case errors.Is(err, pebble.ErrNotFound):
+			return nil
+		case !isBadBlob(err) || s.kind != kindLog || !mayLieApart(key):
+			return err
+		}
+		return s.db.Set(key, lostValue(length), pebble.NoSync)
+	})
 }
 
-const blobSuffix = ".blob"
+// lostFile is the number of a value file that never exists.
+const lostFile = 0
 
-func isBlob(name string) bool { return strings.HasSuffix(name, blobSuffix) }
+// lostValue returns what a log store has in place of a value that was damaged.
+func lostValue(length int) []byte { return place{lostFile, 0, length}.append(nil, refVersion) }

@@ -12,8 +12,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 )
 
-// damaged makes a log store with some values in blob files and some in the write-ahead log, closes it and hands its
-// folder to spoil.
+// damaged makes a log store with some values in blob files, closes it, removes its sidecars and passes its directory to spoil.
 func damaged(t *testing.T, spoil func(fs *vfs.MemFS, dir string, names []string)) (*Store, error) {
 	t.Helper()
 	return damagedBy(t, OpenLog, spoil)
@@ -45,6 +44,7 @@ func damagedBy(t *testing.T, open func(string, Options) (*Store, error), spoil f
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
+	dropSidecars(t, fs, "/db")
 	names, err := fs.List("/db")
 	if err != nil {
 		t.Fatal(err)
@@ -180,26 +180,8 @@ func TestDamagedValue(t *testing.T) {
 	}
 }
 
-// TestLostBlobFile: a blob file that is gone when the store is opened is told then, as a lost table is. One that goes later is
-// no error that Pebble takes for one of its own, of which it panics.
+// TestLostBlobFile checks that the error is none of those on which Pebble panics.
 func TestLostBlobFile(t *testing.T) {
-	lost := ""
-	s, err := damaged(t, func(fs *vfs.MemFS, dir string, names []string) {
-		for _, n := range names {
-			if isBlob(n) && lost == "" {
-				lost = n
-				if err := fs.Remove(dir + "/" + n); err != nil {
-					t.Fatal(err)
-				}
-			}
-		}
-	})
-	if err == nil {
-		s.Close()
-	}
-	if lost == "" || fault.KindOf(err) != fault.Corrupted || !strings.Contains(err.Error(), lost) {
-		t.Errorf("without the blob file %q: %v", lost, err)
-	}
 	whole, err := damaged(t, func(*vfs.MemFS, string, []string) {})
 	if err != nil {
 		t.Fatal(err)
@@ -241,7 +223,7 @@ func TestMissingJournal(t *testing.T) {
 			}
 		},
 		"cut off": func(t *testing.T, fs *vfs.MemFS, path string) {
-			rewrite(t, fs, path, func(b []byte) []byte { return b[:len(b)/2] })
+			rewrite(t, fs, path, func(b []byte) []byte { return b[:5] })
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -4,6 +4,7 @@ import (
 	"io"
 	"os"
 	"path"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -43,6 +44,8 @@ type disk struct {
 	mu      sync.Mutex
 	names   map[string]bool // of the overlay
 
+	redundant   *redundantFS // the layer of fs that is below encryption
+	badBlobs    badBlobs
 	throttle    throttle
 	removals    *removals
 	journals    *journals    // nil in a state store
@@ -142,6 +145,9 @@ func (d *disk) Create(name string, category vfs.DiskWriteCategory) (vfs.File, er
 			w := d.wrap(f, name)
 			w.category = category
 			w.flushed = category == flushCategory && strings.HasSuffix(name, ".sst")
+			if category == blobRewriteCategory {
+				d.badBlobs.rewrite.Store(w)
+			}
 			return w, nil
 		}
 		d.freeze(err)
@@ -170,7 +176,9 @@ func (d *disk) createFrozen(name string, category vfs.DiskWriteCategory) (vfs.Fi
 
 func (d *disk) ReuseForWrite(oldname, newname string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	if d.purging.Load() {
-		d.freeze(d.Remove(oldname))
+		if err := d.Remove(oldname); !oserror.IsNotExist(err) {
+			d.freeze(err)
+		}
 		return d.Create(newname, category)
 	}
 	d.unlistJournal(oldname)
@@ -202,17 +210,25 @@ func (d *disk) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
 	if d.inOverlay(name) {
 		return d.overlay.Open(d.PathBase(name), opts...)
 	}
-	f, err := d.fs.Open(name, opts...)
 	switch {
-	case !isBlob(name):
-	case err == nil:
-		if err := checkBlob(f, name); err != nil {
-			return nil, err // whose value is in it is damaged; the rest of the store isn't
-		}
-	case oserror.IsNotExist(err):
-		return nil, lostBlob(name)
+	case isBlob(name):
+		return d.openBlob(name, opts)
+	case isWAL(name) && d.journals != nil:
+		return d.replayWAL(name)
+	case isWAL(name), strings.HasPrefix(d.PathBase(name), "OPTIONS-"):
+		// Damage in these must not matter. A state store's WAL has no records, and the options that Pebble compares never change.
+		return vfs.NewMemFile(nil), nil
 	}
-	return f, err
+	return d.fs.Open(name, opts...)
+}
+
+// List includes the missing WALs while Pebble opens the store. Pebble then either fails to replay one, or removes it as obsolete.
+func (d *disk) List(dir string) ([]string, error) {
+	names, err := d.fs.List(dir)
+	if d.journals != nil && !d.opened.Load() {
+		names = append(names, d.journals.missing...)
+	}
+	return names, err
 }
 
 // listJournal notes a file of the write-ahead log that was made.
@@ -243,6 +259,9 @@ func (d *disk) Stat(name string) (vfs.FileInfo, error) {
 	if d.inOverlay(name) {
 		return d.overlay.Stat(d.PathBase(name))
 	}
+	if d.journals != nil && slices.Contains(d.journals.missing, d.PathBase(name)) {
+		return vfs.NewMemFile(nil).Stat()
+	}
 	return d.fs.Stat(name)
 }
 
@@ -258,6 +277,7 @@ func (d *disk) Remove(name string) error {
 	if d.failed() != nil {
 		return nil
 	}
+	d.badBlobs.remove(d.PathBase(name))
 	return d.removals.remove(d.fs, name)
 }
 
@@ -290,7 +310,6 @@ func (d *disk) GetDiskUsage(path string) (vfs.DiskUsage, error) {
 }
 
 func (d *disk) Lock(name string) (io.Closer, error) { return d.fs.Lock(name) }
-func (d *disk) List(dir string) ([]string, error)   { return d.fs.List(dir) }
 func (d *disk) PathBase(p string) string            { return d.fs.PathBase(p) }
 func (d *disk) PathDir(p string) string             { return d.fs.PathDir(p) }
 func (d *disk) PathJoin(elem ...string) string      { return d.fs.PathJoin(elem...) }
@@ -388,7 +407,7 @@ func (f *diskFile) WriteAt(p []byte, off int64) (int, error) { return 0, vfs.Err
 func (f *diskFile) Sync() error {
 	err := f.timed(vfs.File.Sync)
 	if err == nil && f.manifest && f.d.failed() == nil {
-		f.d.freeze(f.d.noteManifest(f.name, f.written))
+		f.d.freeze(f.d.redundant.noteManifest(f.name, f.written))
 	}
 	return err
 }

@@ -2,6 +2,7 @@ package storage
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/rand"
 	"errors"
 	"io"
@@ -19,6 +20,8 @@ import (
 const (
 	// headerBytes precede the data of an encrypted file, so that its pages stay aligned. They begin with a salt, and a tag that the data key derives from it.
 	headerBytes, saltBytes = 4096, 32
+	// spareSalt is the offset of a second copy of both, in another sector. Files of earlier releases have none.
+	spareSalt = headerBytes / 2
 	// encryptBytes is how much is encrypted and written at once, so that it stays in the processor's cache.
 	encryptBytes = 256 << 10
 )
@@ -50,12 +53,16 @@ func (fs *encryptedFS) Create(name string, category vfs.DiskWriteCategory) (vfs.
 // ReuseForWrite changes the file's key, because its new data overwrites the old.
 func (fs *encryptedFS) ReuseForWrite(oldname, newname string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	f, err := fs.FS.OpenReadWrite(oldname, category)
-	return fs.wrap(newname, f, err, func(f *encryptedFile) error {
-		if err := f.writeHeader(); err != nil {
-			return err
-		}
-		return fs.Rename(oldname, newname)
-	})
+	if err != nil {
+		return nil, err
+	}
+	header := fs.newHeader()
+	_, err = f.WriteAt(header, 0)
+	if err := cmp.Or(err, f.SyncData(), f.Close()); err != nil {
+		return nil, err
+	}
+	f, err = fs.FS.ReuseForWrite(oldname, newname, category)
+	return fs.wrap(newname, f, err, func(f *encryptedFile) error { return f.setHeader(header) }) // again, for the mirror
 }
 
 func (fs *encryptedFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
@@ -105,31 +112,49 @@ type encryptedFile struct {
 // unencrypted returns the file on the disk, and the place in it of an offset.
 func unencrypted(f vfs.File, offset int64) (vfs.File, int64) {
 	if e, ok := f.(*encryptedFile); ok {
-		return e.File, offset + headerBytes
+		f, offset = e.File, offset+headerBytes
+	}
+	if m, ok := f.(*mirroredFile); ok {
+		f = m.File
 	}
 	return f, offset
 }
 
 // writeHeader gives the file a new key. The header is durable before any data is written, so a wrong one in front of data is always damage.
 func (f *encryptedFile) writeHeader() error {
-	header := make([]byte, headerBytes)
-	salt := header[:saltBytes]
-	rand.Read(salt) // never fails
-	copy(header[saltBytes:], f.fs.key.Derive("header", salt))
-	f.cipher = f.fs.key.Cipher("file", salt)
-	if _, err := f.File.WriteAt(header, 0); err != nil {
+	if err := f.setHeader(f.fs.newHeader()); err != nil {
 		return err
 	}
 	return f.SyncData()
 }
 
+func (fs *encryptedFS) newHeader() []byte {
+	header := make([]byte, headerBytes)
+	salt := header[:saltBytes]
+	rand.Read(salt) // never fails
+	copy(header[saltBytes:], fs.key.Derive("header", salt))
+	copy(header[spareSalt:], header[:2*saltBytes])
+	return header
+}
+
+func (f *encryptedFile) setHeader(header []byte) error {
+	f.cipher = f.fs.key.Cipher("file", header[:saltBytes])
+	_, err := f.File.WriteAt(header, 0)
+	return err
+}
+
 // saltOf returns the salt of a file on the disk, and whether the file is encrypted with the store's key.
 func (fs *encryptedFS) saltOf(f vfs.File) (salt []byte, valid bool, err error) {
-	header := make([]byte, 2*saltBytes)
+	header := make([]byte, spareSalt+2*saltBytes)
 	if _, err := f.ReadAt(header, 0); err != nil && !errors.Is(err, io.EOF) {
 		return nil, false, err
 	}
-	return header[:saltBytes], bytes.Equal(header[saltBytes:], fs.key.Derive("header", header[:saltBytes])), nil
+	for _, b := range [][]byte{header, header[spareSalt:]} {
+		if bytes.Equal(b[saltBytes:2*saltBytes], fs.key.Derive("header", b[:saltBytes])) {
+			return b[:saltBytes], true, nil
+		}
+	}
+	return header[:saltBytes], false, nil
 }
 
 func (f *encryptedFile) readHeader() error {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"io"
 	"math"
-	"strings"
 
 	"github.com/cockroachdb/errors/oserror"
 	"github.com/cockroachdb/pebble/v2"
@@ -25,6 +24,9 @@ const (
 // encrypted Pebble's files, and finishEncryption must follow. A crash in between is repaired by repeating both.
 func (s *Store) beginEncryption(master *encryption.Master, format int) (pending bool, err error) {
 	plain := s.disk.fs
+	if err := s.disk.redundant.repairKey(); err != nil {
+		return false, err
+	}
 	file, err := readLine(plain, plain.PathJoin(s.dir, encryption.KeyFile))
 	if pending = oserror.IsNotExist(err); pending {
 		file, err = readLine(plain, plain.PathJoin(s.dir, pendingKeyFile))
@@ -51,7 +53,7 @@ func (s *Store) beginEncryption(master *encryption.Master, format int) (pending 
 	}
 	names, err := plain.List(s.dir)
 	for _, name := range names {
-		if err == nil && (isWAL(name) || isBlob(name) || isManifest(name) || strings.HasSuffix(name, ".sst")) {
+		if err == nil && (isWAL(name) || isBlob(name) || isManifest(name) || isTable(name)) {
 			err = fs.encryptFile(plain.PathJoin(s.dir, name), func() ([]span, error) { return []span{{0, math.MaxInt64}}, nil })
 		}
 	}
@@ -60,7 +62,7 @@ func (s *Store) beginEncryption(master *encryption.Master, format int) (pending 
 
 // createKey writes pendingKeyFile.
 func (s *Store) createKey(master *encryption.Master, format int) (file string, err error) {
-	if err := checkManifest(s.disk.fs, s.dir); err != nil { // it may be encrypted already, and have lost its key file
+	if err := s.disk.checkManifest(); err != nil { // it may be encrypted already, and have lost its key file
 		return "", err
 	}
 	if format > 0 && s.kind == kindLog { // an earlier release would take the files for damaged
@@ -128,21 +130,40 @@ func (fs *encryptedFS) encryptFile(name string, parts func() ([]span, error)) er
 	return cmp.Or(fs.Rename(temp, name), syncDir(fs, fs.PathDir(name)))
 }
 
-// Rewrap wraps the data key of an encrypted store with the current master key, unless it already is. Calls must not overlap.
+// Rewrap wraps the data key of an encrypted store with the current master key, unless it already is. It also repairs the key file and its copy.
 func (s *Store) Rewrap() error {
-	fs := s.disk.fs
+	s.rewrap.Lock()
+	defer s.rewrap.Unlock()
+	fs := s.disk.redundant
+	if err := fs.repairKey(); err != nil {
+		return err
+	}
 	file, err := readLine(fs, fs.PathJoin(s.dir, encryption.KeyFile))
 	if err != nil {
 		return err
 	}
 	key, outdated, err := s.master.Unwrap(file, s.dir)
-	if !outdated {
+	if err != nil {
 		return err
 	}
-	if err := s.disk.failed(); err != nil {
-		return err
+	if outdated {
+		if err := s.disk.do(fs.removeKeyCopy); err != nil {
+			return err
+		}
+		file = s.master.Wrap(key)
+		if err := replaceFile(fs, s.dir, keyTemp, encryption.KeyFile, file); err != nil {
+			return err
+		}
 	}
-	return replaceFile(fs, s.dir, keyTemp, encryption.KeyFile, s.master.Wrap(key))
+	return fs.copyKey(file)
+}
+
+// headerSize is the number of bytes that precede the data in each of the disk's data files.
+func (d *disk) headerSize() int64 {
+	if d.encrypts() {
+		return headerBytes
+	}
+	return 0
 }
 
 // encrypts reports whether the disk encrypts its files.

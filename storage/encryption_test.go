@@ -60,7 +60,8 @@ func TestCrashWhileEncrypting(t *testing.T) {
 }
 
 func TestReusedFileHasAnotherKeyStream(t *testing.T) {
-	fs := newEncryptedFS(vfs.NewMem(), encryption.NewKey())
+	fs := newEncryptedFS(vfs.Default, encryption.NewKey())
+	t.Chdir(t.TempDir())
 	keyStream := func(f vfs.File, err error) (stream [32]byte) {
 		if err != nil {
 			t.Fatal(err)

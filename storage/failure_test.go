@@ -196,6 +196,7 @@ func TestCorruption(t *testing.T) {
 				t.Fatal(err)
 			}
 			mustClose(t, s)
+			dropSidecars(t, mem, "data")
 			names, err := mem.List("data")
 			if err != nil {
 				t.Fatal(err)

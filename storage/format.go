@@ -2,6 +2,7 @@ package storage
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"io"
 	"strconv"
@@ -62,8 +63,8 @@ func formatLine(kind string, version int) string { return fmt.Sprintf("millrace 
 
 // checkFormat refuses a folder that isn't a store of this kind and of a version that this program knows. It returns the store's; below formatVersion
 // finishFormat is to be called once it is open: 0 is for one that is made here for the first time.
-func checkFormat(fs vfs.FS, dir, kind string) (has int, err error) {
-	names, err := fs.List(dir)
+func checkFormat(fs *redundantFS, dir, kind string) (has int, err error) {
+	names, err := fs.FS.List(dir)
 	if err != nil {
 		return 0, classify(err, "read the directory %s", dir)
 	}
@@ -85,6 +86,9 @@ func checkFormat(fs vfs.FS, dir, kind string) (has int, err error) {
 	has, err = checkLine(fs, line, dir, kind)
 	if err != nil || fresh {
 		return 0, err
+	}
+	if err := cmp.Or(fs.adoptSidecars(), fs.repairMarkers()); err != nil {
+		return 0, classify(err, "open the %s store in %s", kind, dir)
 	}
 	return has, checkPebble(fs, dir)
 }
@@ -143,16 +147,30 @@ func finishFormat(fs vfs.FS, dir, kind string, format int) error {
 const maxLine = 256
 
 func readLine(fs vfs.FS, name string) (string, error) {
+	b, err := readFile(fs, name, maxLine)
+	return string(bytes.TrimRight(b, "\n")), err
+}
+
+// readFile returns at most limit bytes of a file.
+func readFile(fs vfs.FS, name string, limit int64) ([]byte, error) {
 	f, err := fs.Open(name)
 	if err != nil {
-		return "", err
+		return nil, err
 	}
 	defer f.Close()
-	b, err := io.ReadAll(io.LimitReader(f, maxLine))
+	return io.ReadAll(io.LimitReader(f, limit))
+}
+
+// writeFile creates a file and syncs it. It may modify content.
+func writeFile(fs vfs.FS, name string, content []byte) error {
+	f, err := fs.Create(name, "millrace-format")
 	if err != nil {
-		return "", err
+		return err
 	}
-	return string(bytes.TrimRight(b, "\n")), nil
+	if _, err = f.Write(content); err == nil {
+		err = f.Sync()
+	}
+	return cmp.Or(err, f.Close())
 }
 
 // writeLine puts the format file in place so that after a crash it is there as a whole or as it was.
@@ -163,17 +181,7 @@ func writeLine(fs vfs.FS, dir, line string) error {
 // replaceFile writes a small file by way of a temporary one.
 func replaceFile(fs vfs.FS, dir, temp, name, text string) error {
 	temp = fs.PathJoin(dir, temp)
-	f, err := fs.Create(temp, "millrace-format")
-	if err != nil {
-		return err
-	}
-	_, err = f.Write([]byte(text))
-	if err == nil {
-		err = f.Sync()
-	}
-	if cerr := f.Close(); err == nil {
-		err = cerr
-	}
+	err := writeFile(fs, temp, []byte(text))
 	if err == nil {
 		err = fs.Rename(temp, fs.PathJoin(dir, name))
 	}

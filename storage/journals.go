@@ -2,22 +2,23 @@ package storage
 
 import (
 	"fmt"
-	"io"
+	"hash/crc32"
+	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 
 	"github.com/cockroachdb/errors/oserror"
-	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/damage"
 )
 
 // A log store's folder lists the files of its write-ahead log in the file WALS: a name a line, and with it, once the store
 // was closed in good order, the size. Pebble replays what it finds, and takes a log that is gone, or ends early, for one
 // that never was: everything acknowledged in it would be missing without a word. So a file is listed before it holds anything, and
 // taken off the list before it is removed; one that is listed and isn't there is damage.
+//
+// The first line has the checksum of the others, in a form that earlier releases ignore: a listed name with a negative size.
 const (
 	journalFile  = "WALS"
 	journalTemp  = "WALS.tmp"
@@ -26,58 +27,86 @@ const (
 
 // journals is the list. Only a log store has one.
 type journals struct {
-	fs  vfs.FS
+	fs  *redundantFS
 	dir string
+
+	// The WALs at the time of opening.
+	closed  string // the last one, after a clean shutdown
+	missing []string
+	newest  uint64
 
 	mu    sync.Mutex
 	names []string // base names
+	text  string   // the content of the file
 }
 
-// openJournals reads the list, if there is one, and compares it with the folder.
-func openJournals(fs vfs.FS, dir string) (*journals, error) {
+// openJournals reads the list, if there is one, and compares it with the directory. It replaces a damaged list, because the mirrors also reveal
+// missing WALs.
+func openJournals(fs *redundantFS, dir string) (*journals, error) {
 	j := &journals{fs: fs, dir: dir}
-	f, err := fs.Open(fs.PathJoin(dir, journalFile))
-	if oserror.IsNotExist(err) {
-		return j, nil
-	}
+	present, err := fs.List(dir)
 	if err != nil {
 		return nil, err
 	}
-	defer f.Close()
-	b, err := io.ReadAll(io.LimitReader(f, journalLines))
-	if err != nil {
+	present = slices.DeleteFunc(present, func(name string) bool { return !isWAL(name) })
+	for _, name := range present {
+		j.newest = max(j.newest, walNumber(name))
+	}
+	b, err := readFile(fs, fs.PathJoin(dir, journalFile), journalLines)
+	if err != nil && !oserror.IsNotExist(err) {
 		return nil, err
 	}
-	for line := range strings.Lines(string(b)) {
-		if err := j.check(strings.Fields(line)); err != nil {
-			return nil, err
+	if !j.parse(string(b)) {
+		j.names, j.closed = present, ""
+		fs.report(journalFile, damage.Repaired, corrupted("%s is damaged", fs.path(journalFile)))
+		return j, j.write(false)
+	}
+	for _, name := range j.names {
+		if !slices.Contains(present, name) {
+			j.missing = append(j.missing, name)
 		}
 	}
 	return j, nil
 }
 
-// check looks for one file of the list.
-func (j *journals) check(words []string) error {
-	if len(words) == 0 || len(words) > 2 || !isWAL(words[0]) || strings.ContainsRune(words[0], '/') {
-		return fault.New(fault.Corrupted, "%s is damaged", journalFile).WithReason(ReasonCorrupted)
+// parse reports whether the list is intact.
+func (j *journals) parse(text string) bool {
+	if first, rest, _ := strings.Cut(text, "\n"); strings.Contains(first, "-") {
+		if text != withChecksum(rest) {
+			return false
+		}
+		text = rest
 	}
-	st, err := j.fs.Stat(j.fs.PathJoin(j.dir, words[0]))
-	if oserror.IsNotExist(err) {
-		return fault.New(fault.Corrupted, "the write-ahead log %s is missing, so the most recently acknowledged writes are lost", words[0]).
-			WithReason(ReasonCorrupted)
-	}
-	if err != nil {
-		return err
-	}
-	if len(words) == 2 {
-		size, err := strconv.ParseInt(words[1], 10, 64)
-		if err != nil || st.Size() < size {
-			return fault.New(fault.Corrupted, "the write-ahead log %s has %d bytes, but previously had %s", words[0], st.Size(), words[1]).
-				WithReason(ReasonCorrupted)
+	for line := range strings.Lines(text) {
+		m := journalPattern.FindStringSubmatch(line)
+		if m == nil {
+			return false
+		}
+		if !slices.Contains(j.names, m[1]) { // an earlier release repeats the name of the checksum's line
+			j.names = append(j.names, m[1])
+		}
+		if m[2] != "" {
+			j.closed = m[1]
 		}
 	}
-	j.names = append(j.names, words[0])
-	return nil
+	return true
+}
+
+var journalPattern = regexp.MustCompile(`^([0-9]+\.log)( [0-9]+)?\n$`)
+
+func withChecksum(list string) string {
+	words := strings.Fields(list)
+	if len(words) == 0 {
+		return list
+	}
+	return fmt.Sprintf("%s -%d\n%s", words[0], crc32.Checksum([]byte(list), castagnoli), list)
+}
+
+// verify rewrites the file if it is damaged.
+func (j *journals) verify() error {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return j.fs.ensureContent(journalTemp, journalFile, j.text)
 }
 
 func isWAL(name string) bool { return strings.HasSuffix(name, ".log") }
@@ -120,12 +149,14 @@ func (j *journals) write(sizes bool) error {
 		text.WriteString(n)
 		if sizes {
 			st, err := j.fs.Stat(j.fs.PathJoin(j.dir, n))
-			if err != nil {
+			if err == nil {
+				fmt.Fprintf(&text, " %d", max(0, st.Size()-j.fs.d.headerSize()))
+			} else if !oserror.IsNotExist(err) {
 				return err
 			}
-			fmt.Fprintf(&text, " %d", st.Size())
 		}
 		text.WriteByte('\n')
 	}
-	return replaceFile(j.fs, j.dir, journalTemp, journalFile, text.String())
+	j.text = withChecksum(text.String())
+	return replaceFile(j.fs, j.dir, journalTemp, journalFile, j.text)
 }

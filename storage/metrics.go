@@ -49,7 +49,7 @@ func (s *Store) Metrics() Metrics {
 	defer s.leave()
 	p := s.db.Metrics()
 	m.Flushes, m.Compactions = p.Flush.Count, p.Compact.Count
-	m.DiskBytes, m.WALBytes = p.DiskSpaceUsage(), p.WAL.Size
+	m.DiskBytes, m.WALBytes = p.DiskSpaceUsage()+uint64(s.disk.redundant.usage()), p.WAL.Size
 	m.TableBytes = p.Table.Local.LiveSize
 	m.BlobBytes, m.BlobLiveBytes = p.BlobFiles.LiveSize, p.BlobFiles.ReferencedValueSize
 	bytes, live := s.values.usage()

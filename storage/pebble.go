@@ -2,6 +2,8 @@ package storage
 
 import (
 	"cmp"
+	"errors"
+	"math"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -49,6 +51,9 @@ func (s *Store) pebbleOptions(o Options) (*pebble.Options, error) {
 		if s.purger.rewriteBlobs.Load() {
 			policy.MaxBlobReferenceDepth = 0
 		}
+		if bad := &s.disk.badBlobs; bad.any() || !bad.listed.Load() {
+			policy.MaxBlobReferenceDepth, policy.TargetGarbageRatio = math.MaxInt32, 1
+		}
 		return policy
 	}
 	if o.Cache != nil {
@@ -80,6 +85,7 @@ func logOptions(po *pebble.Options) {
 		po.TargetFileSizes[i] = 128 << 20
 	}
 	po.LBaseMaxBytes = 1 << 30
+	keepMetadataInTables(po)
 	po.Experimental.ValueSeparationPolicy = func() pebble.ValueSeparationPolicy {
 		return pebble.ValueSeparationPolicy{
 			Enabled:     true,
@@ -94,6 +100,22 @@ func logOptions(po *pebble.Options) {
 			RewriteMinimumAge:  rewriteAfter,
 			TargetGarbageRatio: 0.5,
 		}
+	}
+}
+
+// keepMetadataInTables keeps the values that no other node can replace out of blob files. Pebble stores a value in the table if it cannot extract
+// an attribute from it. A span policy would have the same effect, but would start two new tables for each partition.
+func keepMetadataInTables(po *pebble.Options) {
+	inTable := errors.New("metadata is stored in tables")
+	po.Experimental.ShortAttributeExtractor = func(key []byte, _ int, _ []byte) (pebble.ShortAttribute, error) {
+		if len(key) > 0 && key[0] <= prefixPlace && !isLogKey(key) && !isColumnFileKey(key) {
+			return 0, inTable
+		}
+		return 0, nil
+	}
+	// The writer of a table's value blocks would fail on that error.
+	po.Experimental.SpanPolicyFunc = func([]byte) (pebble.SpanPolicy, []byte, error) {
+		return pebble.SpanPolicy{DisableValueSeparationBySuffix: true}, nil, nil
 	}
 }
 
@@ -144,10 +166,16 @@ func stateOptions(po *pebble.Options, rewriteAfter time.Duration) {
 
 func (s *Store) listener(logger pebble.Logger) *pebble.EventListener {
 	events := pebble.MakeLoggingEventListener(logger)
+	events.PossibleAPIMisuse = nil // it would log values; see keepMetadataInTables
 	own := pebble.EventListener{
 		// A flush or compaction failed: its data can't get to the disk, or what is on the disk can't be read.
-		BackgroundError: func(err error) { s.disk.freeze(err) },
-		DataCorruption:  func(i pebble.DataCorruptionInfo) { s.disk.freeze(i.Details) },
+		BackgroundError: func(err error) {
+			if !isBadBlob(err) {
+				s.disk.freeze(err)
+			}
+		},
+		BlobFileRewriteEnd: s.disk.endBlobRewrite,
+		DataCorruption:     func(i pebble.DataCorruptionInfo) { s.disk.freeze(i.Details) },
 		ManifestCreated: func(i pebble.ManifestCreateInfo) {
 			if i.Err == nil {
 				s.purger.manifest.Store(uint64(i.FileNum))

@@ -29,7 +29,10 @@ type purger struct {
 
 // Purge returns when no file of the store has anything that was deleted or overwritten before the call. It waits for the readers that began
 // earlier. Calls must not overlap, and ctx must end before Close. See "Purging" in DESIGN.md.
-func (s *Store) Purge(ctx context.Context) error {
+func (s *Store) Purge(ctx context.Context) error { return s.maintain(ctx, s.purge) }
+
+// maintain runs a long task. It keeps the store open, and cancels the task if the disk freezes.
+func (s *Store) maintain(ctx context.Context, task func(context.Context) error) error {
 	if err := s.enter(); err != nil {
 		return err
 	}
@@ -47,6 +50,10 @@ func (s *Store) Purge(ctx context.Context) error {
 		case <-ctx.Done():
 		}
 	})
+	return task(ctx)
+}
+
+func (s *Store) purge(ctx context.Context) error {
 	s.disk.purging.Store(true)
 	defer s.disk.purging.Store(false)
 	for _, step := range []func(context.Context) error{s.awaitReaders, s.purgeTables, s.purgeBlobs, s.purgeValues, s.purgeWALs, s.purgeManifests, s.awaitObsolete} {
@@ -123,7 +130,7 @@ func (s *Store) purgeValueFile(ctx context.Context, f *sweepFile) (done bool, er
 	if err := s.look(f, true); err != nil {
 		return false, err
 	}
-	if st, err := s.disk.fs.Stat(s.values.name(f.number)); err == nil && f.size > 0 && (f.size == st.Size() || f.size == f.purged) {
+	if st, err := s.disk.fs.Stat(s.values.name(f.number)); err == nil && f.size > 0 && (f.live[0] == span{0, st.Size()} || f.size == f.purged) {
 		return true, nil
 	}
 	remade := f.remade
@@ -170,7 +177,7 @@ func (s *Store) purgeManifests(ctx context.Context) error {
 	}
 	current := s.purger.manifest.Load()
 	old, err := s.files(func(name string) bool {
-		number, err := strconv.ParseUint(strings.TrimPrefix(name, "MANIFEST-"), 10, 64)
+		number, err := strconv.ParseUint(strings.TrimPrefix(name, manifestPrefix), 10, 64)
 		return isManifest(name) && err == nil && number < current
 	})
 	for _, name := range old { // Pebble keeps the previous one for debugging
@@ -183,7 +190,7 @@ func (s *Store) purgeManifests(ctx context.Context) error {
 
 // awaitObsolete waits until Pebble has deleted the tables and blob files that it no longer uses.
 func (s *Store) awaitObsolete(ctx context.Context) error {
-	left, err := s.files(func(name string) bool { return isBlob(name) || strings.HasSuffix(name, ".sst") })
+	left, err := s.files(func(name string) bool { return isBlob(name) || isTable(name) })
 	if err != nil {
 		return err
 	}

@@ -12,9 +12,10 @@ import (
 
 // tree describes Pebble's files at one moment.
 type tree struct {
-	tables  []table          // from the top level down
-	garbage map[uint64]int64 // by blob file, the bytes of the values to which no table refers
-	files   map[string]bool
+	tables    []table          // from the top level down
+	garbage   map[uint64]int64 // by blob file, the bytes of the values to which no table refers
+	files     map[string]bool
+	blobNames map[uint64]string
 }
 
 type table struct {
@@ -25,18 +26,25 @@ type table struct {
 	blobs           []uint64
 }
 
-func (s *Store) tree() tree {
+func (s *Store) tree() (out tree) {
+	_ = s.withTree(func(t tree) error { out = t; return nil })
+	return out
+}
+
+// withTree calls use with the current tree, whose files are not removed meanwhile.
+func (s *Store) withTree(use func(tree) error) error {
 	// Pebble dismantles a version that nothing refers to, so an iterator has to hold it.
 	v := s.db.DebugCurrentVersion()
 	if it, err := s.db.NewIter(nil); err == nil { // it fails only for invalid options
 		defer it.Close()
 	}
 	if s.db.DebugCurrentVersion() != v {
-		return s.tree()
+		return s.withTree(use)
 	}
-	out := tree{garbage: map[uint64]int64{}, files: map[string]bool{}}
+	out := tree{garbage: map[uint64]int64{}, files: map[string]bool{}, blobNames: map[uint64]string{}}
 	for f := range v.BlobFiles.All() {
-		out.garbage[uint64(f.FileID)], out.files[f.Physical.FileNum.String()+blobSuffix] = int64(f.Physical.ValueSize), true
+		id, name := uint64(f.FileID), f.Physical.FileNum.String()+blobSuffix
+		out.garbage[id], out.blobNames[id], out.files[name] = int64(f.Physical.ValueSize), name, true
 	}
 	for level := range v.Levels {
 		for m := range v.Levels[level].All() {
@@ -51,7 +59,7 @@ func (s *Store) tree() tree {
 			out.tables, out.files[t.file] = append(out.tables, t), true
 		}
 	}
-	return out
+	return use(out)
 }
 
 // purgeTables moves all earlier writes to the bottom level, and then rewrites the tables there that may have tombstones or shadowed values.
@@ -75,12 +83,27 @@ func (s *Store) purgeTables(ctx context.Context) error {
 
 // purgeBlobs moves the live values out of the blob files that have garbage. Pebble's own rewriting waits for a minimum age, and cannot be requested.
 func (s *Store) purgeBlobs(ctx context.Context) error {
-	s.purger.rewriteBlobs.Store(true)
-	defer s.purger.rewriteBlobs.Store(false)
-	garbage := s.tree().garbage
-	return s.compactAll(ctx, func(t table) bool {
-		return slices.ContainsFunc(t.blobs, func(file uint64) bool { return garbage[file] > 0 })
-	})
+	for attempts := len(s.tree().garbage) + 2; attempts > 0; attempts-- { // each attempt may find another damaged file
+		if s.disk.badBlobs.any() {
+			for _, step := range []func(context.Context) error{s.abandonBadValues, s.awaitReaders, s.purgeTables} {
+				if err := step(ctx); err != nil {
+					return err
+				}
+			}
+			s.disk.badBlobs.clear()
+		}
+		garbage, interrupted := s.tree().garbage, false
+		s.purger.rewriteBlobs.Store(true)
+		err := s.compactAll(ctx, func(t table) bool {
+			interrupted = interrupted || s.disk.badBlobs.any()
+			return !interrupted && slices.ContainsFunc(t.blobs, func(file uint64) bool { return garbage[file] > 0 })
+		})
+		s.purger.rewriteBlobs.Store(false)
+		if !interrupted && !isBadBlob(err) {
+			return err
+		}
+	}
+	return corrupted("reads from the blob files in %s keep failing", s.dir)
 }
 
 // compactAll compacts tables until none is wanted. One table at a time needs little free space, and lets Pebble's own compactions keep up.

@@ -24,6 +24,13 @@ func holding(t *testing.T, s *Store, text string) []string {
 	if err != nil {
 		t.Fatal(err)
 	}
+	raw, inverted := s.disk.redundant.FS, []byte(text)
+	invert(inverted)
+	for _, name := range pathsIn(t, raw, s.dir, isSidecar) {
+		if content, _ := readFile(raw, name, 1<<30); bytes.Contains(content, inverted) {
+			names = append(names, name)
+		}
+	}
 	return names
 }
 

@@ -30,6 +30,7 @@ const (
 // Unavailable error with reason STORE_CLOSED.
 type Store struct {
 	master *encryption.Master // nil unless the store is encrypted
+	rewrap sync.Mutex         // held by Rewrap
 
 	kind string
 	dir  string
@@ -75,7 +76,15 @@ func OpenLog(dir string, o Options) (*Store, error) { return open(kindLog, dir, 
 // state that is a prefix of its commits; values of 256 bytes and more in blob files. Errors as OpenLog.
 func OpenState(dir string, o Options) (*Store, error) { return open(kindState, dir, o) }
 
-func open(kind, dir string, o Options) (_ *Store, err error) {
+func open(kind, dir string, o Options) (*Store, error) {
+	s, err := openOnce(kind, dir, o)
+	if errors.As(err, new(reopenError)) {
+		return openOnce(kind, dir, o)
+	}
+	return s, err
+}
+
+func openOnce(kind, dir string, o Options) (_ *Store, err error) {
 	if err := o.Validate(); err != nil {
 		return nil, err
 	}
@@ -86,6 +95,8 @@ func open(kind, dir string, o Options) (_ *Store, err error) {
 		o.fitDisk(u.TotalBytes)
 	}
 	d := newDisk(o.FS, dir)
+	d.redundant = newRedundantFS(d, kind, o.Damage)
+	d.fs = d.redundant
 	s := &Store{kind: kind, dir: dir, disk: d, log: o.Logger.With("store", kind), arrays: o.Arrays}
 	d.onFail, d.onSync, d.zeros = s.fail, o.OnSync, zerosFor(o.MemTableBytes)
 	s.space.init(d, dir, o.HighWaterBytes, o.ReserveBytes)
@@ -103,7 +114,10 @@ func open(kind, dir string, o Options) (_ *Store, err error) {
 			_ = s.lock.Close()
 		}
 	}()
-	format, err := checkFormat(o.FS, dir, kind)
+	if err := d.redundant.repairFormat(s.assumedFormat()); err != nil {
+		return nil, classify(err, "open the %s store in %s", kind, dir)
+	}
+	format, err := checkFormat(d.redundant, dir, kind)
 	if err != nil {
 		return nil, err
 	}
@@ -112,8 +126,8 @@ func open(kind, dir string, o Options) (_ *Store, err error) {
 		return nil, classify(err, "open the %s store in %s", kind, dir)
 	}
 	o.FS = d.fs
-	if err = checkManifest(o.FS, dir); err == nil && kind == kindLog {
-		d.journals, err = openJournals(o.FS, dir)
+	if err = d.checkManifest(); err == nil && kind == kindLog {
+		d.journals, err = openJournals(d.redundant, dir)
 	}
 	if err != nil {
 		return nil, classify(err, "open the %s store in %s", kind, dir)
@@ -132,7 +146,7 @@ func open(kind, dir string, o Options) (_ *Store, err error) {
 		return nil, classify(err, "open the %s store in %s", kind, dir)
 	}
 	d.opened.Store(true)
-	if err = checkBlobs(s.db, d); err == nil && encrypting {
+	if err = s.replaceMissingBlobs(); err == nil && encrypting {
 		err = s.finishEncryption()
 	}
 	if err == nil {
@@ -342,7 +356,7 @@ func (s *Store) Flush() error {
 }
 
 // Close refuses what comes from now on, waits for the calls that are running and for whoever holds an iterator, a snapshot or a value,
-// flushes a healthy state store and closes the files. Safe to call twice; the second call returns the same.
+// flushes a healthy store and closes the files. Safe to call twice; the second call returns the same.
 func (s *Store) Close() error {
 	s.close.Do(func() { s.closeE = s.doClose() })
 	return s.closeE
@@ -383,7 +397,7 @@ func (s *Store) doClose() error {
 	close(s.disk.closed)
 	s.reclaim.stop()
 	s.pressure.stop()
-	if s.kind == kindState && s.Healthy() == nil {
+	if s.Healthy() == nil && (s.kind == kindState || !s.Short()) { // tables have better protection than the WAL
 		err = s.db.Flush()
 	}
 	if e := s.db.Close(); err == nil {

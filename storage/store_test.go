@@ -324,6 +324,7 @@ func TestRefusedFolders(t *testing.T) {
 		mustClose(t, f)
 	}
 	made := func(t *testing.T, fs vfs.FS) { mustClose(t, mustOpen(t, openers[0], fs)) }
+	madeLater := func(t *testing.T, fs vfs.FS) { made(t, fs); write(t, fs, "data/MILLRACE.by", "7.8.9\n") }
 	for _, c := range []struct {
 		name    string
 		prepare func(*testing.T, vfs.FS)
@@ -351,9 +352,9 @@ func TestRefusedFolders(t *testing.T) {
 			write(t, fs, "data/MILLRACE", "millrace log 999\n")
 			write(t, fs, "data/MILLRACE.by", "v7.8.9\n")
 		}, fault.Unsupported, "NEWER_FORMAT", `Millrace "v7.8.9"`},
-		{"damaged format", func(t *testing.T, fs vfs.FS) { made(t, fs); write(t, fs, "data/MILLRACE", "\x00\x00") },
+		{"damaged format", func(t *testing.T, fs vfs.FS) { madeLater(t, fs); write(t, fs, "data/MILLRACE", "\x00\x00") },
 			fault.Corrupted, "CORRUPTED", "MILLRACE"},
-		{"no version", func(t *testing.T, fs vfs.FS) { made(t, fs); write(t, fs, "data/MILLRACE", "millrace log zero") },
+		{"no version", func(t *testing.T, fs vfs.FS) { madeLater(t, fs); write(t, fs, "data/MILLRACE", "millrace log zero") },
 			fault.Corrupted, "CORRUPTED", "version"},
 		{"files lost", func(t *testing.T, fs vfs.FS) {
 			made(t, fs)

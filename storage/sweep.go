@@ -83,19 +83,17 @@ func openValues(db *pebble.DB, d *disk, o *Options, kind string) (*values, error
 	}
 	for number, end := range ends {
 		st, err := d.fs.Stat(v.name(number))
-		if oserror.IsNotExist(err) {
-			return nil, v.lost(number)
-		}
-		if err != nil {
+		if err != nil && !oserror.IsNotExist(err) {
 			return nil, err
 		}
-		if st.Size() < end {
-			return nil, fault.New(fault.Corrupted, "the value file %s has %d bytes, not %d", v.name(number), st.Size(), end).WithReason(ReasonCorrupted)
+		// A missing or truncated file is an error only for the readers of its values.
+		var size, bytes int64
+		if err == nil {
+			size, bytes = st.Size(), bytesOnDisk(st)
 		}
-		bytes := bytesOnDisk(st)
 		f := &valueFile{number: number, end: end, bytes: bytes, live: min(bytes, end), pushed: end, exists: true}
 		v.files[number], v.last = f, max(v.last, number)
-		if end < v.size && !d.encrypts() { // a key stream must not be used again, and uncommitted values may follow
+		if end <= size && end < v.size && !d.encrypts() { // a key stream must not be used again, and uncommitted values may follow
 			v.idle = append(v.idle, f) // it goes on where its last value ends
 		}
 	}
@@ -392,6 +390,9 @@ func (v *values) spared() int {
 // remove removes a file that nobody reads any more, or keeps it as a spare one.
 func (v *values) remove(f *valueFile, spare bool) error {
 	v.decrypted.forget(f.number)
+	if _, err := v.d.fs.Stat(v.name(f.number)); err != nil {
+		spare = false
+	}
 	v.mu.Lock()
 	v.forget(f)
 	delete(v.files, f.number)
@@ -418,17 +419,19 @@ func (v *values) remake(f *sweepFile) error {
 		f.valueFile.bytes, f.valueFile.live = f.size, f.size
 		return nil
 	}
-	src, err := v.acquire(f.number)
-	if err != nil {
+	var src io.ReaderAt = bytes.NewReader(nil) // a file that is missing or cannot be decrypted becomes empty
+	if r, err := v.acquire(f.number); err == nil {
+		defer v.release(r)
+		src = r
+	} else if fault.KindOf(err) != fault.Corrupted {
 		return err
 	}
-	defer v.release(src)
 	temp := strings.TrimSuffix(v.name(f.number), valuesSuffix) + valuesTemp
 	if err := v.copySpans(temp, src, f.live); err != nil {
 		_ = v.d.Remove(temp)
 		return err
 	}
-	err = v.d.do(func() error {
+	err := v.d.do(func() error {
 		if err := v.d.fs.Rename(temp, v.name(f.number)); err != nil {
 			return err
 		}
@@ -456,8 +459,12 @@ func (v *values) copySpans(name string, src io.ReaderAt, spans []span) error {
 	for _, s := range spans {
 		for at := s.from; at < s.to; at += int64(len(buf)) {
 			piece := buf[:min(int64(len(buf)), s.to-at)]
-			if _, err := src.ReadAt(piece, at); err != nil {
+			n, err := src.ReadAt(piece, at)
+			if err != nil && !errors.Is(err, io.EOF) {
 				return classify(err, "read %s", name)
+			}
+			if piece = piece[:n]; n == 0 { // the file has been truncated
+				break
 			}
 			if err := v.d.do(func() error { _, err := dst.WriteAt(piece, at); return err }); err != nil {
 				return err

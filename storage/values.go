@@ -12,6 +12,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/cockroachdb/errors/oserror"
@@ -431,6 +432,9 @@ func (v *values) read(dst []byte, p place) error {
 		v.decrypted.offer(p, dst)
 		return nil
 	}
+	if errors.Is(err, syscall.EIO) {
+		return corrupted("the value file %s cannot be read at offset %d: %v", v.name(p.file), p.offset+int64(n), err)
+	}
 	if err == nil || errors.Is(err, io.EOF) {
 		return fault.New(fault.Corrupted, "the value file %s ends before %d", v.name(p.file), p.offset+int64(p.length)).WithReason(ReasonCorrupted)
 	}
@@ -438,6 +442,9 @@ func (v *values) read(dst []byte, p place) error {
 }
 
 func (v *values) lost(number uint64) error {
+	if number == lostFile {
+		return corrupted("the value was in a damaged file that has since been removed")
+	}
 	return fault.New(fault.Corrupted, "the value file %s is missing", v.name(number)).WithReason(ReasonCorrupted)
 }
 

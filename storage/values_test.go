@@ -2,7 +2,6 @@ package storage
 
 import (
 	"bytes"
-	"fmt"
 	"io"
 	"slices"
 	"sync"
@@ -196,24 +195,8 @@ func TestReplacedValues(t *testing.T) {
 	wantBatches(t, s, 0, 40, 10)
 }
 
-// TestLostValueFile: a value file that is gone, or shorter than it was, is told when the store is opened.
+// TestLostValueFile damages a value file of an open store.
 func TestLostValueFile(t *testing.T) {
-	for _, cut := range []bool{false, true} {
-		t.Run(fmt.Sprintf("cut=%v", cut), func(t *testing.T) {
-			fs := vfs.NewMem()
-			s := mustOpen(t, openers[0], fs)
-			appendBatches(t, s, 0, 20, 3<<10)
-			mustClose(t, s)
-			name := "data/" + valueFiles(t, fs)[1]
-			if cut {
-				rewrite(t, fs, name, func(b []byte) []byte { return b[:len(b)-1] })
-			} else if err := fs.Remove(name); err != nil {
-				t.Fatal(err)
-			}
-			_, err := OpenLog("data", small(fs))
-			wantFault(t, err, fault.Corrupted, ReasonCorrupted)
-		})
-	}
 	fs := vfs.NewMem()
 	s := mustOpen(t, openers[0], fs)
 	defer mustClose(t, s)

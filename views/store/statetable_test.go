@@ -219,7 +219,7 @@ func TestScanDamagedValue(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, name := range names {
-		if !strings.HasSuffix(name, ".blob") {
+		if !strings.HasSuffix(name, ".blob") && !strings.HasSuffix(name, ".dbtmp") { // the latter have parity
 			continue
 		}
 		f, err := fs.OpenReadWrite("state/"+name, vfs.WriteCategoryUnspecified)
