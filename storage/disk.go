@@ -12,6 +12,8 @@ import (
 
 	"github.com/cockroachdb/errors/oserror"
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/millrace/millrace/internal/damage"
 )
 
 // disk stands between Pebble and the file system. At the first failed write it freezes: what is on the disk stays as it
@@ -51,6 +53,9 @@ type disk struct {
 	journals    *journals    // nil in a state store
 	beforeTable func() error // called before a table that a flush has made is synced; nil in a log store
 	zeros       []byte       // see fillAhead
+
+	skipHoles bool          // see Options.SkipWALHoles
+	holes     []damage.Loss // one for each WAL
 
 	syncs     atomic.Int64 // of the write-ahead log and of value files
 	syncNanos atomic.Int64

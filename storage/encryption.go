@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"io"
 	"math"
+	"slices"
 
 	"github.com/cockroachdb/errors/oserror"
 	"github.com/cockroachdb/pebble/v2"
@@ -58,6 +59,13 @@ func (s *Store) beginEncryption(master *encryption.Master, format int) (pending 
 		}
 	}
 	return true, err
+}
+
+func hasKeyFile(fs vfs.FS, dir string) bool {
+	return slices.ContainsFunc([]string{encryption.KeyFile, pendingKeyFile, keySidecar}, func(name string) bool {
+		_, err := fs.Stat(fs.PathJoin(dir, name))
+		return err == nil
+	})
 }
 
 // createKey writes pendingKeyFile.

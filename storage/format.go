@@ -48,6 +48,13 @@ func (s *Store) MarkUpgraded() error {
 	return err
 }
 
+// Upgraded reports whether MarkUpgraded has been called, by this process or an earlier one.
+func (s *Store) Upgraded() bool {
+	s.upgrade.Lock()
+	defer s.upgrade.Unlock()
+	return s.upgraded
+}
+
 // A folder of ours holds a file with one line that says so: "millrace log 1", the kind of store and the format version.
 // It is a file and not a key so that a folder that isn't ours is refused before Pebble touches it. While a store is made
 // for the first time the line ends in " new"; so a folder whose Pebble files are gone is told from one that never had

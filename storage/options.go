@@ -45,10 +45,14 @@ type Options struct {
 	Arrays func(block []byte) []arrays.Array
 	// Damage receives reports of damaged files. It may be nil.
 	Damage *damage.Registry
+	// SkipWALHoles opens a log store although acknowledged writes are missing from its WALs. The store is then Incomplete.
+	SkipWALHoles bool
 	// Logger gets Pebble's warnings and errors, and its events at debug level.
 	Logger *slog.Logger
 	// OnSync, if not nil, hears how long each fsync of the write-ahead log took. It must not block.
 	OnSync func(time.Duration)
+
+	salvage *salvageMode // nil except in a Salvage
 
 	// 0: the constants. Tests have smaller ones.
 	reclaimAfter   time.Duration

@@ -8,12 +8,14 @@ import (
 	"io"
 	"io/fs"
 	"log/slog"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/cockroachdb/errors/oserror"
 	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/millrace/millrace/internal/arrays"
 	"github.com/millrace/millrace/internal/encryption"
@@ -102,11 +104,9 @@ func openOnce(kind, dir string, o Options) (_ *Store, err error) {
 	s.space.init(d, dir, o.HighWaterBytes, o.ReserveBytes)
 	d.removals.hurry = s.space.scarce.Load
 	s.pressure.init()
-	if s.lock, err = pebble.LockDirectory(dir, o.FS); err != nil {
-		if path := (*fs.PathError)(nil); errors.As(err, &path) { // the file to be locked can't be made: nobody was asked whether the folder is in use
-			return nil, classify(err, "write to the data directory %s", dir)
-		}
-		return nil, fault.Wrap(fault.Conflict, err, "the data directory %s is in use by another process", dir).WithReason(ReasonLocked)
+	d.skipHoles = o.SkipWALHoles
+	if s.lock, err = lockDirectory(dir, o.FS); err != nil {
+		return nil, err
 	}
 	defer func() {
 		if err != nil {
@@ -137,11 +137,16 @@ func openOnce(kind, dir string, o Options) (_ *Store, err error) {
 		return nil, err
 	}
 	defer po.Cache.Unref()
+	if o.salvage != nil {
+		if err := o.salvage.prepare(d, po); err != nil {
+			return nil, err
+		}
+	}
 	if s.db, err = pebble.Open(dir, po); err != nil {
 		if cause := d.failed(); cause != nil {
 			err = cause // the first error tells more than what followed from it
-		} else if oserror.IsNotExist(err) {
-			err = fault.Wrap(fault.Corrupted, err, "the %s store in %s has lost files", kind, dir).WithReason(ReasonCorrupted)
+		} else if oserror.IsNotExist(err) || strings.Contains(err.Error(), "(MANIFEST)") { // Pebble's error for a table of the wrong size has no type
+			err = fault.Wrap(fault.Corrupted, err, "the %s store in %s has lost or truncated files", kind, dir).WithReason(ReasonCorrupted)
 		}
 		return nil, classify(err, "open the %s store in %s", kind, dir)
 	}
@@ -149,7 +154,9 @@ func openOnce(kind, dir string, o Options) (_ *Store, err error) {
 	if err = s.replaceMissingBlobs(); err == nil && encrypting {
 		err = s.finishEncryption()
 	}
-	if err == nil {
+	if err == nil && o.salvage != nil {
+		s.values, err = o.salvage.openValues(d, &o)
+	} else if err == nil {
 		s.values, err = openValues(s.db, d, &o, kind)
 	}
 	if cause := d.failed(); cause != nil {
@@ -181,11 +188,22 @@ func openOnce(kind, dir string, o Options) (_ *Store, err error) {
 		}
 	}
 	s.pressure.start(s.db, d)
+	if o.salvage != nil {
+		return s, nil
+	}
 	s.reclaim.after, s.reclaim.low, s.reclaim.sweep = cmp.Or(o.reclaimAfter, reclaimAfter), s.space.scarce.Load, s.sweep
 	s.reclaim.start(s.db, func(err error) {
 		s.log.Warn("could not reclaim all space from deleted data; it will be retried after later deletions", "error", err)
 	})
 	return s, nil
+}
+
+func lockDirectory(dir string, disk vfs.FS) (*pebble.Lock, error) {
+	lock, err := pebble.LockDirectory(dir, disk)
+	if path := (*fs.PathError)(nil); err == nil || errors.As(err, &path) { // the lock file cannot be created, so the directory may be unused
+		return lock, classify(err, "write to the data directory %s", dir)
+	}
+	return nil, fault.Wrap(fault.Conflict, err, "the data directory %s is in use by another process", dir).WithReason(ReasonLocked)
 }
 
 // fail makes the store refuse writes from now on. It is called once.

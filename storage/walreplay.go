@@ -15,6 +15,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/millrace/millrace/internal/damage"
+	"github.com/millrace/millrace/internal/fault"
 )
 
 // walScan finds the records of a WAL, and the places at which records are missing.
@@ -144,6 +145,12 @@ func (w *walScan) result(closed bool) (records [][]byte, holes []walGap) {
 // WAL's end.
 func (d *disk) replayWAL(name string) (vfs.File, error) {
 	records, err := d.readWAL(name)
+	if d.skipHoles && fault.HasReason(err, ReasonCorrupted) {
+		d.holes = append(d.holes, damage.Loss{Location: d.redundant.location(name), Detail: err.Error()})
+		d.redundant.report(name, damage.Removed, err)
+		// The mark must be durable before Pebble removes the WAL.
+		err = cmp.Or(writeFile(d.redundant, d.PathJoin(d.dir, incompleteFile), nil), syncDir(d.fs, d.dir))
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -159,6 +166,25 @@ func (d *disk) replayWAL(name string) (vfs.File, error) {
 		return nil, err
 	}
 	return vfs.NewMemFile(out.Bytes()), nil
+}
+
+// incompleteFile marks a store that is Incomplete.
+const incompleteFile = "INCOMPLETE"
+
+// Incomplete reports whether the store has skipped a hole in a WAL, and MarkConsistent has not been called since.
+func (s *Store) Incomplete() bool {
+	_, err := s.disk.Stat(s.disk.PathJoin(s.dir, incompleteFile))
+	return !oserror.IsNotExist(err)
+}
+
+// MarkConsistent records that the owners of an Incomplete store's data have accounted for the missing writes.
+func (s *Store) MarkConsistent() error {
+	if err := s.Flush(); err != nil {
+		return err
+	}
+	return s.disk.do(func() error {
+		return cmp.Or(s.disk.fs.Remove(s.disk.PathJoin(s.dir, incompleteFile)), syncDir(s.disk.fs, s.dir))
+	})
 }
 
 func walNumber(base string) uint64 {
