@@ -28,12 +28,14 @@ var previousNames = sync.OnceValue(func() map[protoreflect.FullName]bool {
 
 // NewFeature names a part of cmd that the previous release does not know, for use in an error message. It returns "" if there is none. A node of that
 // release would stop at such a command.
-func NewFeature(cmd *internalv1.Command) string {
+func NewFeature(cmd *internalv1.Command) string { return newFeature(cmd, previousNames()) }
+
+func newFeature(cmd *internalv1.Command, known map[protoreflect.FullName]bool) string {
 	feature := ""
 	walk(cmd.ProtoReflect(), func(d protoreflect.Descriptor, v protoreflect.Value) bool {
 		encoded, isBytes := v.Interface().([]byte)
 		switch {
-		case !previousNames()[d.FullName()]:
+		case !known[d.FullName()]:
 			feature = fmt.Sprintf("the feature %q", strings.ToLower(string(d.Name())))
 		case isBytes && (d.Name() == "plan" || d.Name() == "condition"):
 			// The leader rejects a plan that cannot be decoded when it compiles it.

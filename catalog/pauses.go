@@ -18,7 +18,7 @@ const MaxAsideKeys = 16
 
 // MayPause reports whether a view can be paused for a limit. Writers depend on a table, and a replacement that exceeds a limit is abandoned instead.
 func MayPause(st *internalv1.ClusterState, def *internalv1.ViewDef) bool {
-	return Upgraded(st) && def.Table == 0 && def.Replaces == 0 && def.ReplacedBy == 0
+	return ReachedVersion18(st) && def.Table == 0 && def.Replaces == 0 && def.ReplacedBy == 0
 }
 
 // PausedByStatement reports whether a user has requested a pause. It may be nil.

@@ -18,12 +18,13 @@ const (
 	release01 = 3  // commit 47d7088
 	release02 = 16 // commit bf9dab99
 	release03 = 17 // commit 20086f11
-	release04 = 18
+	release04 = 18 // commit 4eaa22e0
+	release05 = 19
 
 	// CurrentVersion is the cluster version of this binary.
-	CurrentVersion = release04
+	CurrentVersion = release05
 	// PreviousVersion is the floor for running nodes: a rolling upgrade is supported from this version only.
-	PreviousVersion = release03
+	PreviousVersion = release04
 )
 
 // releases names the earlier releases, in ascending order.
@@ -34,6 +35,7 @@ var releases = []struct {
 	{release01, "0.1.0"},
 	{release02, "0.2.0"},
 	{release03, "0.3.0"},
+	{release04, "0.4.0"},
 }
 
 // ReleaseName returns the name of the earliest release that understands a cluster version. It is empty for CurrentVersion and later ones.
@@ -56,6 +58,9 @@ func Upgraded(st *internalv1.ClusterState) bool { return st.GetVersion() >= Curr
 // release, whose ticks are not aligned and whose commands must have the same results as before.
 func ReachedVersion17(st *internalv1.ClusterState) bool { return st.GetVersion() >= release03 }
 
+// ReachedVersion18 is ReachedVersion17 for the rules and stored formats of 0.4.0.
+func ReachedVersion18(st *internalv1.ClusterState) bool { return st.GetVersion() >= release04 }
+
 // RequireUpgrade returns an error that names the feature unless the cluster is Upgraded. The coordinator's method of the same name also names the
 // node that is not upgraded.
 func RequireUpgrade(st *internalv1.ClusterState, feature string) error {
@@ -71,7 +76,8 @@ func CommandVersion(st *internalv1.ClusterState, cmd *internalv1.Command) uint32
 	if cmd.GetBootstrap() != nil || cmd.GetRaiseVersion() != nil {
 		return CurrentVersion
 	}
-	return max(st.Version, PreviousVersion)
+	// Only RaiseVersion takes a state past release03, because that step migrates its objects.
+	return max(st.Version, release03)
 }
 
 // CheckFormat rejects a message that a later release wrote: one whose version exceeds newest, or that contains an unknown field or enum value.

@@ -90,7 +90,7 @@ func TestOlderStates(t *testing.T) {
 				}
 				return next
 			}
-			if st := apply(old, createStream("more")); st.Version != PreviousVersion || fault.ReasonOf(RequireUpgrade(st, "x")) != ReasonOlderNode {
+			if st := apply(old, createStream("more")); st.Version != release03 || fault.ReasonOf(RequireUpgrade(st, "x")) != ReasonOlderNode {
 				t.Errorf("an ordinary command sets version %d", st.Version)
 			}
 			raise := &internalv1.Command{Op: &internalv1.Command_RaiseVersion{RaiseVersion: &internalv1.RaiseVersion{}}}
@@ -113,6 +113,10 @@ func TestNewFeature(t *testing.T) {
 		def := &internalv1.ViewDef{Plan: []byte(`{"version": 15, "stages": [{"ops": [` + op + `]}]}`)}
 		return &internalv1.Command{Op: &internalv1.Command_CreateView{CreateView: &internalv1.CreateView{Def: def}}}
 	}
+	known := maps.Clone(previousNames())
+	maps.DeleteFunc(known, func(name protoreflect.FullName, _ bool) bool {
+		return name.Name() == "lenient_ingest" || name.Name() == "vacuum_table"
+	})
 	lenient, declared := createStream("s"), createStream("s")
 	lenient.GetCreateStream().Def.Stream.LenientIngest = true
 	declared.GetCreateStream().Def.Stream.Columns = []*millracev1.Column{{Name: "c", Type: "inet", Identity: 1}}
@@ -128,7 +132,7 @@ func TestNewFeature(t *testing.T) {
 		{lenient, `the feature "lenient_ingest"`},
 		{&internalv1.Command{Op: &internalv1.Command_VacuumTable{VacuumTable: &internalv1.VacuumTable{Log: 1}}}, `the feature "vacuum_table"`},
 	} {
-		if got := NewFeature(c.cmd); got != c.want {
+		if got := newFeature(c.cmd, known); got != c.want {
 			t.Errorf("%v: got %q, want %q", c.cmd, got, c.want)
 		}
 	}

@@ -49,11 +49,6 @@ func ParseServers(o Options, schemes ...Scheme) ([]*Server, error) {
 	return servers, nil
 }
 
-// IsAddressList reports whether a url has one of the forms for several servers.
-func IsAddressList(url string) bool {
-	return failoverURL.MatchString(url) || addressList.MatchString(url)
-}
-
 // DialAny returns a connection to the first of the servers that is available. Each attempt has at most the time patience, and at most its share of the time
 // that ctx has left, so that a silent server does not hide the others.
 func DialAny[C any](ctx context.Context, servers []*Server, patience time.Duration, dial func(context.Context, *Server) (C, error)) (conn C, err error) {

@@ -170,6 +170,10 @@ func (c *Coordinator) firstCommand(ctx context.Context) error {
 		if err := c.afterRestore(ctx, stamp); err != nil {
 			return err
 		}
+		// All running nodes support the previous release's features, and statements use them without a check.
+		if err := c.raiseVersionTo(ctx, catalog.PreviousVersion); err != nil {
+			return err
+		}
 		// A single node is upgraded before it serves its first statement. After a failure, the duty loop tries again.
 		if err := c.raiseVersion(ctx); err != nil {
 			c.log.Info("could not raise the cluster version; retrying", "error", err)

@@ -111,16 +111,24 @@ func (l *leadership) finishUpgrade() error { return l.c.raiseVersion(l.ctx) }
 
 // raiseVersion raises the cluster version if every member runs this release. This node must be the Raft leader.
 func (c *Coordinator) raiseVersion(ctx context.Context) error {
+	if catalog.Upgraded(c.State()) || c.advertisedVersion() < catalog.CurrentVersion || c.UpgradeBlocker() != "" {
+		return nil
+	}
+	return c.raiseVersionTo(ctx, catalog.CurrentVersion)
+}
+
+// raiseVersionTo raises the cluster version unless it is that high already.
+func (c *Coordinator) raiseVersionTo(ctx context.Context, to uint32) error {
 	st := c.State()
-	if catalog.Upgraded(st) || c.advertisedVersion() < catalog.CurrentVersion || c.UpgradeBlocker() != "" {
+	if st.Version >= to {
 		return nil
 	}
 	cmd := &internalv1.Command{Op: &internalv1.Command_RaiseVersion{RaiseVersion: &internalv1.RaiseVersion{LenientBelow: c.fsm.lenientBelow.Load()}}}
-	cmd.Version = catalog.CommandVersion(st, cmd)
+	cmd.Version = to
 	if _, err := c.commit(ctx, cmd); err != nil {
 		return err
 	}
-	c.log.Info("all nodes are upgraded; raised the cluster version", "from", st.Version, "to", cmd.Version)
+	c.log.Info("raised the cluster version", "from", st.Version, "to", cmd.Version)
 	return nil
 }
 

@@ -56,20 +56,21 @@ func TestClusterVersion(t *testing.T) {
 	if _, err := leader.Propose(t.Context(), createStream("s")); err != nil || catalog.Upgraded(leader.State()) {
 		t.Fatalf("an old feature in a mixed cluster: %v, version %d", err, leader.State().Version)
 	}
-	vacuum := &internalv1.Command{Op: &internalv1.Command_VacuumTable{VacuumTable: &internalv1.VacuumTable{Log: 1}}}
-	_, err := leader.Propose(t.Context(), vacuum)
-	if fault.ReasonOf(err) != catalog.ReasonOlderNode || !strings.Contains(err.Error(), `"vacuum_table"`) || !strings.Contains(err.Error(), `"n2" runs an older version of Millrace (0.3.0)`) {
+	view := &internalv1.ViewDef{Name: "v", Plan: []byte(`{"version": 15, "stages": [{"ops": [{"kind": "future_join"}]}]}`)}
+	future := &internalv1.Command{Op: &internalv1.Command_CreateView{CreateView: &internalv1.CreateView{Def: view}}}
+	_, err := leader.Propose(t.Context(), future)
+	if fault.ReasonOf(err) != catalog.ReasonOlderNode || !strings.Contains(err.Error(), `"future_join"`) || !strings.Contains(err.Error(), `"n2" runs an older version of Millrace (0.4.0)`) {
 		t.Errorf("a new feature in a mixed cluster: %v", err)
 	}
 
 	pretendRelease(t, other, leader, 0)
-	if err := leader.lead.Load().checkJoiner(member); err == nil || !strings.Contains(err.Error(), "runs Millrace 0.1.0") || !strings.Contains(err.Error(), "upgrade all nodes to 0.3.0 first") {
+	if err := leader.lead.Load().checkJoiner(member); err == nil || !strings.Contains(err.Error(), "runs Millrace 0.1.0") || !strings.Contains(err.Error(), "upgrade all nodes to 0.4.0 first") {
 		t.Errorf("a node that is two releases behind joins: %v", err)
 	}
 
 	pretendRelease(t, other, leader, catalog.CurrentVersion)
 	eventually(t, "the leader has raised the version", func() bool { return catalog.Upgraded(leader.State()) })
-	if _, err := leader.Propose(t.Context(), vacuum); err != nil {
+	if err := leader.checkFeatures(future); err != nil {
 		t.Errorf("a new feature after the upgrade: %v", err)
 	}
 }

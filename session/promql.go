@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/access"
-	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/catalog/depgraph"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/reading"
@@ -139,7 +138,7 @@ func (s *Session) AppendSamples(ctx context.Context, stream string, samples *sam
 // from discarding state by the watermark. A view of an earlier release may rely on that, so its stream continues to use all partitions in turn.
 func placesBySeries(c *catalogcache.Snapshot, stream string) bool {
 	o := c.ByName[stream]
-	if o == nil || !sample.IsStream(o.Stream) || o.Stream.Key != "" || !catalog.Upgraded(c.State) {
+	if o == nil || !sample.IsStream(o.Stream) || o.Stream.Key != "" {
 		return false
 	}
 	return o.ID >= c.State.MigratedBelow || !slices.ContainsFunc(c.Graph.Affected(depgraph.Input, o.ID), func(n depgraph.Node) bool {

@@ -18,12 +18,6 @@ type SinkCatalog interface {
 	RefusedBy(sink string) *Object
 }
 
-// UpgradeCatalog is a Catalog that knows about rolling upgrades.
-type UpgradeCatalog interface {
-	// Upgrading reports whether a plan may have to run on a node of the previous release.
-	Upgrading() bool
-}
-
 // SizeCatalog is a Catalog that knows about how large its relations are.
 type SizeCatalog interface {
 	// RowsOf estimates the rows of a stream, table or view. It returns 0 if it cannot tell.

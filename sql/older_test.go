@@ -5,9 +5,6 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/plan"
-	"github.com/millrace/millrace/sql/compile"
-	"github.com/millrace/millrace/sql/parser"
-	"github.com/millrace/millrace/sql/syntax"
 )
 
 // TestOlderView holds that of a view whose plan was kept by a version that didn't say where rows are, or what tells event time,
@@ -42,35 +39,5 @@ func TestOlderView(t *testing.T) {
 	}
 	if out, err := m.run(final); err == nil {
 		t.Errorf("a window of which nothing is known is final:\n%s", out)
-	}
-}
-
-// upgrading is a catalog during a rolling upgrade.
-type upgrading struct{ memory }
-
-func (upgrading) Upgrading() bool { return true }
-
-// Views that the previous release accepts get plans that it can run.
-func TestPlansDuringUpgrade(t *testing.T) {
-	m := memory{}
-	if _, err := m.run("CREATE STREAM s (k BIGINT, ts TIMESTAMPTZ, WATERMARK FOR ts AS ts)"); err != nil {
-		t.Fatal(err)
-	}
-	for _, rest := range []string{
-		"AS SELECT * FROM s MATCH_RECOGNIZE (PARTITION BY k ORDER BY ts PATTERN (a b))",
-		"AS SELECT a.ts FROM s a JOIN s b ON a.ts = b.ts",
-		"AS SELECT lag(count(*)) OVER (ORDER BY window_end) FROM TUMBLE(s, ts, INTERVAL '1 minute') GROUP BY window_end",
-		"WITH (emit = 'final') AS SELECT lag(k) OVER (ORDER BY ts) FROM s",
-		"WITH (state_ttl = '1 hour') AS SELECT DISTINCT ON (k) * FROM s ORDER BY k, ts",
-	} {
-		statements, err := parser.Parse("CREATE MATERIALIZED VIEW v " + rest)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if p, _, err := compile.PlanView(statements[0].(*syntax.CreateView), upgrading{m}); err != nil {
-			t.Errorf("%s: %v", rest, err)
-		} else if feature := p.NewFeature(); feature != "" {
-			t.Errorf("%s: the plan uses %s", rest, feature)
-		}
 	}
 }

@@ -61,12 +61,6 @@ func (c PinnedCatalog) Lookup(name string) (*Object, bool) {
 	return &o, true
 }
 
-// Upgrading implements UpgradeCatalog.
-func (c PinnedCatalog) Upgrading() bool {
-	u, ok := c.Catalog.(UpgradeCatalog)
-	return ok && u.Upgrading()
-}
-
 // PinCatalog returns the catalog in which to bind the stored text of a view.
 func (o *Object) PinCatalog(c Catalog) Catalog {
 	if then, nested := c.(PinnedCatalog); nested {

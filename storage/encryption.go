@@ -73,8 +73,8 @@ func (s *Store) createKey(master *encryption.Master, format int) (file string, e
 	if err := s.disk.checkManifest(); err != nil { // it may be encrypted already, and have lost its key file
 		return "", err
 	}
-	if format > 0 && s.kind == kindLog { // an earlier release would take the files for damaged
-		if err := s.MarkUpgraded(); err != nil {
+	if format > 0 && format < encryptedVersion && s.kind == kindLog {
+		if err := finishFormat(s.disk.fs, s.dir, s.kind, encryptedVersion); err != nil {
 			return "", err
 		}
 	}

@@ -23,8 +23,10 @@ const (
 	formatVersion = 3
 	// valuesVersion is what a state store gets with its first value file.
 	valuesVersion = 4
+	// encryptedVersion is the least that an encrypted log store has. Releases before 0.4.0 would take its files for damaged.
+	encryptedVersion = 6
 	// upgradedVersion is what a log store gets once the cluster version has risen; see MarkUpgraded.
-	upgradedVersion = 6
+	upgradedVersion = 7
 )
 
 // knownVersion is the highest version that a store of a kind may have.

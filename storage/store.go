@@ -162,8 +162,8 @@ func openOnce(kind, dir string, o Options) (_ *Store, err error) {
 	if cause := d.failed(); cause != nil {
 		err = cause
 	}
-	if s.upgraded = s.upgraded || format == upgradedVersion; err == nil && kind == kindLog && d.encrypts() {
-		err = s.MarkUpgraded()
+	if s.upgraded = format == upgradedVersion; err == nil && kind == kindLog && d.encrypts() && format < encryptedVersion {
+		err = finishFormat(d.fs, dir, kind, encryptedVersion)
 	} else if err == nil && format < formatVersion {
 		err = finishFormat(o.FS, dir, kind, formatVersion)
 	}

@@ -729,7 +729,7 @@ func TestMarkUpgraded(t *testing.T) {
 		if err := errors.Join(s.MarkUpgraded(), s.Close()); err != nil {
 			t.Fatal(err)
 		}
-		if line, err := readLine(vfs.Default, filepath.Join(dir, formatFile)); err != nil || line != "millrace log 6" {
+		if line, err := readLine(vfs.Default, filepath.Join(dir, formatFile)); err != nil || line != "millrace log 7" {
 			t.Fatalf("the format file has %q: %v", line, err)
 		}
 	}

@@ -259,7 +259,7 @@ func (rt *Runtime) addViews(st *internalv1.ClusterState, before map[ids.StreamID
 func (rt *Runtime) addView(st *internalv1.ClusterState, def *internalv1.ViewDef, owners map[string]uint64, old *view) *view {
 	v, err := rt.compileView(def, rt.streams, rt.views, st)
 	v.assign(st, def, owners)
-	if err == nil && rt.quarantine != nil && catalog.Upgraded(st) && def.Table == 0 && v.pause.def == nil && rt.quarantine.Suspects(v.ID) {
+	if err == nil && rt.quarantine != nil && catalog.ReachedVersion18(st) && def.Table == 0 && v.pause.def == nil && rt.quarantine.Suspects(v.ID) {
 		err = fault.New(fault.Conflict, "it may have crashed a node, whose log has the details").WithReason(ReasonCrashed)
 	}
 	if err != nil {

@@ -290,9 +290,6 @@ func (c *Snapshot) object(v *internalv1.ViewDef, prev *Snapshot) (*sql.Object, e
 	return o, nil
 }
 
-// Upgrading implements sql.UpgradeCatalog.
-func (c *Snapshot) Upgrading() bool { return !catalog.Upgraded(c.State) }
-
 // Lookup implements sql.Catalog.
 func (c *Snapshot) Lookup(name string) (*sql.Object, bool) {
 	o, ok := c.ByName[name]

@@ -1,7 +1,6 @@
 package reading
 
 import (
-	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/dataflow/joinfilter"
 	"github.com/millrace/millrace/internal/ids"
@@ -28,7 +27,7 @@ func (gw Gateway) EstimateRows(object ids.StreamID) int64 {
 
 // scheduleJoins returns the schedule by which a plan's scans filter each other, or nil if they are to run at once.
 func (gw Gateway) scheduleJoins(p *plan.Plan, l *Layout, memoryLimit int64) *joinfilter.Schedule {
-	if l.InOrder || !catalog.Upgraded(gw.n.catalog().State) {
+	if l.InOrder {
 		return nil
 	}
 	return joinfilter.New(p, gw.scannedRows, gw.n.cfg.JoinFilterRows, joinKeyBytes(memoryLimit))

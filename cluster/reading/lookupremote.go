@@ -8,7 +8,6 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
@@ -55,7 +54,7 @@ func (gw Gateway) askForRow(ctx context.Context, c *catalogcache.Snapshot, r rem
 	}
 	var resp *internalv1.LookupResponse
 	var err error
-	if catalog.Upgraded(c.State) && len(req.Key) <= maxBatchKeyBytes {
+	if len(req.Key) <= maxBatchKeyBytes {
 		resp = gw.n.lookups.batcherOf(r.node).ask(ctx, req, call)
 	}
 	if wait && resp.GetOutcome() == internalv1.LookupResponse_OUTCOME_UNSPECIFIED {

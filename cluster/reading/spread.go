@@ -9,7 +9,6 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/dataflow/joinfilter"
 	"github.com/millrace/millrace/dataflow/spread"
 	"github.com/millrace/millrace/internal/fault"
@@ -26,7 +25,7 @@ var errSpread = errors.New("the query is large enough to use all nodes")
 
 // untilLarge returns g.take, which fails with errSpread once the query should be spread.
 func (gw Gateway) untilLarge(p *plan.Plan, l *Layout, g *gathering) func(stage int, d *record.Delta) error {
-	if g.stream || l.Alone || l.InOrder || len(l.nodes) < 2 || !catalog.Upgraded(gw.n.catalog().State) {
+	if g.stream || l.Alone || l.InOrder || len(l.nodes) < 2 {
 		return g.take
 	}
 	rows, limit, large := make([]int64, len(p.Stages)), gw.n.cfg.SpreadRows, false

@@ -89,8 +89,6 @@ func (b *ingestBackend) Append(ctx context.Context, stream string, records []*mi
 func (b *ingestBackend) AppendOnce(ctx context.Context, stream string, records []*millracev1.Record, key string) (out httpingest.Appended, err error) {
 	c := b.Applied.Snapshot()
 	switch keys := c.ByName[internaltable.IngestKeys]; {
-	case c.Upgrading():
-		out.Ignored = "the cluster's upgrade has not finished"
 	case keys != nil && !c.Internal(keys):
 		out.Ignored = "the cluster needs the name " + keys.Name + " for an internal table; rename that relation"
 	default:

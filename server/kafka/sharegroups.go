@@ -72,10 +72,6 @@ func (s *Server) inShareGroup(ctx context.Context, name string, create, uses boo
 	}
 	var stored chan error
 	refused := s.enterGroup(ctx, name, create, uses, func(now time.Time, g *consumerGroup) {
-		if !catalog.Upgraded(s.State()) {
-			err = refuse(kerr.UnsupportedVersion, "Share groups are available once all nodes run this release.")
-			return
-		}
 		if create && !g.stored && g.vacant() && len(g.offsets)+len(g.pending) == 0 {
 			g.share, stored = &share.Group{}, make(chan error, 1)
 			g.save(&internalv1.GroupRecord{Share: true, ProtocolType: shareType}, func(_ time.Time, failure *kerr.Error) { stored <- orNil(failure) })

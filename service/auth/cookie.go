@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/access"
-	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/proto/internalv1"
 )
@@ -41,7 +40,7 @@ func (g *Gate) Login(w http.ResponseWriter, r *http.Request, name, password stri
 	if who.User != nil && who.User.Expires < end.UnixMicro() {
 		end = time.UnixMicro(who.User.Expires)
 	}
-	if catalog.Upgraded(g.Applied.State()) && who.Role != 0 {
+	if who.Role != 0 {
 		return g.beginSession(w, r, who, end)
 	}
 	setCookie(w, r, CookieName, cmp.Or(s.token, fmt.Sprintf("%d.%d.%s", who.Role, end.Unix(), signOlder(p, who.Role, end.Unix()))), cookieLife)
@@ -68,7 +67,7 @@ func sessionPurpose(p *access.Policy, s *access.Session) string {
 // Logout ends the session of an admitted request on all nodes, and deletes its cookie.
 func (g *Gate) Logout(w http.ResponseWriter, r *http.Request) error {
 	who := access.From(r.Context())
-	if s := who.Session(); s != nil && catalog.Upgraded(g.Applied.State()) {
+	if s := who.Session(); s != nil {
 		end := &internalv1.AccessChange_EndSession{EndSession: &internalv1.EndSession{Role: s.Role, Session: &internalv1.EndedSession{Id: s.ID, ExpiresUs: s.Expires}}}
 		ctx, cancel := context.WithTimeout(r.Context(), revokedRetry)
 		defer cancel()

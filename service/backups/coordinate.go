@@ -123,7 +123,7 @@ func (s *Service) try(ctx context.Context, have []*internalv1.ArchiveHave, exact
 		return b, err
 	}
 	before := s.Applied.Snapshot().State
-	if err := b.pauseTransactions(steps, before, true); err != nil {
+	if err := b.pauseTransactions(steps, true); err != nil {
 		return b, err
 	}
 	if b.taken, err = b.all(steps, &internalv1.HoldRequest{Id: b.id, Step: &internalv1.HoldRequest_Take{Take: true}}); err != nil {
@@ -147,7 +147,7 @@ func (s *Service) try(ctx context.Context, have []*internalv1.ArchiveHave, exact
 	if err != nil {
 		return b, err
 	}
-	if err := b.pauseTransactions(steps, before, false); err != nil {
+	if err := b.pauseTransactions(steps, false); err != nil {
 		return b, err
 	}
 	for _, c := range cuts {
@@ -163,10 +163,7 @@ func (s *Service) try(ctx context.Context, have []*internalv1.ArchiveHave, exact
 
 // pauseTransactions pauses or resumes Kafka's transaction coordinators on all nodes. Partitions pass the tick at different moments, so the cut
 // could otherwise have a transaction's decision without its batches, or its batches without the coordinator's record of them.
-func (b *backup) pauseTransactions(ctx context.Context, st *internalv1.ClusterState, pause bool) error {
-	if !catalog.Upgraded(st) {
-		return nil
-	}
+func (b *backup) pauseTransactions(ctx context.Context, pause bool) error {
 	_, err := b.all(ctx, &internalv1.HoldRequest{Id: b.id, Step: &internalv1.HoldRequest_PauseTransactions{PauseTransactions: pause}})
 	return err
 }

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/resource"
@@ -64,7 +63,7 @@ func (s *Service) forDisk(c *catalogcache.Snapshot, d disk, local []*internalv1.
 }
 
 func hasQuotas(st *internalv1.ClusterState) bool {
-	return catalog.Upgraded(st) && slices.ContainsFunc(st.ResourceGroups, func(g *internalv1.ResourceGroupDef) bool { return g.Limits[resource.OptionDiskQuota] > 0 })
+	return slices.ContainsFunc(st.ResourceGroups, func(g *internalv1.ResourceGroupDef) bool { return g.Limits[resource.OptionDiskQuota] > 0 })
 }
 
 // forQuotas pauses the growing views of the groups that are over their quota, and resumes those whose group has shrunk. complete says that all nodes

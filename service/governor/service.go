@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/access"
-	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/peers"
 	"github.com/millrace/millrace/internal/chores"
@@ -160,9 +159,6 @@ func control(def *internalv1.ViewDef) *internalv1.ControlView {
 
 func (s *Service) apply(ctx context.Context, commands []*internalv1.ControlView) {
 	for _, cmd := range commands {
-		if !catalog.Upgraded(s.Applied.State()) {
-			return
-		}
 		attempt, cancel := context.WithTimeout(ctx, proposeTimeout)
 		_, err := s.Coord.Propose(attempt, &internalv1.Command{Op: &internalv1.Command_ControlView{ControlView: cmd}})
 		if cancel(); err != nil {

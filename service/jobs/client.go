@@ -55,9 +55,6 @@ func (c *Client) Run(ctx context.Context, cmd *internalv1.Command, req Request) 
 	if err := ctx.Err(); err != nil {
 		return nil, fault.Wrap(fault.KindOfContext(ctx), err, "the statement was canceled")
 	}
-	if !catalog.Upgraded(c.Applied.State()) {
-		return c.runUnrecorded(ctx, cmd, req)
-	}
 	if req.Start.Job.Token = rand.Uint64() | 1; req.Work != nil {
 		req.Start.Job.Session = c.Process
 	}

@@ -58,7 +58,7 @@ func (row *metadataRow) hash() uint64 {
 // Store stores the descriptions that are new to this node. The caller has checked that the client may append to the stream.
 func (m *Metadata) Store(ctx context.Context, stream string, metrics []sample.Metadata) error {
 	c := m.Applied.Snapshot()
-	if len(metrics) == 0 || c.ByName[stream] == nil || c.Upgrading() {
+	if len(metrics) == 0 || c.ByName[stream] == nil {
 		return nil
 	}
 	records, hashes, refreshes := m.unknown(c.ByName[stream].ID, metrics, c.Time())

@@ -13,7 +13,6 @@ import (
 	"github.com/prometheus/prometheus/storage"
 	"github.com/prometheus/prometheus/util/annotations"
 
-	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/timeseries"
 	"github.com/millrace/millrace/internal/fault"
@@ -138,9 +137,6 @@ func (r *Reader) Stream(ctx context.Context, name string) (*sql.Object, error) {
 
 func (r *Reader) find(ctx context.Context, name string, authorize func(relation string) error) (o *sql.Object, err error) {
 	name = cmp.Or(name, r.stream)
-	if err := catalog.RequireUpgrade(r.service.Applied.State(), "PromQL"); err != nil {
-		return nil, err
-	}
 	_, err = r.service.Applied.Lookup(ctx, func(c *catalogcache.Snapshot) bool {
 		o = cmp.Or(c.ByName[name], c.ByName[autoschema.PlainName(name)]) // as for senders
 		return o != nil

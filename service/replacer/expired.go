@@ -19,7 +19,7 @@ func (r *Replacer) expiredAtSwap(ctx context.Context, index uint64) (map[uint64]
 	c := r.Applied.Snapshot()
 	out := map[uint64]*internalv1.ExpiredRows{}
 	for _, old := range c.State.Views {
-		if old.SwapIndex != index || old.ReplacedBy == 0 || !catalog.Upgraded(c.State) {
+		if old.SwapIndex != index || old.ReplacedBy == 0 {
 			continue
 		}
 		from, to := c.Objects[ids.StreamID(old.Id)], c.Objects[ids.StreamID(old.ReplacedBy)]

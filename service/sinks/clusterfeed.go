@@ -5,7 +5,6 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/logreader"
 	"github.com/millrace/millrace/cluster/reading"
@@ -83,7 +82,7 @@ func (f *viewFeed) Rows(ctx context.Context, tick ids.Tick, fn func(*record.Delt
 	emit := func(d *record.Delta) error { return fn(reading.Scaled(f.view.Columns, d)) }
 	if len(f.order) > 0 {
 		sortBy(p, sortKeys(f.order))
-	} else if appendOnly(view) && !uniqueIn(view, f.key) && catalog.Upgraded(f.runner.Applied.Snapshot().State) {
+	} else if appendOnly(view) && !uniqueIn(view, f.key) {
 		emit = keepLatest(p, view, f.key, emit)
 	}
 	l, err := f.layout(ctx, p, tick)

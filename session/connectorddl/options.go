@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/internal/fault"
@@ -183,9 +182,6 @@ func (bd *Binder) bindClause(c *catalogcache.Snapshot, of string, said *syntax.C
 	_, options, err := bd.Bind(c, b.def, own)
 	if b.options = options; err != nil {
 		return nil, b.place(err)
-	}
-	if name := b.newOption(); name != "" {
-		return b, catalog.RequireUpgrade(c.State, "the option "+name)
 	}
 	return b, nil
 }

@@ -71,18 +71,12 @@ func (ex *Executor) planRebuild(ctx context.Context, c *catalogcache.Snapshot, v
 	if err != nil {
 		return nil, err
 	}
-	create := &internalv1.CreateView{Def: catalog.Rebuilt(c.Views[ids.StreamID(view.ID)], rebuilt), Replace: true}
-	if catalog.Upgraded(c.State) {
-		create.Rebuilds = view.ID
-	}
+	create := &internalv1.CreateView{Def: catalog.Rebuilt(c.Views[ids.StreamID(view.ID)], rebuilt), Replace: true, Rebuilds: view.ID}
 	return create, ex.planReplacement(ctx, create)
 }
 
 // SetBarrier changes the option security_barrier of a plain view. The names in its text keep their meaning.
 func (ex *Executor) SetBarrier(ctx context.Context, st *syntax.SetBarrier, out result.Output) (string, error) {
-	if err := ex.cluster.RequireUpgrade("security_barrier"); err != nil {
-		return "", err
-	}
 	return ex.alterView(ctx, "ALTER VIEW", syntax.ObjectPlainView, st.Name, st.IfExists, out, func(c *catalogcache.Snapshot, view *sql.Object) (err error) {
 		def := proto.CloneOf(c.State.PlainViews[slices.IndexFunc(c.State.PlainViews, func(v *internalv1.PlainViewDef) bool { return v.Id == view.ID })])
 		if def.Sql, err = parser.WithBarrier(def.Sql, st.Barrier); err == nil {

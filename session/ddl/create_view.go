@@ -218,11 +218,6 @@ func (ex *Executor) CreatePlainView(ctx context.Context, st *syntax.CreatePlainV
 	if err := ex.tx.BeginDDL(tag); err != nil {
 		return "", err
 	}
-	if st.HasOptions() { // the previous release could not parse the stored text
-		if err := ex.cluster.RequireUpgrade("security_barrier"); err != nil {
-			return "", err
-		}
-	}
 	err := ex.createReader(ctx, st.Text(), out, func(ctx context.Context) error {
 		v, err := resolve.Plan(ctx, ex.names, func(c sql.Catalog) (checkedView, error) {
 			columns, depends, err := compile.CheckPlainView(st, c)
@@ -239,9 +234,7 @@ func (ex *Executor) CreatePlainView(ctx context.Context, st *syntax.CreatePlainV
 		}
 		def := &internalv1.PlainViewDef{Name: st.Name, Sql: st.Text(), Columns: catalogcache.ColumnsOf(v.columns), DependsOn: v.depends, Metric: st.Metric}
 		ex.keepDeclared(def)
-		if catalog.Upgraded(ex.catalog.Snapshot().State) {
-			def.Reported = v.reported
-		}
+		def.Reported = v.reported
 		if def.Temporary, err = ex.temp.register(def.Name, ""); err != nil {
 			return err
 		}

@@ -33,7 +33,7 @@ func (ex *Executor) Erase(ctx context.Context, st *syntax.Erase, erasures Erasur
 	if ex.tx.IsOpen() {
 		return "", fault.SQL(fault.Conflict, "25001", "ERASE cannot run inside a transaction block, because ROLLBACK cannot undo it; run it by itself")
 	}
-	if err := cmp.Or(ex.tx.Writable("ERASE"), ex.cluster.RequireUpgrade("ERASE"), ex.catalog.Sync(ctx)); err != nil {
+	if err := cmp.Or(ex.tx.Writable("ERASE"), ex.catalog.Sync(ctx)); err != nil {
 		return "", err
 	}
 	relation, owner, err := ex.erasable(ctx, st)

@@ -16,9 +16,6 @@ func (ex *Executor) ControlView(ctx context.Context, st *syntax.ControlView, out
 	if st.Kind == syntax.ObjectAlert {
 		tag = "ALTER ALERT"
 	}
-	if err := ex.cluster.RequireUpgrade("pausing a view, or changing its resource group,"); err != nil {
-		return "", err
-	}
 	return ex.alterView(ctx, tag, st.Kind, st.Name, st.IfExists, out, func(_ *catalogcache.Snapshot, view *sql.Object) error {
 		control := &internalv1.ControlView{Id: view.ID, Name: view.Name}
 		switch st.Action {
@@ -36,9 +33,6 @@ func (ex *Executor) ControlView(ctx context.Context, st *syntax.ControlView, out
 // ChangeResourceGroup creates, alters or drops a resource group.
 func (ex *Executor) ChangeResourceGroup(ctx context.Context, st *syntax.ChangeResourceGroup, out result.Output) (string, error) {
 	tag := st.Verb + " RESOURCE GROUP"
-	if err := ex.cluster.RequireUpgrade(tag); err != nil {
-		return "", err
-	}
 	if err := ex.tx.BeginDDL(tag); err != nil {
 		return "", err
 	}

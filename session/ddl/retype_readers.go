@@ -25,7 +25,7 @@ import (
 // would need another plan.
 func (al *Alterer) retyping(c *catalogcache.Snapshot, relation string, changes []*internalv1.ColumnChange) (*internalv1.Retyping, error) {
 	of, ok := c.Lookup(relation)
-	if !ok || !catalog.Upgraded(c.State) {
+	if !ok {
 		return nil, nil
 	}
 	columns, changed := slices.Clone(of.Columns), ""

@@ -67,7 +67,7 @@ func (ex *Executor) beginRules(ctx context.Context, tag string) error {
 	if ex.tx.InBlock() {
 		return fault.SQL(fault.Invalid, "25001", "%s cannot run inside a transaction block", tag)
 	}
-	if err := cmp.Or(ex.cluster.RequireUpgrade(tag), ex.tx.BeginDDL(tag)); err != nil {
+	if err := ex.tx.BeginDDL(tag); err != nil {
 		return err
 	}
 	return cmp.Or(ex.tx.CommitBeforeDDL(ctx), ex.catalog.Sync(ctx))

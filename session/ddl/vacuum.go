@@ -6,7 +6,6 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/fault"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
@@ -47,8 +46,6 @@ func (ex *Executor) vacuum(ctx context.Context, c *catalogcache.Snapshot, o *sql
 		obstacle = "only its owner can vacuum it"
 	case ex.tx.Writable("VACUUM") != nil:
 		obstacle = "the transaction is read-only"
-	case !catalog.Upgraded(c.State):
-		obstacle = "VACUUM FULL has no effect until all nodes are upgraded"
 	}
 	if obstacle != "" {
 		return out.Notice("01000", fmt.Sprintf("skipping %q: %s", o.Name, obstacle))

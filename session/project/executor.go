@@ -5,7 +5,6 @@
 package project
 
 import (
-	"cmp"
 	"context"
 	"time"
 
@@ -98,7 +97,7 @@ func (ex *Executor) Execute(ctx context.Context, st *syntax.Project, out result.
 	if st.Verb == syntax.DumpProject {
 		return st.Tag(), ex.dump(project, out)
 	}
-	if err := cmp.Or(catalog.RequireUpgrade(ex.Catalog.State(), st.Tag()), catalog.CheckNotApplying(ex.Catalog.State())); err != nil {
+	if err := catalog.CheckNotApplying(ex.Catalog.State()); err != nil {
 		return "", err
 	}
 	p, err := ex.plan(ctx, project)

@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"github.com/millrace/millrace/access"
-	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/pgcatalog"
 	"github.com/millrace/millrace/internal/fault"
@@ -132,9 +131,9 @@ func (r recordingCatalog) Allow(o *sql.Object, want access.Privilege, through *s
 	return r.recorder.Allow(o, want, through)
 }
 
-// CheckedReads returns the value of ViewDef.CheckedReads, which stays empty while nodes of the previous release would reject it.
+// CheckedReads returns the value of ViewDef.CheckedReads.
 func (nr *Resolver) CheckedReads(c *catalogcache.Snapshot, view *sql.Object) ([]*internalv1.CheckedRead, error) {
-	if !catalog.Upgraded(c.State) || !c.ReadsPlainView(view.DependsOn) {
+	if !c.ReadsPlainView(view.DependsOn) {
 		return nil, nil
 	}
 	var r catalogcache.ReadRecorder

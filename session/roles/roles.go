@@ -269,8 +269,8 @@ func (c *request) bypassRLS(role string, given *bool) *bool {
 	if given == nil || *given == c.policy.Role(role).GetBypassRls() {
 		return nil
 	}
-	if !c.policy.IsSuperuser(c.who) || !catalog.Upgraded(c.state) {
-		c.notice = append(c.notice, syntax.Notice{State: "01000", Message: "BYPASSRLS was not changed, because that needs a superuser and a fully upgraded cluster"})
+	if !c.policy.IsSuperuser(c.who) {
+		c.notice = append(c.notice, syntax.Notice{State: "01000", Message: "BYPASSRLS was not changed, because that needs a superuser"})
 		return nil
 	}
 	return given

@@ -8,7 +8,6 @@ import (
 	"strconv"
 
 	"github.com/millrace/millrace/access"
-	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/catalog/depgraph"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/fault"
@@ -149,15 +148,13 @@ func (wr *Writer) truncateStream(ctx context.Context, o *sql.Object, out result.
 		return fault.SQL(fault.Conflict, "55006", "cannot truncate stream %q, because view %q is paused and holds its records; resume the view or drop it", o.Name, paused[0].Name)
 	}
 	// The ends are fixed first. A job that is resumed after a failure would otherwise remove records that were appended after the statement.
-	trim, last := &internalv1.Trim{}, ids.Tick(0)
-	if catalog.Upgraded(wr.catalog.State()) {
-		var err error
-		if trim.Ends, last, err = wr.engine.appender.Ends(ctx, o.ID); err != nil {
-			return err
-		}
+	ends, last, err := wr.engine.appender.Ends(ctx, o.ID)
+	if err != nil {
+		return err
 	}
+	trim := &internalv1.Trim{Ends: ends}
 	mark := &internalv1.Command{Op: &internalv1.Command_TruncateStream{TruncateStream: &internalv1.TruncateStream{Name: o.Name, LastTick: uint64(last)}}}
-	_, err := wr.tc.RunJob(ctx, jobs.Request{Start: &internalv1.StartJob{
+	_, err = wr.tc.RunJob(ctx, jobs.Request{Start: &internalv1.StartJob{
 		Job: &internalv1.Job{Kind: internalv1.Job_KIND_TRUNCATE_STREAM, Object: o.ID},
 		Plan: &internalv1.JobPlan{Steps: []*internalv1.JobStep{
 			{Name: "mark stream", Changes: []*internalv1.Command{mark}, Irreversible: true},

@@ -46,9 +46,6 @@ func NewAnalyzer(src *syntax.Source, c sql.Catalog, params *typing.Parameters) *
 		a.Folder, _ = pinned.Catalog.(tree.Folder)
 	}
 	a.Client = sql.LocaleOf(c)
-	if u, ok := c.(sql.UpgradeCatalog); ok {
-		a.Unrevised = u.Upgrading()
-	}
 	if s, ok := c.(sql.SizeCatalog); ok {
 		a.RowsOf = s.RowsOf
 	}

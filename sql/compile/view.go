@@ -22,7 +22,7 @@ func PlanView(v *syntax.CreateView, c sql.Catalog) (p *plan.Plan, dependsOn []ui
 func planView(v *syntax.CreateView, c sql.Catalog, kept record.Schema) (p *plan.Plan, dependsOn []uint64, err error) {
 	a := bind.NewAnalyzer(v.Src, c, nil)
 	p, unordered, err := planWith(a, v, viewOptions(v), kept)
-	if err != nil || !v.Stamps && !unordered || a.Unrevised || p.Retention > 0 || !p.Appends() {
+	if err != nil || !v.Stamps && !unordered || p.Retention > 0 || !p.Appends() {
 		return p, a.DependsOn(), err
 	}
 	// Only the plan shows whether the view is append-only, so the stamps need a second pass.

@@ -21,22 +21,20 @@ type sessionCatalog interface {
 	sql.FunctionCatalog
 	sql.Guard
 	sql.Localized
-	sql.UpgradeCatalog
 	sql.SizeCatalog
 	tree.Folder // computes the same for everybody
 }
 
 // answers are what a catalog has said while something was planned.
 type answers struct {
-	objects   []nameOf[*sql.Object]
-	types     []nameOf[*syntax.UserType]
-	made      []nameOf[[]*syntax.Function]
-	allowed   []allowed
-	calls     []answeredCall
-	sizes     []answeredSize
-	locale    *record.Locale
-	upgrading bool
-	others    bool // there were some that aren't kept
+	objects []nameOf[*sql.Object]
+	types   []nameOf[*syntax.UserType]
+	made    []nameOf[[]*syntax.Function]
+	allowed []allowed
+	calls   []answeredCall
+	sizes   []answeredSize
+	locale  *record.Locale
+	others  bool // there were some that aren't kept
 }
 
 type nameOf[T any] struct {
@@ -71,9 +69,6 @@ type answeredCall struct {
 // hold tells whether c says the same now.
 func (a *answers) hold(c sessionCatalog) bool {
 	if now := c.Locale(); now != a.locale && (now == nil || a.locale == nil || *now != *a.locale) {
-		return false
-	}
-	if a.upgrading && !c.Upgrading() {
 		return false
 	}
 	for _, o := range a.objects {
@@ -133,12 +128,6 @@ func (a asking) Lookup(name string) (*sql.Object, bool) {
 func (a asking) Names() []string {
 	a.said.others = true
 	return a.sessionCatalog.Names()
-}
-
-// Upgrading implements UpgradeCatalog.
-func (a asking) Upgrading() bool {
-	a.said.upgrading = a.sessionCatalog.Upgrading()
-	return a.said.upgrading
 }
 
 // RowsOf implements SizeCatalog.

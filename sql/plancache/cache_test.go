@@ -34,7 +34,6 @@ func (s *testSession) Fold(*plan.Expr) (record.Value, error) {
 func (s *testSession) MadeFunctions(string) []*syntax.Function { return nil }
 func (s *testSession) NamesOf(uint64) map[string]sql.Former    { return nil }
 func (s *testSession) RowsOf(uint64) int64                     { return 0 }
-func (s *testSession) Upgrading() bool                         { return false }
 
 func (s *testSession) Locale() *record.Locale { return s.locale }
 

@@ -291,9 +291,7 @@ func (p *planner) plan(s *stream, q *tree.Query) *plan.Plan {
 	if p.live {
 		out.Version = plan.Version
 		plan.Revise(out.Stages)
-		if !p.a.Unrevised {
-			out.Revision = plan.RevisionIdleness
-		}
+		out.Revision = plan.RevisionIdleness
 	}
 	plan.Localize(out.Stages, p.a.Locale())
 	for _, o := range q.Outs {

@@ -539,7 +539,7 @@ func (p *planner) over(r *tree.Rel, need tree.IDSet) *stream {
 	p.settle(s, below, slices.Concat(o.Keys, tree.OrderIDs(o.Order), args)...)
 	w := &plan.Window{Keys: s.positions(o.Keys), Order: s.sortKeys(o.Order), Final: o.Final && p.live}
 	if w.Final {
-		w.Lag, w.PerKey = p.a.Cols.Of(o.Order[0].ID).OrderLag(), !p.a.Unrevised
+		w.Lag, w.PerKey = p.a.Cols.Of(o.Order[0].ID).OrderLag(), true
 	} else {
 		w.Expire = p.expire(s, bounds)
 	}
@@ -557,7 +557,7 @@ func (p *planner) over(r *tree.Rel, need tree.IDSet) *stream {
 		w.Funcs = append(w.Funcs, fn)
 	}
 	ascending := len(o.Order) > 0 && o.Order[0] == tree.SortColumn{ID: o.Order[0].ID}
-	if _, _, limited := w.Lookback(); limited && ascending && !w.Final && w.Expire == nil && !p.a.Unrevised {
+	if _, _, limited := w.Lookback(); limited && ascending && !w.Final && w.Expire == nil {
 		w.Trim = p.expire(s, keepBounds(p.a.bounds(r.In[0]), []int{o.Order[0].ID}))
 	}
 	p.add(s, plan.Op{Kind: plan.OpWindow, Schema: schema, Window: w})

@@ -136,6 +136,3 @@ type SetBarrier struct {
 	IfExists bool
 	Barrier  bool
 }
-
-// HasOptions reports whether the statement has a WITH clause.
-func (v *CreatePlainView) HasOptions() bool { return v.OptionsAt.From < v.OptionsAt.To }

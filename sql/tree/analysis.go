@@ -14,7 +14,7 @@ import (
 type Analysis struct {
 	Src  *syntax.Source
 	Live bool // for a view
-	// Unrevised plans without the rules of plan.RevisionIdleness: during a rolling upgrade, and for late_records of an older view.
+	// Unrevised plans without the rules of plan.RevisionIdleness, for late_records of an older view.
 	Unrevised bool
 	View      ViewOptions
 	ByTick    bool // the view's windows are closed by the tick: see plan.Op's ByTick

@@ -50,7 +50,7 @@ func TestTablesOfEarlierRelease(t *testing.T) {
 		return alter(table, &internalv1.ColumnChange{Column: col.Name, What: &internalv1.ColumnChange_Add{Add: col}})
 	}
 	// These are the commands after which 0.3.0 waited for rows, and could be interrupted.
-	store := backupAfter(n, catalog.PreviousVersion, func(st *internalv1.ClusterState) []*internalv1.Command {
+	store := backupAfter(n, 17, func(st *internalv1.ClusterState) []*internalv1.Command {
 		duplicated := st.Streams[slices.IndexFunc(st.Streams, func(s *internalv1.StreamDef) bool { return s.Stream.Name == "duplicated" })]
 		return []*internalv1.Command{
 			add("retyped", &millracev1.Column{Name: "_computed new v", Type: "bigint", Generated: "CAST(v AS bigint)"}),

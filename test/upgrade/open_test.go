@@ -25,10 +25,10 @@ func TestStoppedNode(t *testing.T) {
 	}
 }
 
-// TestSealedNode seals the last release's records, with a build whose column files are small enough for the fixture.
+// TestSealedNode seals the records of the last release without column files, with a build whose column files are small enough for the fixture.
 func TestSealedNode(t *testing.T) {
 	t.Parallel()
-	n, release := process.New(t), releases[len(releases)-1]
+	n, release := process.New(t), "20086f11"
 	n.Program = process.FaultyBinary(t)
 	unpack(t, fixture(release, "node.tar.gz"), n.Dir)
 	n.Restart()

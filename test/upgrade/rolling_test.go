@@ -64,8 +64,8 @@ func TestRollingUpgrade(t *testing.T) {
 	// A stopped node may return with the previous release, so it keeps the cluster version from rising.
 	nodes[2].Stop()
 	process.Eventually(t, func() error {
-		if _, err := nodes[0].Try(newFeatures[0]); !strings.Contains(fmt.Sprint(err), `"n3" is unreachable`) {
-			return fmt.Errorf("a new feature while the last old node is stopped: %v", err)
+		if status, err := nodes[0].Describe(); !strings.Contains(fmt.Sprint(status.GetNotices()), `"n3" is unreachable`) {
+			return fmt.Errorf("the status while the last old node is stopped: %v, %v", status, err)
 		}
 		return nil
 	})
@@ -73,6 +73,12 @@ func TestRollingUpgrade(t *testing.T) {
 	nodes[2].AwaitInSync(3)
 
 	replace(nodes[2], process.Binary(t))
+	process.Eventually(t, func() error {
+		if status, err := nodes[2].Describe(); status.GetClusterVersion() != catalog.CurrentVersion {
+			return fmt.Errorf("the cluster version has not risen: %v, %v", status, err)
+		}
+		return nil
+	})
 	execute(t, nodes[2], newFeatures...)
 	w.awaitProgress()
 	w.stopAndCheck()
@@ -94,12 +100,7 @@ func TestRollingUpgrade(t *testing.T) {
 // checkMixed checks that a cluster of both releases rejects every new feature, and accepts the old ones through either release.
 func checkMixed(t *testing.T, upgraded, old *process.Node, prefix string) {
 	t.Helper()
-	// These would need a server after the upgrade, so they are not among newFeatures.
-	connections := []string{
-		"CREATE CONNECTION tenants WITH (type = 'prometheus', url = 'http://127.0.0.1:1', tenant = 'a')",
-		"CREATE CONNECTION brokers WITH (type = 'rabbitmq', url = 'amqp://127.0.0.1:1,amqp://127.0.0.1:2')",
-	}
-	for _, statement := range slices.Concat(newFeatures, connections) {
+	for _, statement := range newFeatures {
 		if _, err := upgraded.Try(statement); !strings.Contains(fmt.Sprint(err), "until all nodes are upgraded") {
 			t.Errorf("%s in a mixed cluster: %v", statement, err)
 		}

@@ -24,7 +24,7 @@ import (
 var suiteFilter = flag.String("suite", ".", "run only these tests of the previous release, as with -run")
 
 // sourceTests are the tests of the previous suite that examine its source instead of a binary.
-const sourceTests = "^(TestLayers|TestCommentNames|TestGeneratedCodeIsFresh)$"
+const sourceTests = "^(TestLayer.*|TestDependenciesComeFromTheGraph|TestCommentNames|TestGeneratedCodeIsFresh)$"
 
 // slowTests are the tests of the previous suite that only make test-all runs.
 const slowTests = "^(TestDamagedFolder|TestNexmark)$"
@@ -64,13 +64,13 @@ const startProcess = `if len(configure) > 0 {
 	}
 	n := process.Start(t, "--name", "n1", "--partitions", "1", "--memory", "1GiB")
 	return node.Addresses{GRPC: n.GRPC, HTTP: n.HTTP, PG: n.PG, Kafka: n.Kafka}
-	const anyPort`
+	addresses, stop, err :=`
 
 // runScenarios is runSuite for the previous release's SQL and wire scenarios.
 func runScenarios(t *testing.T, suite string) map[string]string {
 	dir := filepath.Join(suite, "scenarios")
 	const nodePackage = `"github.com/millrace/millrace/node"`
-	suiteEdit{"node_test.go", "const anyPort", startProcess}.apply(t, dir)
+	suiteEdit{"node_test.go", "addresses, stop, err :=", startProcess}.apply(t, dir)
 	suiteEdit{"node_test.go", nodePackage, nodePackage + `; "github.com/millrace/millrace/test/process"`}.apply(t, dir)
 	run(t, "go", "-C", dir, "test", "-c", "-vet=off", testTags, "-ldflags=-s -w", "-o", "suite.test", ".")
 	return runSuite(t, dir, *suiteFilter)
@@ -127,29 +127,21 @@ func (e suiteEdit) apply(t *testing.T, suite string) {
 	must(t, os.WriteFile(path, []byte(strings.ReplaceAll(string(b), e.from, e.to)), 0o600))
 }
 
-// adaptSuite makes the suite use the current binary, and makes its assertions ignore wording.
+// adaptSuite makes the suite's assertions ignore wording.
 func adaptSuite(t *testing.T, suite string) {
-	// Some tests use a second binary, which has hooks for its clock.
-	hooked := process.FaultyBinary(t)
-	suiteEdit{"harness_test.go", `faulty.Build("..", binary+"-hastened")`, fmt.Sprintf(`os.Symlink(%q, binary+"-hastened")`, hooked)}.apply(t, suite)
 	for _, e := range suiteEdits {
 		e.apply(t, suite)
 	}
-	build, replaced := regexp.MustCompile(`exec\.Command\("go", "build".*"\.\./cmd/millrace"\)`), false
 	files, err := filepath.Glob(filepath.Join(suite, "*_test.go"))
 	must(t, err)
 	for _, file := range files {
 		b, err := os.ReadFile(file)
 		must(t, err)
-		replaced = replaced || build.Match(b)
-		text := build.ReplaceAllLiteralString(string(b), fmt.Sprintf(`exec.Command("cp", %q, binary)`, process.Binary(t)))
+		text := string(b)
 		if strings.Contains(text, "!strings.Contains(") {
 			text = strings.ReplaceAll(text, "!strings.Contains(", "lacksText(") + "\nvar _ = strings.Contains // keeps the import in use\n"
 		}
 		must(t, os.WriteFile(file, []byte(text), 0o600))
-	}
-	if !replaced {
-		t.Fatal("the previous suite builds its binary in an unknown way, and would test itself")
 	}
 	must(t, os.WriteFile(filepath.Join(suite, "wording_test.go"), fmt.Appendf(nil, lacksText, previousBinary(t)), 0o600))
 }
@@ -159,7 +151,7 @@ func adaptSuite(t *testing.T, suite string) {
 func runSuite(t *testing.T, suite, pattern string) map[string]string {
 	cmd := exec.CommandContext(t.Context(), "go", "tool", "test2json", "./suite.test", "-test.v=test2json", "-test.timeout=1h", "-test.parallel=6",
 		"-test.run="+pattern, "-test.skip="+sourceTests+testsize.Pick("|"+slowTests, ""), "-rewrite")
-	cmd.Dir, cmd.Env = suite, append(os.Environ(), "MILLRACE_BINARY="+process.Binary(t))
+	cmd.Dir, cmd.Env = suite, append(os.Environ(), "MILLRACE_BINARY="+process.Binary(t), "MILLRACE_FAULTY_BINARY="+process.FaultyBinary(t))
 	out, runErr := cmd.Output()
 	output, failures, passed, running := map[string]string{}, map[string]string{}, 0, 0
 	position := regexp.MustCompile(`(?m)^ +(\w+_test\.go:\d+): `)

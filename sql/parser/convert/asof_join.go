@@ -52,7 +52,7 @@ func asofRightSide(c *cursor.Cursor) (asofMark, error) {
 	if i == 0 || i >= len(c.Tokens) || c.Word(i) == "on" {
 		return mark, c.Src.Fail(mark.at, syntax.StateSyntax, "write ASOF JOIN (SELECT ...) AS b ON ...", "a subquery in ASOF JOIN must have an alias")
 	}
-	mark.alias, c.Src.NewSyntax = syntax.Identifier(c.Src.Text[c.Tokens[i].From:c.Tokens[i].To]), "ASOF JOIN with a subquery"
+	mark.alias = syntax.Identifier(c.Src.Text[c.Tokens[i].From:c.Tokens[i].To])
 	for mark.on.From = c.Tokens[i].To; i < len(c.Tokens) && c.Tokens[i].Kind != token.Close && c.Word(i) != "join"; i++ {
 		if c.Tokens[i].Kind == token.Open {
 			i = max(i, c.Closing(i))

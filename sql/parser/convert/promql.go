@@ -28,9 +28,6 @@ func (c *converter) promQL(f *syntax.FromItem, fn *pgquery.FuncCall, args []synt
 			return nil, err
 		}
 	}
-	if len(c.src.Functions().Named(stored)) == 0 {
-		c.src.NewSyntax = "PromQL"
-	}
 	rows := &syntax.FromItem{
 		At: at, Kind: syntax.FromFunction, Name: "jsonb_array_elements", NameAt: f.NameAt, Lateral: true, Alias: "value",
 		Args: []syntax.Expr{&syntax.Call{At: at, Name: syntax.PromQLFunction, Args: args}},

@@ -54,7 +54,7 @@ func setAlertOption(s *syntax.CreateAlert, o *syntax.Option) (err error) {
 	case "keep":
 		s.Keep, err = alertWait(s.Src, *o)
 	case "prometheus":
-		s.Prometheus, s.Src.NewSyntax = syntax.LowerASCII(o.Value) == "true", "the option prometheus"
+		s.Prometheus = syntax.LowerASCII(o.Value) == "true"
 	case "until":
 		s.Until = o
 	case "labels":

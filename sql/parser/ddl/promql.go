@@ -13,7 +13,7 @@ func createMetric(c *cursor.Cursor, replace bool) (syntax.Statement, error) {
 	if err != nil {
 		return nil, err
 	}
-	v.Metric, c.Src.NewSyntax = true, "CREATE METRIC"
+	v.Metric = true
 	return v, nil
 }
 
@@ -58,7 +58,6 @@ func promQLPanel(c *cursor.Cursor, panelType string) (*syntax.Select, error) {
 	if err != nil {
 		return nil, err
 	}
-	c.Src.NewSyntax = "PromQL"
 	src := &syntax.Source{Text: syntax.PromQLPanel(expression, panelType)}
 	if _, err := src.Scan(); err != nil {
 		return nil, err

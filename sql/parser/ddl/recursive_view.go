@@ -32,7 +32,7 @@ func (p viewParser) recursiveQuery(end int) (err error) {
 	if self.Query, err = convert.RecursiveSelect(self, p.Src, p.Pos(), end); err != nil {
 		return err
 	}
-	p.view.Recursive, p.Src.NewSyntax = true, "CREATE RECURSIVE VIEW"
+	p.view.Recursive = true
 	p.view.Query = &syntax.Select{
 		Base: self.Query.Base, At: p.Pos(), With: []*syntax.CteDef{self}, Items: []syntax.SelectItem{{Expr: &syntax.Star{At: at}}},
 		From: []*syntax.FromItem{{At: at, Kind: syntax.FromRelation, Name: self.Name, NameAt: p.Pos()}},

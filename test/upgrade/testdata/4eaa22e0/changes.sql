@@ -1,0 +1,2 @@
+INSERT INTO added VALUES (3);
+INSERT INTO sealed VALUES (7);

@@ -1,0 +1,13 @@
+CREATE STREAM added (a INT) WITH (partitions = 1);
+CREATE VIEW guarded WITH (security_barrier) AS SELECT a FROM added;
+CREATE MATERIALIZED VIEW flat AS SELECT ST_AsText(ST_Force2D(ST_Point(a, a))) FROM added;
+CREATE RECURSIVE VIEW counted (n) AS SELECT 1;
+CREATE VIEW preceding_rows AS SELECT l.a FROM added l ASOF JOIN (SELECT a FROM added) r ON l.a > r.a;
+CREATE QUEUE added_jobs ON added;
+CREATE METRIC added_rows AS SELECT count(*) AS value FROM added;
+CREATE POLICY positive ON added USING (a > 0);
+ALTER STREAM added ENABLE ROW LEVEL SECURITY;
+GRANT SELECT (a) ON added TO PUBLIC;
+INSERT INTO added VALUES (-1), (1), (2);
+CREATE STREAM sealed (n INT) WITH (partitions = 1);
+INSERT INTO sealed SELECT i % 7 FROM generate_series(1, 20000) i;
