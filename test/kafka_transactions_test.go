@@ -318,9 +318,6 @@ func transactionEnds(t *testing.T, nodes []*server) {
 	if _, err := late.Write(kmsg.NewRequestFormatter().AppendRequest(nil, req, 1)); err != nil {
 		t.Fatal(err)
 	}
-	if err := late.(*net.TCPConn).CloseWrite(); err != nil {
-		t.Fatal(err)
-	}
 	if answer, err := io.ReadAll(late); err != nil || len(answer) > 0 {
 		t.Errorf("a late commit is answered with %d bytes, %v", len(answer), err)
 	}

@@ -32,12 +32,13 @@ const (
 
 // transactionLead is the coordinator of a partition's transactional ids, while this node leads it.
 type transactionLead struct {
-	srv  *Server
-	lead *journal.Lead
+	srv       *Server
+	lead      *journal.Lead
+	firstTurn uint64 // of the newest connection when this node became the coordinator
 
 	mu      sync.Mutex
 	ids     *txn.Coordinator
-	spoke   map[string]uint64           // by id: the turn of the newest connection that a request was answered for
+	conns   map[string]transactionConns // by id
 	ends    map[uint64]*txn.Transaction // by what prepares their logs; nil: not decided. See transactionsends.go
 	changed chan struct{}               // closed when something was written
 	lost    bool
@@ -46,7 +47,7 @@ type transactionLead struct {
 // transactionKind is how the journal makes coordinators of transactions.
 func (s *Server) transactionKind() journal.Kind {
 	return journal.Kind{Prefix: transactionPrefix, Open: func(l *journal.Lead) journal.State {
-		return &transactionLead{srv: s, lead: l, ids: txn.New(), spoke: map[string]uint64{}, ends: map[uint64]*txn.Transaction{}, changed: make(chan struct{})}
+		return &transactionLead{srv: s, lead: l, ids: txn.New(), firstTurn: s.turns.Load(), conns: map[string]transactionConns{}, ends: map[uint64]*txn.Transaction{}, changed: make(chan struct{})}
 	}}
 }
 
@@ -104,20 +105,6 @@ func (l *transactionLead) Lost() {
 		l.lost = true
 		l.bell()
 	}
-}
-
-// note notes that a request about an id was answered.
-func (l *transactionLead) note(id string, c *client) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.spoke[id] = max(l.spoke[id], c.turn)
-}
-
-// newer tells whether a connection that began after c's has spoken for an id.
-func (l *transactionLead) newer(id string, c *client) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.spoke[id] > c.turn
 }
 
 // bell wakes who waits for a change. The lock is held.
@@ -181,6 +168,7 @@ func (l *transactionLead) ask(ctx context.Context, id string, is access.Identity
 // commits to several logs has them prepared first, which takes no longer than to tell them twice.
 func (l *transactionLead) write(id string, t *txn.Transaction, done func(error)) {
 	l.srv.pauses.noteWrite()
+	l.noteState(id, t)
 	logs := l.srv.severalLogs(t)
 	if logs == nil {
 		l.append(id, t, done)
@@ -292,7 +280,6 @@ func (l *transactionLead) expire(now time.Time, forget bool) (open bool) {
 		}
 		for _, id := range l.ids.Unused(now, dropped) {
 			l.ids.Forget(id)
-			delete(l.spoke, id)
 			l.write(id, nil, ignore)
 		}
 	}

@@ -16,7 +16,7 @@ import (
 const maxTransactionalID = math.MaxInt16
 
 // askCoordinator has the coordinator of a transactional id, if it is here, answer a request.
-func (s *Server) askCoordinator(ctx context.Context, from *client, id string, ask func(*txn.Coordinator, time.Time, int64) txn.Answer) txn.Answer {
+func (s *Server) askCoordinator(ctx context.Context, from *client, id string, ask func(*transactionLead, time.Time, int64) txn.Answer) txn.Answer {
 	if id == "" || len(id) > maxTransactionalID || !utf8.ValidString(id) {
 		return txn.Answer{Err: kerr.InvalidRequest}
 	}
@@ -27,9 +27,9 @@ func (s *Server) askCoordinator(ctx context.Context, from *client, id string, as
 	if err != nil {
 		return txn.Answer{Err: coordinatorError(err)}
 	}
-	a := l.ask(ctx, id, from.is.Identity, func(now time.Time, spare int64) txn.Answer { return ask(l.ids, now, spare) })
+	a := l.ask(ctx, id, from.is.Identity, func(now time.Time, spare int64) txn.Answer { return ask(l, now, spare) })
 	if a.Err == nil {
-		l.note(id, from)
+		l.noteParticipant(id, a.Number, from)
 	}
 	return a
 }
@@ -60,8 +60,8 @@ func (s *Server) initTransactional(ctx context.Context, c *client, req *kmsg.Ini
 			"transactional_id", validText(id), "timeout", timeout)
 		return txn.Producer{}, kerr.InvalidTransactionTimeout
 	}
-	a := s.askCoordinator(ctx, c, id, func(ids *txn.Coordinator, now time.Time, spare int64) txn.Answer {
-		return ids.Init(now, id, timeout, from, spare)
+	a := s.askCoordinator(ctx, c, id, func(l *transactionLead, now time.Time, spare int64) txn.Answer {
+		return l.ids.Init(now, id, timeout, from, spare)
 	})
 	return a.Producer, a.Err
 }
@@ -134,11 +134,11 @@ func (s *Server) addPartitions(ctx context.Context, from *client, id string, who
 		return out
 	}
 	var outside []uint32
-	a := s.askCoordinator(ctx, from, id, func(ids *txn.Coordinator, now time.Time, _ int64) (a txn.Answer) {
+	a := s.askCoordinator(ctx, from, id, func(l *transactionLead, now time.Time, _ int64) (a txn.Answer) {
 		if !verify {
-			return ids.Add(now, id, who, partitions, "")
+			return l.ids.Add(now, id, who, partitions, "")
 		}
-		outside, a = ids.Outside(id, who, partitions, "")
+		outside, a = l.ids.Outside(id, who, partitions, "")
 		return a
 	})
 	n := uint32(0)
@@ -159,8 +159,8 @@ func (s *Server) addOffsetsToTxn(ctx context.Context, c *client, req *kmsg.AddOf
 		resp.ErrorCode = kerr.InvalidGroupID.Code
 		return resp
 	}
-	a := s.askCoordinator(ctx, c, req.TransactionalID, func(ids *txn.Coordinator, now time.Time, _ int64) txn.Answer {
-		return ids.Add(now, req.TransactionalID, txn.Producer{ID: req.ProducerID, Epoch: req.ProducerEpoch}, nil, req.Group)
+	a := s.askCoordinator(ctx, c, req.TransactionalID, func(l *transactionLead, now time.Time, _ int64) txn.Answer {
+		return l.ids.Add(now, req.TransactionalID, txn.Producer{ID: req.ProducerID, Epoch: req.ProducerEpoch}, nil, req.Group)
 	})
 	resp.ErrorCode = codeFor(a.Err, req.Version, 2)
 	return resp
@@ -214,39 +214,22 @@ func (s *Server) txnOffsetCommit(ctx context.Context, c *client, req *kmsg.TxnOf
 // endTxn commits a transaction, or aborts it. It is decided when this returns; all readers know soon after.
 func (s *Server) endTxn(ctx context.Context, c *client, req *kmsg.EndTxnRequest) *kmsg.EndTxnResponse {
 	resp := req.ResponseKind().(*kmsg.EndTxnResponse)
-	bumps := req.Version >= 5
-	if !bumps && s.overtaken(ctx, c, req.TransactionalID) {
+	bumps, superseded := req.Version >= 5, false
+	who := txn.Producer{ID: req.ProducerID, Epoch: req.ProducerEpoch}
+	a := s.askCoordinator(ctx, c, req.TransactionalID, func(l *transactionLead, now time.Time, spare int64) txn.Answer {
+		// A fenced producer gets its error on any connection.
+		if superseded = !bumps && txn.Owns(who, l.ids.Get(req.TransactionalID)) && l.superseded(req.TransactionalID, c); superseded {
+			return txn.Answer{Err: kerr.InvalidTxnState}
+		}
+		return l.ids.End(now, req.TransactionalID, who, req.Commit, bumps, spare)
+	})
+	if superseded {
+		c.socket.Close()
 		return nil
 	}
-	a := s.askCoordinator(ctx, c, req.TransactionalID, func(ids *txn.Coordinator, now time.Time, spare int64) txn.Answer {
-		return ids.End(now, req.TransactionalID, txn.Producer{ID: req.ProducerID, Epoch: req.ProducerEpoch}, req.Commit, bumps, spare)
-	})
 	resp.ErrorCode = codeFor(a.Err, req.Version, 2)
 	if bumps && a.Err == nil {
 		resp.ProducerID, resp.ProducerEpoch = a.Producer.ID, a.Producer.Epoch
 	}
 	return resp
-}
-
-// overtakenWithin is how long after a request the end of its connection may come.
-const overtakenWithin = time.Second
-
-// overtaken tells whether a request to end a transaction comes from the past. A client that had no answer, as a cable was pulled, asks again by another
-// connection and goes on, while its system still sends what the first one had. Until version 5 nothing in the request tells which transaction is
-// meant, so it would end the next one, half of it written. It shows by its connection: another one has spoken for the id since, and this one ends.
-func (s *Server) overtaken(ctx context.Context, c *client, id string) bool {
-	l, err := s.transactionLead(id)
-	if err != nil || !l.newer(id, c) {
-		return false
-	}
-	timer := time.NewTimer(overtakenWithin)
-	defer timer.Stop()
-	select {
-	case <-c.eof:
-		return true
-	case <-ctx.Done():
-		return true
-	case <-timer.C:
-		return false
-	}
 }

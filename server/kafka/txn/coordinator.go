@@ -426,6 +426,15 @@ func (c *Coordinator) Unsaved(now time.Time) map[string]Answer {
 	return out
 }
 
+// Ongoing reports whether a state, which may be nil, has an open transaction.
+func Ongoing(t *Transaction) bool { return t.GetStatus() == ongoing }
+
+// Unused reports whether the producer has begun no transaction since it was initialized.
+func Unused(t *Transaction) bool { return t.GetStatus() == empty }
+
+// Owns reports whether who is the current producer of a state, which may be nil.
+func Owns(who Producer, t *Transaction) bool { return producerOf(t.GetProducer()) == who }
+
 // Decided tells whether a state is one whose participants are to be told of it.
 func Decided(t *Transaction) bool {
 	return t != nil && (t.Status == committing || t.Status == aborting)
