@@ -45,6 +45,9 @@ func (n *Node) compose() error {
 	}
 	n.composeServices()
 	n.composeTimeSeries()
+	if err := n.composeScrub(); err != nil {
+		return err
+	}
 	n.composeMonitor()
 	n.sessions.Init(n.sessionConfig())
 	n.composeServers()

@@ -96,6 +96,7 @@ type Config struct {
 	SpreadRows        int64         // scanned rows from which joins and groupings use all nodes; tests lower it
 	ColumnFileRows    int           // records in a full column file; tests lower it
 	ShipRate          int64         // bytes per second for shipping view state to other replicas
+	ScrubRate         int64         // bytes per second for verifying stored data, at most
 	InFlightBytes     int64         // appends that wait for the disk or for replicas; 0: from Budget
 	IngestBytes       int64         // clients' appends in this node's memory, whatever their primary; 0: from Budget
 	ConnInFlightBytes int64         // the same for one connection; 0: 16 MiB, or IngestBytes if that is less
@@ -133,7 +134,7 @@ func DefaultConfig() Config {
 		ShipRate:       shipping.DefaultConfig().BytesPerSecond,
 		MaxStaleness:   10 * time.Second, StatementTimeout: 30 * time.Second,
 		OpenArchive: objstore.Open, ArchiveGrace: time.Minute,
-		CopyRate: 64 << 20, CopiesPerNode: 1,
+		CopyRate: 64 << 20, ScrubRate: 64 << 20, CopiesPerNode: 1,
 		MaxReaders: 1000, MaxSubscribers: 20_000, DiskReserve: 512 << 20, MaxStatementBytes: syntax.MaxTextBytes,
 		DrainTimeout: 3 * time.Second, ShutdownTimeout: 3 * time.Second, SubscribeProgress: 500 * time.Millisecond,
 	}
@@ -206,6 +207,9 @@ func (c Config) Validate() error {
 	}
 	if c.ColumnFileRows < 1 {
 		return fault.New(fault.Invalid, "ColumnFileRows is %d, but must be positive", c.ColumnFileRows)
+	}
+	if c.ScrubRate <= 0 {
+		return fault.New(fault.Invalid, "--scrub-rate %d: use a positive number of bytes per second", c.ScrubRate)
 	}
 	if c.ShipRate <= 0 {
 		return fault.New(fault.Invalid, "--ship-rate %d: use a positive number of bytes per second", c.ShipRate)

@@ -53,6 +53,7 @@ import (
 	"github.com/millrace/millrace/service/replacer"
 	"github.com/millrace/millrace/service/rotation"
 	"github.com/millrace/millrace/service/rules"
+	"github.com/millrace/millrace/service/scrub"
 	"github.com/millrace/millrace/service/sinks"
 	"github.com/millrace/millrace/service/sources"
 	"github.com/millrace/millrace/service/trace"
@@ -132,6 +133,7 @@ type Node struct {
 	backups    *backups.Service
 	activity   *activity.Cluster
 	archive    *archive.Service
+	scrubs     *scrub.Service
 	erasures   *erasure.Service
 	location   archive.Location
 	monitor    *monitor.Monitor

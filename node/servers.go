@@ -38,7 +38,7 @@ type servers struct {
 // composeServers creates the PostgreSQL, HTTP and gRPC servers.
 func (n *Node) composeServers() {
 	n.servers.pg = n.newPG()
-	cluster := &grpcserver.Cluster{Applied: &n.applied, Auth: n.gate, Coord: n.coord, Monitor: n.monitor, Views: n.runtime, Tiering: n.archive}
+	cluster := &grpcserver.Cluster{Applied: &n.applied, Auth: n.gate, Coord: n.coord, Monitor: n.monitor, Views: n.runtime, Tiering: n.archive, Scrubs: n.scrubs}
 	pages := console.New(console.Config{
 		Node: n.coord.Name(), Hosts: n.cfg.ConsoleHosts, Serving: n.scope.Serving(), TempDir: reading.SpillDir(n.cfg.DataDir),
 		DiskRoom:       func() int64 { return (int64(n.stores.state.Metrics().DiskFreeBytes) - n.cfg.DiskReserve) / 2 },
@@ -80,6 +80,7 @@ func (n *Node) composeServers() {
 	})
 	n.backups.Register(s)
 	n.archive.Register(s)
+	n.scrubs.Register(s)
 	n.coord.Register(s)
 	n.host.Register(s)
 	n.runtime.Register(s)

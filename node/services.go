@@ -72,7 +72,7 @@ func (n *Node) composeMonitor() {
 		Metrics: n.metrics, Readiness: n.readiness, Coord: n.coord, Versions: n.coord, Peers: n.peers, Stats: n.stats, SQL: n.sessions,
 		Security: monitor.Security{Certs: p.certs, TLS: p.mode, Dialer: p.dialer, Gossip: p.gossip, Exposed: p.addresses().exposed()},
 		Logs:     n.host, Views: n.runtime, LogStore: n.stores.log, StateStore: n.stores.state, DeadLetters: n.deadLetters,
-		Connectors: n.connectors, Alerts: n.alerts, Backups: n.backups, Archive: n.archive, Governor: n.governor, Queues: n.queues, Rules: n.rules,
+		Connectors: n.connectors, Alerts: n.alerts, Backups: n.backups, Archive: n.archive, Governor: n.governor, Queues: n.queues, Rules: n.rules, Scrubs: n.scrubs,
 	})
 	n.metrics.Add(monitor.Memory{
 		Budget: n.budget.byName(), Admission: n.appender.Admission, Queries: n.queries, Readers: n.records.Readers,

@@ -37,7 +37,8 @@ type Counts struct{ Found, Repaired uint64 }
 
 // Registry lists a node's damage. It is safe for concurrent use, and never blocks. A nil Registry discards all reports.
 type Registry struct {
-	logger *slog.Logger
+	logger  *slog.Logger
+	changed chan struct{}
 
 	mu     sync.Mutex
 	items  []Item // oldest first
@@ -45,7 +46,19 @@ type Registry struct {
 }
 
 // NewRegistry returns an empty registry that logs each change.
-func NewRegistry(logger *slog.Logger) *Registry { return &Registry{logger: logger} }
+func NewRegistry(logger *slog.Logger) *Registry {
+	return &Registry{logger: logger, changed: make(chan struct{}, 1)}
+}
+
+// Changed receives a value after one or more changes. It is for a single reader.
+func (r *Registry) Changed() <-chan struct{} { return r.changed }
+
+func (r *Registry) notify() {
+	select {
+	case r.changed <- struct{}{}:
+	default:
+	}
+}
 
 // Found reports damage. Repeated reports of an open item have no effect.
 func (r *Registry) Found(at Location, cause error) {
@@ -58,6 +71,7 @@ func (r *Registry) Found(at Location, cause error) {
 		return
 	}
 	r.counts.Found++
+	r.notify()
 	r.logger.Error("stored data is damaged", append(at.attributes(), "error", cause)...)
 	if len(r.items) == MaxItems {
 		resolved := slices.IndexFunc(r.items, func(it Item) bool { return !it.State.Open() })
@@ -81,6 +95,7 @@ func (r *Registry) Update(at Location, state State) {
 		return
 	}
 	it.State = state
+	r.notify()
 	if state == Repaired {
 		r.counts.Repaired++
 	}

@@ -39,6 +39,16 @@ var Rules = []Rule{
 		Advice:  `Choose which copy to keep; see "millrace cluster recover --help"`,
 	},
 	{
+		Name: "MillraceDataDamaged", Expr: `millrace_damaged_ranges > 0`, For: "1m", Severity: "critical",
+		Summary: "Node {{ $labels.instance }} has damaged data that is not repaired",
+		Advice:  `Run "millrace cluster scrub --status" to see the data and the remedy`,
+	},
+	{
+		Name: "MillraceDiskFailing", Expr: `millrace_disk_failing > 0`, For: "1m", Severity: "warning",
+		Summary: "Node {{ $labels.instance }} has found damaged data repeatedly",
+		Advice:  `Add a node with a new disk, then run "millrace cluster drain NODE --remove"`,
+	},
+	{
 		Name: "MillraceViewFailed", Expr: `max(millrace_views{state=~"failed|held"}) > 0`, For: "1m", Severity: "critical",
 		Summary: "Views that have failed or are waiting for a missing node: {{ $value }}",
 		Advice:  "Run SHOW VIEWS to see the affected views and the cause",

@@ -7,6 +7,7 @@
 package internalv1
 
 import (
+	v1 "github.com/millrace/millrace/proto/millrace/v1"
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
@@ -3063,6 +3064,7 @@ type HealthResponse struct {
 	Views            []*ViewStats           `protobuf:"bytes,4,rep,name=views,proto3" json:"views,omitempty"`                                                  // that don't get on or are behind, in this node's partitions: view, state, last_error, tick and partitions
 	Streams          []*StreamHealth        `protobuf:"bytes,5,rep,name=streams,proto3" json:"streams,omitempty"`
 	Connectors       []*ConnectorStatus     `protobuf:"bytes,6,rep,name=connectors,proto3" json:"connectors,omitempty"`                                      // that run here and can't do their work now
+	Scrub            *v1.NodeScrub          `protobuf:"bytes,250,opt,name=scrub,proto3" json:"scrub,omitempty"`                                              // unset before 0.5.0
 	Tls              *TLSHealth             `protobuf:"bytes,7,opt,name=tls,proto3" json:"tls,omitempty"`                                                    // unset by nodes that know of no TLS
 	Exposed          []string               `protobuf:"bytes,20,rep,name=exposed,proto3" json:"exposed,omitempty"`                                           // listening addresses that other machines can reach
 	DeliveryFailures []*DeliveryFailure     `protobuf:"bytes,21,rep,name=delivery_failures,json=deliveryFailures,proto3" json:"delivery_failures,omitempty"` // of the alerts that this node delivers
@@ -3141,6 +3143,13 @@ func (x *HealthResponse) GetStreams() []*StreamHealth {
 func (x *HealthResponse) GetConnectors() []*ConnectorStatus {
 	if x != nil {
 		return x.Connectors
+	}
+	return nil
+}
+
+func (x *HealthResponse) GetScrub() *v1.NodeScrub {
+	if x != nil {
+		return x.Scrub
 	}
 	return nil
 }
@@ -4873,7 +4882,7 @@ var File_millrace_internal_v1_query_proto protoreflect.FileDescriptor
 
 const file_millrace_internal_v1_query_proto_rawDesc = "" +
 	"\n" +
-	" millrace/internal/v1/query.proto\x12\x14millrace.internal.v1\x1a\"millrace/internal/v1/erasure.proto\x1a\"millrace/internal/v1/segment.proto\"!\n" +
+	" millrace/internal/v1/query.proto\x12\x14millrace.internal.v1\x1a\"millrace/internal/v1/erasure.proto\x1a\"millrace/internal/v1/segment.proto\x1a\x19millrace/v1/cluster.proto\"!\n" +
 	"\vSinkRequest\x12\x12\n" +
 	"\x04sink\x18\x01 \x01(\x04R\x04sink\"\xe5\x02\n" +
 	"\x12VerifySinkResponse\x12\x12\n" +
@@ -5186,7 +5195,7 @@ const file_millrace_internal_v1_query_proto_rawDesc = "" +
 	"\aprimary\x18\x03 \x01(\bR\aprimary\x12\x14\n" +
 	"\x05epoch\x18\x04 \x01(\x04R\x05epoch\",\n" +
 	"\rHealthRequest\x12\x1b\n" +
-	"\tbehind_us\x18\x01 \x01(\x04R\bbehindUs\"\xfb\x04\n" +
+	"\tbehind_us\x18\x01 \x01(\x04R\bbehindUs\"\xaa\x05\n" +
 	"\x0eHealthResponse\x12&\n" +
 	"\x0fdisk_free_bytes\x18\x01 \x01(\x04R\rdiskFreeBytes\x12,\n" +
 	"\x12disk_reserve_bytes\x18\x02 \x01(\x04R\x10diskReserveBytes\x12\x1d\n" +
@@ -5196,7 +5205,8 @@ const file_millrace_internal_v1_query_proto_rawDesc = "" +
 	"\astreams\x18\x05 \x03(\v2\".millrace.internal.v1.StreamHealthR\astreams\x12E\n" +
 	"\n" +
 	"connectors\x18\x06 \x03(\v2%.millrace.internal.v1.ConnectorStatusR\n" +
-	"connectors\x121\n" +
+	"connectors\x12-\n" +
+	"\x05scrub\x18\xfa\x01 \x01(\v2\x16.millrace.v1.NodeScrubR\x05scrub\x121\n" +
 	"\x03tls\x18\a \x01(\v2\x1f.millrace.internal.v1.TLSHealthR\x03tls\x12\x18\n" +
 	"\aexposed\x18\x14 \x03(\tR\aexposed\x12R\n" +
 	"\x11delivery_failures\x18\x15 \x03(\v2%.millrace.internal.v1.DeliveryFailureR\x10deliveryFailures\x12=\n" +
@@ -5448,9 +5458,10 @@ var file_millrace_internal_v1_query_proto_goTypes = []any{
 	(*WorkRequest_Start)(nil),             // 64: millrace.internal.v1.WorkRequest.Start
 	nil,                                   // 65: millrace.internal.v1.ViewStats.WatermarksEntry
 	nil,                                   // 66: millrace.internal.v1.KeyLoad.RowsEntry
-	(*TieringStatus)(nil),                 // 67: millrace.internal.v1.TieringStatus
-	(*EraseRequest)(nil),                  // 68: millrace.internal.v1.EraseRequest
-	(*EraseResponse)(nil),                 // 69: millrace.internal.v1.EraseResponse
+	(*v1.NodeScrub)(nil),                  // 67: millrace.v1.NodeScrub
+	(*TieringStatus)(nil),                 // 68: millrace.internal.v1.TieringStatus
+	(*EraseRequest)(nil),                  // 69: millrace.internal.v1.EraseRequest
+	(*EraseResponse)(nil),                 // 70: millrace.internal.v1.EraseResponse
 }
 var file_millrace_internal_v1_query_proto_depIdxs = []int32{
 	62, // 0: millrace.internal.v1.VerifySinkResponse.missing:type_name -> millrace.internal.v1.VerifySinkResponse.Difference
@@ -5475,68 +5486,69 @@ var file_millrace_internal_v1_query_proto_depIdxs = []int32{
 	32, // 19: millrace.internal.v1.HealthResponse.views:type_name -> millrace.internal.v1.ViewStats
 	44, // 20: millrace.internal.v1.HealthResponse.streams:type_name -> millrace.internal.v1.StreamHealth
 	30, // 21: millrace.internal.v1.HealthResponse.connectors:type_name -> millrace.internal.v1.ConnectorStatus
-	43, // 22: millrace.internal.v1.HealthResponse.tls:type_name -> millrace.internal.v1.TLSHealth
-	42, // 23: millrace.internal.v1.HealthResponse.delivery_failures:type_name -> millrace.internal.v1.DeliveryFailure
-	67, // 24: millrace.internal.v1.HealthResponse.tiering:type_name -> millrace.internal.v1.TieringStatus
-	40, // 25: millrace.internal.v1.HealthResponse.loads:type_name -> millrace.internal.v1.KeyLoad
-	66, // 26: millrace.internal.v1.KeyLoad.rows:type_name -> millrace.internal.v1.KeyLoad.RowsEntry
-	41, // 27: millrace.internal.v1.KeyLoad.keys:type_name -> millrace.internal.v1.HotKey
-	47, // 28: millrace.internal.v1.HistoryResponse.figures:type_name -> millrace.internal.v1.FigureHistory
-	52, // 29: millrace.internal.v1.BackupHistory.backups:type_name -> millrace.internal.v1.BackupRecord
-	59, // 30: millrace.internal.v1.StatementsResponse.statements:type_name -> millrace.internal.v1.RunningStatement
-	55, // 31: millrace.internal.v1.StatementsResponse.backends:type_name -> millrace.internal.v1.Backend
-	58, // 32: millrace.internal.v1.UsageResponse.views:type_name -> millrace.internal.v1.Usage
-	58, // 33: millrace.internal.v1.UsageResponse.roles:type_name -> millrace.internal.v1.Usage
-	58, // 34: millrace.internal.v1.UsageResponse.statements:type_name -> millrace.internal.v1.Usage
-	8,  // 35: millrace.internal.v1.Query.Progress:input_type -> millrace.internal.v1.ProgressRequest
-	14, // 36: millrace.internal.v1.Query.Scan:input_type -> millrace.internal.v1.ScanRequest
-	15, // 37: millrace.internal.v1.Query.Work:input_type -> millrace.internal.v1.WorkRequest
-	17, // 38: millrace.internal.v1.Query.Feed:input_type -> millrace.internal.v1.FeedRequest
-	19, // 39: millrace.internal.v1.Query.Lookup:input_type -> millrace.internal.v1.LookupRequest
-	24, // 40: millrace.internal.v1.Query.Changes:input_type -> millrace.internal.v1.ChangesRequest
-	26, // 41: millrace.internal.v1.Query.Records:input_type -> millrace.internal.v1.RecordsRequest
-	10, // 42: millrace.internal.v1.Query.EventTimes:input_type -> millrace.internal.v1.EventTimesRequest
-	12, // 43: millrace.internal.v1.Query.Checksum:input_type -> millrace.internal.v1.ChecksumRequest
-	28, // 44: millrace.internal.v1.Query.Stats:input_type -> millrace.internal.v1.StatsRequest
-	38, // 45: millrace.internal.v1.Query.Health:input_type -> millrace.internal.v1.HealthRequest
-	45, // 46: millrace.internal.v1.Query.History:input_type -> millrace.internal.v1.HistoryRequest
-	6,  // 47: millrace.internal.v1.Query.Retry:input_type -> millrace.internal.v1.RetryRequest
-	4,  // 48: millrace.internal.v1.Query.Truncate:input_type -> millrace.internal.v1.TruncateRequest
-	68, // 49: millrace.internal.v1.Query.Erase:input_type -> millrace.internal.v1.EraseRequest
-	1,  // 50: millrace.internal.v1.Query.VerifySink:input_type -> millrace.internal.v1.SinkRequest
-	1,  // 51: millrace.internal.v1.Query.ResyncSink:input_type -> millrace.internal.v1.SinkRequest
-	48, // 52: millrace.internal.v1.Query.Resources:input_type -> millrace.internal.v1.ResourcesRequest
-	50, // 53: millrace.internal.v1.Query.Backups:input_type -> millrace.internal.v1.BackupsRequest
-	53, // 54: millrace.internal.v1.Query.Statements:input_type -> millrace.internal.v1.StatementsRequest
-	60, // 55: millrace.internal.v1.Query.Cancel:input_type -> millrace.internal.v1.CancelRequest
-	56, // 56: millrace.internal.v1.Query.Usage:input_type -> millrace.internal.v1.UsageRequest
-	9,  // 57: millrace.internal.v1.Query.Progress:output_type -> millrace.internal.v1.ProgressResponse
-	22, // 58: millrace.internal.v1.Query.Scan:output_type -> millrace.internal.v1.ScanResponse
-	16, // 59: millrace.internal.v1.Query.Work:output_type -> millrace.internal.v1.WorkResponse
-	18, // 60: millrace.internal.v1.Query.Feed:output_type -> millrace.internal.v1.FeedResponse
-	20, // 61: millrace.internal.v1.Query.Lookup:output_type -> millrace.internal.v1.LookupResponse
-	25, // 62: millrace.internal.v1.Query.Changes:output_type -> millrace.internal.v1.ChangesResponse
-	27, // 63: millrace.internal.v1.Query.Records:output_type -> millrace.internal.v1.RecordsResponse
-	11, // 64: millrace.internal.v1.Query.EventTimes:output_type -> millrace.internal.v1.EventTimesResponse
-	13, // 65: millrace.internal.v1.Query.Checksum:output_type -> millrace.internal.v1.ChecksumResponse
-	29, // 66: millrace.internal.v1.Query.Stats:output_type -> millrace.internal.v1.StatsResponse
-	39, // 67: millrace.internal.v1.Query.Health:output_type -> millrace.internal.v1.HealthResponse
-	46, // 68: millrace.internal.v1.Query.History:output_type -> millrace.internal.v1.HistoryResponse
-	7,  // 69: millrace.internal.v1.Query.Retry:output_type -> millrace.internal.v1.RetryResponse
-	5,  // 70: millrace.internal.v1.Query.Truncate:output_type -> millrace.internal.v1.TruncateResponse
-	69, // 71: millrace.internal.v1.Query.Erase:output_type -> millrace.internal.v1.EraseResponse
-	2,  // 72: millrace.internal.v1.Query.VerifySink:output_type -> millrace.internal.v1.VerifySinkResponse
-	3,  // 73: millrace.internal.v1.Query.ResyncSink:output_type -> millrace.internal.v1.ResyncSinkResponse
-	49, // 74: millrace.internal.v1.Query.Resources:output_type -> millrace.internal.v1.ResourcesResponse
-	51, // 75: millrace.internal.v1.Query.Backups:output_type -> millrace.internal.v1.BackupHistory
-	54, // 76: millrace.internal.v1.Query.Statements:output_type -> millrace.internal.v1.StatementsResponse
-	61, // 77: millrace.internal.v1.Query.Cancel:output_type -> millrace.internal.v1.CancelResponse
-	57, // 78: millrace.internal.v1.Query.Usage:output_type -> millrace.internal.v1.UsageResponse
-	57, // [57:79] is the sub-list for method output_type
-	35, // [35:57] is the sub-list for method input_type
-	35, // [35:35] is the sub-list for extension type_name
-	35, // [35:35] is the sub-list for extension extendee
-	0,  // [0:35] is the sub-list for field type_name
+	67, // 22: millrace.internal.v1.HealthResponse.scrub:type_name -> millrace.v1.NodeScrub
+	43, // 23: millrace.internal.v1.HealthResponse.tls:type_name -> millrace.internal.v1.TLSHealth
+	42, // 24: millrace.internal.v1.HealthResponse.delivery_failures:type_name -> millrace.internal.v1.DeliveryFailure
+	68, // 25: millrace.internal.v1.HealthResponse.tiering:type_name -> millrace.internal.v1.TieringStatus
+	40, // 26: millrace.internal.v1.HealthResponse.loads:type_name -> millrace.internal.v1.KeyLoad
+	66, // 27: millrace.internal.v1.KeyLoad.rows:type_name -> millrace.internal.v1.KeyLoad.RowsEntry
+	41, // 28: millrace.internal.v1.KeyLoad.keys:type_name -> millrace.internal.v1.HotKey
+	47, // 29: millrace.internal.v1.HistoryResponse.figures:type_name -> millrace.internal.v1.FigureHistory
+	52, // 30: millrace.internal.v1.BackupHistory.backups:type_name -> millrace.internal.v1.BackupRecord
+	59, // 31: millrace.internal.v1.StatementsResponse.statements:type_name -> millrace.internal.v1.RunningStatement
+	55, // 32: millrace.internal.v1.StatementsResponse.backends:type_name -> millrace.internal.v1.Backend
+	58, // 33: millrace.internal.v1.UsageResponse.views:type_name -> millrace.internal.v1.Usage
+	58, // 34: millrace.internal.v1.UsageResponse.roles:type_name -> millrace.internal.v1.Usage
+	58, // 35: millrace.internal.v1.UsageResponse.statements:type_name -> millrace.internal.v1.Usage
+	8,  // 36: millrace.internal.v1.Query.Progress:input_type -> millrace.internal.v1.ProgressRequest
+	14, // 37: millrace.internal.v1.Query.Scan:input_type -> millrace.internal.v1.ScanRequest
+	15, // 38: millrace.internal.v1.Query.Work:input_type -> millrace.internal.v1.WorkRequest
+	17, // 39: millrace.internal.v1.Query.Feed:input_type -> millrace.internal.v1.FeedRequest
+	19, // 40: millrace.internal.v1.Query.Lookup:input_type -> millrace.internal.v1.LookupRequest
+	24, // 41: millrace.internal.v1.Query.Changes:input_type -> millrace.internal.v1.ChangesRequest
+	26, // 42: millrace.internal.v1.Query.Records:input_type -> millrace.internal.v1.RecordsRequest
+	10, // 43: millrace.internal.v1.Query.EventTimes:input_type -> millrace.internal.v1.EventTimesRequest
+	12, // 44: millrace.internal.v1.Query.Checksum:input_type -> millrace.internal.v1.ChecksumRequest
+	28, // 45: millrace.internal.v1.Query.Stats:input_type -> millrace.internal.v1.StatsRequest
+	38, // 46: millrace.internal.v1.Query.Health:input_type -> millrace.internal.v1.HealthRequest
+	45, // 47: millrace.internal.v1.Query.History:input_type -> millrace.internal.v1.HistoryRequest
+	6,  // 48: millrace.internal.v1.Query.Retry:input_type -> millrace.internal.v1.RetryRequest
+	4,  // 49: millrace.internal.v1.Query.Truncate:input_type -> millrace.internal.v1.TruncateRequest
+	69, // 50: millrace.internal.v1.Query.Erase:input_type -> millrace.internal.v1.EraseRequest
+	1,  // 51: millrace.internal.v1.Query.VerifySink:input_type -> millrace.internal.v1.SinkRequest
+	1,  // 52: millrace.internal.v1.Query.ResyncSink:input_type -> millrace.internal.v1.SinkRequest
+	48, // 53: millrace.internal.v1.Query.Resources:input_type -> millrace.internal.v1.ResourcesRequest
+	50, // 54: millrace.internal.v1.Query.Backups:input_type -> millrace.internal.v1.BackupsRequest
+	53, // 55: millrace.internal.v1.Query.Statements:input_type -> millrace.internal.v1.StatementsRequest
+	60, // 56: millrace.internal.v1.Query.Cancel:input_type -> millrace.internal.v1.CancelRequest
+	56, // 57: millrace.internal.v1.Query.Usage:input_type -> millrace.internal.v1.UsageRequest
+	9,  // 58: millrace.internal.v1.Query.Progress:output_type -> millrace.internal.v1.ProgressResponse
+	22, // 59: millrace.internal.v1.Query.Scan:output_type -> millrace.internal.v1.ScanResponse
+	16, // 60: millrace.internal.v1.Query.Work:output_type -> millrace.internal.v1.WorkResponse
+	18, // 61: millrace.internal.v1.Query.Feed:output_type -> millrace.internal.v1.FeedResponse
+	20, // 62: millrace.internal.v1.Query.Lookup:output_type -> millrace.internal.v1.LookupResponse
+	25, // 63: millrace.internal.v1.Query.Changes:output_type -> millrace.internal.v1.ChangesResponse
+	27, // 64: millrace.internal.v1.Query.Records:output_type -> millrace.internal.v1.RecordsResponse
+	11, // 65: millrace.internal.v1.Query.EventTimes:output_type -> millrace.internal.v1.EventTimesResponse
+	13, // 66: millrace.internal.v1.Query.Checksum:output_type -> millrace.internal.v1.ChecksumResponse
+	29, // 67: millrace.internal.v1.Query.Stats:output_type -> millrace.internal.v1.StatsResponse
+	39, // 68: millrace.internal.v1.Query.Health:output_type -> millrace.internal.v1.HealthResponse
+	46, // 69: millrace.internal.v1.Query.History:output_type -> millrace.internal.v1.HistoryResponse
+	7,  // 70: millrace.internal.v1.Query.Retry:output_type -> millrace.internal.v1.RetryResponse
+	5,  // 71: millrace.internal.v1.Query.Truncate:output_type -> millrace.internal.v1.TruncateResponse
+	70, // 72: millrace.internal.v1.Query.Erase:output_type -> millrace.internal.v1.EraseResponse
+	2,  // 73: millrace.internal.v1.Query.VerifySink:output_type -> millrace.internal.v1.VerifySinkResponse
+	3,  // 74: millrace.internal.v1.Query.ResyncSink:output_type -> millrace.internal.v1.ResyncSinkResponse
+	49, // 75: millrace.internal.v1.Query.Resources:output_type -> millrace.internal.v1.ResourcesResponse
+	51, // 76: millrace.internal.v1.Query.Backups:output_type -> millrace.internal.v1.BackupHistory
+	54, // 77: millrace.internal.v1.Query.Statements:output_type -> millrace.internal.v1.StatementsResponse
+	61, // 78: millrace.internal.v1.Query.Cancel:output_type -> millrace.internal.v1.CancelResponse
+	57, // 79: millrace.internal.v1.Query.Usage:output_type -> millrace.internal.v1.UsageResponse
+	58, // [58:80] is the sub-list for method output_type
+	36, // [36:58] is the sub-list for method input_type
+	36, // [36:36] is the sub-list for extension type_name
+	36, // [36:36] is the sub-list for extension extendee
+	0,  // [0:36] is the sub-list for field type_name
 }
 
 func init() { file_millrace_internal_v1_query_proto_init() }

@@ -11,6 +11,7 @@ import (
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/service/auth"
+	"github.com/millrace/millrace/service/health"
 	"github.com/millrace/millrace/service/monitor"
 )
 
@@ -38,6 +39,12 @@ type Tiering interface {
 	Describe(ctx context.Context) *millracev1.ArchiveResponse
 }
 
+// Scrubs verifies and salvages the nodes' stored data.
+type Scrubs interface {
+	ScrubNodes(ctx context.Context, only ids.NodeID, start bool) *millracev1.ScrubResponse
+	SalvageNodes(context.Context, *millracev1.SalvageRequest) *millracev1.SalvageResponse
+}
+
 // Cluster serves millrace.v1.Cluster. Only Describe checks privileges itself; callRules restricts the other methods to superusers.
 type Cluster struct {
 	millracev1.UnimplementedClusterServer
@@ -47,6 +54,7 @@ type Cluster struct {
 	Monitor Describer
 	Views   Rebuilder
 	Tiering Tiering
+	Scrubs  Scrubs
 }
 
 // Describe implements millracev1.ClusterServer.
@@ -148,6 +156,37 @@ func (s *Cluster) Recover(ctx context.Context, req *millracev1.RecoverRequest) (
 		}
 	}
 	return &millracev1.RecoverResponse{Loss: loss}, nil
+}
+
+// Scrub implements millracev1.ClusterServer.
+func (s *Cluster) Scrub(ctx context.Context, req *millracev1.ScrubRequest) (_ *millracev1.ScrubResponse, err error) {
+	if s.Applied.State().GetClusterId() == "" {
+		return nil, catalogcache.NotReady()
+	}
+	var only ids.NodeID
+	if req.Node != "" {
+		if only, err = s.member(req.Node); err != nil {
+			return nil, err
+		}
+	}
+	if req.Start {
+		s.Auth.Succeeded(ctx, callActions[millracev1.Cluster_Scrub_FullMethodName], req.Node)
+	}
+	return s.Scrubs.ScrubNodes(ctx, only, req.Start), nil
+}
+
+// Salvage implements millracev1.ClusterServer.
+func (s *Cluster) Salvage(ctx context.Context, req *millracev1.SalvageRequest) (*millracev1.SalvageResponse, error) {
+	if s.Applied.State().GetClusterId() == "" {
+		return nil, catalogcache.NotReady()
+	}
+	result := s.Scrubs.SalvageNodes(ctx, req)
+	if req.Unsafe {
+		for _, lost := range result.Lost {
+			s.Auth.Succeeded(ctx, callActions[millracev1.Cluster_Salvage_FullMethodName], health.Location(lost))
+		}
+	}
+	return result, nil
 }
 
 // member finds a member by name or ID. A reused name means the current member.

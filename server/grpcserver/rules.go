@@ -45,6 +45,8 @@ var callRules = map[string]callRule{
 	millracev1.Cluster_Recover_FullMethodName:       forSuperusers,
 	millracev1.Cluster_Archive_FullMethodName:       forSuperusers,
 	millracev1.Cluster_Grow_FullMethodName:          forSuperusers,
+	millracev1.Cluster_Scrub_FullMethodName:         forSuperusers,
+	millracev1.Cluster_Salvage_FullMethodName:       forSuperusers,
 	millracev1.Backup_Begin_FullMethodName:          forSuperusers, // a backup contains all records and the password verifiers
 	millracev1.Backup_Read_FullMethodName:           forSuperusers,
 	millracev1.Backup_Finish_FullMethodName:         forSuperusers,
@@ -65,6 +67,8 @@ var callActions = map[string]string{
 	millracev1.Cluster_Recover_FullMethodName: "RECOVER PARTITION",
 	millracev1.Cluster_Archive_FullMethodName: "SET ARCHIVE",
 	millracev1.Cluster_Grow_FullMethodName:    "GROW CLUSTER",
+	millracev1.Cluster_Scrub_FullMethodName:   "SCRUB CLUSTER",
+	millracev1.Cluster_Salvage_FullMethodName: "SALVAGE CLUSTER",
 }
 
 // internalPackage is the prefix of the methods that only nodes may call.

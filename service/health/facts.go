@@ -1,6 +1,10 @@
 package health
 
-import "time"
+import (
+	"time"
+
+	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+)
 
 // Facts is what is known of a cluster at one moment. What isn't known is left out: it is no problem then.
 type Facts struct {
@@ -10,6 +14,7 @@ type Facts struct {
 	Voters       int      // of Raft
 	Missing      []string // voters that don't answer, while there is no leader
 	Replicas     int      // wanted of each partition
+	Shrunk       bool     // a node has been drained or removed
 	Logins       bool     // clients have to log in
 	Nodes        []Node
 	Partitions   []Partition
@@ -24,6 +29,7 @@ type Facts struct {
 	Erasures     []BlockedErasure
 	Archives     []Archive
 	Damage       []Damage
+	Scrubs       []*millracev1.NodeScrub
 	Connectors   []Connector
 	Queues       []Queue
 	FailingRules map[string][]string // by rule file

@@ -76,6 +76,10 @@ func Find(f Facts) []Problem {
 	for _, s := range f.Streams {
 		out = append(out, stream(s)...)
 	}
+	for _, n := range f.Scrubs {
+		out = append(out, DamageProblems(n)...)
+	}
+	out = append(out, redundancy(f)...)
 	out = append(out, archiveProblems(f)...)
 	out = append(out, skews(f.Loads)...)
 	out = append(out, suspendedRetention(f.Suspended)...)
@@ -97,7 +101,7 @@ func Find(f Facts) []Problem {
 }
 
 // order is that of the names among problems of one severity.
-var order = []string{NoLeader, AppendsRefused, NodeSilent, ReplicaHeld, ArchiveDamaged, ArchiveCold, DiskLow, ArchiveBehind, ArchiveUndeleted, NodeApart, NodeSlow, CertificateExpires, CertificateUnusable, ViewFailed, ViewIncomplete, ViewPaused, RetentionHeld, ReceiverFailed, ReplicasMissing, ConnectorFailed, ConnectorAway, DeadLetters, SourceQuiet, ViewBehind, Skew, RecordsDead, RetentionSuspended, FewPartitions, PrivilegeMissing, AuthenticationOff, TLSMissing}
+var order = []string{NoLeader, AppendsRefused, NodeSilent, ReplicaHeld, DataDamaged, DiskFailing, RedundancyReduced, DataRepaired, ScrubOverdue, ArchiveDamaged, ArchiveCold, DiskLow, ArchiveBehind, ArchiveUndeleted, NodeApart, NodeSlow, CertificateExpires, CertificateUnusable, ViewFailed, ViewIncomplete, ViewPaused, RetentionHeld, ReceiverFailed, ReplicasMissing, ConnectorFailed, ConnectorAway, DeadLetters, SourceQuiet, ViewBehind, Skew, RecordsDead, RetentionSuspended, FewPartitions, PrivilegeMissing, AuthenticationOff, TLSMissing}
 
 func rank(p Problem) int {
 	n := slices.Index(order, p.Name)

@@ -26,10 +26,12 @@ func (mon *Monitor) Describe(ctx context.Context, brief bool) (*millracev1.Descr
 	var silent []string
 	var others *internalv1.ClusterOverview
 	var unseen error
+	var reports []*internalv1.HealthResponse
 	if !brief {
 		var g errgroup.Group
 		g.Go(func() error { endBytes, silent = mon.endBytes(ctx); return nil })
 		g.Go(func() error { others, unseen = mon.overviewOf(ctx); return nil })
+		g.Go(func() error { reports, _ = mon.allHealth(ctx, c); return nil })
 		_ = g.Wait() // the goroutines return no errors
 	}
 	tick, _ := mon.Coord.LastTick()
@@ -71,6 +73,7 @@ func (mon *Monitor) Describe(ctx context.Context, brief bool) (*millracev1.Descr
 		} else {
 			overview(c, resp, others)
 		}
+		resp.Notices = append(resp.Notices, damageNotices(reports)...)
 		for _, name := range mon.diskFullMembers(ctx, c, func(m *internalv1.Member) bool {
 			return slices.ContainsFunc(resp.Nodes, func(n *millracev1.Node) bool { return n.Id == m.Id && (n.State == "suspect" || n.State == "dead") })
 		}) {

@@ -17,6 +17,7 @@ func (mon *Monitor) LocalHealth(req *internalv1.HealthRequest) (*internalv1.Heal
 	out := &internalv1.HealthResponse{DiskFreeBytes: disk.DiskFreeBytes, DiskReserveBytes: disk.DiskReserveBytes, DiskShort: mon.LogStore.Short()}
 	out.Tls, out.Exposed, out.DeliveryFailures = mon.Security.health(), mon.Security.Exposed, mon.Alerts.Failures()
 	out.LargestView = mon.Governor.LargestView()
+	out.Scrub = mon.Scrubs.Status(c)
 	out.Loads = mon.loads.window()
 	if c.State.Archive != nil {
 		out.Tiering = mon.Logs.Tiering().Status()

@@ -89,6 +89,7 @@ type Deps struct {
 	Alerts      Deliveries
 	Backups     Backups
 	Archive     Archive
+	Scrubs      Scrubs
 	Queues      *queues.Service
 	Rules       *rules.Service
 }
@@ -107,7 +108,7 @@ type Monitor struct {
 func New(d Deps) *Monitor {
 	mon := &Monitor{Deps: d}
 	d.Metrics.Add(mon.reportLogs, mon.reportShipping, d.Security.report)
-	for _, report := range []func(*Scrape){mon.reportCluster, mon.reportObjects, mon.reportConnectors} {
+	for _, report := range []func(*Scrape){mon.reportCluster, mon.reportObjects, mon.reportConnectors, mon.reportDamage} {
 		d.Metrics.Add(func(s *Scrape) {
 			if s.catalog = mon.Applied.Snapshot(); s.catalog != nil {
 				report(s)

@@ -73,6 +73,7 @@ func (mon *Monitor) facts(ctx context.Context) health.Facts {
 	_ = g.Wait() // the goroutines return no errors
 	f := health.Facts{Leader: overview != nil, Replicas: int(c.State.Replicas), Logins: !mon.Applied.Policy().Open(), Queues: queues, FailingRules: failing}
 	for _, m := range c.State.Members {
+		f.Shrunk = f.Shrunk || m.State == internalv1.MemberState_MEMBER_STATE_DRAINED || m.State == internalv1.MemberState_MEMBER_STATE_REMOVED
 		if m.Voter {
 			f.Voters++
 			if slices.Contains(silent, m.Id) || m.State == internalv1.MemberState_MEMBER_STATE_DEAD {
@@ -92,6 +93,7 @@ func (mon *Monitor) facts(ctx context.Context) health.Facts {
 		f.Unauthorized = append(f.Unauthorized, health.Unauthorized{Kind: u.Kind, Name: u.Name, Refusal: u.Refusal.Error()})
 	}
 	for _, h := range answers {
+		f.Scrubs = append(f.Scrubs, h.GetScrub())
 		for _, d := range h.GetDeliveryFailures() {
 			f.Deliveries = append(f.Deliveries, health.Delivery{Receiver: d.Receiver, Alert: d.Alert, Error: d.Error})
 		}

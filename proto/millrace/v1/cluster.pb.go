@@ -1200,6 +1200,408 @@ func (x *NodeArchive) GetError() string {
 	return ""
 }
 
+type ScrubRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`    // name or ID; empty: all nodes
+	Start         bool                   `protobuf:"varint,2,opt,name=start,proto3" json:"start,omitempty"` // start a new scrub; otherwise only report
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ScrubRequest) Reset() {
+	*x = ScrubRequest{}
+	mi := &file_millrace_v1_cluster_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ScrubRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ScrubRequest) ProtoMessage() {}
+
+func (x *ScrubRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_v1_cluster_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ScrubRequest.ProtoReflect.Descriptor instead.
+func (*ScrubRequest) Descriptor() ([]byte, []int) {
+	return file_millrace_v1_cluster_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *ScrubRequest) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *ScrubRequest) GetStart() bool {
+	if x != nil {
+		return x.Start
+	}
+	return false
+}
+
+type ScrubResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Nodes         []*NodeScrub           `protobuf:"bytes,1,rep,name=nodes,proto3" json:"nodes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ScrubResponse) Reset() {
+	*x = ScrubResponse{}
+	mi := &file_millrace_v1_cluster_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ScrubResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ScrubResponse) ProtoMessage() {}
+
+func (x *ScrubResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_v1_cluster_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ScrubResponse.ProtoReflect.Descriptor instead.
+func (*ScrubResponse) Descriptor() ([]byte, []int) {
+	return file_millrace_v1_cluster_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *ScrubResponse) GetNodes() []*NodeScrub {
+	if x != nil {
+		return x.Nodes
+	}
+	return nil
+}
+
+// NodeScrub is the state of scrubbing on one node.
+type NodeScrub struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
+	Running       bool                   `protobuf:"varint,2,opt,name=running,proto3" json:"running,omitempty"`
+	VerifiedBytes uint64                 `protobuf:"varint,3,opt,name=verified_bytes,json=verifiedBytes,proto3" json:"verified_bytes,omitempty"` // by the running or the last scrub
+	FinishedUs    int64                  `protobuf:"varint,4,opt,name=finished_us,json=finishedUs,proto3" json:"finished_us,omitempty"`          // when the last complete scrub ended; 0: never
+	Error         string                 `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`                                       // why the last scrub was incomplete, or why the node did not respond
+	Damage        []*Damage              `protobuf:"bytes,6,rep,name=damage,proto3" json:"damage,omitempty"`                                     // all that is still damaged, and recent repairs
+	Overdue       bool                   `protobuf:"varint,7,opt,name=overdue,proto3" json:"overdue,omitempty"`                                  // no scrub has been completed for a week
+	DiskFailing   bool                   `protobuf:"varint,8,opt,name=disk_failing,json=diskFailing,proto3" json:"disk_failing,omitempty"`       // the node has found damage repeatedly
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NodeScrub) Reset() {
+	*x = NodeScrub{}
+	mi := &file_millrace_v1_cluster_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NodeScrub) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NodeScrub) ProtoMessage() {}
+
+func (x *NodeScrub) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_v1_cluster_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NodeScrub.ProtoReflect.Descriptor instead.
+func (*NodeScrub) Descriptor() ([]byte, []int) {
+	return file_millrace_v1_cluster_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *NodeScrub) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *NodeScrub) GetRunning() bool {
+	if x != nil {
+		return x.Running
+	}
+	return false
+}
+
+func (x *NodeScrub) GetVerifiedBytes() uint64 {
+	if x != nil {
+		return x.VerifiedBytes
+	}
+	return 0
+}
+
+func (x *NodeScrub) GetFinishedUs() int64 {
+	if x != nil {
+		return x.FinishedUs
+	}
+	return 0
+}
+
+func (x *NodeScrub) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
+func (x *NodeScrub) GetDamage() []*Damage {
+	if x != nil {
+		return x.Damage
+	}
+	return nil
+}
+
+func (x *NodeScrub) GetOverdue() bool {
+	if x != nil {
+		return x.Overdue
+	}
+	return false
+}
+
+func (x *NodeScrub) GetDiskFailing() bool {
+	if x != nil {
+		return x.DiskFailing
+	}
+	return false
+}
+
+// Damage is stored data that has failed verification.
+type Damage struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
+	Kind          string                 `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`     // records, column_file, view_state, replica or file
+	Object        string                 `protobuf:"bytes,3,opt,name=object,proto3" json:"object,omitempty"` // the stream, table or view, if it is known
+	Partition     *uint32                `protobuf:"varint,4,opt,name=partition,proto3,oneof" json:"partition,omitempty"`
+	StartOffset   uint64                 `protobuf:"varint,5,opt,name=start_offset,json=startOffset,proto3" json:"start_offset,omitempty"`
+	EndOffset     uint64                 `protobuf:"varint,6,opt,name=end_offset,json=endOffset,proto3" json:"end_offset,omitempty"` // exclusive; 0: the data has no offsets
+	File          string                 `protobuf:"bytes,7,opt,name=file,proto3" json:"file,omitempty"`                             // relative to the data directory
+	State         string                 `protobuf:"bytes,8,opt,name=state,proto3" json:"state,omitempty"`                           // repairing, irreparable, repaired or removed
+	Detail        string                 `protobuf:"bytes,9,opt,name=detail,proto3" json:"detail,omitempty"`                         // the cause or, from Salvage, the consequence
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Damage) Reset() {
+	*x = Damage{}
+	mi := &file_millrace_v1_cluster_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Damage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Damage) ProtoMessage() {}
+
+func (x *Damage) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_v1_cluster_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Damage.ProtoReflect.Descriptor instead.
+func (*Damage) Descriptor() ([]byte, []int) {
+	return file_millrace_v1_cluster_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *Damage) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *Damage) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *Damage) GetObject() string {
+	if x != nil {
+		return x.Object
+	}
+	return ""
+}
+
+func (x *Damage) GetPartition() uint32 {
+	if x != nil && x.Partition != nil {
+		return *x.Partition
+	}
+	return 0
+}
+
+func (x *Damage) GetStartOffset() uint64 {
+	if x != nil {
+		return x.StartOffset
+	}
+	return 0
+}
+
+func (x *Damage) GetEndOffset() uint64 {
+	if x != nil {
+		return x.EndOffset
+	}
+	return 0
+}
+
+func (x *Damage) GetFile() string {
+	if x != nil {
+		return x.File
+	}
+	return ""
+}
+
+func (x *Damage) GetState() string {
+	if x != nil {
+		return x.State
+	}
+	return ""
+}
+
+func (x *Damage) GetDetail() string {
+	if x != nil {
+		return x.Detail
+	}
+	return ""
+}
+
+type SalvageRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Unsafe        bool                   `protobuf:"varint,1,opt,name=unsafe,proto3" json:"unsafe,omitempty"` // give the data up; otherwise only list it
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SalvageRequest) Reset() {
+	*x = SalvageRequest{}
+	mi := &file_millrace_v1_cluster_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SalvageRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SalvageRequest) ProtoMessage() {}
+
+func (x *SalvageRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_v1_cluster_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SalvageRequest.ProtoReflect.Descriptor instead.
+func (*SalvageRequest) Descriptor() ([]byte, []int) {
+	return file_millrace_v1_cluster_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *SalvageRequest) GetUnsafe() bool {
+	if x != nil {
+		return x.Unsafe
+	}
+	return false
+}
+
+type SalvageResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Lost          []*Damage              `protobuf:"bytes,1,rep,name=lost,proto3" json:"lost,omitempty"`
+	Errors        []string               `protobuf:"bytes,2,rep,name=errors,proto3" json:"errors,omitempty"` // why some damage could not be given up
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SalvageResponse) Reset() {
+	*x = SalvageResponse{}
+	mi := &file_millrace_v1_cluster_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SalvageResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SalvageResponse) ProtoMessage() {}
+
+func (x *SalvageResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_v1_cluster_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SalvageResponse.ProtoReflect.Descriptor instead.
+func (*SalvageResponse) Descriptor() ([]byte, []int) {
+	return file_millrace_v1_cluster_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *SalvageResponse) GetLost() []*Damage {
+	if x != nil {
+		return x.Lost
+	}
+	return nil
+}
+
+func (x *SalvageResponse) GetErrors() []string {
+	if x != nil {
+		return x.Errors
+	}
+	return nil
+}
+
 var File_millrace_v1_cluster_proto protoreflect.FileDescriptor
 
 const file_millrace_v1_cluster_proto_rawDesc = "" +
@@ -1301,14 +1703,49 @@ const file_millrace_v1_cluster_proto_rawDesc = "" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12%\n" +
 	"\x0earchived_bytes\x18\x02 \x01(\x04R\rarchivedBytes\x12#\n" +
 	"\rbacklog_bytes\x18\x03 \x01(\x04R\fbacklogBytes\x12\x14\n" +
-	"\x05error\x18\x04 \x01(\tR\x05error2\x9e\x03\n" +
+	"\x05error\x18\x04 \x01(\tR\x05error\"8\n" +
+	"\fScrubRequest\x12\x12\n" +
+	"\x04node\x18\x01 \x01(\tR\x04node\x12\x14\n" +
+	"\x05start\x18\x02 \x01(\bR\x05start\"=\n" +
+	"\rScrubResponse\x12,\n" +
+	"\x05nodes\x18\x01 \x03(\v2\x16.millrace.v1.NodeScrubR\x05nodes\"\x81\x02\n" +
+	"\tNodeScrub\x12\x12\n" +
+	"\x04node\x18\x01 \x01(\tR\x04node\x12\x18\n" +
+	"\arunning\x18\x02 \x01(\bR\arunning\x12%\n" +
+	"\x0everified_bytes\x18\x03 \x01(\x04R\rverifiedBytes\x12\x1f\n" +
+	"\vfinished_us\x18\x04 \x01(\x03R\n" +
+	"finishedUs\x12\x14\n" +
+	"\x05error\x18\x05 \x01(\tR\x05error\x12+\n" +
+	"\x06damage\x18\x06 \x03(\v2\x13.millrace.v1.DamageR\x06damage\x12\x18\n" +
+	"\aoverdue\x18\a \x01(\bR\aoverdue\x12!\n" +
+	"\fdisk_failing\x18\b \x01(\bR\vdiskFailing\"\xfd\x01\n" +
+	"\x06Damage\x12\x12\n" +
+	"\x04node\x18\x01 \x01(\tR\x04node\x12\x12\n" +
+	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x16\n" +
+	"\x06object\x18\x03 \x01(\tR\x06object\x12!\n" +
+	"\tpartition\x18\x04 \x01(\rH\x00R\tpartition\x88\x01\x01\x12!\n" +
+	"\fstart_offset\x18\x05 \x01(\x04R\vstartOffset\x12\x1d\n" +
+	"\n" +
+	"end_offset\x18\x06 \x01(\x04R\tendOffset\x12\x12\n" +
+	"\x04file\x18\a \x01(\tR\x04file\x12\x14\n" +
+	"\x05state\x18\b \x01(\tR\x05state\x12\x16\n" +
+	"\x06detail\x18\t \x01(\tR\x06detailB\f\n" +
+	"\n" +
+	"_partition\"(\n" +
+	"\x0eSalvageRequest\x12\x16\n" +
+	"\x06unsafe\x18\x01 \x01(\bR\x06unsafe\"R\n" +
+	"\x0fSalvageResponse\x12'\n" +
+	"\x04lost\x18\x01 \x03(\v2\x13.millrace.v1.DamageR\x04lost\x12\x16\n" +
+	"\x06errors\x18\x02 \x03(\tR\x06errors2\xa4\x04\n" +
 	"\aCluster\x12G\n" +
 	"\bDescribe\x12\x1c.millrace.v1.DescribeRequest\x1a\x1d.millrace.v1.DescribeResponse\x12>\n" +
 	"\x05Drain\x12\x19.millrace.v1.DrainRequest\x1a\x1a.millrace.v1.DrainResponse\x12A\n" +
 	"\x06Remove\x12\x1a.millrace.v1.RemoveRequest\x1a\x1b.millrace.v1.RemoveResponse\x12D\n" +
 	"\aRecover\x12\x1b.millrace.v1.RecoverRequest\x1a\x1c.millrace.v1.RecoverResponse\x12D\n" +
 	"\aArchive\x12\x1b.millrace.v1.ArchiveRequest\x1a\x1c.millrace.v1.ArchiveResponse\x12;\n" +
-	"\x04Grow\x12\x18.millrace.v1.GrowRequest\x1a\x19.millrace.v1.GrowResponseB;Z9github.com/millrace/millrace/proto/millrace/v1;millracev1b\x06proto3"
+	"\x04Grow\x12\x18.millrace.v1.GrowRequest\x1a\x19.millrace.v1.GrowResponse\x12>\n" +
+	"\x05Scrub\x12\x19.millrace.v1.ScrubRequest\x1a\x1a.millrace.v1.ScrubResponse\x12D\n" +
+	"\aSalvage\x12\x1b.millrace.v1.SalvageRequest\x1a\x1c.millrace.v1.SalvageResponseB;Z9github.com/millrace/millrace/proto/millrace/v1;millracev1b\x06proto3"
 
 var (
 	file_millrace_v1_cluster_proto_rawDescOnce sync.Once
@@ -1322,7 +1759,7 @@ func file_millrace_v1_cluster_proto_rawDescGZIP() []byte {
 	return file_millrace_v1_cluster_proto_rawDescData
 }
 
-var file_millrace_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
+var file_millrace_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
 var file_millrace_v1_cluster_proto_goTypes = []any{
 	(*GrowRequest)(nil),      // 0: millrace.v1.GrowRequest
 	(*GrowResponse)(nil),     // 1: millrace.v1.GrowResponse
@@ -1342,6 +1779,12 @@ var file_millrace_v1_cluster_proto_goTypes = []any{
 	(*ArchiveResponse)(nil),  // 15: millrace.v1.ArchiveResponse
 	(*ArchivePin)(nil),       // 16: millrace.v1.ArchivePin
 	(*NodeArchive)(nil),      // 17: millrace.v1.NodeArchive
+	(*ScrubRequest)(nil),     // 18: millrace.v1.ScrubRequest
+	(*ScrubResponse)(nil),    // 19: millrace.v1.ScrubResponse
+	(*NodeScrub)(nil),        // 20: millrace.v1.NodeScrub
+	(*Damage)(nil),           // 21: millrace.v1.Damage
+	(*SalvageRequest)(nil),   // 22: millrace.v1.SalvageRequest
+	(*SalvageResponse)(nil),  // 23: millrace.v1.SalvageResponse
 }
 var file_millrace_v1_cluster_proto_depIdxs = []int32{
 	2,  // 0: millrace.v1.GrowResponse.narrow:type_name -> millrace.v1.NarrowObject
@@ -1350,23 +1793,30 @@ var file_millrace_v1_cluster_proto_depIdxs = []int32{
 	7,  // 3: millrace.v1.DescribeResponse.moves:type_name -> millrace.v1.Move
 	17, // 4: millrace.v1.ArchiveResponse.nodes:type_name -> millrace.v1.NodeArchive
 	16, // 5: millrace.v1.ArchiveResponse.pins:type_name -> millrace.v1.ArchivePin
-	3,  // 6: millrace.v1.Cluster.Describe:input_type -> millrace.v1.DescribeRequest
-	8,  // 7: millrace.v1.Cluster.Drain:input_type -> millrace.v1.DrainRequest
-	10, // 8: millrace.v1.Cluster.Remove:input_type -> millrace.v1.RemoveRequest
-	12, // 9: millrace.v1.Cluster.Recover:input_type -> millrace.v1.RecoverRequest
-	14, // 10: millrace.v1.Cluster.Archive:input_type -> millrace.v1.ArchiveRequest
-	0,  // 11: millrace.v1.Cluster.Grow:input_type -> millrace.v1.GrowRequest
-	4,  // 12: millrace.v1.Cluster.Describe:output_type -> millrace.v1.DescribeResponse
-	9,  // 13: millrace.v1.Cluster.Drain:output_type -> millrace.v1.DrainResponse
-	11, // 14: millrace.v1.Cluster.Remove:output_type -> millrace.v1.RemoveResponse
-	13, // 15: millrace.v1.Cluster.Recover:output_type -> millrace.v1.RecoverResponse
-	15, // 16: millrace.v1.Cluster.Archive:output_type -> millrace.v1.ArchiveResponse
-	1,  // 17: millrace.v1.Cluster.Grow:output_type -> millrace.v1.GrowResponse
-	12, // [12:18] is the sub-list for method output_type
-	6,  // [6:12] is the sub-list for method input_type
-	6,  // [6:6] is the sub-list for extension type_name
-	6,  // [6:6] is the sub-list for extension extendee
-	0,  // [0:6] is the sub-list for field type_name
+	20, // 6: millrace.v1.ScrubResponse.nodes:type_name -> millrace.v1.NodeScrub
+	21, // 7: millrace.v1.NodeScrub.damage:type_name -> millrace.v1.Damage
+	21, // 8: millrace.v1.SalvageResponse.lost:type_name -> millrace.v1.Damage
+	3,  // 9: millrace.v1.Cluster.Describe:input_type -> millrace.v1.DescribeRequest
+	8,  // 10: millrace.v1.Cluster.Drain:input_type -> millrace.v1.DrainRequest
+	10, // 11: millrace.v1.Cluster.Remove:input_type -> millrace.v1.RemoveRequest
+	12, // 12: millrace.v1.Cluster.Recover:input_type -> millrace.v1.RecoverRequest
+	14, // 13: millrace.v1.Cluster.Archive:input_type -> millrace.v1.ArchiveRequest
+	0,  // 14: millrace.v1.Cluster.Grow:input_type -> millrace.v1.GrowRequest
+	18, // 15: millrace.v1.Cluster.Scrub:input_type -> millrace.v1.ScrubRequest
+	22, // 16: millrace.v1.Cluster.Salvage:input_type -> millrace.v1.SalvageRequest
+	4,  // 17: millrace.v1.Cluster.Describe:output_type -> millrace.v1.DescribeResponse
+	9,  // 18: millrace.v1.Cluster.Drain:output_type -> millrace.v1.DrainResponse
+	11, // 19: millrace.v1.Cluster.Remove:output_type -> millrace.v1.RemoveResponse
+	13, // 20: millrace.v1.Cluster.Recover:output_type -> millrace.v1.RecoverResponse
+	15, // 21: millrace.v1.Cluster.Archive:output_type -> millrace.v1.ArchiveResponse
+	1,  // 22: millrace.v1.Cluster.Grow:output_type -> millrace.v1.GrowResponse
+	19, // 23: millrace.v1.Cluster.Scrub:output_type -> millrace.v1.ScrubResponse
+	23, // 24: millrace.v1.Cluster.Salvage:output_type -> millrace.v1.SalvageResponse
+	17, // [17:25] is the sub-list for method output_type
+	9,  // [9:17] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_millrace_v1_cluster_proto_init() }
@@ -1374,13 +1824,14 @@ func file_millrace_v1_cluster_proto_init() {
 	if File_millrace_v1_cluster_proto != nil {
 		return
 	}
+	file_millrace_v1_cluster_proto_msgTypes[21].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millrace_v1_cluster_proto_rawDesc), len(file_millrace_v1_cluster_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   18,
+			NumMessages:   24,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -25,6 +25,8 @@ const (
 	Cluster_Recover_FullMethodName  = "/millrace.v1.Cluster/Recover"
 	Cluster_Archive_FullMethodName  = "/millrace.v1.Cluster/Archive"
 	Cluster_Grow_FullMethodName     = "/millrace.v1.Cluster/Grow"
+	Cluster_Scrub_FullMethodName    = "/millrace.v1.Cluster/Scrub"
+	Cluster_Salvage_FullMethodName  = "/millrace.v1.Cluster/Salvage"
 )
 
 // ClusterClient is the client API for Cluster service.
@@ -45,6 +47,10 @@ type ClusterClient interface {
 	Archive(ctx context.Context, in *ArchiveRequest, opts ...grpc.CallOption) (*ArchiveResponse, error)
 	// Grow adds empty partitions to the cluster, and lists the objects that are narrower than it.
 	Grow(ctx context.Context, in *GrowRequest, opts ...grpc.CallOption) (*GrowResponse, error)
+	// Scrub reports on the verification of stored data, and can start it. It returns at once.
+	Scrub(ctx context.Context, in *ScrubRequest, opts ...grpc.CallOption) (*ScrubResponse, error)
+	// Salvage gives up the known damaged data of which no good copy exists, and returns the rest to service.
+	Salvage(ctx context.Context, in *SalvageRequest, opts ...grpc.CallOption) (*SalvageResponse, error)
 }
 
 type clusterClient struct {
@@ -115,6 +121,26 @@ func (c *clusterClient) Grow(ctx context.Context, in *GrowRequest, opts ...grpc.
 	return out, nil
 }
 
+func (c *clusterClient) Scrub(ctx context.Context, in *ScrubRequest, opts ...grpc.CallOption) (*ScrubResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ScrubResponse)
+	err := c.cc.Invoke(ctx, Cluster_Scrub_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *clusterClient) Salvage(ctx context.Context, in *SalvageRequest, opts ...grpc.CallOption) (*SalvageResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SalvageResponse)
+	err := c.cc.Invoke(ctx, Cluster_Salvage_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // ClusterServer is the server API for Cluster service.
 // All implementations must embed UnimplementedClusterServer
 // for forward compatibility.
@@ -133,6 +159,10 @@ type ClusterServer interface {
 	Archive(context.Context, *ArchiveRequest) (*ArchiveResponse, error)
 	// Grow adds empty partitions to the cluster, and lists the objects that are narrower than it.
 	Grow(context.Context, *GrowRequest) (*GrowResponse, error)
+	// Scrub reports on the verification of stored data, and can start it. It returns at once.
+	Scrub(context.Context, *ScrubRequest) (*ScrubResponse, error)
+	// Salvage gives up the known damaged data of which no good copy exists, and returns the rest to service.
+	Salvage(context.Context, *SalvageRequest) (*SalvageResponse, error)
 	mustEmbedUnimplementedClusterServer()
 }
 
@@ -160,6 +190,12 @@ func (UnimplementedClusterServer) Archive(context.Context, *ArchiveRequest) (*Ar
 }
 func (UnimplementedClusterServer) Grow(context.Context, *GrowRequest) (*GrowResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Grow not implemented")
+}
+func (UnimplementedClusterServer) Scrub(context.Context, *ScrubRequest) (*ScrubResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Scrub not implemented")
+}
+func (UnimplementedClusterServer) Salvage(context.Context, *SalvageRequest) (*SalvageResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Salvage not implemented")
 }
 func (UnimplementedClusterServer) mustEmbedUnimplementedClusterServer() {}
 func (UnimplementedClusterServer) testEmbeddedByValue()                 {}
@@ -290,6 +326,42 @@ func _Cluster_Grow_Handler(srv interface{}, ctx context.Context, dec func(interf
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Cluster_Scrub_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ScrubRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServer).Scrub(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Cluster_Scrub_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServer).Scrub(ctx, req.(*ScrubRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Cluster_Salvage_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SalvageRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServer).Salvage(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Cluster_Salvage_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServer).Salvage(ctx, req.(*SalvageRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Cluster_ServiceDesc is the grpc.ServiceDesc for Cluster service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -320,6 +392,14 @@ var Cluster_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Grow",
 			Handler:    _Cluster_Grow_Handler,
+		},
+		{
+			MethodName: "Scrub",
+			Handler:    _Cluster_Scrub_Handler,
+		},
+		{
+			MethodName: "Salvage",
+			Handler:    _Cluster_Salvage_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},
