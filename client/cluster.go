@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -56,12 +57,23 @@ func (a Cluster) Grow(ctx context.Context, partitions uint32) (grown *millracev1
 	return grown, err
 }
 
+// FindNode returns the node with a name or ID, or nil. Removed nodes keep their names, so a name means the current member if there is one.
+func FindNode(d *millracev1.DescribeResponse, node string) (found *millracev1.Node) {
+	for _, n := range d.GetNodes() {
+		if (n.Name == node || n.Id == node) && (found == nil || n.State != "removed") {
+			found = n
+		}
+	}
+	return found
+}
+
 // pollInterval is how often a drain is looked at.
 const pollInterval = 200 * time.Millisecond
 
 // WaitDrained waits until a node that is being drained can be stopped. progress, which may be nil, is given each
 // description on the way.
 func (a Cluster) WaitDrained(ctx context.Context, node string, progress func(*millracev1.DescribeResponse)) error {
+	var id string // another node may take the name later
 	for {
 		d, err := a.Describe(ctx)
 		if err != nil {
@@ -70,23 +82,16 @@ func (a Cluster) WaitDrained(ctx context.Context, node string, progress func(*mi
 		if progress != nil {
 			progress(d)
 		}
-		found := false
-		for _, n := range d.Nodes {
-			if n.Name != node && n.Id != node {
-				continue
-			}
-			found = true
-			switch n.State {
-			case "drained", "removed":
-				return nil
-			case "dead":
-				return fault.New(fault.Conflict, "node %q died before it was drained; remove it after its replicas have been recreated on other nodes", node)
-			case "alive", "joining":
-				return fault.New(fault.Conflict, "node %q is %s and is no longer draining", node, n.State)
-			}
-		}
-		if !found {
+		n := FindNode(d, cmp.Or(id, node))
+		switch id = n.GetId(); n.GetState() {
+		case "":
 			return fault.New(fault.NotFound, "node %q is not in the cluster", node)
+		case "drained", "removed":
+			return nil
+		case "dead":
+			return fault.New(fault.Conflict, "node %q died before it was drained; start it and drain it again, or remove it if it is permanently lost", node)
+		case "alive", "joining":
+			return fault.New(fault.Conflict, "node %q is %s and is no longer draining", node, n.State)
 		}
 		if err := retry.Pause(ctx, pollInterval); err != nil {
 			return fault.Wrap(fault.KindOfContext(ctx), err, "node %q is still draining", node)

@@ -1,30 +1,28 @@
 package main
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
 
-	"github.com/millrace/millrace/client"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 )
 
 func (a *app) clusterCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "cluster",
-		Short: "Inspect a cluster, grow it and change its membership",
-		Example: `  millrace cluster status
-  millrace cluster drain n2
-  millrace cluster remove n2`,
+		Short: "Run, inspect and repair a cluster, and change its membership",
+		Example: `  millrace cluster up --nodes 3 --data ./cluster
+  millrace cluster status
+  millrace cluster drain n2 --remove`,
 	}
-	c.AddCommand(a.statusCommand(), a.growCommand(), a.archiveCommand(), a.drainCommand(), a.removeCommand(), a.recoverCommand(), a.withKeys(a.recoverMajorityCommand()))
+	c.AddCommand(a.upCommand(), a.statusCommand(), a.scrubCommand(), a.withKeys(a.salvageCommand()))
+	c.AddCommand(a.growCommand(), a.archiveCommand(), a.drainCommand(), a.removeCommand(), a.recoverCommand(), a.withKeys(a.recoverMajorityCommand()))
 	return c
 }
 
@@ -233,106 +231,6 @@ func humanBytes(n uint64) string {
 		return fmt.Sprintf("%d B", n)
 	}
 	return fmt.Sprintf("%.1f %s", v, unit)
-}
-
-func (a *app) drainCommand() *cobra.Command {
-	c := &cobra.Command{
-		Use:   "drain NODE",
-		Short: "Move all partitions off a node so that it can be stopped",
-		Long: `Move all replicas and primaries off a node, and wait until the node can be stopped. Progress is
-printed on stderr. Ctrl-C stops waiting, but the drain continues.`,
-		Example: `  millrace cluster drain n2
-  millrace cluster drain n2 --no-wait`,
-		Args: cobra.ExactArgs(1),
-	}
-	addr := addrFlag(c)
-	asJSON := c.Flags().Bool("json", false, "print progress and the result as JSON objects")
-	noWait := c.Flags().Bool("no-wait", false, "start the drain and return immediately")
-	c.RunE = func(c *cobra.Command, args []string) error {
-		cl, err := connect(c.Context(), *addr)
-		if err != nil {
-			return err
-		}
-		defer cl.Close()
-		if err := cl.Cluster().Drain(c.Context(), args[0]); err != nil {
-			return err
-		}
-		state := "draining"
-		if !*noWait {
-			if err := a.awaitDrained(c.Context(), cl, args[0], *asJSON); err != nil {
-				return err
-			}
-			state = "drained"
-		}
-		if *asJSON {
-			return writeJSONLine(a.stdout, drainStatus{Node: args[0], State: state})
-		}
-		fmt.Fprintf(a.stdout, "node %s is %s\n", args[0], drainWords[state])
-		return nil
-	}
-	return c
-}
-
-// drainWords is what a drain has come to.
-var drainWords = map[string]string{
-	"draining": "draining; see millrace cluster status",
-	"drained":  "drained and can be stopped safely",
-}
-
-// drainStatus is how far a drain is.
-type drainStatus struct {
-	Node      string  `json:"node"`
-	State     string  `json:"state"`
-	Replicas  *uint32 `json:"replicas,omitempty"` // still on it
-	Primaries *uint32 `json:"primaries,omitempty"`
-}
-
-// awaitDrained waits and reports each change, and the time now and then.
-func (a *app) awaitDrained(ctx context.Context, cl *client.Client, name string, asJSON bool) error {
-	begun := time.Now()
-	var last, lastCounts string
-	var lastAt time.Time
-	return cl.Cluster().WaitDrained(ctx, name, func(d *millracev1.DescribeResponse) {
-		for _, n := range d.Nodes {
-			if n.Name != name && n.Id != name {
-				continue
-			}
-			var own []*millracev1.Move
-			for _, m := range d.Moves {
-				if m.From == n.Name {
-					own = append(own, m)
-				}
-			}
-			counts := fmt.Sprintf("%s: %d replicas and %d primaries left", n.State, n.Replicas, n.Primaries)
-			if away := awayOf(d, own); away != "" {
-				counts += "; the destination " + away + " is not responding, and is skipped after 30 seconds"
-			}
-			line := counts
-			if len(own) > 0 {
-				line += "; " + movesLine(own)
-			}
-			if since := time.Since(lastAt); counts == lastCounts && (since < time.Second || line == last && since < 5*time.Second) {
-				return
-			}
-			last, lastCounts, lastAt = line, counts, time.Now()
-			if asJSON {
-				writeJSONLine(a.stderr, drainStatus{Node: name, State: n.State, Replicas: &n.Replicas, Primaries: &n.Primaries})
-			} else {
-				fmt.Fprintf(a.stderr, "%5.1f s  %s\n", time.Since(begun).Seconds(), line)
-			}
-		}
-	})
-}
-
-// awayOf names the nodes that partitions are to move to, and that don't answer.
-func awayOf(d *millracev1.DescribeResponse, moves []*millracev1.Move) string {
-	var away []string
-	for _, n := range d.Nodes {
-		if (n.State == "dead" || n.State == "suspect") && slices.ContainsFunc(moves, func(m *millracev1.Move) bool { return m.To == n.Name }) {
-			away = append(away, n.Name)
-		}
-	}
-	return strings.Join(away, ", ")
 }
 
 func (a *app) removeCommand() *cobra.Command {

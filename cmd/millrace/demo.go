@@ -41,7 +41,7 @@ var demoStatements = []string{
 type demo struct {
 	ctx     context.Context
 	dir     string
-	nodes   []*demoNode
+	nodes   []*childNode
 	client  *client.Client
 	flights []demoFlight
 	screen  screen

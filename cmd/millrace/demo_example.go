@@ -92,7 +92,7 @@ func (d *demo) runFile(files fs.FS, name string) error {
 }
 
 // introduce prints the ways to look at a running example.
-func (d *demo) introduce(e *examples.Example, node *demoNode, site string) {
+func (d *demo) introduce(e *examples.Example, node *childNode, site string) {
 	console := "http://" + node.http
 	d.screen.line("%s\n", e.Summary)
 	d.screen.line("  dashboard:  %s/dashboards/%s", console, e.Name)

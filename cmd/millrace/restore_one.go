@@ -19,7 +19,7 @@ import (
 
 // spareNode is a node that runs for a while on a backup, on free ports of this machine.
 type spareNode struct {
-	*demoNode
+	*childNode
 	admin  node.Admin // the backup's roles have their passwords; who restores needs none
 	client *client.Client
 }
@@ -38,7 +38,7 @@ func (a *app) startSpare(ctx context.Context, from backup.Store, plan restore.Pl
 		if n.client != nil {
 			n.client.Close()
 		}
-		if n.demoNode != nil {
+		if n.childNode != nil {
 			n.terminate()
 			n.wait()
 		}
@@ -53,7 +53,7 @@ func (a *app) startSpare(ctx context.Context, from backup.Store, plan restore.Pl
 		}
 		return n, nil, stop, err
 	}
-	if n.demoNode, err = startDemoNode("restored", plan.Data, []string{"--http", "127.0.0.1:0", "--pg", "127.0.0.1:0", "--kafka", "127.0.0.1:0",
+	if n.childNode, err = startDemoNode("restored", plan.Data, []string{"--http", "127.0.0.1:0", "--pg", "127.0.0.1:0", "--kafka", "127.0.0.1:0",
 		"--encryption-key-file", a.keys.File, "--encryption-key-command", a.keys.Command}); err != nil {
 		return n, nil, stop, err
 	}

@@ -30,10 +30,11 @@ const mostBallast = 32 << 20
 
 // serveOptions is what serve takes besides the node's own settings.
 type serveOptions struct {
-	config    string
-	logLevel  string
-	logFormat string
-	ephemeral bool
+	config     string
+	logLevel   string
+	logFormat  string
+	ephemeral  bool
+	supervised bool
 }
 
 func (a *app) serveCommand() *cobra.Command {
@@ -52,10 +53,13 @@ only supplies peer addresses. When the node is ready, it prints one line on stdo
 
   millrace ready name=... grpc=HOST:PORT gossip=HOST:PORT http=HOST:PORT pg=HOST:PORT kafka=HOST:PORT auth=on|off tls=off|prefer|require
 
+A new node with --join chooses other ports if the defaults are in use, and keeps them in ports.toml
+in its data directory.
+
 --config names a TOML file whose keys are the flags of this command, without the leading dashes.
 Flags override the file.`,
 		Example: `  millrace serve --data ./data
-  millrace serve --data ./n2 --listen 127.0.0.1:7170 --gossip 127.0.0.1:7171 --http 127.0.0.1:7180 --join 127.0.0.1:7071
+  millrace serve --data ./n2 --join 127.0.0.1:7071
   millrace serve --data ./data --listen 0.0.0.0:7070 --gossip 0.0.0.0:7071 --advertise 10.0.0.2 --join 10.0.0.1:7071 --certs ./certs
   millrace serve --config millrace.toml`,
 		Args: cobra.NoArgs,
@@ -66,6 +70,10 @@ Flags override the file.`,
 			if err := readConfig(o.config, c.Flags()); err != nil {
 				return err
 			}
+		}
+		ports, err := newPortChooser(c.Flags(), cfg.DataDir, len(cfg.Join) > 0 || o.supervised)
+		if err != nil {
+			return err
 		}
 		if c.Flags().Changed("max-readers") && !c.Flags().Changed("max-subscribers") {
 			cfg.MaxSubscribers = cfg.MaxReaders
@@ -88,7 +96,7 @@ Flags override the file.`,
 		// several times a second; with this beside it, which is never touched and so takes no memory, it has room for more garbage first.
 		ballast := make([]byte, min(heap/32, mostBallast))
 		defer runtime.KeepAlive(ballast)
-		return a.serve(c.Context(), cfg, o, log)
+		return ports.run(cfg.Join, func() error { return a.serve(c.Context(), cfg, o, log) })
 	}
 	return c
 }
@@ -129,6 +137,7 @@ func serveFlags(f *pflag.FlagSet, cfg *node.Config, o *serveOptions) {
 	f.Var((*byteSize64)(&cfg.CopyRate), "copy-rate", "maximum bytes per second that the node sends to move partitions, or to archive existing history; 0 means no limit")
 	f.Var((*byteSize64)(&cfg.CompactBytes), "compact", "size at which the log of a table or of a coordinator's journal is compacted in one partition; 0 disables the compaction of tables")
 	f.Var((*byteSize64)(&cfg.ShipRate), "ship-rate", "maximum bytes per second of view state that the node sends to other replicas")
+	f.Var((*byteSize64)(&cfg.ScrubRate), "scrub-rate", "maximum bytes per second that the node reads to verify its data; background scrubs are usually slower")
 	f.IntVar(&cfg.CopiesPerNode, "copies", cfg.CopiesPerNode, "number of partitions that each node copies concurrently when partitions move")
 	f.Var((*byteSize64)(&cfg.Memory), "memory", "total memory budget of the process; 0 means 1/4 of the machine's or cgroup's memory, but at least the smaller of 1 GiB and 3/4 of that memory")
 	f.Var((*byteSize64)(&cfg.DiskReserve), "disk-reserve", "free disk space below which the node rejects appends; 0 disables the reserve")
@@ -148,6 +157,8 @@ func serveFlags(f *pflag.FlagSet, cfg *node.Config, o *serveOptions) {
 	// For programs that start nodes for a while, such as the demo.
 	f.BoolVar(&o.ephemeral, "ephemeral", false, "stop when stdin is closed, then remove the data directory, and its parent if that is empty")
 	f.Lookup("ephemeral").Hidden = true
+	f.BoolVar(&o.supervised, "supervised", false, "stop when stdin is closed, and choose other ports if the defaults are in use")
+	f.Lookup("supervised").Hidden = true
 }
 
 func newLogger(out io.Writer, o serveOptions) (*slog.Logger, error) {
@@ -175,7 +186,7 @@ func errorText(_ []string, a slog.Attr) slog.Attr {
 }
 
 func (a *app) serve(ctx context.Context, cfg node.Config, o serveOptions, log *slog.Logger) error {
-	if o.ephemeral {
+	if o.ephemeral || o.supervised {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithCancel(ctx)
 		defer cancel()

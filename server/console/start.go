@@ -107,7 +107,7 @@ func (s *Server) loadStart(r *http.Request) (any, error) {
 	o.Slowest = slices.DeleteFunc(slices.Clone(o.Figures.Views), View.Plain)
 	slices.SortStableFunc(o.Slowest, func(a, b View) int { return cmp.Compare(b.Lag, a.Lag) })
 	o.Slowest = o.Slowest[:min(len(o.Slowest), few)]
-	if i := slices.IndexFunc(o.Cluster.Nodes, func(n *millracev1.Node) bool { return n.Name == s.cfg.Node }); i >= 0 && o.Cluster.Nodes[i].Grpc != defaultAddress {
+	if i := slices.IndexFunc(o.Cluster.Nodes, func(n *millracev1.Node) bool { return n.Name == s.cfg.Node && n.State != "removed" }); i >= 0 && o.Cluster.Nodes[i].Grpc != defaultAddress {
 		o.Address = " --addr " + o.Cluster.Nodes[i].Grpc
 	}
 	return o, nil

@@ -133,13 +133,22 @@ func (n *Node) Launch() {
 // AwaitReady waits until the launched process is ready.
 func (n *Node) AwaitReady() {
 	n.t.Helper()
+	if !n.Starts() {
+		n.t.Fatal("the node exited before it was ready")
+	}
+}
+
+// Starts waits until the launched process is ready, and returns false if it exits instead.
+func (n *Node) Starts() bool {
+	n.t.Helper()
 	select {
 	case <-n.ready:
+		return true
 	case <-n.exited:
-		n.t.Fatal("the node exited before it was ready")
 	case <-time.After(Timeout):
 		n.t.Fatalf("the node is not ready after %v", Timeout)
 	}
+	return false
 }
 
 // Kill sends SIGKILL and waits until the process has exited.

@@ -1,0 +1,64 @@
+package membership
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/millrace/millrace/test/process"
+)
+
+func TestDrainWaitsForTheCurrentHolderOfAName(t *testing.T) {
+	t.Parallel()
+	first := process.Start(t, "--replicas", "1", "--partitions", "4")
+	join := func() *process.Node {
+		n := process.Start(t, "--name", "n2", "--join", first.Gossip, "--copy-rate", "256KiB")
+		process.Eventually(t, func() error {
+			if d, err := first.Describe(); err != nil || len(d.Moves) > 0 || !strings.Contains(fmt.Sprint(d.Partitions), `"n2"`) {
+				return fmt.Errorf("n2 has no partitions: %v, %v", d, err)
+			}
+			return nil
+		})
+		return n
+	}
+	join()
+	first.MustCommand("cluster", "drain", "n2", "--remove")
+	second := join()
+	first.SQL("CREATE STREAM s (id BIGINT, v TEXT) WITH (key = 'id'); INSERT INTO s SELECT i, md5(i::text) FROM generate_series(1, 20000) i")
+	first.MustCommand("cluster", "drain", "n2")
+	second.Kill()
+	if got := first.SQL("SELECT count(DISTINCT v) FROM s")[0][0]; got != "20000" {
+		t.Errorf("%s records are left", got)
+	}
+}
+
+func TestDrainReportsLostRedundancy(t *testing.T) {
+	t.Parallel()
+	first := process.Start(t, "--partitions", "1")
+	awaitProblem := func(want string) {
+		process.Eventually(t, func() error {
+			rows, err := first.Try("SHOW PROBLEMS")
+			if got := fmt.Sprint(rows); err != nil || strings.Contains(got, "redundancy_reduced") != (want != "") || !strings.Contains(got, want) {
+				return fmt.Errorf("want %q among the problems %s: %v", want, got, err)
+			}
+			return nil
+		})
+	}
+	join := func(names ...string) {
+		for _, name := range names {
+			process.Start(t, "--name", name, "--join", first.Gossip)
+		}
+		first.AwaitInSync(3)
+	}
+	awaitProblem("")
+	join("n2", "n3")
+	for i, name := range []string{"n3", "n2"} {
+		want := fmt.Sprintf("only %d of 3 replicas", 2-i)
+		if _, messages := first.MustCommand("cluster", "drain", name); !strings.Contains(messages, want) {
+			t.Errorf("the drain of %s does not warn:\n%s", name, messages)
+		}
+		awaitProblem(want)
+	}
+	join("n4", "n5")
+	awaitProblem("")
+}
