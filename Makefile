@@ -114,8 +114,8 @@ FAULTS ?=
 POWER ?=
 
 .PHONY: chaos
-chaos: # disturb a cluster and check all it says; DURATION, NODES, SEED, RUNS, FAULTS=kill,cut,..., POWER=1, ARCHIVE=1
-	$(GO) run ./test/chaos -duration $(DURATION) -nodes $(NODES) -seed $(SEED) -runs $(RUNS) -faults "$(FAULTS)" $(if $(POWER),-power) $(if $(ARCHIVE),-archive)
+chaos: # disturb a cluster and check all it says; DURATION, NODES, SEED, RUNS, FAULTS=kill,cut,..., POWER=1, ARCHIVE=1, PREVIOUS=binary
+	$(GO) run ./test/chaos -duration $(DURATION) -nodes $(NODES) -seed $(SEED) -runs $(RUNS) -faults "$(FAULTS)" $(if $(POWER),-power) $(if $(ARCHIVE),-archive) -previous "$(PREVIOUS)"
 
 WORKLOAD ?=
 

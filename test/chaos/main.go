@@ -28,6 +28,7 @@ func command() int {
 	var build string
 	flag.StringVar(&s.root, "root", ".", "source tree to build")
 	flag.StringVar(&s.binary, "binary", "", "built program to use instead")
+	flag.StringVar(&s.previous, "previous", "", "binary of the previous release; the nodes start with it, and are upgraded during the other faults")
 	flag.StringVar(&build, "build", "", "only build the program, with its switches, into this file")
 	flag.BoolVar(&plain, "plain", false, "the program as it is: no slow or failing disks, no clock steps")
 	flag.DurationVar(&s.duration, "duration", 2*time.Minute, "how long to disturb, in each run")
@@ -59,8 +60,8 @@ func command() int {
 		}
 	}
 	s.switches = !plain
-	if plain && (s.power || s.archive) {
-		fmt.Fprintln(os.Stderr, "-power or -archive needs the program with its switches; leave -plain out")
+	if (plain || s.previous != "") && (s.power || s.archive) {
+		fmt.Fprintln(os.Stderr, "-power or -archive needs the program with its switches; leave -plain and -previous out")
 		return 2
 	}
 	if kinds != "" {

@@ -23,6 +23,7 @@ import (
 type settings struct {
 	root     string // of the source tree
 	binary   string // a built program; empty: one is built
+	previous string // a binary of the previous release, from which the run upgrades
 	switches bool   // build it with the switches of package faulty, or binary has them
 	duration time.Duration
 	nodes    int
@@ -101,7 +102,7 @@ func run(ctx context.Context, s settings, out io.Writer) (*report, error) {
 	found := check.NewFindings(out)
 	r := &report{seed: s.seed}
 	c, err := cluster.New(cluster.Config{
-		Binary: binary, Dir: dir, Spaces: s.spaces, Memory: s.power,
+		Binary: binary, Previous: s.previous, Dir: dir, Spaces: s.spaces, Memory: s.power,
 		Args: []string{"--partitions", fmt.Sprint(cluster.Partitions), "--replicas", fmt.Sprint(s.replicas), "--log-level", "info", "--archive-grace", "2s"},
 		Env:  fakes3.Env(),
 		Died: func(n *cluster.Node, evidence string) { found.Add("died", "%s: %s", n.Name, evidence) },
@@ -185,7 +186,7 @@ func (s settings) through(ctx context.Context, c *cluster.Cluster, found *check.
 		defer standby.Close()
 	}
 	l.Start(ctx)
-	n := nemesis.New(nemesis.Config{Seed: s.seed, Kinds: s.kinds, Replicas: s.replicas, Log: out, Switches: s.switches, Memory: s.power, Archive: archive, Widenable: l.Widenable()}, c, found)
+	n := nemesis.New(nemesis.Config{Seed: s.seed, Kinds: s.kinds, Replicas: s.replicas, Log: out, Switches: s.switches, Memory: s.power, Archive: archive, Upgrade: s.previous != "", Widenable: l.Widenable()}, c, found)
 	disturbed, cancel := context.WithTimeout(ctx, s.duration)
 	go progress(disturbed, l, found, out)
 	n.Run(disturbed)

@@ -26,12 +26,13 @@ const Partitions = 8
 
 // Config says what to run.
 type Config struct {
-	Binary string
-	Dir    string   // of all nodes' homes
-	Args   []string // of serve, for every node
-	Env    []string // additional NAME=value settings of every node
-	Spaces bool     // use network namespaces where root allows
-	Memory bool     // files are in memory, and a kill is a power failure: what wasn't synced is lost
+	Binary   string
+	Previous string   // the binary of the previous release, which a node runs until Upgrade; may be empty
+	Dir      string   // of all nodes' homes
+	Args     []string // of serve, for every node
+	Env      []string // additional NAME=value settings of every node
+	Spaces   bool     // use network namespaces where root allows
+	Memory   bool     // files are in memory, and a kill is a power failure: what wasn't synced is lost
 	// Died is called when a process ends that nobody ended.
 	Died func(n *Node, evidence string)
 }

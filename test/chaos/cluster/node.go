@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -27,6 +28,8 @@ type Node struct {
 	home  string // has the data, the log and the control files
 	ports [4]int // gRPC, gossip, HTTP, Kafka
 	small bool   // its data is on a small disk of its own
+
+	upgraded atomic.Bool
 
 	mu      sync.Mutex
 	cmd     *exec.Cmd
@@ -96,6 +99,15 @@ func (n *Node) Serving() bool {
 	return n.cmd != nil && !n.paused
 }
 
+// Cluster returns the node's cluster.
+func (n *Node) Cluster() *Cluster { return n.c }
+
+// Previous reports whether the node starts with the previous release.
+func (n *Node) Previous() bool { return n.c.cfg.Previous != "" && !n.upgraded.Load() }
+
+// Upgrade makes the node's next start use the current binary.
+func (n *Node) Upgrade() { n.upgraded.Store(true) }
+
 // Launch starts a process without waiting for it to be ready.
 func (n *Node) Launch() error {
 	n.mu.Lock()
@@ -115,7 +127,11 @@ func (n *Node) Launch() error {
 	for _, o := range n.c.others(n) {
 		args = append(args, "--join", o.gossip())
 	}
-	cmd := n.c.net.command(n.index, n.c.cfg.Binary, args...)
+	binary := n.c.cfg.Binary
+	if n.Previous() {
+		binary = n.c.cfg.Previous
+	}
+	cmd := n.c.net.command(n.index, binary, args...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	cmd.Env = append(os.Environ(), "MILLRACE_CHAOS_CONTROL="+n.Control(), faulty.Interval+"=500ms", faulty.Patience+"=3s")
 	for _, v := range []string{"HTTP_PROXY", "HTTPS_PROXY", "ALL_PROXY"} { // nodes reach each other without one

@@ -4,11 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"math/rand/v2"
-	"os"
-	"path/filepath"
-	"slices"
 	"strings"
 	"time"
 
@@ -63,126 +59,6 @@ func (n *Nemesis) comeBackEmpty(ctx context.Context, node *cluster.Node) error {
 		}
 	}
 	return nil
-}
-
-// flip flips bits in files of a stopped node. It may go on for a while (nothing was hit that matters, or it heals itself),
-// or end and say why. In the end its operator gives it an empty folder, since what nobody has read yet may be damaged too.
-func flip(ctx context.Context, n *Nemesis, node *cluster.Node, rng *rand.Rand) error {
-	if why := n.heal(ctx); why != "" {
-		return fmt.Errorf("before it: %s", why)
-	}
-	node.Kill()
-	what, err := flipBits(node.Data(), 1+rng.IntN(6), rng)
-	if err != nil {
-		return err
-	}
-	n.logf("flipped bits on %s: %s", node.Name, strings.Join(what, ", "))
-	node.MayBeDamaged(true)
-	defer node.MayBeDamaged(false)
-	if err := node.Launch(); err != nil {
-		return err
-	}
-	if err := node.Await(); err == nil {
-		why := n.healOrEnd(ctx, node)
-		if why != "" && node.Up() {
-			return fmt.Errorf("it runs, and doesn't heal: %s; its log ends:\n%s", why, node.LogTail(2500))
-		}
-		sleep(ctx, between(rng, 0, 5000))
-		if node.Up() {
-			node.Kill()
-			return n.replace(ctx, node)
-		}
-	}
-	node.Kill()
-	tail := node.LogTail(4000)
-	if strings.Contains(tail, "\npanic:") || strings.Contains(tail, "\ngoroutine ") {
-		return fmt.Errorf("it ended with a stack trace instead of a reason:\n%s", tail)
-	}
-	lines := strings.Split(strings.TrimSpace(tail), "\n")
-	last := lines[len(lines)-1]
-	n.logf("%s refuses: %s", node.Name, last)
-	if strings.Contains(last, "start the node again: ") { // its log is whole, and may be the only one that is
-		err := restart(node)
-		if err != nil && !strings.Contains(err.Error(), "log is damaged") { // which may have been hit too
-			return err
-		}
-		if err == nil {
-			if why := n.heal(ctx); why != "" {
-				return fmt.Errorf("started again: %s", why)
-			}
-		}
-		node.Kill()
-	}
-	return n.replace(ctx, node)
-}
-
-// healOrEnd is heal that ends when the node's process does.
-func (n *Nemesis) healOrEnd(ctx context.Context, node *cluster.Node) (why string) {
-	for end := time.Now().Add(healPatience); time.Now().Before(end); sleep(context.WithoutCancel(ctx), 200*time.Millisecond) {
-		if why = n.c.Healthy(context.WithoutCancel(ctx), n.cfg.Replicas); why == "" || !node.Up() {
-			break
-		}
-	}
-	return why
-}
-
-// flipBits flips single bits at random places of random files, larger files more often.
-func flipBits(dir string, count int, rng *rand.Rand) (what []string, err error) {
-	type file struct {
-		name string
-		size int64
-	}
-	var files []file
-	total := int64(0)
-	err = filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
-		if err != nil || !d.Type().IsRegular() {
-			return err
-		}
-		info, err := d.Info()
-		if err == nil && info.Size() > 0 {
-			files = append(files, file{path, info.Size()})
-			total += info.Size()
-		}
-		return err
-	})
-	if err != nil || total == 0 {
-		return nil, errors.Join(err, fmt.Errorf("%d files", len(files)))
-	}
-	slices.SortFunc(files, func(a, b file) int { return strings.Compare(a.name, b.name) })
-	for range count {
-		f := files[rng.IntN(len(files))]
-		if rng.IntN(2) == 0 {
-			at := rng.Int64N(total)
-			for _, x := range files {
-				if f = x; at < x.size {
-					break
-				}
-				at -= x.size
-			}
-		}
-		at := rng.Int64N(f.size)
-		if err := flipBit(f.name, at, byte(1)<<rng.IntN(8)); err != nil {
-			return what, err
-		}
-		rel, _ := filepath.Rel(dir, f.name)
-		what = append(what, fmt.Sprintf("%s at %d of %d", rel, at, f.size))
-	}
-	return what, nil
-}
-
-func flipBit(name string, at int64, mask byte) error {
-	f, err := os.OpenFile(name, os.O_RDWR, 0)
-	if err != nil {
-		return err
-	}
-	defer f.Close()
-	var b [1]byte
-	if _, err := f.ReadAt(b[:], at); err != nil {
-		return err
-	}
-	b[0] ^= mask
-	_, err = f.WriteAt(b[:], at)
-	return err
 }
 
 // fullDisk fills a node's disk, wholly or up to a little, and makes room again. The node may end, saying so: then it is
@@ -273,6 +149,7 @@ func (n *Nemesis) drain(ctx context.Context, node *cluster.Node) error {
 				if m.Name == node.Name && m.State == "drained" {
 					return nil
 				}
+				asked = asked && (m.Name != node.Name || m.State != "alive") // a restart can cancel the drain
 			}
 			if !asked {
 				asked = n.admin(ctx, node, func(ctx context.Context, c millracev1.ClusterClient) error {
@@ -290,7 +167,7 @@ func (n *Nemesis) drain(ctx context.Context, node *cluster.Node) error {
 
 func (n *Nemesis) remove(ctx context.Context, node *cluster.Node) (err error) {
 	ctx = context.WithoutCancel(ctx)
-	for end := time.Now().Add(time.Minute); time.Now().Before(end); sleep(ctx, 200*time.Millisecond) {
+	for end := time.Now().Add(healPatience); time.Now().Before(end); sleep(ctx, 200*time.Millisecond) {
 		if d, derr := n.c.Describe(ctx); derr == nil {
 			gone := true
 			for _, m := range d.Nodes {

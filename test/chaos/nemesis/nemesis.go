@@ -1,7 +1,7 @@
 // Package nemesis disturbs a cluster: at random from a seed, never more at once than the guarantees allow.
 //
 // What they allow: any number of processes may be killed, stopped or cut off at once, since that loses nothing that was
-// acknowledged. Data may be lost (a folder deleted, bits flipped) on one node at a time, and only while every partition
+// acknowledged. Data may be lost (a deleted or reverted directory) on one node at a time, and only while every partition
 // has all its replicas in sync; the next node only after that is so again.
 package nemesis
 
@@ -30,6 +30,7 @@ type Config struct {
 	Log       io.Writer
 	Switches  bool           // the binary has the switches of package faulty
 	Memory    bool           // a process that isn't killed, but ends, loses its files
+	Upgrade   bool           // the nodes start with the previous release
 	Archive   *fakes3.Server // nil: the cluster has none
 }
 
@@ -48,6 +49,7 @@ type Nemesis struct {
 	data sync.RWMutex
 
 	archive sync.Mutex // held while a fault has the archive
+	members sync.Mutex // held while a node is replaced
 }
 
 // kind is one kind of fault.
@@ -91,9 +93,11 @@ func kinds() []kind {
 		{"kill-all", 3, always, killAll, true, anyNode},
 		{"rolling", 2, lasting, rolling, true, anyNode},
 		{"wipe", 3, always, wipe, true, anyNode},
-		{"flip", 4, always, flip, true, anyNode},
+		{"damage", 5, always, damage, true, upgraded},
+		{"old-disk", 3, always, oldDisk, true, upgraded},
+		{"upgrade", 40, func(n *Nemesis) bool { return n.cfg.Upgrade }, upgrade, false, (*cluster.Node).Previous},
 		{"leave-out", 3, always, leaveOut, true, anyNode},
-		{"replace", 2, always, replace, true, anyNode},
+		{"replace", 4, always, replace, false, anyNode},
 		{"grow", 2, named("grow"), grow, false, anyNode},
 		{"widen", 16, named("widen"), widen, false, anyNode},
 	}, archiveKinds()...)

@@ -2,10 +2,11 @@ package nemesis
 
 import (
 	"context"
-	"fmt"
+	"errors"
 	"math/rand/v2"
 	"time"
 
+	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/test/chaos/cluster"
 )
 
@@ -85,38 +86,54 @@ func rolling(ctx context.Context, n *Nemesis, _ *cluster.Node, rng *rand.Rand) e
 	return nil
 }
 
-// replace adds a node, and then drains one and takes it out.
+// upgrade restarts a node of the previous release with the current one.
+func upgrade(ctx context.Context, n *Nemesis, node *cluster.Node, rng *rand.Rand) error {
+	node.Upgrade()
+	return term(ctx, n, node, rng)
+}
+
+// replace adds a node, and drains and removes another, while other faults continue. Sometimes the draining node crashes.
 func replace(ctx context.Context, n *Nemesis, node *cluster.Node, rng *rand.Rand) error {
-	if why := n.heal(ctx); why != "" {
-		return fmt.Errorf("before it: %s", why)
+	if !n.members.TryLock() {
+		return nil
 	}
-	added, err := n.c.Add(node.Small()) // it will take that one's place
-	if err != nil {
+	defer n.members.Unlock()
+	// No other fault may pick the new node before it has started.
+	n.mu.Lock()
+	added, err := n.c.Add(node.Small())
+	n.busy[added] = true
+	n.mu.Unlock()
+	if err == nil {
+		n.logf("%s joins", added.Name)
+		added.Upgrade()
+		err = restart(added)
+	}
+	if n.release(added); err != nil {
 		return err
-	}
-	n.logf("%s joins", added.Name)
-	if err := restart(added); err != nil {
-		return err
-	}
-	if why := n.heal(ctx); why != "" {
-		return fmt.Errorf("after %s joined: %s", added.Name, why)
 	}
 	sleep(ctx, between(rng, 0, 3000))
 	n.logf("%s is drained", node.Name)
+	if rng.IntN(3) == 0 {
+		_ = n.admin(ctx, node, func(ctx context.Context, c millracev1.ClusterClient) error { // drain repeats the request
+			_, err := c.Drain(ctx, &millracev1.DrainRequest{Node: node.Name})
+			return err
+		})
+		sleep(ctx, between(rng, 0, 1000))
+		if err := errors.Join(kill(ctx, n, node, rng), node.Await()); err != nil {
+			return err
+		}
+	}
 	if err := n.drain(ctx, node); err != nil {
 		return err
 	}
-	if err := node.Term(); err != nil {
-		return err
-	}
+	// A drained node may still be needed as a voter, so it runs until it is removed. It then exits by itself.
+	node.MayBeDamaged(true)
 	if err := n.remove(ctx, node); err != nil {
 		return err
 	}
+	node.Kill()
 	n.c.Forget(node)
 	n.logf("%s is removed", node.Name)
-	if why := n.heal(ctx); why != "" {
-		return fmt.Errorf("after %s was removed: %s", node.Name, why)
-	}
 	return nil
 }
 
