@@ -19,6 +19,6 @@ func (n *Node) composeScrub() error {
 
 // scrubSteps begins with the stores, which repair their files locally, so that the later steps need other nodes only for the rest.
 func (n *Node) scrubSteps() []scrub.Step {
-	steps := []scrub.Step{}
+	steps := []scrub.Step{n.stores.log.Scrub}
 	return steps
 }
