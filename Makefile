@@ -100,7 +100,7 @@ test-promql: # the tests of Prometheus's engine, over unsealed and sealed sample
 
 .PHONY: faults
 faults: # after a change of coordinator, partition, views/progress or a simulation: whether these find mistakes that are put in on purpose
-	$(GO) test -vet=off $(TEST_TAGS) -v -timeout 1h -run '^TestDeliberateFaults$$' ./coordinator ./partition/replica ./views/progress ./test/simulation
+	$(GO) test -vet=off $(TEST_TAGS) -v -timeout 1h -run '^TestDeliberateFaults$$' ./coordinator ./partition ./partition/replica ./views/progress ./test/simulation
 
 .PHONY: simulate-scale
 simulate-scale: # messages, bytes and moves of 50 and 200 simulated nodes with 1,024 partitions; see docs/operations/capacity.md

@@ -47,6 +47,8 @@ type Config struct {
 	// LogEnds asks a member how long its log of a partition is; of two in-sync members the one with the higher number
 	// is the longer. Nil: all are taken to be equal.
 	LogEnds func(ctx context.Context, node ids.NodeID, p ids.PartitionID) (uint64, error)
+	// VerifyLog returns nil when the primary of a configuration has verified its log, and needs no batch of another replica. It may be nil.
+	VerifyLog func(ctx context.Context, cfg *internalv1.PartitionConfig) error
 
 	// Check tells whether every node could act upon the definitions that st has and was hasn't, before the command that leads from one
 	// to the other is proposed: once that is in Raft's log, each node has to. Nil: it could.

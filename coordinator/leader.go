@@ -46,6 +46,7 @@ type leadership struct {
 
 	planner    planner    // used by the goroutine of duties only, but for moves
 	heartbeats heartbeats // used by that of ticks only
+	logChecks  logChecks
 }
 
 // nodeLoad is what the pace follows, of one node.
@@ -125,6 +126,7 @@ func (c *Coordinator) rule(ctx context.Context) {
 		streams: map[ids.NodeID]*attached{}, loads: map[ids.NodeID]nodeLoad{}, rates: copyRates{}, slow: map[ids.NodeID]*slowness{},
 	}
 	l.planner, l.heartbeats.every = newPlanner(c.cfg.Moves, c.assign), c.cfg.Raft.Rest
+	l.planner.logVerified = l.logVerified
 	if before != "" && before != c.id.node {
 		l.tracker.known(before, lastContact)
 		if c.foundGone(ctx, before, now) {

@@ -51,6 +51,8 @@ func (o *outlook) unfit(id string) bool {
 type planner struct {
 	cfg    MoveConfig
 	assign func(nodes []ring.Node, counts []int, replicas int) [][]ids.NodeID
+	// logVerified is leadership.logVerified, or nil.
+	logVerified func(*internalv1.PartitionConfig) bool
 
 	key       string // of what desired was computed from
 	desired   [][]string
@@ -258,7 +260,7 @@ func (r *planRound) leaveUnfit(cfg *internalv1.PartitionConfig, want []string, n
 func (r *planRound) dropLearners(cfg *internalv1.PartitionConfig, want []string, next *internalv1.PartitionConfig) bool {
 	absent := absent(r.st, cfg, want, r.o)
 	next.Replicas = slices.DeleteFunc(next.Replicas, func(id string) bool {
-		return !slices.Contains(want, id) && !slices.Contains(cfg.InSync, id) && !slices.Contains(absent, id) && !r.keepsViewState(cfg, id)
+		return !slices.Contains(want, id) && !slices.Contains(cfg.InSync, id) && !slices.Contains(absent, id) && !r.keepsViewState(cfg, id) && !r.keepsLog(cfg, id)
 	})
 	return len(next.Replicas) < len(cfg.Replicas)
 }
@@ -329,7 +331,7 @@ func (r *planRound) handOver(cfg *internalv1.PartitionConfig, want []string, nex
 func (r *planRound) dropSurplus(cfg *internalv1.PartitionConfig, want []string, next *internalv1.PartitionConfig) bool {
 	room := len(cfg.InSync) - len(want)
 	for _, id := range cfg.InSync {
-		if room > 0 && id != cfg.Primary && !slices.Contains(want, id) && !r.keepsViewState(cfg, id) {
+		if room > 0 && id != cfg.Primary && !slices.Contains(want, id) && !r.keepsViewState(cfg, id) && !r.keepsLog(cfg, id) {
 			next.Replicas, next.InSync = without(next.Replicas, id), without(next.InSync, id)
 			room--
 		}

@@ -3,6 +3,7 @@ package partition
 import (
 	"bytes"
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"strings"
@@ -123,7 +124,7 @@ func (a *Archive) Cut(t ids.Tick) error {
 // snapshot before them, as they would come from a primary.
 func (a *Archive) cut(p *archived, t ids.Tick) error {
 	r := replica.New(p.id, a.h.cfg.Node, a.h.boot, &a.h.opt, logformat.ProducerLoader(a.before, p.id), a.h.cfg.ProducerCache)
-	if err := a.load(r); err != nil {
+	if err := load(r, a.before); err != nil {
 		return err
 	}
 	if r.Role() == replica.RoleFailed {
@@ -176,16 +177,6 @@ func (a *Archive) cut(p *archived, t ids.Tick) error {
 		p.streams[i].Incomplete = incomplete[p.streams[i].Stream]
 	}
 	return nil
-}
-
-func (a *Archive) load(r *replica.Replica) error {
-	lo, hi := storage.PartitionRange(r.ID())
-	it, err := a.before.Iter(lo, hi)
-	if err != nil {
-		return err
-	}
-	defer it.Close()
-	return r.Load(it)
 }
 
 // Extent returns which entries of a partition there are up to the tick; last is below first when there are none.
@@ -280,7 +271,7 @@ func (a *Archive) entries(ctx context.Context, r *storage.Snapshot, p *archived,
 		if h.LSN != from && from > p.known { // sweeps pause during a backup, so only older entries can have gaps
 			return fault.New(fault.Corrupted, "partition %d: the index has batch %d where batch %d is expected", p.id, h.LSN, from)
 		}
-		e, err := a.h.exportEntry(r, &h)
+		e, err := a.export(ctx, p.hd, r, &h)
 		if err != nil {
 			return err
 		}
@@ -300,6 +291,23 @@ func (a *Archive) entries(ctx context.Context, r *storage.Snapshot, p *archived,
 		return fault.New(fault.Corrupted, "partition %d: the index ends at batch %d, not %d", p.id, from-1, last)
 	}
 	return nil
+}
+
+// export is Host.exportEntry that waits for the repair of a damaged batch. The backup's snapshot keeps the damage, so it then reads a new one.
+func (a *Archive) export(ctx context.Context, hd *hosted, snapshot *storage.Snapshot, head *logformat.Header) (*internalv1.LogEntry, error) {
+	e, err := a.h.exportEntry(hd, snapshot, head)
+	if fault.KindOf(err) != fault.Corrupted {
+		return e, err
+	}
+	if err := a.h.awaitRepair(ctx, a.h.damaged(hd, err)); err != nil && !errors.Is(err, errResealed) {
+		return nil, err
+	}
+	snapshot = a.h.store.Snapshot()
+	defer snapshot.Close()
+	if e, err = a.h.exportEntry(hd, snapshot, head); err == nil && e.Gone {
+		err = errResealed
+	}
+	return e, a.h.damaged(hd, err)
 }
 
 // archiveChunk is about how large chunks of pairs are, in bytes.

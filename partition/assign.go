@@ -89,7 +89,9 @@ func (h *Host) configure(cfg *internalv1.PartitionConfig, out *outcome) {
 }
 
 func (h *Host) newHosted(p ids.PartitionID) *hosted {
-	return &hosted{host: h, r: replica.New(p, h.cfg.Node, h.boot, &h.opt, logformat.ProducerLoader(h.store, p), h.cfg.ProducerCache)}
+	hd := &hosted{host: h, r: replica.New(p, h.cfg.Node, h.boot, &h.opt, logformat.ProducerLoader(h.store, p), h.cfg.ProducerCache)}
+	hd.findings.init()
+	return hd
 }
 
 // remove deletes a replica that isn't assigned to this node any more. An older configuration than the replica knows,

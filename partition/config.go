@@ -7,6 +7,7 @@ import (
 	"golang.org/x/time/rate"
 	"google.golang.org/grpc"
 
+	"github.com/millrace/millrace/internal/damage"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/partition/tiering"
@@ -34,6 +35,8 @@ type Config struct {
 	// Vital tells of streams that are written while nothing is appended, so that people hear what is wrong, say: small batches for them are taken when the disk is nearly full, too. They must
 	// be few. Nil: there are none.
 	Vital func(stream ids.StreamID) bool
+	// Damage receives the damage that is found in the replicas. It may be nil.
+	Damage *damage.Registry
 	// Now is the wall clock; nil: time.Now. Its steps do no harm: see clusterClock.
 	Now func() time.Time
 

@@ -41,4 +41,4 @@ func (hd *hosted) View(fn func(*replica.Replica)) {
 
 func (hd *hosted) Update(fn func(*replica.Replica)) { hd.host.do(hd, fn) }
 
-func (hd *hosted) FailIfCorrupt(err error) error { return hd.host.damaged(hd, err) }
+func (hd *hosted) ReportDamage(err error) error { return hd.host.damaged(hd, err) }

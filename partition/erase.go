@@ -190,7 +190,7 @@ func (p *erasePass) nextBatches(from ids.Offset) (batches []replica.StoredBatch,
 		}
 		head, stored, err := at.Decode(it)
 		if err != nil {
-			return nil, 0, p.hd.FailIfCorrupt(err)
+			return nil, 0, p.hd.ReportDamage(err)
 		}
 		if head.End() <= at.Next {
 			return batches, math.MaxUint64, nil

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/millrace/millrace/internal/damage"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/ticks"
@@ -51,7 +52,7 @@ type Host struct {
 	stop    context.CancelFunc
 
 	servingMu sync.Mutex
-	serving   sync.WaitGroup // peers' streams
+	serving   sync.WaitGroup // peers' requests, and repairs
 
 	confMu    sync.Mutex
 	state     *internalv1.ClusterState // the last given to Configure
@@ -63,6 +64,7 @@ type Host struct {
 	compactor *compaction.Compactor
 	cuts      openCuts
 	rebuilt   rebuiltCache
+	verifying chan struct{} // see maxVerifications
 
 	counts counts
 }
@@ -97,6 +99,7 @@ type hosted struct {
 	used      int64  // guarded by the budget
 
 	retention map[ids.StreamID]retained // only for the retention loop
+	findings  findings
 }
 
 // NewHost returns a host with the replicas that the log store holds. They do nothing before Configure.
@@ -123,6 +126,7 @@ func NewHost(cfg Config, store *storage.Store, peers Peers, log *slog.Logger) (*
 	h.closed.notify = make(chan struct{}, 1)
 	h.caller.notify = make(chan struct{}, 1)
 	h.watch.init()
+	h.verifying = make(chan struct{}, maxVerifications)
 	h.rebuilt.init(cfg.RebuiltBytes)
 	h.tier = tiering.New(h.stopCtx, cfg.Tiering, driver{h}, tieringHost{h}, store, log)
 	h.compactor = h.newCompactor()
@@ -264,6 +268,9 @@ func (h *Host) settle(hd *hosted, out *outcome) {
 	if r.Held() != hd.held {
 		hd.held = r.Held()
 		h.noteHeld(r)
+	}
+	if r.Failed() {
+		h.found(hd, damage.Location{Kind: damage.Replica}, r.Status().Err)
 	}
 	if !hd.watched && r.NeedsTime() {
 		hd.watched = true

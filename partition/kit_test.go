@@ -21,6 +21,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/test/bufconn"
 
+	"github.com/millrace/millrace/internal/damage"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/ticks"
@@ -169,6 +170,7 @@ func (c *cluster) start(id ids.NodeID) {
 	}
 	cfg := DefaultConfig()
 	cfg.Node, cfg.Coordinator = id, (*fakeCoordinator)(c)
+	cfg.Damage = damage.NewRegistry(quiet())
 	cfg.InFlightBytes, cfg.PartitionBytes, cfg.MaxBatchBytes = 8<<20, 4<<20, 1<<20
 	cfg.AckTimeout, cfg.StartGrace = 300*time.Millisecond, 300*time.Millisecond
 	if c.cfg != nil {

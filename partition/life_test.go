@@ -229,7 +229,7 @@ func TestDropDuringReadIsNoCorruption(t *testing.T) {
 	c.must(0, 2, batchtest.Native(0, 0, "b"))
 }
 
-// TestCorruption damages a batch on a follower: it is found, never served, and copied anew.
+// TestCorruption damages a batch on a follower: a read waits for its repair.
 func TestCorruption(t *testing.T) {
 	t.Parallel()
 	t.Run("in the store", func(t *testing.T) { corruption(t, damageStored) })
@@ -290,24 +290,16 @@ func damageFile(t *testing.T, n *node, key []byte) {
 }
 
 func corruption(t *testing.T, damage func(*testing.T, *node, []byte)) {
-	c := newCluster(t, 3, 1, nil).startAll()
+	c := newCluster(t, 3, 1, patient).startAll()
 	for i := range 20 {
 		c.must(0, 1, batchtest.Native(0, 0, fmt.Sprint("value ", i)))
 	}
 	n := c.nodes["n2"]
 	eventually(t, "n2 has it", func() bool { got, err := n.readAll(0, 1, 0); return err == nil && len(got) == 20 })
 	damage(t, n, storage.LogKey(0, 1, 7))
-	got, err := n.readAll(0, 1, 0)
-	if fault.KindOf(err) != fault.Corrupted || len(got) != 7 {
-		t.Fatalf("read %d records, %v", len(got), err)
+	if got, err := n.readAll(0, 1, 0); err != nil || len(got) != 20 || got[7].value != "value 7" {
+		t.Fatalf("read %v, %v", got, err)
 	}
-	if again, err := n.readAll(0, 1, 0); err == nil && len(again) != 20 { // 20: it has been copied anew already
-		t.Fatalf("a damaged copy is still read: %d records", len(again))
-	}
-	eventually(t, "copied again", func() bool {
-		got, err := n.readAll(0, 1, 0)
-		return err == nil && len(got) == 20 && slices.Contains(c.config(0).InSync, "n2")
-	})
 	if s := n.host.Status()[0]; s.Role != replica.RoleFollower || s.Err != nil {
 		t.Fatalf("%+v", s)
 	}

@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/partition/logformat"
@@ -506,9 +507,12 @@ func (k *link) copyOne(ctx context.Context, s grpc.BidiStreamingClient[internalv
 	if job.Reset {
 		return k.sendReset(s, it, job)
 	}
-	entries, last, pos, err := k.h.readIndex(it.hd.r.ID(), job.From, job.Through, k.h.cfg.FrameBytes)
-	if err != nil {
-		return k.h.damaged(it.hd, err)
+	entries, last, pos, err := k.h.readIndex(it.hd, job.From, job.Through, k.h.cfg.FrameBytes)
+	if err = k.h.damaged(it.hd, err); fault.HasReason(err, ReasonDamaged) {
+		k.h.do(it.hd, func(r *replica.Replica) { r.CannotCopy(it.p, job, err) })
+		return nil // the repair resumes this copy, and the other partitions continue meanwhile
+	} else if err != nil {
+		return err
 	}
 	var m *internalv1.LogAppend
 	k.h.do(it.hd, func(r *replica.Replica) {

@@ -1,15 +1,17 @@
 package partition
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"math"
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/recordbatch"
 	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/partition/replica"
 	"github.com/millrace/millrace/partition/sealing"
-	"github.com/millrace/millrace/partition/tiering"
 	"github.com/millrace/millrace/storage"
 )
 
@@ -34,8 +36,8 @@ func (h *Host) extent(p ids.PartitionID, s ids.StreamID, from ids.Offset) (x rep
 // by a tick.
 //
 // Errors: NotPrimary when the partition isn't here; Unavailable when it isn't in sync; NotFound when the stream is dropped meanwhile;
-// Corrupted when a batch is damaged or missing: then this replica serves no more reads. Archived batches are waited for, and can fail
-// with ReasonArchiveUnavailable or ReasonArchiveDamaged, which leave the replica as it is.
+// ReasonDamaged at a damaged batch that cannot be repaired within a few seconds. Archived batches are waited for, and can fail
+// with ReasonArchiveUnavailable or ReasonArchiveDamaged.
 func (h *Host) Read(p ids.PartitionID, stream ids.StreamID, from ids.Offset, maxBytes int, fn func(*logformat.Batch) (more bool, err error)) error {
 	return (&scan{h: h, Cursor: logformat.Cursor{Partition: p, Stream: stream, Next: from}, left: maxBytes, fn: fn}).run(false)
 }
@@ -63,6 +65,7 @@ type scan struct {
 	fn       func(*logformat.Batch) (bool, error)
 	batch    logformat.Batch
 	finished bool
+	aborted  bool // fn has returned an error
 	kept     bool // the batches come from memory
 
 	view  ids.StreamID // see ReadForView; 0 for other readers
@@ -83,7 +86,8 @@ func (s *scan) run(all bool) error {
 	if s.left <= 0 {
 		s.left = math.MaxInt
 	}
-	var stop ids.Offset // the committed end at the beginning
+	var stop ids.Offset     // the committed end at the beginning
+	var repeated ids.Offset // 1 + the offset that was last read again after a repair
 	for first := true; ; first = false {
 		x, err := h.extent(p, stream, s.Next)
 		if err != nil {
@@ -115,10 +119,25 @@ func (s *scan) run(all bool) error {
 		default:
 			err = s.disk(x, stop)
 		}
-		if err != nil {
+		if err == nil {
+			continue
+		}
+		if s.aborted || s.Next+1 == repeated {
 			return err
 		}
+		if err = s.awaitRepair(err); err != nil && !errors.Is(err, errResealed) {
+			return err
+		}
+		repeated = s.Next + 1
 	}
+}
+
+// awaitRepair is Host.awaitRepair for the readers that may wait. Views and Kafka fetches share their goroutines, and retry by themselves.
+func (s *scan) awaitRepair(err error) error {
+	if s.view != 0 || s.wake != nil {
+		return err
+	}
+	return s.h.awaitRepair(cmp.Or(s.ctx, s.h.stopCtx), err)
 }
 
 // give hands out one batch, whose stored payload it receives.
@@ -142,6 +161,7 @@ func (s *scan) give(h *logformat.Header, payload []byte) error {
 	s.left -= int(h.PayloadLen)
 	s.batch.Kept = s.kept
 	more, err := s.fn(&s.batch)
+	s.aborted = err != nil
 	s.finished = !more || s.left <= 0 || s.to != 0 && s.Next >= s.to
 	return err
 }
@@ -157,6 +177,9 @@ func (s *scan) rebuild(h *logformat.Header) (err error) {
 			} else {
 				s.rebuilt, err = s.h.rebuildLatest(&head, b.CRC)
 			}
+			if err != nil && s.lazy {
+				return s.restored(&head, err)
+			}
 			return s.rebuilt.Payload(head.Base, b.CRC), err
 		}
 		if s.lazy {
@@ -166,6 +189,23 @@ func (s *scan) rebuild(h *logformat.Header) (err error) {
 		b.Rebuild = nil
 	}
 	return err
+}
+
+// restored returns the records of a batch that could not be rebuilt, if a repair has unsealed it. fn has the batch, so the scan cannot go back.
+func (s *scan) restored(head *logformat.Header, cause error) ([]byte, error) {
+	if err := s.awaitRepair(cause); err != nil && !errors.Is(err, errResealed) {
+		return nil, err
+	}
+	now := *head
+	payload, _ := logformat.ReadPayload(s.h.store, &now) // the next read reports an error
+	if payload == nil || now.Form == logformat.Sealed {
+		return nil, errResealed
+	}
+	var b logformat.Batch
+	if now.FillBatch(&b, payload); b.Kafka {
+		return recordbatch.AppendUncompressed(nil, b.Payload, nil)
+	}
+	return b.Raw(nil)
 }
 
 // memory hands out batches that are in memory. They were checked when they came, and haven't been on the disk since.
@@ -192,11 +232,13 @@ func (s *scan) disk(x replica.Extent, stop ids.Offset) (err error) {
 		return err
 	}
 	defer func() {
-		if cerr := it.Close(); err == nil {
-			err = cerr
-		}
-		if fault.KindOf(err) == fault.Corrupted && s.moved(x) {
+		_ = it.Close() // the loop has seen its error
+		switch {
+		case s.aborted || fault.KindOf(err) != fault.Corrupted:
+		case s.moved(x):
 			err = nil // the log was trimmed, dropped or moved away meanwhile
+		default:
+			err = s.h.damaged(s.h.slot(s.Partition), err)
 		}
 	}()
 	for ok := s.Seek(it); ; ok = it.Next() {
@@ -205,22 +247,16 @@ func (s *scan) disk(x replica.Extent, stop ids.Offset) (err error) {
 			return nil
 		}
 		if !ok {
-			if err := it.Error(); err != nil {
-				return s.h.damaged(s.h.slot(s.Partition), err)
-			}
-			return s.h.damaged(s.slotUnless(x), fault.New(fault.Corrupted,
-				"partition %d, stream %d: the batch at offset %d is missing", s.Partition, s.Stream, s.Next))
+			return cmp.Or(it.Error(), logformat.DamageAt(s.Stream, s.Next, logformat.ErrMissing))
 		}
 		head, payload, err := s.Decode(it)
-		if err != nil {
-			return s.h.damaged(s.slotUnless(x), err)
-		}
-		if head.Base > s.Next && s.moved(x) {
-			return nil // an eviction came first: the batches before this one are in the archive
-		}
-		if head.Base > s.Next && s.Next != x.Start {
-			return s.h.damaged(s.slotUnless(x), fault.New(fault.Corrupted,
-				"partition %d, stream %d: the batches from offset %d to %d are missing", s.Partition, s.Stream, s.Next, head.Base))
+		if err != nil || head.Base > s.Next || head.End() <= s.Next {
+			if s.moved(x) {
+				return nil // if an eviction came first, the batches before this one are in the archive
+			}
+			if err := s.unexpected(x, err); err != nil || s.finished {
+				return err
+			}
 		}
 		if err := s.give(&head, payload); err == errResealed && s.Next < head.End() {
 			return nil // the caller looks at the log again
@@ -242,21 +278,18 @@ func (s *scan) moved(x replica.Extent) bool {
 	return now.Local > x.Local || now.End < x.End
 }
 
-// slotUnless returns the replica that is to blame for damage, or nil when the log changed meanwhile.
-func (s *scan) slotUnless(x replica.Extent) *hosted {
-	if s.moved(x) {
+// unexpected returns the error for the batch at s.Next, which is damaged, or missing if cause is nil. It returns nil if the read does not need the
+// batch, or the log begins after its start offset.
+func (s *scan) unexpected(x replica.Extent, cause error) error {
+	head, err := s.IndexedHeader(s.h.store)
+	switch {
+	case head.LSN != 0 && s.maxTick != 0 && head.Tick > s.maxTick:
+		s.finished = true
+		return nil
+	case head.LSN == 0 && err == nil && cause == nil && s.Next == x.Start:
 		return nil
 	}
-	return s.h.slot(s.Partition)
-}
-
-// damaged stops a replica when err says that its copy is damaged, and returns err.
-func (h *Host) damaged(hd *hosted, err error) error {
-	if hd != nil && fault.KindOf(err) == fault.Corrupted && fault.ReasonOf(err) != tiering.ReasonArchiveDamaged {
-		h.log.Error("a replica is corrupt; it is unavailable until it has been copied again", "partition", hd.r.ID(), "error", err)
-		h.do(hd, func(r *replica.Replica) { r.Fail(err) })
-	}
-	return err
+	return logformat.DamageAt(s.Stream, s.Next, cmp.Or[error](cause, logformat.ErrMissing))
 }
 
 // End returns the extent of a stream's log; zero when the partition has nothing of it. Errors as Read, but not Corrupted

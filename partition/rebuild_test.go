@@ -66,7 +66,7 @@ func copyLog(from, to *storage.Store, st *internalv1.ClusterState, p ids.Partiti
 		}
 	}
 	for lsn := old.Index().First; lsn <= old.Index().Last; {
-		entries, last, _, err := h.readIndex(p, lsn, old.Index().Last, 1000)
+		entries, last, _, err := h.readIndex(h.newHosted(p), lsn, old.Index().Last, 1000)
 		if err != nil {
 			return err
 		}
@@ -186,7 +186,7 @@ func TestRebuildRefuses(t *testing.T) {
 	}
 	defer store.Close()
 	h := &Host{store: store}
-	entries, _, _, err := h.readIndex(0, 1, 3, 1<<20)
+	entries, _, _, err := h.readIndex(h.newHosted(0), 1, 3, 1<<20)
 	if err != nil || len(entries) != 3 {
 		t.Fatal(len(entries), err)
 	}

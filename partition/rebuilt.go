@@ -23,7 +23,7 @@ const (
 	maxRebuiltRanges = 128
 )
 
-// errResealed means that a sealed batch was removed or restored after its stub was read.
+// errResealed means that a sealed batch was removed or restored after its stub was read, or a damaged one was repaired.
 var errResealed = fault.New(fault.Unavailable, "the log has changed while it was read; retry")
 
 // rebuiltCache keeps recently rebuilt batches, because consumers, replica copies and transactions read few batches in each call.
@@ -112,11 +112,14 @@ func (h *Host) rebuildFrom(head *logformat.Header, checksum uint32, withFile fun
 	defer func() { <-h.rebuilt.turns }()
 	err = withFile(func(file io.ReaderAt, size int64) (err error) {
 		r, err = sealing.Rebuild(file, size, head.Base, ids.Offset(math.MaxInt64), rebuildBytes)
+		if fault.KindOf(err) == fault.Corrupted { // the damage may concern only later batches
+			r, err = sealing.Rebuild(file, size, head.Base, head.End(), 1)
+		}
 		return err
 	})
 	switch {
 	case err != nil:
-		return nil, fault.Wrap(fault.KindOf(err), err, "partition %d, stream %d, offset %d", head.Partition, head.Stream, head.Base)
+		return nil, logformat.DamageAt(head.Stream, head.Base, err)
 	case r.Payload(head.Base, checksum) == nil:
 		return nil, logformat.MissingColumnFile(head)
 	}
@@ -124,7 +127,7 @@ func (h *Host) rebuildFrom(head *logformat.Header, checksum uint32, withFile fun
 	return r, nil
 }
 
-// rebuildLatest is rebuildIn for a stub that was read at an earlier moment. It stops the replica if the file is damaged. Errors: also errResealed.
+// rebuildLatest is rebuildIn for a stub that was read at an earlier moment. It starts a repair if the file is damaged. Errors: also errResealed.
 func (h *Host) rebuildLatest(head *logformat.Header, checksum uint32) (*sealing.Rebuilt, error) {
 	if r := h.rebuilt.get(head, checksum); r != nil {
 		return r, nil

@@ -4,6 +4,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/partition/logformat"
+	"github.com/millrace/millrace/partition/replica"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/storage"
 )
@@ -26,14 +27,13 @@ func (h *Host) recover() (err error) {
 			return fault.New(fault.Corrupted, "the log store has unexpected key %x among its partitions", it.Key())
 		}
 		hd := h.newHosted(p)
-		if err := hd.r.Load(it); err != nil {
+		if err := load(hd.r, h.store); err != nil {
 			if fault.KindOf(err) != fault.Corrupted {
 				return err
 			}
-			// The node goes on without it: once the coordinator has taken it out of the in-sync set it copies anew.
-			h.log.Error("a replica is corrupt", "partition", p, "error", err)
+			term := hd.r.Term()
 			hd = h.newHosted(p)
-			hd.r.InitFailed(err)
+			hd.r.InitFailed(term, err) // its first event reports the damage
 		}
 		h.resize(int(p) + 1)
 		h.setSlot(p, hd)
@@ -41,6 +41,16 @@ func (h *Host) recover() (err error) {
 		ok = it.SeekGE(next)
 	}
 	return it.Error()
+}
+
+// load loads a replica, even if some of its batches are damaged.
+func load(r *replica.Replica, from storage.Reader) error {
+	it, err := from.Iter(storage.PartitionRange(r.ID()))
+	if err != nil {
+		return err
+	}
+	defer it.Close()
+	return r.Load(&logformat.HeaderIter{Iter: it, Reader: from})
 }
 
 // producers hands the stored records of a partition's producers to fn; rec is valid during fn.
@@ -67,9 +77,9 @@ func (h *Host) producers(p ids.PartitionID, fn func(k logformat.ProducerKey, rec
 }
 
 // readIndex reads entries for a learner: from `from` up to `through`, and about budget bytes. It returns the last one's LSN and
-// the position after it.
-func (h *Host) readIndex(p ids.PartitionID, from, through logformat.LSN, budget int) (out []*internalv1.LogEntry, last logformat.LSN, pos uint64, err error) {
-	snapshot := h.store.Snapshot()
+// the position after it. It stops before a damaged batch, and fails only if that is the first.
+func (h *Host) readIndex(hd *hosted, from, through logformat.LSN, budget int) (out []*internalv1.LogEntry, last logformat.LSN, pos uint64, err error) {
+	p, snapshot := hd.ID(), h.store.Snapshot()
 	defer snapshot.Close()
 	it, err := snapshot.Iter(logformat.IndexKey(p, from), logformat.IndexKey(p, through+1))
 	if err != nil {
@@ -86,8 +96,12 @@ func (h *Host) readIndex(p ids.PartitionID, from, through logformat.LSN, budget 
 		if head, _, err = logformat.DecodeIndex(it.Value()); err != nil {
 			return nil, 0, 0, err
 		}
-		e, err := h.exportEntry(snapshot, &head)
-		if err != nil {
+		e, err := h.exportEntry(hd, snapshot, &head)
+		switch {
+		case err == nil, fault.KindOf(err) == fault.Corrupted && !hd.stores(&head):
+		case len(out) > 0:
+			return out, last, pos, nil
+		default:
 			return nil, 0, 0, err
 		}
 		e.Skipped, from = uint64(head.LSN-from), head.LSN+1
@@ -99,8 +113,11 @@ func (h *Host) readIndex(p ids.PartitionID, from, through logformat.LSN, budget 
 }
 
 // exportEntry returns the batch of an index entry as replica copies and backups have it, which is never sealed. It may update the header.
-func (h *Host) exportEntry(snapshot *storage.Snapshot, head *logformat.Header) (*internalv1.LogEntry, error) {
+func (h *Host) exportEntry(hd *hosted, snapshot *storage.Snapshot, head *logformat.Header) (*internalv1.LogEntry, error) {
 	payload, err := logformat.ReadPayload(snapshot, head)
+	if payload == nil && err == nil && hd.stores(head) { // the receiver of a removed batch would also remove all earlier ones
+		err = logformat.DamageAt(head.Stream, head.Base, logformat.ErrMissing)
+	}
 	if payload != nil && head.Form == logformat.Sealed {
 		payload, err = h.unseal(snapshot, head, payload)
 	}

@@ -3,7 +3,6 @@ package partition
 import (
 	"cmp"
 	"context"
-	"io"
 	"slices"
 
 	"github.com/millrace/millrace/internal/fault"
@@ -48,13 +47,25 @@ type NewFile struct {
 // Replace stores a file, deletes those that end in its range, seals the batches that it can rebuild, and waits for the disk.
 // Errors: replica.ErrLogChanged if the log has changed in the meantime; as Read; those of a full disk.
 func (c *ColumnFiles) Replace(ctx context.Context, f *NewFile) error {
-	return c.hd.FailIfCorrupt(c.reseal(ctx, f.From, max(f.End, f.Replaces), f))
+	return c.hd.ReportDamage(c.reseal(ctx, f.From, max(f.End, f.Replaces), f))
 }
 
-// Discard restores the batches of the local file that ends at an offset, deletes the file, and waits for the disk. If the file is too
-// damaged for that, it stops the replica. Errors: as Replace.
+// Discard restores the batches of the local file that ends at an offset, deletes the file, and waits for the disk. Errors: as Replace.
 func (c *ColumnFiles) Discard(ctx context.Context, end ids.Offset) error {
-	return c.hd.FailIfCorrupt(c.reseal(ctx, end-1, end, &NewFile{}))
+	return c.hd.ReportDamage(c.reseal(ctx, end-1, end, &NewFile{}))
+}
+
+// Repair reports that the local file that ends at an offset is damaged, and waits briefly. It returns nil if the batches have been restored and
+// the file deleted. Errors: ReasonDamaged; those of the store.
+func (c *ColumnFiles) Repair(ctx context.Context, end ids.Offset, cause error) error {
+	if stored, err := c.Next(end-1, nil); stored != end { // another reader came first
+		return err
+	}
+	f, err := c.h.foundInFile(c.hd, c.h.store, c.stream, end-1, cause)
+	if err != nil {
+		return err
+	}
+	return c.h.awaitRepair(ctx, c.h.errorOf(f))
 }
 
 // reseal deletes the files that end above `from` and at most at `to`, and stores f unless it is empty.
@@ -144,7 +155,7 @@ type candidate struct {
 func (s *sealWrite) prepare(from, to ids.Offset) error {
 	p, first := s.hd.r.ID(), from
 	for after := from; after < to; {
-		end, err := logformat.NextColumnFile(s.snapshot, p, s.stream, after, func(io.ReaderAt, int64) error { return nil })
+		end, err := logformat.NextColumnFile(s.snapshot, p, s.stream, after, nil)
 		if err == nil && end != 0 && after == from { // its sealed batches may begin below `from`
 			first, err = logformat.LastColumnFile(s.snapshot, p, s.stream, from)
 		}

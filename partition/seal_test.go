@@ -246,23 +246,6 @@ func TestSealedBatchesAreCopiedAndBackedUp(t *testing.T) {
 	restored.startAll().nodes["n1"].expectContents(want)
 }
 
-func TestDamagedColumnFileIsCopiedAgain(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t, 3, 1, func(cfg *Config) { cfg.CacheBytes = 0 })
-	upgraded(c)
-	want := c.startAll().fillForSealing(20)
-	for _, id := range c.order {
-		c.nodes[id].sealAll(40, 10)
-	}
-	n := c.nodes["n2"]
-	damageStored(t, n, storage.ColumnFileKey(0, 1, 20))
-	if got, err := contents(n.host, false); fault.KindOf(err) != fault.Corrupted || !slices.Equal(got, want[:len(got)]) {
-		t.Fatalf("read %d batches: %v", len(got), err)
-	}
-	eventually(t, "n2 is copied again", func() bool { _, err := contents(n.host, false); return err == nil })
-	n.expectContents(want)
-}
-
 func TestCompactionRestoresSealedBatches(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, 1, func(cfg *Config) { patient(cfg); cfg.CacheBytes, cfg.RetentionInterval = 0, 5*time.Millisecond })

@@ -74,7 +74,7 @@ func (t tieringHost) PeerDiskNearlyFull() bool { return t.h.links.short.Load() >
 func (t tieringHost) DescribeSegment(ctx context.Context, hd replica.Handle, l *replica.LogState, end ids.Offset, d *internalv1.Segment) (err error) {
 	base := ids.Offset(d.Blocks[0].Base)
 	if err := t.h.describeTransactions(l, base, end, d); err != nil {
-		return hd.FailIfCorrupt(err)
+		return hd.ReportDamage(err)
 	}
 	d.Summaries, err = t.h.segmentSummaries(ctx, l, base, end)
 	return err

@@ -19,7 +19,6 @@ import (
 	"github.com/millrace/millrace/partition"
 	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/partition/replica"
-	"github.com/millrace/millrace/partition/tiering"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
@@ -263,7 +262,7 @@ func (d *Counter) scan(ctx context.Context, c *ranges, p ids.PartitionID, def *m
 		c.next = min(b.BaseOffset+ids.Offset(b.Count), to)
 		return c.next < to && ctx.Err() == nil, nil
 	})
-	if tiering.IsArchiveError(err) {
+	if partition.IsRangeError(err) {
 		return nil // the records remain uncounted
 	}
 	return err

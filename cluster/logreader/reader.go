@@ -18,7 +18,6 @@ import (
 	"github.com/millrace/millrace/internal/resource"
 	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/partition"
-	"github.com/millrace/millrace/partition/tiering"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record/formats"
@@ -226,7 +225,7 @@ func (r *partitionRead) run(ctx context.Context, req logRequest) error {
 	}
 	for {
 		err := r.reader.records(ctx, req.RecordsRequest, r.turn, take)
-		if err == nil || !fault.Retryable(err) || ctx.Err() != nil || tiering.IsArchiveError(err) && !req.Follow {
+		if err == nil || !fault.Retryable(err) || ctx.Err() != nil || partition.IsRangeError(err) && !req.Follow {
 			return err
 		}
 		if err := retry.Pause(ctx, retry.Soon); err != nil {

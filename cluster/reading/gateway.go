@@ -20,7 +20,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/resource"
 	"github.com/millrace/millrace/internal/retry"
-	"github.com/millrace/millrace/partition/tiering"
+	"github.com/millrace/millrace/partition"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/record"
@@ -362,7 +362,7 @@ func (gw Gateway) firstTry(ctx context.Context, l *Layout, once func(context.Con
 // Elsewhere tells whether an error says that another node may have the answer, or the same one a moment later.
 func Elsewhere(err error) bool {
 	kind := fault.KindOf(err)
-	return err != nil && (kind == fault.NotPrimary || kind == fault.Unavailable) && !tiering.IsArchiveError(err) // all nodes share the archive
+	return err != nil && (kind == fault.NotPrimary || kind == fault.Unavailable) && !partition.IsRangeError(err)
 }
 
 // queryOnce runs all stages but the last in the partitions, each a scan, all at one tick; the last one here, or spread over all nodes.

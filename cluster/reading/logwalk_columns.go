@@ -10,7 +10,6 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/partition/tiering"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 )
 
 // useColumnFiles makes the walk read column files where the log has them. cfg needs only the fields that describe the stage. It must be
@@ -63,7 +62,7 @@ type loadedFile struct {
 	outcome  columnscan.Outcome
 }
 
-// loadFile loads the first file that overlaps a range. It discards a damaged file, which the sealer then builds again.
+// loadFile loads the first file that overlaps a range. It skips a damaged file.
 func (w *logWalk) loadFile(ctx context.Context, from, to ids.Offset) (f loadedFile, err error) {
 	end, err := w.files.Find(ctx, from, to, func(file io.ReaderAt, size int64) error {
 		if w.scanner == nil {
@@ -85,21 +84,13 @@ func (w *logWalk) loadFile(ctx context.Context, from, to ids.Offset) (f loadedFi
 	switch {
 	case fault.ReasonOf(err) == tiering.ReasonArchiveDamaged:
 	case end != 0 && fault.KindOf(err) == fault.Corrupted:
-		w.n.reportDamage(w.def, w.p, end, err)
-		if err := w.files.Discard(ctx, end); fault.KindOf(err) == fault.Corrupted {
-			return f, err
-		}
-		w.n.damagedFiles.Add(1)
+		_ = w.files.Repair(ctx, end, err) // the batches are read instead, and only those that stay damaged fail
 	case err != nil || f.from < f.to:
 		return f, err
 	case end == 0:
 		end = to
 	}
 	return loadedFile{from: min(end, to), to: min(end, to)}, nil
-}
-
-func (n *reading) reportDamage(def *millracev1.Stream, p ids.PartitionID, end ids.Offset, err error) {
-	n.log.Warn("a column file is damaged, and will be built again or copied from another replica", "stream", def.Name, "partition", p, "end_offset", end, "error", err)
 }
 
 func (w *logWalk) emitFile(f loadedFile) error {

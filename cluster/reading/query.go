@@ -19,7 +19,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/resource"
 	"github.com/millrace/millrace/internal/retry"
-	"github.com/millrace/millrace/partition/tiering"
+	"github.com/millrace/millrace/partition"
 	"github.com/millrace/millrace/plan"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/record"
@@ -423,7 +423,7 @@ func readsAll(s *plan.Scan) bool {
 // partition whole: that one takes over.
 func (pr Partitions) Spared(p ids.PartitionID, err error) error {
 	parts := pr.n.catalog().State.Partitions
-	if fault.KindOf(err) != fault.Corrupted || tiering.IsArchiveError(err) || int(p) >= len(parts) {
+	if fault.KindOf(err) != fault.Corrupted || partition.IsRangeError(err) || int(p) >= len(parts) {
 		return err
 	}
 	for _, id := range parts[p].InSync {

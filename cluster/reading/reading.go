@@ -82,7 +82,6 @@ type reading struct {
 	whileServing func(context.Context) (context.Context, context.CancelFunc)
 	guarded      func(func() error) func() error
 
-	damagedFiles    atomic.Int64 // counts the column files that queries have deleted
 	followerCursors atomic.Int64 // see maxFollowerCursors
 
 	copies   columnCopies

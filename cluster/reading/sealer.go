@@ -23,10 +23,9 @@ const filesPerTurn = 8
 // sealer builds the column files of this node's replicas. Queries decode the batches that it has not reached, so it can yield to
 // appends without a bound on its lag.
 type sealer struct {
-	n       *reading
-	pace    *pacer
-	done    map[logID]sealedTo
-	damaged int64 // reading.damagedFiles when done was last valid
+	n    *reading
+	pace *pacer
+	done map[logID]sealedTo
 }
 
 // sealedTo is how far a log has been sealed.
@@ -40,9 +39,6 @@ type sealedTo struct {
 // pass gives each log a turn, and reports whether one has more to seal.
 func (s *sealer) pass(ctx context.Context) (more bool) {
 	before := s.done
-	if damaged := s.n.damagedFiles.Load(); damaged != s.damaged {
-		before, s.damaged = nil, damaged
-	}
 	s.done = make(map[logID]sealedTo, len(before))
 	for log, def := range s.n.userLogs(ctx, false) {
 		end, err := s.n.host.End(log.p, catalogcache.RecordsOf(def))
@@ -110,7 +106,7 @@ func (l *logSealer) run(ctx context.Context) (more bool, err error) {
 		if built == filesPerTurn {
 			return true, nil
 		}
-		to, replaced, err := l.nextGap()
+		to, replaced, err := l.nextGap(ctx)
 		switch {
 		case err != nil:
 			return false, err
@@ -131,7 +127,7 @@ func (l *logSealer) run(ctx context.Context) (more bool, err error) {
 
 // nextGap passes the file at l.full if it is complete and usable, and then returns the new l.full. Otherwise it returns the offset up to which a new
 // file may reach, and the end of the file that it replaces, or 0.
-func (l *logSealer) nextGap() (to, replaced ids.Offset, err error) {
+func (l *logSealer) nextGap(ctx context.Context) (to, replaced ids.Offset, err error) {
 	var r columnscan.Range
 	var usable bool
 	end, err := l.files.Next(l.full, func(file io.ReaderAt, size int64) (err error) {
@@ -140,8 +136,9 @@ func (l *logSealer) nextGap() (to, replaced ids.Offset, err error) {
 	})
 	switch {
 	case end != 0 && fault.KindOf(err) == fault.Corrupted:
-		l.n.reportDamage(l.def, l.p, end, err)
-		l.end = l.full
+		_ = l.files.Repair(ctx, end, err) // a repair changes the log's version, after which the sealer starts over
+		l.full, l.end = end, max(l.end, end)
+		return end, 0, nil
 	case err != nil:
 		return 0, 0, err
 	case end == 0 || !usable:

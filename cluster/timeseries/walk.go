@@ -106,9 +106,8 @@ func (w *walk) visitFile(ctx context.Context, limit ids.Offset) (to ids.Offset, 
 		return w.visit(f, w.query)
 	})
 	if end != 0 && fault.KindOf(err) == fault.Corrupted && !tiering.IsArchiveError(err) {
-		// This restores the batches, or else stops the replica. The query then starts over, because it has a part of the file.
-		w.Log.Warn("a series file is damaged", "stream", w.def.Name, "partition", w.p, "end_offset", end, "error", err)
-		err = fault.Wrap(fault.Unavailable, cmp.Or(w.files.Discard(ctx, end), err), "partition %d", w.p)
+		// After a repair the query starts over, because it has a part of the file.
+		err = cmp.Or[error](w.files.Repair(ctx, end, err), fault.Wrap(fault.Unavailable, err, "partition %d", w.p))
 	}
 	if visited {
 		return end, true, err

@@ -183,7 +183,7 @@ func (c *Compactor) trimCompacted(hd replica.Handle, l *compacted, state *tableP
 		at, err := logformat.Search(c.store, hd.ID(), l.Stream, l.Local, l.Committed, func(b *logformat.Header) bool { return b.End() > state.trimTo })
 		if err != nil {
 			if fault.KindOf(err) == fault.Corrupted {
-				return hd.FailIfCorrupt(err)
+				return hd.ReportDamage(err)
 			}
 			return err
 		}

@@ -141,7 +141,7 @@ func (c *Compactor) cleanable(hd replica.Handle, s ids.StreamID, st *replica.Log
 		return active && b.TimeMicros > now-set.maxLag || b.TimeMicros > now-set.lag || b.End() > st.Stable
 	})
 	if err != nil {
-		return false, hd.FailIfCorrupt(err)
+		return false, hd.ReportDamage(err)
 	}
 	want := replica.Cleaning{To: max(state.To, at.Base), Tombstones: state.Tombstones}
 	n := 0
@@ -156,11 +156,11 @@ func (c *Compactor) cleanable(hd replica.Handle, s ids.StreamID, st *replica.Log
 	if want.To > state.To {
 		from, err := logformat.Search(c.store, hd.ID(), s, st.Local, st.Committed, func(b *logformat.Header) bool { return b.End() > state.To })
 		if err != nil {
-			return false, hd.FailIfCorrupt(err)
+			return false, hd.ReportDamage(err)
 		}
 		recent, err := logformat.Search(c.store, hd.ID(), s, st.Local, st.Committed, func(b *logformat.Header) bool { return b.TimeMicros > now-set.maxLag })
 		if err != nil {
-			return false, hd.FailIfCorrupt(err)
+			return false, hd.ReportDamage(err)
 		}
 		overdue := recent.Base > from.Base
 		if dirty, all := at.Bytes-from.Bytes, at.Bytes-st.LocalBytes; !overdue && float64(dirty) < set.ratio*float64(all) {

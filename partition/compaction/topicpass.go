@@ -50,7 +50,7 @@ func (c *cleaner) run(ctx context.Context) error {
 		return t.Stable < c.To
 	})
 	if err != nil {
-		return c.hd.FailIfCorrupt(err)
+		return c.hd.ReportDamage(err)
 	}
 	if err := c.findLast(ctx); err != nil {
 		return err
@@ -204,7 +204,7 @@ func (c *cleaner) rewrite(b *logformat.Batch, body []byte) error {
 		err = cerr
 	}
 	if err != nil {
-		return c.hd.FailIfCorrupt(err)
+		return c.hd.ReportDamage(logformat.DamageAt(c.s, b.BaseOffset, err))
 	}
 	c.compactor.counts.compactedBytes.Add(int64(head.PayloadLen) - int64(len(body)))
 	head.Flags, head.Form = head.Flags|logformat.FlagCompacted, logformat.Original

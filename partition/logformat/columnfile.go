@@ -29,11 +29,14 @@ func ColumnFileBytes(r storage.Reader, p ids.PartitionID, stream ids.StreamID) (
 			replaced += int64(binary.LittleEndian.Uint64(head[1:]))
 		}
 	}
-	return files, replaced, it.Close()
+	if err = it.Close(); fault.KindOf(err) == fault.Corrupted {
+		err = nil // an estimate must not fail for a damaged file, which its readers report
+	}
+	return files, replaced, err
 }
 
 // NextColumnFile calls fn with the first column file of a stream whose range ends above an offset, and returns that end and fn's error. It
-// returns 0 if there is no such file. The file is valid only during the call.
+// returns 0 if there is no such file. The file is valid only during the call. If fn is nil, the file is not read.
 func NextColumnFile(r storage.Reader, p ids.PartitionID, stream ids.StreamID, after ids.Offset, fn func(file io.ReaderAt, size int64) error) (end ids.Offset, err error) {
 	it, err := r.Iter(storage.ColumnFileKey(p, stream, after+1), storage.ColumnFileKey(p, stream+1, 0))
 	if err != nil {
@@ -44,11 +47,17 @@ func NextColumnFile(r storage.Reader, p ids.PartitionID, stream ids.StreamID, af
 		return 0, it.Error()
 	}
 	_, end, _ = storage.ParseColumnFileKey(it.Key())
-	file, size, err := it.Section(fileHeadLen)
-	if err != nil {
-		return end, err
+	if fn == nil {
+		return end, nil
 	}
-	return end, fn(file, size)
+	file, size, err := it.Section(fileHeadLen)
+	if err == nil {
+		err = fn(file, size)
+	}
+	if fault.KindOf(err) == fault.Corrupted {
+		err = &Damage{error: err, Stream: stream, Offset: end - 1, File: true}
+	}
+	return end, err
 }
 
 // LastColumnFile returns the highest end of a stream's column files that is at most an offset, or 0.
@@ -65,5 +74,5 @@ func LastColumnFile(r storage.Reader, p ids.PartitionID, stream ids.StreamID, at
 
 // MissingColumnFile returns the error for a sealed batch whose records are in no file.
 func MissingColumnFile(h *Header) error {
-	return fault.New(fault.Corrupted, "partition %d, stream %d: no column file has the batch at offset %d", h.Partition, h.Stream, h.Base)
+	return DamageAt(h.Stream, h.Base, fault.New(fault.Corrupted, "no column file has the batch at offset %d", h.Base))
 }

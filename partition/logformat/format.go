@@ -21,6 +21,7 @@ import (
 //	ended    ReplicaKey(p, "x" stream:8 BE offset:8 BE)    EndedTransaction, by its marker's offset
 //	epoch    EpochKey(p, epoch)                the terms of an epoch: { boot:8 first LSN:8 }*
 //	state    ReplicaKey(p, "state")            HardState
+//	failure  ReplicaKey(p, "f")                Failure:1, while HardState.Failed is set
 //	stream   ReplicaKey(p, "s" stream:8 BE)    StreamState
 //	trimmed  ReplicaKey(p, "t" stream:8 BE)    TrimState
 //	garbage  ReplicaKey(p, "g")                see ../replica/garbage.go
@@ -45,6 +46,7 @@ const (
 	keyTrimmed   = "t"
 	KeyOpen      = "o" // the prefix of OpenKey
 	KeyEnded     = "x" // the prefix of EndedKey
+	keyFailure   = "f"
 	keyGarbage   = "g"
 	KeyPin       = "p" // the prefix of PinKey
 	keySummary   = "z"
@@ -93,7 +95,7 @@ type HardState struct {
 	BaseBytes uint64
 	First     LSN       // of the index: below it retention has removed everything
 	Commit    LSN       // as known when this state was written
-	Failed    bool      // the replica is corrupt
+	Failed    bool      // the replica must leave the in-sync set; see Failure
 	Held      bool      // the replica has committed batches that its primary lacks
 	Forced    ids.Epoch // the epoch of the last forced recovery that this log is known to follow
 	// Members are the replicas of the last configuration that have been in sync at some time since they were assigned.
@@ -101,6 +103,19 @@ type HardState struct {
 	// Joining are the learners that this primary has proposed for the in-sync set. One of them may have become primary without this node's knowledge,
 	// so nothing commits without them until the next epoch.
 	Joining []ids.NodeID
+}
+
+// Failure is the reason for HardState.Failed. Releases up to 0.4.0 store none, and set the flag for any damaged batch.
+type Failure byte
+
+const (
+	LacksTail Failure = iota + 1 // the log is consistent, but ends before a committed entry
+	HasHoles                     // the store has lost writes, so the log may be inconsistent
+)
+
+// PutFailure returns the mutation that stores a Failure.
+func PutFailure(p ids.PartitionID, f Failure) Mutation {
+	return Mutation{Key: FailureKey(p), Value: []byte{Version, byte(f)}}
 }
 
 // Flags of a HardState on disk. Versions that know only the first refuse a state that has others.

@@ -11,6 +11,9 @@ import (
 // StateKey is the key of a partition's HardState.
 func StateKey(p ids.PartitionID) []byte { return storage.ReplicaKey(p, keyState) }
 
+// FailureKey is the key of a partition's Failure.
+func FailureKey(p ids.PartitionID) []byte { return storage.ReplicaKey(p, keyFailure) }
+
 // ProducerStoreKey is the key of a producer's ProducerRecord.
 func ProducerStoreKey(p ids.PartitionID, k ProducerKey) []byte {
 	return storage.ProducerKey(p, k.Stream, k.ID)

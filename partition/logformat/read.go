@@ -51,29 +51,30 @@ func (s *Cursor) Seek(it *storage.Iter) bool {
 
 // Decode returns the batch at the iterator, after verifying its position and checksums. The payload is valid until the iterator moves.
 func (s *Cursor) Decode(it *storage.Iter) (h Header, payload []byte, err error) {
+	_, _, base, _ := storage.ParseLogKey(it.Key())
 	value := it.Value()
-	if h, err = s.decodeHeader(it, value); err != nil {
+	if h, err = s.decodeHeader(it, base, value); err != nil {
 		return h, nil, err
 	}
 	payload = value[HeaderLen:]
-	return h, payload, h.CheckPayload(payload)
+	return h, payload, DamageAt(s.Stream, h.Base, h.CheckPayload(payload))
 }
 
 // DecodeHeader is Decode without reading the payload.
-func (s *Cursor) DecodeHeader(it *storage.Iter) (Header, error) { return s.decodeHeader(it, it.Head()) }
+func (s *Cursor) DecodeHeader(it *storage.Iter) (Header, error) {
+	_, _, base, _ := storage.ParseLogKey(it.Key())
+	return s.decodeHeader(it, base, it.Head())
+}
 
 // decodeHeader decodes the header at the beginning of value, which was read from the iterator.
-func (s *Cursor) decodeHeader(it *storage.Iter, value []byte) (h Header, err error) {
-	if err := it.Error(); err != nil {
-		return h, err
+func (s *Cursor) decodeHeader(it *storage.Iter, base ids.Offset, value []byte) (h Header, err error) {
+	if err = it.Error(); err == nil {
+		err = h.Decode(value)
 	}
-	if err := h.Decode(value); err != nil {
-		return h, fault.Wrap(fault.Corrupted, err, "partition %d, stream %d, near offset %d", s.Partition, s.Stream, s.Next)
+	if err == nil && (h.Partition != s.Partition || h.Stream != s.Stream || h.Base != base) {
+		err = fault.New(fault.Corrupted, "the batch at offset %d has a header for another position", base)
 	}
-	if _, _, base, _ := storage.ParseLogKey(it.Key()); h.Partition != s.Partition || h.Stream != s.Stream || h.Base != base {
-		return h, fault.New(fault.Corrupted, "partition %d, stream %d: the batch at offset %d has a header for another position", s.Partition, s.Stream, base)
-	}
-	return h, nil
+	return h, DamageAt(s.Stream, base, err)
 }
 
 // Position is the position of a batch in a stream's log, or the log's end if LSN is 0.
@@ -103,7 +104,17 @@ func Search(r storage.Reader, p ids.PartitionID, stream ids.StreamID, start, end
 		if !s.Seek(it) {
 			return head, true, it.Error()
 		}
-		head, err = s.DecodeHeader(it)
+		if head, err = s.DecodeHeader(it); fault.KindOf(err) == fault.Corrupted || err == nil && head.End() <= o {
+			// Retention and reads of other ranges must get past a damaged batch.
+			if indexed, _ := s.IndexedHeader(r); indexed.LSN != 0 {
+				fresh, err := r.Iter(storage.LogKey(p, stream, 0), storage.LogKey(p, stream, end))
+				if err == nil {
+					_ = it.Close() // its error is the damage
+					it = fresh
+				}
+				return indexed, keep(&indexed), err
+			}
+		}
 		return head, err == nil && keep(&head), err
 	}
 	lo, hi, step := start, end, ids.Offset(1) // batches that begin below lo aren't kept; a kept one begins at hi, or hi is end
@@ -157,19 +168,16 @@ func ReadPayload(r storage.Reader, head *Header) ([]byte, error) {
 		return nil, nil
 	}
 	if err != nil {
-		return nil, err
+		return nil, DamageAt(head.Stream, head.Base, err)
 	}
 	defer closer.Close()
 	var found Header
-	err = found.Decode(v)
-	if head.Form = found.Form; found.Flags.Has(FlagCompacted) && found.LSN == head.LSN && found.Term == head.Term {
-		*head = found
+	if found.Decode(v) != nil || !found.SameBatch(*head) {
+		return nil, DamageAt(head.Stream, head.Base, errNotIndexed(head))
 	}
-	if err != nil || found != *head {
-		return nil, fault.New(fault.Corrupted, "partition %d: batch %d does not match its index entry", head.Partition, head.LSN)
-	}
+	*head = found
 	if err := head.CheckPayload(v[HeaderLen:]); err != nil {
-		return nil, err
+		return nil, DamageAt(head.Stream, head.Base, err)
 	}
 	return append([]byte(nil), v[HeaderLen:]...), nil
 }

@@ -294,12 +294,7 @@ func (r *Replica) mark(now time.Duration, x *ownTransaction) {
 	}
 }
 
-// markerPayload is a record, so that a marker is a batch as any other to who reads logs raw.
-var markerPayload = func() []byte {
-	var b formats.BatchBuilder
-	b.Add(nil, false, []byte("end"))
-	return slices.Clone(b.Payload())
-}()
+var markerPayload = logformat.MarkerPayload()
 
 // marker appends the end of a transaction to a log.
 func (r *Replica) marker(now time.Duration, s ids.StreamID, st *streamLog, t *transaction, commits bool) *entry {

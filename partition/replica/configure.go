@@ -94,7 +94,7 @@ func (r *Replica) MovedError() error {
 	return fault.New(fault.NotPrimary, "partition %d has moved to another node; retry", r.id).WithRetryAfter(10 * time.Millisecond)
 }
 
-// restart makes an empty learner of a replica whose copy is damaged, once the configuration says that it is one. A held one
+// restart makes a learner of a failed replica, once the configuration says that it is one. A held one
 // goes on only by an operator's choice.
 func (r *Replica) restart(cfg *internalv1.PartitionConfig) bool {
 	if ids.Epoch(cfg.Epoch) < r.Epoch() {
@@ -103,13 +103,16 @@ func (r *Replica) restart(cfg *internalv1.PartitionConfig) bool {
 	if r.hard.Held {
 		return r.unhold(cfg)
 	}
-	if slices.Contains(cfg.InSync, string(r.self)) {
-		r.cfg = cfg // Elapse asks to be taken out
+	if slices.Contains(cfg.InSync, string(r.self)) || r.comeback == awaitsReset {
+		r.cfg = cfg // Elapse asks to be taken out, and the driver calls AllowReset
 		return false
 	}
-	r.wipe(0, logformat.Term{}, 0)
-	r.hard.Failed, r.cause, r.role, r.cfg = false, nil, RoleNone, &internalv1.PartitionConfig{Id: uint32(r.id)}
-	r.write(r.stateMut())
+	r.hard.Failed = false
+	if r.comeback == mayReset {
+		r.wipe(0, logformat.Term{}, 0)
+	}
+	r.cause, r.role, r.cfg = nil, RoleNone, &internalv1.PartitionConfig{Id: uint32(r.id)}
+	r.write(r.stateMut(), logformat.Mutation{Key: logformat.FailureKey(r.id)})
 	return true
 }
 

@@ -28,6 +28,6 @@ type Handle interface {
 	View(fn func(*Replica))
 	// Update calls fn with the replica's lock held, and performs the effects. It does nothing if the replica has been removed.
 	Update(fn func(*Replica))
-	// FailIfCorrupt stops the replica if err reports that its local data is corrupt. It returns err.
-	FailIfCorrupt(err error) error
+	// ReportDamage starts a repair if err reports that local data is damaged. It returns err, or an error that names the damage.
+	ReportDamage(err error) error
 }

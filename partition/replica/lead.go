@@ -229,7 +229,7 @@ func (r *Replica) maybeCommit(now time.Duration) {
 func (r *Replica) Elapse(now time.Duration) {
 	if r.askOut() && (r.outAskedAt == 0 || now-r.outAskedAt >= outPause) {
 		r.outAskedAt = max(now, 1)
-		r.fx.Calls = append(r.fx.Calls, Call{CallRemove, r.Epoch(), r.self})
+		r.fx.Calls = append(r.fx.Calls, Call{CallRemove, max(r.Epoch(), ids.Epoch(r.cfg.Epoch)), r.self})
 	}
 	if r.role != RolePrimary {
 		return

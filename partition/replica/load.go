@@ -12,9 +12,10 @@ func (r *Replica) Init() {
 	r.wipe(0, logformat.Term{}, 0)
 }
 
-// InitFailed starts a new replica in RoleFailed, in place of one whose Load found corruption.
-func (r *Replica) InitFailed(err error) {
-	r.role, r.cause, r.hard.Failed = RoleFailed, err, true
+// InitFailed starts a new replica in RoleFailed, in place of one whose Load found corruption. It takes the term of that replica, so that an
+// old configuration cannot remove it.
+func (r *Replica) InitFailed(term logformat.Term, err error) {
+	r.role, r.cause, r.hard.Term = RoleFailed, err, term
 }
 
 // StoreIter is the part of storage.Iter that recovery and sweeps use.
@@ -40,8 +41,14 @@ func (r *Replica) Load(it StoreIter) error {
 		return fault.New(fault.Corrupted, "partition %d has no state on disk", r.id)
 	}
 	if r.hard.Failed {
-		r.role, r.cause = RoleFailed, r.corrupt("the replica was previously found to be corrupt")
-		return nil
+		// Without a reason, an earlier release has set the flag for a damaged batch, which is now repaired in place.
+		tail := logformat.PutFailure(r.id, logformat.LacksTail)
+		if r.hard.Failed = it.SeekGE(tail.Key) && string(it.Key()) == string(tail.Key); r.hard.Failed {
+			r.role, r.cause, r.comeback = RoleFailed, r.corrupt("the disk has lost acknowledged writes"), keepsLog
+			if string(it.Value()) != string(tail.Value) {
+				return r.cause
+			}
+		}
 	}
 	// The index says where the log ends and what is committed, by which the streams' ends are found.
 	if err := r.loadTerms(it); err != nil {

@@ -163,7 +163,7 @@ func (r *Replica) ReceiveReply(now time.Duration, from ids.NodeID, m *internalv1
 		}
 	case internalv1.LogReplyKind_LOG_REPLY_KIND_LOST:
 		if p.inSync && logformat.LSN(m.Hint) >= r.primary.start {
-			r.Fail(r.corrupt("this log ended at batch %d when the node started, but in-sync replica %s has committed batches up to %d: the disk has lost acknowledged data", r.primary.start-1, from, m.Hint))
+			r.lostWrites(r.corrupt("this log ended at batch %d when the node started, but in-sync replica %s has committed batches up to %d: the disk has lost acknowledged data", r.primary.start-1, from, m.Hint))
 		}
 	case internalv1.LogReplyKind_LOG_REPLY_KIND_FAILED:
 		if p.counts() {

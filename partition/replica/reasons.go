@@ -23,3 +23,6 @@ const ReasonOwnKey = "KEY_WRITTEN_IN_TRANSACTION"
 
 // ReasonInUse means that a view or an open transaction still needs the records.
 const ReasonInUse = "RECORDS_IN_USE"
+
+// ReasonDamaged means that stored records are damaged; see partition.ReasonDamaged.
+const ReasonDamaged = "RECORDS_DAMAGED"

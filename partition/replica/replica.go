@@ -28,6 +28,7 @@ type Replica struct {
 	leader  ids.NodeID // of a follower or learner: the primary of hard.term
 	cause   error      // RoleFailed: why
 
+	comeback   comeback      // RoleFailed, unless the replica is held
 	outAskedAt time.Duration // RoleFailed: when the coordinator was last asked to take it out
 
 	hard         logformat.HardState
@@ -444,20 +445,6 @@ func (r *Replica) truncateProducer(k logformat.ProducerKey, end logformat.LSN) [
 	}
 	r.producers.entries[k].op = r.op + 1 // not evicted before truncate has written it
 	return []logformat.Mutation{{Key: logformat.ProducerStoreKey(r.id, k), Value: rec.Append(nil)}}
-}
-
-// Fail stops a replica whose data is corrupt. It can return only as an empty learner.
-func (r *Replica) Fail(err error) {
-	if r.role == RoleFailed {
-		return
-	}
-	r.stepDown(fault.Wrap(fault.Unavailable, err, "partition %d: this replica is corrupt; retry", r.id))
-	r.role, r.cause = RoleFailed, err
-	r.hard.Failed = true
-	r.write(r.stateMut())
-	if r.leader != "" {
-		r.fx.Replies = append(r.fx.Replies, r.reply(internalv1.LogReplyKind_LOG_REPLY_KIND_FAILED))
-	}
 }
 
 // corrupt makes an error of kind Corrupted for this partition.

@@ -184,6 +184,10 @@ func (s *sim) script(d *datadriven.TestData) {
 			n.r.Fail(n.r.corrupt("a script says so"))
 			n.drain()
 		}
+	case "allow-reset":
+		for _, n := range on {
+			n.r.AllowReset(ids.Epoch(n.r.cfg.Epoch))
+		}
 	case "status":
 		for _, n := range on {
 			r := n.r

@@ -94,6 +94,25 @@ func Check(file []byte) (rebuiltBytes int, err error) {
 	return rebuiltBytes, cmp.Or(r.files[0].Verify(), r.files[2].Verify())
 }
 
+// Verify checks all checksums of a column file or a series file, with or without records. Errors: as Rebuild.
+func Verify(file io.ReaderAt, size int64) error {
+	if f, err := series.Open(file, size, nil); err != nil {
+		return err
+	} else if f != nil {
+		return f.Verify()
+	}
+	var part columnar.Reader
+	for at := int64(0); at < size; at += part.Size {
+		if err := part.Open(io.NewSectionReader(file, at, size-at), size-at); err != nil {
+			return err
+		}
+		if err := part.Verify(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // rebuilder is the memory in which a file is decoded.
 type rebuilder struct {
 	files   [3]columnar.Reader // rows, batches and records

@@ -119,7 +119,7 @@ func (a *archiver) finish(ctx context.Context, s *archiveState, err error) {
 		a.tier.counts.archiveErrors.Add(1)
 		s.err, s.failures = err, s.failures+1
 		s.retryAt = now + time.Duration(min(s.failures, maxArchivePause))*interval
-		if fault.KindOf(err) != fault.Corrupted && !isCold(err) { // damage concerns only one log
+		if fault.KindOf(err) != fault.Corrupted && !fault.HasReason(err, replica.ReasonDamaged) && !isCold(err) { // damage concerns only one log
 			a.failures++
 			a.retryAt = now + time.Duration(min(a.failures, maxArchivePause))*interval/4
 		}
@@ -237,13 +237,13 @@ func (a *archiver) planUpload(l *replicaLog, s *archiveState, hurry bool) (job *
 	if l.Stable < l.Committed { // an open transaction holds back the rest, and must not cause tiny segments
 		at, err := logformat.Search(t.store, l.Partition, l.Stream, from, l.Committed, func(b *logformat.Header) bool { return b.End() > l.Stable })
 		if err != nil || at.Bytes < first.StreamBytes+uint64(cfg.MinSegmentBytes) {
-			return nil, backlog, l.hd.FailIfCorrupt(err)
+			return nil, backlog, l.hd.ReportDamage(err)
 		}
 	}
 	to := l.Committed
 	if !hurry {
 		if to, err = a.uploadEnd(l, s, old, backlog); err != nil || to <= from {
-			return nil, backlog, l.hd.FailIfCorrupt(err)
+			return nil, backlog, l.hd.ReportDamage(err)
 		}
 	}
 	return &archiveJob{age: first.TimeMicros, run: func(ctx context.Context) error { return t.upload(ctx, l, to) }}, backlog, nil

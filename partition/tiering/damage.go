@@ -185,7 +185,7 @@ func (t *Tier) repairSegment(ctx context.Context, l *replicaLog, g *logformat.Se
 	err := t.storedBatches(snapshot, l, ids.Offset(g.Blocks[0].Base), g.End, func(head *logformat.Header, payload []byte) (_ bool, err error) {
 		if head.Form == logformat.Sealed && g.Blocks[g.BlockOf(head.Base)].FileSize == 0 { // it was sealed after the upload
 			if payload, err = t.host.Unseal(snapshot, head, payload); err != nil {
-				return false, l.hd.FailIfCorrupt(err)
+				return false, l.hd.ReportDamage(err)
 			}
 		}
 		return true, addBatch(snapshot, l, w, head, payload)

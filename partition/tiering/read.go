@@ -75,7 +75,7 @@ func (t *Tier) SegmentsFrom(p ids.PartitionID, stream ids.StreamID, o ids.Offset
 	if hd == nil {
 		return err
 	}
-	return hd.FailIfCorrupt(err)
+	return hd.ReportDamage(err)
 }
 
 // SearchBlocks returns the first block of the segments in [lo, hi) whose last batch satisfies keep, or a nil segment. It does not contact the archive.

@@ -97,7 +97,7 @@ func addBatch(snapshot *storage.Snapshot, l *replicaLog, w *logformat.SegmentWri
 		err = logformat.MissingColumnFile(head)
 	}
 	if err != nil {
-		return l.hd.FailIfCorrupt(err)
+		return l.hd.ReportDamage(err)
 	}
 	return cmp.Or(w.BeginFile(f), w.Add(head, payload))
 }
@@ -121,13 +121,13 @@ func (t *Tier) storedBatches(r storage.Reader, l *replicaLog, from, to ids.Offse
 			head, payload, err = s.Decode(it)
 		}
 		if err == nil && (!ok || head.Base > s.Next || head.End() <= s.Next) {
-			err = fault.New(fault.Corrupted, "partition %d, stream %d: the batch at offset %d is missing", l.Partition, l.Stream, s.Next)
+			err = logformat.DamageAt(l.Stream, s.Next, logformat.ErrMissing)
 		}
 		if err != nil {
 			if now, nerr := t.logOf(l.Partition, l.Stream); nerr != nil || now.Term != l.Term || now.Local > s.Next || now.Committed < to {
 				return replica.ErrUploadObsolete
 			}
-			return l.hd.FailIfCorrupt(err)
+			return l.hd.ReportDamage(err)
 		}
 		if more, err := fn(&head, payload); err != nil || !more {
 			return err
@@ -167,7 +167,7 @@ func (t *Tier) evictSegment(ctx context.Context, l *replicaLog, g *logformat.Seg
 func (t *Tier) evictThrough(l *replicaLog, g *logformat.Segment) error {
 	at, err := logformat.Search(t.store, l.Partition, l.Stream, l.Local, l.Committed, func(b *logformat.Header) bool { return b.End() > l.evictionEnd(g) })
 	if err != nil {
-		return l.hd.FailIfCorrupt(err)
+		return l.hd.ReportDamage(err)
 	}
 	err = replica.ErrUploadObsolete
 	l.hd.Update(func(r *replica.Replica) {

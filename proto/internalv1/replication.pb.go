@@ -1131,6 +1131,214 @@ func (x *LogPosition) GetCommit() uint64 {
 	return 0
 }
 
+type FetchBatchesRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	To            string                 `protobuf:"bytes,1,opt,name=to,proto3" json:"to,omitempty"` // the member ID of the receiver
+	Partition     uint32                 `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
+	Headers       [][]byte               `protobuf:"bytes,3,rep,name=headers,proto3" json:"headers,omitempty"` // of batches of one log, in order
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FetchBatchesRequest) Reset() {
+	*x = FetchBatchesRequest{}
+	mi := &file_millrace_internal_v1_replication_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FetchBatchesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FetchBatchesRequest) ProtoMessage() {}
+
+func (x *FetchBatchesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_replication_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FetchBatchesRequest.ProtoReflect.Descriptor instead.
+func (*FetchBatchesRequest) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_replication_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *FetchBatchesRequest) GetTo() string {
+	if x != nil {
+		return x.To
+	}
+	return ""
+}
+
+func (x *FetchBatchesRequest) GetPartition() uint32 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+func (x *FetchBatchesRequest) GetHeaders() [][]byte {
+	if x != nil {
+		return x.Headers
+	}
+	return nil
+}
+
+type FetchBatchesResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Batches       []*LogEntry            `protobuf:"bytes,1,rep,name=batches,proto3" json:"batches,omitempty"`                       // one for each header, never sealed; gone if the node has no good copy
+	HasErased     bool                   `protobuf:"varint,2,opt,name=has_erased,json=hasErased,proto3" json:"has_erased,omitempty"` // the replica has yet to be rewritten for an erasure
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FetchBatchesResponse) Reset() {
+	*x = FetchBatchesResponse{}
+	mi := &file_millrace_internal_v1_replication_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FetchBatchesResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FetchBatchesResponse) ProtoMessage() {}
+
+func (x *FetchBatchesResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_replication_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FetchBatchesResponse.ProtoReflect.Descriptor instead.
+func (*FetchBatchesResponse) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_replication_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *FetchBatchesResponse) GetBatches() []*LogEntry {
+	if x != nil {
+		return x.Batches
+	}
+	return nil
+}
+
+func (x *FetchBatchesResponse) GetHasErased() bool {
+	if x != nil {
+		return x.HasErased
+	}
+	return false
+}
+
+type VerifyPrimaryRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	To            string                 `protobuf:"bytes,1,opt,name=to,proto3" json:"to,omitempty"` // the member ID of the receiver
+	Partition     uint32                 `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
+	Epoch         uint64                 `protobuf:"varint,3,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *VerifyPrimaryRequest) Reset() {
+	*x = VerifyPrimaryRequest{}
+	mi := &file_millrace_internal_v1_replication_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *VerifyPrimaryRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*VerifyPrimaryRequest) ProtoMessage() {}
+
+func (x *VerifyPrimaryRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_replication_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use VerifyPrimaryRequest.ProtoReflect.Descriptor instead.
+func (*VerifyPrimaryRequest) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_replication_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *VerifyPrimaryRequest) GetTo() string {
+	if x != nil {
+		return x.To
+	}
+	return ""
+}
+
+func (x *VerifyPrimaryRequest) GetPartition() uint32 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+func (x *VerifyPrimaryRequest) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+type VerifyPrimaryResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *VerifyPrimaryResponse) Reset() {
+	*x = VerifyPrimaryResponse{}
+	mi := &file_millrace_internal_v1_replication_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *VerifyPrimaryResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*VerifyPrimaryResponse) ProtoMessage() {}
+
+func (x *VerifyPrimaryResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_replication_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use VerifyPrimaryResponse.ProtoReflect.Descriptor instead.
+func (*VerifyPrimaryResponse) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_replication_proto_rawDescGZIP(), []int{17}
+}
+
 var File_millrace_internal_v1_replication_proto protoreflect.FileDescriptor
 
 const file_millrace_internal_v1_replication_proto_rawDesc = "" +
@@ -1228,7 +1436,20 @@ const file_millrace_internal_v1_replication_proto_rawDesc = "" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12:\n" +
 	"\tlast_term\x18\x03 \x01(\v2\x1d.millrace.internal.v1.LogTermR\blastTerm\x12\x12\n" +
 	"\x04last\x18\x04 \x01(\x04R\x04last\x12\x16\n" +
-	"\x06commit\x18\x05 \x01(\x04R\x06commit*\xcb\x01\n" +
+	"\x06commit\x18\x05 \x01(\x04R\x06commit\"]\n" +
+	"\x13FetchBatchesRequest\x12\x0e\n" +
+	"\x02to\x18\x01 \x01(\tR\x02to\x12\x1c\n" +
+	"\tpartition\x18\x02 \x01(\rR\tpartition\x12\x18\n" +
+	"\aheaders\x18\x03 \x03(\fR\aheaders\"o\n" +
+	"\x14FetchBatchesResponse\x128\n" +
+	"\abatches\x18\x01 \x03(\v2\x1e.millrace.internal.v1.LogEntryR\abatches\x12\x1d\n" +
+	"\n" +
+	"has_erased\x18\x02 \x01(\bR\thasErased\"Z\n" +
+	"\x14VerifyPrimaryRequest\x12\x0e\n" +
+	"\x02to\x18\x01 \x01(\tR\x02to\x12\x1c\n" +
+	"\tpartition\x18\x02 \x01(\rR\tpartition\x12\x14\n" +
+	"\x05epoch\x18\x03 \x01(\x04R\x05epoch\"\x17\n" +
+	"\x15VerifyPrimaryResponse*\xcb\x01\n" +
 	"\fLogReplyKind\x12\x1e\n" +
 	"\x1aLOG_REPLY_KIND_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12LOG_REPLY_KIND_ACK\x10\x01\x12\x19\n" +
@@ -1236,10 +1457,12 @@ const file_millrace_internal_v1_replication_proto_rawDesc = "" +
 	"\x14LOG_REPLY_KIND_STALE\x10\x03\x12\x1a\n" +
 	"\x16LOG_REPLY_KIND_MISSING\x10\x04\x12\x19\n" +
 	"\x15LOG_REPLY_KIND_FAILED\x10\x05\x12\x17\n" +
-	"\x13LOG_REPLY_KIND_LOST\x10\x062\xc7\x01\n" +
+	"\x13LOG_REPLY_KIND_LOST\x10\x062\x98\x03\n" +
 	"\vReplication\x12`\n" +
 	"\tReplicate\x12&.millrace.internal.v1.ReplicateRequest\x1a'.millrace.internal.v1.ReplicateResponse(\x010\x01\x12V\n" +
-	"\aLogEnds\x12$.millrace.internal.v1.LogEndsRequest\x1a%.millrace.internal.v1.LogEndsResponseB/Z-github.com/millrace/millrace/proto/internalv1b\x06proto3"
+	"\aLogEnds\x12$.millrace.internal.v1.LogEndsRequest\x1a%.millrace.internal.v1.LogEndsResponse\x12e\n" +
+	"\fFetchBatches\x12).millrace.internal.v1.FetchBatchesRequest\x1a*.millrace.internal.v1.FetchBatchesResponse\x12h\n" +
+	"\rVerifyPrimary\x12*.millrace.internal.v1.VerifyPrimaryRequest\x1a+.millrace.internal.v1.VerifyPrimaryResponseB/Z-github.com/millrace/millrace/proto/internalv1b\x06proto3"
 
 var (
 	file_millrace_internal_v1_replication_proto_rawDescOnce sync.Once
@@ -1254,23 +1477,27 @@ func file_millrace_internal_v1_replication_proto_rawDescGZIP() []byte {
 }
 
 var file_millrace_internal_v1_replication_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_millrace_internal_v1_replication_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
+var file_millrace_internal_v1_replication_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
 var file_millrace_internal_v1_replication_proto_goTypes = []any{
-	(LogReplyKind)(0),         // 0: millrace.internal.v1.LogReplyKind
-	(*ReplicateRequest)(nil),  // 1: millrace.internal.v1.ReplicateRequest
-	(*ReplicateHello)(nil),    // 2: millrace.internal.v1.ReplicateHello
-	(*LogTerm)(nil),           // 3: millrace.internal.v1.LogTerm
-	(*LogAppend)(nil),         // 4: millrace.internal.v1.LogAppend
-	(*LogEntry)(nil),          // 5: millrace.internal.v1.LogEntry
-	(*StreamStart)(nil),       // 6: millrace.internal.v1.StreamStart
-	(*LogReset)(nil),          // 7: millrace.internal.v1.LogReset
-	(*LogResetStream)(nil),    // 8: millrace.internal.v1.LogResetStream
-	(*LogResetProducer)(nil),  // 9: millrace.internal.v1.LogResetProducer
-	(*ReplicateResponse)(nil), // 10: millrace.internal.v1.ReplicateResponse
-	(*LogReply)(nil),          // 11: millrace.internal.v1.LogReply
-	(*LogEndsRequest)(nil),    // 12: millrace.internal.v1.LogEndsRequest
-	(*LogEndsResponse)(nil),   // 13: millrace.internal.v1.LogEndsResponse
-	(*LogPosition)(nil),       // 14: millrace.internal.v1.LogPosition
+	(LogReplyKind)(0),             // 0: millrace.internal.v1.LogReplyKind
+	(*ReplicateRequest)(nil),      // 1: millrace.internal.v1.ReplicateRequest
+	(*ReplicateHello)(nil),        // 2: millrace.internal.v1.ReplicateHello
+	(*LogTerm)(nil),               // 3: millrace.internal.v1.LogTerm
+	(*LogAppend)(nil),             // 4: millrace.internal.v1.LogAppend
+	(*LogEntry)(nil),              // 5: millrace.internal.v1.LogEntry
+	(*StreamStart)(nil),           // 6: millrace.internal.v1.StreamStart
+	(*LogReset)(nil),              // 7: millrace.internal.v1.LogReset
+	(*LogResetStream)(nil),        // 8: millrace.internal.v1.LogResetStream
+	(*LogResetProducer)(nil),      // 9: millrace.internal.v1.LogResetProducer
+	(*ReplicateResponse)(nil),     // 10: millrace.internal.v1.ReplicateResponse
+	(*LogReply)(nil),              // 11: millrace.internal.v1.LogReply
+	(*LogEndsRequest)(nil),        // 12: millrace.internal.v1.LogEndsRequest
+	(*LogEndsResponse)(nil),       // 13: millrace.internal.v1.LogEndsResponse
+	(*LogPosition)(nil),           // 14: millrace.internal.v1.LogPosition
+	(*FetchBatchesRequest)(nil),   // 15: millrace.internal.v1.FetchBatchesRequest
+	(*FetchBatchesResponse)(nil),  // 16: millrace.internal.v1.FetchBatchesResponse
+	(*VerifyPrimaryRequest)(nil),  // 17: millrace.internal.v1.VerifyPrimaryRequest
+	(*VerifyPrimaryResponse)(nil), // 18: millrace.internal.v1.VerifyPrimaryResponse
 }
 var file_millrace_internal_v1_replication_proto_depIdxs = []int32{
 	2,  // 0: millrace.internal.v1.ReplicateRequest.hello:type_name -> millrace.internal.v1.ReplicateHello
@@ -1290,15 +1517,20 @@ var file_millrace_internal_v1_replication_proto_depIdxs = []int32{
 	3,  // 14: millrace.internal.v1.LogReply.hint_term:type_name -> millrace.internal.v1.LogTerm
 	14, // 15: millrace.internal.v1.LogEndsResponse.ends:type_name -> millrace.internal.v1.LogPosition
 	3,  // 16: millrace.internal.v1.LogPosition.last_term:type_name -> millrace.internal.v1.LogTerm
-	1,  // 17: millrace.internal.v1.Replication.Replicate:input_type -> millrace.internal.v1.ReplicateRequest
-	12, // 18: millrace.internal.v1.Replication.LogEnds:input_type -> millrace.internal.v1.LogEndsRequest
-	10, // 19: millrace.internal.v1.Replication.Replicate:output_type -> millrace.internal.v1.ReplicateResponse
-	13, // 20: millrace.internal.v1.Replication.LogEnds:output_type -> millrace.internal.v1.LogEndsResponse
-	19, // [19:21] is the sub-list for method output_type
-	17, // [17:19] is the sub-list for method input_type
-	17, // [17:17] is the sub-list for extension type_name
-	17, // [17:17] is the sub-list for extension extendee
-	0,  // [0:17] is the sub-list for field type_name
+	5,  // 17: millrace.internal.v1.FetchBatchesResponse.batches:type_name -> millrace.internal.v1.LogEntry
+	1,  // 18: millrace.internal.v1.Replication.Replicate:input_type -> millrace.internal.v1.ReplicateRequest
+	12, // 19: millrace.internal.v1.Replication.LogEnds:input_type -> millrace.internal.v1.LogEndsRequest
+	15, // 20: millrace.internal.v1.Replication.FetchBatches:input_type -> millrace.internal.v1.FetchBatchesRequest
+	17, // 21: millrace.internal.v1.Replication.VerifyPrimary:input_type -> millrace.internal.v1.VerifyPrimaryRequest
+	10, // 22: millrace.internal.v1.Replication.Replicate:output_type -> millrace.internal.v1.ReplicateResponse
+	13, // 23: millrace.internal.v1.Replication.LogEnds:output_type -> millrace.internal.v1.LogEndsResponse
+	16, // 24: millrace.internal.v1.Replication.FetchBatches:output_type -> millrace.internal.v1.FetchBatchesResponse
+	18, // 25: millrace.internal.v1.Replication.VerifyPrimary:output_type -> millrace.internal.v1.VerifyPrimaryResponse
+	22, // [22:26] is the sub-list for method output_type
+	18, // [18:22] is the sub-list for method input_type
+	18, // [18:18] is the sub-list for extension type_name
+	18, // [18:18] is the sub-list for extension extendee
+	0,  // [0:18] is the sub-list for field type_name
 }
 
 func init() { file_millrace_internal_v1_replication_proto_init() }
@@ -1312,7 +1544,7 @@ func file_millrace_internal_v1_replication_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millrace_internal_v1_replication_proto_rawDesc), len(file_millrace_internal_v1_replication_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   14,
+			NumMessages:   18,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -19,8 +19,10 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Replication_Replicate_FullMethodName = "/millrace.internal.v1.Replication/Replicate"
-	Replication_LogEnds_FullMethodName   = "/millrace.internal.v1.Replication/LogEnds"
+	Replication_Replicate_FullMethodName     = "/millrace.internal.v1.Replication/Replicate"
+	Replication_LogEnds_FullMethodName       = "/millrace.internal.v1.Replication/LogEnds"
+	Replication_FetchBatches_FullMethodName  = "/millrace.internal.v1.Replication/FetchBatches"
+	Replication_VerifyPrimary_FullMethodName = "/millrace.internal.v1.Replication/VerifyPrimary"
 )
 
 // ReplicationClient is the client API for Replication service.
@@ -35,6 +37,10 @@ type ReplicationClient interface {
 	Replicate(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ReplicateRequest, ReplicateResponse], error)
 	// LogEnds tells how long this node's logs of some partitions are.
 	LogEnds(ctx context.Context, in *LogEndsRequest, opts ...grpc.CallOption) (*LogEndsResponse, error)
+	// FetchBatches returns this node's copies of batches that are damaged on the caller.
+	FetchBatches(ctx context.Context, in *FetchBatchesRequest, opts ...grpc.CallOption) (*FetchBatchesResponse, error)
+	// VerifyPrimary succeeds when the primary has verified its whole log, and needs no batch of another replica.
+	VerifyPrimary(ctx context.Context, in *VerifyPrimaryRequest, opts ...grpc.CallOption) (*VerifyPrimaryResponse, error)
 }
 
 type replicationClient struct {
@@ -68,6 +74,26 @@ func (c *replicationClient) LogEnds(ctx context.Context, in *LogEndsRequest, opt
 	return out, nil
 }
 
+func (c *replicationClient) FetchBatches(ctx context.Context, in *FetchBatchesRequest, opts ...grpc.CallOption) (*FetchBatchesResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(FetchBatchesResponse)
+	err := c.cc.Invoke(ctx, Replication_FetchBatches_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *replicationClient) VerifyPrimary(ctx context.Context, in *VerifyPrimaryRequest, opts ...grpc.CallOption) (*VerifyPrimaryResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(VerifyPrimaryResponse)
+	err := c.cc.Invoke(ctx, Replication_VerifyPrimary_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // ReplicationServer is the server API for Replication service.
 // All implementations must embed UnimplementedReplicationServer
 // for forward compatibility.
@@ -80,6 +106,10 @@ type ReplicationServer interface {
 	Replicate(grpc.BidiStreamingServer[ReplicateRequest, ReplicateResponse]) error
 	// LogEnds tells how long this node's logs of some partitions are.
 	LogEnds(context.Context, *LogEndsRequest) (*LogEndsResponse, error)
+	// FetchBatches returns this node's copies of batches that are damaged on the caller.
+	FetchBatches(context.Context, *FetchBatchesRequest) (*FetchBatchesResponse, error)
+	// VerifyPrimary succeeds when the primary has verified its whole log, and needs no batch of another replica.
+	VerifyPrimary(context.Context, *VerifyPrimaryRequest) (*VerifyPrimaryResponse, error)
 	mustEmbedUnimplementedReplicationServer()
 }
 
@@ -95,6 +125,12 @@ func (UnimplementedReplicationServer) Replicate(grpc.BidiStreamingServer[Replica
 }
 func (UnimplementedReplicationServer) LogEnds(context.Context, *LogEndsRequest) (*LogEndsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method LogEnds not implemented")
+}
+func (UnimplementedReplicationServer) FetchBatches(context.Context, *FetchBatchesRequest) (*FetchBatchesResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method FetchBatches not implemented")
+}
+func (UnimplementedReplicationServer) VerifyPrimary(context.Context, *VerifyPrimaryRequest) (*VerifyPrimaryResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method VerifyPrimary not implemented")
 }
 func (UnimplementedReplicationServer) mustEmbedUnimplementedReplicationServer() {}
 func (UnimplementedReplicationServer) testEmbeddedByValue()                     {}
@@ -142,6 +178,42 @@ func _Replication_LogEnds_Handler(srv interface{}, ctx context.Context, dec func
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Replication_FetchBatches_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(FetchBatchesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ReplicationServer).FetchBatches(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Replication_FetchBatches_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ReplicationServer).FetchBatches(ctx, req.(*FetchBatchesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Replication_VerifyPrimary_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(VerifyPrimaryRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ReplicationServer).VerifyPrimary(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Replication_VerifyPrimary_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ReplicationServer).VerifyPrimary(ctx, req.(*VerifyPrimaryRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Replication_ServiceDesc is the grpc.ServiceDesc for Replication service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -152,6 +224,14 @@ var Replication_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "LogEnds",
 			Handler:    _Replication_LogEnds_Handler,
+		},
+		{
+			MethodName: "FetchBatches",
+			Handler:    _Replication_FetchBatches_Handler,
+		},
+		{
+			MethodName: "VerifyPrimary",
+			Handler:    _Replication_VerifyPrimary_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

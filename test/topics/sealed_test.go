@@ -204,7 +204,7 @@ func TestDamagedColumnFileIsRepairedFromReplica(t *testing.T) {
 		}
 		return err
 	})
-	if log := nodes[victim].Log(); !strings.Contains(log, "a replica is corrupt") {
+	if log := nodes[victim].Log(); !strings.Contains(log, "stored data is damaged") {
 		t.Fatalf("the damage went unnoticed:\n%s", log)
 	}
 	awaitReplicas(t, first, 3)

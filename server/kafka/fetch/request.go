@@ -294,7 +294,7 @@ func (f *request) take(ctx context.Context, t Topic, p *fetched, to int64) int16
 	f.s.memory.give(int64(most - read))
 	switch {
 	case err == nil, p.records.size > 0:
-	case fault.ReasonOf(err) == tiering.ReasonArchiveDamaged:
+	case fault.ReasonOf(err) == tiering.ReasonArchiveDamaged, fault.HasReason(err, partition.ReasonDamaged):
 		return kerr.KafkaStorageError.Code // consumers retry, and never skip the records
 	case !tiering.IsArchiveError(err): // while the archive is slow or down, the partition only seems idle, and delays no other
 		return f.s.cfg.Node.ReadErrorCode(err)
