@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 
+	"github.com/millrace/millrace/internal/damage"
 	"github.com/millrace/millrace/service/scrub"
 )
 
@@ -12,7 +13,7 @@ func (n *Node) composeScrub() error {
 		Steps: n.scrubSteps, MaxRate: n.cfg.ScrubRate, Store: scrub.InStore{Store: n.stores.log}, Damage: n.damage, Log: n.log.With("part", "scrub"),
 		StoredBytes: func() uint64 { return n.stores.log.Metrics().DiskBytes + n.stores.state.Metrics().DiskBytes },
 	})
-	n.scrubs = &scrub.Service{Self: n.id, Applied: &n.applied, Peers: n.peers, Scrubber: scrubber, Salvagers: []scrub.Salvager{}}
+	n.scrubs = &scrub.Service{Self: n.id, Applied: &n.applied, Peers: n.peers, Scrubber: scrubber, Salvagers: []scrub.Salvager{n.host}}
 	n.loops = append(n.loops, func(ctx context.Context) error { return scrubber.Run(ctx, n.views.CaughtUp) })
 	return err
 }
@@ -20,5 +21,8 @@ func (n *Node) composeScrub() error {
 // scrubSteps begins with the stores, which repair their files locally, so that the later steps need other nodes only for the rest.
 func (n *Node) scrubSteps() []scrub.Step {
 	steps := []scrub.Step{n.stores.log.Scrub}
+	for _, r := range n.host.Status() {
+		steps = append(steps, func(ctx context.Context, pace damage.Pace) error { return n.host.Scrub(ctx, r.Partition, pace) })
+	}
 	return steps
 }

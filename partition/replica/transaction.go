@@ -30,6 +30,11 @@ func (t *transaction) openMut(p ids.PartitionID, s ids.StreamID) logformat.Mutat
 	return logformat.Mutation{Key: logformat.OpenKey(p, s, t.producer), Value: value}
 }
 
+// PutOpenTransaction returns the mutation that stores an open transaction, for a log that is being salvaged.
+func PutOpenTransaction(p ids.PartitionID, k logformat.ProducerKey, first ids.Offset, bound ids.Tick) logformat.Mutation {
+	return (&transaction{producer: k.ID, first: first, bound: bound}).openMut(p, k.Stream)
+}
+
 func (t *transaction) decodeOpen(producer uint64, v []byte) error {
 	*t = transaction{producer: producer}
 	switch {

@@ -42,6 +42,14 @@ func (r *Rebuilt) Payload(base ids.Offset, checksum uint32) []byte {
 	return r.raw[r.batches[i].from:r.batches[i].to:r.batches[i].to]
 }
 
+// Unverified returns the concatenated payloads, for a caller that has lost their stubs. r may be nil.
+func (r *Rebuilt) Unverified() []byte {
+	if r == nil || len(r.raw) == 0 {
+		return nil
+	}
+	return r.raw
+}
+
 // Bytes returns the memory that r takes.
 func (r *Rebuilt) Bytes() int { return cap(r.raw) + 24*cap(r.batches) }
 
