@@ -111,7 +111,7 @@ func fork(st *internalv1.ClusterState) *internalv1.ClusterState {
 		Archive: st.Archive, Dashboards: st.Dashboards, OriginalPartitions: st.OriginalPartitions, Growths: st.Growths,
 		LostTicks: st.LostTicks, ResourceGroups: st.ResourceGroups, Queues: st.Queues, QueueStateLog: st.QueueStateLog,
 		Jobs: st.Jobs, FinishedJobs: st.FinishedJobs, LastJobId: st.LastJobId, RuleFiles: st.RuleFiles, MigratedBelow: st.MigratedBelow,
-		Erasures: st.Erasures, ErasedIndex: st.ErasedIndex,
+		Erasures: st.Erasures, ErasedIndex: st.ErasedIndex, History: st.History,
 	}
 }
 

@@ -44,3 +44,6 @@ func (a *application) forceMajority(f *internalv1.ForceMajority) error {
 	a.changed = true
 	return nil
 }
+
+// KeepsHistory reports whether nodes record and compare the commands that they apply. Release 0.4.0 cannot read a snapshot with that record.
+func KeepsHistory(st *internalv1.ClusterState) bool { return st.GetVersion() > release04 }

@@ -52,6 +52,8 @@ type Load struct {
 	Appended       map[uint64]uint64 // bytes a second, by role, of those that may append only so many
 
 	Needs *internalv1.ReplicaNeeds // the replicas whose view state this node needs; no newer than Progress
+
+	Latencies []*internalv1.FollowerLatency // of the followers of the partitions that this node leads
 }
 
 // Held is a replica that has stopped, since its primary's log lacks what is acknowledged here.
@@ -121,6 +123,15 @@ type Coordinator struct {
 	repeats  damper                 // of what the leader fails to do, which it tries again at once
 
 	needsChanged atomic.Bool // the leader's own report is due
+
+	applied     *appliedHistory
+	surveyed    atomic.Pointer[survey]                  // nil until the first survey has ended
+	resurvey    chan struct{}                           // of capacity 1: survey the peers
+	conflicting atomic.Pointer[internalv1.HistoryStamp] // the last refused sender, until it is surveyed
+	diverged    atomic.Bool
+	expected    atomic.Pointer[expectation] // see SecondCluster
+
+	lagYielded time.Time // see bypassLagging; only the goroutine of duties uses it
 }
 
 // New prepares a node's coordinator on its log store: it reads the folder's identity, or makes it. It refuses a
@@ -149,8 +160,18 @@ func newCoordinator(cfg Config, meta metaStore, stores raftStores, log *slog.Log
 		cfg: cfg, log: log, meta: meta, stores: stores, id: id, incarnation: randomID()[:16], began: time.Now(),
 		assign: ring.AssignGrown, conns: newConnections(cfg.Dial), up: make(chan struct{}), ended: make(chan struct{}),
 		fatal: make(chan error, 1), report: make(chan struct{}, 1), leader: make(chan struct{}, 1), doubt: make(chan struct{}, 1),
+		resurvey: make(chan struct{}, 1), applied: &appliedHistory{meta: meta, node: string(id.node), grpc: cfg.GRPC},
 	}
+	if err := checkNotDiverged(meta); err != nil {
+		return nil, err
+	}
+	applied, err := loadHistory(meta)
+	if err != nil {
+		return nil, err
+	}
+	c.applied.publish(applied)
 	c.fsm = newFSM(c.fail)
+	c.fsm.record = c.applied.advance
 	if c.known, err = loadPeers(meta); err != nil {
 		return nil, err
 	}
@@ -190,7 +211,7 @@ func (c *Coordinator) Run(ctx context.Context) error {
 	}
 	loops, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
-	for _, loop := range []func(context.Context){c.states.run, c.ticks.run, c.watchState, c.watchLeader, c.watchLeadership, c.attachLoop, c.memberLoop} {
+	for _, loop := range []func(context.Context){c.states.run, c.ticks.run, c.watchState, c.watchLeader, c.watchLeadership, c.attachLoop, c.memberLoop, c.surveyLoop} {
 		wg.Go(func() { loop(loops) })
 	}
 	close(c.up)
@@ -224,7 +245,7 @@ func (c *Coordinator) Founds() (bool, error) {
 // start brings up Raft and gossip. A folder without data and without peers to join becomes a cluster.
 func (c *Coordinator) start() error {
 	logger := newRaftLogger(c.log, c.withNames)
-	c.trans = trackPipelines(newTransport(&addressedStream{StreamLayer: c.cfg.Stream, self: string(c.id.node)}, c.resolve, logger))
+	c.trans = trackPipelines(newTransport(&addressedStream{StreamLayer: c.cfg.Stream, self: string(c.id.node)}, c.resolve, logger), c)
 	c.trans.heard, c.trans.answered = c.heardLeader, c.heardBy
 	founds, err := c.Founds()
 	if err != nil {
@@ -463,9 +484,14 @@ func (c *Coordinator) IsLeader() bool { return c.lead.Load() != nil }
 func (c *Coordinator) Ready() (ready bool, reason string) {
 	st := c.State()
 	_, m := catalog.FindMember(st, string(c.id.node))
+	_, _, noQuorum := c.NoQuorum()
 	switch {
 	case !c.running():
 		return false, "starting"
+	case c.diverged.Load():
+		return false, DivergedError().Error()
+	case noQuorum != "":
+		return false, noQuorum + c.nobody()
 	case st.ClusterId == "" && len(c.cfg.Join) > 0 && c.refused.Load() != nil:
 		return false, *c.refused.Load()
 	case st.ClusterId == "":
@@ -526,7 +552,7 @@ func (c *Coordinator) resolve(id string) (string, bool) {
 // elected within the time that takes. The node still serves its peers meanwhile: the next leader talks to this node too.
 func (c *Coordinator) PrepareStop(ctx context.Context) error {
 	c.stopping.Store(true)
-	if !c.running() {
+	if !c.running() || c.diverged.Load() {
 		return nil
 	}
 	err := c.giveAway(ctx)

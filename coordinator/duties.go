@@ -59,7 +59,7 @@ func (l *leadership) dutyLoop() {
 			wait = min(wait, l.tracker.untilSuspect(members, now))
 			l.mu.Unlock()
 		}
-		for _, duty := range []func() error{l.yield, l.memberStates, l.failOver, l.raftServers, l.movePartitions, l.orphanedTables, l.orphanedLocks, l.finishUpgrade} {
+		for _, duty := range []func() error{l.yield, l.memberStates, l.failOver, l.bypassLagging, l.raftServers, l.movePartitions, l.orphanedTables, l.orphanedLocks, l.finishUpgrade} {
 			if err := duty(); err != nil && l.ctx.Err() == nil && l.c.repeats.pass(err.Error(), time.Now()) {
 				l.c.log.Info("a leader operation failed; retrying", "error", err)
 			}
@@ -142,8 +142,7 @@ func (l *leadership) probe(id ids.NodeID, timeout time.Duration) probeOutcome {
 	if err == nil {
 		return probeOK
 	}
-	var f *fault.Error
-	if errors.As(fault.FromGRPC(err), &f) && (f.GetReason() == reasonWrongNode || f.GetReason() == ReasonNoRoom) {
+	if err := fault.FromGRPC(err); fault.ReasonOf(err) == reasonWrongNode || absenceReason(err) != "" {
 		return probeRefused // its address has another tenant, or its process does nothing
 	}
 	addr, ok := l.c.Address(id)
@@ -171,7 +170,7 @@ func (l *leadership) outlook() *outlook {
 	o.stopping[self] = l.c.stopping.Load()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	o.slow = l.slowNodes(now)
+	o.slow, o.lagging = l.slowNodes(now), l.tracker.laggingNodes(now)
 	o.severed = l.severedPairs(st, now)
 	l.apart = apartOf(o.severed, l.apart, self)
 	o.apart, o.needs = l.apart, l.replicaNeeds(st)
@@ -356,7 +355,7 @@ func (l *leadership) replaceDamaged(changes []*internalv1.PartitionChange) error
 			return fault.New(fault.Unavailable, "partition %d: the replica on node %s is damaged, and no other in-sync replica is available to take over",
 				c.Id, l.name(c.Primary)).WithReason(catalog.ReasonLastInSync)
 		}
-		l.c.log.Warn("a partition's primary replica is damaged; another replica is taking over", "partition", c.Id, "from", l.name(c.Primary), "to", l.name(next.Primary))
+		l.c.log.Warn("a partition's primary replica is damaged or has restarted with a shorter log; another replica is taking over", "partition", c.Id, "from", l.name(c.Primary), "to", l.name(next.Primary))
 		ch.Config, ch.Failover = next, true
 	}
 	return nil

@@ -6,8 +6,10 @@ import (
 	"sync/atomic"
 
 	"github.com/hashicorp/raft"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/millrace/millrace/catalog"
+	"github.com/millrace/millrace/coordinator/history"
 	"github.com/millrace/millrace/internal/fault"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
@@ -15,6 +17,10 @@ import (
 // fsm hands Raft's committed entries to the applier. It decides nothing.
 type fsm struct {
 	fatal func(error) // called once; stops the node
+
+	// history describes the applied commands. Only Raft's goroutine for the state machine uses it.
+	history *internalv1.RaftHistory
+	record  func(*internalv1.RaftHistory) error // if not nil, called with each history before its state is published
 
 	state atomic.Pointer[internalv1.ClusterState]
 	// lenientBelow is the highest catalog.LenientBelow of the states since the start, including those of the log's replay.
@@ -50,10 +56,25 @@ func (f *fsm) Apply(l *raft.Log) any {
 	}
 	old := f.state.Load()
 	st, res, err := catalog.Apply(old, l.Index, cmd)
+	if catalog.KeepsHistory(st) {
+		entry := history.Entry{
+			Index: l.Index, Term: l.Term, AppendedAt: l.AppendedAt.UnixNano(), Data: l.Data, NextObject: st.NextObjectId, Forced: err == nil && cmd.GetForceMajority() != nil,
+		}
+		if err := f.setHistory(history.Append(f.history, entry)); err != nil {
+			return applied{err: f.stop(err)}
+		}
+	}
 	if f.publish(st); st != old {
 		f.changedAt.Store(l.Index)
 	}
 	return applied{result: res, err: err}
+}
+
+func (f *fsm) setHistory(h *internalv1.RaftHistory) error {
+	if f.history = h; f.record == nil {
+		return nil
+	}
+	return f.record(h)
 }
 
 // StoreConfiguration implements raft.ConfigurationStore: Raft's voters as of index.
@@ -108,7 +129,7 @@ func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 	if err := f.stopped(); err != nil {
 		return nil, err
 	}
-	return stateSnapshot{f.state.Load()}, nil
+	return stateSnapshot{f.state.Load(), f.history}, nil
 }
 
 // Restore implements raft.FSM.
@@ -119,18 +140,28 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 		return fault.Wrap(fault.Internal, err, "reading a snapshot")
 	}
 	st, err := catalog.DecodeState(b)
+	if err == nil {
+		err = f.setHistory(st.History)
+	}
 	if err != nil {
 		return f.stop(err)
 	}
+	st.History = nil
 	f.publish(st)
 	return nil
 }
 
-type stateSnapshot struct{ st *internalv1.ClusterState }
+type stateSnapshot struct {
+	st      *internalv1.ClusterState
+	history *internalv1.RaftHistory
+}
 
 // Persist implements raft.FSMSnapshot; published states don't change, so it may run beside Apply.
 func (s stateSnapshot) Persist(sink raft.SnapshotSink) error {
 	b, err := catalog.EncodeState(s.st)
+	if err == nil { // concatenated messages are decoded as one
+		b, err = proto.MarshalOptions{}.MarshalAppend(b, &internalv1.ClusterState{History: s.history})
+	}
 	if err == nil {
 		_, err = sink.Write(b)
 	}

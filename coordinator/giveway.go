@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"strings"
+	"time"
 
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/proto"
@@ -35,27 +36,54 @@ func (l *leadership) seeking(ctx context.Context, id string) context.Context {
 	if m == nil || self == nil {
 		return ctx
 	}
-	return metadata.AppendToOutgoingContext(ctx, soughtName, m.Name, soughtCluster, l.c.id.cluster, soughtFrom, self.Gossip)
+	return metadata.AppendToOutgoingContext(l.c.expecting(ctx, m.Name), soughtFrom, self.Gossip)
 }
 
-// sought takes in that another node is looked for here.
-func (c *Coordinator) sought(ctx context.Context) {
+// expecting is like seeking for any node. It names no address, because a node gives way only to a cluster that has a leader.
+func (c *Coordinator) expecting(ctx context.Context, name string) context.Context {
+	return metadata.AppendToOutgoingContext(ctx, soughtName, name, soughtCluster, c.gossip.Load().cluster())
+}
+
+// expectedFor is how long after its last Ping another cluster is reported. That cluster sends one about every second.
+const expectedFor = 10 * time.Second
+
+// expectation records that another cluster has a member of this node's name at this node's address.
+type expectation struct {
+	cluster string
+	at      time.Time
+}
+
+// SecondCluster returns the ID of another cluster that expects its member of this name at this address, or "". mistaken reports that this node
+// has probably created its cluster only because its data directory was empty: it is alone, and was not restored from a backup.
+func (c *Coordinator) SecondCluster() (other string, mistaken bool) {
+	e, st := c.expected.Load(), c.State()
+	if e == nil || time.Since(e.at) > expectedFor {
+		return "", false
+	}
+	return e.cluster, len(st.Members) == 1 && st.RestoredTick == 0
+}
+
+// sought handles a Ping for another node. It reports whether this node stays in a second cluster under that node's name.
+func (c *Coordinator) sought(ctx context.Context) bool {
 	told := func(key string) string { return strings.Join(metadata.ValueFromIncomingContext(ctx, key), "") }
 	at, cluster := told(soughtFrom), told(soughtCluster)
-	if !c.running() || at == "" || told(soughtName) != c.cfg.Name {
-		return
+	if !c.running() || cluster == "" || told(soughtName) != c.cfg.Name {
+		return false
 	}
-	if own := c.gossip.Load().cluster(); own == "" || own == cluster { // it is about to join, or has taken the other one's place
-		return
+	if own := c.State().ClusterId; own == "" || own == cluster { // it is about to join, or has taken the other one's place
+		return false
 	}
-	if !c.made.Load() || !c.untouched(c.State()) {
-		c.progress("another cluster expects its node of this name at this address, but this node belongs to a cluster that is in use; if its data directory was lost, stop the node, remove the directory, and start it with --join",
-			fault.New(fault.Conflict, "the other cluster is at %s", at))
-		return
+	if at == "" || !c.made.Load() || !c.untouched(c.State()) {
+		if known, _ := c.SecondCluster(); known == "" {
+			c.log.Error("another cluster expects its node of this name at this address; see SHOW PROBLEMS", "other", catalog.OneLine(cluster))
+		}
+		c.expected.Store(&expectation{catalog.OneLine(cluster), time.Now()})
+		return true
 	}
 	c.way.Store(&at)
 	c.fail(fault.New(fault.Conflict, "this node created a new cluster because its data directory was empty, but an existing cluster expects a node of this name at this address; it will now join that cluster through %s", at).
 		WithReason(ReasonGivesWay))
+	return false
 }
 
 // GivesWay returns the gossip address of the cluster that Run has ended for. The data folder then has nothing but what the node made by itself.

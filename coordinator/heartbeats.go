@@ -59,6 +59,9 @@ func (l *leadership) paceRaft(at time.Time, rests bool) {
 // SetHeartbeatHandler implements raft.Transport.
 func (t *raftTransport) SetHeartbeatHandler(take func(raft.RPC)) {
 	t.NetworkTransport.SetHeartbeatHandler(func(rpc raft.RPC) {
+		if !t.passes(rpc) {
+			return
+		}
 		take(rpc)
 		if t.heard != nil {
 			t.heard()

@@ -26,6 +26,8 @@ type metaStore interface {
 	get(name string) (value []byte, ok bool, err error)
 	// set stores the facts in one synced write: all or none are there after a crash.
 	set(facts map[string][]byte) error
+	// setUnsynced is like set, but the facts become durable only with the next synced write.
+	setUnsynced(facts map[string][]byte) error
 }
 
 // identity is who this data folder is.
@@ -112,11 +114,15 @@ func (m logMeta) get(name string) ([]byte, bool, error) {
 	return out, true, closer.Close()
 }
 
-func (m logMeta) set(facts map[string][]byte) error {
+func (m logMeta) set(facts map[string][]byte) error { return m.commit(facts, true) }
+
+func (m logMeta) setUnsynced(facts map[string][]byte) error { return m.commit(facts, false) }
+
+func (m logMeta) commit(facts map[string][]byte, sync bool) error {
 	b := m.store.NewBatch()
 	defer b.Close()
 	for name, v := range facts {
 		b.Set(storage.MetaKey(name), v)
 	}
-	return m.store.Commit(b, true)
+	return m.store.Commit(b, sync)
 }

@@ -265,6 +265,10 @@ func (l *leadership) checkJoins(changes []*internalv1.PartitionChange) error {
 				return fault.New(fault.Conflict, "partition %d: node %s is unavailable, so it cannot join the in-sync set", ch.Config.Id, catalog.OneLine(id)).
 					WithReason(catalog.ReasonNotInSync).WithRetryAfter(retryStep)
 			}
+			if life.lag.lagging && l.tracker.mayBypass(st, st.Partitions[ch.Config.Id], id) {
+				return fault.New(fault.Conflict, "partition %d: %s is slow, and must keep up for a while before it rejoins the in-sync set", ch.Config.Id, l.name(id)).
+					WithReason(catalog.ReasonNotInSync).WithRetryAfter(retryStep)
+			}
 			if life.steady.unsteady(now) && l.mayWait(st, st.Partitions[ch.Config.Id]) {
 				return fault.New(fault.Conflict, "partition %d: %s has been unstable, and must be stable for a while before it rejoins the in-sync set", ch.Config.Id, l.name(id)).
 					WithReason(catalog.ReasonNotInSync).WithRetryAfter(retryStep)

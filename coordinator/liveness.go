@@ -46,6 +46,7 @@ type life struct {
 	report     *internalv1.NodeReport
 	fellSilent bool // it is down because it didn't answer, not because its process was gone
 	steady     steadiness
+	lag        lag
 }
 
 // probeOutcome is what a probe found.
@@ -92,7 +93,7 @@ func (t *tracker) gone(id ids.NodeID, now time.Time) {
 func (t *tracker) reportedBy(id ids.NodeID, r *internalv1.NodeReport, now time.Time) {
 	l := t.life(id)
 	if l.report.GetIncarnation() != r.Incarnation {
-		l.fellSilent, l.steady = false, steadiness{}
+		l.fellSilent, l.steady, l.lag = false, steadiness{}, lag{}
 	}
 	if now.Sub(l.reported) >= t.cfg.DownAfter {
 		l.since = now

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/millrace/millrace/catalog"
+	"github.com/millrace/millrace/coordinator/history"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
@@ -90,7 +91,7 @@ func (f *folder) leap() error {
 	if err != nil {
 		return err
 	}
-	return f.meta.set(map[string][]byte{snapshotKey: b})
+	return f.meta.set(map[string][]byte{snapshotKey: b, divergedKey: {}})
 }
 
 // FollowMajority lets a stopped node forget its part in Raft, for an operator who has made another node the only voter: it follows that one when it
@@ -98,6 +99,17 @@ func (f *folder) leap() error {
 func FollowMajority(store *storage.Store, log *slog.Logger) (*LostMajority, error) {
 	f := newFolder(store)
 	out, err := f.inspect(log)
+	if err != nil {
+		return nil, err
+	}
+	if err := checkNotDiverged(f.meta); err != nil {
+		return nil, err
+	}
+	// The records stay, so the node must still refuse a leader that has given their object IDs to other objects.
+	applied, err := loadHistory(f.meta)
+	if err == nil {
+		err = f.meta.set(historyFacts(applied, history.ThroughLastObject(applied)))
+	}
 	if err != nil {
 		return nil, err
 	}

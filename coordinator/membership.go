@@ -169,7 +169,7 @@ func (l *leadership) overview() *internalv1.ClusterOverview {
 		m.BytesPerSecond = l.rates.of(progressKey{m.Partition, m.To}, o.now)
 	}
 	for _, m := range st.Members {
-		ms := &internalv1.MemberStatus{Id: m.Id, State: m.State}
+		ms := &internalv1.MemberStatus{Id: m.Id, State: m.State, Lagging: o.lagging[m.Id]}
 		if m.State != removed {
 			life := l.tracker.life(ids.NodeID(m.Id))
 			ms.Report, ms.Slow = life.report, o.slow[m.Id] || o.unsteady[m.Id] && !o.down[m.Id]
@@ -239,6 +239,8 @@ func notices(st *internalv1.ClusterState, o *outlook) []string {
 	for _, m := range st.Members {
 		if o.slow[m.Id] && m.State != removed {
 			out = append(out, fmt.Sprintf("%s is slow: it takes seconds for work that other nodes do in milliseconds, so its primaries have moved to other nodes; check its disk and network", m.Name))
+		} else if o.lagging[m.Id] && m.State != removed {
+			out = append(out, fmt.Sprintf("%s is slow: it acknowledges writes much later than the other replicas, so commits bypass it where a majority remains; check its CPU limit, disk and network", m.Name))
 		}
 	}
 	for _, m := range st.Members {

@@ -17,6 +17,7 @@ import (
 type raftTransport struct {
 	*raft.NetworkTransport
 	member atomic.Pointer[raft.Raft] // set once it has started
+	gate   raftGate
 	ended  chan struct{}
 	end    sync.Once
 
@@ -30,8 +31,8 @@ type raftTransport struct {
 	contacts map[raft.ServerID]chan struct{} // closed at the next sign of a follower, see resume.go
 }
 
-func trackPipelines(t *raft.NetworkTransport) *raftTransport {
-	return &raftTransport{NetworkTransport: t, ended: make(chan struct{}), open: map[*pipeline]struct{}{}, contacts: map[raft.ServerID]chan struct{}{}}
+func trackPipelines(t *raft.NetworkTransport, gate raftGate) *raftTransport {
+	return &raftTransport{NetworkTransport: t, gate: gate, ended: make(chan struct{}), open: map[*pipeline]struct{}{}, contacts: map[raft.ServerID]chan struct{}{}}
 }
 
 // pipeline takes itself out of its transport's list when it is closed.
@@ -65,7 +66,7 @@ const answerPatience = 2 * time.Second
 func (p *pipeline) AppendEntries(req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
 	timer := time.AfterFunc(answerPatience, func() { _ = p.Close() })
 	defer timer.Stop()
-	return p.AppendPipeline.AppendEntries(req, resp)
+	return p.AppendPipeline.AppendEntries(stamped(p.t, req, false), resp)
 }
 
 // Close implements raft.AppendPipeline.

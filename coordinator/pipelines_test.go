@@ -21,7 +21,7 @@ func blockedPipeline(t *testing.T) (client *raftTransport, server raft.ServerAdd
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { inner.Close() })
-	client = trackPipelines(inner)
+	client = trackPipelines(inner, openGate{})
 	p, err := client.AppendEntriesPipeline("s", other.LocalAddr())
 	if err != nil {
 		t.Fatal(err)

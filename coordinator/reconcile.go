@@ -23,6 +23,7 @@ type outlook struct {
 	stopping map[string]bool // about to stop: no primary, and out of the in-sync sets
 	short    map[string]bool // of disk: it takes no appends, so others lead where they can
 	slow     map[string]bool // its partitions take far longer than others': the same
+	lagging  map[string]bool // it delays commits as a follower: the same
 	apart    map[string]bool // it doesn't reach others that the leader reaches: the same
 	severed  map[severed]bool
 	unsteady map[string]bool // it has faltered again and again since it came back: the same
@@ -42,7 +43,7 @@ func (o *outlook) serves(id string) bool { return !o.down[id] && !o.stopping[id]
 
 // unfit tells that others should lead where they can.
 func (o *outlook) unfit(id string) bool {
-	return o.short[id] || o.slow[id] || o.apart[id] || o.unsteady[id]
+	return o.short[id] || o.slow[id] || o.lagging[id] || o.apart[id] || o.unsteady[id]
 }
 
 // planner moves partitions towards what the ring assigns, in small steps: add a learner, wait until the primary takes it

@@ -20,7 +20,7 @@ func (t *raftTransport) AppendEntries(id raft.ServerID, target raft.ServerAddres
 	heartbeat := len(args.Entries) == 0 && args.PrevLogEntry == 0 && args.LeaderCommitIndex == 0
 	for {
 		back := t.contact(id)
-		err := t.NetworkTransport.AppendEntries(id, target, args, resp)
+		err := t.NetworkTransport.AppendEntries(id, target, stamped(t, args, !heartbeat), resp)
 		switch {
 		case err == nil:
 			if t.answered != nil {

@@ -26,7 +26,7 @@ func TestSentOnceBack(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	trans := trackPipelines(inner)
+	trans := trackPipelines(inner, openGate{})
 	leader := voterOf(t, "A", trans, []raft.Configuration{{Servers: []raft.Server{
 		{ID: "A", Address: inner.LocalAddr()}, {ID: "B", Address: raft.ServerAddress(at), Suffrage: raft.Nonvoter},
 	}}})

@@ -113,10 +113,13 @@ func (s *service) Barrier(ctx context.Context, _ *internalv1.BarrierRequest) (*i
 // Ping implements internalv1.ControlServer.
 func (s *service) Ping(ctx context.Context, r *internalv1.PingRequest) (*internalv1.PingResponse, error) {
 	if r.Node != "" && r.Node != string(s.c.id.node) {
-		s.c.sought(ctx)
-		return nil, fault.New(fault.NotFound, "this is node %s, not %s", s.c.id.node, catalog.OneLine(r.Node)).WithReason(reasonWrongNode)
+		reason := reasonWrongNode
+		if s.c.sought(ctx) {
+			reason = ReasonSecondCluster
+		}
+		return nil, fault.New(fault.NotFound, "this is node %s, not %s", s.c.id.node, catalog.OneLine(r.Node)).WithReason(reason)
 	}
-	return &internalv1.PingResponse{Node: string(s.c.id.node), Incarnation: s.c.incarnation}, nil
+	return s.c.pingResponse(r), nil
 }
 
 // Attach implements internalv1.ControlServer.

@@ -26,6 +26,8 @@ func (m *memMeta) get(name string) ([]byte, bool, error) {
 	return v, ok, m.err
 }
 
+func (m *memMeta) setUnsynced(facts map[string][]byte) error { return m.set(facts) }
+
 func (m *memMeta) set(facts map[string][]byte) error {
 	if m.err != nil {
 		return m.err

@@ -62,7 +62,7 @@ func (l *leadership) noteFaltering(was *internalv1.PartitionConfig, ch *internal
 		if slices.Contains(ch.Config.InSync, id) || !slices.Contains(ch.Config.Replicas, id) {
 			continue
 		}
-		if m := l.tracker.lives[ids.NodeID(id)]; m != nil && !m.down && !m.stopping {
+		if m := l.tracker.lives[ids.NodeID(id)]; m != nil && !m.down && !m.stopping && !m.lag.lagging {
 			m.steady.falter(now)
 		}
 	}

@@ -21,6 +21,9 @@ func (t *raftTransport) Consumer() <-chan raft.RPC {
 		for {
 			select {
 			case rpc := <-in:
+				if !t.passes(rpc) {
+					continue
+				}
 				t.admit(rpc.Command)
 				select {
 				case out <- rpc:

@@ -57,7 +57,7 @@ func TestVotesForWhoIsNew(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				trans[id], at[id] = trackPipelines(inner), inner.LocalAddr()
+				trans[id], at[id] = trackPipelines(inner, openGate{}), inner.LocalAddr()
 			}
 			var log []raft.Configuration
 			for _, servers := range c.log {

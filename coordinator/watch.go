@@ -73,6 +73,7 @@ func (c *Coordinator) beatless() time.Duration { return c.cfg.Raft.Rest * 5 / 4 
 func (c *Coordinator) watchSilence(now time.Time) time.Duration {
 	leader, ok := c.leaderID()
 	if !ok {
+		signal(c.resurvey)
 		return watchEvery
 	}
 	if leader == c.id.node {

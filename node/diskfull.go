@@ -11,6 +11,8 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/millrace/millrace/coordinator"
+	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/storage"
 )
@@ -44,7 +46,8 @@ func awaitFreeSpace(ctx context.Context, cfg Config, log *slog.Logger) error {
 		text = "the disk is out of inodes or quota; this node resumes automatically once it can create files"
 	}
 	log.Error(text, "dir", cfg.DataDir, "lacks_mib", (lacks+1<<20-1)>>20)
-	ports := openClosed(cfg, need, log)
+	why := fault.New(fault.Unavailable, "this node's disk is full and the node is not serving; it resumes automatically once space is freed")
+	ports := openClosed(cfg, why.WithReason(coordinator.ReasonNoRoom), need, log)
 	defer ports.close()
 	for {
 		if err := retry.Pause(ctx, spaceCheckEvery); err != nil {

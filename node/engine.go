@@ -54,7 +54,7 @@ func (n *Node) composeEngine() (err error) {
 	if err := n.stores.writeStamp(n.id); err != nil {
 		return err
 	}
-	n.peers = peers.NewPool(n.id, n.cfg.MaxMessageBytes, n.ports.dialer, n.log)
+	n.peers = peers.NewPool(n.id, n.cfg.MaxMessageBytes, n.ports.dialer, n.coord.StampCalls(), n.log)
 	n.tracer = trace.NewRecorder(n.cfg.Traces, n.cfg.TraceShare, n.name(), n.log)
 	n.registry = registry.New(&registrystore.Table{Applied: &n.applied, SQL: n.sessions, StatementTimeout: n.cfg.StatementTimeout})
 	streams := &registrystore.Streams{Applied: &n.applied, Coord: n.coord, Gateway: &n.gateway, MaxStaleness: n.cfg.MaxStaleness}
@@ -113,7 +113,7 @@ func (n *Node) newCoordinator() (*coordinator.Coordinator, error) {
 	cfg.Gossip, cfg.Stream = n.ports.gossip, n.ports.shared.Raft
 	cfg.Knock, cfg.WallOffset = coordinator.KnockOn(n.cfg.Env.network()), n.cfg.Env.WallOffset
 	cfg.Dial = func(addr string) (*grpc.ClientConn, error) {
-		return peers.Dial(n.ports.dialer, addr, n.cfg.MaxMessageBytes, peers.WindowBytes)
+		return peers.Dial(n.ports.dialer, n.coord.StampCalls(), addr, n.cfg.MaxMessageBytes, peers.WindowBytes)
 	}
 	if cfg.Access, err = n.cfg.firstAccess(); err != nil {
 		return nil, err
@@ -284,6 +284,7 @@ func (n *Node) load() coordinator.Load {
 		TicksBehind: uint32(n.runtime.Delay() / coordinator.DefaultConfig().Ticks.Fast),
 		Waiting:     n.applied.Changed.Waiting.Load() > 0, Subscribed: n.records.Readers.Count() > 0, DiskShort: n.stores.log.Short(), Appended: n.appender.Rates.Report(), Unreached: n.host.Unreached(),
 	}
+	out.Latencies = n.host.FollowerLatencies()
 	out.Needs = n.runtime.ReplicaNeeds() // before Shipped, which must be at least as new
 	type replica struct {
 		p    ids.PartitionID

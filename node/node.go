@@ -164,6 +164,10 @@ func Run(ctx context.Context, cfg Config, log *slog.Logger, ready func(Addresses
 			}
 			continue
 		}
+		if ctx.Err() == nil && fault.ReasonOf(err) == coordinator.ReasonDiverged {
+			refuseDiverged(ctx, cfg, log)
+			return nil
+		}
 		if ctx.Err() != nil || !n.stores.diskFull(err) {
 			return err
 		}

@@ -66,7 +66,8 @@ type Host struct {
 	rebuilt   rebuiltCache
 	verifying chan struct{} // see maxVerifications
 
-	counts counts
+	counts    counts
+	latencies latencies
 }
 
 type counts struct {

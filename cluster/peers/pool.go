@@ -47,6 +47,7 @@ type Pool struct {
 	log        *slog.Logger
 	maxMessage int
 	dialer     *certs.Dialer
+	stamp      grpc.DialOption
 
 	mu      sync.Mutex
 	closed  bool
@@ -54,9 +55,9 @@ type Pool struct {
 	conns   map[peerUse]*peerConn
 }
 
-// NewPool returns the pool of node self. maxMessage bounds a message, in bytes.
-func NewPool(self ids.NodeID, maxMessage int, dialer *certs.Dialer, log *slog.Logger) *Pool {
-	return &Pool{self: self, log: log, maxMessage: maxMessage, dialer: dialer, address: map[ids.NodeID]string{}, conns: map[peerUse]*peerConn{}}
+// NewPool returns the pool of node self. maxMessage bounds a message, in bytes. See Dial for stamp.
+func NewPool(self ids.NodeID, maxMessage int, dialer *certs.Dialer, stamp grpc.DialOption, log *slog.Logger) *Pool {
+	return &Pool{self: self, log: log, maxMessage: maxMessage, dialer: dialer, stamp: stamp, address: map[ids.NodeID]string{}, conns: map[peerUse]*peerConn{}}
 }
 
 type peerUse struct {
@@ -128,7 +129,7 @@ func (p *Pool) conn(use peerUse) (grpc.ClientConnInterface, error) {
 	if use.queries {
 		window = queryWindowBytes
 	}
-	conn, err := Dial(p.dialer, address, p.maxMessage, window)
+	conn, err := Dial(p.dialer, p.stamp, address, p.maxMessage, window)
 	if err != nil {
 		return nil, fault.Wrap(fault.Unavailable, err, "node %s at %s", node, address)
 	}
@@ -137,14 +138,15 @@ func (p *Pool) conn(use peerUse) (grpc.ClientConnInterface, error) {
 }
 
 // Dial returns a connection to a node whose streams have the given flow-control window. It ignores HTTPS_PROXY, which is meant for external
-// systems.
-func Dial(dialer *certs.Dialer, address string, maxMessage, window int) (*grpc.ClientConn, error) {
+// systems. stamp adds this node's history to each call.
+func Dial(dialer *certs.Dialer, stamp grpc.DialOption, address string, maxMessage, window int) (*grpc.ClientConn, error) {
 	return grpc.NewClient("passthrough:///"+address,
 		grpc.WithTransportCredentials(insecure.NewCredentials()), // the dialer does the TLS handshake, because it may fall back to plaintext
 		grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) {
 			return dialer.Dial(ctx, addr, certs.ProtocolGRPC)
 		}),
 		grpc.WithNoProxy(),
+		stamp,
 		grpc.WithStreamInterceptor(withoutReplay),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: KeepaliveTime, Timeout: KeepaliveTimeout, PermitWithoutStream: true}),
 		grpc.WithInitialWindowSize(int32(window)),

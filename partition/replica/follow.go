@@ -120,7 +120,7 @@ func (r *Replica) cutTo(end logformat.LSN) bool {
 
 // Receive delivers a primary's message.
 func (r *Replica) Receive(now time.Duration, from ids.NodeID, m Message) {
-	if !r.hear(from, logformat.TermOf(m.Term), logformat.LSN(m.TermStart)) {
+	if r.refusesShorterLog(m.LogAppend) || !r.hear(from, logformat.TermOf(m.Term), logformat.LSN(m.TermStart)) {
 		return
 	}
 	prev, prevTerm := logformat.LSN(m.Prev), logformat.TermOf(m.PrevTerm)
@@ -147,6 +147,7 @@ func (r *Replica) Receive(now time.Duration, from ids.NodeID, m Message) {
 		prevTerm = e.Term
 	}
 	r.agrees()
+	r.startup = startupCheck{passed: r.startup.passed || uint64(r.agreed) >= max(m.Commit, m.TermStart-1)}
 	r.known = max(r.known, logformat.LSN(m.Commit))
 	r.advance(now, r.commitKnown())
 	if m.Probe != 0 {

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -15,6 +16,7 @@ type primaryState struct {
 	peers []*Peer
 	start logformat.LSN // the first LSN of the term
 	since ids.Epoch     // it has led since this one began, without a break
+	timed timedEntry
 
 	// established: every in-sync member has been heard in this term, and has the log as it was when this node took
 	// over. Until then nothing is committed and no tick closes: an older primary may still hold entries that some
@@ -71,6 +73,7 @@ func (r *Replica) lead(now time.Duration, again bool) {
 			}
 		}
 		old = nil
+		r.startup.from = cmp.Or(r.startup.from, r.end+1)
 	}
 	r.role, r.leader = RolePrimary, ""
 	if ids.Epoch(r.cfg.Epoch) > r.hard.Term.Epoch {
@@ -211,6 +214,7 @@ func (r *Replica) maybeCommit(now time.Duration) {
 		to = min(to, p.match)
 	}
 	r.primary.established = true
+	r.startup.passed = true
 	r.advance(now, to)
 	for _, p := range r.primary.peers {
 		if p.watched {

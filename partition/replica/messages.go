@@ -38,7 +38,7 @@ func (r *Replica) MessageFor(p *Peer, now time.Duration, budget int) *internalv1
 func (r *Replica) message(p *Peer) *internalv1.LogAppend {
 	m := &internalv1.LogAppend{
 		Partition: uint32(r.id), Term: r.hard.Term.Proto(), TermStart: uint64(r.primary.start), Commit: uint64(r.commit),
-		Prev: uint64(p.next - 1), PrevTerm: r.hist.At(p.next - 1).Proto(),
+		Prev: uint64(p.next - 1), PrevTerm: r.hist.At(p.next - 1).Proto(), UnconfirmedFrom: r.unconfirmedFrom(p),
 	}
 	p.commitSent = r.commit
 	if p.mode != modeProbing && p.startsSent != r.primary.startsVersion {

@@ -48,6 +48,7 @@ type Peer struct {
 	trimmed    uint64        // the newest version of the starts that it has obeyed, in this term
 	seenMatch  logformat.LSN // match when Elapse last saw it move, and when that was; of a learner
 	movedAt    time.Duration
+	latency    Latency
 
 	// What is under way, in positions of the partition's bytes; only of a learner.
 	marks                  []posMark // where messages ended that aren't acknowledged
@@ -164,6 +165,8 @@ func (r *Replica) ReceiveReply(now time.Duration, from ids.NodeID, m *internalv1
 	case internalv1.LogReplyKind_LOG_REPLY_KIND_LOST:
 		if p.inSync && logformat.LSN(m.Hint) >= r.primary.start {
 			r.lostWrites(r.corrupt("this log ended at batch %d when the node started, but in-sync replica %s has committed batches up to %d: the disk has lost acknowledged data", r.primary.start-1, from, m.Hint))
+		} else if p.inSync && !r.startup.passed {
+			r.resign(now, p)
 		}
 	case internalv1.LogReplyKind_LOG_REPLY_KIND_FAILED:
 		if p.counts() {
@@ -198,6 +201,7 @@ func (r *Replica) acked(now time.Duration, p *Peer, m *internalv1.LogReply) {
 		r.fx.Copy = append(r.fx.Copy, p)
 	}
 	if durable > p.match {
+		r.timeAck(now, p, durable)
 		p.match, p.waitSince = durable, now
 		r.primary.stalled = false // Elapse looks again
 	}
@@ -242,6 +246,9 @@ func (r *Replica) rejected(now time.Duration, p *Peer, m *internalv1.LogReply) {
 		// It acknowledged more than it has: its disk has lost something, so it can't be counted on.
 		r.askRemoval(now, p)
 		return
+	}
+	if hint < p.match && !p.counts() { // it has returned on an outdated disk, and must not rejoin by its earlier acknowledgements
+		p.match, p.confirmed = 0, false
 	}
 	at := r.hist.Floor(logformat.TermOf(m.HintTerm), hint)
 	if hint == 0 || at < r.hist.Base || at+1 < r.hard.First {

@@ -64,6 +64,7 @@ type Replica struct {
 	resetting uint64 // learner: the reset under way
 	resetPart uint32 // and its next part
 
+	startup  startupCheck
 	primary  primaryState
 	watchers map[ids.StreamID][]*Watcher
 	syncing  []synced

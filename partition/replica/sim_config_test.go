@@ -68,10 +68,13 @@ func (s *sim) answer() {
 		id := string(x.c.Node)
 		switch x.c.Kind {
 		case CallRemove:
-			if cfg.Primary == id || !slices.Contains(cfg.InSync, id) {
+			if len(cfg.InSync) == 1 || !slices.Contains(cfg.InSync, id) {
 				return false
 			}
 			cfg.InSync = slices.DeleteFunc(cfg.InSync, func(m string) bool { return m == id })
+			if cfg.Primary == id {
+				cfg.Primary, cfg.HandoverTo = cfg.InSync[0], ""
+			}
 		case CallAdd:
 			if !slices.Contains(cfg.Replicas, id) || slices.Contains(cfg.InSync, id) {
 				return false

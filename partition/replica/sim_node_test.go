@@ -61,13 +61,15 @@ func (n *simNode) boots() {
 }
 
 func (n *simNode) make() *Replica {
-	return New(0, n.id, n.boot, n.opt, func(k logformat.ProducerKey) (rec logformat.ProducerRecord, found bool, err error) {
+	r := New(0, n.id, n.boot, n.opt, func(k logformat.ProducerKey) (rec logformat.ProducerRecord, found bool, err error) {
 		v, ok := n.disk[string(logformat.ProducerStoreKey(0, k))]
 		if !ok {
 			return rec, false, nil
 		}
 		return rec, true, rec.Decode(v)
 	}, 2)
+	r.startup.passed = n.boot%2 == 0 // as in the previous release, whose restarted primaries make followers truncate
+	return r
 }
 
 func (n *simNode) crash() {

@@ -260,7 +260,7 @@ func (x ChangeResourceGroup_Action) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ChangeResourceGroup_Action.Descriptor instead.
 func (ChangeResourceGroup_Action) EnumDescriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{102, 0}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{104, 0}
 }
 
 // Command is one entry of the Raft log. An entry that a node can't decode stops that node.
@@ -6818,6 +6818,7 @@ type NodeReport struct {
 	Unreached      []string               `protobuf:"bytes,21,rep,name=unreached,proto3" json:"unreached,omitempty"`                                                                           // members that hold replicas of what is led here, and that this node hasn't reached for some seconds
 	Asks           bool                   `protobuf:"varint,22,opt,name=asks,proto3" json:"asks,omitempty"`                                                                                    // ticks may come on demand: nobody waits here but for what is appended, and the node asks for those
 	Needs          *ReplicaNeeds          `protobuf:"bytes,23,opt,name=needs,proto3" json:"needs,omitempty"`                                                                                   // absent in the reports of release 0.3 and earlier
+	Latencies      []*FollowerLatency     `protobuf:"bytes,30,rep,name=latencies,proto3" json:"latencies,omitempty"`                                                                           // of about the last second
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -7013,6 +7014,74 @@ func (x *NodeReport) GetNeeds() *ReplicaNeeds {
 	return nil
 }
 
+func (x *NodeReport) GetLatencies() []*FollowerLatency {
+	if x != nil {
+		return x.Latencies
+	}
+	return nil
+}
+
+// FollowerLatency compares the time in which a follower acknowledged batches with the time in which a majority acknowledged the same ones.
+type FollowerLatency struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
+	OwnUs         uint64                 `protobuf:"varint,2,opt,name=own_us,json=ownUs,proto3" json:"own_us,omitempty"`
+	MajorityUs    uint64                 `protobuf:"varint,3,opt,name=majority_us,json=majorityUs,proto3" json:"majority_us,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FollowerLatency) Reset() {
+	*x = FollowerLatency{}
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[82]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FollowerLatency) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FollowerLatency) ProtoMessage() {}
+
+func (x *FollowerLatency) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[82]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FollowerLatency.ProtoReflect.Descriptor instead.
+func (*FollowerLatency) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{82}
+}
+
+func (x *FollowerLatency) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *FollowerLatency) GetOwnUs() uint64 {
+	if x != nil {
+		return x.OwnUs
+	}
+	return 0
+}
+
+func (x *FollowerLatency) GetMajorityUs() uint64 {
+	if x != nil {
+		return x.MajorityUs
+	}
+	return 0
+}
+
 // ReplicaNeeds lists the replicas that a primary needs for their view state. The leader does not remove them.
 type ReplicaNeeds struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -7024,7 +7093,7 @@ type ReplicaNeeds struct {
 
 func (x *ReplicaNeeds) Reset() {
 	*x = ReplicaNeeds{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[82]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7036,7 +7105,7 @@ func (x *ReplicaNeeds) String() string {
 func (*ReplicaNeeds) ProtoMessage() {}
 
 func (x *ReplicaNeeds) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[82]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7049,7 +7118,7 @@ func (x *ReplicaNeeds) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaNeeds.ProtoReflect.Descriptor instead.
 func (*ReplicaNeeds) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{82}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *ReplicaNeeds) GetIndex() uint64 {
@@ -7076,7 +7145,7 @@ type NeededReplica struct {
 
 func (x *NeededReplica) Reset() {
 	*x = NeededReplica{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[83]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7088,7 +7157,7 @@ func (x *NeededReplica) String() string {
 func (*NeededReplica) ProtoMessage() {}
 
 func (x *NeededReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[83]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7101,7 +7170,7 @@ func (x *NeededReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NeededReplica.ProtoReflect.Descriptor instead.
 func (*NeededReplica) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{83}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *NeededReplica) GetPartition() uint32 {
@@ -7133,7 +7202,7 @@ type ReplicaProgress struct {
 
 func (x *ReplicaProgress) Reset() {
 	*x = ReplicaProgress{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[84]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7145,7 +7214,7 @@ func (x *ReplicaProgress) String() string {
 func (*ReplicaProgress) ProtoMessage() {}
 
 func (x *ReplicaProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[84]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7158,7 +7227,7 @@ func (x *ReplicaProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaProgress.ProtoReflect.Descriptor instead.
 func (*ReplicaProgress) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{84}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *ReplicaProgress) GetPartition() uint32 {
@@ -7222,7 +7291,7 @@ type HeldReplica struct {
 
 func (x *HeldReplica) Reset() {
 	*x = HeldReplica{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[85]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7234,7 +7303,7 @@ func (x *HeldReplica) String() string {
 func (*HeldReplica) ProtoMessage() {}
 
 func (x *HeldReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[85]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7247,7 +7316,7 @@ func (x *HeldReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeldReplica.ProtoReflect.Descriptor instead.
 func (*HeldReplica) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{85}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *HeldReplica) GetPartition() uint32 {
@@ -7285,7 +7354,7 @@ type TickNotice struct {
 
 func (x *TickNotice) Reset() {
 	*x = TickNotice{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[86]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7297,7 +7366,7 @@ func (x *TickNotice) String() string {
 func (*TickNotice) ProtoMessage() {}
 
 func (x *TickNotice) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[86]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7310,7 +7379,7 @@ func (x *TickNotice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TickNotice.ProtoReflect.Descriptor instead.
 func (*TickNotice) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{86}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *TickNotice) GetTick() uint64 {
@@ -7357,14 +7426,16 @@ func (x *TickNotice) GetOnDemand() bool {
 
 type PingRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"` // the member meant; another one answers WRONG_NODE
+	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`        // the member meant; another one answers WRONG_NODE
+	History       bool                   `protobuf:"varint,2,opt,name=history,proto3" json:"history,omitempty"` // return the history
+	Quorum        bool                   `protobuf:"varint,3,opt,name=quorum,proto3" json:"quorum,omitempty"`   // return the fields after the history
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PingRequest) Reset() {
 	*x = PingRequest{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[87]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7376,7 +7447,7 @@ func (x *PingRequest) String() string {
 func (*PingRequest) ProtoMessage() {}
 
 func (x *PingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[87]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7389,7 +7460,7 @@ func (x *PingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingRequest.ProtoReflect.Descriptor instead.
 func (*PingRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{87}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *PingRequest) GetNode() string {
@@ -7399,17 +7470,37 @@ func (x *PingRequest) GetNode() string {
 	return ""
 }
 
+func (x *PingRequest) GetHistory() bool {
+	if x != nil {
+		return x.History
+	}
+	return false
+}
+
+func (x *PingRequest) GetQuorum() bool {
+	if x != nil {
+		return x.Quorum
+	}
+	return false
+}
+
 type PingResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
 	Incarnation   string                 `protobuf:"bytes,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	History       *RaftHistory           `protobuf:"bytes,3,opt,name=history,proto3" json:"history,omitempty"`
+	ClusterId     string                 `protobuf:"bytes,4,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	Leads         bool                   `protobuf:"varint,5,opt,name=leads,proto3" json:"leads,omitempty"`                      // a quorum has confirmed this during the call
+	Voters        uint32                 `protobuf:"varint,6,opt,name=voters,proto3" json:"voters,omitempty"`                    // in the node's newest Raft configuration
+	Generation    uint64                 `protobuf:"varint,7,opt,name=generation,proto3" json:"generation,omitempty"`            // see ClusterState
+	NoQuorum      string                 `protobuf:"bytes,8,opt,name=no_quorum,json=noQuorum,proto3" json:"no_quorum,omitempty"` // why the node finds no leader
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PingResponse) Reset() {
 	*x = PingResponse{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[88]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7421,7 +7512,7 @@ func (x *PingResponse) String() string {
 func (*PingResponse) ProtoMessage() {}
 
 func (x *PingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[88]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7434,7 +7525,7 @@ func (x *PingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingResponse.ProtoReflect.Descriptor instead.
 func (*PingResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{88}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *PingResponse) GetNode() string {
@@ -7451,6 +7542,109 @@ func (x *PingResponse) GetIncarnation() string {
 	return ""
 }
 
+func (x *PingResponse) GetHistory() *RaftHistory {
+	if x != nil {
+		return x.History
+	}
+	return nil
+}
+
+func (x *PingResponse) GetClusterId() string {
+	if x != nil {
+		return x.ClusterId
+	}
+	return ""
+}
+
+func (x *PingResponse) GetLeads() bool {
+	if x != nil {
+		return x.Leads
+	}
+	return false
+}
+
+func (x *PingResponse) GetVoters() uint32 {
+	if x != nil {
+		return x.Voters
+	}
+	return 0
+}
+
+func (x *PingResponse) GetGeneration() uint64 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
+func (x *PingResponse) GetNoQuorum() string {
+	if x != nil {
+		return x.NoQuorum
+	}
+	return ""
+}
+
+// HistoryStamp accompanies Raft requests and calls between nodes.
+type HistoryStamp struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"` // the sender
+	Grpc          string                 `protobuf:"bytes,2,opt,name=grpc,proto3" json:"grpc,omitempty"` // its address
+	History       *RaftHistory           `protobuf:"bytes,3,opt,name=history,proto3" json:"history,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HistoryStamp) Reset() {
+	*x = HistoryStamp{}
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[90]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HistoryStamp) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HistoryStamp) ProtoMessage() {}
+
+func (x *HistoryStamp) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[90]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HistoryStamp.ProtoReflect.Descriptor instead.
+func (*HistoryStamp) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{90}
+}
+
+func (x *HistoryStamp) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *HistoryStamp) GetGrpc() string {
+	if x != nil {
+		return x.Grpc
+	}
+	return ""
+}
+
+func (x *HistoryStamp) GetHistory() *RaftHistory {
+	if x != nil {
+		return x.History
+	}
+	return nil
+}
+
 type BarrierRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -7459,7 +7653,7 @@ type BarrierRequest struct {
 
 func (x *BarrierRequest) Reset() {
 	*x = BarrierRequest{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[89]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7471,7 +7665,7 @@ func (x *BarrierRequest) String() string {
 func (*BarrierRequest) ProtoMessage() {}
 
 func (x *BarrierRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[89]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7484,7 +7678,7 @@ func (x *BarrierRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BarrierRequest.ProtoReflect.Descriptor instead.
 func (*BarrierRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{89}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{91}
 }
 
 type BarrierResponse struct {
@@ -7498,7 +7692,7 @@ type BarrierResponse struct {
 
 func (x *BarrierResponse) Reset() {
 	*x = BarrierResponse{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[90]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7510,7 +7704,7 @@ func (x *BarrierResponse) String() string {
 func (*BarrierResponse) ProtoMessage() {}
 
 func (x *BarrierResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[90]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7523,7 +7717,7 @@ func (x *BarrierResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BarrierResponse.ProtoReflect.Descriptor instead.
 func (*BarrierResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{90}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *BarrierResponse) GetIndex() uint64 {
@@ -7555,7 +7749,7 @@ type OverviewRequest struct {
 
 func (x *OverviewRequest) Reset() {
 	*x = OverviewRequest{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[91]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7567,7 +7761,7 @@ func (x *OverviewRequest) String() string {
 func (*OverviewRequest) ProtoMessage() {}
 
 func (x *OverviewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[91]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7580,7 +7774,7 @@ func (x *OverviewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OverviewRequest.ProtoReflect.Descriptor instead.
 func (*OverviewRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{91}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{93}
 }
 
 type ClusterOverview struct {
@@ -7597,7 +7791,7 @@ type ClusterOverview struct {
 
 func (x *ClusterOverview) Reset() {
 	*x = ClusterOverview{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[92]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7609,7 +7803,7 @@ func (x *ClusterOverview) String() string {
 func (*ClusterOverview) ProtoMessage() {}
 
 func (x *ClusterOverview) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[92]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7622,7 +7816,7 @@ func (x *ClusterOverview) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterOverview.ProtoReflect.Descriptor instead.
 func (*ClusterOverview) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{92}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *ClusterOverview) GetLeader() string {
@@ -7675,13 +7869,14 @@ type MemberStatus struct {
 	Report        *NodeReport            `protobuf:"bytes,4,opt,name=report,proto3" json:"report,omitempty"`                                      // its last one; unset when none came
 	Slow          bool                   `protobuf:"varint,5,opt,name=slow,proto3" json:"slow,omitempty"`                                         // it takes seconds for what others do in milliseconds: they lead its partitions
 	Apart         []string               `protobuf:"bytes,6,rep,name=apart,proto3" json:"apart,omitempty"`                                        // ids of members that it doesn't reach although the leader reaches both: others lead its partitions
+	Lagging       bool                   `protobuf:"varint,10,opt,name=lagging,proto3" json:"lagging,omitempty"`                                  // it acknowledges batches much later than other followers, and is bypassed where possible
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *MemberStatus) Reset() {
 	*x = MemberStatus{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[93]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7693,7 +7888,7 @@ func (x *MemberStatus) String() string {
 func (*MemberStatus) ProtoMessage() {}
 
 func (x *MemberStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[93]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7706,7 +7901,7 @@ func (x *MemberStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberStatus.ProtoReflect.Descriptor instead.
 func (*MemberStatus) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{93}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *MemberStatus) GetId() string {
@@ -7751,6 +7946,13 @@ func (x *MemberStatus) GetApart() []string {
 	return nil
 }
 
+func (x *MemberStatus) GetLagging() bool {
+	if x != nil {
+		return x.Lagging
+	}
+	return false
+}
+
 type PartitionMove struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	Partition      uint32                 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
@@ -7766,7 +7968,7 @@ type PartitionMove struct {
 
 func (x *PartitionMove) Reset() {
 	*x = PartitionMove{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[94]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7778,7 +7980,7 @@ func (x *PartitionMove) String() string {
 func (*PartitionMove) ProtoMessage() {}
 
 func (x *PartitionMove) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[94]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7791,7 +7993,7 @@ func (x *PartitionMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionMove.ProtoReflect.Descriptor instead.
 func (*PartitionMove) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{94}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *PartitionMove) GetPartition() uint32 {
@@ -7854,7 +8056,7 @@ type RecoverPartitionRequest struct {
 
 func (x *RecoverPartitionRequest) Reset() {
 	*x = RecoverPartitionRequest{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[95]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7866,7 +8068,7 @@ func (x *RecoverPartitionRequest) String() string {
 func (*RecoverPartitionRequest) ProtoMessage() {}
 
 func (x *RecoverPartitionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[95]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7879,7 +8081,7 @@ func (x *RecoverPartitionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverPartitionRequest.ProtoReflect.Descriptor instead.
 func (*RecoverPartitionRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{95}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *RecoverPartitionRequest) GetPartition() uint32 {
@@ -7912,7 +8114,7 @@ type RecoverPartitionResponse struct {
 
 func (x *RecoverPartitionResponse) Reset() {
 	*x = RecoverPartitionResponse{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[96]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7924,7 +8126,7 @@ func (x *RecoverPartitionResponse) String() string {
 func (*RecoverPartitionResponse) ProtoMessage() {}
 
 func (x *RecoverPartitionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[96]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7937,7 +8139,7 @@ func (x *RecoverPartitionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverPartitionResponse.ProtoReflect.Descriptor instead.
 func (*RecoverPartitionResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{96}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *RecoverPartitionResponse) GetLoss() string {
@@ -7957,7 +8159,7 @@ type RemoveMemberRequest struct {
 
 func (x *RemoveMemberRequest) Reset() {
 	*x = RemoveMemberRequest{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[97]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7969,7 +8171,7 @@ func (x *RemoveMemberRequest) String() string {
 func (*RemoveMemberRequest) ProtoMessage() {}
 
 func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[97]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7982,7 +8184,7 @@ func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMemberRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{97}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *RemoveMemberRequest) GetNode() string {
@@ -8015,7 +8217,7 @@ type RaftSnapshot struct {
 
 func (x *RaftSnapshot) Reset() {
 	*x = RaftSnapshot{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[98]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8027,7 +8229,7 @@ func (x *RaftSnapshot) String() string {
 func (*RaftSnapshot) ProtoMessage() {}
 
 func (x *RaftSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[98]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8040,7 +8242,7 @@ func (x *RaftSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftSnapshot.ProtoReflect.Descriptor instead.
 func (*RaftSnapshot) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{98}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *RaftSnapshot) GetVersion() uint32 {
@@ -8102,7 +8304,7 @@ type KnownPeers struct {
 
 func (x *KnownPeers) Reset() {
 	*x = KnownPeers{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[99]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8114,7 +8316,7 @@ func (x *KnownPeers) String() string {
 func (*KnownPeers) ProtoMessage() {}
 
 func (x *KnownPeers) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[99]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8127,7 +8329,7 @@ func (x *KnownPeers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KnownPeers.ProtoReflect.Descriptor instead.
 func (*KnownPeers) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{99}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *KnownPeers) GetGossip() []string {
@@ -8155,7 +8357,7 @@ type GossipMeta struct {
 
 func (x *GossipMeta) Reset() {
 	*x = GossipMeta{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[100]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8167,7 +8369,7 @@ func (x *GossipMeta) String() string {
 func (*GossipMeta) ProtoMessage() {}
 
 func (x *GossipMeta) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[100]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8180,7 +8382,7 @@ func (x *GossipMeta) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GossipMeta.ProtoReflect.Descriptor instead.
 func (*GossipMeta) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{100}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *GossipMeta) GetClusterId() string {
@@ -8272,7 +8474,7 @@ type ControlView struct {
 
 func (x *ControlView) Reset() {
 	*x = ControlView{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[101]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8284,7 +8486,7 @@ func (x *ControlView) String() string {
 func (*ControlView) ProtoMessage() {}
 
 func (x *ControlView) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[101]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8297,7 +8499,7 @@ func (x *ControlView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ControlView.ProtoReflect.Descriptor instead.
 func (*ControlView) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{101}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *ControlView) GetId() uint64 {
@@ -8456,7 +8658,7 @@ type ChangeResourceGroup struct {
 
 func (x *ChangeResourceGroup) Reset() {
 	*x = ChangeResourceGroup{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[102]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8468,7 +8670,7 @@ func (x *ChangeResourceGroup) String() string {
 func (*ChangeResourceGroup) ProtoMessage() {}
 
 func (x *ChangeResourceGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[102]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8481,7 +8683,7 @@ func (x *ChangeResourceGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeResourceGroup.ProtoReflect.Descriptor instead.
 func (*ChangeResourceGroup) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{102}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *ChangeResourceGroup) GetAction() ChangeResourceGroup_Action {
@@ -8524,7 +8726,7 @@ type CreateQueue struct {
 
 func (x *CreateQueue) Reset() {
 	*x = CreateQueue{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[103]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8536,7 +8738,7 @@ func (x *CreateQueue) String() string {
 func (*CreateQueue) ProtoMessage() {}
 
 func (x *CreateQueue) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[103]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8549,7 +8751,7 @@ func (x *CreateQueue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateQueue.ProtoReflect.Descriptor instead.
 func (*CreateQueue) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{103}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *CreateQueue) GetDef() *QueueDef {
@@ -8592,7 +8794,7 @@ type AlterQueue struct {
 
 func (x *AlterQueue) Reset() {
 	*x = AlterQueue{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[104]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8604,7 +8806,7 @@ func (x *AlterQueue) String() string {
 func (*AlterQueue) ProtoMessage() {}
 
 func (x *AlterQueue) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[104]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8617,7 +8819,7 @@ func (x *AlterQueue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterQueue.ProtoReflect.Descriptor instead.
 func (*AlterQueue) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{104}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *AlterQueue) GetName() string {
@@ -8659,7 +8861,7 @@ type ChangeShareGroup struct {
 
 func (x *ChangeShareGroup) Reset() {
 	*x = ChangeShareGroup{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[105]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8671,7 +8873,7 @@ func (x *ChangeShareGroup) String() string {
 func (*ChangeShareGroup) ProtoMessage() {}
 
 func (x *ChangeShareGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[105]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8684,7 +8886,7 @@ func (x *ChangeShareGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeShareGroup.ProtoReflect.Descriptor instead.
 func (*ChangeShareGroup) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{105}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *ChangeShareGroup) GetName() string {
@@ -8719,7 +8921,7 @@ type Retyping_View struct {
 
 func (x *Retyping_View) Reset() {
 	*x = Retyping_View{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[111]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8731,7 +8933,7 @@ func (x *Retyping_View) String() string {
 func (*Retyping_View) ProtoMessage() {}
 
 func (x *Retyping_View) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[111]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9319,7 +9521,7 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\acommand\x18\x01 \x01(\v2\x1d.millrace.internal.v1.CommandR\acommand\x12\x18\n" +
 	"\aforward\x18\x02 \x01(\bR\aforward\"N\n" +
 	"\x0fProposeResponse\x12;\n" +
-	"\x06result\x18\x01 \x01(\v2#.millrace.internal.v1.CommandResultR\x06result\"\x85\a\n" +
+	"\x06result\x18\x01 \x01(\v2#.millrace.internal.v1.CommandResultR\x06result\"\xca\a\n" +
 	"\n" +
 	"NodeReport\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12#\n" +
@@ -9347,10 +9549,16 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\fappend_bytes\x18\x14 \x01(\x04R\vappendBytes\x12\x1c\n" +
 	"\tunreached\x18\x15 \x03(\tR\tunreached\x12\x12\n" +
 	"\x04asks\x18\x16 \x01(\bR\x04asks\x128\n" +
-	"\x05needs\x18\x17 \x01(\v2\".millrace.internal.v1.ReplicaNeedsR\x05needs\x1a;\n" +
+	"\x05needs\x18\x17 \x01(\v2\".millrace.internal.v1.ReplicaNeedsR\x05needs\x12C\n" +
+	"\tlatencies\x18\x1e \x03(\v2%.millrace.internal.v1.FollowerLatencyR\tlatencies\x1a;\n" +
 	"\rAppendedEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"e\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"]\n" +
+	"\x0fFollowerLatency\x12\x12\n" +
+	"\x04node\x18\x01 \x01(\tR\x04node\x12\x15\n" +
+	"\x06own_us\x18\x02 \x01(\x04R\x05ownUs\x12\x1f\n" +
+	"\vmajority_us\x18\x03 \x01(\x04R\n" +
+	"majorityUs\"e\n" +
 	"\fReplicaNeeds\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12?\n" +
 	"\breplicas\x18\x02 \x03(\v2#.millrace.internal.v1.NeededReplicaR\breplicas\"A\n" +
@@ -9382,12 +9590,27 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\ton_demand\x18\x06 \x01(\bR\bonDemand\x1a?\n" +
 	"\x11AppendSharesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"!\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"S\n" +
 	"\vPingRequest\x12\x12\n" +
-	"\x04node\x18\x01 \x01(\tR\x04node\"D\n" +
+	"\x04node\x18\x01 \x01(\tR\x04node\x12\x18\n" +
+	"\ahistory\x18\x02 \x01(\bR\ahistory\x12\x16\n" +
+	"\x06quorum\x18\x03 \x01(\bR\x06quorum\"\x8b\x02\n" +
 	"\fPingResponse\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12 \n" +
-	"\vincarnation\x18\x02 \x01(\tR\vincarnation\"\x10\n" +
+	"\vincarnation\x18\x02 \x01(\tR\vincarnation\x12;\n" +
+	"\ahistory\x18\x03 \x01(\v2!.millrace.internal.v1.RaftHistoryR\ahistory\x12\x1d\n" +
+	"\n" +
+	"cluster_id\x18\x04 \x01(\tR\tclusterId\x12\x14\n" +
+	"\x05leads\x18\x05 \x01(\bR\x05leads\x12\x16\n" +
+	"\x06voters\x18\x06 \x01(\rR\x06voters\x12\x1e\n" +
+	"\n" +
+	"generation\x18\a \x01(\x04R\n" +
+	"generation\x12\x1b\n" +
+	"\tno_quorum\x18\b \x01(\tR\bnoQuorum\"s\n" +
+	"\fHistoryStamp\x12\x12\n" +
+	"\x04node\x18\x01 \x01(\tR\x04node\x12\x12\n" +
+	"\x04grpc\x18\x02 \x01(\tR\x04grpc\x12;\n" +
+	"\ahistory\x18\x03 \x01(\v2!.millrace.internal.v1.RaftHistoryR\ahistory\"\x10\n" +
 	"\x0eBarrierRequest\"X\n" +
 	"\x0fBarrierResponse\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x12\n" +
@@ -9400,14 +9623,16 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\x05index\x18\x03 \x01(\x04R\x05index\x12<\n" +
 	"\amembers\x18\x04 \x03(\v2\".millrace.internal.v1.MemberStatusR\amembers\x129\n" +
 	"\x05moves\x18\x05 \x03(\v2#.millrace.internal.v1.PartitionMoveR\x05moves\x12\x18\n" +
-	"\anotices\x18\x06 \x03(\tR\anotices\"\xd8\x01\n" +
+	"\anotices\x18\x06 \x03(\tR\anotices\"\xf2\x01\n" +
 	"\fMemberStatus\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x127\n" +
 	"\x05state\x18\x02 \x01(\x0e2!.millrace.internal.v1.MemberStateR\x05state\x12\x1b\n" +
 	"\tsilent_us\x18\x03 \x01(\x04R\bsilentUs\x128\n" +
 	"\x06report\x18\x04 \x01(\v2 .millrace.internal.v1.NodeReportR\x06report\x12\x12\n" +
 	"\x04slow\x18\x05 \x01(\bR\x04slow\x12\x14\n" +
-	"\x05apart\x18\x06 \x03(\tR\x05apart\"\xd1\x01\n" +
+	"\x05apart\x18\x06 \x03(\tR\x05apart\x12\x18\n" +
+	"\alagging\x18\n" +
+	" \x01(\bR\alagging\"\xd1\x01\n" +
 	"\rPartitionMove\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\tR\x04from\x12\x0e\n" +
@@ -9536,7 +9761,7 @@ func file_millrace_internal_v1_control_proto_rawDescGZIP() []byte {
 }
 
 var file_millrace_internal_v1_control_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_millrace_internal_v1_control_proto_msgTypes = make([]protoimpl.MessageInfo, 117)
+var file_millrace_internal_v1_control_proto_msgTypes = make([]protoimpl.MessageInfo, 119)
 var file_millrace_internal_v1_control_proto_goTypes = []any{
 	(ObjectKind)(0),                  // 0: millrace.internal.v1.ObjectKind
 	(UpdateJob_Action)(0),            // 1: millrace.internal.v1.UpdateJob.Action
@@ -9624,90 +9849,93 @@ var file_millrace_internal_v1_control_proto_goTypes = []any{
 	(*ProposeRequest)(nil),           // 83: millrace.internal.v1.ProposeRequest
 	(*ProposeResponse)(nil),          // 84: millrace.internal.v1.ProposeResponse
 	(*NodeReport)(nil),               // 85: millrace.internal.v1.NodeReport
-	(*ReplicaNeeds)(nil),             // 86: millrace.internal.v1.ReplicaNeeds
-	(*NeededReplica)(nil),            // 87: millrace.internal.v1.NeededReplica
-	(*ReplicaProgress)(nil),          // 88: millrace.internal.v1.ReplicaProgress
-	(*HeldReplica)(nil),              // 89: millrace.internal.v1.HeldReplica
-	(*TickNotice)(nil),               // 90: millrace.internal.v1.TickNotice
-	(*PingRequest)(nil),              // 91: millrace.internal.v1.PingRequest
-	(*PingResponse)(nil),             // 92: millrace.internal.v1.PingResponse
-	(*BarrierRequest)(nil),           // 93: millrace.internal.v1.BarrierRequest
-	(*BarrierResponse)(nil),          // 94: millrace.internal.v1.BarrierResponse
-	(*OverviewRequest)(nil),          // 95: millrace.internal.v1.OverviewRequest
-	(*ClusterOverview)(nil),          // 96: millrace.internal.v1.ClusterOverview
-	(*MemberStatus)(nil),             // 97: millrace.internal.v1.MemberStatus
-	(*PartitionMove)(nil),            // 98: millrace.internal.v1.PartitionMove
-	(*RecoverPartitionRequest)(nil),  // 99: millrace.internal.v1.RecoverPartitionRequest
-	(*RecoverPartitionResponse)(nil), // 100: millrace.internal.v1.RecoverPartitionResponse
-	(*RemoveMemberRequest)(nil),      // 101: millrace.internal.v1.RemoveMemberRequest
-	(*RaftSnapshot)(nil),             // 102: millrace.internal.v1.RaftSnapshot
-	(*KnownPeers)(nil),               // 103: millrace.internal.v1.KnownPeers
-	(*GossipMeta)(nil),               // 104: millrace.internal.v1.GossipMeta
-	(*ControlView)(nil),              // 105: millrace.internal.v1.ControlView
-	(*ChangeResourceGroup)(nil),      // 106: millrace.internal.v1.ChangeResourceGroup
-	(*CreateQueue)(nil),              // 107: millrace.internal.v1.CreateQueue
-	(*AlterQueue)(nil),               // 108: millrace.internal.v1.AlterQueue
-	(*ChangeShareGroup)(nil),         // 109: millrace.internal.v1.ChangeShareGroup
-	nil,                              // 110: millrace.internal.v1.JobPlan.SettingsEntry
-	nil,                              // 111: millrace.internal.v1.Project.FilesEntry
-	nil,                              // 112: millrace.internal.v1.RecordSwap.ExpiredEntry
-	nil,                              // 113: millrace.internal.v1.WidenView.WatermarksEntry
-	nil,                              // 114: millrace.internal.v1.RecordEventTimes.HighestEntry
-	(*Retyping_View)(nil),            // 115: millrace.internal.v1.Retyping.View
-	nil,                              // 116: millrace.internal.v1.AlterTopic.SetEntry
-	nil,                              // 117: millrace.internal.v1.AlterConnector.SetEntry
-	nil,                              // 118: millrace.internal.v1.NodeReport.AppendedEntry
-	nil,                              // 119: millrace.internal.v1.TickNotice.AppendSharesEntry
-	nil,                              // 120: millrace.internal.v1.ChangeResourceGroup.LimitsEntry
-	(*Origin)(nil),                   // 121: millrace.internal.v1.Origin
-	(*ChangeAccess)(nil),             // 122: millrace.internal.v1.ChangeAccess
-	(*CreateDashboard)(nil),          // 123: millrace.internal.v1.CreateDashboard
-	(*AlterDashboard)(nil),           // 124: millrace.internal.v1.AlterDashboard
-	(*DropDashboard)(nil),            // 125: millrace.internal.v1.DropDashboard
-	(*CreateRules)(nil),              // 126: millrace.internal.v1.CreateRules
-	(*DropRules)(nil),                // 127: millrace.internal.v1.DropRules
-	(*UpdateErasure)(nil),            // 128: millrace.internal.v1.UpdateErasure
-	(*Job)(nil),                      // 129: millrace.internal.v1.Job
-	(*Erasure)(nil),                  // 130: millrace.internal.v1.Erasure
-	(*JobError)(nil),                 // 131: millrace.internal.v1.JobError
-	(Job_State)(0),                   // 132: millrace.internal.v1.Job.State
-	(*PartitionConfig)(nil),          // 133: millrace.internal.v1.PartitionConfig
-	(*Member)(nil),                   // 134: millrace.internal.v1.Member
-	(*Access)(nil),                   // 135: millrace.internal.v1.Access
-	(MemberState)(0),                 // 136: millrace.internal.v1.MemberState
-	(*StreamDef)(nil),                // 137: millrace.internal.v1.StreamDef
-	(*ViewDef)(nil),                  // 138: millrace.internal.v1.ViewDef
-	(*CheckedRead)(nil),              // 139: millrace.internal.v1.CheckedRead
-	(*IndexDef)(nil),                 // 140: millrace.internal.v1.IndexDef
-	(*PlainViewDef)(nil),             // 141: millrace.internal.v1.PlainViewDef
-	(*SchemaDef)(nil),                // 142: millrace.internal.v1.SchemaDef
-	(*SequenceDef)(nil),              // 143: millrace.internal.v1.SequenceDef
-	(*TypeDef)(nil),                  // 144: millrace.internal.v1.TypeDef
-	(*UniqueDef)(nil),                // 145: millrace.internal.v1.UniqueDef
-	(*ForeignKeyDef)(nil),            // 146: millrace.internal.v1.ForeignKeyDef
-	(*FunctionDef)(nil),              // 147: millrace.internal.v1.FunctionDef
-	(*AdvisoryLock)(nil),             // 148: millrace.internal.v1.AdvisoryLock
-	(*Session)(nil),                  // 149: millrace.internal.v1.Session
-	(*v1.Reading)(nil),               // 150: millrace.v1.Reading
-	(*v1.Check)(nil),                 // 151: millrace.v1.Check
-	(*v1.Column)(nil),                // 152: millrace.v1.Column
-	(v1.Identity)(0),                 // 153: millrace.v1.Identity
-	(*ReceiverDef)(nil),              // 154: millrace.internal.v1.ReceiverDef
-	(*SilenceDef)(nil),               // 155: millrace.internal.v1.SilenceDef
-	(*KafkaEntity)(nil),              // 156: millrace.internal.v1.KafkaEntity
-	(*v1.AvroSchema)(nil),            // 157: millrace.v1.AvroSchema
-	(*v1.AvroGap)(nil),               // 158: millrace.v1.AvroGap
-	(*SecretDef)(nil),                // 159: millrace.internal.v1.SecretDef
-	(*ConnectionDef)(nil),            // 160: millrace.internal.v1.ConnectionDef
-	(*SinkDef)(nil),                  // 161: millrace.internal.v1.SinkDef
-	(*AsideKey)(nil),                 // 162: millrace.internal.v1.AsideKey
-	(*ViewPause)(nil),                // 163: millrace.internal.v1.ViewPause
-	(*QueueDef)(nil),                 // 164: millrace.internal.v1.QueueDef
-	(*QueueOptions)(nil),             // 165: millrace.internal.v1.QueueOptions
-	(*ExpiredRows)(nil),              // 166: millrace.internal.v1.ExpiredRows
+	(*FollowerLatency)(nil),          // 86: millrace.internal.v1.FollowerLatency
+	(*ReplicaNeeds)(nil),             // 87: millrace.internal.v1.ReplicaNeeds
+	(*NeededReplica)(nil),            // 88: millrace.internal.v1.NeededReplica
+	(*ReplicaProgress)(nil),          // 89: millrace.internal.v1.ReplicaProgress
+	(*HeldReplica)(nil),              // 90: millrace.internal.v1.HeldReplica
+	(*TickNotice)(nil),               // 91: millrace.internal.v1.TickNotice
+	(*PingRequest)(nil),              // 92: millrace.internal.v1.PingRequest
+	(*PingResponse)(nil),             // 93: millrace.internal.v1.PingResponse
+	(*HistoryStamp)(nil),             // 94: millrace.internal.v1.HistoryStamp
+	(*BarrierRequest)(nil),           // 95: millrace.internal.v1.BarrierRequest
+	(*BarrierResponse)(nil),          // 96: millrace.internal.v1.BarrierResponse
+	(*OverviewRequest)(nil),          // 97: millrace.internal.v1.OverviewRequest
+	(*ClusterOverview)(nil),          // 98: millrace.internal.v1.ClusterOverview
+	(*MemberStatus)(nil),             // 99: millrace.internal.v1.MemberStatus
+	(*PartitionMove)(nil),            // 100: millrace.internal.v1.PartitionMove
+	(*RecoverPartitionRequest)(nil),  // 101: millrace.internal.v1.RecoverPartitionRequest
+	(*RecoverPartitionResponse)(nil), // 102: millrace.internal.v1.RecoverPartitionResponse
+	(*RemoveMemberRequest)(nil),      // 103: millrace.internal.v1.RemoveMemberRequest
+	(*RaftSnapshot)(nil),             // 104: millrace.internal.v1.RaftSnapshot
+	(*KnownPeers)(nil),               // 105: millrace.internal.v1.KnownPeers
+	(*GossipMeta)(nil),               // 106: millrace.internal.v1.GossipMeta
+	(*ControlView)(nil),              // 107: millrace.internal.v1.ControlView
+	(*ChangeResourceGroup)(nil),      // 108: millrace.internal.v1.ChangeResourceGroup
+	(*CreateQueue)(nil),              // 109: millrace.internal.v1.CreateQueue
+	(*AlterQueue)(nil),               // 110: millrace.internal.v1.AlterQueue
+	(*ChangeShareGroup)(nil),         // 111: millrace.internal.v1.ChangeShareGroup
+	nil,                              // 112: millrace.internal.v1.JobPlan.SettingsEntry
+	nil,                              // 113: millrace.internal.v1.Project.FilesEntry
+	nil,                              // 114: millrace.internal.v1.RecordSwap.ExpiredEntry
+	nil,                              // 115: millrace.internal.v1.WidenView.WatermarksEntry
+	nil,                              // 116: millrace.internal.v1.RecordEventTimes.HighestEntry
+	(*Retyping_View)(nil),            // 117: millrace.internal.v1.Retyping.View
+	nil,                              // 118: millrace.internal.v1.AlterTopic.SetEntry
+	nil,                              // 119: millrace.internal.v1.AlterConnector.SetEntry
+	nil,                              // 120: millrace.internal.v1.NodeReport.AppendedEntry
+	nil,                              // 121: millrace.internal.v1.TickNotice.AppendSharesEntry
+	nil,                              // 122: millrace.internal.v1.ChangeResourceGroup.LimitsEntry
+	(*Origin)(nil),                   // 123: millrace.internal.v1.Origin
+	(*ChangeAccess)(nil),             // 124: millrace.internal.v1.ChangeAccess
+	(*CreateDashboard)(nil),          // 125: millrace.internal.v1.CreateDashboard
+	(*AlterDashboard)(nil),           // 126: millrace.internal.v1.AlterDashboard
+	(*DropDashboard)(nil),            // 127: millrace.internal.v1.DropDashboard
+	(*CreateRules)(nil),              // 128: millrace.internal.v1.CreateRules
+	(*DropRules)(nil),                // 129: millrace.internal.v1.DropRules
+	(*UpdateErasure)(nil),            // 130: millrace.internal.v1.UpdateErasure
+	(*Job)(nil),                      // 131: millrace.internal.v1.Job
+	(*Erasure)(nil),                  // 132: millrace.internal.v1.Erasure
+	(*JobError)(nil),                 // 133: millrace.internal.v1.JobError
+	(Job_State)(0),                   // 134: millrace.internal.v1.Job.State
+	(*PartitionConfig)(nil),          // 135: millrace.internal.v1.PartitionConfig
+	(*Member)(nil),                   // 136: millrace.internal.v1.Member
+	(*Access)(nil),                   // 137: millrace.internal.v1.Access
+	(MemberState)(0),                 // 138: millrace.internal.v1.MemberState
+	(*StreamDef)(nil),                // 139: millrace.internal.v1.StreamDef
+	(*ViewDef)(nil),                  // 140: millrace.internal.v1.ViewDef
+	(*CheckedRead)(nil),              // 141: millrace.internal.v1.CheckedRead
+	(*IndexDef)(nil),                 // 142: millrace.internal.v1.IndexDef
+	(*PlainViewDef)(nil),             // 143: millrace.internal.v1.PlainViewDef
+	(*SchemaDef)(nil),                // 144: millrace.internal.v1.SchemaDef
+	(*SequenceDef)(nil),              // 145: millrace.internal.v1.SequenceDef
+	(*TypeDef)(nil),                  // 146: millrace.internal.v1.TypeDef
+	(*UniqueDef)(nil),                // 147: millrace.internal.v1.UniqueDef
+	(*ForeignKeyDef)(nil),            // 148: millrace.internal.v1.ForeignKeyDef
+	(*FunctionDef)(nil),              // 149: millrace.internal.v1.FunctionDef
+	(*AdvisoryLock)(nil),             // 150: millrace.internal.v1.AdvisoryLock
+	(*Session)(nil),                  // 151: millrace.internal.v1.Session
+	(*v1.Reading)(nil),               // 152: millrace.v1.Reading
+	(*v1.Check)(nil),                 // 153: millrace.v1.Check
+	(*v1.Column)(nil),                // 154: millrace.v1.Column
+	(v1.Identity)(0),                 // 155: millrace.v1.Identity
+	(*ReceiverDef)(nil),              // 156: millrace.internal.v1.ReceiverDef
+	(*SilenceDef)(nil),               // 157: millrace.internal.v1.SilenceDef
+	(*KafkaEntity)(nil),              // 158: millrace.internal.v1.KafkaEntity
+	(*v1.AvroSchema)(nil),            // 159: millrace.v1.AvroSchema
+	(*v1.AvroGap)(nil),               // 160: millrace.v1.AvroGap
+	(*SecretDef)(nil),                // 161: millrace.internal.v1.SecretDef
+	(*ConnectionDef)(nil),            // 162: millrace.internal.v1.ConnectionDef
+	(*SinkDef)(nil),                  // 163: millrace.internal.v1.SinkDef
+	(*RaftHistory)(nil),              // 164: millrace.internal.v1.RaftHistory
+	(*AsideKey)(nil),                 // 165: millrace.internal.v1.AsideKey
+	(*ViewPause)(nil),                // 166: millrace.internal.v1.ViewPause
+	(*QueueDef)(nil),                 // 167: millrace.internal.v1.QueueDef
+	(*QueueOptions)(nil),             // 168: millrace.internal.v1.QueueOptions
+	(*ExpiredRows)(nil),              // 169: millrace.internal.v1.ExpiredRows
 }
 var file_millrace_internal_v1_control_proto_depIdxs = []int32{
-	121, // 0: millrace.internal.v1.Command.origin:type_name -> millrace.internal.v1.Origin
+	123, // 0: millrace.internal.v1.Command.origin:type_name -> millrace.internal.v1.Origin
 	13,  // 1: millrace.internal.v1.Command.for_job:type_name -> millrace.internal.v1.UpdateJob
 	18,  // 2: millrace.internal.v1.Command.bootstrap:type_name -> millrace.internal.v1.Bootstrap
 	19,  // 3: millrace.internal.v1.Command.register_member:type_name -> millrace.internal.v1.RegisterMember
@@ -9746,7 +9974,7 @@ var file_millrace_internal_v1_control_proto_depIdxs = []int32{
 	70,  // 36: millrace.internal.v1.Command.drop_connection:type_name -> millrace.internal.v1.DropConnection
 	71,  // 37: millrace.internal.v1.Command.create_sink:type_name -> millrace.internal.v1.CreateSink
 	72,  // 38: millrace.internal.v1.Command.alter_connector:type_name -> millrace.internal.v1.AlterConnector
-	122, // 39: millrace.internal.v1.Command.change_access:type_name -> millrace.internal.v1.ChangeAccess
+	124, // 39: millrace.internal.v1.Command.change_access:type_name -> millrace.internal.v1.ChangeAccess
 	48,  // 40: millrace.internal.v1.Command.comment_on:type_name -> millrace.internal.v1.CommentOn
 	47,  // 41: millrace.internal.v1.Command.set_numbers:type_name -> millrace.internal.v1.SetNumbers
 	36,  // 42: millrace.internal.v1.Command.create_schema:type_name -> millrace.internal.v1.CreateSchema
@@ -9765,9 +9993,9 @@ var file_millrace_internal_v1_control_proto_depIdxs = []int32{
 	16,  // 55: millrace.internal.v1.Command.raise_version:type_name -> millrace.internal.v1.RaiseVersion
 	17,  // 56: millrace.internal.v1.Command.vacuum_table:type_name -> millrace.internal.v1.VacuumTable
 	64,  // 57: millrace.internal.v1.Command.set_archive:type_name -> millrace.internal.v1.SetArchive
-	123, // 58: millrace.internal.v1.Command.create_dashboard:type_name -> millrace.internal.v1.CreateDashboard
-	124, // 59: millrace.internal.v1.Command.alter_dashboard:type_name -> millrace.internal.v1.AlterDashboard
-	125, // 60: millrace.internal.v1.Command.drop_dashboard:type_name -> millrace.internal.v1.DropDashboard
+	125, // 58: millrace.internal.v1.Command.create_dashboard:type_name -> millrace.internal.v1.CreateDashboard
+	126, // 59: millrace.internal.v1.Command.alter_dashboard:type_name -> millrace.internal.v1.AlterDashboard
+	127, // 60: millrace.internal.v1.Command.drop_dashboard:type_name -> millrace.internal.v1.DropDashboard
 	25,  // 61: millrace.internal.v1.Command.record_swap:type_name -> millrace.internal.v1.RecordSwap
 	26,  // 62: millrace.internal.v1.Command.cancel_replacement:type_name -> millrace.internal.v1.CancelReplacement
 	15,  // 63: millrace.internal.v1.Command.grow_cluster:type_name -> millrace.internal.v1.GrowCluster
@@ -9777,136 +10005,139 @@ var file_millrace_internal_v1_control_proto_depIdxs = []int32{
 	30,  // 67: millrace.internal.v1.Command.record_event_times:type_name -> millrace.internal.v1.RecordEventTimes
 	5,   // 68: millrace.internal.v1.Command.start_job:type_name -> millrace.internal.v1.StartJob
 	13,  // 69: millrace.internal.v1.Command.update_job:type_name -> millrace.internal.v1.UpdateJob
-	105, // 70: millrace.internal.v1.Command.control_view:type_name -> millrace.internal.v1.ControlView
-	106, // 71: millrace.internal.v1.Command.change_resource_group:type_name -> millrace.internal.v1.ChangeResourceGroup
-	107, // 72: millrace.internal.v1.Command.create_queue:type_name -> millrace.internal.v1.CreateQueue
-	108, // 73: millrace.internal.v1.Command.alter_queue:type_name -> millrace.internal.v1.AlterQueue
-	109, // 74: millrace.internal.v1.Command.change_share_group:type_name -> millrace.internal.v1.ChangeShareGroup
-	126, // 75: millrace.internal.v1.Command.create_rules:type_name -> millrace.internal.v1.CreateRules
-	127, // 76: millrace.internal.v1.Command.drop_rules:type_name -> millrace.internal.v1.DropRules
-	128, // 77: millrace.internal.v1.Command.update_erasure:type_name -> millrace.internal.v1.UpdateErasure
-	129, // 78: millrace.internal.v1.StartJob.job:type_name -> millrace.internal.v1.Job
+	107, // 70: millrace.internal.v1.Command.control_view:type_name -> millrace.internal.v1.ControlView
+	108, // 71: millrace.internal.v1.Command.change_resource_group:type_name -> millrace.internal.v1.ChangeResourceGroup
+	109, // 72: millrace.internal.v1.Command.create_queue:type_name -> millrace.internal.v1.CreateQueue
+	110, // 73: millrace.internal.v1.Command.alter_queue:type_name -> millrace.internal.v1.AlterQueue
+	111, // 74: millrace.internal.v1.Command.change_share_group:type_name -> millrace.internal.v1.ChangeShareGroup
+	128, // 75: millrace.internal.v1.Command.create_rules:type_name -> millrace.internal.v1.CreateRules
+	129, // 76: millrace.internal.v1.Command.drop_rules:type_name -> millrace.internal.v1.DropRules
+	130, // 77: millrace.internal.v1.Command.update_erasure:type_name -> millrace.internal.v1.UpdateErasure
+	131, // 78: millrace.internal.v1.StartJob.job:type_name -> millrace.internal.v1.Job
 	6,   // 79: millrace.internal.v1.StartJob.plan:type_name -> millrace.internal.v1.JobPlan
-	130, // 80: millrace.internal.v1.StartJob.erasure:type_name -> millrace.internal.v1.Erasure
+	132, // 80: millrace.internal.v1.StartJob.erasure:type_name -> millrace.internal.v1.Erasure
 	9,   // 81: millrace.internal.v1.JobPlan.steps:type_name -> millrace.internal.v1.JobStep
-	110, // 82: millrace.internal.v1.JobPlan.settings:type_name -> millrace.internal.v1.JobPlan.SettingsEntry
+	112, // 82: millrace.internal.v1.JobPlan.settings:type_name -> millrace.internal.v1.JobPlan.SettingsEntry
 	7,   // 83: millrace.internal.v1.JobPlan.project:type_name -> millrace.internal.v1.Project
-	111, // 84: millrace.internal.v1.Project.files:type_name -> millrace.internal.v1.Project.FilesEntry
-	121, // 85: millrace.internal.v1.Project.changes:type_name -> millrace.internal.v1.Origin
+	113, // 84: millrace.internal.v1.Project.files:type_name -> millrace.internal.v1.Project.FilesEntry
+	123, // 85: millrace.internal.v1.Project.changes:type_name -> millrace.internal.v1.Origin
 	4,   // 86: millrace.internal.v1.Deployment.changes:type_name -> millrace.internal.v1.Command
 	10,  // 87: millrace.internal.v1.JobStep.backfills:type_name -> millrace.internal.v1.Backfill
 	11,  // 88: millrace.internal.v1.JobStep.checks:type_name -> millrace.internal.v1.RowCheck
 	12,  // 89: millrace.internal.v1.JobStep.trim:type_name -> millrace.internal.v1.Trim
 	4,   // 90: millrace.internal.v1.JobStep.changes:type_name -> millrace.internal.v1.Command
 	4,   // 91: millrace.internal.v1.JobStep.undo:type_name -> millrace.internal.v1.Command
-	131, // 92: millrace.internal.v1.RowCheck.error:type_name -> millrace.internal.v1.JobError
+	133, // 92: millrace.internal.v1.RowCheck.error:type_name -> millrace.internal.v1.JobError
 	1,   // 93: millrace.internal.v1.UpdateJob.action:type_name -> millrace.internal.v1.UpdateJob.Action
-	132, // 94: millrace.internal.v1.UpdateJob.state:type_name -> millrace.internal.v1.Job.State
+	134, // 94: millrace.internal.v1.UpdateJob.state:type_name -> millrace.internal.v1.Job.State
 	4,   // 95: millrace.internal.v1.UpdateJob.changes:type_name -> millrace.internal.v1.Command
-	131, // 96: millrace.internal.v1.UpdateJob.error:type_name -> millrace.internal.v1.JobError
+	133, // 96: millrace.internal.v1.UpdateJob.error:type_name -> millrace.internal.v1.JobError
 	8,   // 97: millrace.internal.v1.UpdateJob.deployment:type_name -> millrace.internal.v1.Deployment
 	2,   // 98: millrace.internal.v1.WidenTable.step:type_name -> millrace.internal.v1.WidenTable.Step
-	133, // 99: millrace.internal.v1.GrowCluster.configs:type_name -> millrace.internal.v1.PartitionConfig
-	134, // 100: millrace.internal.v1.Bootstrap.member:type_name -> millrace.internal.v1.Member
-	135, // 101: millrace.internal.v1.Bootstrap.access:type_name -> millrace.internal.v1.Access
-	134, // 102: millrace.internal.v1.RegisterMember.member:type_name -> millrace.internal.v1.Member
-	136, // 103: millrace.internal.v1.SetMemberState.state:type_name -> millrace.internal.v1.MemberState
-	136, // 104: millrace.internal.v1.SetMemberState.from:type_name -> millrace.internal.v1.MemberState
-	137, // 105: millrace.internal.v1.CreateStream.def:type_name -> millrace.internal.v1.StreamDef
-	138, // 106: millrace.internal.v1.CreateView.def:type_name -> millrace.internal.v1.ViewDef
+	135, // 99: millrace.internal.v1.GrowCluster.configs:type_name -> millrace.internal.v1.PartitionConfig
+	136, // 100: millrace.internal.v1.Bootstrap.member:type_name -> millrace.internal.v1.Member
+	137, // 101: millrace.internal.v1.Bootstrap.access:type_name -> millrace.internal.v1.Access
+	136, // 102: millrace.internal.v1.RegisterMember.member:type_name -> millrace.internal.v1.Member
+	138, // 103: millrace.internal.v1.SetMemberState.state:type_name -> millrace.internal.v1.MemberState
+	138, // 104: millrace.internal.v1.SetMemberState.from:type_name -> millrace.internal.v1.MemberState
+	139, // 105: millrace.internal.v1.CreateStream.def:type_name -> millrace.internal.v1.StreamDef
+	140, // 106: millrace.internal.v1.CreateView.def:type_name -> millrace.internal.v1.ViewDef
 	24,  // 107: millrace.internal.v1.CreateView.dependents:type_name -> millrace.internal.v1.RebuiltView
-	139, // 108: millrace.internal.v1.RebuiltView.checked_reads:type_name -> millrace.internal.v1.CheckedRead
-	112, // 109: millrace.internal.v1.RecordSwap.expired:type_name -> millrace.internal.v1.RecordSwap.ExpiredEntry
+	141, // 108: millrace.internal.v1.RebuiltView.checked_reads:type_name -> millrace.internal.v1.CheckedRead
+	114, // 109: millrace.internal.v1.RecordSwap.expired:type_name -> millrace.internal.v1.RecordSwap.ExpiredEntry
 	0,   // 110: millrace.internal.v1.CancelReplacement.kind:type_name -> millrace.internal.v1.ObjectKind
-	113, // 111: millrace.internal.v1.WidenView.watermarks:type_name -> millrace.internal.v1.WidenView.WatermarksEntry
-	114, // 112: millrace.internal.v1.RecordEventTimes.highest:type_name -> millrace.internal.v1.RecordEventTimes.HighestEntry
-	140, // 113: millrace.internal.v1.CreateIndex.def:type_name -> millrace.internal.v1.IndexDef
-	141, // 114: millrace.internal.v1.CreatePlainView.def:type_name -> millrace.internal.v1.PlainViewDef
+	115, // 111: millrace.internal.v1.WidenView.watermarks:type_name -> millrace.internal.v1.WidenView.WatermarksEntry
+	116, // 112: millrace.internal.v1.RecordEventTimes.highest:type_name -> millrace.internal.v1.RecordEventTimes.HighestEntry
+	142, // 113: millrace.internal.v1.CreateIndex.def:type_name -> millrace.internal.v1.IndexDef
+	143, // 114: millrace.internal.v1.CreatePlainView.def:type_name -> millrace.internal.v1.PlainViewDef
 	0,   // 115: millrace.internal.v1.RenameObject.kind:type_name -> millrace.internal.v1.ObjectKind
-	142, // 116: millrace.internal.v1.CreateSchema.def:type_name -> millrace.internal.v1.SchemaDef
-	143, // 117: millrace.internal.v1.CreateSequence.def:type_name -> millrace.internal.v1.SequenceDef
-	143, // 118: millrace.internal.v1.AlterSequence.def:type_name -> millrace.internal.v1.SequenceDef
-	144, // 119: millrace.internal.v1.CreateType.def:type_name -> millrace.internal.v1.TypeDef
-	145, // 120: millrace.internal.v1.ChangeConstraints.add_uniques:type_name -> millrace.internal.v1.UniqueDef
-	146, // 121: millrace.internal.v1.ChangeConstraints.add_references:type_name -> millrace.internal.v1.ForeignKeyDef
-	147, // 122: millrace.internal.v1.CreateFunction.def:type_name -> millrace.internal.v1.FunctionDef
-	148, // 123: millrace.internal.v1.ChangeLocks.take:type_name -> millrace.internal.v1.AdvisoryLock
-	148, // 124: millrace.internal.v1.ChangeLocks.free:type_name -> millrace.internal.v1.AdvisoryLock
-	149, // 125: millrace.internal.v1.ChangeLocks.ended:type_name -> millrace.internal.v1.Session
+	144, // 116: millrace.internal.v1.CreateSchema.def:type_name -> millrace.internal.v1.SchemaDef
+	145, // 117: millrace.internal.v1.CreateSequence.def:type_name -> millrace.internal.v1.SequenceDef
+	145, // 118: millrace.internal.v1.AlterSequence.def:type_name -> millrace.internal.v1.SequenceDef
+	146, // 119: millrace.internal.v1.CreateType.def:type_name -> millrace.internal.v1.TypeDef
+	147, // 120: millrace.internal.v1.ChangeConstraints.add_uniques:type_name -> millrace.internal.v1.UniqueDef
+	148, // 121: millrace.internal.v1.ChangeConstraints.add_references:type_name -> millrace.internal.v1.ForeignKeyDef
+	149, // 122: millrace.internal.v1.CreateFunction.def:type_name -> millrace.internal.v1.FunctionDef
+	150, // 123: millrace.internal.v1.ChangeLocks.take:type_name -> millrace.internal.v1.AdvisoryLock
+	150, // 124: millrace.internal.v1.ChangeLocks.free:type_name -> millrace.internal.v1.AdvisoryLock
+	151, // 125: millrace.internal.v1.ChangeLocks.ended:type_name -> millrace.internal.v1.Session
 	0,   // 126: millrace.internal.v1.CommentOn.kind:type_name -> millrace.internal.v1.ObjectKind
 	0,   // 127: millrace.internal.v1.AlterColumns.kind:type_name -> millrace.internal.v1.ObjectKind
 	52,  // 128: millrace.internal.v1.AlterColumns.changes:type_name -> millrace.internal.v1.ColumnChange
-	150, // 129: millrace.internal.v1.AlterColumns.reading:type_name -> millrace.v1.Reading
-	143, // 130: millrace.internal.v1.AlterColumns.sequences:type_name -> millrace.internal.v1.SequenceDef
+	152, // 129: millrace.internal.v1.AlterColumns.reading:type_name -> millrace.v1.Reading
+	145, // 130: millrace.internal.v1.AlterColumns.sequences:type_name -> millrace.internal.v1.SequenceDef
 	51,  // 131: millrace.internal.v1.AlterColumns.unaffected:type_name -> millrace.internal.v1.ViewText
-	151, // 132: millrace.internal.v1.AlterColumns.conditions:type_name -> millrace.v1.Check
+	153, // 132: millrace.internal.v1.AlterColumns.conditions:type_name -> millrace.v1.Check
 	50,  // 133: millrace.internal.v1.AlterColumns.retyping:type_name -> millrace.internal.v1.Retyping
-	115, // 134: millrace.internal.v1.Retyping.views:type_name -> millrace.internal.v1.Retyping.View
-	152, // 135: millrace.internal.v1.ColumnChange.add:type_name -> millrace.v1.Column
-	151, // 136: millrace.internal.v1.ColumnChange.add_check:type_name -> millrace.v1.Check
-	153, // 137: millrace.internal.v1.ColumnChange.set_identity:type_name -> millrace.v1.Identity
-	154, // 138: millrace.internal.v1.CreateReceiver.def:type_name -> millrace.internal.v1.ReceiverDef
-	155, // 139: millrace.internal.v1.CreateSilence.def:type_name -> millrace.internal.v1.SilenceDef
-	156, // 140: millrace.internal.v1.SetKafkaEntities.entities:type_name -> millrace.internal.v1.KafkaEntity
-	116, // 141: millrace.internal.v1.AlterTopic.set:type_name -> millrace.internal.v1.AlterTopic.SetEntry
-	157, // 142: millrace.internal.v1.PinAvroSchemas.schemas:type_name -> millrace.v1.AvroSchema
-	158, // 143: millrace.internal.v1.PinAvroSchemas.gaps:type_name -> millrace.v1.AvroGap
-	159, // 144: millrace.internal.v1.CreateSecret.def:type_name -> millrace.internal.v1.SecretDef
-	160, // 145: millrace.internal.v1.CreateConnection.def:type_name -> millrace.internal.v1.ConnectionDef
-	161, // 146: millrace.internal.v1.CreateSink.def:type_name -> millrace.internal.v1.SinkDef
+	117, // 134: millrace.internal.v1.Retyping.views:type_name -> millrace.internal.v1.Retyping.View
+	154, // 135: millrace.internal.v1.ColumnChange.add:type_name -> millrace.v1.Column
+	153, // 136: millrace.internal.v1.ColumnChange.add_check:type_name -> millrace.v1.Check
+	155, // 137: millrace.internal.v1.ColumnChange.set_identity:type_name -> millrace.v1.Identity
+	156, // 138: millrace.internal.v1.CreateReceiver.def:type_name -> millrace.internal.v1.ReceiverDef
+	157, // 139: millrace.internal.v1.CreateSilence.def:type_name -> millrace.internal.v1.SilenceDef
+	158, // 140: millrace.internal.v1.SetKafkaEntities.entities:type_name -> millrace.internal.v1.KafkaEntity
+	118, // 141: millrace.internal.v1.AlterTopic.set:type_name -> millrace.internal.v1.AlterTopic.SetEntry
+	159, // 142: millrace.internal.v1.PinAvroSchemas.schemas:type_name -> millrace.v1.AvroSchema
+	160, // 143: millrace.internal.v1.PinAvroSchemas.gaps:type_name -> millrace.v1.AvroGap
+	161, // 144: millrace.internal.v1.CreateSecret.def:type_name -> millrace.internal.v1.SecretDef
+	162, // 145: millrace.internal.v1.CreateConnection.def:type_name -> millrace.internal.v1.ConnectionDef
+	163, // 146: millrace.internal.v1.CreateSink.def:type_name -> millrace.internal.v1.SinkDef
 	0,   // 147: millrace.internal.v1.AlterConnector.kind:type_name -> millrace.internal.v1.ObjectKind
-	117, // 148: millrace.internal.v1.AlterConnector.set:type_name -> millrace.internal.v1.AlterConnector.SetEntry
-	137, // 149: millrace.internal.v1.CreateTable.log:type_name -> millrace.internal.v1.StreamDef
-	143, // 150: millrace.internal.v1.CreateTable.sequences:type_name -> millrace.internal.v1.SequenceDef
+	119, // 148: millrace.internal.v1.AlterConnector.set:type_name -> millrace.internal.v1.AlterConnector.SetEntry
+	139, // 149: millrace.internal.v1.CreateTable.log:type_name -> millrace.internal.v1.StreamDef
+	145, // 150: millrace.internal.v1.CreateTable.sequences:type_name -> millrace.internal.v1.SequenceDef
 	0,   // 151: millrace.internal.v1.DropObjects.kind:type_name -> millrace.internal.v1.ObjectKind
 	77,  // 152: millrace.internal.v1.SetPartition.changes:type_name -> millrace.internal.v1.PartitionChange
-	133, // 153: millrace.internal.v1.PartitionChange.config:type_name -> millrace.internal.v1.PartitionConfig
-	133, // 154: millrace.internal.v1.ForcePartition.config:type_name -> millrace.internal.v1.PartitionConfig
-	133, // 155: millrace.internal.v1.CommandResult.partitions:type_name -> millrace.internal.v1.PartitionConfig
+	135, // 153: millrace.internal.v1.PartitionChange.config:type_name -> millrace.internal.v1.PartitionConfig
+	135, // 154: millrace.internal.v1.ForcePartition.config:type_name -> millrace.internal.v1.PartitionConfig
+	135, // 155: millrace.internal.v1.CommandResult.partitions:type_name -> millrace.internal.v1.PartitionConfig
 	82,  // 156: millrace.internal.v1.CommandResult.refused:type_name -> millrace.internal.v1.PartitionRefusal
-	134, // 157: millrace.internal.v1.CommandResult.member:type_name -> millrace.internal.v1.Member
+	136, // 157: millrace.internal.v1.CommandResult.member:type_name -> millrace.internal.v1.Member
 	4,   // 158: millrace.internal.v1.ProposeRequest.command:type_name -> millrace.internal.v1.Command
 	81,  // 159: millrace.internal.v1.ProposeResponse.result:type_name -> millrace.internal.v1.CommandResult
-	88,  // 160: millrace.internal.v1.NodeReport.progress:type_name -> millrace.internal.v1.ReplicaProgress
-	89,  // 161: millrace.internal.v1.NodeReport.held:type_name -> millrace.internal.v1.HeldReplica
-	118, // 162: millrace.internal.v1.NodeReport.appended:type_name -> millrace.internal.v1.NodeReport.AppendedEntry
-	86,  // 163: millrace.internal.v1.NodeReport.needs:type_name -> millrace.internal.v1.ReplicaNeeds
-	87,  // 164: millrace.internal.v1.ReplicaNeeds.replicas:type_name -> millrace.internal.v1.NeededReplica
-	119, // 165: millrace.internal.v1.TickNotice.append_shares:type_name -> millrace.internal.v1.TickNotice.AppendSharesEntry
-	97,  // 166: millrace.internal.v1.ClusterOverview.members:type_name -> millrace.internal.v1.MemberStatus
-	98,  // 167: millrace.internal.v1.ClusterOverview.moves:type_name -> millrace.internal.v1.PartitionMove
-	136, // 168: millrace.internal.v1.MemberStatus.state:type_name -> millrace.internal.v1.MemberState
-	85,  // 169: millrace.internal.v1.MemberStatus.report:type_name -> millrace.internal.v1.NodeReport
-	162, // 170: millrace.internal.v1.ControlView.key:type_name -> millrace.internal.v1.AsideKey
-	163, // 171: millrace.internal.v1.ControlView.pause:type_name -> millrace.internal.v1.ViewPause
-	3,   // 172: millrace.internal.v1.ChangeResourceGroup.action:type_name -> millrace.internal.v1.ChangeResourceGroup.Action
-	120, // 173: millrace.internal.v1.ChangeResourceGroup.limits:type_name -> millrace.internal.v1.ChangeResourceGroup.LimitsEntry
-	164, // 174: millrace.internal.v1.CreateQueue.def:type_name -> millrace.internal.v1.QueueDef
-	137, // 175: millrace.internal.v1.CreateQueue.dead_letters:type_name -> millrace.internal.v1.StreamDef
-	137, // 176: millrace.internal.v1.CreateQueue.changes:type_name -> millrace.internal.v1.StreamDef
-	165, // 177: millrace.internal.v1.AlterQueue.options:type_name -> millrace.internal.v1.QueueOptions
-	164, // 178: millrace.internal.v1.ChangeShareGroup.subscribe:type_name -> millrace.internal.v1.QueueDef
-	166, // 179: millrace.internal.v1.RecordSwap.ExpiredEntry.value:type_name -> millrace.internal.v1.ExpiredRows
-	51,  // 180: millrace.internal.v1.Retyping.View.view:type_name -> millrace.internal.v1.ViewText
-	83,  // 181: millrace.internal.v1.Control.Propose:input_type -> millrace.internal.v1.ProposeRequest
-	85,  // 182: millrace.internal.v1.Control.Attach:input_type -> millrace.internal.v1.NodeReport
-	91,  // 183: millrace.internal.v1.Control.Ping:input_type -> millrace.internal.v1.PingRequest
-	95,  // 184: millrace.internal.v1.Control.Overview:input_type -> millrace.internal.v1.OverviewRequest
-	93,  // 185: millrace.internal.v1.Control.Barrier:input_type -> millrace.internal.v1.BarrierRequest
-	101, // 186: millrace.internal.v1.Control.RemoveNode:input_type -> millrace.internal.v1.RemoveMemberRequest
-	99,  // 187: millrace.internal.v1.Control.RecoverPartition:input_type -> millrace.internal.v1.RecoverPartitionRequest
-	84,  // 188: millrace.internal.v1.Control.Propose:output_type -> millrace.internal.v1.ProposeResponse
-	90,  // 189: millrace.internal.v1.Control.Attach:output_type -> millrace.internal.v1.TickNotice
-	92,  // 190: millrace.internal.v1.Control.Ping:output_type -> millrace.internal.v1.PingResponse
-	96,  // 191: millrace.internal.v1.Control.Overview:output_type -> millrace.internal.v1.ClusterOverview
-	94,  // 192: millrace.internal.v1.Control.Barrier:output_type -> millrace.internal.v1.BarrierResponse
-	84,  // 193: millrace.internal.v1.Control.RemoveNode:output_type -> millrace.internal.v1.ProposeResponse
-	100, // 194: millrace.internal.v1.Control.RecoverPartition:output_type -> millrace.internal.v1.RecoverPartitionResponse
-	188, // [188:195] is the sub-list for method output_type
-	181, // [181:188] is the sub-list for method input_type
-	181, // [181:181] is the sub-list for extension type_name
-	181, // [181:181] is the sub-list for extension extendee
-	0,   // [0:181] is the sub-list for field type_name
+	89,  // 160: millrace.internal.v1.NodeReport.progress:type_name -> millrace.internal.v1.ReplicaProgress
+	90,  // 161: millrace.internal.v1.NodeReport.held:type_name -> millrace.internal.v1.HeldReplica
+	120, // 162: millrace.internal.v1.NodeReport.appended:type_name -> millrace.internal.v1.NodeReport.AppendedEntry
+	87,  // 163: millrace.internal.v1.NodeReport.needs:type_name -> millrace.internal.v1.ReplicaNeeds
+	86,  // 164: millrace.internal.v1.NodeReport.latencies:type_name -> millrace.internal.v1.FollowerLatency
+	88,  // 165: millrace.internal.v1.ReplicaNeeds.replicas:type_name -> millrace.internal.v1.NeededReplica
+	121, // 166: millrace.internal.v1.TickNotice.append_shares:type_name -> millrace.internal.v1.TickNotice.AppendSharesEntry
+	164, // 167: millrace.internal.v1.PingResponse.history:type_name -> millrace.internal.v1.RaftHistory
+	164, // 168: millrace.internal.v1.HistoryStamp.history:type_name -> millrace.internal.v1.RaftHistory
+	99,  // 169: millrace.internal.v1.ClusterOverview.members:type_name -> millrace.internal.v1.MemberStatus
+	100, // 170: millrace.internal.v1.ClusterOverview.moves:type_name -> millrace.internal.v1.PartitionMove
+	138, // 171: millrace.internal.v1.MemberStatus.state:type_name -> millrace.internal.v1.MemberState
+	85,  // 172: millrace.internal.v1.MemberStatus.report:type_name -> millrace.internal.v1.NodeReport
+	165, // 173: millrace.internal.v1.ControlView.key:type_name -> millrace.internal.v1.AsideKey
+	166, // 174: millrace.internal.v1.ControlView.pause:type_name -> millrace.internal.v1.ViewPause
+	3,   // 175: millrace.internal.v1.ChangeResourceGroup.action:type_name -> millrace.internal.v1.ChangeResourceGroup.Action
+	122, // 176: millrace.internal.v1.ChangeResourceGroup.limits:type_name -> millrace.internal.v1.ChangeResourceGroup.LimitsEntry
+	167, // 177: millrace.internal.v1.CreateQueue.def:type_name -> millrace.internal.v1.QueueDef
+	139, // 178: millrace.internal.v1.CreateQueue.dead_letters:type_name -> millrace.internal.v1.StreamDef
+	139, // 179: millrace.internal.v1.CreateQueue.changes:type_name -> millrace.internal.v1.StreamDef
+	168, // 180: millrace.internal.v1.AlterQueue.options:type_name -> millrace.internal.v1.QueueOptions
+	167, // 181: millrace.internal.v1.ChangeShareGroup.subscribe:type_name -> millrace.internal.v1.QueueDef
+	169, // 182: millrace.internal.v1.RecordSwap.ExpiredEntry.value:type_name -> millrace.internal.v1.ExpiredRows
+	51,  // 183: millrace.internal.v1.Retyping.View.view:type_name -> millrace.internal.v1.ViewText
+	83,  // 184: millrace.internal.v1.Control.Propose:input_type -> millrace.internal.v1.ProposeRequest
+	85,  // 185: millrace.internal.v1.Control.Attach:input_type -> millrace.internal.v1.NodeReport
+	92,  // 186: millrace.internal.v1.Control.Ping:input_type -> millrace.internal.v1.PingRequest
+	97,  // 187: millrace.internal.v1.Control.Overview:input_type -> millrace.internal.v1.OverviewRequest
+	95,  // 188: millrace.internal.v1.Control.Barrier:input_type -> millrace.internal.v1.BarrierRequest
+	103, // 189: millrace.internal.v1.Control.RemoveNode:input_type -> millrace.internal.v1.RemoveMemberRequest
+	101, // 190: millrace.internal.v1.Control.RecoverPartition:input_type -> millrace.internal.v1.RecoverPartitionRequest
+	84,  // 191: millrace.internal.v1.Control.Propose:output_type -> millrace.internal.v1.ProposeResponse
+	91,  // 192: millrace.internal.v1.Control.Attach:output_type -> millrace.internal.v1.TickNotice
+	93,  // 193: millrace.internal.v1.Control.Ping:output_type -> millrace.internal.v1.PingResponse
+	98,  // 194: millrace.internal.v1.Control.Overview:output_type -> millrace.internal.v1.ClusterOverview
+	96,  // 195: millrace.internal.v1.Control.Barrier:output_type -> millrace.internal.v1.BarrierResponse
+	84,  // 196: millrace.internal.v1.Control.RemoveNode:output_type -> millrace.internal.v1.ProposeResponse
+	102, // 197: millrace.internal.v1.Control.RecoverPartition:output_type -> millrace.internal.v1.RecoverPartitionResponse
+	191, // [191:198] is the sub-list for method output_type
+	184, // [184:191] is the sub-list for method input_type
+	184, // [184:184] is the sub-list for extension type_name
+	184, // [184:184] is the sub-list for extension extendee
+	0,   // [0:184] is the sub-list for field type_name
 }
 
 func init() { file_millrace_internal_v1_control_proto_init() }
@@ -10015,7 +10246,7 @@ func file_millrace_internal_v1_control_proto_init() {
 	}
 	file_millrace_internal_v1_control_proto_msgTypes[54].OneofWrappers = []any{}
 	file_millrace_internal_v1_control_proto_msgTypes[68].OneofWrappers = []any{}
-	file_millrace_internal_v1_control_proto_msgTypes[101].OneofWrappers = []any{
+	file_millrace_internal_v1_control_proto_msgTypes[103].OneofWrappers = []any{
 		(*ControlView_Pause)(nil),
 		(*ControlView_Resume)(nil),
 		(*ControlView_Recompute)(nil),
@@ -10029,7 +10260,7 @@ func file_millrace_internal_v1_control_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millrace_internal_v1_control_proto_rawDesc), len(file_millrace_internal_v1_control_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   117,
+			NumMessages:   119,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -30,7 +30,7 @@ const (
 	LogReplyKind_LOG_REPLY_KIND_STALE       LogReplyKind = 3 // knows a newer epoch, `term.epoch`
 	LogReplyKind_LOG_REPLY_KIND_MISSING     LogReplyKind = 4 // holds no such replica, or not yet
 	LogReplyKind_LOG_REPLY_KIND_FAILED      LogReplyKind = 5 // its copy is damaged
-	LogReplyKind_LOG_REPLY_KIND_LOST        LogReplyKind = 6 // it is in sync and has committed entries, up to `hint`, which the primary's log lacks
+	LogReplyKind_LOG_REPLY_KIND_LOST        LogReplyKind = 6 // it is in sync and has entries that the primary's log lacks; `hint` is its commit LSN
 )
 
 // Enum value maps for LogReplyKind.
@@ -271,15 +271,16 @@ type LogAppend struct {
 	Term      *LogTerm               `protobuf:"bytes,2,opt,name=term,proto3" json:"term,omitempty"`
 	TermStart uint64                 `protobuf:"varint,3,opt,name=term_start,json=termStart,proto3" json:"term_start,omitempty"` // sequence number of the first entry of this term: what a replica has from there on of an
 	// earlier term isn't part of the log
-	Prev          uint64         `protobuf:"varint,4,opt,name=prev,proto3" json:"prev,omitempty"` // sequence number of the entry before the first of entries
-	PrevTerm      *LogTerm       `protobuf:"bytes,5,opt,name=prev_term,json=prevTerm,proto3" json:"prev_term,omitempty"`
-	Entries       []*LogEntry    `protobuf:"bytes,6,rep,name=entries,proto3" json:"entries,omitempty"`                                    // contiguous, except for what they report as skipped
-	Commit        uint64         `protobuf:"varint,7,opt,name=commit,proto3" json:"commit,omitempty"`                                     // all up to here is on every in-sync replica
-	Probe         uint64         `protobuf:"varint,8,opt,name=probe,proto3" json:"probe,omitempty"`                                       // not 0: answer, also without entries, and repeat this number
-	Starts        []*StreamStart `protobuf:"bytes,9,rep,name=starts,proto3" json:"starts,omitempty"`                                      // what retention has left
-	StartsVersion uint64         `protobuf:"varint,10,opt,name=starts_version,json=startsVersion,proto3" json:"starts_version,omitempty"` // numbers what starts says, within the term
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Prev            uint64         `protobuf:"varint,4,opt,name=prev,proto3" json:"prev,omitempty"` // sequence number of the entry before the first of entries
+	PrevTerm        *LogTerm       `protobuf:"bytes,5,opt,name=prev_term,json=prevTerm,proto3" json:"prev_term,omitempty"`
+	Entries         []*LogEntry    `protobuf:"bytes,6,rep,name=entries,proto3" json:"entries,omitempty"`                                          // contiguous, except for what they report as skipped
+	Commit          uint64         `protobuf:"varint,7,opt,name=commit,proto3" json:"commit,omitempty"`                                           // all up to here is on every in-sync replica
+	Probe           uint64         `protobuf:"varint,8,opt,name=probe,proto3" json:"probe,omitempty"`                                             // not 0: answer, also without entries, and repeat this number
+	Starts          []*StreamStart `protobuf:"bytes,9,rep,name=starts,proto3" json:"starts,omitempty"`                                            // what retention has left
+	StartsVersion   uint64         `protobuf:"varint,10,opt,name=starts_version,json=startsVersion,proto3" json:"starts_version,omitempty"`       // numbers what starts says, within the term
+	UnconfirmedFrom uint64         `protobuf:"varint,20,opt,name=unconfirmed_from,json=unconfirmedFrom,proto3" json:"unconfirmed_from,omitempty"` // not 0: the primary has restarted without this entry; a replica that has it replies LOST
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *LogAppend) Reset() {
@@ -378,6 +379,13 @@ func (x *LogAppend) GetStarts() []*StreamStart {
 func (x *LogAppend) GetStartsVersion() uint64 {
 	if x != nil {
 		return x.StartsVersion
+	}
+	return 0
+}
+
+func (x *LogAppend) GetUnconfirmedFrom() uint64 {
+	if x != nil {
+		return x.UnconfirmedFrom
 	}
 	return 0
 }
@@ -1355,7 +1363,7 @@ const file_millrace_internal_v1_replication_proto_rawDesc = "" +
 	"\x04bulk\x18\x04 \x01(\bR\x04bulk\"3\n" +
 	"\aLogTerm\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x12\n" +
-	"\x04boot\x18\x02 \x01(\x04R\x04boot\"\x95\x03\n" +
+	"\x04boot\x18\x02 \x01(\x04R\x04boot\"\xc0\x03\n" +
 	"\tLogAppend\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x121\n" +
 	"\x04term\x18\x02 \x01(\v2\x1d.millrace.internal.v1.LogTermR\x04term\x12\x1d\n" +
@@ -1368,7 +1376,8 @@ const file_millrace_internal_v1_replication_proto_rawDesc = "" +
 	"\x05probe\x18\b \x01(\x04R\x05probe\x129\n" +
 	"\x06starts\x18\t \x03(\v2!.millrace.internal.v1.StreamStartR\x06starts\x12%\n" +
 	"\x0estarts_version\x18\n" +
-	" \x01(\x04R\rstartsVersion\"j\n" +
+	" \x01(\x04R\rstartsVersion\x12)\n" +
+	"\x10unconfirmed_from\x18\x14 \x01(\x04R\x0funconfirmedFrom\"j\n" +
 	"\bLogEntry\x12\x16\n" +
 	"\x06header\x18\x01 \x01(\fR\x06header\x12\x18\n" +
 	"\apayload\x18\x02 \x01(\fR\apayload\x12\x12\n" +

@@ -147,7 +147,7 @@ func (x ViewPause_Cause) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ViewPause_Cause.Descriptor instead.
 func (ViewPause_Cause) EnumDescriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{3, 0}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{5, 0}
 }
 
 type Job_Kind int32
@@ -238,7 +238,7 @@ func (x Job_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Job_Kind.Descriptor instead.
 func (Job_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{5, 0}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{7, 0}
 }
 
 type Job_State int32
@@ -296,7 +296,7 @@ func (x Job_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Job_State.Descriptor instead.
 func (Job_State) EnumDescriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{5, 1}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{7, 1}
 }
 
 type TableWidening_Phase int32
@@ -345,7 +345,7 @@ func (x TableWidening_Phase) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use TableWidening_Phase.Descriptor instead.
 func (TableWidening_Phase) EnumDescriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{21, 0}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{23, 0}
 }
 
 // ClusterState is the Raft state machine's state: who is a member, what exists, and who holds which partition.
@@ -402,6 +402,7 @@ type ClusterState struct {
 	MigratedBelow      uint64              `protobuf:"varint,221,opt,name=migrated_below,json=migratedBelow,proto3" json:"migrated_below,omitempty"`   // the objects with lower IDs were created before cluster version 18
 	Erasures           []*Erasure          `protobuf:"bytes,240,rep,name=erasures,proto3" json:"erasures,omitempty"`                                   // by job; the oldest finished ones are forgotten
 	ErasedIndex        uint64              `protobuf:"varint,241,opt,name=erased_index,json=erasedIndex,proto3" json:"erased_index,omitempty"`         // every replica has been rewritten for the ErasedRecords up to this index
+	History            *RaftHistory        `protobuf:"bytes,250,opt,name=history,proto3" json:"history,omitempty"`                                     // only in a Raft snapshot, from cluster version 19
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -758,6 +759,159 @@ func (x *ClusterState) GetErasedIndex() uint64 {
 	return 0
 }
 
+func (x *ClusterState) GetHistory() *RaftHistory {
+	if x != nil {
+		return x.History
+	}
+	return nil
+}
+
+// RaftHistory describes the commands that a node has applied; see package coordinator/history.
+type RaftHistory struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Runs          []*RaftRun             `protobuf:"bytes,1,rep,name=runs,proto3" json:"runs,omitempty"`                                   // oldest first
+	Truncated     bool                   `protobuf:"varint,2,opt,name=truncated,proto3" json:"truncated,omitempty"`                        // earlier runs are omitted
+	NextObject    uint64                 `protobuf:"varint,3,opt,name=next_object,json=nextObject,proto3" json:"next_object,omitempty"`    // ClusterState.next_object_id after the last command
+	ObjectIndex   uint64                 `protobuf:"varint,4,opt,name=object_index,json=objectIndex,proto3" json:"object_index,omitempty"` // of the last command that assigned an object ID
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RaftHistory) Reset() {
+	*x = RaftHistory{}
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RaftHistory) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RaftHistory) ProtoMessage() {}
+
+func (x *RaftHistory) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RaftHistory.ProtoReflect.Descriptor instead.
+func (*RaftHistory) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *RaftHistory) GetRuns() []*RaftRun {
+	if x != nil {
+		return x.Runs
+	}
+	return nil
+}
+
+func (x *RaftHistory) GetTruncated() bool {
+	if x != nil {
+		return x.Truncated
+	}
+	return false
+}
+
+func (x *RaftHistory) GetNextObject() uint64 {
+	if x != nil {
+		return x.NextObject
+	}
+	return 0
+}
+
+func (x *RaftHistory) GetObjectIndex() uint64 {
+	if x != nil {
+		return x.ObjectIndex
+	}
+	return 0
+}
+
+// RaftRun is the consecutive commands of one leader.
+type RaftRun struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            uint64                 `protobuf:"fixed64,1,opt,name=id,proto3" json:"id,omitempty"`
+	Term          uint64                 `protobuf:"varint,2,opt,name=term,proto3" json:"term,omitempty"`
+	First         uint64                 `protobuf:"varint,3,opt,name=first,proto3" json:"first,omitempty"` // Raft indexes, inclusive
+	Last          uint64                 `protobuf:"varint,4,opt,name=last,proto3" json:"last,omitempty"`
+	SkippedTo     uint64                 `protobuf:"varint,5,opt,name=skipped_to,json=skippedTo,proto3" json:"skipped_to,omitempty"` // if the run begins with ForceMajority, the next object ID after that command
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RaftRun) Reset() {
+	*x = RaftRun{}
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RaftRun) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RaftRun) ProtoMessage() {}
+
+func (x *RaftRun) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RaftRun.ProtoReflect.Descriptor instead.
+func (*RaftRun) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *RaftRun) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *RaftRun) GetTerm() uint64 {
+	if x != nil {
+		return x.Term
+	}
+	return 0
+}
+
+func (x *RaftRun) GetFirst() uint64 {
+	if x != nil {
+		return x.First
+	}
+	return 0
+}
+
+func (x *RaftRun) GetLast() uint64 {
+	if x != nil {
+		return x.Last
+	}
+	return 0
+}
+
+func (x *RaftRun) GetSkippedTo() uint64 {
+	if x != nil {
+		return x.SkippedTo
+	}
+	return 0
+}
+
 // Erasure is the record of one ERASE statement. It has neither the condition nor any erased value.
 type Erasure struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -781,7 +935,7 @@ type Erasure struct {
 
 func (x *Erasure) Reset() {
 	*x = Erasure{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[1]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -793,7 +947,7 @@ func (x *Erasure) String() string {
 func (*Erasure) ProtoMessage() {}
 
 func (x *Erasure) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[1]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -806,7 +960,7 @@ func (x *Erasure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Erasure.ProtoReflect.Descriptor instead.
 func (*Erasure) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{1}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Erasure) GetJob() uint64 {
@@ -918,7 +1072,7 @@ type ResourceGroupDef struct {
 
 func (x *ResourceGroupDef) Reset() {
 	*x = ResourceGroupDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[2]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -930,7 +1084,7 @@ func (x *ResourceGroupDef) String() string {
 func (*ResourceGroupDef) ProtoMessage() {}
 
 func (x *ResourceGroupDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[2]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -943,7 +1097,7 @@ func (x *ResourceGroupDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResourceGroupDef.ProtoReflect.Descriptor instead.
 func (*ResourceGroupDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{2}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ResourceGroupDef) GetName() string {
@@ -977,7 +1131,7 @@ type ViewPause struct {
 
 func (x *ViewPause) Reset() {
 	*x = ViewPause{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[3]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -989,7 +1143,7 @@ func (x *ViewPause) String() string {
 func (*ViewPause) ProtoMessage() {}
 
 func (x *ViewPause) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[3]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1002,7 +1156,7 @@ func (x *ViewPause) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ViewPause.ProtoReflect.Descriptor instead.
 func (*ViewPause) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{3}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ViewPause) GetCause() ViewPause_Cause {
@@ -1072,7 +1226,7 @@ type LostTicks struct {
 
 func (x *LostTicks) Reset() {
 	*x = LostTicks{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[4]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1084,7 +1238,7 @@ func (x *LostTicks) String() string {
 func (*LostTicks) ProtoMessage() {}
 
 func (x *LostTicks) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[4]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1097,7 +1251,7 @@ func (x *LostTicks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostTicks.ProtoReflect.Descriptor instead.
 func (*LostTicks) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{4}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *LostTicks) GetAfter() uint64 {
@@ -1144,7 +1298,7 @@ type Job struct {
 
 func (x *Job) Reset() {
 	*x = Job{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[5]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1156,7 +1310,7 @@ func (x *Job) String() string {
 func (*Job) ProtoMessage() {}
 
 func (x *Job) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[5]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1169,7 +1323,7 @@ func (x *Job) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Job.ProtoReflect.Descriptor instead.
 func (*Job) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{5}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Job) GetId() uint64 {
@@ -1338,7 +1492,7 @@ type JobError struct {
 
 func (x *JobError) Reset() {
 	*x = JobError{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[6]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1350,7 +1504,7 @@ func (x *JobError) String() string {
 func (*JobError) ProtoMessage() {}
 
 func (x *JobError) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[6]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1363,7 +1517,7 @@ func (x *JobError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobError.ProtoReflect.Descriptor instead.
 func (*JobError) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{6}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *JobError) GetKind() uint32 {
@@ -1441,7 +1595,7 @@ type ArchiveDef struct {
 
 func (x *ArchiveDef) Reset() {
 	*x = ArchiveDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[7]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1453,7 +1607,7 @@ func (x *ArchiveDef) String() string {
 func (*ArchiveDef) ProtoMessage() {}
 
 func (x *ArchiveDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[7]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1466,7 +1620,7 @@ func (x *ArchiveDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ArchiveDef.ProtoReflect.Descriptor instead.
 func (*ArchiveDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{7}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ArchiveDef) GetUrl() string {
@@ -1507,7 +1661,7 @@ type FunctionDef struct {
 
 func (x *FunctionDef) Reset() {
 	*x = FunctionDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[8]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1519,7 +1673,7 @@ func (x *FunctionDef) String() string {
 func (*FunctionDef) ProtoMessage() {}
 
 func (x *FunctionDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[8]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1532,7 +1686,7 @@ func (x *FunctionDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FunctionDef.ProtoReflect.Descriptor instead.
 func (*FunctionDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{8}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *FunctionDef) GetId() uint64 {
@@ -1603,7 +1757,7 @@ type SchemaDef struct {
 
 func (x *SchemaDef) Reset() {
 	*x = SchemaDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[9]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1615,7 +1769,7 @@ func (x *SchemaDef) String() string {
 func (*SchemaDef) ProtoMessage() {}
 
 func (x *SchemaDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[9]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1628,7 +1782,7 @@ func (x *SchemaDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SchemaDef.ProtoReflect.Descriptor instead.
 func (*SchemaDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{9}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *SchemaDef) GetId() uint64 {
@@ -1676,7 +1830,7 @@ type SequenceDef struct {
 
 func (x *SequenceDef) Reset() {
 	*x = SequenceDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[10]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1688,7 +1842,7 @@ func (x *SequenceDef) String() string {
 func (*SequenceDef) ProtoMessage() {}
 
 func (x *SequenceDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[10]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1701,7 +1855,7 @@ func (x *SequenceDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SequenceDef.ProtoReflect.Descriptor instead.
 func (*SequenceDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{10}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *SequenceDef) GetId() uint64 {
@@ -1827,7 +1981,7 @@ type TypeDef struct {
 
 func (x *TypeDef) Reset() {
 	*x = TypeDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[11]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1839,7 +1993,7 @@ func (x *TypeDef) String() string {
 func (*TypeDef) ProtoMessage() {}
 
 func (x *TypeDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[11]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1852,7 +2006,7 @@ func (x *TypeDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TypeDef.ProtoReflect.Descriptor instead.
 func (*TypeDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{11}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *TypeDef) GetId() uint64 {
@@ -1931,7 +2085,7 @@ type SecretDef struct {
 
 func (x *SecretDef) Reset() {
 	*x = SecretDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[12]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1943,7 +2097,7 @@ func (x *SecretDef) String() string {
 func (*SecretDef) ProtoMessage() {}
 
 func (x *SecretDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[12]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1956,7 +2110,7 @@ func (x *SecretDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecretDef.ProtoReflect.Descriptor instead.
 func (*SecretDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{12}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *SecretDef) GetId() uint64 {
@@ -2001,7 +2155,7 @@ type ConnectionDef struct {
 
 func (x *ConnectionDef) Reset() {
 	*x = ConnectionDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[13]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2013,7 +2167,7 @@ func (x *ConnectionDef) String() string {
 func (*ConnectionDef) ProtoMessage() {}
 
 func (x *ConnectionDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[13]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2026,7 +2180,7 @@ func (x *ConnectionDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConnectionDef.ProtoReflect.Descriptor instead.
 func (*ConnectionDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{13}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ConnectionDef) GetId() uint64 {
@@ -2086,7 +2240,7 @@ type Connector struct {
 
 func (x *Connector) Reset() {
 	*x = Connector{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[14]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2098,7 +2252,7 @@ func (x *Connector) String() string {
 func (*Connector) ProtoMessage() {}
 
 func (x *Connector) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[14]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2111,7 +2265,7 @@ func (x *Connector) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Connector.ProtoReflect.Descriptor instead.
 func (*Connector) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{14}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Connector) GetType() string {
@@ -2196,7 +2350,7 @@ type SinkDef struct {
 
 func (x *SinkDef) Reset() {
 	*x = SinkDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[15]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2208,7 +2362,7 @@ func (x *SinkDef) String() string {
 func (*SinkDef) ProtoMessage() {}
 
 func (x *SinkDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[15]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2221,7 +2375,7 @@ func (x *SinkDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SinkDef.ProtoReflect.Descriptor instead.
 func (*SinkDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{15}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *SinkDef) GetId() uint64 {
@@ -2298,7 +2452,7 @@ type KafkaEntity struct {
 
 func (x *KafkaEntity) Reset() {
 	*x = KafkaEntity{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[16]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2310,7 +2464,7 @@ func (x *KafkaEntity) String() string {
 func (*KafkaEntity) ProtoMessage() {}
 
 func (x *KafkaEntity) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[16]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2323,7 +2477,7 @@ func (x *KafkaEntity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KafkaEntity.ProtoReflect.Descriptor instead.
 func (*KafkaEntity) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{16}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *KafkaEntity) GetKey() string {
@@ -2360,7 +2514,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[17]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2372,7 +2526,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[17]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2385,7 +2539,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{17}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Member) GetId() string {
@@ -2491,7 +2645,7 @@ type PartitionConfig struct {
 
 func (x *PartitionConfig) Reset() {
 	*x = PartitionConfig{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[18]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2503,7 +2657,7 @@ func (x *PartitionConfig) String() string {
 func (*PartitionConfig) ProtoMessage() {}
 
 func (x *PartitionConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[18]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2516,7 +2670,7 @@ func (x *PartitionConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionConfig.ProtoReflect.Descriptor instead.
 func (*PartitionConfig) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{18}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *PartitionConfig) GetId() uint32 {
@@ -2606,7 +2760,7 @@ type StreamDef struct {
 
 func (x *StreamDef) Reset() {
 	*x = StreamDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[19]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2618,7 +2772,7 @@ func (x *StreamDef) String() string {
 func (*StreamDef) ProtoMessage() {}
 
 func (x *StreamDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[19]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2631,7 +2785,7 @@ func (x *StreamDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamDef.ProtoReflect.Descriptor instead.
 func (*StreamDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{19}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *StreamDef) GetStream() *v1.Stream {
@@ -2806,7 +2960,7 @@ type LaterFunction struct {
 
 func (x *LaterFunction) Reset() {
 	*x = LaterFunction{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[20]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2818,7 +2972,7 @@ func (x *LaterFunction) String() string {
 func (*LaterFunction) ProtoMessage() {}
 
 func (x *LaterFunction) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[20]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2831,7 +2985,7 @@ func (x *LaterFunction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LaterFunction.ProtoReflect.Descriptor instead.
 func (*LaterFunction) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{20}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *LaterFunction) GetExpression() string {
@@ -2863,7 +3017,7 @@ type TableWidening struct {
 
 func (x *TableWidening) Reset() {
 	*x = TableWidening{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[21]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2875,7 +3029,7 @@ func (x *TableWidening) String() string {
 func (*TableWidening) ProtoMessage() {}
 
 func (x *TableWidening) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[21]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2888,7 +3042,7 @@ func (x *TableWidening) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableWidening.ProtoReflect.Descriptor instead.
 func (*TableWidening) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{21}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *TableWidening) GetPhase() TableWidening_Phase {
@@ -2945,7 +3099,7 @@ type Session struct {
 
 func (x *Session) Reset() {
 	*x = Session{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[22]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2957,7 +3111,7 @@ func (x *Session) String() string {
 func (*Session) ProtoMessage() {}
 
 func (x *Session) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[22]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2970,7 +3124,7 @@ func (x *Session) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Session.ProtoReflect.Descriptor instead.
 func (*Session) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{22}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Session) GetNode() string {
@@ -3007,7 +3161,7 @@ type AdvisoryLock struct {
 
 func (x *AdvisoryLock) Reset() {
 	*x = AdvisoryLock{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[23]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3019,7 +3173,7 @@ func (x *AdvisoryLock) String() string {
 func (*AdvisoryLock) ProtoMessage() {}
 
 func (x *AdvisoryLock) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[23]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3032,7 +3186,7 @@ func (x *AdvisoryLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvisoryLock.ProtoReflect.Descriptor instead.
 func (*AdvisoryLock) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{23}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *AdvisoryLock) GetKey() int64 {
@@ -3081,7 +3235,7 @@ type UniqueDef struct {
 
 func (x *UniqueDef) Reset() {
 	*x = UniqueDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[24]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3093,7 +3247,7 @@ func (x *UniqueDef) String() string {
 func (*UniqueDef) ProtoMessage() {}
 
 func (x *UniqueDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[24]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3106,7 +3260,7 @@ func (x *UniqueDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UniqueDef.ProtoReflect.Descriptor instead.
 func (*UniqueDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{24}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *UniqueDef) GetId() uint64 {
@@ -3191,7 +3345,7 @@ type ForeignKeyDef struct {
 
 func (x *ForeignKeyDef) Reset() {
 	*x = ForeignKeyDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[25]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3203,7 +3357,7 @@ func (x *ForeignKeyDef) String() string {
 func (*ForeignKeyDef) ProtoMessage() {}
 
 func (x *ForeignKeyDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[25]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3216,7 +3370,7 @@ func (x *ForeignKeyDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForeignKeyDef.ProtoReflect.Descriptor instead.
 func (*ForeignKeyDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{25}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ForeignKeyDef) GetId() uint64 {
@@ -3341,7 +3495,7 @@ type ViewDef struct {
 
 func (x *ViewDef) Reset() {
 	*x = ViewDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[26]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3353,7 +3507,7 @@ func (x *ViewDef) String() string {
 func (*ViewDef) ProtoMessage() {}
 
 func (x *ViewDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[26]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3366,7 +3520,7 @@ func (x *ViewDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ViewDef.ProtoReflect.Descriptor instead.
 func (*ViewDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{26}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ViewDef) GetId() uint64 {
@@ -3643,7 +3797,7 @@ type AsideKey struct {
 
 func (x *AsideKey) Reset() {
 	*x = AsideKey{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[27]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3655,7 +3809,7 @@ func (x *AsideKey) String() string {
 func (*AsideKey) ProtoMessage() {}
 
 func (x *AsideKey) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[27]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3668,7 +3822,7 @@ func (x *AsideKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AsideKey.ProtoReflect.Descriptor instead.
 func (*AsideKey) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{27}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *AsideKey) GetStage() uint32 {
@@ -3725,7 +3879,7 @@ type ExpiredRows struct {
 
 func (x *ExpiredRows) Reset() {
 	*x = ExpiredRows{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[28]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3737,7 +3891,7 @@ func (x *ExpiredRows) String() string {
 func (*ExpiredRows) ProtoMessage() {}
 
 func (x *ExpiredRows) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[28]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3750,7 +3904,7 @@ func (x *ExpiredRows) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpiredRows.ProtoReflect.Descriptor instead.
 func (*ExpiredRows) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{28}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ExpiredRows) GetTick() uint64 {
@@ -3786,7 +3940,7 @@ type CheckedRead struct {
 
 func (x *CheckedRead) Reset() {
 	*x = CheckedRead{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[29]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3798,7 +3952,7 @@ func (x *CheckedRead) String() string {
 func (*CheckedRead) ProtoMessage() {}
 
 func (x *CheckedRead) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[29]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3811,7 +3965,7 @@ func (x *CheckedRead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckedRead.ProtoReflect.Descriptor instead.
 func (*CheckedRead) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{29}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *CheckedRead) GetObject() uint64 {
@@ -3848,7 +4002,7 @@ type ViewInput struct {
 
 func (x *ViewInput) Reset() {
 	*x = ViewInput{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[30]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3860,7 +4014,7 @@ func (x *ViewInput) String() string {
 func (*ViewInput) ProtoMessage() {}
 
 func (x *ViewInput) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[30]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3873,7 +4027,7 @@ func (x *ViewInput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ViewInput.ProtoReflect.Descriptor instead.
 func (*ViewInput) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{30}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ViewInput) GetPlanned() uint64 {
@@ -3916,7 +4070,7 @@ type ViewWidening struct {
 
 func (x *ViewWidening) Reset() {
 	*x = ViewWidening{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[31]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3928,7 +4082,7 @@ func (x *ViewWidening) String() string {
 func (*ViewWidening) ProtoMessage() {}
 
 func (x *ViewWidening) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[31]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3941,7 +4095,7 @@ func (x *ViewWidening) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ViewWidening.ProtoReflect.Descriptor instead.
 func (*ViewWidening) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{31}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ViewWidening) GetFrom() uint64 {
@@ -3983,7 +4137,7 @@ type AlertDef struct {
 
 func (x *AlertDef) Reset() {
 	*x = AlertDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[32]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3995,7 +4149,7 @@ func (x *AlertDef) String() string {
 func (*AlertDef) ProtoMessage() {}
 
 func (x *AlertDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[32]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4008,7 +4162,7 @@ func (x *AlertDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlertDef.ProtoReflect.Descriptor instead.
 func (*AlertDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{32}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *AlertDef) GetLabels() []string {
@@ -4088,7 +4242,7 @@ type ReceiverDef struct {
 
 func (x *ReceiverDef) Reset() {
 	*x = ReceiverDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[33]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4100,7 +4254,7 @@ func (x *ReceiverDef) String() string {
 func (*ReceiverDef) ProtoMessage() {}
 
 func (x *ReceiverDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[33]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4113,7 +4267,7 @@ func (x *ReceiverDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceiverDef.ProtoReflect.Descriptor instead.
 func (*ReceiverDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{33}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ReceiverDef) GetId() uint64 {
@@ -4166,7 +4320,7 @@ type SilenceDef struct {
 
 func (x *SilenceDef) Reset() {
 	*x = SilenceDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[34]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4178,7 +4332,7 @@ func (x *SilenceDef) String() string {
 func (*SilenceDef) ProtoMessage() {}
 
 func (x *SilenceDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[34]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4191,7 +4345,7 @@ func (x *SilenceDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SilenceDef.ProtoReflect.Descriptor instead.
 func (*SilenceDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{34}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *SilenceDef) GetId() uint64 {
@@ -4256,7 +4410,7 @@ type PlainViewDef struct {
 
 func (x *PlainViewDef) Reset() {
 	*x = PlainViewDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[35]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4268,7 +4422,7 @@ func (x *PlainViewDef) String() string {
 func (*PlainViewDef) ProtoMessage() {}
 
 func (x *PlainViewDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[35]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4281,7 +4435,7 @@ func (x *PlainViewDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlainViewDef.ProtoReflect.Descriptor instead.
 func (*PlainViewDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{35}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *PlainViewDef) GetId() uint64 {
@@ -4373,7 +4527,7 @@ type Former struct {
 
 func (x *Former) Reset() {
 	*x = Former{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[36]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4385,7 +4539,7 @@ func (x *Former) String() string {
 func (*Former) ProtoMessage() {}
 
 func (x *Former) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[36]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4398,7 +4552,7 @@ func (x *Former) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Former.ProtoReflect.Descriptor instead.
 func (*Former) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{36}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Former) GetObject() uint64 {
@@ -4435,7 +4589,7 @@ type IndexDef struct {
 
 func (x *IndexDef) Reset() {
 	*x = IndexDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[37]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4447,7 +4601,7 @@ func (x *IndexDef) String() string {
 func (*IndexDef) ProtoMessage() {}
 
 func (x *IndexDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[37]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4460,7 +4614,7 @@ func (x *IndexDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IndexDef.ProtoReflect.Descriptor instead.
 func (*IndexDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{37}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *IndexDef) GetId() uint64 {
@@ -4495,7 +4649,7 @@ var File_millrace_internal_v1_state_proto protoreflect.FileDescriptor
 
 const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"\n" +
-	" millrace/internal/v1/state.proto\x12\x14millrace.internal.v1\x1a!millrace/internal/v1/access.proto\x1a$millrace/internal/v1/dashboard.proto\x1a\"millrace/internal/v1/erasure.proto\x1a!millrace/internal/v1/queues.proto\x1a!millrace/internal/v1/series.proto\x1a\x18millrace/v1/ingest.proto\"\xb6\x12\n" +
+	" millrace/internal/v1/state.proto\x12\x14millrace.internal.v1\x1a!millrace/internal/v1/access.proto\x1a$millrace/internal/v1/dashboard.proto\x1a\"millrace/internal/v1/erasure.proto\x1a!millrace/internal/v1/queues.proto\x1a!millrace/internal/v1/series.proto\x1a\x18millrace/v1/ingest.proto\"\xf4\x12\n" +
 	"\fClusterState\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1d\n" +
 	"\n" +
@@ -4555,7 +4709,21 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"rule_files\x18\xdc\x01 \x03(\v2!.millrace.internal.v1.RuleFileDefR\truleFiles\x12&\n" +
 	"\x0emigrated_below\x18\xdd\x01 \x01(\x04R\rmigratedBelow\x12:\n" +
 	"\berasures\x18\xf0\x01 \x03(\v2\x1d.millrace.internal.v1.ErasureR\berasures\x12\"\n" +
-	"\ferased_index\x18\xf1\x01 \x01(\x04R\verasedIndex\"\xbb\x03\n" +
+	"\ferased_index\x18\xf1\x01 \x01(\x04R\verasedIndex\x12<\n" +
+	"\ahistory\x18\xfa\x01 \x01(\v2!.millrace.internal.v1.RaftHistoryR\ahistory\"\xa2\x01\n" +
+	"\vRaftHistory\x121\n" +
+	"\x04runs\x18\x01 \x03(\v2\x1d.millrace.internal.v1.RaftRunR\x04runs\x12\x1c\n" +
+	"\ttruncated\x18\x02 \x01(\bR\ttruncated\x12\x1f\n" +
+	"\vnext_object\x18\x03 \x01(\x04R\n" +
+	"nextObject\x12!\n" +
+	"\fobject_index\x18\x04 \x01(\x04R\vobjectIndex\"v\n" +
+	"\aRaftRun\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x06R\x02id\x12\x12\n" +
+	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x14\n" +
+	"\x05first\x18\x03 \x01(\x04R\x05first\x12\x12\n" +
+	"\x04last\x18\x04 \x01(\x04R\x04last\x12\x1d\n" +
+	"\n" +
+	"skipped_to\x18\x05 \x01(\x04R\tskippedTo\"\xbb\x03\n" +
 	"\aErasure\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\x04R\x03job\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x06R\x02id\x12\x10\n" +
@@ -5042,7 +5210,7 @@ func file_millrace_internal_v1_state_proto_rawDescGZIP() []byte {
 }
 
 var file_millrace_internal_v1_state_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_millrace_internal_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 50)
+var file_millrace_internal_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 52)
 var file_millrace_internal_v1_state_proto_goTypes = []any{
 	(MemberState)(0),         // 0: millrace.internal.v1.MemberState
 	(ViewPause_Cause)(0),     // 1: millrace.internal.v1.ViewPause.Cause
@@ -5050,149 +5218,153 @@ var file_millrace_internal_v1_state_proto_goTypes = []any{
 	(Job_State)(0),           // 3: millrace.internal.v1.Job.State
 	(TableWidening_Phase)(0), // 4: millrace.internal.v1.TableWidening.Phase
 	(*ClusterState)(nil),     // 5: millrace.internal.v1.ClusterState
-	(*Erasure)(nil),          // 6: millrace.internal.v1.Erasure
-	(*ResourceGroupDef)(nil), // 7: millrace.internal.v1.ResourceGroupDef
-	(*ViewPause)(nil),        // 8: millrace.internal.v1.ViewPause
-	(*LostTicks)(nil),        // 9: millrace.internal.v1.LostTicks
-	(*Job)(nil),              // 10: millrace.internal.v1.Job
-	(*JobError)(nil),         // 11: millrace.internal.v1.JobError
-	(*ArchiveDef)(nil),       // 12: millrace.internal.v1.ArchiveDef
-	(*FunctionDef)(nil),      // 13: millrace.internal.v1.FunctionDef
-	(*SchemaDef)(nil),        // 14: millrace.internal.v1.SchemaDef
-	(*SequenceDef)(nil),      // 15: millrace.internal.v1.SequenceDef
-	(*TypeDef)(nil),          // 16: millrace.internal.v1.TypeDef
-	(*SecretDef)(nil),        // 17: millrace.internal.v1.SecretDef
-	(*ConnectionDef)(nil),    // 18: millrace.internal.v1.ConnectionDef
-	(*Connector)(nil),        // 19: millrace.internal.v1.Connector
-	(*SinkDef)(nil),          // 20: millrace.internal.v1.SinkDef
-	(*KafkaEntity)(nil),      // 21: millrace.internal.v1.KafkaEntity
-	(*Member)(nil),           // 22: millrace.internal.v1.Member
-	(*PartitionConfig)(nil),  // 23: millrace.internal.v1.PartitionConfig
-	(*StreamDef)(nil),        // 24: millrace.internal.v1.StreamDef
-	(*LaterFunction)(nil),    // 25: millrace.internal.v1.LaterFunction
-	(*TableWidening)(nil),    // 26: millrace.internal.v1.TableWidening
-	(*Session)(nil),          // 27: millrace.internal.v1.Session
-	(*AdvisoryLock)(nil),     // 28: millrace.internal.v1.AdvisoryLock
-	(*UniqueDef)(nil),        // 29: millrace.internal.v1.UniqueDef
-	(*ForeignKeyDef)(nil),    // 30: millrace.internal.v1.ForeignKeyDef
-	(*ViewDef)(nil),          // 31: millrace.internal.v1.ViewDef
-	(*AsideKey)(nil),         // 32: millrace.internal.v1.AsideKey
-	(*ExpiredRows)(nil),      // 33: millrace.internal.v1.ExpiredRows
-	(*CheckedRead)(nil),      // 34: millrace.internal.v1.CheckedRead
-	(*ViewInput)(nil),        // 35: millrace.internal.v1.ViewInput
-	(*ViewWidening)(nil),     // 36: millrace.internal.v1.ViewWidening
-	(*AlertDef)(nil),         // 37: millrace.internal.v1.AlertDef
-	(*ReceiverDef)(nil),      // 38: millrace.internal.v1.ReceiverDef
-	(*SilenceDef)(nil),       // 39: millrace.internal.v1.SilenceDef
-	(*PlainViewDef)(nil),     // 40: millrace.internal.v1.PlainViewDef
-	(*Former)(nil),           // 41: millrace.internal.v1.Former
-	(*IndexDef)(nil),         // 42: millrace.internal.v1.IndexDef
-	nil,                      // 43: millrace.internal.v1.ResourceGroupDef.LimitsEntry
-	nil,                      // 44: millrace.internal.v1.ConnectionDef.OptionsEntry
-	nil,                      // 45: millrace.internal.v1.ConnectionDef.SecretsEntry
-	nil,                      // 46: millrace.internal.v1.Connector.OptionsEntry
-	nil,                      // 47: millrace.internal.v1.Connector.SecretsEntry
-	nil,                      // 48: millrace.internal.v1.StreamDef.ConfigsEntry
-	nil,                      // 49: millrace.internal.v1.StreamDef.CommentsEntry
-	nil,                      // 50: millrace.internal.v1.StreamDef.ConstraintCommentsEntry
-	nil,                      // 51: millrace.internal.v1.ViewDef.CommentsEntry
-	nil,                      // 52: millrace.internal.v1.ViewWidening.WatermarksEntry
-	nil,                      // 53: millrace.internal.v1.ReceiverDef.OptionsEntry
-	nil,                      // 54: millrace.internal.v1.PlainViewDef.CommentsEntry
-	(*Access)(nil),           // 55: millrace.internal.v1.Access
-	(*Change)(nil),           // 56: millrace.internal.v1.Change
-	(*DashboardDef)(nil),     // 57: millrace.internal.v1.DashboardDef
-	(*QueueDef)(nil),         // 58: millrace.internal.v1.QueueDef
-	(*RuleFileDef)(nil),      // 59: millrace.internal.v1.RuleFileDef
-	(*ErasedRecords)(nil),    // 60: millrace.internal.v1.ErasedRecords
-	(*ErasurePlace)(nil),     // 61: millrace.internal.v1.ErasurePlace
-	(*v1.Check)(nil),         // 62: millrace.v1.Check
-	(*v1.Stream)(nil),        // 63: millrace.v1.Stream
-	(*v1.Column)(nil),        // 64: millrace.v1.Column
-	(*RowPolicy)(nil),        // 65: millrace.internal.v1.RowPolicy
+	(*RaftHistory)(nil),      // 6: millrace.internal.v1.RaftHistory
+	(*RaftRun)(nil),          // 7: millrace.internal.v1.RaftRun
+	(*Erasure)(nil),          // 8: millrace.internal.v1.Erasure
+	(*ResourceGroupDef)(nil), // 9: millrace.internal.v1.ResourceGroupDef
+	(*ViewPause)(nil),        // 10: millrace.internal.v1.ViewPause
+	(*LostTicks)(nil),        // 11: millrace.internal.v1.LostTicks
+	(*Job)(nil),              // 12: millrace.internal.v1.Job
+	(*JobError)(nil),         // 13: millrace.internal.v1.JobError
+	(*ArchiveDef)(nil),       // 14: millrace.internal.v1.ArchiveDef
+	(*FunctionDef)(nil),      // 15: millrace.internal.v1.FunctionDef
+	(*SchemaDef)(nil),        // 16: millrace.internal.v1.SchemaDef
+	(*SequenceDef)(nil),      // 17: millrace.internal.v1.SequenceDef
+	(*TypeDef)(nil),          // 18: millrace.internal.v1.TypeDef
+	(*SecretDef)(nil),        // 19: millrace.internal.v1.SecretDef
+	(*ConnectionDef)(nil),    // 20: millrace.internal.v1.ConnectionDef
+	(*Connector)(nil),        // 21: millrace.internal.v1.Connector
+	(*SinkDef)(nil),          // 22: millrace.internal.v1.SinkDef
+	(*KafkaEntity)(nil),      // 23: millrace.internal.v1.KafkaEntity
+	(*Member)(nil),           // 24: millrace.internal.v1.Member
+	(*PartitionConfig)(nil),  // 25: millrace.internal.v1.PartitionConfig
+	(*StreamDef)(nil),        // 26: millrace.internal.v1.StreamDef
+	(*LaterFunction)(nil),    // 27: millrace.internal.v1.LaterFunction
+	(*TableWidening)(nil),    // 28: millrace.internal.v1.TableWidening
+	(*Session)(nil),          // 29: millrace.internal.v1.Session
+	(*AdvisoryLock)(nil),     // 30: millrace.internal.v1.AdvisoryLock
+	(*UniqueDef)(nil),        // 31: millrace.internal.v1.UniqueDef
+	(*ForeignKeyDef)(nil),    // 32: millrace.internal.v1.ForeignKeyDef
+	(*ViewDef)(nil),          // 33: millrace.internal.v1.ViewDef
+	(*AsideKey)(nil),         // 34: millrace.internal.v1.AsideKey
+	(*ExpiredRows)(nil),      // 35: millrace.internal.v1.ExpiredRows
+	(*CheckedRead)(nil),      // 36: millrace.internal.v1.CheckedRead
+	(*ViewInput)(nil),        // 37: millrace.internal.v1.ViewInput
+	(*ViewWidening)(nil),     // 38: millrace.internal.v1.ViewWidening
+	(*AlertDef)(nil),         // 39: millrace.internal.v1.AlertDef
+	(*ReceiverDef)(nil),      // 40: millrace.internal.v1.ReceiverDef
+	(*SilenceDef)(nil),       // 41: millrace.internal.v1.SilenceDef
+	(*PlainViewDef)(nil),     // 42: millrace.internal.v1.PlainViewDef
+	(*Former)(nil),           // 43: millrace.internal.v1.Former
+	(*IndexDef)(nil),         // 44: millrace.internal.v1.IndexDef
+	nil,                      // 45: millrace.internal.v1.ResourceGroupDef.LimitsEntry
+	nil,                      // 46: millrace.internal.v1.ConnectionDef.OptionsEntry
+	nil,                      // 47: millrace.internal.v1.ConnectionDef.SecretsEntry
+	nil,                      // 48: millrace.internal.v1.Connector.OptionsEntry
+	nil,                      // 49: millrace.internal.v1.Connector.SecretsEntry
+	nil,                      // 50: millrace.internal.v1.StreamDef.ConfigsEntry
+	nil,                      // 51: millrace.internal.v1.StreamDef.CommentsEntry
+	nil,                      // 52: millrace.internal.v1.StreamDef.ConstraintCommentsEntry
+	nil,                      // 53: millrace.internal.v1.ViewDef.CommentsEntry
+	nil,                      // 54: millrace.internal.v1.ViewWidening.WatermarksEntry
+	nil,                      // 55: millrace.internal.v1.ReceiverDef.OptionsEntry
+	nil,                      // 56: millrace.internal.v1.PlainViewDef.CommentsEntry
+	(*Access)(nil),           // 57: millrace.internal.v1.Access
+	(*Change)(nil),           // 58: millrace.internal.v1.Change
+	(*DashboardDef)(nil),     // 59: millrace.internal.v1.DashboardDef
+	(*QueueDef)(nil),         // 60: millrace.internal.v1.QueueDef
+	(*RuleFileDef)(nil),      // 61: millrace.internal.v1.RuleFileDef
+	(*ErasedRecords)(nil),    // 62: millrace.internal.v1.ErasedRecords
+	(*ErasurePlace)(nil),     // 63: millrace.internal.v1.ErasurePlace
+	(*v1.Check)(nil),         // 64: millrace.v1.Check
+	(*v1.Stream)(nil),        // 65: millrace.v1.Stream
+	(*v1.Column)(nil),        // 66: millrace.v1.Column
+	(*RowPolicy)(nil),        // 67: millrace.internal.v1.RowPolicy
 }
 var file_millrace_internal_v1_state_proto_depIdxs = []int32{
-	22, // 0: millrace.internal.v1.ClusterState.members:type_name -> millrace.internal.v1.Member
-	23, // 1: millrace.internal.v1.ClusterState.partitions:type_name -> millrace.internal.v1.PartitionConfig
-	24, // 2: millrace.internal.v1.ClusterState.streams:type_name -> millrace.internal.v1.StreamDef
-	31, // 3: millrace.internal.v1.ClusterState.views:type_name -> millrace.internal.v1.ViewDef
-	40, // 4: millrace.internal.v1.ClusterState.plain_views:type_name -> millrace.internal.v1.PlainViewDef
-	38, // 5: millrace.internal.v1.ClusterState.receivers:type_name -> millrace.internal.v1.ReceiverDef
-	39, // 6: millrace.internal.v1.ClusterState.silences:type_name -> millrace.internal.v1.SilenceDef
-	21, // 7: millrace.internal.v1.ClusterState.kafka_entities:type_name -> millrace.internal.v1.KafkaEntity
-	17, // 8: millrace.internal.v1.ClusterState.secrets:type_name -> millrace.internal.v1.SecretDef
-	18, // 9: millrace.internal.v1.ClusterState.connections:type_name -> millrace.internal.v1.ConnectionDef
-	20, // 10: millrace.internal.v1.ClusterState.sinks:type_name -> millrace.internal.v1.SinkDef
-	55, // 11: millrace.internal.v1.ClusterState.access:type_name -> millrace.internal.v1.Access
-	56, // 12: millrace.internal.v1.ClusterState.changes:type_name -> millrace.internal.v1.Change
-	14, // 13: millrace.internal.v1.ClusterState.schemas:type_name -> millrace.internal.v1.SchemaDef
-	15, // 14: millrace.internal.v1.ClusterState.sequences:type_name -> millrace.internal.v1.SequenceDef
-	16, // 15: millrace.internal.v1.ClusterState.types:type_name -> millrace.internal.v1.TypeDef
-	28, // 16: millrace.internal.v1.ClusterState.locks:type_name -> millrace.internal.v1.AdvisoryLock
-	13, // 17: millrace.internal.v1.ClusterState.functions:type_name -> millrace.internal.v1.FunctionDef
-	12, // 18: millrace.internal.v1.ClusterState.archive:type_name -> millrace.internal.v1.ArchiveDef
-	57, // 19: millrace.internal.v1.ClusterState.dashboards:type_name -> millrace.internal.v1.DashboardDef
-	10, // 20: millrace.internal.v1.ClusterState.jobs:type_name -> millrace.internal.v1.Job
-	10, // 21: millrace.internal.v1.ClusterState.finished_jobs:type_name -> millrace.internal.v1.Job
-	9,  // 22: millrace.internal.v1.ClusterState.lost_ticks:type_name -> millrace.internal.v1.LostTicks
-	7,  // 23: millrace.internal.v1.ClusterState.resource_groups:type_name -> millrace.internal.v1.ResourceGroupDef
-	58, // 24: millrace.internal.v1.ClusterState.queues:type_name -> millrace.internal.v1.QueueDef
-	59, // 25: millrace.internal.v1.ClusterState.rule_files:type_name -> millrace.internal.v1.RuleFileDef
-	6,  // 26: millrace.internal.v1.ClusterState.erasures:type_name -> millrace.internal.v1.Erasure
-	60, // 27: millrace.internal.v1.Erasure.erased:type_name -> millrace.internal.v1.ErasedRecords
-	9,  // 28: millrace.internal.v1.Erasure.lost_ticks:type_name -> millrace.internal.v1.LostTicks
-	61, // 29: millrace.internal.v1.Erasure.places:type_name -> millrace.internal.v1.ErasurePlace
-	43, // 30: millrace.internal.v1.ResourceGroupDef.limits:type_name -> millrace.internal.v1.ResourceGroupDef.LimitsEntry
-	1,  // 31: millrace.internal.v1.ViewPause.cause:type_name -> millrace.internal.v1.ViewPause.Cause
-	2,  // 32: millrace.internal.v1.Job.kind:type_name -> millrace.internal.v1.Job.Kind
-	3,  // 33: millrace.internal.v1.Job.state:type_name -> millrace.internal.v1.Job.State
-	11, // 34: millrace.internal.v1.Job.error:type_name -> millrace.internal.v1.JobError
-	27, // 35: millrace.internal.v1.Job.session:type_name -> millrace.internal.v1.Session
-	41, // 36: millrace.internal.v1.FunctionDef.reads:type_name -> millrace.internal.v1.Former
-	62, // 37: millrace.internal.v1.TypeDef.checks:type_name -> millrace.v1.Check
-	44, // 38: millrace.internal.v1.ConnectionDef.options:type_name -> millrace.internal.v1.ConnectionDef.OptionsEntry
-	45, // 39: millrace.internal.v1.ConnectionDef.secrets:type_name -> millrace.internal.v1.ConnectionDef.SecretsEntry
-	46, // 40: millrace.internal.v1.Connector.options:type_name -> millrace.internal.v1.Connector.OptionsEntry
-	47, // 41: millrace.internal.v1.Connector.secrets:type_name -> millrace.internal.v1.Connector.SecretsEntry
-	19, // 42: millrace.internal.v1.SinkDef.connector:type_name -> millrace.internal.v1.Connector
-	0,  // 43: millrace.internal.v1.Member.state:type_name -> millrace.internal.v1.MemberState
-	63, // 44: millrace.internal.v1.StreamDef.stream:type_name -> millrace.v1.Stream
-	48, // 45: millrace.internal.v1.StreamDef.configs:type_name -> millrace.internal.v1.StreamDef.ConfigsEntry
-	19, // 46: millrace.internal.v1.StreamDef.connector:type_name -> millrace.internal.v1.Connector
-	49, // 47: millrace.internal.v1.StreamDef.comments:type_name -> millrace.internal.v1.StreamDef.CommentsEntry
-	29, // 48: millrace.internal.v1.StreamDef.uniques:type_name -> millrace.internal.v1.UniqueDef
-	30, // 49: millrace.internal.v1.StreamDef.references:type_name -> millrace.internal.v1.ForeignKeyDef
-	27, // 50: millrace.internal.v1.StreamDef.temporary:type_name -> millrace.internal.v1.Session
-	50, // 51: millrace.internal.v1.StreamDef.constraint_comments:type_name -> millrace.internal.v1.StreamDef.ConstraintCommentsEntry
-	26, // 52: millrace.internal.v1.StreamDef.widening:type_name -> millrace.internal.v1.TableWidening
-	25, // 53: millrace.internal.v1.StreamDef.later_functions:type_name -> millrace.internal.v1.LaterFunction
-	4,  // 54: millrace.internal.v1.TableWidening.phase:type_name -> millrace.internal.v1.TableWidening.Phase
-	27, // 55: millrace.internal.v1.AdvisoryLock.session:type_name -> millrace.internal.v1.Session
-	62, // 56: millrace.internal.v1.UniqueDef.where:type_name -> millrace.v1.Check
-	64, // 57: millrace.internal.v1.ViewDef.columns:type_name -> millrace.v1.Column
-	42, // 58: millrace.internal.v1.ViewDef.indexes:type_name -> millrace.internal.v1.IndexDef
-	41, // 59: millrace.internal.v1.ViewDef.reads:type_name -> millrace.internal.v1.Former
-	37, // 60: millrace.internal.v1.ViewDef.alert:type_name -> millrace.internal.v1.AlertDef
-	51, // 61: millrace.internal.v1.ViewDef.comments:type_name -> millrace.internal.v1.ViewDef.CommentsEntry
-	13, // 62: millrace.internal.v1.ViewDef.calls:type_name -> millrace.internal.v1.FunctionDef
-	35, // 63: millrace.internal.v1.ViewDef.inputs:type_name -> millrace.internal.v1.ViewInput
-	36, // 64: millrace.internal.v1.ViewDef.widening:type_name -> millrace.internal.v1.ViewWidening
-	34, // 65: millrace.internal.v1.ViewDef.checked_reads:type_name -> millrace.internal.v1.CheckedRead
-	33, // 66: millrace.internal.v1.ViewDef.expired:type_name -> millrace.internal.v1.ExpiredRows
-	8,  // 67: millrace.internal.v1.ViewDef.pause:type_name -> millrace.internal.v1.ViewPause
-	32, // 68: millrace.internal.v1.ViewDef.aside_keys:type_name -> millrace.internal.v1.AsideKey
-	52, // 69: millrace.internal.v1.ViewWidening.watermarks:type_name -> millrace.internal.v1.ViewWidening.WatermarksEntry
-	53, // 70: millrace.internal.v1.ReceiverDef.options:type_name -> millrace.internal.v1.ReceiverDef.OptionsEntry
-	64, // 71: millrace.internal.v1.PlainViewDef.columns:type_name -> millrace.v1.Column
-	41, // 72: millrace.internal.v1.PlainViewDef.reads:type_name -> millrace.internal.v1.Former
-	54, // 73: millrace.internal.v1.PlainViewDef.comments:type_name -> millrace.internal.v1.PlainViewDef.CommentsEntry
-	27, // 74: millrace.internal.v1.PlainViewDef.temporary:type_name -> millrace.internal.v1.Session
-	65, // 75: millrace.internal.v1.PlainViewDef.policy:type_name -> millrace.internal.v1.RowPolicy
-	76, // [76:76] is the sub-list for method output_type
-	76, // [76:76] is the sub-list for method input_type
-	76, // [76:76] is the sub-list for extension type_name
-	76, // [76:76] is the sub-list for extension extendee
-	0,  // [0:76] is the sub-list for field type_name
+	24, // 0: millrace.internal.v1.ClusterState.members:type_name -> millrace.internal.v1.Member
+	25, // 1: millrace.internal.v1.ClusterState.partitions:type_name -> millrace.internal.v1.PartitionConfig
+	26, // 2: millrace.internal.v1.ClusterState.streams:type_name -> millrace.internal.v1.StreamDef
+	33, // 3: millrace.internal.v1.ClusterState.views:type_name -> millrace.internal.v1.ViewDef
+	42, // 4: millrace.internal.v1.ClusterState.plain_views:type_name -> millrace.internal.v1.PlainViewDef
+	40, // 5: millrace.internal.v1.ClusterState.receivers:type_name -> millrace.internal.v1.ReceiverDef
+	41, // 6: millrace.internal.v1.ClusterState.silences:type_name -> millrace.internal.v1.SilenceDef
+	23, // 7: millrace.internal.v1.ClusterState.kafka_entities:type_name -> millrace.internal.v1.KafkaEntity
+	19, // 8: millrace.internal.v1.ClusterState.secrets:type_name -> millrace.internal.v1.SecretDef
+	20, // 9: millrace.internal.v1.ClusterState.connections:type_name -> millrace.internal.v1.ConnectionDef
+	22, // 10: millrace.internal.v1.ClusterState.sinks:type_name -> millrace.internal.v1.SinkDef
+	57, // 11: millrace.internal.v1.ClusterState.access:type_name -> millrace.internal.v1.Access
+	58, // 12: millrace.internal.v1.ClusterState.changes:type_name -> millrace.internal.v1.Change
+	16, // 13: millrace.internal.v1.ClusterState.schemas:type_name -> millrace.internal.v1.SchemaDef
+	17, // 14: millrace.internal.v1.ClusterState.sequences:type_name -> millrace.internal.v1.SequenceDef
+	18, // 15: millrace.internal.v1.ClusterState.types:type_name -> millrace.internal.v1.TypeDef
+	30, // 16: millrace.internal.v1.ClusterState.locks:type_name -> millrace.internal.v1.AdvisoryLock
+	15, // 17: millrace.internal.v1.ClusterState.functions:type_name -> millrace.internal.v1.FunctionDef
+	14, // 18: millrace.internal.v1.ClusterState.archive:type_name -> millrace.internal.v1.ArchiveDef
+	59, // 19: millrace.internal.v1.ClusterState.dashboards:type_name -> millrace.internal.v1.DashboardDef
+	12, // 20: millrace.internal.v1.ClusterState.jobs:type_name -> millrace.internal.v1.Job
+	12, // 21: millrace.internal.v1.ClusterState.finished_jobs:type_name -> millrace.internal.v1.Job
+	11, // 22: millrace.internal.v1.ClusterState.lost_ticks:type_name -> millrace.internal.v1.LostTicks
+	9,  // 23: millrace.internal.v1.ClusterState.resource_groups:type_name -> millrace.internal.v1.ResourceGroupDef
+	60, // 24: millrace.internal.v1.ClusterState.queues:type_name -> millrace.internal.v1.QueueDef
+	61, // 25: millrace.internal.v1.ClusterState.rule_files:type_name -> millrace.internal.v1.RuleFileDef
+	8,  // 26: millrace.internal.v1.ClusterState.erasures:type_name -> millrace.internal.v1.Erasure
+	6,  // 27: millrace.internal.v1.ClusterState.history:type_name -> millrace.internal.v1.RaftHistory
+	7,  // 28: millrace.internal.v1.RaftHistory.runs:type_name -> millrace.internal.v1.RaftRun
+	62, // 29: millrace.internal.v1.Erasure.erased:type_name -> millrace.internal.v1.ErasedRecords
+	11, // 30: millrace.internal.v1.Erasure.lost_ticks:type_name -> millrace.internal.v1.LostTicks
+	63, // 31: millrace.internal.v1.Erasure.places:type_name -> millrace.internal.v1.ErasurePlace
+	45, // 32: millrace.internal.v1.ResourceGroupDef.limits:type_name -> millrace.internal.v1.ResourceGroupDef.LimitsEntry
+	1,  // 33: millrace.internal.v1.ViewPause.cause:type_name -> millrace.internal.v1.ViewPause.Cause
+	2,  // 34: millrace.internal.v1.Job.kind:type_name -> millrace.internal.v1.Job.Kind
+	3,  // 35: millrace.internal.v1.Job.state:type_name -> millrace.internal.v1.Job.State
+	13, // 36: millrace.internal.v1.Job.error:type_name -> millrace.internal.v1.JobError
+	29, // 37: millrace.internal.v1.Job.session:type_name -> millrace.internal.v1.Session
+	43, // 38: millrace.internal.v1.FunctionDef.reads:type_name -> millrace.internal.v1.Former
+	64, // 39: millrace.internal.v1.TypeDef.checks:type_name -> millrace.v1.Check
+	46, // 40: millrace.internal.v1.ConnectionDef.options:type_name -> millrace.internal.v1.ConnectionDef.OptionsEntry
+	47, // 41: millrace.internal.v1.ConnectionDef.secrets:type_name -> millrace.internal.v1.ConnectionDef.SecretsEntry
+	48, // 42: millrace.internal.v1.Connector.options:type_name -> millrace.internal.v1.Connector.OptionsEntry
+	49, // 43: millrace.internal.v1.Connector.secrets:type_name -> millrace.internal.v1.Connector.SecretsEntry
+	21, // 44: millrace.internal.v1.SinkDef.connector:type_name -> millrace.internal.v1.Connector
+	0,  // 45: millrace.internal.v1.Member.state:type_name -> millrace.internal.v1.MemberState
+	65, // 46: millrace.internal.v1.StreamDef.stream:type_name -> millrace.v1.Stream
+	50, // 47: millrace.internal.v1.StreamDef.configs:type_name -> millrace.internal.v1.StreamDef.ConfigsEntry
+	21, // 48: millrace.internal.v1.StreamDef.connector:type_name -> millrace.internal.v1.Connector
+	51, // 49: millrace.internal.v1.StreamDef.comments:type_name -> millrace.internal.v1.StreamDef.CommentsEntry
+	31, // 50: millrace.internal.v1.StreamDef.uniques:type_name -> millrace.internal.v1.UniqueDef
+	32, // 51: millrace.internal.v1.StreamDef.references:type_name -> millrace.internal.v1.ForeignKeyDef
+	29, // 52: millrace.internal.v1.StreamDef.temporary:type_name -> millrace.internal.v1.Session
+	52, // 53: millrace.internal.v1.StreamDef.constraint_comments:type_name -> millrace.internal.v1.StreamDef.ConstraintCommentsEntry
+	28, // 54: millrace.internal.v1.StreamDef.widening:type_name -> millrace.internal.v1.TableWidening
+	27, // 55: millrace.internal.v1.StreamDef.later_functions:type_name -> millrace.internal.v1.LaterFunction
+	4,  // 56: millrace.internal.v1.TableWidening.phase:type_name -> millrace.internal.v1.TableWidening.Phase
+	29, // 57: millrace.internal.v1.AdvisoryLock.session:type_name -> millrace.internal.v1.Session
+	64, // 58: millrace.internal.v1.UniqueDef.where:type_name -> millrace.v1.Check
+	66, // 59: millrace.internal.v1.ViewDef.columns:type_name -> millrace.v1.Column
+	44, // 60: millrace.internal.v1.ViewDef.indexes:type_name -> millrace.internal.v1.IndexDef
+	43, // 61: millrace.internal.v1.ViewDef.reads:type_name -> millrace.internal.v1.Former
+	39, // 62: millrace.internal.v1.ViewDef.alert:type_name -> millrace.internal.v1.AlertDef
+	53, // 63: millrace.internal.v1.ViewDef.comments:type_name -> millrace.internal.v1.ViewDef.CommentsEntry
+	15, // 64: millrace.internal.v1.ViewDef.calls:type_name -> millrace.internal.v1.FunctionDef
+	37, // 65: millrace.internal.v1.ViewDef.inputs:type_name -> millrace.internal.v1.ViewInput
+	38, // 66: millrace.internal.v1.ViewDef.widening:type_name -> millrace.internal.v1.ViewWidening
+	36, // 67: millrace.internal.v1.ViewDef.checked_reads:type_name -> millrace.internal.v1.CheckedRead
+	35, // 68: millrace.internal.v1.ViewDef.expired:type_name -> millrace.internal.v1.ExpiredRows
+	10, // 69: millrace.internal.v1.ViewDef.pause:type_name -> millrace.internal.v1.ViewPause
+	34, // 70: millrace.internal.v1.ViewDef.aside_keys:type_name -> millrace.internal.v1.AsideKey
+	54, // 71: millrace.internal.v1.ViewWidening.watermarks:type_name -> millrace.internal.v1.ViewWidening.WatermarksEntry
+	55, // 72: millrace.internal.v1.ReceiverDef.options:type_name -> millrace.internal.v1.ReceiverDef.OptionsEntry
+	66, // 73: millrace.internal.v1.PlainViewDef.columns:type_name -> millrace.v1.Column
+	43, // 74: millrace.internal.v1.PlainViewDef.reads:type_name -> millrace.internal.v1.Former
+	56, // 75: millrace.internal.v1.PlainViewDef.comments:type_name -> millrace.internal.v1.PlainViewDef.CommentsEntry
+	29, // 76: millrace.internal.v1.PlainViewDef.temporary:type_name -> millrace.internal.v1.Session
+	67, // 77: millrace.internal.v1.PlainViewDef.policy:type_name -> millrace.internal.v1.RowPolicy
+	78, // [78:78] is the sub-list for method output_type
+	78, // [78:78] is the sub-list for method input_type
+	78, // [78:78] is the sub-list for extension type_name
+	78, // [78:78] is the sub-list for extension extendee
+	0,  // [0:78] is the sub-list for field type_name
 }
 
 func init() { file_millrace_internal_v1_state_proto_init() }
@@ -5211,7 +5383,7 @@ func file_millrace_internal_v1_state_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millrace_internal_v1_state_proto_rawDesc), len(file_millrace_internal_v1_state_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   50,
+			NumMessages:   52,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

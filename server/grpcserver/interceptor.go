@@ -29,6 +29,9 @@ func (s *Server) intercept(srv any, stream grpc.ServerStream, info *grpc.StreamS
 		return err
 	}
 	ctx, err := s.authorize(stream.Context(), info.FullMethod)
+	if err == nil && ruleOf(info.FullMethod) == forNodes {
+		stream, err = s.Nodes.AdmitCall(stream, info)
+	}
 	if err != nil {
 		return err
 	}

@@ -32,11 +32,17 @@ type Observer interface {
 	Called(method, code string, took time.Duration)
 }
 
+// NodeGate refuses the calls of nodes whose cluster metadata conflicts with this node's.
+type NodeGate interface {
+	AdmitCall(grpc.ServerStream, *grpc.StreamServerInfo) (grpc.ServerStream, error)
+}
+
 // Deps is what a Server needs.
 type Deps struct {
 	Applied         *catalogcache.Applied
 	Scope           *lifetime.Scope
 	Auth            *auth.Gate
+	Nodes           NodeGate
 	Metrics         Observer
 	MaxMessageBytes int
 	AppendBuffers   *buffer.Pool // see ingest.Appender.Buffers; may be nil

@@ -17,6 +17,7 @@ type Facts struct {
 	Shrunk       bool     // a node has been drained or removed
 	Logins       bool     // clients have to log in
 	Nodes        []Node
+	Conflicts    []Problem // of diverged nodes and second clusters
 	Partitions   []Partition
 	Views        []View
 	Streams      []Stream
@@ -59,6 +60,8 @@ type Node struct {
 	Silent time.Duration // since its last sign of life
 	Apart  []string      // nodes that it doesn't reach, though both run: others lead its partitions
 	Slow   bool          // others lead its partitions, as it takes far longer for everything
+
+	Lagging bool // it delays commits as a follower
 
 	DiskFree    uint64 // bytes, when the disk was looked at last; 0: not known
 	DiskReserve uint64 // bytes below which the node takes no appends; 0: it lets the disk run full

@@ -67,8 +67,12 @@ func Find(f Facts) []Problem {
 	out = append(out, accessProblems(f)...)
 	out = append(out, inconsistentTables(f.Tables)...)
 	out = append(out, blockedErasures(f.Erasures)...)
+	out = append(out, f.Conflicts...)
 	for _, n := range f.Nodes {
-		out = append(out, node(n)...)
+		// A conflict explains the node's silence, and a restart would not help.
+		if !n.Silenced() || !slices.ContainsFunc(f.Conflicts, func(p Problem) bool { return p.Object == n.Name }) {
+			out = append(out, node(n)...)
+		}
 	}
 	for _, v := range f.Views {
 		out = append(out, view(v)...)
@@ -101,7 +105,7 @@ func Find(f Facts) []Problem {
 }
 
 // order is that of the names among problems of one severity.
-var order = []string{NoLeader, AppendsRefused, NodeSilent, ReplicaHeld, DataDamaged, DiskFailing, RedundancyReduced, DataRepaired, ScrubOverdue, ArchiveDamaged, ArchiveCold, DiskLow, ArchiveBehind, ArchiveUndeleted, NodeApart, NodeSlow, CertificateExpires, CertificateUnusable, ViewFailed, ViewIncomplete, ViewPaused, RetentionHeld, ReceiverFailed, ReplicasMissing, ConnectorFailed, ConnectorAway, DeadLetters, SourceQuiet, ViewBehind, Skew, RecordsDead, RetentionSuspended, FewPartitions, PrivilegeMissing, AuthenticationOff, TLSMissing}
+var order = []string{NodeDiverged, SecondCluster, NoLeader, AppendsRefused, NodeSilent, ReplicaHeld, DataDamaged, DiskFailing, RedundancyReduced, DataRepaired, ScrubOverdue, ArchiveDamaged, ArchiveCold, DiskLow, ArchiveBehind, ArchiveUndeleted, NodeApart, NodeSlow, CertificateExpires, CertificateUnusable, ViewFailed, ViewIncomplete, ViewPaused, RetentionHeld, ReceiverFailed, ReplicasMissing, ConnectorFailed, ConnectorAway, DeadLetters, SourceQuiet, ViewBehind, Skew, RecordsDead, RetentionSuspended, FewPartitions, PrivilegeMissing, AuthenticationOff, TLSMissing}
 
 func rank(p Problem) int {
 	n := slices.Index(order, p.Name)
@@ -203,6 +207,8 @@ func node(n Node) []Problem {
 		out = append(out, Problem{Name: NodeSlow, Object: n.Name, Severity: Warning,
 			Text:   fmt.Sprintf("node %s is slow: it takes seconds for work that other nodes do in milliseconds, so its primaries have moved to other nodes and its replicas are bypassed where necessary", n.Name),
 			Advice: "check its disk and network; its primaries return automatically a few minutes after it recovers"})
+	} else if n.Lagging {
+		out = append(out, laggingNode(n.Name))
 	}
 	if len(n.Apart) > 0 {
 		out = append(out, Problem{Name: NodeApart, Object: n.Name, Severity: Warning,

@@ -1,6 +1,7 @@
 package monitor
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -69,14 +70,18 @@ func (mon *Monitor) Describe(ctx context.Context, brief bool) (*millracev1.Descr
 	}
 	if !brief {
 		if unseen != nil {
-			leaderless(c, resp, silent)
+			mon.leaderless(c, resp, silent)
 		} else {
 			overview(c, resp, others)
 		}
 		resp.Notices = append(resp.Notices, damageNotices(reports)...)
-		for _, name := range mon.diskFullMembers(ctx, c, func(m *internalv1.Member) bool {
-			return slices.ContainsFunc(resp.Nodes, func(n *millracev1.Node) bool { return n.Id == m.Id && (n.State == "suspect" || n.State == "dead") })
-		}) {
+		full, conflicts := mon.explainAbsences(ctx, c, func(m *internalv1.Member) bool {
+			return slices.Contains(silent, m.Id) || slices.ContainsFunc(resp.Nodes, func(n *millracev1.Node) bool { return n.Id == m.Id && (n.State == "suspect" || n.State == "dead") })
+		})
+		for _, p := range conflicts {
+			resp.Notices = append(resp.Notices, p.Text+"; "+p.Advice)
+		}
+		for _, name := range full {
 			resp.Notices = append(resp.Notices, fmt.Sprintf("the disk of %s is full: the node is not serving, and resumes automatically once space is freed", name))
 		}
 	}
@@ -100,34 +105,19 @@ func (mon *Monitor) overviewOf(ctx context.Context) (*internalv1.ClusterOverview
 }
 
 // leaderless adds what this node can observe while the leader is unreachable: which members do not answer, and whether a quorum is possible.
-func leaderless(c *catalogcache.Snapshot, resp *millracev1.DescribeResponse, silent []string) {
+func (mon *Monitor) leaderless(c *catalogcache.Snapshot, resp *millracev1.DescribeResponse, silent []string) {
 	resp.Moves = []*millracev1.Move{}
 	if c.State.ClusterId == "" {
 		return // Describe adds the explanation
 	}
-	voters := 0
-	var missing []string // voters
+	_, missing, noQuorum := mon.Coord.NoQuorum()
 	for i, m := range c.State.Members {
-		away := slices.Contains(silent, m.Id) || m.State == internalv1.MemberState_MEMBER_STATE_DEAD
+		away := slices.Contains(silent, m.Id) || m.Voter && slices.Contains(missing, m.Name)
 		if away && m.State != internalv1.MemberState_MEMBER_STATE_DEAD {
 			resp.Nodes[i].State = stateName(internalv1.MemberState_MEMBER_STATE_SUSPECT)
 		}
-		if m.Voter {
-			voters++
-			if away {
-				missing = append(missing, m.Name)
-			}
-		}
 	}
-	slices.Sort(missing) // members are ordered by ID
-	text := "the leader is unreachable, so moves are not shown"
-	if left := voters - len(missing); left <= voters/2 {
-		// This node cannot tell whether it is isolated or the last one running.
-		text = fmt.Sprintf("this node finds no leader: %d of %d voters answer it, and a majority is needed. If %s are running, they continue without this node, so fix the network; otherwise start them. "+
-			"Only if their disks are lost, see \"millrace cluster recover-majority --help\"",
-			left, voters, strings.Join(missing, ", "))
-	}
-	resp.Notices = append(resp.Notices, text)
+	resp.Notices = append(resp.Notices, cmp.Or(noQuorum, "the leader is unreachable, so moves are not shown"))
 }
 
 // overview adds what only the leader knows: suspect members and moves.

@@ -27,6 +27,14 @@ type Coordinator interface {
 	Leader() (name string, ok bool)
 	LastTick() (ids.Tick, time.Time)
 	Overview(context.Context) (*internalv1.ClusterOverview, error)
+	Absences
+}
+
+// Absences explains why nodes do not take part in the cluster; see package coordinator.
+type Absences interface {
+	NoQuorum() (voters int, missing []string, text string)
+	WhyAbsent(context.Context, *internalv1.Member) (reason string)
+	SecondCluster() (other string, mistaken bool)
 }
 
 // Versions reports the progress of a rolling upgrade.

@@ -15,7 +15,6 @@ import (
 	"github.com/millrace/millrace/cluster/peers"
 	"github.com/millrace/millrace/cluster/stats"
 	"github.com/millrace/millrace/connect"
-	"github.com/millrace/millrace/coordinator"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/retry"
@@ -74,18 +73,13 @@ func (mon *Monitor) facts(ctx context.Context) health.Facts {
 	f := health.Facts{Leader: overview != nil, Replicas: int(c.State.Replicas), Logins: !mon.Applied.Policy().Open(), Queues: queues, FailingRules: failing}
 	for _, m := range c.State.Members {
 		f.Shrunk = f.Shrunk || m.State == internalv1.MemberState_MEMBER_STATE_DRAINED || m.State == internalv1.MemberState_MEMBER_STATE_REMOVED
-		if m.Voter {
-			f.Voters++
-			if slices.Contains(silent, m.Id) || m.State == internalv1.MemberState_MEMBER_STATE_DEAD {
-				f.Missing = append(f.Missing, m.Name)
-			}
-		}
 	}
-	slices.Sort(f.Missing)
+	f.Voters, f.Missing, _ = mon.Coord.NoQuorum()
 	f.Nodes = nodeFacts(c, overview, answers)
-	full := mon.diskFullMembers(ctx, c, func(m *internalv1.Member) bool {
-		return slices.Contains(silent, m.Id) || slices.ContainsFunc(f.Nodes, func(n health.Node) bool { return n.Name == m.Name && n.Silenced() })
+	full, conflicts := mon.explainAbsences(ctx, c, func(m *internalv1.Member) bool {
+		return overview == nil || slices.Contains(silent, m.Id) || slices.ContainsFunc(f.Nodes, func(n health.Node) bool { return n.Name == m.Name && n.Silenced() })
 	})
+	f.Conflicts = conflicts
 	for i := range f.Nodes {
 		f.Nodes[i].NoRoom = slices.Contains(full, f.Nodes[i].Name)
 	}
@@ -135,39 +129,6 @@ func (mon *Monitor) allHealth(ctx context.Context, c *catalogcache.Snapshot) (an
 	})
 }
 
-// diskFullTimeout is how long an unreachable member has to report that it waits for disk space. Such a process is idle and answers at once.
-const diskFullTimeout = 250 * time.Millisecond
-
-// diskFullMembers returns the names of the members selected by away that report a full disk.
-func (mon *Monitor) diskFullMembers(ctx context.Context, c *catalogcache.Snapshot, away func(*internalv1.Member) bool) []string {
-	ctx, cancel := context.WithTimeout(ctx, diskFullTimeout)
-	defer cancel()
-	full := make([]bool, len(c.State.Members))
-	var g errgroup.Group
-	for i, m := range c.State.Members {
-		if m.Id == string(mon.Self) || m.State == internalv1.MemberState_MEMBER_STATE_REMOVED || !away(m) {
-			continue
-		}
-		g.Go(func() error {
-			client, err := mon.Peers.QueryClient(ids.NodeID(m.Id))
-			if err == nil {
-				_, err = client.Health(ctx, &internalv1.HealthRequest{})
-			}
-			full[i] = fault.ReasonOf(fault.FromGRPC(err)) == coordinator.ReasonNoRoom
-			return nil
-		})
-	}
-	_ = g.Wait() // the goroutines return no errors
-	var names []string
-	for i, m := range c.State.Members {
-		if full[i] {
-			names = append(names, m.Name)
-		}
-	}
-	slices.Sort(names)
-	return names
-}
-
 // nodeFacts combines the leader's view of the members with their own reports. answers is nil if they were not asked.
 func nodeFacts(c *catalogcache.Snapshot, o *internalv1.ClusterOverview, answers []*internalv1.HealthResponse) []health.Node {
 	status := map[string]*internalv1.MemberStatus{}
@@ -182,6 +143,7 @@ func nodeFacts(c *catalogcache.Snapshot, o *internalv1.ClusterOverview, answers 
 		node := health.Node{Name: m.Name, State: stateName(m.State)}
 		if s := status[m.Id]; s != nil {
 			node.State, node.Silent, node.Slow = stateName(s.State), time.Duration(s.SilentUs)*time.Microsecond, s.Slow
+			node.Lagging = s.Lagging
 			for _, id := range s.Apart {
 				node.Apart = append(node.Apart, c.Name(id))
 			}

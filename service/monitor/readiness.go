@@ -5,6 +5,7 @@ import (
 
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/service/health"
 	"github.com/millrace/millrace/storage"
 )
 
@@ -12,6 +13,8 @@ import (
 type Membership interface {
 	Ready() (ready bool, reason string)
 	HasPeers() bool
+	Name() string
+	SecondCluster() (other string, mistaken bool)
 }
 
 // Startup reports whether the node has caught up with the cluster state. Before that, it replays states that may be long outdated.
@@ -40,6 +43,11 @@ func (r *Readiness) Ready() (bool, string) {
 	}
 	if r.Applied.Snapshot() == nil {
 		return false, "waiting for the cluster's state"
+	}
+	// The node must have started, or its operator could not connect to export the data.
+	if other, mistaken := r.Coord.SecondCluster(); mistaken && r.served.Load() {
+		p := health.IsSecondCluster(r.Coord.Name(), other)
+		return false, p.Text + "; " + p.Advice
 	}
 	ok, why := r.Coord.Ready()
 	if ok && !r.Startup.CaughtUp() {

@@ -1,0 +1,47 @@
+package replica
+
+import (
+	"time"
+
+	"github.com/millrace/millrace/partition/logformat"
+	internalv1 "github.com/millrace/millrace/proto/internalv1"
+)
+
+// A node cannot tell at its start whether its disk has everything that it has acknowledged. If it becomes primary and an in-sync follower has
+// further entries, either the primary crashed before it wrote them, or they were committed and its disk is outdated. The follower cannot tell
+// either, because it learns of a commit only later. So it keeps the entries, and the primary resigns, which is correct in both cases.
+
+// startupCheck tracks whether the log that was loaded at the start is known to have all committed entries.
+type startupCheck struct {
+	passed bool
+	from   logformat.LSN // the first LSN that the log lacked when the replica began to lead; 0 if it has not
+}
+
+// unconfirmedFrom returns LogAppend.UnconfirmedFrom for a peer.
+func (r *Replica) unconfirmedFrom(p *Peer) uint64 {
+	if r.startup.passed || !p.inSync {
+		return 0
+	}
+	return uint64(r.startup.from)
+}
+
+// refusesShorterLog replies to a restarted primary that lacks entries of this replica, and reports whether it did.
+func (r *Replica) refusesShorterLog(m *internalv1.LogAppend) bool {
+	t, from := logformat.TermOf(m.Term), logformat.LSN(m.UnconfirmedFrom)
+	if from == 0 || r.end < from || r.role == RoleFailed || !r.hard.Term.Less(t) || r.hist.At(from).Boot == t.Boot {
+		return false
+	}
+	reply := r.reply(internalv1.LogReplyKind_LOG_REPLY_KIND_LOST)
+	reply.Term, reply.Hint = m.Term, uint64(r.commit)
+	r.fx.Replies = append(r.fx.Replies, reply)
+	return true
+}
+
+// resign asks the coordinator for a failover, because p has refused this log. p repeats its refusal at every probe.
+func (r *Replica) resign(now time.Duration, p *Peer) {
+	p.waitSince = now // it must not be removed as silent, because it may have the only copy of acknowledged entries
+	if r.outAskedAt == 0 || now-r.outAskedAt >= failedPause {
+		r.outAskedAt = max(now, 1)
+		r.fx.Calls = append(r.fx.Calls, Call{CallRemove, r.Epoch(), r.self})
+	}
+}

@@ -1,0 +1,10 @@
+package health
+
+import "fmt"
+
+func laggingNode(node string) Problem {
+	return Problem{Name: NodeSlow, Object: node, Severity: Warning,
+		Text: fmt.Sprintf("node %s is slow: it acknowledges writes much later than the other replicas, so commits bypass it where a majority remains, "+
+			"and its primaries move to other nodes", node),
+		Advice: "check its CPU limit, disk and network; it returns automatically once it keeps up"}
+}
