@@ -179,6 +179,14 @@ type findingError struct {
 
 func (e *findingError) Unwrap() error { return e.error }
 
+// Current returns the error that a read would get now, or nil if the damage is resolved.
+func (e *findingError) Current() error {
+	if state, _ := e.outcome(); state.Open() {
+		return e.hd.host.errorOf(e.finding)
+	}
+	return nil
+}
+
 // describe returns a clause that names the damage.
 func (h *Host) describe(f *finding) string {
 	node := h.memberName(h.cfg.Node)
@@ -216,7 +224,7 @@ func (h *Host) damaged(hd *hosted, err error) error {
 	var failure error
 	at, located := errors.AsType[*logformat.Damage](err)
 	if located && at.File {
-		f, failure = h.foundInFile(hd, h.store, at.Stream, at.Offset, err)
+		f, _, _, failure = h.verifyFile(hd, at.Stream, at.Offset)
 	} else if located {
 		if f = hd.findings.covering(at.Stream, at.Offset); f == nil {
 			f, _, failure = h.verifyBatches(hd, &logformat.Cursor{Partition: hd.ID(), Stream: at.Stream, Next: at.Offset}, at.Offset+1, new(ids.Offset))
@@ -245,8 +253,5 @@ func (h *Host) awaitRepair(ctx context.Context, err error) error {
 	case <-time.After(e.found + repairWait - h.now()):
 	case <-ctx.Done():
 	}
-	if state, _ := e.outcome(); state.Open() {
-		return h.errorOf(e.finding)
-	}
-	return nil
+	return e.Current()
 }

@@ -1,6 +1,7 @@
 package partition
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -77,7 +78,7 @@ func (h *Host) retainAll(ctx context.Context) {
 }
 
 // retainOne applies the streams' retention to a partition whose primary is here.
-func (h *Host) retainOne(hd *hosted) error {
+func (h *Host) retainOne(hd *hosted) (first error) {
 	type log struct {
 		replica.LogState
 		maxAge, maxLen int64
@@ -115,12 +116,10 @@ func (h *Host) retainOne(hd *hosted) error {
 		if known, ok := hd.retention[l.Stream]; ok && known.start == l.Start && known.time >= oldest && l.CommittedBytes-known.bytes <= most {
 			continue
 		}
-		if err := h.retainLog(hd, &l.LogState, oldest, most); err != nil {
-			return err
-		}
+		first = cmp.Or(first, h.retainLog(hd, &l.LogState, oldest, most)) // damage concerns only one log
 	}
 	h.do(hd, func(r *replica.Replica) { r.TrimIndex() })
-	return nil
+	return first
 }
 
 // retainLog removes the batches of one log that are older than oldest, or whose removal leaves at least `most` bytes, unless a view or queue needs them.

@@ -88,8 +88,8 @@ func (rt *Runtime) BeginRead(ctx context.Context, view ids.StreamID, parts []ids
 		return nil, err
 	}
 	defer rt.watch(v)() // also without targets, because this node may have its sources
-	if len(targets) == 0 {
-		return nil, nil
+	if err := rt.waitsForLog(v); err != nil || len(targets) == 0 {
+		return nil, err
 	}
 	if rt.hasSubTicks(v) {
 		tick, err := awaitWhole(ctx, targets, max(minTick, v.Created))

@@ -53,6 +53,8 @@ type Host struct {
 	deferred deferredSources
 	pieces   sync.Pool   // memory of small steps; one of thousands of views has few rows in flight
 	waiting  atomic.Bool // see TakeWaiting
+
+	metDamage atomic.Bool
 }
 
 // NewHost returns a host without sources.

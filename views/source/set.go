@@ -39,6 +39,7 @@ type Set struct {
 	mode       Mode
 	workspaces []workspacePool // by graph.Source.Index
 
+	blocked    atomic.Pointer[blockage]
 	lastBulk   atomic.Uint64
 	deferredTo ids.Tick // guarded by deferredSources.mu
 }

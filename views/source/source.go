@@ -242,6 +242,7 @@ func (s *Source) Run() bool {
 		return false
 	}
 	s.publish(sc, c.steps)
+	s.noteDamage(err)
 	if err != nil {
 		return s.trouble(c, err)
 	}
