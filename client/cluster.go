@@ -101,10 +101,18 @@ func (a Cluster) WaitDrained(ctx context.Context, node string, progress func(*mi
 
 // Remove takes a dead or drained node, given by name or id, out of the cluster. force removes one that is neither.
 func (a Cluster) Remove(ctx context.Context, node string, force bool) error {
-	return a.c.once(ctx, func(ctx context.Context, n *nodeConn) error {
-		_, err := millracev1.NewClusterClient(n.cc).Remove(ctx, &millracev1.RemoveRequest{Node: node, Force: force})
+	_, err := a.RemoveWithLoss(ctx, node, force)
+	return err
+}
+
+// RemoveWithLoss is like Remove, and also describes the view state that a forced removal has given up. The text is empty if there is none.
+func (a Cluster) RemoveWithLoss(ctx context.Context, node string, force bool) (loss string, err error) {
+	err = a.c.once(ctx, func(ctx context.Context, n *nodeConn) error {
+		resp, err := millracev1.NewClusterClient(n.cc).Remove(ctx, &millracev1.RemoveRequest{Node: node, Force: force})
+		loss = resp.GetLoss()
 		return err
 	})
+	return loss, err
 }
 
 // Recover makes a node, given by name or id, the primary of a partition whose in-sync replicas are all lost for good, and

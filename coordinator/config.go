@@ -135,7 +135,7 @@ type MoveConfig struct {
 	QuickCopy     time.Duration // a copy that takes longer ends the haste
 	Handovers     int           // at once, in the whole cluster
 	HandoverLimit time.Duration // a handover that takes longer is called off
-	ViewsLimit    time.Duration // how long a handover waits until its target has the views' state; 0: it doesn't
+	ViewsLimit    time.Duration // how long a handover from a primary of release 0.4 waits for the views' state
 	Interval      time.Duration // between looks at what to do, beside every change
 }
 

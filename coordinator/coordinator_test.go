@@ -279,7 +279,7 @@ func TestFourthNodeDrainRemove(t *testing.T) {
 
 	ctx := context.Background()
 	out := others[0]
-	if err := leader.Remove(ctx, out.ID(), false); !errors.Is(err, fault.Of(fault.Conflict)) {
+	if _, err := leader.Remove(ctx, out.ID(), false); !errors.Is(err, fault.Of(fault.Conflict)) {
 		t.Errorf("removing a live node: %v", err)
 	}
 	if err := d.Drain(ctx, out.ID()); err != nil {
@@ -294,7 +294,7 @@ func TestFourthNodeDrainRemove(t *testing.T) {
 	} else {
 		t.Log(why)
 	}
-	if err := d.Remove(ctx, out.ID(), false); err != nil {
+	if _, err := d.Remove(ctx, out.ID(), false); err != nil {
 		t.Fatal(err)
 	}
 	var f *fault.Error
@@ -329,7 +329,7 @@ func TestForcedRemoveOfLiveNode(t *testing.T) {
 	nodes := startThree(t, nil)
 	leader, others := leaderOf(t, nodes)
 	out := others[0]
-	if err := others[1].Remove(context.Background(), out.ID(), true); err != nil {
+	if _, err := others[1].Remove(context.Background(), out.ID(), true); err != nil {
 		t.Fatal(err)
 	}
 	if err := out.wait(); err == nil {

@@ -127,9 +127,17 @@ func (l *leadership) removeMember(ctx context.Context, nameOrID string, force bo
 		l.mu.Unlock()
 		signal(l.kick)
 	}
-	return l.propose(ctx, &internalv1.Command{Op: &internalv1.Command_RemoveMember{
+	loss, err := checkViewLoss(st, l.outlook(), m, force)
+	if err != nil {
+		return nil, err
+	}
+	res, err := l.propose(ctx, &internalv1.Command{Op: &internalv1.Command_RemoveMember{
 		RemoveMember: &internalv1.RemoveMember{Id: m.Id, Force: true},
 	}})
+	if err != nil {
+		return nil, err
+	}
+	return &internalv1.CommandResult{Index: res.Index, Member: res.Member, Notice: loss}, nil
 }
 
 // decidesWithout refuses to remove a member that lives where the voters that are left couldn't elect a leader: nobody could make that undone.

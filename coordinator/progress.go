@@ -12,6 +12,7 @@ import (
 func (l *leadership) stateNotice(st *internalv1.ClusterState, o *outlook) string {
 	var replicas int
 	var done, total, rate uint64
+	outcome := "a replica that takes over earlier fetches or recomputes the missing state"
 	for key, p := range o.progress {
 		if !p.ViewsBehind || int(key.partition) >= len(st.Partitions) || !slices.Contains(st.Partitions[key.partition].Replicas, key.node) {
 			continue // it has all, or a primary of before tells of a replica that is gone
@@ -20,6 +21,9 @@ func (l *leadership) stateNotice(st *internalv1.ClusterState, o *outlook) string
 			continue // nothing is on its way there, and what was measured says nothing
 		}
 		replicas++
+		if o.viewLag(st.Partitions[key.partition], key.node).GetLacks() != 0 {
+			outcome = "some of it cannot be recomputed, so moves and drains wait for it (--ship-rate limits the speed)"
+		}
 		done, total = done+min(p.StateDoneBytes, p.StateTotalBytes), total+p.StateTotalBytes
 		rate += l.rates.of(key, o.now)
 	}
@@ -31,7 +35,7 @@ func (l *leadership) stateNotice(st *internalv1.ClusterState, o *outlook) string
 		left := time.Duration(float64(total-done) / float64(rate) * float64(time.Second))
 		text += fmt.Sprintf(", about %v left", left.Truncate(time.Second)+time.Second)
 	}
-	return text + "; a replica that takes over earlier recomputes the missing state"
+	return text + "; " + outcome
 }
 
 // rateEvery is over how long the speed of a copy is measured.

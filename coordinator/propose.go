@@ -248,36 +248,37 @@ func (c *Coordinator) Drain(ctx context.Context, node ids.NodeID) error {
 }
 
 // Remove takes a dead or drained member out for good. A live one that isn't drained is refused without force; with it
-// the member's partitions fail over first. It may be repeated.
-func (c *Coordinator) Remove(ctx context.Context, node ids.NodeID, force bool) error {
+// the member's partitions fail over first. It may be repeated. loss describes the view state that force has given up, if any.
+func (c *Coordinator) Remove(ctx context.Context, node ids.NodeID, force bool) (loss string, err error) {
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, proposeLimit)
 		defer cancel()
 	}
-	return retry.Do(ctx, retry.Backoff{Min: retryStep, Max: retryMost}.Delay, func(int) (bool, error) {
-		err := c.removeOnce(ctx, string(node), force)
+	err = retry.Do(ctx, retry.Backoff{Min: retryStep, Max: retryMost}.Delay, func(int) (again bool, err error) {
+		loss, err = c.removeOnce(ctx, string(node), force)
 		if err == nil {
 			return false, nil
 		}
 		return c.retryable(&internalv1.Command{Op: &internalv1.Command_RemoveMember{}}, err)
 	})
+	return loss, err
 }
 
-func (c *Coordinator) removeOnce(ctx context.Context, nameOrID string, force bool) error {
+func (c *Coordinator) removeOnce(ctx context.Context, nameOrID string, force bool) (loss string, err error) {
 	if l := c.lead.Load(); l != nil {
-		_, err := l.removeMember(ctx, nameOrID, force)
-		return err
+		res, err := l.removeMember(ctx, nameOrID, force)
+		return res.GetNotice(), err
 	}
 	client, err := c.leaderClient()
 	if err != nil {
-		return err
+		return "", err
 	}
 	resp, err := client.RemoveNode(ctx, &internalv1.RemoveMemberRequest{Node: nameOrID, Force: force})
 	if err != nil {
-		return remoteError(err)
+		return "", remoteError(err)
 	}
-	return c.states.waitDelivered(ctx, resp.Result.GetIndex())
+	return resp.Result.GetNotice(), c.states.waitDelivered(ctx, resp.Result.GetIndex())
 }
 
 func unknownNode(nameOrID string) *fault.Error {

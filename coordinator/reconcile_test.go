@@ -706,7 +706,7 @@ func TestStateShown(t *testing.T) {
 		l.rates.note([]*internalv1.ReplicaProgress{{Node: "b", StateDoneBytes: 10 << 20 * (i + 1)}}, now.Add(time.Duration(i-2)*time.Second))
 	}
 	if got, want := l.stateNotice(st, o), "1 replicas are still receiving view state, 30 of 90 MiB copied, about 7s left; "+
-		"a replica that takes over earlier recomputes the missing state"; got != want {
+		"a replica that takes over earlier fetches or recomputes the missing state"; got != want {
 		t.Errorf("note %q\nwant %q", got, want)
 	}
 	o.down = map[string]bool{"b": true}

@@ -1,9 +1,13 @@
 package coordinator
 
 import (
+	"fmt"
 	"slices"
+	"strings"
 	"time"
 
+	"github.com/millrace/millrace/catalog"
+	"github.com/millrace/millrace/internal/fault"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
 
@@ -21,8 +25,26 @@ func (r *planRound) viewsReported(cfg *internalv1.PartitionConfig, index uint64)
 	return needs == nil || needs.Index >= index
 }
 
-// awaitViews reports whether a handover waits until the replica has the views' state. The wait is bounded, because a copy may never catch
-// up with a busy view. The new primary then fetches or recomputes the state.
+// viewLag returns what a partition's primary reports on a replica that has yet to receive view state, or nil.
+func (o *outlook) viewLag(cfg *internalv1.PartitionConfig, id string) *internalv1.LaggingReplica {
+	for _, l := range o.needs[cfg.Primary].GetLagging() {
+		if l.Partition == cfg.Id && l.Node == id {
+			return l
+		}
+	}
+	return nil
+}
+
+// lacksViews reports whether a replica lacks view state that cannot be recomputed. Under a primary of release 0.4, any state may be such.
+func (o *outlook) lacksViews(cfg *internalv1.PartitionConfig, id string) bool {
+	if !o.needs[cfg.Primary].GetListsLagging() {
+		return id != cfg.Primary && o.progress[progressKey{cfg.Id, id}].GetViewsBehind()
+	}
+	return o.viewLag(cfg, id).GetLacks() != 0
+}
+
+// awaitViews reports whether a handover waits until the replica has the views' state. A primary of release 0.4 does not report whether a copy
+// can ever finish, so the wait for it is bounded. The new primary then fetches the state, and keepsViewState protects its source.
 func (r *planRound) awaitViews(cfg *internalv1.PartitionConfig, id string) bool {
 	key := progressKey{cfg.Id, id}
 	awaited, ok := r.awaited[key]
@@ -31,21 +53,73 @@ func (r *planRound) awaitViews(cfg *internalv1.PartitionConfig, id string) bool 
 		r.awaited[key] = awaited
 	}
 	// A report lists only lagging replicas, so one from before the replica was added proves nothing.
-	if r.viewsReported(cfg, awaited.index) && !r.o.progress[key].GetViewsBehind() || r.o.now.Sub(awaited.since) >= r.cfg.ViewsLimit {
+	waits := !r.viewsReported(cfg, awaited.index) || r.o.viewLag(cfg, id) != nil
+	if !waits && !r.o.needs[cfg.Primary].GetListsLagging() {
+		waits = r.o.progress[key].GetViewsBehind() && r.o.now.Sub(awaited.since) < r.cfg.ViewsLimit
+	}
+	r.awaitsReport = r.awaitsReport || waits
+	return waits
+}
+
+// keepsViewState reports whether an unwanted replica must stay, because it may have view state that the primary or another
+// replica lacks. That holds however long its node has been unreachable.
+func (r *planRound) keepsViewState(cfg *internalv1.PartitionConfig, want []string, id string) bool {
+	lacks := func(other string) bool {
+		// An unwanted replica counts only against one that is out of sync, or two of them could keep each other.
+		counts := slices.Contains(want, other) || slices.Contains(cfg.InSync, other) && !slices.Contains(cfg.InSync, id)
+		return counts && r.o.lacksViews(cfg, other)
+	}
+	needed := func(n *internalv1.NeededReplica) bool { return n.Partition == cfg.Id && n.Node == id }
+	if r.viewsReported(cfg, cfg.EpochIndex) && !slices.ContainsFunc(r.o.needs[cfg.Primary].GetReplicas(), needed) && !slices.ContainsFunc(cfg.Replicas, lacks) {
 		return false
 	}
 	r.awaitsReport = true
 	return true
 }
 
-// keepsViewState reports whether an unwanted replica must stay, because it may have view state that the primary lacks.
-func (r *planRound) keepsViewState(cfg *internalv1.PartitionConfig, id string) bool {
-	needed := func(n *internalv1.NeededReplica) bool { return n.Partition == cfg.Id && n.Node == id }
-	if r.o.gone[id] || r.viewsReported(cfg, cfg.EpochIndex) && !slices.ContainsFunc(r.o.needs[cfg.Primary].GetReplicas(), needed) {
-		return false
+// ReasonLastViewCopy is the reason for refusing to remove a node that may have the last copy of a view's state. It is stable.
+const ReasonLastViewCopy = "LAST_VIEW_COPY"
+
+// checkViewLoss describes the view state that the removal of a member gives up, or returns "". Without force, such a loss is an error.
+func checkViewLoss(st *internalv1.ClusterState, o *outlook, m *internalv1.Member, force bool) (loss string, err error) {
+	later := func(format string, cfg *internalv1.PartitionConfig) error {
+		return fault.New(fault.Unavailable, format, m.Name, cfg.Id).WithReason(catalog.ReasonStillPrimary).WithRetryAfter(retryStep)
 	}
-	r.awaitsReport = true
-	return true
+	atRisk := map[uint64]bool{}
+	for _, cfg := range st.Partitions {
+		needs := o.needs[cfg.Primary]
+		switch {
+		case needs == nil || !slices.Contains(cfg.Replicas, m.Id):
+			continue
+		case len(cfg.InSync) == 1 && cfg.InSync[0] == m.Id:
+			return "", nil // the catalog refuses
+		case cfg.Primary == m.Id: // the catalog would accept if the failover came first, without the new primary's report
+			return "", later("node %q is the primary of partition %d, which must fail over first", cfg)
+		case needs.Index < cfg.EpochIndex && !o.down[cfg.Primary]:
+			return "", later("it is not known yet whether node %q has view state that the primary of partition %d needs; retry", cfg)
+		}
+		for _, n := range needs.Replicas {
+			for _, view := range n.Views {
+				atRisk[view] = atRisk[view] || n.Partition == cfg.Id && n.Node == m.Id
+			}
+		}
+	}
+	var names []string
+	for _, def := range st.Views {
+		if atRisk[def.Id] {
+			names = append(names, def.Name)
+		}
+	}
+	switch views := strings.Join(names, ", "); {
+	case len(names) == 0:
+		return "", nil
+	case force:
+		return fmt.Sprintf("node %q may have had the last copy of the state of these views: %s; if SHOW VIEWS reports one as failed, "+
+			"ALTER MATERIALIZED VIEW name REBUILD computes it from the retained records", m.Name, views), nil
+	default:
+		return "", fault.New(fault.Conflict, "node %q may have the last copy of the state of these views, which cannot be recomputed: %s; "+
+			"start the node, or give that state up with --force", m.Name, views).WithReason(ReasonLastViewCopy)
+	}
 }
 
 // replicaNeeds returns outlook.needs. The caller holds mu.

@@ -3,6 +3,7 @@ package coordinator
 import (
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/millrace/millrace/catalog"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
@@ -26,7 +27,10 @@ func TestMoveWaitsForViewState(t *testing.T) {
 				}
 			}
 			expect("before the primary reports on the new replica", "a", "a", "b")
-			r.o.needs["a"].Index = r.st.Index
+			r.o.needs["a"] = &internalv1.ReplicaNeeds{Index: r.st.Index, ListsLagging: true, Lagging: []*internalv1.LaggingReplica{{Node: "b"}}}
+			r.o.now = r.o.now.Add(24 * time.Hour)
+			expect("while the state is being copied", "a", "a", "b")
+			r.o.needs["a"].Lagging = nil
 			expect("before the new primary reports", "b", "a", "b")
 			if ending == "fetched after a restart" || ending == "gone" {
 				next := catalog.ClonePartition(r.st.Partitions[0])
@@ -38,6 +42,8 @@ func TestMoveWaitsForViewState(t *testing.T) {
 			switch ending {
 			case "gone":
 				r.o.gone["a"] = true
+				expect("while the old primary is gone", "b", "a", "b")
+				r.do(&internalv1.Command{Op: &internalv1.Command_RemoveMember{RemoveMember: &internalv1.RemoveMember{Id: "a", Force: true}}})
 			case "earlier release":
 				r.o.needs["b"] = nil
 			default:

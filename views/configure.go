@@ -228,6 +228,7 @@ func (rt *Runtime) takeDown(v *view, store bool) {
 	for k, t := range parts.targets {
 		t.close()
 		delete(rt.targets, k)
+		v.wasHeld = v.wasHeld || rt.recovery.unproven[k]
 	}
 }
 

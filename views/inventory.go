@@ -28,6 +28,8 @@ type inventory struct {
 	outputs    []*source.Source                    // that read outputs here
 	byStream   map[ids.StreamID][][]*source.Source // that read a stream's log, by partition
 	byAge      []*view                             // in the order of their created_tick
+
+	irreplaceable map[ids.StreamID]bool // see irreplaceableViews
 }
 
 // viewParts is the targets and sources of one view.
@@ -103,12 +105,14 @@ func (rt *Runtime) newInventory(st *internalv1.ClusterState, here map[ids.Partit
 // publish makes an inventory the current one. Called with mu held.
 func (rt *Runtime) publish(st *internalv1.ClusterState, inv *inventory) {
 	inv.state, inv.next = st, ids.StreamID(st.NextObjectId)
+	inv.irreplaceable = rt.irreplaceableViews()
 	for p := range ids.PartitionID(len(st.Partitions)) {
 		if rt.replicaHere(p) {
 			rt.stored[p] = true
 		}
 	}
 	rt.all.Store(inv)
+	rt.ship.ExpireStatus()
 	rt.recovery.publish()
 	rt.publishNeeds(st)
 }

@@ -34,6 +34,7 @@ type recovery struct {
 	held        map[targetKey]*heldTarget // none of them is in Runtime.targets
 	recomputing map[targetKey]bool        // deleted, to be computed again from their inputs
 	unflushed   map[ids.PartitionID]int   // counts the calls of noteUnflushed that no flush has followed
+	unproven    map[targetKey]bool        // taken over without their state, and not yet known to have all their input
 }
 
 // ReasonLogTruncated is the reason of errors of a view that can't be computed any more from what retention has left.
@@ -66,6 +67,7 @@ type heldTarget struct {
 
 	replayAt time.Time // set if the input may still be retained: from then on, the target no longer waits for replicas that do not respond
 	takeover bool      // the input may also be gone, so the target never gives up on state that a replica is known to have
+	paused   bool      // of a takeover: the view cannot try to replay, so it waits beyond replayAt
 
 	mu    sync.Mutex // held while state is stored
 	ended bool       // nothing is stored any more
@@ -73,6 +75,7 @@ type heldTarget struct {
 	why   string
 
 	lacking []ids.NodeID // the replicas that last answered that they have no usable state; guarded by mu
+	holders []ids.NodeID // those that have it; guarded by mu
 }
 
 func (l *heldTarget) key() targetKey { return targetKey{l.plan.View.ID, l.plan.Index, l.p} }
@@ -245,7 +248,7 @@ func (rt *Runtime) recoverOne(l *heldTarget, nodes []ids.NodeID, loses bool, sil
 	var best ids.NodeID
 	var newest shipping.Mark
 	var waits []string
-	var lacking []ids.NodeID
+	var lacking, holders []ids.NodeID
 	if l.recomputed { // theirs was computed from the same logs
 		nodes = nil
 	}
@@ -254,6 +257,9 @@ func (rt *Runtime) recoverOne(l *heldTarget, nodes []ids.NodeID, loses bool, sil
 		m, err := shipping.Mark{}, error(nil)
 		if !silent[node] {
 			m, err = rt.ship.Probe(l.request(rt.store), node)
+		}
+		if m.Tick > 0 {
+			holders = append(holders, node)
 		}
 		switch {
 		case silent[node] || err != nil:
@@ -266,7 +272,7 @@ func (rt *Runtime) recoverOne(l *heldTarget, nodes []ids.NodeID, loses bool, sil
 		}
 	}
 	l.mu.Lock()
-	l.lacking = lacking
+	l.lacking, l.holders = lacking, holders
 	l.mu.Unlock()
 	if best != "" {
 		err := rt.ship.Fetch(l.request(rt.store), best)
@@ -278,7 +284,7 @@ func (rt *Runtime) recoverOne(l *heldTarget, nodes []ids.NodeID, loses bool, sil
 		rt.log.Info("could not fetch view state from another replica; retrying", "view", l.plan.View.Name, "partition", l.p, "node", best, "error", err)
 		return l.optional() && !l.takeover && time.Now().After(l.replayAt)
 	}
-	if l.optional() && (len(waits) == 0 || time.Now().After(l.replayAt)) {
+	if l.optional() && (len(waits) == 0 || !l.paused && time.Now().After(l.replayAt)) {
 		return true
 	}
 	// Nobody who answered has it. To compute it again deletes nothing only where the view comes out the same; else a silent node may still

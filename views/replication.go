@@ -40,11 +40,12 @@ func (n shippingNode) Progress(r storage.Reader, k shipping.Key) (*internalv1.Ta
 
 func (n shippingNode) ReplicaDurable() { n.rt.durability.release.notify() }
 
+func (n shippingNode) Irreplaceable(view ids.StreamID) bool {
+	return n.rt.all.Load().irreplaceable[view]
+}
+
 // StoredBytes implements shipping.Target.
 func (t *target) StoredBytes() int64 { return t.data.StoredBytes() }
-
-// Failed implements shipping.Target.
-func (t *target) Failed() bool { return t.view.failed.Load() != nil }
 
 // Fail implements shipping.Target.
 func (t *target) Fail(err error) { t.rt.failView(t.view, err) }
@@ -71,6 +72,11 @@ func (rt *Runtime) configureShipping(st *internalv1.ClusterState) {
 	writers := make([]*shipping.Writer, 0, len(rt.targets))
 	for _, t := range rt.targets {
 		writers = append(writers, t.writer)
+	}
+	for _, v := range rt.views {
+		if v.Failed() {
+			writers = append(writers, rt.idleWriters(v)...)
+		}
 	}
 	rt.ship.Configure(st, writers)
 }

@@ -139,6 +139,7 @@ func New(cfg Config, d Deps) (*Runtime, error) {
 		recovery: recovery{
 			wake: newWakeup(), onNeeds: d.OnReplicaNeeds,
 			held: map[targetKey]*heldTarget{}, recomputing: map[targetKey]bool{}, unflushed: map[ids.PartitionID]int{},
+			unproven: map[targetKey]bool{},
 		},
 		restarts: restartQueue{request: d.Restart},
 		indexer:  newWakeup(),
@@ -267,7 +268,7 @@ func (rt *Runtime) keepHouse(ctx context.Context) {
 			if turn%8 == 0 {
 				rt.restScratch(now)
 			}
-			if turn%4 == 0 && rt.switching.Load() { // the swap waits for it
+			if rt.ship.Follower().TakeSyncRequest() || turn%4 == 0 && rt.switching.Load() { // a move or a swap waits for it
 				rt.makeDurable()
 			}
 			turn++

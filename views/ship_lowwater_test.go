@@ -10,8 +10,8 @@ import (
 )
 
 // retainedCluster is a cluster whose stream has a retention, which truncates as far as the views allow.
-func retainedCluster(t *testing.T, patience time.Duration) *testCluster {
-	c := newTestCluster(t, 2, 2, func(cfg *Config) {
+func retainedCluster(t *testing.T, nodes int, patience time.Duration) *testCluster {
+	c := newTestCluster(t, nodes, 2, func(cfg *Config) {
 		cfg.DurableInterval, cfg.FlushInterval, cfg.Ship.Patience = 5*time.Millisecond, time.Millisecond, patience
 	})
 	def := streamDef()
@@ -40,7 +40,7 @@ func (c *testCluster) rises(t *testing.T, rng *rand.Rand) {
 
 // TestShipLowWater: logs are kept as far back as a replica that is behind needs them, should it become the primary.
 func TestShipLowWater(t *testing.T) {
-	c := retainedCluster(t, time.Hour)
+	c := retainedCluster(t, 2, time.Millisecond) // the patience does not apply without a quorum
 	rng := rand.New(rand.NewPCG(7, 1))
 	v := perKey()
 	m := c.createView(100, v, false)
@@ -69,7 +69,7 @@ func TestShipLowWater(t *testing.T) {
 
 // TestShipDeadReplica: a replica that doesn't come back doesn't hold logs for ever.
 func TestShipDeadReplica(t *testing.T) {
-	c := retainedCluster(t, 50*time.Millisecond)
+	c := retainedCluster(t, 3, 50*time.Millisecond)
 	rng := rand.New(rand.NewPCG(8, 1))
 	v := perKey()
 	m := c.createView(100, v, false)

@@ -1,6 +1,7 @@
 package views
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"time"
@@ -13,13 +14,28 @@ import (
 // A partition move ends with the removal of a replica, which deletes that replica's view state. If the state cannot be recomputed, the new
 // primary must have it on disk first. This file determines which replicas the leader has to keep until then.
 
-// takeoverPatience is how long a new primary waits for replicas that do not respond before it tries to recompute the state. It exceeds the
-// time after which the leader replaces them.
+// takeoverPatience is how long a new primary waits for replicas that do not respond before it tries to recompute the state. They stay
+// needed until that is known to succeed.
 const takeoverPatience = time.Minute
 
-// ReplicaNeeds returns the replicas that may have the only durable copy of some view state, for the partitions whose primary is here. The
-// result must not be modified.
-func (rt *Runtime) ReplicaNeeds() *internalv1.ReplicaNeeds { return rt.recovery.needs.Load() }
+// namedViews bounds NeededReplica.Views.
+const namedViews = 16
+
+// ReplicaNeeds returns the replicas that may have the only durable copy of some view state, and those that still lack state, for the
+// partitions whose primary is here. The result must not be modified.
+func (rt *Runtime) ReplicaNeeds() *internalv1.ReplicaNeeds {
+	needed := rt.recovery.needs.Load() // first, so that the status of shipping is at least as new as the index
+	out := &internalv1.ReplicaNeeds{Index: needed.Index, Replicas: needed.Replicas, ListsLagging: true}
+	for _, r := range rt.ship.Replicas() {
+		if r.Awaited {
+			out.Lagging = append(out.Lagging, &internalv1.LaggingReplica{Partition: uint32(r.Partition), Node: string(r.Node), Lacks: uint64(r.Lacks), Lasting: r.Lasting})
+		}
+	}
+	slices.SortFunc(out.Lagging, func(a, b *internalv1.LaggingReplica) int {
+		return cmp.Or(cmp.Compare(a.Partition, b.Partition), cmp.Compare(a.Node, b.Node))
+	})
+	return out
+}
 
 // takesOver reports whether a target's partition has just got its primary here, while its state is at risk. Otherwise it is early enough
 // if the sources reject a target that lacks its state, which those of a paused view do not. Called with mu held, before publish.
@@ -41,11 +57,14 @@ func losesReplica(st *internalv1.ClusterState, p ids.PartitionID) bool {
 // holdBeforeStart returns an optional heldTarget if a target that was just loaded should ask the other replicas for their state before it
 // runs. first is as in configureTargets. Called with mu held.
 func (rt *Runtime) holdBeforeStart(st *internalv1.ClusterState, t *target, first bool) *heldTarget {
+	if _, wasPrimary := slices.BinarySearch(rt.all.Load().primaries, t.p); !wasPrimary && rt.followed(t.p) && t.applied < t.view.Created {
+		rt.recovery.unproven[t.key()] = true
+	}
 	if rt.takesOver(st, t) {
 		rt.recovery.noteUnflushed(t.p)
 		if t.applied < t.view.Created && len(t.loaded.Positions) > 0 {
 			lost := lostInput{reason: "the partition has just moved"} // any complete state is usable
-			return &heldTarget{plan: t.plan, p: t.p, lost: []lostInput{lost}, replayAt: time.Now().Add(takeoverPatience), takeover: true}
+			return &heldTarget{plan: t.plan, p: t.p, lost: []lostInput{lost}, replayAt: time.Now().Add(takeoverPatience), takeover: true, paused: t.view.pause.def != nil}
 		}
 	}
 	if !first && t.view.addedAt == st.Index { // no replica has the state of a new view
@@ -76,21 +95,59 @@ func (rt *Runtime) flushAdopted() (again bool) {
 	}
 	maps.DeleteFunc(rt.recovery.unflushed, func(p ids.PartitionID, count int) bool { return count == flushed[p] })
 	rt.publishNeeds(rt.state)
-	return len(rt.recovery.unflushed) > 0
+	return len(rt.recovery.unflushed)+len(rt.recovery.unproven) > 0
+}
+
+// unprovenTargets returns, by partition, the running targets that may yet turn out to need another replica's state. Called with mu held.
+func (rt *Runtime) unprovenTargets() map[ids.PartitionID][]*target {
+	out := map[ids.PartitionID][]*target{}
+	for k := range rt.recovery.unproven {
+		switch t := rt.targets[k]; {
+		case rt.recovery.held[k] != nil:
+		case t == nil || !rt.all.Load().irreplaceable[k.view] || t.hasInput():
+			delete(rt.recovery.unproven, k)
+		default:
+			out[k.p] = append(out[k.p], t)
+		}
+	}
+	return out
+}
+
+// hasInput reports whether the target has finished its backfill, or all logs have confirmed that they have its records.
+func (t *target) hasInput() bool {
+	if done := !t.bulk.Load(); done || t.plan.Derived || t.group == nil {
+		return done
+	}
+	t.group.mu.Lock()
+	defer t.group.mu.Unlock()
+	return t.group.state.MayBegin()
 }
 
 // publishNeeds updates the result of ReplicaNeeds. Called with mu held.
 func (rt *Runtime) publishNeeds(st *internalv1.ClusterState) {
-	held := map[ids.PartitionID][]*heldTarget{}
+	inv, held, unproven := rt.all.Load(), map[ids.PartitionID][]*heldTarget{}, rt.unprovenTargets()
 	for _, l := range rt.recovery.held {
 		held[l.p] = append(held[l.p], l)
 	}
 	needs, self := &internalv1.ReplicaNeeds{Index: st.Index}, string(rt.cfg.NodeID)
-	for _, p := range rt.all.Load().primaries {
+	for _, p := range inv.primaries {
 		for _, node := range st.Partitions[p].Replicas {
-			mayHelp := func(l *heldTarget) bool { return l.mayGetFrom(ids.NodeID(node)) }
-			if node != self && (rt.recovery.unflushed[p] > 0 || slices.ContainsFunc(held[p], mayHelp)) {
-				needs.Replicas = append(needs.Replicas, &internalv1.NeededReplica{Partition: uint32(p), Node: node})
+			needed, absent := rt.recovery.unflushed[p] > 0, !slices.Contains(st.Partitions[p].InSync, node)
+			var views []uint64
+			for _, l := range held[p] {
+				may, only := l.mayGetFrom(ids.NodeID(node))
+				if needed = needed || may; only && inv.irreplaceable[l.plan.View.ID] {
+					views = append(views, uint64(l.plan.View.ID))
+				}
+			}
+			for _, t := range unproven[p] {
+				// A halted view never finds out, and would block every move. It has asked the reachable replicas before it started.
+				needed = needed || absent || !t.view.halted()
+			}
+			if needed && node != self {
+				slices.Sort(views)
+				views = slices.Compact(views)
+				needs.Replicas = append(needs.Replicas, &internalv1.NeededReplica{Partition: uint32(p), Node: node, Views: views[:min(len(views), namedViews)]})
 			}
 		}
 	}
@@ -100,9 +157,10 @@ func (rt *Runtime) publishNeeds(st *internalv1.ClusterState) {
 	}
 }
 
-// mayGetFrom reports whether a replica has the missing state, or has not answered yet.
-func (l *heldTarget) mayGetFrom(node ids.NodeID) bool {
+// mayGetFrom reports whether a replica has the missing state or has not answered yet, and whether, in addition, no other is known to have it.
+func (l *heldTarget) mayGetFrom(node ids.NodeID) (may, only bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return !l.recomputed && !slices.Contains(l.lacking, node)
+	may = !l.recomputed && !slices.Contains(l.lacking, node)
+	return may, may && !slices.ContainsFunc(l.holders, func(n ids.NodeID) bool { return n != node })
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/millrace/millrace/views/memory"
 	"github.com/millrace/millrace/views/progress"
 	"github.com/millrace/millrace/views/scheduler"
+	"github.com/millrace/millrace/views/shipping"
 	"github.com/millrace/millrace/views/source"
 	"github.com/millrace/millrace/views/store"
 )
@@ -23,6 +24,8 @@ type view struct {
 	addedAt uint64 // the index of the cluster state with which this node learned of the view
 	wasHeld bool   // a target was held when the view was last taken down; guarded by Runtime.mu
 	inputs  *source.Set
+
+	idle map[shipping.Key]*shipping.Writer // see idleWriters; guarded by Runtime.mu
 
 	pending   atomic.Bool // it is the wider copy of a view that it has not replaced yet
 	switching atomic.Bool // a view that it reads is being widened

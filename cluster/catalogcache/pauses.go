@@ -81,10 +81,9 @@ func (c *Snapshot) GroupOfView(def *internalv1.ViewDef) string {
 	return c.GroupOfRole(c.OwnerOfView(def))
 }
 
-// Hold returns how long a view holds its input while it is paused or has failed.
+// Hold returns how long a view holds its input while it is paused or has failed, or 0 if its resource group does not set that.
 func (c *Snapshot) Hold(def *internalv1.ViewDef) time.Duration {
-	hold := catalog.ResourceGroup(c.State, c.GroupOfView(def)).GetLimits()[resource.OptionHold]
-	return cmp.Or(time.Duration(hold)*time.Microsecond, resource.DefaultHold)
+	return time.Duration(catalog.ResourceGroup(c.State, c.GroupOfView(def)).GetLimits()[resource.OptionHold]) * time.Microsecond
 }
 
 // IncompleteWarning returns what a reader of a relation must be told, or "" if its result is complete. The catalog records that a view is incomplete

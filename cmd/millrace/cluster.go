@@ -243,15 +243,19 @@ func (a *app) removeCommand() *cobra.Command {
 	}
 	addr := addrFlag(c)
 	asJSON := c.Flags().Bool("json", false, "print the result as a JSON object")
-	force := c.Flags().Bool("force", false, "remove the node even if it is alive and not drained")
+	force := c.Flags().Bool("force", false, "remove the node even if it is alive and not drained, or has the last copy of a view")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		cl, err := connect(c.Context(), *addr)
 		if err != nil {
 			return err
 		}
 		defer cl.Close()
-		if err := cl.Cluster().Remove(c.Context(), args[0], *force); err != nil {
+		loss, err := cl.Cluster().RemoveWithLoss(c.Context(), args[0], *force)
+		if err != nil {
 			return err
+		}
+		if loss != "" {
+			fmt.Fprintln(a.stderr, "warning:", loss)
 		}
 		if *asJSON {
 			return writeJSONLine(a.stdout, drainStatus{Node: args[0], State: "removed"})

@@ -17,7 +17,8 @@ const (
 	OptionHold              = "hold" // microseconds
 )
 
-// DefaultHold is how long a paused or failed view holds its input unless its group sets OptionHold.
+// DefaultHold is how long a paused or failed view holds its input unless its group sets OptionHold. It does not apply to a view
+// that cannot be recomputed.
 const DefaultHold = time.Hour
 
 // Option describes an option of a resource group. Its values begin at 1.

@@ -260,7 +260,7 @@ func (x ChangeResourceGroup_Action) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ChangeResourceGroup_Action.Descriptor instead.
 func (ChangeResourceGroup_Action) EnumDescriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{104, 0}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{105, 0}
 }
 
 // Command is one entry of the Raft log. An entry that a node can't decode stops that node.
@@ -7087,6 +7087,8 @@ type ReplicaNeeds struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"` // of the ClusterState that the node's views have applied; NodeReport.progress is at least as new
 	Replicas      []*NeededReplica       `protobuf:"bytes,2,rep,name=replicas,proto3" json:"replicas,omitempty"`
+	ListsLagging  bool                   `protobuf:"varint,3,opt,name=lists_lagging,json=listsLagging,proto3" json:"lists_lagging,omitempty"` // false in the reports of release 0.4 and earlier
+	Lagging       []*LaggingReplica      `protobuf:"bytes,4,rep,name=lagging,proto3" json:"lagging,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7135,10 +7137,25 @@ func (x *ReplicaNeeds) GetReplicas() []*NeededReplica {
 	return nil
 }
 
+func (x *ReplicaNeeds) GetListsLagging() bool {
+	if x != nil {
+		return x.ListsLagging
+	}
+	return false
+}
+
+func (x *ReplicaNeeds) GetLagging() []*LaggingReplica {
+	if x != nil {
+		return x.Lagging
+	}
+	return nil
+}
+
 type NeededReplica struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Partition     uint32                 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
 	Node          string                 `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"`
+	Views         []uint64               `protobuf:"varint,3,rep,packed,name=views,proto3" json:"views,omitempty"` // some of those of which it may have the last copy
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7187,6 +7204,82 @@ func (x *NeededReplica) GetNode() string {
 	return ""
 }
 
+func (x *NeededReplica) GetViews() []uint64 {
+	if x != nil {
+		return x.Views
+	}
+	return nil
+}
+
+// LaggingReplica is a replica that must receive view state before a planned handover makes it the primary.
+type LaggingReplica struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Partition     uint32                 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
+	Node          string                 `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"`
+	Lacks         uint64                 `protobuf:"varint,3,opt,name=lacks,proto3" json:"lacks,omitempty"`     // a view that cannot be recomputed, and of which it has no durable copy; 0: none
+	Lasting       bool                   `protobuf:"varint,4,opt,name=lasting,proto3" json:"lasting,omitempty"` // it has lacked such a view for several seconds
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LaggingReplica) Reset() {
+	*x = LaggingReplica{}
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[85]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LaggingReplica) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LaggingReplica) ProtoMessage() {}
+
+func (x *LaggingReplica) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[85]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LaggingReplica.ProtoReflect.Descriptor instead.
+func (*LaggingReplica) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{85}
+}
+
+func (x *LaggingReplica) GetPartition() uint32 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+func (x *LaggingReplica) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *LaggingReplica) GetLacks() uint64 {
+	if x != nil {
+		return x.Lacks
+	}
+	return 0
+}
+
+func (x *LaggingReplica) GetLasting() bool {
+	if x != nil {
+		return x.Lasting
+	}
+	return false
+}
+
 type ReplicaProgress struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
 	Partition       uint32                 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
@@ -7202,7 +7295,7 @@ type ReplicaProgress struct {
 
 func (x *ReplicaProgress) Reset() {
 	*x = ReplicaProgress{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[85]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7214,7 +7307,7 @@ func (x *ReplicaProgress) String() string {
 func (*ReplicaProgress) ProtoMessage() {}
 
 func (x *ReplicaProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[85]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7227,7 +7320,7 @@ func (x *ReplicaProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaProgress.ProtoReflect.Descriptor instead.
 func (*ReplicaProgress) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{85}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *ReplicaProgress) GetPartition() uint32 {
@@ -7291,7 +7384,7 @@ type HeldReplica struct {
 
 func (x *HeldReplica) Reset() {
 	*x = HeldReplica{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[86]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7303,7 +7396,7 @@ func (x *HeldReplica) String() string {
 func (*HeldReplica) ProtoMessage() {}
 
 func (x *HeldReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[86]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7316,7 +7409,7 @@ func (x *HeldReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeldReplica.ProtoReflect.Descriptor instead.
 func (*HeldReplica) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{86}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *HeldReplica) GetPartition() uint32 {
@@ -7354,7 +7447,7 @@ type TickNotice struct {
 
 func (x *TickNotice) Reset() {
 	*x = TickNotice{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[87]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7366,7 +7459,7 @@ func (x *TickNotice) String() string {
 func (*TickNotice) ProtoMessage() {}
 
 func (x *TickNotice) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[87]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7379,7 +7472,7 @@ func (x *TickNotice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TickNotice.ProtoReflect.Descriptor instead.
 func (*TickNotice) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{87}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *TickNotice) GetTick() uint64 {
@@ -7435,7 +7528,7 @@ type PingRequest struct {
 
 func (x *PingRequest) Reset() {
 	*x = PingRequest{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[88]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7447,7 +7540,7 @@ func (x *PingRequest) String() string {
 func (*PingRequest) ProtoMessage() {}
 
 func (x *PingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[88]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7460,7 +7553,7 @@ func (x *PingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingRequest.ProtoReflect.Descriptor instead.
 func (*PingRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{88}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *PingRequest) GetNode() string {
@@ -7500,7 +7593,7 @@ type PingResponse struct {
 
 func (x *PingResponse) Reset() {
 	*x = PingResponse{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[89]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7512,7 +7605,7 @@ func (x *PingResponse) String() string {
 func (*PingResponse) ProtoMessage() {}
 
 func (x *PingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[89]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7525,7 +7618,7 @@ func (x *PingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingResponse.ProtoReflect.Descriptor instead.
 func (*PingResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{89}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *PingResponse) GetNode() string {
@@ -7596,7 +7689,7 @@ type HistoryStamp struct {
 
 func (x *HistoryStamp) Reset() {
 	*x = HistoryStamp{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[90]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7608,7 +7701,7 @@ func (x *HistoryStamp) String() string {
 func (*HistoryStamp) ProtoMessage() {}
 
 func (x *HistoryStamp) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[90]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7621,7 +7714,7 @@ func (x *HistoryStamp) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryStamp.ProtoReflect.Descriptor instead.
 func (*HistoryStamp) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{90}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *HistoryStamp) GetNode() string {
@@ -7653,7 +7746,7 @@ type BarrierRequest struct {
 
 func (x *BarrierRequest) Reset() {
 	*x = BarrierRequest{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[91]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7665,7 +7758,7 @@ func (x *BarrierRequest) String() string {
 func (*BarrierRequest) ProtoMessage() {}
 
 func (x *BarrierRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[91]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7678,7 +7771,7 @@ func (x *BarrierRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BarrierRequest.ProtoReflect.Descriptor instead.
 func (*BarrierRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{91}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{92}
 }
 
 type BarrierResponse struct {
@@ -7692,7 +7785,7 @@ type BarrierResponse struct {
 
 func (x *BarrierResponse) Reset() {
 	*x = BarrierResponse{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[92]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7704,7 +7797,7 @@ func (x *BarrierResponse) String() string {
 func (*BarrierResponse) ProtoMessage() {}
 
 func (x *BarrierResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[92]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7717,7 +7810,7 @@ func (x *BarrierResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BarrierResponse.ProtoReflect.Descriptor instead.
 func (*BarrierResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{92}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *BarrierResponse) GetIndex() uint64 {
@@ -7749,7 +7842,7 @@ type OverviewRequest struct {
 
 func (x *OverviewRequest) Reset() {
 	*x = OverviewRequest{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[93]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7761,7 +7854,7 @@ func (x *OverviewRequest) String() string {
 func (*OverviewRequest) ProtoMessage() {}
 
 func (x *OverviewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[93]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7774,7 +7867,7 @@ func (x *OverviewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OverviewRequest.ProtoReflect.Descriptor instead.
 func (*OverviewRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{93}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{94}
 }
 
 type ClusterOverview struct {
@@ -7791,7 +7884,7 @@ type ClusterOverview struct {
 
 func (x *ClusterOverview) Reset() {
 	*x = ClusterOverview{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[94]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7803,7 +7896,7 @@ func (x *ClusterOverview) String() string {
 func (*ClusterOverview) ProtoMessage() {}
 
 func (x *ClusterOverview) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[94]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7816,7 +7909,7 @@ func (x *ClusterOverview) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterOverview.ProtoReflect.Descriptor instead.
 func (*ClusterOverview) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{94}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *ClusterOverview) GetLeader() string {
@@ -7876,7 +7969,7 @@ type MemberStatus struct {
 
 func (x *MemberStatus) Reset() {
 	*x = MemberStatus{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[95]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7888,7 +7981,7 @@ func (x *MemberStatus) String() string {
 func (*MemberStatus) ProtoMessage() {}
 
 func (x *MemberStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[95]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7901,7 +7994,7 @@ func (x *MemberStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberStatus.ProtoReflect.Descriptor instead.
 func (*MemberStatus) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{95}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *MemberStatus) GetId() string {
@@ -7968,7 +8061,7 @@ type PartitionMove struct {
 
 func (x *PartitionMove) Reset() {
 	*x = PartitionMove{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[96]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7980,7 +8073,7 @@ func (x *PartitionMove) String() string {
 func (*PartitionMove) ProtoMessage() {}
 
 func (x *PartitionMove) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[96]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7993,7 +8086,7 @@ func (x *PartitionMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionMove.ProtoReflect.Descriptor instead.
 func (*PartitionMove) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{96}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *PartitionMove) GetPartition() uint32 {
@@ -8056,7 +8149,7 @@ type RecoverPartitionRequest struct {
 
 func (x *RecoverPartitionRequest) Reset() {
 	*x = RecoverPartitionRequest{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[97]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8068,7 +8161,7 @@ func (x *RecoverPartitionRequest) String() string {
 func (*RecoverPartitionRequest) ProtoMessage() {}
 
 func (x *RecoverPartitionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[97]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8081,7 +8174,7 @@ func (x *RecoverPartitionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverPartitionRequest.ProtoReflect.Descriptor instead.
 func (*RecoverPartitionRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{97}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *RecoverPartitionRequest) GetPartition() uint32 {
@@ -8114,7 +8207,7 @@ type RecoverPartitionResponse struct {
 
 func (x *RecoverPartitionResponse) Reset() {
 	*x = RecoverPartitionResponse{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[98]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8126,7 +8219,7 @@ func (x *RecoverPartitionResponse) String() string {
 func (*RecoverPartitionResponse) ProtoMessage() {}
 
 func (x *RecoverPartitionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[98]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8139,7 +8232,7 @@ func (x *RecoverPartitionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverPartitionResponse.ProtoReflect.Descriptor instead.
 func (*RecoverPartitionResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{98}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *RecoverPartitionResponse) GetLoss() string {
@@ -8159,7 +8252,7 @@ type RemoveMemberRequest struct {
 
 func (x *RemoveMemberRequest) Reset() {
 	*x = RemoveMemberRequest{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[99]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8171,7 +8264,7 @@ func (x *RemoveMemberRequest) String() string {
 func (*RemoveMemberRequest) ProtoMessage() {}
 
 func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[99]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8184,7 +8277,7 @@ func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMemberRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{99}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *RemoveMemberRequest) GetNode() string {
@@ -8217,7 +8310,7 @@ type RaftSnapshot struct {
 
 func (x *RaftSnapshot) Reset() {
 	*x = RaftSnapshot{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[100]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8229,7 +8322,7 @@ func (x *RaftSnapshot) String() string {
 func (*RaftSnapshot) ProtoMessage() {}
 
 func (x *RaftSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[100]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8242,7 +8335,7 @@ func (x *RaftSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftSnapshot.ProtoReflect.Descriptor instead.
 func (*RaftSnapshot) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{100}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *RaftSnapshot) GetVersion() uint32 {
@@ -8304,7 +8397,7 @@ type KnownPeers struct {
 
 func (x *KnownPeers) Reset() {
 	*x = KnownPeers{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[101]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8316,7 +8409,7 @@ func (x *KnownPeers) String() string {
 func (*KnownPeers) ProtoMessage() {}
 
 func (x *KnownPeers) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[101]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8329,7 +8422,7 @@ func (x *KnownPeers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KnownPeers.ProtoReflect.Descriptor instead.
 func (*KnownPeers) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{101}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *KnownPeers) GetGossip() []string {
@@ -8357,7 +8450,7 @@ type GossipMeta struct {
 
 func (x *GossipMeta) Reset() {
 	*x = GossipMeta{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[102]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8369,7 +8462,7 @@ func (x *GossipMeta) String() string {
 func (*GossipMeta) ProtoMessage() {}
 
 func (x *GossipMeta) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[102]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8382,7 +8475,7 @@ func (x *GossipMeta) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GossipMeta.ProtoReflect.Descriptor instead.
 func (*GossipMeta) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{102}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *GossipMeta) GetClusterId() string {
@@ -8474,7 +8567,7 @@ type ControlView struct {
 
 func (x *ControlView) Reset() {
 	*x = ControlView{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[103]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8486,7 +8579,7 @@ func (x *ControlView) String() string {
 func (*ControlView) ProtoMessage() {}
 
 func (x *ControlView) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[103]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8499,7 +8592,7 @@ func (x *ControlView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ControlView.ProtoReflect.Descriptor instead.
 func (*ControlView) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{103}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *ControlView) GetId() uint64 {
@@ -8658,7 +8751,7 @@ type ChangeResourceGroup struct {
 
 func (x *ChangeResourceGroup) Reset() {
 	*x = ChangeResourceGroup{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[104]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8670,7 +8763,7 @@ func (x *ChangeResourceGroup) String() string {
 func (*ChangeResourceGroup) ProtoMessage() {}
 
 func (x *ChangeResourceGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[104]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8683,7 +8776,7 @@ func (x *ChangeResourceGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeResourceGroup.ProtoReflect.Descriptor instead.
 func (*ChangeResourceGroup) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{104}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *ChangeResourceGroup) GetAction() ChangeResourceGroup_Action {
@@ -8726,7 +8819,7 @@ type CreateQueue struct {
 
 func (x *CreateQueue) Reset() {
 	*x = CreateQueue{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[105]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8738,7 +8831,7 @@ func (x *CreateQueue) String() string {
 func (*CreateQueue) ProtoMessage() {}
 
 func (x *CreateQueue) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[105]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8751,7 +8844,7 @@ func (x *CreateQueue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateQueue.ProtoReflect.Descriptor instead.
 func (*CreateQueue) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{105}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *CreateQueue) GetDef() *QueueDef {
@@ -8794,7 +8887,7 @@ type AlterQueue struct {
 
 func (x *AlterQueue) Reset() {
 	*x = AlterQueue{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[106]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8806,7 +8899,7 @@ func (x *AlterQueue) String() string {
 func (*AlterQueue) ProtoMessage() {}
 
 func (x *AlterQueue) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[106]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8819,7 +8912,7 @@ func (x *AlterQueue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterQueue.ProtoReflect.Descriptor instead.
 func (*AlterQueue) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{106}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *AlterQueue) GetName() string {
@@ -8861,7 +8954,7 @@ type ChangeShareGroup struct {
 
 func (x *ChangeShareGroup) Reset() {
 	*x = ChangeShareGroup{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[107]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8873,7 +8966,7 @@ func (x *ChangeShareGroup) String() string {
 func (*ChangeShareGroup) ProtoMessage() {}
 
 func (x *ChangeShareGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[107]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8886,7 +8979,7 @@ func (x *ChangeShareGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeShareGroup.ProtoReflect.Descriptor instead.
 func (*ChangeShareGroup) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{107}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *ChangeShareGroup) GetName() string {
@@ -8921,7 +9014,7 @@ type Retyping_View struct {
 
 func (x *Retyping_View) Reset() {
 	*x = Retyping_View{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[113]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8933,7 +9026,7 @@ func (x *Retyping_View) String() string {
 func (*Retyping_View) ProtoMessage() {}
 
 func (x *Retyping_View) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[113]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9558,13 +9651,21 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x15\n" +
 	"\x06own_us\x18\x02 \x01(\x04R\x05ownUs\x12\x1f\n" +
 	"\vmajority_us\x18\x03 \x01(\x04R\n" +
-	"majorityUs\"e\n" +
+	"majorityUs\"\xca\x01\n" +
 	"\fReplicaNeeds\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12?\n" +
-	"\breplicas\x18\x02 \x03(\v2#.millrace.internal.v1.NeededReplicaR\breplicas\"A\n" +
+	"\breplicas\x18\x02 \x03(\v2#.millrace.internal.v1.NeededReplicaR\breplicas\x12#\n" +
+	"\rlists_lagging\x18\x03 \x01(\bR\flistsLagging\x12>\n" +
+	"\alagging\x18\x04 \x03(\v2$.millrace.internal.v1.LaggingReplicaR\alagging\"W\n" +
 	"\rNeededReplica\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x12\n" +
-	"\x04node\x18\x02 \x01(\tR\x04node\"\xfc\x01\n" +
+	"\x04node\x18\x02 \x01(\tR\x04node\x12\x14\n" +
+	"\x05views\x18\x03 \x03(\x04R\x05views\"r\n" +
+	"\x0eLaggingReplica\x12\x1c\n" +
+	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x12\n" +
+	"\x04node\x18\x02 \x01(\tR\x04node\x12\x14\n" +
+	"\x05lacks\x18\x03 \x01(\x04R\x05lacks\x12\x18\n" +
+	"\alasting\x18\x04 \x01(\bR\alasting\"\xfc\x01\n" +
 	"\x0fReplicaProgress\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12\x1d\n" +
@@ -9761,7 +9862,7 @@ func file_millrace_internal_v1_control_proto_rawDescGZIP() []byte {
 }
 
 var file_millrace_internal_v1_control_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_millrace_internal_v1_control_proto_msgTypes = make([]protoimpl.MessageInfo, 119)
+var file_millrace_internal_v1_control_proto_msgTypes = make([]protoimpl.MessageInfo, 120)
 var file_millrace_internal_v1_control_proto_goTypes = []any{
 	(ObjectKind)(0),                  // 0: millrace.internal.v1.ObjectKind
 	(UpdateJob_Action)(0),            // 1: millrace.internal.v1.UpdateJob.Action
@@ -9852,90 +9953,91 @@ var file_millrace_internal_v1_control_proto_goTypes = []any{
 	(*FollowerLatency)(nil),          // 86: millrace.internal.v1.FollowerLatency
 	(*ReplicaNeeds)(nil),             // 87: millrace.internal.v1.ReplicaNeeds
 	(*NeededReplica)(nil),            // 88: millrace.internal.v1.NeededReplica
-	(*ReplicaProgress)(nil),          // 89: millrace.internal.v1.ReplicaProgress
-	(*HeldReplica)(nil),              // 90: millrace.internal.v1.HeldReplica
-	(*TickNotice)(nil),               // 91: millrace.internal.v1.TickNotice
-	(*PingRequest)(nil),              // 92: millrace.internal.v1.PingRequest
-	(*PingResponse)(nil),             // 93: millrace.internal.v1.PingResponse
-	(*HistoryStamp)(nil),             // 94: millrace.internal.v1.HistoryStamp
-	(*BarrierRequest)(nil),           // 95: millrace.internal.v1.BarrierRequest
-	(*BarrierResponse)(nil),          // 96: millrace.internal.v1.BarrierResponse
-	(*OverviewRequest)(nil),          // 97: millrace.internal.v1.OverviewRequest
-	(*ClusterOverview)(nil),          // 98: millrace.internal.v1.ClusterOverview
-	(*MemberStatus)(nil),             // 99: millrace.internal.v1.MemberStatus
-	(*PartitionMove)(nil),            // 100: millrace.internal.v1.PartitionMove
-	(*RecoverPartitionRequest)(nil),  // 101: millrace.internal.v1.RecoverPartitionRequest
-	(*RecoverPartitionResponse)(nil), // 102: millrace.internal.v1.RecoverPartitionResponse
-	(*RemoveMemberRequest)(nil),      // 103: millrace.internal.v1.RemoveMemberRequest
-	(*RaftSnapshot)(nil),             // 104: millrace.internal.v1.RaftSnapshot
-	(*KnownPeers)(nil),               // 105: millrace.internal.v1.KnownPeers
-	(*GossipMeta)(nil),               // 106: millrace.internal.v1.GossipMeta
-	(*ControlView)(nil),              // 107: millrace.internal.v1.ControlView
-	(*ChangeResourceGroup)(nil),      // 108: millrace.internal.v1.ChangeResourceGroup
-	(*CreateQueue)(nil),              // 109: millrace.internal.v1.CreateQueue
-	(*AlterQueue)(nil),               // 110: millrace.internal.v1.AlterQueue
-	(*ChangeShareGroup)(nil),         // 111: millrace.internal.v1.ChangeShareGroup
-	nil,                              // 112: millrace.internal.v1.JobPlan.SettingsEntry
-	nil,                              // 113: millrace.internal.v1.Project.FilesEntry
-	nil,                              // 114: millrace.internal.v1.RecordSwap.ExpiredEntry
-	nil,                              // 115: millrace.internal.v1.WidenView.WatermarksEntry
-	nil,                              // 116: millrace.internal.v1.RecordEventTimes.HighestEntry
-	(*Retyping_View)(nil),            // 117: millrace.internal.v1.Retyping.View
-	nil,                              // 118: millrace.internal.v1.AlterTopic.SetEntry
-	nil,                              // 119: millrace.internal.v1.AlterConnector.SetEntry
-	nil,                              // 120: millrace.internal.v1.NodeReport.AppendedEntry
-	nil,                              // 121: millrace.internal.v1.TickNotice.AppendSharesEntry
-	nil,                              // 122: millrace.internal.v1.ChangeResourceGroup.LimitsEntry
-	(*Origin)(nil),                   // 123: millrace.internal.v1.Origin
-	(*ChangeAccess)(nil),             // 124: millrace.internal.v1.ChangeAccess
-	(*CreateDashboard)(nil),          // 125: millrace.internal.v1.CreateDashboard
-	(*AlterDashboard)(nil),           // 126: millrace.internal.v1.AlterDashboard
-	(*DropDashboard)(nil),            // 127: millrace.internal.v1.DropDashboard
-	(*CreateRules)(nil),              // 128: millrace.internal.v1.CreateRules
-	(*DropRules)(nil),                // 129: millrace.internal.v1.DropRules
-	(*UpdateErasure)(nil),            // 130: millrace.internal.v1.UpdateErasure
-	(*Job)(nil),                      // 131: millrace.internal.v1.Job
-	(*Erasure)(nil),                  // 132: millrace.internal.v1.Erasure
-	(*JobError)(nil),                 // 133: millrace.internal.v1.JobError
-	(Job_State)(0),                   // 134: millrace.internal.v1.Job.State
-	(*PartitionConfig)(nil),          // 135: millrace.internal.v1.PartitionConfig
-	(*Member)(nil),                   // 136: millrace.internal.v1.Member
-	(*Access)(nil),                   // 137: millrace.internal.v1.Access
-	(MemberState)(0),                 // 138: millrace.internal.v1.MemberState
-	(*StreamDef)(nil),                // 139: millrace.internal.v1.StreamDef
-	(*ViewDef)(nil),                  // 140: millrace.internal.v1.ViewDef
-	(*CheckedRead)(nil),              // 141: millrace.internal.v1.CheckedRead
-	(*IndexDef)(nil),                 // 142: millrace.internal.v1.IndexDef
-	(*PlainViewDef)(nil),             // 143: millrace.internal.v1.PlainViewDef
-	(*SchemaDef)(nil),                // 144: millrace.internal.v1.SchemaDef
-	(*SequenceDef)(nil),              // 145: millrace.internal.v1.SequenceDef
-	(*TypeDef)(nil),                  // 146: millrace.internal.v1.TypeDef
-	(*UniqueDef)(nil),                // 147: millrace.internal.v1.UniqueDef
-	(*ForeignKeyDef)(nil),            // 148: millrace.internal.v1.ForeignKeyDef
-	(*FunctionDef)(nil),              // 149: millrace.internal.v1.FunctionDef
-	(*AdvisoryLock)(nil),             // 150: millrace.internal.v1.AdvisoryLock
-	(*Session)(nil),                  // 151: millrace.internal.v1.Session
-	(*v1.Reading)(nil),               // 152: millrace.v1.Reading
-	(*v1.Check)(nil),                 // 153: millrace.v1.Check
-	(*v1.Column)(nil),                // 154: millrace.v1.Column
-	(v1.Identity)(0),                 // 155: millrace.v1.Identity
-	(*ReceiverDef)(nil),              // 156: millrace.internal.v1.ReceiverDef
-	(*SilenceDef)(nil),               // 157: millrace.internal.v1.SilenceDef
-	(*KafkaEntity)(nil),              // 158: millrace.internal.v1.KafkaEntity
-	(*v1.AvroSchema)(nil),            // 159: millrace.v1.AvroSchema
-	(*v1.AvroGap)(nil),               // 160: millrace.v1.AvroGap
-	(*SecretDef)(nil),                // 161: millrace.internal.v1.SecretDef
-	(*ConnectionDef)(nil),            // 162: millrace.internal.v1.ConnectionDef
-	(*SinkDef)(nil),                  // 163: millrace.internal.v1.SinkDef
-	(*RaftHistory)(nil),              // 164: millrace.internal.v1.RaftHistory
-	(*AsideKey)(nil),                 // 165: millrace.internal.v1.AsideKey
-	(*ViewPause)(nil),                // 166: millrace.internal.v1.ViewPause
-	(*QueueDef)(nil),                 // 167: millrace.internal.v1.QueueDef
-	(*QueueOptions)(nil),             // 168: millrace.internal.v1.QueueOptions
-	(*ExpiredRows)(nil),              // 169: millrace.internal.v1.ExpiredRows
+	(*LaggingReplica)(nil),           // 89: millrace.internal.v1.LaggingReplica
+	(*ReplicaProgress)(nil),          // 90: millrace.internal.v1.ReplicaProgress
+	(*HeldReplica)(nil),              // 91: millrace.internal.v1.HeldReplica
+	(*TickNotice)(nil),               // 92: millrace.internal.v1.TickNotice
+	(*PingRequest)(nil),              // 93: millrace.internal.v1.PingRequest
+	(*PingResponse)(nil),             // 94: millrace.internal.v1.PingResponse
+	(*HistoryStamp)(nil),             // 95: millrace.internal.v1.HistoryStamp
+	(*BarrierRequest)(nil),           // 96: millrace.internal.v1.BarrierRequest
+	(*BarrierResponse)(nil),          // 97: millrace.internal.v1.BarrierResponse
+	(*OverviewRequest)(nil),          // 98: millrace.internal.v1.OverviewRequest
+	(*ClusterOverview)(nil),          // 99: millrace.internal.v1.ClusterOverview
+	(*MemberStatus)(nil),             // 100: millrace.internal.v1.MemberStatus
+	(*PartitionMove)(nil),            // 101: millrace.internal.v1.PartitionMove
+	(*RecoverPartitionRequest)(nil),  // 102: millrace.internal.v1.RecoverPartitionRequest
+	(*RecoverPartitionResponse)(nil), // 103: millrace.internal.v1.RecoverPartitionResponse
+	(*RemoveMemberRequest)(nil),      // 104: millrace.internal.v1.RemoveMemberRequest
+	(*RaftSnapshot)(nil),             // 105: millrace.internal.v1.RaftSnapshot
+	(*KnownPeers)(nil),               // 106: millrace.internal.v1.KnownPeers
+	(*GossipMeta)(nil),               // 107: millrace.internal.v1.GossipMeta
+	(*ControlView)(nil),              // 108: millrace.internal.v1.ControlView
+	(*ChangeResourceGroup)(nil),      // 109: millrace.internal.v1.ChangeResourceGroup
+	(*CreateQueue)(nil),              // 110: millrace.internal.v1.CreateQueue
+	(*AlterQueue)(nil),               // 111: millrace.internal.v1.AlterQueue
+	(*ChangeShareGroup)(nil),         // 112: millrace.internal.v1.ChangeShareGroup
+	nil,                              // 113: millrace.internal.v1.JobPlan.SettingsEntry
+	nil,                              // 114: millrace.internal.v1.Project.FilesEntry
+	nil,                              // 115: millrace.internal.v1.RecordSwap.ExpiredEntry
+	nil,                              // 116: millrace.internal.v1.WidenView.WatermarksEntry
+	nil,                              // 117: millrace.internal.v1.RecordEventTimes.HighestEntry
+	(*Retyping_View)(nil),            // 118: millrace.internal.v1.Retyping.View
+	nil,                              // 119: millrace.internal.v1.AlterTopic.SetEntry
+	nil,                              // 120: millrace.internal.v1.AlterConnector.SetEntry
+	nil,                              // 121: millrace.internal.v1.NodeReport.AppendedEntry
+	nil,                              // 122: millrace.internal.v1.TickNotice.AppendSharesEntry
+	nil,                              // 123: millrace.internal.v1.ChangeResourceGroup.LimitsEntry
+	(*Origin)(nil),                   // 124: millrace.internal.v1.Origin
+	(*ChangeAccess)(nil),             // 125: millrace.internal.v1.ChangeAccess
+	(*CreateDashboard)(nil),          // 126: millrace.internal.v1.CreateDashboard
+	(*AlterDashboard)(nil),           // 127: millrace.internal.v1.AlterDashboard
+	(*DropDashboard)(nil),            // 128: millrace.internal.v1.DropDashboard
+	(*CreateRules)(nil),              // 129: millrace.internal.v1.CreateRules
+	(*DropRules)(nil),                // 130: millrace.internal.v1.DropRules
+	(*UpdateErasure)(nil),            // 131: millrace.internal.v1.UpdateErasure
+	(*Job)(nil),                      // 132: millrace.internal.v1.Job
+	(*Erasure)(nil),                  // 133: millrace.internal.v1.Erasure
+	(*JobError)(nil),                 // 134: millrace.internal.v1.JobError
+	(Job_State)(0),                   // 135: millrace.internal.v1.Job.State
+	(*PartitionConfig)(nil),          // 136: millrace.internal.v1.PartitionConfig
+	(*Member)(nil),                   // 137: millrace.internal.v1.Member
+	(*Access)(nil),                   // 138: millrace.internal.v1.Access
+	(MemberState)(0),                 // 139: millrace.internal.v1.MemberState
+	(*StreamDef)(nil),                // 140: millrace.internal.v1.StreamDef
+	(*ViewDef)(nil),                  // 141: millrace.internal.v1.ViewDef
+	(*CheckedRead)(nil),              // 142: millrace.internal.v1.CheckedRead
+	(*IndexDef)(nil),                 // 143: millrace.internal.v1.IndexDef
+	(*PlainViewDef)(nil),             // 144: millrace.internal.v1.PlainViewDef
+	(*SchemaDef)(nil),                // 145: millrace.internal.v1.SchemaDef
+	(*SequenceDef)(nil),              // 146: millrace.internal.v1.SequenceDef
+	(*TypeDef)(nil),                  // 147: millrace.internal.v1.TypeDef
+	(*UniqueDef)(nil),                // 148: millrace.internal.v1.UniqueDef
+	(*ForeignKeyDef)(nil),            // 149: millrace.internal.v1.ForeignKeyDef
+	(*FunctionDef)(nil),              // 150: millrace.internal.v1.FunctionDef
+	(*AdvisoryLock)(nil),             // 151: millrace.internal.v1.AdvisoryLock
+	(*Session)(nil),                  // 152: millrace.internal.v1.Session
+	(*v1.Reading)(nil),               // 153: millrace.v1.Reading
+	(*v1.Check)(nil),                 // 154: millrace.v1.Check
+	(*v1.Column)(nil),                // 155: millrace.v1.Column
+	(v1.Identity)(0),                 // 156: millrace.v1.Identity
+	(*ReceiverDef)(nil),              // 157: millrace.internal.v1.ReceiverDef
+	(*SilenceDef)(nil),               // 158: millrace.internal.v1.SilenceDef
+	(*KafkaEntity)(nil),              // 159: millrace.internal.v1.KafkaEntity
+	(*v1.AvroSchema)(nil),            // 160: millrace.v1.AvroSchema
+	(*v1.AvroGap)(nil),               // 161: millrace.v1.AvroGap
+	(*SecretDef)(nil),                // 162: millrace.internal.v1.SecretDef
+	(*ConnectionDef)(nil),            // 163: millrace.internal.v1.ConnectionDef
+	(*SinkDef)(nil),                  // 164: millrace.internal.v1.SinkDef
+	(*RaftHistory)(nil),              // 165: millrace.internal.v1.RaftHistory
+	(*AsideKey)(nil),                 // 166: millrace.internal.v1.AsideKey
+	(*ViewPause)(nil),                // 167: millrace.internal.v1.ViewPause
+	(*QueueDef)(nil),                 // 168: millrace.internal.v1.QueueDef
+	(*QueueOptions)(nil),             // 169: millrace.internal.v1.QueueOptions
+	(*ExpiredRows)(nil),              // 170: millrace.internal.v1.ExpiredRows
 }
 var file_millrace_internal_v1_control_proto_depIdxs = []int32{
-	123, // 0: millrace.internal.v1.Command.origin:type_name -> millrace.internal.v1.Origin
+	124, // 0: millrace.internal.v1.Command.origin:type_name -> millrace.internal.v1.Origin
 	13,  // 1: millrace.internal.v1.Command.for_job:type_name -> millrace.internal.v1.UpdateJob
 	18,  // 2: millrace.internal.v1.Command.bootstrap:type_name -> millrace.internal.v1.Bootstrap
 	19,  // 3: millrace.internal.v1.Command.register_member:type_name -> millrace.internal.v1.RegisterMember
@@ -9974,7 +10076,7 @@ var file_millrace_internal_v1_control_proto_depIdxs = []int32{
 	70,  // 36: millrace.internal.v1.Command.drop_connection:type_name -> millrace.internal.v1.DropConnection
 	71,  // 37: millrace.internal.v1.Command.create_sink:type_name -> millrace.internal.v1.CreateSink
 	72,  // 38: millrace.internal.v1.Command.alter_connector:type_name -> millrace.internal.v1.AlterConnector
-	124, // 39: millrace.internal.v1.Command.change_access:type_name -> millrace.internal.v1.ChangeAccess
+	125, // 39: millrace.internal.v1.Command.change_access:type_name -> millrace.internal.v1.ChangeAccess
 	48,  // 40: millrace.internal.v1.Command.comment_on:type_name -> millrace.internal.v1.CommentOn
 	47,  // 41: millrace.internal.v1.Command.set_numbers:type_name -> millrace.internal.v1.SetNumbers
 	36,  // 42: millrace.internal.v1.Command.create_schema:type_name -> millrace.internal.v1.CreateSchema
@@ -9993,9 +10095,9 @@ var file_millrace_internal_v1_control_proto_depIdxs = []int32{
 	16,  // 55: millrace.internal.v1.Command.raise_version:type_name -> millrace.internal.v1.RaiseVersion
 	17,  // 56: millrace.internal.v1.Command.vacuum_table:type_name -> millrace.internal.v1.VacuumTable
 	64,  // 57: millrace.internal.v1.Command.set_archive:type_name -> millrace.internal.v1.SetArchive
-	125, // 58: millrace.internal.v1.Command.create_dashboard:type_name -> millrace.internal.v1.CreateDashboard
-	126, // 59: millrace.internal.v1.Command.alter_dashboard:type_name -> millrace.internal.v1.AlterDashboard
-	127, // 60: millrace.internal.v1.Command.drop_dashboard:type_name -> millrace.internal.v1.DropDashboard
+	126, // 58: millrace.internal.v1.Command.create_dashboard:type_name -> millrace.internal.v1.CreateDashboard
+	127, // 59: millrace.internal.v1.Command.alter_dashboard:type_name -> millrace.internal.v1.AlterDashboard
+	128, // 60: millrace.internal.v1.Command.drop_dashboard:type_name -> millrace.internal.v1.DropDashboard
 	25,  // 61: millrace.internal.v1.Command.record_swap:type_name -> millrace.internal.v1.RecordSwap
 	26,  // 62: millrace.internal.v1.Command.cancel_replacement:type_name -> millrace.internal.v1.CancelReplacement
 	15,  // 63: millrace.internal.v1.Command.grow_cluster:type_name -> millrace.internal.v1.GrowCluster
@@ -10005,139 +10107,140 @@ var file_millrace_internal_v1_control_proto_depIdxs = []int32{
 	30,  // 67: millrace.internal.v1.Command.record_event_times:type_name -> millrace.internal.v1.RecordEventTimes
 	5,   // 68: millrace.internal.v1.Command.start_job:type_name -> millrace.internal.v1.StartJob
 	13,  // 69: millrace.internal.v1.Command.update_job:type_name -> millrace.internal.v1.UpdateJob
-	107, // 70: millrace.internal.v1.Command.control_view:type_name -> millrace.internal.v1.ControlView
-	108, // 71: millrace.internal.v1.Command.change_resource_group:type_name -> millrace.internal.v1.ChangeResourceGroup
-	109, // 72: millrace.internal.v1.Command.create_queue:type_name -> millrace.internal.v1.CreateQueue
-	110, // 73: millrace.internal.v1.Command.alter_queue:type_name -> millrace.internal.v1.AlterQueue
-	111, // 74: millrace.internal.v1.Command.change_share_group:type_name -> millrace.internal.v1.ChangeShareGroup
-	128, // 75: millrace.internal.v1.Command.create_rules:type_name -> millrace.internal.v1.CreateRules
-	129, // 76: millrace.internal.v1.Command.drop_rules:type_name -> millrace.internal.v1.DropRules
-	130, // 77: millrace.internal.v1.Command.update_erasure:type_name -> millrace.internal.v1.UpdateErasure
-	131, // 78: millrace.internal.v1.StartJob.job:type_name -> millrace.internal.v1.Job
+	108, // 70: millrace.internal.v1.Command.control_view:type_name -> millrace.internal.v1.ControlView
+	109, // 71: millrace.internal.v1.Command.change_resource_group:type_name -> millrace.internal.v1.ChangeResourceGroup
+	110, // 72: millrace.internal.v1.Command.create_queue:type_name -> millrace.internal.v1.CreateQueue
+	111, // 73: millrace.internal.v1.Command.alter_queue:type_name -> millrace.internal.v1.AlterQueue
+	112, // 74: millrace.internal.v1.Command.change_share_group:type_name -> millrace.internal.v1.ChangeShareGroup
+	129, // 75: millrace.internal.v1.Command.create_rules:type_name -> millrace.internal.v1.CreateRules
+	130, // 76: millrace.internal.v1.Command.drop_rules:type_name -> millrace.internal.v1.DropRules
+	131, // 77: millrace.internal.v1.Command.update_erasure:type_name -> millrace.internal.v1.UpdateErasure
+	132, // 78: millrace.internal.v1.StartJob.job:type_name -> millrace.internal.v1.Job
 	6,   // 79: millrace.internal.v1.StartJob.plan:type_name -> millrace.internal.v1.JobPlan
-	132, // 80: millrace.internal.v1.StartJob.erasure:type_name -> millrace.internal.v1.Erasure
+	133, // 80: millrace.internal.v1.StartJob.erasure:type_name -> millrace.internal.v1.Erasure
 	9,   // 81: millrace.internal.v1.JobPlan.steps:type_name -> millrace.internal.v1.JobStep
-	112, // 82: millrace.internal.v1.JobPlan.settings:type_name -> millrace.internal.v1.JobPlan.SettingsEntry
+	113, // 82: millrace.internal.v1.JobPlan.settings:type_name -> millrace.internal.v1.JobPlan.SettingsEntry
 	7,   // 83: millrace.internal.v1.JobPlan.project:type_name -> millrace.internal.v1.Project
-	113, // 84: millrace.internal.v1.Project.files:type_name -> millrace.internal.v1.Project.FilesEntry
-	123, // 85: millrace.internal.v1.Project.changes:type_name -> millrace.internal.v1.Origin
+	114, // 84: millrace.internal.v1.Project.files:type_name -> millrace.internal.v1.Project.FilesEntry
+	124, // 85: millrace.internal.v1.Project.changes:type_name -> millrace.internal.v1.Origin
 	4,   // 86: millrace.internal.v1.Deployment.changes:type_name -> millrace.internal.v1.Command
 	10,  // 87: millrace.internal.v1.JobStep.backfills:type_name -> millrace.internal.v1.Backfill
 	11,  // 88: millrace.internal.v1.JobStep.checks:type_name -> millrace.internal.v1.RowCheck
 	12,  // 89: millrace.internal.v1.JobStep.trim:type_name -> millrace.internal.v1.Trim
 	4,   // 90: millrace.internal.v1.JobStep.changes:type_name -> millrace.internal.v1.Command
 	4,   // 91: millrace.internal.v1.JobStep.undo:type_name -> millrace.internal.v1.Command
-	133, // 92: millrace.internal.v1.RowCheck.error:type_name -> millrace.internal.v1.JobError
+	134, // 92: millrace.internal.v1.RowCheck.error:type_name -> millrace.internal.v1.JobError
 	1,   // 93: millrace.internal.v1.UpdateJob.action:type_name -> millrace.internal.v1.UpdateJob.Action
-	134, // 94: millrace.internal.v1.UpdateJob.state:type_name -> millrace.internal.v1.Job.State
+	135, // 94: millrace.internal.v1.UpdateJob.state:type_name -> millrace.internal.v1.Job.State
 	4,   // 95: millrace.internal.v1.UpdateJob.changes:type_name -> millrace.internal.v1.Command
-	133, // 96: millrace.internal.v1.UpdateJob.error:type_name -> millrace.internal.v1.JobError
+	134, // 96: millrace.internal.v1.UpdateJob.error:type_name -> millrace.internal.v1.JobError
 	8,   // 97: millrace.internal.v1.UpdateJob.deployment:type_name -> millrace.internal.v1.Deployment
 	2,   // 98: millrace.internal.v1.WidenTable.step:type_name -> millrace.internal.v1.WidenTable.Step
-	135, // 99: millrace.internal.v1.GrowCluster.configs:type_name -> millrace.internal.v1.PartitionConfig
-	136, // 100: millrace.internal.v1.Bootstrap.member:type_name -> millrace.internal.v1.Member
-	137, // 101: millrace.internal.v1.Bootstrap.access:type_name -> millrace.internal.v1.Access
-	136, // 102: millrace.internal.v1.RegisterMember.member:type_name -> millrace.internal.v1.Member
-	138, // 103: millrace.internal.v1.SetMemberState.state:type_name -> millrace.internal.v1.MemberState
-	138, // 104: millrace.internal.v1.SetMemberState.from:type_name -> millrace.internal.v1.MemberState
-	139, // 105: millrace.internal.v1.CreateStream.def:type_name -> millrace.internal.v1.StreamDef
-	140, // 106: millrace.internal.v1.CreateView.def:type_name -> millrace.internal.v1.ViewDef
+	136, // 99: millrace.internal.v1.GrowCluster.configs:type_name -> millrace.internal.v1.PartitionConfig
+	137, // 100: millrace.internal.v1.Bootstrap.member:type_name -> millrace.internal.v1.Member
+	138, // 101: millrace.internal.v1.Bootstrap.access:type_name -> millrace.internal.v1.Access
+	137, // 102: millrace.internal.v1.RegisterMember.member:type_name -> millrace.internal.v1.Member
+	139, // 103: millrace.internal.v1.SetMemberState.state:type_name -> millrace.internal.v1.MemberState
+	139, // 104: millrace.internal.v1.SetMemberState.from:type_name -> millrace.internal.v1.MemberState
+	140, // 105: millrace.internal.v1.CreateStream.def:type_name -> millrace.internal.v1.StreamDef
+	141, // 106: millrace.internal.v1.CreateView.def:type_name -> millrace.internal.v1.ViewDef
 	24,  // 107: millrace.internal.v1.CreateView.dependents:type_name -> millrace.internal.v1.RebuiltView
-	141, // 108: millrace.internal.v1.RebuiltView.checked_reads:type_name -> millrace.internal.v1.CheckedRead
-	114, // 109: millrace.internal.v1.RecordSwap.expired:type_name -> millrace.internal.v1.RecordSwap.ExpiredEntry
+	142, // 108: millrace.internal.v1.RebuiltView.checked_reads:type_name -> millrace.internal.v1.CheckedRead
+	115, // 109: millrace.internal.v1.RecordSwap.expired:type_name -> millrace.internal.v1.RecordSwap.ExpiredEntry
 	0,   // 110: millrace.internal.v1.CancelReplacement.kind:type_name -> millrace.internal.v1.ObjectKind
-	115, // 111: millrace.internal.v1.WidenView.watermarks:type_name -> millrace.internal.v1.WidenView.WatermarksEntry
-	116, // 112: millrace.internal.v1.RecordEventTimes.highest:type_name -> millrace.internal.v1.RecordEventTimes.HighestEntry
-	142, // 113: millrace.internal.v1.CreateIndex.def:type_name -> millrace.internal.v1.IndexDef
-	143, // 114: millrace.internal.v1.CreatePlainView.def:type_name -> millrace.internal.v1.PlainViewDef
+	116, // 111: millrace.internal.v1.WidenView.watermarks:type_name -> millrace.internal.v1.WidenView.WatermarksEntry
+	117, // 112: millrace.internal.v1.RecordEventTimes.highest:type_name -> millrace.internal.v1.RecordEventTimes.HighestEntry
+	143, // 113: millrace.internal.v1.CreateIndex.def:type_name -> millrace.internal.v1.IndexDef
+	144, // 114: millrace.internal.v1.CreatePlainView.def:type_name -> millrace.internal.v1.PlainViewDef
 	0,   // 115: millrace.internal.v1.RenameObject.kind:type_name -> millrace.internal.v1.ObjectKind
-	144, // 116: millrace.internal.v1.CreateSchema.def:type_name -> millrace.internal.v1.SchemaDef
-	145, // 117: millrace.internal.v1.CreateSequence.def:type_name -> millrace.internal.v1.SequenceDef
-	145, // 118: millrace.internal.v1.AlterSequence.def:type_name -> millrace.internal.v1.SequenceDef
-	146, // 119: millrace.internal.v1.CreateType.def:type_name -> millrace.internal.v1.TypeDef
-	147, // 120: millrace.internal.v1.ChangeConstraints.add_uniques:type_name -> millrace.internal.v1.UniqueDef
-	148, // 121: millrace.internal.v1.ChangeConstraints.add_references:type_name -> millrace.internal.v1.ForeignKeyDef
-	149, // 122: millrace.internal.v1.CreateFunction.def:type_name -> millrace.internal.v1.FunctionDef
-	150, // 123: millrace.internal.v1.ChangeLocks.take:type_name -> millrace.internal.v1.AdvisoryLock
-	150, // 124: millrace.internal.v1.ChangeLocks.free:type_name -> millrace.internal.v1.AdvisoryLock
-	151, // 125: millrace.internal.v1.ChangeLocks.ended:type_name -> millrace.internal.v1.Session
+	145, // 116: millrace.internal.v1.CreateSchema.def:type_name -> millrace.internal.v1.SchemaDef
+	146, // 117: millrace.internal.v1.CreateSequence.def:type_name -> millrace.internal.v1.SequenceDef
+	146, // 118: millrace.internal.v1.AlterSequence.def:type_name -> millrace.internal.v1.SequenceDef
+	147, // 119: millrace.internal.v1.CreateType.def:type_name -> millrace.internal.v1.TypeDef
+	148, // 120: millrace.internal.v1.ChangeConstraints.add_uniques:type_name -> millrace.internal.v1.UniqueDef
+	149, // 121: millrace.internal.v1.ChangeConstraints.add_references:type_name -> millrace.internal.v1.ForeignKeyDef
+	150, // 122: millrace.internal.v1.CreateFunction.def:type_name -> millrace.internal.v1.FunctionDef
+	151, // 123: millrace.internal.v1.ChangeLocks.take:type_name -> millrace.internal.v1.AdvisoryLock
+	151, // 124: millrace.internal.v1.ChangeLocks.free:type_name -> millrace.internal.v1.AdvisoryLock
+	152, // 125: millrace.internal.v1.ChangeLocks.ended:type_name -> millrace.internal.v1.Session
 	0,   // 126: millrace.internal.v1.CommentOn.kind:type_name -> millrace.internal.v1.ObjectKind
 	0,   // 127: millrace.internal.v1.AlterColumns.kind:type_name -> millrace.internal.v1.ObjectKind
 	52,  // 128: millrace.internal.v1.AlterColumns.changes:type_name -> millrace.internal.v1.ColumnChange
-	152, // 129: millrace.internal.v1.AlterColumns.reading:type_name -> millrace.v1.Reading
-	145, // 130: millrace.internal.v1.AlterColumns.sequences:type_name -> millrace.internal.v1.SequenceDef
+	153, // 129: millrace.internal.v1.AlterColumns.reading:type_name -> millrace.v1.Reading
+	146, // 130: millrace.internal.v1.AlterColumns.sequences:type_name -> millrace.internal.v1.SequenceDef
 	51,  // 131: millrace.internal.v1.AlterColumns.unaffected:type_name -> millrace.internal.v1.ViewText
-	153, // 132: millrace.internal.v1.AlterColumns.conditions:type_name -> millrace.v1.Check
+	154, // 132: millrace.internal.v1.AlterColumns.conditions:type_name -> millrace.v1.Check
 	50,  // 133: millrace.internal.v1.AlterColumns.retyping:type_name -> millrace.internal.v1.Retyping
-	117, // 134: millrace.internal.v1.Retyping.views:type_name -> millrace.internal.v1.Retyping.View
-	154, // 135: millrace.internal.v1.ColumnChange.add:type_name -> millrace.v1.Column
-	153, // 136: millrace.internal.v1.ColumnChange.add_check:type_name -> millrace.v1.Check
-	155, // 137: millrace.internal.v1.ColumnChange.set_identity:type_name -> millrace.v1.Identity
-	156, // 138: millrace.internal.v1.CreateReceiver.def:type_name -> millrace.internal.v1.ReceiverDef
-	157, // 139: millrace.internal.v1.CreateSilence.def:type_name -> millrace.internal.v1.SilenceDef
-	158, // 140: millrace.internal.v1.SetKafkaEntities.entities:type_name -> millrace.internal.v1.KafkaEntity
-	118, // 141: millrace.internal.v1.AlterTopic.set:type_name -> millrace.internal.v1.AlterTopic.SetEntry
-	159, // 142: millrace.internal.v1.PinAvroSchemas.schemas:type_name -> millrace.v1.AvroSchema
-	160, // 143: millrace.internal.v1.PinAvroSchemas.gaps:type_name -> millrace.v1.AvroGap
-	161, // 144: millrace.internal.v1.CreateSecret.def:type_name -> millrace.internal.v1.SecretDef
-	162, // 145: millrace.internal.v1.CreateConnection.def:type_name -> millrace.internal.v1.ConnectionDef
-	163, // 146: millrace.internal.v1.CreateSink.def:type_name -> millrace.internal.v1.SinkDef
+	118, // 134: millrace.internal.v1.Retyping.views:type_name -> millrace.internal.v1.Retyping.View
+	155, // 135: millrace.internal.v1.ColumnChange.add:type_name -> millrace.v1.Column
+	154, // 136: millrace.internal.v1.ColumnChange.add_check:type_name -> millrace.v1.Check
+	156, // 137: millrace.internal.v1.ColumnChange.set_identity:type_name -> millrace.v1.Identity
+	157, // 138: millrace.internal.v1.CreateReceiver.def:type_name -> millrace.internal.v1.ReceiverDef
+	158, // 139: millrace.internal.v1.CreateSilence.def:type_name -> millrace.internal.v1.SilenceDef
+	159, // 140: millrace.internal.v1.SetKafkaEntities.entities:type_name -> millrace.internal.v1.KafkaEntity
+	119, // 141: millrace.internal.v1.AlterTopic.set:type_name -> millrace.internal.v1.AlterTopic.SetEntry
+	160, // 142: millrace.internal.v1.PinAvroSchemas.schemas:type_name -> millrace.v1.AvroSchema
+	161, // 143: millrace.internal.v1.PinAvroSchemas.gaps:type_name -> millrace.v1.AvroGap
+	162, // 144: millrace.internal.v1.CreateSecret.def:type_name -> millrace.internal.v1.SecretDef
+	163, // 145: millrace.internal.v1.CreateConnection.def:type_name -> millrace.internal.v1.ConnectionDef
+	164, // 146: millrace.internal.v1.CreateSink.def:type_name -> millrace.internal.v1.SinkDef
 	0,   // 147: millrace.internal.v1.AlterConnector.kind:type_name -> millrace.internal.v1.ObjectKind
-	119, // 148: millrace.internal.v1.AlterConnector.set:type_name -> millrace.internal.v1.AlterConnector.SetEntry
-	139, // 149: millrace.internal.v1.CreateTable.log:type_name -> millrace.internal.v1.StreamDef
-	145, // 150: millrace.internal.v1.CreateTable.sequences:type_name -> millrace.internal.v1.SequenceDef
+	120, // 148: millrace.internal.v1.AlterConnector.set:type_name -> millrace.internal.v1.AlterConnector.SetEntry
+	140, // 149: millrace.internal.v1.CreateTable.log:type_name -> millrace.internal.v1.StreamDef
+	146, // 150: millrace.internal.v1.CreateTable.sequences:type_name -> millrace.internal.v1.SequenceDef
 	0,   // 151: millrace.internal.v1.DropObjects.kind:type_name -> millrace.internal.v1.ObjectKind
 	77,  // 152: millrace.internal.v1.SetPartition.changes:type_name -> millrace.internal.v1.PartitionChange
-	135, // 153: millrace.internal.v1.PartitionChange.config:type_name -> millrace.internal.v1.PartitionConfig
-	135, // 154: millrace.internal.v1.ForcePartition.config:type_name -> millrace.internal.v1.PartitionConfig
-	135, // 155: millrace.internal.v1.CommandResult.partitions:type_name -> millrace.internal.v1.PartitionConfig
+	136, // 153: millrace.internal.v1.PartitionChange.config:type_name -> millrace.internal.v1.PartitionConfig
+	136, // 154: millrace.internal.v1.ForcePartition.config:type_name -> millrace.internal.v1.PartitionConfig
+	136, // 155: millrace.internal.v1.CommandResult.partitions:type_name -> millrace.internal.v1.PartitionConfig
 	82,  // 156: millrace.internal.v1.CommandResult.refused:type_name -> millrace.internal.v1.PartitionRefusal
-	136, // 157: millrace.internal.v1.CommandResult.member:type_name -> millrace.internal.v1.Member
+	137, // 157: millrace.internal.v1.CommandResult.member:type_name -> millrace.internal.v1.Member
 	4,   // 158: millrace.internal.v1.ProposeRequest.command:type_name -> millrace.internal.v1.Command
 	81,  // 159: millrace.internal.v1.ProposeResponse.result:type_name -> millrace.internal.v1.CommandResult
-	89,  // 160: millrace.internal.v1.NodeReport.progress:type_name -> millrace.internal.v1.ReplicaProgress
-	90,  // 161: millrace.internal.v1.NodeReport.held:type_name -> millrace.internal.v1.HeldReplica
-	120, // 162: millrace.internal.v1.NodeReport.appended:type_name -> millrace.internal.v1.NodeReport.AppendedEntry
+	90,  // 160: millrace.internal.v1.NodeReport.progress:type_name -> millrace.internal.v1.ReplicaProgress
+	91,  // 161: millrace.internal.v1.NodeReport.held:type_name -> millrace.internal.v1.HeldReplica
+	121, // 162: millrace.internal.v1.NodeReport.appended:type_name -> millrace.internal.v1.NodeReport.AppendedEntry
 	87,  // 163: millrace.internal.v1.NodeReport.needs:type_name -> millrace.internal.v1.ReplicaNeeds
 	86,  // 164: millrace.internal.v1.NodeReport.latencies:type_name -> millrace.internal.v1.FollowerLatency
 	88,  // 165: millrace.internal.v1.ReplicaNeeds.replicas:type_name -> millrace.internal.v1.NeededReplica
-	121, // 166: millrace.internal.v1.TickNotice.append_shares:type_name -> millrace.internal.v1.TickNotice.AppendSharesEntry
-	164, // 167: millrace.internal.v1.PingResponse.history:type_name -> millrace.internal.v1.RaftHistory
-	164, // 168: millrace.internal.v1.HistoryStamp.history:type_name -> millrace.internal.v1.RaftHistory
-	99,  // 169: millrace.internal.v1.ClusterOverview.members:type_name -> millrace.internal.v1.MemberStatus
-	100, // 170: millrace.internal.v1.ClusterOverview.moves:type_name -> millrace.internal.v1.PartitionMove
-	138, // 171: millrace.internal.v1.MemberStatus.state:type_name -> millrace.internal.v1.MemberState
-	85,  // 172: millrace.internal.v1.MemberStatus.report:type_name -> millrace.internal.v1.NodeReport
-	165, // 173: millrace.internal.v1.ControlView.key:type_name -> millrace.internal.v1.AsideKey
-	166, // 174: millrace.internal.v1.ControlView.pause:type_name -> millrace.internal.v1.ViewPause
-	3,   // 175: millrace.internal.v1.ChangeResourceGroup.action:type_name -> millrace.internal.v1.ChangeResourceGroup.Action
-	122, // 176: millrace.internal.v1.ChangeResourceGroup.limits:type_name -> millrace.internal.v1.ChangeResourceGroup.LimitsEntry
-	167, // 177: millrace.internal.v1.CreateQueue.def:type_name -> millrace.internal.v1.QueueDef
-	139, // 178: millrace.internal.v1.CreateQueue.dead_letters:type_name -> millrace.internal.v1.StreamDef
-	139, // 179: millrace.internal.v1.CreateQueue.changes:type_name -> millrace.internal.v1.StreamDef
-	168, // 180: millrace.internal.v1.AlterQueue.options:type_name -> millrace.internal.v1.QueueOptions
-	167, // 181: millrace.internal.v1.ChangeShareGroup.subscribe:type_name -> millrace.internal.v1.QueueDef
-	169, // 182: millrace.internal.v1.RecordSwap.ExpiredEntry.value:type_name -> millrace.internal.v1.ExpiredRows
-	51,  // 183: millrace.internal.v1.Retyping.View.view:type_name -> millrace.internal.v1.ViewText
-	83,  // 184: millrace.internal.v1.Control.Propose:input_type -> millrace.internal.v1.ProposeRequest
-	85,  // 185: millrace.internal.v1.Control.Attach:input_type -> millrace.internal.v1.NodeReport
-	92,  // 186: millrace.internal.v1.Control.Ping:input_type -> millrace.internal.v1.PingRequest
-	97,  // 187: millrace.internal.v1.Control.Overview:input_type -> millrace.internal.v1.OverviewRequest
-	95,  // 188: millrace.internal.v1.Control.Barrier:input_type -> millrace.internal.v1.BarrierRequest
-	103, // 189: millrace.internal.v1.Control.RemoveNode:input_type -> millrace.internal.v1.RemoveMemberRequest
-	101, // 190: millrace.internal.v1.Control.RecoverPartition:input_type -> millrace.internal.v1.RecoverPartitionRequest
-	84,  // 191: millrace.internal.v1.Control.Propose:output_type -> millrace.internal.v1.ProposeResponse
-	91,  // 192: millrace.internal.v1.Control.Attach:output_type -> millrace.internal.v1.TickNotice
-	93,  // 193: millrace.internal.v1.Control.Ping:output_type -> millrace.internal.v1.PingResponse
-	98,  // 194: millrace.internal.v1.Control.Overview:output_type -> millrace.internal.v1.ClusterOverview
-	96,  // 195: millrace.internal.v1.Control.Barrier:output_type -> millrace.internal.v1.BarrierResponse
-	84,  // 196: millrace.internal.v1.Control.RemoveNode:output_type -> millrace.internal.v1.ProposeResponse
-	102, // 197: millrace.internal.v1.Control.RecoverPartition:output_type -> millrace.internal.v1.RecoverPartitionResponse
-	191, // [191:198] is the sub-list for method output_type
-	184, // [184:191] is the sub-list for method input_type
-	184, // [184:184] is the sub-list for extension type_name
-	184, // [184:184] is the sub-list for extension extendee
-	0,   // [0:184] is the sub-list for field type_name
+	89,  // 166: millrace.internal.v1.ReplicaNeeds.lagging:type_name -> millrace.internal.v1.LaggingReplica
+	122, // 167: millrace.internal.v1.TickNotice.append_shares:type_name -> millrace.internal.v1.TickNotice.AppendSharesEntry
+	165, // 168: millrace.internal.v1.PingResponse.history:type_name -> millrace.internal.v1.RaftHistory
+	165, // 169: millrace.internal.v1.HistoryStamp.history:type_name -> millrace.internal.v1.RaftHistory
+	100, // 170: millrace.internal.v1.ClusterOverview.members:type_name -> millrace.internal.v1.MemberStatus
+	101, // 171: millrace.internal.v1.ClusterOverview.moves:type_name -> millrace.internal.v1.PartitionMove
+	139, // 172: millrace.internal.v1.MemberStatus.state:type_name -> millrace.internal.v1.MemberState
+	85,  // 173: millrace.internal.v1.MemberStatus.report:type_name -> millrace.internal.v1.NodeReport
+	166, // 174: millrace.internal.v1.ControlView.key:type_name -> millrace.internal.v1.AsideKey
+	167, // 175: millrace.internal.v1.ControlView.pause:type_name -> millrace.internal.v1.ViewPause
+	3,   // 176: millrace.internal.v1.ChangeResourceGroup.action:type_name -> millrace.internal.v1.ChangeResourceGroup.Action
+	123, // 177: millrace.internal.v1.ChangeResourceGroup.limits:type_name -> millrace.internal.v1.ChangeResourceGroup.LimitsEntry
+	168, // 178: millrace.internal.v1.CreateQueue.def:type_name -> millrace.internal.v1.QueueDef
+	140, // 179: millrace.internal.v1.CreateQueue.dead_letters:type_name -> millrace.internal.v1.StreamDef
+	140, // 180: millrace.internal.v1.CreateQueue.changes:type_name -> millrace.internal.v1.StreamDef
+	169, // 181: millrace.internal.v1.AlterQueue.options:type_name -> millrace.internal.v1.QueueOptions
+	168, // 182: millrace.internal.v1.ChangeShareGroup.subscribe:type_name -> millrace.internal.v1.QueueDef
+	170, // 183: millrace.internal.v1.RecordSwap.ExpiredEntry.value:type_name -> millrace.internal.v1.ExpiredRows
+	51,  // 184: millrace.internal.v1.Retyping.View.view:type_name -> millrace.internal.v1.ViewText
+	83,  // 185: millrace.internal.v1.Control.Propose:input_type -> millrace.internal.v1.ProposeRequest
+	85,  // 186: millrace.internal.v1.Control.Attach:input_type -> millrace.internal.v1.NodeReport
+	93,  // 187: millrace.internal.v1.Control.Ping:input_type -> millrace.internal.v1.PingRequest
+	98,  // 188: millrace.internal.v1.Control.Overview:input_type -> millrace.internal.v1.OverviewRequest
+	96,  // 189: millrace.internal.v1.Control.Barrier:input_type -> millrace.internal.v1.BarrierRequest
+	104, // 190: millrace.internal.v1.Control.RemoveNode:input_type -> millrace.internal.v1.RemoveMemberRequest
+	102, // 191: millrace.internal.v1.Control.RecoverPartition:input_type -> millrace.internal.v1.RecoverPartitionRequest
+	84,  // 192: millrace.internal.v1.Control.Propose:output_type -> millrace.internal.v1.ProposeResponse
+	92,  // 193: millrace.internal.v1.Control.Attach:output_type -> millrace.internal.v1.TickNotice
+	94,  // 194: millrace.internal.v1.Control.Ping:output_type -> millrace.internal.v1.PingResponse
+	99,  // 195: millrace.internal.v1.Control.Overview:output_type -> millrace.internal.v1.ClusterOverview
+	97,  // 196: millrace.internal.v1.Control.Barrier:output_type -> millrace.internal.v1.BarrierResponse
+	84,  // 197: millrace.internal.v1.Control.RemoveNode:output_type -> millrace.internal.v1.ProposeResponse
+	103, // 198: millrace.internal.v1.Control.RecoverPartition:output_type -> millrace.internal.v1.RecoverPartitionResponse
+	192, // [192:199] is the sub-list for method output_type
+	185, // [185:192] is the sub-list for method input_type
+	185, // [185:185] is the sub-list for extension type_name
+	185, // [185:185] is the sub-list for extension extendee
+	0,   // [0:185] is the sub-list for field type_name
 }
 
 func init() { file_millrace_internal_v1_control_proto_init() }
@@ -10246,7 +10349,7 @@ func file_millrace_internal_v1_control_proto_init() {
 	}
 	file_millrace_internal_v1_control_proto_msgTypes[54].OneofWrappers = []any{}
 	file_millrace_internal_v1_control_proto_msgTypes[68].OneofWrappers = []any{}
-	file_millrace_internal_v1_control_proto_msgTypes[103].OneofWrappers = []any{
+	file_millrace_internal_v1_control_proto_msgTypes[104].OneofWrappers = []any{
 		(*ControlView_Pause)(nil),
 		(*ControlView_Resume)(nil),
 		(*ControlView_Recompute)(nil),
@@ -10260,7 +10363,7 @@ func file_millrace_internal_v1_control_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millrace_internal_v1_control_proto_rawDesc), len(file_millrace_internal_v1_control_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   119,
+			NumMessages:   120,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

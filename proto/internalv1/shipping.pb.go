@@ -27,9 +27,10 @@ type FetchRequest struct {
 	To            string                 `protobuf:"bytes,2,opt,name=to,proto3" json:"to,omitempty"` // member id that is meant; another one refuses
 	View          uint64                 `protobuf:"varint,3,opt,name=view,proto3" json:"view,omitempty"`
 	Partition     uint32                 `protobuf:"varint,4,opt,name=partition,proto3" json:"partition,omitempty"`
-	Stage         uint32                 `protobuf:"varint,5,opt,name=stage,proto3" json:"stage,omitempty"` // as in ShipOpen
-	Born          uint64                 `protobuf:"varint,6,opt,name=born,proto3" json:"born,omitempty"`   // ShipMark.born
-	Look          bool                   `protobuf:"varint,7,opt,name=look,proto3" json:"look,omitempty"`   // only the first response is wanted
+	Stage         uint32                 `protobuf:"varint,5,opt,name=stage,proto3" json:"stage,omitempty"`                    // as in ShipOpen
+	Born          uint64                 `protobuf:"varint,6,opt,name=born,proto3" json:"born,omitempty"`                      // ShipMark.born
+	Look          bool                   `protobuf:"varint,7,opt,name=look,proto3" json:"look,omitempty"`                      // only the first response is wanted
+	AnyRole       bool                   `protobuf:"varint,8,opt,name=any_role,json=anyRole,proto3" json:"any_role,omitempty"` // with look: the partition's primary answers too
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -109,6 +110,13 @@ func (x *FetchRequest) GetBorn() uint64 {
 func (x *FetchRequest) GetLook() bool {
 	if x != nil {
 		return x.Look
+	}
+	return false
+}
+
+func (x *FetchRequest) GetAnyRole() bool {
+	if x != nil {
+		return x.AnyRole
 	}
 	return false
 }
@@ -1054,7 +1062,7 @@ var File_millrace_internal_v1_shipping_proto protoreflect.FileDescriptor
 
 const file_millrace_internal_v1_shipping_proto_rawDesc = "" +
 	"\n" +
-	"#millrace/internal/v1/shipping.proto\x12\x14millrace.internal.v1\"\xad\x01\n" +
+	"#millrace/internal/v1/shipping.proto\x12\x14millrace.internal.v1\"\xc8\x01\n" +
 	"\fFetchRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x0e\n" +
@@ -1063,7 +1071,8 @@ const file_millrace_internal_v1_shipping_proto_rawDesc = "" +
 	"\tpartition\x18\x04 \x01(\rR\tpartition\x12\x14\n" +
 	"\x05stage\x18\x05 \x01(\rR\x05stage\x12\x12\n" +
 	"\x04born\x18\x06 \x01(\x04R\x04born\x12\x12\n" +
-	"\x04look\x18\a \x01(\bR\x04look\"\xa9\x01\n" +
+	"\x04look\x18\a \x01(\bR\x04look\x12\x19\n" +
+	"\bany_role\x18\b \x01(\bR\aanyRole\"\xa9\x01\n" +
 	"\rFetchResponse\x122\n" +
 	"\x04mark\x18\x01 \x01(\v2\x1e.millrace.internal.v1.ShipMarkR\x04mark\x12\x1a\n" +
 	"\bprogress\x18\x02 \x01(\fR\bprogress\x12\x18\n" +

@@ -19,7 +19,7 @@ import (
 type Members interface {
 	Grow(ctx context.Context, partitions uint32) error
 	Drain(ctx context.Context, node ids.NodeID) error
-	Remove(ctx context.Context, node ids.NodeID, force bool) error
+	Remove(ctx context.Context, node ids.NodeID, force bool) (loss string, err error)
 	RecoverPartition(ctx context.Context, p ids.PartitionID, node string, unsafe bool) (loss string, err error)
 }
 
@@ -132,11 +132,12 @@ func (s *Cluster) Remove(ctx context.Context, req *millracev1.RemoveRequest) (*m
 	if err != nil {
 		return nil, err
 	}
-	if err := s.Coord.Remove(ctx, id, req.Force); err != nil {
+	loss, err := s.Coord.Remove(ctx, id, req.Force)
+	if err != nil {
 		return nil, err
 	}
 	s.Auth.Succeeded(ctx, callActions[millracev1.Cluster_Remove_FullMethodName], req.Node)
-	return &millracev1.RemoveResponse{}, nil
+	return &millracev1.RemoveResponse{Loss: loss}, nil
 }
 
 // Recover implements millracev1.ClusterServer.

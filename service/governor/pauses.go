@@ -1,6 +1,7 @@
 package governor
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/millrace/millrace/catalog"
@@ -72,8 +73,8 @@ func (s *Service) forFailures(c *catalogcache.Snapshot, failures []views.Failure
 			out = append(out, cmd)
 		case p.Cause != 0 && catalog.MayPause(c.State, def):
 			out = append(out, s.pause(def, p))
-		case time.Since(f.Since) >= c.Hold(def):
-			p.Cause, p.Released = internalv1.ViewPause_CAUSE_FAILURE, true
+		case time.Since(f.Since) >= cmp.Or(c.Hold(def), resource.DefaultHold):
+			p.Cause, p.Released = internalv1.ViewPause_CAUSE_FAILURE, s.holdExpired(c, def, time.Since(f.Since))
 			out = append(out, s.pause(def, p))
 		}
 	}
@@ -102,11 +103,20 @@ func (s *Service) forPauses(c *catalogcache.Snapshot, d disk, now time.Time) (ou
 			out = append(out, resume(def))
 		case forData && age >= recomputeDelays.Delay(int(def.Recomputations)+1) && s.Views.MayBeCorrected(id, ids.Tick(p.Tick)):
 			out = append(out, recompute(def))
-		case !p.Released && (age >= c.Hold(def) && s.Coord.IsLeader() || d.needsInput()):
+		case !p.Released && (s.Coord.IsLeader() && s.holdExpired(c, def, age) || d.needsInput()):
 			out = append(out, release(def))
 		}
 	}
 	return out
+}
+
+// holdExpired reports whether a view that stopped some time ago releases its input. That can cost a view its result, which only a hold that an
+// operator has set may do.
+func (s *Service) holdExpired(c *catalogcache.Snapshot, def *internalv1.ViewDef, stopped time.Duration) bool {
+	if hold := c.Hold(def); hold > 0 {
+		return stopped >= hold
+	}
+	return stopped >= resource.DefaultHold && s.Views.MayRecompute(ids.StreamID(def.Id))
 }
 
 func quotaOf(c *catalogcache.Snapshot, group string) int64 {

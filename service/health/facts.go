@@ -20,6 +20,7 @@ type Facts struct {
 	Conflicts    []Problem // of diverged nodes and second clusters
 	Partitions   []Partition
 	Views        []View
+	ViewCopies   []ViewCopies
 	Streams      []Stream
 	Loads        []Load
 	Suspended    []Suspended

@@ -88,6 +88,7 @@ func Find(f Facts) []Problem {
 	out = append(out, skews(f.Loads)...)
 	out = append(out, suspendedRetention(f.Suspended)...)
 	out = append(out, pauseProblems(f)...)
+	out = append(out, viewCopyProblems(f)...)
 	out = append(out, queueProblems(f.Queues)...)
 	out = append(out, ruleProblems(f.FailingRules)...)
 	for _, c := range f.Connectors {
@@ -105,7 +106,7 @@ func Find(f Facts) []Problem {
 }
 
 // order is that of the names among problems of one severity.
-var order = []string{NodeDiverged, SecondCluster, NoLeader, AppendsRefused, NodeSilent, ReplicaHeld, DataDamaged, DiskFailing, RedundancyReduced, DataRepaired, ScrubOverdue, ArchiveDamaged, ArchiveCold, DiskLow, ArchiveBehind, ArchiveUndeleted, NodeApart, NodeSlow, CertificateExpires, CertificateUnusable, ViewFailed, ViewIncomplete, ViewPaused, RetentionHeld, ReceiverFailed, ReplicasMissing, ConnectorFailed, ConnectorAway, DeadLetters, SourceQuiet, ViewBehind, Skew, RecordsDead, RetentionSuspended, FewPartitions, PrivilegeMissing, AuthenticationOff, TLSMissing}
+var order = []string{NodeDiverged, SecondCluster, NoLeader, AppendsRefused, NodeSilent, ReplicaHeld, DataDamaged, DiskFailing, RedundancyReduced, DataRepaired, ScrubOverdue, ArchiveDamaged, ArchiveCold, DiskLow, ArchiveBehind, ArchiveUndeleted, NodeApart, NodeSlow, CertificateExpires, CertificateUnusable, ViewFailed, ViewIncomplete, ViewPaused, RetentionHeld, ReceiverFailed, ReplicasMissing, ViewCopiesMissing, ConnectorFailed, ConnectorAway, DeadLetters, SourceQuiet, ViewBehind, Skew, RecordsDead, RetentionSuspended, FewPartitions, PrivilegeMissing, AuthenticationOff, TLSMissing}
 
 func rank(p Problem) int {
 	n := slices.Index(order, p.Name)
@@ -278,7 +279,7 @@ func view(v View) []Problem {
 			Advice: "fix the cause, then drop the view and create it again"}}
 	case v.State == "held":
 		return []Problem{{Name: ViewBehind, Object: v.Name, Severity: Warning, Text: fmt.Sprintf("view %s is stalled", v.Name) + why,
-			Advice: "start the nodes that it is waiting for"}}
+			Advice: `start the nodes that it is waiting for; if one is permanently lost, "millrace cluster remove NODE --force" gives up its state`}}
 	case v.State == "backfilling" || v.State == "paused" || v.Lag < BehindAfter: // one that reads its history is behind by nature
 		return nil
 	}

@@ -26,7 +26,7 @@ type Paused struct {
 // Hold is a stream whose retention waits for a view that is paused or has failed.
 type Hold struct {
 	Stream, View string
-	Limit        time.Duration
+	Limit        time.Duration // 0: none
 }
 
 // Incomplete is a view that sets keys aside.
@@ -50,9 +50,13 @@ func pauseProblems(f Facts) (out []Problem) {
 		out = append(out, p)
 	}
 	for _, h := range f.Holds {
+		when := "when the disk is nearly full"
+		if h.Limit > 0 {
+			when = fmt.Sprintf("%v after it stopped, or %s", h.Limit, when)
+		}
 		out = append(out, Problem{Name: RetentionHeld, Object: h.Stream, Severity: Warning,
 			Text:   fmt.Sprintf("the retention of stream %s waits for view %s, which is not running", h.Stream, h.View),
-			Advice: fmt.Sprintf("resume or drop the view; it releases the records by itself %v after it stopped, or when the disk is nearly full", h.Limit)})
+			Advice: "resume or drop the view; it releases the records by itself " + when})
 	}
 	for _, v := range f.Incomplete {
 		out = append(out, Problem{Name: ViewIncomplete, Object: v.Name, Severity: Warning,

@@ -112,6 +112,7 @@ func (mon *Monitor) facts(ctx context.Context) health.Facts {
 		}
 	}
 	f.Views = mon.viewFacts(ctx, c, answers)
+	f.ViewCopies = viewCopyFacts(c, overview)
 	addPauseFacts(&f, c)
 	f.Loads = loadFacts(c, answers, f.Views)
 	f.Connectors = connectorFacts(c, answers, mon.Logs.Time())

@@ -34,7 +34,8 @@ type Config struct {
 	// CopyPause is how long a shard waits before a copy that fell too far behind is begun again; each time twice as long,
 	// up to 64 times.
 	CopyPause time.Duration
-	// Patience is how long a replica that makes no progress may keep logs from being truncated.
+	// Patience is how long a replica that makes no progress may keep logs from being truncated. For an irreplaceable view, it
+	// applies only once a quorum of the replicas has the state.
 	Patience time.Duration
 }
 
@@ -96,6 +97,8 @@ type Node interface {
 	Progress(r storage.Reader, k Key) (*internalv1.TargetProgress, error)
 	// ReplicaDurable is called when the result of some Writer.Replicated may have advanced.
 	ReplicaDurable()
+	// Irreplaceable reports whether a view's state may be impossible to recompute.
+	Irreplaceable(view ids.StreamID) bool
 }
 
 // Deps holds the dependencies of a Shipper.

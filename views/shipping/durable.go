@@ -49,7 +49,8 @@ func (w *Writer) Replicated() (progress.Cut, bool) {
 		return progress.Cut{}, false // it is moving away
 	}
 	for i := len(l.held) - 1; i >= 0; i-- {
-		if w.shipper.replicasHave(w.key, &l.held[i]) {
+		if w.shipper.replicasHave(l, &l.held[i]) {
+			l.released.Store(uint64(l.held[i].Tick))
 			l.freed, l.free, l.held = l.held[i].Cut, true, l.held[i+1:]
 			break
 		}
@@ -58,11 +59,14 @@ func (w *Writer) Replicated() (progress.Cut, bool) {
 }
 
 // replicasHave tells whether all other replicas have made durable what a target had stored, leaving out those that make
-// no progress: a dead one doesn't hold logs for ever.
-func (s *Shipper) replicasHave(k Key, h *heldCut) bool {
-	all := true
+// no progress: a dead one doesn't hold logs for ever. Truncation makes the state of those useless, so an irreplaceable view also needs a quorum.
+func (s *Shipper) replicasHave(of *shard, h *heldCut) bool {
+	k, all, copies := of.key, true, int32(1)
 	for _, l := range s.allLinks() {
 		l.note(k, func(r *shipped) {
+			if max(r.durable, r.synced) >= h.Tick {
+				copies++
+			}
 			switch {
 			case r.hopeless:
 			case r.durable >= h.Tick && h.Tick > r.base: // a replica skips batches up to its base, and later ones may have no positions
@@ -73,7 +77,7 @@ func (s *Shipper) replicasHave(k Key, h *heldCut) bool {
 			}
 		})
 	}
-	return all
+	return all && (copies >= of.quorum.Load() || !s.deps.Node.Irreplaceable(k.View))
 }
 
 // HasUnsynced reports whether a matching view has applied state that is not known to be durable.

@@ -67,17 +67,10 @@ func (s *Shipper) sendShard(stream internalv1.Shipping_FetchServer, k Key, snap 
 		if err != nil {
 			return err
 		}
-		now := time.Now()
-		if pause := s.pause(now); pause > 0 {
-			select {
-			case <-time.After(pause):
-			case <-stream.Context().Done():
-				return stream.Context().Err()
-			case <-s.ctx.Done():
-				return fault.New(fault.Unavailable, "state replication: this node is stopping")
-			}
+		if err := s.awaitRate(stream); err != nil {
+			return err
 		}
-		s.pay(now, len(m.Changes), 1)
+		s.pay(time.Now(), len(m.Changes), 1)
 		for len(m.Changes) > s.cfg.ChunkBytes { // a single pair may be larger than any message
 			if err := stream.Send(&internalv1.FetchResponse{Changes: m.Changes[:s.cfg.ChunkBytes]}); err != nil {
 				return err
@@ -88,6 +81,24 @@ func (s *Shipper) sendShard(stream internalv1.Shipping_FetchServer, k Key, snap 
 			return err
 		}
 		lo = cursor
+	}
+	return nil
+}
+
+// awaitRate waits until the rate limit admits the next chunk. It sends empty messages meanwhile, because the receiver abandons a silent stream.
+func (s *Shipper) awaitRate(stream internalv1.Shipping_FetchServer) error {
+	const step = fetchPatience / 5
+	for left := s.pause(time.Now()); left > 0; left -= step {
+		if err := stream.Send(&internalv1.FetchResponse{}); err != nil {
+			return err
+		}
+		select {
+		case <-time.After(min(left, step)):
+		case <-stream.Context().Done():
+			return stream.Context().Err()
+		case <-s.ctx.Done():
+			return fault.New(fault.Unavailable, "state replication: this node is stopping")
+		}
 	}
 	return nil
 }

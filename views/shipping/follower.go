@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"google.golang.org/grpc"
 
@@ -17,7 +18,8 @@ import (
 // Follower applies and serves the shards of the partitions that this node replicates without being their primary. It is safe for
 // concurrent use.
 type Follower struct {
-	s *Shipper
+	s          *Shipper
+	syncWanted atomic.Bool // see TakeSyncRequest
 
 	mu      sync.RWMutex // held for reading while anything is applied, so that Configure can end that
 	stopped bool
@@ -176,6 +178,7 @@ func (in *Follower) open(from ids.NodeID, k Key, epoch ids.Epoch) (Mark, error) 
 	if err != nil {
 		return Mark{}, err
 	}
+	in.requestSync(k, l)
 	return l.mark, nil
 }
 
@@ -225,6 +228,7 @@ func (in *Follower) apply(from ids.NodeID, k Key, epoch ids.Epoch, p *internalv1
 		l.covered, l.durable = 0, 0
 	}
 	l.mark = after
+	in.requestSync(k, l)
 	in.s.counts.received.Add(int64(len(p.Changes)))
 	return after, nil
 }
@@ -446,6 +450,11 @@ func (s *inStream) piece(p *internalv1.ShipPiece, resp *internalv1.ShipResponse)
 		s.mu.Unlock()
 		resp.Refused = append(resp.Refused, &internalv1.ShipRefused{Lane: p.Lane, Reason: err.Error()})
 		return nil
+	}
+	if p.Restart { // the new copy may have a tick that was already reported as durable
+		s.mu.Lock()
+		delete(s.told, p.Lane)
+		s.mu.Unlock()
 	}
 	if !m.Copying {
 		done.Tick = uint64(m.Tick)

@@ -45,6 +45,12 @@ type shipped struct {
 	advanced time.Time // when durable last rose
 	hopeless bool      // it hasn't for long
 	copied   int64     // bytes sent of the copy under way, or of the last one
+
+	// These fields describe the shard since it was last opened; see copies.go.
+	synced   ids.Tick  // the replica's state at this tick survives a crash, whichever primary sent it
+	copiedAt ids.Tick  // the tick of its last full copy
+	outpaced bool      // the view has changed faster than a copy could be sent
+	lacking  time.Time // since when the status has shown it without a durable copy
 }
 
 func newLink(s *Shipper, node ids.NodeID) *link {
@@ -154,6 +160,9 @@ func (l *link) session(ctx context.Context) error {
 	l.mu.Unlock()
 	err = out.run(ctx)
 	cancel()
+	for _, sent := range out.outs {
+		sent.endCopy()
+	}
 	if e := <-received; e != nil {
 		err = e
 	}

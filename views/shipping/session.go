@@ -58,6 +58,8 @@ type outShard struct {
 	next  uint64 // number of the next batch
 	asked bool   // in todo
 
+	partial bool // counted in shard.partial
+
 	notBefore time.Time
 	pause     time.Duration // before the next copy
 	refusals  int
@@ -156,6 +158,7 @@ func (o *session) forget(out *outShard) {
 		o.copying = nil
 	}
 	out.phase, out.id = outIdle, 0
+	out.endCopy()
 	o.follows(out)
 }
 
@@ -260,12 +263,13 @@ func (o *session) open(out *outShard, now time.Time) (bool, error) {
 	out.shard.mu.Lock()
 	ready := out.shard.head.Tick > 0
 	out.shard.mu.Unlock()
-	if !ready || now.Before(out.notBefore) || out.shard.writer.target.Failed() {
+	if !ready || now.Before(out.notBefore) || out.shard.tooLarge.Load() {
 		return false, nil // the first flush, or the next notice, asks again
 	}
 	o.lastID++
 	out.id, out.phase, out.begun = o.lastID, outOpen, false
 	o.byID[out.id] = out
+	o.link.note(out.key, func(r *shipped) { r.synced, r.copiedAt, r.outpaced = 0, 0, false })
 	return true, o.stream.Send(&internalv1.ShipRequest{Open: []*internalv1.ShipOpen{{
 		Lane: out.id, View: uint64(out.key.View), Partition: uint32(out.key.Partition), Stage: uint32(out.key.Stage), Epoch: uint64(out.epoch),
 	}}})
@@ -285,8 +289,11 @@ func (o *session) answered(resp *internalv1.ShipResponse, now time.Time) {
 		if out == nil {
 			continue
 		}
+		if out.partial && out.phase == outFollows && d.Tick > 0 {
+			out.endCopy()
+		}
 		o.link.note(out.key, func(r *shipped) {
-			r.tick = max(r.tick, ids.Tick(d.Tick))
+			r.tick, r.synced = max(r.tick, ids.Tick(d.Tick)), max(r.synced, ids.Tick(d.Durable))
 			// What it had when it was asked doesn't count: only ticks that it has from this primary do.
 			if t := ids.Tick(d.Durable); r.asked && t > max(r.durable, r.base) {
 				r.durable, r.advanced, r.hopeless = t, now, false
@@ -335,6 +342,7 @@ func (o *session) begin(out *outShard, m Mark, now time.Time) {
 			o.lost(out, now)
 			return
 		}
+		out.startCopy(false)
 		out.phase, o.copying = outCopies, out
 	default:
 		out.phase = outFollows
@@ -349,6 +357,7 @@ func (o *session) lost(out *outShard, now time.Time) {
 	if out.phase == outCopies {
 		out.pause = retry.Backoff{Min: o.s.cfg.CopyPause, Max: 64 * o.s.cfg.CopyPause}.After(out.pause)
 		o.s.counts.lost.Add(1)
+		o.link.note(out.key, func(r *shipped) { r.outpaced = true })
 	}
 	if o.copying == out {
 		o.copying = nil
@@ -366,7 +375,7 @@ func (o *session) beginCopy(now time.Time) {
 	for i := 0; i < len(o.copies); i++ {
 		out := o.copies[i]
 		gone := o.outs[out.key] != out || out.phase != outWaits
-		if !gone && now.Before(out.notBefore) {
+		if !gone && (now.Before(out.notBefore) || !out.startCopy(o.overwritesData(out))) {
 			continue
 		}
 		o.copies = append(o.copies[:i], o.copies[i+1:]...)
@@ -422,6 +431,7 @@ func (o *session) copyChunk(out *outShard, head Mark, snap *storage.Snapshot) er
 	// The chunks are of different moments, but what was committed since each was sent in between (step): together they are the state at head.
 	o.copying, out.phase, out.pause = nil, outFollows, 0
 	out.there = head
+	o.link.note(out.key, func(r *shipped) { r.synced, r.copiedAt, r.outpaced = 0, head.Tick, false })
 	o.follows(out)
 	return nil
 }
@@ -429,6 +439,7 @@ func (o *session) copyChunk(out *outShard, head Mark, snap *storage.Snapshot) er
 // tooLarge fails the view of a shard that no replica can take: it would stand still, with the logs that it reads kept for its sake.
 func (o *session) tooLarge(out *outShard, size int) {
 	w := out.shard.writer
+	out.shard.tooLarge.Store(true)
 	w.target.Fail(fault.New(fault.TooLarge, "partition %d of view %q has a row of about %d bytes, which exceeds the replication limit of %d bytes; change the view to produce smaller rows", out.key.Partition, w.view.Name, size, o.s.cfg.BatchBytes))
 	o.forget(out)
 }

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/internal/ids"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/views/graph"
@@ -20,12 +21,17 @@ type shard struct {
 	writer *Writer
 	size   atomic.Int64 // about how many bytes are stored of it
 
+	quorum   atomic.Int32  // the replicas that a commit to the partition's log needs
+	released atomic.Uint64 // the tick of freed; an older state may need input that is gone
+	tooLarge atomic.Bool   // it has a row that no replica accepts
+
 	mu       sync.Mutex // held while a batch is committed; comes after the target's mu
 	followed bool       // there are other replicas
 	closed   bool
 	head     Mark // of what is stored here; tick 0: nothing that is shipped
 	ring     []shardBatch
 	first    uint64 // number of ring[0]
+	partial  int    // replicas that are receiving a full copy
 
 	// used only by Writer.Synced and Writer.Replicated
 	held  []heldCut    // wait for the replicas, oldest first
@@ -216,7 +222,7 @@ func (s *Shipper) Prepare(st *internalv1.ClusterState) {
 // Prepare, when departing targets have flushed and before new ones run.
 func (s *Shipper) Configure(st *internalv1.ClusterState, writers []*Writer) {
 	s.in.admit(st)
-	defer s.expireStatus() // after mu is released
+	defer s.ExpireStatus() // after mu is released
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	current := make(map[*Writer]bool, len(writers))
@@ -241,7 +247,7 @@ func (s *Shipper) PrepareDrop(dropped map[ids.StreamID]bool) {
 // ConfigureDiff is Configure after PrepareDrop. writers are those of the created views.
 func (s *Shipper) ConfigureDiff(st *internalv1.ClusterState, created []*internalv1.ViewDef, dropped map[ids.StreamID]bool, writers []*Writer) {
 	s.in.admitViews(created)
-	defer s.expireStatus() // after mu is released
+	defer s.ExpireStatus() // after mu is released
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	wanted := map[ids.NodeID]map[Key]wantedShard{}
@@ -269,6 +275,7 @@ func (s *Shipper) addWriters(st *internalv1.ClusterState, writers []*Writer, wan
 			s.shards[k] = l
 		}
 		cfg := st.Partitions[k.Partition]
+		l.quorum.Store(int32(catalog.MinInSync(st.Replicas, len(cfg.Replicas))))
 		followed := false
 		for _, node := range cfg.Replicas {
 			if node == self {

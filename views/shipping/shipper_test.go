@@ -54,8 +54,9 @@ func (p *pair) ReplicaDurable()         {}
 func (p *pair) StoredBytes() int64      { return 50 }
 func (p *pair) Background() bool        { return false }
 func (p *pair) BackgroundPart() float64 { return 1 }
-func (p *pair) Failed() bool            { return false }
 func (p *pair) Fail(err error)          { p.t.Error(err) }
+
+func (p *pair) Irreplaceable(ids.StreamID) bool { return false }
 
 func (p *pair) Lookup(Key) (v *graph.View, primary, ready bool) { return p.view, false, true }
 
@@ -257,7 +258,7 @@ func TestSkippedPositionsAreNotDurable(t *testing.T) {
 	l := &link{replica: map[Key]*shipped{k: {asked: true, base: 2000, durable: 4000, advanced: time.Now()}}}
 	s := &Shipper{cfg: DefaultConfig(), links: map[ids.NodeID]*link{"n1": l}}
 	for tick, want := range map[ids.Tick]bool{2000: false, 3000: true, 5000: false} {
-		if got := s.replicasHave(k, &heldCut{Positions{Tick: tick}, time.Now()}); got != want {
+		if got := s.replicasHave(&shard{key: k}, &heldCut{Positions{Tick: tick}, time.Now()}); got != want {
 			t.Errorf("the replica has the positions of tick %d: %v, want %v", tick, got, want)
 		}
 	}

@@ -26,12 +26,17 @@ type Replica struct {
 	Tick ids.Tick
 	// Done and Total estimate the bytes of state that it has and that it needs.
 	Done, Total int64
+	// Lacks is the first irreplaceable view of which it has no durable copy, or 0. Lasting is true if that has been so for seconds.
+	Lacks   ids.StreamID
+	Lasting bool
+	// Awaited is true if a handover should wait: it lacks such a view, or is behind with another one and can catch up.
+	Awaited bool
 }
 
 // statusAge is how old an answer of Replicas may be.
 const statusAge = 100 * time.Millisecond
 
-// Replicas returns the status of each other replica of the local primaries that have views, in no order. Backfills are ignored. The
+// Replicas returns the status of each other replica of the local primaries that have views, in no order. Backfills count only for Lacks. The
 // result may be 100 ms old, but not older than the last Configure, and must not be modified.
 func (s *Shipper) Replicas() []Replica {
 	s.statusMu.Lock()
@@ -42,7 +47,8 @@ func (s *Shipper) Replicas() []Replica {
 	return s.status
 }
 
-func (s *Shipper) expireStatus() {
+// ExpireStatus makes the next call of Replicas compute a new result.
+func (s *Shipper) ExpireStatus() {
 	s.statusMu.Lock()
 	defer s.statusMu.Unlock()
 	s.statusAt = time.Time{}
@@ -56,6 +62,7 @@ type standingKey struct {
 func (s *Shipper) standing() []Replica {
 	at := map[standingKey]int{}
 	var out []Replica
+	now := time.Now()
 	for _, l := range s.allLinks() {
 		l.mu.Lock()
 		for k, w := range l.wanted {
@@ -63,7 +70,8 @@ func (s *Shipper) standing() []Replica {
 			w.shard.mu.Lock()
 			head := w.shard.head
 			w.shard.mu.Unlock()
-			if r == nil || !head.Live() {
+			irreplaceable := head.Tick > 0 && s.deps.Node.Irreplaceable(k.View)
+			if r == nil || !head.Live() && !irreplaceable {
 				continue
 			}
 			tick, follows := r.tick, r.follows
@@ -77,6 +85,13 @@ func (s *Shipper) standing() []Replica {
 				at[key] = i
 				out = append(out, Replica{Partition: k.Partition, Node: l.node, Tick: tick})
 			}
+			if irreplaceable {
+				out[i].noteCopy(w.shard, r, now)
+			}
+			if !head.Live() {
+				continue
+			}
+			out[i].Awaited = out[i].Awaited || !follows && !r.outpaced && !w.shard.tooLarge.Load()
 			out[i].Behind = out[i].Behind || !follows
 			out[i].Tick = min(out[i].Tick, tick)
 			size := w.shard.size.Load()

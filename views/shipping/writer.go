@@ -20,8 +20,6 @@ type Target interface {
 	// TryPause acquires the target's lock and returns it for the caller to unlock, or returns nil if the target is busy. If flushed is true,
 	// the stored state is that of the tick done.
 	TryPause() (done ids.Tick, flushed bool, held sync.Locker)
-	// Failed reports whether the view has failed on this node.
-	Failed() bool
 	// Fail stops the view on this node. It must not block.
 	Fail(err error)
 }

@@ -804,6 +804,7 @@ func (x *RemoveRequest) GetForce() bool {
 
 type RemoveResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
+	Loss          string                 `protobuf:"bytes,1,opt,name=loss,proto3" json:"loss,omitempty"` // the view state that a forced removal has given up, in words; usually empty
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -836,6 +837,13 @@ func (x *RemoveResponse) ProtoReflect() protoreflect.Message {
 // Deprecated: Use RemoveResponse.ProtoReflect.Descriptor instead.
 func (*RemoveResponse) Descriptor() ([]byte, []int) {
 	return file_millrace_v1_cluster_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *RemoveResponse) GetLoss() string {
+	if x != nil {
+		return x.Loss
+	}
+	return ""
 }
 
 type RecoverRequest struct {
@@ -1676,8 +1684,9 @@ const file_millrace_v1_cluster_proto_rawDesc = "" +
 	"\rDrainResponse\"9\n" +
 	"\rRemoveRequest\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x14\n" +
-	"\x05force\x18\x02 \x01(\bR\x05force\"\x10\n" +
-	"\x0eRemoveResponse\"Z\n" +
+	"\x05force\x18\x02 \x01(\bR\x05force\"$\n" +
+	"\x0eRemoveResponse\x12\x12\n" +
+	"\x04loss\x18\x01 \x01(\tR\x04loss\"Z\n" +
 	"\x0eRecoverRequest\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12\x16\n" +

@@ -1,0 +1,72 @@
+package views
+
+import (
+	"slices"
+	"sync"
+
+	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/views/graph"
+	"github.com/millrace/millrace/views/shipping"
+)
+
+// irreplaceableViews returns the views whose state counts as data, because computing it again may not give the same result. A view that
+// restarts makes the views over it restart too, so the inputs of such a view are included. Called with mu held.
+func (rt *Runtime) irreplaceableViews() map[ids.StreamID]bool {
+	out := map[ids.StreamID]bool{}
+	var add func(v *view)
+	add = func(v *view) {
+		if v == nil || out[v.ID] || !rt.retains(v) {
+			return
+		}
+		out[v.ID] = true
+		for _, id := range v.Uses {
+			add(rt.views[id])
+		}
+	}
+	for _, v := range rt.views {
+		if rt.losesByRestart(v.View) || needsInputHistory(v) {
+			add(v)
+		}
+	}
+	return out
+}
+
+// needsInputHistory reports whether a view's result depends on earlier rows of a table or view, which a restart would not see.
+func needsInputHistory(v *view) bool {
+	changes := func(s *graph.Source) bool { return s.InputView != 0 || s.Log != nil && s.Log.Compacted() }
+	return v.Def.Table == 0 && v.Def.Alert == nil && slices.ContainsFunc(v.Sources, changes) && v.Plan.DependsOnHistory()
+}
+
+// idleWriters returns writers for the shards that a failed view has not loaded. They commit nothing, but new replicas get the stored state.
+// Called with mu held.
+func (rt *Runtime) idleWriters(v *view) (out []*shipping.Writer) {
+	before := v.idle
+	v.idle = map[shipping.Key]*shipping.Writer{}
+	for p := range rt.primaryEpochs(rt.state) {
+		for _, plan := range v.Targets {
+			if k := (targetKey{v.ID, plan.Index, p}); rt.targets[k] != nil || rt.recovery.held[k] != nil {
+				continue
+			}
+			k := shipping.KeyOf(plan, p)
+			w := before[k]
+			if w == nil {
+				m, err := shipping.ReadMark(rt.store, k)
+				if err != nil || m.Copying || m.Created != v.Created { // there is no complete state to ship
+					continue
+				}
+				w = rt.ship.NewWriter(k, v.View, m, idleShard{})
+			}
+			v.idle[k], out = w, append(out, w)
+		}
+	}
+	return out
+}
+
+// idleShard implements shipping.Target for a shard without a target.
+type idleShard struct{}
+
+func (idleShard) StoredBytes() int64                      { return 0 }
+func (idleShard) Background() bool                        { return true }
+func (idleShard) BackgroundPart() float64                 { return 1 }
+func (idleShard) TryPause() (ids.Tick, bool, sync.Locker) { return 0, false, nil }
+func (idleShard) Fail(error)                              {}
