@@ -256,7 +256,7 @@ func (n *Node) newRuntime(failed chan<- struct{}) (*views.Runtime, error) {
 			return uint64(at), err
 		},
 		Restart: n.restartView, AvroSource: n.avro.Request, Valid: n.valid.Add, Readable: n.metrics.Readable,
-		Chores: &n.chores, OnReplicaNeeds: n.coord.NeedsChanged,
+		Chores: &n.chores, OnReplicaNeeds: n.coord.NeedsChanged, Damage: n.damage,
 		NewestTick: func() ids.Tick { tick, _ := n.coord.LastTick(); return tick },
 	})
 }

@@ -13,14 +13,14 @@ func (n *Node) composeScrub() error {
 		Steps: n.scrubSteps, MaxRate: n.cfg.ScrubRate, Store: scrub.InStore{Store: n.stores.log}, Damage: n.damage, Log: n.log.With("part", "scrub"),
 		StoredBytes: func() uint64 { return n.stores.log.Metrics().DiskBytes + n.stores.state.Metrics().DiskBytes },
 	})
-	n.scrubs = &scrub.Service{Self: n.id, Applied: &n.applied, Peers: n.peers, Scrubber: scrubber, Salvagers: []scrub.Salvager{n.host}}
+	n.scrubs = &scrub.Service{Self: n.id, Applied: &n.applied, Peers: n.peers, Scrubber: scrubber, Salvagers: []scrub.Salvager{n.host, n.runtime}}
 	n.loops = append(n.loops, func(ctx context.Context) error { return scrubber.Run(ctx, n.views.CaughtUp) })
 	return err
 }
 
 // scrubSteps begins with the stores, which repair their files locally, so that the later steps need other nodes only for the rest.
 func (n *Node) scrubSteps() []scrub.Step {
-	steps := []scrub.Step{n.stores.log.Scrub}
+	steps := []scrub.Step{n.stores.log.Scrub, n.runtime.Scrub}
 	for _, r := range n.host.Status() {
 		steps = append(steps, func(ctx context.Context, pace damage.Pace) error { return n.host.Scrub(ctx, r.Partition, pace) })
 	}

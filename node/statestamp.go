@@ -47,9 +47,12 @@ func (s stamp) write(state *storage.Store) error {
 	return state.Commit(b, false)
 }
 
-// mismatched reports whether a state store belongs to another log store. A store without a stamp is accepted.
+// mismatched reports whether a state store belongs to another log store. A store without a readable stamp is accepted.
 func mismatched(state, log *storage.Store) (bool, error) {
 	s, there, err := readStamp(state)
+	if storage.IsStateDamage(err) {
+		return false, nil
+	}
 	if err != nil || !there {
 		return false, err
 	}

@@ -30,8 +30,7 @@ type stores struct {
 
 func (s *stores) stateDir() string { return filepath.Join(s.dir, "state") }
 
-// open opens both stores. A corrupted log store is an error, because the remedy is the operator's choice. A corrupted state store is
-// recreated, because it can be recomputed from the logs.
+// open opens both stores. A corrupted log store is an error, because the remedy is the operator's choice.
 func (s *stores) open(budget Budget, reserve int64, synced func(time.Duration)) error {
 	if _, err := s.fs.Stat(filepath.Join(s.dir, storage.RestoreDir, storage.StandbyFile)); err == nil {
 		return fault.New(fault.Conflict, "the data directory %s is an unfinished standby; to fail over, stop millrace restore --follow, and run the same "+
@@ -72,30 +71,27 @@ func lostLog(disk vfs.FS, dir string) error {
 		"replicas, move %[1]s away and restart the node with its --name and --join; otherwise restore from a backup", dir)
 }
 
-// openState opens the state store, and recreates it if it is corrupted or belongs to another log store.
+// openState opens the state store. A store that does not open, or belongs to another log store, is set aside and replaced by an empty one.
+// The view runtime reports it, and decides when it is deleted.
 func (s *stores) openState(options storage.Options) error {
 	var err error
-	s.state, err = storage.OpenState(s.stateDir(), options)
-	why := "is damaged"
-	if err == nil {
-		var other bool
+	var other bool
+	why := "does not match the logs in the data directory"
+	if s.state, err = storage.OpenState(s.stateDir(), options); err == nil {
 		if other, err = mismatched(s.state, s.log); err != nil || !other {
 			return err
 		}
-		why = "does not match the logs in the data directory"
 		if err := s.state.Close(); err != nil {
 			return err
 		}
-	} else if fault.KindOf(err) != fault.Corrupted {
+	} else if why = "is damaged (" + err.Error() + ")"; fault.KindOf(err) != fault.Corrupted {
 		return err
 	}
+	kept, err := storage.SetStateAside(s.fs, s.stateDir(), other)
 	if err != nil {
-		why += " (" + err.Error() + ")"
+		return err
 	}
-	s.logger.Warn("this node's view state " + why + "; it is recomputed from the logs")
-	if err := s.fs.RemoveAll(s.stateDir()); err != nil {
-		return fault.Wrap(fault.Unavailable, err, "cannot remove the view state, which %s", why)
-	}
+	s.logger.Warn("this node's view state "+why+"; it is recomputed from the logs or fetched from other replicas", "kept_in", kept)
 	s.state, err = storage.OpenState(s.stateDir(), options)
 	return err
 }
@@ -110,7 +106,7 @@ func (s *stores) explain(err error) error {
 }
 
 // watch stops the node when a store can no longer be written, so that other nodes take over. A single node keeps serving reads instead, unless
-// a restart fixes the failure, as it does for a full disk (see Run) and for corrupted view state.
+// a restart fixes the failure, as it does for a full disk (see Run).
 func (s *stores) watch(ctx context.Context, hasPeers func() bool) error {
 	logFailed, stateFailed := s.log.Failed(), s.state.Failed()
 	for {
@@ -121,7 +117,7 @@ func (s *stores) watch(ctx context.Context, hasPeers func() bool) error {
 			}
 			logFailed = nil
 		case <-stateFailed:
-			if err := s.state.Healthy(); fault.KindOf(err) == fault.Corrupted || fault.ReasonOf(err) == storage.ReasonDiskFull || hasPeers() {
+			if err := s.state.Healthy(); fault.ReasonOf(err) == storage.ReasonDiskFull || hasPeers() {
 				return fault.Wrap(fault.KindOf(err), err, "cannot write this node's view state; restart the node")
 			}
 			stateFailed = nil
@@ -131,17 +127,11 @@ func (s *stores) watch(ctx context.Context, hasPeers func() bool) error {
 	}
 }
 
-// close closes the stores, and removes a corrupted state store.
+// close closes the stores.
 func (s *stores) close() error {
 	var errs []error
 	if s.state != nil {
-		sick := s.state.Healthy()
-		damaged := sick != nil && fault.KindOf(sick) == fault.Corrupted
-		err := s.state.Close()
-		if damaged {
-			err = s.fs.RemoveAll(s.stateDir())
-		}
-		errs = append(errs, err)
+		errs = append(errs, s.state.Close())
 	}
 	if s.log != nil {
 		errs = append(errs, s.log.Close())

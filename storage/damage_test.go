@@ -120,8 +120,7 @@ func TestDamagedBlobFile(t *testing.T) {
 	}
 }
 
-// TestDamagedValue reads a value in a damaged blob file in each way that there is, and hears of it. A state store fails as a whole, since who has it makes
-// it anew then, and only then.
+// TestDamagedValue reads a value in a damaged blob file in each way that there is, and hears of it. The store stays healthy.
 func TestDamagedValue(t *testing.T) {
 	key := []byte{'k', 0} // its value lies in the first block of a file
 	reads := map[string]func(s *Store) error{
@@ -172,7 +171,7 @@ func TestDamagedValue(t *testing.T) {
 				if err := read(s); fault.KindOf(err) != fault.Corrupted {
 					t.Errorf("reading: %v", err)
 				}
-				if failed := fault.KindOf(s.Healthy()) == fault.Corrupted; failed != (kind.kind == kindState) {
+				if s.Healthy() != nil {
 					t.Errorf("the store's health: %v", s.Healthy())
 				}
 			})

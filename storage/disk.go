@@ -47,6 +47,7 @@ type disk struct {
 	names   map[string]bool // of the overlay
 
 	redundant   *redundantFS // the layer of fs that is below encryption
+	lostTables  []string     // base names; see openDespiteTables
 	badBlobs    badBlobs
 	throttle    throttle
 	removals    *removals
@@ -216,6 +217,8 @@ func (d *disk) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
 		return d.overlay.Open(d.PathBase(name), opts...)
 	}
 	switch {
+	case slices.Contains(d.lostTables, d.PathBase(name)):
+		return nil, corrupted("the table %s is missing or has the wrong size", name)
 	case isBlob(name):
 		return d.openBlob(name, opts)
 	case isWAL(name) && d.journals != nil:

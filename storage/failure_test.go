@@ -183,7 +183,7 @@ func TestFullWhileStalled(t *testing.T) {
 	}
 }
 
-// TestCorruption damages a table: the read says so, and the store takes no more writes.
+// TestCorruption damages a table: the read says so, and a log store takes no more writes.
 func TestCorruption(t *testing.T) {
 	for _, o := range openers {
 		t.Run(o.kind, func(t *testing.T) {
@@ -224,6 +224,12 @@ func TestCorruption(t *testing.T) {
 					for ok := it.First(); ok && it.Value() != nil; ok = it.Next() {
 					}
 					err = it.Close()
+				}
+				if o.kind == kindState {
+					wantFault(t, err, fault.Corrupted, ReasonCorrupted)
+					set(t, s, true, "a", "b")
+					mustClose(t, s)
+					return
 				}
 				wantFault(t, s.Healthy(), fault.Corrupted, ReasonCorrupted)
 				b := s.NewBatch()

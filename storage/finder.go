@@ -28,7 +28,7 @@ func (n *Snapshot) Finder(lo, hi []byte) (Finder, error) {
 		return Finder{}, errClosed
 	}
 	n.s.values.ages.join(n.age)
-	at, err := n.snap.NewIter(finderOptions(lo, hi))
+	at, err := n.newIter(finderOptions(lo, hi))
 	it, err := n.s.newIter(at, n.age, err)
 	return Finder{it}, err
 }

@@ -204,7 +204,7 @@ func TestLargeChanges(t *testing.T) {
 	}
 }
 
-// TestDamagedDeltas: a state store whose value files are damaged is told when it is opened, or when they are read; as a whole, since it is made anew.
+// TestDamagedDeltas: a damaged value file of a state store is an error only for its readers.
 func TestDamagedDeltas(t *testing.T) {
 	for name, spoil := range map[string]func(t *testing.T, fs *vfs.MemFS, file string){
 		"gone": func(t *testing.T, fs *vfs.MemFS, file string) {
@@ -235,7 +235,7 @@ func TestDamagedDeltas(t *testing.T) {
 						mustClose(t, c)
 					}
 				}
-				if fault.KindOf(s.Healthy()) != fault.Corrupted {
+				if s.Healthy() != nil {
 					t.Errorf("the store's health: %v", s.Healthy())
 				}
 			}

@@ -52,7 +52,8 @@ type Options struct {
 	// OnSync, if not nil, hears how long each fsync of the write-ahead log took. It must not block.
 	OnSync func(time.Duration)
 
-	salvage *salvageMode // nil except in a Salvage
+	salvage    *salvageMode // nil except in a Salvage
+	lostTables []string     // see openDespiteTables
 
 	// 0: the constants. Tests have smaller ones.
 	reclaimAfter   time.Duration

@@ -44,11 +44,13 @@ func (s *Store) pebbleOptions(o Options) (*pebble.Options, error) {
 		logOptions(po)
 	} else {
 		stateOptions(po, cmp.Or(o.rewriteAfter, rewriteAfter))
+		po.Experimental.SpanPolicyFunc, po.DisableConsistencyCheck = s.damage.tableEnd, len(o.lostTables) > 0
+		s.tolerateDamage(po.EventListener)
 	}
 	usual := po.Experimental.ValueSeparationPolicy()
 	po.Experimental.ValueSeparationPolicy = func() pebble.ValueSeparationPolicy {
 		policy := usual
-		if s.purger.rewriteBlobs.Load() {
+		if s.purger.rewriteBlobs.Load() || s.damage.copyValues.Load() {
 			policy.MaxBlobReferenceDepth = 0
 		}
 		if bad := &s.disk.badBlobs; bad.any() || !bad.listed.Load() {

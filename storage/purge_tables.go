@@ -22,6 +22,7 @@ type table struct {
 	file            string
 	bottom, virtual bool
 	first, last     []byte
+	endsBefore      bool          // last is the exclusive end of a range deletion
 	oldest, newest  pebble.SeqNum // a compaction sets them to 0 where it has kept nothing but the only value of each key
 	blobs           []uint64
 }
@@ -51,6 +52,7 @@ func (s *Store) withTree(use func(tree) error) error {
 			t := table{
 				file: m.TableBacking.DiskFileNum.String() + ".sst", bottom: level == len(v.Levels)-1, virtual: m.Virtual,
 				first: m.Smallest().UserKey, last: m.Largest().UserKey, oldest: m.SmallestSeqNum, newest: m.LargestSeqNum,
+				endsBefore: m.Largest().IsExclusiveSentinel(),
 			}
 			for _, ref := range m.BlobReferences {
 				t.blobs = append(t.blobs, uint64(ref.FileID))

@@ -178,9 +178,10 @@ func (i *Iter) Close() error {
 
 // Snapshot is the store as it was at one moment. It must be closed: while it is open, what it sees isn't freed.
 type Snapshot struct {
-	s    *Store
-	snap *pebble.Snapshot
-	age  uint64
+	s     *Store
+	snap  *pebble.Snapshot
+	since *discard
+	age   uint64
 }
 
 // Snapshot returns the store as it is now. On a closed store it returns one whose reads fail.
@@ -191,7 +192,7 @@ func (s *Store) Snapshot() *Snapshot {
 	defer s.leave()
 	s.open.Add(1)
 	age := s.values.ages.enter()
-	return &Snapshot{s: s, snap: s.db.NewSnapshot(), age: age}
+	return &Snapshot{s: s, since: s.damage.discards.Load(), snap: s.db.NewSnapshot(), age: age}
 }
 
 // Get is Store.Get as of the snapshot.
@@ -204,7 +205,7 @@ func (n *Snapshot) Get(key []byte) ([]byte, io.Closer, error) {
 		return nil, nil, errClosed
 	}
 	v, c, err := n.snap.Get(key)
-	return n.s.held(key, v, c, err)
+	return n.s.held(key, v, c, n.since.checkGet(key, err))
 }
 
 // Load is Store.Load as of the snapshot.
@@ -217,7 +218,7 @@ func (n *Snapshot) Load(dst, key []byte) ([]byte, error) {
 		return nil, errClosed
 	}
 	v, c, err := n.snap.Get(key)
-	return n.s.loaded(dst, key, v, c, err)
+	return n.s.loaded(dst, key, v, c, n.since.checkGet(key, err))
 }
 
 // Iter is Store.Iter as of the snapshot.
@@ -230,7 +231,7 @@ func (n *Snapshot) Iter(lo, hi []byte) (*Iter, error) {
 		return nil, errClosed
 	}
 	n.s.values.ages.join(n.age)
-	it, err := n.snap.NewIter(&pebble.IterOptions{LowerBound: lo, UpperBound: hi})
+	it, err := n.newIter(&pebble.IterOptions{LowerBound: lo, UpperBound: hi})
 	return n.s.newIter(it, n.age, err)
 }
 

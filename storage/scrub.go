@@ -25,14 +25,16 @@ import (
 const scrubBytes = 1 << 20
 
 // Scrub reads the store's files and their sidecars from the disk, repairs them, and writes missing sidecars. It reports damage to Options.Damage,
-// and returns an error only if it could not finish. It does not read value files, whose checksums belong to the values' owners.
-// ctx must end before Close.
+// and returns an error only if it could not finish. It does not read a log store's value files, whose checksums belong to the values' owners.
+// In a state store, it leaves the data that it cannot repair to Examine. ctx must end before Close.
 func (s *Store) Scrub(ctx context.Context, pace damage.Pace) error {
 	return s.maintain(ctx, func(ctx context.Context) error {
 		c := fileScrubber{s: s, r: s.disk.redundant, ctx: ctx, pace: pace}
 		steps := []func() error{s.Healthy, c.markers, c.manifest, c.tables}
 		if s.kind == kindLog {
 			steps = append(steps, c.wals, c.releaseBlobs)
+		} else {
+			steps = append(steps, c.stateValues)
 		}
 		for _, step := range steps {
 			if err := step(); err != nil {
@@ -125,6 +127,8 @@ func (c *fileScrubber) irreparable(name string, err error) error {
 	}
 	if c.r.holdsMetadata(name) {
 		c.r.report(name, damage.Irreparable, err)
+	} else if c.s.kind == kindState {
+		c.s.damage.suspect(fileNamedBy(c.r.PathBase(name)))
 	}
 	return nil
 }

@@ -58,6 +58,7 @@ type Store struct {
 	reclaim  reclaimer
 	quiet    quietState
 	purger   purger
+	damage   stateDamage
 	values   *values
 	arrays   func(block []byte) []arrays.Array // see Options
 	roomy    sync.Pool                         // of *pebble.Batch; see roomyBatch
@@ -76,7 +77,7 @@ func OpenLog(dir string, o Options) (*Store, error) { return open(kindLog, dir, 
 
 // OpenState opens or makes the state store in dir: write-ahead log off, so that a crash takes it back to an earlier
 // state that is a prefix of its commits; values of 256 bytes and more in blob files. Errors as OpenLog.
-func OpenState(dir string, o Options) (*Store, error) { return open(kindState, dir, o) }
+func OpenState(dir string, o Options) (*Store, error) { return openDespiteTables(dir, o) }
 
 func open(kind, dir string, o Options) (*Store, error) {
 	s, err := openOnce(kind, dir, o)
@@ -104,7 +105,8 @@ func openOnce(kind, dir string, o Options) (_ *Store, err error) {
 	s.space.init(d, dir, o.HighWaterBytes, o.ReserveBytes)
 	d.removals.hurry = s.space.scarce.Load
 	s.pressure.init()
-	d.skipHoles = o.SkipWALHoles
+	s.damage.init()
+	d.skipHoles, d.lostTables = o.SkipWALHoles, o.lostTables
 	if s.lock, err = lockDirectory(dir, o.FS); err != nil {
 		return nil, err
 	}
@@ -537,11 +539,12 @@ func (s *Store) readError(err error) error {
 	if errors.Is(err, pebble.ErrNotFound) {
 		return errNotFound
 	}
-	err = classify(err, "read from the %s store in %s", s.kind, s.dir)
-	if s.kind == kindState && fault.KindOf(err) == fault.Corrupted {
-		s.disk.freeze(err) // Pebble tells of damaged tables alone, not of values in blob files
+	named := classify(err, "read from the %s store in %s", s.kind, s.dir)
+	if s.kind == kindState && isDamage(err) {
+		s.damage.suspect(fileNamedBy(err.Error()))
+		return stateDamageError{named}
 	}
-	return err
+	return named
 }
 
 // pebbleLog hands Pebble's messages on, and keeps its Fatalf from ending the process.

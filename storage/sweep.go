@@ -57,16 +57,16 @@ func openValues(db *pebble.DB, d *disk, o *Options, kind string) (*values, error
 	if kind == kindLog && d.encrypts() {
 		v.decrypted.limit, v.decrypted.values = o.DecryptedBytes, map[place][]byte{}
 	}
-	if v.later.on = kind == kindState; v.later.on {
-		if err := v.later.readSeal(db); err != nil {
-			return nil, err
-		}
-	}
 	names, err := d.List(d.dir)
 	if err != nil {
 		return nil, err
 	}
-	ends, err := placeEnds(db)
+	var ends map[uint64]int64
+	if v.later.on = kind == kindState; v.later.on {
+		ends, err = v.stateFileEnds(db, names)
+	} else {
+		ends, err = placeEnds(db)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -113,7 +113,7 @@ func placeEnds(db *pebble.DB) (ends map[uint64]int64, err error) {
 	for ok := it.First(); ok; {
 		file, _, isPlace := parsePlaceKey(it.Key())
 		if !isPlace || !it.SeekLT(placeKey(file+1, 0)) {
-			return nil, badPlace(it.Key())
+			return nil, cmp.Or(it.Error(), badPlace(it.Key()))
 		}
 		_, offset, _ := parsePlaceKey(it.Key())
 		length, _, err := parsePlaceValue(it)
@@ -284,6 +284,9 @@ func (v *values) due(files []*sweepFile, all bool) (out map[uint64]bool, more bo
 
 // look finds the values of a file that are in use: only the first one, unless all are to be counted.
 func (s *Store) look(f *sweepFile, all bool) (err error) {
+	if s.values.lostPlaces.Load() {
+		return errLostPlaces
+	}
 	it, err := placeIter(s.db)
 	if err != nil {
 		return err
@@ -321,6 +324,10 @@ func (s *Store) refers(key []byte, at place) (bool, error) {
 	stored, closer, err := s.db.Get(key)
 	if errors.Is(err, pebble.ErrNotFound) {
 		return false, nil
+	}
+	if s.kind == kindState && isDamage(err) { // the value stays, and other files can still be freed
+		s.damage.suspectOnce(err)
+		return true, nil
 	}
 	if err != nil {
 		return false, err

@@ -138,6 +138,8 @@ type values struct {
 	uses   int64        // of them
 	turn   uint64       // see sweep.go
 
+	lostPlaces atomic.Bool // see lostPlacesKey
+
 	replaced  atomic.Bool // Batch.Reclaim has been called since the last sweep
 	uncounted int         // files whose turn is still due for that; only sweeps use it
 

@@ -19,6 +19,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/test/bufconn"
 
+	"github.com/millrace/millrace/internal/damage"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/ticks"
@@ -211,7 +212,7 @@ func (c *testCluster) start(n *testNode) {
 	if c.peers != nil {
 		peers = c.peers(peers)
 	}
-	rt, err := New(cfg, Deps{Store: deps, Logs: n, Logger: quiet(), Restart: c.begin, Peers: peers})
+	rt, err := New(cfg, Deps{Store: deps, Logs: n, Logger: quiet(), Restart: c.begin, Peers: peers, Damage: damage.NewRegistry(quiet())})
 	if err != nil {
 		c.t.Fatal(err)
 	}

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/millrace/millrace/internal/chores"
+	"github.com/millrace/millrace/internal/damage"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/resource"
@@ -169,6 +170,8 @@ type Store interface {
 	Snapshot() *storage.Snapshot
 	Place(key []byte, size int, encode func(dst []byte)) *storage.Placed
 	Flush() error
+	DamageStore
+	AsideStores
 }
 
 // Deps is what a Runtime works with.
@@ -200,6 +203,8 @@ type Deps struct {
 	OnFailure func()
 	// OnReplicaNeeds, if not nil, is called when Runtime.ReplicaNeeds has changed. It must not block.
 	OnReplicaNeeds func()
+	// Damage receives reports of damaged state. It may be nil.
+	Damage *damage.Registry
 	// Quarantine may be nil.
 	Quarantine Quarantine
 	// Chores says when to flush and the like; nil: a timer does.

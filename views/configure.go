@@ -71,6 +71,9 @@ func (rt *Runtime) configureAll(st *internalv1.ClusterState) {
 	}
 	rt.configureTargets(st, here, first)
 	rt.connect(st, here)
+	if first {
+		rt.repair.wake.notify()
+	}
 }
 
 // connect connects what has changed with what hasn't.
@@ -164,7 +167,7 @@ func movedPrimaries(before, now *internalv1.ClusterState) []ids.PartitionID {
 }
 
 // dropViews ends the views that were dropped or restarted, and deletes their state. It also ends the views above them, and those that have
-// been paused or resumed, or whose inputs have been widened. These keep their state and are returned, and addViews compiles them again.
+// been paused, resumed or damaged, or whose inputs have been widened. These keep their state and are returned, and addViews compiles them again.
 func (rt *Runtime) dropViews(st *internalv1.ClusterState, streams map[ids.StreamID]*internalv1.StreamDef) (kept map[ids.StreamID]*view) {
 	keep := map[ids.StreamID]*internalv1.ViewDef{}
 	for _, v := range st.Views {
@@ -175,7 +178,7 @@ func (rt *Runtime) dropViews(st *internalv1.ClusterState, streams map[ids.Stream
 	for _, v := range ordered {
 		def := keep[v.ID]
 		same := def != nil && v.CompiledFrom(def)
-		if same && v.Def.Run == def.Run && !v.InputsWidened(st, def, streams) && !slices.ContainsFunc(v.Uses, func(id ids.StreamID) bool { return gone[id] }) {
+		if same && !v.reload && v.Def.Run == def.Run && !v.InputsWidened(st, def, streams) && !slices.ContainsFunc(v.Uses, func(id ids.StreamID) bool { return gone[id] }) {
 			continue
 		}
 		gone[v.ID] = true
@@ -380,7 +383,11 @@ func (rt *Runtime) configureSources(here map[ids.PartitionID]ids.Epoch) {
 func (rt *Runtime) startSources(v *view, here map[ids.PartitionID]ids.Epoch, ordered []ids.PartitionID) {
 	for _, plan := range v.Sources {
 		if up := rt.views[plan.InputView]; plan.InputView != 0 && (up == nil || up.failed.Load() != nil) {
-			rt.failView(v, fault.New(fault.Conflict, "view %q reads a view that has failed", v.Name))
+			var err error = fault.New(fault.Conflict, "view %q reads a view that has failed", v.Name)
+			if up != nil && up.metDamage() {
+				err = up.failed.Load().err
+			}
+			rt.failView(v, err)
 			break
 		}
 		for _, p := range below(ordered, plan.Span) {
@@ -451,6 +458,10 @@ func (rt *Runtime) startTargets(st *internalv1.ClusterState, v *view, ordered []
 			k := targetKey{v.ID, plan.Index, p}
 			held := rt.recovery.held[k]
 			if rt.targets[k] != nil || held != nil && !held.resume {
+				continue
+			}
+			if d := rt.damageAt(v.ID, p); d != nil {
+				rt.recovery.held[k] = &heldTarget{plan: plan, p: p, damage: d}
 				continue
 			}
 			if err := rt.ship.DiscardUnusable(shipping.KeyOf(plan, p), v.Created); err != nil {

@@ -111,6 +111,7 @@ func (rt *Runtime) publish(st *internalv1.ClusterState, inv *inventory) {
 			rt.stored[p] = true
 		}
 	}
+	rt.store.Isolate(slices.Sorted(maps.Keys(inv.irreplaceable)))
 	rt.all.Store(inv)
 	rt.ship.ExpireStatus()
 	rt.recovery.publish()

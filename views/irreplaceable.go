@@ -44,7 +44,7 @@ func (rt *Runtime) idleWriters(v *view) (out []*shipping.Writer) {
 	v.idle = map[shipping.Key]*shipping.Writer{}
 	for p := range rt.primaryEpochs(rt.state) {
 		for _, plan := range v.Targets {
-			if k := (targetKey{v.ID, plan.Index, p}); rt.targets[k] != nil || rt.recovery.held[k] != nil {
+			if k := (targetKey{v.ID, plan.Index, p}); rt.targets[k] != nil || rt.recovery.held[k] != nil || rt.damageAt(v.ID, p) != nil {
 				continue
 			}
 			k := shipping.KeyOf(plan, p)

@@ -102,6 +102,8 @@ func (v *view) describeHalt(st *internalv1.ViewStats) {
 		if catalog.PausedByStatement(p) {
 			st.State = StatePaused
 		}
+	case f != nil && v.metDamage():
+		st.State, st.LastError = StateHeld, f.text
 	case f != nil:
 		st.State, st.LastError, st.Paused = StateFailed, f.text, v.pauses.Load() && CauseOf(f.err) != 0
 	}
@@ -121,6 +123,9 @@ func (v *view) failure() error {
 	}
 	var st internalv1.ViewStats
 	v.describeHalt(&st)
+	if st.State == StateHeld {
+		return unreadable(v.View, st.LastError)
+	}
 	if st.State == StatePaused {
 		name := cmp.Or(v.pause.input, v).Name
 		return fault.SQL(fault.Conflict, "55000", "view %q is paused: %s; resume %q with ALTER MATERIALIZED VIEW name RESUME", v.Name, st.LastError, name).WithReason(ReasonViewPaused)
@@ -174,7 +179,7 @@ func (f Failure) SetsAside() bool {
 // Failures returns the views that have failed on this node, and that the catalog has not paused.
 func (rt *Runtime) Failures() (out []Failure) {
 	for _, v := range rt.all.Load().views {
-		if f := v.failed.Load(); f != nil && v.pause.def == nil {
+		if f := v.failed.Load(); f != nil && v.pause.def == nil && !v.metDamage() {
 			tick := cmp.Or(ids.Tick(v.failedTick.Load()), rt.closed.Highest())
 			tick += (progress.TickStep - tick%progress.TickStep) % progress.TickStep // a sub-tick belongs to the commit that follows it
 			out = append(out, Failure{Def: v.Def, Err: f.err, Since: f.at, Tick: tick, MemoryLimit: v.usage.MemoryLimit(), LargeKey: v.largeKey.Load()})

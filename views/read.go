@@ -55,6 +55,9 @@ func (rt *Runtime) find(id ids.StreamID, p ids.PartitionID) (*target, error) {
 // findAll returns a view, and its targets in those of the partitions that it occupies.
 func (rt *Runtime) findAll(id ids.StreamID, parts []ids.PartitionID) (*view, []*target, error) {
 	v, err := rt.all.Load().running(id)
+	if err == nil && len(v.Uses) > 0 {
+		err = rt.lostInputOf(v)
+	}
 	if err != nil {
 		return nil, nil, err
 	}

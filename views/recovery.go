@@ -65,6 +65,8 @@ type heldTarget struct {
 	recomputed bool // what was here was deleted to be computed again: another replica's is no better
 	resume     bool // it is to be loaded again; guarded by the runtime's mu
 
+	damage *damagedRange // if set, its stored state is damaged, and it waits for repairLoop instead of recoverLoop
+
 	replayAt time.Time // set if the input may still be retained: from then on, the target no longer waits for replicas that do not respond
 	takeover bool      // the input may also be gone, so the target never gives up on state that a replica is known to have
 	paused   bool      // of a takeover: the view cannot try to replay, so it waits beyond replayAt
@@ -92,10 +94,11 @@ func (l *heldTarget) end() {
 
 // say notes how it stands, and tells whether that is news.
 func (l *heldTarget) say(final bool, format string, args ...any) bool {
-	why := ReasonLogTruncated + ": " + fmt.Sprintf("the state of partition %d is missing, and %s; ", l.p, l.lost[len(l.lost)-1].reason) + fmt.Sprintf(format, args...)
+	lead := ReasonLogTruncated + ": the state of partition %d is missing or was damaged, and %s; "
 	if l.optional() {
-		why = strings.TrimPrefix(why, ReasonLogTruncated+": ")
+		lead = "the state of partition %d is missing, and %s; "
 	}
+	why := fmt.Sprintf(lead, l.p, l.lost[len(l.lost)-1].reason) + fmt.Sprintf(format, args...)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	news := why != l.why
@@ -105,6 +108,9 @@ func (l *heldTarget) say(final bool, format string, args ...any) bool {
 
 // state returns what SHOW VIEWS says.
 func (l *heldTarget) state() (state, why string) {
+	if l.damage != nil {
+		return l.damage.state(l.p)
+	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.final {
@@ -115,6 +121,9 @@ func (l *heldTarget) state() (state, why string) {
 
 // err is what a read of the view gets.
 func (l *heldTarget) err() error {
+	if l.damage != nil {
+		return l.damage.err(l.plan.View, l.p)
+	}
 	state, why := l.state()
 	if state == StateHeld {
 		return fault.New(fault.Unavailable, "view %q is suspended: %s", l.plan.View.Name, why).WithReason(ReasonLogTruncated)
@@ -203,6 +212,9 @@ func (rt *Runtime) recoverAll() bool {
 	rt.mu.Lock()
 	var list []holder
 	for _, l := range rt.recovery.held {
+		if l.damage != nil {
+			continue
+		}
 		h := holder{l: l, loses: rt.restartLoses(l.plan.View)}
 		for _, id := range rt.state.Partitions[l.p].Replicas {
 			if id != string(rt.cfg.NodeID) {
@@ -263,7 +275,7 @@ func (rt *Runtime) recoverOne(l *heldTarget, nodes []ids.NodeID, loses bool, sil
 		}
 		switch {
 		case silent[node] || err != nil:
-			silent[node] = silent[node] || fault.KindOf(err) != fault.Conflict
+			silent[node] = silent[node] || fault.KindOf(err) != fault.Conflict && fault.KindOf(err) != fault.Corrupted
 			waits = append(waits, rt.nameOf(node))
 		case m.Tick == 0:
 			lacking = append(lacking, node)
@@ -298,7 +310,7 @@ func (rt *Runtime) recoverOne(l *heldTarget, nodes []ids.NodeID, loses bool, sil
 		l.lastResort = true
 		return true
 	}
-	if l.say(true, "no other replica has the state; drop the view and create it again to recompute it from the retained records") {
+	if l.say(true, "no other replica has the state; run ALTER MATERIALIZED VIEW name REBUILD, or drop the view and create it again, to recompute it from the retained records") {
 		rt.log.Error("a view can no longer be computed", "view", l.plan.View.Name, "partition", l.p, "reason", l.why)
 	}
 	return false

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/storage"
@@ -42,6 +43,13 @@ func (n shippingNode) ReplicaDurable() { n.rt.durability.release.notify() }
 
 func (n shippingNode) Irreplaceable(view ids.StreamID) bool {
 	return n.rt.all.Load().irreplaceable[view]
+}
+
+func (n shippingNode) Damage(k shipping.Key) error {
+	if d := n.rt.damageAt(k.View, k.Partition); d != nil {
+		return fault.Wrap(fault.Corrupted, d.Cause, "the state of view %d in partition %d is damaged on this node", k.View, k.Partition)
+	}
+	return nil
 }
 
 // StoredBytes implements shipping.Target.

@@ -92,8 +92,8 @@ func (rt *Runtime) restartViews() {
 // losesByRestart tells whether the view may come out with less if it is computed again: it reads logs whose front retention removes,
 // or nothing from before it was made.
 func (rt *Runtime) losesByRestart(v *graph.View) bool {
-	return v.StartNow || slices.ContainsFunc(v.Sources, func(s *graph.Source) bool {
-		return s.InputView != 0 && s.From.View.Plan.Retention > 0 || s.Log != nil && !s.Log.TimesOnly && !s.Log.Compacted() && rt.inputs.MayTruncate(s.Log)
+	return startsLate(v) || slices.ContainsFunc(v.Sources, func(s *graph.Source) bool {
+		return s.Log != nil && !s.Log.TimesOnly && !s.Log.Compacted() && rt.inputs.MayTruncate(s.Log)
 	})
 }
 

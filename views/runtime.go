@@ -18,6 +18,7 @@ import (
 	"github.com/millrace/millrace/internal/resource"
 	"github.com/millrace/millrace/internal/ticks"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/storage"
 	"github.com/millrace/millrace/views/closedticks"
 	"github.com/millrace/millrace/views/exchange"
 	"github.com/millrace/millrace/views/graph"
@@ -74,6 +75,7 @@ type Runtime struct {
 	pacer      flushPacer
 	durability durability
 	recovery   recovery
+	repair     repair
 	restarts   restartQueue
 	indexer    wakeup    // of indexLoop
 	ranges     sync.Pool // of *record.Delta; see shuffle.Part.Rows
@@ -141,6 +143,9 @@ func New(cfg Config, d Deps) (*Runtime, error) {
 			held: map[targetKey]*heldTarget{}, recomputing: map[targetKey]bool{}, unflushed: map[ids.PartitionID]int{},
 			unproven: map[targetKey]bool{},
 		},
+		repair: repair{
+			registry: d.Damage, wake: newWakeup(), turn: make(chan struct{}, 1), reported: map[viewPartition]bool{}, discarded: map[viewPartition]bool{},
+		},
 		restarts: restartQueue{request: d.Restart},
 		indexer:  newWakeup(),
 	}
@@ -165,6 +170,7 @@ func New(cfg Config, d Deps) (*Runtime, error) {
 		DeferPatience: cfg.deferPatience, Backoff: rt.backoff(),
 	}, inputs)
 	rt.all.Store(&inventory{})
+	rt.repair.ranges.Store(new([]*damagedRange))
 	rt.recovery.publish()
 	rt.recovery.needs.Store(&internalv1.ReplicaNeeds{})
 	return rt, nil
@@ -179,6 +185,7 @@ func (rt *Runtime) Run(ctx context.Context) error {
 	rt.events.closed.notify()
 	rt.tasks.Go(rt.indexLoop)
 	rt.tasks.Go(rt.recoverLoop)
+	rt.tasks.Go(rt.repairLoop)
 	keeper.Go(func() { rt.keepHouse(ctx) })
 	keeper.Go(func() {
 		<-ctx.Done() // not only once loop has ended: it may wait for Configure, and that for a tick
@@ -231,7 +238,7 @@ func (rt *Runtime) save() error {
 		if !t.view.halted() {
 			if err := t.endPieces(); err != nil {
 				rt.log.Warn("could not store a view's latest state; it will resume from an earlier checkpoint when the node starts", "view", t.view.Name, "partition", t.p, "error", err)
-			} else if err := t.flush(); err != nil && !errors.Is(err, fault.Of(fault.Exhausted)) && first == nil {
+			} else if err := t.flush(); err != nil && !errors.Is(err, fault.Of(fault.Exhausted)) && !storage.IsStateDamage(err) && first == nil {
 				first = err
 			}
 		}
@@ -330,6 +337,9 @@ func (rt *Runtime) failView(v *view, err error) {
 	if v.markFailed(err) {
 		rt.log.Error("a view has failed on this node", "view", v.Name, "error", err)
 		rt.events.requestRepair()
+		if v.metDamage() {
+			rt.repair.wake.notify()
+		}
 		if rt.onFailure != nil {
 			rt.onFailure()
 		}

@@ -57,13 +57,18 @@ func losesReplica(st *internalv1.ClusterState, p ids.PartitionID) bool {
 // holdBeforeStart returns an optional heldTarget if a target that was just loaded should ask the other replicas for their state before it
 // runs. first is as in configureTargets. Called with mu held.
 func (rt *Runtime) holdBeforeStart(st *internalv1.ClusterState, t *target, first bool) *heldTarget {
-	if _, wasPrimary := slices.BinarySearch(rt.all.Load().primaries, t.p); !wasPrimary && rt.followed(t.p) && t.applied < t.view.Created {
+	_, wasPrimary := slices.BinarySearch(rt.all.Load().primaries, t.p)
+	discarded := rt.repair.discarded[viewPartition{t.view.ID, t.p}] && rt.followed(t.p)
+	if (discarded || !wasPrimary && rt.followed(t.p)) && t.applied < t.view.Created {
 		rt.recovery.unproven[t.key()] = true
 	}
-	if rt.takesOver(st, t) {
+	if discarded || rt.takesOver(st, t) {
 		rt.recovery.noteUnflushed(t.p)
 		if t.applied < t.view.Created && len(t.loaded.Positions) > 0 {
 			lost := lostInput{reason: "the partition has just moved"} // any complete state is usable
+			if discarded {
+				lost.reason = "its damaged copy is being replaced"
+			}
 			return &heldTarget{plan: t.plan, p: t.p, lost: []lostInput{lost}, replayAt: time.Now().Add(takeoverPatience), takeover: true, paused: t.view.pause.def != nil}
 		}
 	}

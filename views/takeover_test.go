@@ -1,6 +1,7 @@
 package views
 
 import (
+	"errors"
 	"math/rand/v2"
 	"strings"
 	"testing"
@@ -34,4 +35,27 @@ func TestTakeoverNeedsReplicas(t *testing.T) {
 			c.check(100, v, m, c.tick)
 		})
 	}
+}
+
+// TestFailedViewIsShipped gives a failed view's state to a replica that has none. A drain would otherwise wait indefinitely.
+func TestFailedViewIsShipped(t *testing.T) {
+	rng, v := rand.New(rand.NewPCG(3, 1)), perKey()
+	c, m := trimmedCluster(t, rng, v)
+	c.leads(0)
+	c.fill(rng, 2, 20)
+	c.check(100, v, m, c.tick)
+	rt := c.nodes[0].rt
+	rt.failView(rt.all.Load().views[100], errors.New("injected"))
+	c.stop(c.nodes[1])
+	eventually(t, "the primary misses the copies", func() bool {
+		lagging := rt.ReplicaNeeds().Lagging
+		return len(lagging) == 2 && lagging[0].Node == nodeName(1) && lagging[1].Node == nodeName(1) && lagging[0].Lacks == 100
+	})
+	c.forgets(c.nodes[1])
+	eventually(t, "the replica has durable copies", func() bool { return len(rt.ReplicaNeeds().Lagging) == 0 })
+	c.stop(c.nodes[0])
+	c.stop(c.nodes[2])
+	c.leads(1)
+	c.fill(rng, 2, 20)
+	c.check(100, v, m, c.tick)
 }

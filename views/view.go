@@ -23,6 +23,7 @@ type view struct {
 	rt      *Runtime
 	addedAt uint64 // the index of the cluster state with which this node learned of the view
 	wasHeld bool   // a target was held when the view was last taken down; guarded by Runtime.mu
+	reload  bool   // configureAll is to load it again; guarded by Runtime.mu
 	inputs  *source.Set
 
 	idle map[shipping.Key]*shipping.Writer // see idleWriters; guarded by Runtime.mu

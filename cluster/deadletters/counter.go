@@ -107,6 +107,9 @@ func New(self ids.NodeID, host *partition.Host, store *storage.Store, avro func(
 	if cerr := it.Close(); err == nil {
 		err = cerr
 	}
+	if storage.IsStateDamage(err) { // the other logs are counted again
+		err = nil
+	}
 	return d, err
 }
 

@@ -274,6 +274,9 @@ func view(v View) []Problem {
 	case v.Replacing != "":
 		return []Problem{{Name: ViewFailed, Object: v.Name + " (replacement)", Severity: Warning, Text: fmt.Sprintf("the new version of %s has failed, and the old one remains in use", v.Name) + why,
 			Advice: fmt.Sprintf("fix the cause and replace %[1]s again, or run ALTER MATERIALIZED VIEW %[1]s CANCEL REPLACEMENT (ALTER ALERT for an alert)", v.Replacing)}}
+	case v.State == "failed" && strings.Contains(v.Error, "millrace cluster salvage"):
+		return []Problem{{Name: ViewFailed, Object: v.Name, Severity: Critical, Text: v.Name + " cannot be read" + why,
+			Advice: `"millrace cluster salvage" lists what is lost, and gives it up with --unsafe`}}
 	case v.State == "failed":
 		return []Problem{{Name: ViewFailed, Object: v.Name, Severity: Critical, Text: fmt.Sprintf("view %s has failed", v.Name) + why,
 			Advice: "fix the cause, then drop the view and create it again"}}

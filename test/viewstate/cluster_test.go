@@ -74,7 +74,9 @@ func awaitStatus(t *testing.T, n *process.Node, what string, ok func(*millracev1
 
 // placement returns the partition's replicas once it does not move.
 func placement(t *testing.T, n *process.Node) (primary string, followers []string) {
-	p := awaitStatus(t, n, "the end of all moves", func(s *millracev1.DescribeResponse) bool { return len(s.Moves)+len(s.Notices) == 0 }).Partitions[0]
+	p := awaitStatus(t, n, "the end of all moves", func(s *millracev1.DescribeResponse) bool {
+		return s.Leader != "" && len(s.Moves) == 0 && len(s.Partitions[0].InSync) == len(s.Partitions[0].Replicas) && !strings.Contains(fmt.Sprint(s.Notices), "receiving view state")
+	}).Partitions[0]
 	return p.Primary, slices.DeleteFunc(p.Replicas, func(name string) bool { return name == p.Primary })
 }
 

@@ -389,7 +389,8 @@ func (l *receiver) passed(p *internalv1.Passed) {
 	l.x.deps.OnPassed()
 }
 
-// refused attaches a feed anew after a while: the other node may not have applied the state that made it the source.
+// refused attaches a feed anew after a while: the other node may not have applied the state that made it the source, or may reload a view
+// that has failed there.
 func (l *receiver) refused(r *internalv1.Refused) {
 	l.mu.Lock()
 	f := l.feeds[r.Feed]
@@ -400,7 +401,7 @@ func (l *receiver) refused(r *internalv1.Refused) {
 		return
 	}
 	defer l.mu.Unlock()
-	if f == nil || r.Failed {
+	if f == nil {
 		return
 	}
 	delete(l.feeds, r.Feed)

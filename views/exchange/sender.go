@@ -214,7 +214,7 @@ func (o *sender) forget(id uint64) *outFeed {
 }
 
 func (o *sender) refuse(id uint64, why source.Refusal) {
-	m := &internalv1.Refused{Feed: id, Reason: why.Reason, Failed: why.Failed}
+	m := &internalv1.Refused{Feed: id, Reason: why.Reason}
 	if why.Truncation != nil {
 		m.Gone = &internalv1.Gone{Start: uint64(why.Truncation.Start), Recomputed: why.Truncation.Recomputable}
 	}

@@ -97,6 +97,8 @@ type Node interface {
 	Progress(r storage.Reader, k Key) (*internalv1.TargetProgress, error)
 	// ReplicaDurable is called when the result of some Writer.Replicated may have advanced.
 	ReplicaDurable()
+	// Damage returns a Corrupted error if the stored state of a shard is known to be damaged.
+	Damage(k Key) error
 	// Irreplaceable reports whether a view's state may be impossible to recompute.
 	Irreplaceable(view ids.StreamID) bool
 }

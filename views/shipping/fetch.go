@@ -27,8 +27,11 @@ func (x server) Fetch(req *internalv1.FetchRequest, stream internalv1.Shipping_F
 		return fault.New(fault.Invalid, "state replication: the request is for node %s of cluster %q, but this is node %s of cluster %q", req.To, req.ClusterId, s.deps.Self, cluster)
 	case v == nil || uint64(v.Created) < req.Born:
 		return fault.New(fault.Conflict, "state replication: view %d is not known on this node yet", k.View)
-	case primary:
+	case primary && !(req.Look && req.AnyRole):
 		return fault.New(fault.Conflict, "state replication: this node is the primary of partition %d of view %d", k.Partition, k.View)
+	}
+	if err := s.deps.Node.Damage(k); err != nil {
+		return err
 	}
 	snap := s.deps.Store.Snapshot()
 	defer snap.Close()
@@ -109,6 +112,8 @@ type Recovery struct {
 	View *graph.View
 	// Usable reports whether the target can resume from a replica's state.
 	Usable func(Mark, *internalv1.TargetProgress) bool
+	// AnyRole lets Probe ask the primary too.
+	AnyRole bool
 	// Commit stores one chunk of the state. It must fail once the shard is no longer wanted.
 	Commit func(*storage.Batch) error
 }
@@ -122,7 +127,7 @@ func (s *Shipper) fetch(ctx context.Context, r *Recovery, node ids.NodeID, look 
 	k := r.Key
 	stream, err := internalv1.NewShippingClient(conn).Fetch(ctx, &internalv1.FetchRequest{
 		ClusterId: s.deps.Node.ClusterID(), To: string(node), View: uint64(k.View), Partition: uint32(k.Partition), Stage: uint32(k.Stage),
-		Born: uint64(r.View.Created), Look: look,
+		Born: uint64(r.View.Created), Look: look, AnyRole: r.AnyRole,
 	})
 	return stream, fault.FromGRPC(err)
 }

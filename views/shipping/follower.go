@@ -127,6 +127,27 @@ func (in *Follower) eachFollowed(st *internalv1.ClusterState, fn func(ids.Partit
 	}
 }
 
+// DropDamaged stops applying and serving the shards for which Node.Damage fails. It ends the stream of their primary, which would otherwise
+// continue to count an idle shard as a copy. The primary then offers the shard until it is accepted again.
+func (in *Follower) DropDamaged() {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	for _, part := range in.parts {
+		for k := range part.shards {
+			err := in.s.deps.Node.Damage(k)
+			if err == nil {
+				continue
+			}
+			delete(part.shards, k)
+			for s := range in.streams {
+				if s.from == part.primary {
+					s.end(err)
+				}
+			}
+		}
+	}
+}
+
 // Stop rejects all further data.
 func (in *Follower) Stop() {
 	in.mu.Lock()
@@ -161,7 +182,7 @@ func (in *Follower) enter(from ids.NodeID, k Key, epoch ids.Epoch) (*inPart, err
 	case in.views[k.View] == 0:
 		return nil, fault.New(fault.NotFound, "view %d does not exist on this node", k.View)
 	}
-	return part, nil
+	return part, in.s.deps.Node.Damage(k)
 }
 
 // open returns what is stored of a shard.
@@ -302,6 +323,7 @@ type inStream struct {
 	in     *Follower
 	from   ids.NodeID
 	stream internalv1.Shipping_ShipServer
+	end    context.CancelCauseFunc
 	wake   chan struct{} // buffered: something has become durable
 
 	mu     sync.Mutex // of Send, and of told
@@ -339,8 +361,10 @@ func (x server) Ship(stream internalv1.Shipping_ShipServer) error {
 	case h.ClusterId != x.s.deps.Node.ClusterID() || h.To != string(x.s.deps.Self):
 		return fault.New(fault.Conflict, "state replication: the request is for node %s of cluster %q, but this is node %s of cluster %q", h.To, h.ClusterId, x.s.deps.Self, x.s.deps.Node.ClusterID())
 	}
+	ctx, cancel := context.WithCancelCause(stream.Context())
+	defer cancel(nil)
 	s := &inStream{
-		in: in, from: ids.NodeID(h.From), stream: stream, wake: make(chan struct{}, 1),
+		in: in, from: ids.NodeID(h.From), stream: stream, end: cancel, wake: make(chan struct{}, 1),
 		told: map[uint64]ids.Tick{}, shards: map[uint64]openShard{},
 	}
 	in.mu.Lock()
@@ -351,8 +375,6 @@ func (x server) Ship(stream internalv1.Shipping_ShipServer) error {
 		delete(in.streams, s)
 		in.mu.Unlock()
 	}()
-	ctx, cancel := context.WithCancelCause(stream.Context())
-	defer cancel(nil)
 	go func() { cancel(s.receive()) }() // ends with the stream, soon after this method
 	for {
 		select {

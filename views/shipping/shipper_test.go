@@ -58,6 +58,8 @@ func (p *pair) Fail(err error)          { p.t.Error(err) }
 
 func (p *pair) Irreplaceable(ids.StreamID) bool { return false }
 
+func (p *pair) Damage(Key) error { return nil }
+
 func (p *pair) Lookup(Key) (v *graph.View, primary, ready bool) { return p.view, false, true }
 
 func (p *pair) Progress(storage.Reader, Key) (*internalv1.TargetProgress, error) { return nil, nil }

@@ -41,7 +41,6 @@ type Reader struct {
 // Refusal explains why a source no longer serves a reader.
 type Refusal struct {
 	Reason     string
-	Failed     bool        // the view has failed on the source's node, so a retry is useless
 	Truncation *Truncation // set if the reader needs input that is no longer retained
 }
 

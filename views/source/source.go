@@ -170,7 +170,7 @@ func (s *Source) Stop(reason string) {
 	}
 	s.mu.Unlock()
 	for _, r := range readers {
-		r.refused(Refusal{Reason: reason, Failed: s.set.owner.Failed()})
+		r.refused(Refusal{Reason: reason})
 	}
 }
 

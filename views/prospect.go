@@ -1,0 +1,103 @@
+package views
+
+import (
+	"slices"
+
+	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/views/graph"
+	"github.com/millrace/millrace/views/shipping"
+)
+
+// prospect says whether damaged state can be replaced. The prospect of several parts is the maximum of theirs.
+type prospect int
+
+const (
+	obtainable prospect = iota
+	unobtainable
+	undecided // a replica or a log has not answered
+)
+
+// either returns the prospect of state for which one of two ways suffices.
+func either(a, b prospect) prospect {
+	if a == obtainable || b == obtainable {
+		return obtainable
+	}
+	return max(a, b)
+}
+
+// prospectOf determines whether the logs or another replica can provide the state of a view in a partition.
+func (r *repairRound) prospectOf(u viewPartition) prospect {
+	v := r.inv.views[u.view]
+	if !r.inv.irreplaceable[v.ID] {
+		return obtainable
+	}
+	replay, restart, fetch := unobtainable, obtainable, obtainable
+	if len(v.Uses) == 0 {
+		replay = r.logProspect(v, true)
+	}
+	for id := range r.inv.withReaders(v.ID) {
+		restart = max(restart, r.restartProspect(r.inv.views[id]))
+	}
+	if either(replay, restart) == obtainable {
+		return obtainable
+	}
+	for _, plan := range v.Targets {
+		fetch = max(fetch, r.copyProspect(plan, u.p))
+	}
+	return either(fetch, either(replay, restart))
+}
+
+// startsLate reports whether a view that restarts would miss input although no log was trimmed.
+func startsLate(v *graph.View) bool {
+	return v.StartNow || slices.ContainsFunc(v.Sources, func(s *graph.Source) bool { return s.InputView != 0 && s.From.View.Plan.Retention > 0 })
+}
+
+// restartProspect determines whether a view gets the same rows if it restarts at a new tick.
+func (r *repairRound) restartProspect(v *view) prospect {
+	if startsLate(v.View) || needsInputHistory(v) {
+		return unobtainable
+	}
+	return r.logProspect(v, false)
+}
+
+// logProspect determines whether a view's logs have all records that they had when it was created. Compaction counts as a loss only for an
+// exact replay. A log that may be trimmed, and that this node does not replicate, counts as trimmed.
+func (r *repairRound) logProspect(v *view, exact bool) (out prospect) {
+	for _, s := range v.Sources {
+		if s.Log == nil || s.Log.TimesOnly || !r.rt.inputs.MayTruncate(s.Log) || s.Log.Compacted() && !exact {
+			continue
+		}
+		for p := range ids.PartitionID(s.Span) {
+			switch start, since, err := r.rt.logs.Start(p, s.Log.StoredIn()); {
+			case err != nil && slices.Contains(r.inv.primaries, p):
+				out = undecided
+			case err != nil || start > 0 && since > v.ID:
+				return unobtainable
+			}
+		}
+	}
+	return out
+}
+
+// copyProspect asks the other replicas for a shard.
+func (r *repairRound) copyProspect(plan *graph.Target, p ids.PartitionID) prospect {
+	out, request := unobtainable, &shipping.Recovery{Key: shipping.KeyOf(plan, p), View: plan.View, Usable: (&heldTarget{plan: plan, p: p}).usable, AnyRole: true}
+	for _, id := range r.inv.state.Partitions[p].Replicas {
+		node := ids.NodeID(id)
+		if node == r.rt.cfg.NodeID {
+			continue
+		}
+		if r.silent[node] {
+			out = undecided
+			continue
+		}
+		switch m, err := r.rt.ship.Probe(request, node); {
+		case m.Tick > 0:
+			return obtainable
+		case err != nil && fault.KindOf(err) != fault.Corrupted:
+			out, r.silent[node] = undecided, fault.KindOf(err) != fault.Conflict
+		}
+	}
+	return out
+}

@@ -1,0 +1,334 @@
+package views
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/millrace/millrace/internal/damage"
+	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/retry"
+	"github.com/millrace/millrace/storage"
+	"github.com/millrace/millrace/views/shipping"
+)
+
+// DamageStore is the part of the state store that handles damage.
+type DamageStore interface {
+	Suspicious() <-chan struct{}
+	Examine(ctx context.Context, recheck bool) ([]storage.DamagedRange, error)
+	Discard(context.Context, storage.DamagedRange) (bool, error)
+	Scrub(context.Context, damage.Pace) error
+	Isolate(views []ids.StreamID)
+}
+
+// AsideStores gives access to the state stores that the node could not use when it started.
+type AsideStores interface {
+	SetAside() ([]storage.AsideStore, error)
+	RemoveAside(storage.AsideStore) error
+}
+
+// repair is the state of the repair of damaged view state. Its maps have at most one entry for each view and partition.
+type repair struct {
+	registry *damage.Registry
+	wake     wakeup // of repairLoop
+	ranges   atomic.Pointer[[]*damagedRange]
+
+	turn     chan struct{}          // holds a value during a round; before Runtime.mu
+	reported map[viewPartition]bool // open in the registry; guarded by turn
+	aside    []storage.AsideStore   // the same
+
+	discarded map[viewPartition]bool // not restored yet; guarded by Runtime.mu
+}
+
+func (u viewPartition) location() damage.Location {
+	return damage.Location{Kind: damage.ViewState, Object: u.view, Partition: u.p}
+}
+
+// scrubPatience bounds how long a scrub waits for the replacement of state that it has discarded. The repair continues afterwards.
+const scrubPatience = 15 * time.Second
+
+// Scrub verifies the state store on the disk, including the copies that this node has as a follower, and repairs what it can. It reports
+// damage to Deps.Damage, and returns an error only if it could not finish.
+func (rt *Runtime) Scrub(ctx context.Context, pace damage.Pace) error {
+	if err := rt.store.Scrub(ctx, pace); err != nil {
+		return err
+	}
+	defer rt.repair.wake.notify()
+	backoff, deadline := rt.backoff(), time.Now().Add(scrubPatience)
+	for r := (&repairRound{rt: rt, recheck: true}); ; r = (&repairRound{rt: rt}) {
+		if err := r.run(ctx); err != nil || !r.restoring || time.Now().After(deadline) {
+			return err
+		}
+		if err := backoff.Wait(ctx); err != nil {
+			return err
+		}
+	}
+}
+
+// Salvage gives up the damaged view state of this node that neither another replica nor the logs can provide, and lists it. State that an
+// unreachable replica may have is kept. A view that has lost state fails until it is rebuilt, and never returns a part of its rows.
+func (rt *Runtime) Salvage(ctx context.Context, dryRun bool) ([]damage.Loss, error) {
+	defer rt.repair.wake.notify()
+	r := &repairRound{rt: rt, recheck: true, giveUp: !dryRun}
+	err := r.run(ctx)
+	return r.losses, err
+}
+
+// repairLoop runs rounds for as long as the state store has damage.
+func (rt *Runtime) repairLoop() {
+	backoff := rt.backoff()
+	for {
+		var again <-chan time.Time
+		if rt.all.Load().views != nil { // else Configure wakes the loop
+			r := &repairRound{rt: rt}
+			err := r.run(rt.ctx)
+			if err != nil && rt.ctx.Err() == nil {
+				rt.log.Warn("could not repair damaged view state; retrying", "error", err)
+			}
+			if err != nil || r.unfinished {
+				again = time.After(0)
+			}
+			// The pause also follows a finished round, because a read may keep failing on a file that passes verification.
+			if backoff.Wait(rt.ctx) != nil {
+				return
+			}
+		}
+		idleSince := time.Now()
+		select {
+		case <-rt.ctx.Done():
+			return
+		case <-again:
+		case <-rt.repair.wake:
+		case <-rt.store.Suspicious():
+		}
+		if time.Since(idleSince) > rt.cfg.RetryMax {
+			backoff.Reset()
+		}
+	}
+}
+
+// repairRound is one pass over all damage.
+type repairRound struct {
+	rt      *Runtime
+	recheck bool // see storage.Store.Examine
+	giveUp  bool // irreparable state is discarded too
+
+	inv        *inventory
+	silent     map[ids.NodeID]bool    // asked once in a round
+	open       map[viewPartition]bool // found damaged in this round
+	losses     []damage.Loss          // the irreparable state
+	unfinished bool                   // another round must follow
+	restoring  bool                   // discarded state is being replaced
+}
+
+func (r *repairRound) run(ctx context.Context) error {
+	rt := r.rt
+	select {
+	case rt.repair.turn <- struct{}{}:
+		defer func() { <-rt.repair.turn }()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	r.silent = map[ids.NodeID]bool{}
+	var errs []error
+	for changed := true; changed; r.recheck = false {
+		found, err := rt.store.Examine(ctx, r.recheck)
+		ranges := rt.isolateDamage(found)
+		if r.inv = rt.all.Load(); r.inv.views == nil {
+			return fault.New(fault.Unavailable, "this node is starting or stopping; retry").WithRetryAfter(retry.Soon)
+		}
+		changed, errs, r.open, r.unfinished = false, []error{err}, map[viewPartition]bool{}, len(ranges) > 0
+		for _, d := range ranges {
+			again, err := r.repairRange(ctx, d)
+			changed, errs = changed || again && err == nil, append(errs, err)
+		}
+	}
+	errs = append(errs, r.resolveAside())
+	r.followRepairs()
+	return cmp.Or(errs...)
+}
+
+// units returns the partitions of views that this node replicates and that match, in order.
+func (r *repairRound) units(match func(ids.StreamID, ids.PartitionID) bool) (out []viewPartition) {
+	for _, id := range slices.Sorted(maps.Keys(r.inv.views)) {
+		for p := range ids.PartitionID(r.inv.views[id].Partitions) {
+			if r.replicates(p) && match(id, p) {
+				out = append(out, viewPartition{id, p})
+			}
+		}
+	}
+	return out
+}
+
+func (r *repairRound) replicates(p ids.PartitionID) bool {
+	return int(p) < len(r.inv.state.Partitions) && slices.Contains(r.inv.state.Partitions[p].Replicas, string(r.rt.cfg.NodeID))
+}
+
+// repairRange discards a range if all its state can be replaced. Targets and followers then recover as they do from any missing state. It
+// reports whether the store must be examined again.
+func (r *repairRound) repairRange(ctx context.Context, d *damagedRange) (again bool, err error) {
+	rt, units := r.rt, r.units(d.Covers)
+	outlook, lost := r.assess(units, d.Cause)
+	if d.irreparable.Store(outlook == unobtainable); outlook == undecided {
+		return false, nil
+	}
+	if outlook == obtainable || r.giveUp {
+		if done, err := rt.store.Discard(ctx, d.DamagedRange); !done {
+			return true, err
+		}
+		again = true
+		rt.mu.Lock()
+		for _, u := range units {
+			rt.repair.discarded[u] = true
+		}
+		rt.mu.Unlock()
+	}
+	if len(units) == 0 { // the store's own keys, or state that is no longer used
+		rt.repair.registry.Found(d.File, d.Cause)
+		rt.repair.registry.Update(d.File, damage.Repaired)
+	}
+	r.noteLost(lost)
+	return again, nil
+}
+
+// assess reports damaged units to the registry. It returns the prospect of replacing all of them, and those that cannot be replaced.
+func (r *repairRound) assess(units []viewPartition, cause error) (outlook prospect, lost []viewPartition) {
+	repair := &r.rt.repair
+	for _, u := range units {
+		repair.registry.Found(u.location(), cause)
+		repair.reported[u], r.open[u] = true, true
+		own, state := r.prospectOf(u), damage.Repairing
+		if outlook = max(outlook, own); own == unobtainable {
+			lost, state = append(lost, u), damage.Irreparable
+		}
+		repair.registry.Update(u.location(), state)
+	}
+	return outlook, lost
+}
+
+// noteLost lists what it costs to give up some units, and closes their reports if the round has done so.
+func (r *repairRound) noteLost(units []viewPartition) {
+	for _, u := range units {
+		input := r.inv.views[u.view]
+		r.addLoss(u.location(), r.lossDetail(u.view))
+		for _, id := range slices.Sorted(maps.Keys(r.inv.withReaders(u.view))) {
+			switch at := (viewPartition{id, u.p}).location(); {
+			case r.restartProspect(input) != obtainable:
+				r.addLoss(at, fmt.Sprintf("it reads %q, and shares its loss", input.Name))
+			case r.restartProspect(r.inv.views[id]) != obtainable:
+				r.addLoss(at, fmt.Sprintf("it reads %q and must start again, so %s", input.Name, r.lossDetail(id)))
+			}
+		}
+		if r.giveUp {
+			r.rt.repair.registry.Update(u.location(), damage.Removed)
+			delete(r.rt.repair.reported, u)
+		}
+	}
+}
+
+func (r *repairRound) lossDetail(id ids.StreamID) string {
+	switch v := r.inv.views[id]; {
+	case r.restartProspect(v) == obtainable:
+		return "its rows are recomputed without loss, but the views over it must start again"
+	case r.logProspect(v, false) == obtainable && !startsLate(v.View):
+		return "it is recomputed from the current rows of its inputs, without their earlier versions"
+	case v.Def.Alert != nil:
+		return "it fails if some of its input is no longer retained; in that case, drop the alert and create it again"
+	}
+	return "it fails if some of its input is no longer retained; ALTER MATERIALIZED VIEW name REBUILD then computes it from the records that remain"
+}
+
+func (r *repairRound) addLoss(at damage.Location, detail string) {
+	if !slices.ContainsFunc(r.losses, func(l damage.Loss) bool { return l.Location == at }) {
+		r.losses = append(r.losses, damage.Loss{Location: at, Detail: detail})
+	}
+}
+
+// resolveAside deletes the stores that were set aside, once this node again has all irreplaceable state.
+func (r *repairRound) resolveAside() error {
+	rt, registry := r.rt, r.rt.repair.registry
+	aside, err := rt.store.SetAside()
+	if err != nil {
+		return err
+	}
+	locate := func(a storage.AsideStore) damage.Location { return damage.Location{Kind: damage.File, File: a.Name} }
+	for _, a := range rt.repair.aside {
+		if !slices.Contains(aside, a) { // an operator may have moved it
+			registry.Update(locate(a), damage.Removed)
+		}
+	}
+	if rt.repair.aside = aside; len(aside) == 0 {
+		return nil
+	}
+	r.unfinished = true
+	cause := errors.New("the state store was damaged or did not match the logs, and was set aside when the node started")
+	missing := r.units(func(id ids.StreamID, p ids.PartitionID) bool {
+		return r.inv.irreplaceable[id] && !r.restored(viewPartition{id, p})
+	})
+	outlook, lost := r.assess(missing, cause)
+	for _, a := range aside {
+		registry.Found(locate(a), cause)
+		state, outcome := damage.Repairing, damage.Repaired
+		// A store that belongs to other logs may have views that this catalog does not know, and no other replica has them.
+		if outlook == unobtainable || a.Mismatched && r.inv.alone {
+			state, outcome = damage.Irreparable, damage.Removed
+			r.addLoss(locate(a), "this directory with unusable view state is deleted")
+		}
+		if state == damage.Repairing && len(missing) == 0 || state == damage.Irreparable && r.giveUp {
+			if err := rt.store.RemoveAside(a); err != nil {
+				return err
+			}
+			state = outcome
+		}
+		registry.Update(locate(a), state)
+	}
+	if outlook == unobtainable {
+		r.noteLost(lost)
+	}
+	return nil
+}
+
+// restored reports whether this node has complete state for a unit.
+func (r *repairRound) restored(u viewPartition) bool {
+	v := r.inv.views[u.view]
+	for _, plan := range v.Targets {
+		m, err := shipping.ReadMark(r.rt.store, shipping.KeyOf(plan, u.p))
+		if err != nil || m.Copying || !m.Live() || m.Created != v.Created {
+			return false
+		}
+	}
+	return !slices.ContainsFunc(r.rt.recovery.heldOf(u.view), func(l *heldTarget) bool { return l.p == u.p })
+}
+
+// followRepairs updates the reports of the units whose damaged state is gone.
+func (r *repairRound) followRepairs() {
+	rt := r.rt
+	for u := range rt.repair.reported {
+		state := damage.Repairing
+		switch {
+		case r.open[u]:
+			continue
+		case r.inv.views[u.view] == nil || !r.replicates(u.p):
+			state = damage.Removed
+		case r.restored(u):
+			state = damage.Repaired
+		case r.prospectOf(u) == unobtainable: // the other copy has turned out to be damaged too
+			state = damage.Irreparable
+			r.noteLost([]viewPartition{u})
+		}
+		r.restoring = r.restoring || state == damage.Repairing
+		if rt.repair.registry.Update(u.location(), state); !state.Open() {
+			delete(rt.repair.reported, u)
+		}
+	}
+	r.unfinished = r.unfinished || len(rt.repair.reported) > 0
+	rt.mu.Lock()
+	defer rt.mu.Unlock()
+	maps.DeleteFunc(rt.repair.discarded, func(u viewPartition, _ bool) bool { return !rt.repair.reported[u] })
+}

@@ -1,0 +1,89 @@
+package views
+
+import (
+	"context"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/millrace/millrace/internal/damage"
+	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/proto/internalv1"
+)
+
+// removeValueFiles removes those of a stopped node.
+func (c *testCluster) removeValueFiles(n *testNode) {
+	names, err := n.fs.List("state")
+	for _, name := range names {
+		if err == nil && strings.HasSuffix(name, ".values") {
+			err = n.fs.Remove("state/" + name)
+		}
+	}
+	if err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+// scrubUntil scrubs a node, and waits until it has reported damaged view state and all of that is in one state.
+func scrubUntil(t *testing.T, n *testNode, want damage.State) {
+	t.Helper()
+	if err := n.rt.Scrub(t.Context(), func(context.Context, int) error { return nil }); err != nil {
+		t.Fatal(err)
+	}
+	eventually(t, "the damage is "+string(want), func() bool {
+		items, _ := n.rt.repair.registry.Items()
+		items = slices.DeleteFunc(items, func(it damage.Item) bool { return it.Kind != damage.ViewState })
+		return len(items) > 0 && !slices.ContainsFunc(items, func(it damage.Item) bool { return it.State != want })
+	})
+}
+
+// TestDamageIsRepairedFromReplicas damages each node in turn, so the last one is repaired from repaired copies.
+func TestDamageIsRepairedFromReplicas(t *testing.T) {
+	for _, v := range []testView{perKey(), filtered(), windows(true), histogram(), deep()} {
+		t.Run(v.name, func(t *testing.T) {
+			t.Parallel()
+			rng := rand.New(rand.NewPCG(3, 1))
+			c, m := trimmedCluster(t, rng, v)
+			for _, n := range c.nodes {
+				c.stop(n)
+				c.removeValueFiles(n)
+				c.start(n)
+				c.fill(rng, 2, 20)
+				scrubUntil(t, n, damage.Repaired)
+				c.fill(rng, 2, 20)
+				c.check(100, v, m, c.tick)
+			}
+		})
+	}
+}
+
+func TestSalvageGivesUpOnlyTheLastCopy(t *testing.T) {
+	c, _ := trimmedCluster(t, rand.New(rand.NewPCG(4, 1)), perKey())
+	for _, n := range c.nodes {
+		c.stop(n)
+	}
+	first := c.nodes[0]
+	c.removeValueFiles(first)
+	c.start(first)
+	scrubUntil(t, first, damage.Repairing)
+	if losses, err := first.rt.Salvage(t.Context(), false); len(losses) > 0 || err != nil {
+		t.Fatalf("salvage gives up %v, which an unreachable replica may have: %v", losses, err)
+	}
+	c.change(func(st *internalv1.ClusterState) {
+		for _, p := range st.Partitions {
+			p.Epoch, p.Primary, p.Replicas = p.Epoch+1, string(first.id), []string{string(first.id)}
+		}
+	})
+	scrubUntil(t, first, damage.Irreparable)
+	for _, dryRun := range []bool{true, false} {
+		if _, err := first.rt.find(100, 0); fault.KindOf(err) != fault.Corrupted || !strings.Contains(err.Error(), ".values") {
+			t.Fatalf("a read returns %v", err)
+		}
+		if losses, err := first.rt.Salvage(t.Context(), dryRun); len(losses) != 2 || err != nil {
+			t.Fatalf("salvage lists %v, want both partitions: %v", losses, err)
+		}
+	}
+	scrubUntil(t, first, damage.Removed)
+	eventually(t, "the view has failed", func() bool { return strings.Contains(first.rt.Stats()[0].LastError, "REBUILD") })
+}
