@@ -281,6 +281,9 @@ func (s *scan) moved(x replica.Extent) bool {
 // unexpected returns the error for the batch at s.Next, which is damaged, or missing if cause is nil. It returns nil if the read does not need the
 // batch, or the log begins after its start offset.
 func (s *scan) unexpected(x replica.Extent, cause error) error {
+	if cause != nil && s.maxTick == 0 { // saves a scan of the index
+		return logformat.DamageAt(s.Stream, s.Next, cause)
+	}
 	head, err := s.IndexedHeader(s.h.store)
 	switch {
 	case head.LSN != 0 && s.maxTick != 0 && head.Tick > s.maxTick:

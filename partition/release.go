@@ -104,5 +104,5 @@ func (h *Host) repairReplica(ctx context.Context, hd *hosted) (damage.State, err
 	if cfg.Primary != "" && len(h.otherReplicas(hd)) == 0 {
 		return damage.Irreparable, fault.New(fault.Corrupted, adviseOffline)
 	}
-	return damage.Repairing, fault.New(fault.Unavailable, "the replica has yet to be copied from another node")
+	return damage.Repairing, fault.New(fault.Unavailable, "the replica has yet to be copied from another node; see millrace cluster status")
 }

@@ -15,7 +15,6 @@ import (
 	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/partition/sealing"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/storage"
 )
@@ -130,7 +129,7 @@ func (s *pass) fillers(id ids.StreamID, before, sample logformat.Header, to ids.
 			if payload := formats.GeneratedPayload(head.Count); generated {
 				head.Uncompressed, head.PayloadLen, head.PayloadCRC = uint32(len(payload)), uint32(len(payload)), formats.Checksum(payload)
 			} else {
-				head.Uncompressed, head.Compression = logformat.MinBlankBytes*min(head.Count, maxBlanks), millracev1.Compression_COMPRESSION_ZSTD
+				head.Uncompressed = logformat.MinBlankBytes * min(head.Count, maxBlanks) // readers of internal streams expect no compression
 			}
 			out, from = append(out, head), head.End()
 			s.stream(id).filled = max(s.stream(id).filled, from)

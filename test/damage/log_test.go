@@ -288,3 +288,40 @@ func TestDrainKeepsTheOnlyGoodBatch(t *testing.T) {
 	nodes[0].Restart()
 	awaitLogResult(t, nodes[0], scanLog, wholeLog)
 }
+
+// TestBadColumnFileOnSingleNode damages the directory of the second of three files, which has the only copy of its records.
+func TestBadColumnFileOnSingleNode(t *testing.T) {
+	n := process.Start(t, "--partitions", "1")
+	n.SQL("CREATE STREAM s (n BIGINT, body TEXT)")
+	const records = 40000
+	for from := 0; from < records; from += 2000 {
+		n.SQL("INSERT INTO s SELECT i, md5(i::text) FROM generate_series(%d, %d) AS g (i)", from, from+1999)
+	}
+	process.Eventually(t, func() error {
+		if plan := fmt.Sprint(n.SQL("EXPLAIN ANALYZE " + scanLog)); !strings.Contains(plan, "3 read") {
+			return fmt.Errorf("the stream is not sealed: %s", plan)
+		}
+		return nil
+	})
+	n.Stop()
+	names, _ := filepath.Glob(filepath.Join(n.Dir, "log", "*.values"))
+	for _, name := range names {
+		data, _ := os.ReadFile(name)
+		if parts := bytes.SplitAfter(data, []byte("\x07_offset")); len(parts) > 2 {
+			parts[1][len(parts[1])-1] ^= 1
+			if err := os.WriteFile(name, data, 0o600); err != nil {
+				t.Fatal(err)
+			}
+			break
+		}
+	}
+	n.Restart()
+	expectLogError(t, n, scanLog, "are damaged on node n1")
+	var first, last int
+	if _, err := fmt.Sscanf(salvageLogs(t, n), "[{s %d %d}]", &first, &last); err != nil || last-first > records/2 {
+		t.Fatalf("salvage gives up the offsets from %d to %d: %v", first, last, err)
+	}
+	lost := last - first + 1
+	awaitLogResult(t, n, scanLog, fmt.Sprintf("[[%d %d]]", records-lost, records*(records-1)/2-lost*(first+last)/2))
+	awaitLogProblem(t, n, false)
+}
