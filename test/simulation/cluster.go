@@ -8,13 +8,16 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/internal/encryption"
+	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/node"
 	"github.com/millrace/millrace/test/simulation/machine"
 )
@@ -37,6 +40,11 @@ type member struct {
 	ip     string
 	faulty atomic.Bool // a fault has claimed it, and no other may until that has healed
 
+	damaged atomic.Bool   // a file was damaged since the last scrub
+	leaving atomic.Bool   // its node may stop, because it is being removed
+	joins   []string      // the gossip addresses that its node joins
+	earlier *machine.Disk // the last copy of its disk, or nil
+
 	mu      sync.Mutex
 	dir     string // its data directory, on the real file system and on disk
 	disk    *machine.Disk
@@ -50,6 +58,27 @@ type process struct {
 	killed  atomic.Bool
 	ready   chan struct{}
 	ended   chan struct{}
+}
+
+func newMember(number int) *member {
+	return &member{number: number, ip: fmt.Sprintf("192.0.2.%d", number+1)}
+}
+
+func (m *member) name() string { return fmt.Sprint("n", m.number) }
+
+// claim waits until the machine has no fault, and keeps further ones away.
+func (m *member) claim() {
+	for m.faulty.Swap(true) {
+		time.Sleep(100 * time.Millisecond)
+	}
+}
+
+// machines returns the first members and the added ones.
+func (w *world) machines() []*member { return slices.Concat(w.members, w.added) }
+
+func (w *world) machine(number int) *member {
+	all := w.machines()
+	return all[number%len(all)]
 }
 
 func (m *member) address(port int) string { return fmt.Sprintf("%s:%d", m.ip, port) }
@@ -73,13 +102,16 @@ func (w *world) install(m *member, fill func(dir string) error) {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.dir, m.disk = dir, disk
+	m.dir, m.disk, m.earlier = dir, disk, nil
 }
 
 // bootstrap starts a new cluster.
 func (w *world) bootstrap() {
 	for i := range w.settings.number("nodes") {
-		w.members = append(w.members, &member{number: i, ip: fmt.Sprintf("192.0.2.%d", i+1)})
+		w.members = append(w.members, newMember(i))
+		if i > 0 {
+			w.members[i].joins = []string{w.members[0].address(gossipPort)}
+		}
 	}
 	for _, m := range w.members {
 		w.install(m, func(string) error { return nil })
@@ -96,6 +128,7 @@ func (w *world) bootstrap() {
 		return ""
 	})
 	time.Sleep(settleTime) // for the replicas of the first node's partitions
+	w.copyDisks()
 }
 
 func (w *world) awaitReady(p *process) {
@@ -115,7 +148,7 @@ func (w *world) start(m *member) *process {
 	m.process = p
 
 	cfg := node.DefaultConfig()
-	cfg.Name, cfg.DataDir, cfg.Insecure, cfg.Memory = fmt.Sprintf("n%d", m.number), m.dir, true, node.LeastMemory
+	cfg.Name, cfg.DataDir, cfg.Insecure, cfg.Memory = m.name(), m.dir, true, node.LeastMemory
 	cfg.Listen, cfg.Gossip, cfg.HTTP = m.address(grpcPort), m.address(gossipPort), m.address(httpPort)
 	cfg.PG, cfg.Kafka = m.address(pgPort), m.address(kafkaPort)
 	cfg.Partitions = max(w.settings.number("partitions"), 1)
@@ -127,9 +160,7 @@ func (w *world) start(m *member) *process {
 	if rows := w.settings.number("seal"); rows > 0 {
 		cfg.ColumnFileRows, cfg.JoinFilterRows, cfg.SpreadRows = rows, 0, 2
 	}
-	if m.number > 0 {
-		cfg.Join = []string{w.members[0].address(gossipPort)}
-	}
+	cfg.Join = m.joins
 	if m.number == 1 { // the product tolerates one wrong clock
 		cfg.Env.WallOffset = w.settings.duration("skew")
 	}
@@ -142,7 +173,8 @@ func (w *world) start(m *member) *process {
 	go func() {
 		defer close(p.ended)
 		err := node.Run(ctx, cfg, log, func(node.Addresses) error { close(p.ready); return nil })
-		if !p.killed.Load() && (err != nil || ctx.Err() == nil) {
+		removed := m.leaving.Load() && fault.ReasonOf(err) == catalog.ReasonMemberRemoved
+		if !p.killed.Load() && !removed && (err != nil || ctx.Err() == nil) {
 			w.fail("node", "%s stopped: %v", cfg.Name, err)
 		}
 	}()
@@ -193,6 +225,9 @@ func (l nodeLog) Write(line []byte) (int, error) {
 		l.w.logf("    %s %s", l.name, text)
 		if strings.HasPrefix(text, "level=ERROR") && strings.Contains(text, "panic") {
 			l.w.fail("node", "%s recovered from a panic", l.name)
+		}
+		if strings.Contains(text, "this node has diverged") {
+			l.w.fail("node", "%s has diverged", l.name)
 		}
 	}
 	return len(line), nil

@@ -9,8 +9,8 @@ import (
 )
 
 // faultArguments are the arguments with which a step asks for a fault while it runs: the kind of fault, its delay from the start of the
-// step's request, the number of the node, and the time until it heals.
-var faultArguments = []string{"fault", "after", "victim", "for"}
+// step's request, the number of the node, the time until it heals, and the damage to a file meanwhile.
+var faultArguments = []string{"fault", "after", "victim", "for", "damage", "file"}
 
 var (
 	machineFaults   = []string{"kill", "kill", "power", "power", "stop", "isolate", "cut", "reset"}
@@ -26,7 +26,11 @@ func drawFault(g *generator) string {
 }
 
 func drawMachineFault(g *generator) string {
-	return fmt.Sprintf("fault=%s victim=%d for=%v", oneOf(g, machineFaults...), g.IntN(g.nodes), g.between(100*time.Millisecond, 40*time.Second))
+	how := oneOf(g, machineFaults...)
+	if (how == "kill" || how == "stop") && g.chance(50) { // after a power loss, damage to the last writes looks like a torn write
+		how += drawDamage(g)
+	}
+	return fmt.Sprintf("fault=%s victim=%d for=%v", how, g.IntN(g.nodes+1), g.between(100*time.Millisecond, 40*time.Second))
 }
 
 // disturb schedules the current step's fault, unless an earlier request of the step has had it. c is the session that is about to run a
@@ -65,6 +69,13 @@ func (w *world) disturb(c *session) (finish func()) {
 	}
 }
 
+// undisturbed runs a preparation, and keeps the step's fault for a later request.
+func (w *world) undisturbed(prepare func()) {
+	w.disturbed = true
+	prepare()
+	w.disturbed = false
+}
+
 // interrupt cancels the statement that c is running. It may have ended already, so errors are expected and ignored.
 func (w *world) interrupt(c *session, how string) {
 	w.logf("  fault: %s", how)
@@ -100,18 +111,18 @@ func (w *world) interrupt(c *session, how string) {
 
 // strike starts a fault of a machine, which heals in the background. Faults of different machines may overlap.
 func (w *world) strike(s Step) {
-	m := w.members[s.number("victim")%len(w.members)]
+	m := w.machine(s.number("victim"))
 	if m.faulty.Swap(true) {
 		return
 	}
 	how := s.text("fault")
 	w.logf("  fault: %s n%d for %v", how, m.number, s.duration("for"))
-	heal := func() { w.start(m) }
+	heal := func() { w.damage(m, s); w.start(m) }
 	switch how {
 	case "kill", "power":
 		w.kill(m, how == "power")
 	case "isolate", "cut":
-		others := w.members
+		others := w.machines()
 		if how == "cut" {
 			others = []*member{w.members[(m.number+1)%len(w.members)]}
 		}
@@ -143,12 +154,12 @@ func (w *world) strike(s Step) {
 
 // heal waits until all faults have healed and all nodes are ready.
 func (w *world) heal() {
-	for _, m := range w.members {
+	for _, m := range w.machines() {
 		for m.faulty.Load() {
 			time.Sleep(100 * time.Millisecond)
 		}
 	}
-	for _, m := range w.members {
+	for _, m := range w.machines() {
 		m.mu.Lock()
 		p := m.process
 		m.mu.Unlock()

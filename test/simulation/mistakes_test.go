@@ -104,6 +104,21 @@ var plantedMistakes = []plantedMistake{
 		from: "Logs.TimeReached()", to: "Logs.TimeReached() + map[bool]int64{true: 2e6}[MISTAKE]",
 		workload: "queue", caught: []string{"queue"},
 	},
+	{
+		name: "a primary on an old disk truncates the logs of its followers", file: "partition/replica/olddisk.go",
+		from: "if from == 0 ||", to: "if from == 0 || MISTAKE ||",
+		workload: "old-disk", caught: []string{"rows"},
+	},
+	{
+		name: "a new node receives batches without their records", file: "partition/replica/messages.go",
+		from: "m.Entries = entries", to: "m.Entries = entries\nfor _, e := range entries {\ne.Gone = e.Gone || MISTAKE\n}",
+		workload: "drains", caught: []string{"rows", "error", "availability"},
+	},
+	{
+		name: "a damaged page is not rebuilt from its parity", file: "storage/parity.go",
+		from: "\tinvert(page)\n", to: "\tif !MISTAKE {\ninvert(page)\n}\n",
+		workload: "damage", caught: []string{"node", "repair"},
+	},
 }
 
 // maxTries bounds the workloads that may run until one catches a mistake, and maxSeeds the seeds among which they are chosen.

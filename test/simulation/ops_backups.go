@@ -91,9 +91,10 @@ func restoreBackup(w *world, s Step) {
 
 func (w *world) restore(b *snapshot) {
 	w.heal()
-	for _, m := range w.members {
+	for _, m := range w.machines() {
 		w.kill(m, false)
 	}
+	w.added = nil
 	w.model, w.kafka.idempotent = b.model.clone(), nil
 	w.minTick.Store(0) // the restored cluster refuses the ticks that it has lost
 	w.lost = append(w.lost, [2]int64{b.lastID, w.lastID.Load()})

@@ -34,14 +34,22 @@ var clusterOperations = []operation{
 
 type administration = client.Cluster
 
+func (w *world) grpcDialer() grpc.DialOption {
+	return grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) { return w.clients.Dial(ctx, addr, 0) })
+}
+
 // administer repeats an idempotent request of the command-line client until it succeeds.
 func (w *world) administer(what string, request func(context.Context, administration) error) {
 	defer w.disturb(nil)()
-	dial := grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) { return w.clients.Dial(ctx, addr, 0) })
-	w.eventually("availability", func() string {
+	w.operate("availability", what, request)
+}
+
+// operate is administer without the step's fault. The named check fails if the request never succeeds.
+func (w *world) operate(check, what string, request func(context.Context, administration) error) {
+	w.eventually(check, func() string {
 		ctx, cancel := context.WithTimeout(context.Background(), patience/2)
 		defer cancel()
-		c, err := client.Dial(ctx, w.addresses(grpcPort), client.WithDialOptions(dial))
+		c, err := client.Dial(ctx, w.addresses(grpcPort), client.WithDialOptions(w.grpcDialer()))
 		if err == nil {
 			defer c.Close()
 			c.See(uint64(w.minTick.Load()))
@@ -72,11 +80,12 @@ func grow(w *world, s Step) {
 // blackout crashes all nodes at the same instant.
 func blackout(w *world, s Step) {
 	w.heal()
-	for _, m := range w.members {
+	for _, m := range w.machines() {
 		w.kill(m, s.flag("power"))
 	}
 	time.Sleep(s.duration("for"))
-	for _, m := range w.members {
+	for _, m := range w.machines() {
+		w.damage(m, s)
 		w.start(m)
 	}
 }

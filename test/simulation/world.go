@@ -24,7 +24,8 @@ type world struct {
 
 	network  *machine.Network
 	clients  *machine.Process
-	members  []*member
+	members  []*member // the first machines, to which clients connect
+	added    []*member // the machines that have joined since
 	external *external
 
 	lastID  atomic.Int64 // ids are never reused, not even after a restore
@@ -71,6 +72,7 @@ func Run(workload Workload, dir string, trace io.Writer) Outcome {
 		w.settle()
 		w.checkAll()
 		w.checkHealth()
+		w.awaitRedundancy()
 		w.end("", "")
 	}()
 	return <-ended

@@ -116,6 +116,28 @@ func (n *inode) clone(loss *rand.Rand, done map[*inode]*inode) *inode {
 	return c
 }
 
+// Contents returns a copy of a file's data, or nil if there is no such file.
+func (d *Disk) Contents(name string) []byte {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	n, err := d.find("read", name)
+	if err != nil {
+		return nil
+	}
+	return slices.Clone(n.data)
+}
+
+// Overwrite replaces a file's data in place and durably, as a faulty medium does.
+func (d *Disk) Overwrite(name string, data []byte) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	n, err := d.find("write", name)
+	if err == nil {
+		n.data, n.unsynced = data, nil
+	}
+	return err
+}
+
 func elements(name string) []string {
 	return strings.FieldsFunc(path.Clean("/"+name), func(r rune) bool { return r == '/' })
 }
