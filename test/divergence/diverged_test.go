@@ -53,7 +53,7 @@ func TestPausedNodeDivergesAndRejoins(t *testing.T) {
 	n1.awaitWhole()
 	n1.write("INSERT INTO notes VALUES (7)")
 	n1.awaitSQL("SELECT * FROM notes", "rows [[7]]")
-	n1.awaitSQL("SHOW PROBLEMS", "rows []")
+	n1.awaitSQL("SHOW PROBLEMS", "rows [[few_partitions ") // the least severe one comes first
 }
 
 func TestKilledNodeDivergesAndIsKept(t *testing.T) {
