@@ -158,6 +158,10 @@ func (n *Node) configure(st *internalv1.ClusterState) {
 		n.fail(fault.Wrap(fault.Corrupted, err, "catalog at Raft index %d", st.Index))
 		return
 	}
+	if err := n.erasures.CheckDirectory(st); err != nil {
+		n.fail(err)
+		return
+	}
 	if catalog.Upgraded(st) {
 		// A full disk must not stop the node. Until the mark is written, an earlier release stops at the Raft log instead.
 		if err := n.stores.log.MarkUpgraded(); err != nil {

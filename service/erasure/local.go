@@ -32,7 +32,12 @@ func (s *Service) Local(ctx context.Context, req *internalv1.EraseRequest) (*int
 		return s.findObsolete(ctx, req)
 	case internalv1.EraseRequest_ACTION_REWRITE_PRIMARIES, internalv1.EraseRequest_ACTION_REWRITE_REPLICAS:
 		s.Views.ReleaseLogs()
-		return &internalv1.EraseResponse{}, s.Logs.Erase(ctx, req.Index, req.Action == internalv1.EraseRequest_ACTION_REWRITE_PRIMARIES)
+		primariesOnly := req.Action == internalv1.EraseRequest_ACTION_REWRITE_PRIMARIES
+		err := s.Logs.Erase(ctx, req.Index, primariesOnly)
+		if err == nil && !primariesOnly && catalog.KeepsHistory(s.Applied.State()) { // 0.4.0 would not update the index after a rollback
+			err = s.noteRewritten(req.Index)
+		}
+		return &internalv1.EraseResponse{}, err
 	case internalv1.EraseRequest_ACTION_PURGE:
 		if err := s.purge(ctx); err != nil {
 			return nil, err

@@ -2,6 +2,7 @@ package erasure
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	"github.com/millrace/millrace/catalog"
@@ -83,6 +84,8 @@ type Service struct {
 	Deps
 	turn   chan struct{} // holds a token while this node rewrites or purges
 	purged uint64        // ClusterState.ErasedIndex when the last complete purge began; guarded by turn
+
+	rewritten atomic.Uint64 // the value of rewrittenKey; 0 until it has been read
 }
 
 // New returns a Service.

@@ -2,6 +2,7 @@ package divergence
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/millrace/millrace/test/process"
@@ -60,4 +61,27 @@ func TestDiskFromBeforeTheJoins(t *testing.T) {
 	n3.Restart()
 	n1.awaitDiverged()
 	n3.write("INSERT INTO t VALUES (1)")
+}
+
+func TestDiskFromBeforeAnErasure(t *testing.T) {
+	n1, _, n3 := startThree(t, 1)
+	n1.SQL("CREATE STREAM s (k BIGINT) WITH (format = 'json'); INSERT INTO s VALUES (1), (2)")
+	revert := n3.copyDisk()
+	n1.SQL("ERASE FROM s WHERE k = 1")
+	process.Eventually(t, func() error {
+		for _, job := range n1.Show("SHOW JOBS") {
+			if job["finished"] == process.Null {
+				return fmt.Errorf("a job is running: %v", job)
+			}
+		}
+		return nil
+	})
+	n3.Restart()
+	revert()
+	n3.Launch()
+	if n3.Starts() || !strings.Contains(n3.Log(), "a copy from before an ERASE statement") {
+		t.Fatal("the node did not refuse its data directory")
+	}
+	n3.rejoin(n1)
+	n3.awaitSQL("SELECT k FROM s", "rows [[2]]")
 }

@@ -52,6 +52,9 @@ func erase(w *world, s Step) {
 	}
 	clear(w.backups) // whether their restores repeat the erasure depends on later backups
 	w.settle()
+	for _, m := range w.machines() {
+		m.earlier = nil // a node refuses to run on a disk from before an erasure
+	}
 }
 
 func eraseAndRestore(w *world, s Step) {
