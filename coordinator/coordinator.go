@@ -129,6 +129,7 @@ type Coordinator struct {
 	resurvey    chan struct{}                           // of capacity 1: survey the peers
 	conflicting atomic.Pointer[internalv1.HistoryStamp] // the last refused sender, until it is surveyed
 	diverged    atomic.Bool
+	amnesia     amnesia
 	expected    atomic.Pointer[expectation] // see SecondCluster
 
 	lagYielded time.Time // see bypassLagging; only the goroutine of duties uses it
@@ -170,6 +171,11 @@ func newCoordinator(cfg Config, meta metaStore, stores raftStores, log *slog.Log
 		return nil, err
 	}
 	c.applied.publish(applied)
+	forgetful, err := hasAmnesia(meta)
+	if err != nil {
+		return nil, err
+	}
+	c.amnesia.active.Store(forgetful)
 	c.fsm = newFSM(c.fail)
 	c.fsm.record = c.applied.advance
 	if c.known, err = loadPeers(meta); err != nil {

@@ -12,6 +12,9 @@ func Extent(store *storage.Store) (node ids.NodeID, index uint64, err error) {
 	if err != nil {
 		return "", 0, err
 	}
+	if lost, err := hasAmnesia(f.meta); lost || err != nil { // the leader will restore the log
+		return ids.NodeID(id), 0, err
+	}
 	if index, err = f.stores.logs.LastIndex(); err != nil {
 		return "", 0, err
 	}

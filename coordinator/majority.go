@@ -91,7 +91,7 @@ func (f *folder) leap() error {
 	if err != nil {
 		return err
 	}
-	return f.meta.set(map[string][]byte{snapshotKey: b, divergedKey: {}})
+	return f.meta.set(map[string][]byte{snapshotKey: b, divergedKey: {}, amnesiaKey: {}})
 }
 
 // FollowMajority lets a stopped node forget its part in Raft, for an operator who has made another node the only voter: it follows that one when it

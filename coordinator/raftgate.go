@@ -109,6 +109,9 @@ func (c *Coordinator) raftStamp(whole bool) []byte {
 }
 
 func (c *Coordinator) checkRaft(request any, from *internalv1.HistoryStamp) error {
+	if err := c.amnesia.check(request); err != nil {
+		return err
+	}
 	own := c.applied.get()
 	// An unknown relation is accepted, because a leader sends its whole history before it pipelines entries.
 	if history.Compare(own, from.History) == history.Conflicting {
@@ -143,6 +146,9 @@ func (c *Coordinator) replaces(e *raft.Log) bool {
 // checkCandidate keeps a log that lacks committed entries from winning. Raft relies on each voter's own log for that, but this node's disk may
 // be outdated. While no disk is, such a candidate could not win anyway.
 func (c *Coordinator) checkCandidate(term, index uint64) error {
+	if err := c.amnesia.check(nil); err != nil {
+		return err
+	}
 	s := c.surveyed.Load()
 	if s == nil {
 		return fault.New(fault.Unavailable, "node %s has not yet asked its peers which entries are committed", c.cfg.Name)

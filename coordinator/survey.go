@@ -56,6 +56,10 @@ func (c *Coordinator) surveyLoop(ctx context.Context) {
 			c.fail(err)
 			return
 		}
+		if err := c.recoverFromAmnesia(peers); err != nil {
+			c.fail(err)
+			return
+		}
 		c.surveyed.Store(c.summarize(peers))
 		if retry.Pause(ctx, surveyPause) != nil {
 			return
@@ -161,7 +165,10 @@ func (c *Coordinator) pingResponse(r *internalv1.PingRequest) *internalv1.PingRe
 	}
 	if r.Quorum && c.running() {
 		out.ClusterId, out.Generation, out.Voters = c.gossip.Load().cluster(), c.State().Generation, uint32(len(c.voterIDs()))
+		out.Term, out.Votes = c.raft.CurrentTerm(), slices.Contains(c.voterIDs(), out.Node)
 		out.Leads = c.IsLeader() && c.answer(c.raft.VerifyLeader()) == nil
+		out.LastIndex = c.raft.LastIndex()
+		out.Leads = out.Leads && c.raft.CurrentTerm() == out.Term
 		if out.Voters > 0 {
 			_, _, out.NoQuorum = c.NoQuorum()
 		}
@@ -201,7 +208,9 @@ func (c *Coordinator) summarize(peers []*surveyedPeer) *survey {
 		s.missing = append(s.missing, p.name)
 	}
 	const remedy = `see "millrace cluster recover-majority --help"`
-	if left := s.voters - len(s.missing); s.voters > 0 && left <= s.voters/2 {
+	if c.amnesia.active.Load() {
+		s.noQuorum = amnesiaRemedy
+	} else if left := s.voters - len(s.missing); s.voters > 0 && left <= s.voters/2 {
 		// This node cannot tell whether it is isolated or the last one running.
 		s.noQuorum = fmt.Sprintf("this node finds no leader: %d of %d voters answer it, and a majority is needed. If %s are running, they continue without this node, "+
 			"so fix the network; otherwise start them. Only if their disks are lost, %s%s", left, s.voters, strings.Join(s.missing, ", "), remedy, details)

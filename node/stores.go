@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io/fs"
@@ -39,7 +40,7 @@ func (s *stores) open(budget Budget, reserve int64, synced func(time.Duration)) 
 	if _, err := s.fs.Stat(filepath.Join(s.dir, storage.RestoreDir)); err == nil {
 		return fault.New(fault.Conflict, "a restore of the data directory %s is in progress or was interrupted; run millrace restore again", s.dir)
 	}
-	if err := lostLog(s.fs, s.dir); err != nil {
+	if err := cmp.Or(storage.CheckReplaced(s.fs, filepath.Join(s.dir, "log")), lostLog(s.fs, s.dir)); err != nil {
 		return err
 	}
 	options := storage.DefaultOptions()
@@ -47,8 +48,7 @@ func (s *stores) open(budget Budget, reserve int64, synced func(time.Duration)) 
 	options.OnSync, options.DecryptedBytes = synced, budget.Decrypted
 	options.CacheBytes, options.MemTableBytes = budget.BlockCache/4, int(budget.Tables/tablesInMemory)
 	options.HighWaterBytes, options.ReserveBytes = uint64(reserve), uint64(reserve/2)
-	var err error
-	if s.log, err = storage.OpenLog(filepath.Join(s.dir, "log"), options); err != nil {
+	if err := s.openLog(options); err != nil {
 		return s.explain(err)
 	}
 	options.OnSync = nil // the state store has no write-ahead log
@@ -101,8 +101,9 @@ func (s *stores) explain(err error) error {
 	if err == nil || fault.KindOf(err) != fault.Corrupted {
 		return err
 	}
-	return fault.Wrap(fault.Corrupted, err, "this node's log is damaged and cannot be used. If the cluster has other replicas, move %s "+
-		"away and restart the node with its --name and --join, so that it copies its data again. Otherwise restore from a backup", s.dir)
+	return fault.New(fault.Corrupted, "this node's log is damaged and cannot be used: %[1]v. If the cluster has other replicas, move %[2]s "+
+		"away and restart the node with its --name and --join, so that it copies its data again. Otherwise restore from a backup, or give up "+
+		"only the damaged data with: millrace cluster salvage --data %[2]s", err, s.dir)
 }
 
 // watch stops the node when a store can no longer be written, so that other nodes take over. A single node keeps serving reads instead, unless
@@ -112,7 +113,9 @@ func (s *stores) watch(ctx context.Context, hasPeers func() bool) error {
 	for {
 		select {
 		case <-logFailed:
-			if err := s.log.Healthy(); fault.ReasonOf(err) == storage.ReasonDiskFull || hasPeers() {
+			if err := s.log.Healthy(); fault.KindOf(err) == fault.Corrupted && hasPeers() {
+				return s.explain(err)
+			} else if fault.ReasonOf(err) == storage.ReasonDiskFull || hasPeers() {
 				return fault.Wrap(fault.KindOf(err), err, "cannot write this node's log; stopping so that other nodes take over")
 			}
 			logFailed = nil

@@ -25,7 +25,7 @@ const (
 // encrypted Pebble's files, and finishEncryption must follow. A crash in between is repaired by repeating both.
 func (s *Store) beginEncryption(master *encryption.Master, format int) (pending bool, err error) {
 	plain := s.disk.fs
-	if err := s.disk.redundant.repairKey(); err != nil {
+	if err := s.restoreKey(master); err != nil {
 		return false, err
 	}
 	file, err := readLine(plain, plain.PathJoin(s.dir, encryption.KeyFile))
@@ -59,6 +59,17 @@ func (s *Store) beginEncryption(master *encryption.Master, format int) (pending 
 		}
 	}
 	return true, err
+}
+
+// restoreKey repairs the key file from its copy, unless an operator has replaced the file by one for which the master key is available.
+func (s *Store) restoreKey(master *encryption.Master) error {
+	fs := s.disk.redundant
+	usable := func(file string) bool { _, _, err := master.Unwrap(file, s.dir); return err == nil }
+	file, _ := readLine(fs, fs.path(encryption.KeyFile))
+	if spare, ok := fs.readKeyCopy(); ok && !usable(spare) && usable(file) {
+		return fs.removeKeyCopy()
+	}
+	return fs.repairKey()
 }
 
 func hasKeyFile(fs vfs.FS, dir string) bool {

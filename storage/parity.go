@@ -191,6 +191,7 @@ func (r *redundantFS) repairPages(name string) error {
 func (r *redundantFS) beyondRepair(name string, offset int64) error {
 	err := corrupted("%s is damaged at offset %d, and its parity cannot repair it", name, offset)
 	if _, removed := r.FS.Stat(name); r.holdsMetadata(name) && removed == nil { // a scrub may read a file that has become obsolete
+		err = corrupted("%v; stop the node and run: millrace cluster salvage --data %s", err, r.PathDir(r.d.dir))
 		r.report(name, damage.Irreparable, err)
 	}
 	return err

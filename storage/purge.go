@@ -56,7 +56,9 @@ func (s *Store) maintain(ctx context.Context, task func(context.Context) error) 
 func (s *Store) purge(ctx context.Context) error {
 	s.disk.purging.Store(true)
 	defer s.disk.purging.Store(false)
-	for _, step := range []func(context.Context) error{s.checkPurgeable, s.awaitReaders, s.purgeTables, s.purgeBlobs, s.purgeValues, s.purgeWALs, s.purgeManifests, s.awaitObsolete} {
+	for _, step := range []func(context.Context) error{
+		s.checkPurgeable, s.checkNoOriginal, s.awaitReaders, s.purgeTables, s.purgeBlobs, s.purgeValues, s.purgeWALs, s.purgeManifests, s.awaitObsolete,
+	} {
 		if err := step(ctx); err != nil {
 			return cmp.Or(s.Healthy(), classify(err, "purge the %s store in %s", s.kind, s.dir))
 		}

@@ -258,7 +258,7 @@ func TestEveryBitOfAWALIsCorrected(t *testing.T) {
 	noError(t, err)
 	scan := func() [][]byte {
 		w := walScan{number: uint32(walNumber(fs.PathBase(name)))}
-		noError(t, w.scan(bytes.NewReader(b)))
+		noError(t, w.scan(vfs.NewMemFile(b)))
 		records, _ := w.result(false)
 		return records
 	}

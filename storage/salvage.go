@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	// salvageBatch bounds the commits of Salvage.CopyTo, in bytes, apart from their last value.
+	// salvageBatch bounds the commits of Salvage.copyTo, in bytes, apart from their last value.
 	salvageBatch = 8 << 20
 	// probeKeyLen exceeds the length of the keys of a log store, apart from some names.
 	probeKeyLen = 40
@@ -27,7 +27,7 @@ const (
 
 // Salvage reads what is left of a damaged log store, without changing its directory. See "Salvage" in DESIGN.md.
 type Salvage struct {
-	// Store has the records before and after any hole in a WAL. Writes to it stay in memory.
+	// Store has the records before and after any hole in a WAL. It must not be written.
 	Store *Store
 	// Losses lists the files that have lost writes. Damaged payloads are not listed, because they remain errors for their readers.
 	Losses []damage.Loss
@@ -39,11 +39,14 @@ type Salvage struct {
 
 // OpenSalvage locks the log store in dir and verifies its WALs and tables. Errors as OpenLog; Corrupted means that it cannot be salvaged.
 func OpenSalvage(dir string, o Options) (_ *Salvage, err error) {
+	if names, err := o.FS.List(dir); len(names) == 0 && !oserror.IsPermission(err) {
+		return nil, cmp.Or[error](CheckReplaced(o.FS, dir), fault.New(fault.Invalid, "%s does not contain a log store; specify the data directory of a node", dir))
+	}
 	v := &Salvage{options: o}
 	if v.lock, err = lockDirectory(dir, o.FS); err != nil {
 		return nil, err
 	}
-	if v.Store, err = v.open(dir, nil); err == nil {
+	if v.Store, err = v.open(kindLog, dir, nil); err == nil {
 		v.Losses = slices.Clone(v.Store.disk.holes)
 		err = cmp.Or(v.findBadTables(), v.findBadMetadata())
 	}
@@ -62,14 +65,14 @@ func (v *Salvage) Close() (err error) {
 }
 
 // open opens the store in an overlay, in which some tables are empty.
-func (v *Salvage) open(dir string, emptied []string) (*Store, error) {
+func (v *Salvage) open(kind, dir string, emptied []string) (*Store, error) {
 	o := v.options
 	if !hasKeyFile(o.FS, dir) {
 		o.Master = nil // it would encrypt all files into memory
 	}
 	o.FS, o.Damage, o.HighWaterBytes, o.ReserveBytes = newOverlayFS(o.FS), nil, 0, 0
 	o.SkipWALHoles, o.salvage = true, &salvageMode{emptied}
-	return open(kindLog, dir, o)
+	return open(kind, dir, o)
 }
 
 // salvageMode makes a store tolerate damaged tables.
@@ -122,17 +125,33 @@ func (v *Salvage) findBadTables() error {
 	return nil
 }
 
-// OnlyWALs reports whether all losses are holes in WALs, so that Options.SkipWALHoles can replace CopyTo.
+// OnlyWALs reports whether all losses are holes in WALs, so that Options.SkipWALHoles opens the store.
 func (v *Salvage) OnlyWALs() bool { return len(v.Losses) == len(v.Store.disk.holes) }
 
-// CopyTo copies all readable keys to an empty log store. Where a table is damaged, it copies the content of the other tables, which may include
-// values that the damaged one has overwritten or deleted.
-func (v *Salvage) CopyTo(dst *Store) error {
-	if v.Store.upgraded {
-		if err := dst.MarkUpgraded(); err != nil {
-			return err
-		}
+// Try runs repair on the store, and discards its writes. It requires OnlyWALs.
+func (v *Salvage) Try(repair func(*Store) error) error {
+	s, err := v.open(kindLog, v.Store.dir, nil)
+	if err != nil {
+		return err
 	}
+	return cmp.Or(repair(s), s.Close())
+}
+
+// OpenState opens the node's state store for reading keys outside value files, without changing it. It returns nil if that store is missing or damaged.
+func (v *Salvage) OpenState(dir string) (*Store, error) {
+	if _, err := v.options.FS.Stat(dir); oserror.IsNotExist(err) {
+		return nil, nil
+	}
+	s, err := v.open(kindState, dir, nil)
+	if err != nil && fault.KindOf(err) == fault.Corrupted {
+		return nil, nil
+	}
+	return s, err
+}
+
+// copyTo copies all readable keys to an empty log store. Where a table is damaged, it copies the content of the other tables, which may include
+// values that the damaged one has overwritten or deleted.
+func (v *Salvage) copyTo(dst *Store) error {
 	var gaps []keyRange
 	for rest := (keyRange{[]byte{prefixMeta}, []byte{prefixPlace}}); bytes.Compare(rest.lo, rest.hi) < 0; {
 		next, err := copyReadable(dst, v.Store, rest)
@@ -146,7 +165,7 @@ func (v *Salvage) CopyTo(dst *Store) error {
 		gaps = append(gaps, keyRange{next, rest.lo})
 	}
 	if len(gaps) > 0 {
-		others, err := v.open(v.Store.dir, v.badTables)
+		others, err := v.open(kindLog, v.Store.dir, v.badTables)
 		if err != nil {
 			return err
 		}

@@ -54,7 +54,7 @@ func TestSalvage(t *testing.T) {
 				dst, err := OpenLog("copy", options)
 				noError(t, err)
 				defer mustClose(t, dst)
-				noError(t, v.CopyTo(dst))
+				noError(t, v.copyTo(dst))
 				if mustClose(t, v); directoryContent(t, fs) != before {
 					t.Error("the original has changed")
 				}
@@ -96,6 +96,26 @@ func directoryContent(t *testing.T, fs vfs.FS) string {
 		all.WriteString(name + string(b))
 	}
 	return all.String()
+}
+
+func TestPurgeWaitsForTheOriginal(t *testing.T) {
+	fs := vfs.NewMem()
+	s, err := OpenLog("/node/log", small(fs))
+	noError(t, err)
+	mustClose(t, s)
+	v, err := OpenSalvage("/node/log", small(fs))
+	noError(t, err)
+	original, err := v.Replace(func(*Store) error { return nil }, false)
+	noError(t, err)
+	mustClose(t, v)
+	s, err = OpenLog("/node/log", small(fs))
+	noError(t, err)
+	defer mustClose(t, s)
+	if err := s.Purge(t.Context()); err == nil || !strings.Contains(err.Error(), original) {
+		t.Errorf("the purge ignores %s: %v", original, err)
+	}
+	noError(t, fs.RemoveAll(original))
+	noError(t, s.Purge(t.Context()))
 }
 
 func TestSkippedHoleIsRemembered(t *testing.T) {

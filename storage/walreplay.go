@@ -3,8 +3,6 @@ package storage
 import (
 	"bytes"
 	"cmp"
-	"errors"
-	"io"
 	"strconv"
 	"strings"
 
@@ -43,16 +41,21 @@ type walGap struct {
 	records int // before it
 }
 
-func (w *walScan) scan(f io.ReaderAt) error {
+func (w *walScan) scan(f vfs.File) error {
+	info, err := f.Stat()
+	if err != nil {
+		return err
+	}
 	buf := make([]byte, walBlock)
-	for offset := int64(0); !w.trailer; offset += walBlock {
-		n, err := f.ReadAt(buf, offset)
-		if err != nil && !errors.Is(err, io.EOF) {
+	for offset := int64(0); offset < info.Size() && !w.trailer; offset += walBlock {
+		block := buf[:min(walBlock, info.Size()-offset)]
+		if n, err := f.ReadAt(block, offset); unreadable(err) { // a crash does not make a sector unreadable, so this is a hole
+			clear(block[n:])
+			w.durable = max(w.durable, offset+walBlock)
+		} else if err != nil {
 			return err
 		}
-		if w.scanBlock(buf[:n], offset); n < walBlock {
-			break
-		}
+		w.scanBlock(block, offset)
 	}
 	return nil
 }

@@ -17,7 +17,7 @@ type childNode struct {
 	name         string
 	grpc, gossip string
 	http, pg     string
-kafka string
+	kafka        string
 	cmd          *exec.Cmd
 	stdin        io.Closer
 	exited       chan struct{}
@@ -62,7 +62,7 @@ func startChild(name, logFile string, args []string) (*childNode, error) {
 
 // await waits until the node can serve.
 func (n *childNode) await(ctx context.Context, patience time.Duration) error {
-return n.awaitReady(ctx, time.After(patience))
+	return n.awaitReady(ctx, time.After(patience))
 }
 
 func (n *childNode) awaitReady(ctx context.Context, timeout <-chan time.Time) error {
@@ -78,10 +78,10 @@ func (n *childNode) awaitReady(ctx context.Context, timeout <-chan time.Time) er
 				n.http = v
 			case "pg":
 				n.pg = v
-case "kafka":
-n.kafka = v
-case "name":
-n.name = v
+			case "kafka":
+				n.kafka = v
+			case "name":
+				n.name = v
 			}
 		}
 	case <-timeout:

@@ -4,11 +4,17 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace/millrace/internal/damage"
+	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/node"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/service/scrub"
+	"github.com/millrace/millrace/storage"
 )
 
 func (a *app) salvageCommand() *cobra.Command {
@@ -20,7 +26,7 @@ other records keep their offsets. Nothing is given up while a node that may have
 unreachable.
 
 With --data, the command works offline on the directory of a node that does not start. It keeps the
-original files, and prints their location.
+original files, and prints their location. It needs free space for a copy of the log store.
 
 Without --unsafe, the command only lists what would be lost.`,
 		Example: `  millrace cluster salvage
@@ -32,7 +38,16 @@ Without --unsafe, the command only lists what would be lost.`,
 	unsafe := c.Flags().Bool("unsafe", false, "give up the listed data permanently")
 	noScrub := c.Flags().Bool("no-scrub", false, "consider only the damage that the running nodes have already found")
 	asJSON := c.Flags().Bool("json", false, "print the result as a JSON object")
+	lastCopy := c.Flags().Bool("last-copy", false, "offline: give up missing records instead of fetching them, because no other replica is complete")
 	c.RunE = func(c *cobra.Command, _ []string) error {
+		if addr.data != "" {
+			// The directory of a running node only supplies the credentials.
+			if err := a.salvageDirectory(addr.data, *unsafe, *lastCopy, *asJSON); *lastCopy || !fault.HasReason(err, storage.ReasonLocked) {
+				return err
+			}
+		} else if *lastCopy {
+			return errors.New("--last-copy requires --data")
+		}
 		result, err := a.salvageCluster(c.Context(), *addr, *unsafe, !*noScrub)
 		if err != nil {
 			return err
@@ -40,6 +55,28 @@ Without --unsafe, the command only lists what would be lost.`,
 		return a.reportSalvage(result, "", *unsafe, *asJSON)
 	}
 	return c
+}
+
+func (a *app) salvageDirectory(dir string, unsafe, lastCopy, asJSON bool) error {
+	if err := a.keys.Load(); err != nil {
+		return err
+	}
+	log := slog.New(slog.NewTextHandler(a.stderr, &slog.HandlerOptions{Level: slog.LevelWarn, ReplaceAttr: errorText}))
+	salvaged, err := node.Salvage(dir, node.SalvageOptions{Master: &a.keys, Log: log, DryRun: !unsafe, LastCopy: lastCopy})
+	if err != nil {
+		return err
+	}
+	result, state := &millracev1.SalvageResponse{}, damage.Irreparable
+	if unsafe {
+		state = damage.Removed
+	}
+	for _, loss := range salvaged.Losses {
+		result.Lost = append(result.Lost, scrub.Describe(loss.Location, salvaged.Names[loss.Object], state, loss.Detail))
+	}
+	if err = a.reportSalvage(result, salvaged.Original, unsafe, asJSON); err == nil {
+		fmt.Fprintln(a.stderr, "batches and view state are not verified offline; start the node, then run: millrace cluster scrub")
+	}
+	return err
 }
 
 func (a *app) salvageCluster(ctx context.Context, addr target, unsafe, scrubFirst bool) (*millracev1.SalvageResponse, error) {

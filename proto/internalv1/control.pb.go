@@ -7583,10 +7583,13 @@ type PingResponse struct {
 	Incarnation   string                 `protobuf:"bytes,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	History       *RaftHistory           `protobuf:"bytes,3,opt,name=history,proto3" json:"history,omitempty"`
 	ClusterId     string                 `protobuf:"bytes,4,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	Leads         bool                   `protobuf:"varint,5,opt,name=leads,proto3" json:"leads,omitempty"`                      // a quorum has confirmed this during the call
-	Voters        uint32                 `protobuf:"varint,6,opt,name=voters,proto3" json:"voters,omitempty"`                    // in the node's newest Raft configuration
-	Generation    uint64                 `protobuf:"varint,7,opt,name=generation,proto3" json:"generation,omitempty"`            // see ClusterState
-	NoQuorum      string                 `protobuf:"bytes,8,opt,name=no_quorum,json=noQuorum,proto3" json:"no_quorum,omitempty"` // why the node finds no leader
+	Leads         bool                   `protobuf:"varint,5,opt,name=leads,proto3" json:"leads,omitempty"`                           // a quorum has confirmed this during the call
+	Voters        uint32                 `protobuf:"varint,6,opt,name=voters,proto3" json:"voters,omitempty"`                         // in the node's newest Raft configuration
+	Generation    uint64                 `protobuf:"varint,7,opt,name=generation,proto3" json:"generation,omitempty"`                 // see ClusterState
+	NoQuorum      string                 `protobuf:"bytes,8,opt,name=no_quorum,json=noQuorum,proto3" json:"no_quorum,omitempty"`      // why the node finds no leader
+	Term          uint64                 `protobuf:"varint,9,opt,name=term,proto3" json:"term,omitempty"`                             // of Raft
+	LastIndex     uint64                 `protobuf:"varint,10,opt,name=last_index,json=lastIndex,proto3" json:"last_index,omitempty"` // of the Raft log
+	Votes         bool                   `protobuf:"varint,11,opt,name=votes,proto3" json:"votes,omitempty"`                          // the node is one of the voters
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7675,6 +7678,27 @@ func (x *PingResponse) GetNoQuorum() string {
 		return x.NoQuorum
 	}
 	return ""
+}
+
+func (x *PingResponse) GetTerm() uint64 {
+	if x != nil {
+		return x.Term
+	}
+	return 0
+}
+
+func (x *PingResponse) GetLastIndex() uint64 {
+	if x != nil {
+		return x.LastIndex
+	}
+	return 0
+}
+
+func (x *PingResponse) GetVotes() bool {
+	if x != nil {
+		return x.Votes
+	}
+	return false
 }
 
 // HistoryStamp accompanies Raft requests and calls between nodes.
@@ -9695,7 +9719,7 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\vPingRequest\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x18\n" +
 	"\ahistory\x18\x02 \x01(\bR\ahistory\x12\x16\n" +
-	"\x06quorum\x18\x03 \x01(\bR\x06quorum\"\x8b\x02\n" +
+	"\x06quorum\x18\x03 \x01(\bR\x06quorum\"\xd4\x02\n" +
 	"\fPingResponse\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\tR\vincarnation\x12;\n" +
@@ -9707,7 +9731,12 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\n" +
 	"generation\x18\a \x01(\x04R\n" +
 	"generation\x12\x1b\n" +
-	"\tno_quorum\x18\b \x01(\tR\bnoQuorum\"s\n" +
+	"\tno_quorum\x18\b \x01(\tR\bnoQuorum\x12\x12\n" +
+	"\x04term\x18\t \x01(\x04R\x04term\x12\x1d\n" +
+	"\n" +
+	"last_index\x18\n" +
+	" \x01(\x04R\tlastIndex\x12\x14\n" +
+	"\x05votes\x18\v \x01(\bR\x05votes\"s\n" +
 	"\fHistoryStamp\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x12\n" +
 	"\x04grpc\x18\x02 \x01(\tR\x04grpc\x12;\n" +
