@@ -21,7 +21,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 )
 
-// Pebble 2.1.7 panics when it finds a blob file missing, its footer damaged, or a block damaged during a rewrite. It passes on other errors, so
+// Pebble 2.1.7 panics when it finds a blob file missing, or its footer damaged. It passes on errors that are not its own, so
 // blob files are verified below Pebble.
 const (
 	blobSuffix = ".blob"
@@ -43,8 +43,9 @@ func isBadBlob(err error) bool { return errors.As(err, new(badBlobError)) }
 // badBlobs are the existing blob files from which a read has failed. While there are any, compactions move only references to values. Pebble would
 // otherwise retry the same compaction forever.
 type badBlobs struct {
-	listed  atomic.Bool              // Pebble knows all blob files; see replaceMissingBlobs
-	rewrite atomic.Pointer[diskFile] // the output of the running rewrite of a blob file
+	listed atomic.Bool // Pebble knows all blob files; see replaceMissingBlobs
+	// input and output are the paths in the running rewrite of a blob file. Pebble runs one at a time, on one goroutine.
+	input, output string
 
 	mu    sync.Mutex
 	names map[string]bool // base names
@@ -134,10 +135,24 @@ func (f *blobFile) ReadAt(p []byte, offset int64) (int, error) {
 	return n, f.d.blobError(f.name, err)
 }
 
-// endBlobRewrite removes the output of a rewrite that has failed on a damaged value. Pebble leaves it behind.
+func (d *disk) beginBlobRewrite(info pebble.BlobFileRewriteInfo) {
+	d.badBlobs.input, d.badBlobs.output = d.PathJoin(d.dir, info.Input.DiskFileNum.String()+blobSuffix), ""
+}
+
+// checkBlobRewrite verifies the input of a rewrite before its output is created. Pebble panics if any read of a value fails after that.
+func (d *disk) checkBlobRewrite(output string) error {
+	err := d.blobError(d.badBlobs.input, verifyBlocks(d, d.badBlobs.input))
+	if err == nil {
+		d.badBlobs.output = output
+	}
+	return err
+}
+
+// endBlobRewrite handles a rewrite that has failed on a damaged table. Pebble would leave its output behind, and retry at once.
 func (d *disk) endBlobRewrite(info pebble.BlobFileRewriteInfo) {
-	if f := d.badBlobs.rewrite.Swap(nil); f != nil && isBadBlob(info.Err) {
-		d.freeze(d.Remove(f.name)) // Pebble may still be writing its last block, so the file stays open
+	if b := &d.badBlobs; b.output != "" && isDamage(info.Err) {
+		b.add(d.PathBase(b.input))
+		d.freeze(d.Remove(b.output))
 	}
 }
 

@@ -139,6 +139,11 @@ const (
 )
 
 func (d *disk) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
+	if category == blobRewriteCategory {
+		if err := d.checkBlobRewrite(name); err != nil {
+			return nil, err
+		}
+	}
 	if d.failed() == nil {
 		f, err := d.fs.Create(name, category)
 		if err == nil {
@@ -151,9 +156,6 @@ func (d *disk) Create(name string, category vfs.DiskWriteCategory) (vfs.File, er
 			w := d.wrap(f, name)
 			w.category = category
 			w.flushed = category == flushCategory && strings.HasSuffix(name, ".sst")
-			if category == blobRewriteCategory {
-				d.badBlobs.rewrite.Store(w)
-			}
 			return w, nil
 		}
 		d.freeze(err)

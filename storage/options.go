@@ -57,7 +57,7 @@ type Options struct {
 
 	// 0: the constants. Tests have smaller ones.
 	reclaimAfter   time.Duration
-	rewriteAfter   time.Duration // in a state store
+	rewriteAfter   time.Duration
 	valueFileBytes int
 	replicasCached int64
 	ledCached      int64

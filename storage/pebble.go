@@ -41,7 +41,7 @@ func (s *Store) pebbleOptions(o Options) (*pebble.Options, error) {
 	}
 	po.Experimental.CompactionScheduler = newCompactions()
 	if s.kind == kindLog {
-		logOptions(po)
+		logOptions(po, cmp.Or(o.rewriteAfter, rewriteAfter))
 	} else {
 		stateOptions(po, cmp.Or(o.rewriteAfter, rewriteAfter))
 		po.Experimental.SpanPolicyFunc, po.DisableConsistencyCheck = s.damage.tableEnd, len(o.lostTables) > 0
@@ -51,7 +51,7 @@ func (s *Store) pebbleOptions(o Options) (*pebble.Options, error) {
 	po.Experimental.ValueSeparationPolicy = func() pebble.ValueSeparationPolicy {
 		policy := usual
 		if s.purger.rewriteBlobs.Load() || s.damage.copyValues.Load() {
-			policy.MaxBlobReferenceDepth = 0
+			policy.MaxBlobReferenceDepth, policy.TargetGarbageRatio = 0, 1
 		}
 		if bad := &s.disk.badBlobs; bad.any() || !bad.listed.Load() {
 			policy.MaxBlobReferenceDepth, policy.TargetGarbageRatio = math.MaxInt32, 1
@@ -71,7 +71,7 @@ func (s *Store) pebbleOptions(o Options) (*pebble.Options, error) {
 
 // logOptions: large batches come in at the speed of the disk, with an fsync each, are read back soon (from the cache of
 // the operating system) or never, and go by range deletes.
-func logOptions(po *pebble.Options) {
+func logOptions(po *pebble.Options, rewriteAfter time.Duration) {
 	po.MemTableStopWritesThreshold = logMemTables
 	// The values are compressed by whoever made them, or not on purpose.
 	po.ApplyCompressionSettings(func() pebble.DBCompressionSettings { return pebble.DBCompressionNone })
@@ -176,8 +176,9 @@ func (s *Store) listener(logger pebble.Logger) *pebble.EventListener {
 				s.disk.freeze(err)
 			}
 		},
-		BlobFileRewriteEnd: s.disk.endBlobRewrite,
-		DataCorruption:     func(i pebble.DataCorruptionInfo) { s.disk.freeze(i.Details) },
+		BlobFileRewriteBegin: s.disk.beginBlobRewrite,
+		BlobFileRewriteEnd:   s.disk.endBlobRewrite,
+		DataCorruption:       func(i pebble.DataCorruptionInfo) { s.disk.freeze(i.Details) },
 		ManifestCreated: func(i pebble.ManifestCreateInfo) {
 			if i.Err == nil {
 				s.purger.manifest.Store(uint64(i.FileNum))

@@ -363,3 +363,28 @@ func TestDamagedValuesConcernOnlyTheirReaders(t *testing.T) {
 		}
 	}
 }
+
+func TestRewriteOfADamagedBlobFile(t *testing.T) {
+	fs := vfs.NewMem()
+	s := mustOpen(t, openers[0], fs)
+	appendBatches(t, s, 0, 40, 1500)
+	mustClose(t, s)
+	dropSidecars(t, fs, "data")
+	name := pathsIn(t, fs, "data", isBlob)[0]
+	rewrite(t, fs, name, func(b []byte) []byte { b[99] ^= 1; return b })
+	o := small(fs)
+	o.rewriteAfter = time.Nanosecond
+	s, err := OpenLog("data", o)
+	noError(t, err)
+	defer mustClose(t, s)
+	appendBatches(t, s, 8, 40, 10)
+	noError(t, s.db.Compact(t.Context(), batchKey(0), batchKey(40), false))
+	waitFor(t, s.disk.badBlobs.any)
+	for _, i := range unreadableBatches(t, s, 0, 8, 1500) {
+		appendBatches(t, s, i, i+1, 1500)
+	}
+	noError(t, s.Scrub(t.Context(), noPace))
+	if bad := unreadableBatches(t, s, 0, 8, 1500); len(bad) > 0 || s.tree().files[fs.PathBase(name)] {
+		t.Errorf("%s is still in use; unreadable batches: %v", name, bad)
+	}
+}

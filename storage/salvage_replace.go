@@ -77,7 +77,7 @@ func (s *Store) checkNoOriginal(context.Context) error {
 			return fault.New(fault.Unavailable, "the directory %s, which a salvage has left, may contain erased data; delete it", fs.PathJoin(fs.PathDir(dir), name))
 		}
 	}
-	if oserror.IsPermission(err) { // a salvage could not have worked there either
+	if oserror.IsPermission(err) || oserror.IsNotExist(err) { // a salvage could not have worked there either
 		return nil
 	}
 	return err

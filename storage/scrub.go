@@ -225,7 +225,7 @@ func (c *fileScrubber) computeSidecar(f vfs.File, name string) ([]byte, error) {
 	return b.encode(c.r.seed(name)), nil
 }
 
-// releaseBlobs lets Pebble rewrite blob files again once all damaged values have been replaced or deleted.
+// releaseBlobs empties the damaged blob files once all their damaged values have been replaced or deleted.
 func (c *fileScrubber) releaseBlobs() error {
 	inUse := errors.New("a damaged value is in use")
 	ranges := c.s.badBlobRanges()
@@ -239,8 +239,21 @@ func (c *fileScrubber) releaseBlobs() error {
 			return err
 		}
 	}
-	c.s.disk.badBlobs.clear()
-	return nil
+	bad := &c.s.disk.badBlobs
+	names, tree := bad.list(), c.s.tree()
+	if len(names) == 0 || c.s.Short() {
+		return nil
+	}
+	c.s.damage.copyValues.Store(true)
+	defer c.s.damage.copyValues.Store(false)
+	bad.clear()
+	err := c.s.compactAll(c.ctx, func(t table) bool {
+		return !bad.any() && slices.ContainsFunc(names, func(name string) bool { return t.uses(tree, name) })
+	})
+	if isBadBlob(err) { // a snapshot still has a damaged value, so the next scrub tries again
+		return nil
+	}
+	return err
 }
 
 // verifyBlocks checks all blocks of a table or a blob file against Pebble's checksums, without the block cache.
