@@ -39,13 +39,14 @@ func (s *Store) pebbleOptions(o Options) (*pebble.Options, error) {
 		L0StopWritesThreshold: 1 << 20,
 		EventListener:         s.listener(logger),
 	}
-	po.Experimental.CompactionScheduler = newCompactions()
+	scheduler := newCompactions()
+	po.Experimental.CompactionScheduler = scheduler
 	if s.kind == kindLog {
 		logOptions(po, cmp.Or(o.rewriteAfter, rewriteAfter))
 	} else {
 		stateOptions(po, cmp.Or(o.rewriteAfter, rewriteAfter))
 		po.Experimental.SpanPolicyFunc, po.DisableConsistencyCheck = s.damage.tableEnd, len(o.lostTables) > 0
-		s.tolerateDamage(po.EventListener)
+		s.tolerateDamage(po.EventListener, scheduler)
 	}
 	usual := po.Experimental.ValueSeparationPolicy()
 	po.Experimental.ValueSeparationPolicy = func() pebble.ValueSeparationPolicy {

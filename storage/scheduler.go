@@ -2,9 +2,12 @@ package storage
 
 import (
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/millrace/millrace/internal/retry"
 )
 
 // compactions lets as many compactions of a store run as Pebble allows. It does what Pebble's own ConcurrencyLimitScheduler
@@ -16,6 +19,8 @@ type compactions struct {
 	done chan struct{}
 	task sync.WaitGroup
 
+	failures atomic.Int64 // consecutive compactions that have met damage
+
 	mu       sync.Mutex
 	idle     sync.Cond // not granting
 	running  int
@@ -23,7 +28,7 @@ type compactions struct {
 	closed   bool
 }
 
-func newCompactions() pebble.CompactionScheduler {
+func newCompactions() *compactions {
 	c := &compactions{wake: make(chan struct{}, 1), done: make(chan struct{})}
 	c.idle.L = &c.mu
 	return c
@@ -97,6 +102,12 @@ func (c *compactions) CumulativeStats(pebble.CompactionGrantHandleStats) {}
 
 // Done implements pebble.CompactionGrantHandle: a compaction has ended.
 func (c *compactions) Done() {
+	if n := c.failures.Load(); n > 0 { // Pebble repeats a failed compaction of level 0 as soon as it may
+		select {
+		case <-time.After(retry.Backoff{Min: time.Millisecond, Max: 200 * time.Millisecond}.Delay(int(n))):
+		case <-c.done:
+		}
+	}
 	c.mu.Lock()
 	c.running--
 	c.mu.Unlock()

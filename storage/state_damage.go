@@ -24,12 +24,15 @@ import (
 // A state store stays in service when a file is damaged beyond what its parity repairs. Reads of the damaged blocks fail, Examine finds
 // the keys that they cover, and the owner of these keys decides when to Discard them. See "Damage in the state store" in DESIGN.md.
 
-// DamagedRange is a range of a state store that can be read again only after all of it has been discarded. It never divides the state of
+// DamagedRange is a range of a state store that has damaged data. It never divides the state of
 // a view in a partition.
 type DamagedRange struct {
 	Lo, Hi []byte          // Hi is exclusive
 	File   damage.Location // one of the damaged files
 	Cause  error
+	// Values has the keys of the damaged values, if these are few and nothing else is damaged. Replacing or deleting them then ends the
+	// damage at the next recheck. Otherwise the whole range must be discarded.
+	Values [][]byte
 }
 
 // Covers reports whether the range includes the state of a view in a partition.
@@ -52,10 +55,11 @@ func isDamage(err error) bool {
 
 // stateDamage is what a state store knows about its damaged files. Its maps have at most one entry for each file.
 type stateDamage struct {
-	wake       chan struct{}            // see Suspicious
-	copyValues atomic.Bool              // compactions copy values out of blob files; see rewrite
-	discards   atomic.Pointer[discard]  // the newest
-	boundaries atomic.Pointer[[][]byte] // see Isolate
+	wake         chan struct{} // see Suspicious
+	copyValues   atomic.Bool   // compactions copy values out of blob files; see rewrite
+	abortRewrite atomic.Pointer[context.CancelCauseFunc]
+	discards     atomic.Pointer[discard]  // the newest
+	boundaries   atomic.Pointer[[][]byte] // see Isolate
 
 	mu       sync.Mutex
 	suspects map[string]bool        // file numbers, or anyFile
@@ -68,6 +72,29 @@ const anyFile = ""
 type damagedFile struct {
 	cause  error
 	ranges []keyRange // empty if no current key depends on the damage
+	values [][]byte   // the keys of its damaged values; incomplete if there are maxBadValues
+}
+
+// maxBadValues bounds damagedFile.values.
+const maxBadValues = 256
+
+func (f *damagedFile) addValue(key []byte) {
+	if !slices.ContainsFunc(f.ranges, func(r keyRange) bool { return within(key, r.lo, r.hi) }) {
+		f.ranges = append(f.ranges, unitOf(key))
+	}
+	if len(f.values) < maxBadValues {
+		f.values = append(f.values, key)
+	}
+}
+
+// valuesIn returns the keys of all damaged values in a range, or nil if they are not known.
+func (f *damagedFile) valuesIn(r keyRange) (keys [][]byte) {
+	for _, key := range f.values {
+		if len(f.values) < maxBadValues && within(key, r.lo, r.hi) {
+			keys = append(keys, key)
+		}
+	}
+	return keys
 }
 
 func (d *stateDamage) init() {
@@ -127,13 +154,21 @@ func (d *stateDamage) note(name string, f damagedFile) {
 const statsPause = 200 * time.Millisecond
 
 // tolerateDamage keeps the damage that Pebble finds in a state store from freezing it.
-func (s *Store) tolerateDamage(events *pebble.EventListener) {
+func (s *Store) tolerateDamage(events *pebble.EventListener, scheduler *compactions) {
 	var ofCompaction atomic.Pointer[error] // Pebble holds its lock while it reports this one
 	freeze, ended := events.BackgroundError, events.CompactionEnd
 	events.DataCorruption = func(pebble.DataCorruptionInfo) {} // the reader gets the same error
 	events.CompactionEnd = func(i pebble.CompactionInfo) {
-		if ended(i); i.Err != nil {
-			ofCompaction.Store(&i.Err)
+		if !isDamage(i.Err) {
+			scheduler.failures.Store(0)
+			ended(i)
+			return
+		}
+		ofCompaction.Store(&i.Err)
+		scheduler.failures.Add(1)
+		s.pressure.notify()
+		if abort := s.damage.abortRewrite.Load(); abort != nil {
+			(*abort)(i.Err)
 		}
 	}
 	events.BackgroundError = func(err error) {
@@ -143,7 +178,10 @@ func (s *Store) tolerateDamage(events *pebble.EventListener) {
 		}
 		s.damage.suspectOnce(err)
 		if last := ofCompaction.Load(); !isBadBlob(err) && (last == nil || !errors.Is(err, *last)) {
-			time.Sleep(statsPause)
+			select {
+			case <-time.After(statsPause):
+			case <-s.disk.closed:
+			}
 		}
 	}
 }
@@ -221,7 +259,10 @@ func (s *Store) examineFile(ctx context.Context, name string) (err error) {
 	if f.cause == nil || len(f.ranges) > 0 {
 		return nil
 	}
-	switch err = s.rewrite(ctx, name); {
+	if err = f.cause; !slices.Contains(s.disk.lostTables, name) {
+		err = s.rewrite(ctx, name)
+	}
+	switch {
 	case err == nil && !repeated:
 		s.disk.redundant.report(name, damage.Repaired, f.cause)
 	case isDamage(err) && isTable(name) && (fileNamedBy(err.Error()) == fileNamedBy(name) || !s.tableOpens(name)):
@@ -240,17 +281,25 @@ func (s *Store) damagedRanges() (out []DamagedRange) {
 	var all []DamagedRange
 	for name, f := range s.damage.known() {
 		for _, r := range f.ranges {
-			all = append(all, DamagedRange{r.lo, r.hi, s.disk.redundant.location(name), f.cause})
+			all = append(all, DamagedRange{r.lo, r.hi, s.disk.redundant.location(name), f.cause, f.valuesIn(r)})
 		}
 	}
 	slices.SortFunc(all, func(a, b DamagedRange) int {
 		return cmp.Or(bytes.Compare(a.Lo, b.Lo), cmp.Compare(a.File.File, b.File.File))
 	})
 	for _, r := range all {
-		if last := len(out) - 1; last < 0 || bytes.Compare(r.Lo, out[last].Hi) >= 0 {
+		if len(out) == 0 || bytes.Compare(r.Lo, out[len(out)-1].Hi) >= 0 {
 			out = append(out, r)
-		} else if bytes.Compare(r.Hi, out[last].Hi) > 0 {
-			out[last].Hi = r.Hi
+			continue
+		}
+		last := &out[len(out)-1]
+		if bytes.Compare(r.Hi, last.Hi) > 0 {
+			last.Hi = r.Hi
+		}
+		if last.Values != nil && r.Values != nil {
+			last.Values = append(last.Values, r.Values...)
+		} else {
+			last.Values = nil
 		}
 	}
 	return out

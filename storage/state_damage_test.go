@@ -10,6 +10,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -207,4 +208,28 @@ func TestSetAsideIsBoundedAndBlocksPurge(t *testing.T) {
 		f.check(f.RemoveAside(a))
 	}
 	f.check(f.Purge(t.Context()))
+}
+
+// TestDamageInLevelZero has Pebble repeat a failing compaction, which takes precedence over those of Examine.
+func TestDamageInLevelZero(t *testing.T) {
+	f := &stateFixture{t: t, fs: vfs.NewMem()}
+	flushThree := func() {
+		for range 3 {
+			set(t, f.Store, true, string(StateKey(1, 0, SpaceRows, nil)), "row")
+		}
+	}
+	f.check(f.reopen())
+	flushThree()
+	name := "/state/" + f.tree().tables[0].file
+	f.check(errors.Join(f.Close(), f.fs.Remove(f.disk.redundant.sidecar(name))))
+	rewrite(t, f.fs, name, func(b []byte) []byte { return make([]byte, len(b)) })
+	f.check(f.reopen())
+	defer f.Close()
+	flushThree()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	f.check(until(ctx, func() (bool, error) { return f.db.Metrics().Compact.FailedCount > 1, nil }))
+	if ranges, err := f.Examine(ctx, false); err != nil || len(ranges) != 1 || !ranges[0].Covers(1, 0) {
+		t.Fatalf("the damaged ranges are %v: %v", ranges, err)
+	}
 }

@@ -4,16 +4,53 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"hash/crc32"
 	"slices"
 	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/millrace/millrace/internal/arrays"
 	"github.com/millrace/millrace/internal/fault"
 )
 
 func (r keyRange) overlaps(lo, hi []byte) bool {
 	return bytes.Compare(lo, r.hi) < 0 && (hi == nil || bytes.Compare(r.lo, hi) < 0)
+}
+
+// RestoreValue replaces a damaged value in a value file by another replica's, if the checksum in the key's reference proves them equal.
+// Nothing else may write to the key meanwhile.
+func (s *Store) RestoreValue(key, value []byte) (done bool, err error) {
+	ref, err := s.referenceAt(key)
+	if err != nil || !ref.summed || ref.full != len(value) {
+		return false, err
+	}
+	stored := value
+	if ref.packed() {
+		stored = arrays.Pack(nil, value, s.arraysOf(value))
+	}
+	if len(stored) != ref.length || crc32.Checksum(stored, castagnoli) != ref.sum {
+		return false, nil
+	}
+	b := s.NewBatch()
+	defer b.Close()
+	b.Set(key, value)
+	err = s.Commit(b, false)
+	return err == nil, err
+}
+
+// referenceAt returns the reference that a key of a state store has, or the zero value.
+func (s *Store) referenceAt(key []byte) (ref reference, err error) {
+	it, err := s.Iter(key, append(slices.Clip(key), 0))
+	if err != nil {
+		return ref, err
+	}
+	if it.First() {
+		if stored := it.it.LazyValue(); stored.Fetcher == nil { // a reference is too short for a blob file
+			ref, _, err = s.values.referenceOf(key, stored.ValueOrHandle)
+		}
+	}
+	return ref, cmp.Or(err, it.Close())
 }
 
 // Discard durably removes all keys of a range that Examine has returned, without reading them. Nothing may write to its views meanwhile. It
@@ -66,7 +103,18 @@ func (s *Store) mayCut(ctx context.Context, span keyRange) (bool, error) {
 }
 
 // rewrite replaces a table or a blob file by compactions, which read only the parts that are in use.
+// It gives up when any compaction meets damage, because Pebble would repeat that one ahead of these indefinitely.
 func (s *Store) rewrite(ctx context.Context, name string) error {
+	ctx, abort := context.WithCancelCause(ctx)
+	defer abort(nil)
+	s.damage.abortRewrite.Store(&abort)
+	if err := s.compactAway(ctx, name); err != nil {
+		return cmp.Or(context.Cause(ctx), err)
+	}
+	return nil
+}
+
+func (s *Store) compactAway(ctx context.Context, name string) error {
 	if isTable(name) {
 		return s.compactAll(ctx, func(t table) bool { return t.file == name })
 	}

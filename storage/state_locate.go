@@ -82,7 +82,7 @@ func (s *Store) rangesOf(name string) (out []keyRange) {
 // locateDamage verifies a table or a blob file.
 func (s *Store) locateDamage(ctx context.Context, name string) (f damagedFile, err error) {
 	path := s.disk.PathJoin(s.dir, name)
-	err = s.withTree(func(tree tree) (err error) {
+	err = s.withTree(func(tree tree) error {
 		if !tree.files[name] {
 			return nil
 		}
@@ -95,8 +95,7 @@ func (s *Store) locateDamage(ctx context.Context, name string) (f damagedFile, e
 			return f.cause
 		}
 		if isBlob(name) {
-			f.ranges, err = s.unitsWithBadValues(ctx, name)
-			return err
+			return s.findBadValues(ctx, name, &f)
 		}
 		for _, t := range tree.tables {
 			if t.file == name {
@@ -170,17 +169,17 @@ func (s *Store) unreadableUnits(t table) []keyRange {
 	return []keyRange{out}
 }
 
-// unitsWithBadValues returns the units in which a current key has an unreadable value, among the keys of the tables that use a blob file.
-func (s *Store) unitsWithBadValues(ctx context.Context, name string) (out []keyRange, err error) {
+// findBadValues adds the current keys with unreadable values to f, among those of the tables that use a blob file.
+func (s *Store) findBadValues(ctx context.Context, name string, f *damagedFile) error {
 	ranges := s.rangesOf(name)
 	if len(ranges) == 0 {
-		return nil, nil
+		return nil
 	}
 	for _, r := range mergeRanges(ranges, len(ranges)) {
 		for bytes.Compare(r.lo, r.hi) < 0 {
 			it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: r.lo, UpperBound: r.hi})
 			if err != nil {
-				return nil, err
+				return err
 			}
 			key := slices.Clone(r.lo)
 			for ok := it.First(); ok && ctx.Err() == nil; ok = it.Next() {
@@ -193,21 +192,24 @@ func (s *Store) unitsWithBadValues(ctx context.Context, name string) (out []keyR
 			case err == nil:
 				r.lo = r.hi
 			case isBadBlob(err):
-				out, r.lo = append(out, unitOf(key)), unitOf(key).hi
+				f.addValue(key)
+				if r.lo = append(slices.Clip(key), 0); len(f.values) == maxBadValues {
+					r.lo = unitOf(key).hi
+				}
 			case isDamage(err): // of a table; continue after its range once that is known
 				s.damage.suspectOnce(err)
 				known := s.damagedRanges()
 				at := slices.IndexFunc(known, func(d DamagedRange) bool { return bytes.Compare(d.Hi, key) > 0 })
 				if at < 0 {
-					return nil, err
+					return err
 				}
 				r.lo = known[at].Hi
 			default:
-				return nil, err
+				return err
 			}
 		}
 	}
-	return out, nil
+	return nil
 }
 
 // verifyValues reads the current values of a value file. It holds no iterator while it calls pace.
@@ -218,9 +220,9 @@ func (s *Store) verifyValues(number uint64, pace func(bytes int) error) (f damag
 		if key != nil {
 			var bad error
 			if buf, bad, err = s.verifyValue(buf, key, at); bad != nil {
-				if f.cause = bad; !slices.ContainsFunc(f.ranges, func(r keyRange) bool { return within(key, r.lo, r.hi) }) {
-					f.ranges = append(f.ranges, unitOf(key))
-				}
+				f.cause = bad
+				f.addValue(key)
+				s.values.retireDamaged(number)
 			}
 		}
 		if isDamage(err) { // of a table
@@ -231,6 +233,15 @@ func (s *Store) verifyValues(number uint64, pace func(bytes int) error) (f damag
 			return f, err
 		}
 		offset = at.offset + 1
+	}
+}
+
+// retireDamaged keeps new values out of a file.
+func (v *values) retireDamaged(number uint64) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if f := v.files[number]; f != nil {
+		v.retire(f)
 	}
 }
 

@@ -170,6 +170,7 @@ type Store interface {
 	Snapshot() *storage.Snapshot
 	Place(key []byte, size int, encode func(dst []byte)) *storage.Placed
 	Flush() error
+	Isolate(views []ids.StreamID)
 	DamageStore
 	AsideStores
 }

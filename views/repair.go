@@ -24,7 +24,7 @@ type DamageStore interface {
 	Examine(ctx context.Context, recheck bool) ([]storage.DamagedRange, error)
 	Discard(context.Context, storage.DamagedRange) (bool, error)
 	Scrub(context.Context, damage.Pace) error
-	Isolate(views []ids.StreamID)
+	RestoreValue(key, value []byte) (bool, error)
 }
 
 // AsideStores gives access to the state stores that the node could not use when it started.
@@ -137,15 +137,16 @@ func (r *repairRound) run(ctx context.Context) error {
 	}
 	r.silent = map[ids.NodeID]bool{}
 	var errs []error
-	for changed := true; changed; r.recheck = false {
+	for changed := true; changed; {
 		found, err := rt.store.Examine(ctx, r.recheck)
 		ranges := rt.isolateDamage(found)
+		r.recheck = false
 		if r.inv = rt.all.Load(); r.inv.views == nil {
 			return fault.New(fault.Unavailable, "this node is starting or stopping; retry").WithRetryAfter(retry.Soon)
 		}
 		changed, errs, r.open, r.unfinished = false, []error{err}, map[viewPartition]bool{}, len(ranges) > 0
-		for _, d := range ranges {
-			again, err := r.repairRange(ctx, d)
+		for i, d := range ranges {
+			again, err := r.repairRange(ctx, d, found[i].Values)
 			changed, errs = changed || again && err == nil, append(errs, err)
 		}
 	}
@@ -170,13 +171,25 @@ func (r *repairRound) replicates(p ids.PartitionID) bool {
 	return int(p) < len(r.inv.state.Partitions) && slices.Contains(r.inv.state.Partitions[p].Replicas, string(r.rt.cfg.NodeID))
 }
 
-// repairRange discards a range if all its state can be replaced. Targets and followers then recover as they do from any missing state. It
-// reports whether the store must be examined again.
-func (r *repairRound) repairRange(ctx context.Context, d *damagedRange) (again bool, err error) {
+// repairRange restores the damaged values of a range, or else discards it if all its state can be replaced.
+// Targets and followers then recover as they do from any missing state. It reports whether the store must be examined again.
+func (r *repairRound) repairRange(ctx context.Context, d *damagedRange, values [][]byte) (again bool, err error) {
 	rt, units := r.rt, r.units(d.Covers)
+	if len(units) == 1 && len(values) > 0 {
+		r.report(units[0], d.Cause)
+		if restored, err := r.restoreValues(units[0], values); restored || err != nil {
+			r.recheck = true
+			return true, err
+		}
+	}
 	outlook, lost := r.assess(units, d.Cause)
 	if d.irreparable.Store(outlook == unobtainable); outlook == undecided {
 		return false, nil
+	}
+	if through := damagedHistory(values); through > 0 && outlook == unobtainable {
+		again, err = r.salvageHistory(units[0], through)
+		r.recheck = r.recheck || again
+		return again, err
 	}
 	if outlook == obtainable || r.giveUp {
 		if done, err := rt.store.Discard(ctx, d.DamagedRange); !done {
@@ -197,17 +210,20 @@ func (r *repairRound) repairRange(ctx context.Context, d *damagedRange) (again b
 	return again, nil
 }
 
+func (r *repairRound) report(u viewPartition, cause error) {
+	r.rt.repair.registry.Found(u.location(), cause)
+	r.rt.repair.reported[u], r.open[u] = true, true
+}
+
 // assess reports damaged units to the registry. It returns the prospect of replacing all of them, and those that cannot be replaced.
 func (r *repairRound) assess(units []viewPartition, cause error) (outlook prospect, lost []viewPartition) {
-	repair := &r.rt.repair
 	for _, u := range units {
-		repair.registry.Found(u.location(), cause)
-		repair.reported[u], r.open[u] = true, true
+		r.report(u, cause)
 		own, state := r.prospectOf(u), damage.Repairing
 		if outlook = max(outlook, own); own == unobtainable {
 			lost, state = append(lost, u), damage.Irreparable
 		}
-		repair.registry.Update(u.location(), state)
+		r.rt.repair.registry.Update(u.location(), state)
 	}
 	return outlook, lost
 }

@@ -12,6 +12,14 @@ import (
 	"github.com/millrace/millrace/proto/internalv1"
 )
 
+// awaitStored waits until a node has the view's current state in all partitions.
+func (c *testCluster) awaitStored(t *testing.T, n *testNode) {
+	eventually(t, "the node has the state", func() bool {
+		tick, _ := n.rt.LocalTick(100, true)
+		return tick >= c.tick
+	})
+}
+
 // removeValueFiles removes those of a stopped node.
 func (c *testCluster) removeValueFiles(n *testNode) {
 	names, err := n.fs.List("state")
@@ -46,6 +54,8 @@ func TestDamageIsRepairedFromReplicas(t *testing.T) {
 			rng := rand.New(rand.NewPCG(3, 1))
 			c, m := trimmedCluster(t, rng, v)
 			for _, n := range c.nodes {
+				c.fill(rng, 3, 300)
+				c.awaitStored(t, n)
 				c.stop(n)
 				c.removeValueFiles(n)
 				c.start(n)
@@ -59,7 +69,30 @@ func TestDamageIsRepairedFromReplicas(t *testing.T) {
 }
 
 func TestSalvageGivesUpOnlyTheLastCopy(t *testing.T) {
-	c, _ := trimmedCluster(t, rand.New(rand.NewPCG(4, 1)), perKey())
+	t.Run("rows", func(t *testing.T) {
+		rng := rand.New(rand.NewPCG(4, 1))
+		c, _ := trimmedCluster(t, rng, filtered())
+		c.leads(1) // a primary keeps blocks of this size in its tables
+		c.fill(rng, 10, 300)
+		c.rises(t, rng)
+		c.salvageFirst(t)
+		eventually(t, "the view has failed", func() bool { return strings.Contains(c.nodes[0].rt.Stats()[0].LastError, "REBUILD") })
+	})
+	t.Run("history", func(t *testing.T) {
+		rng, v := rand.New(rand.NewPCG(4, 1)), perKey()
+		c, m := trimmedCluster(t, rng, v)
+		c.salvageFirst(t)
+		c.fill(rng, 2, 20)
+		c.check(100, v, m, c.tick)
+		if _, err := c.read(100, c.nodes[0].rt.all.Load().views[100].Created); reasonOf(err) != ReasonTickNotRetained {
+			t.Errorf("a read of the lost history: %v", err)
+		}
+	})
+}
+
+// salvageFirst removes the value files of the first node, makes it the only replica, and salvages it.
+func (c *testCluster) salvageFirst(t *testing.T) {
+	c.awaitStored(t, c.nodes[0])
 	for _, n := range c.nodes {
 		c.stop(n)
 	}
@@ -78,12 +111,12 @@ func TestSalvageGivesUpOnlyTheLastCopy(t *testing.T) {
 	scrubUntil(t, first, damage.Irreparable)
 	for _, dryRun := range []bool{true, false} {
 		if _, err := first.rt.find(100, 0); fault.KindOf(err) != fault.Corrupted || !strings.Contains(err.Error(), ".values") {
-			t.Fatalf("a read returns %v", err)
+			items, _ := first.rt.repair.registry.Items()
+			t.Fatalf("a read returns %v, and the damage is %v", err, items)
 		}
 		if losses, err := first.rt.Salvage(t.Context(), dryRun); len(losses) != 2 || err != nil {
 			t.Fatalf("salvage lists %v, want both partitions: %v", losses, err)
 		}
 	}
 	scrubUntil(t, first, damage.Removed)
-	eventually(t, "the view has failed", func() bool { return strings.Contains(first.rt.Stats()[0].LastError, "REBUILD") })
 }

@@ -31,6 +31,7 @@ type FetchRequest struct {
 	Born          uint64                 `protobuf:"varint,6,opt,name=born,proto3" json:"born,omitempty"`                      // ShipMark.born
 	Look          bool                   `protobuf:"varint,7,opt,name=look,proto3" json:"look,omitempty"`                      // only the first response is wanted
 	AnyRole       bool                   `protobuf:"varint,8,opt,name=any_role,json=anyRole,proto3" json:"any_role,omitempty"` // with look: the partition's primary answers too
+	Key           []byte                 `protobuf:"bytes,9,opt,name=key,proto3" json:"key,omitempty"`                         // with look: the response is this key's value instead, in changes, even if other state is damaged
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -119,6 +120,13 @@ func (x *FetchRequest) GetAnyRole() bool {
 		return x.AnyRole
 	}
 	return false
+}
+
+func (x *FetchRequest) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
 }
 
 // FetchResponse is first what there is, then all of it, as of one moment.
@@ -1062,7 +1070,7 @@ var File_millrace_internal_v1_shipping_proto protoreflect.FileDescriptor
 
 const file_millrace_internal_v1_shipping_proto_rawDesc = "" +
 	"\n" +
-	"#millrace/internal/v1/shipping.proto\x12\x14millrace.internal.v1\"\xc8\x01\n" +
+	"#millrace/internal/v1/shipping.proto\x12\x14millrace.internal.v1\"\xda\x01\n" +
 	"\fFetchRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x0e\n" +
@@ -1072,7 +1080,8 @@ const file_millrace_internal_v1_shipping_proto_rawDesc = "" +
 	"\x05stage\x18\x05 \x01(\rR\x05stage\x12\x12\n" +
 	"\x04born\x18\x06 \x01(\x04R\x04born\x12\x12\n" +
 	"\x04look\x18\a \x01(\bR\x04look\x12\x19\n" +
-	"\bany_role\x18\b \x01(\bR\aanyRole\"\xa9\x01\n" +
+	"\bany_role\x18\b \x01(\bR\aanyRole\x12\x10\n" +
+	"\x03key\x18\t \x01(\fR\x03key\"\xa9\x01\n" +
 	"\rFetchResponse\x122\n" +
 	"\x04mark\x18\x01 \x01(\v2\x1e.millrace.internal.v1.ShipMarkR\x04mark\x12\x1a\n" +
 	"\bprogress\x18\x02 \x01(\fR\bprogress\x12\x18\n" +

@@ -131,6 +131,34 @@ func TestEveryNodeIsDamaged(t *testing.T) {
 	}
 }
 
+// TestEachReplicaHasAnotherBadBlock damages one partition of one view on all nodes at once. Its rows are in value files, which have no parity.
+func TestEachReplicaHasAnotherBadBlock(t *testing.T) {
+	nodes := startCluster(t, 3, 3)
+	nodes[0].SQL("CREATE STREAM s (k TEXT); CREATE MATERIALIZED VIEW v AS SELECT k FROM s")
+	const distinct = "SELECT count(DISTINCT k) FROM v"
+	for i := range 6 {
+		nodes[0].SQL("INSERT INTO s SELECT md5((g + %d)::text) FROM generate_series(1, 2000) g", 2000*i)
+		await(t, nodes[0], distinct, fmt.Sprintf("[[%d]]", 2000*(i+1)))
+	}
+	nodes[0].SQL("TRUNCATE s")
+	for _, n := range nodes {
+		n.Kill()
+	}
+	for i, n := range nodes {
+		eachFile(t, n, "*.values", func(path string) error {
+			data, err := os.ReadFile(path)
+			if err != nil {
+				return err
+			}
+			data[(len(data)-1)*i/2] ^= 1
+			return os.WriteFile(path, data, 0o600)
+		})
+	}
+	restartAll("64MiB", nodes...)
+	await(t, nodes[0], distinct, "[[12000]]")
+	awaitNoDamage(t, nodes[0])
+}
+
 // awaitNoDamage waits until a scrub finds no damage that is still open.
 func awaitNoDamage(t *testing.T, n *process.Node) {
 	t.Helper()

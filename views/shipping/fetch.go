@@ -1,6 +1,7 @@
 package shipping
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"io"
@@ -27,6 +28,8 @@ func (x server) Fetch(req *internalv1.FetchRequest, stream internalv1.Shipping_F
 		return fault.New(fault.Invalid, "state replication: the request is for node %s of cluster %q, but this is node %s of cluster %q", req.To, req.ClusterId, s.deps.Self, cluster)
 	case v == nil || uint64(v.Created) < req.Born:
 		return fault.New(fault.Conflict, "state replication: view %d is not known on this node yet", k.View)
+	case len(req.Key) > 0:
+		return s.sendValue(stream, k, req.Key)
 	case primary && !(req.Look && req.AnyRole):
 		return fault.New(fault.Conflict, "state replication: this node is the primary of partition %d of view %d", k.Partition, k.View)
 	}
@@ -70,22 +73,38 @@ func (s *Shipper) sendShard(stream internalv1.Shipping_FetchServer, k Key, snap 
 		if err != nil {
 			return err
 		}
-		if err := s.awaitRate(stream); err != nil {
-			return err
-		}
-		s.pay(time.Now(), len(m.Changes), 1)
-		for len(m.Changes) > s.cfg.ChunkBytes { // a single pair may be larger than any message
-			if err := stream.Send(&internalv1.FetchResponse{Changes: m.Changes[:s.cfg.ChunkBytes]}); err != nil {
-				return err
-			}
-			m.Changes = m.Changes[s.cfg.ChunkBytes:]
-		}
-		if err := stream.Send(m); err != nil {
+		if err := s.sendChunk(stream, m); err != nil {
 			return err
 		}
 		lo = cursor
 	}
 	return nil
+}
+
+// sendValue sends the value of one key of a shard.
+func (s *Shipper) sendValue(stream internalv1.Shipping_FetchServer, k Key, key []byte) error {
+	if lo, hi := k.Range(); bytes.Compare(key, lo) < 0 || bytes.Compare(key, hi) >= 0 {
+		return fault.New(fault.Invalid, "state replication: the key does not belong to partition %d of view %d", k.Partition, k.View)
+	}
+	value, err := s.deps.Store.Load(nil, key)
+	if err != nil {
+		return err
+	}
+	return s.sendChunk(stream, &internalv1.FetchResponse{Changes: value, Cursor: key})
+}
+
+func (s *Shipper) sendChunk(stream internalv1.Shipping_FetchServer, m *internalv1.FetchResponse) error {
+	if err := s.awaitRate(stream); err != nil {
+		return err
+	}
+	s.pay(time.Now(), len(m.Changes), 1)
+	for len(m.Changes) > s.cfg.ChunkBytes { // a single pair may be larger than any message
+		if err := stream.Send(&internalv1.FetchResponse{Changes: m.Changes[:s.cfg.ChunkBytes]}); err != nil {
+			return err
+		}
+		m.Changes = m.Changes[s.cfg.ChunkBytes:]
+	}
+	return stream.Send(m)
 }
 
 // awaitRate waits until the rate limit admits the next chunk. It sends empty messages meanwhile, because the receiver abandons a silent stream.
@@ -119,7 +138,7 @@ type Recovery struct {
 }
 
 // fetch asks a replica for what it has of a shard.
-func (s *Shipper) fetch(ctx context.Context, r *Recovery, node ids.NodeID, look bool) (internalv1.Shipping_FetchClient, error) {
+func (s *Shipper) fetch(ctx context.Context, r *Recovery, node ids.NodeID, look bool, key []byte) (internalv1.Shipping_FetchClient, error) {
 	conn, err := s.deps.Conn(node)
 	if err != nil {
 		return nil, err
@@ -127,7 +146,7 @@ func (s *Shipper) fetch(ctx context.Context, r *Recovery, node ids.NodeID, look 
 	k := r.Key
 	stream, err := internalv1.NewShippingClient(conn).Fetch(ctx, &internalv1.FetchRequest{
 		ClusterId: s.deps.Node.ClusterID(), To: string(node), View: uint64(k.View), Partition: uint32(k.Partition), Stage: uint32(k.Stage),
-		Born: uint64(r.View.Created), Look: look, AnyRole: r.AnyRole,
+		Born: uint64(r.View.Created), Look: look, AnyRole: r.AnyRole, Key: key,
 	})
 	return stream, fault.FromGRPC(err)
 }
@@ -154,7 +173,7 @@ func (s *Shipper) Fetch(r *Recovery, node ids.NodeID) error {
 	defer cancel()
 	stalled := time.AfterFunc(fetchPatience, cancel) // a chunk takes no longer
 	defer stalled.Stop()
-	stream, err := s.fetch(ctx, r, node, false)
+	stream, err := s.fetch(ctx, r, node, false, nil)
 	if err != nil {
 		return err
 	}
@@ -175,6 +194,20 @@ func (s *Shipper) Fetch(r *Recovery, node ids.NodeID) error {
 			return err
 		}
 	}
+}
+
+// FetchValue returns the value that a replica has under a key of a view's state, at whichever tick. The caller must verify it.
+func (s *Shipper) FetchValue(v *graph.View, key []byte, node ids.NodeID) ([]byte, error) {
+	ctx, cancel := context.WithCancel(s.ctx)
+	defer cancel()
+	stalled := time.AfterFunc(fetchPatience, cancel)
+	defer stalled.Stop()
+	stream, err := s.fetch(ctx, &Recovery{Key: shardOf(key), View: v}, node, true, key) // release 0.4 sends only its mark
+	if err != nil {
+		return nil, err
+	}
+	resp, err := s.nextChunk(stream, func() { stalled.Reset(fetchPatience) })
+	return resp.GetChanges(), err
 }
 
 // nextChunk puts the next chunk together of the messages that it comes in, of which the last has a cursor; alive is called with each.
@@ -227,7 +260,7 @@ const fetchPatience = 5 * time.Second
 func (s *Shipper) Probe(r *Recovery, node ids.NodeID) (Mark, error) {
 	ctx, cancel := context.WithTimeout(s.ctx, fetchPatience)
 	defer cancel()
-	stream, err := s.fetch(ctx, r, node, true)
+	stream, err := s.fetch(ctx, r, node, true, nil)
 	if err != nil {
 		return Mark{}, err
 	}

@@ -33,6 +33,15 @@ func KeyOf(t *graph.Target, p ids.PartitionID) Key {
 	return k
 }
 
+// shardOf returns the shard to which a key of the store belongs.
+func shardOf(key []byte) Key {
+	view, p, space, suffix, _ := storage.ParseStateKey(key)
+	if space == 0 && len(suffix) > 0 {
+		return Key{view, p, suffix[0] + 1}
+	}
+	return Key{View: view, Partition: p}
+}
+
 // spaceMark holds the mark of a shard: the first of its keys, and the only one that isn't shipped.
 const spaceMark byte = 1
 
@@ -97,6 +106,16 @@ func writeMark(b *storage.Batch, k Key, m Mark) error {
 	}
 	b.Set(markKey(k), raw)
 	return nil
+}
+
+// RaiseFloor adds a shard's mark with a higher floor to a batch that deletes the changes up to it.
+func RaiseFloor(r storage.Reader, b *storage.Batch, k Key, floor ids.Tick) error {
+	m, err := ReadMark(r, k)
+	if err != nil {
+		return err
+	}
+	m.Floor = max(m.Floor, floor)
+	return writeMark(b, k, m)
 }
 
 // ReadMark returns a shard's stored mark, which is zero if it has none.
