@@ -18,6 +18,13 @@ type leader struct{ Coordinator }
 
 func (leader) IsLeader() bool { return true }
 
+type recomputable struct {
+	Views
+	may bool
+}
+
+func (r recomputable) MayRecompute(ids.StreamID) bool { return r.may }
+
 // cluster returns the views fast, slow and idle, and a table, in a default group with the given quota. slow has the given pause.
 func cluster(quota int64, pause *internalv1.ViewPause) *catalogcache.Snapshot {
 	st := &internalv1.ClusterState{
@@ -69,7 +76,7 @@ func TestDiskQuota(t *testing.T) {
 }
 
 func TestEndOfPause(t *testing.T) {
-	s, now := New(Deps{Self: "n1", Coord: leader{}}), time.Now()
+	s, now := New(Deps{Self: "n1", Coord: leader{}, Views: recomputable{may: true}}), time.Now()
 	for name, c := range map[string]struct {
 		cause internalv1.ViewPause_Cause
 		age   time.Duration
@@ -87,4 +94,12 @@ func TestEndOfPause(t *testing.T) {
 		pause := &internalv1.ViewPause{Cause: c.cause, Node: "n1", TimeUs: now.Add(-c.age).UnixMicro()}
 		wantActions(t, name, s.forPauses(cluster(0, pause), disk{free: c.free, reserve: 512 * mib}, now), c.want...)
 	}
+}
+
+func TestDefaultHoldCostsNoResult(t *testing.T) {
+	s, now, roomy := New(Deps{Self: "n1", Coord: leader{}, Views: recomputable{}}), time.Now(), disk{free: 9000 * mib, reserve: 512 * mib}
+	c := cluster(0, &internalv1.ViewPause{Cause: internalv1.ViewPause_CAUSE_STATEMENT, Node: "n1", TimeUs: now.Add(-24 * time.Hour).UnixMicro()})
+	wantActions(t, "by default", s.forPauses(c, roomy, now))
+	c.State.ResourceGroups[0].Limits[resource.OptionHold] = time.Hour.Microseconds()
+	wantActions(t, "with an operator's hold", s.forPauses(c, roomy, now), "release slow")
 }
