@@ -21,8 +21,7 @@ import (
 )
 
 const (
-	// orphanGraces is how much longer an abandoned upload stays. After a disk has lost acknowledged writes, it may be named by a held replica that an
-	// operator has yet to choose.
+	// orphanGraces is how much longer an abandoned upload stays, at least; see undisputed.
 	orphanGraces = 60
 	// idleGraces is how often the archive is listed while no log loses records. Requests cost money, and only a pruned backup can free a segment then.
 	idleGraces = 10
@@ -63,6 +62,8 @@ func (s *Service) Run(ctx context.Context) error {
 		store, err := s.Location.current()
 		if err == nil {
 			within, cancel := context.WithTimeout(ctx, passTimeout)
+			overview, _ := s.Coord.Overview(within) // without it, abandoned uploads stay
+			c.keepOrphans = !undisputed(overview)
 			err = s.Location.explain(store, c.pass(within, store, st.ClusterId, s.primaries(st), began))
 			cancel()
 		}
@@ -75,6 +76,20 @@ func (s *Service) Run(ctx context.Context) error {
 		s.undeleted.Store(c.problem)
 	}
 	return nil
+}
+
+// undisputed reports whether every member has told the leader that it has no held replica. After a disk has lost acknowledged writes, a segment that
+// the primary takes for an abandoned upload may be named by such a replica, which an operator can still choose.
+func undisputed(o *internalv1.ClusterOverview) bool {
+	return o != nil && !slices.ContainsFunc(o.Members, func(m *internalv1.MemberStatus) bool {
+		switch m.State {
+		case internalv1.MemberState_MEMBER_STATE_SUSPECT, internalv1.MemberState_MEMBER_STATE_DEAD:
+			return true
+		case internalv1.MemberState_MEMBER_STATE_REMOVED:
+			return false
+		}
+		return len(m.Report.GetHeld()) > 0 || m.Report == nil && m.State != internalv1.MemberState_MEMBER_STATE_DRAINED
+	})
 }
 
 // DeletionError returns why the collector's last pass left unneeded segments in the archive, or "".
@@ -108,6 +123,8 @@ type collector struct {
 	unneeded map[string]time.Time // since when, as of the last pass
 	listing  time.Duration        // the work of the last pass, estimated from the number of files
 	problem  string               // of the last pass, if it needs an operator
+
+	keepOrphans bool
 }
 
 // listCost is the estimated time to list and classify one file.
@@ -164,6 +181,9 @@ func (r *pass) due(name string, use replica.SegmentUse) bool {
 	}
 	grace := r.grace
 	if use == replica.SegmentOrphaned {
+		if r.keepOrphans {
+			return false
+		}
 		grace *= orphanGraces
 	}
 	// A backup's snapshot can lag behind the replica's memory, so one that began just after the file became unneeded may still name it.

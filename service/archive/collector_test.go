@@ -77,6 +77,12 @@ func TestCollector(t *testing.T) {
 		must(store.Delete(ctx, name))
 	}
 	passes("after the grace period", time.Minute, false, needed, orphan, backedUp, pinned)
+	member := &internalv1.MemberStatus{State: internalv1.MemberState_MEMBER_STATE_DEAD}
+	overview := &internalv1.ClusterOverview{Members: []*internalv1.MemberStatus{member}}
+	c.keepOrphans = !undisputed(overview)
+	passes("while a node that may name the upload is down", 48*time.Hour, false, needed, orphan, backedUp, pinned)
+	member.State = internalv1.MemberState_MEMBER_STATE_REMOVED
+	c.keepOrphans = !undisputed(overview)
 	passes("after an hour", time.Hour, false, needed, backedUp, pinned)
 	must(store.Delete(ctx, "backups/"+manifest.Id+".backup"))
 	must(backup.WritePin(ctx, store, "restored", 0, nil))

@@ -39,6 +39,7 @@ const (
 // Coordinator changes the cluster's state.
 type Coordinator interface {
 	Propose(ctx context.Context, cmd *internalv1.Command) (*internalv1.CommandResult, error)
+	Overview(context.Context) (*internalv1.ClusterOverview, error)
 }
 
 // Deps is what the Service needs.
