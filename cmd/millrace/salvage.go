@@ -36,7 +36,6 @@ Without --unsafe, the command only lists what would be lost.`,
 	}
 	addr := addrFlag(c)
 	unsafe := c.Flags().Bool("unsafe", false, "give up the listed data permanently")
-	noScrub := c.Flags().Bool("no-scrub", false, "consider only the damage that the running nodes have already found")
 	asJSON := c.Flags().Bool("json", false, "print the result as a JSON object")
 	lastCopy := c.Flags().Bool("last-copy", false, "offline: give up missing records instead of fetching them, because no other replica is complete")
 	c.RunE = func(c *cobra.Command, _ []string) error {
@@ -48,7 +47,7 @@ Without --unsafe, the command only lists what would be lost.`,
 		} else if *lastCopy {
 			return errors.New("--last-copy requires --data")
 		}
-		result, err := a.salvageCluster(c.Context(), *addr, *unsafe, !*noScrub)
+		result, err := a.salvageCluster(c.Context(), *addr, *unsafe)
 		if err != nil {
 			return err
 		}
@@ -79,17 +78,15 @@ func (a *app) salvageDirectory(dir string, unsafe, lastCopy, asJSON bool) error 
 	return err
 }
 
-func (a *app) salvageCluster(ctx context.Context, addr target, unsafe, scrubFirst bool) (*millracev1.SalvageResponse, error) {
+func (a *app) salvageCluster(ctx context.Context, addr target, unsafe bool) (*millracev1.SalvageResponse, error) {
 	cl, err := connect(ctx, addr)
 	if err != nil {
 		return nil, err
 	}
 	defer cl.Close()
-	var scrubbed *millracev1.ScrubResponse
-	if scrubFirst {
-		if scrubbed, err = a.scrub(ctx, cl, ""); err != nil {
-			return nil, err
-		}
+	scrubbed, err := a.scrub(ctx, cl, "")
+	if err != nil {
+		return nil, err
 	}
 	result, err := cl.Cluster().Salvage(ctx, unsafe)
 	for _, n := range scrubbed.GetNodes() {
