@@ -64,9 +64,10 @@ var siblings = map[string]map[string][]string{
 		"truncate":     {"catalogcache", "peers"},
 	},
 	"partition": {
-		".":          {"compaction", "logformat", "replica", "sealing", "tiering"},
+		".":          {"compaction", "logformat", "replica", "salvage", "sealing", "tiering"},
 		"compaction": {"logformat", "replica"},
 		"replica":    {"logformat"},
+		"salvage":    {"logformat", "replica", "sealing"},
 		"tiering":    {"logformat", "replica", "sealing"},
 	},
 	"views": {
