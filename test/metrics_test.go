@@ -206,8 +206,8 @@ func sameAsTable(t *testing.T, families map[string]*dto.MetricFamily) {
 	for _, m := range monitoring.Metrics {
 		name := monitoring.Prefix + m.Name
 		f := families[name]
-		if f == nil && (m.Name == "notifications_total" || m.Name == "kafka_group_lag_records" || m.Name == "tls_expiry_timestamp_seconds") {
-			continue // nobody was told of anything yet, and there is no group and no certificate
+		if f == nil && (m.Name == "damage_info" || m.Name == "notifications_total" || m.Name == "kafka_group_lag_records" || m.Name == "tls_expiry_timestamp_seconds") {
+			continue // nobody was told of anything yet, and there is no damage, no group and no certificate
 		}
 		if f == nil {
 			t.Errorf("%s isn't told", name)

@@ -224,6 +224,7 @@ func (s *Server) endTxn(ctx context.Context, c *client, req *kmsg.EndTxnRequest)
 		return l.ids.End(now, req.TransactionalID, who, req.Commit, bumps, spare)
 	})
 	if superseded {
+		resetOnClose(c.socket, false)
 		c.socket.Close()
 		return nil
 	}
