@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/millrace/millrace/internal/damage"
+	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/service/scrub"
 )
 
@@ -21,8 +22,9 @@ func (n *Node) composeScrub() error {
 // scrubSteps begins with the stores, which repair their files locally, so that the later steps need other nodes only for the rest.
 func (n *Node) scrubSteps() []scrub.Step {
 	steps := []scrub.Step{n.stores.log.Scrub, n.runtime.Scrub}
-	for _, r := range n.host.Status() {
-		steps = append(steps, func(ctx context.Context, pace damage.Pace) error { return n.host.Scrub(ctx, r.Partition, pace) })
+	// Partitions without a local replica get a step too, so that a move does not shift the stored progress.
+	for p := range ids.PartitionID(len(n.applied.State().GetPartitions())) {
+		steps = append(steps, func(ctx context.Context, pace damage.Pace) error { return n.host.Scrub(ctx, p, pace) })
 	}
 	return steps
 }
