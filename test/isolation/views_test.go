@@ -77,7 +77,7 @@ func TestHoldIsBounded(t *testing.T) {
 	n.SQL(`CREATE STREAM logs (id BIGINT) WITH (retention = '1 second');
 		CREATE FUNCTION loops(n BIGINT) RETURNS BIGINT LANGUAGE javascript AS $$ while (n == 7) {} return n $$;
 		CREATE MATERIALIZED VIEW bad AS SELECT sum(loops(id)) FROM logs; INSERT INTO logs SELECT g FROM generate_series(1, 500) g`)
-	awaitRow(t, url, "SHOW PROBLEMS", `^retention_held\|logs\|.*view bad.*1h`)
+	awaitRow(t, url, "SHOW PROBLEMS", `^retention_held\|logs\|.*view bad.*by itself when the disk`) // the default hold spares a view that cannot be recomputed
 	awaitRow(t, url, "SHOW PROBLEMS", `^view_failed\|bad\|critical\|view bad is paused: .*CPU time`)
 	if rows := n.SQL("SELECT count(*) FROM logs WHERE id = 7"); rows[0][0] != "1" {
 		t.Errorf("the record that the view needs has been removed")
