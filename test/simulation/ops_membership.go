@@ -149,7 +149,10 @@ func (w *world) awaitRedundancy() {
 		if err != nil {
 			return err
 		}
-		status.Notices = slices.DeleteFunc(status.Notices, func(text string) bool { return strings.Contains(text, "damaged data") }) // the scrub has checked it
+		// The scrub has checked the damage. The notice of a healed cut stays for five minutes, and affects only the choice of primaries.
+		status.Notices = slices.DeleteFunc(status.Notices, func(text string) bool {
+			return strings.Contains(text, "damaged data") || strings.Contains(text, "cannot reach each other")
+		})
 		voters := 0
 		for _, n := range status.Nodes {
 			if n.Voter && n.State == "alive" {
