@@ -50,8 +50,9 @@ With --remove, the drained node is then removed from the cluster, and its proces
 			return err
 		}
 		id, state := client.FindNode(d, args[0]).GetId(), "draining"
-		warning := redundancyWarning(d, id)
-		if warning != "" && !*asJSON {
+		if warning := redundancyWarning(d, id); warning != "" && *asJSON {
+			writeJSONLine(a.stderr, drainStatus{Node: args[0], State: state, Warning: warning})
+		} else if warning != "" {
 			fmt.Fprintf(a.stderr, "millrace: warning: %s\n", warning)
 		}
 		if !*noWait {
@@ -67,7 +68,7 @@ With --remove, the drained node is then removed from the cluster, and its proces
 			state = "removed"
 		}
 		if *asJSON {
-			return writeJSONLine(a.stdout, drainStatus{Node: args[0], State: state, Warning: warning})
+			return writeJSONLine(a.stdout, drainStatus{Node: args[0], State: state})
 		}
 		fmt.Fprintf(a.stdout, "node %s is %s\n", args[0], drainWords[state])
 		return nil
