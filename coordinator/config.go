@@ -62,8 +62,8 @@ type Config struct {
 	Detection DetectionConfig
 	Moves     MoveConfig
 
-	// version is the cluster version that the node advertises; 0 is this release's. Tests lower it to act as the previous release.
-	version uint32
+	// Version is the cluster version that the node advertises; 0 is this release's. Tests lower it to act as the previous release.
+	Version uint32
 }
 
 // RaftConfig is Raft's pace.

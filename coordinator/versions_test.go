@@ -44,7 +44,7 @@ func TestUpgradedClusterRejectsPreviousRelease(t *testing.T) {
 
 func TestClusterVersion(t *testing.T) {
 	t.Parallel()
-	previous := func(cfg *Config) { cfg.version = catalog.PreviousVersion }
+	previous := func(cfg *Config) { cfg.Version = catalog.PreviousVersion }
 	leader := newTestNode(t, "n1", previous).start()
 	leader.waitReady()
 	other := newTestNode(t, "n2", previous).start(leader)

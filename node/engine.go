@@ -14,6 +14,7 @@ import (
 	"golang.org/x/time/rate"
 	"google.golang.org/grpc"
 
+	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/peers"
 	"github.com/millrace/millrace/coordinator"
@@ -117,6 +118,9 @@ func (n *Node) newCoordinator() (*coordinator.Coordinator, error) {
 	}
 	if cfg.Access, err = n.cfg.firstAccess(); err != nil {
 		return nil, err
+	}
+	if n.cfg.Env.PreviousRelease {
+		cfg.Version = catalog.PreviousVersion
 	}
 	cfg.Check = n.checkDefinitions
 	cfg.VerifyLog = func(ctx context.Context, p *internalv1.PartitionConfig) error { return n.host.VerifyPrimary(ctx, p) }
@@ -286,6 +290,7 @@ func (n *Node) load() coordinator.Load {
 	}
 	out.Latencies = n.host.FollowerLatencies()
 	out.Needs = n.runtime.ReplicaNeeds() // before Shipped, which must be at least as new
+	n.cfg.Env.limitReport(&out)
 	type replica struct {
 		p    ids.PartitionID
 		node ids.NodeID

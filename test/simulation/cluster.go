@@ -18,6 +18,7 @@ import (
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/internal/encryption"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/version"
 	"github.com/millrace/millrace/node"
 	"github.com/millrace/millrace/test/simulation/machine"
 )
@@ -40,10 +41,11 @@ type member struct {
 	ip     string
 	faulty atomic.Bool // a fault has claimed it, and no other may until that has healed
 
-	damaged atomic.Bool   // a file was damaged since the last scrub
-	leaving atomic.Bool   // its node may stop, because it is being removed
-	joins   []string      // the gossip addresses that its node joins
-	earlier *machine.Disk // the last copy of its disk, or nil
+	damaged  atomic.Bool   // a file was damaged since the last scrub
+	leaving  atomic.Bool   // its node may stop, because it is being removed
+	previous atomic.Bool   // it runs the previous release
+	joins    []string      // the gossip addresses that its node joins
+	earlier  *machine.Disk // the last copy of its disk, or nil
 
 	mu      sync.Mutex
 	dir     string // its data directory, on the real file system and on disk
@@ -103,6 +105,7 @@ func (w *world) install(m *member, fill func(dir string) error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.dir, m.disk, m.earlier = dir, disk, nil
+	m.previous.Store(false)
 }
 
 // bootstrap starts a new cluster.
@@ -115,6 +118,7 @@ func (w *world) bootstrap() {
 	}
 	for _, m := range w.members {
 		w.install(m, func(string) error { return nil })
+		m.previous.Store(w.settings.flag("previous"))
 		w.awaitReady(w.start(m))
 	}
 	w.eventually("availability", func() string {
@@ -152,7 +156,7 @@ func (w *world) start(m *member) *process {
 	cfg.Listen, cfg.Gossip, cfg.HTTP = m.address(grpcPort), m.address(gossipPort), m.address(httpPort)
 	cfg.PG, cfg.Kafka = m.address(pgPort), m.address(kafkaPort)
 	cfg.Partitions = max(w.settings.number("partitions"), 1)
-	cfg.Env, cfg.Encryption = node.Env{Network: p.network, FS: m.disk}, w.masterKey()
+	cfg.Env, cfg.Encryption = node.Env{Network: p.network, FS: m.disk, PreviousRelease: m.previous.Load()}, w.masterKey()
 	cfg.Connectors = connect.Connectors{w.external.connector(&p.killed)}
 	if bytes := w.settings.number("compact"); bytes > 0 {
 		cfg.CompactBytes = int64(bytes)
@@ -173,7 +177,7 @@ func (w *world) start(m *member) *process {
 	go func() {
 		defer close(p.ended)
 		err := node.Run(ctx, cfg, log, func(node.Addresses) error { close(p.ready); return nil })
-		removed := m.leaving.Load() && fault.ReasonOf(err) == catalog.ReasonMemberRemoved
+		removed := m.leaving.Load() && (fault.ReasonOf(err) == catalog.ReasonMemberRemoved || fault.ReasonOf(err) == version.ReasonNewerFormat)
 		if !p.killed.Load() && !removed && (err != nil || ctx.Err() == nil) {
 			w.fail("node", "%s stopped: %v", cfg.Name, err)
 		}
@@ -225,6 +229,9 @@ func (l nodeLog) Write(line []byte) (int, error) {
 		l.w.logf("    %s %s", l.name, text)
 		if strings.HasPrefix(text, "level=ERROR") && strings.Contains(text, "panic") {
 			l.w.fail("node", "%s recovered from a panic", l.name)
+		}
+		if strings.Contains(text, "raised the cluster version") {
+			l.w.checkRaisedVersion()
 		}
 		if strings.Contains(text, "this node has diverged") {
 			l.w.fail("node", "%s has diverged", l.name)

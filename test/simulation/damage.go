@@ -14,14 +14,18 @@ import (
 // damage corrupts one file of a machine that is down, as the step's arguments "damage" and "file" describe. A machine gets no further damage
 // until it has been scrubbed, because that could strike the redundancy of a file that is not repaired yet.
 func (w *world) damage(m *member, s Step) {
-	if s.text("damage") == "" || m.damaged.Swap(true) {
-		return
+	if s.text("damage") != "" && !m.damaged.Swap(true) {
+		w.corruptFile(m, s.text("file"), corrupt.Kind(s.text("damage")))
 	}
+}
+
+// corruptFile damages one file that matches a pattern, and returns its name, or "" if there is none.
+func (w *world) corruptFile(m *member, pattern string, how corrupt.Kind) string {
 	var names []string
 	for _, store := range []string{"log", "state"} {
 		files, _ := m.disk.List(path.Join(m.dir, store)) // a new node may not have created it yet
 		for _, file := range files {
-			if matches, _ := path.Match(s.text("file"), path.Join(store, file)); matches {
+			if matches, _ := path.Match(pattern, path.Join(store, file)); matches {
 				names = append(names, path.Join(m.dir, store, file))
 			}
 		}
@@ -32,14 +36,15 @@ func (w *world) damage(m *member, s Step) {
 		if m.earlier != nil {
 			earlier = m.earlier.Contents(names[i])
 		}
-		data, what := corrupt.Apply(rng, corrupt.Kind(s.text("damage")), m.disk.Contents(names[i]), earlier)
+		data, what := corrupt.Apply(rng, how, m.disk.Contents(names[i]), earlier)
 		if what == "" {
 			continue
 		}
 		w.logf("  damage: %s: %s", names[i], what)
 		w.must(m.disk.Overwrite(names[i], data))
-		return
+		return names[i]
 	}
+	return ""
 }
 
 func drawDamage(g *generator) string {

@@ -19,6 +19,8 @@ type generator struct {
 	objects []sketch            // in the order of their creation
 	backups map[string][]sketch // the objects at each backup
 	handles int
+
+	outdated []int // the nodes that have yet to be upgraded, in that order
 }
 
 type sketch struct {
@@ -37,6 +39,9 @@ func Generate(seed uint64) Workload {
 	var w Workload
 	w.Cluster, _ = parseStep(fmt.Sprintf("cluster seed=%d nodes=%d partitions=%d keys=%d latency=%s skew=%s compact=%d seal=%d encrypt=%v",
 		seed, g.nodes, oneOf(g, 1, 2, 2, 3), oneOf(g, 3, 8, 30), oneOf(g, "0s", "200us", "2ms"), oneOf(g, "0s", "0s", "300ms", "-300ms"), oneOf(g, 4<<10, 16<<20), 1<<(seed%5), seed%3 == 0))
+	if seed%4 == 2 {
+		w.Cluster.Args["previous"], g.outdated = "true", g.Perm(g.nodes)
+	}
 
 	// Simulated time is what costs, so a workload of nothing but changes under writes tries the most interleavings.
 	racing := g.chance(40)

@@ -119,6 +119,16 @@ var plantedMistakes = []plantedMistake{
 		from: "\tinvert(page)\n", to: "\tif !MISTAKE {\ninvert(page)\n}\n",
 		workload: "damage", caught: []string{"node", "repair"},
 	},
+	{
+		name: "a repair asks only one other replica", file: "partition/goodcopies.go",
+		from: "for _, node := range s.h.otherReplicas(s.hd) {", to: "for i, node := range s.h.otherReplicas(s.hd) {\nif i > 0 && MISTAKE {\nbreak\n}",
+		workload: "rot", caught: []string{"repair"},
+	},
+	{
+		name: "the cluster version rises while a node is unreachable", file: "coordinator/versions.go",
+		from: "case !ok && m.State != drained:", to: "case !ok && m.State != drained && !MISTAKE:",
+		workload: "upgrade", caught: []string{"version"},
+	},
 }
 
 // maxTries bounds the workloads that may run until one catches a mistake, and maxSeeds the seeds among which they are chosen.

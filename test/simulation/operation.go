@@ -21,7 +21,7 @@ type operation struct {
 var operations = slices.Concat(
 	relationOperations, rowOperations, columnOperations, constraintOperations, viewOperations, pauseOperations, policyOperations, objectOperations,
 	sinkOperations, queueOperations, metricOperations, sourceOperations, readerOperations, kafkaOperations, backupOperations, erasureOperations, httpOperations,
-	projectOperations, clusterOperations, membershipOperations, diskOperations,
+	projectOperations, clusterOperations, membershipOperations, diskOperations, upgradeOperations,
 )
 
 func findOperation(name string) *operation {

@@ -8,6 +8,7 @@ import (
 // diskOperations damage files, and return nodes on outdated disks.
 var diskOperations = []operation{
 	{name: "damage-all", weight: 2, calm: true, draw: drawDamage, run: func(w *world, s Step) { w.awaitRedundancy(); blackout(w, s) }},
+	{name: "rot", weight: 3, calm: true, draw: drawRot, run: rot},
 	{name: "scrub", weight: 1, calm: true, draw: func(*generator) string { return "" }, run: func(w *world, _ Step) { w.scrub() }},
 	{name: "copy-disks", weight: 2, calm: true, draw: func(*generator) string { return "" }, run: func(w *world, _ Step) { w.awaitRedundancy(); w.copyDisks() }},
 	{
@@ -30,6 +31,7 @@ func (w *world) copyDisks() {
 func oldDisk(w *world, s Step) {
 	m := w.machine(s.number("node"))
 	w.skipIf(m.earlier == nil)
+	w.finishUpgrade()
 	w.awaitRedundancy()
 	w.writeLast(s)
 	crashed := []*member{m}

@@ -86,6 +86,7 @@ func drain(w *world, s Step) {
 	})
 	m.claim()
 	w.kill(m, false)
+	m.previous.Store(false)
 	m.leaving.Store(false)
 	w.replace(m)
 }
@@ -98,6 +99,7 @@ func loseNode(w *world, s Step) {
 	w.writeLast(s)
 	m.claim()
 	w.kill(m, true)
+	m.previous.Store(false)
 	w.retire(id, func(context.Context, administration) error { return nil })
 	w.replace(m)
 }

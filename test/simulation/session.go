@@ -288,6 +288,10 @@ func (w *world) apply(ch change) bool {
 			return true
 		case is(err, ch.refusals...):
 			return false
+		case is(err, "OLDER_NODE") && attempt < maxAttempts:
+			w.finishUpgrade()
+			w.settle()
+			continue
 		}
 		w.tolerate(err)
 		w.settle()

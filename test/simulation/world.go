@@ -70,6 +70,7 @@ func Run(workload Workload, dir string, trace io.Writer) Outcome {
 		w.logf("final checks")
 		w.step = Step{}
 		w.settle()
+		w.finishUpgrade()
 		w.checkAll()
 		w.checkHealth()
 		w.awaitRedundancy()
