@@ -100,7 +100,7 @@ test-promql: # the tests of Prometheus's engine, over unsealed and sealed sample
 
 .PHONY: faults
 faults: # after a change of coordinator, partition, views/progress or a simulation: whether these find mistakes that are put in on purpose
-	$(GO) test -vet=off $(TEST_TAGS) -v -timeout 1h -run '^TestDeliberateFaults$$' ./coordinator ./partition ./partition/replica ./views/progress ./test/simulation
+	$(GO) test -vet=off $(TEST_TAGS) -v -timeout 1h -run '^TestDeliberateFaults$$' ./coordinator ./partition ./partition/replica ./views/progress ./test/simulation ./test/chaos
 
 .PHONY: simulate-scale
 simulate-scale: # messages, bytes and moves of 50 and 200 simulated nodes with 1,024 partitions; see docs/operations/capacity.md
@@ -136,10 +136,11 @@ soak: DURATION = 30m
 soak: build # whether anything grows on three nodes under a steady load; DURATION (at least 10m), KILL=10m kills a node that often
 	MILLRACE_BINARY=$(CURDIR)/bin/millrace $(GO) test ./test/soak -run TestSoak -v -count=1 -timeout 0 -duration $(DURATION) $(if $(KILL),-kill $(KILL))
 
+# With -trimpath, cached output of cgo names the checkout that built it first, and vet reads the source there. -I gives each checkout its own entry.
 .PHONY: vet
 vet: # formatting and vet, with the tests' tags so that packages are compiled once for both
 	@test -z "$$(gofmt -l . | tee /dev/stderr)"
-	$(GO) vet $(TEST_TAGS),upgrade,pictures,bench ./...
+	$(GO) vet '-gcflags=./cmd/millrace=-I "$(CURDIR)"' $(TEST_TAGS),upgrade,pictures,bench ./...
 
 .PHONY: lint
 lint: vet # staticcheck, and the client for other operating systems
@@ -158,6 +159,10 @@ bench: build # about fifteen minutes; writes bench.json
 .PHONY: bench-quick
 bench-quick: build # within one minute
 	$(GO) run ./test/bench -quick
+
+.PHONY: bench-cost
+bench-cost: build # the cost of a scrub, and with FLAGS="-baseline PATH" that of this binary against an earlier one, in pairs of runs; ten minutes
+	$(GO) run ./test/bench -cost -runs 10 $(FLAGS)
 
 .PHONY: bench-failover
 bench-failover: build # 50 times kill -9 under load, hangs, handovers, rolling restarts: some ten minutes; FLAGS=-peers adds Kafka

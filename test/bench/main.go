@@ -53,6 +53,7 @@ func main() {
 	files := flag.Bool("files", false, "only: millrace send of a JSON file, and a full scan of its records; with -peers beside DuckDB")
 	history := flag.Bool("history", false, "only: the CPU time of queries over 2 and 20 million sealed records; with -peers beside ClickHouse and DuckDB; -only selects logs or samples")
 	queues := flag.Bool("queues", false, "only: jobs per CPU second, and the memory of a backlog; with -peers beside Kafka and RabbitMQ; -only selects cpu or memory")
+	cost := flag.Bool("cost", false, "only: CPU time, throughput and p99, paired with -baseline, and with and without a scrub; -only selects nodes=1, nodes=3 or scrub")
 	var compare comparison
 	compare.flags()
 	var served serving
@@ -79,6 +80,8 @@ func main() {
 				*kafkaRounds = 0
 			}
 			return b.failovers(*rounds, *only, *kafkaRounds)
+		case *cost:
+			return b.costs(compare, *only)
 		case *queues:
 			return b.queueTables(nex, *peers, *only)
 		case *files:

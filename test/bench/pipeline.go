@@ -46,8 +46,8 @@ type comparison struct {
 }
 
 func (c *comparison) flags() {
-	flag.IntVar(&c.runs, "runs", besideRuns, "runs of each system, with -pipeline and -files")
-	flag.StringVar(&c.baseline, "baseline", "", "an earlier binary of Millrace to compare with, with -pipeline and -files")
+	flag.IntVar(&c.runs, "runs", besideRuns, "runs of each system, with -pipeline, -files and -cost")
+	flag.StringVar(&c.baseline, "baseline", "", "an earlier binary of Millrace to compare with, with -pipeline, -files and -cost")
 	flag.StringVar(&c.sealAfter, "seal-after", "", "the option seal_after of Millrace's streams, with -pipeline, such as never")
 	flag.StringVar(&c.codec, "compression", "none", "of the producer, with -pipeline: none, snappy, lz4 or zstd")
 }
