@@ -120,7 +120,7 @@ func TestDamagedBlobFile(t *testing.T) {
 	}
 }
 
-// TestDamagedValue reads a value in a damaged blob file in each way that there is, and hears of it. The store stays healthy.
+// TestDamagedValue checks that every kind of read reports a value in a damaged blob file, and that the store stays healthy.
 func TestDamagedValue(t *testing.T) {
 	key := []byte{'k', 0} // its value lies in the first block of a file
 	reads := map[string]func(s *Store) error{

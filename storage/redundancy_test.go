@@ -3,7 +3,10 @@ package storage
 import (
 	"bytes"
 	"context"
+	"crypto/subtle"
+	"encoding/binary"
 	"fmt"
+	"hash/crc32"
 	"math"
 	"math/rand/v2"
 	"slices"
@@ -270,6 +273,22 @@ func TestEveryBitOfAWALIsCorrected(t *testing.T) {
 		}
 		b[bit/8] ^= 1 << (bit % 8)
 	}
+}
+
+// TestWrongCorrectionIsAHole damages a chunk so that its CRC points to one wrong bit.
+func TestWrongCorrectionIsAHole(t *testing.T) {
+	fs, name := unmirroredWAL(t, 1, 100)
+	dropSidecars(t, fs, "data")
+	rewrite(t, fs, name, func(b []byte) []byte {
+		subtle.XORBytes(b[80:], b[80:], binary.LittleEndian.AppendUint64(nil, crc32.Castagnoli<<1|1))
+		if _, ok := parseChunk(b, uint32(walNumber(fs.PathBase(name)))); !ok {
+			t.Fatal("the polynomial has changed the CRC")
+		}
+		b[100] ^= 1
+		return b
+	})
+	_, err := OpenLog("data", small(fs))
+	wantFault(t, err, fault.Corrupted, ReasonCorrupted)
 }
 
 func TestDamageIsNotTheEndOfAWAL(t *testing.T) {

@@ -64,6 +64,13 @@ func CheckReplaced(fs vfs.FS, dir string) error {
 	return nil
 }
 
+// HasOriginal reports whether the original from an earlier salvage of the log store in dir still exists.
+func HasOriginal(fs vfs.FS, dir string) bool {
+	dir = resolveLink(fs, dir)
+	names, _ := fs.List(fs.PathDir(dir)) // Replace fails on the same error
+	return slices.ContainsFunc(names, func(name string) bool { return strings.HasPrefix(name, fs.PathBase(dir)+salvageOriginalSuffix) })
+}
+
 // checkNoOriginal keeps a purge from succeeding while the files that a salvage has left may contain the purged data.
 func (s *Store) checkNoOriginal(context.Context) error {
 	if s.kind != kindLog {

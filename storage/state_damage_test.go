@@ -140,7 +140,7 @@ func TestStateDamageIsContained(t *testing.T) {
 				f.spoil(names[i])
 			}
 			if err = f.reopen(); fault.KindOf(err) == fault.Corrupted && (f.isolated == nil || seed%2 > 0) {
-				t.Skipf("both the seal and the places are lost: %v", err)
+				return // both the seal and the places are lost, and the refusal names the damage
 			}
 			f.check(err)
 			f.check(f.Scrub(t.Context(), func(context.Context, int) error { return nil }))

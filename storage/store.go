@@ -134,23 +134,8 @@ func openOnce(kind, dir string, o Options) (_ *Store, err error) {
 	if err != nil {
 		return nil, classify(err, "open the %s store in %s", kind, dir)
 	}
-	po, err := s.pebbleOptions(o)
-	if err != nil {
+	if err := s.openPebble(o); err != nil {
 		return nil, err
-	}
-	defer po.Cache.Unref()
-	if o.salvage != nil {
-		if err := o.salvage.prepare(d, po); err != nil {
-			return nil, err
-		}
-	}
-	if s.db, err = pebble.Open(dir, po); err != nil {
-		if cause := d.failed(); cause != nil {
-			err = cause // the first error tells more than what followed from it
-		} else if oserror.IsNotExist(err) || strings.Contains(err.Error(), "(MANIFEST)") { // Pebble's error for a table of the wrong size has no type
-			err = fault.Wrap(fault.Corrupted, err, "the %s store in %s has lost or truncated files", kind, dir).WithReason(ReasonCorrupted)
-		}
-		return nil, classify(err, "open the %s store in %s", kind, dir)
 	}
 	d.opened.Store(true)
 	if err = s.replaceMissingBlobs(); err == nil && encrypting {
@@ -174,30 +159,57 @@ func openOnce(kind, dir string, o Options) (_ *Store, err error) {
 		_ = s.db.Close()
 		return nil, classify(err, "open the %s store in %s", kind, dir)
 	}
-	if kind == kindLog {
+	s.startMaintenance(&o, format)
+	return s, nil
+}
+
+func (s *Store) openPebble(o Options) error {
+	po, err := s.pebbleOptions(o)
+	if err != nil {
+		return err
+	}
+	defer po.Cache.Unref()
+	if o.salvage != nil {
+		if err := o.salvage.prepare(s.disk, po); err != nil {
+			return err
+		}
+	}
+	if s.db, err = pebble.Open(s.dir, po); err != nil {
+		if cause := s.disk.failed(); cause != nil {
+			err = cause // the first error tells more than what followed from it
+		} else if oserror.IsNotExist(err) || strings.Contains(err.Error(), "(MANIFEST)") { // Pebble's error for a table of the wrong size has no type
+			err = fault.Wrap(fault.Corrupted, err, "the %s store in %s has lost or truncated files", s.kind, s.dir).WithReason(ReasonCorrupted)
+		}
+		return classify(err, "open the %s store in %s", s.kind, s.dir)
+	}
+	return nil
+}
+
+// startMaintenance starts the background work of a store that was opened in a format.
+func (s *Store) startMaintenance(o *Options, format int) {
+	if s.kind == kindLog {
 		s.reclaim.sweepWhole = s.sweepWhole
 	} else {
 		s.reclaim.compactQuiet, s.quiet.below = s.compactQuiet, int64(o.MemTableBytes)
 		s.reclaim.much = make(chan struct{}, 1)
-		s.values.later.much, d.beforeTable = s.reclaim.much, s.values.syncLate
+		s.values.later.much, s.disk.beforeTable = s.reclaim.much, s.values.syncLate
 		s.values.later.begin = func() error {
 			if format < valuesVersion {
-				if err := finishFormat(o.FS, dir, kind, valuesVersion); err != nil {
+				if err := finishFormat(o.FS, s.dir, s.kind, valuesVersion); err != nil {
 					return err
 				}
 			}
 			return s.makeSeal()
 		}
 	}
-	s.pressure.start(s.db, d)
+	s.pressure.start(s.db, s.disk)
 	if o.salvage != nil {
-		return s, nil
+		return
 	}
 	s.reclaim.after, s.reclaim.low, s.reclaim.sweep = cmp.Or(o.reclaimAfter, reclaimAfter), s.space.scarce.Load, s.sweep
 	s.reclaim.start(s.db, func(err error) {
 		s.log.Warn("could not reclaim all space from deleted data; it will be retried after later deletions", "error", err)
 	})
-	return s, nil
 }
 
 func lockDirectory(dir string, disk vfs.FS) (*pebble.Lock, error) {
@@ -291,6 +303,9 @@ func (s *Store) Commit(b *Batch, sync bool) error {
 	wo := pebble.NoSync
 	if sync && s.kind == kindLog {
 		wo = pebble.Sync
+	}
+	if s.kind == kindLog && !b.b.Empty() {
+		appendDigest(b.b)
 	}
 	err := s.db.Apply(b.b, wo)
 	if err == nil && sync && s.kind == kindState {

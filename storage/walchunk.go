@@ -4,6 +4,10 @@ import (
 	"encoding/binary"
 	"hash/crc32"
 	"math/bits"
+
+	"github.com/cespare/xxhash/v2"
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/batchrepr"
 )
 
 // Pebble divides a WAL into blocks, and a record into chunks that do not cross blocks. Integers are little-endian.
@@ -18,6 +22,9 @@ const (
 	firstShortType, firstLongType = 5, 9 // each is the first of four types: whole record, first, middle and last part
 
 	checksumDelta, checksumRotation = 0xa282ead8, 17
+
+	digestFrom  = 8         // after the sequence number, which Pebble assigns later
+	digestBytes = 1 + 1 + 8 // kind, length and value
 )
 
 type walChunk struct {
@@ -60,7 +67,8 @@ func parseChunk(b []byte, wal uint32) (walChunk, bool) {
 	return c, ok && crc32.Checksum(b[6:c.size()], castagnoli) == pebbleCRC(b)
 }
 
-// correctChunk flips the one bit that makes a chunk valid, if there is one. CRC-32C distinguishes one wrong bit from two at this length.
+// correctChunk flips the one bit that makes a chunk valid, if there is one. Larger damage looks like one wrong bit up to once in 16,000
+// cases, so the caller must confirm the result with hasDigest.
 func correctChunk(b []byte, wal uint32) (walChunk, bool) {
 	for bit := range 8 * min(shortHeader, len(b)) {
 		b[bit/8] ^= 1 << (bit % 8)
@@ -94,4 +102,17 @@ func isTrailer(b []byte, wal uint32) bool {
 		wrong += bits.OnesCount8(b[i] ^ want)
 	}
 	return wrong <= 1
+}
+
+// appendDigest ends a batch with a checksum that is independent of its chunks' CRCs. Pebble writes it to the WAL and otherwise ignores it.
+func appendDigest(b *pebble.Batch) {
+	var sum [8]byte
+	binary.LittleEndian.PutUint64(sum[:], xxhash.Sum64(b.Repr()[digestFrom:]))
+	_ = b.LogData(sum[:], nil) // it cannot fail
+}
+
+// hasDigest reports whether a record of a WAL ends with the checksum of appendDigest.
+func hasDigest(batch []byte) bool {
+	end := len(batch) - digestBytes
+	return end >= batchrepr.HeaderLen && xxhash.Sum64(batch[digestFrom:end]) == binary.LittleEndian.Uint64(batch[len(batch)-8:])
 }

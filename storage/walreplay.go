@@ -29,6 +29,7 @@ type walScan struct {
 	end     int64 // of the last record
 	next    pebble.SeqNum
 	partial []byte   // the first parts of a record
+	began   int64    // the offset of that record
 	broken  bool     // something after end is invalid
 	synced  int64    // the highest value in a chunk
 	rises   [2]int64 // the offsets of the chunks that precede the last two rises of synced
@@ -108,7 +109,7 @@ func (w *walScan) add(c walChunk, end int64) {
 		w.broken = true
 	}
 	if c.first {
-		w.partial = []byte{}
+		w.partial, w.began = []byte{}, w.last
 	}
 	if w.partial == nil {
 		return
@@ -121,6 +122,11 @@ func (w *walScan) add(c walChunk, end int64) {
 	header, ok := batchrepr.ReadHeader(batch)
 	if !ok || header.SeqNum < w.next { // a misplaced block
 		w.broken = true
+		return
+	}
+	if n := len(w.corrected); n > 0 && w.corrected[n-1] >= w.began && !hasDigest(batch) {
+		// An earlier release wrote no digest. A crash hardly ever resembles one wrong bit, so this is a hole even at the end of the WAL.
+		w.broken, w.durable = true, max(w.durable, end)
 		return
 	}
 	if w.broken || w.next > 0 && header.SeqNum > w.next {
