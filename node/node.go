@@ -146,10 +146,16 @@ type Node struct {
 // Run starts a node and blocks until ctx ends. It then hands over the node's primaries and gives running calls ShutdownTimeout to end. ready
 // is called once, when the node can serve.
 //
-// The node restarts within the call after its disk was full, and when it has bootstrapped a cluster by mistake and then finds its real one.
+// The node restarts within the call after its disk was full, after it has dropped damaged blocks that other nodes have, and when it has
+// bootstrapped a cluster by mistake and then finds its real one.
 func Run(ctx context.Context, cfg Config, log *slog.Logger, ready func(Addresses) error) error {
+	var dropped []damage.Loss
 	for served := false; ; {
 		n := newNode(cfg, log)
+		for _, l := range dropped {
+			n.damage.Found(l.Location, errors.New(l.Detail))
+			n.damage.Update(l.Location, damage.Repaired)
+		}
 		err := n.serve(ctx, func(a Addresses) error {
 			if served {
 				return nil
@@ -158,6 +164,9 @@ func Run(ctx context.Context, cfg Config, log *slog.Logger, ready func(Addresses
 			cfg.keepPorts(a)
 			return ready(a)
 		})
+		if dropped = n.stores.repairLog(ctx, err); dropped != nil {
+			continue
+		}
 		if ctx.Err() == nil && n.mustRejoin(err) {
 			if err := n.prepareRejoin(&cfg); err != nil {
 				return err
@@ -179,7 +188,7 @@ func Run(ctx context.Context, cfg Config, log *slog.Logger, ready func(Addresses
 
 func newNode(cfg Config, log *slog.Logger) *Node {
 	n := &Node{cfg: cfg, log: log, started: time.Now(), fatal: make(chan error, 1), scope: lifetime.New(log), sessions: &session.Server{}}
-	n.metrics = monitor.NewMetrics(n.scope)
+	n.metrics, n.damage = monitor.NewMetrics(n.scope), damage.NewRegistry(log)
 	return n
 }
 
@@ -210,7 +219,6 @@ func (n *Node) open() error {
 	if err := n.cfg.Encryption.Load(); err != nil {
 		return err
 	}
-	n.damage = damage.NewRegistry(n.log)
 	n.stores = stores{damage: n.damage, master: n.cfg.Encryption, fs: n.cfg.Env.fs(), dir: n.cfg.DataDir, logger: n.log}
 	if err := n.stores.open(n.budget, n.cfg.DiskReserve, n.metrics.Synced); err != nil {
 		return err

@@ -131,6 +131,9 @@ func (s *salvager) repair(store *storage.Store) error {
 	if err != nil {
 		return err
 	}
+	if giveUp && len(s.source.Losses) > 0 {
+		s.out.Losses[0].Detail += "; if the newest records of a log were among them, they may be unlisted, and their offsets are assigned again"
+	}
 	losses, err := partition.SalvageStore(store, self, giveUp, read)
 	for _, def := range st.Streams {
 		s.out.Names[ids.StreamID(def.Stream.Id)] = cmp.Or(s.out.Names[ids.StreamID(def.Stream.Topic.GetLaneOf())], def.Stream.Name)

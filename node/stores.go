@@ -27,6 +27,8 @@ type stores struct {
 	damage *damage.Registry
 	log    *storage.Store // the logs of the partitions and of Raft
 	state  *storage.Store // the state of views
+
+	logOptions storage.Options
 }
 
 func (s *stores) stateDir() string { return filepath.Join(s.dir, "state") }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -222,16 +223,14 @@ func TestOfflineSalvageOfATable(t *testing.T) {
 	awaitStoreRows(t, n, "s", 150, lost...)
 }
 
-func TestMemberWithAHoleReturnsWithoutAnOperator(t *testing.T) {
-	t.Parallel()
+func startVoters(t *testing.T) []*process.Node {
 	nodes := []*process.Node{process.Start(t, "--partitions", "1")}
 	for _, name := range []string{"n2", "n3"} {
 		nodes = append(nodes, process.Start(t, "--name", name, "--join", nodes[0].Gossip))
 	}
-	victim := nodes[0]
-	victim.AwaitInSync(3)
+	nodes[0].AwaitInSync(3)
 	process.Eventually(t, func() error {
-		cluster, err := victim.Describe()
+		cluster, err := nodes[0].Describe()
 		for _, m := range cluster.GetNodes() {
 			if !m.Voter {
 				return fmt.Errorf("%s does not vote", m.Name)
@@ -239,6 +238,69 @@ func TestMemberWithAHoleReturnsWithoutAnOperator(t *testing.T) {
 		}
 		return err
 	})
+	return nodes
+}
+
+func TestMemberWithADestroyedBlockReturnsWithoutAnOperator(t *testing.T) {
+	t.Parallel()
+	nodes := startVoters(t)
+	victim := nodes[0]
+	victim.SQL("CREATE STREAM s (id int, note text) WITH (seal_after = 'never')")
+	insertStoreRows(victim, "s", 0, 150)
+	victim.AwaitInSync(3)
+	victim.Stop()
+	destroyStoreText(t, victim, storeRow(75))
+	victim.Restart()
+	process.Eventually(t, func() error {
+		out, messages, err := nodes[1].Command("cluster", "scrub")
+		if err != nil || !strings.Contains(victim.Log(), "votes again") {
+			return fmt.Errorf("%s%s%v", out, messages, err)
+		}
+		return nil
+	})
+	victim.AwaitInSync(3)
+	for _, name := range []string{"n2", "n3"} {
+		victim.MustCommand("cluster", "drain", name)
+	}
+	awaitStoreRows(t, victim, "s", 150)
+}
+
+// TestSalvageOfTheLastCopy loses the other nodes of a member whose write-ahead log has a hole.
+func TestSalvageOfTheLastCopy(t *testing.T) {
+	t.Parallel()
+	nodes := startVoters(t)
+	last := nodes[0]
+	last.SQL("CREATE STREAM s (id int, note text) WITH (seal_after = 'never')")
+	insertStoreRows(last, "s", 0, 20)
+	last.AwaitInSync(3)
+	for _, n := range nodes {
+		n.Kill()
+	}
+	destroyStoreText(t, last, storeRow(5))
+	out, _ := last.MustCommand("cluster", "salvage", "--data", last.Dir, "--last-copy", "--unsafe", "--json")
+	if lost := storeLosses(t, out); !slices.Equal(lost["s"], []int{5}) {
+		t.Errorf("the lost offsets are %v", lost)
+	}
+	if out, err := exec.Command(last.Program, "cluster", "recover-majority", "--data", last.Dir, "--unsafe").CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	last.Restart()
+	for _, name := range []string{"n2", "n3"} {
+		process.Eventually(t, func() error {
+			_, messages, err := last.Command("cluster", "remove", name)
+			if err != nil {
+				return errors.New(messages)
+			}
+			return nil
+		})
+	}
+	awaitStoreRows(t, last, "s", 20, 5)
+}
+
+func TestMemberWithAHoleReturnsWithoutAnOperator(t *testing.T) {
+	t.Parallel()
+	nodes := startVoters(t)
+	victim := nodes[0]
 	victim.SQL("CREATE STREAM salaries (id int, note text) WITH (seal_after = 'never')")
 	insertStoreRows(victim, "salaries", 0, 20)
 	victim.AwaitInSync(3)
