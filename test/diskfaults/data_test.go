@@ -3,6 +3,7 @@ package diskfaults
 import (
 	"bytes"
 	"crypto/md5"
+	"encoding/hex"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -50,11 +51,12 @@ func (d *data) insert(n *process.Node, log string, sizes ...int) {
 }
 
 func body(log string, id int) string {
-	text := fmt.Sprintf("%x", md5.Sum(fmt.Append(nil, id)))
-	switch {
-	case log == "metrics":
-		return fmt.Sprint(id % 20)
-	case id%50 == 0:
+	if log == "metrics" {
+		return strconv.Itoa(id % 20)
+	}
+	sum := md5.Sum([]byte(strconv.Itoa(id)))
+	text := hex.EncodeToString(sum[:])
+	if id%50 == 0 {
 		return strings.Repeat(text, 12)
 	}
 	return text

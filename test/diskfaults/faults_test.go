@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -31,9 +32,15 @@ func snapshot(t *testing.T, n *process.Node) string {
 	return dir
 }
 
-// TestSingleNode applies each fault to a copy of a directory that was left by a crash or by a shutdown.
-func TestSingleNode(t *testing.T) {
-	n := process.Start(t, "--partitions", "2")
+// image is a directory that was left by a crash or by a shutdown.
+type image struct {
+	dir, earlier string
+	flags        []string // for its encryption
+	data         *data
+}
+
+func makeImages(t *testing.T, flags ...string) []image {
+	n := process.Start(t, append(flags, "--partitions", "2")...)
 	d := load(t, n)
 	n.Stop()
 	earlier := snapshot(t, n)
@@ -41,10 +48,20 @@ func TestSingleNode(t *testing.T) {
 	d.extend(n)
 	d.locate(t, n)
 	n.Kill()
-	images := []string{snapshot(t, n)}
+	crashed := snapshot(t, n)
 	n.Restart()
 	n.Stop()
-	images = append(images, snapshot(t, n))
+	return []image{{crashed, earlier, flags, d}, {snapshot(t, n), earlier, flags, d}}
+}
+
+// withoutMetadata matches the description of a fault in a file that has parity, and without which a node can start.
+var withoutMetadata = regexp.MustCompile(`^(?:(log|state)/(\d+)\.blob|(state)/(\d+)\.sst):`)
+
+// TestSingleNode applies each fault to a copy of an image.
+func TestSingleNode(t *testing.T) {
+	key := filepath.Join(t.TempDir(), "key")
+	must(t, os.WriteFile(key, []byte(strings.Repeat("7", 64)), 0o600))
+	images := append(makeImages(t), makeImages(t, "--encryption-key-file", key)...)
 
 	var mu sync.Mutex
 	outcomes := map[string]int{}
@@ -52,12 +69,19 @@ func TestSingleNode(t *testing.T) {
 	for seed := *firstSeed; seed < *firstSeed+*faults; seed++ {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			t.Parallel()
-			n, r := process.New(t), rand.New(rand.NewPCG(uint64(seed), 0))
-			must(t, os.CopyFS(n.Dir, os.DirFS(images[r.IntN(2)])))
-			what, err := corrupt.Directory(r, corrupt.Kinds[seed%len(corrupt.Kinds)], n.Dir, earlier)
+			r := rand.New(rand.NewPCG(uint64(seed), 0))
+			img := images[r.IntN(len(images))]
+			n := process.New(t, img.flags...)
+			must(t, os.CopyFS(n.Dir, os.DirFS(img.dir)))
+			what, err := corrupt.Directory(r, corrupt.Kinds[seed%len(corrupt.Kinds)], n.Dir, img.earlier)
 			must(t, err)
-			t.Logf("%s; repeat with -seed %d -faults 1", what, seed)
-			outcome := survive(t, n, d)
+			// These files are so small that their parity repairs any damage, which that of large files does not.
+			if m := withoutMetadata.FindStringSubmatch(what); m != nil && r.IntN(2) == 0 {
+				must(t, os.RemoveAll(filepath.Join(n.Dir, m[1]+m[3], "temporary."+m[2]+m[4]+".dbtmp")))
+				what += " without parity"
+			}
+			t.Logf("%s %s; repeat with -seed %d -faults 1", what, img.flags, seed)
+			outcome := survive(t, n, img.data, img.flags)
 			if n.PID() == 0 || strings.Contains(n.Log(), "\ngoroutine ") {
 				t.Error("the node has crashed")
 			}
@@ -69,12 +93,12 @@ func TestSingleNode(t *testing.T) {
 }
 
 // survive starts a damaged node, salvages it if it says so, and checks its answers before and after.
-func survive(t *testing.T, n *process.Node, d *data) (outcome string) {
+func survive(t *testing.T, n *process.Node, d *data, flags []string) (outcome string) {
 	if n.Launch(); !n.Starts() {
 		if log := n.Log(); !namesDamage.MatchString(log) || !strings.Contains(log, "cluster salvage") {
 			t.Fatal("the node exits without naming the damage and the remedy")
 		}
-		lost := salvage(t, n, "--data", n.Dir)
+		lost := salvage(t, n, append([]string{"--data", n.Dir}, flags...)...)
 		n.Restart()
 		checkSalvaged(t, n, d, append(lost, salvage(t, n)...))
 		return "salvaged offline"

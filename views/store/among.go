@@ -2,6 +2,7 @@ package store
 
 import (
 	"bytes"
+	"cmp"
 
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/storage"
@@ -74,7 +75,7 @@ func (a *AsOf) eachAmong(it *storage.Iter, wanted map[string]bool, undo *undo, o
 		from = append(from[:skip], v...)
 		for ok := it.SeekGE(from); ok && bytes.HasPrefix(it.Key(), from); ok = it.Next() {
 			key, value, err := by.row(it.Key()[skip:], it.Value())
-			if err != nil {
+			if err := cmp.Or(it.Error(), err); err != nil {
 				return err
 			}
 			if _, changed := undo.rows[string(key)]; changed {

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"encoding/binary"
 	"slices"
 	"sort"
@@ -421,8 +422,7 @@ func (l *deltaLog) readRows(r storage.Reader, after, below ids.Tick, take func(T
 	for ok := it.First(); ok; ok = it.Next() {
 		tick, block, err := l.rows.codec.decodeBlock(it.Key()[len(prefix):], it.Value())
 		if err != nil {
-			_ = it.Close()
-			return false, err
+			return false, cmp.Or(it.Close(), err)
 		}
 		if tick != d.Tick {
 			if d.Tick != 0 && !take(d) {
@@ -441,7 +441,7 @@ func (l *deltaLog) readRows(r storage.Reader, after, below ids.Tick, take func(T
 		}
 		appendDelta(d.rows, block)
 	}
-	if d.Tick != 0 && !take(d) {
+	if it.Error() != nil || d.Tick != 0 && !take(d) { // after an error, the tick may lack blocks
 		return false, it.Close()
 	}
 	return true, it.Close()

@@ -2,6 +2,7 @@ package store
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"slices"
@@ -260,8 +261,7 @@ func (p *Partition) buildPiece(x *rowIndex) (end bool, err error) {
 			}
 		}
 		if err != nil {
-			_ = it.Close()
-			return false, err
+			return false, cmp.Or(it.Close(), err)
 		}
 		n += rows
 		ok = it.Next()

@@ -165,7 +165,7 @@ func (p *Partition) Expire(through ids.Tick) error {
 		err = r.forgetBlock(key, it.Value())
 		e.to, p.deltas.floor = tick+1, max(p.deltas.floor, tick+r.codec.retention)
 	}
-	return cmp.Or(err, it.Close())
+	return cmp.Or(it.Close(), err)
 }
 
 func blockTick(key []byte) ids.Tick { return ids.Tick(binary.BigEndian.Uint64(key)) }

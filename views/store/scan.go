@@ -99,6 +99,9 @@ func (s *Scan) Next(n int) (*record.Delta, error) {
 		return nil, err
 	}
 	d, err := s.take(n)
+	if s.it != nil && s.it.Error() != nil { // an unreadable value looks empty, so err may be only a consequence
+		return nil, s.it.Error()
+	}
 	if err == nil && d != nil {
 		err = s.rest()
 	}
