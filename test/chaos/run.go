@@ -33,9 +33,10 @@ type settings struct {
 	dir      string // for the nodes; empty: a temporary one, which is removed unless there are violations
 	keep     bool
 	spaces   bool
-	lie      bool // disks lie about fsync: the checks must find what that loses
-	power    bool // files in memory, every kill a power failure
-	archive  bool // tiered storage, with faults of the archive
+	lie      bool   // disks lie about fsync: the checks must find what that loses
+	power    bool   // files in memory, every kill a power failure
+	archive  bool   // tiered storage, with faults of the archive
+	mistake  string // see faulty.Mistake
 	load     load.Config
 }
 
@@ -104,7 +105,7 @@ func run(ctx context.Context, s settings, out io.Writer) (*report, error) {
 	c, err := cluster.New(cluster.Config{
 		Binary: binary, Previous: s.previous, Dir: dir, Spaces: s.spaces, Memory: s.power,
 		Args: []string{"--partitions", fmt.Sprint(cluster.Partitions), "--replicas", fmt.Sprint(s.replicas), "--log-level", "info", "--archive-grace", "2s"},
-		Env:  fakes3.Env(),
+		Env:  append(fakes3.Env(), faulty.Mistake+"="+s.mistake),
 		Died: func(n *cluster.Node, evidence string) { found.Add("died", "%s: %s", n.Name, evidence) },
 	})
 	if err != nil {
@@ -191,7 +192,9 @@ func (s settings) through(ctx context.Context, c *cluster.Cluster, found *check.
 	go progress(disturbed, l, found, out)
 	n.Run(disturbed)
 	cancel()
-	r.faults = n.Counts()
+	if r.faults = n.Counts(); ctx.Err() != nil {
+		return ctx.Err()
+	}
 	if standby != nil {
 		standby.StopFollowing()
 	}

@@ -38,6 +38,9 @@ const Patience = "MILLRACE_CHAOS_PATIENCE"
 // Grace is the environment variable with how long a replaced view is kept; 20s otherwise.
 const Grace = "MILLRACE_CHAOS_GRACE"
 
+// Mistake is the environment variable that turns on a planted mistake. Its value is the fault that reveals the mistake.
+const Mistake = "MILLRACE_CHAOS_MISTAKE"
+
 // Set turns a switch; the process sees it within some 20 ms.
 func Set(control, name, value string) error {
 	tmp := filepath.Join(control, name+".new")
@@ -80,6 +83,11 @@ var changes = []change{
 	{"node/config.go", "JoinFilterRows: 10_000", "JoinFilterRows: 0"},
 	{"node/config.go", "250_000", "50"},
 	{"partition/retention.go", "h.cfg.Now().UnixMicro()", "switches.Micros(h.cfg.Now())"},
+
+	// Planted mistakes: a repair writes wrong bytes; a primary on an old disk truncates its followers; a new replica gets batches without records.
+	{"storage/redundancy.go", "_, p.err = p.file.WriteAt(", `if switches.Mistake == "damage" { invert(data) }; _, p.err = p.file.WriteAt(`},
+	{"partition/replica/olddisk.go", "if from == 0 ||", `if from == 0 || switches.Mistake == "old-disk" ||`},
+	{"partition/replica/messages.go", "m.Entries = entries", `m.Entries = entries; for _, e := range entries { e.Gone = e.Gone || switches.Mistake == "replace" && !p.inSync }`},
 }
 
 const (

@@ -78,8 +78,20 @@ func oldDisk(ctx context.Context, n *Nemesis, node *cluster.Node, rng *rand.Rand
 	if why := n.heal(ctx); why != "" {
 		return fmt.Errorf("before it: %s", why)
 	}
+	stopped := []*cluster.Node{node}
+	if rng.IntN(2) == 0 { // without a failover, the node returns as a primary
+		stopped = n.c.Nodes()
+		n.c.KillAll()
+	}
 	node.Kill()
-	if err := errors.Join(node.Wipe(), os.CopyFS(node.Data(), os.DirFS(snapshot)), restart(node)); err != nil {
+	err = errors.Join(node.Wipe(), os.CopyFS(node.Data(), os.DirFS(snapshot)))
+	for _, s := range stopped {
+		err = errors.Join(err, s.Launch())
+	}
+	for _, s := range stopped {
+		err = errors.Join(err, s.Await())
+	}
+	if err != nil {
 		return err
 	}
 	return n.scrub(context.WithoutCancel(ctx))
