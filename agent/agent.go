@@ -154,9 +154,10 @@ func (a *Agent) inputs() ([]func(context.Context) error, error) {
 		in := &meter{MetricsInput: m, agent: &a.cfg, out: a.output(queueOf(m.Stream, autoschema.CreateMetrics(m.Stream)), "metrics")}
 		out = append(out, in.run)
 	}
-	for _, in := range a.cfg.Scrape {
+	for i, in := range a.cfg.Scrape {
+		file := filepath.Join(a.cfg.Data, fmt.Sprint(url.PathEscape(in.Stream), ",series-", i)) // no escaped name has a comma
 		to := a.output(queueOf(in.Stream, autoschema.CreateMetrics(in.Stream)), "scrape")
-		out = append(out, func(ctx context.Context) error { return in.run(ctx, to) })
+		out = append(out, func(ctx context.Context) error { return in.run(ctx, to, file, a.cfg.Reloads) })
 	}
 	return out, errors.Join(errs...)
 }

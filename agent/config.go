@@ -9,6 +9,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/BurntSushi/toml"
@@ -32,6 +33,8 @@ type Config struct {
 	PasswordFile string          `toml:"password_file"`
 	TokenFile    string          `toml:"token_file"`
 	Client       []client.Option `toml:"-"`
+
+	Reloads *atomic.Int64 `toml:"-"` // is raised to read the scrape configurations again; may be nil
 
 	File    []FileInput
 	Syslog  []SyslogInput

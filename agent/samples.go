@@ -4,8 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"strings"
-	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/millrace/millrace/agent/scrape"
@@ -28,15 +27,29 @@ func (in *ScrapeInput) validate() (err error) {
 	return err
 }
 
-func (in ScrapeInput) run(ctx context.Context, out *output) error {
-	if ignored := in.loaded.Ignored; len(ignored) > 0 {
-		out.log.Warn("the agent only scrapes, and ignores these sections; load rules with millrace rules load", "file", in.Config, "sections", strings.Join(ignored, ", "))
+// run scrapes, and reads the configuration again whenever the count of reloads changes. file is for scrape.Pool.
+func (in ScrapeInput) run(ctx context.Context, out *output, file string, reloads *atomic.Int64) error {
+	warn := func(c *scrape.Config) *scrape.Config {
+		for _, warning := range c.Warnings {
+			out.log.Warn(warning, "file", in.Config)
+		}
+		return c
 	}
-	var jobs sync.WaitGroup
-	for _, job := range in.loaded.Jobs {
-		jobs.Go(func() { job.Run(ctx, func(samples *sample.Batch) { out.putSamples(ctx, samples) }, out.log) })
-	}
-	jobs.Wait()
+	pool := scrape.Pool{File: file, Emit: func(samples *sample.Batch) { out.putSamples(ctx, samples) }, Log: out.log}
+	done := int64(0)
+	pool.Run(ctx, warn(in.loaded), func() *scrape.Config {
+		if reloads == nil || reloads.Load() == done {
+			return nil
+		}
+		done = reloads.Load()
+		c, err := scrape.Load(in.Config)
+		if err != nil {
+			out.log.Error("cannot reload the scrape configuration; the previous one stays in effect", "error", err)
+			return nil
+		}
+		out.log.Info("reloaded the scrape configuration", "file", in.Config)
+		return warn(c)
+	})
 	return nil
 }
 

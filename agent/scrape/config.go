@@ -18,6 +18,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/common/config"
@@ -30,28 +31,41 @@ import (
 
 // Config is the part of a prometheus.yml that concerns scraping.
 type Config struct {
-	Jobs    []*Job
-	Ignored []string // the file's other sections
+	Jobs     []*Job
+	Warnings []string // about the settings that do not have the effect that they have in Prometheus
 }
 
 // shared has the settings that a job inherits from the section global.
 type shared struct {
-	Interval         model.Duration `yaml:"scrape_interval"`
-	Timeout          model.Duration `yaml:"scrape_timeout"`
-	Protocols        []string       `yaml:"scrape_protocols"`
-	BodySizeLimit    string         `yaml:"body_size_limit"`
-	SampleLimit      uint           `yaml:"sample_limit"`
-	TargetLimit      uint           `yaml:"target_limit"`
-	LabelLimit       uint           `yaml:"label_limit"`
-	LabelNameLimit   uint           `yaml:"label_name_length_limit"`
-	LabelValueLimit  uint           `yaml:"label_value_length_limit"`
-	NativeHistograms bool           `yaml:"scrape_native_histograms"`
-	AlwaysClassic    bool           `yaml:"always_scrape_classic_histograms"`
-	ConvertClassic   bool           `yaml:"convert_classic_histograms_to_nhcb"`
-	KeepDropped      uint           `yaml:"keep_dropped_targets"` // it affects only Prometheus's list of targets
+	histogramSettings `yaml:",inline"`
+
+	Interval        model.Duration `yaml:"scrape_interval"`
+	Timeout         model.Duration `yaml:"scrape_timeout"`
+	Protocols       []string       `yaml:"scrape_protocols"`
+	BodySizeLimit   string         `yaml:"body_size_limit"`
+	SampleLimit     uint           `yaml:"sample_limit"`
+	TargetLimit     uint           `yaml:"target_limit"`
+	LabelLimit      uint           `yaml:"label_limit"`
+	LabelNameLimit  uint           `yaml:"label_name_length_limit"`
+	LabelValueLimit uint           `yaml:"label_value_length_limit"`
+	KeepDropped     uint           `yaml:"keep_dropped_targets"` // it affects only Prometheus's list of targets
 
 	Validation model.ValidationScheme `yaml:"metric_name_validation_scheme"`
 	Escaping   string                 `yaml:"metric_name_escaping_scheme"`
+}
+
+// histogramSettings are those that the labels of a target can override.
+type histogramSettings struct {
+	NativeHistograms bool `yaml:"scrape_native_histograms"`
+	AlwaysClassic    bool `yaml:"always_scrape_classic_histograms"`
+	ConvertClassic   bool `yaml:"convert_classic_histograms_to_nhcb"`
+}
+
+func (h *histogramSettings) byLabel() map[string]*bool {
+	return map[string]*bool{
+		"__scrape_native_histograms__": &h.NativeHistograms, "__always_scrape_classic_histograms__": &h.AlwaysClassic,
+		"__convert_classic_histograms_to_nhcb__": &h.ConvertClassic,
+	}
 }
 
 type global struct {
@@ -86,6 +100,7 @@ type Job struct {
 	external map[string]string
 	maxBody  int64
 	client   *http.Client
+	targets  atomic.Int64 // how many are being scraped
 }
 
 // httpSettings lacks the library's method UnmarshalYAML, which would refuse the job's other keys.
@@ -172,7 +187,7 @@ func Load(path string) (*Config, error) {
 			return cmp.Or(map[string]string{"$": "$"}[variable], os.Getenv(variable))
 		})
 	}
-	c := &Config{Ignored: slices.Sorted(maps.Keys(doc.Other))}
+	c := &Config{Warnings: doc.warnings()}
 	err := c.addJobs(path, doc.Jobs, &doc.Global)
 	for _, pattern := range doc.Includes {
 		paths, patternErr := filepath.Glob(config.JoinDir(filepath.Dir(path), pattern))
@@ -187,6 +202,30 @@ func Load(path string) (*Config, error) {
 		err = fmt.Errorf("%s has no scrape_configs", path)
 	}
 	return c, err
+}
+
+func (doc *document) warnings() (out []string) {
+	warn := func(format string, args ...any) { out = append(out, fmt.Sprintf(format, args...)) }
+	if len(doc.Other) > 0 {
+		warn("the agent only scrapes, and ignores the sections %s; load rules with millrace rules load", strings.Join(slices.Sorted(maps.Keys(doc.Other)), ", "))
+	}
+	for _, key := range slices.Sorted(maps.Keys(doc.Global.Other)) {
+		switch value := doc.Global.Other[key]; key {
+		case "evaluation_interval":
+			warn("the agent ignores evaluation_interval; for rules and subqueries to use it, start every node with --evaluation-interval %v", value)
+		case "rule_query_offset":
+			warn("the agent ignores rule_query_offset; set query_offset: %v in each group of rules", value)
+		default:
+			warn("the agent ignores %s", key)
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(doc.Global.External)) {
+		if name != "__replica__" && name != "prometheus_replica" { // queries do not see these
+			warn("external_labels: unlike Prometheus, the agent stores %s in every series, so a rule that matches series with aggregates may find nothing; "+
+				"to add it only to alerts, remove it here and start every node with --external-label %[1]s=%s", name, doc.Global.External[name])
+		}
+	}
+	return out
 }
 
 func (c *Config) addJobs(path string, jobs []undecoded, g *global) error {
@@ -220,11 +259,6 @@ func (c *Config) addJobs(path string, jobs []undecoded, g *global) error {
 func (j *Job) validate() (err error) {
 	if j.Timeout > j.Interval {
 		return errors.New("scrape_timeout is longer than scrape_interval")
-	}
-	if j.Protocols == nil {
-		if j.Protocols = []string{"PrometheusProto", "OpenMetricsText1.0.0", "OpenMetricsText0.0.1", "PrometheusText1.0.0", "PrometheusText0.0.4"}; !j.NativeHistograms {
-			j.Protocols = j.Protocols[1:]
-		}
 	}
 	for _, p := range slices.Concat(j.Protocols, []string{j.Fallback}) {
 		if mediaTypes[p] == "" {
@@ -265,6 +299,7 @@ func (j *Job) resolveFiles(dir string) (err error) {
 	if err := settings.Validate(); err != nil {
 		return err
 	}
+	j.HTTP = httpSettings(settings)
 	j.client, err = config.NewClientFromConfig(settings, j.Name)
 	return err
 }

@@ -31,7 +31,8 @@ type result struct {
 	family    string     // the metric that the last comments were about
 	described sample.Key // its type and unit, and its help until a sample has taken that
 
-	parsed, kept, added int // samples before and after relabeling, and new series
+	parsed, kept, added int   // samples before and after relabeling, and new series
+	dropped             error // why the first invalid sample was left out
 }
 
 func (s *scraper) newResult(millis int64) *result {
@@ -42,8 +43,8 @@ func (s *scraper) newResult(millis int64) *result {
 func (r *result) parse(body []byte, contentType string) error {
 	fallback, _, _ := strings.Cut(mediaTypes[r.job.Fallback], ";")
 	p, err := textparse.New(body, contentType, nil, textparse.ParserOptions{
-		IgnoreNativeHistograms: !r.job.NativeHistograms, ConvertClassicHistogramsToNHCB: r.job.ConvertClassic,
-		KeepClassicOnClassicAndNativeHistograms: r.job.AlwaysClassic, FallbackContentType: fallback,
+		IgnoreNativeHistograms: !r.histograms.NativeHistograms, ConvertClassicHistogramsToNHCB: r.histograms.ConvertClassic,
+		KeepClassicOnClassicAndNativeHistograms: r.histograms.AlwaysClassic, FallbackContentType: fallback,
 	})
 	if p == nil { // otherwise the error only says that the fallback applies
 		return err
@@ -115,7 +116,8 @@ func (r *result) add(p textparse.Parser, at *int64, v float64, h *histogram.Floa
 	if !r.job.HonorTimestamps {
 		at = nil
 	}
-	return r.store(key, at, v, h)
+	r.store(key, at, v, h)
+	return nil
 }
 
 func (r *result) addTargetLabels(exposed labels.Labels) {
@@ -153,19 +155,22 @@ func (r *result) check(series labels.Labels) error {
 	})
 }
 
-// store adds a sample with the labels in the builder and the external ones.
-func (r *result) store(key sample.Key, at *int64, v float64, h *histogram.FloatHistogram) error {
+// store adds a sample with the labels in the builder and the external ones. An invalid sample does not affect the others.
+func (r *result) store(key sample.Key, at *int64, v float64, h *histogram.FloatHistogram) {
 	for name, value := range r.job.external {
 		r.builder.Set(name, cmp.Or(r.builder.Get(name), value))
 	}
 	series := r.builder.Labels()
 	hash := series.Hash()
 	if _, repeated := r.series[hash]; repeated && at == nil {
-		return nil
+		return
+	}
+	if err := r.batch.AddSeries(key, series, *cmp.Or(at, &r.millis), v, h); err != nil {
+		r.dropped = cmp.Or(r.dropped, fmt.Errorf("%.200s: %w", series, err))
+		return
 	}
 	if _, known := r.previous[hash]; !known {
 		r.added++
 	}
 	r.series[hash] = scraped{series, h != nil, at == nil || r.job.TrackTimestamps}
-	return r.batch.AddSeries(key, series, *cmp.Or(at, &r.millis), v, h)
 }

@@ -7,14 +7,16 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"net"
 	"net/http"
 	"strconv"
 	"strings"
-	"sync/atomic"
+	"sync"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
 	"github.com/klauspost/compress/gzip"
+	"github.com/prometheus/common/config"
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
@@ -24,19 +26,20 @@ import (
 	"github.com/millrace/millrace/record/sample"
 )
 
-// errRemoved is the cause with which a scraper stops when discovery no longer has its target.
-var errRemoved = errors.New("the target was removed")
-
 // scraper scrapes one target.
 type scraper struct {
 	job *Job
 	target
-	targets *atomic.Int64 // of the job
-	emit    func(*sample.Batch)
-	log     *slog.Logger
+	emit func(*sample.Batch)
+	log  *slog.Logger
 
-	previous map[uint64]scraped // the series of the last scrape
-	failing  bool
+	client            *http.Client // for the target's socket
+	failing, dropping bool
+	stop              func() // waits for run
+
+	mu       sync.Mutex         // is held to change the fields below, and by other goroutines to read them
+	previous map[uint64]scraped // the series of the last scrape; it is replaced as a whole
+	unsaved  bool
 }
 
 // scraped is a series, and what its staleness marker needs.
@@ -48,7 +51,7 @@ type scraped struct {
 
 // run scrapes at times that spread the targets over the interval, and that stay the same after a restart. Regular times also take no space.
 func (s *scraper) run(ctx context.Context) {
-	phase := time.Duration(xxhash.Sum64String(s.key()) % uint64(s.interval))
+	phase := time.Duration(xxhash.Sum64String(s.schedule()) % uint64(s.interval))
 	for {
 		at := time.Now().Add(-phase).Truncate(s.interval).Add(s.interval + phase)
 		if retry.Pause(ctx, time.Until(at)) != nil {
@@ -59,8 +62,8 @@ func (s *scraper) run(ctx context.Context) {
 		}
 		s.scrape(ctx, at.UnixMilli())
 	}
-	if context.Cause(ctx) == errRemoved {
-		s.finish(s.newResult(time.Now().UnixMilli()))
+	if s.client != nil {
+		s.client.CloseIdleConnections()
 	}
 }
 
@@ -83,12 +86,15 @@ func (s *scraper) scrape(ctx context.Context, millis int64) {
 	if err != nil && !s.failing {
 		s.log.Warn("cannot scrape a target", "error", err)
 	}
-	s.failing = err != nil
+	if r.dropped != nil && !s.dropping {
+		s.log.Warn("a target has invalid samples, which are dropped", "error", r.dropped)
+	}
+	s.failing, s.dropping = err != nil, r.dropped != nil
 	values := []float64{up, time.Since(began).Seconds(), float64(r.parsed), float64(r.kept), float64(r.added)}
 	for i, name := range []string{"up", "scrape_duration_seconds", "scrape_samples_scraped", "scrape_samples_post_metric_relabeling", "scrape_series_added"} {
 		r.builder.Reset(s.labels)
 		r.builder.Set(model.MetricNameLabel, name)
-		_ = r.store(sample.Key{}, nil, values[i], nil) // a float at the present time cannot fail
+		r.store(sample.Key{}, nil, values[i], nil)
 	}
 	s.finish(r)
 }
@@ -105,13 +111,15 @@ func (s *scraper) finish(r *result) {
 		}
 		_ = r.batch.AddSeries(sample.Key{}, old.labels, r.millis, sample.Stale(), marker) // a marker at the present time cannot fail
 	}
-	s.previous = r.series
+	s.mu.Lock()
+	s.previous, s.unsaved = r.series, s.unsaved || r.added > 0 || len(r.series) != len(s.previous)
+	s.mu.Unlock()
 	s.emit(&r.batch)
 }
 
 // fetch returns the target's response within the job's limits.
 func (s *scraper) fetch(ctx context.Context) (body []byte, contentType string, err error) {
-	if n := s.targets.Load(); exceeds(int(n), s.job.TargetLimit) {
+	if n := s.job.targets.Load(); exceeds(int(n), s.job.TargetLimit) {
 		return nil, "", fmt.Errorf("the job has %d targets, more than its target_limit", n)
 	}
 	ctx, cancel := context.WithTimeout(ctx, s.timeout)
@@ -121,7 +129,15 @@ func (s *scraper) fetch(ctx context.Context) (body []byte, contentType string, e
 		return nil, "", err
 	}
 	req.Header = s.header()
-	resp, err := s.job.client.Do(req)
+	if s.socket != "" && s.client == nil {
+		dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
+			return new(net.Dialer).DialContext(ctx, "unix", s.socket)
+		}
+		if s.client, err = config.NewClientFromConfig(config.HTTPClientConfig(s.job.HTTP), s.job.Name, config.WithDialContextFunc(dial)); err != nil {
+			return nil, "", err
+		}
+	}
+	resp, err := cmp.Or(s.client, s.job.client).Do(req)
 	if err != nil {
 		return nil, "", cmp.Or(errors.Unwrap(err), err) // without the URL, whose parameters may be secret
 	}
@@ -143,7 +159,13 @@ func (s *scraper) fetch(ctx context.Context) (body []byte, contentType string, e
 
 func (s *scraper) header() http.Header {
 	var accept strings.Builder
-	for i, p := range s.job.Protocols {
+	protocols := s.job.Protocols
+	if protocols == nil {
+		if protocols = []string{"PrometheusProto", "OpenMetricsText1.0.0", "OpenMetricsText0.0.1", "PrometheusText1.0.0", "PrometheusText0.0.4"}; !s.histograms.NativeHistograms {
+			protocols = protocols[1:]
+		}
+	}
+	for i, p := range protocols {
 		if accept.WriteString(mediaTypes[p]); strings.HasSuffix(p, "1.0.0") {
 			accept.WriteString(";escaping=" + cmp.Or(s.job.Escaping, model.EscapeUnderscores))
 		}

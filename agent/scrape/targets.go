@@ -3,27 +3,21 @@ package scrape
 import (
 	"bytes"
 	"cmp"
-	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"log/slog"
 	"maps"
 	"net/url"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/relabel"
-
-	"github.com/millrace/millrace/internal/retry"
-	"github.com/millrace/millrace/record/sample"
 )
 
 // discoverEvery is how often the files of file_sd_configs are checked for changes.
@@ -40,10 +34,15 @@ type target struct {
 	url               string
 	labels            labels.Labels
 	interval, timeout time.Duration
+	socket            string // the path of a Unix socket, which replaces the address
+	histograms        histogramSettings
 }
 
 // key is equal for targets that are scraped alike.
-func (t target) key() string { return fmt.Sprint(t.url, t.labels, t.interval, t.timeout) }
+func (t target) key() string { return fmt.Sprint(t.schedule(), t.socket, t.histograms) }
+
+// schedule determines when a target is scraped within its interval.
+func (t target) schedule() string { return fmt.Sprint(t.url, t.labels, t.interval, t.timeout) }
 
 // targetsOf relabels the targets of groups, which are from a file unless that is empty. It returns the valid ones also with an error.
 func (j *Job) targetsOf(groups []targetGroup, file string) (targets []target, err error) {
@@ -53,6 +52,9 @@ func (j *Job) targetsOf(groups []targetGroup, file string) (targets []target, er
 				model.JobLabel, j.Name, model.SchemeLabel, j.Scheme, model.MetricsPathLabel, j.Path,
 				model.ScrapeIntervalLabel, j.Interval.String(), model.ScrapeTimeoutLabel, j.Timeout.String(),
 			))
+			for name, on := range j.byLabel() {
+				b.Set(name, strconv.FormatBool(*on))
+			}
 			for name := range j.Params {
 				b.Set(model.ParamLabelPrefix+name, j.Params.Get(name))
 			}
@@ -77,6 +79,16 @@ func (j *Job) targetOf(b *labels.Builder) (target, error) {
 	interval, intervalErr := model.ParseDuration(b.Get(model.ScrapeIntervalLabel))
 	timeout, timeoutErr := model.ParseDuration(b.Get(model.ScrapeTimeoutLabel))
 	u := url.URL{Scheme: b.Get(model.SchemeLabel), Host: b.Get(model.AddressLabel), Path: b.Get(model.MetricsPathLabel)}
+	socket, histograms := b.Get("__unix_socket__"), j.histogramSettings
+	if socket != "" {
+		u.Host = cmp.Or(u.Host, "localhost")
+	}
+	for name, on := range histograms.byLabel() {
+		var err error
+		if *on, err = strconv.ParseBool(cmp.Or(b.Get(name), strconv.FormatBool(*on))); err != nil {
+			return target{}, fmt.Errorf("its label %s must be true or false", name)
+		}
+	}
 	switch {
 	case intervalErr != nil || timeoutErr != nil || timeout <= 0 || timeout > interval:
 		return target{}, errors.New("its interval and its timeout must be positive durations, and the timeout must not be longer")
@@ -95,13 +107,14 @@ func (j *Job) targetOf(b *labels.Builder) (target, error) {
 		}
 	})
 	u.RawQuery = params.Encode()
-	return target{u.String(), b.Labels(), time.Duration(interval), time.Duration(timeout)}, nil
+	return target{u.String(), b.Labels(), time.Duration(interval), time.Duration(timeout), socket, histograms}, nil
 }
 
 // discovery follows the targets of one job.
 type discovery struct {
-	job   *Job
-	files map[string]discoveredFile
+	job     *Job
+	files   map[string]discoveredFile
+	targets map[string]target
 }
 
 type discoveredFile struct {
@@ -162,36 +175,4 @@ func (d *discovery) read(path string, f discoveredFile) (discoveredFile, error) 
 func (j *Job) Targets() (int, error) {
 	targets, err := (&discovery{job: j}).refresh()
 	return len(targets), err
-}
-
-// Run scrapes the job's targets until ctx ends. emit is called concurrently with the samples of each scrape.
-func (j *Job) Run(ctx context.Context, emit func(*sample.Batch), log *slog.Logger) {
-	var scrapers sync.WaitGroup
-	defer j.client.CloseIdleConnections()
-	defer scrapers.Wait()
-	d, running, count := discovery{job: j}, map[string]context.CancelCauseFunc{}, new(atomic.Int64)
-	for ; ctx.Err() == nil; _ = retry.Pause(ctx, discoverEvery) {
-		targets, err := d.refresh()
-		if err != nil {
-			log.Error("cannot read targets", "job", j.Name, "error", err)
-		}
-		if targets == nil {
-			continue
-		}
-		count.Store(int64(len(targets)))
-		for key, stop := range running {
-			if _, stays := targets[key]; !stays {
-				stop(errRemoved)
-				delete(running, key)
-			}
-		}
-		for key, t := range targets {
-			if running[key] == nil {
-				s := &scraper{job: j, target: t, targets: count, emit: emit, log: log.With("job", j.Name, "instance", t.labels.Get(model.InstanceLabel))}
-				own, stop := context.WithCancelCause(ctx)
-				running[key] = stop
-				scrapers.Go(func() { s.run(own) })
-			}
-		}
-	}
 }

@@ -3,6 +3,7 @@ package main
 import (
 	"net/url"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -110,6 +111,12 @@ with flags. The comments in this example list the other keys of each section:
 			return err
 		}
 		privateFiles()
+		abortOnCrash()
+		cfg.Reloads = new(atomic.Int64)
+		defer onHangup(func() {
+			log.Info("received SIGHUP, which reloads only the scrape configurations")
+			cfg.Reloads.Add(1)
+		})()
 		log.Info("collecting", "addr", strings.Join(cfg.Addr, ","), "data", cfg.Data)
 		return agent.Run(c.Context(), cfg, log)
 	}

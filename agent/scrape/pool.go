@@ -1,0 +1,121 @@
+package scrape
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"maps"
+	"sync"
+	"time"
+
+	"github.com/cespare/xxhash/v2"
+	"github.com/prometheus/common/model"
+
+	"github.com/millrace/millrace/internal/retry"
+	"github.com/millrace/millrace/record/sample"
+)
+
+// Pool scrapes the targets of one configuration after another, and ends the series that a change leaves behind.
+type Pool struct {
+	File string              // keeps the series of the targets across restarts
+	Emit func(*sample.Batch) // is called concurrently with the samples of each scrape
+	Log  *slog.Logger
+
+	scrapers map[string]*scraper // by job and target
+	unsaved  bool
+	nextSave time.Time
+}
+
+// Run scrapes until ctx ends. It calls reloaded every second, which returns a new configuration or nil.
+func (p *Pool) Run(ctx context.Context, c *Config, reloaded func() *Config) {
+	if err := p.load(); err != nil {
+		p.Log.Warn("cannot read the series of the previous run; those of removed targets get no staleness markers", "error", err)
+	}
+	var jobs []*discovery
+	for ; ctx.Err() == nil; c = reloaded() {
+		if c != nil {
+			p.stop(jobs)
+			jobs = nil
+			for _, j := range c.Jobs {
+				jobs = append(jobs, &discovery{job: j})
+			}
+		}
+		if p.discover(jobs) {
+			p.reconcile(ctx, jobs)
+		}
+		if time.Now().After(p.nextSave) {
+			p.save()
+		}
+		_ = retry.Pause(ctx, discoverEvery)
+	}
+	p.stop(jobs)
+	p.save()
+}
+
+func (p *Pool) stop(jobs []*discovery) {
+	for _, s := range p.scrapers {
+		s.stop()
+	}
+	for _, d := range jobs {
+		d.job.client.CloseIdleConnections()
+	}
+}
+
+func (p *Pool) discover(jobs []*discovery) (changed bool) {
+	for _, d := range jobs {
+		targets, err := d.refresh()
+		if err != nil {
+			p.Log.Error("cannot read targets", "job", d.job.Name, "error", err)
+		}
+		if targets != nil {
+			d.targets, changed = targets, true
+			d.job.targets.Store(int64(len(targets)))
+		}
+	}
+	return changed
+}
+
+// reconcile starts and stops scrapers. A new one inherits the series of a removed one with the same labels, so that they have no gap.
+func (p *Pool) reconcile(ctx context.Context, jobs []*discovery) {
+	removed, added := p.scrapers, map[string][]*scraper{}
+	p.scrapers, p.unsaved = map[string]*scraper{}, true
+	for _, d := range jobs {
+		for key, t := range d.targets {
+			key = fmt.Sprint(d.job.Name, " ", xxhash.Sum64String(key)) // it is saved, and a URL may have a secret
+			s := removed[key]
+			if s != nil && s.job == d.job {
+				delete(removed, key)
+			} else {
+				log := p.Log.With("job", d.job.Name, "instance", t.labels.Get(model.InstanceLabel))
+				s = &scraper{job: d.job, target: t, emit: p.Emit, log: log, previous: map[uint64]scraped{}}
+				added[t.labels.String()] = append(added[t.labels.String()], s)
+			}
+			p.scrapers[key] = s
+		}
+	}
+	for key, old := range removed {
+		old.stop()
+		if same := p.scrapers[key]; same != nil {
+			maps.Copy(same.previous, old.previous)
+		} else if heirs := added[old.labels.String()]; heirs != nil {
+			maps.Copy(heirs[0].previous, old.previous)
+		} else {
+			old.finish(old.newResult(time.Now().UnixMilli()))
+		}
+	}
+	for _, alike := range added {
+		for _, s := range alike {
+			s.start(ctx)
+		}
+	}
+}
+
+func (s *scraper) start(ctx context.Context) {
+	ctx, cancel := context.WithCancel(ctx)
+	var running sync.WaitGroup
+	s.stop = func() {
+		cancel()
+		running.Wait()
+	}
+	running.Go(func() { s.run(ctx) })
+}
