@@ -42,6 +42,7 @@ func Connector() *connect.Connector {
 		Check: func(ctx context.Context, o connect.Options) error {
 			session, err := dial(ctx, o, "local_quorum")
 			if err == nil {
+				err = checkDatacenter(session, o)
 				session.Close()
 			}
 			return err

@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -45,6 +47,18 @@ func dial(ctx context.Context, o connect.Options, consistency string) (*gocql.Se
 		config.SslOpts = &gocql.SslOptions{Config: encrypted, EnableHostVerification: true}
 	}
 	return start(ctx, config)
+}
+
+// checkDatacenter rejects a data center that the cluster lacks. The library would use the nodes of any other.
+func checkDatacenter(session *gocql.Session, o connect.Options) error {
+	known := map[string]bool{}
+	for _, host := range session.GetHosts() {
+		known[host.DataCenter()] = true
+	}
+	if name := o.Text("datacenter"); name != "" && !known[name] {
+		return &connect.OptionError{Option: "datacenter", Message: fmt.Sprintf("the cluster has no data center %q, only %s", name, strings.Join(slices.Sorted(maps.Keys(known)), ", "))}
+	}
+	return nil
 }
 
 // start waits for a session no longer than ctx lasts; the library would.

@@ -33,6 +33,9 @@ func (s *sink) Close() error {
 }
 
 func (s *sink) Check(ctx context.Context) error {
+	if err := checkDatacenter(s.session, s.spec.Options); err != nil {
+		return err
+	}
 	if s.spec.Options.Bool("create") {
 		if err := create(ctx, s.session, s.spec); err != nil {
 			return err

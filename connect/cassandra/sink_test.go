@@ -323,3 +323,13 @@ func TestErrors(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestSystemUnknownDatacenter(t *testing.T) {
+	url, ks, _ := keyspace(t)
+	for datacenter, want := range map[string]string{"nowhere": "only datacenter1", "datacenter1": "<nil>"} {
+		options := map[string]string{"url": url, "keyspace": ks, "table": "t", "create": "true", "datacenter": datacenter}
+		if _, err := open(t, options, record.Schema{{Name: "id", Type: record.BigInt}}, 0); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%s: %v", datacenter, err)
+		}
+	}
+}

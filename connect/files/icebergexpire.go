@@ -1,6 +1,7 @@
 package files
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -21,13 +22,7 @@ func (t *icebergTable) expirable(m *tableMetadata, manifests []manifest) []*snap
 	// Iceberg's own settings can only lengthen the history. They count as 0 if they are absent.
 	least, _ := strconv.Atoi(m.Properties["history.expire.min-snapshots-to-keep"])
 	ageMs, _ := strconv.ParseInt(m.Properties["history.expire.max-snapshot-age-ms"], 10, 64)
-	pinned := map[int64]bool{}
-	for name, ref := range m.Refs {
-		var id int64
-		if name != "main" && json.Unmarshal(ref["snapshot-id"], &id) == nil {
-			pinned[id] = true
-		}
-	}
+	pinned := m.retainedByRefs(int64(least), ageMs)
 	for _, f := range manifests {
 		if t.isLegacy(m, f) { // only its snapshot identifies it
 			pinned[f.Snapshot] = true
@@ -39,6 +34,40 @@ func (t *icebergTable) expirable(m *tableMetadata, manifests []manifest) []*snap
 		return pinned[s.ID] || ageMs > 0 && s.TimestampMs > time.Now().UnixMilli()-ageMs
 	})
 	return old[:min(len(old), expireAtMost)]
+}
+
+// defaultBranchAge is the default of history.expire.max-snapshot-age-ms. It applies to the branches of other writers.
+const defaultBranchAge = 5 * 24 * time.Hour
+
+// retainedByRefs returns the snapshots that tags and branches retain after the next commit to main, given the table's settings.
+func (m *tableMetadata) retainedByRefs(tableLeast, tableAgeMs int64) map[int64]bool {
+	retained, byID, now := map[int64]bool{}, map[int64]*snapshot{}, time.Now().UnixMilli()
+	for _, s := range m.Snapshots {
+		byID[s.ID] = s
+	}
+	for name, ref := range m.Refs {
+		number := func(member string) (n int64) {
+			_ = json.Unmarshal(ref[member], &n) // an absent one is 0
+			return n
+		}
+		least, ageMs := cmp.Or(number("min-snapshots-to-keep"), tableLeast, 1), cmp.Or(number("max-snapshot-age-ms"), tableAgeMs)
+		switch {
+		case name == "main":
+			least-- // for the new snapshot
+		case string(ref["type"]) == `"tag"`:
+			least, ageMs = 1, 0
+		default:
+			ageMs = cmp.Or(ageMs, defaultBranchAge.Milliseconds())
+		}
+		s := byID[number("snapshot-id")]
+		for n := range int64(len(byID)) { // malformed metadata may have a cycle
+			if s == nil || n >= least && (ageMs <= 0 || s.TimestampMs <= now-ageMs) {
+				break
+			}
+			retained[s.ID], s = true, byID[s.Parent]
+		}
+	}
+	return retained
 }
 
 // deleteExpired deletes the files that only expired snapshots need, provided that this sink wrote them.

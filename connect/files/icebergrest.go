@@ -305,6 +305,13 @@ func (c *restCatalog) commit(ctx context.Context, base *tableMetadata, u *tableU
 	}
 	request := map[string]any{"identifier": map[string]any{"namespace": c.namespace, "name": c.name}, "requirements": requirements, "updates": updates}
 	err := c.client.callWith(ctx, c.token, http.MethodPost, c.table(), request, nil)
+	if statusOf(err) == http.StatusBadRequest && u.snapshot != nil { // Iceberg up to 1.10 answers so if another branch has used the sequence number
+		if now, loadErr := c.load(ctx); connect.IsOutage(loadErr) {
+			return loadErr
+		} else if loadErr == nil && now.LastSequence != base.LastSequence {
+			return ErrExists
+		}
+	}
 	if statusOf(err) == http.StatusConflict {
 		return ErrExists
 	}

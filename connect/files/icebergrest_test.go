@@ -17,9 +17,11 @@ import (
 type restMock struct {
 	mu        sync.Mutex
 	table     *directoryCatalog
-	depth     int  // of the namespaces that exist; a parent must exist first
-	token     int  // the number of the valid token
-	loseReply bool // the next commit succeeds, but is answered with 504
+	depth     int   // of the namespaces that exist; a parent must exist first
+	token     int   // the number of the valid token
+	loseReply bool  // the next commit succeeds, but is answered with 504
+	branched  int64 // sequence numbers that another branch has used
+	races     bool  // it uses one just before the next snapshot
 }
 
 func (c *restMock) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -45,6 +47,7 @@ func (c *restMock) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		}
 	case route == "POST "+tables && c.depth == 2 && c.table.create(r.Context(), newShapes(sinkColumns), newSpec(nil)) == nil:
 	case route == "GET "+tables+"/t" && err == nil:
+		meta.LastSequence += c.branched
 		json.NewEncoder(w).Encode(map[string]any{"metadata": meta, "config": map[string]string{"token": "for-table"}})
 	default:
 		w.WriteHeader(http.StatusNotFound)
@@ -64,6 +67,10 @@ func (c *restMock) commit(r *http.Request, meta *tableMetadata) int {
 	u := &tableUpdate{set: request.Updates[0].Updates}
 	if len(request.Updates) > 1 {
 		u.snapshot = request.Updates[1].Snapshot
+	}
+	if c.races && u.snapshot != nil {
+		c.races, c.branched = false, 1
+		return http.StatusBadRequest
 	}
 	if c.table.commit(r.Context(), meta, u) != nil || c.loseReply {
 		c.loseReply = false
@@ -97,6 +104,9 @@ func TestRESTCatalog(t *testing.T) {
 	if d.must(d.start()); d.at != 2 {
 		t.Fatalf("the position is %d", d.at)
 	}
+	mock.mu.Lock()
+	mock.races = true
+	mock.mu.Unlock()
 	d.must(d.write(3, false, 3))
 	d.expect(1, 2, 3)
 }

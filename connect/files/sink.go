@@ -136,7 +136,7 @@ func (s *sink) Check(ctx context.Context) error {
 		return err
 	}
 	err := s.store.List(ctx, s.layout.root, func(e Entry) error {
-		if hidden(strings.TrimPrefix(e.Name, s.layout.root)) {
+		if Hidden(strings.TrimPrefix(e.Name, s.layout.root)) {
 			return nil
 		}
 		return errEnough
@@ -194,7 +194,7 @@ func (s *sink) startOver(ctx context.Context) error {
 	var escaped []string
 	err := s.store.List(ctx, s.layout.root, func(e Entry) error {
 		match := own.FindStringSubmatch(path.Base(e.Name))
-		if match == nil || hidden(path.Base(e.Name)) {
+		if match == nil || Hidden(path.Base(e.Name)) {
 			return nil
 		}
 		tick, _ := strconv.ParseUint(match[1], 10, 64) // it has 16 digits

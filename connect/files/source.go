@@ -80,8 +80,8 @@ func (s *source) below(name string) string {
 	return strings.TrimPrefix(strings.TrimPrefix(name, s.folder), "/")
 }
 
-// hidden reports whether Hadoop's convention hides a relative path.
-func hidden(name string) bool {
+// Hidden reports whether Hadoop's convention hides a relative path.
+func Hidden(name string) bool {
 	for part := range strings.SplitSeq(name, "/") {
 		if strings.HasPrefix(part, ".") || strings.HasPrefix(part, "_") && !strings.Contains(part, "=") {
 			return true
@@ -96,7 +96,7 @@ var tableLog = regexp.MustCompile(`(^|/)(metadata/[^/]*\.metadata\.json|_delta_l
 // wants reports whether a file is to be read. Hidden files and files that are being copied are not.
 func (s *source) wants(e Entry) bool {
 	below := s.below(e.Name)
-	if e.Size == 0 || strings.HasSuffix(below, "._COPYING_") || strings.HasSuffix(below, ".tmp") || hidden(below) {
+	if e.Size == 0 || strings.HasSuffix(below, "._COPYING_") || strings.HasSuffix(below, ".tmp") || Hidden(below) {
 		return false
 	}
 	switch {

@@ -2,9 +2,12 @@ package hdfs
 
 import (
 	"errors"
+	"fmt"
 	"net"
 	"os"
 	"os/exec"
+	"os/user"
+	"path"
 	"strings"
 	"testing"
 	"time"
@@ -88,5 +91,27 @@ func TestTimedConn(t *testing.T) {
 	}
 	if !errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Errorf("writing: %v", err)
+	}
+}
+
+func TestSystemUnreadableDirectories(t *testing.T) {
+	systems.RequireAll(t)
+	server := systems.Start(t, "hdfs", "PERMISSIONS=true")
+	owner, err := user.Current()
+	if err != nil {
+		t.Fatal(err)
+	}
+	n := process.Start(t, "--partitions", "2")
+	for i, name := range []string{"visible", ".staging", "_temporary/0"} {
+		for _, operation := range []string{path.Dir(name) + "?permission=755", name + "?permission=700"} {
+			url := fmt.Sprintf("%s/in%d/%s&op=MKDIRS&user.name=%s", server.Get("HDFS_WEB_URL"), i, operation, owner.Username)
+			if out, err := exec.Command("curl", "-fsS", "-X", "PUT", url).CombinedOutput(); err != nil {
+				t.Fatalf("%v: %s", err, out)
+			}
+		}
+		_, err := n.Try(fmt.Sprintf("CREATE STREAM s%d (id BIGINT) WITH (connector = 'hdfs', url = '%s', user = 'reader', path = '/in%[1]d')", i, server.Get("HDFS_URL")))
+		if (err != nil) != (name == "visible") {
+			t.Errorf("%s: %v", name, err)
+		}
 	}
 }

@@ -102,9 +102,17 @@ func (s *store) Create(ctx context.Context, name string, content []byte) error {
 	return err
 }
 
+// tableLogs are the hidden directories by which a source recognizes a table, which it must not read as plain files.
+var tableLogs = []string{"_delta_log", ".hoodie"}
+
 func (s *store) List(ctx context.Context, folder string, fn func(files.Entry) error) error {
+	return s.list(ctx, folder, false, fn)
+}
+
+// list skips a hidden directory that it may not read, such as the staging directory of another user's job.
+func (s *store) list(ctx context.Context, folder string, hidden bool, fn func(files.Entry) error) error {
 	found, err := s.client.ReadDir("/" + folder)
-	if errors.Is(err, os.ErrNotExist) {
+	if errors.Is(err, os.ErrNotExist) || hidden && errors.Is(err, os.ErrPermission) {
 		return nil
 	}
 	if err != nil {
@@ -128,7 +136,7 @@ func (s *store) List(ctx context.Context, folder string, fn func(files.Entry) er
 		}
 		name := path.Join(folder, f.Name())
 		if f.IsDir() {
-			err = s.List(ctx, name, fn)
+			err = s.list(ctx, name, hidden || files.Hidden(f.Name()) && !slices.Contains(tableLogs, f.Name()), fn)
 		} else {
 			err = fn(entryOf(name, f))
 		}

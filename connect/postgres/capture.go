@@ -63,7 +63,7 @@ func openCapture(spec connect.CaptureSpec) (*capture, error) {
 	// Snapshots and the log must print values identically, whatever the role or the database sets.
 	maps.Copy(c.cfg.RuntimeParams, map[string]string{
 		"client_encoding": "UTF8", "TimeZone": "GMT", "DateStyle": "ISO, YMD", "IntervalStyle": "postgres", "bytea_output": "hex", "extra_float_digits": "1",
-		"standard_conforming_strings": "on", "quote_all_identifiers": "off", "row_security": "off", "jit": "off",
+		"standard_conforming_strings": "on", "quote_all_identifiers": "off", "row_security": "off", "jit": "off", "array_nulls": "on",
 		"statement_timeout": "0", "lock_timeout": "0", "idle_in_transaction_session_timeout": "0",
 		"tcp_keepalives_idle": "10", "tcp_keepalives_interval": "10", "tcp_keepalives_count": "3"})
 	var positions []string

@@ -190,7 +190,7 @@ func (s *sink) fenced() error {
 // after its writer has gone without a word.
 var begin = strings.Join([]string{"BEGIN", "SET LOCAL standard_conforming_strings = on", "SET LOCAL client_encoding = 'UTF8'", "SET LOCAL TimeZone = 'UTC'",
 	"SET LOCAL DateStyle = 'ISO, YMD'", "SET LOCAL IntervalStyle = 'postgres'", "SET LOCAL statement_timeout = 0", "SET LOCAL bytea_output = 'hex'",
-	"SET LOCAL extra_float_digits = 1", "SET LOCAL lock_timeout = '30s'",
+	"SET LOCAL extra_float_digits = 1", "SET LOCAL array_nulls = on", "SET LOCAL xmloption = content", "SET LOCAL transform_null_equals = off", "SET LOCAL lock_timeout = '30s'",
 	"SET LOCAL idle_in_transaction_session_timeout = '5min'", "SET LOCAL tcp_keepalives_idle = 10", "SET LOCAL tcp_keepalives_interval = 10", "SET LOCAL tcp_keepalives_count = 3",
 	"SELECT set_config('synchronous_commit', 'on', true) WHERE current_setting('synchronous_commit') = 'off'", // what Write returned for must stay
 	"SET CONSTRAINTS ALL DEFERRED"}, "; ")

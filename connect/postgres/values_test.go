@@ -203,3 +203,11 @@ func testDuplicateKeys(p *pair) {
 	p.here("ALTER TABLE loose RESUME")
 	p.same("loose")
 }
+
+func TestSystemSinkOverridesArrayNulls(t *testing.T) {
+	p := newPair(t, "")
+	p.up("ALTER ROLE CURRENT_USER SET array_nulls = off; CREATE TABLE t (id INT PRIMARY KEY, a TEXT[])")
+	p.here("CREATE TABLE t (id INT PRIMARY KEY, a TEXT[]); INSERT INTO t VALUES (1, ARRAY['a', NULL])")
+	p.here("CREATE SINK s FROM t WITH (connection = pg, table = 't')")
+	p.until("SELECT a[2] IS NULL FROM t")
+}

@@ -13,6 +13,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/millrace/millrace/connect"
+	"github.com/millrace/millrace/test/process"
 	"github.com/millrace/millrace/test/sinkcheck"
 	"github.com/millrace/millrace/test/sourcecheck"
 	"github.com/millrace/millrace/test/systems"
@@ -309,4 +310,23 @@ func TestSystemLargeRow(t *testing.T) {
 	if m, ok, err := channel(t, url).Get(queue, true); err != nil || !ok || !bytes.Contains(m.Body, []byte("small")) {
 		t.Errorf("the queue has %.100q: %v", m.Body, err)
 	}
+}
+
+func TestSystemQuietStream(t *testing.T) {
+	systems.RequireAll(t)
+	url := systems.Start(t, "rabbitmq", "CONSUMER_TIMEOUT=4000").Get("RABBITMQ_URL")
+	queue, n := declare(t, url, "stream"), process.Start(t)
+	n.SQL("CREATE STREAM s (n INT) WITH (connector = 'rabbitmq', url = '%s', queue = '%s')", url, queue)
+	if err := publisher(url, queue)(t.Context(), []string{`{"n": 1}`}); err != nil {
+		t.Fatal(err)
+	}
+	process.Eventually(t, func() error {
+		if problem := n.Show("SHOW SOURCES")[0]["last_error"]; problem != process.Null {
+			t.Fatal(problem)
+		}
+		if len(n.SQL("SELECT n FROM s WHERE _time < now() - INTERVAL '10 seconds'")) == 0 {
+			return errors.New("the timeout has not passed")
+		}
+		return nil
+	})
 }

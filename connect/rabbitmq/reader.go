@@ -35,10 +35,11 @@ type reader struct {
 	empty  bool   // the stream had no messages, so it is not known yet whether it is the same stream
 	sum    string // checksum of the message before next, or empty. AMQP has no other means to recognize a recreated stream.
 
-	batch []connect.Record
-	size  int
-	last  uint64 // the batch's last delivery
-	asked uint64 // of a stream the last delivery that was acknowledged
+	batch   []connect.Record
+	size    int
+	last    uint64 // the batch's last delivery
+	asked   uint64 // of a stream the last delivery that was acknowledged
+	askedAt time.Time
 
 	active atomic.Bool // a stream has delivered messages since lag last looked
 	warned bool        // about the delivery limit
@@ -56,6 +57,9 @@ func (r *reader) run(ctx context.Context) error {
 			return ctx.Err()
 		case <-idle.C:
 			r.gate.Idle()
+			if err := r.acknowledge(); err != nil {
+				return err
+			}
 		case d, ok := <-r.messages:
 			if ok {
 				ok = r.gather(d)
@@ -133,12 +137,19 @@ func (r *reader) hand(ctx context.Context) error {
 		r.to.Reached(r.queue, r.session+strconv.FormatUint(r.last, 10))
 	}
 	r.gate.Took(r.size)
-	clear(r.batch)                                    // bodies needn't stay until the next batch is as long
-	if r.stream && r.last-r.asked >= streamCredit/4 { // asks for more: what was read is told by its offset
-		r.asked = r.last
-		if err := r.ch.Ack(r.last, true); err != nil {
-			return explain(err, "RabbitMQ, stream "+r.queue)
-		}
+	clear(r.batch) // bodies needn't stay until the next batch is as long
+	return r.acknowledge()
+}
+
+// acknowledge asks a stream for more messages once a quarter of the credit is used. It also does so every second, to stay within the broker's consumer_timeout.
+// The position does not depend on it.
+func (r *reader) acknowledge() error {
+	if !r.stream || r.last == r.asked || r.last-r.asked < streamCredit/4 && time.Since(r.askedAt) < time.Second {
+		return nil
+	}
+	r.asked, r.askedAt = r.last, time.Now()
+	if err := r.ch.Ack(r.last, true); err != nil {
+		return explain(err, "RabbitMQ, stream "+r.queue)
 	}
 	return nil
 }
