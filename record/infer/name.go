@@ -1,6 +1,7 @@
 package infer
 
 import (
+	"regexp"
 	"strconv"
 	"strings"
 	"unicode"
@@ -38,6 +39,8 @@ func shorten(name string, size int) string {
 
 func isIdentifier(name string) bool { return name == "id" || strings.HasSuffix(name, "_id") }
 
-func isDateName(name string) bool {
-	return IsEventName(name) || name == "day" || strings.HasSuffix(name, "_date") || strings.HasSuffix(name, "_at")
-}
+// dateName matches the names of columns that usually have dates.
+var dateName = regexp.MustCompile(`(?i)(^|[_ ])(date|datum|fecha|dob|birthday|deadline|expiry)([_ ]|$)|(date|datum|[_ ](at|on|dt|since|until))$|` +
+	`^(day|due|start|end|born|expires|created|updated|modified|ordered|shipped|delivered|(valid|effective)_(from|to)|(start|end|first|last|due|order|ship)_day)$`)
+
+func isDateName(name string) bool { return IsEventName(name) || dateName.MatchString(name) }
