@@ -44,6 +44,9 @@ func (s *Server) json(w http.ResponseWriter, r *http.Request) {
 	case raw:
 		b, err = lines(bytes.TrimPrefix(data, []byte("\ufeff"))) // files saved on Windows begin with it
 	default:
+		if r.URL.Query().Get("nan") == "missing" {
+			data = nullForNaN(data, t)
+		}
 		if data, notNumbers, err = plainJSON(data, r.Header.Get("Content-Type")); err == nil {
 			b.values, b.at, err = autoschema.Documents(data)
 		}
@@ -70,6 +73,7 @@ func (s *Server) json(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	answer, status := newJSONAnswer(records, out)
+	answer.Created = t == nil && answer.Records > 0
 	answer.write(w, status, t)
 }
 
@@ -171,6 +175,7 @@ type jsonAnswer struct {
 	RejectedRecords  int           `json:"rejected_records,omitempty"`
 	Rejected         []jsonProblem `json:"rejected,omitempty"` // the first records that were not stored
 	UndeclaredFields []string      `json:"undeclared_fields,omitempty"`
+	Created          bool          `json:"created,omitempty"`   // the stream did not exist before these JSON records
 	Statement        string        `json:"statement,omitempty"` // that created the stream for a file
 	Notes            []string      `json:"notes,omitempty"`     // about how a file was read
 }

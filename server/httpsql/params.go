@@ -16,6 +16,19 @@ func untyped(text string) (record.Value, error) {
 	return v, err
 }
 
+// spread returns the elements of a single array, if they fit the statement and the array itself does not. Without the types, a client whose parameters
+// are variadic cannot tell a list of parameters from one array.
+func spread(params []json.RawMessage, fields []record.Field) []json.RawMessage {
+	var elements []json.RawMessage
+	if len(params) != 1 || params[0][0] != '[' || json.Unmarshal(params[0], &elements) != nil || len(elements) != len(fields) {
+		return params
+	}
+	if len(fields) == 1 && (fields[0].Type.IsArray() || fields[0].Type == record.JSONB) {
+		return params
+	}
+	return elements
+}
+
 // parameter converts a JSON value to a parameter's type. A number is read from its digits, so it is never rounded on the way.
 func parameter(raw json.RawMessage, f record.Field, locale *record.Locale) (record.Value, error) {
 	text := string(raw)

@@ -33,6 +33,8 @@ var errMediaType = fault.New(fault.Invalid, "the request's body must be JSON; se
 type statement struct {
 	Query  string            `json:"query"`
 	Params []json.RawMessage `json:"params"`
+
+	spread bool // a single array may be the list of parameters
 }
 
 // request is the body of POST /sql: one statement, or a transaction.
@@ -65,6 +67,7 @@ func (s *Server) serveStatements(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
+	req.spread = r.URL.Query().Get("params") == "spread"
 	if out.quoted, err = parseNumbers(req.Numbers); err != nil {
 		return err
 	}
@@ -199,7 +202,8 @@ func (s *Server) execute(ctx context.Context, sess *session.Session, st statemen
 	if err := checkStatement(parsed[0], inTransaction); err != nil {
 		return err
 	}
-	bound, err := bind(ctx, sess, parsed[0], st.Params)
+	out.notices = nil
+	bound, err := bind(ctx, sess, parsed[0], st, out)
 	if err != nil {
 		return err
 	}
@@ -232,13 +236,17 @@ func checkStatement(st syntax.Statement, inTransaction bool) error {
 }
 
 // bind converts JSON values to the types of a statement's parameters.
-func bind(ctx context.Context, sess *session.Session, st syntax.Statement, params []json.RawMessage) (syntax.Statement, error) {
+func bind(ctx context.Context, sess *session.Session, st syntax.Statement, given statement, out *response) (syntax.Statement, error) {
+	params := given.Params
 	if len(params) == 0 {
 		return st, nil
 	}
 	d, err := sess.Describe(ctx, st, nil)
 	if err != nil {
 		return nil, err
+	}
+	if given.spread {
+		params = spread(params, d.Params)
 	}
 	if len(d.Params) != len(params) {
 		return nil, fault.SQL(fault.Invalid, "08P01", "the request supplies %d parameters, but the statement requires %d", len(params), len(d.Params))
@@ -247,6 +255,9 @@ func bind(ctx context.Context, sess *session.Session, st syntax.Statement, param
 	for i, raw := range params {
 		if values[i], err = parameter(raw, d.Params[i], sess.Locale()); err != nil {
 			return nil, fmt.Errorf("parameter $%d: %w", i+1, err)
+		}
+		if (raw[0] == '[' || raw[0] == '{') && d.Params[i].Type == record.Text {
+			_ = out.Notice("01000", fmt.Sprintf("parameter $%d is an array or object, but is used as text; use = ANY($%[1]d) for a list, or $%[1]d::jsonb", i+1)) // it cannot fail
 		}
 	}
 	return compile.WithValues(st, values), nil
@@ -267,7 +278,7 @@ type response struct {
 }
 
 func (o *response) begin(mayFail bool) {
-	o.start, o.mayFail, o.notices = len(o.buf), mayFail, nil
+	o.start, o.mayFail = len(o.buf), mayFail
 	_ = o.Schema(nil) // it cannot fail
 }
 

@@ -64,6 +64,7 @@ func TestSystemPython(t *testing.T) {
 		pip wheel --no-index --no-build-isolation ./library; pip install --no-index --target site millrace-*.whl; rm -r library`)
 	c := startCluster(t, "http://localhost")
 	w.run(t, `"$MILLRACE" types python --addr "$1" > rows.py; PYTHONPATH=site timeout 300 python basics.py "$2"`, c.nodes[0].GRPC, c.urls[0])
+	w.run(t, `PYTHONPATH=site timeout 300 python ecosystem.py "$1"`, c.urls[0])
 	c.disturb(t, w.start(t, `PYTHONPATH=site python faults.py "$@"`, c.urls...))
 }
 

@@ -1,6 +1,7 @@
 """The Python client for Millrace: queries, sending without duplicates, subscriptions that resume, and queue workers."""
 
 from ._client import Client, Sent, Statement
+from ._iteration import Subscription
 from ._producer import Producer
 from ._result import Result
 from ._subscription import Change, Snapshot, Update, View
@@ -20,6 +21,7 @@ __all__ = [
     "Sent",
     "Snapshot",
     "Statement",
+    "Subscription",
     "Update",
     "View",
     "Worker",

@@ -4,20 +4,24 @@ import base64
 import ssl
 import threading
 import uuid
-from collections.abc import Callable, Generator, Iterable, Mapping, Sequence
+import weakref
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Self
 from urllib.parse import quote
 
+from ._fork import ProcessLocal
+from ._iteration import Subscription
 from ._result import Result
 from ._subscription import Snapshot, Update, View, snapshots, updates
-from ._transport import Transport, log
-from ._values import decoder, encode
+from ._transport import Stop, Transport, log
+from ._values import Frame, decoder, encode, encode_record, records_of
 
 Statement = tuple[str, Sequence[object]]
 """A statement, and the values of $1, $2 and so on."""
 
 _MAX_RETRY_SECONDS = 1800  # the cluster keeps an idempotency key for twice as long
+_MAX_UNDECLARED = 1000  # fields about which a client remembers having warned
 
 
 @dataclass(frozen=True)
@@ -28,7 +32,7 @@ class Sent:
     dead_letters: int
 
 
-class Client:
+class Client(ProcessLocal):
     """A connection to a cluster, which threads can share. It reads its own writes, also after moving to another node.
 
     urls are the HTTP addresses of nodes. token may be a function, which is called for each request. timeout bounds the silence of one request,
@@ -54,8 +58,13 @@ class Client:
         if retry_for > _MAX_RETRY_SECONDS:
             raise ValueError(f"retry_for cannot exceed {_MAX_RETRY_SECONDS} seconds")
         self._transport = Transport([urls] if isinstance(urls, str) else urls, authorization, tls, timeout, retry_for)
-        self._lock = threading.Lock()
         self._tick = 0
+        self._stops: weakref.WeakSet[Stop] = weakref.WeakSet()
+        self._undeclared: set[tuple[str, str]] = set()
+        super().__init__()
+
+    def _reset(self) -> None:
+        self._lock = threading.RLock()  # a signal handler may call close
 
     def __enter__(self) -> Self:
         return self
@@ -64,7 +73,10 @@ class Client:
         self.close()
 
     def close(self) -> None:
-        """Closes the idle connections."""
+        """Ends the subscriptions, and closes the idle connections."""
+        with self._lock:
+            for stop in self._stops:
+                stop.request()
         self._transport.close()
 
     def query(self, sql: str, *params: object) -> Result:
@@ -80,31 +92,45 @@ class Client:
         response = self._sql({"transaction": [{"query": sql, "params": params} for sql, params in statements]}, idempotent)
         return [_result(result) for result in response["results"]]
 
-    def send(self, stream: str, records: Iterable[Mapping[str, object] | bytes], *, key: str = "") -> Sent:
-        """Appends records, or lines of JSON, in one request, exactly once. With a key, a later call with the same records stores nothing."""
-        body = b"\n".join(record if isinstance(record, bytes) else encode(record) for record in records)
+    def send(self, stream: str, records: Iterable[Mapping[str, object] | bytes] | Frame, *, key: str = "") -> Sent:
+        """Appends records, lines of JSON or a data frame, exactly once. With a key, a later call with the same records stores nothing."""
+        body = b"\n".join(record if isinstance(record, bytes) else encode_record(record) for record in records_of(records))
         if not body:
             return Sent(0, 0)
         headers = {"Content-Type": "application/x-ndjson", "Idempotency-Key": quote(key, safe="") or uuid.uuid4().hex}
-        response = self._post("/ingest/" + quote(stream, safe=""), body, headers, True)
+        response = self._post("/ingest/" + quote(stream, safe="") + "?nan=missing", body, headers, True)
         sent = Sent(response["records"], response.get("unread_records", 0))
         if sent.dead_letters:
             log.warning("%s: %d record(s) became dead letters: %s", stream, sent.dead_letters, response["unread"][0]["error"])
         for note in response.get("notes", []):
             log.warning("%s: %s", stream, note)
+        if response.get("created"):
+            log.warning("%s: the stream did not exist, and was created", stream)
+        for field in response.get("undeclared_fields", []):
+            if (stream, field) not in self._undeclared:
+                log.warning("%s: the field %s has no column, so queries do not see it", stream, field)
+            if len(self._undeclared) < _MAX_UNDECLARED:
+                self._undeclared.add((stream, field))
         return sent
 
-    def subscribe(self, views: Mapping[str, str | View], *, after: int = 0) -> Generator[Update, None, None]:
+    def subscribe(self, views: Mapping[str, str | View], *, after: int = 0) -> Subscription[Update]:
         """Yields a snapshot of some views, and then the changes of each tick, once. With after, it resumes after that tick."""
-        return updates(self._transport, views, after)
+        stop = self._new_stop()
+        return Subscription(updates(self._transport, views, after, stop), stop)
 
-    def live(self, views: Mapping[str, str | View]) -> Generator[Snapshot, None, None]:
+    def live(self, views: Mapping[str, str | View]) -> Subscription[Snapshot]:
         """Yields all rows of some views, at one tick, whenever they have changed."""
-        return snapshots(self.subscribe(views))
+        stop = self._new_stop()
+        return Subscription(snapshots(updates(self._transport, views, 0, stop)), stop)
+
+    def _new_stop(self) -> Stop:
+        with self._lock:
+            self._stops.add(stop := Stop())
+        return stop
 
     def _sql(self, request: dict[str, object], idempotent: bool) -> Any:
         body = encode(request | {"numbers": "string", "min_tick": self._tick})
-        return self._post("/sql", body, {"Content-Type": "application/json"}, idempotent)
+        return self._post("/sql?params=spread", body, {"Content-Type": "application/json"}, idempotent)
 
     def _post(self, path: str, body: bytes, headers: Mapping[str, str], idempotent: bool) -> Any:
         response = self._transport.post(path, body, headers, idempotent)

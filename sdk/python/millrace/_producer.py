@@ -5,13 +5,14 @@ from collections.abc import Callable, Mapping
 from typing import Self
 
 from ._client import Client
+from ._fork import ProcessLocal
 from ._transport import log
-from ._values import encode
+from ._values import encode_record
 
 _BATCH_BYTES, _BATCH_RECORDS = 1 << 20, 10_000
 
 
-class Producer:
+class Producer(ProcessLocal):
     """Sends records in order, exactly once. Those that arrive during one request form the next one. Threads can share it.
 
     After a batch has failed, nothing more is sent, and all calls raise that error. Leaving a with block flushes.
@@ -19,6 +20,9 @@ class Producer:
 
     def __init__(self, client: Client, stream: str) -> None:
         self._client, self._stream = client, stream
+        super().__init__()
+
+    def _reset(self) -> None:
         self._changed = threading.Condition()
         self._batch: list[bytes] = []
         self._bytes = self._accepted = self._stored = 0
@@ -32,7 +36,7 @@ class Producer:
 
     def send(self, record: Mapping[str, object]) -> None:
         """Queues a record. It waits while the next batch is full."""
-        line = encode(record)
+        line = encode_record(record)
         with self._changed:
             self._await(lambda: self._bytes < _BATCH_BYTES and len(self._batch) < _BATCH_RECORDS)
             if self._stored == self._accepted:  # the thread ends when it is idle, so the interpreter's exit waits for queued records only

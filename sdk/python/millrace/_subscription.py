@@ -1,13 +1,13 @@
 """Subscriptions to several views, which resume after failures."""
 
 import json
-import time
+import os
 from collections.abc import Generator, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple
 from urllib.parse import urlencode
 
-from ._transport import Error, Transport, backoff, log, parse_error
+from ._transport import Error, Stop, Transport, backoff, log, parse_error
 from ._values import Column, Row, decoder, encode, plain
 
 _SILENCE_SECONDS = 35  # a node sends something about every 10 seconds
@@ -70,13 +70,13 @@ def _events(lines: Iterable[bytes]) -> Iterator[dict[bytes, bytes]]:
     raise ConnectionError("the subscription has ended")
 
 
-def updates(transport: Transport, views: Mapping[str, str | View], after: int) -> Generator[Update, None, None]:
+def updates(transport: Transport, views: Mapping[str, str | View], after: int, stop: Stop) -> Generator[Update, None, None]:
     path, attempt = _path(views), 0
     columns: dict[str, list[Column]] = {}
-    while True:
-        established = False
+    while not stop.requested:
+        established, pid = False, os.getpid()
         try:
-            with transport.request(f"{path}&_after={after}", None, {}, _SILENCE_SECONDS) as response:
+            with transport.request(f"{path}&_after={after}", None, {}, _SILENCE_SECONDS, stop) as response:
                 for event in _events(response):
                     if event.get(b"event") == b"error":
                         raise parse_error(0, event[b"data"])
@@ -93,14 +93,18 @@ def updates(transport: Transport, views: Mapping[str, str | View], after: int) -
                     for change in data["changes"]:
                         update.changes[change["view"]].append(Change(change["weight"], decoders[change["view"]](change["row"])))
                     yield update
+                    if stop.requested or pid != os.getpid():  # after a fork, the connection is the parent's
+                        break
         except Error as error:
+            if stop.requested:
+                return
             if not error.temporary and not established:
                 raise
             # An expired token only needs a new connection. After a change of policies, the visible rows may differ.
             if not error.temporary and not error.code.startswith("28"):
                 after = 0
             log.warning("subscribing again: %s", error)
-            time.sleep(backoff(attempt))
+            stop.sleep(backoff(attempt))
             attempt += 1
 
 

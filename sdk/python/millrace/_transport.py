@@ -3,16 +3,20 @@
 import itertools
 import json
 import logging
+import os
 import random
 import selectors
+import socket
 import ssl
 import threading
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from http.client import HTTPConnection, HTTPException, HTTPResponse, HTTPSConnection
 from typing import Any
 from urllib.parse import urlsplit
+
+from ._fork import ProcessLocal
 
 log = logging.getLogger("millrace")
 
@@ -55,7 +59,33 @@ def _is_closed(connection: HTTPConnection) -> bool:
         return bool(selector.select(0))
 
 
-class Transport:
+class Stop(ProcessLocal):
+    """Ends a request from another thread."""
+
+    requested = False
+
+    def _reset(self) -> None:
+        self._changed = threading.Condition()
+        self._socket: socket.socket | None = None
+
+    def request(self) -> None:
+        with self._changed:
+            self.requested = True
+            self._changed.notify_all()
+            self.watch(self._socket)
+
+    def watch(self, connected: socket.socket | None) -> None:
+        with self._changed, suppress(OSError):
+            self._socket = connected
+            if connected and self.requested:  # the method of a TLS socket would discard state that the reader uses
+                socket.socket.shutdown(connected, socket.SHUT_RDWR)
+
+    def sleep(self, seconds: float) -> None:
+        with self._changed:
+            self._changed.wait_for(lambda: self.requested, seconds)
+
+
+class Transport(ProcessLocal):
     """Uses one node until a request to it fails, and then the next."""
 
     def __init__(
@@ -65,9 +95,15 @@ class Transport:
         if not urls or any(url.scheme not in ("http", "https") or not url.hostname or url.username for url in self._urls):
             raise ValueError("each URL must have the form http://HOST:PORT or https://HOST:PORT")
         self._authorization, self._tls, self._timeout, self._retry_for = authorization, tls, timeout, retry_for
-        self._lock = threading.RLock()
         self._node = 0
         self._idle: list[HTTPConnection] = []  # to that node
+        if tls and any(url.scheme == "http" for url in self._urls):
+            log.warning("tls has no effect on a URL that begins with http://; use https://")
+        super().__init__()
+
+    def _reset(self) -> None:
+        self._lock, self._pid = threading.RLock(), os.getpid()
+        self.close()
 
     def close(self) -> None:
         with self._lock:
@@ -87,7 +123,9 @@ class Transport:
             time.sleep(backoff(attempt))
 
     @contextmanager
-    def request(self, path: str, body: bytes | None, headers: Mapping[str, str], timeout: float) -> Iterator[HTTPResponse]:
+    def request(
+        self, path: str, body: bytes | None, headers: Mapping[str, str], timeout: float, stop: Stop | None = None
+    ) -> Iterator[HTTPResponse]:
         """Yields a successful response. Failures of the network become Errors, also while the caller reads."""
         if authorization := self._authorization():
             headers = {**headers, "Authorization": authorization}
@@ -96,6 +134,8 @@ class Transport:
         try:
             if connection.sock is None:
                 connection.connect()
+            if stop:
+                stop.watch(connection.sock)
             code = CONNECTION_LOST
             connection.sock.settimeout(timeout)
             connection.request("GET" if body is None else "POST", self._urls[node].path.rstrip("/") + path, body, headers)
@@ -103,7 +143,7 @@ class Transport:
                 if response.status != 200:
                     raise parse_error(response.status, response.read())
                 yield response
-                reusable = response.isclosed() and connection.sock is not None
+                reusable = not stop and response.isclosed() and connection.sock is not None
         except Error as error:
             if error.temporary:
                 self._leave(node)
@@ -111,7 +151,8 @@ class Transport:
         except ssl.SSLCertVerificationError:
             raise
         except (OSError, HTTPException) as cause:
-            self._leave(node)
+            if not (stop and stop.requested):
+                self._leave(node)
             raise Error(f"the connection to {self._urls[node].netloc} failed: {cause}", code, temporary=True) from cause
         finally:
             with self._lock:
@@ -121,6 +162,8 @@ class Transport:
                     connection.close()
 
     def _acquire(self) -> tuple[int, HTTPConnection]:
+        if self._pid != os.getpid():  # a server written in C, such as uWSGI, may fork without running the hooks
+            self._reset()
         with self._lock:
             node, url = self._node, self._urls[self._node]
             while self._idle:

@@ -4,10 +4,11 @@ import datetime
 import json
 import math
 import re
+import sys
 import uuid
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from decimal import Decimal
-from typing import Any, TypedDict
+from typing import Any, Protocol, TypedDict
 
 Row = dict[str, Any]
 
@@ -15,6 +16,13 @@ Row = dict[str, Any]
 class Column(TypedDict):
     name: str
     type: str
+
+
+class Frame(Protocol):
+    """A data frame of pandas, or a table of Arrow."""
+
+    @property
+    def columns(self) -> Any: ...
 
 
 _PARSERS: dict[str, Callable[[Any], object]] = {
@@ -49,17 +57,21 @@ def decoder(columns: list[Column]) -> Callable[[Row], Row]:
     return lambda row: row | {name: _parse(parser, row[name]) for name, parser in parsers}
 
 
-def plain(value: object) -> object:
-    """Returns a value in the types of JSON."""
+def plain(value: object, nan: object = "NaN") -> object:
+    """Returns a value in the types of JSON. nan replaces a float that is not a number."""
     match value:
+        case float() if math.isnan(value):
+            return nan
         case float() if not math.isfinite(value):
             return json.dumps(value)
         case None | str() | int() | float():
             return value
         case Mapping():
-            return {key: plain(member) for key, member in value.items()}
+            return {key: plain(member, nan) for key, member in value.items()}
         case list() | tuple():
-            return [plain(element) for element in value]
+            return [plain(element, nan) for element in value]
+        case _ if (pandas := sys.modules.get("pandas")) and (value is pandas.NA or value is pandas.NaT):
+            return None
         case datetime.date() | datetime.time():
             return value.isoformat()
         case datetime.timedelta():
@@ -70,8 +82,40 @@ def plain(value: object) -> object:
             return f"{value:f}"
         case uuid.UUID():
             return str(value)
+    return plain(_from_numpy(value), nan)
+
+
+def _from_numpy(value: Any) -> object:
+    if numpy := sys.modules.get("numpy"):
+        if value is numpy.ma.masked:
+            return None
+        if isinstance(value, numpy.ndarray):
+            return list(value) if value.ndim else value[()]
+        if isinstance(value, numpy.floating):
+            return float(str(value))  # the shortest digits of a float32
+        if isinstance(value, numpy.datetime64 | numpy.timedelta64) and isinstance(value.item(), int):  # datetime has no nanoseconds
+            return value.astype(value.dtype.kind + "8[us]").item()
+        if isinstance(value, numpy.generic) and not isinstance(value, numpy.complexfloating):
+            return value.item()
     raise TypeError(f"cannot send a value of type {type(value).__name__}")
 
 
-def encode(value: object) -> bytes:
-    return json.dumps(plain(value), ensure_ascii=False, separators=(",", ":")).encode()
+def records_of(records: Any) -> Iterable[object]:
+    """Returns the rows of a data frame with its named indexes, and with None for missing values. It returns other records unchanged."""
+    if (pandas := sys.modules.get("pandas")) and isinstance(records, pandas.DataFrame):
+        if not records.columns.is_unique:
+            raise ValueError("the data frame has several columns with the same name")
+        if named := [name for name in records.index.names if name is not None and name not in records.columns]:
+            records = records.reset_index(named)
+        return (plain(row, None) for row in records.to_dict("records"))
+    rows: Iterable[object] = records.to_pylist() if hasattr(records, "to_pylist") else records
+    return rows
+
+
+def encode_record(record: object) -> bytes:
+    """Leaves NaN unquoted, because the column's type decides whether it is a missing value."""
+    return encode(record, math.nan)
+
+
+def encode(value: object, nan: object = "NaN") -> bytes:
+    return json.dumps(plain(value, nan), ensure_ascii=False, separators=(",", ":")).encode()

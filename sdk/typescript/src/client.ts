@@ -30,11 +30,16 @@ interface IngestResponse {
   unread_records?: number;
   unread?: { error: string }[];
   notes?: string[];
+  undeclared_fields?: string[];
+  created?: boolean;
 }
+
+const maxWarned = 1000;
 
 /** A connection to a cluster. It reads its own writes, also after moving to another node. R is the Relations of `millrace types`. */
 export class Client<R = Record<string, Row>> {
   readonly #transport: Transport;
+  readonly #warned = new Set<string>(); // about undeclared fields
   #tick = 0;
 
   /** urls are the HTTP addresses of nodes. */
@@ -69,6 +74,12 @@ export class Client<R = Record<string, Row>> {
     const response = await this.#post<IngestResponse>(`/ingest/${encodeURIComponent(stream)}`, body, headers, true);
     if (response.unread) this.warn(`${stream}: ${response.unread_records} record(s) became dead letters: ${response.unread[0].error}`);
     for (const note of response.notes ?? []) this.warn(`${stream}: ${note}`);
+    if (response.created) this.warn(`${stream}: the stream did not exist, and was created`);
+    for (const field of response.undeclared_fields ?? []) {
+      const message = `${stream}: the field ${field} has no column, so queries do not see it`;
+      if (!this.#warned.has(message)) this.warn(message);
+      if (this.#warned.size < maxWarned) this.#warned.add(message);
+    }
     return { records: response.records, deadLetters: response.unread_records ?? 0 };
   }
 

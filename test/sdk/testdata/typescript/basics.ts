@@ -53,3 +53,8 @@ await db.send("tasks", ["slow", "bad", "flaky"].map((kind) => ({ kind })));
 await work(db, "chores", handle, { concurrency: 2, signal: stop.signal });
 assert.deepEqual((await db.query("SELECT n FROM numbers WHERE n < 0 ORDER BY n")).rows, [{ n: -2 }, { n: -1 }]);
 for await (const { rows } of db.live({ dead: "chores_dead" })) if (rows.dead[0]?.job.kind === "bad") break;
+
+const warnings = [];
+const watched = new Client(process.argv[2], { onWarning: (message) => warnings.push(message) });
+for (const stream of ["numbers", "numbers", "nubmers"]) await watched.send(stream, [{ n: 1, amuont: 5 }]);
+assert.match(warnings.join("\n"), /^numbers: the field amuont .*\nnubmers: the stream did not exist.*$/);
