@@ -32,15 +32,20 @@ func (u *User) Claim(name string) json.RawMessage {
 	if u == nil {
 		return nil
 	}
-	for object := u.Claims; ; {
-		var members map[string]json.RawMessage
-		_ = json.Unmarshal(object, &members) // other values have no members
-		first, rest, nested := strings.Cut(name, ".")
-		if members[name] != nil || members == nil || !nested {
-			return members[name]
+	return member(u.Claims, name)
+}
+
+// member follows a path whose names may themselves have dots.
+func member(object json.RawMessage, path string) json.RawMessage {
+	var members map[string]json.RawMessage
+	_ = json.Unmarshal(object, &members) // other values have no members
+	found := members[path]
+	for i := 0; found == nil && members != nil && i < min(len(path), len(object)); i++ {
+		if path[i] == '.' {
+			found = member(members[path[:i]], path[i+1:])
 		}
-		object, name = members[first], rest
 	}
+	return found
 }
 
 // JWTVerifier verifies JSON Web Tokens.

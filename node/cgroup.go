@@ -3,6 +3,7 @@ package node
 import (
 	"bufio"
 	"bytes"
+	"fmt"
 	"io/fs"
 	"path"
 	"strconv"
@@ -11,39 +12,51 @@ import (
 
 // groupMemory returns the memory limit of the process's cgroups in bytes, or 0 if there is none. A limit applies to all descendants, so the
 // lowest limit of the process's group and its ancestors counts. root is the machine's file system.
-//
-// /proc/self/cgroup names the group relative to the root of its hierarchy. /proc/self/mountinfo shows where the hierarchy, or a container's
-// part of it, is mounted.
-func groupMemory(root fs.FS) int64 {
-	groups, err := fs.ReadFile(root, "proc/self/cgroup")
-	if err != nil {
-		return 0
-	}
-	var least int64
-	for _, m := range groupMounts(root) {
-		group, ok := groupIn(groups, m.v2)
-		if !ok {
-			continue
-		}
-		names := []string{"memory.max", "memory.high"} // above memory.high the kernel throttles the process to a standstill
-		if !m.v2 {
-			names = []string{"memory.limit_in_bytes"}
-		}
-		for dir := m.dirOf(group); ; dir = path.Dir(dir) {
-			for _, name := range names {
-				if n := readLimit(root, path.Join(dir, name)); n > 0 && (least == 0 || n < least) {
-					least = n
-				}
-			}
-			if dir == m.at || dir == "." {
-				break
+func groupMemory(root fs.FS) (least int64) {
+	for _, dir := range groupDirs(root, "memory") {
+		// Above memory.high the kernel throttles the process to a standstill. The last file is that of version 1.
+		for _, name := range []string{"memory.max", "memory.high", "memory.limit_in_bytes"} {
+			if n := readLimit(root, path.Join(dir, name)); n > 0 && (least == 0 || n < least) {
+				least = n
 			}
 		}
 	}
 	return least
 }
 
-// groupMount is the mount of a cgroup hierarchy with the memory controller.
+// groupProcessors lowers a number of processors to the CPU quota of the process's cgroups. GOMAXPROCS rounds that up, to at least 2.
+func groupProcessors(root fs.FS, processors float64) float64 {
+	for _, dir := range groupDirs(root, "cpu") {
+		quota, period := readLimit(root, path.Join(dir, "cpu.cfs_quota_us")), readLimit(root, path.Join(dir, "cpu.cfs_period_us"))
+		if text, err := fs.ReadFile(root, path.Join(dir, "cpu.max")); err == nil {
+			_, _ = fmt.Sscan(string(text), &quota, &period) // "max" is no quota
+		}
+		if quota > 0 && period > 0 {
+			processors = min(processors, float64(quota)/float64(period))
+		}
+	}
+	return processors
+}
+
+// groupDirs returns the directories of the process's groups and their ancestors for a controller.
+//
+// /proc/self/cgroup names the group relative to the root of its hierarchy. /proc/self/mountinfo shows where the hierarchy, or a container's
+// part of it, is mounted.
+func groupDirs(root fs.FS, controller string) (dirs []string) {
+	groups, err := fs.ReadFile(root, "proc/self/cgroup")
+	if err != nil {
+		return nil
+	}
+	for _, m := range groupMounts(root, controller) {
+		group, more := groupIn(groups, m.v2, controller)
+		for dir := m.dirOf(group); more; dir = path.Dir(dir) {
+			dirs, more = append(dirs, dir), dir != m.at && dir != "."
+		}
+	}
+	return dirs
+}
+
+// groupMount is the mount of a cgroup hierarchy.
 type groupMount struct {
 	v2   bool
 	root string // the group that is mounted
@@ -60,7 +73,7 @@ func (m groupMount) dirOf(group string) string {
 }
 
 // groupMounts parses proc_pid_mountinfo(5): fields 4 and 5 are the root and the mount point, and the type, source and options follow a dash.
-func groupMounts(root fs.FS) []groupMount {
+func groupMounts(root fs.FS, controller string) []groupMount {
 	f, err := root.Open("proc/self/mountinfo")
 	if err != nil {
 		return nil
@@ -75,7 +88,7 @@ func groupMounts(root fs.FS) []groupMount {
 			continue
 		}
 		m := groupMount{v2: kind[0] == "cgroup2", root: unescape(fields[3]), at: strings.TrimPrefix(unescape(fields[4]), "/")}
-		if m.v2 || kind[0] == "cgroup" && listed(kind[len(kind)-1], "memory") {
+		if m.v2 || kind[0] == "cgroup" && listed(kind[len(kind)-1], controller) {
 			out = append(out, m)
 		}
 	}
@@ -88,10 +101,10 @@ func unescape(s string) string {
 }
 
 // groupIn finds the process's group in lines of number:controllers:path. Version 2 has number 0 and no controllers.
-func groupIn(groups []byte, v2 bool) (string, bool) {
+func groupIn(groups []byte, v2 bool, controller string) (string, bool) {
 	for line := range bytes.Lines(groups) {
 		f := strings.SplitN(strings.TrimRight(string(line), "\n"), ":", 3)
-		if len(f) == 3 && (v2 && f[0] == "0" && f[1] == "" || !v2 && listed(f[1], "memory")) {
+		if len(f) == 3 && (v2 && f[0] == "0" && f[1] == "" || !v2 && listed(f[1], controller)) {
 			return f[2], true
 		}
 	}

@@ -71,3 +71,16 @@ func TestDefaultMemory(t *testing.T) {
 		}
 	}
 }
+
+func TestGroupProcessors(t *testing.T) {
+	for limit, want := range map[string]float64{"50000 100000\n": 0.5, "max 100000\n": 2, "800000 100000\n": 2} {
+		root := fstest.MapFS{
+			"proc/self/cgroup":    {Data: []byte("0::/pod/node\n")},
+			"proc/self/mountinfo": {Data: []byte("29 23 0:26 / /cg rw - cgroup2 cgroup2 rw\n")},
+			"cg/pod/cpu.max":      {Data: []byte(limit)},
+		}
+		if got := groupProcessors(root, 2); got != want {
+			t.Errorf("%q: %v processors", limit, got)
+		}
+	}
+}

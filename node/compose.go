@@ -3,6 +3,7 @@ package node
 import (
 	"cmp"
 	"context"
+	"os"
 	"runtime"
 	"time"
 
@@ -68,7 +69,7 @@ func (n *Node) composeAuth() error {
 	}
 	n.gate.Logins.JWTs = n.gate.Providers
 	maintenance := &auth.Maintenance{Applied: &n.applied, Coord: n.coord, Chores: &n.chores, Log: n.log, StatementTimeout: n.cfg.StatementTimeout}
-	n.loops = append(n.loops, n.audit.Run, maintenance.Run)
+	n.loops = append(n.loops, n.audit.Run, maintenance.Run, n.gate.Providers.Run)
 	n.adminToken = true
 	return writeAdmin(n.cfg, n.ports.shared.Addr(), token)
 }
@@ -78,7 +79,7 @@ func (n *Node) newIdleMeter() func() float64 {
 	if !n.cfg.Env.OwnsProcess {
 		return nil
 	}
-	meter := &resource.IdleMeter{Processors: runtime.GOMAXPROCS(0)}
+	meter := &resource.IdleMeter{Processors: groupProcessors(os.DirFS("/"), float64(runtime.GOMAXPROCS(0)))}
 	meter.Idle() // the first call has no result
 	return meter.Idle
 }

@@ -68,8 +68,8 @@ func (o *loginOptions) run(ctx context.Context, console string, out io.Writer) e
 	if err != nil {
 		return fmt.Errorf("cannot read the OpenID configuration of %s: %w", offer.Issuer, err)
 	}
-	login := &savedLogin{path: path, Config: oauth2.Config{ClientID: offer.ClientID, Endpoint: provider.Endpoint(), Scopes: offer.Scopes}}
-	login.Config.Endpoint.AuthStyle = oauth2.AuthStyleInParams // a public client has no secret
+	login := &savedLogin{path: path, Config: oauth2.Config{ClientID: offer.ClientID, ClientSecret: offer.ClientSecret, Endpoint: provider.Endpoint(), Scopes: offer.Scopes}}
+	login.Config.Endpoint.AuthStyle = oauth2.AuthStyleInParams // most public clients have no secret
 	tokens, err := o.authorize(ctx, login.Config, offer.Issuer, out)
 	if err != nil {
 		return err
@@ -115,22 +115,22 @@ func (o *loginOptions) offer(console string) (sso.Offer, error) {
 	return sso.Offer{}, usagef("the cluster has several identity providers; choose one with --provider, such as %q", offers[0].Name)
 }
 
-// authorize runs the device flow, or the authorization code flow with PKCE and a redirect to the loopback interface.
+// authorize runs the device flow, or the authorization code flow with a redirect to the loopback interface. Both use PKCE.
 func (o *loginOptions) authorize(ctx context.Context, config oauth2.Config, issuer string, out io.Writer) (*oauth2.Token, error) {
+	state, verifier := rand.Text(), oauth2.GenerateVerifier()
 	if o.device {
-		device, err := config.DeviceAuth(ctx)
+		device, err := config.DeviceAuth(ctx, oauth2.S256ChallengeOption(verifier))
 		if err != nil {
 			return nil, err
 		}
 		fmt.Fprintf(out, "Open this page, and confirm the code %s:\n%s\n", device.UserCode, cmp.Or(device.VerificationURIComplete, device.VerificationURI))
-		return config.DeviceAccessToken(ctx, device)
+		return config.DeviceAccessToken(ctx, device, oauth2.VerifierOption(verifier))
 	}
 	listener, err := net.Listen("tcp", "127.0.0.1:"+strconv.Itoa(o.port))
 	if err != nil {
 		return nil, err
 	}
 	config.RedirectURL = "http://" + listener.Addr().String() + "/callback"
-	state, verifier := rand.Text(), oauth2.GenerateVerifier()
 	fmt.Fprintf(out, "Open this page in a browser on this machine:\n%s\n", config.AuthCodeURL(state, oauth2.S256ChallengeOption(verifier)))
 	code, err := sso.Code(awaitBrowser(ctx, listener, state), state, issuer)
 	if err := cmp.Or(ctx.Err(), err); err != nil {

@@ -11,7 +11,7 @@ import (
 // IdleMeter measures how much processor time neither this process nor any other uses. It is not safe for concurrent use.
 type IdleMeter struct {
 	// Processors is how many the process may use, which in a container is less than the machine has.
-	Processors int
+	Processors float64
 
 	at        time.Time
 	idle, own float64 // seconds
@@ -33,5 +33,5 @@ func (m *IdleMeter) Idle() float64 {
 		return 0
 	}
 	seconds := m.at.Sub(before.at).Seconds()
-	return max(0, min((m.idle-before.idle)/seconds, float64(m.Processors)-(m.own-before.own)/seconds))
+	return max(0, min((m.idle-before.idle)/seconds, m.Processors-(m.own-before.own)/seconds))
 }

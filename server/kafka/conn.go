@@ -383,6 +383,9 @@ func (c *conn) send() {
 		}
 		if !lost {
 			err := a.fatal
+			if err == nil && !a.handshake && c.lapsed() {
+				err = errGone
+			}
 			if err == nil {
 				err = c.write(a.parts)
 			}

@@ -43,7 +43,7 @@ func (g *Gate) Login(w http.ResponseWriter, r *http.Request, name, password stri
 	if who.Role != 0 {
 		return g.beginSession(w, r, who, end)
 	}
-	setCookie(w, r, CookieName, cmp.Or(s.token, fmt.Sprintf("%d.%d.%s", who.Role, end.Unix(), signOlder(p, who.Role, end.Unix()))), cookieLife)
+	g.setCookie(w, r, CookieName, cmp.Or(s.token, fmt.Sprintf("%d.%d.%s", who.Role, end.Unix(), signOlder(p, who.Role, end.Unix()))), cookieLife)
 	return nil
 }
 
@@ -51,7 +51,7 @@ func (g *Gate) beginSession(w http.ResponseWriter, r *http.Request, who access.I
 	p, session := g.Applied.Policy(), access.NewSession(who, end)
 	value, err := seal(p, sessionPurpose(p, &session), session)
 	if err == nil {
-		setCookie(w, r, CookieName, sessionPrefix+value, end.Sub(p.Time())+time.Second)
+		g.setCookie(w, r, CookieName, sessionPrefix+value, end.Sub(p.Time())+time.Second)
 	}
 	return err
 }
@@ -77,7 +77,7 @@ func (g *Gate) Logout(w http.ResponseWriter, r *http.Request) error {
 		}
 		g.Audit.Succeeded(who, "LOGOUT", "")
 	}
-	setCookie(w, r, CookieName, "", 0)
+	g.setCookie(w, r, CookieName, "", 0)
 	return nil
 }
 
@@ -130,11 +130,28 @@ func sameText(a, b string) bool { return subtle.ConstantTimeCompare([]byte(a), [
 
 func cookiePart(name string, i int) string { return name + strings.TrimPrefix(strconv.Itoa(i), "0") }
 
+// overHTTPS reports whether the browser uses HTTPS, which a proxy may have ended.
+func (g *Gate) overHTTPS(r *http.Request) (secure bool) {
+	if scheme := cmp.Or(r.Header.Get("Origin"), r.Header.Get("X-Forwarded-Proto")); r.TLS != nil || strings.HasPrefix(scheme, "https") {
+		return true
+	} else if strings.HasPrefix(scheme, "http://") { // the browser bypasses the proxy, and would discard a secure cookie
+		return false
+	}
+	for _, p := range g.Applied.Policy().Providers() {
+		if strings.HasPrefix(p.Options["console_url"], "https:") {
+			secure = true
+		} else if p.Options["client_id"] != "" {
+			return false
+		}
+	}
+	return secure
+}
+
 // setCookie sets a cookie of any length, and deletes the parts that it no longer has.
-func setCookie(w http.ResponseWriter, r *http.Request, name, value string, life time.Duration) {
+func (g *Gate) setCookie(w http.ResponseWriter, r *http.Request, name, value string, life time.Duration) {
 	for i := range maxCookies {
 		n := min(len(value), cookieBytes)
-		c := &http.Cookie{Name: cookiePart(name, i), Value: value[:n], Path: "/", MaxAge: int(life / time.Second), HttpOnly: true, Secure: r.TLS != nil, SameSite: http.SameSiteLaxMode}
+		c := &http.Cookie{Name: cookiePart(name, i), Value: value[:n], Path: "/", MaxAge: int(life / time.Second), HttpOnly: true, Secure: g.overHTTPS(r), SameSite: http.SameSiteLaxMode}
 		if value = value[n:]; value != "" {
 			c.Value += continued
 		} else if n == 0 {

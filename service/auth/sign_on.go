@@ -34,7 +34,7 @@ func (g *Gate) BeginSignOn(w http.ResponseWriter, r *http.Request, provider, to 
 	}
 	p := g.Applied.Policy()
 	value, err := seal(p, attemptCookie, attempt{begun, to, p.Time().Add(attemptLife)})
-	setCookie(w, r, attemptCookie, value, attemptLife)
+	g.setCookie(w, r, attemptCookie, value, attemptLife)
 	return page, err
 }
 
@@ -44,7 +44,7 @@ func (g *Gate) FinishSignOn(w http.ResponseWriter, r *http.Request) (string, err
 	if p := g.Applied.Policy(); !unseal(p, cookieOf(r, attemptCookie), &a, func() string { return attemptCookie }) || p.Time().After(a.Expires) {
 		return "", fault.New(fault.Unauthenticated, "the login has timed out, or was begun in another browser or under another host name; try again")
 	}
-	setCookie(w, r, attemptCookie, "", 0)
+	g.setCookie(w, r, attemptCookie, "", 0)
 	user, role, err := g.Providers.Finish(r.Context(), a.Attempt, r.URL.Query())
 	who, err := g.Logins.JWT(r.RemoteAddr, user, role, err)
 	if err != nil {

@@ -101,11 +101,12 @@ func Code(answer url.Values, state, issuer string) (string, error) {
 
 // Offer is what a client that has not logged in may know of a provider.
 type Offer struct {
-	Name     string   `json:"name"`
-	Issuer   string   `json:"issuer"`
-	Console  bool     `json:"console"`
-	ClientID string   `json:"cli_client_id,omitempty"`
-	Scopes   []string `json:"scopes"`
+	Name         string   `json:"name"`
+	Issuer       string   `json:"issuer"`
+	Console      bool     `json:"console"`
+	ClientID     string   `json:"cli_client_id,omitempty"`
+	ClientSecret string   `json:"cli_client_secret,omitempty"` // of a desktop client, which cannot keep it confidential
+	Scopes       []string `json:"scopes"`
 }
 
 // Offers lists the providers through which people can log in.
@@ -113,7 +114,7 @@ func Offers(p *access.Policy) []Offer {
 	offers := []Offer{}
 	for _, def := range p.Providers() {
 		if o := def.Options; o["client_id"]+o["cli_client_id"] != "" {
-			offers = append(offers, Offer{def.Name, o["issuer"], o["client_id"] != "", o["cli_client_id"], Scopes(def)})
+			offers = append(offers, Offer{def.Name, o["issuer"], o["client_id"] != "", o["cli_client_id"], o["cli_client_secret"], Scopes(def)})
 		}
 	}
 	return offers

@@ -69,9 +69,9 @@ func Probe(ctx context.Context, catalog *catalogcache.Applied, def *internalv1.I
 	return cmp.Or(err, p.current(ctx).err)
 }
 
-// current returns keys that are no older than keysLife, if they can be read.
+// current returns the known keys, which Verifier.Run renews, or else reads them.
 func (p *provider) current(ctx context.Context) *keySet {
-	if set := p.loaded.Load(); time.Since(set.tried) < keysLife {
+	if set := p.loaded.Load(); time.Since(set.tried) < keysLife || len(set.keys) > 0 && time.Since(set.read) < staleKeysLife {
 		return set
 	}
 	return p.since(ctx, time.Now().Add(-keysLife))
@@ -79,7 +79,12 @@ func (p *provider) current(ctx context.Context) *keySet {
 
 // since returns the result of a reading that ended after a time.
 func (p *provider) since(ctx context.Context, after time.Time) *keySet {
-	if err := p.loading.Acquire(ctx, 1); err != nil {
+	return p.refresh(ctx, context.WithoutCancel(ctx), after) // other clients wait for the result
+}
+
+// refresh is since with separate contexts for waiting and for reading.
+func (p *provider) refresh(waiting, reading context.Context, after time.Time) *keySet {
+	if err := p.loading.Acquire(waiting, 1); err != nil {
 		return &keySet{err: err}
 	}
 	defer p.loading.Release(1)
@@ -87,11 +92,11 @@ func (p *provider) since(ctx context.Context, after time.Time) *keySet {
 	if old.tried.After(after) {
 		return old
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), reloadPause+requestTimeout) // other clients wait for the result
+	ctx, cancel := context.WithTimeout(reading, reloadPause+requestTimeout)
 	defer cancel()
 	_ = retry.Pause(ctx, max(0, reloadPause-time.Since(old.tried)))
 	set := &keySet{read: time.Now()}
-	if set.err = p.load(ctx, set); set.err != nil && time.Since(old.read) < staleKeysLife {
+	if set.err = p.load(ctx, set); set.err != nil && !errors.Is(set.err, errNoKey) && time.Since(old.read) < staleKeysLife {
 		set.keys, set.endpoint, set.read = old.keys, old.endpoint, old.read
 	}
 	set.tried = time.Now()
@@ -176,26 +181,55 @@ func fetchKeys(ctx context.Context, client *http.Client, address string) ([]jose
 		return nil, err
 	}
 	defer resp.Body.Close()
-	keys, err := parseKeySet(resp.Body)
-	if err != nil || resp.StatusCode != http.StatusOK {
+	keys, err := parseKeySet(resp.Body, true)
+	if err != nil && !errors.Is(err, errNoKey) || resp.StatusCode != http.StatusOK {
 		return nil, fmt.Errorf("%s returned no key set (status %d)", address, resp.StatusCode)
 	}
-	return slices.DeleteFunc(keys, func(k jose.JSONWebKey) bool { return !k.IsPublic() }), nil // anyone could sign with a published secret
+	return keys, err
 }
 
+// errNoKey withdraws the previous keys, unlike a failure to read them.
+var errNoKey = errors.New("the key set has no usable key")
+
 // parseKeySet reads a JWK Set. It skips the keys of unknown types, as RFC 7517 recommends.
-func parseKeySet(r io.Reader) (keys []jose.JSONWebKey, err error) {
+func parseKeySet(r io.Reader, published bool) (keys []jose.JSONWebKey, err error) {
 	var set struct{ Keys []json.RawMessage }
 	if json.NewDecoder(r).Decode(&set) != nil || set.Keys == nil {
 		return nil, errors.New(`the key is not a JWK Set: {"keys": [...]}`)
 	}
-	for _, text := range set.Keys {
+	reason := "it has none for signatures"
+	for i, text := range set.Keys {
 		var key jose.JSONWebKey
-		if key.UnmarshalJSON(text) == nil && key.Use != "enc" {
+		switch err := key.UnmarshalJSON(normalizeKey(text)); {
+		case err != nil:
+			reason = fmt.Sprintf("key %d is invalid: %.200v", i+1, err)
+		case published && !key.IsPublic(): // anyone could sign with it
+			reason = fmt.Sprintf("key %d is a published secret", i+1)
+		case key.Use != "enc":
 			keys = append(keys, key)
 		}
 	}
+	if keys == nil {
+		return nil, fmt.Errorf("%w: %s", errNoKey, reason)
+	}
 	return keys, nil
+}
+
+var toBase64URL = strings.NewReplacer("=", "", "+", "-", "/", "_")
+
+// normalizeKey accepts the padded and the standard base64 of some providers. It removes certificates, which the library checks but does not need.
+func normalizeKey(text []byte) []byte {
+	var members map[string]any
+	_ = json.Unmarshal(text, &members) // the library reports the missing members
+	for name, value := range members {
+		if encoded, ok := value.(string); ok && slices.Contains([]string{"n", "e", "x", "y", "k"}, name) {
+			members[name] = toBase64URL.Replace(encoded)
+		} else if strings.HasPrefix(name, "x5") {
+			delete(members, name)
+		}
+	}
+	text, _ = json.Marshal(members) // it was decoded from JSON
+	return text
 }
 
 // parseKeys reads a JWK Set, public keys and certificates in PEM format, or one shared key on each line.
@@ -203,7 +237,7 @@ func parseKeys(text string) (keys []jose.JSONWebKey, err error) {
 	text = strings.TrimSpace(strings.TrimPrefix(text, "\ufeff"))
 	switch {
 	case strings.HasPrefix(text, "{"), strings.Contains(text, `"kty"`):
-		return parseKeySet(strings.NewReader(text))
+		return parseKeySet(strings.NewReader(text), false)
 	case strings.Contains(text, "-----"):
 		return parsePEM([]byte(text))
 	case strings.HasPrefix(text, "ssh-"), strings.HasPrefix(text, "MII"), strings.HasPrefix(text, "MFkw"), strings.HasPrefix(text, "MCow"), !utf8.ValidString(text):

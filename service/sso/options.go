@@ -21,7 +21,7 @@ import (
 )
 
 var (
-	plainOptions  = []string{"issuer", "audience", "jwks_url", "role_claim", "user_claim", "client_id", "cli_client_id", "scopes", "console_url", "console_session"}
+	plainOptions  = []string{"issuer", "audience", "jwks_url", "role_claim", "user_claim", "client_id", "cli_client_id", "cli_client_secret", "scopes", "console_url", "console_session"}
 	secretOptions = []string{"key", "client_secret", "ca"}
 )
 

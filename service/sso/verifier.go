@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"slices"
 	"strings"
 	"sync"
@@ -18,6 +19,7 @@ import (
 	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/proto/internalv1"
 )
 
@@ -38,8 +40,8 @@ type Verifier struct {
 	providers []*provider // those of policy
 }
 
-// find returns the first provider of the current catalog that matches, or nil.
-func (v *Verifier) find(matches func(*internalv1.IdentityProvider) bool) *provider {
+// all returns the providers of the current catalog.
+func (v *Verifier) all() []*provider {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if policy, old := v.Applied.Policy(), v.providers; policy != v.policy {
@@ -52,10 +54,30 @@ func (v *Verifier) find(matches func(*internalv1.IdentityProvider) bool) *provid
 			}
 		}
 	}
-	for _, p := range v.providers {
+	return v.providers
+}
+
+// find returns the first provider that matches, or nil.
+func (v *Verifier) find(matches func(*internalv1.IdentityProvider) bool) *provider {
+	for _, p := range v.all() {
 		if matches(p.def) {
 			return p
 		}
+	}
+	return nil
+}
+
+// Run keeps the keys that are in use current until ctx ends, so that no valid token waits for a provider.
+func (v *Verifier) Run(ctx context.Context) error {
+	const checkEvery = keysLife / 4
+	for retry.Pause(ctx, checkEvery) == nil {
+		var reading sync.WaitGroup
+		for _, p := range v.all() {
+			if !p.loaded.Load().tried.IsZero() {
+				reading.Go(func() { p.refresh(ctx, ctx, time.Now().Add(checkEvery-keysLife)) })
+			}
+		}
+		reading.Wait()
 	}
 	return nil
 }
@@ -74,8 +96,11 @@ func (v *Verifier) Verify(ctx context.Context, text string) (*access.User, uint6
 	}
 	token, err := jwt.ParseSigned(text, Algorithms)
 	var claims jwt.Claims
-	if err != nil || token.UnsafeClaimsWithoutVerification(&claims) != nil {
+	if err != nil {
 		return nil, 0, refuse("the token is malformed or unsigned, or has an unsupported algorithm")
+	}
+	if token.UnsafeClaimsWithoutVerification(&claims) != nil {
+		return nil, 0, malformedClaims(token)
 	}
 	// Unverified claims can only choose among the providers, or get the token refused.
 	p := v.find(func(def *internalv1.IdentityProvider) bool { return accepts(def, claims.Issuer, claims.Audience) })
@@ -109,7 +134,7 @@ func (p *provider) verify(ctx context.Context, token *jwt.JSONWebToken) (claims 
 	switch set := p.since(ctx, began); {
 	case slices.ContainsFunc(set.keys, fits):
 		return claims, nil
-	case set.err != nil:
+	case set.err != nil && !errors.Is(set.err, errNoKey):
 		return nil, errUnreachable
 	}
 	return nil, refuse("no key of the identity provider matches the token's signature")
@@ -122,7 +147,7 @@ func (p *provider) identify(user *access.User) (role uint64, err error) {
 		return 0, refuse("the token's claims are not valid text")
 	}
 	user.Name = cmp.Or(strings.Join(values(user.Claim(userClaim)), " "), strings.Join(values(user.Claim("sub")), " "))
-	given := values(user.Claim(roleClaim))
+	given := roleValues(user.Claim(roleClaim))
 	if (roleClaim == "scope" || roleClaim == "scp") && len(given) == 1 {
 		given = strings.Fields(given[0])
 	}
@@ -131,15 +156,10 @@ func (p *provider) identify(user *access.User) (role uint64, err error) {
 			user.Mapping = m.Value
 			return m.Role, nil
 		}
+		if len(given) == 0 && leftOut(user, roleClaim) { // this mapping may apply, so a later one must not
+			return 0, refuse("identity provider %q has left the claim %q out of the token of user %.100q, who may have too many groups; "+
+				"configure the provider to send only the groups of this application", p.def.Name, roleClaim, user.Name)
+		}
 	}
 	return 0, refuse("identity provider %q maps no value of the claim %q of user %.100q to a role", p.def.Name, roleClaim, user.Name)
-}
-
-// values returns the strings of a claim that is a string or an array of them.
-func values(claim json.RawMessage) []string {
-	var list jwt.Audience
-	if json.Unmarshal(claim, &list) != nil {
-		return nil
-	}
-	return list
 }
