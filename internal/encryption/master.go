@@ -13,7 +13,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"os/exec"
 	"regexp"
 	"slices"
 	"strings"
@@ -111,7 +110,7 @@ func (m *Master) text() (string, error) {
 	case m.Command != "":
 		ctx, cancel := context.WithTimeout(context.Background(), commandTimeout)
 		defer cancel()
-		cmd := exec.CommandContext(ctx, "/bin/sh", "-c", m.Command)
+		cmd := shellCommand(ctx, "/bin/sh", m.Command)
 		cmd.Stdout, cmd.Stderr, cmd.WaitDelay = &out, &diagnostics, time.Second
 		if err := cmd.Run(); err != nil {
 			return "", fault.New(fault.Invalid, "--encryption-key-command failed: %v: %.300q", err, keyPattern.ReplaceAll(bytes.TrimSpace(diagnostics.text), []byte("***")))

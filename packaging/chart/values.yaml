@@ -12,6 +12,7 @@ imagePullSecrets: []
 serve:
   partitions: 8
   # zone: a
+  # console-host: [db.example.com] # the names under which browsers reach the console; a list repeats its flag
   # memory: 8GiB # default: a quarter of resources.limits.memory
 
 certs:
@@ -30,6 +31,16 @@ insecure: false
 adminPassword:
   secret: ""
   key: password
+
+# Secret with the master key for encryption at rest.
+encryptionKey:
+  secret: ""
+  key: key
+
+# Further environment variables, volumes and mounts of the nodes, in the format of Kubernetes.
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []
 
 storage:
   size: 20Gi

@@ -143,3 +143,18 @@ func TestLint(t *testing.T) {
 		}
 	}
 }
+
+func TestFlagsAndVolumes(t *testing.T) {
+	objects, err := render(t, `{insecure: true, serve: {console-host: [a, b], max-readers: 1000000, pprof: true}, encryptionKey: {secret: master},
+		extraEnv: [{name: A, value: b}], extraVolumes: [{name: tools, emptyDir: {}}], extraVolumeMounts: [{name: tools, mountPath: /tools}]}`)
+	if err != nil {
+		t.Fatal(err)
+	}
+	set := objects["StatefulSet/db-millrace"].(*appsv1.StatefulSet)
+	checkPod(t, set)
+	c := set.Spec.Template.Spec.Containers[0]
+	const want = "--encryption-key-file=/etc/millrace/encryption/key --console-host=a --console-host=b --max-readers=1000000 --partitions=8 --pprof=true"
+	if !strings.HasSuffix(strings.Join(c.Args, " "), want) || c.Env[len(c.Env)-1].Name != "A" || len(c.VolumeMounts) != 4 {
+		t.Errorf("%v\n%v\n%v", c.Args, c.Env, c.VolumeMounts)
+	}
+}

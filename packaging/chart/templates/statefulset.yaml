@@ -52,8 +52,14 @@ spec:
             {{- else }}
             - --insecure
             {{- end }}
-            {{- range $flag, $value := .Values.serve }}
-            - {{ printf "--%s=%v" $flag $value | quote }}
+            {{- if (.Values.encryptionKey).secret }}
+            - --encryption-key-file=/etc/millrace/encryption/key
+            {{- end }}
+            {{- range $flag, $values := .Values.serve }}
+            {{- range $value := ternary $values (list $values) (kindIs "slice" $values) }}
+            {{- /* Helm reads numbers as floats, and would print a million as 1e+06. */}}
+            - {{ printf "--%s=%s" $flag (ternary (toString $value) (toJson $value) (kindIs "string" $value)) | quote }}
+            {{- end }}
             {{- end }}
           env:
             - name: POD_NAME
@@ -67,6 +73,9 @@ spec:
             {{- if .Values.adminPassword.secret }}
             - name: MILLRACE_ADMIN_PASSWORD_FILE
               value: /etc/millrace/admin/password
+            {{- end }}
+            {{- with .Values.extraEnv }}
+            {{- toYaml . | nindent 12 }}
             {{- end }}
           ports:
             - {name: grpc, containerPort: 7070}
@@ -106,6 +115,12 @@ spec:
             {{- if .Values.adminPassword.secret }}
             - {name: admin, mountPath: /etc/millrace/admin, readOnly: true}
             {{- end }}
+            {{- if (.Values.encryptionKey).secret }}
+            - {name: encryption, mountPath: /etc/millrace/encryption, readOnly: true}
+            {{- end }}
+            {{- with .Values.extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
       volumes:
         - name: tmp
           emptyDir: {}
@@ -119,6 +134,16 @@ spec:
             secretName: {{ .Values.adminPassword.secret }}
             defaultMode: 0440
             items: [{key: {{ .Values.adminPassword.key }}, path: password}]
+        {{- end }}
+        {{- if (.Values.encryptionKey).secret }}
+        - name: encryption
+          secret:
+            secretName: {{ .Values.encryptionKey.secret }}
+            defaultMode: 0440
+            items: [{key: {{ .Values.encryptionKey.key | default "key" }}, path: key}]
+        {{- end }}
+        {{- with .Values.extraVolumes }}
+        {{- toYaml . | nindent 8 }}
         {{- end }}
       {{- with .Values.nodeSelector }}
       nodeSelector: {{- toYaml . | nindent 8 }}
