@@ -48,7 +48,11 @@ type Config struct {
 	Replicas   int // target replication factor of a cluster that is bootstrapped here, 1 to 7
 
 	ConsoleHosts []string // host names under which the console is served, besides localhost, IP addresses and the machine's name
-	HTTPOrigins  []string // the sites whose pages may use /sql and /subscribe
+
+	EvaluationInterval time.Duration // of Prometheus rules and subqueries that specify none
+	ExternalLabels     []string      // NAME=VALUE, for the alerts of Prometheus rules
+
+	HTTPOrigins []string // the sites whose pages may use /sql and /subscribe
 
 	// AdminPassword names a file with the password of the superuser admin, for a cluster that is bootstrapped here. Without it, admin
 	// authenticates with a certificate or through the data directory.
@@ -127,12 +131,13 @@ func DefaultConfig() Config {
 		Listen: "127.0.0.1:7070", Gossip: "127.0.0.1:7071", HTTP: "127.0.0.1:7080", TraceShare: 0.01,
 		Partitions: 8, Replicas: 3,
 		MaxRecordBytes: 8 << 20, MaxMessageBytes: 16 << 20, MaxConnections: 10_000, MaxPGConnections: 10_000, MaxKafkaConnections: 10_000,
-		CompactBytes:   partition.DefaultConfig().CompactBytes,
-		ColumnFileRows: 16384,
-		JoinFilterRows: 10_000,
-		SpreadRows:     250_000,
-		ShipRate:       shipping.DefaultConfig().BytesPerSecond,
-		MaxStaleness:   10 * time.Second, StatementTimeout: 30 * time.Second,
+		CompactBytes:       partition.DefaultConfig().CompactBytes,
+		ColumnFileRows:     16384,
+		JoinFilterRows:     10_000,
+		SpreadRows:         250_000,
+		ShipRate:           shipping.DefaultConfig().BytesPerSecond,
+		EvaluationInterval: time.Minute,
+		MaxStaleness:       10 * time.Second, StatementTimeout: 30 * time.Second,
 		OpenArchive: objstore.Open, ArchiveGrace: time.Minute,
 		CopyRate: 64 << 20, ScrubRate: 64 << 20, CopiesPerNode: 1,
 		MaxReaders: 1000, MaxSubscribers: 20_000, DiskReserve: 512 << 20, MaxStatementBytes: syntax.MaxTextBytes,
@@ -166,6 +171,9 @@ func (c Config) Validate() error {
 	}
 	if c.MaxPGConnections < 1 {
 		return fault.New(fault.Invalid, "--pg-connections %d: use 1 or more", c.MaxPGConnections)
+	}
+	if err := c.validateRules(); err != nil {
+		return err
 	}
 	if err := c.validateKafka(); err != nil {
 		return err

@@ -22,7 +22,7 @@ const (
 	samplesPerSeries, minColumnFiles = 120, 16
 	// maxAge bounds the time between the appends of a file, because retention and the archive wait for all of them.
 	maxAge = 2 * time.Hour
-	// A series counts as ended when the head has samples that are endedAfter newer than its own.
+	// A series counts as ended when those that still get samples are endedAfter ahead of it.
 	endedAfter = 10 * time.Minute
 	// A log is quiet after three times its usual pause, but at least minQuiet. maxPause bounds that pause.
 	minQuiet, maxPause = 5 * time.Second, 5 * time.Minute
@@ -153,12 +153,18 @@ func (x *logIndex) due(arrived bool) (due, final bool) {
 	if h == nil || x.began.IsZero() {
 		return false, false
 	}
-	if !x.incomplete(h) || h.Series() > x.ColumnFile.Shortest() && h.EndedBefore(h.MaxTime-endedAfter.Microseconds()) > h.Series()/2 {
+	if !x.incomplete(h) || h.Series() > x.ColumnFile.Shortest() && x.mostlyEnded(h) {
 		return true, true
 	}
 	quietFor := now.Sub(x.last) - max(3*x.pause, minQuiet)
 	final = arrived && (now.Sub(x.began) >= maxAge || x.written > 0 && quietFor >= idleAfter)
 	return final || arrived && quietFor >= 0 && h.End-max(h.From, x.written) >= ids.Offset(x.ColumnFile.Shortest()), final
+}
+
+// mostlyEnded reports whether most series of a head have ended. The caller holds the lock.
+func (x *logIndex) mostlyEnded(h *series.Head) bool {
+	endedAt := func(micros int64) bool { return h.EndedBefore(micros-endedAfter.Microseconds()) > h.Series()/2 }
+	return endedAt(min(h.MaxTime, x.last.UnixMicro())) && endedAt(h.Reached())
 }
 
 // seal stores the head as a file, which replaces its provisional one. Queries may extend the head meanwhile.

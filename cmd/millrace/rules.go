@@ -71,8 +71,8 @@ func (a *app) loadRules(ctx context.Context, to target, paths []string, o rulesO
 		options += ", notify = " + syntax.LiteralText(syntax.NameList(o.notify))
 	}
 	for _, f := range files {
-		_, err := c.Exec(ctx, fmt.Sprintf("CREATE OR REPLACE RULES %s WITH (%s) AS %s", syntax.LiteralText(f.Name), options, syntax.LiteralText(f.Content)))
-		if err != nil {
+		statement := fmt.Sprintf("CREATE OR REPLACE RULES %s WITH (%s) AS %s", syntax.LiteralText(f.Name), options, syntax.LiteralText(f.Content))
+		if err := runWithNotices(ctx, c, statement, func(notice string) { fmt.Fprintln(a.stderr, "warning:", notice) }); err != nil {
 			return fmt.Errorf("%s: %w", f.Name, err)
 		}
 		fmt.Fprintf(a.stdout, "%s: loaded %d rules\n", f.Name, counts[f.Name])

@@ -88,6 +88,10 @@ Flags override the file.`,
 		}
 		privateFiles()
 		limitArenas()
+		abortOnCrash()
+		if !isTerminal(a.stderr) { // systemd takes an end by SIGHUP for a clean one, and would not restart the node
+			defer onHangup(func() { log.Warn("SIGHUP has no effect; restart the node to change its settings") })()
+		}
 		heap := cfg.Budget().Heap
 		debug.SetMemoryLimit(heap)
 		cfg.Env.OwnsProcess = true
@@ -130,6 +134,8 @@ func serveFlags(f *pflag.FlagSet, cfg *node.Config, o *serveOptions) {
 	f.IntVar(&cfg.MaxConnections, "max-connections", cfg.MaxConnections, "maximum number of connections to the gRPC port")
 	f.IntVar(&cfg.MaxPGConnections, "pg-connections", cfg.MaxPGConnections, "maximum number of PostgreSQL client connections")
 	f.IntVar(&cfg.MaxKafkaConnections, "kafka-connections", cfg.MaxKafkaConnections, "maximum number of Kafka client connections")
+	f.DurationVar(&cfg.EvaluationInterval, "evaluation-interval", cfg.EvaluationInterval, "default interval of Prometheus rules, and default step of PromQL subqueries; use the same on all nodes")
+	f.StringSliceVar(&cfg.ExternalLabels, "external-label", nil, "NAME=VALUE of a label for the notifications of Prometheus rules; may be repeated; use the same on all nodes")
 	f.DurationVar(&cfg.MaxStaleness, "max-staleness", cfg.MaxStaleness, "maximum age of the data that the node returns while it is isolated from the cluster")
 	f.DurationVar(&cfg.StatementTimeout, "statement-timeout", cfg.StatementTimeout, "maximum time that a statement waits for the tick that it must read")
 	f.Var((*byteSize64)(&cfg.CacheBytes), "cache", "part of --memory for the storage block caches; 0 means 1/32 of --memory")

@@ -28,9 +28,19 @@ type Key struct {
 	Derived bool   // the row repeats a part of a native histogram for SQL
 	OTLP    bool   // the names are OpenTelemetry's. Service, Host and Resource imply that.
 	UpDown  bool   // the gauge is a non-monotonic sum in OpenTelemetry, which affects its name
-	Start   int64  // when a counter began, in milliseconds since 1970; 0 if unknown
+	Start   int64  // when a counter began, in milliseconds since 1970; 0 if unknown. See also FirstDelta.
 	Help    []byte // the description of the metric, on one of its series
 }
+
+// FirstDelta takes the place of the start time in the index of OTLP deltas. If a request has further points of a series for the same microsecond, their
+// keys count down from it, which tells them from the repetitions of a retry.
+const FirstDelta = MinTime
+
+// IsDelta reports whether a start time marks deltas.
+func IsDelta(start int64) bool { return start <= FirstDelta }
+
+// HasDeltas reports whether each sample counts only what has happened since the previous one.
+func (k *Key) HasDeltas() bool { return bytes.HasPrefix(k.Type, []byte("delta")) }
 
 func (k *Key) hasSource() bool { return len(k.Service)+len(k.Host)+len(k.Resource) > 0 }
 

@@ -53,6 +53,27 @@ func (c *Chunk) Decode(out *Samples) (err error) {
 	return cmp.Or(err, histograms.err())
 }
 
+// Filter returns a chunk with the samples for which keep is true. Errors: as Decode.
+func (c *Chunk) Filter(keep func(sample.Point) bool) (Chunk, error) {
+	var all Samples
+	var kept openChunk
+	var histograms []byte
+	err := c.Decode(&all)
+	for i := c.Skip; i < c.Count && err == nil; i++ {
+		p := sample.Point{Time: all.Times[i], Value: all.Values[i]}
+		if len(all.Histograms) > 0 {
+			p.Histogram = all.Histograms[i]
+		}
+		if !keep(p) {
+			continue
+		}
+		if kept.add(p); len(all.Histograms) > 0 {
+			histograms = appendBytes(histograms, p.Histogram)
+		}
+	}
+	return Chunk{Count: int(kept.count), Start: c.Start, Values: kept.data, Histograms: histograms}, err
+}
+
 // openChunk encodes samples as they arrive. Each has a varint with the change of its value and these flags, and then what the flags announce.
 type openChunk struct {
 	data       []byte

@@ -54,6 +54,7 @@ type entry struct {
 	labelsTo         uint32
 	companion        uint32 // an entry of the companion series plus 1, or 0
 	next             uint32 // the entry that continues the series, or 0
+	seen             uint32 // how many samples the head had with the last one of this entry
 	native           bool
 }
 
@@ -85,6 +86,17 @@ func (h *Head) Samples() int { return h.samples }
 // Series returns the number of series.
 func (h *Head) Series() int { return len(h.byKey) }
 
+// Reached returns a time that all series with recently added samples have reached. Unlike MaxTime, it does not follow the fastest clock.
+func (h *Head) Reached() int64 {
+	reached := h.MaxTime
+	for i := range h.entries {
+		if e := &h.entries[i]; e.next == 0 && h.samples-int(e.seen) < h.Series() {
+			reached = min(reached, e.maxTime)
+		}
+	}
+	return reached
+}
+
 // EndedBefore returns the number of series that have no sample from a time on.
 func (h *Head) EndedBefore(micros int64) (n int) {
 	for i := range h.entries {
@@ -114,6 +126,9 @@ func (h *Head) find(key []byte) (id uint32, found bool) {
 func (h *Head) addSeries(text []byte, key *sample.Key, native bool) uint32 {
 	series, companion := key.Series(native)
 	e := entry{key: string(text), start: key.Start, native: native}
+	if e.start == 0 && key.HasDeltas() {
+		e.start = sample.FirstDelta
+	}
 	if !companion.IsEmpty() {
 		name := companion.String() // no key begins with a brace
 		id, found := h.byKey[name]
@@ -198,7 +213,7 @@ func (h *Head) addSample(id uint32, p sample.Point) uint32 {
 		before -= cap(h.histograms[id])
 	}
 	h.samples, h.sampleBytes = h.samples+1, h.sampleBytes+cap(e.data)-before
-	e.minTime, e.maxTime = min(e.minTime, p.Time), max(e.maxTime, p.Time)
+	e.minTime, e.maxTime, e.seen = min(e.minTime, p.Time), max(e.maxTime, p.Time), uint32(h.samples)
 	h.MinTime, h.MaxTime = min(h.MinTime, p.Time), max(h.MaxTime, p.Time)
 	return id
 }

@@ -19,7 +19,7 @@ import (
 
 // metrics adds the rows of OTLP data points.
 func (w *writer) metrics(data *metricsv1.MetricsData) error {
-	var s point
+	s := point{deltas: map[uint64]int64{}}
 	for _, r := range data.GetResourceMetrics() {
 		for _, sc := range r.GetScopeMetrics() {
 			source := sourceKey(sourceCells(r.GetResource(), sc.GetScope(), true))
@@ -72,6 +72,9 @@ func eachPoint[P dataPoint](w *writer, s *point, points []P, add func(*point, P)
 		s.number, s.Labels = s.number+1, labels[1:len(labels)-1]
 		s.at = microsOf(cmp.Or(p.GetTimeUnixNano(), uint64(time.Now().UnixNano())))
 		s.ended = p.GetFlags()&noValue != 0
+		if s.HasDeltas() {
+			s.numberDelta()
+		}
 		if err := add(s, p); err != nil {
 			return err
 		}

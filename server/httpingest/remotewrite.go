@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/prometheus/prometheus/model/value"
 	"github.com/prometheus/prometheus/prompb"
@@ -36,6 +37,10 @@ func (s *Server) remoteWrite(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	data, free, err := s.snappyBody(w, r)
+	if encoding := strings.ToLower(r.Header.Get("Content-Encoding")); fault.KindOf(err) == fault.Invalid && encoding != "" && !strings.Contains(encoding, "snappy") {
+		http.Error(w, "remote write requires Content-Encoding snappy", http.StatusUnsupportedMediaType)
+		return
+	}
 	if err != nil {
 		fail(err)
 		return

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/cespare/xxhash/v2"
 	"github.com/prometheus/prometheus/model/value"
 
 	"github.com/millrace/millrace/internal/fault"
@@ -22,6 +23,18 @@ type point struct {
 	at     int64 // microseconds since 1970
 	number int   // in its request, from 1
 	ended  bool  // it marks the end of its series, so its rows have no value
+
+	deltas map[uint64]int64 // how many deltas the request has had, by a hash of their key and time
+}
+
+// numberDelta marks a delta that has the series and the time of an earlier one in its request.
+func (s *point) numberDelta() {
+	s.Start = 0
+	hash := xxhash.Sum64(s.Append(nil)) + uint64(s.at)
+	if earlier := s.deltas[hash]; earlier > 0 {
+		s.Start = sample.FirstDelta - earlier
+	}
+	s.deltas[hash]++
 }
 
 // sample adds the row of a value, whose series has a suffix.

@@ -102,6 +102,12 @@ func fromBrowser(r *http.Request) bool {
 	return r.Header["Origin"] != nil || r.Header["Sec-Fetch-Site"] != nil
 }
 
+// relayed reports whether a request for an unknown host name has come through a program, such as Grafana, that passes on the headers of its own page
+// without Origin. A browser sends Sec-Fetch-Site only to localhost and over HTTPS, where a website cannot point its own name at this node.
+func relayed(r *http.Request) bool {
+	return r.Header["Origin"] == nil && r.Header.Get("Sec-Fetch-Site") == "same-origin"
+}
+
 // Guarded returns a guard that refuses the requests of other websites. Programs may use any host name. Browsers must use one that knownHost
 // accepts, because a website could point its own name at this node.
 func Guarded(knownHost func(host string) bool) func(http.Handler) http.Handler {
@@ -111,7 +117,7 @@ func Guarded(knownHost func(host string) bool) func(http.Handler) http.Handler {
 			switch {
 			case !fromBrowser(r):
 				next.ServeHTTP(w, r)
-			case !knownHost(r.Host):
+			case !knownHost(r.Host) && !relayed(r):
 				http.Error(w, "browsers cannot use this host name; use the node's IP address or localhost, or start the node with --console-host and that name",
 					http.StatusMisdirectedRequest)
 			case crossOrigin.Check(r) != nil:

@@ -29,8 +29,10 @@ const (
 
 // routeRules has the rule of each route, by pattern. A route without a rule is not served.
 var routeRules = map[string]routeRule{
-	"GET /healthz": forAnybody,
-	"GET /readyz":  forAnybody,
+	"GET /healthz":   forAnybody,
+	"GET /readyz":    forAnybody,
+	"GET /-/healthy": forAnybody,
+	"GET /-/ready":   forAnybody,
 
 	"GET /metrics":              forMonitors,
 	"GET /debug/keys":           forMonitors,
@@ -76,6 +78,8 @@ var routeRules = map[string]routeRule{
 	"GET /api/v1/status/buildinfo":    forPrometheus,
 	"GET /api/v1/rules":               forPrometheus,
 	"GET /api/v1/alerts":              forPrometheus,
+	"GET /api/v1/":                    forPrometheus,
+	"GET /federate":                   forPrometheus,
 	"POST /api/v1/read":               forPrometheus,
 
 	"GET /schemas/types":                                        forRegistry,

@@ -113,17 +113,21 @@ func (s *Server) addMonitoring(mux *routes) {
 		}
 		fmt.Fprintln(w, "ok")
 	}
-	mux.Handle("GET /healthz", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	healthy := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		why := ""
 		if err := s.Probes.Healthy(); err != nil {
 			why = err.Error()
 		}
 		status(w, r, why)
-	}))
-	mux.Handle("GET /readyz", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	})
+	ready := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, why := s.Probes.Ready()
 		status(w, r, why)
-	}))
+	})
+	mux.Handle("GET /healthz", healthy)
+	mux.Handle("GET /readyz", ready)
+	mux.Handle("GET /-/healthy", healthy) // Prometheus's paths
+	mux.Handle("GET /-/ready", ready)
 	mux.Handle("GET /metrics", s.Metrics)
 	if s.PProf {
 		mux.Handle("GET /debug/keys", s.Keys)

@@ -33,6 +33,14 @@ func (r *request) selection() (*selection, error) {
 	return &selection{q, start.UnixMilli(), end.UnixMilli(), selectors}, err
 }
 
+// needed returns how many results show whether the request's limit truncates them, or 0 for all.
+func (r *request) needed() int {
+	if r.limit == 0 {
+		return 0
+	}
+	return r.limit + 1
+}
+
 func listSeries(ctx context.Context, r *request) error {
 	s, err := r.selection()
 	if err != nil {
@@ -43,7 +51,7 @@ func listSeries(ctx context.Context, r *request) error {
 	}
 	var all []labels.Labels
 	for _, matchers := range s.selectors {
-		set := s.Select(ctx, true, &storage.SelectHints{Start: s.start, End: s.end, Func: "series"}, matchers...)
+		set := s.Select(ctx, true, &storage.SelectHints{Start: s.start, End: s.end, Func: "series", Limit: r.needed()}, matchers...)
 		for set.Next() {
 			all = append(all, set.At().Labels())
 		}
@@ -75,7 +83,7 @@ func listLabels(ctx context.Context, r *request) error {
 		if name == "" {
 			some, _, err = s.LabelNames(ctx, nil, matchers...)
 		} else {
-			some, _, err = s.LabelValues(ctx, name, nil, matchers...)
+			some, _, err = s.LabelValues(ctx, name, &storage.LabelHints{Limit: r.needed()}, matchers...)
 		}
 		if all = append(all, some...); err != nil {
 			return err

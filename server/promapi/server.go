@@ -79,6 +79,13 @@ func (s *Server) Register(mux interface{ Handle(string, http.Handler) }, wrap fu
 			}
 		})))
 	}
+	mux.Handle("GET /api/v1/", http.HandlerFunc(unsupported))
+	mux.Handle("GET /federate", http.HandlerFunc(unsupported))
+}
+
+// unsupported answers Prometheus's other routes in a form that its clients can show.
+func unsupported(w http.ResponseWriter, r *http.Request) {
+	writeStatus(w, http.StatusNotFound, "not_found", "Millrace does not support GET "+r.URL.Path)
 }
 
 // serve parses the parameters that all routes have, and runs a handler as a statement.
@@ -148,9 +155,13 @@ func writeError(w http.ResponseWriter, err error) {
 	case fault.Denied:
 		status, kind = http.StatusForbidden, "forbidden"
 	}
+	writeStatus(w, status, kind, err.Error())
+}
+
+func writeStatus(w http.ResponseWriter, status int, kind, message string) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(status)
-	_ = json.NewEncoder(w).Encode(map[string]string{"status": "error", "errorType": kind, "error": err.Error()}) // the client has gone
+	_ = json.NewEncoder(w).Encode(map[string]string{"status": "error", "errorType": kind, "error": message}) // the client has gone
 }
 
 // executionError marks the error of a query that is valid.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"strings"
 	"sync"
 	"time"
@@ -16,6 +17,7 @@ import (
 	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/service/notify"
+	"github.com/millrace/millrace/views"
 )
 
 const (
@@ -39,6 +41,8 @@ type alertHistory struct {
 	whole   *notify.Alert // a full snapshot of the rows that has yet to be compared with the table, or nil
 	tick    ids.Tick
 	dropped int
+	// replay returns the episodes that have ended shortly before a tick.
+	replay func(context.Context, ids.Tick) (map[episodeID]episode, error)
 }
 
 type episodeID struct {
@@ -53,6 +57,15 @@ type episode struct {
 
 func newAlertHistory(svc *Service, alert string) *alertHistory {
 	return &alertHistory{svc: svc, alert: alert, wake: make(chan struct{}, 1), waiting: map[episodeID]episode{}}
+}
+
+// define sets where missed changes are read from.
+func (h *alertHistory) define(rows *alertRows, def alertDefinition) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.replay = func(ctx context.Context, until ids.Tick) (map[episodeID]episode, error) {
+		return rows.endedBefore(ctx, def, until)
+	}
 }
 
 // keep is an alertKeeper.
@@ -147,10 +160,14 @@ func (h *alertHistory) write(ctx context.Context) error {
 // replaced.
 func (h *alertHistory) read(ctx context.Context, there bool) error {
 	h.mu.Lock()
-	compared := h.whole == nil
+	compared, replay, tick := h.whole == nil, h.replay, h.tick
 	h.mu.Unlock()
 	if compared {
 		return nil
+	}
+	ended, err := replay(ctx, tick)
+	if err != nil && ctx.Err() == nil && (fault.KindOf(err) != fault.NotFound || fault.HasReason(err, views.ReasonTickNotRetained)) { // unless it was dropped
+		h.svc.Log.Warn("cannot read an alert's recent changes; its history may lack episodes from just before now", "alert", h.alert, "err", err)
 	}
 	written := map[episodeID]bool{}
 	open := map[episodeID]episode{}
@@ -169,14 +186,18 @@ func (h *alertHistory) read(ctx context.Context, there bool) error {
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	whole := h.whole
+	whole, estimated := h.whole, 0
+	maps.Copy(h.waiting, ended)
 	for id, e := range open {
 		if now := whole.Instances[id.instance]; whole.More == 0 && (now == nil || now.Fired.UnixMicro() != id.fired) {
 			e.Resolved = time.UnixMicro(int64(h.tick))
 			if _, waits := h.waiting[id]; !waits {
-				h.waiting[id] = e
+				h.waiting[id], estimated = e, estimated+1
 			}
 		}
+	}
+	if estimated > 0 {
+		h.svc.Log.Warn("the ends of episodes were not observed, so an alert's history has the present time for them", "alert", h.alert, "episodes", estimated)
 	}
 	h.written, h.whole = written, nil
 	return nil

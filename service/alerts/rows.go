@@ -35,8 +35,9 @@ const (
 
 // alertRows implements notify.Rows with the current rows of an alert.
 type alertRows struct {
-	svc  *Service
-	name string
+	svc   *Service
+	name  string
+	began time.Time
 
 	mu      sync.Mutex
 	alert   *notify.Alert // immutable once published
@@ -46,7 +47,7 @@ type alertRows struct {
 }
 
 func newAlertRows(svc *Service, name string) *alertRows {
-	return &alertRows{svc: svc, name: name, alert: &notify.Alert{Name: name}, changed: make(chan struct{})}
+	return &alertRows{svc: svc, name: name, began: time.Now(), alert: &notify.Alert{Name: name}, changed: make(chan struct{})}
 }
 
 // Now implements notify.Rows.
@@ -59,7 +60,17 @@ func (r *alertRows) Now() (*notify.Alert, <-chan struct{}) {
 		now.Fresh, now.At = true, r.svc.Clock.Time()
 	}
 	r.late = !now.Fresh
+	now.Loading = r.tick == 0 && time.Since(r.began) < alertFresh
 	return &now, r.changed
+}
+
+// define sets what the labels of notifications depend on, unless rows have been published.
+func (r *alertRows) define(def alertDefinition) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if a := def.view.Alert; r.tick == 0 && !r.alert.Ended {
+		r.alert = &notify.Alert{Name: r.name, Severity: a.Severity, URL: def.url, Home: def.home, Prometheus: a.Prometheus}
+	}
 }
 
 // publish sets the rows as of a tick. A nil alert means that they have not changed.
@@ -192,7 +203,12 @@ func (f *alertFollower) Change(tick ids.Tick, d *record.Delta, last bool) error 
 	if !last {
 		return nil
 	}
+	vanished := map[string]*notify.Instance{} // while firing, as when their group of rules is dropped
 	for key := range f.removed {
+		if old, now := f.all[key], f.added[key]; old != nil && old.State == notify.Firing && (now == nil || !now.Fired.Equal(old.Fired)) {
+			ended := *old
+			ended.State, ended.Resolved, vanished[key] = notify.Resolved, time.UnixMicro(int64(tick)), &ended
+		}
 		delete(f.all, key)
 	}
 	maps.Copy(f.all, f.added)
@@ -202,6 +218,7 @@ func (f *alertFollower) Change(tick ids.Tick, d *record.Delta, last bool) error 
 		return errTooFew
 	}
 	f.rows.publish(alert, tick)
+	f.keep(tick, vanished, alert, false)
 	f.keep(tick, f.added, alert, !f.begun)
 	f.begun = true
 	clear(f.removed)
@@ -250,7 +267,7 @@ func (f *alertFollower) instance(d *record.Delta, i int) *notify.Instance {
 	}
 	out := &notify.Instance{Labels: fields(f.labels), Values: fields(f.values)}
 	if f.def.view.Alert.Prometheus {
-		out.Labels, out.Values, out.ValueRunes = membersOf(&d.Cols[0], i), membersOf(&d.Cols[1], i), maxAnnotation
+		out.Labels, out.Values, out.ValueRunes = membersOf(&d.Cols[0], i, f.rows.svc.ExternalLabels), membersOf(&d.Cols[1], i, nil), maxAnnotation
 	}
 	out.Key = notify.MakeKey(out.Labels)
 	out.State = notify.State(record.AppendText(nil, &d.Cols[f.state], i))
@@ -275,9 +292,9 @@ func (f *alertFollower) instance(d *record.Delta, i int) *notify.Instance {
 	return out
 }
 
-// membersOf returns the strings of a JSON object, by name.
-func membersOf(column *record.Column, i int) (out []notify.Field) {
-	var members map[string]string
+// membersOf returns the strings of a JSON object and the defaults that it lacks, by name.
+func membersOf(column *record.Column, i int, defaults map[string]string) (out []notify.Field) {
+	members := maps.Clone(defaults)
 	_ = json.Unmarshal(column.At(i), &members) // other values stay empty
 	for _, name := range slices.Sorted(maps.Keys(members)) {
 		out = append(out, notify.Field{Name: name, Value: members[name]})

@@ -59,6 +59,8 @@ type Clock interface {
 
 // Deps is what the Service needs.
 type Deps struct {
+	ExternalLabels map[string]string // are added to the instances of Prometheus rules
+
 	Self     ids.NodeID
 	Started  time.Time // distinguishes this process from earlier ones of the same node
 	Applied  *catalogcache.Applied
@@ -246,6 +248,8 @@ func (t *Service) follow(a *alertTask, def alertDefinition) {
 		a.unwatch()
 	}
 	a.def, a.ended = def, false
+	a.rows.define(def)
+	a.history.define(a.rows, def)
 	var ctx context.Context
 	ctx, a.unwatch = context.WithCancel(a.ctx)
 	a.all.Go(func() { a.rows.follow(ctx, def, a.history.keep) })

@@ -62,6 +62,7 @@ type Alert struct {
 	Ended     bool      // the alert was dropped: nothing of it fires any more
 
 	Prometheus bool // the instances come from Prometheus rules, and have all their labels already
+	Loading    bool // the first rows are expected soon. A repetition without them would erase the annotations.
 }
 
 // Trim leaves out the rows beyond most: what fires stays, the longest first, then what has ended last.
@@ -86,12 +87,15 @@ func MakeKey(labels []Field) string {
 	}
 	text, err := json.Marshal(object) // maps are written in the order of their keys
 	if err != nil || len(text) > maxKeyBytes {
-		return `{"_digest":"` + digest(string(text)) + `"}`
+		return digestKey + digest(string(text)) + `"}`
 	}
 	return string(text)
 }
 
-const maxKeyBytes = 1024
+const (
+	maxKeyBytes = 1024
+	digestKey   = `{"_digest":"`
+)
 
 // keyLabels are the labels that a key was made of, for an instance whose row has gone.
 func keyLabels(key string) []Field {

@@ -110,8 +110,13 @@ func (l *Lane) step(ctx context.Context, a *Alert) (next time.Time, done bool) {
 	if l.told == nil && !l.load(ctx) {
 		return l.after, false
 	}
+	if a.Ended && a.Severity == "" { // it was dropped before this node took it over
+		known := *a
+		known.Severity, known.Prometheus = l.told.Severity, l.told.Prometheus
+		a = &known
+	}
 	if !a.Fresh || a.At.UnixMicro() < l.told.At { // another node may have known more than is known here
-		if len(l.told.Open) == 0 && l.told.Sending == nil {
+		if l.told.empty() || a.Loading {
 			return now.Add(staleLook), false
 		}
 		return earlier(l.repeatWhenDue(ctx, a, now), now.Add(staleLook)), false
@@ -221,6 +226,7 @@ func (l *Lane) send(ctx context.Context, a *Alert) {
 	ctx, finish := lingering(ctx)
 	defer finish()
 	l.told.At = max(l.told.At, a.At.UnixMicro())
+	l.told.Severity, l.told.Prometheus = a.Severity, a.Prometheus
 	if l.told.prune(a); l.told.Sending == nil {
 		l.doubt, l.taken, l.dirty = false, nil, true
 		return

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -20,6 +21,9 @@ type Told struct {
 	// Tried is when it was tried to tell the endpoint something, microseconds; Error, what went wrong then.
 	Tried int64  `json:"tried,omitempty"`
 	Error string `json:"error,omitempty"`
+	// Severity and Prometheus are those of the alert, whose resolutions need the same labels after it has been dropped.
+	Severity   string `json:"severity,omitempty"`
+	Prometheus bool   `json:"prometheus,omitempty"`
 }
 
 // Episode is the time in which an instance fires, as an endpoint knows it.
@@ -248,6 +252,9 @@ func (t *Told) repetition(a *Alert, fresh bool, now time.Time) *Notice {
 		}
 	}
 	for _, key := range slices.Sorted(maps.Keys(open)) {
+		if a.Instances[key] == nil && strings.HasPrefix(key, digestKey) { // without its labels, it would be another alert
+			continue
+		}
 		e := Edge{Key: key, Episode: open[key]}
 		n.Changes = append(n.Changes, Change{Instance: e.instance(a)})
 	}

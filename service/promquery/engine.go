@@ -59,9 +59,12 @@ type Service struct {
 	Series  Streams
 	Memory  *reading.Memory
 	Log     *slog.Logger
+	Step    time.Duration // of a subquery that has none; 0 is a minute
 
 	engines sync.Map // *promql.Engine by its limit of samples, of which there are at most four for each power of two
 }
+
+func (s *Service) step() time.Duration { return cmp.Or(s.Step, time.Minute) }
 
 // engine returns an engine whose queries need at most about some bytes.
 func (s *Service) engine(bytes int64) *promql.Engine {
@@ -71,7 +74,7 @@ func (s *Service) engine(bytes int64) *promql.Engine {
 	if !ok {
 		engine, _ = s.engines.LoadOrStore(samples, promql.NewEngine(promql.EngineOpts{
 			Logger: s.Log, MaxSamples: samples, Timeout: Timeout, Parser: Parser(), EnableAtModifier: true, EnableNegativeOffset: true,
-			NoStepSubqueryIntervalFn: func(int64) int64 { return time.Minute.Milliseconds() },
+			NoStepSubqueryIntervalFn: func(int64) int64 { return s.step().Milliseconds() },
 		}))
 	}
 	return engine.(*promql.Engine)
@@ -81,6 +84,8 @@ func (s *Service) engine(bytes int64) *promql.Engine {
 type Reader struct {
 	// KeepReplicas turns off the merging of redundant senders.
 	KeepReplicas bool
+	// Present, unless it is zero, is the time at which metrics without a time column have their current values.
+	Present time.Time
 	// Incomplete is set once a selector has read a view whose rows may be incomplete. It is also among the warnings of the result.
 	Incomplete error
 
@@ -95,6 +100,7 @@ type Reader struct {
 
 	decodedBytes int   // of the largest series
 	failure      error // of an iterator, which the engine does not always check
+	conflict     error // the warning about a series with several values for one timestamp
 }
 
 // NewReader returns a reader whose selectors read a stream, or sample.DefaultStream if it is empty. Its memory and CPU time count for the statement
@@ -160,7 +166,7 @@ func (r *Reader) Evaluate(ctx context.Context, q Query) (*Result, error) {
 	}
 	statement := query.Statement().(*parser.EvalStmt)
 	r.queries, r.growth = append(r.queries, query), growthOf(statement.Expr)
-	if err := r.memory.Add(r.growth.bytes(0) + min(subqueryBytes(statement.Expr, statement.End.Sub(statement.Start)), 1<<50)); err != nil {
+	if err := r.memory.Add(r.growth.bytes(0) + min(subqueryBytes(statement.Expr, statement.End.Sub(statement.Start), r.service.step()), 1<<50)); err != nil {
 		return nil, err
 	}
 	if r.meter != nil {
@@ -170,6 +176,9 @@ func (r *Reader) Evaluate(ctx context.Context, q Query) (*Result, error) {
 	result := query.Exec(ctx)
 	if err := cmp.Or(r.failure, result.Err); err != nil {
 		return nil, classify(err)
+	}
+	if r.conflict != nil {
+		result.Warnings.Add(r.conflict)
 	}
 	return &Result{result.Value, result.Warnings, query.Stats()}, nil
 }

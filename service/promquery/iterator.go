@@ -1,7 +1,6 @@
 package promquery
 
 import (
-	"cmp"
 	"slices"
 	"sort"
 
@@ -24,6 +23,8 @@ type point struct {
 
 const pointBytes = 24
 
+func (p point) stale() bool { return value.IsStaleNaN(p.value) }
+
 // iterator implements chunkenc.Iterator. It decodes a whole series at once, because a later chunk may have earlier samples.
 type iterator struct {
 	series     *storedSeries
@@ -36,7 +37,7 @@ type iterator struct {
 }
 
 // load decodes the samples of a series in its selector's range.
-func (it *iterator) load(s *storedSeries) error {
+func (it *iterator) load(s *storedSeries) (err error) {
 	it.series, it.points, it.histograms, it.at = s, it.points[:0], it.histograms[:0], -1
 	r, samples := s.set.reader, s.samples()
 	bytes := pointBytes * samples
@@ -59,7 +60,12 @@ func (it *iterator) load(s *storedSeries) error {
 		if i+1 < len(s.chunks) && s.chunks[i+1].replica == s.chunks[i].replica {
 			continue
 		}
-		unique := inOrder(it.points[from:])
+		unique := it.points[from:]
+		if !s.deltas {
+			unique = it.inOrder(unique)
+		} else if unique, err = it.sumDeltas(unique); err != nil {
+			return err
+		}
 		if s.metric != "" && from+len(unique) < len(it.points) {
 			return fault.SQL(fault.Invalid, "21000", "metric %q has several rows for one millisecond of the series %s; add a label, or aggregate them in its query", s.metric, s.labels)
 		}
@@ -68,8 +74,9 @@ func (it *iterator) load(s *storedSeries) error {
 		}
 	}
 	if replicas != nil {
-		it.points = mergeReplicas(replicas)
+		it.points = mergeReplicas(replicas, s.set.maxTime, s.set.counters)
 	}
+	it.points = it.points[:sort.Search(len(it.points), func(i int) bool { return it.points[i].time > s.set.maxTime })]
 	it.first = sort.Search(len(it.points), func(i int) bool { return it.points[i].time >= s.set.minTime })
 	it.at = it.first - 1
 	return nil
@@ -93,11 +100,14 @@ func (it *iterator) decode(chunk int) error {
 		return err
 	}
 	for i := c.Skip; i < c.Count; i++ {
-		p := point{time: (d.Times[i] - d.Times[i]>>63&999) / 1000, value: d.Values[i], chunk: int32(chunk)} // rounded down
-		if p.time < set.minTime && len(d.Histograms) == 0 && c.replica == "" || p.time > set.maxTime {
+		p := point{time: toMillis(d.Times[i]), value: d.Values[i], chunk: int32(chunk)}
+		if (p.time < set.minTime && len(d.Histograms) == 0 || p.time > set.maxTime) && c.replica == "" {
 			continue
 		}
-		if len(d.Histograms) > 0 && !value.IsStaleNaN(p.value) {
+		if it.series.deltas {
+			p.time = d.Times[i]
+		}
+		if len(d.Histograms) > 0 && !p.stale() {
 			it.histograms = append(it.histograms, d.Histograms[i])
 			p.histogram = int32(len(it.histograms))
 		}
@@ -106,16 +116,8 @@ func (it *iterator) decode(chunk int) error {
 	return nil
 }
 
-// inOrder sorts samples in place. Like Prometheus, it keeps the first of those with one timestamp.
-func inOrder(points []point) []point {
-	for i := 1; i < len(points); i++ {
-		if points[i].time <= points[i-1].time {
-			slices.SortStableFunc(points, func(a, b point) int { return cmp.Compare(a.time, b.time) })
-			return slices.CompactFunc(points, func(a, b point) bool { return a.time == b.time })
-		}
-	}
-	return points
-}
+// toMillis rounds microseconds down.
+func toMillis(micros int64) int64 { return (micros - micros>>63&999) / 1000 }
 
 func (it *iterator) kind() chunkenc.ValueType {
 	switch {
@@ -146,7 +148,12 @@ func (it *iterator) At() (int64, float64) { return it.AtT(), it.points[it.at].va
 
 func (it *iterator) AtT() int64 { return it.points[it.at].time }
 
-func (it *iterator) AtST() int64 { return it.series.chunks[it.points[it.at].chunk].Start }
+func (it *iterator) AtST() int64 {
+	if it.series.deltas {
+		return 0
+	}
+	return it.series.chunks[it.points[it.at].chunk].Start
+}
 
 func (it *iterator) AtHistogram(*histogram.Histogram) (int64, *histogram.Histogram) {
 	panic("promquery: all histograms are of the kind ValFloatHistogram")

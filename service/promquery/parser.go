@@ -68,13 +68,13 @@ func growthOf(expr parser.Node) labelGrowth {
 
 // subqueryBytes returns the memory of one series in the longest subquery of an expression that is evaluated over a period. The engine steps through a
 // subquery even if it selects nothing.
-func subqueryBytes(expr parser.Node, period time.Duration) (bytes int64) {
+func subqueryBytes(expr parser.Node, period, defaultStep time.Duration) (bytes int64) {
 	if sub, ok := expr.(*parser.SubqueryExpr); ok {
 		period = min(period, math.MaxInt64-sub.Range) + sub.Range
-		bytes = sampleBytes * int64(period/max(cmp.Or(sub.Step, time.Minute), time.Millisecond))
+		bytes = sampleBytes * int64(period/max(cmp.Or(sub.Step, defaultStep), time.Millisecond))
 	}
 	for child := range parser.ChildrenIter(expr) {
-		bytes = max(bytes, subqueryBytes(child, period))
+		bytes = max(bytes, subqueryBytes(child, period, defaultStep))
 	}
 	return bytes
 }

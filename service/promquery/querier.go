@@ -3,6 +3,8 @@ package promquery
 import (
 	"cmp"
 	"context"
+	"errors"
+	"fmt"
 	"maps"
 	"math"
 	"slices"
@@ -45,8 +47,9 @@ func (q *querier) Select(ctx context.Context, _ bool, hints *storage.SelectHints
 	hints = cmp.Or(hints, &storage.SelectHints{Start: q.minTime, End: q.maxTime})
 	query, set := newQuery(hints.Start, hints.End, matchers), q.newSet(hints.Start, hints.End)
 	if hints.Func == "series" {
-		query.Want = timeseries.Series
+		query.Want, set.limit = timeseries.Series, hints.Limit
 	}
+	set.counters = slices.Contains(counterFunctions, hints.Func)
 	set.mergesReplicas = !q.KeepReplicas && !slices.ContainsFunc(matchers, func(m *labels.Matcher) bool { return slices.Contains(replicaLabels, m.Name) })
 	err := q.read(ctx, query, set)
 	if q.series += len(set.all); err == nil {
@@ -67,9 +70,12 @@ func (q *querier) LabelNames(ctx context.Context, hints *storage.LabelHints, mat
 	}), nil, err
 }
 
-func (q *querier) LabelValues(ctx context.Context, name string, _ *storage.LabelHints, matchers ...*labels.Matcher) ([]string, annotations.Annotations, error) {
+func (q *querier) LabelValues(ctx context.Context, name string, hints *storage.LabelHints, matchers ...*labels.Matcher) ([]string, annotations.Annotations, error) {
 	query, set := newQuery(q.minTime, q.maxTime, matchers), q.newSet(q.minTime, q.maxTime)
 	query.Want, query.Label = timeseries.Labels, name
+	if hints != nil && name != "" {
+		set.limit = hints.Limit
+	}
 	err := q.read(ctx, query, set)
 	return slices.Sorted(maps.Keys(set.labels)), nil, err
 }
@@ -99,13 +105,19 @@ func (r *Reader) read(ctx context.Context, q *timeseries.Query, set *seriesSet) 
 	case fault.KindOf(err) == fault.Denied && len(views) > 0 && (metricName(q.Matchers) != "" || q.Want == timeseries.Labels):
 		err = nil // a role may have only metric views
 	case o == nil:
-	case sample.IsStream(o.Stream) && r.client.MayRead(o.Name) == nil: // the index cannot apply policies
+	case sample.IsStream(o.Stream) && r.client.MayRead(o.Name) == nil:
 		err = r.service.Series.Read(ctx, ids.StreamID(o.Stream.Id), q, set, set.reset)
+	case sample.IsStream(o.Stream):
+		err = r.readRestricted(ctx, o, q, set)
 	default:
 		err = r.readRelation(ctx, o, q, set)
 	}
 	for i := 0; i < len(views) && err == nil; i++ {
 		err = r.readMetric(ctx, views[i], q, set)
+		if cause, ok := errors.AsType[*fault.Error](err); ok {
+			named := *cause
+			named.Message, err = fmt.Sprintf("metric %q: %s", views[i].Name, cause.Message), &named
+		}
 	}
 	return err
 }

@@ -91,8 +91,12 @@ func (r *Reader) readMetric(ctx context.Context, view *sql.Object, q *timeseries
 		return err
 	}
 	rows := &rowQuery{columns: map[string]string{"time": `"time"`, "value": "value", "name": syntax.LiteralText(view.Name)}}
-	if now := r.service.Applied.Snapshot().Time(); view.Columns.Index("time") < 0 {
+	if now := cmp.Or(r.Present, r.service.Applied.Snapshot().Time()); view.Columns.Index("time") < 0 {
 		if q.MaxTime < now.Add(-currentFor).UnixMicro() {
+			if metricName(q.Matchers) != "" {
+				r.Incomplete = fmt.Errorf("metric %q has no column time, and so no earlier values; a recording rule can give it a history", view.Name)
+				set.warnings.Add(r.Incomplete)
+			}
 			return nil
 		}
 		rows.columns["time"] = rows.instant(min(now.UnixMicro(), q.MaxTime))
@@ -134,15 +138,8 @@ func (r *Reader) readRelation(ctx context.Context, o *sql.Object, q *timeseries.
 }
 
 func (r *Reader) readRows(ctx context.Context, o *sql.Object, rows *rowQuery, q *timeseries.Query, set *seriesSet) error {
-	var items []string
-	for _, c := range autoschema.MetricsShape.Columns {
-		items = append(items, cmp.Or(rows.columns[c.Name], "NULL")+"::"+c.Type.String())
-	}
-	conditions := append(rows.conditions, items[0]+" BETWEEN "+rows.instant(q.MinTime)+" AND "+rows.instant(q.MaxTime))
-	text := fmt.Sprintf("SELECT %s FROM %s.%s WHERE %s", strings.Join(items, ", "),
-		syntax.NameText(cmp.Or(o.Schema, syntax.PublicSchema)), syntax.NameText(o.Bare()), strings.Join(conditions, " AND "))
 	head := series.NewHead(0)
-	warning, err := r.client.Select(ctx, text, rows.values, func(d *record.Delta) error {
+	err := r.selectRows(ctx, o, rows, q, set, func(d *record.Delta) error {
 		before := head.Bytes()
 		head.AddRows(d)
 		return set.grow(int64(head.Bytes() - before))
@@ -150,9 +147,21 @@ func (r *Reader) readRows(ctx context.Context, o *sql.Object, rows *rowQuery, q 
 	if err != nil {
 		return err
 	}
+	return q.From(head, q.Query, 0, set)
+}
+
+func (r *Reader) selectRows(ctx context.Context, o *sql.Object, rows *rowQuery, q *timeseries.Query, set *seriesSet, emit func(*record.Delta) error) error {
+	var items []string
+	for _, c := range autoschema.MetricsShape.Columns {
+		items = append(items, cmp.Or(rows.columns[c.Name], "NULL")+"::"+c.Type.String())
+	}
+	conditions := append(rows.conditions, items[0]+" BETWEEN "+rows.instant(q.MinTime)+" AND "+rows.instant(q.MaxTime))
+	text := fmt.Sprintf("SELECT %s FROM %s.%s WHERE %s", strings.Join(items, ", "),
+		syntax.NameText(cmp.Or(o.Schema, syntax.PublicSchema)), syntax.NameText(o.Bare()), strings.Join(conditions, " AND "))
+	warning, err := r.client.Select(ctx, text, rows.values, emit)
 	if warning != "" {
 		r.Incomplete = errors.New(warning)
 		set.warnings.Add(r.Incomplete)
 	}
-	return q.From(head, q.Query, 0, set)
+	return err
 }

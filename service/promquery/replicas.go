@@ -1,34 +1,61 @@
 package promquery
 
 import (
+	"math"
 	"slices"
 	"time"
-
-	"github.com/prometheus/prometheus/model/value"
 )
 
-// mergeReplicas combines the samples that redundant senders have of one series. Interleaving them would double the count of samples, so it follows one
-// sender, and changes to another when that one misses a sample or reports the end of a series that the other still sees.
-func mergeReplicas(replicas [][]point) (out []point) {
-	interval := (5 * time.Minute).Milliseconds() // the lookback period, beyond which a series has gaps anyway
-	for _, points := range replicas {
-		interval = min(interval, medianInterval(points, interval))
+// lookback is the default lookback period in milliseconds, beyond which a series has gaps.
+const lookback = int64(5 * time.Minute / time.Millisecond)
+
+// sender has the samples that one of several redundant senders has of a series.
+type sender struct {
+	points []point
+	next   int // the earlier points have been merged or skipped
+}
+
+// seenSince reports whether the sender's previous sample has a value, and is no older than a time.
+func (s *sender) seenSince(at int64) bool {
+	return s.next > 0 && s.points[s.next-1].time >= at && !s.points[s.next-1].stale()
+}
+
+// dueBy reports whether the sender's next sample is no later than a time.
+func (s *sender) dueBy(at int64) bool { return s.next < len(s.points) && s.points[s.next].time <= at }
+
+// mergeReplicas combines the samples of redundant senders, for a query that ends at a time. Interleaving them would double the count of samples, so it
+// follows the first sender. It uses another from a missed sample until the first has sent two in a row again. The choice thus depends only on nearby
+// samples, and not on the range of the query.
+func mergeReplicas(replicas [][]point, end int64, isCounter bool) (out []point) {
+	senders, interval := make([]sender, len(replicas)), lookback
+	for i, points := range replicas {
+		if senders[i].points, interval = points, min(interval, medianInterval(points, interval)); len(points) > 0 {
+			end = max(end, points[len(points)-1].time)
+		}
 	}
-	for current := earliest(replicas); current >= 0; {
-		p := replicas[current][0]
-		replicas[current] = replicas[current][1:]
-		if value.IsStaleNaN(p.value) && slices.ContainsFunc(replicas, func(others []point) bool { return continues(others, p.time, interval) }) {
-			current = earliest(replicas)
+	overdue, current, last := interval+interval/2, -1, point{}
+	counter := counterChain{interval: interval}
+	for i := earliest(senders); i >= 0; i = earliest(senders) {
+		s := &senders[i]
+		p, follows := s.points[s.next], i == current
+		steady := s.seenSince(p.time - overdue)
+		switch s.next++; {
+		case current >= 0 && p.time == last.time:
+			follows = false
+		case p.stale(): // the series ends when no sender sees it
+			follows = !slices.ContainsFunc(senders, func(o sender) bool { return o.seenSince(p.time - overdue) })
+		case current < 0:
+			follows = !slices.ContainsFunc(senders[:i], func(o sender) bool { return o.dueBy(p.time+interval-1) && !o.points[o.next].stale() })
+		case !follows:
+			followed := &senders[current]
+			missed := p.time >= last.time+interval && !followed.dueBy(last.time+overdue) && end >= last.time+overdue
+			follows = missed || i < current && steady || !followed.seenSince(last.time)
+		}
+		if !follows {
 			continue
 		}
-		out = append(out, p)
-		for i := range replicas {
-			for i != current && len(replicas[i]) > 0 && replicas[i][0].time-p.time <= interval/2 { // the same scrape, by another sender
-				replicas[i] = replicas[i][1:]
-			}
-		}
-		if next := replicas[current]; len(next) == 0 || next[0].time-p.time > interval+interval/2 {
-			current = earliest(replicas)
+		if current, last = i, p; !isCounter || p.stale() || counter.join(s, &p) {
+			out = append(out, p)
 		}
 	}
 	return out
@@ -47,18 +74,13 @@ func medianInterval(points []point, otherwise int64) int64 {
 	return intervals[(len(intervals)-1)/2]
 }
 
-// earliest returns the replica whose next sample is the first, or -1.
-func earliest(replicas [][]point) int {
-	first := -1
-	for i, points := range replicas {
-		if len(points) > 0 && (first < 0 || points[0].time < replicas[first][0].time) {
-			first = i
+// earliest returns the sender whose next sample is the first, or -1.
+func earliest(senders []sender) int {
+	first, before := -1, int64(math.MaxInt64)
+	for i := range senders {
+		if s := &senders[i]; s.dueBy(before - 1) {
+			first, before = i, s.points[s.next].time
 		}
 	}
 	return first
-}
-
-// continues reports whether a sender's next sample has a value, and is due at about a time.
-func continues(points []point, at, interval int64) bool {
-	return len(points) > 0 && !value.IsStaleNaN(points[0].value) && points[0].time-at <= interval/2
 }

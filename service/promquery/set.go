@@ -2,6 +2,7 @@ package promquery
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"strings"
 
@@ -29,6 +30,8 @@ type seriesSet struct {
 	reader           *Reader
 	minTime, maxTime int64 // milliseconds
 	mergesReplicas   bool
+	counters         bool   // the function is among the counterFunctions
+	limit            int    // if not 0, only so many of the first series or labels are needed, without samples
 	metric           string // the view whose rows are being added
 
 	all      []*storedSeries
@@ -46,6 +49,7 @@ type storedSeries struct {
 	labels labels.Labels
 	chunks []chunk
 	metric string // a view that has rows of the series
+	deltas bool   // the samples are OTLP deltas
 }
 
 type chunk struct {
@@ -100,7 +104,25 @@ func (s *seriesSet) AddChunk(of labels.Labels, c timeseries.Chunk) error {
 		return nil
 	}
 	found.chunks, found.metric = append(found.chunks, chunk{c, replica}), s.metric
-	return s.grow(bytes)
+	found.deltas = found.deltas || sample.IsDelta(c.Start)
+	return cmp.Or(s.grow(bytes), s.trim())
+}
+
+// trim discards what is beyond the limit, once that is most of the set.
+func (s *seriesSet) trim() (err error) {
+	if s.limit <= 0 || (len(s.all)+len(s.labels))/2 <= s.limit {
+		return nil
+	}
+	s.sort()
+	all, texts := s.all, slices.Sorted(maps.Keys(s.labels))
+	s.reset()
+	for _, series := range all[:min(len(all), s.limit)] {
+		err = cmp.Or(err, s.AddChunk(series.labels, timeseries.Chunk{}))
+	}
+	for _, text := range texts[:min(len(texts), s.limit)] {
+		err = cmp.Or(err, s.AddLabel(text))
+	}
+	return err
 }
 
 // AddLabel implements timeseries.Sink.
@@ -109,7 +131,7 @@ func (s *seriesSet) AddLabel(text string) error {
 		return nil
 	}
 	s.labels[strings.Clone(text)] = true
-	return s.grow(int64(labelBytes + len(text)))
+	return cmp.Or(s.grow(int64(labelBytes+len(text))), s.trim())
 }
 
 // points estimates how many samples the engine makes of the set in some steps. Its own limit covers an underestimate.

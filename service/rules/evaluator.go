@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql"
 
+	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/internaltable"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record/sample"
@@ -30,7 +31,9 @@ type evaluator struct {
 	group *Group
 	at    time.Time // of the current or last evaluation
 	// written has the series that each rule wrote last, which get staleness markers when they disappear.
-	written map[string][]labels.Labels
+	written  map[string][]labels.Labels
+	outcomes map[string]Outcome  // of the last evaluation
+	backlogs map[string]*backlog // of the rules that wait for senders
 	// incomplete is set if the current rule has read a view that has set keys aside. The rule reports it, but continues for the other keys.
 	incomplete error
 }
@@ -38,7 +41,7 @@ type evaluator struct {
 // evaluate evaluates all rules at a time. The error of a rule is stored, and leaves its instances as they are.
 func (e *evaluator) evaluate(ctx context.Context, at time.Time) error {
 	began := time.Now()
-	before, err := e.instances(ctx, at)
+	before, err := e.instances(ctx)
 	if err != nil {
 		return err
 	}
@@ -46,18 +49,11 @@ func (e *evaluator) evaluate(ctx context.Context, at time.Time) error {
 	e.at = at
 	done := Evaluation{Group: e.group.key(), At: at, Rules: map[string]Outcome{}}
 	for i := range e.group.Rules {
-		r, start, outcome := &e.group.Rules[i], time.Now(), Outcome{}
-		if e.incomplete = nil; r.Alert != "" {
-			err = e.alert(ctx, r, before[r.id])
-		} else {
-			err = e.record(ctx, r, previous)
-		}
-		err = cmp.Or(err, e.incomplete)
-		if outcome.Seconds = time.Since(start).Seconds(); err != nil {
-			outcome.Error = storable(fmt.Sprintf("%.1000s", err))
-		}
-		done.Rules[r.id] = outcome
+		r := &e.group.Rules[i]
+		done.Rules[r.id] = e.evaluateRule(ctx, r, before[r.id], previous)
 	}
+	e.outcomes = done.Rules
+	maps.DeleteFunc(e.backlogs, func(id string, _ *backlog) bool { return done.Rules[id].Paused.IsZero() })
 	if err := cmp.Or(ctx.Err(), e.endOthers(ctx, before, done.Rules)); err != nil {
 		return err
 	}
@@ -65,14 +61,41 @@ func (e *evaluator) evaluate(ctx context.Context, at time.Time) error {
 	return save(ctx, e.SQL, internaltable.RuleGroups, done)
 }
 
+// evaluateRule evaluates a rule, unless it waits for senders. previous is the time of the group's last evaluation on any node, or zero.
+func (e *evaluator) evaluateRule(ctx context.Context, r *Rule, before []Instance, previous time.Time) (outcome Outcome) {
+	start, last := time.Now(), e.outcomes[r.id]
+	ran := cmp.Or(last.Paused, previous)
+	late := e.at.Sub(ran) - e.group.Interval
+	if !ran.IsZero() && (!last.Paused.IsZero() || late >= minPause) && e.awaitsSenders(ctx, r, ran) {
+		last.Paused = ran
+		return last
+	}
+	for i := range before {
+		if before[i].State == plan.AlertPending && !ran.IsZero() && late > outageTolerance {
+			before[i].Since = e.at
+		}
+	}
+	var err error
+	if e.incomplete = nil; r.Alert != "" {
+		err = e.alert(ctx, r, before)
+	} else {
+		err = e.record(ctx, r, ran)
+	}
+	if kind := fault.KindOf(err); kind == fault.Unavailable || kind == fault.NotPrimary || kind == fault.Stale { // senders cannot deliver either
+		outcome.Paused = ran
+	}
+	err = cmp.Or(err, e.incomplete)
+	if outcome.Seconds = time.Since(start).Seconds(); err != nil {
+		outcome.Error = storable(fmt.Sprintf("%.1000s", err))
+	}
+	return outcome
+}
+
 // instances returns the stored instances by their rules.
-func (e *evaluator) instances(ctx context.Context, at time.Time) (map[string][]Instance, error) {
+func (e *evaluator) instances(ctx context.Context) (map[string][]Instance, error) {
 	rows, err := load[Instance](ctx, e.SQL.CurrentSQL, internaltable.RuleAlerts, e.group.key())
 	byRule := map[string][]Instance{}
 	for _, i := range rows {
-		if i.State == plan.AlertPending && !e.at.IsZero() && at.Sub(e.at)-e.group.Interval > outageTolerance {
-			i.Since = at
-		}
 		byRule[i.Rule] = append(byRule[i.Rule], i)
 	}
 	return byRule, err
@@ -87,7 +110,10 @@ func (e *evaluator) endOthers(ctx context.Context, instances map[string][]Instan
 	}
 	for _, id := range slices.Sorted(maps.Keys(e.written)) {
 		if _, ok := present[id]; !ok {
-			_ = e.write(ctx, id, nil) // without markers, the series end after the lookback period
+			if ended, failure := e.withoutContinued(ctx, e.written[id]); failure == nil {
+				e.written[id] = ended
+				_ = e.write(ctx, id, nil) // without markers, the series end after the lookback period
+			}
 			delete(e.written, id)
 		}
 	}
@@ -97,6 +123,7 @@ func (e *evaluator) endOthers(ctx context.Context, instances map[string][]Instan
 // query implements template.QueryFunc.
 func (e *evaluator) query(ctx context.Context, text string, at time.Time) (vector promql.Vector, err error) {
 	err = e.SQL.OwnPromQL(ctx, e.group.Stream, func(ctx context.Context, r *promquery.Reader) error {
+		r.Present = at
 		result, err := r.Evaluate(ctx, promquery.Query{Text: text, End: at})
 		if err == nil && e.Applied.Snapshot().ByName[e.group.Stream] == nil { // the empty result would resolve every instance
 			err = errNoStream
@@ -128,7 +155,7 @@ func (e *evaluator) alert(ctx context.Context, r *Rule, before []Instance) error
 	if err != nil {
 		return err
 	}
-	found, err := r.instancesOf(ctx, result, e.at, e.query)
+	found, err := r.instancesOf(ctx, result, e.at, e.ExternalLabels, e.query)
 	if err != nil {
 		return err
 	}
@@ -146,7 +173,7 @@ func (e *evaluator) alert(ctx context.Context, r *Rule, before []Instance) error
 	return e.write(ctx, r.id, alertSeries(after))
 }
 
-// record evaluates a recording rule. previous is the time of the group's last evaluation on any node, or zero.
+// record evaluates a recording rule. previous is the time of its last evaluation on any node, or zero.
 func (e *evaluator) record(ctx context.Context, r *Rule, previous time.Time) error {
 	if _, known := e.written[r.id]; !known && !previous.IsZero() { // the series that another node has written
 		earlier, _ := e.recorded(ctx, r, previous) // if the rule failed then, it wrote none

@@ -58,7 +58,9 @@ func (r *Rule) Name() string { return r.Alert + r.Record }
 func (g *Group) key() string { return strconv.Quote(g.File) + " " + strconv.Quote(g.Name) }
 
 // Parse validates a rule file. Errors: Invalid, with the line of each mistake; TooLarge.
-func Parse(def *internalv1.RuleFileDef) ([]*Group, error) {
+func Parse(def *internalv1.RuleFileDef) ([]*Group, error) { return parse(def, defaultInterval) }
+
+func parse(def *internalv1.RuleFileDef, interval time.Duration) ([]*Group, error) {
 	parsed, errs := rulefmt.Parse([]byte(def.Content), false, model.UTF8Validation, promquery.Parser(), slog.New(slog.DiscardHandler))
 	if len(errs) == 0 && hasSecondDocument(def.Content) { // Prometheus would ignore its rules
 		errs = append(errs, errors.New("it has several YAML documents; put each into a file of its own"))
@@ -69,7 +71,7 @@ func Parse(def *internalv1.RuleFileDef) ([]*Group, error) {
 	var groups []*Group
 	count := 0
 	for _, in := range parsed.Groups {
-		g := &Group{File: def.Name, Name: in.Name, Stream: def.Stream, Interval: cmp.Or(time.Duration(in.Interval), defaultInterval), Limit: in.Limit}
+		g := &Group{File: def.Name, Name: in.Name, Stream: def.Stream, Interval: cmp.Or(time.Duration(in.Interval), interval), Limit: in.Limit}
 		if in.QueryOffset != nil {
 			g.Offset = time.Duration(*in.QueryOffset)
 		}

@@ -51,13 +51,13 @@ func (i *Instance) Active() bool { return i.State != plan.AlertResolved && !i.De
 const templateVariables = "{{$value := .Value}}{{$labels := .Labels}}{{$externalURL := .ExternalURL}}{{$externalLabels := .ExternalLabels}}"
 
 // instancesOf returns a pending instance for each sample of the rule's result, by ID.
-func (r *Rule) instancesOf(ctx context.Context, result promql.Vector, at time.Time, query template.QueryFunc) (map[string]Instance, error) {
+func (r *Rule) instancesOf(ctx context.Context, result promql.Vector, at time.Time, external map[string]string, query template.QueryFunc) (map[string]Instance, error) {
 	if len(result) > maxInstances {
 		return nil, fmt.Errorf("the result has %d series, but an alert can have at most %d; aggregate them", len(result), maxInstances)
 	}
 	found := map[string]Instance{}
 	for _, s := range result {
-		data := template.AlertTemplateData(s.Metric.Map(), nil, "", s)
+		data := template.AlertTemplateData(s.Metric.Map(), external, "", s)
 		expand := func(text string) string {
 			var err error
 			if strings.Contains(text, "{{") {

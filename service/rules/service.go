@@ -42,6 +42,9 @@ type Deps struct {
 	Startup interface{ CaughtUp() bool } // false while the node replays outdated states
 	SQL     Statements
 	Log     *slog.Logger
+
+	Interval       time.Duration     // of a group that has none; 0 is a minute
+	ExternalLabels map[string]string // for templates
 }
 
 const (
@@ -81,7 +84,7 @@ func (s *Service) Groups() (all []*Group) {
 		file := before[def.Name]
 		if file.def != def && !proto.Equal(file.def, def) {
 			var err error
-			if file.groups, err = Parse(def); err != nil { // the release that loaded it had another parser
+			if file.groups, err = parse(def, cmp.Or(s.Interval, defaultInterval)); err != nil { // the release that loaded it had another parser
 				s.Log.Error("a stored rule file is no longer valid; load it again", "error", err)
 			}
 		}
@@ -131,7 +134,7 @@ func (s *Service) reconcile(ctx context.Context, tasks map[string]task, all []*G
 			delete(tasks, key)
 		}
 		if owned && (!running || old.group != g) {
-			e := cmp.Or(old.evaluator, &evaluator{Service: s, written: map[string][]labels.Labels{}})
+			e := cmp.Or(old.evaluator, &evaluator{Service: s, written: map[string][]labels.Labels{}, backlogs: map[string]*backlog{}})
 			e.group = g
 			tasks[key] = task{e, start(ctx, func(ctx context.Context) { e.run(ctx, running) })}
 		}
@@ -197,7 +200,11 @@ func (e *evaluator) run(ctx context.Context, changed bool) {
 func (e *evaluator) resume(ctx context.Context) error {
 	last, err := load[Evaluation](ctx, e.SQL.CurrentSQL, internaltable.RuleGroups, e.group.key())
 	if len(last) > 0 {
-		e.at = last[0].At
+		e.at, e.outcomes = last[0].At, last[0].Rules
+	}
+	for id, o := range e.outcomes { // even a restart or failover between two evaluations delays the senders
+		o.Paused = cmp.Or(o.Paused, e.at)
+		e.outcomes[id] = o
 	}
 	return err
 }

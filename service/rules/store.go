@@ -22,8 +22,9 @@ type Evaluation struct {
 
 // Outcome is how the evaluation of a rule went.
 type Outcome struct {
-	Error   string  `json:"error,omitempty"`
-	Seconds float64 `json:"seconds"`
+	Error   string    `json:"error,omitempty"`
+	Seconds float64   `json:"seconds"`
+	Paused  time.Time `json:"paused,omitzero"` // when the rule last ran, if an outage has kept it from running since
 }
 
 // runSQL is OwnSQL or CurrentSQL of Statements.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/internal/fault"
@@ -50,7 +51,33 @@ func (ex *Executor) CreateRules(ctx context.Context, st *syntax.CreateRules, out
 	if err != nil {
 		return "", err
 	}
-	return tag, ex.changeRules(ctx, &internalv1.Command{Op: &internalv1.Command_CreateRules{CreateRules: create}}, st.Name, out)
+	removed := removedRules(ex.catalog.State(), st.Name, groups)
+	err = ex.changeRules(ctx, &internalv1.Command{Op: &internalv1.Command_CreateRules{CreateRules: create}}, st.Name, out)
+	if err == nil && len(removed) > 0 {
+		err = out.Notice("01000", fmt.Sprintf("replacing rule file %q has removed the rules %s; to keep them, load the earlier file under another name", st.Name, strings.Join(removed, ", ")))
+	}
+	return tag, err
+}
+
+// removedRules returns the names of the rules in a stored file that its new groups lack.
+func removedRules(st *internalv1.ClusterState, file string, groups []*rules.Group) []string {
+	at, found := catalog.RuleFile(st, file)
+	if !found {
+		return nil
+	}
+	former, _ := rules.Parse(st.RuleFiles[at]) // an invalid file has no running rules
+	names := map[string]bool{}
+	for _, g := range former {
+		for _, r := range g.Rules {
+			names[r.Name()] = true
+		}
+	}
+	for _, g := range groups {
+		for _, r := range g.Rules {
+			delete(names, r.Name())
+		}
+	}
+	return slices.Sorted(maps.Keys(names))
 }
 
 // DropRules drops a rule file, and the alerts that no other file has.

@@ -172,7 +172,7 @@ func rehearseAlerts(w *world, s Step) {
 	}, alerts...) {
 		w.do("%s", expand(sql))
 	}
-	for _, sql := range alerts { // _alert_history may miss a short episode while the alert moves to another node
+	for _, sql := range alerts { // _alert_history may miss an episode around a long outage
 		alert := strings.Fields(expand(sql))[2]
 		w.do("CREATE MATERIALIZED VIEW %s_rows AS SELECT k, _fired_at AS fired, _resolved_at AS resolved FROM %[1]s", alert)
 		w.do("CREATE MATERIALIZED VIEW %s_history AS WITH c AS CHANGELOG FROM %[1]s_rows SELECT k, fired, resolved FROM c", alert)
