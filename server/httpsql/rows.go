@@ -51,6 +51,9 @@ func (e *rowEncoder) appendColumns(dst []byte) []byte {
 		if i > 0 {
 			dst = append(dst, ',')
 		}
+		if f.Type == record.Numeric && f.Declared.Kind == record.DeclaredInteger { // a sum of integers, which clients must parse as PostgreSQL's bigint
+			f = record.Field{Name: f.Name, Type: record.BigInt}
+		}
 		dst = fmt.Appendf(dst, `{"name":%s,"type":%s}`, appendString(nil, f.Name), appendString(nil, f.TypeName()))
 	}
 	return append(dst, ']')
