@@ -59,12 +59,13 @@ type conn struct {
 	end    context.CancelFunc
 	eof    chan struct{} // closed when nothing more comes
 
-	who     *client // of the last request
-	last    *answer // of the last request but for Produce
-	answers chan *answer
-	waiting atomic.Int32 // answers that aren't sent yet
-	served  bool         // see markServed; only the sending goroutine sets it
-	fetches fetch.Conn
+	who      *client   // of the last request
+	admitted *identity // from which who was made
+	last     *answer   // of the last request but for Produce
+	answers  chan *answer
+	waiting  atomic.Int32 // answers that aren't sent yet
+	served   bool         // see markServed; only the sending goroutine sets it
+	fetches  fetch.Conn
 
 	identity atomic.Pointer[identity]
 	widening atomic.Uint64 // the last widening of a table that the client was told about; see widenedError
@@ -259,7 +260,8 @@ func (c *conn) begin(b []byte, free func()) error {
 		free()
 		return err
 	}
-	if is := c.identity.Load(); string(head.clientID) != c.who.id || *is != c.who.is || key != c.who.request {
+	if is := c.identity.Load(); string(head.clientID) != c.who.id || is != c.admitted || key != c.who.request {
+		c.admitted, is = is, &identity{prolonged(is.Identity, expiryGrace), is.certificate}
 		c.who = &client{conn: c, id: string(head.clientID), host: c.who.host, is: *is, ctx: access.With(c.ctx, is.Identity), request: key, rule: api.rule}
 	}
 	a := &answer{ready: make(chan struct{}), handshake: api.rule.before}

@@ -134,21 +134,27 @@ func (c *conn) known() bool { return c.identity.Load().How != access.Nobody }
 // over tells that no more requests are taken.
 func (c *conn) over() bool { return c.srv.ctx.Err() != nil || c.expelled.Load() }
 
-// renewable ignores the expiry of a JWT. A client reauthenticates only before its next request, and closing its connection meanwhile would release the
-// jobs of its share session. identify refuses every other request, and lapsed the responses to earlier ones.
-func renewable(who access.Identity) access.Identity {
+const (
+	// expiryGrace is how long a request may outlast the JWT with which it began. Clients treat an authorization error as fatal.
+	expiryGrace = 5 * time.Second
+	// renewalGrace is how long a connection may. A client reauthenticates only before its next request, and closing its connection meanwhile would
+	// release the jobs of its share session. identify refuses every other request.
+	renewalGrace = 24 * time.Hour
+)
+
+// prolonged returns an identity whose JWT, if it has one, expires later.
+func prolonged(who access.Identity, by time.Duration) access.Identity {
 	if who.User != nil {
 		user := *who.User
-		user.Expires, who.User = 0, &user
+		user.Expires, who.User = user.Expires+by.Microseconds(), &user
 	}
 	return who
 }
 
-// lapsed reports whether the client's JWT has expired for longer than an ordinary fetch waits.
+// lapsed reports whether the client's JWT has expired too long ago for a response.
 func (c *conn) lapsed() bool {
-	const grace = 5 * time.Second
 	user := c.identity.Load().User
-	return user != nil && c.srv.Policy().Time().Add(-grace).UnixMicro() > user.Expires
+	return user != nil && c.srv.Policy().Time().Add(-expiryGrace).UnixMicro() >= user.Expires
 }
 
 // keepStanding ends the connections of clients that may no longer be here, as soon as the catalog says so: their roles or tokens are gone, or the cluster
@@ -163,7 +169,7 @@ func (s *Server) keepStanding(ctx context.Context) {
 			seen = p
 			s.mu.Lock()
 			for c := range s.conns {
-				if is := c.identity.Load(); is.How != access.Nobody && p.Standing(renewable(is.Identity)) != nil && (is.How != access.Unasked || !p.Role(is.certificate).GetLogin()) {
+				if is := c.identity.Load(); is.How != access.Nobody && p.Standing(prolonged(is.Identity, renewalGrace)) != nil && (is.How != access.Unasked || !p.Role(is.certificate).GetLogin()) {
 					c.expelled.Store(true)
 					c.wake()
 				}
