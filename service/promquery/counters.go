@@ -10,10 +10,9 @@ var counterFunctions = []string{"rate", "increase", "irate", "resets"}
 // counterChain keeps a change between redundant senders from appearing as a reset or a jump of a counter. Their values can disagree because their
 // clocks do, or because each has a counter of its own.
 type counterChain struct {
-	interval int64
-	from     *sender // of last
-	last     point   // as it was sent
-	offset   float64 // is added to the values
+	from   *sender // of last
+	last   point   // as it was sent
+	offset float64 // is added to the values
 }
 
 // join adjusts the sample that a sender has just yielded. A native histogram is not adjusted; join returns false to omit it until the senders agree.
@@ -43,11 +42,14 @@ func (c *counterChain) join(s *sender, p *point) bool {
 // between those two from its samples alone.
 func (c *counterChain) compare(own []point) (increase float64, agrees bool) {
 	newest := own[len(own)-1]
-	later, most, reset := newest, 0.0, false
-	for i := len(own) - 2; i >= 0 && later.time > c.last.time-c.interval; i-- {
+	later, least, most, reset := newest, 0.0, 0.0, false
+	for i := len(own) - 2; i >= 0 && later.time > c.last.time; i-- {
 		if p := own[i]; !p.stale() {
 			step := counterStep(p, later)
-			increase += step * float64(max(0, later.time-max(p.time, c.last.time))) / float64(later.time-p.time)
+			increase += step * float64(later.time-max(p.time, c.last.time)) / float64(later.time-p.time)
+			if p.time >= c.last.time {
+				least += step
+			}
 			later, most, reset = p, most+step, reset || later.value < p.value
 		}
 	}
@@ -56,7 +58,8 @@ func (c *counterChain) compare(own []point) (increase float64, agrees bool) {
 		return increase, grows || newest.value < c.last.value/2
 	}
 	const rounding = 1 + 1e-9
-	return increase, (grows || reset) && counterStep(c.last, newest) <= most*rounding || math.IsNaN(most+c.last.value)
+	step := counterStep(c.last, newest)
+	return increase, (grows || reset) && least <= step*rounding && step <= most*rounding || math.IsNaN(most+c.last.value)
 }
 
 // counterStep returns the increase that the engine sees between two samples.

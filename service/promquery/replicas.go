@@ -23,6 +23,8 @@ func (s *sender) seenSince(at int64) bool {
 // dueBy reports whether the sender's next sample is no later than a time.
 func (s *sender) dueBy(at int64) bool { return s.next < len(s.points) && s.points[s.next].time <= at }
 
+func (s *sender) continuesBy(at int64) bool { return s.dueBy(at) && !s.points[s.next].stale() }
+
 // mergeReplicas combines the samples of redundant senders, for a query that ends at a time. Interleaving them would double the count of samples, so it
 // follows the first sender. It uses another from a missed sample until the first has sent two in a row again. The choice thus depends only on nearby
 // samples, and not on the range of the query.
@@ -34,7 +36,7 @@ func mergeReplicas(replicas [][]point, end int64, isCounter bool) (out []point) 
 		}
 	}
 	overdue, current, last := interval+interval/2, -1, point{}
-	counter := counterChain{interval: interval}
+	var counter counterChain
 	for i := earliest(senders); i >= 0; i = earliest(senders) {
 		s := &senders[i]
 		p, follows := s.points[s.next], i == current
@@ -45,10 +47,14 @@ func mergeReplicas(replicas [][]point, end int64, isCounter bool) (out []point) 
 		case p.stale(): // the series ends when no sender sees it
 			follows = !slices.ContainsFunc(senders, func(o sender) bool { return o.seenSince(p.time - overdue) })
 		case current < 0:
-			follows = !slices.ContainsFunc(senders[:i], func(o sender) bool { return o.dueBy(p.time+interval-1) && !o.points[o.next].stale() })
-		case !follows:
+			follows = !slices.ContainsFunc(senders[:i], func(o sender) bool { return o.continuesBy(p.time + interval - 1) })
+		case follows: // unless an earlier sender is about to take over with the same scrape
+			follows = !slices.ContainsFunc(senders[:i], func(o sender) bool {
+				return o.continuesBy(p.time+interval/2) && o.seenSince(o.points[o.next].time-overdue)
+			})
+		default:
 			followed := &senders[current]
-			missed := p.time >= last.time+interval && !followed.dueBy(last.time+overdue) && end >= last.time+overdue
+			missed := p.time > last.time+interval/2 && !followed.dueBy(last.time+overdue) && end >= last.time+overdue
 			follows = missed || i < current && steady || !followed.seenSince(last.time)
 		}
 		if !follows {
