@@ -73,7 +73,7 @@ func (s *Server) json(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	answer, status := newJSONAnswer(records, out)
-	answer.Created = t == nil && answer.Records > 0
+	answer.Created = t == nil && answer.Records > 0 && r.URL.Query().Get("report") == "created"
 	answer.write(w, status, t)
 }
 

@@ -98,7 +98,7 @@ class Client(ProcessLocal):
         if not body:
             return Sent(0, 0)
         headers = {"Content-Type": "application/x-ndjson", "Idempotency-Key": quote(key, safe="") or uuid.uuid4().hex}
-        response = self._post("/ingest/" + quote(stream, safe="") + "?nan=missing", body, headers, True)
+        response = self._post("/ingest/" + quote(stream, safe="") + "?nan=missing&report=created", body, headers, True)
         sent = Sent(response["records"], response.get("unread_records", 0))
         if sent.dead_letters:
             log.warning("%s: %d record(s) became dead letters: %s", stream, sent.dead_letters, response["unread"][0]["error"])

@@ -71,7 +71,7 @@ export class Client<R = Record<string, Row>> {
       "Content-Type": "application/x-ndjson",
       "Idempotency-Key": encodeURIComponent(key) || hex(crypto.getRandomValues(new Uint8Array(16))), // randomUUID needs HTTPS
     };
-    const response = await this.#post<IngestResponse>(`/ingest/${encodeURIComponent(stream)}`, body, headers, true);
+    const response = await this.#post<IngestResponse>(`/ingest/${encodeURIComponent(stream)}?report=created`, body, headers, true);
     if (response.unread) this.warn(`${stream}: ${response.unread_records} record(s) became dead letters: ${response.unread[0].error}`);
     for (const note of response.notes ?? []) this.warn(`${stream}: ${note}`);
     if (response.created) this.warn(`${stream}: the stream did not exist, and was created`);
