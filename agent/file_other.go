@@ -11,3 +11,5 @@ func birthTime(*candidate) int64 { return 0 }
 func currentPath(*os.File) string { return "" }
 
 func skipHole(*os.File) int64 { return 0 }
+
+func hasWriter(*os.File) bool { return false }

@@ -25,7 +25,8 @@ const (
 	readBytes = 256 << 10
 	// quiet is how long a line waits for continuation lines.
 	quiet = time.Second
-	// rotatedIdle is how long a rotated or deleted file must be idle before its unterminated last line is sent. A deleted file is then closed to free its space.
+	// rotatedIdle is how long a rotated or deleted file must be idle before its unterminated last line is sent. A deleted file is then closed to free its space,
+	// unless it still has a writer.
 	rotatedIdle = 5 * time.Second
 	// closeIdle is how long a rotated file must be idle before it is closed. Scans reopen it if it grows.
 	closeIdle = time.Minute
@@ -178,7 +179,9 @@ func (in *files) follow(ctx context.Context, t *tracked) (int, error) {
 	case idle > rotatedIdle && !t.live:
 		in.emit(ctx, t, (*cutter).finish)
 		if t.deleted {
-			in.detach(t)
+			if in.open >= crowded || !hasWriter(t.src.f) {
+				in.detach(t)
+			}
 		} else if idle > closeIdle || in.open >= crowded {
 			in.closeAtEnd(t)
 		}

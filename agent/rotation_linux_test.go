@@ -309,3 +309,19 @@ func TestRotationWhileStopped(t *testing.T) {
 		}
 	}
 }
+
+func TestDeletedFileIsReadWhileItHasAWriter(t *testing.T) {
+	w := newWorld(t, allLogs)
+	f := w.open("logs/a.log", os.O_APPEND)
+	w.writeTo(f, "1\n")
+	w.settle()
+	w.remove("logs/a.log")
+	w.run(2 * time.Minute)
+	_, err := f.WriteString("2\n")
+	w.must(err)
+	w.must(f.Close())
+	if w.settle(); w.in.open != 0 {
+		t.Error("the file stays open without a writer")
+	}
+	w.expect("1", "2")
+}

@@ -332,6 +332,9 @@ func (s *scan) expire(t *tracked) {
 		after = unreachableFor
 	}
 	if t.missed >= forgetScans && s.began.Sub(t.missing) >= after {
+		if after == unreachableFor {
+			s.log.Warn("forgetting the position of a file that has been unreachable for a day; if it returns, its lines may be sent again", "path", t.Location)
+		}
 		delete(s.tracked, t.key)
 		s.changed[t.key] = nil
 	}
