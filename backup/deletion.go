@@ -51,6 +51,7 @@ func deleteUnneeded(ctx context.Context, s Store, cluster string, names []string
 	began, announcement := time.Now(), deletingFolder+"/"+cluster+"/"+rand.Text()
 	deleting, cancel := context.WithTimeout(ctx, deleteTimeout)
 	defer cancel()
+	age := func() time.Duration { return max(time.Since(began), time.Since(began.Round(0))) } // timers stop while the machine sleeps
 	err = s.Put(deleting, announcement, []byte(strings.Join(names, "\n")))
 	if err != nil && deleting.Err() == nil { // a full store, which pruning is meant to relieve, still accepts an empty file
 		err = s.Put(deleting, announcement, nil)
@@ -58,21 +59,44 @@ func deleteUnneeded(ctx context.Context, s Store, cluster string, names []string
 	if err == nil {
 		err = refs.refresh(deleting)
 	}
+	var deleted []string
 	var g errgroup.Group
 	g.SetLimit(deleters)
 	// The second half of the time is left for the requests that have begun.
-	for ; err == nil && done < len(names) && (done == 0 || time.Since(began) < deleteTimeout/2); done++ {
+	for ; err == nil && done < len(names) && (done == 0 || age() < deleteTimeout/2); done++ {
 		if name := names[done]; !refs.needs(name) {
-			g.Go(func() error { return deleteFile(deleting, s, name, damaged[name]) })
+			deleted = append(deleted, name)
+			g.Go(func() error {
+				if age() >= deleteTimeout {
+					return context.DeadlineExceeded
+				}
+				return deleteFile(deleting, s, name, damaged[name])
+			})
 		}
 	}
-	if err = cmp.Or(err, g.Wait()); errors.Is(deleting.Err(), context.DeadlineExceeded) {
-		return done, err // the store may still execute a request, so the announcement is left to expire
+	if err = cmp.Or(err, g.Wait()); age() >= deleteTimeout || errors.Is(deleting.Err(), context.DeadlineExceeded) {
+		// The store may still execute a request, so the announcement is left to expire.
+		return done, cmp.Or(checkLateDeletions(ctx, s, deleted, refs), err)
 	}
 	// An interrupted command should not leave the announcement behind.
 	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
 	defer cancel()
 	return done, cmp.Or(err, s.Delete(last, announcement))
+}
+
+// checkLateDeletions finds the files that a backup has reused because their deletion outlasted its announcement. No store can fence such a
+// request. The record of the damage makes the next backup write them again, and shows in the list of backups until then.
+func checkLateDeletions(ctx context.Context, s Store, deleted []string, refs references) (first error) {
+	if err := refs.refresh(ctx); err != nil {
+		return fault.Wrap(fault.KindOf(err), err, "deletions were delayed, and may have affected a new backup; run millrace backup list to check")
+	}
+	for _, name := range deleted {
+		if refs.needs(name) && errors.Is(s.ReadAt(ctx, name, make([]byte, 1), 0), objstore.ErrMissing) {
+			first = cmp.Or(first, errors.Join(fault.New(fault.Corrupted, "the deletion of %s was delayed, and a new backup needs that file; take another backup", s.URL(name)),
+				RecordDamage(ctx, s, name, true)))
+		}
+	}
+	return first
 }
 
 func deleteFile(ctx context.Context, s Store, name string, damaged bool) error {

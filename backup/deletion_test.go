@@ -6,6 +6,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/millrace/millrace/internal/fault"
@@ -78,5 +79,43 @@ func TestLostManifestResponse(t *testing.T) {
 		if ids, _ := IDs(t.Context(), s); err != nil || len(ids) != 1 || ids[0] != r.Backup {
 			t.Errorf("after %q, the backups are %v: %v", lost, ids, err)
 		}
+	}
+}
+
+// TestDelayedDeletion suspends a prune until its announcement has expired, and a backup has reused the file.
+func TestDelayedDeletion(t *testing.T) {
+	s, _ := openFolder(t)
+	f := &fakeCluster{t: t, id: "one", first: 1, end: 5, epoch: 1}
+	take := func(facts string) {
+		f.facts = []byte(facts)
+		if _, _, err := f.take(s); err != nil {
+			t.Error(err)
+		}
+	}
+	take("\x01a")
+	take("\x01b")
+	before, suspended, resumed := time.Now(), make(chan struct{}), make(chan struct{})
+	go func() {
+		defer close(resumed)
+		<-suspended
+		if err := s.List(t.Context(), deletingFolder, func(e objstore.Entry) error { return s.Delete(t.Context(), e.Name) }); err != nil {
+			t.Error(err)
+		}
+		take("\x01a")
+	}()
+	synctest.Test(t, func(t *testing.T) {
+		slow := &interleavedStore{Store: s, prefix: filesFolder, before: func() {
+			time.Sleep(announcementAge)
+			close(suspended)
+			<-resumed
+		}}
+		if _, err := Prune(t.Context(), slow, before, false); err == nil || !strings.Contains(err.Error(), "take another backup") {
+			t.Errorf("the prune returns %v", err)
+		}
+	})
+	take("\x01a")
+	list, err := List(t.Context(), s)
+	if err != nil || len(list) != 3 || list[1].Problem+list[2].Problem != "" {
+		t.Errorf("after another backup: %+v, %v", list, err)
 	}
 }
