@@ -20,8 +20,7 @@ import (
 const (
 	replaceEvery = 200 * time.Millisecond // interval between checks while the catalog has replaced views
 	replaceSoon  = 20 * time.Millisecond  // the same while a replacement is catching up
-	replaceGrace = 20 * time.Second       // how long a replaced view is kept
-	sinkGrace    = 24 * time.Hour         // the same while a sink has not reached the swap, because the old view is maintained meanwhile
+	replaceGrace = 20 * time.Second       // how long a replaced view is kept at least
 )
 
 // Coordinator proposes changes of the catalog.
@@ -163,7 +162,7 @@ func (r *Replacer) recordSwap(ctx context.Context, d *internalv1.ViewDef) {
 // would have to write all rows again.
 func (r *Replacer) sinkNeeds(c *catalogcache.Snapshot, old *internalv1.ViewDef) bool {
 	swap := ids.Tick(c.Views[ids.StreamID(old.ReplacedBy)].GetFirstTick())
-	return swap != 0 && r.Applied.TickAge(swap) < sinkGrace && r.Sinks.Lags(c, old.Id, swap)
+	return swap != 0 && r.Sinks.Lags(c, old.Id, swap)
 }
 
 // caughtUp reports whether a view is live, and about as current as the newest tick or as the view that it replaces.
