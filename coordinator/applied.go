@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"math"
 	"sync/atomic"
 
 	"google.golang.org/protobuf/proto"
@@ -88,4 +89,12 @@ func (a *appliedHistory) advance(h *internalv1.RaftHistory) error {
 	}
 	a.publish(h)
 	return nil
+}
+
+// HistoryStart returns the index of the oldest command in this node's history, or the highest index if it has none. The cluster was upgraded by then.
+func (c *Coordinator) HistoryStart() uint64 {
+	if runs := c.applied.get().GetRuns(); len(runs) > 0 {
+		return runs[0].First
+	}
+	return math.MaxUint64
 }

@@ -34,7 +34,7 @@ func (c *Coordinator) nodeReport() *internalv1.NodeReport {
 		WallUs: uint64(time.Now().Add(c.cfg.WallOffset).UnixMicro()), Appends: load.Appends, PendingAppends: load.PendingAppends,
 		PendingBytes: load.PendingBytes, CommitUs: uint64(load.CommitTime.Microseconds()), TicksBehind: load.TicksBehind,
 		RequestTick: c.request.Swap(false), Stopping: c.stopping.Load(), Waiting: blocked || load.Subscribed, Asks: !blocked, DiskShort: load.DiskShort, Detail: load.Detail, Appended: load.Appended,
-		AppendBytes: load.AppendBytes, Needs: load.Needs, Latencies: load.Latencies,
+		AppendBytes: load.AppendBytes, Needs: load.Needs, Latencies: load.Latencies, Stutters: len(load.Latencies) > 0 && c.stutter.read(),
 	}
 	for _, p := range load.Progress {
 		r.Progress = append(r.Progress, &internalv1.ReplicaProgress{

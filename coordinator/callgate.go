@@ -39,19 +39,18 @@ func (callStamps) RequireTransportSecurity() bool { return false }
 
 // AdmitCall checks the history of the node that makes a call, which must be authenticated. It returns the stream that the handler must use.
 func (c *Coordinator) AdmitCall(stream grpc.ServerStream, info *grpc.StreamServerInfo) (grpc.ServerStream, error) {
-	stamps := metadata.ValueFromIncomingContext(stream.Context(), stampHeader)
 	// Ping and Barrier change nothing, and nodes need them to decide which side of a conflict stops.
-	if len(stamps) == 0 || info.FullMethod == internalv1.Control_Ping_FullMethodName || info.FullMethod == internalv1.Control_Barrier_FullMethodName {
+	if info.FullMethod == internalv1.Control_Ping_FullMethodName || info.FullMethod == internalv1.Control_Barrier_FullMethodName {
 		return stream, nil
 	}
-	from := &internalv1.HistoryStamp{}
-	if err := proto.Unmarshal([]byte(stamps[0]), from); err != nil {
-		return nil, fault.Wrap(fault.Invalid, err, "the header %s is malformed", stampHeader)
+	from, err := stampOfCall(stream.Context())
+	if from == nil {
+		return stream, err
 	}
 	own := c.applied.get()
 	if history.Compare(own, from.History) != history.Compatible {
 		// The stamp has only the last runs, which may not be enough to decide.
-		if err := c.checkCaller(stream.Context(), own, from); err != nil {
+		if err := c.compareCaller(stream.Context(), own, from); err != nil {
 			return nil, err
 		}
 	}
@@ -61,8 +60,29 @@ func (c *Coordinator) AdmitCall(stream grpc.ServerStream, info *grpc.StreamServe
 	return &checkedStream{ServerStream: stream, c: c, from: from, run: history.Head(own).GetId()}, nil
 }
 
-// checkCaller fetches a caller's whole history and compares it with own.
-func (c *Coordinator) checkCaller(ctx context.Context, own *internalv1.RaftHistory, from *internalv1.HistoryStamp) error {
+// stampOfCall returns nil if the caller has sent no valid stamp.
+func stampOfCall(ctx context.Context) (*internalv1.HistoryStamp, error) {
+	stamps, from := metadata.ValueFromIncomingContext(ctx, stampHeader), &internalv1.HistoryStamp{}
+	if len(stamps) == 0 {
+		return nil, nil
+	}
+	if err := proto.Unmarshal([]byte(stamps[0]), from); err != nil {
+		return nil, fault.Wrap(fault.Invalid, err, "the header %s is malformed", stampHeader)
+	}
+	return from, nil
+}
+
+// CheckCaller repeats the check of an admitted call against everything that this node has applied by now.
+func (c *Coordinator) CheckCaller(ctx context.Context) error {
+	from, err := stampOfCall(ctx)
+	if from == nil {
+		return err
+	}
+	return c.compareCaller(ctx, c.applied.get(), from)
+}
+
+// compareCaller fetches a caller's whole history and compares it with own.
+func (c *Coordinator) compareCaller(ctx context.Context, own *internalv1.RaftHistory, from *internalv1.HistoryStamp) error {
 	ctx, cancel := context.WithTimeout(ctx, recheckTimeout)
 	defer cancel()
 	answer, err := c.ping(ctx, from.Grpc, &internalv1.PingRequest{Node: from.Node, History: true}, grpc.WaitForReady(true))
@@ -94,5 +114,5 @@ func (s *checkedStream) RecvMsg(m any) error {
 		return nil
 	}
 	s.run = run
-	return s.c.checkCaller(s.Context(), own, s.from)
+	return s.c.compareCaller(s.Context(), own, s.from)
 }

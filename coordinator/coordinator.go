@@ -128,7 +128,8 @@ type Coordinator struct {
 	surveyed    atomic.Pointer[survey]                  // nil until the first survey has ended
 	resurvey    chan struct{}                           // of capacity 1: survey the peers
 	conflicting atomic.Pointer[internalv1.HistoryStamp] // the last refused sender, until it is surveyed
-	diverged    atomic.Bool
+	diverged    atomic.Pointer[string]                  // the note of divergedError
+	stutter     stutterMeter
 	amnesia     amnesia
 	expected    atomic.Pointer[expectation] // see SecondCluster
 
@@ -176,6 +177,7 @@ func newCoordinator(cfg Config, meta metaStore, stores raftStores, log *slog.Log
 		return nil, err
 	}
 	c.amnesia.active.Store(forgetful)
+	c.stutter.wake = make(chan struct{}, 1)
 	c.fsm = newFSM(c.fail)
 	c.fsm.record = c.applied.advance
 	if c.known, err = loadPeers(meta); err != nil {
@@ -217,7 +219,7 @@ func (c *Coordinator) Run(ctx context.Context) error {
 	}
 	loops, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
-	for _, loop := range []func(context.Context){c.states.run, c.ticks.run, c.watchState, c.watchLeader, c.watchLeadership, c.attachLoop, c.memberLoop, c.surveyLoop} {
+	for _, loop := range []func(context.Context){c.states.run, c.ticks.run, c.watchState, c.watchLeader, c.watchLeadership, c.attachLoop, c.memberLoop, c.surveyLoop, c.stutter.run} {
 		wg.Go(func() { loop(loops) })
 	}
 	close(c.up)
@@ -494,8 +496,8 @@ func (c *Coordinator) Ready() (ready bool, reason string) {
 	switch {
 	case !c.running():
 		return false, "starting"
-	case c.diverged.Load():
-		return false, DivergedError().Error()
+	case c.diverged.Load() != nil:
+		return false, divergedError(*c.diverged.Load()).Error()
 	case noQuorum != "":
 		return false, noQuorum + c.nobody()
 	case st.ClusterId == "" && len(c.cfg.Join) > 0 && c.refused.Load() != nil:
@@ -558,7 +560,7 @@ func (c *Coordinator) resolve(id string) (string, bool) {
 // elected within the time that takes. The node still serves its peers meanwhile: the next leader talks to this node too.
 func (c *Coordinator) PrepareStop(ctx context.Context) error {
 	c.stopping.Store(true)
-	if !c.running() || c.diverged.Load() {
+	if !c.running() || c.diverged.Load() != nil {
 		return nil
 	}
 	err := c.giveAway(ctx)

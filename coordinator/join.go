@@ -130,7 +130,9 @@ func (c *Coordinator) registerSelf(ctx context.Context) bool {
 			c.fail(err)
 			return false
 		}
-		if time.Since(began) >= retryMost { // less is how every start goes
+		if fault.ReasonOf(err) == ReasonLastViewCopy {
+			c.progress("waiting to be registered with the cluster: "+err.Error(), err)
+		} else if time.Since(began) >= retryMost { // less is how every start goes
 			c.progress("waiting to be registered with the cluster", err)
 		}
 		if backoff.Wait(ctx) != nil {
@@ -202,7 +204,7 @@ func (c *Coordinator) register(ctx context.Context, cmd *internalv1.Command) (*i
 		}
 		err = fault.FromGRPC(err)
 		var f *fault.Error
-		if errors.As(err, &f) && !fault.Retryable(err) && f.Kind != fault.Deadline {
+		if errors.As(err, &f) && !fault.Retryable(err) && f.Kind != fault.Deadline || fault.ReasonOf(err) == ReasonLastViewCopy {
 			return nil, err
 		}
 	}

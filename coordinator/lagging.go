@@ -69,7 +69,7 @@ func (t *tracker) laggingNodes(now time.Time) map[string]bool {
 	for _, primary := range t.lives {
 		for _, m := range primary.report.GetLatencies() {
 			switch follower := t.lives[ids.NodeID(m.Node)]; {
-			case follower == nil || primary.down:
+			case m.Sole || follower == nil || primary.down:
 			case follower.lag.isLate(m):
 				late[m.Node]++
 			default:
@@ -109,6 +109,7 @@ func (l *leadership) bypassLagging() error {
 	st, now := l.c.State(), time.Now()
 	var changes []*internalv1.PartitionChange
 	l.mu.Lock()
+	l.tracker.noteDelays(now)
 	lagging := l.tracker.laggingNodes(now)
 	for _, p := range st.Partitions {
 		i := slices.IndexFunc(p.InSync, func(id string) bool { return lagging[id] && l.tracker.mayBypass(st, p, id) })

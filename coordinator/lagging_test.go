@@ -82,3 +82,31 @@ func TestMayBypass(t *testing.T) {
 		}
 	}
 }
+
+func TestDelaysAreOnlyNamed(t *testing.T) {
+	finds := func(node string, ms uint64, stutters bool) *internalv1.NodeReport {
+		return &internalv1.NodeReport{Stutters: stutters, Latencies: []*internalv1.FollowerLatency{{Node: node, OwnUs: 1000 * ms, MajorityUs: 2000, Sole: true}}}
+	}
+	for name, c := range map[string]struct {
+		a, b *internalv1.NodeReport
+		slow bool // b
+	}{
+		"healthy":            {finds("b", 3, false), nil, false},
+		"slow follower":      {finds("b", 80, false), finds("a", 3, false), true},
+		"distant nodes":      {finds("b", 80, false), finds("a", 80, false), false},
+		"stuttering primary": {nil, finds("a", 80, true), true},
+	} {
+		now := time.Unix(1e9, 0)
+		tr := newTracker(DefaultConfig().Detection, now, now)
+		tr.life("a").report, tr.life("b").report = c.a, c.b
+		for range 20 {
+			now = now.Add(time.Second)
+			if tr.noteDelays(now); len(tr.laggingNodes(now)) > 0 {
+				t.Fatalf("%s: a node is bypassed", name)
+			}
+		}
+		if a, b := tr.delayOf("a"), tr.delayOf("b"); a != "" || (b != "") != c.slow {
+			t.Errorf("%s: got %q and %q", name, a, b)
+		}
+	}
+}

@@ -47,6 +47,8 @@ type life struct {
 	fellSilent bool // it is down because it didn't answer, not because its process was gone
 	steady     steadiness
 	lag        lag
+	soleLag    lag // as the only follower
+	stutter    lag // as a primary
 }
 
 // probeOutcome is what a probe found.

@@ -2,6 +2,7 @@ package coordinator
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -12,11 +13,13 @@ import (
 
 // keepsLog reports whether an unwanted replica must stay, because it may have the only good copy of a batch. It starts the verification of the
 // primary's log, so it must be the last condition of a removal.
-func (r *planRound) keepsLog(cfg *internalv1.PartitionConfig, id string) bool {
+func (r *planRound) keepsLog(cfg *internalv1.PartitionConfig, want []string, id string) bool {
 	if _, m := catalog.FindMember(r.st, id); r.logVerified == nil || m == nil || m.State == removed {
 		return false
 	}
-	return !r.logVerified(cfg)
+	staying := catalog.ClonePartition(cfg)
+	staying.InSync = slices.DeleteFunc(staying.InSync, func(id string) bool { return !slices.Contains(want, id) })
+	return !r.logVerified(staying)
 }
 
 // verifiedFor is how long the verification of a log counts, if the removal that asked for it has not happened.

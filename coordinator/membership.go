@@ -56,7 +56,10 @@ func (l *leadership) checkRegistration(ctx context.Context, r *internalv1.Regist
 	if _, known := catalog.FindMember(st, r.Member.Id); known != nil && known.State != removed && known.Name != m.Name {
 		return mixedUp(known, m)
 	}
-	if m.State == dead || m.State == drained || m.Id == string(l.c.id.node) {
+	if m.State == dead {
+		return l.checkSuccession(m)
+	}
+	if m.State == drained || m.Id == string(l.c.id.node) {
 		return nil
 	}
 	if id := ids.NodeID(m.Id); l.isUp(id) {
@@ -65,8 +68,10 @@ func (l *leadership) checkRegistration(ctx context.Context, r *internalv1.Regist
 		}
 		return l.unjudged(m, fmt.Sprintf("the name %q belongs to %s, which", catalog.OneLine(m.Name), m.Id))
 	}
-	_, err := l.propose(ctx, setMemberState(m.Id, dead, alive, joining, draining))
-	return err
+	if _, err := l.propose(ctx, setMemberState(m.Id, dead, alive, joining, draining)); err != nil {
+		return err
+	}
+	return l.checkSuccession(m)
 }
 
 // mixedUp refuses a member the name of another one, which may only be off for a while. The name of a dead node is for a new one that takes its place, and the dead one is
@@ -181,6 +186,9 @@ func (l *leadership) overview() *internalv1.ClusterOverview {
 		if m.State != removed {
 			life := l.tracker.life(ids.NodeID(m.Id))
 			ms.Report, ms.Slow = life.report, o.slow[m.Id] || o.unsteady[m.Id] && !o.down[m.Id]
+			if ms.Delay = l.tracker.delayOf(ids.NodeID(m.Id)); ms.Delay != "" {
+				out.Notices = append(out.Notices, fmt.Sprintf("%s is slow: %s; check its CPU limit, disk and network, or drain it", m.Name, ms.Delay))
+			}
 			for p := range o.severed {
 				switch {
 				case !o.apart[m.Id]:

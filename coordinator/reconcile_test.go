@@ -696,7 +696,7 @@ func TestStateShown(t *testing.T) {
 		{0, "b"}: {Node: "b", ViewsBehind: true, StateDoneBytes: 30 << 20, StateTotalBytes: 90 << 20},
 		{0, "c"}: {Node: "c", ViewsBehind: true, StateTotalBytes: 90 << 20}, // it held the partition before
 	}}
-	st := &internalv1.ClusterState{Partitions: []*internalv1.PartitionConfig{p}}
+	st := &internalv1.ClusterState{Version: catalog.CurrentVersion, Partitions: []*internalv1.PartitionConfig{p}}
 	moves := partitionMoves(p, []string{"b", "a"}, o)
 	if len(moves) != 1 || moves[0].Phase != "state" || moves[0].DoneBytes != 30<<20 || moves[0].TotalBytes != 90<<20 {
 		t.Errorf("moves %v", moves)

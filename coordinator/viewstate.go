@@ -118,8 +118,17 @@ func checkViewLoss(st *internalv1.ClusterState, o *outlook, m *internalv1.Member
 			"ALTER MATERIALIZED VIEW name REBUILD computes it from the retained records", m.Name, views), nil
 	default:
 		return "", fault.New(fault.Conflict, "node %q may have the last copy of the state of these views, which cannot be recomputed: %s; "+
-			"start the node, or give that state up with --force", m.Name, views).WithReason(ReasonLastViewCopy)
+			"start the node with its data directory, or give that state up with --force", m.Name, views).WithReason(ReasonLastViewCopy)
 	}
+}
+
+// checkSuccession makes a new node wait for the name of a dead member while that member's removal would give up view state.
+func (l *leadership) checkSuccession(m *internalv1.Member) error {
+	_, err := checkViewLoss(l.c.State(), l.outlook(), m, false)
+	if fault.ReasonOf(err) != ReasonLastViewCopy {
+		return err
+	}
+	return fault.New(fault.Unavailable, "this node would replace the member of the same name, but %v (millrace cluster remove %s --force)", err, m.Name).WithReason(ReasonLastViewCopy)
 }
 
 // replicaNeeds returns outlook.needs. The caller holds mu.

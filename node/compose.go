@@ -159,7 +159,7 @@ func (n *Node) configure(st *internalv1.ClusterState) {
 		n.fail(fault.Wrap(fault.Corrupted, err, "catalog at Raft index %d", st.Index))
 		return
 	}
-	if err := n.erasures.CheckDirectory(st); err != nil {
+	if err := n.erasures.CheckDirectory(st, n.coord.HistoryStart()); err != nil {
 		n.fail(err)
 		return
 	}

@@ -6,14 +6,12 @@ import (
 
 	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/certs"
-	"github.com/millrace/millrace/coordinator"
 	"github.com/millrace/millrace/server/pgwire"
 )
 
 // refuseDiverged answers every request with the cause and the remedy until ctx ends. The stores are closed, so the data stays as it is. If the
 // process exited instead, the other nodes could only report it as unreachable.
-func refuseDiverged(ctx context.Context, cfg Config, log *slog.Logger) {
-	why := coordinator.DivergedError()
+func refuseDiverged(ctx context.Context, cfg Config, why error, log *slog.Logger) {
 	log.Error(why.Error(), "dir", cfg.DataDir)
 	closed := openClosed(cfg, why, uint64(cfg.DiskReserve), log)
 	defer closed.close()

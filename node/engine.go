@@ -123,7 +123,7 @@ func (n *Node) newCoordinator() (*coordinator.Coordinator, error) {
 		cfg.Version = catalog.PreviousVersion
 	}
 	cfg.Check = n.checkDefinitions
-	cfg.VerifyLog = func(ctx context.Context, p *internalv1.PartitionConfig) error { return n.host.VerifyPrimary(ctx, p) }
+	cfg.VerifyLog = func(ctx context.Context, p *internalv1.PartitionConfig) error { return n.host.VerifyLog(ctx, p) }
 	cfg.LogEnds = func(ctx context.Context, node ids.NodeID, p ids.PartitionID) (uint64, error) {
 		positions, err := n.host.LogEnds(ctx, node, []ids.PartitionID{p})
 		if err != nil {
@@ -197,7 +197,7 @@ func (n *Node) newHost() (*partition.Host, error) {
 		return n.runtime.LowWater(stream, p)
 	}
 	cfg.QueuedFrom = func(p ids.PartitionID, stream ids.StreamID) ids.Offset { return n.queues.QueuedFrom(p, stream) }
-	cfg.Damage = n.damage
+	cfg.Damage, cfg.CheckCaller = n.damage, n.coord.CheckCaller
 	return partition.NewHost(cfg, n.stores.log, n.peers, n.log.With("part", "partition"))
 }
 

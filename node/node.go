@@ -174,7 +174,7 @@ func Run(ctx context.Context, cfg Config, log *slog.Logger, ready func(Addresses
 			continue
 		}
 		if ctx.Err() == nil && fault.ReasonOf(err) == coordinator.ReasonDiverged {
-			refuseDiverged(ctx, cfg, log)
+			refuseDiverged(ctx, cfg, err, log)
 			return nil
 		}
 		if ctx.Err() != nil || !n.stores.diskFull(err) {

@@ -42,7 +42,7 @@ func (n *Node) composeServices() {
 	n.eventTimes = eventtimes.New(eventtimes.Deps{Applied: &n.applied, Coord: n.coord, Logs: n.gateway, Log: n.log})
 	n.backups = backups.New(backups.Deps{
 		Self: n.id, Applied: &n.applied, Scope: n.scope, Log: n.log, Audit: n.gate, Peers: n.peers, Coord: n.coord, Kafka: n.servers.kafka,
-		Logs: n.host, Views: n.runtime, Gateway: n.gateway, LogStore: n.stores.log, StateStore: n.stores.state,
+		Logs: n.host, Views: n.runtime, Gateway: n.gateway, LogStore: n.stores.log,
 	})
 	n.activity = &activity.Cluster{Tracker: activity.NewTracker(n.resources), Applied: &n.applied, Peers: n.peers}
 	n.archive = &archive.Service{Deps: archive.Deps{

@@ -31,6 +31,9 @@ func (h *Host) Configure(st *internalv1.ClusterState) {
 			h.configure(cfg, &out)
 		}
 	}
+	if newCatalog {
+		h.noteKnown(h.cat.NextID)
+	}
 	h.primaries = h.primaries[:0]
 	h.all(func(hd *hosted) {
 		hd.mu.Lock()

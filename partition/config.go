@@ -37,6 +37,8 @@ type Config struct {
 	Vital func(stream ids.StreamID) bool
 	// Damage receives the damage that is found in the replicas. It may be nil.
 	Damage *damage.Registry
+	// CheckCaller returns an error if the Raft history of the node that makes a call conflicts with this node's. Nil: histories never conflict.
+	CheckCaller func(context.Context) error
 	// Now is the wall clock; nil: time.Now. Its steps do no harm: see clusterClock.
 	Now func() time.Time
 

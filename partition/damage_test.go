@@ -74,7 +74,7 @@ func (r *damageRun) run() {
 	r.isolate("n3", false)
 	r.reassign(0, func(cfg *internalv1.PartitionConfig) { cfg.Replicas = append(cfg.Replicas, "n4") })
 	if r.rng.IntN(2) == 0 {
-		r.check("verified", func() error { return r.nodes["n4"].host.VerifyPrimary(r.t.Context(), r.config(0)) })
+		r.check("verified", func() error { return r.nodes["n4"].host.VerifyLog(r.t.Context(), r.config(0)) })
 		r.reassign(0, func(cfg *internalv1.PartitionConfig) { cfg.Replicas, cfg.InSync = []string{"n1", "n4"}, []string{"n1"} })
 	}
 	r.salvage(true, lost)
@@ -176,9 +176,9 @@ var repairFaults = []mistakes.Mistake{
 	{Name: "a scrub trusts stubs", Caught: []string{"exact", "contents"}, Edits: mistakes.In(
 		"verify.go", "head.Base >= *fileEnd:", `head.Base >= *fileEnd && !mistake("a scrub trusts stubs"):`)},
 	{Name: "replicas leave before the primary is verified", Caught: []string{"exact"}, Edits: mistakes.In(
-		"release.go", "if cfg.Primary == string(h.cfg.Node) {", `if mistake("replicas leave before the primary is verified") {
+		"release.go", "if req.To == string(h.cfg.Node) {", `if mistake("replicas leave before the primary is verified") {
 			return nil
-		} else if cfg.Primary == string(h.cfg.Node) {`)},
+		} else if req.To == string(h.cfg.Node) {`)},
 }
 
 func TestMistakesMatchTheCode(t *testing.T) { mistakes.Verify(t, repairFaults) }

@@ -28,6 +28,11 @@ const erasedPerWrite = 1 << 20
 //
 // It continues with the other logs after an error, and may be repeated. Errors: replica.ReasonInUse; Unavailable; those of the archive.
 func (h *Host) Erase(ctx context.Context, index uint64, primariesOnly bool) (first error) {
+	if !primariesOnly {
+		if err := h.raiseErasable(index); err != nil {
+			return err
+		}
+	}
 	var passes []*erasePass
 	h.all(func(hd *hosted) {
 		hd.View(func(r *replica.Replica) {
@@ -43,6 +48,10 @@ func (h *Host) Erase(ctx context.Context, index uint64, primariesOnly bool) (fir
 	})
 	for _, p := range passes {
 		first = cmp.Or(first, p.run(ctx))
+	}
+	if first == nil && !primariesOnly {
+		// The masks end after this call, so damage to a write-ahead log must no longer be able to undo the rewrite.
+		first = h.store.Flush()
 	}
 	return first
 }

@@ -76,7 +76,7 @@ func (s *copySearch) fill(source func(*logformat.Header) ([]byte, error)) {
 	}
 }
 
-// accept verifies a copy of the i-th batch, and removes the erased records from it.
+// accept verifies a copy of the i-th batch, and removes the erased records that no view needs.
 func (s *copySearch) accept(i int, head logformat.Header, payload []byte, remote bool) (err error) {
 	own := s.heads[i]
 	if !own.SameBatch(head) || head.Form == logformat.Sealed || head.CheckPayload(payload) != nil {
@@ -87,7 +87,7 @@ func (s *copySearch) accept(i int, head logformat.Header, payload []byte, remote
 		want, _ := scratch.Blank() // a failure means that no replica has stored one
 		blank = bytes.Equal(payload, want)
 	}
-	if payload, err = s.log.Catalog.Masks(own.Partition, own.Stream).Erase(&head, payload); err != nil {
+	if payload, err = s.log.Catalog.Masks(own.Partition, own.Stream).UpTo(s.h.erasable.Load()).Erase(&head, payload); err != nil {
 		return err
 	}
 	// A copy that is less compacted could bring back a key whose tombstone this replica has removed.
@@ -279,11 +279,17 @@ func (s *replicationService) FetchBatches(ctx context.Context, req *internalv1.F
 	if len(heads) == 0 || len(heads) > repairBatches {
 		return nil, fault.New(fault.Invalid, "a request must name between 1 and %d batches", repairBatches)
 	}
+	size := 0
 	for i := range heads {
-		if heads[i].Decode(req.Headers[i]) != nil || heads[i].Partition != hd.ID() || heads[i].Stream != heads[0].Stream {
+		if size >= repairBytes || heads[i].Decode(req.Headers[i]) != nil || heads[i].Partition != hd.ID() || heads[i].Stream != heads[0].Stream {
 			return nil, fault.New(fault.Invalid, "header %d of the request is invalid", i)
 		}
+		size += int(heads[i].PayloadLen)
 	}
+	if err := h.providing.Acquire(ctx, 1); err != nil {
+		return nil, err
+	}
+	defer h.providing.Release(1)
 	resp := &internalv1.FetchBatchesResponse{}
 	hd.View(func(r *replica.Replica) { resp.HasErased = r.HasErased(logformat.OwnerOf(heads[0].Stream)) })
 	local := h.localCopies(hd)

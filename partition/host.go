@@ -8,6 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/millrace/millrace/internal/damage"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
@@ -60,11 +62,14 @@ type Host struct {
 	primaries []*hosted
 	early     []earlyTick
 
-	tier      *tiering.Tier
-	compactor *compaction.Compactor
-	cuts      openCuts
-	rebuilt   rebuiltCache
-	verifying chan struct{} // see maxVerifications
+	tier                 *tiering.Tier
+	compactor            *compaction.Compactor
+	cuts                 openCuts
+	rebuilt              rebuiltCache
+	verifying            *semaphore.Weighted // see maxVerifications
+	repairing, providing *semaphore.Weighted // for the batches that are fetched for this node, and for others
+	known                atomic.Pointer[knownStreams]
+	erasable             atomic.Uint64 // see erasable.go
 
 	counts    counts
 	latencies latencies
@@ -127,7 +132,8 @@ func NewHost(cfg Config, store *storage.Store, peers Peers, log *slog.Logger) (*
 	h.closed.notify = make(chan struct{}, 1)
 	h.caller.notify = make(chan struct{}, 1)
 	h.watch.init()
-	h.verifying = make(chan struct{}, maxVerifications)
+	h.verifying, h.repairing, h.providing = semaphore.NewWeighted(maxVerifications), semaphore.NewWeighted(maxRepairs), semaphore.NewWeighted(maxRepairs)
+	h.noteKnown(0)
 	h.rebuilt.init(cfg.RebuiltBytes)
 	h.tier = tiering.New(h.stopCtx, cfg.Tiering, driver{h}, tieringHost{h}, store, log)
 	h.compactor = h.newCompactor()
@@ -136,6 +142,9 @@ func NewHost(cfg Config, store *storage.Store, peers Peers, log *slog.Logger) (*
 	slots := []*hosted{}
 	h.slots.Store(&slots)
 	if err := h.countBoot(); err != nil {
+		return nil, err
+	}
+	if err := h.loadErasable(); err != nil {
 		return nil, err
 	}
 	return h, h.recover()

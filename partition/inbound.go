@@ -40,6 +40,8 @@ type inbound struct {
 	full   bool // a reply found no room: the stream ends, and the primary asks again on the next
 	notify chan struct{}
 
+	agreedBelow ids.StreamID // lower IDs mean the same objects on both nodes
+
 	short    func() bool // whether this node's disk is nearly full
 	heldBack time.Time   // since when entries are, or were until it took them all the same; zero: they aren't
 }
@@ -198,7 +200,7 @@ func (h *Host) receive(ctx context.Context, in *inbound, m *internalv1.Replicate
 			return err
 		}
 		for _, a := range m.Appends {
-			if err := h.receiveAppend(in, a); err != nil {
+			if err := h.receiveAppend(ctx, in, a); err != nil {
 				return err
 			}
 		}
@@ -268,7 +270,7 @@ func (h *Host) inSyncFor(a *internalv1.LogAppend) bool {
 	return slices.Contains(hd.r.Config().InSync, string(h.cfg.Node))
 }
 
-func (h *Host) receiveAppend(in *inbound, a *internalv1.LogAppend) error {
+func (h *Host) receiveAppend(ctx context.Context, in *inbound, a *internalv1.LogAppend) error {
 	m, err := replica.DecodeAppend(a)
 	if err == nil {
 		err = checkTerm(a.Term, a.TermStart)
@@ -276,6 +278,9 @@ func (h *Host) receiveAppend(in *inbound, a *internalv1.LogAppend) error {
 	if err != nil {
 		// Damaged on the way: the primary begins anew on another stream.
 		return fault.Wrap(fault.Corrupted, err, "unexpected message from node %s for partition %d", in.from, a.Partition)
+	}
+	if err := h.awaitStreams(ctx, in, m); err != nil {
+		return err
 	}
 	if h.cfg.OnBatch != nil && !in.bulk {
 		m.EachBatch(h.cfg.OnBatch)

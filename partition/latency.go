@@ -37,7 +37,7 @@ func (h *Host) FollowerLatencies() []*internalv1.FollowerLatency {
 	l.ended, l.last = h.now(), nil
 	for node, sum := range sums {
 		l.last = append(l.last, &internalv1.FollowerLatency{
-			Node: string(node), OwnUs: uint64(sum.Own.Mean().Microseconds()), MajorityUs: uint64(sum.Majority.Mean().Microseconds()),
+			Node: string(node), Sole: sum.Sole, OwnUs: uint64(sum.Own.Mean().Microseconds()), MajorityUs: uint64(sum.Majority.Mean().Microseconds()),
 		})
 	}
 	return l.last

@@ -2,6 +2,7 @@ package partition
 
 import (
 	"context"
+	"slices"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -13,31 +14,50 @@ import (
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
 
-// Any replica may have the only good copy of a batch. It is therefore deleted or reset only after the primary has verified its own log.
+// Any replica may have the only good copy of a batch. It is therefore deleted or reset only after another one has verified its own log.
 
 // maxVerifications bounds the logs that a node verifies at once for that purpose.
 const maxVerifications = 2
 
-// VerifyPrimary makes the primary of a configuration verify and repair its log, and waits. It returns nil if no other replica has a batch that
-// the primary lacks, or if the primary's release cannot verify its log.
-func (h *Host) VerifyPrimary(ctx context.Context, cfg *internalv1.PartitionConfig) error {
-	req := &internalv1.VerifyPrimaryRequest{To: cfg.Primary, Partition: cfg.Id, Epoch: cfg.Epoch}
-	if cfg.Primary == string(h.cfg.Node) {
-		_, err := (&replicationService{h: h}).VerifyPrimary(ctx, req)
-		return err
-	}
-	conn, err := h.peers.Conn(ids.NodeID(cfg.Primary))
-	if err != nil {
-		return err
-	}
-	if _, err = internalv1.NewReplicationClient(conn).VerifyPrimary(ctx, req); status.Code(err) == codes.Unimplemented {
-		return nil
-	}
-	return fault.FromGRPC(err)
+// VerifyLog makes the primary of a configuration verify and repair its log, and waits. It returns nil if no other replica has a batch that the
+// primary lacks. Release 0.4 cannot do that, so another replica of cfg.InSync, which must list only those that stay, takes its place.
+func (h *Host) VerifyLog(ctx context.Context, cfg *internalv1.PartitionConfig) error {
+	return h.verifyLogs(ctx, cfg, 1)
 }
 
-// VerifyPrimary implements internalv1.ReplicationServer.
-func (s *replicationService) VerifyPrimary(ctx context.Context, req *internalv1.VerifyPrimaryRequest) (*internalv1.VerifyPrimaryResponse, error) {
+// verifyLogs has some in-sync replicas verified, as far as there are any whose release supports it.
+func (h *Host) verifyLogs(ctx context.Context, cfg *internalv1.PartitionConfig, wanted int) error {
+	verified := 0
+	followers := slices.DeleteFunc(slices.Clone(cfg.InSync), func(id string) bool { return id == cfg.Primary })
+	for _, node := range append([]string{cfg.Primary}, followers...) {
+		err := h.verifyOn(ctx, &internalv1.VerifyLogRequest{To: node, Partition: cfg.Id, Epoch: cfg.Epoch})
+		if status.Code(err) == codes.Unimplemented {
+			continue
+		}
+		if verified++; err != nil || verified == wanted {
+			return fault.FromGRPC(err)
+		}
+	}
+	if verified == 0 {
+		h.log.Warn("a replica is deleted although the remaining ones run 0.4.0 and cannot verify their logs; run millrace cluster scrub after the upgrade", "partition", cfg.Id)
+	}
+	return nil
+}
+
+func (h *Host) verifyOn(ctx context.Context, req *internalv1.VerifyLogRequest) error {
+	if req.To == string(h.cfg.Node) {
+		_, err := (&replicationService{h: h}).VerifyLog(ctx, req)
+		return err
+	}
+	conn, err := h.peers.Conn(ids.NodeID(req.To))
+	if err == nil {
+		_, err = internalv1.NewReplicationClient(conn).VerifyLog(ctx, req)
+	}
+	return err
+}
+
+// VerifyLog implements internalv1.ReplicationServer.
+func (s *replicationService) VerifyLog(ctx context.Context, req *internalv1.VerifyLogRequest) (*internalv1.VerifyLogResponse, error) {
 	h := s.h
 	hd, err := h.beginCall(req.To, req.Partition)
 	if err != nil {
@@ -47,9 +67,9 @@ func (s *replicationService) VerifyPrimary(ctx context.Context, req *internalv1.
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	defer context.AfterFunc(h.stopCtx, func() { cancel(nil) })()
-	leads := func(context.Context, int) (err error) {
+	inSync := func(context.Context, int) (err error) {
 		hd.View(func(r *replica.Replica) {
-			if r.Role() != replica.RolePrimary || r.Epoch() != ids.Epoch(req.Epoch) {
+			if r.Role() != replica.RolePrimary && r.Role() != replica.RoleFollower || r.Epoch() != ids.Epoch(req.Epoch) {
 				err = r.MovedError()
 			}
 		})
@@ -59,13 +79,11 @@ func (s *replicationService) VerifyPrimary(ctx context.Context, req *internalv1.
 	if f := hd.findings.find(func(f *finding) bool { return f.state == damage.Repairing }); f != nil {
 		return nil, h.errorOf(f)
 	}
-	select {
-	case h.verifying <- struct{}{}:
-		defer func() { <-h.verifying }()
-	case <-ctx.Done():
-		return nil, ctx.Err()
+	if err := h.verifying.Acquire(ctx, 1); err != nil {
+		return nil, err
 	}
-	err = h.scrub(ctx, hd, leads, func(f *finding) {
+	defer h.verifying.Release(1)
+	err = h.scrub(ctx, hd, inSync, func(f *finding) {
 		if _, err := h.attempt(ctx, f, repairOnly); err != nil {
 			cancel(h.errorOf(f))
 		}
@@ -73,7 +91,7 @@ func (s *replicationService) VerifyPrimary(ctx context.Context, req *internalv1.
 	if ctx.Err() != nil {
 		err = context.Cause(ctx)
 	}
-	return &internalv1.VerifyPrimaryResponse{}, err
+	return &internalv1.VerifyLogResponse{}, err
 }
 
 // repairReplica takes the next step for a replica whose metadata is damaged: it stops, leaves the in-sync set, is reset, and is copied again.
@@ -89,8 +107,9 @@ func (h *Host) repairReplica(ctx context.Context, hd *hosted) (damage.State, err
 	case removed:
 		return damage.Removed, nil
 	case awaitsReset:
-		if err := h.VerifyPrimary(ctx, cfg); err != nil {
-			return damage.Repairing, fault.Wrap(fault.Unavailable, err, "the primary has not verified its own log")
+		// The reset precedes the copy, so the other replicas must be able to lose one more node meanwhile.
+		if err := h.verifyLogs(ctx, cfg, 2); err != nil {
+			return damage.Repairing, fault.Wrap(fault.Unavailable, err, "the other replicas have not verified their logs")
 		}
 		hd.Update(func(r *replica.Replica) { r.AllowReset(ids.Epoch(cfg.Epoch)) })
 	case role != replica.RoleFailed && role != replica.RoleNone:

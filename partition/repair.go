@@ -24,6 +24,8 @@ const (
 const (
 	// One write of a repair, and one request to another replica, has at most repairBatches, and ends with the batch that reaches repairBytes.
 	repairBatches, repairBytes = 1024, 1 << 20
+	// maxRepairs bounds how many such writes a node prepares at once, and how many such requests it serves.
+	maxRepairs = 4
 	// repairRounds bounds how often one attempt starts over because the log has changed.
 	repairRounds = 8
 )
@@ -184,6 +186,11 @@ func (r *repair) collect(l *replica.LogState, from *ids.Offset, to ids.Offset, u
 
 // replace writes the good copies of some batches, and accounts for the others.
 func (r *repair) replace(ctx context.Context, l *replica.LogState, heads []logformat.Header) (err error) {
+	if err := r.h.repairing.Acquire(ctx, 1); err != nil {
+		return err
+	}
+	defer r.h.repairing.Release(1)
+	erasable := r.h.erasable.Load()
 	copies, doubt := r.h.findCopies(ctx, r.hd, l, heads)
 	var batches []replica.Replacement
 	var losses []damage.Loss
@@ -214,8 +221,9 @@ func (r *repair) replace(ctx context.Context, l *replica.LogState, heads []logfo
 		return err
 	}
 	return r.write(ctx, func(rep *replica.Replica) bool {
-		accepted := rep.Repair(l.Stream, l.Version, batches)
+		accepted := erasable == r.h.erasable.Load() && rep.Repair(l.Stream, l.Version, batches)
 		if accepted {
+			rep.ForgetErased(l.Stream, erasable)
 			r.losses = mergeLosses(append(r.losses, losses...))
 		}
 		return accepted

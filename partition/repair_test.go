@@ -1,11 +1,17 @@
 package partition
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"golang.org/x/sync/semaphore"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/millrace/millrace/internal/damage"
 	"github.com/millrace/millrace/internal/fault"
@@ -167,7 +173,8 @@ func TestRepairFromArchive(t *testing.T) {
 	n.expectContents(want)
 }
 
-func TestRepairOmitsErasedRecords(t *testing.T) {
+// TestRepairDuringErasure repairs a batch from a replica that still has an erased record.
+func TestRepairDuringErasure(t *testing.T) {
 	t.Parallel()
 	c := newUncached(t, 2).startAll()
 	n := c.nodes["n1"]
@@ -178,13 +185,26 @@ func TestRepairOmitsErasedRecords(t *testing.T) {
 			st.Erasures = []*internalv1.Erasure{{Erased: []*internalv1.ErasedRecords{erased}}}
 		})
 	})
-	eventually(t, "the erasure on the primary", func() bool { return n.host.Erase(t.Context(), ^uint64(0), true) == nil })
-	n.destroy(0)
-	n.scrub()
-	n.expectDamage("records 0-2 repaired")
-	if stored, _ := n.store.Load(nil, storage.LogKey(0, 1, 0)); strings.Contains(string(stored), "secret") || !strings.Contains(string(stored), "public") {
-		t.Fatalf("the repair has stored %q", stored)
+	erase := func(primariesOnly bool) {
+		eventually(t, "the erasure", func() bool { return n.host.Erase(t.Context(), ^uint64(0), primariesOnly) == nil })
 	}
+	expect := func(when string, secret bool) {
+		eventually(t, "the right records "+when, func() bool {
+			n.scrub()
+			stored, _ := n.store.Load(nil, storage.LogKey(0, 1, 0))
+			return strings.Contains(string(stored), "secret") == secret && strings.Contains(string(stored), "public")
+		})
+	}
+	n.destroy(0)
+	expect("while views may need them", true)
+	erase(true)
+	n.destroy(0)
+	expect("between the steps", true)
+	erase(false)
+	expect("after the rewrite", false)
+	n.destroy(0)
+	c.restart("n1")
+	expect("after a restart", false)
 }
 
 func TestRepairOfCompactedBatch(t *testing.T) {
@@ -265,4 +285,63 @@ func lostOffsets(losses []damage.Loss) (out []ids.Offset) {
 		}
 	}
 	return out
+}
+
+// TestResetNeedsTwoGoodCopies checks that a follower repairs itself before another one is reset.
+func TestResetNeedsTwoGoodCopies(t *testing.T) {
+	t.Parallel()
+	c := newUncached(t, 3).startAll()
+	c.fillForSealing(8)
+	c.nodes["n2"].destroy(4)
+	c.offline("n3", func(store *storage.Store) {
+		overwrite(t, store, logformat.Mutation{Key: logformat.IndexKey(0, 8), Value: []byte("invalid")})
+	})
+	c.nodes["n3"].expectDamage("replica 0-0 repaired")
+	c.nodes["n2"].expectDamage("records 4-6 repaired")
+}
+
+// previousPrimary makes n1 lack the calls that release 0.4 lacks.
+type previousPrimary struct {
+	Peers
+	grpc.ClientConnInterface
+}
+
+func (p previousPrimary) Conn(node ids.NodeID) (grpc.ClientConnInterface, error) {
+	if node == "n1" {
+		return p, nil
+	}
+	return p.Peers.Conn(node)
+}
+
+func (previousPrimary) Invoke(context.Context, string, any, any, ...grpc.CallOption) error {
+	return status.Error(codes.Unimplemented, "unknown method")
+}
+
+func TestFollowerIsVerifiedForAPreviousPrimary(t *testing.T) {
+	t.Parallel()
+	c := newUncached(t, 3).startAll()
+	c.fillForSealing(8)
+	c.nodes["n1"].destroy(4)
+	c.nodes["n2"].destroy(4)
+	leader := &Host{peers: previousPrimary{Peers: c.nodes["n3"]}, log: quiet()}
+	staying := &internalv1.PartitionConfig{Epoch: c.config(0).Epoch, Primary: "n1", InSync: []string{"n1", "n2"}}
+	eventually(t, "the verification", func() bool { return leader.VerifyLog(t.Context(), staying) == nil })
+	c.nodes["n2"].expectDamage("records 4-6 repaired")
+}
+
+func TestRepairsAreBounded(t *testing.T) {
+	t.Parallel()
+	c := newUncached(t, 2).startAll()
+	n, want := c.nodes["n1"], c.fillForSealing(4)
+	for _, slots := range []*semaphore.Weighted{n.host.repairing, c.nodes["n2"].host.providing} {
+		eventually(t, "all slots are free", func() bool { return slots.TryAcquire(maxRepairs) })
+		n.destroy(2)
+		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
+		if n.host.Scrub(ctx, 0, unpaced) == nil {
+			t.Error("a repair has run without a slot")
+		}
+		cancel()
+		slots.Release(maxRepairs)
+		n.expectContents(want)
+	}
 }

@@ -1,6 +1,9 @@
 package views
 
 import (
+	"slices"
+
+	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/storage"
 )
@@ -13,6 +16,32 @@ func (rt *Runtime) HoldBack() (release func()) {
 		rt.durability.backups.Add(-1)
 		rt.durability.release.notify()
 	}
+}
+
+// SnapshotState returns a snapshot of the state store for a backup. It returns an Unavailable error while a primary on this node may still have to
+// fetch irreplaceable state, because a cluster that is restored from the snapshot could not.
+func (rt *Runtime) SnapshotState() (*storage.Snapshot, error) {
+	rt.mu.Lock()
+	defer rt.mu.Unlock()
+	inv := rt.all.Load()
+	for _, cfg := range rt.latest.Load().GetPartitions() {
+		if cfg.Primary == string(rt.cfg.NodeID) && !slices.Contains(inv.primaries, ids.PartitionID(cfg.Id)) {
+			return nil, fault.New(fault.Unavailable, "the views of partition %d are being loaded; retry", cfg.Id)
+		}
+	}
+	for _, l := range rt.recovery.held {
+		if state, why := l.state(); state == StateHeld && inv.irreplaceable[l.plan.View.ID] {
+			return nil, fault.New(fault.Unavailable, "a backup would lack the state of %q, which cannot be recomputed: %s", l.plan.View.Name, why)
+		}
+	}
+	for p, targets := range rt.unprovenTargets() {
+		for _, t := range targets {
+			if !t.view.halted() && !t.mayBegin() {
+				return nil, fault.New(fault.Unavailable, "partition %d may lack the state of %q; retry", p, t.view.Name)
+			}
+		}
+	}
+	return rt.store.Snapshot(), nil
 }
 
 // StateChunks calls fn with all that a snapshot of the state store has of a view in a partition, in chunks of storage.Export.

@@ -52,7 +52,8 @@ type Config struct {
 	// RetainTicks is for how long output deltas are kept, in ticks (microseconds): how far back a read or the resume of
 	// a subscription may reach.
 	RetainTicks ids.Tick
-	// RetainBytes bounds the kept output deltas of all targets together, in bytes; the oldest go first.
+	// RetainBytes bounds the kept output deltas of all targets together, in bytes; the oldest go first. Those that an irreplaceable view
+	// has yet to read are exempt.
 	RetainBytes int64
 	// RecentBytes bounds the part of them that is kept in memory too.
 	RecentBytes int64
@@ -170,6 +171,7 @@ type Store interface {
 	Snapshot() *storage.Snapshot
 	Place(key []byte, size int, encode func(dst []byte)) *storage.Placed
 	Flush() error
+	Tight() bool
 	Isolate(views []ids.StreamID)
 	DamageStore
 	AsideStores

@@ -185,6 +185,7 @@ func (t *target) begun() bool {
 // lies further back than the retention, and of all what those who read it have taken for good.
 func (t *target) trim(b *storage.Batch, low ids.Tick) {
 	if t.plan.Last {
+		t.data.KeepDeltas(t.neededByIrreplaceable)
 		low = t.withSinks(low)
 		maxBytes := int64(t.rt.share(t.rt.cfg.RetainBytes))
 		if t.rt.hasSubTicks(t.view) && low < t.subTick && t.applied < t.subTick+bulkRetention {

@@ -37,6 +37,38 @@ func needsInputHistory(v *view) bool {
 	return v.Def.Table == 0 && v.Def.Alert == nil && slices.ContainsFunc(v.Sources, changes) && v.Plan.DependsOnHistory()
 }
 
+// wantsFallback reports whether the state that a full copy has overwritten is still kept. Its snapshot holds disk space, and delays a purge.
+func (rt *Runtime) wantsFallback(k shipping.Key, created ids.Tick) bool {
+	inv := rt.all.Load()
+	v := inv.views[k.View]
+	return v != nil && v.Created == created && slices.Contains(inv.state.Partitions[k.Partition].Replicas, string(rt.cfg.NodeID)) && !rt.store.Tight() && !rt.erasing()
+}
+
+// neededByIrreplaceable returns the tick after which an irreplaceable view may have yet to read the output of a last stage.
+func (t *target) neededByIrreplaceable() ids.Tick {
+	inv, after := t.rt.all.Load(), maxTick
+	if inv.views == nil { // the node is starting or stopping
+		return 0
+	}
+	for id := range inv.irreplaceable {
+		v := inv.views[id]
+		if v == nil || !slices.Contains(v.Uses, t.view.ID) || v.Failed() || v.pause.def.GetReleased() {
+			continue
+		}
+		for _, plan := range v.Sources {
+			if plan.InputView != t.view.ID {
+				continue
+			}
+			s := inv.source(sourceKey{id, plan.Index, t.p})
+			if s == nil {
+				return 0
+			}
+			after = min(after, ids.Tick(s.LowWater()))
+		}
+	}
+	return after
+}
+
 // idleWriters returns writers for the shards that a failed view has not loaded. They commit nothing, but new replicas get the stored state.
 // Called with mu held.
 func (rt *Runtime) idleWriters(v *view) (out []*shipping.Writer) {

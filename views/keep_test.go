@@ -6,7 +6,10 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/millrace/millrace/internal/ids"
+	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/record"
 )
 
@@ -47,4 +50,29 @@ func TestKeepChanges(t *testing.T) {
 	if held := rt.HeldChanges(100); held > 250<<10 {
 		t.Errorf("%d bytes are held", held)
 	}
+}
+
+func TestChangesAreKeptForAnIrreplaceableView(t *testing.T) {
+	c := newTestCluster(t, 1, 2, func(cfg *Config) { cfg.FlushInterval, cfg.RetainBytes = time.Millisecond, 1<<10 })
+	rng, over := rand.New(rand.NewPCG(1, 1)), overCounts(100)
+	m := c.createView(100, perKey(), false)
+	c.createView(101, over, true)
+	c.fill(rng, 2, 5)
+	c.check(101, over, m, c.tick)
+	setPause := func(pause *internalv1.ViewPause) {
+		c.change(func(st *internalv1.ClusterState) {
+			st.Views = []*internalv1.ViewDef{st.Views[0], proto.CloneOf(st.Views[1])}
+			st.Views[1].Pause, st.Views[1].Run = pause, st.Views[1].Run+1
+		})
+	}
+	setPause(&internalv1.ViewPause{Cause: internalv1.ViewPause_CAUSE_STATEMENT})
+	for range 20 {
+		c.fill(rng, 5, 200)
+		c.check(100, perKey(), m, c.tick)
+	}
+	c.stop(c.nodes[0])
+	c.start(c.nodes[0])
+	setPause(nil)
+	c.fill(rng, 1, 5)
+	c.check(101, over, m, c.tick)
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/views/graph"
 	"github.com/millrace/millrace/views/shipping"
 )
@@ -82,7 +83,10 @@ func (r *repairRound) logProspect(v *view, exact bool) (out prospect) {
 
 // copyProspect asks the other replicas for a shard.
 func (r *repairRound) copyProspect(plan *graph.Target, p ids.PartitionID) prospect {
-	out, request := unobtainable, &shipping.Recovery{Key: shipping.KeyOf(plan, p), View: plan.View, Usable: (&heldTarget{plan: plan, p: p}).usable, AnyRole: true}
+	usable := func(m shipping.Mark, has *internalv1.TargetProgress) bool {
+		return (&heldTarget{plan: plan, p: p}).usable(m, has) && r.rt.retainsInput(plan, p, has)
+	}
+	out, request := unobtainable, &shipping.Recovery{Key: shipping.KeyOf(plan, p), View: plan.View, Usable: usable, AnyRole: true}
 	for _, id := range r.inv.state.Partitions[p].Replicas {
 		node := ids.NodeID(id)
 		if node == r.rt.cfg.NodeID {
@@ -92,12 +96,29 @@ func (r *repairRound) copyProspect(plan *graph.Target, p ids.PartitionID) prospe
 			out = undecided
 			continue
 		}
-		switch m, err := r.rt.ship.Probe(request, node); {
-		case m.Tick > 0:
+		m, err := r.rt.ship.Probe(request, node)
+		if m.Tick > 0 && r.verify {
+			err = r.rt.ship.Verify(request, node)
+		}
+		switch {
+		case m.Tick > 0 && err == nil:
 			return obtainable
 		case err != nil && fault.KindOf(err) != fault.Corrupted:
 			out, r.silent[node] = undecided, fault.KindOf(err) != fault.Conflict
 		}
 	}
 	return out
+}
+
+// retainsInput is false if a log on this node shows that retention has removed input which a replica's state has yet to include.
+func (rt *Runtime) retainsInput(plan *graph.Target, p ids.PartitionID, has *internalv1.TargetProgress) bool {
+	positions, _ := plan.RestorePositions(p, has) // the caller has checked that they fit
+	for i, in := range plan.Inflows(p) {
+		if log := plan.Inputs[in.Input].Source.Log; log != nil && log.ID != 0 && !log.TimesOnly && positions[i].Offset > 0 {
+			if start, _, err := rt.logs.Start(in.Partition, log.StoredIn()); err == nil && positions[i].Low() < start {
+				return false
+			}
+		}
+	}
+	return true
 }

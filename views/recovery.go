@@ -215,9 +215,9 @@ func (rt *Runtime) recoverAll() bool {
 		if l.damage != nil {
 			continue
 		}
-		h := holder{l: l, loses: rt.restartLoses(l.plan.View)}
+		h := holder{l: l, loses: rt.restartLoses(l.plan.View) || rt.all.Load().irreplaceable[l.plan.View.ID]}
 		for _, id := range rt.state.Partitions[l.p].Replicas {
-			if id != string(rt.cfg.NodeID) {
+			if id != string(rt.cfg.NodeID) || rt.ship.HasFallback(shipping.KeyOf(l.plan, l.p)) {
 				h.nodes = append(h.nodes, ids.NodeID(id))
 			}
 		}

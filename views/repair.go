@@ -118,6 +118,7 @@ type repairRound struct {
 	rt      *Runtime
 	recheck bool // see storage.Store.Examine
 	giveUp  bool // irreparable state is discarded too
+	verify  bool // a replica's copy counts only if the replica has read all of it
 
 	inv        *inventory
 	silent     map[ids.NodeID]bool    // asked once in a round
@@ -183,6 +184,11 @@ func (r *repairRound) repairRange(ctx context.Context, d *damagedRange, values [
 		}
 	}
 	outlook, lost := r.assess(units, d.Cause)
+	if outlook == obtainable || outlook == unobtainable && r.giveUp { // the other copy may have damage that no read has found yet
+		r.verify = true
+		outlook, lost = r.assess(units, d.Cause)
+		r.verify = false
+	}
 	if d.irreparable.Store(outlook == unobtainable); outlook == undecided {
 		return false, nil
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/millrace/millrace/internal/damage"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/proto/internalv1"
 )
 
@@ -119,4 +120,33 @@ func (c *testCluster) salvageFirst(t *testing.T) {
 		}
 	}
 	scrubUntil(t, first, damage.Removed)
+}
+
+// TestCopyIsVerified asks a replica that has not noticed its damage.
+func TestCopyIsVerified(t *testing.T) {
+	rng := rand.New(rand.NewPCG(4, 1))
+	c, _ := trimmedCluster(t, rng, filtered())
+	c.leads(1)
+	c.fill(rng, 10, 300)
+	c.rises(t, rng)
+	for _, n := range c.nodes {
+		c.awaitStored(t, n)
+	}
+	c.stop(c.nodes[1])
+	c.change(func(st *internalv1.ClusterState) {
+		for _, p := range st.Partitions {
+			p.Epoch, p.Replicas = p.Epoch+1, []string{nodeName(0), nodeName(2)}
+		}
+	})
+	c.stop(c.nodes[2])
+	c.removeValueFiles(c.nodes[2])
+	c.start(c.nodes[2])
+	rt := c.nodes[0].rt
+	prospectOf := func(verify bool) prospect {
+		return (&repairRound{rt: rt, inv: rt.all.Load(), silent: map[ids.NodeID]bool{}, verify: verify}).prospectOf(viewPartition{100, 0})
+	}
+	eventually(t, "the replica reports a copy", func() bool { return prospectOf(false) == obtainable })
+	if prospectOf(true) == obtainable {
+		t.Error("a damaged copy has passed the verification")
+	}
 }

@@ -278,6 +278,7 @@ func (rt *Runtime) keepHouse(ctx context.Context) {
 			if rt.ship.Follower().TakeSyncRequest() || turn%4 == 0 && rt.switching.Load() { // a move or a swap waits for it
 				rt.makeDurable()
 			}
+			rt.ship.ReleaseFallbacks(rt.wantsFallback)
 			turn++
 		case <-durable.C:
 			rt.makeDurable()

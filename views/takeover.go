@@ -42,7 +42,8 @@ func (rt *Runtime) ReplicaNeeds() *internalv1.ReplicaNeeds {
 func (rt *Runtime) takesOver(st *internalv1.ClusterState, t *target) bool {
 	_, wasPrimary := slices.BinarySearch(rt.all.Load().primaries, t.p)
 	again := t.view.wasHeld && t.view.addedAt == st.Index // PAUSE, RESUME or a widening has interrupted the search
-	return (!wasPrimary || again) && rt.followed(t.p) && (t.view.pause.def != nil || losesReplica(st, t.p)) && rt.restartLoses(t.view.View)
+	return (!wasPrimary || again) && rt.followed(t.p) && (t.view.pause.def != nil || losesReplica(st, t.p)) &&
+		(rt.restartLoses(t.view.View) || needsInputHistory(t.view) || rt.all.Load().irreplaceable[t.view.ID])
 }
 
 // losesReplica reports whether the leader is about to remove one of a partition's replicas.
@@ -123,6 +124,14 @@ func (t *target) hasInput() bool {
 	if done := !t.bulk.Load(); done || t.plan.Derived || t.group == nil {
 		return done
 	}
+	return t.mayBegin()
+}
+
+// mayBegin is hasInput without regard to the output of other stages.
+func (t *target) mayBegin() bool {
+	if t.group == nil {
+		return false
+	}
 	t.group.mu.Lock()
 	defer t.group.mu.Unlock()
 	return t.group.state.MayBegin()
@@ -148,6 +157,9 @@ func (rt *Runtime) publishNeeds(st *internalv1.ClusterState) {
 			for _, t := range unproven[p] {
 				// A halted view never finds out, and would block every move. It has asked the reachable replicas before it started.
 				needed = needed || absent || !t.view.halted()
+				if absent && !t.view.halted() && !t.mayBegin() {
+					views = append(views, uint64(t.view.ID))
+				}
 			}
 			if needed && node != self {
 				slices.Sort(views)

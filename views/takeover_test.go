@@ -3,10 +3,13 @@ package views
 import (
 	"errors"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/views/shipping"
 )
 
 // TestTakeoverNeedsReplicas makes a node without a view's state the primary of partitions that have surplus replicas.
@@ -26,9 +29,13 @@ func TestTakeoverNeedsReplicas(t *testing.T) {
 				t.Fatalf("the primary needs %v, want both other replicas of both partitions", needs)
 			}
 			eventually(t, "the view names the missing nodes", func() bool { return strings.Contains(n.rt.Stats()[0].LastError, "waiting for n") })
+			if snap, err := n.rt.SnapshotState(); err == nil {
+				t.Error("a backup may begin without the state", snap.Close())
+			}
 			c.start(c.nodes[1])
 			c.start(c.nodes[2])
 			eventually(t, "the primary releases the replicas", func() bool { return len(n.rt.ReplicaNeeds().Replicas) == 0 })
+			eventually(t, "a backup may begin", func() bool { snap, err := n.rt.SnapshotState(); return err == nil && snap.Close() == nil })
 			c.stop(c.nodes[1])
 			c.stop(c.nodes[2])
 			c.fill(rng, 5, 20)
@@ -58,4 +65,38 @@ func TestFailedViewIsShipped(t *testing.T) {
 	c.leads(1)
 	c.fill(rng, 2, 20)
 	c.check(100, v, m, c.tick)
+}
+
+// TestPrimaryIsLostDuringFullCopy leaves only a follower whose state is being overwritten.
+func TestPrimaryIsLostDuringFullCopy(t *testing.T) {
+	for _, v := range []testView{perKey(), filtered(), histogram()} {
+		t.Run(v.name, func(t *testing.T) {
+			t.Parallel()
+			c, rng := retainedCluster(t, 2, time.Hour), rand.New(rand.NewPCG(3, 1))
+			c.leads(0)
+			m := c.createView(100, v, false)
+			c.fill(rng, 10, 20)
+			c.rises(t, rng)
+			primary, follower := c.nodes[0], c.nodes[1]
+			c.stop(follower)
+			c.fill(rng, 5, 20)
+			c.check(100, v, m, c.tick)
+			c.stop(primary) // it forgets the batches that the follower lacks
+			c.start(follower)
+			c.cfg = func(cfg *Config) { cfg.Ship.ChunkBytes, cfg.Ship.BytesPerSecond = 64, 1 }
+			c.start(primary)
+			eventually(t, "a partial copy", func() bool {
+				return slices.ContainsFunc(primary.rt.all.Load().targets, func(target *target) bool {
+					mark, _ := shipping.ReadMark(follower.store, shipping.KeyOf(target.plan, target.p))
+					return mark.Copying
+				})
+			})
+			c.loses(0)
+			c.fill(rng, 2, 20)
+			c.check(100, v, m, c.tick)
+			eventually(t, "the snapshots are released", func() bool {
+				return !slices.ContainsFunc(follower.rt.all.Load().targets, func(target *target) bool { return follower.rt.ship.HasFallback(shipping.KeyOf(target.plan, target.p)) })
+			})
+		})
+	}
 }

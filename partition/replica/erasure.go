@@ -79,3 +79,10 @@ func (r *Replica) NoteErased(s ids.StreamID, read LogVersion, index uint64) bool
 	st.erasedIndex = max(st.erasedIndex, index)
 	return true
 }
+
+// ForgetErased records that a log may again have records of the masks after an index.
+func (r *Replica) ForgetErased(s ids.StreamID, after uint64) {
+	if st := r.streams[logformat.OwnerOf(s)]; st != nil {
+		st.erasedIndex = min(st.erasedIndex, after)
+	}
+}

@@ -23,7 +23,10 @@ func (d *Durations) merge(o Durations) { d.sum, d.squares = d.sum+o.sum, d.squar
 func (d Durations) Mean() time.Duration { return time.Duration(d.squares / max(d.sum, 1)) }
 
 // Latency has the times in which a follower acknowledged some entries, and those in which a majority acknowledged them.
-type Latency struct{ Own, Majority Durations }
+type Latency struct {
+	Own, Majority Durations
+	Sole          bool // it is the only follower, so Majority has the times of the primary's own writes
+}
 
 // timedEntry is the entry that a primary is timing.
 type timedEntry struct {
@@ -36,7 +39,7 @@ type timedEntry struct {
 // timeAck is called before p.match rises to durable.
 func (r *Replica) timeAck(now time.Duration, p *Peer, durable logformat.LSN) {
 	t, peers := &r.primary.timed, r.primary.peers
-	if len(peers) < 2 || p.mode != modeStreaming {
+	if p.mode != modeStreaming {
 		return
 	}
 	if !slices.ContainsFunc(peers, func(q *Peer) bool { return q.mode == modeStreaming && q.match < t.lsn }) {
@@ -50,11 +53,22 @@ func (r *Replica) timeAck(now time.Duration, p *Peer, durable logformat.LSN) {
 		return
 	}
 	own := now - t.at
-	if t.acks++; t.acks <= (len(peers)+1)/2 { // with the primary, so many followers are a majority
+	if p.latency.Sole = len(peers) == 1; p.latency.Sole && r.durable >= t.lsn {
+		t.majority = min(own, r.primary.writeTook)
+	} else if t.acks++; t.acks <= (len(peers)+1)/2 { // with the primary, so many followers are a majority
 		t.majority = own
 	}
 	p.latency.Own.add(own)
 	p.latency.Majority.add(t.majority)
+}
+
+// timeWrite is called before r.durable rises to lsn.
+func (r *Replica) timeWrite(now time.Duration, lsn logformat.LSN) {
+	if r.role == RolePrimary && len(r.primary.peers) == 1 && lsn > r.durable {
+		if e := r.tail.at(lsn); e != nil {
+			r.primary.writeTook = now - e.at
+		}
+	}
 }
 
 // TakeLatencies adds the measurements since the last call to sums.
@@ -64,6 +78,7 @@ func (r *Replica) TakeLatencies(sums map[ids.NodeID]Latency) {
 			continue
 		}
 		sum := sums[p.node]
+		sum.Sole = sum.Sole || p.latency.Sole
 		sum.Own.merge(p.latency.Own)
 		sum.Majority.merge(p.latency.Majority)
 		sums[p.node], p.latency = sum, Latency{}

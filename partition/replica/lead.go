@@ -13,10 +13,11 @@ import (
 
 // primaryState is what a replica knows while it is the primary.
 type primaryState struct {
-	peers []*Peer
-	start logformat.LSN // the first LSN of the term
-	since ids.Epoch     // it has led since this one began, without a break
-	timed timedEntry
+	peers     []*Peer
+	start     logformat.LSN // the first LSN of the term
+	since     ids.Epoch     // it has led since this one began, without a break
+	timed     timedEntry
+	writeTook time.Duration // see timeWrite
 
 	// established: every in-sync member has been heard in this term, and has the log as it was when this node took
 	// over. Until then nothing is committed and no tick closes: an older primary may still hold entries that some

@@ -147,6 +147,7 @@ func (r *Replica) Written(now time.Duration, op uint64) {
 	// Writes end in the order in which they were given to the log writer.
 	n := 0
 	for n < len(r.pending) && r.pending[n].op <= op {
+		r.timeWrite(now, r.pending[n].lsn)
 		r.durable = max(r.durable, r.pending[n].lsn)
 		n++
 	}

@@ -6819,6 +6819,7 @@ type NodeReport struct {
 	Asks           bool                   `protobuf:"varint,22,opt,name=asks,proto3" json:"asks,omitempty"`                                                                                    // ticks may come on demand: nobody waits here but for what is appended, and the node asks for those
 	Needs          *ReplicaNeeds          `protobuf:"bytes,23,opt,name=needs,proto3" json:"needs,omitempty"`                                                                                   // absent in the reports of release 0.3 and earlier
 	Latencies      []*FollowerLatency     `protobuf:"bytes,30,rep,name=latencies,proto3" json:"latencies,omitempty"`                                                                           // of about the last second
+	Stutters       bool                   `protobuf:"varint,31,opt,name=stutters,proto3" json:"stutters,omitempty"`                                                                            // it has replicated writes as a primary, and its process was paused for much of that second
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -7021,12 +7022,20 @@ func (x *NodeReport) GetLatencies() []*FollowerLatency {
 	return nil
 }
 
+func (x *NodeReport) GetStutters() bool {
+	if x != nil {
+		return x.Stutters
+	}
+	return false
+}
+
 // FollowerLatency compares the time in which a follower acknowledged batches with the time in which a majority acknowledged the same ones.
 type FollowerLatency struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
 	OwnUs         uint64                 `protobuf:"varint,2,opt,name=own_us,json=ownUs,proto3" json:"own_us,omitempty"`
 	MajorityUs    uint64                 `protobuf:"varint,3,opt,name=majority_us,json=majorityUs,proto3" json:"majority_us,omitempty"`
+	Sole          bool                   `protobuf:"varint,4,opt,name=sole,proto3" json:"sole,omitempty"` // there is no other follower, so majority_us is the time of the primary's own write
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7080,6 +7089,13 @@ func (x *FollowerLatency) GetMajorityUs() uint64 {
 		return x.MajorityUs
 	}
 	return 0
+}
+
+func (x *FollowerLatency) GetSole() bool {
+	if x != nil {
+		return x.Sole
+	}
+	return false
 }
 
 // ReplicaNeeds lists the replicas that a primary needs for their view state. The leader does not remove them.
@@ -7987,6 +8003,7 @@ type MemberStatus struct {
 	Slow          bool                   `protobuf:"varint,5,opt,name=slow,proto3" json:"slow,omitempty"`                                         // it takes seconds for what others do in milliseconds: they lead its partitions
 	Apart         []string               `protobuf:"bytes,6,rep,name=apart,proto3" json:"apart,omitempty"`                                        // ids of members that it doesn't reach although the leader reaches both: others lead its partitions
 	Lagging       bool                   `protobuf:"varint,10,opt,name=lagging,proto3" json:"lagging,omitempty"`                                  // it acknowledges batches much later than other followers, and is bypassed where possible
+	Delay         string                 `protobuf:"bytes,11,opt,name=delay,proto3" json:"delay,omitempty"`                                       // how it delays writes without being bypassed, in words
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8068,6 +8085,13 @@ func (x *MemberStatus) GetLagging() bool {
 		return x.Lagging
 	}
 	return false
+}
+
+func (x *MemberStatus) GetDelay() string {
+	if x != nil {
+		return x.Delay
+	}
+	return ""
 }
 
 type PartitionMove struct {
@@ -9638,7 +9662,7 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\acommand\x18\x01 \x01(\v2\x1d.millrace.internal.v1.CommandR\acommand\x12\x18\n" +
 	"\aforward\x18\x02 \x01(\bR\aforward\"N\n" +
 	"\x0fProposeResponse\x12;\n" +
-	"\x06result\x18\x01 \x01(\v2#.millrace.internal.v1.CommandResultR\x06result\"\xca\a\n" +
+	"\x06result\x18\x01 \x01(\v2#.millrace.internal.v1.CommandResultR\x06result\"\xe6\a\n" +
 	"\n" +
 	"NodeReport\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12#\n" +
@@ -9667,15 +9691,17 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\tunreached\x18\x15 \x03(\tR\tunreached\x12\x12\n" +
 	"\x04asks\x18\x16 \x01(\bR\x04asks\x128\n" +
 	"\x05needs\x18\x17 \x01(\v2\".millrace.internal.v1.ReplicaNeedsR\x05needs\x12C\n" +
-	"\tlatencies\x18\x1e \x03(\v2%.millrace.internal.v1.FollowerLatencyR\tlatencies\x1a;\n" +
+	"\tlatencies\x18\x1e \x03(\v2%.millrace.internal.v1.FollowerLatencyR\tlatencies\x12\x1a\n" +
+	"\bstutters\x18\x1f \x01(\bR\bstutters\x1a;\n" +
 	"\rAppendedEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"]\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"q\n" +
 	"\x0fFollowerLatency\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x15\n" +
 	"\x06own_us\x18\x02 \x01(\x04R\x05ownUs\x12\x1f\n" +
 	"\vmajority_us\x18\x03 \x01(\x04R\n" +
-	"majorityUs\"\xca\x01\n" +
+	"majorityUs\x12\x12\n" +
+	"\x04sole\x18\x04 \x01(\bR\x04sole\"\xca\x01\n" +
 	"\fReplicaNeeds\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12?\n" +
 	"\breplicas\x18\x02 \x03(\v2#.millrace.internal.v1.NeededReplicaR\breplicas\x12#\n" +
@@ -9753,7 +9779,7 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\x05index\x18\x03 \x01(\x04R\x05index\x12<\n" +
 	"\amembers\x18\x04 \x03(\v2\".millrace.internal.v1.MemberStatusR\amembers\x129\n" +
 	"\x05moves\x18\x05 \x03(\v2#.millrace.internal.v1.PartitionMoveR\x05moves\x12\x18\n" +
-	"\anotices\x18\x06 \x03(\tR\anotices\"\xf2\x01\n" +
+	"\anotices\x18\x06 \x03(\tR\anotices\"\x88\x02\n" +
 	"\fMemberStatus\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x127\n" +
 	"\x05state\x18\x02 \x01(\x0e2!.millrace.internal.v1.MemberStateR\x05state\x12\x1b\n" +
@@ -9762,7 +9788,8 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\x04slow\x18\x05 \x01(\bR\x04slow\x12\x14\n" +
 	"\x05apart\x18\x06 \x03(\tR\x05apart\x12\x18\n" +
 	"\alagging\x18\n" +
-	" \x01(\bR\alagging\"\xd1\x01\n" +
+	" \x01(\bR\alagging\x12\x14\n" +
+	"\x05delay\x18\v \x01(\tR\x05delay\"\xd1\x01\n" +
 	"\rPartitionMove\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\tR\x04from\x12\x0e\n" +

@@ -1251,7 +1251,7 @@ func (x *FetchBatchesResponse) GetHasErased() bool {
 	return false
 }
 
-type VerifyPrimaryRequest struct {
+type VerifyLogRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	To            string                 `protobuf:"bytes,1,opt,name=to,proto3" json:"to,omitempty"` // the member ID of the receiver
 	Partition     uint32                 `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
@@ -1260,20 +1260,20 @@ type VerifyPrimaryRequest struct {
 	sizeCache     protoimpl.SizeCache
 }
 
-func (x *VerifyPrimaryRequest) Reset() {
-	*x = VerifyPrimaryRequest{}
+func (x *VerifyLogRequest) Reset() {
+	*x = VerifyLogRequest{}
 	mi := &file_millrace_internal_v1_replication_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
 
-func (x *VerifyPrimaryRequest) String() string {
+func (x *VerifyLogRequest) String() string {
 	return protoimpl.X.MessageStringOf(x)
 }
 
-func (*VerifyPrimaryRequest) ProtoMessage() {}
+func (*VerifyLogRequest) ProtoMessage() {}
 
-func (x *VerifyPrimaryRequest) ProtoReflect() protoreflect.Message {
+func (x *VerifyLogRequest) ProtoReflect() protoreflect.Message {
 	mi := &file_millrace_internal_v1_replication_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -1285,52 +1285,52 @@ func (x *VerifyPrimaryRequest) ProtoReflect() protoreflect.Message {
 	return mi.MessageOf(x)
 }
 
-// Deprecated: Use VerifyPrimaryRequest.ProtoReflect.Descriptor instead.
-func (*VerifyPrimaryRequest) Descriptor() ([]byte, []int) {
+// Deprecated: Use VerifyLogRequest.ProtoReflect.Descriptor instead.
+func (*VerifyLogRequest) Descriptor() ([]byte, []int) {
 	return file_millrace_internal_v1_replication_proto_rawDescGZIP(), []int{16}
 }
 
-func (x *VerifyPrimaryRequest) GetTo() string {
+func (x *VerifyLogRequest) GetTo() string {
 	if x != nil {
 		return x.To
 	}
 	return ""
 }
 
-func (x *VerifyPrimaryRequest) GetPartition() uint32 {
+func (x *VerifyLogRequest) GetPartition() uint32 {
 	if x != nil {
 		return x.Partition
 	}
 	return 0
 }
 
-func (x *VerifyPrimaryRequest) GetEpoch() uint64 {
+func (x *VerifyLogRequest) GetEpoch() uint64 {
 	if x != nil {
 		return x.Epoch
 	}
 	return 0
 }
 
-type VerifyPrimaryResponse struct {
+type VerifyLogResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
-func (x *VerifyPrimaryResponse) Reset() {
-	*x = VerifyPrimaryResponse{}
+func (x *VerifyLogResponse) Reset() {
+	*x = VerifyLogResponse{}
 	mi := &file_millrace_internal_v1_replication_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
 
-func (x *VerifyPrimaryResponse) String() string {
+func (x *VerifyLogResponse) String() string {
 	return protoimpl.X.MessageStringOf(x)
 }
 
-func (*VerifyPrimaryResponse) ProtoMessage() {}
+func (*VerifyLogResponse) ProtoMessage() {}
 
-func (x *VerifyPrimaryResponse) ProtoReflect() protoreflect.Message {
+func (x *VerifyLogResponse) ProtoReflect() protoreflect.Message {
 	mi := &file_millrace_internal_v1_replication_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -1342,8 +1342,8 @@ func (x *VerifyPrimaryResponse) ProtoReflect() protoreflect.Message {
 	return mi.MessageOf(x)
 }
 
-// Deprecated: Use VerifyPrimaryResponse.ProtoReflect.Descriptor instead.
-func (*VerifyPrimaryResponse) Descriptor() ([]byte, []int) {
+// Deprecated: Use VerifyLogResponse.ProtoReflect.Descriptor instead.
+func (*VerifyLogResponse) Descriptor() ([]byte, []int) {
 	return file_millrace_internal_v1_replication_proto_rawDescGZIP(), []int{17}
 }
 
@@ -1453,12 +1453,12 @@ const file_millrace_internal_v1_replication_proto_rawDesc = "" +
 	"\x14FetchBatchesResponse\x128\n" +
 	"\abatches\x18\x01 \x03(\v2\x1e.millrace.internal.v1.LogEntryR\abatches\x12\x1d\n" +
 	"\n" +
-	"has_erased\x18\x02 \x01(\bR\thasErased\"Z\n" +
-	"\x14VerifyPrimaryRequest\x12\x0e\n" +
+	"has_erased\x18\x02 \x01(\bR\thasErased\"V\n" +
+	"\x10VerifyLogRequest\x12\x0e\n" +
 	"\x02to\x18\x01 \x01(\tR\x02to\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\rR\tpartition\x12\x14\n" +
-	"\x05epoch\x18\x03 \x01(\x04R\x05epoch\"\x17\n" +
-	"\x15VerifyPrimaryResponse*\xcb\x01\n" +
+	"\x05epoch\x18\x03 \x01(\x04R\x05epoch\"\x13\n" +
+	"\x11VerifyLogResponse*\xcb\x01\n" +
 	"\fLogReplyKind\x12\x1e\n" +
 	"\x1aLOG_REPLY_KIND_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12LOG_REPLY_KIND_ACK\x10\x01\x12\x19\n" +
@@ -1466,12 +1466,12 @@ const file_millrace_internal_v1_replication_proto_rawDesc = "" +
 	"\x14LOG_REPLY_KIND_STALE\x10\x03\x12\x1a\n" +
 	"\x16LOG_REPLY_KIND_MISSING\x10\x04\x12\x19\n" +
 	"\x15LOG_REPLY_KIND_FAILED\x10\x05\x12\x17\n" +
-	"\x13LOG_REPLY_KIND_LOST\x10\x062\x98\x03\n" +
+	"\x13LOG_REPLY_KIND_LOST\x10\x062\x8c\x03\n" +
 	"\vReplication\x12`\n" +
 	"\tReplicate\x12&.millrace.internal.v1.ReplicateRequest\x1a'.millrace.internal.v1.ReplicateResponse(\x010\x01\x12V\n" +
 	"\aLogEnds\x12$.millrace.internal.v1.LogEndsRequest\x1a%.millrace.internal.v1.LogEndsResponse\x12e\n" +
-	"\fFetchBatches\x12).millrace.internal.v1.FetchBatchesRequest\x1a*.millrace.internal.v1.FetchBatchesResponse\x12h\n" +
-	"\rVerifyPrimary\x12*.millrace.internal.v1.VerifyPrimaryRequest\x1a+.millrace.internal.v1.VerifyPrimaryResponseB/Z-github.com/millrace/millrace/proto/internalv1b\x06proto3"
+	"\fFetchBatches\x12).millrace.internal.v1.FetchBatchesRequest\x1a*.millrace.internal.v1.FetchBatchesResponse\x12\\\n" +
+	"\tVerifyLog\x12&.millrace.internal.v1.VerifyLogRequest\x1a'.millrace.internal.v1.VerifyLogResponseB/Z-github.com/millrace/millrace/proto/internalv1b\x06proto3"
 
 var (
 	file_millrace_internal_v1_replication_proto_rawDescOnce sync.Once
@@ -1488,25 +1488,25 @@ func file_millrace_internal_v1_replication_proto_rawDescGZIP() []byte {
 var file_millrace_internal_v1_replication_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
 var file_millrace_internal_v1_replication_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
 var file_millrace_internal_v1_replication_proto_goTypes = []any{
-	(LogReplyKind)(0),             // 0: millrace.internal.v1.LogReplyKind
-	(*ReplicateRequest)(nil),      // 1: millrace.internal.v1.ReplicateRequest
-	(*ReplicateHello)(nil),        // 2: millrace.internal.v1.ReplicateHello
-	(*LogTerm)(nil),               // 3: millrace.internal.v1.LogTerm
-	(*LogAppend)(nil),             // 4: millrace.internal.v1.LogAppend
-	(*LogEntry)(nil),              // 5: millrace.internal.v1.LogEntry
-	(*StreamStart)(nil),           // 6: millrace.internal.v1.StreamStart
-	(*LogReset)(nil),              // 7: millrace.internal.v1.LogReset
-	(*LogResetStream)(nil),        // 8: millrace.internal.v1.LogResetStream
-	(*LogResetProducer)(nil),      // 9: millrace.internal.v1.LogResetProducer
-	(*ReplicateResponse)(nil),     // 10: millrace.internal.v1.ReplicateResponse
-	(*LogReply)(nil),              // 11: millrace.internal.v1.LogReply
-	(*LogEndsRequest)(nil),        // 12: millrace.internal.v1.LogEndsRequest
-	(*LogEndsResponse)(nil),       // 13: millrace.internal.v1.LogEndsResponse
-	(*LogPosition)(nil),           // 14: millrace.internal.v1.LogPosition
-	(*FetchBatchesRequest)(nil),   // 15: millrace.internal.v1.FetchBatchesRequest
-	(*FetchBatchesResponse)(nil),  // 16: millrace.internal.v1.FetchBatchesResponse
-	(*VerifyPrimaryRequest)(nil),  // 17: millrace.internal.v1.VerifyPrimaryRequest
-	(*VerifyPrimaryResponse)(nil), // 18: millrace.internal.v1.VerifyPrimaryResponse
+	(LogReplyKind)(0),            // 0: millrace.internal.v1.LogReplyKind
+	(*ReplicateRequest)(nil),     // 1: millrace.internal.v1.ReplicateRequest
+	(*ReplicateHello)(nil),       // 2: millrace.internal.v1.ReplicateHello
+	(*LogTerm)(nil),              // 3: millrace.internal.v1.LogTerm
+	(*LogAppend)(nil),            // 4: millrace.internal.v1.LogAppend
+	(*LogEntry)(nil),             // 5: millrace.internal.v1.LogEntry
+	(*StreamStart)(nil),          // 6: millrace.internal.v1.StreamStart
+	(*LogReset)(nil),             // 7: millrace.internal.v1.LogReset
+	(*LogResetStream)(nil),       // 8: millrace.internal.v1.LogResetStream
+	(*LogResetProducer)(nil),     // 9: millrace.internal.v1.LogResetProducer
+	(*ReplicateResponse)(nil),    // 10: millrace.internal.v1.ReplicateResponse
+	(*LogReply)(nil),             // 11: millrace.internal.v1.LogReply
+	(*LogEndsRequest)(nil),       // 12: millrace.internal.v1.LogEndsRequest
+	(*LogEndsResponse)(nil),      // 13: millrace.internal.v1.LogEndsResponse
+	(*LogPosition)(nil),          // 14: millrace.internal.v1.LogPosition
+	(*FetchBatchesRequest)(nil),  // 15: millrace.internal.v1.FetchBatchesRequest
+	(*FetchBatchesResponse)(nil), // 16: millrace.internal.v1.FetchBatchesResponse
+	(*VerifyLogRequest)(nil),     // 17: millrace.internal.v1.VerifyLogRequest
+	(*VerifyLogResponse)(nil),    // 18: millrace.internal.v1.VerifyLogResponse
 }
 var file_millrace_internal_v1_replication_proto_depIdxs = []int32{
 	2,  // 0: millrace.internal.v1.ReplicateRequest.hello:type_name -> millrace.internal.v1.ReplicateHello
@@ -1530,11 +1530,11 @@ var file_millrace_internal_v1_replication_proto_depIdxs = []int32{
 	1,  // 18: millrace.internal.v1.Replication.Replicate:input_type -> millrace.internal.v1.ReplicateRequest
 	12, // 19: millrace.internal.v1.Replication.LogEnds:input_type -> millrace.internal.v1.LogEndsRequest
 	15, // 20: millrace.internal.v1.Replication.FetchBatches:input_type -> millrace.internal.v1.FetchBatchesRequest
-	17, // 21: millrace.internal.v1.Replication.VerifyPrimary:input_type -> millrace.internal.v1.VerifyPrimaryRequest
+	17, // 21: millrace.internal.v1.Replication.VerifyLog:input_type -> millrace.internal.v1.VerifyLogRequest
 	10, // 22: millrace.internal.v1.Replication.Replicate:output_type -> millrace.internal.v1.ReplicateResponse
 	13, // 23: millrace.internal.v1.Replication.LogEnds:output_type -> millrace.internal.v1.LogEndsResponse
 	16, // 24: millrace.internal.v1.Replication.FetchBatches:output_type -> millrace.internal.v1.FetchBatchesResponse
-	18, // 25: millrace.internal.v1.Replication.VerifyPrimary:output_type -> millrace.internal.v1.VerifyPrimaryResponse
+	18, // 25: millrace.internal.v1.Replication.VerifyLog:output_type -> millrace.internal.v1.VerifyLogResponse
 	22, // [22:26] is the sub-list for method output_type
 	18, // [18:22] is the sub-list for method input_type
 	18, // [18:18] is the sub-list for extension type_name

@@ -19,10 +19,10 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Replication_Replicate_FullMethodName     = "/millrace.internal.v1.Replication/Replicate"
-	Replication_LogEnds_FullMethodName       = "/millrace.internal.v1.Replication/LogEnds"
-	Replication_FetchBatches_FullMethodName  = "/millrace.internal.v1.Replication/FetchBatches"
-	Replication_VerifyPrimary_FullMethodName = "/millrace.internal.v1.Replication/VerifyPrimary"
+	Replication_Replicate_FullMethodName    = "/millrace.internal.v1.Replication/Replicate"
+	Replication_LogEnds_FullMethodName      = "/millrace.internal.v1.Replication/LogEnds"
+	Replication_FetchBatches_FullMethodName = "/millrace.internal.v1.Replication/FetchBatches"
+	Replication_VerifyLog_FullMethodName    = "/millrace.internal.v1.Replication/VerifyLog"
 )
 
 // ReplicationClient is the client API for Replication service.
@@ -39,8 +39,8 @@ type ReplicationClient interface {
 	LogEnds(ctx context.Context, in *LogEndsRequest, opts ...grpc.CallOption) (*LogEndsResponse, error)
 	// FetchBatches returns this node's copies of batches that are damaged on the caller.
 	FetchBatches(ctx context.Context, in *FetchBatchesRequest, opts ...grpc.CallOption) (*FetchBatchesResponse, error)
-	// VerifyPrimary succeeds when the primary has verified its whole log, and needs no batch of another replica.
-	VerifyPrimary(ctx context.Context, in *VerifyPrimaryRequest, opts ...grpc.CallOption) (*VerifyPrimaryResponse, error)
+	// VerifyLog succeeds when an in-sync replica has verified its whole log, and needs no batch of another replica.
+	VerifyLog(ctx context.Context, in *VerifyLogRequest, opts ...grpc.CallOption) (*VerifyLogResponse, error)
 }
 
 type replicationClient struct {
@@ -84,10 +84,10 @@ func (c *replicationClient) FetchBatches(ctx context.Context, in *FetchBatchesRe
 	return out, nil
 }
 
-func (c *replicationClient) VerifyPrimary(ctx context.Context, in *VerifyPrimaryRequest, opts ...grpc.CallOption) (*VerifyPrimaryResponse, error) {
+func (c *replicationClient) VerifyLog(ctx context.Context, in *VerifyLogRequest, opts ...grpc.CallOption) (*VerifyLogResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	out := new(VerifyPrimaryResponse)
-	err := c.cc.Invoke(ctx, Replication_VerifyPrimary_FullMethodName, in, out, cOpts...)
+	out := new(VerifyLogResponse)
+	err := c.cc.Invoke(ctx, Replication_VerifyLog_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -108,8 +108,8 @@ type ReplicationServer interface {
 	LogEnds(context.Context, *LogEndsRequest) (*LogEndsResponse, error)
 	// FetchBatches returns this node's copies of batches that are damaged on the caller.
 	FetchBatches(context.Context, *FetchBatchesRequest) (*FetchBatchesResponse, error)
-	// VerifyPrimary succeeds when the primary has verified its whole log, and needs no batch of another replica.
-	VerifyPrimary(context.Context, *VerifyPrimaryRequest) (*VerifyPrimaryResponse, error)
+	// VerifyLog succeeds when an in-sync replica has verified its whole log, and needs no batch of another replica.
+	VerifyLog(context.Context, *VerifyLogRequest) (*VerifyLogResponse, error)
 	mustEmbedUnimplementedReplicationServer()
 }
 
@@ -129,8 +129,8 @@ func (UnimplementedReplicationServer) LogEnds(context.Context, *LogEndsRequest) 
 func (UnimplementedReplicationServer) FetchBatches(context.Context, *FetchBatchesRequest) (*FetchBatchesResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method FetchBatches not implemented")
 }
-func (UnimplementedReplicationServer) VerifyPrimary(context.Context, *VerifyPrimaryRequest) (*VerifyPrimaryResponse, error) {
-	return nil, status.Error(codes.Unimplemented, "method VerifyPrimary not implemented")
+func (UnimplementedReplicationServer) VerifyLog(context.Context, *VerifyLogRequest) (*VerifyLogResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method VerifyLog not implemented")
 }
 func (UnimplementedReplicationServer) mustEmbedUnimplementedReplicationServer() {}
 func (UnimplementedReplicationServer) testEmbeddedByValue()                     {}
@@ -196,20 +196,20 @@ func _Replication_FetchBatches_Handler(srv interface{}, ctx context.Context, dec
 	return interceptor(ctx, in, info, handler)
 }
 
-func _Replication_VerifyPrimary_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
-	in := new(VerifyPrimaryRequest)
+func _Replication_VerifyLog_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(VerifyLogRequest)
 	if err := dec(in); err != nil {
 		return nil, err
 	}
 	if interceptor == nil {
-		return srv.(ReplicationServer).VerifyPrimary(ctx, in)
+		return srv.(ReplicationServer).VerifyLog(ctx, in)
 	}
 	info := &grpc.UnaryServerInfo{
 		Server:     srv,
-		FullMethod: Replication_VerifyPrimary_FullMethodName,
+		FullMethod: Replication_VerifyLog_FullMethodName,
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(ReplicationServer).VerifyPrimary(ctx, req.(*VerifyPrimaryRequest))
+		return srv.(ReplicationServer).VerifyLog(ctx, req.(*VerifyLogRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -230,8 +230,8 @@ var Replication_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _Replication_FetchBatches_Handler,
 		},
 		{
-			MethodName: "VerifyPrimary",
-			Handler:    _Replication_VerifyPrimary_Handler,
+			MethodName: "VerifyLog",
+			Handler:    _Replication_VerifyLog_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

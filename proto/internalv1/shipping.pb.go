@@ -30,7 +30,7 @@ type FetchRequest struct {
 	Stage         uint32                 `protobuf:"varint,5,opt,name=stage,proto3" json:"stage,omitempty"`                    // as in ShipOpen
 	Born          uint64                 `protobuf:"varint,6,opt,name=born,proto3" json:"born,omitempty"`                      // ShipMark.born
 	Look          bool                   `protobuf:"varint,7,opt,name=look,proto3" json:"look,omitempty"`                      // only the first response is wanted
-	AnyRole       bool                   `protobuf:"varint,8,opt,name=any_role,json=anyRole,proto3" json:"any_role,omitempty"` // with look: the partition's primary answers too
+	AnyRole       bool                   `protobuf:"varint,8,opt,name=any_role,json=anyRole,proto3" json:"any_role,omitempty"` // the partition's primary answers too; without look, the state is verified, and the chunks have no changes
 	Key           []byte                 `protobuf:"bytes,9,opt,name=key,proto3" json:"key,omitempty"`                         // with look: the response is this key's value instead, in changes, even if other state is damaged
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

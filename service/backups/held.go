@@ -126,7 +126,10 @@ func (b *heldBackup) take() (*internalv1.HoldResponse, error) {
 	if b.logs != nil {
 		return nil, fault.New(fault.Invalid, "the backup's snapshot was already taken")
 	}
-	b.state = b.svc.StateStore.Snapshot()
+	var err error
+	if b.state, err = b.svc.Views.SnapshotState(); err != nil {
+		return nil, err
+	}
 	logs, err := b.svc.Logs.NewArchive()
 	if err != nil {
 		return nil, err

@@ -49,14 +49,13 @@ type Deps struct {
 	Log     *slog.Logger
 	Audit   Auditor
 
-	Peers      *peers.Pool
-	Coord      Coordinator
-	Kafka      Transactions
-	Logs       *partition.Host
-	Views      *views.Runtime
-	Gateway    reading.Gateway
-	LogStore   *storage.Store
-	StateStore *storage.Store
+	Peers    *peers.Pool
+	Coord    Coordinator
+	Kafka    Transactions
+	Logs     *partition.Host
+	Views    *views.Runtime
+	Gateway  reading.Gateway
+	LogStore *storage.Store
 }
 
 // Service coordinates backups, and holds this node's part of each running backup. It does not check privileges.

@@ -62,7 +62,8 @@ type Node struct {
 	Apart  []string      // nodes that it doesn't reach, though both run: others lead its partitions
 	Slow   bool          // others lead its partitions, as it takes far longer for everything
 
-	Lagging bool // it delays commits as a follower
+	Lagging bool   // it delays commits as a follower
+	Delay   string // how it delays writes without being bypassed
 
 	DiskFree    uint64 // bytes, when the disk was looked at last; 0: not known
 	DiskReserve uint64 // bytes below which the node takes no appends; 0: it lets the disk run full

@@ -210,6 +210,8 @@ func node(n Node) []Problem {
 			Advice: "check its disk and network; its primaries return automatically a few minutes after it recovers"})
 	} else if n.Lagging {
 		out = append(out, laggingNode(n.Name))
+	} else if n.Delay != "" {
+		out = append(out, delayingNode(n.Name, n.Delay))
 	}
 	if len(n.Apart) > 0 {
 		out = append(out, Problem{Name: NodeApart, Object: n.Name, Severity: Warning,

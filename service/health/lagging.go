@@ -8,3 +8,8 @@ func laggingNode(node string) Problem {
 			"and its primaries move to other nodes", node),
 		Advice: "check its CPU limit, disk and network; it returns automatically once it keeps up"}
 }
+
+func delayingNode(node, how string) Problem {
+	return Problem{Name: NodeSlow, Object: node, Severity: Warning, Text: fmt.Sprintf("node %s is slow: %s", node, how),
+		Advice: fmt.Sprintf(`check its CPU limit, disk and network, or move its replicas with "millrace cluster drain %s"`, node)}
+}

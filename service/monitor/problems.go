@@ -144,7 +144,7 @@ func nodeFacts(c *catalogcache.Snapshot, o *internalv1.ClusterOverview, answers 
 		node := health.Node{Name: m.Name, State: stateName(m.State)}
 		if s := status[m.Id]; s != nil {
 			node.State, node.Silent, node.Slow = stateName(s.State), time.Duration(s.SilentUs)*time.Microsecond, s.Slow
-			node.Lagging = s.Lagging
+			node.Lagging, node.Delay = s.Lagging, s.Delay
 			for _, id := range s.Apart {
 				node.Apart = append(node.Apart, c.Name(id))
 			}

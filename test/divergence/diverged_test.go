@@ -8,7 +8,7 @@ import (
 )
 
 // split gives n1 the table salaries, and the other nodes the table notes with the same ID. n1 is away while they create it.
-func split(t *testing.T, leave, resume func(node)) (n1, n2, n3 node) {
+func split(t *testing.T, leave func(node), resume func(n1, n2, n3 node)) (n1, n2, n3 node) {
 	n1, n2, n3 = startThree(t, 1)
 	n3.Kill()
 	revert := n2.copyDisk()
@@ -20,7 +20,7 @@ func split(t *testing.T, leave, resume func(node)) (n1, n2, n3 node) {
 	n2.Launch()
 	n3.Restart()
 	n2.create("notes")
-	resume(n1)
+	resume(n1, n2, n3)
 
 	n1.awaitDiverged()
 	n2.awaitStatus("node n1 has diverged", "--join")
@@ -42,8 +42,22 @@ func (n node) awaitDiverged() {
 	n.awaitSQL("SELECT 1", "57P03", "this node has diverged", "--join")
 }
 
+// resumeAlone resumes n1 while no other node can tell it that it has diverged.
+func resumeAlone(n1, n2, n3 node) {
+	for _, n := range []node{n2, n3} {
+		n.signal(syscall.SIGSTOP)
+		defer n.signal(syscall.SIGCONT)
+	}
+	n1.signal(syscall.SIGCONT)
+	for _, sql := range []string{"INSERT INTO salaries VALUES (2000)", "SET max_staleness = '1s'; SELECT * FROM salaries"} {
+		if _, err := n1.Try("SET statement_timeout = '2s'; " + sql); err == nil {
+			n1.t.Errorf("the diverged node has run %s", sql)
+		}
+	}
+}
+
 func TestPausedNodeDivergesAndRejoins(t *testing.T) {
-	n1, n2, _ := split(t, func(n node) { n.signal(syscall.SIGSTOP) }, func(n node) { n.signal(syscall.SIGCONT) })
+	n1, n2, _ := split(t, func(n node) { n.signal(syscall.SIGSTOP) }, resumeAlone)
 	n1.awaitStatus("this node has diverged")
 	if conn, err := net.Dial("tcp", n1.Kafka); err == nil {
 		conn.Close()
@@ -57,7 +71,7 @@ func TestPausedNodeDivergesAndRejoins(t *testing.T) {
 }
 
 func TestKilledNodeDivergesAndIsKept(t *testing.T) {
-	n1, n2, n3 := split(t, node.Kill, node.Launch)
+	n1, n2, n3 := split(t, node.Kill, func(n1, _, _ node) { n1.Launch() })
 	n2.write("INSERT INTO notes VALUES (7)")
 	n2.awaitSQL("SELECT * FROM notes", "rows [[7]]")
 	n2.Kill()

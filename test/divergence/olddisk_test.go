@@ -57,10 +57,23 @@ func TestDiskFromBeforeTheJoins(t *testing.T) {
 		n.Kill()
 	}
 	n1.Restart()
+	n1.create("meanwhile")
+	n1.write("INSERT INTO meanwhile VALUES (7)")
 	n2.Launch()
+	n1.awaitDiverged() // although the others have no leader
+	n1.awaitStatus("Its last run lasted from", "may lack writes that it acknowledged")
 	n3.Restart()
-	n1.awaitDiverged()
 	n3.write("INSERT INTO t VALUES (1)")
+	n3.awaitSQL("SHOW PROBLEMS", "node n1 has diverged", "acknowledged records")
+
+	for _, n := range []node{n1, n2, n3} {
+		n.Kill()
+	}
+	if out, err := n1.cli("cluster", "recover-majority", "--data", n1.Dir, "--unsafe"); err != nil {
+		t.Fatal(out, err)
+	}
+	n1.Restart()
+	n1.awaitSQL("SELECT * FROM meanwhile", "rows [[7]]")
 }
 
 func TestDiskFromBeforeAnErasure(t *testing.T) {

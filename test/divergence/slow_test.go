@@ -42,11 +42,7 @@ func TestStutteringFollower(t *testing.T) {
 			acknowledged++
 		}
 	})
-	stopStuttering := repeat(t, 300*time.Millisecond, func() {
-		slow.signal(syscall.SIGSTOP)
-		time.Sleep(200 * time.Millisecond) // long enough to stand out on a busy machine, and too short for the failure detector
-		slow.signal(syscall.SIGCONT)
-	})
+	stopStuttering := slow.stutter()
 
 	named := slow.name + " is slow: it acknowledges writes much later"
 	other.awaitSQL("SHOW PROBLEMS", "node_slow", named)
@@ -67,4 +63,38 @@ func TestStutteringFollower(t *testing.T) {
 	stopWriting()
 	other.Kill()
 	slow.awaitSQL(fmt.Sprint("SELECT count(DISTINCT k) FROM s WHERE k < ", acknowledged), fmt.Sprintf("rows [[%d]]", acknowledged))
+}
+
+func (n node) stutter() (stop func()) {
+	return repeat(n.t, 300*time.Millisecond, func() {
+		n.signal(syscall.SIGSTOP)
+		time.Sleep(200 * time.Millisecond) // long enough to stand out on a busy machine, and too short for the failure detector
+		n.signal(syscall.SIGCONT)
+	})
+}
+
+func TestStutteringNodeThatCannotBeBypassed(t *testing.T) {
+	for _, role := range []string{"primary", "only follower"} {
+		t.Run(role, func(t *testing.T) {
+			t.Parallel()
+			slow := node{process.Start(t, "--partitions", "1", "--replicas", "2"), t, "n1"}
+			other := slow.add("n2")
+			other.AwaitInSync(2)
+			process.Eventually(t, func() error {
+				status, err := other.Describe()
+				if err != nil || len(status.Moves) > 0 {
+					return fmt.Errorf("moves %v, error %v", status.GetMoves(), err)
+				}
+				if (status.Partitions[0].Primary == slow.name) != (role == "primary") {
+					slow, other = other, slow
+				}
+				return nil
+			})
+			other.SQL("CREATE STREAM s (k BIGINT) WITH (format = 'json')")
+			repeat(t, 30*time.Millisecond, func() { _, _ = other.Try("INSERT INTO s VALUES (1)") })
+			slow.stutter()
+			other.awaitSQL("SHOW PROBLEMS", "node_slow", slow.name+" is slow")
+			other.awaitStatus(slow.name + " is slow")
+		})
+	}
 }

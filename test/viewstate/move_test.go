@@ -1,6 +1,7 @@
 package viewstate
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -86,7 +87,16 @@ func TestOnlyCopyOutlastsItsNode(t *testing.T) {
 			await(t, other, "SHOW PROBLEMS", "waiting for "+name)
 			run(t, other, "which cannot be recomputed: v;", "remove", name)
 			if ending == "is given up" {
+				old.Dir, old.Args = filepath.Join(t.TempDir(), "data"), []string{"--name", name, "--join", other.Gossip}
+				old.Launch()
+				process.Eventually(t, func() error {
+					if !strings.Contains(old.Log(), "cluster remove "+name+" --force") {
+						return errors.New("the empty node has not been refused the name")
+					}
+					return nil
+				})
 				run(t, other, "last copy of the state of these views: v;", "remove", name, "--force")
+				old.AwaitReady()
 				await(t, other, totals, "has failed")
 				other.SQL("ALTER MATERIALIZED VIEW v REBUILD")
 				await(t, other, "SELECT count(*) FROM v", "[[0]]")
@@ -114,4 +124,22 @@ func TestDrainWithPausedView(t *testing.T) {
 	named(nodes, name).Kill()
 	await(t, other, "ALTER MATERIALIZED VIEW v RESUME", "<nil>")
 	await(t, other, totals, "[[12000 2 2]]")
+}
+
+// TestDrainDuringBackfill moves the only replica of a view that has read a part of its input.
+func TestDrainDuringBackfill(t *testing.T) {
+	testsize.Slow(t)
+	nodes := startCluster(t, 3, 1)
+	name, _ := placement(t, nodes[0])
+	other := nodes[(slices.Index(nodes, named(nodes, name))+1)%3]
+	other.SQL("CREATE STREAM s (k TEXT) WITH (retention = '1 day')")
+	for range 4 {
+		other.SQL(insert)
+	}
+	other.SQL("CREATE MATERIALIZED VIEW v AS SELECT md5(repeat(k, 200)) AS k, count(*) AS n FROM s GROUP BY 1")
+	await(t, other, "SHOW VIEWS", "backfill")
+	run(t, other, "can be stopped safely", "drain", name)
+	named(nodes, name).Kill()
+	other.SQL(insert)
+	await(t, other, totals, "[[12000 5 5]]")
 }

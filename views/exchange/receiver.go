@@ -389,8 +389,8 @@ func (l *receiver) passed(p *internalv1.Passed) {
 	l.x.deps.OnPassed()
 }
 
-// refused attaches a feed anew after a while: the other node may not have applied the state that made it the source, or may reload a view
-// that has failed there.
+// refused retries a rejected feed after a delay. The source's node may not have applied the current cluster state yet, or may be about to
+// reload a failed view.
 func (l *receiver) refused(r *internalv1.Refused) {
 	l.mu.Lock()
 	f := l.feeds[r.Feed]

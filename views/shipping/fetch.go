@@ -30,14 +30,14 @@ func (x server) Fetch(req *internalv1.FetchRequest, stream internalv1.Shipping_F
 		return fault.New(fault.Conflict, "state replication: view %d is not known on this node yet", k.View)
 	case len(req.Key) > 0:
 		return s.sendValue(stream, k, req.Key)
-	case primary && !(req.Look && req.AnyRole):
+	case primary && !req.AnyRole:
 		return fault.New(fault.Conflict, "state replication: this node is the primary of partition %d of view %d", k.Partition, k.View)
 	}
 	if err := s.deps.Node.Damage(k); err != nil {
 		return err
 	}
-	snap := s.deps.Store.Snapshot()
-	defer snap.Close()
+	snap, release := s.snapshotOf(k)
+	defer release()
 	m, err := ReadMark(snap, k)
 	if err != nil {
 		return err
@@ -56,11 +56,11 @@ func (x server) Fetch(req *internalv1.FetchRequest, stream internalv1.Shipping_F
 	if err := stream.Send(first); err != nil || req.Look || m.Tick == 0 {
 		return err
 	}
-	return s.sendShard(stream, k, snap)
+	return s.sendShard(stream, k, snap, req.AnyRole)
 }
 
-// sendShard sends all of a shard, at the rate at which state is shipped.
-func (s *Shipper) sendShard(stream internalv1.Shipping_FetchServer, k Key, snap *storage.Snapshot) error {
+// sendShard sends all of a shard, at the rate at which state is shipped. With onlyVerify, it reads the shard and sends empty chunks.
+func (s *Shipper) sendShard(stream internalv1.Shipping_FetchServer, k Key, snap *storage.Snapshot, onlyVerify bool) error {
 	lo, hi := k.Range()
 	for done := false; !done; {
 		b := s.deps.Store.NewBatch()
@@ -73,7 +73,13 @@ func (s *Shipper) sendShard(stream internalv1.Shipping_FetchServer, k Key, snap 
 		if err != nil {
 			return err
 		}
-		if err := s.sendChunk(stream, m); err != nil {
+		if onlyVerify {
+			m.Changes = nil
+			err = stream.Send(m)
+		} else {
+			err = s.sendChunk(stream, m)
+		}
+		if err != nil {
 			return err
 		}
 		lo = cursor
@@ -131,7 +137,7 @@ type Recovery struct {
 	View *graph.View
 	// Usable reports whether the target can resume from a replica's state.
 	Usable func(Mark, *internalv1.TargetProgress) bool
-	// AnyRole lets Probe ask the primary too.
+	// AnyRole lets Probe and Verify ask the primary too. It must be false for Fetch.
 	AnyRole bool
 	// Commit stores one chunk of the state. It must fail once the shard is no longer wanted.
 	Commit func(*storage.Batch) error
@@ -169,6 +175,15 @@ func (r *Recovery) first(stream internalv1.Shipping_FetchClient) (Mark, error) {
 
 // Fetch replaces the local shard with a replica's. After an error, the shard may be a partial copy.
 func (s *Shipper) Fetch(r *Recovery, node ids.NodeID) error {
+	return s.eachChunk(r, node, func(m Mark, changes []byte, restart bool) error { return s.storeChunk(r, m, changes, restart) })
+}
+
+// Verify returns nil if a replica has read all of a usable state.
+func (s *Shipper) Verify(r *Recovery, node ids.NodeID) error {
+	return s.eachChunk(r, node, func(Mark, []byte, bool) error { return nil })
+}
+
+func (s *Shipper) eachChunk(r *Recovery, node ids.NodeID, fn func(m Mark, changes []byte, restart bool) error) error {
 	ctx, cancel := context.WithCancel(s.ctx)
 	defer cancel()
 	stalled := time.AfterFunc(fetchPatience, cancel) // a chunk takes no longer
@@ -190,7 +205,7 @@ func (s *Shipper) Fetch(r *Recovery, node ids.NodeID) error {
 		if resp.Copied {
 			m.cursor = nil
 		}
-		if err := s.storeChunk(r, m, resp.Changes, restart); err != nil || resp.Copied {
+		if err := fn(m, resp.Changes, restart); err != nil || resp.Copied {
 			return err
 		}
 	}

@@ -132,6 +132,7 @@ func (in *Follower) eachFollowed(st *internalv1.ClusterState, fn func(ids.Partit
 func (in *Follower) DropDamaged() {
 	in.mu.Lock()
 	defer in.mu.Unlock()
+	in.s.fallbacks.drop(func(k Key, _ *fallback) bool { return in.s.deps.Node.Damage(k) != nil })
 	for _, part := range in.parts {
 		for k := range part.shards {
 			err := in.s.deps.Node.Damage(k)
@@ -153,6 +154,7 @@ func (in *Follower) Stop() {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	in.stopped = true
+	in.s.fallbacks.drop(func(Key, *fallback) bool { return true })
 }
 
 // shard returns what is stored of a shard. Called with the part's mu held.
@@ -226,6 +228,9 @@ func (in *Follower) apply(from ids.NodeID, k Key, epoch ids.Epoch, p *internalv1
 	}
 	b := in.s.deps.Store.NewBatch()
 	defer b.Close()
+	if p.Restart && after.Copying {
+		in.s.keepFallback(k, l.mark)
+	}
 	if p.Restart {
 		lo, hi := k.Range()
 		b.DeleteRange(lo, hi)

@@ -74,7 +74,8 @@ type Shipper struct {
 	status   []Replica
 	statusAt time.Time
 
-	counts counters
+	counts    counters
+	fallbacks fallbacks
 }
 
 // New returns a shipper whose goroutines and streams end with ctx. cfg must be valid.

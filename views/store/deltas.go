@@ -40,6 +40,8 @@ type deltaLog struct {
 	disk   int64    // bytes of blocks
 	late   int64    // of these, of blocks that stay only as somebody still needs them
 
+	keptAfter func() ids.Tick // see Partition.KeepDeltas; may be nil
+
 	// between write and written
 	added   deltaBlock
 	dropped int      // of blocks
@@ -124,9 +126,13 @@ func (l *deltaLog) write(b *storage.Batch, done, retain ids.Tick, maxBytes int64
 	if len(l.blocks) == 0 || disk <= maxBytes && done < l.blocks[0].last+retain+retain/8 {
 		return
 	}
+	keptAfter := ^ids.Tick(0)
+	if disk > maxBytes && l.keptAfter != nil {
+		keptAfter = l.keptAfter()
+	}
 	for l.dropped < len(l.blocks) {
 		last := l.blocks[l.dropped].last
-		if goes := disk > maxBytes || last+retain <= done && last <= low; !goes {
+		if goes := disk > maxBytes && last <= keptAfter || last+retain <= done && last <= low; !goes {
 			break
 		}
 		disk -= l.blocks[l.dropped].bytes

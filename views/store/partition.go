@@ -319,6 +319,9 @@ func (p *Partition) Trim(b *storage.Batch, done, retain ids.Tick, maxBytes int64
 	return p.deltas.late
 }
 
+// KeepDeltas exempts the deltas after a tick from the size limit of Trim, which calls after only above that limit.
+func (p *Partition) KeepDeltas(after func() ids.Tick) { p.deltas.keptAfter = after }
+
 // DropRows adds to a batch the deletion of all rows: those of an earlier stage's history, which nobody needs any more.
 func (p *Partition) DropRows(b *storage.Batch) {
 	b.DeleteRange(storage.PrefixRange(p.o.Prefix(storage.SpaceRows)))
