@@ -198,7 +198,7 @@ func (r *Replica) awaitEnd(id uint64, done func(AppendResult, error)) {
 // of the decided ones are stamped with their ticks.
 func (r *Replica) moveOn(now time.Duration) {
 	ps := &r.primary
-	if ps.newest == 0 {
+	if ps.newest == 0 || r.awaitsStartupCheck() {
 		return
 	}
 	if ps.open == 0 {

@@ -147,7 +147,7 @@ func (r *Replica) Receive(now time.Duration, from ids.NodeID, m Message) {
 		prevTerm = e.Term
 	}
 	r.agrees()
-	r.startup = startupCheck{passed: r.startup.passed || uint64(r.agreed) >= max(m.Commit, m.TermStart-1)}
+	r.startup = startupCheck{loaded: r.startup.loaded, passed: r.startup.passed || uint64(r.agreed) >= max(m.Commit, m.TermStart-1)}
 	r.known = max(r.known, logformat.LSN(m.Commit))
 	r.advance(now, r.commitKnown())
 	if m.Probe != 0 {

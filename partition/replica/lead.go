@@ -215,6 +215,7 @@ func (r *Replica) maybeCommit(now time.Duration) {
 		to = min(to, p.match)
 	}
 	r.primary.established = true
+	waited := !r.startup.passed
 	r.startup.passed = true
 	r.advance(now, to)
 	for _, p := range r.primary.peers {
@@ -223,7 +224,7 @@ func (r *Replica) maybeCommit(now time.Duration) {
 		}
 	}
 	r.judge(now)
-	if r.primary.crowded {
+	if r.primary.crowded || waited {
 		r.moveOn(now)
 	}
 	r.closeTicks()

@@ -32,6 +32,7 @@ type StoreIter interface {
 func (r *Replica) Load(it StoreIter) error {
 	key := logformat.StateKey(r.id)
 	if it.SeekGE(key) && string(it.Key()) == string(key) {
+		r.startup.loaded = true
 		if err := r.hard.Decode(it.Value()); err != nil {
 			return err
 		}

@@ -13,9 +13,13 @@ import (
 
 // startupCheck tracks whether the log that was loaded at the start is known to have all committed entries.
 type startupCheck struct {
+	loaded bool // the replica existed before the start
 	passed bool
 	from   logformat.LSN // the first LSN that the log lacked when the replica began to lead; 0 if it has not
 }
+
+// awaitsStartupCheck reports whether a primary must not append yet. After another restart, its new entries would hide that its log was too short.
+func (r *Replica) awaitsStartupCheck() bool { return r.startup.loaded && !r.startup.passed && len(r.cfg.InSync) > 1 }
 
 // unconfirmedFrom returns LogAppend.UnconfirmedFrom for a peer.
 func (r *Replica) unconfirmedFrom(p *Peer) uint64 {
