@@ -435,10 +435,10 @@ func (v *values) read(dst []byte, p place) error {
 		return nil
 	}
 	if errors.Is(err, syscall.EIO) {
-		return corrupted("the value file %s cannot be read at offset %d: %v", v.name(p.file), p.offset+int64(n), err)
+		return corrupted("the value file %s is damaged at offset %d: %v", v.name(p.file), p.offset+int64(n), err)
 	}
 	if err == nil || errors.Is(err, io.EOF) {
-		return fault.New(fault.Corrupted, "the value file %s ends before %d", v.name(p.file), p.offset+int64(p.length)).WithReason(ReasonCorrupted)
+		return fault.New(fault.Corrupted, "the value file %s is damaged: it ends before offset %d", v.name(p.file), p.offset+int64(p.length)).WithReason(ReasonCorrupted)
 	}
 	return err
 }
@@ -447,7 +447,7 @@ func (v *values) lost(number uint64) error {
 	if number == lostFile {
 		return corrupted("the value was in a damaged file that has since been removed")
 	}
-	return fault.New(fault.Corrupted, "the value file %s is missing", v.name(number)).WithReason(ReasonCorrupted)
+	return fault.New(fault.Corrupted, "the store is damaged: the value file %s is missing", v.name(number)).WithReason(ReasonCorrupted)
 }
 
 // acquire opens a file for reading; release follows.
