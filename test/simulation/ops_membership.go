@@ -151,9 +151,9 @@ func (w *world) awaitRedundancy() {
 		if err != nil {
 			return err
 		}
-		// The scrub has checked the damage. The notice of a healed cut stays for five minutes, and affects only the choice of primaries.
+		// The scrub has checked the damage. An unfinished upgrade costs no redundancy, nor does a healed cut, whose notice stays for five minutes.
 		status.Notices = slices.DeleteFunc(status.Notices, func(text string) bool {
-			return strings.Contains(text, "damaged data") || strings.Contains(text, "cannot reach each other")
+			return strings.Contains(text, "damaged data") || strings.Contains(text, "cannot reach each other") || strings.Contains(text, "upgrade is not finished")
 		})
 		voters := 0
 		for _, n := range status.Nodes {
