@@ -62,12 +62,18 @@ func (m *Master) load() error {
 	if err != nil {
 		return err
 	}
+	source := cmp.Or(m.File, "the output of --encryption-key-command")
 	keys, err := parseKeys(text)
 	if err != nil {
-		return fault.Wrap(fault.Invalid, err, "%s", cmp.Or(m.File, "the output of --encryption-key-command"))
+		return fault.Wrap(fault.Invalid, err, "%s", source)
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	// Otherwise a stray key would wrap the data keys, and the operator's own would no longer open them.
+	if m.keys != nil && !slices.ContainsFunc(keys, func(k []byte) bool { return bytes.Equal(k, m.keys[0]) }) {
+		return fault.New(fault.Invalid, "%s lacks the current encryption key, which has the fingerprint %q; put that key back, or to change keys, list the new one and then the current one",
+			source, fingerprint(m.keys[0])).WithReason(ReasonWrongKey)
+	}
 	for _, old := range m.keys {
 		if len(keys) < 2*maxMasterKeys && !slices.ContainsFunc(keys, func(k []byte) bool { return bytes.Equal(k, old) }) {
 			keys = append(keys, old)
