@@ -22,8 +22,12 @@ const erasures = "erasures"
 func RecordErasures(ctx context.Context, s Store, all []*internalv1.Erasure) error {
 	missing := map[string]*internalv1.Erasure{}
 	for _, e := range all {
+		name := fmt.Sprintf("%s/%016x", erasures, e.Id)
+		if e.Repeated { // it covers only its backup's ticks, so it must not stand in for the original
+			name += fmt.Sprint("-", e.Tick)
+		}
 		if len(e.Erased) > 0 {
-			missing[fmt.Sprintf("%s/%016x", erasures, e.Id)] = e
+			missing[name] = e
 		}
 	}
 	if len(missing) == 0 {
@@ -65,10 +69,10 @@ func ReadErasures(ctx context.Context, s Store) (out []*internalv1.Erasure, _ er
 }
 
 // recordErasures records the erasures of a backup's catalog, unless the previous backup of a series had the same ones.
-func (t *taking) recordErasures(ctx context.Context, m *internalv1.BackupManifest) error {
-	st := &internalv1.ClusterState{}
-	if err := proto.Unmarshal(m.Catalog, st); err != nil || len(st.Erasures) == 0 {
-		return err
+func (t *taking) recordErasures(ctx context.Context) error {
+	st := t.catalog
+	if len(st.Erasures) == 0 {
+		return nil
 	}
 	last := st.Erasures[len(st.Erasures)-1].Id
 	if t.series.skipsListing() && t.series.erasure == last {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/retry"
@@ -125,6 +126,8 @@ type taking struct {
 	client    millracev1.BackupClient
 	cut       *millracev1.BeginBackupResponse
 	timeline  string
+	catalog   *internalv1.ClusterState
+	earlier   *internalv1.BackupManifest // the cluster's newest backup; may be nil
 }
 
 func (t *taking) run(ctx context.Context, client millracev1.BackupClient) (err error) {
@@ -191,7 +194,8 @@ func (t *taking) pull(ctx context.Context) (*internalv1.BackupManifest, error) {
 	if err := t.series.begin(m, c, t.timeline); err != nil {
 		return nil, err
 	}
-	if err := t.recordErasures(ctx, m); err != nil {
+	t.catalog = &internalv1.ClusterState{}
+	if err := cmp.Or(proto.Unmarshal(m.Catalog, t.catalog), t.recordErasures(ctx), t.findEarlier(ctx)); err != nil {
 		return nil, err
 	}
 	if c.Segments && !t.series.skipsListing() {
@@ -331,21 +335,17 @@ func (t *taking) partition(ctx context.Context, cut *millracev1.BackupCut) (*int
 		reused, next = nil, cut.First
 		t.progress.Total.Add(int64(cut.GetLiveBytes() - min(cut.Bytes, cut.GetLiveBytes())))
 	}
-	out.Log = reused
-	if next <= cut.End {
-		files, err := t.read(ctx, cut.Partition, millracev1.BackupPart_BACKUP_PART_LOG, kindLog, next)
-		if err != nil {
-			return nil, err
-		}
-		out.Log = append(out.Log, files...)
-	}
-	merged, wrote, err := merge(ctx, t.files, out.Log)
-	t.wrote.Add(wrote)
-	if err != nil {
+	if err := t.log(ctx, out, reused, next); err != nil {
 		return nil, err
 	}
-	out.Log = merged
 	if err := t.facts(ctx, out); err != nil {
+		return nil, err
+	}
+	lacks, err := t.lacksRecords(ctx, out, reused)
+	if lacks || err != nil && fault.KindOf(err) == fault.Corrupted { // a prune may have deleted a file
+		err = t.log(ctx, out, nil, cut.First)
+	}
+	if err != nil {
 		return nil, err
 	}
 	err = t.state(ctx, out)
@@ -353,6 +353,20 @@ func (t *taking) partition(ctx context.Context, cut *millracev1.BackupCut) (*int
 		out.Segments, err = t.segments(ctx, cut.Partition)
 	}
 	return out, err
+}
+
+// log stores a partition's entries from next on, after the reused files.
+func (t *taking) log(ctx context.Context, out *internalv1.BackupPartition, reused []*internalv1.BackupFile, next uint64) (err error) {
+	var files []*internalv1.BackupFile
+	if next <= out.End {
+		if files, err = t.read(ctx, out.Partition, millracev1.BackupPart_BACKUP_PART_LOG, kindLog, next); err != nil {
+			return err
+		}
+	}
+	merged, wrote, err := merge(ctx, t.files, slices.Concat(reused, files))
+	t.wrote.Add(wrote)
+	out.Log = merged
+	return err
 }
 
 // facts stores what a partition has beside its entries. A continuous backup reads only the transactions that have ended since the previous one.

@@ -31,6 +31,7 @@ type fakeCluster struct {
 	reuse                   Reuse
 	facts                   []byte // a record of the part FACTS
 	catalog                 []byte
+	entry                   func(lsn uint64) []byte // replaces entryRecord
 }
 
 // answers is a stream of answers that were made before. It ends as its call does, or with an error.
@@ -82,6 +83,9 @@ func (f *fakeCluster) Read(_ context.Context, req *millracev1.ReadBackupRequest,
 		}
 		f.read = append(f.read, lsn)
 		record := entryRecord(f.t, lsn)
+		if f.entry != nil {
+			record = f.entry(lsn)
+		}
 		if lsn == f.full {
 			big := &internalv1.LogEntry{Header: []byte("big"), Payload: make([]byte, FileBytes)}
 			raw, err := proto.Marshal(big)

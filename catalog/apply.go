@@ -112,6 +112,7 @@ func fork(st *internalv1.ClusterState) *internalv1.ClusterState {
 		LostTicks: st.LostTicks, ResourceGroups: st.ResourceGroups, Queues: st.Queues, QueueStateLog: st.QueueStateLog,
 		Jobs: st.Jobs, FinishedJobs: st.FinishedJobs, LastJobId: st.LastJobId, RuleFiles: st.RuleFiles, MigratedBelow: st.MigratedBelow,
 		Erasures: st.Erasures, ErasedIndex: st.ErasedIndex, History: st.History,
+		ForcedTicks: st.ForcedTicks, ProjectObjects: st.ProjectObjects,
 	}
 }
 
@@ -268,6 +269,8 @@ func (a *application) dispatch(old *internalv1.ClusterState) error {
 		return a.alterDashboard(op.AlterDashboard)
 	case *internalv1.Command_DropDashboard:
 		return a.dropDashboards(op.DropDashboard)
+	case *internalv1.Command_AdoptObjects:
+		return a.adoptObjects(op.AdoptObjects)
 	case *internalv1.Command_CreateRules:
 		return a.createRules(op.CreateRules)
 	case *internalv1.Command_DropRules:

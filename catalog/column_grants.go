@@ -55,7 +55,7 @@ func (a *application) moveColumnGrants(relation, column, to string) {
 
 // allGrants returns the grants on an object and on its columns.
 func allGrants(o *internalv1.ObjectAccess) []*internalv1.Grant {
-	all := slices.Clone(o.Grants)
+	all := slices.Concat(o.Grants, o.Withheld.GetGrants())
 	for _, col := range o.Columns {
 		all = append(all, col.Grants...)
 	}

@@ -119,6 +119,7 @@ func (a *application) alterColumns(c *internalv1.AlterColumns) error {
 	a.res.ObjectId, a.changed = o.id, true
 	if o.kind == kindStream {
 		a.pinReferences(o, old.Columns, next.Columns)
+		a.renameInPolicies(c.Unaffected)
 		return nil
 	}
 	if !e.rebuild {
@@ -129,6 +130,11 @@ func (a *application) alterColumns(c *internalv1.AlterColumns) error {
 	rows := &internalv1.ViewDef{
 		Partitions: StoredWidth(a.st, StreamWidth(a.st, def.Stream)),
 		Id:         a.st.NextObjectId, Name: o.name, Sql: def.Sql, Columns: next.Columns, CreatedTick: a.cmd.Tick, Table: log, Replaces: o.id, Schema: next.Schema,
+	}
+	for _, r := range c.Unaffected { // the current rows keep the old names until the swap
+		if r.Renamed != nil {
+			rows.RenamedPolicies = append(rows.RenamedPolicies, proto.CloneOf(r))
+		}
 	}
 	rows.Indexes = slices.DeleteFunc(indexesAfter(a.st.Views[a.view(o.id)], rows, c.Changes), func(ix *internalv1.IndexDef) bool {
 		of := func(u *internalv1.UniqueDef) bool { return u.Index == ix.Id }
@@ -454,6 +460,7 @@ func (a *application) setNumbers(c *internalv1.SetNumbers) error {
 // the old ones.
 func (a *application) moveReaders(old object, to *internalv1.ViewDef) {
 	a.pinReferences(old, a.st.Views[a.view(old.id)].Columns, to.Columns)
+	a.renameInPolicies(to.RenamedPolicies)
 	moved := func(reads []*internalv1.Former) []*internalv1.Former {
 		out := slices.Clone(reads)
 		for i, f := range out {

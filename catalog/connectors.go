@@ -208,6 +208,7 @@ func (a *application) createSink(c *internalv1.CreateSink) error {
 	if done {
 		return err
 	}
+	a.withholdDefaults(c.Def.Name, depgraph.InputsOf(c.Def)...)
 	if err := a.checkReads(kindSink, c.Def.Name, nil, depgraph.InputsOf(c.Def)); err != nil {
 		return err
 	}

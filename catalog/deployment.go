@@ -29,6 +29,18 @@ func CheckNotApplying(st *internalv1.ClusterState) error {
 	return nil
 }
 
+// adoptObjects records which objects projects have defined. Each command also removes those that no longer exist, which bounds the record.
+func (a *application) adoptObjects(c *internalv1.AdoptObjects) error {
+	all := map[string]uint64{}
+	maps.Copy(all, a.st.ProjectObjects)
+	for _, name := range c.Remove {
+		delete(all, name)
+	}
+	maps.Copy(all, c.Add)
+	a.st.ProjectObjects, a.changed = all, true
+	return nil
+}
+
 // DeployingJob returns the job whose deployment has a pending view, or nil.
 func DeployingJob(st *internalv1.ClusterState, def *internalv1.ViewDef) *internalv1.Job {
 	return findJob(st, func(job *internalv1.Job) bool {
@@ -122,7 +134,7 @@ func (a *application) part(change *internalv1.Command, by uint64, rule func(*app
 	next := a.st.NextObjectId
 	a.st.NextObjectId, _, _ = definedBy(change)
 	p := &application{st: a.st, index: a.index, res: &internalv1.CommandResult{}, ownAccess: a.ownAccess, deploying: true,
-		cmd: &internalv1.Command{Version: a.cmd.Version, TimeUs: a.cmd.TimeUs, Tick: a.cmd.Tick, By: by, Op: change.Op}}
+		cmd: &internalv1.Command{Version: a.cmd.Version, TimeUs: a.cmd.TimeUs, Tick: a.cmd.Tick, By: by, Withhold: change.Withhold, Op: change.Op}}
 	err := rule(p)
 	a.st.NextObjectId, a.ownAccess, a.changed = max(next, a.st.NextObjectId), p.ownAccess, true
 	return err
@@ -222,6 +234,7 @@ func (a *application) switchView(planned *internalv1.ViewDef) error {
 		if _, done, err := a.newObject(kindView, planned.Name, proto.Size(planned), false); done {
 			return err
 		}
+		a.withholdDefaults(planned.Name, depgraph.InputsOf(planned)...)
 	}
 	at := a.view(planned.Id)
 	if at < 0 {

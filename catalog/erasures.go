@@ -78,7 +78,9 @@ func (a *application) startErasure(job *internalv1.Job, c *internalv1.Erasure) e
 	e := proto.CloneOf(c)
 	e.Job, e.Log, e.LogCreated, e.Name, e.LostTicks = job.Id, job.Object, def.CreatedTick, job.Name, a.st.LostTicks
 	e.Index, e.Tick, e.TimeUs, e.Erased = a.index, a.cmd.Tick, int64(a.cmd.TimeUs), nil
-	job.Irreversible = true
+	if job.Irreversible = true; a.cmd.Version > release04 {
+		e.Cluster = a.st.ClusterId
+	}
 	if err := a.hideRecords(e, c.Erased); err != nil {
 		return err
 	}
@@ -134,6 +136,9 @@ func (a *application) updateErasure(c *internalv1.UpdateErasure) error {
 	if err := cmp.Or(a.hideRecords(e, c.Erased), a.rebuildRows(c.RebuildRows)); err != nil {
 		return err
 	}
+	for _, log := range c.Inspect {
+		a.startInspection(log)
+	}
 	for _, p := range c.Places {
 		e.Places = slices.DeleteFunc(e.Places, func(known *internalv1.ErasurePlace) bool { return known.Kind == p.Kind && known.Name == p.Name })
 		e.Places = append(e.Places, proto.CloneOf(p))
@@ -158,4 +163,24 @@ func (a *application) rebuildRows(id uint64) error {
 		Name: old.Name, Sql: old.Sql, Columns: old.Columns, Table: old.Table, Schema: old.Schema, Partitions: old.Partitions, HistoryUs: old.HistoryUs,
 	}, id, 0)
 	return nil
+}
+
+// maxForcedTicks bounds ClusterState.ForcedTicks.
+const maxForcedTicks = 1024
+
+// noteForcedRecovery records a tick from which logs may assign offsets a second time. A forced quorum has no leader that could stamp a tick.
+func (a *application) noteForcedRecovery() {
+	if a.st.Version > release04 {
+		ticks := append(slices.Clone(a.st.ForcedTicks), cmp.Or(a.cmd.Tick, a.cmd.TimeUs))
+		slices.Sort(ticks)
+		a.st.ForcedTicks = ticks[max(0, len(ticks)-maxForcedTicks):]
+	}
+}
+
+// ForcedBefore returns the tick of the last forced recovery before a record's tick, or 0.
+func ForcedBefore(st *internalv1.ClusterState, tick uint64) uint64 {
+	if at, _ := slices.BinarySearch(st.ForcedTicks, tick+1); at > 0 {
+		return st.ForcedTicks[at-1]
+	}
+	return 0
 }

@@ -42,7 +42,7 @@ func (a *application) own(class internalv1.ObjectClass, name string) {
 		return
 	}
 	o := a.entry(class, name)
-	o.Owner, o.Grants = a.cmd.By, nil
+	o.Owner, o.Grants, o.Withheld = a.cmd.By, nil, nil
 	for _, d := range a.st.Access.GetDefaults() {
 		if d.Owner == a.cmd.By && d.Class == class {
 			o.Grants = append(o.Grants, proto.CloneOf(d.Grant))
@@ -163,6 +163,9 @@ func granted(list []*internalv1.Grant, role, grantor uint64, c *internalv1.Chang
 // revoke removes the privileges that grantor has granted to a role. If grantor is 0, the owner revokes those of all grantors. Privileges that the role
 // has passed on with a lost grant option require CASCADE.
 func revoke(o *internalv1.ObjectAccess, role, grantor uint64, c *internalv1.ChangeGrants) error {
+	if o.Withheld != nil && grantor == 0 {
+		revokeWithheld(o.Withheld, role, c)
+	}
 	var had, has uint32
 	for _, g := range o.Grants {
 		if g.Role != role {

@@ -54,12 +54,22 @@ func (a *application) checkJobConflicts(old *internalv1.ClusterState) error {
 		}
 		was, now := old.Streams[(&application{st: old}).stream(job.Object)], a.st.Streams[at]
 		if was.Stream.Name != now.Stream.Name || !named && !sameDefinition(was, now) ||
-			job.ExcludesReaders && after != before && gainedReader(readersIn(old, before, job.Object), readersIn(a.st, after, job.Object)) ||
+			job.ExcludesReaders && after != before && gainedReader(append(readersIn(old, before, job.Object), renamedPolicies(old, a.st, job.Object)...), readersIn(a.st, after, job.Object)) ||
 			refersToUnvalidated(old, a.st, job, now) {
 			return errBusy(job)
 		}
 	}
 	return nil
+}
+
+// renamedPolicies returns the texts that policies have received, if a table has switched to new rows between two states.
+func renamedPolicies(old, st *internalv1.ClusterState, log uint64) (out []*internalv1.ViewText) {
+	if rows := RowsOf(st, log); rows.GetId() != RowsOf(old, log).GetId() {
+		for _, p := range rows.GetRenamedPolicies() {
+			out = append(out, &internalv1.ViewText{Object: p.Object, Digest: DigestOf(p.Renamed.Sql)})
+		}
+	}
+	return out
 }
 
 // sameDefinition reports whether a stream or table has kept its columns, its constraints and its width.

@@ -3,7 +3,6 @@ package catalog
 import (
 	"slices"
 
-	"github.com/millrace/millrace/access"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/record"
 )
@@ -45,10 +44,15 @@ func (a *application) startRepairs() {
 			a.addPlannedJob(&internalv1.Job{Kind: internalv1.Job_KIND_REPAIR_TABLE, Object: s.Stream.Id},
 				&internalv1.JobPlan{Steps: []*internalv1.JobStep{{Name: "drop hidden columns", Changes: []*internalv1.Command{DropColumns(s.Stream.Name, columns)}, Irreversible: true}}})
 		}
-		inspect := &internalv1.Job{Kind: internalv1.Job_KIND_INSPECT_TABLE, Object: s.Stream.Id, Steps: []string{"check rows"}}
-		if at, ok := a.findObject(access.Relation, s.Stream.Name); ok {
-			inspect.Owner = a.st.Access.Objects[at].Owner
-		}
+		a.startInspection(s.Stream.Id)
+	}
+}
+
+// startInspection starts a job that reports a table until its rows satisfy its constraints, unless the table has one.
+func (a *application) startInspection(log uint64) {
+	inspect := &internalv1.Job{Kind: internalv1.Job_KIND_INSPECT_TABLE, Object: log, Steps: []string{"check rows"}}
+	if s := StreamByID(a.st, log); s != nil && findJob(a.st, func(job *internalv1.Job) bool { return job.Kind == inspect.Kind && job.Object == log }) == nil {
+		inspect.Owner = a.protection(s.Stream.Name).GetOwner()
 		a.addJob(inspect)
 	}
 }

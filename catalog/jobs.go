@@ -178,7 +178,7 @@ func (a *application) applyChanges(changes []*internalv1.Command, by uint64) (*i
 			return nil, fault.New(fault.Internal, "a job cannot apply the command %T", change.Op)
 		}
 		part := &application{st: a.st, index: a.index, res: &internalv1.CommandResult{}, ownAccess: a.ownAccess,
-			cmd: &internalv1.Command{Version: a.cmd.Version, TimeUs: a.cmd.TimeUs, Tick: a.cmd.Tick, By: by, Op: change.Op}}
+			cmd: &internalv1.Command{Version: a.cmd.Version, TimeUs: a.cmd.TimeUs, Tick: a.cmd.Tick, By: by, Withhold: a.cmd.Withhold, Op: change.Op}}
 		if err := part.dispatch(a.st); err != nil {
 			return nil, err
 		}

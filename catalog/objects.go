@@ -256,6 +256,7 @@ func (a *application) createStream(c *internalv1.CreateStream) error {
 	if done {
 		return err
 	}
+	a.withholdExposing(c.Def.Stream.Name, cmp.Or(c.Def.ChangelogOf, c.Def.Stream.Log))
 	def := proto.CloneOf(c.Def)
 	def.Stream.Id, def.CreatedTick = id, a.cmd.Tick
 	a.allowAltitudes(def.Stream.Reading, def.Stream.Columns)
@@ -282,6 +283,7 @@ func (a *application) createTable(c *internalv1.CreateTable) error {
 	if done {
 		return err
 	}
+	a.withholdDefaults(c.Log.Stream.Name)
 	rows := a.st.NextObjectId
 	a.st.NextObjectId++
 	a.res.ObjectId = rows
@@ -340,6 +342,7 @@ func (a *application) createView(c *internalv1.CreateView) error {
 	if done {
 		return err
 	}
+	a.withholdDefaults(c.Def.Name, depgraph.InputsOf(c.Def)...)
 	if err := a.checkReads(viewKind(c.Def), c.Def.Name, nil, depgraph.InputsOf(c.Def)); err != nil {
 		return err
 	}

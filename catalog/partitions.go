@@ -91,6 +91,7 @@ func (a *application) forcePartition(f *internalv1.ForcePartition) error {
 	next := ClonePartition(want)
 	next.Epoch, next.EpochIndex = cur.Epoch+1, a.index
 	next.ForcedEpoch = next.Epoch
+	a.noteForcedRecovery()
 	a.st.Partitions = slices.Clone(a.st.Partitions)
 	a.st.Partitions[next.Id] = next
 	a.changed = true

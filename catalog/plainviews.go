@@ -31,6 +31,7 @@ func (a *application) createPlainView(c *internalv1.CreatePlainView) error {
 	if done {
 		return err
 	}
+	a.withholdDefaults(c.Def.Name, depgraph.InputsOf(c.Def)...)
 	if err := a.checkReads(kindPlainView, c.Def.Name, c.Def.Temporary, depgraph.InputsOf(c.Def)); err != nil {
 		return err
 	}

@@ -88,6 +88,7 @@ func (a *application) setConditions(def *internalv1.PlainViewDef, c *internalv1.
 	}
 	def.Sql, def.DependsOn, def.Reads = c.Sql, inputs, nil
 	def.Policy.Using, def.Policy.Check = c.Policy.Using, c.Policy.Check
+	def.Policy.UsingLocale, def.Policy.CheckLocale = c.Policy.UsingLocale, c.Policy.CheckLocale
 	return a.checkReads(kindPlainView, c.Policy.Name, nil, inputs)
 }
 
@@ -113,5 +114,18 @@ func (a *application) setProtection(c *internalv1.SetProtection) error {
 	set(&o.RowSecurity, c.RowSecurity)
 	set(&o.ForceRowSecurity, c.ForceRowSecurity)
 	set(&o.AuditReads, c.AuditReads)
+	if o.Withheld != nil && c.RowSecurity != nil {
+		a.releaseProtected(o)
+	}
 	return nil
+}
+
+// renameInPolicies gives policies the conditions that the session has written for renamed columns.
+func (a *application) renameInPolicies(readers []*internalv1.ViewText) {
+	for _, r := range readers {
+		if at := a.plainView(r.Object); r.Renamed != nil && at >= 0 && DigestOf(a.st.PlainViews[at].Sql) == r.Digest {
+			def := a.editPlainView(at)
+			def.Sql, def.Policy.Using, def.Policy.Check = r.Renamed.Sql, r.Renamed.Policy.GetUsing(), r.Renamed.Policy.GetCheck()
+		}
+	}
 }

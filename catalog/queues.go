@@ -55,6 +55,8 @@ func (a *application) createQueue(c *internalv1.CreateQueue) error {
 		return err
 	}
 	def.Id, def.DeadLetters = id, a.res.ObjectId
+	a.withholdExposing(def.Name, def.Stream)
+	a.withholdExposing(c.DeadLetters.Stream.Name, def.Stream)
 	if err := a.checkReads(kindQueue, def.Name, nil, depgraph.InputsOf(def)); err != nil {
 		return err
 	}

@@ -35,6 +35,7 @@ func (a *application) forceMajority(f *internalv1.ForceMajority) error {
 		}
 	}
 	a.advanceSequences()
+	a.noteForcedRecovery()
 	a.st.Partitions = slices.Clone(a.st.Partitions)
 	for i, p := range a.st.Partitions {
 		next := ClonePartition(p)

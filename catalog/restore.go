@@ -79,6 +79,7 @@ func Restore(r RestoreOptions) (*Restored, error) {
 		st.LastBroker = int32(min(int64(st.LastBroker)+brokerGap, math.MaxInt32/2))
 	}
 	loseTicksAfter(st, r.At)
+	st.LostTicks[len(st.LostTicks)-1].Live = r.Live
 	if st.Access != nil {
 		st.Access.Secret = nil // invalidates everything that the old cluster signed
 	}

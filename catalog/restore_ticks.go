@@ -38,7 +38,7 @@ func (a *application) endLostTicks(ceiling uint64) {
 	}
 	a.st.LostTicks = slices.Clone(a.st.LostTicks)
 	last := &a.st.LostTicks[len(a.st.LostTicks)-1]
-	*last = &internalv1.LostTicks{After: (*last).After, Through: ceiling}
+	*last = &internalv1.LostTicks{After: (*last).After, Through: ceiling, Live: (*last).Live}
 	// A Kafka producer may have outlived the old cluster, or an earlier restore of this backup. If another producer got its ID, the batches of one
 	// would be dropped as duplicates of the other's. No cluster assigns an ID per microsecond, so the tick exceeds all earlier IDs.
 	a.st.NextProducerId = max(a.st.NextProducerId, int64(ceiling))

@@ -90,6 +90,9 @@ func (a *application) applyAccessChange(change *internalv1.AccessChange) error {
 		return a.createToken(c.CreateToken)
 	case *internalv1.AccessChange_DropToken:
 		return a.dropToken(c.DropToken)
+	case *internalv1.AccessChange_ReleaseDefaults:
+		a.releaseDefaults(c.ReleaseDefaults)
+		return nil
 	case *internalv1.AccessChange_SetProtection:
 		return a.setProtection(c.SetProtection)
 	case *internalv1.AccessChange_ChangePolicy:

@@ -25,6 +25,8 @@ type Config struct {
 	Zone   string  // failure zone; empty: none
 	Weight float64 // share of the partitions relative to the others; 0 means 1
 
+	Encrypted bool // the node has an encryption key
+
 	GRPC string   // HOST:PORT at which peers and clients reach this node
 	HTTP string   // HOST:PORT, for others to see; may be empty
 	PG   string   // HOST:PORT of PostgreSQL's protocol, for others to see; may be empty

@@ -269,7 +269,7 @@ func (c *Coordinator) start() error {
 	}
 	meta := &internalv1.GossipMeta{
 		ClusterId: c.id.cluster, NodeId: string(c.id.node), Name: c.cfg.Name, Grpc: c.cfg.GRPC,
-		Format: cmp.Or(c.cfg.Version, catalog.CurrentVersion), Build: version.Number, StartedUs: c.began.UnixMicro(),
+		Format: cmp.Or(c.cfg.Version, catalog.CurrentVersion), Build: version.Number, StartedUs: c.began.UnixMicro(), Encrypted: new(c.cfg.Encrypted),
 	}
 	g, err := startGossip(c.cfg.Gossip, c.incarnation, meta, c.log, c.withNames, c.kick)
 	if err != nil {

@@ -220,7 +220,7 @@ func (l *leadership) propose(ctx context.Context, cmd *internalv1.Command) (*int
 
 func (l *leadership) stampAndCommit(ctx context.Context, cmd *internalv1.Command) (*internalv1.CommandResult, error) {
 	at, tick := l.time()
-	stamped := &internalv1.Command{Version: catalog.CommandVersion(l.c.State(), cmd), TimeUs: at, Tick: uint64(tick), By: cmd.By, Origin: cmd.Origin, ForJob: cmd.ForJob, Op: cmd.Op}
+	stamped := &internalv1.Command{Version: catalog.CommandVersion(l.c.State(), cmd), TimeUs: at, Tick: uint64(tick), By: cmd.By, Origin: cmd.Origin, ForJob: cmd.ForJob, Withhold: cmd.Withhold, Op: cmd.Op}
 	if err := l.tryOut(stamped); err != nil {
 		return nil, err
 	}

@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -38,7 +39,7 @@ func (l *leadership) checkRegistration(ctx context.Context, r *internalv1.Regist
 	if r.Member == nil {
 		return nil // the applier says so
 	}
-	if err := l.checkJoiner(r.Member); err != nil {
+	if err := cmp.Or(l.checkJoiner(r.Member), l.c.checkEncryption(r.Member)); err != nil {
 		return err
 	}
 	if err := l.checkTwin(ctx, r.Member); err != nil {

@@ -109,6 +109,7 @@ func (n *Node) newCoordinator() (*coordinator.Coordinator, error) {
 		return nil, err
 	}
 	cfg.Name, cfg.Zone, cfg.GRPC, cfg.HTTP = n.name(), n.cfg.Zone, grpcAddress, httpAddress
+	cfg.Encrypted = n.cfg.Encryption.Enabled()
 	cfg.Join, cfg.Partitions, cfg.Replicas = n.cfg.Join, n.cfg.Partitions, n.cfg.Replicas
 	cfg.Moves.CopiesPerNode, cfg.Moves.QuickCopies = n.cfg.CopiesPerNode, max(cfg.Moves.QuickCopies, n.cfg.CopiesPerNode)
 	cfg.Gossip, cfg.Stream = n.ports.gossip, n.ports.shared.Raft

@@ -51,7 +51,7 @@ func (n *Node) sessionConfig() session.Config {
 	})
 	cluster := &sessionCluster{applied: &n.applied, coord: n.coord, peers: n.peers, gateway: n.gateway, runners: n.connectors, engine: engine, widener: n.widener}
 	return session.Config{
-		MaxConnections: n.cfg.MaxPGConnections, HasTLS: n.cfg.Certs != "", Encryption: n.keys.Status,
+		MaxConnections: n.cfg.MaxPGConnections, HasTLS: n.cfg.Certs != "", Encryption: n.keys.Status, ClusterEncrypted: n.coord.Encrypted,
 		Log: n.log, Catalog: &n.applied, Statements: statements, Follower: n.follower, Fanout: n.fanout, Lifetime: n.scope, Member: n.coord, Auditor: n.audit, Metrics: n.metrics,
 		Engine: engine, Cluster: cluster, Registry: sessionRegistry{n.registry}, Stats: n.stats, Monitor: sessionMonitor{n.monitor, n.alerts, n.servers.kafka},
 		Activity: n.activity.Tracker, PromQL: n.promQL, Erasures: n.erasures,

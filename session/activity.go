@@ -12,7 +12,7 @@ import (
 func (s *Session) client() activity.Client {
 	who := s.auth.Login
 	who.Name = s.auth.User
-	return activity.Client{Who: who, Protocol: s.protocol, Application: s.values["application_name"]}
+	return activity.Client{Who: who, Protocol: s.protocol, Application: s.values["application_name"].shown}
 }
 
 // isTracked reports whether SHOW STATEMENTS lists a statement. It omits the node's own statements, and itself.
@@ -61,6 +61,6 @@ type interruptible interface {
 // noteIdle records the end of a statement for pg_stat_activity.
 func (s *Session) noteIdle() {
 	if s.backend != nil {
-		s.backend.Idle(s.tx.Status(), s.values["application_name"])
+		s.backend.Idle(s.tx.Status(), s.values["application_name"].shown)
 	}
 }

@@ -6,7 +6,6 @@ import (
 	"crypto/tls"
 	"errors"
 	"maps"
-	"slices"
 	"strings"
 	"time"
 
@@ -59,13 +58,13 @@ func Connect(srv *Server, startup Startup) (s *Session, warnings []string, err e
 	given := map[string]string{}
 	maps.Copy(given, srv.catalog.Policy().RoleByID(startup.Who.Role).GetSettings())
 	maps.Copy(given, startup.Settings)
-	for _, name := range slices.Sorted(maps.Keys(given)) {
-		if err := s.set(name, given[name]); err != nil && name == "search_path" {
-			return nil, nil, err // with only a warning, tenants would share their tables
+	for _, name := range inOrder(given) {
+		if err := s.set(name, given[name]); err != nil && (name == "search_path" || name == settingRole && startup.Settings[name] != "" && !srv.catalog.Policy().Open()) {
+			return nil, nil, err // with only a warning, tenants would share their tables or their privileges
 		} else if err != nil {
 			warnings = append(warnings, err.Error())
-		} else {
-			s.defaults[name] = s.values[name]
+		} else if v := s.values[name]; v.isSet {
+			s.defaults[name] = v.shown
 		}
 	}
 	clear(s.changed)
@@ -128,8 +127,17 @@ func (s *Session) Execute(ctx context.Context, st syntax.Statement, out result.O
 // Followed announces that more statements follow the next one before the client waits. They form an implicit transaction until Settle.
 func (s *Session) Followed() { s.tx.Followed = true }
 
-// Settle commits the implicit transaction, if one is open.
+// Settle ends a query string or a pipeline. Outside a transaction block, it commits their rows and settings.
 func (s *Session) Settle(ctx context.Context) error {
+	err := s.commitImplicit(ctx)
+	if !s.tx.InBlock() {
+		s.EndSettings(err == nil)
+	}
+	return err
+}
+
+// commitImplicit commits the rows of the implicit transaction, if one is open.
+func (s *Session) commitImplicit(ctx context.Context) error {
 	s.tx.Followed = false
 	if err := s.tx.FlushNotifications(ctx); err != nil { // of a query that was read through a cursor
 		return err
@@ -147,7 +155,7 @@ func (s *Session) CopyInto(ctx context.Context, relation string, columns []strin
 	if err := s.tx.Writable("COPY FROM"); err != nil {
 		return nil, err
 	}
-	if err := s.Settle(ctx); err != nil {
+	if err := s.commitImplicit(ctx); err != nil {
 		return nil, err
 	}
 	target, err := s.writer.CopyInto(ctx, relation, columns)
@@ -220,7 +228,7 @@ func (s *Session) Open(ctx context.Context, st syntax.Statement) (Run, error) {
 		run, err = s.reader.OpenQuery(ctx, st, true)
 		s.tx.PreventReplay()
 	case *syntax.Subscribe:
-		if err = s.Settle(ctx); err == nil {
+		if err = s.commitImplicit(ctx); err == nil {
 			run, err = s.openSubscription(ctx, st)
 		}
 	default:
@@ -236,9 +244,11 @@ func (s *Session) Open(ctx context.Context, st syntax.Statement) (Run, error) {
 // Standing returns an error if the session's login is no longer valid.
 func (s *Session) Standing() error { return s.catalog.Policy().Standing(s.auth.Login) }
 
-// Fail marks an open transaction as failed.
+// Fail marks a transaction block as failed, or rolls back an implicit transaction.
 func (s *Session) Fail() {
-	s.tx.Fail()
+	if s.tx.Fail(); !s.tx.InBlock() {
+		s.EndSettings(false)
+	}
 	s.noteIdle()
 }
 
@@ -264,7 +274,8 @@ func (s *Session) Discard(ctx context.Context, what string) error {
 	case "all":
 		s.listener.Close()
 		s.writer.DiscardSequences()
-		return cmp.Or(s.locks.UnlockAll(), s.reset("session_authorization"), s.reset("role"), s.reset("all"), s.temp.Discard(ctx))
+		defer s.EndSettings(true) // a later error must not bring back the settings of the connection's previous user
+		return cmp.Or(s.locks.UnlockAll(), s.change(settingAuthorization, nil, false), s.change(settingRole, nil, false), s.resetAll(), s.temp.Discard(ctx))
 	}
 	return nil
 }

@@ -47,7 +47,7 @@ func (s *Session) Do(ctx context.Context, st syntax.Statement, out result.Output
 		return "", err
 	}
 	var watched *result.Tracker
-	if s.tx.Followed || s.tx.IsImplicit() {
+	if s.followed = s.tx.Followed; s.followed || s.tx.IsImplicit() {
 		watched = &result.Tracker{Output: out}
 		out = watched
 	}
@@ -66,6 +66,12 @@ func (s *Session) Do(ctx context.Context, st syntax.Statement, out result.Output
 	}
 	if err == nil {
 		err = s.temp.OnCommit(ctx)
+	}
+	if s.protocol != ProtocolPG && !s.tx.InBlock() { // each statement commits, but local settings last for the request
+		if err != nil {
+			s.EndSettings(false)
+		}
+		s.atBegin = nil
 	}
 	s.locks.ReleaseTransaction()
 	if _, endless := st.(*syntax.Subscribe); !endless && s.protocol != "" && !s.timed {
@@ -117,7 +123,10 @@ func (s *Session) prepare(ctx context.Context, st syntax.Statement, given []reco
 	case *syntax.Receive, *syntax.ReportJobs:
 		return s.queues.Describe(ctx, st, given)
 	}
-	d, err := resolve.Plan(ctx, s.names, func(c sql.Catalog) (*compile.Description, error) { return s.srv.cfg.Statements.Prepare(st, given, c) })
+	// Drivers prepare a statement before they set what its policies read.
+	d, err := resolve.Plan(ctx, s.names, func(c sql.Catalog) (*compile.Description, error) {
+		return s.srv.cfg.Statements.Prepare(st, given, resolve.DenyingRows(c))
+	})
 	if err != nil {
 		return nil, err
 	}

@@ -21,8 +21,8 @@ func (srv *Server) SelectAsNode(ctx context.Context, q *syntax.Select, id uint64
 }
 
 // DeleteKeys implements erasure.SQL.
-func (srv *Server) DeleteKeys(ctx context.Context, log *millracev1.Stream, keys [][]byte) (ids.Tick, error) {
-	return Own(srv).writer.DeleteKeys(ctx, log, keys)
+func (srv *Server) DeleteKeys(ctx context.Context, log *millracev1.Stream, keys [][]record.Value) (ids.Tick, error) {
+	return Own(srv).writer.DeleteKeys(authz.AsCluster(ctx), log, keys)
 }
 
 // Rebuild implements erasure.SQL.

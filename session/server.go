@@ -72,6 +72,8 @@ type Config struct {
 	MaxConnections int           // the value of the setting max_connections
 	HasTLS         bool          // the node has certificates
 	Encryption     func() string // the value of the setting encryption_key
+	// ClusterEncrypted reports whether any running member has an encryption key.
+	ClusterEncrypted func() bool
 
 	Log        *slog.Logger
 	Catalog    *catalogcache.Applied

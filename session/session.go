@@ -31,10 +31,12 @@ type Session struct {
 	protocol string  // for metrics; empty for the node's own sessions
 	startup  Startup // what the client sent when it connected
 	timed    bool    // the protocol times the current statement as a whole; see Began
+	followed bool    // more statements follow the current one before the client waits
 
-	values      map[string]string // the settings that have been set, as SHOW reports them
-	defaults    map[string]string // the values that RESET restores, from the role and the startup message
-	changed     map[string]string // the settings that the current statement has changed
+	settingState
+	atBegin     *settingState     // the state before the transaction; nil if that has changed no setting
+	defaults    map[string]string // the values that RESET restores, from the role and the startup message, and of all custom settings
+	changed     map[string]bool   // the settings that have changed since TakeChanged
 	timeout     time.Duration     // statement_timeout; 0 disables it
 	idleTimeout time.Duration     // idle_in_transaction_session_timeout; 0 disables it
 
@@ -64,7 +66,7 @@ func New(srv *Server, who access.Identity) *Session {
 	c := &srv.cfg
 	s := &Session{
 		srv: srv, catalog: c.Catalog, startup: Startup{Database: defaultDatabase}, auth: authz.New(c.Catalog, who),
-		values: map[string]string{}, defaults: map[string]string{}, changed: map[string]string{},
+		settingState: settingState{map[string]settingValue{}, map[string]settingValue{}}, defaults: map[string]string{}, changed: map[string]bool{},
 	}
 	s.auth.Auditor = c.Auditor
 	s.names = resolve.New(c.Catalog, s.auth, &systemSource{s})
@@ -93,8 +95,13 @@ func Resume(srv *Server, who access.Identity, seen ids.Tick, settings map[string
 	}
 	s := New(srv, who)
 	s.protocol, s.reader.Seen = ProtocolGRPC, seen
-	for name, v := range settings {
-		if err := s.set(name, v); err != nil {
+	for name, v := range srv.catalog.Policy().RoleByID(who.Role).GetSettings() {
+		if isCustom(name) { // a policy must admit the same rows over every protocol
+			s.defaults[name] = v
+		}
+	}
+	for _, name := range inOrder(settings) {
+		if err := s.set(name, settings[name]); err != nil {
 			return nil, err
 		}
 	}

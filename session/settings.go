@@ -37,6 +37,7 @@ type setting struct {
 var settings = map[string]setting{
 	"min_tick":                            {initial: "0", apply: setMinTick},
 	"encryption_key":                      {show: func(s *Session) string { return s.srv.cfg.Encryption() }},
+	"cluster_encryption":                  {show: func(s *Session) string { return onOff(s.srv.cfg.ClusterEncrypted()) }},
 	"max_staleness":                       {apply: setMaxStaleness, show: func(s *Session) string { return s.reader.MaxStaleness.String() }},
 	"read_from":                           {initial: "primary", apply: setReadFrom},
 	"statement_timeout":                   {initial: "0", apply: timeoutSetter(func(s *Session, d time.Duration) { s.timeout = d })},
@@ -202,26 +203,54 @@ func setEncoding(_ *Session, v string) (string, error) {
 	return "", fault.SQL(fault.Unsupported, "0A000", "encoding %q is not supported; only UTF8 is available", v)
 }
 
-// set changes a setting until the session ends, or its transaction is rolled back.
-func (s *Session) set(name, value string) error {
-	shown := value
-	def, ok := findSetting(name)
-	switch {
-	case !ok && strings.Contains(name, "."): // a custom parameter, as in PostgreSQL
-	case !ok:
+// maxCustomSettings bounds the names that a session defines, because it never forgets one.
+const maxCustomSettings = 100_000
+
+// isCustom reports whether a name is that of an application's own setting.
+func isCustom(name string) bool { return strings.Contains(name, ".") }
+
+// define makes a custom setting known. As in PostgreSQL, its value is from then on empty instead of missing, even after a rollback.
+func (s *Session) define(name string) error {
+	switch _, known := s.defaults[name]; {
+	case !isCustom(name):
 		return unknownSetting(name)
-	case def.apply == nil:
-		return fault.SQL(fault.Invalid, "55P02", "setting %q cannot be changed", name)
+	case known:
+	case len(s.defaults) >= maxCustomSettings:
+		return fault.SQL(fault.Exhausted, "53400", "the session has defined %d settings, which is the limit; reuse their names, or reconnect", maxCustomSettings)
 	default:
-		var err error
-		if shown, err = def.apply(s, value); err != nil {
-			return err
-		}
+		s.defaults[name] = ""
+	}
+	return nil
+}
+
+// set applies a value regardless of transactions; see change.
+func (s *Session) set(name, value string) (err error) {
+	switch def, ok := findSetting(name); {
+	case !ok:
+		err = s.define(name)
+	case def.apply == nil:
+		err = fault.SQL(fault.Invalid, "55P02", "setting %q cannot be changed", name)
+	default:
+		value, err = def.apply(s, value)
+	}
+	if err == nil {
+		s.store(name, settingValue{isSet: true, shown: value})
+	}
+	return err
+}
+
+// store records a value that has been applied.
+func (s *Session) store(name string, v settingValue) {
+	if name == "transaction_isolation" || name == "transaction_read_only" { // the transaction has them, and RESET ALL must not change them
+		return
+	}
+	if role := s.selectedRole(name); role != nil {
+		v.role = *role
 	}
 	s.SettingChanges++
-	s.values[name] = shown
-	s.changed[name] = value
-	return nil
+	if s.values[name], s.changed[name] = v, true; v == (settingValue{}) {
+		delete(s.values, name)
+	}
 }
 
 // otherLists has hints for the SHOW statements of other systems.
@@ -238,31 +267,25 @@ func unknownSetting(name string) error {
 	return fault.SQL(fault.NotFound, "42704", "unknown setting %q; SHOW ALL lists them", name)
 }
 
-// reset restores the default of a setting, or of all settings.
+// reset is set for the default.
 func (s *Session) reset(name string) error {
-	if name == "all" {
-		for name := range maps.Clone(s.values) {
-			if name == "role" || name == "session_authorization" { // as in PostgreSQL: RESET ALL must not restore privileges
-				continue
-			}
-			if err := s.reset(name); err != nil {
-				return err
-			}
+	def, ok := findSetting(name)
+	if !ok {
+		if err := s.define(name); err != nil {
+			return err
 		}
+	} else if def.apply == nil {
 		return nil
-	}
-	if def, ok := findSetting(name); !ok && !strings.Contains(name, ".") {
-		return unknownSetting(name)
-	} else if def.apply != nil {
-		if v := s.defaultOf(name); v != "" || def.show == nil {
-			if _, err := def.apply(s, v); err != nil && v != "" {
-				return err
-			}
+	} else if v := s.defaultOf(name); v != "" || def.show == nil {
+		if _, err := def.apply(s, v); err != nil && v != "" {
+			return err
 		}
 	}
-	s.SettingChanges++
-	delete(s.values, name)
-	s.changed[name] = s.defaultOf(name)
+	if v := s.defaults[name]; v != "" { // jobs and pg_stat_activity read only the values
+		s.store(name, settingValue{isSet: true, wasReset: true, shown: v})
+	} else {
+		s.store(name, settingValue{})
+	}
 	return nil
 }
 
@@ -284,19 +307,13 @@ func (s *Session) ShowSetting(name string) (string, error) {
 	if ok && def.show != nil {
 		return def.show(s), nil
 	}
-	if v, set := s.values[name]; set {
-		return v, nil
+	if v := s.values[name]; v.isSet {
+		return v.shown, nil
 	}
-	if !ok {
+	if _, defined := s.defaults[name]; !ok && !defined {
 		return "", unknownSetting(name)
 	}
 	return s.defaultOf(name), nil
-}
-
-func (s *Session) TakeChanged() map[string]string {
-	out := s.changed
-	s.changed = map[string]string{}
-	return out
 }
 
 // SettingNames returns the names that SHOW ALL lists, sorted.

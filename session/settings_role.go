@@ -1,6 +1,7 @@
 package session
 
 import (
+	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/record"
 )
 
@@ -15,4 +16,15 @@ func setRowSecurity(s *Session, value string) (string, error) {
 	on, err := record.ParseText(record.Boolean, value)
 	s.names.AllRows = err == nil && on.Int == 0
 	return value, nil
+}
+
+// selectedRole returns where the principal keeps the effect of a setting, or nil if the setting selects no role.
+func (s *Session) selectedRole(name string) **access.Identity {
+	switch name {
+	case settingRole:
+		return &s.auth.Role
+	case settingAuthorization:
+		return &s.auth.Authorization
+	}
+	return nil
 }

@@ -1,7 +1,6 @@
 package session
 
 import (
-	"maps"
 	"slices"
 	"strings"
 
@@ -21,27 +20,6 @@ func isolationSetter(apply func(*Session, string) error) func(*Session, string) 
 	}
 }
 
-// RestoreSettings implements txn.Settings.
-func (s *Session) RestoreSettings(values map[string]string) {
-	for name := range maps.Clone(s.values) {
-		if values[name] != s.values[name] {
-			s.RestoreSetting(name, values[name])
-		}
-	}
-	for name, v := range values {
-		if _, ok := s.values[name]; !ok {
-			s.RestoreSetting(name, v)
-		}
-	}
-}
-
-// RestoreSetting implements txn.Settings.
-func (s *Session) RestoreSetting(name, value string) {
-	if value == "" || s.set(name, value) != nil {
-		_ = s.reset(name) // cannot fail for an existing setting
-	}
-}
-
 func setIsolation(s *Session, level string) error { return s.tx.SetIsolation(level) }
 func showIsolation(s *Session) string             { return s.tx.Isolation() }
 func setReadOnly(s *Session, v bool)              { s.tx.SetReadOnly(v) }
@@ -52,9 +30,6 @@ func setDefaultIsolation(s *Session, level string) error {
 	return nil
 }
 
-// SaveSettings implements txn.Settings.
-func (s *Session) SaveSettings() map[string]string { return maps.Clone(s.values) }
-
 // setStatement runs SET and RESET.
 func (s *Session) setStatement(st *syntax.Set, out result.Output) (string, error) {
 	switch {
@@ -62,16 +37,20 @@ func (s *Session) setStatement(st *syntax.Set, out result.Output) (string, error
 		return "SET", out.Notice("25P01", "SET TRANSACTION can only be used in transaction blocks")
 	case st.Modes != nil:
 		return "SET", s.setModes(st.Modes, st.Local)
-	case st.Default && st.Local:
-		return "SET", s.reset(st.Name)
-	case st.Default:
-		return "RESET", s.reset(st.Name)
-	case st.Local && !s.tx.InBlock():
-		return "SET", out.Notice("25P01", "SET LOCAL can only be used in transaction blocks")
-	case st.Local:
-		s.tx.SaveLocal(st.Name, s.values[st.Name])
+	case st.Local && !s.tx.InBlock() && !s.followed:
+		if err := out.Notice("25P01", "SET LOCAL can only be used in transaction blocks"); err != nil {
+			return "", err
+		}
 	}
-	if err := s.set(st.Name, st.Value); err != nil || !hasNoEffect(st.Name, st.Value) {
+	switch {
+	case st.Default && st.Local:
+		return "SET", s.change(st.Name, nil, true)
+	case st.Default && st.Name == "all":
+		return "RESET", s.resetAll()
+	case st.Default:
+		return "RESET", s.change(st.Name, nil, false)
+	}
+	if err := s.change(st.Name, &st.Value, st.Local); err != nil || !hasNoEffect(st.Name, st.Value) {
 		return "SET", err
 	}
 	return "SET", out.Notice("00000", st.Name+" has no effect: Millrace only stores this value")
@@ -83,7 +62,7 @@ func (s *Session) setModes(m *syntax.TransactionModes, local bool) (err error) {
 	case m.Isolation != "" && local:
 		err = s.tx.SetIsolation(m.Isolation)
 	case m.Isolation != "":
-		err = s.set("default_transaction_isolation", m.Isolation)
+		err = s.change("default_transaction_isolation", &m.Isolation, false)
 	}
 	switch {
 	case err != nil || !m.ReadOnly && !m.ReadWrite:
@@ -92,5 +71,5 @@ func (s *Session) setModes(m *syntax.TransactionModes, local bool) (err error) {
 		s.tx.SetReadOnly(m.ReadOnly)
 		return nil
 	}
-	return s.set("default_transaction_read_only", onOff(m.ReadOnly))
+	return s.change("default_transaction_read_only", new(onOff(m.ReadOnly)), false)
 }

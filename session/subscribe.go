@@ -36,6 +36,8 @@ type Subscription struct {
 	query    *fanout.Query // nil if whole is set
 	start    fanout.Start
 	snapshot bool
+	assumed  resolve.Assumptions
+	path     []string // search_path, for the names in assumed
 
 	statement *syntax.Subscribe // for SHOW STATEMENTS
 	client    activity.Client
@@ -87,7 +89,10 @@ func (sub *Subscription) Warning() (text string) {
 }
 
 func planSubscription(ctx context.Context, s *Session, st *syntax.Subscribe) (*Subscription, error) {
-	planned, uses, err := resolve.PlanUses(ctx, s.names, func(c sql.Catalog) (*compile.Subscription, error) { return compile.PlanSubscribe(st, c) })
+	var assumed resolve.Assumptions
+	planned, uses, err := resolve.PlanUses(ctx, s.names, func(c sql.Catalog) (*compile.Subscription, error) {
+		return compile.PlanSubscribe(st, assumed.Record(c))
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -95,7 +100,7 @@ func planSubscription(ctx context.Context, s *Session, st *syntax.Subscribe) (*S
 		return nil, err
 	}
 	sub := &Subscription{
-		srv: s.srv, auth: *s.auth, whole: planned.Whole, uses: uses, snapshot: !st.NoSnapshot,
+		srv: s.srv, auth: *s.auth, whole: planned.Whole, uses: uses, snapshot: !st.NoSnapshot, assumed: assumed, path: s.names.Path,
 		start: fanout.Start{After: ids.Tick(st.AfterTick), AsOf: ids.Tick(st.AsOf), MinTick: max(s.reader.Seen, s.reader.MinTick)},
 	}
 	if sub.whole != nil {
@@ -105,8 +110,10 @@ func planSubscription(ctx context.Context, s *Session, st *syntax.Subscribe) (*S
 	if sub.Columns = planned.Snapshot.Output; sub.snapshot {
 		sub.start.Snapshot = planned.Snapshot
 	}
-	sub.query, err = fanout.Compile(s.catalog.Snapshot(), planned.Changes)
-	return sub, err
+	if sub.query, err = fanout.Compile(s.catalog.Snapshot(), planned.Changes); err != nil {
+		return nil, cmp.Or(s.blamePolicies(ctx, st, uses), err)
+	}
+	return sub, nil
 }
 
 func (sub *Subscription) run(ctx context.Context, to fanout.Subscriber) error {
@@ -167,6 +174,9 @@ func (sub *Subscription) allowed() error {
 		if err := sub.reauthorize(c, &sub.uses[i]); err != nil {
 			return err
 		}
+	}
+	if err := sub.checkAssumptions(c); err != nil {
+		return err
 	}
 	sub.checked = c
 	return nil

@@ -2,6 +2,7 @@ package session
 
 import (
 	"crypto/tls"
+	"maps"
 	"slices"
 	"time"
 
@@ -11,8 +12,6 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/proto/internalv1"
-	"github.com/millrace/millrace/session/result"
-	"github.com/millrace/millrace/sql/syntax"
 )
 
 // systemSource supplies pg_catalog and the system functions with the state of a session.
@@ -22,6 +21,7 @@ type systemSource struct{ s *Session }
 var _ interface {
 	pgcatalog.Source
 	pgcatalog.Rights
+	pgcatalog.CustomSettings
 	pgcatalog.Functions
 	pgcatalog.Types
 	pgcatalog.Sequences
@@ -36,7 +36,7 @@ var _ interface {
 type catalogReader struct{ *systemSource }
 
 // SetSetting implements pgcatalog.Source.
-func (catalogReader) SetSetting(name, _ string, _ bool) error {
+func (catalogReader) SetSetting(name string, _ *string, _ bool) error {
 	return fault.New(fault.Unsupported, "set_config() is not available in the console; write SET %s = ...", name)
 }
 
@@ -142,16 +142,20 @@ func (p *systemSource) Encryption() *tls.ConnectionState { return p.s.startup.TL
 
 // Rights implements pgcatalog.Rights.
 func (p *systemSource) Rights() (*access.Policy, access.Identity, string) {
-	return p.s.catalog.Policy(), p.s.auth.Current(), p.s.auth.User
+	return p.s.catalog.Policy(), p.s.auth.Current(), p.s.auth.SessionUser()
 }
 
 // Settings implements pgcatalog.Source.
 func (p *systemSource) Settings() []string { return p.s.SettingNames() }
 
+// CustomSettings implements pgcatalog.CustomSettings.
+func (p *systemSource) CustomSettings() []string {
+	return slices.DeleteFunc(slices.Collect(maps.Keys(p.s.defaults)), func(name string) bool { return !isCustom(name) })
+}
+
 // SetSetting implements pgcatalog.Source.
-func (p *systemSource) SetSetting(name, value string, local bool) error {
-	_, err := p.s.setStatement(&syntax.Set{Name: name, Value: value, Local: local && p.s.tx.IsOpen()}, result.Discard)
-	return err
+func (p *systemSource) SetSetting(name string, value *string, local bool) error {
+	return p.s.change(name, value, local)
 }
 
 // Types implements pgcatalog.Types.

@@ -15,6 +15,8 @@ type RowPolicy struct {
 	Def    *internalv1.RowPolicy
 	View   *Object // resolves the names in its conditions
 	Digest uint64  // changes with its conditions, and with the functions that they call
+	// The locales of the literals in the conditions, which a reader must not be able to change.
+	UsingLocale, CheckLocale *record.Locale
 	// Query selects the conditions for existing and for new rows from the policy's relation.
 	Query func() (*syntax.Select, error)
 }

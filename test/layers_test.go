@@ -29,7 +29,7 @@ var layers = []struct {
 	{3, "catalog"}, {3, "sql"}, {3, "dataflow"},
 	{4, "partition"}, {4, "views"}, {4, "coordinator"}, {4, "fileload"}, {4, "projectdir"},
 	{5, "cluster/"}, {5, "client"},
-	{6, "service/"}, {6, "agent"}, {6, "backup/restore"}, {2, "backup"}, // the first match counts
+	{6, "service/"}, {6, "agent"}, {6, "backup/restore"}, {5, "backup"}, // the first match counts
 	{7, "session"},
 	{8, "server/"},
 	{9, "node"}, {9, "examples"},

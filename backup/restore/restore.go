@@ -43,8 +43,11 @@ type Plan struct {
 	// ApplyRetention lets retention delete old records at the first start. Otherwise it is suspended until it is set again.
 	ApplyRetention bool
 	Archive        Archive // used only if the cluster had one
+	Erasures       string  // which to repeat: OwnErasures, which is the default, AllErasures or NoErasures
 
-	erasures []*internalv1.Erasure // that the backup lacks
+	erasures      []*internalv1.Erasure // that the backup lacks
+	skipped       []SkippedErasure
+	erasedParents []string
 }
 
 // Progress is how far a restore is, in bytes of the archive that this node needs. It may be read at any time.
@@ -69,6 +72,12 @@ type Result struct {
 	Suspended []Suspended `json:"retention_suspended"`
 	// Erasures counts the ERASE statements after the backup, which the cluster applies again.
 	Erasures int `json:"erasures,omitempty"`
+	// Skipped lists those that it does not apply.
+	Skipped []SkippedErasure `json:"skipped_erasures,omitempty"`
+	// With Plan.Only, Protected reports that the relation has or inherits row-level security or column privileges. ErasedParents names the
+	// tables that it refers to, and from which rows were erased after the backup.
+	Protected     bool     `json:"-"`
+	ErasedParents []string `json:"-"`
 	// Catalog is the state with which the cluster starts.
 	Catalog *internalv1.ClusterState `json:"-"`
 	// Jobs lists the jobs that were unfinished at the backup's tick. With Plan.Only, Catalog has none of them.
@@ -98,7 +107,7 @@ func Run(ctx context.Context, from backup.Store, plan Plan, log *slog.Logger, pr
 	if err != nil {
 		return nil, err
 	}
-	if plan.erasures, err = plan.laterErasures(ctx, from, m); err != nil {
+	if err = plan.selectErasures(ctx, from, m); err != nil {
 		return nil, err
 	}
 	r, err := newRun(from, plan, m, progress)
@@ -115,6 +124,7 @@ func Run(ctx context.Context, from backup.Store, plan Plan, log *slog.Logger, pr
 	}
 	res := r.describe(plan)
 	res.Jobs, r.finish = whole.Jobs, true
+	res.Protected = plan.Only != "" && catalog.HasProtectedOrigin(whole, logNamed(whole, plan.Only))
 	progress.Total.Add(r.size())
 	if r.cluster.StaleNumbers && !plan.Compare {
 		err = r.continueNumbers(ctx)
@@ -172,25 +182,6 @@ func (p *Plan) manifest(ctx context.Context, from backup.Store) (*internalv1.Bac
 	return m, err
 }
 
-// laterErasures returns the recorded erasures that a backup lacks. A comparison with the backup's digests needs the rows as they were.
-func (p *Plan) laterErasures(ctx context.Context, from backup.Store, m *internalv1.BackupManifest) ([]*internalv1.Erasure, error) {
-	known, err := backup.ReadErasures(ctx, from)
-	if err != nil || len(known) == 0 || p.Compare {
-		return nil, err
-	}
-	encoded := m.Catalog
-	if p.Only != "" {
-		if encoded, err = catalog.ExtractRelation(encoded, p.Only); err != nil {
-			return nil, err
-		}
-	}
-	st, err := catalog.DecodeState(encoded)
-	if err != nil {
-		return nil, err
-	}
-	return catalog.ErasuresAfter(st, ids.Tick(m.Tick), known), nil
-}
-
 // newRun computes the cluster that a backup becomes, and this node's part of it.
 func newRun(from backup.Store, plan Plan, m *internalv1.BackupManifest, progress *Progress) (_ *run, err error) {
 	if int(m.StoreFormat) > storage.FormatVersion() {
@@ -236,7 +227,7 @@ func (r *run) describe(plan Plan) *Result {
 	res := &Result{
 		Backup: m.Id, At: time.UnixMicro(int64(m.Tick)).UTC(), Cluster: st.ClusterId, OldCluster: m.ClusterId, Node: plan.Node, Of: plan.Of, Partitions: len(r.mine),
 		Archive: st.Archive.GetUrl(), Paused: []string{}, Silenced: []string{}, Receivers: []string{}, Suspended: []Suspended{}, Catalog: st,
-		Erasures: len(plan.erasures),
+		Erasures: len(plan.erasures), Skipped: plan.skipped, ErasedParents: plan.erasedParents,
 	}
 	for _, receiver := range st.Receivers {
 		res.Receivers = append(res.Receivers, receiver.Name)
@@ -254,6 +245,8 @@ func (p *Plan) check() error {
 	switch {
 	case p.Data == "":
 		return fault.New(fault.Invalid, "specify the node's data directory with --data DIR")
+	case !slices.Contains([]string{"", OwnErasures, AllErasures, NoErasures}, p.Erasures):
+		return fault.New(fault.Invalid, "--erasures must be own, all or none, not %q", p.Erasures)
 	case p.Of < 1 || p.Node < 1 || p.Node > p.Of:
 		return fault.New(fault.Invalid, "node %d of %d is invalid: nodes are numbered from 1", p.Node, p.Of)
 	case p.Of > 1 && len(p.Peers) != p.Of:

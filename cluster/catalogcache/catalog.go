@@ -318,7 +318,7 @@ func (c *Snapshot) Names() []string {
 		}
 	}
 	for _, v := range c.State.PlainViews {
-		if v.Temporary == nil {
+		if v.Temporary == nil && v.Policy == nil {
 			out = append(out, v.Name)
 		}
 	}

@@ -50,7 +50,7 @@ func addSession(f map[string]function) {
 		return "unknown (OID=" + text(a[0]) + ")", nil
 	}}
 	f["current_setting"] = function{result: textOID, args: []uint32{textOID, boolOID}, least: 1, most: 2, call: currentSetting}
-	f["set_config"] = function{result: textOID, args: []uint32{textOID, textOID, boolOID}, least: 3, most: 3, volatile: true, call: setConfig}
+	f["set_config"] = function{result: textOID, args: []uint32{textOID, textOID, boolOID}, least: 3, most: 3, nulls: true, volatile: true, call: setConfig}
 	for _, name := range []string{"current_user", "user", "current_role"} {
 		f[name] = session(pgtype.NameOID, func(x *execution) Value { return x.user })
 	}
@@ -87,7 +87,17 @@ func currentSetting(x *execution, a []Value) (Value, error) {
 }
 
 func setConfig(x *execution, a []Value) (Value, error) {
-	return a[1], x.src.SetSetting(strings.ToLower(text(a[0])), text(a[1]), a[2] == true)
+	if a[0] == nil {
+		return nil, fault.SQL(fault.Invalid, "22004", "set_config() requires the name of a setting, but got NULL")
+	}
+	var value *string
+	if a[1] != nil {
+		value = new(text(a[1]))
+	}
+	if err := x.src.SetSetting(strings.ToLower(text(a[0])), value, a[2] == true); err != nil {
+		return nil, err
+	}
+	return currentSetting(x, a[:1])
 }
 
 // Sleeper is what a Source may be besides: its session can wait.

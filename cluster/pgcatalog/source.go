@@ -20,7 +20,7 @@ type Source interface {
 	// Settings returns the names of all settings.
 	Settings() []string
 	// SetSetting is set_config().
-	SetSetting(name, value string, local bool) error
+	SetSetting(name string, value *string, local bool) error // a nil value selects the default
 	// Schemas returns those that somebody has made, and that of the session's temporary tables.
 	Schemas() []Schema
 	// SearchPath returns the schemas in which names without one are looked up, in order. pg_catalog comes first where it isn't among them.
@@ -123,4 +123,9 @@ func (r *Relation) OID() int64 { return OID(r.ID) }
 type Column struct {
 	Name string
 	OID  uint32 // of its type
+}
+
+// CustomSettings is a Source that can list the application's own settings, which pg_settings omits.
+type CustomSettings interface {
+	CustomSettings() []string
 }

@@ -35,8 +35,8 @@ func (s *testSource) Encryption() *tls.ConnectionState { return nil }
 func (s *testSource) Identity() (database, user string, id uint32) { return "flights", "me", 7 }
 func (s *testSource) Setting(name string) (string, bool)           { v, ok := s.settings[name]; return v, ok }
 func (s *testSource) Settings() []string                           { return []string{"bytea_output"} }
-func (s *testSource) SetSetting(name, value string, _ bool) error {
-	s.settings[name] = value
+func (s *testSource) SetSetting(name string, value *string, _ bool) error {
+	s.settings[name] = *value
 	return nil
 }
 

@@ -33,9 +33,9 @@ func (a *app) openStore(url string) (*objstore.Encrypted, error) {
 	return &objstore.Encrypted{Store: store, Master: &a.keys}, cmp.Or(err, a.keys.Load())
 }
 
-// refuseEncrypted prevents an unencrypted backup of an encrypted cluster. Earlier releases do not have the setting.
+// refuseEncrypted prevents an unencrypted backup of an encrypted cluster. Earlier releases do not have the settings.
 func refuseEncrypted(ctx context.Context, cl *client.Client) error {
-	rows, err := cl.Query(ctx, "SELECT 1 WHERE current_setting('encryption_key', true) <> 'off'")
+	rows, err := cl.Query(ctx, "SELECT 1 WHERE coalesce(current_setting('cluster_encryption', true), current_setting('encryption_key', true)) <> 'off'")
 	if err != nil {
 		return err
 	}

@@ -31,7 +31,7 @@ func addProjectFlags(c *cobra.Command) *projectFlags {
 	o := &projectFlags{addr: addrFlag(c)}
 	c.Flags().StringSliceVar(&o.schemas, "schema", nil, "schemas that the project covers, separated by commas (default: all objects that the role owns)")
 	if c.Name() != "dump" {
-		c.Flags().BoolVar(&o.keep, "keep", false, "do not drop the objects that the project lacks")
+		c.Flags().BoolVar(&o.keep, "keep", false, "do not drop the objects and columns that the project lacks")
 		c.Flags().StringVar(&o.format, "format", "text", "output format: text, json or csv")
 	}
 	return o

@@ -97,13 +97,12 @@ func (p *openProject) apply(ctx context.Context, allowed string, detach bool) er
 		if changes, err = p.do(ctx, syntax.PlanProject, nil); err != nil {
 			return err
 		}
-		return cmp.Or(p.print(changes, printPlan), errors.New("nothing was changed, because the plan loses data; use --allow-data-loss to accept that, "+
-			"or --keep to leave the objects that the project lacks"))
+		return cmp.Or(p.print(changes, printPlan), errLosesData(changes.rows))
 	}
 	if err == nil {
 		err = p.print(changes, printPlan)
 	}
-	if err != nil || len(changes.rows) == 0 {
+	if err != nil || !slices.ContainsFunc(changes.rows, func(c map[string]string) bool { return c["action"] != project.ActionDiffers }) {
 		return err
 	}
 	id := changes.tag[strings.LastIndexByte(changes.tag, ' ')+1:]
@@ -112,6 +111,24 @@ func (p *openProject) apply(ctx context.Context, allowed string, detach bool) er
 		return nil
 	}
 	return p.awaitJob(ctx, id)
+}
+
+// errLosesData explains how to accept exactly the losses of a plan.
+func errLosesData(changes []map[string]string) error {
+	var names []string
+	keep := ", or --keep to leave the objects that the project lacks"
+	for _, c := range changes {
+		if c["loss"] != "" {
+			if names = append(names, printable(c["name"])); c["action"] != "drop" {
+				keep = ""
+			}
+		}
+	}
+	list := strings.Join(names, ",")
+	if strings.ContainsAny(list, " ()[]<>$*?&|;'\"`\\") {
+		list = "'" + strings.ReplaceAll(list, "'", `'\''`) + "'"
+	}
+	return fmt.Errorf("nothing was changed, because the plan loses data; use --allow-data-loss=%s to accept that%s", list, keep)
 }
 
 // jobPatience is how long the cluster may be unreachable while a command waits for a job.

@@ -44,7 +44,14 @@ sinks and receivers are not contacted. millrace init writes an example.`,
 }
 
 func (a *app) runTests(ctx context.Context, dir string, o testOptions) error {
-	files, err := projectdir.Load(dir, func(name string) (string, bool) { return os.Getenv(name), true }) // tests need no credentials
+	var unset []string
+	files, err := projectdir.Load(dir, func(name string) (string, bool) {
+		value, ok := os.LookupEnv(name)
+		if !ok && !slices.Contains(unset, name) {
+			unset = append(unset, name)
+		}
+		return value, true // tests need no credentials
+	})
 	if err != nil {
 		return err
 	}
@@ -78,6 +85,9 @@ func (a *app) runTests(ctx context.Context, dir string, o testOptions) error {
 	if o.junit != "" {
 		report, encoding := scenario.JUnit(dir, results)
 		err = cmp.Or(encoding, os.MkdirAll(filepath.Dir(o.junit), 0o777), os.WriteFile(o.junit, report, 0o666))
+	}
+	if failed > 0 && len(unset) > 0 {
+		fmt.Fprintf(a.stdout, "These environment variables are not set, and were replaced by empty text: %s\n", strings.Join(unset, ", "))
 	}
 	if failed > 0 {
 		return errors.Join(fmt.Errorf("%d of %d tests failed", failed, len(results)), err)

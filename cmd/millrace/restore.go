@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -71,6 +72,7 @@ key, so they get new offsets and arrival times. The copy gets its name only when
 	f.StringSliceVar(&plan.Zones, "zones", nil, "--zone of each node, in the order of --peers, so that replicas need not move after the nodes start")
 	f.BoolVar(&plan.Live, "live", false, "resume sources, sinks and notifications at the first start")
 	f.BoolVar(&plan.ApplyRetention, "apply-retention", false, "let retention delete old records at the first start, instead of suspending it")
+	f.StringVar(&plan.Erasures, "erasures", restore.OwnErasures, "which later ERASE statements to repeat: own (of this cluster, and of those that replaced it with --live), all (also of copies), or none")
 	following := followFlags(c)
 	archive := f.String("archive", "", "with tiered storage, the archive of the restored cluster, to which the segments are copied (default: URL, where they are read in place)")
 	only := f.String("only", "", "stream or table to restore into a running cluster, instead of restoring the whole backup")
@@ -167,6 +169,7 @@ func writeRestored(w io.Writer, r *restore.Result, plan restore.Plan) error {
 	if r.Erasures > 0 {
 		fmt.Fprintf(w, "%d erasure(s) after the backup are applied again when the cluster starts; see SHOW ERASURES\n", r.Erasures)
 	}
+	printSkipped(w, r.Skipped)
 	if len(r.Suspended) > 0 {
 		fmt.Fprintln(w, "retention is suspended, so these streams grow until you run the following statements, which delete their old records:")
 	}
@@ -216,5 +219,12 @@ func (a *app) showProgress(what string, p *restore.Progress, asJSON bool) (stop 
 	return func() {
 		close(done)
 		wg.Wait()
+	}
+}
+
+func printSkipped(w io.Writer, skipped []restore.SkippedErasure) {
+	for _, e := range skipped {
+		fmt.Fprintf(w, "not repeated: the erasure from %s at %s in cluster %s; if it applies to this data, restore with --erasures=all\n",
+			printable(e.Relation), e.At.Format(time.RFC3339), cmp.Or(e.Cluster, "(unknown)"))
 	}
 }

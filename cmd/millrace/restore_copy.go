@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -61,7 +62,13 @@ func copyObject(ctx context.Context, from, to *client.Client, res *restore.Resul
 	if err != nil {
 		return err
 	}
-	out.Kind = string(c.object.Kind)
+	// The original may have been protected only after the backup.
+	protected, err := queryText(ctx, to, "SELECT 1 FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE relrowsecurity AND relname = "+
+		literal(c.object.Bare())+" AND nspname = "+literal(cmp.Or(c.object.Schema, syntax.PublicSchema)))
+	if err != nil {
+		return err
+	}
+	out.Kind, out.RowSecurity = string(c.object.Kind), res.Protected || protected != ""
 	err = c.run(ctx, c.object.Stream.Format)
 	if errors.Is(err, errCannotEncode) && c.object.Stream.Format != formats.JSON {
 		out.Format = formats.JSON
@@ -78,7 +85,10 @@ func (c *objectCopy) run(ctx context.Context, format string) error {
 	if err != nil {
 		return err
 	}
-	if _, err = c.to.Exec(ctx, definition); err == nil {
+	if _, err = c.to.Exec(ctx, definition); err == nil && c.out.RowSecurity { // before the first row, because default privileges already apply
+		_, err = c.to.Exec(ctx, fmt.Sprintf("ALTER %s %s ENABLE ROW LEVEL SECURITY", kind, c.qualifiedTemp()))
+	}
+	if err == nil {
 		err = c.fill(ctx)
 	}
 	if err == nil {

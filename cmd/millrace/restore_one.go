@@ -86,6 +86,11 @@ type restoredObject struct {
 	// Format is set if the copy has another format than the original, because that one cannot hold the original's rows.
 	Format  string  `json:"format,omitempty"`
 	Seconds float64 `json:"seconds"`
+	// RowSecurity reports that the copy has row-level security without policies, because the original is protected.
+	RowSecurity bool `json:"row_security,omitempty"`
+	// See restore.Result.
+	Skipped       []restore.SkippedErasure `json:"skipped_erasures,omitempty"`
+	ErasedParents []string                 `json:"erased_parents,omitempty"`
 }
 
 // restoreOne brings one stream or table of a backup into a running cluster, by way of a node that has nothing else.
@@ -112,7 +117,7 @@ func (a *app) restoreOne(c *cobra.Command, from backup.Store, plan restore.Plan,
 	if err != nil {
 		return interrupted(ctx, orOlder(err))
 	}
-	out := restoredObject{Backup: res.Backup, Name: only, As: as}
+	out := restoredObject{Backup: res.Backup, Name: only, As: as, Skipped: res.Skipped, ErasedParents: res.ErasedParents}
 	if err := copyObject(ctx, spare.client, to, res, &out); err != nil {
 		return err
 	}
@@ -125,6 +130,13 @@ func (a *app) restoreOne(c *cobra.Command, from backup.Store, plan restore.Plan,
 	}
 	if out.Omitted > 0 {
 		fmt.Fprintf(a.stdout, "omitted %s dead letters, which %s would have decoded as rows\n", humanCount(out.Omitted), as)
+	}
+	if out.RowSecurity {
+		fmt.Fprintf(a.stdout, "%s has row-level security without policies, because access to %s is restricted; use CREATE POLICY to admit other roles\n", as, only)
+	}
+	printSkipped(a.stdout, out.Skipped)
+	for _, parent := range out.ErasedParents {
+		fmt.Fprintf(a.stdout, "%s may have rows that refer to those erased from %s after the backup; erase them from the copy\n", as, printable(parent))
 	}
 	what := "records"
 	if out.Kind == "table" {

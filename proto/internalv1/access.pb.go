@@ -831,6 +831,7 @@ type ObjectAccess struct {
 	RowSecurity      bool                   `protobuf:"varint,231,opt,name=row_security,json=rowSecurity,proto3" json:"row_security,omitempty"`
 	ForceRowSecurity bool                   `protobuf:"varint,232,opt,name=force_row_security,json=forceRowSecurity,proto3" json:"force_row_security,omitempty"` // row_security also applies to the owner
 	AuditReads       bool                   `protobuf:"varint,233,opt,name=audit_reads,json=auditReads,proto3" json:"audit_reads,omitempty"`
+	Withheld         *Withheld              `protobuf:"bytes,260,opt,name=withheld,proto3" json:"withheld,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -921,6 +922,74 @@ func (x *ObjectAccess) GetAuditReads() bool {
 	return false
 }
 
+func (x *ObjectAccess) GetWithheld() *Withheld {
+	if x != nil {
+		return x.Withheld
+	}
+	return nil
+}
+
+// Withheld has the default privileges of a new relation until its protection can be in place. They apply when both conditions have ended.
+type Withheld struct {
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Transaction     uint64                 `protobuf:"fixed64,1,opt,name=transaction,proto3" json:"transaction,omitempty"`                               // if not 0, the transaction block that created the relation has not committed
+	ProtectedOrigin bool                   `protobuf:"varint,2,opt,name=protected_origin,json=protectedOrigin,proto3" json:"protected_origin,omitempty"` // it has rows of a protected relation, and its owner has neither enabled nor disabled row-level security
+	Grants          []*Grant               `protobuf:"bytes,3,rep,name=grants,proto3" json:"grants,omitempty"`                                           // by role
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *Withheld) Reset() {
+	*x = Withheld{}
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Withheld) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Withheld) ProtoMessage() {}
+
+func (x *Withheld) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Withheld.ProtoReflect.Descriptor instead.
+func (*Withheld) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *Withheld) GetTransaction() uint64 {
+	if x != nil {
+		return x.Transaction
+	}
+	return 0
+}
+
+func (x *Withheld) GetProtectedOrigin() bool {
+	if x != nil {
+		return x.ProtectedOrigin
+	}
+	return false
+}
+
+func (x *Withheld) GetGrants() []*Grant {
+	if x != nil {
+		return x.Grants
+	}
+	return nil
+}
+
 // ColumnGrants are the privileges on one column of a relation.
 type ColumnGrants struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -932,7 +1001,7 @@ type ColumnGrants struct {
 
 func (x *ColumnGrants) Reset() {
 	*x = ColumnGrants{}
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[10]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -944,7 +1013,7 @@ func (x *ColumnGrants) String() string {
 func (*ColumnGrants) ProtoMessage() {}
 
 func (x *ColumnGrants) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[10]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -957,7 +1026,7 @@ func (x *ColumnGrants) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ColumnGrants.ProtoReflect.Descriptor instead.
 func (*ColumnGrants) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{10}
+	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ColumnGrants) GetName() string {
@@ -987,7 +1056,7 @@ type Grant struct {
 
 func (x *Grant) Reset() {
 	*x = Grant{}
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[11]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -999,7 +1068,7 @@ func (x *Grant) String() string {
 func (*Grant) ProtoMessage() {}
 
 func (x *Grant) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[11]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1012,7 +1081,7 @@ func (x *Grant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grant.ProtoReflect.Descriptor instead.
 func (*Grant) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{11}
+	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Grant) GetRole() uint64 {
@@ -1055,7 +1124,7 @@ type DefaultPrivileges struct {
 
 func (x *DefaultPrivileges) Reset() {
 	*x = DefaultPrivileges{}
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[12]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1067,7 +1136,7 @@ func (x *DefaultPrivileges) String() string {
 func (*DefaultPrivileges) ProtoMessage() {}
 
 func (x *DefaultPrivileges) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[12]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1080,7 +1149,7 @@ func (x *DefaultPrivileges) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DefaultPrivileges.ProtoReflect.Descriptor instead.
 func (*DefaultPrivileges) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{12}
+	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *DefaultPrivileges) GetOwner() uint64 {
@@ -1116,7 +1185,7 @@ type ChangeAccess struct {
 
 func (x *ChangeAccess) Reset() {
 	*x = ChangeAccess{}
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[13]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1128,7 +1197,7 @@ func (x *ChangeAccess) String() string {
 func (*ChangeAccess) ProtoMessage() {}
 
 func (x *ChangeAccess) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[13]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1141,7 +1210,7 @@ func (x *ChangeAccess) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeAccess.ProtoReflect.Descriptor instead.
 func (*ChangeAccess) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{13}
+	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ChangeAccess) GetChanges() []*AccessChange {
@@ -1184,6 +1253,7 @@ type AccessChange struct {
 	//	*AccessChange_ChangePolicy
 	//	*AccessChange_ChangeProvider
 	//	*AccessChange_EndSession
+	//	*AccessChange_ReleaseDefaults
 	What          isAccessChange_What `protobuf_oneof:"what"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1191,7 +1261,7 @@ type AccessChange struct {
 
 func (x *AccessChange) Reset() {
 	*x = AccessChange{}
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[14]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1203,7 +1273,7 @@ func (x *AccessChange) String() string {
 func (*AccessChange) ProtoMessage() {}
 
 func (x *AccessChange) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[14]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1216,7 +1286,7 @@ func (x *AccessChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AccessChange.ProtoReflect.Descriptor instead.
 func (*AccessChange) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{14}
+	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *AccessChange) GetWhat() isAccessChange_What {
@@ -1352,6 +1422,15 @@ func (x *AccessChange) GetEndSession() *EndSession {
 	return nil
 }
 
+func (x *AccessChange) GetReleaseDefaults() uint64 {
+	if x != nil {
+		if x, ok := x.What.(*AccessChange_ReleaseDefaults); ok {
+			return x.ReleaseDefaults
+		}
+	}
+	return 0
+}
+
 type isAccessChange_What interface {
 	isAccessChange_What()
 }
@@ -1412,6 +1491,10 @@ type AccessChange_EndSession struct {
 	EndSession *EndSession `protobuf:"bytes,233,opt,name=end_session,json=endSession,proto3,oneof"`
 }
 
+type AccessChange_ReleaseDefaults struct {
+	ReleaseDefaults uint64 `protobuf:"fixed64,260,opt,name=release_defaults,json=releaseDefaults,proto3,oneof"` // the Withheld.transaction that commits
+}
+
 func (*AccessChange_CreateRole) isAccessChange_What() {}
 
 func (*AccessChange_AlterRole) isAccessChange_What() {}
@@ -1440,6 +1523,8 @@ func (*AccessChange_ChangeProvider) isAccessChange_What() {}
 
 func (*AccessChange_EndSession) isAccessChange_What() {}
 
+func (*AccessChange_ReleaseDefaults) isAccessChange_What() {}
+
 type SetProtection struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
 	Relation         string                 `protobuf:"bytes,1,opt,name=relation,proto3" json:"relation,omitempty"`
@@ -1452,7 +1537,7 @@ type SetProtection struct {
 
 func (x *SetProtection) Reset() {
 	*x = SetProtection{}
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[15]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1464,7 +1549,7 @@ func (x *SetProtection) String() string {
 func (*SetProtection) ProtoMessage() {}
 
 func (x *SetProtection) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[15]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1477,7 +1562,7 @@ func (x *SetProtection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetProtection.ProtoReflect.Descriptor instead.
 func (*SetProtection) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{15}
+	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *SetProtection) GetRelation() string {
@@ -1510,20 +1595,23 @@ func (x *SetProtection) GetAuditReads() bool {
 
 // RowPolicy makes a PlainViewDef a row-level security policy of the first relation that it depends on.
 type RowPolicy struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Commands      uint32                 `protobuf:"varint,2,opt,name=commands,proto3" json:"commands,omitempty"` // as the bits of their privileges
-	Restrictive   bool                   `protobuf:"varint,3,opt,name=restrictive,proto3" json:"restrictive,omitempty"`
-	Roles         []uint64               `protobuf:"varint,4,rep,packed,name=roles,proto3" json:"roles,omitempty"` // 0 is PUBLIC
-	Using         string                 `protobuf:"bytes,5,opt,name=using,proto3" json:"using,omitempty"`         // the conditions as they are in the view's text; empty if absent
-	Check         string                 `protobuf:"bytes,6,opt,name=check,proto3" json:"check,omitempty"`
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Name        string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Commands    uint32                 `protobuf:"varint,2,opt,name=commands,proto3" json:"commands,omitempty"` // as the bits of their privileges
+	Restrictive bool                   `protobuf:"varint,3,opt,name=restrictive,proto3" json:"restrictive,omitempty"`
+	Roles       []uint64               `protobuf:"varint,4,rep,packed,name=roles,proto3" json:"roles,omitempty"` // 0 is PUBLIC
+	Using       string                 `protobuf:"bytes,5,opt,name=using,proto3" json:"using,omitempty"`         // the conditions as they are in the view's text; empty if absent
+	Check       string                 `protobuf:"bytes,6,opt,name=check,proto3" json:"check,omitempty"`
+	// The record.Locale, as JSON, in which the literals of each condition were written; empty for the default.
+	UsingLocale   string `protobuf:"bytes,7,opt,name=using_locale,json=usingLocale,proto3" json:"using_locale,omitempty"`
+	CheckLocale   string `protobuf:"bytes,8,opt,name=check_locale,json=checkLocale,proto3" json:"check_locale,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RowPolicy) Reset() {
 	*x = RowPolicy{}
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[16]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1535,7 +1623,7 @@ func (x *RowPolicy) String() string {
 func (*RowPolicy) ProtoMessage() {}
 
 func (x *RowPolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[16]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1548,7 +1636,7 @@ func (x *RowPolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RowPolicy.ProtoReflect.Descriptor instead.
 func (*RowPolicy) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{16}
+	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *RowPolicy) GetName() string {
@@ -1593,6 +1681,20 @@ func (x *RowPolicy) GetCheck() string {
 	return ""
 }
 
+func (x *RowPolicy) GetUsingLocale() string {
+	if x != nil {
+		return x.UsingLocale
+	}
+	return ""
+}
+
+func (x *RowPolicy) GetCheckLocale() string {
+	if x != nil {
+		return x.CheckLocale
+	}
+	return ""
+}
+
 // ChangePolicy creates, replaces or drops a row-level security policy.
 type ChangePolicy struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1608,7 +1710,7 @@ type ChangePolicy struct {
 
 func (x *ChangePolicy) Reset() {
 	*x = ChangePolicy{}
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[17]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1620,7 +1722,7 @@ func (x *ChangePolicy) String() string {
 func (*ChangePolicy) ProtoMessage() {}
 
 func (x *ChangePolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[17]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1633,7 +1735,7 @@ func (x *ChangePolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangePolicy.ProtoReflect.Descriptor instead.
 func (*ChangePolicy) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{17}
+	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ChangePolicy) GetRelation() string {
@@ -1691,7 +1793,7 @@ type ChangeProvider struct {
 
 func (x *ChangeProvider) Reset() {
 	*x = ChangeProvider{}
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[18]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1703,7 +1805,7 @@ func (x *ChangeProvider) String() string {
 func (*ChangeProvider) ProtoMessage() {}
 
 func (x *ChangeProvider) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[18]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1716,7 +1818,7 @@ func (x *ChangeProvider) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeProvider.ProtoReflect.Descriptor instead.
 func (*ChangeProvider) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{18}
+	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ChangeProvider) GetName() string {
@@ -1757,7 +1859,7 @@ type EndSession struct {
 
 func (x *EndSession) Reset() {
 	*x = EndSession{}
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[19]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1769,7 +1871,7 @@ func (x *EndSession) String() string {
 func (*EndSession) ProtoMessage() {}
 
 func (x *EndSession) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[19]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1782,7 +1884,7 @@ func (x *EndSession) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndSession.ProtoReflect.Descriptor instead.
 func (*EndSession) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{19}
+	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *EndSession) GetRole() uint64 {
@@ -1811,7 +1913,7 @@ type CreateRole struct {
 
 func (x *CreateRole) Reset() {
 	*x = CreateRole{}
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[20]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1823,7 +1925,7 @@ func (x *CreateRole) String() string {
 func (*CreateRole) ProtoMessage() {}
 
 func (x *CreateRole) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[20]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1836,7 +1938,7 @@ func (x *CreateRole) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateRole.ProtoReflect.Descriptor instead.
 func (*CreateRole) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{20}
+	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *CreateRole) GetDef() *RoleDef {
@@ -1892,7 +1994,7 @@ type AlterRole struct {
 
 func (x *AlterRole) Reset() {
 	*x = AlterRole{}
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[21]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1904,7 +2006,7 @@ func (x *AlterRole) String() string {
 func (*AlterRole) ProtoMessage() {}
 
 func (x *AlterRole) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[21]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1917,7 +2019,7 @@ func (x *AlterRole) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterRole.ProtoReflect.Descriptor instead.
 func (*AlterRole) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{21}
+	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *AlterRole) GetName() string {
@@ -2049,7 +2151,7 @@ type DropRole struct {
 
 func (x *DropRole) Reset() {
 	*x = DropRole{}
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[22]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2061,7 +2163,7 @@ func (x *DropRole) String() string {
 func (*DropRole) ProtoMessage() {}
 
 func (x *DropRole) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[22]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2074,7 +2176,7 @@ func (x *DropRole) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropRole.ProtoReflect.Descriptor instead.
 func (*DropRole) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{22}
+	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *DropRole) GetName() string {
@@ -2104,7 +2206,7 @@ type ChangeMembers struct {
 
 func (x *ChangeMembers) Reset() {
 	*x = ChangeMembers{}
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[23]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2116,7 +2218,7 @@ func (x *ChangeMembers) String() string {
 func (*ChangeMembers) ProtoMessage() {}
 
 func (x *ChangeMembers) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[23]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2129,7 +2231,7 @@ func (x *ChangeMembers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMembers.ProtoReflect.Descriptor instead.
 func (*ChangeMembers) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{23}
+	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ChangeMembers) GetRoles() []string {
@@ -2179,7 +2281,7 @@ type ChangeGrants struct {
 
 func (x *ChangeGrants) Reset() {
 	*x = ChangeGrants{}
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[24]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2191,7 +2293,7 @@ func (x *ChangeGrants) String() string {
 func (*ChangeGrants) ProtoMessage() {}
 
 func (x *ChangeGrants) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[24]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2204,7 +2306,7 @@ func (x *ChangeGrants) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeGrants.ProtoReflect.Descriptor instead.
 func (*ChangeGrants) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{24}
+	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ChangeGrants) GetObjects() []*ObjectName {
@@ -2287,7 +2389,7 @@ type ObjectName struct {
 
 func (x *ObjectName) Reset() {
 	*x = ObjectName{}
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[25]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2299,7 +2401,7 @@ func (x *ObjectName) String() string {
 func (*ObjectName) ProtoMessage() {}
 
 func (x *ObjectName) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[25]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2312,7 +2414,7 @@ func (x *ObjectName) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectName.ProtoReflect.Descriptor instead.
 func (*ObjectName) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{25}
+	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ObjectName) GetClass() ObjectClass {
@@ -2339,7 +2441,7 @@ type SetOwner struct {
 
 func (x *SetOwner) Reset() {
 	*x = SetOwner{}
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[26]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2351,7 +2453,7 @@ func (x *SetOwner) String() string {
 func (*SetOwner) ProtoMessage() {}
 
 func (x *SetOwner) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[26]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2364,7 +2466,7 @@ func (x *SetOwner) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetOwner.ProtoReflect.Descriptor instead.
 func (*SetOwner) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{26}
+	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *SetOwner) GetObject() *ObjectName {
@@ -2391,7 +2493,7 @@ type ReassignOwned struct {
 
 func (x *ReassignOwned) Reset() {
 	*x = ReassignOwned{}
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[27]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2403,7 +2505,7 @@ func (x *ReassignOwned) String() string {
 func (*ReassignOwned) ProtoMessage() {}
 
 func (x *ReassignOwned) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[27]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2416,7 +2518,7 @@ func (x *ReassignOwned) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReassignOwned.ProtoReflect.Descriptor instead.
 func (*ReassignOwned) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{27}
+	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ReassignOwned) GetFrom() []string {
@@ -2444,7 +2546,7 @@ type DropOwned struct {
 
 func (x *DropOwned) Reset() {
 	*x = DropOwned{}
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[28]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2456,7 +2558,7 @@ func (x *DropOwned) String() string {
 func (*DropOwned) ProtoMessage() {}
 
 func (x *DropOwned) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[28]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2469,7 +2571,7 @@ func (x *DropOwned) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropOwned.ProtoReflect.Descriptor instead.
 func (*DropOwned) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{28}
+	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *DropOwned) GetRoles() []string {
@@ -2496,7 +2598,7 @@ type CreateToken struct {
 
 func (x *CreateToken) Reset() {
 	*x = CreateToken{}
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[29]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2508,7 +2610,7 @@ func (x *CreateToken) String() string {
 func (*CreateToken) ProtoMessage() {}
 
 func (x *CreateToken) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[29]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2521,7 +2623,7 @@ func (x *CreateToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateToken.ProtoReflect.Descriptor instead.
 func (*CreateToken) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{29}
+	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *CreateToken) GetRole() string {
@@ -2548,7 +2650,7 @@ type DropToken struct {
 
 func (x *DropToken) Reset() {
 	*x = DropToken{}
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[30]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2560,7 +2662,7 @@ func (x *DropToken) String() string {
 func (*DropToken) ProtoMessage() {}
 
 func (x *DropToken) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_access_proto_msgTypes[30]
+	mi := &file_millrace_internal_v1_access_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2573,7 +2675,7 @@ func (x *DropToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropToken.ProtoReflect.Descriptor instead.
 func (*DropToken) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{30}
+	return file_millrace_internal_v1_access_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *DropToken) GetName() string {
@@ -2670,7 +2772,7 @@ const file_millrace_internal_v1_access_proto_rawDesc = "" +
 	"created_us\x18\x04 \x01(\x03R\tcreatedUs\x12$\n" +
 	"\x0evalid_until_us\x18\x05 \x01(\x03R\fvalidUntilUs\x12\x18\n" +
 	"\acreator\x18\x06 \x01(\x04R\acreator\x12\x16\n" +
-	"\x06parent\x18\a \x01(\x04R\x06parent\"\xda\x02\n" +
+	"\x06parent\x18\a \x01(\x04R\x06parent\"\x97\x03\n" +
 	"\fObjectAccess\x127\n" +
 	"\x05class\x18\x01 \x01(\x0e2!.millrace.internal.v1.ObjectClassR\x05class\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +
@@ -2680,7 +2782,12 @@ const file_millrace_internal_v1_access_proto_rawDesc = "" +
 	"\frow_security\x18\xe7\x01 \x01(\bR\vrowSecurity\x12-\n" +
 	"\x12force_row_security\x18\xe8\x01 \x01(\bR\x10forceRowSecurity\x12 \n" +
 	"\vaudit_reads\x18\xe9\x01 \x01(\bR\n" +
-	"auditReads\"W\n" +
+	"auditReads\x12;\n" +
+	"\bwithheld\x18\x84\x02 \x01(\v2\x1e.millrace.internal.v1.WithheldR\bwithheld\"\x8c\x01\n" +
+	"\bWithheld\x12 \n" +
+	"\vtransaction\x18\x01 \x01(\x06R\vtransaction\x12)\n" +
+	"\x10protected_origin\x18\x02 \x01(\bR\x0fprotectedOrigin\x123\n" +
+	"\x06grants\x18\x03 \x03(\v2\x1b.millrace.internal.v1.GrantR\x06grants\"W\n" +
 	"\fColumnGrants\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x123\n" +
 	"\x06grants\x18\x02 \x03(\v2\x1b.millrace.internal.v1.GrantR\x06grants\"s\n" +
@@ -2698,7 +2805,7 @@ const file_millrace_internal_v1_access_proto_rawDesc = "" +
 	"\fChangeAccess\x12<\n" +
 	"\achanges\x18\x01 \x03(\v2\".millrace.internal.v1.AccessChangeR\achanges\x12\x16\n" +
 	"\x06secret\x18\x02 \x01(\fR\x06secret\x12\x12\n" +
-	"\x04open\x18\x03 \x01(\bR\x04open\"\x81\b\n" +
+	"\x04open\x18\x03 \x01(\bR\x04open\"\xaf\b\n" +
 	"\fAccessChange\x12C\n" +
 	"\vcreate_role\x18\x01 \x01(\v2 .millrace.internal.v1.CreateRoleH\x00R\n" +
 	"createRole\x12@\n" +
@@ -2719,7 +2826,8 @@ const file_millrace_internal_v1_access_proto_rawDesc = "" +
 	"\rchange_policy\x18\xe7\x01 \x01(\v2\".millrace.internal.v1.ChangePolicyH\x00R\fchangePolicy\x12P\n" +
 	"\x0fchange_provider\x18\xe8\x01 \x01(\v2$.millrace.internal.v1.ChangeProviderH\x00R\x0echangeProvider\x12D\n" +
 	"\vend_session\x18\xe9\x01 \x01(\v2 .millrace.internal.v1.EndSessionH\x00R\n" +
-	"endSessionB\x06\n" +
+	"endSession\x12,\n" +
+	"\x10release_defaults\x18\x84\x02 \x01(\x06H\x00R\x0freleaseDefaultsB\x06\n" +
 	"\x04what\"\xe4\x01\n" +
 	"\rSetProtection\x12\x1a\n" +
 	"\brelation\x18\x01 \x01(\tR\brelation\x12&\n" +
@@ -2729,14 +2837,16 @@ const file_millrace_internal_v1_access_proto_rawDesc = "" +
 	"auditReads\x88\x01\x01B\x0f\n" +
 	"\r_row_securityB\x15\n" +
 	"\x13_force_row_securityB\x0e\n" +
-	"\f_audit_reads\"\x9f\x01\n" +
+	"\f_audit_reads\"\xe5\x01\n" +
 	"\tRowPolicy\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\bcommands\x18\x02 \x01(\rR\bcommands\x12 \n" +
 	"\vrestrictive\x18\x03 \x01(\bR\vrestrictive\x12\x14\n" +
 	"\x05roles\x18\x04 \x03(\x04R\x05roles\x12\x14\n" +
 	"\x05using\x18\x05 \x01(\tR\x05using\x12\x14\n" +
-	"\x05check\x18\x06 \x01(\tR\x05check\"\xc5\x01\n" +
+	"\x05check\x18\x06 \x01(\tR\x05check\x12!\n" +
+	"\fusing_locale\x18\a \x01(\tR\vusingLocale\x12!\n" +
+	"\fcheck_locale\x18\b \x01(\tR\vcheckLocale\"\xc5\x01\n" +
 	"\fChangePolicy\x12\x1a\n" +
 	"\brelation\x18\x01 \x01(\tR\brelation\x12\x19\n" +
 	"\bold_name\x18\x02 \x01(\tR\aoldName\x127\n" +
@@ -2857,7 +2967,7 @@ func file_millrace_internal_v1_access_proto_rawDescGZIP() []byte {
 }
 
 var file_millrace_internal_v1_access_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_millrace_internal_v1_access_proto_msgTypes = make([]protoimpl.MessageInfo, 35)
+var file_millrace_internal_v1_access_proto_msgTypes = make([]protoimpl.MessageInfo, 36)
 var file_millrace_internal_v1_access_proto_goTypes = []any{
 	(ObjectClass)(0),          // 0: millrace.internal.v1.ObjectClass
 	(*Access)(nil),            // 1: millrace.internal.v1.Access
@@ -2870,82 +2980,85 @@ var file_millrace_internal_v1_access_proto_goTypes = []any{
 	(*Membership)(nil),        // 8: millrace.internal.v1.Membership
 	(*TokenDef)(nil),          // 9: millrace.internal.v1.TokenDef
 	(*ObjectAccess)(nil),      // 10: millrace.internal.v1.ObjectAccess
-	(*ColumnGrants)(nil),      // 11: millrace.internal.v1.ColumnGrants
-	(*Grant)(nil),             // 12: millrace.internal.v1.Grant
-	(*DefaultPrivileges)(nil), // 13: millrace.internal.v1.DefaultPrivileges
-	(*ChangeAccess)(nil),      // 14: millrace.internal.v1.ChangeAccess
-	(*AccessChange)(nil),      // 15: millrace.internal.v1.AccessChange
-	(*SetProtection)(nil),     // 16: millrace.internal.v1.SetProtection
-	(*RowPolicy)(nil),         // 17: millrace.internal.v1.RowPolicy
-	(*ChangePolicy)(nil),      // 18: millrace.internal.v1.ChangePolicy
-	(*ChangeProvider)(nil),    // 19: millrace.internal.v1.ChangeProvider
-	(*EndSession)(nil),        // 20: millrace.internal.v1.EndSession
-	(*CreateRole)(nil),        // 21: millrace.internal.v1.CreateRole
-	(*AlterRole)(nil),         // 22: millrace.internal.v1.AlterRole
-	(*DropRole)(nil),          // 23: millrace.internal.v1.DropRole
-	(*ChangeMembers)(nil),     // 24: millrace.internal.v1.ChangeMembers
-	(*ChangeGrants)(nil),      // 25: millrace.internal.v1.ChangeGrants
-	(*ObjectName)(nil),        // 26: millrace.internal.v1.ObjectName
-	(*SetOwner)(nil),          // 27: millrace.internal.v1.SetOwner
-	(*ReassignOwned)(nil),     // 28: millrace.internal.v1.ReassignOwned
-	(*DropOwned)(nil),         // 29: millrace.internal.v1.DropOwned
-	(*CreateToken)(nil),       // 30: millrace.internal.v1.CreateToken
-	(*DropToken)(nil),         // 31: millrace.internal.v1.DropToken
-	nil,                       // 32: millrace.internal.v1.IdentityProvider.OptionsEntry
-	nil,                       // 33: millrace.internal.v1.IdentityProvider.SecretsEntry
-	nil,                       // 34: millrace.internal.v1.RoleDef.SettingsEntry
-	nil,                       // 35: millrace.internal.v1.AlterRole.SetEntry
+	(*Withheld)(nil),          // 11: millrace.internal.v1.Withheld
+	(*ColumnGrants)(nil),      // 12: millrace.internal.v1.ColumnGrants
+	(*Grant)(nil),             // 13: millrace.internal.v1.Grant
+	(*DefaultPrivileges)(nil), // 14: millrace.internal.v1.DefaultPrivileges
+	(*ChangeAccess)(nil),      // 15: millrace.internal.v1.ChangeAccess
+	(*AccessChange)(nil),      // 16: millrace.internal.v1.AccessChange
+	(*SetProtection)(nil),     // 17: millrace.internal.v1.SetProtection
+	(*RowPolicy)(nil),         // 18: millrace.internal.v1.RowPolicy
+	(*ChangePolicy)(nil),      // 19: millrace.internal.v1.ChangePolicy
+	(*ChangeProvider)(nil),    // 20: millrace.internal.v1.ChangeProvider
+	(*EndSession)(nil),        // 21: millrace.internal.v1.EndSession
+	(*CreateRole)(nil),        // 22: millrace.internal.v1.CreateRole
+	(*AlterRole)(nil),         // 23: millrace.internal.v1.AlterRole
+	(*DropRole)(nil),          // 24: millrace.internal.v1.DropRole
+	(*ChangeMembers)(nil),     // 25: millrace.internal.v1.ChangeMembers
+	(*ChangeGrants)(nil),      // 26: millrace.internal.v1.ChangeGrants
+	(*ObjectName)(nil),        // 27: millrace.internal.v1.ObjectName
+	(*SetOwner)(nil),          // 28: millrace.internal.v1.SetOwner
+	(*ReassignOwned)(nil),     // 29: millrace.internal.v1.ReassignOwned
+	(*DropOwned)(nil),         // 30: millrace.internal.v1.DropOwned
+	(*CreateToken)(nil),       // 31: millrace.internal.v1.CreateToken
+	(*DropToken)(nil),         // 32: millrace.internal.v1.DropToken
+	nil,                       // 33: millrace.internal.v1.IdentityProvider.OptionsEntry
+	nil,                       // 34: millrace.internal.v1.IdentityProvider.SecretsEntry
+	nil,                       // 35: millrace.internal.v1.RoleDef.SettingsEntry
+	nil,                       // 36: millrace.internal.v1.AlterRole.SetEntry
 }
 var file_millrace_internal_v1_access_proto_depIdxs = []int32{
 	7,  // 0: millrace.internal.v1.Access.roles:type_name -> millrace.internal.v1.RoleDef
 	10, // 1: millrace.internal.v1.Access.objects:type_name -> millrace.internal.v1.ObjectAccess
-	13, // 2: millrace.internal.v1.Access.defaults:type_name -> millrace.internal.v1.DefaultPrivileges
+	14, // 2: millrace.internal.v1.Access.defaults:type_name -> millrace.internal.v1.DefaultPrivileges
 	2,  // 3: millrace.internal.v1.Access.providers:type_name -> millrace.internal.v1.IdentityProvider
-	32, // 4: millrace.internal.v1.IdentityProvider.options:type_name -> millrace.internal.v1.IdentityProvider.OptionsEntry
-	33, // 5: millrace.internal.v1.IdentityProvider.secrets:type_name -> millrace.internal.v1.IdentityProvider.SecretsEntry
+	33, // 4: millrace.internal.v1.IdentityProvider.options:type_name -> millrace.internal.v1.IdentityProvider.OptionsEntry
+	34, // 5: millrace.internal.v1.IdentityProvider.secrets:type_name -> millrace.internal.v1.IdentityProvider.SecretsEntry
 	3,  // 6: millrace.internal.v1.IdentityProvider.mappings:type_name -> millrace.internal.v1.RoleMapping
 	5,  // 7: millrace.internal.v1.Origin.also:type_name -> millrace.internal.v1.Origin
 	5,  // 8: millrace.internal.v1.Change.origin:type_name -> millrace.internal.v1.Origin
 	8,  // 9: millrace.internal.v1.RoleDef.member_of:type_name -> millrace.internal.v1.Membership
 	9,  // 10: millrace.internal.v1.RoleDef.tokens:type_name -> millrace.internal.v1.TokenDef
-	34, // 11: millrace.internal.v1.RoleDef.settings:type_name -> millrace.internal.v1.RoleDef.SettingsEntry
+	35, // 11: millrace.internal.v1.RoleDef.settings:type_name -> millrace.internal.v1.RoleDef.SettingsEntry
 	4,  // 12: millrace.internal.v1.RoleDef.ended_sessions:type_name -> millrace.internal.v1.EndedSession
 	0,  // 13: millrace.internal.v1.ObjectAccess.class:type_name -> millrace.internal.v1.ObjectClass
-	12, // 14: millrace.internal.v1.ObjectAccess.grants:type_name -> millrace.internal.v1.Grant
-	11, // 15: millrace.internal.v1.ObjectAccess.columns:type_name -> millrace.internal.v1.ColumnGrants
-	12, // 16: millrace.internal.v1.ColumnGrants.grants:type_name -> millrace.internal.v1.Grant
-	0,  // 17: millrace.internal.v1.DefaultPrivileges.class:type_name -> millrace.internal.v1.ObjectClass
-	12, // 18: millrace.internal.v1.DefaultPrivileges.grant:type_name -> millrace.internal.v1.Grant
-	15, // 19: millrace.internal.v1.ChangeAccess.changes:type_name -> millrace.internal.v1.AccessChange
-	21, // 20: millrace.internal.v1.AccessChange.create_role:type_name -> millrace.internal.v1.CreateRole
-	22, // 21: millrace.internal.v1.AccessChange.alter_role:type_name -> millrace.internal.v1.AlterRole
-	23, // 22: millrace.internal.v1.AccessChange.drop_role:type_name -> millrace.internal.v1.DropRole
-	24, // 23: millrace.internal.v1.AccessChange.change_members:type_name -> millrace.internal.v1.ChangeMembers
-	25, // 24: millrace.internal.v1.AccessChange.change_grants:type_name -> millrace.internal.v1.ChangeGrants
-	27, // 25: millrace.internal.v1.AccessChange.set_owner:type_name -> millrace.internal.v1.SetOwner
-	28, // 26: millrace.internal.v1.AccessChange.reassign_owned:type_name -> millrace.internal.v1.ReassignOwned
-	29, // 27: millrace.internal.v1.AccessChange.drop_owned:type_name -> millrace.internal.v1.DropOwned
-	30, // 28: millrace.internal.v1.AccessChange.create_token:type_name -> millrace.internal.v1.CreateToken
-	31, // 29: millrace.internal.v1.AccessChange.drop_token:type_name -> millrace.internal.v1.DropToken
-	16, // 30: millrace.internal.v1.AccessChange.set_protection:type_name -> millrace.internal.v1.SetProtection
-	18, // 31: millrace.internal.v1.AccessChange.change_policy:type_name -> millrace.internal.v1.ChangePolicy
-	19, // 32: millrace.internal.v1.AccessChange.change_provider:type_name -> millrace.internal.v1.ChangeProvider
-	20, // 33: millrace.internal.v1.AccessChange.end_session:type_name -> millrace.internal.v1.EndSession
-	17, // 34: millrace.internal.v1.ChangePolicy.policy:type_name -> millrace.internal.v1.RowPolicy
-	2,  // 35: millrace.internal.v1.ChangeProvider.def:type_name -> millrace.internal.v1.IdentityProvider
-	4,  // 36: millrace.internal.v1.EndSession.session:type_name -> millrace.internal.v1.EndedSession
-	7,  // 37: millrace.internal.v1.CreateRole.def:type_name -> millrace.internal.v1.RoleDef
-	35, // 38: millrace.internal.v1.AlterRole.set:type_name -> millrace.internal.v1.AlterRole.SetEntry
-	26, // 39: millrace.internal.v1.ChangeGrants.objects:type_name -> millrace.internal.v1.ObjectName
-	0,  // 40: millrace.internal.v1.ChangeGrants.class:type_name -> millrace.internal.v1.ObjectClass
-	0,  // 41: millrace.internal.v1.ObjectName.class:type_name -> millrace.internal.v1.ObjectClass
-	26, // 42: millrace.internal.v1.SetOwner.object:type_name -> millrace.internal.v1.ObjectName
-	9,  // 43: millrace.internal.v1.CreateToken.def:type_name -> millrace.internal.v1.TokenDef
-	44, // [44:44] is the sub-list for method output_type
-	44, // [44:44] is the sub-list for method input_type
-	44, // [44:44] is the sub-list for extension type_name
-	44, // [44:44] is the sub-list for extension extendee
-	0,  // [0:44] is the sub-list for field type_name
+	13, // 14: millrace.internal.v1.ObjectAccess.grants:type_name -> millrace.internal.v1.Grant
+	12, // 15: millrace.internal.v1.ObjectAccess.columns:type_name -> millrace.internal.v1.ColumnGrants
+	11, // 16: millrace.internal.v1.ObjectAccess.withheld:type_name -> millrace.internal.v1.Withheld
+	13, // 17: millrace.internal.v1.Withheld.grants:type_name -> millrace.internal.v1.Grant
+	13, // 18: millrace.internal.v1.ColumnGrants.grants:type_name -> millrace.internal.v1.Grant
+	0,  // 19: millrace.internal.v1.DefaultPrivileges.class:type_name -> millrace.internal.v1.ObjectClass
+	13, // 20: millrace.internal.v1.DefaultPrivileges.grant:type_name -> millrace.internal.v1.Grant
+	16, // 21: millrace.internal.v1.ChangeAccess.changes:type_name -> millrace.internal.v1.AccessChange
+	22, // 22: millrace.internal.v1.AccessChange.create_role:type_name -> millrace.internal.v1.CreateRole
+	23, // 23: millrace.internal.v1.AccessChange.alter_role:type_name -> millrace.internal.v1.AlterRole
+	24, // 24: millrace.internal.v1.AccessChange.drop_role:type_name -> millrace.internal.v1.DropRole
+	25, // 25: millrace.internal.v1.AccessChange.change_members:type_name -> millrace.internal.v1.ChangeMembers
+	26, // 26: millrace.internal.v1.AccessChange.change_grants:type_name -> millrace.internal.v1.ChangeGrants
+	28, // 27: millrace.internal.v1.AccessChange.set_owner:type_name -> millrace.internal.v1.SetOwner
+	29, // 28: millrace.internal.v1.AccessChange.reassign_owned:type_name -> millrace.internal.v1.ReassignOwned
+	30, // 29: millrace.internal.v1.AccessChange.drop_owned:type_name -> millrace.internal.v1.DropOwned
+	31, // 30: millrace.internal.v1.AccessChange.create_token:type_name -> millrace.internal.v1.CreateToken
+	32, // 31: millrace.internal.v1.AccessChange.drop_token:type_name -> millrace.internal.v1.DropToken
+	17, // 32: millrace.internal.v1.AccessChange.set_protection:type_name -> millrace.internal.v1.SetProtection
+	19, // 33: millrace.internal.v1.AccessChange.change_policy:type_name -> millrace.internal.v1.ChangePolicy
+	20, // 34: millrace.internal.v1.AccessChange.change_provider:type_name -> millrace.internal.v1.ChangeProvider
+	21, // 35: millrace.internal.v1.AccessChange.end_session:type_name -> millrace.internal.v1.EndSession
+	18, // 36: millrace.internal.v1.ChangePolicy.policy:type_name -> millrace.internal.v1.RowPolicy
+	2,  // 37: millrace.internal.v1.ChangeProvider.def:type_name -> millrace.internal.v1.IdentityProvider
+	4,  // 38: millrace.internal.v1.EndSession.session:type_name -> millrace.internal.v1.EndedSession
+	7,  // 39: millrace.internal.v1.CreateRole.def:type_name -> millrace.internal.v1.RoleDef
+	36, // 40: millrace.internal.v1.AlterRole.set:type_name -> millrace.internal.v1.AlterRole.SetEntry
+	27, // 41: millrace.internal.v1.ChangeGrants.objects:type_name -> millrace.internal.v1.ObjectName
+	0,  // 42: millrace.internal.v1.ChangeGrants.class:type_name -> millrace.internal.v1.ObjectClass
+	0,  // 43: millrace.internal.v1.ObjectName.class:type_name -> millrace.internal.v1.ObjectClass
+	27, // 44: millrace.internal.v1.SetOwner.object:type_name -> millrace.internal.v1.ObjectName
+	9,  // 45: millrace.internal.v1.CreateToken.def:type_name -> millrace.internal.v1.TokenDef
+	46, // [46:46] is the sub-list for method output_type
+	46, // [46:46] is the sub-list for method input_type
+	46, // [46:46] is the sub-list for extension type_name
+	46, // [46:46] is the sub-list for extension extendee
+	0,  // [0:46] is the sub-list for field type_name
 }
 
 func init() { file_millrace_internal_v1_access_proto_init() }
@@ -2953,7 +3066,7 @@ func file_millrace_internal_v1_access_proto_init() {
 	if File_millrace_internal_v1_access_proto != nil {
 		return
 	}
-	file_millrace_internal_v1_access_proto_msgTypes[14].OneofWrappers = []any{
+	file_millrace_internal_v1_access_proto_msgTypes[15].OneofWrappers = []any{
 		(*AccessChange_CreateRole)(nil),
 		(*AccessChange_AlterRole)(nil),
 		(*AccessChange_DropRole)(nil),
@@ -2968,16 +3081,17 @@ func file_millrace_internal_v1_access_proto_init() {
 		(*AccessChange_ChangePolicy)(nil),
 		(*AccessChange_ChangeProvider)(nil),
 		(*AccessChange_EndSession)(nil),
+		(*AccessChange_ReleaseDefaults)(nil),
 	}
-	file_millrace_internal_v1_access_proto_msgTypes[15].OneofWrappers = []any{}
-	file_millrace_internal_v1_access_proto_msgTypes[21].OneofWrappers = []any{}
+	file_millrace_internal_v1_access_proto_msgTypes[16].OneofWrappers = []any{}
+	file_millrace_internal_v1_access_proto_msgTypes[22].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millrace_internal_v1_access_proto_rawDesc), len(file_millrace_internal_v1_access_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   35,
+			NumMessages:   36,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -260,18 +260,19 @@ func (x ChangeResourceGroup_Action) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ChangeResourceGroup_Action.Descriptor instead.
 func (ChangeResourceGroup_Action) EnumDescriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{105, 0}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{104, 0}
 }
 
 // Command is one entry of the Raft log. An entry that a node can't decode stops that node.
 type Command struct {
-	state   protoimpl.MessageState `protogen:"open.v1"`
-	Version uint32                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`              // of this format
-	TimeUs  uint64                 `protobuf:"varint,2,opt,name=time_us,json=timeUs,proto3" json:"time_us,omitempty"`  // wall clock of the leader as it proposed; microseconds since the epoch
-	Tick    uint64                 `protobuf:"varint,3,opt,name=tick,proto3" json:"tick,omitempty"`                    // the last tick that the leader had issued as it proposed
-	By      uint64                 `protobuf:"varint,4,opt,name=by,proto3" json:"by,omitempty"`                        // role that asked for it, which will own what it makes; 0: the cluster itself, or nobody has to log in
-	Origin  *Origin                `protobuf:"bytes,5,opt,name=origin,proto3" json:"origin,omitempty"`                 // for the audit; set with by
-	ForJob  *UpdateJob             `protobuf:"bytes,250,opt,name=for_job,json=forJob,proto3" json:"for_job,omitempty"` // if set, the command applies only while this job has that state, step and attempt
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Version  uint32                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`              // of this format
+	TimeUs   uint64                 `protobuf:"varint,2,opt,name=time_us,json=timeUs,proto3" json:"time_us,omitempty"`  // wall clock of the leader as it proposed; microseconds since the epoch
+	Tick     uint64                 `protobuf:"varint,3,opt,name=tick,proto3" json:"tick,omitempty"`                    // the last tick that the leader had issued as it proposed
+	By       uint64                 `protobuf:"varint,4,opt,name=by,proto3" json:"by,omitempty"`                        // role that asked for it, which will own what it makes; 0: the cluster itself, or nobody has to log in
+	Origin   *Origin                `protobuf:"bytes,5,opt,name=origin,proto3" json:"origin,omitempty"`                 // for the audit; set with by
+	ForJob   *UpdateJob             `protobuf:"bytes,250,opt,name=for_job,json=forJob,proto3" json:"for_job,omitempty"` // if set, the command applies only while this job has that state, step and attempt
+	Withhold *Withheld              `protobuf:"bytes,360,opt,name=withhold,proto3" json:"withhold,omitempty"`           // the conditions for the default privileges of the relations that it creates
 	// Types that are valid to be assigned to Op:
 	//
 	//	*Command_Bootstrap
@@ -350,6 +351,7 @@ type Command struct {
 	//	*Command_CreateRules
 	//	*Command_DropRules
 	//	*Command_UpdateErasure
+	//	*Command_AdoptObjects
 	Op            isCommand_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -423,6 +425,13 @@ func (x *Command) GetOrigin() *Origin {
 func (x *Command) GetForJob() *UpdateJob {
 	if x != nil {
 		return x.ForJob
+	}
+	return nil
+}
+
+func (x *Command) GetWithhold() *Withheld {
+	if x != nil {
+		return x.Withhold
 	}
 	return nil
 }
@@ -1118,6 +1127,15 @@ func (x *Command) GetUpdateErasure() *UpdateErasure {
 	return nil
 }
 
+func (x *Command) GetAdoptObjects() *AdoptObjects {
+	if x != nil {
+		if x, ok := x.Op.(*Command_AdoptObjects); ok {
+			return x.AdoptObjects
+		}
+	}
+	return nil
+}
+
 type isCommand_Op interface {
 	isCommand_Op()
 }
@@ -1426,6 +1444,10 @@ type Command_UpdateErasure struct {
 	UpdateErasure *UpdateErasure `protobuf:"bytes,240,opt,name=update_erasure,json=updateErasure,proto3,oneof"`
 }
 
+type Command_AdoptObjects struct {
+	AdoptObjects *AdoptObjects `protobuf:"bytes,361,opt,name=adopt_objects,json=adoptObjects,proto3,oneof"`
+}
+
 func (*Command_Bootstrap) isCommand_Op() {}
 
 func (*Command_RegisterMember) isCommand_Op() {}
@@ -1578,6 +1600,8 @@ func (*Command_DropRules) isCommand_Op() {}
 
 func (*Command_UpdateErasure) isCommand_Op() {}
 
+func (*Command_AdoptObjects) isCommand_Op() {}
+
 // StartJob records a job. It is rejected if the catalog would reject one of the plan's changes, and it returns their notices.
 type StartJob struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1710,14 +1734,15 @@ func (x *JobPlan) GetProject() *Project {
 
 // Project is the definitions that a job makes the catalog agree with.
 type Project struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Files         map[string]string      `protobuf:"bytes,1,rep,name=files,proto3" json:"files,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // SQL, by path
-	Schemas       []string               `protobuf:"bytes,2,rep,name=schemas,proto3" json:"schemas,omitempty"`                                                                       // if not empty, only objects in these are dropped
-	Keep          bool                   `protobuf:"varint,3,opt,name=keep,proto3" json:"keep,omitempty"`                                                                            // no object is dropped because the files lack it
-	Losses        []string               `protobuf:"bytes,4,rep,name=losses,proto3" json:"losses,omitempty"`                                                                         // the objects that may lose data
-	Changes       []*Origin              `protobuf:"bytes,5,rep,name=changes,proto3" json:"changes,omitempty"`                                                                       // what the job was started to do
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Files          map[string]string      `protobuf:"bytes,1,rep,name=files,proto3" json:"files,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // SQL, by path
+	Schemas        []string               `protobuf:"bytes,2,rep,name=schemas,proto3" json:"schemas,omitempty"`                                                                       // if not empty, only objects in these are dropped
+	Keep           bool                   `protobuf:"varint,3,opt,name=keep,proto3" json:"keep,omitempty"`                                                                            // no object is dropped because the files lack it
+	Losses         []string               `protobuf:"bytes,4,rep,name=losses,proto3" json:"losses,omitempty"`                                                                         // the objects that may lose data
+	Changes        []*Origin              `protobuf:"bytes,5,rep,name=changes,proto3" json:"changes,omitempty"`                                                                       // what the job was started to do
+	DropsProtected bool                   `protobuf:"varint,6,opt,name=drops_protected,json=dropsProtected,proto3" json:"drops_protected,omitempty"`                                  // a new relation may take the place of one with row-level security or column privileges
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Project) Reset() {
@@ -1783,6 +1808,13 @@ func (x *Project) GetChanges() []*Origin {
 		return x.Changes
 	}
 	return nil
+}
+
+func (x *Project) GetDropsProtected() bool {
+	if x != nil {
+		return x.DropsProtected
+	}
+	return false
 }
 
 // Deployment is new definitions of views, alerts and functions that take effect at one tick.
@@ -4564,59 +4596,6 @@ func (x *Retyping) GetNextObject() uint64 {
 	return 0
 }
 
-// ViewText is a view as long as it has the same text.
-type ViewText struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Object        uint64                 `protobuf:"varint,1,opt,name=object,proto3" json:"object,omitempty"`
-	Digest        uint64                 `protobuf:"fixed64,2,opt,name=digest,proto3" json:"digest,omitempty"` // of the text: see catalog.DigestOf
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *ViewText) Reset() {
-	*x = ViewText{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[47]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *ViewText) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*ViewText) ProtoMessage() {}
-
-func (x *ViewText) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[47]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use ViewText.ProtoReflect.Descriptor instead.
-func (*ViewText) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{47}
-}
-
-func (x *ViewText) GetObject() uint64 {
-	if x != nil {
-		return x.Object
-	}
-	return 0
-}
-
-func (x *ViewText) GetDigest() uint64 {
-	if x != nil {
-		return x.Digest
-	}
-	return 0
-}
-
 type ColumnChange struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Column  string                 `protobuf:"bytes,1,opt,name=column,proto3" json:"column,omitempty"`
@@ -4643,7 +4622,7 @@ type ColumnChange struct {
 
 func (x *ColumnChange) Reset() {
 	*x = ColumnChange{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[48]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4655,7 +4634,7 @@ func (x *ColumnChange) String() string {
 func (*ColumnChange) ProtoMessage() {}
 
 func (x *ColumnChange) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[48]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4668,7 +4647,7 @@ func (x *ColumnChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ColumnChange.ProtoReflect.Descriptor instead.
 func (*ColumnChange) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{48}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ColumnChange) GetColumn() string {
@@ -4902,7 +4881,7 @@ type TakeNumbers struct {
 
 func (x *TakeNumbers) Reset() {
 	*x = TakeNumbers{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[49]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4914,7 +4893,7 @@ func (x *TakeNumbers) String() string {
 func (*TakeNumbers) ProtoMessage() {}
 
 func (x *TakeNumbers) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[49]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4927,7 +4906,7 @@ func (x *TakeNumbers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeNumbers.ProtoReflect.Descriptor instead.
 func (*TakeNumbers) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{49}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *TakeNumbers) GetLog() uint64 {
@@ -4955,7 +4934,7 @@ type CreateReceiver struct {
 
 func (x *CreateReceiver) Reset() {
 	*x = CreateReceiver{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[50]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4967,7 +4946,7 @@ func (x *CreateReceiver) String() string {
 func (*CreateReceiver) ProtoMessage() {}
 
 func (x *CreateReceiver) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[50]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4980,7 +4959,7 @@ func (x *CreateReceiver) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateReceiver.ProtoReflect.Descriptor instead.
 func (*CreateReceiver) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{50}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *CreateReceiver) GetDef() *ReceiverDef {
@@ -5015,7 +4994,7 @@ type DropReceiver struct {
 
 func (x *DropReceiver) Reset() {
 	*x = DropReceiver{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[51]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5027,7 +5006,7 @@ func (x *DropReceiver) String() string {
 func (*DropReceiver) ProtoMessage() {}
 
 func (x *DropReceiver) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[51]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5040,7 +5019,7 @@ func (x *DropReceiver) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropReceiver.ProtoReflect.Descriptor instead.
 func (*DropReceiver) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{51}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *DropReceiver) GetName() string {
@@ -5074,7 +5053,7 @@ type CreateSilence struct {
 
 func (x *CreateSilence) Reset() {
 	*x = CreateSilence{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[52]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5086,7 +5065,7 @@ func (x *CreateSilence) String() string {
 func (*CreateSilence) ProtoMessage() {}
 
 func (x *CreateSilence) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[52]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5099,7 +5078,7 @@ func (x *CreateSilence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateSilence.ProtoReflect.Descriptor instead.
 func (*CreateSilence) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{52}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *CreateSilence) GetDef() *SilenceDef {
@@ -5126,7 +5105,7 @@ type DropSilence struct {
 
 func (x *DropSilence) Reset() {
 	*x = DropSilence{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[53]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5138,7 +5117,7 @@ func (x *DropSilence) String() string {
 func (*DropSilence) ProtoMessage() {}
 
 func (x *DropSilence) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[53]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5151,7 +5130,7 @@ func (x *DropSilence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropSilence.ProtoReflect.Descriptor instead.
 func (*DropSilence) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{53}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *DropSilence) GetId() uint64 {
@@ -5184,7 +5163,7 @@ type AlterAlert struct {
 
 func (x *AlterAlert) Reset() {
 	*x = AlterAlert{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[54]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5196,7 +5175,7 @@ func (x *AlterAlert) String() string {
 func (*AlterAlert) ProtoMessage() {}
 
 func (x *AlterAlert) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[54]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5209,7 +5188,7 @@ func (x *AlterAlert) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterAlert.ProtoReflect.Descriptor instead.
 func (*AlterAlert) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{54}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *AlterAlert) GetName() string {
@@ -5273,7 +5252,7 @@ type RegisterBroker struct {
 
 func (x *RegisterBroker) Reset() {
 	*x = RegisterBroker{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[55]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5285,7 +5264,7 @@ func (x *RegisterBroker) String() string {
 func (*RegisterBroker) ProtoMessage() {}
 
 func (x *RegisterBroker) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[55]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5298,7 +5277,7 @@ func (x *RegisterBroker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterBroker.ProtoReflect.Descriptor instead.
 func (*RegisterBroker) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{55}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *RegisterBroker) GetId() string {
@@ -5325,7 +5304,7 @@ type TakeProducerIds struct {
 
 func (x *TakeProducerIds) Reset() {
 	*x = TakeProducerIds{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[56]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5337,7 +5316,7 @@ func (x *TakeProducerIds) String() string {
 func (*TakeProducerIds) ProtoMessage() {}
 
 func (x *TakeProducerIds) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[56]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5350,7 +5329,7 @@ func (x *TakeProducerIds) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeProducerIds.ProtoReflect.Descriptor instead.
 func (*TakeProducerIds) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{56}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *TakeProducerIds) GetCount() uint32 {
@@ -5370,7 +5349,7 @@ type SetKafkaEntities struct {
 
 func (x *SetKafkaEntities) Reset() {
 	*x = SetKafkaEntities{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[57]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5382,7 +5361,7 @@ func (x *SetKafkaEntities) String() string {
 func (*SetKafkaEntities) ProtoMessage() {}
 
 func (x *SetKafkaEntities) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[57]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5395,7 +5374,7 @@ func (x *SetKafkaEntities) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetKafkaEntities.ProtoReflect.Descriptor instead.
 func (*SetKafkaEntities) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{57}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *SetKafkaEntities) GetEntities() []*KafkaEntity {
@@ -5418,7 +5397,7 @@ type AlterTopic struct {
 
 func (x *AlterTopic) Reset() {
 	*x = AlterTopic{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[58]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5430,7 +5409,7 @@ func (x *AlterTopic) String() string {
 func (*AlterTopic) ProtoMessage() {}
 
 func (x *AlterTopic) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[58]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5443,7 +5422,7 @@ func (x *AlterTopic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterTopic.ProtoReflect.Descriptor instead.
 func (*AlterTopic) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{58}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *AlterTopic) GetName() string {
@@ -5487,7 +5466,7 @@ type PinAvroSchemas struct {
 
 func (x *PinAvroSchemas) Reset() {
 	*x = PinAvroSchemas{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[59]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5499,7 +5478,7 @@ func (x *PinAvroSchemas) String() string {
 func (*PinAvroSchemas) ProtoMessage() {}
 
 func (x *PinAvroSchemas) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[59]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5512,7 +5491,7 @@ func (x *PinAvroSchemas) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PinAvroSchemas.ProtoReflect.Descriptor instead.
 func (*PinAvroSchemas) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{59}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *PinAvroSchemas) GetStream() uint64 {
@@ -5553,7 +5532,7 @@ type SetArchive struct {
 
 func (x *SetArchive) Reset() {
 	*x = SetArchive{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[60]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5565,7 +5544,7 @@ func (x *SetArchive) String() string {
 func (*SetArchive) ProtoMessage() {}
 
 func (x *SetArchive) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[60]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5578,7 +5557,7 @@ func (x *SetArchive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetArchive.ProtoReflect.Descriptor instead.
 func (*SetArchive) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{60}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *SetArchive) GetUrl() string {
@@ -5599,7 +5578,7 @@ type TruncateStream struct {
 
 func (x *TruncateStream) Reset() {
 	*x = TruncateStream{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[61]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5611,7 +5590,7 @@ func (x *TruncateStream) String() string {
 func (*TruncateStream) ProtoMessage() {}
 
 func (x *TruncateStream) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[61]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5624,7 +5603,7 @@ func (x *TruncateStream) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TruncateStream.ProtoReflect.Descriptor instead.
 func (*TruncateStream) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{61}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *TruncateStream) GetName() string {
@@ -5652,7 +5631,7 @@ type KeepChanges struct {
 
 func (x *KeepChanges) Reset() {
 	*x = KeepChanges{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[62]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5664,7 +5643,7 @@ func (x *KeepChanges) String() string {
 func (*KeepChanges) ProtoMessage() {}
 
 func (x *KeepChanges) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[62]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5677,7 +5656,7 @@ func (x *KeepChanges) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepChanges.ProtoReflect.Descriptor instead.
 func (*KeepChanges) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{62}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *KeepChanges) GetView() uint64 {
@@ -5705,7 +5684,7 @@ type CreateSecret struct {
 
 func (x *CreateSecret) Reset() {
 	*x = CreateSecret{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[63]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5717,7 +5696,7 @@ func (x *CreateSecret) String() string {
 func (*CreateSecret) ProtoMessage() {}
 
 func (x *CreateSecret) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[63]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5730,7 +5709,7 @@ func (x *CreateSecret) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateSecret.ProtoReflect.Descriptor instead.
 func (*CreateSecret) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{63}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *CreateSecret) GetDef() *SecretDef {
@@ -5764,7 +5743,7 @@ type DropSecret struct {
 
 func (x *DropSecret) Reset() {
 	*x = DropSecret{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[64]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5776,7 +5755,7 @@ func (x *DropSecret) String() string {
 func (*DropSecret) ProtoMessage() {}
 
 func (x *DropSecret) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[64]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5789,7 +5768,7 @@ func (x *DropSecret) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropSecret.ProtoReflect.Descriptor instead.
 func (*DropSecret) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{64}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *DropSecret) GetName() string {
@@ -5817,7 +5796,7 @@ type CreateConnection struct {
 
 func (x *CreateConnection) Reset() {
 	*x = CreateConnection{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[65]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5829,7 +5808,7 @@ func (x *CreateConnection) String() string {
 func (*CreateConnection) ProtoMessage() {}
 
 func (x *CreateConnection) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[65]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5842,7 +5821,7 @@ func (x *CreateConnection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateConnection.ProtoReflect.Descriptor instead.
 func (*CreateConnection) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{65}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *CreateConnection) GetDef() *ConnectionDef {
@@ -5876,7 +5855,7 @@ type DropConnection struct {
 
 func (x *DropConnection) Reset() {
 	*x = DropConnection{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[66]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5888,7 +5867,7 @@ func (x *DropConnection) String() string {
 func (*DropConnection) ProtoMessage() {}
 
 func (x *DropConnection) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[66]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5901,7 +5880,7 @@ func (x *DropConnection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropConnection.ProtoReflect.Descriptor instead.
 func (*DropConnection) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{66}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *DropConnection) GetName() string {
@@ -5928,7 +5907,7 @@ type CreateSink struct {
 
 func (x *CreateSink) Reset() {
 	*x = CreateSink{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[67]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5940,7 +5919,7 @@ func (x *CreateSink) String() string {
 func (*CreateSink) ProtoMessage() {}
 
 func (x *CreateSink) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[67]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5953,7 +5932,7 @@ func (x *CreateSink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateSink.ProtoReflect.Descriptor instead.
 func (*CreateSink) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{67}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *CreateSink) GetDef() *SinkDef {
@@ -5985,7 +5964,7 @@ type AlterConnector struct {
 
 func (x *AlterConnector) Reset() {
 	*x = AlterConnector{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[68]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5997,7 +5976,7 @@ func (x *AlterConnector) String() string {
 func (*AlterConnector) ProtoMessage() {}
 
 func (x *AlterConnector) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[68]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6010,7 +5989,7 @@ func (x *AlterConnector) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterConnector.ProtoReflect.Descriptor instead.
 func (*AlterConnector) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{68}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *AlterConnector) GetName() string {
@@ -6066,7 +6045,7 @@ type CreateTable struct {
 
 func (x *CreateTable) Reset() {
 	*x = CreateTable{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[69]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6078,7 +6057,7 @@ func (x *CreateTable) String() string {
 func (*CreateTable) ProtoMessage() {}
 
 func (x *CreateTable) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[69]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6091,7 +6070,7 @@ func (x *CreateTable) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTable.ProtoReflect.Descriptor instead.
 func (*CreateTable) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{69}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *CreateTable) GetLog() *StreamDef {
@@ -6127,7 +6106,7 @@ type RestartView struct {
 
 func (x *RestartView) Reset() {
 	*x = RestartView{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[70]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6139,7 +6118,7 @@ func (x *RestartView) String() string {
 func (*RestartView) ProtoMessage() {}
 
 func (x *RestartView) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[70]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6152,7 +6131,7 @@ func (x *RestartView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestartView.ProtoReflect.Descriptor instead.
 func (*RestartView) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{70}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *RestartView) GetId() uint64 {
@@ -6181,7 +6160,7 @@ type DropObjects struct {
 
 func (x *DropObjects) Reset() {
 	*x = DropObjects{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[71]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6193,7 +6172,7 @@ func (x *DropObjects) String() string {
 func (*DropObjects) ProtoMessage() {}
 
 func (x *DropObjects) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[71]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6206,7 +6185,7 @@ func (x *DropObjects) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DropObjects.ProtoReflect.Descriptor instead.
 func (*DropObjects) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{71}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *DropObjects) GetNames() []string {
@@ -6248,7 +6227,7 @@ type SetPartition struct {
 
 func (x *SetPartition) Reset() {
 	*x = SetPartition{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[72]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6260,7 +6239,7 @@ func (x *SetPartition) String() string {
 func (*SetPartition) ProtoMessage() {}
 
 func (x *SetPartition) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[72]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6273,7 +6252,7 @@ func (x *SetPartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPartition.ProtoReflect.Descriptor instead.
 func (*SetPartition) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{72}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *SetPartition) GetChanges() []*PartitionChange {
@@ -6295,7 +6274,7 @@ type PartitionChange struct {
 
 func (x *PartitionChange) Reset() {
 	*x = PartitionChange{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[73]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6307,7 +6286,7 @@ func (x *PartitionChange) String() string {
 func (*PartitionChange) ProtoMessage() {}
 
 func (x *PartitionChange) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[73]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6320,7 +6299,7 @@ func (x *PartitionChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionChange.ProtoReflect.Descriptor instead.
 func (*PartitionChange) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{73}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *PartitionChange) GetConfig() *PartitionConfig {
@@ -6363,7 +6342,7 @@ type ForcePartition struct {
 
 func (x *ForcePartition) Reset() {
 	*x = ForcePartition{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[74]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6375,7 +6354,7 @@ func (x *ForcePartition) String() string {
 func (*ForcePartition) ProtoMessage() {}
 
 func (x *ForcePartition) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[74]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6388,7 +6367,7 @@ func (x *ForcePartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForcePartition.ProtoReflect.Descriptor instead.
 func (*ForcePartition) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{74}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *ForcePartition) GetConfig() *PartitionConfig {
@@ -6417,7 +6396,7 @@ type ForceMajority struct {
 
 func (x *ForceMajority) Reset() {
 	*x = ForceMajority{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[75]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6429,7 +6408,7 @@ func (x *ForceMajority) String() string {
 func (*ForceMajority) ProtoMessage() {}
 
 func (x *ForceMajority) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[75]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6442,7 +6421,7 @@ func (x *ForceMajority) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForceMajority.ProtoReflect.Descriptor instead.
 func (*ForceMajority) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{75}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *ForceMajority) GetVoter() string {
@@ -6469,7 +6448,7 @@ type ReserveTicks struct {
 
 func (x *ReserveTicks) Reset() {
 	*x = ReserveTicks{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[76]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6481,7 +6460,7 @@ func (x *ReserveTicks) String() string {
 func (*ReserveTicks) ProtoMessage() {}
 
 func (x *ReserveTicks) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[76]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6494,7 +6473,7 @@ func (x *ReserveTicks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReserveTicks.ProtoReflect.Descriptor instead.
 func (*ReserveTicks) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{76}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *ReserveTicks) GetCeiling() uint64 {
@@ -6523,7 +6502,7 @@ type CommandResult struct {
 
 func (x *CommandResult) Reset() {
 	*x = CommandResult{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[77]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6535,7 +6514,7 @@ func (x *CommandResult) String() string {
 func (*CommandResult) ProtoMessage() {}
 
 func (x *CommandResult) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[77]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6548,7 +6527,7 @@ func (x *CommandResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommandResult.ProtoReflect.Descriptor instead.
 func (*CommandResult) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{77}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *CommandResult) GetIndex() uint64 {
@@ -6640,7 +6619,7 @@ type PartitionRefusal struct {
 
 func (x *PartitionRefusal) Reset() {
 	*x = PartitionRefusal{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[78]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6652,7 +6631,7 @@ func (x *PartitionRefusal) String() string {
 func (*PartitionRefusal) ProtoMessage() {}
 
 func (x *PartitionRefusal) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[78]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6665,7 +6644,7 @@ func (x *PartitionRefusal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionRefusal.ProtoReflect.Descriptor instead.
 func (*PartitionRefusal) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{78}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *PartitionRefusal) GetPartition() uint32 {
@@ -6706,7 +6685,7 @@ type ProposeRequest struct {
 
 func (x *ProposeRequest) Reset() {
 	*x = ProposeRequest{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[79]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6718,7 +6697,7 @@ func (x *ProposeRequest) String() string {
 func (*ProposeRequest) ProtoMessage() {}
 
 func (x *ProposeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[79]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6731,7 +6710,7 @@ func (x *ProposeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProposeRequest.ProtoReflect.Descriptor instead.
 func (*ProposeRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{79}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *ProposeRequest) GetCommand() *Command {
@@ -6757,7 +6736,7 @@ type ProposeResponse struct {
 
 func (x *ProposeResponse) Reset() {
 	*x = ProposeResponse{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[80]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6769,7 +6748,7 @@ func (x *ProposeResponse) String() string {
 func (*ProposeResponse) ProtoMessage() {}
 
 func (x *ProposeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[80]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6782,7 +6761,7 @@ func (x *ProposeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProposeResponse.ProtoReflect.Descriptor instead.
 func (*ProposeResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{80}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *ProposeResponse) GetResult() *CommandResult {
@@ -6826,7 +6805,7 @@ type NodeReport struct {
 
 func (x *NodeReport) Reset() {
 	*x = NodeReport{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[81]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6838,7 +6817,7 @@ func (x *NodeReport) String() string {
 func (*NodeReport) ProtoMessage() {}
 
 func (x *NodeReport) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[81]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6851,7 +6830,7 @@ func (x *NodeReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeReport.ProtoReflect.Descriptor instead.
 func (*NodeReport) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{81}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *NodeReport) GetNode() string {
@@ -7042,7 +7021,7 @@ type FollowerLatency struct {
 
 func (x *FollowerLatency) Reset() {
 	*x = FollowerLatency{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[82]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7054,7 +7033,7 @@ func (x *FollowerLatency) String() string {
 func (*FollowerLatency) ProtoMessage() {}
 
 func (x *FollowerLatency) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[82]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7067,7 +7046,7 @@ func (x *FollowerLatency) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowerLatency.ProtoReflect.Descriptor instead.
 func (*FollowerLatency) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{82}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *FollowerLatency) GetNode() string {
@@ -7111,7 +7090,7 @@ type ReplicaNeeds struct {
 
 func (x *ReplicaNeeds) Reset() {
 	*x = ReplicaNeeds{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[83]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7123,7 +7102,7 @@ func (x *ReplicaNeeds) String() string {
 func (*ReplicaNeeds) ProtoMessage() {}
 
 func (x *ReplicaNeeds) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[83]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7136,7 +7115,7 @@ func (x *ReplicaNeeds) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaNeeds.ProtoReflect.Descriptor instead.
 func (*ReplicaNeeds) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{83}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *ReplicaNeeds) GetIndex() uint64 {
@@ -7178,7 +7157,7 @@ type NeededReplica struct {
 
 func (x *NeededReplica) Reset() {
 	*x = NeededReplica{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[84]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7190,7 +7169,7 @@ func (x *NeededReplica) String() string {
 func (*NeededReplica) ProtoMessage() {}
 
 func (x *NeededReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[84]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7203,7 +7182,7 @@ func (x *NeededReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NeededReplica.ProtoReflect.Descriptor instead.
 func (*NeededReplica) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{84}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *NeededReplica) GetPartition() uint32 {
@@ -7240,7 +7219,7 @@ type LaggingReplica struct {
 
 func (x *LaggingReplica) Reset() {
 	*x = LaggingReplica{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[85]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7252,7 +7231,7 @@ func (x *LaggingReplica) String() string {
 func (*LaggingReplica) ProtoMessage() {}
 
 func (x *LaggingReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[85]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7265,7 +7244,7 @@ func (x *LaggingReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LaggingReplica.ProtoReflect.Descriptor instead.
 func (*LaggingReplica) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{85}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *LaggingReplica) GetPartition() uint32 {
@@ -7311,7 +7290,7 @@ type ReplicaProgress struct {
 
 func (x *ReplicaProgress) Reset() {
 	*x = ReplicaProgress{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[86]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7323,7 +7302,7 @@ func (x *ReplicaProgress) String() string {
 func (*ReplicaProgress) ProtoMessage() {}
 
 func (x *ReplicaProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[86]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7336,7 +7315,7 @@ func (x *ReplicaProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaProgress.ProtoReflect.Descriptor instead.
 func (*ReplicaProgress) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{86}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *ReplicaProgress) GetPartition() uint32 {
@@ -7400,7 +7379,7 @@ type HeldReplica struct {
 
 func (x *HeldReplica) Reset() {
 	*x = HeldReplica{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[87]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7412,7 +7391,7 @@ func (x *HeldReplica) String() string {
 func (*HeldReplica) ProtoMessage() {}
 
 func (x *HeldReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[87]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7425,7 +7404,7 @@ func (x *HeldReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeldReplica.ProtoReflect.Descriptor instead.
 func (*HeldReplica) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{87}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *HeldReplica) GetPartition() uint32 {
@@ -7463,7 +7442,7 @@ type TickNotice struct {
 
 func (x *TickNotice) Reset() {
 	*x = TickNotice{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[88]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7475,7 +7454,7 @@ func (x *TickNotice) String() string {
 func (*TickNotice) ProtoMessage() {}
 
 func (x *TickNotice) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[88]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7488,7 +7467,7 @@ func (x *TickNotice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TickNotice.ProtoReflect.Descriptor instead.
 func (*TickNotice) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{88}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *TickNotice) GetTick() uint64 {
@@ -7544,7 +7523,7 @@ type PingRequest struct {
 
 func (x *PingRequest) Reset() {
 	*x = PingRequest{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[89]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7556,7 +7535,7 @@ func (x *PingRequest) String() string {
 func (*PingRequest) ProtoMessage() {}
 
 func (x *PingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[89]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7569,7 +7548,7 @@ func (x *PingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingRequest.ProtoReflect.Descriptor instead.
 func (*PingRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{89}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *PingRequest) GetNode() string {
@@ -7612,7 +7591,7 @@ type PingResponse struct {
 
 func (x *PingResponse) Reset() {
 	*x = PingResponse{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[90]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7624,7 +7603,7 @@ func (x *PingResponse) String() string {
 func (*PingResponse) ProtoMessage() {}
 
 func (x *PingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[90]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7637,7 +7616,7 @@ func (x *PingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingResponse.ProtoReflect.Descriptor instead.
 func (*PingResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{90}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *PingResponse) GetNode() string {
@@ -7729,7 +7708,7 @@ type HistoryStamp struct {
 
 func (x *HistoryStamp) Reset() {
 	*x = HistoryStamp{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[91]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7741,7 +7720,7 @@ func (x *HistoryStamp) String() string {
 func (*HistoryStamp) ProtoMessage() {}
 
 func (x *HistoryStamp) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[91]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7754,7 +7733,7 @@ func (x *HistoryStamp) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryStamp.ProtoReflect.Descriptor instead.
 func (*HistoryStamp) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{91}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *HistoryStamp) GetNode() string {
@@ -7786,7 +7765,7 @@ type BarrierRequest struct {
 
 func (x *BarrierRequest) Reset() {
 	*x = BarrierRequest{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[92]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7798,7 +7777,7 @@ func (x *BarrierRequest) String() string {
 func (*BarrierRequest) ProtoMessage() {}
 
 func (x *BarrierRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[92]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7811,7 +7790,7 @@ func (x *BarrierRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BarrierRequest.ProtoReflect.Descriptor instead.
 func (*BarrierRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{92}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{91}
 }
 
 type BarrierResponse struct {
@@ -7825,7 +7804,7 @@ type BarrierResponse struct {
 
 func (x *BarrierResponse) Reset() {
 	*x = BarrierResponse{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[93]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7837,7 +7816,7 @@ func (x *BarrierResponse) String() string {
 func (*BarrierResponse) ProtoMessage() {}
 
 func (x *BarrierResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[93]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7850,7 +7829,7 @@ func (x *BarrierResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BarrierResponse.ProtoReflect.Descriptor instead.
 func (*BarrierResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{93}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *BarrierResponse) GetIndex() uint64 {
@@ -7882,7 +7861,7 @@ type OverviewRequest struct {
 
 func (x *OverviewRequest) Reset() {
 	*x = OverviewRequest{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[94]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7894,7 +7873,7 @@ func (x *OverviewRequest) String() string {
 func (*OverviewRequest) ProtoMessage() {}
 
 func (x *OverviewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[94]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7907,7 +7886,7 @@ func (x *OverviewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OverviewRequest.ProtoReflect.Descriptor instead.
 func (*OverviewRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{94}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{93}
 }
 
 type ClusterOverview struct {
@@ -7924,7 +7903,7 @@ type ClusterOverview struct {
 
 func (x *ClusterOverview) Reset() {
 	*x = ClusterOverview{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[95]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7936,7 +7915,7 @@ func (x *ClusterOverview) String() string {
 func (*ClusterOverview) ProtoMessage() {}
 
 func (x *ClusterOverview) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[95]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7949,7 +7928,7 @@ func (x *ClusterOverview) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterOverview.ProtoReflect.Descriptor instead.
 func (*ClusterOverview) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{95}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *ClusterOverview) GetLeader() string {
@@ -8010,7 +7989,7 @@ type MemberStatus struct {
 
 func (x *MemberStatus) Reset() {
 	*x = MemberStatus{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[96]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8022,7 +8001,7 @@ func (x *MemberStatus) String() string {
 func (*MemberStatus) ProtoMessage() {}
 
 func (x *MemberStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[96]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8035,7 +8014,7 @@ func (x *MemberStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberStatus.ProtoReflect.Descriptor instead.
 func (*MemberStatus) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{96}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *MemberStatus) GetId() string {
@@ -8109,7 +8088,7 @@ type PartitionMove struct {
 
 func (x *PartitionMove) Reset() {
 	*x = PartitionMove{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[97]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8121,7 +8100,7 @@ func (x *PartitionMove) String() string {
 func (*PartitionMove) ProtoMessage() {}
 
 func (x *PartitionMove) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[97]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8134,7 +8113,7 @@ func (x *PartitionMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionMove.ProtoReflect.Descriptor instead.
 func (*PartitionMove) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{97}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *PartitionMove) GetPartition() uint32 {
@@ -8197,7 +8176,7 @@ type RecoverPartitionRequest struct {
 
 func (x *RecoverPartitionRequest) Reset() {
 	*x = RecoverPartitionRequest{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[98]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8209,7 +8188,7 @@ func (x *RecoverPartitionRequest) String() string {
 func (*RecoverPartitionRequest) ProtoMessage() {}
 
 func (x *RecoverPartitionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[98]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8222,7 +8201,7 @@ func (x *RecoverPartitionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverPartitionRequest.ProtoReflect.Descriptor instead.
 func (*RecoverPartitionRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{98}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *RecoverPartitionRequest) GetPartition() uint32 {
@@ -8255,7 +8234,7 @@ type RecoverPartitionResponse struct {
 
 func (x *RecoverPartitionResponse) Reset() {
 	*x = RecoverPartitionResponse{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[99]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8267,7 +8246,7 @@ func (x *RecoverPartitionResponse) String() string {
 func (*RecoverPartitionResponse) ProtoMessage() {}
 
 func (x *RecoverPartitionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[99]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8280,7 +8259,7 @@ func (x *RecoverPartitionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverPartitionResponse.ProtoReflect.Descriptor instead.
 func (*RecoverPartitionResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{99}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *RecoverPartitionResponse) GetLoss() string {
@@ -8300,7 +8279,7 @@ type RemoveMemberRequest struct {
 
 func (x *RemoveMemberRequest) Reset() {
 	*x = RemoveMemberRequest{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[100]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8312,7 +8291,7 @@ func (x *RemoveMemberRequest) String() string {
 func (*RemoveMemberRequest) ProtoMessage() {}
 
 func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[100]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8325,7 +8304,7 @@ func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMemberRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{100}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *RemoveMemberRequest) GetNode() string {
@@ -8358,7 +8337,7 @@ type RaftSnapshot struct {
 
 func (x *RaftSnapshot) Reset() {
 	*x = RaftSnapshot{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[101]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8370,7 +8349,7 @@ func (x *RaftSnapshot) String() string {
 func (*RaftSnapshot) ProtoMessage() {}
 
 func (x *RaftSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[101]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8383,7 +8362,7 @@ func (x *RaftSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftSnapshot.ProtoReflect.Descriptor instead.
 func (*RaftSnapshot) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{101}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *RaftSnapshot) GetVersion() uint32 {
@@ -8445,7 +8424,7 @@ type KnownPeers struct {
 
 func (x *KnownPeers) Reset() {
 	*x = KnownPeers{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[102]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8457,7 +8436,7 @@ func (x *KnownPeers) String() string {
 func (*KnownPeers) ProtoMessage() {}
 
 func (x *KnownPeers) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[102]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8470,7 +8449,7 @@ func (x *KnownPeers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KnownPeers.ProtoReflect.Descriptor instead.
 func (*KnownPeers) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{102}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *KnownPeers) GetGossip() []string {
@@ -8492,13 +8471,14 @@ type GossipMeta struct {
 	Generation    uint64                 `protobuf:"varint,7,opt,name=generation,proto3" json:"generation,omitempty"`                // ClusterState.generation, as the node has it
 	Sealed        bool                   `protobuf:"varint,8,opt,name=sealed,proto3" json:"sealed,omitempty"`                        // the node decrypts packets of gossip; it may take no others
 	Build         string                 `protobuf:"bytes,9,opt,name=build,proto3" json:"build,omitempty"`                           // the version of the node's binary; empty in bf9dab99 and earlier
+	Encrypted     *bool                  `protobuf:"varint,260,opt,name=encrypted,proto3,oneof" json:"encrypted,omitempty"`          // the node has an encryption key; absent before 0.5.0
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GossipMeta) Reset() {
 	*x = GossipMeta{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[103]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8510,7 +8490,7 @@ func (x *GossipMeta) String() string {
 func (*GossipMeta) ProtoMessage() {}
 
 func (x *GossipMeta) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[103]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8523,7 +8503,7 @@ func (x *GossipMeta) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GossipMeta.ProtoReflect.Descriptor instead.
 func (*GossipMeta) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{103}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *GossipMeta) GetClusterId() string {
@@ -8589,6 +8569,13 @@ func (x *GossipMeta) GetBuild() string {
 	return ""
 }
 
+func (x *GossipMeta) GetEncrypted() bool {
+	if x != nil && x.Encrypted != nil {
+		return *x.Encrypted
+	}
+	return false
+}
+
 // ControlView changes whether and how a view runs.
 type ControlView struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -8615,7 +8602,7 @@ type ControlView struct {
 
 func (x *ControlView) Reset() {
 	*x = ControlView{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[104]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8627,7 +8614,7 @@ func (x *ControlView) String() string {
 func (*ControlView) ProtoMessage() {}
 
 func (x *ControlView) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[104]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8640,7 +8627,7 @@ func (x *ControlView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ControlView.ProtoReflect.Descriptor instead.
 func (*ControlView) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{104}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *ControlView) GetId() uint64 {
@@ -8799,7 +8786,7 @@ type ChangeResourceGroup struct {
 
 func (x *ChangeResourceGroup) Reset() {
 	*x = ChangeResourceGroup{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[105]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8811,7 +8798,7 @@ func (x *ChangeResourceGroup) String() string {
 func (*ChangeResourceGroup) ProtoMessage() {}
 
 func (x *ChangeResourceGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[105]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8824,7 +8811,7 @@ func (x *ChangeResourceGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeResourceGroup.ProtoReflect.Descriptor instead.
 func (*ChangeResourceGroup) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{105}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *ChangeResourceGroup) GetAction() ChangeResourceGroup_Action {
@@ -8867,7 +8854,7 @@ type CreateQueue struct {
 
 func (x *CreateQueue) Reset() {
 	*x = CreateQueue{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[106]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8879,7 +8866,7 @@ func (x *CreateQueue) String() string {
 func (*CreateQueue) ProtoMessage() {}
 
 func (x *CreateQueue) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[106]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8892,7 +8879,7 @@ func (x *CreateQueue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateQueue.ProtoReflect.Descriptor instead.
 func (*CreateQueue) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{106}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *CreateQueue) GetDef() *QueueDef {
@@ -8935,7 +8922,7 @@ type AlterQueue struct {
 
 func (x *AlterQueue) Reset() {
 	*x = AlterQueue{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[107]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8947,7 +8934,7 @@ func (x *AlterQueue) String() string {
 func (*AlterQueue) ProtoMessage() {}
 
 func (x *AlterQueue) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[107]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8960,7 +8947,7 @@ func (x *AlterQueue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterQueue.ProtoReflect.Descriptor instead.
 func (*AlterQueue) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{107}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *AlterQueue) GetName() string {
@@ -9002,7 +8989,7 @@ type ChangeShareGroup struct {
 
 func (x *ChangeShareGroup) Reset() {
 	*x = ChangeShareGroup{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[108]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9014,7 +9001,7 @@ func (x *ChangeShareGroup) String() string {
 func (*ChangeShareGroup) ProtoMessage() {}
 
 func (x *ChangeShareGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[108]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9027,7 +9014,7 @@ func (x *ChangeShareGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeShareGroup.ProtoReflect.Descriptor instead.
 func (*ChangeShareGroup) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{108}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *ChangeShareGroup) GetName() string {
@@ -9047,6 +9034,59 @@ func (x *ChangeShareGroup) GetSubscribe() []*QueueDef {
 func (x *ChangeShareGroup) GetUnsubscribe() []uint64 {
 	if x != nil {
 		return x.Unsubscribe
+	}
+	return nil
+}
+
+// AdoptObjects changes ClusterState.project_objects.
+type AdoptObjects struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Add           map[string]uint64      `protobuf:"bytes,1,rep,name=add,proto3" json:"add,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"fixed64,2,opt,name=value"`
+	Remove        []string               `protobuf:"bytes,2,rep,name=remove,proto3" json:"remove,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AdoptObjects) Reset() {
+	*x = AdoptObjects{}
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[108]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AdoptObjects) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AdoptObjects) ProtoMessage() {}
+
+func (x *AdoptObjects) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[108]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AdoptObjects.ProtoReflect.Descriptor instead.
+func (*AdoptObjects) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{108}
+}
+
+func (x *AdoptObjects) GetAdd() map[string]uint64 {
+	if x != nil {
+		return x.Add
+	}
+	return nil
+}
+
+func (x *AdoptObjects) GetRemove() []string {
+	if x != nil {
+		return x.Remove
 	}
 	return nil
 }
@@ -9115,14 +9155,15 @@ var File_millrace_internal_v1_control_proto protoreflect.FileDescriptor
 
 const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\n" +
-	"\"millrace/internal/v1/control.proto\x12\x14millrace.internal.v1\x1a!millrace/internal/v1/access.proto\x1a$millrace/internal/v1/dashboard.proto\x1a\"millrace/internal/v1/erasure.proto\x1a!millrace/internal/v1/queues.proto\x1a!millrace/internal/v1/series.proto\x1a millrace/internal/v1/state.proto\x1a\x18millrace/v1/ingest.proto\"\xc3.\n" +
+	"\"millrace/internal/v1/control.proto\x12\x14millrace.internal.v1\x1a!millrace/internal/v1/access.proto\x1a$millrace/internal/v1/dashboard.proto\x1a\"millrace/internal/v1/erasure.proto\x1a!millrace/internal/v1/queues.proto\x1a!millrace/internal/v1/series.proto\x1a millrace/internal/v1/state.proto\x1a\x18millrace/v1/ingest.proto\"\xcc/\n" +
 	"\aCommand\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x17\n" +
 	"\atime_us\x18\x02 \x01(\x04R\x06timeUs\x12\x12\n" +
 	"\x04tick\x18\x03 \x01(\x04R\x04tick\x12\x0e\n" +
 	"\x02by\x18\x04 \x01(\x04R\x02by\x124\n" +
 	"\x06origin\x18\x05 \x01(\v2\x1c.millrace.internal.v1.OriginR\x06origin\x129\n" +
-	"\afor_job\x18\xfa\x01 \x01(\v2\x1f.millrace.internal.v1.UpdateJobR\x06forJob\x12?\n" +
+	"\afor_job\x18\xfa\x01 \x01(\v2\x1f.millrace.internal.v1.UpdateJobR\x06forJob\x12;\n" +
+	"\bwithhold\x18\xe8\x02 \x01(\v2\x1e.millrace.internal.v1.WithheldR\bwithhold\x12?\n" +
 	"\tbootstrap\x18\n" +
 	" \x01(\v2\x1f.millrace.internal.v1.BootstrapH\x00R\tbootstrap\x12O\n" +
 	"\x0fregister_member\x18\v \x01(\v2$.millrace.internal.v1.RegisterMemberH\x00R\x0eregisterMember\x12P\n" +
@@ -9218,7 +9259,8 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\fcreate_rules\x18\xdc\x01 \x01(\v2!.millrace.internal.v1.CreateRulesH\x00R\vcreateRules\x12A\n" +
 	"\n" +
 	"drop_rules\x18\xdd\x01 \x01(\v2\x1f.millrace.internal.v1.DropRulesH\x00R\tdropRules\x12M\n" +
-	"\x0eupdate_erasure\x18\xf0\x01 \x01(\v2#.millrace.internal.v1.UpdateErasureH\x00R\rupdateErasureB\x04\n" +
+	"\x0eupdate_erasure\x18\xf0\x01 \x01(\v2#.millrace.internal.v1.UpdateErasureH\x00R\rupdateErasure\x12J\n" +
+	"\radopt_objects\x18\xe9\x02 \x01(\v2\".millrace.internal.v1.AdoptObjectsH\x00R\fadoptObjectsB\x04\n" +
 	"\x02op\"\xbb\x01\n" +
 	"\bStartJob\x12+\n" +
 	"\x03job\x18\x01 \x01(\v2\x19.millrace.internal.v1.JobR\x03job\x121\n" +
@@ -9231,13 +9273,14 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\aproject\x18\x03 \x01(\v2\x1d.millrace.internal.v1.ProjectR\aproject\x1a;\n" +
 	"\rSettingsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x81\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xaa\x02\n" +
 	"\aProject\x12>\n" +
 	"\x05files\x18\x01 \x03(\v2(.millrace.internal.v1.Project.FilesEntryR\x05files\x12\x18\n" +
 	"\aschemas\x18\x02 \x03(\tR\aschemas\x12\x12\n" +
 	"\x04keep\x18\x03 \x01(\bR\x04keep\x12\x16\n" +
 	"\x06losses\x18\x04 \x03(\tR\x06losses\x126\n" +
-	"\achanges\x18\x05 \x03(\v2\x1c.millrace.internal.v1.OriginR\achanges\x1a8\n" +
+	"\achanges\x18\x05 \x03(\v2\x1c.millrace.internal.v1.OriginR\achanges\x12'\n" +
+	"\x0fdrops_protected\x18\x06 \x01(\bR\x0edropsProtected\x1a8\n" +
 	"\n" +
 	"FilesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
@@ -9492,10 +9535,7 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\x04View\x122\n" +
 	"\x04view\x18\x01 \x01(\v2\x1e.millrace.internal.v1.ViewTextR\x04view\x12\x1a\n" +
 	"\bdeclared\x18\x02 \x03(\tR\bdeclared\x12\x1a\n" +
-	"\breported\x18\x03 \x03(\tR\breported\":\n" +
-	"\bViewText\x12\x16\n" +
-	"\x06object\x18\x01 \x01(\x04R\x06object\x12\x16\n" +
-	"\x06digest\x18\x02 \x01(\x06R\x06digest\"\xae\x04\n" +
+	"\breported\x18\x03 \x03(\tR\breported\"\xae\x04\n" +
 	"\fColumnChange\x12\x16\n" +
 	"\x06column\x18\x01 \x01(\tR\x06column\x12\x18\n" +
 	"\alenient\x18\x02 \x01(\bR\alenient\x12'\n" +
@@ -9819,7 +9859,7 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\x05state\x18\a \x01(\fR\x05state\"$\n" +
 	"\n" +
 	"KnownPeers\x12\x16\n" +
-	"\x06gossip\x18\x01 \x03(\tR\x06gossip\"\xf1\x01\n" +
+	"\x06gossip\x18\x01 \x03(\tR\x06gossip\"\xa3\x02\n" +
 	"\n" +
 	"GossipMeta\x12\x1d\n" +
 	"\n" +
@@ -9834,7 +9874,10 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"generation\x18\a \x01(\x04R\n" +
 	"generation\x12\x16\n" +
 	"\x06sealed\x18\b \x01(\bR\x06sealed\x12\x14\n" +
-	"\x05build\x18\t \x01(\tR\x05build\"\x9c\x03\n" +
+	"\x05build\x18\t \x01(\tR\x05build\x12\"\n" +
+	"\tencrypted\x18\x84\x02 \x01(\bH\x00R\tencrypted\x88\x01\x01B\f\n" +
+	"\n" +
+	"_encrypted\"\x9c\x03\n" +
 	"\vControlView\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x15\n" +
 	"\x03run\x18\x02 \x01(\x04H\x01R\x03run\x88\x01\x01\x12!\n" +
@@ -9878,7 +9921,13 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\x10ChangeShareGroup\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12<\n" +
 	"\tsubscribe\x18\x02 \x03(\v2\x1e.millrace.internal.v1.QueueDefR\tsubscribe\x12 \n" +
-	"\vunsubscribe\x18\x03 \x03(\x04R\vunsubscribe*\xc7\x02\n" +
+	"\vunsubscribe\x18\x03 \x03(\x04R\vunsubscribe\"\x9d\x01\n" +
+	"\fAdoptObjects\x12=\n" +
+	"\x03add\x18\x01 \x03(\v2+.millrace.internal.v1.AdoptObjects.AddEntryR\x03add\x12\x16\n" +
+	"\x06remove\x18\x02 \x03(\tR\x06remove\x1a6\n" +
+	"\bAddEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x06R\x05value:\x028\x01*\xc7\x02\n" +
 	"\n" +
 	"ObjectKind\x12\x1b\n" +
 	"\x17OBJECT_KIND_UNSPECIFIED\x10\x00\x12\x16\n" +
@@ -9918,7 +9967,7 @@ func file_millrace_internal_v1_control_proto_rawDescGZIP() []byte {
 }
 
 var file_millrace_internal_v1_control_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_millrace_internal_v1_control_proto_msgTypes = make([]protoimpl.MessageInfo, 120)
+var file_millrace_internal_v1_control_proto_msgTypes = make([]protoimpl.MessageInfo, 121)
 var file_millrace_internal_v1_control_proto_goTypes = []any{
 	(ObjectKind)(0),                  // 0: millrace.internal.v1.ObjectKind
 	(UpdateJob_Action)(0),            // 1: millrace.internal.v1.UpdateJob.Action
@@ -9971,68 +10020,68 @@ var file_millrace_internal_v1_control_proto_goTypes = []any{
 	(*CommentOn)(nil),                // 48: millrace.internal.v1.CommentOn
 	(*AlterColumns)(nil),             // 49: millrace.internal.v1.AlterColumns
 	(*Retyping)(nil),                 // 50: millrace.internal.v1.Retyping
-	(*ViewText)(nil),                 // 51: millrace.internal.v1.ViewText
-	(*ColumnChange)(nil),             // 52: millrace.internal.v1.ColumnChange
-	(*TakeNumbers)(nil),              // 53: millrace.internal.v1.TakeNumbers
-	(*CreateReceiver)(nil),           // 54: millrace.internal.v1.CreateReceiver
-	(*DropReceiver)(nil),             // 55: millrace.internal.v1.DropReceiver
-	(*CreateSilence)(nil),            // 56: millrace.internal.v1.CreateSilence
-	(*DropSilence)(nil),              // 57: millrace.internal.v1.DropSilence
-	(*AlterAlert)(nil),               // 58: millrace.internal.v1.AlterAlert
-	(*RegisterBroker)(nil),           // 59: millrace.internal.v1.RegisterBroker
-	(*TakeProducerIds)(nil),          // 60: millrace.internal.v1.TakeProducerIds
-	(*SetKafkaEntities)(nil),         // 61: millrace.internal.v1.SetKafkaEntities
-	(*AlterTopic)(nil),               // 62: millrace.internal.v1.AlterTopic
-	(*PinAvroSchemas)(nil),           // 63: millrace.internal.v1.PinAvroSchemas
-	(*SetArchive)(nil),               // 64: millrace.internal.v1.SetArchive
-	(*TruncateStream)(nil),           // 65: millrace.internal.v1.TruncateStream
-	(*KeepChanges)(nil),              // 66: millrace.internal.v1.KeepChanges
-	(*CreateSecret)(nil),             // 67: millrace.internal.v1.CreateSecret
-	(*DropSecret)(nil),               // 68: millrace.internal.v1.DropSecret
-	(*CreateConnection)(nil),         // 69: millrace.internal.v1.CreateConnection
-	(*DropConnection)(nil),           // 70: millrace.internal.v1.DropConnection
-	(*CreateSink)(nil),               // 71: millrace.internal.v1.CreateSink
-	(*AlterConnector)(nil),           // 72: millrace.internal.v1.AlterConnector
-	(*CreateTable)(nil),              // 73: millrace.internal.v1.CreateTable
-	(*RestartView)(nil),              // 74: millrace.internal.v1.RestartView
-	(*DropObjects)(nil),              // 75: millrace.internal.v1.DropObjects
-	(*SetPartition)(nil),             // 76: millrace.internal.v1.SetPartition
-	(*PartitionChange)(nil),          // 77: millrace.internal.v1.PartitionChange
-	(*ForcePartition)(nil),           // 78: millrace.internal.v1.ForcePartition
-	(*ForceMajority)(nil),            // 79: millrace.internal.v1.ForceMajority
-	(*ReserveTicks)(nil),             // 80: millrace.internal.v1.ReserveTicks
-	(*CommandResult)(nil),            // 81: millrace.internal.v1.CommandResult
-	(*PartitionRefusal)(nil),         // 82: millrace.internal.v1.PartitionRefusal
-	(*ProposeRequest)(nil),           // 83: millrace.internal.v1.ProposeRequest
-	(*ProposeResponse)(nil),          // 84: millrace.internal.v1.ProposeResponse
-	(*NodeReport)(nil),               // 85: millrace.internal.v1.NodeReport
-	(*FollowerLatency)(nil),          // 86: millrace.internal.v1.FollowerLatency
-	(*ReplicaNeeds)(nil),             // 87: millrace.internal.v1.ReplicaNeeds
-	(*NeededReplica)(nil),            // 88: millrace.internal.v1.NeededReplica
-	(*LaggingReplica)(nil),           // 89: millrace.internal.v1.LaggingReplica
-	(*ReplicaProgress)(nil),          // 90: millrace.internal.v1.ReplicaProgress
-	(*HeldReplica)(nil),              // 91: millrace.internal.v1.HeldReplica
-	(*TickNotice)(nil),               // 92: millrace.internal.v1.TickNotice
-	(*PingRequest)(nil),              // 93: millrace.internal.v1.PingRequest
-	(*PingResponse)(nil),             // 94: millrace.internal.v1.PingResponse
-	(*HistoryStamp)(nil),             // 95: millrace.internal.v1.HistoryStamp
-	(*BarrierRequest)(nil),           // 96: millrace.internal.v1.BarrierRequest
-	(*BarrierResponse)(nil),          // 97: millrace.internal.v1.BarrierResponse
-	(*OverviewRequest)(nil),          // 98: millrace.internal.v1.OverviewRequest
-	(*ClusterOverview)(nil),          // 99: millrace.internal.v1.ClusterOverview
-	(*MemberStatus)(nil),             // 100: millrace.internal.v1.MemberStatus
-	(*PartitionMove)(nil),            // 101: millrace.internal.v1.PartitionMove
-	(*RecoverPartitionRequest)(nil),  // 102: millrace.internal.v1.RecoverPartitionRequest
-	(*RecoverPartitionResponse)(nil), // 103: millrace.internal.v1.RecoverPartitionResponse
-	(*RemoveMemberRequest)(nil),      // 104: millrace.internal.v1.RemoveMemberRequest
-	(*RaftSnapshot)(nil),             // 105: millrace.internal.v1.RaftSnapshot
-	(*KnownPeers)(nil),               // 106: millrace.internal.v1.KnownPeers
-	(*GossipMeta)(nil),               // 107: millrace.internal.v1.GossipMeta
-	(*ControlView)(nil),              // 108: millrace.internal.v1.ControlView
-	(*ChangeResourceGroup)(nil),      // 109: millrace.internal.v1.ChangeResourceGroup
-	(*CreateQueue)(nil),              // 110: millrace.internal.v1.CreateQueue
-	(*AlterQueue)(nil),               // 111: millrace.internal.v1.AlterQueue
-	(*ChangeShareGroup)(nil),         // 112: millrace.internal.v1.ChangeShareGroup
+	(*ColumnChange)(nil),             // 51: millrace.internal.v1.ColumnChange
+	(*TakeNumbers)(nil),              // 52: millrace.internal.v1.TakeNumbers
+	(*CreateReceiver)(nil),           // 53: millrace.internal.v1.CreateReceiver
+	(*DropReceiver)(nil),             // 54: millrace.internal.v1.DropReceiver
+	(*CreateSilence)(nil),            // 55: millrace.internal.v1.CreateSilence
+	(*DropSilence)(nil),              // 56: millrace.internal.v1.DropSilence
+	(*AlterAlert)(nil),               // 57: millrace.internal.v1.AlterAlert
+	(*RegisterBroker)(nil),           // 58: millrace.internal.v1.RegisterBroker
+	(*TakeProducerIds)(nil),          // 59: millrace.internal.v1.TakeProducerIds
+	(*SetKafkaEntities)(nil),         // 60: millrace.internal.v1.SetKafkaEntities
+	(*AlterTopic)(nil),               // 61: millrace.internal.v1.AlterTopic
+	(*PinAvroSchemas)(nil),           // 62: millrace.internal.v1.PinAvroSchemas
+	(*SetArchive)(nil),               // 63: millrace.internal.v1.SetArchive
+	(*TruncateStream)(nil),           // 64: millrace.internal.v1.TruncateStream
+	(*KeepChanges)(nil),              // 65: millrace.internal.v1.KeepChanges
+	(*CreateSecret)(nil),             // 66: millrace.internal.v1.CreateSecret
+	(*DropSecret)(nil),               // 67: millrace.internal.v1.DropSecret
+	(*CreateConnection)(nil),         // 68: millrace.internal.v1.CreateConnection
+	(*DropConnection)(nil),           // 69: millrace.internal.v1.DropConnection
+	(*CreateSink)(nil),               // 70: millrace.internal.v1.CreateSink
+	(*AlterConnector)(nil),           // 71: millrace.internal.v1.AlterConnector
+	(*CreateTable)(nil),              // 72: millrace.internal.v1.CreateTable
+	(*RestartView)(nil),              // 73: millrace.internal.v1.RestartView
+	(*DropObjects)(nil),              // 74: millrace.internal.v1.DropObjects
+	(*SetPartition)(nil),             // 75: millrace.internal.v1.SetPartition
+	(*PartitionChange)(nil),          // 76: millrace.internal.v1.PartitionChange
+	(*ForcePartition)(nil),           // 77: millrace.internal.v1.ForcePartition
+	(*ForceMajority)(nil),            // 78: millrace.internal.v1.ForceMajority
+	(*ReserveTicks)(nil),             // 79: millrace.internal.v1.ReserveTicks
+	(*CommandResult)(nil),            // 80: millrace.internal.v1.CommandResult
+	(*PartitionRefusal)(nil),         // 81: millrace.internal.v1.PartitionRefusal
+	(*ProposeRequest)(nil),           // 82: millrace.internal.v1.ProposeRequest
+	(*ProposeResponse)(nil),          // 83: millrace.internal.v1.ProposeResponse
+	(*NodeReport)(nil),               // 84: millrace.internal.v1.NodeReport
+	(*FollowerLatency)(nil),          // 85: millrace.internal.v1.FollowerLatency
+	(*ReplicaNeeds)(nil),             // 86: millrace.internal.v1.ReplicaNeeds
+	(*NeededReplica)(nil),            // 87: millrace.internal.v1.NeededReplica
+	(*LaggingReplica)(nil),           // 88: millrace.internal.v1.LaggingReplica
+	(*ReplicaProgress)(nil),          // 89: millrace.internal.v1.ReplicaProgress
+	(*HeldReplica)(nil),              // 90: millrace.internal.v1.HeldReplica
+	(*TickNotice)(nil),               // 91: millrace.internal.v1.TickNotice
+	(*PingRequest)(nil),              // 92: millrace.internal.v1.PingRequest
+	(*PingResponse)(nil),             // 93: millrace.internal.v1.PingResponse
+	(*HistoryStamp)(nil),             // 94: millrace.internal.v1.HistoryStamp
+	(*BarrierRequest)(nil),           // 95: millrace.internal.v1.BarrierRequest
+	(*BarrierResponse)(nil),          // 96: millrace.internal.v1.BarrierResponse
+	(*OverviewRequest)(nil),          // 97: millrace.internal.v1.OverviewRequest
+	(*ClusterOverview)(nil),          // 98: millrace.internal.v1.ClusterOverview
+	(*MemberStatus)(nil),             // 99: millrace.internal.v1.MemberStatus
+	(*PartitionMove)(nil),            // 100: millrace.internal.v1.PartitionMove
+	(*RecoverPartitionRequest)(nil),  // 101: millrace.internal.v1.RecoverPartitionRequest
+	(*RecoverPartitionResponse)(nil), // 102: millrace.internal.v1.RecoverPartitionResponse
+	(*RemoveMemberRequest)(nil),      // 103: millrace.internal.v1.RemoveMemberRequest
+	(*RaftSnapshot)(nil),             // 104: millrace.internal.v1.RaftSnapshot
+	(*KnownPeers)(nil),               // 105: millrace.internal.v1.KnownPeers
+	(*GossipMeta)(nil),               // 106: millrace.internal.v1.GossipMeta
+	(*ControlView)(nil),              // 107: millrace.internal.v1.ControlView
+	(*ChangeResourceGroup)(nil),      // 108: millrace.internal.v1.ChangeResourceGroup
+	(*CreateQueue)(nil),              // 109: millrace.internal.v1.CreateQueue
+	(*AlterQueue)(nil),               // 110: millrace.internal.v1.AlterQueue
+	(*ChangeShareGroup)(nil),         // 111: millrace.internal.v1.ChangeShareGroup
+	(*AdoptObjects)(nil),             // 112: millrace.internal.v1.AdoptObjects
 	nil,                              // 113: millrace.internal.v1.JobPlan.SettingsEntry
 	nil,                              // 114: millrace.internal.v1.Project.FilesEntry
 	nil,                              // 115: millrace.internal.v1.RecordSwap.ExpiredEntry
@@ -10044,259 +10093,265 @@ var file_millrace_internal_v1_control_proto_goTypes = []any{
 	nil,                              // 121: millrace.internal.v1.NodeReport.AppendedEntry
 	nil,                              // 122: millrace.internal.v1.TickNotice.AppendSharesEntry
 	nil,                              // 123: millrace.internal.v1.ChangeResourceGroup.LimitsEntry
-	(*Origin)(nil),                   // 124: millrace.internal.v1.Origin
-	(*ChangeAccess)(nil),             // 125: millrace.internal.v1.ChangeAccess
-	(*CreateDashboard)(nil),          // 126: millrace.internal.v1.CreateDashboard
-	(*AlterDashboard)(nil),           // 127: millrace.internal.v1.AlterDashboard
-	(*DropDashboard)(nil),            // 128: millrace.internal.v1.DropDashboard
-	(*CreateRules)(nil),              // 129: millrace.internal.v1.CreateRules
-	(*DropRules)(nil),                // 130: millrace.internal.v1.DropRules
-	(*UpdateErasure)(nil),            // 131: millrace.internal.v1.UpdateErasure
-	(*Job)(nil),                      // 132: millrace.internal.v1.Job
-	(*Erasure)(nil),                  // 133: millrace.internal.v1.Erasure
-	(*JobError)(nil),                 // 134: millrace.internal.v1.JobError
-	(Job_State)(0),                   // 135: millrace.internal.v1.Job.State
-	(*PartitionConfig)(nil),          // 136: millrace.internal.v1.PartitionConfig
-	(*Member)(nil),                   // 137: millrace.internal.v1.Member
-	(*Access)(nil),                   // 138: millrace.internal.v1.Access
-	(MemberState)(0),                 // 139: millrace.internal.v1.MemberState
-	(*StreamDef)(nil),                // 140: millrace.internal.v1.StreamDef
-	(*ViewDef)(nil),                  // 141: millrace.internal.v1.ViewDef
-	(*CheckedRead)(nil),              // 142: millrace.internal.v1.CheckedRead
-	(*IndexDef)(nil),                 // 143: millrace.internal.v1.IndexDef
-	(*PlainViewDef)(nil),             // 144: millrace.internal.v1.PlainViewDef
-	(*SchemaDef)(nil),                // 145: millrace.internal.v1.SchemaDef
-	(*SequenceDef)(nil),              // 146: millrace.internal.v1.SequenceDef
-	(*TypeDef)(nil),                  // 147: millrace.internal.v1.TypeDef
-	(*UniqueDef)(nil),                // 148: millrace.internal.v1.UniqueDef
-	(*ForeignKeyDef)(nil),            // 149: millrace.internal.v1.ForeignKeyDef
-	(*FunctionDef)(nil),              // 150: millrace.internal.v1.FunctionDef
-	(*AdvisoryLock)(nil),             // 151: millrace.internal.v1.AdvisoryLock
-	(*Session)(nil),                  // 152: millrace.internal.v1.Session
-	(*v1.Reading)(nil),               // 153: millrace.v1.Reading
-	(*v1.Check)(nil),                 // 154: millrace.v1.Check
-	(*v1.Column)(nil),                // 155: millrace.v1.Column
-	(v1.Identity)(0),                 // 156: millrace.v1.Identity
-	(*ReceiverDef)(nil),              // 157: millrace.internal.v1.ReceiverDef
-	(*SilenceDef)(nil),               // 158: millrace.internal.v1.SilenceDef
-	(*KafkaEntity)(nil),              // 159: millrace.internal.v1.KafkaEntity
-	(*v1.AvroSchema)(nil),            // 160: millrace.v1.AvroSchema
-	(*v1.AvroGap)(nil),               // 161: millrace.v1.AvroGap
-	(*SecretDef)(nil),                // 162: millrace.internal.v1.SecretDef
-	(*ConnectionDef)(nil),            // 163: millrace.internal.v1.ConnectionDef
-	(*SinkDef)(nil),                  // 164: millrace.internal.v1.SinkDef
-	(*RaftHistory)(nil),              // 165: millrace.internal.v1.RaftHistory
-	(*AsideKey)(nil),                 // 166: millrace.internal.v1.AsideKey
-	(*ViewPause)(nil),                // 167: millrace.internal.v1.ViewPause
-	(*QueueDef)(nil),                 // 168: millrace.internal.v1.QueueDef
-	(*QueueOptions)(nil),             // 169: millrace.internal.v1.QueueOptions
-	(*ExpiredRows)(nil),              // 170: millrace.internal.v1.ExpiredRows
+	nil,                              // 124: millrace.internal.v1.AdoptObjects.AddEntry
+	(*Origin)(nil),                   // 125: millrace.internal.v1.Origin
+	(*Withheld)(nil),                 // 126: millrace.internal.v1.Withheld
+	(*ChangeAccess)(nil),             // 127: millrace.internal.v1.ChangeAccess
+	(*CreateDashboard)(nil),          // 128: millrace.internal.v1.CreateDashboard
+	(*AlterDashboard)(nil),           // 129: millrace.internal.v1.AlterDashboard
+	(*DropDashboard)(nil),            // 130: millrace.internal.v1.DropDashboard
+	(*CreateRules)(nil),              // 131: millrace.internal.v1.CreateRules
+	(*DropRules)(nil),                // 132: millrace.internal.v1.DropRules
+	(*UpdateErasure)(nil),            // 133: millrace.internal.v1.UpdateErasure
+	(*Job)(nil),                      // 134: millrace.internal.v1.Job
+	(*Erasure)(nil),                  // 135: millrace.internal.v1.Erasure
+	(*JobError)(nil),                 // 136: millrace.internal.v1.JobError
+	(Job_State)(0),                   // 137: millrace.internal.v1.Job.State
+	(*PartitionConfig)(nil),          // 138: millrace.internal.v1.PartitionConfig
+	(*Member)(nil),                   // 139: millrace.internal.v1.Member
+	(*Access)(nil),                   // 140: millrace.internal.v1.Access
+	(MemberState)(0),                 // 141: millrace.internal.v1.MemberState
+	(*StreamDef)(nil),                // 142: millrace.internal.v1.StreamDef
+	(*ViewDef)(nil),                  // 143: millrace.internal.v1.ViewDef
+	(*CheckedRead)(nil),              // 144: millrace.internal.v1.CheckedRead
+	(*IndexDef)(nil),                 // 145: millrace.internal.v1.IndexDef
+	(*PlainViewDef)(nil),             // 146: millrace.internal.v1.PlainViewDef
+	(*SchemaDef)(nil),                // 147: millrace.internal.v1.SchemaDef
+	(*SequenceDef)(nil),              // 148: millrace.internal.v1.SequenceDef
+	(*TypeDef)(nil),                  // 149: millrace.internal.v1.TypeDef
+	(*UniqueDef)(nil),                // 150: millrace.internal.v1.UniqueDef
+	(*ForeignKeyDef)(nil),            // 151: millrace.internal.v1.ForeignKeyDef
+	(*FunctionDef)(nil),              // 152: millrace.internal.v1.FunctionDef
+	(*AdvisoryLock)(nil),             // 153: millrace.internal.v1.AdvisoryLock
+	(*Session)(nil),                  // 154: millrace.internal.v1.Session
+	(*v1.Reading)(nil),               // 155: millrace.v1.Reading
+	(*ViewText)(nil),                 // 156: millrace.internal.v1.ViewText
+	(*v1.Check)(nil),                 // 157: millrace.v1.Check
+	(*v1.Column)(nil),                // 158: millrace.v1.Column
+	(v1.Identity)(0),                 // 159: millrace.v1.Identity
+	(*ReceiverDef)(nil),              // 160: millrace.internal.v1.ReceiverDef
+	(*SilenceDef)(nil),               // 161: millrace.internal.v1.SilenceDef
+	(*KafkaEntity)(nil),              // 162: millrace.internal.v1.KafkaEntity
+	(*v1.AvroSchema)(nil),            // 163: millrace.v1.AvroSchema
+	(*v1.AvroGap)(nil),               // 164: millrace.v1.AvroGap
+	(*SecretDef)(nil),                // 165: millrace.internal.v1.SecretDef
+	(*ConnectionDef)(nil),            // 166: millrace.internal.v1.ConnectionDef
+	(*SinkDef)(nil),                  // 167: millrace.internal.v1.SinkDef
+	(*RaftHistory)(nil),              // 168: millrace.internal.v1.RaftHistory
+	(*AsideKey)(nil),                 // 169: millrace.internal.v1.AsideKey
+	(*ViewPause)(nil),                // 170: millrace.internal.v1.ViewPause
+	(*QueueDef)(nil),                 // 171: millrace.internal.v1.QueueDef
+	(*QueueOptions)(nil),             // 172: millrace.internal.v1.QueueOptions
+	(*ExpiredRows)(nil),              // 173: millrace.internal.v1.ExpiredRows
 }
 var file_millrace_internal_v1_control_proto_depIdxs = []int32{
-	124, // 0: millrace.internal.v1.Command.origin:type_name -> millrace.internal.v1.Origin
+	125, // 0: millrace.internal.v1.Command.origin:type_name -> millrace.internal.v1.Origin
 	13,  // 1: millrace.internal.v1.Command.for_job:type_name -> millrace.internal.v1.UpdateJob
-	18,  // 2: millrace.internal.v1.Command.bootstrap:type_name -> millrace.internal.v1.Bootstrap
-	19,  // 3: millrace.internal.v1.Command.register_member:type_name -> millrace.internal.v1.RegisterMember
-	20,  // 4: millrace.internal.v1.Command.set_member_state:type_name -> millrace.internal.v1.SetMemberState
-	21,  // 5: millrace.internal.v1.Command.remove_member:type_name -> millrace.internal.v1.RemoveMember
-	22,  // 6: millrace.internal.v1.Command.create_stream:type_name -> millrace.internal.v1.CreateStream
-	23,  // 7: millrace.internal.v1.Command.create_view:type_name -> millrace.internal.v1.CreateView
-	75,  // 8: millrace.internal.v1.Command.drop_objects:type_name -> millrace.internal.v1.DropObjects
-	76,  // 9: millrace.internal.v1.Command.set_partition:type_name -> millrace.internal.v1.SetPartition
-	80,  // 10: millrace.internal.v1.Command.reserve_ticks:type_name -> millrace.internal.v1.ReserveTicks
-	73,  // 11: millrace.internal.v1.Command.create_table:type_name -> millrace.internal.v1.CreateTable
-	74,  // 12: millrace.internal.v1.Command.restart_view:type_name -> millrace.internal.v1.RestartView
-	78,  // 13: millrace.internal.v1.Command.force_partition:type_name -> millrace.internal.v1.ForcePartition
-	79,  // 14: millrace.internal.v1.Command.force_majority:type_name -> millrace.internal.v1.ForceMajority
-	27,  // 15: millrace.internal.v1.Command.swap_view:type_name -> millrace.internal.v1.SwapView
-	31,  // 16: millrace.internal.v1.Command.drop_replaced:type_name -> millrace.internal.v1.DropReplaced
-	32,  // 17: millrace.internal.v1.Command.create_index:type_name -> millrace.internal.v1.CreateIndex
-	33,  // 18: millrace.internal.v1.Command.drop_index:type_name -> millrace.internal.v1.DropIndex
-	34,  // 19: millrace.internal.v1.Command.create_plain_view:type_name -> millrace.internal.v1.CreatePlainView
-	35,  // 20: millrace.internal.v1.Command.rename_object:type_name -> millrace.internal.v1.RenameObject
-	49,  // 21: millrace.internal.v1.Command.alter_columns:type_name -> millrace.internal.v1.AlterColumns
-	53,  // 22: millrace.internal.v1.Command.take_numbers:type_name -> millrace.internal.v1.TakeNumbers
-	54,  // 23: millrace.internal.v1.Command.create_receiver:type_name -> millrace.internal.v1.CreateReceiver
-	55,  // 24: millrace.internal.v1.Command.drop_receiver:type_name -> millrace.internal.v1.DropReceiver
-	56,  // 25: millrace.internal.v1.Command.create_silence:type_name -> millrace.internal.v1.CreateSilence
-	57,  // 26: millrace.internal.v1.Command.drop_silence:type_name -> millrace.internal.v1.DropSilence
-	58,  // 27: millrace.internal.v1.Command.alter_alert:type_name -> millrace.internal.v1.AlterAlert
-	59,  // 28: millrace.internal.v1.Command.register_broker:type_name -> millrace.internal.v1.RegisterBroker
-	60,  // 29: millrace.internal.v1.Command.take_producer_ids:type_name -> millrace.internal.v1.TakeProducerIds
-	62,  // 30: millrace.internal.v1.Command.alter_topic:type_name -> millrace.internal.v1.AlterTopic
-	66,  // 31: millrace.internal.v1.Command.keep_changes:type_name -> millrace.internal.v1.KeepChanges
-	61,  // 32: millrace.internal.v1.Command.set_kafka_entities:type_name -> millrace.internal.v1.SetKafkaEntities
-	67,  // 33: millrace.internal.v1.Command.create_secret:type_name -> millrace.internal.v1.CreateSecret
-	68,  // 34: millrace.internal.v1.Command.drop_secret:type_name -> millrace.internal.v1.DropSecret
-	69,  // 35: millrace.internal.v1.Command.create_connection:type_name -> millrace.internal.v1.CreateConnection
-	70,  // 36: millrace.internal.v1.Command.drop_connection:type_name -> millrace.internal.v1.DropConnection
-	71,  // 37: millrace.internal.v1.Command.create_sink:type_name -> millrace.internal.v1.CreateSink
-	72,  // 38: millrace.internal.v1.Command.alter_connector:type_name -> millrace.internal.v1.AlterConnector
-	125, // 39: millrace.internal.v1.Command.change_access:type_name -> millrace.internal.v1.ChangeAccess
-	48,  // 40: millrace.internal.v1.Command.comment_on:type_name -> millrace.internal.v1.CommentOn
-	47,  // 41: millrace.internal.v1.Command.set_numbers:type_name -> millrace.internal.v1.SetNumbers
-	36,  // 42: millrace.internal.v1.Command.create_schema:type_name -> millrace.internal.v1.CreateSchema
-	37,  // 43: millrace.internal.v1.Command.drop_schema:type_name -> millrace.internal.v1.DropSchema
-	38,  // 44: millrace.internal.v1.Command.create_sequence:type_name -> millrace.internal.v1.CreateSequence
-	39,  // 45: millrace.internal.v1.Command.alter_sequence:type_name -> millrace.internal.v1.AlterSequence
-	40,  // 46: millrace.internal.v1.Command.drop_sequences:type_name -> millrace.internal.v1.DropSequences
-	41,  // 47: millrace.internal.v1.Command.create_type:type_name -> millrace.internal.v1.CreateType
-	42,  // 48: millrace.internal.v1.Command.alter_type:type_name -> millrace.internal.v1.AlterType
-	43,  // 49: millrace.internal.v1.Command.drop_types:type_name -> millrace.internal.v1.DropTypes
-	44,  // 50: millrace.internal.v1.Command.change_constraints:type_name -> millrace.internal.v1.ChangeConstraints
-	46,  // 51: millrace.internal.v1.Command.change_locks:type_name -> millrace.internal.v1.ChangeLocks
-	45,  // 52: millrace.internal.v1.Command.create_function:type_name -> millrace.internal.v1.CreateFunction
-	63,  // 53: millrace.internal.v1.Command.pin_avro_schemas:type_name -> millrace.internal.v1.PinAvroSchemas
-	65,  // 54: millrace.internal.v1.Command.truncate_stream:type_name -> millrace.internal.v1.TruncateStream
-	16,  // 55: millrace.internal.v1.Command.raise_version:type_name -> millrace.internal.v1.RaiseVersion
-	17,  // 56: millrace.internal.v1.Command.vacuum_table:type_name -> millrace.internal.v1.VacuumTable
-	64,  // 57: millrace.internal.v1.Command.set_archive:type_name -> millrace.internal.v1.SetArchive
-	126, // 58: millrace.internal.v1.Command.create_dashboard:type_name -> millrace.internal.v1.CreateDashboard
-	127, // 59: millrace.internal.v1.Command.alter_dashboard:type_name -> millrace.internal.v1.AlterDashboard
-	128, // 60: millrace.internal.v1.Command.drop_dashboard:type_name -> millrace.internal.v1.DropDashboard
-	25,  // 61: millrace.internal.v1.Command.record_swap:type_name -> millrace.internal.v1.RecordSwap
-	26,  // 62: millrace.internal.v1.Command.cancel_replacement:type_name -> millrace.internal.v1.CancelReplacement
-	15,  // 63: millrace.internal.v1.Command.grow_cluster:type_name -> millrace.internal.v1.GrowCluster
-	14,  // 64: millrace.internal.v1.Command.widen_table:type_name -> millrace.internal.v1.WidenTable
-	28,  // 65: millrace.internal.v1.Command.widen_view:type_name -> millrace.internal.v1.WidenView
-	29,  // 66: millrace.internal.v1.Command.cancel_widening:type_name -> millrace.internal.v1.CancelWidening
-	30,  // 67: millrace.internal.v1.Command.record_event_times:type_name -> millrace.internal.v1.RecordEventTimes
-	5,   // 68: millrace.internal.v1.Command.start_job:type_name -> millrace.internal.v1.StartJob
-	13,  // 69: millrace.internal.v1.Command.update_job:type_name -> millrace.internal.v1.UpdateJob
-	108, // 70: millrace.internal.v1.Command.control_view:type_name -> millrace.internal.v1.ControlView
-	109, // 71: millrace.internal.v1.Command.change_resource_group:type_name -> millrace.internal.v1.ChangeResourceGroup
-	110, // 72: millrace.internal.v1.Command.create_queue:type_name -> millrace.internal.v1.CreateQueue
-	111, // 73: millrace.internal.v1.Command.alter_queue:type_name -> millrace.internal.v1.AlterQueue
-	112, // 74: millrace.internal.v1.Command.change_share_group:type_name -> millrace.internal.v1.ChangeShareGroup
-	129, // 75: millrace.internal.v1.Command.create_rules:type_name -> millrace.internal.v1.CreateRules
-	130, // 76: millrace.internal.v1.Command.drop_rules:type_name -> millrace.internal.v1.DropRules
-	131, // 77: millrace.internal.v1.Command.update_erasure:type_name -> millrace.internal.v1.UpdateErasure
-	132, // 78: millrace.internal.v1.StartJob.job:type_name -> millrace.internal.v1.Job
-	6,   // 79: millrace.internal.v1.StartJob.plan:type_name -> millrace.internal.v1.JobPlan
-	133, // 80: millrace.internal.v1.StartJob.erasure:type_name -> millrace.internal.v1.Erasure
-	9,   // 81: millrace.internal.v1.JobPlan.steps:type_name -> millrace.internal.v1.JobStep
-	113, // 82: millrace.internal.v1.JobPlan.settings:type_name -> millrace.internal.v1.JobPlan.SettingsEntry
-	7,   // 83: millrace.internal.v1.JobPlan.project:type_name -> millrace.internal.v1.Project
-	114, // 84: millrace.internal.v1.Project.files:type_name -> millrace.internal.v1.Project.FilesEntry
-	124, // 85: millrace.internal.v1.Project.changes:type_name -> millrace.internal.v1.Origin
-	4,   // 86: millrace.internal.v1.Deployment.changes:type_name -> millrace.internal.v1.Command
-	10,  // 87: millrace.internal.v1.JobStep.backfills:type_name -> millrace.internal.v1.Backfill
-	11,  // 88: millrace.internal.v1.JobStep.checks:type_name -> millrace.internal.v1.RowCheck
-	12,  // 89: millrace.internal.v1.JobStep.trim:type_name -> millrace.internal.v1.Trim
-	4,   // 90: millrace.internal.v1.JobStep.changes:type_name -> millrace.internal.v1.Command
-	4,   // 91: millrace.internal.v1.JobStep.undo:type_name -> millrace.internal.v1.Command
-	134, // 92: millrace.internal.v1.RowCheck.error:type_name -> millrace.internal.v1.JobError
-	1,   // 93: millrace.internal.v1.UpdateJob.action:type_name -> millrace.internal.v1.UpdateJob.Action
-	135, // 94: millrace.internal.v1.UpdateJob.state:type_name -> millrace.internal.v1.Job.State
-	4,   // 95: millrace.internal.v1.UpdateJob.changes:type_name -> millrace.internal.v1.Command
-	134, // 96: millrace.internal.v1.UpdateJob.error:type_name -> millrace.internal.v1.JobError
-	8,   // 97: millrace.internal.v1.UpdateJob.deployment:type_name -> millrace.internal.v1.Deployment
-	2,   // 98: millrace.internal.v1.WidenTable.step:type_name -> millrace.internal.v1.WidenTable.Step
-	136, // 99: millrace.internal.v1.GrowCluster.configs:type_name -> millrace.internal.v1.PartitionConfig
-	137, // 100: millrace.internal.v1.Bootstrap.member:type_name -> millrace.internal.v1.Member
-	138, // 101: millrace.internal.v1.Bootstrap.access:type_name -> millrace.internal.v1.Access
-	137, // 102: millrace.internal.v1.RegisterMember.member:type_name -> millrace.internal.v1.Member
-	139, // 103: millrace.internal.v1.SetMemberState.state:type_name -> millrace.internal.v1.MemberState
-	139, // 104: millrace.internal.v1.SetMemberState.from:type_name -> millrace.internal.v1.MemberState
-	140, // 105: millrace.internal.v1.CreateStream.def:type_name -> millrace.internal.v1.StreamDef
-	141, // 106: millrace.internal.v1.CreateView.def:type_name -> millrace.internal.v1.ViewDef
-	24,  // 107: millrace.internal.v1.CreateView.dependents:type_name -> millrace.internal.v1.RebuiltView
-	142, // 108: millrace.internal.v1.RebuiltView.checked_reads:type_name -> millrace.internal.v1.CheckedRead
-	115, // 109: millrace.internal.v1.RecordSwap.expired:type_name -> millrace.internal.v1.RecordSwap.ExpiredEntry
-	0,   // 110: millrace.internal.v1.CancelReplacement.kind:type_name -> millrace.internal.v1.ObjectKind
-	116, // 111: millrace.internal.v1.WidenView.watermarks:type_name -> millrace.internal.v1.WidenView.WatermarksEntry
-	117, // 112: millrace.internal.v1.RecordEventTimes.highest:type_name -> millrace.internal.v1.RecordEventTimes.HighestEntry
-	143, // 113: millrace.internal.v1.CreateIndex.def:type_name -> millrace.internal.v1.IndexDef
-	144, // 114: millrace.internal.v1.CreatePlainView.def:type_name -> millrace.internal.v1.PlainViewDef
-	0,   // 115: millrace.internal.v1.RenameObject.kind:type_name -> millrace.internal.v1.ObjectKind
-	145, // 116: millrace.internal.v1.CreateSchema.def:type_name -> millrace.internal.v1.SchemaDef
-	146, // 117: millrace.internal.v1.CreateSequence.def:type_name -> millrace.internal.v1.SequenceDef
-	146, // 118: millrace.internal.v1.AlterSequence.def:type_name -> millrace.internal.v1.SequenceDef
-	147, // 119: millrace.internal.v1.CreateType.def:type_name -> millrace.internal.v1.TypeDef
-	148, // 120: millrace.internal.v1.ChangeConstraints.add_uniques:type_name -> millrace.internal.v1.UniqueDef
-	149, // 121: millrace.internal.v1.ChangeConstraints.add_references:type_name -> millrace.internal.v1.ForeignKeyDef
-	150, // 122: millrace.internal.v1.CreateFunction.def:type_name -> millrace.internal.v1.FunctionDef
-	151, // 123: millrace.internal.v1.ChangeLocks.take:type_name -> millrace.internal.v1.AdvisoryLock
-	151, // 124: millrace.internal.v1.ChangeLocks.free:type_name -> millrace.internal.v1.AdvisoryLock
-	152, // 125: millrace.internal.v1.ChangeLocks.ended:type_name -> millrace.internal.v1.Session
-	0,   // 126: millrace.internal.v1.CommentOn.kind:type_name -> millrace.internal.v1.ObjectKind
-	0,   // 127: millrace.internal.v1.AlterColumns.kind:type_name -> millrace.internal.v1.ObjectKind
-	52,  // 128: millrace.internal.v1.AlterColumns.changes:type_name -> millrace.internal.v1.ColumnChange
-	153, // 129: millrace.internal.v1.AlterColumns.reading:type_name -> millrace.v1.Reading
-	146, // 130: millrace.internal.v1.AlterColumns.sequences:type_name -> millrace.internal.v1.SequenceDef
-	51,  // 131: millrace.internal.v1.AlterColumns.unaffected:type_name -> millrace.internal.v1.ViewText
-	154, // 132: millrace.internal.v1.AlterColumns.conditions:type_name -> millrace.v1.Check
-	50,  // 133: millrace.internal.v1.AlterColumns.retyping:type_name -> millrace.internal.v1.Retyping
-	118, // 134: millrace.internal.v1.Retyping.views:type_name -> millrace.internal.v1.Retyping.View
-	155, // 135: millrace.internal.v1.ColumnChange.add:type_name -> millrace.v1.Column
-	154, // 136: millrace.internal.v1.ColumnChange.add_check:type_name -> millrace.v1.Check
-	156, // 137: millrace.internal.v1.ColumnChange.set_identity:type_name -> millrace.v1.Identity
-	157, // 138: millrace.internal.v1.CreateReceiver.def:type_name -> millrace.internal.v1.ReceiverDef
-	158, // 139: millrace.internal.v1.CreateSilence.def:type_name -> millrace.internal.v1.SilenceDef
-	159, // 140: millrace.internal.v1.SetKafkaEntities.entities:type_name -> millrace.internal.v1.KafkaEntity
-	119, // 141: millrace.internal.v1.AlterTopic.set:type_name -> millrace.internal.v1.AlterTopic.SetEntry
-	160, // 142: millrace.internal.v1.PinAvroSchemas.schemas:type_name -> millrace.v1.AvroSchema
-	161, // 143: millrace.internal.v1.PinAvroSchemas.gaps:type_name -> millrace.v1.AvroGap
-	162, // 144: millrace.internal.v1.CreateSecret.def:type_name -> millrace.internal.v1.SecretDef
-	163, // 145: millrace.internal.v1.CreateConnection.def:type_name -> millrace.internal.v1.ConnectionDef
-	164, // 146: millrace.internal.v1.CreateSink.def:type_name -> millrace.internal.v1.SinkDef
-	0,   // 147: millrace.internal.v1.AlterConnector.kind:type_name -> millrace.internal.v1.ObjectKind
-	120, // 148: millrace.internal.v1.AlterConnector.set:type_name -> millrace.internal.v1.AlterConnector.SetEntry
-	140, // 149: millrace.internal.v1.CreateTable.log:type_name -> millrace.internal.v1.StreamDef
-	146, // 150: millrace.internal.v1.CreateTable.sequences:type_name -> millrace.internal.v1.SequenceDef
-	0,   // 151: millrace.internal.v1.DropObjects.kind:type_name -> millrace.internal.v1.ObjectKind
-	77,  // 152: millrace.internal.v1.SetPartition.changes:type_name -> millrace.internal.v1.PartitionChange
-	136, // 153: millrace.internal.v1.PartitionChange.config:type_name -> millrace.internal.v1.PartitionConfig
-	136, // 154: millrace.internal.v1.ForcePartition.config:type_name -> millrace.internal.v1.PartitionConfig
-	136, // 155: millrace.internal.v1.CommandResult.partitions:type_name -> millrace.internal.v1.PartitionConfig
-	82,  // 156: millrace.internal.v1.CommandResult.refused:type_name -> millrace.internal.v1.PartitionRefusal
-	137, // 157: millrace.internal.v1.CommandResult.member:type_name -> millrace.internal.v1.Member
-	4,   // 158: millrace.internal.v1.ProposeRequest.command:type_name -> millrace.internal.v1.Command
-	81,  // 159: millrace.internal.v1.ProposeResponse.result:type_name -> millrace.internal.v1.CommandResult
-	90,  // 160: millrace.internal.v1.NodeReport.progress:type_name -> millrace.internal.v1.ReplicaProgress
-	91,  // 161: millrace.internal.v1.NodeReport.held:type_name -> millrace.internal.v1.HeldReplica
-	121, // 162: millrace.internal.v1.NodeReport.appended:type_name -> millrace.internal.v1.NodeReport.AppendedEntry
-	87,  // 163: millrace.internal.v1.NodeReport.needs:type_name -> millrace.internal.v1.ReplicaNeeds
-	86,  // 164: millrace.internal.v1.NodeReport.latencies:type_name -> millrace.internal.v1.FollowerLatency
-	88,  // 165: millrace.internal.v1.ReplicaNeeds.replicas:type_name -> millrace.internal.v1.NeededReplica
-	89,  // 166: millrace.internal.v1.ReplicaNeeds.lagging:type_name -> millrace.internal.v1.LaggingReplica
-	122, // 167: millrace.internal.v1.TickNotice.append_shares:type_name -> millrace.internal.v1.TickNotice.AppendSharesEntry
-	165, // 168: millrace.internal.v1.PingResponse.history:type_name -> millrace.internal.v1.RaftHistory
-	165, // 169: millrace.internal.v1.HistoryStamp.history:type_name -> millrace.internal.v1.RaftHistory
-	100, // 170: millrace.internal.v1.ClusterOverview.members:type_name -> millrace.internal.v1.MemberStatus
-	101, // 171: millrace.internal.v1.ClusterOverview.moves:type_name -> millrace.internal.v1.PartitionMove
-	139, // 172: millrace.internal.v1.MemberStatus.state:type_name -> millrace.internal.v1.MemberState
-	85,  // 173: millrace.internal.v1.MemberStatus.report:type_name -> millrace.internal.v1.NodeReport
-	166, // 174: millrace.internal.v1.ControlView.key:type_name -> millrace.internal.v1.AsideKey
-	167, // 175: millrace.internal.v1.ControlView.pause:type_name -> millrace.internal.v1.ViewPause
-	3,   // 176: millrace.internal.v1.ChangeResourceGroup.action:type_name -> millrace.internal.v1.ChangeResourceGroup.Action
-	123, // 177: millrace.internal.v1.ChangeResourceGroup.limits:type_name -> millrace.internal.v1.ChangeResourceGroup.LimitsEntry
-	168, // 178: millrace.internal.v1.CreateQueue.def:type_name -> millrace.internal.v1.QueueDef
-	140, // 179: millrace.internal.v1.CreateQueue.dead_letters:type_name -> millrace.internal.v1.StreamDef
-	140, // 180: millrace.internal.v1.CreateQueue.changes:type_name -> millrace.internal.v1.StreamDef
-	169, // 181: millrace.internal.v1.AlterQueue.options:type_name -> millrace.internal.v1.QueueOptions
-	168, // 182: millrace.internal.v1.ChangeShareGroup.subscribe:type_name -> millrace.internal.v1.QueueDef
-	170, // 183: millrace.internal.v1.RecordSwap.ExpiredEntry.value:type_name -> millrace.internal.v1.ExpiredRows
-	51,  // 184: millrace.internal.v1.Retyping.View.view:type_name -> millrace.internal.v1.ViewText
-	83,  // 185: millrace.internal.v1.Control.Propose:input_type -> millrace.internal.v1.ProposeRequest
-	85,  // 186: millrace.internal.v1.Control.Attach:input_type -> millrace.internal.v1.NodeReport
-	93,  // 187: millrace.internal.v1.Control.Ping:input_type -> millrace.internal.v1.PingRequest
-	98,  // 188: millrace.internal.v1.Control.Overview:input_type -> millrace.internal.v1.OverviewRequest
-	96,  // 189: millrace.internal.v1.Control.Barrier:input_type -> millrace.internal.v1.BarrierRequest
-	104, // 190: millrace.internal.v1.Control.RemoveNode:input_type -> millrace.internal.v1.RemoveMemberRequest
-	102, // 191: millrace.internal.v1.Control.RecoverPartition:input_type -> millrace.internal.v1.RecoverPartitionRequest
-	84,  // 192: millrace.internal.v1.Control.Propose:output_type -> millrace.internal.v1.ProposeResponse
-	92,  // 193: millrace.internal.v1.Control.Attach:output_type -> millrace.internal.v1.TickNotice
-	94,  // 194: millrace.internal.v1.Control.Ping:output_type -> millrace.internal.v1.PingResponse
-	99,  // 195: millrace.internal.v1.Control.Overview:output_type -> millrace.internal.v1.ClusterOverview
-	97,  // 196: millrace.internal.v1.Control.Barrier:output_type -> millrace.internal.v1.BarrierResponse
-	84,  // 197: millrace.internal.v1.Control.RemoveNode:output_type -> millrace.internal.v1.ProposeResponse
-	103, // 198: millrace.internal.v1.Control.RecoverPartition:output_type -> millrace.internal.v1.RecoverPartitionResponse
-	192, // [192:199] is the sub-list for method output_type
-	185, // [185:192] is the sub-list for method input_type
-	185, // [185:185] is the sub-list for extension type_name
-	185, // [185:185] is the sub-list for extension extendee
-	0,   // [0:185] is the sub-list for field type_name
+	126, // 2: millrace.internal.v1.Command.withhold:type_name -> millrace.internal.v1.Withheld
+	18,  // 3: millrace.internal.v1.Command.bootstrap:type_name -> millrace.internal.v1.Bootstrap
+	19,  // 4: millrace.internal.v1.Command.register_member:type_name -> millrace.internal.v1.RegisterMember
+	20,  // 5: millrace.internal.v1.Command.set_member_state:type_name -> millrace.internal.v1.SetMemberState
+	21,  // 6: millrace.internal.v1.Command.remove_member:type_name -> millrace.internal.v1.RemoveMember
+	22,  // 7: millrace.internal.v1.Command.create_stream:type_name -> millrace.internal.v1.CreateStream
+	23,  // 8: millrace.internal.v1.Command.create_view:type_name -> millrace.internal.v1.CreateView
+	74,  // 9: millrace.internal.v1.Command.drop_objects:type_name -> millrace.internal.v1.DropObjects
+	75,  // 10: millrace.internal.v1.Command.set_partition:type_name -> millrace.internal.v1.SetPartition
+	79,  // 11: millrace.internal.v1.Command.reserve_ticks:type_name -> millrace.internal.v1.ReserveTicks
+	72,  // 12: millrace.internal.v1.Command.create_table:type_name -> millrace.internal.v1.CreateTable
+	73,  // 13: millrace.internal.v1.Command.restart_view:type_name -> millrace.internal.v1.RestartView
+	77,  // 14: millrace.internal.v1.Command.force_partition:type_name -> millrace.internal.v1.ForcePartition
+	78,  // 15: millrace.internal.v1.Command.force_majority:type_name -> millrace.internal.v1.ForceMajority
+	27,  // 16: millrace.internal.v1.Command.swap_view:type_name -> millrace.internal.v1.SwapView
+	31,  // 17: millrace.internal.v1.Command.drop_replaced:type_name -> millrace.internal.v1.DropReplaced
+	32,  // 18: millrace.internal.v1.Command.create_index:type_name -> millrace.internal.v1.CreateIndex
+	33,  // 19: millrace.internal.v1.Command.drop_index:type_name -> millrace.internal.v1.DropIndex
+	34,  // 20: millrace.internal.v1.Command.create_plain_view:type_name -> millrace.internal.v1.CreatePlainView
+	35,  // 21: millrace.internal.v1.Command.rename_object:type_name -> millrace.internal.v1.RenameObject
+	49,  // 22: millrace.internal.v1.Command.alter_columns:type_name -> millrace.internal.v1.AlterColumns
+	52,  // 23: millrace.internal.v1.Command.take_numbers:type_name -> millrace.internal.v1.TakeNumbers
+	53,  // 24: millrace.internal.v1.Command.create_receiver:type_name -> millrace.internal.v1.CreateReceiver
+	54,  // 25: millrace.internal.v1.Command.drop_receiver:type_name -> millrace.internal.v1.DropReceiver
+	55,  // 26: millrace.internal.v1.Command.create_silence:type_name -> millrace.internal.v1.CreateSilence
+	56,  // 27: millrace.internal.v1.Command.drop_silence:type_name -> millrace.internal.v1.DropSilence
+	57,  // 28: millrace.internal.v1.Command.alter_alert:type_name -> millrace.internal.v1.AlterAlert
+	58,  // 29: millrace.internal.v1.Command.register_broker:type_name -> millrace.internal.v1.RegisterBroker
+	59,  // 30: millrace.internal.v1.Command.take_producer_ids:type_name -> millrace.internal.v1.TakeProducerIds
+	61,  // 31: millrace.internal.v1.Command.alter_topic:type_name -> millrace.internal.v1.AlterTopic
+	65,  // 32: millrace.internal.v1.Command.keep_changes:type_name -> millrace.internal.v1.KeepChanges
+	60,  // 33: millrace.internal.v1.Command.set_kafka_entities:type_name -> millrace.internal.v1.SetKafkaEntities
+	66,  // 34: millrace.internal.v1.Command.create_secret:type_name -> millrace.internal.v1.CreateSecret
+	67,  // 35: millrace.internal.v1.Command.drop_secret:type_name -> millrace.internal.v1.DropSecret
+	68,  // 36: millrace.internal.v1.Command.create_connection:type_name -> millrace.internal.v1.CreateConnection
+	69,  // 37: millrace.internal.v1.Command.drop_connection:type_name -> millrace.internal.v1.DropConnection
+	70,  // 38: millrace.internal.v1.Command.create_sink:type_name -> millrace.internal.v1.CreateSink
+	71,  // 39: millrace.internal.v1.Command.alter_connector:type_name -> millrace.internal.v1.AlterConnector
+	127, // 40: millrace.internal.v1.Command.change_access:type_name -> millrace.internal.v1.ChangeAccess
+	48,  // 41: millrace.internal.v1.Command.comment_on:type_name -> millrace.internal.v1.CommentOn
+	47,  // 42: millrace.internal.v1.Command.set_numbers:type_name -> millrace.internal.v1.SetNumbers
+	36,  // 43: millrace.internal.v1.Command.create_schema:type_name -> millrace.internal.v1.CreateSchema
+	37,  // 44: millrace.internal.v1.Command.drop_schema:type_name -> millrace.internal.v1.DropSchema
+	38,  // 45: millrace.internal.v1.Command.create_sequence:type_name -> millrace.internal.v1.CreateSequence
+	39,  // 46: millrace.internal.v1.Command.alter_sequence:type_name -> millrace.internal.v1.AlterSequence
+	40,  // 47: millrace.internal.v1.Command.drop_sequences:type_name -> millrace.internal.v1.DropSequences
+	41,  // 48: millrace.internal.v1.Command.create_type:type_name -> millrace.internal.v1.CreateType
+	42,  // 49: millrace.internal.v1.Command.alter_type:type_name -> millrace.internal.v1.AlterType
+	43,  // 50: millrace.internal.v1.Command.drop_types:type_name -> millrace.internal.v1.DropTypes
+	44,  // 51: millrace.internal.v1.Command.change_constraints:type_name -> millrace.internal.v1.ChangeConstraints
+	46,  // 52: millrace.internal.v1.Command.change_locks:type_name -> millrace.internal.v1.ChangeLocks
+	45,  // 53: millrace.internal.v1.Command.create_function:type_name -> millrace.internal.v1.CreateFunction
+	62,  // 54: millrace.internal.v1.Command.pin_avro_schemas:type_name -> millrace.internal.v1.PinAvroSchemas
+	64,  // 55: millrace.internal.v1.Command.truncate_stream:type_name -> millrace.internal.v1.TruncateStream
+	16,  // 56: millrace.internal.v1.Command.raise_version:type_name -> millrace.internal.v1.RaiseVersion
+	17,  // 57: millrace.internal.v1.Command.vacuum_table:type_name -> millrace.internal.v1.VacuumTable
+	63,  // 58: millrace.internal.v1.Command.set_archive:type_name -> millrace.internal.v1.SetArchive
+	128, // 59: millrace.internal.v1.Command.create_dashboard:type_name -> millrace.internal.v1.CreateDashboard
+	129, // 60: millrace.internal.v1.Command.alter_dashboard:type_name -> millrace.internal.v1.AlterDashboard
+	130, // 61: millrace.internal.v1.Command.drop_dashboard:type_name -> millrace.internal.v1.DropDashboard
+	25,  // 62: millrace.internal.v1.Command.record_swap:type_name -> millrace.internal.v1.RecordSwap
+	26,  // 63: millrace.internal.v1.Command.cancel_replacement:type_name -> millrace.internal.v1.CancelReplacement
+	15,  // 64: millrace.internal.v1.Command.grow_cluster:type_name -> millrace.internal.v1.GrowCluster
+	14,  // 65: millrace.internal.v1.Command.widen_table:type_name -> millrace.internal.v1.WidenTable
+	28,  // 66: millrace.internal.v1.Command.widen_view:type_name -> millrace.internal.v1.WidenView
+	29,  // 67: millrace.internal.v1.Command.cancel_widening:type_name -> millrace.internal.v1.CancelWidening
+	30,  // 68: millrace.internal.v1.Command.record_event_times:type_name -> millrace.internal.v1.RecordEventTimes
+	5,   // 69: millrace.internal.v1.Command.start_job:type_name -> millrace.internal.v1.StartJob
+	13,  // 70: millrace.internal.v1.Command.update_job:type_name -> millrace.internal.v1.UpdateJob
+	107, // 71: millrace.internal.v1.Command.control_view:type_name -> millrace.internal.v1.ControlView
+	108, // 72: millrace.internal.v1.Command.change_resource_group:type_name -> millrace.internal.v1.ChangeResourceGroup
+	109, // 73: millrace.internal.v1.Command.create_queue:type_name -> millrace.internal.v1.CreateQueue
+	110, // 74: millrace.internal.v1.Command.alter_queue:type_name -> millrace.internal.v1.AlterQueue
+	111, // 75: millrace.internal.v1.Command.change_share_group:type_name -> millrace.internal.v1.ChangeShareGroup
+	131, // 76: millrace.internal.v1.Command.create_rules:type_name -> millrace.internal.v1.CreateRules
+	132, // 77: millrace.internal.v1.Command.drop_rules:type_name -> millrace.internal.v1.DropRules
+	133, // 78: millrace.internal.v1.Command.update_erasure:type_name -> millrace.internal.v1.UpdateErasure
+	112, // 79: millrace.internal.v1.Command.adopt_objects:type_name -> millrace.internal.v1.AdoptObjects
+	134, // 80: millrace.internal.v1.StartJob.job:type_name -> millrace.internal.v1.Job
+	6,   // 81: millrace.internal.v1.StartJob.plan:type_name -> millrace.internal.v1.JobPlan
+	135, // 82: millrace.internal.v1.StartJob.erasure:type_name -> millrace.internal.v1.Erasure
+	9,   // 83: millrace.internal.v1.JobPlan.steps:type_name -> millrace.internal.v1.JobStep
+	113, // 84: millrace.internal.v1.JobPlan.settings:type_name -> millrace.internal.v1.JobPlan.SettingsEntry
+	7,   // 85: millrace.internal.v1.JobPlan.project:type_name -> millrace.internal.v1.Project
+	114, // 86: millrace.internal.v1.Project.files:type_name -> millrace.internal.v1.Project.FilesEntry
+	125, // 87: millrace.internal.v1.Project.changes:type_name -> millrace.internal.v1.Origin
+	4,   // 88: millrace.internal.v1.Deployment.changes:type_name -> millrace.internal.v1.Command
+	10,  // 89: millrace.internal.v1.JobStep.backfills:type_name -> millrace.internal.v1.Backfill
+	11,  // 90: millrace.internal.v1.JobStep.checks:type_name -> millrace.internal.v1.RowCheck
+	12,  // 91: millrace.internal.v1.JobStep.trim:type_name -> millrace.internal.v1.Trim
+	4,   // 92: millrace.internal.v1.JobStep.changes:type_name -> millrace.internal.v1.Command
+	4,   // 93: millrace.internal.v1.JobStep.undo:type_name -> millrace.internal.v1.Command
+	136, // 94: millrace.internal.v1.RowCheck.error:type_name -> millrace.internal.v1.JobError
+	1,   // 95: millrace.internal.v1.UpdateJob.action:type_name -> millrace.internal.v1.UpdateJob.Action
+	137, // 96: millrace.internal.v1.UpdateJob.state:type_name -> millrace.internal.v1.Job.State
+	4,   // 97: millrace.internal.v1.UpdateJob.changes:type_name -> millrace.internal.v1.Command
+	136, // 98: millrace.internal.v1.UpdateJob.error:type_name -> millrace.internal.v1.JobError
+	8,   // 99: millrace.internal.v1.UpdateJob.deployment:type_name -> millrace.internal.v1.Deployment
+	2,   // 100: millrace.internal.v1.WidenTable.step:type_name -> millrace.internal.v1.WidenTable.Step
+	138, // 101: millrace.internal.v1.GrowCluster.configs:type_name -> millrace.internal.v1.PartitionConfig
+	139, // 102: millrace.internal.v1.Bootstrap.member:type_name -> millrace.internal.v1.Member
+	140, // 103: millrace.internal.v1.Bootstrap.access:type_name -> millrace.internal.v1.Access
+	139, // 104: millrace.internal.v1.RegisterMember.member:type_name -> millrace.internal.v1.Member
+	141, // 105: millrace.internal.v1.SetMemberState.state:type_name -> millrace.internal.v1.MemberState
+	141, // 106: millrace.internal.v1.SetMemberState.from:type_name -> millrace.internal.v1.MemberState
+	142, // 107: millrace.internal.v1.CreateStream.def:type_name -> millrace.internal.v1.StreamDef
+	143, // 108: millrace.internal.v1.CreateView.def:type_name -> millrace.internal.v1.ViewDef
+	24,  // 109: millrace.internal.v1.CreateView.dependents:type_name -> millrace.internal.v1.RebuiltView
+	144, // 110: millrace.internal.v1.RebuiltView.checked_reads:type_name -> millrace.internal.v1.CheckedRead
+	115, // 111: millrace.internal.v1.RecordSwap.expired:type_name -> millrace.internal.v1.RecordSwap.ExpiredEntry
+	0,   // 112: millrace.internal.v1.CancelReplacement.kind:type_name -> millrace.internal.v1.ObjectKind
+	116, // 113: millrace.internal.v1.WidenView.watermarks:type_name -> millrace.internal.v1.WidenView.WatermarksEntry
+	117, // 114: millrace.internal.v1.RecordEventTimes.highest:type_name -> millrace.internal.v1.RecordEventTimes.HighestEntry
+	145, // 115: millrace.internal.v1.CreateIndex.def:type_name -> millrace.internal.v1.IndexDef
+	146, // 116: millrace.internal.v1.CreatePlainView.def:type_name -> millrace.internal.v1.PlainViewDef
+	0,   // 117: millrace.internal.v1.RenameObject.kind:type_name -> millrace.internal.v1.ObjectKind
+	147, // 118: millrace.internal.v1.CreateSchema.def:type_name -> millrace.internal.v1.SchemaDef
+	148, // 119: millrace.internal.v1.CreateSequence.def:type_name -> millrace.internal.v1.SequenceDef
+	148, // 120: millrace.internal.v1.AlterSequence.def:type_name -> millrace.internal.v1.SequenceDef
+	149, // 121: millrace.internal.v1.CreateType.def:type_name -> millrace.internal.v1.TypeDef
+	150, // 122: millrace.internal.v1.ChangeConstraints.add_uniques:type_name -> millrace.internal.v1.UniqueDef
+	151, // 123: millrace.internal.v1.ChangeConstraints.add_references:type_name -> millrace.internal.v1.ForeignKeyDef
+	152, // 124: millrace.internal.v1.CreateFunction.def:type_name -> millrace.internal.v1.FunctionDef
+	153, // 125: millrace.internal.v1.ChangeLocks.take:type_name -> millrace.internal.v1.AdvisoryLock
+	153, // 126: millrace.internal.v1.ChangeLocks.free:type_name -> millrace.internal.v1.AdvisoryLock
+	154, // 127: millrace.internal.v1.ChangeLocks.ended:type_name -> millrace.internal.v1.Session
+	0,   // 128: millrace.internal.v1.CommentOn.kind:type_name -> millrace.internal.v1.ObjectKind
+	0,   // 129: millrace.internal.v1.AlterColumns.kind:type_name -> millrace.internal.v1.ObjectKind
+	51,  // 130: millrace.internal.v1.AlterColumns.changes:type_name -> millrace.internal.v1.ColumnChange
+	155, // 131: millrace.internal.v1.AlterColumns.reading:type_name -> millrace.v1.Reading
+	148, // 132: millrace.internal.v1.AlterColumns.sequences:type_name -> millrace.internal.v1.SequenceDef
+	156, // 133: millrace.internal.v1.AlterColumns.unaffected:type_name -> millrace.internal.v1.ViewText
+	157, // 134: millrace.internal.v1.AlterColumns.conditions:type_name -> millrace.v1.Check
+	50,  // 135: millrace.internal.v1.AlterColumns.retyping:type_name -> millrace.internal.v1.Retyping
+	118, // 136: millrace.internal.v1.Retyping.views:type_name -> millrace.internal.v1.Retyping.View
+	158, // 137: millrace.internal.v1.ColumnChange.add:type_name -> millrace.v1.Column
+	157, // 138: millrace.internal.v1.ColumnChange.add_check:type_name -> millrace.v1.Check
+	159, // 139: millrace.internal.v1.ColumnChange.set_identity:type_name -> millrace.v1.Identity
+	160, // 140: millrace.internal.v1.CreateReceiver.def:type_name -> millrace.internal.v1.ReceiverDef
+	161, // 141: millrace.internal.v1.CreateSilence.def:type_name -> millrace.internal.v1.SilenceDef
+	162, // 142: millrace.internal.v1.SetKafkaEntities.entities:type_name -> millrace.internal.v1.KafkaEntity
+	119, // 143: millrace.internal.v1.AlterTopic.set:type_name -> millrace.internal.v1.AlterTopic.SetEntry
+	163, // 144: millrace.internal.v1.PinAvroSchemas.schemas:type_name -> millrace.v1.AvroSchema
+	164, // 145: millrace.internal.v1.PinAvroSchemas.gaps:type_name -> millrace.v1.AvroGap
+	165, // 146: millrace.internal.v1.CreateSecret.def:type_name -> millrace.internal.v1.SecretDef
+	166, // 147: millrace.internal.v1.CreateConnection.def:type_name -> millrace.internal.v1.ConnectionDef
+	167, // 148: millrace.internal.v1.CreateSink.def:type_name -> millrace.internal.v1.SinkDef
+	0,   // 149: millrace.internal.v1.AlterConnector.kind:type_name -> millrace.internal.v1.ObjectKind
+	120, // 150: millrace.internal.v1.AlterConnector.set:type_name -> millrace.internal.v1.AlterConnector.SetEntry
+	142, // 151: millrace.internal.v1.CreateTable.log:type_name -> millrace.internal.v1.StreamDef
+	148, // 152: millrace.internal.v1.CreateTable.sequences:type_name -> millrace.internal.v1.SequenceDef
+	0,   // 153: millrace.internal.v1.DropObjects.kind:type_name -> millrace.internal.v1.ObjectKind
+	76,  // 154: millrace.internal.v1.SetPartition.changes:type_name -> millrace.internal.v1.PartitionChange
+	138, // 155: millrace.internal.v1.PartitionChange.config:type_name -> millrace.internal.v1.PartitionConfig
+	138, // 156: millrace.internal.v1.ForcePartition.config:type_name -> millrace.internal.v1.PartitionConfig
+	138, // 157: millrace.internal.v1.CommandResult.partitions:type_name -> millrace.internal.v1.PartitionConfig
+	81,  // 158: millrace.internal.v1.CommandResult.refused:type_name -> millrace.internal.v1.PartitionRefusal
+	139, // 159: millrace.internal.v1.CommandResult.member:type_name -> millrace.internal.v1.Member
+	4,   // 160: millrace.internal.v1.ProposeRequest.command:type_name -> millrace.internal.v1.Command
+	80,  // 161: millrace.internal.v1.ProposeResponse.result:type_name -> millrace.internal.v1.CommandResult
+	89,  // 162: millrace.internal.v1.NodeReport.progress:type_name -> millrace.internal.v1.ReplicaProgress
+	90,  // 163: millrace.internal.v1.NodeReport.held:type_name -> millrace.internal.v1.HeldReplica
+	121, // 164: millrace.internal.v1.NodeReport.appended:type_name -> millrace.internal.v1.NodeReport.AppendedEntry
+	86,  // 165: millrace.internal.v1.NodeReport.needs:type_name -> millrace.internal.v1.ReplicaNeeds
+	85,  // 166: millrace.internal.v1.NodeReport.latencies:type_name -> millrace.internal.v1.FollowerLatency
+	87,  // 167: millrace.internal.v1.ReplicaNeeds.replicas:type_name -> millrace.internal.v1.NeededReplica
+	88,  // 168: millrace.internal.v1.ReplicaNeeds.lagging:type_name -> millrace.internal.v1.LaggingReplica
+	122, // 169: millrace.internal.v1.TickNotice.append_shares:type_name -> millrace.internal.v1.TickNotice.AppendSharesEntry
+	168, // 170: millrace.internal.v1.PingResponse.history:type_name -> millrace.internal.v1.RaftHistory
+	168, // 171: millrace.internal.v1.HistoryStamp.history:type_name -> millrace.internal.v1.RaftHistory
+	99,  // 172: millrace.internal.v1.ClusterOverview.members:type_name -> millrace.internal.v1.MemberStatus
+	100, // 173: millrace.internal.v1.ClusterOverview.moves:type_name -> millrace.internal.v1.PartitionMove
+	141, // 174: millrace.internal.v1.MemberStatus.state:type_name -> millrace.internal.v1.MemberState
+	84,  // 175: millrace.internal.v1.MemberStatus.report:type_name -> millrace.internal.v1.NodeReport
+	169, // 176: millrace.internal.v1.ControlView.key:type_name -> millrace.internal.v1.AsideKey
+	170, // 177: millrace.internal.v1.ControlView.pause:type_name -> millrace.internal.v1.ViewPause
+	3,   // 178: millrace.internal.v1.ChangeResourceGroup.action:type_name -> millrace.internal.v1.ChangeResourceGroup.Action
+	123, // 179: millrace.internal.v1.ChangeResourceGroup.limits:type_name -> millrace.internal.v1.ChangeResourceGroup.LimitsEntry
+	171, // 180: millrace.internal.v1.CreateQueue.def:type_name -> millrace.internal.v1.QueueDef
+	142, // 181: millrace.internal.v1.CreateQueue.dead_letters:type_name -> millrace.internal.v1.StreamDef
+	142, // 182: millrace.internal.v1.CreateQueue.changes:type_name -> millrace.internal.v1.StreamDef
+	172, // 183: millrace.internal.v1.AlterQueue.options:type_name -> millrace.internal.v1.QueueOptions
+	171, // 184: millrace.internal.v1.ChangeShareGroup.subscribe:type_name -> millrace.internal.v1.QueueDef
+	124, // 185: millrace.internal.v1.AdoptObjects.add:type_name -> millrace.internal.v1.AdoptObjects.AddEntry
+	173, // 186: millrace.internal.v1.RecordSwap.ExpiredEntry.value:type_name -> millrace.internal.v1.ExpiredRows
+	156, // 187: millrace.internal.v1.Retyping.View.view:type_name -> millrace.internal.v1.ViewText
+	82,  // 188: millrace.internal.v1.Control.Propose:input_type -> millrace.internal.v1.ProposeRequest
+	84,  // 189: millrace.internal.v1.Control.Attach:input_type -> millrace.internal.v1.NodeReport
+	92,  // 190: millrace.internal.v1.Control.Ping:input_type -> millrace.internal.v1.PingRequest
+	97,  // 191: millrace.internal.v1.Control.Overview:input_type -> millrace.internal.v1.OverviewRequest
+	95,  // 192: millrace.internal.v1.Control.Barrier:input_type -> millrace.internal.v1.BarrierRequest
+	103, // 193: millrace.internal.v1.Control.RemoveNode:input_type -> millrace.internal.v1.RemoveMemberRequest
+	101, // 194: millrace.internal.v1.Control.RecoverPartition:input_type -> millrace.internal.v1.RecoverPartitionRequest
+	83,  // 195: millrace.internal.v1.Control.Propose:output_type -> millrace.internal.v1.ProposeResponse
+	91,  // 196: millrace.internal.v1.Control.Attach:output_type -> millrace.internal.v1.TickNotice
+	93,  // 197: millrace.internal.v1.Control.Ping:output_type -> millrace.internal.v1.PingResponse
+	98,  // 198: millrace.internal.v1.Control.Overview:output_type -> millrace.internal.v1.ClusterOverview
+	96,  // 199: millrace.internal.v1.Control.Barrier:output_type -> millrace.internal.v1.BarrierResponse
+	83,  // 200: millrace.internal.v1.Control.RemoveNode:output_type -> millrace.internal.v1.ProposeResponse
+	102, // 201: millrace.internal.v1.Control.RecoverPartition:output_type -> millrace.internal.v1.RecoverPartitionResponse
+	195, // [195:202] is the sub-list for method output_type
+	188, // [188:195] is the sub-list for method input_type
+	188, // [188:188] is the sub-list for extension type_name
+	188, // [188:188] is the sub-list for extension extendee
+	0,   // [0:188] is the sub-list for field type_name
 }
 
 func init() { file_millrace_internal_v1_control_proto_init() }
@@ -10387,8 +10442,9 @@ func file_millrace_internal_v1_control_proto_init() {
 		(*Command_CreateRules)(nil),
 		(*Command_DropRules)(nil),
 		(*Command_UpdateErasure)(nil),
+		(*Command_AdoptObjects)(nil),
 	}
-	file_millrace_internal_v1_control_proto_msgTypes[48].OneofWrappers = []any{
+	file_millrace_internal_v1_control_proto_msgTypes[47].OneofWrappers = []any{
 		(*ColumnChange_Add)(nil),
 		(*ColumnChange_Drop)(nil),
 		(*ColumnChange_SetDefault)(nil),
@@ -10403,9 +10459,10 @@ func file_millrace_internal_v1_control_proto_init() {
 		(*ColumnChange_SetIdentity)(nil),
 		(*ColumnChange_Become)(nil),
 	}
-	file_millrace_internal_v1_control_proto_msgTypes[54].OneofWrappers = []any{}
-	file_millrace_internal_v1_control_proto_msgTypes[68].OneofWrappers = []any{}
-	file_millrace_internal_v1_control_proto_msgTypes[104].OneofWrappers = []any{
+	file_millrace_internal_v1_control_proto_msgTypes[53].OneofWrappers = []any{}
+	file_millrace_internal_v1_control_proto_msgTypes[67].OneofWrappers = []any{}
+	file_millrace_internal_v1_control_proto_msgTypes[102].OneofWrappers = []any{}
+	file_millrace_internal_v1_control_proto_msgTypes[103].OneofWrappers = []any{
 		(*ControlView_Pause)(nil),
 		(*ControlView_Resume)(nil),
 		(*ControlView_Recompute)(nil),
@@ -10419,7 +10476,7 @@ func file_millrace_internal_v1_control_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millrace_internal_v1_control_proto_rawDesc), len(file_millrace_internal_v1_control_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   120,
+			NumMessages:   121,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

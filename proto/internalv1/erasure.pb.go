@@ -80,8 +80,9 @@ func (EraseRequest_Action) EnumDescriptor() ([]byte, []int) {
 type ErasedRecords struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Log       uint64                 `protobuf:"varint,1,opt,name=log,proto3" json:"log,omitempty"`
-	Partition uint32                 `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"` // of the cluster
-	Offsets   []byte                 `protobuf:"bytes,3,opt,name=offsets,proto3" json:"offsets,omitempty"`      // offsets.Set.Encode
+	Partition uint32                 `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`               // of the cluster
+	Offsets   []byte                 `protobuf:"bytes,3,opt,name=offsets,proto3" json:"offsets,omitempty"`                    // offsets.Set.Encode
+	FromTick  uint64                 `protobuf:"varint,7,opt,name=from_tick,json=fromTick,proto3" json:"from_tick,omitempty"` // of the last forced recovery before the records; an earlier backup may have others at these offsets
 	// The catalog sets the other fields.
 	Index         uint64 `protobuf:"varint,4,opt,name=index,proto3" json:"index,omitempty"`                                // the Raft index from which the records are hidden
 	ThroughTick   uint64 `protobuf:"varint,5,opt,name=through_tick,json=throughTick,proto3" json:"through_tick,omitempty"` // later batches are exempt, because a restored log assigns lost offsets again
@@ -139,6 +140,13 @@ func (x *ErasedRecords) GetOffsets() []byte {
 		return x.Offsets
 	}
 	return nil
+}
+
+func (x *ErasedRecords) GetFromTick() uint64 {
+	if x != nil {
+		return x.FromTick
+	}
+	return 0
 }
 
 func (x *ErasedRecords) GetIndex() uint64 {
@@ -240,6 +248,7 @@ type UpdateErasure struct {
 	ErasedIndex   uint64                 `protobuf:"varint,4,opt,name=erased_index,json=erasedIndex,proto3" json:"erased_index,omitempty"` // raises ClusterState.erased_index
 	DeletedTick   uint64                 `protobuf:"varint,5,opt,name=deleted_tick,json=deletedTick,proto3" json:"deleted_tick,omitempty"` // raises Erasure.deleted_tick
 	RebuildRows   uint64                 `protobuf:"varint,6,opt,name=rebuild_rows,json=rebuildRows,proto3" json:"rebuild_rows,omitempty"` // the ID of a table's rows, which get a replacement if they are still current
+	Inspect       []uint64               `protobuf:"varint,7,rep,packed,name=inspect,proto3" json:"inspect,omitempty"`                     // the logs of tables whose foreign keys may be violated, which get an inspection
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -314,6 +323,13 @@ func (x *UpdateErasure) GetRebuildRows() uint64 {
 		return x.RebuildRows
 	}
 	return 0
+}
+
+func (x *UpdateErasure) GetInspect() []uint64 {
+	if x != nil {
+		return x.Inspect
+	}
+	return nil
 }
 
 // EraseRequest asks a node for its share of a step of an erasure.
@@ -441,11 +457,12 @@ var File_millrace_internal_v1_erasure_proto protoreflect.FileDescriptor
 
 const file_millrace_internal_v1_erasure_proto_rawDesc = "" +
 	"\n" +
-	"\"millrace/internal/v1/erasure.proto\x12\x14millrace.internal.v1\"\xb1\x01\n" +
+	"\"millrace/internal/v1/erasure.proto\x12\x14millrace.internal.v1\"\xce\x01\n" +
 	"\rErasedRecords\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\x04R\x03log\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\rR\tpartition\x12\x18\n" +
-	"\aoffsets\x18\x03 \x01(\fR\aoffsets\x12\x14\n" +
+	"\aoffsets\x18\x03 \x01(\fR\aoffsets\x12\x1b\n" +
+	"\tfrom_tick\x18\a \x01(\x04R\bfromTick\x12\x14\n" +
 	"\x05index\x18\x04 \x01(\x04R\x05index\x12!\n" +
 	"\fthrough_tick\x18\x05 \x01(\x04R\vthroughTick\x12\x1d\n" +
 	"\n" +
@@ -454,14 +471,15 @@ const file_millrace_internal_v1_erasure_proto_rawDesc = "" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
 	"\aremains\x18\x03 \x01(\bR\aremains\x12\x16\n" +
-	"\x06detail\x18\x04 \x01(\tR\x06detail\"\x83\x02\n" +
+	"\x06detail\x18\x04 \x01(\tR\x06detail\"\x9d\x02\n" +
 	"\rUpdateErasure\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\x04R\x03job\x12;\n" +
 	"\x06erased\x18\x02 \x03(\v2#.millrace.internal.v1.ErasedRecordsR\x06erased\x12:\n" +
 	"\x06places\x18\x03 \x03(\v2\".millrace.internal.v1.ErasurePlaceR\x06places\x12!\n" +
 	"\ferased_index\x18\x04 \x01(\x04R\verasedIndex\x12!\n" +
 	"\fdeleted_tick\x18\x05 \x01(\x04R\vdeletedTick\x12!\n" +
-	"\frebuild_rows\x18\x06 \x01(\x04R\vrebuildRows\"\x9b\x02\n" +
+	"\frebuild_rows\x18\x06 \x01(\x04R\vrebuildRows\x12\x18\n" +
+	"\ainspect\x18\a \x03(\x04R\ainspect\"\x9b\x02\n" +
 	"\fEraseRequest\x12A\n" +
 	"\x06action\x18\x01 \x01(\x0e2).millrace.internal.v1.EraseRequest.ActionR\x06action\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x12\n" +

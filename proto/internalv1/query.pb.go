@@ -3071,6 +3071,7 @@ type HealthResponse struct {
 	Tiering          *TieringStatus         `protobuf:"bytes,30,opt,name=tiering,proto3" json:"tiering,omitempty"`                                           // unset without an archive
 	Loads            []*KeyLoad             `protobuf:"bytes,180,rep,name=loads,proto3" json:"loads,omitempty"`                                              // of the busiest logs and exchanges on this node
 	LargestView      uint64                 `protobuf:"varint,200,opt,name=largest_view,json=largestView,proto3" json:"largest_view,omitempty"`              // set if views and tables occupy more of the disk than the logs
+	EncryptionKey    string                 `protobuf:"bytes,260,opt,name=encryption_key,json=encryptionKey,proto3" json:"encryption_key,omitempty"`         // the value of that setting; empty before 0.5.0
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -3194,6 +3195,13 @@ func (x *HealthResponse) GetLargestView() uint64 {
 		return x.LargestView
 	}
 	return 0
+}
+
+func (x *HealthResponse) GetEncryptionKey() string {
+	if x != nil {
+		return x.EncryptionKey
+	}
+	return ""
 }
 
 // KeyLoad is how the recent rows of a log, or of one exchange of a view, are distributed. Its numbers are estimated from a sample.
@@ -5195,7 +5203,7 @@ const file_millrace_internal_v1_query_proto_rawDesc = "" +
 	"\aprimary\x18\x03 \x01(\bR\aprimary\x12\x14\n" +
 	"\x05epoch\x18\x04 \x01(\x04R\x05epoch\",\n" +
 	"\rHealthRequest\x12\x1b\n" +
-	"\tbehind_us\x18\x01 \x01(\x04R\bbehindUs\"\xaa\x05\n" +
+	"\tbehind_us\x18\x01 \x01(\x04R\bbehindUs\"\xd2\x05\n" +
 	"\x0eHealthResponse\x12&\n" +
 	"\x0fdisk_free_bytes\x18\x01 \x01(\x04R\rdiskFreeBytes\x12,\n" +
 	"\x12disk_reserve_bytes\x18\x02 \x01(\x04R\x10diskReserveBytes\x12\x1d\n" +
@@ -5212,7 +5220,8 @@ const file_millrace_internal_v1_query_proto_rawDesc = "" +
 	"\x11delivery_failures\x18\x15 \x03(\v2%.millrace.internal.v1.DeliveryFailureR\x10deliveryFailures\x12=\n" +
 	"\atiering\x18\x1e \x01(\v2#.millrace.internal.v1.TieringStatusR\atiering\x124\n" +
 	"\x05loads\x18\xb4\x01 \x03(\v2\x1d.millrace.internal.v1.KeyLoadR\x05loads\x12\"\n" +
-	"\flargest_view\x18\xc8\x01 \x01(\x04R\vlargestView\"\xb1\x02\n" +
+	"\flargest_view\x18\xc8\x01 \x01(\x04R\vlargestView\x12&\n" +
+	"\x0eencryption_key\x18\x84\x02 \x01(\tR\rencryptionKey\"\xb1\x02\n" +
 	"\aKeyLoad\x12\x16\n" +
 	"\x06object\x18\x01 \x01(\x04R\x06object\x12\x1a\n" +
 	"\bexchange\x18\x02 \x01(\rR\bexchange\x12\x18\n" +

@@ -394,15 +394,17 @@ type ClusterState struct {
 	Jobs               []*Job              `protobuf:"bytes,180,rep,name=jobs,proto3" json:"jobs,omitempty"`                                                        // the unfinished ones, by ID
 	FinishedJobs       []*Job              `protobuf:"bytes,181,rep,name=finished_jobs,json=finishedJobs,proto3" json:"finished_jobs,omitempty"`                    // the most recent ones, in the order in which they finished
 	LastJobId          uint64              `protobuf:"varint,182,opt,name=last_job_id,json=lastJobId,proto3" json:"last_job_id,omitempty"`
-	LostTicks          []*LostTicks        `protobuf:"bytes,190,rep,name=lost_ticks,json=lostTicks,proto3" json:"lost_ticks,omitempty"`                // one range for each restore in the cluster's ancestry, ascending
-	ResourceGroups     []*ResourceGroupDef `protobuf:"bytes,200,rep,name=resource_groups,json=resourceGroups,proto3" json:"resource_groups,omitempty"` // by name; the default group is listed only once it has been altered
-	Queues             []*QueueDef         `protobuf:"bytes,210,rep,name=queues,proto3" json:"queues,omitempty"`                                       // by ID
-	QueueStateLog      uint64              `protobuf:"varint,211,opt,name=queue_state_log,json=queueStateLog,proto3" json:"queue_state_log,omitempty"` // ID of the internal stream _queue_state; 0 before the first queue
-	RuleFiles          []*RuleFileDef      `protobuf:"bytes,220,rep,name=rule_files,json=ruleFiles,proto3" json:"rule_files,omitempty"`                // by name
-	MigratedBelow      uint64              `protobuf:"varint,221,opt,name=migrated_below,json=migratedBelow,proto3" json:"migrated_below,omitempty"`   // the objects with lower IDs were created before cluster version 18
-	Erasures           []*Erasure          `protobuf:"bytes,240,rep,name=erasures,proto3" json:"erasures,omitempty"`                                   // by job; the oldest finished ones are forgotten
-	ErasedIndex        uint64              `protobuf:"varint,241,opt,name=erased_index,json=erasedIndex,proto3" json:"erased_index,omitempty"`         // every replica has been rewritten for the ErasedRecords up to this index
-	History            *RaftHistory        `protobuf:"bytes,250,opt,name=history,proto3" json:"history,omitempty"`                                     // only in a Raft snapshot, from cluster version 19
+	LostTicks          []*LostTicks        `protobuf:"bytes,190,rep,name=lost_ticks,json=lostTicks,proto3" json:"lost_ticks,omitempty"`                                                                                            // one range for each restore in the cluster's ancestry, ascending
+	ResourceGroups     []*ResourceGroupDef `protobuf:"bytes,200,rep,name=resource_groups,json=resourceGroups,proto3" json:"resource_groups,omitempty"`                                                                             // by name; the default group is listed only once it has been altered
+	Queues             []*QueueDef         `protobuf:"bytes,210,rep,name=queues,proto3" json:"queues,omitempty"`                                                                                                                   // by ID
+	QueueStateLog      uint64              `protobuf:"varint,211,opt,name=queue_state_log,json=queueStateLog,proto3" json:"queue_state_log,omitempty"`                                                                             // ID of the internal stream _queue_state; 0 before the first queue
+	RuleFiles          []*RuleFileDef      `protobuf:"bytes,220,rep,name=rule_files,json=ruleFiles,proto3" json:"rule_files,omitempty"`                                                                                            // by name
+	MigratedBelow      uint64              `protobuf:"varint,221,opt,name=migrated_below,json=migratedBelow,proto3" json:"migrated_below,omitempty"`                                                                               // the objects with lower IDs were created before cluster version 18
+	Erasures           []*Erasure          `protobuf:"bytes,240,rep,name=erasures,proto3" json:"erasures,omitempty"`                                                                                                               // by job; the oldest finished ones are forgotten
+	ErasedIndex        uint64              `protobuf:"varint,241,opt,name=erased_index,json=erasedIndex,proto3" json:"erased_index,omitempty"`                                                                                     // every replica has been rewritten for the ErasedRecords up to this index
+	History            *RaftHistory        `protobuf:"bytes,250,opt,name=history,proto3" json:"history,omitempty"`                                                                                                                 // only in a Raft snapshot, from cluster version 19
+	ForcedTicks        []uint64            `protobuf:"varint,360,rep,packed,name=forced_ticks,json=forcedTicks,proto3" json:"forced_ticks,omitempty"`                                                                              // of the most recent forced recoveries, ascending
+	ProjectObjects     map[string]uint64   `protobuf:"bytes,361,rep,name=project_objects,json=projectObjects,proto3" json:"project_objects,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"fixed64,2,opt,name=value"` // the objects that projects have defined, with the digests of their initial rows
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -766,6 +768,20 @@ func (x *ClusterState) GetHistory() *RaftHistory {
 	return nil
 }
 
+func (x *ClusterState) GetForcedTicks() []uint64 {
+	if x != nil {
+		return x.ForcedTicks
+	}
+	return nil
+}
+
+func (x *ClusterState) GetProjectObjects() map[string]uint64 {
+	if x != nil {
+		return x.ProjectObjects
+	}
+	return nil
+}
+
 // RaftHistory describes the commands that a node has applied; see package coordinator/history.
 type RaftHistory struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -929,6 +945,8 @@ type Erasure struct {
 	Keys          []byte                 `protobuf:"bytes,12,opt,name=keys,proto3" json:"keys,omitempty"`                            // of a table: salted hashes of the erased keys, because compaction changes their offsets
 	LostTicks     []*LostTicks           `protobuf:"bytes,13,rep,name=lost_ticks,json=lostTicks,proto3" json:"lost_ticks,omitempty"` // of the cluster at that time
 	Places        []*ErasurePlace        `protobuf:"bytes,14,rep,name=places,proto3" json:"places,omitempty"`
+	Cluster       string                 `protobuf:"bytes,15,opt,name=cluster,proto3" json:"cluster,omitempty"`    // the ID of the cluster that ran the statement; empty before 0.5.0
+	Repeated      bool                   `protobuf:"varint,16,opt,name=repeated,proto3" json:"repeated,omitempty"` // by a restore; lost_ticks and cluster are those of the original
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1059,6 +1077,20 @@ func (x *Erasure) GetPlaces() []*ErasurePlace {
 		return x.Places
 	}
 	return nil
+}
+
+func (x *Erasure) GetCluster() string {
+	if x != nil {
+		return x.Cluster
+	}
+	return ""
+}
+
+func (x *Erasure) GetRepeated() bool {
+	if x != nil {
+		return x.Repeated
+	}
+	return false
 }
 
 // ResourceGroupDef is a resource group. Roles and views refer to it by its name.
@@ -1220,6 +1252,7 @@ type LostTicks struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	After         uint64                 `protobuf:"varint,1,opt,name=after,proto3" json:"after,omitempty"`     // the tick of the backup
 	Through       uint64                 `protobuf:"varint,2,opt,name=through,proto3" json:"through,omitempty"` // the cluster's own ticks are higher; 0 until its first leader has reserved ticks
+	Live          bool                   `protobuf:"varint,3,opt,name=live,proto3" json:"live,omitempty"`       // the restored cluster replaced the original one
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1266,6 +1299,13 @@ func (x *LostTicks) GetThrough() uint64 {
 		return x.Through
 	}
 	return 0
+}
+
+func (x *LostTicks) GetLive() bool {
+	if x != nil {
+		return x.Live
+	}
+	return false
 }
 
 // Job is a change that outlives one Raft entry. See "Jobs" in catalog/DESIGN.md.
@@ -3482,15 +3522,16 @@ type ViewDef struct {
 	// The privileges that planning required, if the view reads a plain view. Views from before cluster version 18 have none.
 	CheckedReads []*CheckedRead `protobuf:"bytes,170,rep,name=checked_reads,json=checkedReads,proto3" json:"checked_reads,omitempty"`
 	// Set by RecordSwap if the view, or one that it has succeeded, has a retention.
-	Expired        *ExpiredRows `protobuf:"bytes,185,opt,name=expired,proto3" json:"expired,omitempty"`
-	ResourceGroup  string       `protobuf:"bytes,200,opt,name=resource_group,json=resourceGroup,proto3" json:"resource_group,omitempty"` // empty: that of its owner
-	Pause          *ViewPause   `protobuf:"bytes,201,opt,name=pause,proto3" json:"pause,omitempty"`
-	Run            uint64       `protobuf:"varint,202,opt,name=run,proto3" json:"run,omitempty"`                             // raised by each change after which the nodes must load the view again from its stored state
-	Incomplete     string       `protobuf:"bytes,203,opt,name=incomplete,proto3" json:"incomplete,omitempty"`                // if set, keys that exceed a limit are set aside, and this is the first such error
-	Recomputations uint32       `protobuf:"varint,204,opt,name=recomputations,proto3" json:"recomputations,omitempty"`       // consecutive attempts to compute the paused view again from corrected data
-	AsideKeys      []*AsideKey  `protobuf:"bytes,205,rep,name=aside_keys,json=asideKeys,proto3" json:"aside_keys,omitempty"` // in the order in which they were recorded; only with incomplete
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	Expired         *ExpiredRows `protobuf:"bytes,185,opt,name=expired,proto3" json:"expired,omitempty"`
+	ResourceGroup   string       `protobuf:"bytes,200,opt,name=resource_group,json=resourceGroup,proto3" json:"resource_group,omitempty"` // empty: that of its owner
+	Pause           *ViewPause   `protobuf:"bytes,201,opt,name=pause,proto3" json:"pause,omitempty"`
+	Run             uint64       `protobuf:"varint,202,opt,name=run,proto3" json:"run,omitempty"`                                               // raised by each change after which the nodes must load the view again from its stored state
+	Incomplete      string       `protobuf:"bytes,203,opt,name=incomplete,proto3" json:"incomplete,omitempty"`                                  // if set, keys that exceed a limit are set aside, and this is the first such error
+	Recomputations  uint32       `protobuf:"varint,204,opt,name=recomputations,proto3" json:"recomputations,omitempty"`                         // consecutive attempts to compute the paused view again from corrected data
+	AsideKeys       []*AsideKey  `protobuf:"bytes,205,rep,name=aside_keys,json=asideKeys,proto3" json:"aside_keys,omitempty"`                   // in the order in which they were recorded; only with incomplete
+	RenamedPolicies []*ViewText  `protobuf:"bytes,360,rep,name=renamed_policies,json=renamedPolicies,proto3" json:"renamed_policies,omitempty"` // of a table's new rows: the policies that get other conditions at the swap
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *ViewDef) Reset() {
@@ -3778,6 +3819,13 @@ func (x *ViewDef) GetRecomputations() uint32 {
 func (x *ViewDef) GetAsideKeys() []*AsideKey {
 	if x != nil {
 		return x.AsideKeys
+	}
+	return nil
+}
+
+func (x *ViewDef) GetRenamedPolicies() []*ViewText {
+	if x != nil {
+		return x.RenamedPolicies
 	}
 	return nil
 }
@@ -4645,11 +4693,72 @@ func (x *IndexDef) GetOrder() []uint32 {
 	return nil
 }
 
+// ViewText is a view as long as it has the same text.
+type ViewText struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Object        uint64                 `protobuf:"varint,1,opt,name=object,proto3" json:"object,omitempty"`
+	Digest        uint64                 `protobuf:"fixed64,2,opt,name=digest,proto3" json:"digest,omitempty"` // of the text: see catalog.DigestOf
+	Renamed       *ChangePolicy          `protobuf:"bytes,3,opt,name=renamed,proto3" json:"renamed,omitempty"` // of a policy that uses a renamed column: its new text and conditions
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ViewText) Reset() {
+	*x = ViewText{}
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[40]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ViewText) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ViewText) ProtoMessage() {}
+
+func (x *ViewText) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[40]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ViewText.ProtoReflect.Descriptor instead.
+func (*ViewText) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{40}
+}
+
+func (x *ViewText) GetObject() uint64 {
+	if x != nil {
+		return x.Object
+	}
+	return 0
+}
+
+func (x *ViewText) GetDigest() uint64 {
+	if x != nil {
+		return x.Digest
+	}
+	return 0
+}
+
+func (x *ViewText) GetRenamed() *ChangePolicy {
+	if x != nil {
+		return x.Renamed
+	}
+	return nil
+}
+
 var File_millrace_internal_v1_state_proto protoreflect.FileDescriptor
 
 const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"\n" +
-	" millrace/internal/v1/state.proto\x12\x14millrace.internal.v1\x1a!millrace/internal/v1/access.proto\x1a$millrace/internal/v1/dashboard.proto\x1a\"millrace/internal/v1/erasure.proto\x1a!millrace/internal/v1/queues.proto\x1a!millrace/internal/v1/series.proto\x1a\x18millrace/v1/ingest.proto\"\xf4\x12\n" +
+	" millrace/internal/v1/state.proto\x12\x14millrace.internal.v1\x1a!millrace/internal/v1/access.proto\x1a$millrace/internal/v1/dashboard.proto\x1a\"millrace/internal/v1/erasure.proto\x1a!millrace/internal/v1/queues.proto\x1a!millrace/internal/v1/series.proto\x1a\x18millrace/v1/ingest.proto\"\xbd\x14\n" +
 	"\fClusterState\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1d\n" +
 	"\n" +
@@ -4710,7 +4819,12 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"\x0emigrated_below\x18\xdd\x01 \x01(\x04R\rmigratedBelow\x12:\n" +
 	"\berasures\x18\xf0\x01 \x03(\v2\x1d.millrace.internal.v1.ErasureR\berasures\x12\"\n" +
 	"\ferased_index\x18\xf1\x01 \x01(\x04R\verasedIndex\x12<\n" +
-	"\ahistory\x18\xfa\x01 \x01(\v2!.millrace.internal.v1.RaftHistoryR\ahistory\"\xa2\x01\n" +
+	"\ahistory\x18\xfa\x01 \x01(\v2!.millrace.internal.v1.RaftHistoryR\ahistory\x12\"\n" +
+	"\fforced_ticks\x18\xe8\x02 \x03(\x04R\vforcedTicks\x12`\n" +
+	"\x0fproject_objects\x18\xe9\x02 \x03(\v26.millrace.internal.v1.ClusterState.ProjectObjectsEntryR\x0eprojectObjects\x1aA\n" +
+	"\x13ProjectObjectsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x06R\x05value:\x028\x01\"\xa2\x01\n" +
 	"\vRaftHistory\x121\n" +
 	"\x04runs\x18\x01 \x03(\v2\x1d.millrace.internal.v1.RaftRunR\x04runs\x12\x1c\n" +
 	"\ttruncated\x18\x02 \x01(\bR\ttruncated\x12\x1f\n" +
@@ -4723,7 +4837,7 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"\x05first\x18\x03 \x01(\x04R\x05first\x12\x12\n" +
 	"\x04last\x18\x04 \x01(\x04R\x04last\x12\x1d\n" +
 	"\n" +
-	"skipped_to\x18\x05 \x01(\x04R\tskippedTo\"\xbb\x03\n" +
+	"skipped_to\x18\x05 \x01(\x04R\tskippedTo\"\xf1\x03\n" +
 	"\aErasure\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\x04R\x03job\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x06R\x02id\x12\x10\n" +
@@ -4741,7 +4855,9 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"\x04keys\x18\f \x01(\fR\x04keys\x12>\n" +
 	"\n" +
 	"lost_ticks\x18\r \x03(\v2\x1f.millrace.internal.v1.LostTicksR\tlostTicks\x12:\n" +
-	"\x06places\x18\x0e \x03(\v2\".millrace.internal.v1.ErasurePlaceR\x06places\"\xad\x01\n" +
+	"\x06places\x18\x0e \x03(\v2\".millrace.internal.v1.ErasurePlaceR\x06places\x12\x18\n" +
+	"\acluster\x18\x0f \x01(\tR\acluster\x12\x1a\n" +
+	"\brepeated\x18\x10 \x01(\bR\brepeated\"\xad\x01\n" +
 	"\x10ResourceGroupDef\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12J\n" +
 	"\x06limits\x18\x02 \x03(\v22.millrace.internal.v1.ResourceGroupDef.LimitsEntryR\x06limits\x1a9\n" +
@@ -4766,10 +4882,11 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"\x10CAUSE_DISK_QUOTA\x10\x04\x12\x12\n" +
 	"\x0eCAUSE_DISK_LOW\x10\x05\x12\x0f\n" +
 	"\vCAUSE_CRASH\x10\x06\x12\x11\n" +
-	"\rCAUSE_FAILURE\x10\a\";\n" +
+	"\rCAUSE_FAILURE\x10\a\"O\n" +
 	"\tLostTicks\x12\x14\n" +
 	"\x05after\x18\x01 \x01(\x04R\x05after\x12\x18\n" +
-	"\athrough\x18\x02 \x01(\x04R\athrough\"\xb9\t\n" +
+	"\athrough\x18\x02 \x01(\x04R\athrough\x12\x12\n" +
+	"\x04live\x18\x03 \x01(\bR\x04live\"\xb9\t\n" +
 	"\x03Job\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x122\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x1e.millrace.internal.v1.Job.KindR\x04kind\x12\x16\n" +
@@ -5047,7 +5164,7 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"deferrable\x12\x1a\n" +
 	"\bdeferred\x18\t \x01(\bR\bdeferred\x12\x1c\n" +
 	"\tunchecked\x18\n" +
-	" \x01(\bR\tunchecked\"\x84\f\n" +
+	" \x01(\bR\tunchecked\"\xd0\f\n" +
 	"\aViewDef\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x10\n" +
@@ -5099,7 +5216,8 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"incomplete\x12'\n" +
 	"\x0erecomputations\x18\xcc\x01 \x01(\rR\x0erecomputations\x12>\n" +
 	"\n" +
-	"aside_keys\x18\xcd\x01 \x03(\v2\x1e.millrace.internal.v1.AsideKeyR\tasideKeys\x1a;\n" +
+	"aside_keys\x18\xcd\x01 \x03(\v2\x1e.millrace.internal.v1.AsideKeyR\tasideKeys\x12J\n" +
+	"\x10renamed_policies\x18\xe8\x02 \x03(\v2\x1e.millrace.internal.v1.ViewTextR\x0frenamedPolicies\x1a;\n" +
 	"\rCommentsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xb0\x01\n" +
@@ -5186,7 +5304,11 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
 	"\acolumns\x18\x03 \x03(\tR\acolumns\x12\x14\n" +
-	"\x05order\x18\x04 \x03(\rR\x05order*\xdd\x01\n" +
+	"\x05order\x18\x04 \x03(\rR\x05order\"x\n" +
+	"\bViewText\x12\x16\n" +
+	"\x06object\x18\x01 \x01(\x04R\x06object\x12\x16\n" +
+	"\x06digest\x18\x02 \x01(\x06R\x06digest\x12<\n" +
+	"\arenamed\x18\x03 \x01(\v2\".millrace.internal.v1.ChangePolicyR\arenamed*\xdd\x01\n" +
 	"\vMemberState\x12\x1c\n" +
 	"\x18MEMBER_STATE_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14MEMBER_STATE_JOINING\x10\x01\x12\x16\n" +
@@ -5210,7 +5332,7 @@ func file_millrace_internal_v1_state_proto_rawDescGZIP() []byte {
 }
 
 var file_millrace_internal_v1_state_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_millrace_internal_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 52)
+var file_millrace_internal_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 54)
 var file_millrace_internal_v1_state_proto_goTypes = []any{
 	(MemberState)(0),         // 0: millrace.internal.v1.MemberState
 	(ViewPause_Cause)(0),     // 1: millrace.internal.v1.ViewPause.Cause
@@ -5257,29 +5379,32 @@ var file_millrace_internal_v1_state_proto_goTypes = []any{
 	(*PlainViewDef)(nil),     // 42: millrace.internal.v1.PlainViewDef
 	(*Former)(nil),           // 43: millrace.internal.v1.Former
 	(*IndexDef)(nil),         // 44: millrace.internal.v1.IndexDef
-	nil,                      // 45: millrace.internal.v1.ResourceGroupDef.LimitsEntry
-	nil,                      // 46: millrace.internal.v1.ConnectionDef.OptionsEntry
-	nil,                      // 47: millrace.internal.v1.ConnectionDef.SecretsEntry
-	nil,                      // 48: millrace.internal.v1.Connector.OptionsEntry
-	nil,                      // 49: millrace.internal.v1.Connector.SecretsEntry
-	nil,                      // 50: millrace.internal.v1.StreamDef.ConfigsEntry
-	nil,                      // 51: millrace.internal.v1.StreamDef.CommentsEntry
-	nil,                      // 52: millrace.internal.v1.StreamDef.ConstraintCommentsEntry
-	nil,                      // 53: millrace.internal.v1.ViewDef.CommentsEntry
-	nil,                      // 54: millrace.internal.v1.ViewWidening.WatermarksEntry
-	nil,                      // 55: millrace.internal.v1.ReceiverDef.OptionsEntry
-	nil,                      // 56: millrace.internal.v1.PlainViewDef.CommentsEntry
-	(*Access)(nil),           // 57: millrace.internal.v1.Access
-	(*Change)(nil),           // 58: millrace.internal.v1.Change
-	(*DashboardDef)(nil),     // 59: millrace.internal.v1.DashboardDef
-	(*QueueDef)(nil),         // 60: millrace.internal.v1.QueueDef
-	(*RuleFileDef)(nil),      // 61: millrace.internal.v1.RuleFileDef
-	(*ErasedRecords)(nil),    // 62: millrace.internal.v1.ErasedRecords
-	(*ErasurePlace)(nil),     // 63: millrace.internal.v1.ErasurePlace
-	(*v1.Check)(nil),         // 64: millrace.v1.Check
-	(*v1.Stream)(nil),        // 65: millrace.v1.Stream
-	(*v1.Column)(nil),        // 66: millrace.v1.Column
-	(*RowPolicy)(nil),        // 67: millrace.internal.v1.RowPolicy
+	(*ViewText)(nil),         // 45: millrace.internal.v1.ViewText
+	nil,                      // 46: millrace.internal.v1.ClusterState.ProjectObjectsEntry
+	nil,                      // 47: millrace.internal.v1.ResourceGroupDef.LimitsEntry
+	nil,                      // 48: millrace.internal.v1.ConnectionDef.OptionsEntry
+	nil,                      // 49: millrace.internal.v1.ConnectionDef.SecretsEntry
+	nil,                      // 50: millrace.internal.v1.Connector.OptionsEntry
+	nil,                      // 51: millrace.internal.v1.Connector.SecretsEntry
+	nil,                      // 52: millrace.internal.v1.StreamDef.ConfigsEntry
+	nil,                      // 53: millrace.internal.v1.StreamDef.CommentsEntry
+	nil,                      // 54: millrace.internal.v1.StreamDef.ConstraintCommentsEntry
+	nil,                      // 55: millrace.internal.v1.ViewDef.CommentsEntry
+	nil,                      // 56: millrace.internal.v1.ViewWidening.WatermarksEntry
+	nil,                      // 57: millrace.internal.v1.ReceiverDef.OptionsEntry
+	nil,                      // 58: millrace.internal.v1.PlainViewDef.CommentsEntry
+	(*Access)(nil),           // 59: millrace.internal.v1.Access
+	(*Change)(nil),           // 60: millrace.internal.v1.Change
+	(*DashboardDef)(nil),     // 61: millrace.internal.v1.DashboardDef
+	(*QueueDef)(nil),         // 62: millrace.internal.v1.QueueDef
+	(*RuleFileDef)(nil),      // 63: millrace.internal.v1.RuleFileDef
+	(*ErasedRecords)(nil),    // 64: millrace.internal.v1.ErasedRecords
+	(*ErasurePlace)(nil),     // 65: millrace.internal.v1.ErasurePlace
+	(*v1.Check)(nil),         // 66: millrace.v1.Check
+	(*v1.Stream)(nil),        // 67: millrace.v1.Stream
+	(*v1.Column)(nil),        // 68: millrace.v1.Column
+	(*RowPolicy)(nil),        // 69: millrace.internal.v1.RowPolicy
+	(*ChangePolicy)(nil),     // 70: millrace.internal.v1.ChangePolicy
 }
 var file_millrace_internal_v1_state_proto_depIdxs = []int32{
 	24, // 0: millrace.internal.v1.ClusterState.members:type_name -> millrace.internal.v1.Member
@@ -5293,78 +5418,81 @@ var file_millrace_internal_v1_state_proto_depIdxs = []int32{
 	19, // 8: millrace.internal.v1.ClusterState.secrets:type_name -> millrace.internal.v1.SecretDef
 	20, // 9: millrace.internal.v1.ClusterState.connections:type_name -> millrace.internal.v1.ConnectionDef
 	22, // 10: millrace.internal.v1.ClusterState.sinks:type_name -> millrace.internal.v1.SinkDef
-	57, // 11: millrace.internal.v1.ClusterState.access:type_name -> millrace.internal.v1.Access
-	58, // 12: millrace.internal.v1.ClusterState.changes:type_name -> millrace.internal.v1.Change
+	59, // 11: millrace.internal.v1.ClusterState.access:type_name -> millrace.internal.v1.Access
+	60, // 12: millrace.internal.v1.ClusterState.changes:type_name -> millrace.internal.v1.Change
 	16, // 13: millrace.internal.v1.ClusterState.schemas:type_name -> millrace.internal.v1.SchemaDef
 	17, // 14: millrace.internal.v1.ClusterState.sequences:type_name -> millrace.internal.v1.SequenceDef
 	18, // 15: millrace.internal.v1.ClusterState.types:type_name -> millrace.internal.v1.TypeDef
 	30, // 16: millrace.internal.v1.ClusterState.locks:type_name -> millrace.internal.v1.AdvisoryLock
 	15, // 17: millrace.internal.v1.ClusterState.functions:type_name -> millrace.internal.v1.FunctionDef
 	14, // 18: millrace.internal.v1.ClusterState.archive:type_name -> millrace.internal.v1.ArchiveDef
-	59, // 19: millrace.internal.v1.ClusterState.dashboards:type_name -> millrace.internal.v1.DashboardDef
+	61, // 19: millrace.internal.v1.ClusterState.dashboards:type_name -> millrace.internal.v1.DashboardDef
 	12, // 20: millrace.internal.v1.ClusterState.jobs:type_name -> millrace.internal.v1.Job
 	12, // 21: millrace.internal.v1.ClusterState.finished_jobs:type_name -> millrace.internal.v1.Job
 	11, // 22: millrace.internal.v1.ClusterState.lost_ticks:type_name -> millrace.internal.v1.LostTicks
 	9,  // 23: millrace.internal.v1.ClusterState.resource_groups:type_name -> millrace.internal.v1.ResourceGroupDef
-	60, // 24: millrace.internal.v1.ClusterState.queues:type_name -> millrace.internal.v1.QueueDef
-	61, // 25: millrace.internal.v1.ClusterState.rule_files:type_name -> millrace.internal.v1.RuleFileDef
+	62, // 24: millrace.internal.v1.ClusterState.queues:type_name -> millrace.internal.v1.QueueDef
+	63, // 25: millrace.internal.v1.ClusterState.rule_files:type_name -> millrace.internal.v1.RuleFileDef
 	8,  // 26: millrace.internal.v1.ClusterState.erasures:type_name -> millrace.internal.v1.Erasure
 	6,  // 27: millrace.internal.v1.ClusterState.history:type_name -> millrace.internal.v1.RaftHistory
-	7,  // 28: millrace.internal.v1.RaftHistory.runs:type_name -> millrace.internal.v1.RaftRun
-	62, // 29: millrace.internal.v1.Erasure.erased:type_name -> millrace.internal.v1.ErasedRecords
-	11, // 30: millrace.internal.v1.Erasure.lost_ticks:type_name -> millrace.internal.v1.LostTicks
-	63, // 31: millrace.internal.v1.Erasure.places:type_name -> millrace.internal.v1.ErasurePlace
-	45, // 32: millrace.internal.v1.ResourceGroupDef.limits:type_name -> millrace.internal.v1.ResourceGroupDef.LimitsEntry
-	1,  // 33: millrace.internal.v1.ViewPause.cause:type_name -> millrace.internal.v1.ViewPause.Cause
-	2,  // 34: millrace.internal.v1.Job.kind:type_name -> millrace.internal.v1.Job.Kind
-	3,  // 35: millrace.internal.v1.Job.state:type_name -> millrace.internal.v1.Job.State
-	13, // 36: millrace.internal.v1.Job.error:type_name -> millrace.internal.v1.JobError
-	29, // 37: millrace.internal.v1.Job.session:type_name -> millrace.internal.v1.Session
-	43, // 38: millrace.internal.v1.FunctionDef.reads:type_name -> millrace.internal.v1.Former
-	64, // 39: millrace.internal.v1.TypeDef.checks:type_name -> millrace.v1.Check
-	46, // 40: millrace.internal.v1.ConnectionDef.options:type_name -> millrace.internal.v1.ConnectionDef.OptionsEntry
-	47, // 41: millrace.internal.v1.ConnectionDef.secrets:type_name -> millrace.internal.v1.ConnectionDef.SecretsEntry
-	48, // 42: millrace.internal.v1.Connector.options:type_name -> millrace.internal.v1.Connector.OptionsEntry
-	49, // 43: millrace.internal.v1.Connector.secrets:type_name -> millrace.internal.v1.Connector.SecretsEntry
-	21, // 44: millrace.internal.v1.SinkDef.connector:type_name -> millrace.internal.v1.Connector
-	0,  // 45: millrace.internal.v1.Member.state:type_name -> millrace.internal.v1.MemberState
-	65, // 46: millrace.internal.v1.StreamDef.stream:type_name -> millrace.v1.Stream
-	50, // 47: millrace.internal.v1.StreamDef.configs:type_name -> millrace.internal.v1.StreamDef.ConfigsEntry
-	21, // 48: millrace.internal.v1.StreamDef.connector:type_name -> millrace.internal.v1.Connector
-	51, // 49: millrace.internal.v1.StreamDef.comments:type_name -> millrace.internal.v1.StreamDef.CommentsEntry
-	31, // 50: millrace.internal.v1.StreamDef.uniques:type_name -> millrace.internal.v1.UniqueDef
-	32, // 51: millrace.internal.v1.StreamDef.references:type_name -> millrace.internal.v1.ForeignKeyDef
-	29, // 52: millrace.internal.v1.StreamDef.temporary:type_name -> millrace.internal.v1.Session
-	52, // 53: millrace.internal.v1.StreamDef.constraint_comments:type_name -> millrace.internal.v1.StreamDef.ConstraintCommentsEntry
-	28, // 54: millrace.internal.v1.StreamDef.widening:type_name -> millrace.internal.v1.TableWidening
-	27, // 55: millrace.internal.v1.StreamDef.later_functions:type_name -> millrace.internal.v1.LaterFunction
-	4,  // 56: millrace.internal.v1.TableWidening.phase:type_name -> millrace.internal.v1.TableWidening.Phase
-	29, // 57: millrace.internal.v1.AdvisoryLock.session:type_name -> millrace.internal.v1.Session
-	64, // 58: millrace.internal.v1.UniqueDef.where:type_name -> millrace.v1.Check
-	66, // 59: millrace.internal.v1.ViewDef.columns:type_name -> millrace.v1.Column
-	44, // 60: millrace.internal.v1.ViewDef.indexes:type_name -> millrace.internal.v1.IndexDef
-	43, // 61: millrace.internal.v1.ViewDef.reads:type_name -> millrace.internal.v1.Former
-	39, // 62: millrace.internal.v1.ViewDef.alert:type_name -> millrace.internal.v1.AlertDef
-	53, // 63: millrace.internal.v1.ViewDef.comments:type_name -> millrace.internal.v1.ViewDef.CommentsEntry
-	15, // 64: millrace.internal.v1.ViewDef.calls:type_name -> millrace.internal.v1.FunctionDef
-	37, // 65: millrace.internal.v1.ViewDef.inputs:type_name -> millrace.internal.v1.ViewInput
-	38, // 66: millrace.internal.v1.ViewDef.widening:type_name -> millrace.internal.v1.ViewWidening
-	36, // 67: millrace.internal.v1.ViewDef.checked_reads:type_name -> millrace.internal.v1.CheckedRead
-	35, // 68: millrace.internal.v1.ViewDef.expired:type_name -> millrace.internal.v1.ExpiredRows
-	10, // 69: millrace.internal.v1.ViewDef.pause:type_name -> millrace.internal.v1.ViewPause
-	34, // 70: millrace.internal.v1.ViewDef.aside_keys:type_name -> millrace.internal.v1.AsideKey
-	54, // 71: millrace.internal.v1.ViewWidening.watermarks:type_name -> millrace.internal.v1.ViewWidening.WatermarksEntry
-	55, // 72: millrace.internal.v1.ReceiverDef.options:type_name -> millrace.internal.v1.ReceiverDef.OptionsEntry
-	66, // 73: millrace.internal.v1.PlainViewDef.columns:type_name -> millrace.v1.Column
-	43, // 74: millrace.internal.v1.PlainViewDef.reads:type_name -> millrace.internal.v1.Former
-	56, // 75: millrace.internal.v1.PlainViewDef.comments:type_name -> millrace.internal.v1.PlainViewDef.CommentsEntry
-	29, // 76: millrace.internal.v1.PlainViewDef.temporary:type_name -> millrace.internal.v1.Session
-	67, // 77: millrace.internal.v1.PlainViewDef.policy:type_name -> millrace.internal.v1.RowPolicy
-	78, // [78:78] is the sub-list for method output_type
-	78, // [78:78] is the sub-list for method input_type
-	78, // [78:78] is the sub-list for extension type_name
-	78, // [78:78] is the sub-list for extension extendee
-	0,  // [0:78] is the sub-list for field type_name
+	46, // 28: millrace.internal.v1.ClusterState.project_objects:type_name -> millrace.internal.v1.ClusterState.ProjectObjectsEntry
+	7,  // 29: millrace.internal.v1.RaftHistory.runs:type_name -> millrace.internal.v1.RaftRun
+	64, // 30: millrace.internal.v1.Erasure.erased:type_name -> millrace.internal.v1.ErasedRecords
+	11, // 31: millrace.internal.v1.Erasure.lost_ticks:type_name -> millrace.internal.v1.LostTicks
+	65, // 32: millrace.internal.v1.Erasure.places:type_name -> millrace.internal.v1.ErasurePlace
+	47, // 33: millrace.internal.v1.ResourceGroupDef.limits:type_name -> millrace.internal.v1.ResourceGroupDef.LimitsEntry
+	1,  // 34: millrace.internal.v1.ViewPause.cause:type_name -> millrace.internal.v1.ViewPause.Cause
+	2,  // 35: millrace.internal.v1.Job.kind:type_name -> millrace.internal.v1.Job.Kind
+	3,  // 36: millrace.internal.v1.Job.state:type_name -> millrace.internal.v1.Job.State
+	13, // 37: millrace.internal.v1.Job.error:type_name -> millrace.internal.v1.JobError
+	29, // 38: millrace.internal.v1.Job.session:type_name -> millrace.internal.v1.Session
+	43, // 39: millrace.internal.v1.FunctionDef.reads:type_name -> millrace.internal.v1.Former
+	66, // 40: millrace.internal.v1.TypeDef.checks:type_name -> millrace.v1.Check
+	48, // 41: millrace.internal.v1.ConnectionDef.options:type_name -> millrace.internal.v1.ConnectionDef.OptionsEntry
+	49, // 42: millrace.internal.v1.ConnectionDef.secrets:type_name -> millrace.internal.v1.ConnectionDef.SecretsEntry
+	50, // 43: millrace.internal.v1.Connector.options:type_name -> millrace.internal.v1.Connector.OptionsEntry
+	51, // 44: millrace.internal.v1.Connector.secrets:type_name -> millrace.internal.v1.Connector.SecretsEntry
+	21, // 45: millrace.internal.v1.SinkDef.connector:type_name -> millrace.internal.v1.Connector
+	0,  // 46: millrace.internal.v1.Member.state:type_name -> millrace.internal.v1.MemberState
+	67, // 47: millrace.internal.v1.StreamDef.stream:type_name -> millrace.v1.Stream
+	52, // 48: millrace.internal.v1.StreamDef.configs:type_name -> millrace.internal.v1.StreamDef.ConfigsEntry
+	21, // 49: millrace.internal.v1.StreamDef.connector:type_name -> millrace.internal.v1.Connector
+	53, // 50: millrace.internal.v1.StreamDef.comments:type_name -> millrace.internal.v1.StreamDef.CommentsEntry
+	31, // 51: millrace.internal.v1.StreamDef.uniques:type_name -> millrace.internal.v1.UniqueDef
+	32, // 52: millrace.internal.v1.StreamDef.references:type_name -> millrace.internal.v1.ForeignKeyDef
+	29, // 53: millrace.internal.v1.StreamDef.temporary:type_name -> millrace.internal.v1.Session
+	54, // 54: millrace.internal.v1.StreamDef.constraint_comments:type_name -> millrace.internal.v1.StreamDef.ConstraintCommentsEntry
+	28, // 55: millrace.internal.v1.StreamDef.widening:type_name -> millrace.internal.v1.TableWidening
+	27, // 56: millrace.internal.v1.StreamDef.later_functions:type_name -> millrace.internal.v1.LaterFunction
+	4,  // 57: millrace.internal.v1.TableWidening.phase:type_name -> millrace.internal.v1.TableWidening.Phase
+	29, // 58: millrace.internal.v1.AdvisoryLock.session:type_name -> millrace.internal.v1.Session
+	66, // 59: millrace.internal.v1.UniqueDef.where:type_name -> millrace.v1.Check
+	68, // 60: millrace.internal.v1.ViewDef.columns:type_name -> millrace.v1.Column
+	44, // 61: millrace.internal.v1.ViewDef.indexes:type_name -> millrace.internal.v1.IndexDef
+	43, // 62: millrace.internal.v1.ViewDef.reads:type_name -> millrace.internal.v1.Former
+	39, // 63: millrace.internal.v1.ViewDef.alert:type_name -> millrace.internal.v1.AlertDef
+	55, // 64: millrace.internal.v1.ViewDef.comments:type_name -> millrace.internal.v1.ViewDef.CommentsEntry
+	15, // 65: millrace.internal.v1.ViewDef.calls:type_name -> millrace.internal.v1.FunctionDef
+	37, // 66: millrace.internal.v1.ViewDef.inputs:type_name -> millrace.internal.v1.ViewInput
+	38, // 67: millrace.internal.v1.ViewDef.widening:type_name -> millrace.internal.v1.ViewWidening
+	36, // 68: millrace.internal.v1.ViewDef.checked_reads:type_name -> millrace.internal.v1.CheckedRead
+	35, // 69: millrace.internal.v1.ViewDef.expired:type_name -> millrace.internal.v1.ExpiredRows
+	10, // 70: millrace.internal.v1.ViewDef.pause:type_name -> millrace.internal.v1.ViewPause
+	34, // 71: millrace.internal.v1.ViewDef.aside_keys:type_name -> millrace.internal.v1.AsideKey
+	45, // 72: millrace.internal.v1.ViewDef.renamed_policies:type_name -> millrace.internal.v1.ViewText
+	56, // 73: millrace.internal.v1.ViewWidening.watermarks:type_name -> millrace.internal.v1.ViewWidening.WatermarksEntry
+	57, // 74: millrace.internal.v1.ReceiverDef.options:type_name -> millrace.internal.v1.ReceiverDef.OptionsEntry
+	68, // 75: millrace.internal.v1.PlainViewDef.columns:type_name -> millrace.v1.Column
+	43, // 76: millrace.internal.v1.PlainViewDef.reads:type_name -> millrace.internal.v1.Former
+	58, // 77: millrace.internal.v1.PlainViewDef.comments:type_name -> millrace.internal.v1.PlainViewDef.CommentsEntry
+	29, // 78: millrace.internal.v1.PlainViewDef.temporary:type_name -> millrace.internal.v1.Session
+	69, // 79: millrace.internal.v1.PlainViewDef.policy:type_name -> millrace.internal.v1.RowPolicy
+	70, // 80: millrace.internal.v1.ViewText.renamed:type_name -> millrace.internal.v1.ChangePolicy
+	81, // [81:81] is the sub-list for method output_type
+	81, // [81:81] is the sub-list for method input_type
+	81, // [81:81] is the sub-list for extension type_name
+	81, // [81:81] is the sub-list for extension extendee
+	0,  // [0:81] is the sub-list for field type_name
 }
 
 func init() { file_millrace_internal_v1_state_proto_init() }
@@ -5383,7 +5511,7 @@ func file_millrace_internal_v1_state_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millrace_internal_v1_state_proto_rawDesc), len(file_millrace_internal_v1_state_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   52,
+			NumMessages:   54,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -333,7 +333,7 @@ func (c *conn) simpleQuery(text string) {
 		return
 	}
 	for i, st := range statements {
-		if i < len(statements)-1 && c.changesRows(st) {
+		if _, sets := st.(*syntax.Set); i < len(statements)-1 && (sets || c.changesRows(st)) {
 			c.sess.Followed()
 		}
 		tag, err := c.run(ctx, &binding{prepared: &prepared{st: st}}, true)

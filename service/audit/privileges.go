@@ -69,6 +69,8 @@ func describeChange(c *internalv1.AccessChange) (action, object string) {
 		return "ALTER OWNER", classPrefix(c.SetOwner.Object) + syntax.Quoted(c.SetOwner.Object.GetName()) + namesAfter(" TO ", []string{c.SetOwner.Owner})
 	case *internalv1.AccessChange_ReassignOwned:
 		return "REASSIGN OWNED", namesAfter("", c.ReassignOwned.From) + namesAfter(" TO ", []string{c.ReassignOwned.To})
+	case *internalv1.AccessChange_ReleaseDefaults:
+		return "GRANT", "the default privileges on the relations that the transaction has created"
 	case *internalv1.AccessChange_DropOwned:
 		return "DROP OWNED", namesAfter("", c.DropOwned.Roles)
 	case *internalv1.AccessChange_CreateToken:

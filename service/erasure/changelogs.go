@@ -128,7 +128,7 @@ type change struct {
 }
 
 func (d *derivation) eachChange(ctx context.Context, def *millracev1.Stream, visit func(change) error) error {
-	all, err := newSearch(d.SQL.SelectAsNode, def, "true")
+	all, err := d.newSearch(def, "true")
 	if err != nil {
 		return err
 	}
@@ -154,7 +154,7 @@ func (d *derivation) nothingElseChanged(ctx context.Context, v *internalv1.ViewD
 		if def == nil {
 			continue
 		}
-		others, err := newSearch(d.SQL.SelectAsNode, def.Stream, fmt.Sprintf("%[1]s > %d AND %[1]s <= %[3]d", plan.ColTick, t.after, t.through))
+		others, err := d.newSearch(def.Stream, fmt.Sprintf("%[1]s > %d AND %[1]s <= %[3]d", plan.ColTick, t.after, t.through))
 		if err == nil {
 			err = others.each(ctx, nil, func(position, []record.Value) error { quiet = false; return nil })
 		}

@@ -74,7 +74,7 @@ func (d *derivation) eraseDeadJobsOf(ctx context.Context, q *internalv1.QueueDef
 	if restored := catalog.RestoredAt(d.c.State); d.e.Tick <= uint64(restored) {
 		condition += fmt.Sprintf(" AND %s <= %d", plan.ColTick, restored)
 	}
-	letters, err := newSearch(d.SQL.SelectAsNode, d.c.Streams[ids.StreamID(q.DeadLetters)].Stream, condition)
+	letters, err := d.newSearch(d.c.Streams[ids.StreamID(q.DeadLetters)].Stream, condition)
 	if err != nil {
 		return err
 	}

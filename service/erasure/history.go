@@ -132,8 +132,8 @@ func (h *history) want(keys map[keyHash]bool) {
 }
 
 // load reads all versions of h.keys.
-func (h *history) load(ctx context.Context, run Select) error {
-	all, err := newSearch(run, h.def.Stream, "true")
+func (h *history) load(ctx context.Context, service *Service) error {
+	all, err := service.newSearch(h.def.Stream, "true")
 	if err != nil || len(h.keys) == 0 {
 		return err
 	}
@@ -159,8 +159,8 @@ func (h *history) load(ctx context.Context, run Select) error {
 }
 
 // addAborted adds the records of some keys in aborted transactions.
-func (h *history) addAborted(ctx context.Context, run Select, keys map[keyHash]bool) error {
-	all, err := newSearch(run, h.def.Stream, "true")
+func (h *history) addAborted(ctx context.Context, service *Service, keys map[keyHash]bool) error {
+	all, err := service.newSearch(h.def.Stream, "true")
 	if err != nil || len(keys) == 0 {
 		return err
 	}

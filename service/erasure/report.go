@@ -21,6 +21,12 @@ const (
 	placeQueue     = "queue"
 )
 
+// Further kinds of places.
+const (
+	placeAlertHistory = "alert history"
+	placeSink         = "sink"
+)
+
 // maxDetail bounds the text of a line in bytes.
 const maxDetail = 512
 
@@ -56,12 +62,12 @@ func (d *derivation) derivedPlaces() (out []*internalv1.ErasurePlace) {
 			out = append(out, erased(placeView, v.Name, "rebuilt"))
 		}
 		if v.Alert != nil && isCurrent(v) {
-			out = append(out, remains("alert history", v.Name, "its receivers, "+internaltable.AlertHistory+" and "+internaltable.Notified+" have the labels and summaries of instances that fired"))
+			out = append(out, remains(placeAlertHistory, v.Name, "its receivers, "+internaltable.AlertHistory+" and "+internaltable.Notified+" have the labels and summaries of instances that fired"))
 		}
 	}
 	for _, s := range d.c.State.Sinks {
 		if slices.ContainsFunc(d.c.Graph.Inputs(s.Id), func(id uint64) bool { return d.firstClean[id] != 0 }) {
-			out = append(out, remains("sink", s.Name, d.describeSink(s)))
+			out = append(out, remains(placeSink, s.Name, d.describeSink(s)))
 		}
 	}
 	return out
@@ -105,6 +111,9 @@ func (j *job) relationPlaces(trimmed bool) (out []*internalv1.ErasurePlace) {
 	out = append(out, remains("dead letters", name, "a condition on columns does not match invalid records; erase them from dead_letters("+syntax.Literal(name)+")"))
 	if trimmed {
 		out = append(out, remains("expired records", name, "records that had already left the log were not searched; views, restored backups and each partition's oldest file may have them"))
+	}
+	if slices.ContainsFunc(j.c.State.Partitions, func(p *internalv1.PartitionConfig) bool { return p.ForcedEpoch != 0 }) || len(j.c.State.ForcedTicks) > 0 {
+		out = append(out, remains("lost records", name, "records that a forced recovery has lost were not searched; after restoring a backup from before it, run the statement again"))
 	}
 	if def.Connector != nil && def.ChangelogOf == 0 {
 		out = append(out, remains("source", name, "the upstream system may have the data, and reading it again brings the data back"))

@@ -1,12 +1,15 @@
 package erasure
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"fmt"
 	"maps"
 	"slices"
 
+	"github.com/millrace/millrace/catalog"
+	"github.com/millrace/millrace/catalog/depgraph"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/plan"
@@ -28,7 +31,20 @@ func (j *job) deleteRestored(ctx context.Context) error {
 	if err := j.appendTombstones(ctx, def, keys); err != nil {
 		return err
 	}
-	err := j.hideVersions(ctx, def, keys)
+	// A foreign key without an action may be violated now: the original cluster had deleted or changed its rows after the backup.
+	inspect := &internalv1.UpdateErasure{}
+	for _, table := range j.c.Graph.Affected(depgraph.ForeignKey, j.e.Log) {
+		if table.ID != j.e.Log || refersToItself(j.c, table.ID) {
+			inspect.Inspect = append(inspect.Inspect, table.ID)
+		}
+	}
+	var err error
+	if catalog.Upgraded(j.c.State) {
+		err = j.update(ctx, inspect)
+	}
+	if err == nil {
+		err = j.hideVersions(ctx, def, keys)
+	}
 	if err != nil && fault.KindOf(err) == fault.TooLarge { // repeating the step would not help, and queries wait for it
 		return j.report(ctx, remains(placeHistory, def.Stream.Name, "the restored rows are deleted, but have too many versions; run the statement again in parts"))
 	}
@@ -38,7 +54,7 @@ func (j *job) deleteRestored(ctx context.Context) error {
 func (j *job) hideVersions(ctx context.Context, def *internalv1.StreamDef, keys map[keyHash]bool) error {
 	h := newHistory(def, def.Stream.PrimaryKey, j.e.Id)
 	h.want(keys)
-	deleted, err := uint64(0), h.load(ctx, j.SQL.SelectAsNode)
+	deleted, err := uint64(0), h.load(ctx, j.Service)
 	for _, versions := range h.keys {
 		reused := slices.ContainsFunc(versions, func(v version) bool { return uint64(v.order) > j.e.Tick && !v.deletes })
 		for _, v := range versions {
@@ -50,7 +66,7 @@ func (j *job) hideVersions(ctx context.Context, def *internalv1.StreamDef, keys 
 	if err == nil && deleted > j.e.Tick { // the attempt that appended the tombstones may have ended before it recorded their tick
 		err = j.update(ctx, &internalv1.UpdateErasure{DeletedTick: deleted})
 	}
-	if err := cmp.Or(err, h.addAborted(ctx, j.SQL.SelectAsNode, keys)); err != nil {
+	if err := cmp.Or(err, h.addAborted(ctx, j.Service, keys)); err != nil {
 		return err
 	}
 	return j.hide(ctx, def.Stream.Id, &h.found)
@@ -59,7 +75,7 @@ func (j *job) hideVersions(ctx context.Context, def *internalv1.StreamDef, keys 
 // appendTombstones bypasses DELETE, which a foreign key could refuse. It spares the keys that have a row which the erasing cluster never saw.
 func (j *job) appendTombstones(ctx context.Context, def *internalv1.StreamDef, keys map[keyHash]bool) error {
 	keys = maps.Clone(keys)
-	later, err := newSearch(j.SQL.SelectAsNode, def.Stream, fmt.Sprintf("%s > %d AND NOT %s", plan.ColTick, j.e.Tick, plan.ColDeleted))
+	later, err := j.newSearch(def.Stream, fmt.Sprintf("%s > %d AND NOT %s", plan.ColTick, j.e.Tick, plan.ColDeleted))
 	if err != nil {
 		return err
 	}
@@ -67,14 +83,18 @@ func (j *job) appendTombstones(ctx context.Context, def *internalv1.StreamDef, k
 		delete(keys, hashKey(j.e.Id, key))
 		return nil
 	})
-	current, invalid := newSearch(j.SQL.SelectAsNode, def.Stream, "true")
+	current, invalid := j.newSearch(def.Stream, "true")
 	if err := cmp.Or(err, invalid); err != nil {
 		return err
 	}
-	var tombstones [][]byte
+	var tombstones [][]record.Value
 	err = current.rows(ctx, def.Stream.PrimaryKey, func(key []record.Value) error {
 		if keys[hashKey(j.e.Id, key)] {
-			tombstones = append(tombstones, record.AppendKey(nil, key))
+			key = slices.Clone(key)
+			for i := range key {
+				key[i].Bytes = bytes.Clone(key[i].Bytes)
+			}
+			tombstones = append(tombstones, key)
 		}
 		return nil
 	})

@@ -1,10 +1,12 @@
 package erasure
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
 
+	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
@@ -30,6 +32,7 @@ type Select func(ctx context.Context, q *syntax.Select, id uint64, emit func(*re
 type position struct {
 	partition int // of the stream
 	offset    ids.Offset
+	forced    uint64 // see ErasedRecords.FromTick
 }
 
 // search is a query for records of one stream or log.
@@ -38,16 +41,17 @@ type search struct {
 	def       *millracev1.Stream
 	condition *syntax.Erase
 	from      syntax.FromItem
+	state     *internalv1.ClusterState // has the forced recoveries
 }
 
-// newSearch returns a search with a generated condition.
-func newSearch(run Select, def *millracev1.Stream, condition string) (search, error) {
+// newSearch returns a search with a generated condition, and the privileges of the node.
+func (s *Service) newSearch(def *millracev1.Stream, condition string) (search, error) {
 	parsed, err := parser.Parse("ERASE FROM " + syntax.Quoted(def.Name) + " WHERE " + condition)
 	if err != nil {
 		return search{}, err
 	}
 	st := parsed[0].(*syntax.Erase)
-	return search{run, def, st, *st.Target()}, nil
+	return search{s.SQL.SelectAsNode, def, st, *st.Target(), s.Applied.State()}, nil
 }
 
 // aborted returns the same search among the records of aborted transactions.
@@ -65,8 +69,8 @@ func (s search) each(ctx context.Context, columns []string, visit func(position,
 		}
 	}
 	s.from.Log = true
-	return s.rows(ctx, slices.Concat([]string{plan.ColPartition, plan.ColOffset}, columns), func(row []record.Value) error {
-		return visit(position{int(row[0].Int), ids.Offset(row[1].Int)}, row[2:])
+	return s.rows(ctx, slices.Concat([]string{plan.ColPartition, plan.ColOffset, plan.ColTick}, columns), func(row []record.Value) error {
+		return visit(position{int(row[0].Int), ids.Offset(row[1].Int), catalog.ForcedBefore(s.state, uint64(row[2].Int))}, row[3:])
 	})
 }
 
@@ -88,19 +92,20 @@ func (s search) rows(ctx context.Context, columns []string, visit func([]record.
 
 // positions collects records of one stream or log. The zero value is empty.
 type positions struct {
-	byPartition map[int]*offsets.Builder
+	byPartition map[position]*offsets.Builder // the keys have no offset
 	ranges      int
 	count       uint64
 }
 
 func (p *positions) add(at position) error {
 	if p.byPartition == nil {
-		p.byPartition = map[int]*offsets.Builder{}
+		p.byPartition = map[position]*offsets.Builder{}
 	}
-	if p.byPartition[at.partition] == nil {
-		p.byPartition[at.partition] = &offsets.Builder{}
+	part := position{partition: at.partition, forced: at.forced}
+	if p.byPartition[part] == nil {
+		p.byPartition[part] = &offsets.Builder{}
 	}
-	if p.count++; p.byPartition[at.partition].Add(at.offset, at.offset+1) {
+	if p.count++; p.byPartition[part].Add(at.offset, at.offset+1) {
 		p.ranges++
 	}
 	if p.ranges > maxRanges {
@@ -119,12 +124,13 @@ func (p *positions) records(c *catalogcache.Snapshot, stream uint64) (out []*int
 	if def == nil {
 		return nil, fault.SQL(fault.NotFound, "42P01", "the relation was dropped concurrently")
 	}
-	for _, i := range slices.Sorted(maps.Keys(p.byPartition)) {
-		at, log, ok := c.Place(def.Stream, i)
+	order := func(a, b position) int { return cmp.Or(a.partition-b.partition, cmp.Compare(a.forced, b.forced)) }
+	for _, part := range slices.SortedFunc(maps.Keys(p.byPartition), order) {
+		at, log, ok := c.Place(def.Stream, part.partition)
 		if !ok {
 			return nil, fault.New(fault.Unavailable, "%q was widened concurrently; retry", def.Stream.Name)
 		}
-		out = append(out, &internalv1.ErasedRecords{Log: uint64(log), Partition: uint32(at), Offsets: p.byPartition[i].Set().Encode()})
+		out = append(out, &internalv1.ErasedRecords{Log: uint64(log), Partition: uint32(at), Offsets: p.byPartition[part].Set().Encode(), FromTick: part.forced})
 	}
 	return out, nil
 }

@@ -30,8 +30,8 @@ type Coordinator interface {
 type SQL interface {
 	// SelectAsNode implements Select.
 	SelectAsNode(ctx context.Context, q *syntax.Select, id uint64, emit func(*record.Delta) error) error
-	// DeleteKeys deletes rows of a table at one tick, which it returns. It ignores constraints.
-	DeleteKeys(ctx context.Context, log *millracev1.Stream, keys [][]byte) (ids.Tick, error)
+	// DeleteKeys deletes rows of a table at one tick, which it returns. It runs the actions of foreign keys if it can, but checks no constraints.
+	DeleteKeys(ctx context.Context, log *millracev1.Stream, keys [][]record.Value) (ids.Tick, error)
 	// Rebuild starts the replacement of a materialized view or alert, and of its dependents.
 	Rebuild(ctx context.Context, view uint64) error
 }

@@ -62,7 +62,7 @@ func (s *Service) Find(ctx context.Context, st Statement) (*internalv1.Erasure, 
 
 // matching returns the search for the statement's condition in its relation, or in a changelog of it.
 func (f *finder) matching(def *millracev1.Stream) search {
-	s := search{f.st.Select, def, f.st.Erase, *f.st.Target()}
+	s := search{f.st.Select, def, f.st.Erase, *f.st.Target(), f.Applied.State()}
 	if def.Id != f.st.Relation.Stream.Id {
 		s.from.Alias, s.from.Name, s.from.NameAt = syntax.TableName(&s.from), def.Name, -1
 	}
@@ -153,7 +153,7 @@ func (f *finder) collect(ctx context.Context, h *history) error {
 			return err
 		}
 	}
-	err := h.load(ctx, f.SQL.SelectAsNode)
+	err := h.load(ctx, f.Service)
 	for key, versions := range h.keys {
 		for i := range versions {
 			v := &versions[i]
@@ -177,7 +177,7 @@ func (f *finder) collect(ctx context.Context, h *history) error {
 		}
 	}
 	if err == nil && !h.byValues {
-		err = h.addAborted(ctx, f.SQL.SelectAsNode, f.gone)
+		err = h.addAborted(ctx, f.Service, f.gone)
 	}
 	return cmp.Or(err, f.add(h.def.Stream, &h.found))
 }

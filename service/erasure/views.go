@@ -42,7 +42,7 @@ func (j *job) removeDerived(ctx context.Context) error {
 			return err
 		}
 		if !busy && err == nil {
-			return j.report(ctx, d.derivedPlaces()...)
+			return j.report(ctx, d.withReaders(d.derivedPlaces())...)
 		}
 		if err := cmp.Or(retry.Pause(ctx, checkEvery), j.refresh()); err != nil {
 			return err

@@ -27,7 +27,7 @@ type Unauthorized struct {
 type Delivery struct{ Receiver, Alert, Error string }
 
 func accessProblems(f Facts) []Problem {
-	out := authentication(f)
+	out := append(authentication(f), encryptionProblems(f.Nodes)...)
 	for _, u := range f.Unauthorized {
 		out = append(out, Problem{Name: PrivilegeMissing, Object: u.Name, Severity: Warning,
 			Text:   fmt.Sprintf("the owner of %s %s lacks a privilege that it requires: %s", u.Kind, u.Name, u.Refusal),

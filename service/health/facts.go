@@ -73,6 +73,8 @@ type Node struct {
 
 	Held []uint32 // partitions whose copy here has acknowledged records that the primary's log lacks
 
+	Key string // the value of its setting encryption_key; empty if unknown
+
 	Exposed     bool // other machines can reach its client ports
 	RequiresTLS bool
 	Unprotected bool      // its ports take connections without TLS

@@ -2,7 +2,7 @@ package health
 
 import "fmt"
 
-// TableInconsistent is the name of the problem of a table that an interrupted ALTER TABLE of an earlier release has left half changed.
+// TableInconsistent is the name of the problem of a table that a repeated erasure, or an interrupted ALTER TABLE of an earlier release, has left half changed.
 const TableInconsistent = "table_inconsistent"
 
 // Inconsistency is what the inspection of a table has found.
@@ -16,7 +16,7 @@ func inconsistentTables(tables []Inconsistency) []Problem {
 	var out []Problem
 	for _, t := range tables {
 		out = append(out, Problem{Name: TableInconsistent, Object: t.Table, Severity: Warning,
-			Text:   fmt.Sprintf("an interrupted ALTER TABLE may have left table %s half changed: %s", t.Table, t.Findings),
+			Text:   fmt.Sprintf("an erasure after a restore or an interrupted ALTER TABLE may have left table %s half changed: %s", t.Table, t.Findings),
 			Advice: fmt.Sprintf("correct the rows, or drop the column or constraint; the table is checked again within 10 minutes. To accept it as it is, run CANCEL JOB %d", t.Job)})
 	}
 	return out

@@ -16,6 +16,7 @@ func (mon *Monitor) LocalHealth(req *internalv1.HealthRequest) (*internalv1.Heal
 	disk := mon.LogStore.Metrics()
 	out := &internalv1.HealthResponse{DiskFreeBytes: disk.DiskFreeBytes, DiskReserveBytes: disk.DiskReserveBytes, DiskShort: mon.LogStore.Short()}
 	out.Tls, out.Exposed, out.DeliveryFailures = mon.Security.health(), mon.Security.Exposed, mon.Alerts.Failures()
+	out.EncryptionKey = mon.Security.Key()
 	out.LargestView = mon.Governor.LargestView()
 	out.Scrub = mon.Scrubs.Status(c)
 	out.Loads = mon.loads.window()

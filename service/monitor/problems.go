@@ -155,6 +155,7 @@ func nodeFacts(c *catalogcache.Snapshot, o *internalv1.ClusterOverview, answers 
 		if answers != nil && answers[i] != nil {
 			h := answers[i]
 			node.DiskFree, node.DiskReserve, node.DiskShort = h.DiskFreeBytes, h.DiskReserveBytes, h.DiskShort
+			node.Key = h.EncryptionKey
 			node.LargestView = c.NameOf(h.LargestView)
 			node.Exposed, node.RequiresTLS = len(h.Exposed) > 0, h.Tls.GetRequired()
 			if t := h.Tls; t != nil {

@@ -8,13 +8,14 @@ import (
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
 
-// Security is how a node's ports are protected.
+// Security is how a node's ports and files are protected.
 type Security struct {
 	Certs   *certs.Store // nil: the node has no certificates
 	TLS     certs.Mode
 	Dialer  *certs.Dialer
 	Gossip  *coordinator.GossipSockets
-	Exposed []string // the client addresses that other machines can reach
+	Exposed []string      // the client addresses that other machines can reach
+	Key     func() string // the value of the setting encryption_key
 }
 
 func (sec Security) health() *internalv1.TLSHealth {

@@ -11,15 +11,17 @@ import (
 // Principal is the identity of a session: the role that logged in, and the role that SET ROLE has selected.
 type Principal struct {
 	Login      access.Identity // the authenticated identity
-	User       string          // the value of session_user
+	User       string          // the name with which the client has logged in
 	Alias      string          // a session_authorization from the startup message, which need not be a role
 	TempSchema string          // the schema of the session's temporary objects; empty if it cannot have any
 	Auditor    interface {
 		Read(who access.Identity, relation string)
 	} // may be nil
 
+	// What SET SESSION AUTHORIZATION and SET ROLE have selected, or nil. The identities are immutable.
+	Authorization, Role *access.Identity
+
 	catalog *catalogcache.Applied
-	acting  *access.Identity // nil unless SET ROLE is in effect
 }
 
 // New returns the principal of an authenticated client.
@@ -29,8 +31,16 @@ func New(catalog *catalogcache.Applied, who access.Identity) *Principal {
 
 // CurrentUser returns the value of current_user.
 func (pr *Principal) CurrentUser() string {
-	if pr.acting != nil {
-		return pr.acting.Name
+	if pr.Role != nil {
+		return pr.Role.Name
+	}
+	return pr.SessionUser()
+}
+
+// SessionUser returns the value of session_user.
+func (pr *Principal) SessionUser() string {
+	if pr.Authorization != nil {
+		return pr.Authorization.Name
 	}
 	return pr.User
 }
@@ -38,30 +48,35 @@ func (pr *Principal) CurrentUser() string {
 // SetRole implements SET ROLE.
 func (pr *Principal) SetRole(name string) error {
 	if name == "none" || pr.IsOwnName(pr.catalog.Policy(), name) {
-		pr.acting = nil
+		pr.Role = nil
 		return nil
 	}
 	id, err := pr.catalog.Policy().As(pr.Login, name)
+	if err == nil && pr.Authorization != nil {
+		_, err = pr.catalog.Policy().As(*pr.Authorization, name)
+	}
 	if err == nil {
-		pr.acting = &id
+		pr.Role = &id
 	}
 	return err
 }
 
 // SetAuthorization implements SET SESSION AUTHORIZATION, with which a superuser can act as any role.
 func (pr *Principal) SetAuthorization(name string) error {
-	if name == pr.Login.Name || name == pr.Alias || name == Anonymous {
-		pr.acting = nil
-		return nil
-	}
 	p := pr.catalog.Policy()
-	if p.Open() && p.Role(name) == nil { // tools name their user, which need not be a role while authentication is off
+	// Tools name their user, which need not be a role while authentication is off.
+	if name == pr.Login.Name || name == pr.Alias || name == Anonymous || p.Open() && p.Role(name) == nil {
+		pr.Authorization = nil
 		return nil
 	}
 	if err := p.Superuser(pr.Login, "SET SESSION AUTHORIZATION"); err != nil {
 		return err
 	}
-	return pr.SetRole(name)
+	id, err := p.As(pr.Login, name)
+	if err == nil {
+		pr.Authorization = &id
+	}
+	return err
 }
 
 // AsNode runs a function with the privileges of the node.
@@ -73,18 +88,15 @@ func (pr *Principal) ForMaintenance(run func() error) error {
 }
 
 func (pr *Principal) as(who access.Identity, run func() error) error {
-	acting := pr.acting
-	pr.acting = &who
-	defer func() { pr.acting = acting }()
+	acting := pr.Role
+	pr.Role = &who
+	defer func() { pr.Role = acting }()
 	return run()
 }
 
 // Current returns the identity whose privileges apply to the session's statements.
 func (pr *Principal) Current() access.Identity {
-	if pr.acting != nil {
-		return *pr.acting
-	}
-	return pr.Login
+	return *cmp.Or(pr.Role, pr.Authorization, &pr.Login)
 }
 
 // Anonymous is the user name of a client that supplies none.

@@ -61,6 +61,17 @@ func (al *Alterer) unaffectedBy(c *catalogcache.Snapshot, r catalogcache.Reader,
 	return err == nil && bytes.Equal(now, then)
 }
 
+// renamedPolicy returns the new conditions of a reader, if it is a policy that can follow the rename of a column. Otherwise it returns nil.
+func (al *Alterer) renamedPolicy(c *catalogcache.Snapshot, r catalogcache.Reader, of *sql.Object, from, to string) *internalv1.ChangePolicy {
+	view := c.PolicyView(r.ID)
+	if view == nil || to == "" || !catalog.Upgraded(c.State) {
+		return nil
+	}
+	def := c.State.PlainViews[slices.IndexFunc(c.State.PlainViews, func(v *internalv1.PlainViewDef) bool { return v.Id == r.ID })]
+	after := c.WithNames(of, map[string]string{from: to})
+	return compile.RenameInPolicy(view, def.Policy, of.ID, from, to, view.PinCatalog(al.node.Names(c)), after.PolicyView(r.ID).PinCatalog(al.node.Names(after)))
+}
+
 // unaffected returns the views and sinks that read a relation, but none of the columns that changes drop or rename.
 func (al *Alterer) unaffected(c *catalogcache.Snapshot, relation string, changes []*internalv1.ColumnChange) []*internalv1.ViewText {
 	names := namesAfter(changes)
@@ -70,7 +81,9 @@ func (al *Alterer) unaffected(c *catalogcache.Snapshot, relation string, changes
 	}
 	var out []*internalv1.ViewText
 	for _, r := range c.ReadersOf(of) {
-		if al.unaffectedBy(c, r, of, names) {
+		if renamed := al.renamedPolicy(c, r, of, changes[0].Column, changes[0].GetRename()); renamed != nil && len(changes) == 1 {
+			out = append(out, &internalv1.ViewText{Object: r.ID, Digest: catalog.DigestOf(r.View.Text), Renamed: renamed})
+		} else if al.unaffectedBy(c, r, of, names) {
 			text := ""
 			if r.View != nil {
 				text = r.View.Text
@@ -100,7 +113,7 @@ func (al *Alterer) readersOfColumns(c *catalogcache.Snapshot, relation string, c
 		}
 		var users []string
 		for _, r := range c.ReadersOf(of) {
-			if al.unaffectedBy(c, r, of, map[string]string{ch.Column: name}) {
+			if al.unaffectedBy(c, r, of, map[string]string{ch.Column: name}) || len(changes) == 1 && al.renamedPolicy(c, r, of, ch.Column, ch.Rename) != nil {
 				continue
 			}
 			users = append(users, fmt.Sprintf("%s %q", r.What(), c.ShortName(r.Name)))

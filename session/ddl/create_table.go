@@ -5,8 +5,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
+	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/datagen"
 	"github.com/millrace/millrace/internal/fault"
@@ -192,12 +194,16 @@ func (ex *Executor) CreateTableAs(ctx context.Context, st *syntax.CreateTableAs,
 		return "", err
 	}
 	var fill string
-	def, err := resolve.Plan(ctx, ex.names, func(c sql.Catalog) (def *millracev1.Stream, err error) {
+	def, uses, err := resolve.PlanUses(ctx, ex.names, func(c sql.Catalog) (def *millracev1.Stream, err error) {
 		def, fill, err = define.PlanTableAs(st, c)
 		return def, err
 	})
 	if err != nil {
 		return "", err
+	}
+	if !ex.tx.ProtectedOrigin && slices.ContainsFunc(uses, func(u resolve.Use) bool { return catalog.HasProtectedOrigin(ex.catalog.State(), u.Object.ID) }) {
+		ex.tx.ProtectedOrigin = true
+		defer func() { ex.tx.ProtectedOrigin = false }()
 	}
 	if err := ex.tx.CommitBeforeCreate(ctx, def.Name, false); err != nil {
 		return "", err

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/catalog/depgraph"
@@ -107,25 +108,47 @@ func (ex *Executor) SelectCurrent(ctx context.Context, q *syntax.Select, id uint
 	return reader.Run(ctx, p, l, emit)
 }
 
-// RebuildUnchanged implements erasure.SQL.Rebuild. It fails if a new plan could give another result, because a plain view has been replaced.
+// RebuildUnchanged implements erasure.SQL.Rebuild. It fails if the view or one of its dependents could give another result for the same input.
 func (ex *Executor) RebuildUnchanged(ctx context.Context, c *catalogcache.Snapshot, view *sql.Object) error {
 	create, err := ex.planRebuild(ctx, c, view)
 	if err != nil {
 		return err
 	}
-	c = ex.catalog.Snapshot()
-	unchanged := func(id uint64, reads []*internalv1.CheckedRead) error {
-		if old := c.Views[ids.StreamID(id)]; old != nil && c.ReadsPlainView(depgraph.InputsOf(old)) && !sameCheckedReads(old.CheckedReads, reads) {
-			return fault.New(fault.Conflict, "a plain view that %q reads may have changed since it was planned", old.Name)
-		}
-		return nil
-	}
-	err = unchanged(view.ID, create.Def.CheckedReads)
+	err = ex.checkSameResult(view.ID)
 	for _, d := range create.Dependents {
-		err = cmp.Or(err, unchanged(d.Replaces, d.CheckedReads))
+		err = cmp.Or(err, ex.checkSameResult(d.Replaces))
 	}
 	if err == nil {
 		_, err = ex.tx.Propose(ctx, createViewCommand(create))
 	}
 	return err
+}
+
+// checkSameResult returns an error unless a view's text still means what it did when the view was planned.
+func (ex *Executor) checkSameResult(id uint64) error {
+	c := ex.catalog.Snapshot()
+	old := c.Views[ids.StreamID(id)]
+	if old == nil {
+		return nil // the catalog rejects the command
+	}
+	inputs := depgraph.InputsOf(old)
+	for _, input := range inputs {
+		if c.Streams[ids.StreamID(input)].GetMaxAheadSince() > id && c.Objects[ids.StreamID(id)].Plan.DependsOnHistory() {
+			return fault.New(fault.Conflict, "max_ahead of %q has changed since %q was planned", c.NameOf(input), old.Name)
+		}
+	}
+	now, err := ex.replan(c, c.Objects[ids.StreamID(id)])
+	if err != nil || samePlan(old.Plan, now.Plan) || !c.ReadsPlainView(inputs) {
+		return err
+	}
+	// An upgrade, or new rows of a table, also change a plan. The view keeps the functions of its own text, but not what a plain view contains.
+	if !sameCheckedReads(old.CheckedReads, now.CheckedReads) {
+		return fault.New(fault.Conflict, "a plain view that %q reads may have changed since it was planned", old.Name)
+	}
+	for _, was := range old.Calls {
+		if !slices.ContainsFunc(c.State.Functions, func(is *internalv1.FunctionDef) bool { return is.Id == was.Id && is.Sql == was.Sql }) {
+			return fault.New(fault.Conflict, "function %s has changed since %q was planned", was.Name, old.Name)
+		}
+	}
+	return nil
 }

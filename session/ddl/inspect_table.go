@@ -32,6 +32,9 @@ func (al *Alterer) InspectTable(ctx context.Context, job *internalv1.Job) error 
 	if err := catalog.CheckUnchanging(c.State, job.Object); err != nil { // a job's own columns and constraints are incomplete
 		return err
 	}
+	if catalog.DeletesRestoredRows(c.State) { // another erasure may yet delete the violating rows
+		return fault.New(fault.Unavailable, "the restored cluster is still deleting erased rows")
+	}
 	if err := al.reader.CatchUp(ctx); err != nil {
 		return err
 	}

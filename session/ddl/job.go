@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/catalogcache"
@@ -54,12 +55,21 @@ func (al *Alterer) changeDefinition(ctx context.Context, relation string, plan f
 		if err != nil || start == nil {
 			return &internalv1.CommandResult{}, false, err
 		}
-		if err := al.tx.CommitBeforeDDL(ctx); err != nil { // the job's checks must see the transaction's rows
+		commit := al.tx.CommitBeforeDDL
+		if slices.ContainsFunc(start.Plan.Steps[0].Changes, renamesColumn) {
+			commit = al.tx.CommitBeforeRename
+		}
+		if err := commit(ctx); err != nil { // the job's checks must see the transaction's rows
 			return nil, false, err
 		}
 		res, err := al.runJob(ctx, start)
 		return res, fault.HasReason(err, catalog.ReasonBeingReplaced), err
 	})
+}
+
+func renamesColumn(cmd *internalv1.Command) bool {
+	changes := cmd.GetAlterColumns().GetChanges()
+	return len(changes) == 1 && changes[0].GetRename() != ""
 }
 
 // runJob runs a job, unless one command does all of its work at once.
@@ -77,7 +87,9 @@ func (al *Alterer) runJob(ctx context.Context, start *internalv1.StartJob) (*int
 		return &internalv1.CommandResult{Notice: res.GetNotice(), Notices: res.GetNotices()}, err // like a job, it does not report a column's sequence as dropped
 	}
 	start.Plan.Settings = al.session.SaveSettings()
-	maps.DeleteFunc(start.Plan.Settings, func(name, _ string) bool { return !slices.Contains(jobSettings, name) })
+	maps.DeleteFunc(start.Plan.Settings, func(name, _ string) bool {
+		return !slices.Contains(jobSettings, name) && !defaultReads(start.Plan, name)
+	})
 	return al.tx.RunJob(ctx, jobs.Request{Start: start})
 }
 
@@ -196,4 +208,18 @@ func setNotNull(column string, notNull bool) *internalv1.ColumnChange {
 // dropCheck drops a CHECK constraint if it exists.
 func dropCheck(name string) *internalv1.ColumnChange {
 	return &internalv1.ColumnChange{Column: name, Lenient: true, What: &internalv1.ColumnChange_DropCheck{DropCheck: true}}
+}
+
+// defaultReads reports whether a setting is a custom one, and a job fills in a DEFAULT that calls a function, which may read it.
+func defaultReads(plan *internalv1.JobPlan, setting string) bool {
+	for _, step := range plan.Steps {
+		for _, cmd := range step.Changes {
+			for _, change := range cmd.GetAlterColumns().GetChanges() {
+				if strings.Contains(setting, ".") && strings.Contains(change.GetAdd().GetDefault(), "(") && change.GetAdd().Fill == nil {
+					return true
+				}
+			}
+		}
+	}
+	return false
 }

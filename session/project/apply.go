@@ -32,6 +32,10 @@ func (ex *Executor) apply(ctx context.Context, st *syntax.Project, m *migration,
 	if err := cmp.Or(ex.Tx.BeginDDL(st.Tag()), m.checkLosses(st.AllowLoss)); err != nil {
 		return "", err
 	}
+	if err := m.adopt(ctx); err != nil {
+		return "", err
+	}
+	m.project.DropsProtected = m.dropsProtected && catalog.Upgraded(m.current.State)
 	if len(m.changes) == 0 {
 		return st.Tag(), m.write(out)
 	}
@@ -62,8 +66,8 @@ func auditAction(action string, o object) string {
 func (m *migration) checkLosses(allowed []string) error {
 	for _, c := range m.changes {
 		if len(c.losses) > 0 && !slices.Contains(allowed, c.name) && !slices.Contains(allowed, syntax.AllObjects) {
-			return fault.SQL(fault.Conflict, "55000", "%v would lose %s; review the plan, and allow this with --allow-data-loss, or in SQL with allow_data_loss = %s",
-				c.object, strings.Join(c.losses, ", and "), syntax.LiteralText(c.name)).WithReason(ReasonDataLoss)
+			return fault.SQL(fault.Conflict, "55000", "%v would lose %s; review the plan, and allow this with --allow-data-loss=%s, or in SQL with allow_data_loss = %s",
+				c.object, strings.Join(c.losses, ", and "), c.name, syntax.LiteralText(c.name)).WithReason(ReasonDataLoss)
 		}
 	}
 	return nil
@@ -78,6 +82,7 @@ func (ex *Executor) Step(ctx context.Context, s Session, job *internalv1.Job, pr
 	}
 	// The first pass runs the statements, and the second confirms that none is left. More are needed only after concurrent changes.
 	const maxPasses = 4
+	ex.Tx.ProtectedOrigin = project.DropsProtected
 	for range maxPasses {
 		m, err := ex.planAgain(ctx, project)
 		if err != nil {
@@ -88,10 +93,21 @@ func (ex *Executor) Step(ctx context.Context, s Session, job *internalv1.Job, pr
 			statements = slices.Concat(m.prepare, m.deployed, m.finish)
 		}
 		if len(statements) == 0 {
-			if job.Step == stepPrepare {
-				done.Deployment = m.deployment
+			if job.Step == stepFinish {
+				return m.adopt(ctx)
+			}
+			done.Deployment = m.deployment
+			for _, change := range m.deployment.GetChanges() {
+				if project.DropsProtected {
+					change.Withhold = &internalv1.Withheld{ProtectedOrigin: true}
+				}
 			}
 			return nil
+		}
+		if job.Step == stepPrepare && m.dropsEarly {
+			if err := m.checkRows(ctx, s, job); err != nil {
+				return err
+			}
 		}
 		blocking, began := m.blockingViews(), time.Now()
 		for _, st := range statements {

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/peers"
 	"github.com/millrace/millrace/cluster/stats"
 	"github.com/millrace/millrace/internal/fault"
@@ -74,8 +75,37 @@ func (m *migration) assess(ctx context.Context) error {
 		if c.action == actionRecreate && (old.isQuery() || old.hasLog()) {
 			c.losses = append(c.losses, "its subscribers and the privileges on it")
 		}
+		if existed && old.key().space == "" && (c.action == actionDrop || c.action == actionRecreate) {
+			c.losses = append(c.losses, m.accessRules(old)...)
+		}
+		// A job drops only what its first plan has listed, which may be from before the upgrade.
+		if c.action == actionDrop && len(c.losses) == 0 && m.project.Changes == nil && m.isForeign(c.object) {
+			c.losses = []string{"its definition, which no project has applied"}
+		}
+	}
+	if m.dropsProtected && len(m.current.State.Access.GetDefaults()) > 0 && catalog.Upgraded(m.current.State) {
+		m.warnings = append(m.warnings, "default privileges do not apply to the relations that this plan creates, because it drops a protected one; use GRANT, or enable row-level security on them")
 	}
 	return nil
+}
+
+// accessRules describes the restrictions that are dropped with a relation. A relation that takes its place does not have them.
+func (m *migration) accessRules(o object) (rules []string) {
+	entry := m.current.Policy.Protection(o.name)
+	m.dropsProtected = m.dropsProtected || entry.GetRowSecurity() || len(entry.GetColumns()) > 0
+	if entry.GetRowSecurity() {
+		rules = append(rules, "its row-level security")
+	}
+	for _, p := range m.current.Policies(o.name) {
+		rules = append(rules, fmt.Sprintf("its policy %q", p.Def.Name))
+	}
+	if len(entry.GetColumns()) > 0 {
+		rules = append(rules, "its column privileges")
+	}
+	if entry.GetAuditReads() {
+		rules = append(rules, "the audit of its reads")
+	}
+	return rules
 }
 
 // inputOf estimates what the backfill of a view reads. An input that is rebuilt too counts with its present size.

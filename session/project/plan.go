@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -24,6 +25,7 @@ const (
 	actionRebuild  = "rebuild"  // a new version is built beside the old one
 	actionRecreate = "recreate" // the object is dropped, and then created
 	actionDrop     = "drop"
+	ActionDiffers  = "differs" // applying the project does not remove the difference
 )
 
 // change is what a plan does to one object.
@@ -47,6 +49,11 @@ type migration struct {
 	deployed   []statement            // the same changes, for running them one by one
 	finish     []statement
 	dropsFrom  []uint64 // the objects that are dropped, or lose or change a column
+
+	dropsEarly     bool // prepare drops an object, a column or a constraint
+	dropsProtected bool // see internalv1.Project
+	differences    []*change
+	warnings       []string
 
 	changes []*change
 	changed map[key]*change
@@ -109,7 +116,7 @@ func (x *comparison) interferingJob() *internalv1.Job {
 }
 
 func (m *migration) plan(ctx context.Context) error {
-	for _, phase := range []func(context.Context) error{m.forgetReplaced, m.dropObstacles, m.planPreparation, m.planDeployment, m.forgetReplaced, m.planFinish, m.assess} {
+	for _, phase := range []func(context.Context) error{m.forgetReplaced, m.dropObstacles, m.planPreparation, m.planDeployment, m.forgetReplaced, m.planFinish, m.assess, m.compareOrder} {
 		if err := phase(ctx); err != nil {
 			return err
 		}
@@ -153,6 +160,7 @@ func (m *migration) add(ctx context.Context, o object, texts ...string) error {
 	case err != nil:
 	case m.switched == nil:
 		m.prepare = append(m.prepare, added...)
+		m.dropsEarly = m.dropsEarly || slices.ContainsFunc(texts, func(text string) bool { return strings.Contains(text, "DROP ") })
 	default:
 		m.finish = append(m.finish, added...)
 	}
@@ -242,10 +250,16 @@ func (m *migration) planSeeds(ctx context.Context) error {
 				return err
 			}
 			if slices.Max(ends) > 0 {
+				if digest, ok := m.current.State.ProjectObjects[o.recordedAs()]; ok && digest != m.seedDigest(o) {
+					m.warnings = append(m.warnings, fmt.Sprintf("the initial rows of %v have changed, but it has had rows, which stay as they are; change them with millrace sql", o))
+				}
 				continue
 			}
 		}
 		for _, s := range m.seeds[o.name] {
+			if order := m.otherOrder(o); order != "" && s.parsed.(*syntax.Insert).Columns == nil {
+				return s.blame(fault.SQL(fault.Invalid, "42P16", "the columns of %v have another order in the cluster (%s); list the columns in INSERT", o, order))
+			}
 			inserts = append(inserts, statement{s.text, s})
 		}
 		m.note(o, actionAlter, "insert the initial rows")
@@ -283,8 +297,13 @@ func (m *migration) planFinish(ctx context.Context) error {
 
 // write returns the changes as the result of a statement.
 func (m *migration) write(out result.Output) error {
+	for _, text := range m.warnings {
+		if err := out.Notice("01000", text); err != nil {
+			return err
+		}
+	}
 	t := result.NewTable(planFields...)
-	for _, c := range m.changes {
+	for _, c := range slices.Concat(m.changes, m.differences) {
 		var rows, bytes any
 		if c.input != nil {
 			rows, bytes = int64(c.input.rows), int64(c.input.bytes)

@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/millrace/millrace/catalog/depgraph"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/session/queuesql"
@@ -90,6 +91,9 @@ func (m *migration) replace(ctx context.Context, old, o object, text string) err
 	err := m.add(ctx, o, "DROP "+reference(c, old), text)
 	if err == nil {
 		m.note(o, actionRecreate, "its definition cannot be altered")
+	} else if (o.kind == syntax.ObjectType || o.kind == syntax.ObjectDomain) && len(c.Graph.To(old.id, depgraph.ColumnType)) > 0 {
+		return m.sources[o.key()].blame(fault.SQL(fault.Conflict, "2BP01", "cannot change %v while a column has it; "+
+			"define a type with another name, copy the values to a new column of that type, and remove the old column", o))
 	}
 	return err
 }

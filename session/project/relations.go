@@ -125,7 +125,7 @@ func (a *alteration) dropColumns(ctx context.Context) error {
 	for _, f := range a.have.Columns {
 		was, is := column(a.have, f.Name), column(a.want, f.Name)
 		switch {
-		case was == nil, is == nil && !a.late && !a.obstacles.earlyColumns[a.name]:
+		case was == nil, is == nil && (a.project.Keep || !a.late && !a.obstacles.earlyColumns[a.name]):
 			continue
 		case is != nil && sameSQL(was.Generated, is.Generated) && (a.kind == syntax.ObjectTable || was.Type == is.Type):
 			continue
@@ -166,7 +166,7 @@ func (a *alteration) changeColumns(ctx context.Context) error {
 			changes = slices.Insert(changes, 0, "TYPE "+to)
 			readers, a.dropsFrom = append(readers, a.box.ddl().ColumnReaders(a.have, f.Name)...), append(a.dropsFrom, a.have.ID)
 			// A narrower integer or text type is validated. Other types round.
-			if was.Type != is.Type || is.Declared != "" && f.Type != record.BigInt && f.Type != record.Text {
+			if was.Type != is.Type || is.Declared != "" && f.Type != record.BigInt && f.Type != record.Text && !keepsDigits(a.have.Columns[a.have.Columns.Index(f.Name)], f) {
 				losses = append(losses, fmt.Sprintf("the precision of column %q, if its new type rounds values", f.Name))
 			}
 		}
@@ -179,6 +179,41 @@ func (a *alteration) changeColumns(ctx context.Context) error {
 		return a.dropFirst(a.object, "a column changes its type", readers...)
 	}
 	return err
+}
+
+// keepsDigits reports whether a new declaration of a column's type has at least the fractional digits of the old one.
+func keepsDigits(was, is record.Field) bool {
+	from, to := was.Declared, is.Declared
+	if from.Kind == record.DeclaredNumeric { // a value with too many digits before the point is an error
+		return to.Scale >= from.Scale
+	}
+	return from.Kind == to.Kind && to.Size >= from.Size && to.Scale == from.Scale &&
+		slices.Contains([]record.DeclaredKind{record.DeclaredTimestamp, record.DeclaredTimestampTZ, record.DeclaredTime}, to.Kind)
+}
+
+// otherOrder returns the columns of a relation in the sandbox, if an INSERT without a column list would fill others than the project says.
+func (m *migration) otherOrder(o object) string {
+	a := m.alteration(o)
+	have, want := sql.ColumnNames(a.have.Columns, a.have.VisibleColumns()), sql.ColumnNames(a.want.Columns, a.want.VisibleColumns())
+	if slices.Equal(have[:min(len(have), len(want))], want) {
+		return ""
+	}
+	return syntax.NameList(have)
+}
+
+// compareOrder reports the relations whose columns will be in another order than the project's, because ALTER can only append a column.
+func (m *migration) compareOrder(context.Context) error {
+	for _, o := range m.wanted {
+		if !o.hasLog() || o.implicit || m.sources[o.key()] == nil {
+			continue
+		}
+		if order := m.otherOrder(o); order != "" {
+			m.differences = append(m.differences, &change{object: o, action: ActionDiffers, details: []string{
+				"the order of its columns in the cluster is (" + order + "), which SELECT * and INSERT without a column list follow; use that order in the project",
+			}})
+		}
+	}
+	return nil
 }
 
 // columnChanges returns the actions of ALTER COLUMN other than TYPE.

@@ -23,6 +23,7 @@ type Sandbox struct {
 	tick    ids.Tick
 	draft   *internalv1.Deployment // if not nil, it receives the commands
 	by      uint64                 // the role of the last command
+	checks  []*internalv1.RowCheck // that its jobs have skipped
 }
 
 func (ex *Executor) newSandbox(c *catalogcache.Snapshot) *Sandbox {
@@ -57,9 +58,10 @@ func (box *Sandbox) set(st *internalv1.ClusterState) error {
 
 // attempt runs a function, and undoes its changes if it fails.
 func (box *Sandbox) attempt(run func() error) error {
-	before, drafted := box.catalog(), len(box.draft.GetChanges())
+	before, drafted, checks := box.catalog(), len(box.draft.GetChanges()), box.checks
 	err := run()
 	if err != nil {
+		box.checks = checks
 		if box.restore(before); box.draft != nil {
 			box.draft.Changes = box.draft.Changes[:drafted]
 		}
@@ -98,6 +100,7 @@ func (box *Sandbox) Run(ctx context.Context, cmd *internalv1.Command, req jobs.R
 		if err := alter.RefreshChanges(ctx, req.Start.Job, step.Changes); err != nil {
 			return nil, err
 		}
+		box.checks = append(box.checks, step.Checks...)
 		st, err := catalog.DraftStep(box.Applied.State(), step, uint64(box.tick), cmd.By)
 		if err == nil {
 			err = box.set(st)

@@ -154,3 +154,18 @@ func (u unfilteredCatalog) Allow(o *sql.Object, want access.Privilege, through *
 func (nr *Resolver) WithoutPolicies() sql.Catalog {
 	return unfilteredCatalog{guardedCatalog{nr.catalog.Snapshot(), pgcatalog.New(nr.System), nr, nil}}
 }
+
+// denyingCatalog applies row-level security without any policy.
+type denyingCatalog struct{ guardedCatalog }
+
+// Restrict implements sql.RestrictingGuard.
+func (d denyingCatalog) Restrict(o *sql.Object, want access.Privilege, through *sql.Object) (*sql.Restriction, error) {
+	limits, err := d.guardedCatalog.Restrict(o, want, through)
+	if limits != nil {
+		limits.Policies = nil
+	}
+	return limits, err
+}
+
+// DenyingRows converts the catalog of Plan to one for a plan that is never run, and that does not depend on the conditions of policies.
+func DenyingRows(c sql.Catalog) sql.Catalog { return denyingCatalog{c.(guardedCatalog)} }

@@ -39,7 +39,7 @@ type frozenSource struct {
 
 func freeze(src pgcatalog.Source) *frozenSource {
 	out := &frozenSource{Source: src, settings: map[string]string{}, relations: src.Relations()}
-	for _, name := range src.Settings() {
+	for _, name := range append(src.Settings(), src.(pgcatalog.CustomSettings).CustomSettings()...) {
 		out.settings[name], _ = src.Setting(name)
 	}
 	out.database, out.user, out.id = src.Identity()
@@ -100,7 +100,7 @@ func (s *frozenSource) Rights() (*access.Policy, access.Identity, string) {
 }
 
 // SetSetting implements pgcatalog.Source.
-func (s *frozenSource) SetSetting(name, _ string, _ bool) error {
+func (s *frozenSource) SetSetting(name string, _ *string, _ bool) error {
 	return fault.SQL(fault.Unsupported, "0A000", "set_config() in a query over streams, views and tables is not supported; write SET %s = ...", name)
 }
 

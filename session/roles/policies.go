@@ -3,6 +3,7 @@ package roles
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"slices"
 	"strings"
 
@@ -13,6 +14,7 @@ import (
 	"github.com/millrace/millrace/catalog/depgraph"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/session/resolve"
 	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/sql"
@@ -64,7 +66,7 @@ func (ex *Executor) SetProtection(ctx context.Context, st *syntax.SetProtection,
 			return c.skipMissing(st.IfExists, errNoRelation(st.Name))
 		case st.AuditReads != nil: // an owner must not be able to hide its own reads
 			err = c.policy.Superuser(c.who, "READ AUDIT")
-		case isOff(now.GetRowSecurity(), st.RowSecurity) && isOff(now.GetForceRowSecurity(), st.Force): // dumps have it, and it works during an upgrade
+		case now.GetWithheld() == nil && isOff(now.GetRowSecurity(), st.RowSecurity) && isOff(now.GetForceRowSecurity(), st.Force): // dumps have it, and it works during an upgrade
 			return nil
 		}
 		if err == nil && (st.RowSecurity != nil || st.Force != nil) {
@@ -94,6 +96,9 @@ func (ex *Executor) ChangePolicy(ctx context.Context, st *syntax.ChangePolicy, n
 			err = c.definePolicy(change, st, old)
 		}
 		if err == nil && (st.Verb == "CREATE" || st.Using+st.Check != "") {
+			if err := c.fixLocale(change.Policy, st, names.Locale); err != nil {
+				return err
+			}
 			change.Sql = compile.PolicyText(on, change.Policy.Using, change.Policy.Check)
 			// The policy's readers need the privileges for its subqueries. Its author needs them too, or it could keep anything from being dropped.
 			change.DependsOn, err = compile.CheckPolicy(change.Sql, names.WithoutPolicies())
@@ -120,6 +125,25 @@ func (c *request) definePolicy(change *internalv1.ChangePolicy, st *syntax.Chang
 	change.Policy = p
 	if change.Roles, err = c.refs(st.To); st.Verb == "CREATE" && len(st.To) == 0 {
 		change.Roles = []string{access.PublicRole}
+	}
+	return err
+}
+
+// fixLocale records the time zone and date styles in which the literals of the statement's conditions are read from now on.
+func (c *request) fixLocale(p *internalv1.RowPolicy, st *syntax.ChangePolicy, l *record.Locale) (err error) {
+	var encoded []byte
+	switch {
+	case l == nil:
+	case catalog.Upgraded(c.state):
+		encoded, err = json.Marshal(l)
+	default:
+		c.notice = append(c.notice, syntax.Notice{State: "01000", Message: "times in this policy are read in UTC and ISO style, because not all nodes are upgraded"})
+	}
+	if st.Using != "" {
+		p.UsingLocale = string(encoded)
+	}
+	if st.Check != "" || p.Check == "" {
+		p.CheckLocale = string(encoded)
 	}
 	return err
 }

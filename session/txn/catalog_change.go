@@ -34,6 +34,7 @@ func (tc *Controller) Propose(ctx context.Context, c *internalv1.Command) (*inte
 
 // attribute records for whom a command is proposed.
 func (tc *Controller) attribute(c *internalv1.Command) error {
+	c.Withhold = tc.withholding()
 	if c.ForJob = tc.ForJob; c.ForJob != nil {
 		c.By = tc.auth.Current().Role
 	}
@@ -129,8 +130,8 @@ func (tc *Controller) EndCreate(res *internalv1.CommandResult, what, name string
 
 // Created records a new object for the warning of ROLLBACK, and calls EndDDL.
 func (tc *Controller) Created(what, name string, out result.Output) error {
-	if tc.tx.status == txIdle {
-		return nil
+	if err := tc.warnProtectedOrigin(name, out); err != nil || tc.tx.status == txIdle {
+		return err
 	}
 	if tc.tx.created = append(tc.tx.created, fmt.Sprintf("%q", name)); len(tc.tx.created) > maxCreated {
 		tc.tx.created = append(tc.tx.created[:maxCreated-1], "more")

@@ -18,6 +18,9 @@ func (k *constraintChecker) check(ctx context.Context) error {
 				return err
 			}
 		}
+		if k.wr.unchecked {
+			continue
+		}
 		for _, c := range rules.children {
 			if k.deferred(c.Deferrable, c.Deferred, c.Name) {
 				continue

@@ -1,6 +1,9 @@
 package txn
 
 import (
+	"context"
+	"slices"
+
 	"google.golang.org/protobuf/proto"
 
 	"github.com/millrace/millrace/proto/internalv1"
@@ -52,4 +55,36 @@ func (tc *Controller) Defer(d Deferred, size int) error {
 	}
 	tc.tx.pending = append(tc.tx.pending, d)
 	return nil
+}
+
+// joinAccess merges the changes of privileges that only savepoints have separated, so that a GRANT never precedes its policies.
+func joinAccess(pending []Deferred) (out []Deferred) {
+	for _, p := range pending {
+		if last := len(out) - 1; last >= 0 && out[last].Access != nil && p.Access != nil {
+			out[last].Access = slices.Concat(out[last].Access, p.Access)
+		} else {
+			out = append(out, p)
+		}
+	}
+	return out
+}
+
+// CommitBeforeRename is CommitBeforeDDL for the rename of a column. If the transaction has deferred only DROP POLICY statements, they keep
+// waiting, so that the policies stay until COMMIT creates their successors.
+func (tc *Controller) CommitBeforeRename(ctx context.Context) error {
+	pending := tc.tx.pending
+	isOther := func(c *internalv1.AccessChange) bool {
+		return c.GetChangePolicy() == nil || c.GetChangePolicy().Policy != nil
+	}
+	if len(pending) > 0 && !slices.ContainsFunc(pending, func(p Deferred) bool { return p.Access == nil || slices.ContainsFunc(p.Access, isOther) }) {
+		savepoints := slices.Clone(tc.tx.savepoints)
+		tc.tx.pending = nil
+		defer func() {
+			tc.tx.pending = pending
+			for i := range tc.tx.savepoints {
+				tc.tx.savepoints[i].pending = savepoints[i].pending
+			}
+		}()
+	}
+	return tc.CommitBeforeDDL(ctx)
 }

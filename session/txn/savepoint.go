@@ -1,8 +1,6 @@
 package txn
 
 import (
-	"maps"
-
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/sql/syntax"
@@ -19,10 +17,9 @@ type savepoint struct {
 	pending  int // the number of deferred catalog changes
 	bytes    int64
 	readOnly bool
-	values   map[string]string
-	local    map[string]string
-	created  int // the number of created objects
-	listens  int // the number of LISTEN and UNLISTEN statements
+	settings func() // restores them
+	created  int    // the number of created objects
+	listens  int    // the number of LISTEN and UNLISTEN statements
 }
 
 // savepoint runs SAVEPOINT, RELEASE and ROLLBACK TO.
@@ -39,7 +36,7 @@ func (tc *Controller) savepoint(st *syntax.Transaction, out result.Output) (stri
 			return "", fault.SQL(fault.Exhausted, "53000", "the transaction has %d savepoints, which is the limit; release some", maxSavepoints)
 		}
 		tx.savepoints = append(tx.savepoints, savepoint{
-			name: st.Name, changes: tx.changes.mark(), pending: len(tx.pending), bytes: tx.bytes, readOnly: tx.readOnly, values: tc.settings.SaveSettings(), local: maps.Clone(tx.local),
+			name: st.Name, changes: tx.changes.mark(), pending: len(tx.pending), bytes: tx.bytes, readOnly: tx.readOnly, settings: tc.settings.MarkSettings(),
 			created: len(tx.created), listens: len(tx.listening),
 		})
 		return string(st.Action), nil
@@ -62,8 +59,8 @@ func (tc *Controller) savepoint(st *syntax.Transaction, out result.Output) (stri
 	tx.changes.backTo(p.changes)
 	clear(tx.pending[p.pending:])
 	tx.status, tx.pending, tx.bytes, tx.readOnly = txOpen, tx.pending[:p.pending], p.bytes, p.readOnly
-	tx.savepoints, tx.local, tx.listening = tx.savepoints[:at+1], maps.Clone(p.local), tx.listening[:p.listens]
-	tc.settings.RestoreSettings(p.values)
+	tx.savepoints, tx.listening = tx.savepoints[:at+1], tx.listening[:p.listens]
+	p.settings()
 	return "ROLLBACK", warnNotRolledBack(tx.created[p.created:], "ROLLBACK", out)
 }
 

@@ -28,13 +28,14 @@ type Host interface {
 	PrepareListen(context.Context, []Subscription) (finish func(committed bool), err error)
 }
 
-// Settings are the session's settings, which ROLLBACK restores.
+// Settings are the session's settings, which take part in its transactions.
 type Settings interface {
-	// SaveSettings returns a copy of the values that have been set.
-	SaveSettings() map[string]string
-	RestoreSettings(map[string]string)
-	// RestoreSetting resets the setting if value is empty.
-	RestoreSetting(name, value string)
+	// MarkSettings returns a function that restores the present state, for a savepoint.
+	MarkSettings() (restore func())
+	// EndLocalSettings undoes SET LOCAL.
+	EndLocalSettings()
+	// EndSettings undoes SET LOCAL, and also SET unless the transaction has committed.
+	EndSettings(committed bool)
 }
 
 // Controller owns the state of a session's transaction, from BEGIN to COMMIT or ROLLBACK.
@@ -47,6 +48,8 @@ type Controller struct {
 
 	// ForJob, unless it is nil, makes catalog changes fail once that job has been canceled or taken over.
 	ForJob *internalv1.UpdateJob
+	// ProtectedOrigin says that new relations get the rows, or take the place, of a protected one; see withheld.go.
+	ProtectedOrigin bool
 
 	engine   *Engine
 	catalog  *catalogcache.Applied
@@ -57,6 +60,7 @@ type Controller struct {
 	writer   *Writer
 	tx       transaction
 	outbox   outbox
+	block    uint64           // identifies the transaction block in the catalog; 0 outside one
 	held     *rowlocks.Holder // nil until the transaction locks or changes a row
 }
 
@@ -91,7 +95,8 @@ type Writer struct {
 	last    lastNumbers
 	drawn   *statementNumbers // of the running DML statement; nil if there is none
 
-	copyFrom ids.Tick // the oldest tick that the current batch of COPY may read; otherwise 0
+	unchecked bool     // foreign keys act, but are not checked; see DeleteKeys
+	copyFrom  ids.Tick // the oldest tick that the current batch of COPY may read; otherwise 0
 }
 
 // New returns the parts of a new session.

@@ -81,10 +81,3 @@ func (tc *Controller) SetReadOnly(v bool) {
 		tc.tx.readOnly = v
 	}
 }
-
-// SaveLocal records the value that SET LOCAL replaces, which COMMIT restores.
-func (tc *Controller) SaveLocal(name, value string) {
-	if _, ok := tc.tx.local[name]; !ok {
-		tc.tx.local[name] = value
-	}
-}

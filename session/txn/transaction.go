@@ -3,6 +3,7 @@ package txn
 import (
 	"cmp"
 	"context"
+	"math/rand/v2"
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
@@ -36,8 +37,6 @@ type transaction struct {
 	changes     *changeSet         // nil if no transaction is open
 	pending     []Deferred
 	bytes       int64
-	values      map[string]string // the settings at BEGIN
-	local       map[string]string // the values that SET LOCAL has replaced; "" if the setting was unset
 	savepoints  []savepoint
 	created     []string  // the objects that CREATE has made, which ROLLBACK cannot remove
 	flushed     bool      // CREATE or ALTER has committed changes, and the client has not been warned yet
@@ -55,7 +54,7 @@ func (tc *Controller) Execute(ctx context.Context, st *syntax.Transaction, out r
 		if tc.tx.status != txIdle {
 			return "BEGIN", out.Notice("25001", "there is already a transaction in progress")
 		}
-		tc.begin(st.Modes)
+		tc.beginBlock(st.Modes)
 		return "BEGIN", nil
 	case syntax.Commit, syntax.Rollback:
 		return tc.end(ctx, st, out)
@@ -63,10 +62,15 @@ func (tc *Controller) Execute(ctx context.Context, st *syntax.Transaction, out r
 	return tc.savepoint(st, out)
 }
 
+func (tc *Controller) beginBlock(m syntax.TransactionModes) {
+	tc.begin(m)
+	tc.block = rand.Uint64() | 1
+}
+
 func (tc *Controller) begin(m syntax.TransactionModes) {
 	tc.unlockRows(0)
 	tc.tx = transaction{
-		status: txOpen, readOnly: m.ReadOnly || tc.DefaultReadOnly && !m.ReadWrite, values: tc.settings.SaveSettings(), local: map[string]string{}, changes: &changeSet{},
+		status: txOpen, readOnly: m.ReadOnly || tc.DefaultReadOnly && !m.ReadWrite, changes: &changeSet{},
 		isolation: cmp.Or(m.Isolation, tc.DefaultIsolation),
 	}
 }
@@ -78,35 +82,39 @@ func (tc *Controller) end(ctx context.Context, st *syntax.Transaction, out resul
 		if st.Chain {
 			return "", fault.SQL(fault.Conflict, "25P01", "%s AND CHAIN can only be used in transaction blocks", st.Action)
 		}
+		tc.settings.EndSettings(st.Action == syntax.Commit)
 		return string(st.Action), out.Notice("25P01", "there is no transaction in progress")
 	}
 	tc.tx = transaction{status: txIdle}
 	commit := st.Action == syntax.Commit && tx.status == txOpen
-	if !commit {
-		tc.settings.RestoreSettings(tx.values)
-	} else {
-		for name, v := range tx.local {
-			tc.settings.RestoreSetting(name, v)
-		}
-	}
-	tag := "ROLLBACK"
+	tag, err := "COMMIT", error(nil)
 	if commit {
-		tag = "COMMIT"
-		if changes := accessChanges(tx.pending); len(changes) > 0 {
-			if err := tc.session.WarnBeforeCommit(changes, out); err != nil {
-				return "", err
-			}
-		}
-		if err := tc.Outside(func() error { return tc.commitListening(ctx, &tx) }); err != nil {
-			return "", cmp.Or(warnNotRolledBack(tx.created, "a failed COMMIT", out), err)
-		}
-	} else if err := warnNotRolledBack(tx.created, "ROLLBACK", out); err != nil {
+		err = tc.commitBlock(ctx, &tx, out)
+	} else {
+		tag, err = "ROLLBACK", cmp.Or(warnNotRolledBack(tx.created, "ROLLBACK", out), tc.warnStillWithheld(&tx, out))
+	}
+	tc.block = 0
+	if tc.settings.EndSettings(commit && err == nil); err != nil {
 		return "", err
 	}
 	if st.Chain { // only now, or the new transaction would defer the old one's changes again
-		tc.begin(syntax.TransactionModes{ReadOnly: tx.readOnly, ReadWrite: !tx.readOnly, Isolation: tx.isolation})
+		tc.beginBlock(syntax.TransactionModes{ReadOnly: tx.readOnly, ReadWrite: !tx.readOnly, Isolation: tx.isolation})
 	}
 	return tag, nil
+}
+
+func (tc *Controller) commitBlock(ctx context.Context, tx *transaction, out result.Output) error {
+	tc.settings.EndLocalSettings() // a deferred DROP is authorized again, and SET LOCAL ROLE may have followed it
+	if changes := accessChanges(tx.pending); len(changes) > 0 {
+		if err := tc.session.WarnBeforeCommit(changes, out); err != nil {
+			return err
+		}
+	}
+	tc.releaseDefaults(tx)
+	if err := tc.Outside(func() error { return tc.commitListening(ctx, tx) }); err != nil {
+		return cmp.Or(warnNotRolledBack(tx.created, "a failed COMMIT", out), tc.warnStillWithheld(tx, out), err)
+	}
+	return nil
 }
 
 // commitListening is commitAll with LISTEN and UNLISTEN. Listening starts first, so that the session receives the transaction's own notifications.
@@ -135,7 +143,7 @@ func (tc *Controller) commitAll(ctx context.Context, tx *transaction) error {
 			return err
 		}
 	}
-	for _, p := range tx.pending {
+	for _, p := range joinAccess(tx.pending) {
 		if err := tc.session.RunDeferred(ctx, p); err != nil {
 			return err
 		}
@@ -145,7 +153,7 @@ func (tc *Controller) commitAll(ctx context.Context, tx *transaction) error {
 
 // Abandon discards the transaction of a disconnected client.
 func (tc *Controller) Abandon() {
-	tc.tx = transaction{status: txIdle}
+	tc.tx, tc.block = transaction{status: txIdle}, 0
 	tc.unlockRows(0)
 }
 

@@ -35,6 +35,10 @@ type Analyzer struct {
 	computed    []computedExpr                    // what indexes of the tables in FROM are over
 	// sessionsFirst binds the text of a view that an earlier release planned; see noteFilteredSessions.
 	sessionsFirst bool
+
+	policy     policyBinding
+	setsConfig bool              // set_config has been bound, so settings may change while the statement runs
+	references *columnReferences // nil unless they are wanted
 }
 
 // NewAnalyzer returns an analyzer for a statement of src. params is nil if the statement can have no parameters.
@@ -60,6 +64,9 @@ func (a *Analyzer) binder(s *scope, noAggs string) *Binder {
 	b := &Binder{a: a, src: a.Src, scope: s, noAggs: noAggs, noOver: noAggs, live: a.Live, params: a.params, calling: a.calling}
 	if a.through == nil {
 		b.locale = a.Locale()
+	}
+	if len(a.policies) > 0 && a.through == a.policy.through {
+		b.locale = a.policy.locale
 	}
 	return b
 }

@@ -103,14 +103,8 @@ func (b *Binder) callWith(e *syntax.Call, args []*tree.Node) (_ *tree.Node, err 
 	if n, done, err := builtin.CatalogVectorBounds(b.Typer(), e.Name, e.Pos(), args); done {
 		return n, err
 	}
-	if e.Name == syntax.ClaimFunction && len(args) == 1 && (b.noAggs == "DEFAULT" || b.noAggs == "VALUES" && b.once) { // like current_user below
-		name, err := b.Typer().Coerce(args[0], record.Text)
-		if err != nil {
-			return nil, err
-		}
-		n := tree.New(plan.ExprSystem, record.Text, e.Pos(), name)
-		n.Func = e.Name
-		return n, nil
+	if n, done, err := b.sessionCall(e, args); done {
+		return n, err
 	}
 	if e.Syntax && slices.Contains(syntax.SessionValues, e.Name) {
 		if b.noAggs == "DEFAULT" || b.noAggs == "VALUES" && b.once { // where nothing else of PostgreSQL's catalog is known

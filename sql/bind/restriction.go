@@ -33,6 +33,7 @@ func (a *Analyzer) restrictedScan(f *syntax.FromItem, obj *sql.Object) (r *tree.
 		commands |= access.Update
 	}
 	if r, cols, err = a.scan(f, obj); err != nil || limits == nil {
+		a.references.noteScan(obj, cols)
 		return r, cols, err
 	}
 	if limits.RowSecurity {
@@ -106,6 +107,31 @@ func (q *selection) policyCondition(e syntax.Expr) (*tree.Node, error) {
 	return n, err
 }
 
+// policyBinding describes the innermost policy that is being bound.
+type policyBinding struct {
+	locale  *record.Locale // of its literals
+	through *sql.Object    // Analyzer.through outside the plain views that it reads
+}
+
+// inlineSubquery binds a policy's (SELECT expression) as the expression, which subscriptions and indexes can use. It returns nil for any other
+// subquery, including one with an aggregate or a volatile function.
+func (b *Binder) inlineSubquery(s *syntax.Select) *tree.Node {
+	if b.a == nil || len(b.a.policies) == 0 || len(s.Items) != 1 || len(s.From)+len(s.With)+len(s.GroupBy)+len(s.OrderBy) > 0 || s.Set != nil ||
+		s.Where != nil || s.Having != nil || s.Limit != nil || s.Offset != nil {
+		return nil
+	}
+	plain := *b
+	plain.aggs, plain.overs, plain.sets, plain.subs = nil, nil, nil, nil
+	n, err := plain.Bind(s.Items[0].Expr)
+	if err == nil {
+		n, err = b.Typer().OrText(n)
+	}
+	if err != nil {
+		return nil
+	}
+	return n
+}
+
 // withinPolicy calls bind with a selection of r whose WHERE is a policy's condition. The condition sees nothing of the statement, and its
 // subqueries read the present: AS OF must not bring back a revoked membership.
 func (a *Analyzer) withinPolicy(p *sql.RowPolicy, newRows bool, r *tree.Rel, cols []scopeColumn, bind func(*selection) error) (*tree.Rel, error) {
@@ -113,9 +139,9 @@ func (a *Analyzer) withinPolicy(p *sql.RowPolicy, newRows bool, r *tree.Rel, col
 	if err != nil {
 		return nil, err
 	}
-	table, condition := syntax.TableName(query.From[0]), query.Items[0].Expr
+	table, condition, locale := syntax.TableName(query.From[0]), query.Items[0].Expr, p.UsingLocale
 	if newRows {
-		condition = query.Items[1].Expr
+		condition, locale = query.Items[1].Expr, p.CheckLocale
 	}
 	if slices.Contains(a.policies, condition) {
 		return nil, fault.SQL(fault.Invalid, "42P17", "infinite recursion detected in policy for relation %q", table)
@@ -123,7 +149,9 @@ func (a *Analyzer) withinPolicy(p *sql.RowPolicy, newRows bool, r *tree.Rel, col
 	outer := *a
 	defer func() {
 		a.Src, a.catalog, a.params, a.asOf, a.calling, a.used, a.policies = outer.Src, outer.catalog, outer.params, outer.asOf, outer.calling, outer.used, outer.policies
+		a.policy = outer.policy
 	}()
+	a.policy = policyBinding{locale, a.through}
 	a.Src, a.catalog, a.params, a.asOf, a.calling, a.policies = query.Src, p.View.PinCatalog(a.catalog), nil, 0, nil, append(a.policies, condition)
 	cols = slices.Clone(cols)
 	for i := range cols {

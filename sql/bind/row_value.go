@@ -82,6 +82,7 @@ func (b *Binder) columnRef(e *syntax.ColumnRef) (*tree.Node, error) {
 	}
 	c, err := b.scope.resolve(b.src, e)
 	if err == nil {
+		b.noteReference(e, c)
 		return tree.Column(c.id, c.typ, e.Pos()), nil
 	}
 	if fault.KindOf(err) == fault.Denied {

@@ -197,6 +197,9 @@ func (b *Binder) compareSub(s *syntax.Subquery, p *tree.Subquery) (*tree.Node, e
 func (b *Binder) subquery(s *syntax.Subquery) (*tree.Node, error) {
 	switch s.Kind {
 	case syntax.SubScalar:
+		if n := b.inlineSubquery(s.Query); n != nil {
+			return n, nil
+		}
 		p, err := b.newPending(s)
 		if err != nil {
 			return nil, err

@@ -97,7 +97,8 @@ func (b *Binder) systemCall(name string, pos int, args []*tree.Node) (n *tree.No
 			return nil, true, err
 		}
 	}
-	if !f.Volatile && !slices.ContainsFunc(args, func(n *tree.Node) bool { return n.Kind != plan.ExprConst }) {
+	b.a.setsConfig = b.a.setsConfig || name == "set_config"
+	if !f.Volatile && !(b.a.setsConfig && name == "current_setting") && !slices.ContainsFunc(args, func(n *tree.Node) bool { return n.Kind != plan.ExprConst }) {
 		if v, err := callConstant(f, args); err == nil { // else it fails when a row gets to it
 			return tree.WithWidth(tree.Constant(v, pos), f.Result.Declared.Kind), true, nil
 		} else if len(b.a.policies) > 0 { // whether it fails must not depend on hidden rows
@@ -107,6 +108,32 @@ func (b *Binder) systemCall(name string, pos int, args []*tree.Node) (n *tree.No
 	n = tree.New(plan.ExprSystem, f.Result.Type, pos, args...)
 	n.Func = name
 	return tree.WithWidth(n, f.Result.Declared.Kind), true, nil
+}
+
+// sessionFunctions are the functions of the session that DEFAULT and VALUES can call, with the types of their arguments. All return text, and
+// only the first argument is required.
+var sessionFunctions = map[string][]record.Type{
+	syntax.ClaimFunction: {record.Text}, "current_setting": {record.Text, record.Boolean}, "current_database": {}, "current_schema": {}, "version": {},
+}
+
+// IsSessionFunction reports whether a function of plan.ExprSystem only reads the session's state.
+func IsSessionFunction(name string) bool { return sessionFunctions[name] != nil }
+
+// sessionCall is systemCall for DEFAULT and VALUES, which are bound without a session's catalog.
+func (b *Binder) sessionCall(e *syntax.Call, args []*tree.Node) (n *tree.Node, done bool, err error) {
+	types, known := sessionFunctions[e.Name]
+	if !known || len(args) > len(types) || len(args) < min(len(types), 1) || b.noAggs != "DEFAULT" && (b.noAggs != "VALUES" || !b.once) {
+		return nil, false, nil
+	}
+	args = slices.Clone(args)
+	for i := range args {
+		if args[i], err = b.Typer().Coerce(args[i], types[i]); err != nil {
+			return nil, true, err
+		}
+	}
+	n = tree.New(plan.ExprSystem, record.Text, e.Pos(), args...)
+	n.Func = e.Name
+	return n, true, nil
 }
 
 func callConstant(f *sql.SystemFunction, args []*tree.Node) (record.Value, error) {

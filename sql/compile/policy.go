@@ -3,7 +3,6 @@ package compile
 import (
 	"cmp"
 	"errors"
-	"fmt"
 	"strings"
 
 	"github.com/millrace/millrace/internal/fault"
@@ -15,8 +14,15 @@ import (
 
 // PolicyText returns the stored text of a policy with two conditions, which may be empty; see sql.RowPolicy.
 func PolicyText(on *sql.Object, using, check string) string {
-	return fmt.Sprintf("CREATE VIEW p AS SELECT (%s) AS a, (%s) AS b FROM %s.%s", cmp.Or(using, "false"), cmp.Or(check, using, "false"),
-		syntax.NameText(cmp.Or(on.Schema, syntax.PublicSchema)), syntax.NameText(on.Bare()))
+	return policyHead(using, check) + syntax.NameText(cmp.Or(on.Schema, syntax.PublicSchema)) + "." + syntax.NameText(on.Bare())
+}
+
+// The parts of a policy's text around its conditions.
+const beforeUsing, beforeCheck, beforeRelation = "CREATE VIEW p AS SELECT (", ") AS a, (", ") AS b FROM "
+
+// policyHead returns the text of a policy up to the name of its relation.
+func policyHead(using, check string) string {
+	return beforeUsing + cmp.Or(using, "false") + beforeCheck + cmp.Or(check, using, "false") + beforeRelation
 }
 
 // ParsePolicy returns the query in the stored text of a policy.

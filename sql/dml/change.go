@@ -126,18 +126,17 @@ func planChange(s syntax.Statement, ps *typing.Parameters, c sql.Catalog, merges
 }
 
 // planTarget authorizes an UPDATE or DELETE, and plans its query.
-func (ch *Change) planTarget(ps *typing.Parameters, c sql.Catalog, change *bind.Change) (err error) {
-	want := change.Commands
-	if ch.limits, err = sql.AllowPart(c, ch.Table, want, nil); err != nil {
-		return err
-	}
-	if change.Restriction = ch.limits; ch.Once { // MERGE fails for a matched row that it may not change
-		change.Commands = access.Select
-	}
-	if ch.Plan, err = planRows(ps, c, change); err != nil {
-		return err
-	}
-	return ch.addPolicyChecks(c, want)
+func (ch *Change) planTarget(ps *typing.Parameters, c sql.Catalog, change *bind.Change) error {
+	return authorize(c, ch.Table, change.Commands, !ch.Once, func(want access.Privilege, limits *sql.Restriction) (err error) {
+		ch.limits, ch.Returned = limits, nil
+		if change.Restriction, change.Commands = limits, want; ch.Once { // MERGE fails for a matched row that it may not change
+			change.Commands = access.Select
+		}
+		if ch.Plan, err = planRows(ps, c, change); err != nil {
+			return err
+		}
+		return ch.addPolicyChecks(c, want)
+	})
 }
 
 // planRows plans the query of a statement that changes rows.

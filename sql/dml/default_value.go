@@ -37,7 +37,7 @@ func valueOfDefault(obj *sql.Object, i, pos int) (*tree.Node, error) {
 		return nil, err
 	}
 	n.Walk(func(n *tree.Node) bool { // which it names as it is stored, whatever the session's search_path
-		if n.Kind == plan.ExprSystem && n.Func != syntax.ClaimFunction && len(n.Args) > 0 && n.Args[0].Kind == plan.ExprConst && !bytes.Contains(n.Args[0].Value.Bytes, []byte(".")) {
+		if n.Kind == plan.ExprSystem && !bind.IsSessionFunction(n.Func) && len(n.Args) > 0 && n.Args[0].Kind == plan.ExprConst && !bytes.Contains(n.Args[0].Value.Bytes, []byte(".")) {
 			n.Args[0].Value.Bytes = append([]byte(syntax.PublicSchema+"."), n.Args[0].Value.Bytes...)
 		}
 		return true

@@ -34,10 +34,17 @@ func planInsert(s *syntax.Insert, ps *typing.Parameters, c sql.Catalog) (*Change
 			return nil, sql.ReadOnlyError(s.Src, s.StreamAt, obj)
 		}
 	}
-	limits, err := sql.AllowPart(c, obj, insertPrivileges(s), nil)
-	if err != nil {
-		return nil, err
-	}
+	var ch *Change
+	err := authorize(c, obj, insertPrivileges(s), !findsConflicts(s), func(want access.Privilege, limits *sql.Restriction) (err error) {
+		if ch, err = planInsertInto(s, ps, c, obj, limits); err != nil {
+			return err
+		}
+		return ch.addPolicyChecks(c, want)
+	})
+	return ch, err
+}
+
+func planInsertInto(s *syntax.Insert, ps *typing.Parameters, c sql.Catalog, obj *sql.Object, limits *sql.Restriction) (*Change, error) {
 	targets, err := insertTargets(s, obj)
 	if err != nil {
 		return nil, err
@@ -82,7 +89,7 @@ func planInsert(s *syntax.Insert, ps *typing.Parameters, c sql.Catalog) (*Change
 		}
 		ch.Returned = ch.Returning.Output[1:]
 	}
-	return ch, cmp.Or(ch.checkInsertColumns(s, targets), ch.addPolicyChecks(c, insertPrivileges(s)))
+	return ch, ch.checkInsertColumns(s, targets)
 }
 
 // typedQuery returns the query, which tells its VALUES, if it is that, which types literals and parameters are to have.

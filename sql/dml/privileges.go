@@ -4,6 +4,8 @@ import (
 	"cmp"
 
 	"github.com/millrace/millrace/access"
+	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -13,10 +15,15 @@ func insertPrivileges(s *syntax.Insert) access.Privilege {
 	if s.OnConflict == syntax.ConflictUpdate {
 		want |= access.Update
 	}
-	if s.OnConflict == syntax.ConflictUpdate || len(s.Conflict) > 0 || s.Constraint != "" || len(s.Returning) > 0 {
+	if findsConflicts(s) || len(s.Returning) > 0 {
 		want |= access.Select
 	}
 	return want
+}
+
+// findsConflicts reports whether ON CONFLICT names columns or reads the existing row.
+func findsConflicts(s *syntax.Insert) bool {
+	return s.OnConflict == syntax.ConflictUpdate || len(s.Conflict) > 0 || s.Constraint != ""
 }
 
 // updatePrivileges returns what UPDATE needs: who looks at columns reads them.
@@ -70,4 +77,31 @@ func (ch *Change) checkInsertColumns(s *syntax.Insert, targets []int) error {
 		err = cmp.Or(err, ch.limits.CheckColumn(c.Name, access.Select))
 	}
 	return err
+}
+
+// errReadsColumn ends the attempt to plan a statement without SELECT.
+var errReadsColumn = fault.New(fault.Denied, "the statement reads a column of its target")
+
+// authorize checks the privileges for a statement's target, and calls plan. If mayOmitSelect is set, SELECT and its policies apply only to a
+// statement that names a column of the target, as in PostgreSQL.
+func authorize(c sql.Catalog, target *sql.Object, want access.Privilege, mayOmitSelect bool, plan func(access.Privilege, *sql.Restriction) error) error {
+	limits, refusal := sql.AllowPart(c, target, want, nil)
+	if mayOmitSelect && want&access.Select != 0 && (refusal != nil || limits.FiltersRows()) {
+		if writes, err := sql.AllowPart(c, target, want&^access.Select, nil); err == nil {
+			blind := *cmp.Or(writes, &sql.Restriction{})
+			blind.Column = func(name string, want access.Privilege) error {
+				if want&access.Select != 0 {
+					return errReadsColumn
+				}
+				return writes.CheckColumn(name, want)
+			}
+			if plan(want&^access.Select, &blind) == nil {
+				return nil
+			}
+		}
+	}
+	if refusal != nil {
+		return refusal
+	}
+	return plan(want, limits)
 }

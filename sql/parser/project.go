@@ -95,7 +95,14 @@ func setProjectOptions(c *cursor.Cursor, s *syntax.Project, known []string) erro
 			v, err = syntax.ParseLiteral(c.Src, o.ValueAt, record.Boolean, o.Value)
 			return v.Int != 0
 		}
-		names := strings.Split(o.Value, ",")
+		var names []string
+		for part := range strings.SplitSeq(o.Value, ",") {
+			if last := len(names) - 1; last >= 0 && strings.Count(names[last], "(") > strings.Count(names[last], ")") { // the arguments of a function
+				names[last] += "," + part
+			} else {
+				names = append(names, part)
+			}
+		}
 		for i := range names {
 			names[i] = strings.TrimSpace(names[i])
 		}

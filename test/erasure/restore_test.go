@@ -1,7 +1,6 @@
 package erasure
 
 import (
-	"encoding/json"
 	"fmt"
 	"slices"
 	"testing"
@@ -18,12 +17,7 @@ func TestRestoreErasesAgain(t *testing.T) {
 	n.SQL("INSERT INTO t VALUES ('%s'), ('a')", marker)
 	fill(n, 1, 22000)
 	awaitEviction(t, n)
-	backUp := func(to string) string {
-		var result struct{ Backup string }
-		must(t, json.Unmarshal([]byte(run(t, "backup", to, "--addr", n.GRPC, "--json")), &result))
-		return result.Backup
-	}
-	inArchive, old, want := backUp(archive), backUp(backups), fmt.Sprint(n.SQL(digest+" WHERE who <> '%s'", marker))
+	inArchive, old, want := takeBackup(t, n, archive), takeBackup(t, n, backups), fmt.Sprint(n.SQL(digest+" WHERE who <> '%s'", marker))
 
 	// Compaction gives the row another offset than the backups have, and a restored stream assigns these offsets again.
 	records := read(t, n, "t")
@@ -36,7 +30,7 @@ func TestRestoreErasesAgain(t *testing.T) {
 	})
 	n.SQL("INSERT INTO s VALUES (0, '%s'); ERASE FROM t WHERE who = '%[1]s'; ERASE FROM s WHERE who = '%[1]s'", marker)
 	expectPlaces(t, awaitReport(t, n), "archive", "t.*backups", "backups", "t")
-	backUp(backups)
+	takeBackup(t, n, backups)
 
 	run(t, "backup", "verify", backups, "--backup", old, "--rehearse")
 	for _, name := range []string{"s", "t"} {

@@ -72,6 +72,7 @@ func (g policyGenerator) statement() string {
 		"INSERT INTO docs VALUES (ID, NAME, NUMBER) ON CONFLICT DO NOTHING", "INSERT INTO docs VALUES (ID, NAME, NUMBER, NUMBER) ON CONFLICT (id) DO UPDATE SET level = excluded.level + docs.team",
 		"UPDATE docs SET level = NUMBER", "UPDATE docs SET team = level WHERE CONDITION", "UPDATE docs SET author = NAME WHERE id = ID RETURNING *",
 		"UPDATE docs SET level = 1 FROM members m WHERE m.team = docs.id AND m.name = NAME", "DELETE FROM docs", "DELETE FROM docs WHERE CONDITION RETURNING id",
+		"DELETE FROM docs WHERE 1 = 1 RETURNING 1", "UPDATE docs SET level = 1 + NUMBER WHERE EXISTS (SELECT FROM members)", "INSERT INTO docs (id, level) VALUES (ID, NUMBER) RETURNING 1",
 		"WITH gone AS (DELETE FROM docs WHERE id = ID RETURNING level) SELECT * FROM gone",
 		merge+"MATCHED THEN UPDATE SET level = NUMBER", merge+"MATCHED THEN DELETE", merge+"NOT MATCHED THEN INSERT VALUES (n, NAME)",
 	))

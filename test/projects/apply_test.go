@@ -79,8 +79,9 @@ func lines(rows [][]string) (out string) {
 }
 
 var (
-	progress = regexp.MustCompile(`(?m)^(Applied by job|job \d+: ).*\n| \([\d.]+ (k?B|bytes)\)`)
-	varying  = regexp.MustCompile(`\d{4}-\d\d-\d\d \d\d:\d\d:\d\d|(job )\d+`)
+	progress  = regexp.MustCompile(`(?m)^(Applied by job|job \d+: ).*\n| \([\d.]+ (k?B|bytes)\)`)
+	onlyOrder = regexp.MustCompile(`^(differs .*\n.*\n)+$`)
+	varying   = regexp.MustCompile(`\d{4}-\d\d-\d\d \d\d:\d\d:\d\d|(job )\d+`)
 )
 
 // TestApply runs the files in testdata. The input of plan, apply and rehearse is the new a.sql, or lines "old => new" that edit it; "=> new" appends.
@@ -137,7 +138,7 @@ func (u *user) change(n *process.Node, input string, args []string) string {
 	dump := u.t.TempDir()
 	u.run("dump", dump, "--data", n.Dir)
 	for _, again := range [][]string{args, {"plan", dump, "--data", n.Dir}} {
-		if plan, _ := u.try(again...); plan != "No changes.\n" {
+		if plan, _ := u.try(again...); plan != "No changes.\n" && !onlyOrder.MatchString(plan) {
 			u.t.Errorf("after %s, %s gives %s", input, again[0], plan)
 		}
 	}

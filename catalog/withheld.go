@@ -1,0 +1,108 @@
+package catalog
+
+import (
+	"github.com/millrace/millrace/access"
+	"github.com/millrace/millrace/catalog/depgraph"
+	"github.com/millrace/millrace/proto/internalv1"
+)
+
+// Default privileges would make a new relation readable before its owner can protect it. They are withheld until the transaction block that
+// creates it commits. If it has the rows of a protected relation, they also wait until row-level security is enabled or disabled on it. A session
+// that disappears needs no cleanup: the privileges just never apply.
+
+// isProtected reports whether a relation, whose entry may be nil, hides rows or columns from some of its readers, or is meant to.
+func isProtected(o *internalv1.ObjectAccess) bool {
+	return o.GetRowSecurity() || len(o.GetColumns()) > 0 || o.GetWithheld().GetProtectedOrigin()
+}
+
+// HasProtectedOrigin reports whether one of some relations is protected, or reads a protected one, directly or indirectly.
+func HasProtectedOrigin(st *internalv1.ClusterState, relations ...uint64) bool {
+	a, g := &application{st: st}, depgraph.Of(st)
+	for seen := map[uint64]bool{}; len(relations) > 0; {
+		required := g.Required(depgraph.Input, relations...)
+		relations = nil
+		for _, n := range required {
+			for n.ReplacedBy != 0 {
+				n = g.Node(n.ReplacedBy)
+			}
+			if isProtected(a.protection(n.Name)) {
+				return true
+			}
+			for _, q := range st.Queues {
+				if q.DeadLetters == n.ID && n.ID != 0 && !seen[n.ID] {
+					relations, seen[n.ID] = append(relations, q.Stream), true
+				}
+			}
+		}
+	}
+	return false
+}
+
+// protection returns the entry of a relation for reading, or nil.
+func (a *application) protection(relation string) *internalv1.ObjectAccess {
+	if at, ok := a.findObject(access.Relation, relation); ok {
+		return a.st.Access.Objects[at]
+	}
+	return nil
+}
+
+// withholdDefaults follows newObject for a relation with rows.
+func (a *application) withholdDefaults(name string, inputs ...uint64) {
+	if o := a.protection(name); a.cmd.Version <= release04 || o == nil || len(allGrants(o)) == 0 {
+		return
+	}
+	o := a.entry(access.Relation, name)
+	o.Withheld, o.Grants = &internalv1.Withheld{
+		Transaction: a.cmd.Withhold.GetTransaction(), ProtectedOrigin: a.cmd.Withhold.GetProtectedOrigin() || HasProtectedOrigin(a.st, inputs...), Grants: allGrants(o),
+	}, nil
+	applyWithheld(o)
+}
+
+// withholdExposing is withholdDefaults for a queue or stream that passes on the rows of a source. The source's own row-level security extends to it.
+func (a *application) withholdExposing(name string, source uint64) {
+	if of := StreamByID(a.st, source).GetChangelogOf(); of != 0 {
+		source = of
+	}
+	if source == 0 || a.protection(a.graph().Node(source).Name).GetRowSecurity() {
+		a.withholdDefaults(name)
+	} else {
+		a.withholdDefaults(name, source)
+	}
+}
+
+// applyWithheld grants the withheld privileges, unless they must still wait.
+func applyWithheld(o *internalv1.ObjectAccess) {
+	if o.Withheld.Transaction != 0 || o.Withheld.ProtectedOrigin {
+		return
+	}
+	for _, g := range o.Withheld.Grants {
+		o.Grants = granted(o.Grants, g.Role, 0, &internalv1.ChangeGrants{Privileges: g.Privileges})
+		o.Grants = granted(o.Grants, g.Role, 0, &internalv1.ChangeGrants{Privileges: g.Grantable, Grantable: true})
+	}
+	o.Withheld = nil
+}
+
+// releaseDefaults applies the commit of a transaction block.
+func (a *application) releaseDefaults(transaction uint64) {
+	for _, o := range a.access().Objects {
+		if o.Withheld != nil && o.Withheld.Transaction == transaction {
+			o.Withheld.Transaction = 0
+			applyWithheld(o)
+		}
+	}
+}
+
+// releaseProtected follows ENABLE or DISABLE ROW LEVEL SECURITY. DDL may commit that statement before the rest of the relation's own transaction.
+func (a *application) releaseProtected(o *internalv1.ObjectAccess) {
+	if o.Withheld.ProtectedOrigin = false; o.Withheld.Transaction != a.cmd.Withhold.GetTransaction() {
+		o.Withheld.Transaction = 0
+	}
+	applyWithheld(o)
+}
+
+// revokeWithheld applies a REVOKE of the owner to the withheld privileges.
+func revokeWithheld(w *internalv1.Withheld, role uint64, c *internalv1.ChangeGrants) {
+	waiting := &internalv1.ObjectAccess{Grants: w.Grants}
+	_ = revoke(waiting, role, 0, c) // nobody has passed them on
+	w.Grants = waiting.Grants
+}
