@@ -98,7 +98,7 @@ var siblings = map[string]map[string][]string{
 		"locks":        {"result", "txn"},
 		"notify":       {"txn"},
 		"panels":       {"authz", "resolve", "txn"},
-		"project":      {"authz", "ddl", "queuesql", "result", "txn"},
+		"project":      {"authz", "ddl", "queuesql", "resolve", "result", "txn"},
 		"queuesql":     {"authz", "result", "txn"},
 		"resolve":      {"authz"},
 		"roles":        {"authz", "resolve", "result", "txn"},
