@@ -132,7 +132,8 @@ func (s *salvager) repair(store *storage.Store) error {
 		return err
 	}
 	if giveUp && len(s.source.Losses) > 0 {
-		s.out.Losses[0].Detail += "; if the newest records of a log were among them, they may be unlisted, and their offsets are assigned again"
+		s.out.Losses[0].Detail += "; if the newest records of a log were among them, they may be unlisted, and their offsets are assigned again; " +
+			"recently deleted or erased data may return"
 	}
 	losses, err := partition.SalvageStore(store, self, giveUp, read)
 	for _, def := range st.Streams {

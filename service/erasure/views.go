@@ -22,7 +22,7 @@ import (
 const (
 	// checkEvery is the delay between two looks at the views that are being rebuilt.
 	checkEvery = 200 * time.Millisecond
-	// readerPatience is how long after a swap the job waits for sinks and changelogs. A replaced view would otherwise stay for a day.
+	// readerPatience is how long after a swap the job waits for sinks and changelogs. A replaced view would otherwise stay for as long as they lag.
 	readerPatience = time.Minute
 )
 
