@@ -45,6 +45,8 @@ type Expr struct {
 	Locale *record.Locale `json:"locale,omitempty"`
 	// Altitudes lets an expression that ParsesGeoJSON drop altitudes. In earlier plans they stay errors, because a view must retract what it inserted.
 	Altitudes bool `json:"altitudes,omitempty" upgrade:"optional"`
+	// Corrected selects the current rules of a function for which HasCorrection holds. Stored plans without it keep the earlier ones.
+	Corrected bool `json:"corrected,omitempty" upgrade:"optional"`
 }
 
 // ParsesGeoJSON reports whether the expression converts its only argument, which may be GeoJSON, to a geometry.

@@ -27,7 +27,7 @@ var previousTerms = sync.OnceValue(func() map[string]bool {
 // NewFeature names an operator, option or function of the plan that the previous release does not know, for use in an error message. It returns "" if
 // there is none. A node of that release would ignore an unknown field and compute a wrong result, so it must not receive such a plan.
 //
-// A field with the tag upgrade:"optional" is exempt. Ignoring it must not change any result.
+// A field with the tag upgrade:"optional" is exempt. Ignoring it must not change any result, unless Downgrade removes it.
 func (p *Plan) NewFeature() string { return newFeature(reflect.ValueOf(p), previousTerms()) }
 
 func newFeature(v reflect.Value, known map[string]bool) string {

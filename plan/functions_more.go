@@ -83,7 +83,7 @@ var dateFunctions = []string{
 	"timezone(interval, timestamptz) timestamp", "timezone(interval, timestamp) timestamptz",
 
 	"regexp_match_op(text, text) boolean", "regexp_imatch_op(text, text) boolean", // ~, ~*
-	TextSearch + "(text, text, text) boolean",
+	TextSearch + "(text, text, text) boolean", TextSearch + "(jsonb, text, text) boolean",
 	"regexp_like(text, text) boolean", "regexp_like(text, text, text) boolean",
 	"regexp_count(text, text) bigint", "regexp_substr(text, text) text",
 	"regexp_replace(text, text, text) text", "regexp_replace(text, text, text, text) text",

@@ -10,6 +10,9 @@ var localFunctions = map[string]bool{
 	"json_path_value": true, "json_path_query": true,
 }
 
+// LocalFunction reports whether a function can depend on the session's time zone or styles.
+func LocalFunction(name string) bool { return localFunctions[name] }
+
 // LocalCast tells whether a cast depends on what a client has set about times.
 func LocalCast(from, to record.Type) bool {
 	switch a, b := from.Elem(), to.Elem(); {

@@ -325,6 +325,8 @@ type Unnest struct {
 	Ordinality bool         `json:"ordinality,omitempty"`
 	// Locale is how the functions themselves tell times; their arguments have their own.
 	Locale *record.Locale `json:"locale,omitempty"`
+	// Corrected is Expr.Corrected for the functions themselves.
+	Corrected bool `json:"corrected,omitempty" upgrade:"optional"`
 }
 
 // Series is generate_series(Start, now(), Step) in a view: a TimestampTZ, and with Ordinality a BigInt from 1. Each element appears

@@ -509,6 +509,9 @@ type Agg struct {
 	// Advances is for min and max over rows that may be taken back: it promises that a value is taken back only in a tick that brings
 	// its group one which is the same or goes before it. So the group's first value only ever gives way to a better one, and it alone is kept.
 	Advances bool `json:"advances,omitempty"`
+	// Runs promises that no row is retracted, that no two rows tie in Order, and that the rows which differ only in its last column arrive
+	// together and in order. Such rows can be stored as one value.
+	Runs bool `json:"runs,omitempty" upgrade:"optional"`
 	// Fold is the definition of an AggUser.
 	Fold *Fold `json:"fold,omitempty"`
 }

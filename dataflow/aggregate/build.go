@@ -21,7 +21,9 @@ func New(b *operator.Builder) (*Operator, error) {
 	}
 	a.buf = a.own
 	if b.Env.Mode == kernel.AdHoc {
-		a.name = operator.Clause(plan.OpAggregate)
+		if a.name = operator.Clause(plan.OpAggregate); len(p.Keys) == 0 {
+			a.name = "aggregate function"
+		}
 	}
 	a.whole = p.Panes != nil || p.Session != nil
 	a.session = p.Session != nil && p.Phase == plan.AggPartial

@@ -43,6 +43,7 @@ type multiset struct {
 	bits       bool  // ints of rows that are never taken back
 	packed     bool  // bits whose lists are packed
 	oneGroup   bool  // the aggregate has no keys
+	runs       bool  // see multiset_runs.go
 	appendOnly bool
 	whole      bool // everything is in the group's entry: there is no index
 	number     uint16
@@ -146,6 +147,9 @@ func (m *multiset) reset() {
 func (m *multiset) update(slots []int32, in *record.Delta) error {
 	if m.packed {
 		return m.updatePacked(slots, in)
+	}
+	if m.runs && len(m.filters) == 1 && len(m.folds) == 0 {
+		return m.updateRuns(slots, in)
 	}
 	nf := len(m.filters)
 	m.pair.Reset()
@@ -371,11 +375,12 @@ func (m *multiset) appendValue(dst []byte, c int32) []byte {
 // partial packs the tick's changes of slot s as a list (see list).
 func (m *multiset) partial(s, round int, out []record.Column) bool {
 	nf := len(m.filters)
+	listed := m.whole && !m.touched[s] // until settle, as in an eviction, the values are still changes
 	switch {
-	case round > 0 && (m.pieceBytes == 0 || m.whole || m.packed) || !m.whole && !m.touched[s] || m.whole && len(m.lists[s]) == 0:
+	case round > 0 && (m.pieceBytes == 0 || listed || m.packed) || !m.whole && !m.touched[s] || listed && len(m.lists[s]) == 0:
 		out[0].AppendNull()
 		return false
-	case m.whole:
+	case listed:
 		out[0].AppendBytes(m.lists[s])
 		return false
 	}

@@ -541,6 +541,9 @@ func (m *multiset) tell(f int, v int64) error {
 
 // each calls fn for the values of slot s that count under filter f, in order, until it returns false or an error.
 func (m *multiset) each(s, f int, fn func(key []byte, n int64) (bool, error)) error {
+	if m.runs {
+		fn = eachOfRuns(fn)
+	}
 	return m.eachFrom(s, f, nil, fn)
 }
 

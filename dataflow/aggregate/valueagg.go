@@ -68,6 +68,7 @@ func newMultiset(a *plan.Agg, appendOnly, whole bool) *multiset {
 	}
 	m.ints = m.counted && m.args == 1 && (a.ArgType == record.BigInt || a.ArgType == record.TimestampTZ)
 	m.bits = m.ints && appendOnly && !whole
+	m.runs = a.Runs && len(m.order) > 0
 	return m
 }
 

@@ -1,0 +1,77 @@
+package plan
+
+import (
+	"bytes"
+	"slices"
+	"strings"
+)
+
+// HasCorrection reports whether Expr.Corrected changes a function. With it, the character classes and word boundaries of regular expressions
+// follow Unicode, and plainto_tsquery treats a term such as 10.0.3.7 as a phrase.
+//
+// Unlike a revision (see Revise), it does not depend on the mode of evaluation, so it also protects constraints and the states of user-defined aggregates.
+func HasCorrection(function string) bool {
+	return strings.HasPrefix(function, "regexp_") || function == TextSearch || strings.HasPrefix(function, "jsonb_path_") || strings.HasPrefix(function, "json_path_")
+}
+
+// HasRuns reports whether an aggregate of the plan has Agg.Runs. Nodes of 0.4.0 cannot combine its partial results.
+func (p *Plan) HasRuns() (found bool) {
+	p.eachOp(func(op *Op) {
+		found = found || op.Aggregate != nil && slices.ContainsFunc(op.Aggregate.Aggs, func(a Agg) bool { return a.Runs })
+	})
+	return found
+}
+
+// Downgrade returns an encoded plan without the options that 0.4.0 would ignore, so that all nodes of a mixed cluster compute the same state.
+// It returns an invalid plan unchanged.
+func Downgrade(encoded []byte) []byte {
+	if !bytes.Contains(encoded, []byte(`"corrected":`)) && !bytes.Contains(encoded, []byte(`"runs":`)) {
+		return encoded
+	}
+	p, err := Unmarshal(encoded)
+	if err != nil {
+		return encoded
+	}
+	p.eachOp((*Op).downgrade)
+	out, err := Marshal(p)
+	if err != nil {
+		return encoded
+	}
+	return out
+}
+
+func (op *Op) downgrade() {
+	exprs := op.exprs()
+	if op.Unnest != nil {
+		op.Unnest.Corrected = false
+	}
+	if op.Aggregate != nil {
+		for i, a := range op.Aggregate.Aggs {
+			op.Aggregate.Aggs[i].Runs, exprs = false, append(exprs, a.Fold.exprs()...)
+		}
+	}
+	for _, e := range exprs {
+		e.downgrade()
+	}
+}
+
+func (e *Expr) downgrade() {
+	e.Corrected = false
+	for i := range e.Args {
+		e.Args[i].downgrade()
+	}
+}
+
+// eachOp visits all operators, including nested ones.
+func (p *Plan) eachOp(visit func(*Op)) {
+	var all func(ops []Op)
+	all = func(ops []Op) {
+		for i := range ops {
+			visit(&ops[i])
+			all(ops[i].nested())
+		}
+	}
+	for _, s := range p.Stages {
+		all(s.Ops)
+	}
+}
