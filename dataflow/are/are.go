@@ -31,6 +31,8 @@ type Flags struct {
 	Lines bool // ^ and $ match at the ends of lines too
 	Dot   bool // . matches a newline, and so does [^a]
 	Loose bool // white space and comments in the expression mean nothing
+	// Unicode extends the character classes and word boundaries beyond ASCII.
+	Unicode bool
 }
 
 func (f Flags) String() string {
@@ -59,11 +61,14 @@ type Regexp struct {
 	unique bool           // a text is matched in one way only: what whole finds is right, groups included
 	steps  int
 	match  []int
+
+	assumesASCII      bool
+	unicodeBoundaries bool
 }
 
 // Compile returns the expression, or an error that says what is wrong with it, or ErrForeign.
 func Compile(pattern string, flags Flags) (*Regexp, error) {
-	p := parser{rest: pattern, dot: flags.Dot, loose: flags.Loose}
+	p := parser{rest: pattern, dot: flags.Dot, loose: flags.Loose, unicode: flags.Unicode}
 	tree, err := p.parse()
 	if err != nil {
 		return nil, err
@@ -78,13 +83,15 @@ func Compile(pattern string, flags Flags) (*Regexp, error) {
 	if err != nil {
 		return nil, err
 	}
-	if re.unique = !p.short && !p.own && oneWay(prog); re.unique {
+	boundaries := asserts(prog, wordBoundaries)
+	re.assumesASCII, re.unicodeBoundaries = !flags.Unicode && (p.classes || boundaries), flags.Unicode && boundaries
+	if re.unique = !re.unicodeBoundaries && !p.short && !p.own && oneWay(prog); re.unique {
 		text = tree.grouped
 	}
 	if re.whole, err = regexp.Compile(re.flags + text); err != nil {
 		return nil, err
 	}
-	if looksBehind(prog) {
+	if asserts(prog, syntax.EmptyBeginLine|syntax.EmptyBeginText|wordBoundaries) {
 		if re.behind, err = regexp.Compile(re.flags + "(?s:.)(?:" + text + ")"); err != nil {
 			return nil, err
 		}
@@ -98,11 +105,10 @@ func Compile(pattern string, flags Flags) (*Regexp, error) {
 	return re, nil
 }
 
-// looksBehind tells whether a program asks what is in front of a place, as ^ and \b do.
-func looksBehind(prog *syntax.Prog) bool {
-	const behind = syntax.EmptyBeginLine | syntax.EmptyBeginText | syntax.EmptyWordBoundary | syntax.EmptyNoWordBoundary
+// asserts reports whether a program has one of some constraints.
+func asserts(prog *syntax.Prog, constraints syntax.EmptyOp) bool {
 	return slices.ContainsFunc(prog.Inst, func(in syntax.Inst) bool {
-		return in.Op == syntax.InstEmptyWidth && syntax.EmptyOp(in.Arg)&behind != 0
+		return in.Op == syntax.InstEmptyWidth && syntax.EmptyOp(in.Arg)&constraints != 0
 	})
 }
 
@@ -139,6 +145,9 @@ func (re *Regexp) Find(s []byte, from int) ([]int, error) {
 // search returns the first match from from on as package regexp finds it. Its beginning is right, and where the expression
 // prefers the longest, its end.
 func (re *Regexp) search(s []byte, from int) []int {
+	if re.unicodeBoundaries {
+		return re.compiled(re.tree).leftmost(s, from)
+	}
 	if from == 0 || re.behind == nil {
 		return shift(re.whole.FindSubmatchIndex(s[from:]), from)
 	}

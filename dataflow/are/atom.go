@@ -44,7 +44,7 @@ func (p *parser) atom() (*atom, error) {
 		text, p.rest = ".", p.rest[1:]
 	default:
 		r := p.next()
-		text, word = regexp.QuoteMeta(string(r)), wordRune(r)
+		text, word = regexp.QuoteMeta(string(r)), p.wordRune(r)
 	}
 	if !constraint {
 		p.word = word
@@ -53,9 +53,7 @@ func (p *parser) atom() (*atom, error) {
 }
 
 // wordRune tells whether \w is true of r.
-func wordRune(r rune) bool {
-	return r == '_' || r < utf8.RuneSelf && (unicode.IsLetter(r) || unicode.IsDigit(r))
-}
+func (p *parser) wordRune(r rune) bool { return (r < utf8.RuneSelf || p.unicode) && isWord(r) }
 
 // parentheses reads a group.
 func (p *parser) parentheses() (*atom, error) {
@@ -135,12 +133,12 @@ func (p *parser) escape() (text string, constraint, word bool, err error) {
 		return text, true, false, err
 	case 'd', 'D', 's', 'S', 'w', 'W':
 		p.rest = p.rest[2:]
-		return "[" + classEscapes[c] + "]", false, c == 'd' || c == 'w', nil
+		return "[" + p.extend(classEscapes[c]) + "]", false, c == 'd' || c == 'w', nil
 	case 'p', 'P', 'Q', 'C':
 		return "", false, false, ErrForeign
 	}
 	r, err := p.character()
-	return regexp.QuoteMeta(string(r)), false, wordRune(r), err
+	return regexp.QuoteMeta(string(r)), false, p.wordRune(r), err
 }
 
 var errInvalidEscape = errors.New(`invalid escape \ sequence`)
@@ -233,7 +231,7 @@ func (p *parser) bracket() (string, error) {
 			return b.String(), nil
 		}
 		if class := p.class(); class != "" {
-			b.WriteString(class)
+			b.WriteString(p.extend(class))
 			continue
 		}
 		from, err := p.element()

@@ -11,12 +11,14 @@ type automaton struct {
 	now, next states
 	matched   bool // now has the end of the program
 	stack     []uint32
+	unicode   bool // word boundaries follow Unicode
 }
 
 // states is a set of instructions that can be emptied at once.
 type states struct {
-	at   []uint32 // by instruction: its index in list, if it is in the set
-	list []uint32
+	at     []uint32 // by instruction: its index in list, if it is in the set
+	list   []uint32
+	begins []int // for leftmost: where the thread of each instruction in list began
 }
 
 func newAutomaton(prog *syntax.Prog) *automaton {
@@ -58,13 +60,16 @@ func (a *automaton) enter(to *states, pc uint32, around syntax.EmptyOp) {
 }
 
 // around returns which of ^, $, \b and the like match at a place of s.
-func around(s []byte, at int) syntax.EmptyOp {
+func (a *automaton) around(s []byte, at int) syntax.EmptyOp {
 	before, after := rune(-1), rune(-1)
 	if at > 0 {
 		before, _ = utf8.DecodeLastRune(s[:at])
 	}
 	if at < len(s) {
 		after, _ = utf8.DecodeRune(s[at:])
+	}
+	if a.unicode {
+		before, after = asASCIIWord(before), asASCIIWord(after)
 	}
 	return syntax.EmptyOpContext(before, after)
 }
@@ -73,7 +78,7 @@ func around(s []byte, at int) syntax.EmptyOp {
 // returns false, and returns how many states it has visited.
 func (a *automaton) ends(s []byte, from, limit int, f func(at int) bool) (steps int) {
 	a.now.list, a.matched = a.now.list[:0], false
-	a.enter(&a.now, uint32(a.prog.Start), around(s, from))
+	a.enter(&a.now, uint32(a.prog.Start), a.around(s, from))
 	for at := from; at <= limit; {
 		steps += 1 + len(a.now.list)
 		if a.matched && !f(at) || at == len(s) || len(a.now.list) == 0 {
@@ -81,7 +86,7 @@ func (a *automaton) ends(s []byte, from, limit int, f func(at int) bool) (steps 
 		}
 		r, size := utf8.DecodeRune(s[at:])
 		at += size
-		context := around(s, at)
+		context := a.around(s, at)
 		a.next.list, a.matched = a.next.list[:0], false
 		for _, pc := range a.now.list {
 			if in := &a.prog.Inst[pc]; takes(in, r) {
@@ -91,6 +96,41 @@ func (a *automaton) ends(s []byte, from, limit int, f func(at int) bool) (steps 
 		a.now, a.next = a.next, a.now
 	}
 	return steps
+}
+
+// leftmost returns the bounds of the longest of the first matches that begin at from or later, or nil. Threads stay in the order in which they
+// began, so the earliest one claims an instruction.
+func (a *automaton) leftmost(s []byte, from int) []int {
+	begin, end, at, context := -1, -1, from, a.around(s, from)
+	enter := func(to *states, pc uint32, began int) {
+		a.matched = false
+		for a.enter(to, pc, context); len(to.begins) < len(to.list); {
+			to.begins = append(to.begins, began)
+		}
+		if a.matched {
+			begin, end = began, at
+		}
+	}
+	for a.now.list, a.now.begins = a.now.list[:0], a.now.begins[:0]; ; a.now, a.next = a.next, a.now {
+		if begin < 0 {
+			enter(&a.now, uint32(a.prog.Start), at)
+		}
+		if at == len(s) || len(a.now.list) == 0 {
+			break
+		}
+		r, size := utf8.DecodeRune(s[at:])
+		at += size
+		context, a.next.list, a.next.begins = a.around(s, at), a.next.list[:0], a.next.begins[:0]
+		for i, pc := range a.now.list {
+			if in := &a.prog.Inst[pc]; takes(in, r) && (begin < 0 || a.now.begins[i] <= begin) {
+				enter(&a.next, in.Out, a.now.begins[i])
+			}
+		}
+	}
+	if begin < 0 {
+		return nil
+	}
+	return []int{begin, end}
 }
 
 // takes tells whether an instruction goes on with a character.

@@ -18,6 +18,10 @@ type parser struct {
 	short  bool // some quantifier prefers the shortest
 	own    bool // package regexp would set other groups
 	word   bool // what was read last ends with a character of a word
+
+	unicode    bool // see Flags
+	classes    bool // the expression has a class that Unicode extends
+	classBytes int  // the size of the extended classes
 }
 
 // maxDepth bounds how deep groups nest.
@@ -30,6 +34,9 @@ var errQuantifier = errors.New("quantifier operand invalid")
 
 func (p *parser) parse() (*node, error) {
 	n, err := p.alternatives()
+	if p.classBytes > maxClassBytes {
+		return nil, ErrSteps
+	}
 	if err == nil && p.rest != "" {
 		err = errors.New("parentheses () not balanced")
 	}

@@ -77,6 +77,7 @@ func (re *Regexp) compiled(n *node) *automaton {
 			panic("are: " + err.Error())
 		}
 		n.automaton = newAutomaton(prog)
+		n.automaton.unicode = re.unicodeBoundaries
 	}
 	return n.automaton
 }

@@ -148,6 +148,9 @@ func (c *compiler) combine(e *plan.Expr, args []kernel.Expression) (kernel.Expre
 		if f.Result != e.Type {
 			return nil, kernel.BadPlan("%s gives %s, not %s", f.Signature(), f.Result, e.Type)
 		}
+		if e.Corrected {
+			impl = correctedImpl(f.signature, impl)
+		}
 		if impl.AcceptsCoefficients {
 			kernel.PassCoefficients(args)
 		}
@@ -158,7 +161,7 @@ func (c *compiler) combine(e *plan.Expr, args []kernel.Expression) (kernel.Expre
 			impl, args = both, all
 		}
 		made := kernel.NewCall(impl, e.Type, args, !f.NullCall, c.errs)
-		made.RejectsLaterValues = c.olderValues(e)
+		made.RejectsLaterValues, made.Corrected = c.olderValues(e), e.Corrected
 		return c.fold(made)
 	}
 	return nil, fault.New(fault.Unsupported, "dataflow: unknown expression kind %q", e.Kind)

@@ -50,6 +50,16 @@ func lookup(tables []map[string]kernel.Impl, signature string) (kernel.Impl, boo
 	return kernel.Impl{}, false
 }
 
+// correctedImpl returns the version of a function for plan.Expr.Corrected.
+func correctedImpl(signature string, otherwise kernel.Impl) kernel.Impl {
+	for _, family := range families {
+		if f, ok := family.Corrected[signature]; ok {
+			return f
+		}
+	}
+	return otherwise
+}
+
 // localImpl returns the version of a function for a locale, if the function depends on it.
 func localImpl(signature string, l *record.Locale) (kernel.Impl, bool) {
 	if l == nil {

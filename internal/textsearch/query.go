@@ -3,17 +3,21 @@ package textsearch
 import (
 	"bytes"
 	"slices"
+	"strings"
 
 	"github.com/millrace/millrace/internal/fault"
 )
 
 // The syntaxes of queries, named after PostgreSQL's functions that read them.
 const (
-	Plain     = "plainto_tsquery"      // all of the words
+	Plain     = "plainto_tsquery"      // all of the terms
 	Phrase    = "phraseto_tsquery"     // the words in order
 	WebSearch = "websearch_to_tsquery" // words, "phrases", or, and -
 	Operators = "to_tsquery"           // words with &, |, !, <->, :* and parentheses
 )
+
+// PlainWords is Plain as the plans of 0.4.0 read it: the words of a term need not be adjacent.
+const PlainWords = "words"
 
 // MaxQueryBytes bounds the text of a query, and with it the depth of its tree and the cost of a match.
 const MaxQueryBytes = 4096
@@ -41,6 +45,12 @@ func Parse(syntax string, text []byte) (*Query, error) {
 	}
 	switch syntax {
 	case Plain:
+		var terms []*Query
+		for term := range bytes.FieldsFuncSeq(text, endsTerm) {
+			terms = append(terms, phrase(term))
+		}
+		return combine(all, terms...), nil
+	case PlainWords:
 		var words []*Query
 		for word := range bytes.FieldsSeq(Normalize(nil, text)) {
 			words = append(words, phrase(word))
@@ -54,6 +64,17 @@ func Parse(syntax string, text []byte) (*Query, error) {
 		return parseOperators(text)
 	}
 	return nil, fault.SQL(fault.Invalid, "22023", "unknown text search syntax %q", syntax)
+}
+
+// endsTerm reports whether a character separates the terms of a Plain query. PostgreSQL keeps addresses, paths and hyphenated words together.
+func endsTerm(r rune) bool { return !isWordRune(r) && !strings.ContainsRune(".-/@", r) }
+
+// Syntax returns the syntax in which a call reads its query. corrected is plan.Expr.Corrected.
+func Syntax(name []byte, corrected bool) string {
+	if string(name) == Plain && !corrected {
+		return PlainWords
+	}
+	return string(name)
 }
 
 // phrase returns the query for the words of a text in their order.

@@ -1,8 +1,10 @@
 package jsonfn
 
 import (
+	"regexp"
 	"strconv"
 
+	"github.com/millrace/millrace/dataflow/are"
 	"github.com/millrace/millrace/dataflow/expr/mathfn"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/plan/jsonpath"
@@ -22,6 +24,9 @@ type pathRun struct {
 	bases   []int     // see keyValue
 	work    int       // done so far, of maxPathWork
 	err     error     // why the run ended
+
+	corrected bool                           // see plan.Expr.Corrected
+	patterns  map[*regexp.Regexp]*are.Regexp // the Unicode forms of the current path's patterns; nil for one that needs none
 }
 
 // maxPathWork bounds what a path does for one row, in about nanoseconds: .** over a document that nests, or predicates over

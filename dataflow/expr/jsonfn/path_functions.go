@@ -47,10 +47,11 @@ type pathCaller struct {
 var noPathVars = []byte("{}")
 
 // start reads row i's path and the arguments behind it.
-func (p *pathCaller) start(args []kernel.Vector, i int) error {
+func (p *pathCaller) start(args []kernel.Vector, i int, corrected bool) error {
+	p.run.corrected = corrected
 	at := func(k int) []byte { return args[k].Col.At(i & args[k].Mask) }
 	if text := at(1); !p.known || p.text != string(text) {
-		p.text, p.known = string(text), true
+		p.text, p.known, p.run.patterns = string(text), true, nil
 		p.path, p.err = jsonpath.Parse(p.text)
 	}
 	if p.err != nil {
@@ -72,8 +73,8 @@ func (p *pathCaller) start(args []kernel.Vector, i int) error {
 }
 
 // query returns what the path gives for row i, until the next call.
-func (p *pathCaller) query(args []kernel.Vector, i int) ([]pathValue, error) {
-	if err := p.start(args, i); err != nil {
+func (p *pathCaller) query(args []kernel.Vector, i int, corrected bool) ([]pathValue, error) {
+	if err := p.start(args, i, corrected); err != nil {
 		return nil, err
 	}
 	found, _, err := p.find(args[0].Col.At(i & args[0].Mask))
@@ -104,7 +105,7 @@ func pathExists(p *pathCaller) kernel.Func {
 			if c.Null(i) {
 				continue
 			}
-			err := p.start(c.Args, i)
+			err := p.start(c.Args, i, c.Corrected)
 			var s pathStatus
 			if err == nil {
 				s, err = p.run.over(p.path, kernel.BytesArg(c, 0, i), nil)
@@ -129,7 +130,7 @@ func pathMatch(p *pathCaller) kernel.Func {
 			if c.Null(i) {
 				continue
 			}
-			found, err := p.query(c.Args, i)
+			found, err := p.query(c.Args, i, c.Corrected)
 			kind := byte(0)
 			if len(found) == 1 {
 				kind = found[0].kind()
@@ -150,7 +151,7 @@ func pathMatch(p *pathCaller) kernel.Func {
 
 func pathArray(p *pathCaller) kernel.Func {
 	return kernel.EachBytes(func(c *kernel.Call, dst []byte, i int) ([]byte, error) {
-		found, err := p.query(c.Args, i)
+		found, err := p.query(c.Args, i, c.Corrected)
 		dst = append(dst, '[')
 		for k := 0; k < len(found) && err == nil; k++ {
 			if k > 0 {
@@ -164,7 +165,7 @@ func pathArray(p *pathCaller) kernel.Func {
 
 func pathFirst(p *pathCaller) kernel.Func {
 	return kernel.EachBytes(func(c *kernel.Call, dst []byte, i int) ([]byte, error) {
-		found, err := p.query(c.Args, i)
+		found, err := p.query(c.Args, i, c.Corrected)
 		if err != nil {
 			return dst, err
 		}
@@ -193,7 +194,7 @@ func pathSeries(zones bool) func(*kernel.SetCall) kernel.SetFunc {
 			if s.AnyNull(i) {
 				return nil
 			}
-			found, err := p.query(s.Args, i)
+			found, err := p.query(s.Args, i, s.Corrected)
 			for k := 0; k < len(found) && err == nil; k++ {
 				if item, err = p.write(item[:0], found[k]); err != nil {
 					break

@@ -177,7 +177,7 @@ func (r *pathRun) compare(p *jsonpath.Item, a, b pathValue) pathTruth {
 		if !r.spend(pathStepWork * len(a.json)) {
 			return pathUnknown
 		}
-		return truthOf(p.Regexp.Match(unquote(a.json)))
+		return truthOf(r.matches(p.Regexp, unquote(a.json)))
 	}
 	order := 0
 	switch ka, kb := a.kind(), b.kind(); {

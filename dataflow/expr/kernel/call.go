@@ -35,6 +35,8 @@ type Call struct {
 
 	// Locale is the statement's locale, or nil for the default one.
 	Locale *record.Locale
+	// Corrected is plan.Expr.Corrected.
+	Corrected bool
 	// CastsBigInt marks the cast from BIGINT to NUMERIC, which PassCoefficients can omit.
 	CastsBigInt bool
 	// RejectsLaterValues turns results for which record.IsLater is true into errors, for views that predate such values.

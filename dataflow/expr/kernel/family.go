@@ -9,6 +9,8 @@ type Family struct {
 	Scalar []map[string]Impl
 	// Revised has corrected versions of functions in Scalar. Existing views keep the original ones; see plan.Revise.
 	Revised []map[string]Impl
+	// Corrected has the versions for calls with plan.Expr.Corrected. A kernel that is never fused can read Call.Corrected instead.
+	Corrected map[string]Impl
 	// Localized has the versions of functions in Scalar for a session with its own time zone or date style.
 	Localized map[string]func(*record.Locale) Impl
 	// Sets has the set-returning functions.

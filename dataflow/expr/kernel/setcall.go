@@ -10,6 +10,8 @@ type SetCall struct {
 	Args []Vector
 	// Latest selects the function's latest revision; see plan.Revise.
 	Latest bool
+	// Corrected is plan.Unnest.Corrected.
+	Corrected bool
 	// Locale is the statement's locale, or nil for the default one.
 	Locale *record.Locale
 }

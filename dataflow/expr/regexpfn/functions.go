@@ -8,8 +8,9 @@ import (
 // Functions returns the regular expression functions.
 func Functions() kernel.Family {
 	return kernel.Family{
-		Scalar:  []map[string]kernel.Impl{regexpImpls},
-		Revised: []map[string]kernel.Impl{regexpRevised},
+		Scalar:    []map[string]kernel.Impl{regexpImpls},
+		Revised:   []map[string]kernel.Impl{regexpRevised},
+		Corrected: regexpFunctions(regexpMemo{corrected: true}),
 		Sets: map[string]kernel.SetImpl{
 			"regexp_matches(text, text)":              regexpSeries(regexpMatches, record.ArrayOf(record.Text)),
 			"regexp_matches(text, text, text)":        regexpSeries(regexpMatches, record.ArrayOf(record.Text)),

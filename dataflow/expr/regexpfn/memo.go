@@ -18,6 +18,10 @@ import (
 // plan.Revise) matches as package regexp does: the first alternative that leads to a match.
 type regexpMemo struct {
 	former bool // always as package regexp
+	// corrected makes classes and word boundaries follow Unicode. That is slower, so ASCII texts still use the ASCII form of an ASCII pattern.
+	corrected bool
+	unicode   bool        // this memo always compiles the Unicode form
+	twin      *regexpMemo // the Unicode form; nil until a text needs it
 
 	pattern, flags string
 	known, all     bool
@@ -36,7 +40,7 @@ func (m *regexpMemo) of(pattern []byte, flags string) (all bool, err error) {
 	if m.known && m.pattern == string(pattern) && m.flags == flags {
 		return m.all, m.err
 	}
-	*m = regexpMemo{former: m.former, pattern: string(pattern), flags: flags, known: true}
+	*m = regexpMemo{former: m.former, corrected: m.corrected, unicode: m.unicode, pattern: string(pattern), flags: flags, known: true}
 	mode := regexpMode{dot: true} // as in PostgreSQL, . matches a newline
 	for _, f := range flags {
 		if f == 'g' {
@@ -69,7 +73,8 @@ func (m *regexpMemo) of(pattern []byte, flags string) (all bool, err error) {
 // compile sets exact, and whole to what package regexp is to take for it.
 func (m *regexpMemo) compile(mode regexpMode) error {
 	pattern := mode.embedded(m.pattern)
-	exact, err := are.Compile(pattern, are.Flags{Fold: mode.fold, Lines: mode.lines, Dot: mode.dot, Loose: mode.loose})
+	unicode := m.unicode || m.corrected && !are.IsASCII([]byte(pattern))
+	exact, err := are.Compile(pattern, are.Flags{Fold: mode.fold, Lines: mode.lines, Dot: mode.dot, Loose: mode.loose, Unicode: unicode})
 	switch {
 	case errors.Is(err, are.ErrForeign):
 		return nil
@@ -80,8 +85,24 @@ func (m *regexpMemo) compile(mode regexpMode) error {
 	return nil
 }
 
+// forText returns the memo that matches s correctly.
+func (m *regexpMemo) forText(s []byte) (*regexpMemo, error) {
+	if !m.corrected || m.exact == nil || !m.exact.AssumesASCII() || are.IsASCII(s) {
+		return m, nil
+	}
+	if m.twin == nil {
+		m.twin = &regexpMemo{unicode: true}
+		_, _ = m.twin.of([]byte(m.pattern), m.flags) // it keeps the error
+	}
+	return m.twin, m.twin.err
+}
+
 // first returns the first match in s and its groups, as Regexp.FindSubmatchIndex, valid until the next call.
 func (m *regexpMemo) first(s []byte) ([]int, error) {
+	m, err := m.forText(s)
+	if err != nil {
+		return nil, err
+	}
 	if m.line != nil {
 		if at, ok := m.line.first(s); ok {
 			return at, nil
@@ -120,6 +141,10 @@ func (m *regexpMemo) each(s []byte, from int, f func(at []int) bool) error {
 	if m.exact == nil {
 		m.eachFormer(s, from, f)
 		return nil
+	}
+	m, err := m.forText(s)
+	if err != nil {
+		return err
 	}
 	for from <= len(s) {
 		at, err := m.next(s, from)
@@ -172,6 +197,9 @@ func (m *regexpMemo) matches(s []byte) bool {
 		}
 	}
 	re, from := m.find.look(s)
+	if re != nil && m.exact != nil && m.exact.HasUnicodeBoundaries() {
+		return m.exact.Match(s)
+	}
 	return re != nil && re.Match(s[from:])
 }
 

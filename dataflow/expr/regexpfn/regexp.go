@@ -39,17 +39,18 @@ var regexpKernels = map[string]func(m *regexpMemo) kernel.Func{
 }
 
 var (
-	regexpImpls   = regexpFunctions(true)
-	regexpRevised = regexpFunctions(false)
+	regexpImpls   = regexpFunctions(regexpMemo{former: true})
+	regexpRevised = regexpFunctions(regexpMemo{})
 )
 
-func regexpFunctions(former bool) map[string]kernel.Impl {
+// regexpFunctions returns kernels that each begin with a copy of an empty memo.
+func regexpFunctions(empty regexpMemo) map[string]kernel.Impl {
 	m := make(map[string]kernel.Impl, len(regexpKernels))
 	for signature, k := range regexpKernels {
-		m[signature] = kernel.Impl{New: func() kernel.Func { return k(&regexpMemo{former: former}) }}
+		m[signature] = kernel.Impl{New: func() kernel.Func { return k(new(empty)) }}
 	}
 	for _, signature := range []string{"regexp_match(text, text)", "regexp_match(text, text, text)"} {
-		group := func() kernel.Func { return regexpGroup(&regexpMemo{former: former}) }
+		group := func() kernel.Func { return regexpGroup(new(empty)) }
 		m[signature] = kernel.WithFusion(m[signature], "array_get(text[], bigint)", kernel.Impl{New: group})
 	}
 	return m
@@ -69,11 +70,15 @@ func regexpTest(flags string) func(m *regexpMemo) kernel.Func {
 				} else {
 					_, err = m.of(kernel.BytesArg(c, 1, i), flags)
 				}
+				text, matcher := kernel.BytesArg(c, 0, i), m
+				if err == nil {
+					matcher, err = m.forText(text)
+				}
 				if err != nil {
 					c.Fail(i, err)
 					continue
 				}
-				c.Out.Bools[i] = m.matches(kernel.BytesArg(c, 0, i))
+				c.Out.Bools[i] = matcher.matches(text)
 			}
 		}
 	}

@@ -6,7 +6,9 @@ import (
 )
 
 func regexpSeries(f func(m *regexpMemo) kernel.SetFunc, element record.Type) kernel.SetImpl {
-	return kernel.SetImpl{Columns: []record.Type{element}, New: func(s *kernel.SetCall) kernel.SetFunc { return f(&regexpMemo{former: !s.Latest}) }}
+	return kernel.SetImpl{Columns: []record.Type{element}, New: func(s *kernel.SetCall) kernel.SetFunc {
+		return f(&regexpMemo{former: !s.Latest, corrected: s.Corrected})
+	}}
 }
 
 // regexpSplits is regexp_split_to_table.

@@ -10,9 +10,12 @@ import (
 )
 
 // searchImpls is word search.
-var searchImpls = map[string]kernel.Impl{plan.TextSearch + "(text, text, text)": {New: searchKernel}}
+var searchImpls = map[string]kernel.Impl{
+	plan.TextSearch + "(text, text, text)":  {New: func() kernel.Func { return searchKernel(textsearch.Normalize) }},
+	plan.TextSearch + "(jsonb, text, text)": {New: func() kernel.Func { return searchKernel(textsearch.NormalizeJSON) }},
+}
 
-func searchKernel() kernel.Func {
+func searchKernel(normalize func(dst, document []byte) []byte) kernel.Func {
 	var (
 		text, syntax, words []byte // text and syntax are those of query
 		query               *textsearch.Query
@@ -26,14 +29,14 @@ func searchKernel() kernel.Func {
 				continue
 			}
 			if t, s := queries.Col.At(i&queries.Mask), syntaxes.Col.At(i&syntaxes.Mask); !parsed || !bytes.Equal(t, text) || !bytes.Equal(s, syntax) {
-				query, invalid = textsearch.Parse(string(s), t)
+				query, invalid = textsearch.Parse(textsearch.Syntax(s, c.Corrected), t)
 				text, syntax, parsed = append(text[:0], t...), append(syntax[:0], s...), true
 			}
 			if invalid != nil {
 				c.Fail(i, invalid)
 				continue
 			}
-			words = textsearch.Normalize(words[:0], document.Col.At(i&document.Mask))
+			words = normalize(words[:0], document.Col.At(i&document.Mask))
 			c.Out.Bools[i] = query.Match(words)
 		}
 		if cap(words)+cap(text) > buffer.KeptBytes {
