@@ -1,8 +1,10 @@
 package dataflow
 
 import (
+	"cmp"
 	"slices"
 
+	"github.com/millrace/millrace/dataflow/batch"
 	"github.com/millrace/millrace/dataflow/expr"
 	"github.com/millrace/millrace/dataflow/expr/kernel"
 	"github.com/millrace/millrace/dataflow/operator"
@@ -13,11 +15,12 @@ import (
 
 // project computes one column per expression.
 type project struct {
-	exprs *expr.Projection
-	in    *operator.Link
-	out   *operator.Link
-	errs  *kernel.Faults
-	rows  record.Delta
+	exprs    *expr.Projection
+	in       *operator.Link
+	out      *operator.Link
+	errs     *kernel.Faults
+	rows     record.Delta
+	volatile bool // equal rows get different values
 }
 
 func newProject(b *operator.Builder) (operator.Operator, error) {
@@ -25,7 +28,7 @@ func newProject(b *operator.Builder) (operator.Operator, error) {
 	if len(exprs) != len(b.Out.Schema) {
 		return nil, operator.Defect("operator %d has %d expressions for %d columns", b.Index, len(exprs), len(b.Out.Schema))
 	}
-	p := &project{in: b.In, out: b.Out, errs: b.Faults}
+	p := &project{in: b.In, out: b.Out, errs: b.Faults, volatile: slices.ContainsFunc(exprs, isVolatile)}
 	p.rows.Cols = make([]record.Column, len(exprs))
 	var list []kernel.Expression
 	for i := range exprs {
@@ -40,7 +43,9 @@ func newProject(b *operator.Builder) (operator.Operator, error) {
 	}
 	p.exprs = expr.NewProjection(list, b.Faults)
 	b.Out.Ordered = b.In.Ordered
-	b.Out.Distinct = projected(b.In.Distinct, exprs)
+	if !p.volatile {
+		b.Out.Distinct = projected(b.In.Distinct, exprs)
+	}
 	return p, nil
 }
 
@@ -60,7 +65,40 @@ func projected(distinct []int, exprs []plan.Expr) []int {
 	return out
 }
 
-func (p *project) Push(in *record.Delta) error { return p.errs.InParts(p, in, p.in.Need) }
+func isVolatile(e plan.Expr) bool {
+	_, volatile := plan.Volatile(e.Func)
+	return e.Kind == plan.ExprCall && volatile || e.Kind == plan.ExprSystem && plan.TakesNumbers(e.Func) || slices.ContainsFunc(e.Args, isVolatile)
+}
+
+func (p *project) Push(in *record.Delta) error {
+	if p.volatile && slices.ContainsFunc(in.Weights, func(w int64) bool { return w > 1 }) {
+		return p.pushCopies(in)
+	}
+	return p.errs.InParts(p, in, p.in.Need)
+}
+
+// pushCopies evaluates the expressions for each copy of a row. Only ad hoc queries are volatile, so no weight is negative.
+func (p *project) pushCopies(in *record.Delta) error {
+	var copies record.Delta
+	var rows []int32
+	size := 0
+	flush := func() error {
+		copies.Gather(in, rows, p.in.Need)
+		copies.Weights, rows, size = nil, rows[:0], 0
+		return cmp.Or(p.errs.InParts(p, &copies, p.in.Need), p.errs.Failed())
+	}
+	for i := range in.N {
+		for range in.Weights[i] {
+			if len(rows) == pushedRows || size >= batch.ArenaBytes {
+				if err := flush(); err != nil {
+					return err
+				}
+			}
+			rows, size = append(rows, int32(i)), size+batch.VarlenBytes(in, i, p.in.Need)
+		}
+	}
+	return flush()
+}
 
 func (p *project) Evaluate(in *record.Delta) {
 	p.exprs.Eval(in, p.rows.Cols)

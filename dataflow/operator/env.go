@@ -54,6 +54,9 @@ type Env struct {
 	// PassAfter, if not 0, makes Pass receive the output so far whenever it has that many bytes, also without AppendOnly. Equal rows may then be
 	// passed more than once. The stage must not retract rows.
 	PassAfter int64
+	// CombineBytes, if not 0, makes the last operator emit its result and restart whenever it holds that many bytes. All other operators must be
+	// linear, and the fragment has a single tick.
+	CombineBytes int64
 }
 
 // Statement returns the context for compiling expressions.

@@ -15,6 +15,9 @@ type Pool struct {
 
 // Wrap builds the operator for b.Op, and makes it spill if its kind and its environment allow that.
 func (p *Pool) Wrap(b *operator.Builder, build Constructor) (operator.Operator, error) {
+	if b.Env.CombineBytes > 0 && !b.Op.Linear() {
+		return newCombiner(b, build)
+	}
 	if b.Env.Spill == nil || b.Persistent {
 		return build(b)
 	}
@@ -38,10 +41,13 @@ func (p *Pool) Wrap(b *operator.Builder, build Constructor) (operator.Operator, 
 	return w, nil
 }
 
-// Spills reports whether Wrap has made op spill. Such an operator reports the memory of its input rows itself.
+// Spills reports whether Wrap has limited the memory of op. Such an operator reports the memory of its input rows itself.
 func Spills(op operator.Operator) bool {
-	_, ok := op.(*wrapper)
-	return ok
+	switch op.(type) {
+	case *wrapper, *combiner:
+		return true
+	}
+	return false
 }
 
 // enforce evicts the largest operators until the pool is within its limit.

@@ -34,7 +34,7 @@ type window struct {
 	usage    *operator.KeyUsage
 	keep     bool
 	merge    *batch.Consolidator
-	rows     *record.Delta // the tick's changes
+	rows     *record.Delta // a chunk of the tick's changes
 	expiry   *timeindex.Expiry
 	trim     *windowTrim // nil without plan.Window's Trim
 	tree     rowtree.Tree
@@ -44,6 +44,7 @@ type window struct {
 	results  [2][]record.Column
 	changes  []rowtree.Change
 	buf      []byte
+	encoded  []byte // one change
 	emitted  *record.Delta
 	size     batch.ChunkSize // of emitted
 
@@ -171,15 +172,6 @@ func (w *window) EndTick(_ ids.Tick, marks operator.Marks) error {
 
 // apply takes the tick's changes, partition by partition.
 func (w *window) apply(horizon int64) error {
-	w.rows.Reset()
-	w.rows.Weights = w.rows.Weights[:0]
-	if w.rows.Weights == nil {
-		w.rows.Weights = []int64{}
-	}
-	for lo := 0; lo < w.merge.Len(); {
-		lo = w.merge.AppendRows(w.rows, lo, w.merge.Len())
-	}
-	w.merge.Reset()
 	if err := w.gatherChanges(); err != nil {
 		return err
 	}
@@ -208,49 +200,70 @@ func (w *window) apply(horizon int64) error {
 	for c := range w.rows.Cols {
 		w.rows.Cols[c].Trim()
 	}
+	clear(w.changes) // they refer to the encoded rows
 	w.changes = buffer.Shrink(w.changes, len(w.changes))
 	w.part.shrink()
 	w.tree.Close()
 	return w.flush()
 }
 
-// gatherChanges fills changes from rows, in the order of their keys.
-func (w *window) gatherChanges() error {
-	w.buf, w.changes = w.buf[:0], w.changes[:0]
-	type ends struct{ from, prefix, sorted, end int }
-	at := make([]ends, w.rows.N)
-	for i := range w.rows.N {
-		from := len(w.buf)
-		for _, c := range w.keyOrder {
-			w.buf = record.AppendOrdered(w.buf, &w.rows.Cols[c], i)
+// largeTickBytes is the size of a tick's changes from which their buffers are not kept for the next tick.
+const largeTickBytes = 4 * batch.ChunkBytes
+
+// encodeChanges appends rows to changes. Their bytes follow those in buf, or begin a new buffer, so that a large tick is never copied to grow.
+func (w *window) encodeChanges(changes []rowtree.Change, rows *record.Delta) []rowtree.Change {
+	for i := range rows.N {
+		row, c := w.encoded[:0], rowtree.Change{Weight: rows.Weights[i]}
+		for _, k := range w.keyOrder {
+			row = record.AppendOrdered(row, &rows.Cols[k], i)
 		}
-		at[i].prefix = len(w.buf) - from
+		c.PartitionEnd = len(row)
 		for k := range w.order {
-			w.buf = sortkey.AppendValue(w.buf, &w.rows.Cols[w.order[k].Col], i, &w.order[k])
+			row = sortkey.AppendValue(row, &rows.Cols[w.order[k].Col], i, &w.order[k])
 		}
-		at[i].sorted = len(w.buf) - from
-		w.buf = record.AppendRow(w.buf, w.rows, w.part.cols, i)
-		at[i].from, at[i].end = from, len(w.buf)
-		if w.expiry != nil && !w.rows.Cols[w.keyOrder[0]].Null(i) {
-			w.expiry.Note(w.rows.Cols[w.keyOrder[0]].Ints[i])
+		c.OrderEnd = len(row)
+		if w.encoded = record.AppendRow(row, rows, w.part.cols, i); len(w.encoded) > cap(w.buf)-len(w.buf) {
+			w.buf = make([]byte, 0, max(len(w.encoded), min(2*cap(w.buf), batch.ChunkBytes)))
+		}
+		w.buf = append(w.buf, w.encoded...)
+		c.Bytes = slices.Clip(w.buf[len(w.buf)-len(w.encoded):])
+		changes = append(changes, c)
+		if w.expiry != nil && !rows.Cols[w.keyOrder[0]].Null(i) {
+			w.expiry.Note(rows.Cols[w.keyOrder[0]].Ints[i])
 		}
 	}
-	key := func(i int) []byte { return w.buf[at[i].from:][:at[i].sorted] }
-	row := func(i int) []byte { return w.buf[at[i].from:at[i].end:at[i].end] }
-	order := abbreviate(len(at), key)
+	return changes
+}
+
+// gatherChanges moves the tick's rows to changes, in the order of their keys.
+func (w *window) gatherChanges() error {
+	w.buf, w.changes = w.buf[:0], w.changes[:0]
+	all, large := make([]rowtree.Change, 0, w.merge.Len()), w.merge.Bytes() > largeTickBytes
+	err := w.merge.Drain(w.rows, func(rows *record.Delta) error {
+		all = w.encodeChanges(all, rows)
+		return w.out.Reserve(0)
+	})
+	if err != nil {
+		return err
+	}
+	if large {
+		w.merge, w.buf, w.encoded = batch.NewConsolidator(w.out.Schema[:len(w.rows.Cols)], true), nil, nil
+	}
+	key := func(i int) []byte { return all[i].Bytes[:all[i].OrderEnd] }
+	order := abbreviate(len(all), key)
 	// A key that is the beginning of another one's can't be of the same partition and order.
-	err := operator.Sort(w.out, order, func(a, b abbreviation) int {
+	err = operator.Sort(w.out, order, func(a, b abbreviation) int {
 		if a.key != b.key {
 			return cmp.Compare(a.key, b.key)
 		}
 		if c := bytes.Compare(key(a.row), key(b.row)); c != 0 {
 			return c
 		}
-		return bytes.Compare(row(a.row), row(b.row))
+		return bytes.Compare(all[a.row].Bytes, all[b.row].Bytes)
 	})
 	w.changes = slices.Grow(w.changes, len(order))
 	for _, a := range order {
-		w.changes = append(w.changes, rowtree.Change{Bytes: row(a.row), PartitionEnd: at[a.row].prefix, OrderEnd: at[a.row].sorted, Weight: w.rows.Weights[a.row]})
+		w.changes = append(w.changes, all[a.row])
 	}
 	if cap(w.buf) > 16*buffer.KeptBytes {
 		w.buf = nil
@@ -277,6 +290,9 @@ func (w *window) change(prefix []byte, changes []rowtree.Change) error {
 	}
 	if !w.keep {
 		return nil
+	}
+	if len(changes) > 16*batch.ChunkRows { // the new leaves need the memory
+		w.part.shrink()
 	}
 	return w.tree.Apply(changes)
 }
