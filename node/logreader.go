@@ -26,7 +26,7 @@ func (r logReader) ReadForView(view ids.StreamID, p ids.PartitionID, stream ids.
 		b = source.LogBatch{
 			BaseOffset: in.BaseOffset, Count: in.Count, Tick: in.Tick, TimeMicros: in.TimeMicros, Schema: in.Schema, Raw: in.Raw,
 			Kafka: in.Kafka, ProducerID: in.ProducerID, Transactional: in.Transactional, Control: in.Control, Committed: in.Committed, First: in.First,
-			Bulk: in.Bulk(),
+			Bulk: in.Bulk(), Trimmed: in.Trimmed,
 		}
 		return fn(&b)
 	})

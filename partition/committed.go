@@ -26,13 +26,13 @@ func (h *Host) readRecords(p ids.PartitionID, stream ids.StreamID, from ids.Offs
 	if maxTick == 0 {
 		return next, nil
 	}
-	s := &scan{h: h, Cursor: logformat.Cursor{Partition: p, Stream: stream, Next: from}, maxTick: maxTick, lazy: all}
+	s := &scan{h: h, Cursor: logformat.Cursor{Partition: p, Stream: stream, Next: from}, maxTick: maxTick, lazy: all, trims: true}
 	s.fn = func(b *logformat.Batch) (more bool, err error) {
 		end := b.BaseOffset + ids.Offset(b.Count) // a transaction's batches come in b's memory
 		switch {
 		case b.Committed:
 			enough := false
-			more, err = h.readTransaction(p, stream, b, func(b *logformat.Batch) (bool, error) {
+			more, err = h.readTransaction(p, stream, b, true, func(b *logformat.Batch) (bool, error) {
 				more, err := fn(b)
 				enough = enough || !more
 				return true, err
@@ -59,13 +59,13 @@ func (h *Host) OffsetAfter(p ids.PartitionID, stream ids.StreamID, tick ids.Tick
 		return x.End, err
 	}
 	at, err := h.search(p, stream, x.Start, x.End, func(b *logformat.Header) bool { return b.Tick > tick })
-	return at.Base, err
+	return max(at.Base, x.Start), err
 }
 
-// readTransaction hands out the batches of the transaction that a marker commits.
-func (h *Host) readTransaction(p ids.PartitionID, stream ids.StreamID, marker *logformat.Batch, fn func(*logformat.Batch) (more bool, err error)) (more bool, err error) {
+// readTransaction hands out the batches of the transaction that a marker commits. trims is scan.trims.
+func (h *Host) readTransaction(p ids.PartitionID, stream ids.StreamID, marker *logformat.Batch, trims bool, fn func(*logformat.Batch) (more bool, err error)) (more bool, err error) {
 	more = true
-	s := &scan{h: h, Cursor: logformat.Cursor{Partition: p, Stream: stream, Next: marker.First}, to: marker.BaseOffset}
+	s := &scan{h: h, Cursor: logformat.Cursor{Partition: p, Stream: stream, Next: marker.First}, to: marker.BaseOffset, trims: trims}
 	s.fn = func(b *logformat.Batch) (bool, error) {
 		if b.BaseOffset >= marker.BaseOffset {
 			return false, nil
@@ -172,18 +172,33 @@ func (h *Host) ReadRange(p ids.PartitionID, stream ids.StreamID, from, to ids.Of
 	return next, err
 }
 
-// ReadAborted passes the batches of a log's aborted transactions to fn. Errors: as Read.
+// ReadAborted passes the stored records that no query returns to fn: those of aborted transactions, and those below the start of the log.
+// Errors: as Read.
 func (h *Host) ReadAborted(ctx context.Context, p ids.PartitionID, stream ids.StreamID, fn func(*logformat.Batch) error) error {
 	x, own := h.extent(p, stream, 0)
 	if own != nil {
 		return own
+	}
+	if x.Start > 0 {
+		err := h.Read(p, stream, x.Start, 1, func(b *logformat.Batch) (bool, error) {
+			if b.BaseOffset >= x.Start {
+				return false, nil
+			}
+			if err := b.HideFrom(x.Start); err != nil {
+				return false, err
+			}
+			return false, fn(b)
+		})
+		if err != nil {
+			return err
+		}
 	}
 	err := h.endedFrom(p, stream, x.Start, func(marker ids.Offset, t *logformat.EndedTransaction) bool {
 		if t.Commits || t.First == marker {
 			return true
 		}
 		end := &logformat.Batch{BaseOffset: marker, First: t.First, ProducerID: uint64(logformat.KafkaID(t.Producer))}
-		_, own = h.readTransaction(p, stream, end, func(b *logformat.Batch) (bool, error) {
+		_, own = h.readTransaction(p, stream, end, true, func(b *logformat.Batch) (bool, error) {
 			b.Tick = ids.Tick(b.TimeMicros) // there is no commit tick, and a decoder compares event times with the tick
 			return true, cmp.Or(ctx.Err(), fn(b))
 		})

@@ -20,7 +20,7 @@ func (h *Host) newCompactor() *compaction.Compactor {
 }
 
 func (h compactionHost) ReadTransaction(p ids.PartitionID, s ids.StreamID, marker *logformat.Batch, fn func(*logformat.Batch) (bool, error)) (bool, error) {
-	return h.readTransaction(p, s, marker, fn)
+	return h.readTransaction(p, s, marker, false, fn)
 }
 
 func (h compactionHost) EndedTransactions(p ids.PartitionID, s ids.StreamID, from ids.Offset, fn func(ids.Offset, *logformat.EndedTransaction) bool) error {

@@ -20,6 +20,7 @@ type Bounds struct {
 type Location struct {
 	// First is where the log's first batch begins, which may be below the log's start. If From is above the start, First is the start.
 	First, End ids.Offset
+	Start      ids.Offset // of the log; see Batch.HideBelow
 	Local      ids.Offset // the batches below are only in the archive
 	LastTick   ids.Tick   // of the log's last batch
 	From, To   ids.Offset // the batches that begin in this range are needed
@@ -33,7 +34,7 @@ const maxMarkers = 1024
 // Locate finds the part of a log within bounds, by searching the batch headers. Errors as Read.
 func (h *Host) Locate(p ids.PartitionID, stream ids.StreamID, b Bounds) (Location, error) {
 	log, err := h.End(p, stream)
-	loc := Location{First: log.End, End: log.End, LastTick: log.LastTick, From: log.End, To: log.End}
+	loc := Location{Start: log.Start, First: log.End, End: log.End, LastTick: log.LastTick, From: log.End, To: log.End}
 	if err != nil || log.Start == log.End {
 		return loc, err
 	}
@@ -109,7 +110,7 @@ func (h *Host) ReadRecordsIn(ctx context.Context, p ids.PartitionID, stream ids.
 			return false, ctx.Err()
 		case at < from:
 		case b.Committed:
-			return h.readTransaction(p, stream, b, func(b *logformat.Batch) (bool, error) { return true, fn(at, b) })
+			return h.readTransaction(p, stream, b, false, func(b *logformat.Batch) (bool, error) { return true, fn(at, b) })
 		case !b.Control && !b.Transactional:
 			return true, fn(at, b)
 		}

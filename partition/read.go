@@ -52,7 +52,7 @@ func (h *Host) ReadForView(view ids.StreamID, p ids.PartitionID, stream ids.Stre
 	if maxTick == 0 {
 		return nil
 	}
-	return (&scan{h: h, Cursor: logformat.Cursor{Partition: p, Stream: stream, Next: from}, maxTick: maxTick, fn: fn, lazy: true, view: view}).run(false)
+	return (&scan{h: h, Cursor: logformat.Cursor{Partition: p, Stream: stream, Next: from}, maxTick: maxTick, fn: fn, lazy: true, view: view, trims: view != 0}).run(false)
 }
 
 // scan is a read under way.
@@ -70,6 +70,8 @@ type scan struct {
 
 	view  ids.StreamID // see ReadForView; 0 for other readers
 	masks logformat.Masks
+	trims bool       // the records below start are hidden
+	start ids.Offset // of the log
 
 	rebuilt      *sealing.Rebuilt // the last batches that were rebuilt
 	archivedFile []byte           // the tiering.Block.File of the batches that are being read
@@ -102,7 +104,7 @@ func (s *scan) run(all bool) error {
 		if all && s.Next < x.Start {
 			return fault.New(fault.NotFound, "partition %d: retention has removed records %d to %d", p, s.Next, x.Start-1).WithReason(ReasonRemoved)
 		}
-		s.Next = max(s.Next, x.Start)
+		s.Next, s.start = max(s.Next, x.Start), x.Start
 		if first {
 			s.first = s.Next
 		}
@@ -154,6 +156,11 @@ func (s *scan) give(h *logformat.Header, payload []byte) error {
 	}
 	if masks := s.masks.Of(h); masks != nil {
 		if err := masks.Hide(&s.batch); err != nil {
+			return err
+		}
+	}
+	if s.trims {
+		if err := s.batch.HideBelow(s.start); err != nil {
 			return err
 		}
 	}

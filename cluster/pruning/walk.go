@@ -55,7 +55,7 @@ type Piece struct {
 // Walk divides ranges of one log into pieces, and collects the summaries that are built on the way.
 type Walk struct {
 	Shape *Shape
-	// First and End are the first offset of the log's first batch, and the offset after its last.
+	// First and End are the start of the log, which may be within a batch, and the offset after its last batch.
 	First, End ids.Offset
 	// Decide chooses the action for a summary. Unless exact is true, retention has removed some of the rows that it describes.
 	Decide func(s *Summary, exact bool) Action

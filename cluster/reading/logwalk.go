@@ -78,7 +78,7 @@ func (w *logWalk) useSummaries(decide func(*pruning.Summary, bool) pruning.Actio
 
 // begin sets the log's extent. Its last block is summarized if the log has been quiet for long enough at the given tick.
 func (w *logWalk) begin(loc partition.Location, now ids.Tick, quiet time.Duration) {
-	w.walk.First, w.walk.End = loc.First, loc.End
+	w.walk.First, w.walk.End = loc.Start, loc.End
 	w.walk.BuildLast = now > loc.LastTick+ids.Tick(quiet.Microseconds())
 }
 
@@ -147,6 +147,9 @@ func (w *logWalk) readBatches(ctx context.Context, piece pruning.Piece) error {
 	return w.host.ReadRecordsIn(ctx, w.p, catalogcache.RecordsOf(w.def), piece.From, piece.To, func(at ids.Offset, b *logformat.Batch) error {
 		w.countRead(b.BaseOffset, b.BaseOffset+ids.Offset(b.Count), int(b.Count))
 		w.counts.BytesRead += uint64(len(b.Payload))
+		if err := b.HideBelow(w.walk.First); err != nil {
+			return err
+		}
 		rows := r.rows.N
 		if piece.Builder != nil {
 			r.dec.HasEventTime, r.dec.MaxEventTime, r.undecodable = false, math.MinInt64, 0 // to learn what this batch contributes

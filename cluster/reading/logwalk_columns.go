@@ -37,7 +37,8 @@ func (w *logWalk) read(ctx context.Context, piece pruning.Piece) error {
 		return w.readBatches(ctx, piece)
 	}
 	done := piece.From
-	for from := done; from < piece.To; {
+	// A batch that begins below the start of the log must be decoded, because its file has all of its records.
+	for from := max(done, w.walk.First); from < piece.To; {
 		f, err := w.loadFile(ctx, from, piece.To)
 		if err := cmp.Or(err, ctx.Err()); err != nil {
 			return err

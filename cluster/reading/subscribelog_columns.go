@@ -24,7 +24,7 @@ func laneOver(c *catalogcache.Snapshot, def *millracev1.Stream, log ids.StreamID
 
 // readColumns appends the rows of a batch from its column file. It returns false if the batch must be decoded instead.
 func (f *logFollower) readColumns(b *logformat.Batch, rows *record.Delta) (bool, error) {
-	if b.Transactional || b.Kept { // a follower of the log's end must not pay for a search in the store
+	if b.Transactional || b.Trimmed > 0 || b.Kept { // a follower of the log's end must not pay for a search in the store
 		return false, nil
 	}
 	if f.columns == nil && !f.openColumns() {

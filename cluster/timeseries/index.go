@@ -53,6 +53,7 @@ type batchReader struct {
 	def    *millracev1.Stream
 	loader *series.Loader
 	buf    reading.RawBuffer
+	start  ids.Offset // the records below it are omitted
 }
 
 func newBatchReader(def *millracev1.Stream) (*batchReader, error) {
@@ -73,6 +74,9 @@ func (s *Service) fill(ctx context.Context, id logID, r *batchReader, h *series.
 		if !more && at != previous { // a transaction stays whole
 			to = at
 			return errEnough
+		}
+		if err := b.HideBelow(r.start); err != nil {
+			return err
 		}
 		raw, err := r.buf.Raw(b)
 		if err != nil {

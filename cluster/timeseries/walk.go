@@ -61,6 +61,9 @@ func (w *walk) next(ctx context.Context) (ids.Offset, error) {
 	if w.index == nil {
 		return w.scan(ctx, w.log.End)
 	}
+	if from < w.log.Start { // the head and the files have all records of the batch in which the log starts
+		return w.scan(ctx, w.log.Start)
+	}
 	if to := w.index.skip(from, w.query.MinTime, w.query.MaxTime); to > from {
 		return to, nil
 	}
@@ -125,6 +128,7 @@ func (w *walk) scan(ctx context.Context, to ids.Offset) (ids.Offset, error) {
 		return 0, err
 	}
 	defer w.scans.Release(1)
+	r.start = w.log.Start
 	h := series.NewHead(w.query.From)
 	err = w.fill(ctx, w.logID, r, h, to, func(b *logformat.Batch) bool {
 		w.bytesRead.Add(int64(len(b.Payload)))

@@ -21,9 +21,10 @@ type Batch struct {
 	Compression       millracev1.Compression
 	UncompressedBytes uint32
 	Payload           []byte
-	CRC               uint32 // of the payload, CRC-32C
-	Kept              bool   // the payload is cached in memory, and stays valid after the read
-	Schema            uint32 // the index of the stream's schema that decodes the records
+	CRC               uint32     // of the payload, CRC-32C
+	Kept              bool       // the payload is cached in memory, and stays valid after the read
+	Schema            uint32     // the index of the stream's schema that decodes the records
+	Trimmed           ids.Offset // the number of leading records that HideBelow has hidden; a column file still has them
 
 	// Kafka reports that the payload is the body of a Kafka record batch. Compression and UncompressedBytes are then unset, and ProducerID is the
 	// client's.

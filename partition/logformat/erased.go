@@ -57,14 +57,30 @@ func (ms Masks) hides(o ids.Offset) bool {
 }
 
 // Hide gives a batch a new payload without the hidden records. ms must be the result of Of. Errors: those of Batch.Raw.
-func (ms Masks) Hide(b *Batch) error {
+func (ms Masks) Hide(b *Batch) error { return b.hide(ms.hides) }
+
+// HideBelow is Masks.Hide for the records below the start of the log. Kafka's DeleteRecords can move that into a batch, which stays whole on disk.
+func (b *Batch) HideBelow(start ids.Offset) error {
+	if b.BaseOffset >= start {
+		return nil
+	}
+	b.Trimmed = start - b.BaseOffset
+	return b.hide(func(o ids.Offset) bool { return o < start })
+}
+
+// HideFrom hides the records that HideBelow keeps.
+func (b *Batch) HideFrom(start ids.Offset) error {
+	return b.hide(func(o ids.Offset) bool { return o >= start })
+}
+
+func (b *Batch) hide(hidden func(ids.Offset) bool) error {
 	raw, err := b.Raw(nil)
 	switch {
 	case err != nil:
 	case b.Kafka:
-		raw, err = recordbatch.Without(raw, func(delta int32) bool { return ms.hides(b.BaseOffset + ids.Offset(delta)) })
+		raw, err = recordbatch.Without(raw, func(delta int32) bool { return hidden(b.BaseOffset + ids.Offset(delta)) })
 	default:
-		raw, err = formats.Erase(raw, b.BaseOffset, ms.hides)
+		raw, err = formats.Erase(raw, b.BaseOffset, hidden)
 	}
 	b.Payload, b.CRC, b.Compression, b.Codec, b.Rebuild = raw, formats.Checksum(raw), millracev1.Compression_COMPRESSION_NONE, recordbatch.None, nil
 	return err

@@ -101,7 +101,7 @@ func (c *chunk) readLog(limit ids.Tick, fn func(*LogBatch) (bool, error), atEnd 
 	s, sc := c.source, c.scan
 	var own error
 	err := s.readLog(sc.pos.Offset, limit, func(b *LogBatch) (bool, error) {
-		if b.BaseOffset != sc.pos.Offset {
+		if b.BaseOffset+b.Trimmed != sc.pos.Offset {
 			// Trimmed in spite of the reader, which is checked again.
 			return false, fault.New(fault.Unavailable, "expected offset %d, but the log continues at offset %d", sc.pos.Offset, b.BaseOffset)
 		}
@@ -192,7 +192,7 @@ func (c *chunk) took(cost int) error {
 func (c *chunk) records(b *LogBatch) (cost int, err error) {
 	s, sc := c.source, c.scan
 	c.rows += uint64(b.Count)
-	if c.live && !sc.skipping {
+	if c.live && !sc.skipping && b.Trimmed == 0 {
 		before := eventTime{sc.dec.HasEventTime, sc.dec.MaxEventTime}
 		if batch := s.host.decoded.get(s.p, s.plan.Log, before, b); batch != nil && s.findColumns(batch) {
 			sc.dec.HasEventTime, sc.dec.MaxEventTime = batch.after.has, batch.after.micros

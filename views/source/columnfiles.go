@@ -24,7 +24,7 @@ func (c *chunk) openColumnFiles() *columnscan.Cursor {
 
 // sealedRecords is records for a batch that a column file has. It returns false for any other batch.
 func (c *chunk) sealedRecords(b *LogBatch) (cost int, ok bool, err error) {
-	if c.sealed == nil || b.Transactional {
+	if c.sealed == nil || b.Transactional || b.Trimmed > 0 {
 		return 0, false, nil
 	}
 	s, in := c.source, c.scan.in

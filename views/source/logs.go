@@ -9,6 +9,7 @@ import (
 type LogBatch struct {
 	BaseOffset ids.Offset
 	Count      uint32
+	Trimmed    ids.Offset // the number of leading records that are below the start of the log, and that Raw omits
 	Tick       ids.Tick
 	TimeMicros int64
 	Schema     uint32 // which of the stream's schemas the records are read by

@@ -33,7 +33,7 @@ func (c *chunk) committed(marker *LogBatch) (cost int, err error) {
 			}
 		}
 		cost += n
-		if err == nil && s.workspace.frag != nil && c.scan.in.N >= pushRows && !c.scan.skipping {
+		if err == nil && s.workspace.frag != nil && c.scan.in.N >= pushRows && !c.scan.skipping && !c.beforeStart {
 			err = c.push()
 		}
 		own = err
@@ -53,7 +53,7 @@ func (sc *scan) noteOpen(b *LogBatch) {
 			sc.open = map[uint64]ids.Offset{}
 		}
 		if _, ok := sc.open[b.ProducerID]; !ok {
-			sc.open[b.ProducerID] = b.BaseOffset
+			sc.open[b.ProducerID] = b.BaseOffset + b.Trimmed
 		}
 	}
 	sc.pos.Open = 0
