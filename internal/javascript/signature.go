@@ -18,6 +18,8 @@ type Type struct {
 type Signature struct {
 	Args   []Type `json:"args"`
 	Result Type   `json:"result"`
+	// NoBigInt passes the large integers in JSONB and STRUCT arguments as numbers, which functions from before 0.4.0 expect.
+	NoBigInt bool `json:"noBigInt,omitempty"`
 }
 
 // Prefix returns a function's source with the signature.

@@ -134,6 +134,7 @@ type selection struct {
 	s     *syntax.Select
 	env   *env
 	scope *scope
+	input *tree.Rel // the rows of FROM and WHERE
 	rel   *tree.Rel
 	outs  []Output
 	// visible is how many outs are the result; the rest is there to sort by.
@@ -192,6 +193,7 @@ func (a *Analyzer) selectQuery(s *syntax.Select, e *env) (*tree.Query, error) {
 	if err := q.filter(); err != nil {
 		return nil, err
 	}
+	q.input = q.rel
 	if err := q.groupBy(); err != nil {
 		return nil, err
 	}
@@ -522,7 +524,14 @@ func (q *selection) finish() (*tree.Query, error) {
 			return nil, err
 		}
 	}
-	return out, q.a.limit(out, q.s)
+	list := out.Rel
+	if err := q.a.limit(out, q.s); err != nil {
+		return nil, err
+	}
+	if q.a.Systems && !q.s.Distinct && len(q.on) == 0 && q.s.Lock == nil {
+		q.postponeEffects(out, list)
+	}
+	return out, nil
 }
 
 // limit sets how many rows of the result are wanted.

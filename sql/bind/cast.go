@@ -86,7 +86,12 @@ func (b *Binder) cast(e *syntax.CastTo) (*tree.Node, error) {
 	} else if n, err = b.Typer().CastToModifiers(n, e); err != nil {
 		return nil, err
 	}
-	return typing.WithModifier(n, typing.CastModifier(e)), nil
+	declared := typing.CastModifier(e)
+	if n.Type == record.Text && n.Kind != typing.ExprParameter && e.Name != "bpchar" {
+		n = new(*n)
+		n.TextKind = &declared.Kind
+	}
+	return typing.WithModifier(n, declared), nil
 }
 
 // The name of a stream, table or view is also the type of its rows: NULL::t, ROW(1, 'a')::t.

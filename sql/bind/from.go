@@ -191,6 +191,9 @@ func (a *Analyzer) scan(f *syntax.FromItem, obj *sql.Object) (*tree.Rel, []scope
 			if !hidden && f.Kind != syntax.FromDead {
 				info := a.Cols.Of(id)
 				info.Origin, info.Limit, info.Shown = plan.Origin{Object: origin, Column: i + 1}, c.Declared, obj.ReportedKind(i)
+				if obj.SentAsJSONB(i) {
+					info.Shown = record.DeclaredNothing
+				}
 			}
 			s.Cols, s.Names = append(s.Cols, id), append(s.Names, c.Name)
 			cols = append(cols, scopeColumn{table: syntax.TableName(f), name: c.Name, typ: c.Type, hidden: hidden || f.Kind != syntax.FromDead && obj.Hides(i) || f.Given && obj.IsGenerated(i), id: id})

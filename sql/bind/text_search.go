@@ -52,7 +52,7 @@ func (b *Binder) textSearch(e *syntax.Operator) (*tree.Node, error) {
 		return nil, err
 	}
 	for i, arg := range []syntax.Expr{document, query} {
-		if t := args[i].Type; t != record.Text && t != record.Unknown {
+		if t := args[i].Type; t != record.Text && t != record.Unknown && (t != record.JSONB || i > 0 || vector == nil) {
 			return nil, b.src.Unsupported(arg.Pos(), "cast the value to text", "text search with a value of type %s is not supported", t)
 		}
 	}

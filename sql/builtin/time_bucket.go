@@ -10,7 +10,7 @@ import (
 
 // Where TimescaleDB's buckets begin: on a Monday, and those of months with the year 2000.
 const (
-	bucketOrigin = "2000-01-03"
+	bucketOrigin = 946_857_600_000_000 // 2000-01-03 00:00 UTC, in microseconds
 	monthOrigin  = 2000 * 12
 )
 
@@ -37,6 +37,11 @@ func timeBucket(ty typing.Typer, e *syntax.Call, args []*tree.Node) (*tree.Node,
 	if !t.Type.IsInstant() {
 		return ty.Call(e.Name, e.Pos(), args)
 	}
+	// Months and offsets would follow the session's time zone, but buckets are in UTC unless the call names a zone. A view always computes in UTC.
+	calendar := len(args) == 2 && constantWidth(ty, width).Months != 0 || len(args) == 3 && args[2].Type == record.IntervalT
+	if calendar && t.Type == record.TimestampTZ && (ty.Analysis == nil || !ty.Analysis.Live) {
+		return bucketInZone(ty, e, tree.Text("UTC", e.Pos()), width, t, args[2:])
+	}
 	if len(args) == 2 {
 		return bucket(ty, e, width, t, nil)
 	}
@@ -48,14 +53,7 @@ func timeBucket(ty typing.Typer, e *syntax.Call, args []*tree.Node) (*tree.Node,
 		if err != nil {
 			return nil, err
 		}
-		local, err := ty.Call("timezone", e.Pos(), []*tree.Node{zone, t})
-		if err != nil {
-			return nil, err
-		}
-		if local, err = bucket(ty, e, width, local, nil); err != nil {
-			return nil, err
-		}
-		return ty.Call("timezone", e.Pos(), []*tree.Node{zone, local})
+		return bucketInZone(ty, e, zone, width, t, nil)
 	case third.Type == record.IntervalT:
 		moved, err := ty.Operator("sub", "-", e.Pos(), []*tree.Node{t, third})
 		if err != nil {
@@ -73,20 +71,33 @@ func timeBucket(ty typing.Typer, e *syntax.Call, args []*tree.Node) (*tree.Node,
 	return bucket(ty, e, width, t, origin)
 }
 
+// bucketInZone is timeBucket in the local time of a zone.
+func bucketInZone(ty typing.Typer, e *syntax.Call, zone, width, t *tree.Node, offset []*tree.Node) (*tree.Node, error) {
+	local, err := ty.Call("timezone", e.Pos(), []*tree.Node{zone, t})
+	if err != nil {
+		return nil, err
+	}
+	if local, err = timeBucket(ty, e, append([]*tree.Node{width, local}, offset...)); err != nil {
+		return nil, err
+	}
+	return ty.Call("timezone", e.Pos(), []*tree.Node{zone, local})
+}
+
+// constantWidth returns the value of a width, or the zero value if it is not a constant.
+func constantWidth(ty typing.Typer, width *tree.Node) record.Interval {
+	return ty.Fold(width, record.Value{Type: record.IntervalT, Interval: record.Interval{Days: 1}}).Value.Interval
+}
+
 // bucket returns where the bucket of a time begins. Without an origin it is TimescaleDB's own.
 func bucket(ty typing.Typer, e *syntax.Call, width, t, origin *tree.Node) (*tree.Node, error) {
-	w := ty.Fold(width, record.Value{Type: record.IntervalT, Interval: record.Interval{Days: 1}})
-	if months := int64(w.Value.Interval.Months); w.Kind == plan.ExprConst && months != 0 {
-		if rest := w.Value.Interval; months < 0 || rest.Days != 0 || rest.Micros != 0 || origin != nil {
+	if w := constantWidth(ty, width); w.Months != 0 {
+		if w.Months < 0 || w.Days != 0 || w.Micros != 0 || origin != nil {
 			return nil, ty.Src.Unsupported(width.Pos, "use either whole months, or days and smaller units", "this bucket width is not supported in %s", e.Name)
 		}
-		return monthBucket(ty, e.Pos(), months, t)
+		return monthBucket(ty, e.Pos(), int64(w.Months), t)
 	}
 	if origin == nil {
-		var err error
-		if origin, err = ty.Coerce(tree.Constant(record.Value{Type: record.Unknown, Bytes: []byte(bucketOrigin)}, e.Pos()), t.Type); err != nil {
-			return nil, err
-		}
+		origin = tree.Constant(record.Value{Type: t.Type, Int: bucketOrigin}, e.Pos())
 	}
 	return ty.Call("date_bin", e.Pos(), []*tree.Node{width, t, origin})
 }

@@ -19,6 +19,7 @@ type SinkInput struct {
 	Plan      *plan.Plan
 	Query     string
 	DependsOn []uint64 // the IDs of all objects that the sink uses
+	Warning   string   // see LocaleWarning
 }
 
 // PlanSink resolves the relation that a sink reads, or plans its query.
@@ -67,7 +68,7 @@ func sinkQuery(s *syntax.CreateSink, q *syntax.Select, c sql.Catalog) (*SinkInpu
 			"a sink's query can only filter and transform individual records of one stream")
 	}
 	scan := ops[0].Scan
-	return &SinkInput{Object: scan.Object, Name: scan.Name, Plan: p, Query: q.Text(), DependsOn: a.DependsOn()}, nil
+	return &SinkInput{Object: scan.Object, Name: scan.Name, Plan: p, Query: q.Text(), DependsOn: a.DependsOn(), Warning: LocaleWarning(s.Name, q, c)}, nil
 }
 
 // oneLog has a topic's records read as those of one log: who follows a stream reads all that it has.

@@ -178,7 +178,8 @@ func (x *alteration) action(a syntax.ColumnAction) error {
 		if x.converts(&a, at) {
 			return x.convert(a, at)
 		}
-		if ch.Declared, ch.Narrower, err = x.retype(a, at); err == nil && a.JSON != x.obj.Stream.Columns[x.obj.Columns.Index(a.Name)].Json {
+		stored := x.obj.Columns.Index(a.Name)
+		if ch.Declared, ch.Narrower, err = x.retype(a, at); err == nil && (a.JSON != x.obj.Stream.Columns[stored].Json || x.obj.SentAsJSONB(stored)) {
 			ch.Declared, ch.JSON = nil, &a.JSON
 		}
 	}

@@ -74,7 +74,7 @@ func sameCondition(a, b []byte) bool {
 			a = again
 		}
 	}
-	return bytes.Equal(a, b)
+	return bytes.Equal(plan.Downgrade(a), plan.Downgrade(b))
 }
 
 // checkConflict checks that ON CONFLICT is about a table and its columns.

@@ -28,6 +28,7 @@ type planner struct {
 	awaited tree.IDSet         // windows' ends that rows are held back until
 	final   finality           // of a view whose plan ends with a Retain
 	onCells map[*tree.Rel]bool // the joins that a spatial join has been rewritten to
+	repeats []laneStage
 }
 
 func newPlanner(a *rewriter) *planner {
@@ -43,6 +44,8 @@ type stageBuild struct {
 	exchange *plan.Exchange      // set once it is closed
 	number   int
 	relay    bool // see plan.Stage; set with the number
+
+	lanes []uint64 // of an ad hoc scan: the further lanes, for which the stage is repeated when it is closed
 }
 
 // Bounds of a plan: operators of a stage (package dataflow's), and stages.
@@ -237,6 +240,7 @@ func (p *planner) move(s *stream, x plan.Exchange) {
 	to.ops = append(to.ops, plan.Op{Kind: plan.OpInput, Schema: schema, Input: &plan.Input{}})
 	s.op = len(to.ops) - 1
 	to.reads[s.op] = from
+	p.repeatForLanes(s, from)
 	if len(to.ops) > maxStageOps {
 		p.tooLarge(maxStageOps, "operators in one stage")
 	}

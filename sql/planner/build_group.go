@@ -290,6 +290,9 @@ func (p *planner) phase(s *stream, g *groupPlan, phase plan.AggPhase, keys []int
 		} else {
 			out = *p.agg(s, a)
 			out.Advances = g.advances[a.ID]
+			// An exchange would reorder the rows, and a query may be spread at an aggregate with keys.
+			direct := phase == plan.AggPartial || !p.live && len(keys) == 0
+			out.Runs = direct && op.AppendOnly && !p.a.Systems && g.r.TTL == nil && a.ListsElementsOf(g.r.In[0])
 		}
 		op.Aggs = append(op.Aggs, out)
 		if phase != plan.AggPartial {

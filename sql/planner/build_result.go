@@ -294,6 +294,7 @@ func (p *planner) plan(s *stream, q *tree.Query) *plan.Plan {
 		out.Revision = plan.RevisionIdleness
 	}
 	plan.Localize(out.Stages, p.a.Locale())
+	p.fillLanes(out.Stages)
 	for _, o := range q.Outs {
 		out.Output = append(out.Output, p.a.Field(o.Name, o.ID))
 	}

@@ -30,7 +30,9 @@ func (p *planner) scan(r *tree.Rel, need tree.IDSet, where []*tree.Node) *stream
 		}
 	}
 	st := p.newStage()
-	st.scan = true
+	if st.scan = true; !p.live && lanesOf(r) != nil {
+		st.lanes = sc.Object.Lanes
+	}
 	s := &stream{st: st, pos: map[int]int{}, virt: map[int]*tree.Node{}, appendOnly: p.a.AppendOnly(r)}
 	schema := record.Schema{}
 	read := func(id int, name string) {
@@ -285,6 +287,7 @@ func (p *planner) unnest(r *tree.Rel, need tree.IDSet) *stream {
 	}
 	s := p.build(r.In[0], below)
 	u := &plan.Unnest{Func: r.Unnest.Func, Parts: r.Unnest.Parts, Outer: r.Unnest.Outer, Ordinality: r.Unnest.Ordinality != 0}
+	u.Corrected = plan.HasCorrection(u.Func) || slices.ContainsFunc(u.Parts, func(part plan.UnnestPart) bool { return plan.HasCorrection(part.Func) })
 	for _, n := range r.Unnest.Args {
 		u.Args = append(u.Args, s.expr(n))
 	}

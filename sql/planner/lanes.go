@@ -1,6 +1,8 @@
 package planner
 
 import (
+	"slices"
+
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/sql/syntax"
 	"github.com/millrace/millrace/sql/tree"
@@ -22,7 +24,8 @@ func lanesOf(r *tree.Rel) []*tree.Rel {
 	return out
 }
 
-// overLanes plans r, a scan or a filter of one, as the union of the same over each lane of its stream; nil: the stream has one alone.
+// overLanes plans r, a scan or a filter of one, as the union of the same over each lane of its stream. It returns nil if there is
+// only one lane, and for an ad hoc query; see repeatForLanes.
 func (p *planner) overLanes(r *tree.Rel, need tree.IDSet) *stream {
 	scan := r
 	if r.Kind == tree.RelFilter {
@@ -30,6 +33,10 @@ func (p *planner) overLanes(r *tree.Rel, need tree.IDSet) *stream {
 	}
 	lanes := lanesOf(scan)
 	if lanes == nil {
+		return nil
+	}
+	p.a.Note("%q has %d partitions, more than the cluster: its records are in %d logs, each read by its own stage", scan.Scan.Object.Name, scan.Scan.Object.Partitions, len(lanes))
+	if !p.live {
 		return nil
 	}
 	cols := scan.Outs()
@@ -40,6 +47,36 @@ func (p *planner) overLanes(r *tree.Rel, need tree.IDSet) *stream {
 		}
 		all.From = append(all.From, cols)
 	}
-	p.a.Note("%q has %d partitions, more than the cluster: its records are in %d logs, each read by its own stage", scan.Scan.Object.Name, scan.Scan.Object.Partitions, len(lanes))
 	return p.union(&tree.Rel{Kind: tree.RelUnion, In: lanes, Branches: all}, need)
+}
+
+// laneStage is the copy of a scan stage for another lane.
+type laneStage struct {
+	stage, of *stageBuild
+	lane      uint64
+}
+
+// repeatForLanes adds the other lanes to the rows that an ad hoc query has gathered from a stage. The gateway combines the results of lanes like
+// those of partitions, so projections, partial aggregates and limits all stay below the union.
+func (p *planner) repeatForLanes(s *stream, from *stageBuild) {
+	var inputs []int
+	for _, lane := range from.lanes {
+		st := p.newStage()
+		st.scan, st.exchange = true, from.exchange
+		p.repeats = append(p.repeats, laneStage{st, from, lane})
+		s.st.reads[len(s.st.ops)], inputs = st, append(inputs, len(s.st.ops))
+		s.st.ops = append(s.st.ops, plan.Op{Kind: plan.OpInput, Schema: s.schema(), Input: &plan.Input{}})
+	}
+	if inputs != nil {
+		p.add(s, plan.Op{Kind: plan.OpUnion}, inputs...)
+	}
+}
+
+// fillLanes copies the operators of the repeated stages. They share their expressions, which plan.Localize must have visited only once.
+func (p *planner) fillLanes(stages []plan.Stage) {
+	for _, r := range p.repeats {
+		ops, scan := slices.Clone(r.of.ops), *r.of.ops[0].Scan
+		scan.Object, ops[0].Scan = r.lane, &scan
+		stages[r.stage.number].Ops = ops
+	}
 }

@@ -8,6 +8,7 @@ type rewriter struct {
 	simple  *tree.Simplifier
 	stamp   tree.Stamp // of the query's rows; see applyTTL
 	expires bool       // state_ttl applies to some operator
+	spared  bool       // keepExistence has exempted a subquery from state_ttl
 }
 
 func newRewriter(a *tree.Analysis) *rewriter { return &rewriter{Analysis: a, simple: a.Simplifier()} }

@@ -201,9 +201,10 @@ func firstOf(t *tree.TopRel) (id int, ok bool) {
 	return t.Order[at].ID, true
 }
 
-// checkTTL rejects a state_ttl that changes nothing although some state grows.
+// checkTTL rejects a state_ttl that changes nothing although some state grows. It accepts a view with EXISTS or IN, to which earlier
+// releases applied the option.
 func (p *planner) checkTTL(out *plan.Plan) {
-	if p.a.View.StateTTL == 0 || p.a.expires {
+	if p.a.View.StateTTL == 0 || p.a.expires || p.a.spared {
 		return
 	}
 	for _, stage := range out.StateBounds() {

@@ -18,11 +18,11 @@ func (a *rewriter) keepExistence(q *tree.Query) {
 			return
 		}
 		if tree.LeftOnly(r.Join) {
-			r.In[1] = withDuplicates(r.In[1])
+			r.In[1], a.spared = withDuplicates(r.In[1]), true
 		}
 		r.In[1].Walk(func(count *tree.Rel) {
 			if count.Kind == tree.RelAggregate && count.Agg.Existence {
-				count.In[0], count.Agg.Lasting = withDuplicates(count.In[0]), true
+				count.In[0], count.Agg.Lasting, a.spared = withDuplicates(count.In[0]), true, true
 			}
 		})
 	})

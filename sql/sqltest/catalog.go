@@ -27,7 +27,7 @@ func (c Catalog) Lookup(name string) (*sql.Object, bool) {
 // Names implements sql.Catalog.
 func (c Catalog) Names() []string { return slices.Sorted(maps.Keys(c)) }
 
-// Create runs CREATE TABLE and CREATE VIEW statements. Any error fails the test.
+// Create runs CREATE STREAM, CREATE TABLE and CREATE VIEW statements. Any error fails the test.
 func (c Catalog) Create(t testing.TB, text string) {
 	t.Helper()
 	list, err := parser.Parse(text)
@@ -37,13 +37,16 @@ func (c Catalog) Create(t testing.TB, text string) {
 	for _, st := range list {
 		o := &sql.Object{ID: uint64(len(c) + 1), Text: st.Text()}
 		switch st := st.(type) {
+		case *syntax.CreateStream:
+			o.Kind, o.Name, o.Columns = syntax.ObjectStream, st.Name, st.Schema()
+			o.Stream, err = define.StreamOf(st)
 		case *syntax.CreateTable:
 			err = c.fillTable(o, st)
 		case *syntax.CreatePlainView:
 			o.Kind, o.Name = syntax.ObjectPlainView, st.Name
 			o.Columns, o.DependsOn, err = compile.CheckPlainView(st, c)
 		default:
-			err = errors.New("the statement creates neither a table nor a plain view")
+			err = errors.New("the statement creates no stream, table or plain view")
 		}
 		if err != nil {
 			t.Fatalf("%s: %v", st.Text(), err)

@@ -26,6 +26,7 @@ type Function struct {
 	Cost       string     // empty: 100; likewise
 	Leakproof  bool       // likewise
 	JavaScript bool       // the language is JavaScript: Written is the body, and Body is nil
+	NoBigInt   bool       // see javascript.Signature
 	Aggregate  *Aggregate // set for CREATE AGGREGATE
 	Body       *Select
 	Written    string // the body as it was written, with RETURN or BEGIN ATOMIC where it stands behind them

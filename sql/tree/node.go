@@ -25,6 +25,8 @@ type Node struct {
 	Declared record.Declared
 	Size     int  // nodes of the tree, a shared one counted each time
 	Kept     bool // it is of a text that is kept, and computes as for everybody
+	// TextKind is the target of a cast between TEXT, VARCHAR and CHAR, which may leave no other trace. It decides how trailing spaces compare.
+	TextKind *record.DeclaredKind
 }
 
 // MaxExprNodes bounds one expression: IN, BETWEEN, NULLIF and CASE repeat an operand, so that a short text can mean
@@ -207,7 +209,7 @@ func (n *Node) Expr(pos map[int]int) plan.Expr {
 			e.Args[i] = a.Expr(pos)
 		}
 	}
-	e.Altitudes = e.ParsesGeoJSON()
+	e.Altitudes, e.Corrected = e.ParsesGeoJSON(), e.Kind == plan.ExprCall && plan.HasCorrection(e.Func)
 	return e
 }
 

@@ -189,3 +189,22 @@ func (a *Analysis) ElementOrder(r *Rel, sort []SortColumn) []SortColumn {
 	}
 	return a.RowOrder(r)
 }
+
+// ListsElementsOf reports whether the aggregate lists the rows of r in the order in which a set-returning function produces them, without ties.
+func (a *Aggregate) ListsElementsOf(r *Rel) bool {
+	if a.Distinct || !slices.Contains([]plan.AggFunc{plan.AggArrayAgg, plan.AggStringAgg, plan.AggJSONBAgg, plan.AggJSONBObjectAgg}, a.Func) {
+		return false
+	}
+	var ordinals []int
+	for ; r.Kind == RelFilter || r.Kind == RelExtend || r.Kind == RelUnnest; r = r.In[0] {
+		if r.Kind == RelUnnest {
+			ordinals = slices.Insert(ordinals, 0, r.Unnest.Ordinality)
+		}
+	}
+	identity := r.identity()
+	unique := r.Kind == RelValues && len(r.Values.Rows) == 1 ||
+		r.Kind == RelScan && len(identity) > 0 && !slices.ContainsFunc(plan.Arrival[:], func(name string) bool { return r.Scan.Object.Columns.Index(name) >= 0 })
+	return unique && len(ordinals) > 0 && slices.EqualFunc(a.Order, slices.Concat(identity, ordinals), func(k OrderNode, id int) bool {
+		return k.Node.Kind == plan.ExprCol && k.Node.Col == id && !k.Desc
+	})
+}

@@ -37,7 +37,8 @@ func (c *chosen) count(least taken) (n int) {
 // ChooseOverload selects the user-defined function for a call by PostgreSQL's rules, and reports whether the types match exactly.
 func (ty Typer) ChooseOverload(e *syntax.Call, all []*syntax.Function, given []Argument) (fn *syntax.Function, exact bool, err error) {
 	fits := ty.fitting(all, given, false)
-	if len(fits) == 0 && ty.Params != nil && (ty.Params.open || len(ty.Params.values) > 0) {
+	// A stored text keeps calling its function after a column has been widened.
+	if len(fits) == 0 && (ty.Src.Ignores != nil || ty.Params != nil && (ty.Params.open || len(ty.Params.values) > 0)) {
 		fits = ty.fitting(all, given, true)
 	}
 	fits = bestOf(fits, func(c chosen) int { return c.count(isExactly) })

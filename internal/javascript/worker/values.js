@@ -11,6 +11,7 @@
   // The digits of the long numbers in the current call's JSON arguments, so that a result which passes one on is exact. An integer's key is its
   // text. Any other number's key is its member name and its nearest double. It is null if the arguments have no long numbers.
   let digits = null;
+  let noBigInt = false; // from the current call's signature
 
   function readJSON(value, name, type) {
     if (isObject(value)) {
@@ -22,7 +23,7 @@
     if (!isMarked(value) && typeof value !== 'number') return value;
     const number = toNumber(value), text = isMarked(value) ? value.slice(1) : String(value);
     // JSONB writes 6.02e23 as an integer, but it is a measurement and no ID.
-    const rounded = type?.kind === 'double precision' || /^-?\d{17}0{5,}$/.test(text) && Number.isFinite(number);
+    const rounded = noBigInt || type?.kind === 'double precision' || /^-?\d{17}0{5,}$/.test(text) && Number.isFinite(number);
     if (!Number.isSafeInteger(number) && !rounded && /^-?\d+$/.test(text)) {
       digits.set(text, text);
       return BigInt(text);
@@ -71,6 +72,7 @@
     if (typeof value !== 'number') return value;
     if (!Number.isFinite(value)) return String(value); // JSON has no notation for it, and SQL reads the string
     const text = digits?.get(name + ':' + value);
+    if (text === null && noBigInt) return value;
     if (text === null) throw new RangeError(`a JavaScript number cannot distinguish the values of "${name}"; pass the argument as TEXT`);
     return text === undefined ? value : MARK + text;
   }
@@ -119,6 +121,7 @@
     const types = JSON.parse(signature);
     return text => {
       digits = text.includes('"\\u0000') ? new Map() : null;
+      noBigInt = types.noBigInt;
       const args = JSON.parse(text);
       for (let i = 0; i < args.length; i++) args[i] = readArgument(args[i], types.args[i]);
       return JSON.stringify({result: writeResult(userFunction(...args), types.result, types.result.array)}, replacer);

@@ -29,6 +29,8 @@ type asofMark struct {
 	alias string
 	on    syntax.Span
 	used  bool
+	// With LATERAL, the subquery may choose the nearest row itself. ASOF then has no effect unless ON has an inequality.
+	lateral bool
 }
 
 const asofUsage = "write FROM a ASOF JOIN b ON a.key = b.key AND a.time >= b.time"
@@ -39,10 +41,14 @@ func asofRightSide(c *cursor.Cursor) (asofMark, error) {
 	for i < c.Index+3 && c.Word(i) != "join" {
 		i++
 	}
+	lateral := c.Word(i+1) == "lateral"
+	if lateral {
+		i++
+	}
 	if i++; i >= len(c.Tokens) {
 		return asofMark{}, c.Expected("JOIN and a relation")
 	}
-	mark := asofMark{at: c.Tokens[i].From}
+	mark := asofMark{at: c.Tokens[i].From, lateral: lateral}
 	if c.Tokens[i].Kind != token.Open {
 		return mark, nil
 	}
@@ -50,6 +56,9 @@ func asofRightSide(c *cursor.Cursor) (asofMark, error) {
 		i++
 	}
 	if i == 0 || i >= len(c.Tokens) || c.Word(i) == "on" {
+		if lateral {
+			return mark, nil
+		}
 		return mark, c.Src.Fail(mark.at, syntax.StateSyntax, "write ASOF JOIN (SELECT ...) AS b ON ...", "a subquery in ASOF JOIN must have an alias")
 	}
 	mark.alias = syntax.Identifier(c.Src.Text[c.Tokens[i].From:c.Tokens[i].To])
@@ -62,18 +71,43 @@ func asofRightSide(c *cursor.Cursor) (asofMark, error) {
 	return mark, nil
 }
 
-// takeAsof reports whether a join was written with ASOF.
-func (c *converter) takeAsof(f *syntax.FromItem) bool {
+// takeAsof converts a join that was written with ASOF.
+func (c *converter) takeAsof(f *syntax.FromItem) error {
 	i := slices.IndexFunc(c.asof, func(m asofMark) bool {
 		if f.Right.Kind != syntax.FromSubquery {
-			return f.Right.Kind != syntax.FromJoin && f.Right.NameAt == m.at
+			return f.Right.Kind != syntax.FromJoin && (f.Right.NameAt == m.at || m.lateral && f.Right.Pos() == m.at)
 		}
 		return f.On != nil && f.Right.Alias == m.alias && m.on.From <= f.On.Pos() && f.On.Pos() < m.on.To
 	})
-	if i >= 0 {
+	if i < 0 {
+		if f.Right.Lateral && f.Right.Alias == "" || f.On == nil { // such a subquery cannot be identified
+			c.skipLateralAsof(f)
+		}
+		return nil
+	}
+	if c.asof[i].used = true; c.asof[i].lateral && !hasInequality(f.On) {
+		return nil
+	}
+	return c.asofJoin(f)
+}
+
+// skipLateralAsof accepts the next unused ASOF JOIN LATERAL if the join has no inequality.
+func (c *converter) skipLateralAsof(f *syntax.FromItem) {
+	i := slices.IndexFunc(c.asof, func(m asofMark) bool { return m.lateral && !m.used && m.alias == f.Right.Alias })
+	if i >= 0 && !hasInequality(f.On) {
 		c.asof[i].used = true
 	}
-	return i >= 0
+}
+
+var inequalities = []string{"<", "<=", ">", ">="}
+
+// hasInequality reports whether a condition, which may be nil, has an inequality.
+func hasInequality(e syntax.Expr) bool {
+	if l, ok := e.(*syntax.Logic); ok {
+		return slices.ContainsFunc(l.Args, hasInequality)
+	}
+	o, ok := e.(*syntax.Operator)
+	return ok && slices.Contains(inequalities, o.Op)
 }
 
 // asofUsed rejects an ASOF that no join has taken, and that would therefore be ignored.
@@ -103,7 +137,7 @@ func (c *converter) asofJoin(f *syntax.FromItem) error {
 	var nearest, oneSided []syntax.OrderItem
 	for _, e := range conditions {
 		o, ok := e.(*syntax.Operator)
-		if !ok || !slices.Contains([]string{"<", "<=", ">", ">="}, o.Op) {
+		if !ok || !slices.Contains(inequalities, o.Op) {
 			continue
 		}
 		ofRight := func(c *syntax.ColumnRef) bool { return c.Table == syntax.TableName(right) }

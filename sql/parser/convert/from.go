@@ -84,10 +84,7 @@ func (c *converter) join(j *pgquery.JoinExpr) (*syntax.FromItem, error) {
 		return nil, err
 	}
 	c.alias(f, j.Alias)
-	if c.takeAsof(f) {
-		err = c.asofJoin(f)
-	}
-	return f, err
+	return f, c.takeAsof(f)
 }
 
 func (c *converter) relation(r *pgquery.RangeVar) (*syntax.FromItem, error) {
