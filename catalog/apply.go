@@ -104,7 +104,7 @@ func fork(st *internalv1.ClusterState) *internalv1.ClusterState {
 		Version: st.Version, ClusterId: st.ClusterId, Index: st.Index, PartitionCount: st.PartitionCount,
 		Replicas: st.Replicas, Members: st.Members, Partitions: st.Partitions, Streams: st.Streams, Views: st.Views,
 		TickCeiling: st.TickCeiling, NextObjectId: st.NextObjectId, PlainViews: st.PlainViews,
-		Generation: st.Generation, Receivers: st.Receivers, Silences: st.Silences, HadBuiltIn: st.HadBuiltIn,
+		UsedNames: st.UsedNames, Generation: st.Generation, Receivers: st.Receivers, Silences: st.Silences, HadBuiltIn: st.HadBuiltIn,
 		LastBroker: st.LastBroker, TopicsClusterId: st.TopicsClusterId, NextProducerId: st.NextProducerId, KafkaEntities: st.KafkaEntities,
 		Secrets: st.Secrets, Connections: st.Connections, Sinks: st.Sinks, Access: st.Access, Changes: st.Changes,
 		RestoredTick: st.RestoredTick, Schemas: st.Schemas, Sequences: st.Sequences, Types: st.Types, Locks: st.Locks, Functions: st.Functions,
@@ -132,6 +132,7 @@ func (a *application) dispatch(old *internalv1.ClusterState) error {
 	case *internalv1.Command_RaiseVersion:
 		a.changed = a.cmd.Version > old.Version // Apply copies the version
 		a.migrate(a.cmd.Version, op.RaiseVersion.LenientBelow)
+		a.keepRulesOf03(a.cmd.Version, op.RaiseVersion.Skipped_18)
 		return nil
 	case *internalv1.Command_StartJob:
 		return a.startJob(op.StartJob)

@@ -107,6 +107,7 @@ func (a *application) alterColumns(c *internalv1.AlterColumns) error {
 	}
 	def.Uniques = withConditions(def.Uniques, c.Conditions)
 	def.LaterFunctions = keptLaterFunctions(def, old, c.Changes)
+	def.JsonbColumns = keptJSONBColumns(def, c.Changes)
 	moveComments(def.Comments, c.Changes)
 	if err := a.moveSequences(log, c.Changes); err != nil {
 		return err

@@ -74,6 +74,11 @@ func (a *application) dropObjects(d *internalv1.DropObjects) error {
 			a.res.Dropped = append(a.res.Dropped, n.Name)
 		}
 	}
+	eachObject(a.st, func(o object) {
+		if drop[o.id] {
+			a.releaseName(o)
+		}
+	})
 	a.addHidden(g, drop)
 	return a.remove(g, drop, d.Cascade)
 }

@@ -37,7 +37,7 @@ func newFeature(cmd *internalv1.Command, known map[protoreflect.FullName]bool) s
 		switch {
 		case !known[d.FullName()]:
 			feature = fmt.Sprintf("the feature %q", strings.ToLower(string(d.Name())))
-		case isBytes && (d.Name() == "plan" || d.Name() == "condition"):
+		case isBytes && holdsPlan(d):
 			// The leader rejects a plan that cannot be decoded when it compiles it.
 			if p, err := plan.Unmarshal(encoded); err == nil {
 				feature = p.NewFeature()

@@ -58,7 +58,7 @@ func (a *application) createFunction(c *internalv1.CreateFunction) error {
 			}
 		}
 		def := a.editFunction(a.function(old.id))
-		def.LaterFunctions = nil
+		def.LaterFunctions, def.NoBigint = nil, false
 		def.Sql, def.Body, def.DependsOn, def.Reads = c.Def.Sql, c.Def.Body, slices.Clone(inputs), nil
 		a.res.ObjectId = old.id
 		return nil

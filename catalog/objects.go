@@ -217,6 +217,7 @@ func (a *application) newObject(kind internalv1.ObjectKind, name string, size in
 	a.res.ObjectId = id
 	a.changed = true
 	a.own(access.Relation, name)
+	a.claimName(name, id)
 	return id, false, nil
 }
 

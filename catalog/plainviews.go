@@ -61,6 +61,9 @@ func (a *application) replacePlainView(c *internalv1.PlainViewDef, old object) e
 	}
 	def := proto.CloneOf(c)
 	def.Id = old.id
+	if before := a.st.PlainViews[at]; afterKeywords(before.Sql) != afterKeywords(c.Sql) || len(before.Reads) > 0 && !slices.Equal(depgraph.InputsOf(before), depgraph.InputsOf(c)) {
+		a.setUsedName(c.Name, old.id, a.cmd.Tick)
+	}
 	a.st.PlainViews = slices.Clone(a.st.PlainViews)
 	a.st.PlainViews[at] = def
 	if len(c.Columns) > len(was) {

@@ -52,6 +52,8 @@ func (a *application) renameObject(c *internalv1.RenameObject) error {
 	if a.indexNamed(c.To) != nil || a.keyNamed(c.To) {
 		return fault.SQL(fault.Exists, sqlDuplicate, "index %q already exists", c.To)
 	}
+	a.releaseName(o)
+	a.claimName(c.To, cmp.Or(o.log, o.id))
 	columns := a.columnsOf(o)
 	a.pinReferences(o, columns, columns)
 	a.renameOwned(access.Relation, c.Name, c.To)

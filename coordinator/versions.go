@@ -125,6 +125,10 @@ func (c *Coordinator) raiseVersionTo(ctx context.Context, to uint32) error {
 	}
 	cmd := &internalv1.Command{Op: &internalv1.Command_RaiseVersion{RaiseVersion: &internalv1.RaiseVersion{LenientBelow: c.fsm.lenientBelow.Load()}}}
 	cmd.Version = to
+	if !catalog.ReachedVersion18(st) {
+		c.fsm.skipped18.Store(true)
+	}
+	cmd.GetRaiseVersion().Skipped_18 = to == catalog.CurrentVersion && c.fsm.skipped18.Load()
 	if _, err := c.commit(ctx, cmd); err != nil {
 		return err
 	}

@@ -138,7 +138,7 @@ func (c *Snapshot) addStream(s *internalv1.StreamDef) {
 		return
 	}
 	o := &sql.Object{Kind: syntax.ObjectStream, ID: s.Stream.Id, Name: s.Stream.Name, Schema: c.schema(s.Stream.Name), Columns: SchemaOf(s.Stream.Columns), Stream: s.Stream, Configs: s.Configs, Connector: ConnectorOf(s.Connector), Functions: c.functions.all}
-	o.LaterFunctions = laterFunctions(s)
+	o.LaterFunctions, o.JSONBColumns = laterFunctions(s), s.JsonbColumns
 	if t := c.Streams[ids.StreamID(s.Stream.Log)]; t != nil { // topics have lower ids than what reads them
 		o.Topic = t.Stream.Name
 	}
@@ -275,6 +275,7 @@ func (c *Snapshot) object(v *internalv1.ViewDef, prev *Snapshot) (*sql.Object, e
 	if v.Table != 0 {
 		o.Kind, o.Columns = syntax.ObjectTable, SchemaOf(v.Columns)
 		o.Functions, o.LaterFunctions = c.functions.all, laterFunctions(c.Streams[ids.StreamID(v.Table)])
+		o.JSONBColumns = c.Streams[ids.StreamID(v.Table)].JsonbColumns
 		o.Stream = formats.SchemaAt(c.Streams[ids.StreamID(v.Table)].Stream, v.Schema)
 		o.Connector = ConnectorOf(c.Streams[ids.StreamID(v.Table)].Connector)
 		c.setKeys(o, c.Streams[ids.StreamID(v.Table)])

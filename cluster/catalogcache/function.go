@@ -64,7 +64,7 @@ func (c *Snapshot) parseFunction(def *internalv1.FunctionDef) *syntax.Function {
 	sql.PinFunction(f, func(id uint64) bool {
 		return slices.Contains(def.LaterFunctions, id) || f.Atomic && !slices.Contains(depgraph.InputsOf(def), id)
 	})
-	f.Renamed = len(def.Reads) > 0
+	f.Renamed, f.NoBigInt = len(def.Reads) > 0, def.NoBigint
 	return f
 }
 

@@ -2406,6 +2406,7 @@ func (x *GrowCluster) GetConfigs() []*PartitionConfig {
 type RaiseVersion struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	LenientBelow  uint64                 `protobuf:"varint,1,opt,name=lenient_below,json=lenientBelow,proto3" json:"lenient_below,omitempty"` // objects with lower IDs were created before cluster version 17; 0: none are known
+	Skipped_18    bool                   `protobuf:"varint,2,opt,name=skipped_18,json=skipped18,proto3" json:"skipped_18,omitempty"`          // the cluster has come from version 17 or earlier without running 0.4.0
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2445,6 +2446,13 @@ func (x *RaiseVersion) GetLenientBelow() uint64 {
 		return x.LenientBelow
 	}
 	return 0
+}
+
+func (x *RaiseVersion) GetSkipped_18() bool {
+	if x != nil {
+		return x.Skipped_18
+	}
+	return false
 }
 
 // VacuumTable has a table's log compacted up to the command's tick.
@@ -9349,9 +9357,11 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\n" +
 	"partitions\x18\x01 \x01(\rR\n" +
 	"partitions\x12?\n" +
-	"\aconfigs\x18\x02 \x03(\v2%.millrace.internal.v1.PartitionConfigR\aconfigs\"3\n" +
+	"\aconfigs\x18\x02 \x03(\v2%.millrace.internal.v1.PartitionConfigR\aconfigs\"R\n" +
 	"\fRaiseVersion\x12#\n" +
-	"\rlenient_below\x18\x01 \x01(\x04R\flenientBelow\"\x1f\n" +
+	"\rlenient_below\x18\x01 \x01(\x04R\flenientBelow\x12\x1d\n" +
+	"\n" +
+	"skipped_18\x18\x02 \x01(\bR\tskipped18\"\x1f\n" +
 	"\vVacuumTable\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\x04R\x03log\"\xdb\x01\n" +
 	"\tBootstrap\x12\x1d\n" +

@@ -1027,6 +1027,7 @@ func (x *WorkRequest) GetMute() []uint32 {
 type WorkResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	OpRows        []uint64               `protobuf:"varint,1,rep,packed,name=op_rows,json=opRows,proto3" json:"op_rows,omitempty"` // by operator of the last stage in finish
+	Late          int64                  `protobuf:"varint,2,opt,name=late,proto3" json:"late,omitempty"`                          // rows that the stages in finish have dropped as late
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1066,6 +1067,13 @@ func (x *WorkResponse) GetOpRows() []uint64 {
 		return x.OpRows
 	}
 	return nil
+}
+
+func (x *WorkResponse) GetLate() int64 {
+	if x != nil {
+		return x.Late
+	}
+	return 0
 }
 
 type FeedRequest struct {
@@ -1394,6 +1402,7 @@ type ScanResponse struct {
 	Moved         []uint32               `protobuf:"varint,4,rep,packed,name=moved,proto3" json:"moved,omitempty"`                 // partitions of which nothing was read; at the end
 	AsNow         bool                   `protobuf:"varint,5,opt,name=as_now,json=asNow,proto3" json:"as_now,omitempty"`           // in the first message: the row is as it was at the request's tick
 	Counts        *ScanCounts            `protobuf:"bytes,6,opt,name=counts,proto3" json:"counts,omitempty"`                       // with op_rows, if the stage reads a stream
+	Late          int64                  `protobuf:"varint,7,opt,name=late,proto3" json:"late,omitempty"`                          // rows that the stage has dropped as late; at the end
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1468,6 +1477,13 @@ func (x *ScanResponse) GetCounts() *ScanCounts {
 		return x.Counts
 	}
 	return nil
+}
+
+func (x *ScanResponse) GetLate() int64 {
+	if x != nil {
+		return x.Late
+	}
+	return 0
 }
 
 // ScanCounts is what a scan of a stream read and skipped. A block is a fixed range of offsets in one partition.
@@ -4986,9 +5002,10 @@ const file_millrace_internal_v1_query_proto_rawDesc = "" +
 	"\x04role\x18\x05 \x01(\x04R\x04role\x12\x1c\n" +
 	"\tstatement\x18\x06 \x01(\x04R\tstatement\x12\x1f\n" +
 	"\vrole_memory\x18\a \x01(\x03R\n" +
-	"roleMemory\"'\n" +
+	"roleMemory\";\n" +
 	"\fWorkResponse\x12\x17\n" +
-	"\aop_rows\x18\x01 \x03(\x04R\x06opRows\"q\n" +
+	"\aop_rows\x18\x01 \x03(\x04R\x06opRows\x12\x12\n" +
+	"\x04late\x18\x02 \x01(\x03R\x04late\"q\n" +
 	"\vFeedRequest\x12\x12\n" +
 	"\x04work\x18\x01 \x01(\x04R\x04work\x12\x14\n" +
 	"\x05stage\x18\x02 \x01(\rR\x05stage\x12\x0e\n" +
@@ -5015,14 +5032,15 @@ const file_millrace_internal_v1_query_proto_rawDesc = "" +
 	"\x0eSupersededRows\x12\x1f\n" +
 	"\vkey_columns\x18\x01 \x03(\tR\n" +
 	"keyColumns\x12\x12\n" +
-	"\x04keys\x18\x02 \x03(\fR\x04keys\"\xb8\x01\n" +
+	"\x04keys\x18\x02 \x03(\fR\x04keys\"\xcc\x01\n" +
 	"\fScanResponse\x12\x14\n" +
 	"\x05delta\x18\x01 \x01(\fR\x05delta\x12\x17\n" +
 	"\aop_rows\x18\x02 \x03(\x04R\x06opRows\x12\x12\n" +
 	"\x04more\x18\x03 \x01(\bR\x04more\x12\x14\n" +
 	"\x05moved\x18\x04 \x03(\rR\x05moved\x12\x15\n" +
 	"\x06as_now\x18\x05 \x01(\bR\x05asNow\x128\n" +
-	"\x06counts\x18\x06 \x01(\v2 .millrace.internal.v1.ScanCountsR\x06counts\"\xb8\x02\n" +
+	"\x06counts\x18\x06 \x01(\v2 .millrace.internal.v1.ScanCountsR\x06counts\x12\x12\n" +
+	"\x04late\x18\a \x01(\x03R\x04late\"\xb8\x02\n" +
 	"\n" +
 	"ScanCounts\x12'\n" +
 	"\x0fpartitions_read\x18\x01 \x01(\x04R\x0epartitionsRead\x12-\n" +

@@ -400,6 +400,7 @@ type ClusterState struct {
 	QueueStateLog      uint64              `protobuf:"varint,211,opt,name=queue_state_log,json=queueStateLog,proto3" json:"queue_state_log,omitempty"`                                                                             // ID of the internal stream _queue_state; 0 before the first queue
 	RuleFiles          []*RuleFileDef      `protobuf:"bytes,220,rep,name=rule_files,json=ruleFiles,proto3" json:"rule_files,omitempty"`                                                                                            // by name
 	MigratedBelow      uint64              `protobuf:"varint,221,opt,name=migrated_below,json=migratedBelow,proto3" json:"migrated_below,omitempty"`                                                                               // the objects with lower IDs were created before cluster version 18
+	UsedNames          []*UsedName         `protobuf:"bytes,260,rep,name=used_names,json=usedNames,proto3" json:"used_names,omitempty"`                                                                                            // the most recently changed one is last
 	Erasures           []*Erasure          `protobuf:"bytes,240,rep,name=erasures,proto3" json:"erasures,omitempty"`                                                                                                               // by job; the oldest finished ones are forgotten
 	ErasedIndex        uint64              `protobuf:"varint,241,opt,name=erased_index,json=erasedIndex,proto3" json:"erased_index,omitempty"`                                                                                     // every replica has been rewritten for the ErasedRecords up to this index
 	History            *RaftHistory        `protobuf:"bytes,250,opt,name=history,proto3" json:"history,omitempty"`                                                                                                                 // only in a Raft snapshot, from cluster version 19
@@ -745,6 +746,13 @@ func (x *ClusterState) GetMigratedBelow() uint64 {
 		return x.MigratedBelow
 	}
 	return 0
+}
+
+func (x *ClusterState) GetUsedNames() []*UsedName {
+	if x != nil {
+		return x.UsedNames
+	}
+	return nil
 }
 
 func (x *ClusterState) GetErasures() []*Erasure {
@@ -1695,6 +1703,7 @@ type FunctionDef struct {
 	Comment        string                 `protobuf:"bytes,6,opt,name=comment,proto3" json:"comment,omitempty"`
 	Reads          []*Former              `protobuf:"bytes,7,rep,name=reads,proto3" json:"reads,omitempty"`
 	LaterFunctions []uint64               `protobuf:"varint,8,rep,packed,name=later_functions,json=laterFunctions,proto3" json:"later_functions,omitempty"` // other roles' functions that have taken a name in the body since it was defined
+	NoBigint       bool                   `protobuf:"varint,9,opt,name=no_bigint,json=noBigint,proto3" json:"no_bigint,omitempty"`                          // defined before cluster version 18: in JavaScript, large integers in JSONB and STRUCT arguments are numbers
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -1783,6 +1792,13 @@ func (x *FunctionDef) GetLaterFunctions() []uint64 {
 		return x.LaterFunctions
 	}
 	return nil
+}
+
+func (x *FunctionDef) GetNoBigint() bool {
+	if x != nil {
+		return x.NoBigint
+	}
+	return false
 }
 
 // SchemaDef is a schema that CREATE SCHEMA made. A relation is in it if its name begins with the schema's and a dot.
@@ -2788,12 +2804,13 @@ type StreamDef struct {
 	ChangelogOf        uint64                 `protobuf:"varint,15,opt,name=changelog_of,json=changelogOf,proto3" json:"changelog_of,omitempty"`                                                                                               // ID of the materialized view or table whose changes the cluster appends to this stream
 	Widening           *TableWidening         `protobuf:"bytes,160,opt,name=widening,proto3" json:"widening,omitempty"`                                                                                                                        // of a table; absent if it has never been fenced
 	LaterFunctions     []*LaterFunction       `protobuf:"bytes,170,rep,name=later_functions,json=laterFunctions,proto3" json:"later_functions,omitempty"`
-	VacuumTick         uint64                 `protobuf:"varint,171,opt,name=vacuum_tick,json=vacuumTick,proto3" json:"vacuum_tick,omitempty"`            // of a table: its log is compacted up to this tick, whatever its size
-	MaxAheadSince      uint64                 `protobuf:"varint,172,opt,name=max_ahead_since,json=maxAheadSince,proto3" json:"max_ahead_since,omitempty"` // the views with lower IDs were created before max_ahead last changed
-	Renames            uint32                 `protobuf:"varint,195,opt,name=renames,proto3" json:"renames,omitempty"`                                    // how often it has been renamed since cluster version 18
-	FormerNames        []string               `protobuf:"bytes,196,rep,name=former_names,json=formerNames,proto3" json:"former_names,omitempty"`          // the most recent ones, oldest first
-	TruncatedTick      uint64                 `protobuf:"varint,197,opt,name=truncated_tick,json=truncatedTick,proto3" json:"truncated_tick,omitempty"`   // of the newest batch that TRUNCATE has removed since cluster version 18
-	ForQueue           bool                   `protobuf:"varint,210,opt,name=for_queue,json=forQueue,proto3" json:"for_queue,omitempty"`                  // the change stream belongs to a queue, and CHANGELOG FROM does not use it
+	VacuumTick         uint64                 `protobuf:"varint,171,opt,name=vacuum_tick,json=vacuumTick,proto3" json:"vacuum_tick,omitempty"`              // of a table: its log is compacted up to this tick, whatever its size
+	MaxAheadSince      uint64                 `protobuf:"varint,172,opt,name=max_ahead_since,json=maxAheadSince,proto3" json:"max_ahead_since,omitempty"`   // the views with lower IDs were created before max_ahead last changed
+	JsonbColumns       []uint32               `protobuf:"varint,260,rep,packed,name=jsonb_columns,json=jsonbColumns,proto3" json:"jsonb_columns,omitempty"` // the numbers of the JSON columns from before cluster version 18, which results describe as jsonb
+	Renames            uint32                 `protobuf:"varint,195,opt,name=renames,proto3" json:"renames,omitempty"`                                      // how often it has been renamed since cluster version 18
+	FormerNames        []string               `protobuf:"bytes,196,rep,name=former_names,json=formerNames,proto3" json:"former_names,omitempty"`            // the most recent ones, oldest first
+	TruncatedTick      uint64                 `protobuf:"varint,197,opt,name=truncated_tick,json=truncatedTick,proto3" json:"truncated_tick,omitempty"`     // of the newest batch that TRUNCATE has removed since cluster version 18
+	ForQueue           bool                   `protobuf:"varint,210,opt,name=for_queue,json=forQueue,proto3" json:"for_queue,omitempty"`                    // the change stream belongs to a queue, and CHANGELOG FROM does not use it
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -2959,6 +2976,13 @@ func (x *StreamDef) GetMaxAheadSince() uint64 {
 		return x.MaxAheadSince
 	}
 	return 0
+}
+
+func (x *StreamDef) GetJsonbColumns() []uint32 {
+	if x != nil {
+		return x.JsonbColumns
+	}
+	return nil
 }
 
 func (x *StreamDef) GetRenames() uint32 {
@@ -4563,6 +4587,67 @@ func (x *PlainViewDef) GetPolicy() *RowPolicy {
 	return nil
 }
 
+// UsedName is the name of a relation that has been renamed, dropped or redefined.
+type UsedName struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Holder        uint64                 `protobuf:"varint,2,opt,name=holder,proto3" json:"holder,omitempty"` // the last relation that has had the name; for a table, its log
+	Tick          uint64                 `protobuf:"varint,3,opt,name=tick,proto3" json:"tick,omitempty"`     // the last tick before the name got another meaning; 0 if it has not
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UsedName) Reset() {
+	*x = UsedName{}
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[38]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UsedName) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UsedName) ProtoMessage() {}
+
+func (x *UsedName) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[38]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UsedName.ProtoReflect.Descriptor instead.
+func (*UsedName) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{38}
+}
+
+func (x *UsedName) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *UsedName) GetHolder() uint64 {
+	if x != nil {
+		return x.Holder
+	}
+	return 0
+}
+
+func (x *UsedName) GetTick() uint64 {
+	if x != nil {
+		return x.Tick
+	}
+	return 0
+}
+
 // Former is an object as the text of a view means it that was made before the object was renamed or got more columns.
 type Former struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -4575,7 +4660,7 @@ type Former struct {
 
 func (x *Former) Reset() {
 	*x = Former{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[38]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4587,7 +4672,7 @@ func (x *Former) String() string {
 func (*Former) ProtoMessage() {}
 
 func (x *Former) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[38]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4600,7 +4685,7 @@ func (x *Former) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Former.ProtoReflect.Descriptor instead.
 func (*Former) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{38}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Former) GetObject() uint64 {
@@ -4637,7 +4722,7 @@ type IndexDef struct {
 
 func (x *IndexDef) Reset() {
 	*x = IndexDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[39]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4649,7 +4734,7 @@ func (x *IndexDef) String() string {
 func (*IndexDef) ProtoMessage() {}
 
 func (x *IndexDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[39]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4662,7 +4747,7 @@ func (x *IndexDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IndexDef.ProtoReflect.Descriptor instead.
 func (*IndexDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{39}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *IndexDef) GetId() uint64 {
@@ -4705,7 +4790,7 @@ type ViewText struct {
 
 func (x *ViewText) Reset() {
 	*x = ViewText{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[40]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4717,7 +4802,7 @@ func (x *ViewText) String() string {
 func (*ViewText) ProtoMessage() {}
 
 func (x *ViewText) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[40]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4730,7 +4815,7 @@ func (x *ViewText) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ViewText.ProtoReflect.Descriptor instead.
 func (*ViewText) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{40}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ViewText) GetObject() uint64 {
@@ -4758,7 +4843,7 @@ var File_millrace_internal_v1_state_proto protoreflect.FileDescriptor
 
 const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"\n" +
-	" millrace/internal/v1/state.proto\x12\x14millrace.internal.v1\x1a!millrace/internal/v1/access.proto\x1a$millrace/internal/v1/dashboard.proto\x1a\"millrace/internal/v1/erasure.proto\x1a!millrace/internal/v1/queues.proto\x1a!millrace/internal/v1/series.proto\x1a\x18millrace/v1/ingest.proto\"\xbd\x14\n" +
+	" millrace/internal/v1/state.proto\x12\x14millrace.internal.v1\x1a!millrace/internal/v1/access.proto\x1a$millrace/internal/v1/dashboard.proto\x1a\"millrace/internal/v1/erasure.proto\x1a!millrace/internal/v1/queues.proto\x1a!millrace/internal/v1/series.proto\x1a\x18millrace/v1/ingest.proto\"\xfd\x14\n" +
 	"\fClusterState\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1d\n" +
 	"\n" +
@@ -4816,7 +4901,9 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"\x0fqueue_state_log\x18\xd3\x01 \x01(\x04R\rqueueStateLog\x12A\n" +
 	"\n" +
 	"rule_files\x18\xdc\x01 \x03(\v2!.millrace.internal.v1.RuleFileDefR\truleFiles\x12&\n" +
-	"\x0emigrated_below\x18\xdd\x01 \x01(\x04R\rmigratedBelow\x12:\n" +
+	"\x0emigrated_below\x18\xdd\x01 \x01(\x04R\rmigratedBelow\x12>\n" +
+	"\n" +
+	"used_names\x18\x84\x02 \x03(\v2\x1e.millrace.internal.v1.UsedNameR\tusedNames\x12:\n" +
 	"\berasures\x18\xf0\x01 \x03(\v2\x1d.millrace.internal.v1.ErasureR\berasures\x12\"\n" +
 	"\ferased_index\x18\xf1\x01 \x01(\x04R\verasedIndex\x12<\n" +
 	"\ahistory\x18\xfa\x01 \x01(\v2!.millrace.internal.v1.RaftHistoryR\ahistory\x12\"\n" +
@@ -4957,7 +5044,7 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"ArchiveDef\x12\x10\n" +
 	"\x03url\x18\x01 \x01(\tR\x03url\x12\x19\n" +
 	"\bsince_us\x18\x02 \x01(\x03R\asinceUs\x12\x1b\n" +
-	"\tread_only\x18\x03 \x01(\bR\breadOnly\"\xed\x01\n" +
+	"\tread_only\x18\x03 \x01(\bR\breadOnly\"\x8a\x02\n" +
 	"\vFunctionDef\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x10\n" +
@@ -4967,7 +5054,8 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"depends_on\x18\x05 \x03(\x04R\tdependsOn\x12\x18\n" +
 	"\acomment\x18\x06 \x01(\tR\acomment\x122\n" +
 	"\x05reads\x18\a \x03(\v2\x1c.millrace.internal.v1.FormerR\x05reads\x12'\n" +
-	"\x0flater_functions\x18\b \x03(\x04R\x0elaterFunctions\"I\n" +
+	"\x0flater_functions\x18\b \x03(\x04R\x0elaterFunctions\x12\x1b\n" +
+	"\tno_bigint\x18\t \x01(\bR\bnoBigint\"I\n" +
 	"\tSchemaDef\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
@@ -5073,7 +5161,7 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"epochIndex\x12\x1f\n" +
 	"\vhandover_to\x18\a \x01(\tR\n" +
 	"handoverTo\x12!\n" +
-	"\fforced_epoch\x18\b \x01(\x04R\vforcedEpoch\"\xa3\n" +
+	"\fforced_epoch\x18\b \x01(\x04R\vforcedEpoch\"\xc9\n" +
 	"\n" +
 	"\tStreamDef\x12+\n" +
 	"\x06stream\x18\x01 \x01(\v2\x13.millrace.v1.StreamR\x06stream\x12!\n" +
@@ -5100,7 +5188,8 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"\x0flater_functions\x18\xaa\x01 \x03(\v2#.millrace.internal.v1.LaterFunctionR\x0elaterFunctions\x12 \n" +
 	"\vvacuum_tick\x18\xab\x01 \x01(\x04R\n" +
 	"vacuumTick\x12'\n" +
-	"\x0fmax_ahead_since\x18\xac\x01 \x01(\x04R\rmaxAheadSince\x12\x19\n" +
+	"\x0fmax_ahead_since\x18\xac\x01 \x01(\x04R\rmaxAheadSince\x12$\n" +
+	"\rjsonb_columns\x18\x84\x02 \x03(\rR\fjsonbColumns\x12\x19\n" +
 	"\arenames\x18\xc3\x01 \x01(\rR\arenames\x12\"\n" +
 	"\fformer_names\x18\xc4\x01 \x03(\tR\vformerNames\x12&\n" +
 	"\x0etruncated_tick\x18\xc5\x01 \x01(\x04R\rtruncatedTick\x12\x1c\n" +
@@ -5295,7 +5384,11 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"\x06policy\x18\xe6\x01 \x01(\v2\x1f.millrace.internal.v1.RowPolicyR\x06policy\x1a;\n" +
 	"\rCommentsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"N\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"J\n" +
+	"\bUsedName\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
+	"\x06holder\x18\x02 \x01(\x04R\x06holder\x12\x12\n" +
+	"\x04tick\x18\x03 \x01(\x04R\x04tick\"N\n" +
 	"\x06Former\x12\x16\n" +
 	"\x06object\x18\x01 \x01(\x04R\x06object\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
@@ -5332,7 +5425,7 @@ func file_millrace_internal_v1_state_proto_rawDescGZIP() []byte {
 }
 
 var file_millrace_internal_v1_state_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_millrace_internal_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 54)
+var file_millrace_internal_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 55)
 var file_millrace_internal_v1_state_proto_goTypes = []any{
 	(MemberState)(0),         // 0: millrace.internal.v1.MemberState
 	(ViewPause_Cause)(0),     // 1: millrace.internal.v1.ViewPause.Cause
@@ -5377,34 +5470,35 @@ var file_millrace_internal_v1_state_proto_goTypes = []any{
 	(*ReceiverDef)(nil),      // 40: millrace.internal.v1.ReceiverDef
 	(*SilenceDef)(nil),       // 41: millrace.internal.v1.SilenceDef
 	(*PlainViewDef)(nil),     // 42: millrace.internal.v1.PlainViewDef
-	(*Former)(nil),           // 43: millrace.internal.v1.Former
-	(*IndexDef)(nil),         // 44: millrace.internal.v1.IndexDef
-	(*ViewText)(nil),         // 45: millrace.internal.v1.ViewText
-	nil,                      // 46: millrace.internal.v1.ClusterState.ProjectObjectsEntry
-	nil,                      // 47: millrace.internal.v1.ResourceGroupDef.LimitsEntry
-	nil,                      // 48: millrace.internal.v1.ConnectionDef.OptionsEntry
-	nil,                      // 49: millrace.internal.v1.ConnectionDef.SecretsEntry
-	nil,                      // 50: millrace.internal.v1.Connector.OptionsEntry
-	nil,                      // 51: millrace.internal.v1.Connector.SecretsEntry
-	nil,                      // 52: millrace.internal.v1.StreamDef.ConfigsEntry
-	nil,                      // 53: millrace.internal.v1.StreamDef.CommentsEntry
-	nil,                      // 54: millrace.internal.v1.StreamDef.ConstraintCommentsEntry
-	nil,                      // 55: millrace.internal.v1.ViewDef.CommentsEntry
-	nil,                      // 56: millrace.internal.v1.ViewWidening.WatermarksEntry
-	nil,                      // 57: millrace.internal.v1.ReceiverDef.OptionsEntry
-	nil,                      // 58: millrace.internal.v1.PlainViewDef.CommentsEntry
-	(*Access)(nil),           // 59: millrace.internal.v1.Access
-	(*Change)(nil),           // 60: millrace.internal.v1.Change
-	(*DashboardDef)(nil),     // 61: millrace.internal.v1.DashboardDef
-	(*QueueDef)(nil),         // 62: millrace.internal.v1.QueueDef
-	(*RuleFileDef)(nil),      // 63: millrace.internal.v1.RuleFileDef
-	(*ErasedRecords)(nil),    // 64: millrace.internal.v1.ErasedRecords
-	(*ErasurePlace)(nil),     // 65: millrace.internal.v1.ErasurePlace
-	(*v1.Check)(nil),         // 66: millrace.v1.Check
-	(*v1.Stream)(nil),        // 67: millrace.v1.Stream
-	(*v1.Column)(nil),        // 68: millrace.v1.Column
-	(*RowPolicy)(nil),        // 69: millrace.internal.v1.RowPolicy
-	(*ChangePolicy)(nil),     // 70: millrace.internal.v1.ChangePolicy
+	(*UsedName)(nil),         // 43: millrace.internal.v1.UsedName
+	(*Former)(nil),           // 44: millrace.internal.v1.Former
+	(*IndexDef)(nil),         // 45: millrace.internal.v1.IndexDef
+	(*ViewText)(nil),         // 46: millrace.internal.v1.ViewText
+	nil,                      // 47: millrace.internal.v1.ClusterState.ProjectObjectsEntry
+	nil,                      // 48: millrace.internal.v1.ResourceGroupDef.LimitsEntry
+	nil,                      // 49: millrace.internal.v1.ConnectionDef.OptionsEntry
+	nil,                      // 50: millrace.internal.v1.ConnectionDef.SecretsEntry
+	nil,                      // 51: millrace.internal.v1.Connector.OptionsEntry
+	nil,                      // 52: millrace.internal.v1.Connector.SecretsEntry
+	nil,                      // 53: millrace.internal.v1.StreamDef.ConfigsEntry
+	nil,                      // 54: millrace.internal.v1.StreamDef.CommentsEntry
+	nil,                      // 55: millrace.internal.v1.StreamDef.ConstraintCommentsEntry
+	nil,                      // 56: millrace.internal.v1.ViewDef.CommentsEntry
+	nil,                      // 57: millrace.internal.v1.ViewWidening.WatermarksEntry
+	nil,                      // 58: millrace.internal.v1.ReceiverDef.OptionsEntry
+	nil,                      // 59: millrace.internal.v1.PlainViewDef.CommentsEntry
+	(*Access)(nil),           // 60: millrace.internal.v1.Access
+	(*Change)(nil),           // 61: millrace.internal.v1.Change
+	(*DashboardDef)(nil),     // 62: millrace.internal.v1.DashboardDef
+	(*QueueDef)(nil),         // 63: millrace.internal.v1.QueueDef
+	(*RuleFileDef)(nil),      // 64: millrace.internal.v1.RuleFileDef
+	(*ErasedRecords)(nil),    // 65: millrace.internal.v1.ErasedRecords
+	(*ErasurePlace)(nil),     // 66: millrace.internal.v1.ErasurePlace
+	(*v1.Check)(nil),         // 67: millrace.v1.Check
+	(*v1.Stream)(nil),        // 68: millrace.v1.Stream
+	(*v1.Column)(nil),        // 69: millrace.v1.Column
+	(*RowPolicy)(nil),        // 70: millrace.internal.v1.RowPolicy
+	(*ChangePolicy)(nil),     // 71: millrace.internal.v1.ChangePolicy
 }
 var file_millrace_internal_v1_state_proto_depIdxs = []int32{
 	24, // 0: millrace.internal.v1.ClusterState.members:type_name -> millrace.internal.v1.Member
@@ -5418,81 +5512,82 @@ var file_millrace_internal_v1_state_proto_depIdxs = []int32{
 	19, // 8: millrace.internal.v1.ClusterState.secrets:type_name -> millrace.internal.v1.SecretDef
 	20, // 9: millrace.internal.v1.ClusterState.connections:type_name -> millrace.internal.v1.ConnectionDef
 	22, // 10: millrace.internal.v1.ClusterState.sinks:type_name -> millrace.internal.v1.SinkDef
-	59, // 11: millrace.internal.v1.ClusterState.access:type_name -> millrace.internal.v1.Access
-	60, // 12: millrace.internal.v1.ClusterState.changes:type_name -> millrace.internal.v1.Change
+	60, // 11: millrace.internal.v1.ClusterState.access:type_name -> millrace.internal.v1.Access
+	61, // 12: millrace.internal.v1.ClusterState.changes:type_name -> millrace.internal.v1.Change
 	16, // 13: millrace.internal.v1.ClusterState.schemas:type_name -> millrace.internal.v1.SchemaDef
 	17, // 14: millrace.internal.v1.ClusterState.sequences:type_name -> millrace.internal.v1.SequenceDef
 	18, // 15: millrace.internal.v1.ClusterState.types:type_name -> millrace.internal.v1.TypeDef
 	30, // 16: millrace.internal.v1.ClusterState.locks:type_name -> millrace.internal.v1.AdvisoryLock
 	15, // 17: millrace.internal.v1.ClusterState.functions:type_name -> millrace.internal.v1.FunctionDef
 	14, // 18: millrace.internal.v1.ClusterState.archive:type_name -> millrace.internal.v1.ArchiveDef
-	61, // 19: millrace.internal.v1.ClusterState.dashboards:type_name -> millrace.internal.v1.DashboardDef
+	62, // 19: millrace.internal.v1.ClusterState.dashboards:type_name -> millrace.internal.v1.DashboardDef
 	12, // 20: millrace.internal.v1.ClusterState.jobs:type_name -> millrace.internal.v1.Job
 	12, // 21: millrace.internal.v1.ClusterState.finished_jobs:type_name -> millrace.internal.v1.Job
 	11, // 22: millrace.internal.v1.ClusterState.lost_ticks:type_name -> millrace.internal.v1.LostTicks
 	9,  // 23: millrace.internal.v1.ClusterState.resource_groups:type_name -> millrace.internal.v1.ResourceGroupDef
-	62, // 24: millrace.internal.v1.ClusterState.queues:type_name -> millrace.internal.v1.QueueDef
-	63, // 25: millrace.internal.v1.ClusterState.rule_files:type_name -> millrace.internal.v1.RuleFileDef
-	8,  // 26: millrace.internal.v1.ClusterState.erasures:type_name -> millrace.internal.v1.Erasure
-	6,  // 27: millrace.internal.v1.ClusterState.history:type_name -> millrace.internal.v1.RaftHistory
-	46, // 28: millrace.internal.v1.ClusterState.project_objects:type_name -> millrace.internal.v1.ClusterState.ProjectObjectsEntry
-	7,  // 29: millrace.internal.v1.RaftHistory.runs:type_name -> millrace.internal.v1.RaftRun
-	64, // 30: millrace.internal.v1.Erasure.erased:type_name -> millrace.internal.v1.ErasedRecords
-	11, // 31: millrace.internal.v1.Erasure.lost_ticks:type_name -> millrace.internal.v1.LostTicks
-	65, // 32: millrace.internal.v1.Erasure.places:type_name -> millrace.internal.v1.ErasurePlace
-	47, // 33: millrace.internal.v1.ResourceGroupDef.limits:type_name -> millrace.internal.v1.ResourceGroupDef.LimitsEntry
-	1,  // 34: millrace.internal.v1.ViewPause.cause:type_name -> millrace.internal.v1.ViewPause.Cause
-	2,  // 35: millrace.internal.v1.Job.kind:type_name -> millrace.internal.v1.Job.Kind
-	3,  // 36: millrace.internal.v1.Job.state:type_name -> millrace.internal.v1.Job.State
-	13, // 37: millrace.internal.v1.Job.error:type_name -> millrace.internal.v1.JobError
-	29, // 38: millrace.internal.v1.Job.session:type_name -> millrace.internal.v1.Session
-	43, // 39: millrace.internal.v1.FunctionDef.reads:type_name -> millrace.internal.v1.Former
-	66, // 40: millrace.internal.v1.TypeDef.checks:type_name -> millrace.v1.Check
-	48, // 41: millrace.internal.v1.ConnectionDef.options:type_name -> millrace.internal.v1.ConnectionDef.OptionsEntry
-	49, // 42: millrace.internal.v1.ConnectionDef.secrets:type_name -> millrace.internal.v1.ConnectionDef.SecretsEntry
-	50, // 43: millrace.internal.v1.Connector.options:type_name -> millrace.internal.v1.Connector.OptionsEntry
-	51, // 44: millrace.internal.v1.Connector.secrets:type_name -> millrace.internal.v1.Connector.SecretsEntry
-	21, // 45: millrace.internal.v1.SinkDef.connector:type_name -> millrace.internal.v1.Connector
-	0,  // 46: millrace.internal.v1.Member.state:type_name -> millrace.internal.v1.MemberState
-	67, // 47: millrace.internal.v1.StreamDef.stream:type_name -> millrace.v1.Stream
-	52, // 48: millrace.internal.v1.StreamDef.configs:type_name -> millrace.internal.v1.StreamDef.ConfigsEntry
-	21, // 49: millrace.internal.v1.StreamDef.connector:type_name -> millrace.internal.v1.Connector
-	53, // 50: millrace.internal.v1.StreamDef.comments:type_name -> millrace.internal.v1.StreamDef.CommentsEntry
-	31, // 51: millrace.internal.v1.StreamDef.uniques:type_name -> millrace.internal.v1.UniqueDef
-	32, // 52: millrace.internal.v1.StreamDef.references:type_name -> millrace.internal.v1.ForeignKeyDef
-	29, // 53: millrace.internal.v1.StreamDef.temporary:type_name -> millrace.internal.v1.Session
-	54, // 54: millrace.internal.v1.StreamDef.constraint_comments:type_name -> millrace.internal.v1.StreamDef.ConstraintCommentsEntry
-	28, // 55: millrace.internal.v1.StreamDef.widening:type_name -> millrace.internal.v1.TableWidening
-	27, // 56: millrace.internal.v1.StreamDef.later_functions:type_name -> millrace.internal.v1.LaterFunction
-	4,  // 57: millrace.internal.v1.TableWidening.phase:type_name -> millrace.internal.v1.TableWidening.Phase
-	29, // 58: millrace.internal.v1.AdvisoryLock.session:type_name -> millrace.internal.v1.Session
-	66, // 59: millrace.internal.v1.UniqueDef.where:type_name -> millrace.v1.Check
-	68, // 60: millrace.internal.v1.ViewDef.columns:type_name -> millrace.v1.Column
-	44, // 61: millrace.internal.v1.ViewDef.indexes:type_name -> millrace.internal.v1.IndexDef
-	43, // 62: millrace.internal.v1.ViewDef.reads:type_name -> millrace.internal.v1.Former
-	39, // 63: millrace.internal.v1.ViewDef.alert:type_name -> millrace.internal.v1.AlertDef
-	55, // 64: millrace.internal.v1.ViewDef.comments:type_name -> millrace.internal.v1.ViewDef.CommentsEntry
-	15, // 65: millrace.internal.v1.ViewDef.calls:type_name -> millrace.internal.v1.FunctionDef
-	37, // 66: millrace.internal.v1.ViewDef.inputs:type_name -> millrace.internal.v1.ViewInput
-	38, // 67: millrace.internal.v1.ViewDef.widening:type_name -> millrace.internal.v1.ViewWidening
-	36, // 68: millrace.internal.v1.ViewDef.checked_reads:type_name -> millrace.internal.v1.CheckedRead
-	35, // 69: millrace.internal.v1.ViewDef.expired:type_name -> millrace.internal.v1.ExpiredRows
-	10, // 70: millrace.internal.v1.ViewDef.pause:type_name -> millrace.internal.v1.ViewPause
-	34, // 71: millrace.internal.v1.ViewDef.aside_keys:type_name -> millrace.internal.v1.AsideKey
-	45, // 72: millrace.internal.v1.ViewDef.renamed_policies:type_name -> millrace.internal.v1.ViewText
-	56, // 73: millrace.internal.v1.ViewWidening.watermarks:type_name -> millrace.internal.v1.ViewWidening.WatermarksEntry
-	57, // 74: millrace.internal.v1.ReceiverDef.options:type_name -> millrace.internal.v1.ReceiverDef.OptionsEntry
-	68, // 75: millrace.internal.v1.PlainViewDef.columns:type_name -> millrace.v1.Column
-	43, // 76: millrace.internal.v1.PlainViewDef.reads:type_name -> millrace.internal.v1.Former
-	58, // 77: millrace.internal.v1.PlainViewDef.comments:type_name -> millrace.internal.v1.PlainViewDef.CommentsEntry
-	29, // 78: millrace.internal.v1.PlainViewDef.temporary:type_name -> millrace.internal.v1.Session
-	69, // 79: millrace.internal.v1.PlainViewDef.policy:type_name -> millrace.internal.v1.RowPolicy
-	70, // 80: millrace.internal.v1.ViewText.renamed:type_name -> millrace.internal.v1.ChangePolicy
-	81, // [81:81] is the sub-list for method output_type
-	81, // [81:81] is the sub-list for method input_type
-	81, // [81:81] is the sub-list for extension type_name
-	81, // [81:81] is the sub-list for extension extendee
-	0,  // [0:81] is the sub-list for field type_name
+	63, // 24: millrace.internal.v1.ClusterState.queues:type_name -> millrace.internal.v1.QueueDef
+	64, // 25: millrace.internal.v1.ClusterState.rule_files:type_name -> millrace.internal.v1.RuleFileDef
+	43, // 26: millrace.internal.v1.ClusterState.used_names:type_name -> millrace.internal.v1.UsedName
+	8,  // 27: millrace.internal.v1.ClusterState.erasures:type_name -> millrace.internal.v1.Erasure
+	6,  // 28: millrace.internal.v1.ClusterState.history:type_name -> millrace.internal.v1.RaftHistory
+	47, // 29: millrace.internal.v1.ClusterState.project_objects:type_name -> millrace.internal.v1.ClusterState.ProjectObjectsEntry
+	7,  // 30: millrace.internal.v1.RaftHistory.runs:type_name -> millrace.internal.v1.RaftRun
+	65, // 31: millrace.internal.v1.Erasure.erased:type_name -> millrace.internal.v1.ErasedRecords
+	11, // 32: millrace.internal.v1.Erasure.lost_ticks:type_name -> millrace.internal.v1.LostTicks
+	66, // 33: millrace.internal.v1.Erasure.places:type_name -> millrace.internal.v1.ErasurePlace
+	48, // 34: millrace.internal.v1.ResourceGroupDef.limits:type_name -> millrace.internal.v1.ResourceGroupDef.LimitsEntry
+	1,  // 35: millrace.internal.v1.ViewPause.cause:type_name -> millrace.internal.v1.ViewPause.Cause
+	2,  // 36: millrace.internal.v1.Job.kind:type_name -> millrace.internal.v1.Job.Kind
+	3,  // 37: millrace.internal.v1.Job.state:type_name -> millrace.internal.v1.Job.State
+	13, // 38: millrace.internal.v1.Job.error:type_name -> millrace.internal.v1.JobError
+	29, // 39: millrace.internal.v1.Job.session:type_name -> millrace.internal.v1.Session
+	44, // 40: millrace.internal.v1.FunctionDef.reads:type_name -> millrace.internal.v1.Former
+	67, // 41: millrace.internal.v1.TypeDef.checks:type_name -> millrace.v1.Check
+	49, // 42: millrace.internal.v1.ConnectionDef.options:type_name -> millrace.internal.v1.ConnectionDef.OptionsEntry
+	50, // 43: millrace.internal.v1.ConnectionDef.secrets:type_name -> millrace.internal.v1.ConnectionDef.SecretsEntry
+	51, // 44: millrace.internal.v1.Connector.options:type_name -> millrace.internal.v1.Connector.OptionsEntry
+	52, // 45: millrace.internal.v1.Connector.secrets:type_name -> millrace.internal.v1.Connector.SecretsEntry
+	21, // 46: millrace.internal.v1.SinkDef.connector:type_name -> millrace.internal.v1.Connector
+	0,  // 47: millrace.internal.v1.Member.state:type_name -> millrace.internal.v1.MemberState
+	68, // 48: millrace.internal.v1.StreamDef.stream:type_name -> millrace.v1.Stream
+	53, // 49: millrace.internal.v1.StreamDef.configs:type_name -> millrace.internal.v1.StreamDef.ConfigsEntry
+	21, // 50: millrace.internal.v1.StreamDef.connector:type_name -> millrace.internal.v1.Connector
+	54, // 51: millrace.internal.v1.StreamDef.comments:type_name -> millrace.internal.v1.StreamDef.CommentsEntry
+	31, // 52: millrace.internal.v1.StreamDef.uniques:type_name -> millrace.internal.v1.UniqueDef
+	32, // 53: millrace.internal.v1.StreamDef.references:type_name -> millrace.internal.v1.ForeignKeyDef
+	29, // 54: millrace.internal.v1.StreamDef.temporary:type_name -> millrace.internal.v1.Session
+	55, // 55: millrace.internal.v1.StreamDef.constraint_comments:type_name -> millrace.internal.v1.StreamDef.ConstraintCommentsEntry
+	28, // 56: millrace.internal.v1.StreamDef.widening:type_name -> millrace.internal.v1.TableWidening
+	27, // 57: millrace.internal.v1.StreamDef.later_functions:type_name -> millrace.internal.v1.LaterFunction
+	4,  // 58: millrace.internal.v1.TableWidening.phase:type_name -> millrace.internal.v1.TableWidening.Phase
+	29, // 59: millrace.internal.v1.AdvisoryLock.session:type_name -> millrace.internal.v1.Session
+	67, // 60: millrace.internal.v1.UniqueDef.where:type_name -> millrace.v1.Check
+	69, // 61: millrace.internal.v1.ViewDef.columns:type_name -> millrace.v1.Column
+	45, // 62: millrace.internal.v1.ViewDef.indexes:type_name -> millrace.internal.v1.IndexDef
+	44, // 63: millrace.internal.v1.ViewDef.reads:type_name -> millrace.internal.v1.Former
+	39, // 64: millrace.internal.v1.ViewDef.alert:type_name -> millrace.internal.v1.AlertDef
+	56, // 65: millrace.internal.v1.ViewDef.comments:type_name -> millrace.internal.v1.ViewDef.CommentsEntry
+	15, // 66: millrace.internal.v1.ViewDef.calls:type_name -> millrace.internal.v1.FunctionDef
+	37, // 67: millrace.internal.v1.ViewDef.inputs:type_name -> millrace.internal.v1.ViewInput
+	38, // 68: millrace.internal.v1.ViewDef.widening:type_name -> millrace.internal.v1.ViewWidening
+	36, // 69: millrace.internal.v1.ViewDef.checked_reads:type_name -> millrace.internal.v1.CheckedRead
+	35, // 70: millrace.internal.v1.ViewDef.expired:type_name -> millrace.internal.v1.ExpiredRows
+	10, // 71: millrace.internal.v1.ViewDef.pause:type_name -> millrace.internal.v1.ViewPause
+	34, // 72: millrace.internal.v1.ViewDef.aside_keys:type_name -> millrace.internal.v1.AsideKey
+	46, // 73: millrace.internal.v1.ViewDef.renamed_policies:type_name -> millrace.internal.v1.ViewText
+	57, // 74: millrace.internal.v1.ViewWidening.watermarks:type_name -> millrace.internal.v1.ViewWidening.WatermarksEntry
+	58, // 75: millrace.internal.v1.ReceiverDef.options:type_name -> millrace.internal.v1.ReceiverDef.OptionsEntry
+	69, // 76: millrace.internal.v1.PlainViewDef.columns:type_name -> millrace.v1.Column
+	44, // 77: millrace.internal.v1.PlainViewDef.reads:type_name -> millrace.internal.v1.Former
+	59, // 78: millrace.internal.v1.PlainViewDef.comments:type_name -> millrace.internal.v1.PlainViewDef.CommentsEntry
+	29, // 79: millrace.internal.v1.PlainViewDef.temporary:type_name -> millrace.internal.v1.Session
+	70, // 80: millrace.internal.v1.PlainViewDef.policy:type_name -> millrace.internal.v1.RowPolicy
+	71, // 81: millrace.internal.v1.ViewText.renamed:type_name -> millrace.internal.v1.ChangePolicy
+	82, // [82:82] is the sub-list for method output_type
+	82, // [82:82] is the sub-list for method input_type
+	82, // [82:82] is the sub-list for extension type_name
+	82, // [82:82] is the sub-list for extension extendee
+	0,  // [0:82] is the sub-list for field type_name
 }
 
 func init() { file_millrace_internal_v1_state_proto_init() }
@@ -5511,7 +5606,7 @@ func file_millrace_internal_v1_state_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millrace_internal_v1_state_proto_rawDesc), len(file_millrace_internal_v1_state_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   54,
+			NumMessages:   55,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
