@@ -52,7 +52,7 @@ func (s *Session) Do(ctx context.Context, st syntax.Statement, out result.Output
 		out = watched
 	}
 	tag, err := s.runTracked(ctx, st, out)
-	if err == nil {
+	if err = s.reader.ReportLateRows(out, err); err == nil {
 		err = s.tx.FlushNotifications(ctx)
 	}
 	s.tx.RecordImplicit(st, tag, watched != nil && watched.Started)

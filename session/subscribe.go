@@ -38,6 +38,7 @@ type Subscription struct {
 	snapshot bool
 	assumed  resolve.Assumptions
 	path     []string // search_path, for the names in assumed
+	names    []string // for each of uses, the name whose meaning must not change, or ""
 
 	statement *syntax.Subscribe // for SHOW STATEMENTS
 	client    activity.Client
@@ -103,6 +104,13 @@ func planSubscription(ctx context.Context, s *Session, st *syntax.Subscribe) (*S
 		srv: s.srv, auth: *s.auth, whole: planned.Whole, uses: uses, snapshot: !st.NoSnapshot, assumed: assumed, path: s.names.Path,
 		start: fanout.Start{After: ids.Tick(st.AfterTick), AsOf: ids.Tick(st.AsOf), MinTick: max(s.reader.Seen, s.reader.MinTick)},
 	}
+	for _, use := range uses {
+		name := "" // a stored text refers to a relation by its ID
+		if use.Through == nil || use.Object.Kind == syntax.ObjectPlainView {
+			name = use.Object.Name
+		}
+		sub.names = append(sub.names, name)
+	}
 	if sub.whole != nil {
 		sub.Columns, _ = sub.whole.Columns.Shown()
 		return sub, nil
@@ -121,6 +129,13 @@ func (sub *Subscription) run(ctx context.Context, to fanout.Subscriber) error {
 	start := sub.start
 	if err := sub.srv.catalog.CheckNotLost(start.After, start.AsOf); err != nil {
 		return err
+	}
+	for _, name := range sub.names {
+		named, err := reading.CheckResume(sub.srv.catalog.Snapshot(), name, start.After)
+		if err != nil {
+			return err
+		}
+		start.MinTick = max(start.MinTick, named)
 	}
 	sub.start.Snapshot = nil // a subscription outlives the need for this plan
 	if sub.query != nil {
@@ -167,6 +182,11 @@ func (sub *Subscription) allowed() error {
 			return fault.SQL(fault.NotFound, "42P01", "%s %q was dropped", was.Kind, was.Name)
 		case was.Kind == syntax.ObjectPlainView && now.Text != was.Text:
 			return fault.SQL(fault.Conflict, "0A000", "view %q was replaced; subscribe again", was.Name).WithReason(reading.ReasonColumnsChanged)
+		}
+		if use.Through == nil && sub.whole == nil { // the follower of a whole relation checks this itself
+			if err := reading.CheckNameNotTaken(c, sub.names[i], now.ID); err != nil {
+				return err
+			}
 		}
 		if sub.uses[i].Object = now; use.Through != nil {
 			sub.uses[i].Through = cmp.Or(currentObject(c, use.Through), use.Through)

@@ -8,6 +8,7 @@ import (
 	"io"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -58,9 +59,10 @@ type Layout struct {
 
 	maxStaleness time.Duration // of the tick, when it was picked
 
-	Measure *Measured  // nil: nobody asked
-	Scans   *ScanCache // shared by the queries at this layout; may be nil
-	InOrder bool       // the partitions are read one after another, so that a repeated scan returns its rows in the same order
+	Measure *Measured     // nil: nobody asked
+	Late    *atomic.Int64 // receives the number of rows that a query drops as late; may be nil
+	Scans   *ScanCache    // shared by the queries at this layout; may be nil
+	InOrder bool          // the partitions are read one after another, so that a repeated scan returns its rows in the same order
 
 	Placement string // for a read within a zone, describes where the partitions are read
 	followers bool   // nodes includes followers
@@ -373,9 +375,11 @@ func (gw Gateway) queryOnce(ctx context.Context, p *plan.Plan, l *Layout, maySpr
 			return fault.New(fault.Internal, "stage %d of an ad-hoc plan is not a scan", i)
 		}
 	}
+	l.resetLate(p)
 	err := gw.queryHere(ctx, p, l, *maySpread, emit)
 	if errors.Is(err, errSpread) {
 		*maySpread = false // if that fails, the next attempt depends on fewer connections
+		l.resetLate(p)
 		err = gw.querySpread(ctx, p, l, emit)
 	}
 	return err
@@ -423,7 +427,9 @@ func (gw Gateway) queryHere(ctx context.Context, p *plan.Plan, l *Layout, maySpr
 	}
 	if err = g.finish(); l.Measure != nil {
 		l.Measure.add(last, g.frag.OpRows(nil))
+		l.Measure.Spilled = g.spilled.size
 	}
+	l.countLate(g.frag.Counts().Late)
 	return err
 }
 
@@ -577,6 +583,7 @@ func (gw Gateway) askToScan(ctx context.Context, node ids.NodeID, req *internalv
 			l.Measure.add(int(req.Stage), resp.OpRows)
 			l.Measure.addScan(int(req.Stage), resp.Counts)
 		}
+		l.countLate(resp.Late)
 		for _, p := range resp.Moved {
 			l.moved.take(fault.New(fault.NotPrimary, "partition %d has moved; retry", p), ids.PartitionID(p))
 		}

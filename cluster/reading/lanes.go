@@ -6,8 +6,8 @@ import (
 	"github.com/millrace/millrace/plan"
 )
 
-// A stream with more partitions than the cluster is scanned by one stage for each lane, and the last stage forms their union. What
-// the query does above that union therefore has to be passed down to the scans.
+// The last stage forms the UNION ALL of scans, so a limit or a count above it has to be passed down to them. A gateway of 0.4.0 plans
+// the lanes of a stream in that way too.
 
 // aboveUnion returns the only operator that reads the union which a stage's rows enter, or nil if they go elsewhere.
 func aboveUnion(p *plan.Plan, stage int) *plan.Op {

@@ -15,6 +15,7 @@ type Measured struct {
 	mu          sync.Mutex
 	Stages      map[int][]uint64 // by stage, then by operator
 	Nodes       int              // that have run the joins and groupings; 0 if the gateway has
+	Spilled     int64            // the size of the gateway's temporary file, in bytes
 	scans       map[int]*internalv1.ScanCounts
 	joinFilters map[int][]string // by stage, the filtered columns
 }

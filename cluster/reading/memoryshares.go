@@ -43,19 +43,6 @@ func scanBytes(limit int64, p *plan.Plan, workers int) int64 {
 	return max(limit/4/int64(max(1, stages*workers)), minShareBytes)
 }
 
-// scanPieceBytes returns how much input a stage that combines rows may receive at a time. Each aggregate that retains values may copy all of it.
-func scanPieceBytes(s *plan.Stage, share int64) int {
-	copies := 0
-	if a := s.Ops[len(s.Ops)-1].Aggregate; a != nil {
-		for _, agg := range a.Aggs {
-			if agg.KeepsValues() {
-				copies++
-			}
-		}
-	}
-	return int(share / 4 / int64(max(1, copies)))
-}
-
 // combines reports whether a scan stage is linear except for a last operator that only reduces the rows for the gateway. The gateway completes that
 // operator over the results of all partitions, so a partition may just as well send several results.
 func combines(s *plan.Stage) bool {

@@ -6,6 +6,7 @@ import (
 	"runtime"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -149,7 +150,7 @@ func (pr Partitions) Serve(req *internalv1.ScanRequest, stream internalv1.Query_
 	if int(req.Stage) >= len(p.Stages) {
 		return fault.New(fault.Invalid, "scan of stage %d of %d", req.Stage, len(p.Stages))
 	}
-	l := &Layout{Tick: ids.Tick(req.Tick), left: supersededFrom(req.Superseded), followers: req.Followers}
+	l := &Layout{Tick: ids.Tick(req.Tick), left: supersededFrom(req.Superseded), followers: req.Followers, Late: new(atomic.Int64)}
 	if req.Analyze {
 		l.Measure = &Measured{Stages: map[int][]uint64{}}
 	}
@@ -177,6 +178,9 @@ func (pr Partitions) Serve(req *internalv1.ScanRequest, stream internalv1.Query_
 	}))
 	if err == nil && req.Analyze {
 		err = stream.Send(&internalv1.ScanResponse{OpRows: l.Measure.Stages[int(req.Stage)], Counts: l.Measure.scans[int(req.Stage)]})
+	}
+	if late := l.Late.Load(); err == nil && late > 0 {
+		err = stream.Send(&internalv1.ScanResponse{Late: late})
 	}
 	if err == nil && req.TellMoved && len(l.moved.parts) > 0 {
 		err = stream.Send(&internalv1.ScanResponse{Moved: partitionNumbers(l.moved.parts)})
@@ -283,10 +287,6 @@ type PartitionScan struct {
 	task   *task
 	sieve  joinfilter.Sieve
 	cache  *ScanCache // may be nil
-
-	share      int64        // bytes at which a stage that combines rows passes its partial result on; 0: it never does
-	pieceBytes int          // with share: the input between two checks of the stage's memory
-	restart    func() error // replaces frag with an empty fragment
 }
 
 // Push feeds the fragment with rows, whose columns are those of the scan. It doesn't keep them.
@@ -294,27 +294,13 @@ func (s *PartitionScan) Push(d *record.Delta) error {
 	if err := s.task.Check(); err != nil {
 		return err
 	}
-	if d = s.sieve.Apply(d); s.share > 0 {
-		return d.Pieces(s.pieceBytes, s.combine)
-	}
-	if err := s.frag.Push(s.leaf, d); err != nil {
+	if err := s.frag.Push(s.leaf, s.sieve.Apply(d)); err != nil {
 		return err
 	}
 	if s.stream {
 		return s.flush()
 	}
 	return nil
-}
-
-// combine pushes rows to a stage that combines them. If the stage then exceeds its share of memory, it passes its partial result on and restarts.
-func (s *PartitionScan) combine(d *record.Delta) error {
-	if err := s.frag.Push(s.leaf, d); err != nil || s.task.held <= s.share {
-		return err
-	}
-	if err := s.flush(); err != nil {
-		return err
-	}
-	return s.restart()
 }
 
 func (s *PartitionScan) cutoff() *record.Delta { return s.frag.Cutoff() }
@@ -381,24 +367,14 @@ func (pr Partitions) scanInto(ctx context.Context, first *plan.Stage, leaf int, 
 	if s.task.scansAll = readsAll(first.Ops[leaf].Scan); s.task.scansAll {
 		s.task.AwaitTurn()
 	}
-	env := operator.Env{Mode: dataflow.AdHoc, NowTick: l.Tick, Partition: p, AppendOnly: s.stream}
+	env := s.task.env(operator.Env{Mode: dataflow.AdHoc, NowTick: l.Tick, Partition: p, AppendOnly: s.stream})
 	if s.stream {
 		env.Pass = s.emit
 	} else if combines(first) {
-		s.share, s.pieceBytes = memory.share, scanPieceBytes(first, memory.share)
-		env.Pass, env.PassAfter = s.emit, memory.share/4
+		env.Pass, env.PassAfter, env.CombineBytes, env.PartBytes = s.emit, memory.share/4, memory.share, min(env.PartBytes, int(memory.share))
 	}
-	measure := func() {
-		if l.Measure != nil && s.frag != nil {
-			l.Measure.add(number, s.frag.OpRows(nil))
-		}
-	}
-	s.restart = func() (err error) {
-		measure()
-		s.frag, err = dataflow.New(first.Ops, s.task.env(env))
-		return err
-	}
-	if err := s.restart(); err != nil {
+	var err error
+	if s.frag, err = dataflow.New(first.Ops, env); err != nil {
 		return err
 	}
 	if s.asOf = l.Tick; first.Ops[leaf].Scan.AsOf > 0 {
@@ -410,7 +386,10 @@ func (pr Partitions) scanInto(ctx context.Context, first *plan.Stage, leaf int, 
 	if err := s.flush(); err != nil {
 		return err
 	}
-	measure()
+	if l.Measure != nil {
+		l.Measure.add(number, s.frag.OpRows(nil))
+	}
+	l.countLate(s.frag.Counts().Late)
 	return nil
 }
 

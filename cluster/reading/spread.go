@@ -9,6 +9,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/dataflow/joinfilter"
 	"github.com/millrace/millrace/dataflow/spread"
 	"github.com/millrace/millrace/internal/fault"
@@ -25,7 +26,7 @@ var errSpread = errors.New("the query is large enough to use all nodes")
 
 // untilLarge returns g.take, which fails with errSpread once the query should be spread.
 func (gw Gateway) untilLarge(p *plan.Plan, l *Layout, g *gathering) func(stage int, d *record.Delta) error {
-	if g.stream || l.Alone || l.InOrder || len(l.nodes) < 2 {
+	if g.stream || l.Alone || l.InOrder || len(l.nodes) < 2 || !catalog.Upgraded(gw.n.catalog().State) && p.HasRuns() {
 		return g.take
 	}
 	rows, limit, large := make([]int64, len(p.Stages)), gw.n.cfg.SpreadRows, false
@@ -62,6 +63,7 @@ type spreadQuery struct {
 	schedule *joinfilter.Schedule // may be nil
 	finished []bool               // by stage
 	opRows   [][]uint64           // by stage and operator, on all nodes
+	late     int64                // rows that the workers have dropped as late
 }
 
 // querySpread is queryOnce on all nodes.
@@ -139,6 +141,7 @@ func (q *spreadQuery) step(req *internalv1.WorkRequest) (opRows []uint64, failed
 			err := q.own.n.guarded(func() (err error) { resp, err = call(); return err })()
 			mu.Lock()
 			defer mu.Unlock()
+			q.late += resp.GetLate()
 			if opRows = AddUp(opRows, resp.GetOpRows()); err != nil && failed == nil {
 				failed = err
 				q.own.cancel()
@@ -184,6 +187,7 @@ func (q *spreadQuery) run(gw Gateway, p *plan.Plan, l *Layout) (err error) {
 	}
 	resp, err := q.own.step(&internalv1.WorkRequest{Finish: []uint32{uint32(last)}})
 	q.opRows[last] = resp.GetOpRows()
+	l.countLate(q.late + resp.GetLate())
 	return err
 }
 

@@ -46,6 +46,9 @@ type widening interface{ Widens() }
 // tables end.
 type narrowing interface{ Narrows() }
 
+// selective is a widening subscriber that uses only the first columns of a table, and continues whatever happens to the others.
+type selective interface{ UsedColumns() int }
+
 // eager is a subscriber that receives all progress, instead of one report in each SubscribeProgress.
 type eager interface{ Eager() }
 
@@ -70,11 +73,15 @@ func (fo Follower) Subscribe(ctx context.Context, view *sql.Object, after, asOf,
 		return err
 	}
 	defer leave()
-	return fo.Follow(ctx, view, after, asOf, minTick, to)
+	return fo.follow(ctx, view, view.Name, after, asOf, minTick, to)
 }
 
 // Follow is subscribe for the node's own purposes: it counts as no reader, for whose sake ticks would come often.
 func (fo Follower) Follow(ctx context.Context, view *sql.Object, after, asOf, minTick ids.Tick, to subscriber) error {
+	return fo.follow(ctx, view, "", after, asOf, minTick, to)
+}
+
+func (fo Follower) follow(ctx context.Context, view *sql.Object, name string, after, asOf, minTick ids.Tick, to subscriber) error {
 	_, widens := to.(widening)
 	_, narrows := to.(narrowing)
 	narrows = narrows || !widens && view.Kind != syntax.ObjectTable
@@ -83,6 +90,10 @@ func (fo Follower) Follow(ctx context.Context, view *sql.Object, after, asOf, mi
 		gap = ids.Tick(p.Patience().Microseconds())
 	}
 	columns, every := view.Columns, fo.progressInterval(to)
+	some, selects := to.(selective)
+	if selects = selects && view.Kind == syntax.ObjectTable; selects {
+		columns = columns[:some.UsedColumns()]
+	}
 	if to = (&scaledChanges{to, columns}); narrows {
 		to = &narrowedChanges{to, columns}
 	}
@@ -113,12 +124,12 @@ func (fo Follower) Follow(ctx context.Context, view *sql.Object, after, asOf, mi
 	} else if old, err := fo.NamedAt(ctx, view, after); err != nil {
 		return err
 	} else {
-		if !extends(columns, old.Columns) {
+		if !extends(columns, old.Columns) && !(selects && extends(old.Columns, columns)) {
 			return columnsChanged(old.Name)
 		}
 		view = old
 	}
-	out := &wholeTicks{to: to, columns: columns, widens: widens || narrows, done: after, every: every, told: told}
+	out := &wholeTicks{to: to, columns: columns, widens: widens || narrows, selects: selects, name: name, done: after, every: every, told: told}
 	for {
 		err := fo.subscribeOnce(ctx, view, gap, out)
 		if ctx.Err() != nil {
@@ -216,6 +227,11 @@ func (fo Follower) subscribeOnce(ctx context.Context, view *sql.Object, gap ids.
 	}
 	nodes = within(c, nodes, view.ID)
 	take := func(c change) error {
+		if out.name != "" && c.rows == nil {
+			if err := CheckNameNotTaken(fo.n.catalog(), out.name, view.ID); err != nil {
+				return err
+			}
+		}
 		if err := out.take(c); err != nil || c.rows != nil || view.Kind == syntax.ObjectStream {
 			return err
 		}
@@ -449,7 +465,9 @@ func ticksUpTo(waiting map[ids.Tick][]*record.Delta, low ids.Tick) []ids.Tick {
 
 // wholeTicks holds a tick's parts back until the tick is complete.
 type wholeTicks struct {
-	to subscriber
+	name    string // by which the subscriber would resume; empty if it knows the ID
+	selects bool   // see selective
+	to      subscriber
 	// columns are those that it was told. widens: it takes rows with more behind them, once the view has these.
 	columns record.Schema
 	widens  bool

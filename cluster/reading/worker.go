@@ -178,6 +178,7 @@ func (w *worker) step(req *internalv1.WorkRequest) (*internalv1.WorkResponse, er
 				defer g.close(w.n)
 				err := g.finish()
 				w.stages[stage].running, resp.OpRows = nil, g.frag.OpRows(nil)
+				resp.Late += g.frag.Counts().Late
 				return err
 			})
 			if err != nil {

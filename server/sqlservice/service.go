@@ -169,9 +169,13 @@ func (s *Service) Subscribe(req *millracev1.SubscribeRequest, stream millracev1.
 	if err := s.Catalog.CheckNotLost(after); err != nil {
 		return err
 	}
+	named, err := reading.CheckResume(s.Catalog.Snapshot(), view.Name, after)
+	if err != nil {
+		return err
+	}
 	out := &subscribeOutput{stream: stream, warning: func() string { return s.Catalog.Snapshot().IncompleteWarning(view.ID) }}
 	out.schema, out.shown = view.Columns.Shown()
-	return s.Follower.Subscribe(ctx, view, after, 0, max(seen, s.Catalog.CreatedTick(view)), out)
+	return s.Follower.Subscribe(ctx, view, after, 0, max(seen, named, s.Catalog.CreatedTick(view)), out)
 }
 
 // subscribeFiltered is Subscribe for a client to which row-level security applies.

@@ -85,6 +85,14 @@ func (w *changelogWriter) key() []int {
 // Widens lets the subscription continue when columns are added to the relation. The changelog does not get them.
 func (w *changelogWriter) Widens() {}
 
+// UsedColumns lets the subscription continue when such columns are renamed, converted or dropped.
+func (w *changelogWriter) UsedColumns() (n int) {
+	for _, at := range w.picked {
+		n = max(n, at+1)
+	}
+	return n
+}
+
 // Progress moves the position over ticks without changes.
 func (w *changelogWriter) Progress(tick ids.Tick) error {
 	w.reached(tick, tickComplete)

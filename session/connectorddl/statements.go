@@ -249,6 +249,9 @@ func (ex *Executor) CreateSink(ctx context.Context, st *syntax.CreateSink, out r
 // checkSink completes the definition of a new sink, and lets its connector check that the target accepts the rows.
 func (ex *Executor) checkSink(ctx context.Context, st *syntax.CreateSink, def *internalv1.SinkDef, out result.Output) error {
 	in, err := resolve.Plan(ctx, ex.names, func(c sql.Catalog) (*compile.SinkInput, error) { return compile.PlanSink(st, c) })
+	if err == nil && in.Warning != "" {
+		err = out.Notice("01000", in.Warning)
+	}
 	if err != nil {
 		return err
 	}

@@ -33,9 +33,19 @@ func (al *Alterer) alterColumns(ctx context.Context, st *syntax.AlterColumns, ou
 	if err := cmp.Or(al.tx.BeginDDL(tag), al.auth.CheckNotInternal(ctx, st.Name)); err != nil {
 		return "", err
 	}
-	res, err := al.changeDefinition(ctx, st.Name, func() (*internalv1.StartJob, error) { return al.planAlter(ctx, st) })
+	var warnings []string
+	res, err := al.changeDefinition(ctx, st.Name, func() (*internalv1.StartJob, error) {
+		job, err := al.planAlter(ctx, st)
+		warnings = al.retypingWarnings(job)
+		return job, err
+	})
 	if err != nil {
 		return "", err
+	}
+	for _, text := range warnings {
+		if err := out.Notice("01000", text); err != nil {
+			return "", err
+		}
 	}
 	for _, name := range res.Dropped {
 		if err := out.Notice("00000", fmt.Sprintf("drop cascades to %q", al.catalog.Snapshot().ShortName(name))); err != nil {

@@ -74,10 +74,20 @@ func (ex *Executor) CreateView(ctx context.Context, st *syntax.CreateView, out r
 				return "", err
 			}
 		}
+		if st.StateTTL > 0 && !hasTTL(planned.plan) && len(explain.Unbounded(st.Name, planned.plan)) > 0 {
+			if err := out.Notice("01000", fmt.Sprintf("state_ttl does not apply to any operator of %q, so its state is unbounded", st.Name)); err != nil {
+				return "", err
+			}
+		}
 		if !st.StartNow && !ex.dry {
 			if err := ex.warnOfTemporalBackfill(ctx, st.Name, planned.plan, out); err != nil {
 				return "", err
 			}
+		}
+	}
+	if res.Notice != "" && st.Replace && !ex.dry {
+		if err := ex.warnIfNotReset(st.Name, out); err != nil {
+			return "", err
 		}
 	}
 	if st.NoData {
@@ -86,6 +96,12 @@ func (ex *Executor) CreateView(ctx context.Context, st *syntax.CreateView, out r
 		}
 	}
 	return "CREATE MATERIALIZED VIEW", ex.tx.EndCreate(res, "CREATE MATERIALIZED VIEW", st.Name, out)
+}
+
+func hasTTL(p *plan.Plan) bool {
+	return slices.ContainsFunc(p.Stages, func(s plan.Stage) bool {
+		return slices.ContainsFunc(s.Ops, func(op plan.Op) bool { return op.HasTTL() })
+	})
 }
 
 // needsStamps reports whether the replacement of a view must date the rows of its backfill. Otherwise its readers, or those of a view above it,
@@ -153,7 +169,22 @@ func (ex *Executor) proposeView(ctx context.Context, st *syntax.CreateView, aler
 	if err == nil && st.Replace && res.ObjectId >= firstNew && !ex.dry { // an alert may be updated in place
 		err = ex.describeReplacement(ctx, res.ObjectId, out)
 	}
+	if err == nil && res.Notice == "" {
+		err = ex.warnOfLocale(ctx, st, compile.LocaleWarning, out)
+	}
 	return res, err
+}
+
+// warnOfLocale sends the warning of a function of package compile, if there is one.
+func (ex *Executor) warnOfLocale(ctx context.Context, st *syntax.CreateView, warning func(string, *syntax.Select, sql.Catalog) string, out result.Output) error {
+	if ex.names.Locale == nil {
+		return nil
+	}
+	text, err := resolve.Plan(ctx, ex.names, func(c sql.Catalog) (string, error) { return warning(st.Name, st.Query, c), nil })
+	if text == "" {
+		return err
+	}
+	return out.Notice("01000", text)
 }
 
 func (ex *Executor) proposePlanned(ctx context.Context, st *syntax.CreateView, v viewPlan, alert *internalv1.AlertDef) (*internalv1.CommandResult, error) {
@@ -241,6 +272,9 @@ func (ex *Executor) CreatePlainView(ctx context.Context, st *syntax.CreatePlainV
 		_, err = ex.tx.Propose(ctx, &internalv1.Command{Op: &internalv1.Command_CreatePlainView{CreatePlainView: &internalv1.CreatePlainView{Def: def, Replace: st.Replace}}})
 		return err
 	})
+	if err == nil {
+		err = ex.warnOfLocale(ctx, &st.CreateView, compile.LiteralWarning, out)
+	}
 	if err != nil {
 		return "", err
 	}

@@ -77,6 +77,9 @@ func (ex *Executor) trimmedStreams(ctx context.Context, c *catalogcache.Snapshot
 func lostInputWarnings(c *catalogcache.Snapshot, def *internalv1.ViewDef, trimmed map[uint64]bool) (out []string) {
 	if def.StartNow && def.StartTick == 0 {
 		trimmed = nil
+		if slices.ContainsFunc(depgraph.InputsOf(def), func(id uint64) bool { return c.Streams[ids.StreamID(id)] != nil }) {
+			out = append(out, fmt.Sprintf("%q starts again from now because of start = 'now', and loses what it had computed from earlier records", def.Name))
+		}
 	}
 	for _, id := range LostInputs(c, def, trimmed, def.CreatedTick) {
 		out = append(out, fmt.Sprintf("retention or TRUNCATE has removed rows of %q; %q is rebuilt from the remaining rows, and loses what it had computed from the others",

@@ -1,6 +1,7 @@
 package ddl
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -32,6 +33,10 @@ func (ex *Executor) planReplacement(ctx context.Context, create *internalv1.Crea
 	}
 	old := before.Views[ids.StreamID(o.ID)]
 	keepComments(old, create.Def)
+	// A failed view whose definition is unchanged would fail again on the same records.
+	if old.StartNow && create.Def.StartNow && !(ex.sameView(before, old, create.Def) && ex.hasFailed(ctx, old)) {
+		create.Def.StartTick = cmp.Or(old.StartTick, old.CreatedTick)
+	}
 	_, _, err := catalog.Try(before.State, createViewCommand(create))
 	if fault.HasReason(err, catalog.ReasonDependents) {
 		create.FirstId, err = before.State.NextObjectId, catalog.CheckReplacementColumns(before.State, old, create.Def)

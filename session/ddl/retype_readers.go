@@ -3,7 +3,7 @@ package ddl
 import (
 	"bytes"
 	"encoding/json"
-	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/millrace/millrace/catalog"
@@ -21,12 +21,12 @@ import (
 // When a column gets a wider declaration, the views above it follow: each is planned again with the new columns of its inputs, and takes the
 // declarations of that plan. Operators compute with the full type, so a materialized view can nearly always keep its plan and its state.
 
-// retyping returns what the views above a relation need after changes, or nil if these change no declaration. It fails if a materialized view
-// would need another plan.
-func (al *Alterer) retyping(c *catalogcache.Snapshot, relation string, changes []*internalv1.ColumnChange) (*internalv1.Retyping, error) {
+// retyping returns what the views above a relation need after changes, or nil if these change no declaration. It also returns a warning for each
+// materialized view that keeps a plan for the old type, and fails if such a plan could store values that its columns cannot hold.
+func (al *Alterer) retyping(c *catalogcache.Snapshot, relation string, changes []*internalv1.ColumnChange) (_ *internalv1.Retyping, warnings []string, _ error) {
 	of, ok := c.Lookup(relation)
 	if !ok {
-		return nil, nil
+		return nil, nil, nil
 	}
 	columns, changed := slices.Clone(of.Columns), ""
 	for _, ch := range changes {
@@ -39,7 +39,7 @@ func (al *Alterer) retyping(c *catalogcache.Snapshot, relation string, changes [
 		}
 	}
 	if changed == "" {
-		return nil, nil
+		return nil, nil, nil
 	}
 	out, after := &internalv1.Retyping{NextObject: c.State.NextObjectId}, withWiderColumns(c, of, columns)
 	for _, n := range catalog.Downstream(c.Graph, of.ID) {
@@ -47,9 +47,13 @@ func (al *Alterer) retyping(c *catalogcache.Snapshot, relation string, changes [
 			continue
 		}
 		view := viewIn(c, n)
-		next, reported, err := al.replanTypes(c, after, n)
+		next, reported, outdated, err := al.replanTypes(c, after, n)
+		if outdated {
+			warnings = append(warnings, fmt.Sprintf("%s %q keeps its plan for the old type of column %q, so a result that does not fit is NULL and counts as an error; "+
+				"replace it to use the new type", n.Class, c.ShortName(n.Name), changed))
+		}
 		if err != nil {
-			return nil, fault.SQL(fault.Unsupported, "0A000", "cannot change the type of column %q of %q, because %s %q relies on the current type: %v; drop it, change the type, and create it again",
+			return nil, nil, fault.SQL(fault.Unsupported, "0A000", "cannot change the type of column %q of %q, because %s %q relies on the current type: %v; drop it, change the type, and create it again",
 				changed, c.ShortName(relation), n.Class, c.ShortName(n.Name), err)
 		}
 		declared := make([]string, len(next))
@@ -65,7 +69,20 @@ func (al *Alterer) retyping(c *catalogcache.Snapshot, relation string, changes [
 			out.Views = append(out.Views, &internalv1.Retyping_View{View: text, Declared: declared, Reported: reported})
 		}
 	}
-	return out, nil
+	return out, warnings, nil
+}
+
+// retypingWarnings returns the warnings of retyping for a job, which may be nil.
+func (al *Alterer) retypingWarnings(job *internalv1.StartJob) (all []string) {
+	for _, step := range job.GetPlan().GetSteps() {
+		for _, cmd := range step.Changes {
+			if alter := cmd.GetAlterColumns(); alter != nil {
+				_, warnings, _ := al.retyping(al.catalog.Snapshot(), alter.Name, alter.Changes) // the job reports the error
+				all = append(all, warnings...)
+			}
+		}
+	}
+	return all
 }
 
 func viewIn(c *catalogcache.Snapshot, n depgraph.Node) *sql.Object {
@@ -86,23 +103,34 @@ func withWiderColumns(c *catalogcache.Snapshot, of *sql.Object, columns record.S
 }
 
 // replanTypes returns the columns of a view in the catalog after, and for a plain view those that queries report. It returns nothing for a view
-// whose text could not be planned before either.
-func (al *Alterer) replanTypes(before, after *catalogcache.Snapshot, n depgraph.Node) (columns record.Schema, reported []string, err error) {
-	was, _, err := compile.Replan(viewIn(before, n), al.node.Names(before))
+// whose text could not be planned before either. outdated reports that a materialized view would get another plan.
+func (al *Alterer) replanTypes(before, after *catalogcache.Snapshot, n depgraph.Node) (columns record.Schema, reported []string, outdated bool, err error) {
+	view := viewIn(before, n)
+	was, _, err := compile.Replan(view, al.node.Names(before))
 	if err != nil {
-		return nil, nil, nil
+		return nil, nil, false, nil
 	}
 	if n.Class == depgraph.PlainView {
-		return compile.RecheckPlainView(viewIn(after, n), al.node.Names(after))
+		columns, reported, err = compile.RecheckPlainView(viewIn(after, n), al.node.Names(after))
+		return columns, reported, false, err
 	}
 	is, _, err := compile.Replan(viewIn(after, n), al.node.Names(after))
 	if err != nil {
-		return nil, nil, err
+		return nil, nil, false, err
 	}
-	if !sameOperators(was, is) {
-		return nil, nil, errors.New("its query would compute differently")
+	if sameOperators(was, is) {
+		return is.Output, nil, false, nil
 	}
-	return is.Output, nil, nil
+	for i, f := range is.Output {
+		if f.Type != was.Output[i].Type {
+			return nil, nil, false, fmt.Errorf("its column %q would get another type", f.Name)
+		}
+		// The stored plan omits the range checks that the old type made unnecessary.
+		if f.Declared.Narrows() && is.Unchecked(i) < was.Unchecked(i) {
+			return nil, nil, false, fmt.Errorf("its column %q would receive values that it cannot hold", f.Name)
+		}
+	}
+	return is.Output, nil, true, nil
 }
 
 // sameOperators reports whether two plans differ at most in the declarations of their columns.

@@ -14,6 +14,7 @@ import (
 	"github.com/millrace/millrace/plan"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/compile"
 	"github.com/millrace/millrace/sql/syntax"
@@ -53,6 +54,25 @@ func (ex *Executor) keepUnchanged(ctx context.Context, def *internalv1.ViewDef) 
 	return &internalv1.CommandResult{Index: c.State.Index, Notice: notice}, nil
 }
 
+// warnIfNotReset follows an unchanged CREATE OR REPLACE. It warns where the statement was probably meant to empty the view, as it did before 0.4.0.
+func (ex *Executor) warnIfNotReset(name string, out result.Output) error {
+	c := ex.catalog.Snapshot()
+	o := c.ByName[name]
+	if o == nil || o.Kind != syntax.ObjectView {
+		return nil
+	}
+	def := c.Views[ids.StreamID(o.ID)]
+	if def.StartNow {
+		return out.Notice("01000", fmt.Sprintf("%q keeps its rows and its original starting point; to start again from now, drop it and create it", name))
+	}
+	for _, id := range depgraph.InputsOf(def) {
+		if c.Streams[ids.StreamID(id)].GetTruncatedTick() > 0 {
+			return out.Notice("01000", fmt.Sprintf("%q keeps any results of the records that TRUNCATE has removed from %q; ALTER MATERIALIZED VIEW ... REBUILD discards them", name, c.NameOf(id)))
+		}
+	}
+	return nil
+}
+
 // sameView reports whether a new definition computes the same rows from the same objects as an existing view, with the same options.
 func (ex *Executor) sameView(c *catalogcache.Snapshot, old, def *internalv1.ViewDef) bool {
 	inputs := depgraph.InputsOf(def)
@@ -81,8 +101,8 @@ func (ex *Executor) sameView(c *catalogcache.Snapshot, old, def *internalv1.View
 
 // samePlan compares two encoded plans without the fields that depend only on the release that planned them.
 func samePlan(a, b []byte) bool {
-	p, err := plan.Unmarshal(a)
-	q, other := plan.Unmarshal(b)
+	p, err := plan.Unmarshal(plan.Downgrade(a))
+	q, other := plan.Unmarshal(plan.Downgrade(b))
 	if err != nil || other != nil {
 		return false
 	}

@@ -129,6 +129,9 @@ func (ex *Executor) explainRun(ctx context.Context, p *plan.Plan, filtered bool)
 	if l.Placement != "" {
 		head += "; " + l.Placement
 	}
+	if m.Spilled > 0 {
+		head += fmt.Sprintf("; spilled to %d KiB on disk", m.Spilled>>10)
+	}
 	if m.Nodes > 0 {
 		head += fmt.Sprintf("; spread over %d nodes", m.Nodes)
 	}

@@ -80,7 +80,7 @@ func (rd *Reader) openQuery(ctx context.Context, st *syntax.Select, later, now, 
 	if err != nil {
 		return nil, err
 	}
-	rd.Seen = max(rd.Seen, l.Tick)
+	rd.Seen, rd.late = max(rd.Seen, l.Tick), nil // run reports the late rows, because it may outlive the statement
 	if later {
 		if err := readBy(l).Note(rd.catalog.Snapshot(), p, l.Own); err != nil {
 			return nil, err
@@ -117,6 +117,9 @@ func (rd *Reader) openQuery(ctx context.Context, st *syntax.Select, later, now, 
 		}
 		if err == nil {
 			err = warning.check(rd.catalog.Snapshot(), p, out)
+		}
+		if err == nil {
+			err = warnOfLate(l.Late, out)
 		}
 		return selectTag(rows), err
 	}, nil

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/millrace/millrace/cluster/reading"
@@ -104,6 +105,10 @@ func (rd *Reader) layoutFrom(ctx context.Context, p *plan.Plan, wanted ids.Tick,
 	}
 	if p.ReadsSystem() {
 		l.System = rd.names.SystemCatalog(p)
+	}
+	if reading.DropsLate(p) {
+		rd.late = new(atomic.Int64)
+		l.Late = rd.late
 	}
 	return l, nil
 }

@@ -2,6 +2,7 @@ package txn
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	"github.com/millrace/millrace/cluster/catalogcache"
@@ -71,6 +72,8 @@ type Reader struct {
 	MaxStaleness time.Duration   // the setting max_staleness
 	FromZone     bool            // the setting read_from is 'zone'
 	calling      context.Context // of the running query over pg_catalog, whose functions may wait; nil if there is none
+
+	late *atomic.Int64 // the rows that the running statement has dropped as late; nil if it cannot drop any
 
 	points map[*plancache.Template]*reading.PointRead // nil for a template of another kind of query
 
