@@ -29,6 +29,8 @@
       return BigInt(text);
     }
     const key = name + ':' + number, plain = t => t.replace(/(\.\d*?)0+$/, '$1').replace(/\.$/, '');
+    // Without BigInt, a large integer is recognized by its nearest double under any name.
+    if (noBigInt && !Number.isSafeInteger(number) && /^-?\d+$/.test(text)) digits.set(number, digits.has(number) && digits.get(number) !== text ? null : text);
     const other = digits.get(key);
     digits.set(key, other === undefined || other !== null && plain(other) === plain(text) ? text : null);
     return number;
@@ -72,7 +74,7 @@
     if (typeof value !== 'number') return value;
     if (!Number.isFinite(value)) return String(value); // JSON has no notation for it, and SQL reads the string
     const text = digits?.get(name + ':' + value);
-    if (text === null && noBigInt) return value;
+    if (noBigInt && !text) return digits?.get(value) ? MARK + digits.get(value) : value;
     if (text === null) throw new RangeError(`a JavaScript number cannot distinguish the values of "${name}"; pass the argument as TEXT`);
     return text === undefined ? value : MARK + text;
   }
