@@ -287,7 +287,7 @@ func TestMemoryLimit(t *testing.T) {
 		"many groups":                  {query: unary(group, unique), rows: n},
 		"large groups":                 {query: unary(group, numbers(n, 100)), rows: 100},
 		"one group":                    {query: unary(group, oneKey), rows: 1},
-		"one list":                     {query: unary(list, oneKey), fails: "GROUP BY or DISTINCT: "},
+		"one list":                     {query: unary(list, oneKey), fails: "aggregate function: "},
 		"many window partitions":       {query: unary(window, numbers(n, 100)), rows: n},
 		"one window partition":         {query: unary(window, oneKey), rows: n},
 		"distinct values of a frame":   {query: unary(frame, oneKey), fails: "OVER: "},

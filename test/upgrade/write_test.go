@@ -35,6 +35,9 @@ func TestWriteFixtures(t *testing.T) {
 		t.Run("agent", writeAgent)
 		t.Run("behavior", writeBehavior)
 	}
+	if programs[*release] != nil {
+		t.Run("programs", writePrograms)
+	}
 }
 
 // load starts a cluster and runs the setup script.
@@ -185,3 +188,10 @@ func writeKafka(t *testing.T, n *process.Node) {
 }
 
 const registrySchema = `{"schema":"{\"type\":\"record\",\"name\":\"Visit\",\"fields\":[{\"name\":\"page\",\"type\":\"string\"}]}"}`
+
+func writePrograms(t *testing.T) {
+	n := process.Start(t, "--partitions", "2")
+	execute(t, n, programs[*release]...)
+	n.Stop()
+	pack(t, n.Dir, fixture(*release, "programs.tar.gz"))
+}
