@@ -132,7 +132,7 @@ func (a *application) dispatch(old *internalv1.ClusterState) error {
 	case *internalv1.Command_RaiseVersion:
 		a.changed = a.cmd.Version > old.Version // Apply copies the version
 		a.migrate(a.cmd.Version, op.RaiseVersion.LenientBelow)
-		a.keepRulesOf03(a.cmd.Version, op.RaiseVersion.Skipped_18)
+		a.keepEarlierRules(a.cmd.Version, op.RaiseVersion.Skipped_18)
 		return nil
 	case *internalv1.Command_StartJob:
 		return a.startJob(op.StartJob)

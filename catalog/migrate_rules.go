@@ -7,9 +7,9 @@ import (
 	"github.com/millrace/millrace/proto/internalv1"
 )
 
-// keepRulesOf03 marks the objects of 0.3.0 and earlier whose behavior 0.4.0 changed, when the state is raised past that release. skipped says that
-// the cluster has never run 0.4.0.
-func (a *application) keepRulesOf03(version uint32, skipped bool) {
+// keepEarlierRules marks the objects whose behavior 0.4.0 or 0.5.0 would change, when the state is raised past 0.4.0. skipped says that the
+// cluster has never run that release.
+func (a *application) keepEarlierRules(version uint32, skipped bool) {
 	if a.st.Version > release04 || version <= release04 {
 		return
 	}
@@ -21,12 +21,29 @@ func (a *application) keepRulesOf03(version uint32, skipped bool) {
 				columns = append(columns, cmp.Or(c.Number, uint32(i+1)))
 			}
 		}
-		if skipped && columns != nil && s.Stream.Id < a.st.MigratedBelow && !isLane(s) {
+		if !skipped || s.Stream.Id >= a.st.MigratedBelow {
+			columns = nil
+		}
+		if generated := UncorrectedColumns(a.st, s); (columns != nil || generated != nil) && !isLane(s) {
 			def := editStream(s)
-			def.JsonbColumns = columns
+			def.JsonbColumns, def.UncorrectedColumns = columns, generated
 			a.setStream(at, def)
 		}
 	}
+}
+
+// UncorrectedColumns returns the numbers of the generated columns, including those of expression indexes, whose stored values follow the rules
+// of 0.4.0. New rows must follow them too.
+func UncorrectedColumns(st *internalv1.ClusterState, s *internalv1.StreamDef) (numbers []uint32) {
+	if st.Version > release04 {
+		return s.UncorrectedColumns
+	}
+	for i, c := range s.Stream.Columns {
+		if c.Generated != "" {
+			numbers = append(numbers, cmp.Or(c.Number, uint32(i+1)))
+		}
+	}
+	return numbers
 }
 
 // keepJavaScriptNumbers sets FunctionDef.NoBigint. 0.4.0 did not record when it replaced a function, so after that release only the copy in an

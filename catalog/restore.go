@@ -65,7 +65,7 @@ func Restore(r RestoreOptions) (*Restored, error) {
 		st.TopicsClusterId = st.ClusterId
 	}
 	(&application{st: st}).migrate(CurrentVersion, LenientBelow(st))
-	(&application{st: st}).keepRulesOf03(CurrentVersion, !ReachedVersion18(st))
+	(&application{st: st}).keepEarlierRules(CurrentVersion, !ReachedVersion18(st))
 	st.Version, st.RestoredTick = CurrentVersion, uint64(r.At)
 	for _, s := range st.Streams {
 		keepIdentity(st, s.Connector, s.Stream.Id, r.At)

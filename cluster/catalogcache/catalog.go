@@ -276,6 +276,7 @@ func (c *Snapshot) object(v *internalv1.ViewDef, prev *Snapshot) (*sql.Object, e
 		o.Kind, o.Columns = syntax.ObjectTable, SchemaOf(v.Columns)
 		o.Functions, o.LaterFunctions = c.functions.all, laterFunctions(c.Streams[ids.StreamID(v.Table)])
 		o.JSONBColumns = c.Streams[ids.StreamID(v.Table)].JsonbColumns
+		o.UncorrectedColumns = catalog.UncorrectedColumns(c.State, c.Streams[ids.StreamID(v.Table)])
 		o.Stream = formats.SchemaAt(c.Streams[ids.StreamID(v.Table)].Stream, v.Schema)
 		o.Connector = ConnectorOf(c.Streams[ids.StreamID(v.Table)].Connector)
 		c.setKeys(o, c.Streams[ids.StreamID(v.Table)])

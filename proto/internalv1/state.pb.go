@@ -2804,13 +2804,14 @@ type StreamDef struct {
 	ChangelogOf        uint64                 `protobuf:"varint,15,opt,name=changelog_of,json=changelogOf,proto3" json:"changelog_of,omitempty"`                                                                                               // ID of the materialized view or table whose changes the cluster appends to this stream
 	Widening           *TableWidening         `protobuf:"bytes,160,opt,name=widening,proto3" json:"widening,omitempty"`                                                                                                                        // of a table; absent if it has never been fenced
 	LaterFunctions     []*LaterFunction       `protobuf:"bytes,170,rep,name=later_functions,json=laterFunctions,proto3" json:"later_functions,omitempty"`
-	VacuumTick         uint64                 `protobuf:"varint,171,opt,name=vacuum_tick,json=vacuumTick,proto3" json:"vacuum_tick,omitempty"`              // of a table: its log is compacted up to this tick, whatever its size
-	MaxAheadSince      uint64                 `protobuf:"varint,172,opt,name=max_ahead_since,json=maxAheadSince,proto3" json:"max_ahead_since,omitempty"`   // the views with lower IDs were created before max_ahead last changed
-	JsonbColumns       []uint32               `protobuf:"varint,260,rep,packed,name=jsonb_columns,json=jsonbColumns,proto3" json:"jsonb_columns,omitempty"` // the numbers of the JSON columns from before cluster version 18, which results describe as jsonb
-	Renames            uint32                 `protobuf:"varint,195,opt,name=renames,proto3" json:"renames,omitempty"`                                      // how often it has been renamed since cluster version 18
-	FormerNames        []string               `protobuf:"bytes,196,rep,name=former_names,json=formerNames,proto3" json:"former_names,omitempty"`            // the most recent ones, oldest first
-	TruncatedTick      uint64                 `protobuf:"varint,197,opt,name=truncated_tick,json=truncatedTick,proto3" json:"truncated_tick,omitempty"`     // of the newest batch that TRUNCATE has removed since cluster version 18
-	ForQueue           bool                   `protobuf:"varint,210,opt,name=for_queue,json=forQueue,proto3" json:"for_queue,omitempty"`                    // the change stream belongs to a queue, and CHANGELOG FROM does not use it
+	VacuumTick         uint64                 `protobuf:"varint,171,opt,name=vacuum_tick,json=vacuumTick,proto3" json:"vacuum_tick,omitempty"`                                // of a table: its log is compacted up to this tick, whatever its size
+	MaxAheadSince      uint64                 `protobuf:"varint,172,opt,name=max_ahead_since,json=maxAheadSince,proto3" json:"max_ahead_since,omitempty"`                     // the views with lower IDs were created before max_ahead last changed
+	JsonbColumns       []uint32               `protobuf:"varint,260,rep,packed,name=jsonb_columns,json=jsonbColumns,proto3" json:"jsonb_columns,omitempty"`                   // the numbers of the JSON columns from before cluster version 18, which results describe as jsonb
+	UncorrectedColumns []uint32               `protobuf:"varint,261,rep,packed,name=uncorrected_columns,json=uncorrectedColumns,proto3" json:"uncorrected_columns,omitempty"` // the numbers of the generated columns from before cluster version 19; see plan.HasCorrection
+	Renames            uint32                 `protobuf:"varint,195,opt,name=renames,proto3" json:"renames,omitempty"`                                                        // how often it has been renamed since cluster version 18
+	FormerNames        []string               `protobuf:"bytes,196,rep,name=former_names,json=formerNames,proto3" json:"former_names,omitempty"`                              // the most recent ones, oldest first
+	TruncatedTick      uint64                 `protobuf:"varint,197,opt,name=truncated_tick,json=truncatedTick,proto3" json:"truncated_tick,omitempty"`                       // of the newest batch that TRUNCATE has removed since cluster version 18
+	ForQueue           bool                   `protobuf:"varint,210,opt,name=for_queue,json=forQueue,proto3" json:"for_queue,omitempty"`                                      // the change stream belongs to a queue, and CHANGELOG FROM does not use it
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -2981,6 +2982,13 @@ func (x *StreamDef) GetMaxAheadSince() uint64 {
 func (x *StreamDef) GetJsonbColumns() []uint32 {
 	if x != nil {
 		return x.JsonbColumns
+	}
+	return nil
+}
+
+func (x *StreamDef) GetUncorrectedColumns() []uint32 {
+	if x != nil {
+		return x.UncorrectedColumns
 	}
 	return nil
 }
@@ -5161,7 +5169,7 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"epochIndex\x12\x1f\n" +
 	"\vhandover_to\x18\a \x01(\tR\n" +
 	"handoverTo\x12!\n" +
-	"\fforced_epoch\x18\b \x01(\x04R\vforcedEpoch\"\xc9\n" +
+	"\fforced_epoch\x18\b \x01(\x04R\vforcedEpoch\"\xfb\n" +
 	"\n" +
 	"\tStreamDef\x12+\n" +
 	"\x06stream\x18\x01 \x01(\v2\x13.millrace.v1.StreamR\x06stream\x12!\n" +
@@ -5189,7 +5197,8 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"\vvacuum_tick\x18\xab\x01 \x01(\x04R\n" +
 	"vacuumTick\x12'\n" +
 	"\x0fmax_ahead_since\x18\xac\x01 \x01(\x04R\rmaxAheadSince\x12$\n" +
-	"\rjsonb_columns\x18\x84\x02 \x03(\rR\fjsonbColumns\x12\x19\n" +
+	"\rjsonb_columns\x18\x84\x02 \x03(\rR\fjsonbColumns\x120\n" +
+	"\x13uncorrected_columns\x18\x85\x02 \x03(\rR\x12uncorrectedColumns\x12\x19\n" +
 	"\arenames\x18\xc3\x01 \x01(\rR\arenames\x12\"\n" +
 	"\fformer_names\x18\xc4\x01 \x03(\tR\vformerNames\x12&\n" +
 	"\x0etruncated_tick\x18\xc5\x01 \x01(\x04R\rtruncatedTick\x12\x1c\n" +

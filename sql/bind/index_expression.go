@@ -27,7 +27,7 @@ func (a *Analyzer) findComputed(obj *sql.Object, s *tree.ScanRel) error {
 		}
 		r := NewStoredRow(obj.ExpressionSource(c.Generated), "an index")
 		first := r.Add(obj.Name, obj.Columns)
-		n, err := r.Generated(obj.Columns[i], c.Generated)
+		n, err := r.GeneratedAt(obj, i)
 		if err == nil {
 			n, err = n.Rewrite(func(n *tree.Node) (*tree.Node, error) {
 				if n.Kind == plan.ExprCol {
