@@ -71,13 +71,14 @@ func (l *leadership) dutyLoop() {
 // watchMembers sends probes to the silent and judges them; it tells whether some are in doubt.
 func (l *leadership) watchMembers(probes *sync.WaitGroup) bool {
 	members := l.others()
-	now := time.Now()
+	st, now := l.c.State(), time.Now()
 	g := l.c.gossip.Load()
 	l.mu.Lock()
 	for _, id := range members {
 		_, ok := g.find(id)
 		l.tracker.gossiped(id, !ok)
 	}
+	l.tracker.forgetRemoved(st)
 	probe := l.tracker.probes(members, now)
 	fell := l.tracker.judge(members, now)
 	l.silent = slices.ContainsFunc(members, func(id ids.NodeID) bool { return l.tracker.silent(l.tracker.life(id), now) })

@@ -55,6 +55,23 @@ func TestLagging(t *testing.T) {
 	}
 }
 
+func TestReportOfARemovedMemberIsForgotten(t *testing.T) {
+	now := time.Unix(1e9, 0)
+	tr := newTracker(DefaultConfig().Detection, now, now)
+	tr.life("b")
+	tr.life("a").report = &internalv1.NodeReport{Latencies: []*internalv1.FollowerLatency{{Node: "b", OwnUs: 100_000, MajorityUs: 1000}}}
+	for _, state := range []internalv1.MemberState{alive, removed} {
+		tr.forgetRemoved(&internalv1.ClusterState{Members: []*internalv1.Member{{Id: "a", State: state}}})
+		for range 100 {
+			now = now.Add(time.Second)
+			tr.laggingNodes(now)
+		}
+		if lags := tr.laggingNodes(now)["b"]; lags != (state == alive) {
+			t.Errorf("the primary is %v, and its follower lags: %v", state, lags)
+		}
+	}
+}
+
 func TestMayBypass(t *testing.T) {
 	type cluster struct {
 		*tracker

@@ -77,6 +77,15 @@ func (t *tracker) life(id ids.NodeID) *life {
 	return l
 }
 
+// forgetRemoved discards the reports of removed members. They are never declared down, so their last reports would otherwise count forever.
+func (t *tracker) forgetRemoved(st *internalv1.ClusterState) {
+	for _, m := range st.Members {
+		if l := t.lives[ids.NodeID(m.Id)]; l != nil && m.State == removed {
+			l.report = nil
+		}
+	}
+}
+
 // known seeds what this node knew of a member before it led: when it last heard of it.
 func (t *tracker) known(id ids.NodeID, last time.Time) {
 	l := t.life(id)

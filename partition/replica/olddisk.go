@@ -19,7 +19,9 @@ type startupCheck struct {
 }
 
 // awaitsStartupCheck reports whether a primary must not append yet. After another restart, its new entries would hide that its log was too short.
-func (r *Replica) awaitsStartupCheck() bool { return r.startup.loaded && !r.startup.passed && len(r.cfg.InSync) > 1 }
+func (r *Replica) awaitsStartupCheck() bool {
+	return r.startup.loaded && !r.startup.passed && len(r.cfg.InSync) > 1
+}
 
 // unconfirmedFrom returns LogAppend.UnconfirmedFrom for a peer.
 func (r *Replica) unconfirmedFrom(p *Peer) uint64 {
