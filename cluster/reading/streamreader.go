@@ -67,6 +67,7 @@ func newStreamReader(def *millracev1.Stream, scan *plan.Scan) (*streamReader, er
 var deadColumns = record.Schema{
 	{Name: "partition", Type: record.BigInt}, {Name: "offset", Type: record.BigInt},
 	{Name: "error", Type: record.Text}, {Name: "raw", Type: record.Text},
+	{Name: plan.ColTick, Type: record.BigInt}, // for ERASE
 }
 
 func deadSchema(columns []string) (record.Schema, error) {
@@ -92,11 +93,11 @@ func (r *streamReader) add(p ids.PartitionID, b *logformat.Batch) error {
 	}
 	r.skip.Reset()
 	return r.dec.Decode(raw, meta, r.skip, func(offset ids.Offset, _ []byte, _ bool, value []byte, derr error) {
-		r.addDead(p, offset, value, derr)
+		r.addDead(p, offset, b.Tick, value, derr)
 	})
 }
 
-func (r *streamReader) addDead(p ids.PartitionID, offset ids.Offset, value []byte, derr error) {
+func (r *streamReader) addDead(p ids.PartitionID, offset ids.Offset, tick ids.Tick, value []byte, derr error) {
 	for i := range r.rows.Cols {
 		c := &r.rows.Cols[i]
 		switch r.name[i] {
@@ -104,6 +105,8 @@ func (r *streamReader) addDead(p ids.PartitionID, offset ids.Offset, value []byt
 			c.AppendInt(int64(formats.TopicPartition(r.def, p)))
 		case "offset":
 			c.AppendInt(int64(offset))
+		case plan.ColTick:
+			c.AppendInt(int64(tick))
 		case "error":
 			c.AppendString(derr.Error())
 		case "raw":

@@ -69,8 +69,16 @@ func (s search) each(ctx context.Context, columns []string, visit func(position,
 		}
 	}
 	s.from.Log = true
-	return s.rows(ctx, slices.Concat([]string{plan.ColPartition, plan.ColOffset, plan.ColTick}, columns), func(row []record.Value) error {
-		return visit(position{int(row[0].Int), ids.Offset(row[1].Int), catalog.ForcedBefore(s.state, uint64(row[2].Int))}, row[3:])
+	hidden, forced := []string{plan.ColPartition, plan.ColOffset}, len(s.state.ForcedTicks) > 0
+	if forced { // only upgraded clusters record that, and 0.4.0 cannot read the ticks of dead letters
+		hidden = append(hidden, plan.ColTick)
+	}
+	return s.rows(ctx, slices.Concat(hidden, columns), func(row []record.Value) error {
+		at := position{partition: int(row[0].Int), offset: ids.Offset(row[1].Int)}
+		if forced {
+			at.forced = catalog.ForcedBefore(s.state, uint64(row[2].Int))
+		}
+		return visit(at, row[len(hidden):])
 	})
 }
 

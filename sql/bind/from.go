@@ -212,6 +212,9 @@ func (a *Analyzer) scan(f *syntax.FromItem, obj *sql.Object) (*tree.Rel, []scope
 		add(record.Schema{{Name: plan.ColPartition, Type: record.BigInt}, {Name: plan.ColOffset, Type: record.BigInt}}, true)
 		n := len(s.Names)
 		s.Names[n-2], s.Names[n-1] = plan.DeadPartition, plan.DeadOffset
+		if f.Log {
+			add(record.Schema{{Name: plan.ColTick, Type: record.BigInt}}, true)
+		}
 	case f.Log && obj.Kind == syntax.ObjectTable:
 		s.Object = &tree.Scanned{ID: obj.Stream.Id, Name: obj.Name}
 		add(obj.Columns, false)

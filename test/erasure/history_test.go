@@ -112,6 +112,7 @@ func TestErasureAfterForcedRecovery(t *testing.T) {
 		return err
 	})
 	nodes[name].SQL("INSERT INTO s VALUES ('secret'); ERASE FROM s WHERE who = 'secret'")
+	nodes[name].SQL("ERASE FROM dead_letters('s') WHERE true")
 	takeBackup(t, nodes[name], backups)
 	expect(t, startRestored(t, backups, first), "TABLE s", "[[lost]]")
 }
