@@ -98,6 +98,9 @@ func TestOlderStates(t *testing.T) {
 			want := proto.CloneOf(old)
 			want.Version, want.Index, want.MigratedBelow = CurrentVersion, old.Index+1, old.NextObjectId
 			want.Jobs, want.LastJobId = st.Jobs, st.LastJobId // the inspections of altered tables
+			for _, s := range want.Streams {
+				s.UncorrectedColumns = UncorrectedColumns(old, s)
+			}
 			if !proto.Equal(st, want) || !Upgraded(st) {
 				t.Errorf("after the upgrade the state is %v, want %v", st, want)
 			}

@@ -266,7 +266,10 @@ func late(t *testing.T, at string) {
 	answers(t, at, "SELECT * FROM evc ORDER BY 1", change...)
 	answers(t, at, "SELECT * FROM evall", `{"n":9,"first":"2026-01-01T00:00:05.000000Z"}`)
 	// The same query, not as a view.
-	answers(t, at, "SELECT window_start, count(*) AS n FROM TUMBLE(ev, at, INTERVAL '10 seconds') GROUP BY window_start, window_end ORDER BY 1", change...)
+	adHoc := session(t, at, "SELECT window_start, count(*) AS n FROM TUMBLE(ev, at, INTERVAL '10 seconds') GROUP BY window_start, window_end ORDER BY 1")
+	if adHoc.out != strings.Join(change, "\n")+"\n" || !strings.Contains(adHoc.err, "dropped 2 late rows") {
+		t.Errorf("the query gave %s%s", adHoc.out, adHoc.err)
+	}
 	// The other partitions are idle: what this one's watermark has closed appears.
 	final := []string{
 		`{"window_start":"2026-01-01T00:00:00.000000Z","window_end":"2026-01-01T00:00:10.000000Z","n":1}`,

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
 	"github.com/millrace/millrace/node"
@@ -16,9 +17,10 @@ import (
 // the service and in the pods' template exist.
 func TestPackagedSettings(t *testing.T) {
 	serve := func() *pflag.FlagSet {
-		cfg, f := node.DefaultConfig(), pflag.NewFlagSet("serve", pflag.ContinueOnError)
-		serveFlags(f, &cfg, &serveOptions{})
-		return f
+		cfg, c := node.DefaultConfig(), &cobra.Command{}
+		serveFlags(c.Flags(), &cfg, &serveOptions{})
+		new(app).withKeys(c)
+		return c.Flags()
 	}
 	proposed := regexp.MustCompile(`(?m)^#([a-z-]+ = )`)
 	for _, name := range []string{"deb/millrace.toml", "container/millrace.toml"} {

@@ -28,6 +28,8 @@ var programs = map[string][]string{
 	"4eaa22e0": append([]string{
 		"CREATE TABLE names (id INT PRIMARY KEY, name TEXT)", `CREATE UNIQUE INDEX ON names (name) WHERE name ~ '\W'`, "CREATE" + slugs,
 		"INSERT INTO names VALUES (1, 'José 2 1'), (2, 'Zoë')", "SELECT * FROM slugs",
+		`CREATE TABLE tags (id INT PRIMARY KEY, name TEXT, slug TEXT GENERATED ALWAYS AS (regexp_replace(name, '\W', '_')) STORED)`,
+		`CREATE UNIQUE INDEX ON tags (regexp_replace(name, '\W', ''))`, "INSERT INTO tags VALUES (1, 'Zoë')",
 	}, documents...),
 }
 
@@ -88,4 +90,10 @@ func TestProgramsOf04(t *testing.T) {
 	awaitRows(t, n, "SELECT * FROM slugs", "[[Zo_ f 1]]")
 	execute(t, n, "ALTER MATERIALIZED VIEW slugs REBUILD")
 	awaitRows(t, n, "SELECT * FROM slugs", "[[Zoë f 1]]")
+
+	// So do existing generated columns and expression indexes, which a query must then not use.
+	execute(t, n, "INSERT INTO tags VALUES (2, 'Zoë'), (3, 'José') ON CONFLICT DO NOTHING",
+		`ALTER TABLE tags ADD COLUMN added TEXT GENERATED ALWAYS AS (regexp_replace(name, '\W', '_')) STORED`)
+	awaitRows(t, n, "SELECT slug, added FROM tags ORDER BY id", "[[Zo_ Zoë] [Jos_ José]]")
+	awaitRows(t, n, `SELECT id FROM tags WHERE regexp_replace(name, '\W', '') = 'Zoë'`, "[[1]]")
 }
