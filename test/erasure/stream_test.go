@@ -106,7 +106,7 @@ func TestDerivedLogs(t *testing.T) {
 	if jobs := n.Show("RECEIVE 10 FROM q WAIT '1 minute'"); len(jobs) != 1 || jobs[0]["who"] != control {
 		t.Errorf("received %v", jobs)
 	}
-	expectPlaces(t, awaitReport(t, n), "queue q", "f", "topic copied", "f", "view sum_history", "f")
+	expectPlaces(t, awaitReport(t, n), "queue q", "f", "topic copied", "f", "changelog sums_changelog", "t", "view sum_history", "t.*sums_changelog", "view copy_history", "f")
 	expectGone(t, n.Dir)
 	expect(t, n, "SELECT sum, changelog_op FROM sum_history ORDER BY 1, 2", "[[1 1] [1 4] [3 3]]")
 	expect(t, n, "SELECT changelog_op FROM copy_history", "[[1] [1]]")
