@@ -19,7 +19,7 @@ func (h *Host) Configure(st *internalv1.ClusterState) {
 	h.state = st
 	newCatalog := last == nil || !slices.Equal(last.Streams, st.Streams) || last.NextObjectId != st.NextObjectId || last.Replicas != st.Replicas ||
 		last.Archive != st.Archive || !slices.Equal(last.Views, st.Views) ||
-		last.Version != st.Version || !catalog.SameErasures(last, st)
+		last.Version != st.Version || !catalog.SameErasures(last, st) || !replica.SameReservations(last, st)
 	if newCatalog {
 		h.cat = h.cat.Next(last, st)
 		h.counts.forget(h.cat)

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"maps"
 	"time"
 
 	"github.com/millrace/millrace/access"
@@ -33,6 +34,15 @@ func (p *pendingKeys) has(keys []uint64) bool {
 	return false
 }
 
+func (c *changes) hasReservation() bool {
+	for _, p := range c.pending {
+		if p.reserved {
+			return true
+		}
+	}
+	return false
+}
+
 // insertOnlyTables returns the logs of the tables that some role may insert into but not update.
 func insertOnlyTables(st *internalv1.ClusterState) map[ids.StreamID]bool {
 	names := map[string]bool{}
@@ -53,14 +63,26 @@ func insertOnlyTables(st *internalv1.ClusterState) map[ids.StreamID]bool {
 	return logs
 }
 
+// SameReservations reports whether the privileges of two states make the same tables record the keys of Kafka transactions.
+func SameReservations(a, b *internalv1.ClusterState) bool {
+	return a.Access == b.Access || maps.Equal(insertOnlyTables(a), insertOnlyTables(b))
+}
+
 func (q *Request) inKafkaTransaction() bool {
 	return q.Kafka && q.Flags.Has(logformat.FlagTransactional)
+}
+
+// mayReserve reports whether a batch is subject to reservations. The catalog alone cannot decide that: the node that checked the privileges may have
+// seen a GRANT before this replica, and a reservation must outlive a change of privileges.
+func (r *Replica) mayReserve(q *Request) bool {
+	c := r.primary.changes[q.Stream]
+	return r.cat.insertOnly[q.Stream] || q.UnchangedSince != 0 && q.inKafkaTransaction() || c != nil && c.hasReservation()
 }
 
 // checkReservations refuses a batch that writes a reserved key, or that would reserve a key which another open transaction has written.
 func (r *Replica) checkReservations(q *Request) error {
 	st := r.streams[q.Stream]
-	if st == nil || !r.cat.insertOnly[q.Stream] || q.IsCopy || q.Claims != nil || q.Flags.Has(logformat.FlagControl) {
+	if st == nil || !r.mayReserve(q) || q.IsCopy || q.Claims != nil || q.Flags.Has(logformat.FlagControl) {
 		return nil
 	}
 	reserves := q.UnchangedSince != 0 && q.inKafkaTransaction()
@@ -95,7 +117,7 @@ func (r *Replica) notePending(q *Request, e *entry) {
 		return
 	}
 	c := r.primary.changes[q.Stream]
-	if q.Flags.Has(logformat.FlagControl) || !r.cat.insertOnly[q.Stream] {
+	if q.Flags.Has(logformat.FlagControl) || !r.mayReserve(q) {
 		if c != nil {
 			delete(c.pending, q.Producer)
 		}

@@ -196,6 +196,13 @@ func TestInsertOnlyTransactionReservesItsKeys(t *testing.T) {
 		must(t, send(r))
 		return cl, send
 	}
+	expectReserved := func(key int) {
+		t.Helper()
+		if _, err := c.admin.try("SET statement_timeout = '500ms'; INSERT INTO acc VALUES (%d, 2)", key); err == nil {
+			t.Errorf("another client inserted the reserved key %d", key)
+		}
+		c.admin.do("RESET statement_timeout")
+	}
 	for key, restart := range []bool{false, true} {
 		cl, _ := begin(fmt.Sprint("t", key), row(key, 1))
 		if restart {
@@ -204,10 +211,7 @@ func TestInsertOnlyTransactionReservesItsKeys(t *testing.T) {
 		} else {
 			c.admin.do("INSERT INTO acc SELECT n, 0 FROM generate_series(100, 120) AS n") // other keys are not held
 		}
-		if _, err := c.admin.try("SET statement_timeout = '500ms'; INSERT INTO acc VALUES (%d, 2)", key); err == nil {
-			t.Errorf("restart %v: another client inserted a reserved key", restart)
-		}
-		c.admin.do("RESET statement_timeout")
+		expectReserved(key)
 		must(t, cl.EndTransaction(app.context(), kgo.TryCommit))
 		c.admin.awaits(fmt.Sprint("SELECT v FROM acc WHERE id = ", key), "1", true)
 	}
@@ -217,4 +221,12 @@ func TestInsertOnlyTransactionReservesItsKeys(t *testing.T) {
 	}
 	must(t, cl.EndTransaction(app.context(), kgo.TryAbort))
 	c.admin.do("INSERT INTO acc VALUES (5, 3)") // the abort has released the key
+
+	cl, _ = begin("revoked", row(6, 1))
+	c.admin.do("REVOKE INSERT ON acc FROM app; CREATE TABLE other (id INT PRIMARY KEY)")
+	expectReserved(6)                        // the transaction can still commit
+	c.admin.do("GRANT INSERT ON acc TO app") // no other change of the catalog follows
+	must(t, cl.EndTransaction(app.context(), kgo.TryAbort))
+	begin("granted", row(7, 1))
+	expectReserved(7)
 }
