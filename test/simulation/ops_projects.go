@@ -79,18 +79,24 @@ func applyProject(w *world, s Step) {
 	p, earlier := generateProject(s.number("seed")), w.query("SHOW JOBS").column("id")
 	w.apply(change{sql: p.statement(syntax.ApplyProject, syntax.AllObjects), happened: func() bool {
 		// The job must not need its statement, or the node that started it.
-		for _, job := range w.query("SHOW JOBS") {
-			if job["kind"] == "apply project" && !slices.Contains(earlier, job["id"]) {
+		jobs := slices.DeleteFunc(w.query("SHOW JOBS"), func(job map[string]string) bool { return slices.Contains(earlier, job["id"]) })
+		for _, job := range jobs {
+			if job["kind"] == "apply project" {
 				if job["state"] == "failed" {
 					w.fail("project", "job %s has failed: %s", job["id"], job["error"])
 				}
-				return job["state"] == "succeeded"
+				// As after CREATE INDEX, an index is built by a job of its own, and canceling that job drops the index.
+				return job["state"] == "succeeded" && !slices.ContainsFunc(jobs, canceledIndex)
 			}
 		}
 		return false
 	}})
 	w.project = s.number("seed")
 	w.checkProject()
+}
+
+func canceledIndex(job map[string]string) bool {
+	return job["kind"] == "build index" && job["state"] == "canceled"
 }
 
 // watchVersions checks until stop is called that no query sees the views of two projects.
@@ -172,7 +178,7 @@ func rehearseAlerts(w *world, s Step) {
 	}, alerts...) {
 		w.do("%s", expand(sql))
 	}
-	for _, sql := range alerts { // _alert_history may miss an episode around a long outage
+	for _, sql := range alerts { // unlike _alert_history, these views are current at every tick
 		alert := strings.Fields(expand(sql))[2]
 		w.do("CREATE MATERIALIZED VIEW %s_rows AS SELECT k, _fired_at AS fired, _resolved_at AS resolved FROM %[1]s", alert)
 		w.do("CREATE MATERIALIZED VIEW %s_history AS WITH c AS CHANGELOG FROM %[1]s_rows SELECT k, fired, resolved FROM c", alert)
