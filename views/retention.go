@@ -9,11 +9,20 @@ import (
 	"github.com/millrace/millrace/proto/internalv1"
 )
 
+const (
+	// An alert keeps its changes of alertHistory for alertGrace after it was loaded. After an outage or a pause, its tick advances at once past
+	// changes that _alert_history has yet to store.
+	alertGrace   = 5 * time.Minute
+	alertHistory = ids.Tick(30 * 24 * time.Hour / time.Microsecond)
+)
+
 // history is for how long the target keeps its output deltas although no reader needs them. It is 0 for an earlier stage.
 func (t *target) history() ids.Tick {
 	switch {
 	case !t.plan.Last:
 		return 0
+	case t.view.Def.Alert != nil && time.Since(t.since) < alertGrace:
+		return max(ids.Tick(t.view.Def.HistoryUs), t.rt.cfg.RetainTicks, alertHistory)
 	case t.view.pending.Load(): // for the readers that will switch to it
 		return max(ids.Tick(t.view.Def.HistoryUs), t.rt.cfg.RetainTicks)
 	case t.view.Def.HistoryUs > 0:

@@ -12,15 +12,19 @@ import (
 	"github.com/millrace/millrace/views"
 )
 
-// replayPeriods are tried in turn, because a view retains its changes for about a minute, or for as long as its option history says.
-var replayPeriods = []time.Duration{15 * time.Minute, time.Minute, 45 * time.Second, 15 * time.Second}
+const (
+	// replayPrecision is how much of the oldest retained changes a replay may miss. A view retains at least a minute before an outage.
+	replayPrecision = ids.Tick(5 * time.Second / time.Microsecond)
+	// replayAttempts bounds the replays whose start the view deletes in the meantime.
+	replayAttempts = 3
+)
 
 var errReplayed = fault.New(fault.Conflict, "the replay has reached the snapshot")
 
 // replay collects the episodes that ended before a snapshot. The alert's previous node may not have stored them, and the snapshot lacks those of instances
 // that have become pending again.
 type replay struct {
-	rows  *alertFollower
+	rows  *alertFollower // nil for a probe, which ends at its first tick
 	until ids.Tick
 	ended map[episodeID]episode // at most historyQueue
 }
@@ -35,19 +39,46 @@ func (r *alertRows) endedBefore(ctx context.Context, def alertDefinition, until 
 	ctx, cancel := context.WithTimeout(ctx, alertFresh)
 	defer cancel()
 	p := &replay{rows: rows, until: until, ended: map[episodeID]episode{}}
-	for _, period := range replayPeriods {
-		after := until - min(ids.Tick(period.Microseconds()), until-created)
-		if err = r.svc.Follower.Follow(ctx, def.object, after, 0, 0, p); errors.Is(err, errReplayed) {
-			return p.ended, nil
-		} else if !fault.HasReason(err, views.ReasonTickNotRetained) {
+	follow := func(after ids.Tick, to *replay) error {
+		if err := r.svc.Follower.Follow(ctx, def.object, after, 0, 0, to); !errors.Is(err, errReplayed) {
+			return err
+		}
+		return nil
+	}
+	after := until - min(ids.Tick(historyKept.Microseconds()), until-created)
+	for range replayAttempts {
+		if after, err = oldestRetained(after, until, func(tick ids.Tick) error { return follow(tick, &replay{}) }); err == nil {
+			err = follow(after, p)
+		}
+		if !fault.HasReason(err, views.ReasonTickNotRetained) {
 			break
 		}
 	}
 	return p.ended, err
 }
 
+// oldestRetained searches between two ticks for the oldest one after which probe can read the changes.
+func oldestRetained(lo, hi ids.Tick, probe func(after ids.Tick) error) (ids.Tick, error) {
+	for tick := lo; ; tick = lo + (hi-lo)/2 {
+		switch err := probe(tick); {
+		case err == nil:
+			hi = tick
+		case fault.HasReason(err, views.ReasonTickNotRetained):
+			lo = tick
+		default:
+			return 0, err
+		}
+		if hi-lo <= replayPrecision {
+			return hi, nil
+		}
+	}
+}
+
 // Change implements subscriber. A removed row counts too: it may have resolved before the period.
 func (p *replay) Change(tick ids.Tick, d *record.Delta, last bool) error {
+	if p.rows == nil {
+		return errReplayed
+	}
 	for n := 0; d != nil && n < d.N; n++ {
 		if len(p.ended) == historyQueue {
 			return fault.New(fault.TooLarge, "more than %d episodes have ended", historyQueue)

@@ -119,6 +119,31 @@ func TestAlertHistoryAcrossACrash(t *testing.T) {
 	awaitRows(t, n, "SELECT count(*), max(resolved_at) FROM _alert_history WHERE alert = 'flaps'", "5|"+crashed)
 }
 
+// The alert catches up through more ticks than a view retains.
+func TestAlertHistoryAcrossAPause(t *testing.T) {
+	t.Parallel()
+	n := process.StartWithShortIntervals(t)
+	n.SQL("CREATE TABLE t (k INT PRIMARY KEY); CREATE ALERT flaps AS TABLE t; TABLE flaps")
+	n.SQL("ALTER ALERT flaps PAUSE")
+	for range 5 {
+		n.SQL("INSERT INTO t VALUES (1)")
+		awaitRows(t, n, "TABLE t", "1")
+		n.SQL("DELETE FROM t")
+		awaitRows(t, n, "SELECT count(*) FROM t", "0")
+	}
+	outlastRetention := func() {
+		awaitRows(t, n, "SELECT now() > '"+n.SQL("SELECT now() + INTERVAL '3 seconds'")[0][0]+"'", "t")
+	}
+	outlastRetention()
+	n.SQL("ALTER ALERT flaps RESUME")
+	awaitRows(t, n, "SELECT count(resolved_at) FROM _alert_history WHERE alert = 'flaps'", "5")
+
+	// The history is also completed from these changes if the alert's node reads them late.
+	outlastRetention()
+	first := n.SQL("SELECT (extract(epoch FROM min(fired_at)) * 1000000)::bigint FROM _alert_history WHERE alert = 'flaps'")[0][0]
+	check(t, "the first episode", rows(n.URL(), "SELECT _state FROM flaps AS OF TICK "+first), "firing")
+}
+
 func TestAgentReloads(t *testing.T) {
 	t.Parallel()
 	n, dir := process.Start(t), t.TempDir()
