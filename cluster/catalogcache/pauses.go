@@ -7,12 +7,14 @@ import (
 
 	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/catalog"
+	"github.com/millrace/millrace/catalog/depgraph"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/resource"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
 
-// indexIncomplete maps each view whose result may lack keys to the view that sets them aside. It returns nil if there is none.
+// indexIncomplete maps each relation whose rows may lack keys, through any number of views and changelogs, to the view that sets them aside.
+// It returns nil if there is none.
 func (c *Snapshot) indexIncomplete() (out map[uint64]*internalv1.ViewDef) {
 	for _, def := range c.State.Views {
 		if def.Incomplete == "" {
@@ -22,7 +24,7 @@ func (c *Snapshot) indexIncomplete() (out map[uint64]*internalv1.ViewDef) {
 			out = map[uint64]*internalv1.ViewDef{}
 		}
 		out[def.Id] = def
-		for _, reader := range c.Graph.Readers(def.Id) {
+		for _, reader := range c.Graph.Affected(depgraph.Input, def.Id) {
 			out[reader.ID] = cmp.Or(out[reader.ID], def)
 		}
 	}
@@ -86,10 +88,21 @@ func (c *Snapshot) Hold(def *internalv1.ViewDef) time.Duration {
 	return time.Duration(catalog.ResourceGroup(c.State, c.GroupOfView(def)).GetLimits()[resource.OptionHold]) * time.Microsecond
 }
 
-// IncompleteWarning returns what a reader of a relation must be told, or "" if its result is complete. The catalog records that a view is incomplete
+// IncompleteCause returns the view whose excluded keys affect a relation, alert, sink or queue, or nil. The catalog records that a view is incomplete
 // before the first key is set aside.
+func (c *Snapshot) IncompleteCause(id uint64) *internalv1.ViewDef {
+	def := c.Incomplete[id]
+	if def == nil && len(c.Incomplete) > 0 { // a new sink or queue does not rebuild the index
+		for _, input := range c.Graph.Inputs(id) {
+			def = cmp.Or(def, c.Incomplete[input])
+		}
+	}
+	return def
+}
+
+// IncompleteWarning returns the warning for a reader of an object, or "" if its result is complete.
 func (c *Snapshot) IncompleteWarning(id uint64) string {
-	if def := c.Incomplete[id]; def != nil {
+	if def := c.IncompleteCause(id); def != nil {
 		return fmt.Sprintf("the result may be incomplete, because view %q has set keys aside; SHOW VIEWS reports the cause", def.Name)
 	}
 	return ""

@@ -81,6 +81,9 @@ func (h *alertHistory) keep(tick ids.Tick, added map[string]*notify.Instance, al
 		if ended, known := h.written[id]; i.Fired.IsZero() || known && ended == (i.State == notify.Resolved) {
 			continue
 		}
+		if all.Incomplete && i.State == notify.Resolved { // the first complete snapshot ends the episode
+			continue
+		}
 		if _, waits := h.waiting[id]; !waits && len(h.waiting) >= historyQueue {
 			h.dropped++
 			continue
@@ -187,6 +190,9 @@ func (h *alertHistory) read(ctx context.Context, there bool) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	whole, estimated := h.whole, 0
+	if whole.Incomplete { // missing rows may have ended them
+		ended, open = nil, nil
+	}
 	maps.Copy(h.waiting, ended)
 	for id, e := range open {
 		if now := whole.Instances[id.instance]; whole.More == 0 && (now == nil || now.Fired.UnixMicro() != id.fired) {

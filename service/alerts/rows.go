@@ -116,7 +116,7 @@ func (r *alertRows) follow(ctx context.Context, def alertDefinition, keep alertK
 		if err == nil {
 			err = r.svc.Follower.Follow(ctx, def.object, 0, 0, r.svc.Applied.CreatedTick(def.object), f)
 		}
-		if ctx.Err() == nil && err != errTooFew {
+		if ctx.Err() == nil && err != errReadAgain {
 			r.svc.Log.Debug("cannot follow an alert; retrying", "alert", def.view.Name, "err", err)
 		}
 		_ = retry.Pause(ctx, alertRetry)
@@ -140,6 +140,8 @@ type alertFollower struct {
 	removed map[string]bool // removed in the current tick
 	added   map[string]*notify.Instance
 	begun   bool // the initial snapshot is complete
+
+	incomplete *notify.Instance // fires while the alert's input lacks keys; otherwise nil
 }
 
 type alertSilence struct {
@@ -147,8 +149,8 @@ type alertSilence struct {
 	holds *expr.Predicate // nil matches every instance
 }
 
-// errTooFew restarts a subscription that once dropped rows beyond notify.MaxRows and now holds too few.
-var errTooFew = fault.New(fault.Conflict, "the alert's rows must be read again")
+// errReadAgain restarts a subscription that once dropped rows beyond notify.MaxRows and now holds too few, or whose input is complete again.
+var errReadAgain = fault.New(fault.Conflict, "the alert's rows must be read again")
 
 func newAlertFollower(r *alertRows, def alertDefinition, keep alertKeeper, rest func() error) (*alertFollower, error) {
 	f := &alertFollower{rows: r, def: def, keep: keep, rest: rest, all: map[string]*notify.Instance{}, removed: map[string]bool{}, added: map[string]*notify.Instance{}}
@@ -203,6 +205,9 @@ func (f *alertFollower) Change(tick ids.Tick, d *record.Delta, last bool) error 
 	if !last {
 		return nil
 	}
+	if _, err := f.checkInput(tick); err != nil {
+		return err
+	}
 	vanished := map[string]*notify.Instance{} // while firing, as when their group of rules is dropped
 	for key := range f.removed {
 		if old, now := f.all[key], f.added[key]; old != nil && old.State == notify.Firing && (now == nil || !now.Fired.Equal(old.Fired)) {
@@ -215,7 +220,7 @@ func (f *alertFollower) Change(tick ids.Tick, d *record.Delta, last bool) error 
 	notify.Trim(f.all, notify.MaxRows)
 	alert := f.alert()
 	if alert.More > 0 && len(f.all) < notify.MaxRows/2 {
-		return errTooFew
+		return errReadAgain
 	}
 	f.rows.publish(alert, tick)
 	f.keep(tick, vanished, alert, false)
@@ -228,7 +233,13 @@ func (f *alertFollower) Change(tick ids.Tick, d *record.Delta, last bool) error 
 
 // Progress implements subscriber.
 func (f *alertFollower) Progress(tick ids.Tick) error {
-	f.rows.publish(nil, tick)
+	var alert *notify.Alert
+	if changed, err := f.checkInput(tick); err != nil {
+		return err
+	} else if changed {
+		alert = f.alert()
+	}
+	f.rows.publish(alert, tick)
 	return f.wait(tick)
 }
 
@@ -244,10 +255,14 @@ func (f *alertFollower) wait(tick ids.Tick) error {
 }
 
 func (f *alertFollower) alert() *notify.Alert {
-	return &notify.Alert{
+	alert := &notify.Alert{
 		Name: f.def.view.Name, Severity: f.def.view.Alert.Severity, URL: f.def.url, Home: f.def.home, Prometheus: f.def.view.Alert.Prometheus,
 		Instances: maps.Clone(f.all), More: int(f.count) - len(f.all),
 	}
+	if f.incomplete != nil {
+		alert.Incomplete, alert.Instances[f.incomplete.Key] = true, f.incomplete
+	}
+	return alert
 }
 
 func (f *alertFollower) instance(d *record.Delta, i int) *notify.Instance {

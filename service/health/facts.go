@@ -27,6 +27,7 @@ type Facts struct {
 	Paused       []Paused
 	Holds        []Hold
 	Incomplete   []Incomplete
+	Downstream   []IncompleteReader
 	Tables       []Inconsistency
 	Erasures     []BlockedErasure
 	Archives     []Archive

@@ -106,7 +106,7 @@ func Find(f Facts) []Problem {
 }
 
 // order is that of the names among problems of one severity.
-var order = []string{NodeDiverged, SecondCluster, NoLeader, AppendsRefused, NodeSilent, ReplicaHeld, DataDamaged, DiskFailing, RedundancyReduced, DataRepaired, ScrubOverdue, ArchiveDamaged, ArchiveCold, DiskLow, ArchiveBehind, ArchiveUndeleted, NodeApart, NodeSlow, CertificateExpires, CertificateUnusable, ViewFailed, ViewIncomplete, ViewPaused, RetentionHeld, ReceiverFailed, ReplicasMissing, ViewCopiesMissing, ConnectorFailed, ConnectorAway, DeadLetters, SourceQuiet, ViewBehind, Skew, RecordsDead, RetentionSuspended, FewPartitions, PrivilegeMissing, AuthenticationOff, TLSMissing}
+var order = []string{NodeDiverged, SecondCluster, NoLeader, AppendsRefused, NodeSilent, ReplicaHeld, DataDamaged, DiskFailing, RedundancyReduced, DataRepaired, ScrubOverdue, ArchiveDamaged, ArchiveCold, DiskLow, ArchiveBehind, ArchiveUndeleted, NodeApart, NodeSlow, CertificateExpires, CertificateUnusable, ViewFailed, ViewIncomplete, InputIncomplete, ViewPaused, RetentionHeld, ReceiverFailed, ReplicasMissing, ViewCopiesMissing, ConnectorFailed, ConnectorAway, DeadLetters, SourceQuiet, ViewBehind, Skew, RecordsDead, RetentionSuspended, FewPartitions, PrivilegeMissing, AuthenticationOff, TLSMissing}
 
 func rank(p Problem) int {
 	n := slices.Index(order, p.Name)

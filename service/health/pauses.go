@@ -9,9 +9,10 @@ import (
 
 // Names of the problems of paused views. A view that a limit has paused is reported as ViewFailed.
 const (
-	ViewPaused     = "view_paused"
-	ViewIncomplete = "view_incomplete"
-	RetentionHeld  = "retention_held"
+	ViewPaused      = "view_paused"
+	ViewIncomplete  = "view_incomplete"
+	InputIncomplete = "input_incomplete"
+	RetentionHeld   = "retention_held"
 )
 
 // Paused is a view or alert that the catalog has paused.
@@ -31,6 +32,9 @@ type Hold struct {
 
 // Incomplete is a view that sets keys aside.
 type Incomplete struct{ Name, Reason string }
+
+// IncompleteReader is a sink, queue or share group whose rows come from an incomplete view. Its target or workers cannot be warned.
+type IncompleteReader struct{ Kind, Name, View string }
 
 func pauseProblems(f Facts) (out []Problem) {
 	for _, v := range f.Paused {
@@ -62,6 +66,11 @@ func pauseProblems(f Facts) (out []Problem) {
 		out = append(out, Problem{Name: ViewIncomplete, Object: v.Name, Severity: Warning,
 			Text:   fmt.Sprintf("the result of view %s is incomplete, because it has set keys aside: %s", v.Name, v.Reason),
 			Advice: "SHOW VIEWS reports the latest such key; correct the query or exclude the key with CREATE OR REPLACE, or REBUILD the view once the key fits the limit"})
+	}
+	for _, r := range f.Downstream {
+		out = append(out, Problem{Name: InputIncomplete, Object: r.Name, Severity: Warning,
+			Text:   fmt.Sprintf("%s %s delivers an incomplete result, because view %s has set keys aside", r.Kind, r.Name, r.View),
+			Advice: fmt.Sprintf("correct or rebuild view %s, as its problem %s advises; the missing changes are then delivered", r.View, ViewIncomplete)})
 	}
 	return out
 }

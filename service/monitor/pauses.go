@@ -1,6 +1,7 @@
 package monitor
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/millrace/millrace/cluster/catalogcache"
@@ -12,6 +13,7 @@ import (
 
 // addPauseFacts adds the paused and incomplete views, and the streams whose retention they hold. f.Views must be set, and loses the views that are reported as paused.
 func addPauseFacts(f *health.Facts, c *catalogcache.Snapshot) {
+	f.Downstream = incompleteReaders(c)
 	held := map[string]bool{}
 	for _, def := range c.State.Views {
 		if def.ReplacedBy != 0 || def.Table != 0 {
@@ -55,6 +57,23 @@ func addPauseFacts(f *health.Facts, c *catalogcache.Snapshot) {
 			}
 		}
 	}
+}
+
+func incompleteReaders(c *catalogcache.Snapshot) (out []health.IncompleteReader) {
+	add := func(kind, name string, id uint64) {
+		view := c.IncompleteCause(id)
+		// A share group is listed for each of its topics.
+		if view != nil && !slices.ContainsFunc(out, func(r health.IncompleteReader) bool { return r.Name == name }) {
+			out = append(out, health.IncompleteReader{Kind: kind, Name: name, View: view.Name})
+		}
+	}
+	for _, s := range c.State.Sinks {
+		add("sink", s.Name, s.Id)
+	}
+	for _, q := range c.State.Queues {
+		add("queue", cmp.Or(q.Name, q.ShareGroup), q.Stream)
+	}
+	return out
 }
 
 func alterOf(def *internalv1.ViewDef) string {

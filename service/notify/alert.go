@@ -61,8 +61,19 @@ type Alert struct {
 	Fresh     bool      // the rows are as new as they should be: what isn't in them isn't there
 	Ended     bool      // the alert was dropped: nothing of it fires any more
 
+	// Incomplete is set while the alert's input lacks rows. No instance resolves then, because the missing rows could be the reason.
+	Incomplete bool
+
 	Prometheus bool // the instances come from Prometheus rules, and have all their labels already
 	Loading    bool // the first rows are expected soon. A repetition without them would erase the annotations.
+}
+
+// IncompleteLabel has the value "true" in the additional instance that fires while an alert's input lacks rows.
+const IncompleteLabel = "millrace_incomplete"
+
+// IncompleteSummary returns the summary of that instance, given the warning of the alert's input.
+func IncompleteSummary(warning string) string {
+	return warning + ". The alert can miss instances, and none resolves until the view is rebuilt."
 }
 
 // Trim leaves out the rows beyond most: what fires stays, the longest first, then what has ended last.

@@ -114,7 +114,7 @@ func (t *Told) edges(a *Alert, now time.Time, repeats bool) []Edge {
 		i := a.Instances[key]
 		quiet := ep.Quiet > now.UnixMicro() && !repeats && !a.Ended
 		switch {
-		case quiet:
+		case quiet, a.Incomplete:
 		case i == nil && a.More == 0, a.Ended:
 			out = append(out, Edge{Key: key, Episode: ep, Ended: a.At.UnixMicro()})
 		case i != nil && i.State == Resolved:
@@ -197,7 +197,7 @@ func (t *Told) notice(lane string, m *Message, a *Alert, now time.Time) *Notice 
 		n.Changes = append(n.Changes, c)
 	}
 	for _, i := range sorted(a.Instances) {
-		if _, open := t.Open[i.Key]; open && !about[i.Key] && i.State != Resolved {
+		if _, open := t.Open[i.Key]; open && !about[i.Key] && (i.State != Resolved || a.Incomplete) {
 			still := *i
 			still.State = Firing // to the endpoint it is, also while it is pending again
 			still.Fired = time.UnixMicro(t.Open[i.Key].Fired)

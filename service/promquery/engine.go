@@ -88,6 +88,8 @@ type Reader struct {
 	Present time.Time
 	// Incomplete is set once a selector has read a view whose rows may be incomplete. It is also among the warnings of the result.
 	Incomplete error
+	// LacksKeys is the warning of a view that a selector has read, and that has set keys aside.
+	LacksKeys string
 
 	service *Service
 	client  Client

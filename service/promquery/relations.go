@@ -160,7 +160,7 @@ func (r *Reader) selectRows(ctx context.Context, o *sql.Object, rows *rowQuery, 
 		syntax.NameText(cmp.Or(o.Schema, syntax.PublicSchema)), syntax.NameText(o.Bare()), strings.Join(conditions, " AND "))
 	warning, err := r.client.Select(ctx, text, rows.values, emit)
 	if warning != "" {
-		r.Incomplete = errors.New(warning)
+		r.Incomplete, r.LacksKeys = errors.New(warning), warning
 		set.warnings.Add(r.Incomplete)
 	}
 	return err

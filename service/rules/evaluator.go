@@ -36,6 +36,7 @@ type evaluator struct {
 	backlogs map[string]*backlog // of the rules that wait for senders
 	// incomplete is set if the current rule has read a view that has set keys aside. The rule reports it, but continues for the other keys.
 	incomplete error
+	lacksKeys  string // the warning of such a view; incomplete has other causes too
 }
 
 // evaluate evaluates all rules at a time. The error of a rule is stored, and leaves its instances as they are.
@@ -76,7 +77,7 @@ func (e *evaluator) evaluateRule(ctx context.Context, r *Rule, before []Instance
 		}
 	}
 	var err error
-	if e.incomplete = nil; r.Alert != "" {
+	if e.incomplete, e.lacksKeys = nil, ""; r.Alert != "" {
 		err = e.alert(ctx, r, before)
 	} else {
 		err = e.record(ctx, r, ran)
@@ -128,7 +129,7 @@ func (e *evaluator) query(ctx context.Context, text string, at time.Time) (vecto
 		if err == nil && e.Applied.Snapshot().ByName[e.group.Stream] == nil { // the empty result would resolve every instance
 			err = errNoStream
 		}
-		if e.incomplete = cmp.Or(e.incomplete, r.Incomplete); err == nil {
+		if e.incomplete, e.lacksKeys = cmp.Or(e.incomplete, r.Incomplete), cmp.Or(e.lacksKeys, r.LacksKeys); err == nil {
 			vector, err = promquery.AsVector(result.Value)
 		}
 		for i, s := range vector {
@@ -156,6 +157,9 @@ func (e *evaluator) alert(ctx context.Context, r *Rule, before []Instance) error
 		return err
 	}
 	found, err := r.instancesOf(ctx, result, e.at, e.ExternalLabels, e.query)
+	if err == nil && e.lacksKeys != "" {
+		err = r.markIncomplete(found, before, e.lacksKeys, e.at)
+	}
 	if err != nil {
 		return err
 	}

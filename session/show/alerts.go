@@ -27,7 +27,7 @@ import (
 )
 
 // alertStates are the states in SHOW ALERTS, the worst first.
-var alertStates = []string{alertFiring, alertFailed, alertPaused, alertStale, alertPending, alertOK}
+var alertStates = []string{alertFiring, alertFailed, alertPaused, alertStale, alertIncomplete, alertPending, alertOK}
 
 const (
 	alertFiring  = plan.AlertFiring
@@ -36,6 +36,8 @@ const (
 	alertStale   = "stale"  // the view lags, so the instances are out of date
 	alertPending = plan.AlertPending
 	alertOK      = "ok"
+
+	alertIncomplete = "incomplete" // its input has set keys aside
 )
 
 // alertStatus is one row of SHOW ALERTS.
@@ -115,6 +117,8 @@ func (a *alertStatus) judgeView(v stats.ViewStatus) {
 		a.state, a.why = alertStale, "the existing records are still being read"
 	case behind > health.BehindAfter:
 		a.state, a.why = alertStale, fmt.Sprintf("its view is lagging by %v", behind.Round(time.Second))
+	case v.State == "incomplete":
+		a.state, a.why = alertIncomplete, "its input is incomplete, so it can miss instances and resolves none; SHOW VIEWS reports the cause"
 	}
 	if a.state == alertStale && v.WaitsFor != nil {
 		a.why = fmt.Sprintf("%v; it waits for %v", a.why, v.WaitsFor)
