@@ -82,7 +82,7 @@ func (sh *shard) writeDeadLetters(ctx context.Context) (tick ids.Tick, err error
 // deadLetterWrites returns a transaction that appends dead letters and finishes their jobs.
 func (sh *shard) deadLetterWrites(ctx context.Context, dead []ledger.Delivery) ([]commits.Write, error) {
 	var jobs []Job
-	if err := sh.withReader(ctx, func(r *reader) (err error) { jobs, err = r.load(dead); return err }); err != nil || len(jobs) == 0 {
+	if err := sh.withReader(ctx, func(r *reader) (err error) { jobs, err = r.load(ctx, dead); return err }); err != nil || len(jobs) == 0 {
 		return nil, err
 	}
 	s := sh.store.svc

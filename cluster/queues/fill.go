@@ -2,6 +2,7 @@ package queues
 
 import (
 	"context"
+	"time"
 
 	"github.com/millrace/millrace/cluster/queues/ledger"
 	"github.com/millrace/millrace/internal/fault"
@@ -15,40 +16,54 @@ const (
 	stepRecords, countOffsets = 1 << 13, 1 << 18
 	// minAdmission is the least number of records that is read to refill a window.
 	minAdmission = 128
+	// fillSlice is the time after which a fill lets others use the reader.
+	fillSlice = 100 * time.Millisecond
 )
 
-// fill reads records until the ledger has a number of available jobs, or cannot get more.
-func (r *reader) fill(ctx context.Context, want int) error {
+// fill reads records until the ledger has a number of available jobs, or cannot get more. done is false if it has only used up its time.
+func (r *reader) fill(ctx context.Context, want int) (done bool, err error) {
 	if err := r.locate(); err != nil {
-		return err
+		return false, err
 	}
-	for ctx.Err() == nil {
+	r.followed = false
+	for until := time.Now().Add(fillSlice); ctx.Err() == nil; {
 		var step func() error
-		r.update(func(l *ledger.Ledger, now int64) {
-			if r.readsChanges() {
-				step = r.nextChangeStep(l)
+		var unstored int
+		stored := r.update(func(l *ledger.Ledger, now int64) {
+			if unstored = l.Unstored(); r.readsChanges() || r.followsChanges() {
+				step = r.nextChangeStep(ctx, l, want)
 			} else {
 				step = r.nextStep(l, now, want)
 			}
-			r.noteDrained(l, now)
 		})
-		if step == nil {
-			return nil
+		switch {
+		case step == nil:
+			r.stride = minAdmission
+			return true, nil
+		case time.Now().After(until):
+			return false, nil
+		case unstored > ledger.MaxJobs:
+			step = func() error { return stored.Wait(ctx) }
 		}
 		if err := step(); err != nil {
-			return err
+			return false, err
 		}
 	}
-	return fault.Wrap(fault.Unavailable, ctx.Err(), "partition %d of the queue is still reading its records; retry", r.id.Partition)
+	return false, fault.Wrap(fault.Unavailable, ctx.Err(), "partition %d of the queue is still reading its records; retry", r.id.Partition)
 }
 
-// fillAndIndex is fill, followed by one step of indexing. It reports whether there was anything to index.
-func (r *reader) fillAndIndex(ctx context.Context, want int) (indexed bool, err error) {
-	if err := r.fill(ctx, want); err != nil {
-		return false, err
+// fillAndCount is fill, followed by one step of counting the other jobs. It reports whether there may be more to do.
+func (r *reader) fillAndCount(ctx context.Context, want int) (more bool, err error) {
+	if done, err := r.fill(ctx, want); !done {
+		return err == nil, err
 	}
 	var step func() error
-	if r.update(func(l *ledger.Ledger, _ int64) { step = r.indexStep(l) }); step == nil {
+	r.update(func(l *ledger.Ledger, _ int64) {
+		if step = r.auditStep(l); step == nil {
+			step = r.indexStep(l)
+		}
+	})
+	if step == nil {
 		return false, nil
 	}
 	return true, step()
@@ -56,42 +71,46 @@ func (r *reader) fillAndIndex(ctx context.Context, want int) (indexed bool, err 
 
 // nextStep returns the read that the ledger of a stream needs next, or nil.
 func (r *reader) nextStep(l *ledger.Ledger, now int64, want int) func() error {
-	pos, room := l.Position(), r.room()
-	if l.Ready() >= want || room == 0 {
+	if f, ok := l.NextFollowers(); ok {
+		room := r.spareAfterFold(l) / 2
+		return func() error {
+			records, end, err := r.describe(f.From, f.To, min(max(room, minAdmission), stepRecords))
+			return r.apply(err, func(l *ledger.Ledger, now int64) { l.Unfold(now, f.From, records, end, room) })
+		}
+	}
+	open, _ := l.Unclaimed()
+	missing := want - l.Ready() - open
+	if due, _ := l.NextDue(); missing <= 0 || due > now && l.Position().Admitted >= r.limit {
 		return nil
 	}
-	if b, ok := l.DueBlock(now); ok {
-		return func() error {
-			records, _, err := r.describe(b.From, b.To, int(b.To-b.From))
-			return r.apply(err, func(l *ledger.Ledger, now int64) { l.Wake(now, b.From, records, min(room, stepRecords)) })
-		}
-	}
-	if pos.Admitted < pos.Indexed {
-		return r.admitStep(pos, min(room, max(want-l.Ready(), minAdmission)))
-	}
-	return r.indexStep(l)
+	r.spareAfterFold(l)
+	return r.intakeStep(l, now, min(r.room(), max(missing, r.stride)))
 }
 
-// nextChangeStep is nextStep for a change stream. Any later record may withdraw a job, so the ledger needs all of them.
-func (r *reader) nextChangeStep(l *ledger.Ledger) func() error {
-	pos, room, tracked := l.Position(), r.room(), l.Tracked()
-	switch {
-	case pos.Indexed < r.limit:
-		return r.indexStep(l)
-	// An admission below the tracked offset costs a pass over the rest of the log, so it waits until half the window is free.
-	case pos.Admitted < pos.Indexed && room > 0 && (tracked <= pos.Admitted || room >= l.Len()):
-		return r.admitStep(pos, min(room, stepRecords))
-	case tracked < pos.Changed:
-		return func() error {
-			records, end, err := r.describe(tracked, pos.Changed, stepRecords)
-			return r.apply(err, func(l *ledger.Ledger, _ int64) { l.Track(records, end) })
-		}
+// intakeStep returns a read that leads to about size more jobs in the window, or nil.
+func (r *reader) intakeStep(l *ledger.Ledger, now int64, size int) func() error {
+	pos, index := l.Position(), r.indexStep(l)
+	switch b, due := l.DueBlock(now); {
+	case size == 0:
+		return nil
+	case due && (index == nil || !r.queue.options.Ordered): // a record that has not been indexed may precede the block's jobs
+		return r.wakeStep(b, min(max(size, r.spare()), stepRecords))
+	case !due && pos.Admitted < pos.Indexed:
+		return r.admitStep(pos, size)
 	}
-	return nil
+	return index
+}
+
+func (r *reader) wakeStep(b ledger.Block, room int) func() error {
+	return func() error {
+		records, _, err := r.describe(b.From, b.To, int(b.To-b.From))
+		return r.apply(err, func(l *ledger.Ledger, now int64) { l.Wake(now, b.From, records, room) })
+	}
 }
 
 func (r *reader) admitStep(pos ledger.Position, limit int) func() error {
 	return func() error {
+		r.stride = min(2*r.stride, stepRecords)
 		records, end, err := r.describe(pos.Admitted, pos.Indexed, limit)
 		return r.apply(err, func(l *ledger.Ledger, now int64) { l.Admit(now, records, end) })
 	}
@@ -99,25 +118,36 @@ func (r *reader) admitStep(pos ledger.Position, limit int) func() error {
 
 // indexStep returns the read that advances Position.Indexed, or nil.
 func (r *reader) indexStep(l *ledger.Ledger) func() error {
-	from := l.Position().Indexed
-	if from >= r.limit || l.Blocks() == ledger.MaxBlocks {
+	pos := l.Position()
+	if pos.Indexed >= r.limit || l.Blocks() == ledger.MaxBlocks {
 		return nil
 	}
-	return func() (err error) {
-		var records []ledger.Record
-		var plain int64
-		var end ids.Offset
-		if r.queue.options.Delays || r.readsChanges() || r.id.Redriven {
-			records, end, err = r.describe(from, r.limit, stepRecords)
-		} else {
-			to := min(r.limit, from+countOffsets)
-			end, err = r.batches(from, to, func(b *logformat.Batch) (bool, error) {
-				plain += int64(min(to, b.BaseOffset+ids.Offset(b.Count)) - max(from, b.BaseOffset))
-				return true, nil
-			})
+	return func() error {
+		records, plain, end, err := r.survey(pos.Indexed, r.limit, r.claims && r.topic.Partitions > 1 && !pos.Scattered)
+		if err != nil {
+			return err
 		}
-		return r.apply(err, func(l *ledger.Ledger, now int64) { l.Index(now, records, plain, end, r.room()) })
+		erased, err := r.countErased(pos.Indexed, end, records)
+		return r.apply(err, func(l *ledger.Ledger, now int64) {
+			if l.Index(now, records, plain, end, r.spare()); l.Position().Indexed == end && plain == 0 {
+				l.NoteDiscarded(now, erased)
+			}
+		})
 	}
+}
+
+// survey describes the first records of a range, or only counts them as plain if that tells the ledger enough. It returns where to continue.
+func (r *reader) survey(from, to ids.Offset, needsKeys bool) (records []ledger.Record, plain int64, end ids.Offset, err error) {
+	q, counted := r.queue, min(to, from+countOffsets)
+	if needsKeys || q.options.Delays || q.stream.ForQueue || q.compacted || r.id.Redriven || r.erasures.touch(from, counted) {
+		records, end, err = r.describe(from, to, stepRecords)
+		return records, 0, end, err
+	}
+	end, err = r.batches(from, counted, func(b *logformat.Batch) (bool, error) {
+		plain += int64(min(counted, b.BaseOffset+ids.Offset(b.Count)) - max(from, b.BaseOffset))
+		return true, nil
+	})
+	return nil, plain, end, err
 }
 
 // apply passes the result of a read to the ledger, unless the read has failed.
@@ -145,6 +175,7 @@ func (r *reader) locate() error {
 		if err := r.apply(err, func(l *ledger.Ledger, _ int64) { l.Reset(generation, max(first, log.Start)) }); err != nil {
 			return err
 		}
+		r.erasures = erasures{}
 	}
 	end := log.Stable
 	if r.queue.settings.GetReadUncommitted() {
@@ -166,7 +197,10 @@ func (r *reader) locate() error {
 		}
 	})
 	r.start, r.limit, r.redriveTick = log.Start, end, def.RedriveTick
-	return r.locateBarrier(pos.Barrier)
+	if err := r.noticeErasures(); err != nil {
+		return err
+	}
+	return r.locateBarriers(pos.Barrier)
 }
 
 // firstOffset returns where the jobs of a new or reset shard begin.

@@ -1,6 +1,7 @@
 package queues
 
 import (
+	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/queues/ledger"
 	"github.com/millrace/millrace/internal/fault"
@@ -51,6 +52,17 @@ type queue struct {
 	shards   []ShardID
 	nodes    []ids.NodeID // the primaries of the shards
 	byNode   map[ids.NodeID][]ShardID
+
+	compacted bool // its log has gaps
+	upgraded  bool // all nodes run this release
+}
+
+func (q *queue) optionsOf(id ShardID) ledger.Options {
+	o := q.options
+	o.Follows = q.upgraded && q.stream.ForQueue && id.Redriven
+	// Followers are found again by their keys, and the key of an Avro record is unknown until its schema has been admitted.
+	o.Folds = q.upgraded && o.Ordered && !q.stream.ForQueue && q.stream.Stream.Avro == nil
+	return o
 }
 
 func (s *Service) layout() *layout {
@@ -71,6 +83,8 @@ func (s *Service) layout() *layout {
 			LockTimeout: o.GetLockTimeoutUs(), Backoff: o.GetBackoffUs(), MaxBackoff: o.GetMaxBackoffUs(), MaxAttempts: o.GetMaxAttempts(),
 			MaxInFlight: int(o.GetMaxInFlight()), Ordered: o.GetOrdered(), Delays: o.GetDeliverAt() != "" || o.GetDelayUs() > 0, DeadLetters: def.DeadLetters != 0,
 		}}
+		q.upgraded = catalog.Upgraded(c.State)
+		q.compacted = len(q.stream.Stream.PrimaryKey) > 0 || catalog.IsCompactedTopic(c.Streams[ids.StreamID(c.LogOf(q.stream.Stream).Id)])
 		l.queues[def.Id] = q
 		if l.addShards(q, q.stream.Stream, false); def.RedriveTick != 0 {
 			l.addShards(q, c.Streams[ids.StreamID(def.DeadLetters)].Stream, true)
@@ -93,6 +107,14 @@ func (l *layout) addShards(q *queue, stream *millracev1.Stream, redriven bool) {
 			l.holders[at] = append(l.holders[at], id)
 		}
 	}
+}
+
+// streamOf returns the stream that has the records of a shard.
+func (l *layout) streamOf(q *queue, id ShardID) *internalv1.StreamDef {
+	if id.Redriven {
+		return l.catalog.Streams[ids.StreamID(q.def.DeadLetters)]
+	}
+	return q.stream
 }
 
 // dropped reports whether a queue no longer exists. IDs are never reused, so a higher ID means that this catalog is outdated.

@@ -1,8 +1,8 @@
 package queues
 
 import (
-	"bytes"
 	"cmp"
+	"context"
 	"slices"
 
 	"github.com/millrace/millrace/cluster/queues/ledger"
@@ -11,7 +11,7 @@ import (
 	"github.com/millrace/millrace/partition/logformat"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record/formats"
-	"github.com/millrace/millrace/sql/define"
+	"github.com/millrace/millrace/ring"
 )
 
 // reader reads the records of a shard. One goroutine uses it at a time; see shard.withReader.
@@ -22,8 +22,16 @@ type reader struct {
 	start, limit ids.Offset // the part of the log that may be indexed
 	redriveTick  uint64
 	redriveEnd   ids.Offset
-	barrier      ids.Tick   // 0 if there is none
-	barrierEnd   ids.Offset // noOffset until it is final
+	stride       int  // the records of the next admission; it grows while admissions give too few available jobs
+	followed     bool // this fill has learned the end of the view's changes
+	erasures     erasures
+
+	// These are set only for the stream of an ordered queue.
+	topic     ring.Topic
+	claims    bool // all nodes answer claims
+	scattered bool // see ledger.Position
+	passed    ids.Tick
+	barriers  []barrier // those after passed
 
 	cached     *batch // the last one that was read
 	cachedUsed bool
@@ -34,10 +42,16 @@ type reader struct {
 	keySchema uint32
 }
 
-func (r *reader) readsChanges() bool { return r.queue.stream.ForQueue && !r.id.Redriven }
-
 func (r *reader) batches(from, to ids.Offset, fn func(*logformat.Batch) (bool, error)) (ids.Offset, error) {
 	return r.store.svc.Logs.ReadRange(r.store.partition, r.log, from, to, !r.queue.settings.GetReadUncommitted(), fn)
+}
+
+// withBatchAt calls fn with the first batch that ends after an offset, if there is one. It may be a marker, or belong to an open transaction.
+func (sh *shard) withBatchAt(offset ids.Offset, fn func(*logformat.Batch)) error {
+	return sh.store.svc.Logs.ReadTicks(sh.store.partition, sh.log, offset, ^ids.Tick(0), func(b *logformat.Batch) (bool, error) {
+		fn(b)
+		return false, nil
+	})
 }
 
 // cache replaces the cached batch, if the node has memory for it.
@@ -65,6 +79,9 @@ type visitor func(ids.Offset, *Record) (more bool, err error)
 
 // each visits the records in a range of offsets, and returns where to continue.
 func (r *reader) each(from, to ids.Offset, visit visitor) (next ids.Offset, err error) {
+	if from = max(from, r.start); from >= to { // the first batch may still have deleted records
+		return to, nil
+	}
 	if r.cachedUsed = true; r.id.Redriven {
 		visit = unwrapping(visit)
 	}
@@ -92,15 +109,18 @@ func (r *reader) each(from, to ids.Offset, visit visitor) (next ids.Offset, err 
 
 // describe returns up to limit records of a range as the ledger needs them, and where to continue.
 func (r *reader) describe(from, to ids.Offset, limit int) (out []ledger.Record, next ids.Offset, err error) {
-	out = make([]ledger.Record, 0, min(limit, int(to-from)))
+	out, follows := make([]ledger.Record, 0, min(limit, int(to-from))), r.followsChanges()
 	next, err = r.each(from, to, func(offset ids.Offset, rec *Record) (_ bool, err error) {
 		d := ledger.Record{Offset: offset, Arrival: rec.Arrival, Bytes: uint32(rec.size()), Op: ledger.Insert}
 		if r.readsChanges() {
 			d.Op, d.Row, err = parseChange(rec.Value)
+		} else if follows {
+			d.Source = rec.Offset + 1
 		}
 		if r.queue.options.Ordered && err == nil {
-			if err = r.completeKey(rec); rec.Key != nil {
-				d.Key = logformat.KeyHash(rec.Key)
+			var key []byte
+			if key, err = r.columnKey(rec); key != nil {
+				d.Key, d.Misplaced = logformat.KeyHash(key), r.isMisplaced(key, rec.Tick)
 			}
 		}
 		if r.queue.options.Delays && !r.id.Redriven && err == nil {
@@ -112,16 +132,6 @@ func (r *reader) describe(from, to ids.Offset, limit int) (out []ledger.Record, 
 	return out, next, err
 }
 
-// parseChange returns the operation of a change stream's record, and a hash of the row. The row's members follow the three own columns.
-func parseChange(value []byte) (ledger.Op, uint64, error) {
-	op, isChange := bytes.CutPrefix(value, []byte(`{"`+define.ChangelogOp+`":`))
-	_, rest, hasID := bytes.Cut(op, []byte(`"`+define.ChangelogRowID+`":`))
-	if !isChange || !hasID {
-		return 0, 0, fault.New(fault.Corrupted, "the queue's change stream has an invalid record")
-	}
-	return ledger.Op(op[0] - '0'), logformat.KeyHash(bytes.TrimLeft(rest, "0123456789")), nil
-}
-
 // followStream discards what was made for an earlier definition of the stream.
 func (r *reader) followStream() {
 	if now := r.queue.stream.Stream; r.stream != now {
@@ -129,24 +139,28 @@ func (r *reader) followStream() {
 	}
 }
 
-// completeKey gives a record that was sent without a key the value of the stream's key column.
-func (r *reader) completeKey(rec *Record) (err error) {
-	if r.followStream(); rec.Key != nil || !formats.HasKey(r.stream) {
-		return nil
+// columnKey returns the value of a record's key column or, if it has none, the key with which it was sent. It is valid until the next call.
+func (r *reader) columnKey(rec *Record) (key []byte, err error) {
+	if r.followStream(); !formats.HasKey(r.stream) || rec.Key != nil && r.queue.stream.ForQueue {
+		return rec.Key, nil
 	}
 	if rec.Schema > r.stream.Schema && r.stream.Log == 0 {
-		return fault.New(fault.Unavailable, "stream %q has just been altered; retry", r.stream.Name)
+		return nil, fault.New(fault.Unavailable, "stream %q has just been altered; retry", r.stream.Name)
 	}
 	if schema := min(rec.Schema, r.stream.Schema); r.keyOf == nil || r.keySchema != schema {
 		if r.keyOf, err = formats.NewKeyExtractor(formats.SchemaAt(r.stream, schema)); err != nil {
-			return err
+			return nil, err
 		}
 		r.keySchema = schema
 	}
-	if key, ok := r.keyOf(rec.Value); ok {
-		rec.Key = append([]byte{}, key...)
+	switch key, ok := r.keyOf(rec.Value); {
+	case !ok:
+		return rec.Key, nil
+	case key == nil:
+		return []byte{}, nil
+	default:
+		return key, nil
 	}
-	return nil
 }
 
 // dueTime returns when a record is due. An invalid record is due at once, so that it reaches the dead-letter stream.
@@ -172,14 +186,29 @@ func (r *reader) dueTime(rec *Record) (due int64, err error) {
 }
 
 // load returns the jobs for some deliveries, which it sorts by the offsets of their records. It drops the jobs whose records have been deleted.
-func (r *reader) load(deliveries []ledger.Delivery) ([]Job, error) {
-	const maxGap = 64 // offsets that are cheaper to read than to skip
-	slices.SortFunc(deliveries, func(a, b ledger.Delivery) int { return cmp.Compare(a.Version, b.Version) })
+func (r *reader) load(ctx context.Context, deliveries []ledger.Delivery) ([]Job, error) {
 	jobs, size := make([]Job, 0, len(deliveries)), 0
 	for i := range deliveries {
 		size += int(deliveries[i].Bytes)
 	}
 	memory := make([]byte, 0, size)
+	err := r.eachJob(deliveries, func(d *ledger.Delivery, rec *Record) (err error) {
+		if rec.Key == nil {
+			rec.Key, err = r.columnKey(rec)
+		}
+		jobs = append(jobs, Job{Receipt: Receipt{r.id, d.Offset, d.Lease}, Attempt: d.Attempts, Record: rec.detached(&memory), reason: d.Reason, update: d.Update})
+		return err
+	})
+	if err != nil || !r.id.Redriven {
+		return jobs, err
+	}
+	return r.withUpdates(ctx, jobs)
+}
+
+// eachJob visits the records of some jobs, which it sorts by their offsets. It drops the jobs whose records have been deleted.
+func (r *reader) eachJob(deliveries []ledger.Delivery, visit func(*ledger.Delivery, *Record) error) error {
+	const maxGap = 64 // offsets that are cheaper to read than to skip
+	slices.SortFunc(deliveries, func(a, b ledger.Delivery) int { return cmp.Compare(a.Version, b.Version) })
 	for len(deliveries) > 0 {
 		n := 1
 		for n < len(deliveries) && deliveries[n].Version <= deliveries[n-1].Version+maxGap {
@@ -193,17 +222,15 @@ func (r *reader) load(deliveries []ledger.Delivery) ([]Job, error) {
 		}
 		_, err := r.each(run[0].Version, run[n-1].Version+1, func(offset ids.Offset, rec *Record) (_ bool, err error) {
 			if dropBelow(offset); run[0].Version == offset {
-				err = r.completeKey(rec)
-				d := &run[0]
-				jobs, run = append(jobs, Job{Receipt: Receipt{r.id, d.Offset, d.Lease}, Attempt: d.Attempts, Record: rec.detached(&memory), reason: d.Reason}), run[1:]
+				err, run = visit(&run[0], rec), run[1:]
 			}
 			return true, err
 		})
 		if err != nil {
-			return nil, err
+			return err
 		}
 		dropBelow(noOffset)
 		deliveries = deliveries[n:]
 	}
-	return jobs, nil
+	return nil
 }

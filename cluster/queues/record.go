@@ -18,8 +18,9 @@ type Job struct {
 	Receipt
 	Attempt uint32 // the first is 1
 	Record  Record
-	Tick    ids.Tick // includes the transactions that have added or unblocked the job
-	reason  string   // of a dead job
+	Tick    ids.Tick   // includes the transactions that have added or unblocked the job
+	reason  string     // of a dead job
+	update  ids.Offset // see ledger.Delivery
 }
 
 // Record is a record of a queue's stream. A redriven job has its original record.

@@ -95,5 +95,24 @@ func (v server) Status(ctx context.Context, req *internalv1.QueueStatusRequest) 
 	if err := v.reach(ctx, req.Index); err != nil {
 		return nil, err
 	}
-	return &internalv1.QueueStatusResponse{Shards: v.svc.currentStatuses(ctx, req.Queues)}, nil
+	return v.svc.currentStatuses(ctx, req.Queues), nil
+}
+
+func (v server) Claim(ctx context.Context, req *internalv1.QueueClaimRequest) (*internalv1.QueueClaimResponse, error) {
+	if err := v.reach(ctx, req.Index); err != nil {
+		return nil, err
+	}
+	return v.svc.answerClaims(ctx, req)
+}
+
+func (v server) ReadChanges(ctx context.Context, req *internalv1.QueueChangesRequest) (resp *internalv1.QueueChangesResponse, err error) {
+	sh, err := v.svc.shard(ShardID{Queue: req.Queue})
+	if err != nil {
+		return nil, err
+	}
+	err = sh.withReader(ctx, func(r *reader) (err error) {
+		resp, err = r.readChanges(ids.Offset(req.From), int(req.MaxRecords))
+		return err
+	})
+	return resp, err
 }

@@ -51,9 +51,10 @@ type Service struct {
 	Deps
 	layouts atomic.Pointer[layout]
 	stores  sync.Map // from ids.PartitionID to the loaded *store
+	broken  sync.Map // from ids.PartitionID to the error that keeps its store from running
 	totals  nodeTotals
 
-	windowBytes, cachedBytes atomic.Int64
+	windowJobs, cachedBytes atomic.Int64
 }
 
 // Run serves the partitions whose primary is this node, until ctx ends.
@@ -87,10 +88,12 @@ func (s *Service) servePartition(ctx context.Context, p ids.PartitionID) {
 		failures++
 		pause := min(time.Duration(failures)*5*time.Millisecond, 200*time.Millisecond)
 		if err == nil {
+			s.broken.Delete(p)
 			failures, err = 0, st.run(ctx)
 		}
 		if !fault.Retryable(err) && ctx.Err() == nil {
 			s.Log.Error("the queues of a partition are unavailable; retrying", "partition", p, "error", err)
+			s.broken.Store(p, err)
 			pause = 5 * time.Second
 		}
 		_ = retry.Pause(ctx, pause) // the loop checks ctx

@@ -12,11 +12,6 @@ import (
 )
 
 const (
-	// jobBytes is the approximate memory of a job in a window.
-	jobBytes = 256
-	// minWindow is the number of jobs that a shard may track even if other shards have used up the node's memory for queues.
-	minWindow = 256
-
 	maintainPause   = 50 * time.Millisecond // the least time between two rounds of background work
 	checkpointEvery = time.Second           // how long a change may stay unstored if no worker waits for it
 )
@@ -34,20 +29,25 @@ type shard struct {
 	ledger *ledger.Ledger // this and the following fields are guarded by store.mu
 
 	waiters       []signal // in the order of their arrival
-	counted       int      // the jobs in Service.windowBytes
+	charged       int      // the jobs in Service.windowJobs
 	totals        Totals   // as far as they are in Service.totals
 	active        bool     // there were changes since the last checkpoint
 	held          ids.Offset
 	heldAtRedrive uint64     // the RedriveTick for which held was computed
 	end           ids.Offset // of the records that are jobs, as of the last fill
-	drained       ids.Tick   // see QueueShardStatus
+	barrier       barrier    // the first that it has not passed; the tick is 0 if there is none
+	stopped       bool       // it does not read beyond the barrier
+	polled        time.Time  // when it last tried to pass the barrier
+	first         firstBatch // see holds
+	claimedAt     ids.Tick   // includes the transactions in other shards that have unblocked its keys
+	announced     bool       // the other shards know that the queue is scattered
 	problem       error      // of the last round of background work
 }
 
 func newShard(st *store, q *queue, id ShardID, log ids.StreamID) *shard {
 	sh := &shard{store: st, id: id, log: log, ledger: st.ledgerOf(id), work: newSignal(), reader: make(chan *reader, 1), moving: make(chan ids.Tick, 1), active: true}
 	sh.ctx, sh.stop = context.WithCancel(st.ctx)
-	sh.reader <- &reader{shard: sh}
+	sh.reader <- &reader{shard: sh, stride: minAdmission}
 	sh.moving <- 0
 	sh.totals = totalsOf(sh.ledger.Position())
 	// A Kafka client gives up its records when the leader changes. It may still be working on one, so a key stays locked until the timeout.
@@ -82,12 +82,7 @@ func (sh *shard) noteUpdate() {
 		sh.store.svc.totals.add(sh.id.Queue, sh.totals, now)
 		sh.totals = now
 	}
-	jobs := sh.ledger.Len()
-	if sh.ctx.Err() != nil {
-		jobs = 0
-	}
-	sh.store.svc.windowBytes.Add(int64(jobs-sh.counted) * jobBytes)
-	sh.counted = jobs
+	sh.chargeWindow()
 }
 
 // wakeWaiter wakes only the first waiter. Its next request wakes another one if jobs remain.
@@ -95,12 +90,6 @@ func (sh *shard) wakeWaiter() {
 	if len(sh.waiters) > 0 {
 		sh.waiters[0].notify()
 	}
-}
-
-// room returns the number of jobs that the window may gain. The caller holds the store's lock.
-func (sh *shard) room() int {
-	s, jobs := sh.store.svc, sh.ledger.Len()
-	return max(0, min(ledger.MaxJobs-jobs, max(minWindow-jobs, int((s.MemoryBytes/2-s.windowBytes.Load())/jobBytes))))
 }
 
 // withReader calls fn with the shard's reader, which knows the current definition of the queue.
@@ -136,16 +125,17 @@ func (sh *shard) maintain() {
 		case <-sh.ctx.Done():
 			return
 		}
-		blocked, err := sh.maintainOnce()
+		poll, err := sh.maintainOnce()
 		if time.Since(checkpointed) >= checkpointEvery {
 			checkpointed, err = time.Now(), errors.Join(err, sh.checkpoint())
 		}
 		timer.Stop()
 		sh.update(func(l *ledger.Ledger, now int64) {
 			wake := l.Deadline(now)
-			if sh.problem = err; blocked {
-				wake = min(wake, now+barrierPoll.Microseconds())
-			} else if err != nil || sh.active {
+			if sh.problem = err; poll > 0 {
+				wake = min(wake, now+poll.Microseconds())
+			}
+			if err != nil || sh.active {
 				wake = min(wake, now+checkpointEvery.Microseconds())
 			}
 			if wake != ledger.Never { // the cluster's clock may drift from the timer's
@@ -156,22 +146,18 @@ func (sh *shard) maintain() {
 	}
 }
 
-// maintainOnce indexes the new records and writes the dead letters. It reports whether the shard waits at a barrier.
-func (sh *shard) maintainOnce() (blocked bool, err error) {
+// maintainOnce indexes the new records and writes the dead letters. It returns when the shard must ask the other shards again, or 0.
+func (sh *shard) maintainOnce() (poll time.Duration, err error) {
 	for more := true; more && err == nil; {
-		err = sh.withReader(sh.ctx, func(r *reader) (err error) {
-			more, err = r.fillAndIndex(sh.ctx, 1)
-			blocked = r.barrier != 0
-			return err
-		})
+		err = sh.withReader(sh.ctx, func(r *reader) (err error) { more, err = r.fillAndCount(sh.ctx, 1); return err })
 	}
-	if blocked && err == nil {
-		sh.tryBarrier()
+	if poll = sh.tryBarrier(); !sh.announce() {
+		poll = stoppedPoll
 	}
 	ctx, cancel := context.WithTimeout(sh.ctx, sh.store.svc.Timeout)
 	defer cancel()
 	_, unwritten := sh.writeDeadLetters(ctx)
-	return blocked, errors.Join(err, unwritten)
+	return poll, errors.Join(err, unwritten)
 }
 
 // checkpoint stores the changes, and then lets retention remove the records of the finished jobs.

@@ -16,6 +16,9 @@ import (
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
 
+// barrierPatience is how long a queue may have stopped at a barrier before that is its error.
+const barrierPatience = 5 * time.Second
+
 // Status is the state of a queue, summed over some shards.
 type Status struct {
 	Totals
@@ -29,6 +32,7 @@ type Status struct {
 	Oldest                     time.Duration
 	DiscardedAt                time.Time
 	Error                      string
+	Holds                      string // the name of a stream whose retention or compaction waits for the queue
 }
 
 func (t *Status) add(s *internalv1.QueueShardStatus) {
@@ -50,13 +54,18 @@ func (l *layout) selected(only []uint64) (out []*queue) {
 	return out
 }
 
-// sum returns the statuses of some queues. find returns nil for an unavailable shard.
+// sum returns the statuses of some queues. For an unavailable shard, find returns nil or only an error.
 func (l *layout) sum(only []uint64, find func(ShardID) *internalv1.QueueShardStatus) (out []Status) {
 	for _, q := range l.selected(only) {
 		t := Status{Def: q.def, Name: cmp.Or(q.def.Name, q.def.ShareGroup), Source: l.catalog.QueueSource(q.def), Unavailable: len(q.shards)}
 		for _, id := range q.shards {
-			if s := find(id); s != nil {
-				t.add(s)
+			s := find(id)
+			if s.GetPosition() == nil {
+				t.Error = cmp.Or(t.Error, s.GetError())
+				continue
+			}
+			if t.add(s); s.Holding {
+				t.Holds = l.streamOf(q, id).Stream.Name
 			}
 		}
 		out = append(out, t)
@@ -83,7 +92,7 @@ func (s *Service) Status(ctx context.Context, only ...uint64) []Status {
 			resp, _ := peers.Call(ctx, s.Peers, node, req, server{svc: s}.Status, internalv1.NewQueuesClient, internalv1.QueuesClient.Status) // after an error, its shards count as unavailable
 			mu.Lock()
 			defer mu.Unlock()
-			for _, status := range resp.GetShards() {
+			for _, status := range slices.Concat(resp.GetShards(), resp.GetFailed()) {
 				found[shardIDOf(status.Shard)] = status
 			}
 		})
@@ -102,22 +111,33 @@ func (s *Service) LocalStatus() []Status {
 }
 
 // currentStatuses brings the local shards of some queues up to date, for at most a second, and returns their states.
-func (s *Service) currentStatuses(ctx context.Context, only []uint64) (out []*internalv1.QueueShardStatus) {
+func (s *Service) currentStatuses(ctx context.Context, only []uint64) *internalv1.QueueStatusResponse {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
-	for _, q := range s.layout().selected(only) {
+	l, out := s.layout(), &internalv1.QueueStatusResponse{}
+	for _, q := range l.selected(only) {
 		s.awaitCommits(ctx, q.byNode[s.Self])
 		for _, id := range q.byNode[s.Self] {
+			if cause, broken := s.broken.Load(l.places[id].partition); broken {
+				text := fmt.Sprintf("the state of partition %d cannot be loaded or stored: %v", id.Partition, cause)
+				out.Failed = append(out.Failed, &internalv1.QueueShardStatus{Shard: id.message(), Error: validText(text)})
+				continue
+			}
 			sh, err := retry.Call(ctx, retry.Promptly, func(int) (*shard, bool, error) {
 				sh, err := s.shard(id)
 				return sh, fault.KindOf(err) == fault.Unavailable, err
 			})
 			for more := true; more && err == nil; { // the background work reports a lasting error
-				err = sh.withReader(ctx, func(r *reader) (err error) { more, err = r.fillAndIndex(ctx, minAdmission); return err })
+				err = sh.withReader(ctx, func(r *reader) (err error) { more, err = r.fillAndCount(ctx, minAdmission); return err })
 			}
-			if status := s.ShardStatus(id); status != nil {
-				out = append(out, status)
+			status := s.ShardStatus(id)
+			if status == nil {
+				continue
 			}
+			if sh != nil && status.Backlog > 0 && q.def.ShareGroup == "" {
+				status.Holding = sh.holds(l, q, ids.Offset(status.Start))
+			}
+			out.Shards = append(out.Shards, status)
 		}
 	}
 	return out
@@ -140,15 +160,21 @@ func (s *Service) ShardStatus(id ShardID) (out *internalv1.QueueShardStatus) {
 		}
 		out = &internalv1.QueueShardStatus{
 			Shard: id.message(), Position: pos.Message(), Backlog: stats.Backlog + int64(sh.end-min(sh.end, pos.Indexed)), InFlight: stats.InFlight,
-			Delayed: stats.Delayed, OldestUs: now - stats.Oldest, Start: uint64(stats.First), Drained: uint64(sh.drained),
+			Delayed: stats.Delayed, OldestUs: now - stats.Oldest, Start: uint64(stats.First), Drained: uint64(sh.drained(l, now)),
 		}
-		switch {
+		open, _ := l.Unclaimed()
+		switch due, _ := l.NextDue(); {
 		case sh.problem != nil:
 			out.Error = validText(sh.problem.Error())
 		case l.Blocks() == ledger.MaxBlocks:
 			out.Error = fmt.Sprintf("partition %d has reached the limit of delayed jobs, so later jobs wait until some are due", id.Partition)
-		case sh.room() == 0 && l.Ready() == 0 && stats.Backlog > int64(l.Len()):
+		case sh.stopped && sh.barrier.final && sh.end > sh.barrier.end && time.Duration(now-int64(sh.barrier.tick))*time.Microsecond > barrierPatience:
+			out.Error = "the stream has been widened, so its new jobs wait until all earlier ones are finished or all nodes are upgraded"
+		case sh.room() == 0 && l.Ready()+open == 0 && (pos.Unread > 0 || due <= now || sh.end > pos.Indexed):
 			out.Error = fmt.Sprintf("partition %d has %d jobs that are in flight, waiting for a retry or blocked by their keys, so later jobs wait", id.Partition, l.Len())
+			if l.Len() < ledger.MaxJobs {
+				out.Error += "; it cannot track more, because the node's queues have used up their share of --memory"
+			}
 		}
 	})
 	return out

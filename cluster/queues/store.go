@@ -175,7 +175,7 @@ func (st *store) open(q *queue, id ShardID, log ids.StreamID) (*shard, error) {
 		st.shards[id] = sh
 		st.tasks.Go(sh.maintain)
 	}
-	sh.ledger.Options = q.options
+	sh.ledger.Options = q.optionsOf(id)
 	return sh, nil
 }
 

@@ -73,7 +73,7 @@ func (x QueueReport_Action) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use QueueReport_Action.Descriptor instead.
 func (QueueReport_Action) EnumDescriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_queues_proto_rawDescGZIP(), []int{15, 0}
+	return file_millrace_internal_v1_queues_proto_rawDescGZIP(), []int{16, 0}
 }
 
 // QueueDef is a queue of CREATE QUEUE, or the subscription of a Kafka share group to one topic.
@@ -539,6 +539,7 @@ type QueuePosition struct {
 	Dead          int64                  `protobuf:"varint,9,opt,name=dead,proto3" json:"dead,omitempty"`
 	Discarded     int64                  `protobuf:"varint,10,opt,name=discarded,proto3" json:"discarded,omitempty"`
 	DiscardedAtUs int64                  `protobuf:"varint,11,opt,name=discarded_at_us,json=discardedAtUs,proto3" json:"discarded_at_us,omitempty"`
+	Scattered     bool                   `protobuf:"varint,12,opt,name=scattered,proto3" json:"scattered,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -650,6 +651,13 @@ func (x *QueuePosition) GetDiscardedAtUs() int64 {
 	return 0
 }
 
+func (x *QueuePosition) GetScattered() bool {
+	if x != nil {
+		return x.Scattered
+	}
+	return false
+}
+
 // QueueJobs is a run of jobs with consecutive offsets, and otherwise equal fields of ledger.Job.
 type QueueJobs struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -664,6 +672,9 @@ type QueueJobs struct {
 	Bytes         uint32                 `protobuf:"varint,9,opt,name=bytes,proto3" json:"bytes,omitempty"` // of the largest
 	Alone         bool                   `protobuf:"varint,10,opt,name=alone,proto3" json:"alone,omitempty"`
 	Reason        string                 `protobuf:"bytes,11,opt,name=reason,proto3" json:"reason,omitempty"`
+	Timing        uint32                 `protobuf:"varint,12,opt,name=timing,proto3" json:"timing,omitempty"`
+	Followers     *QueueFollowers        `protobuf:"bytes,13,opt,name=followers,proto3" json:"followers,omitempty"`
+	Source        uint64                 `protobuf:"varint,14,opt,name=source,proto3" json:"source,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -775,6 +786,96 @@ func (x *QueueJobs) GetReason() string {
 	return ""
 }
 
+func (x *QueueJobs) GetTiming() uint32 {
+	if x != nil {
+		return x.Timing
+	}
+	return 0
+}
+
+func (x *QueueJobs) GetFollowers() *QueueFollowers {
+	if x != nil {
+		return x.Followers
+	}
+	return nil
+}
+
+func (x *QueueJobs) GetSource() uint64 {
+	if x != nil {
+		return x.Source
+	}
+	return 0
+}
+
+// QueueFollowers is ledger.Followers.
+type QueueFollowers struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	From          uint64                 `protobuf:"varint,1,opt,name=from,proto3" json:"from,omitempty"`
+	To            uint64                 `protobuf:"varint,2,opt,name=to,proto3" json:"to,omitempty"`
+	Count         int64                  `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`
+	UntilUs       int64                  `protobuf:"varint,4,opt,name=until_us,json=untilUs,proto3" json:"until_us,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueueFollowers) Reset() {
+	*x = QueueFollowers{}
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueueFollowers) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueueFollowers) ProtoMessage() {}
+
+func (x *QueueFollowers) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueueFollowers.ProtoReflect.Descriptor instead.
+func (*QueueFollowers) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_queues_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *QueueFollowers) GetFrom() uint64 {
+	if x != nil {
+		return x.From
+	}
+	return 0
+}
+
+func (x *QueueFollowers) GetTo() uint64 {
+	if x != nil {
+		return x.To
+	}
+	return 0
+}
+
+func (x *QueueFollowers) GetCount() int64 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+func (x *QueueFollowers) GetUntilUs() int64 {
+	if x != nil {
+		return x.UntilUs
+	}
+	return 0
+}
+
 // QueueBlock is ledger.Block. A count of 0 removes the block.
 type QueueBlock struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -790,7 +891,7 @@ type QueueBlock struct {
 
 func (x *QueueBlock) Reset() {
 	*x = QueueBlock{}
-	mi := &file_millrace_internal_v1_queues_proto_msgTypes[7]
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -802,7 +903,7 @@ func (x *QueueBlock) String() string {
 func (*QueueBlock) ProtoMessage() {}
 
 func (x *QueueBlock) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_queues_proto_msgTypes[7]
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -815,7 +916,7 @@ func (x *QueueBlock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueBlock.ProtoReflect.Descriptor instead.
 func (*QueueBlock) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_queues_proto_rawDescGZIP(), []int{7}
+	return file_millrace_internal_v1_queues_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *QueueBlock) GetFrom() uint64 {
@@ -870,7 +971,7 @@ type QueueLease struct {
 
 func (x *QueueLease) Reset() {
 	*x = QueueLease{}
-	mi := &file_millrace_internal_v1_queues_proto_msgTypes[8]
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -882,7 +983,7 @@ func (x *QueueLease) String() string {
 func (*QueueLease) ProtoMessage() {}
 
 func (x *QueueLease) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_queues_proto_msgTypes[8]
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -895,7 +996,7 @@ func (x *QueueLease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueLease.ProtoReflect.Descriptor instead.
 func (*QueueLease) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_queues_proto_rawDescGZIP(), []int{8}
+	return file_millrace_internal_v1_queues_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *QueueLease) GetOffset() uint64 {
@@ -931,7 +1032,7 @@ type QueueRecord struct {
 
 func (x *QueueRecord) Reset() {
 	*x = QueueRecord{}
-	mi := &file_millrace_internal_v1_queues_proto_msgTypes[9]
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -943,7 +1044,7 @@ func (x *QueueRecord) String() string {
 func (*QueueRecord) ProtoMessage() {}
 
 func (x *QueueRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_queues_proto_msgTypes[9]
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -956,7 +1057,7 @@ func (x *QueueRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueRecord.ProtoReflect.Descriptor instead.
 func (*QueueRecord) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_queues_proto_rawDescGZIP(), []int{9}
+	return file_millrace_internal_v1_queues_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *QueueRecord) GetKey() []byte {
@@ -1041,7 +1142,7 @@ type QueueDelivery struct {
 
 func (x *QueueDelivery) Reset() {
 	*x = QueueDelivery{}
-	mi := &file_millrace_internal_v1_queues_proto_msgTypes[10]
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1053,7 +1154,7 @@ func (x *QueueDelivery) String() string {
 func (*QueueDelivery) ProtoMessage() {}
 
 func (x *QueueDelivery) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_queues_proto_msgTypes[10]
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1066,7 +1167,7 @@ func (x *QueueDelivery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueDelivery.ProtoReflect.Descriptor instead.
 func (*QueueDelivery) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_queues_proto_rawDescGZIP(), []int{10}
+	return file_millrace_internal_v1_queues_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *QueueDelivery) GetShard() *QueueShard {
@@ -1111,7 +1212,7 @@ type QueueReceiveRequest struct {
 
 func (x *QueueReceiveRequest) Reset() {
 	*x = QueueReceiveRequest{}
-	mi := &file_millrace_internal_v1_queues_proto_msgTypes[11]
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1123,7 +1224,7 @@ func (x *QueueReceiveRequest) String() string {
 func (*QueueReceiveRequest) ProtoMessage() {}
 
 func (x *QueueReceiveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_queues_proto_msgTypes[11]
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1136,7 +1237,7 @@ func (x *QueueReceiveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueReceiveRequest.ProtoReflect.Descriptor instead.
 func (*QueueReceiveRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_queues_proto_rawDescGZIP(), []int{11}
+	return file_millrace_internal_v1_queues_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *QueueReceiveRequest) GetQueue() uint64 {
@@ -1192,7 +1293,7 @@ type QueueReceiveResponse struct {
 
 func (x *QueueReceiveResponse) Reset() {
 	*x = QueueReceiveResponse{}
-	mi := &file_millrace_internal_v1_queues_proto_msgTypes[12]
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1204,7 +1305,7 @@ func (x *QueueReceiveResponse) String() string {
 func (*QueueReceiveResponse) ProtoMessage() {}
 
 func (x *QueueReceiveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_queues_proto_msgTypes[12]
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1217,7 +1318,7 @@ func (x *QueueReceiveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueReceiveResponse.ProtoReflect.Descriptor instead.
 func (*QueueReceiveResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_queues_proto_rawDescGZIP(), []int{12}
+	return file_millrace_internal_v1_queues_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *QueueReceiveResponse) GetJobs() []*QueueDelivery {
@@ -1250,7 +1351,7 @@ type QueueAwaitRequest struct {
 
 func (x *QueueAwaitRequest) Reset() {
 	*x = QueueAwaitRequest{}
-	mi := &file_millrace_internal_v1_queues_proto_msgTypes[13]
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1262,7 +1363,7 @@ func (x *QueueAwaitRequest) String() string {
 func (*QueueAwaitRequest) ProtoMessage() {}
 
 func (x *QueueAwaitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_queues_proto_msgTypes[13]
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1275,7 +1376,7 @@ func (x *QueueAwaitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueAwaitRequest.ProtoReflect.Descriptor instead.
 func (*QueueAwaitRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_queues_proto_rawDescGZIP(), []int{13}
+	return file_millrace_internal_v1_queues_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *QueueAwaitRequest) GetQueue() uint64 {
@@ -1293,7 +1394,7 @@ type QueueAwaitResponse struct {
 
 func (x *QueueAwaitResponse) Reset() {
 	*x = QueueAwaitResponse{}
-	mi := &file_millrace_internal_v1_queues_proto_msgTypes[14]
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1305,7 +1406,7 @@ func (x *QueueAwaitResponse) String() string {
 func (*QueueAwaitResponse) ProtoMessage() {}
 
 func (x *QueueAwaitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_queues_proto_msgTypes[14]
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1318,7 +1419,7 @@ func (x *QueueAwaitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueAwaitResponse.ProtoReflect.Descriptor instead.
 func (*QueueAwaitResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_queues_proto_rawDescGZIP(), []int{14}
+	return file_millrace_internal_v1_queues_proto_rawDescGZIP(), []int{15}
 }
 
 type QueueReport struct {
@@ -1334,7 +1435,7 @@ type QueueReport struct {
 
 func (x *QueueReport) Reset() {
 	*x = QueueReport{}
-	mi := &file_millrace_internal_v1_queues_proto_msgTypes[15]
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1346,7 +1447,7 @@ func (x *QueueReport) String() string {
 func (*QueueReport) ProtoMessage() {}
 
 func (x *QueueReport) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_queues_proto_msgTypes[15]
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1359,7 +1460,7 @@ func (x *QueueReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueReport.ProtoReflect.Descriptor instead.
 func (*QueueReport) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_queues_proto_rawDescGZIP(), []int{15}
+	return file_millrace_internal_v1_queues_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *QueueReport) GetShard() *QueueShard {
@@ -1406,7 +1507,7 @@ type QueueReportResponse struct {
 
 func (x *QueueReportResponse) Reset() {
 	*x = QueueReportResponse{}
-	mi := &file_millrace_internal_v1_queues_proto_msgTypes[16]
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1418,7 +1519,7 @@ func (x *QueueReportResponse) String() string {
 func (*QueueReportResponse) ProtoMessage() {}
 
 func (x *QueueReportResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_queues_proto_msgTypes[16]
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1431,7 +1532,7 @@ func (x *QueueReportResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueReportResponse.ProtoReflect.Descriptor instead.
 func (*QueueReportResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_queues_proto_rawDescGZIP(), []int{16}
+	return file_millrace_internal_v1_queues_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *QueueReportResponse) GetTick() uint64 {
@@ -1451,7 +1552,7 @@ type QueueStatusRequest struct {
 
 func (x *QueueStatusRequest) Reset() {
 	*x = QueueStatusRequest{}
-	mi := &file_millrace_internal_v1_queues_proto_msgTypes[17]
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1463,7 +1564,7 @@ func (x *QueueStatusRequest) String() string {
 func (*QueueStatusRequest) ProtoMessage() {}
 
 func (x *QueueStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_queues_proto_msgTypes[17]
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1476,7 +1577,7 @@ func (x *QueueStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueStatusRequest.ProtoReflect.Descriptor instead.
 func (*QueueStatusRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_queues_proto_rawDescGZIP(), []int{17}
+	return file_millrace_internal_v1_queues_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *QueueStatusRequest) GetQueues() []uint64 {
@@ -1496,13 +1597,14 @@ func (x *QueueStatusRequest) GetIndex() uint64 {
 type QueueStatusResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Shards        []*QueueShardStatus    `protobuf:"bytes,1,rep,name=shards,proto3" json:"shards,omitempty"`
+	Failed        []*QueueShardStatus    `protobuf:"bytes,2,rep,name=failed,proto3" json:"failed,omitempty"` // their state cannot be loaded; only shard and error are set
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *QueueStatusResponse) Reset() {
 	*x = QueueStatusResponse{}
-	mi := &file_millrace_internal_v1_queues_proto_msgTypes[18]
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1514,7 +1616,7 @@ func (x *QueueStatusResponse) String() string {
 func (*QueueStatusResponse) ProtoMessage() {}
 
 func (x *QueueStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_queues_proto_msgTypes[18]
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1527,12 +1629,19 @@ func (x *QueueStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueStatusResponse.ProtoReflect.Descriptor instead.
 func (*QueueStatusResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_queues_proto_rawDescGZIP(), []int{18}
+	return file_millrace_internal_v1_queues_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *QueueStatusResponse) GetShards() []*QueueShardStatus {
 	if x != nil {
 		return x.Shards
+	}
+	return nil
+}
+
+func (x *QueueStatusResponse) GetFailed() []*QueueShardStatus {
+	if x != nil {
+		return x.Failed
 	}
 	return nil
 }
@@ -1548,13 +1657,14 @@ type QueueShardStatus struct {
 	Start         uint64                 `protobuf:"varint,7,opt,name=start,proto3" json:"start,omitempty"`                       // offset of the first unfinished job
 	Drained       uint64                 `protobuf:"varint,8,opt,name=drained,proto3" json:"drained,omitempty"`                   // the newest widening, by its tick, whose earlier jobs have all finished
 	Error         string                 `protobuf:"bytes,9,opt,name=error,proto3" json:"error,omitempty"`
+	Holding       bool                   `protobuf:"varint,10,opt,name=holding,proto3" json:"holding,omitempty"` // retention or compaction has stopped at its first job
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *QueueShardStatus) Reset() {
 	*x = QueueShardStatus{}
-	mi := &file_millrace_internal_v1_queues_proto_msgTypes[19]
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1566,7 +1676,7 @@ func (x *QueueShardStatus) String() string {
 func (*QueueShardStatus) ProtoMessage() {}
 
 func (x *QueueShardStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_queues_proto_msgTypes[19]
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1579,7 +1689,7 @@ func (x *QueueShardStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueShardStatus.ProtoReflect.Descriptor instead.
 func (*QueueShardStatus) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_queues_proto_rawDescGZIP(), []int{19}
+	return file_millrace_internal_v1_queues_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *QueueShardStatus) GetShard() *QueueShard {
@@ -1645,6 +1755,261 @@ func (x *QueueShardStatus) GetError() string {
 	return ""
 }
 
+func (x *QueueShardStatus) GetHolding() bool {
+	if x != nil {
+		return x.Holding
+	}
+	return false
+}
+
+type QueueClaimRequest struct {
+	state         protoimpl.MessageState     `protogen:"open.v1"`
+	Queue         uint64                     `protobuf:"varint,1,opt,name=queue,proto3" json:"queue,omitempty"`
+	Index         uint64                     `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`                  // of the caller's catalog
+	Partitions    []uint32                   `protobuf:"varint,3,rep,packed,name=partitions,proto3" json:"partitions,omitempty"` // the shards that must answer
+	Claims        []*QueueClaimRequest_Claim `protobuf:"bytes,4,rep,name=claims,proto3" json:"claims,omitempty"`
+	Scattered     bool                       `protobuf:"varint,5,opt,name=scattered,proto3" json:"scattered,omitempty"` // see ledger.Position
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueueClaimRequest) Reset() {
+	*x = QueueClaimRequest{}
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueueClaimRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueueClaimRequest) ProtoMessage() {}
+
+func (x *QueueClaimRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueueClaimRequest.ProtoReflect.Descriptor instead.
+func (*QueueClaimRequest) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_queues_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *QueueClaimRequest) GetQueue() uint64 {
+	if x != nil {
+		return x.Queue
+	}
+	return 0
+}
+
+func (x *QueueClaimRequest) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *QueueClaimRequest) GetPartitions() []uint32 {
+	if x != nil {
+		return x.Partitions
+	}
+	return nil
+}
+
+func (x *QueueClaimRequest) GetClaims() []*QueueClaimRequest_Claim {
+	if x != nil {
+		return x.Claims
+	}
+	return nil
+}
+
+func (x *QueueClaimRequest) GetScattered() bool {
+	if x != nil {
+		return x.Scattered
+	}
+	return false
+}
+
+type QueueClaimResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Verdicts      []byte                 `protobuf:"bytes,1,opt,name=verdicts,proto3" json:"verdicts,omitempty"` // a ledger.Verdict for each claim
+	Tick          uint64                 `protobuf:"varint,2,opt,name=tick,proto3" json:"tick,omitempty"`        // includes the transactions that have unblocked the keys
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueueClaimResponse) Reset() {
+	*x = QueueClaimResponse{}
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueueClaimResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueueClaimResponse) ProtoMessage() {}
+
+func (x *QueueClaimResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueueClaimResponse.ProtoReflect.Descriptor instead.
+func (*QueueClaimResponse) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_queues_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *QueueClaimResponse) GetVerdicts() []byte {
+	if x != nil {
+		return x.Verdicts
+	}
+	return nil
+}
+
+func (x *QueueClaimResponse) GetTick() uint64 {
+	if x != nil {
+		return x.Tick
+	}
+	return 0
+}
+
+type QueueChangesRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Queue         uint64                 `protobuf:"varint,1,opt,name=queue,proto3" json:"queue,omitempty"`
+	From          uint64                 `protobuf:"varint,2,opt,name=from,proto3" json:"from,omitempty"`
+	MaxRecords    uint32                 `protobuf:"varint,3,opt,name=max_records,json=maxRecords,proto3" json:"max_records,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueueChangesRequest) Reset() {
+	*x = QueueChangesRequest{}
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueueChangesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueueChangesRequest) ProtoMessage() {}
+
+func (x *QueueChangesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueueChangesRequest.ProtoReflect.Descriptor instead.
+func (*QueueChangesRequest) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_queues_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *QueueChangesRequest) GetQueue() uint64 {
+	if x != nil {
+		return x.Queue
+	}
+	return 0
+}
+
+func (x *QueueChangesRequest) GetFrom() uint64 {
+	if x != nil {
+		return x.From
+	}
+	return 0
+}
+
+func (x *QueueChangesRequest) GetMaxRecords() uint32 {
+	if x != nil {
+		return x.MaxRecords
+	}
+	return 0
+}
+
+type QueueChangesResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Records       []*QueueRecord         `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
+	Next          uint64                 `protobuf:"varint,2,opt,name=next,proto3" json:"next,omitempty"` // where to continue
+	End           uint64                 `protobuf:"varint,3,opt,name=end,proto3" json:"end,omitempty"`   // of the committed records
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueueChangesResponse) Reset() {
+	*x = QueueChangesResponse{}
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueueChangesResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueueChangesResponse) ProtoMessage() {}
+
+func (x *QueueChangesResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueueChangesResponse.ProtoReflect.Descriptor instead.
+func (*QueueChangesResponse) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_queues_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *QueueChangesResponse) GetRecords() []*QueueRecord {
+	if x != nil {
+		return x.Records
+	}
+	return nil
+}
+
+func (x *QueueChangesResponse) GetNext() uint64 {
+	if x != nil {
+		return x.Next
+	}
+	return 0
+}
+
+func (x *QueueChangesResponse) GetEnd() uint64 {
+	if x != nil {
+		return x.End
+	}
+	return 0
+}
+
 type QueueRecord_Header struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          []byte                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -1655,7 +2020,7 @@ type QueueRecord_Header struct {
 
 func (x *QueueRecord_Header) Reset() {
 	*x = QueueRecord_Header{}
-	mi := &file_millrace_internal_v1_queues_proto_msgTypes[21]
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1667,7 +2032,7 @@ func (x *QueueRecord_Header) String() string {
 func (*QueueRecord_Header) ProtoMessage() {}
 
 func (x *QueueRecord_Header) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_queues_proto_msgTypes[21]
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1680,7 +2045,7 @@ func (x *QueueRecord_Header) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueRecord_Header.ProtoReflect.Descriptor instead.
 func (*QueueRecord_Header) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_queues_proto_rawDescGZIP(), []int{9, 0}
+	return file_millrace_internal_v1_queues_proto_rawDescGZIP(), []int{10, 0}
 }
 
 func (x *QueueRecord_Header) GetName() []byte {
@@ -1695,6 +2060,66 @@ func (x *QueueRecord_Header) GetValue() []byte {
 		return x.Value
 	}
 	return nil
+}
+
+type QueueClaimRequest_Claim struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Partition     uint32                 `protobuf:"varint,1,opt,name=partition,proto3" json:"partition,omitempty"`
+	Key           uint64                 `protobuf:"fixed64,2,opt,name=key,proto3" json:"key,omitempty"`
+	Rank          int64                  `protobuf:"varint,3,opt,name=rank,proto3" json:"rank,omitempty"` // of two jobs, the one with the lower rank and then the lower partition is the earlier one
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueueClaimRequest_Claim) Reset() {
+	*x = QueueClaimRequest_Claim{}
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueueClaimRequest_Claim) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueueClaimRequest_Claim) ProtoMessage() {}
+
+func (x *QueueClaimRequest_Claim) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueueClaimRequest_Claim.ProtoReflect.Descriptor instead.
+func (*QueueClaimRequest_Claim) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_queues_proto_rawDescGZIP(), []int{21, 0}
+}
+
+func (x *QueueClaimRequest_Claim) GetPartition() uint32 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+func (x *QueueClaimRequest_Claim) GetKey() uint64 {
+	if x != nil {
+		return x.Key
+	}
+	return 0
+}
+
+func (x *QueueClaimRequest_Claim) GetRank() int64 {
+	if x != nil {
+		return x.Rank
+	}
+	return 0
 }
 
 var File_millrace_internal_v1_queues_proto protoreflect.FileDescriptor
@@ -1754,7 +2179,7 @@ const file_millrace_internal_v1_queues_proto_rawDesc = "" +
 	"\x04jobs\x18\x04 \x03(\v2\x1f.millrace.internal.v1.QueueJobsR\x04jobs\x128\n" +
 	"\x06blocks\x18\x05 \x03(\v2 .millrace.internal.v1.QueueBlockR\x06blocks\x12<\n" +
 	"\bfinished\x18\x06 \x03(\v2 .millrace.internal.v1.QueueLeaseR\bfinished\x12#\n" +
-	"\rdead_lettered\x18\a \x01(\bR\fdeadLettered\"\xcb\x02\n" +
+	"\rdead_lettered\x18\a \x01(\bR\fdeadLettered\"\xe9\x02\n" +
 	"\rQueuePosition\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x01 \x01(\x04R\n" +
@@ -1769,7 +2194,8 @@ const file_millrace_internal_v1_queues_proto_rawDesc = "" +
 	"\x04dead\x18\t \x01(\x03R\x04dead\x12\x1c\n" +
 	"\tdiscarded\x18\n" +
 	" \x01(\x03R\tdiscarded\x12&\n" +
-	"\x0fdiscarded_at_us\x18\v \x01(\x03R\rdiscardedAtUs\"\x93\x02\n" +
+	"\x0fdiscarded_at_us\x18\v \x01(\x03R\rdiscardedAtUs\x12\x1c\n" +
+	"\tscattered\x18\f \x01(\bR\tscattered\"\x87\x03\n" +
 	"\tQueueJobs\x12\x16\n" +
 	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\rR\x05count\x12\x14\n" +
@@ -1783,7 +2209,15 @@ const file_millrace_internal_v1_queues_proto_rawDesc = "" +
 	"\x05bytes\x18\t \x01(\rR\x05bytes\x12\x14\n" +
 	"\x05alone\x18\n" +
 	" \x01(\bR\x05alone\x12\x16\n" +
-	"\x06reason\x18\v \x01(\tR\x06reason\"\xa5\x01\n" +
+	"\x06reason\x18\v \x01(\tR\x06reason\x12\x16\n" +
+	"\x06timing\x18\f \x01(\rR\x06timing\x12B\n" +
+	"\tfollowers\x18\r \x01(\v2$.millrace.internal.v1.QueueFollowersR\tfollowers\x12\x16\n" +
+	"\x06source\x18\x0e \x01(\x04R\x06source\"e\n" +
+	"\x0eQueueFollowers\x12\x12\n" +
+	"\x04from\x18\x01 \x01(\x04R\x04from\x12\x0e\n" +
+	"\x02to\x18\x02 \x01(\x04R\x02to\x12\x14\n" +
+	"\x05count\x18\x03 \x01(\x03R\x05count\x12\x19\n" +
+	"\buntil_us\x18\x04 \x01(\x03R\auntilUs\"\xa5\x01\n" +
 	"\n" +
 	"QueueBlock\x12\x12\n" +
 	"\x04from\x18\x01 \x01(\x04R\x04from\x12\x0e\n" +
@@ -1853,9 +2287,10 @@ const file_millrace_internal_v1_queues_proto_rawDesc = "" +
 	"\x04tick\x18\x01 \x01(\x04R\x04tick\"B\n" +
 	"\x12QueueStatusRequest\x12\x16\n" +
 	"\x06queues\x18\x01 \x03(\x04R\x06queues\x12\x14\n" +
-	"\x05index\x18\x02 \x01(\x04R\x05index\"U\n" +
+	"\x05index\x18\x02 \x01(\x04R\x05index\"\x95\x01\n" +
 	"\x13QueueStatusResponse\x12>\n" +
-	"\x06shards\x18\x01 \x03(\v2&.millrace.internal.v1.QueueShardStatusR\x06shards\"\xbf\x02\n" +
+	"\x06shards\x18\x01 \x03(\v2&.millrace.internal.v1.QueueShardStatusR\x06shards\x12>\n" +
+	"\x06failed\x18\x02 \x03(\v2&.millrace.internal.v1.QueueShardStatusR\x06failed\"\xd9\x02\n" +
 	"\x10QueueShardStatus\x126\n" +
 	"\x05shard\x18\x01 \x01(\v2 .millrace.internal.v1.QueueShardR\x05shard\x12?\n" +
 	"\bposition\x18\x02 \x01(\v2#.millrace.internal.v1.QueuePositionR\bposition\x12\x18\n" +
@@ -1865,12 +2300,40 @@ const file_millrace_internal_v1_queues_proto_rawDesc = "" +
 	"\toldest_us\x18\x06 \x01(\x03R\boldestUs\x12\x14\n" +
 	"\x05start\x18\a \x01(\x04R\x05start\x12\x18\n" +
 	"\adrained\x18\b \x01(\x04R\adrained\x12\x14\n" +
-	"\x05error\x18\t \x01(\tR\x05error2\xfd\x02\n" +
+	"\x05error\x18\t \x01(\tR\x05error\x12\x18\n" +
+	"\aholding\x18\n" +
+	" \x01(\bR\aholding\"\x91\x02\n" +
+	"\x11QueueClaimRequest\x12\x14\n" +
+	"\x05queue\x18\x01 \x01(\x04R\x05queue\x12\x14\n" +
+	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x1e\n" +
+	"\n" +
+	"partitions\x18\x03 \x03(\rR\n" +
+	"partitions\x12E\n" +
+	"\x06claims\x18\x04 \x03(\v2-.millrace.internal.v1.QueueClaimRequest.ClaimR\x06claims\x12\x1c\n" +
+	"\tscattered\x18\x05 \x01(\bR\tscattered\x1aK\n" +
+	"\x05Claim\x12\x1c\n" +
+	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x10\n" +
+	"\x03key\x18\x02 \x01(\x06R\x03key\x12\x12\n" +
+	"\x04rank\x18\x03 \x01(\x03R\x04rank\"D\n" +
+	"\x12QueueClaimResponse\x12\x1a\n" +
+	"\bverdicts\x18\x01 \x01(\fR\bverdicts\x12\x12\n" +
+	"\x04tick\x18\x02 \x01(\x04R\x04tick\"`\n" +
+	"\x13QueueChangesRequest\x12\x14\n" +
+	"\x05queue\x18\x01 \x01(\x04R\x05queue\x12\x12\n" +
+	"\x04from\x18\x02 \x01(\x04R\x04from\x12\x1f\n" +
+	"\vmax_records\x18\x03 \x01(\rR\n" +
+	"maxRecords\"y\n" +
+	"\x14QueueChangesResponse\x12;\n" +
+	"\arecords\x18\x01 \x03(\v2!.millrace.internal.v1.QueueRecordR\arecords\x12\x12\n" +
+	"\x04next\x18\x02 \x01(\x04R\x04next\x12\x10\n" +
+	"\x03end\x18\x03 \x01(\x04R\x03end2\xbf\x04\n" +
 	"\x06Queues\x12`\n" +
 	"\aReceive\x12).millrace.internal.v1.QueueReceiveRequest\x1a*.millrace.internal.v1.QueueReceiveResponse\x12Z\n" +
 	"\x05Await\x12'.millrace.internal.v1.QueueAwaitRequest\x1a(.millrace.internal.v1.QueueAwaitResponse\x12V\n" +
 	"\x06Report\x12!.millrace.internal.v1.QueueReport\x1a).millrace.internal.v1.QueueReportResponse\x12]\n" +
-	"\x06Status\x12(.millrace.internal.v1.QueueStatusRequest\x1a).millrace.internal.v1.QueueStatusResponseB/Z-github.com/millrace/millrace/proto/internalv1b\x06proto3"
+	"\x06Status\x12(.millrace.internal.v1.QueueStatusRequest\x1a).millrace.internal.v1.QueueStatusResponse\x12Z\n" +
+	"\x05Claim\x12'.millrace.internal.v1.QueueClaimRequest\x1a(.millrace.internal.v1.QueueClaimResponse\x12d\n" +
+	"\vReadChanges\x12).millrace.internal.v1.QueueChangesRequest\x1a*.millrace.internal.v1.QueueChangesResponseB/Z-github.com/millrace/millrace/proto/internalv1b\x06proto3"
 
 var (
 	file_millrace_internal_v1_queues_proto_rawDescOnce sync.Once
@@ -1885,64 +2348,78 @@ func file_millrace_internal_v1_queues_proto_rawDescGZIP() []byte {
 }
 
 var file_millrace_internal_v1_queues_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_millrace_internal_v1_queues_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
+var file_millrace_internal_v1_queues_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
 var file_millrace_internal_v1_queues_proto_goTypes = []any{
-	(QueueReport_Action)(0),      // 0: millrace.internal.v1.QueueReport.Action
-	(*QueueDef)(nil),             // 1: millrace.internal.v1.QueueDef
-	(*QueueOptions)(nil),         // 2: millrace.internal.v1.QueueOptions
-	(*QueueReset)(nil),           // 3: millrace.internal.v1.QueueReset
-	(*QueueShard)(nil),           // 4: millrace.internal.v1.QueueShard
-	(*QueueEntry)(nil),           // 5: millrace.internal.v1.QueueEntry
-	(*QueuePosition)(nil),        // 6: millrace.internal.v1.QueuePosition
-	(*QueueJobs)(nil),            // 7: millrace.internal.v1.QueueJobs
-	(*QueueBlock)(nil),           // 8: millrace.internal.v1.QueueBlock
-	(*QueueLease)(nil),           // 9: millrace.internal.v1.QueueLease
-	(*QueueRecord)(nil),          // 10: millrace.internal.v1.QueueRecord
-	(*QueueDelivery)(nil),        // 11: millrace.internal.v1.QueueDelivery
-	(*QueueReceiveRequest)(nil),  // 12: millrace.internal.v1.QueueReceiveRequest
-	(*QueueReceiveResponse)(nil), // 13: millrace.internal.v1.QueueReceiveResponse
-	(*QueueAwaitRequest)(nil),    // 14: millrace.internal.v1.QueueAwaitRequest
-	(*QueueAwaitResponse)(nil),   // 15: millrace.internal.v1.QueueAwaitResponse
-	(*QueueReport)(nil),          // 16: millrace.internal.v1.QueueReport
-	(*QueueReportResponse)(nil),  // 17: millrace.internal.v1.QueueReportResponse
-	(*QueueStatusRequest)(nil),   // 18: millrace.internal.v1.QueueStatusRequest
-	(*QueueStatusResponse)(nil),  // 19: millrace.internal.v1.QueueStatusResponse
-	(*QueueShardStatus)(nil),     // 20: millrace.internal.v1.QueueShardStatus
-	nil,                          // 21: millrace.internal.v1.QueueDef.ResetsEntry
-	(*QueueRecord_Header)(nil),   // 22: millrace.internal.v1.QueueRecord.Header
+	(QueueReport_Action)(0),         // 0: millrace.internal.v1.QueueReport.Action
+	(*QueueDef)(nil),                // 1: millrace.internal.v1.QueueDef
+	(*QueueOptions)(nil),            // 2: millrace.internal.v1.QueueOptions
+	(*QueueReset)(nil),              // 3: millrace.internal.v1.QueueReset
+	(*QueueShard)(nil),              // 4: millrace.internal.v1.QueueShard
+	(*QueueEntry)(nil),              // 5: millrace.internal.v1.QueueEntry
+	(*QueuePosition)(nil),           // 6: millrace.internal.v1.QueuePosition
+	(*QueueJobs)(nil),               // 7: millrace.internal.v1.QueueJobs
+	(*QueueFollowers)(nil),          // 8: millrace.internal.v1.QueueFollowers
+	(*QueueBlock)(nil),              // 9: millrace.internal.v1.QueueBlock
+	(*QueueLease)(nil),              // 10: millrace.internal.v1.QueueLease
+	(*QueueRecord)(nil),             // 11: millrace.internal.v1.QueueRecord
+	(*QueueDelivery)(nil),           // 12: millrace.internal.v1.QueueDelivery
+	(*QueueReceiveRequest)(nil),     // 13: millrace.internal.v1.QueueReceiveRequest
+	(*QueueReceiveResponse)(nil),    // 14: millrace.internal.v1.QueueReceiveResponse
+	(*QueueAwaitRequest)(nil),       // 15: millrace.internal.v1.QueueAwaitRequest
+	(*QueueAwaitResponse)(nil),      // 16: millrace.internal.v1.QueueAwaitResponse
+	(*QueueReport)(nil),             // 17: millrace.internal.v1.QueueReport
+	(*QueueReportResponse)(nil),     // 18: millrace.internal.v1.QueueReportResponse
+	(*QueueStatusRequest)(nil),      // 19: millrace.internal.v1.QueueStatusRequest
+	(*QueueStatusResponse)(nil),     // 20: millrace.internal.v1.QueueStatusResponse
+	(*QueueShardStatus)(nil),        // 21: millrace.internal.v1.QueueShardStatus
+	(*QueueClaimRequest)(nil),       // 22: millrace.internal.v1.QueueClaimRequest
+	(*QueueClaimResponse)(nil),      // 23: millrace.internal.v1.QueueClaimResponse
+	(*QueueChangesRequest)(nil),     // 24: millrace.internal.v1.QueueChangesRequest
+	(*QueueChangesResponse)(nil),    // 25: millrace.internal.v1.QueueChangesResponse
+	nil,                             // 26: millrace.internal.v1.QueueDef.ResetsEntry
+	(*QueueRecord_Header)(nil),      // 27: millrace.internal.v1.QueueRecord.Header
+	(*QueueClaimRequest_Claim)(nil), // 28: millrace.internal.v1.QueueClaimRequest.Claim
 }
 var file_millrace_internal_v1_queues_proto_depIdxs = []int32{
 	2,  // 0: millrace.internal.v1.QueueDef.options:type_name -> millrace.internal.v1.QueueOptions
-	21, // 1: millrace.internal.v1.QueueDef.resets:type_name -> millrace.internal.v1.QueueDef.ResetsEntry
+	26, // 1: millrace.internal.v1.QueueDef.resets:type_name -> millrace.internal.v1.QueueDef.ResetsEntry
 	4,  // 2: millrace.internal.v1.QueueEntry.shard:type_name -> millrace.internal.v1.QueueShard
 	6,  // 3: millrace.internal.v1.QueueEntry.position:type_name -> millrace.internal.v1.QueuePosition
 	7,  // 4: millrace.internal.v1.QueueEntry.jobs:type_name -> millrace.internal.v1.QueueJobs
-	8,  // 5: millrace.internal.v1.QueueEntry.blocks:type_name -> millrace.internal.v1.QueueBlock
-	9,  // 6: millrace.internal.v1.QueueEntry.finished:type_name -> millrace.internal.v1.QueueLease
-	22, // 7: millrace.internal.v1.QueueRecord.headers:type_name -> millrace.internal.v1.QueueRecord.Header
-	4,  // 8: millrace.internal.v1.QueueDelivery.shard:type_name -> millrace.internal.v1.QueueShard
-	10, // 9: millrace.internal.v1.QueueDelivery.record:type_name -> millrace.internal.v1.QueueRecord
-	11, // 10: millrace.internal.v1.QueueReceiveResponse.jobs:type_name -> millrace.internal.v1.QueueDelivery
-	4,  // 11: millrace.internal.v1.QueueReport.shard:type_name -> millrace.internal.v1.QueueShard
-	0,  // 12: millrace.internal.v1.QueueReport.action:type_name -> millrace.internal.v1.QueueReport.Action
-	9,  // 13: millrace.internal.v1.QueueReport.jobs:type_name -> millrace.internal.v1.QueueLease
-	20, // 14: millrace.internal.v1.QueueStatusResponse.shards:type_name -> millrace.internal.v1.QueueShardStatus
-	4,  // 15: millrace.internal.v1.QueueShardStatus.shard:type_name -> millrace.internal.v1.QueueShard
-	6,  // 16: millrace.internal.v1.QueueShardStatus.position:type_name -> millrace.internal.v1.QueuePosition
-	3,  // 17: millrace.internal.v1.QueueDef.ResetsEntry.value:type_name -> millrace.internal.v1.QueueReset
-	12, // 18: millrace.internal.v1.Queues.Receive:input_type -> millrace.internal.v1.QueueReceiveRequest
-	14, // 19: millrace.internal.v1.Queues.Await:input_type -> millrace.internal.v1.QueueAwaitRequest
-	16, // 20: millrace.internal.v1.Queues.Report:input_type -> millrace.internal.v1.QueueReport
-	18, // 21: millrace.internal.v1.Queues.Status:input_type -> millrace.internal.v1.QueueStatusRequest
-	13, // 22: millrace.internal.v1.Queues.Receive:output_type -> millrace.internal.v1.QueueReceiveResponse
-	15, // 23: millrace.internal.v1.Queues.Await:output_type -> millrace.internal.v1.QueueAwaitResponse
-	17, // 24: millrace.internal.v1.Queues.Report:output_type -> millrace.internal.v1.QueueReportResponse
-	19, // 25: millrace.internal.v1.Queues.Status:output_type -> millrace.internal.v1.QueueStatusResponse
-	22, // [22:26] is the sub-list for method output_type
-	18, // [18:22] is the sub-list for method input_type
-	18, // [18:18] is the sub-list for extension type_name
-	18, // [18:18] is the sub-list for extension extendee
-	0,  // [0:18] is the sub-list for field type_name
+	9,  // 5: millrace.internal.v1.QueueEntry.blocks:type_name -> millrace.internal.v1.QueueBlock
+	10, // 6: millrace.internal.v1.QueueEntry.finished:type_name -> millrace.internal.v1.QueueLease
+	8,  // 7: millrace.internal.v1.QueueJobs.followers:type_name -> millrace.internal.v1.QueueFollowers
+	27, // 8: millrace.internal.v1.QueueRecord.headers:type_name -> millrace.internal.v1.QueueRecord.Header
+	4,  // 9: millrace.internal.v1.QueueDelivery.shard:type_name -> millrace.internal.v1.QueueShard
+	11, // 10: millrace.internal.v1.QueueDelivery.record:type_name -> millrace.internal.v1.QueueRecord
+	12, // 11: millrace.internal.v1.QueueReceiveResponse.jobs:type_name -> millrace.internal.v1.QueueDelivery
+	4,  // 12: millrace.internal.v1.QueueReport.shard:type_name -> millrace.internal.v1.QueueShard
+	0,  // 13: millrace.internal.v1.QueueReport.action:type_name -> millrace.internal.v1.QueueReport.Action
+	10, // 14: millrace.internal.v1.QueueReport.jobs:type_name -> millrace.internal.v1.QueueLease
+	21, // 15: millrace.internal.v1.QueueStatusResponse.shards:type_name -> millrace.internal.v1.QueueShardStatus
+	21, // 16: millrace.internal.v1.QueueStatusResponse.failed:type_name -> millrace.internal.v1.QueueShardStatus
+	4,  // 17: millrace.internal.v1.QueueShardStatus.shard:type_name -> millrace.internal.v1.QueueShard
+	6,  // 18: millrace.internal.v1.QueueShardStatus.position:type_name -> millrace.internal.v1.QueuePosition
+	28, // 19: millrace.internal.v1.QueueClaimRequest.claims:type_name -> millrace.internal.v1.QueueClaimRequest.Claim
+	11, // 20: millrace.internal.v1.QueueChangesResponse.records:type_name -> millrace.internal.v1.QueueRecord
+	3,  // 21: millrace.internal.v1.QueueDef.ResetsEntry.value:type_name -> millrace.internal.v1.QueueReset
+	13, // 22: millrace.internal.v1.Queues.Receive:input_type -> millrace.internal.v1.QueueReceiveRequest
+	15, // 23: millrace.internal.v1.Queues.Await:input_type -> millrace.internal.v1.QueueAwaitRequest
+	17, // 24: millrace.internal.v1.Queues.Report:input_type -> millrace.internal.v1.QueueReport
+	19, // 25: millrace.internal.v1.Queues.Status:input_type -> millrace.internal.v1.QueueStatusRequest
+	22, // 26: millrace.internal.v1.Queues.Claim:input_type -> millrace.internal.v1.QueueClaimRequest
+	24, // 27: millrace.internal.v1.Queues.ReadChanges:input_type -> millrace.internal.v1.QueueChangesRequest
+	14, // 28: millrace.internal.v1.Queues.Receive:output_type -> millrace.internal.v1.QueueReceiveResponse
+	16, // 29: millrace.internal.v1.Queues.Await:output_type -> millrace.internal.v1.QueueAwaitResponse
+	18, // 30: millrace.internal.v1.Queues.Report:output_type -> millrace.internal.v1.QueueReportResponse
+	20, // 31: millrace.internal.v1.Queues.Status:output_type -> millrace.internal.v1.QueueStatusResponse
+	23, // 32: millrace.internal.v1.Queues.Claim:output_type -> millrace.internal.v1.QueueClaimResponse
+	25, // 33: millrace.internal.v1.Queues.ReadChanges:output_type -> millrace.internal.v1.QueueChangesResponse
+	28, // [28:34] is the sub-list for method output_type
+	22, // [22:28] is the sub-list for method input_type
+	22, // [22:22] is the sub-list for extension type_name
+	22, // [22:22] is the sub-list for extension extendee
+	0,  // [0:22] is the sub-list for field type_name
 }
 
 func init() { file_millrace_internal_v1_queues_proto_init() }
@@ -1951,16 +2428,16 @@ func file_millrace_internal_v1_queues_proto_init() {
 		return
 	}
 	file_millrace_internal_v1_queues_proto_msgTypes[1].OneofWrappers = []any{}
-	file_millrace_internal_v1_queues_proto_msgTypes[9].OneofWrappers = []any{}
-	file_millrace_internal_v1_queues_proto_msgTypes[15].OneofWrappers = []any{}
-	file_millrace_internal_v1_queues_proto_msgTypes[21].OneofWrappers = []any{}
+	file_millrace_internal_v1_queues_proto_msgTypes[10].OneofWrappers = []any{}
+	file_millrace_internal_v1_queues_proto_msgTypes[16].OneofWrappers = []any{}
+	file_millrace_internal_v1_queues_proto_msgTypes[26].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millrace_internal_v1_queues_proto_rawDesc), len(file_millrace_internal_v1_queues_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   22,
+			NumMessages:   28,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

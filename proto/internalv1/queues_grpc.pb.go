@@ -19,10 +19,12 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Queues_Receive_FullMethodName = "/millrace.internal.v1.Queues/Receive"
-	Queues_Await_FullMethodName   = "/millrace.internal.v1.Queues/Await"
-	Queues_Report_FullMethodName  = "/millrace.internal.v1.Queues/Report"
-	Queues_Status_FullMethodName  = "/millrace.internal.v1.Queues/Status"
+	Queues_Receive_FullMethodName     = "/millrace.internal.v1.Queues/Receive"
+	Queues_Await_FullMethodName       = "/millrace.internal.v1.Queues/Await"
+	Queues_Report_FullMethodName      = "/millrace.internal.v1.Queues/Report"
+	Queues_Status_FullMethodName      = "/millrace.internal.v1.Queues/Status"
+	Queues_Claim_FullMethodName       = "/millrace.internal.v1.Queues/Claim"
+	Queues_ReadChanges_FullMethodName = "/millrace.internal.v1.Queues/ReadChanges"
 )
 
 // QueuesClient is the client API for Queues service.
@@ -38,6 +40,10 @@ type QueuesClient interface {
 	// Report applies what a worker reports about the leased jobs of one shard.
 	Report(ctx context.Context, in *QueueReport, opts ...grpc.CallOption) (*QueueReportResponse, error)
 	Status(ctx context.Context, in *QueueStatusRequest, opts ...grpc.CallOption) (*QueueStatusResponse, error)
+	// Claim asks shards of an ordered queue whether they have earlier jobs of some keys.
+	Claim(ctx context.Context, in *QueueClaimRequest, opts ...grpc.CallOption) (*QueueClaimResponse, error)
+	// ReadChanges returns records of the change stream of a queue on a view.
+	ReadChanges(ctx context.Context, in *QueueChangesRequest, opts ...grpc.CallOption) (*QueueChangesResponse, error)
 }
 
 type queuesClient struct {
@@ -88,6 +94,26 @@ func (c *queuesClient) Status(ctx context.Context, in *QueueStatusRequest, opts 
 	return out, nil
 }
 
+func (c *queuesClient) Claim(ctx context.Context, in *QueueClaimRequest, opts ...grpc.CallOption) (*QueueClaimResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(QueueClaimResponse)
+	err := c.cc.Invoke(ctx, Queues_Claim_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *queuesClient) ReadChanges(ctx context.Context, in *QueueChangesRequest, opts ...grpc.CallOption) (*QueueChangesResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(QueueChangesResponse)
+	err := c.cc.Invoke(ctx, Queues_ReadChanges_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // QueuesServer is the server API for Queues service.
 // All implementations must embed UnimplementedQueuesServer
 // for forward compatibility.
@@ -101,6 +127,10 @@ type QueuesServer interface {
 	// Report applies what a worker reports about the leased jobs of one shard.
 	Report(context.Context, *QueueReport) (*QueueReportResponse, error)
 	Status(context.Context, *QueueStatusRequest) (*QueueStatusResponse, error)
+	// Claim asks shards of an ordered queue whether they have earlier jobs of some keys.
+	Claim(context.Context, *QueueClaimRequest) (*QueueClaimResponse, error)
+	// ReadChanges returns records of the change stream of a queue on a view.
+	ReadChanges(context.Context, *QueueChangesRequest) (*QueueChangesResponse, error)
 	mustEmbedUnimplementedQueuesServer()
 }
 
@@ -122,6 +152,12 @@ func (UnimplementedQueuesServer) Report(context.Context, *QueueReport) (*QueueRe
 }
 func (UnimplementedQueuesServer) Status(context.Context, *QueueStatusRequest) (*QueueStatusResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Status not implemented")
+}
+func (UnimplementedQueuesServer) Claim(context.Context, *QueueClaimRequest) (*QueueClaimResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Claim not implemented")
+}
+func (UnimplementedQueuesServer) ReadChanges(context.Context, *QueueChangesRequest) (*QueueChangesResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ReadChanges not implemented")
 }
 func (UnimplementedQueuesServer) mustEmbedUnimplementedQueuesServer() {}
 func (UnimplementedQueuesServer) testEmbeddedByValue()                {}
@@ -216,6 +252,42 @@ func _Queues_Status_Handler(srv interface{}, ctx context.Context, dec func(inter
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Queues_Claim_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(QueueClaimRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(QueuesServer).Claim(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Queues_Claim_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(QueuesServer).Claim(ctx, req.(*QueueClaimRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Queues_ReadChanges_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(QueueChangesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(QueuesServer).ReadChanges(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Queues_ReadChanges_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(QueuesServer).ReadChanges(ctx, req.(*QueueChangesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Queues_ServiceDesc is the grpc.ServiceDesc for Queues service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -238,6 +310,14 @@ var Queues_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Status",
 			Handler:    _Queues_Status_Handler,
+		},
+		{
+			MethodName: "Claim",
+			Handler:    _Queues_Claim_Handler,
+		},
+		{
+			MethodName: "ReadChanges",
+			Handler:    _Queues_ReadChanges_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

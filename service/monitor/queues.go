@@ -20,10 +20,12 @@ func (mon *Monitor) queueFacts(ctx context.Context, c *catalogcache.Snapshot) (o
 		if stream == nil {
 			continue
 		}
-		retention := c.LogOf(stream.Stream).RetentionUs
+		if retention := c.LogOf(stream.Stream).RetentionUs; q.Holds == "" && q.Def.Name != "" && retention > 0 && q.Oldest.Microseconds() > retention {
+			q.Holds = stream.Stream.Name // a node of release 0.4.0 does not report it
+		}
 		superseded := len(stream.Stream.PrimaryKey) > 0 || catalog.IsCompactedTopic(stream) // their logs lose old values all the time
 		out = append(out, health.Queue{
-			Name: q.Name, Source: q.Source, Error: q.Error, Holding: q.Def.Name != "" && retention > 0 && q.Oldest.Microseconds() > retention,
+			Name: q.Name, Source: q.Source, Error: q.Error, Holds: q.Holds,
 			Discarded: q.Discarded > 0 && !superseded && mon.Logs.Time().Sub(q.DiscardedAt) < time.Hour,
 		})
 	}

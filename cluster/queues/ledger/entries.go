@@ -19,6 +19,9 @@ type finish struct {
 // HasChanges reports whether anything has changed since the last call of Changes.
 func (l *Ledger) HasChanges() bool { return len(l.dirty)+len(l.parked.dirty) > 0 || l.pos != l.stored }
 
+// Unstored returns the number of jobs that have changed since the last call of Changes. They use memory even if they have left the window.
+func (l *Ledger) Unstored() int { return len(l.dirty) }
+
 // Changes returns an entry with everything that has changed since the last call. With all, it has the whole state, and any prefix of the earlier
 // entries can be deleted.
 func (l *Ledger) Changes(all bool) *internalv1.QueueEntry {
@@ -31,7 +34,7 @@ func (l *Ledger) Changes(all bool) *internalv1.QueueEntry {
 		}
 	}
 	e := &internalv1.QueueEntry{Position: l.pos.Message()}
-	// After a Reset, the removal of a job must precede a new job at its offset.
+	// After a Reset or a Fold, the removal of a job must precede a new job at its offset.
 	slices.SortFunc(l.dirty, func(a, b *job) int { return cmp.Or(cmp.Compare(a.Offset, b.Offset), cmp.Compare(a.State, b.State)) })
 	var run *internalv1.QueueJobs
 	var next Job // would continue the run
@@ -39,7 +42,10 @@ func (l *Ledger) Changes(all bool) *internalv1.QueueEntry {
 		if next.Bytes = j.Bytes; run == nil || j.Job != next {
 			run = &internalv1.QueueJobs{
 				Offset: uint64(j.Offset), State: uint32(j.State), Attempts: j.Attempts, SinceUs: j.Since, DeadlineUs: j.Deadline, Lease: j.Lease, Key: j.Key,
-				Alone: j.Alone, Reason: j.Reason,
+				Alone: j.Alone, Reason: j.Reason, Timing: uint32(j.Timing), Source: uint64(j.Source),
+			}
+			if f := j.Followers; f.exist() {
+				run.Followers = &internalv1.QueueFollowers{From: uint64(f.From), To: uint64(f.To), Count: f.Count, UntilUs: f.Until}
 			}
 			e.Jobs, next = append(e.Jobs, run), j.Job
 		}
@@ -58,7 +64,7 @@ func (l *Ledger) Changes(all bool) *internalv1.QueueEntry {
 func (p Position) Message() *internalv1.QueuePosition {
 	return &internalv1.QueuePosition{
 		Generation: p.Generation, Indexed: uint64(p.Indexed), Admitted: uint64(p.Admitted), Unread: p.Unread, Changed: uint64(p.Changed), Barrier: uint64(p.Barrier),
-		Acknowledged: p.Acknowledged, Failures: p.Failures, Dead: p.Dead, Discarded: p.Discarded, DiscardedAtUs: p.DiscardedAt,
+		Acknowledged: p.Acknowledged, Failures: p.Failures, Dead: p.Dead, Discarded: p.Discarded, DiscardedAtUs: p.DiscardedAt, Scattered: p.Scattered,
 	}
 }
 
@@ -68,16 +74,19 @@ func (l *Ledger) Replay(e *internalv1.QueueEntry) {
 		l.pos = Position{
 			Generation: p.Generation, Indexed: ids.Offset(p.Indexed), Admitted: ids.Offset(p.Admitted), Unread: p.Unread, Changed: ids.Offset(p.Changed),
 			Barrier: ids.Tick(p.Barrier), Acknowledged: p.Acknowledged, Failures: p.Failures, Dead: p.Dead, Discarded: p.Discarded, DiscardedAt: p.DiscardedAtUs,
+			Scattered: p.Scattered,
 		}
 	}
 	for _, run := range e.Jobs {
+		f := run.Followers
 		for i := range ids.Offset(run.Count) {
 			if at := ids.Offset(run.Offset) + i; State(run.State) == removed {
 				delete(l.jobs, at)
 			} else {
 				l.jobs[at] = &job{version: at, Job: Job{
 					Offset: at, Key: run.Key, Since: run.SinceUs, Deadline: run.DeadlineUs, Lease: run.Lease, Attempts: run.Attempts, Bytes: run.Bytes,
-					State: State(run.State), Alone: run.Alone, Reason: run.Reason,
+					State: State(run.State), Alone: run.Alone, Reason: run.Reason, Timing: Timing(run.Timing), Source: ids.Offset(run.Source),
+					Followers: Followers{ids.Offset(f.GetFrom()), ids.Offset(f.GetTo()), f.GetCount(), f.GetUntilUs()},
 				}}
 			}
 		}
@@ -111,7 +120,7 @@ func (l *Ledger) Start() {
 		l.schedule(j, 0)
 	}
 	for _, f := range l.finished {
-		if j := l.jobs[f.offset]; j != nil && j.Lease == f.lease {
+		if j := l.jobs[f.offset]; j != nil && j.State != placeholder && j.Lease == f.lease {
 			l.finish(j, f.dead)
 		}
 	}

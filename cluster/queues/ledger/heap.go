@@ -2,11 +2,19 @@ package ledger
 
 import "container/heap"
 
-// jobHeap orders jobs by the time at which they were first due, or by their deadlines, and then by offset.
+// jobHeap orders jobs by one of their fields, and then by offset.
 type jobHeap struct {
-	jobs       []*job
-	byDeadline bool
+	jobs  []*job
+	order heapOrder
 }
+
+type heapOrder uint8
+
+const (
+	bySince heapOrder = iota
+	byDeadline
+	byRound
+)
 
 func (h *jobHeap) push(j *job) { heap.Push(h, j) }
 
@@ -25,8 +33,11 @@ func (h *jobHeap) Len() int { return len(h.jobs) }
 func (h *jobHeap) Less(i, k int) bool {
 	a, b := h.jobs[i], h.jobs[k]
 	x, y := a.Since, b.Since
-	if h.byDeadline {
+	switch h.order {
+	case byDeadline:
 		x, y = a.Deadline, b.Deadline
+	case byRound:
+		x, y = a.claim.round, b.claim.round
 	}
 	return x < y || x == y && a.Offset < b.Offset
 }

@@ -17,10 +17,12 @@ const (
 type Record struct {
 	Offset       ids.Offset
 	Arrival, Due int64
-	Key          uint64 // see Job
-	Row          uint64 // in a change stream, a hash of the row
+	Key          uint64     // see Job
+	Row          uint64     // in a change stream, a hash of the row
+	Source       ids.Offset // with Options.Follows, the offset after the change from which the job got its values
 	Bytes        uint32
 	Op           Op
+	Misplaced    bool // its key belongs to another partition
 }
 
 func (r *Record) delayed() bool { return r.Due > r.Arrival }
@@ -31,6 +33,9 @@ func (l *Ledger) Index(now int64, records []Record, plain int64, end ids.Offset,
 	l.pos.Unread += plain
 	for i := range records {
 		r := &records[i]
+		if r.Misplaced {
+			l.Scatter()
+		}
 		switch {
 		case r.Op != Insert:
 			l.pos.Changed = r.Offset + 1
@@ -49,18 +54,26 @@ func (l *Ledger) Index(now int64, records []Record, plain int64, end ids.Offset,
 	}
 }
 
-// Admit adds the undelayed jobs among the records from Position.Admitted up to end, which must not be above Position.Indexed.
+// Admit adds the undelayed jobs among the records from Position.Admitted up to end, which must not be above Position.Indexed. In an ordered queue,
+// it stops at a job that has arrived after a parked one was due.
 func (l *Ledger) Admit(now int64, records []Record, end ids.Offset) {
 	missed := false
 	for i := range records {
-		if r := &records[i]; r.Op == Insert && !r.delayed() {
-			l.admit(now, r)
-			l.pos.Unread, l.lastArrival = max(l.pos.Unread-1, 0), r.Arrival
-			missed = missed || r.Offset < l.rows.next
+		r := &records[i]
+		if r.Op != Insert || r.delayed() {
+			continue
 		}
+		if l.lastArrival = r.Arrival; l.Options.Ordered && l.parked.nextDue() <= min(r.Arrival, now) {
+			end = r.Offset
+			break
+		}
+		l.admit(now, r)
+		l.recount.exclude(r.Offset)
+		l.pos.Unread, l.pos.Changed = max(l.pos.Unread-1, 0), max(l.pos.Changed, r.Source)
+		missed = missed || r.Offset < l.rows.next || r.Source != 0
 	}
-	if l.pos.Admitted = end; end == l.pos.Indexed { // compaction may have removed records that were counted
-		l.pos.Unread = 0
+	if l.pos.Admitted = end; end == l.pos.Indexed {
+		l.setUnread(now, 0)
 	}
 	if missed || len(l.jobs) == 0 {
 		l.retrack()
@@ -68,40 +81,27 @@ func (l *Ledger) Admit(now int64, records []Record, end ids.Offset) {
 }
 
 func (l *Ledger) admit(now int64, r *Record) {
-	j := &job{Job: Job{Offset: r.Offset, Key: r.Key, Since: max(r.Arrival, r.Due), Bytes: r.Bytes}, version: r.Offset}
-	if r.Due > now {
-		j.Deadline = r.Due
+	if r.Misplaced {
+		l.Scatter()
 	}
+	next := l.jobOf(now, r)
+	if last := l.byKey[r.Key].last; last != nil && last.Followers.exist() && last.canLead(&next) {
+		l.addFollower(last, &next)
+		return
+	}
+	j := &job{Job: next, version: r.Offset}
 	l.jobs[j.Offset] = j
 	l.enqueueByKey(j)
 	l.setState(j, Waiting, now)
 }
 
-// Discard forgets the jobs below an offset, whose records have been deleted. unindexed is the number of those at or above Position.Indexed.
-func (l *Ledger) Discard(now int64, below ids.Offset, unindexed int64) {
-	lost := unindexed + l.parked.removeBelow(below)
-	for _, j := range l.jobs {
-		if j.Offset < below && !j.pinned {
-			l.remove(j)
-			lost++
-		}
+func (l *Ledger) jobOf(now int64, r *Record) Job {
+	j := Job{Offset: r.Offset, Key: r.Key, Since: max(r.Arrival, r.Due), Bytes: r.Bytes, State: Waiting, Source: r.Source}
+	if r.Due > now {
+		j.Deadline = r.Due
 	}
-	l.pos.Indexed, l.pos.Admitted = max(l.pos.Indexed, below), max(l.pos.Admitted, below)
-	left := min(l.pos.Unread, int64(l.pos.Indexed-l.pos.Admitted))
-	l.noteDiscarded(now, lost+l.pos.Unread-left)
-	l.pos.Unread = left
-}
-
-// Drop forgets one job whose record has been deleted.
-func (l *Ledger) Drop(now int64, offset ids.Offset) {
-	if j := l.jobs[offset]; j != nil && !j.pinned {
-		l.remove(j)
-		l.noteDiscarded(now, 1)
+	if l.Options.Folds {
+		j.Timing = r.timing()
 	}
-}
-
-func (l *Ledger) noteDiscarded(now, jobs int64) {
-	if jobs > 0 {
-		l.pos.Discarded, l.pos.DiscardedAt = l.pos.Discarded+jobs, now
-	}
+	return j
 }

@@ -19,7 +19,10 @@ var (
 type Delivery struct {
 	Job
 	Version ids.Offset // of the record with its values
+	Update  ids.Offset // with Options.Follows, the change that has newer values, or 0
 }
+
+func (j *job) delivery() Delivery { return Delivery{j.Job, j.version, j.update} }
 
 // Demand is what a worker still wants. Acquire reduces it, so that it can pass through several ledgers.
 type Demand struct {
@@ -72,7 +75,7 @@ func (l *Ledger) Acquire(now int64, d *Demand, until int64, out []Delivery) []De
 		}
 		j.Lease, j.Deadline, j.Attempts = d.Lease, now+l.Options.LockTimeout, j.Attempts+1
 		l.setState(j, Leased, now)
-		out = append(out, Delivery{j.Job, j.version})
+		out = append(out, j.delivery())
 		if d.Jobs, d.Bytes, d.HasJobs = d.Jobs-1, d.Bytes-int(j.Bytes), true; j.Alone {
 			d.Jobs = 0
 		}
@@ -215,7 +218,7 @@ func (l *Ledger) DeadJobs(maxBytes int) (out []Delivery) {
 		if maxBytes -= int(j.Bytes) + len(j.Reason) + overhead; maxBytes < 0 && len(out) > 0 {
 			break
 		}
-		out = append(out, Delivery{j.Job, j.version})
+		out = append(out, j.delivery())
 	}
 	return out
 }

@@ -25,6 +25,8 @@ type Options struct {
 	Ordered             bool // the jobs of a key are delivered one at a time
 	Delays              bool // records may be due after their arrival
 	DeadLetters         bool // otherwise a job that has failed permanently is dropped
+	Folds               bool // the jobs that wait behind their key may leave the window; see Followers
+	Follows             bool // the jobs are dead letters of a view, and Track gets the view's changes instead of the ledger's own log
 }
 
 // Position is how far a ledger has read its log, and its totals.
@@ -35,6 +37,7 @@ type Position struct {
 	Unread     int64      // the undelayed jobs between Admitted and Indexed
 	Changed    ids.Offset // in a change stream, only insertions follow this offset
 	Barrier    ids.Tick   // of the newest widening whose earlier jobs have finished in all partitions
+	Scattered  bool       // some shard has had a job outside the partition of its key
 
 	Acknowledged int64
 	Failures     int64 // deliveries that were released, were rejected or timed out
@@ -51,7 +54,8 @@ const (
 	removed State = iota
 	Waiting
 	Leased
-	Dead // it has yet to be moved to the dead-letter stream
+	Dead        // it has yet to be moved to the dead-letter stream
+	placeholder // it has finished, and its entry remains for its followers
 )
 
 // Job is the stored state of a job in the window.
@@ -66,6 +70,10 @@ type Job struct {
 	State    State
 	Alone    bool   // it is delivered without other jobs
 	Reason   string // why a dead job has failed
+
+	Timing    Timing
+	Followers Followers
+	Source    ids.Offset // see Record
 }
 
 // job adds the fields that Start derives, and those that are lost with the primary.
@@ -76,10 +84,15 @@ type job struct {
 	prev, next *job // of the same key
 	row        *rowLink
 	version    ids.Offset // of the record that has its current values
-	withdrawn  bool       // its row left the view during the lease
-	pinned     bool       // a transaction that finishes it is committing
+	update     ids.Offset // with Options.Follows, the change that has its current values, or 0
+	claim      claim
+	withdrawn  bool // its row left the view during the lease
+	pinned     bool // a transaction that finishes it is committing
 	dirty      bool
 }
+
+// chain is the ends of the list of a key's jobs.
+type chain struct{ first, last *job }
 
 // Ledger is the state of one shard. It is not safe for concurrent use.
 type Ledger struct {
@@ -87,12 +100,16 @@ type Ledger struct {
 
 	pos, stored Position
 	jobs        map[ids.Offset]*job
-	lastOfKey   map[uint64]*job
+	byKey       map[uint64]chain
 	ready, dead jobHeap
 	timers      jobHeap // the leased jobs, and those that are not due
+	emptied     jobHeap // the placeholders that are the first of their keys
+	unfolded    int     // the jobs that were put behind others since the last Fold
+	claims      claims
+	recount     recount
 	leased      int
 	reasonBytes int
-	lastArrival int64 // of the newest admitted job
+	lastArrival int64 // no job from Position.Admitted on has arrived earlier
 	parked      parking
 	rows        rowTracker
 	dirty       []*job
@@ -101,7 +118,7 @@ type Ledger struct {
 
 // New returns an empty ledger. The driver passes the stored entries to Replay, and then calls Start.
 func New() *Ledger {
-	return &Ledger{jobs: map[ids.Offset]*job{}, lastOfKey: map[uint64]*job{}, timers: jobHeap{byDeadline: true}}
+	return &Ledger{jobs: map[ids.Offset]*job{}, byKey: map[uint64]chain{}, timers: jobHeap{order: byDeadline}, claims: claims{blocked: jobHeap{order: byRound}}}
 }
 
 // Position returns the current position.
@@ -113,9 +130,11 @@ func (l *Ledger) Len() int { return len(l.jobs) }
 // Reset forgets all jobs, and continues at an offset.
 func (l *Ledger) Reset(generation uint64, at ids.Offset) {
 	for _, j := range l.jobs {
+		j.Followers = Followers{}
 		l.remove(j)
 	}
 	l.parked.removeBelow(math.MaxUint64)
+	l.recount, l.lastArrival = recount{}, 0
 	l.pos.Generation, l.pos.Indexed, l.pos.Admitted, l.pos.Unread, l.pos.Changed = generation, at, at, 0, at
 	l.retrack()
 }
@@ -132,11 +151,17 @@ func (l *Ledger) schedule(j *job, now int64) {
 	case j.pinned || j.State == removed:
 	case j.State == Dead:
 		l.dead.push(j)
-	case j.State == Waiting && j.prev != nil:
-	case j.State == Waiting && j.Deadline <= now:
-		l.ready.push(j)
-	default:
+	case j.State != Leased && j.prev != nil:
+	case j.State == placeholder:
+		l.emptied.push(j)
+	case j.State == Leased || j.Deadline > now:
 		l.timers.push(j)
+	case !l.needsClaim(j):
+		l.ready.push(j)
+	case j.claim.verdict == Blocked:
+		l.claims.blocked.push(j)
+	default:
+		l.claims.open.push(j)
 	}
 }
 
@@ -163,30 +188,58 @@ func (l *Ledger) enqueueByKey(j *job) {
 	if j.Key == 0 {
 		return
 	}
-	if j.prev = l.lastOfKey[j.Key]; j.prev != nil {
-		j.prev.next = j
+	if last := l.byKey[j.Key].last; last != nil {
+		l.insertAfter(last, j)
+	} else {
+		l.byKey[j.Key] = chain{j, j}
 	}
-	l.lastOfKey[j.Key] = j
 }
 
-// remove deletes a job, and unblocks the next job of its key.
-func (l *Ledger) remove(j *job) {
-	l.setState(j, removed, 0)
-	l.reasonBytes -= len(j.Reason)
-	l.rows.forget(j)
-	delete(l.jobs, j.Offset)
+func (l *Ledger) insertAfter(prev, j *job) {
+	j.prev, j.next = prev, prev.next
+	if prev.next = j; j.next != nil {
+		j.next.prev = j
+	} else {
+		l.byKey[j.Key] = chain{l.byKey[j.Key].first, j}
+	}
+	l.unfolded++
+}
+
+// dequeueByKey takes a job out of the list of its key.
+func (l *Ledger) dequeueByKey(j *job) {
+	if j.Key == 0 {
+		return
+	}
+	c := l.byKey[j.Key]
 	if j.prev != nil {
 		j.prev.next = j.next
+	} else {
+		c.first = j.next
 	}
-	switch {
-	case j.next != nil:
+	if j.next != nil {
 		j.next.prev = j.prev
 		l.schedule(j.next, 0)
-	case j.prev != nil:
-		l.lastOfKey[j.Key] = j.prev
-	case j.Key != 0:
-		delete(l.lastOfKey, j.Key)
+	} else {
+		c.last = j.prev
 	}
+	if c.first != nil {
+		l.byKey[j.Key] = c
+	} else {
+		delete(l.byKey, j.Key)
+	}
+}
+
+// remove deletes a job, and unblocks the next job of its key. A job with followers leaves a placeholder.
+func (l *Ledger) remove(j *job) {
+	if l.reasonBytes -= len(j.Reason); j.Followers.exist() {
+		j.Job = Job{Offset: j.Offset, Key: j.Key, Since: j.Since, State: j.State, Timing: j.Timing, Followers: j.Followers}
+		l.setState(j, placeholder, 0)
+		return
+	}
+	l.setState(j, removed, 0)
+	l.rows.forget(j)
+	l.dequeueByKey(j)
+	delete(l.jobs, j.Offset)
 	j.Job, j.prev, j.next = Job{Offset: j.Offset}, nil, nil
 }
 
@@ -201,9 +254,14 @@ type Stats struct {
 
 // Stats visits the window and all blocks.
 func (l *Ledger) Stats(now int64) Stats {
-	s := Stats{Backlog: l.pos.Unread + int64(len(l.jobs)), InFlight: int64(l.leased), Oldest: now, First: l.pos.Admitted}
+	s := Stats{Backlog: l.pos.Unread, InFlight: int64(l.leased), Oldest: now, First: l.pos.Admitted}
 	for _, j := range l.jobs {
-		s.Oldest, s.First = min(s.Oldest, j.Since), min(s.First, j.Offset)
+		s.Backlog, s.Oldest = s.Backlog+j.Followers.Count, min(s.Oldest, j.Since)
+		if j.State == placeholder {
+			s.First = min(s.First, j.Followers.From)
+			continue
+		}
+		s.Backlog, s.First = s.Backlog+1, min(s.First, j.Offset)
 		if j.State == Waiting && j.Deadline > now {
 			s.Delayed++
 		}

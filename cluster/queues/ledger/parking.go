@@ -35,6 +35,7 @@ type Block struct {
 	Next     int64  // when the first of them is due
 	through  dueKey // the range's jobs up to here have entered the window
 	dirty    bool
+	suspect  bool // records of its range have been deleted since it was counted
 }
 
 // parking has the blocks of a ledger.
@@ -43,6 +44,8 @@ type parking struct {
 	open   *Block   // may be extended; only jobs up to its through have arrived since its end
 	next   int64    // the least Next, or 0 if that must be computed
 	dirty  []*Block
+
+	suspects bool // some block may be suspect
 }
 
 func (p *parking) touch(b *Block) {
@@ -108,16 +111,30 @@ func (p *parking) nextDue() int64 {
 // Blocks returns the number of parked blocks.
 func (l *Ledger) Blocks() int { return len(l.parked.blocks) }
 
+// NextDue returns when the first parked job is due, or Never, and where its block begins.
+func (l *Ledger) NextDue() (at int64, from ids.Offset) {
+	if at = l.parked.nextDue(); at != Never {
+		from = l.parked.first().From
+	}
+	return at, from
+}
+
+// first returns the block with the job that is due first.
+func (p *parking) first() *Block {
+	due := p.nextDue()
+	return p.blocks[slices.IndexFunc(p.blocks, func(b *Block) bool { return b.Next == due })]
+}
+
 // DueBlock returns a block that the driver should read for Wake, before it admits undelayed jobs.
 func (l *Ledger) DueBlock(now int64) (Block, bool) {
 	due := l.parked.nextDue()
 	switch {
 	case due > now:
 		return Block{}, false
-	case !l.Options.Ordered && l.pos.Unread > 0 && l.lastArrival < due: // the undelayed jobs have waited longer
+	case l.pos.Unread > 0 && l.lastArrival < due: // an undelayed job may have waited longer
 		return Block{}, false
 	}
-	return *l.parked.blocks[slices.IndexFunc(l.parked.blocks, func(b *Block) bool { return b.Next == due })], true
+	return *l.parked.first(), true
 }
 
 // Wake moves the jobs of a block that are due into the window, but no more than room. records has the block's whole range, and is modified.
@@ -126,12 +143,17 @@ func (l *Ledger) Wake(now int64, from ids.Offset, records []Record, room int) {
 	b := l.parked.blocks[at]
 	records = slices.DeleteFunc(records, func(r Record) bool { return !r.delayed() || r.dueKey().compare(b.through) <= 0 })
 	slices.SortFunc(records, func(a, b Record) int { return a.dueKey().compare(b.dueKey()) })
-	l.noteDiscarded(now, b.Count-int64(len(records)))
+	l.NoteDiscarded(now, b.Count-int64(len(records)))
 	until, prefetch := now, prefetchJobs
-	if l.Options.Ordered { // a job must not block its key before it is due, or overtake one with the same time in an earlier block
-		prefetch = 0
+	if l.Options.Ordered { // a job must not block its key before it is due, or overtake any job that is not in the window
+		if prefetch = 0; l.pos.Unread > 0 {
+			until = min(until, l.lastArrival)
+		}
 		for _, earlier := range l.parked.blocks[:at] {
 			until = min(until, earlier.Next-1)
+		}
+		for _, later := range l.parked.blocks[at+1:] {
+			until = min(until, later.Next)
 		}
 	}
 	for n := 0; n < room && len(records) > 0; n++ {
@@ -143,7 +165,7 @@ func (l *Ledger) Wake(now int64, from ids.Offset, records []Record, room int) {
 		b.through, records = r.dueKey(), records[1:]
 	}
 	l.parked.touch(b)
-	if b.Count = int64(len(records)); b.Count > 0 {
+	if b.Count, b.suspect = int64(len(records)), false; b.Count > 0 {
 		b.Next = records[0].Due
 	} else {
 		l.parked.removeEmpty()

@@ -8,6 +8,7 @@ type rowTracker struct {
 	next    ids.Offset          // the records below have been applied to all jobs
 	newest  map[uint64]*rowLink // by the hash of a row
 	updated *job                // between the two records of an update
+	sources map[ids.Offset]*job // with Options.Follows, by Job.Source
 }
 
 // rowLink is a job in the stack of equal rows.
@@ -58,6 +59,9 @@ func (t *rowTracker) forget(j *job) {
 	if t.updated == j {
 		t.updated = nil
 	}
+	if t.sources[j.Source] == j {
+		delete(t.sources, j.Source)
+	}
 }
 
 // unlink takes a link out of its stack, and leaves a number of rows without jobs in its place.
@@ -77,10 +81,33 @@ func (t *rowTracker) unlink(link *rowLink, rows int64) {
 
 // retrack makes the tracker start again at the first job.
 func (l *Ledger) retrack() {
-	l.rows = rowTracker{next: l.pos.Admitted}
+	t := rowTracker{next: l.pos.Admitted}
 	for _, j := range l.jobs {
-		j.row, l.rows.next = nil, min(l.rows.next, j.Offset)
+		switch j.row = nil; {
+		case j.Source == 0 && t.sources == nil:
+			t.next = min(t.next, j.Offset)
+		case j.Source == 0: // it is from release 0.4.0
+		case t.sources == nil:
+			t.next, t.sources = j.Source-1, map[ids.Offset]*job{j.Source: j}
+		default:
+			t.next, t.sources[j.Source] = min(t.next, j.Source-1), j
+		}
 	}
+	l.rows = t
+}
+
+// jobFrom returns the job that has begun with a change, or nil.
+func (l *Ledger) jobFrom(change ids.Offset) *job {
+	if l.Options.Follows {
+		return l.rows.sources[change+1]
+	}
+	return l.jobs[change]
+}
+
+// Follow is Track for Options.Follows. changed is the end of the view's changes.
+func (l *Ledger) Follow(records []Record, end, changed ids.Offset) {
+	l.pos.Changed = changed
+	l.Track(records, end)
 }
 
 // Tracked returns the offset from which Track needs the records. While it is below Position.Changed, no job is delivered. While it is above
@@ -93,13 +120,20 @@ func (l *Ledger) Track(records []Record, end ids.Offset) {
 	for i := range records {
 		switch r := &records[i]; r.Op {
 		case Insert:
-			t.push(r.Row, l.jobs[r.Offset])
+			t.push(r.Row, l.jobFrom(r.Offset))
 		case UpdateFrom:
 			t.updated = t.pop(r.Row)
 		case UpdateTo:
-			if t.push(r.Row, t.updated); t.updated != nil {
-				t.updated.version, t.updated.Bytes, t.updated = r.Offset, r.Bytes, nil
+			j := t.updated
+			switch t.updated = nil; {
+			case j == nil:
+				j = l.jobFrom(r.Offset)
+			case l.Options.Follows:
+				j.update, j.Bytes = r.Offset, r.Bytes
+			default:
+				j.version, j.Bytes = r.Offset, r.Bytes
 			}
+			t.push(r.Row, j)
 		case Delete:
 			if j := t.pop(r.Row); j != nil && j.State == Waiting {
 				l.remove(j)

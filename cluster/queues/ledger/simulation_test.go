@@ -1,6 +1,7 @@
 package ledger
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -8,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/offsets"
 	"github.com/millrace/millrace/internal/testsize"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
@@ -25,6 +27,8 @@ type expected struct {
 	dead      bool
 }
 
+func (j *expected) since() int64 { return max(j.Arrival, j.Due) }
+
 // world drives a ledger with a small window through crashes, and compares it with a model that has every job in memory.
 type world struct {
 	*testing.T
@@ -32,10 +36,16 @@ type world struct {
 	options Options
 	window  int
 	view    bool
+	lags    bool // records become visible some time after their arrival
+	deletes bool // records are erased and truncated
 	now     int64
 
 	ledger  *Ledger
 	log     []Record
+	arrival int64
+	start   ids.Offset
+	end     ids.Offset
+	erased  offsets.Builder
 	entries []*internalv1.QueueEntry
 	jobs    map[ids.Offset]*expected // the unfinished ones
 	rows    map[uint64][]ids.Offset  // the insertions of the rows that are in the view
@@ -50,8 +60,9 @@ func TestSimulation(t *testing.T) {
 			w.options = Options{
 				LockTimeout: 40, Backoff: r.Int64N(4), MaxBackoff: 9, MaxAttempts: 1 + r.Uint32N(5), DeadLetters: true, Ordered: r.IntN(2) == 0, Delays: seed%3 == 1,
 			}
+			w.options.Folds, w.lags, w.deletes = w.options.Ordered && !w.view && r.IntN(4) > 0, r.IntN(3) == 0, !w.view && r.IntN(3) == 0
 			w.crash()
-			steps := []func(){w.produce, w.produce, w.receive, w.receive, w.report, w.report, w.report, w.transact, w.wait, w.bury, w.crash, w.shorten}
+			steps := []func(){w.produce, w.produce, w.receive, w.receive, w.report, w.report, w.report, w.transact, w.wait, w.bury, w.crash, w.shorten, w.delete}
 			for range 400 {
 				steps[w.IntN(len(steps))]()
 			}
@@ -73,8 +84,42 @@ func (w *world) crash() {
 	for _, j := range w.jobs {
 		j.pinned = false
 	}
+	w.noticeDeletions()
 	w.fill()
 	w.expire()
+}
+
+// delete erases a range of records, or truncates the log.
+func (w *world) delete() {
+	if !w.deletes || len(w.log) == 0 || w.IntN(3) > 0 || slices.ContainsFunc(slices.Collect(maps.Values(w.jobs)), func(j *expected) bool { return j.pinned }) {
+		return
+	}
+	w.store() // the driver, not the ledger, counts the jobs that were never indexed
+	from := w.IntN(len(w.log))
+	to := min(len(w.log), from+1+w.IntN(4))
+	if w.IntN(5) == 0 {
+		from, w.start = 0, w.log[to-1].Offset+1
+	}
+	for _, r := range w.log[from:to] {
+		if w.jobs[r.Offset] != nil {
+			w.totals.Discarded++
+		}
+		if delete(w.jobs, r.Offset); r.Offset >= w.start {
+			w.erased.Add(r.Offset, r.Offset+1)
+		}
+	}
+	w.log = slices.Delete(w.log, from, to)
+	w.noticeDeletions()
+	w.fill()
+}
+
+func (w *world) noticeDeletions() {
+	if w.start > 0 {
+		w.ledger.Discard(w.now, w.start, 0)
+	}
+	for _, d := range w.ledger.Suspect(w.erased.Set()) {
+		w.ledger.Drop(w.now, d.Offset)
+	}
 }
 
 func (w *world) shorten() {
@@ -82,11 +127,11 @@ func (w *world) shorten() {
 }
 
 func (w *world) add(op Op, row uint64) *Record {
-	offset := ids.Offset(0)
-	if n := len(w.log); n > 0 {
-		offset = w.log[n-1].Offset + 1 + ids.Offset(w.IntN(2)*w.IntN(400)) // gaps make many blocks
+	offset, arrival := w.end+ids.Offset(w.IntN(2)*w.IntN(400)), w.now // gaps make many blocks
+	if w.lags {
+		arrival = max(1, w.arrival, w.now-w.Int64N(150))
 	}
-	w.log = append(w.log, Record{Offset: offset, Arrival: w.now, Op: op, Row: row, Bytes: 1})
+	w.log, w.end, w.arrival = append(w.log, Record{Offset: offset, Arrival: arrival, Op: op, Row: row, Bytes: 1}), offset+1, arrival
 	return &w.log[len(w.log)-1]
 }
 
@@ -114,7 +159,7 @@ func (w *world) produce() {
 		r.Key = w.Uint64N(4)
 	}
 	if w.options.Delays && w.IntN(3) > 0 {
-		r.Due = (w.now/50 + w.Int64N(5)) * 50
+		r.Due = (r.Arrival/50 + w.Int64N(5)) * 50
 	}
 	w.jobs[r.Offset], w.rows[row] = &expected{Record: *r, version: r.Offset, notBefore: r.Due}, append(w.rows[row], r.Offset)
 }
@@ -132,12 +177,27 @@ func (w *world) read(from, to ids.Offset, limit int) (out []Record, end ids.Offs
 }
 
 func (w *world) fill() {
-	for l := w.ledger; len(w.log) > 0; {
-		pos, room, end := l.Position(), w.window-l.Len(), w.log[len(w.log)-1].Offset+1
+	for l := w.ledger; ; {
+		if l.Len() >= w.window/2 {
+			l.Fold()
+		}
+		pos, room := l.Position(), w.window-l.Len()
+		followers, folded := l.NextFollowers()
+		suspect, isSuspect := l.SuspectBlock()
+		uncounted, recounts := l.Uncounted()
 		switch block, due := l.DueBlock(w.now); {
-		case pos.Indexed < end:
-			records, next := w.read(pos.Indexed, end, 1+w.IntN(5))
+		case pos.Indexed < w.end:
+			records, next := w.read(pos.Indexed, w.end, 1+w.IntN(5))
 			l.Index(w.now, records, 0, next, room)
+		case folded:
+			records, next := w.read(followers.From, followers.To, 1+w.IntN(20))
+			l.Unfold(w.now, followers.From, records, next, room)
+		case isSuspect:
+			records, _ := w.read(suspect.From, suspect.To, -1)
+			l.Wake(w.now, suspect.From, records, 0)
+		case recounts && (room <= 0 || pos.Admitted == pos.Indexed || w.IntN(2) == 0): // admissions go on during a recount
+			records, next := w.read(uncounted, pos.Indexed, 1+w.IntN(5))
+			l.Recount(w.now, records, 0, next)
 		case due && room > 0:
 			records, _ := w.read(block.From, block.To, -1)
 			l.Wake(w.now, block.From, records, room)
@@ -188,7 +248,8 @@ func (w *world) receive() {
 			w.Fatalf("the last attempt of %d is in a batch of %d", d.Offset, len(got))
 		}
 		for _, other := range w.jobs {
-			if other != j && other.Key == j.Key && j.Key != 0 && (other.attempts > 0 || other.Offset < j.Offset && other.Due == j.Due) {
+			earlier := cmp.Or(cmp.Compare(other.since(), j.since()), cmp.Compare(other.Offset, j.Offset)) < 0
+			if other != j && other.Key == j.Key && j.Key != 0 && (other.attempts > 0 || earlier && (!w.lags || other.Due == j.Due && other.delayed() == j.delayed())) {
 				w.Fatalf("delivered %+v before %+v has finished", j, other)
 			}
 		}
@@ -197,8 +258,12 @@ func (w *world) receive() {
 	if w.store(); len(got) > 0 || w.ledger.Len() >= w.window {
 		return
 	}
+	busy := map[uint64]bool{}
 	for _, j := range w.jobs {
-		if j.Key == 0 && j.expires == 0 && !j.dead && j.notBefore <= w.now {
+		busy[j.Key] = busy[j.Key] || j.attempts > 0
+	}
+	for _, j := range w.jobs {
+		if (j.Key == 0 || !busy[j.Key]) && j.expires == 0 && !j.dead && j.notBefore <= w.now {
 			w.Fatalf("at %d, %+v was not delivered", w.now, j)
 		}
 	}
@@ -272,7 +337,8 @@ func (w *world) bury() {
 		w.totals.Dead++
 		w.commit(j)
 	}
-	if stats := w.ledger.Stats(w.now); !w.view && stats.Backlog != int64(len(w.jobs)) || len(w.jobs) > 0 && stats.First > slices.Min(slices.Collect(maps.Keys(w.jobs))) {
+	exact := !w.view && !(w.deletes && w.options.Folds) // deleted followers are counted when their turn comes
+	if stats := w.ledger.Stats(w.now); exact && stats.Backlog != int64(len(w.jobs)) || len(w.jobs) > 0 && stats.First > slices.Min(slices.Collect(maps.Keys(w.jobs))) {
 		w.Fatalf("the statistics are %+v, but %d jobs are unfinished", stats, len(w.jobs))
 	}
 }
@@ -304,5 +370,24 @@ func TestDelayedJobsTakeNoPlaceInTheWindow(t *testing.T) {
 	}
 	if stats := l.Stats(1); l.Len() != 0 || l.Blocks() > jobs/blockOffsets || stats.Delayed != jobs {
 		t.Errorf("the window has %d jobs beside %d blocks: %+v", l.Len(), l.Blocks(), stats)
+	}
+}
+
+func TestOneKeyTakesNoPlaceFromOthers(t *testing.T) {
+	const jobs, step = 1_000_000, 1000
+	l := New()
+	l.Options = Options{Ordered: true, Folds: true}
+	records := make([]Record, step)
+	for end := ids.Offset(step); end <= jobs; end += step {
+		for i := range records {
+			at := end - step + ids.Offset(i)
+			records[i] = Record{Offset: at, Op: Insert, Arrival: 1, Key: 1 + uint64(at%3)}
+		}
+		l.Index(1, records, 0, end, 0)
+		l.Admit(1, records, end)
+		l.Fold()
+	}
+	if stats := l.Stats(1); l.Len() != 3 || l.Unstored() > step || stats.Backlog != jobs {
+		t.Errorf("the window has %d jobs, and %d are unstored: %+v", l.Len(), l.Unstored(), stats)
 	}
 }
