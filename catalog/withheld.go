@@ -1,6 +1,8 @@
 package catalog
 
 import (
+	"slices"
+
 	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/catalog/depgraph"
 	"github.com/millrace/millrace/proto/internalv1"
@@ -17,6 +19,36 @@ func isProtected(o *internalv1.ObjectAccess) bool {
 
 // HasProtectedOrigin reports whether one of some relations is protected, or reads a protected one, directly or indirectly.
 func HasProtectedOrigin(st *internalv1.ClusterState, relations ...uint64) bool {
+	return hasOrigin(st, isProtected, relations)
+}
+
+// DefaultsWouldExpose reports whether the default privileges of an owner would let a role read, in a new relation over some inputs, rows or
+// columns that those hide from it.
+func DefaultsWouldExpose(st *internalv1.ClusterState, owner uint64, inputs ...uint64) bool {
+	var readers []uint64
+	for _, d := range st.Access.GetDefaults() {
+		if d.Owner == owner && d.Class == access.Relation && allowsSelect(d.Grant) {
+			readers = append(readers, d.Grant.Role)
+		}
+	}
+	return len(readers) > 0 && hasOrigin(st, func(o *internalv1.ObjectAccess) bool {
+		return slices.ContainsFunc(readers, func(role uint64) bool { return hidesFrom(o, role) })
+	}, inputs)
+}
+
+func allowsSelect(g *internalv1.Grant) bool { return access.Privilege(g.Privileges)&access.Select != 0 }
+
+// hidesFrom is isProtected for one reader. Column privileges hide nothing from a role that may read the whole relation.
+func hidesFrom(o *internalv1.ObjectAccess, role uint64) bool {
+	if o.GetRowSecurity() || o.GetWithheld().GetProtectedOrigin() {
+		return true
+	}
+	return slices.ContainsFunc(o.GetColumns(), func(c *internalv1.ColumnGrants) bool { return slices.ContainsFunc(c.Grants, allowsSelect) }) &&
+		!slices.ContainsFunc(o.Grants, func(g *internalv1.Grant) bool { return (g.Role == role || g.Role == 0) && allowsSelect(g) })
+}
+
+// hasOrigin reports whether the entry of one of some relations, or of one that they read, satisfies match. An entry may be nil.
+func hasOrigin(st *internalv1.ClusterState, match func(*internalv1.ObjectAccess) bool, relations []uint64) bool {
 	a, g := &application{st: st}, depgraph.Of(st)
 	for seen := map[uint64]bool{}; len(relations) > 0; {
 		required := g.Required(depgraph.Input, relations...)
@@ -25,7 +57,7 @@ func HasProtectedOrigin(st *internalv1.ClusterState, relations ...uint64) bool {
 			for n.ReplacedBy != 0 {
 				n = g.Node(n.ReplacedBy)
 			}
-			if isProtected(a.protection(n.Name)) {
+			if match(a.protection(n.Name)) {
 				return true
 			}
 			for _, q := range st.Queues {
@@ -53,7 +85,7 @@ func (a *application) withholdDefaults(name string, inputs ...uint64) {
 	}
 	o := a.entry(access.Relation, name)
 	o.Withheld, o.Grants = &internalv1.Withheld{
-		Transaction: a.cmd.Withhold.GetTransaction(), ProtectedOrigin: a.cmd.Withhold.GetProtectedOrigin() || HasProtectedOrigin(a.st, inputs...), Grants: allGrants(o),
+		Transaction: a.cmd.Withhold.GetTransaction(), ProtectedOrigin: a.cmd.Withhold.GetProtectedOrigin() || DefaultsWouldExpose(a.st, a.cmd.By, inputs...), Grants: allGrants(o),
 	}, nil
 	applyWithheld(o)
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/service/auth"
 	"github.com/millrace/millrace/service/jobs"
 	"github.com/millrace/millrace/session/resolve"
 	"github.com/millrace/millrace/session/result"
@@ -201,7 +202,9 @@ func (ex *Executor) CreateTableAs(ctx context.Context, st *syntax.CreateTableAs,
 	if err != nil {
 		return "", err
 	}
-	if !ex.tx.ProtectedOrigin && slices.ContainsFunc(uses, func(u resolve.Use) bool { return catalog.HasProtectedOrigin(ex.catalog.State(), u.Object.ID) }) {
+	if !ex.tx.ProtectedOrigin && slices.ContainsFunc(uses, func(u resolve.Use) bool {
+		return catalog.DefaultsWouldExpose(ex.catalog.State(), auth.OwnerFor(ex.catalog.Policy(), ex.auth.Current()), u.Object.ID)
+	}) {
 		ex.tx.ProtectedOrigin = true
 		defer func() { ex.tx.ProtectedOrigin = false }()
 	}
