@@ -138,7 +138,7 @@ func (s *Session) Settle(ctx context.Context) error {
 
 // commitImplicit commits the rows of the implicit transaction, if one is open.
 func (s *Session) commitImplicit(ctx context.Context) error {
-	s.tx.Followed = false
+	s.tx.EndRequest()
 	if err := s.tx.FlushNotifications(ctx); err != nil { // of a query that was read through a cursor
 		return err
 	}

@@ -56,7 +56,7 @@ func (s *Session) Do(ctx context.Context, st syntax.Statement, out result.Output
 		err = s.tx.FlushNotifications(ctx)
 	}
 	s.tx.RecordImplicit(st, tag, watched != nil && watched.Started)
-	if err != nil {
+	if err = s.tx.SendWarnings(out, err); err != nil {
 		if context.Cause(ctx) == errStatementTimeout || s.timeout > 0 && fault.KindOf(err) == fault.Deadline && time.Until(began.Add(s.timeout)) < s.timeout/10+deadlineSkew {
 			err = statementTimeout(err)
 		}

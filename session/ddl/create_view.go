@@ -22,6 +22,7 @@ import (
 	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/compile"
 	"github.com/millrace/millrace/sql/explain"
+	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -249,6 +250,7 @@ func (ex *Executor) CreatePlainView(ctx context.Context, st *syntax.CreatePlainV
 	if err := ex.tx.BeginDDL(tag); err != nil {
 		return "", err
 	}
+	hadBarrier := false
 	err := ex.createReader(ctx, st.Text(), out, func(ctx context.Context) error {
 		v, err := resolve.Plan(ctx, ex.names, func(c sql.Catalog) (checkedView, error) {
 			columns, depends, err := compile.CheckPlainView(st, c)
@@ -264,6 +266,9 @@ func (ex *Executor) CreatePlainView(ctx context.Context, st *syntax.CreatePlainV
 			return err
 		}
 		def := &internalv1.PlainViewDef{Name: st.Name, Sql: st.Text(), Columns: catalogcache.ColumnsOf(v.columns), DependsOn: v.depends, Metric: st.Metric}
+		if old := ex.catalog.Snapshot().ByName[def.Name]; old != nil && old.Kind == syntax.ObjectPlainView {
+			hadBarrier = parser.IsBarrier(old.Text)
+		}
 		ex.keepDeclared(def)
 		def.Reported = v.reported
 		if def.Temporary, err = ex.temp.register(def.Name, ""); err != nil {
@@ -274,6 +279,10 @@ func (ex *Executor) CreatePlainView(ctx context.Context, st *syntax.CreatePlainV
 	})
 	if err == nil {
 		err = ex.warnOfLocale(ctx, &st.CreateView, compile.LiteralWarning, out)
+	}
+	if err == nil && hadBarrier && !st.Barrier {
+		err = out.Notice("01000", fmt.Sprintf("view %q has lost the option security_barrier, so its readers may learn of the rows that it hides; "+
+			"to keep the option, use ALTER VIEW ... SET (security_barrier)", st.Name))
 	}
 	if err != nil {
 		return "", err

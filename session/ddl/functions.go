@@ -135,7 +135,7 @@ func (ex *Executor) DropFunction(ctx context.Context, st *syntax.DropFunction, o
 	if len(names) == 0 {
 		return tag, nil
 	}
-	if err := ex.tx.CommitBeforeDDL(ctx); err != nil {
+	if err := ex.tx.CommitAllBeforeDDL(ctx); err != nil {
 		return "", err
 	}
 	res, err := ex.tx.Propose(ctx, &internalv1.Command{Op: &internalv1.Command_DropObjects{DropObjects: &internalv1.DropObjects{

@@ -58,6 +58,8 @@ func (al *Alterer) changeDefinition(ctx context.Context, relation string, plan f
 		commit := al.tx.CommitBeforeDDL
 		if slices.ContainsFunc(start.Plan.Steps[0].Changes, renamesColumn) {
 			commit = al.tx.CommitBeforeRename
+		} else if removesColumn(start.Plan) {
+			commit = al.tx.CommitAllBeforeDDL
 		}
 		if err := commit(ctx); err != nil { // the job's checks must see the transaction's rows
 			return nil, false, err
@@ -70,6 +72,18 @@ func (al *Alterer) changeDefinition(ctx context.Context, relation string, plan f
 func renamesColumn(cmd *internalv1.Command) bool {
 	changes := cmd.GetAlterColumns().GetChanges()
 	return len(changes) == 1 && changes[0].GetRename() != ""
+}
+
+// removesColumn reports whether a job drops or renames a column.
+func removesColumn(plan *internalv1.JobPlan) bool {
+	for _, step := range plan.Steps {
+		for _, cmd := range step.Changes {
+			if slices.ContainsFunc(cmd.GetAlterColumns().GetChanges(), func(c *internalv1.ColumnChange) bool { return c.GetDrop() || c.GetRename() != "" }) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // runJob runs a job, unless one command does all of its work at once.

@@ -45,7 +45,7 @@ func (ex *Executor) Rename(ctx context.Context, st *syntax.Rename, out result.Ou
 	if st.Schema != "" && ex.auth.IsTemporary(st.Name) {
 		return "", fault.SQL(fault.Unsupported, "0A000", "cannot move objects into or out of temporary schemas")
 	}
-	if err := ex.tx.CommitBeforeDDL(ctx); err != nil {
+	if err := ex.tx.CommitAllBeforeDDL(ctx); err != nil {
 		return "", err
 	}
 	if ok, err := ex.alter.renameKey(ctx, st); ok {

@@ -122,7 +122,7 @@ func (ex *Executor) RenameSchema(ctx context.Context, st *syntax.RenameSchema, o
 	if err := ex.tx.BeginDDL(tag); err != nil {
 		return "", err
 	}
-	if err := ex.tx.CommitBeforeDDL(ctx); err != nil {
+	if err := ex.tx.CommitAllBeforeDDL(ctx); err != nil {
 		return "", err
 	}
 	_, err := ex.tx.Propose(ctx, &internalv1.Command{Op: &internalv1.Command_RenameObject{RenameObject: &internalv1.RenameObject{

@@ -83,16 +83,29 @@ func (tc *Controller) BeginDDL(what string) error {
 
 // CommitBeforeDDL commits the transaction's changes before a statement that ROLLBACK cannot undo. Callers call it as late as possible, so that a
 // rejected statement commits nothing.
-func (tc *Controller) CommitBeforeDDL(ctx context.Context) error {
+func (tc *Controller) CommitBeforeDDL(ctx context.Context) error { return tc.commitEarlier(ctx, true) }
+
+// CommitAllBeforeDDL is CommitBeforeDDL for a statement that may rename or drop what a deferred GRANT names; see held_grants.go.
+func (tc *Controller) CommitAllBeforeDDL(ctx context.Context) error {
+	return tc.commitEarlier(ctx, false)
+}
+
+func (tc *Controller) commitEarlier(ctx context.Context, holdGrants bool) error {
 	tx := tc.tx
 	tc.tx.tick, tc.tx.reads = 0, nil // the statement's checks must read the newest state
 	if len(tx.pending) == 0 && tx.changes.Empty() {
 		return nil
 	}
-	tc.tx.changes, tc.tx.pending, tc.tx.bytes, tc.tx.flushed = &changeSet{undoing: len(tx.savepoints) > 0}, nil, 0, true
+	tc.tx.changes, tc.tx.pending, tc.tx.bytes = &changeSet{undoing: len(tx.savepoints) > 0}, nil, 0
+	tc.tx.savepoints = slices.Clone(tx.savepoints)
 	for i := range tc.tx.savepoints {
 		tc.tx.savepoints[i].changes, tc.tx.savepoints[i].pending, tc.tx.savepoints[i].bytes = 0, 0, 0
 	}
+	if holdGrants {
+		tc.holdGrants(&tx)
+	}
+	tc.noteGranted(accessChanges(tx.pending))
+	tc.tx.flushed = tc.tx.flushed || len(tx.pending) > 0 || !tx.changes.Empty()
 	return tc.Outside(func() error { return tc.commitAll(ctx, &tx) })
 }
 
@@ -101,12 +114,18 @@ func (tc *Controller) CommitBeforeDDL(ctx context.Context) error {
 func (tc *Controller) CommitBeforeCreate(ctx context.Context, name string, replace bool) error {
 	c := tc.catalog.Snapshot()
 	// A user's object replaces the built-in alert of the same name.
-	if o, there := c.Lookup(name); there && !replace && !c.Views[ids.StreamID(o.ID)].GetAlert().GetBuiltIn() && !slices.ContainsFunc(tc.tx.pending, func(p Deferred) bool {
+	o, there := c.Lookup(name)
+	stays := there && !c.Views[ids.StreamID(o.ID)].GetAlert().GetBuiltIn() && !slices.ContainsFunc(tc.tx.pending, func(p Deferred) bool {
 		return p.Drop != nil && slices.Contains(p.Drop.Names, name)
-	}) {
+	})
+	if stays && !replace {
 		return nil
 	}
-	return tc.CommitBeforeDDL(ctx)
+	err := tc.CommitBeforeDDL(ctx)
+	if !stays && tc.InBlock() {
+		tc.tx.relations = with(tc.tx.relations, name)
+	}
+	return err
 }
 
 // Outside runs a function as if no transaction were open.
@@ -130,7 +149,7 @@ func (tc *Controller) EndCreate(res *internalv1.CommandResult, what, name string
 
 // Created records a new object for the warning of ROLLBACK, and calls EndDDL.
 func (tc *Controller) Created(what, name string, out result.Output) error {
-	if err := tc.warnProtectedOrigin(name, out); err != nil || tc.tx.status == txIdle {
+	if err := tc.warnOfDefaults(name, out); err != nil || tc.tx.status == txIdle {
 		return err
 	}
 	if tc.tx.created = append(tc.tx.created, fmt.Sprintf("%q", name)); len(tc.tx.created) > maxCreated {
@@ -147,6 +166,9 @@ func (tc *Controller) EndDDL(what string, out result.Output) error {
 	tc.tx.tick, tc.tx.reads = 0, nil
 	if tc.tx.flushed {
 		tc.tx.flushed = false
+		if slices.ContainsFunc(tc.DeferredAccess(), func(c *internalv1.AccessChange) bool { return c.GetChangeGrants() != nil }) {
+			return out.Notice("01000", what+" took effect immediately and committed the transaction's earlier changes, except for GRANT on its new relations; ROLLBACK will not undo them")
+		}
 		return out.Notice("01000", what+" took effect immediately and committed the transaction's earlier changes; ROLLBACK will not undo them")
 	}
 	return out.Notice("01000", what+" took effect immediately; ROLLBACK will not undo it")

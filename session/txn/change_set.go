@@ -73,6 +73,13 @@ func (c *changeSet) Empty() bool {
 	return c == nil || len(c.tables) == 0 && len(c.streams) == 0 && len(c.receipts) == 0
 }
 
+// replacesRows reports whether the set updates or deletes a stored row.
+func (c *changeSet) replacesRows() bool {
+	return slices.ContainsFunc(c.tables, func(t *tableChanges) bool {
+		return slices.ContainsFunc(t.rows, func(r *changedRow) bool { return r.stored && !r.shared })
+	})
+}
+
 // of returns the changes of a table by the ID of its rows, or nil.
 func (c *changeSet) of(rows uint64) *tableChanges {
 	if c == nil {

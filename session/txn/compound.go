@@ -50,7 +50,7 @@ func (tc *Controller) runCompound(ctx context.Context, run func() error) error {
 		if err := tc.Attempt(run); err != errReadsView {
 			return err
 		}
-		if err := tc.EndImplicit(ctx); err != nil { // it then runs in its own transaction
+		if err := tc.endImplicitEarly(ctx); err != nil { // it then runs in its own transaction
 			return err
 		}
 	}

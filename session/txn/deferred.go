@@ -31,6 +31,7 @@ func (tc *Controller) DeferAccess(changes []*internalv1.AccessChange) error {
 	if err := tc.reserve(size); err != nil {
 		return err
 	}
+	tc.warnOfEarlyGrants(changes)
 	for i := len(tc.tx.pending) - 1; i >= tc.tx.sealed() && tc.tx.pending[i].Drop == nil && tc.tx.pending[i].DropSchema == nil; i-- {
 		if p := &tc.tx.pending[i]; p.Access != nil {
 			p.Access = append(p.Access, changes...)
@@ -41,7 +42,7 @@ func (tc *Controller) DeferAccess(changes []*internalv1.AccessChange) error {
 	return nil
 }
 
-// Deferred is a catalog change that COMMIT applies after it has written the rows. Exactly one field is set.
+// Deferred is a catalog change that COMMIT applies after it has written the rows, unless protectFirst does so before. Exactly one field is set.
 type Deferred struct {
 	Drop       *syntax.Drop
 	DropSchema *syntax.DropSchema
@@ -69,7 +70,7 @@ func joinAccess(pending []Deferred) (out []Deferred) {
 	return out
 }
 
-// CommitBeforeRename is CommitBeforeDDL for the rename of a column. If the transaction has deferred only DROP POLICY statements, they keep
+// CommitBeforeRename is CommitAllBeforeDDL for the rename of a column. If the transaction has deferred only DROP POLICY statements, they keep
 // waiting, so that the policies stay until COMMIT creates their successors.
 func (tc *Controller) CommitBeforeRename(ctx context.Context) error {
 	pending := tc.tx.pending
@@ -86,5 +87,5 @@ func (tc *Controller) CommitBeforeRename(ctx context.Context) error {
 			}
 		}()
 	}
-	return tc.CommitBeforeDDL(ctx)
+	return tc.CommitAllBeforeDDL(ctx)
 }

@@ -35,10 +35,10 @@ func (tc *Controller) JoinImplicit(ctx context.Context, st syntax.Statement) err
 	followed := tc.Followed
 	tc.Followed = false
 	if r, ok := st.(*syntax.ReportJobs); ok && r.Verb != syntax.AcknowledgeJobs {
-		return tc.EndImplicit(ctx)
+		return tc.endImplicitEarly(ctx)
 	}
 	if t, ok := st.(*syntax.Truncate); ok && (t.Restart || tc.writer.namesStream(t)) { // these cannot be rolled back
-		return tc.EndImplicit(ctx)
+		return tc.endImplicitEarly(ctx)
 	}
 	switch st.(type) {
 	case *syntax.Insert, *syntax.Update, *syntax.Delete, *syntax.Truncate, *syntax.Merge, *syntax.WithChanges, *syntax.Notify, *syntax.ReportJobs:
@@ -52,9 +52,22 @@ func (tc *Controller) JoinImplicit(ctx context.Context, st syntax.Statement) err
 	if t, ok := st.(*syntax.Transaction); ok && t.Action == syntax.Rollback && tc.tx.implicit != nil {
 		tc.tx = transaction{status: txIdle}
 		return nil
+	} else if ok && t.Action == syntax.Commit {
+		return tc.EndImplicit(ctx)
 	}
-	return tc.EndImplicit(ctx)
+	return tc.endImplicitEarly(ctx)
 }
+
+// endImplicitEarly is EndImplicit where PostgreSQL would not commit.
+func (tc *Controller) endImplicitEarly(ctx context.Context) error {
+	wrote := tc.tx.implicit != nil && !tc.tx.changes.Empty()
+	err := tc.EndImplicit(ctx)
+	tc.committedEarly = tc.committedEarly || wrote && err == nil
+	return err
+}
+
+// EndRequest notes the end of a query string or pipeline.
+func (tc *Controller) EndRequest() { tc.Followed, tc.committedEarly = false, false }
 
 func (tc *Controller) beginImplicit() {
 	tc.begin(syntax.TransactionModes{})
@@ -83,7 +96,7 @@ func (tc *Controller) commitBeforeView(ctx context.Context, p *plan.Plan) error 
 			if tc.tx.compound != nil {
 				return errReadsView
 			}
-			return tc.EndImplicit(ctx)
+			return tc.endImplicitEarly(ctx)
 		}
 	}
 	return nil

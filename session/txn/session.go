@@ -63,6 +63,9 @@ type Controller struct {
 	outbox   outbox
 	block    uint64           // identifies the transaction block in the catalog; 0 outside one
 	held     *rowlocks.Holder // nil until the transaction locks or changes a row
+
+	warnings       []string // of the running statement
+	committedEarly bool     // a statement has committed the implicit transaction before the end of its query string or pipeline
 }
 
 // Reader chooses the ticks at which a session reads, and runs its queries. A session never reads a state older than one that its client has seen.

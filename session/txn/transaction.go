@@ -3,6 +3,7 @@ package txn
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"math/rand/v2"
 
 	"github.com/millrace/millrace/internal/fault"
@@ -43,6 +44,10 @@ type transaction struct {
 	committing  bool      // the changes of an ended transaction are being applied; read-only mode was checked earlier
 	constraints deferrals // SET CONSTRAINTS
 	listening   []Subscription
+
+	// See held_grants.go. The catalog bounds both.
+	relations map[string]bool // the names that CREATE has given to new objects
+	granted   map[string]bool // the relations on which DDL has committed a GRANT
 }
 
 func (tc *Controller) Execute(ctx context.Context, st *syntax.Transaction, out result.Output) (string, error) {
@@ -135,18 +140,28 @@ func (tc *Controller) commitAll(ctx context.Context, tx *transaction) error {
 	if to, sent := tc.outbox.take(); len(sent) > 0 { // from a compound statement, or from one that is still running
 		tx.changes.notify(to, sent)
 	}
-	if !tx.changes.Empty() {
+	committed := !tx.changes.Empty()
+	if committed {
 		if tx.isolation == Serializable && tx.reads == nil { // its writes must still break the claims of others
 			tx.reads = newReadSet()
 		}
-		if err := tc.writer.commitChanges(ctx, tx.changes, tx.tick, tx.reads); err != nil {
+		protected, err := tc.protectFirst(ctx, tx)
+		if err != nil {
+			return err
+		}
+		if err = tc.writer.commitChanges(ctx, tx.changes, tx.tick, tx.reads); err != nil && protected != "" {
+			return explained(err, fmt.Sprintf("the transaction's changes of access to %q were committed before its rows, and remain", protected))
+		} else if err != nil {
 			return err
 		}
 	}
 	for _, p := range joinAccess(tx.pending) {
-		if err := tc.session.RunDeferred(ctx, p); err != nil {
+		if err := tc.session.RunDeferred(ctx, p); err != nil && committed {
+			return partlyCommitted(err, "the transaction's rows, if any, and its earlier changes were committed, but a DROP or a change of privileges has failed")
+		} else if err != nil {
 			return err
 		}
+		committed = true
 	}
 	return nil
 }
@@ -161,6 +176,7 @@ func (tc *Controller) Abandon() {
 func (tc *Controller) Fail() {
 	defer tc.ReleaseRows()
 	tc.outbox.take()
+	tc.committedEarly = false
 	if tc.tx.implicit != nil {
 		tc.tx = transaction{status: txIdle}
 	}

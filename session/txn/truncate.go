@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/catalog/depgraph"
@@ -49,6 +50,12 @@ func (wr *Writer) Truncate(ctx context.Context, st *syntax.Truncate, out result.
 		return "", err
 	}
 	// All tables have been resolved and authorized before the first is emptied.
+	var emptied []string
+	defer func() {
+		if err != nil && len(emptied) > 0 {
+			err = partlyCommitted(err, "TRUNCATE has emptied only "+strings.Join(emptied, ", "))
+		}
+	}()
 	for _, o := range tables {
 		one := named[o.ID]
 		if one == nil {
@@ -64,12 +71,15 @@ func (wr *Writer) Truncate(ctx context.Context, st *syntax.Truncate, out result.
 		if err != nil {
 			return "", err
 		}
+		if wr.tc.tx.status == txIdle {
+			emptied = append(emptied, strconv.Quote(o.Name))
+		}
 	}
 	for _, o := range streams {
 		if err := wr.truncateStream(ctx, o, out); err != nil {
 			return "", err
 		}
-		tag = "TRUNCATE TABLE"
+		tag, emptied = "TRUNCATE TABLE", append(emptied, strconv.Quote(o.Name))
 	}
 	return tag, nil
 }

@@ -41,8 +41,17 @@ func (tc *Controller) warnStillWithheld(tx *transaction, out result.Output) erro
 	return out.Notice("01000", "default privileges do not apply to the relations that the transaction has created; to keep one, use GRANT")
 }
 
-func (tc *Controller) warnProtectedOrigin(name string, out result.Output) error {
-	if !tc.catalog.Policy().Protection(name).GetWithheld().GetProtectedOrigin() {
+// warnOfDefaults warns that the default privileges of a new relation wait for its protection, or that they cannot wait.
+func (tc *Controller) warnOfDefaults(name string, out result.Output) error {
+	c := tc.catalog.Snapshot()
+	entry := c.Policy.Protection(name)
+	if o := c.ByName[name]; o != nil && !catalog.Upgraded(c.State) && len(entry.GetGrants()) > 0 && !entry.RowSecurity &&
+		slices.ContainsFunc(c.State.Access.Defaults, func(d *internalv1.DefaultPrivileges) bool { return d.Owner == entry.Owner && d.Class == entry.Class }) &&
+		(tc.block != 0 || tc.ProtectedOrigin || catalog.DefaultsWouldExpose(c.State, entry.Owner, o.ID)) {
+		return out.Notice("01000", fmt.Sprintf("default privileges already apply to %q, which has no row-level security, because not all nodes are upgraded; "+
+			"use REVOKE if it must not be read without policies", name))
+	}
+	if !entry.GetWithheld().GetProtectedOrigin() {
 		return nil
 	}
 	return out.Notice("01000", fmt.Sprintf("default privileges do not apply to %q, because it reads a relation with row-level security or column privileges; "+
