@@ -405,7 +405,7 @@ type ClusterState struct {
 	ErasedIndex        uint64              `protobuf:"varint,241,opt,name=erased_index,json=erasedIndex,proto3" json:"erased_index,omitempty"`                                                                                     // every replica has been rewritten for the ErasedRecords up to this index
 	History            *RaftHistory        `protobuf:"bytes,250,opt,name=history,proto3" json:"history,omitempty"`                                                                                                                 // only in a Raft snapshot, from cluster version 19
 	ForcedTicks        []uint64            `protobuf:"varint,360,rep,packed,name=forced_ticks,json=forcedTicks,proto3" json:"forced_ticks,omitempty"`                                                                              // of the most recent forced recoveries, ascending
-	ProjectObjects     map[string]uint64   `protobuf:"bytes,361,rep,name=project_objects,json=projectObjects,proto3" json:"project_objects,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"fixed64,2,opt,name=value"` // the objects that projects have defined, with the digests of their initial rows
+	ProjectObjects     map[string]uint64   `protobuf:"bytes,361,rep,name=project_objects,json=projectObjects,proto3" json:"project_objects,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"fixed64,2,opt,name=value"` // the objects that projects have defined, each with a digest of its project and one of its initial rows
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }

@@ -7,36 +7,99 @@ import (
 	"strings"
 
 	"github.com/millrace/millrace/catalog"
+	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/sql/syntax"
 )
 
 // The catalog records the objects that projects have defined. Any other object may exist nowhere else, so dropping it is a loss.
+//
+// Projects have no names. Each apply marks its objects with a digest of their names, and a project is the next version of the one whose mark its
+// objects have. If they have several marks, or none, nothing that it lacks counts as its own.
+
+// adoption is a value of ClusterState.ProjectObjects.
+type adoption uint64
+
+func newAdoption(project, seeds uint32) adoption { return adoption(project)<<32 | adoption(seeds) }
+
+// project returns the mark of the last apply that defined the object.
+func (a adoption) project() uint32 { return uint32(a >> 32) }
+
+// seeds returns the digest of the object's initial rows.
+func (a adoption) seeds() uint32 { return uint32(a) }
 
 // recordedAs returns the object's key in ClusterState.ProjectObjects.
 func (o object) recordedAs() string { return string(o.key().space) + ":" + o.name }
 
-// isForeign reports whether no project is known to have defined an object.
-func (x *comparison) isForeign(o object) bool {
-	_, adopted := x.current.State.ProjectObjects[o.recordedAs()]
-	return !adopted && x.sources[o.key()] == nil && catalog.Upgraded(x.current.State)
+func (x *comparison) adoptionOf(o object) (adoption, bool) {
+	a, ok := x.current.State.ProjectObjects[o.recordedAs()]
+	return adoption(a), ok
+}
+
+// earlierMarks returns the marks of the project's objects. Unrelated projects often define the same schemas, secrets, connections and receivers, so
+// those count only in a project that has nothing else.
+func (x *comparison) earlierMarks() map[uint32]bool {
+	marks, shared := map[uint32]bool{}, map[uint32]bool{}
+	for _, o := range x.wanted {
+		switch a, ok := x.adoptionOf(o); {
+		case !ok:
+		case o.isShared():
+			shared[a.project()] = true
+		default:
+			marks[a.project()] = true
+		}
+	}
+	if !slices.ContainsFunc(x.wanted, func(o object) bool { return !o.isShared() }) {
+		return shared
+	}
+	return marks
+}
+
+func (o object) isShared() bool {
+	return slices.Contains([]syntax.ObjectKind{syntax.ObjectSchema, syntax.ObjectSecret, syntax.ObjectConnection, syntax.ObjectReceiver}, o.kind)
+}
+
+// foreignness says why an object that the plan drops is not known to belong to the project, or returns "". marks is the result of earlierMarks.
+func (x *comparison) foreignness(o object, marks map[uint32]bool) string {
+	switch a, adopted := x.adoptionOf(o); {
+	case x.sources[o.key()] != nil, adopted && len(marks) == 1 && marks[a.project()], x.builtByEarlierRelease(o):
+		return ""
+	case adopted:
+		return "may belong to another project"
+	}
+	return "no project has applied"
+}
+
+// builtByEarlierRelease reports whether an apply has built a materialized view or alert, in a cluster that has no records yet. Release 0.4.0 kept
+// none, but its jobs have their times.
+func (x *comparison) builtByEarlierRelease(o object) bool {
+	st, created := x.current.State, int64(x.current.Views[ids.StreamID(o.id)].GetCreatedTick())
+	return len(st.ProjectObjects) == 0 && o.isMaterialized() && slices.ContainsFunc(st.FinishedJobs, func(job *internalv1.Job) bool {
+		return job.Kind == internalv1.Job_KIND_APPLY_PROJECT && job.StartedUs <= created && created <= job.FinishedUs
+	})
 }
 
 // seedDigest summarizes the INSERT statements of an object, and is 0 without any.
-func (x *comparison) seedDigest(o object) (digest uint64) {
+func (x *comparison) seedDigest(o object) (digest uint32) {
 	for _, s := range x.seeds[o.name] {
 		if o.hasLog() {
-			digest += catalog.DigestOf(strings.Join(strings.Fields(s.text), ""))
+			digest += uint32(catalog.DigestOf(strings.Join(strings.Fields(s.text), "")))
 		}
 	}
 	return digest
 }
 
-// adopt records the project's objects, and forgets those that no longer exist.
+// adopt records the project's objects, and forgets those that no longer exist. It includes those that the plan drops, so that a failed apply can
+// be repeated.
 func (x *comparison) adopt(ctx context.Context) error {
 	c, recorded, stays := &internalv1.AdoptObjects{Add: map[string]uint64{}}, x.current.State.ProjectObjects, map[string]bool{}
+	mark := uint32(0)
 	for _, o := range x.wanted {
-		if digest, ok := recorded[o.recordedAs()]; !ok || digest != x.seedDigest(o) {
-			c.Add[o.recordedAs()] = x.seedDigest(o)
+		mark += uint32(catalog.DigestOf(o.recordedAs()))
+	}
+	for _, o := range slices.Concat(x.wanted, x.obsolete) {
+		if was, ok := x.adoptionOf(o); !ok || was != newAdoption(mark, x.seedDigest(o)) {
+			c.Add[o.recordedAs()] = uint64(newAdoption(mark, x.seedDigest(o)))
 		}
 	}
 	for _, o := range slices.Concat(x.wanted, x.current.objects) {

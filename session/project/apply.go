@@ -46,7 +46,7 @@ func (ex *Executor) apply(ctx context.Context, st *syntax.Project, m *migration,
 			m.project.Losses = append(m.project.Losses, c.name)
 		}
 	}
-	if err := ex.Tx.CommitBeforeDDL(ctx); err != nil {
+	if err := ex.Tx.CommitAllBeforeDDL(ctx); err != nil {
 		return "", err
 	}
 	res, err := ex.Tx.RunJob(ctx, jobs.Request{Background: st.NoWait, Start: &internalv1.StartJob{
@@ -76,6 +76,28 @@ func (m *migration) checkLosses(allowed []string) error {
 // Step does the work of a job's current step in a session of its owner, and completes done. It plans the project again, and therefore continues
 // wherever an earlier attempt has stopped.
 func (ex *Executor) Step(ctx context.Context, s Session, job *internalv1.Job, project *internalv1.Project, done *internalv1.UpdateJob) error {
+	err := ex.step(ctx, s, job, project, done)
+	if err == nil || ctx.Err() != nil || jobs.Transient(err) {
+		return err
+	}
+	if missing := ex.notRecreated(project); len(missing) > 0 {
+		return reworded(err, fmt.Sprintf("%v; until a corrected project is applied, these objects stay dropped: %s", err, strings.Join(missing, ", ")))
+	}
+	return err
+}
+
+// notRecreated returns the names of the objects that a job has dropped in order to create them again, and that do not exist now.
+func (ex *Executor) notRecreated(project *internalv1.Project) (names []string) {
+	existing := inventoryOf(ex.Catalog.Snapshot()).objects
+	for _, c := range project.Changes {
+		if strings.HasPrefix(c.Action, strings.ToUpper(actionRecreate)) && !slices.ContainsFunc(existing, func(o object) bool { return o.name == c.Object }) {
+			names = append(names, c.Object)
+		}
+	}
+	return names
+}
+
+func (ex *Executor) step(ctx context.Context, s Session, job *internalv1.Job, project *internalv1.Project, done *internalv1.UpdateJob) error {
 	if job.Step == stepBuild {
 		done.Irreversible = true
 		return ex.Views.AwaitStaged(ctx, catalog.DeploymentOf(job))

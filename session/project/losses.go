@@ -61,6 +61,7 @@ func (x *comparison) measure(ctx context.Context) error {
 
 // assess adds to the changes how much input they read, and what they lose.
 func (m *migration) assess(ctx context.Context) error {
+	marks := m.earlierMarks()
 	for _, c := range m.changes {
 		if err := m.measure(ctx); err != nil {
 			return err
@@ -79,8 +80,15 @@ func (m *migration) assess(ctx context.Context) error {
 			c.losses = append(c.losses, m.accessRules(old)...)
 		}
 		// A job drops only what its first plan has listed, which may be from before the upgrade.
-		if c.action == actionDrop && len(c.losses) == 0 && m.project.Changes == nil && m.isForeign(c.object) {
-			c.losses = []string{"its definition, which no project has applied"}
+		if c.action != actionDrop || len(c.losses) > 0 || m.project.Changes != nil {
+			continue
+		}
+		switch why := m.foreignness(c.object, marks); {
+		case why == "":
+		case catalog.Upgraded(m.current.State):
+			c.losses = []string{"its definition, which " + why}
+		default:
+			m.warnings = append(m.warnings, fmt.Sprintf("the plan drops %v, which may not belong to this project; that needs no consent until all nodes are upgraded", c.object))
 		}
 	}
 	if m.dropsProtected && len(m.current.State.Access.GetDefaults()) > 0 && catalog.Upgraded(m.current.State) {

@@ -250,7 +250,7 @@ func (m *migration) planSeeds(ctx context.Context) error {
 				return err
 			}
 			if slices.Max(ends) > 0 {
-				if digest, ok := m.current.State.ProjectObjects[o.recordedAs()]; ok && digest != m.seedDigest(o) {
+				if was, ok := m.adoptionOf(o); ok && was.seeds() != m.seedDigest(o) {
 					m.warnings = append(m.warnings, fmt.Sprintf("the initial rows of %v have changed, but it has had rows, which stay as they are; change them with millrace sql", o))
 				}
 				continue

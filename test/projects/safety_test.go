@@ -22,9 +22,10 @@ func TestDropsNeedConsent(t *testing.T) {
 	u := newUser(t, n)
 	const adopted = "CREATE VIEW adopted AS SELECT 1 AS one;"
 	n.SQL("CREATE ROLE ana; ALTER DEFAULT PRIVILEGES GRANT SELECT ON TABLES TO ana; " + adopted)
+	u.write("b.sql", "CREATE STREAM s (who TEXT);")
 	u.write("a.sql", adopted)
-	u.expect(true, "No changes", "apply")
-	u.write("a.sql", "CREATE STREAM s (who TEXT); CREATE MATERIALIZED VIEW mine AS SELECT DISTINCT who FROM s;")
+	u.expect(true, "create +stream s", "apply")
+	u.write("a.sql", "CREATE MATERIALIZED VIEW mine AS SELECT DISTINCT who FROM s;")
 	u.expect(true, "drop +view adopted", "apply")
 
 	n.SQL(adopted + "CREATE FUNCTION f(a TEXT, b TEXT) RETURNS TEXT RETURN a")
@@ -41,6 +42,36 @@ func TestDropsNeedConsent(t *testing.T) {
 	u.expect(true, "default privileges do not apply", "apply", "--allow-data-loss=mine")
 	u.expect(false, "permission denied", "sql", "-c", "SET ROLE ana; TABLE totals")
 	n.SQL("ALTER TABLE totals ENABLE ROW LEVEL SECURITY; SET ROLE ana; TABLE totals")
+}
+
+func TestProjectsOfOneRole(t *testing.T) {
+	t.Parallel()
+	n := process.Start(t, "--partitions", "1")
+	one, two := newUser(t, n), newUser(t, n)
+	one.write("a.sql", "CREATE SCHEMA app; CREATE VIEW a AS SELECT 1; CREATE VIEW b AS SELECT 1;")
+	two.write("a.sql", "CREATE SCHEMA app; CREATE VIEW c AS SELECT 1; CREATE VIEW d AS SELECT 1;")
+	one.run("apply")
+	two.expect(false, "another project.*--allow-data-loss=b,a ", "apply")
+	two.run("apply", "--keep")
+	one.edit("a.sql", "VIEW b", "VIEW e")
+	one.expect(false, "--allow-data-loss=d,c ", "apply")
+
+	// An object that both define does not make them one project.
+	two.edit("a.sql", "VIEW d", "VIEW a")
+	two.run("apply", "--keep")
+	one.edit("a.sql", "VIEW e", "VIEW b")
+	one.expect(false, "--allow-data-loss=d,c ", "apply")
+	two.expect(false, "--allow-data-loss=d,b ", "apply")
+}
+
+func TestFailedApplyNamesDroppedObjects(t *testing.T) {
+	t.Parallel()
+	n := process.Start(t, "--partitions", "1")
+	u := newUser(t, n)
+	u.write("a.sql", "CREATE TABLE t (id INT PRIMARY KEY, zip TEXT); INSERT INTO t VALUES (1, '1'); CREATE MATERIALIZED VIEW v AS SELECT zip FROM t;")
+	u.run("apply")
+	u.edit("a.sql", "zip TEXT)", "zip INT CHECK (large(zip))); CREATE FUNCTION large(n INT) RETURNS BOOL IMMUTABLE RETURN n > 9")
+	u.expect(false, "violated.*stay dropped: v;", "apply", "--allow-data-loss")
 }
 
 func TestChangesOfTables(t *testing.T) {
