@@ -16,6 +16,8 @@ type Schedule struct {
 	Keep       time.Duration // the age at which its backups are removed
 	MaxLag     time.Duration // see Lag.Max
 	Reuse      Reuse         // of the first round; later ones trust the files that it has verified or written
+	// Permit, unless it is nil, is called before each round. An error of kind Invalid ends the series.
+	Permit func(context.Context) error
 }
 
 // Validate returns an error of kind Invalid, which names the flag.
@@ -62,7 +64,16 @@ type continuous struct {
 func (c *continuous) run(ctx context.Context) error {
 	for {
 		began, pause := time.Now(), c.schedule.Every
-		if err := c.round(ctx, began); ctx.Err() != nil {
+		var err error
+		if c.schedule.Permit != nil {
+			if err = c.schedule.Permit(ctx); fault.KindOf(err) == fault.Invalid {
+				return err
+			}
+		}
+		if err == nil {
+			err = c.round(ctx, began)
+		}
+		if ctx.Err() != nil {
 			return ctx.Err()
 		} else if err != nil {
 			if c.counted.IsZero() && !again(err) && fault.KindOf(err) != fault.Deadline {

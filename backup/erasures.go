@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/objstore"
 	"github.com/millrace/millrace/proto/internalv1"
@@ -83,4 +84,13 @@ func (t *taking) recordErasures(ctx context.Context) error {
 		t.series.erasure = last
 	}
 	return err
+}
+
+// noteForgottenErasures warns if the catalog may have dropped erasures that it had not made yet at the previous backup. The location then never
+// learns of them.
+func (t *taking) noteForgottenErasures() {
+	if st := t.catalog; t.earlier != nil && len(st.Erasures) > 0 && st.Erasures[0].Tick > t.earlier.Tick && catalog.MayHaveForgottenErasures(st) {
+		t.files.note(fmt.Errorf("the cluster may have made more erasures since backup %s than it remembers, so restoring that or an earlier backup "+
+			"may bring erased data back; prune them, and take backups more often", t.earlier.Id))
+	}
 }

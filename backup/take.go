@@ -198,6 +198,7 @@ func (t *taking) pull(ctx context.Context) (*internalv1.BackupManifest, error) {
 	if err := cmp.Or(proto.Unmarshal(m.Catalog, t.catalog), t.recordErasures(ctx), t.findEarlier(ctx)); err != nil {
 		return nil, err
 	}
+	t.noteForgottenErasures()
 	if c.Segments && !t.series.skipsListing() {
 		if err := t.files.scanSegments(ctx); err != nil {
 			return nil, err

@@ -45,6 +45,15 @@ func FindErasure(st *internalv1.ClusterState, job uint64) *internalv1.Erasure {
 	return nil
 }
 
+// MayHaveForgottenErasures reports whether the state is so close to its limits that it may have dropped older erasures.
+func MayHaveForgottenErasures(st *internalv1.ClusterState) bool {
+	size := 0
+	for _, e := range st.Erasures {
+		size += proto.Size(e)
+	}
+	return len(st.Erasures) >= maxErasures || size > maxErasuresBytes-MaxErasureBytes
+}
+
 // IsErasing reports whether the job of an erasure is still running.
 func IsErasing(st *internalv1.ClusterState, e *internalv1.Erasure) bool {
 	return indexByID(st.Jobs, e.Job, (*internalv1.Job).GetId) >= 0

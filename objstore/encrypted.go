@@ -207,12 +207,19 @@ func (e *Encrypted) Close() error {
 	return nil
 }
 
-// EncryptAll encrypts the unencrypted files of a directory, which have at most limit bytes each, and returns their number.
-func (e *Encrypted) EncryptAll(ctx context.Context, directory string, limit int64) (files int, err error) {
-	err = e.Store.List(ctx, directory, func(f Entry) error {
+// ListUnencrypted is List for the finished files that are not encrypted.
+func (e *Encrypted) ListUnencrypted(ctx context.Context, directory string, fn func(Entry) error) error {
+	return e.Store.List(ctx, directory, func(f Entry) error {
 		if strings.HasSuffix(f.Name, encryptedSuffix) || strings.HasPrefix(path.Base(f.Name), TemporaryPrefix) {
 			return nil
 		}
+		return fn(f)
+	})
+}
+
+// EncryptAll encrypts the unencrypted files of a directory, which have at most limit bytes each, and returns their number.
+func (e *Encrypted) EncryptAll(ctx context.Context, directory string, limit int64) (files int, err error) {
+	err = e.ListUnencrypted(ctx, directory, func(f Entry) error {
 		content, err := ReadAll(ctx, e.Store, f.Name, limit)
 		if err == nil {
 			err = e.write(ctx, f.Name, content, e.Store.Create) // an encrypted form that exists is no older

@@ -17,13 +17,14 @@ import (
 
 // The values of Plan.Erasures.
 const (
-	OwnErasures = "own" // see catalog.InHistory
-	AllErasures = "all" // also those of copies, and of the cluster from which this one was restored
-	NoErasures  = "none"
+	OwnErasures      = "own"      // see catalog.InHistory
+	OriginalErasures = "original" // only those of the backup's cluster itself
+	AllErasures      = "all"      // also those of copies, and of the cluster from which this one was restored
+	NoErasures       = "none"
 )
 
-// SkippedErasure is an erasure that concerns a backup's records, but is not repeated.
-type SkippedErasure struct {
+// LaterErasure is an erasure that concerns a backup's records.
+type LaterErasure struct {
 	Relation string    `json:"relation"`
 	At       time.Time `json:"at"`
 	Cluster  string    `json:"cluster,omitempty"`
@@ -34,6 +35,9 @@ func (p *Plan) selectErasures(ctx context.Context, from backup.Store, m *interna
 	known, err := backup.ReadErasures(ctx, from)
 	if err != nil || len(known) == 0 || p.Compare {
 		return err
+	}
+	for _, e := range known {
+		p.known = append(p.known, e.TimeUs)
 	}
 	st, err := catalog.DecodeState(m.Catalog)
 	if err != nil {
@@ -48,7 +52,8 @@ func (p *Plan) selectErasures(ctx context.Context, from backup.Store, m *interna
 	}
 	only := catalog.StreamByID(st, logNamed(st, p.Only)).GetStream()
 	for _, e := range later {
-		repeated := p.Erasures == AllErasures || p.Erasures != NoErasures && catalog.InHistory(st, e, seen)
+		bySuccessor, listed := len(e.LostTicks) > len(st.LostTicks), LaterErasure{e.Name, time.UnixMicro(e.TimeUs).UTC(), e.Cluster}
+		repeated := p.Erasures == AllErasures || p.Erasures != NoErasures && catalog.InHistory(st, e, seen) && (p.Erasures != OriginalErasures || !bySuccessor)
 		switch {
 		case p.Only != "" && e.Log != only.GetId() && e.Log != only.GetLog():
 			if repeated && !slices.Contains(p.erasedParents, e.Name) &&
@@ -56,9 +61,12 @@ func (p *Plan) selectErasures(ctx context.Context, from backup.Store, m *interna
 				p.erasedParents = append(p.erasedParents, e.Name)
 			}
 		case repeated:
-			p.erasures = append(p.erasures, e)
+			// The archive cannot tell a failover from a drill with --live, unless the original cluster has taken another backup.
+			if p.erasures = append(p.erasures, e); bySuccessor && p.Erasures != AllErasures {
+				p.inherited = append(p.inherited, listed)
+			}
 		default:
-			p.skipped = append(p.skipped, SkippedErasure{e.Name, time.UnixMicro(e.TimeUs).UTC(), e.Cluster})
+			p.skipped = append(p.skipped, listed)
 		}
 	}
 	return nil

@@ -43,10 +43,12 @@ type Plan struct {
 	// ApplyRetention lets retention delete old records at the first start. Otherwise it is suspended until it is set again.
 	ApplyRetention bool
 	Archive        Archive // used only if the cluster had one
-	Erasures       string  // which to repeat: OwnErasures, which is the default, AllErasures or NoErasures
+	Erasures       string  // which to repeat: OwnErasures, which is the default, OriginalErasures, AllErasures or NoErasures
 
 	erasures      []*internalv1.Erasure // that the backup lacks
-	skipped       []SkippedErasure
+	skipped       []LaterErasure
+	inherited     []LaterErasure
+	known         []int64
 	erasedParents []string
 }
 
@@ -73,11 +75,17 @@ type Result struct {
 	// Erasures counts the ERASE statements after the backup, which the cluster applies again.
 	Erasures int `json:"erasures,omitempty"`
 	// Skipped lists those that it does not apply.
-	Skipped []SkippedErasure `json:"skipped_erasures,omitempty"`
+	Skipped []LaterErasure `json:"skipped_erasures,omitempty"`
+	// Inherited lists those that it applies because their cluster was restored from this one as live.
+	Inherited []LaterErasure `json:"inherited_erasures,omitempty"`
+	// KnownErasures has the start of each erasure that the archive has recorded, in microseconds since 1970.
+	KnownErasures []int64 `json:"-"`
 	// With Plan.Only, Protected reports that the relation has or inherits row-level security or column privileges. ErasedParents names the
 	// tables that it refers to, and from which rows were erased after the backup.
 	Protected     bool     `json:"-"`
 	ErasedParents []string `json:"-"`
+	// Dropped names the unique constraints, foreign keys and indexes that Plan.Only leaves out.
+	Dropped []string `json:"-"`
 	// Catalog is the state with which the cluster starts.
 	Catalog *internalv1.ClusterState `json:"-"`
 	// Jobs lists the jobs that were unfinished at the backup's tick. With Plan.Only, Catalog has none of them.
@@ -125,6 +133,10 @@ func Run(ctx context.Context, from backup.Store, plan Plan, log *slog.Logger, pr
 	res := r.describe(plan)
 	res.Jobs, r.finish = whole.Jobs, true
 	res.Protected = plan.Only != "" && catalog.HasProtectedOrigin(whole, logNamed(whole, plan.Only))
+	if plan.Only != "" {
+		kept := keysAndIndexes(res.Catalog, plan.Only)
+		res.Dropped = slices.DeleteFunc(keysAndIndexes(whole, plan.Only), func(name string) bool { return slices.Contains(kept, name) })
+	}
 	progress.Total.Add(r.size())
 	if r.cluster.StaleNumbers && !plan.Compare {
 		err = r.continueNumbers(ctx)
@@ -149,6 +161,22 @@ func Run(ctx context.Context, from backup.Store, plan Plan, log *slog.Logger, pr
 	}
 	res.Bytes, res.Seconds = progress.Done.Load(), time.Since(began).Seconds()
 	return res, nil
+}
+
+// keysAndIndexes returns the names of a table's unique constraints, foreign keys and indexes, in order.
+func keysAndIndexes(st *internalv1.ClusterState, table string) (names []string) {
+	log := logNamed(st, table)
+	for _, u := range catalog.StreamByID(st, log).GetUniques() {
+		names = append(names, u.Name)
+	}
+	for _, r := range catalog.StreamByID(st, log).GetReferences() {
+		names = append(names, r.Name)
+	}
+	for _, ix := range catalog.RowsOf(st, log).GetIndexes() {
+		names = append(names, ix.Name)
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
 }
 
 // manifest returns the backup to restore. For a standby, the default is the newest backup of the cluster that it follows.
@@ -227,7 +255,7 @@ func (r *run) describe(plan Plan) *Result {
 	res := &Result{
 		Backup: m.Id, At: time.UnixMicro(int64(m.Tick)).UTC(), Cluster: st.ClusterId, OldCluster: m.ClusterId, Node: plan.Node, Of: plan.Of, Partitions: len(r.mine),
 		Archive: st.Archive.GetUrl(), Paused: []string{}, Silenced: []string{}, Receivers: []string{}, Suspended: []Suspended{}, Catalog: st,
-		Erasures: len(plan.erasures), Skipped: plan.skipped, ErasedParents: plan.erasedParents,
+		Erasures: len(plan.erasures), Skipped: plan.skipped, Inherited: plan.inherited, KnownErasures: plan.known, ErasedParents: plan.erasedParents,
 	}
 	for _, receiver := range st.Receivers {
 		res.Receivers = append(res.Receivers, receiver.Name)
@@ -245,8 +273,8 @@ func (p *Plan) check() error {
 	switch {
 	case p.Data == "":
 		return fault.New(fault.Invalid, "specify the node's data directory with --data DIR")
-	case !slices.Contains([]string{"", OwnErasures, AllErasures, NoErasures}, p.Erasures):
-		return fault.New(fault.Invalid, "--erasures must be own, all or none, not %q", p.Erasures)
+	case !slices.Contains([]string{"", OwnErasures, OriginalErasures, AllErasures, NoErasures}, p.Erasures):
+		return fault.New(fault.Invalid, "--erasures must be own, original, all or none, not %q", p.Erasures)
 	case p.Of < 1 || p.Node < 1 || p.Node > p.Of:
 		return fault.New(fault.Invalid, "node %d of %d is invalid: nodes are numbered from 1", p.Node, p.Of)
 	case p.Of > 1 && len(p.Peers) != p.Of:

@@ -1,6 +1,8 @@
 package main
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -77,9 +79,17 @@ while it is behind, or if --max-lag is exceeded. See millrace restore --follow f
 		}
 		defer cl.Close()
 		if !a.keys.Enabled() && !*unencrypted {
-			if err := refuseEncrypted(c.Context(), cl); err != nil {
+			if err := refuseEncrypted(c.Context(), cl); errors.Is(err, errClusterEncrypted) {
+				return &usageError{err}
+			} else if err != nil {
 				return err
 			}
+			if schedule != nil { // the nodes may get a key while the command runs
+				schedule.Permit = func(ctx context.Context) error { return refuseEncrypted(ctx, cl) }
+			}
+		}
+		if a.keys.Enabled() {
+			a.warnOfPlaintext(c.Context(), to)
 		}
 		if schedule != nil {
 			return a.backUpContinuously(c.Context(), to, cl.Cluster().Backup, *schedule, *asJSON)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/millrace/millrace/backup"
 	"github.com/millrace/millrace/client"
+	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/objstore"
 )
 
@@ -41,9 +42,19 @@ func refuseEncrypted(ctx context.Context, cl *client.Client) error {
 	}
 	defer rows.Close()
 	if rows.Next() {
-		return usagef("the cluster is encrypted; encrypt its backup with --encryption-key-file or --encryption-key-command, or pass --unencrypted")
+		return errClusterEncrypted
 	}
 	return rows.Err()
+}
+
+var errClusterEncrypted = fault.New(fault.Invalid, "the cluster is encrypted; encrypt its backup with --encryption-key-file or --encryption-key-command, or pass --unencrypted")
+
+// warnOfPlaintext reports the unencrypted files of a location, which an encrypted backup reuses as they are.
+func (a *app) warnOfPlaintext(ctx context.Context, store *objstore.Encrypted) {
+	// If the location cannot be listed, the backup itself reports that.
+	if files, _ := backup.CountUnencrypted(ctx, store); files > 0 {
+		fmt.Fprintf(a.stderr, "millrace: %s has %d unencrypted file(s), which new backups may reuse; run millrace encrypt on it\n", store.URL(""), files)
+	}
 }
 
 func (a *app) encryptCommand() *cobra.Command {

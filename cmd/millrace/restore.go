@@ -72,7 +72,7 @@ key, so they get new offsets and arrival times. The copy gets its name only when
 	f.StringSliceVar(&plan.Zones, "zones", nil, "--zone of each node, in the order of --peers, so that replicas need not move after the nodes start")
 	f.BoolVar(&plan.Live, "live", false, "resume sources, sinks and notifications at the first start")
 	f.BoolVar(&plan.ApplyRetention, "apply-retention", false, "let retention delete old records at the first start, instead of suspending it")
-	f.StringVar(&plan.Erasures, "erasures", restore.OwnErasures, "which later ERASE statements to repeat: own (of this cluster, and of those that replaced it with --live), all (also of copies), or none")
+	f.StringVar(&plan.Erasures, "erasures", restore.OwnErasures, "which later ERASE statements to repeat: own (of this cluster, and of those that replaced it with --live), original (only of this cluster), all (also of copies), or none")
 	following := followFlags(c)
 	archive := f.String("archive", "", "with tiered storage, the archive of the restored cluster, to which the segments are copied (default: URL, where they are read in place)")
 	only := f.String("only", "", "stream or table to restore into a running cluster, instead of restoring the whole backup")
@@ -119,7 +119,7 @@ key, so they get new offsets and arrival times. The copy gets its name only when
 		if err != nil {
 			return interrupted(c.Context(), orOlder(err))
 		}
-		if *asJSON {
+		if warnOfInherited(a.stderr, res.Inherited, "before you start the node, restore into an empty directory"); *asJSON {
 			return writeJSONLine(a.stdout, res)
 		}
 		return writeRestored(a.stdout, res, plan)
@@ -170,6 +170,9 @@ func writeRestored(w io.Writer, r *restore.Result, plan restore.Plan) error {
 		fmt.Fprintf(w, "%d erasure(s) after the backup are applied again when the cluster starts; see SHOW ERASURES\n", r.Erasures)
 	}
 	printSkipped(w, r.Skipped)
+	if r.Catalog.GetAccess().GetClosed() {
+		fmt.Fprintln(w, "roles, tokens, privileges and policies are those of the backup; repeat any revocations since then")
+	}
 	if len(r.Suspended) > 0 {
 		fmt.Fprintln(w, "retention is suspended, so these streams grow until you run the following statements, which delete their old records:")
 	}
@@ -222,9 +225,17 @@ func (a *app) showProgress(what string, p *restore.Progress, asJSON bool) (stop 
 	}
 }
 
-func printSkipped(w io.Writer, skipped []restore.SkippedErasure) {
+func printSkipped(w io.Writer, skipped []restore.LaterErasure) {
 	for _, e := range skipped {
 		fmt.Fprintf(w, "not repeated: the erasure from %s at %s in cluster %s; if it applies to this data, restore with --erasures=all\n",
 			printable(e.Relation), e.At.Format(time.RFC3339), cmp.Or(e.Cluster, "(unknown)"))
+	}
+}
+
+// warnOfInherited lists the repeated erasures that another cluster has made. remedy says how to restore again.
+func warnOfInherited(w io.Writer, inherited []restore.LaterErasure, remedy string) {
+	for _, e := range inherited {
+		fmt.Fprintf(w, "millrace: the erasure from %s at %s is repeated, because its cluster %s was restored with --live; if that was only a copy, then %s with --erasures=original\n",
+			printable(e.Relation), e.At.Format(time.RFC3339), cmp.Or(e.Cluster, "(unknown)"), remedy)
 	}
 }

@@ -54,6 +54,9 @@ func copyObject(ctx context.Context, from, to *client.Client, res *restore.Resul
 	if c.object, err = withoutUnfinishedChanges(catalog.ByName[out.Name], res.Jobs); err != nil {
 		return err
 	}
+	for _, column := range catalog.ByName[out.Name].Columns[len(c.object.Columns):] {
+		out.Unfinished = append(out.Unfinished, column.Name)
+	}
 	c.schema, c.bare = syntax.SplitName(out.As, func(schema string) bool {
 		var found string
 		found, err = queryText(ctx, to, "SELECT oid FROM pg_namespace WHERE nspname = "+literal(schema))

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -88,9 +90,17 @@ type restoredObject struct {
 	Seconds float64 `json:"seconds"`
 	// RowSecurity reports that the copy has row-level security without policies, because the original is protected.
 	RowSecurity bool `json:"row_security,omitempty"`
+	// Stripped counts the Kafka records that have lost headers, a timestamp or a null value.
+	Stripped int64 `json:"stripped_records,omitempty"`
+	// Unfinished names the columns that a job was still filling, which the copy lacks.
+	Unfinished []string `json:"omitted_columns,omitempty"`
+	// Unrecorded counts the running cluster's erasures from the original that the archive does not know.
+	Unrecorded int `json:"unrecorded_erasures,omitempty"`
 	// See restore.Result.
-	Skipped       []restore.SkippedErasure `json:"skipped_erasures,omitempty"`
-	ErasedParents []string                 `json:"erased_parents,omitempty"`
+	Skipped       []restore.LaterErasure `json:"skipped_erasures,omitempty"`
+	Inherited     []restore.LaterErasure `json:"inherited_erasures,omitempty"`
+	Dropped       []string               `json:"omitted_constraints,omitempty"`
+	ErasedParents []string               `json:"erased_parents,omitempty"`
 }
 
 // restoreOne brings one stream or table of a backup into a running cluster, by way of a node that has nothing else.
@@ -117,12 +127,15 @@ func (a *app) restoreOne(c *cobra.Command, from backup.Store, plan restore.Plan,
 	if err != nil {
 		return interrupted(ctx, orOlder(err))
 	}
-	out := restoredObject{Backup: res.Backup, Name: only, As: as, Skipped: res.Skipped, ErasedParents: res.ErasedParents}
+	out := restoredObject{Backup: res.Backup, Name: only, As: as, Skipped: res.Skipped, Inherited: res.Inherited, Dropped: res.Dropped, ErasedParents: res.ErasedParents}
+	if out.Unrecorded, err = a.unrecordedErasures(ctx, to, only, res); err != nil {
+		return err
+	}
 	if err := copyObject(ctx, spare.client, to, res, &out); err != nil {
 		return err
 	}
 	out.Seconds = time.Since(began).Seconds()
-	if asJSON {
+	if a.warnOfDifferences(&out); asJSON {
 		return writeJSONLine(a.stdout, out)
 	}
 	if out.Format != "" {
@@ -144,4 +157,37 @@ func (a *app) restoreOne(c *cobra.Command, from backup.Store, plan restore.Plan,
 	}
 	_, err = fmt.Fprintf(a.stdout, "restored %s %s of backup %s as %s: %s %s\n", out.Kind, only, res.Backup, as, humanCount(out.Records), what)
 	return err
+}
+
+// unrecordedErasures counts the erasures from a relation that the running cluster has made after a backup, and that the archive does not know.
+func (a *app) unrecordedErasures(ctx context.Context, c *client.Client, relation string, res *restore.Result) (int, error) {
+	lines, err := a.ask(ctx, c, "SHOW ERASURES")
+	if err != nil {
+		return 0, err
+	}
+	jobs, started := map[string]bool{}, lines.columns.Index("started")
+	for i, line := range lines.rows {
+		if at := lines.values[i][started].Int; line["relation"] == relation && line["erased"] != "0" && at > res.At.UnixMicro() && !slices.Contains(res.KnownErasures, at) {
+			jobs[line["job"]] = true
+		}
+	}
+	return len(jobs), nil
+}
+
+// warnOfDifferences reports what a copy has lost, or should have lost.
+func (a *app) warnOfDifferences(out *restoredObject) {
+	warnOfInherited(a.stderr, out.Inherited, "restore again")
+	if out.Unrecorded > 0 {
+		fmt.Fprintf(a.stderr, "millrace: %s may have the data of %d erasure(s) from %s that no backup in this location has recorded; drop it, take a backup to the location, and restore again with --backup %s\n",
+			out.As, out.Unrecorded, out.Name, out.Backup)
+	}
+	if out.Stripped > 0 {
+		fmt.Fprintf(a.stderr, "millrace: %s Kafka records lack their headers and timestamps in %s, and null values are empty; restore the cluster to keep them\n", humanCount(out.Stripped), out.As)
+	}
+	if len(out.Dropped) > 0 {
+		fmt.Fprintf(a.stderr, "millrace: %s lacks these constraints and indexes of %s: %s\n", out.As, out.Name, printable(strings.Join(out.Dropped, ", ")))
+	}
+	if len(out.Unfinished) > 0 {
+		fmt.Fprintf(a.stderr, "millrace: %s lacks these columns, which ALTER TABLE was still filling at the backup: %s\n", out.As, printable(strings.Join(out.Unfinished, ", ")))
+	}
 }

@@ -22,7 +22,7 @@ var errCannotEncode = errors.New("the format of the copy cannot hold a row")
 
 // copyRecords appends all records of the stream to the copy.
 func (c *objectCopy) copyRecords(ctx context.Context) error {
-	c.out.Records, c.out.Omitted = 0, 0
+	c.out.Records, c.out.Omitted, c.out.Stripped = 0, 0, 0
 	convert, err := c.converter(ctx)
 	if err != nil {
 		return err
@@ -40,7 +40,9 @@ func (c *objectCopy) copyRecords(ctx context.Context) error {
 			c.out.Omitted++
 			return nil
 		}
-		c.out.Records++
+		if c.out.Records++; r.Kafka && (len(r.Headers) > 0 || !r.Timestamp.IsZero() || r.Value == nil) {
+			c.out.Stripped++
+		}
 		return p.Send(ctx, r.Key, value, nil)
 	})
 	if err != nil {

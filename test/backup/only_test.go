@@ -112,6 +112,10 @@ func TestRestoreOnly(t *testing.T) {
 			})
 		}
 	})
+	t.Run("records of Kafka clients", func(t *testing.T) {
+		_, stderr := run(t, 0, "restore", archive, "--only", "topic", "--as", "topic_old", "--addr", n.GRPC)
+		contains(t, stderr, "1 Kafka records lack their headers and timestamps")
+	})
 	t.Run("under its own name, with large rows", func(t *testing.T) {
 		definition := fmt.Sprint(n.SQL("SHOW CREATE TABLE app.wide"))
 		const digest = "SELECT id, md5(wide::text) FROM app.wide ORDER BY id"

@@ -1,7 +1,11 @@
 package encryption
 
 import (
+	"bufio"
+	"cmp"
+	"context"
 	"fmt"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -51,4 +55,32 @@ func TestStrayKeyChangesNothing(t *testing.T) {
 	writeKeys(t, file, "1")
 	n.Restart()
 	run(t, "", "restore", archive, "--data", t.TempDir(), key)
+}
+
+func TestRunningBackupNoticesEncryption(t *testing.T) {
+	t.Parallel()
+	n, backups, key := process.Start(t, "--partitions", "1"), t.TempDir(), writeKeys(t, filepath.Join(t.TempDir(), "key"), "1")
+	ctx, cancel := context.WithTimeout(t.Context(), 2*process.Timeout)
+	defer cancel()
+	var messages strings.Builder
+	series := exec.CommandContext(ctx, process.Binary(t), "backup", backups, "--every", "1s", "--addr", n.GRPC)
+	series.Stderr = &messages
+	out, err := series.StdoutPipe()
+	must(t, cmp.Or(err, series.Start()))
+	if !bufio.NewScanner(out).Scan() {
+		t.Fatal("no first backup", series.Wait(), &messages)
+	}
+	n.Args = append(n.Args, key)
+	n.Restart()
+	n.SQL("CREATE TABLE t AS SELECT '%s' AS note", marker)
+	if err := series.Wait(); err == nil || !strings.Contains(messages.String(), "the cluster is encrypted") || exposed(t, backups) != nil {
+		t.Fatalf("the backups have continued: %v, %s", err, &messages)
+	}
+
+	for _, unencrypted := range []bool{true, false} {
+		if _, warnings := n.MustCommand("backup", backups, key); strings.Contains(warnings, "unencrypted file") != unencrypted {
+			t.Errorf("want a warning: %v, got %q", unencrypted, warnings)
+		}
+		run(t, "", "encrypt", backups, key)
+	}
 }
