@@ -21,8 +21,8 @@ data directory and does not use the network.
 
 Use this command when a majority of the voters have lost their disks, so that no leader can be
 elected. Never use it if the lost nodes could return, because the cluster would split in two.
-Metadata that only the lost nodes had is discarded, such as recently created tables and views, and
-which replicas were in sync. Acknowledged records may be lost as a result.
+Metadata that only the lost nodes had is discarded, such as recent tables, views, erasures and
+revocations, and which replicas were in sync. Acknowledged records may be lost as a result.
 
 Without --unsafe, the command reports the state of the data directory and changes nothing. If
 several nodes survive, run it that way on each of them. Choose the node whose Raft log has the
@@ -73,6 +73,10 @@ discards its Raft state, keeps its records, and follows the recovered node from 
 			err = writeJSONLine(a.stdout, newMajorityStatus(m, *unsafe))
 		} else {
 			err = writeMajority(a.stdout, m, step)
+		}
+		if step == node.ForceMajority {
+			fmt.Fprintln(a.stderr, "millrace: changes that only the lost nodes had are undone, so erased data and revoked privileges may be back; "+
+				"repeat recent ERASE, REVOKE, DROP and policy statements before clients connect")
 		}
 		if err == nil && !*unsafe && *follow {
 			return fmt.Errorf("nothing was changed; with --unsafe, node %s discards its Raft state and follows the node that was made the only voter", m.Node)

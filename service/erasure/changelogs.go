@@ -50,7 +50,7 @@ func (d *derivation) eraseChangelogs(ctx context.Context) (busy bool, _ error) {
 		case written >= needed:
 			err = d.unlessPermanent(ctx, placeChangelog, def.Stream.Name, d.eraseChangelog(ctx, def.Stream, v))
 		case d.Applied.TickAge(needed) > readerPatience:
-			err = d.report(ctx, remains(placeChangelog, def.Stream.Name, "it lags behind its view; erase from it directly"))
+			err = d.report(ctx, remains(placeChangelog, def.Stream.Name, detailLags+"; erase from it directly"))
 		}
 		if err != nil {
 			return true, err

@@ -99,5 +99,5 @@ func (j *job) unlessPermanent(ctx context.Context, kind, name string, err error)
 	if err == nil || !slices.Contains([]fault.Kind{fault.TooLarge, fault.Unsupported, fault.Invalid}, fault.KindOf(err)) {
 		return err
 	}
-	return j.report(ctx, remains(kind, name, "not erased: "+err.Error()))
+	return j.report(ctx, remains(kind, name, detailNotErased+err.Error()))
 }

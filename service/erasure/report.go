@@ -81,7 +81,7 @@ func (d *derivation) describeSink(s *internalv1.SinkDef) string {
 	case d.dirty[v.Id]:
 		return "its target has the rows of a view that was not rebuilt"
 	case uint64(d.Sinks.Taken(s.Id)) < v.FirstTick && s.CreatedTick < v.FirstTick:
-		return "it has not sent the deletions; once it runs again, check it with VERIFY SINK"
+		return detailUnsent + "; once it runs again, check it with VERIFY SINK"
 	}
 	return "the deletions were sent; the target's own history and the sink's dead letters may have the data"
 }

@@ -101,7 +101,7 @@ func (d *derivation) rebuildViews(ctx context.Context) (busy bool, err error) {
 }
 
 func (d *derivation) keep(ctx context.Context, v *internalv1.ViewDef, why string) error {
-	return d.report(ctx, remains(placeView, v.Name, "not rebuilt, because "+why))
+	return d.report(ctx, remains(placeView, v.Name, detailNotRebuilt+why))
 }
 
 // checkPending gives up a view whose replacement has failed.

@@ -56,6 +56,13 @@ func (ex *Executor) Erase(ctx context.Context, st *syntax.Erase, erasures Erasur
 		return "", err
 	}
 	ex.cluster.AwaitWriters(ctx, res.Index) // Kafka consumers carry no tick, so every node must have the new catalog
+	if len(found.Erased) > 0 {
+		for _, text := range erasure.Warnings(ex.catalog.Snapshot(), owner.Id, ex.auth.Sees) {
+			if err := out.Notice("01000", text); err != nil {
+				return "", err
+			}
+		}
+	}
 	return fmt.Sprint("ERASE ", found.Count), out.Notice("00000", fmt.Sprintf("job %d removes the data from views and files; SHOW ERASURES has its report", res.ObjectId))
 }
 
