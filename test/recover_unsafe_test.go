@@ -156,10 +156,16 @@ func TestLostMajority(t *testing.T) {
 	if r := recover(); r.code != 1 || !strings.Contains(r.err, "nothing was changed") || !strings.Contains(r.out, "n2") || !strings.Contains(r.out, "8 of 8") {
 		t.Errorf("without --unsafe: %+v", r)
 	}
-	if r := recover("--unsafe"); r.code != 0 || !strings.Contains(r.out, "now the only voter") {
+	if r := recover("--unsafe"); r.code != 0 || !strings.Contains(r.out, "now the only voter") || !strings.Contains(r.err, "repeat recent ERASE, REVOKE") {
 		t.Fatalf("with it: %+v", r)
 	}
 	left.start()
+	eventually(t, func() string {
+		if r := cli(t, nil, "sql", "--addr", left.grpc, "-c", "SHOW PROBLEMS"); !strings.Contains(r.out, "forced_recovery") || !strings.Contains(r.out, "revoked privileges") {
+			return r.out + r.err
+		}
+		return ""
+	})
 	for _, s := range lost {
 		eventually(t, func() string {
 			if st := nodeState(t, left, s.name); st != "dead" {

@@ -30,6 +30,8 @@ type Facts struct {
 	Downstream   []IncompleteReader
 	Tables       []Inconsistency
 	Erasures     []BlockedErasure
+	Unerased     map[string][]string // by relation, the places that a recent erasure has given up
+	Recovery     Recovery
 	Archives     []Archive
 	Damage       []Damage
 	Scrubs       []*millracev1.NodeScrub

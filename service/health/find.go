@@ -67,6 +67,8 @@ func Find(f Facts) []Problem {
 	out = append(out, accessProblems(f)...)
 	out = append(out, inconsistentTables(f.Tables)...)
 	out = append(out, blockedErasures(f.Erasures)...)
+	out = append(out, incompleteErasures(f.Unerased)...)
+	out = append(out, forcedRecovery(f.Recovery)...)
 	out = append(out, f.Conflicts...)
 	for _, n := range f.Nodes {
 		// A conflict explains the node's silence, and a restart would not help.

@@ -20,6 +20,7 @@ import (
 	"github.com/millrace/millrace/internal/retry"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/service/connectors"
+	"github.com/millrace/millrace/service/erasure"
 	"github.com/millrace/millrace/service/health"
 	"github.com/millrace/millrace/sql/syntax"
 )
@@ -111,6 +112,8 @@ func (mon *Monitor) facts(ctx context.Context) health.Facts {
 			f.Erasures = append(f.Erasures, health.BlockedErasure{Relation: job.Name, Error: job.Error.Message, Job: job.Id})
 		}
 	}
+	recently := mon.Logs.Time().Add(-health.ReportedFor)
+	f.Unerased, f.Recovery = erasure.Incomplete(c, recently), recoveryFacts(c.State, recently)
 	f.Views = mon.viewFacts(ctx, c, answers)
 	f.ViewCopies = viewCopyFacts(c, overview)
 	addPauseFacts(&f, c)

@@ -58,12 +58,17 @@ func TestErasureBelongsToOneHistory(t *testing.T) {
 	eraseIn(startRestored(t, backups, first, "--live"), "ERASE FROM t WHERE true")
 	expectErasures(first, "1 repeated, 1 skipped")
 	expectErasures(first, "0 repeated, 2 skipped", "--erasures=none")
+	if out := run(t, "restore", backups, "--backup", first, "--data", t.TempDir()); !strings.Contains(out, "restored with --live; if that was only a copy") {
+		t.Errorf("no warning: %s", out)
+	}
+	expectErasures(first, "0 repeated, 2 skipped", "--erasures=original")
 
 	production.SQL("INSERT INTO s VALUES (3)")
 	expect(t, startRestored(t, backups, takeBackup(t, production, backups)), "SELECT count(*) FROM s, t", "[[6]]")
 	expectErasures(first, "0 repeated, 2 skipped")
 	expectErasures(first, "2 repeated, 0 skipped", "--erasures=all")
 	eraseIn(production, "ERASE FROM t WHERE n = 1")
+	expectErasures(first, "1 repeated, 2 skipped", "--erasures=original")
 	expectErasures(ofCopy, "0 repeated, 2 skipped")
 }
 
@@ -75,9 +80,16 @@ func TestRestoreRepeatsForeignKeyActions(t *testing.T) {
 		INSERT INTO people VALUES ('a'), ('b'); INSERT INTO addresses VALUES (1, 'a'), (2, 'b'); INSERT INTO parcels VALUES (1, 1), (2, 2); INSERT INTO notes VALUES ('a')`)
 	first := takeBackup(t, n, backups)
 	n.SQL("DELETE FROM notes; ERASE FROM people WHERE id = 'a'")
+	if _, warnings := n.MustCommand("restore", backups, "--only", "people", "--as", "early"); !strings.Contains(warnings, "the data of 1 erasure(s) from people") {
+		t.Errorf("no warning: %s", warnings)
+	}
 	takeBackup(t, n, backups)
-	if out, _ := n.MustCommand("restore", backups, "--backup", first, "--only", "addresses", "--as", "old"); !strings.Contains(out, "erased from people") {
-		t.Errorf("no warning: %s", out)
+	if _, warnings := n.MustCommand("restore", backups, "--backup", first, "--only", "people", "--as", "late"); warnings != "" {
+		t.Errorf("a needless warning: %s", warnings)
+	}
+	out, warnings := n.MustCommand("restore", backups, "--backup", first, "--only", "addresses", "--as", "old")
+	if !strings.Contains(out, "erased from people") || !strings.Contains(warnings, "of addresses: addresses_person_fkey") {
+		t.Errorf("no warning: %s%s", out, warnings)
 	}
 	n.Kill()
 	n = startRestored(t, backups, first)
@@ -111,6 +123,7 @@ func TestErasureAfterForcedRecovery(t *testing.T) {
 		_, _, err := nodes[name].Command("cluster", "recover", "--partition", "0", "--node", name, "--unsafe")
 		return err
 	})
+	await(t, nodes[name], "SHOW PROBLEMS", "forced_recovery.*deleted or erased rows", true)
 	nodes[name].SQL("INSERT INTO s VALUES ('secret'); ERASE FROM s WHERE who = 'secret'")
 	nodes[name].SQL("ERASE FROM dead_letters('s') WHERE true")
 	takeBackup(t, nodes[name], backups)
@@ -125,6 +138,9 @@ func TestReportFollowsWhatRemains(t *testing.T) {
 		CREATE OR REPLACE FUNCTION fee(n INT) RETURNS INT RETURN n * 100; ERASE FROM s WHERE who = 'gone'`)
 	expectPlaces(t, awaitReport(t, n), "view bills", "t.*fee", "view direct", "f")
 	expect(t, n, "SELECT * FROM bills JOIN direct USING (who)", "[[ada 2 2]]")
+	await(t, n, "SHOW PROBLEMS", "erasure_incomplete.*remain in view bills", true)
+	n.SQL("ALTER MATERIALIZED VIEW bills REBUILD")
+	await(t, n, "SHOW PROBLEMS", "erasure_incomplete", false)
 
 	n.SQL(`CREATE TABLE orders (id INT PRIMARY KEY, email TEXT, paid BOOL); CREATE MATERIALIZED VIEW unpaid AS SELECT id, email FROM orders WHERE NOT paid;
 		CREATE QUEUE reminders ON unpaid; CREATE MATERIALIZED VIEW trail AS WITH c AS CHANGELOG FROM unpaid SELECT email FROM c;
@@ -133,6 +149,8 @@ func TestReportFollowsWhatRemains(t *testing.T) {
 	await(t, n, "TABLE trail", "example", true)
 	n.SQL("UPDATE orders SET paid = true")
 	await(t, n, "SELECT count(*) FROM trail", "2", true)
-	n.SQL("ERASE FROM orders WHERE id = 1")
+	if out, warnings := n.MustCommand("sql", "-c", "ERASE FROM orders WHERE id = 1"); !strings.Contains(out+warnings, `recorded changes of "unpaid" too`) {
+		t.Errorf("no warning: %s%s", out, warnings)
+	}
 	expectPlaces(t, awaitReport(t, n), "view unpaid", "f", "view trail", "t", "queue reminders", "t", "stream reminders_dead", "t", "view failures", "t", "view item_trail", "t")
 }
