@@ -39,8 +39,11 @@ func (x *comparison) adoptionOf(o object) (adoption, bool) {
 // earlierMarks returns the marks of the project's objects. Unrelated projects often define the same schemas, secrets, connections and receivers, so
 // those count only in a project that has nothing else.
 func (x *comparison) earlierMarks() map[uint32]bool {
-	marks, shared := map[uint32]bool{}, map[uint32]bool{}
-	for _, o := range x.wanted {
+	marks, shared, objects := map[uint32]bool{}, map[uint32]bool{}, x.wanted
+	if len(objects) == 0 { // an empty project is the end of another, if there is only one
+		objects = x.obsolete
+	}
+	for _, o := range objects {
 		switch a, ok := x.adoptionOf(o); {
 		case !ok:
 		case o.isShared():
@@ -49,7 +52,7 @@ func (x *comparison) earlierMarks() map[uint32]bool {
 			marks[a.project()] = true
 		}
 	}
-	if !slices.ContainsFunc(x.wanted, func(o object) bool { return !o.isShared() }) {
+	if !slices.ContainsFunc(objects, func(o object) bool { return !o.isShared() }) {
 		return shared
 	}
 	return marks
