@@ -33,8 +33,8 @@ func TestTransactionsProtectFirst(t *testing.T) {
 	c := start(t)
 	c.role("ann")
 	c.admin.do("CREATE ROLE board")
-	const protect = "ALTER TABLE %s ENABLE ROW LEVEL SECURITY; CREATE POLICY own ON %[1]s USING (who = current_user)"
-	const create = "CREATE TABLE %s (who TEXT PRIMARY KEY, n INT); INSERT INTO %[1]s VALUES ('ann'), ('bob')"
+	const protect = "ALTER TABLE %[1]s ENABLE ROW LEVEL SECURITY; CREATE POLICY own ON %[1]s USING (who = current_user)"
+	const create = "CREATE TABLE %[1]s (who TEXT PRIMARY KEY, n INT); INSERT INTO %[1]s VALUES ('ann'), ('bob')"
 	subtest := func(name string, run func(admin, ann *user, warned func(string))) {
 		t.Run(name, func(t *testing.T) {
 			admin, warned := c.listener(t)
