@@ -87,7 +87,7 @@ var siblings = map[string]map[string][]string{
 		"audit":      {"auth", "sources"},
 		"connectors": {"sources"},
 		"erasure":    {"jobs"},
-		"monitor":    {"connectors", "health", "rules"},
+		"monitor":    {"connectors", "erasure", "health", "rules"},
 		"rules":      {"promquery"},
 	},
 	"session": {
