@@ -2,6 +2,7 @@ package connect
 
 import (
 	"context"
+	"fmt"
 	"iter"
 	"log/slog"
 
@@ -21,6 +22,19 @@ type SinkSpec struct {
 	Stream  bool   // the input is a stream, so no commit is Whole
 	Created uint64 // the tick of CREATE SINK; rows with an older tick were written by another sink
 	Log     *slog.Logger
+	Tell    func(text string) // see Warn; may be nil. It is safe for concurrent use.
+}
+
+// Warn shows a text as the sink's last error while the sink continues.
+func (s SinkSpec) Warn(format string, args ...any) {
+	if s.Tell != nil {
+		s.Tell(fmt.Sprintf(format, args...))
+	}
+}
+
+// WarnOfMergedKey reports a key that the target stores inexactly because the option exact_keys is off. how says what happens to it.
+func (s SinkSpec) WarnOfMergedKey(column int, how string) {
+	s.Warn("the key column %s %s, so different rows can overwrite each other; recreate the sink with an empty target and exact_keys = true", s.Columns[column].Name, how)
 }
 
 // Mirrors reports whether the sink keeps the target equal to its input, which includes deleting the rows that a Whole commit lacks.

@@ -51,7 +51,7 @@ func (s *session) missed(ends map[int64]Extent) error {
 	// The first session notes all partitions, so one without an offset was added since, and the sink needs all its records.
 	if _, begun := s.progress.Offsets[0]; !begun {
 		if s.Truncated() > max(s.Created, s.at) {
-			return fault.New(fault.Conflict, "TRUNCATE deleted records that were appended after the sink's creation, before it had started; %s", resumeEarliest)
+			return fault.New(fault.Conflict, "DeleteRecords or TRUNCATE deleted records that were appended after the sink's creation, before it had started; %s", resumeEarliest)
 		}
 		return nil
 	}

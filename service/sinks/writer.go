@@ -140,7 +140,7 @@ func (w *Writer) run(ctx context.Context) error {
 	if err := s.loadDeadLetters(ctx); err != nil {
 		return err
 	}
-	work.Sink.Epoch = s.progress.Epoch + work.Epochs
+	work.Sink.Epoch, work.Sink.Tell = s.progress.Epoch+work.Epochs, w.health.Note
 	if s.sink, err = work.Connector.OpenSink(ctx, work.Sink); err != nil {
 		return err
 	}
