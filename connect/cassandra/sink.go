@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	gocql "github.com/apache/cassandra-gocql-driver/v2"
 
@@ -16,7 +17,7 @@ type sink struct {
 	session *gocql.Session
 	table   *table       // nil until it was looked at
 	pace    connect.Pace // of concurrent requests
-	notice  string       // set by Check
+	notices []string     // set by Check
 }
 
 func openSink(ctx context.Context, spec connect.SinkSpec) (connect.Sink, error) {
@@ -44,6 +45,11 @@ func (s *sink) Check(ctx context.Context) error {
 	if err := s.describe(ctx); err != nil {
 		return err
 	}
+	for i, c := range s.table.columns {
+		if c.rounds != nil && !slices.Contains(s.table.key, i) {
+			s.notices = append(s.notices, fmt.Sprintf("the table stores column %s with less precision, so its values may be rounded", c.Name))
+		}
+	}
 	if err := s.checkExpiry(ctx); err != nil || s.spec.Options.Bool("replace") {
 		return err
 	}
@@ -68,14 +74,14 @@ func (s *sink) checkExpiry(ctx context.Context) error {
 	var seconds int
 	err = s.query("SELECT default_time_to_live FROM system_schema.tables WHERE keyspace_name = ? AND table_name = ?", keyspace, name).Consistency(gocql.One).ScanContext(ctx, &seconds)
 	if seconds > 0 {
-		s.notice = fmt.Sprintf("table %[1]s has a default time to live, so each row expires %[2]d seconds after its last change; to keep all rows, "+
-			"run ALTER TABLE %[1]s WITH default_time_to_live = 0 in Cassandra", s.table.name, seconds)
+		s.notices = append(s.notices, fmt.Sprintf("table %[1]s has a default time to live, so each row expires %[2]d seconds after its last change; to keep all rows, "+
+			"run ALTER TABLE %[1]s WITH default_time_to_live = 0 in Cassandra", s.table.name, seconds))
 	}
 	return explain(err, "cannot look up the table %s", s.table.name)
 }
 
 // Notice implements connect.Noticer.
-func (s *sink) Notice() string { return s.notice }
+func (s *sink) Notice() string { return strings.Join(s.notices, "; ") }
 
 func (s *sink) describe(ctx context.Context) (err error) {
 	s.table, err = describe(ctx, s.session, s.spec)
@@ -84,6 +90,9 @@ func (s *sink) describe(ctx context.Context) (err error) {
 
 // Position: nothing in the target tells.
 func (s *sink) Position(ctx context.Context) (uint64, bool, error) {
+	if err := checkDatacenter(s.session, s.spec.Options); err != nil { // an earlier release accepted any name, or the data center was removed
+		s.spec.Warn("%v; the sink writes through another data center, to which local_quorum then refers", err)
+	}
 	if !s.spec.Options.Bool("create") {
 		return 0, false, nil
 	}

@@ -333,3 +333,15 @@ func TestSystemUnknownDatacenter(t *testing.T) {
 		}
 	}
 }
+
+func TestRoundedKeysAreReported(t *testing.T) {
+	for _, exact := range []bool{false, true} {
+		warned, f := false, record.Field{Name: "at", Type: record.TimestampTZ}
+		w := &writer{sink: &sink{spec: connect.SinkSpec{Columns: record.Schema{f}, Tell: func(string) { warned = true }}, table: &table{
+			key: []int{0}, exactKeys: exact, columns: []column{{Field: f, rounds: func(record.Value) bool { return true }}},
+		}}}
+		if _, err := w.bind(&connect.Change{Row: []record.Value{{Type: f.Type, Int: 1}}}); (err != nil) != exact || warned == exact {
+			t.Errorf("exact_keys = %t: %v, warning: %t", exact, err, warned)
+		}
+	}
+}

@@ -154,6 +154,11 @@ func (w *writer) bind(change *connect.Change) (b bound, err error) {
 	for _, c := range columns {
 		b.bytes += 16 + len(change.Row[c].Bytes)
 	}
+	for _, c := range w.table.key {
+		if rounds, v := w.table.columns[c].rounds, change.Row[c]; !w.table.exactKeys && rounds != nil && !v.Null && rounds(v) {
+			w.spec.WarnOfMergedKey(c, "is rounded")
+		}
+	}
 	b.values, err = w.table.values(change, columns)
 	return b, err
 }

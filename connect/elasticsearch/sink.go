@@ -93,15 +93,17 @@ func (s *sink) Notice() string { return strings.Join(s.notices, "; ") }
 
 // NewDefaults implements connect.Defaulter.
 func (s *sink) NewDefaults() map[string]string {
-	// Without the option, NULL is the same as an empty text in a key of several columns, and the same as 0 in a NUMERIC column.
-	ambiguous := func(i int) bool {
-		t := s.spec.Columns[i].Type
-		return t == record.Numeric || t == record.Text && len(s.spec.Key) > 1
-	}
-	if slices.ContainsFunc(s.spec.Key, ambiguous) {
+	if slices.ContainsFunc(s.spec.Key, s.nullIsAmbiguous) {
 		return map[string]string{"exact_keys": "true"}
 	}
 	return nil
+}
+
+// nullIsAmbiguous reports whether NULL in a key column needs exact_keys. Without it, NULL is the same as an empty text in a key of several
+// columns, and the same as 0 in a NUMERIC column.
+func (s *sink) nullIsAmbiguous(column int) bool {
+	t := s.spec.Columns[column].Type
+	return t == record.Numeric || t == record.Text && len(s.spec.Key) > 1
 }
 
 // Position implements connect.Sink. The cluster keeps the tick.
@@ -147,7 +149,9 @@ func (s *sink) documentID(change *connect.Change) (string, error) {
 	}
 	key := make([]record.Value, len(s.spec.Key))
 	for i, c := range s.spec.Key {
-		key[i] = change.Row[c]
+		if key[i] = change.Row[c]; key[i].Null && s.nullIsAmbiguous(c) && !s.spec.Options.Bool("exact_keys") {
+			s.spec.WarnOfMergedKey(c, "is NULL, which has the _id of an empty text or of 0")
+		}
 	}
 	id := connect.RowKey(key)
 	if s.spec.Options.Bool("exact_keys") && (len(key) > 1 || key[0].Null && key[0].Type == record.Numeric) {

@@ -236,9 +236,10 @@ func TestNullKeys(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		s := &sink{spec: connect.SinkSpec{Options: o, Key: []int{0, 1}[:len(test.key)]}}
-		if got, err := s.documentID(&connect.Change{Row: test.key}); got != test.want || err != nil {
-			t.Errorf("got %s (%v), want %s", got, err, test.want)
+		warned, columns := false, record.Schema{{Name: "a", Type: record.Numeric}, {Name: "b", Type: record.Numeric}}
+		s := &sink{spec: connect.SinkSpec{Options: o, Columns: columns, Key: []int{0, 1}[:len(test.key)], Tell: func(string) { warned = true }}}
+		if got, err := s.documentID(&connect.Change{Row: test.key}); got != test.want || err != nil || warned != (test.exact == "false") {
+			t.Errorf("got %s (%v, warning: %t), want %s", got, err, warned, test.want)
 		}
 	}
 }

@@ -275,9 +275,10 @@ func (t *icebergTable) commit(ctx context.Context, tick uint64, given fileChange
 		if err != nil {
 			return err
 		}
-		u.snapshot, u.expire = s, t.expirable(m, manifests)
+		u.snapshot = s
 		u.set[t.property(propertySnapshot)] = strconv.FormatInt(s.ID, 10)
-		return nil
+		u.expire, err = t.stillExpirable(ctx, t.expirable(m, manifests), manifests)
+		return err
 	})
 	if errors.Is(err, ErrMissing) {
 		return t.damaged(err)

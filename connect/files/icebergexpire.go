@@ -36,6 +36,20 @@ func (t *icebergTable) expirable(m *tableMetadata, manifests []manifest) []*snap
 	return old[:min(len(old), expireAtMost)]
 }
 
+// stillExpirable removes the snapshots that a branch or tag has begun to retain while the commit was prepared. A REST catalog cannot assert that
+// there is no new reference, and drops one whose snapshot expires. In a directory, any change of the table makes the commit fail.
+func (t *icebergTable) stillExpirable(ctx context.Context, old []*snapshot, manifests []manifest) ([]*snapshot, error) {
+	if t.rest == nil || len(old) == 0 {
+		return old, nil
+	}
+	m, err := t.reload(ctx)
+	if err != nil {
+		return nil, err
+	}
+	now := t.expirable(m, manifests)
+	return slices.DeleteFunc(old, func(s *snapshot) bool { return !slices.Contains(now, m.snapshot(s.ID)) }), nil
+}
+
 // defaultBranchAge is the default of history.expire.max-snapshot-age-ms. It applies to the branches of other writers.
 const defaultBranchAge = 5 * 24 * time.Hour
 

@@ -125,6 +125,9 @@ func (s *sink) Notice() string {
 	if s.keyed {
 		notices = append(notices, "the sink never deletes points, so InfluxDB keeps the points of deleted rows")
 	}
+	if s.keyed && s.lines.time >= 0 {
+		notices = append(notices, "if a row changes but keeps its time, a field that has become NULL keeps its old value")
+	}
 	if s.lines.merges {
 		notices = append(notices, "InfluxDB keeps only the last of the rows that have the same time and tags; use the option tags to list columns that distinguish them")
 	}

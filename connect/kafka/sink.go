@@ -45,6 +45,7 @@ type writer struct {
 	producer    *kgo.Client // nil until the first transaction
 	recordBytes int         // the limit for one record
 	notice      string      // set by Check
+	unplaced    bool        // the topic has records, but the progress topic has no tick of this sink
 	index       *index      // nil outside a comparison
 }
 
@@ -193,7 +194,8 @@ func (w *writer) Position(ctx context.Context) (tick uint64, kept bool, err erro
 	if missing := new(connect.OptionError); errors.As(err, &missing) {
 		return 0, true, fault.New(fault.Unavailable, "topic %q was created, but not all brokers know it yet", w.topic.name)
 	}
-	return 0, maps.Equal(first, ends), err
+	w.unplaced = !maps.Equal(first, ends)
+	return 0, !w.unplaced, err
 }
 
 // storedTick reads the progress topic up to the mark, and returns the tick of this sink, or 0.
@@ -244,6 +246,10 @@ func (w *writer) note(tick uint64) []byte {
 
 // Write implements connect.Sink.
 func (w *writer) Write(ctx context.Context, c *connect.Commit) error {
+	if w.unplaced && c.Previous > w.Created {
+		w.Warn("topic %q has lost the sink's position, so the sink continues after tick %d and may repeat its last commits", w.notes, c.Previous)
+	}
+	w.unplaced = false
 	var extra map[string][16]byte
 	var err error
 	if w.index = nil; c.Resync {

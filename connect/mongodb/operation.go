@@ -59,6 +59,8 @@ func (s *sink) id(change *connect.Change) (bson.RawValue, error) {
 		}
 		if s.spec.Options.Bool("exact_keys") {
 			v = exactTimes(v)
+		} else if hasMicros(v) {
+			s.spec.WarnOfMergedKey(c, "is truncated to milliseconds")
 		}
 		key = append(key, bson.E{Key: f.Name, Value: v})
 	}
@@ -79,11 +81,17 @@ func (s *sink) id(change *connect.Change) (bson.RawValue, error) {
 	return bson.Raw(encoded).Lookup("_id"), nil
 }
 
+// hasMicros reports whether a value is a time that BSON would round to milliseconds.
+func hasMicros(v any) bool {
+	t, ok := v.(time.Time)
+	return ok && t.Nanosecond()%int(time.Millisecond) != 0
+}
+
 // exactTimes replaces times that BSON would round to milliseconds with their text, so that distinct keys stay distinct.
 func exactTimes(v any) any {
 	switch v := v.(type) {
 	case time.Time:
-		if v.Nanosecond()%int(time.Millisecond) != 0 {
+		if hasMicros(v) {
 			return v.Format(time.RFC3339Nano)
 		}
 	case bson.A:

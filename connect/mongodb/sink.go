@@ -102,6 +102,11 @@ func (s *sink) Check(ctx context.Context) error {
 			s.notices = append(s.notices, fmt.Sprintf("the TTL index %s deletes expired documents, and the sink does not write them again; drop the index to keep all rows", index.Name))
 		}
 	}
+	for _, c := range s.columns {
+		if f := s.spec.Columns[c]; f.Type.Elem().IsInstant() && (f.Declared.Kind == record.DeclaredNothing || f.Declared.Size > 3) {
+			s.notices = append(s.notices, fmt.Sprintf("MongoDB truncates the times in column %s to milliseconds", f.Name))
+		}
+	}
 	if n, err := s.target.EstimatedDocumentCount(ctx); err != nil || n == 0 {
 		return nil // a user without the privilege to count fails at the first write
 	}

@@ -214,3 +214,21 @@ func TestAway(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestTruncatedKeysAreReported(t *testing.T) {
+	for _, c := range []struct {
+		exact  string
+		micros int64
+		warns  bool
+	}{{"false", 1001, true}, {"false", 1000, false}, {"true", 1001, false}} {
+		o, err := connect.ParseOptions(Connector().Sink, map[string]string{"collection": "a", "exact_keys": c.exact})
+		if err != nil {
+			t.Fatal(err)
+		}
+		warned := false
+		s := &sink{spec: connect.SinkSpec{Options: o, Columns: record.Schema{{Name: "at", Type: record.TimestampTZ}}, Key: []int{0}, Tell: func(string) { warned = true }}}
+		if _, err := s.id(&connect.Change{Row: []record.Value{{Type: record.TimestampTZ, Int: c.micros}}}); err != nil || warned != c.warns {
+			t.Errorf("%+v: %v, warning: %t", c, err, warned)
+		}
+	}
+}

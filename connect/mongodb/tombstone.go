@@ -11,8 +11,14 @@ import (
 	"github.com/millrace/millrace/internal/retry"
 )
 
-// lateWriteWindow is how long after a restart a request of the previous writer may still reach MongoDB.
-const lateWriteWindow = 4 * time.Minute
+const (
+	// requestTimeout bounds a write from the check of its writer's epoch on. A writer that was frozen for longer does not send it, and the driver
+	// passes the remaining time to MongoDB, which then ends the write.
+	requestTimeout = 10 * time.Minute
+	// lateWriteWindow is how long after a restart a request of the previous writer may still take effect. It adds the time for which TCP
+	// retransmits, which is about 15 minutes on Linux.
+	lateWriteWindow = requestTimeout + 20*time.Minute
+)
 
 // tombstone records deletions that were made within lateWriteWindow.
 //

@@ -36,7 +36,9 @@ func TestSystemLateWrite(t *testing.T) {
 		})
 	}
 
-	release := p.Hold(func(request []byte) bool { return bytes.Contains(request, []byte("deleted")) })
+	release := p.Hold(func(request []byte) bool { // with a time limit, so that the server cannot stall it beyond lateWriteWindow
+		return bytes.Contains(request, []byte("deleted")) && bytes.Contains(request, []byte("maxTimeMS"))
+	})
 	defer release()
 	s.SQL("INSERT INTO t VALUES ('deleted', 1), ('reinserted', 1)")
 	process.Eventually(t, func() error {

@@ -132,6 +132,8 @@ func (w *writer) sendAndConfirm(ctx context.Context, ops []operation) error {
 
 // send writes one request, and defers the writes that a unique index rejects.
 func (w *writer) send(ctx context.Context, ops []operation) error {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
 	if err := w.owned(ctx); err != nil {
 		return err
 	}

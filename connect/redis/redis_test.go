@@ -16,6 +16,7 @@ import (
 
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/test/process"
 	"github.com/millrace/millrace/test/sinkcheck"
 	"github.com/millrace/millrace/test/sourcecheck"
 	"github.com/millrace/millrace/test/systems"
@@ -345,4 +346,21 @@ func TestSystemForeignKeys(t *testing.T) {
 			t.Errorf("%s: after the successor's changes the keys exist: %s", value, got)
 		}
 	}
+}
+
+func TestSystemEvictionsAreReported(t *testing.T) {
+	url := systems.Start(t, "redis").Get("REDIS_URL")
+	n := process.Start(t)
+	n.SQL("CREATE TABLE t (id BIGINT PRIMARY KEY); INSERT INTO t VALUES (1)")
+	do(t, url, "SET", "other", strings.Repeat("x", 1<<20))
+	do(t, url, "CONFIG", "SET", "maxmemory-policy", "allkeys-lru")
+	do(t, url, "CONFIG", "SET", "maxmemory", "1")
+	do(t, url, "CONFIG", "SET", "maxmemory", "100mb")
+	n.SQL("CREATE SINK s FROM t WITH (connector = 'redis', url = '%s')", url)
+	process.Eventually(t, func() error {
+		if s := n.Show("SHOW SINKS")[0]; s["state"] != "running" || !strings.Contains(s["last_error"], "has evicted 1 keys") {
+			return fmt.Errorf("the sink is %s: %s", s["state"], s["last_error"])
+		}
+		return nil
+	})
 }

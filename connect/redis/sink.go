@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/gomodule/redigo/redis"
 
@@ -30,6 +31,8 @@ type sink struct {
 	client  *client
 	reader  *client // reads while client is in a transaction; it connects when it is first used
 	notice  string
+	checked time.Time // when the evictions were counted
+	evicted int64
 
 	// progress is the key of a hash with the epoch of the writer and the tick of the rows. written is that of a set with the keys of all rows, so that those
 	// can be deleted that a Whole commit lacks; listed is the set that it is compared with.
@@ -75,9 +78,8 @@ func (s *sink) format() string {
 
 // Check implements connect.Sink.
 func (s *sink) Check(ctx context.Context) error {
-	// INFO may be forbidden, which only costs the notice.
-	if info, _ := redis.String(s.client.one(ctx, "INFO", "memory")); strings.Contains(info, "maxmemory_policy:allkeys") && !strings.Contains(info, "maxmemory:0\r") {
-		s.notice = "this Redis evicts keys when its memory is full, and the sink does not notice that; VERIFY SINK finds missing rows, and maxmemory-policy noeviction prevents them"
+	if s.evicts(ctx) {
+		s.notice = "this Redis evicts keys when its memory is full, and the sink does not write them again; VERIFY SINK finds missing rows, and maxmemory-policy noeviction prevents them"
 	}
 	if s.stream == "" {
 		if _, fixed := s.keys.Fixed(); fixed {
@@ -167,6 +169,7 @@ func (s *sink) Write(ctx context.Context, c *connect.Commit) error {
 		}
 		write, clients = (*transaction).writeEntries, clients[:1]
 	}
+	s.reportEvictions(ctx)
 	for _, client := range clients {
 		done, err := client.use(ctx)
 		if err != nil {

@@ -326,6 +326,9 @@ func (s *source) next(at *position, most int, to connect.Intake) (entries []entr
 	if lost := about.added - about.length - at.count; at.count >= 0 && lost > 0 && (about.length == 0 || at.last.before(about.first)) {
 		return nil, end, s.spec.Gone(fmt.Sprintf("%d entries after %s of stream %s", lost, at.last, s.stream))
 	}
+	if about.added == 0 && at.last != (id{}) && at.last.before(about.end) && (about.length == 0 || at.last.before(about.first)) {
+		connect.Warn(to, "stream %s was trimmed beyond entry %s, which was read last; Redis before version 7 cannot tell whether unread entries were removed", s.stream, at.last)
+	}
 	read := len(entries)
 	entries = limitBytes(entries)
 	s.advance(at, &about, entries, read == most || len(entries) < read, to)

@@ -73,6 +73,7 @@ var conversions = []struct {
 	{column(record.Numeric, "numeric(10,2)"), "", "", `"12.34"`, `"12.34"`},
 	{column(record.Numeric, "numeric(10,2)"), "", "", `"1234"`, "error"},
 	{column(record.Numeric, ""), "", "", `"1234"`, `"1234"`},
+	{column(record.Numeric, "numeric(10,0)"), "", "", `"1234"`, `"1234" warning`},
 	{column(record.Numeric, ""), "", "", `"BNI="`, "error"},
 	{column(record.Numeric, ""), "", "", `{"scale":3,"value":"BNI="}`, "1.234"},
 	{column(record.Numeric, ""), "", "", `{"scale":2000000000,"value":"BNI="}`, "error"},

@@ -41,7 +41,7 @@ type Converter struct {
 	Columns record.Schema
 	Key     []string        // the primary key
 	Unit    record.TimeUnit // the table's time_unit, which overrides the column's precision for records without a schema
-	// Warn, if set, is called once for each column with a time whose unit is in doubt.
+	// Warn, if set, is called once for each column with a time whose unit is in doubt, or a decimal whose encoding is.
 	Warn func(text string)
 
 	schemas  schemaCache

@@ -179,6 +179,12 @@ func (c *Converter) learn(f record.Field, unit record.TimeUnit) {
 }
 
 func (c *Converter) warn(n int64, f record.Field, unit record.TimeUnit) {
+	c.warnOnce(f, "the records have no schema and the column has no precision, so %d was read in %s; if that is wrong, recreate the table with "+
+		"the upstream precision, such as %s(3), or set value.converter.schemas.enable=true in the Debezium connector", n, unit, f.Type)
+}
+
+// warnOnce reports the first value of a column whose meaning was guessed.
+func (c *Converter) warnOnce(f record.Field, format string, args ...any) {
 	if c.Warn == nil || c.warned[f.Name] {
 		return
 	}
@@ -186,8 +192,7 @@ func (c *Converter) warn(n int64, f record.Field, unit record.TimeUnit) {
 		c.warned = map[string]bool{}
 	}
 	c.warned[f.Name] = true
-	c.Warn(fmt.Sprintf("column %q: the records have no schema and the column has no precision, so %d was read in %s; if that is wrong, recreate the table with "+
-		"the upstream precision, such as %s(3), or set value.converter.schemas.enable=true in the Debezium connector", f.Name, n, unit, f.Type))
+	c.Warn(fmt.Sprintf("column %q: ", f.Name) + fmt.Sprintf(format, args...))
 }
 
 // withEra rewrites the years of ISO 8601 that PostgreSQL's syntax lacks: +12345 is 12345, and -0043 is 44 BC.

@@ -146,7 +146,10 @@ func (c *Converter) decimal(dst []byte, text string, f record.Field) ([]byte, er
 			"or set value.converter.schemas.enable=true in the Debezium connector", text)
 	case notNumber != nil:
 		c.decimals = decimalBytes
-	case !scaled, c.decimals == decimalString, c.decimals == decimalUnknown && f.Declared.Scale <= 0:
+	case !scaled, c.decimals == decimalString:
+		return appendString(dst, text), nil
+	case c.decimals == decimalUnknown && f.Declared.Scale <= 0:
+		c.warnOnce(f, "%.50q was read as a number, but can also be a decimal in base64; set value.converter.schemas.enable=true in the Debezium connector", text)
 		return appendString(dst, text), nil
 	case c.decimals == decimalUnknown:
 		return nil, fmt.Errorf("%q can be a number or a decimal in base64; set value.converter.schemas.enable=true in the Debezium connector", text)
