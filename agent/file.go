@@ -20,6 +20,7 @@ type tracked struct {
 	active    time.Time // the last time that the file grew, or lost its name
 	live      bool      // the file has the log's name, so its last line may be incomplete
 	deleted   bool      // the file is open but has no name
+	drained   bool      // the last read found nothing new
 	stamp     stamp     // of a closed file that has been read to its end
 	missing   time.Time // since when no file has held the content
 	missed    int       // the number of scans since then
@@ -38,6 +39,11 @@ var (
 
 // orphaned reports whether no known file holds the content.
 func (t *tracked) orphaned() bool { return t.Detached || t.missed > 0 }
+
+// mayHaveUnread reports whether the file can have had lines that the agent has not read.
+func (t *tracked) mayHaveUnread() bool {
+	return !t.drained && t.stamp == (stamp{}) && !t.finished() && !t.Copy
+}
 
 // readOffset is how far the file has been read. The cutter holds the bytes between Offset and it.
 func (t *tracked) readOffset() int64 {

@@ -36,15 +36,16 @@ func skipHole(f *os.File) int64 {
 	return offset
 }
 
-// hasWriter reports whether a process is known to have a deleted file open for writing. The kernel refuses a read lease in that case. It answers
-// only the file's owner, or a process with CAP_LEASE, and NFS also refuses for other reasons.
-func hasWriter(f *os.File) bool {
+// hasWriter reports whether a process has a deleted file open for writing, if that is known. The kernel refuses a read lease in that case. It
+// answers only the file's owner, or a process with CAP_LEASE, and NFS also refuses for other reasons.
+func hasWriter(f *os.File) (has, known bool) {
 	var fs unix.Statfs_t
 	if unix.Fstatfs(int(f.Fd()), &fs) != nil || !slices.Contains(localFileSystems, uint32(fs.Type)) {
-		return false
+		return false, false
 	}
 	_, err := unix.FcntlInt(f.Fd(), unix.F_SETLEASE, unix.F_RDLCK) // a lease ends when the caller closes the file
-	return errors.Is(err, unix.EAGAIN)
+	has = errors.Is(err, unix.EAGAIN)
+	return has, has || err == nil
 }
 
 var localFileSystems = []uint32{unix.EXT4_SUPER_MAGIC, unix.XFS_SUPER_MAGIC, unix.BTRFS_SUPER_MAGIC, unix.TMPFS_MAGIC, unix.OVERLAYFS_SUPER_MAGIC}

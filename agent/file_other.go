@@ -12,4 +12,4 @@ func currentPath(*os.File) string { return "" }
 
 func skipHole(*os.File) int64 { return 0 }
 
-func hasWriter(*os.File) bool { return false }
+func hasWriter(*os.File) (has, known bool) { return false, false }

@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"log/slog"
 	"maps"
+	"os"
 	"regexp"
 	"slices"
 	"strings"
@@ -46,13 +47,14 @@ type lineQueue interface {
 // files is the input that follows files. DESIGN.md explains how it survives rotation.
 type files struct {
 	FileInput
-	earlier  []FileInput // the preceding inputs of the same stream, which take precedence for the paths that they select
-	host     string
-	queue    lineQueue
-	log      *slog.Logger
-	now      func() time.Time
-	encoding encoding.Encoding
-	begins   *regexp.Regexp
+	earlier   []FileInput // the preceding inputs of the same stream, which take precedence for the paths that they select
+	host      string
+	queue     lineQueue
+	log       *slog.Logger
+	now       func() time.Time
+	hasWriter func(*os.File) (has, known bool)
+	encoding  encoding.Encoding
+	begins    *regexp.Regexp
 
 	tracked  map[string]*tracked // by key
 	patterns map[string]patternState
@@ -66,7 +68,7 @@ type files struct {
 // newFiles returns an input that resumes from the positions in q. The configuration has passed validate.
 func newFiles(cfg FileInput, earlier []FileInput, host string, q lineQueue, log *slog.Logger) *files {
 	in := &files{
-		FileInput: cfg, earlier: earlier, host: host, queue: q, log: log, now: time.Now, buf: make([]byte, readBytes),
+		FileInput: cfg, earlier: earlier, host: host, queue: q, log: log, now: time.Now, hasWriter: hasWriter, buf: make([]byte, readBytes),
 		tracked: map[string]*tracked{}, patterns: map[string]patternState{}, changed: map[string]any{}, warned: map[string]string{},
 	}
 	in.begins, _ = cfg.begins()
@@ -166,7 +168,7 @@ func (in *files) follow(ctx context.Context, t *tracked) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	if len(data) > 0 {
+	if t.drained = len(data) == 0; !t.drained {
 		t.active = in.now()
 		in.emit(ctx, t, func(c *cutter, take func(text)) { c.add(data, take) })
 		return len(data), nil
@@ -179,9 +181,7 @@ func (in *files) follow(ctx context.Context, t *tracked) (int, error) {
 	case idle > rotatedIdle && !t.live:
 		in.emit(ctx, t, (*cutter).finish)
 		if t.deleted {
-			if in.open >= crowded || !hasWriter(t.src.f) {
-				in.detach(t)
-			}
+			in.releaseDeleted(t)
 		} else if idle > closeIdle || in.open >= crowded {
 			in.closeAtEnd(t)
 		}
@@ -192,6 +192,20 @@ func (in *files) follow(ctx context.Context, t *tracked) (int, error) {
 		}
 	}
 	return 0, nil
+}
+
+// releaseDeleted closes a deleted file that is idle, unless a process still writes to it.
+func (in *files) releaseDeleted(t *tracked) {
+	switch has, known := in.hasWriter(t.src.f); {
+	case has && in.open < crowded:
+		return
+	case has:
+		in.log.Warn("closing a deleted file that still has a writer, because too many files are open; its further lines are lost", "path", t.Location)
+	case !known:
+		in.log.Warn("closing a deleted file; if a process still writes to it, those lines are lost. On a local Linux file system, CAP_LEASE lets the agent wait for the writer",
+			"path", t.Location)
+	}
+	in.detach(t)
 }
 
 // startCutter prepares to read from Offset. It leaves the cutter nil while the file has no data.

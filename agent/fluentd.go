@@ -12,6 +12,8 @@ import (
 	"io"
 	"net"
 	"os"
+	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -302,9 +304,13 @@ func (u *unpacker) fields() ([]member, error) {
 
 // record reads the record of an event.
 func (b *eventBatch) record(u *unpacker, at time.Time) error {
+	u.cut = 0
 	members, err := u.fields()
 	if err != nil {
 		return err
+	}
+	if u.cut > 0 { // first, so that it cannot be among the fields that exceed maxEvent
+		members = slices.Insert(members, 0, member{"truncated_strings", strconv.AppendInt(nil, int64(u.cut), 10)})
 	}
 	if at.IsZero() {
 		at = time.Now()

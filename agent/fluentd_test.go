@@ -105,6 +105,8 @@ func TestFluentd(t *testing.T) {
 			`{"time":"2025-12-20T16:33:04.123456Z","service":"app","host":"pipe","message":"d","attributes":{"tag":"app"}}`,
 			`{"time":"2025-12-20T16:33:04.123456Z","service":"app","host":"pipe","message":"e","attributes":{"tag":"app"}}`}},
 		{"Fluent Bit's metrics", []any{"app", msgpack(t, map[string]any{"meta": map[string]any{}}, "more"), option}, nil},
+		{"long", []any{"app", []any{event(strings.Repeat("x", maxRecord+1))}, option}, []string{
+			`{"time":"2025-12-20T16:33:04.123456Z","service":"app","host":"pipe","message":"` + strings.Repeat("x", maxRecord) + `","attributes":{"tag":"app","truncated_strings":1}}`}},
 		{"nothing", []any{"app", []any{}, option}, nil},
 		{"values", []any{"app", []any{[]any{at, map[string]any{"k": []any{int64(-1), uint64(1 << 63), 1.5, float32(0.5), true, nil, map[string]any{"a.b": "é\x00\xff"}}}}}, option}, []string{
 			`{"time":"2025-12-20T16:33:04.123456Z","service":"app","host":"pipe","attributes":{"tag":"app","k":[-1,9223372036854775808,1.5,0.5,true,null,{"a.b":"é��"}]}}`}},

@@ -34,6 +34,7 @@ func (in *JournaldInput) validate() error {
 type journald struct {
 	JournaldInput
 	program string // journalctl
+	checked string // the last cursor that checkCursor has looked up
 	agent   *Config
 	out     *output
 }
@@ -68,6 +69,11 @@ func (in *journald) arguments(cursor string, since time.Time) []string {
 	default:
 		args = append(args, "--no-tail")
 	}
+	return append(args, in.selection()...)
+}
+
+// selection returns the arguments of journalctl that select the input's entries.
+func (in *journald) selection() (args []string) {
 	if in.Directory != "" {
 		args = append(args, "--directory="+in.Directory)
 	}
@@ -96,6 +102,7 @@ func (in *journald) once(ctx context.Context) error {
 	if at := in.out.q.allPositions()[in.position()]; at != nil {
 		_ = json.Unmarshal(at, &cursor) // it was written here
 	}
+	in.checkCursor(ctx, cursor)
 	var since time.Time
 	if cursor == "" && in.From == "end" {
 		var err error
@@ -130,6 +137,37 @@ func (in *journald) once(ctx context.Context) error {
 	}
 	return fmt.Errorf("%s ended: %w", in.program, errors.Join(err, ended))
 }
+
+// checkTimeout bounds the lookup of a cursor.
+const checkTimeout = 10 * time.Second
+
+// checkCursor warns if the journal no longer has the entry that was read last. journalctl would silently continue with the oldest one.
+func (in *journald) checkCursor(ctx context.Context, cursor string) {
+	if cursor == "" || cursor == in.checked {
+		return
+	}
+	in.checked = cursor
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	c := exec.CommandContext(ctx, in.program, append(in.selection(), "--quiet", "--output=json", "--cursor="+cursor)...)
+	c.WaitDelay = time.Second
+	printed, err := c.StdoutPipe()
+	if err != nil || c.Start() != nil {
+		return // following the journal fails too, and reports why
+	}
+	line, err := readUntil(bufio.NewReader(printed), '\n', maxEvent)
+	if err == nil {
+		cancel()
+	}
+	ended := c.Wait()
+	_, first, invalid := journalEntry(line, in.agent.Host)
+	if len(line) == 0 && ended == nil || invalid == nil && entryOf(first) != entryOf(cursor) {
+		in.out.log.Warn("the journal no longer has the entry that was read last; any entries that were removed with it are lost", "cursor", cursor)
+	}
+}
+
+// entryOf returns the part of a cursor that stays the same when journald moves the entry to another file.
+func entryOf(cursor string) string { return cursor[max(0, strings.Index(cursor, ";b=")):] }
 
 // take puts an entry into the queue, with its cursor. It waits for room: the journal keeps what comes meanwhile.
 func (in *journald) take(ctx context.Context, line []byte) error {

@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"strings"
 	"testing"
 )
 
@@ -55,5 +56,25 @@ echo "{\"__CURSOR\":\"$n\",\"__REALTIME_TIMESTAMP\":\"1797933600000000\",\"MESSA
 	cancel()
 	if err := <-ended; err != nil {
 		t.Error(err)
+	}
+}
+
+func TestRemovedJournalEntriesAreLogged(t *testing.T) {
+	if runtime.GOOS == "windows" {
+		t.Skip("it has no journal")
+	}
+	const oldest = `echo '{"__CURSOR":"s=new;i=1;b=7;m=5","MESSAGE":"oldest"}'; exec sleep 1000`
+	for _, c := range []struct {
+		script, cursor string
+		warns          bool
+	}{{oldest, "s=old;i=9;b=7;m=5", false}, {oldest, "s=old;i=8;b=7;m=4", true}, {"exit 0", "s=old;i=8;b=7;m=4", true}, {"exit 1", "s=old;i=8;b=7;m=4", false}} {
+		var log strings.Builder
+		in := &journald{program: filepath.Join(t.TempDir(), "journalctl"), agent: &Config{}, out: &output{log: slog.New(slog.NewTextHandler(&log, nil))}}
+		if err := os.WriteFile(in.program, []byte("#!/bin/sh\n"+c.script), 0o700); err != nil {
+			t.Fatal(err)
+		}
+		if in.checkCursor(t.Context(), c.cursor); (log.Len() > 0) != c.warns {
+			t.Errorf("%+v: the log is %q", c, &log)
+		}
 	}
 }

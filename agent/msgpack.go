@@ -25,6 +25,7 @@ const (
 type unpacker struct {
 	*msgp.Reader
 	scratch []byte
+	cut     int // the number of texts that were too long
 }
 
 func newUnpacker(r io.Reader) *unpacker { return &unpacker{Reader: msgp.NewReaderSize(r, 32<<10)} }
@@ -44,6 +45,7 @@ func (u *unpacker) text() ([]byte, error) {
 		}
 	}
 	if size > maxRecord {
+		u.cut++
 		_, err = io.CopyN(io.Discard, u.R, int64(size-maxRecord))
 	}
 	return u.scratch, err

@@ -325,3 +325,25 @@ func TestDeletedFileIsReadWhileItHasAWriter(t *testing.T) {
 	}
 	w.expect("1", "2")
 }
+
+func TestPossibleLossesAreLogged(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(*world)
+		want   string
+	}{
+		"deleted while followed": {func(*world) {}, ""},
+		"deleted while stopped":  {(*world).stop, "before the agent had seen its end"},
+		"without a lease":        {func(w *world) { w.in.hasWriter = func(*os.File) (bool, bool) { return false, false } }, "CAP_LEASE"},
+	} {
+		w := newWorld(t, allLogs)
+		f := w.open("logs/a.log", os.O_APPEND)
+		w.writeTo(f, "1\n")
+		w.must(f.Close())
+		w.settle()
+		c.change(w)
+		w.remove("logs/a.log")
+		if w.settle(); !strings.Contains(w.log.String(), c.want) || c.want == "" && w.log.Len() > 0 {
+			t.Errorf("%s: the log is %q", name, &w.log)
+		}
+	}
+}

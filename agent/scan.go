@@ -334,6 +334,8 @@ func (s *scan) expire(t *tracked) {
 	if t.missed >= forgetScans && s.began.Sub(t.missing) >= after {
 		if after == unreachableFor {
 			s.log.Warn("forgetting the position of a file that has been unreachable for a day; if it returns, its lines may be sent again", "path", t.Location)
+		} else if t.mayHaveUnread() {
+			s.log.Warn("a file was deleted, truncated or moved out of reach before the agent had seen its end; any lines after the offset are lost", "path", t.Location, "offset", t.Offset)
 		}
 		delete(s.tracked, t.key)
 		s.changed[t.key] = nil

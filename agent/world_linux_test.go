@@ -76,6 +76,7 @@ type world struct {
 	queue memoryQueue
 	in    *files // nil while the agent is stopped
 	now   time.Time
+	log   strings.Builder // the warnings
 }
 
 func newWorld(t *testing.T, cfg FileInput) *world {
@@ -100,7 +101,7 @@ func (w *world) path(name string) string { return filepath.Join(w.dir, name) }
 
 // start starts the agent, which does nothing until it is stepped.
 func (w *world) start() {
-	w.in = newFiles(w.cfg, nil, "", &w.queue, slog.New(slog.DiscardHandler))
+	w.in = newFiles(w.cfg, nil, "", &w.queue, slog.New(slog.NewTextHandler(&w.log, &slog.HandlerOptions{Level: slog.LevelWarn})))
 	w.in.now = func() time.Time { return w.now }
 }
 
