@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/model/value"
 	"github.com/prometheus/prometheus/promql/parser"
 	"github.com/prometheus/prometheus/tsdb/chunkenc"
@@ -56,8 +57,18 @@ func (e *evaluator) lagging(ctx context.Context, r *Rule, paused, resumed, now t
 	if err != nil {
 		return 0, err
 	}
-	err = e.SQL.OwnPromQL(ctx, e.group.Stream, func(ctx context.Context, reader *promquery.Reader) error {
-		q, err := reader.Querier(paused.Add(-recentPeriod).UnixMilli(), now.UnixMilli())
+	err = e.eachSeries(ctx, expr, paused.Add(-recentPeriod), now, func(_ labels.Labels, samples chunkenc.Iterator) {
+		if last, lags := lagOf(samples, paused.UnixMilli(), resumed.UnixMilli()); lags {
+			position += last
+		}
+	})
+	return position, err
+}
+
+// eachSeries visits the series that an expression selects, with their samples in a time range.
+func (e *evaluator) eachSeries(ctx context.Context, expr parser.Expr, from, to time.Time, visit func(labels.Labels, chunkenc.Iterator)) error {
+	return e.SQL.OwnPromQL(ctx, e.group.Stream, func(ctx context.Context, reader *promquery.Reader) error {
+		q, err := reader.Querier(from.UnixMilli(), to.UnixMilli())
 		if err != nil {
 			return err
 		}
@@ -66,16 +77,13 @@ func (e *evaluator) lagging(ctx context.Context, r *Rule, paused, resumed, now t
 			set := q.Select(ctx, false, nil, matchers...)
 			for set.Next() {
 				it = set.At().Iterator(it)
-				if last, lags := lagOf(it, paused.UnixMilli(), resumed.UnixMilli()); lags {
-					position += last
-				}
+				visit(set.At().Labels(), it)
 				err = cmp.Or(err, it.Err())
 			}
 			err = cmp.Or(err, set.Err())
 		}
 		return err
 	})
-	return position, err
 }
 
 // lagOf returns the last timestamp of a series, and whether the series has yet to continue after a pause.

@@ -168,13 +168,14 @@ func (e *evaluator) alert(ctx context.Context, r *Rule, before []Instance) error
 	for i := range after {
 		after[i].Group = e.group.key()
 	}
+	unchecked := e.noteStoppedSeries(ctx, r, after) // its failure must not keep the instances from resolving
 	if err := save(ctx, e.SQL, internaltable.RuleAlerts, after...); err != nil {
 		return err
 	}
 	if _, known := e.written[r.id]; !known {
 		e.written[r.id] = labelsOf(alertSeries(before))
 	}
-	return e.write(ctx, r.id, alertSeries(after))
+	return cmp.Or(e.write(ctx, r.id, alertSeries(after)), unchecked)
 }
 
 // record evaluates a recording rule. previous is the time of its last evaluation on any node, or zero.

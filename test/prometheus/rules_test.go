@@ -128,6 +128,18 @@ func TestRulesSurviveFailovers(t *testing.T) {
 	api(n.HTTP).expectData(t, `{"alerts":[]}`, "alerts")
 }
 
+func TestAlertOfASenderThatIsCutOff(t *testing.T) {
+	t.Parallel()
+	n := process.Start(t, "--partitions", "1")
+	check(t, "load", loadRules(t, n, "groups: [{name: g, interval: 200ms, rules: [{alert: Hot, expr: 'last_over_time(heat[30s]) > 0'}]}]"), "disks.yml: loaded 1 rules")
+	// The samples leave the rule's range 8 seconds from now. One series stops, and the other one ends.
+	last := time.Now().Unix() - epoch - 22
+	points := fmt.Sprintf(" %d=1 %d=1 %d=1", last-2, last-1, last)
+	api(n.HTTP).write(t, `heat{host="cut"}`+points, `heat{host="ended"}`+points+fmt.Sprintf(" %d=stale", last+1))
+	awaitRows(t, n, `SELECT labels->>'host', annotations->>'millrace_no_data' LIKE '%host="cut"} has had no sample since%' IS TRUE FROM "Hot"
+		WHERE _state = 'resolved' ORDER BY 1`, "cut|t; ended|f")
+}
+
 func TestRulesWithoutTheirInput(t *testing.T) {
 	t.Parallel()
 	n := process.Start(t, "--partitions", "1")
