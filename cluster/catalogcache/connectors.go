@@ -207,7 +207,8 @@ func (c *Snapshot) Newest(id uint64) uint64 {
 	return id
 }
 
-// TruncatedTick returns the tick of the newest batch that TRUNCATE has removed from a stream, or from the topic that it decodes. It is 0 if there is none.
+// TruncatedTick returns the tick of the newest batch that TRUNCATE or DeleteRecords has removed from a stream, or from the topic that it decodes.
+// It is 0 if there is none.
 func (c *Snapshot) TruncatedTick(stream ids.StreamID) ids.Tick {
 	def := c.Streams[stream]
 	return ids.Tick(max(def.GetTruncatedTick(), c.Streams[ids.StreamID(def.GetStream().GetLog())].GetTruncatedTick()))

@@ -162,7 +162,7 @@ func (f *logFollower) follow(ctx context.Context, after ids.Tick, put func(chang
 }
 
 // reportStart reports to a subscriber that keeps offsets why reading begins at an offset: the record before it is either too old or removed.
-// Any other subscriber gets an error if TRUNCATE has removed records of the tick or a later one.
+// Any other subscriber gets an error if TRUNCATE or DeleteRecords has removed records of the tick or a later one.
 func (f *logFollower) reportStart(next ids.Offset, tick ids.Tick, put func(change) error) error {
 	c := f.n.catalog()
 	if next == 0 || !f.positions && tick > c.TruncatedTick(f.stream) {
@@ -173,7 +173,7 @@ func (f *logFollower) reportStart(next ids.Offset, tick ids.Tick, put func(chang
 	case err != nil:
 		return f.n.reads.Spared(f.p, err)
 	case !f.positions && start >= next:
-		return fault.New(fault.NotFound, "TRUNCATE has removed records of stream %q after tick %d; subscribe again without AFTER TICK", c.Streams[f.stream].Stream.Name, tick-1).
+		return fault.New(fault.NotFound, "DeleteRecords or TRUNCATE has removed records of stream %q after tick %d; subscribe again without AFTER TICK", c.Streams[f.stream].Stream.Name, tick-1).
 			WithReason(partition.ReasonRemoved)
 	case !f.positions:
 		return nil

@@ -8,10 +8,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/internaltable"
+	"github.com/millrace/millrace/partition/logformat"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record/formats"
@@ -329,9 +331,38 @@ func (s *Server) deleteBelow(ctx context.Context, t *topic, i int32, offset int6
 	case offset < 0 || offset > int64(end.End):
 		return 0, kerr.OffsetOutOfRange
 	}
+	if ids.Offset(offset) > end.Start {
+		if err := s.markTruncated(ctx, t, s.tickBefore(p, log, ids.Offset(offset), end.LastTick)); err != nil {
+			return 0, err
+		}
+	}
 	start, err := s.Logs.TrimTo(ctx, p, log, ids.Offset(offset))
 	if err == nil {
 		err = s.Logs.Trimmed(ctx, p) // else the next leader might show the records again
 	}
 	return start, err
+}
+
+// tickBefore returns the tick at which the record before an offset became visible, or else the tick of the log's last batch.
+func (s *Server) tickBefore(p ids.PartitionID, log ids.StreamID, offset ids.Offset, last ids.Tick) ids.Tick {
+	tick := last
+	_ = s.Logs.ReadTicks(p, log, offset-1, last, func(b *logformat.Batch) (bool, error) { // after an error, last is a safe bound
+		if !b.Transactional || b.Control { // otherwise a later marker has the tick
+			tick = b.Tick
+		}
+		return false, nil
+	})
+	return tick
+}
+
+// markTruncated records in the catalog, as TRUNCATE does, that records up to a tick are about to be removed. A subscription resumes by tick, and
+// could not notice the gap otherwise.
+func (s *Server) markTruncated(ctx context.Context, t *topic, tick ids.Tick) error {
+	if t.def.Stream.Truncated && uint64(tick) <= t.def.TruncatedTick {
+		return nil
+	}
+	_, err := s.change(access.WithNode(ctx), 0, &internalv1.Command{Op: &internalv1.Command_TruncateStream{
+		TruncateStream: &internalv1.TruncateStream{Name: t.def.Stream.Name, LastTick: uint64(tick)},
+	}})
+	return err
 }
