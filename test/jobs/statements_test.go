@@ -8,6 +8,9 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
+
+	"github.com/millrace/millrace/catalog"
+	"github.com/millrace/millrace/client"
 )
 
 func (n *testNode) createTable(name string) {
@@ -43,6 +46,19 @@ func TestStatements(t *testing.T) {
 		n.byName.Delete("slow")
 		n.sql("INSERT INTO slow VALUES (-1, 'abc'); DELETE FROM slow WHERE id < 0; " + alter)
 		n.expect("SELECT sum(v) FROM slow", "6")
+	})
+
+	run("a conversion rejects the records of producers", func(t *testing.T, n *testNode) {
+		n.createTable("produced")
+		s, p := n.pausedAt("produced", 1, "ALTER TABLE produced ALTER COLUMN v TYPE BIGINT USING v::bigint")
+		records := client.StreamRecords{Stream: "produced", Records: []client.KeyValue{{Value: []byte(`{"id": 4, "v": "4"}`)}}}
+		if _, err := n.client().AppendTogether(t.Context(), records); client.Reason(err) != catalog.ReasonOnlySQL {
+			t.Errorf("the append ends with %v", err)
+		}
+		p.resume()
+		must(t, <-s.done)
+		_, err := n.client().AppendTogether(t.Context(), records)
+		must(t, err)
 	})
 
 	run("a constraint is enforced before it is validated", func(t *testing.T, n *testNode) {
