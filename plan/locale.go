@@ -1,6 +1,11 @@
 package plan
 
-import "github.com/millrace/millrace/record"
+import (
+	"slices"
+	"strings"
+
+	"github.com/millrace/millrace/record"
+)
 
 // localFunctions are those that depend on what a client has set about times, if there is a time among their arguments or results.
 var localFunctions = map[string]bool{
@@ -12,6 +17,11 @@ var localFunctions = map[string]bool{
 
 // LocalFunction reports whether a function can depend on the session's time zone or styles.
 func LocalFunction(name string) bool { return localFunctions[name] }
+
+// IsZonedPath reports whether a function evaluates a JSON path in the session's time zone.
+func IsZonedPath(name string) bool {
+	return strings.HasPrefix(name, "jsonb_path_") && strings.HasSuffix(name, "_tz")
+}
 
 // LocalCast tells whether a cast depends on what a client has set about times.
 func LocalCast(from, to record.Type) bool {
@@ -42,7 +52,7 @@ func (e *Expr) local() bool {
 		for i := range e.Args {
 			types = append(types, e.Args[i].Type)
 		}
-		return localFunctions[name] && anyLocal(types)
+		return localFunctions[name] && anyLocal(types) || IsZonedPath(name)
 	}
 	return false
 }
@@ -94,7 +104,7 @@ func (op *Op) localizeSeries(l *record.Locale) {
 		for i := range u.Args {
 			types[i] = u.Args[i].Type
 		}
-		if anyLocal(types) {
+		if anyLocal(types) || IsZonedPath(u.Func) || slices.ContainsFunc(u.Parts, func(p UnnestPart) bool { return IsZonedPath(p.Func) }) {
 			u.Locale = l
 		}
 	}

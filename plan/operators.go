@@ -310,6 +310,8 @@ type Frame struct {
 	Mode  string     `json:"mode"` // rows, range, groups
 	Start FrameBound `json:"start"`
 	End   FrameBound `json:"end"`
+	// Zone is the time zone in which the days and months of the bounds are counted. It is empty for UTC, and always in a view.
+	Zone string `json:"zone,omitempty"`
 }
 
 // Unnest appends, for each row, the elements of a set-returning function of its columns: Func is "unnest" (one array; the element),

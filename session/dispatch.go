@@ -52,7 +52,7 @@ func (s *Session) Do(ctx context.Context, st syntax.Statement, out result.Output
 		out = watched
 	}
 	tag, err := s.runTracked(ctx, st, out)
-	if err = s.reader.ReportLateRows(out, err); err == nil {
+	if err = s.reader.ReportWarnings(out, err); err == nil {
 		err = s.tx.FlushNotifications(ctx)
 	}
 	s.tx.RecordImplicit(st, tag, watched != nil && watched.Started)
@@ -228,7 +228,11 @@ func (s *Session) dispatch(ctx context.Context, st syntax.Statement, out result.
 	case *syntax.Copy, *syntax.DeclareCursor, *syntax.Fetch, *syntax.CloseCursor, *syntax.PrepareStatement, *syntax.ExecutePrepared, *syntax.Deallocate, *syntax.Discard:
 		return "", result.ErrNeedsConnection
 	}
-	return s.dispatchDDL(ctx, st, out)
+	tag, err := s.dispatchDDL(ctx, st, out)
+	if err == nil && s.names.Locale != nil {
+		err = result.Warn(out, compile.DefinitionWarnings(st, s.catalog.Snapshot(), s.names.Locale))
+	}
+	return tag, err
 }
 
 // dispatchDDL runs the statements about relations, schemas, types, functions and alerts, and passes all others to dispatchAdmin.

@@ -71,16 +71,16 @@ func (c promClient) read(ctx context.Context, stream string, run func(context.Co
 }
 
 // PromQL implements pgcatalog.Metrics. The session may be running other statements, so the query gets its own.
-func (src *systemSource) PromQL(ctx context.Context, who access.Identity, text string, times []int64) (rows []byte, err error) {
+func (src *systemSource) PromQL(ctx context.Context, who access.Identity, text string, times []int64) (rows []byte, warnings []string, err error) {
 	query, err := promquery.RowsQuery(text, times, src.s.catalog.Snapshot().Time())
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	err = promClient{s: New(src.s.srv, who)}.read(ctx, "", func(ctx context.Context, r *promquery.Reader) (err error) {
-		rows, err = r.Rows(ctx, query)
+		rows, warnings, err = r.Rows(ctx, query)
 		return err
 	})
-	return rows, err
+	return rows, warnings, err
 }
 
 // promClient implements promquery.Client.
@@ -99,26 +99,27 @@ func (c promClient) MayRead(relation string) error {
 
 func (c promClient) MayQuery(relation string) error { return c.s.auth.MayQuery(relation) }
 
-func (c promClient) Select(ctx context.Context, query string, values []record.Value, emit func(*record.Delta) error) (warning string, err error) {
+func (c promClient) Select(ctx context.Context, query string, values []record.Value, emit func(*record.Delta) error) (incomplete string, warnings []string, err error) {
 	parsed, err := parser.Parse(query)
 	if err == nil && c.current {
 		err = c.s.CatchUp(ctx)
 	}
 	if err != nil {
-		return "", err
+		return "", nil, err
 	}
 	st := compile.WithValues(parsed[0], values).(*syntax.Select)
 	p, layout, err := c.s.reader.PlanRead(ctx, false, func(names sql.Catalog) (*plan.Plan, error) { return compile.PlanSelect(st, names) })
 	if err != nil {
-		return "", err
+		return "", nil, err
 	}
 	if p.ReadsSystem() { // a view below a metric may have been replaced since
-		return "", compile.ErrMetricReadsSystem
+		return "", nil, compile.ErrMetricReadsSystem
 	}
 	for _, in := range reading.InputsOf(p) {
-		warning = cmp.Or(warning, c.s.catalog.Snapshot().IncompleteWarning(in.Object))
+		incomplete = cmp.Or(incomplete, c.s.catalog.Snapshot().IncompleteWarning(in.Object))
 	}
-	return warning, c.s.reader.Run(ctx, p, layout, emit)
+	err = c.s.reader.Run(ctx, p, layout, emit)
+	return incomplete, layout.Warnings(), err
 }
 
 // AppendSamples is AppendRecords for the canonical records of a metrics stream.

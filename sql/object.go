@@ -64,7 +64,7 @@ type Object struct {
 	// LaterFunctions has the IDs of the functions that those expressions must not call, by the expression's text.
 	LaterFunctions map[string][]uint64
 	JSONBColumns   []uint32 // see SentAsJSONB
-	// UncorrectedColumns has the numbers of the generated columns that ignore plan.HasCorrection.
+	// UncorrectedColumns has the numbers of the generated columns that ignore plan.HasCorrection, and use tree.Analysis.KeepsPadding.
 	UncorrectedColumns []uint32
 	// DependsOn has the IDs of the objects that a view used when it was defined. Text calls no other user-defined functions.
 	DependsOn []uint64

@@ -17,6 +17,8 @@ import (
 type Catalog struct {
 	src  Source
 	made *execution
+
+	warnings []string // of promql()
 }
 
 var _ sql.SystemCatalog = (*Catalog)(nil)

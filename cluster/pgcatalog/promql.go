@@ -15,9 +15,15 @@ import (
 
 // Metrics is a Source that evaluates PromQL.
 type Metrics interface {
-	// PromQL returns the rows of the table function as a JSON array. times are its further arguments, in microseconds.
-	PromQL(ctx context.Context, who access.Identity, query string, times []int64) ([]byte, error)
+	// PromQL returns the rows of the table function as a JSON array, and the warnings about them. times are its further arguments, in microseconds.
+	PromQL(ctx context.Context, who access.Identity, query string, times []int64) (rows []byte, warnings []string, err error)
 }
+
+// maxWarnings bounds the warnings of a statement's calls.
+const maxWarnings = 10
+
+// Warnings returns those of the calls of promql() so far.
+func (c *Catalog) Warnings() []string { return c.warnings }
 
 // addPromQL declares the function. It is volatile so that planning never evaluates it.
 func addPromQL(f map[string]function) {
@@ -64,9 +70,14 @@ func (c *Catalog) promQL(ctx context.Context, args []record.Value) (record.Value
 		times = append(times, record.Infinity)
 	}
 	_, who, _ := c.src.(Rights).Rights()
-	text, err := c.src.(Metrics).PromQL(ctx, who, string(args[0].Bytes), times)
+	text, warnings, err := c.src.(Metrics).PromQL(ctx, who, string(args[0].Bytes), times)
 	if err != nil {
 		return record.Value{}, err
+	}
+	for _, w := range warnings {
+		if len(c.warnings) < maxWarnings && !slices.Contains(c.warnings, w) {
+			c.warnings = append(c.warnings, w)
+		}
 	}
 	return record.ParseText(record.JSONB, string(text))
 }

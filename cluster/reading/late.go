@@ -1,6 +1,7 @@
 package reading
 
 import (
+	"fmt"
 	"slices"
 
 	"github.com/millrace/millrace/plan"
@@ -14,6 +15,22 @@ func DropsLate(p *plan.Plan) bool {
 		}
 	}
 	return false
+}
+
+// Warnings returns what the reader of a finished query must know about its result: dropped late rows, and the warnings of promql().
+func (l *Layout) Warnings() (all []string) {
+	if l.Late != nil && l.Late.Load() > 0 {
+		rows := fmt.Sprintf("%d late rows", l.Late.Load())
+		if l.Late.Load() == 1 {
+			rows = "1 late row"
+		}
+		all = append(all, "the query dropped "+rows+" that arrived behind the stream's watermark, as a materialized view would; "+
+			"to include late rows, group by date_bin, or read the stream through a subquery that adds INTERVAL '0' to its event time")
+	}
+	if l.System != nil {
+		all = append(all, l.System.Warnings()...)
+	}
+	return all
 }
 
 // resetLate begins an attempt at a query. The other queries of a statement, such as the checks of its constraints, keep the count.

@@ -114,8 +114,8 @@ func newExternalFunc(f *windowFunc, current *cursor) *externalFunc {
 	case "row_number", "dense_rank", "ntile", "lag", "lead":
 		frame = plan.Frame{Mode: "rows"} // the row itself
 	}
-	x.start = movingBound{FrameBound: frame.Start, mode: frame.Mode, order: f.order, rows: s.newCursor()}
-	x.end = movingBound{FrameBound: frame.End, mode: frame.Mode, order: f.order, rows: s.newCursor(), end: 1}
+	x.start = movingBound{FrameBound: frame.Start, mode: frame.Mode, order: f.order, zone: f.zone, rows: s.newCursor()}
+	x.end = movingBound{FrameBound: frame.End, mode: frame.Mode, order: f.order, zone: f.zone, rows: s.newCursor(), end: 1}
 	for _, c := range []*valueCounter{&x.lower, &x.upper, &x.found} {
 		c.f, c.rows = f.plan, s.newCursor()
 	}

@@ -10,6 +10,7 @@ type movingBound struct {
 	plan.FrameBound
 	mode  string
 	order []plan.SortKey
+	zone  *record.Locale
 	end   int // 1 for the end of a frame, which is exclusive; 0 for its start
 	rows  *cursor
 	place int
@@ -30,7 +31,7 @@ func (b *movingBound) advance(current *cursor, i int) int {
 	}
 	k := b.order[0]
 	values, row := current.value(k.Col, i)
-	beyond := beyondBound(values, row, b.FrameBound, k.Desc)
+	beyond := beyondBound(values, row, b.FrameBound, k.Desc, b.zone)
 	for ; b.place < s.n && s.err == nil; b.place++ {
 		values, row := b.rows.value(k.Col, b.place)
 		if null := values.Null(row); null && !k.NullsFirst || !null && beyond(values, row) >= b.end {

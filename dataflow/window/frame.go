@@ -7,7 +7,7 @@ import (
 	"github.com/millrace/millrace/dataflow/aggregate"
 	"github.com/millrace/millrace/dataflow/batch"
 	"github.com/millrace/millrace/dataflow/expr/kernel"
-	"github.com/millrace/millrace/dataflow/number"
+	"github.com/millrace/millrace/dataflow/expr/timefn"
 	"github.com/millrace/millrace/dataflow/operator"
 	"github.com/millrace/millrace/dataflow/opstate"
 	"github.com/millrace/millrace/internal/buffer"
@@ -20,6 +20,7 @@ import (
 type windowFunc struct {
 	plan    *plan.WindowFunc
 	order   []plan.SortKey
+	zone    *record.Locale // of the frame; nil for UTC
 	errs    *kernel.Faults
 	number  int64            // the constant argument
 	null    bool             // it is NULL
@@ -84,6 +85,9 @@ func newWindowFunc(b *operator.Builder, p *plan.WindowFunc, out record.Type) (f 
 	}
 	if len(p.Args) < args || result != p.Type {
 		return f, operator.Defect("operator %d uses function %s returning %s, which does not exist", b.Index, p.Name, p.Type)
+	}
+	if f.zone, err = timefn.ResolveLocale(&record.Locale{Zone: p.Frame.Zone}); err != nil {
+		return f, err
 	}
 	return f, f.checkFrame(b)
 }
@@ -339,7 +343,7 @@ func (f *windowFunc) rangeBound(p *placedRows, i int, bound plan.FrameBound, aft
 	} else {
 		to, _ = slices.BinarySearchFunc(p.place, false, func(r int32, _ bool) int { return nullOrder(c.Null(int(r)), 1, -1) })
 	}
-	beyond := beyondBound(c, row, bound, k.Desc)
+	beyond := beyondBound(c, row, bound, k.Desc, f.zone)
 	at, _ := slices.BinarySearchFunc(p.place[from:to], 0, func(r int32, _ int) int {
 		d := beyond(c, int(r))
 		if d > 0 || d == 0 && !after {
@@ -358,7 +362,7 @@ func nullOrder(null bool, ifNull, ifNot int) int {
 }
 
 // beyondBound returns a function that compares a row's value with the one at the bound's distance from row's, in the order.
-func beyondBound(c *record.Column, row int, bound plan.FrameBound, desc bool) func(c *record.Column, r int) int {
+func beyondBound(c *record.Column, row int, bound plan.FrameBound, desc bool, zone *record.Locale) func(c *record.Column, r int) int {
 	sign := int64(1)
 	if desc {
 		sign = -1
@@ -370,7 +374,7 @@ func beyondBound(c *record.Column, row int, bound plan.FrameBound, desc bool) fu
 	}
 	limit := c.Ints[row]
 	if c.Type == record.TimestampTZ {
-		at, err := number.AddInterval(limit, bound.Interval, sign)
+		at, err := timefn.AddLocal(zone, limit, bound.Interval, sign)
 		if err != nil { // out of the range of times: beyond all
 			at = math.MaxInt64
 			if far := bound.Interval.Micros + int64(bound.Interval.Days) + int64(bound.Interval.Months); far*sign < 0 {

@@ -20,18 +20,24 @@ func (it *iterator) inOrder(points []point) []point {
 	if i >= len(points) {
 		return points
 	}
-	set := it.series.set
 	slices.SortStableFunc(points, func(a, b point) int { return cmp.Compare(a.time, b.time) })
 	return slices.CompactFunc(points, func(a, b point) bool {
-		if a.time == b.time && (a.value < b.value || a.value > b.value) && a.time >= set.minTime && a.time <= set.maxTime && set.reader.conflict == nil {
-			set.reader.conflict = fmt.Errorf("the series %s has different values for the timestamp %d, and only the first counts; give each sender a label of its own",
-				it.series.labels, a.time)
+		if a.time == b.time && (a.value < b.value || a.value > b.value) {
+			it.warn(a.time, "the series %s has different values for the timestamp %d, and only the first counts; give each sender a label of its own")
 		}
 		return a.time == b.time
 	})
 }
 
+// warn reports the first sample in the selected range that does not count. The format receives the series and the timestamp.
+func (it *iterator) warn(millis int64, format string) {
+	if set := it.series.set; millis >= set.minTime && millis <= set.maxTime && set.reader.conflict == nil {
+		set.reader.conflict = fmt.Errorf(format, it.series.labels, millis)
+	}
+}
+
 // sumDeltas is inOrder for OTLP deltas, whose times are still in microseconds. It adds those of one millisecond, except for the repetitions of a retry.
+// Those cannot be distinguished from the equal deltas of two senders, so it warns of them.
 func (it *iterator) sumDeltas(points []point) (out []point, err error) {
 	compare := func(a, b point) int {
 		order := cmp.Or(cmp.Compare(a.time, b.time), cmp.Compare(a.value, b.value), cmp.Compare(it.occurrence(a), it.occurrence(b)))
@@ -41,8 +47,16 @@ func (it *iterator) sumDeltas(points []point) (out []point, err error) {
 		return order
 	}
 	slices.SortFunc(points, compare)
+	repeats := func(a, b point) bool {
+		same := compare(a, b) == 0
+		if same && (a.value < 0 || a.value > 0 || a.histogram != 0) {
+			it.warn(toMillis(a.time), "the series %s has equal deltas from several requests for the timestamp %d, which count once, as a retry; "+
+				"if they come from different senders, give each sender a label of its own")
+		}
+		return same
+	}
 	out = points[:0]
-	for _, p := range slices.CompactFunc(points, func(a, b point) bool { return compare(a, b) == 0 }) {
+	for _, p := range slices.CompactFunc(points, repeats) {
 		if p.time = toMillis(p.time); len(out) == 0 || out[len(out)-1].time != p.time {
 			out = append(out, p)
 		} else if sum := &out[len(out)-1]; sum.stale() {

@@ -44,8 +44,8 @@ type Client interface {
 	MayRead(relation string) error
 	// MayQuery also accepts a role for which Select returns only a part.
 	MayQuery(relation string) error
-	// Select runs a query as the role. emit must not keep the rows. The warning, unless it is empty, says that they may be incomplete.
-	Select(ctx context.Context, query string, values []record.Value, emit func(*record.Delta) error) (warning string, err error)
+	// Select runs a query as the role. emit must not keep the rows. incomplete, unless it is empty, says that a view has set keys aside.
+	Select(ctx context.Context, query string, values []record.Value, emit func(*record.Delta) error) (incomplete string, warnings []string, err error)
 }
 
 // Streams reads metrics streams, as timeseries.Service does.
@@ -102,7 +102,7 @@ type Reader struct {
 
 	decodedBytes int   // of the largest series
 	failure      error // of an iterator, which the engine does not always check
-	conflict     error // the warning about a series with several values for one timestamp
+	conflict     error // the warning about a series with several samples for one timestamp
 }
 
 // NewReader returns a reader whose selectors read a stream, or sample.DefaultStream if it is empty. Its memory and CPU time count for the statement

@@ -158,9 +158,12 @@ func (r *Reader) selectRows(ctx context.Context, o *sql.Object, rows *rowQuery, 
 	conditions := append(rows.conditions, items[0]+" BETWEEN "+rows.instant(q.MinTime)+" AND "+rows.instant(q.MaxTime))
 	text := fmt.Sprintf("SELECT %s FROM %s.%s WHERE %s", strings.Join(items, ", "),
 		syntax.NameText(cmp.Or(o.Schema, syntax.PublicSchema)), syntax.NameText(o.Bare()), strings.Join(conditions, " AND "))
-	warning, err := r.client.Select(ctx, text, rows.values, emit)
-	if warning != "" {
-		r.Incomplete, r.LacksKeys = errors.New(warning), warning
+	incomplete, warnings, err := r.client.Select(ctx, text, rows.values, emit)
+	for _, w := range warnings {
+		set.warnings.Add(fmt.Errorf("%q: %s", o.Name, w))
+	}
+	if incomplete != "" {
+		r.Incomplete, r.LacksKeys = errors.New(incomplete), incomplete
 		set.warnings.Add(r.Incomplete)
 	}
 	return err

@@ -59,12 +59,19 @@ func RowsQuery(text string, times []int64, now time.Time) (q Query, err error) {
 }
 
 // Rows evaluates a query, and returns a JSON array with an object for each sample. Its members are the columns of the SQL function promql.
-func (r *Reader) Rows(ctx context.Context, q Query) ([]byte, error) {
+func (r *Reader) Rows(ctx context.Context, q Query) (rows []byte, warnings []string, err error) {
 	result, err := r.Evaluate(ctx, q)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	matrix, err := asMatrix(result.Value)
+	warnings, _ = result.Warnings.AsStrings("", 0, 0) // the others are only hints about style
+	slices.Sort(warnings)
+	rows, err = r.encodeRows(result.Value)
+	return rows, warnings, err
+}
+
+func (r *Reader) encodeRows(v parser.Value) ([]byte, error) {
+	matrix, err := asMatrix(v)
 	if err != nil {
 		return nil, err
 	}

@@ -7,6 +7,7 @@ import (
 	"math"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/millrace/millrace/cluster/reading"
@@ -192,6 +193,9 @@ func (v *Viewer) run(ctx context.Context, p *planned, l reading.Layout) ([]byte,
 	if p.plan.ReadsSystem() {
 		l.System = v.Names.SystemCatalog(p.plan)
 	}
+	if reading.DropsLate(p.plan) {
+		l.Late = new(atomic.Int64)
+	}
 	out := v.Hub.Display.Begin(p.Options, p.columns)
 	err := v.Reader.Run(ctx, p.plan, &l, func(d *record.Delta) error {
 		if !out.Add(reading.Scaled(p.columns, d)) {
@@ -201,9 +205,22 @@ func (v *Viewer) run(ctx context.Context, p *planned, l reading.Layout) ([]byte,
 	})
 	switch {
 	case err == nil || errors.Is(err, errEnough):
+		for _, text := range v.warnings(p, &l) {
+			out.Warn(text)
+		}
 		return out.Render()
 	case context.Cause(ctx) == errPanelTimeout:
 		return nil, errPanelTimeout
 	}
 	return nil, err
+}
+
+// warnings returns those that a client would receive for the query of a panel that has run at a layout.
+func (v *Viewer) warnings(p *planned, l *reading.Layout) []string {
+	for _, in := range p.inputs {
+		if text := v.Catalog.Snapshot().IncompleteWarning(in.Object); text != "" {
+			return append(l.Warnings(), text)
+		}
+	}
+	return l.Warnings()
 }

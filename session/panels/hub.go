@@ -29,6 +29,8 @@ type Display interface {
 type Renderer interface {
 	// Add copies rows, and reports whether it accepts more.
 	Add(*record.Delta) bool
+	// Warn adds a warning about the rows.
+	Warn(text string)
 	Render() ([]byte, error)
 }
 

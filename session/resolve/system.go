@@ -116,6 +116,6 @@ func (s *frozenSource) Listening() []string { return s.Source.(pgcatalog.Notifie
 func (s *frozenSource) QueueUsage() float64 { return s.Source.(pgcatalog.Notifier).QueueUsage() }
 
 // PromQL implements pgcatalog.Metrics.
-func (s *frozenSource) PromQL(ctx context.Context, who access.Identity, query string, times []int64) ([]byte, error) {
+func (s *frozenSource) PromQL(ctx context.Context, who access.Identity, query string, times []int64) ([]byte, []string, error) {
 	return s.Source.(pgcatalog.Metrics).PromQL(ctx, who, query, times)
 }

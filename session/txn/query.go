@@ -29,7 +29,14 @@ func (rd *Reader) querySystem(ctx context.Context, p *plan.Plan, l *reading.Layo
 		}
 		return kept.Rows(reading.Scaled(p.Output, d))
 	})
-	return kept.Replay(selectTag(rows)), err
+	replay := kept.Replay(selectTag(rows))
+	return func(ctx context.Context, out result.Output) (string, error) {
+		tag, err := replay(ctx, out)
+		if err == nil {
+			err = result.Warn(out, l.Warnings())
+		}
+		return tag, err
+	}, err
 }
 
 func (rd *Reader) Query(ctx context.Context, st *syntax.Select, out result.Output) (string, error) {
@@ -80,7 +87,7 @@ func (rd *Reader) openQuery(ctx context.Context, st *syntax.Select, later, now, 
 	if err != nil {
 		return nil, err
 	}
-	rd.Seen, rd.late = max(rd.Seen, l.Tick), nil // run reports the late rows, because it may outlive the statement
+	rd.Seen, rd.warning = max(rd.Seen, l.Tick), nil // run reports the warnings, because it may outlive the statement
 	if later {
 		if err := readBy(l).Note(rd.catalog.Snapshot(), p, l.Own); err != nil {
 			return nil, err
@@ -119,7 +126,7 @@ func (rd *Reader) openQuery(ctx context.Context, st *syntax.Select, later, now, 
 			err = warning.check(rd.catalog.Snapshot(), p, out)
 		}
 		if err == nil {
-			err = warnOfLate(l.Late, out)
+			err = result.Warn(out, l.Warnings())
 		}
 		return selectTag(rows), err
 	}, nil

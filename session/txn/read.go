@@ -107,8 +107,10 @@ func (rd *Reader) layoutFrom(ctx context.Context, p *plan.Plan, wanted ids.Tick,
 		l.System = rd.names.SystemCatalog(p)
 	}
 	if reading.DropsLate(p) {
-		rd.late = new(atomic.Int64)
-		l.Late = rd.late
+		l.Late = new(atomic.Int64)
+	}
+	if mayWarn(p, l) {
+		rd.warning = l
 	}
 	return l, nil
 }

@@ -2,7 +2,6 @@ package txn
 
 import (
 	"context"
-	"sync/atomic"
 	"time"
 
 	"github.com/millrace/millrace/cluster/catalogcache"
@@ -76,7 +75,7 @@ type Reader struct {
 	FromZone     bool            // the setting read_from is 'zone'
 	calling      context.Context // of the running query over pg_catalog, whose functions may wait; nil if there is none
 
-	late *atomic.Int64 // the rows that the running statement has dropped as late; nil if it cannot drop any
+	warning *reading.Layout // of the running statement's query, if that can have warnings
 
 	points map[*plancache.Template]*reading.PointRead // nil for a template of another kind of query
 

@@ -116,6 +116,9 @@ func (b *Binder) quantified(e *syntax.Quantified) (*tree.Node, error) {
 	case tree.Implicit(elem, left.Type):
 		right = tree.New(plan.ExprCast, record.ArrayOf(left.Type), right.Pos, right)
 	}
+	if err == nil {
+		left, right, err = b.Typer().CharElements(left, right)
+	}
 	if err != nil {
 		return nil, err
 	}

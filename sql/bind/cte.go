@@ -208,7 +208,8 @@ func (a *Analyzer) setOperation(s *syntax.Select, e *env) (*tree.Query, error) {
 	items := make([][]tree.Item, 2)
 	out := &tree.Query{At: s.At, Limit: -1}
 	for i, l := range left.Outs {
-		pair, t, err := b.Typer().Unify([]*tree.Node{a.branchColumn(l), a.branchColumn(right.Outs[i])}, string(s.Set.Kind))
+		pair, char := b.Typer().CharBranches([]*tree.Node{a.branchColumn(l), a.branchColumn(right.Outs[i])})
+		pair, t, err := b.Typer().Unify(pair, string(s.Set.Kind))
 		if err != nil {
 			return nil, err
 		}
@@ -221,7 +222,7 @@ func (a *Analyzer) setOperation(s *syntax.Select, e *env) (*tree.Query, error) {
 			r.From[side] = append(r.From[side], id)
 		}
 		// What is known of a column holds for the result where it holds in both branches.
-		info := tree.ColumnInfo{Name: l.Name, Type: t, Limit: typing.WithTextDefaults(b.Typer().RowDeclaration(pair[0]))}
+		info := tree.ColumnInfo{Name: l.Name, Type: t, Char: char, Limit: typing.WithTextDefaults(b.Typer().RowDeclaration(pair[0]))}
 		if d := b.Typer().ModifierOf(pair[0]); d.String() == b.Typer().ModifierOf(pair[1]).String() && typing.HasModifier(d) {
 			info.Limit = d
 		}

@@ -250,6 +250,7 @@ func (b *Binder) over(o *tree.OverCall, w *syntax.WindowSpec) error {
 	case f.Mode == "groups" && len(o.Order) == 0:
 		return b.src.Fail(f.Pos(), syntax.StateWindowing, "", "GROUPS mode needs an ORDER BY")
 	}
+	zoned := len(o.Order) == 1 && o.Order[0].Node.Type == record.TimestampTZ // before frameBound converts other times
 	if o.Frame.Start, err = b.frameBound(o, f, f.Start); err != nil {
 		return err
 	}
@@ -257,6 +258,9 @@ func (b *Binder) over(o *tree.OverCall, w *syntax.WindowSpec) error {
 		return err
 	}
 	s, e := o.Frame.Start, o.Frame.End
+	if zoned && s.Interval.Months|s.Interval.Days|e.Interval.Months|e.Interval.Days != 0 {
+		o.Frame.Zone = b.timeZone()
+	}
 	if !s.Unbounded && !e.Unbounded && (s.Offset > 0 && e.Offset <= 0 && e.Interval == (record.Interval{}) || e.Offset < 0 && s.Offset >= 0 && s.Interval == (record.Interval{})) {
 		return b.src.Fail(f.Pos(), syntax.StateWindowing, "", "frame ends before it starts")
 	}
@@ -284,6 +288,27 @@ func (b *Binder) orderNodes(items []syntax.OrderItem) ([]tree.OrderNode, error) 
 	return out, nil
 }
 
+// timeZone returns the time zone in which the query computes, or "" for UTC.
+func (b *Binder) timeZone() string {
+	if l := b.a.Locale(); l != nil && l.Clocks != nil {
+		return l.Zone
+	}
+	return ""
+}
+
+// asUTC converts a DATE or TIMESTAMP to a TIMESTAMPTZ with the same order and distances. A cast would use the session's time zone, whose days
+// differ in length.
+func (b *Binder) asUTC(n *tree.Node) (*tree.Node, error) {
+	if b.timeZone() == "" {
+		return tree.New(plan.ExprCast, record.TimestampTZ, n.Pos, n), nil
+	}
+	n, err := b.Typer().Coerce(n, record.Timestamp)
+	if err != nil {
+		return nil, err
+	}
+	return b.Typer().Call("timezone", n.Pos, []*tree.Node{tree.Text("UTC", n.Pos), n})
+}
+
 func (b *Binder) frameBound(o *tree.OverCall, f *syntax.FrameSpec, in syntax.FrameBound) (plan.FrameBound, error) {
 	out := plan.FrameBound{Unbounded: in.Unbounded}
 	if in.Offset == nil {
@@ -298,7 +323,9 @@ func (b *Binder) frameBound(o *tree.OverCall, f *syntax.FrameSpec, in syntax.Fra
 			return out, b.src.Fail(in.Offset.Pos(), syntax.StateWindowing, "", "RANGE with an offset needs exactly one ORDER BY column")
 		}
 		if by := &o.Order[0].Node; (*by).Type == record.Date || (*by).Type == record.Timestamp {
-			*by = tree.New(plan.ExprCast, record.TimestampTZ, (*by).Pos, *by) // the same order
+			if *by, err = b.asUTC(*by); err != nil {
+				return out, err
+			}
 		}
 		switch t := o.Order[0].Node.Type; {
 		case t == record.TimestampTZ:

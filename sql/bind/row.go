@@ -52,8 +52,10 @@ func (r *Row) Generated(f record.Field, text string) (*tree.Node, error) {
 // GeneratedAt is Generated for the i-th column of an existing relation.
 func (r *Row) GeneratedAt(obj *sql.Object, i int) (*tree.Node, error) {
 	c := obj.Stream.Columns[i]
+	old := slices.Contains(obj.UncorrectedColumns, cmp.Or(c.Number, uint32(i+1)))
+	r.a.KeepsPadding = old
 	n, err := r.Generated(obj.Columns[i], c.Generated)
-	if err == nil && slices.Contains(obj.UncorrectedColumns, cmp.Or(c.Number, uint32(i+1))) {
+	if r.a.KeepsPadding = false; err == nil && old {
 		n.Walk(func(n *tree.Node) bool { n.Uncorrected = plan.HasCorrection(n.Func); return true })
 	}
 	return n, err
@@ -124,6 +126,9 @@ func (r *Row) AddHidden(table string, f record.Field) {
 
 // SetSource sets the source of the expressions that are bound next.
 func (r *Row) SetSource(src *syntax.Source) { r.a.Src = src }
+
+// SetLocale sets the locale of the expressions that are bound next.
+func (r *Row) SetLocale(l *record.Locale) { r.a.Client = l }
 
 // Expr converts a bound expression to a plan's expression over the input row.
 func (r *Row) Expr(n *tree.Node) plan.Expr { return n.Expr(r.pos) }

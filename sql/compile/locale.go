@@ -3,6 +3,7 @@ package compile
 import (
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -17,33 +18,55 @@ import (
 // LocaleWarning returns a warning if the query of a materialized view, alert or sink may have another result in the session, whose time zone
 // and styles it does not use. Otherwise it returns "".
 func LocaleWarning(name string, query *syntax.Select, c sql.Catalog) string {
-	l := sql.LocaleOf(c)
-	if l == nil {
-		return ""
-	}
-	nodes := boundNodes(query, c, l)
-	switch {
-	case l.Clocks != nil && slices.ContainsFunc(nodes, func(n *tree.Node) bool { return dependsOnZone(n, l.Clocks) }):
-		return fmt.Sprintf("%q is computed in UTC, not in the session's time zone %s, so its rows can differ from those of its query; "+
-			"name the zone in the query with AT TIME ZONE", name, l.Zone)
-	case slices.ContainsFunc(nodes, func(n *tree.Node) bool { return dependsOnStyle(n, l) }):
-		return fmt.Sprintf("%q is computed with the default DateStyle and IntervalStyle, not with those of the session; name the format with to_char or to_date", name)
-	}
-	return LiteralWarning(name, query, c)
+	return localeWarning(strconv.Quote(name), sql.LocaleOf(c), func(l *record.Locale) []*tree.Node { return boundNodes(query, c, l) })
 }
 
 // LiteralWarning is LocaleWarning for a plain view, in which only the literals ignore the session's settings.
 func LiteralWarning(name string, query *syntax.Select, c sql.Catalog) string {
-	literals := func(l *record.Locale) []*tree.Node {
-		return slices.DeleteFunc(boundNodes(query, c, l), func(n *tree.Node) bool { return n.Kind != plan.ExprConst || !isDateOrTimestamp(n.Type) })
-	}
-	if slices.EqualFunc(literals(sql.LocaleOf(c)), literals(nil), tree.Same) {
-		return ""
-	}
-	return fmt.Sprintf("the literals in %q are read in UTC and month first, not with the session's time zone and DateStyle; write them like '2026-03-14 09:00+01'", name)
+	return literalWarning(strconv.Quote(name), sql.LocaleOf(c), func(l *record.Locale) []*tree.Node { return boundNodes(query, c, l) })
 }
 
-// boundNodes returns all expressions of a query and their parts, with a call for each set-returning function. It returns nil if the query is invalid.
+// nodesIn binds something in a locale, and returns all of its expressions and their parts.
+type nodesIn func(*record.Locale) []*tree.Node
+
+func localeWarning(subject string, l *record.Locale, bound nodesIn) string {
+	if l == nil {
+		return ""
+	}
+	nodes := bound(l)
+	switch {
+	case l.Clocks != nil && slices.ContainsFunc(nodes, func(n *tree.Node) bool { return dependsOnZone(n, l.Clocks) }):
+		return fmt.Sprintf("%s is computed in UTC, not in the session's time zone %s, so its results can differ from those of a query; "+
+			"name the zone with AT TIME ZONE", subject, l.Zone)
+	case slices.ContainsFunc(nodes, func(n *tree.Node) bool { return dependsOnStyle(n, l) }):
+		return fmt.Sprintf("%s is computed with the default DateStyle and IntervalStyle, not with those of the session; name the format with to_char or to_date", subject)
+	}
+	return literalWarning(subject, l, bound)
+}
+
+func literalWarning(subject string, l *record.Locale, bound nodesIn) string {
+	literals := func(l *record.Locale) []*tree.Node {
+		return slices.DeleteFunc(bound(l), func(n *tree.Node) bool { return n.Kind != plan.ExprConst || !isDateOrTimestamp(n.Type) })
+	}
+	if slices.EqualFunc(literals(l), literals(nil), tree.Same) {
+		return ""
+	}
+	return fmt.Sprintf("the literals in %s are read in UTC and month first, not with the session's time zone and DateStyle; write them like '2026-03-14 09:00+01'", subject)
+}
+
+// appendParts appends an expression and all of its parts.
+func appendParts(nodes []*tree.Node, root *tree.Node) []*tree.Node {
+	root.Walk(func(n *tree.Node) bool {
+		nodes = append(nodes, n)
+		return true
+	})
+	return nodes
+}
+
+// zonedFrame is the function of a call that stands for a RANGE frame with a time zone.
+const zonedFrame = "zoned frame"
+
+// boundNodes returns all expressions of a query and their parts, with a call for each set-returning function and zonedFrame. It returns nil if the query is invalid.
 func boundNodes(query *syntax.Select, c sql.Catalog, l *record.Locale) (nodes []*tree.Node) {
 	a := bind.NewAnalyzer(query.Src, c, nil)
 	a.Client = l
@@ -53,10 +76,10 @@ func boundNodes(query *syntax.Select, c sql.Catalog, l *record.Locale) (nodes []
 	}
 	a.WalkAll(q.Rel, func(r *tree.Rel) {
 		for _, root := range r.Nodes() {
-			root.Walk(func(n *tree.Node) bool {
-				nodes = append(nodes, n)
-				return true
-			})
+			nodes = appendParts(nodes, root)
+		}
+		if r.Over != nil && slices.ContainsFunc(r.Over.Funcs, func(f *tree.OverCall) bool { return f.Frame.Zone != "" }) {
+			nodes = append(nodes, tree.Call(zonedFrame, record.Unknown, 0))
 		}
 		if r.Unnest != nil {
 			nodes = append(nodes, tree.Call(r.Unnest.Func, record.Unknown, 0, r.Unnest.Args...))
@@ -72,6 +95,8 @@ func dependsOnZone(n *tree.Node, zone *time.Location) bool {
 	zoned := func(n *tree.Node) bool { return n.Type.Elem() == record.TimestampTZ }
 	hasZoned := func(n *tree.Node) bool { return zoned(n) || n.Type.Elem() == record.Row && tree.Contains(n, zoned) }
 	switch {
+	case n.Kind == plan.ExprCall && (n.Func == zonedFrame || plan.IsZonedPath(n.Func)):
+		return true
 	case !zoned(n) && !slices.ContainsFunc(n.Args, hasZoned):
 		return false
 	case n.Kind == plan.ExprCast:

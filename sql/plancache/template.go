@@ -48,7 +48,7 @@ func kindsOf(values []record.Value) (out []valueKind, ok bool) {
 	for _, v := range values {
 		k := valueKind{t: v.Type}
 		switch {
-		case v.Null:
+		case v.Null, bytes.HasSuffix(v.Bytes, []byte(" ")): // a comparison with a CHAR removes trailing spaces
 			return nil, false
 		case v.Type == record.BigInt:
 			k.size = 64

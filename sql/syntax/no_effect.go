@@ -21,7 +21,14 @@ func (s *Source) NoteIgnored(at int, state, clause, reason string) {
 	}
 }
 
-// Ignored returns a message for each kind of clause of a statement that has no effect.
+// NoteWarning records another warning about the statement at a position.
+func (s *Source) NoteWarning(at int, message string) {
+	if s.resolved {
+		s.ignored = append(s.ignored, ignoredClause{at, Notice{StateWarning, message}})
+	}
+}
+
+// Ignored returns a message for each kind of clause of a statement that has no effect, and those of NoteWarning.
 func Ignored(st Statement) (out []Notice) {
 	b, ok := st.(interface{ base() *Base })
 	if !ok || b.base().Src == nil {

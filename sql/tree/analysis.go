@@ -32,6 +32,8 @@ type Analysis struct {
 	Joins   bool // the plan is to say what outer joins make NULL: see plan.Plan's Unmatched
 	ByKey   bool // a small result that nobody has put in order comes by the key of its rows: see plan.Plan's Order
 	Systems bool // there are values of types that only PostgreSQL's catalog has
+	// KeepsPadding selects the rules of 0.4.0, under which a comparison with a CHAR ignores only the trailing spaces of a constant.
+	KeepsPadding bool
 }
 
 // Ordered is the orders of subqueries in FROM. As in PostgreSQL they hold for a query that only picks from one, and within its

@@ -15,6 +15,8 @@ type ColumnInfo struct {
 	Limit  record.Declared     // of a column as it stands in an object, or the width of a number
 	Shown  record.DeclaredKind // what an ad-hoc query calls numbers without a limit; see widthOf of package sql
 	Window *WindowColumn
+	// Char is set for a CHAR that results from a set operation. It has no Limit unless both branches have the same length.
+	Char bool
 	// Optional is set for a column that is NULL in rows for which an outer join found none of its relation.
 	Optional bool
 	// Event is set for a column whose stream declares its WATERMARK.

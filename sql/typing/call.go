@@ -1,7 +1,6 @@
 package typing
 
 import (
-	"bytes"
 	"cmp"
 	"slices"
 	"strings"
@@ -29,59 +28,6 @@ func (ty Typer) Operator(name, op string, pos int, args []*tree.Node) (*tree.Nod
 		return nil, ty.UnknownOperator(op, pos, args)
 	}
 	return ty.build(f, pos, args)
-}
-
-// charOperands removes the trailing spaces of a constant or VARCHAR that is compared with a CHAR(n), which is stored without them.
-func (ty Typer) charOperands(name string, args []*tree.Node) []*tree.Node {
-	if len(args) != 2 || !slices.Contains([]string{"eq", "ne", "distinct", "lt", "le", "gt", "ge"}, name) {
-		return args
-	}
-	for i, n := range args {
-		if n.Kind != plan.ExprConst && ty.textKind(n) == record.DeclaredVarchar && ty.isChar(args[1-i]) {
-			args = slices.Clone(args)
-			args[i] = tree.Call("rtrim", record.Text, n.Pos, n)
-		}
-		if n.Kind != plan.ExprConst || n.Type != record.Unknown && n.Type != record.Text || !bytes.HasSuffix(n.Value.Bytes, []byte(" ")) || !ty.isChar(args[1-i]) {
-			continue
-		}
-		v := n.Value
-		v.Bytes = bytes.TrimRight(v.Bytes, " ")
-		args = slices.Clone(args)
-		args[i] = tree.Constant(v, n.Pos)
-	}
-	return args
-}
-
-func (ty Typer) isChar(n *tree.Node) bool { return ty.textKind(n) == record.DeclaredChar }
-
-// textKind returns how a text is declared. Unlike ModifierOf, it ignores lengths, and constants among the results of CASE and COALESCE.
-func (ty Typer) textKind(n *tree.Node) record.DeclaredKind {
-	var from []*tree.Node
-	switch {
-	case n.Type != record.Text:
-		return record.DeclaredNothing
-	case n.TextKind != nil:
-		return *n.TextKind
-	case n.Kind == plan.ExprCol && ty.Analysis != nil:
-		return ty.Analysis.Cols.Of(n.Col).Limit.Kind
-	case n.Declared.Kind != record.DeclaredNothing:
-	case n.Kind == plan.ExprCase:
-		from = results(n.Args)
-	case n.Kind == plan.ExprCoal, n.Kind == plan.ExprCall && (n.Func == "greatest" || n.Func == "least"):
-		from = n.Args
-	}
-	kind, first := n.Declared.Kind, true
-	for _, arg := range from {
-		if arg.Kind == plan.ExprConst && !bytes.HasSuffix(arg.Value.Bytes, []byte(" ")) {
-			continue
-		}
-		next := ty.textKind(arg)
-		if !first && next != kind {
-			return record.DeclaredNothing
-		}
-		kind, first = next, false
-	}
-	return kind
 }
 
 // UnknownOperator returns the error for an operator that does not accept the types of its operands.

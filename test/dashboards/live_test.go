@@ -26,6 +26,7 @@ type frame struct {
 		Chart struct {
 			Rows   [][]*string
 			Series []struct{ Values []any }
+			Notes  []string
 		}
 	}
 }
@@ -240,6 +241,22 @@ func TestPanelsShareScans(t *testing.T) {
 	p.await("2 | 66 | 15150 | 300 | 182 | 21")
 	n.SQL("UPDATE t SET a = a + 1, b = b + 1")
 	p.await("3 | 69 | 15250 | 301 | 183 | 22")
+}
+
+func TestPanelsShowWarnings(t *testing.T) {
+	n := process.Start(t, "--partitions", "1")
+	n.SQL(`CREATE STREAM e (at TIMESTAMPTZ, WATERMARK FOR at AS at - INTERVAL '5 seconds');
+		INSERT INTO e VALUES ('2024-06-02 12:00Z'), ('2024-06-01 10:00Z'), ('2024-06-01 11:00Z');
+		CREATE METRIC daily AS SELECT count(*) AS value FROM TUMBLE(e, at, INTERVAL '1 day') GROUP BY window_start`)
+	n.SQL(`CREATE DASHBOARD d (PANEL days AS (SELECT count(*) FROM TUMBLE(e, at, INTERVAL '1 day') GROUP BY window_start),
+		PANEL total AS (SELECT count(*) FROM e), PANEL metric AS (SELECT value FROM promql('daily')))`)
+	p := open(t, n, "", "d")
+	p.await("1 | 3 | 1")
+	for i, want := range []bool{true, false, true} {
+		if notes := fmt.Sprint(p.frame.Panels[i].Chart.Notes); strings.Contains(notes, "dropped 2 late rows") != want {
+			t.Errorf("panel %d has the notes %s", i, notes)
+		}
+	}
 }
 
 func TestTimeRange(t *testing.T) {

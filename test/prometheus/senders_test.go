@@ -82,6 +82,7 @@ func TestSamplesOfOneMillisecond(t *testing.T) {
 		a.expect(t, 1, "sum_over_time(size_count[5m])", "6")
 		a.expect(t, 1, "histogram_count(sum_over_time(wait[5m]))", "6")
 	}
+	a.expectBody(t, fmt.Sprint("/api/v1/query?query=sum_over_time(hits[5m])&time=", epoch+1), "count once, as a retry")
 	a.write(t, "twice 0=1 0=2")
 	a.expectBody(t, fmt.Sprint("/api/v1/query?query=twice&time=", epoch), "only the first counts")
 }

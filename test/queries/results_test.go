@@ -18,6 +18,7 @@ func TestResults(t *testing.T) {
 		"spilled sessions": spilledSessions, "long values": longValues, "late rows": lateRows, "time zones": timeZones, "padded texts": paddedTexts,
 		"word search": wordSearch, "Unicode classes": unicodeClasses, "lanes": lanes, "side effects": sideEffects, "lateral asof": lateralAsof,
 		"starting point": startingPoint, "ineffective TTL": ineffectiveTTL, "wider argument": widerArgument,
+		"local frames": localFrames, "local definitions": localDefinitions, "padded lists": paddedLists, "volatile source": volatileSource,
 	} {
 		t.Run(name, func(t *testing.T) { check(connect(t, n)) })
 	}
@@ -59,6 +60,10 @@ func lateRows(s *session) {
 	} {
 		s.warns(statement, "dropped 2 late rows")
 	}
+	s.run("CREATE METRIC per_day AS SELECT count(*) AS value FROM TUMBLE(e, at, INTERVAL '1 day') GROUP BY window_start")
+	for _, statement := range []string{"SELECT * FROM promql('per_day')", "SELECT * FROM promql('per_day'), e", "CREATE TABLE per_days AS SELECT value FROM promql('per_day')"} {
+		s.warns(statement, `"per_day": the query dropped 2 late rows`)
+	}
 	s.warns("SELECT count(*) FROM e a JOIN e b ON b.at BETWEEN a.at AND a.at + INTERVAL '1 minute'", "late rows")
 	const all = "(SELECT at + INTERVAL '0' AS at FROM e)"
 	s.expect("SELECT count(*) FROM TUMBLE("+all+", at, INTERVAL '1 day')", "3")
@@ -88,6 +93,82 @@ func paddedTexts(s *session) {
 	} {
 		s.expect("SELECT count(*) FROM fixed f, padded p WHERE "+condition, "1")
 	}
+}
+
+func localFrames(s *session) {
+	// In Berlin, March 31 has 23 hours, and October 27 has 25.
+	s.run(`SET TIME ZONE 'Europe/Berlin'; CREATE TABLE noons (at TIMESTAMPTZ PRIMARY KEY, day DATE, local TIMESTAMP);
+		INSERT INTO noons SELECT t, t, t FROM unnest('{2024-03-30 11:30, 2024-03-31 12:00, 2024-10-26 12:00, 2024-10-27 12:00}'::timestamp[]) t;
+		INSERT INTO noons VALUES ('2024-10-28 12:00', '2024-10-28', '2024-10-28 12:00')`)
+	for frame, want := range map[string]string{
+		"at RANGE '1 day' PRECEDING": "1; 1; 1; 2; 2", "at RANGE '24 hours' PRECEDING": "1; 2; 1; 1; 2", "at DESC RANGE '1 day' PRECEDING": "1; 1; 2; 2; 1",
+		"local RANGE '1 day' PRECEDING": "1; 1; 1; 2; 2", "local RANGE '24 hours' PRECEDING": "1; 1; 1; 2; 2", "day RANGE '1 day' PRECEDING": "1; 2; 1; 2; 2",
+	} {
+		s.expect("SELECT count(*) OVER (ORDER BY "+frame+") FROM noons ORDER BY at", want)
+	}
+	s.expect(`SELECT max(n) FROM (SELECT count(pad) OVER (ORDER BY at RANGE '1 day' PRECEDING) AS n FROM (SELECT TIMESTAMPTZ '2024-10-01' + g * INTERVAL '1 min' AS at,
+		repeat(md5(g::text), 8) AS pad FROM generate_series(1, 50000) g) spilled) s`, "1501")
+	s.warns("CREATE MATERIALIZED VIEW zoned_frames AS SELECT count(*) OVER (ORDER BY at RANGE '1 day' PRECEDING) FROM noons", "time zone Europe/Berlin")
+	s.warns("CREATE MATERIALIZED VIEW plain_frames AS SELECT count(*) OVER (ORDER BY day RANGE '1 day' PRECEDING) FROM noons", "")
+
+	const path = `'$ ? (@.datetime() == "2024-10-28T11:00:00+00".datetime())'`
+	s.expect("SELECT count(*) FROM noons WHERE jsonb_path_exists_tz(to_jsonb(local), "+path+")", "1")
+	s.expect("SELECT count(*) FROM noons, jsonb_path_query_tz(to_jsonb(local), "+path+")", "1")
+	s.expect(`SELECT jsonb_path_exists_tz('"2024-10-28 12:00:00"', `+path+")", "t")
+}
+
+func localDefinitions(s *session) {
+	s.run("SET TIME ZONE 'Europe/Berlin'")
+	s.warns(`CREATE TABLE shifts (id SERIAL PRIMARY KEY, at TIMESTAMPTZ DEFAULT now() CHECK (at > '2024-01-01Z'), day DATE DEFAULT current_date CHECK (day > '2024-01-01'),
+		CHECK (extract(hour FROM at AT TIME ZONE 'Europe/Berlin') < 24))`, "")
+	for _, c := range [][2]string{
+		{"CREATE TABLE shifts_1 (at TIMESTAMPTZ CHECK (extract(hour FROM at) > 8))", "CHECK (extract(hour FROM at) > 8) is computed in UTC"},
+		{"CREATE TABLE shifts_2 (at TIMESTAMPTZ DEFAULT '2024-01-01')", `DEFAULT of "at" are read in UTC`},
+		{"CREATE STREAM shifts_3 (t TEXT, at TIMESTAMPTZ GENERATED ALWAYS AS (t::timestamptz) STORED, WATERMARK FOR at AS at)", `column "at" is computed in UTC`},
+		{"CREATE DOMAIN recent AS TIMESTAMPTZ CHECK (VALUE > '2024-01-01')", "read in UTC"},
+		{"ALTER TABLE shifts ADD CHECK (at::date = day)", "computed in UTC"},
+		{"ALTER TABLE shifts ALTER at SET DEFAULT '2024-06-01'", "read in UTC"},
+		{"ALTER TABLE shifts ADD ends TIMESTAMPTZ DEFAULT '2024-06-01'", "read in UTC"},
+		{"CREATE UNIQUE INDEX ON shifts (day) WHERE at > '2024-06-01'", "read in UTC"},
+	} {
+		s.warns(c[0], c[1])
+	}
+}
+
+// paddedLists has the results of PostgreSQL 15.
+func paddedLists(s *session) {
+	s.run(`CREATE TABLE pads (c CHAR(4), d CHAR(5), v VARCHAR(4), t TEXT, cs CHAR(4)[], vs VARCHAR(4)[], ts TEXT[]);
+		INSERT INTO pads VALUES ('ab', 'ab', 'ab  ', 'ab  ', '{ab}', '{"ab  "}', '{"ab  "}')`)
+	for condition, want := range map[string]string{
+		`c = ANY('{"ab  ", x}')`: "t", `c <> ALL('{"ab  "}')`: "f", "c = ANY(vs)": "t", "v = ANY(cs)": "t", "'ab ' = ANY(cs)": "t", "c = ANY(ARRAY['x', v])": "t",
+		"v = ANY(ARRAY[c])": "t", `c = ANY('{"ab "}'::char(4)[])`: "t", "c = ANY(ts)": "f", "t = ANY(cs)": "f", "c = ANY(ARRAY['ab  '])": "f", `v = ANY('{ab}')`: "f",
+	} {
+		s.expect("SELECT "+condition+" FROM pads", want)
+	}
+	for query, want := range map[string]string{
+		"c UNION v": "1", "c UNION t": "1", "c UNION 'ab '": "1", "'ab ' UNION c": "1", "c UNION d UNION v": "1", "c INTERSECT v": "1", "c EXCEPT v": "0",
+		"v UNION c": "2", "t UNION c": "2",
+	} {
+		query = strings.NewReplacer("UNION", "FROM pads UNION SELECT", "INTERSECT", "FROM pads INTERSECT SELECT", "EXCEPT", "FROM pads EXCEPT SELECT").Replace(query)
+		s.expect("SELECT count(*) FROM (SELECT "+query+" FROM pads) s", want)
+	}
+	for _, condition := range []string{"c = $1", "c = ANY($1)"} {
+		for _, value := range []string{"ab", "ab", "ab", "ab "} { // the first ones fill the cache of plans
+			if strings.Contains(condition, "ANY") {
+				value = `{"` + value + `"}`
+			}
+			if r := s.ExecParams(s.t.Context(), "SELECT c FROM pads WHERE "+condition, [][]byte{[]byte(value)}, nil, nil, nil).Read(); len(r.Rows) != 1 {
+				s.t.Errorf("%s with %q returns %d rows, %v", condition, value, len(r.Rows), r.Err)
+			}
+		}
+	}
+}
+
+func volatileSource(s *session) {
+	s.run("CREATE TABLE drawn (id INT PRIMARY KEY, n DOUBLE PRECISION)")
+	const branches = " ON drawn.id = s.id WHEN MATCHED THEN UPDATE SET n = random() WHEN NOT MATCHED THEN INSERT VALUES (s.id, 0)"
+	s.warns("MERGE INTO drawn USING (SELECT 1 AS id) s"+branches, "")
+	s.warns("MERGE INTO drawn USING (SELECT id FROM generate_series(2, 9) id ORDER BY random() LIMIT 1) s"+branches, "different rows")
 }
 
 // inQueryAndView checks the value of an expression over a text t: as a constant, as a column, and in a view.
@@ -231,16 +312,28 @@ func TestDeleteRecordsWithinBatch(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer client.Close()
-			if deleted, err := kadm.NewClient(client).DeleteRecords(t.Context(), kadm.Offsets{"log": {0: {Topic: "log", At: 50}}}); err != nil || deleted.Error() != nil {
-				t.Fatal(err, deleted.Error())
+			deleteBelow := func(offset int64) {
+				if deleted, err := kadm.NewClient(client).DeleteRecords(t.Context(), kadm.Offsets{"log": {0: {Topic: "log", At: offset}}}); err != nil || deleted.Error() != nil {
+					t.Fatal(err, deleted.Error())
+				}
 			}
+			deleteBelow(50)
 			s.expect("SELECT count(*) FROM log", "50")
 			s.expect("SELECT min(n), count(*) FROM log WHERE n < 60", "50|10")
 			s.expect("SELECT n FROM log ORDER BY _offset LIMIT 1", "50")
 			s.run("CREATE MATERIALIZED VIEW rest AS SELECT min(n), count(*) FROM log")
 			s.expect("SELECT * FROM rest", "50|50")
-			if first := s.run("BEGIN; DECLARE c CURSOR FOR SUBSCRIBE TO log AFTER TICK " + before + "; FETCH 1 c"); !strings.HasSuffix(first, "|1|50") {
-				t.Errorf("a subscription begins with %q", first)
+			const resume = "BEGIN; DECLARE c CURSOR FOR SUBSCRIBE TO log AFTER TICK %s; FETCH 1 c"
+			if _, err := connect(t, n).Exec(t.Context(), fmt.Sprintf(resume, before)).ReadAll(); !strings.Contains(fmt.Sprint(err), "DeleteRecords or TRUNCATE has removed") {
+				t.Errorf("a subscription that has missed the records resumes with %v", err)
+			}
+
+			// A subscription that has received the removed records loses nothing.
+			received := s.run("SELECT max(_tick) FROM log")
+			s.run("DROP MATERIALIZED VIEW rest; INSERT INTO log VALUES (100)")
+			deleteBelow(100)
+			if first := s.run(fmt.Sprintf(resume, received)); !strings.HasSuffix(first, "|1|100") {
+				t.Errorf("a subscription resumes with %q", first)
 			}
 		})
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/millrace/millrace/dataflow/expr/mathfn"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/plan/jsonpath"
+	"github.com/millrace/millrace/record"
 )
 
 // pathRun is one run of an SQL/JSON path over a document. It follows PostgreSQL's jsonpath_exec.c step by step, as what comes
@@ -25,6 +26,7 @@ type pathRun struct {
 	work    int       // done so far, of maxPathWork
 	err     error     // why the run ended
 
+	zone      *record.Locale                 // with zones: the zone of a date or timestamp that has none; nil for UTC
 	corrected bool                           // see plan.Expr.Corrected
 	patterns  map[*regexp.Regexp]*are.Regexp // the Unicode forms of the current path's patterns; nil for one that needs none
 }

@@ -74,7 +74,7 @@ func (t *pathTime) text() []byte {
 }
 
 // compareTimes compares two times; ok false: they can't be compared. Where one of them has a time zone and the other none, only the functions
-// whose names end in _tz do: the zone is UTC then.
+// whose names end in _tz do. A date or timestamp is then in the session's zone, and a time of day in UTC.
 func (r *pathRun) compareTimes(a, b *pathTime) (order int, ok bool) {
 	clock := a.kind >= pathClock
 	if clock != (b.kind >= pathClock) {
@@ -85,7 +85,13 @@ func (r *pathRun) compareTimes(a, b *pathTime) (order int, ok bool) {
 			pathCast(a, b), pathCast(b, a))
 		return 0, false
 	}
-	order = cmp.Compare(a.local-a.zone, b.local-b.zone)
+	instant := func(t *pathTime) int64 {
+		if r.zone != nil && !clock && !t.kind.zoned() && a.kind.zoned() != b.kind.zoned() {
+			return r.zone.Instant(t.local)
+		}
+		return t.local - t.zone
+	}
+	order = cmp.Compare(instant(a), instant(b))
 	if order == 0 && clock {
 		order = cmp.Compare(b.zone, a.zone)
 	}

@@ -118,13 +118,13 @@ var localImpls = map[string]func(l *record.Locale) kernel.Impl{
 		return ofFiniteField(fieldFixed(kernel.GetInt, kernel.SetFloat, func(f field, name string, t int64) (float64, error) { return partOf(extractIn(l), f, name, t) }))
 	},
 	"add(timestamptz, interval)": func(l *record.Locale) kernel.Impl {
-		return kernel.Binary(kernel.GetInt, kernel.GetInterval, kernel.SetInt, func(t int64, v record.Interval) (int64, error) { return addLocal(l, t, v, 1) })
+		return kernel.Binary(kernel.GetInt, kernel.GetInterval, kernel.SetInt, func(t int64, v record.Interval) (int64, error) { return AddLocal(l, t, v, 1) })
 	},
 	"add(interval, timestamptz)": func(l *record.Locale) kernel.Impl {
-		return kernel.Binary(kernel.GetInterval, kernel.GetInt, kernel.SetInt, func(v record.Interval, t int64) (int64, error) { return addLocal(l, t, v, 1) })
+		return kernel.Binary(kernel.GetInterval, kernel.GetInt, kernel.SetInt, func(v record.Interval, t int64) (int64, error) { return AddLocal(l, t, v, 1) })
 	},
 	"sub(timestamptz, interval)": func(l *record.Locale) kernel.Impl {
-		return kernel.Binary(kernel.GetInt, kernel.GetInterval, kernel.SetInt, func(t int64, v record.Interval) (int64, error) { return addLocal(l, t, v, -1) })
+		return kernel.Binary(kernel.GetInt, kernel.GetInterval, kernel.SetInt, func(t int64, v record.Interval) (int64, error) { return AddLocal(l, t, v, -1) })
 	},
 	"age(timestamptz, timestamptz)": func(l *record.Locale) kernel.Impl {
 		return kernel.Binary(kernel.GetInt, kernel.GetInt, kernel.SetInterval, func(a, b int64) (record.Interval, error) { return age(a+l.Offset(a), b+l.Offset(b)) })
@@ -162,9 +162,9 @@ func extractIn(l *record.Locale) func(dst []byte, f field, name string, t int64)
 	}
 }
 
-// addLocal adds months and days on the calendar, whose days may have 23 hours or 25, and then what is left.
-func addLocal(l *record.Locale, t int64, v record.Interval, sign int64) (int64, error) {
-	if v.Months == 0 && v.Days == 0 || record.IsInfinite(t) {
+// AddLocal adds months and days on the calendar, whose days may have 23 hours or 25, and then what is left. A nil locale is UTC.
+func AddLocal(l *record.Locale, t int64, v record.Interval, sign int64) (int64, error) {
+	if l == nil || v.Months == 0 && v.Days == 0 || record.IsInfinite(t) {
 		return number.AddInterval(t, v, sign)
 	}
 	local, err := number.AddInterval(t+l.Offset(t), record.Interval{Months: v.Months, Days: v.Days}, sign)

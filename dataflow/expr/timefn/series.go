@@ -25,7 +25,7 @@ func timeSeries(s *kernel.SetCall, i int, next func() bool) error {
 			break
 		}
 		var err error
-		if t, err = addLocal(clocks, t, step, 1); err != nil {
+		if t, err = AddLocal(clocks, t, step, 1); err != nil {
 			return err
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"unicode"
@@ -40,7 +41,7 @@ const (
 type Chart struct {
 	Type  string   `json:"type"`
 	Error string   `json:"error,omitempty"` // the columns do not suit the type
-	Notes []string `json:"notes,omitempty"` // what was omitted
+	Notes []string `json:"notes,omitempty"` // warnings, and what was omitted
 	Empty bool     `json:"empty,omitempty"`
 
 	Axis   *Column  `json:"axis,omitempty"`   // line, bar: what X or Labels contains
@@ -100,7 +101,8 @@ type Builder struct {
 	roles   roles
 	rows    *record.Delta
 	limit   int
-	more    bool // rows were left out
+	more    bool     // rows were left out
+	notes   []string // from Warn
 }
 
 // NewBuilder returns a builder for a type of chart. An empty type is chosen from the result.
@@ -125,12 +127,15 @@ func (b *Builder) Add(d *record.Delta) bool {
 	return !b.more
 }
 
+// Warn adds a note with a warning of the query.
+func (b *Builder) Warn(text string) { b.notes = append(b.notes, "Warning: "+text+".") }
+
 // Render returns the chart as JSON.
 func (b *Builder) Render() ([]byte, error) { return json.Marshal(b.Build()) }
 
 // Build returns the chart of the rows that have been added.
 func (b *Builder) Build() *Chart {
-	c := &Chart{Type: b.kind, Empty: b.rows.N == 0}
+	c := &Chart{Type: b.kind, Empty: b.rows.N == 0, Notes: slices.Clone(b.notes)}
 	if c.Type == "" {
 		c.Type = b.Suggest()
 	}
