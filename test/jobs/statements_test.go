@@ -9,7 +9,6 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
 
-	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/client"
 )
 
@@ -52,7 +51,7 @@ func TestStatements(t *testing.T) {
 		n.createTable("produced")
 		s, p := n.pausedAt("produced", 1, "ALTER TABLE produced ALTER COLUMN v TYPE BIGINT USING v::bigint")
 		records := client.StreamRecords{Stream: "produced", Records: []client.KeyValue{{Value: []byte(`{"id": 4, "v": "4"}`)}}}
-		if _, err := n.client().AppendTogether(t.Context(), records); client.Reason(err) != catalog.ReasonOnlySQL {
+		if _, err := n.client().AppendTogether(t.Context(), records); !strings.Contains(fmt.Sprint(err), "records from producers") {
 			t.Errorf("the append ends with %v", err)
 		}
 		p.resume()
