@@ -48,8 +48,17 @@ func (r Receipt) String() string {
 	return hex.EncodeToString(binary.BigEndian.AppendUint32(b, crc32.ChecksumIEEE(b)))
 }
 
-// ParseReceipt is the inverse of String.
-func ParseReceipt(text string) (Receipt, error) {
+// Stamped appends the tick of the delivery to String, so that any session can tell whether its snapshot has the job. The tick 0 appends nothing.
+func (r Receipt) Stamped(tick ids.Tick) string {
+	if tick == 0 {
+		return r.String()
+	}
+	b := binary.AppendUvarint(nil, uint64(tick))
+	return r.String() + hex.EncodeToString(binary.BigEndian.AppendUint32(b, crc32.ChecksumIEEE(b)))
+}
+
+// ParseReceipt is the inverse of Stamped.
+func ParseReceipt(text string) (Receipt, ids.Tick, error) {
 	b, _ := hex.DecodeString(text) // the comparison below detects all errors
 	var fields [4]uint64
 	for i := range fields {
@@ -57,10 +66,11 @@ func ParseReceipt(text string) (Receipt, error) {
 		fields[i], b = n, b[max(size, 0):]
 	}
 	r := Receipt{ShardID{fields[0], uint32(fields[1] >> 1), fields[1]&1 != 0}, ids.Offset(fields[2]), fields[3]}
-	if r.String() != text || r.Lease&sessionLease != 0 {
-		return r, fault.SQL(fault.Invalid, "22P02", "malformed receipt %.80q; pass the column _receipt of RECEIVE unchanged", text)
+	tick, _ := binary.Uvarint(b[min(crc32.Size, len(b)):])
+	if r.Stamped(ids.Tick(tick)) != text || r.Lease&sessionLease != 0 {
+		return r, 0, fault.SQL(fault.Invalid, "22P02", "malformed receipt %.80q; pass the column _receipt of RECEIVE unchanged", text)
 	}
-	return r, nil
+	return r, ids.Tick(tick), nil
 }
 
 // Stale returns the error for a receipt that is no longer valid.

@@ -4,14 +4,14 @@ import "testing"
 
 func FuzzParseReceipt(f *testing.F) {
 	valid := Receipt{ShardID{7, 3, true}, 1 << 40, 1 << 63}
-	if got, err := ParseReceipt(valid.String()); got != valid || err != nil {
+	if got, tick, err := ParseReceipt(valid.Stamped(1 << 50)); got != valid || tick != 1<<50 || err != nil {
 		f.Fatalf("got %v, %v", got, err)
 	}
-	for _, text := range []string{"", "0", "ffffffffffffffffffffffff", valid.String(), Receipt{Lease: MemberLease("member", 1)}.String()} {
+	for _, text := range []string{"", "0", "ffffffffffffffffffffffff", valid.String(), valid.Stamped(1 << 50), Receipt{Lease: MemberLease("member", 1)}.String()} {
 		f.Add(text)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		r, err := ParseReceipt(text)
+		r, _, err := ParseReceipt(text)
 		if err != nil {
 			return
 		}
@@ -20,7 +20,7 @@ func FuzzParseReceipt(f *testing.F) {
 		}
 		for i := range text {
 			for _, damaged := range []string{text[:i], text[:i] + string(text[i]^1) + text[i+1:]} {
-				if _, err := ParseReceipt(damaged); err == nil {
+				if _, _, err := ParseReceipt(damaged); err == nil && damaged != r.String() {
 					t.Errorf("the damaged receipt %q is accepted", damaged)
 				}
 			}
