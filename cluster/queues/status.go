@@ -58,6 +58,9 @@ func (l *layout) selected(only []uint64) (out []*queue) {
 func (l *layout) sum(only []uint64, find func(ShardID) *internalv1.QueueShardStatus) (out []Status) {
 	for _, q := range l.selected(only) {
 		t := Status{Def: q.def, Name: cmp.Or(q.def.Name, q.def.ShareGroup), Source: l.catalog.QueueSource(q.def), Unavailable: len(q.shards)}
+		if q.def.ShareGroup != "" && l.catalog.Queue(q.def.ShareGroup) != nil {
+			t.Error = fmt.Sprintf("a share group with the queue's name reads %q without the queue's options and dead letters; give that group another group.id", t.Source)
+		}
 		for _, id := range q.shards {
 			s := find(id)
 			if s.GetPosition() == nil {
