@@ -126,6 +126,9 @@ func (r *reader) describe(from, to ids.Offset, limit int) (out []ledger.Record, 
 		if r.queue.options.Delays && !r.id.Redriven && err == nil {
 			d.Due, err = r.dueTime(rec)
 		}
+		if r.readsChanges() && err == nil {
+			d.Op, err = r.effectOf(d.Op, rec.Value)
+		}
 		out = append(out, d)
 		return len(out) < limit, err
 	})

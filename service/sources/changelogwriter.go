@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"strconv"
+	"sync"
 	"time"
 
 	"github.com/millrace/millrace/cluster/catalogcache"
@@ -38,6 +39,7 @@ type changelogWriter struct {
 	snapshot bool          // the initial snapshot is being sent
 
 	at      changelogPosition
+	whole   ids.Tick       // the last tick whose changes have all been sent
 	unit    int64          // bytes that were sent since the last position
 	changes []rowChange    // of the current tick
 	byRow   map[string]int // indexes of changes
@@ -47,11 +49,15 @@ type changelogWriter struct {
 type rowChange struct {
 	key, row string // row has the members of a JSON object
 	weight   int64
+	replaced bool // the replacement of the view has removed the row
 }
 
 func newChangelogWriter(ctx context.Context, s changelogSource, def *internalv1.StreamDef, view *sql.Object, at changelogPosition, to connect.Intake) *changelogWriter {
 	all := catalogcache.SchemaOf(def.Stream.Columns)
 	w := &changelogWriter{ctx: ctx, source: s, to: to, columns: all[:all.Index(define.ChangelogOp)], snapshot: at.tick == 0, at: at, byRow: map[string]int{}}
+	if w.whole = at.tick; at.state != tickComplete && at.tick > 0 {
+		w.whole--
+	}
 	for _, f := range w.columns {
 		name := record.AppendJSONValue([]byte{','}, textValue(f.Name))
 		w.members, w.picked = append(w.members, append(name, ':')), append(w.picked, view.Columns.Index(f.Name))
@@ -134,7 +140,7 @@ func (w *changelogWriter) encode(d *record.Delta, i int, positions, key []int, w
 		}
 		id = append(id, ']')
 	}
-	return rowChange{string(id), string(row), weight}
+	return rowChange{key: string(id), row: string(row), weight: weight}
 }
 
 // add buffers a change, and returns the bytes of memory that this has used.
@@ -153,6 +159,7 @@ func (w *changelogWriter) flush(tick ids.Tick) error {
 	changes := w.changes
 	w.changes, w.byRow = nil, map[string]int{}
 	inserted := map[string]*rowChange{}
+	replaced := sync.OnceValue(func() bool { return w.replacedBy(tick) })
 	for i := range changes {
 		if c := &changes[i]; c.weight > 0 && c.key != "" {
 			inserted[c.key] = c
@@ -164,6 +171,7 @@ func (w *changelogWriter) flush(tick ids.Tick) error {
 			if successor != nil && successor.weight > 0 {
 				op = opUpdateDelete
 			}
+			c.replaced = op == opDelete && replaced()
 			err := w.send(tick, c, op)
 			if err == nil && op == opUpdateDelete {
 				successor.weight--
@@ -184,6 +192,21 @@ func (w *changelogWriter) flush(tick ids.Tick) error {
 	return nil
 }
 
+// replacedBy reports whether the changes up to a tick include the replacement of a queue's view.
+func (w *changelogWriter) replacedBy(tick ids.Tick) bool {
+	c := w.source.runner.Applied.Snapshot()
+	stream := c.Streams[w.source.stream]
+	if !stream.GetForQueue() {
+		return false
+	}
+	for v := c.Views[ids.StreamID(stream.ChangelogOf)]; v != nil && v.Table == 0; v = c.Predecessor(v.Id) {
+		if first := ids.Tick(v.FirstTick); w.whole < first && first <= tick && v.Widening == nil { // a wider copy has the same rows
+			return true
+		}
+	}
+	return false
+}
+
 func (w *changelogWriter) send(tick ids.Tick, c *rowChange, op int) error {
 	// The intake may add a quarter of the limit from earlier ticks to the same commit.
 	if w.unit > w.source.runner.MaxTransaction/2 && op != opUpdateInsert {
@@ -193,7 +216,10 @@ func (w *changelogWriter) send(tick ids.Tick, c *rowChange, op int) error {
 	at := time.UnixMicro(int64(tick)).UTC()
 	value := strconv.AppendInt([]byte(`{"`+define.ChangelogOp+`":`), int64(op), 10)
 	value = at.AppendFormat(append(value, `,"`+define.ChangelogTime+`":"`...), time.RFC3339Nano)
-	value = strconv.AppendUint(append(value, `","`+define.ChangelogRowID+`":`...), w.at.rows, 10)
+	if value = append(value, `",`...); c.replaced {
+		value = append(value, define.ChangelogReplaced...)
+	}
+	value = strconv.AppendUint(append(value, `"`+define.ChangelogRowID+`":`...), w.at.rows, 10)
 	r := connect.Record{Value: slices.Concat(value, []byte(c.row), []byte{'}'}), Time: at}
 	if c.key != "" {
 		r.Key = []byte(c.key)
@@ -205,5 +231,8 @@ func (w *changelogWriter) send(tick ids.Tick, c *rowChange, op int) error {
 // reached allows everything that was sent to be committed.
 func (w *changelogWriter) reached(tick ids.Tick, state string) {
 	w.at.tick, w.at.state, w.unit = tick, state, 0
+	if state == tickComplete {
+		w.whole = tick
+	}
 	w.to.Reached(changelogSplit, w.at.String())
 }

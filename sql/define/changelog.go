@@ -20,6 +20,10 @@ const (
 	ChangelogRowID = "_changelog_row_id"
 )
 
+// ChangelogReplaced precedes the row ID in the record of a deletion that a view's replacement has caused. Only the change stream of a queue has it,
+// and it is not a column.
+const ChangelogReplaced = `"_changelog_replaced":true,`
+
 // ChangelogStream returns the definition of a stream for the changes of a relation. columns are the relation's.
 func ChangelogStream(name string, of *sql.Object, columns []*millracev1.Column) (*millracev1.Stream, error) {
 	parsed, err := parser.Parse("CREATE STREAM changes (" + ChangelogOp + " SMALLINT, " + ChangelogTime + " TIMESTAMPTZ, " + ChangelogRowID + " BIGINT)")

@@ -163,7 +163,8 @@ func (w *world) checkQueue(q *object) {
 	w.eventually("queue", func() string {
 		c.run(math.MaxInt)
 		for _, fields := range w.query("SHOW QUEUES") {
-			if fields["name"] == w.qualified(q) && (fields["backlog"] != "0" || fields["discarded"] != "0" && !q.erased) {
+			mayDiscard := q.erased || !c.ofStream // the replacement of a view may remove rows
+			if fields["name"] == w.qualified(q) && (fields["backlog"] != "0" || fields["discarded"] != "0" && !mayDiscard) {
 				return fmt.Sprintf("%s has unfinished or discarded jobs: %v", q.handle, fields)
 			}
 		}

@@ -11,6 +11,7 @@ const (
 	Delete
 	UpdateTo
 	UpdateFrom
+	Replace // a Delete that the replacement of the view has caused; it is not a value of changelog_op
 )
 
 // Record is what the ledger needs of a record. Reading a record again must give the same values.

@@ -152,7 +152,7 @@ func (l *Ledger) apply(now int64, j *job, o Outcome) {
 		}
 		j.Alone = j.Alone || j.Attempts > 0 && j.Attempts == l.Options.MaxAttempts-1
 		if l.setState(j, Waiting, now); j.withdrawn {
-			l.remove(j)
+			l.withdraw(now, j)
 		}
 	default:
 		l.fail(now, j, o)
@@ -164,7 +164,7 @@ func (l *Ledger) fail(now int64, j *job, o Outcome) {
 	l.pos.Failures++
 	switch {
 	case j.withdrawn && o.Action != Reject:
-		l.remove(j)
+		l.withdraw(now, j)
 	case o.Action != Reject && j.Attempts < l.Options.MaxAttempts:
 		// A job may have failed only because another job of its batch crashed the worker.
 		j.Alone = j.Alone || j.Attempts == l.Options.MaxAttempts-1 || o.Action == Vanish && j.Attempts >= 2

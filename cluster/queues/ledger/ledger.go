@@ -89,6 +89,8 @@ type job struct {
 	withdrawn  bool // its row left the view during the lease
 	pinned     bool // a transaction that finishes it is committing
 	dirty      bool
+
+	replaced bool // it was withdrawn because the view was replaced
 }
 
 // chain is the ends of the list of a key's jobs.

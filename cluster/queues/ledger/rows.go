@@ -134,13 +134,20 @@ func (l *Ledger) Track(records []Record, end ids.Offset) {
 				j.version, j.Bytes = r.Offset, r.Bytes
 			}
 			t.push(r.Row, j)
-		case Delete:
-			if j := t.pop(r.Row); j != nil && j.State == Waiting {
-				l.remove(j)
-			} else if j != nil {
-				j.withdrawn = true
+		case Delete, Replace:
+			if j := t.pop(r.Row); j != nil {
+				if j.withdrawn, j.replaced = true, r.Op == Replace; j.State == Waiting {
+					l.withdraw(r.Arrival, j)
+				}
 			}
 		}
 	}
 	t.next = end
+}
+
+// withdraw removes a job whose row has left. After a replacement, the row may be missing only because its input has expired, so the job counts as lost.
+func (l *Ledger) withdraw(now int64, j *job) {
+	if l.remove(j); j.replaced {
+		l.NoteDiscarded(now, 1)
+	}
 }
