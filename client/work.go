@@ -26,6 +26,8 @@ type Job struct {
 
 	row        Rows
 	statements []string
+	received   time.Time
+	lock       time.Duration // lock_timeout, as last read before the job was received
 }
 
 // Columns returns the columns of the queue's stream or view.
@@ -61,6 +63,8 @@ const (
 	maxReceive  = 1000        // jobs in one request
 	// commitAttempts bounds the attempts of a job's transaction after serialization failures.
 	commitAttempts = 20
+	// recheckAfter is how long a handler runs before the worker reads lock_timeout again. It is a quarter of the lowest possible value.
+	recheckAfter = 25 * time.Millisecond
 )
 
 // workLoop is a running Worker.
@@ -68,7 +72,10 @@ type workLoop struct {
 	Worker
 	client *Client
 	name   string // of the queue, quoted
+
+	mu     sync.Mutex // guards the following fields
 	lock   time.Duration
+	readAt time.Time // when the request for lock was sent
 }
 
 // Work runs a worker until ctx ends, waits for its running handlers, and returns nil. It continues through failures of nodes, and returns only
@@ -117,27 +124,35 @@ func isSerializationFailure(err error) bool {
 
 var lockOption = regexp.MustCompile(`\(max_attempts = \d+, lock_timeout = '([^']+)'`)
 
-// readLockTimeout finds out how often locks must be extended.
-func (w *workLoop) readLockTimeout(ctx context.Context) error {
+// lockTimeout returns the queue's lock_timeout, as read after a time. The jobs of a batch share one request.
+func (w *workLoop) lockTimeout(ctx context.Context, after time.Time) (time.Duration, error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.readAt.After(after) {
+		return w.lock, nil
+	}
+	asked := time.Now()
 	rows, err := w.client.Query(ctx, "SHOW CREATE QUEUE "+w.name)
 	if err != nil {
-		return err
+		return 0, err
 	}
 	defer rows.Close()
 	var name, definition string
 	if !rows.Next() || rows.Scan(&name, &definition) != nil || !lockOption.MatchString(definition) {
-		return cmp.Or[error](rows.Err(), fault.New(fault.Internal, "the definition of queue %s has no lock_timeout", w.name))
+		return 0, cmp.Or[error](rows.Err(), fault.New(fault.Internal, "the definition of queue %s has no lock_timeout", w.name))
 	}
 	v, err := record.ParseText(record.IntervalT, lockOption.FindStringSubmatch(definition)[1])
-	w.lock = time.Duration(v.Interval.Days)*24*time.Hour + time.Duration(v.Interval.Micros)*time.Microsecond
-	return err
+	if err != nil {
+		return 0, err
+	}
+	w.lock, w.readAt = time.Duration(v.Interval.Days)*24*time.Hour+time.Duration(v.Interval.Micros)*time.Microsecond, asked
+	return w.lock, nil
 }
 
 func (w *workLoop) receive(ctx context.Context, count int) (jobs []*Job, err error) {
-	if w.lock == 0 {
-		if err := w.readLockTimeout(ctx); err != nil {
-			return nil, err
-		}
+	lock, err := w.lockTimeout(ctx, time.Time{})
+	if err != nil {
+		return nil, err
 	}
 	rows, err := w.client.Query(ctx, "RECEIVE $1 FROM "+w.name+" WAIT $2", count, receiveWait)
 	if err != nil {
@@ -148,6 +163,7 @@ func (w *workLoop) receive(ctx context.Context, count int) (jobs []*Job, err err
 		own := len(rows.values) - 2 // _attempt and _receipt are last
 		jobs = append(jobs, &Job{
 			Attempt: rows.values[own].Int, Receipt: string(rows.values[own+1].Bytes), row: Rows{columns: rows.columns[:own], values: slices.Clone(rows.values[:own])},
+			received: time.Now(), lock: lock,
 		})
 	}
 	return jobs, rows.Err()
@@ -159,21 +175,38 @@ func (w *workLoop) handle(ctx context.Context, j *Job) (err error) {
 	var extending sync.WaitGroup
 	defer extending.Wait()
 	defer cancel(nil)
-	extending.Go(func() {
-		for retry.Pause(ctx, w.lock/3) == nil {
-			if _, err := w.client.Exec(ctx, "EXTEND $1 FOR $2", j.Receipt, w.lock); Reason(err) == staleReceipt {
-				cancel(err)
-			} else if ctx.Err() == nil {
-				w.report(err)
-			}
-		}
-	})
+	extending.Go(func() { cancel(w.extend(ctx, j)) })
 	defer func() {
 		if p := recover(); p != nil {
 			err = fmt.Errorf("panic: %v", p)
 		}
 	}()
 	return w.Handle(ctx, j)
+}
+
+// extend keeps a job locked until ctx ends, and returns an error if the lock is lost.
+func (w *workLoop) extend(ctx context.Context, j *Job) error {
+	if retry.Pause(ctx, recheckAfter) != nil {
+		return nil
+	}
+	// ALTER QUEUE may have changed the timeout before or after the delivery. If so, or if that is unknown, the lock is extended at once.
+	reading, stop := context.WithTimeout(ctx, j.lock/3)
+	lock, err := w.lockTimeout(reading, j.received)
+	stop()
+	pause := time.Duration(0)
+	if err != nil {
+		lock = j.lock
+	} else if lock == j.lock {
+		pause = lock/3 - time.Since(j.received)
+	}
+	for ; retry.Pause(ctx, pause) == nil; pause = lock / 3 {
+		if _, err := w.client.Exec(ctx, "EXTEND $1 FOR $2", j.Receipt, lock); Reason(err) == staleReceipt {
+			return err
+		} else if ctx.Err() == nil {
+			w.report(err)
+		}
+	}
+	return nil
 }
 
 const staleReceipt = "STALE_RECEIPT"

@@ -1,6 +1,8 @@
 """Workers of queues."""
 
+import re
 import threading
+import time
 from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
@@ -10,7 +12,9 @@ from ._transport import Error, log
 from ._values import Row
 
 _TIMED_OUT = "57014"
-_LOCK_SECONDS = "SELECT extract(epoch FROM substring($1::text FROM 'lock_timeout = ''([^'']+)')::interval)::float8 AS seconds"
+_LOCK_TIMEOUT = re.compile(r"\(max_attempts = \d+, lock_timeout = '(\d+):(\d+):([\d.]+)'")
+# How long a handler runs before the worker reads lock_timeout again: a quarter of the lowest possible value.
+_RECHECK_SECONDS = 0.025
 
 
 class Reject(Exception):
@@ -36,14 +40,14 @@ class Worker:
         self._client, self._handle, self._concurrency = client, handle, concurrency
         self._queue = '"' + queue.replace('"', '""') + '"'
         self._stopped = threading.Event()
+        self._lock_seconds = 0.0  # as last read
 
     def run(self) -> None:
         """Works until stop is called, and finishes the running jobs. It raises only permanent errors, such as a missing privilege."""
-        definition = self._client.query(f"SHOW CREATE QUEUE {self._queue}").rows[0]["create_sql"]
-        lock_seconds = self._client.query(_LOCK_SECONDS, definition).rows[0]["seconds"]
+        self._read_lock_timeout()
         with ThreadPoolExecutor(self._concurrency, "millrace-worker") as threads:
             try:
-                list(threads.map(self._loop, [lock_seconds] * self._concurrency))
+                list(threads.map(lambda _: self._loop(), range(self._concurrency)))
             finally:
                 self.stop()
 
@@ -51,9 +55,16 @@ class Worker:
         """Makes run return. It does not wait."""
         self._stopped.set()
 
-    def _loop(self, lock_seconds: float) -> None:
+    def _read_lock_timeout(self) -> float:
+        definition = self._client.query(f"SHOW CREATE QUEUE {self._queue}").rows[0]["create_sql"]
+        hours, minutes, seconds = map(float, _LOCK_TIMEOUT.findall(definition)[0])
+        self._lock_seconds = total = hours * 3600 + minutes * 60 + seconds
+        return total
+
+    def _loop(self) -> None:
         try:
             while not self._stopped.is_set():
+                lock_seconds = self._lock_seconds
                 try:
                     for row in self._client.execute(f"RECEIVE FROM {self._queue} WAIT '1 second'", idempotent=True):
                         self._process(row, lock_seconds)
@@ -84,9 +95,19 @@ class Worker:
             extender.join()
 
     def _extend(self, receipt: str, lock_seconds: float, done: threading.Event) -> None:
+        received = time.monotonic()
+        if done.wait(_RECHECK_SECONDS):
+            return
+        # ALTER QUEUE may have changed the timeout before or after the delivery. If so, or if that is unknown, the lock is extended at once.
         try:
-            while not done.wait(lock_seconds / 3):
-                self._client.execute("EXTEND $1", receipt, idempotent=True)
+            known, lock_seconds = lock_seconds, self._read_lock_timeout()
+            pause = received + lock_seconds / 3 - time.monotonic() if lock_seconds == known else 0
+        except Error:
+            pause = 0
+        try:
+            while not done.wait(pause):
+                self._client.execute("EXTEND $1 FOR $2", receipt, f"{lock_seconds:f} seconds", idempotent=True)
+                pause = lock_seconds / 3
         except Error as error:
             log.info("could not extend the lock of a job of queue %s: %s", self._queue, error)  # the acknowledgment reports a lost lock
 

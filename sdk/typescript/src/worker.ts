@@ -18,7 +18,9 @@ export type Handler<T = Row> = (job: Job<T>) => Statement[] | undefined | Promis
 
 type Connection = Pick<Client, "query" | "execute" | "transaction" | "warn">;
 
-const lockQuery = "SELECT extract(epoch FROM substring($1::text FROM 'lock_timeout = ''([^'']+)')::interval)::float8 AS seconds";
+const lockOption = /\(max_attempts = \d+, lock_timeout = '(\d+):(\d+):([\d.]+)'/;
+// How long a handler runs before the worker reads lock_timeout again: a quarter of the lowest possible value.
+const recheckSeconds = 0.025;
 const timedOut = "57014";
 // A receipt is stale once it has been used, so a repetition changes nothing.
 const repeat = { idempotent: true };
@@ -35,14 +37,15 @@ export async function work<T = Row>(
 ): Promise<void> {
   if (!(concurrency >= 1)) throw new RangeError("concurrency must be at least 1");
   const name = `"${queue.replaceAll('"', '""')}"`;
-  const [definition] = (await client.query(`SHOW CREATE QUEUE ${name}`)).rows;
-  const [lock] = (await client.query<{ seconds: number }>(lockQuery, [definition.create_sql])).rows;
+  let lockSeconds = await readLockTimeout(client, name);
+  const recheck = async (): Promise<number> => (lockSeconds = await readLockTimeout(client, name));
   let failure: unknown;
   const loop = async (): Promise<void> => {
     while (!signal?.aborted && !failure) {
+      const known = lockSeconds;
       try {
         const [row] = (await client.execute(`RECEIVE FROM ${name} WAIT '1 second'`, [], repeat)).rows;
-        if (row) await processJob(client, handle, row, lock.seconds);
+        if (row) await processJob(client, handle, row, keepLocked(client, row._receipt, known, recheck));
       } catch (error) {
         const passing = error instanceof MillraceError && (error.temporary || error.repeatable || error.code === timedOut);
         if (passing || isStale(error)) client.warn(`queue ${name}: ${error}`);
@@ -58,15 +61,40 @@ function isStale(error: unknown): boolean {
   return error instanceof MillraceError && error.reason === "STALE_RECEIPT";
 }
 
-async function processJob<T>(client: Connection, handle: Handler<T>, { _receipt, _attempt, ...row }: Row, lockSeconds: number): Promise<void> {
-  let extending: Promise<unknown> | undefined;
-  const extend = (): void => {
-    extending ??= client.execute("EXTEND $1", [_receipt], repeat).then(
-      () => (extending = undefined),
-      () => clearInterval(timer), // the acknowledgment reports a lost lock
+async function readLockTimeout(client: Connection, name: string): Promise<number> {
+  const [definition] = (await client.query<{ create_sql: string }>(`SHOW CREATE QUEUE ${name}`)).rows;
+  const [, hours, minutes, seconds] = (lockOption.exec(definition.create_sql) ?? []).map(Number);
+  return hours * 3600 + minutes * 60 + seconds;
+}
+
+/** Extends a job's lock until the returned function is called. known is lock_timeout as last read before the delivery. */
+function keepLocked(client: Connection, receipt: unknown, known: number, recheck: () => Promise<number>): () => void {
+  let timer: ReturnType<typeof setTimeout> | undefined;
+  let done = false;
+  const received = performance.now();
+  const after = (seconds: number, step: () => void): void => {
+    if (!done) timer = setTimeout(step, Math.min(Math.max(seconds, 0), 3600) * 1000);
+  };
+  const extend = (seconds: number): void => {
+    client.execute("EXTEND $1 FOR $2", [receipt, `${seconds} seconds`], repeat).then(
+      () => after(seconds / 3, () => extend(seconds)),
+      () => undefined, // the acknowledgment reports a lost lock
     );
   };
-  const timer = setInterval(extend, Math.min(lockSeconds / 3, 3600) * 1000);
+  // ALTER QUEUE may have changed the timeout before or after the delivery. If so, or if that is unknown, the lock is extended at once.
+  after(recheckSeconds, () => {
+    recheck().then(
+      (seconds) => after(seconds === known ? seconds / 3 - (performance.now() - received) / 1000 : 0, () => extend(seconds)),
+      () => after(0, () => extend(known)),
+    );
+  });
+  return () => {
+    done = true;
+    clearTimeout(timer);
+  };
+}
+
+async function processJob<T>(client: Connection, handle: Handler<T>, { _receipt, _attempt, ...row }: Row, stopExtending: () => void): Promise<void> {
   try {
     const statements = await handle({ row: row as T, attempt: Number(_attempt) });
     await client.transaction([["ACKNOWLEDGE $1", [_receipt]], ...(Array.isArray(statements) ? statements : [])], repeat);
@@ -76,6 +104,6 @@ async function processJob<T>(client: Connection, handle: Handler<T>, { _receipt,
     if (!(error instanceof Reject)) client.warn(`attempt ${_attempt} of a job has failed: ${reason}`);
     await client.execute(`${error instanceof Reject ? "REJECT" : "RELEASE"} $1 REASON $2`, [_receipt, reason], repeat);
   } finally {
-    clearInterval(timer);
+    stopExtending();
   }
 }

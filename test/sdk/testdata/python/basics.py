@@ -75,3 +75,22 @@ worker = Worker(db, "chores", handle, concurrency=2)
 worker.run()
 assert db.query("SELECT n FROM numbers WHERE n < 0 ORDER BY n").rows == [{"n": -2}, {"n": -1}], handled
 assert next(s for s in db.live({"dead": "chores_dead"}) if s.rows["dead"]).rows["dead"][0]["job"] == {"kind": "bad"}
+
+
+# A running worker follows a lower lock_timeout.
+def handle_slowly(job):
+    if job.row["kind"] == "lower":
+        db.execute("ALTER QUEUE urgent SET (lock_timeout = '2 seconds')")
+        db.send("errands", [{"kind": "slow"}])
+        return None
+    worker.stop()
+    time.sleep(3)
+    return [("INSERT INTO numbers VALUES ($1)", [-10])]
+
+
+db.execute("CREATE STREAM errands (kind TEXT)")
+db.execute("CREATE QUEUE urgent ON errands WITH (lock_timeout = '25 hours')")
+db.send("errands", [{"kind": "lower"}])
+worker = Worker(db, "urgent", handle_slowly)
+worker.run()
+assert db.query("SELECT n FROM numbers WHERE n = -10").rows == [{"n": -10}]

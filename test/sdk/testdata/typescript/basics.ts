@@ -58,3 +58,21 @@ const warnings = [];
 const watched = new Client(process.argv[2], { onWarning: (message) => warnings.push(message) });
 for (const stream of ["numbers", "numbers", "nubmers"]) await watched.send(stream, [{ n: 1, amuont: 5 }]);
 assert.match(warnings.join("\n"), /^numbers: the field amuont .*\nnubmers: the stream did not exist.*$/);
+
+// A running worker follows a lower lock_timeout.
+const finish = new AbortController();
+async function handleSlowly({ row }) {
+  if (row.kind === "lower") {
+    await db.execute("ALTER QUEUE urgent SET (lock_timeout = '2 seconds')");
+    await db.send("errands", [{ kind: "slow" }]);
+    return [];
+  }
+  finish.abort();
+  await setTimeout(3000);
+  return [["INSERT INTO numbers VALUES ($1)", [-10]]];
+}
+await db.execute("CREATE STREAM errands (kind TEXT)");
+await db.execute("CREATE QUEUE urgent ON errands WITH (lock_timeout = '25 hours')");
+await db.send("errands", [{ kind: "lower" }]);
+await work(db, "urgent", handleSlowly, { signal: finish.signal });
+assert.deepEqual((await db.query("SELECT n FROM numbers WHERE n = -10")).rows, [{ n: -10 }]);
