@@ -56,11 +56,11 @@ func (c *Snapshot) BesideTable(table, column string) string {
 	return syntax.StoredName(schema, syntax.OwnedName(name, column, "seq"))
 }
 
-// SequencesAmong returns which of the names are sequences by themselves; none given: all. The others stand for the numbers of a table, which are for who
+// SequencesAmong returns which of the names are sequences by themselves. The others stand for the numbers of a table, which are for who
 // may insert into that.
 func (c *Snapshot) SequencesAmong(names []string) (out []string, err error) {
 	for _, q := range c.State.Sequences {
-		if len(names) == 0 || slices.Contains(names, q.Name) {
+		if slices.Contains(names, q.Name) {
 			out = append(out, q.Name)
 		}
 	}

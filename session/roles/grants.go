@@ -87,12 +87,12 @@ func (ex *Executor) Grant(ctx context.Context, st *syntax.Grant, out result.Outp
 		}
 		names := st.Names
 		switch {
-		case st.Kind == syntax.GrantOnSequence:
-			if names, err = ex.catalog.Snapshot().SequencesAmong(names); len(names) == 0 {
+		case len(names) == 0:
+			if names, err = c.allInSchemas(st.Kind, st.Schemas); err != nil || len(names) == 0 {
 				return err
 			}
-		case len(names) == 0:
-			if names, err = c.allRelations(st.Schemas); err != nil || len(names) == 0 {
+		case st.Kind == syntax.GrantOnSequence:
+			if names, err = ex.catalog.Snapshot().SequencesAmong(names); len(names) == 0 {
 				return err
 			}
 		}
@@ -127,17 +127,24 @@ func (c *request) columnGrants(st *syntax.Grant, to []string) error {
 	return nil
 }
 
-// allRelations expands ON ALL TABLES IN SCHEMA.
-func (c *request) allRelations(schemas []string) ([]string, error) {
+// allInSchemas expands ON ALL TABLES IN SCHEMA and ON ALL SEQUENCES IN SCHEMA.
+func (c *request) allInSchemas(kind syntax.GrantKind, schemas []string) ([]string, error) {
 	known := c.ex.catalog.Snapshot()
 	for _, name := range schemas {
 		if !known.HasSchema(name) {
 			return nil, resolve.ErrNoSchema(name)
 		}
 	}
-	names := append(known.Names(), known.QueueNames()...)
-	for _, sink := range c.state.Sinks {
-		names = append(names, sink.Name)
+	var names []string
+	if kind == syntax.GrantOnSequence {
+		for _, sequence := range known.State.Sequences {
+			names = append(names, sequence.Name)
+		}
+	} else {
+		names = append(known.Names(), known.QueueNames()...)
+		for _, sink := range c.state.Sinks {
+			names = append(names, sink.Name)
+		}
 	}
 	return slices.DeleteFunc(names, func(name string) bool {
 		schema, _ := known.Split(name)
