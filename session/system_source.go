@@ -12,6 +12,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/session/resolve"
 )
 
 // systemSource supplies pg_catalog and the system functions with the state of a session.
@@ -26,7 +27,7 @@ var _ interface {
 	pgcatalog.Types
 	pgcatalog.Sequences
 	pgcatalog.Numbers
-	pgcatalog.Locks
+	resolve.RowLocker
 	pgcatalog.Notifier
 	pgcatalog.Sleeper
 	pgcatalog.Backends
@@ -184,6 +185,9 @@ func (p *systemSource) Setting(name string) (string, bool) { return p.s.Setting(
 func (p *systemSource) Lock(l pgcatalog.Lock, transaction, wait bool) (bool, error) {
 	return p.s.locks.Lock(p.s.reader.CallContext(), l, transaction, wait)
 }
+
+// InQuery implements resolve.RowLocker.
+func (p *systemSource) InQuery() bool { return p.s.reader.InQuery() }
 
 // Unlock implements pgcatalog.Locks.
 func (p *systemSource) Unlock(l pgcatalog.Lock) (bool, error) { return p.s.locks.Unlock(l) }

@@ -25,6 +25,7 @@ type execution struct {
 	functions      []Function
 	numbered       []*sequence
 	numberedBy     map[Value]*sequence
+	acquired       map[int64]int64 // the number of advisory locks, by call; see limited
 }
 
 func newExecution(src Source) *execution {

@@ -4,6 +4,7 @@ import (
 	"math"
 
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/plan"
 )
 
 // Locks is what a Source may be besides: its session can hold advisory locks.
@@ -28,7 +29,7 @@ func (x *execution) locks() (Locks, error) {
 	if l, ok := x.src.(Locks); ok {
 		return l, nil
 	}
-	return nil, fault.SQL(fault.Unsupported, "0A000", "advisory locks are not supported in a query over streams, views or tables; acquire them in a separate SELECT")
+	return nil, fault.SQL(fault.Unsupported, "0A000", "advisory locks are not supported here")
 }
 
 // lockOf reads the arguments: one number of 64 bits, or two of 32.
@@ -67,7 +68,9 @@ func addLocks(f map[string]function) {
 				_, err := s.Lock(l, transaction, true)
 				return "", err
 			})
-			add("pg_try_advisory"+middle+"_lock"+end, boolOID, shared, func(s Locks, l Lock) (Value, error) { return s.Lock(l, transaction, false) })
+			try := "pg_try_advisory" + middle + "_lock" + end
+			add(try, boolOID, shared, func(s Locks, l Lock) (Value, error) { return s.Lock(l, transaction, false) })
+			f[plan.LimitedLockFunction(try)] = limited(f[try])
 		}
 		add("pg_advisory_unlock"+end, boolOID, shared, func(s Locks, l Lock) (Value, error) { return s.Unlock(l) })
 	}
@@ -78,4 +81,23 @@ func addLocks(f map[string]function) {
 		}
 		return "", locks.UnlockAll()
 	}}
+}
+
+// limited returns the variant of a function that plan.LimitedLockFunction describes.
+func limited(try function) function {
+	return function{result: boolOID, args: append([]uint32{int8OID, int8OID}, try.args...), least: 2 + try.least, most: 2 + try.most, volatile: true,
+		call: func(x *execution, a []Value) (Value, error) {
+			site, _ := a[0].(int64)
+			if limit, _ := a[1].(int64); x.acquired[site] >= limit {
+				return false, nil
+			}
+			got, err := try.call(x, a[2:])
+			if got == true {
+				if x.acquired == nil {
+					x.acquired = map[int64]int64{}
+				}
+				x.acquired[site]++
+			}
+			return got, err
+		}}
 }

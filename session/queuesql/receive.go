@@ -80,7 +80,7 @@ func (ex *Executor) awaitRows(ctx context.Context, queue uint64, columns record.
 			return nil, err
 		}
 		for i := range jobs { // the worker must see the rows that were committed with its jobs
-			ex.Reader.Seen = max(ex.Reader.Seen, jobs[i].Tick)
+			ex.Reader.Advance(jobs[i].Tick)
 		}
 		if len(jobs) > 0 {
 			if rows, err := ex.rowsOf(ctx, q, columns, jobs); err != nil || rows.N > 0 {
@@ -164,7 +164,12 @@ func (ex *Executor) decode(ctx context.Context, q *internalv1.QueueDef, columns 
 	}
 	d.Avro = ex.Queues.Avro(ctx)
 	deliveries, invalid := record.NewDelta(deliveryColumns, len(jobs)), map[string][]queues.Receipt{}
+	stamps := catalog.Upgraded(ex.Catalog.State()) // the previous release rejects a receipt with a tick
 	for i := range jobs {
+		var tick ids.Tick
+		if stamps {
+			tick = jobs[i].Tick
+		}
 		switch reason, err := d.Add(&jobs[i].Record); {
 		case err != nil:
 			return nil, nil, err
@@ -172,7 +177,7 @@ func (ex *Executor) decode(ctx context.Context, q *internalv1.QueueDef, columns 
 			invalid[reason] = append(invalid[reason], jobs[i].Receipt)
 		default:
 			deliveries.Cols[0].AppendInt(int64(jobs[i].Attempt))
-			deliveries.Cols[1].AppendString(jobs[i].Receipt.String())
+			deliveries.Cols[1].AppendString(jobs[i].Receipt.Stamped(tick))
 		}
 	}
 	return &record.Delta{N: d.Rows.N, Cols: append(d.Rows.Cols, deliveries.Cols...)}, invalid, nil

@@ -34,14 +34,14 @@ func (ex *Executor) Report(ctx context.Context, st *syntax.ReportJobs) (tag stri
 	if err != nil {
 		return "", err
 	}
-	receipts, err := ex.receiptsOf(ctx, st)
+	receipts, delivered, err := ex.receiptsOf(ctx, st)
 	if err == nil && (st.Verb != syntax.AcknowledgeJobs || ex.Tx.IsOpen()) {
 		var tick ids.Tick
 		tick, err = ex.Queues.Report(ctx, receipts, o)
 		ex.Reader.Acknowledge(tick)
 	}
 	if err == nil && st.Verb == syntax.AcknowledgeJobs {
-		err = ex.Writer.Acknowledge(ctx, receipts)
+		err = ex.acknowledge(ctx, receipts, delivered)
 	}
 	if err != nil {
 		return "", err
@@ -49,29 +49,47 @@ func (ex *Executor) Report(ctx context.Context, st *syntax.ReportJobs) (tag stri
 	return string(st.Verb) + " " + strconv.Itoa(len(receipts)), nil
 }
 
-// receiptsOf returns the distinct receipts of a statement, and checks the privileges on their queues.
-func (ex *Executor) receiptsOf(ctx context.Context, st *syntax.ReportJobs) ([]queues.Receipt, error) {
+// acknowledge finishes jobs. If another session has received them, the transaction may have looked for their rows in a snapshot that lacks those.
+func (ex *Executor) acknowledge(ctx context.Context, receipts []queues.Receipt, delivered ids.Tick) error {
+	if ex.Tx.IsOpen() {
+		if err := ex.Catalog.CheckSeenTick(delivered); err != nil {
+			return err
+		}
+		switch relation, err := ex.Reader.OutdatedRead(ctx, delivered); {
+		case err != nil:
+			return err
+		case relation != "":
+			return fault.SQL(fault.Conflict, "40001", "could not serialize access: the transaction read %q before the job was delivered, and may have missed its rows; "+
+				"retry the transaction with the same receipt", relation).WithReason("SERIALIZATION_FAILURE")
+		}
+		ex.Reader.Advance(delivered)
+	}
+	return ex.Writer.Acknowledge(ctx, receipts)
+}
+
+// receiptsOf returns the distinct receipts of a statement and the tick of their last delivery, and checks the privileges on their queues.
+func (ex *Executor) receiptsOf(ctx context.Context, st *syntax.ReportJobs) (_ []queues.Receipt, delivered ids.Tick, _ error) {
 	if len(st.Receipts) > queues.MaxReceive {
-		return nil, fault.SQL(fault.TooLarge, "54000", "%s accepts at most %d receipts", st.Verb, queues.MaxReceive)
+		return nil, 0, fault.SQL(fault.TooLarge, "54000", "%s accepts at most %d receipts", st.Verb, queues.MaxReceive)
 	}
 	out, seen := make([]queues.Receipt, 0, len(st.Receipts)), make(map[queues.Receipt]bool, len(st.Receipts))
 	for _, operand := range st.Receipts {
 		text, err := textOf(&st.Base, operand)
 		if err != nil {
-			return nil, err
+			return nil, 0, err
 		}
-		r, err := queues.ParseReceipt(text)
+		r, tick, err := queues.ParseReceipt(text)
 		if err == nil && (len(out) == 0 || out[len(out)-1].Shard != r.Shard) {
 			err = ex.authorize(ctx, r)
 		}
 		if err != nil {
-			return nil, err
+			return nil, 0, err
 		}
-		if !seen[r] {
+		if delivered = max(delivered, tick); !seen[r] {
 			seen[r], out = true, append(out, r)
 		}
 	}
-	return out, nil
+	return out, delivered, nil
 }
 
 func (ex *Executor) authorize(ctx context.Context, r queues.Receipt) error {

@@ -115,6 +115,49 @@ func (s *frozenSource) Listening() []string { return s.Source.(pgcatalog.Notifie
 // QueueUsage implements pgcatalog.Notifier.
 func (s *frozenSource) QueueUsage() float64 { return s.Source.(pgcatalog.Notifier).QueueUsage() }
 
+// RowLocker is a pgcatalog.Source that can acquire advisory locks for a statement that reads relations.
+type RowLocker interface {
+	pgcatalog.Locks
+	// InQuery reports whether the caller is a query that runs once and to its end, while its session waits for it.
+	InQuery() bool
+}
+
+// locks returns the session's locks. A statement that changes or locks rows may be evaluated several times and cannot be canceled here, so it gets
+// them only for a call that is safe to repeat.
+func (s *frozenSource) locks(repeatable bool) (pgcatalog.Locks, error) {
+	if l := s.Source.(RowLocker); repeatable || l.InQuery() {
+		return l, nil
+	}
+	return nil, fault.SQL(fault.Unsupported, "0A000", "this advisory lock function is supported only in a SELECT without FOR UPDATE; use pg_try_advisory_xact_lock(), or a separate SELECT")
+}
+
+// Lock implements pgcatalog.Locks.
+func (s *frozenSource) Lock(l pgcatalog.Lock, transaction, wait bool) (bool, error) {
+	locks, err := s.locks(transaction && !wait)
+	if err != nil {
+		return false, err
+	}
+	return locks.Lock(l, transaction, wait)
+}
+
+// Unlock implements pgcatalog.Locks.
+func (s *frozenSource) Unlock(l pgcatalog.Lock) (bool, error) {
+	locks, err := s.locks(false)
+	if err != nil {
+		return false, err
+	}
+	return locks.Unlock(l)
+}
+
+// UnlockAll implements pgcatalog.Locks.
+func (s *frozenSource) UnlockAll() error {
+	locks, err := s.locks(false)
+	if err != nil {
+		return err
+	}
+	return locks.UnlockAll()
+}
+
 // PromQL implements pgcatalog.Metrics.
 func (s *frozenSource) PromQL(ctx context.Context, who access.Identity, query string, times []int64) ([]byte, []string, error) {
 	return s.Source.(pgcatalog.Metrics).PromQL(ctx, who, query, times)

@@ -92,7 +92,7 @@ func (tc *Controller) CommitAllBeforeDDL(ctx context.Context) error {
 
 func (tc *Controller) commitEarlier(ctx context.Context, holdGrants bool) error {
 	tx := tc.tx
-	tc.tx.tick, tc.tx.reads = 0, nil // the statement's checks must read the newest state
+	tc.tx.tick, tc.tx.reads, tc.tx.snapshots = 0, nil, snapshots{} // the statement's checks must read the newest state
 	if len(tx.pending) == 0 && tx.changes.Empty() {
 		return nil
 	}
@@ -163,7 +163,7 @@ func (tc *Controller) EndDDL(what string, out result.Output) error {
 	if tc.tx.status == txIdle {
 		return nil
 	}
-	tc.tx.tick, tc.tx.reads = 0, nil
+	tc.tx.tick, tc.tx.reads, tc.tx.snapshots = 0, nil, snapshots{}
 	if tc.tx.flushed {
 		tc.tx.flushed = false
 		if slices.ContainsFunc(tc.DeferredAccess(), func(c *internalv1.AccessChange) bool { return c.GetChangeGrants() != nil }) {

@@ -22,6 +22,7 @@ type changeSet struct {
 	recheck  bool
 	notified map[string]bool         // the values of the notifications among the records
 	receipts map[queues.Receipt]bool // of the acknowledged jobs
+	advanced *snapshots              // set for the commit of a transaction whose snapshot has advanced
 }
 
 // tableChanges holds a transaction's changes of one table.

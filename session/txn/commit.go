@@ -43,6 +43,9 @@ func (wr *Writer) tryCommit(ctx context.Context, changes *changeSet, tick ids.Ti
 		if err != nil {
 			return err
 		}
+		if changes.advanced != nil {
+			c.firstRead = changes.advanced.firstReadOf(now, t.table.Stream.Id)
+		}
 		tables = append(tables, c)
 	}
 	since, err := wr.validateConstraints(ctx, changes, tick)
@@ -118,6 +121,8 @@ type tableCommit struct {
 	checked *keyRules // the constraints that the rows were checked against
 	rows    []*changedRow
 	since   ids.Tick // the newest tick at which the rows are known to be unchanged
+
+	firstRead ids.Tick // see checkEarlierReads; 0 unless the snapshot has advanced
 }
 
 func (wr *Writer) newTableCommit(t *tableChanges, tick ids.Tick) (*tableCommit, error) {
@@ -168,6 +173,9 @@ func (c *tableCommit) check(ctx context.Context) error {
 		if err := c.checkRows(ctx, l, part); err != nil {
 			return err
 		}
+		if err := c.checkEarlierReads(ctx, l, part); err != nil {
+			return err
+		}
 	}
 	c.since = l.Tick
 	return nil
@@ -189,11 +197,16 @@ func (c *tableCommit) checkRows(ctx context.Context, l *reading.Layout, changes 
 		case there && !r.stored:
 			return c.duplicate(KeyText(c.ch.Table, rows, i, c.key))
 		case there != r.stored, there && prints.of(found.rows, at) != r.before:
-			return fault.SQL(fault.Conflict, "40001", "could not serialize access due to concurrent update: row %s of table %q was changed by another transaction; retry the transaction",
-				KeyText(c.ch.Table, rows, i, c.key), c.ch.Table.Name).WithReason("SERIALIZATION_FAILURE")
+			return c.concurrentUpdate(rows, i)
 		}
 	}
 	return nil
+}
+
+// concurrentUpdate returns the serialization failure for one of the rows of keysOf.
+func (c *tableCommit) concurrentUpdate(rows *record.Delta, i int) error {
+	return fault.SQL(fault.Conflict, "40001", "could not serialize access due to concurrent update: row %s of table %q was changed by another transaction; retry the transaction",
+		KeyText(c.ch.Table, rows, i, c.key), c.ch.Table.Name).WithReason("SERIALIZATION_FAILURE")
 }
 
 // keysOf returns the record keys of the changes, and rows in which only the key columns are set.

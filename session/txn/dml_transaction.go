@@ -115,6 +115,9 @@ func (c *changer) runInTransaction(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+		if !confirmed {
+			tx.noteRead(c.ch.Plan, l)
+		}
 		if heard != 0 && tx.tick == 0 {
 			tx.tick, tx.mustSee = l.Tick, heard
 		}

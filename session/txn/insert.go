@@ -37,6 +37,7 @@ func (wr *Writer) Insert(ctx context.Context, st *syntax.Insert, out result.Outp
 	if err != nil {
 		return "", err
 	}
+	wr.tc.tx.noteRead(ch.Plan, l)
 	enc, err := formats.NewEncoder(ch.Table.Stream)
 	if err != nil {
 		return "", err

@@ -1,6 +1,7 @@
 package txn
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"strconv"
@@ -17,11 +18,29 @@ import (
 	"github.com/millrace/millrace/views"
 )
 
-// querySystem runs a query that reads only pg_catalog. It runs immediately, because it may change settings; run sends the buffered rows.
-func (rd *Reader) querySystem(ctx context.Context, p *plan.Plan, l *reading.Layout) (run func(context.Context, result.Output) (string, error), err error) {
+// locksRows reports whether a plan calls advisory lock functions and reads relations.
+func locksRows(p *plan.Plan) bool {
+	return p.ReadsSystem() && len(reading.InputsOf(p)) > 0 && p.HasExpr(func(e plan.Expr) bool { return e.Kind == plan.ExprSystem && plan.IsLockFunction(e.Func) })
+}
+
+// queryLocking runs a query for which locksRows is true, as querySystem does.
+func (rd *Reader) queryLocking(ctx context.Context, p *plan.Plan, l *reading.Layout) (func(context.Context, result.Output) (string, error), error) {
+	run, err := rd.querySystem(ctx, p, l, MaxBufferedBytes)
+	rd.Advance(rd.Seen) // later statements must see what the previous holders have committed
+	return func(ctx context.Context, out result.Output) (string, error) {
+		if err := cmp.Or(new(IncompleteWarning).check(rd.catalog.Snapshot(), p, out), warnOfLate(l.Late, out)); err != nil {
+			return "", err
+		}
+		return run(ctx, out)
+	}, err
+}
+
+// querySystem runs a query that reads only pg_catalog. It runs immediately, because it may change settings; run sends the buffered rows. limit is
+// result.Buffer.Limit.
+func (rd *Reader) querySystem(ctx context.Context, p *plan.Plan, l *reading.Layout, limit int64) (run func(context.Context, result.Output) (string, error), err error) {
 	rd.calling = ctx
 	defer func() { rd.calling = nil }()
-	kept := &result.Buffer{Fields: p.Output}
+	kept := &result.Buffer{Fields: p.Output, Limit: limit}
 	rows := int64(0)
 	err = rd.engine.gateway.Query(rd.LimitMemory(ctx), p, l, func(d *record.Delta) error {
 		for i := range d.N {
@@ -95,7 +114,10 @@ func (rd *Reader) openQuery(ctx context.Context, st *syntax.Select, later, now, 
 		l.Own, l.Reads = writtenBy(l).copied(), nil
 	}
 	if l.System != nil && len(reading.InputsOf(p)) == 0 {
-		return rd.querySystem(ctx, p, l)
+		return rd.querySystem(ctx, p, l, 0)
+	}
+	if l.System != nil && locksRows(p) {
+		return rd.queryLocking(ctx, p, l)
 	}
 	return func(ctx context.Context, out result.Output) (string, error) {
 		rows, told, warning := int64(0), false, IncompleteWarning{}

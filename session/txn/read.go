@@ -57,6 +57,9 @@ func (rd *Reader) planRead(ctx context.Context, now, zone bool, f func(sql.Catal
 		if err == nil {
 			err = rd.tc.commitBeforeView(ctx, p)
 		}
+		if err == nil && rd.tc.tx.tick == 0 && locksRows(p) { // an older snapshot could lack the last commit of a lock's previous holder
+			err = rd.CatchUp(ctx)
+		}
 		if err != nil {
 			return nil, nil, err
 		}
@@ -67,6 +70,9 @@ func (rd *Reader) planRead(ctx context.Context, now, zone bool, f func(sql.Catal
 			l, err = rd.engine.gateway.ShareViewLayout(p, func() (*reading.Layout, error) { return rd.Layout(ctx, p) })
 		} else if l == nil {
 			l, err = rd.Layout(ctx, p)
+		}
+		if err == nil {
+			rd.tc.tx.noteRead(p, l)
 		}
 		if !reading.IsReplaced(err) || try == 3 {
 			return p, l, err
@@ -263,3 +269,6 @@ func (rd *Reader) ClosedTick(ctx context.Context) (ids.Tick, error) {
 
 // CallContext returns the context for a function that a query over pg_catalog calls.
 func (rd *Reader) CallContext() context.Context { return cmp.Or(rd.calling, context.Background()) }
+
+// InQuery reports whether querySystem is running a query.
+func (rd *Reader) InQuery() bool { return rd.calling != nil }

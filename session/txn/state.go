@@ -43,7 +43,7 @@ func (tc *Controller) Timeout() time.Duration { return tc.engine.limits.Statemen
 // RefreshSnapshot lets the next read choose a new tick, unless the transaction already depends on its current one.
 func (tc *Controller) RefreshSnapshot() {
 	if tc.tx.changes.Empty() && tc.tx.isolation != Serializable {
-		tc.tx.tick = 0
+		tc.tx.tick, tc.tx.snapshots = 0, snapshots{}
 	}
 }
 

@@ -30,6 +30,7 @@ type transaction struct {
 	status      txStatus
 	tick        ids.Tick // the tick of all reads; 0 before the first
 	mustSee     ids.Tick // if not 0, tick may be older than this tick, whose writes must be visible; see single_row.go
+	snapshots   snapshots
 	readOnly    bool
 	isolation   string
 	reads       *readSet           // tracked only in a serializable read-write transaction
@@ -149,7 +150,11 @@ func (tc *Controller) commitAll(ctx context.Context, tx *transaction) error {
 		if err != nil {
 			return err
 		}
-		if err = tc.writer.commitChanges(ctx, tx.changes, tx.tick, tx.reads); err != nil && protected != "" {
+		tick := tx.tick
+		if tx.snapshots.first != 0 {
+			tick, tx.changes.advanced = tx.snapshots.first, &tx.snapshots
+		}
+		if err = tc.writer.commitChanges(ctx, tx.changes, tick, tx.reads); err != nil && protected != "" {
 			return explained(err, fmt.Sprintf("the transaction's changes of access to %q were committed before its rows, and remain", protected))
 		} else if err != nil {
 			return err

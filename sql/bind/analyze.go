@@ -152,6 +152,8 @@ type selection struct {
 	sort     []sortItem
 	on       []int // DISTINCT ON: indexes of outs
 	grouped  bool
+	// lockConds are the conditions of WHERE that filterByLocks applies.
+	lockConds []*tree.Node
 }
 
 // Output is a bound item of a select list.
@@ -211,6 +213,9 @@ func (a *Analyzer) selectQuery(s *syntax.Select, e *env) (*tree.Query, error) {
 		return nil, err
 	}
 	if err := q.checkDistinctOn(); err != nil {
+		return nil, err
+	}
+	if err := q.filterByLocks(); err != nil {
 		return nil, err
 	}
 	if err := q.assemble(); err != nil {
@@ -479,11 +484,14 @@ func (q *selection) finish() (*tree.Query, error) {
 	out := &tree.Query{At: q.s.At, Limit: -1}
 	ids := make([]int, len(q.outs))
 	own := tree.SetOf(q.rel.Outs())
-	var items []tree.Item
+	var items, locks []tree.Item
 	for i, o := range q.outs {
 		// A column of an outer query becomes one of this one, which is NULL where a join finds no row of it.
 		if o.Node.Kind == plan.ExprCol && (own[o.Node.Col] || q.env.scope == nil) {
 			ids[i] = o.Node.Col
+		} else if q.locksRows(o.Node) && !q.rel.Free() && own.Within(o.Node) { // exactly one call for each row, however often the column is used
+			ids[i] = q.a.newColumnOf(o.Name, o.Node)
+			locks = append(locks, tree.Item{ID: ids[i], Node: o.Node})
 		} else {
 			ids[i] = q.a.newColumnOf(o.Name, o.Node)
 			items = append(items, tree.Item{ID: ids[i], Node: o.Node})
@@ -492,7 +500,7 @@ func (q *selection) finish() (*tree.Query, error) {
 			out.Outs = append(out.Outs, tree.Output{Name: o.Name, ID: ids[i], Pos: o.Pos, Literal: o.literal})
 		}
 	}
-	out.Rel = tree.Extend(q.rel, items...)
+	out.Rel = tree.Extend(tree.Volatile(q.rel, locks...), items...)
 	for _, k := range q.sort {
 		out.Sort = append(out.Sort, tree.SortColumn{ID: ids[k.out], Desc: k.desc, NullsFirst: k.nullsFirst})
 	}
@@ -534,8 +542,8 @@ func (q *selection) finish() (*tree.Query, error) {
 	return out, nil
 }
 
-// limit sets how many rows of the result are wanted.
-func (a *Analyzer) limit(q *tree.Query, s *syntax.Select) (err error) {
+// rowRange evaluates LIMIT and OFFSET.
+func (a *Analyzer) rowRange(q *tree.Query, s *syntax.Select) (err error) {
 	if q.Limit, err = a.rowCount(s.Limit, "LIMIT", syntax.StateBadLimit, -1); err != nil {
 		return err
 	}
@@ -544,6 +552,14 @@ func (a *Analyzer) limit(q *tree.Query, s *syntax.Select) (err error) {
 	}
 	if q.Limit > math.MaxInt64-q.Offset {
 		q.Limit = -1
+	}
+	return nil
+}
+
+// limit sets how many rows of the result are wanted.
+func (a *Analyzer) limit(q *tree.Query, s *syntax.Select) error {
+	if err := a.rowRange(q, s); err != nil {
+		return err
 	}
 	if q.Cut() && len(q.Sort) == 0 {
 		q.Sort = a.RowOrder(q.Rel)

@@ -52,6 +52,7 @@ func (q *selection) where() error {
 		}
 		preds = q.a.Conditions(n, preds)
 	}
+	q.lockConds, preds = tree.Split(preds, q.locksRows)
 	var plain, after []*tree.Node
 	made := tree.IDSet{}
 	for _, s := range subs {

@@ -10,11 +10,12 @@ func (p *planner) volatile(r *tree.Rel, need tree.IDSet) *stream {
 	below := maps.Clone(need)
 	for _, it := range r.Items {
 		delete(below, it.ID)
+		below.AddNode(it.Node)
 	}
 	s := p.build(r.In[0], below)
 	var ids []int
 	for _, it := range r.Items {
-		if need[it.ID] {
+		if need[it.ID] || tree.Contains(it.Node, tree.IsLockCall) { // a lock is acquired even if nothing reads the result
 			s.virt[it.ID] = it.Node
 			ids = append(ids, it.ID)
 		}

@@ -278,6 +278,9 @@ func NullCall(fn string) bool {
 	return slices.ContainsFunc(plan.Overloads(fn), func(f plan.Function) bool { return f.NullCall })
 }
 
+// IsLockCall reports whether n acquires or releases advisory locks.
+func IsLockCall(n *Node) bool { return n.Kind == plan.ExprSystem && plan.IsLockFunction(n.Func) }
+
 // UsesNow tells whether n looks at now().
 func UsesNow(n *Node) bool {
 	found := false
