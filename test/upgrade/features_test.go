@@ -1,7 +1,11 @@
 package upgrade
 
 // newFeatures has a statement for each feature that the previous release lacks. They run in order, after featureSetup.
-var newFeatures []string
+var newFeatures = []string{
+	"CREATE QUEUE later_rows ON queued_rows WITH (start = 'now')",
+}
 
 // featureSetup creates the objects that newFeatures uses. The previous release accepts it.
-var featureSetup []string
+var featureSetup = []string{
+	"CREATE TABLE queued_rows (id INT PRIMARY KEY)",
+}
