@@ -53,6 +53,7 @@ func Apply(st *internalv1.ClusterState, index uint64, cmd *internalv1.Command) (
 	a := &application{st: fork(st), index: index, cmd: cmd, res: &internalv1.CommandResult{}}
 	err := a.dispatch(st)
 	if err == nil && a.changed {
+		a.dropSuperseded(st)
 		err = a.reconcileJobs(st)
 	}
 	if err != nil {

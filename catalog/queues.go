@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"cmp"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
@@ -150,6 +151,41 @@ func (a *application) changeShareGroup(c *internalv1.ChangeShareGroup) error {
 		}
 	}
 	return nil
+}
+
+// Superseded returns the subscriptions whose share group works on a queue instead, because the queue has its name and reads its topic.
+func Superseded(st *internalv1.ClusterState, queue *internalv1.QueueDef) (out []*internalv1.QueueDef) {
+	stream := StreamByID(st, queue.Stream)
+	if queue.Name == "" || stream == nil || stream.ForQueue {
+		return nil
+	}
+	for _, sub := range st.Queues {
+		if sub.ShareGroup == queue.Name && (sub.Stream == cmp.Or(stream.Stream.Log, queue.Stream) || sub.Stream == queue.DeadLetters) {
+			out = append(out, sub)
+		}
+	}
+	return out
+}
+
+// dropSuperseded removes the subscriptions that a command or an upgrade has superseded. Their backlog would grow forever.
+func (a *application) dropSuperseded(before *internalv1.ClusterState) {
+	if a.cmd.Version <= release04 || before.Version > release04 && slices.Equal(before.Queues, a.st.Queues) {
+		return
+	}
+	groups, drop := map[string]bool{}, dropSet{}
+	for _, q := range a.st.Queues {
+		groups[q.ShareGroup] = true
+	}
+	for _, q := range a.st.Queues {
+		if groups[q.Name] {
+			for _, sub := range Superseded(a.st, q) {
+				drop[sub.Id] = true
+			}
+		}
+	}
+	if len(drop) > 0 {
+		a.st.Queues = except(a.st.Queues, drop)
+	}
 }
 
 // ownStreams returns the streams that were created with a queue.

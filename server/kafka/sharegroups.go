@@ -39,7 +39,7 @@ func (t *topics) indexSubscriptions() map[string]map[*topic]subscription {
 		if out[name] == nil {
 			out[name] = map[*topic]subscription{}
 		}
-		if _, older := out[name][of]; of != nil && !older {
+		if _, taken := out[name][of]; of != nil && (!taken || sub.def.Name != "") { // until the upgrade, the catalog keeps a superseded subscription
 			out[name][of] = sub
 		}
 	}

@@ -232,6 +232,8 @@ func (pr *Principal) mayDrop(st *syntax.Drop) error {
 			err = pr.catalog.Policy().Owns(pr.Current(), access.Object{Class: access.Connection, Name: name})
 		case syntax.ObjectDashboard:
 			err = pr.ownsDashboard(name)
+		case syntax.ObjectQueue:
+			err = pr.mayDropQueue(name)
 		case syntax.ObjectSilence:
 			err = errUnknownObject{}
 			for _, q := range c.State.Silences {

@@ -34,6 +34,7 @@ func (al *Alterer) alterColumns(ctx context.Context, st *syntax.AlterColumns, ou
 		return "", err
 	}
 	var warnings []string
+	before := al.catalog.Snapshot()
 	res, err := al.changeDefinition(ctx, st.Name, func() (*internalv1.StartJob, error) {
 		job, err := al.planAlter(ctx, st)
 		warnings = al.retypingWarnings(job)
@@ -42,7 +43,7 @@ func (al *Alterer) alterColumns(ctx context.Context, st *syntax.AlterColumns, ou
 	if err != nil {
 		return "", err
 	}
-	for _, text := range warnings {
+	for _, text := range append(warnings, before.AddedColumnWarnings(before.ByName[st.Name], al.catalog.Snapshot().ByName[st.Name])...) {
 		if err := out.Notice("01000", text); err != nil {
 			return "", err
 		}

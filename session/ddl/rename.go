@@ -45,6 +45,10 @@ func (ex *Executor) Rename(ctx context.Context, st *syntax.Rename, out result.Ou
 	if st.Schema != "" && ex.auth.IsTemporary(st.Name) {
 		return "", fault.SQL(fault.Unsupported, "0A000", "cannot move objects into or out of temporary schemas")
 	}
+	takeover, err := ex.takeoverBy(st)
+	if err != nil {
+		return "", err
+	}
 	if err := ex.tx.CommitAllBeforeDDL(ctx); err != nil {
 		return "", err
 	}
@@ -61,5 +65,20 @@ func (ex *Executor) Rename(ctx context.Context, st *syntax.Rename, out result.Ou
 		return tag, out.Notice("42P01", res.Notice)
 	}
 	ex.temp.rename(st.Name, st.To)
+	if takeover != "" {
+		if err := out.Notice("01000", takeover); err != nil {
+			return "", err
+		}
+	}
 	return tag, ex.tx.EndDDL(tag, out)
+}
+
+// takeoverBy is authz.Principal.MayTakeOver for the new name of a queue.
+func (ex *Executor) takeoverBy(st *syntax.Rename) (warning string, err error) {
+	c := ex.catalog.Snapshot()
+	q := c.Queue(st.Name)
+	if q == nil {
+		return "", nil
+	}
+	return ex.auth.MayTakeOver(c, &internalv1.QueueDef{Name: st.To, Stream: q.Stream, DeadLetters: q.DeadLetters})
 }

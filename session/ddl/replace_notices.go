@@ -39,7 +39,8 @@ func (ex *Executor) describeReplacement(ctx context.Context, id uint64, out resu
 				return err
 			}
 		}
-		warnings = slices.Concat(warnings, lostInputWarnings(c, def, removed), keylessWarnings(c, def), undatedWarnings(c, def))
+		lost := lostInputWarnings(c, def, removed)
+		warnings = slices.Concat(warnings, lost, queueWarnings(c, def, len(lost) > 0), keylessWarnings(c, def), undatedWarnings(c, def))
 	}
 	if len(names) > 0 {
 		if err := out.Notice("00000", fmt.Sprintf("the replacement of %q also rebuilds %s; all switch at one tick when they have caught up",
@@ -110,6 +111,17 @@ func oldestInput(c *catalogcache.Snapshot, id uint64) uint64 {
 		oldest = min(oldest, cmp.Or(c.Views[ids.StreamID(n.ID)].GetCreatedTick(), c.Streams[ids.StreamID(n.ID)].GetCreatedTick(), oldest))
 	}
 	return oldest
+}
+
+// queueWarnings describes what the replacement of a view means for its queues. With losesRows, the new view lacks rows that still match its query.
+func queueWarnings(c *catalogcache.Snapshot, def *internalv1.ViewDef, losesRows bool) (out []string) {
+	old := cmp.Or(def.Replaces, c.Predecessor(def.Id).GetId())
+	for _, q := range c.QueuesOn(old) {
+		if losesRows {
+			out = append(out, fmt.Sprintf("queue %q loses the unfinished jobs of the rows that the new %q lacks; SHOW QUEUES counts them as discarded", q.Name, def.Name))
+		}
+	}
+	return append(out, c.AddedColumnWarnings(c.Objects[ids.StreamID(old)], c.Objects[ids.StreamID(def.Id)])...)
 }
 
 // keylessWarnings names the readers of a view that cannot be told that the replacement removes a row.

@@ -73,6 +73,9 @@ func (m *migration) assess(ctx context.Context) error {
 		if existed && c.action != actionAlter {
 			c.losses = append(c.losses, m.lostWith(old, c.action)...)
 		}
+		if existed && old.key().space == "" && c.action != actionRecreate {
+			m.warnings = append(m.warnings, m.current.AddedColumnWarnings(m.current.ByName[old.name], m.box.catalog().ByName[c.name])...)
+		}
 		if c.action == actionRecreate && (old.isQuery() || old.hasLog()) {
 			c.losses = append(c.losses, "its subscribers and the privileges on it")
 		}
@@ -160,6 +163,11 @@ func (m *migration) lostWith(o object, action string) (losses []string) {
 		if next := m.box.catalog().ByName[o.name]; next != nil && next.Plan != nil {
 			if is := m.box.catalog().Views[ids.StreamID(next.ID)]; is.StartNow && is.StartTick == 0 {
 				losses = append(losses, "all its rows, because the new version has start = 'now'")
+			}
+		}
+		if len(losses) > 0 && action == actionRebuild {
+			for _, q := range c.QueuesOn(o.id) {
+				losses = append(losses, fmt.Sprintf("the unfinished jobs that queue %q has for those rows", q.Name))
 			}
 		}
 		if action != actionRebuild && (c.ByName[o.name].Changelog != "" || c.HasTopic(was.Id)) {

@@ -41,6 +41,10 @@ func (ex *Executor) Create(ctx context.Context, st *syntax.CreateQueue, out resu
 		return "", err
 	}
 	cmd, err := planQueue(c, st, source)
+	var takeover string
+	if err == nil && c.Queue(st.Name) == nil {
+		takeover, err = ex.Auth.MayTakeOver(c, cmd.Def)
+	}
 	if err == nil {
 		err = ex.Tx.CommitBeforeCreate(ctx, st.Name, false)
 	}
@@ -50,6 +54,11 @@ func (ex *Executor) Create(ctx context.Context, st *syntax.CreateQueue, out resu
 	res, err := ex.Tx.Propose(ctx, &internalv1.Command{Op: &internalv1.Command_CreateQueue{CreateQueue: cmd}})
 	if err != nil {
 		return "", err
+	}
+	if takeover != "" {
+		if err := out.Notice("01000", takeover); err != nil {
+			return "", err
+		}
 	}
 	return tag, ex.Tx.EndCreate(res, tag, st.Name, out)
 }
@@ -109,7 +118,11 @@ func freeName(c *catalogcache.Snapshot, queue, suffix string) string {
 func checkOption(c *catalogcache.Snapshot, st *syntax.CreateQueue, source *sql.Object, def *internalv1.QueueDef, o syntax.Option) error {
 	isStream := source.Kind == syntax.ObjectStream
 	switch o.Name {
-	case syntax.OptionDeliverAt, syntax.OptionDelay, syntax.OptionQueueStart:
+	case syntax.OptionQueueStart:
+		if !isStream && def.StartNow {
+			return catalog.RequireUpgrade(c.State, "start = 'now' for a queue on a view or table")
+		}
+	case syntax.OptionDeliverAt, syntax.OptionDelay:
 		if !isStream {
 			return st.Src.Unsupported(o.At, "use a materialized view whose WHERE clause compares a column with now()", "option %q requires a stream", o.Name)
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/service/connectors"
+	"github.com/millrace/millrace/session/authz"
 	"github.com/millrace/millrace/session/queuesql"
 	"github.com/millrace/millrace/session/resolve"
 	"github.com/millrace/millrace/session/result"
@@ -38,7 +39,7 @@ func (ex *Executor) showQueues(ctx context.Context) *result.Table {
 	c, who := ex.catalog.Snapshot(), ex.auth.Current()
 	sources := sync.OnceValue(func() map[string]string { return ex.stoppedSources(ctx) })
 	for _, q := range all {
-		kind, visible := "queue", ex.auth.Sees(q.Name)
+		kind, visible := "queue", ex.auth.Sees(q.Name) || ex.auth.OwnsSourceOf(c, q.Def)
 		if q.Def.ShareGroup != "" {
 			kind, visible = "share group", q.Def.ShareOwner != 0 && c.Policy.Member(who.Role, q.Def.ShareOwner)
 		}
@@ -52,6 +53,9 @@ func (ex *Executor) showQueues(ctx context.Context) *result.Table {
 		}
 		if changes := c.Streams[ids.StreamID(q.Def.Stream)]; changes.GetForQueue() {
 			q.Error = cmp.Or(q.Error, sources()[changes.Stream.Name])
+		}
+		if err := authz.Unusable(c, q.Def.Name); err != nil {
+			q.Error = err.Error()
 		}
 		letters := c.Streams[ids.StreamID(q.Def.DeadLetters)].GetStream().GetName()
 		t.Add(slices.Concat([]any{q.Name, kind, q.Source}, numbers, []any{result.OrNull(letters), result.OrNull(q.Error)})...)

@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/service/jobs"
 	"github.com/millrace/millrace/session/resolve"
@@ -67,6 +68,9 @@ func (wr *Writer) Truncate(ctx context.Context, st *syntax.Truncate, out result.
 		}
 		if tag, err = wr.Change(ctx, one, nil); err == nil && st.Restart {
 			err = wr.restartNumbers(ctx, o.Name)
+		}
+		if err == nil {
+			err = wr.warnOfWithdrawnJobs(o, out)
 		}
 		if err != nil {
 			return "", err
@@ -176,6 +180,21 @@ func (wr *Writer) truncateStream(ctx context.Context, o *sql.Object, out result.
 	}
 	if slices.ContainsFunc(wr.catalog.Snapshot().Graph.Readers(o.ID), depgraph.Node.IsMaterialized) {
 		return out.Notice("00000", "materialized views over stream "+strconv.Quote(o.Name)+" keep the results that they have computed")
+	}
+	return nil
+}
+
+// warnOfWithdrawnJobs names the queues on a truncated table and on the views over it. They cannot tell TRUNCATE from DELETE, so they count nothing.
+func (wr *Writer) warnOfWithdrawnJobs(table *sql.Object, out result.Output) error {
+	c := wr.catalog.Snapshot()
+	for _, q := range c.State.Queues {
+		s := c.Streams[ids.StreamID(q.Stream)]
+		if out == nil || q.Name == "" || !s.ForQueue || !c.LogsOf(plan.ScanView, s.ChangelogOf)[table.Stream.Id] {
+			continue
+		}
+		if err := out.Notice("01000", fmt.Sprintf("queue %q withdraws the unfinished jobs of the rows that TRUNCATE removes from %q", q.Name, c.QueueSource(q))); err != nil {
+			return err
+		}
 	}
 	return nil
 }
