@@ -3,6 +3,7 @@ package queues
 import (
 	"bytes"
 	"context"
+	"time"
 
 	"github.com/millrace/millrace/cluster/peers"
 	"github.com/millrace/millrace/cluster/queues/ledger"
@@ -27,6 +28,25 @@ func parseChange(value []byte) (ledger.Op, uint64, error) {
 		return 0, 0, fault.New(fault.Corrupted, "the queue's change stream has an invalid record")
 	}
 	return ledger.Op(op[0] - '0'), logformat.KeyHash(bytes.TrimLeft(rest, "0123456789")), nil
+}
+
+// effectOf returns what a record of a change stream means for the queue's jobs. op is the record's own operation.
+func (r *reader) effectOf(op ledger.Op, value []byte) (ledger.Op, error) {
+	own, _, _ := bytes.Cut(value, []byte(`"`+define.ChangelogRowID+`":`))
+	switch def := r.queue.def; {
+	case bytes.HasSuffix(own, []byte(define.ChangelogReplaced)):
+		return ledger.Replace, nil
+	case op == ledger.Insert && def.StartNow:
+		_, text, _ := bytes.Cut(own, []byte(`"`+define.ChangelogTime+`":"`))
+		at, err := time.Parse(time.RFC3339Nano, string(bytes.TrimSuffix(text, []byte(`",`))))
+		if err != nil {
+			return op, fault.Wrap(fault.Corrupted, err, "the queue's change stream has an invalid time")
+		}
+		if uint64(at.UnixMicro()) <= def.CreatedTick { // by itself, the second half of an update adds a row without a job
+			return ledger.UpdateTo, nil
+		}
+	}
+	return op, nil
 }
 
 // nextChangeStep is nextStep for the jobs of a view. Any later change may withdraw a job, so the ledger needs all of them.
@@ -68,7 +88,10 @@ func (r *reader) follow(ctx context.Context, from ids.Offset) error {
 	for i, m := range resp.Records {
 		c := &records[i]
 		c.Offset, c.Arrival, c.Bytes = ids.Offset(m.Offset), m.ArrivalUs, uint32(len(m.Key)+len(m.Value))
-		if c.Op, c.Row, err = parseChange(m.Value); err != nil {
+		if c.Op, c.Row, err = parseChange(m.Value); err == nil {
+			c.Op, err = r.effectOf(c.Op, m.Value)
+		}
+		if err != nil {
 			return err
 		}
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/session/result"
+	"github.com/millrace/millrace/session/txn"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -46,6 +47,9 @@ func (ex *Executor) Receive(ctx context.Context, st *syntax.Receive, out result.
 	}
 	columns := receivedColumns(c.Streams[ids.StreamID(q.Stream)])
 	rows, err := ex.awaitRows(ctx, q.Id, columns, count, time.Now().Add(time.Duration(wait)*time.Microsecond))
+	if err == nil && rows.N > 0 {
+		err = new(txn.IncompleteWarning).CheckRelation(ex.Catalog.Snapshot(), q.Id, out)
+	}
 	if err == nil {
 		err = out.Schema(columns)
 	}

@@ -1,7 +1,6 @@
 package txn
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"strconv"
@@ -28,7 +27,7 @@ func (rd *Reader) queryLocking(ctx context.Context, p *plan.Plan, l *reading.Lay
 	run, err := rd.querySystem(ctx, p, l, MaxBufferedBytes)
 	rd.Advance(rd.Seen) // later statements must see what the previous holders have committed
 	return func(ctx context.Context, out result.Output) (string, error) {
-		if err := cmp.Or(new(IncompleteWarning).check(rd.catalog.Snapshot(), p, out), warnOfLate(l.Late, out)); err != nil {
+		if err := new(IncompleteWarning).check(rd.catalog.Snapshot(), p, out); err != nil {
 			return "", err
 		}
 		return run(ctx, out)

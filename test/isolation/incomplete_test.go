@@ -112,6 +112,10 @@ func TestSinksAndQueuesReportIncompleteInput(t *testing.T) {
 		awaitRow(t, n.URL(), "SHOW PROBLEMS", `^input_incomplete\|`+name+`\|.*view v has set keys aside`)
 	}
 	awaitRow(t, n.URL(), "SHOW SINKS", `^copy_after\|.*incomplete, because view "v"`)
+	worker := connect(t, n.URL())
+	if worker.run(t, "RECEIVE FROM jobs_after WAIT '1 minute'"); len(worker.notices) != 1 || !strings.Contains(worker.notices[0], "incomplete") {
+		t.Errorf("the worker's warnings are %q", worker.notices)
+	}
 
 	n.SQL("ALTER RESOURCE GROUP default RESET (memory_share); ALTER MATERIALIZED VIEW v REBUILD")
 	process.Eventually(t, func() error {
