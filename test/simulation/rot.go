@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/storage"
 	"github.com/millrace/millrace/test/corrupt"
 )
@@ -85,8 +86,12 @@ func (w *world) rotValues(m *member, position int, files bool, how corrupt.Kind)
 		}
 		rng := rand.New(rand.NewPCG(uint64(crc32.ChecksumIEEE(unit)), uint64(w.lastID.Load())))
 		if matches && slices.Contains(rng.Perm(len(w.machines()))[:rng.IntN(3)], position) {
-			value, _ := corrupt.Apply(rng, how, it.Value(), nil)
-			b.Set(it.Key(), value)
+			stored, n := it.Value(), len(it.Value())
+			if head := new(logformat.Header); !files && head.Decode(stored) == nil && head.Form == logformat.Sealed {
+				n = logformat.HeaderLen // a stub is never in a value file, so the store's own checksums cover its payload
+			}
+			value, _ := corrupt.Apply(rng, how, stored[:n], nil)
+			b.Set(it.Key(), slices.Concat(value, stored[n:]))
 		}
 	}
 	w.logf("  damage: %d values of %s", b.Count(), m.name())
