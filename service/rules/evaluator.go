@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql"
+	"github.com/prometheus/prometheus/util/annotations"
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/internaltable"
@@ -34,6 +35,7 @@ type evaluator struct {
 	written  map[string][]labels.Labels
 	outcomes map[string]Outcome  // of the last evaluation
 	backlogs map[string]*backlog // of the rules that wait for senders
+	warnedAt time.Time           // the last evaluation whose warnings were logged
 	// incomplete is set if the current rule has read a view that has set keys aside. The rule reports it, but continues for the other keys.
 	incomplete error
 	lacksKeys  string // the warning of such a view; incomplete has other causes too
@@ -130,6 +132,7 @@ func (e *evaluator) query(ctx context.Context, text string, at time.Time) (vecto
 			err = errNoStream
 		}
 		if e.incomplete, e.lacksKeys = cmp.Or(e.incomplete, r.Incomplete), cmp.Or(e.lacksKeys, r.LacksKeys); err == nil {
+			e.logWarnings(text, result.Warnings)
 			vector, err = promquery.AsVector(result.Value)
 		}
 		for i, s := range vector {
@@ -140,6 +143,20 @@ func (e *evaluator) query(ctx context.Context, text string, at time.Time) (vecto
 		return err
 	})
 	return vector, err
+}
+
+// warningPause is the least time between two evaluations of a group whose warnings are logged.
+const warningPause = 10 * time.Minute
+
+// logWarnings reports the warnings of a query, for example about samples that do not count. They are not errors, because the rule has a result.
+func (e *evaluator) logWarnings(query string, all annotations.Annotations) {
+	if len(all) == 0 || e.at.Sub(e.warnedAt) < warningPause && !e.at.Equal(e.warnedAt) {
+		return
+	}
+	if warnings, _ := all.AsStrings("", 3, 1); len(warnings) > 0 {
+		e.warnedAt = e.at
+		e.Log.Warn("the query of a rule has warnings", "group", e.group.key(), "query", query, "warnings", warnings)
+	}
 }
 
 // result evaluates a rule's expression.

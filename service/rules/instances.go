@@ -66,7 +66,10 @@ func (r *Rule) instancesOf(ctx context.Context, result promql.Vector, at time.Ti
 			if err != nil { // the alert must fire nevertheless
 				text = fmt.Sprintf("<error expanding template: %v>", err)
 			}
-			return storable(text[:min(len(text), maxTemplateBytes)])
+			if len(text) > maxTemplateBytes {
+				text = text[:maxTemplateBytes-len("…")] + "…"
+			}
+			return storable(text)
 		}
 		i := Instance{
 			Rule: r.id, Alert: AlertName(r.Alert), Labels: map[string]string{}, Annotations: map[string]string{},

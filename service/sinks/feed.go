@@ -53,6 +53,8 @@ type Work struct {
 	Ends func(ctx context.Context) (map[int64]Extent, error)
 	// Truncated returns the tick of the newest batch that TRUNCATE has removed from a stream. It is set with Ends.
 	Truncated func() ids.Tick
+	// Outlived is set if the sink has existed for so long that the stream's retention may have removed records that were appended since.
+	Outlived bool
 	// Duplicates, if set, returns some of the keys that several rows have now.
 	Duplicates func(ctx context.Context) ([][]record.Value, error)
 	// Expires, if set, reports whether the target may have rows that the view's retention has removed. The sink must not delete those.

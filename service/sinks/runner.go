@@ -244,6 +244,8 @@ func (r *Runner) sinkWork(ctx context.Context, def *internalv1.SinkDef) (*Work, 
 		feed := &logFeed{runner: r, stream: reading.FollowedLog(reads, read)}
 		w.Stream, w.Feed, w.Ends = true, feed, feed.ends
 		w.Truncated = func() ids.Tick { return r.Applied.Snapshot().TruncatedTick(ids.StreamID(reads.ID)) }
+		log, age := c.LogOf(reads.Stream), r.Applied.TickAge(ids.Tick(def.CreatedTick))
+		w.Outlived = log.RetentionUs > 0 && age.Microseconds() > log.RetentionUs || log.RetentionBytes > 0 && age > time.Minute
 		for i := range w.Sink.Columns {
 			w.Pick = append(w.Pick, i)
 		}

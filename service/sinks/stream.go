@@ -53,6 +53,10 @@ func (s *session) missed(ends map[int64]Extent) error {
 		if s.Truncated() > max(s.Created, s.at) {
 			return fault.New(fault.Conflict, "DeleteRecords or TRUNCATE deleted records that were appended after the sink's creation, before it had started; %s", resumeEarliest)
 		}
+		// Only offsets could tell whether the expired records are newer than the sink, and it has none yet.
+		if s.Outlived && slices.ContainsFunc(slices.Collect(maps.Values(ends)), func(e Extent) bool { return e.Start > 0 }) {
+			s.health.Note("the sink has started long after its creation, so its target lacks any records that have expired meanwhile")
+		}
 		return nil
 	}
 	for _, partition := range slices.Sorted(maps.Keys(ends)) {

@@ -86,6 +86,19 @@ func TestTruncateBeforeFirstSession(t *testing.T) {
 	}
 }
 
+func TestExpiryBeforeFirstSession(t *testing.T) {
+	for _, c := range []struct {
+		outlived, warns bool
+		start           int64
+	}{{true, true, 5}, {true, false, 0}, {false, false, 5}} {
+		s := &session{Writer: &Writer{}, Work: &Work{Outlived: c.outlived, Truncated: func() ids.Tick { return 0 }}}
+		err := s.missed(map[int64]Extent{0: {0, 20}, 1: {c.start, 20}})
+		if _, text, _, _ := s.health.Report(); err != nil || (text != "") != c.warns {
+			t.Errorf("%+v: %q, %v", c, text, err)
+		}
+	}
+}
+
 func TestGapCheck(t *testing.T) {
 	const row, position, removal = 1, 0, -1
 	for _, c := range []struct {

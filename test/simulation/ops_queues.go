@@ -163,7 +163,7 @@ func (w *world) checkQueue(q *object) {
 	w.eventually("queue", func() string {
 		c.run(math.MaxInt)
 		for _, fields := range w.query("SHOW QUEUES") {
-			mayDiscard := q.erased || !c.ofStream // the replacement of a view may remove rows
+			mayDiscard := q.erased || !c.ofStream && w.find(q.inputs[0]).kind != table // the replacement of a view may remove rows
 			if fields["name"] == w.qualified(q) && (fields["backlog"] != "0" || fields["discarded"] != "0" && !mayDiscard) {
 				return fmt.Sprintf("%s has unfinished or discarded jobs: %v", q.handle, fields)
 			}
