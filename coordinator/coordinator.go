@@ -118,6 +118,7 @@ type Coordinator struct {
 	shares   atomic.Pointer[appendShares]
 	gone     atomic.Pointer[goneLeader] // the last one that was found to be gone
 	refused  atomic.Pointer[string]
+	wasReady atomic.Bool            // Ready has returned true
 	made     atomic.Bool            // this process created the cluster
 	way      atomic.Pointer[string] // see GivesWay
 	repeats  damper                 // of what the leader fails to do, which it tries again at once
@@ -517,6 +518,7 @@ func (c *Coordinator) Ready() (ready bool, reason string) {
 	if t, at := c.ticks.last(); t == 0 || time.Since(at) > readyTickAge {
 		return false, "no recent tick has been received from the leader"
 	}
+	c.wasReady.Store(true)
 	return true, ""
 }
 

@@ -321,6 +321,8 @@ func TestDrainTheLeader(t *testing.T) {
 	if leader.IsLeader() {
 		t.Error("a drained node leads")
 	}
+	// A registration that is still being retried since the start would return the node to service.
+	eventually(t, "it has no reason to register", func() bool { return leader.member(leader).State == drained && leader.registered() })
 	eventually(t, "the others hold everything", func() bool { return others[0].settled(others...) })
 }
 
