@@ -88,7 +88,7 @@ var siblings = map[string]map[string][]string{
 		"connectors": {"sources"},
 		"erasure":    {"jobs"},
 		"monitor":    {"connectors", "erasure", "health", "rules"},
-		"rules":      {"promquery"},
+		"rules":      {"notify", "promquery"},
 	},
 	"session": {
 		".":            {"admin", "authz", "connectorddl", "ddl", "locks", "notify", "panels", "project", "queuesql", "resolve", "result", "roles", "show", "txn"},
