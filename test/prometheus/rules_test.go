@@ -151,7 +151,7 @@ func TestRulesWithoutTheirInput(t *testing.T) {
 	n.SQL(`INSERT INTO p SELECT 'busy', 1, TIMESTAMPTZ '2026-01-01 00:00Z' + g * INTERVAL '20 ms' FROM generate_series(1, 10100) g;
 		INSERT INTO p VALUES ('calm', 1, '2026-01-01 00:05Z'), ('calm', 900, '2026-01-01 00:06Z'), ('later', 5, '2026-01-01 01:00Z')`)
 	awaitShown(t, n, "SHOW RULES", `Fraud\|alerting\|metrics\|err\|.*incomplete`)
-	awaitRows(t, n, `SELECT labels->>'card', _state FROM "Fraud"`, "calm|firing")
+	awaitRows(t, n, `SELECT coalesce(labels->>'card', labels->>'millrace_incomplete'), _state FROM "Fraud" ORDER BY 1`, "calm|firing; true|firing")
 
 	setDisk(t, n, 90)
 	const states = `SELECT string_agg(_state, ' ' ORDER BY _state) FROM "DiskFull"`

@@ -71,7 +71,7 @@ var plantedMistakes = []plantedMistake{
 	},
 	{
 		name: "a changelog records an update as two insertions", file: "service/sources/changelogwriter.go",
-		from: "op = opUpdateDelete\n\t\t\t}\n\t\t\terr := w.send(tick, c, op)", to: "op = opUpdateDelete\n\t\t\t}\n\t\t\terr := w.send(tick, c, map[bool]int{false: op, true: opInsert}[MISTAKE && op == opUpdateDelete])",
+		from: "err := w.send(tick, c, op)", to: "err := w.send(tick, c, map[bool]int{false: op, true: opInsert}[MISTAKE && op == opUpdateDelete])",
 		needs: []string{`^create-changelog .*of=(table\d+)`, `^insert .*into=$1 `, `^update .*of=$1 `}, caught: []string{"changelog"},
 	},
 	{
