@@ -25,7 +25,8 @@ func (p *Plan) HasRuns() (found bool) {
 // Downgrade returns an encoded plan without the options that 0.4.0 would ignore, so that all nodes of a mixed cluster compute the same state.
 // It returns an invalid plan unchanged.
 func Downgrade(encoded []byte) []byte {
-	if !bytes.Contains(encoded, []byte(`"corrected":`)) && !bytes.Contains(encoded, []byte(`"runs":`)) {
+	has := func(option string) bool { return bytes.Contains(encoded, []byte(`"`+option+`":`)) }
+	if !has("corrected") && !has("runs") && !has("calendar") {
 		return encoded
 	}
 	p, err := Unmarshal(encoded)
@@ -44,6 +45,11 @@ func (op *Op) downgrade() {
 	exprs := op.exprs()
 	if op.Unnest != nil {
 		op.Unnest.Corrected = false
+	}
+	if op.Window != nil {
+		for i := range op.Window.Funcs {
+			op.Window.Funcs[i].Frame.Calendar = false
+		}
 	}
 	if op.Aggregate != nil {
 		for i, a := range op.Aggregate.Aggs {

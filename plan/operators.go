@@ -312,6 +312,9 @@ type Frame struct {
 	End   FrameBound `json:"end"`
 	// Zone is the time zone in which the days and months of the bounds are counted. It is empty for UTC, and always in a view.
 	Zone string `json:"zone,omitempty"`
+	// Calendar says that a bound can be earlier than that of a preceding row: one month after January 30 at 23:00 is later than one month after
+	// January 31 at 01:00. As in PostgreSQL, the bound then stays where it was. Plans of 0.4.0 lack it.
+	Calendar bool `json:"calendar,omitempty"`
 }
 
 // Unnest appends, for each row, the elements of a set-returning function of its columns: Func is "unnest" (one array; the element),

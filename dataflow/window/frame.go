@@ -34,6 +34,8 @@ type windowFunc struct {
 	out     *operator.Link // of the window
 	held    int64          // bytes of results that Env.Watch was told of in the tick
 	head    record.Column  // after, first_value and nth_value: the value, if it is of a row before the part
+
+	calendar [4]farthestRows // for both bounds, in the rows as they were and as they are
 }
 
 var (
@@ -343,6 +345,9 @@ func (f *windowFunc) rangeBound(p *placedRows, i int, bound plan.FrameBound, aft
 	} else {
 		to, _ = slices.BinarySearchFunc(p.place, false, func(r int32, _ bool) int { return nullOrder(c.Null(int(r)), 1, -1) })
 	}
+	if f.plan.Frame.Calendar && bound.Interval.Months|bound.Interval.Days != 0 {
+		row = f.farthest(p, i, bound, after)
+	}
 	beyond := beyondBound(c, row, bound, k.Desc, f.zone)
 	at, _ := slices.BinarySearchFunc(p.place[from:to], 0, func(r int32, _ int) int {
 		d := beyond(c, int(r))
@@ -374,14 +379,7 @@ func beyondBound(c *record.Column, row int, bound plan.FrameBound, desc bool, zo
 	}
 	limit := c.Ints[row]
 	if c.Type == record.TimestampTZ {
-		at, err := timefn.AddLocal(zone, limit, bound.Interval, sign)
-		if err != nil { // out of the range of times: beyond all
-			at = math.MaxInt64
-			if far := bound.Interval.Micros + int64(bound.Interval.Days) + int64(bound.Interval.Months); far*sign < 0 {
-				at = math.MinInt64
-			}
-		}
-		limit = at
+		limit = shiftedTime(limit, bound, desc, zone)
 	} else {
 		step := sign * bound.Offset
 		switch sum := limit + step; {
@@ -402,6 +400,22 @@ func beyondBound(c *record.Column, row int, bound plan.FrameBound, desc bool, zo
 		}
 		return 0
 	}
+}
+
+// shiftedTime returns the time at a bound's distance from t. A result that is out of range is beyond all times.
+func shiftedTime(t int64, bound plan.FrameBound, desc bool, zone *record.Locale) int64 {
+	sign := int64(1)
+	if desc {
+		sign = -1
+	}
+	at, err := timefn.AddLocal(zone, t, bound.Interval, sign)
+	switch far := bound.Interval.Micros + int64(bound.Interval.Days) + int64(bound.Interval.Months); {
+	case err == nil:
+		return at
+	case far*sign < 0:
+		return math.MinInt64
+	}
+	return math.MaxInt64
 }
 
 // mergeStep is the number of rows that enter a frame between two reports to Env.Watch. Merging a list takes time in proportion to its length.

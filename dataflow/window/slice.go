@@ -206,7 +206,7 @@ func (w *window) findFrom() (more bool) {
 			continue
 		}
 		for _, f := range w.reaches {
-			if lo, hi := f.reads(r, i); f.after && hi == 0 || !f.after && lo == 0 {
+			if f.first(r, i) == 0 {
 				return true
 			}
 		}
@@ -277,11 +277,7 @@ func (w *window) beginsAfter(i, settled int) bool {
 			return false
 		}
 		for _, f := range w.reaches {
-			lo, hi := f.reads(r, r.first[i])
-			if f.after {
-				lo = hi
-			}
-			if lo < r.first[settled] {
+			if f.first(r, r.first[i]) < r.first[settled] {
 				return false
 			}
 		}

@@ -142,11 +142,8 @@ func (w *finalWindow) trim(p *placedRows) error {
 	cut := next
 	// Frames never move backward, so the next row's frames start no later than those of the rows after it.
 	for k := range w.funcs {
-		lo, hi := w.funcs[k].reads(p, next)
-		if w.funcs[k].after || w.funcs[k].plan.IsRunningFold() {
-			lo = hi
-		}
-		cut = min(cut, lo)
+		f := &w.funcs[k]
+		cut = min(cut, reach{f, f.after || f.plan.IsRunningFold()}.first(p, next))
 	}
 	if cut == 0 || w.keepsAll {
 		return nil

@@ -261,6 +261,7 @@ func (b *Binder) over(o *tree.OverCall, w *syntax.WindowSpec) error {
 	if zoned && s.Interval.Months|s.Interval.Days|e.Interval.Months|e.Interval.Days != 0 {
 		o.Frame.Zone = b.timeZone()
 	}
+	o.Frame.Calendar = s.Interval.Months|e.Interval.Months != 0 || o.Frame.Zone != ""
 	if !s.Unbounded && !e.Unbounded && (s.Offset > 0 && e.Offset <= 0 && e.Interval == (record.Interval{}) || e.Offset < 0 && s.Offset >= 0 && s.Interval == (record.Interval{})) {
 		return b.src.Fail(f.Pos(), syntax.StateWindowing, "", "frame ends before it starts")
 	}
