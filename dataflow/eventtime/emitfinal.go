@@ -85,6 +85,9 @@ func (e *EmitFinal) EndTick(_ ids.Tick, marks operator.Marks) error {
 	return e.held.Release(watermark, e.out.Emit)
 }
 
+// Passed returns the time up to which rows have been released.
+func (e *EmitFinal) Passed() int64 { return e.passed }
+
 // NextDue implements operator.WatermarkDriven.
 func (e *EmitFinal) NextDue() (int64, bool) { return e.held.Due(), e.held.HasDue() }
 

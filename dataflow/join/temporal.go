@@ -297,6 +297,9 @@ func (v *versionJoin) write(rows []sortkey.Row) error {
 // storeVersions brings the versions of the tick's right rows up to date.
 func (v *versionJoin) storeVersions() error {
 	in := &v.rights.Rows
+	if first := slices.Min(in.Cols[v.rightTime].Ints[:in.N]); first < v.wait.Passed() {
+		v.errs.Note(eventtime.LateVersionError(first))
+	}
 	n, err := v.slot(in, v.rightKeys)
 	if err != nil {
 		return err

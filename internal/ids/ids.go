@@ -16,5 +16,8 @@ type Offset uint64
 // Tick is the cluster's clock: microseconds since the Unix epoch, strictly increasing as issued. 0 is "none".
 type Tick uint64
 
+// TickStep is the distance between the ticks that the leader can issue, in microseconds.
+const TickStep = 256
+
 // NodeID is a node's identity: random, made with its data folder and never reused. Its name is only a label.
 type NodeID string

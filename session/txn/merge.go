@@ -9,6 +9,7 @@ import (
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/compile"
 	"github.com/millrace/millrace/sql/dml"
 	"github.com/millrace/millrace/sql/syntax"
 )
@@ -19,11 +20,15 @@ func (wr *Writer) Merge(ctx context.Context, st *syntax.Merge, out result.Output
 	defer memory.End()
 	total := int64(0)
 	var returned []*bufferedOutput
+	volatile := false
 	err := wr.tc.runCompound(ctx, func() error {
 		total, returned = 0, nil
 		changed := map[string]*changedRow{} // by the earlier branches
-		for _, branch := range st.Branches {
+		for i, branch := range st.Branches {
 			plan := func(c sql.Catalog) (*dml.Change, error) {
+				if i == 0 && st.Source != nil {
+					volatile = compile.IsVolatile(st.Source, c)
+				}
 				return dml.PlanMergeBranch(branch, c)
 			}
 			c, err := wr.runChange(ctx, plan, nil, memory)
@@ -47,6 +52,10 @@ func (wr *Writer) Merge(ctx context.Context, st *syntax.Merge, out result.Output
 	})
 	if err != nil {
 		return "", err
+	}
+	if volatile {
+		wr.tc.warn("MERGE reads its source once for each WHEN clause, and the source calls a volatile function, so the clauses can see different rows; " +
+			"store the source in a temporary table first")
 	}
 	for i, held := range returned {
 		if held.columns == nil {

@@ -1,6 +1,7 @@
 package bind
 
 import (
+	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql/syntax"
@@ -29,6 +30,8 @@ func (a *Analyzer) tickOf(p *syntax.Past) (uint64, error) {
 		return 1, nil // its value comes later
 	case n.Kind != plan.ExprConst || n.Value.Null || n.Value.Int <= 0:
 		return 0, a.Src.Fail(n.Pos, syntax.StateParameter, "ticks are microseconds since the epoch; current_tick() returns the newest", "AS OF needs a tick, or a time after 1970")
+	case !p.Tick && n.Value.Int > ids.TickStep: // the ticks in between show parts of a bulk transaction that commits later
+		return uint64(n.Value.Int - n.Value.Int%ids.TickStep), nil
 	}
 	return uint64(n.Value.Int), nil
 }

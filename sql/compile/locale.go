@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/sql/bind"
 	"github.com/millrace/millrace/sql/syntax"
 	"github.com/millrace/millrace/sql/tree"
+	"github.com/millrace/millrace/sql/typing"
 )
 
 // LocaleWarning returns a warning if the query of a materialized view, alert or sink may have another result in the session, whose time zone
@@ -68,7 +69,7 @@ const zonedFrame = "zoned frame"
 
 // boundNodes returns all expressions of a query and their parts, with a call for each set-returning function and zonedFrame. It returns nil if the query is invalid.
 func boundNodes(query *syntax.Select, c sql.Catalog, l *record.Locale) (nodes []*tree.Node) {
-	a := bind.NewAnalyzer(query.Src, c, nil)
+	a := bind.NewAnalyzer(query.Src, c, typing.ParametersOf(query.Base))
 	a.Client = l
 	q, err := a.Query(query)
 	if err != nil {

@@ -122,6 +122,9 @@ func WithValues(s syntax.Statement, values []record.Value) syntax.Statement {
 		for i, branch := range s.Branches {
 			bound.Branches[i] = WithValues(branch, values)
 		}
+		if s.Source != nil {
+			bound.Source = WithValues(s.Source, values).(*syntax.Select)
+		}
 		return &bound
 	case *syntax.ExplainStatement:
 		if s.Statement == nil {

@@ -40,6 +40,7 @@ type Insert struct {
 type Merge struct {
 	Base
 	Branches []Statement // *Insert, *Update or *Delete; DO NOTHING has none
+	Source   *Select     // a query of the source alone, if several branches read it; it is never run
 }
 
 // Truncate is TRUNCATE [TABLE] table, ... [RESTART IDENTITY] [CASCADE]: DELETE of all rows, row by row.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"sort"
 	"strconv"
 	"strings"
 	"sync"
@@ -131,6 +132,25 @@ func TestWholeTableStatementsAreAtomic(t *testing.T) {
 	x.SQL("DELETE FROM t")
 	x.fill()
 	x.change("TRUNCATE t", stateOf(0, 0))
+}
+
+func TestAsOfTimestampShowsNoPartOfAChange(t *testing.T) {
+	x := newTable(t)
+	tick := func() int {
+		x.settled()
+		n, _ := strconv.Atoi(x.SQL("SELECT current_tick() FROM total")[0][0])
+		return n
+	}
+	before := tick()
+	x.SQL("UPDATE t SET v = 1")
+	asOfTick := func(tick int) string { return x.SQL("SELECT v FROM total AS OF TICK %d", tick)[0][0] }
+	begun := before + sort.Search(tick()-before, func(i int) bool { return asOfTick(before+i) != "0" })
+	if asOfTick(begun) == strconv.Itoa(x.rows) {
+		t.Fatal("the change has only one step")
+	}
+	if got := x.SQL("SELECT v FROM total AS OF TIMESTAMP '%s'", time.UnixMicro(int64(begun)).Format(time.RFC3339Nano))[0][0]; got != "0" {
+		t.Errorf("%s rows have changed before the commit", got)
+	}
 }
 
 func TestSubscriberReceivesOneChange(t *testing.T) {

@@ -19,6 +19,7 @@ func TestResults(t *testing.T) {
 		"word search": wordSearch, "Unicode classes": unicodeClasses, "lanes": lanes, "side effects": sideEffects, "lateral asof": lateralAsof,
 		"starting point": startingPoint, "ineffective TTL": ineffectiveTTL, "wider argument": widerArgument,
 		"local frames": localFrames, "local definitions": localDefinitions, "padded lists": paddedLists, "volatile source": volatileSource,
+		"month ends": monthEnds, "late versions": lateVersions,
 	} {
 		t.Run(name, func(t *testing.T) { check(connect(t, n)) })
 	}
@@ -115,6 +116,8 @@ func localFrames(s *session) {
 	s.expect("SELECT count(*) FROM noons WHERE jsonb_path_exists_tz(to_jsonb(local), "+path+")", "1")
 	s.expect("SELECT count(*) FROM noons, jsonb_path_query_tz(to_jsonb(local), "+path+")", "1")
 	s.expect(`SELECT jsonb_path_exists_tz('"2024-10-28 12:00:00"', `+path+")", "t")
+	s.run("SET TIME ZONE 'Asia/Tokyo'")
+	s.expect(`SELECT jsonb_path_match_tz('"12:00:00"', '$.datetime() == "12:00:00+09".datetime()')`, "t")
 }
 
 func localDefinitions(s *session) {
@@ -169,6 +172,22 @@ func volatileSource(s *session) {
 	const branches = " ON drawn.id = s.id WHEN MATCHED THEN UPDATE SET n = random() WHEN NOT MATCHED THEN INSERT VALUES (s.id, 0)"
 	s.warns("MERGE INTO drawn USING (SELECT 1 AS id) s"+branches, "")
 	s.warns("MERGE INTO drawn USING (SELECT id FROM generate_series(2, 9) id ORDER BY random() LIMIT 1) s"+branches, "different rows")
+	s.run("CREATE VIEW lottery AS SELECT id FROM generate_series(10, 19) id WHERE random() < 2")
+	s.warns("MERGE INTO drawn USING lottery s"+branches, "different rows")
+	s.warns("WITH s AS (SELECT id + 10 AS id FROM lottery) MERGE INTO drawn USING s"+branches, "different rows")
+}
+
+func lateVersions(s *session) {
+	s.run(`CREATE STREAM rates (currency TEXT, rate INT, at TIMESTAMPTZ, WATERMARK FOR at AS at) WITH (partitions = 1, idle = '200 ms');
+		CREATE STREAM payments (currency TEXT, at TIMESTAMPTZ, WATERMARK FOR at AS at) WITH (partitions = 1, idle = '200 ms');
+		CREATE MATERIALIZED VIEW converted AS SELECT r.rate FROM payments p JOIN rates FOR SYSTEM_TIME AS OF p.at AS r ON r.currency = p.currency;
+		INSERT INTO rates VALUES ('usd', 1, '2024-01-01Z'); INSERT INTO payments VALUES ('usd', '2024-01-03Z'), ('eur', '2024-01-04Z')`)
+	s.await("SELECT * FROM converted", "1")
+	if shown := s.run("SHOW VIEWS"); strings.Contains(shown, "temporal join") {
+		s.t.Errorf("no version was late: %s", shown)
+	}
+	s.run("INSERT INTO rates VALUES ('usd', 2, '2024-01-02Z')")
+	s.await("SHOW VIEWS", "a version for 2024-01-02 00:00:00Z reached a temporal join")
 }
 
 // inQueryAndView checks the value of an expression over a text t: as a constant, as a column, and in a view.

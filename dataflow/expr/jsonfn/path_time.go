@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"strings"
+	"time"
 
 	"github.com/millrace/millrace/dataflow/expr/formatfn"
 	"github.com/millrace/millrace/dataflow/expr/kernel"
@@ -74,7 +75,7 @@ func (t *pathTime) text() []byte {
 }
 
 // compareTimes compares two times; ok false: they can't be compared. Where one of them has a time zone and the other none, only the functions
-// whose names end in _tz do. A date or timestamp is then in the session's zone, and a time of day in UTC.
+// whose names end in _tz do. The other one is then in the session's zone, and a time of day has today's offset.
 func (r *pathRun) compareTimes(a, b *pathTime) (order int, ok bool) {
 	clock := a.kind >= pathClock
 	if clock != (b.kind >= pathClock) {
@@ -85,15 +86,20 @@ func (r *pathRun) compareTimes(a, b *pathTime) (order int, ok bool) {
 			pathCast(a, b), pathCast(b, a))
 		return 0, false
 	}
-	instant := func(t *pathTime) int64 {
-		if r.zone != nil && !clock && !t.kind.zoned() && a.kind.zoned() != b.kind.zoned() {
-			return r.zone.Instant(t.local)
+	offset := func(t *pathTime) int64 {
+		if r.zone == nil || t.kind.zoned() || a.kind.zoned() == b.kind.zoned() {
+			return t.zone
 		}
-		return t.local - t.zone
+		local := t.local
+		if clock { // views have no zone, so their results do not depend on the clock
+			now := time.Now().UnixMicro()
+			local += number.FloorDiv(now+r.zone.Offset(now), number.MicrosPerDay) * number.MicrosPerDay
+		}
+		return local - r.zone.Instant(local)
 	}
-	order = cmp.Compare(instant(a), instant(b))
-	if order == 0 && clock {
-		order = cmp.Compare(b.zone, a.zone)
+	x, y := offset(a), offset(b)
+	if order = cmp.Compare(a.local-x, b.local-y); order == 0 && clock {
+		order = cmp.Compare(y, x)
 	}
 	return order, true
 }

@@ -15,7 +15,7 @@ const (
 type Counts struct {
 	Late      int64  // rows that came after their window was closed
 	Errors    int64  // failed calls, and rows without the time that their window needs
-	LastError string // the latest of Errors or of the reasons given to Overtaken, "" if none
+	LastError string // the latest of Errors or of the reasons given to Overtaken or Note, "" if none
 }
 
 // Faults collects the errors and late rows of one fragment, and limits the total size of its calls' results.
@@ -101,6 +101,9 @@ func (f *Faults) Overtaken(reason error, n int64) {
 		f.last = reason
 	}
 }
+
+// Note reports a problem as the last error, without counting a row.
+func (f *Faults) Note(problem error) { f.last = problem }
 
 // Counts returns the counts since NewFaults or the last Forget.
 func (f *Faults) Counts() Counts {

@@ -5,9 +5,7 @@ import (
 	"slices"
 
 	pgquery "github.com/pganalyze/pg_query_go/v6"
-	"google.golang.org/protobuf/reflect/protoreflect"
 
-	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -42,37 +40,19 @@ func (c *converter) mergeStmt(s *pgquery.MergeStmt, from, to int) (*syntax.Merge
 		}
 		out.Branches = append(out.Branches, st)
 	}
-	if len(out.Branches) > 1 && (callsVolatile(s.SourceRelation.ProtoReflect()) || callsVolatile(s.WithClause.ProtoReflect())) {
-		c.src.NoteWarning(from, "MERGE reads its source once for each WHEN clause, and the source calls a volatile function, so the clauses can see different rows; "+
-			"store the source in a temporary table first")
+	if len(out.Branches) > 1 {
+		var err error
+		if out.Source, err = c.selectStmt(&pgquery.SelectStmt{
+			TargetList: []*pgquery.Node{target(pgquery.MakeAConstIntNode(1, -1))}, FromClause: []*pgquery.Node{s.SourceRelation}, WithClause: s.WithClause,
+			Op: pgquery.SetOperation_SETOP_NONE, LimitOption: pgquery.LimitOption_LIMIT_OPTION_DEFAULT,
+		}, from, to); err != nil {
+			return nil, err
+		}
 	}
 	if len(s.ReturningList) > 0 && len(out.Branches) == 0 {
 		return nil, c.src.Unsupported(c.find("returning"), "omit it", "RETURNING is not supported in a MERGE that has only DO NOTHING actions")
 	}
 	return out, nil
-}
-
-// callsVolatile reports whether a part of PostgreSQL's tree calls a function such as random or nextval.
-func callsVolatile(m protoreflect.Message) (found bool) {
-	if call, ok := m.Interface().(*pgquery.FuncCall); ok {
-		name := call.Funcname[len(call.Funcname)-1].GetString_().GetSval()
-		if _, volatile := plan.Volatile(name); volatile || plan.TakesNumbers(name) {
-			return true
-		}
-	}
-	m.Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
-		switch {
-		case f.Message() == nil:
-		case f.IsList():
-			for i := 0; i < v.List().Len() && !found; i++ {
-				found = callsVolatile(v.List().Get(i).Message())
-			}
-		default:
-			found = callsVolatile(v.Message())
-		}
-		return !found
-	})
-	return found
 }
 
 // returned is what RETURNING gives of the rows that a branch changes: merge_action() is the same in all of them.
