@@ -1,6 +1,7 @@
 package txn
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -23,6 +24,7 @@ type protection struct {
 	rest      []Deferred // everything else that it has deferred
 	restricts string     // a relation of which some role may then read less; "" if there is none
 	widens    bool       // some role may then read more
+	follows   string     // like restricts, for the changes in rest
 }
 
 // protectFirst commits the restrictions that must precede a transaction's rows, and returns a relation that they apply to, or "". If the rows
@@ -32,13 +34,19 @@ func (tc *Controller) protectFirst(ctx context.Context, tx *transaction) (relati
 		return "", nil
 	}
 	p := tc.protectionOf(tx)
+	warn := func(relation string) {
+		tc.warn(fmt.Sprintf("the transaction's rows are committed before its changes of access to %q, and can be read under the previous rules meanwhile; "+
+			"restrict access in an earlier transaction", relation))
+	}
+	if p.follows != "" {
+		warn(p.follows)
+	}
 	if p.restricts == "" {
 		return "", nil
 	}
 	// A wider policy must not show the rows that the transaction removes, and a policy may need a role that the transaction creates.
 	if p.widens && tx.changes.replacesRows() || slices.ContainsFunc(tx.pending, redefinesNames) || tc.tryAccess(p.changes) != nil {
-		tc.warn(fmt.Sprintf("the transaction's rows are committed before its changes of access to %q, and can be read under the previous rules meanwhile; "+
-			"restrict access in an earlier transaction", p.restricts))
+		warn(p.restricts)
 		return "", nil
 	}
 	tx.pending = p.rest
@@ -69,6 +77,7 @@ func (tc *Controller) protectionOf(tx *transaction) (p protection) {
 	for _, d := range tx.pending {
 		var later []*internalv1.AccessChange
 		for _, c := range d.Access {
+			p.follows = cmp.Or(p.follows, tc.indirectlyRestricted(tx, c, receives))
 			var first *internalv1.AccessChange
 			switch what := c.What.(type) {
 			case *internalv1.AccessChange_SetProtection:
@@ -99,6 +108,24 @@ func (tc *Controller) protectionOf(tx *transaction) (p protection) {
 		}
 	}
 	return p
+}
+
+// indirectlyRestricted returns a relation among those that receive rows, if a change of a role, an owner or a schema may restrict access to it.
+// Such changes keep their place, because the transaction's other changes may need the privileges that they remove.
+func (tc *Controller) indirectlyRestricted(tx *transaction, c *internalv1.AccessChange, receives map[string]bool) string {
+	role := c.GetAlterRole()
+	all := c.GetDropRole() != nil || c.GetDropOwned() != nil || c.GetReassignOwned() != nil ||
+		role != nil && (isFalse(role.Superuser) || isFalse(role.BypassRls) || isFalse(role.Login))
+	for _, name := range slices.Sorted(maps.Keys(receives)) {
+		schema, _ := tc.catalog.Snapshot().Split(name)
+		hasSchema := func(o *internalv1.ObjectName) bool { return o.Class == access.Schema && o.Name == schema }
+		owned := c.GetSetOwner().GetObject()
+		if all || owned.GetClass() == access.Relation && owned.GetName() == name && !tx.relations[name] ||
+			c.GetChangeGrants().GetRevoke() && slices.ContainsFunc(c.GetChangeGrants().Objects, hasSchema) {
+			return name
+		}
+	}
+	return ""
 }
 
 func (p *protection) note(relation string, restricts, widens bool) {

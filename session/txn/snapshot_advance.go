@@ -75,6 +75,12 @@ func (rd *Reader) OutdatedRead(ctx context.Context, tick ids.Tick) (name string,
 	return "", nil
 }
 
+// readsTwoSnapshots reports whether a transaction has read relations both before and after an advance of its snapshot.
+func (tx *transaction) readsTwoSnapshots() bool {
+	s := &tx.snapshots
+	return s.first != 0 && tx.tick > s.first && slices.ContainsFunc(s.reads, func(r relationRead) bool { return r.tick < tx.tick })
+}
+
 // firstReadOf returns the earliest tick at which a table was read, directly or through a view, or 0. log is the ID of the table's log.
 func (s *snapshots) firstReadOf(c *catalogcache.Snapshot, log uint64) ids.Tick {
 	for _, r := range s.reads {

@@ -142,6 +142,9 @@ func (tc *Controller) commitAll(ctx context.Context, tx *transaction) error {
 		tx.changes.notify(to, sent)
 	}
 	committed := !tx.changes.Empty()
+	if !committed && tx.isolation == Serializable && tx.readsTwoSnapshots() { // only a commit of rows is validated
+		tc.warn("the transaction's snapshot advanced between its reads, so they may not be serializable; receive jobs and acquire advisory locks before the first read")
+	}
 	if committed {
 		if tx.isolation == Serializable && tx.reads == nil { // its writes must still break the claims of others
 			tx.reads = newReadSet()

@@ -89,6 +89,16 @@ func TestTransactionsProtectFirst(t *testing.T) {
 		ann.refused("42501", "", "TABLE t3")
 	})
 
+	subtest("other restrictions follow rows with a warning", func(admin, _ *user, warned func(string)) {
+		admin.do("CREATE SCHEMA later; CREATE TABLE later.t (n INT); CREATE ROLE auditor BYPASSRLS; CREATE ROLE leaver")
+		for _, restriction := range []string{"ALTER ROLE auditor NOBYPASSRLS", "DROP ROLE leaver", "ALTER TABLE later.t OWNER TO board", "REVOKE USAGE ON SCHEMA later FROM ann"} {
+			admin.do("BEGIN; INSERT INTO later.t VALUES (1); %s; COMMIT", restriction)
+			warned(`rows are committed before its changes of access to "later.t"`)
+		}
+		admin.do("BEGIN; INSERT INTO later.t VALUES (1); ALTER ROLE auditor BYPASSRLS; GRANT USAGE ON SCHEMA later TO ann; COMMIT")
+		warned("")
+	})
+
 	subtest("errors state what was committed", func(admin, _ *user, warned func(string)) {
 		admin.do(create+"; CREATE MATERIALIZED VIEW total AS SELECT count(*) FROM %[1]s", "partial")
 		admin.refused("2BP01", "were committed", "BEGIN; INSERT INTO partial VALUES ('cy'); DROP TABLE partial; COMMIT")
