@@ -135,7 +135,7 @@ func (a *application) changeShareGroup(c *internalv1.ChangeShareGroup) error {
 	}
 	for _, s := range c.Subscribe {
 		if find(s.Stream) < 0 {
-			def := &internalv1.QueueDef{Id: a.st.NextObjectId, ShareGroup: c.Name, Stream: s.Stream, StartNow: s.StartNow, StartTimeMs: s.StartTimeMs}
+			def := &internalv1.QueueDef{Id: a.st.NextObjectId, ShareGroup: c.Name, Stream: s.Stream, StartNow: s.StartNow, StartTimeMs: s.StartTimeMs, FormerQueue: s.FormerQueue}
 			a.st.NextObjectId++
 			if err := a.addQueue(def); err != nil {
 				return err

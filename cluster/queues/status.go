@@ -60,6 +60,9 @@ func (l *layout) sum(only []uint64, find func(ShardID) *internalv1.QueueShardSta
 		t := Status{Def: q.def, Name: cmp.Or(q.def.Name, q.def.ShareGroup), Source: l.catalog.QueueSource(q.def), Unavailable: len(q.shards)}
 		if q.def.ShareGroup != "" && l.catalog.Queue(q.def.ShareGroup) != nil {
 			t.Error = fmt.Sprintf("a share group with the queue's name reads %q without the queue's options and dead letters; give that group another group.id", t.Source)
+		} else if q.def.FormerQueue {
+			t.Error = fmt.Sprintf("the queue was dropped or renamed, so its share group now reads %q without its options and dead letters; "+
+				"create the queue again, or stop the members and delete the group", t.Source)
 		}
 		for _, id := range q.shards {
 			s := find(id)

@@ -35,7 +35,8 @@ type GroupRecord struct {
 	// Set while the coordinator assigns the partitions (group.protocol=consumer). The fields above are then those of a group without members, which it
 	// is for nodes that don't know this one.
 	Consumers     *ConsumersRecord `protobuf:"bytes,9,opt,name=consumers,proto3" json:"consumers,omitempty"`
-	Share         bool             `protobuf:"varint,10,opt,name=share,proto3" json:"share,omitempty"` // it is a share group, whose members are not stored
+	Share         bool             `protobuf:"varint,10,opt,name=share,proto3" json:"share,omitempty"`                          // it is a share group, whose members are not stored
+	UsedQueue     bool             `protobuf:"varint,11,opt,name=used_queue,json=usedQueue,proto3" json:"used_queue,omitempty"` // the share group has worked on a SQL queue
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -136,6 +137,13 @@ func (x *GroupRecord) GetConsumers() *ConsumersRecord {
 func (x *GroupRecord) GetShare() bool {
 	if x != nil {
 		return x.Share
+	}
+	return false
+}
+
+func (x *GroupRecord) GetUsedQueue() bool {
+	if x != nil {
+		return x.UsedQueue
 	}
 	return false
 }
@@ -1310,7 +1318,7 @@ var File_millrace_internal_v1_groups_proto protoreflect.FileDescriptor
 
 const file_millrace_internal_v1_groups_proto_rawDesc = "" +
 	"\n" +
-	"!millrace/internal/v1/groups.proto\x12\x14millrace.internal.v1\"\xf6\x02\n" +
+	"!millrace/internal/v1/groups.proto\x12\x14millrace.internal.v1\"\x95\x03\n" +
 	"\vGroupRecord\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x01 \x01(\x05R\n" +
@@ -1324,7 +1332,9 @@ const file_millrace_internal_v1_groups_proto_rawDesc = "" +
 	"\x05owner\x18\b \x01(\x04R\x05owner\x12C\n" +
 	"\tconsumers\x18\t \x01(\v2%.millrace.internal.v1.ConsumersRecordR\tconsumers\x12\x14\n" +
 	"\x05share\x18\n" +
-	" \x01(\bR\x05share\"\xe1\x01\n" +
+	" \x01(\bR\x05share\x12\x1d\n" +
+	"\n" +
+	"used_queue\x18\v \x01(\bR\tusedQueue\"\xe1\x01\n" +
 	"\x0fConsumersRecord\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x05R\x05epoch\x12Q\n" +
 	"\rsubscriptions\x18\x02 \x03(\v2+.millrace.internal.v1.ConsumersSubscriptionR\rsubscriptions\x12?\n" +

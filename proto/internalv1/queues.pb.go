@@ -91,6 +91,7 @@ type QueueDef struct {
 	ShareGroup    string                 `protobuf:"bytes,10,opt,name=share_group,json=shareGroup,proto3" json:"share_group,omitempty"`
 	ShareOwner    uint64                 `protobuf:"varint,11,opt,name=share_owner,json=shareOwner,proto3" json:"share_owner,omitempty"`                                                 // the role that owns the group
 	Resets        map[uint32]*QueueReset `protobuf:"bytes,12,rep,name=resets,proto3" json:"resets,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // by partition
+	FormerQueue   bool                   `protobuf:"varint,13,opt,name=former_queue,json=formerQueue,proto3" json:"former_queue,omitempty"`                                              // the group had worked on a queue before it got this subscription
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -207,6 +208,13 @@ func (x *QueueDef) GetResets() map[uint32]*QueueReset {
 		return x.Resets
 	}
 	return nil
+}
+
+func (x *QueueDef) GetFormerQueue() bool {
+	if x != nil {
+		return x.FormerQueue
+	}
+	return false
 }
 
 type QueueOptions struct {
@@ -2126,7 +2134,7 @@ var File_millrace_internal_v1_queues_proto protoreflect.FileDescriptor
 
 const file_millrace_internal_v1_queues_proto_rawDesc = "" +
 	"\n" +
-	"!millrace/internal/v1/queues.proto\x12\x14millrace.internal.v1\"\x91\x04\n" +
+	"!millrace/internal/v1/queues.proto\x12\x14millrace.internal.v1\"\xb4\x04\n" +
 	"\bQueueDef\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
@@ -2142,7 +2150,8 @@ const file_millrace_internal_v1_queues_proto_rawDesc = "" +
 	"shareGroup\x12\x1f\n" +
 	"\vshare_owner\x18\v \x01(\x04R\n" +
 	"shareOwner\x12B\n" +
-	"\x06resets\x18\f \x03(\v2*.millrace.internal.v1.QueueDef.ResetsEntryR\x06resets\x1a[\n" +
+	"\x06resets\x18\f \x03(\v2*.millrace.internal.v1.QueueDef.ResetsEntryR\x06resets\x12!\n" +
+	"\fformer_queue\x18\r \x01(\bR\vformerQueue\x1a[\n" +
 	"\vResetsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\rR\x03key\x126\n" +
 	"\x05value\x18\x02 \x01(\v2 .millrace.internal.v1.QueueResetR\x05value:\x028\x01\"\x9c\x03\n" +

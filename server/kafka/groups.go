@@ -57,6 +57,7 @@ type consumerGroup struct {
 	pending   map[int64]map[place]*internalv1.GroupOffset // of producers' open transactions; on their way to the journal or there
 	stored    bool                                        // the journal has its members' record
 	owner     uint64                                      // role that used it first; 0: nobody's
+	usedQueue bool                                        // see GroupRecord.UsedQueue
 
 	sequence uint64           // the highest GroupOffset.Sequence so far
 	writing  map[place]uint64 // the sequence of the newest commit that is on its way to the journal
@@ -98,7 +99,7 @@ func (l *groupLead) Apply(e journal.Entry) {
 		g.loadOwner(rec.Owner)
 		g.members.Restore(rec, time.Now())
 		if g.share = nil; rec.Share {
-			g.share = &share.Group{}
+			g.share, g.usedQueue = &share.Group{}, rec.UsedQueue
 		}
 		if g.consumers = nil; rec.Consumers != nil {
 			g.consumers = consumers.Restore(l.srv.consumersConfigOf(name), g.saveConsumers, rec.Consumers, time.Now())

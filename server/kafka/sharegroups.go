@@ -73,7 +73,7 @@ func (s *Server) inShareGroup(ctx context.Context, name string, create, uses boo
 	var stored chan error
 	refused := s.enterGroup(ctx, name, create, uses, func(now time.Time, g *consumerGroup) {
 		if create && !g.stored && g.vacant() && len(g.offsets)+len(g.pending) == 0 {
-			g.share, stored = &share.Group{}, make(chan error, 1)
+			g.share, g.usedQueue, stored = &share.Group{}, false, make(chan error, 1)
 			g.save(&internalv1.GroupRecord{Share: true, ProtocolType: shareType}, func(_ time.Time, failure *kerr.Error) { stored <- orNil(failure) })
 		}
 		if g == nil || g.share == nil {
@@ -175,8 +175,13 @@ func (s *Server) subscribe(ctx context.Context, c *client, req *kmsg.ShareGroupH
 		}
 		for _, name := range names {
 			t := topics.byName[name]
-			if sub, ok := topics.subscriptions()[g.name][t]; t != nil && !t.groupOffsets && c.has(access.Select, name) && (!ok || sub.def.Name == "" && sub.def.ShareOwner != g.owner) {
-				change.Subscribe = append(change.Subscribe, s.newSubscription(g.name, g.owner, t))
+			switch sub, ok := topics.subscriptions()[g.name][t]; {
+			case ok && sub.def.Name != "":
+				g.noteQueue()
+			case t != nil && !t.groupOffsets && c.has(access.Select, name) && (!ok || sub.def.ShareOwner != g.owner):
+				def := s.newSubscription(g.name, g.owner, t)
+				def.FormerQueue = g.usedQueue && catalog.Upgraded(topics.state)
+				change.Subscribe = append(change.Subscribe, def)
 			}
 		}
 		return nil
@@ -188,6 +193,16 @@ func (s *Server) subscribe(ctx context.Context, c *client, req *kmsg.ShareGroupH
 		return kerr.CoordinatorLoadInProgress
 	}
 	return s.changeShareGroup(ctx, change)
+}
+
+// noteQueue records that a share group works on a queue, so that it does not become a plain group unnoticed when the queue is dropped or renamed.
+func (g *consumerGroup) noteQueue() {
+	if !g.usedQueue {
+		g.usedQueue = true
+		g.save(&internalv1.GroupRecord{Share: true, ProtocolType: shareType, UsedQueue: true}, func(_ time.Time, failure *kerr.Error) {
+			g.usedQueue = g.usedQueue && failure == nil // otherwise the next heartbeat tries again
+		})
+	}
 }
 
 func (c *client) checkShareTopic(topics *topics, group, name string) error {

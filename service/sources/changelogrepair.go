@@ -36,8 +36,12 @@ func (w *changelogWriter) repair(stream, relation string, first ids.Tick) error 
 	if err := w.sendDifference(stream, relation, now); err != nil {
 		return err
 	}
+	text := fmt.Sprintf("the changes of %q between ticks %d and %d were not available, so the changelog has only their net effect", relation, was.tick, now)
+	if s := w.source.runner.Applied.Snapshot().Streams[w.source.stream].GetStream(); s.GetRetentionUs() > 0 || s.GetRetentionBytes() > 0 {
+		text += "; rows whose earlier changes had expired were inserted again, so a queue repeats their jobs"
+	}
 	if teller, ok := w.to.(connect.Teller); ok {
-		teller.Tell(fmt.Sprintf("the changes of %q between ticks %d and %d were not available, so the changelog has only their net effect", relation, was.tick, now))
+		teller.Tell(text)
 	}
 	return nil
 }

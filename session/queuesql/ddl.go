@@ -3,6 +3,7 @@ package queuesql
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"strconv"
 	"strings"
 
@@ -164,9 +165,28 @@ func (ex *Executor) Alter(ctx context.Context, st *syntax.AlterQueue, out result
 	if err != nil {
 		return "", err
 	}
+	warnings := redriveWarnings(ex.Catalog.Snapshot(), cmd)
 	res, err := ex.Tx.Propose(ctx, &internalv1.Command{Op: &internalv1.Command_AlterQueue{AlterQueue: cmd}})
 	if err != nil {
 		return "", err
 	}
-	return tag, cmp.Or(result.SendNotices(res, out), ex.Tx.EndDDL(tag, out))
+	return tag, cmp.Or(result.SendNotices(res, out), result.Warn(out, warnings), ex.Tx.EndDDL(tag, out))
+}
+
+// redriveWarnings reports how the retention of a queue's own streams may affect a REDRIVE.
+func redriveWarnings(c *catalogcache.Snapshot, cmd *internalv1.AlterQueue) (warnings []string) {
+	q := c.Queue(cmd.Name)
+	if q == nil || cmd.RedriveTick == 0 {
+		return nil
+	}
+	mayHaveExpired := func(s *millracev1.Stream, since uint64) bool {
+		return s.RetentionBytes > 0 || s.RetentionUs > 0 && int64(cmd.RedriveTick)-int64(since) > s.RetentionUs
+	}
+	if letters := c.Streams[ids.StreamID(q.DeadLetters)].Stream; mayHaveExpired(letters, max(q.RedriveTick, q.CreatedTick)) {
+		warnings = append(warnings, fmt.Sprintf("the retention of %q may have removed dead letters, which are not redriven", letters.Name))
+	}
+	if changes := c.Streams[ids.StreamID(q.Stream)]; changes.ForQueue && mayHaveExpired(changes.Stream, q.CreatedTick) {
+		warnings = append(warnings, fmt.Sprintf("the retention of %q may have removed changes, so a redriven job's row may have left or changed", changes.Stream.Name))
+	}
+	return warnings
 }

@@ -23,6 +23,7 @@ func TestChangedDefinitions(t *testing.T) {
 	n := process.StartWithShortIntervals(t, "--partitions", "2")
 	for name, run := range map[string]func(*process.Node, *session){
 		"takeover": shareGroupTakeover, "replacing": replacedRoutes, "applying": appliedRoutes, "columns": addedColumns, "timeout": loweredLockTimeout,
+		"orphaned": orphanedMembers, "expiring": expiredDeadLetters, "serial": readOnlyAdvance,
 	} {
 		t.Run(name, func(t *testing.T) {
 			n.SQL("CREATE SCHEMA %s", name)
@@ -79,6 +80,38 @@ func shareGroupTakeover(n *process.Node, s *session) {
 	}
 	b.join("takeover.created", "takeover.renamed_mails")
 	s.awaitText("SHOW PROBLEMS", `reads "takeover.renamed_mails" without the queue's options`)
+}
+
+func orphanedMembers(n *process.Node, s *session) {
+	b := newBroker(s.T, n.Kafka)
+	for name, remove := range map[string]string{"dropped": "DROP QUEUE dropped", "renamed": "ALTER QUEUE renamed RENAME TO other"} {
+		group, topic := "orphaned."+name, "orphaned."+name+"_mails"
+		s.do("CREATE STREAM %s (id INT) WITH (partitions = 1); CREATE QUEUE %s ON %[1]s", topic, name)
+		b.join(group, topic)
+		s.do("%s", remove)
+		b.join(group, topic)
+		problem := `its share group now reads "` + topic + `" without`
+		s.awaitText("SHOW PROBLEMS", problem)
+		s.do("CREATE QUEUE %s ON %s", name, topic)
+		if shown := s.do("SHOW QUEUES").String(); strings.Contains(shown, problem) {
+			s.Fatalf("the remedy has no effect: %s", shown)
+		}
+	}
+}
+
+func expiredDeadLetters(_ *process.Node, s *session) {
+	s.do("CREATE TABLE t (id INT PRIMARY KEY); CREATE QUEUE q ON t; ALTER STREAM q_dead SET (retention = '1 second'); ALTER STREAM q_changes SET (retention = '1 second')")
+	s.do("INSERT INTO t VALUES (1)")
+	s.do("REJECT %s", s.receive("1|1", "FROM q WAIT '1 minute'")[0])
+	s.awaitCounts("q", "0|0|0 0|1|1|0")
+	s.await("0", "SELECT count(*) FROM q_dead")
+	s.warnsOf("may have removed dead letters", "ALTER QUEUE q REDRIVE")
+	s.warnsOf("may have removed changes", "ALTER QUEUE q REDRIVE")
+}
+
+func readOnlyAdvance(_ *process.Node, s *session) {
+	s.do("CREATE STREAM jobs (id INT); CREATE QUEUE q ON jobs; INSERT INTO jobs VALUES (1)")
+	s.warnsOf("may not be serializable", "BEGIN ISOLATION LEVEL SERIALIZABLE; SELECT count(*) FROM jobs; RECEIVE FROM q WAIT '1 minute'; SELECT count(*) FROM jobs; COMMIT")
 }
 
 func replacedRoutes(_ *process.Node, s *session) {

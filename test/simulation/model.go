@@ -119,7 +119,8 @@ type object struct {
 	doomed bool // TRUNCATE has removed records that it had not written
 
 	// Queues.
-	erased bool // ERASE may have removed unfinished jobs
+	erased  bool  // ERASE may have removed unfinished jobs
+	skipped []row // with start = 'now', the rows from before its creation
 
 	// Columns.
 	sqlType string

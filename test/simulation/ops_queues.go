@@ -15,7 +15,7 @@ var queueOperations = []operation{
 	{
 		name: "create-queue", weight: 4, concurrent: true, run: createQueue,
 		draw: func(g *generator) string {
-			return fmt.Sprintf("new=%s of=%s how=%s", g.fresh(queue), oneOf(g, g.pick(stream), g.pick(stream, table, total)), oneOf(g, "plain", "ordered", "delayed"))
+			return fmt.Sprintf("new=%s of=%s how=%s", g.fresh(queue), oneOf(g, g.pick(stream), g.pick(stream, table, total)), oneOf(g, "plain", "ordered", "delayed", "now"))
 		},
 	},
 	{
@@ -40,10 +40,12 @@ func createQueue(w *world, _ Step) {
 	o := w.arg("of")
 	q := w.fresh(o)
 	q.inputs, q.since = q.uses, o.truncated
-	if o.kind != stream || q.how == "ordered" && o.how != "key" {
+	if q.how == "now" && (o.kind == stream || o.kind == table && o.how == "key") {
+		q.since, q.skipped = w.lastID.Load(), o.rows // a concurrent writer's rows may be jobs or not
+	} else if o.kind != stream || q.how == "ordered" && o.how != "key" {
 		q.how = "plain"
 	}
-	options := map[string]string{"ordered": ", ordered = true", "delayed": fmt.Sprintf(", delay = '%v'", queueDelay)}[q.how]
+	options := map[string]string{"now": ", start = 'now'", "ordered": ", ordered = true", "delayed": fmt.Sprintf(", delay = '%v'", queueDelay)}[q.how]
 	w.do("CREATE QUEUE %s ON %s WITH (lock_timeout = '1 second', max_attempts = 1000, backoff = '5 ms', max_backoff = '20 ms'%s)", q.name, w.qualified(o), options)
 	w.do("CREATE STREAM %s_done (id BIGINT, k BIGINT, v BIGINT)", q.handle)
 	w.add(q)
@@ -148,6 +150,8 @@ func (c *crew) checkDelivery(r row, acknowledged []row) {
 	switch due := time.UnixMicro(c.arrivals[r.id]).Add(queueDelay); {
 	case !slices.Contains(c.present, r):
 		c.w.fail("queue", "%s delivered %v, which is not a row of its relation", c.queue.handle, r)
+	case slices.Contains(c.queue.skipped, r):
+		c.w.fail("queue", "%s delivered %v, which preceded its start", c.queue.handle, r)
 	case c.ofStream && slices.Contains(acknowledged, r):
 		c.w.fail("queue", "%s delivered %v after its acknowledgment", c.queue.handle, r)
 	case time.Until(due) > clockError:
@@ -178,11 +182,17 @@ func (w *world) checkQueue(q *object) {
 
 func (c *crew) compareEffects() string {
 	done := c.w.query(fmt.Sprintf("SELECT id, k, v FROM %s_done", c.queue.handle)).rows()
+	jobs := after(c.present, c.queue.since)
 	if !c.ofStream {
-		missed := where(c.present, func(r row) bool { return !slices.ContainsFunc(done, func(d row) bool { return d.id == r.id }) })
+		if c.queue.how != "now" {
+			jobs = c.present
+		}
+		missed := where(jobs, func(r row) bool { return !slices.ContainsFunc(done, func(d row) bool { return d.id == r.id }) })
 		return compare(nil, missed, nil)
 	}
 	dead := c.w.query(fmt.Sprintf("SELECT DISTINCT job->>'id' AS id, job->>'k' AS k, job->>'v' AS v FROM %s_dead", c.queue.handle)).rows()
-	jobs := after(c.present, c.queue.since)
+	if c.queue.how == "now" {
+		return compare(slices.Concat(done, dead), jobs, c.present)
+	}
 	return compare(slices.Concat(done, dead), jobs, jobs)
 }
