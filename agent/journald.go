@@ -138,8 +138,12 @@ func (in *journald) once(ctx context.Context) error {
 	return fmt.Errorf("%s ended: %w", in.program, errors.Join(err, ended))
 }
 
-// checkTimeout bounds the lookup of a cursor.
-const checkTimeout = 10 * time.Second
+const (
+	// checkTimeout bounds the lookup of a cursor.
+	checkTimeout = 10 * time.Second
+	// journalPause is a wait for the buffer after which the journal may have removed entries that were not read.
+	journalPause = time.Second
+)
 
 // checkCursor warns if the journal no longer has the entry that was read last. journalctl would silently continue with the oldest one.
 func (in *journald) checkCursor(ctx context.Context, cursor string) {
@@ -180,7 +184,11 @@ func (in *journald) take(ctx context.Context, line []byte) error {
 	if err != nil {
 		return err
 	}
-	return in.out.q.put(ctx, [][]byte{e.record(in.Format)}, positions{in.position(): at}, true, nil)
+	began := time.Now()
+	if err = in.out.q.put(ctx, [][]byte{e.record(in.Format)}, positions{in.position(): at}, true, nil); err == nil && time.Since(began) >= journalPause {
+		in.checkCursor(ctx, cursor)
+	}
+	return err
 }
 
 // journalNames are what fields of the journal are called in records. Others with _ in front are the journal's own, and are left out; the rest have their names.

@@ -8,6 +8,7 @@ import (
 	"runtime"
 	"strings"
 	"testing"
+	"time"
 )
 
 func TestJournalEntry(t *testing.T) {
@@ -76,5 +77,22 @@ func TestRemovedJournalEntriesAreLogged(t *testing.T) {
 		if in.checkCursor(t.Context(), c.cursor); (log.Len() > 0) != c.warns {
 			t.Errorf("%+v: the log is %q", c, &log)
 		}
+	}
+}
+
+func TestEntriesRemovedDuringAPauseAreLogged(t *testing.T) {
+	if runtime.GOOS == "windows" {
+		t.Skip("it has no journal")
+	}
+	var log strings.Builder
+	q := opened(t, t.TempDir())
+	in := &journald{program: filepath.Join(t.TempDir(), "journalctl"), agent: &Config{}, out: &output{q: q, log: slog.New(slog.NewTextHandler(&log, nil))}}
+	if err := os.WriteFile(in.program, []byte("#!/bin/sh\nexit 0"), 0o700); err != nil { // the journal is empty
+		t.Fatal(err)
+	}
+	q.mu.Lock()
+	time.AfterFunc(2*journalPause, q.mu.Unlock)
+	if err := in.take(t.Context(), []byte(`{"__CURSOR":"s=old;i=8;b=7;m=4","MESSAGE":"last"}`)); err != nil || !strings.Contains(log.String(), "no longer has") {
+		t.Errorf("%v; the log is %q", err, &log)
 	}
 }

@@ -36,6 +36,8 @@ type evaluator struct {
 	outcomes map[string]Outcome  // of the last evaluation
 	backlogs map[string]*backlog // of the rules that wait for senders
 	warnedAt time.Time           // the last evaluation whose warnings were logged
+	missed   int64               // the evaluations that were skipped since missedAt
+	missedAt time.Time           // when skipped evaluations were last logged
 	// incomplete is set if the current rule has read a view that has set keys aside. The rule reports it, but continues for the other keys.
 	incomplete error
 	lacksKeys  string // the warning of such a view; incomplete has other causes too
@@ -50,6 +52,9 @@ func (e *evaluator) evaluate(ctx context.Context, at time.Time) error {
 	}
 	previous := e.at
 	e.at = at
+	if missed := at.Sub(previous)/e.group.Interval - 1; missed > 0 && !previous.IsZero() {
+		e.logMissed(previous, int64(missed))
+	}
 	done := Evaluation{Group: e.group.key(), At: at, Rules: map[string]Outcome{}}
 	for i := range e.group.Rules {
 		r := &e.group.Rules[i]
@@ -156,6 +161,14 @@ func (e *evaluator) logWarnings(query string, all annotations.Annotations) {
 	if warnings, _ := all.AsStrings("", 3, 1); len(warnings) > 0 {
 		e.warnedAt = e.at
 		e.Log.Warn("the query of a rule has warnings", "group", e.group.key(), "query", query, "warnings", warnings)
+	}
+}
+
+// logMissed reports evaluations that an outage or a slow group has skipped.
+func (e *evaluator) logMissed(previous time.Time, count int64) {
+	if e.missed += count; e.at.Sub(e.missedAt) >= warningPause {
+		e.Log.Warn("a group of rules has missed evaluations, so its recorded series have gaps", "group", e.group.key(), "missed", e.missed, "from", previous, "until", e.at)
+		e.missed, e.missedAt = 0, e.at
 	}
 }
 

@@ -2,6 +2,7 @@ package prometheus
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -138,6 +139,22 @@ func TestAlertOfASenderThatIsCutOff(t *testing.T) {
 	api(n.HTTP).write(t, `heat{host="cut"}`+points, `heat{host="ended"}`+points+fmt.Sprintf(" %d=stale", last+1))
 	awaitRows(t, n, `SELECT labels->>'host', annotations->>'millrace_no_data' LIKE '%host="cut"} has had no sample since%' IS TRUE FROM "Hot"
 		WHERE _state = 'resolved' ORDER BY 1`, "cut|t; ended|f")
+}
+
+func TestMissedEvaluationsAreLogged(t *testing.T) {
+	t.Parallel()
+	n := process.Start(t)
+	check(t, "load", loadRules(t, n, "groups: [{name: g, interval: 200ms, rules: [{record: one, expr: 1}]}]"), "disks.yml: loaded 1 rules")
+	awaitShown(t, n, "SHOW RULES", `one\|recording\|metrics\|ok`)
+	n.Kill()
+	time.Sleep(time.Second) // the outage
+	n.Restart()
+	process.Eventually(t, func() error {
+		if !strings.Contains(n.Log(), "has missed evaluations") {
+			return errors.New("the log lacks the gap")
+		}
+		return nil
+	})
 }
 
 func TestRulesWithoutTheirInput(t *testing.T) {
