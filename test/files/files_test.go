@@ -81,6 +81,16 @@ func TestLoad(t *testing.T) {
 		}
 	})
 
+	t.Run("day numbers of a spreadsheet are pointed out", func(t *testing.T) {
+		path := filepath.Join(t.TempDir(), "shipments.csv")
+		if err := os.WriteFile(path, []byte("shipped_on\n45301\n45322\n45340\n"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if stdout, stderr := n.MustCommand("send", "shipments", path, "--create"); !strings.Contains(stdout+stderr, "looks like a spreadsheet date") {
+			t.Errorf("no note in %q and %q", stdout, stderr)
+		}
+	})
+
 	t.Run("a remark does not make its row the header", func(t *testing.T) {
 		run(t, n, "name,city,,\nann,rome,,\nbob,oslo,,\ncy,bern,moved,ask\ndi,graz,,\n", "send", "people", "--create")
 		expect(t, n, "SELECT count(name), count(city), min(column_3), min(column_4) FROM people", [][]string{{"4", "4", "moved", "ask"}})
