@@ -207,6 +207,7 @@ func (c *conn) answer(msg pgproto3.FrontendMessage) error {
 	switch msg := msg.(type) {
 	case *pgproto3.Query:
 		c.simpleQuery(msg.String)
+		c.ready() // not deferred: before the error of a panic, it would tell the client that the query has succeeded
 		return c.ctxErr()
 	case *pgproto3.Parse:
 		err = c.parse(msg)

@@ -40,6 +40,9 @@ func (b *memoryBackend) current() *access.Policy {
 // server returns one of the backend's sessions.
 func (b *memoryBackend) server(t *testing.T, cfg Config) *Server {
 	logins := access.NewLogins(b.current, func(access.Event) {}, "folder")
+	if b.panics {
+		return New(cfg, b, logins, slog.New(slog.DiscardHandler))
+	}
 	return New(cfg, b, logins, slog.New(panicHandler{slog.DiscardHandler, t}))
 }
 
@@ -59,6 +62,7 @@ type memoryBackend struct {
 	runs    atomic.Int64                  // queries and subscriptions under way
 	appends atomic.Int64                  // rows of COPY
 	policy  atomic.Pointer[access.Policy] // nil: an open cluster's
+	panics  bool                          // in SET
 }
 
 func (b *memoryBackend) Ready() error { return nil }
@@ -111,6 +115,9 @@ func (s *memorySession) Execute(ctx context.Context, st syntax.Statement, out Ou
 		}
 		return "INSERT 0 1", out.Notice("01000", "nobody keeps it")
 	case *syntax.Set:
+		if s.b.panics {
+			panic("a defect")
+		}
 		s.settings[st.Name] = st.Value
 		return "SET", nil
 	}
@@ -251,6 +258,14 @@ func TestTooLong(t *testing.T) {
 	told := speak(t, said)
 	if refused := bytes.Count(told, []byte("C54000")); refused != 2 || !bytes.HasSuffix(told, []byte("I\x00\x00\x00\x04Z\x00\x00\x00\x05I")) {
 		t.Errorf("refused %d times: %q", refused, told)
+	}
+}
+
+func TestPanicDoesNotLookLikeSuccess(t *testing.T) {
+	const ready = "Z\x00\x00\x00\x05I"
+	told := speakTo(t, &memoryBackend{panics: true}, append(greeting(t), message(t, &pgproto3.Query{String: "SET a.b = 1"})...))
+	if _, answer, _ := bytes.Cut(told, []byte(ready)); bytes.Contains(answer, []byte(ready)) || !bytes.Contains(answer, []byte("a defect")) {
+		t.Errorf("the answer is %q", answer)
 	}
 }
 

@@ -320,7 +320,6 @@ func (o *wireOutput) lost() error {
 func (c *conn) simpleQuery(text string) {
 	c.closePortal("")
 	delete(c.statements, "")
-	defer c.ready()
 	ctx := c.beginStep()
 	defer c.setRunning(nil)
 	statements, err := c.parseText(text, true)
