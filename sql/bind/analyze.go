@@ -484,14 +484,14 @@ func (q *selection) finish() (*tree.Query, error) {
 	out := &tree.Query{At: q.s.At, Limit: -1}
 	ids := make([]int, len(q.outs))
 	own := tree.SetOf(q.rel.Outs())
-	var items, locks []tree.Item
+	var items, once []tree.Item
 	for i, o := range q.outs {
 		// A column of an outer query becomes one of this one, which is NULL where a join finds no row of it.
 		if o.Node.Kind == plan.ExprCol && (own[o.Node.Col] || q.env.scope == nil) {
 			ids[i] = o.Node.Col
-		} else if q.locksRows(o.Node) && !q.rel.Free() && own.Within(o.Node) { // exactly one call for each row, however often the column is used
+		} else if (q.locksRows(o.Node) || q.a.Systems && tree.Contains(o.Node, isComputedNextval)) && !q.rel.Free() && own.Within(o.Node) { // exactly one call for each row, however often the column is used
 			ids[i] = q.a.newColumnOf(o.Name, o.Node)
-			locks = append(locks, tree.Item{ID: ids[i], Node: o.Node})
+			once = append(once, tree.Item{ID: ids[i], Node: o.Node})
 		} else {
 			ids[i] = q.a.newColumnOf(o.Name, o.Node)
 			items = append(items, tree.Item{ID: ids[i], Node: o.Node})
@@ -500,7 +500,7 @@ func (q *selection) finish() (*tree.Query, error) {
 			out.Outs = append(out.Outs, tree.Output{Name: o.Name, ID: ids[i], Pos: o.Pos, Literal: o.literal})
 		}
 	}
-	out.Rel = tree.Extend(tree.Volatile(q.rel, locks...), items...)
+	out.Rel = tree.Extend(tree.Volatile(q.rel, once...), items...)
 	for _, k := range q.sort {
 		out.Sort = append(out.Sort, tree.SortColumn{ID: ids[k.out], Desc: k.desc, NullsFirst: k.nullsFirst})
 	}

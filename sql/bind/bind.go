@@ -31,6 +31,8 @@ type Binder struct {
 	row  []int // the columns of the subquery that a row is being compared with
 	// inAgg is set inside an aggregate's argument.
 	inAgg bool
+	// branches counts the CASE and COALESCE expressions around the current one.
+	branches int
 	// once says that what is bound is computed once, in the place where it stands.
 	once bool
 	// live is for a view, whose result may depend on nothing but its input.
@@ -47,6 +49,11 @@ type Binder struct {
 
 // Bind binds an expression.
 func (b *Binder) Bind(e syntax.Expr) (*tree.Node, error) {
+	_, branches := e.(*syntax.CaseOf)
+	if call, ok := e.(*syntax.Call); branches || ok && call.Name == "coalesce" {
+		b.branches++
+		defer func() { b.branches-- }()
+	}
 	n, err := b.bindAny(e)
 	if err == nil && n.Size > tree.MaxExprNodes {
 		return nil, b.src.Fail(e.Pos(), syntax.StateTooDeep, "IN, BETWEEN, NULLIF and CASE repeat their operand for each comparison",

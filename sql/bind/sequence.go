@@ -45,10 +45,16 @@ func (b *Binder) sequenceCall(e *syntax.Call) (*tree.Node, error) {
 	if b.a != nil {
 		b.a.Systems = true
 	}
-	if b.once || b.subs == nil || b.inAgg || slices.ContainsFunc(nodes, func(n *tree.Node) bool { return n.Kind != plan.ExprConst }) {
+	conditional := e.Name == "setval" && b.branches > 0 // a column is computed even if its branch is not taken
+	if conditional || b.once || b.subs == nil || b.inAgg || slices.ContainsFunc(nodes, func(n *tree.Node) bool { return n.Kind != plan.ExprConst }) {
 		return n, nil
 	}
 	p := &tree.Subquery{Rel: &tree.Rel{Kind: tree.RelValues, Values: &tree.ValuesRel{Rows: [][]*tree.Node{{}}}}, ID: b.a.NewColumn(e.Name, record.BigInt), Volatile: n, Pos: e.Pos()}
 	*b.subs = append(*b.subs, p)
 	return tree.Column(p.ID, record.BigInt, e.Pos()), nil
+}
+
+// isComputedNextval reports whether n is a call of nextval that has no column of its own, because its sequence depends on the row.
+func isComputedNextval(n *tree.Node) bool {
+	return n.Kind == plan.ExprSystem && n.Func == "nextval" && n.Args[0].Kind != plan.ExprConst
 }

@@ -187,8 +187,10 @@ func (a asking) SystemFunction(name string) *sql.SystemFunction {
 	noting := *f
 	noting.Call = func(args []record.Value) (record.Value, error) {
 		v, err := f.Call(args)
-		if err == nil { // else a row meets the error, and the plan doesn't depend on it
+		if err == nil {
 			a.said.calls = append(a.said.calls, answeredCall{name, slices.Clone(args), v})
+		} else { // the plan repeats the call for each row, and has a constant once the call succeeds
+			a.said.others = true
 		}
 		return v, err
 	}

@@ -246,6 +246,17 @@ func sideEffects(s *session) {
 		s.expect(fmt.Sprintf("CREATE TABLE copy%d (n %s, id INT); INSERT INTO copy%[1]d (id) SELECT id FROM ids ORDER BY id DESC; SELECT DISTINCT id + n FROM copy%[1]d", i, column), "101")
 	}
 	s.expect("SELECT count(DISTINCT n), count(DISTINCT u) FROM (SELECT nextval('s') AS n, gen_random_uuid() AS u FROM (SELECT id % 2 FROM ids LIMIT 50) a) b", "50|50")
+	s.expect(`CREATE SEQUENCE kept; SELECT CASE WHEN count(*) = 0 THEN setval('kept', 50) END, coalesce(max(id), setval('kept', 60)) FROM ids;
+		SELECT CASE WHEN id = 0 THEN setval('kept', 70) END FROM ids; SELECT nextval('kept')`, "1")
+	s.expect("SELECT CASE WHEN id = 7 THEN setval('kept', 80) END FROM ids; SELECT nextval('kept')", "81")
+	s.expect("CREATE SEQUENCE s7; SELECT n, n FROM (SELECT nextval('s' || id) AS n FROM ids WHERE id = 7) q", "1|1")
+	for range 3 { // these must not leave a cached plan
+		if s.Exec(s.t.Context(), "SELECT current_setting('app.later')").Close() == nil {
+			s.t.Error("an unknown setting has a value")
+		}
+	}
+	s.run("SET app.later = 'set'")
+	s.expect("SELECT current_setting('app.later')", "set")
 	s.run("SELECT pg_try_advisory_lock(id) FROM generate_series(1, 2) id ORDER BY id LIMIT 1")
 	s.expect("SELECT pg_advisory_unlock(1), pg_advisory_unlock(2)", "t|f")
 }
