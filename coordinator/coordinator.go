@@ -118,7 +118,7 @@ type Coordinator struct {
 	shares   atomic.Pointer[appendShares]
 	gone     atomic.Pointer[goneLeader] // the last one that was found to be gone
 	refused  atomic.Pointer[string]
-	wasReady atomic.Bool            // Ready has returned true
+	started  atomic.Bool            // CompleteStart has returned true
 	made     atomic.Bool            // this process created the cluster
 	way      atomic.Pointer[string] // see GivesWay
 	repeats  damper                 // of what the leader fails to do, which it tries again at once
@@ -490,7 +490,19 @@ func (c *Coordinator) elected() bool { return c.running() && c.raft.State() == r
 func (c *Coordinator) IsLeader() bool { return c.lead.Load() != nil }
 
 // Ready tells whether the node can serve, and why not.
-func (c *Coordinator) Ready() (ready bool, reason string) {
+func (c *Coordinator) Ready() (ready bool, reason string) { return c.ready(false) }
+
+// CompleteStart reports whether a node that has caught up with the cluster's state can begin to serve. Unlike Ready, it accepts a node that is
+// draining. After it has returned true, a drain of this node lasts until its next start.
+func (c *Coordinator) CompleteStart() bool {
+	ok, _ := c.ready(true)
+	if ok {
+		c.started.Store(true)
+	}
+	return ok
+}
+
+func (c *Coordinator) ready(mayDrain bool) (ready bool, reason string) {
 	st := c.State()
 	_, m := catalog.FindMember(st, string(c.id.node))
 	_, _, noQuorum := c.NoQuorum()
@@ -507,7 +519,7 @@ func (c *Coordinator) Ready() (ready bool, reason string) {
 		return false, "waiting for the cluster's state" + c.nobody()
 	case m == nil || m.Grpc != c.cfg.GRPC || m.State == joining || m.State == dead:
 		return false, "waiting to be registered with the cluster's leader"
-	case m.State != alive:
+	case m.State != alive && !(mayDrain && m.State == draining):
 		return false, "this node is " + catalog.StateName(m.State)
 	case c.stopping.Load():
 		return false, "this node is stopping"
@@ -518,7 +530,6 @@ func (c *Coordinator) Ready() (ready bool, reason string) {
 	if t, at := c.ticks.last(); t == 0 || time.Since(at) > readyTickAge {
 		return false, "no recent tick has been received from the leader"
 	}
-	c.wasReady.Store(true)
 	return true, ""
 }
 

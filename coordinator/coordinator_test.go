@@ -314,6 +314,7 @@ func TestDrainTheLeader(t *testing.T) {
 	t.Parallel()
 	nodes := startThree(t, nil)
 	leader, others := leaderOf(t, nodes)
+	eventually(t, "it has started", leader.CompleteStart)
 	if err := leader.Drain(context.Background(), leader.ID()); err != nil {
 		t.Fatal(err)
 	}

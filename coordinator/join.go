@@ -150,7 +150,7 @@ func (c *Coordinator) registered() bool {
 	}
 	self := c.self(c.gossip.Load().addr)
 	_, m := catalog.FindMember(c.State(), self.Id)
-	if m.GetState() == drained && c.wasReady.Load() { // the drain came after this start, and registering would undo it
+	if m.GetState() == drained && c.started.Load() { // the drain came after this start, and registering would undo it
 		return true
 	}
 	if m == nil || m.State == dead || m.State == drained || m.State == removed || c.id.cluster == "" {

@@ -284,7 +284,7 @@ func (n *Node) announce(ctx, gctx context.Context, ready func(Addresses) error) 
 	poll := time.NewTicker(2 * time.Millisecond)
 	defer poll.Stop()
 	for {
-		if ok, _ := n.readiness.Ready(); ok {
+		if n.readiness.CompleteStart() {
 			tick, _ := n.coord.LastTick()
 			n.written.Start(tick)
 			n.readiness.MarkServing()

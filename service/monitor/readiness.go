@@ -12,6 +12,7 @@ import (
 // Membership reports whether this node is a working member of its cluster.
 type Membership interface {
 	Ready() (ready bool, reason string)
+	CompleteStart() bool
 	HasPeers() bool
 	Name() string
 	SecondCluster() (other string, mistaken bool)
@@ -54,6 +55,11 @@ func (r *Readiness) Ready() (bool, string) {
 		return false, "waiting for the cluster's newest state"
 	}
 	return ok, why
+}
+
+// CompleteStart reports whether the node can begin to serve. One that restarts during its drain does so without becoming ready.
+func (r *Readiness) CompleteStart() bool {
+	return !r.draining.Load() && r.LogStore.Healthy() == nil && r.Applied.Snapshot() != nil && r.Startup.CaughtUp() && r.Coord.CompleteStart()
 }
 
 // Healthy returns an error if the node cannot write its logs.

@@ -3,6 +3,7 @@ package membership
 import (
 	"fmt"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/millrace/millrace/test/process"
@@ -30,6 +31,33 @@ func TestDrainWaitsForTheCurrentHolderOfAName(t *testing.T) {
 	if got := first.SQL("SELECT count(DISTINCT v) FROM s")[0][0]; got != "20000" {
 		t.Errorf("%s records are left", got)
 	}
+}
+
+func TestDrainSurvivesARestart(t *testing.T) {
+	t.Parallel()
+	first := process.Start(t, "--partitions", "1")
+	second, third := process.Start(t, "--name", "n2", "--join", first.Gossip), process.Start(t, "--name", "n3", "--join", first.Gossip)
+	first.AwaitInSync(3)
+	await := func(what string, done func(nodes string) bool) {
+		t.Helper()
+		process.Eventually(t, func() error {
+			if d, err := first.Describe(); err != nil || !done(fmt.Sprint(d.Nodes)) {
+				return fmt.Errorf("still waiting for %s: %v, %v", what, d, err)
+			}
+			return nil
+		})
+	}
+	await("three voters", func(nodes string) bool { return strings.Count(nodes, "voter:true") == 3 })
+	third.Kill() // the drain waits for it
+	await("the failure", func(nodes string) bool { return strings.Contains(nodes, `"dead"`) })
+	var drain sync.WaitGroup
+	defer drain.Wait()
+	drain.Go(func() { first.Command("cluster", "drain", "n2") })
+	await("the drain", func(nodes string) bool { return strings.Contains(nodes, `"draining"`) })
+	second.Restart()
+	third.Restart()
+	await("its end", func(nodes string) bool { return strings.Contains(nodes, `"drained"`) })
+	first.MustCommand("cluster", "remove", "n2") // this fails if the node has returned to service
 }
 
 func TestDrainReportsLostRedundancy(t *testing.T) {
