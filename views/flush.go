@@ -143,7 +143,7 @@ func (t *target) flush() error {
 	defer b.Close()
 	t.data.Write(b)
 	t.trim(b, low)
-	releases, withPositions := t.rt.durability.requests.Load(), t.positionsDue(began)
+	releases, withPositions, repeated := t.rt.durability.requests.Load(), t.positionsDue(began), t.repeatsTick()
 	if err := t.writeProgress(b, withPositions); err != nil {
 		return err
 	}
@@ -160,8 +160,10 @@ func (t *target) flush() error {
 	t.accounted, t.dirtyFrom, t.flushTook = 0, time.Time{}, time.Since(began)
 	t.rt.pacer.spent.Add(int64(t.flushTook))
 	if t.positions.outdated = !withPositions; withPositions {
-		t.positions = storedCut{at: began, rowsIn: t.allRowsIn(), releases: releases}
-		t.noteSaved()
+		t.positions = storedCut{at: began, rowsIn: t.allRowsIn(), releases: releases, repeated: repeated}
+		if !repeated {
+			t.noteSaved()
+		}
 	}
 	return nil
 }

@@ -41,7 +41,7 @@ func needsInputHistory(v *view) bool {
 func (rt *Runtime) wantsFallback(k shipping.Key, created ids.Tick) bool {
 	inv := rt.all.Load()
 	v := inv.views[k.View]
-	return v != nil && v.Created == created && slices.Contains(inv.state.Partitions[k.Partition].Replicas, string(rt.cfg.NodeID)) && !rt.store.Tight() && !rt.erasing()
+	return inv.views == nil || v != nil && v.Created == created && slices.Contains(inv.state.Partitions[k.Partition].Replicas, string(rt.cfg.NodeID)) && !rt.store.Tight() && !rt.erasing()
 }
 
 // neededByIrreplaceable returns the tick after which an irreplaceable view may have yet to read the output of a last stage.

@@ -36,6 +36,7 @@ type storedCut struct {
 	rowsIn   int64
 	releases uint64 // durability.requests
 	outdated bool   // a later flush has left the positions out
+	repeated bool   // an earlier flush at the same tick had other positions, so these count only once they are stored at a later tick
 }
 
 // progressKeys returns the keys of a shard's two progress records.
@@ -75,6 +76,12 @@ func (t *target) positionsDue(now time.Time) bool {
 		}
 	}
 	return t.positionsExpired(now) || records >= ids.Offset(replayRecords*len(saved.Positions)) || t.allRowsIn()-t.positions.rowsIn >= replayRecords
+}
+
+// repeatsTick reports whether a flush would store other positions at the tick of the previous one. A replica that confirms this tick may have only
+// the earlier positions, so the logs must still be retained for those. Called with mu held.
+func (t *target) repeatsTick() bool {
+	return t.applied >= t.view.Created && t.applied == t.writer.Tick() && !slices.Equal(t.cut.Positions, t.saved.Load().Cut.Positions) && t.writer.Followed()
 }
 
 // positionsExpired reports whether newer positions must be stored, however little input there was. Called with mu held.

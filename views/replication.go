@@ -42,7 +42,8 @@ func (n shippingNode) Progress(r storage.Reader, k shipping.Key) (*internalv1.Ta
 func (n shippingNode) ReplicaDurable() { n.rt.durability.release.notify() }
 
 func (n shippingNode) Irreplaceable(view ids.StreamID) bool {
-	return n.rt.all.Load().irreplaceable[view]
+	inv := n.rt.all.Load()
+	return inv.irreplaceable[view] || inv.views == nil // a starting node admits shipped data before it has published its views
 }
 
 func (n shippingNode) Damage(k shipping.Key) error {

@@ -7,6 +7,8 @@ import (
 
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/views/progress"
+	"github.com/millrace/millrace/views/shipping"
 )
 
 // retainedCluster is a cluster whose stream has a retention, which truncates as far as the views allow.
@@ -36,6 +38,32 @@ func (c *testCluster) rises(t *testing.T, rng *rand.Rand) {
 			return true
 		})
 	}
+}
+
+// A replica that confirms a tick may have only the first of two flushes at that tick.
+func TestPositionsOfARepeatedTickDoNotCount(t *testing.T) {
+	c, rng, v := retainedCluster(t, 2, time.Hour), rand.New(rand.NewPCG(7, 1)), perKey()
+	c.leads(0)
+	m := c.createView(100, v, false)
+	c.fill(rng, 5, 20)
+	c.check(100, v, m, c.tick)
+	tg := c.nodes[0].rt.all.Load().targets[0]
+	var first *shipping.Positions
+	eventually(t, "two flushes at the last tick", func() bool {
+		tg.mu.Lock()
+		defer tg.mu.Unlock()
+		if err := tg.flush(); err != nil || tg.writer.Tick() != c.tick || tg.cut.Tick != c.tick {
+			return false
+		}
+		first = &shipping.Positions{Tick: c.tick, Cut: progress.Cut{Positions: make([]progress.Position, len(tg.cut.Positions))}}
+		tg.saved.Store(first)
+		return tg.flush() == nil
+	})
+	if tg.saved.Load() != first {
+		t.Fatal("the positions of the second flush count")
+	}
+	c.closeTick(c.tick+10_000, []int{0, 1})
+	eventually(t, "they are stored at a later tick", func() bool { return tg.saved.Load().Tick > first.Tick })
 }
 
 // TestShipLowWater: logs are kept as far back as a replica that is behind needs them, should it become the primary.

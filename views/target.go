@@ -475,6 +475,10 @@ func (t *target) house(now time.Time, refresh bool) error {
 		due = t.group.state.Arrivals() != t.arrivals
 		t.group.mu.Unlock()
 	}
+	if t.positions.repeated && !due {
+		done, flushed := t.quiet()
+		due = flushed && done > t.applied
+	}
 	due = due || t.dirtyFrom.IsZero() && t.positions.outdated && t.positionsExpired(now)
 	due = due || t.view.switching.Load() && t.dirtyFrom.IsZero() && t.applied >= t.view.Created // the wider input lacks older changes
 	if !due && !blocked && !(t.dirtyFrom.IsZero() && t.hasExpired(now)) {

@@ -42,6 +42,17 @@ func (s *Shipper) NewWriter(k Key, view *graph.View, stored Mark, target Target)
 // Tick returns the tick of the stored mark. The caller holds the target's lock.
 func (w *Writer) Tick() ids.Tick { return w.mark.Tick }
 
+// Followed reports whether the shard is shipped to other replicas.
+func (w *Writer) Followed() bool {
+	l := w.shard()
+	if l == nil {
+		return false
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.followed
+}
+
 // Commit commits a batch with its mark, and queues it for the replicas. The resulting state is that of tick, and retains the changes
 // above floor. The caller holds the target's lock.
 func (w *Writer) Commit(b *storage.Batch, tick, floor ids.Tick) error {
