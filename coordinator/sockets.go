@@ -4,7 +4,7 @@ import (
 	"net"
 	"sync/atomic"
 
-	"github.com/millrace/millrace/certs"
+	"github.com/millrace/millrace/internal/certs"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/network"
 )

@@ -14,7 +14,7 @@ import (
 	"github.com/hashicorp/go-sockaddr"
 	"github.com/hashicorp/memberlist"
 
-	"github.com/millrace/millrace/certs"
+	"github.com/millrace/millrace/internal/certs"
 	"github.com/millrace/millrace/internal/fault"
 )
 

@@ -4,8 +4,8 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/dataflow/expr"
-	"github.com/millrace/millrace/datagen"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/record/datagen"
 	"github.com/millrace/millrace/record/formats"
 )
 

@@ -8,17 +8,17 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/millrace/millrace/certs"
 	"github.com/millrace/millrace/connect"
+	"github.com/millrace/millrace/internal/certs"
 	"github.com/millrace/millrace/internal/encryption"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/resource"
-	"github.com/millrace/millrace/objstore"
 	"github.com/millrace/millrace/partition"
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/server/httpsql"
 	"github.com/millrace/millrace/service/trace"
 	"github.com/millrace/millrace/sql/syntax"
+	"github.com/millrace/millrace/storage/objstore"
 	"github.com/millrace/millrace/views/shipping"
 )
 

@@ -4,8 +4,8 @@ import (
 	"context"
 	"log/slog"
 
-	"github.com/millrace/millrace/access"
-	"github.com/millrace/millrace/certs"
+	"github.com/millrace/millrace/internal/access"
+	"github.com/millrace/millrace/internal/certs"
 	"github.com/millrace/millrace/server/pgwire"
 )
 

@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 
-	"github.com/millrace/millrace/objstore"
+	"github.com/millrace/millrace/storage/objstore"
 )
 
 // composeEncryption gives the master keys to the archive, and follows their rotation.

@@ -3,7 +3,7 @@ package node
 import (
 	"math/rand/v2"
 
-	"github.com/millrace/millrace/certs"
+	"github.com/millrace/millrace/internal/certs"
 	"github.com/millrace/millrace/server/pgsession"
 	"github.com/millrace/millrace/server/pgwire"
 )

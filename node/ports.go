@@ -6,9 +6,9 @@ import (
 	"log/slog"
 	"net"
 
-	"github.com/millrace/millrace/certs"
 	"github.com/millrace/millrace/cluster/peers"
 	"github.com/millrace/millrace/coordinator"
+	"github.com/millrace/millrace/internal/certs"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/network"
 	"github.com/millrace/millrace/server/listener"

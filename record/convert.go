@@ -2,7 +2,7 @@ package record
 
 import (
 	"github.com/millrace/millrace/internal/fault"
-	"github.com/millrace/millrace/internal/geometry"
+	"github.com/millrace/millrace/record/geometry"
 	"github.com/millrace/millrace/record/jsonscan"
 )
 

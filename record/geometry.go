@@ -7,8 +7,8 @@ import (
 
 	"github.com/millrace/millrace/internal/excerpt"
 	"github.com/millrace/millrace/internal/fault"
-	"github.com/millrace/millrace/internal/geometry"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/record/geometry"
 )
 
 // HasGeometry reports whether a column is a geometry, or an array or row that may contain one.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/millrace/millrace/internal/excerpt"
 	"github.com/millrace/millrace/internal/fault"
-	"github.com/millrace/millrace/internal/geometry"
+	"github.com/millrace/millrace/record/geometry"
 )
 
 // ParseText parses s in PostgreSQL's input syntax of type t. Errors are of kind fault.Invalid (fault.Unsupported for

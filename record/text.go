@@ -8,7 +8,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/millrace/millrace/internal/geometry"
+	"github.com/millrace/millrace/record/geometry"
 )
 
 // AppendText appends value i of c as PostgreSQL prints it (DateStyle ISO, IntervalStyle postgres, bytea_output hex,

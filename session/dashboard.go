@@ -1,7 +1,7 @@
 package session
 
 import (
-	"github.com/millrace/millrace/access"
+	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/session/panels"
 	"github.com/millrace/millrace/sql/syntax"
 )

@@ -8,10 +8,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/catalog/depgraph"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/reading"
+	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/plan"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"

@@ -3,8 +3,8 @@ package session
 import (
 	"time"
 
-	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/cluster/catalogcache"
+	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/service/activity"
 	"github.com/millrace/millrace/session/admin"

@@ -5,7 +5,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/millrace/millrace/access"
+	"github.com/millrace/millrace/internal/access"
 )
 
 // Settings are transactional, as in PostgreSQL. Outside a transaction block, the transaction is a query string, or the messages up to a Sync,

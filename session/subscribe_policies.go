@@ -6,10 +6,10 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/fanout"
 	"github.com/millrace/millrace/cluster/pgcatalog"
+	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/session/resolve"
 	"github.com/millrace/millrace/sql"

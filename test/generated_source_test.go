@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/millrace/millrace/datagen"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/datagen"
 )
 
 // TestGeneratedSource reads a stream that makes its records in every way that there is, over two kill -9 of its node: each event comes

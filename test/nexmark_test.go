@@ -18,8 +18,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/millrace/millrace/datagen"
 	"github.com/millrace/millrace/internal/testsize"
+	"github.com/millrace/millrace/record/datagen"
 	"github.com/millrace/millrace/test/systems"
 )
 

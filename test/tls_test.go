@@ -11,8 +11,8 @@ import (
 	"google.golang.org/grpc/credentials"
 	grpcstatus "google.golang.org/grpc/status"
 
-	"github.com/millrace/millrace/certs"
 	"github.com/millrace/millrace/client"
+	"github.com/millrace/millrace/internal/certs"
 	"github.com/millrace/millrace/internal/testsize"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )

@@ -6,11 +6,11 @@ import (
 	"sync"
 	"time"
 
-	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/catalog/depgraph"
 	"github.com/millrace/millrace/cluster/pgcatalog"
 	"github.com/millrace/millrace/dataflow/expr"
+	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/plan"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"

@@ -1,8 +1,8 @@
 package catalogcache
 
 import (
-	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/catalog/depgraph"
+	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/sql"
 )

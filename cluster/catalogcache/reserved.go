@@ -3,7 +3,7 @@ package catalogcache
 import (
 	"strings"
 
-	"github.com/millrace/millrace/access"
+	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/internaltable"

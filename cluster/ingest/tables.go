@@ -6,8 +6,8 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/cluster/rowguard"
+	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/retry"

@@ -3,7 +3,7 @@ package pgcatalog
 import (
 	"encoding/json"
 
-	"github.com/millrace/millrace/access"
+	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/sql"
 )
 

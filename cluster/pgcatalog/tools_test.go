@@ -10,10 +10,10 @@ import (
 
 	"github.com/cockroachdb/datadriven"
 
-	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/dataflow"
 	"github.com/millrace/millrace/dataflow/expr"
 	"github.com/millrace/millrace/dataflow/operator"
+	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"

@@ -4,11 +4,11 @@ import (
 	"bytes"
 	"sort"
 
-	"github.com/millrace/millrace/datagen"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/recordbatch"
 	"github.com/millrace/millrace/partition/logformat"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/record/datagen"
 	"github.com/millrace/millrace/record/formats"
 )
 

@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/millrace/millrace/agent"
+	"github.com/millrace/millrace/cmd/agent"
 )
 
 // agentOptions is what the flags of agent say besides its own settings.

@@ -10,8 +10,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace/millrace/connect/hdfs"
-	"github.com/millrace/millrace/objstore"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/storage/objstore"
 )
 
 // openStore returns the store for backups or tiered storage that a URL names.

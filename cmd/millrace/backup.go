@@ -11,8 +11,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/millrace/millrace/backup"
-	"github.com/millrace/millrace/backup/restore"
+	"github.com/millrace/millrace/cluster/backup"
+	"github.com/millrace/millrace/cluster/backup/restore"
 )
 
 func (a *app) backupCommand() *cobra.Command {

@@ -5,7 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/millrace/millrace/backup"
+	"github.com/millrace/millrace/cluster/backup"
 )
 
 const retireAdvice = "when a restored cluster is permanently gone, release its pins with millrace backup retire URL CLUSTER"

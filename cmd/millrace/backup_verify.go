@@ -6,7 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/millrace/millrace/backup/restore"
+	"github.com/millrace/millrace/cluster/backup/restore"
 )
 
 func (a *app) backupVerifyCommand() *cobra.Command {

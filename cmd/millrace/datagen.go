@@ -5,8 +5,8 @@ import (
 	"strings"
 	"sync/atomic"
 
-	"github.com/millrace/millrace/datagen"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/record/datagen"
 )
 
 // generateOptions are the flags of send that make records instead of reading them.

@@ -8,10 +8,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/millrace/millrace/backup"
 	"github.com/millrace/millrace/client"
+	"github.com/millrace/millrace/cluster/backup"
 	"github.com/millrace/millrace/internal/fault"
-	"github.com/millrace/millrace/objstore"
+	"github.com/millrace/millrace/storage/objstore"
 )
 
 // keyFileEnv is the default of --encryption-key-file.

@@ -14,7 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace/millrace/client"
-	"github.com/millrace/millrace/projectdir"
+	"github.com/millrace/millrace/cmd/projectdir"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql/syntax"
 )

@@ -15,8 +15,8 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/millrace/millrace/projectdir"
-	"github.com/millrace/millrace/scenario"
+	"github.com/millrace/millrace/cmd/projectdir"
+	"github.com/millrace/millrace/cmd/scenario"
 )
 
 // testOptions are the flags of millrace test.

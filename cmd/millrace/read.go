@@ -18,13 +18,13 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/client"
-	"github.com/millrace/millrace/fileload"
+	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/internal/fault"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
+	"github.com/millrace/millrace/sql/fileload"
 )
 
 func (a *app) readCommand() *cobra.Command {

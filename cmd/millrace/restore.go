@@ -13,7 +13,7 @@ import (
 	"github.com/schollz/progressbar/v3"
 	"github.com/spf13/cobra"
 
-	"github.com/millrace/millrace/backup/restore"
+	"github.com/millrace/millrace/cluster/backup/restore"
 	"github.com/millrace/millrace/internal/fault"
 )
 

@@ -11,9 +11,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/millrace/millrace/backup"
-	"github.com/millrace/millrace/backup/restore"
 	"github.com/millrace/millrace/client"
+	"github.com/millrace/millrace/cluster/backup"
+	"github.com/millrace/millrace/cluster/backup/restore"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/node"
 	"github.com/millrace/millrace/storage"

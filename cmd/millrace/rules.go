@@ -12,8 +12,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace/millrace/catalog"
-	"github.com/millrace/millrace/internal/datafile"
 	"github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/record/datafile"
 	"github.com/millrace/millrace/record/sample"
 	"github.com/millrace/millrace/service/rules"
 	"github.com/millrace/millrace/sql/syntax"

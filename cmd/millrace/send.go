@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/client"
-	"github.com/millrace/millrace/fileload"
-	"github.com/millrace/millrace/internal/datafile"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/record/datafile"
+	"github.com/millrace/millrace/sql/fileload"
 )
 
 const (

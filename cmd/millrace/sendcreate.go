@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/client"
-	"github.com/millrace/millrace/fileload"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/sql/fileload"
 )
 
 // The statement that an unknown stream's error shows for a pipe is inferred from the bytes that arrive within these limits.

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/millrace/millrace/fileload"
+	"github.com/millrace/millrace/sql/fileload"
 )
 
 // openInputs finds the files of the command line. No path, or "-", stands for stdin.

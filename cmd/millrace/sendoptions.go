@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/millrace/millrace/client"
-	"github.com/millrace/millrace/fileload"
+	"github.com/millrace/millrace/sql/fileload"
 )
 
 // sendOptions are the flags of send.

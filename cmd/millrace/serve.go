@@ -16,8 +16,8 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/millrace/millrace/catalog"
-	"github.com/millrace/millrace/certs"
 	"github.com/millrace/millrace/connect/all"
+	"github.com/millrace/millrace/internal/certs"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/node"
 )

@@ -8,8 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/millrace/millrace/backup"
-	"github.com/millrace/millrace/backup/restore"
+	"github.com/millrace/millrace/cluster/backup"
+	"github.com/millrace/millrace/cluster/backup/restore"
 )
 
 // continuousFlags adds the flags of backup --every. The function that it returns gives their schedule, or nil for a single backup.

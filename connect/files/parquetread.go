@@ -6,9 +6,9 @@ import (
 	"io"
 	"strings"
 
-	"github.com/millrace/millrace/internal/datafile"
 	"github.com/millrace/millrace/internal/tempfile"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/datafile"
 	"github.com/millrace/millrace/record/parquetfile"
 )
 

@@ -10,9 +10,9 @@ import (
 	"strings"
 
 	"github.com/millrace/millrace/connect"
-	"github.com/millrace/millrace/internal/datafile"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/datafile"
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/record/jsonscan"
 	"github.com/millrace/millrace/record/spelling"

@@ -14,9 +14,9 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/connect"
-	"github.com/millrace/millrace/internal/datafile"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/datafile"
 	"github.com/millrace/millrace/record/formats"
 )
 

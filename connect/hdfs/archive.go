@@ -13,7 +13,7 @@ import (
 
 	"github.com/millrace/millrace/connect/files"
 	"github.com/millrace/millrace/internal/fault"
-	"github.com/millrace/millrace/objstore"
+	"github.com/millrace/millrace/storage/objstore"
 )
 
 // archive is an objstore.Store in HDFS. It connects when it is first used.

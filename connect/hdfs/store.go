@@ -16,7 +16,7 @@ import (
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/connect/files"
 	"github.com/millrace/millrace/internal/fault"
-	"github.com/millrace/millrace/objstore"
+	"github.com/millrace/millrace/storage/objstore"
 )
 
 // store has its root at /. The library takes no context: each of its calls ends by its own timeouts.

@@ -5,10 +5,10 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/millrace/millrace/internal/textsearch"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/columnar"
+	"github.com/millrace/millrace/record/textsearch"
 )
 
 // test consults the indexes of the open file. It returns Read unless they prove that a predicate is true for no row. A nil test proves nothing.

@@ -10,9 +10,9 @@ import (
 	"github.com/millrace/millrace/dataflow/expr/textfn"
 	"github.com/millrace/millrace/dataflow/number"
 	"github.com/millrace/millrace/internal/fault"
-	"github.com/millrace/millrace/internal/geometry"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/geometry"
 )
 
 // castOf returns the explicit cast between two different types.

@@ -14,8 +14,8 @@ import (
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
-	"github.com/millrace/millrace/objstore"
 	"github.com/millrace/millrace/partition/logformat"
+	"github.com/millrace/millrace/storage/objstore"
 )
 
 const (

@@ -12,10 +12,10 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/offsets"
-	"github.com/millrace/millrace/objstore"
 	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/partition/sealing"
 	"github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/storage/objstore"
 )
 
 // Erase returns the entry of a copy of a segment that lacks the records of some masks. It drops the column files that overlap touched, and stores

@@ -13,8 +13,8 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/internal/testsize"
-	"github.com/millrace/millrace/internal/textsearch"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/textsearch"
 )
 
 func pick[T any](rng *rand.Rand, choices ...T) T { return choices[rng.IntN(len(choices))] }

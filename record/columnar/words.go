@@ -7,8 +7,8 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/millrace/millrace/internal/buffer"
-	"github.com/millrace/millrace/internal/textsearch"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/textsearch"
 )
 
 // A text column has two indexes of its words. The vocabulary lists the distinct runs of letters, without the digits between them.

@@ -11,8 +11,8 @@ import (
 
 	"github.com/parquet-go/parquet-go"
 
-	"github.com/millrace/millrace/internal/datafile"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/datafile"
 )
 
 // Limits bound what a Reader holds, in bytes.

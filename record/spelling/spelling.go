@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/millrace/millrace/internal/datafile"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/datafile"
 )
 
 // errDotted stands for a date with points read month first.

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/millrace/millrace/access"
+	"github.com/millrace/millrace/internal/access"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 )
 

@@ -11,9 +11,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/millrace/millrace/fileload"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/server/console/upload"
+	"github.com/millrace/millrace/sql/fileload"
 )
 
 const (

@@ -18,8 +18,8 @@ import (
 	"github.com/klauspost/compress/zlib"
 	"github.com/klauspost/compress/zstd"
 
-	"github.com/millrace/millrace/internal/datafile"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/record/datafile"
 )
 
 // memoryWait is how long a request waits for memory before its sender is told to come back later.

@@ -13,11 +13,11 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/millrace/millrace/fileload"
-	"github.com/millrace/millrace/internal/datafile"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/record/autoschema"
+	"github.com/millrace/millrace/record/datafile"
 	"github.com/millrace/millrace/record/formats"
+	"github.com/millrace/millrace/sql/fileload"
 )
 
 // decoderMemory bounds the buffers for decoding a Parquet, Avro, xlsx or ZIP body, in bytes.

@@ -14,9 +14,9 @@ import (
 
 	"github.com/go-json-experiment/json/jsontext"
 
-	"github.com/millrace/millrace/internal/datafile"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/record/autoschema"
+	"github.com/millrace/millrace/record/datafile"
 	"github.com/millrace/millrace/record/formats"
 )
 

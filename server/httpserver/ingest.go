@@ -5,9 +5,9 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/ingest"
+	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/internal/internaltable"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record/sample"

@@ -4,7 +4,7 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/millrace/millrace/access"
+	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/internal/internaltable"
 	"github.com/millrace/millrace/server/registry"
 )

@@ -7,7 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/millrace/millrace/access"
+	"github.com/millrace/millrace/internal/access"
 )
 
 // TestClockSteps has this machine's clock step by a year, forth and back, but not the cluster's: no offset of a group is forgotten, whichever clock dated it, and a

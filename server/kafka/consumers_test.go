@@ -11,8 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/cluster/journal"
+	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/server/kafka/consumers"
 )
 

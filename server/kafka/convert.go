@@ -1,9 +1,9 @@
 package kafka
 
 import (
-	"github.com/millrace/millrace/datagen"
 	"github.com/millrace/millrace/internal/recordbatch"
 	"github.com/millrace/millrace/partition/logformat"
+	"github.com/millrace/millrace/record/datagen"
 	"github.com/millrace/millrace/record/formats"
 )
 

@@ -8,8 +8,8 @@ import (
 	"net"
 	"time"
 
-	"github.com/millrace/millrace/access"
-	"github.com/millrace/millrace/certs"
+	"github.com/millrace/millrace/internal/access"
+	"github.com/millrace/millrace/internal/certs"
 	"github.com/millrace/millrace/internal/fault"
 )
 

@@ -14,8 +14,8 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
-	"github.com/millrace/millrace/access"
-	"github.com/millrace/millrace/certs"
+	"github.com/millrace/millrace/internal/access"
+	"github.com/millrace/millrace/internal/certs"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
 

@@ -3,7 +3,7 @@ package kafka
 import (
 	"strings"
 
-	"github.com/millrace/millrace/access"
+	"github.com/millrace/millrace/internal/access"
 )
 
 // A group, or a transactional id, belongs to the role that uses it first, until it is forgotten: so no application disturbs another's, and nobody has to

@@ -8,7 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/millrace/millrace/access"
+	"github.com/millrace/millrace/internal/access"
 )
 
 // TestACLs: Kafka's rules are what roles were granted, and changing them is GRANT and REVOKE.

@@ -13,11 +13,11 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"github.com/millrace/millrace/access"
-	"github.com/millrace/millrace/certs"
 	"github.com/millrace/millrace/cluster/journal"
 	"github.com/millrace/millrace/cluster/queues"
 	"github.com/millrace/millrace/cluster/rowguard"
+	"github.com/millrace/millrace/internal/access"
+	"github.com/millrace/millrace/internal/certs"
 	"github.com/millrace/millrace/internal/chores"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"

@@ -3,7 +3,7 @@ package kafka
 import (
 	"context"
 
-	"github.com/millrace/millrace/access"
+	"github.com/millrace/millrace/internal/access"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
 

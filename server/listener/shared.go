@@ -11,7 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/millrace/millrace/certs"
+	"github.com/millrace/millrace/internal/certs"
 )
 
 // raftGreeting is the first byte of a Raft connection. HTTP/2, and so gRPC, begins with 'P'.

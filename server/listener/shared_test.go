@@ -14,7 +14,7 @@ import (
 	"google.golang.org/grpc/health"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
-	"github.com/millrace/millrace/certs"
+	"github.com/millrace/millrace/internal/certs"
 	"github.com/millrace/millrace/internal/network"
 )
 

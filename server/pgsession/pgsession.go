@@ -5,7 +5,7 @@ import (
 	"context"
 	"sync/atomic"
 
-	"github.com/millrace/millrace/access"
+	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/server/pgwire"
 	"github.com/millrace/millrace/session"
 	"github.com/millrace/millrace/sql/syntax"

@@ -11,9 +11,9 @@ import (
 
 	"github.com/jackc/pgx/v5/pgproto3"
 
-	"github.com/millrace/millrace/internal/datafile"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/datafile"
 	"github.com/millrace/millrace/record/jsonscan"
 	"github.com/millrace/millrace/sql/syntax"
 )

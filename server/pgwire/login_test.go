@@ -19,8 +19,8 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
 
-	"github.com/millrace/millrace/access"
-	"github.com/millrace/millrace/certs"
+	"github.com/millrace/millrace/internal/access"
+	"github.com/millrace/millrace/internal/certs"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
 

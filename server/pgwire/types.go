@@ -13,8 +13,8 @@ import (
 
 	"github.com/millrace/millrace/cluster/pgcatalog"
 	"github.com/millrace/millrace/internal/fault"
-	"github.com/millrace/millrace/internal/geometry"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/geometry"
 )
 
 // Formats of values on the wire.

@@ -3,9 +3,9 @@ package activity
 import (
 	"context"
 
-	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/peers"
+	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/proto/internalv1"
 )
 

@@ -9,15 +9,15 @@ import (
 	"slices"
 	"time"
 
-	"github.com/millrace/millrace/backup"
 	"github.com/millrace/millrace/catalog"
+	"github.com/millrace/millrace/cluster/backup"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/retry"
-	"github.com/millrace/millrace/objstore"
 	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/partition/replica"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/storage/objstore"
 )
 
 const (

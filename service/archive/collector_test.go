@@ -7,11 +7,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/millrace/millrace/backup"
+	"github.com/millrace/millrace/cluster/backup"
 	"github.com/millrace/millrace/internal/ids"
-	"github.com/millrace/millrace/objstore"
 	"github.com/millrace/millrace/partition/replica"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/storage/objstore"
 )
 
 // fakeLogs considers every file needed that is not in uses.

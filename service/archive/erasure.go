@@ -5,12 +5,12 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/millrace/millrace/backup"
+	"github.com/millrace/millrace/cluster/backup"
 	"github.com/millrace/millrace/internal/ids"
-	"github.com/millrace/millrace/objstore"
 	"github.com/millrace/millrace/partition"
 	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/partition/replica"
+	"github.com/millrace/millrace/storage/objstore"
 )
 
 // RecordErasures writes the catalog's erasures to the archive, if there is one, for the restores of the backups in it.

@@ -12,10 +12,10 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/fault"
-	"github.com/millrace/millrace/objstore"
 	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/partition/tiering"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/storage/objstore"
 )
 
 // Opener returns the store that a URL names, without contacting it.

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/millrace/millrace/access"
+	"github.com/millrace/millrace/internal/access"
 )
 
 // ExpiryCheck is how often a long-running call is authorized again while the catalog does not change, because tokens expire.

@@ -3,9 +3,9 @@ package auth
 import (
 	"context"
 
-	"github.com/millrace/millrace/access"
-	"github.com/millrace/millrace/certs"
 	"github.com/millrace/millrace/cluster/catalogcache"
+	"github.com/millrace/millrace/internal/access"
+	"github.com/millrace/millrace/internal/certs"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/lifetime"
 	"github.com/millrace/millrace/service/sso"

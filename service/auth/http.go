@@ -4,8 +4,8 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/cluster/catalogcache"
+	"github.com/millrace/millrace/internal/access"
 )
 
 // credentialsOf reads the credentials of a request. Browsers send a cookie, and InfluxDB clients may put a name and password in the URL.

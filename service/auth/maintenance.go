@@ -6,8 +6,8 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/cluster/catalogcache"
+	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/internal/chores"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )

@@ -3,8 +3,8 @@ package monitor
 import (
 	"time"
 
-	"github.com/millrace/millrace/certs"
 	"github.com/millrace/millrace/coordinator"
+	"github.com/millrace/millrace/internal/certs"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
 

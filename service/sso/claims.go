@@ -8,7 +8,7 @@ import (
 
 	"github.com/go-jose/go-jose/v4/jwt"
 
-	"github.com/millrace/millrace/access"
+	"github.com/millrace/millrace/internal/access"
 )
 
 // values returns the strings of a claim that is a string or an array of them.

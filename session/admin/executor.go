@@ -5,9 +5,9 @@ package admin
 import (
 	"context"
 
-	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/peers"
+	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/session/authz"
 	"github.com/millrace/millrace/session/txn"

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/connect"
+	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/sql/syntax"
 )

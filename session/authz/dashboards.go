@@ -1,7 +1,7 @@
 package authz
 
 import (
-	"github.com/millrace/millrace/access"
+	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/sql/syntax"
 )
 

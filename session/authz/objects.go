@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"strings"
 
-	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/cluster/catalogcache"
+	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/sql/syntax"
 )
 

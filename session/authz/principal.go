@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"strings"
 
-	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/cluster/catalogcache"
+	"github.com/millrace/millrace/internal/access"
 )
 
 // Principal is the identity of a session: the role that logged in, and the role that SET ROLE has selected.

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/cluster/catalogcache"
+	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/syntax"

@@ -3,9 +3,9 @@ package authz
 import (
 	"slices"
 
-	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/catalog/depgraph"
 	"github.com/millrace/millrace/cluster/catalogcache"
+	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/proto/internalv1"
 )
 

@@ -10,10 +10,10 @@ import (
 
 	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/catalogcache"
-	"github.com/millrace/millrace/datagen"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/record/datagen"
 	"github.com/millrace/millrace/service/auth"
 	"github.com/millrace/millrace/service/jobs"
 	"github.com/millrace/millrace/session/resolve"

@@ -5,9 +5,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/pgcatalog"
+	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/sql/compile"
 	"github.com/millrace/millrace/sql/parser"

@@ -3,9 +3,9 @@ package resolve
 import (
 	"context"
 
-	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/cluster/pgcatalog"
 	"github.com/millrace/millrace/cluster/reading"
+	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/plan"
 )

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/cluster/catalogcache"
+	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/service/connectors"

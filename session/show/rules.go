@@ -4,8 +4,8 @@ import (
 	"context"
 	"strings"
 
-	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/cluster/catalogcache"
+	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/service/rules"
 	"github.com/millrace/millrace/session/result"

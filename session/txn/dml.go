@@ -7,8 +7,8 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/cluster/reading"
+	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/retry"

@@ -4,9 +4,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/millrace/millrace/internal/textsearch"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/textsearch"
 	"github.com/millrace/millrace/sql/syntax"
 	"github.com/millrace/millrace/sql/tree"
 )

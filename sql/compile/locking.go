@@ -3,7 +3,7 @@ package compile
 import (
 	"slices"
 
-	"github.com/millrace/millrace/access"
+	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/bind"

@@ -1,7 +1,7 @@
 package compile
 
 import (
-	"github.com/millrace/millrace/access"
+	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/bind"

@@ -1,7 +1,7 @@
 package define
 
 import (
-	"github.com/millrace/millrace/access"
+	"github.com/millrace/millrace/internal/access"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/syntax"

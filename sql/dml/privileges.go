@@ -3,7 +3,7 @@ package dml
 import (
 	"cmp"
 
-	"github.com/millrace/millrace/access"
+	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/syntax"

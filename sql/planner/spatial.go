@@ -3,9 +3,9 @@ package planner
 import (
 	"slices"
 
-	"github.com/millrace/millrace/internal/geometry"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/geometry"
 	"github.com/millrace/millrace/sql/tree"
 )
 

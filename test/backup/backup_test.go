@@ -17,10 +17,10 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/millrace/millrace/backup"
+	"github.com/millrace/millrace/cluster/backup"
 	"github.com/millrace/millrace/internal/testsize"
-	"github.com/millrace/millrace/objstore"
 	"github.com/millrace/millrace/storage"
+	"github.com/millrace/millrace/storage/objstore"
 	"github.com/millrace/millrace/test/process"
 	"github.com/millrace/millrace/test/s3test"
 	"github.com/millrace/millrace/test/systems"

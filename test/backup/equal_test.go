@@ -15,10 +15,10 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/millrace/millrace/backup"
 	"github.com/millrace/millrace/client"
-	"github.com/millrace/millrace/objstore"
+	"github.com/millrace/millrace/cluster/backup"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/storage/objstore"
 	"github.com/millrace/millrace/test/process"
 )
 

@@ -8,8 +8,8 @@ import (
 	"strconv"
 
 	"github.com/millrace/millrace/client"
-	"github.com/millrace/millrace/datagen"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/datagen"
 )
 
 const (

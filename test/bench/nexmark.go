@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/client"
-	"github.com/millrace/millrace/datagen"
+	"github.com/millrace/millrace/record/datagen"
 )
 
 // nexmark says what of Nexmark is measured.

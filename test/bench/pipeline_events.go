@@ -13,8 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/valyala/fastjson"
 
-	"github.com/millrace/millrace/datagen"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/datagen"
 )
 
 // workload is a query with its events.

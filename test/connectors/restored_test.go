@@ -7,10 +7,10 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/millrace/millrace/backup"
-	"github.com/millrace/millrace/backup/restore"
-	"github.com/millrace/millrace/objstore"
+	"github.com/millrace/millrace/cluster/backup"
+	"github.com/millrace/millrace/cluster/backup/restore"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/storage/objstore"
 )
 
 // TestRestored: a sink of a restored cluster touches nothing until it is resumed, and then goes on behind what its target has.

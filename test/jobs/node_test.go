@@ -13,13 +13,13 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/millrace/millrace/backup"
-	"github.com/millrace/millrace/backup/restore"
 	"github.com/millrace/millrace/client"
+	"github.com/millrace/millrace/cluster/backup"
+	"github.com/millrace/millrace/cluster/backup/restore"
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/node"
-	"github.com/millrace/millrace/objstore"
 	"github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/storage/objstore"
 )
 
 // patience bounds each wait, on a busy machine.

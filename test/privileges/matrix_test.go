@@ -18,8 +18,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/client"
+	"github.com/millrace/millrace/internal/access"
 )
 
 // The matrix crosses roles, privileges, operations and protocols. A model says which cells are allowed; oracle_test.go checks the model against PostgreSQL.

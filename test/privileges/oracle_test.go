@@ -7,7 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/millrace/millrace/access"
+	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/test/systems"
 )
 

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/millrace/millrace/cmd/scenario"
 	"github.com/millrace/millrace/internal/testsize"
-	"github.com/millrace/millrace/scenario"
 	"github.com/millrace/millrace/test/process"
 )
 

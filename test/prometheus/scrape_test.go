@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/millrace/millrace/agent/scrape"
+	"github.com/millrace/millrace/cmd/agent/scrape"
 	"github.com/millrace/millrace/test/process"
 )
 

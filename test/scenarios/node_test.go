@@ -4,9 +4,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace/millrace/cmd/scenario"
 	"github.com/millrace/millrace/internal/javascript/worker"
 	"github.com/millrace/millrace/node"
-	"github.com/millrace/millrace/scenario"
 )
 
 // stepTimeout bounds each wait, on a busy machine.

@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/millrace/millrace/scenario"
+	"github.com/millrace/millrace/cmd/scenario"
 )
 
 // TestScenarios runs the files in testdata/scenarios, one for each feature of the language, with the runner of millrace test. The flag -rewrite

@@ -8,9 +8,9 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/millrace/millrace/backup"
-	"github.com/millrace/millrace/backup/restore"
-	"github.com/millrace/millrace/objstore"
+	"github.com/millrace/millrace/cluster/backup"
+	"github.com/millrace/millrace/cluster/backup/restore"
+	"github.com/millrace/millrace/storage/objstore"
 )
 
 // backupOperations back the cluster up, and replace it with a restored one.

@@ -12,7 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/millrace/millrace/projectdir"
+	"github.com/millrace/millrace/cmd/projectdir"
 	"github.com/millrace/millrace/sql/syntax"
 )
 

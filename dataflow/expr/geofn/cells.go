@@ -2,8 +2,8 @@ package geofn
 
 import (
 	"github.com/millrace/millrace/dataflow/expr/kernel"
-	"github.com/millrace/millrace/internal/geometry"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/geometry"
 )
 
 // cellImpls compute the keys of spatial joins.

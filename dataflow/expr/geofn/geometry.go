@@ -6,8 +6,8 @@ import (
 
 	"github.com/millrace/millrace/dataflow/expr/kernel"
 	"github.com/millrace/millrace/internal/fault"
-	"github.com/millrace/millrace/internal/geometry"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/geometry"
 )
 
 // PostGIS's default numbers of decimal places.

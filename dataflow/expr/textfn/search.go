@@ -5,8 +5,8 @@ import (
 
 	"github.com/millrace/millrace/dataflow/expr/kernel"
 	"github.com/millrace/millrace/internal/buffer"
-	"github.com/millrace/millrace/internal/textsearch"
 	"github.com/millrace/millrace/plan"
+	"github.com/millrace/millrace/record/textsearch"
 )
 
 // searchImpls is word search.

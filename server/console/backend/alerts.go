@@ -6,9 +6,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/systable"
+	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/internal/internaltable"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/server/console"

@@ -3,8 +3,8 @@ package backend
 import (
 	"context"
 
-	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/cluster/catalogcache"
+	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/server/console/upload"
 	"github.com/millrace/millrace/session"

@@ -4,7 +4,7 @@ import (
 	"context"
 	"net/http"
 
-	"github.com/millrace/millrace/access"
+	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/server/console"
 )
 

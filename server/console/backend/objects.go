@@ -5,8 +5,8 @@ import (
 	"context"
 	"slices"
 
-	"github.com/millrace/millrace/access"
 	"github.com/millrace/millrace/cluster/catalogcache"
+	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/server/console"
 	"github.com/millrace/millrace/sql/syntax"
 )

@@ -3,7 +3,7 @@ package backend
 import (
 	"context"
 
-	"github.com/millrace/millrace/access"
+	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/server/console"
 )
 

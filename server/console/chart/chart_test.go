@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/millrace/millrace/internal/geometry"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/geometry"
 )
 
 var types = map[string]record.Type{

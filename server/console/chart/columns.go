@@ -6,8 +6,8 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/millrace/millrace/internal/geometry"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/geometry"
 )
 
 // Column tells the script how to format the values of a column.

@@ -4,7 +4,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/millrace/millrace/internal/geometry"
+	"github.com/millrace/millrace/record/geometry"
 )
 
 // bars draws a group of bars for each row, in the order of the result. A single measure over time becomes vertical bars on a time axis.

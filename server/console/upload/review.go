@@ -8,11 +8,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/millrace/millrace/fileload"
 	"github.com/millrace/millrace/internal/fault"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/infer"
+	"github.com/millrace/millrace/sql/fileload"
 	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 )

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/millrace/millrace/fileload"
+	"github.com/millrace/millrace/sql/fileload"
 	"github.com/millrace/millrace/sql/syntax"
 )
 

@@ -6,12 +6,12 @@ import (
 	"io"
 	"time"
 
-	"github.com/millrace/millrace/fileload"
-	"github.com/millrace/millrace/internal/datafile"
 	"github.com/millrace/millrace/internal/ids"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/datafile"
 	"github.com/millrace/millrace/record/formats"
+	"github.com/millrace/millrace/sql/fileload"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
