@@ -1,6 +1,6 @@
 GO ?= go
 
-# These settings shorten the first build; docs/measurements.md has what each saves. They are exported so that builds and tests share the build cache.
+# These settings shorten the first build; docs/contributing.md has what each saves. They are exported so that builds and tests share the build cache.
 # For a debugger, use plain "go build".
 #  - Our stores do not use Zstandard, so Pebble gets the Go implementation that the binary has anyway, instead of compiling the C library.
 #  - Libraries that do not process records, or only rarely, are compiled without inlining.
@@ -70,12 +70,12 @@ test-race: # the concurrent packages with the race detector, for which everythin
 test-all: # everything: the slow tests, more seeds and larger inputs, planted mistakes, the upgrade, and all real servers
 	MILLRACE_TEST_ALL=1 $(MAKE) --keep-going test test-browser test-race faults test-upgrade test-promql test-systems ALL=1
 
-QUICK := ./access ./catalog ./coordinator ./dataflow/... ./plan/... ./record/... ./ring ./sql/... ./cluster/ingest ./service/audit ./service/monitor ./service/sinks ./service/sources ./session/...
+QUICK := ./internal/access ./catalog ./coordinator ./dataflow/... ./plan/... ./record/... ./ring ./sql/... ./cluster/ingest ./service/audit ./service/monitor ./service/sinks ./service/sources ./session/...
 
 .PHONY: quick
 quick: # within a minute once the build cache is warm: formatting, compilation, and the short tests of SQL, the engine and the catalog
 	@test -z "$$(gofmt -l . | tee /dev/stderr)"
-	$(GO) build $(TEST_TAGS) -o /dev/null ./node ./connect/all ./agent ./backup/...
+	$(GO) build $(TEST_TAGS) -o /dev/null ./node ./connect/all ./cmd/agent ./cluster/backup/...
 	@{ $(TEST) $(TEST_TAGS) -short $(QUICK) || $(FAILED); } | $(SUMMARY)
 
 # The packages that take the longest start first.
@@ -86,7 +86,7 @@ test-systems: test-binaries # the tests against real servers, which it installs 
 	@{ $(BINARIES) MILLRACE_SYSTEMS=$(if $(ALL),all,standard) $(TEST) -timeout $(if $(ALL),3h,30m) $(TEST_TAGS) -count=1 -run '^TestSystem' $(SYSTEM_PACKAGES) || $(FAILED); } | $(SUMMARY)
 
 .PHONY: test-systems-core
-test-systems-core: SYSTEM_PACKAGES = ./connect/postgres ./connect/mysql ./connect/s3 ./test ./connect/redis ./connect/nats ./connect/mqtt ./backup ./test/privileges ./test/erasure ./test/sdk
+test-systems-core: SYSTEM_PACKAGES = ./connect/postgres ./connect/mysql ./connect/s3 ./test ./connect/redis ./connect/nats ./connect/mqtt ./cluster/backup ./test/privileges ./test/erasure ./test/sdk
 test-systems-core: test-systems # the part that CI runs
 
 .PHONY: test-upgrade
@@ -156,9 +156,21 @@ proto: # generated code under proto/, after a change of a .proto
 bench: build # about fifteen minutes; writes bench.json
 	$(GO) run ./test/bench
 
+# The previous release, built from git as bin/millrace is.
+RELEASE := 4eaa22e0
+RELEASED := bin/millrace-release-$(RELEASE)
+comma := ,
+$(RELEASED):
+	dir=$$(mktemp -d) && trap 'rm -r $$dir' EXIT && git archive $(RELEASE) | tar -x -C $$dir && $(GO) build -C $$dir -ldflags=-w -o $(CURDIR)/$@ ./cmd/millrace
+
 .PHONY: bench-quick
-bench-quick: build # within one minute
-	$(GO) run ./test/bench -quick
+bench-quick: build $(if $(PAIRED),$(RELEASED)) # within one minute; PAIRED=1 instead compares the CPU time for each record with the previous release, and fails if it has grown: five minutes
+	$(GO) run ./test/bench -quick $(if $(PAIRED),-defaults -only views$(comma)queried$(comma)plain -baseline $(RELEASED))
+
+.PHONY: bench-defaults
+bench-defaults: build $(RELEASED) # storing, replay, copies and latency with default settings, beside the previous release, ClickHouse and Kafka: half an hour; then Nexmark beside Flink: an hour
+	$(GO) run ./test/bench -defaults -peers -baseline $(RELEASED) -latency-time 15s $(FLAGS)
+	$(if $(FLAGS),,$(GO) run ./test/bench -pipeline -peers -events 2000000 -out bin/pipeline.json)
 
 .PHONY: bench-cost
 bench-cost: build # the cost of a scrub, and with FLAGS="-baseline PATH" that of this binary against an earlier one, in pairs of runs; ten minutes

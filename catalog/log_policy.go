@@ -50,12 +50,15 @@ func Uploaded(def *internalv1.StreamDef) bool {
 // ConfigSealAfter is the topic config that the stream option seal_after sets.
 const ConfigSealAfter = "millrace.seal.after.ms"
 
-// SealAfter returns the age in microseconds from which a log's records are sealed and summarized in the background. It is negative for never.
-func SealAfter(def *internalv1.StreamDef) int64 {
-	text := def.GetConfigs()[ConfigSealAfter]
-	if text == "" {
-		return 0
-	}
-	ms, _ := strconv.ParseInt(text, 10, 64) // the statement has validated it
-	return ms * 1000
+// SealAfter returns the age in microseconds from which all of a log's records are sealed. It is negative for never. Unless the age is explicit,
+// records are sealed on demand.
+func SealAfter(def *internalv1.StreamDef) (micros int64, explicit bool) {
+	ms, err := strconv.ParseInt(def.GetConfigs()[ConfigSealAfter], 10, 64)
+	return ms * 1000, err == nil
+}
+
+// NeverSealed reports whether a log has seal_after = 'never'.
+func NeverSealed(def *internalv1.StreamDef) bool {
+	micros, _ := SealAfter(def)
+	return micros < 0
 }

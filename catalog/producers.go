@@ -11,15 +11,48 @@ import (
 // ReasonOnlySQL means that only SQL statements may write a table.
 const ReasonOnlySQL = "ONLY_SQL"
 
-// CheckProducerWrites returns an error for a change stream, or if a table has constraints or generated columns that only SQL statements enforce. Every protocol calls it before
-// it appends records.
-func CheckProducerWrites(st *internalv1.ClusterState, def *internalv1.StreamDef) error {
-	if def.ChangelogOf != 0 {
+// Producer is the kind of sender of an append.
+type Producer uint8
+
+const (
+	// ClientProducer is subject to all rules.
+	ClientProducer Producer = iota
+	// OwningProducer may also write an internal relation. It is a node's own statement, or the session of a temporary table.
+	OwningProducer
+	// NodeProducer is a source that fills its relation, or a node that forwards an append which it has checked.
+	NodeProducer
+)
+
+// CheckAppend returns an error if a stream or table does not accept records from a producer. Every protocol calls it, after it has checked the
+// privileges.
+func CheckAppend(st *internalv1.ClusterState, def *internalv1.StreamDef, by Producer) error {
+	kind := "stream"
+	if len(def.Stream.PrimaryKey) > 0 {
+		kind = "table"
+	}
+	filled := func(why string) error {
+		return fault.SQL(fault.Invalid, sqlWrongObjectType, "cannot append to %s %q, because %s", kind, def.Stream.Name, why).WithReason("HAS_SOURCE")
+	}
+	switch {
+	case def.Stream.Source != nil:
+		return filled("its source generates its records")
+	case by == NodeProducer:
+		return nil
+	case def.Internal && by != OwningProducer:
+		return fault.SQL(fault.Conflict, "42501", "%s %q is internal and read-only", kind, def.Stream.Name)
+	case def.ChangelogOf != 0:
 		return errChangeStream(def, "append to").WithReason("HAS_SOURCE")
+	case kind == "stream":
+		return nil
 	}
-	if len(def.Stream.PrimaryKey) == 0 {
-		return nil // a stream
+	if err := checkOnlySQL(st, def); err != nil || def.Connector == nil {
+		return err
 	}
+	return filled("its " + def.Connector.Type + " connector maintains its rows")
+}
+
+// checkOnlySQL returns an error if a table has constraints or generated columns that only SQL statements enforce.
+func checkOnlySQL(st *internalv1.ClusterState, def *internalv1.StreamDef) error {
 	why := ""
 	switch {
 	case len(def.Uniques) > 0:

@@ -118,7 +118,7 @@ type Coordinator struct {
 	shares   atomic.Pointer[appendShares]
 	gone     atomic.Pointer[goneLeader] // the last one that was found to be gone
 	refused  atomic.Pointer[string]
-	started  atomic.Bool            // CompleteStart has returned true
+	own      registration
 	made     atomic.Bool            // this process created the cluster
 	way      atomic.Pointer[string] // see GivesWay
 	repeats  damper                 // of what the leader fails to do, which it tries again at once
@@ -493,13 +493,14 @@ func (c *Coordinator) IsLeader() bool { return c.lead.Load() != nil }
 func (c *Coordinator) Ready() (ready bool, reason string) { return c.ready(false) }
 
 // CompleteStart reports whether a node that has caught up with the cluster's state can begin to serve. Unlike Ready, it accepts a node that is
-// draining. After it has returned true, a drain of this node lasts until its next start.
+// draining, or whose drain has ended since it registered. After it has returned true, a drain of this node lasts until its next start.
 func (c *Coordinator) CompleteStart() bool {
-	ok, _ := c.ready(true)
-	if ok {
-		c.started.Store(true)
+	if ok, _ := c.ready(true); !ok || !c.own.mu.TryLock() {
+		return false
 	}
-	return ok
+	defer c.own.mu.Unlock()
+	c.own.done = c.own.done || c.registered()
+	return c.own.done
 }
 
 func (c *Coordinator) ready(mayDrain bool) (ready bool, reason string) {
@@ -519,7 +520,7 @@ func (c *Coordinator) ready(mayDrain bool) (ready bool, reason string) {
 		return false, "waiting for the cluster's state" + c.nobody()
 	case m == nil || m.Grpc != c.cfg.GRPC || m.State == joining || m.State == dead:
 		return false, "waiting to be registered with the cluster's leader"
-	case m.State != alive && !(mayDrain && m.State == draining):
+	case m.State != alive && !(mayDrain && (m.State == draining || m.State == drained)):
 		return false, "this node is " + catalog.StateName(m.State)
 	case c.stopping.Load():
 		return false, "this node is stopping"

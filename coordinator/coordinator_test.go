@@ -323,7 +323,9 @@ func TestDrainTheLeader(t *testing.T) {
 		t.Error("a drained node leads")
 	}
 	// A registration that is still being retried since the start would return the node to service.
-	eventually(t, "it has no reason to register", func() bool { return leader.member(leader).State == drained && leader.registered() })
+	if _, err := leader.ensureRegistered(context.Background()); err != nil || others[0].member(leader).State != drained {
+		t.Errorf("after another attempt to register: %v, %v", others[0].member(leader), err)
+	}
 	eventually(t, "the others hold everything", func() bool { return others[0].settled(others...) })
 }
 

@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/millrace/millrace/catalog"
@@ -116,10 +117,7 @@ func (c *Coordinator) progress(what string, err error) {
 func (c *Coordinator) registerSelf(ctx context.Context) bool {
 	backoff, began := retry.Backoff{Min: retryStep / 10, Max: retryMost}, time.Now() // a lone node leads within milliseconds
 	for {
-		if c.registered() {
-			return true
-		}
-		again, err := c.tryRegister(ctx)
+		again, err := c.ensureRegistered(ctx)
 		if err == nil {
 			return true
 		}
@@ -142,6 +140,24 @@ func (c *Coordinator) registerSelf(ctx context.Context) bool {
 	}
 }
 
+// registration is the progress of registerSelf. Registering returns a drained node to service, so no request may be in flight, or be sent, once
+// the node has completed its start.
+type registration struct {
+	mu   sync.Mutex // held while a request is in flight
+	done bool
+}
+
+// ensureRegistered calls tryRegister, unless that is no longer needed.
+func (c *Coordinator) ensureRegistered(ctx context.Context) (again bool, err error) {
+	c.own.mu.Lock()
+	defer c.own.mu.Unlock()
+	if !c.own.done && !c.registered() {
+		again, err = c.tryRegister(ctx)
+	}
+	c.own.done = err == nil
+	return again, err
+}
+
 // registered tells whether the state has this node as it is. While no leader is heard that may be an old state: a node that was removed as it was off has itself for a member
 // in its snapshot, no leader ever calls it, and only who asks is told.
 func (c *Coordinator) registered() bool {
@@ -150,9 +166,6 @@ func (c *Coordinator) registered() bool {
 	}
 	self := c.self(c.gossip.Load().addr)
 	_, m := catalog.FindMember(c.State(), self.Id)
-	if m.GetState() == drained && c.started.Load() { // the drain came after this start, and registering would undo it
-		return true
-	}
 	if m == nil || m.State == dead || m.State == drained || m.State == removed || c.id.cluster == "" {
 		return false
 	}

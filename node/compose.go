@@ -12,6 +12,7 @@ import (
 	"github.com/millrace/millrace/cluster/changelog"
 	"github.com/millrace/millrace/cluster/commits"
 	"github.com/millrace/millrace/cluster/deadletters"
+	"github.com/millrace/millrace/cluster/derived"
 	"github.com/millrace/millrace/cluster/fanout"
 	"github.com/millrace/millrace/cluster/ingest"
 	"github.com/millrace/millrace/cluster/logreader"
@@ -52,7 +53,7 @@ func (n *Node) compose() error {
 	n.composeMonitor()
 	n.sessions.Init(n.sessionConfig())
 	n.composeServers()
-	n.host.OnClosed(n.closed)
+	n.linkHost()
 	n.coord.SetLoad(n.load)
 	n.coord.OnState(n.configure)
 	n.coord.OnTick(n.ticked)
@@ -100,34 +101,49 @@ func (n *Node) composeReads() error {
 			MaxMessageBytes: n.cfg.MaxMessageBytes, QueryMemoryBytes: n.cfg.QueryMemoryBytes,
 			ColumnFile: n.columnFileLimits(), JoinFilterRows: n.cfg.JoinFilterRows, SpreadRows: n.cfg.SpreadRows,
 		},
-		IdleProcessors: n.newIdleMeter(),
-		AvroSource:     n.avro.Source, Valid: n.valid.Add, Written: n.written.Newest, Awaits: n.coord.AwaitTicks,
+		Demand: &n.demand, AvroSource: n.avro.Source, Valid: n.valid.Add, Written: n.written.Newest, Awaits: n.coord.AwaitTicks,
 		Serving: n.scope.Serving(), WhileServing: n.scope.WhileServing, Guarded: n.scope.Guarded,
 	})
-	if n.cfg.Env.TestClock == nil { // column files cannot store watermark markers
-		n.loops = append(n.loops, func(ctx context.Context) error { return n.reads.RunBackground(ctx, &n.chores) })
-	}
+	n.sealer = derived.NewSealer(derived.Deps{
+		Self: n.id, Applied: &n.applied, Logs: n.host, Peers: n.peers, Demand: &n.demand, Limits: n.columnFileLimits(), Log: n.log,
+		Avro: n.avro.Source, Valid: n.valid.Add, Summarize: n.reads.SummarizeRange, Guarded: n.scope.Guarded,
+	})
+	n.loops = append(n.loops, n.buildDerivedFiles)
 	n.records = &logreader.Reader{Self: n.id, Applied: &n.applied, Scope: n.scope, Peers: n.peers, Logs: n.host, Reads: n.reads, Readers: readers, Governor: n.resources, Avro: n.avro}
 	n.fanout = fanout.New(fanout.Config{
 		Catalog: &n.applied, Scope: n.scope, Gateway: n.gateway, Follower: n.follower, Logs: n.records, Memory: n.queries, Readers: readers, Written: n.written.Newest,
 		MaxSubscribers: n.cfg.MaxSubscribers, MaxStaleness: n.cfg.MaxStaleness, StatementTimeout: n.cfg.StatementTimeout,
 	})
-	if n.deadLetters, err = deadletters.New(n.id, n.host, n.stores.state, n.avro.Source, &n.valid, n.log); err != nil {
+	n.deadLetters, err = deadletters.New(deadletters.Deps{
+		Self: n.id, Applied: &n.applied, Logs: n.host, Peers: n.peers, Store: n.stores.state, Valid: &n.valid, Viewed: n.runtime.Reads, Avro: n.avro.Source, Log: n.log,
+	})
+	if err != nil {
 		return err
 	}
 	n.connectors = &connectors.Runners{Applied: &n.applied, Peers: n.peers} // composeServices adds the runners
 	n.stats = &stats.Collector{
 		Self: n.id, Applied: &n.applied, Peers: n.peers, Coord: n.coord, Logs: n.host, Views: n.runtime, DeadLetters: n.deadLetters, Connectors: n.connectors,
 	}
-	n.loops = append(n.loops, func(ctx context.Context) error { return n.deadLetters.Run(ctx, &n.chores, n.applied.Snapshot) })
+	n.loops = append(n.loops, func(ctx context.Context) error { return n.deadLetters.Run(ctx, &n.chores) })
 	return nil
+}
+
+// buildDerivedFiles builds column files, column copies and series files until ctx ends.
+func (n *Node) buildDerivedFiles(ctx context.Context) error {
+	s := derived.Scheduler{Pacer: derived.NewPacer(n.host, n.newIdleMeter(), n.resources.BackgroundPart), Urgent: []derived.Builder{n.series}}
+	if n.cfg.Env.TestClock == nil { // column files cannot store watermark markers
+		copies := n.reads.ColumnCopier()
+		defer copies.Close()
+		s.Paced = []derived.Builder{n.sealer, copies}
+	}
+	return s.Run(ctx, &n.chores)
 }
 
 // composeWrites creates the components that change logs across the cluster.
 func (n *Node) composeWrites() {
 	n.queues = &queues.Service{Deps: queues.Deps{
 		Self: n.id, Applied: &n.applied, Logs: n.host, Peers: n.peers, Avro: n.avro.Source, ShareOptions: kafka.ShareOptions, Log: n.log.With("part", "queues"),
-		MemoryBytes: n.budget.Total / 12, LogBytes: cmp.Or(min(n.cfg.CompactBytes, queues.MaxLogBytes), queues.MaxLogBytes), Timeout: n.cfg.StatementTimeout,
+		MemoryBytes: n.budget.Queues, LogBytes: cmp.Or(min(n.cfg.CompactBytes, queues.MaxLogBytes), queues.MaxLogBytes), Timeout: n.cfg.StatementTimeout,
 	}}
 	n.commits = commits.New(commits.Deps{
 		Self: n.id, Logs: n.queues.Gate(), State: n.applied.State, Changed: n.applied.NextState, Peers: n.peers, Log: n.log.With("part", "commits"),
@@ -142,7 +158,7 @@ func (n *Node) composeWrites() {
 		},
 		Self: n.id, Applied: &n.applied, Scope: n.scope, Log: n.log, Logs: n.host, Peers: n.peers, Commits: n.commits,
 		Admission: ingest.NewAdmission(n.cfg.IngestBytes, n.cfg.ConnInFlightBytes), Rates: ingest.NewRates(&n.applied, n.coord),
-		Auth: n.gate, Audit: n.audit, Tables: n.sessions, NewCommitSet: func() ingest.CommitSet { return n.sessions.NewCommitSet() }, Avro: n.avro,
+		Auth: n.gate, Audit: n.audit, Tables: n.sessions, Avro: n.avro,
 		Metrics: n.metrics, Tracer: n.tracer, Refusals: &n.metrics.Refusals,
 	})
 	n.truncator = &truncate.Truncator{Self: n.id, Applied: &n.applied, Peers: n.peers, Logs: n.host, Views: n.runtime, StatementTimeout: n.cfg.StatementTimeout}
@@ -195,7 +211,7 @@ func (n *Node) ticked(t ids.Tick, index uint64) {
 	n.applied.Clock.Note(t, index)
 	n.views.ticked(index) // before the host, which tells the view runtime what the tick closes
 	n.host.Tick(t, index)
-	n.applied.Changed.Ring() // closed does not run on a node without primaries
+	n.applied.Changed.Ring() // logObserver.Closed does not run on a node without primaries
 	now := time.Now()
 	n.chores.Awake(now)
 	if n.cfg.OnTick != nil {

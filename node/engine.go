@@ -8,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
-	"slices"
 	"time"
 
 	"golang.org/x/time/rate"
@@ -21,13 +20,10 @@ import (
 	"github.com/millrace/millrace/dataflow/columnscan"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
-	"github.com/millrace/millrace/internal/internaltable"
 	"github.com/millrace/millrace/internal/javascript"
 	"github.com/millrace/millrace/internal/resource"
-	"github.com/millrace/millrace/internal/ticks"
 	"github.com/millrace/millrace/partition"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
-	"github.com/millrace/millrace/server/kafka"
 	"github.com/millrace/millrace/server/registry"
 	registrystore "github.com/millrace/millrace/server/registry/store"
 	"github.com/millrace/millrace/service/governor"
@@ -173,32 +169,14 @@ func (n *Node) newHost() (*partition.Host, error) {
 	cfg.Node, cfg.Coordinator, cfg.Now = n.id, n.coord, n.cfg.Env.now
 	cfg.InFlightBytes, cfg.PartitionBytes = n.cfg.InFlightBytes, min(cfg.PartitionBytes, n.cfg.InFlightBytes)
 	cfg.CacheBytes, cfg.CompactMemory = n.budget.Batches, min(cfg.CompactMemory, n.budget.Batches)
-	cfg.RebuiltBytes, cfg.Tiering.SealRecords = min(cfg.RebuiltBytes, n.budget.Batches/2), n.columnFileLimits().Shortest()
+	cfg.BufferBytes, cfg.RebuiltBytes, cfg.Tiering.SealRecords = n.budget.Buffers, n.budget.Rebuilt, n.columnFileLimits().Shortest()
 	cfg.GroupBytes, cfg.CopyWindow = int(min(int64(cfg.GroupBytes), n.budget.InFlight)), min(cfg.CopyWindow, n.budget.Backlog)
 	cfg.CopyLimit = n.copyLimit(cfg.MaxBatchBytes)
-	cfg.MuchAppended = n.coord.ReportSoon
-	cfg.TickBytes, cfg.Viewed = n.budget.Tick(), func(stream ids.StreamID) bool { return n.runtime.Reads(stream) }
+	cfg.TickBytes = n.budget.Tick()
 	cfg.CompactBytes, cfg.CompactDelay = n.cfg.CompactBytes, views.DefaultConfig().RetainTicks
-	cfg.Vital = n.vital
-	cfg.OnBatch = func(stream ids.StreamID, bytes int64) { n.governor.NoteAppend(stream, bytes) }
 	// Two fifths of the budget are for the two uploads, two for cached blocks, and one for blocks in flight.
 	cfg.Tiering.Store, cfg.Tiering.SegmentBytes, cfg.Tiering.CacheBytes = n.location.Segments(), int(n.budget.Archive/5), 2*n.budget.Archive/5
-	cfg.Tiering.LiveLowWater = func(p ids.PartitionID, stream ids.StreamID) ids.Offset { return n.runtime.LiveLowWater(stream, p) }
-	cfg.Summarize = func(ctx context.Context, p ids.PartitionID, stream ids.StreamID, from, to ids.Offset) {
-		n.reads.Summarize(ctx, p, stream, from, to)
-	}
-	cfg.Unresolved = func(p ids.PartitionID, id uint64) {
-		if kafka.EndsProducers(id) {
-			n.servers.kafka.Unresolved(p, id)
-		} else {
-			n.commits.Unresolved(p, id)
-		}
-	}
-	cfg.LowWater = func(p ids.PartitionID, stream ids.StreamID) (ids.Offset, ids.StreamID) {
-		return n.runtime.LowWater(stream, p)
-	}
-	cfg.QueuedFrom = func(p ids.PartitionID, stream ids.StreamID) ids.Offset { return n.queues.QueuedFrom(p, stream) }
-	cfg.Damage, cfg.CheckCaller = n.damage, n.coord.CheckCaller
+	cfg.Damage, cfg.Links = n.damage, &n.hostLinks
 	return partition.NewHost(cfg, n.stores.log, n.peers, n.log.With("part", "partition"))
 }
 
@@ -211,7 +189,7 @@ func (n *Node) copyLimit(maxBatch int) *rate.Limiter {
 }
 
 func (n *Node) newResources() *resource.Governor {
-	cfg := resource.Config{ViewBytes: n.budget.Heap / 2, QueryBytes: n.cfg.QueriesBytes}
+	cfg := resource.Config{ViewBytes: n.budget.Views, QueryBytes: n.cfg.QueriesBytes}
 	if n.cfg.Env.OwnsProcess {
 		cfg.Processors, cfg.HeapBytes, cfg.ProcessBytes = runtime.GOMAXPROCS(0), n.budget.Heap, n.budget.Total
 		cfg.WorkerBytes, cfg.IdleProcessors = javascript.WorkerBytes, n.newIdleMeter()
@@ -253,9 +231,10 @@ func (n *Node) newRuntime(failed chan<- struct{}) (*views.Runtime, error) {
 		default:
 		}
 	}
+	logs := logReader{n.host, &n.demand}
 	return views.New(cfg, views.Deps{
 		Resources: n.resources, Quarantine: suspects, OnFailure: onFailure,
-		Tracer: tracer, Store: n.stores.state, Logs: logReader{n.host}, Peers: n.peers, Logger: n.log.With("part", "views"),
+		Tracer: tracer, Store: n.stores.state, Logs: logs, Sealed: logs, Tiered: logs, Peers: n.peers, Logger: n.log.With("part", "views"),
 		Committed: func(p ids.PartitionID) (uint64, error) {
 			at, err := n.host.Committed(p)
 			return uint64(at), err
@@ -272,13 +251,6 @@ func (n *Node) restartView(ctx context.Context, view ids.StreamID, created ids.T
 		Id: uint64(view), CreatedTick: uint64(created),
 	}}})
 	return err
-}
-
-// closed announces a tick that a partition has closed. It must not block.
-func (n *Node) closed(c ticks.Closing) {
-	n.tracer.Closed(c)
-	n.runtime.OnClosed(c)
-	n.applied.Changed.Ring()
 }
 
 // load returns the node's report to the leader.
@@ -327,16 +299,6 @@ func (n *Node) load() coordinator.Load {
 		note(coordinator.Progress{Partition: key.p, Node: key.node})
 	}
 	return out
-}
-
-// vital reports whether a log still accepts appends when the disk is nearly full. These are the tables through which operators learn of
-// problems, including that one, and the logs that let sinks and queues finish records.
-func (n *Node) vital(log ids.StreamID) bool {
-	c := n.applied.Snapshot()
-	return c != nil && slices.ContainsFunc([]string{internaltable.Problems, internaltable.Notified, internaltable.AlertHistory, internaltable.Sinks, internaltable.QueueState}, func(name string) bool {
-		o := c.ByName[name]
-		return c.Internal(o) && catalogcache.RecordsOf(o.Stream) == log
-	})
 }
 
 // now returns the time by which silences, passwords and logins expire. That is the cluster's time, except on a single node: ticks that it once

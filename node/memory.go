@@ -19,9 +19,8 @@ const (
 // tablesInMemory is the maximum number of memtables of both stores together.
 const tablesInMemory = 7
 
-// Budget divides a node's memory, in bytes, among the caches and queues that can use any amount. Each part is shared by all views, partitions
-// and connections of the node. The parts add up to less than the total, which leaves memory for code, stacks, Raft, messages in transit and
-// uncollected garbage.
+// Budget divides a node's memory, in bytes. Each part is shared by all views,
+// partitions and connections of the node.
 type Budget struct {
 	Total int64
 
@@ -29,23 +28,33 @@ type Budget struct {
 	Tables     int64 // memtables of both stores
 	BlockCache int64 // of both stores
 
-	// Heap is the Go runtime's memory limit. It contains the parts below.
-	Heap      int64
-	InFlight  int64 // uncommitted appends of local primaries; as much again for those of other primaries
-	Ingest    int64 // clients' appends, whatever their primary
-	Batches   int64 // recent batches, for readers of logs
-	Dirty     int64 // view state that is not yet in the store
-	State     int64 // cached view state
-	Exchange  int64 // rows in transit between the stages of views
-	Decoded   int64 // decoded records that several views read
-	Scratch   int64 // buffers of the first stages of views, reused across ticks
-	Changes   int64 // recent changes of views
-	Backlog   int64 // view state in transit to other replicas
-	Queries   int64 // rows and groups of ad hoc queries
+	// Heap is the Go runtime's memory limit. The parts below it are reserved: with fixedHeap, they fit into it together.
+	Heap     int64
+	InFlight int64 // uncommitted appends of local primaries; as much again for those of other primaries
+	Ingest   int64 // clients' appends, whatever their primary
+	Batches  int64 // recent batches, for readers of logs
+	Dirty    int64 // view state that is not yet in the store
+	State    int64 // cached view state
+	Exchange int64 // rows in transit between the stages of views
+	Decoded  int64 // decoded records that several views read
+	Scratch  int64 // buffers of the first stages of views, reused across ticks
+	Changes  int64 // recent changes of views
+	Backlog  int64 // view state in transit to other replicas
+	Queries  int64 // rows and groups of ad hoc queries
+
+	// These parts are overcommitted. They are limits on what the reserved parts leave unused, and their sum can exceed that.
+	Views     int64 // the working memory of operators
+	Fetches   int64 // responses to Kafka consumers
+	Queues    int64 // the jobs that queues track, and their cached records
+	Buffers   int64 // free payloads that wait to be reused
+	Rebuilt   int64 // batches that were rebuilt from column files
 	Archive   int64 // with tiered storage: segments that are being uploaded, and fetched blocks
 	Series    int64 // with metrics streams: their newest samples, and the indexes of their files
-	Decrypted int64 // with encryption: batches and column data that are read repeatedly; only what the other parts leave
-	Statement int64 // the share of Queries that one statement may use
+	Decrypted int64 // with encryption: batches and column data that are read repeatedly
+
+	// These are limits for one client, and not parts.
+	Statement   int64 // its share of Queries
+	Transaction int64 // its uncommitted changes
 }
 
 // budget divides total. From 4 GiB on, no part limits a machine with a few cores. Below 1 GiB, throughput and latency suffer.
@@ -76,7 +85,7 @@ func budget(total int64) Budget {
 	return b
 }
 
-// parts returns the sum of the heap's parts except Queries, Archive, Series and Decrypted, with InFlight counted twice.
+// parts returns the sum of the reserved parts except Queries, with InFlight counted twice.
 func (b *Budget) parts() int64 {
 	return 2*b.InFlight + b.Ingest + b.Batches + b.Dirty + b.State + b.Exchange + b.Decoded + b.Scratch + b.Changes + b.Backlog
 }
@@ -91,7 +100,8 @@ func (b *Budget) byName() map[string]int64 {
 		"total": b.Total, "heap": b.Heap, "tables": b.Tables, "block_cache": b.BlockCache, "in_flight": b.InFlight, "ingest": b.Ingest,
 		"batches": b.Batches, "dirty": b.Dirty, "state": b.State, "exchange": b.Exchange, "decoded": b.Decoded, "scratch": b.Scratch,
 		"changes": b.Changes, "backlog": b.Backlog, "queries": b.Queries, "statement": b.Statement, "archive": b.Archive, "series": b.Series,
-		"decrypted": b.Decrypted,
+		"decrypted": b.Decrypted, "views": b.Views, "fetches": b.Fetches, "queues": b.Queues, "buffers": b.Buffers, "rebuilt": b.Rebuilt,
+		"transaction": b.Transaction,
 	}
 }
 
@@ -135,6 +145,8 @@ func (c Config) Budget() Budget {
 		b.Queries = max(b.Queries, b.Statement)
 	}
 	b.divide()
+	b.Views, b.Fetches, b.Queues = b.Heap/2, b.Ingest, total/12
+	b.Buffers, b.Rebuilt, b.Transaction = b.Batches/2, b.Batches/2, max(total/10, b.Statement)
 	b.Decrypted = max(min(total/16, b.Heap-fixedHeap-b.parts()-b.Queries-b.Archive-b.Series), 0)
 	return b
 }

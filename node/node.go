@@ -17,6 +17,7 @@ import (
 	"github.com/millrace/millrace/cluster/changelog"
 	"github.com/millrace/millrace/cluster/commits"
 	"github.com/millrace/millrace/cluster/deadletters"
+	"github.com/millrace/millrace/cluster/derived"
 	"github.com/millrace/millrace/cluster/fanout"
 	"github.com/millrace/millrace/cluster/ingest"
 	"github.com/millrace/millrace/cluster/logreader"
@@ -93,6 +94,7 @@ type Node struct {
 	coord     *coordinator.Coordinator
 	peers     *peers.Pool
 	host      *partition.Host
+	hostLinks partition.Links
 	runtime   *views.Runtime
 	views     *viewStates
 	readiness *monitor.Readiness
@@ -113,6 +115,8 @@ type Node struct {
 	records     *logreader.Reader
 	deadLetters *deadletters.Counter
 	valid       deadletters.Valid
+	demand      derived.Demand
+	sealer      *derived.Sealer
 	stats       *stats.Collector
 	commits     *commits.Server
 	queues      *queues.Service

@@ -104,7 +104,7 @@ func (n *Node) newSources() *sources.Runner {
 		Statements: n.sessions, Applied: &n.applied, Commits: n.commits, Gateway: n.gateway, Follower: n.follower,
 		Legacy:  kafka.PositionReader{Server: n.servers.kafka, Dial: dial},
 		TempDir: reading.SpillDir(n.cfg.DataDir), MaxRecord: ingest.MaxBatchBytes - ingest.MaxBatchBytes/6 - batchOverhead,
-		MaxTransaction: min(max(n.budget.Total/10, n.cfg.QueryMemoryBytes), maxSourceTransaction), Log: n.log.With("part", "sources"),
+		MaxTransaction: min(n.budget.Transaction, maxSourceTransaction), Log: n.log.With("part", "sources"),
 	})
 }
 

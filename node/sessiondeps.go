@@ -40,7 +40,7 @@ func (n *Node) sessionConfig() session.Config {
 	engine := txn.NewEngine(txn.Config{
 		Limits: txn.Limits{
 			MaxRecordBytes: n.cfg.MaxRecordBytes, MaxStaleness: n.cfg.MaxStaleness, StatementTimeout: n.cfg.StatementTimeout,
-			TransactionBytes: max(n.budget.Total/10, n.cfg.QueryMemoryBytes), BulkBytes: 8 * n.budget.Total,
+			TransactionBytes: n.budget.Transaction, BulkBytes: 8 * n.budget.Total,
 		},
 		Catalog: &n.applied, Statements: statements, Gateway: n.gateway, Memory: n.queries, Written: &n.written, Queues: n.queues, RowLocks: n.rowLocks,
 		Leader: n.coord, Committer: n.commits, Appender: sessionAppender{n.appender, n.truncator}, Quotas: n.appender.Rates, Auditor: n.audit,
@@ -73,8 +73,6 @@ type sessionAppender struct {
 	*ingest.Appender
 	truncator *truncate.Truncator
 }
-
-func (sessionAppender) Compress(b *millracev1.Batch) { ingest.Compress(b, 1, 0) }
 
 func (a sessionAppender) Append(ctx context.Context, req *millracev1.AppendRequest) (*millracev1.AppendResponse, error) {
 	return a.Appender.Append(auth.Trusted(ctx), req) // the session has authorized it

@@ -15,7 +15,7 @@ import (
 // composeTimeSeries creates the components for PromQL and its rules.
 func (n *Node) composeTimeSeries() {
 	n.series = timeseries.New(timeseries.Deps{
-		Self: n.id, Applied: &n.applied, Scope: n.scope, Logs: n.host, Peers: n.peers, Queries: n.queries, Chores: &n.chores, Log: n.log, Valid: n.valid.Add,
+		Self: n.id, Applied: &n.applied, Scope: n.scope, Logs: n.host, Peers: n.peers, Queries: n.queries, Log: n.log, Valid: n.valid.Add, Built: n.sealer.Built,
 		MemoryBytes: n.budget.Series, ColumnFile: n.columnFileLimits(), MaxStaleness: n.cfg.MaxStaleness, Timeout: n.cfg.StatementTimeout,
 	})
 	n.promQL = &promquery.Service{Applied: &n.applied, Series: n.series, Memory: n.queries, Log: n.log.With("part", "promql"), Step: n.cfg.EvaluationInterval}
@@ -23,7 +23,7 @@ func (n *Node) composeTimeSeries() {
 		Self: n.id, Applied: &n.applied, Scope: n.scope, Startup: n.views, SQL: n.sessions, Log: n.log.With("part", "rules"),
 		Interval: n.cfg.EvaluationInterval, ExternalLabels: n.cfg.externalLabels(),
 	})
-	n.loops = append(n.loops, n.series.Run, n.rules.Run)
+	n.loops = append(n.loops, n.rules.Run)
 	n.metrics.Add(func(s *monitor.Scrape) {
 		s.Put("memory_used_bytes", float64(n.series.Memory()), "series")
 		s.Put("series_read_bytes_total", float64(n.series.BytesRead()))

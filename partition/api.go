@@ -3,6 +3,7 @@ package partition
 import (
 	"time"
 
+	"github.com/millrace/millrace/internal/buffer"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/partition/replica"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
@@ -13,7 +14,8 @@ type AppendRequest struct {
 	Partition ids.PartitionID
 	Stream    ids.StreamID
 	Batch     *millracev1.Batch
-	SeenTick  ids.Tick // the highest tick that the client has seen: the batch is stamped no lower
+	Lease     *buffer.Lease // of the payload, which the caller holds until done is called; may be nil
+	SeenTick  ids.Tick      // the highest tick that the client has seen: the batch is stamped no lower
 	// UnchangedSince, if not 0, is a closed tick: the batch is refused (fault.Conflict, ReasonChanged) when the stream
 	// has any record here that is stamped above it.
 	UnchangedSince ids.Tick

@@ -2,6 +2,7 @@ package partition
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -232,9 +233,21 @@ func (a *Archive) Has(p ids.PartitionID, lsn logformat.LSN, epoch ids.Epoch, boo
 	return part != nil && lsn >= part.first && lsn <= part.end && part.hist.At(lsn) == logformat.Term{Epoch: epoch, Boot: boot}
 }
 
-// Entries calls fn with a partition's entries from an LSN on, in order. They aren't used again.
-func (a *Archive) Entries(ctx context.Context, id ids.PartitionID, from logformat.LSN, fn func(lsn logformat.LSN, epoch ids.Epoch, boot uint64, e *internalv1.LogEntry) error) error {
+// EntryWriter receives the log of a backup.
+type EntryWriter interface {
+	// File receives a part of a column file. The sealed entries that need the file follow its last part.
+	File(*internalv1.ColumnFilePart) error
+	// Entry receives the next entry, which is not used again. If it returns endsRun, later entries must not need the files so far.
+	Entry(lsn logformat.LSN, term logformat.Term, e *internalv1.LogEntry) (endsRun bool, err error)
+}
+
+// Entries writes a partition's entries from an LSN on, in order. Without files, sealed batches are rebuilt.
+func (a *Archive) Entries(ctx context.Context, id ids.PartitionID, from logformat.LSN, files bool, w EntryWriter) error {
 	p := a.parts[id]
+	x := &exporter{h: a.h, hd: p.hd}
+	if files && p.hd.logOf(0).Catalog.ShipsFiles {
+		x.sent = map[ids.StreamID]sentFile{}
+	}
 	from = max(from, p.first)
 	// What came later may be gone from the newer snapshot, and what was there before isn't in the older one.
 	for _, part := range []struct {
@@ -244,7 +257,7 @@ func (a *Archive) Entries(ctx context.Context, id ids.PartitionID, from logforma
 		if from > part.last {
 			continue
 		}
-		if err := a.entries(ctx, part.r, p, from, part.last, fn); err != nil {
+		if err := a.entries(ctx, part.r, p, from, part.last, x, w); err != nil {
 			return err
 		}
 		from = part.last + 1
@@ -252,8 +265,7 @@ func (a *Archive) Entries(ctx context.Context, id ids.PartitionID, from logforma
 	return nil
 }
 
-func (a *Archive) entries(ctx context.Context, r *storage.Snapshot, p *archived, from, last logformat.LSN,
-	fn func(lsn logformat.LSN, epoch ids.Epoch, boot uint64, e *internalv1.LogEntry) error) (err error) {
+func (a *Archive) entries(ctx context.Context, r *storage.Snapshot, p *archived, from, last logformat.LSN, x *exporter, w EntryWriter) (err error) {
 	it, err := r.Iter(logformat.IndexKey(p.id, from), logformat.IndexKey(p.id, last+1))
 	if err != nil {
 		return err
@@ -271,7 +283,12 @@ func (a *Archive) entries(ctx context.Context, r *storage.Snapshot, p *archived,
 		if h.LSN != from && from > p.known { // sweeps pause during a backup, so only older entries can have gaps
 			return fault.New(fault.Corrupted, "partition %d: the index has batch %d where batch %d is expected", p.id, h.LSN, from)
 		}
-		e, err := a.export(ctx, p.hd, r, &h)
+		e, file, err := a.export(ctx, x, r, &h)
+		if err == nil && file != nil {
+			err = file.Send(func(part *internalv1.ColumnFilePart) error {
+				return cmp.Or(a.h.awaitCopy(ctx, len(part.Data)), w.File(part))
+			})
+		}
 		if err != nil {
 			return err
 		}
@@ -279,8 +296,10 @@ func (a *Archive) entries(ctx context.Context, r *storage.Snapshot, p *archived,
 		if err := a.h.awaitCopy(ctx, len(e.Payload)+logformat.HeaderLen); err != nil {
 			return err
 		}
-		if err := fn(h.LSN, h.Term.Epoch, h.Term.Boot, e); err != nil {
+		if endsRun, err := w.Entry(h.LSN, h.Term, e); err != nil {
 			return err
+		} else if endsRun {
+			clear(x.sent)
 		}
 		from = h.LSN + 1
 	}
@@ -293,21 +312,21 @@ func (a *Archive) entries(ctx context.Context, r *storage.Snapshot, p *archived,
 	return nil
 }
 
-// export is Host.exportEntry that waits for the repair of a damaged batch. The backup's snapshot keeps the damage, so it then reads a new one.
-func (a *Archive) export(ctx context.Context, hd *hosted, snapshot *storage.Snapshot, head *logformat.Header) (*internalv1.LogEntry, error) {
-	e, err := a.h.exportEntry(hd, snapshot, head)
+// export is exporter.entry that waits for the repair of a damaged batch. The backup's snapshot keeps the damage, so it then reads a new one.
+func (a *Archive) export(ctx context.Context, x *exporter, snapshot *storage.Snapshot, head *logformat.Header) (*internalv1.LogEntry, *logformat.ShippedFile, error) {
+	e, file, err := x.entry(snapshot, head)
 	if fault.KindOf(err) != fault.Corrupted {
-		return e, err
+		return e, file, err
 	}
-	if err := a.h.awaitRepair(ctx, a.h.damaged(hd, err)); err != nil && !errors.Is(err, errResealed) {
-		return nil, err
+	if err := a.h.awaitRepair(ctx, a.h.damaged(x.hd, err)); err != nil && !errors.Is(err, errResealed) {
+		return nil, nil, err
 	}
 	snapshot = a.h.store.Snapshot()
 	defer snapshot.Close()
-	if e, err = a.h.exportEntry(hd, snapshot, head); err == nil && e.Gone {
+	if e, file, err = x.entry(snapshot, head); err == nil && e.Gone {
 		err = errResealed
 	}
-	return e, a.h.damaged(hd, err)
+	return e, file, a.h.damaged(x.hd, err)
 }
 
 // archiveChunk is about how large chunks of pairs are, in bytes.
@@ -451,7 +470,8 @@ func skipEntries(it *storage.Iter, ok bool, p ids.PartitionID) (bool, error) {
 // describesCopy reports whether a key describes one replica's copy of the log, and would be wrong for a restored one.
 func describesCopy(p ids.PartitionID, key []byte) bool {
 	_, isPin := logformat.ParseLSNKey(key, logformat.KeyPin)
-	return isPin || bytes.Equal(key, logformat.GarbageKey(p))
+	_, isEarlyFile := logformat.ParseEarlyFileKey(key)
+	return isPin || isEarlyFile || bytes.Equal(key, logformat.GarbageKey(p))
 }
 
 // overlay is what entries change of what a snapshot has beside entries and index.

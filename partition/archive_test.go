@@ -245,10 +245,10 @@ func restoreArchive(t *testing.T, a *Archive, n *node) {
 		}
 		seen := first
 		for range 2 { // files may overlap
-			if err := a.Entries(t.Context(), p, 0, func(lsn logformat.LSN, _ ids.Epoch, _ uint64, e *internalv1.LogEntry) error {
+			if err := a.Entries(t.Context(), p, 0, true, entryFunc(func(lsn logformat.LSN, e *internalv1.LogEntry) error {
 				seen = max(seen, lsn+1)
 				return r.Entry(e)
-			}); err != nil {
+			})); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -262,4 +262,19 @@ func restoreArchive(t *testing.T, a *Archive, n *node) {
 	if err := store.Close(); err != nil {
 		t.Fatal(err)
 	}
+}
+
+// entryFunc is an EntryWriter. It receives a part of a file with LSN 0.
+type entryFunc func(logformat.LSN, *internalv1.LogEntry) error
+
+func (f entryFunc) File(part *internalv1.ColumnFilePart) error {
+	return f(0, &internalv1.LogEntry{File: part})
+}
+
+func (f entryFunc) Entry(lsn logformat.LSN, _ logformat.Term, e *internalv1.LogEntry) (bool, error) {
+	return false, f(lsn, e)
+}
+
+func into(b *Rebuild) entryFunc {
+	return func(_ logformat.LSN, e *internalv1.LogEntry) error { return b.Entry(e) }
 }

@@ -11,9 +11,8 @@ import (
 	"github.com/millrace/millrace/partition/replica"
 )
 
-// closings brings Closings to their listeners, in order.
+// closings brings Closings to the Observer, in order.
 type closings struct {
-	fns    []func(ticks.Closing)
 	mu     sync.Mutex
 	queue  []ticks.Closing
 	notify chan struct{}
@@ -26,7 +25,7 @@ func (c *closings) push(cs []ticks.Closing) {
 	c.mu.Unlock()
 }
 
-func (c *closings) run(ctx context.Context) {
+func (c *closings) run(ctx context.Context, to Observer) {
 	var queue []ticks.Closing
 	for {
 		select {
@@ -38,8 +37,8 @@ func (c *closings) run(ctx context.Context) {
 		queue, c.queue = c.queue, queue[:0]
 		c.mu.Unlock()
 		for _, cl := range queue {
-			for _, fn := range c.fns {
-				fn(cl)
+			if to != nil {
+				to.Closed(cl)
 			}
 		}
 		clear(queue)

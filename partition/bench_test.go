@@ -109,7 +109,7 @@ func BenchmarkRead(b *testing.B) {
 	b.ResetTimer()
 	for range b.N {
 		records := 0
-		if err := n.host.Read(0, 1, 0, 0, func(x *logformat.Batch) (bool, error) { records += int(x.Count); return true, nil }); err != nil {
+		if err := n.host.Read(logformat.NewCursor(0, 1, 0), func(x *logformat.Batch) (bool, error) { records += int(x.Count); return true, nil }); err != nil {
 			b.Fatal(err)
 		}
 		if records != 512*int(batch.Count) {

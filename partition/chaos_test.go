@@ -104,7 +104,7 @@ func (k *closedTicks) look(c *cluster, id ids.NodeID) {
 			if l := k.last[closedKey{cl.Partition, s, 0}]; l.tick <= cl.Tick {
 				end = l.end
 			}
-			err := n.host.ReadTicks(cl.Partition, s, max(end, 1)-1, cl.Tick, func(b *logformat.Batch) (bool, error) {
+			err := n.host.Read(cursorThrough(cl.Partition, s, max(end, 1)-1, cl.Tick), func(b *logformat.Batch) (bool, error) {
 				end = b.BaseOffset + ids.Offset(b.Count)
 				return true, nil
 			})

@@ -45,7 +45,7 @@ func (n *node) keyedRecords(t *testing.T, s ids.StreamID) string {
 	t.Helper()
 	var out strings.Builder
 	next := ids.Offset(0)
-	err := n.host.Read(0, s, 0, 0, func(b *logformat.Batch) (bool, error) {
+	err := n.host.Read(logformat.NewCursor(0, s, 0), func(b *logformat.Batch) (bool, error) {
 		if b.BaseOffset != next {
 			t.Errorf("a batch at %d after %d", b.BaseOffset, next)
 		}
@@ -79,7 +79,7 @@ func TestCompactedTopic(t *testing.T) {
 	c := newCluster(t, 4, 1, func(cfg *Config) {
 		patient(cfg)
 		cfg.RetentionInterval = 5 * time.Millisecond
-		cfg.LowWater = func(ids.PartitionID, ids.StreamID) (ids.Offset, ids.StreamID) { return reads.low(), 100 }
+		linksOf(cfg).lowWater = func(ids.PartitionID, ids.StreamID) (ids.Offset, ids.StreamID) { return reads.low(), 100 }
 	})
 	configure := func(deletions string) {
 		c.mu.Lock()

@@ -51,7 +51,7 @@ func TestClockSteps(t *testing.T) {
 		seq++
 		c.must(0, 1, batchtest.Native(9, seq, fmt.Sprint("record ", seq)))
 		got := int64(0)
-		if err := h.Read(0, 1, ids.Offset(seq-1), 0, func(b *logformat.Batch) (bool, error) { got = b.TimeMicros; return true, nil }); err != nil {
+		if err := h.Read(logformat.NewCursor(0, 1, ids.Offset(seq-1)), func(b *logformat.Batch) (bool, error) { got = b.TimeMicros; return true, nil }); err != nil {
 			t.Fatal(err)
 		}
 		if d := time.Since(time.UnixMicro(got)); d > time.Minute || d < -time.Minute {

@@ -1,23 +1,28 @@
 package partition
 
 import (
-	"bytes"
-
 	"google.golang.org/grpc/encoding"
 	grpcproto "google.golang.org/grpc/encoding/proto"
 	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/millrace/millrace/internal/buffer"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
 
 // codec is protobuf, with a fast path for the batches that go from a primary to its replicas: who sends them doesn't copy their payloads,
 // and who receives them copies each once, from gRPC's buffers to memory of its own.
-type codec struct{ encoding.CodecV2 }
+type codec struct {
+	encoding.CodecV2
+	payloads *buffer.Pool
+}
 
 // NewCodec returns gRPC's codec for protobuf, which this package's messages pass through faster. Both ends may use either.
-func NewCodec() encoding.CodecV2 { return codec{encoding.GetCodecV2(grpcproto.Name)} }
+// It receives payloads in the memory of a pool, which may be nil.
+func NewCodec(payloads *buffer.Pool) encoding.CodecV2 {
+	return codec{encoding.GetCodecV2(grpcproto.Name), payloads}
+}
 
 // largePayload is the size of a payload, in bytes, from which on the fast path pays.
 const largePayload = 4 << 10
@@ -36,7 +41,7 @@ const (
 // Marshal implements encoding.CodecV2. Payloads must stay as they are until gRPC has sent them, which nobody tells.
 func (c codec) Marshal(v any) (mem.BufferSlice, error) {
 	m, ok := v.(*internalv1.ReplicateRequest)
-	if !ok || m.Hello != nil || len(m.Resets) > 0 {
+	if !ok || m.Hello != nil || len(m.Resets) > 0 || m.File != nil {
 		return c.CodecV2.Marshal(v)
 	}
 	var out mem.BufferSlice
@@ -99,7 +104,7 @@ func (c codec) Unmarshal(data mem.BufferSlice, v any) error {
 			e := &internalv1.LogEntry{}
 			var payload []byte
 			ok := p.message(e, fieldPayload, func(p pieces) bool {
-				payload = bytes.Join(p, nil) // which doesn't clear what it fills
+				payload = c.payloads.Join(p)
 				return true
 			})
 			e.Payload = payload

@@ -38,7 +38,7 @@ func TestCodec(t *testing.T) {
 			want.Appends = append(want.Appends, a)
 		}
 
-		sent, err := NewCodec().Marshal(want)
+		sent, err := NewCodec(nil).Marshal(want)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -61,7 +61,7 @@ func TestCodec(t *testing.T) {
 			received, rest = append(received, mem.SliceBuffer(rest[:n:n])), rest[n:]
 		}
 		want, got = &internalv1.ReplicateRequest{}, &internalv1.ReplicateRequest{}
-		werr, gerr := proto.Unmarshal(b, want), NewCodec().Unmarshal(received, got)
+		werr, gerr := proto.Unmarshal(b, want), NewCodec(nil).Unmarshal(received, got)
 		if (werr == nil) != (gerr == nil) || werr == nil && !proto.Equal(want, got) {
 			t.Fatalf("message %d, as it is received: %v, protobuf says %v", i, gerr, werr)
 		}

@@ -10,12 +10,6 @@ import (
 // maxReadAhead is how many blocks a sequential reader has in flight. That allows 300 MB/s at a latency of 50 ms.
 const maxReadAhead = 16
 
-// ReadReady is Read for a caller that must not wait for the archive. It stops after maxTick, unless that is 0. When it reaches a block that is not in
-// memory, it requests the block and returns an error with ReasonArchivePending. wake is called when the request has ended, and must not block.
-func (h *Host) ReadReady(p ids.PartitionID, stream ids.StreamID, from ids.Offset, maxBytes int, maxTick ids.Tick, wake func(), fn func(*logformat.Batch) (more bool, err error)) error {
-	return (&scan{h: h, Cursor: logformat.Cursor{Partition: p, Stream: stream, Next: from}, left: maxBytes, maxTick: maxTick, fn: fn, wake: wake}).run(false)
-}
-
 // cold delivers the batches of the segment that holds s.next, which is below the local start.
 func (s *scan) cold(x replica.Extent) error {
 	g, err := s.h.tier.SegmentAt(s.Partition, s.Stream, s.Next)
@@ -28,11 +22,11 @@ func (s *scan) cold(x replica.Extent) error {
 	s.kept = false
 	defer func() { s.archivedFile = nil }()
 	for i := g.BlockOf(s.Next); i < len(g.Blocks) && s.Next < x.Local && !s.finished; i++ {
-		if s.to != 0 && s.Next >= s.to {
-			s.finished = true
+		if s.Next >= s.To {
+			s.finished, s.reached = true, max(s.reached, s.To)
 			break
 		}
-		b, window, err := s.h.tier.Block(s.ctx, g, i, s.wake)
+		b, window, err := s.h.tier.Block(s.Context, g, i, s.Wake)
 		if err != nil {
 			if now, _ := s.h.tier.SegmentAt(s.Partition, s.Stream, s.Next); now != nil && now.Name != g.Name {
 				return nil // an erasure has replaced the segment
@@ -59,7 +53,7 @@ func (s *scan) cold(x replica.Extent) error {
 func (s *scan) readAhead(g *logformat.Segment, i int, local ids.Offset, window int) {
 	for range window {
 		before := &g.Last[i-1]
-		if before.End() >= local || s.to != 0 && before.End() >= s.to || s.maxTick != 0 && before.Tick > s.maxTick {
+		if before.End() >= local || before.End() >= s.To || before.Tick > s.MaxTick {
 			return
 		}
 		if i == len(g.Blocks) {
@@ -78,7 +72,7 @@ func (s *scan) readAhead(g *logformat.Segment, i int, local ids.Offset, window i
 
 // unlessExpired returns err, or nil if retention has removed the offset since the read began. The caller then looks at the log again.
 func (h *Host) unlessExpired(p ids.PartitionID, stream ids.StreamID, o ids.Offset, err error) error {
-	now, xerr := h.extent(p, stream, o)
+	now, xerr := h.extent(p, stream)
 	switch {
 	case xerr != nil:
 		return xerr
@@ -104,7 +98,7 @@ func (h *Host) notArchived(p ids.PartitionID, stream ids.StreamID, o ids.Offset,
 // after it. If the batch is archived, search fetches its block.
 func (h *Host) search(p ids.PartitionID, stream ids.StreamID, start, end ids.Offset, keep func(*logformat.Header) bool) (logformat.Position, error) {
 	for {
-		x, err := h.extent(p, stream, 0)
+		x, err := h.extent(p, stream)
 		if err != nil {
 			return logformat.Position{}, err
 		}
@@ -121,7 +115,7 @@ func (h *Host) search(p ids.PartitionID, stream ids.StreamID, start, end ids.Off
 			return at, err
 		}
 		// An eviction would have hidden batches that are still in the log.
-		if now, err := h.extent(p, stream, 0); err != nil || now.Local == x.Local && now.Start == x.Start {
+		if now, err := h.extent(p, stream); err != nil || now.Local == x.Local && now.Start == x.Start {
 			return at, err
 		}
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/millrace/millrace/storage"
 )
 
-// A column file has the decoded rows of a range of a log (dataflow/columnscan). Each replica builds its own, and they belong to the stream
+// A column file has the decoded rows of a range of a log (dataflow/columnscan). They belong to the stream
 // that decodes the rows. The files of the stream that owns the log also replace its batches (seal.go).
 
 // ColumnFiles reads and writes the column files of one stream in one partition. Find and Close are not safe for concurrent use.
@@ -51,8 +51,11 @@ func (c *ColumnFiles) Next(after ids.Offset, fn func(file io.ReaderAt, size int6
 }
 
 // LastEnd returns the end of the last local file, or 0.
-func (c *ColumnFiles) LastEnd() (ids.Offset, error) {
-	return logformat.LastColumnFile(c.h.store, c.hd.r.ID(), c.stream, math.MaxInt64-1)
+func (c *ColumnFiles) LastEnd() (ids.Offset, error) { return c.EndBefore(math.MaxInt64 - 1) }
+
+// EndBefore returns the highest end of a local file that is at most an offset, or 0.
+func (c *ColumnFiles) EndBefore(atMost ids.Offset) (ids.Offset, error) {
+	return logformat.LastColumnFile(c.h.store, c.hd.r.ID(), c.stream, atMost)
 }
 
 // Find is Next for a scan up to an offset, and includes the files in the archive. It may return an end without calling fn: there is no file
@@ -74,6 +77,9 @@ func (c *ColumnFiles) Close() {
 	}
 }
 
+// Local returns the offset from which the log was on this node's disk when c was made.
+func (c *ColumnFiles) Local() ids.Offset { return c.local }
+
 // Archived returns the offset below which the log has been uploaded.
 func (c *ColumnFiles) Archived() ids.Offset {
 	l, _ := c.hd.Log(c.log) // if the replica is not readable, it stores no file either
@@ -88,6 +94,21 @@ func (c *ColumnFiles) HasRoom() bool {
 	}
 	m := c.h.store.Metrics()
 	return c.stream == c.log || m.DiskFreeBytes >= m.DiskReserveBytes+m.DiskBytes/2
+}
+
+// NeedsSpace reports whether the log store has used half of the space that it could use, from when on all logs are worth sealing.
+func (h *Host) NeedsSpace() bool {
+	m := h.store.Metrics()
+	return h.store.Tight() || m.DiskFreeBytes != 0 && m.DiskFreeBytes < m.DiskReserveBytes+m.DiskBytes
+}
+
+// maxFileOffsets is how far below its end a file that cannot be read is assumed to have begun, at most.
+const maxFileOffsets = 1 << 16
+
+func (h *Host) noteUnsealed(p ids.PartitionID, stream ids.StreamID, from, to ids.Offset) {
+	if h.cfg.Links.Files != nil {
+		h.cfg.Links.Files.Unsealed(p, stream, from, to)
+	}
 }
 
 // RangeEnd returns the end of the batch with which a range from an offset reaches a number of records or of stored bytes. It returns `to`

@@ -61,7 +61,7 @@ func testCompaction(t *testing.T, keep bool) {
 		cfg.RetentionInterval, cfg.CompactBytes, cfg.CompactDelay = 5*time.Millisecond, 64<<10, 1
 		cfg.CompactMemory = 16 << 10 // so that a pass takes a part of the log
 		if keep {
-			cfg.LowWater = func(ids.PartitionID, ids.StreamID) (ids.Offset, ids.StreamID) { return 0, 0 }
+			linksOf(cfg).lowWater = func(ids.PartitionID, ids.StreamID) (ids.Offset, ids.StreamID) { return 0, 0 }
 		}
 	})
 	c.startAll()

@@ -120,7 +120,7 @@ func TestGeneratedAppend(t *testing.T) {
 		t.Fatalf("the second batch: %+v, %v", res, err)
 	}
 	var counts []int
-	err := n.host.Read(0, 2, 0, 0, func(b *logformat.Batch) (bool, error) {
+	err := n.host.Read(logformat.NewCursor(0, 2, 0), func(b *logformat.Batch) (bool, error) {
 		raw, err := b.Raw(nil)
 		if err != nil {
 			return false, err

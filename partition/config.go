@@ -19,26 +19,9 @@ type Config struct {
 
 	// Coordinator changes partitions' configurations for the primaries that are here.
 	Coordinator Coordinator
-	// LowWater returns the offset from which on views still need a stream's log in a partition, the highest there is if none does:
-	// retention stops there. Objects whose id is `next` or higher aren't considered: they don't exist yet, as far as is known.
-	// Nil: nobody needs anything. It is called periodically, from any goroutine and with locks held, and must not block.
-	LowWater func(p ids.PartitionID, stream ids.StreamID) (need ids.Offset, next ids.StreamID)
-	// QueuedFrom returns the offset of the first unfinished job in a log, or the highest possible offset. Retention and compaction stop there, but
-	// TrimTo does not. It must not block, and may be nil.
-	QueuedFrom func(p ids.PartitionID, stream ids.StreamID) ids.Offset
-	// Unresolved asks for how a transaction of the cluster's own ends in a partition whose primary is here: whoever committed it may be gone.
-	// EndTransaction is to be called. It is called with locks held, and must not block. Nil: there are none.
-	Unresolved func(p ids.PartitionID, transaction uint64)
-	// Summarize builds the missing summaries of a stream's batches in a range of offsets, as far as it can. It is called before these
-	// batches are archived, and may block. Nil: segments carry no summaries.
-	Summarize func(ctx context.Context, p ids.PartitionID, stream ids.StreamID, from, to ids.Offset)
-	// Vital tells of streams that are written while nothing is appended, so that people hear what is wrong, say: small batches for them are taken when the disk is nearly full, too. They must
-	// be few. Nil: there are none.
-	Vital func(stream ids.StreamID) bool
+	Links       *Links
 	// Damage receives the damage that is found in the replicas. It may be nil.
 	Damage *damage.Registry
-	// CheckCaller returns an error if the Raft history of the node that makes a call conflicts with this node's. Nil: histories never conflict.
-	CheckCaller func(context.Context) error
 	// Now is the wall clock; nil: time.Now. Its steps do no harm: see clusterClock.
 	Now func() time.Time
 
@@ -47,10 +30,8 @@ type Config struct {
 	InFlightBytes int64
 	// PartitionBytes bounds the share of one partition, in bytes.
 	PartitionBytes int64
-	// TickBytes bounds the records that this node's primaries take for one tick, unpacked, of the streams that Viewed tells of: views hold all of a tick in memory.
+	// TickBytes bounds the records that this node's primaries take for one tick, unpacked, of the streams that views read: views hold all of a tick in memory.
 	TickBytes int64
-	// Viewed tells whether views read a stream's log. It must not block. Nil: none does.
-	Viewed func(stream ids.StreamID) bool
 	// AppendWait is how long Append blocks for room in these bounds before it refuses with Exhausted.
 	AppendWait time.Duration
 	// HoldWait is how long an append may wait for its partition to open (a new primary's first tick, a tick as high as
@@ -81,10 +62,6 @@ type Config struct {
 	// be MaxBatchBytes at least. Nil: no limit.
 	CopyLimit *rate.Limiter
 
-	// MuchAppended, if set, is called with each muchBytes that are appended here, and a replica's lock. It must not block.
-	MuchAppended func()
-	// OnBatch, if not nil, is called with the size of each new batch that a primary or a follower receives. It must not block.
-	OnBatch func(stream ids.StreamID, bytes int64)
 	// RetentionInterval is how often old batches are removed.
 	RetentionInterval time.Duration
 	// CompactBytes is the size of a table's log in a partition, in bytes, from which on it is compacted by key; of a compacted topic's log it
@@ -101,6 +78,8 @@ type Config struct {
 	ProducerCache int
 	// CacheBytes bounds the recent batches that are kept in memory for readers, in bytes. 0: none.
 	CacheBytes int64
+	// BufferBytes bounds the free payloads that are kept for reuse.
+	BufferBytes int64
 	// RebuiltBytes bounds the batches that are kept in memory after they were rebuilt from column files. The last ones are kept in any case.
 	RebuiltBytes int64
 
@@ -110,6 +89,7 @@ type Config struct {
 // DefaultConfig returns the defaults; Node and Coordinator must be set.
 func DefaultConfig() Config {
 	return Config{
+		Links:             &Links{},
 		InFlightBytes:     64 << 20,
 		PartitionBytes:    16 << 20,
 		TickBytes:         64 << 20,
@@ -129,7 +109,8 @@ func DefaultConfig() Config {
 		ProducerRetention: 7 * 24 * time.Hour,
 		ProducerCache:     4096,
 		CacheBytes:        64 << 20,
-		RebuiltBytes:      32 << 20,
+		BufferBytes:       32 << 20,
+		RebuiltBytes:      48 << 20,
 		Tiering:           tiering.DefaultConfig(),
 	}
 }
@@ -142,6 +123,8 @@ func (c *Config) Validate() error {
 		return bad("Node", "set")
 	case c.Coordinator == nil:
 		return bad("Coordinator", "set")
+	case c.Links == nil:
+		return bad("Links", "set")
 	case c.MaxBatchBytes < 1<<10 || c.MaxBatchBytes > 256<<20:
 		return bad("MaxBatchBytes", "between 1 KiB and 256 MiB")
 	case c.InFlightBytes < int64(c.MaxBatchBytes):

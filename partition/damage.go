@@ -227,7 +227,7 @@ func (h *Host) damaged(hd *hosted, err error) error {
 		f, _, _, failure = h.verifyFile(hd, at.Stream, at.Offset)
 	} else if located {
 		if f = hd.findings.covering(at.Stream, at.Offset); f == nil {
-			f, _, failure = h.verifyBatches(hd, &logformat.Cursor{Partition: hd.ID(), Stream: at.Stream, Next: at.Offset}, at.Offset+1, new(ids.Offset))
+			f, _, failure = h.verifyBatches(hd, &logformat.Locator{Partition: hd.ID(), Stream: at.Stream, Next: at.Offset}, at.Offset+1, new(ids.Offset))
 		}
 	}
 	if f == nil && (!located || failure != nil || errors.Is(err, logformat.ErrMissing)) {

@@ -172,7 +172,7 @@ var repairFaults = []mistakes.Mistake{
 	{Name: "only the primary is asked", Caught: []string{"evidence", "exact"}, Edits: mistakes.In(
 		"goodcopies.go", "if id != string(h.cfg.Node) &&", `if id != string(h.cfg.Node) && (id == r.Config().Primary || !mistake("only the primary is asked")) &&`)},
 	{Name: "a missing batch is copied as removed", Caught: []string{"contents"}, Edits: mistakes.In(
-		"recover.go", "err == nil && hd.stores(head)", `err == nil && hd.stores(head) && !mistake("a missing batch is copied as removed")`)},
+		"export.go", "err == nil && x.hd.stores(head)", `err == nil && x.hd.stores(head) && !mistake("a missing batch is copied as removed")`)},
 	{Name: "a scrub trusts stubs", Caught: []string{"exact", "contents"}, Edits: mistakes.In(
 		"verify.go", "head.Base >= *fileEnd:", `head.Base >= *fileEnd && !mistake("a scrub trusts stubs"):`)},
 	{Name: "replicas leave before the primary is verified", Caught: []string{"exact"}, Edits: mistakes.In(

@@ -95,7 +95,7 @@ func TestEndsOfProducers(t *testing.T) {
 	}
 	for _, log := range []ids.StreamID{stream, table} {
 		var at ids.Tick
-		err := c.primary(0).host.Read(0, log, 0, 0, func(b *logformat.Batch) (bool, error) {
+		err := c.primary(0).host.Read(logformat.NewCursor(0, log, 0), func(b *logformat.Batch) (bool, error) {
 			if b.Kafka && b.Committed && b.First < b.BaseOffset {
 				at = b.Tick
 			}

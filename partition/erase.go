@@ -161,6 +161,7 @@ func (p *erasePass) discardFiles(ctx context.Context) (err error) {
 				err = fault.New(fault.Exhausted, "the disk has no space to unseal the batches that have erased records")
 			default:
 				err = files.Discard(ctx, after)
+				p.h.noteUnsealed(p.log.Partition, files.stream, r.From, after)
 			}
 			if err != nil {
 				return err
@@ -187,7 +188,7 @@ func (p *erasePass) rewriteBatches(ctx context.Context) error {
 
 // nextBatches returns the new values of some batches from an offset on, and where to continue.
 func (p *erasePass) nextBatches(from ids.Offset) (batches []replica.StoredBatch, next ids.Offset, err error) {
-	at := logformat.Cursor{Partition: p.log.Partition, Stream: p.log.Stream, Next: from}
+	at := logformat.Locator{Partition: p.log.Partition, Stream: p.log.Stream, Next: from}
 	it, err := p.h.store.Iter(storage.LogKey(at.Partition, at.Stream, 0), storage.LogKey(at.Partition, at.Stream, p.log.Committed))
 	if err != nil {
 		return nil, 0, err

@@ -40,7 +40,7 @@ func TestFullDisks(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
 			free := map[ids.NodeID]*atomic.Uint64{}
-			c := newCluster(t, 3, 1, func(cfg *Config) { cfg.Vital = func(s ids.StreamID) bool { return s == 2 } })
+			c := newCluster(t, 3, 1, func(cfg *Config) { linksOf(cfg).vital = func(s ids.StreamID) bool { return s == 2 } })
 			for _, id := range c.order {
 				free[id] = &atomic.Uint64{}
 				free[id].Store(plenty)

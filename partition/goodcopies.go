@@ -203,7 +203,7 @@ func (c *localCopies) get(head *logformat.Header) ([]byte, error) {
 	}
 	c.damage = cmp.Or(c.damage, err)
 	c.hd.View(func(r *replica.Replica) {
-		if recent := r.Extent(head.Stream, head.Base).Recent; len(recent) > 0 && recent[0].SameBatch(*head) {
+		if recent := r.Recent(nil, head.Stream, head.Base); len(recent) > 0 && recent[0].SameBatch(*head) {
 			*head, payload = *recent[0].Header, recent[0].Payload
 		}
 	})

@@ -10,10 +10,10 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
+	"github.com/millrace/millrace/internal/buffer"
 	"github.com/millrace/millrace/internal/damage"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
-	"github.com/millrace/millrace/internal/ticks"
 	"github.com/millrace/millrace/partition/compaction"
 	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/partition/replica"
@@ -39,6 +39,7 @@ type Host struct {
 	clock   clusterClock
 	writer  *logWriter
 	flight  budget
+	buffers *buffer.Pool // see Buffers
 	inTick  tickBudget
 	closed  closings
 	links   links
@@ -119,7 +120,7 @@ func NewHost(cfg Config, store *storage.Store, peers Peers, log *slog.Logger) (*
 		cfg.Now = time.Now
 	}
 	h := &Host{cfg: cfg, store: store, peers: peers, log: log, start: time.Now(), cat: &replica.Catalog{}}
-	h.clock.began = h.start
+	h.clock.began, h.buffers = h.start, buffer.NewPool(minLeased(), cfg.BufferBytes)
 	h.opt = replica.Options{
 		HoldWait: cfg.HoldWait, AckTimeout: cfg.AckTimeout, StartGrace: cfg.StartGrace, CommitTimeout: cfg.CommitTimeout,
 		MinInSync: cfg.MinInSync, CopyWindow: cfg.CopyWindow,
@@ -259,8 +260,8 @@ func (h *Host) settle(hd *hosted, out *outcome) {
 		h.caller.push(hd, c)
 	}
 	for _, id := range fx.Unresolved {
-		if h.cfg.Unresolved != nil {
-			h.cfg.Unresolved(r.ID(), id)
+		if h.cfg.Links.Transactions != nil {
+			h.cfg.Links.Transactions.Unresolved(r.ID(), id)
 		}
 	}
 	fx.Unresolved = fx.Unresolved[:0]
@@ -361,7 +362,7 @@ func (h *Host) Append(req AppendRequest, done func(replica.AppendResult, error))
 				Stream: req.Stream, Base: req.Base, Count: b.Count, Producer: b.ProducerId, Sequence: b.Sequence, Compression: b.Compression,
 				Uncompressed: b.UncompressedBytes, PayloadLen: uint32(len(b.Payload)), PayloadCRC: b.Crc32C,
 			},
-			Payload: b.Payload, RecordBytes: int64(b.UncompressedBytes), WriterSchema: b.Schema, SeenTick: req.SeenTick, UnchangedSince: req.UnchangedSince, FixedBase: req.Generated,
+			Payload: b.Payload, Lease: req.Lease, RecordBytes: int64(b.UncompressedBytes), WriterSchema: b.Schema, SeenTick: req.SeenTick, UnchangedSince: req.UnchangedSince, FixedBase: req.Generated,
 			Keys: req.Keys, Claims: req.Claims, Ends: req.Ends, Prepares: req.Prepares, Urgent: req.Urgent, Width: b.Width,
 			Done: h.counts.counted(Log{req.Partition, req.Stream}, len(b.Payload), done),
 		}
@@ -406,7 +407,7 @@ func (h *Host) take(p ids.PartitionID, wait patience, done func(replica.AppendRe
 	if err = h.store.Room(); err == nil {
 		err = h.roomOfOthers(hd)
 	}
-	if err != nil && (q.Urgent || size <= vitalBytes && h.cfg.Vital != nil && h.cfg.Vital(q.Stream)) {
+	if err != nil && (q.Urgent || size <= vitalBytes && h.cfg.Links.Appends != nil && h.cfg.Links.Appends.Vital(q.Stream)) {
 		err = nil // the store refuses what really has no room
 	}
 	switch {
@@ -424,8 +425,8 @@ func (h *Host) take(p ids.PartitionID, wait patience, done func(replica.AppendRe
 		refuse(err)
 		return
 	}
-	if h.cfg.OnBatch != nil {
-		h.cfg.OnBatch(q.Stream, q.RecordBytes)
+	if h.cfg.Links.Observer != nil {
+		h.cfg.Links.Observer.Received(q.Stream, q.RecordBytes)
 	}
 	var out outcome
 	hd.mu.Lock()
@@ -436,8 +437,8 @@ func (h *Host) take(p ids.PartitionID, wait patience, done func(replica.AppendRe
 		return
 	}
 	h.counts.appends.Add(1)
-	if total := h.counts.appendBytes.Add(q.RecordBytes); total/muchBytes != (total-q.RecordBytes)/muchBytes && h.cfg.MuchAppended != nil {
-		h.cfg.MuchAppended()
+	if total := h.counts.appendBytes.Add(q.RecordBytes); total/muchBytes != (total-q.RecordBytes)/muchBytes && h.cfg.Links.Observer != nil {
+		h.cfg.Links.Observer.MuchAppended()
 	}
 	hd.r.Append(h.now(), q)
 	h.settle(hd, &out)
@@ -458,7 +459,7 @@ func (h *Host) awaitRoom(hd *hosted, q *replica.Request, wait patience) error {
 // fillsTick tells whether an append counts against Config.TickBytes. Not those of transactions, which views get with the marker whenever they came; nor those that will
 // be refused: during a failover clients send them again and again.
 func (h *Host) fillsTick(hd *hosted, q *replica.Request) bool {
-	if q.Flags != 0 || h.cfg.Viewed == nil || !h.cfg.Viewed(q.Stream) {
+	if q.Flags != 0 || !h.Viewed(q.Stream) {
 		return false
 	}
 	hd.mu.Lock()
@@ -466,7 +467,7 @@ func (h *Host) fillsTick(hd *hosted, q *replica.Request) bool {
 	return hd.r.Refusal() == nil
 }
 
-// vitalBytes bounds the batches of Config.Vital.
+// vitalBytes bounds the batches of AppendPolicy.Vital.
 const vitalBytes = 64 << 10
 
 // roomOfOthers refuses what couldn't be committed without replicas whose disks are nearly full. These hold back what they are sent, and while it isn't committed nobody can read.
@@ -581,7 +582,7 @@ func (h *Host) Run(ctx context.Context) error {
 	defer cancel()
 	var wg sync.WaitGroup
 	wg.Go(func() { h.writer.run(ctx) })
-	wg.Go(func() { h.closed.run(ctx) })
+	wg.Go(func() { h.closed.run(ctx, h.cfg.Links.Observer) })
 	wg.Go(func() { h.caller.run(ctx, h) })
 	wg.Go(func() { h.watch.run(ctx, h) })
 	wg.Go(func() { h.retain(ctx) })
@@ -642,10 +643,6 @@ func (h *Host) tick(e earlyTick, out *outcome) {
 	}
 	h.inTick.next()
 }
-
-// OnClosed registers fn, which is called for each tick that a partition whose primary is here closes, in order for each
-// partition; of several that close at once only the highest. Call it before Run. fn must not block.
-func (h *Host) OnClosed(fn func(ticks.Closing)) { h.closed.fns = append(h.closed.fns, fn) }
 
 // Closed returns the highest tick that a partition has closed here; false when the primary isn't here, or hasn't closed
 // one yet.

@@ -253,7 +253,7 @@ func TestClosedTicks(t *testing.T) {
 		t.Fatalf("%+v %v", res, err)
 	}
 	var ticks []ids.Tick
-	err = n.host.ReadTicks(0, 1, 0, res.Tick-1, func(b *logformat.Batch) (bool, error) { ticks = append(ticks, b.Tick); return true, nil })
+	err = n.host.Read(cursorThrough(0, 1, 0, res.Tick-1), func(b *logformat.Batch) (bool, error) { ticks = append(ticks, b.Tick); return true, nil })
 	if err != nil || len(ticks) != 1 {
 		t.Fatalf("%v %v", ticks, err)
 	}

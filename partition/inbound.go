@@ -40,6 +40,8 @@ type inbound struct {
 	full   bool // a reply found no room: the stream ends, and the primary asks again on the next
 	notify chan struct{}
 
+	files logformat.FileAssembler
+
 	agreedBelow ids.StreamID // lower IDs mean the same objects on both nodes
 
 	short    func() bool // whether this node's disk is nearly full
@@ -199,6 +201,11 @@ func (h *Host) receive(ctx context.Context, in *inbound, m *internalv1.Replicate
 		if err := h.waitForRoom(ctx, in, m); err != nil {
 			return err
 		}
+		if m.File != nil {
+			if err := h.receiveFile(ctx, in, m); err != nil {
+				return err
+			}
+		}
 		for _, a := range m.Appends {
 			if err := h.receiveAppend(ctx, in, a); err != nil {
 				return err
@@ -231,7 +238,7 @@ const (
 // and until it is committed no tick closes and nobody can read.
 func (h *Host) waitForRoom(ctx context.Context, in *inbound, m *internalv1.ReplicateRequest) error {
 	entries := slices.ContainsFunc(m.Appends, func(a *internalv1.LogAppend) bool { return len(a.Entries) > 0 })
-	if !entries {
+	if !entries && m.File == nil {
 		return nil
 	}
 	if h.store.Spare() == nil {
@@ -282,9 +289,10 @@ func (h *Host) receiveAppend(ctx context.Context, in *inbound, a *internalv1.Log
 	if err := h.awaitStreams(ctx, in, m); err != nil {
 		return err
 	}
-	if h.cfg.OnBatch != nil && !in.bulk {
-		m.EachBatch(h.cfg.OnBatch)
+	if h.cfg.Links.Observer != nil && !in.bulk {
+		m.EachBatch(h.cfg.Links.Observer.Received)
 	}
+	m.ReuseIn(h.buffers)
 	h.receiveOn(in, a.Partition, a.Term, func(r *replica.Replica) { r.Receive(h.now(), in.from, m) })
 	return nil
 }

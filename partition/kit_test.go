@@ -170,6 +170,11 @@ func (c *cluster) start(id ids.NodeID) {
 	}
 	cfg := DefaultConfig()
 	cfg.Node, cfg.Coordinator = id, (*fakeCoordinator)(c)
+	cfg.Links = newFakeLinks(func(cl ticks.Closing) {
+		c.mu.Lock()
+		n.closings = append(n.closings, cl)
+		c.mu.Unlock()
+	})
 	cfg.Damage = damage.NewRegistry(quiet())
 	cfg.InFlightBytes, cfg.PartitionBytes, cfg.MaxBatchBytes = 8<<20, 4<<20, 1<<20
 	cfg.AckTimeout, cfg.StartGrace = 300*time.Millisecond, 300*time.Millisecond
@@ -180,11 +185,6 @@ func (c *cluster) start(id ids.NodeID) {
 	if n.host, err = NewHost(cfg, n.store, n, quiet().With("node", id)); err != nil {
 		c.t.Fatal(err)
 	}
-	n.host.OnClosed(func(cl ticks.Closing) {
-		c.mu.Lock()
-		n.closings = append(n.closings, cl)
-		c.mu.Unlock()
-	})
 	n.server = grpc.NewServer(grpc.MaxRecvMsgSize(16<<20), grpc.InitialWindowSize(16<<20), grpc.InitialConnWindowSize(16<<20),
 		grpc.ReadBufferSize(256<<10), grpc.WriteBufferSize(256<<10))
 	n.host.Register(n.server)
@@ -516,7 +516,7 @@ type readRecord struct {
 
 // readAll returns the committed records of a stream as a node has them.
 func (n *node) readAll(p ids.PartitionID, s ids.StreamID, from ids.Offset) (out []readRecord, err error) {
-	err = n.host.Read(p, s, from, 0, func(b *logformat.Batch) (bool, error) {
+	err = n.host.Read(logformat.NewCursor(p, s, from), func(b *logformat.Batch) (bool, error) {
 		raw, err := b.Raw(nil)
 		if err != nil {
 			return false, err
@@ -540,3 +540,17 @@ func values(rs []readRecord) (out []string) {
 var simBase = flag.Uint64("sim.base", 1, "seed of the random tests; 0: a new one")
 
 func firstSeed() uint64 { return cmp.Or(*simBase, uint64(time.Now().UnixNano())) }
+
+// cursorThrough returns a lazy cursor that ends after a tick.
+func cursorThrough(p ids.PartitionID, s ids.StreamID, from ids.Offset, maxTick ids.Tick) *logformat.Cursor {
+	c := logformat.NewCursor(p, s, from)
+	c.MaxTick, c.Lazy = maxTick, true
+	return c
+}
+
+// cursorWith returns a cursor with an isolation in partition 0.
+func cursorWith(isolation logformat.Isolation, s ids.StreamID, from ids.Offset) *logformat.Cursor {
+	c := logformat.NewCursor(0, s, from)
+	c.Isolation, c.HideTrimmed = isolation, isolation == logformat.InCommitOrder
+	return c
+}

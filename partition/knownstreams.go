@@ -28,7 +28,7 @@ func (h *Host) noteKnown(next ids.StreamID) {
 func (h *Host) awaitStreams(ctx context.Context, in *inbound, m replica.Message) error {
 	var highest ids.StreamID
 	m.EachBatch(func(s ids.StreamID, _ int64) { highest = max(highest, logformat.OwnerOf(s)) })
-	if highest == 0 || highest < in.agreedBelow || h.cfg.CheckCaller == nil {
+	if highest == 0 || highest < in.agreedBelow || h.cfg.Links.Callers == nil {
 		return nil
 	}
 	known := h.known.Load()
@@ -41,5 +41,5 @@ func (h *Host) awaitStreams(ctx context.Context, in *inbound, m replica.Message)
 	}
 	// The sender was last checked when the message arrived, and a leader with another history may have assigned the ID since.
 	in.agreedBelow = highest + 1
-	return h.cfg.CheckCaller(ctx)
+	return h.cfg.Links.Callers.CheckCaller(ctx)
 }

@@ -19,7 +19,8 @@ func TestFollowerStoresOnlyKnownStreams(t *testing.T) {
 	var refused atomic.Int32
 	c := newCluster(t, 3, 1, func(cfg *Config) {
 		patient(cfg)
-		cfg.CheckCaller = func(context.Context) error {
+		cfg.Links.Callers = linksOf(cfg)
+		linksOf(cfg).checkCaller = func(context.Context) error {
 			if cfg.Node != "n3" || !conflict.Load() {
 				return nil
 			}

@@ -94,7 +94,7 @@ func TestRetention(t *testing.T) {
 	low, next := ids.Offset(120), ids.StreamID(7)
 	c := newCluster(t, 3, 1, func(cfg *Config) {
 		cfg.RetentionInterval = 20 * time.Millisecond
-		cfg.LowWater = func(_ ids.PartitionID, s ids.StreamID) (ids.Offset, ids.StreamID) {
+		linksOf(cfg).lowWater = func(_ ids.PartitionID, s ids.StreamID) (ids.Offset, ids.StreamID) {
 			if s == 1 {
 				return low, next
 			}
@@ -217,7 +217,7 @@ func TestDropDuringReadIsNoCorruption(t *testing.T) {
 	for range 300 { // more than a read takes from memory at once
 		c.must(0, 1, batchtest.Native(0, 0, "a"))
 	}
-	err := c.nodes["n1"].host.Read(0, 1, 0, 0, func(b *logformat.Batch) (bool, error) {
+	err := c.nodes["n1"].host.Read(logformat.NewCursor(0, 1, 0), func(b *logformat.Batch) (bool, error) {
 		if b.BaseOffset == 0 {
 			c.setStreams(&millracev1.Stream{Id: 2})
 		}

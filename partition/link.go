@@ -267,7 +267,7 @@ func (k *link) open(ctx context.Context, bulk bool) (s grpc.BidiStreamingClient[
 	if err != nil {
 		return nil, nil, err
 	}
-	s, err = internalv1.NewReplicationClient(conn).Replicate(ctx, grpc.ForceCodecV2(NewCodec()))
+	s, err = internalv1.NewReplicationClient(conn).Replicate(ctx, grpc.ForceCodecV2(NewCodec(nil)))
 	if err != nil {
 		return nil, nil, err
 	}
@@ -445,13 +445,14 @@ func (k *link) serveCopies(ctx context.Context) error {
 	}
 	idle := time.NewTimer(copyIdle)
 	defer idle.Stop()
+	copies := map[ids.PartitionID]*replicaCopy{}
 	for {
 		k.mu.Lock()
 		items := k.copy
 		k.copy = nil
 		k.mu.Unlock()
 		for i, it := range items {
-			if err := k.copyOne(ctx, s, it); err != nil {
+			if err := k.copyOne(ctx, s, it, copies); err != nil {
 				unqueueCopies(items[i:])
 				return err
 			}
@@ -492,8 +493,15 @@ func (k *link) copiesUnderWay() (yes bool) {
 	return yes
 }
 
+// replicaCopy is what a learner has been sent since its last probe.
+type replicaCopy struct {
+	exporter
+	job replica.CopyJob // the last one
+}
+
 // copyOne sends one message's worth of a replica's log from disk, and queues the replica again while there is more.
-func (k *link) copyOne(ctx context.Context, s grpc.BidiStreamingClient[internalv1.ReplicateRequest, internalv1.ReplicateResponse], it linkItem) error {
+func (k *link) copyOne(ctx context.Context, s grpc.BidiStreamingClient[internalv1.ReplicateRequest, internalv1.ReplicateResponse], it linkItem,
+	copies map[ids.PartitionID]*replicaCopy) error {
 	var job replica.CopyJob
 	var ok bool
 	// Before it is looked at what there is to copy: whatever comes after that queues it again.
@@ -507,7 +515,14 @@ func (k *link) copyOne(ctx context.Context, s grpc.BidiStreamingClient[internalv
 	if job.Reset {
 		return k.sendReset(s, it, job)
 	}
-	entries, last, pos, err := k.h.readIndex(it.hd, job.From, job.Through, k.h.cfg.FrameBytes)
+	c := copies[it.hd.ID()]
+	if c == nil || c.hd != it.hd || !job.Continues(c.job) || job.Files != c.job.Files {
+		if c = (&replicaCopy{exporter{h: k.h, hd: it.hd}, job}); job.Files {
+			c.sent = map[ids.StreamID]sentFile{}
+		}
+	}
+	delete(copies, it.hd.ID()) // unless the chunk is sent, its file must be sent again
+	chunk, err := c.chunk(job.From, job.Through, k.h.cfg.FrameBytes)
 	if err = k.h.damaged(it.hd, err); fault.HasReason(err, ReasonDamaged) {
 		k.h.do(it.hd, func(r *replica.Replica) { r.CannotCopy(it.p, job, err) })
 		return nil // the repair resumes this copy, and the other partitions continue meanwhile
@@ -516,11 +531,19 @@ func (k *link) copyOne(ctx context.Context, s grpc.BidiStreamingClient[internalv
 	}
 	var m *internalv1.LogAppend
 	k.h.do(it.hd, func(r *replica.Replica) {
-		m = r.Copied(it.p, job, entries, last, pos)
+		m = r.Copied(it.p, job, chunk.entries, chunk.last, chunk.pos)
 		r.ContinueCopy(it.p)
 	})
 	if m == nil {
 		return nil
+	}
+	if copies[it.hd.ID()] = c; chunk.file != nil {
+		err := chunk.file.Send(func(part *internalv1.ColumnFilePart) error {
+			return cmp.Or(k.h.awaitCopy(ctx, len(part.Data)), s.Send(&internalv1.ReplicateRequest{File: part, FilePartition: m.Partition, FileTerm: m.Term}))
+		})
+		if err != nil {
+			return err
+		}
 	}
 	if err := k.h.awaitCopy(ctx, messageSize(m)); err != nil {
 		return err

@@ -1,7 +1,6 @@
 package partition
 
 import (
-	"context"
 	"math"
 
 	"github.com/millrace/millrace/internal/ids"
@@ -38,7 +37,7 @@ func (h *Host) Locate(p ids.PartitionID, stream ids.StreamID, b Bounds) (Locatio
 	if err != nil || log.Start == log.End {
 		return loc, err
 	}
-	x, err := h.extent(p, stream, 0)
+	x, err := h.extent(p, stream)
 	// find returns the first batch from an offset on that satisfies a condition. An empty range or an earlier error saves the search.
 	find := func(from, to ids.Offset, holds func(*logformat.Header) bool) ids.Offset {
 		if from = max(from, log.Start); err != nil || from >= to {
@@ -94,27 +93,4 @@ func (h *Host) findMarkers(p ids.PartitionID, stream ids.StreamID, loc *Location
 func (h *Host) BatchStart(p ids.PartitionID, stream ids.StreamID, offset ids.Offset) (ids.Offset, error) {
 	at, err := h.search(p, stream, offset, offset+1, func(*logformat.Header) bool { return true })
 	return min(at.Base, offset), err
-}
-
-// ReadRecordsIn is ReadRecords for the batches that begin at or after `from` and before `to`. It also passes the offset at which
-// a batch becomes visible: its own, or that of its transaction's commit marker.
-func (h *Host) ReadRecordsIn(ctx context.Context, p ids.PartitionID, stream ids.StreamID, from, to ids.Offset, fn func(at ids.Offset, b *logformat.Batch) error) error {
-	if from >= to {
-		return nil
-	}
-	s := &scan{h: h, Cursor: logformat.Cursor{Partition: p, Stream: stream, Next: from}, to: to, ctx: ctx}
-	s.fn = func(b *logformat.Batch) (bool, error) {
-		at := b.BaseOffset
-		switch {
-		case ctx.Err() != nil:
-			return false, ctx.Err()
-		case at < from:
-		case b.Committed:
-			return h.readTransaction(p, stream, b, false, func(b *logformat.Batch) (bool, error) { return true, fn(at, b) })
-		case !b.Control && !b.Transactional:
-			return true, fn(at, b)
-		}
-		return true, nil
-	}
-	return s.run(false)
 }

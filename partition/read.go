@@ -2,10 +2,10 @@ package partition
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"math"
 
+	"github.com/millrace/millrace/internal/buffer"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/recordbatch"
@@ -15,93 +15,96 @@ import (
 	"github.com/millrace/millrace/storage"
 )
 
-// extent returns what may be read of a stream from an offset on.
-func (h *Host) extent(p ids.PartitionID, s ids.StreamID, from ids.Offset) (x replica.Extent, err error) {
+// extent returns what may be read of a stream.
+func (h *Host) extent(p ids.PartitionID, s ids.StreamID) (x replica.Extent, err error) {
+	err = h.readable(p, func(r *replica.Replica) { x = r.Extent(s) })
+	return x, err
+}
+
+// readable calls fn with the replica's lock held, if its logs may be read.
+func (h *Host) readable(p ids.PartitionID, fn func(*replica.Replica)) error {
 	hd := h.slot(p)
 	if hd == nil {
-		return x, fault.New(fault.NotPrimary, "partition %d is not on this node; retry", p)
+		return fault.New(fault.NotPrimary, "partition %d is not on this node; retry", p)
 	}
 	hd.mu.Lock()
 	defer hd.mu.Unlock()
 	if err := hd.r.Readable(); err != nil {
-		return x, err
+		return err
 	}
-	return hd.r.Extent(s, from), nil
+	fn(hd.r)
+	return nil
 }
 
-// Read hands the committed batches of a stream to fn, in order, from the one that holds `from`, or the first one that is
-// there above it, until about maxBytes of payloads were handed out (0: no bound; one batch always is), the committed end is reached, or fn
-// returns false or an error, which Read returns. A batch and its payload are valid during fn only, and must not be
-// changed. Every payload's checksum is verified. It works on the primary and on in-sync followers, which may lag behind
-// by a tick.
+// Read passes the replicated batches that a cursor selects to fn, and advances the cursor. It returns at the cursor's bounds, at the offset where
+// the log ended when it began, or when fn returns false or an error. The cursor does not pass a batch for which fn has failed.
 //
-// Errors: NotPrimary when the partition isn't here; Unavailable when it isn't in sync; NotFound when the stream is dropped meanwhile;
-// ReasonDamaged at a damaged batch that cannot be repaired within a few seconds. Archived batches are waited for, and can fail
-// with ReasonArchiveUnavailable or ReasonArchiveDamaged.
-func (h *Host) Read(p ids.PartitionID, stream ids.StreamID, from ids.Offset, maxBytes int, fn func(*logformat.Batch) (more bool, err error)) error {
-	return (&scan{h: h, Cursor: logformat.Cursor{Partition: p, Stream: stream, Next: from}, left: maxBytes, fn: fn}).run(false)
-}
-
-// ReadTicks is Read without a bound on bytes, up to the last batch with a tick <= maxTick. It rebuilds a sealed batch only if fn calls Raw.
-func (h *Host) ReadTicks(p ids.PartitionID, stream ids.StreamID, from ids.Offset, maxTick ids.Tick, fn func(*logformat.Batch) (more bool, err error)) error {
-	return h.ReadForView(0, p, stream, from, maxTick, fn)
-}
-
-// ReadForView is ReadTicks for a view, which still receives the records that were erased after its creation.
-func (h *Host) ReadForView(view ids.StreamID, p ids.PartitionID, stream ids.StreamID, from ids.Offset, maxTick ids.Tick, fn func(*logformat.Batch) (more bool, err error)) error {
-	if maxTick == 0 {
+// A batch and its payload are valid only during fn, and must not be changed. Every payload's checksum is verified. Read works on the primary
+// and on in-sync followers, which may lag by a tick.
+//
+// Errors: those of fn; NotPrimary if the partition is not here; Unavailable if it is not in sync; NotFound if the stream is dropped meanwhile,
+// or with ReasonRemoved; ReasonDamaged at a batch that cannot be repaired within a few seconds; ReasonArchiveUnavailable and
+// ReasonArchiveDamaged at an archived batch.
+func (h *Host) Read(c *logformat.Cursor, fn func(*logformat.Batch) (more bool, err error)) error {
+	c.Blocked = false
+	switch {
+	case c.Isolation == logformat.Invisible:
+		return h.readInvisible(c, fn)
+	case c.MaxTick == 0 || c.Next >= c.To:
 		return nil
 	}
-	return (&scan{h: h, Cursor: logformat.Cursor{Partition: p, Stream: stream, Next: from}, maxTick: maxTick, fn: fn, lazy: true, view: view, trims: view != 0}).run(false)
+	s := &scan{Cursor: *c, h: h, fn: fn, left: c.MaxBytes, reached: c.Next}
+	err := s.run()
+	c.Next, c.Blocked = s.reached, s.Blocked
+	return err
 }
 
-// scan is a read under way.
+// scan is one call of Read.
 type scan struct {
 	logformat.Cursor
 	h        *Host
-	first    ids.Offset // where it begins
-	left     int        // bytes; maxInt: no bound
-	maxTick  ids.Tick
 	fn       func(*logformat.Batch) (bool, error)
+	first    ids.Offset // where it begins
+	reached  ids.Offset // where the next read continues; Next can be further
+	left     int        // of MaxBytes
 	batch    logformat.Batch
 	finished bool
 	aborted  bool // fn has returned an error
 	kept     bool // the batches come from memory
 
-	view  ids.StreamID // see ReadForView; 0 for other readers
-	masks logformat.Masks
-	trims bool       // the records below start are hidden
-	start ids.Offset // of the log
+	masks    logformat.Masks
+	start    ids.Offset // of the log
+	outcomes *outcomes  // for InOffsetOrder; nil before the first transaction
 
-	rebuilt      *sealing.Rebuilt // the last batches that were rebuilt
+	recent []replica.RecentBatch // whose leases the scan holds
+	lease  *buffer.Lease         // of the one that is being delivered
+
+	rebuilt      *sealing.Rebuilt // the last batches that were rebuilt, whose lease the scan holds
 	archivedFile []byte           // the tiering.Block.File of the batches that are being read
-	lazy         bool             // sealed batches are rebuilt by Batch.Raw
-
-	ctx  context.Context // ends a wait for the archive; nil: only the host's stop does
-	to   ids.Offset      // no batch from here on is delivered or prefetched; 0: no bound
-	wake func()          // if set, the read does not wait for the archive; see ReadReady
 }
 
-// run reads from memory, the disk and the archive, whichever has the next offset. With all, records that retention has removed are an error.
-func (s *scan) run(all bool) error {
-	h, p, stream := s.h, s.Partition, s.Stream
+// run reads from memory, the disk and the archive, whichever has the next offset.
+func (s *scan) run() error {
+	p, stream := s.Partition, s.Stream
 	if s.left <= 0 {
 		s.left = math.MaxInt
 	}
 	var stop ids.Offset     // the committed end at the beginning
 	var repeated ids.Offset // 1 + the offset that was last read again after a repair
+	defer s.releaseRecent()
+	defer s.releaseRebuilt()
 	for first := true; ; first = false {
-		x, err := h.extent(p, stream, s.Next)
+		x, err := s.look()
 		if err != nil {
 			return err
 		}
-		if s.masks = x.Masks; s.view != 0 {
-			s.masks = x.Masks.For(s.view)
+		if s.masks = x.Masks; s.View != 0 {
+			s.masks = x.Masks.For(s.View)
 		}
 		if first {
 			stop = x.End
 		}
-		if all && s.Next < x.Start {
+		if s.FailIfRemoved && s.Next < x.Start {
 			return fault.New(fault.NotFound, "partition %d: retention has removed records %d to %d", p, s.Next, x.Start-1).WithReason(ReasonRemoved)
 		}
 		s.Next, s.start = max(s.Next, x.Start), x.Start
@@ -116,8 +119,8 @@ func (s *scan) run(all bool) error {
 			return fault.New(fault.NotFound, "partition %d: stream %d was dropped while it was being read", p, stream)
 		case s.Next < x.Local:
 			err = s.cold(x)
-		case len(x.Recent) > 0:
-			err = s.memory(x.Recent, stop)
+		case len(s.recent) > 0:
+			err = s.memory(stop)
 		default:
 			err = s.disk(x, stop)
 		}
@@ -134,21 +137,47 @@ func (s *scan) run(all bool) error {
 	}
 }
 
+// look returns the log's extent, and takes the batches from s.Next on that are in memory.
+func (s *scan) look() (x replica.Extent, err error) {
+	s.releaseRecent()
+	err = s.h.readable(s.Partition, func(r *replica.Replica) { x, s.recent = r.Extent(s.Stream), r.Recent(s.recent, s.Stream, s.Next) })
+	return x, err
+}
+
+func (s *scan) releaseRecent() {
+	for _, b := range s.recent {
+		b.Lease.Release()
+	}
+	s.recent = s.recent[:0]
+}
+
+func (s *scan) releaseRebuilt() {
+	if s.rebuilt != nil && s.rebuilt.Lease != nil {
+		s.rebuilt.Lease.Release()
+		s.rebuilt = nil
+	}
+}
+
 // awaitRepair is Host.awaitRepair for the readers that may wait. Views and Kafka fetches share their goroutines, and retry by themselves.
 func (s *scan) awaitRepair(err error) error {
-	if s.view != 0 || s.wake != nil {
+	if s.View != 0 || s.Wake != nil {
 		return err
 	}
-	return s.h.awaitRepair(cmp.Or(s.ctx, s.h.stopCtx), err)
+	return s.h.awaitRepair(cmp.Or(s.Context, s.h.stopCtx), err)
 }
 
 // give hands out one batch, whose stored payload it receives.
 func (s *scan) give(h *logformat.Header, payload []byte) error {
-	if s.maxTick != 0 && h.Tick > s.maxTick || s.to != 0 && h.Base >= s.to {
+	switch {
+	case h.Tick > s.MaxTick:
 		s.finished = true
+		return nil
+	case h.Base >= s.To:
+		s.finished, s.reached = true, s.To // retention has removed what preceded this batch
 		return nil
 	}
 	h.FillBatch(&s.batch, payload)
+	s.batch.Visible = h.Base
 	if h.Form == logformat.Sealed {
 		if err := s.rebuild(h); err != nil {
 			return err
@@ -159,17 +188,21 @@ func (s *scan) give(h *logformat.Header, payload []byte) error {
 			return err
 		}
 	}
-	if s.trims {
+	if s.HideTrimmed {
 		if err := s.batch.HideBelow(s.start); err != nil {
 			return err
 		}
 	}
 	s.Next = h.End()
 	s.left -= int(h.PayloadLen)
-	s.batch.Kept = s.kept
-	more, err := s.fn(&s.batch)
-	s.aborted = err != nil
-	s.finished = !more || s.left <= 0 || s.to != 0 && s.Next >= s.to
+	if s.batch.Kept, s.batch.Lease = s.kept, nil; s.kept {
+		s.batch.Lease = s.lease
+	}
+	more, err := s.deliver(&s.batch)
+	if s.aborted = err != nil; !s.aborted && !s.Blocked {
+		s.reached = s.Next
+	}
+	s.finished = !more || s.left <= 0 || s.Next >= s.To
 	return err
 }
 
@@ -179,17 +212,17 @@ func (s *scan) rebuild(h *logformat.Header) (err error) {
 	if b.Payload = s.rebuilt.Payload(h.Base, b.CRC); b.Payload == nil {
 		head, file := *h, s.archivedFile
 		b.Rebuild = func() (_ []byte, err error) {
-			if file != nil {
+			if s.releaseRebuilt(); file != nil {
 				s.rebuilt, err = s.h.rebuildArchived(file, &head, b.CRC)
 			} else {
 				s.rebuilt, err = s.h.rebuildLatest(&head, b.CRC)
 			}
-			if err != nil && s.lazy {
+			if err != nil && s.Lazy {
 				return s.restored(&head, err)
 			}
 			return s.rebuilt.Payload(head.Base, b.CRC), err
 		}
-		if s.lazy {
+		if s.Lazy {
 			return nil
 		}
 		b.Payload, err = b.Rebuild()
@@ -216,12 +249,13 @@ func (s *scan) restored(head *logformat.Header, cause error) ([]byte, error) {
 }
 
 // memory hands out batches that are in memory. They were checked when they came, and haven't been on the disk since.
-func (s *scan) memory(entries []replica.RecentBatch, stop ids.Offset) error {
+func (s *scan) memory(stop ids.Offset) error {
 	s.kept = true
-	for _, e := range entries {
+	for _, e := range s.recent {
 		if s.finished || e.Base >= stop {
 			break
 		}
+		s.lease = e.Lease
 		if err := s.give(e.Header, e.Payload); err != nil {
 			return err
 		}
@@ -278,7 +312,7 @@ func (s *scan) disk(x replica.Extent, stop ids.Offset) (err error) {
 
 // moved tells whether what was read isn't the log as it is now.
 func (s *scan) moved(x replica.Extent) bool {
-	now, err := s.h.extent(s.Partition, s.Stream, s.Next)
+	now, err := s.h.extent(s.Partition, s.Stream)
 	if err != nil {
 		return fault.KindOf(err) != fault.Corrupted // the replica was removed, or is being copied again
 	}
@@ -288,12 +322,12 @@ func (s *scan) moved(x replica.Extent) bool {
 // unexpected returns the error for the batch at s.Next, which is damaged, or missing if cause is nil. It returns nil if the read does not need the
 // batch, or the log begins after its start offset.
 func (s *scan) unexpected(x replica.Extent, cause error) error {
-	if cause != nil && s.maxTick == 0 { // saves a scan of the index
+	if cause != nil && s.MaxTick == logformat.NoTickBound { // saves a scan of the index
 		return logformat.DamageAt(s.Stream, s.Next, cause)
 	}
 	head, err := s.IndexedHeader(s.h.store)
 	switch {
-	case head.LSN != 0 && s.maxTick != 0 && head.Tick > s.maxTick:
+	case head.LSN != 0 && head.Tick > s.MaxTick:
 		s.finished = true
 		return nil
 	case head.LSN == 0 && err == nil && cause == nil && s.Next == x.Start:
@@ -320,12 +354,22 @@ func (h *Host) End(p ids.PartitionID, stream ids.StreamID) (replica.LogEnd, erro
 // OffsetAtTime returns the offset of the first record that was appended at or after a time, in microseconds since the
 // Unix epoch: that of its batch; the committed end when there is none. Errors as Read.
 func (h *Host) OffsetAtTime(p ids.PartitionID, stream ids.StreamID, micros int64) (ids.Offset, error) {
-	x, err := h.extent(p, stream, 0)
+	x, err := h.extent(p, stream)
 	if err != nil || x.Start == x.End {
 		return x.End, err
 	}
 	at, err := h.search(p, stream, x.Start, x.End, func(b *logformat.Header) bool { return b.TimeMicros >= micros })
 	return at.Base, err
+}
+
+// OffsetAfter returns the offset of the first batch that is stamped above a tick; the committed end when there is none. Errors as Read.
+func (h *Host) OffsetAfter(p ids.PartitionID, stream ids.StreamID, tick ids.Tick) (ids.Offset, error) {
+	x, err := h.extent(p, stream)
+	if err != nil || x.Start == x.End {
+		return x.End, err
+	}
+	at, err := h.search(p, stream, x.Start, x.End, func(b *logformat.Header) bool { return b.Tick > tick })
+	return max(at.Base, x.Start), err
 }
 
 func (h *Host) tieredLog(p ids.PartitionID, s ids.StreamID) (replica.LogState, error) {

@@ -28,6 +28,8 @@ type Rebuild struct {
 	ends       map[ids.StreamID]ids.Offset // of the entries so far
 	entries    uint64                      // in the index, approximately
 	seen       inspected
+	parts      logformat.FileAssembler
+	fileEnds   map[ids.StreamID]ids.Offset // of each stream's last column file
 }
 
 // rebuildBatchBytes is how much goes to the store at once.
@@ -42,7 +44,7 @@ func NewRebuild(store *storage.Store, st *internalv1.ClusterState, p ids.Partiti
 	return &Rebuild{
 		p: p, node: node, store: store, batch: store.NewBatchOf(rebuildBatchBytes + rebuildBatchBytes/4), cat: replica.NewCatalog(st), cfg: st.Partitions[p],
 		first: first, end: end, next: first, starts: map[ids.StreamID]ids.Offset{}, ends: map[ids.StreamID]ids.Offset{},
-		seen: inspected{streams: map[ids.StreamID]logformat.StreamState{}},
+		fileEnds: map[ids.StreamID]ids.Offset{}, seen: inspected{streams: map[ids.StreamID]logformat.StreamState{}},
 	}, nil
 }
 
@@ -99,6 +101,9 @@ func (b *Rebuild) fact(key, value []byte) error {
 // Entry takes the next entry; one that came before, or that isn't in the log, is passed over. Corrupted: it isn't what its checksums say, or
 // something is missing before it.
 func (b *Rebuild) Entry(in *internalv1.LogEntry) error {
+	if in.File != nil {
+		return b.filePart(in.File)
+	}
 	e := &logformat.Entry{Payload: in.Payload, Gone: in.Gone}
 	if err := e.Decode(in.Header); err != nil {
 		return err
@@ -130,6 +135,9 @@ func (b *Rebuild) follows(e *logformat.Entry) error {
 	if end, ok := b.ends[e.Stream]; ok && end != e.Base || !ok && stored && e.Base > start {
 		return fault.New(fault.Corrupted, "partition %d: stream %d continues at offset %d, expected %d", b.p, e.Stream, e.Base, max(end, start))
 	}
+	if e.Form == logformat.Sealed && b.fileEnds[e.Stream] <= e.Base {
+		return logformat.MissingColumnFile(&e.Header)
+	}
 	b.ends[e.Stream] = e.End()
 	return e.CheckPayload(e.Payload)
 }
@@ -148,6 +156,11 @@ func (b *Rebuild) flush(least int) error {
 func (b *Rebuild) Finish() error {
 	if err := b.complete(); err != nil {
 		return err
+	}
+	for s := range b.fileEnds {
+		if err := b.discardEarlyFile(s, nil); err != nil {
+			return err
+		}
 	}
 	state := logformat.HardState{
 		// The epoch before the one that the cluster begins with: the first primary's messages are of a newer one.

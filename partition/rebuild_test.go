@@ -66,16 +66,16 @@ func copyLog(from, to *storage.Store, st *internalv1.ClusterState, p ids.Partiti
 		}
 	}
 	for lsn := old.Index().First; lsn <= old.Index().Last; {
-		entries, last, _, err := h.readIndex(h.newHosted(p), lsn, old.Index().Last, 1000)
+		c, err := (&exporter{h: h, hd: h.newHosted(p)}).chunk(lsn, old.Index().Last, 1000)
 		if err != nil {
 			return err
 		}
-		for _, e := range entries {
+		for _, e := range c.entries {
 			if err := b.Entry(e); err != nil {
 				return err
 			}
 		}
-		lsn = last + 1
+		lsn = c.last + 1
 	}
 	return b.Finish()
 }
@@ -186,7 +186,8 @@ func TestRebuildRefuses(t *testing.T) {
 	}
 	defer store.Close()
 	h := &Host{store: store}
-	entries, _, _, err := h.readIndex(h.newHosted(0), 1, 3, 1<<20)
+	chunk, err := (&exporter{h: h, hd: h.newHosted(0)}).chunk(1, 3, 1<<20)
+	entries := chunk.entries
 	if err != nil || len(entries) != 3 {
 		t.Fatal(len(entries), err)
 	}

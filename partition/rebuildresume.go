@@ -137,9 +137,10 @@ func (b *Rebuild) trimStored(it *storage.Iter) error {
 		}
 	}
 	logs, facts := storage.LogPartitionRange(b.p)
-	_, end := storage.PartitionRange(b.p)
+	files, _ := storage.ColumnFileRange(b.p)
 	remove(facts, logformat.IndexKey(b.p, b.first))
-	remove(logformat.IndexKey(b.p, ^logformat.LSN(0)), end)
+	remove(logformat.IndexKey(b.p, ^logformat.LSN(0)), files)
+	b.trimStoredFiles(it)
 	for from := logs; it.SeekGE(from) && bytes.Compare(it.Key(), facts) < 0; {
 		_, s, _, ok := storage.ParseLogKey(it.Key())
 		if !ok {

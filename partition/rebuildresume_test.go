@@ -70,7 +70,7 @@ func TestResume(t *testing.T) {
 		if err != nil || next != step.next {
 			t.Fatalf("%s: resumes at %d, want %d: %v", step.name, next, step.next, err)
 		}
-		err = step.archive.Entries(t.Context(), 0, next, func(_ logformat.LSN, _ ids.Epoch, _ uint64, e *internalv1.LogEntry) error { return b.Entry(e) })
+		err = step.archive.Entries(t.Context(), 0, next, true, into(b))
 		if err := errors.Join(err, b.Pause()); err != nil {
 			t.Fatalf("%s: %v", step.name, err)
 		}
@@ -104,7 +104,7 @@ func TestResumeWithNewStream(t *testing.T) {
 		if want := logformat.LSN(3*i + 1); err != nil || next != want {
 			t.Fatalf("backup %d: resumes at %d, want %d: %v", i+1, next, want, err)
 		}
-		err = archives[i].Entries(t.Context(), 0, next, func(_ logformat.LSN, _ ids.Epoch, _ uint64, e *internalv1.LogEntry) error { return b.Entry(e) })
+		err = archives[i].Entries(t.Context(), 0, next, true, into(b))
 		if err := errors.Join(err, b.Pause()); err != nil {
 			t.Fatalf("backup %d: %v", i+1, err)
 		}

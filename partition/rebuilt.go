@@ -17,8 +17,9 @@ import (
 )
 
 const (
-	// rebuildBytes is how much is rebuilt at once. Each time decodes the file's numbers again, which takes about a third as long.
-	rebuildBytes = 1 << 20
+	// rebuildBytes is how much is rebuilt at once. Each time decodes all numbers of the file again, which takes almost as long, so a reader
+	// that continues where a cached range ends gets up to replayBytes.
+	rebuildBytes, replayBytes = 1 << 20, 8 << 20
 	// maxRebuiltRanges bounds the entries of a rebuiltCache, which are searched in order.
 	maxRebuiltRanges = 128
 )
@@ -47,6 +48,7 @@ func (c *rebuiltCache) init(limit int64) {
 	c.limit, c.turns = limit, make(chan struct{}, runtime.GOMAXPROCS(0))
 }
 
+// get returns the range with a batch, or nil. The caller holds its lease, as do the callers of all functions in this file that return one.
 func (c *rebuiltCache) get(h *logformat.Header, checksum uint32) *sealing.Rebuilt {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -54,15 +56,32 @@ func (c *rebuiltCache) get(h *logformat.Header, checksum uint32) *sealing.Rebuil
 		if r.log == (Log{h.Partition, h.Stream}) && r.Payload(h.Base, checksum) != nil {
 			r.idle = false
 			c.ranges = append(slices.Delete(c.ranges, i, i+1), r)
+			r.Lease.Hold()
 			return r.Rebuilt
 		}
 	}
 	return nil
 }
 
+// bytesAt returns how much to rebuild from a batch on. The logs that are being read share the cache.
+func (c *rebuiltCache) bytesAt(h *logformat.Header) int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	logs, continues := map[Log]bool{}, false
+	for _, r := range c.ranges {
+		logs[r.log] = true
+		continues = continues || r.log == Log{h.Partition, h.Stream} && r.End == h.Base
+	}
+	if !continues {
+		return rebuildBytes
+	}
+	return int(min(max(c.limit/int64(len(logs)+2), rebuildBytes), replayBytes))
+}
+
 func (c *rebuiltCache) put(h *logformat.Header, r *sealing.Rebuilt) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	r.Lease.Hold()
 	c.ranges, c.bytes = append(c.ranges, rebuiltRange{log: Log{h.Partition, h.Stream}, Rebuilt: r}), c.bytes+int64(r.Bytes())
 	for len(c.ranges) > 1 && (c.bytes > c.limit || len(c.ranges) > maxRebuiltRanges) {
 		c.dropOldest()
@@ -71,6 +90,7 @@ func (c *rebuiltCache) put(h *logformat.Header, r *sealing.Rebuilt) {
 
 func (c *rebuiltCache) dropOldest() {
 	c.bytes -= int64(c.ranges[0].Bytes())
+	c.ranges[0].Lease.Release()
 	c.ranges = slices.Delete(c.ranges, 0, 1)
 }
 
@@ -111,7 +131,7 @@ func (h *Host) rebuildFrom(head *logformat.Header, checksum uint32, withFile fun
 	h.rebuilt.turns <- struct{}{}
 	defer func() { <-h.rebuilt.turns }()
 	err = withFile(func(file io.ReaderAt, size int64) (err error) {
-		r, err = sealing.Rebuild(file, size, head.Base, ids.Offset(math.MaxInt64), rebuildBytes)
+		r, err = sealing.RebuildLeased(h.buffers, file, size, head.Base, ids.Offset(math.MaxInt64), h.rebuilt.bytesAt(head))
 		if fault.KindOf(err) == fault.Corrupted { // the damage may concern only later batches
 			r, err = sealing.Rebuild(file, size, head.Base, head.End(), 1)
 		}

@@ -4,21 +4,24 @@ import (
 	"cmp"
 	"time"
 
+	"github.com/millrace/millrace/internal/buffer"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/invariants"
 	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/partition/replica"
 )
 
-// RecordBatch is a record batch of a Kafka client, for one partition. The body isn't copied and must not change until done was called.
+// RecordBatch is a record batch of a Kafka client, for one partition. The log keeps the body, which must never change, except as its Lease allows.
 type RecordBatch struct {
 	Partition ids.PartitionID
 	Stream    ids.StreamID
-	Body      []byte // from its attributes on; recordbatch.Check has passed it
-	CRC       uint32 // of Body, CRC-32C, compared by whoever took it
-	Unpacked  int    // bytes of its records, if they are compressed
-	Width     uint32 // by which the keys were placed, as in millracev1.Batch
-	Renames   uint32 // of the stream, in the state in which the topic's name was resolved
+	Body      []byte        // from its attributes on; recordbatch.Check has passed it
+	Lease     *buffer.Lease // from Host.Buffers, which the caller holds until done is called; may be nil
+	CRC       uint32        // of Body, CRC-32C, compared by whoever took it
+	Unpacked  int           // bytes of its records, if they are compressed
+	Width     uint32        // by which the keys were placed, as in millracev1.Batch
+	Renames   uint32        // of the stream, in the state in which the topic's name was resolved
 	// UnchangedSince and Keys are as in AppendRequest. In a transaction, the condition holds until the commit; see replica/reserve.go.
 	UnchangedSince ids.Tick
 	Keys           []uint64
@@ -34,6 +37,18 @@ func (b *RecordBatch) header() (logformat.Header, error) {
 	}
 	return head, err
 }
+
+// minLeased is the size from which a buffer is reused. Tests reuse all, which exposes readers that keep a payload.
+func minLeased() int {
+	if invariants.Enabled {
+		return 1
+	}
+	return 8 << 10
+}
+
+// Buffers returns the memory for payloads, which is reused once the log has dropped them from its cache. They would otherwise be nearly all
+// of a busy node's garbage.
+func (h *Host) Buffers() *buffer.Pool { return h.buffers }
 
 // AppendRecords takes a batch as Append does, and calls done once, from any goroutine. A batch of an idempotent producer is there once,
 // however often it is sent: a repeat gets the first one's answer. A marker ends the producer's open transaction.
@@ -52,7 +67,7 @@ func (h *Host) AppendRecords(b RecordBatch, done func(replica.AppendResult, erro
 		if !head.Flags.Has(logformat.FlagControl) {
 			done = h.counts.counted(Log{b.Partition, b.Stream}, len(b.Body), done)
 		}
-		return &replica.Request{Header: head, Payload: b.Body, RecordBytes: int64(max(b.Unpacked, len(b.Body))), UnchangedSince: b.UnchangedSince, Keys: b.Keys, Width: b.Width, Done: done}, nil
+		return &replica.Request{Header: head, Payload: b.Body, Lease: b.Lease, RecordBytes: int64(max(b.Unpacked, len(b.Body))), UnchangedSince: b.UnchangedSince, Keys: b.Keys, Width: b.Width, Done: done}, nil
 	})
 }
 

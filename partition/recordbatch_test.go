@@ -211,7 +211,7 @@ func TestTransactions(t *testing.T) {
 		t.Fatal(err)
 	}
 	var got []string
-	if err := c.primary(0).host.Read(0, 1, 0, 0, func(b *logformat.Batch) (bool, error) {
+	if err := c.primary(0).host.Read(logformat.NewCursor(0, 1, 0), func(b *logformat.Batch) (bool, error) {
 		if b.Control {
 			got = append(got, fmt.Sprintf("%d ends %d from %d %v", b.BaseOffset, b.ProducerID, b.First, b.Committed))
 		}
@@ -307,7 +307,7 @@ func TestTimestampsAndEpochs(t *testing.T) {
 			t.Errorf("%+v, %v", e, err)
 		}
 		var first ids.Offset = 99
-		if err := h.Read(0, 1, 0, 0, func(b *logformat.Batch) (bool, error) { first = b.BaseOffset; return false, nil }); err != nil || first != 0 {
+		if err := h.Read(logformat.NewCursor(0, 1, 0), func(b *logformat.Batch) (bool, error) { first = b.BaseOffset; return false, nil }); err != nil || first != 0 {
 			t.Errorf("reads begin with the batch at %d, %v", first, err)
 		}
 	}
@@ -401,7 +401,7 @@ func TestEveryReplicaReportsBatchSizes(t *testing.T) {
 	value := strings.Repeat("x", 1000)
 	var reported sync.Map
 	c := newCluster(t, 3, 1, func(cfg *Config) {
-		cfg.OnBatch = func(stream ids.StreamID, bytes int64) {
+		linksOf(cfg).received = func(stream ids.StreamID, bytes int64) {
 			if bytes >= int64(len(value)) {
 				reported.Store(fmt.Sprint(cfg.Node, stream), true)
 			}

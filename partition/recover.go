@@ -76,54 +76,6 @@ func (h *Host) producers(p ids.PartitionID, fn func(k logformat.ProducerKey, rec
 	return it.Error()
 }
 
-// readIndex reads entries for a learner: from `from` up to `through`, and about budget bytes. It returns the last one's LSN and
-// the position after it. It stops before a damaged batch, and fails only if that is the first.
-func (h *Host) readIndex(hd *hosted, from, through logformat.LSN, budget int) (out []*internalv1.LogEntry, last logformat.LSN, pos uint64, err error) {
-	p, snapshot := hd.ID(), h.store.Snapshot()
-	defer snapshot.Close()
-	it, err := snapshot.Iter(logformat.IndexKey(p, from), logformat.IndexKey(p, through+1))
-	if err != nil {
-		return nil, 0, 0, err
-	}
-	defer func() {
-		if cerr := it.Close(); err == nil {
-			err = cerr
-		}
-	}()
-	size := 0
-	for ok := it.First(); ok && size < budget; ok = it.Next() {
-		var head logformat.Header
-		if head, _, err = logformat.DecodeIndex(it.Value()); err != nil {
-			return nil, 0, 0, err
-		}
-		e, err := h.exportEntry(hd, snapshot, &head)
-		switch {
-		case err == nil, fault.KindOf(err) == fault.Corrupted && !hd.stores(&head):
-		case len(out) > 0:
-			return out, last, pos, nil
-		default:
-			return nil, 0, 0, err
-		}
-		e.Skipped, from = uint64(head.LSN-from), head.LSN+1
-		out = append(out, e)
-		last, pos = head.LSN, head.TotalBytes+uint64(head.PayloadLen)
-		size += len(e.Payload) + logformat.HeaderLen
-	}
-	return out, last, pos, it.Error()
-}
-
-// exportEntry returns the batch of an index entry as replica copies and backups have it, which is never sealed. It may update the header.
-func (h *Host) exportEntry(hd *hosted, snapshot *storage.Snapshot, head *logformat.Header) (*internalv1.LogEntry, error) {
-	payload, err := logformat.ReadPayload(snapshot, head)
-	if payload == nil && err == nil && hd.stores(head) { // the receiver of a removed batch would also remove all earlier ones
-		err = logformat.DamageAt(head.Stream, head.Base, logformat.ErrMissing)
-	}
-	if payload != nil && head.Form == logformat.Sealed {
-		payload, err = h.unseal(snapshot, head, payload)
-	}
-	return &internalv1.LogEntry{Header: head.Bytes(0), Payload: payload, Gone: payload == nil}, err
-}
-
 // fillReset adds what only the disk knows.
 func (h *Host) fillReset(m *internalv1.LogReset) error {
 	v, closer, err := h.store.Get(logformat.IndexKey(ids.PartitionID(m.Partition), logformat.LSN(m.Base)+1))

@@ -75,10 +75,10 @@ func (r *repair) run(ctx context.Context) (_ damage.State, err error) {
 	if l := r.hd.logOf(r.Object); !l.Exists || r.To <= l.Local {
 		return damage.Removed, nil
 	}
-	if r.remaining, r.doubt = 0, nil; r.Kind == damage.ColumnFile {
-		err = r.dropFile(ctx, r.To)
-	} else {
+	if r.remaining, r.doubt = 0, nil; r.Kind != damage.ColumnFile {
 		err = r.restore(ctx, r.From, r.To, false)
+	} else if !r.fetchTwin(ctx) {
+		err = r.dropFile(ctx, r.To)
 	}
 	for end := range r.staleEnds {
 		err = cmp.Or(err, r.dropFile(ctx, end))
@@ -141,10 +141,12 @@ func (r *repair) dropFile(ctx context.Context, end ids.Offset) error {
 	if from, err = logformat.LastColumnFile(r.h.store, r.Partition, r.Object, end-1); err != nil {
 		return err
 	}
+	previous := from
 	if sealed, err := r.collect(&l, &from, end, true); err != nil || len(sealed) > 0 {
 		return cmp.Or[error](err, replica.ErrLogChanged)
 	}
 	delete(r.staleEnds, end)
+	defer r.h.noteUnsealed(r.Partition, r.Object, max(previous, end-min(end, maxFileOffsets)), end)
 	return r.write(ctx, func(rep *replica.Replica) bool { return rep.DeleteColumnFile(r.Object, l.Stream, l.Version, end) })
 }
 
@@ -173,7 +175,7 @@ func (r *repair) collect(l *replica.LogState, from *ids.Offset, to ids.Offset, u
 	}
 	snapshot := r.h.store.Snapshot()
 	defer snapshot.Close()
-	at, size := logformat.Cursor{Partition: r.Partition, Stream: r.Object, Next: max(*from, l.Local)}, 0
+	at, size := logformat.Locator{Partition: r.Partition, Stream: r.Object, Next: max(*from, l.Local)}, 0
 	err = at.Inspect(snapshot, min(to, l.Next), func(head *logformat.Header, _ []byte, cause error) (bool, error) {
 		if (cause != nil || unseal && head.Form == logformat.Sealed) && r.hd.stores(head) {
 			heads, size = append(heads, *head), size+int(head.PayloadLen)

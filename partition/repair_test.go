@@ -92,7 +92,7 @@ func TestDamageFailsOnlyItsRange(t *testing.T) {
 	if fault.KindOf(err) != fault.Corrupted || !strings.Contains(err.Error(), `"s1", partition 0: offsets 0 to 3 are damaged on node n1`) {
 		t.Fatal(err)
 	}
-	if err := n.host.ReadRecordsIn(t.Context(), 0, 1, 4, 18, func(ids.Offset, *logformat.Batch) error { return nil }); err != nil {
+	if err := n.host.Read(logformat.NewRangeCursor(t.Context(), 0, 1, 4, 18), func(*logformat.Batch) (bool, error) { return true, nil }); err != nil {
 		t.Fatal(err)
 	}
 	n.scrub()
@@ -144,7 +144,7 @@ func TestMarkersAreRegenerated(t *testing.T) {
 	c.mustRecords(0, 1, batchtest.Kafka(7, 0, 0, recordbatch.Transactional(recordbatch.None).Attributes, "a"))
 	c.mustRecords(0, 1, recordbatch.Marker(7, 0, true, 3, 1000))
 	n.destroy(1)
-	err := n.host.Read(0, 1, 1, 0, func(b *logformat.Batch) (bool, error) {
+	err := n.host.Read(logformat.NewCursor(0, 1, 1), func(b *logformat.Batch) (bool, error) {
 		commits, epoch, err := recordbatch.ParseMarker(b.Payload)
 		if !commits || epoch != 3 {
 			t.Errorf("the marker has the outcome %v and the coordinator epoch %d", commits, epoch)
@@ -333,15 +333,17 @@ func TestRepairsAreBounded(t *testing.T) {
 	t.Parallel()
 	c := newUncached(t, 2).startAll()
 	n, want := c.nodes["n1"], c.fillForSealing(4)
+	damaged := func() bool { return n.host.slot(0).findings.find(func(*finding) bool { return true }) != nil }
 	for _, slots := range []*semaphore.Weighted{n.host.repairing, c.nodes["n2"].host.providing} {
 		eventually(t, "all slots are free", func() bool { return slots.TryAcquire(maxRepairs) })
 		n.destroy(2)
 		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
-		if n.host.Scrub(ctx, 0, unpaced) == nil {
+		if n.host.Scrub(ctx, 0, unpaced) == nil && !damaged() { // a scrub also ends without an error if the peer notices the deadline first
 			t.Error("a repair has run without a slot")
 		}
 		cancel()
 		slots.Release(maxRepairs)
 		n.expectContents(want)
+		eventually(t, "the repair has ended", func() bool { return !damaged() })
 	}
 }

@@ -40,6 +40,7 @@ func (h *Host) retain(ctx context.Context) {
 			}
 		case <-ticker.C:
 			h.retainAll(ctx)
+			h.buffers.Rest()
 			if h.now()-swept >= producerSweep {
 				swept = h.now()
 				h.sweepProducers(ctx)
@@ -70,6 +71,9 @@ func (h *Host) retainAll(ctx context.Context) {
 		}
 		if err := h.trimColumnFiles(hd); err != nil {
 			h.log.Warn("could not delete the column files of removed batches; it will be retried", "partition", hd.r.ID(), "error", err)
+		}
+		if err := h.discardAbandonedFiles(ctx, hd); err != nil && ctx.Err() == nil {
+			h.log.Warn("could not discard the column file of an interrupted copy; it will be retried", "partition", hd.r.ID(), "error", err)
 		}
 		if err := h.sweepIndex(ctx, hd); err != nil {
 			h.log.Warn("could not sweep the log index; it will be retried", "partition", hd.r.ID(), "error", err)
@@ -174,19 +178,19 @@ func (h *Host) trimPointAt(l *replica.LogState, start ids.Offset, local logforma
 	return to, err
 }
 
-// lowWater is what Config.LowWater says: the highest offset there is when nobody needs the log.
+// lowWater is RetentionHolds.LowWater.
 func (h *Host) lowWater(p ids.PartitionID, s ids.StreamID) (ids.Offset, ids.StreamID) {
-	if h.cfg.LowWater == nil {
+	if h.cfg.Links.Holds == nil {
 		return ^ids.Offset(0), 1
 	}
-	return h.cfg.LowWater(p, s)
+	return h.cfg.Links.Holds.LowWater(p, s)
 }
 
 func (h *Host) queuedFrom(p ids.PartitionID, s ids.StreamID) ids.Offset {
-	if h.cfg.QueuedFrom == nil {
+	if h.cfg.Links.Holds == nil {
 		return ^ids.Offset(0)
 	}
-	return h.cfg.QueuedFrom(p, s)
+	return h.cfg.Links.Holds.QueuedFrom(p, s)
 }
 
 // trim removes the front of a log whose primary is here, unless a view that was made meanwhile needs it. It is asked for with the

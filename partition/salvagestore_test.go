@@ -2,7 +2,6 @@ package partition
 
 import (
 	"fmt"
-	"math"
 	"math/rand/v2"
 	"slices"
 	"testing"
@@ -128,12 +127,11 @@ func (n *node) expectVisible(s ids.StreamID, want map[ids.Offset]string) {
 		}
 		return true, err
 	}
-	if err := n.host.ReadRecords(0, s, math.MaxInt64, collect); err != nil || fmt.Sprint(got) != fmt.Sprint(want) {
+	if err := n.host.Read(cursorWith(logformat.InCommitOrder, s, 0), collect); err != nil || fmt.Sprint(got) != fmt.Sprint(want) {
 		n.c.t.Errorf("%s, stream %d, by markers: %v, %v; want %v", n.id, s, got, err, want)
 	}
 	clear(got)
-	end, _ := n.host.End(0, s)
-	if _, err := n.host.ReadRange(0, s, 0, end.Stable, true, collect); err != nil || fmt.Sprint(got) != fmt.Sprint(want) {
+	if err := n.host.Read(cursorWith(logformat.InOffsetOrder, s, 0), collect); err != nil || fmt.Sprint(got) != fmt.Sprint(want) {
 		n.c.t.Errorf("%s, stream %d, by aborted transactions: %v, %v; want %v", n.id, s, got, err, want)
 	}
 }

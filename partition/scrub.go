@@ -73,7 +73,7 @@ func (h *Host) scrubStream(hd *hosted, s ids.StreamID, step func(f *finding, rea
 		after = cmp.Or(end, l.Next)
 	}
 	var fileEnd ids.Offset
-	for at := (logformat.Cursor{Partition: hd.ID(), Stream: s}); s == l.Stream && at.Next < l.Next; {
+	for at := (logformat.Locator{Partition: hd.ID(), Stream: s}); s == l.Stream && at.Next < l.Next; {
 		if err := step(h.verifyBatches(hd, &at, l.Next, &fileEnd)); err != nil {
 			return err
 		}

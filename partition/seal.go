@@ -36,10 +36,14 @@ type NewFile struct {
 	// HasRows reports that the file has the rows of its range. Without them, only uncompressed batches get smaller.
 	HasRows bool
 	Format  string // of the stream
+	// Layouts and Unpacked are by-products of decoding the rows. They save time, and may be nil.
+	Layouts  formats.RowLayouts
+	Unpacked *Unpacked
 	// MaxBytes bounds the uncompressed batches that the file replaces. They are in memory at once.
 	MaxBytes int
-	// Rebuilds, if not nil, makes the file a series file, which has its records already. It has the checksums of the batches that it rebuilds.
+	// Rebuilds is set for a series file or a fetched one, which has its records already. It has the checksums of the batches that it rebuilds.
 	Rebuilds map[ids.Offset]uint32
+	fetched  bool // another replica has verified Rebuilds with its own batches
 	// Step is called about every millisecond.
 	Step func()
 }
@@ -74,7 +78,11 @@ func (c *ColumnFiles) reseal(ctx context.Context, from, to ids.Offset, f *NewFil
 	if err != nil {
 		return err
 	}
-	s := &sealWrite{ColumnFiles: c, file: f, snapshot: c.h.store.Snapshot(), content: f.Content}
+	s := &sealWrite{ColumnFiles: c, file: f, snapshot: c.h.store.Snapshot(), content: f.Content, unpacked: f.Unpacked}
+	if s.unpacked == nil {
+		s.unpacked = NewUnpacked()
+		defer s.unpacked.Close()
+	}
 	s.writeRestored = func() (err error) {
 		slices.SortFunc(s.restored, byBase)
 		version, err = c.write(ctx, version, nil, s.restored)
@@ -133,10 +141,10 @@ type sealWrite struct {
 	file     *NewFile
 	snapshot *storage.Snapshot
 
-	batches []sealing.Batch // that the new file may replace
-	heads   []candidate     // of those
-	bytes   int
-	buf     []byte
+	batches  []sealing.Batch // that the new file may replace
+	heads    []candidate     // of those
+	bytes    int
+	unpacked *Unpacked
 
 	content         []byte
 	replaced        int64 // payload bytes of the batches that it has sealed
@@ -186,7 +194,7 @@ func (s *sealWrite) prepare(from, to ids.Offset) error {
 
 // collect chooses the batches in a range that the new file may replace, and restores the other sealed ones.
 func (s *sealWrite) collect(from, to ids.Offset) error {
-	at := logformat.Cursor{Partition: s.hd.r.ID(), Stream: s.log, Next: from}
+	at := logformat.Locator{Partition: s.hd.r.ID(), Stream: s.log, Next: from}
 	it, err := s.snapshot.Iter(storage.LogKey(at.Partition, s.log, from), storage.LogKey(at.Partition, s.log, to))
 	if err != nil {
 		return err
@@ -197,12 +205,19 @@ func (s *sealWrite) collect(from, to ids.Offset) error {
 		if err != nil {
 			return err
 		}
-		if s.replaceVerified(&head) {
+		if checksum, verified := s.file.Rebuilds[head.Base]; verified {
+			if err := s.replaceVerified(&at, it, &head, checksum); err != nil {
+				return err
+			}
 			continue
 		}
 		wanted := head.Base >= s.file.From && head.End() <= s.file.End && !head.Flags.Has(logformat.FlagControl) && s.bytes < s.file.MaxBytes &&
 			(s.file.HasRows || head.Compression == millracev1.Compression_COMPRESSION_NONE)
 		if !wanted && head.Form != logformat.Sealed {
+			continue
+		}
+		if b, found := s.unpacked.find(&head); found && wanted && s.file.HasRows {
+			s.add(candidate{Header: head, codec: b.codec}, b.raw)
 			continue
 		}
 		_, payload, err := at.Decode(it)
@@ -218,16 +233,31 @@ func (s *sealWrite) collect(from, to ids.Offset) error {
 	return it.Error()
 }
 
-// replaceVerified seals a batch if the new file is a series file that rebuilds it.
-func (s *sealWrite) replaceVerified(head *logformat.Header) bool {
-	checksum, verified := s.file.Rebuilds[head.Base]
-	if !verified {
-		return false
+// replaceVerified seals the batch at the iterator, which the new file rebuilds with a checksum.
+func (s *sealWrite) replaceVerified(at *logformat.Locator, it *storage.Iter, head *logformat.Header, checksum uint32) error {
+	codec := recordbatch.None
+	// The header has the checksum of an uncompressed batch, whose payload therefore need not be read.
+	if s.file.fetched && (head.Form != logformat.Original || head.PayloadCRC != checksum) {
+		_, payload, err := at.Decode(it)
+		if err != nil {
+			return err
+		}
+		var b logformat.Batch
+		if head.FillBatch(&b, payload); head.Form != logformat.Sealed {
+			raw, err := s.unpacked.uncompress(&b)
+			if err != nil {
+				return ErrOtherRecords
+			}
+			b.CRC, codec = formats.Checksum(raw), codecOf(&b)
+		}
+		if b.CRC != checksum {
+			return ErrOtherRecords
+		}
 	}
 	if s.replaced += int64(head.PayloadLen); head.Form != logformat.Sealed {
-		s.stubs = append(s.stubs, replica.StoredBatch{Base: head.Base, End: head.End(), Value: head.Seal(checksum, recordbatch.None)})
+		s.stubs = append(s.stubs, replica.StoredBatch{Base: head.Base, End: head.End(), Value: head.Seal(checksum, codec)})
 	}
-	return true
+	return nil
 }
 
 // consider adds a batch to s.batches, unless it is not sealed and should stay so.
@@ -242,21 +272,25 @@ func (s *sealWrite) consider(head *logformat.Header, payload []byte) (err error)
 			return err
 		}
 		c.stub, raw = slices.Clone(payload), rebuilt.Payload(head.Base, b.CRC)
-	case b.Kafka:
-		kafka, _ := recordbatch.ParseHead(b.Payload) // AppendUncompressed has the same error
-		if c.codec = kafka.Codec(); c.codec != recordbatch.None && !s.file.HasRows {
+	case b.Kafka && !s.file.HasRows && codecOf(&b) != recordbatch.None:
+		return nil
+	default:
+		// A payload that cannot be decompressed has passed its checksum, so it arrived like that.
+		if raw, err = s.unpacked.Add(&b); err != nil {
 			return nil
 		}
-		raw, err = recordbatch.AppendUncompressed(nil, b.Payload, &s.buf)
-	default:
-		raw, err = formats.Decompress(nil, b.Payload, b.Compression, int(b.UncompressedBytes))
+		c.codec = codecOf(&b)
 	}
-	// A payload that cannot be decompressed has passed its checksum, so it arrived like that.
-	if c.stub != nil || err == nil && len(raw) <= min(sealing.MaxBatchBytes, s.h.cfg.MaxBatchBytes/2) {
-		s.batches, s.heads, s.bytes = append(s.batches, sealing.Batch{Base: head.Base, Kafka: head.Kafka, Raw: raw}), append(s.heads, c), s.bytes+len(raw)
+	s.add(c, raw)
+	return nil
+}
+
+// add adds a batch to s.batches, unless it is too large to be sealed.
+func (s *sealWrite) add(c candidate, raw []byte) {
+	if c.stub != nil || len(raw) <= min(sealing.MaxBatchBytes, s.h.cfg.MaxBatchBytes/2) {
+		s.batches, s.heads, s.bytes = append(s.batches, sealing.Batch{Base: c.Base, Kafka: c.Kafka, Raw: raw}), append(s.heads, c), s.bytes+len(raw)
 	}
 	s.file.Step()
-	return nil
 }
 
 // pack adds the records to the new file, if that saves a quarter of their space or some are sealed already.
@@ -264,7 +298,7 @@ func (s *sealWrite) pack() error {
 	if len(s.batches) == 0 {
 		return nil
 	}
-	packed, identical, err := sealing.Pack(s.content, s.file.Format, s.batches, s.file.Step)
+	packed, identical, err := sealing.Pack(s.content, s.file.Format, s.file.Layouts, s.batches, s.file.Step)
 	if err != nil {
 		return fault.New(fault.Internal, "cannot store the records from offset %d: %v", s.file.From, err) // the replica is not to blame
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 
 	"github.com/millrace/millrace/catalog"
+	"github.com/millrace/millrace/dataflow/columnscan"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/recordbatch"
@@ -26,8 +27,6 @@ import (
 	"github.com/millrace/millrace/partition/sealing"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
-	"github.com/millrace/millrace/record"
-	"github.com/millrace/millrace/record/columnar"
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/storage"
 )
@@ -36,7 +35,14 @@ func upgraded(c *cluster) { c.state.Version = catalog.CurrentVersion }
 
 // seal stores a column file without rows for a range of stream 1, which replaces at most some bytes of its batches.
 func seal(h *Host, from, end ids.Offset, maxBytes int) error {
-	content, err := new(columnar.Writer).Write(nil, &record.Delta{}, nil)
+	var def *millracev1.Stream
+	if hd := h.slot(0); hd != nil {
+		def = hd.logOf(1).Catalog.Streams[1].GetStream()
+	}
+	if def == nil {
+		return replica.ErrLogChanged
+	}
+	content, _, err := columnscan.Empty(def, from, end, false)
 	files := h.ColumnFiles(0, 1)
 	if err != nil || files == nil {
 		return errors.Join(err, replica.ErrLogChanged)
@@ -91,9 +97,9 @@ func contents(h *Host, lazy bool) (out []string, err error) {
 		return true, err
 	}
 	if lazy {
-		err = h.ReadTicks(0, 1, 0, math.MaxInt64, fn)
+		err = h.Read(cursorThrough(0, 1, 0, math.MaxInt64), fn)
 	} else {
-		err = h.Read(0, 1, 0, 0, fn)
+		err = h.Read(logformat.NewCursor(0, 1, 0), fn)
 	}
 	return out, err
 }
@@ -224,7 +230,7 @@ func TestSealedBatchesAreCopiedAndBackedUp(t *testing.T) {
 	copied := c.nodes["n2"]
 	copied.expectContents(want)
 	original, _ := n.host.End(0, 1)
-	if forms := copied.forms(); forms[logformat.Sealed] > 0 || forms[logformat.Recompressed] == 0 {
+	if forms := copied.forms(); forms[logformat.Sealed] != len(want) {
 		t.Errorf("the copy has the forms %v", forms)
 	}
 	if end, _ := copied.host.End(0, 1); end.Bytes != original.Bytes {
@@ -244,6 +250,9 @@ func TestSealedBatchesAreCopiedAndBackedUp(t *testing.T) {
 	restored.state.Partitions[0].Epoch, restored.tick = 10, tick+1
 	restoreArchive(t, archive, restored.nodes["n1"])
 	restored.startAll().nodes["n1"].expectContents(want)
+	if forms := restored.nodes["n1"].forms(); forms[logformat.Sealed] != len(want) {
+		t.Errorf("the restored log has the forms %v", forms)
+	}
 }
 
 func TestCompactionRestoresSealedBatches(t *testing.T) {

@@ -127,14 +127,14 @@ const maxSegmentSummaries = 256
 // segmentSummaries returns the summaries whose ranges end within a segment, after building those that are missing. With them, another
 // replica can skip the segment's blocks without having read them. If there are too many, those of the shortest ranges are omitted.
 func (h *Host) segmentSummaries(ctx context.Context, l *replica.LogState, base, end ids.Offset) (out []*internalv1.SegmentSummary, err error) {
-	if h.cfg.Summarize == nil {
+	if h.cfg.Links.Files == nil {
 		return nil, nil
 	}
 	for _, stream := range slices.Sorted(maps.Keys(l.Catalog.Streams)) {
 		if l.Catalog.LogOf(stream) != l.Stream {
 			continue
 		}
-		h.cfg.Summarize(ctx, l.Partition, stream, base, end)
+		h.cfg.Links.Files.Summarize(ctx, l.Partition, stream, base, end)
 		it, err := h.store.Iter(logformat.SummaryKey(l.Partition, stream, base+1, 0), logformat.SummaryKey(l.Partition, stream, end+1, 0))
 		if err != nil {
 			return nil, err

@@ -16,7 +16,7 @@ func TestFullTick(t *testing.T) {
 	const viewed, other, size = 1, 2, 1000
 	c := newCluster(t, 2, 2, func(cfg *Config) {
 		patient(cfg)
-		cfg.TickBytes, cfg.Viewed = 2*size, func(s ids.StreamID) bool { return s == viewed }
+		cfg.TickBytes, linksOf(cfg).viewed = 2*size, func(s ids.StreamID) bool { return s == viewed }
 	})
 	c.startAll()
 	n, text := c.primary(0), strings.Repeat("x", size)

@@ -61,6 +61,13 @@ func (h *Host) SegmentUse(p ids.PartitionID, name string) (replica.SegmentUse, e
 // tieringHost implements tiering.Host.
 type tieringHost struct{ h *Host }
 
+func (t tieringHost) LiveLowWater(p ids.PartitionID, s ids.StreamID) ids.Offset {
+	if holds := t.h.cfg.Links.Holds; holds != nil {
+		return holds.LiveLowWater(p, s)
+	}
+	return ^ids.Offset(0)
+}
+
 func (t tieringHost) Throttle(ctx context.Context, bytes int) error { return t.h.awaitCopy(ctx, bytes) }
 
 func (t tieringHost) Unseal(snapshot *storage.Snapshot, head *logformat.Header, stub []byte) ([]byte, error) {

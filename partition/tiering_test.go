@@ -188,16 +188,18 @@ func answers(t *testing.T, h *Host) (out []any) {
 		return true, nil
 	}
 	var all []logformat.Batch
-	note(h.Read(0, 1, 0, 0, func(b *logformat.Batch) (bool, error) { all = append(all, *b); return keep(b) }))
-	note(h.ReadRecords(0, 1, ^ids.Tick(0), keep))
-	note(h.ReadStable(0, 1, 0, 0, func(b *logformat.Batch, counts bool) (bool, error) { note(counts, nil); return keep(b) }))
+	note(h.Read(logformat.NewCursor(0, 1, 0), func(b *logformat.Batch) (bool, error) { all = append(all, *b); return keep(b) }))
+	note(h.Read(cursorWith(logformat.InCommitOrder, 1, 0), keep))
+	note(h.Read(cursorWith(logformat.InOffsetOrder, 1, 0), keep))
 	for _, b := range all {
 		note(h.Aborted(0, 1, b.BaseOffset, b.BaseOffset+7))
 		note(h.OffsetAtTime(0, 1, b.TimeMicros))
 		note(h.OffsetAfter(0, 1, b.Tick))
 		note(h.OffsetAtTimestamp(0, 1, b.MaxTimestamp))
 		note(h.EpochEnd(0, 1, b.Epoch))
-		note(h.Read(0, 1, b.BaseOffset+ids.Offset(b.Count)-1, 1, keep))
+		one := logformat.NewCursor(0, 1, b.BaseOffset+ids.Offset(b.Count)-1)
+		one.MaxBytes = 1
+		note(h.Read(one, keep))
 	}
 	u, err := h.tier.Usage(0, 1)
 	note(u.Total, err)
@@ -305,7 +307,9 @@ func TestNothingWaitsForTheArchive(t *testing.T) {
 	c.fill(50)
 	h, woken := c.primary(0).host, make(chan struct{}, 1)
 	read := func(from ids.Offset) error {
-		return h.ReadReady(0, 1, from, 1, 0, func() { poke(woken) }, func(*logformat.Batch) (bool, error) { return false, nil })
+		cursor := logformat.NewCursor(0, 1, from)
+		cursor.Wake = func() { poke(woken) }
+		return h.Read(cursor, func(*logformat.Batch) (bool, error) { return false, nil })
 	}
 	if cold, hot := read(0), read(150); reasonOf(cold) != tiering.ReasonArchivePending || hot != nil {
 		t.Fatalf("cold: %v; hot: %v", cold, hot)
@@ -395,8 +399,8 @@ func TestLiveViewsHoldBackEviction(t *testing.T) {
 	var live atomic.Uint64
 	live.Store(100)
 	c := newTiered(t, 1, func(cfg *Config) {
-		cfg.LowWater = func(ids.PartitionID, ids.StreamID) (ids.Offset, ids.StreamID) { return 0, 10 }
-		cfg.Tiering.LiveLowWater = func(ids.PartitionID, ids.StreamID) ids.Offset { return ids.Offset(live.Load()) }
+		linksOf(cfg).lowWater = func(ids.PartitionID, ids.StreamID) (ids.Offset, ids.StreamID) { return 0, 10 }
+		linksOf(cfg).liveLowWater = func(ids.PartitionID, ids.StreamID) ids.Offset { return ids.Offset(live.Load()) }
 	})
 	c.fill(200)
 	c.alter(func(def *internalv1.StreamDef) { def.Configs = map[string]string{catalog.ConfigLocalRetention: "0"} })
@@ -440,7 +444,7 @@ func TestRetentionOfArchivedRecords(t *testing.T) {
 	var low atomic.Uint64
 	low.Store(^uint64(0))
 	c := newTiered(t, 3, func(cfg *Config) {
-		cfg.LowWater = func(ids.PartitionID, ids.StreamID) (ids.Offset, ids.StreamID) { return ids.Offset(low.Load()), 10 }
+		linksOf(cfg).lowWater = func(ids.PartitionID, ids.StreamID) (ids.Offset, ids.StreamID) { return ids.Offset(low.Load()), 10 }
 	})
 	c.fill(100)
 	c.evictAll()

@@ -10,7 +10,7 @@ import (
 // OffsetAtTimestamp returns the first record whose timestamp is at or after a time, both in milliseconds since the Unix epoch, and the epoch
 // in which it was appended. Timestamps are those of Kafka's clients; records that others sent have their arrival. Errors as Read.
 func (h *Host) OffsetAtTimestamp(p ids.PartitionID, stream ids.StreamID, millis int64) (offset ids.Offset, timestamp int64, epoch ids.Epoch, found bool, err error) {
-	x, err := h.extent(p, stream, 0)
+	x, err := h.extent(p, stream)
 	if err != nil || x.Start == x.End {
 		return 0, 0, 0, false, err
 	}
@@ -20,7 +20,7 @@ func (h *Host) OffsetAtTimestamp(p ids.PartitionID, stream ids.StreamID, millis 
 	}
 	var buf []byte
 	// The batch found has the record, unless that was removed, or the timestamps before it weren't known exactly after a crash.
-	err = h.Read(p, stream, max(at.Base, x.Start), 0, func(b *logformat.Batch) (bool, error) {
+	err = h.Read(logformat.NewCursor(p, stream, max(at.Base, x.Start)), func(b *logformat.Batch) (bool, error) {
 		if !b.Kafka {
 			offset, timestamp, epoch = max(b.BaseOffset, x.Start), b.TimeMicros/1000, b.Epoch
 			found = timestamp >= millis

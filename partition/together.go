@@ -134,8 +134,8 @@ func (t *together) append() {
 		t.of[i].r.AppendTogether(now, q)
 		h.counts.appends.Add(1)
 		h.counts.appendBytes.Add(int64(t.reqs[i].Batch.UncompressedBytes))
-		if h.cfg.OnBatch != nil {
-			h.cfg.OnBatch(q.Stream, int64(t.reqs[i].Batch.UncompressedBytes))
+		if h.cfg.Links.Observer != nil {
+			h.cfg.Links.Observer.Received(q.Stream, int64(t.reqs[i].Batch.UncompressedBytes))
 		}
 	}
 	h.writer.enqueueTogether(t.hosts)

@@ -115,7 +115,7 @@ type AbortedTransaction struct {
 
 // Aborted returns the aborted transactions that have records, or their marker, in [from, to) of a stream's log, by First. Errors as Read.
 func (h *Host) Aborted(p ids.PartitionID, stream ids.StreamID, from, to ids.Offset) (out []AbortedTransaction, err error) {
-	if _, err := h.extent(p, stream, to); err != nil {
+	if _, err := h.extent(p, stream); err != nil {
 		return nil, err
 	}
 	err = h.endedFrom(p, stream, from, func(_ ids.Offset, t *logformat.EndedTransaction) bool {

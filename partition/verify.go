@@ -34,7 +34,7 @@ func (hd *hosted) stores(head *logformat.Header) (yes bool) {
 // verifyBatches verifies about verifyBytes of the batches from the cursor up to an offset. It stops after the first finding, and advances the
 // cursor. Of the sealed batches, it rebuilds only the first of each file, which proves that the file belongs there. fileEnd is the end of
 // the last such file.
-func (h *Host) verifyBatches(hd *hosted, at *logformat.Cursor, to ids.Offset, fileEnd *ids.Offset) (f *finding, read int, err error) {
+func (h *Host) verifyBatches(hd *hosted, at *logformat.Locator, to ids.Offset, fileEnd *ids.Offset) (f *finding, read int, err error) {
 	l, _ := hd.Log(at.Stream)
 	snapshot := h.store.Snapshot()
 	defer snapshot.Close()

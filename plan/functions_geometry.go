@@ -25,7 +25,7 @@ var geometryFunctions = []string{
 	"st_distance(geometry, geometry) double precision", "st_dwithin(geometry, geometry, double precision) boolean",
 	"st_distancesphere(geometry, geometry) double precision",
 
-	// Only the planner calls these, for spatial joins; see internal/geometry/cells.go. A grid is identified by its cell size.
+	// Only the planner calls these, for spatial joins; see record/geometry/cells.go. A grid is identified by its cell size.
 	"planar_grid(geometry) double precision", "planar_grid(geometry, double precision) double precision", // region, margin
 	"planar_cover(geometry, double precision) bigint[]", "planar_cover(geometry, double precision, double precision) bigint[]", // region, grid, margin
 	"planar_cell(geometry, double precision) bigint",                      // point, grid

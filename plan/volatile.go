@@ -26,6 +26,9 @@ func TakesNumbers(name string) bool { return name == "nextval" || name == "setva
 // IsLockFunction reports whether a function of ExprSystem acquires or releases advisory locks.
 func IsLockFunction(name string) bool { return strings.Contains(name, "_advisory_") }
 
+// CountsCalls reports whether a function of ExprSystem acquires or releases a session's advisory lock, which needs one release for each acquisition.
+func CountsCalls(name string) bool { return IsLockFunction(name) && !strings.Contains(name, "_xact_") }
+
 // LimitedLockFunction returns the variant of a function such as pg_try_advisory_lock that has two more arguments in front: a number that identifies
 // the call, and the number of locks after which it returns false. It returns "" for any other function.
 func LimitedLockFunction(name string) string {

@@ -5,13 +5,13 @@ import (
 
 	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/catalogcache"
+	"github.com/millrace/millrace/cluster/systable"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
-	"github.com/millrace/millrace/session/authz"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -22,7 +22,7 @@ func (srv *Server) SelectAsNode(ctx context.Context, q *syntax.Select, id uint64
 
 // DeleteKeys implements erasure.SQL.
 func (srv *Server) DeleteKeys(ctx context.Context, log *millracev1.Stream, keys [][]record.Value) (ids.Tick, error) {
-	return Own(srv).writer.DeleteKeys(authz.AsCluster(ctx), log, keys)
+	return Own(srv).writer.DeleteKeys(systable.AsCluster(ctx), log, keys)
 }
 
 // Rebuild implements erasure.SQL.
@@ -37,7 +37,7 @@ func (srv *Server) Rebuild(ctx context.Context, view uint64) error {
 
 // awaitErasures delays a client's statement until a restored cluster has deleted the rows that were erased after its backup.
 func (s *Session) awaitErasures(ctx context.Context, st syntax.Statement) error {
-	if !catalog.DeletesRestoredRows(s.srv.catalog.State()) || authz.IsCluster(ctx) {
+	if !catalog.DeletesRestoredRows(s.srv.catalog.State()) || systable.IsCluster(ctx) {
 		return nil
 	}
 	switch st.(type) {

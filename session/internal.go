@@ -5,6 +5,7 @@ import (
 
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/reading"
+	"github.com/millrace/millrace/cluster/systable"
 	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
@@ -13,7 +14,6 @@ import (
 	"github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
-	"github.com/millrace/millrace/session/authz"
 	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/session/txn"
 	"github.com/millrace/millrace/sql/compile"
@@ -80,7 +80,7 @@ func (s *Session) runAsCluster(ctx context.Context, text string, row func(d *rec
 	if len(parsed) != 1 {
 		return "", fault.New(fault.Internal, "expected one statement, got %d", len(parsed))
 	}
-	return s.Do(authz.AsCluster(ctx), compile.WithValues(parsed[0], values), result.Rows(func(d *record.Delta) {
+	return s.Do(systable.AsCluster(ctx), compile.WithValues(parsed[0], values), result.Rows(func(d *record.Delta) {
 		for i := 0; row != nil && i < d.N; i++ {
 			row(d, i)
 		}
@@ -121,7 +121,7 @@ func (srv *Server) QueryAsNode(ctx context.Context, seen ids.Tick, query string,
 }
 
 // AsCluster returns a context for the node's own statements, which may change internal tables.
-func AsCluster(ctx context.Context) context.Context { return authz.AsCluster(ctx) }
+func AsCluster(ctx context.Context) context.Context { return systable.AsCluster(ctx) }
 
 // AppendRecords appends records to a stream or table, in order. The caller has checked the privileges.
 func (s *Session) AppendRecords(ctx context.Context, stream string, records []*millracev1.Record) error {

@@ -130,9 +130,6 @@ func (srv *Server) SettleWriters(ctx context.Context, index uint64) error {
 	return srv.cfg.Engine.AwaitWriters(ctx, index)
 }
 
-// NewCommitSet is txn.Engine.NewCommitSet.
-func (srv *Server) NewCommitSet() *txn.CommitSet { return srv.cfg.Engine.NewCommitSet() }
-
 // Bind is connectorddl.Binder.Bind.
 func (srv *Server) Bind(c *catalogcache.Snapshot, def *internalv1.Connector, own func(*connect.Connector) []connect.Option) (*connect.Connector, connect.Options, error) {
 	return srv.cfg.Connectors.Binder.Bind(c, def, own)
@@ -141,11 +138,6 @@ func (srv *Server) Bind(c *catalogcache.Snapshot, def *internalv1.Connector, own
 // SinkSpec is connectorddl.Binder.SinkSpec.
 func (srv *Server) SinkSpec(c *catalogcache.Snapshot, def *internalv1.SinkDef, reads *sql.Object, options connect.Options) (connect.SinkSpec, error) {
 	return srv.cfg.Connectors.Binder.SinkSpec(c, def, reads, options)
-}
-
-// Guard rejects a client's change of an internal table or stream.
-func (srv *Server) Guard(ctx context.Context, names ...string) error {
-	return authz.CheckNotInternal(ctx, srv.catalog.Snapshot(), names...)
 }
 
 // Names returns the catalog for the node's own statements, including pg_catalog.

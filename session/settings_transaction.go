@@ -42,13 +42,15 @@ func (s *Session) setStatement(st *syntax.Set, out result.Output) (string, error
 			return "", err
 		}
 	}
+	tag := "SET"
+	if st.Reset {
+		tag = "RESET"
+	}
 	switch {
-	case st.Default && st.Local:
-		return "SET", s.change(st.Name, nil, true)
-	case st.Default && st.Name == "all":
-		return "RESET", s.resetAll()
+	case st.Default && !st.Local && st.Name == "all":
+		return tag, s.resetAll()
 	case st.Default:
-		return "RESET", s.change(st.Name, nil, false)
+		return tag, s.change(st.Name, nil, st.Local)
 	}
 	if err := s.change(st.Name, &st.Value, st.Local); err != nil || !hasNoEffect(st.Name, st.Value) {
 		return "SET", err

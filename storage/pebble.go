@@ -78,7 +78,7 @@ func logOptions(po *pebble.Options, rewriteAfter time.Duration) {
 	po.ApplyCompressionSettings(func() pebble.DBCompressionSettings { return pebble.DBCompressionNone })
 	// Have the disk begin to write while the rest of a batch is still being copied; the fsync then finds less to do.
 	po.WALBytesPerSync = 512 << 10
-	po.BytesPerSync = 4 << 20
+	po.BytesPerSync = 1 << 20 // the fsync of an append waits for what a flush has given to the disk
 	// A table counts with the values that it refers to, though it holds only their keys. Small tables mean small blob
 	// files, with an fsync each, and endless compactions of a few keys: with Pebble's defaults (2 MiB, 64 MiB) the store
 	// takes 40 % less and needs 50 % more CPU. On the other hand, a blob file that mixes fewer logs (they are in key order)

@@ -13,6 +13,7 @@ import (
 type removals struct {
 	hurry func() bool         // there is no time to lose: the disk is nearly full
 	pause func(time.Duration) // between two pieces; ends early once closed
+	now   func() time.Time
 
 	mu     sync.Mutex
 	files  []removedFile
@@ -27,6 +28,7 @@ type removals struct {
 type removedFile struct {
 	vfs.File
 	size int64
+	at   time.Time // when it lost its name
 }
 
 const (
@@ -35,6 +37,10 @@ const (
 	// removedRate is how many bytes are freed in a second, and removedWithin how long they take at most, if that needs a higher rate, and then larger pieces.
 	removedRate   = 32 << 20
 	removedWithin = 30 * time.Second
+	// A piece that takes removedStall has delayed commits as long. Freeing then rests stallRest times that duration, which keeps such stalls
+	// out of the 99th percentile, unless a file has waited for removedPatience.
+	removedStall, stallRest = 20 * time.Millisecond, 200
+	removedPatience         = 2 * time.Minute
 	// punchedPiece and punchedRate are the same of holes, for which the sweep waits.
 	punchedPiece = 8 << 20
 	punchedRate  = 128 << 20
@@ -44,7 +50,7 @@ const (
 )
 
 func newRemovals() *removals {
-	r := &removals{hurry: func() bool { return false }, done: make(chan struct{})}
+	r := &removals{hurry: func() bool { return false }, now: time.Now, done: make(chan struct{})}
 	r.pause = func(d time.Duration) {
 		t := time.NewTimer(d)
 		defer t.Stop()
@@ -67,7 +73,7 @@ func (r *removals) remove(fs vfs.FS, name string) error {
 		return err
 	}
 	// Another name for it may be somebody's copy.
-	if st, serr := f.Stat(); err != nil || serr != nil || !nameless(st) || !r.add(removedFile{f, st.Size()}) {
+	if st, serr := f.Stat(); err != nil || serr != nil || !nameless(st) || !r.add(removedFile{f, st.Size(), r.now()}) {
 		_ = f.Close()
 	}
 	return err
@@ -118,6 +124,7 @@ func (r *removals) free() {
 			r.files = r.files[1:]
 		}
 		r.mu.Unlock()
+		began := r.now()
 		if !atOnce {
 			// The file system tells the disk once it has noted that the blocks are free; without the fsync, of many pieces at once.
 			if err := shorten(file, left); err == nil {
@@ -128,9 +135,25 @@ func (r *removals) free() {
 			_ = file.Close()
 		}
 		if !atOnce {
+			r.restAfter(r.now().Sub(began))
 			r.pause(time.Duration(n) * time.Second / time.Duration(rate))
 		}
 	}
+}
+
+// restAfter waits if freeing a piece has stalled the disk.
+func (r *removals) restAfter(took time.Duration) {
+	const step = 100 * time.Millisecond
+	for left := stallRest * took; took >= removedStall && left > 0 && r.canWait(); left -= step {
+		r.pause(step)
+	}
+}
+
+// canWait reports whether the files may stay for now. Beyond removedFiles, further ones would be freed at once.
+func (r *removals) canWait() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return !r.closed && !r.hurry() && len(r.files) < removedFiles/2 && (len(r.files) == 0 || r.now().Sub(r.files[0].at) < removedPatience)
 }
 
 // punch frees all of a value file but what is in use, and tells whether it could.

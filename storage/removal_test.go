@@ -31,6 +31,36 @@ func removed(t *testing.T, r *removals, pieces int, before func(name string)) *o
 	return f
 }
 
+// instantRemovals returns removals for which no piece is slow.
+func instantRemovals() *removals {
+	r := newRemovals()
+	r.now = func() time.Time { return time.Time{} }
+	return r
+}
+
+func TestRemovalsRestAfterAStall(t *testing.T) {
+	for name, c := range map[string]struct {
+		took, scarceAfter time.Duration
+		files             int
+		want              time.Duration
+	}{
+		"a fast piece":      {removedStall - 1, time.Hour, 1, 0},
+		"a stall":           {100 * time.Millisecond, time.Hour, 1, 20 * time.Second},
+		"a very long one":   {time.Minute, time.Hour, 1, removedPatience},
+		"the disk fills up": {time.Minute, time.Second, 1, time.Second},
+		"many files wait":   {time.Minute, time.Hour, removedFiles / 2, 0},
+	} {
+		var rested time.Duration
+		r := &removals{
+			files: make([]removedFile, c.files), hurry: func() bool { return rested >= c.scarceAfter },
+			pause: func(d time.Duration) { rested += d }, now: func() time.Time { return time.Time{}.Add(rested) },
+		}
+		if r.restAfter(c.took); rested != c.want {
+			t.Errorf("%s: rested %v, want %v", name, rested, c.want)
+		}
+	}
+}
+
 func sizeOf(t *testing.T, f *os.File) int64 {
 	t.Helper()
 	st, err := f.Stat()
@@ -43,7 +73,7 @@ func sizeOf(t *testing.T, f *os.File) int64 {
 // TestRemovedPieceByPiece: the disk hears of a large file's blocks a little at a time, and with pauses that keep the rate.
 func TestRemovedPieceByPiece(t *testing.T) {
 	const pieces = 5
-	r := newRemovals()
+	r := instantRemovals()
 	var pauses []time.Duration
 	step := make(chan bool)
 	r.pause = func(d time.Duration) { pauses = append(pauses, d); step <- true; <-step }
@@ -66,7 +96,7 @@ func TestRemovedPieceByPiece(t *testing.T) {
 // TestRemovedFaster: where much waits to be freed the pieces are larger, so that it doesn't pile up.
 func TestRemovedFaster(t *testing.T) {
 	const times = 4
-	r := newRemovals()
+	r := instantRemovals()
 	paused := make(chan time.Duration, 1)
 	r.pause = func(d time.Duration) {
 		select {
@@ -89,13 +119,13 @@ func TestRemovedFaster(t *testing.T) {
 
 // TestRemovedAtOnce: on a disk that is nearly full, and when the store is closed, nothing waits.
 func TestRemovedAtOnce(t *testing.T) {
-	r := newRemovals()
+	r := instantRemovals()
 	r.pause = func(time.Duration) { t.Error("a pause on a full disk") }
 	r.hurry = func() bool { return true }
 	removed(t, r, 5, func(string) {})
 	r.task.Wait()
 
-	r = newRemovals()
+	r = instantRemovals()
 	removed(t, r, 1000, func(string) {}) // which would take half a minute
 	r.close()
 	if len(r.files) > 0 || r.bytes != 0 {
@@ -109,7 +139,7 @@ func TestRemovedAtOnce(t *testing.T) {
 
 // TestRemovedCopyStays: what has another name is somebody's copy, and isn't touched.
 func TestRemovedCopyStays(t *testing.T) {
-	r := newRemovals()
+	r := instantRemovals()
 	f := removed(t, r, 2, func(name string) {
 		if err := os.Link(name, name+".copy"); err != nil {
 			t.Skip(err)

@@ -44,11 +44,14 @@ var mayBypassEnv = map[string]string{
 	"service/monitor/resources.go": "measures the real machine",
 }
 
+// outsideNodes lists the packages that work on archives, or on the directories of nodes that do not run yet.
+var outsideNodes = []string{"cluster/backup", "storage/objstore"}
+
 // The server's packages reach the network and the files only through node.Env.
 func TestLayersUseEnv(t *testing.T) {
 	t.Parallel()
 	needed := map[string]bool{}
-	for _, root := range append(slices.Clone(serverSide), "certs/dial.go") {
+	for _, root := range append(slices.Clone(serverSide), "internal/certs/dial.go") {
 		err := filepath.WalkDir(filepath.Join("..", root), func(path string, _ fs.DirEntry, err error) error {
 			if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") {
 				return err
@@ -58,6 +61,9 @@ func TestLayersUseEnv(t *testing.T) {
 				return err
 			}
 			name := strings.TrimPrefix(filepath.ToSlash(path), "../")
+			if isUnder(outsideNodes, name) {
+				return nil
+			}
 			for node := range ast.Preorder(file) {
 				selector, ok := node.(*ast.SelectorExpr)
 				if !ok {

@@ -24,23 +24,22 @@ var layers = []struct {
 	prefix string
 }{
 	{0, "proto/"}, {0, "internal/"}, {0, "docs"},
-	{1, "record"}, {1, "ring"}, {1, "storage"}, {1, "certs"}, {1, "objstore"},
-	{2, "plan"}, {2, "datagen"}, {2, "connect"}, {2, "access"},
-	{3, "catalog"}, {3, "sql"}, {3, "dataflow"},
-	{4, "partition"}, {4, "views"}, {4, "coordinator"}, {4, "fileload"}, {4, "projectdir"},
+	{1, "record"}, {1, "ring"}, {1, "storage"},
+	{2, "plan"}, {2, "connect"},
+	{3, "catalog"}, {3, "sql"}, {3, "dataflow"}, {3, "partition/logformat"}, // the first match counts
+	{4, "partition"}, {4, "views"}, {4, "coordinator"},
 	{5, "cluster/"}, {5, "client"},
-	{6, "service/"}, {6, "agent"}, {6, "backup/restore"}, {5, "backup"}, // the first match counts
+	{6, "service/"},
 	{7, "session"},
 	{8, "server/"},
 	{9, "node"}, {9, "examples"},
-	{10, "scenario"},
-	{11, "cmd/"},
-	{12, "test"}, {12, "packaging/"},
+	{10, "cmd/"},
+	{11, "test"}, {11, "packaging/"},
 }
 
 // clientSide lists the directories whose code runs outside a node, and serverSide those with which they share no imports in either direction.
 var (
-	clientSide = []string{"client", "agent"}
+	clientSide = []string{"client", "cmd/agent"}
 	serverSide = []string{"node", "server", "session", "service", "cluster", "partition", "views", "coordinator", "storage"}
 )
 
@@ -48,20 +47,23 @@ var (
 // listed imports none of its siblings.
 var siblings = map[string]map[string][]string{
 	"cluster": {
-		"catalogcache": {"pgcatalog"},
-		"changelog":    {"catalogcache"},
-		"commits":      {"journal"},
-		"deadletters":  {"catalogcache", "reading"},
-		"fanout":       {"catalogcache", "logreader", "reading"},
-		"ingest":       {"catalogcache", "commits", "peers", "rowguard", "systable"},
-		"logreader":    {"catalogcache", "peers", "reading"},
-		"peers":        {"catalogcache"},
-		"queues":       {"catalogcache", "commits", "peers", "queues/ledger"},
-		"reading":      {"catalogcache", "pgcatalog", "pruning"},
-		"rowlocks":     {"catalogcache", "peers"},
-		"stats":        {"catalogcache", "deadletters", "peers", "reading"},
-		"timeseries":   {"catalogcache", "peers", "pruning", "reading"},
-		"truncate":     {"catalogcache", "peers"},
+		"backup/restore": {"backup"},
+		"catalogcache":   {"pgcatalog"},
+		"changelog":      {"catalogcache"},
+		"commits":        {"catalogcache", "journal"},
+		"deadletters":    {"catalogcache", "reading"},
+		"derived":        {"catalogcache"},
+		"fanout":         {"catalogcache", "logreader", "reading"},
+		"ingest":         {"catalogcache", "commits", "peers", "rowguard", "systable"},
+		"logreader":      {"catalogcache", "peers", "reading"},
+		"peers":          {"catalogcache"},
+		"queues":         {"catalogcache", "commits", "peers", "queues/ledger"},
+		"reading":        {"catalogcache", "derived", "pgcatalog", "pruning"},
+		"rowlocks":       {"catalogcache", "peers"},
+		"stats":          {"catalogcache", "deadletters", "peers", "reading"},
+		"systable":       {"catalogcache"},
+		"timeseries":     {"catalogcache", "derived", "peers", "pruning", "reading"},
+		"truncate":       {"catalogcache", "peers"},
 	},
 	"partition": {
 		".":          {"compaction", "logformat", "replica", "salvage", "sealing", "tiering"},
@@ -125,6 +127,11 @@ func layerOf(path string) (int, bool) {
 	return 0, false
 }
 
+// isUnder reports whether a path is one of some directories, or below one.
+func isUnder(dirs []string, path string) bool {
+	return slices.ContainsFunc(dirs, func(dir string) bool { return strings.HasPrefix(path+"/", dir+"/") })
+}
+
 // splitRoot splits a package's path into its top-level directory and the rest, which is "." for the directory itself.
 func splitRoot(path string) (root, rest string) {
 	root, rest, _ = strings.Cut(path, "/")
@@ -141,11 +148,11 @@ func checkImport(from, to string) error {
 	switch {
 	case toLayer > fromLayer || toLayer == fromLayer && fromLayer > 0 && fromRoot != toRoot:
 		return fmt.Errorf("layer %d may not import layer %d", fromLayer, toLayer)
-	case toRoot == "connect" && to != "connect" && !slices.Contains([]string{"connect", "cmd", "test"}, fromRoot):
+	case toRoot == "connect" && to != "connect" && !isUnder([]string{"connect", "cmd/millrace", "test"}, from):
 		return errors.New("the core may not depend on a connector's client library")
 	case restricted && fromRoot == toRoot && !slices.Contains(allowed[fromRest], toRest):
 		return fmt.Errorf("inside %s it may import only %v; see siblings", fromRoot, allowed[fromRest])
-	case slices.Contains(clientSide, fromRoot) && slices.Contains(serverSide, toRoot), slices.Contains(serverSide, fromRoot) && slices.Contains(clientSide, toRoot):
+	case isUnder(clientSide, from) && slices.Contains(serverSide, toRoot), slices.Contains(serverSide, fromRoot) && isUnder(clientSide, to):
 		return fmt.Errorf("%s and %s may share only lower packages", fromRoot, toRoot)
 	}
 	return nil
@@ -158,7 +165,7 @@ func TestLayerRules(t *testing.T) {
 		{"cluster/ingest", "service/auth"}, {"service/monitor", "session"}, {"session/show", "server/kafka"}, {"server/grpcserver", "node"},
 		{"partition", "coordinator"}, {"sql", "dataflow"},
 		{"service/sinks", "connect/postgres"}, {"session/txn", "session/ddl"}, {"server/kafka", "server/pgwire"},
-		{"agent", "cluster/ingest"}, {"node", "client"}, {"client", "storage"},
+		{"cmd/agent", "cluster/ingest"}, {"node", "client"}, {"client", "storage"},
 	} {
 		if checkImport(c[0], c[1]) == nil {
 			t.Errorf("%s may import %s", c[0], c[1])

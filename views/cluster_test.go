@@ -23,11 +23,11 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/ticks"
+	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/storage"
-	"github.com/millrace/millrace/views/source"
 )
 
 // testNode is one runtime with its state store and server.
@@ -46,14 +46,14 @@ type testNode struct {
 	lag   map[ids.PartitionID]ids.Tick // a replica that has just become primary may not know yet that later ticks are committed
 }
 
-// ReadTicks implements LogReader as this node's replicas do.
-func (n *testNode) ReadTicks(p ids.PartitionID, s ids.StreamID, from ids.Offset, maxTick ids.Tick, fn func(*source.LogBatch) (bool, error)) error {
+// Read implements LogReader as this node's replicas do.
+func (n *testNode) Read(c *logformat.Cursor, fn func(*logformat.Batch) (bool, error)) error {
 	n.mu.Lock()
-	if lag, ok := n.lag[p]; ok {
-		maxTick = min(maxTick, lag)
+	if lag, ok := n.lag[c.Partition]; ok {
+		c.MaxTick = min(c.MaxTick, lag)
 	}
 	n.mu.Unlock()
-	return n.logs.ReadTicks(p, s, from, maxTick, fn)
+	return n.logs.Read(c, fn)
 }
 
 // End implements LogReader.

@@ -181,6 +181,8 @@ type Store interface {
 type Deps struct {
 	Store  Store
 	Logs   source.LogReader
+	Sealed source.SealedLogs // may be nil
+	Tiered source.TieredLogs // may be nil
 	Peers  Peers
 	Logger *slog.Logger
 	// Committed tells how far this node's log of a partition, of which it needn't be the primary, is known to be

@@ -40,6 +40,9 @@ func TestHandOff(t *testing.T) {
 		since := c.tick
 		eventually(t, "all stages have let go of what they put out before", func() bool {
 			c.fill(rng, 1, 10)
+			for id, v := range views { // on a slow machine, the input would otherwise outrun the views
+				c.check(id, v, models[id], c.tick)
+			}
 			return letGo(since)
 		})
 		c.fill(rng, rng.IntN(5), 10)

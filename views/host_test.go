@@ -14,8 +14,8 @@ import (
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/ticks"
 	"github.com/millrace/millrace/partition"
-	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/partition/replica"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/proto/internalv1"
@@ -23,7 +23,6 @@ import (
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/storage"
-	"github.com/millrace/millrace/views/source"
 )
 
 // alone is the coordinator of a cluster of one node, whose configuration never changes.
@@ -40,17 +39,14 @@ func (alone) CompleteHandover(context.Context, ids.PartitionID, ids.Epoch, ids.N
 }
 func (alone) RequestTick() {}
 
+type hostObserver struct{ rt *Runtime }
+
+func (hostObserver) Received(ids.StreamID, int64) {}
+func (hostObserver) MuchAppended()                {}
+func (o hostObserver) Closed(c ticks.Closing)     { o.rt.OnClosed(c) }
+
 // hostLogs is a Host's logs as a LogReader.
 type hostLogs struct{ *partition.Host }
-
-func (h hostLogs) ReadTicks(p ids.PartitionID, s ids.StreamID, from ids.Offset, maxTick ids.Tick, fn func(*source.LogBatch) (bool, error)) error {
-	return h.Host.ReadTicks(p, s, from, maxTick, func(b *logformat.Batch) (bool, error) {
-		return fn(&source.LogBatch{
-			BaseOffset: b.BaseOffset, Count: b.Count, Tick: b.Tick, TimeMicros: b.TimeMicros, Schema: b.Schema, Raw: b.Raw,
-			Kafka: b.Kafka, ProducerID: b.ProducerID, Transactional: b.Transactional, Control: b.Control, Committed: b.Committed, First: b.First,
-		})
-	})
-}
 
 func (h hostLogs) Stable(p ids.PartitionID, s ids.StreamID) (ids.Offset, error) {
 	e, err := h.Host.End(p, s)
@@ -117,7 +113,7 @@ func runWithHost(t *testing.T, st *internalv1.ClusterState, m *model, views []te
 	if err != nil {
 		t.Fatal(err)
 	}
-	host.OnClosed(rt.OnClosed)
+	hc.Links.Observer = hostObserver{rt}
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	running.Go(func() {

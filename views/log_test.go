@@ -8,8 +8,8 @@ import (
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/record/formats"
-	"github.com/millrace/millrace/views/source"
 )
 
 // memLogs is the committed logs of one stream in all partitions, shared by all nodes of a test.
@@ -31,7 +31,7 @@ type memBatch struct {
 	n    uint32
 	tick ids.Tick
 	raw  []byte
-	as   source.LogBatch // what it is besides
+	as   logformat.Batch // what it is besides
 }
 
 func newMemLogs(partitions int) *memLogs {
@@ -102,26 +102,26 @@ func (l *memLogs) truncate(p ids.PartitionID, offset ids.Offset) {
 	}
 }
 
-func (l *memLogs) ReadTicks(p ids.PartitionID, _ ids.StreamID, from ids.Offset, maxTick ids.Tick, fn func(*source.LogBatch) (bool, error)) error {
+func (l *memLogs) Read(c *logformat.Cursor, fn func(*logformat.Batch) (bool, error)) error {
 	l.mu.Lock()
 	l.reads++
-	if l.fail[p] > 0 {
-		l.fail[p]--
+	if l.fail[c.Partition] > 0 {
+		l.fail[c.Partition]--
 		l.mu.Unlock()
 		return fault.New(fault.Unavailable, "the log can't be read now")
 	}
-	batches := l.parts[p]
+	batches := l.parts[c.Partition]
 	l.mu.Unlock()
-	i := sort.Search(len(batches), func(i int) bool { return batches[i].base+ids.Offset(batches[i].n) > from })
+	i := sort.Search(len(batches), func(i int) bool { return batches[i].base+ids.Offset(batches[i].n) > c.Next })
 	for _, b := range batches[i:] {
-		if b.tick > maxTick {
+		if b.tick > c.MaxTick {
 			return nil
 		}
 		out := b.as
 		out.BaseOffset, out.Count, out.Tick, out.TimeMicros = b.base, b.n, b.tick, int64(b.tick)
-		out.Raw = func([]byte) ([]byte, error) {
+		out.Rebuild = func() ([]byte, error) {
 			l.mu.Lock()
-			l.raws[[2]uint64{uint64(p), uint64(b.base)}]++
+			l.raws[[2]uint64{uint64(c.Partition), uint64(b.base)}]++
 			l.mu.Unlock()
 			return b.raw, nil
 		}

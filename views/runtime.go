@@ -44,6 +44,7 @@ type Runtime struct {
 	cfg        Config
 	store      Store
 	logs       source.LogReader
+	tiered     source.TieredLogs // may be nil
 	log        *slog.Logger
 	tracer     Tracer
 	newestTick func() ids.Tick
@@ -130,7 +131,7 @@ func New(cfg Config, d Deps) (*Runtime, error) {
 	}
 	rt := &Runtime{
 		onFailure: d.OnFailure, quarantine: d.Quarantine,
-		cfg: cfg, store: d.Store, logs: d.Logs, log: d.Logger.With("part", "stage"), tracer: d.Tracer, readable: d.Readable, newestTick: d.NewestTick, chores: d.Chores,
+		cfg: cfg, store: d.Store, logs: d.Logs, tiered: d.Tiered, log: d.Logger.With("part", "stage"), tracer: d.Tracer, readable: d.Readable, newestTick: d.NewestTick, chores: d.Chores,
 		views: map[ids.StreamID]*view{}, sources: map[sourceKey]*source.Source{}, targets: map[targetKey]*target{}, stored: map[ids.PartitionID]bool{},
 
 		closed:     closedticks.NewTracker(),
@@ -161,7 +162,7 @@ func New(cfg Config, d Deps) (*Runtime, error) {
 		Self: cfg.NodeID, Node: shippingNode{rt}, Store: d.Store, Closed: rt.closed, Conn: d.Peers.Conn, Go: rt.tasks.Go,
 		Backoff: rt.backoff(), Chores: d.Chores, Logger: rt.log, Committed: d.Committed,
 	})
-	inputs := source.Deps{Logs: d.Logs, Scheduler: rt.sched, Closed: rt.closed, Memory: rt.memory, Logger: rt.log, Avro: d.AvroSource, Valid: d.Valid}
+	inputs := source.Deps{Logs: d.Logs, Sealed: d.Sealed, Tiered: d.Tiered, Scheduler: rt.sched, Closed: rt.closed, Memory: rt.memory, Logger: rt.log, Avro: d.AvroSource, Valid: d.Valid}
 	if d.Tracer != nil {
 		inputs.Trace = rt.traceSteps
 	}

@@ -16,13 +16,12 @@ const replicaPatience = 10 * time.Second
 // archiveReplay returns an optional heldTarget if a target that was just loaded would have to read archived records, while another replica may have newer
 // state. Only the logs that this node replicates are considered. Called with mu held.
 func (rt *Runtime) archiveReplay(st *internalv1.ClusterState, t *target) *heldTarget {
-	logs, tiered := rt.logs.(source.TieredLogs)
-	if !tiered || st.Archive == nil || len(st.Partitions[t.p].Replicas) < 2 {
+	if rt.tiered == nil || st.Archive == nil || len(st.Partitions[t.p].Replicas) < 2 {
 		return nil
 	}
 	for src, in := range t.plan.Inflows(t.p) {
 		log, at := t.plan.Inputs[in.Input].Source.Log, t.loaded.Positions[src].Low()
-		if log == nil || log.ID == 0 || log.Compacted() || at >= logs.LocalStart(in.Partition, log.StoredIn()) {
+		if log == nil || log.ID == 0 || log.Compacted() || at >= rt.tiered.LocalStart(in.Partition, log.StoredIn()) {
 			continue
 		}
 		// Any state that is further in this log is newer.

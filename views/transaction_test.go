@@ -10,9 +10,9 @@ import (
 
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/recordbatch"
+	"github.com/millrace/millrace/partition/logformat"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
-	"github.com/millrace/millrace/views/source"
 )
 
 // transaction is one that hasn't ended in a partition.
@@ -48,7 +48,7 @@ func (c *testCluster) send(p ids.PartitionID, tick ids.Tick, producer uint64, ev
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	at := l.ends[p]
-	l.appendAs(p, memBatch{n: uint32(len(events)), tick: tick, raw: slices.Clone(body), as: source.LogBatch{Kafka: true, ProducerID: producer, Transactional: producer != 0}})
+	l.appendAs(p, memBatch{n: uint32(len(events)), tick: tick, raw: slices.Clone(body), as: logformat.Batch{Kafka: true, ProducerID: producer, Transactional: producer != 0}})
 	if producer == 0 {
 		c.count(p, tick, events)
 		return
@@ -72,7 +72,7 @@ func (c *testCluster) end(p ids.PartitionID, tick ids.Tick, producer uint64, com
 	defer l.mu.Unlock()
 	t := l.open[p][producer]
 	delete(l.open[p], producer)
-	l.appendAs(p, memBatch{n: 1, tick: tick, raw: recordbatch.Marker(int64(producer), 0, commit, 0, 0), as: source.LogBatch{
+	l.appendAs(p, memBatch{n: 1, tick: tick, raw: recordbatch.Marker(int64(producer), 0, commit, 0, 0), as: logformat.Batch{
 		Kafka: true, ProducerID: producer, Transactional: true, Control: true, Committed: commit, First: t.first,
 	}})
 	if commit {

@@ -32,7 +32,7 @@ func logFile(t testing.TB, s Store, first, last uint64) *internalv1.BackupFile {
 	}
 	defer w.close()
 	for lsn := first; lsn <= last; lsn++ {
-		if err := w.add(t.Context(), entryRecord(t, lsn), lsn, &internalv1.LogTerm{Epoch: 2, Boot: 77}); err != nil {
+		if err := w.add(t.Context(), entryRecord(t, lsn), lsn, &internalv1.LogTerm{Epoch: 2, Boot: 77}, false); err != nil {
 			t.Fatal(err)
 		}
 	}

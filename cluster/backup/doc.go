@@ -1,5 +1,5 @@
 // Package backup keeps backups of clusters in an archive: a folder, or a bucket of an S3-compatible store. It writes them as the nodes of a living cluster give
-// them (proto millrace.v1.Backup), lists and prunes them, and reads them back. It knows nothing of nodes' stores; package backup/restore makes data folders of
+// them (proto millrace.v1.Backup), lists and prunes them, and reads them back. It knows nothing of nodes' stores; package cluster/backup/restore makes data folders of
 // what it reads.
 //
 // # What lies where
@@ -31,7 +31,8 @@
 //   - Logs are entries in the order of their LSN, all streams of a partition together, each an internalv1.LogEntry: header and payload as the
 //     partition's replicas store them (partition/logformat), so with offsets, ticks, times, epochs and terms. BackupPartition.first and end say which belong to the log. Files may
 //     begin before first, and overlap: an entry that comes again is the same one. An entry whose stream isn't in the catalog, or that ends at or before its
-//     stream's start, has its place in the order, and no payload in a restored log.
+//     stream's start, has its place in the order, and no payload in a restored log. From cluster version 19 on, a sealed batch is a stub, and the
+//     parts of its column file precede it in the same file.
 //   - Facts are the pairs that a partition's log store has beside entries and index, as of T, in chunks of storage.Export: where each stream begins and
 //     since when, the terms of each epoch, open and ended transactions, and producers' records, which know nothing of what came after T: a batch that is sent
 //     again after a restore is a repeat exactly if the restored log has it. The replica's own state is among them: epoch and members in it are those of the old cluster.

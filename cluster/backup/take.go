@@ -459,7 +459,7 @@ func (t *taking) read(ctx context.Context, p uint32, part millracev1.BackupPart,
 		t.wrote.Add(w.wrote)
 		w.close()
 	}()
-	stream, err := t.client.Read(ctx, &millracev1.ReadBackupRequest{Id: t.cut.Id, Partition: p, Part: part, From: from})
+	stream, err := t.client.Read(ctx, &millracev1.ReadBackupRequest{Id: t.cut.Id, Partition: p, Part: part, From: from, FileBytes: uint64(FileBytes)})
 	if err != nil {
 		return nil, fault.FromGRPC(err)
 	}
@@ -472,7 +472,7 @@ func (t *taking) read(ctx context.Context, p uint32, part millracev1.BackupPart,
 		if err != nil {
 			return nil, fault.FromGRPC(err)
 		}
-		if err := w.add(ctx, r.Data, r.Last.GetLsn(), &internalv1.LogTerm{Epoch: r.Last.GetEpoch(), Boot: r.Last.GetBoot()}); err != nil {
+		if err := w.add(ctx, r.Data, r.Last.GetLsn(), &internalv1.LogTerm{Epoch: r.Last.GetEpoch(), Boot: r.Last.GetBoot()}, r.Continues); err != nil {
 			return nil, err
 		}
 		if k == kindLog {

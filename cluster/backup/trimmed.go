@@ -92,6 +92,9 @@ func (t *taking) exists(log ids.StreamID) bool {
 func (t *taking) hasGap(ctx context.Context, p *internalv1.BackupPartition, next map[ids.StreamID]ids.Offset) (gap bool, err error) {
 	for i := 0; i < len(p.Log) && err == nil && !gap; i++ {
 		err = Entries(ctx, t.store, p.Log[i], func(e *internalv1.LogEntry) error {
+			if e.File != nil {
+				return nil
+			}
 			var h logformat.Header
 			err := h.Decode(e.Header)
 			if err == nil && uint64(h.LSN) >= p.First && uint64(h.LSN) <= p.End && t.exists(h.Stream) && h.End() > next[h.Stream] {

@@ -51,8 +51,8 @@ func (w *fileWriter) close() {
 	w.buf = nil
 }
 
-// add adds whole records, each with its length. Of a log it is told the last one's place.
-func (w *fileWriter) add(ctx context.Context, records []byte, last uint64, term *internalv1.LogTerm) error {
+// add adds whole records, each with its length. Of a log it is told the last one's place. With continues, the file does not end here.
+func (w *fileWriter) add(ctx context.Context, records []byte, last uint64, term *internalv1.LogTerm, continues bool) error {
 	if w.buf.Len() > largeFile && w.buf.Cap() < FileBytes {
 		w.buf.Grow(FileBytes + largeFile - w.buf.Len())
 	}
@@ -63,7 +63,7 @@ func (w *fileWriter) add(ctx context.Context, records []byte, last uint64, term 
 	if w.name.kind == kindLog {
 		w.name.last, w.name.epoch, w.name.boot = last, term.GetEpoch(), term.GetBoot()
 	}
-	if w.raw >= FileBytes || w.buf.Len() >= FileBytes {
+	if !continues && (w.raw >= FileBytes || w.buf.Len() >= FileBytes) {
 		return w.flush(ctx)
 	}
 	return nil

@@ -29,7 +29,7 @@ type Views interface {
 // Logs are this node's partitions, as partition.Host has them.
 type Logs interface {
 	End(p ids.PartitionID, stream ids.StreamID) (replica.LogEnd, error)
-	Read(p ids.PartitionID, stream ids.StreamID, from ids.Offset, maxBytes int, fn func(*logformat.Batch) (bool, error)) error
+	Read(*logformat.Cursor, func(*logformat.Batch) (more bool, err error)) error
 	AppendRecords(b partition.RecordBatch, done func(replica.AppendResult, error))
 }
 

@@ -99,7 +99,8 @@ func (l *fakeLog) End(ids.PartitionID, ids.StreamID) (replica.LogEnd, error) {
 	return replica.LogEnd{End: l.end(), Established: true}, nil
 }
 
-func (l *fakeLog) Read(_ ids.PartitionID, _ ids.StreamID, from ids.Offset, _ int, fn func(*logformat.Batch) (bool, error)) error {
+func (l *fakeLog) Read(cursor *logformat.Cursor, fn func(*logformat.Batch) (bool, error)) error {
+	from := cursor.Next
 	for _, b := range slices.Clone(l.batches) {
 		if b.BaseOffset+ids.Offset(b.Count) > from {
 			if more, err := fn(&b); !more || err != nil {

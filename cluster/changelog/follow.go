@@ -130,7 +130,7 @@ func (f *follower) each(from ids.Offset, fn func(*recordbatch.Record)) error {
 // eachAt is each with the records' offsets.
 func (f *follower) eachAt(from ids.Offset, fn func(ids.Offset, *recordbatch.Record)) error {
 	var buf []byte
-	return f.logs.Read(f.at.Partition, f.at.Log, from, 0, func(b *logformat.Batch) (bool, error) {
+	return f.logs.Read(logformat.NewCursor(f.at.Partition, f.at.Log, from), func(b *logformat.Batch) (bool, error) {
 		it, err := recordbatch.Open(b.Payload, &buf)
 		if err != nil {
 			return false, err

@@ -51,15 +51,11 @@ func (s *Server) ownLog(ctx context.Context, name string) (ids.StreamID, error) 
 	return 0, fault.New(fault.Exists, "a user object named %q exists, but transactions need this name for an internal stream; rename the object", name)
 }
 
-// emptyPayload is a record, as every batch has one.
-var emptyPayload = func() []byte {
+// emptyBatch returns a batch with one empty record, because a batch cannot have none.
+func emptyBatch(p ids.PartitionID) *millracev1.Batch {
 	var b formats.BatchBuilder
 	b.Add(nil, false, nil)
-	return slices.Clone(b.Payload())
-}()
-
-func emptyBatch(p ids.PartitionID) *millracev1.Batch {
-	return &millracev1.Batch{Partition: uint32(p), Count: 1, UncompressedBytes: uint32(len(emptyPayload)), Crc32C: formats.Checksum(emptyPayload), Payload: emptyPayload}
+	return b.Batch(p)
 }
 
 // claim returns what the partitions of the facts are to be told: in each at least a batch for every tick as of which some are known.

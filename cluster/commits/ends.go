@@ -2,12 +2,12 @@ package commits
 
 import (
 	"context"
-	"sync"
 	"time"
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/internaltable"
+	"github.com/millrace/millrace/internal/slowlock"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
 
@@ -26,7 +26,7 @@ const (
 
 // endsLog is what is known of internaltable.Ends.
 type endsLog struct {
-	mu      sync.Mutex
+	mu      slowlock.Mutex
 	id      ids.StreamID // 0: not found yet
 	refused error
 	until   time.Time // it counts

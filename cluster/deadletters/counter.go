@@ -4,17 +4,15 @@ import (
 	"context"
 	"encoding/binary"
 	"log/slog"
-	"slices"
+	"math"
 	"sync"
 	"time"
 
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/reading"
 	"github.com/millrace/millrace/dataflow"
-	"github.com/millrace/millrace/internal/chores"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
-	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/internal/yield"
 	"github.com/millrace/millrace/partition"
 	"github.com/millrace/millrace/partition/logformat"
@@ -25,29 +23,29 @@ import (
 	"github.com/millrace/millrace/storage"
 )
 
-// A record is known to be a dead letter only once it is decoded. Every replica therefore decodes its logs in the background, with a small
-// share of its CPU time, and stores the counts in the state store. A request has to count only the newest records, even just after a failover.
-// Records that a view or a query has already decoded without a failure are skipped; see Valid.
-const (
-	// CountTimeout is how long a request for statistics may spend counting the newest records.
-	CountTimeout = 200 * time.Millisecond
-	// countEvery is how often the logs are checked. After reading, the counter sleeps countRest times as long as it read, or countRestBusy
-	// times while appends need the CPU.
-	countEvery    = time.Second
-	countRest     = 9
-	countRestBusy = 49
-	// storeCounts is how often the counts are stored. Later records are counted again after a crash.
-	storeCounts = 10 * time.Second
-)
+// A record is known to be a dead letter only once it is decoded. A primary therefore counts its logs in the background, with a small share of its
+// CPU time, and its followers adopt the counts. Both store them in the state store, so a request has to count only the newest records, even just
+// after a failover. Records that a view or a query has already decoded without a failure are skipped; see Valid.
+
+// CountTimeout is how long a request for statistics may spend counting the newest records.
+const CountTimeout = 200 * time.Millisecond
+
+// Deps is what a Counter needs of its node.
+type Deps struct {
+	Self    ids.NodeID
+	Applied *catalogcache.Applied
+	Logs    *partition.Host
+	Peers   partition.Peers
+	Store   *storage.Store // the state store
+	Valid   *Valid         // has the ranges that other readers have decoded
+	Viewed  func(log ids.StreamID) bool
+	Avro    func(context.Context) formats.AvroSource
+	Log     *slog.Logger
+}
 
 // Counter counts the dead letters of each log on this node.
 type Counter struct {
-	self  ids.NodeID
-	host  *partition.Host
-	store *storage.Store
-	log   *slog.Logger
-	avro  func(context.Context) formats.AvroSource
-	valid *Valid
+	Deps
 
 	mu   sync.Mutex
 	logs map[logID]*logCount
@@ -67,6 +65,10 @@ type logCount struct {
 	count    ranges
 	changed  bool       // since it was stored
 	reported ids.Offset // dead letters below this offset were added to Counter.arrivals
+
+	wanted   bool       // the background count must reach the end of the log
+	decoding bool       // its last step has decoded records
+	sampled  ids.Offset // the end of the log when its last batch was checked
 }
 
 // readBytes is about how much of a log is read at a time.
@@ -82,13 +84,13 @@ func countKey(id logID) []byte {
 	return storage.MetaKey(string(binary.BigEndian.AppendUint32(name, uint32(id.partition))))
 }
 
-// New returns a Counter that starts from the stored counts. It skips the ranges that other readers add to valid.
-func New(self ids.NodeID, host *partition.Host, store *storage.Store, avro func(context.Context) formats.AvroSource, valid *Valid, log *slog.Logger) (*Counter, error) {
-	d := &Counter{self: self, avro: avro, valid: valid, host: host, store: store, log: log, logs: map[logID]*logCount{}, arrivals: newArrivals(self, time.Now())}
+// New returns a Counter that starts from the stored counts.
+func New(deps Deps) (*Counter, error) {
+	d := &Counter{Deps: deps, logs: map[logID]*logCount{}, arrivals: newArrivals(deps.Self, time.Now())}
 	lo := storage.MetaKey(deadCountKey)
 	hi := storage.MetaKey(deadCountKey)
 	hi[len(hi)-1]++
-	it, err := store.Iter(lo, hi)
+	it, err := d.Store.Iter(lo, hi)
 	if err != nil {
 		return nil, err
 	}
@@ -120,7 +122,7 @@ func (d *Counter) Configure(c *catalogcache.Snapshot) {
 	}
 	d.arrivals.configure(c)
 	dropped := func(id ids.StreamID) bool { return c.Streams[id] == nil && uint64(id) < c.State.NextObjectId }
-	d.valid.forget(dropped)
+	d.Valid.forget(dropped)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for id := range d.logs {
@@ -150,7 +152,10 @@ func (d *Counter) Count(ctx context.Context, p ids.PartitionID, def *millracev1.
 	defer k.mu.Unlock()
 	for k.count.next < end.End && ctx.Err() == nil {
 		before := k.count.next
-		if err := d.read(ctx, k, p, def, end); err != nil {
+		if skipped, _ := d.skipValid(k, p, def, end); skipped {
+			continue
+		}
+		if err := d.decode(ctx, k, p, def, end); err != nil {
 			return 0, 0, err
 		}
 		if k.count.next == before {
@@ -161,7 +166,7 @@ func (d *Counter) Count(ctx context.Context, p ids.PartitionID, def *millracev1.
 		return 0, 0, err
 	}
 	if k.count.next < end.End {
-		left = uint64(end.End - k.count.next)
+		left, k.wanted = uint64(end.End-k.count.next), true
 	}
 	left += uint64(max(k.count.skipped, end.Start) - end.Start)
 	return k.count.total(), left, nil
@@ -169,6 +174,9 @@ func (d *Counter) Count(ctx context.Context, p ids.PartitionID, def *millracev1.
 
 // trim discards the counts below the log's start. The caller holds k.mu.
 func (d *Counter) trim(k *logCount, p ids.PartitionID, def *millracev1.Stream, end replica.LogEnd) error {
+	if k.count.next > end.End && end.Established && k.count.next > d.endOf(p, def) { // an unsafe recovery has replaced the log
+		k.count, k.changed = ranges{}, true
+	}
 	again, ok := k.count.trim(end.Start)
 	if !ok {
 		return nil
@@ -194,17 +202,29 @@ func (d *Counter) trim(k *logCount, p ids.PartitionID, def *millracev1.Stream, e
 	return nil
 }
 
-// read counts the next part of a log. The caller holds k.mu.
-func (d *Counter) read(ctx context.Context, k *logCount, p ids.PartitionID, def *millracev1.Stream, end replica.LogEnd) error {
-	if k.count.next > end.End && end.Established { // an unsafe recovery has replaced the log
-		k.count = ranges{}
+// endOf returns the current end of a log, which a concurrent request may have counted up to.
+func (d *Counter) endOf(p ids.PartitionID, def *millracev1.Stream) ids.Offset {
+	end, err := d.Logs.End(p, catalogcache.RecordsOf(def))
+	if err != nil {
+		return math.MaxInt64
 	}
+	return end.End
+}
+
+// skipValid counts the next records of a log if other readers have decoded them. passed reports that such records also follow after a gap. The
+// caller holds k.mu.
+func (d *Counter) skipValid(k *logCount, p ids.PartitionID, def *millracev1.Stream, end replica.LogEnd) (skipped, passed bool) {
 	k.count.next = max(k.count.next, end.Start)
-	k.changed = true
-	if valid := min(d.valid.skip(logID{ids.StreamID(def.Id), p}, end.Epoch, k.count.next), end.End); valid > k.count.next {
-		k.count.next = valid
-		return nil
+	valid, passed := d.Valid.skip(logID{ids.StreamID(def.Id), p}, end.Epoch, k.count.next)
+	if skipped = min(valid, end.End) > k.count.next; skipped {
+		k.count.next, k.changed = min(valid, end.End), true
 	}
+	return skipped, passed
+}
+
+// decode counts the next part of a log. The caller holds k.mu.
+func (d *Counter) decode(ctx context.Context, k *logCount, p ids.PartitionID, def *millracev1.Stream, end replica.LogEnd) error {
+	k.changed = true
 	// A new replica must not download the history to count it. Only the primary reads archived records, and only if it has just fallen behind.
 	if k.count.next < end.Local && (k.count.next == end.Start || k.count.next+maxArchivedRecords < end.Local) {
 		k.count.next, k.count.skipped = end.Local, end.Local
@@ -226,33 +246,28 @@ func (d *Counter) scan(ctx context.Context, c *ranges, p ids.PartitionID, def *m
 		return err
 	}
 	if def.Avro != nil {
-		dec.AvroSource = d.avro(ctx)
+		dec.AvroSource = d.Avro(ctx)
 	}
 	rows := record.NewDelta(dec.Schema(), 0)
 	var buf reading.RawBuffer
 	var turn yield.Turn
 	// The records of an open transaction are counted only when it has ended.
-	_, err = d.host.ReadStableReady(p, catalogcache.RecordsOf(def), c.next, readBytes, func() {}, func(b *logformat.Batch, counts bool) (bool, error) {
-		if !counts {
-			c.next = min(b.BaseOffset+ids.Offset(b.Count), to)
-			return c.next < to && ctx.Err() == nil, nil
-		}
+	cursor := logformat.NewCursor(p, catalogcache.RecordsOf(def), c.next)
+	cursor.To, cursor.MaxBytes, cursor.Isolation, cursor.Wake = to, readBytes, logformat.InOffsetOrder, func() {}
+	err = d.Logs.Read(cursor, func(b *logformat.Batch) (bool, error) {
 		turn.Check()
 		raw, err := buf.Raw(b)
 		if err != nil {
 			return false, err
 		}
 		rows.Reset()
-		meta := formats.Meta{Partition: p, BaseOffset: b.BaseOffset, Tick: b.Tick, TimeMicros: b.TimeMicros, Schema: b.Schema, Kafka: b.Kafka}
+		meta := b.Meta(p)
 		var dead []ids.Offset
 		err = dec.Decode(raw, meta, rows, func(offset ids.Offset, _ []byte, _ bool, _ []byte, _ error) {
 			if offset >= c.next && offset < to {
 				dead = append(dead, offset)
 			}
 		})
-		if fault.HasReason(err, formats.ReasonNewSchema) {
-			return false, nil // the batch is counted next time
-		}
 		if err != nil {
 			return false, err
 		}
@@ -262,86 +277,18 @@ func (d *Counter) scan(ctx context.Context, c *ranges, p ids.PartitionID, def *m
 				found(b, at)
 			}
 		}
-		c.next = min(b.BaseOffset+ids.Offset(b.Count), to)
-		return c.next < to && ctx.Err() == nil, nil
+		return ctx.Err() == nil, nil
 	})
-	if partition.IsRangeError(err) {
-		return nil // the records remain uncounted
+	c.next = max(c.next, min(cursor.Next, to))
+	if partition.IsRangeError(err) || fault.HasReason(err, formats.ReasonNewSchema) {
+		return nil // the records remain uncounted until the next call
 	}
 	return err
 }
 
-// Run counts until ctx ends, and then stores the counts.
-func (d *Counter) Run(ctx context.Context, clock *chores.Clock, current func() *catalogcache.Snapshot) error {
-	defer d.save()
-	stored := time.Now()
-	turn := clock.Every(countEvery)
-	defer turn.Stop()
-	for turn.Await(ctx) == nil {
-		c := current()
-		for _, p := range c.State.Partitions {
-			if !slices.Contains(p.Replicas, string(d.self)) {
-				continue
-			}
-			for id, s := range c.Streams {
-				if catalogcache.AlwaysDecodes(s.Stream) {
-					continue
-				}
-				if !d.catchUp(ctx, ids.PartitionID(p.Id), id, s.Stream) {
-					return nil
-				}
-			}
-		}
-		if time.Since(stored) >= storeCounts {
-			d.save()
-			stored = time.Now()
-		}
-	}
-	return nil
-}
-
-// catchUp counts the new records of a log. It returns false once ctx has ended.
-func (d *Counter) catchUp(ctx context.Context, p ids.PartitionID, stream ids.StreamID, def *millracev1.Stream) bool {
-	for ctx.Err() == nil {
-		end, err := d.host.End(p, catalogcache.RecordsOf(def))
-		if err != nil || end.End == end.Start {
-			return true // the replica is missing or not yet in sync
-		}
-		k := d.of(logID{stream, p})
-		began := time.Now()
-		k.mu.Lock()
-		before := k.count.next
-		if before < end.End {
-			err = d.read(ctx, k, p, def, end)
-		}
-		if err == nil {
-			err = d.trim(k, p, def, end)
-		}
-		same := k.count.next == before
-		k.mu.Unlock()
-		if err != nil {
-			if fault.KindOf(err) != fault.Canceled {
-				d.log.Debug("cannot count dead letters; retrying", "stream", def.Name, "partition", p, "err", err)
-			}
-			return true
-		}
-		if same {
-			return true
-		}
-		rest := countRest
-		if d.host.PendingBytes() > 0 {
-			rest = countRestBusy
-		}
-		if retry.Pause(ctx, time.Duration(rest)*time.Since(began)) != nil {
-			return false
-		}
-	}
-	return false
-}
-
 // save stores the counts that have changed.
 func (d *Counter) save() {
-	b := d.store.NewBatch()
+	b := d.Store.NewBatch()
 	defer b.Close()
 	d.mu.Lock()
 	for _, id := range d.gone {
@@ -364,8 +311,8 @@ func (d *Counter) save() {
 	if b.Count() == 0 {
 		return
 	}
-	if err := d.store.Commit(b, false); err != nil {
-		d.log.Debug("cannot store the counts of dead letters; they will be recomputed after a restart", "err", err)
+	if err := d.Store.Commit(b, false); err != nil {
+		d.Log.Debug("cannot store the counts of dead letters; they will be recomputed after a restart", "err", err)
 	}
 }
 

@@ -54,19 +54,20 @@ func (v *Valid) log(id logID) *validLog {
 }
 
 // skip returns the first offset from next on that is not known to be valid, and forgets the ranges before next. In a new epoch of the
-// partition it forgets all ranges, because an unsafe recovery may have replaced their records.
-func (v *Valid) skip(id logID, epoch ids.Epoch, next ids.Offset) ids.Offset {
+// partition it forgets all ranges, because an unsafe recovery may have replaced their records. passed reports that a later range is valid too.
+func (v *Valid) skip(id logID, epoch ids.Epoch, next ids.Offset) (to ids.Offset, passed bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	l := v.log(id)
-	if l.epoch != epoch {
-		l.epoch, l.spans = epoch, nil
+	if l.epoch != epoch && l.epoch != 0 {
+		l.spans = nil
 	}
+	l.epoch = epoch
 	l.spans = slices.DeleteFunc(l.spans, func(s span) bool { return s.to <= next })
 	if len(l.spans) > 0 && l.spans[0].from <= next {
-		return l.spans[0].to
+		return l.spans[0].to, len(l.spans) > 1
 	}
-	return next
+	return next, len(l.spans) > 0
 }
 
 // forget discards the logs of the streams for which dropped is true.

@@ -32,7 +32,7 @@ func TestValid(t *testing.T) {
 			for model[want] {
 				want++
 			}
-			if got := int(v.skip(id, 1, ids.Offset(next))); got < next || got > want || got < want && adds <= maxSpans {
+			if got, _ := v.skip(id, 1, ids.Offset(next)); int(got) < next || int(got) > want || int(got) < want && adds <= maxSpans {
 				t.Fatalf("round %d: skipped from %d to %d instead of %d", round, next, got, want)
 			}
 		}
@@ -44,7 +44,7 @@ func TestValidForgets(t *testing.T) {
 	id := logID{stream: 7, partition: 3}
 	v.skip(id, 1, 0)
 	v.Add(id.partition, id.stream, 0, 10)
-	if got := v.skip(id, 2, 0); got != 0 {
+	if got, _ := v.skip(id, 2, 0); got != 0 {
 		t.Errorf("skipped to %d with a range of an earlier epoch", got)
 	}
 	if v.forget(func(s ids.StreamID) bool { return s == id.stream }); len(v.logs) != 0 {

@@ -7,6 +7,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/millrace/millrace/internal/access"
+	"github.com/millrace/millrace/internal/buffer"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
@@ -29,7 +30,7 @@ func (ap *Appender) Append(ctx context.Context, req *millracev1.AppendRequest) (
 		return nil, err
 	}
 	answered := make(chan *millracev1.AppendResponse, 1)
-	ap.start(ctx, req, received, func(r *millracev1.AppendResponse) {
+	ap.start(ctx, req, nil, received, func(r *millracev1.AppendResponse) {
 		claim.free() // even if the client has gone
 		answered <- r
 	})
@@ -74,8 +75,8 @@ func recordBytes(req *millracev1.AppendRequest) int64 {
 }
 
 // start validates a request and starts its appends. answer is called once, from any goroutine. received is when a client's request arrived,
-// and is zero for a forwarded request.
-func (ap *Appender) start(ctx context.Context, req *millracev1.AppendRequest, received time.Time, answer func(*millracev1.AppendResponse)) {
+// and is zero for a forwarded request. If pool is not nil, the caller gives up the memory of the batch's payload for reuse there.
+func (ap *Appender) start(ctx context.Context, req *millracev1.AppendRequest, pool *buffer.Pool, received time.Time, answer func(*millracev1.AppendResponse)) {
 	forwarded := received.IsZero()
 	if trace := ap.Tracer.Call(ctx, req.Stream); trace != nil && !forwarded {
 		reply := answer
@@ -118,7 +119,7 @@ func (ap *Appender) start(ctx context.Context, req *millracev1.AppendRequest, re
 			ap.Metrics.Appended(received)
 			answer(&millracev1.AppendResponse{RequestId: req.RequestId, Appended: []*millracev1.Appended{a}, Tick: a.Tick})
 		}
-		if err := ap.startBatch(ctx, job); err != nil {
+		if err := ap.startBatch(ctx, job, pool); err != nil {
 			refuse(err)
 		}
 	case len(req.Records.GetRecords()) == 0:
@@ -144,9 +145,9 @@ func (ap *Appender) start(ctx context.Context, req *millracev1.AppendRequest, re
 }
 
 // startBatch validates and compresses a client's batch, and starts its append. job.done is called unless it returns an error.
-func (ap *Appender) startBatch(ctx context.Context, job appendJob) error {
+func (ap *Appender) startBatch(ctx context.Context, job appendJob, pool *buffer.Pool) error {
 	if job.forwarded { // the node that the client reached has done all this
-		ap.router.append(ctx, job)
+		ap.router.append(ctx, job.leasedFrom(pool))
 		return nil
 	}
 	if job.batch.Width == 0 {
@@ -162,7 +163,7 @@ func (ap *Appender) startBatch(ctx context.Context, job appendJob) error {
 	if err != nil {
 		return err
 	}
-	ap.compressor.compress(job.batch, ap.replicas(job.stream, int(job.batch.Partition)), ap.Logs.PendingBytes())
+	ap.compressor.compress(job.batch, pool, ap.replicas(job.stream, int(job.batch.Partition)), ap.Logs.PendingBytes())
 	// Check before forwarding: an oversized message would break a connection that carries other clients' appends.
 	if n := len(job.batch.Payload); n > MaxBatchBytes {
 		return fault.New(fault.TooLarge, "batch of partition %d has %d bytes, the limit is %d; send smaller batches",
@@ -171,7 +172,7 @@ func (ap *Appender) startBatch(ctx context.Context, job appendJob) error {
 	if writer != nil {
 		ap.appendInspected(ctx, who, writer, job)
 	} else {
-		ap.router.append(ctx, job)
+		ap.router.append(ctx, job.leasedFrom(pool))
 	}
 	return nil
 }

@@ -11,7 +11,6 @@ import (
 	"github.com/millrace/millrace/cluster/commits"
 	"github.com/millrace/millrace/cluster/peers"
 	"github.com/millrace/millrace/internal/access"
-	"github.com/millrace/millrace/internal/buffer"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/lifetime"
@@ -43,20 +42,12 @@ type Auditor interface {
 
 // Tables answers the questions about tables that need the SQL engine.
 type Tables interface {
-	// Guard rejects a client's write to an internal table.
-	Guard(ctx context.Context, names ...string) error
 	// FindKey is rowguard.Guard.FindKey.
 	FindKey(ctx context.Context, log *millracev1.Stream, keys *record.Delta, current bool) (ids.Tick, []byte, error)
 	// MakeInternal creates an internal table unless it exists.
 	MakeInternal(ctx context.Context, name string) error
 	// OwnSQL runs a statement as the node.
 	OwnSQL(ctx context.Context, text string, row func(d *record.Delta, i int), values ...record.Value) (tag string, err error)
-}
-
-// CommitSet groups records into the writes of one atomic commit.
-type CommitSet interface {
-	AddRecords(*millracev1.Stream, []*millracev1.Record) error
-	Writes() []commits.Write
 }
 
 // Committer commits writes to several logs at one tick.
@@ -94,11 +85,10 @@ type Deps struct {
 	Admission *Admission
 	Rates     *Rates
 
-	Auth         Authorizer
-	Audit        Auditor
-	Tables       Tables
-	NewCommitSet func() CommitSet
-	Avro         AvroSchemas
+	Auth   Authorizer
+	Audit  Auditor
+	Tables Tables
+	Avro   AvroSchemas
 
 	Metrics  Observer
 	Tracer   Tracer
@@ -108,8 +98,6 @@ type Deps struct {
 // Appender appends records to streams and tables.
 type Appender struct {
 	Deps
-	// Buffers has the memory of streamed batches that have been compressed, for later requests. It would otherwise be most of a busy node's garbage.
-	Buffers *buffer.Pool
 
 	batcher    *batcher
 	router     *router
@@ -118,12 +106,9 @@ type Appender struct {
 	forgetAt atomic.Int64 // when forgetKeys is due, in Unix seconds
 }
 
-// minRecycled is the size of the smallest buffer in Appender.Buffers, and maxRecycled that of all together, in bytes.
-const minRecycled, maxRecycled = 8 << 10, 4 << 20
-
 // New returns an Appender, which the caller must close.
 func New(d Deps) *Appender {
-	a := &Appender{Deps: d, Buffers: buffer.NewPool(minRecycled, maxRecycled)}
+	a := &Appender{Deps: d}
 	a.batcher = newBatcher(a)
 	a.router = &router{self: d.Self, host: d.Logs, peers: d.Peers, applied: d.Applied, tracer: d.Tracer, log: d.Log, refused: d.Refusals, forwards: map[ids.NodeID]*forward{}}
 	return a
@@ -143,6 +128,9 @@ func (ap *Appender) Place(def *millracev1.Stream, records []*millracev1.Record) 
 	return ap.batcher.place(def, records, ap.width(def))
 }
 
+// Compress implements commits.Placer.
+func (*Appender) Compress(b *millracev1.Batch) { Compress(b, nil, 1, 0) }
+
 // KeyExtractor lends a function that finds the key of a stream's record. The caller must call release.
 func (ap *Appender) KeyExtractor(def *millracev1.Stream) (extract func([]byte) ([]byte, bool), release func(), err error) {
 	return ap.batcher.extractor(def)
@@ -152,6 +140,16 @@ func (ap *Appender) KeyExtractor(def *millracev1.Stream) (extract func([]byte) (
 func (ap *Appender) Send(ctx context.Context, stream *millracev1.Stream, w commits.Write, seen ids.Tick, done func(*millracev1.Appended, error)) {
 	b := w.Batches[0]
 	ap.router.append(ctx, appendJob{stream: stream, batch: b.Batch, seenTick: seen, since: w.Since, keys: b.Keys, done: done})
+}
+
+// AdmitAvro is AvroSchemas.Admit.
+func (ap *Appender) AdmitAvro(ctx context.Context, def *millracev1.Stream, values iter.Seq[[]byte]) (*millracev1.Stream, error) {
+	return ap.Avro.Admit(ctx, def, values)
+}
+
+// Claim is Admission.Claim.
+func (ap *Appender) Claim(ctx context.Context, addr string, size int64) (free func(), err error) {
+	return ap.Admission.Claim(ctx, addr, size)
 }
 
 // Throttle is Rates.Admit for the client of ctx.

@@ -1,11 +1,11 @@
 package ingest
 
 import (
-	"bytes"
 	"runtime"
 	"sync"
 	"time"
 
+	"github.com/millrace/millrace/internal/buffer"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record/formats"
 )
@@ -57,20 +57,20 @@ func (s *compressor) spend(d time.Duration) {
 }
 
 // compress compresses a batch if the CPU budget allows it. pending is the number of appended bytes that are not yet on disk.
-func (s *compressor) compress(b *millracev1.Batch, replicas int, pending int64) {
+func (s *compressor) compress(b *millracev1.Batch, pool *buffer.Pool, replicas int, pending int64) {
 	if pending > diskBehind {
-		Compress(b, replicas, pending)
+		Compress(b, pool, replicas, pending)
 		return
 	}
 	if began := time.Now(); s.may(began, replicas) {
-		Compress(b, replicas, pending)
+		Compress(b, pool, replicas, pending)
 		s.spend(time.Since(began))
 	}
 }
 
 // Compress compresses a batch in place if that halves its size. A smaller gain suffices if there are several replicas, or if pending, the
-// bytes not yet on disk, shows that the disks are the bottleneck.
-func Compress(b *millracev1.Batch, replicas int, pending int64) {
+// bytes not yet on disk, shows that the disks are the bottleneck. A pool that is not nil receives the replaced payload, and supplies the new one.
+func Compress(b *millracev1.Batch, pool *buffer.Pool, replicas int, pending int64) {
 	if b.Compression != millracev1.Compression_COMPRESSION_NONE || len(b.Payload) < minCompressBytes {
 		return
 	}
@@ -84,7 +84,8 @@ func Compress(b *millracev1.Batch, replicas int, pending int64) {
 	if !compressed(buf, b.Payload[at:at+sampleBytes], most) || !compressed(buf, b.Payload, len(b.Payload)-len(b.Payload)/8) {
 		return // leave the batch uncompressed
 	}
-	b.Payload = bytes.Clone(*buf)
+	pool.Free(b.Payload)
+	b.Payload = pool.Join([][]byte{*buf})
 	b.Compression, b.Crc32C = millracev1.Compression_COMPRESSION_S2, formats.Checksum(b.Payload)
 }
 

@@ -35,7 +35,7 @@ func TestCompress(t *testing.T) {
 		{"little", log[:minCompressBytes-1], 2, diskBehind + 1, false},
 	} {
 		b := &millracev1.Batch{Payload: c.payload, UncompressedBytes: uint32(len(c.payload)), Crc32C: formats.Checksum(c.payload)}
-		Compress(b, c.replicas, c.pending)
+		Compress(b, nil, c.replicas, c.pending)
 		if got := b.Compression != millracev1.Compression_COMPRESSION_NONE; got != c.shrinks {
 			t.Errorf("%s: compressed %v, from %d to %d bytes", c.name, got, len(c.payload), len(b.Payload))
 		}
@@ -52,7 +52,7 @@ func TestCompressShare(t *testing.T) {
 	var s compressor
 	shrinks := func(pending int64) bool {
 		b := &millracev1.Batch{Payload: payload, UncompressedBytes: uint32(len(payload)), Crc32C: formats.Checksum(payload)}
-		s.compress(b, 1, pending)
+		s.compress(b, nil, 1, pending)
 		return b.Compression != millracev1.Compression_COMPRESSION_NONE
 	}
 	if !shrinks(0) {

@@ -119,12 +119,9 @@ func (l *lane) send(ctx context.Context) {
 func (l *lane) deliver(ctx context.Context, o *openBatch) {
 	ap, def := l.queue.appender, o.parts[0].def
 	if o.batch == nil {
-		payload := o.b.Payload()
-		o.until, o.batch = time.Now().Add(ap.StatementTimeout), &millracev1.Batch{
-			Partition: uint32(l.partition), Width: uint32(l.width), Count: uint32(o.b.Count()), UncompressedBytes: uint32(len(payload)),
-			Crc32C: formats.Checksum(payload), Payload: payload,
-		}
-		ap.compressor.compress(o.batch, ap.replicas(def, int(l.partition)), ap.Logs.PendingBytes())
+		o.until, o.batch = time.Now().Add(ap.StatementTimeout), o.b.Batch(l.partition)
+		o.batch.Width = uint32(l.width)
+		ap.compressor.compress(o.batch, nil, ap.replicas(def, int(l.partition)), ap.Logs.PendingBytes())
 	}
 	ap.router.append(ctx, appendJob{
 		stream: def, batch: o.batch, seenTick: o.seen, keys: o.keys,

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/millrace/millrace/cluster/commits"
 	"github.com/millrace/millrace/cluster/rowguard"
 	"github.com/millrace/millrace/cluster/systable"
 	"github.com/millrace/millrace/internal/fault"
@@ -36,7 +37,7 @@ func (ap *Appender) AppendOnce(ctx context.Context, stream string, records []*mi
 	defer ap.forgetKeys(now)
 	row, _ := json.Marshal(map[string]any{"key": key, "seen": now}) // it has no value that can fail
 	req := &millracev1.AppendTogetherRequest{Streams: []*millracev1.StreamRecords{{Stream: stream, Records: records}}}
-	resp, err := ap.commitRequest(ctx, req, func(set CommitSet, writers map[ids.StreamID]*rowguard.Writer) error {
+	resp, err := ap.commitRequest(ctx, req, func(set *commits.Set, writers map[ids.StreamID]*rowguard.Writer) error {
 		writers[ids.StreamID(keys.Id)] = rowguard.Unique(keys, ap.width(keys))
 		return set.AddRecords(keys, []*millracev1.Record{{Value: row}})
 	})

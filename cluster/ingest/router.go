@@ -15,6 +15,7 @@ import (
 
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/peers"
+	"github.com/millrace/millrace/internal/buffer"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/partition"
@@ -33,6 +34,7 @@ const forwardQueue = 256
 type appendJob struct {
 	stream    *millracev1.Stream
 	batch     *millracev1.Batch
+	lease     *buffer.Lease // of its payload; may be nil
 	seenTick  ids.Tick
 	since     ids.Tick        // see partition.AppendRequest.UnchangedSince
 	keys      []uint64        // see partition.AppendRequest.Keys
@@ -40,6 +42,19 @@ type appendJob struct {
 	at        ids.PartitionID // the cluster partition and the log of the batch; set by append
 	log       ids.StreamID
 	done      func(*millracev1.Appended, error)
+}
+
+// leasedFrom returns a job whose payload is reused when the log no longer needs it. pool may be nil.
+func (job appendJob) leasedFrom(pool *buffer.Pool) appendJob {
+	lease, done := pool.Adopt(job.batch.Payload), job.done
+	if job.lease = lease; lease != nil {
+		job.done = func(a *millracev1.Appended, err error) {
+			if done(a, err); err == nil { // a failed job can still be queued for another node
+				lease.Release()
+			}
+		}
+	}
+	return job
 }
 
 // router sends batches to their partition's primary, locally or over one stream per node.
@@ -96,7 +111,7 @@ func (r *router) appendHere(job appendJob) {
 	start := time.Now()
 	r.host.Append(partition.AppendRequest{
 		Partition: job.at, Stream: job.log,
-		Batch: job.batch, SeenTick: job.seenTick, UnchangedSince: job.since, Keys: job.keys,
+		Batch: job.batch, Lease: job.lease, SeenTick: job.seenTick, UnchangedSince: job.since, Keys: job.keys,
 		Checked: !job.forwarded,
 	}, func(res replica.AppendResult, err error) {
 		if err != nil {

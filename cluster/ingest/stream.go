@@ -91,15 +91,11 @@ func (ap *Appender) receive(ctx context.Context, fail context.CancelCauseFunc, s
 			continue
 		}
 		lanes.do(req.Batch.GetPartition(), len(req.Batch.GetPayload()), func() {
-			raw, was := req.Batch.GetPayload(), req.Batch.GetCompression()
-			ap.start(ctx, req, received, func(r *millracev1.AppendResponse) {
+			ap.start(ctx, req, ap.Logs.Buffers(), received, func(r *millracev1.AppendResponse) {
 				out.put(r)
 				claim.free()
 				inFlight.Release(weight)
 			})
-			if req.Batch.GetCompression() != was { // start has replaced the payload before it passed the batch on
-				ap.Buffers.Free(raw)
-			}
 		})
 	}
 }
@@ -118,7 +114,7 @@ func (ap *Appender) receiveForwarded(ctx context.Context, stream Stream, inFligh
 		if err := inFlight.Acquire(ctx, weight); err != nil {
 			return fault.Wrap(fault.Canceled, err, "append stream")
 		}
-		ap.start(ctx, req, time.Time{}, func(r *millracev1.AppendResponse) {
+		ap.start(ctx, req, ap.Logs.Buffers(), time.Time{}, func(r *millracev1.AppendResponse) {
 			out.put(r)
 			inFlight.Release(weight)
 		})

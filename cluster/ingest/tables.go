@@ -19,7 +19,8 @@ import (
 // Appends to tables that arrive by gRPC or HTTP are authorized by their effect; see package rowguard. Appends of insert-only roles block the caller
 // until they are acknowledged, because a batch that must be sent again would otherwise be overtaken by the next one.
 
-func (ap *Appender) guard() rowguard.Guard {
+// RowGuard returns the guard for the appends of insert-only roles.
+func (ap *Appender) RowGuard() rowguard.Guard {
 	return rowguard.Guard{FindKey: ap.Tables.FindKey, Timeout: ap.StatementTimeout}
 }
 
@@ -65,7 +66,7 @@ func (ap *Appender) appendInspected(ctx context.Context, who access.Identity, w 
 // insertBatch appends the batch of an insert-only client.
 func (ap *Appender) insertBatch(ctx context.Context, b *rowguard.Batch, job appendJob) (appended *millracev1.Appended, err error) {
 	var conflict error // with the client's own condition, which another attempt cannot resolve
-	err = ap.guard().Append(ctx, []*rowguard.Batch{b}, job.batch.ProducerId != 0, func([]*rowguard.Batch) {
+	err = ap.RowGuard().Append(ctx, []*rowguard.Batch{b}, job.batch.ProducerId != 0, func([]*rowguard.Batch) {
 		attempt := job
 		attempt.since, attempt.keys = b.Since, append(slices.Clip(job.keys), b.Keys...)
 		if job.since != 0 {
@@ -97,7 +98,7 @@ func (ap *Appender) insertRecords(ctx context.Context, w *rowguard.Writer, def *
 		return nil, nil, err
 	}
 	results := make([]*millracev1.Appended, len(jobs))
-	err = ap.guard().Append(ctx, batches, false, func(pending []*rowguard.Batch) {
+	err = ap.RowGuard().Append(ctx, batches, false, func(pending []*rowguard.Batch) {
 		var all sync.WaitGroup
 		for _, b := range pending {
 			i := slices.Index(batches, b)
@@ -127,11 +128,11 @@ func inspectParts(w *rowguard.Writer, def *millracev1.Stream, parts map[ids.Part
 		for _, r := range parts[p] {
 			builder.Add(r.Key, r.Key != nil, r.Value)
 		}
-		payload := builder.Payload()
-		batch := &millracev1.Batch{Partition: uint32(p), Width: uint32(width), Count: uint32(builder.Count()), UncompressedBytes: uint32(len(payload)), Crc32C: formats.Checksum(payload), Payload: payload}
-		if w.InsertOnly() && len(payload) > MaxBatchBytes {
+		batch := builder.Batch(p)
+		batch.Width = uint32(width)
+		if w.InsertOnly() && builder.Bytes() > MaxBatchBytes {
 			return nil, nil, fault.New(fault.TooLarge, "the request has %d bytes for partition %d of table %q, and the limit is %d; send smaller requests",
-				len(payload), p, def.Name, MaxBatchBytes).WithReason("BATCH_TOO_LARGE")
+				builder.Bytes(), p, def.Name, MaxBatchBytes).WithReason("BATCH_TOO_LARGE")
 		}
 		b, err := w.InspectBatch(batch)
 		if err != nil {

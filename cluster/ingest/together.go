@@ -19,7 +19,7 @@ func (ap *Appender) AppendTogether(ctx context.Context, req *millracev1.AppendTo
 }
 
 // ownWrites adds the node's own records to a client's commit, and the writers that inspect them.
-type ownWrites func(CommitSet, map[ids.StreamID]*rowguard.Writer) error
+type ownWrites func(*commits.Set, map[ids.StreamID]*rowguard.Writer) error
 
 // commitRequest commits the records of a request. own may be nil.
 func (ap *Appender) commitRequest(ctx context.Context, req *millracev1.AppendTogetherRequest, own ownWrites) (*millracev1.AppendTogetherResponse, error) {
@@ -36,7 +36,7 @@ func (ap *Appender) appendTogether(ctx context.Context, req *millracev1.AppendTo
 	if err := ap.Applied.CheckSeenTick(seen); err != nil {
 		return nil, err
 	}
-	set := ap.NewCommitSet()
+	set := commits.NewSet(ap.Applied, ap)
 	var who access.Identity
 	writers := map[ids.StreamID]*rowguard.Writer{} // by the table's log
 	for _, part := range req.Streams {
@@ -114,7 +114,7 @@ func (ap *Appender) commitInspected(ctx context.Context, seen ids.Tick, writes [
 	if len(conditional) == 0 {
 		return ap.Commits.Commit(ctx, seen, writes)
 	}
-	err = ap.guard().Append(ctx, conditional, false, func([]*rowguard.Batch) { // all batches share one result, so all are pending
+	err = ap.RowGuard().Append(ctx, conditional, false, func([]*rowguard.Batch) { // all batches share one result, so all are pending
 		for k, b := range conditional {
 			writes[places[k]].Since = b.Since
 		}

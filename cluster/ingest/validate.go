@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/millrace/millrace/catalog"
+	"github.com/millrace/millrace/cluster/systable"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/partition"
@@ -17,26 +18,19 @@ import (
 	"github.com/millrace/millrace/ring"
 )
 
-// checkWritable rejects an append to a stream or table that clients may not write, such as one that a source feeds.
+// checkWritable is catalog.CheckAppend for the sender of ctx.
 func (ap *Appender) checkWritable(ctx context.Context, def *millracev1.Stream, forwarded bool) error {
-	if def.Source != nil {
-		return fault.SQL(fault.Invalid, "42809", "cannot append to stream %q, because its source generates its records", def.Name).WithReason("HAS_SOURCE")
-	}
-	if forwarded {
+	c, by := ap.Applied.Snapshot(), catalog.ClientProducer
+	log := c.Streams[ids.StreamID(def.Id)]
+	switch {
+	case log == nil: // it has just been dropped, which the partition reports
 		return nil
+	case forwarded:
+		by = catalog.NodeProducer
+	case log.Internal && systable.CheckNotInternal(ctx, c, def.Name) == nil:
+		by = catalog.OwningProducer
 	}
-	if err := ap.Tables.Guard(ctx, def.Name); err != nil {
-		return err
-	}
-	if log := ap.Applied.Snapshot().Streams[ids.StreamID(def.Id)]; log != nil {
-		if err := catalog.CheckProducerWrites(ap.Applied.Snapshot().State, log); err != nil {
-			return err
-		}
-	}
-	if by := ap.Applied.Snapshot().Streams[ids.StreamID(def.Id)].GetConnector(); by != nil && len(def.PrimaryKey) > 0 {
-		return fault.SQL(fault.Invalid, "42809", "cannot append to table %q, because its %s connector maintains its rows", def.Name, by.Type).WithReason("HAS_SOURCE")
-	}
-	return nil
+	return catalog.CheckAppend(c.State, log, by)
 }
 
 // MaxBatchBytes bounds a batch's payload, in bytes.

@@ -1,7 +1,6 @@
 package ingest
 
 import (
-	"runtime"
 	"sync"
 	"sync/atomic"
 )
@@ -30,7 +29,7 @@ type worker struct {
 }
 
 func newWorkers(guard func(func() error) func() error, failed func(error)) *workers {
-	return &workers{lanes: make([]worker, min(runtime.GOMAXPROCS(0), maxWorkers)), guard: guard, failed: failed}
+	return &workers{lanes: make([]worker, min(processors, maxWorkers)), guard: guard, failed: failed}
 }
 
 // do runs a job after the earlier jobs of its partition. A small job runs inline if none is pending.

@@ -45,7 +45,7 @@ type Kind struct {
 // Logs is what the journal needs of the node's partitions; partition.Host has it.
 type Logs interface {
 	Append(partition.AppendRequest, func(replica.AppendResult, error))
-	Read(p ids.PartitionID, stream ids.StreamID, from ids.Offset, maxBytes int, fn func(*logformat.Batch) (more bool, err error)) error
+	Read(*logformat.Cursor, func(*logformat.Batch) (more bool, err error)) error
 	End(p ids.PartitionID, stream ids.StreamID) (replica.LogEnd, error)
 	TrimTo(ctx context.Context, p ids.PartitionID, stream ids.StreamID, to ids.Offset) (start ids.Offset, err error)
 }

@@ -97,7 +97,8 @@ func (f fakeNode) Append(req partition.AppendRequest, done func(replica.AppendRe
 	go done(replica.AppendResult{BaseOffset: b.BaseOffset, Count: b.Count}, nil)
 }
 
-func (f fakeNode) Read(_ ids.PartitionID, _ ids.StreamID, from ids.Offset, _ int, fn func(*logformat.Batch) (bool, error)) error {
+func (f fakeNode) Read(cursor *logformat.Cursor, fn func(*logformat.Batch) (bool, error)) error {
+	from := cursor.Next
 	f.mu.Lock()
 	log := f.log
 	f.mu.Unlock()

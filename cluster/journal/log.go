@@ -9,7 +9,6 @@ import (
 	"github.com/millrace/millrace/partition"
 	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/partition/replica"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record/formats"
 )
 
@@ -36,11 +35,11 @@ func (g *log) load() bool {
 				g.bytes, l.epoch = end.Bytes, end.Epoch
 				return true
 			}
-			err = l.j.cfg.Logs.Read(l.id, l.stream, g.next, 0, g.read)
+			err = l.j.cfg.Logs.Read(logformat.NewCursor(l.id, l.stream, g.next), g.read)
 		}
 		if err != nil && !fault.Retryable(err) && !warned {
 			warned = true
-			l.j.cfg.Log.Error("a Kafka coordinator could not read its state; its groups and transactions are unavailable", "partition", l.id, "error", err)
+			l.j.cfg.Log.Error("could not read a journal; the commits, Kafka groups or transactions that it coordinates are unavailable", "partition", l.id, "error", err)
 		}
 		if (err != nil || !current) && !l.pause(5*time.Millisecond) {
 			return false
@@ -123,8 +122,7 @@ func (g *log) append(requests []*request) bool {
 
 // write appends a batch until it is committed, or is refused for what it is. NotPrimary: the lead is over.
 func (g *log) write(b *formats.BatchBuilder) (ids.Offset, error) {
-	l, payload := g.lead, b.Payload()
-	batch := &millracev1.Batch{Count: uint32(b.Count()), UncompressedBytes: uint32(len(payload)), Crc32C: formats.Checksum(payload), Payload: payload}
+	l, batch := g.lead, b.Batch(0)
 	type outcome struct {
 		at  ids.Offset
 		err error
@@ -159,7 +157,7 @@ func (g *log) write(b *formats.BatchBuilder) (ids.Offset, error) {
 		}
 		if !warned && time.Since(began) > 5*time.Second {
 			warned = true
-			l.j.cfg.Log.Warn("a Kafka coordinator could not write its state; its groups and transactions are unavailable", "partition", l.id, "error", o.err)
+			l.j.cfg.Log.Warn("could not write a journal; the commits, Kafka groups or transactions that it coordinates are unavailable", "partition", l.id, "error", o.err)
 		}
 		if !l.pause(min(time.Duration(tries)*5*time.Millisecond, 200*time.Millisecond)) {
 			return 0, moved()

@@ -113,7 +113,6 @@ func (rd *Reader) recordsHere(ctx context.Context, req *internalv1.RecordsReques
 	waits := false // the read has stopped at an open transaction
 	for {
 		for from < stop {
-			next := from
 			select {
 			case turn <- struct{}{}:
 			case <-ctx.Done():
@@ -121,18 +120,15 @@ func (rd *Reader) recordsHere(ctx context.Context, req *internalv1.RecordsReques
 			}
 			var buf reading.RawBuffer // not kept across chunks, because a follower may wait long for the next
 			var undecodable error
-			waits, err = rd.Logs.ReadStable(p, id, from, readBytes, func(b *logformat.Batch, counts bool) (bool, error) {
-				if !counts {
-					next = b.BaseOffset + ids.Offset(b.Count)
-					return next < stop, nil
-				}
+			cursor := logformat.NewCursor(p, id, from)
+			cursor.To, cursor.MaxBytes, cursor.Isolation = stop, readBytes, logformat.InOffsetOrder
+			err = rd.Logs.Read(cursor, func(b *logformat.Batch) (bool, error) {
 				raw, err := buf.Raw(b)
 				if err != nil {
 					undecodable = err // another replica would fail too
 					return false, err
 				}
-				next = b.BaseOffset + ids.Offset(b.Count)
-				return next < stop, take(&internalv1.RecordsResponse{
+				return true, take(&internalv1.RecordsResponse{
 					BaseOffset: uint64(b.BaseOffset), Count: b.Count, Tick: uint64(b.Tick), TimeUs: b.TimeMicros,
 					Raw: raw, StartOffset: uint64(first), EndOffset: uint64(stop), Schema: b.Schema, Kafka: b.Kafka,
 				})
@@ -144,10 +140,10 @@ func (rd *Reader) recordsHere(ctx context.Context, req *internalv1.RecordsReques
 			if err != nil {
 				return err
 			}
-			if next == from {
+			if waits = cursor.Blocked; cursor.Next == from {
 				break // the log was truncated, or a transaction is open
 			}
-			from = next
+			from = cursor.Next
 		}
 		if !req.Follow {
 			return nil

@@ -47,7 +47,8 @@ func (rd *Reader) pieceHere(req *internalv1.RecordsRequest, take func(*internalv
 	}
 	var buf reading.RawBuffer
 	size := 0
-	next, err := rd.Logs.ReadRecordsFrom(p, id, from, ids.Tick(req.MaxTick), func(b *logformat.Batch) (bool, error) {
+	cursor := logformat.NewFollowCursor(p, id, from, ids.Tick(req.MaxTick))
+	err = rd.Logs.Read(cursor, func(b *logformat.Batch) (bool, error) {
 		raw, err := buf.Raw(b)
 		if err != nil {
 			return false, err
@@ -60,5 +61,5 @@ func (rd *Reader) pieceHere(req *internalv1.RecordsRequest, take func(*internalv
 	if err != nil {
 		return err
 	}
-	return take(&internalv1.RecordsResponse{EndOffset: uint64(next)})
+	return take(&internalv1.RecordsResponse{EndOffset: uint64(cursor.Next)})
 }

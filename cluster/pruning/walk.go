@@ -26,8 +26,15 @@ func span(level int) ids.Offset { return BlockOffsets << (fanoutBits * level) }
 // BlockStart returns the first offset of the block that contains an offset.
 func BlockStart(o ids.Offset) ids.Offset { return o &^ (BlockOffsets - 1) }
 
-// GroupStart returns the first offset of the smallest group of blocks that contains an offset.
-func GroupStart(o ids.Offset) ids.Offset { return o &^ (span(1) - 1) }
+// GroupStart returns the first offset of the largest group of blocks that contains `from` and is complete at `to`, or else of the smallest one.
+// It ignores groups with more blocks than one call of Next visits.
+func GroupStart(from, to ids.Offset) ids.Offset {
+	level := 1
+	for span(level+1) <= piecesAtOnce*BlockOffsets && from|(span(level+1)-1) < to {
+		level++
+	}
+	return from &^ (span(level) - 1)
+}
 
 // Stored looks up the stored summaries of one stream in one partition.
 type Stored interface {

@@ -44,7 +44,7 @@ func (s *Service) finishWrites(receipts []Receipt, deadLettered bool) (writes []
 		batches[at.partition].Add([]byte(finishKey), true, value)
 	}
 	for _, p := range slices.Sorted(maps.Keys(batches)) {
-		writes = append(writes, commits.Write{Partition: p, Log: ids.StreamID(l.catalog.State.QueueStateLog), Batches: []commits.Batch{{Batch: batchOf(batches[p])}}})
+		writes = append(writes, commits.Write{Partition: p, Log: ids.StreamID(l.catalog.State.QueueStateLog), Batches: []commits.Batch{{Batch: batches[p].Batch(0)}}})
 	}
 	return writes, nil
 }
@@ -231,7 +231,7 @@ func (st *store) resolvePins() error {
 	if len(open) == 0 {
 		return nil
 	}
-	err := st.svc.Logs.Read(st.partition, st.log, next, 0, func(b *logformat.Batch) (bool, error) {
+	err := st.svc.Logs.Read(logformat.NewCursor(st.partition, st.log, next), func(b *logformat.Batch) (bool, error) {
 		if p := open[b.ProducerID]; p != nil && b.Control {
 			p.end(b.Committed)
 		}

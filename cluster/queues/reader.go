@@ -42,13 +42,31 @@ type reader struct {
 	keySchema uint32
 }
 
+// batches passes the batches with jobs in a range to fn, and returns the offset at which to continue.
 func (r *reader) batches(from, to ids.Offset, fn func(*logformat.Batch) (bool, error)) (ids.Offset, error) {
-	return r.store.svc.Logs.ReadRange(r.store.partition, r.log, from, to, !r.queue.settings.GetReadUncommitted(), fn)
+	cursor := logformat.NewCursor(r.store.partition, r.log, from)
+	cursor.To, cursor.Lazy = to, true
+	if !r.queue.settings.GetReadUncommitted() {
+		cursor.Isolation = logformat.InOffsetOrder
+	}
+	more := true
+	err := r.store.svc.Logs.Read(cursor, func(b *logformat.Batch) (_ bool, err error) {
+		if !b.Control {
+			more, err = fn(b)
+		}
+		return more, err
+	})
+	if more && err == nil && !cursor.Blocked {
+		return to, nil // compaction may have removed the last batches
+	}
+	return min(cursor.Next, to), err
 }
 
 // withBatchAt calls fn with the first batch that ends after an offset, if there is one. It may be a marker, or belong to an open transaction.
 func (sh *shard) withBatchAt(offset ids.Offset, fn func(*logformat.Batch)) error {
-	return sh.store.svc.Logs.ReadTicks(sh.store.partition, sh.log, offset, ^ids.Tick(0), func(b *logformat.Batch) (bool, error) {
+	cursor := logformat.NewCursor(sh.store.partition, sh.log, offset)
+	cursor.Lazy = true
+	return sh.store.svc.Logs.Read(cursor, func(b *logformat.Batch) (bool, error) {
 		fn(b)
 		return false, nil
 	})

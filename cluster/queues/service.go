@@ -135,7 +135,7 @@ func errLoading(p ids.PartitionID) error {
 	return fault.New(fault.Unavailable, "the queues of partition %d are being loaded; retry", p).WithRetryAfter(retry.Soon)
 }
 
-// QueuedFrom implements partition.Config.QueuedFrom. As in Kafka, share groups do not hold records back.
+// QueuedFrom implements partition.RetentionHolds. As in Kafka, share groups do not hold records back.
 func (s *Service) QueuedFrom(p ids.PartitionID, log ids.StreamID) ids.Offset {
 	l, first := s.layout(), noOffset
 	for _, id := range l.holders[place{p, log}] {

@@ -66,7 +66,9 @@ func (s *Service) loadStore(p ids.PartitionID) (*store, error) {
 	}
 	st.pending = st.newFlush()
 	var writer uint64
-	_, err = s.Logs.ReadRange(p, log, end.Start, end.End, true, func(b *logformat.Batch) (bool, error) {
+	cursor := logformat.NewCursor(p, log, end.Start)
+	cursor.To, cursor.Isolation = end.End, logformat.InOffsetOrder
+	err = s.Logs.Read(cursor, func(b *logformat.Batch) (bool, error) {
 		entries, err := decodeEntries(b.Payload)
 		for _, e := range entries {
 			if e.Position == nil || e.Writer >= writer { // a delayed append of an earlier store would undo its successor's changes

@@ -113,17 +113,12 @@ func (st *store) appendEntries(entries []*internalv1.QueueEntry) (written int64,
 		if b.Add(nil, false, value); b.Bytes() < batchBytes && i < len(entries)-1 {
 			continue
 		}
-		if err := st.append(batchOf(&b)); err != nil {
+		if err := st.append(b.Batch(0)); err != nil {
 			return 0, err
 		}
 		written, b = written+int64(b.Bytes()), formats.BatchBuilder{}
 	}
 	return written, nil
-}
-
-func batchOf(b *formats.BatchBuilder) *millracev1.Batch {
-	payload := b.Payload()
-	return &millracev1.Batch{Count: uint32(b.Count()), UncompressedBytes: uint32(len(payload)), Crc32C: formats.Checksum(payload), Payload: payload}
 }
 
 // append repeats an append until it succeeds or the primary has changed. Storing a batch twice in a row changes nothing.

@@ -9,8 +9,10 @@ import (
 	"sync"
 	"time"
 
+	"github.com/millrace/millrace/cluster/derived"
 	"github.com/millrace/millrace/dataflow/columnscan"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
 )
@@ -30,6 +32,12 @@ const (
 	// copyDiskShare is the part of the free disk space that all copies may take.
 	copyDiskShare = 4
 )
+
+// logID names a table or view in one partition.
+type logID struct {
+	p      ids.PartitionID
+	stream ids.StreamID
+}
 
 // columnCopies is a node's copies. The zero value has none, and is safe for concurrent use.
 type columnCopies struct {
@@ -104,8 +112,18 @@ func (cs *columnCopies) dropAll() {
 	}
 }
 
-// copyTables removes the copies that are no longer needed, and makes one that is due. It reports whether it has tried that.
-func (n *reading) copyTables(ctx context.Context, pace *pacer) (more bool) {
+// ColumnCopier is the derived.Builder of column copies.
+type ColumnCopier struct{ n *reading }
+
+// ColumnCopier returns the builder of this node's copies.
+func (pr Partitions) ColumnCopier() ColumnCopier { return ColumnCopier(pr) }
+
+// Close removes all copies.
+func (c ColumnCopier) Close() { c.n.copies.dropAll() }
+
+// Pass removes the copies that are no longer needed, and makes one that is due. It reports whether it has tried that.
+func (c ColumnCopier) Pass(ctx context.Context, pace *derived.Pacer) (more bool) {
+	n := c.n
 	all, bytes := n.copies.list()
 	if len(all) == 0 {
 		return false
@@ -125,7 +143,7 @@ func (n *reading) copyTables(ctx context.Context, pace *pacer) (more bool) {
 			return here && time.Since(s.scanned) < copyIdle
 		})
 	}
-	if due == nil || pace.currentShare() < quietShare { // a slow copy would hold its snapshot for long
+	if pace.Begin(false); due == nil || pace.Slowed() { // a slow copy would hold its snapshot for long
 		return false
 	}
 	var made *columnCopy

@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"sync/atomic"
 
+	"github.com/millrace/millrace/cluster/derived"
 	"github.com/millrace/millrace/dataflow/columnscan"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/tempfile"
@@ -46,7 +47,7 @@ var errNoRoomForCopy = errors.New("the disk has no room for a column copy")
 
 // buildCopy copies the rows of a view's partition, and returns the copy with one user. Errors: errNoRoomForCopy beyond maxBytes; as
 // views.Runtime.ReadRanges.
-func (n *reading) buildCopy(ctx context.Context, id logID, maxBytes int64, pace *pacer) (_ *columnCopy, err error) {
+func (n *reading) buildCopy(ctx context.Context, id logID, maxBytes int64, pace *derived.Pacer) (_ *columnCopy, err error) {
 	c := &columnCopy{}
 	if c.file, err = n.spill.createFile(); err != nil {
 		return nil, err
@@ -66,9 +67,8 @@ func (n *reading) buildCopy(ctx context.Context, id logID, maxBytes int64, pace 
 		}
 		c.ends = append(c.ends, c.bytes()+int64(len(file)))
 		rows.Reset()
-		return cmp.Or(err, pace.pause(ctx))
+		return cmp.Or(err, pace.Pause(ctx))
 	}
-	pace.begin()
 	c.ranges, err = n.runtime.ReadRanges(ctx, id.stream, id.p, func(d *record.Delta) (bool, error) {
 		if rows == nil {
 			for i := range d.Cols {

@@ -38,14 +38,14 @@ type logWalk struct {
 	building *streamReader // decodes those of the summaries too; nil until it is needed
 	current  *streamReader // the one that may hold rows
 
-	walk       pruning.Walk
-	summaries  *partition.Summaries // nil: every range is read
-	afterBuild func(context.Context) error
-	readFrom   ids.Offset // pieces that end at or below it are not read
+	walk      pruning.Walk
+	summaries *partition.Summaries // nil: every range is read
+	readFrom  ids.Offset           // pieces that end at or below it are not read
 
 	files    *partition.ColumnFiles // nil: every batch is decoded
 	scanning columnscan.Config
-	scanner  *columnscan.Scanner // nil until a file is found
+	scanner  *columnscan.Scanner       // nil until a file is found
+	decoded  func(from, to ids.Offset) // if not nil, is notified of each batch that no file has replaced
 
 	counts    *internalv1.ScanCounts
 	lastBlock ids.Offset // the end of the last block that was counted as read
@@ -126,9 +126,7 @@ func (w *logWalk) process(ctx context.Context, piece pruning.Piece) error {
 		return err
 	}
 	piece.Builder.Finish()
-	if w.storeBuilt(); w.afterBuild != nil {
-		return w.afterBuild(ctx)
-	}
+	w.storeBuilt()
 	return nil
 }
 
@@ -143,19 +141,26 @@ func (w *logWalk) readBatches(ctx context.Context, piece pruning.Piece) error {
 	if err := w.switchReader(ctx, piece.Builder != nil); err != nil {
 		return err
 	}
-	r := w.current
-	return w.host.ReadRecordsIn(ctx, w.p, catalogcache.RecordsOf(w.def), piece.From, piece.To, func(at ids.Offset, b *logformat.Batch) error {
+	r, cursor := w.current, logformat.NewRangeCursor(ctx, w.p, catalogcache.RecordsOf(w.def), piece.From, piece.To)
+	var sealed *columnscan.Cursor
+	if piece.Builder != nil && w.files != nil && piece.From >= w.files.Local() {
+		cursor.Lazy, sealed = true, columnscan.NewCursor(w.files, w.p, r.dec)
+		sealed.Ahead = piece.To - piece.From
+		defer sealed.Close()
+	}
+	return w.host.Read(cursor, func(b *logformat.Batch) (bool, error) {
+		at := b.Visible
 		w.countRead(b.BaseOffset, b.BaseOffset+ids.Offset(b.Count), int(b.Count))
 		w.counts.BytesRead += uint64(len(b.Payload))
 		if err := b.HideBelow(w.walk.First); err != nil {
-			return err
+			return false, err
 		}
 		rows := r.rows.N
 		if piece.Builder != nil {
 			r.dec.HasEventTime, r.dec.MaxEventTime, r.undecodable = false, math.MinInt64, 0 // to learn what this batch contributes
 		}
-		if err := r.add(w.p, b); err != nil {
-			return err
+		if err := w.addRows(at, b, sealed); err != nil {
+			return false, err
 		}
 		if w.n.valid != nil && !r.dead && r.rows.N-rows == int(b.Count) && at == b.BaseOffset && w.def.Log == 0 {
 			w.n.valid(w.p, ids.StreamID(w.def.Id), at, at+ids.Offset(b.Count))
@@ -164,9 +169,9 @@ func (w *logWalk) readBatches(ctx context.Context, piece pruning.Piece) error {
 			piece.Builder.Add(at, b, r.rows.Cols[len(w.scan.Columns):], rows, r.undecodable, r.dec.MaxEventTime)
 		}
 		if w.turn.Check(); r.rows.N < ScanRows && r.rows.Bytes() < ScanBytes {
-			return nil
+			return true, nil
 		}
-		return w.flush()
+		return true, w.flush()
 	})
 }
 

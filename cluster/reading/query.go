@@ -253,6 +253,7 @@ func (pr Partitions) scan(ctx context.Context, p *plan.Plan, number int, parts [
 	if len(parts) == 1 {
 		return work(ctx)
 	}
+	pr.n.queries.Governor.NoteParallel()
 	g, ctx := errgroup.WithContext(ctx)
 	for range workers {
 		g.Go(pr.n.guarded(func() error { return work(ctx) }))

@@ -1,6 +1,7 @@
 package reading
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"sync/atomic"
@@ -9,6 +10,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/millrace/millrace/cluster/catalogcache"
+	"github.com/millrace/millrace/cluster/derived"
 	"github.com/millrace/millrace/dataflow/columnscan"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/partition"
@@ -43,8 +45,7 @@ type Deps struct {
 	Written func() ids.Tick // the newest tick of what any session here was acknowledged
 	Awaits  func() ids.Tick // tells that somebody waits for ticks; see coordinator.AwaitTicks
 
-	// IdleProcessors, if not nil, returns how many processors have been idle since its last call.
-	IdleProcessors func() float64
+	Demand *derived.Demand // learns what is worth sealing; may be nil
 
 	AvroSource func(context.Context) formats.AvroSource
 	// Valid, if not nil, is notified of offsets of a stream's own log, from up to to, whose records have all been decoded. It must not block.
@@ -74,7 +75,7 @@ type reading struct {
 	log     *slog.Logger
 	written func() ids.Tick
 	awaits  func() ids.Tick
-	idle    func() float64
+	demand  *derived.Demand
 	avro    func(context.Context) formats.AvroSource
 	valid   func(p ids.PartitionID, stream ids.StreamID, from, to ids.Offset)
 
@@ -100,7 +101,7 @@ type reading struct {
 func New(d Deps) (Gateway, Partitions, Follower) {
 	n := &reading{
 		Applied: d.Applied, id: d.Self, runtime: d.Views, host: d.Logs, peers: d.Peers, cfg: d.Limits, queries: d.Memory, spill: d.Spill, readers: d.Readers,
-		log: d.Log, written: d.Written, awaits: d.Awaits, idle: d.IdleProcessors, avro: d.AvroSource, valid: d.Valid, serving: d.Serving, whileServing: d.WhileServing, guarded: d.Guarded,
+		log: d.Log, written: d.Written, awaits: d.Awaits, demand: cmp.Or(d.Demand, &derived.Demand{}), avro: d.AvroSource, valid: d.Valid, serving: d.Serving, whileServing: d.WhileServing, guarded: d.Guarded,
 	}
 	n.gateway, n.reads, n.follower = Gateway{n}, Partitions{n}, Follower{n}
 	return n.gateway, n.reads, n.follower

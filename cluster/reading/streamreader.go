@@ -87,7 +87,7 @@ func (r *streamReader) add(p ids.PartitionID, b *logformat.Batch) error {
 	if err != nil {
 		return err
 	}
-	meta := formats.Meta{Partition: p, BaseOffset: b.BaseOffset, Tick: b.Tick, TimeMicros: b.TimeMicros, Schema: b.Schema, Kafka: b.Kafka}
+	meta := b.Meta(p)
 	if !r.dead {
 		return r.dec.Decode(raw, meta, r.rows, func(ids.Offset, []byte, bool, []byte, error) { r.undecodable++ })
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/millrace/millrace/dataflow/columnscan"
 	"github.com/millrace/millrace/dataflow/operator"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/offsets"
 	"github.com/millrace/millrace/partition"
 	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/plan"
@@ -33,6 +34,9 @@ type streamScan struct {
 	inOrder bool // the stage reads _watermark, which depends on all earlier rows
 	counted bool // only the number of rows matters
 	dead    bool // the stage reads dead letters
+
+	unsealed   offsets.Range // the last batches that were decoded
+	reachesEnd bool          // later records would be read too
 
 	top   *pruning.TopN      // nil: the stage has no ORDER BY and LIMIT that narrow the bounds
 	probe *dataflow.Fragment // computes the rows that top needs
@@ -71,10 +75,34 @@ func (pr Partitions) scanStream(ctx context.Context, out *PartitionScan, stage *
 	}
 	s.useColumnFiles(columnscan.Config{Stage: stage, Now: out.Tick, Cutoff: out.cutoff, Step: out.task.Check})
 	defer s.close()
+	// Files do not help a count, which summaries answer, or a search for the first or the last records.
+	if !s.dead && columnscan.Applies(def.Stream) && !s.counted && (s.top == nil || s.top.NeedsSummaries()) {
+		s.decoded = s.noteDecoded
+		defer s.reportDecoded()
+	}
 	if err := s.run(ctx, def.Stream); err != nil {
 		return nil, err
 	}
+	if s.decoded != nil && s.reachesEnd {
+		pr.n.demand.Queried(p, ids.StreamID(def.Stream.Id), s.walk.End, time.Now())
+	}
 	return s.measured(), s.flush()
+}
+
+// noteDecoded extends the range of decoded batches, or reports it and begins another one.
+func (s *streamScan) noteDecoded(from, to ids.Offset) {
+	if from < s.unsealed.From || from > s.unsealed.To+ids.Offset(s.n.cfg.ColumnFile.Rows) || s.unsealed.To == 0 {
+		s.reportDecoded()
+		s.unsealed.From = from
+	}
+	s.unsealed.To = to
+}
+
+// reportDecoded asks for the last range of decoded batches to be sealed.
+func (s *streamScan) reportDecoded() {
+	if r := s.unsealed; r.To-r.From >= ids.Offset(s.n.cfg.ColumnFile.Shortest()) {
+		s.n.demand.Scanned(s.p, ids.StreamID(s.def.Id), r.From, r.To)
+	}
 }
 
 func (s *streamScan) run(ctx context.Context, def *millracev1.Stream) error {
@@ -83,6 +111,8 @@ func (s *streamScan) run(ctx context.Context, def *millracev1.Stream) error {
 		return err
 	}
 	s.begin(loc, s.out.Tick, quietForQuery)
+	bounds := s.bounds.OfHeaders()
+	s.reachesEnd = loc.To == loc.End || bounds.MaxOffset == math.MaxInt64 && bounds.MaxTime == math.MaxInt64
 	switch {
 	case s.out.asOf == 0 || s.bounds.Excludes(int64(formats.TopicPartition(def, s.p))) || loc.From >= loc.To && len(loc.Markers) == 0:
 		return nil
@@ -103,11 +133,13 @@ func (s *streamScan) run(ctx context.Context, def *millracev1.Stream) error {
 }
 
 func (s *streamScan) readAborted(ctx context.Context) error {
-	return s.host.ReadAborted(ctx, s.p, catalogcache.RecordsOf(s.def), func(b *logformat.Batch) error {
+	cursor := logformat.NewCursor(s.p, catalogcache.RecordsOf(s.def), 0)
+	cursor.Isolation, cursor.Context = logformat.Invisible, ctx
+	return s.host.Read(cursor, func(b *logformat.Batch) (bool, error) {
 		if err := s.plain.add(s.p, b); err != nil {
-			return err
+			return false, err
 		}
-		return s.flush()
+		return true, s.flush()
 	})
 }
 

@@ -190,7 +190,8 @@ func (f *logFollower) read(from ids.Offset, closed ids.Tick, found *[]change) (n
 	bytes, reported := 0, from
 	var own error
 	defer f.closeColumns()
-	next, err = f.n.host.ReadRecordsFrom(f.p, f.log, from, closed, func(b *logformat.Batch) (bool, error) {
+	cursor := logformat.NewFollowCursor(f.p, f.log, from, closed)
+	err = f.n.host.Read(cursor, func(b *logformat.Batch) (bool, error) {
 		rows := record.NewDelta(f.decoder.Schema(), int(b.Count))
 		if own = f.decode(b, rows); own != nil {
 			return false, own
@@ -210,6 +211,7 @@ func (f *logFollower) read(from ids.Offset, closed ids.Tick, found *[]change) (n
 		bytes += max(len(b.Payload), int(rows.Bytes()), int(b.Count)) // the payload may be compressed or sealed
 		return bytes < logBytes, nil
 	})
+	next = cursor.Next
 	if err != nil && !errors.Is(err, own) {
 		err = f.n.reads.Spared(f.p, err)
 	}
@@ -259,7 +261,7 @@ func (f *logFollower) decodePayload(b *logformat.Batch, rows *record.Delta) erro
 	if err != nil {
 		return err
 	}
-	meta := formats.Meta{Partition: f.p, BaseOffset: b.BaseOffset, Tick: b.Tick, TimeMicros: b.TimeMicros, Schema: b.Schema, Kafka: b.Kafka}
+	meta := b.Meta(f.p)
 	return f.decoder.Decode(raw, meta, rows, nil)
 }
 

@@ -2,9 +2,9 @@ package reading
 
 import (
 	"context"
-	"math"
 
 	"github.com/millrace/millrace/cluster/catalogcache"
+	"github.com/millrace/millrace/cluster/derived"
 	"github.com/millrace/millrace/cluster/pruning"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
@@ -13,81 +13,31 @@ import (
 	"github.com/millrace/millrace/record"
 )
 
-// summarizeOffsets bounds the work between two pauses.
-const summarizeOffsets = 8 * pruning.BlockOffsets
-
-// summarizer builds the summaries of the logs that this node leads, so that the first query finds them. Queries build what it has
-// not reached, so it can yield to appends without a bound on its lag.
-type summarizer struct {
-	n    *reading
-	pace *pacer
-	done map[logID]summarizedTo
-}
-
-// summarizedTo is the state of a log at which a pass found nothing to build.
-type summarizedTo struct {
-	def   *millracev1.Stream
-	since ids.Epoch
-	end   ids.Offset
-}
-
-func (s *summarizer) pass(ctx context.Context) {
-	before := s.done
-	s.done = make(map[logID]summarizedTo, len(before))
-	for log, def := range s.n.userLogs(ctx, true) {
-		if done, ok := s.advance(ctx, log, def, before[log]); ok {
-			s.done[log] = done
-		}
-	}
-}
-
-// advance summarizes what a log has gained, and returns how far it is known to be summarized.
-func (s *summarizer) advance(ctx context.Context, log logID, def *millracev1.Stream, done summarizedTo) (summarizedTo, bool) {
-	end, err := s.n.host.End(log.p, catalogcache.RecordsOf(def))
-	if err != nil || end.Start == end.End {
-		return done, false
-	}
-	target := summarizedTo{def, end.LeaderSince, end.End}
-	to := ids.Offset(math.MaxInt64)
-	if old := s.n.sealableEnd(log.p, def, end.End); old < end.End {
-		to, target.end = old, pruning.BlockStart(old)
-	} else if !s.n.isQuiet(end.LastTick) {
-		target.end = pruning.BlockStart(end.End)
-	}
-	if done.def == target.def && done.since == target.since && done.end >= target.end {
-		return done, true
-	}
-	s.pace.begin()
-	// After a permanent error, the next attempt waits until the log or its definition has changed.
-	return target, !fault.Retryable(s.n.summarize(ctx, def, log.p, 0, to, s.pace.pause))
-}
-
-// Summarize implements partition.Config.Summarize.
+// Summarize implements partition.DerivedFiles.
 func (pr Partitions) Summarize(ctx context.Context, p ids.PartitionID, stream ids.StreamID, from, to ids.Offset) {
 	if def := pr.n.catalog().Streams[stream]; def != nil && def.Stream.Source == nil {
-		// The block at the end is completed now, while all its batches are local. A failure only makes queries read more.
-		_ = pr.n.summarize(ctx, def.Stream, p, from, to+pruning.BlockOffsets-1, nil)
+		// The block at the end is completed now, while all its batches are local.
+		pr.SummarizeRange(ctx, def.Stream, p, from, to+pruning.BlockOffsets-1)
 	}
 }
 
-// summarize builds the missing summaries of a stream's local batches in a range of offsets. It calls pause, unless that is nil,
-// after every few blocks. It logs permanent errors.
-func (n *reading) summarize(ctx context.Context, def *millracev1.Stream, p ids.PartitionID, from, to ids.Offset, pause func(context.Context) error) error {
-	err := n.guarded(func() error {
-		w, err := n.newLogWalk(ctx, def, &plan.Scan{Kind: plan.ScanStream}, p, func(*record.Delta) error { return nil })
+// SummarizeRange builds the missing summaries of a stream's local batches in a range of offsets. A failure only makes queries read more.
+func (pr Partitions) SummarizeRange(ctx context.Context, def *millracev1.Stream, p ids.PartitionID, from, to ids.Offset) {
+	err := pr.n.guarded(func() error {
+		w, err := pr.n.newLogWalk(ctx, def, &plan.Scan{Kind: plan.ScanStream}, p, func(*record.Delta) error { return nil })
 		if err != nil {
 			return err
 		}
+		defer w.close()
 		if w.useSummaries(func(*pruning.Summary, bool) pruning.Action { return pruning.Skip }, true); w.summaries == nil {
 			return nil
 		}
-		w.walk.MaxBuild, w.afterBuild = summarizeOffsets, pause
+		w.openFiles()
 		return w.summarize(ctx, from, to)
 	})()
 	if err != nil && ctx.Err() == nil && !fault.Retryable(err) {
-		n.log.Warn("could not summarize a log; queries will read more of it", "stream", def.Name, "partition", p, "error", err)
+		pr.n.log.Warn("could not summarize a log; queries will read more of it", "stream", def.Name, "partition", p, "error", err)
 	}
-	return err
 }
 
 func (w *logWalk) summarize(ctx context.Context, from, to ids.Offset) error {
@@ -96,12 +46,12 @@ func (w *logWalk) summarize(ctx context.Context, from, to ids.Offset) error {
 	if err != nil {
 		return err
 	}
-	w.begin(loc, ids.Tick(w.host.Time().UnixMicro()), quietForBackground)
+	w.begin(loc, ids.Tick(w.host.Time().UnixMicro()), derived.QuietAfter)
 	if to < loc.End || !w.walk.BuildLast {
 		to = pruning.BlockStart(min(to, loc.End))
 	}
-	from = pruning.GroupStart(max(from, loc.Local)) // a walk only merges the groups that begin within its range
-	w.readFrom = pruning.BlockStart(loc.Local)
+	w.readFrom = pruning.BlockStart(max(from, loc.Local))
+	from = pruning.GroupStart(max(from, loc.Local), to) // a walk only merges the groups that begin within its range
 	// Each walk merges the summaries of one more level.
 	for range pruning.Levels {
 		before := w.stored

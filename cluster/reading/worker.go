@@ -12,6 +12,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/resource"
+	"github.com/millrace/millrace/internal/slowlock"
 	"github.com/millrace/millrace/plan"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/record"
@@ -43,10 +44,10 @@ type worker struct {
 }
 
 type workerStage struct {
-	mu      sync.Mutex
+	mu      slowlock.Mutex
 	running *gathering // nil if the stage is a scan, runs elsewhere, or has finished
 
-	outputMu sync.Mutex
+	outputMu slowlock.Mutex
 	outlets  []*outlet
 }
 
@@ -203,6 +204,7 @@ func (pr Partitions) ServeWork(stream internalv1.Query_WorkServer) error {
 	if err != nil {
 		return fault.Wrap(fault.Invalid, err, "work")
 	}
+	pr.n.queries.Governor.NoteParallel()
 	statement := pr.n.queries.Governor.Start(stream.Context(), resource.Spec{Kind: resource.Statement, ID: start.Statement, Role: start.Role})
 	defer statement.Close()
 	nodes := make([]ids.NodeID, len(start.Nodes))

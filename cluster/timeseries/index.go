@@ -11,11 +11,11 @@ import (
 	"github.com/millrace/millrace/cluster/reading"
 	"github.com/millrace/millrace/dataflow"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/slowlock"
 	"github.com/millrace/millrace/internal/yield"
 	"github.com/millrace/millrace/partition"
 	"github.com/millrace/millrace/partition/logformat"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
-	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/record/sample"
 	"github.com/millrace/millrace/record/series"
 )
@@ -33,7 +33,11 @@ type logIndex struct {
 	logID
 	files *partition.ColumnFiles // shared, so Find must not be called
 
-	lock    sync.RWMutex
+	// Only the scheduler's goroutine uses these.
+	follows bool       // the primary builds the files
+	shedAt  ids.Offset // the end of the last head that a follower dropped for lack of memory
+
+	lock    slowlock.Mutex
 	head    *series.Head // nil while no batch follows the last file
 	reader  *batchReader
 	bytes   int64      // of the head, as counted in headBytes
@@ -70,19 +74,20 @@ var errEnough = errors.New("the head has enough batches")
 func (s *Service) fill(ctx context.Context, id logID, r *batchReader, h *series.Head, to ids.Offset, added func(*logformat.Batch) bool) error {
 	var turn yield.Turn
 	more, previous := true, ids.Offset(0)
-	err := s.Logs.ReadRecordsIn(ctx, id.p, id.stream, h.End, to, func(at ids.Offset, b *logformat.Batch) error {
+	err := s.Logs.Read(logformat.NewRangeCursor(ctx, id.p, id.stream, h.End, to), func(b *logformat.Batch) (bool, error) {
+		at := b.Visible
 		if !more && at != previous { // a transaction stays whole
 			to = at
-			return errEnough
+			return false, errEnough
 		}
 		if err := b.HideBelow(r.start); err != nil {
-			return err
+			return false, err
 		}
 		raw, err := r.buf.Raw(b)
 		if err != nil {
-			return err
+			return false, err
 		}
-		meta := formats.Meta{Partition: id.p, BaseOffset: b.BaseOffset, Tick: b.Tick, TimeMicros: b.TimeMicros, Schema: b.Schema, Kafka: b.Kafka}
+		meta := b.Meta(id.p)
 		valid, err := r.loader.Add(h, at, raw, meta)
 		end := b.BaseOffset + ids.Offset(b.Count)
 		if valid && at == b.BaseOffset && err == nil {
@@ -90,7 +95,7 @@ func (s *Service) fill(ctx context.Context, id logID, r *batchReader, h *series.
 		}
 		more, previous, to = added(b), at, max(to, end)
 		turn.Check()
-		return err
+		return true, err
 	})
 	if h.End = to; err == errEnough {
 		return nil

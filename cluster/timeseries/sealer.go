@@ -6,18 +6,19 @@ import (
 
 	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/catalogcache"
+	"github.com/millrace/millrace/cluster/derived"
 	"github.com/millrace/millrace/dataflow/columnscan"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/yield"
 	"github.com/millrace/millrace/partition"
+	"github.com/millrace/millrace/partition/replica"
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/record/sample"
 	"github.com/millrace/millrace/record/series"
 )
 
 const (
-	indexEvery = time.Second
 	// A file is complete with samplesPerSeries, which make the size of its labels negligible, but not before it has the rows of minColumnFiles.
 	samplesPerSeries, minColumnFiles = 120, 16
 	// maxAge bounds the time between the appends of a file, because retention and the archive wait for all of them.
@@ -30,20 +31,8 @@ const (
 	idleAfter = 70 * time.Second
 )
 
-// Run indexes and seals this node's replicas until ctx ends. It does not yield to appends as the sealing of other streams does: a query would have
-// to do the same work.
-func (s *Service) Run(ctx context.Context) error {
-	turn := s.Chores.Every(indexEvery)
-	defer turn.Stop()
-	for turn.Await(ctx) == nil {
-		for s.pass(ctx) && ctx.Err() == nil {
-		}
-	}
-	return nil
-}
-
-// pass gives each log a turn, and reports whether one has more to index.
-func (s *Service) pass(ctx context.Context) (more bool) {
+// Pass implements derived.Builder, and gives each of this node's replicas a turn. It is urgent: a query would have to do the same work.
+func (s *Service) Pass(ctx context.Context, _ *derived.Pacer) (more bool) {
 	c, present := s.Applied.Snapshot(), map[*logIndex]bool{}
 	for _, def := range c.State.Streams {
 		if !sample.IsStream(def.Stream) {
@@ -52,6 +41,7 @@ func (s *Service) pass(ctx context.Context) (more bool) {
 		for _, p := range c.State.Partitions {
 			if x, _ := s.index(logID{ids.PartitionID(p.Id), ids.StreamID(def.Stream.Id)}); x != nil {
 				present[x] = true
+				x.follows = ids.NodeID(p.Primary) != s.Self && catalog.Upgraded(c.State) // the previous release sends no files
 				x.report(ctx, def, s.Scope.Guarded(func() error {
 					again, err := x.maintain(ctx, def)
 					more = more || again
@@ -82,7 +72,8 @@ func (x *logIndex) report(ctx context.Context, def *internalv1.StreamDef, err er
 	x.dropHead()
 }
 
-// relieve seals the largest head if memory is short, and reports whether it did. The rest of the memory lets queries advance heads meanwhile.
+// relieve frees the largest head if memory is short, and reports whether it did. Those of followers go first, because only a failover needs
+// them. The rest of the memory lets queries advance heads meanwhile.
 func (s *Service) relieve(ctx context.Context, c *catalogcache.Snapshot) bool {
 	if s.headBytes.Load() < s.headLimit()-s.headLimit()/8 {
 		return false
@@ -90,7 +81,8 @@ func (s *Service) relieve(ctx context.Context, c *catalogcache.Snapshot) bool {
 	var largest *logIndex
 	most := int64(0)
 	for _, x := range s.indexes() {
-		if x.lock.RLock(); x.bytes > most && c.Streams[x.stream] != nil {
+		x.lock.RLock()
+		if x.bytes > 0 && c.Streams[x.stream] != nil && (largest == nil || x.follows && !largest.follows || x.follows == largest.follows && x.bytes > most) {
 			largest, most = x, x.bytes
 		}
 		x.lock.RUnlock()
@@ -98,10 +90,39 @@ func (s *Service) relieve(ctx context.Context, c *catalogcache.Snapshot) bool {
 	if largest == nil {
 		return false
 	}
+	if largest.follows {
+		largest.shed()
+		return true
+	}
 	def := c.Streams[largest.stream]
 	err := s.Scope.Guarded(func() error { return largest.seal(ctx, def, true) })()
 	largest.report(ctx, def, err)
 	return err == nil
+}
+
+// shed drops a follower's head. It gets no other until the primary has sent the file with those samples.
+func (x *logIndex) shed() {
+	x.lock.Lock()
+	defer x.lock.Unlock()
+	if x.head != nil {
+		x.shedAt = x.head.End
+	}
+	x.dropHead()
+}
+
+// follow keeps a follower's head behind the files that it has fetched.
+func (x *logIndex) follow(ctx context.Context, def *internalv1.StreamDef, log replica.LogEnd) error {
+	sealed, err := x.files.LastEnd()
+	if err != nil || max(sealed, log.Local) < x.shedAt {
+		return err
+	}
+	x.lock.Lock()
+	if x.head != nil && x.head.From < sealed {
+		x.dropHead()
+	}
+	x.lock.Unlock()
+	_, err = x.advance(ctx, def.Stream, log.End, x.incomplete)
+	return err
 }
 
 // incomplete reports whether a head should take more batches. The caller holds the lock.
@@ -116,7 +137,9 @@ func (x *logIndex) maintain(ctx context.Context, def *internalv1.StreamDef) (mor
 	if err != nil {
 		return false, err
 	}
-	x.dropOutdated(log.Start)
+	if x.dropOutdated(log.Start); x.follows {
+		return false, x.follow(ctx, def, log)
+	}
 	arrived, err := x.advance(ctx, def.Stream, log.End, x.incomplete)
 	if err != nil {
 		return false, err
@@ -203,8 +226,12 @@ func (x *logIndex) store(ctx context.Context, def *internalv1.StreamDef, h *seri
 	if err != nil {
 		return err
 	}
-	if catalog.SealAfter(def) < 0 { // the file is only an index
+	if catalog.NeverSealed(def) { // the file is only an index
 		clear(file.Rebuilds)
 	}
-	return x.files.Replace(ctx, file)
+	if err := x.files.Replace(ctx, file); err != nil {
+		return err
+	}
+	x.Built(x.p, x.stream, h.From, h.End)
+	return nil
 }

@@ -1,8 +1,8 @@
 // Package timeseries indexes the logs of metrics streams by series, and selects series across the cluster.
 //
-// Every replica keeps the end of each such log in a series.Head, and seals it as a series file. A query reads all committed samples from the
-// primaries: from files, from the head, and from the batches of any range that has neither. Its result never depends on how far indexing has come.
-// See record/series/DESIGN.md.
+// Every replica keeps the end of each such log in a series.Head. The primary seals it as a series file, which the others fetch. A query reads all
+// committed samples from the primaries: from files, from the head, and from the batches of any range that has neither. Its result never depends on how
+// far indexing has come. See record/series/DESIGN.md.
 package timeseries
 
 import (
@@ -21,7 +21,6 @@ import (
 	"github.com/millrace/millrace/cluster/peers"
 	"github.com/millrace/millrace/cluster/reading"
 	"github.com/millrace/millrace/dataflow/columnscan"
-	"github.com/millrace/millrace/internal/chores"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/lifetime"
 	"github.com/millrace/millrace/partition"
@@ -37,10 +36,11 @@ type Deps struct {
 	Logs    *partition.Host
 	Peers   *peers.Pool
 	Queries *reading.Memory
-	Chores  *chores.Clock
 	Log     *slog.Logger
 	// Valid is notified of offsets, from up to to, whose records are no dead letters. It must not block.
 	Valid func(p ids.PartitionID, stream ids.StreamID, from, to ids.Offset)
+	// Built is notified of each new file, on the scheduler's goroutine.
+	Built func(p ids.PartitionID, stream ids.StreamID, from, to ids.Offset)
 
 	MemoryBytes  int64             // for heads and the cache of indexes
 	ColumnFile   columnscan.Limits // series files scale with its rows, which tests lower
@@ -69,7 +69,7 @@ type logID struct {
 // The cache has one part in cacheShare of the memory, and each of maxScans temporary heads one part in scanShare.
 const cacheShare, scanShare, maxScans = 16, 32, 2
 
-// New returns a service that indexes only what queries read, until Run is called.
+// New returns a service that indexes only what queries read, until a scheduler runs it.
 func New(d Deps) *Service {
 	return &Service{Deps: d, cache: series.NewCache(int(d.MemoryBytes / cacheShare)), scans: semaphore.NewWeighted(maxScans), logs: map[logID]*logIndex{}}
 }

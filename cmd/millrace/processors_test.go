@@ -5,40 +5,39 @@ import (
 	"time"
 )
 
-// TestProcessors: a node has one processor once ticks have been far apart for some time and it has hardly used any, and all of them at the first sign of work.
 func TestProcessors(t *testing.T) {
+	const idle, fast = 560 * time.Millisecond, 2 * time.Millisecond
 	now, used := time.Unix(1000, 0), time.Second
-	one, changes := false, 0
-	p := &processors{used: func() time.Duration { return used }, set: func(o bool) {
-		if o == one {
-			t.Errorf("set to the same again: %v", o)
-		}
-		one, changes = o, changes+1
-	}}
-	ticks := func(n int, every, uses time.Duration) {
-		for range n {
-			now, used = now.Add(every), used+uses
-			p.tick(now)
-		}
-	}
-	const rest, little = 560 * time.Millisecond, 5 * time.Millisecond
-	ticks(3, rest, little)
-	if one {
-		t.Error("one processor after a short pause")
-	}
-	for name, work := range map[string]func(){
-		"a tick that hurries":      func() { ticks(1, 2*time.Millisecond, 0) },
-		"reading that nobody told": func() { ticks(1, rest, rest/2) },
+	p := &processors{used: func() time.Duration { return used }}
+	for _, phase := range []struct {
+		name          string
+		length, every time.Duration
+		share         float64
+		parallel, one bool
+	}{
+		{"the start", idle, idle, 0.01, false, false},
+		{"an idle cluster", 3 * time.Second, idle, 0.01, false, true},
+		{"background work", idle, idle, 1, false, false},
+		{"after it", 3 * time.Second, idle, 0.01, false, true},
+		{"the first fast tick", fast, fast, 0, false, false},
+		{"a load between the limits", 3 * time.Second, fast, 0.5, false, false},
+		{"a light load", 3 * time.Second, fast, 0.3, false, true},
+		{"a load between the limits, from below", 3 * time.Second, fast, 0.5, false, true},
+		{"a burst", 2 * burstFor, fast, 1, false, false},
+		{"a short pause", lightFor / 2, fast, 0, false, false},
+		{"a longer one", lightFor, fast, 0, false, true},
+		{"the start of a scan", fast, fast, 0, true, false},
+		{"small scans", 3 * time.Second, fast, 0.1, true, false},
+		{"after them", 3 * time.Second, fast, 0.1, false, true},
+		{"a heavy load on a shared machine", 2 * lightFor, fast, 0.6, false, false},
 	} {
-		ticks(20, rest, little)
-		if !one {
-			t.Errorf("all processors at rest, before %s", name)
+		var one bool
+		for range phase.length / phase.every {
+			now, used = now.Add(phase.every), used+time.Duration(phase.share*float64(phase.every))
+			one = p.tick(now, phase.parallel)
 		}
-		if work(); one {
-			t.Errorf("one processor after %s", name)
+		if one != phase.one {
+			t.Errorf("%s: one processor is %v", phase.name, one)
 		}
-	}
-	if ticks(100, 20*time.Millisecond, time.Millisecond); changes != 4 {
-		t.Errorf("%d changes, want 4", changes)
 	}
 }

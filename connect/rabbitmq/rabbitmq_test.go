@@ -316,7 +316,7 @@ func TestSystemQuietStream(t *testing.T) {
 	systems.RequireAll(t)
 	url := systems.Start(t, "rabbitmq", "CONSUMER_TIMEOUT=4000").Get("RABBITMQ_URL")
 	queue, n := declare(t, url, "stream"), process.Start(t)
-	n.SQL("CREATE STREAM s (n INT) WITH (connector = 'rabbitmq', url = '%s', queue = '%s')", url, queue)
+	n.SQL("CREATE STREAM s (n INT) WITH (connector = 'rabbitmq', url = '%s', queue = '%s')", strings.Replace(url, "guest:guest@", "", 1), queue)
 	if err := publisher(url, queue)(t.Context(), []string{`{"n": 1}`}); err != nil {
 		t.Fatal(err)
 	}

@@ -48,6 +48,7 @@ type Builder struct {
 	dec     *formats.Decoder
 	rows    *record.Delta
 	visible record.Column
+	layouts formats.RowLayouts
 
 	file    Range
 	records int
@@ -66,6 +67,7 @@ func NewBuilder(def *millracev1.Stream, limits Limits, avro formats.AvroSource, 
 // Begin starts a file at an offset.
 func (b *Builder) Begin(from ids.Offset) {
 	b.file, b.records, b.raw = Range{From: from, Lowest: ^ids.Offset(0), schema: b.def.Schema}, 0, 0
+	b.layouts = b.layouts[:0]
 	if b.visible.Reset(); b.rows != nil {
 		b.rows.Reset()
 	}
@@ -111,6 +113,9 @@ func (b *Builder) Add(batch *Batch) (bool, error) {
 // Rows returns the number of records that have been decoded for the file.
 func (b *Builder) Rows() int { return b.visible.N }
 
+// Layouts returns those of the file's rows. They are valid until the next call of Begin.
+func (b *Builder) Layouts() formats.RowLayouts { return b.layouts }
+
 func (b *Builder) full() bool {
 	return b.file.Omitted || b.records >= b.limits.Rows || b.raw >= 2*b.limits.Bytes || b.records > 0 && b.rows.Bytes() >= b.limits.Bytes
 }
@@ -138,7 +143,7 @@ func (b *Builder) useSchema(schema uint32) (err error) {
 	if b.dec, err = dataflow.NewDecoder(then, names); err != nil {
 		return err
 	}
-	b.dec.AvroSource, b.schema, b.rows = b.avro, schema, record.NewDelta(b.dec.Schema(), 0)
+	b.dec.AvroSource, b.dec.Layouts, b.schema, b.rows = b.avro, &b.layouts, schema, record.NewDelta(b.dec.Schema(), 0)
 	return nil
 }
 

@@ -47,6 +47,11 @@ func (c *Cursor) Close() {
 // Append appends the rows of the batch that begins at an offset to out. Offsets must increase, and the batch must not belong to a transaction.
 // It returns false if the batch has to be decoded instead. Errors: as formats.Decoder.Replay.
 func (c *Cursor) Append(offset ids.Offset, out *record.Delta) (bool, error) {
+	return c.AppendIfComplete(offset, 0, out)
+}
+
+// AppendIfComplete is Append, but returns false unless the batch has at least a number of rows.
+func (c *Cursor) AppendIfComplete(offset ids.Offset, rows int, out *record.Delta) (bool, error) {
 	if offset >= c.next {
 		c.load(offset)
 	}
@@ -57,6 +62,9 @@ func (c *Cursor) Append(offset ids.Offset, out *record.Delta) (bool, error) {
 	visible := s.other[visibleOffsets].Values.Ints[:s.file.Rows]
 	s.lo, _ = slices.BinarySearch(visible, int64(offset))
 	s.hi, _ = slices.BinarySearch(visible, int64(offset+1))
+	if s.hi-s.lo < rows {
+		return false, nil
+	}
 	s.all, s.selected = false, s.everyRow()
 	return true, s.Emit(func(rows *record.Delta) error {
 		for i := range out.Cols {

@@ -34,6 +34,6 @@ func newSystemCall(e *plan.Expr, args []kernel.Expression, system SystemFunction
 		}
 	}
 	out := kernel.NewCall(kernel.Impl{New: func() kernel.Func { return run }}, e.Type, args, false, errs)
-	out.PerRow = plan.TakesNumbers(e.Func)
+	out.PerRow = plan.TakesNumbers(e.Func) || plan.CountsCalls(e.Func)
 	return out, nil
 }

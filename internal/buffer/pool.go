@@ -20,6 +20,9 @@ type Pool struct {
 	bytes int64
 }
 
+// maxFree bounds the free pieces, which take searches one by one.
+const maxFree = 1024
+
 type freeBytes struct {
 	b      []byte
 	rested bool // since the last call of Rest, at least
@@ -50,14 +53,25 @@ func (p *Pool) Join(pieces [][]byte) []byte {
 	for _, piece := range pieces {
 		n += len(piece)
 	}
-	out := p.take(n, n+n/4)
-	if out == nil {
+	if !p.recycles(n) {
 		return bytes.Join(pieces, nil) // which does not zero its buffer first
 	}
+	out := p.fitting(n)
 	for _, piece := range pieces {
 		out = append(out, piece...)
 	}
 	return out
+}
+
+// recycles reports whether n bytes are neither too few nor too many for the pool.
+func (p *Pool) recycles(n int) bool { return p != nil && n >= p.least && int64(n+n/8) <= p.most }
+
+// fitting returns an empty buffer for n bytes. A new one has spare capacity, so that it later fits similar sizes.
+func (p *Pool) fitting(n int) []byte {
+	if b := p.take(n, n+n/2); b != nil {
+		return b
+	}
+	return make([]byte, 0, n+n/8)
 }
 
 // take returns the smallest free piece of n to most bytes; nil: there is none.
@@ -95,7 +109,7 @@ func (p *Pool) Free(b []byte) bool {
 	p.free = append(p.free, freeBytes{b: b[:0]})
 	p.bytes += int64(cap(b))
 	n := 0
-	for ; p.bytes > p.most; n++ {
+	for ; p.bytes > p.most || len(p.free)-n > maxFree; n++ {
 		p.bytes -= int64(cap(p.free[n].b))
 	}
 	p.free = slices.Delete(p.free, 0, n)

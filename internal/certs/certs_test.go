@@ -485,24 +485,24 @@ func TestDialer(t *testing.T) {
 
 // A stranger that is silent makes room for who comes later.
 func TestArrivals(t *testing.T) {
-	addr := serve(t, nil, Off)
-	dial := func() net.Conn {
-		c, err := net.Dial("tcp", addr)
-		if err != nil {
-			t.Fatal(err)
+	a := &Arrivals{Limit: 2, Timeout: time.Minute}
+	defer a.Close()
+	var silent []net.Conn
+	for range a.Limit {
+		client, server := net.Pipe()
+		a.enter(server) // concurrent calls of Greet would enter in any order
+		client.SetDeadline(time.Now())
+		silent = append(silent, client)
+	}
+	client, server := net.Pipe()
+	go io.WriteString(client, "?")
+	if _, first, err := a.Greet(server); first != '?' || err != nil {
+		t.Errorf("%q, %v", first, err)
+	}
+	for i, want := range []error{io.EOF, os.ErrDeadlineExceeded} {
+		if _, err := silent[i].Read(make([]byte, 1)); !errors.Is(err, want) {
+			t.Errorf("silent connection %d: %v, want %v", i, err, want)
 		}
-		t.Cleanup(func() { c.Close() })
-		c.SetDeadline(time.Now().Add(time.Minute))
-		return c
-	}
-	silent := []net.Conn{dial(), dial(), dial()}
-	speaks := dial()
-	io.WriteString(speaks, "?")
-	if b, err := io.ReadAll(speaks); string(b) != "plain" {
-		t.Errorf("%q, %v", b, err)
-	}
-	if _, err := silent[0].Read(make([]byte, 1)); errors.Is(err, os.ErrDeadlineExceeded) {
-		t.Error("the oldest silent connection goes on")
 	}
 }
 

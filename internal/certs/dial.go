@@ -73,7 +73,8 @@ func (d *Dialer) Dial(ctx context.Context, addr, protocol string) (net.Conn, err
 }
 
 func (d *Dialer) tcp(ctx context.Context, addr string) (net.Conn, error) {
-	return d.net.Dial(ctx, addr, d.silence)
+	c, err := d.net.Dial(ctx, addr, d.silence)
+	return network.Direct(c), err
 }
 
 func (d *Dialer) isPlain(addr string) bool {

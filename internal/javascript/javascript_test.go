@@ -71,8 +71,8 @@ func TestCallsCannotKeepState(t *testing.T) {
 func TestLimits(t *testing.T) {
 	for body, want := range map[string]string{
 		"for (;;) {}": "CPU time",
-		"const all = []; for (;;) all.push('a'.repeat(1 << 20) + all.length)": "of memory",
-		"return new Uint8Array(2 ** 31).fill(1).length":                       "of memory",
+		"const all = []; for (;;) all.push(new Uint8Array(1 << 20))": "of memory",
+		"return new Uint8Array(2 ** 31).fill(1).length":              "of memory",
 		"return (": "invalid JavaScript",
 	} {
 		if got, err := call(body, "[1]"); err == nil || !strings.Contains(err.Error(), want) {

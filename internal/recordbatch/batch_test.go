@@ -6,6 +6,7 @@ import (
 	"encoding/hex"
 	"fmt"
 	"math/rand/v2"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -395,7 +396,10 @@ func TestSkim(t *testing.T) {
 		for range 20 {
 			want, valid := int64(noTimestamp), true
 			it, err := Open(body, nil)
-			for err == nil && it.Next() {
+			for slow := it; err == nil && it.Next(); {
+				if !slow.nextAny() || !reflect.DeepEqual(slow.Record, it.Record) {
+					t.Fatalf("Next: %+v; without its fast path: %+v, %v", it.Record, slow.Record, slow.Err())
+				}
 				want = max(want, it.Timestamp)
 			}
 			valid = err == nil && it.Err() == nil

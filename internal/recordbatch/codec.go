@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"io"
+	"runtime"
 	"strconv"
 	"sync"
 
@@ -48,13 +49,16 @@ const (
 // snappyMostPerByte does so for snappy: a copy in 2 bytes stands for at most 11, one in 3 for at most 64.
 const snappyMostPerByte = 22
 
+// processors is read at the start, because a node has only one under a light load.
+var processors = runtime.GOMAXPROCS(0)
+
 // The zstd coders keep only scratch memory and may be used by several goroutines at once.
 var (
 	zstdEncoder = sync.OnceValues(func() (*zstd.Encoder, error) {
-		return zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest))
+		return zstd.NewWriter(nil, zstd.WithEncoderConcurrency(processors), zstd.WithEncoderLevel(zstd.SpeedFastest))
 	})
 	zstdDecoder = sync.OnceValues(func() (*zstd.Decoder, error) {
-		return zstd.NewReader(nil, zstd.WithDecoderConcurrency(0), zstd.WithDecoderMaxMemory(MaxUnpackedBytes))
+		return zstd.NewReader(nil, zstd.WithDecoderConcurrency(processors), zstd.WithDecoderMaxMemory(MaxUnpackedBytes))
 	})
 )
 

@@ -94,6 +94,10 @@ func (it *Iter) Next() bool {
 		}
 		return false
 	}
+	return it.nextCommon() || it.nextAny()
+}
+
+func (it *Iter) nextAny() bool {
 	size, n := varint(it.rest)
 	if n <= 0 || size < 0 || size > int64(len(it.rest)-n) {
 		return it.fail("record %d of %d extends past the end of the batch", it.head.Count-it.left, it.head.Count)

@@ -57,3 +57,34 @@ func short(b []byte, at int) (v uint64, next int) {
 	}
 	return long, at + 2
 }
+
+// nextCommon is Next for a record with a value that skim would accept. It changes nothing, and returns false, for any other.
+func (it *Iter) nextCommon() bool {
+	b := it.rest
+	if len(b) < skimRoom {
+		return false
+	}
+	size, i := short(b, 0)
+	end := i + int(size>>1)
+	stamp, i := short(b, i+1) // after the attributes
+	delta, i := short(b, i)
+	keySize, i := short(b, i)
+	keyEnd, offset := i+int(keySize>>1), int32(delta>>1) // a null has the size 1
+	if (size|delta)&1 != 0 || stamp == long || keySize&1 != 0 && keySize != 1 || end > len(b) || keyEnd+2 > end {
+		return false
+	}
+	valueSize, value := short(b, keyEnd)
+	if valueSize&1 != 0 || value+int(valueSize>>1) != end-1 || b[end-1] != 0 || offset <= it.last || offset > it.head.LastOffsetDelta {
+		return false
+	}
+	if it.Key = nil; keySize != 1 {
+		it.Key = b[i:keyEnd:keyEnd]
+	}
+	if it.Timestamp = it.head.BaseTimestamp + (int64(stamp>>1) ^ -int64(stamp&1)); it.head.LogAppendTime() {
+		it.Timestamp = it.head.MaxTimestamp
+	}
+	it.Value, it.Headers, it.OffsetDelta = b[value:end-1:end-1], Headers{}, offset
+	it.rest, it.last = b[end:], offset
+	it.left--
+	return true
+}

@@ -135,6 +135,15 @@ func (g *Governor) Contended() bool {
 	return at != 0 && g.now()-at < int64(2*time.Second)
 }
 
+// NoteParallel records that a statement begins to work on several goroutines.
+func (g *Governor) NoteParallel() { g.parallelAt.Store(g.now()) }
+
+// Parallel reports whether NoteParallel was called within the last two seconds.
+func (g *Governor) Parallel() bool {
+	at := g.parallelAt.Load()
+	return at != 0 && g.now()-at < int64(2*time.Second)
+}
+
 // Claim is a consumer's demand for CPU time in a class.
 type Claim struct {
 	Consumer *Consumer

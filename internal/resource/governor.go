@@ -55,6 +55,7 @@ type Governor struct {
 	busyAt  atomic.Int64 // when a consumer last was
 
 	contendedAt atomic.Int64 // see Contended
+	parallelAt  atomic.Int64 // see Parallel
 
 	light                  lightWork
 	lightViews, lightRoles lightSource // the light work by view, and the light statements by role

@@ -29,12 +29,8 @@ type Config struct {
 
 // Reader reads the committed batches of local logs. Each method calls fn in log order until it returns false or an error.
 type Reader interface {
-	// Read passes the batches from an offset on, up to about maxBytes unless that is 0.
-	Read(p ids.PartitionID, stream ids.StreamID, from ids.Offset, maxBytes int, fn func(*logformat.Batch) (bool, error)) error
-	// ReadTicks passes the batches from an offset on, through maxTick.
-	ReadTicks(p ids.PartitionID, stream ids.StreamID, from ids.Offset, maxTick ids.Tick, fn func(*logformat.Batch) (bool, error)) error
-	// ReadRecords passes the batches whose records have taken effect by maxTick. Those of a transaction come at its commit marker.
-	ReadRecords(p ids.PartitionID, stream ids.StreamID, maxTick ids.Tick, fn func(*logformat.Batch) (bool, error)) error
+	// Read passes the batches that a cursor selects.
+	Read(*logformat.Cursor, func(*logformat.Batch) (more bool, err error)) error
 	// ReadTransaction passes the batches that a marker commits.
 	ReadTransaction(p ids.PartitionID, stream ids.StreamID, marker *logformat.Batch, fn func(*logformat.Batch) (bool, error)) (more bool, err error)
 	// EndedTransactions passes the transactions whose markers are at or after an offset.

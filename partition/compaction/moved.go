@@ -50,7 +50,9 @@ func (c *Compactor) MovedRecords(ctx context.Context, req *internalv1.MovedRecor
 		resp, size, sent = &internalv1.MovedRecordsResponse{}, 0, time.Now()
 		return send(full)
 	}
-	err = c.reader.ReadRecords(hd.ID(), l.Stream, ids.Tick(l.widening.LastOldTick), func(b *logformat.Batch) (bool, error) {
+	cursor := logformat.NewCursor(hd.ID(), l.Stream, 0)
+	cursor.MaxTick, cursor.Isolation, cursor.HideTrimmed = ids.Tick(l.widening.LastOldTick), logformat.InCommitOrder, true
+	err = c.reader.Read(cursor, func(b *logformat.Batch) (bool, error) {
 		if err := errors.Join(ctx.Err(), pass.decode(b, collect)); err != nil {
 			return false, err
 		}

@@ -125,7 +125,9 @@ func (c *Compactor) mustCompact(p ids.PartitionID, l *compacted) (old bool) {
 		through = max(through, l.vacuum)
 	}
 	// An error only postpones the pass.
-	_ = c.reader.ReadTicks(p, l.Stream, l.Local, through, func(*logformat.Batch) (bool, error) {
+	cursor := logformat.NewCursor(p, l.Stream, l.Local)
+	cursor.MaxTick, cursor.Lazy = through, true
+	_ = c.reader.Read(cursor, func(*logformat.Batch) (bool, error) {
 		old = true
 		return false, nil
 	})

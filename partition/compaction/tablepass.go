@@ -172,7 +172,7 @@ func (p *compactionPass) read(ctx context.Context, from, to ids.Offset, fn func(
 		}
 		return true, ctx.Err()
 	}
-	return p.compactor.reader.Read(p.hd.ID(), p.l.Stream, from, 0, func(b *logformat.Batch) (bool, error) {
+	return p.compactor.reader.Read(logformat.NewCursor(p.hd.ID(), p.l.Stream, from), func(b *logformat.Batch) (bool, error) {
 		switch {
 		case b.BaseOffset >= to:
 			return false, nil
@@ -205,7 +205,7 @@ func (p *compactionPass) decode(b *logformat.Batch, fn func(b *logformat.Batch, 
 		p.buf = raw
 	}
 	p.rows.Reset()
-	meta := formats.Meta{Partition: p.hd.ID(), BaseOffset: b.BaseOffset, Tick: b.Tick, TimeMicros: b.TimeMicros, Schema: b.Schema, Kafka: b.Kafka}
+	meta := b.Meta(p.hd.ID())
 	if err := p.dec.Decode(raw, meta, p.rows, nil); err != nil {
 		return err
 	}

@@ -77,7 +77,7 @@ func (c *cleaner) read(ctx context.Context, from ids.Offset, fn func(*logformat.
 	if from >= c.To {
 		return nil
 	}
-	return c.compactor.reader.Read(c.hd.ID(), c.s, from, 0, func(b *logformat.Batch) (bool, error) {
+	return c.compactor.reader.Read(logformat.NewCursor(c.hd.ID(), c.s, from), func(b *logformat.Batch) (bool, error) {
 		if b.BaseOffset+ids.Offset(b.Count) > c.To || ctx.Err() != nil {
 			return false, ctx.Err()
 		}

@@ -3,6 +3,7 @@ package logformat
 import (
 	"github.com/cespare/xxhash/v2"
 
+	"github.com/millrace/millrace/internal/buffer"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/recordbatch"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
@@ -12,6 +13,7 @@ import (
 // Batch is a batch as readers receive it.
 type Batch struct {
 	BaseOffset        ids.Offset
+	Visible           ids.Offset // BaseOffset, or with InCommitOrder the offset of the transaction's marker
 	Count             uint32
 	Tick              ids.Tick
 	Epoch             ids.Epoch
@@ -21,10 +23,11 @@ type Batch struct {
 	Compression       millracev1.Compression
 	UncompressedBytes uint32
 	Payload           []byte
-	CRC               uint32     // of the payload, CRC-32C
-	Kept              bool       // the payload is cached in memory, and stays valid after the read
-	Schema            uint32     // the index of the stream's schema that decodes the records
-	Trimmed           ids.Offset // the number of leading records that HideBelow has hidden; a column file still has them
+	CRC               uint32        // of the payload, CRC-32C
+	Kept              bool          // the payload is cached in memory, and stays valid after the read for a holder of Lease
+	Lease             *buffer.Lease // may be nil
+	Schema            uint32        // the index of the stream's schema that decodes the records
+	Trimmed           ids.Offset    // the number of leading records that HideBelow has hidden; a column file still has them
 
 	// Kafka reports that the payload is the body of a Kafka record batch. Compression and UncompressedBytes are then unset, and ProducerID is the
 	// client's.
@@ -40,7 +43,7 @@ type Batch struct {
 
 	// Codec is the compression with which a Kafka batch arrived, if it has been rebuilt from a column file. Its payload is then uncompressed.
 	Codec recordbatch.Codec
-	// Rebuild, if not nil, returns the payload, which is unset. Only a read that says so leaves it to Raw to rebuild a sealed batch.
+	// Rebuild, if not nil, returns the payload, which is unset. See Cursor.Lazy.
 	Rebuild func() ([]byte, error)
 }
 
@@ -53,6 +56,11 @@ func (b *Batch) Raw(dst []byte) ([]byte, error) {
 		return b.Payload, nil
 	}
 	return formats.Decompress(dst[:0], b.Payload, b.Compression, int(b.UncompressedBytes))
+}
+
+// Meta returns what a decoder needs to know about the batch, which is in partition p.
+func (b *Batch) Meta(p ids.PartitionID) formats.Meta {
+	return formats.Meta{Partition: p, BaseOffset: b.BaseOffset, Tick: b.Tick, TimeMicros: b.TimeMicros, Schema: b.Schema, Kafka: b.Kafka}
 }
 
 // Bulk reports whether the batch, or marker, belongs to a bulk transaction.

@@ -41,12 +41,12 @@ func (h Header) SameBatch(o Header) bool {
 }
 
 // IndexedHeader returns the index's header of the batch that has the offset Next. Its LSN is 0 if the index has none.
-func (s *Cursor) IndexedHeader(r storage.Reader) (Header, error) {
+func (s *Locator) IndexedHeader(r storage.Reader) (Header, error) {
 	return s.indexedAfter(r, s.earlierLSN(r))
 }
 
 // earlierLSN returns the LSN of a readable batch before Next, or 0. It only shortens a scan of the index, so it ignores errors.
-func (s *Cursor) earlierLSN(r storage.Reader) LSN {
+func (s *Locator) earlierLSN(r storage.Reader) LSN {
 	for below, step := s.Next, ids.Offset(1); below > 0; step *= 2 {
 		it, err := r.Iter(storage.LogKey(s.Partition, s.Stream, 0), storage.LogKey(s.Partition, s.Stream, below))
 		if err != nil {
@@ -65,7 +65,7 @@ func (s *Cursor) earlierLSN(r storage.Reader) LSN {
 	return 0
 }
 
-func (s *Cursor) indexedAfter(r storage.Reader, after LSN) (Header, error) {
+func (s *Locator) indexedAfter(r storage.Reader, after LSN) (Header, error) {
 	it, err := r.Iter(IndexKey(s.Partition, after+1), IndexKey(s.Partition, ^LSN(0)))
 	if err != nil {
 		return Header{}, err
@@ -88,8 +88,8 @@ func (s *Cursor) indexedAfter(r storage.Reader, after LSN) (Header, error) {
 // Inspect calls fn for each batch from Next up to an offset, until fn returns false, and advances Next past the batches that fn has received.
 // For a damaged or missing batch, fn receives the index's header, no payload, and the cause. That includes a batch which retention has removed,
 // but which is still in the index. Offsets that neither the log nor the index describes are skipped.
-func (s *Cursor) Inspect(r *storage.Snapshot, to ids.Offset, fn func(head *Header, payload []byte, cause error) (more bool, err error)) error {
-	w := inspection{Cursor: s, r: r, to: to, fn: fn, more: true}
+func (s *Locator) Inspect(r *storage.Snapshot, to ids.Offset, fn func(head *Header, payload []byte, cause error) (more bool, err error)) error {
+	w := inspection{Locator: s, r: r, to: to, fn: fn, more: true}
 	var err error
 	if w.index, err = r.Iter(IndexKey(s.Partition, 0), IndexKey(s.Partition, ^LSN(0))); err != nil {
 		return err
@@ -104,7 +104,7 @@ func (s *Cursor) Inspect(r *storage.Snapshot, to ids.Offset, fn func(head *Heade
 }
 
 type inspection struct {
-	*Cursor
+	*Locator
 	r     *storage.Snapshot
 	index *storage.Iter
 	to    ids.Offset

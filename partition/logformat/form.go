@@ -16,7 +16,7 @@ type Form uint8
 const (
 	// Original is the payload as it was appended.
 	Original Form = iota
-	// Recompressed has the same records and codec, but other bytes. A sealed batch takes this form in replica copies and backups.
+	// Recompressed has the same records and codec, but other bytes. A sealed batch takes this form when it is restored.
 	// An erasure also gives it to the batches and segment entries that it rewrites.
 	//
 	//	length:4, CRC-32C:4, payload

@@ -46,6 +46,7 @@ const (
 	keyTrimmed   = "t"
 	KeyOpen      = "o" // the prefix of OpenKey
 	KeyEnded     = "x" // the prefix of EndedKey
+	keyEarlyFile = "e"
 	keyFailure   = "f"
 	keyGarbage   = "g"
 	KeyPin       = "p" // the prefix of PinKey

@@ -6,8 +6,8 @@ import (
 	"github.com/millrace/millrace/storage"
 )
 
-// Cursor is a reader's position in one log. Its methods read through an iterator over that log's keys.
-type Cursor struct {
+// Locator is an offset in one log. Its methods read through an iterator over that log's keys.
+type Locator struct {
 	Partition ids.PartitionID
 	Stream    ids.StreamID
 	Next      ids.Offset // the offset to read
@@ -15,7 +15,7 @@ type Cursor struct {
 
 // ScanSegments calls fn for the entries of a stream's segment log that end above an offset, in order, until it returns false.
 func ScanSegments(r storage.Reader, p ids.PartitionID, stream ids.StreamID, o ids.Offset, fn func(*Segment) bool) (err error) {
-	s := &Cursor{Partition: p, Stream: SegmentLogOf(stream), Next: o}
+	s := &Locator{Partition: p, Stream: SegmentLogOf(stream), Next: o}
 	it, err := r.Iter(storage.LogRange(p, s.Stream))
 	if err != nil {
 		return err
@@ -42,7 +42,7 @@ func ScanSegments(r storage.Reader, p ids.PartitionID, stream ids.StreamID, o id
 }
 
 // Seek positions the iterator at the batch that contains Next, or else at the first batch. It returns false if there is none.
-func (s *Cursor) Seek(it *storage.Iter) bool {
+func (s *Locator) Seek(it *storage.Iter) bool {
 	if it.SeekLT(storage.LogKey(s.Partition, s.Stream, s.Next+1)) {
 		return true
 	}
@@ -50,7 +50,7 @@ func (s *Cursor) Seek(it *storage.Iter) bool {
 }
 
 // Decode returns the batch at the iterator, after verifying its position and checksums. The payload is valid until the iterator moves.
-func (s *Cursor) Decode(it *storage.Iter) (h Header, payload []byte, err error) {
+func (s *Locator) Decode(it *storage.Iter) (h Header, payload []byte, err error) {
 	_, _, base, _ := storage.ParseLogKey(it.Key())
 	value := it.Value()
 	if h, err = s.decodeHeader(it, base, value); err != nil {
@@ -61,13 +61,13 @@ func (s *Cursor) Decode(it *storage.Iter) (h Header, payload []byte, err error) 
 }
 
 // DecodeHeader is Decode without reading the payload.
-func (s *Cursor) DecodeHeader(it *storage.Iter) (Header, error) {
+func (s *Locator) DecodeHeader(it *storage.Iter) (Header, error) {
 	_, _, base, _ := storage.ParseLogKey(it.Key())
 	return s.decodeHeader(it, base, it.Head())
 }
 
 // decodeHeader decodes the header at the beginning of value, which was read from the iterator.
-func (s *Cursor) decodeHeader(it *storage.Iter, base ids.Offset, value []byte) (h Header, err error) {
+func (s *Locator) decodeHeader(it *storage.Iter, base ids.Offset, value []byte) (h Header, err error) {
 	if err = it.Error(); err == nil {
 		err = h.Decode(value)
 	}
@@ -96,7 +96,7 @@ func Search(r storage.Reader, p ids.PartitionID, stream ids.StreamID, start, end
 			err = cerr
 		}
 	}()
-	s := &Cursor{Partition: p, Stream: stream}
+	s := &Locator{Partition: p, Stream: stream}
 	at = Position{Base: end}
 	// look returns the batch that holds an offset, and whether it is kept.
 	look := func(o ids.Offset) (head Header, kept bool, err error) {

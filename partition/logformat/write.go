@@ -28,12 +28,16 @@ type Mutation struct {
 	Reclaim         bool   // the range is not deleted: other mutations replace many of its values, whose space the store is to free
 }
 
-// Size returns the payload bytes of the write.
+// Size returns the payload bytes of the write, including column files.
 func (x *Write) Size() int {
-	if x.Entry == nil {
-		return 0
+	size := 0
+	if x.Entry != nil {
+		size = int(x.Entry.PayloadLen)
 	}
-	return int(x.Entry.PayloadLen)
+	for _, m := range x.Mutations {
+		size += len(m.Large)
+	}
+	return size
 }
 
 // StoreBatch is the part of storage.Batch that Put uses.

@@ -3,6 +3,7 @@ package replica
 import (
 	"time"
 
+	"github.com/millrace/millrace/internal/buffer"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/partition/logformat"
@@ -12,6 +13,7 @@ import (
 type Request struct {
 	logformat.Header
 	Payload        []byte
+	Lease          *buffer.Lease             // of Payload, which the caller holds until Done; may be nil
 	RecordBytes    int64                     // uncompressed
 	SeenTick       ids.Tick                  // the batch is stamped no lower
 	UnchangedSince ids.Tick                  // if not 0, the append fails when its keys have changed after this tick
@@ -145,7 +147,7 @@ func (r *Replica) admit(now time.Duration, q *Request) {
 		r.refuse(q, unknownStream(r.cat, q.Stream))
 		return
 	}
-	e := &entry{Entry: logformat.Entry{Header: q.Header, Payload: q.Payload}, at: now, charged: true}
+	e := &entry{Entry: logformat.Entry{Header: q.Header, Payload: q.Payload}, lease: q.Lease.Hold(), at: now, charged: true}
 	switch newest := def.Stream.GetSchema(); {
 	case q.IsCopy, q.Flags.Has(logformat.FlagControl): // it is read as what it was copied from; it isn't read
 	case q.WriterSchema == nil:

@@ -43,7 +43,7 @@ func NewCatalog(st *internalv1.ClusterState) *Catalog {
 		c.Streams[ids.StreamID(s.Stream.Id)] = s
 		c.NextID = max(c.NextID, ids.StreamID(s.Stream.Id)+1)
 	}
-	c.upgraded, c.sealing = catalog.ReachedVersion17(st), catalog.ReachedVersion18(st)
+	c.upgraded, c.sealing, c.ShipsFiles = catalog.ReachedVersion17(st), catalog.ReachedVersion18(st), catalog.Upgraded(st)
 	c.Cluster, c.Archive = st.ClusterId, st.Archive
 	c.insertOnly = insertOnlyTables(st)
 	c.definitions = definitionsOf(st, c.Streams)
@@ -60,6 +60,8 @@ type Catalog struct {
 
 	upgraded bool // all nodes support gaps in the index
 	sealing  bool // all nodes support column files
+	// ShipsFiles reports that all nodes can send and receive column files.
+	ShipsFiles bool
 
 	Cluster string
 	Archive *internalv1.ArchiveDef // nil: none

@@ -121,7 +121,7 @@ func (r *Replica) wipe(base logformat.LSN, baseTerm logformat.Term, baseBytes ui
 	lo, hi := storage.PartitionRange(r.id)
 	r.tail.reset()
 	r.producers.forget(0)
-	r.streams = map[ids.StreamID]*streamLog{}
+	r.streams, r.early = map[ids.StreamID]*streamLog{}, nil
 	r.hist, r.garbage = logformat.History{Base: base, BaseTerm: baseTerm}, indexGarbage{}
 	r.hard.Base, r.hard.BaseTerm, r.hard.BaseBytes, r.hard.First = base, baseTerm, baseBytes, base+1
 	r.end, r.commit, r.durable, r.memFirst = base, base, base, base+1

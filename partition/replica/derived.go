@@ -13,7 +13,7 @@ import (
 func (r *Replica) CanSummarize(log ids.StreamID) bool {
 	st := r.streams[log]
 	return r.Readable() == nil && r.cat.upgraded && st != nil && !catalog.IsCompactedTopic(r.cat.Streams[log]) && r.opDone >= max(r.loadOp, st.rewriteOp) &&
-		!r.HasErased(log)
+		!r.HasErased(log) && !r.HasEarlyFile(log)
 }
 
 // PutDerived writes summaries of a stream, unless its log has changed since the version from which they were built.

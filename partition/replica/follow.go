@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/millrace/millrace/internal/buffer"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/partition/logformat"
@@ -20,6 +21,13 @@ type Message struct {
 func (m Message) EachBatch(fn func(stream ids.StreamID, bytes int64)) {
 	for _, e := range m.entries {
 		fn(e.Stream, int64(max(e.Uncompressed, e.PayloadLen)))
+	}
+}
+
+// ReuseIn makes the payloads return to a pool once they are committed and on disk. Each must have memory of its own.
+func (m Message) ReuseIn(pool *buffer.Pool) {
+	for _, e := range m.entries {
+		e.lease = pool.Adopt(e.Payload)
 	}
 }
 
@@ -153,7 +161,7 @@ func (r *Replica) Receive(now time.Duration, from ids.NodeID, m Message) {
 	if m.Probe != 0 {
 		r.probe = max(r.probe, m.Probe)
 	}
-	if m.Probe != 0 || len(m.entries) > 0 {
+	if m.Probe != 0 || len(m.entries) > 0 && r.agreed <= r.durable { // new entries are acknowledged once they are on disk
 		r.fx.Ack = true
 	}
 	if m.StartsVersion != 0 || len(m.Starts) > 0 {
@@ -206,6 +214,10 @@ func (r *Replica) accept(e *entry) bool {
 	}
 	if st != nil && e.Base != st.next && !e.Gone {
 		r.Fail(r.corrupt("batch %d begins at offset %d of stream %d, which ends at %d", e.LSN, e.Base, e.Stream, st.next))
+		return false
+	}
+	if r.lacksFile(e) { // the primary probes again, and then sends the file
+		r.fx.Replies = append(r.fx.Replies, r.reply(internalv1.LogReplyKind_LOG_REPLY_KIND_REJECT))
 		return false
 	}
 	if e.Idempotent() && !r.cat.Dropped(e.Stream) {

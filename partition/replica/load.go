@@ -64,6 +64,9 @@ func (r *Replica) Load(it StoreIter) error {
 	if err := r.loadGarbage(it); err != nil {
 		return err
 	}
+	if err := r.loadEarlyFiles(it); err != nil {
+		return err
+	}
 	if r.hard.Held { // loaded all the same: if an operator chooses this copy, it goes on with what it has
 		r.role, r.cause = RoleFailed, fault.New(fault.Conflict, "partition %d: this replica has acknowledged batches that are missing from its primary's log; it keeps them and has stopped replicating", r.id)
 	}

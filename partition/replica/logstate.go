@@ -3,6 +3,7 @@ package replica
 import (
 	"sort"
 
+	"github.com/millrace/millrace/internal/buffer"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/partition/logformat"
 )
@@ -30,13 +31,13 @@ type Extent struct {
 	Start, End ids.Offset
 	Local      ids.Offset // the batches below it are only in the archive
 	Masks      logformat.Masks
-	Recent     []RecentBatch // committed and in memory, contiguous; the first holds, or comes after, the offset asked for
 }
 
-// RecentBatch is a committed batch in memory. It stays valid without the replica's lock, and must not be changed.
+// RecentBatch is a committed batch in memory. It stays valid without the replica's lock until its lease is released, and must not be changed.
 type RecentBatch struct {
 	*logformat.Header
 	Payload []byte
+	Lease   *buffer.Lease
 }
 
 // maxRecent bounds the entries that are taken from memory at once.
@@ -103,23 +104,28 @@ func (r *Replica) Log(s ids.StreamID) LogState {
 	return l
 }
 
-// Extent returns the readable part of a stream's log, with the batches from an offset on that are in memory.
-func (r *Replica) Extent(s ids.StreamID, from ids.Offset) (x Extent) {
-	st := r.streams[s]
-	if st == nil {
-		return x
-	}
-	x.Start, x.Local, x.End, x.Masks = r.LogStart(s), st.start, st.committed, r.cat.Masks(r.id, s)
-	if n := len(st.recent); n > 0 && from >= st.recent[0].Base {
-		i := sort.Search(n, func(i int) bool { return st.recent[i].End() > from })
-		for _, e := range st.recent[i:min(n, i+maxRecent)] {
-			if e.Payload == nil {
-				break // on disk
-			}
-			x.Recent = append(x.Recent, RecentBatch{&e.Header, e.Payload})
-		}
+// Extent returns the readable part of a stream's log.
+func (r *Replica) Extent(s ids.StreamID) (x Extent) {
+	if st := r.streams[s]; st != nil {
+		x.Start, x.Local, x.End, x.Masks = r.LogStart(s), st.start, st.committed, r.cat.Masks(r.id, s)
 	}
 	return x
+}
+
+// Recent appends consecutive batches of a stream that are in memory, of which the first has an offset or follows it. The caller holds their leases.
+func (r *Replica) Recent(dst []RecentBatch, s ids.StreamID, from ids.Offset) []RecentBatch {
+	st := r.streams[s]
+	if st == nil || len(st.recent) == 0 || from < st.recent[0].Base {
+		return dst
+	}
+	i := sort.Search(len(st.recent), func(i int) bool { return st.recent[i].End() > from })
+	for _, e := range st.recent[i:min(len(st.recent), i+maxRecent)] {
+		if e.Payload == nil {
+			break // on disk
+		}
+		dst = append(dst, RecentBatch{&e.Header, e.Payload, e.lease.Hold()})
+	}
+	return dst
 }
 
 // End returns the committed extent of a stream's log.

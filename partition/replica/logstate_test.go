@@ -45,14 +45,14 @@ func TestRecentSmall(t *testing.T) {
 // A replica that becomes a follower drops the payloads of its tail, possibly during a read.
 func TestReadOutlivesPayloads(t *testing.T) {
 	r := commitBatches(testReplica("a", "a"), 20)
-	before := r.Extent(1, 0)
+	before := r.Recent(nil, 1, 0)
 	for _, e := range r.streams[1].recent {
 		e.Payload = nil
 	}
-	if len(before.Recent) != 20 || slices.ContainsFunc(before.Recent, func(b RecentBatch) bool { return len(b.Payload) == 0 }) {
+	if len(before) != 20 || slices.ContainsFunc(before, func(b RecentBatch) bool { return len(b.Payload) == 0 }) {
 		t.Errorf("a running read has lost payloads: %+v", before)
 	}
-	if after := r.Extent(1, 0); len(after.Recent) != 0 || after.End != 20 {
+	if after := r.Recent(nil, 1, 0); len(after) != 0 || r.Extent(1).End != 20 {
 		t.Errorf("a later read is not directed to the disk: %+v", after)
 	}
 }

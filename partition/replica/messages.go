@@ -95,6 +95,7 @@ func (r *Replica) streamMessage(p *Peer, budget int) *internalv1.LogAppend {
 		}
 		m.Entries = append(m.Entries, &internalv1.LogEntry{Header: e.Encoded[:], Payload: e.Payload, Gone: e.Gone})
 		size += int(e.PayloadLen) + logformat.HeaderLen
+		e.sends++
 		p.next++
 	}
 	if n := len(m.Entries); n > 0 && !p.counts() {
@@ -114,6 +115,12 @@ type CopyJob struct {
 	term          logformat.Term
 	probe         uint64
 	Reset         bool // the peer needs a reset instead of entries; see Replica.BeginReset
+	Files         bool // the peer accepts column files, and stubs in place of sealed batches
+}
+
+// Continues reports whether the peer has kept what it received for an earlier job.
+func (j CopyJob) Continues(earlier CopyJob) bool {
+	return j.term == earlier.term && j.probe == earlier.probe
 }
 
 // NextCopy returns what to read from the disk for a peer in Effects.Copy.
@@ -121,7 +128,7 @@ func (r *Replica) NextCopy(p *Peer) (job CopyJob, ok bool) {
 	if r.role != RolePrimary || r.peer(p.node) != p || p.mode != modeCopying || p.resetting || r.windowFull(p) {
 		return job, false
 	}
-	job = CopyJob{From: p.next, Through: r.durable, term: r.hard.Term, probe: p.probe}
+	job = CopyJob{From: p.next, Through: r.durable, term: r.hard.Term, probe: p.probe, Files: r.cat.ShipsFiles && !p.counts()}
 	if p.lost || p.next < r.hard.First {
 		if p.counts() {
 			return job, false // it must not be reset; Elapse has it removed

@@ -42,6 +42,7 @@ type Replica struct {
 	commitPos    commitPos
 	commitAtLast logformat.LSN // while it is recovered: as the last entry tells
 	streams      map[ids.StreamID]*streamLog
+	early        map[ids.StreamID]earlyFile // see earlyfiles.go
 	tail         tail
 	memFirst     logformat.LSN // entries from here on have their payload in memory
 	producers    producerTable
@@ -224,6 +225,7 @@ func (r *Replica) push(e *entry) {
 	}
 	r.pending = append(r.pending, pendingOp{r.op, e.LSN})
 	r.fx.Writes = append(r.fx.Writes, logformat.Write{Op: r.op, Entry: &e.Entry, Payload: e.Payload, OnFollower: r.role != RolePrimary, Commit: r.commit, Mutations: muts})
+	r.completeFile(e)
 }
 
 // checkNext checks that an entry goes on where the log ends, and that neither ticks nor times go back.
@@ -344,10 +346,12 @@ func (r *Replica) remember(st *streamLog, e *entry) {
 		return
 	}
 	st.recent = append(st.recent, e)
+	e.lease.Hold()
 	st.recentBytes += e.inMemory()
 	n := 0
 	for st.recentBytes > r.opt.RecentBytes.Load() {
 		st.recentBytes -= st.recent[n].inMemory()
+		st.recent[n].lease.Release()
 		st.recent[n] = nil
 		n++
 	}
@@ -379,11 +383,32 @@ func (r *Replica) trimTail() {
 		}
 		keep = min(keep, max(floor, r.tail.first))
 	}
+	for lsn := r.tail.first; lsn < min(keep, r.tail.first+logformat.LSN(r.tail.len())); lsn++ {
+		r.releaseSent(r.tail.at(lsn))
+	}
 	r.tail.drop(keep)
 	if r.tail.len() == 0 {
 		r.memFirst = max(r.memFirst, r.end+1)
 	} else {
 		r.memFirst = max(r.memFirst, r.tail.first)
+	}
+}
+
+// releaseSent releases the payload of an entry that leaves the tail, unless a connection may still have to write it.
+func (r *Replica) releaseSent(e *entry) {
+	if e == nil || e.lease == nil {
+		return
+	}
+	unanswered := e.sends
+	if r.role == RolePrimary && e.Term == r.hard.Term { // a peer can have an older entry from another primary
+		for _, p := range r.primary.peers {
+			if p.match >= e.LSN {
+				unanswered--
+			}
+		}
+	}
+	if unanswered <= 0 {
+		e.lease.Release()
 	}
 }
 

@@ -83,7 +83,7 @@ func (r *Replica) AppendSegment(now time.Duration, wall int64, t logformat.Term,
 	if r.role != RolePrimary || r.hard.Term != t || r.streams[s] == nil || !r.cat.Uploads(s) {
 		return ErrUploadObsolete
 	}
-	if !r.CanAppendSegment(s) || r.HasErased(s) || d.ErasedIndex < r.Log(s).Version.Erasures {
+	if !r.CanAppendSegment(s) || r.HasErased(s) || r.HasEarlyFile(s) || d.ErasedIndex < r.Log(s).Version.Erasures {
 		return ErrUploadObsolete
 	}
 	from := r.uploadFrom(s)

@@ -3,16 +3,19 @@ package replica
 import (
 	"time"
 
+	"github.com/millrace/millrace/internal/buffer"
 	"github.com/millrace/millrace/partition/logformat"
 )
 
 // entry is one batch of a log while it is in memory. Once it is in a tail nothing of it changes but waiters, payload
-// (dropped) and charged.
+// (dropped), charged and sends.
 type entry struct {
 	logformat.Entry
 	skipped logformat.LSN // of a received entry: the length of the gap before it
 	at      time.Duration // when the primary took it
 	charged bool          // counts among the bytes in flight
+	lease   *buffer.Lease // of the payload; the tail and the recent batches each hold it
+	sends   int           // messages that have had the payload
 	waiters []waiter
 	first   [1]waiter // room for the usual number
 }

@@ -27,14 +27,15 @@ func (r *Replica) Tick(now time.Duration, t ids.Tick, index uint64) {
 	r.noteRedefinedTick(t, index)
 	r.moveOn(now)
 	for _, p := range ps.peers {
-		if p.mode == modeStreaming && p.commitSent < r.commit && (p.newsAt == 0 || now-p.newsAt >= newsPause) {
+		if p.mode == modeStreaming && p.commitSent < r.commit && (p.newsAt == 0 || now/newsPause != p.newsAt/newsPause) {
 			p.newsAt = max(now, 1)
 			r.fx.Send = append(r.fx.Send, p)
 		}
 	}
 }
 
-// newsPause is the minimum interval between messages that carry only the commit LSN, unless readers wait on the follower. Each batch carries it too.
+// A follower gets one message with only the commit LSN in each newsPause, unless readers wait on it. Each batch carries it too. These periods
+// begin together for all partitions, whose messages therefore share a packet.
 const newsPause = 100 * time.Millisecond
 
 // closeTicks closes what can be closed, and tells the highest.

@@ -106,7 +106,7 @@ func (s *pass) header(id ids.StreamID, base ids.Offset) (head logformat.Header, 
 		return head, false, err
 	}
 	if exists = it.First(); exists {
-		if head, err = (&logformat.Cursor{Partition: s.p, Stream: id}).DecodeHeader(it); err != nil {
+		if head, err = (&logformat.Locator{Partition: s.p, Stream: id}).DecodeHeader(it); err != nil {
 			head = logformat.Header{}
 		}
 	}
@@ -156,7 +156,7 @@ func (s *pass) indexBatches() error {
 		_, id, base, _ := storage.ParseLogKey(it.Key())
 		head, _, err := s.header(id, base)
 		if err == nil && head.LSN == 0 {
-			head, err = (&logformat.Cursor{Partition: s.p, Stream: id, Next: base}).IndexedHeader(s.store)
+			head, err = (&logformat.Locator{Partition: s.p, Stream: id, Next: base}).IndexedHeader(s.store)
 		}
 		entry, missing := s.store.Load(nil, logformat.IndexKey(s.p, head.LSN))
 		if err := cmp.Or(unlessDamage(err), unlessDamage(missing)); err != nil {

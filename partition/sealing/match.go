@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 )
 
 // This file finds templates. A poor choice only costs space, so unlike the spellings it may change in any release.
@@ -14,6 +15,10 @@ const (
 	recentTemplates = 8
 	// searchFactor bounds the bytes that are searched for a record, as a multiple of its length.
 	searchFactor = 64
+	// Once trustAfter records of one layout in a row have had the same template, the others get it unseen. layoutSlots layouts are remembered.
+	trustAfter, layoutSlots = 128, 64
+	// spellAfter is how many records are compared before whole columns are spelled in advance. With layouts, most files need fewer.
+	spellAfter = 8 * trustAfter
 )
 
 // matcher finds the templates of one part of the records of a file.
@@ -25,23 +30,76 @@ type matcher struct {
 	whole      bool   // only a value that is the whole text counts
 	used       []bool // by source, whether a template refers to it
 
-	recent  [][]byte // the most recent first
-	found   []placeholder
-	budget  int
-	printed []byte
-	name    []byte
+	layouts  formats.RowLayouts
+	byLayout [layoutSlots]layoutTemplate
+	guessed  bool // some template was not compared with its record
+
+	recent   []*recentTemplate // the most recent first
+	compared int               // records
+	misses   int               // records in a row that no recent template gave
+	found    []placeholder
+	budget   int
+	printed  []byte
+	name     []byte
 }
 
-// template returns a template that gives the text for a row. It is valid until the next call.
+type recentTemplate struct {
+	template []byte
+	program
+}
+
+// layoutTemplate is the template of the last records with a layout.
+type layoutTemplate struct {
+	layout   formats.Layout
+	records  int
+	template []byte
+}
+
+// template returns a template that very probably gives the text for a row. It is valid until the next call.
 func (m *matcher) template(text []byte, row int32) []byte {
-	for i, t := range m.recent {
-		var ok bool
-		if m.printed, ok = expand(m.printed[:0], t, m.sources, row, len(text), text); ok {
-			copy(m.recent[1:], m.recent[:i])
-			m.recent[0] = t
-			return t
+	layout := m.layouts.Of(int(row))
+	if layout == 0 {
+		return m.exact(text, row)
+	}
+	known := &m.byLayout[layout>>1%layoutSlots]
+	if known.records >= trustAfter {
+		if known.layout == layout {
+			m.guessed = true
+			return known.template
+		}
+		return m.exact(text, row)
+	}
+	template := m.exact(text, row)
+	if known.layout != layout || !bytes.Equal(known.template, template) {
+		*known = layoutTemplate{layout: layout, template: append(known.template[:0], template...)}
+	}
+	known.records++
+	return template
+}
+
+// exact is template for a record that is compared with the result.
+func (m *matcher) exact(text []byte, row int32) []byte {
+	if len(m.recent) > 0 && len(m.recent[0].steps) == 0 && bytes.Equal(m.recent[0].tail, text) { // such as an empty list of headers
+		m.misses = 0
+		return m.recent[0].template
+	}
+	if m.compared++; m.compared == spellAfter {
+		for _, t := range m.recent {
+			t.parse(t.template, m.sources, true)
 		}
 	}
+	// Undeclared fields can give each record a template of its own, and then the recent ones are rarely worth trying.
+	for i := 0; i < len(m.recent) && (m.misses < 2*recentTemplates || m.misses%recentTemplates == 0); i++ {
+		t, ok := m.recent[i], false
+		if m.printed, ok = t.expand(m.printed[:0], row, len(text), text); ok {
+			if m.misses = 0; i > 0 {
+				copy(m.recent[1:], m.recent[:i])
+				m.recent[0] = t
+			}
+			return t.template
+		}
+	}
+	m.misses++
 	m.found, m.budget = m.found[:0], searchFactor*len(text)
 	for k, at := 0, 0; k < len(m.candidates) && row >= 0 && m.budget > 0; k++ {
 		if p, ok := m.find(text, at, m.candidates[k], row); ok {
@@ -50,12 +108,14 @@ func (m *matcher) template(text []byte, row int32) []byte {
 		}
 	}
 	if len(m.recent) < recentTemplates {
-		m.recent = append(m.recent, nil)
+		m.recent = append(m.recent, &recentTemplate{})
 	}
-	t := appendTemplate(m.recent[len(m.recent)-1][:0], text, m.found)
+	t := m.recent[len(m.recent)-1]
+	t.template = appendTemplate(t.template[:0], text, m.found)
+	t.parse(t.template, m.sources, m.compared >= spellAfter)
 	copy(m.recent[1:], m.recent)
 	m.recent[0] = t
-	return t
+	return t.template
 }
 
 // find looks for a source's value in a text. The previous value ended at a position.

@@ -20,6 +20,11 @@ import (
 
 // Rebuilt is the uncompressed payloads of consecutive batches of a file. It is immutable.
 type Rebuilt struct {
+	// End is the offset after the last batch, if that is known, or else 0.
+	End ids.Offset
+	// Lease is that of the payloads, and may be nil.
+	Lease *buffer.Lease
+
 	raw     []byte
 	batches []rebuiltBatch
 }
@@ -56,6 +61,11 @@ func (r *Rebuilt) Bytes() int { return cap(r.raw) + 24*cap(r.batches) }
 // Rebuild rebuilds the batches of a file that begin from `from` up to `to`, and stops once they have maxBytes.
 // Errors: those of the file; Corrupted, also if it has no records; version.Newer.
 func Rebuild(file io.ReaderAt, size int64, from, to ids.Offset, maxBytes int) (*Rebuilt, error) {
+	return RebuildLeased(nil, file, size, from, to, maxBytes)
+}
+
+// RebuildLeased is Rebuild with memory from a pool. The caller holds the result's Lease.
+func RebuildLeased(pool *buffer.Pool, file io.ReaderAt, size int64, from, to ids.Offset, maxBytes int) (*Rebuilt, error) {
 	if f, err := series.Open(file, size, nil); err != nil {
 		return nil, err
 	} else if f != nil {
@@ -75,11 +85,13 @@ func Rebuild(file io.ReaderAt, size int64, from, to ids.Offset, maxBytes int) (*
 	if err := r.load(lo, hi); err != nil {
 		return nil, err
 	}
-	out := &Rebuilt{raw: make([]byte, 0, total), batches: make([]rebuiltBatch, 0, hi-lo)}
+	memory, lease := pool.Lease(total)
+	out := &Rebuilt{Lease: lease, raw: memory[:0], batches: make([]rebuiltBatch, 0, hi-lo)}
 	for i := lo; i < hi; i++ {
 		if raw, ok := r.appendBatch(out.raw, i); ok { // otherwise it was never sealed
 			at := len(out.raw)
 			out.raw, out.batches = raw, append(out.batches, rebuiltBatch{ids.Offset(bases[i]), int32(at), int32(len(raw)), formats.Checksum(raw[at:])})
+			out.End = ids.Offset(bases[i] + r.batches[recordsColumn].Values.Ints[i])
 		}
 	}
 	return out, nil
@@ -131,18 +143,34 @@ type rebuilder struct {
 	first   []int32 // each batch's first record, and then their number
 	wanted  []int32
 	text    [partKinds][]byte
+	parsed  [partKinds][parsedTemplates]parsedTemplate
+}
+
+// parsedTemplates is how many templates of each part stay parsed.
+const parsedTemplates = 32
+
+type parsedTemplate struct {
+	program
+	index int // in its column, plus 1; 0: none
+}
+
+// program returns the template at an index of a part's column.
+func (r *rebuilder) program(part, index int) *program {
+	t := &r.parsed[part][uint(index)%parsedTemplates]
+	if t.index != index+1 {
+		t.index = index + 1
+		t.parse(r.records[part].Values.At(index), r.sources, true)
+	}
+	return &t.program
 }
 
 var rebuilders = sync.Pool{New: func() any { return new(rebuilder) }}
 
-// maxPooledBytes bounds the values that a rebuilder in the pool may hold.
-const maxPooledBytes = 8 << 20
+// maxPooledBytes bounds the values that a rebuilder or a packer in its pool may hold.
+const maxPooledBytes = 12 << 20
 
 func (r *rebuilder) close() {
-	size := cap(r.records[valuePart].Values.Bytes) + cap(r.text[valuePart])
-	for i := range r.sources {
-		size += cap(r.sources[i].Values.Bytes) + 8*cap(r.sources[i].Values.Ints)
-	}
+	size := cap(r.records[valuePart].Values.Bytes) + cap(r.text[valuePart]) + sourceBytes(r.sources)
 	for i := range r.files {
 		r.files[i].Close()
 	}
@@ -216,6 +244,15 @@ func (r *rebuilder) load(lo, hi int) error {
 		}
 	}
 	r.sources, r.times = sourcesOf(r.sources, file), nil
+	for part := range r.parsed {
+		for i := range r.parsed[part] {
+			r.parsed[part][i].index = 0
+		}
+	}
+	from, to := 0, 0
+	if len(r.wanted) > 0 {
+		from, to = int(slices.Min(r.wanted)), int(slices.Max(r.wanted))+1
+	}
 	numbers := r.files[1].Metadata[1:]
 	times, n := binary.Uvarint(numbers)
 	for n > 0 && n < len(numbers) {
@@ -228,7 +265,7 @@ func (r *rebuilder) load(lo, hi int) error {
 		if err := file.Read(s.Column, r.wanted, &s.Vector); err != nil {
 			return err
 		}
-		if s.loaded = true; number+1 == times && s.Type.IsInstant() {
+		if s.loaded, s.from, s.to = true, from, to; number+1 == times && s.Type.IsInstant() {
 			r.times = s
 		}
 	}
@@ -250,11 +287,16 @@ func (r *rebuilder) appendBatch(dst []byte, i int) ([]byte, bool) {
 			if p.text[k] = nil; templates.Values.Null(at) {
 				continue
 			}
+			program := r.program(k, at)
+			if program.valid && len(program.steps) == 0 && len(program.tail) <= end-len(dst) {
+				p.text[k] = program.tail
+				continue
+			}
 			if r.text[k] == nil {
 				r.text[k] = []byte{} // an empty text is not null
 			}
 			var ok bool
-			if r.text[k], ok = expand(r.text[k][:0], templates.Values.At(at), r.sources, row, end-len(dst), nil); !ok {
+			if r.text[k], ok = program.expand(r.text[k][:0], row, end-len(dst), nil); !ok {
 				return dst, false
 			}
 			p.text[k] = r.text[k]

@@ -10,6 +10,7 @@ import (
 	"net/netip"
 	"os"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -119,7 +120,13 @@ func batchesOf(t testing.TB, records []recordbatch.Record, kafka func(batch int)
 // seal returns the column file of batches without and with their records, and checks that they are rebuilt from it.
 func seal(t testing.TB, def *millracev1.Stream, batches []Batch) (rows, packed []byte) {
 	t.Helper()
-	b := columnscan.NewBuilder(def, columnscan.Limits{Rows: 1 << 20, Bytes: 8 << 20}, nil, func() {})
+	rows, packed = sealWith(t, columnscan.NewBuilder(def, columnscan.Limits{Rows: 1 << 20, Bytes: 8 << 20}, nil, func() {}), def.Format, batches)
+	expectRebuilt(t, packed, batches)
+	return rows, packed
+}
+
+func sealWith(t testing.TB, b *columnscan.Builder, format string, batches []Batch) (rows, packed []byte) {
+	t.Helper()
 	b.Begin(batches[0].Base)
 	for _, batch := range batches {
 		meta := formats.Meta{BaseOffset: batch.Base, Kafka: batch.Kafka, Tick: 1 << 51, TimeMicros: 1 << 51}
@@ -131,11 +138,10 @@ func seal(t testing.TB, def *millracev1.Stream, batches []Batch) (rows, packed [
 	if err != nil {
 		t.Fatal(err)
 	}
-	packed, identical, err := Pack(rows, def.Format, batches, func() {})
+	packed, identical, err := Pack(rows, format, b.Layouts(), batches, func() {})
 	if err != nil || slices.Contains(identical, false) {
 		t.Fatalf("identical: %v: %v", identical, err)
 	}
-	expectRebuilt(t, packed, batches)
 	return rows, packed
 }
 
@@ -251,13 +257,40 @@ func TestAwkwardRecordsAreRebuilt(t *testing.T) {
 	}
 }
 
+// A layout stands for a template until a record proves that wrong.
+func TestTemplatesFromLayouts(t *testing.T) {
+	def := stream(formats.JSON, "n bigint, s text, x double precision")
+	for deviant, predicted := range map[string]bool{
+		`{"n":7,"s":"","x":0.5}`: true, `{"n":7,"x":0.5}`: true, `{"s":"a","n":7,"x":0.5}`: true, `{"n":7,"s":"\u0061","x":0.5}`: true,
+		`{"n":7,"s":null,"x":0.5}`: true, `{"n":7, "s":"a","x":0.5}`: true, `{"n":7,"s":"a","x":0.5,"u":1}`: true, `{"n":"7","s":"a","x":0.5}`: true,
+		`not JSON`: true, `{"n":7,"s":"a","x":0.50}`: false, `{"n":7,"s":"a","x":5e-1}`: false,
+	} {
+		records := make([]recordbatch.Record, 2000)
+		for i := range records {
+			if records[i].Value = fmt.Appendf(nil, `{"n":%d,"s":"text %d","x":%d.25}`, i, i%7, i%100); i%500 == 499 {
+				records[i].Value = []byte(deviant)
+			}
+		}
+		batches, b := batchesOf(t, records, alternately), columnscan.NewBuilder(def, columnscan.Limits{Rows: 1 << 20, Bytes: 8 << 20}, nil, func() {})
+		rows, packed := sealWith(t, b, def.Format, batches)
+		expectRebuilt(t, packed, batches)
+
+		p := packers.Get().(*packer)
+		p.step = func() {}
+		_, identical, err := p.pack(rows, def.Format, b.Layouts(), batches)
+		if compared := p.matchers[valuePart].compared; err != nil || compared > len(records)/4 || slices.Contains(identical, false) == predicted {
+			t.Errorf("%s: %d records were compared; identical: %v: %v", deviant, compared, identical, err)
+		}
+	}
+}
+
 func TestUnusualFramingIsNotSealed(t *testing.T) {
 	s := samples()[0]
 	batches := batchesOf(t, s.records(rand.New(rand.NewPCG(1, 2)), 300), alternately)
 	rows, _ := seal(t, s.def, batches)
 	batches[0].Raw[recordbatch.HeadLen+2] = 1        // the attributes of the first record
 	batches[1].Raw = append(batches[1].Raw, 3<<3, 1) // an unknown field
-	if _, identical, err := Pack(rows, s.def.Format, batches, func() {}); err != nil || !slices.Equal(identical, []bool{false, false, true}) {
+	if _, identical, err := Pack(rows, s.def.Format, nil, batches, func() {}); err != nil || !slices.Equal(identical, []bool{false, false, true}) {
 		t.Errorf("identical: %v: %v", identical, err)
 	}
 }
@@ -301,10 +334,41 @@ func FuzzPack(f *testing.F) {
 		if err := p.open(rows, s.def.Format); err != nil {
 			t.Fatal(err)
 		}
-		expand(nil, value, p.sources, 0, 1<<20, nil)
+		var parsed program
+		parsed.parse(value, p.sources, len(value)%2 == 0)
+		parsed.expand(nil, 0, 1<<20, nil)
 		batches[0].Raw = append(batches[0].Raw[:recordbatch.HeadLen], value...)
-		if _, _, err := Pack(rows, s.def.Format, batches, func() {}); err != nil {
+		if _, _, err := Pack(rows, s.def.Format, nil, batches, func() {}); err != nil {
 			t.Fatal(err)
 		}
 	})
+}
+
+func TestDecimalsAgreeWithStrconv(t *testing.T) {
+	rng := rand.New(rand.NewPCG(1, 2))
+	for i := range int64(200_000) {
+		for _, v := range []int64{i - 10, i * 1000, 1e8 - i, rng.Int64N(2e8)} {
+			if got := appendDecimal([]byte("x"), v); string(got) != "x"+strconv.FormatInt(v, 10) {
+				t.Fatalf("%d is spelled %q", v, got)
+			}
+		}
+	}
+}
+
+func TestColumnsAreSpelledAsSingleValues(t *testing.T) {
+	rng := rand.New(rand.NewPCG(1, 2))
+	times := record.NewColumn(record.Timestamp, 0)
+	for v := int64(0); times.N < 20_000; times.AppendInt(v) {
+		v = choose(rng, v+1, v+1000, v+rng.Int64N(50e6), v-rng.Int64N(1e6), v/1e6*1e6, v+70e6, v, choose(rng, int64(rng.Uint64()), 0, 1<<51))
+	}
+	for _, as := range append(slices.Clone(timeSpellings), spelling{isoTime, 0}, spelling{isoTime, 3 | 0xffc4<<zoneShift}) {
+		ends := make([]int32, times.N)
+		all, from := as.appendAll(nil, ends, &times, 0), int32(0)
+		for i, end := range ends {
+			if want := as.append(nil, &times, i); !bytes.Equal(all[from:end], want) {
+				t.Fatalf("%v spells %d as %q in a column, and as %q alone", as, times.Ints[i], all[from:end], want)
+			}
+			from = end
+		}
+	}
 }

@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"encoding/hex"
 	"math"
+	"math/bits"
 	"strconv"
 	"time"
 	"unicode/utf16"
@@ -187,8 +188,8 @@ func (s spelling) appendInt(dst []byte, v int64) []byte {
 			separator = ' '
 		}
 		hour, minute, second := t.Clock()
-		dst = appendTwoDigits(append(appendDate(dst, t), separator), hour)
-		dst = appendTwoDigits(append(appendTwoDigits(append(dst, ':'), minute), ':'), second)
+		clock := eightDigits(uint64(hour*1e6+minute*1e3+second)) | 0x3030_3a30_303a_3030 // the third and the sixth digit become colons
+		dst = binary.LittleEndian.AppendUint64(append(appendDate(dst, t), separator), clock)
 		return appendFraction(dst, t.Nanosecond(), s.options&fractionMask)
 	case unixTime:
 		t := time.UnixMicro(v)
@@ -211,7 +212,7 @@ func (s spelling) appendInt(dst []byte, v int64) []byte {
 	}
 	switch s.method {
 	case decimal:
-		return strconv.AppendInt(dst, v, 10)
+		return appendDecimal(dst, v)
 	case varint:
 		return binary.AppendUvarint(dst, uint64(v))
 	case zigzag:
@@ -224,6 +225,28 @@ func (s spelling) appendInt(dst []byte, v int64) []byte {
 	return dst
 }
 
+const asciiZeros = 0x3030_3030_3030_3030
+
+// eightDigits returns the decimal digits of a number below 10^8, one in each byte, with the first in the lowest. It divides all halves, and then
+// all quarters, with one multiplication.
+func eightDigits(n uint64) uint64 {
+	n = n/1e4 | n%1e4<<32
+	high := n * 10486 >> 20 & 0x7f_0000_007f
+	n = high | (n-100*high)<<16
+	high = n * 103 >> 10 & 0xf_000f_000f_000f
+	return high | (n-10*high)<<8
+}
+
+// appendDecimal is strconv.AppendInt, and faster for small numbers. It may overwrite the spare capacity of dst.
+func appendDecimal(dst []byte, v int64) []byte {
+	if v <= 0 || v >= 1e8 {
+		return strconv.AppendInt(dst, v, 10)
+	}
+	digits := eightDigits(uint64(v))
+	zeros := bits.TrailingZeros64(digits) / 8
+	return binary.LittleEndian.AppendUint64(dst, (digits|asciiZeros)>>(8*zeros))[:len(dst)+8-zeros]
+}
+
 func appendTwoDigits(dst []byte, n int) []byte {
 	return append(dst, '0'+byte(uint(n)/10%10), '0'+byte(uint(n)%10))
 }
@@ -231,14 +254,12 @@ func appendTwoDigits(dst []byte, n int) []byte {
 func appendDate(dst []byte, t time.Time) []byte {
 	year, month, day := t.Date()
 	dst = appendTwoDigits(appendTwoDigits(dst, year/100), year)
-	return appendTwoDigits(append(appendTwoDigits(append(dst, '-'), int(month)), '-'), day)
+	return append(dst, '-', '0'+byte(month/10), '0'+byte(month%10), '-', '0'+byte(day/10), '0'+byte(day%10))
 }
 
 func appendFraction(dst []byte, nanos int, digits uint32) []byte {
-	var all [9]byte
-	for i := len(all) - 1; i >= 0; i, nanos = i-1, nanos/10 {
-		all[i] = '0' + byte(nanos%10)
-	}
+	all := [9]byte{8: '0' + byte(nanos%10)}
+	binary.LittleEndian.PutUint64(all[:], eightDigits(uint64(nanos/10))|asciiZeros)
 	fraction := all[:min(int(digits), len(all))]
 	if digits == shortFraction {
 		fraction = bytes.TrimRight(fraction, "0")

@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"encoding/binary"
 	"math"
+	"slices"
 
+	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/columnar"
 )
 
@@ -19,7 +21,9 @@ type source struct {
 	*columnar.Column
 	parent string // the JSONB column of a field
 	columnar.Vector
-	loaded bool
+	loaded   bool
+	from, to int // the rows that are loaded
+	spelled  []spelledValues
 }
 
 // sourcesOf lists the columns of a file, with the fields of a JSONB column in its place. It reuses the vectors of dst.
@@ -28,7 +32,7 @@ func sourcesOf(dst []source, file *columnar.Reader) []source {
 	dst = dst[:0]
 	add := func(s source) {
 		if len(dst) < len(spare) {
-			s.Vector = spare[len(dst)].Vector
+			s.Vector, s.spelled = spare[len(dst)].Vector, spare[len(dst)].spelled[:0]
 		}
 		dst = append(dst, s)
 	}
@@ -43,6 +47,17 @@ func sourcesOf(dst []source, file *columnar.Reader) []source {
 		}
 	}
 	return dst
+}
+
+// sourceBytes returns about how much memory the values of sources take.
+func sourceBytes(sources []source) (size int) {
+	for i := range sources {
+		size += cap(sources[i].Values.Bytes) + 8*cap(sources[i].Values.Ints)
+		for _, s := range sources[i].spelled {
+			size += cap(s.bytes) + 4*cap(s.offsets)
+		}
+	}
+	return size
 }
 
 // append appends the source's value in a row. It returns false if that is NULL.
@@ -72,45 +87,123 @@ func appendTemplate(dst, text []byte, placeholders []placeholder) []byte {
 	return append(append(dst, 0), text[done:]...)
 }
 
-// expand appends the text of a template for a row, which is negative if the record has none. It returns false if the template is
-// invalid, needs a value that the row lacks, or takes dst beyond limit bytes. If want is not nil, it also returns false as soon as the
-// text differs from want, and dst must be empty.
-func expand(dst, template []byte, sources []source, row int32, limit int, want []byte) ([]byte, bool) {
+// program is a parsed template. It refers to the template's memory and to the sources.
+type program struct {
+	steps []step
+	tail  []byte
+	valid bool
+}
+
+// step is a text of a template with the placeholder that follows it.
+type step struct {
+	short [shortBytes]byte // the beginning of text
+	text  []byte
+	texts // see source.spelledAs
+	codes []int32
+	nulls record.Bitmap
+
+	source *source
+	spelling
+}
+
+// shortBytes is the length up to which expand copies a fixed number of bytes. Calls of memmove would take most of its time.
+const shortBytes = 32
+
+// parse replaces the program. It is not valid if the template is malformed, or needs a source that is not loaded. With often, it spells
+// the sources in advance.
+func (p *program) parse(template []byte, sources []source, often bool) {
+	p.steps, p.tail, p.valid = p.steps[:0], nil, false
 	for {
-		length, n := uvarint(template)
+		length, n := binary.Uvarint(template)
 		if n <= 0 || length > uint64(len(template)-n) {
-			return dst, false
+			return
 		}
 		if template = template[n:]; length == 0 {
-			dst = append(dst, template...)
-			return dst, len(dst) <= limit && (want == nil || bytes.Equal(dst, want))
+			p.tail, p.valid = template, true
+			return
 		}
-		done := len(dst)
-		dst, template = append(dst, template[:length-1]...), template[length-1:]
-		number, n := uvarint(template)
-		if n <= 0 || n == len(template) || number >= uint64(len(sources)) || !sources[number].loaded || row < 0 {
-			return dst, false
+		text, rest := template[:length-1], template[length-1:]
+		number, n := binary.Uvarint(rest)
+		if n <= 0 || n == len(rest) || number >= uint64(len(sources)) || !sources[number].loaded {
+			return
 		}
-		method := template[n]
-		options, m := uvarint(template[n+1:])
+		options, m := binary.Uvarint(rest[n+1:])
 		if m <= 0 || options > math.MaxUint32 {
-			return dst, false
+			return
 		}
-		template = template[n+1+m:]
-		var ok bool
-		if dst, ok = sources[number].append(dst, row, spelling{method, uint32(options)}); !ok || len(dst) > limit {
-			return dst, false
+		s, as := &sources[number], spelling{rest[n], uint32(options)}
+		p.steps = append(p.steps, step{text: text, codes: s.Codes, nulls: s.Values.Validity, source: s, spelling: as})
+		added := &p.steps[len(p.steps)-1]
+		if copy(added.short[:], text); often {
+			added.texts = s.spelledAs(as)
 		}
-		if want != nil && !bytes.HasPrefix(want[done:], dst[done:]) {
-			return dst, false
-		}
+		template = rest[n+1+m:]
 	}
 }
 
-// uvarint is binary.Uvarint with a fast path for one byte.
-func uvarint(b []byte) (uint64, int) {
-	if len(b) > 0 && b[0] < 0x80 {
-		return uint64(b[0]), 1
+// expand appends the text for a row, which is negative if the record has none. It returns false if the program is not valid, needs a value that
+// the row lacks, or takes dst beyond limit bytes. If want is not nil, it also returns false if the text differs from want, and dst must be empty.
+// It may overwrite the spare capacity of dst.
+func (p *program) expand(dst []byte, row int32, limit int, want []byte) ([]byte, bool) {
+	if !p.valid || row < 0 && len(p.steps) > 0 {
+		return dst, false
 	}
-	return binary.Uvarint(b)
+	for k := 0; ; k++ {
+		if hasVectors {
+			n, left := expandVector(dst, p.steps[k:], int(row))
+			dst, k = dst[:n], len(p.steps)-left
+		} else {
+			dst, k = p.expandShort(dst, k, row)
+		}
+		if k == len(p.steps) {
+			break
+		}
+		s := &p.steps[k]
+		i := s.source.Index(row)
+		if len(dst) > limit || !s.nulls.Valid(i) || want != nil && !bytes.HasPrefix(want, dst) {
+			return dst, false
+		}
+		if dst = append(dst, s.text...); s.offsets != nil {
+			dst = append(dst, s.bytes[s.offsets[i]:s.offsets[i+1]]...)
+		} else {
+			dst = s.append(dst, &s.source.Values, i)
+		}
+		dst = slices.Grow(dst, 4*shortBytes)
+	}
+	dst = append(dst, p.tail...)
+	return dst, len(dst) <= limit && (want == nil || bytes.Equal(dst, want))
+}
+
+// expandShort performs the steps from the k-th on while their texts and values are short, and returns the next step. It calls no function, so
+// that its variables stay in registers.
+func (p *program) expandShort(dst []byte, k int, row int32) ([]byte, int) {
+	n, room := len(dst), dst[:cap(dst)]
+	for steps := p.steps; k < len(steps); k++ {
+		s, i := &steps[k], int(row)
+		if len(s.codes) > 0 {
+			i = int(s.codes[row])
+		}
+		if len(s.text) > shortBytes || i+1 >= len(s.offsets) || len(room)-n < 3*shortBytes || !s.nulls.Valid(i) {
+			break
+		}
+		from := int(s.offsets[i])
+		size := int(s.offsets[i+1]) - from
+		if size > 2*shortBytes {
+			break
+		}
+		copyShort((*[shortBytes]byte)(room[n:]), &s.short)
+		n += len(s.text)
+		copyShort((*[shortBytes]byte)(room[n:]), (*[shortBytes]byte)(s.bytes[from:from+shortBytes]))
+		if size > shortBytes {
+			copyShort((*[shortBytes]byte)(room[n+shortBytes:]), (*[shortBytes]byte)(s.bytes[from+shortBytes:from+2*shortBytes]))
+		}
+		n += size
+	}
+	return room[:n], k
+}
+
+// copyShort is an assignment, for which the compiler would call memmove.
+func copyShort(to, from *[shortBytes]byte) {
+	*(*[16]byte)(to[:]) = *(*[16]byte)(from[:])
+	*(*[16]byte)(to[16:]) = *(*[16]byte)(from[16:])
 }

@@ -230,7 +230,9 @@ func (a *archiver) planUpload(l *replicaLog, s *archiveState, hurry bool) (job *
 		return nil, backlog, nil
 	}
 	canName := false
-	l.hd.View(func(r *replica.Replica) { canName = r.CanAppendSegment(l.Stream) && !r.HasErased(l.Stream) })
+	l.hd.View(func(r *replica.Replica) {
+		canName = r.CanAppendSegment(l.Stream) && !r.HasErased(l.Stream) && !r.HasEarlyFile(l.Stream)
+	})
 	if !canName {
 		return nil, backlog, nil
 	}
@@ -253,7 +255,7 @@ func (a *archiver) planUpload(l *replicaLog, s *archiveState, hurry bool) (job *
 // that are uploaded before they are sealed stay unsealed in the archive. old reports that the backlog exceeds the local retention.
 func (a *archiver) uploadEnd(l *replicaLog, s *archiveState, old bool, backlog uint64) (ids.Offset, error) {
 	t, cfg, first := a.tier, &a.tier.cfg, &s.unuploaded
-	if cfg.SealRecords == 0 || !l.Catalog.Seals(l.Stream) || catalog.SealAfter(l.Catalog.Streams[l.Stream]) < 0 {
+	if cfg.SealRecords == 0 || !l.Catalog.Seals(l.Stream) || catalog.NeverSealed(l.Catalog.Streams[l.Stream]) {
 		return l.Committed, nil
 	}
 	sealed, err := logformat.LastColumnFile(t.store, l.Partition, l.Stream, l.Committed)
@@ -286,7 +288,7 @@ func (a *archiver) planEviction(l *replicaLog, s *archiveState) (*archiveJob, er
 	keep := localRetentionOf(l.Catalog.Streams[l.Stream])
 	due := func(last *logformat.Header) bool {
 		expired := a.age(last) >= keep.micros || l.CommittedBytes-last.BytesAfter() >= keep.bytes
-		return expired && a.liveLowWater(l) >= last.End() && (last.End() < l.Committed || last.Base > l.Local)
+		return expired && a.tier.host.LiveLowWater(l.Partition, l.Stream) >= last.End() && (last.End() < l.Committed || last.Base > l.Local)
 	}
 	if s.evictable.LSN != 0 && s.local == l.Local && !due(&s.evictable) {
 		return nil, nil
@@ -308,7 +310,7 @@ func (a *archiver) evictEarly(l *replicaLog) error {
 		if err != nil || g == nil || g.Name == "" || a.tier.damage.has(g.Name) {
 			return err
 		}
-		if l.Established && !a.tier.store.Short() && a.liveLowWater(l) < g.End {
+		if l.Established && !a.tier.store.Short() && a.tier.host.LiveLowWater(l.Partition, l.Stream) < g.End {
 			return nil
 		}
 		if err := a.tier.evictThrough(l, g); err != nil && !errors.Is(err, replica.ErrUploadObsolete) {
@@ -326,13 +328,6 @@ func (a *archiver) evictEarly(l *replicaLog) error {
 // age returns how long ago a batch was appended, in microseconds.
 func (a *archiver) age(b *logformat.Header) int64 {
 	return a.tier.driver.PassedMicros() - b.TimeMicros
-}
-
-func (a *archiver) liveLowWater(l *replicaLog) ids.Offset {
-	if low := a.tier.cfg.LiveLowWater; low != nil {
-		return low(l.Partition, l.Stream)
-	}
-	return ^ids.Offset(0)
 }
 
 // Status reports the backlog and the failures of the logs whose primary is here, and the damage that this node has found. It omits ArchivedBytes,

@@ -2,7 +2,7 @@ package tiering
 
 import (
 	"bytes"
-	"container/list"
+	"cmp"
 	"context"
 	"errors"
 	"math"
@@ -14,6 +14,7 @@ import (
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/lru"
 	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/partition/sealing"
 	"github.com/millrace/millrace/storage/objstore"
@@ -88,8 +89,8 @@ type cachedBlock struct {
 	// The cache's lock guards the rest.
 	wakers []func()
 	used   time.Time
-	unread bool          // no reader has reached its end
-	place  *list.Element // nil while it is pending
+	unread bool // no reader has reached its end
+	ready  bool // its request has ended
 }
 
 // blockCache fetches blocks from the archive and keeps them for readers. Concurrent readers of a block share one request.
@@ -99,13 +100,12 @@ type blockCache struct {
 	inFlight *semaphore.Weighted // bytes, half of limit
 	fetches  sync.WaitGroup
 
-	mu      sync.Mutex
-	blocks  map[blockID]*cachedBlock
-	order   list.List // of the completed blocks; the front is dropped first
-	bytes   int64     // of those
-	unread  int64     // bytes, including pending blocks
-	pending int
-	closed  bool
+	mu        sync.Mutex
+	blocks    map[blockID]*cachedBlock
+	completed lru.Map[blockID, *cachedBlock]
+	unread    int64 // bytes, including pending blocks
+	pending   int
+	closed    bool
 
 	// The run of requests that could not reach the archive, if the last one could not.
 	failure                 error
@@ -121,7 +121,7 @@ func (c *blockCache) request(g *logformat.Segment, id blockID, wake func()) (b *
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	b = c.blocks[id]
-	if b != nil && b.place != nil && b.err != nil && time.Since(b.used) > failurePause {
+	if b != nil && b.ready && b.err != nil && time.Since(b.used) > failurePause {
 		c.drop(b)
 		b = nil
 	}
@@ -130,14 +130,14 @@ func (c *blockCache) request(g *logformat.Segment, id blockID, wake func()) (b *
 		return nil, false, archiveUnavailable(errors.New("too many requests are pending, or the node is stopping"))
 	case b == nil:
 		b = c.start(g, id)
-	case b.place != nil && b.err == nil:
+	case b.ready && b.err == nil:
 		b.used = time.Now()
-		c.order.MoveToBack(b.place)
+		c.completed.Get(id)
 	}
-	if b.place == nil && wake != nil && len(b.wakers) < maxWakersPerBlock {
+	if !b.ready && wake != nil && len(b.wakers) < maxWakersPerBlock {
 		b.wakers = append(b.wakers, wake)
 	}
-	return b, b.place != nil, nil
+	return b, b.ready, nil
 }
 
 // prefetch requests a block for a sequential reader. It returns false if that could displace blocks that other readers have not read yet.
@@ -197,15 +197,16 @@ func (c *blockCache) fetch(g *logformat.Segment, id blockID) (*Block, error) {
 func (c *blockCache) complete(b *cachedBlock) (wakers []func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for c.order.Len() > 0 && c.bytes+b.size > c.limit {
+	for c.completed.Len() > 0 && c.completed.Bytes()+b.size > c.limit {
 		c.drop(c.victim())
 	}
 	if b.err != nil {
 		c.markRead(b)
 	}
-	b.used, b.place = time.Now(), c.order.PushBack(b)
+	b.used, b.ready = time.Now(), true
+	c.completed.Put(b.id, b, b.size)
 	c.noteOutcome(b.err, b.used)
-	c.pending, c.bytes = c.pending-1, c.bytes+b.size
+	c.pending--
 	close(b.done)
 	wakers, b.wakers = b.wakers, nil
 	return wakers
@@ -240,19 +241,19 @@ func (c *blockCache) failing() (time.Duration, error) {
 }
 
 // victim prefers blocks that have been read. Otherwise a fast reader would displace what was fetched for a slow one.
-func (c *blockCache) victim() *cachedBlock {
-	for e := c.order.Front(); e != nil; e = e.Next() {
-		if b := e.Value.(*cachedBlock); !b.unread {
+func (c *blockCache) victim() (oldest *cachedBlock) {
+	for _, b := range c.completed.All {
+		if !b.unread {
 			return b
 		}
+		oldest = cmp.Or(oldest, b)
 	}
-	return c.order.Front().Value.(*cachedBlock)
+	return oldest
 }
 
 func (c *blockCache) drop(b *cachedBlock) {
 	c.markRead(b)
-	c.order.Remove(b.place)
-	c.bytes -= b.size
+	c.completed.Delete(b.id)
 	delete(c.blocks, b.id)
 }
 
@@ -260,8 +261,11 @@ func (c *blockCache) drop(b *cachedBlock) {
 func (c *blockCache) expire() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for e := c.order.Front(); e != nil && time.Since(e.Value.(*cachedBlock).used) > blockIdle; e = c.order.Front() {
-		c.drop(e.Value.(*cachedBlock))
+	for _, b := range c.completed.All {
+		if time.Since(b.used) <= blockIdle {
+			break
+		}
+		c.drop(b)
 	}
 }
 

@@ -9,7 +9,6 @@ import (
 
 	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/internal/fault"
-	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/partition/logformat"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
@@ -27,9 +26,6 @@ type SegmentStore interface {
 type Config struct {
 	// Store is the archive that the cluster's state names. Nil: nothing is uploaded, and archived records cannot be read.
 	Store SegmentStore
-	// LiveLowWater returns the first offset needed by the views that keep up with the log. Eviction stops there, so that a failover never waits for
-	// the archive. It must not block. Nil: there are none.
-	LiveLowWater func(p ids.PartitionID, stream ids.StreamID) ids.Offset
 	// SegmentBytes is the size at which a segment is cut, before compression. Each upload has one segment in memory.
 	SegmentBytes int
 	// MinSegmentBytes is the least backlog that is uploaded when it outlives the local retention.

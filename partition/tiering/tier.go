@@ -26,6 +26,8 @@ type Host interface {
 	Throttle(ctx context.Context, bytes int) error
 	// Unseal returns the payload of a sealed batch in another form, which it sets in the header.
 	Unseal(snapshot *storage.Snapshot, head *logformat.Header, stub []byte) ([]byte, error)
+	// LiveLowWater returns the offset at which eviction stops for the sake of views. It does not block.
+	LiveLowWater(ids.PartitionID, ids.StreamID) ids.Offset
 	// EvictionPaused reports whether a backup forbids evictions now. It may be called with a replica's lock held.
 	EvictionPaused() bool
 	// PeerDiskNearlyFull reports whether a follower is short of space. Uploads then start early.

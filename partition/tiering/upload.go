@@ -104,7 +104,7 @@ func addBatch(snapshot *storage.Snapshot, l *replicaLog, w *logformat.SegmentWri
 
 // storedBatches calls fn for the local batches that hold the offsets [from, to), with their payloads as stored, until it returns false.
 func (t *Tier) storedBatches(r storage.Reader, l *replicaLog, from, to ids.Offset, fn func(head *logformat.Header, payload []byte) (more bool, err error)) (err error) {
-	s := &logformat.Cursor{Partition: l.Partition, Stream: l.Stream, Next: from}
+	s := &logformat.Locator{Partition: l.Partition, Stream: l.Stream, Next: from}
 	it, err := r.Iter(storage.LogRange(l.Partition, l.Stream))
 	if err != nil {
 		return err

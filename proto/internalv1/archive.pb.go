@@ -1134,8 +1134,9 @@ type ArchiveReadRequest struct {
 	Partition     uint32                 `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
 	Part          uint32                 `protobuf:"varint,3,opt,name=part,proto3" json:"part,omitempty"` // millrace.v1.BackupPart
 	From          uint64                 `protobuf:"varint,4,opt,name=from,proto3" json:"from,omitempty"`
-	Views         []uint64               `protobuf:"varint,5,rep,packed,name=views,proto3" json:"views,omitempty"` // whose state is wanted
-	Segment       string                 `protobuf:"bytes,10,opt,name=segment,proto3" json:"segment,omitempty"`    // see millrace.v1.ReadBackupRequest
+	Views         []uint64               `protobuf:"varint,5,rep,packed,name=views,proto3" json:"views,omitempty"`                    // whose state is wanted
+	Segment       string                 `protobuf:"bytes,10,opt,name=segment,proto3" json:"segment,omitempty"`                       // see millrace.v1.ReadBackupRequest
+	FileBytes     uint64                 `protobuf:"varint,11,opt,name=file_bytes,json=fileBytes,proto3" json:"file_bytes,omitempty"` // likewise
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1212,11 +1213,19 @@ func (x *ArchiveReadRequest) GetSegment() string {
 	return ""
 }
 
+func (x *ArchiveReadRequest) GetFileBytes() uint64 {
+	if x != nil {
+		return x.FileBytes
+	}
+	return 0
+}
+
 type ArchiveReadResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Data          []byte                 `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"`
 	Last          uint64                 `protobuf:"varint,2,opt,name=last,proto3" json:"last,omitempty"` // of a log
 	LastTerm      *LogTerm               `protobuf:"bytes,3,opt,name=last_term,json=lastTerm,proto3" json:"last_term,omitempty"`
+	Continues     bool                   `protobuf:"varint,4,opt,name=continues,proto3" json:"continues,omitempty"` // see millrace.v1.ReadBackupResponse
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1270,6 +1279,13 @@ func (x *ArchiveReadResponse) GetLastTerm() *LogTerm {
 		return x.LastTerm
 	}
 	return nil
+}
+
+func (x *ArchiveReadResponse) GetContinues() bool {
+	if x != nil {
+		return x.Continues
+	}
+	return false
 }
 
 type ArchiveDigestRequest struct {
@@ -1568,7 +1584,7 @@ const file_millrace_internal_v1_archive_proto_rawDesc = "" +
 	" \x01(\bR\aevicted\x12\x1e\n" +
 	"\n" +
 	"incomplete\x18\v \x01(\bR\n" +
-	"incomplete\"\x9a\x01\n" +
+	"incomplete\"\xb9\x01\n" +
 	"\x12ArchiveReadRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\rR\tpartition\x12\x12\n" +
@@ -1576,11 +1592,14 @@ const file_millrace_internal_v1_archive_proto_rawDesc = "" +
 	"\x04from\x18\x04 \x01(\x04R\x04from\x12\x14\n" +
 	"\x05views\x18\x05 \x03(\x04R\x05views\x12\x18\n" +
 	"\asegment\x18\n" +
-	" \x01(\tR\asegment\"y\n" +
+	" \x01(\tR\asegment\x12\x1d\n" +
+	"\n" +
+	"file_bytes\x18\v \x01(\x04R\tfileBytes\"\x97\x01\n" +
 	"\x13ArchiveReadResponse\x12\x12\n" +
 	"\x04data\x18\x01 \x01(\fR\x04data\x12\x12\n" +
 	"\x04last\x18\x02 \x01(\x04R\x04last\x12:\n" +
-	"\tlast_term\x18\x03 \x01(\v2\x1d.millrace.internal.v1.LogTermR\blastTerm\"@\n" +
+	"\tlast_term\x18\x03 \x01(\v2\x1d.millrace.internal.v1.LogTermR\blastTerm\x12\x1c\n" +
+	"\tcontinues\x18\x04 \x01(\bR\tcontinues\"@\n" +
 	"\x14ArchiveDigestRequest\x12\x12\n" +
 	"\x04tick\x18\x01 \x01(\x04R\x04tick\x12\x14\n" +
 	"\x05views\x18\x02 \x03(\x04R\x05views\"\xaf\x01\n" +

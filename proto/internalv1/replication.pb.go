@@ -83,10 +83,14 @@ func (LogReplyKind) EnumDescriptor() ([]byte, []int) {
 }
 
 type ReplicateRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Hello         *ReplicateHello        `protobuf:"bytes,1,opt,name=hello,proto3" json:"hello,omitempty"` // in the first request only
-	Appends       []*LogAppend           `protobuf:"bytes,2,rep,name=appends,proto3" json:"appends,omitempty"`
-	Resets        []*LogReset            `protobuf:"bytes,3,rep,name=resets,proto3" json:"resets,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Hello   *ReplicateHello        `protobuf:"bytes,1,opt,name=hello,proto3" json:"hello,omitempty"` // in the first request only
+	Appends []*LogAppend           `protobuf:"bytes,2,rep,name=appends,proto3" json:"appends,omitempty"`
+	Resets  []*LogReset            `protobuf:"bytes,3,rep,name=resets,proto3" json:"resets,omitempty"`
+	// A part of a column file for a learner, from the primary of a term. The sealed entries that need the file follow its last part.
+	File          *ColumnFilePart `protobuf:"bytes,4,opt,name=file,proto3" json:"file,omitempty"`
+	FilePartition uint32          `protobuf:"varint,5,opt,name=file_partition,json=filePartition,proto3" json:"file_partition,omitempty"`
+	FileTerm      *LogTerm        `protobuf:"bytes,6,opt,name=file_term,json=fileTerm,proto3" json:"file_term,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -138,6 +142,27 @@ func (x *ReplicateRequest) GetAppends() []*LogAppend {
 func (x *ReplicateRequest) GetResets() []*LogReset {
 	if x != nil {
 		return x.Resets
+	}
+	return nil
+}
+
+func (x *ReplicateRequest) GetFile() *ColumnFilePart {
+	if x != nil {
+		return x.File
+	}
+	return nil
+}
+
+func (x *ReplicateRequest) GetFilePartition() uint32 {
+	if x != nil {
+		return x.FilePartition
+	}
+	return 0
+}
+
+func (x *ReplicateRequest) GetFileTerm() *LogTerm {
+	if x != nil {
+		return x.FileTerm
 	}
 	return nil
 }
@@ -397,6 +422,7 @@ type LogEntry struct {
 	Payload       []byte                 `protobuf:"bytes,2,opt,name=payload,proto3" json:"payload,omitempty"`
 	Gone          bool                   `protobuf:"varint,3,opt,name=gone,proto3" json:"gone,omitempty"`       // retention or a DROP has removed the payload
 	Skipped       uint64                 `protobuf:"varint,4,opt,name=skipped,proto3" json:"skipped,omitempty"` // how many entries directly before this one were removed entirely; only in replica copies and backups
+	File          *ColumnFilePart        `protobuf:"bytes,5,opt,name=file,proto3" json:"file,omitempty"`        // only in backups, in place of all other fields
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -459,6 +485,106 @@ func (x *LogEntry) GetSkipped() uint64 {
 	return 0
 }
 
+func (x *LogEntry) GetFile() *ColumnFilePart {
+	if x != nil {
+		return x.File
+	}
+	return nil
+}
+
+// ColumnFilePart is some bytes of a column file. The parts of a file follow each other in order.
+type ColumnFilePart struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Stream        uint64                 `protobuf:"varint,1,opt,name=stream,proto3" json:"stream,omitempty"`
+	End           uint64                 `protobuf:"varint,2,opt,name=end,proto3" json:"end,omitempty"`            // of the file's range of offsets
+	Replaced      int64                  `protobuf:"varint,3,opt,name=replaced,proto3" json:"replaced,omitempty"`  // payload bytes of the batches that it has sealed
+	Size          uint64                 `protobuf:"varint,4,opt,name=size,proto3" json:"size,omitempty"`          // of the whole file
+	Checksum      uint32                 `protobuf:"fixed32,5,opt,name=checksum,proto3" json:"checksum,omitempty"` // of the whole file, CRC-32C
+	At            uint64                 `protobuf:"varint,6,opt,name=at,proto3" json:"at,omitempty"`
+	Data          []byte                 `protobuf:"bytes,7,opt,name=data,proto3" json:"data,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ColumnFilePart) Reset() {
+	*x = ColumnFilePart{}
+	mi := &file_millrace_internal_v1_replication_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ColumnFilePart) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ColumnFilePart) ProtoMessage() {}
+
+func (x *ColumnFilePart) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_replication_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ColumnFilePart.ProtoReflect.Descriptor instead.
+func (*ColumnFilePart) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_replication_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *ColumnFilePart) GetStream() uint64 {
+	if x != nil {
+		return x.Stream
+	}
+	return 0
+}
+
+func (x *ColumnFilePart) GetEnd() uint64 {
+	if x != nil {
+		return x.End
+	}
+	return 0
+}
+
+func (x *ColumnFilePart) GetReplaced() int64 {
+	if x != nil {
+		return x.Replaced
+	}
+	return 0
+}
+
+func (x *ColumnFilePart) GetSize() uint64 {
+	if x != nil {
+		return x.Size
+	}
+	return 0
+}
+
+func (x *ColumnFilePart) GetChecksum() uint32 {
+	if x != nil {
+		return x.Checksum
+	}
+	return 0
+}
+
+func (x *ColumnFilePart) GetAt() uint64 {
+	if x != nil {
+		return x.At
+	}
+	return 0
+}
+
+func (x *ColumnFilePart) GetData() []byte {
+	if x != nil {
+		return x.Data
+	}
+	return nil
+}
+
 // StreamStart is the offset of a stream's first retained record.
 type StreamStart struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -474,7 +600,7 @@ type StreamStart struct {
 
 func (x *StreamStart) Reset() {
 	*x = StreamStart{}
-	mi := &file_millrace_internal_v1_replication_proto_msgTypes[5]
+	mi := &file_millrace_internal_v1_replication_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -486,7 +612,7 @@ func (x *StreamStart) String() string {
 func (*StreamStart) ProtoMessage() {}
 
 func (x *StreamStart) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_replication_proto_msgTypes[5]
+	mi := &file_millrace_internal_v1_replication_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -499,7 +625,7 @@ func (x *StreamStart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamStart.ProtoReflect.Descriptor instead.
 func (*StreamStart) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_replication_proto_rawDescGZIP(), []int{5}
+	return file_millrace_internal_v1_replication_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *StreamStart) GetStream() uint64 {
@@ -558,7 +684,7 @@ type LogReset struct {
 
 func (x *LogReset) Reset() {
 	*x = LogReset{}
-	mi := &file_millrace_internal_v1_replication_proto_msgTypes[6]
+	mi := &file_millrace_internal_v1_replication_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -570,7 +696,7 @@ func (x *LogReset) String() string {
 func (*LogReset) ProtoMessage() {}
 
 func (x *LogReset) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_replication_proto_msgTypes[6]
+	mi := &file_millrace_internal_v1_replication_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -583,7 +709,7 @@ func (x *LogReset) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogReset.ProtoReflect.Descriptor instead.
 func (*LogReset) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_replication_proto_rawDescGZIP(), []int{6}
+	return file_millrace_internal_v1_replication_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *LogReset) GetPartition() uint32 {
@@ -676,7 +802,7 @@ type LogResetStream struct {
 
 func (x *LogResetStream) Reset() {
 	*x = LogResetStream{}
-	mi := &file_millrace_internal_v1_replication_proto_msgTypes[7]
+	mi := &file_millrace_internal_v1_replication_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -688,7 +814,7 @@ func (x *LogResetStream) String() string {
 func (*LogResetStream) ProtoMessage() {}
 
 func (x *LogResetStream) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_replication_proto_msgTypes[7]
+	mi := &file_millrace_internal_v1_replication_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -701,7 +827,7 @@ func (x *LogResetStream) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogResetStream.ProtoReflect.Descriptor instead.
 func (*LogResetStream) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_replication_proto_rawDescGZIP(), []int{7}
+	return file_millrace_internal_v1_replication_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *LogResetStream) GetStream() uint64 {
@@ -750,7 +876,7 @@ type LogResetProducer struct {
 
 func (x *LogResetProducer) Reset() {
 	*x = LogResetProducer{}
-	mi := &file_millrace_internal_v1_replication_proto_msgTypes[8]
+	mi := &file_millrace_internal_v1_replication_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -762,7 +888,7 @@ func (x *LogResetProducer) String() string {
 func (*LogResetProducer) ProtoMessage() {}
 
 func (x *LogResetProducer) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_replication_proto_msgTypes[8]
+	mi := &file_millrace_internal_v1_replication_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -775,7 +901,7 @@ func (x *LogResetProducer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogResetProducer.ProtoReflect.Descriptor instead.
 func (*LogResetProducer) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_replication_proto_rawDescGZIP(), []int{8}
+	return file_millrace_internal_v1_replication_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *LogResetProducer) GetStream() uint64 {
@@ -809,7 +935,7 @@ type ReplicateResponse struct {
 
 func (x *ReplicateResponse) Reset() {
 	*x = ReplicateResponse{}
-	mi := &file_millrace_internal_v1_replication_proto_msgTypes[9]
+	mi := &file_millrace_internal_v1_replication_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -821,7 +947,7 @@ func (x *ReplicateResponse) String() string {
 func (*ReplicateResponse) ProtoMessage() {}
 
 func (x *ReplicateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_replication_proto_msgTypes[9]
+	mi := &file_millrace_internal_v1_replication_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -834,7 +960,7 @@ func (x *ReplicateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicateResponse.ProtoReflect.Descriptor instead.
 func (*ReplicateResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_replication_proto_rawDescGZIP(), []int{9}
+	return file_millrace_internal_v1_replication_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ReplicateResponse) GetReplies() []*LogReply {
@@ -869,7 +995,7 @@ type LogReply struct {
 
 func (x *LogReply) Reset() {
 	*x = LogReply{}
-	mi := &file_millrace_internal_v1_replication_proto_msgTypes[10]
+	mi := &file_millrace_internal_v1_replication_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -881,7 +1007,7 @@ func (x *LogReply) String() string {
 func (*LogReply) ProtoMessage() {}
 
 func (x *LogReply) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_replication_proto_msgTypes[10]
+	mi := &file_millrace_internal_v1_replication_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -894,7 +1020,7 @@ func (x *LogReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogReply.ProtoReflect.Descriptor instead.
 func (*LogReply) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_replication_proto_rawDescGZIP(), []int{10}
+	return file_millrace_internal_v1_replication_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *LogReply) GetPartition() uint32 {
@@ -977,7 +1103,7 @@ type LogEndsRequest struct {
 
 func (x *LogEndsRequest) Reset() {
 	*x = LogEndsRequest{}
-	mi := &file_millrace_internal_v1_replication_proto_msgTypes[11]
+	mi := &file_millrace_internal_v1_replication_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -989,7 +1115,7 @@ func (x *LogEndsRequest) String() string {
 func (*LogEndsRequest) ProtoMessage() {}
 
 func (x *LogEndsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_replication_proto_msgTypes[11]
+	mi := &file_millrace_internal_v1_replication_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1002,7 +1128,7 @@ func (x *LogEndsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogEndsRequest.ProtoReflect.Descriptor instead.
 func (*LogEndsRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_replication_proto_rawDescGZIP(), []int{11}
+	return file_millrace_internal_v1_replication_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *LogEndsRequest) GetTo() string {
@@ -1028,7 +1154,7 @@ type LogEndsResponse struct {
 
 func (x *LogEndsResponse) Reset() {
 	*x = LogEndsResponse{}
-	mi := &file_millrace_internal_v1_replication_proto_msgTypes[12]
+	mi := &file_millrace_internal_v1_replication_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1040,7 +1166,7 @@ func (x *LogEndsResponse) String() string {
 func (*LogEndsResponse) ProtoMessage() {}
 
 func (x *LogEndsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_replication_proto_msgTypes[12]
+	mi := &file_millrace_internal_v1_replication_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1053,7 +1179,7 @@ func (x *LogEndsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogEndsResponse.ProtoReflect.Descriptor instead.
 func (*LogEndsResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_replication_proto_rawDescGZIP(), []int{12}
+	return file_millrace_internal_v1_replication_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *LogEndsResponse) GetEnds() []*LogPosition {
@@ -1076,7 +1202,7 @@ type LogPosition struct {
 
 func (x *LogPosition) Reset() {
 	*x = LogPosition{}
-	mi := &file_millrace_internal_v1_replication_proto_msgTypes[13]
+	mi := &file_millrace_internal_v1_replication_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1088,7 +1214,7 @@ func (x *LogPosition) String() string {
 func (*LogPosition) ProtoMessage() {}
 
 func (x *LogPosition) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_replication_proto_msgTypes[13]
+	mi := &file_millrace_internal_v1_replication_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1101,7 +1227,7 @@ func (x *LogPosition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogPosition.ProtoReflect.Descriptor instead.
 func (*LogPosition) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_replication_proto_rawDescGZIP(), []int{13}
+	return file_millrace_internal_v1_replication_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *LogPosition) GetPartition() uint32 {
@@ -1150,7 +1276,7 @@ type FetchBatchesRequest struct {
 
 func (x *FetchBatchesRequest) Reset() {
 	*x = FetchBatchesRequest{}
-	mi := &file_millrace_internal_v1_replication_proto_msgTypes[14]
+	mi := &file_millrace_internal_v1_replication_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1162,7 +1288,7 @@ func (x *FetchBatchesRequest) String() string {
 func (*FetchBatchesRequest) ProtoMessage() {}
 
 func (x *FetchBatchesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_replication_proto_msgTypes[14]
+	mi := &file_millrace_internal_v1_replication_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1175,7 +1301,7 @@ func (x *FetchBatchesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchBatchesRequest.ProtoReflect.Descriptor instead.
 func (*FetchBatchesRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_replication_proto_rawDescGZIP(), []int{14}
+	return file_millrace_internal_v1_replication_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *FetchBatchesRequest) GetTo() string {
@@ -1209,7 +1335,7 @@ type FetchBatchesResponse struct {
 
 func (x *FetchBatchesResponse) Reset() {
 	*x = FetchBatchesResponse{}
-	mi := &file_millrace_internal_v1_replication_proto_msgTypes[15]
+	mi := &file_millrace_internal_v1_replication_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1221,7 +1347,7 @@ func (x *FetchBatchesResponse) String() string {
 func (*FetchBatchesResponse) ProtoMessage() {}
 
 func (x *FetchBatchesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_replication_proto_msgTypes[15]
+	mi := &file_millrace_internal_v1_replication_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1234,7 +1360,7 @@ func (x *FetchBatchesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchBatchesResponse.ProtoReflect.Descriptor instead.
 func (*FetchBatchesResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_replication_proto_rawDescGZIP(), []int{15}
+	return file_millrace_internal_v1_replication_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *FetchBatchesResponse) GetBatches() []*LogEntry {
@@ -1251,6 +1377,152 @@ func (x *FetchBatchesResponse) GetHasErased() bool {
 	return false
 }
 
+// FetchColumnFileRequest asks for the first usable file that ends above one offset and begins below another.
+type FetchColumnFileRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	To            string                 `protobuf:"bytes,1,opt,name=to,proto3" json:"to,omitempty"` // the member ID of the receiver
+	Partition     uint32                 `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
+	Stream        uint64                 `protobuf:"varint,3,opt,name=stream,proto3" json:"stream,omitempty"`
+	After         uint64                 `protobuf:"varint,4,opt,name=after,proto3" json:"after,omitempty"`
+	Before        uint64                 `protobuf:"varint,5,opt,name=before,proto3" json:"before,omitempty"`
+	Erasures      uint64                 `protobuf:"varint,6,opt,name=erasures,proto3" json:"erasures,omitempty"` // the Raft index of the last erasure in the caller's log, which must equal the receiver's
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FetchColumnFileRequest) Reset() {
+	*x = FetchColumnFileRequest{}
+	mi := &file_millrace_internal_v1_replication_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FetchColumnFileRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FetchColumnFileRequest) ProtoMessage() {}
+
+func (x *FetchColumnFileRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_replication_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FetchColumnFileRequest.ProtoReflect.Descriptor instead.
+func (*FetchColumnFileRequest) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_replication_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *FetchColumnFileRequest) GetTo() string {
+	if x != nil {
+		return x.To
+	}
+	return ""
+}
+
+func (x *FetchColumnFileRequest) GetPartition() uint32 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+func (x *FetchColumnFileRequest) GetStream() uint64 {
+	if x != nil {
+		return x.Stream
+	}
+	return 0
+}
+
+func (x *FetchColumnFileRequest) GetAfter() uint64 {
+	if x != nil {
+		return x.After
+	}
+	return 0
+}
+
+func (x *FetchColumnFileRequest) GetBefore() uint64 {
+	if x != nil {
+		return x.Before
+	}
+	return 0
+}
+
+func (x *FetchColumnFileRequest) GetErasures() uint64 {
+	if x != nil {
+		return x.Erasures
+	}
+	return 0
+}
+
+type FetchColumnFileResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Part  *ColumnFilePart        `protobuf:"bytes,1,opt,name=part,proto3" json:"part,omitempty"`
+	// The first offsets of batches that the file rebuilds, and the checksums of their uncompressed payloads.
+	Bases         []uint64 `protobuf:"varint,2,rep,packed,name=bases,proto3" json:"bases,omitempty"`
+	Checksums     []uint32 `protobuf:"fixed32,3,rep,packed,name=checksums,proto3" json:"checksums,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FetchColumnFileResponse) Reset() {
+	*x = FetchColumnFileResponse{}
+	mi := &file_millrace_internal_v1_replication_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FetchColumnFileResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FetchColumnFileResponse) ProtoMessage() {}
+
+func (x *FetchColumnFileResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_replication_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FetchColumnFileResponse.ProtoReflect.Descriptor instead.
+func (*FetchColumnFileResponse) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_replication_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *FetchColumnFileResponse) GetPart() *ColumnFilePart {
+	if x != nil {
+		return x.Part
+	}
+	return nil
+}
+
+func (x *FetchColumnFileResponse) GetBases() []uint64 {
+	if x != nil {
+		return x.Bases
+	}
+	return nil
+}
+
+func (x *FetchColumnFileResponse) GetChecksums() []uint32 {
+	if x != nil {
+		return x.Checksums
+	}
+	return nil
+}
+
 type VerifyLogRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	To            string                 `protobuf:"bytes,1,opt,name=to,proto3" json:"to,omitempty"` // the member ID of the receiver
@@ -1262,7 +1534,7 @@ type VerifyLogRequest struct {
 
 func (x *VerifyLogRequest) Reset() {
 	*x = VerifyLogRequest{}
-	mi := &file_millrace_internal_v1_replication_proto_msgTypes[16]
+	mi := &file_millrace_internal_v1_replication_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1274,7 +1546,7 @@ func (x *VerifyLogRequest) String() string {
 func (*VerifyLogRequest) ProtoMessage() {}
 
 func (x *VerifyLogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_replication_proto_msgTypes[16]
+	mi := &file_millrace_internal_v1_replication_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1287,7 +1559,7 @@ func (x *VerifyLogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyLogRequest.ProtoReflect.Descriptor instead.
 func (*VerifyLogRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_replication_proto_rawDescGZIP(), []int{16}
+	return file_millrace_internal_v1_replication_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *VerifyLogRequest) GetTo() string {
@@ -1319,7 +1591,7 @@ type VerifyLogResponse struct {
 
 func (x *VerifyLogResponse) Reset() {
 	*x = VerifyLogResponse{}
-	mi := &file_millrace_internal_v1_replication_proto_msgTypes[17]
+	mi := &file_millrace_internal_v1_replication_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1331,7 +1603,7 @@ func (x *VerifyLogResponse) String() string {
 func (*VerifyLogResponse) ProtoMessage() {}
 
 func (x *VerifyLogResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_replication_proto_msgTypes[17]
+	mi := &file_millrace_internal_v1_replication_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1344,18 +1616,21 @@ func (x *VerifyLogResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyLogResponse.ProtoReflect.Descriptor instead.
 func (*VerifyLogResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_replication_proto_rawDescGZIP(), []int{17}
+	return file_millrace_internal_v1_replication_proto_rawDescGZIP(), []int{20}
 }
 
 var File_millrace_internal_v1_replication_proto protoreflect.FileDescriptor
 
 const file_millrace_internal_v1_replication_proto_rawDesc = "" +
 	"\n" +
-	"&millrace/internal/v1/replication.proto\x12\x14millrace.internal.v1\"\xc1\x01\n" +
+	"&millrace/internal/v1/replication.proto\x12\x14millrace.internal.v1\"\xde\x02\n" +
 	"\x10ReplicateRequest\x12:\n" +
 	"\x05hello\x18\x01 \x01(\v2$.millrace.internal.v1.ReplicateHelloR\x05hello\x129\n" +
 	"\aappends\x18\x02 \x03(\v2\x1f.millrace.internal.v1.LogAppendR\aappends\x126\n" +
-	"\x06resets\x18\x03 \x03(\v2\x1e.millrace.internal.v1.LogResetR\x06resets\"b\n" +
+	"\x06resets\x18\x03 \x03(\v2\x1e.millrace.internal.v1.LogResetR\x06resets\x128\n" +
+	"\x04file\x18\x04 \x01(\v2$.millrace.internal.v1.ColumnFilePartR\x04file\x12%\n" +
+	"\x0efile_partition\x18\x05 \x01(\rR\rfilePartition\x12:\n" +
+	"\tfile_term\x18\x06 \x01(\v2\x1d.millrace.internal.v1.LogTermR\bfileTerm\"b\n" +
 	"\x0eReplicateHello\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\tR\x04from\x12\x0e\n" +
@@ -1377,12 +1652,21 @@ const file_millrace_internal_v1_replication_proto_rawDesc = "" +
 	"\x06starts\x18\t \x03(\v2!.millrace.internal.v1.StreamStartR\x06starts\x12%\n" +
 	"\x0estarts_version\x18\n" +
 	" \x01(\x04R\rstartsVersion\x12)\n" +
-	"\x10unconfirmed_from\x18\x14 \x01(\x04R\x0funconfirmedFrom\"j\n" +
+	"\x10unconfirmed_from\x18\x14 \x01(\x04R\x0funconfirmedFrom\"\xa4\x01\n" +
 	"\bLogEntry\x12\x16\n" +
 	"\x06header\x18\x01 \x01(\fR\x06header\x12\x18\n" +
 	"\apayload\x18\x02 \x01(\fR\apayload\x12\x12\n" +
 	"\x04gone\x18\x03 \x01(\bR\x04gone\x12\x18\n" +
-	"\askipped\x18\x04 \x01(\x04R\askipped\"\x87\x01\n" +
+	"\askipped\x18\x04 \x01(\x04R\askipped\x128\n" +
+	"\x04file\x18\x05 \x01(\v2$.millrace.internal.v1.ColumnFilePartR\x04file\"\xaa\x01\n" +
+	"\x0eColumnFilePart\x12\x16\n" +
+	"\x06stream\x18\x01 \x01(\x04R\x06stream\x12\x10\n" +
+	"\x03end\x18\x02 \x01(\x04R\x03end\x12\x1a\n" +
+	"\breplaced\x18\x03 \x01(\x03R\breplaced\x12\x12\n" +
+	"\x04size\x18\x04 \x01(\x04R\x04size\x12\x1a\n" +
+	"\bchecksum\x18\x05 \x01(\aR\bchecksum\x12\x0e\n" +
+	"\x02at\x18\x06 \x01(\x04R\x02at\x12\x12\n" +
+	"\x04data\x18\a \x01(\fR\x04data\"\x87\x01\n" +
 	"\vStreamStart\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\x04R\x06stream\x12\x14\n" +
 	"\x05start\x18\x02 \x01(\x04R\x05start\x12\x14\n" +
@@ -1453,7 +1737,18 @@ const file_millrace_internal_v1_replication_proto_rawDesc = "" +
 	"\x14FetchBatchesResponse\x128\n" +
 	"\abatches\x18\x01 \x03(\v2\x1e.millrace.internal.v1.LogEntryR\abatches\x12\x1d\n" +
 	"\n" +
-	"has_erased\x18\x02 \x01(\bR\thasErased\"V\n" +
+	"has_erased\x18\x02 \x01(\bR\thasErased\"\xa8\x01\n" +
+	"\x16FetchColumnFileRequest\x12\x0e\n" +
+	"\x02to\x18\x01 \x01(\tR\x02to\x12\x1c\n" +
+	"\tpartition\x18\x02 \x01(\rR\tpartition\x12\x16\n" +
+	"\x06stream\x18\x03 \x01(\x04R\x06stream\x12\x14\n" +
+	"\x05after\x18\x04 \x01(\x04R\x05after\x12\x16\n" +
+	"\x06before\x18\x05 \x01(\x04R\x06before\x12\x1a\n" +
+	"\berasures\x18\x06 \x01(\x04R\berasures\"\x87\x01\n" +
+	"\x17FetchColumnFileResponse\x128\n" +
+	"\x04part\x18\x01 \x01(\v2$.millrace.internal.v1.ColumnFilePartR\x04part\x12\x14\n" +
+	"\x05bases\x18\x02 \x03(\x04R\x05bases\x12\x1c\n" +
+	"\tchecksums\x18\x03 \x03(\aR\tchecksums\"V\n" +
 	"\x10VerifyLogRequest\x12\x0e\n" +
 	"\x02to\x18\x01 \x01(\tR\x02to\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\rR\tpartition\x12\x14\n" +
@@ -1466,11 +1761,12 @@ const file_millrace_internal_v1_replication_proto_rawDesc = "" +
 	"\x14LOG_REPLY_KIND_STALE\x10\x03\x12\x1a\n" +
 	"\x16LOG_REPLY_KIND_MISSING\x10\x04\x12\x19\n" +
 	"\x15LOG_REPLY_KIND_FAILED\x10\x05\x12\x17\n" +
-	"\x13LOG_REPLY_KIND_LOST\x10\x062\x8c\x03\n" +
+	"\x13LOG_REPLY_KIND_LOST\x10\x062\xfe\x03\n" +
 	"\vReplication\x12`\n" +
 	"\tReplicate\x12&.millrace.internal.v1.ReplicateRequest\x1a'.millrace.internal.v1.ReplicateResponse(\x010\x01\x12V\n" +
 	"\aLogEnds\x12$.millrace.internal.v1.LogEndsRequest\x1a%.millrace.internal.v1.LogEndsResponse\x12e\n" +
-	"\fFetchBatches\x12).millrace.internal.v1.FetchBatchesRequest\x1a*.millrace.internal.v1.FetchBatchesResponse\x12\\\n" +
+	"\fFetchBatches\x12).millrace.internal.v1.FetchBatchesRequest\x1a*.millrace.internal.v1.FetchBatchesResponse\x12p\n" +
+	"\x0fFetchColumnFile\x12,.millrace.internal.v1.FetchColumnFileRequest\x1a-.millrace.internal.v1.FetchColumnFileResponse0\x01\x12\\\n" +
 	"\tVerifyLog\x12&.millrace.internal.v1.VerifyLogRequest\x1a'.millrace.internal.v1.VerifyLogResponseB/Z-github.com/millrace/millrace/proto/internalv1b\x06proto3"
 
 var (
@@ -1486,60 +1782,69 @@ func file_millrace_internal_v1_replication_proto_rawDescGZIP() []byte {
 }
 
 var file_millrace_internal_v1_replication_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_millrace_internal_v1_replication_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
+var file_millrace_internal_v1_replication_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
 var file_millrace_internal_v1_replication_proto_goTypes = []any{
-	(LogReplyKind)(0),            // 0: millrace.internal.v1.LogReplyKind
-	(*ReplicateRequest)(nil),     // 1: millrace.internal.v1.ReplicateRequest
-	(*ReplicateHello)(nil),       // 2: millrace.internal.v1.ReplicateHello
-	(*LogTerm)(nil),              // 3: millrace.internal.v1.LogTerm
-	(*LogAppend)(nil),            // 4: millrace.internal.v1.LogAppend
-	(*LogEntry)(nil),             // 5: millrace.internal.v1.LogEntry
-	(*StreamStart)(nil),          // 6: millrace.internal.v1.StreamStart
-	(*LogReset)(nil),             // 7: millrace.internal.v1.LogReset
-	(*LogResetStream)(nil),       // 8: millrace.internal.v1.LogResetStream
-	(*LogResetProducer)(nil),     // 9: millrace.internal.v1.LogResetProducer
-	(*ReplicateResponse)(nil),    // 10: millrace.internal.v1.ReplicateResponse
-	(*LogReply)(nil),             // 11: millrace.internal.v1.LogReply
-	(*LogEndsRequest)(nil),       // 12: millrace.internal.v1.LogEndsRequest
-	(*LogEndsResponse)(nil),      // 13: millrace.internal.v1.LogEndsResponse
-	(*LogPosition)(nil),          // 14: millrace.internal.v1.LogPosition
-	(*FetchBatchesRequest)(nil),  // 15: millrace.internal.v1.FetchBatchesRequest
-	(*FetchBatchesResponse)(nil), // 16: millrace.internal.v1.FetchBatchesResponse
-	(*VerifyLogRequest)(nil),     // 17: millrace.internal.v1.VerifyLogRequest
-	(*VerifyLogResponse)(nil),    // 18: millrace.internal.v1.VerifyLogResponse
+	(LogReplyKind)(0),               // 0: millrace.internal.v1.LogReplyKind
+	(*ReplicateRequest)(nil),        // 1: millrace.internal.v1.ReplicateRequest
+	(*ReplicateHello)(nil),          // 2: millrace.internal.v1.ReplicateHello
+	(*LogTerm)(nil),                 // 3: millrace.internal.v1.LogTerm
+	(*LogAppend)(nil),               // 4: millrace.internal.v1.LogAppend
+	(*LogEntry)(nil),                // 5: millrace.internal.v1.LogEntry
+	(*ColumnFilePart)(nil),          // 6: millrace.internal.v1.ColumnFilePart
+	(*StreamStart)(nil),             // 7: millrace.internal.v1.StreamStart
+	(*LogReset)(nil),                // 8: millrace.internal.v1.LogReset
+	(*LogResetStream)(nil),          // 9: millrace.internal.v1.LogResetStream
+	(*LogResetProducer)(nil),        // 10: millrace.internal.v1.LogResetProducer
+	(*ReplicateResponse)(nil),       // 11: millrace.internal.v1.ReplicateResponse
+	(*LogReply)(nil),                // 12: millrace.internal.v1.LogReply
+	(*LogEndsRequest)(nil),          // 13: millrace.internal.v1.LogEndsRequest
+	(*LogEndsResponse)(nil),         // 14: millrace.internal.v1.LogEndsResponse
+	(*LogPosition)(nil),             // 15: millrace.internal.v1.LogPosition
+	(*FetchBatchesRequest)(nil),     // 16: millrace.internal.v1.FetchBatchesRequest
+	(*FetchBatchesResponse)(nil),    // 17: millrace.internal.v1.FetchBatchesResponse
+	(*FetchColumnFileRequest)(nil),  // 18: millrace.internal.v1.FetchColumnFileRequest
+	(*FetchColumnFileResponse)(nil), // 19: millrace.internal.v1.FetchColumnFileResponse
+	(*VerifyLogRequest)(nil),        // 20: millrace.internal.v1.VerifyLogRequest
+	(*VerifyLogResponse)(nil),       // 21: millrace.internal.v1.VerifyLogResponse
 }
 var file_millrace_internal_v1_replication_proto_depIdxs = []int32{
 	2,  // 0: millrace.internal.v1.ReplicateRequest.hello:type_name -> millrace.internal.v1.ReplicateHello
 	4,  // 1: millrace.internal.v1.ReplicateRequest.appends:type_name -> millrace.internal.v1.LogAppend
-	7,  // 2: millrace.internal.v1.ReplicateRequest.resets:type_name -> millrace.internal.v1.LogReset
-	3,  // 3: millrace.internal.v1.LogAppend.term:type_name -> millrace.internal.v1.LogTerm
-	3,  // 4: millrace.internal.v1.LogAppend.prev_term:type_name -> millrace.internal.v1.LogTerm
-	5,  // 5: millrace.internal.v1.LogAppend.entries:type_name -> millrace.internal.v1.LogEntry
-	6,  // 6: millrace.internal.v1.LogAppend.starts:type_name -> millrace.internal.v1.StreamStart
-	3,  // 7: millrace.internal.v1.LogReset.term:type_name -> millrace.internal.v1.LogTerm
-	3,  // 8: millrace.internal.v1.LogReset.base_term:type_name -> millrace.internal.v1.LogTerm
-	8,  // 9: millrace.internal.v1.LogReset.streams:type_name -> millrace.internal.v1.LogResetStream
-	9,  // 10: millrace.internal.v1.LogReset.producers:type_name -> millrace.internal.v1.LogResetProducer
-	11, // 11: millrace.internal.v1.ReplicateResponse.replies:type_name -> millrace.internal.v1.LogReply
-	0,  // 12: millrace.internal.v1.LogReply.kind:type_name -> millrace.internal.v1.LogReplyKind
-	3,  // 13: millrace.internal.v1.LogReply.term:type_name -> millrace.internal.v1.LogTerm
-	3,  // 14: millrace.internal.v1.LogReply.hint_term:type_name -> millrace.internal.v1.LogTerm
-	14, // 15: millrace.internal.v1.LogEndsResponse.ends:type_name -> millrace.internal.v1.LogPosition
-	3,  // 16: millrace.internal.v1.LogPosition.last_term:type_name -> millrace.internal.v1.LogTerm
-	5,  // 17: millrace.internal.v1.FetchBatchesResponse.batches:type_name -> millrace.internal.v1.LogEntry
-	1,  // 18: millrace.internal.v1.Replication.Replicate:input_type -> millrace.internal.v1.ReplicateRequest
-	12, // 19: millrace.internal.v1.Replication.LogEnds:input_type -> millrace.internal.v1.LogEndsRequest
-	15, // 20: millrace.internal.v1.Replication.FetchBatches:input_type -> millrace.internal.v1.FetchBatchesRequest
-	17, // 21: millrace.internal.v1.Replication.VerifyLog:input_type -> millrace.internal.v1.VerifyLogRequest
-	10, // 22: millrace.internal.v1.Replication.Replicate:output_type -> millrace.internal.v1.ReplicateResponse
-	13, // 23: millrace.internal.v1.Replication.LogEnds:output_type -> millrace.internal.v1.LogEndsResponse
-	16, // 24: millrace.internal.v1.Replication.FetchBatches:output_type -> millrace.internal.v1.FetchBatchesResponse
-	18, // 25: millrace.internal.v1.Replication.VerifyLog:output_type -> millrace.internal.v1.VerifyLogResponse
-	22, // [22:26] is the sub-list for method output_type
-	18, // [18:22] is the sub-list for method input_type
-	18, // [18:18] is the sub-list for extension type_name
-	18, // [18:18] is the sub-list for extension extendee
-	0,  // [0:18] is the sub-list for field type_name
+	8,  // 2: millrace.internal.v1.ReplicateRequest.resets:type_name -> millrace.internal.v1.LogReset
+	6,  // 3: millrace.internal.v1.ReplicateRequest.file:type_name -> millrace.internal.v1.ColumnFilePart
+	3,  // 4: millrace.internal.v1.ReplicateRequest.file_term:type_name -> millrace.internal.v1.LogTerm
+	3,  // 5: millrace.internal.v1.LogAppend.term:type_name -> millrace.internal.v1.LogTerm
+	3,  // 6: millrace.internal.v1.LogAppend.prev_term:type_name -> millrace.internal.v1.LogTerm
+	5,  // 7: millrace.internal.v1.LogAppend.entries:type_name -> millrace.internal.v1.LogEntry
+	7,  // 8: millrace.internal.v1.LogAppend.starts:type_name -> millrace.internal.v1.StreamStart
+	6,  // 9: millrace.internal.v1.LogEntry.file:type_name -> millrace.internal.v1.ColumnFilePart
+	3,  // 10: millrace.internal.v1.LogReset.term:type_name -> millrace.internal.v1.LogTerm
+	3,  // 11: millrace.internal.v1.LogReset.base_term:type_name -> millrace.internal.v1.LogTerm
+	9,  // 12: millrace.internal.v1.LogReset.streams:type_name -> millrace.internal.v1.LogResetStream
+	10, // 13: millrace.internal.v1.LogReset.producers:type_name -> millrace.internal.v1.LogResetProducer
+	12, // 14: millrace.internal.v1.ReplicateResponse.replies:type_name -> millrace.internal.v1.LogReply
+	0,  // 15: millrace.internal.v1.LogReply.kind:type_name -> millrace.internal.v1.LogReplyKind
+	3,  // 16: millrace.internal.v1.LogReply.term:type_name -> millrace.internal.v1.LogTerm
+	3,  // 17: millrace.internal.v1.LogReply.hint_term:type_name -> millrace.internal.v1.LogTerm
+	15, // 18: millrace.internal.v1.LogEndsResponse.ends:type_name -> millrace.internal.v1.LogPosition
+	3,  // 19: millrace.internal.v1.LogPosition.last_term:type_name -> millrace.internal.v1.LogTerm
+	5,  // 20: millrace.internal.v1.FetchBatchesResponse.batches:type_name -> millrace.internal.v1.LogEntry
+	6,  // 21: millrace.internal.v1.FetchColumnFileResponse.part:type_name -> millrace.internal.v1.ColumnFilePart
+	1,  // 22: millrace.internal.v1.Replication.Replicate:input_type -> millrace.internal.v1.ReplicateRequest
+	13, // 23: millrace.internal.v1.Replication.LogEnds:input_type -> millrace.internal.v1.LogEndsRequest
+	16, // 24: millrace.internal.v1.Replication.FetchBatches:input_type -> millrace.internal.v1.FetchBatchesRequest
+	18, // 25: millrace.internal.v1.Replication.FetchColumnFile:input_type -> millrace.internal.v1.FetchColumnFileRequest
+	20, // 26: millrace.internal.v1.Replication.VerifyLog:input_type -> millrace.internal.v1.VerifyLogRequest
+	11, // 27: millrace.internal.v1.Replication.Replicate:output_type -> millrace.internal.v1.ReplicateResponse
+	14, // 28: millrace.internal.v1.Replication.LogEnds:output_type -> millrace.internal.v1.LogEndsResponse
+	17, // 29: millrace.internal.v1.Replication.FetchBatches:output_type -> millrace.internal.v1.FetchBatchesResponse
+	19, // 30: millrace.internal.v1.Replication.FetchColumnFile:output_type -> millrace.internal.v1.FetchColumnFileResponse
+	21, // 31: millrace.internal.v1.Replication.VerifyLog:output_type -> millrace.internal.v1.VerifyLogResponse
+	27, // [27:32] is the sub-list for method output_type
+	22, // [22:27] is the sub-list for method input_type
+	22, // [22:22] is the sub-list for extension type_name
+	22, // [22:22] is the sub-list for extension extendee
+	0,  // [0:22] is the sub-list for field type_name
 }
 
 func init() { file_millrace_internal_v1_replication_proto_init() }
@@ -1553,7 +1858,7 @@ func file_millrace_internal_v1_replication_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millrace_internal_v1_replication_proto_rawDesc), len(file_millrace_internal_v1_replication_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   18,
+			NumMessages:   21,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

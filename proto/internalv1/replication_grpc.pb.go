@@ -19,10 +19,11 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Replication_Replicate_FullMethodName    = "/millrace.internal.v1.Replication/Replicate"
-	Replication_LogEnds_FullMethodName      = "/millrace.internal.v1.Replication/LogEnds"
-	Replication_FetchBatches_FullMethodName = "/millrace.internal.v1.Replication/FetchBatches"
-	Replication_VerifyLog_FullMethodName    = "/millrace.internal.v1.Replication/VerifyLog"
+	Replication_Replicate_FullMethodName       = "/millrace.internal.v1.Replication/Replicate"
+	Replication_LogEnds_FullMethodName         = "/millrace.internal.v1.Replication/LogEnds"
+	Replication_FetchBatches_FullMethodName    = "/millrace.internal.v1.Replication/FetchBatches"
+	Replication_FetchColumnFile_FullMethodName = "/millrace.internal.v1.Replication/FetchColumnFile"
+	Replication_VerifyLog_FullMethodName       = "/millrace.internal.v1.Replication/VerifyLog"
 )
 
 // ReplicationClient is the client API for Replication service.
@@ -39,6 +40,8 @@ type ReplicationClient interface {
 	LogEnds(ctx context.Context, in *LogEndsRequest, opts ...grpc.CallOption) (*LogEndsResponse, error)
 	// FetchBatches returns this node's copies of batches that are damaged on the caller.
 	FetchBatches(ctx context.Context, in *FetchBatchesRequest, opts ...grpc.CallOption) (*FetchBatchesResponse, error)
+	// FetchColumnFile returns one of this node's column files, or nothing.
+	FetchColumnFile(ctx context.Context, in *FetchColumnFileRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[FetchColumnFileResponse], error)
 	// VerifyLog succeeds when an in-sync replica has verified its whole log, and needs no batch of another replica.
 	VerifyLog(ctx context.Context, in *VerifyLogRequest, opts ...grpc.CallOption) (*VerifyLogResponse, error)
 }
@@ -84,6 +87,25 @@ func (c *replicationClient) FetchBatches(ctx context.Context, in *FetchBatchesRe
 	return out, nil
 }
 
+func (c *replicationClient) FetchColumnFile(ctx context.Context, in *FetchColumnFileRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[FetchColumnFileResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Replication_ServiceDesc.Streams[1], Replication_FetchColumnFile_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[FetchColumnFileRequest, FetchColumnFileResponse]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Replication_FetchColumnFileClient = grpc.ServerStreamingClient[FetchColumnFileResponse]
+
 func (c *replicationClient) VerifyLog(ctx context.Context, in *VerifyLogRequest, opts ...grpc.CallOption) (*VerifyLogResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(VerifyLogResponse)
@@ -108,6 +130,8 @@ type ReplicationServer interface {
 	LogEnds(context.Context, *LogEndsRequest) (*LogEndsResponse, error)
 	// FetchBatches returns this node's copies of batches that are damaged on the caller.
 	FetchBatches(context.Context, *FetchBatchesRequest) (*FetchBatchesResponse, error)
+	// FetchColumnFile returns one of this node's column files, or nothing.
+	FetchColumnFile(*FetchColumnFileRequest, grpc.ServerStreamingServer[FetchColumnFileResponse]) error
 	// VerifyLog succeeds when an in-sync replica has verified its whole log, and needs no batch of another replica.
 	VerifyLog(context.Context, *VerifyLogRequest) (*VerifyLogResponse, error)
 	mustEmbedUnimplementedReplicationServer()
@@ -128,6 +152,9 @@ func (UnimplementedReplicationServer) LogEnds(context.Context, *LogEndsRequest) 
 }
 func (UnimplementedReplicationServer) FetchBatches(context.Context, *FetchBatchesRequest) (*FetchBatchesResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method FetchBatches not implemented")
+}
+func (UnimplementedReplicationServer) FetchColumnFile(*FetchColumnFileRequest, grpc.ServerStreamingServer[FetchColumnFileResponse]) error {
+	return status.Error(codes.Unimplemented, "method FetchColumnFile not implemented")
 }
 func (UnimplementedReplicationServer) VerifyLog(context.Context, *VerifyLogRequest) (*VerifyLogResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method VerifyLog not implemented")
@@ -196,6 +223,17 @@ func _Replication_FetchBatches_Handler(srv interface{}, ctx context.Context, dec
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Replication_FetchColumnFile_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(FetchColumnFileRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(ReplicationServer).FetchColumnFile(m, &grpc.GenericServerStream[FetchColumnFileRequest, FetchColumnFileResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Replication_FetchColumnFileServer = grpc.ServerStreamingServer[FetchColumnFileResponse]
+
 func _Replication_VerifyLog_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(VerifyLogRequest)
 	if err := dec(in); err != nil {
@@ -240,6 +278,11 @@ var Replication_ServiceDesc = grpc.ServiceDesc{
 			Handler:       _Replication_Replicate_Handler,
 			ServerStreams: true,
 			ClientStreams: true,
+		},
+		{
+			StreamName:    "FetchColumnFile",
+			Handler:       _Replication_FetchColumnFile_Handler,
+			ServerStreams: true,
 		},
 	},
 	Metadata: "millrace/internal/v1/replication.proto",

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"hash/maphash"
 	"math/bits"
+	"math/rand/v2"
 
 	"github.com/cespare/xxhash/v2"
 
@@ -16,40 +17,77 @@ import (
 type distinct struct {
 	first []int32 // the first row of each value
 	codes []int64 // for each row, its value's index in first
-	slots []int32 // a hash table of indexes in first, plus 1
+	slots []slot  // a hash table, which grows so that few values stay in the processor's cache
+	moved []slot  // for grow
+	null  int64   // the code of NULL, or -1
 }
 
+type slot struct {
+	hash uint32
+	code int32 // plus 1; 0: the slot is free
+}
+
+const firstSlots = 1 << 10
+
 func (d *distinct) find(c *record.Column) {
-	d.first, d.codes = d.first[:0], buffer.Resize(d.codes, c.N)
-	d.slots = buffer.Resize(d.slots, 2<<bits.Len(uint(c.N)))
+	d.first, d.codes, d.null = d.first[:0], buffer.Resize(d.codes, c.N), -1
+	d.slots = buffer.Resize(d.slots, firstSlots)
 	clear(d.slots)
-	// The seed keeps chosen values from colliding, and does not affect the result.
-	seed, mask, varlen := maphash.MakeSeed(), uint64(len(d.slots)-1), c.Type.Varlen()
-	null := int64(-1)
+	// The seeds keep chosen values from colliding, and do not affect the result.
+	seed, factor, varlen := maphash.MakeSeed(), rand.Uint64()|1, c.Type.Varlen()
+	repeats := false // the last two rows were equal, so the next one is compared before it is hashed
 	for i := range c.N {
-		if c.Null(i) {
-			if null < 0 {
-				null, d.first = int64(len(d.first)), append(d.first, int32(i))
+		switch {
+		case c.Null(i):
+			if d.null < 0 {
+				d.null, d.first = int64(len(d.first)), append(d.first, int32(i))
 			}
-			d.codes[i] = null
+			d.codes[i], repeats = d.null, false
+			continue
+		case !varlen:
+			high, low := bits.Mul64(uint64(c.Ints[i])^factor, factor)
+			d.codes[i] = d.code(c, i, uint32((high^low)*factor>>32))
+			continue
+		case repeats && bytes.Equal(c.At(i), c.At(i-1)):
+			d.codes[i] = d.codes[i-1]
 			continue
 		}
-		var at uint64
-		if varlen {
-			at = maphash.Bytes(seed, c.At(i))
-		} else {
-			at = maphash.Comparable(seed, c.Ints[i])
-		}
-		for ; d.slots[at&mask] != 0; at++ {
-			if other := int(d.first[d.slots[at&mask]-1]); varlen && bytes.Equal(c.At(i), c.At(other)) || !varlen && c.Ints[i] == c.Ints[other] {
-				break
+		d.codes[i] = d.code(c, i, uint32(maphash.Bytes(seed, c.At(i))))
+		repeats = i > 0 && d.codes[i] == d.codes[i-1]
+	}
+}
+
+// code returns the code of a row's value, which is not NULL.
+func (d *distinct) code(c *record.Column, row int, hash uint32) int64 {
+	mask := uint32(len(d.slots) - 1)
+	at := hash & mask
+	for ; d.slots[at].code != 0; at = (at + 1) & mask {
+		if s := d.slots[at]; s.hash == hash {
+			if other := int(d.first[s.code-1]); c.Type == record.BigInt && c.Ints[row] == c.Ints[other] || c.Type != record.BigInt && bytes.Equal(c.At(row), c.At(other)) {
+				return int64(s.code - 1)
 			}
 		}
-		if d.slots[at&mask] == 0 {
-			d.first = append(d.first, int32(i))
-			d.slots[at&mask] = int32(len(d.first))
+	}
+	d.first = append(d.first, int32(row))
+	if d.slots[at] = (slot{hash, int32(len(d.first))}); 4*len(d.first) > len(d.slots) && len(d.slots) < 2*c.N {
+		d.grow(min(8*len(d.slots), 2<<bits.Len(uint(c.N))))
+	}
+	return int64(len(d.first) - 1)
+}
+
+// grow moves the entries to a table of a size that is a power of 2.
+func (d *distinct) grow(size int) {
+	d.moved = append(d.moved[:0], d.slots...)
+	d.slots = buffer.Resize(d.slots, size)
+	clear(d.slots)
+	for _, s := range d.moved {
+		if s.code != 0 {
+			at := s.hash & uint32(size-1)
+			for d.slots[at].code != 0 {
+				at = (at + 1) & uint32(size-1)
+			}
+			d.slots[at] = s
 		}
-		d.codes[i] = int64(d.slots[at&mask] - 1)
 	}
 }
 

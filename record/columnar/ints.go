@@ -2,8 +2,8 @@ package columnar
 
 import (
 	"encoding/binary"
+	"math"
 	"math/bits"
-	"slices"
 
 	"github.com/millrace/millrace/internal/buffer"
 )
@@ -34,36 +34,81 @@ func (w *intWriter) append(dst []byte, values []int64) []byte {
 	}
 	transform, base, divisor := chooseTransform(values)
 	w.reduced = buffer.Resize(w.reduced, len(values))
-	all, previous := uint64(0), base
-	for i, v := range values {
-		difference := v - previous
-		if divisor > 1 {
-			difference /= divisor
-		}
-		u := uint64(difference)
-		if transform == fromPrevious {
-			u, previous = zigzag(difference), v
-		}
-		w.reduced[i] = u
-		all |= u
-	}
-	planes := (bits.Len64(all) + 7) / 8
+	planes := (bits.Len64(reduce(w.reduced, values, transform, base, newExactDivisor(divisor))) + 7) / 8
 	dst = binary.AppendVarint(binary.AppendVarint(appendCount(dst, transform), base), divisor)
 	dst = appendCount(dst, planes)
 	w.plane = buffer.Resize(w.plane, len(values))
 	for p := range planes {
+		plane, shift := w.plane[:len(w.reduced)], uint(8*p)&63
 		for i, u := range w.reduced {
-			w.plane[i] = byte(u >> (8 * p))
+			plane[i] = byte(u >> shift)
 		}
-		dst = w.pages.append(dst, w.plane)
+		dst = w.pages.append(dst, plane)
 	}
 	return dst
 }
 
+// reduce applies a transform, and returns the union of the results' bits.
+func reduce(out []uint64, values []int64, transform int, base int64, divisor exactDivisor) (all uint64) {
+	out = out[:len(values)]
+	if transform == fromMinimum {
+		for i, v := range values {
+			u := uint64(divisor.divide(v - base))
+			out[i], all = u, all|u
+		}
+		return all
+	}
+	for i, v := range values {
+		u := zigzag(divisor.divide(v - base))
+		out[i], all, base = u, all|u, v
+	}
+	return all
+}
+
+// exactDivisor divides its multiples with a shift and a multiplication (Granlund and Montgomery, 1994, section 9).
+type exactDivisor struct {
+	shift   uint
+	inverse uint64 // of the odd part, modulo 2^64
+	limit   uint64 // the greatest quotient
+}
+
+func newExactDivisor(d int64) exactDivisor {
+	shift := uint(bits.TrailingZeros64(uint64(d)))
+	odd := uint64(d) >> shift
+	inverse := odd
+	for range 5 { // each of Newton's steps doubles the correct bits, of which there are 3 at first
+		inverse *= 2 - odd*inverse
+	}
+	return exactDivisor{shift, inverse, math.MaxUint64 / uint64(d)}
+}
+
+func (d exactDivisor) divide(multiple int64) int64 {
+	return multiple >> (d.shift & 63) * int64(d.inverse)
+}
+
+func (d exactDivisor) divides(n uint64) bool {
+	return bits.RotateLeft64(n*d.inverse, -int(d.shift)) <= d.limit
+}
+
+// commonDivisor returns the greatest one of the values' differences from the least, which must not overflow or all be 0.
+func commonDivisor(values []int64, least, greatest int64) int64 {
+	divisor := greatest - least
+	exact := newExactDivisor(divisor)
+	for i := 0; i < len(values) && divisor > 1; i++ {
+		if d := values[i] - least; !exact.divides(uint64(d)) {
+			for d != 0 {
+				divisor, d = d, divisor%d
+			}
+			exact = newExactDivisor(divisor)
+		}
+	}
+	return divisor
+}
+
 // chooseTransform picks the transform that leaves fewer significant bits.
 func chooseTransform(values []int64) (transform int, base, divisor int64) {
-	least, greatest := slices.Min(values), slices.Max(values)
-	if greatest-least < 0 { // the differences overflow, and could not be divided
+	least, greatest := bounds(values)
+	if greatest-least <= 0 { // all are equal, or the differences overflow and could not be divided
 		return fromMinimum, least, 1
 	}
 	var bitsFromMinimum, bitsFromPrevious int
@@ -72,14 +117,20 @@ func chooseTransform(values []int64) (transform int, base, divisor int64) {
 		bitsFromMinimum += bits.Len64(uint64(v - least))
 		bitsFromPrevious += bits.Len64(zigzag(v - previous))
 		previous = v
-		for d := v - least; divisor != 1 && d != 0; {
-			divisor, d = d, divisor%d
-		}
 	}
-	if divisor = max(divisor, 1); bitsFromPrevious+len(values) < bitsFromMinimum {
+	if divisor = commonDivisor(values, least, greatest); bitsFromPrevious+len(values) < bitsFromMinimum {
 		return fromPrevious, values[0], divisor
 	}
 	return fromMinimum, least, divisor
+}
+
+// bounds returns the least and the greatest of some values. Without any, the least is above the greatest.
+func bounds(values []int64) (least, greatest int64) {
+	least, greatest = math.MaxInt64, math.MinInt64
+	for _, v := range values {
+		least, greatest = min(least, v), max(greatest, v)
+	}
+	return least, greatest
 }
 
 // intReader decodes what an intWriter wrote.

@@ -17,9 +17,7 @@ func Ordered(t record.Type) bool {
 func OrderKey(v record.Value) int64 {
 	switch {
 	case v.Type.Varlen():
-		var prefix [8]byte
-		copy(prefix[:], v.Bytes)
-		return int64(binary.BigEndian.Uint64(prefix[:]) ^ 1<<63)
+		return prefixKey(v.Bytes)
 	case v.Type != record.Double:
 		return v.Int
 	case math.IsNaN(v.Float):
@@ -30,8 +28,20 @@ func OrderKey(v record.Value) int64 {
 	return int64(math.Float64bits(math.Abs(v.Float))) // -0 equals 0
 }
 
+func prefixKey(b []byte) int64 {
+	if len(b) < 8 {
+		var prefix [8]byte
+		copy(prefix[:], b)
+		b = prefix[:]
+	}
+	return int64(binary.BigEndian.Uint64(b) ^ 1<<63)
+}
+
 // keyRange returns the least and the greatest OrderKey of a column. Without values, the least is above the greatest.
 func keyRange(c *record.Column) (least, greatest int64) {
+	if c.Type.Layout() == record.LayoutInts && c.Validity == nil {
+		return bounds(c.Ints[:c.N])
+	}
 	least, greatest = math.MaxInt64, math.MinInt64
 	for i := range c.N {
 		var key int64
@@ -40,6 +50,8 @@ func keyRange(c *record.Column) (least, greatest int64) {
 			continue
 		case c.Type.Layout() == record.LayoutInts:
 			key = c.Ints[i]
+		case c.Type.Varlen():
+			key = prefixKey(c.At(i))
 		default:
 			key = OrderKey(c.Value(i))
 		}

@@ -2,6 +2,7 @@ package columnar
 
 import (
 	"bytes"
+	"runtime"
 	"sync"
 
 	"github.com/klauspost/compress/huff0"
@@ -22,6 +23,9 @@ const (
 	pageMethods
 )
 
+// processors is read at the start, because a node has only one under a light load.
+var processors = runtime.GOMAXPROCS(0)
+
 // The zstd coders may be used concurrently. Their options are constant and valid, so they cannot fail.
 var (
 	zstdEncoder = sync.OnceValue(func() *zstd.Encoder {
@@ -29,7 +33,7 @@ var (
 		return e
 	})
 	zstdDecoder = sync.OnceValue(func() *zstd.Decoder {
-		d, _ := zstd.NewReader(nil, zstd.WithDecoderConcurrency(0), zstd.WithDecodeAllCapLimit(true), zstd.WithDecoderMaxMemory(2*pageBytes))
+		d, _ := zstd.NewReader(nil, zstd.WithDecoderConcurrency(processors), zstd.WithDecodeAllCapLimit(true), zstd.WithDecoderMaxMemory(2*pageBytes))
 		return d
 	})
 )
@@ -40,19 +44,46 @@ type pageWriter struct {
 	zstd    []byte
 	step    func() // called after each page
 	fast    bool   // see Writer.Fast
+
+	winner      byte // the method that the array's last comparison chose
+	winnerBytes int
 }
 
 // append encodes data, whose length the reader must know.
 func (w *pageWriter) append(dst, data []byte) []byte {
-	for len(data) > 0 {
+	w.winner = pageRaw
+	for n := 0; len(data) > 0; n++ {
 		page := data[:min(len(data), pageBytes)]
-		method, stored := w.compress(page)
+		method, stored := w.repeat(page, n)
+		if stored == nil {
+			method, stored = w.compress(page)
+			w.winner, w.winnerBytes = method, len(stored)
+		}
 		dst, data = appendBytes(append(dst, method), stored), data[len(page):]
 		if w.step != nil {
 			w.step()
 		}
 	}
 	return dst
+}
+
+// comparedEvery is how often the methods are compared in an array whose pages are alike.
+const comparedEvery = 8
+
+// repeat compresses the n-th page of an array with the method of an earlier one. It returns no bytes unless that does about as well again.
+func (w *pageWriter) repeat(page []byte, n int) (method byte, stored []byte) {
+	switch {
+	case n%comparedEvery == 0 || len(page) < pageBytes || w.fast:
+	case w.winner == pageZstd:
+		w.zstd = zstdEncoder().EncodeAll(page, w.zstd[:0])
+		stored = w.zstd
+	case w.winner == pageHuffman:
+		stored, _, _ = huff0.Compress4X(page, &w.huffman) // an error means that the page does not shrink
+	}
+	if difference := len(stored) - w.winnerBytes; max(difference, -difference) > w.winnerBytes/8 || len(stored) >= len(page) {
+		return 0, nil
+	}
+	return w.winner, stored
 }
 
 // compress chooses a slower method only if it saves much: Huffman decoding is several times as fast as zstd on short matches.

@@ -2,6 +2,9 @@ package columnar
 
 import (
 	"bytes"
+	"encoding/binary"
+	"math/bits"
+	"math/rand/v2"
 	"slices"
 
 	"github.com/cespare/xxhash/v2"
@@ -63,7 +66,40 @@ func eachID(text []byte, fn func(hash uint64)) {
 type wordIndexer struct {
 	text []byte
 	runs map[string]struct{}
+	seen [1 << 10]uint64 // some short runs that are in runs, which saves most lookups
 	ids  []uint64
+	set  []uint64 // for distinctIDs
+}
+
+// isNew reports whether a run of x.text is missing from x.runs, to which the caller then adds it.
+func (x *wordIndexer) isNew(from, to int) bool {
+	if to-from <= 8 && from+8 <= cap(x.text) {
+		short := binary.LittleEndian.Uint64(x.text[from:from+8]) << (64 - 8*(to-from)) // no letter is 0
+		slot := &x.seen[short*0x9e37_79b9_7f4a_7c15>>54]
+		if *slot == short {
+			return false
+		}
+		*slot = short
+	}
+	_, known := x.runs[string(x.text[from:to])]
+	return !known
+}
+
+// distinctIDs counts the distinct hashes in x.ids.
+func (x *wordIndexer) distinctIDs() (n int) {
+	x.set = buffer.Resize(x.set, 2<<bits.Len(uint(len(x.ids))))
+	clear(x.set)
+	factor, shift := rand.Uint64()|1, 64-bits.Len(uint(len(x.set)-1)) // keeps chosen words from colliding
+	for _, hash := range x.ids {
+		at := hash * factor >> shift
+		for x.set[at] != 0 && x.set[at] != hash|1 {
+			at = (at + 1) % uint64(len(x.set))
+		}
+		if x.set[at] == 0 {
+			x.set[at], n = hash|1, n+1
+		}
+	}
+	return n
 }
 
 // index returns the vocabulary and the Bloom filter of a column's words. Either is nil if it would be useless.
@@ -77,13 +113,14 @@ func (x *wordIndexer) index(c *record.Column, rows []int32, step func()) (vocabu
 	}
 	defer clear(x.runs)
 	x.ids = x.ids[:0]
+	clear(x.seen[:])
 	listed, complete := 0, true
 	for n, i := range rows {
 		x.text = textsearch.Normalize(x.text[:0], c.At(int(i)))
 		eachID(x.text, func(hash uint64) { x.ids = append(x.ids, hash) })
 		if complete {
 			eachRun(x.text, func(from, to int) {
-				if _, ok := x.runs[string(x.text[from:to])]; !ok && complete {
+				if complete && x.isNew(from, to) {
 					x.runs[string(x.text[from:to])] = struct{}{}
 					listed += to - from + 1
 					complete = listed <= size/vocabularyRatio && len(x.runs) <= maxVocabulary
@@ -97,9 +134,7 @@ func (x *wordIndexer) index(c *record.Column, rows []int32, step func()) (vocabu
 	if complete {
 		vocabulary = x.vocabulary()
 	}
-	slices.Sort(x.ids)
-	x.ids = slices.Compact(x.ids)
-	ids = newBloom(len(x.ids))
+	ids = newBloom(x.distinctIDs())
 	for _, hash := range x.ids {
 		ids.add(hash)
 	}

@@ -80,11 +80,8 @@ func (w *Writer) writeColumn(c *Column, values *record.Column, indexed bool) {
 			c.Nulls++
 		}
 	}
-	if Ordered(c.Type) {
-		c.Min, c.Max = keyRange(values)
-	}
 	if !c.Type.Varlen() && (c.Type != record.BigInt || !indexed) {
-		w.endChunk(c, chunkValues, w.values.append(w.body, values))
+		w.writeValues(c, values)
 		return
 	}
 	w.distinct.find(values)
@@ -92,14 +89,22 @@ func (w *Writer) writeColumn(c *Column, values *record.Column, indexed bool) {
 	if len(first) <= values.N/2 && (c.Type.Varlen() || len(first) <= maxIntDictionary) {
 		c.Dictionary = len(first)
 		w.dictionary.Gather(values, first)
-		w.endChunk(c, chunkValues, w.values.append(w.body, &w.dictionary))
+		w.writeValues(c, &w.dictionary)
 		w.endChunk(c, chunkCodes, w.values.ints.append(w.body, w.distinct.codes))
 	} else {
-		w.endChunk(c, chunkValues, w.values.append(w.body, values))
+		w.writeValues(c, values)
 	}
 	if indexed {
 		w.writeIndexes(c, values, first)
 	}
+}
+
+// writeValues writes all values of a column, or its dictionary.
+func (w *Writer) writeValues(c *Column, values *record.Column) {
+	if Ordered(c.Type) {
+		c.Min, c.Max = keyRange(values)
+	}
+	w.endChunk(c, chunkValues, w.values.append(w.body, values))
 }
 
 // writeIndexes writes the Bloom filters and the vocabulary of a column whose distinct values are in the given rows.

@@ -1,6 +1,7 @@
 package formats
 
 import (
+	"runtime"
 	"sync"
 
 	"github.com/klauspost/compress/s2"
@@ -14,13 +15,16 @@ import (
 // message, so that small batches that compress well are not refused.
 const MaxUncompressedBytes = 64 << 20
 
+// processors is read at the start, because a node has only one under a light load.
+var processors = runtime.GOMAXPROCS(0)
+
 // The zstd coders keep only scratch memory and may be used by several goroutines at once.
 var (
 	zstdEncoder = sync.OnceValues(func() (*zstd.Encoder, error) {
-		return zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderCRC(false))
+		return zstd.NewWriter(nil, zstd.WithEncoderConcurrency(processors), zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderCRC(false))
 	})
 	zstdDecoder = sync.OnceValues(func() (*zstd.Decoder, error) {
-		return zstd.NewReader(nil, zstd.WithDecoderConcurrency(0), zstd.WithDecodeAllCapLimit(true),
+		return zstd.NewReader(nil, zstd.WithDecoderConcurrency(processors), zstd.WithDecodeAllCapLimit(true),
 			zstd.WithDecoderMaxMemory(MaxUncompressedBytes))
 	})
 )

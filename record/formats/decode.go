@@ -37,6 +37,8 @@ type Decoder struct {
 	HasEventTime bool
 	// AvroSource supplies Avro schemas that the stream's definition lacks. Without it, Decode fails at a record that needs one.
 	AvroSource AvroSource
+	// Layouts, unless it is nil, receives those of the rows that Decode appends. The caller empties it together with the output.
+	Layouts *RowLayouts
 
 	schema record.Schema
 	out    []outColumn

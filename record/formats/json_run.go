@@ -34,6 +34,7 @@ type runRecord struct {
 	hasKey     bool
 	offset     ids.Offset
 	timestamp  int64 // as in recordbatch.Record
+	headers    recordbatch.Headers
 }
 
 const (
@@ -48,8 +49,7 @@ var jsonRuns = sync.Pool{New: func() any { return new(jsonRun) }}
 // allowsRuns reports whether a record is valid whenever its columns and its event time are, and runRecord has all that the output needs.
 func (d *Decoder) allowsRuns() bool {
 	_, json := d.format.(*jsonFormat)
-	return json && d.table == nil && d.computed == nil && len(d.fits.at) == 0 && !d.stamped && len(d.values) <= runColumns &&
-		!slices.Contains(d.out, outColumn{declared: -1, hidden: hiddenHeaders})
+	return json && d.table == nil && d.computed == nil && len(d.fits.at) == 0 && !d.stamped && len(d.values) <= runColumns
 }
 
 // beginRun returns nil if a batch of the given size is to be decoded one record at a time. Otherwise the caller must call end.
@@ -87,9 +87,11 @@ func (r *jsonRun) add(it *Iter, offset ids.Offset) {
 		return
 	}
 	rec := &r.records[r.n]
-	rec.key, rec.hasKey, rec.value, rec.offset, rec.timestamp = it.key, it.hasKey, it.value, offset, -1
+	rec.key, rec.hasKey, rec.value, rec.offset = it.key, it.hasKey, it.value, offset
 	if it.kafka != nil {
-		rec.timestamp = it.kafka.Timestamp
+		rec.timestamp, rec.headers = it.kafka.Timestamp, it.kafka.Headers
+	} else {
+		rec.timestamp, rec.headers = -1, recordbatch.Headers{}
 	}
 	if r.n++; r.n == runRecords {
 		r.flush()
@@ -98,7 +100,7 @@ func (r *jsonRun) add(it *Iter, offset ids.Offset) {
 
 // restore makes it, which has a Kafka record, describe the record.
 func (rec *runRecord) restore(it *Iter) {
-	it.key, it.hasKey, it.value, it.kafka.Timestamp = rec.key, rec.hasKey, rec.value, rec.timestamp
+	it.key, it.hasKey, it.value, it.kafka.Timestamp, it.kafka.Headers = rec.key, rec.hasKey, rec.value, rec.timestamp, rec.headers
 }
 
 // flush appends the deferred records to the output. r may be nil.
@@ -189,6 +191,9 @@ func (r *jsonRun) convertOne(k, i int) bool {
 // appendRows appends the converted records to the output.
 func (r *jsonRun) appendRows(it *Iter) {
 	d, out := r.d, r.out
+	if d.Layouts != nil {
+		*d.Layouts = r.appendLayouts(*d.Layouts)
+	}
 	for k, o := range d.out {
 		if c := &out.Cols[k]; o.declared >= 0 {
 			c.Bytes = buffer.Double(c.Bytes, len(r.cols[o.declared].Bytes))
@@ -208,6 +213,12 @@ func (r *jsonRun) appendHidden(c *record.Column, h hiddenColumn, it *Iter) {
 	highest, has := d.MaxEventTime, d.HasEventTime
 	for i := range r.n {
 		switch {
+		case h == hiddenOffset:
+			c.AppendInt(int64(r.records[i].offset))
+		case i > 0 && (h == hiddenTick || h == hiddenTime || h == hiddenArrival): // the same for the whole batch
+			c.AppendInt(c.Ints[c.N-1])
+		case h == hiddenHeaders && r.records[i].headers.Len() == 0, h == hiddenKey && d.key < 0 && !r.records[i].hasKey:
+			c.AppendNull()
 		case h == hiddenWatermark: // depends on the records before this one
 			d.appendWatermark(c, r.m.Tick)
 			r.advance(i, i+1)

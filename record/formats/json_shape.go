@@ -115,6 +115,8 @@ func (s *jsonShape) walkInto(slots []jsonSlot, b []byte, vector bool) bool {
 		}
 		if e.slot < len(slots)-1 {
 			slots[e.slot] = jsonSlot{int32(start), int32(i), slotNumber(b[start:i])}
+		} else {
+			slots[e.slot].end = int32(i)
 		}
 		e = e.next
 	}

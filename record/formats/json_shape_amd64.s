@@ -44,6 +44,9 @@ TEXT ·walkVector(SB), NOSPLIT, $0-64
 	VMOVDQU spaces<>(SB), Y7
 
 separator:
+	// A batch is rarely in the cache, and the processor does not prefetch across pages.
+	PREFETCHT0 2048(SI)(CX*1)
+
 	MOVQ      jsonEdge_size(DI), R9
 	VMOVDQU   (SI)(CX*1), Y0
 	VPCMPEQB  jsonEdge_text(DI), Y0, Y0

@@ -8,6 +8,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/recordbatch"
+	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 )
 
 // Tags of millrace.v1.Records and Record, all in one byte.
@@ -54,6 +55,11 @@ func (b *BatchBuilder) Count() int { return b.count }
 
 // Payload returns the encoded Records; it belongs to the builder and is valid until the next Add or Reset.
 func (b *BatchBuilder) Payload() []byte { return b.buf }
+
+// Batch returns the records as an uncompressed batch for a partition. It shares the memory of Payload.
+func (b *BatchBuilder) Batch(p ids.PartitionID) *millracev1.Batch {
+	return &millracev1.Batch{Partition: uint32(p), Count: uint32(b.count), UncompressedBytes: uint32(len(b.buf)), Crc32C: Checksum(b.buf), Payload: b.buf}
+}
 
 // Reset empties the batch and keeps its memory.
 func (b *BatchBuilder) Reset() { b.buf, b.count = b.buf[:0], 0 }

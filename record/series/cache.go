@@ -1,17 +1,17 @@
 package series
 
 import (
-	"container/list"
 	"sync"
+
+	"github.com/millrace/millrace/internal/lru"
 )
 
 // Cache keeps the most recently used parts of the indexes of files. A file is known by the hash of its contents, so nothing becomes outdated.
 // It is safe for concurrent use.
 type Cache struct {
-	mu           sync.Mutex
-	bytes, limit int
-	items        map[cacheKey]*list.Element
-	recent       list.List // of cacheItem, the newest first
+	mu    sync.Mutex
+	limit int64
+	items lru.Map[cacheKey, any]
 }
 
 type cacheKind uint8
@@ -28,23 +28,17 @@ type cacheKey struct {
 	number int64
 }
 
-type cacheItem struct {
-	key   cacheKey
-	value any
-	bytes int
-}
-
 // itemBytes estimates the memory of an item without its value.
 const itemBytes = 256
 
 // NewCache returns a cache of at most the given bytes.
-func NewCache(limit int) *Cache { return &Cache{limit: limit, items: map[cacheKey]*list.Element{}} }
+func NewCache(limit int) *Cache { return &Cache{limit: int64(limit)} }
 
 // Bytes estimates the cache's memory.
 func (c *Cache) Bytes() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.bytes
+	return int(c.items.Bytes())
 }
 
 // cached returns an immutable part of a file. load also returns its size in memory.
@@ -55,7 +49,7 @@ func cached[T any](f *File, kind cacheKind, number int64, load func() (T, int, e
 	}
 	value, bytes, err := load()
 	if err == nil && f.cache != nil {
-		f.cache.put(cacheItem{key, value, bytes + itemBytes})
+		f.cache.put(key, value, bytes+itemBytes)
 	}
 	return value, err
 }
@@ -66,23 +60,12 @@ func (c *Cache) get(key cacheKey) any {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	e := c.items[key]
-	if e == nil {
-		return nil
-	}
-	c.recent.MoveToFront(e)
-	return e.Value.(cacheItem).value
+	return c.items.Get(key)
 }
 
-func (c *Cache) put(item cacheItem) {
+func (c *Cache) put(key cacheKey, value any, bytes int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.items[item.key] == nil {
-		c.items[item.key], c.bytes = c.recent.PushFront(item), c.bytes+item.bytes
-	}
-	for c.bytes > c.limit {
-		oldest := c.recent.Remove(c.recent.Back()).(cacheItem)
-		c.bytes -= oldest.bytes
-		delete(c.items, oldest.key)
-	}
+	c.items.Put(key, value, int64(bytes))
+	c.items.Trim(c.limit, nil)
 }

@@ -2,6 +2,7 @@ package series
 
 import (
 	"encoding/binary"
+	"runtime"
 	"slices"
 	"sync"
 
@@ -31,6 +32,9 @@ const (
 	methodZstd
 )
 
+// processors is read at the start, because a node has only one under a light load.
+var processors = runtime.GOMAXPROCS(0)
+
 // The zstd coders may be used concurrently. Their options are constant and valid, so they cannot fail.
 var (
 	zstdEncoder = sync.OnceValue(func() *zstd.Encoder {
@@ -38,7 +42,7 @@ var (
 		return e
 	})
 	zstdDecoder = sync.OnceValue(func() *zstd.Decoder {
-		d, _ := zstd.NewReader(nil, zstd.WithDecoderConcurrency(0), zstd.WithDecoderMaxMemory(maxPageBytes))
+		d, _ := zstd.NewReader(nil, zstd.WithDecoderConcurrency(processors), zstd.WithDecoderMaxMemory(maxPageBytes))
 		return d
 	})
 )

@@ -19,7 +19,7 @@ type appendCodec struct {
 }
 
 func newAppendCodec(buffers *buffer.Pool) appendCodec {
-	return appendCodec{partition.NewCodec(), buffers}
+	return appendCodec{partition.NewCodec(buffers), buffers}
 }
 
 // largeAppend is the smallest message, in bytes, for which the fast path is faster.

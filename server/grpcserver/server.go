@@ -45,7 +45,7 @@ type Deps struct {
 	Nodes           NodeGate
 	Metrics         Observer
 	MaxMessageBytes int
-	AppendBuffers   *buffer.Pool // see ingest.Appender.Buffers; may be nil
+	AppendBuffers   *buffer.Pool // see partition.Host.Buffers; may be nil
 }
 
 // Server is a node's gRPC server.

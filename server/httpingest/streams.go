@@ -2,9 +2,9 @@ package httpingest
 
 import (
 	"context"
-	"sync"
 
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/slowlock"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record/autoschema"
 	"github.com/millrace/millrace/record/formats"
@@ -22,7 +22,7 @@ func CountsTowardLimit(def *millracev1.Stream) bool {
 // streams finds the streams that rows go to, and makes those that are missing.
 type streams struct {
 	backend Backend
-	mu      sync.Mutex // held while one is made or widened: senders begin at the same time
+	mu      slowlock.Mutex // held while one is made or widened: senders begin at the same time
 }
 
 // open returns the stream of a name, which is the one that is called so, or else that of its plain form, with columns for all that rows bring where it is open for that.

@@ -285,7 +285,7 @@ func TestAwayBroker(t *testing.T) {
 			Id: fmt.Sprint("n", i+1), Broker: int32(i + 1), Kafka: fmt.Sprint("127.0.0.1:", 9092+i), State: internalv1.MemberState_MEMBER_STATE_ALIVE,
 		})
 	}
-	s := &Server{Deps: Deps{Self: "n1", State: func() *internalv1.ClusterState { return st }}}
+	s := &Server{Deps: Deps{Self: "n1", Catalog: fixedCatalog{state: st}}}
 	s.complete.Store(true)
 	brokers := func() (out []int32) {
 		for _, b := range s.metadata(t.Context(), &client{}, kmsg.NewPtrMetadataRequest()).Brokers {

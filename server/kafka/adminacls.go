@@ -154,7 +154,7 @@ func (s *Server) createACLs(ctx context.Context, _ *client, req *kmsg.CreateACLs
 					s.Log.Warn("an ACL for a group or transactional ID has no effect", "name", a.name)
 				}
 			default:
-				err = s.SQL(ctx, statement)
+				err = s.Roles.Execute(ctx, statement)
 			}
 			resp.Results[i].ErrorCode, resp.Results[i].ErrorMessage = adminError(ruleError(err))
 		}
@@ -177,7 +177,7 @@ func (s *Server) deleteACLs(ctx context.Context, _ *client, req *kmsg.DeleteACLs
 			m.ResourceType, m.ResourceName, m.Principal, m.Host, m.Operation, m.PermissionType = a.kind, a.name, userPrefix+a.role, anyHost, a.operation, kmsg.ACLPermissionTypeAllow
 			statement, failed := a.statement(s.topics(), true)
 			if failed == nil {
-				failed = s.SQL(ctx, statement)
+				failed = s.Roles.Execute(ctx, statement)
 			}
 			m.ErrorCode, m.ErrorMessage = adminError(ruleError(failed))
 			out.MatchingACLs = append(out.MatchingACLs, m)

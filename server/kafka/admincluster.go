@@ -39,10 +39,8 @@ func (s *Server) describeLogDirs(_ context.Context, c *client, req *kmsg.Describ
 	}
 	dir := kmsg.NewDescribeLogDirsResponseDir()
 	dir.Dir, dir.TotalBytes, dir.UsableBytes = logDir, -1, -1
-	if s.Disk != nil {
-		if total, free, err := s.Disk(); err == nil {
-			dir.TotalBytes, dir.UsableBytes = int64(total), int64(free)
-		}
+	if total, free, err := s.Status.Disk(); err == nil {
+		dir.TotalBytes, dir.UsableBytes = int64(total), int64(free)
 	}
 	all := s.topics()
 	of := func(t *topic, wanted []int32) {

@@ -171,7 +171,7 @@ func (s *Server) describeQuorum(_ context.Context, c *client, req *kmsg.Describe
 		return resp
 	}
 	all := s.topics()
-	term, id := s.Term()
+	term, id := s.Consensus.Term()
 	leader := int32(-1)
 	if m := all.brokers[id]; m != nil {
 		leader = m.Broker

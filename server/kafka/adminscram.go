@@ -233,7 +233,7 @@ func (s *Server) setCredentials(ctx context.Context, user string, kept map[int8]
 		password = "'" + strings.Join(passwords, " ") + "'"
 	}
 	if p.Role(user) == nil {
-		return s.SQL(ctx, "CREATE ROLE "+quoted(user)+" LOGIN PASSWORD "+password)
+		return s.Roles.Execute(ctx, "CREATE ROLE "+quoted(user)+" LOGIN PASSWORD "+password)
 	}
-	return s.SQL(ctx, "ALTER ROLE "+quoted(user)+" PASSWORD "+password)
+	return s.Roles.Execute(ctx, "ALTER ROLE "+quoted(user)+" PASSWORD "+password)
 }

@@ -30,12 +30,12 @@ func (s *Server) change(ctx context.Context, millis int32, cmd *internalv1.Comma
 	}
 	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
-	res, err := s.Propose(ctx, cmd)
+	res, err := s.proposeForClient(ctx, cmd)
 	if err != nil {
 		return nil, err
 	}
 	for {
-		changed := s.Changed()
+		changed := s.NextState()
 		if s.State().Index >= res.Index {
 			return res, nil
 		}
@@ -346,7 +346,9 @@ func (s *Server) deleteBelow(ctx context.Context, t *topic, i int32, offset int6
 // tickBefore returns the tick at which the record before an offset became visible, or else the tick of the log's last batch.
 func (s *Server) tickBefore(p ids.PartitionID, log ids.StreamID, offset ids.Offset, last ids.Tick) ids.Tick {
 	tick := last
-	_ = s.Logs.ReadTicks(p, log, offset-1, last, func(b *logformat.Batch) (bool, error) { // after an error, last is a safe bound
+	cursor := logformat.NewCursor(p, log, offset-1)
+	cursor.MaxTick, cursor.Lazy = last, true
+	_ = s.Logs.Read(cursor, func(b *logformat.Batch) (bool, error) { // after an error, last is a safe bound
 		if !b.Transactional || b.Control { // otherwise a later marker has the tick
 			tick = b.Tick
 		}

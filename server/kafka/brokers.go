@@ -34,8 +34,8 @@ func (s *Server) admit(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, admitWithin)
 	defer cancel()
 	for {
-		changed := s.Changed()
-		ready, why := s.Ready()
+		changed := s.NextState()
+		ready, why := s.Status.Ready()
 		m := s.member()
 		if ready && m.GetBroker() > 0 {
 			s.admitted.Store(true)
@@ -64,10 +64,10 @@ func (s *Server) admit(ctx context.Context) error {
 func (s *Server) keepRegistered(ctx context.Context) {
 	wanted := false
 	for {
-		changed := s.Changed()
+		changed := s.NextState()
 		var again <-chan time.Time
 		if m := s.member(); m != nil && (m.Broker == 0 || m.Kafka != s.Address) && (wanted || s.State().LastBroker > 0) {
-			_, err := s.Propose(ctx, &internalv1.Command{Op: &internalv1.Command_RegisterBroker{RegisterBroker: &internalv1.RegisterBroker{
+			_, err := s.proposeForClient(ctx, &internalv1.Command{Op: &internalv1.Command_RegisterBroker{RegisterBroker: &internalv1.RegisterBroker{
 				Id: string(s.Self), Kafka: s.Address,
 			}}})
 			if err == nil {

@@ -60,7 +60,7 @@ func (s *Server) checkPlaces(t *topic, i int, body []byte, width int) error {
 	}
 	def := t.def.Stream
 	if def.Avro != nil {
-		def, err = s.AdmitAvro(s.ctx, def, func(yield func([]byte) bool) {
+		def, err = s.Appender.AdmitAvro(s.ctx, def, func(yield func([]byte) bool) {
 			for values, err := recordbatch.Open(body, nil); err == nil && values.Next() && yield(values.Value); {
 			}
 		})
@@ -68,7 +68,7 @@ func (s *Server) checkPlaces(t *topic, i int, body []byte, width int) error {
 			return err
 		}
 	}
-	keyOf, release, err := s.RowKey(def)
+	keyOf, release, err := s.Appender.KeyExtractor(def)
 	if err != nil {
 		return err
 	}

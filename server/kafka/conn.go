@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -159,13 +160,13 @@ func (c *conn) read() error {
 			if !produce {
 				size *= decodedSize
 			}
-			if free, err = c.srv.Intake.Claim(c.ctx, c.socket.RemoteAddr().String(), size); err != nil {
+			if free, err = c.srv.Appender.Claim(c.ctx, c.socket.RemoteAddr().String(), size); err != nil {
 				return errGone
 			}
 		}
-		body, err := c.body(length)
+		r, err := c.readBody(length, produce)
 		if err == nil {
-			err = c.begin(body, free)
+			err = c.begin(r, free)
 		} else {
 			free()
 		}
@@ -220,8 +221,8 @@ func gone(err error, had int) error {
 	return errGone
 }
 
-// body reads the request that next has found. The buffer is its own: what is appended to a log stays there.
-func (c *conn) body(length int) ([]byte, error) {
+// readBody reads the request that next has found. It leaves most of a Produce request for the reader to receive.
+func (c *conn) readBody(length int, produce bool) (*reader, error) {
 	if _, err := c.in.Discard(lengthBytes); err != nil {
 		return nil, errGone
 	}
@@ -230,20 +231,30 @@ func (c *conn) body(length int) ([]byte, error) {
 			return nil, errGone
 		}
 	}
-	b := make([]byte, length)
-	if n, err := io.ReadFull(c.in, b); errors.Is(err, os.ErrDeadlineExceeded) && !c.over() {
-		return nil, fmt.Errorf("timed out reading a request of %d bytes: only %d arrived within %s", length, n, bodyTimeout)
-	} else if err != nil {
-		return nil, errGone
+	arrived := 0
+	r := &reader{unread: length, receive: func(b []byte) error {
+		n, err := io.ReadFull(c.in, b)
+		switch arrived += n; {
+		case errors.Is(err, os.ErrDeadlineExceeded) && !c.over():
+			return fmt.Errorf("timed out reading a request of %d bytes: only %d arrived within %s", length, arrived, bodyTimeout)
+		case err != nil:
+			return errGone
+		case arrived == length:
+			c.srv.stats.in.Add(uint64(length + lengthBytes))
+		}
+		return nil
+	}}
+	if produce {
+		r.need(keyBytes)
+	} else {
+		r.need(length)
 	}
-	c.srv.stats.in.Add(uint64(length + lengthBytes))
-	return b, nil
+	return r, r.err
 }
 
 // begin serves a request. free gives back what it holds of the node's memory.
-func (c *conn) begin(b []byte, free func()) error {
-	came := time.Now()
-	key := int16(binary.BigEndian.Uint16(b))
+func (c *conn) begin(r *reader, free func()) error {
+	key := int16(binary.BigEndian.Uint16(r.b))
 	api, ok := c.srv.handlers[key]
 	if !ok || api.rule == (rule{}) {
 		free()
@@ -255,11 +266,17 @@ func (c *conn) begin(b []byte, free func()) error {
 			return err
 		}
 	}
-	head, body, err := parseHead(b)
+	head, err := parseHead(r)
+	var p *produced
+	if err == nil && key == kmsg.Produce.Int16() && head.version >= api.min && head.version <= api.max {
+		p = &produced{s: c.srv, version: head.version}
+		err = p.parse(r) // before anything that can wait, because bodyTimeout is running
+	}
 	if err != nil {
 		free()
-		return err
+		return cmp.Or(r.err, err)
 	}
+	came := time.Now()
 	if is := c.identity.Load(); string(head.clientID) != c.who.id || is != c.admitted || key != c.who.request {
 		c.admitted, is = is, &identity{prolonged(is.Identity, expiryGrace), is.certificate}
 		c.who = &client{conn: c, id: string(head.clientID), host: c.who.host, is: *is, ctx: access.With(c.ctx, is.Identity), request: key, rule: api.rule}
@@ -282,14 +299,15 @@ func (c *conn) begin(b []byte, free func()) error {
 		return err
 	}
 	done := func() {
-		c.srv.Observe(keyName(head.key), time.Since(came))
+		c.srv.Metrics.KafkaServed(keyName(head.key), time.Since(came))
 		close(a.ready)
 	}
-	if head.key == kmsg.Produce.Int16() {
+	if p != nil {
 		c.line(a)
-		return c.produce(head, body, a, func() { free(); done() })
+		c.produce(head, p, a, func() { free(); done() })
+		return nil
 	}
-	return c.handle(api, head, body, a, func() { free(); done() })
+	return c.handle(api, head, r.b, a, func() { free(); done() })
 }
 
 // handle begins to serve a request, once the one before is done.

@@ -131,7 +131,7 @@ func TestNextConsumerCoordinator(t *testing.T) {
 	}
 	k.beat(t, 1, "g", "me", 0, nil)
 	next := journal.New(journal.Config{
-		Self: "n1", Logs: k.host, State: k.srv.State, Changed: k.srv.Changed, Propose: k.propose, Log: k.srv.Log, Kinds: []journal.Kind{k.srv.groupKind()},
+		Self: "n1", Logs: k.host, State: k.srv.State, Changed: k.srv.NextState, Propose: k.Propose, Log: k.srv.Log, Kinds: []journal.Kind{k.srv.groupKind()},
 	})
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan struct{})

@@ -8,7 +8,7 @@ import (
 )
 
 // bodyOf returns a batch as Kafka's clients read it, with its checksum. Theirs are in the log as they came, and others are made into such. kept:
-// the body stays as it is after the read that handed b out.
+// the body stays as it is after the read that handed b out, for a holder of b's lease.
 func bodyOf(t *topic, i int, b *logformat.Batch) (body []byte, crc uint32, kept bool, err error) {
 	if b.Kafka && b.Codec != recordbatch.None {
 		body, err = recordbatch.AppendCompressed(nil, b.Payload, b.Codec)

@@ -24,7 +24,7 @@ func (c *client) MayRead(name string, id topicID) bool {
 func (c *client) mayFetch(t *topic, name string) bool {
 	allowed := c.checkTopic(t, name) == nil
 	if allowed && t != nil && c.srv.Policy().AuditsReads() {
-		c.srv.AuditRead(c.is.Identity, t.name)
+		c.srv.Audit.Read(c.is.Identity, t.name)
 	}
 	return allowed
 }

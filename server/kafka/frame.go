@@ -33,15 +33,14 @@ type requestHead struct {
 var errShort = errors.New("the request is truncated")
 
 // parseHead reads the head of a request, and returns what follows it.
-func parseHead(b []byte) (h requestHead, rest []byte, err error) {
-	r := reader{b: b}
+func parseHead(r *reader) (h requestHead, err error) {
 	h = requestHead{key: r.int16(), version: r.int16(), correlation: r.int32()}
 	h.clientID = r.string(false) // in all versions
 	r.tags(flexible(h.key, h.version))
 	if r.short {
-		return h, nil, errShort
+		return h, errShort
 	}
-	return h, r.b, nil
+	return h, nil
 }
 
 // flexible tells whether a request's head has tagged fields.

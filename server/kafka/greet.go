@@ -64,14 +64,14 @@ func (s *Server) awaitState(ctx context.Context) error {
 	over := time.NewTimer(admitWithin)
 	defer over.Stop()
 	for {
-		changed := s.Changed()
+		changed := s.NextState()
 		if s.State() != nil {
 			return nil
 		}
 		select {
 		case <-changed:
 		case <-over.C:
-			_, why := s.Ready()
+			_, why := s.Status.Ready()
 			return fmt.Errorf("%w: %s", errNotServing, why)
 		case <-ctx.Done():
 			return errGone
@@ -164,7 +164,7 @@ func (s *Server) keepStanding(ctx context.Context) {
 	expiry := s.Chores.Every(time.Second)
 	defer expiry.Stop()
 	for {
-		changed := s.Changed()
+		changed := s.NextState()
 		if p := s.Policy(); p != seen {
 			seen = p
 			s.mu.Lock()

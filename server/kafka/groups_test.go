@@ -318,7 +318,7 @@ func TestPendingOffsets(t *testing.T) {
 
 	// A second journal reads the same log, as the next coordinator would.
 	next := journal.New(journal.Config{
-		Self: "n1", Logs: k.host, State: k.srv.State, Changed: k.srv.Changed, Propose: k.propose, Log: k.srv.Log, Kinds: []journal.Kind{k.srv.groupKind()},
+		Self: "n1", Logs: k.host, State: k.srv.State, Changed: k.srv.NextState, Propose: k.Propose, Log: k.srv.Log, Kinds: []journal.Kind{k.srv.groupKind()},
 	})
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan struct{})
@@ -349,7 +349,7 @@ func TestJournalIsShortened(t *testing.T) {
 	k := newGroupKit(t)
 	open := func(snapshot int64) *journal.Lead {
 		j := journal.New(journal.Config{
-			Self: "n1", Logs: k.host, State: k.srv.State, Changed: k.srv.Changed, Propose: k.propose, Log: k.srv.Log, SnapshotBytes: snapshot,
+			Self: "n1", Logs: k.host, State: k.srv.State, Changed: k.srv.NextState, Propose: k.Propose, Log: k.srv.Log, SnapshotBytes: snapshot,
 			Kinds: []journal.Kind{k.srv.groupKind()},
 		})
 		if _, _, err := j.Partition(t.Context(), "g"); err != nil {

@@ -23,8 +23,6 @@ import (
 	"github.com/millrace/millrace/internal/leaks"
 	"github.com/millrace/millrace/partition"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
-	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/storage"
 )
 
@@ -96,32 +94,10 @@ func newSafeKit(t testing.TB, change func(*Config), trust *certs.Store, mode cer
 	}
 	k.addr = l.Addr().String()
 	k.srv = New(Deps{
-		Config: bounds, Self: "n1", Logs: k.host, Peers: k, Address: k.addr, Log: log, Intake: k, Refused: &fault.Counts{},
-		Pace:  func(context.Context, int64, time.Duration) error { return nil },
-		State: k.state.Load, Changed: func() <-chan struct{} { return *k.changed.Load() },
-		Sync: func(context.Context) error {
-			if k.cutOff.Load() {
-				return fault.New(fault.Unavailable, "no leader")
-			}
-			return nil
-		},
-		Term:    func() (uint64, ids.NodeID) { return 3, "n1" },
-		Propose: k.propose, Ready: k.ready, Observe: func(string, time.Duration) {},
-		RowKey: func(def *millracev1.Stream) (func([]byte) ([]byte, bool), func(), error) {
-			keyOf, err := formats.NewKeyExtractor(def)
-			return keyOf, func() {}, err
-		},
-		ViewTopic: func(string) (uint64, error) { return 0, nil },
-		Policy:    k.policy.Load, Logins: access.NewLogins(k.policy.Load, k.note, "the folder's"),
-		SQL: func(ctx context.Context, text string) error {
-			is := access.From(ctx)
-			k.statements <- is.Name + ": " + text
-			return k.policy.Load().Superuser(is, "this")
-		},
-		Denied: func(who access.Identity, request, about string, err error) {
-			k.note(access.Event{Who: who, Action: request, Object: about, Outcome: err.Error()})
-		},
-		Certs: k.certs, TLS: k.tls,
+		Config: bounds, Self: "n1", Logs: k.host, Peers: k, Address: k.addr, Log: log, Refused: &fault.Counts{},
+		Catalog: k, Consensus: k, Appender: k, ViewTopics: k, Roles: k, Audit: k, Status: k, Metrics: k,
+		Logins: access.NewLogins(k.policy.Load, k.note, "the folder's"),
+		Certs:  k.certs, TLS: k.tls,
 	})
 	ctx, cancel := context.WithCancel(context.Background())
 	var tasks sync.WaitGroup
@@ -172,7 +148,7 @@ func newSafeKit(t testing.TB, change func(*Config), trust *certs.Store, mode cer
 	return k
 }
 
-func (k *kit) ready() (bool, string) {
+func (k *kit) Ready() (bool, string) {
 	k.readinessChecked.Store(true)
 	return !k.unready.Load(), "stopping"
 }
@@ -207,8 +183,8 @@ func (k *kit) allow(a *internalv1.Access) {
 	close(*k.changed.Swap(&next))
 }
 
-// propose applies the commands that this package sends.
-func (k *kit) propose(_ context.Context, cmd *internalv1.Command) (*internalv1.CommandResult, error) {
+// Propose applies the commands that this package sends.
+func (k *kit) Propose(_ context.Context, cmd *internalv1.Command) (*internalv1.CommandResult, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	st := proto.CloneOf(k.state.Load())
@@ -252,7 +228,7 @@ func (k *kit) propose(_ context.Context, cmd *internalv1.Command) (*internalv1.C
 // create makes a stream and returns its topic.
 func (k *kit) create(def *internalv1.StreamDef) *topic {
 	k.t.Helper()
-	if _, err := k.propose(k.t.Context(), &internalv1.Command{Op: &internalv1.Command_CreateStream{CreateStream: &internalv1.CreateStream{Def: def}}}); err != nil {
+	if _, err := k.Propose(k.t.Context(), &internalv1.Command{Op: &internalv1.Command_CreateStream{CreateStream: &internalv1.CreateStream{Def: def}}}); err != nil {
 		k.t.Fatal(err)
 	}
 	return k.srv.topics().byName[def.Stream.Name]
@@ -285,9 +261,6 @@ func (k *kit) CompleteHandover(context.Context, ids.PartitionID, ids.Epoch, ids.
 
 // Conn implements partition.Peers.
 func (k *kit) Conn(ids.NodeID) (grpc.ClientConnInterface, error) { return nil, errAlone }
-
-// Claim implements Intake.
-func (k *kit) Claim(context.Context, string, int64) (func(), error) { return func() {}, nil }
 
 // lastLine keeps the last warning, and the last error.
 type lastLine struct {

@@ -84,7 +84,7 @@ func (s *Server) awaitBrokers(ctx context.Context) {
 	defer over.Stop()
 	defer s.complete.Store(true)
 	for {
-		changed := s.Changed()
+		changed := s.NextState()
 		if !slices.ContainsFunc(s.State().Members, func(m *internalv1.Member) bool {
 			return m.State == internalv1.MemberState_MEMBER_STATE_ALIVE && m.Broker == 0
 		}) {

@@ -134,7 +134,7 @@ func (s *Server) listOffset(ctx context.Context, t *topic, req *kmsg.ListOffsets
 // highestTimestamp scans the records from start up to end for their highest timestamp.
 func (s *Server) highestTimestamp(ctx context.Context, p ids.PartitionID, stream ids.StreamID, start, end ids.Offset) (highest int64, err error) {
 	var buf []byte
-	err = s.Logs.Read(p, stream, start, 0, func(b *logformat.Batch) (bool, error) {
+	err = s.Logs.Read(logformat.NewCursor(p, stream, start), func(b *logformat.Batch) (bool, error) {
 		switch {
 		case b.BaseOffset >= end, b.Control:
 			return b.BaseOffset < end, ctx.Err()

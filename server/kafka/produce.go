@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/catalog"
+	"github.com/millrace/millrace/internal/buffer"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/recordbatch"
 	"github.com/millrace/millrace/partition"
@@ -31,7 +32,7 @@ const (
 	rateWaitMost = 10 * time.Second
 )
 
-// produced is a Produce request under way. Its records are slices of the request, and stay so in the log.
+// produced is a Produce request under way.
 type produced struct {
 	s             *Server
 	who           *client
@@ -55,6 +56,7 @@ type producedTopic struct {
 type producedPart struct {
 	index   int32
 	records []byte
+	lease   *buffer.Lease // of records, until they have been appended
 
 	topic       *topic // nil: there is none
 	err         error
@@ -63,12 +65,8 @@ type producedPart struct {
 }
 
 // produce begins to append what a request brings, and returns before it is durable: its answer waits for that.
-func (c *conn) produce(head requestHead, body []byte, a *answer, done func()) error {
-	p := &produced{s: c.srv, who: c.who, version: head.version, done: done}
-	if err := p.parse(body); err != nil {
-		done()
-		return err
-	}
+func (c *conn) produce(head requestHead, p *produced, a *answer, done func()) {
+	p.who, p.done = c.who, done
 	a.finish = func() {
 		resp := p.response()
 		if p.acks == 0 {
@@ -81,7 +79,7 @@ func (c *conn) produce(head requestHead, body []byte, a *answer, done func()) er
 		a.parts, a.free = encode(head.correlation, resp)
 	}
 	p.left.Store(1)
-	paced := c.srv.Pace(c.who.ctx, p.size, min(p.wait, rateWaitMost))
+	paced := c.srv.Appender.Throttle(c.who.ctx, p.size, min(p.wait, rateWaitMost))
 	if paced == nil {
 		p.joinTogether(c.who.ctx)
 	}
@@ -105,7 +103,6 @@ func (c *conn) produce(head requestHead, body []byte, a *answer, done func()) er
 		}
 	}
 	p.answered()
-	return nil
 }
 
 func (p *produced) answered() {
@@ -115,8 +112,8 @@ func (p *produced) answered() {
 }
 
 // parse reads the request. kmsg would make much of a request with many empty lists.
-func (p *produced) parse(body []byte) error {
-	r, flexible, partitions := reader{b: body}, p.version >= produceFlexible, 0
+func (p *produced) parse(r *reader) error {
+	flexible, partitions := p.version >= produceFlexible, 0
 	if p.version >= produceTransactions {
 		p.transactional = string(r.string(flexible))
 	}
@@ -131,9 +128,10 @@ func (p *produced) parse(body []byte) error {
 		} else {
 			t.name = string(r.string(flexible))
 		}
-		for n := r.length(flexible); n > 0 && !r.short; n-- {
-			t.parts = append(t.parts, producedPart{index: r.int32(), records: r.bytes(flexible)})
-			p.size += int64(len(t.parts[len(t.parts)-1].records))
+		for n := r.length(flexible); n > 0 && !r.short && partitions <= maxProduced; n-- {
+			part := producedPart{index: r.int32()}
+			part.records, part.lease = r.records(flexible, p.s.Logs.Buffers())
+			t.parts, p.size = append(t.parts, part), p.size+int64(len(part.records))
 			r.tags(flexible)
 			partitions++
 		}
@@ -144,14 +142,14 @@ func (p *produced) parse(body []byte) error {
 		}
 	}
 	r.tags(flexible)
-	if r.short {
+	if r.next(len(r.b) + r.unread); r.short { // trailing bytes are ignored
 		return errShort
 	}
 	return nil
 }
 
-// takes tells whether there is a log that the client may write what it sends to.
-func (p *produced) takes(part *producedPart) error {
+// checkWritable returns an error unless the partition exists and accepts records from the client.
+func (p *produced) checkWritable(part *producedPart) error {
 	t := part.topic
 	switch {
 	case p.acks < -1 || p.acks > 1:
@@ -160,20 +158,15 @@ func (p *produced) takes(part *producedPart) error {
 		return kerr.UnknownTopicID
 	case t == nil || !t.has(part.index):
 		return kerr.UnknownTopicOrPartition
-	case t.internal && !p.who.inside:
-		return fault.New(fault.Invalid, "topic %q is internal and read-only", t.name).WithReason("INVALID_TOPIC_EXCEPTION")
-	case t.view != 0:
+	case t.view != 0: // only this protocol has a name for such a log
 		return fault.New(fault.Invalid, "topic %q is the changelog of a view and is read-only", t.name).WithReason("INVALID_TOPIC_EXCEPTION")
-	case t.def.Stream.Source != nil:
-		return fault.New(fault.Invalid, "stream %q is filled by a source and does not accept records from producers", t.name).WithReason("INVALID_TOPIC_EXCEPTION")
 	}
-	if t.table && t.def.Connector != nil && !p.who.inside {
-		return fault.New(fault.Invalid, "table %q is filled by a connector; change its rows in the external system", t.name).WithReason("INVALID_TOPIC_EXCEPTION")
+	by := catalog.ClientProducer
+	if p.who.inside {
+		by = catalog.NodeProducer
 	}
-	if !p.who.inside {
-		if err := catalog.CheckProducerWrites(t.of.state, t.def); err != nil {
-			return fault.New(fault.Invalid, "%v", err).WithReason("INVALID_TOPIC_EXCEPTION")
-		}
+	if err := catalog.CheckAppend(t.of.state, t.def, by); err != nil {
+		return fault.New(fault.Invalid, "%v", err).WithReason("INVALID_TOPIC_EXCEPTION")
 	}
 	return nil
 }
@@ -186,7 +179,7 @@ func (p *produced) append(ctx context.Context, part *producedPart) (err error) {
 		}
 	}()
 	t := part.topic
-	if err := p.takes(part); err != nil {
+	if err := p.checkWritable(part); err != nil {
 		return err
 	}
 	body, crc, rest, err := recordbatch.Unframe(part.records)
@@ -205,12 +198,13 @@ func (p *produced) append(ctx context.Context, part *producedPart) (err error) {
 	} else if size > limit {
 		return fault.New(fault.TooLarge, "a batch of %d bytes is over the limit of topic %q, max.message.bytes=%d", size, t.name, limit)
 	}
+	// Every check precedes the transaction, which a refused batch must not join.
 	head, width, err := p.s.check(ctx, t, int(part.index), body, p.who.inside)
 	if err != nil {
 		return err
 	}
 	at, stream := t.place(int(part.index))
-	batch := partition.RecordBatch{Partition: at, Stream: stream, Body: body, CRC: crc, Unpacked: head.Unpacked, Width: uint32(width), Renames: t.def.Renames, Wait: p.wait, Gone: ctx.Done()}
+	batch := partition.RecordBatch{Partition: at, Stream: stream, Body: body, Lease: part.lease, CRC: crc, Unpacked: head.Unpacked, Width: uint32(width), Renames: t.def.Renames, Wait: p.wait, Gone: ctx.Done()}
 	rows, err := p.inspectRows(part, &batch)
 	if err != nil {
 		return err
@@ -227,6 +221,7 @@ func (p *produced) append(ctx context.Context, part *producedPart) (err error) {
 			return err
 		}
 	}
+	// Searches by time rely on the header's highest timestamp, which some clients leave wrong.
 	if said, err := recordbatch.ParseHead(body); t.appendTime || err == nil && said.MaxTimestamp != head.MaxTimestamp {
 		if t.appendTime {
 			part.appended = p.s.Logs.Time().UnixMilli()
@@ -241,6 +236,7 @@ func (p *produced) append(ctx context.Context, part *producedPart) (err error) {
 			if end, err := p.s.Logs.End(at, stream); err == nil {
 				part.start = int64(end.Start)
 			}
+			part.lease.Release()
 		}
 		p.answered()
 	}

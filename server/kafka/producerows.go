@@ -38,7 +38,7 @@ func (p *produced) inspectRows(part *producedPart, batch *partition.RecordBatch)
 
 // insertRows appends the batch of a client that lacks UPDATE, and waits for the result: a batch that must be sent again must not be overtaken.
 func (p *produced) insertRows(ctx context.Context, t *topic, rows *rowguard.Batch, batch partition.RecordBatch, idempotent bool) (res replica.AppendResult, err error) {
-	err = p.s.Rows.Append(ctx, []*rowguard.Batch{rows}, idempotent, func([]*rowguard.Batch) {
+	err = p.s.Appender.RowGuard().Append(ctx, []*rowguard.Batch{rows}, idempotent, func([]*rowguard.Batch) {
 		done := make(chan struct{})
 		batch.UnchangedSince = rows.Since
 		p.s.Logs.AppendRecords(batch, func(r replica.AppendResult, err error) {
@@ -67,7 +67,7 @@ func (p *produced) widenedError(t *topic, width int, err error) error {
 
 func (p *produced) refusedRows(t *topic, err error) error {
 	if fault.KindOf(err) == fault.Denied {
-		p.s.Denied(p.who.is.Identity, "Produce", t.name, err)
+		p.s.Audit.Refused(p.who.is.Identity, "Produce", t.name, err)
 	}
 	return err
 }

@@ -2,11 +2,11 @@ package kafka
 
 import (
 	"context"
-	"sync"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/internal/slowlock"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
 
@@ -15,7 +15,7 @@ const producerIDBlock = 1000
 
 // producerIDs gives ids to producers that nobody had before, in the whole cluster.
 type producerIDs struct {
-	mu        sync.Mutex // held while the next block is fetched
+	mu        slowlock.Mutex // held while the next block is fetched
 	next, end int64
 }
 

@@ -1,16 +1,46 @@
 package kafka
 
-import "encoding/binary"
+import (
+	"encoding/binary"
 
-// reader takes a request apart without copying anything. After the first thing that isn't there all others are zero.
+	"github.com/millrace/millrace/internal/buffer"
+)
+
+// reader takes a request apart. After the first thing that isn't there all others are zero.
 type reader struct {
 	b     []byte
 	short bool
+
+	unread  int                // bytes of the request that follow b, and are still in the connection
+	receive func([]byte) error // fills a buffer with the next of those
+	err     error              // of receive
+}
+
+// readAhead is how many bytes a reader receives at least for the fields between record batches.
+const readAhead = 256
+
+// need makes b have n bytes, or the whole rest of the request. Slices of the previous b stay valid.
+func (r *reader) need(n int) {
+	if n > len(r.b) && r.unread > 0 && !r.short {
+		b := make([]byte, min(max(n, readAhead), len(r.b)+r.unread))
+		if r.copyTo(b); !r.short {
+			r.b = b
+		}
+	}
+}
+
+// copyTo fills dst with the next bytes, which the request must have.
+func (r *reader) copyTo(dst []byte) {
+	n := copy(dst, r.b)
+	if r.b = r.b[n:]; n < len(dst) {
+		r.unread, r.err = r.unread-len(dst[n:]), r.receive(dst[n:])
+		r.short = r.err != nil
+	}
 }
 
 // next returns the next n bytes.
 func (r *reader) next(n int) []byte {
-	if n < 0 || n > len(r.b) {
+	if r.need(n); n < 0 || n > len(r.b) {
 		r.b, r.short = nil, true
 		return nil
 	}
@@ -34,6 +64,7 @@ func (r *reader) int32() int32 {
 }
 
 func (r *reader) uvarint() int {
+	r.need(binary.MaxVarintLen64)
 	v, n := binary.Uvarint(r.b)
 	if n <= 0 || v > 1<<32-1 {
 		r.b, r.short = nil, true
@@ -54,8 +85,17 @@ func (r *reader) string(flexible bool) []byte {
 	return r.nullable(n)
 }
 
-// bytes reads bytes, or how many elements of a list follow where all that is asked for is their number; nil for null.
-func (r *reader) bytes(flexible bool) []byte { return r.nullable(r.length(flexible)) }
+// records reads a partition's record batches into memory of their own, whose lease the caller holds. A quiet partition keeps its batches in
+// the cache for a long time, so slices of whole requests would use many times the cache's size.
+func (r *reader) records(flexible bool, pool *buffer.Pool) ([]byte, *buffer.Lease) {
+	n := r.length(flexible)
+	if r.short || n <= 0 || n > len(r.b)+r.unread {
+		return r.nullable(n), nil
+	}
+	b, lease := pool.Lease(n)
+	r.copyTo(b)
+	return b, lease
+}
 
 // length reads the length of bytes or of a list; -1: null.
 func (r *reader) length(flexible bool) int {

@@ -124,7 +124,7 @@ func (c *client) checkCreate(name string) error {
 
 // noteRefusal lets the audit know.
 func (s *Server) noteRefusal(c *client, object string, err error) {
-	s.Denied(c.is.Identity, keyName(c.request), object, err)
+	s.Audit.Refused(c.is.Identity, keyName(c.request), object, err)
 }
 
 // Kafka's bits for what may be done: read, write, create, delete, alter, describe, and describe and alter configs; of the cluster create, alter, describe,

@@ -3,8 +3,6 @@ package kafka
 import (
 	"context"
 	"errors"
-	"iter"
-	"log/slog"
 	"net"
 	"runtime"
 	"sync"
@@ -14,16 +12,8 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/millrace/millrace/cluster/journal"
-	"github.com/millrace/millrace/cluster/queues"
-	"github.com/millrace/millrace/cluster/rowguard"
 	"github.com/millrace/millrace/internal/access"
-	"github.com/millrace/millrace/internal/certs"
-	"github.com/millrace/millrace/internal/chores"
-	"github.com/millrace/millrace/internal/fault"
-	"github.com/millrace/millrace/internal/ids"
-	"github.com/millrace/millrace/partition"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/server/kafka/consumers"
 	"github.com/millrace/millrace/server/kafka/fetch"
 	"github.com/millrace/millrace/server/kafka/group"
@@ -51,62 +41,6 @@ func DefaultConfig() Config {
 		MaxConnections: 10_000, MaxRequestBytes: 64 << 20, MaxBatchBytes: 8 << 20, AnswerBytes: 64 << 20,
 		WriteTimeout: 30 * time.Second, IdleTimeout: 10 * time.Minute, GreetTimeout: 10 * time.Second, LoginTimeout: 30 * time.Second,
 	}
-}
-
-// Intake bounds the requests that a node holds for its clients. Claim waits for room for size bytes of the connection from addr; what it
-// waits for isn't read from the socket meanwhile. It fails only with ctx.
-type Intake interface {
-	Claim(ctx context.Context, addr string, size int64) (free func(), err error)
-}
-
-// Deps is what the server needs of its node.
-type Deps struct {
-	Config  Config
-	Self    ids.NodeID
-	Logs    *partition.Host
-	Viewed  func(ids.StreamID) bool                                                       // reports whether a view or table reads a log; needed only with Config.MaxTransactionBytes
-	State   func() *internalv1.ClusterState                                               // the newest that is applied here; nil before the first
-	Changed func() <-chan struct{}                                                        // closed when there is another state
-	Propose func(context.Context, *internalv1.Command) (*internalv1.CommandResult, error) // through Raft, for who asks in ctx; applied here when it returns
-	Sync    func(context.Context) error                                                   // waits until this node has applied all that Raft has committed
-	Term    func() (term uint64, leader ids.NodeID)                                       // Raft's; no leader: none is known
-	Fresh   func(time.Duration) error                                                     // fails if no tick has arrived for that long
-	Peers   partition.Peers
-	Ends    Ends // nil: each log has a tick of its own for what producers commit
-	Intake  Intake
-	Queues  *queues.Service
-	// Pace waits, up to most, until who asks in ctx may append size bytes more.
-	Pace   func(ctx context.Context, size int64, most time.Duration) error
-	Ready  func() (ok bool, why string) // whether the node can serve
-	Chores *chores.Clock                // may be nil
-	Certs  *certs.Store                 // nil: none
-	TLS    certs.Mode
-	Logins *access.Logins
-	Policy func() *access.Policy // the newest; another one whenever something has changed about it
-	// SQL runs a statement about roles or rights for who asks in ctx, who must be allowed to.
-	SQL func(ctx context.Context, statement string) error
-	// Denied hears of what was refused: a request's kind, and what that was about. It mustn't block.
-	Denied func(who access.Identity, request, about string, err error)
-	// AuditRead is notified of fetches while the policy audits reads. It must not block.
-	AuditRead func(who access.Identity, topic string)
-	// RowKey returns what takes the key, as text, out of the records of a table; release gives it back. Not ok: the record is no row.
-	RowKey func(*millracev1.Stream) (keyOf func(value []byte) (key []byte, ok bool), release func(), err error)
-	// AdmitAvro returns a table's definition with the Avro schemas of records that are about to be appended; see registry.Pinner.
-	AdmitAvro func(context.Context, *millracev1.Stream, iter.Seq[[]byte]) (*millracev1.Stream, error)
-	// Rows appends to tables for clients that lack UPDATE.
-	Rows rowguard.Guard
-	// ViewTopic returns the id of the view of a name, whose changes can be a topic; 0: there is no such view.
-	ViewTopic func(name string) (uint64, error)
-	// AwaitChanges returns when the log of a view's changes, which was just made, has the view's rows, or after a moment.
-	AwaitChanges func(ctx context.Context, view, log uint64)
-	// Disk returns the size and the free space of the data directory's file system, in bytes. It may be nil.
-	Disk    func() (total, free uint64, err error)
-	Address string // HOST:PORT at which clients reach this node
-	Observe Observer
-	Refused *fault.Counts // of batches, before they reached a log
-	Log     *slog.Logger
-
-	JournalBytes int64 // see journal.Config.SnapshotBytes
 }
 
 // Server serves the connections of one listener.
@@ -158,12 +92,12 @@ func New(d Deps) *Server {
 		lines:  rate.Sometimes{First: 20, Interval: time.Second}, defects: rate.Sometimes{First: 5, Interval: time.Minute},
 		strangers: rate.Sometimes{First: 1, Interval: time.Minute},
 	}
-	s.fetches = fetch.New(fetch.Config{Node: fetchNode{s}, Logs: d.Logs, Policy: d.Policy, Changed: d.Changed, Fresh: d.Fresh, MemoryBytes: d.Config.AnswerBytes})
+	s.fetches = fetch.New(fetch.Config{Node: fetchNode{s}, Logs: d.Logs, Policy: d.Policy, Changed: d.NextState, Fresh: d.Fresh, MemoryBytes: d.Config.AnswerBytes})
 	s.ctx, s.stop = context.WithCancel(access.WithNode(context.Background()))
 	s.offsets, s.groupConfig, s.consumersConfig = s, group.DefaultConfig(), consumers.DefaultConfig()
 	s.groupConfig.Time, s.consumersConfig.Time = d.Logs.Time, d.Logs.Time
 	s.journal = journal.New(journal.Config{
-		Self: d.Self, Logs: d.Logs, State: d.State, Changed: d.Changed, Propose: s.proposeOwn, Log: d.Log, Kinds: []journal.Kind{s.transactionKind(), s.groupKind()},
+		Self: d.Self, Logs: d.Logs, State: d.State, Changed: d.NextState, Propose: s.proposeOwn, Log: d.Log, Kinds: []journal.Kind{s.transactionKind(), s.groupKind()},
 		SnapshotBytes: d.JournalBytes,
 		Urgent:        true, // ticks may wait for what it says of transactions
 	})
@@ -172,7 +106,15 @@ func New(d Deps) *Server {
 
 // proposeOwn proposes what the cluster needs for itself, whoever's request has shown that. Nobody becomes its owner.
 func (s *Server) proposeOwn(ctx context.Context, cmd *internalv1.Command) (*internalv1.CommandResult, error) {
-	return s.Propose(access.WithNode(ctx), cmd)
+	return s.Consensus.Propose(access.WithNode(ctx), cmd)
+}
+
+// proposeForClient changes the cluster state in the name of the client of ctx.
+func (s *Server) proposeForClient(ctx context.Context, cmd *internalv1.Command) (*internalv1.CommandResult, error) {
+	if err := s.Audit.Attribute(cmd, access.From(ctx)); err != nil {
+		return nil, err
+	}
+	return s.Consensus.Propose(ctx, cmd)
 }
 
 // Serve accepts until the listener is closed.

@@ -2,11 +2,7 @@ package kafka
 
 import (
 	"sync/atomic"
-	"time"
 )
-
-// Observer hears of each request that was served: its name, as Kafka has it, and the time from its receipt until its answer was ready.
-type Observer func(request string, took time.Duration)
 
 // stats counts what the server did since it began.
 type stats struct {

@@ -63,7 +63,7 @@ func (s *Server) joinTransaction(ctx context.Context, version int16, id string, 
 // transaction in one tick, which must fit in memory. The caller has joined the transaction and not left it yet.
 func (s *Server) growTransaction(head recordbatch.Head, stream ids.StreamID) error {
 	limit := s.Config.MaxTransactionBytes
-	if limit == 0 || !s.Viewed(stream) || s.members.stripe(txn.Member{Producer: head.ProducerID}).Grow(head.ProducerID, int64(head.Unpacked), limit) {
+	if limit == 0 || !s.Logs.Viewed(stream) || s.members.stripe(txn.Member{Producer: head.ProducerID}).Grow(head.ProducerID, int64(head.Unpacked), limit) {
 		return nil
 	}
 	// Clients split a batch and retry after MESSAGE_TOO_LARGE, which cannot help here.
@@ -82,7 +82,7 @@ func (p *produced) joinTogether(ctx context.Context) {
 		topic := p.s.topics().find(p.topics[t].name, p.topics[t].id)
 		for _, part := range p.topics[t].parts {
 			part.topic = topic
-			if len(part.records) < recordbatch.FrameLen || p.who.checkTopic(topic, p.topics[t].name) != nil || p.takes(&part) != nil {
+			if len(part.records) < recordbatch.FrameLen || p.who.checkTopic(topic, p.topics[t].name) != nil || p.checkWritable(&part) != nil {
 				continue
 			}
 			head, err := recordbatch.ParseHead(part.records[recordbatch.FrameLen:]) // damaged ones are found later; the coordinator doesn't know their producer

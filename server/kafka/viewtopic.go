@@ -11,7 +11,7 @@ import (
 
 // followView lets a view's changes be kept, if the name is a view's.
 func (s *Server) followView(ctx context.Context, c *client, name string) error {
-	id, err := s.ViewTopic(name)
+	id, err := s.ViewTopics.View(name)
 	if id == 0 || err != nil {
 		return err
 	}
@@ -20,7 +20,7 @@ func (s *Server) followView(ctx context.Context, c *client, name string) error {
 	}
 	made, err := s.proposeOwn(ctx, &internalv1.Command{Op: &internalv1.Command_KeepChanges{KeepChanges: &internalv1.KeepChanges{View: id}}})
 	if err == nil {
-		s.AwaitChanges(ctx, id, made.ObjectId)
+		s.ViewTopics.AwaitRows(ctx, id, made.ObjectId)
 	}
 	return err
 }

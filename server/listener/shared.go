@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/millrace/millrace/internal/certs"
+	"github.com/millrace/millrace/internal/network"
 )
 
 // raftGreeting is the first byte of a Raft connection. HTTP/2, and so gRPC, begins with 'P'.
@@ -78,7 +79,7 @@ func (l *Shared) Run() error {
 
 // dispatch detects the protocol of a new connection and passes it to that server.
 func (l *Shared) dispatch(tcp net.Conn) {
-	counted := &countedConn{Conn: tcp}
+	counted := &countedConn{Conn: network.Direct(tcp)}
 	c, first, err := l.arrivals.Greet(counted)
 	if err != nil {
 		return

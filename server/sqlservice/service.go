@@ -219,26 +219,28 @@ func (o *subscribeOutput) send(resp *millracev1.SubscribeResponse) error {
 }
 
 func (o *subscribeOutput) Change(tick ids.Tick, d *record.Delta, last bool) error {
-	resp := &millracev1.SubscribeResponse{Tick: uint64(tick)}
-	size := 0
+	var encoder rowEncoder
+	var rows []byte
+	send := func(last bool) error {
+		resp := &millracev1.SubscribeResponse{Tick: uint64(tick), Last: last}
+		resp.ProtoReflect().SetUnknown(rows) // which are sent as they are
+		rows = nil
+		return o.send(resp)
+	}
 	if d != nil {
-		d = d.Only(o.shown)
+		cols := d.Only(o.shown).Cols
 		for i := range d.N {
-			row := rowOf(d, i)
-			resp.Rows = append(resp.Rows, &millracev1.WeightedRow{Weight: d.Weight(i), Row: row})
-			if size += rowBytes(row); size >= answerBytes || len(resp.Rows) >= responseRows {
-				if err := o.send(resp); err != nil {
+			if rows = encoder.append(rows, cols, i, d.Weight(i)); len(rows) >= answerBytes || (i+1)%responseRows == 0 {
+				if err := send(false); err != nil {
 					return err
 				}
-				resp, size = &millracev1.SubscribeResponse{Tick: uint64(tick)}, 0
 			}
 		}
 	}
-	if len(resp.Rows) == 0 && !last {
+	if len(rows) == 0 && !last {
 		return nil
 	}
-	resp.Last = last
-	return o.send(resp)
+	return send(last)
 }
 
 func (o *subscribeOutput) Progress(tick ids.Tick) error {

@@ -18,7 +18,7 @@ import (
 
 // A continuous backup reuses the views' state of an earlier backup, and a restored cluster replays the logs from there. That is correct while the
 // views are unchanged and the logs reach back to what the state has read. The cluster keeps nothing for the sake of such a backup. Instead, the
-// client returns a checkpoint that describes its state, and the views for which it has become unusable are read again. See backup/DESIGN.md.
+// client returns a checkpoint that describes its state, and the views for which it has become unusable are read again. See cluster/backup/DESIGN.md.
 
 // statePlan says which state a continuous backup reads.
 type statePlan struct {

@@ -2,10 +2,8 @@ package backups
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"math"
-	"sync"
 
 	"google.golang.org/protobuf/proto"
 
@@ -13,6 +11,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/retry"
+	"github.com/millrace/millrace/internal/slowlock"
 	"github.com/millrace/millrace/partition"
 	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/partition/replica"
@@ -40,7 +39,7 @@ type heldBackup struct {
 	release func()       // unpins the logs; nil once it has been called
 	resume  func() error // resumes the Kafka transactions; nil unless they are paused
 
-	mu    sync.RWMutex // held for reading by read, and for writing by the steps, which never overlap
+	mu    slowlock.Mutex // held for reading by read, and for writing by the steps, which never overlap
 	logs  *partition.Archive
 	state *storage.Snapshot
 	ended bool
@@ -216,36 +215,12 @@ func (b *heldBackup) read(ctx context.Context, req *internalv1.ArchiveReadReques
 	if b.ended || b.logs == nil || !b.logs.HasPartition(p) {
 		return lostBackup()
 	}
-	out := &internalv1.ArchiveReadResponse{}
-	flush := func() error {
-		if len(out.Data) == 0 {
-			return nil
-		}
-		err := send(out)
-		out = &internalv1.ArchiveReadResponse{}
-		return err
-	}
-	add := func(record []byte) error {
-		if out.Data == nil {
-			out.Data = make([]byte, 0, max(backupPieceBytes, len(record))+binary.MaxVarintLen64+1<<10)
-		}
-		out.Data = append(binary.AppendUvarint(out.Data, uint64(len(record))), record...)
-		if len(out.Data) >= backupPieceBytes {
-			return flush()
-		}
-		return ctx.Err()
-	}
+	w := &recordWriter{ctx: ctx, send: send, runBytes: req.FileBytes, out: &internalv1.ArchiveReadResponse{}}
+	add := w.add
 	var err error
 	switch millracev1.BackupPart(req.Part) {
 	case millracev1.BackupPart_BACKUP_PART_LOG:
-		var raw []byte
-		err = b.logs.Entries(ctx, p, logformat.LSN(req.From), func(lsn logformat.LSN, epoch ids.Epoch, boot uint64, e *internalv1.LogEntry) error {
-			if raw, err = (proto.MarshalOptions{}).MarshalAppend(raw[:0], e); err != nil {
-				return fault.Wrap(fault.Internal, err, "encode an entry of a log")
-			}
-			out.Last, out.LastTerm = uint64(lsn), &internalv1.LogTerm{Epoch: uint64(epoch), Boot: boot}
-			return add(raw)
-		})
+		err = b.logs.Entries(ctx, p, logformat.LSN(req.From), req.FileBytes > 0, w)
 	case millracev1.BackupPart_BACKUP_PART_SEGMENTS:
 		err = b.listSegments(p, add)
 	case millracev1.BackupPart_BACKUP_PART_SEGMENT:
@@ -268,7 +243,7 @@ func (b *heldBackup) read(ctx context.Context, req *internalv1.ArchiveReadReques
 	if err != nil {
 		return err
 	}
-	return flush()
+	return w.flush()
 }
 
 func lostBackup() error {

@@ -158,9 +158,9 @@ func (s *Service) Read(ctx context.Context, req *millracev1.ReadBackupRequest, s
 	}
 	ctx, cancel := s.Scope.WhileServing(ctx)
 	defer cancel()
-	inner := &internalv1.ArchiveReadRequest{Id: req.Id, Partition: req.Partition, Part: uint32(req.Part), From: req.From, Views: b.views, Segment: req.Segment}
+	inner := &internalv1.ArchiveReadRequest{Id: req.Id, Partition: req.Partition, Part: uint32(req.Part), From: req.From, Views: b.views, Segment: req.Segment, FileBytes: req.FileBytes}
 	pass := func(r *internalv1.ArchiveReadResponse) error {
-		out := &millracev1.ReadBackupResponse{Data: r.Data}
+		out := &millracev1.ReadBackupResponse{Data: r.Data, Continues: r.Continues}
 		if r.LastTerm != nil {
 			out.Last = &millracev1.BackupPosition{Lsn: r.Last, Epoch: r.LastTerm.Epoch, Boot: r.LastTerm.Boot}
 		}

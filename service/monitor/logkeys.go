@@ -110,7 +110,9 @@ func (s *logSampler) sampleRun(sketch *hotkeys.Sketch, r appendedRun, probes, bu
 		from := end.End - 1 - rand.N(span)
 		to := min(from+probeRecords, end.End)
 		// A failed read only makes the sample smaller. The log's other readers report the error.
-		_ = s.logs.ReadReady(r.log.Partition, r.log.Stream, from, budget, 0, func() {}, func(b *logformat.Batch) (bool, error) {
+		cursor := logformat.NewCursor(r.log.Partition, r.log.Stream, from)
+		cursor.MaxBytes, cursor.Wake = budget, func() {}
+		_ = s.logs.Read(cursor, func(b *logformat.Batch) (bool, error) {
 			size := eachKey(b, func(offset ids.Offset, key []byte) bool {
 				if offset >= from && offset < to {
 					keys = append(keys, slices.Clone(key))

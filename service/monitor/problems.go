@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -18,6 +17,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/retry"
+	"github.com/millrace/millrace/internal/slowlock"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/service/connectors"
 	"github.com/millrace/millrace/service/erasure"
@@ -33,7 +33,7 @@ const explainedViews = 5
 
 // problemCache holds the last list of problems.
 type problemCache struct {
-	mu   sync.Mutex // held during a refresh, so concurrent callers share its result
+	mu   slowlock.Mutex // held during a refresh, so concurrent callers share its result
 	at   time.Time
 	last []health.Problem
 }

@@ -16,7 +16,6 @@ import (
 	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/plan"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/ring"
@@ -185,9 +184,6 @@ func (b *rowBatches) add(key, value []byte) {
 }
 
 func (b *rowBatches) seal() {
-	payload := b.builder.Payload()
-	b.write.Batches = append(b.write.Batches, commits.Batch{Keys: b.keys, Batch: &millracev1.Batch{
-		Partition: uint32(b.write.Partition), Count: uint32(b.builder.Count()), UncompressedBytes: uint32(len(payload)), Crc32C: formats.Checksum(payload), Payload: payload,
-	}})
+	b.write.Batches = append(b.write.Batches, commits.Batch{Keys: b.keys, Batch: b.builder.Batch(b.write.Partition)})
 	b.builder, b.keys = formats.BatchBuilder{}, nil
 }

@@ -4,9 +4,9 @@ import (
 	"context"
 	"slices"
 
+	"github.com/millrace/millrace/cluster/systable"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/proto/internalv1"
-	"github.com/millrace/millrace/session/authz"
 	"github.com/millrace/millrace/session/resolve"
 	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/sql"
@@ -27,7 +27,7 @@ func (ex *Executor) CreateAlert(ctx context.Context, st *syntax.CreateAlert, out
 	}
 	def := &internalv1.AlertDef{
 		Notify: st.Notify, NotifyAll: st.NotifyAll, Severity: st.Severity, Summary: st.Summary, ForUs: st.For, KeepUs: st.Keep,
-		BuiltIn: authz.IsCluster(ctx), Prometheus: st.Prometheus,
+		BuiltIn: systable.IsCluster(ctx), Prometheus: st.Prometheus,
 	}
 	old := ex.catalog.Snapshot().ByName[st.Name]
 	res, err := ex.proposeView(ctx, &st.CreateView, def, out, func(c sql.Catalog) (viewPlan, error) {

@@ -43,7 +43,7 @@ func (wr *Writer) Acknowledge(ctx context.Context, receipts []queues.Receipt) er
 	return wr.commitChanges(ctx, c, 0, nil)
 }
 
-func (c *CommitSet) acknowledge(receipts map[queues.Receipt]bool) (err error) {
+func (c *commitSet) acknowledge(receipts map[queues.Receipt]bool) (err error) {
 	if len(receipts) > 0 {
 		c.finished, err = c.en.queues.Acknowledgments(slices.Collect(maps.Keys(receipts)))
 	}

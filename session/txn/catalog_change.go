@@ -6,11 +6,11 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/millrace/millrace/cluster/systable"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/service/jobs"
-	"github.com/millrace/millrace/session/authz"
 	"github.com/millrace/millrace/session/result"
 )
 
@@ -48,7 +48,7 @@ func (tc *Controller) RunJob(ctx context.Context, req jobs.Request) (*internalv1
 		return nil, err
 	}
 	// A source that alters its own table is restarted by that change. If this canceled the job, the source would start the same job forever.
-	req.Detached = authz.IsCluster(ctx)
+	req.Detached = systable.IsCluster(ctx)
 	res, err := tc.engine.jobs.Run(ctx, cmd, req)
 	if err != nil {
 		return nil, err

@@ -40,7 +40,7 @@ func claimOf(kind claimKind, object uint64, value []byte) uint64 {
 
 // relyOn makes the commit fail with replica.ReasonChanged if the claim has been broken since a closed tick. The claim then holds until the
 // commit.
-func (c *CommitSet) relyOn(claim uint64, since ids.Tick) error {
+func (c *commitSet) relyOn(claim uint64, since ids.Tick) error {
 	if since == 0 {
 		return fault.New(fault.Internal, "a claim has no read tick")
 	}
@@ -49,7 +49,7 @@ func (c *CommitSet) relyOn(claim uint64, since ids.Tick) error {
 }
 
 // breaks makes the commit wait for uncommitted transactions that rely on the claim, and then break it.
-func (c *CommitSet) breaks(claim uint64) error {
+func (c *commitSet) breaks(claim uint64) error {
 	c.claims = append(c.claims, commits.Claim{Fact: claim, Breaks: true})
 	return nil
 }

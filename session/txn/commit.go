@@ -53,7 +53,7 @@ func (wr *Writer) tryCommit(ctx context.Context, changes *changeSet, tick ids.Ti
 		return err
 	}
 	for checked := false; ; checked = true {
-		stamped, err := wr.applyPlaced(ctx, func(set *CommitSet) error {
+		stamped, err := wr.applyPlaced(ctx, func(set *commitSet) error {
 			if err := addChanges(set, tables, changes.streams); err != nil {
 				return err
 			}
@@ -95,14 +95,14 @@ func (wr *Writer) tryCommit(ctx context.Context, changes *changeSet, tick ids.Ti
 }
 
 // addChanges adds a transaction's rows and records to a set.
-func addChanges(set *CommitSet, tables []*tableCommit, streams []*streamChanges) error {
+func addChanges(set *commitSet, tables []*tableCommit, streams []*streamChanges) error {
 	for _, c := range tables {
 		for _, r := range c.rows {
-			add := set.addRow
+			add := set.AddRow
 			if r.shared {
-				add = set.shareRow
+				add = set.ShareRow
 			}
-			if err := add(c.ch.Table.Stream, c.since, r.key, r.value); err != nil {
+			if err := add(c.ch.Table.Stream, c.since, []byte(r.key), r.value); err != nil {
 				return err
 			}
 		}

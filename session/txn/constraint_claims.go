@@ -14,7 +14,7 @@ import (
 
 // keyClaims deduplicates the claims of a change.
 type keyClaims struct {
-	set   *CommitSet
+	set   *commitSet
 	since ids.Tick
 	known map[uint64]bool
 	err   error
@@ -36,7 +36,7 @@ func (k *keyClaims) breaks(claim uint64) {
 
 // claim adds the claims that keep the changes valid after they were checked at since: no other writer takes the same unique values, removes a
 // referenced row, or refers to a removed one.
-func (c *changeSet) claim(set *CommitSet, since ids.Tick) error {
+func (c *changeSet) claim(set *commitSet, since ids.Tick) error {
 	k := &keyClaims{set: set, since: since, known: map[uint64]bool{}}
 	for _, t := range c.tables {
 		if t.rules == nil {
@@ -105,13 +105,13 @@ func (c *changer) keep(ctx context.Context, l *reading.Layout, changes *changeSe
 
 // appendKeyed is append for a table with UNIQUE or foreign key constraints. It includes the changes of referential actions.
 func (c *changer) appendKeyed(ctx context.Context, writes map[ids.PartitionID]*write, tick ids.Tick) (again bool, err error) {
-	set := c.wr.engine.NewCommitSet()
+	set := c.wr.engine.newCommitSet()
 	for _, t := range c.keyed.tables {
 		for _, r := range t.rows {
 			if r.value == nil && !r.stored {
 				continue
 			}
-			if err := set.addRow(t.table.Stream, tick, r.key, r.value); err != nil {
+			if err := set.AddRow(t.table.Stream, tick, []byte(r.key), r.value); err != nil {
 				return false, err
 			}
 		}

@@ -23,7 +23,7 @@ func (wr *Writer) DeleteKeys(ctx context.Context, log *millracev1.Stream, keys [
 			return tick, err
 		}
 	}
-	set, tombstones := wr.engine.NewCommitSet(), make([]keyValue, len(keys))
+	set, tombstones := wr.engine.newCommitSet(), make([]keyValue, len(keys))
 	for i, key := range keys {
 		tombstones[i].key = record.AppendKey(nil, key)
 	}

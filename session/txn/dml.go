@@ -135,7 +135,7 @@ type changer struct {
 	generated  *dml.Generated // the table's generated columns; may be nil
 	checks     []*rowCheck
 	key        []int // the primary key's columns in the order of the record's key
-	partitions int   // only groups the statement's writes; CommitSet places them
+	partitions int   // only groups the statement's writes; commitSet places them
 	changed    int64
 	want       int64         // the number of input rows of an INSERT
 	seed       []byte        // for random UUIDs
@@ -221,81 +221,6 @@ type write struct {
 // keyValue is the new record of a key. A nil value deletes the row.
 type keyValue struct {
 	key, value []byte
-}
-
-// run evaluates and commits the statement, and retries after conflicts.
-func (c *changer) run(ctx context.Context) error {
-	current := false // the read includes all writes before the statement
-	leave := func() {}
-	defer func() { leave() }()
-	ofOne := true // try the path for a single row first
-	for attempt := 0; ; attempt++ {
-		l, err := (*reading.Layout)(nil), error(nil)
-		if ofOne {
-			l = c.autocommitLayout(ctx)
-		}
-		if ofOne = l != nil; !ofOne {
-			l, err = c.optimisticLayout(ctx, attempt == 0 && !current)
-		}
-		var writes map[ids.PartitionID]*write
-		if err == nil {
-			writes, err = c.evaluateAutocommit(ctx, l)
-		} else if !reading.IsReplaced(err) {
-			return err
-		}
-		if ofOne && (reading.NotAsNow(err) || reading.Elsewhere(err)) {
-			ofOne = false
-			attempt--
-			continue
-		}
-		if reading.IsReplaced(err) || errors.Is(err, errOtherRules) {
-			if err := c.replan(ctx); err != nil {
-				return err
-			}
-			continue
-		}
-		if (reading.Elsewhere(err) || TickExpired(err) && attempt < maxExpiredRetries) && retry.Pause(ctx, retry.Soon) == nil {
-			continue // a partition moved after it had returned rows
-		}
-		if fault.Retryable(err) || errors.Is(err, errNeedsBulk) {
-			return err
-		}
-		if !current && !ofOne && !c.confirms(writes, err) {
-			if err := c.wr.reader.CatchUp(ctx); err != nil {
-				return err
-			}
-			current = true
-			continue
-		}
-		if err != nil {
-			return err
-		}
-		if c.counted != nil { // a retry keeps the generated values
-			c.given = c.counted
-		}
-		c.reads = readBy(l)
-		again, err := c.commit(ctx, writes, l.Tick)
-		if errors.Is(err, errOtherRules) {
-			if err := c.replan(ctx); err != nil {
-				return err
-			}
-			continue
-		}
-		if err != nil || !again {
-			return err
-		}
-		if ofOne = false; attempt == 0 {
-			if leave, err = c.takeTurn(ctx); err != nil {
-				leave = func() {}
-				return err
-			}
-		}
-		c.wr.engine.leader.RequestTick() // it includes the conflicting change
-		if err := retry.Pause(ctx, retry.AfterConflict(attempt+1)); err != nil {
-			return fault.Wrap(fault.Unavailable, err, "table %q: too many concurrent changes of the same rows; retry", c.ch.Table.Name).
-				WithReason("TABLE_BUSY")
-		}
-	}
 }
 
 // optimisticLayout chooses a tick without waiting for other sessions' writes, because the commit detects a tick that is too old. For the same reason,
@@ -558,7 +483,7 @@ func KeyText(table *sql.Object, d *record.Delta, i int, key []int) string {
 
 // append commits the changes atomically if no other writer has changed the same rows since tick. again reports such a conflict.
 func (c *changer) append(ctx context.Context, writes map[ids.PartitionID]*write, tick ids.Tick) (again bool, err error) {
-	set, parts := c.wr.engine.NewCommitSet(), sortedKeys(writes)
+	set, parts := c.wr.engine.newCommitSet(), sortedKeys(writes)
 	for _, p := range parts {
 		if err := set.addRows(c.ch.Table.Stream, tick, writes[p].changed); err != nil {
 			return false, err
@@ -571,7 +496,7 @@ func (c *changer) append(ctx context.Context, writes map[ids.PartitionID]*write,
 }
 
 // applySet commits the set and counts the statement's rows. again reports a conflict with a concurrent change.
-func (c *changer) applySet(ctx context.Context, set *CommitSet, writes map[ids.PartitionID]*write) (again bool, err error) {
+func (c *changer) applySet(ctx context.Context, set *commitSet, writes map[ids.PartitionID]*write) (again bool, err error) {
 	tick, err := c.wr.apply(ctx, set)
 	if fault.HasReason(err, replica.ReasonChanged) || staleWidth(err) {
 		return true, nil

@@ -183,9 +183,9 @@ func (w *bulkWriter) flush(ctx context.Context) error {
 	if err := w.checkConstraints(ctx); err != nil {
 		return err
 	}
-	set, size := c.wr.engine.NewCommitSet(), 0
+	set, size := c.wr.engine.newCommitSet(), 0
 	for _, r := range c.own.rows {
-		if err := set.addRow(c.ch.Table.Stream, 0, r.key, r.value); err != nil {
+		if err := set.AddRow(c.ch.Table.Stream, 0, []byte(r.key), r.value); err != nil {
 			return err
 		}
 		size += len(r.key) + len(r.value)

@@ -45,9 +45,7 @@ type Committer interface {
 
 // Appender writes to logs. The caller has checked the privileges.
 type Appender interface {
-	// Place assigns records to the partitions of their stream.
-	Place(*millracev1.Stream, []*millracev1.Record) (map[ids.PartitionID][]*millracev1.Record, error)
-	Compress(*millracev1.Batch)
+	commits.Placer
 	// Send sends the only batch of a write to its partition's primary.
 	Send(ctx context.Context, stream *millracev1.Stream, w commits.Write, seen ids.Tick, done func(*millracev1.Appended, error))
 	Append(context.Context, *millracev1.AppendRequest) (*millracev1.AppendResponse, error)

@@ -98,7 +98,7 @@ func (c *changeSet) writes(log uint64) bool {
 }
 
 // serialize adds the claims of a serializable transaction: it relies on its reads and breaks what it writes. It does nothing if r is nil.
-func (c *CommitSet) serialize(r *readSet, since ids.Tick) error {
+func (c *commitSet) serialize(r *readSet, since ids.Tick) error {
 	if r == nil {
 		return nil
 	}
@@ -112,21 +112,13 @@ func (c *CommitSet) serialize(r *readSet, since ids.Tick) error {
 		}
 	}
 	written := map[uint64]bool{}
-	for _, l := range c.order {
-		log := uint64(catalogcache.RecordsOf(l.stream))
-		if l.b.Count() == 0 && len(l.full) == 0 { // the rows were only locked
-			continue
-		}
+	for stream, keys := range c.Changes {
+		log := uint64(catalogcache.RecordsOf(stream))
 		if !written[log] {
 			written[log] = true
 			errs = append(errs, c.breaks(claimOf(claimTable, log, nil)))
 		}
-		for _, b := range l.full {
-			for _, k := range b.Keys {
-				errs = append(errs, c.breaks(rowClaim(rowRead{log, k})))
-			}
-		}
-		for _, k := range l.keys {
+		for _, k := range keys {
 			errs = append(errs, c.breaks(rowClaim(rowRead{log, k})))
 		}
 	}
@@ -143,7 +135,7 @@ var errDependencies = fault.SQL(fault.Conflict, "40001", "could not serialize ac
 
 // appendSerialized appends the records of a serializable INSERT that read at l's tick. again reports a conflict.
 func (wr *Writer) appendSerialized(ctx context.Context, stream *millracev1.Stream, records []*millracev1.Record, l *reading.Layout) (again bool, err error) {
-	tick, err := wr.applyPlaced(ctx, func(set *CommitSet) error {
+	tick, err := wr.applyPlaced(ctx, func(set *commitSet) error {
 		return errors.Join(set.AddRecords(stream, records), set.serialize(readBy(l), l.Tick))
 	})
 	if fault.HasReason(err, replica.ReasonChanged) {

@@ -197,44 +197,6 @@ func (b *Binder) isTest(e *syntax.IsTest) (*tree.Node, error) {
 	return n, nil
 }
 
-func (b *Binder) caseOf(e *syntax.CaseOf) (*tree.Node, error) {
-	b = b.withoutSets()
-	var conds, results []*tree.Node
-	for _, w := range e.Whens {
-		var cond *tree.Node
-		var err error
-		if e.Arg != nil {
-			cond, err = b.binary("eq", "=", w.Cond.Pos(), e.Arg, w.Cond)
-		} else {
-			cond, err = b.Condition(w.Cond, "CASE WHEN")
-		}
-		if err != nil {
-			return nil, err
-		}
-		then, err := b.Bind(w.Then)
-		if err != nil {
-			return nil, err
-		}
-		conds, results = append(conds, cond), append(results, then)
-	}
-	els := tree.Null(record.Unknown, e.Pos())
-	if e.Else != nil {
-		var err error
-		if els, err = b.Bind(e.Else); err != nil {
-			return nil, err
-		}
-	}
-	results, t, err := b.Typer().Unify(append(results, els), "CASE")
-	if err != nil {
-		return nil, err
-	}
-	args := make([]*tree.Node, 0, 2*len(conds)+1)
-	for i, c := range conds {
-		args = append(args, c, results[i])
-	}
-	return tree.New(plan.ExprCase, t, e.Pos(), append(args, results[len(conds)])...), nil
-}
-
 func (b *Binder) inList(e *syntax.InList) (*tree.Node, error) {
 	arg, err := b.Bind(e.Arg)
 	if err != nil {

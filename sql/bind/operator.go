@@ -96,6 +96,11 @@ func (b *Binder) binary(name, op string, pos int, left, right syntax.Expr) (*tre
 	if err != nil {
 		return nil, err
 	}
+	return b.binaryOf(name, op, pos, args)
+}
+
+// binaryOf is binary for operands that are bound already.
+func (b *Binder) binaryOf(name, op string, pos int, args []*tree.Node) (_ *tree.Node, err error) {
 	if name, args, err = builtin.ArrayOperands(b.Typer(), name, args); err != nil {
 		return nil, err
 	}

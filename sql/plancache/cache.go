@@ -1,12 +1,12 @@
 package plancache
 
 import (
-	"container/list"
 	"reflect"
 	"slices"
 	"sync"
 
 	"github.com/millrace/millrace/internal/invariants"
+	"github.com/millrace/millrace/internal/lru"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql"
@@ -17,12 +17,10 @@ import (
 
 // Cache is a bounded cache that evicts the least recently used text. It is safe for concurrent use. Its results are shared, and must not be modified.
 type Cache struct {
-	mu     sync.Mutex
-	texts  map[textKey]*list.Element     // of *cachedText
-	latest list.List                     // the text that was used last comes first
-	ends   map[string][]syntax.Statement // of texts that begin or end a transaction, which every transaction has
-	bytes  int                           // of all texts
-	trees  map[syntax.Statement]*cachedTree
+	mu    sync.Mutex
+	texts lru.Map[textKey, *cachedText]
+	ends  map[string][]syntax.Statement // of texts that begin or end a transaction, which every transaction has
+	trees map[syntax.Statement]*cachedTree
 }
 
 // Bounds of Cache. A tree and its plans take about a hundred times the length of their text.
@@ -39,7 +37,6 @@ type textKey struct {
 }
 
 type cachedText struct {
-	key   textKey
 	trees []syntax.Statement // by what the names in it mean
 	none  bool               // of a shape: it isn't one of a statement
 }
@@ -60,7 +57,7 @@ type made[T any] struct {
 
 // New returns an empty cache.
 func New() *Cache {
-	return &Cache{ends: map[string][]syntax.Statement{}, texts: map[textKey]*list.Element{}, trees: map[syntax.Statement]*cachedTree{}}
+	return &Cache{ends: map[string][]syntax.Statement{}, trees: map[syntax.Statement]*cachedTree{}}
 }
 
 // Parse is a cached p.Parse.
@@ -172,8 +169,8 @@ func (k *Cache) worthwhile(st syntax.Statement) bool {
 func (k *Cache) cameBefore(key textKey) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if e := k.texts[key]; e != nil {
-		return !e.Value.(*cachedText).none
+	if e := k.texts.Peek(key); e != nil {
+		return !e.none
 	}
 	k.note(key)
 	k.drop()
@@ -183,39 +180,36 @@ func (k *Cache) cameBefore(key textKey) bool {
 func (k *Cache) refuse(key textKey) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if e := k.texts[key]; e != nil {
-		e.Value.(*cachedText).none = true
+	if e := k.texts.Peek(key); e != nil {
+		e.none = true
 	}
 }
 
 // note adds a text. The lock is held.
-func (k *Cache) note(key textKey) *list.Element {
-	e := k.latest.PushFront(&cachedText{key: key})
-	k.texts[key] = e
-	k.bytes += len(key.text) + textOverhead
-	return e
+func (k *Cache) note(key textKey) *cachedText {
+	t := &cachedText{}
+	k.texts.Put(key, t, int64(len(key.text)+textOverhead))
+	return t
 }
 
 func (k *Cache) parsed(key textKey) []syntax.Statement {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	e := k.texts[key]
+	e := k.texts.Get(key)
 	if e == nil {
 		return nil
 	}
-	k.latest.MoveToFront(e)
-	return e.Value.(*cachedText).trees
+	return e.trees
 }
 
 // keep adds a tree, and drops what was used longest ago.
 func (k *Cache) keep(key textKey, st syntax.Statement) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	e := k.texts[key]
-	if e == nil {
-		e = k.note(key)
+	t := k.texts.Peek(key)
+	if t == nil {
+		t = k.note(key)
 	}
-	t := e.Value.(*cachedText)
 	if len(t.trees) == maxVariants {
 		delete(k.trees, t.trees[0])
 		t.trees = t.trees[1:]
@@ -227,14 +221,11 @@ func (k *Cache) keep(key textKey, st syntax.Statement) {
 
 // drop forgets texts that came long ago. The lock is held.
 func (k *Cache) drop() {
-	for k.bytes > maxBytes {
-		last := k.latest.Remove(k.latest.Back()).(*cachedText)
-		k.bytes -= len(last.key.text) + textOverhead
-		delete(k.texts, last.key)
-		for _, st := range last.trees {
+	k.texts.Trim(maxBytes, func(t *cachedText) {
+		for _, st := range t.trees {
 			delete(k.trees, st)
 		}
-	}
+	})
 }
 
 // PlanSelect is a cached compile.PlanSelect.

@@ -127,8 +127,8 @@ func TestCacheBounds(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if kept.bytes > maxBytes || len(kept.texts) != kept.latest.Len() || len(kept.trees) != len(kept.texts) || len(kept.texts) < maxBytes/textOverhead/2 {
-		t.Errorf("%d bytes, %d texts, %d in order, %d trees", kept.bytes, len(kept.texts), kept.latest.Len(), len(kept.trees))
+	if kept.texts.Bytes() > maxBytes || len(kept.trees) != kept.texts.Len() || kept.texts.Len() < maxBytes/textOverhead/2 {
+		t.Errorf("%d bytes, %d texts, %d trees", kept.texts.Bytes(), kept.texts.Len(), len(kept.trees))
 	}
 	if kept.parsed(textKey{text: fmt.Sprintf("SELECT %d", texts-1)}) == nil || kept.parsed(textKey{text: "SELECT 0"}) != nil {
 		t.Error("the oldest text is kept, or the newest isn't")

@@ -149,6 +149,7 @@ type Set struct {
 	Name    string // in lower case, as it is written; "all" with RESET ALL
 	Value   string // several values are joined by ", "
 	Default bool   // back to the default; Value is empty
+	Reset   bool   // the statement is RESET, which implies Default
 	Local   bool   // until the transaction ends
 	// Modes is set instead of Name by SET TRANSACTION, and by SET SESSION CHARACTERISTICS, which has Local false.
 	Modes *TransactionModes

@@ -134,6 +134,7 @@ const (
 	configSealAfter      = "millrace.seal.after.ms"
 	unlimited            = "unlimited"
 	never                = "never"
+	onDemand             = "auto"
 )
 
 // TieringConfigs returns the topic configs that these options set, or nil if there are none.
@@ -156,6 +157,8 @@ func (s *Source) TieringConfigs(options []Option) (configs map[string]string, er
 			set(configLocalRetention, strconv.FormatInt((us+999)/1000, 10))
 		case o.Name == OptionSealAfter && value == never:
 			set(configSealAfter, "-1")
+		case o.Name == OptionSealAfter && value == onDemand:
+			set(configSealAfter, onDemand)
 		case o.Name == OptionSealAfter:
 			us, err := s.Duration(o.ValueAt, o.Value)
 			if err != nil {
@@ -185,8 +188,10 @@ func TieringText(configs map[string]string) (options []string) {
 	}
 	if ms, err := strconv.ParseInt(configs[configSealAfter], 10, 64); err == nil && ms < 0 {
 		options = append(options, OptionSealAfter+" = "+LiteralText(never))
-	} else if ms > 0 {
+	} else if err == nil {
 		options = append(options, OptionSealAfter+" = "+LiteralText(DurationText(ms*1000)))
+	} else if configs[configSealAfter] == onDemand {
+		options = append(options, OptionSealAfter+" = "+LiteralText(onDemand))
 	}
 	if value, ok := configs[configArchive]; ok {
 		options = append(options, OptionArchive+" = "+strings.ToLower(value))

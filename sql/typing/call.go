@@ -67,6 +67,7 @@ func (ty Typer) build(f *plan.Function, pos int, args []*tree.Node) (*tree.Node,
 			return nil, err
 		}
 	}
+	out = ty.charArrayArguments(f.Name, out)
 	if strings.HasPrefix(f.Name, "jsonb_path_") || strings.HasPrefix(f.Name, "json_path_") {
 		if err := ty.CheckJSONPath(out[1]); err != nil {
 			return nil, err

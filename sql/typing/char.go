@@ -62,6 +62,32 @@ func (ty Typer) CharBranches(pair []*tree.Node) (_ []*tree.Node, char bool) {
 	return pair, true
 }
 
+// charAlternatives converts the texts to CHAR that CASE, COALESCE or a similar construct unifies.
+func (ty Typer) charAlternatives(nodes []*tree.Node) []*tree.Node {
+	nodes = slices.Clone(nodes)
+	for i, n := range nodes {
+		if !ty.isChar(n) && (n.Type == record.Text || n.Kind == plan.ExprConst) {
+			nodes[i] = unpadded(n)
+			nodes[i].TextKind = new(record.DeclaredChar)
+		}
+	}
+	return nodes
+}
+
+// charArrayArguments removes the trailing spaces of the texts that a function searches in an array of CHAR, or adds to it.
+func (ty Typer) charArrayArguments(name string, args []*tree.Node) []*tree.Node {
+	if len(args) < 2 || args[0].Type.Elem() != record.Text || ty.keepsPadding() || ty.elementKind(args[0]) != record.DeclaredChar ||
+		!slices.Contains([]string{"array_position", "array_positions", "array_remove", "array_replace", "array_append"}, name) {
+		return args
+	}
+	for i := 1; i < len(args); i++ {
+		if args[i].Type == record.Text && !ty.isChar(args[i]) {
+			args[i] = unpadded(args[i])
+		}
+	}
+	return args
+}
+
 // becomesChar reports whether a comparison with a CHAR(n) ignores the trailing spaces of n.
 func (ty Typer) becomesChar(n *tree.Node) bool {
 	if n.Kind == plan.ExprConst {
@@ -84,9 +110,8 @@ func (ty Typer) keepsPadding() bool { return ty.Analysis != nil && ty.Analysis.K
 
 func (ty Typer) isChar(n *tree.Node) bool { return ty.textKind(n) == record.DeclaredChar }
 
-// textKind returns how a text is declared. Unlike ModifierOf, it ignores lengths, and constants among the results of CASE and COALESCE.
+// textKind returns how a text is declared. Unlike ModifierOf, it ignores lengths.
 func (ty Typer) textKind(n *tree.Node) record.DeclaredKind {
-	var from []*tree.Node
 	switch {
 	case n.Type != record.Text:
 		return record.DeclaredNothing
@@ -99,33 +124,33 @@ func (ty Typer) textKind(n *tree.Node) record.DeclaredKind {
 		return ty.Analysis.Cols.Of(n.Col).Limit.Kind
 	case n.Declared.Kind != record.DeclaredNothing, ty.keepsPadding():
 	case n.Kind == plan.ExprCase:
-		from = results(n.Args)
+		return ty.caseKind(results(n.Args))
 	case n.Kind == plan.ExprCoal, n.Kind == plan.ExprCall && (n.Func == "greatest" || n.Func == "least"):
-		from = n.Args
+		return ty.firstKind(n.Args)
 	}
-	kind, first := n.Declared.Kind, true
-	for _, arg := range from {
-		if arg.Kind == plan.ExprConst && !bytes.HasSuffix(arg.Value.Bytes, []byte(" ")) {
-			continue
-		}
-		next := ty.textKind(arg)
-		if !first && next != kind {
-			return record.DeclaredNothing
-		}
-		kind, first = next, false
-	}
-	return kind
+	return n.Declared.Kind
 }
 
-// elementKind is textKind for the elements of an array. In ARRAY[...], the first one with a type decides.
+// firstKind returns the textKind of the first node that is not an untyped literal, which decides for all of them.
+func (ty Typer) firstKind(nodes []*tree.Node) record.DeclaredKind {
+	if i := slices.IndexFunc(nodes, func(n *tree.Node) bool { return n.Kind != plan.ExprConst || n.TextKind != nil }); i >= 0 {
+		return ty.textKind(nodes[i])
+	}
+	return record.DeclaredNothing
+}
+
+// caseKind is firstKind for the results of CASE. As in PostgreSQL, ELSE is considered first.
+func (ty Typer) caseKind(results []*tree.Node) record.DeclaredKind {
+	return ty.firstKind(slices.Concat(results[len(results)-1:], results))
+}
+
+// elementKind is textKind for the elements of an array.
 func (ty Typer) elementKind(array *tree.Node) record.DeclaredKind {
 	switch {
 	case array.Kind == plan.ExprCol && ty.Analysis != nil:
 		return ty.Analysis.Cols.Of(array.Col).Limit.Kind
 	case array.Declared.Kind == record.DeclaredNothing && array.Kind == plan.ExprCall && array.Func == "array":
-		if i := slices.IndexFunc(array.Args, func(n *tree.Node) bool { return n.Kind != plan.ExprConst || n.TextKind != nil }); i >= 0 {
-			return ty.textKind(array.Args[i])
-		}
+		return ty.firstKind(array.Args)
 	}
 	return array.Declared.Kind
 }

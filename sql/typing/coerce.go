@@ -48,6 +48,16 @@ func (ty Typer) Coerce(n *tree.Node, t record.Type) (*tree.Node, error) {
 
 // Unify coerces the nodes to their common type, as CASE and COALESCE do. what names the construct for an error.
 func (ty Typer) Unify(nodes []*tree.Node, what string) ([]*tree.Node, record.Type, error) {
+	return ty.unify(nodes, what, ty.firstKind(nodes))
+}
+
+// UnifyCase is Unify for the results of CASE, which end with ELSE.
+func (ty Typer) UnifyCase(results []*tree.Node) ([]*tree.Node, record.Type, error) {
+	return ty.unify(results, "CASE", ty.caseKind(results))
+}
+
+// unify is Unify with the kind that the result has if it is a text.
+func (ty Typer) unify(nodes []*tree.Node, what string, kind record.DeclaredKind) ([]*tree.Node, record.Type, error) {
 	t := record.Unknown
 	for _, n := range nodes {
 		switch {
@@ -62,6 +72,9 @@ func (ty Typer) Unify(nodes []*tree.Node, what string) ([]*tree.Node, record.Typ
 	}
 	if t == record.Unknown {
 		t = record.Text
+	}
+	if t == record.Text && kind == record.DeclaredChar && !ty.keepsPadding() {
+		nodes = ty.charAlternatives(nodes)
 	}
 	if t.Elem() == record.Row {
 		nodes = slices.Clone(nodes)

@@ -114,7 +114,7 @@ func (b *bench) ownHistory(name, binary string, d *dataset, file string) (run hi
 	for _, column := range d.Columns {
 		columns = append(columns, column[0]+" "+column[1])
 	}
-	if _, err := c.client.Exec(b.ctx, fmt.Sprintf("CREATE STREAM %s (%s)", d.Name, strings.Join(columns, ", "))); err != nil {
+	if _, err := c.client.Exec(b.ctx, fmt.Sprintf("CREATE STREAM %s (%s) WITH (seal_after = 0)", d.Name, strings.Join(columns, ", "))); err != nil {
 		return run, err
 	}
 	if said, err := exec.CommandContext(b.ctx, binary, "send", d.Name, file, "--addr", c.procs[0].grpc).CombinedOutput(); err != nil {
@@ -197,8 +197,22 @@ func (b *bench) textRows(c *nodes, query string) (out [][]string, err error) {
 	return out, rows.Err()
 }
 
-// peerHistory measures ClickHouse and DuckDB. It installs their Python packages the first time.
+// peerHistory measures ClickHouse and DuckDB.
 func (b *bench) peerHistory(d *dataset, file string) (runs []historyRun, err error) {
+	for _, system := range []string{"ClickHouse", "DuckDB"} { // each in a process of its own, because its background threads count
+		dir := filepath.Join(b.dir, system)
+		said, err := b.historyScript(d, "measure.py", system, file, dir)
+		run := historyRun{System: system}
+		if err = errors.Join(cmp.Or(err, json.Unmarshal(said, &run)), os.RemoveAll(dir)); err != nil {
+			return nil, fmt.Errorf("%s: %w", system, err)
+		}
+		runs = append(runs, run)
+	}
+	return runs, nil
+}
+
+// historyScript returns the output of a script for a dataset. It installs the Python packages of ClickHouse and DuckDB the first time.
+func (b *bench) historyScript(d *dataset, script string, args ...string) ([]byte, error) {
 	packages := peerCache("history-" + chdbVersion + "-" + duckdbVersion)
 	if _, err := os.Stat(packages); err != nil {
 		pip := exec.CommandContext(b.ctx, "python3", "-m", "pip", "install", "-q", "--target", packages, "chdb=="+chdbVersion, "duckdb=="+duckdbVersion)
@@ -210,18 +224,9 @@ func (b *bench) peerHistory(d *dataset, file string) (runs []historyRun, err err
 	if err != nil {
 		return nil, err
 	}
-	for _, system := range []string{"ClickHouse", "DuckDB"} { // each in a process of its own, because its background threads count
-		dir := filepath.Join(b.dir, system)
-		cmd := exec.CommandContext(b.ctx, "python3", filepath.Join(b.peers, "history", "measure.py"), system, file, dir)
-		cmd.Env, cmd.Stdin, cmd.Stderr = append(os.Environ(), "PYTHONPATH="+packages), bytes.NewReader(described), os.Stderr
-		said, err := cmd.Output()
-		run := historyRun{System: system}
-		if err = errors.Join(cmp.Or(err, json.Unmarshal(said, &run)), os.RemoveAll(dir)); err != nil {
-			return nil, fmt.Errorf("%s: %w", system, err)
-		}
-		runs = append(runs, run)
-	}
-	return runs, nil
+	cmd := exec.CommandContext(b.ctx, "python3", append([]string{"-B", filepath.Join(b.peers, "history", script)}, args...)...)
+	cmd.Env, cmd.Stdin, cmd.Stderr = append(os.Environ(), "PYTHONPATH="+packages), bytes.NewReader(described), os.Stderr
+	return cmd.Output()
 }
 
 // reportHistory prints CPU times in milliseconds, and Millrace's relative to the second system's.

@@ -203,9 +203,12 @@ func (s *samples) send(ctx context.Context, c *client.Client, load latencyLoad, 
 		return err
 	}
 	begin, buf := time.Now(), make([]byte, 0, 128)
-	for i := range records {
-		if ahead := time.Duration(float64(i)/float64(load.rate)*1e9) - time.Since(begin); ahead > time.Millisecond {
-			time.Sleep(ahead)
+	for i, check := 0, 0; i < records; i++ {
+		if i == check { // every 50 µs, because reading the clock for each record would take a tenth of a core from the nodes
+			check += max(load.rate/20_000, 1)
+			if ahead := time.Duration(float64(i)/float64(load.rate)*1e9) - time.Since(begin); ahead > time.Millisecond {
+				time.Sleep(ahead)
+			}
 		}
 		sample := 0
 		if i%sampleEvery == 0 {

@@ -31,6 +31,8 @@ type bench struct {
 
 	latencyTime time.Duration // of each run that measures latency
 	halfRate    int           // records/s of the load "half"; 0: half of the measured maximum
+
+	collect func(name string, value float64) // unless it is nil, it receives the figures that report would print
 }
 
 func main() {
@@ -54,6 +56,7 @@ func main() {
 	history := flag.Bool("history", false, "only: the CPU time of queries over 2 and 20 million sealed records; with -peers beside ClickHouse and DuckDB; -only selects logs or samples")
 	queues := flag.Bool("queues", false, "only: jobs per CPU second, and the memory of a backlog; with -peers beside Kafka and RabbitMQ; -only selects cpu or memory")
 	cost := flag.Bool("cost", false, "only: CPU time, throughput and p99, paired with -baseline, and with and without a scrub; -only selects nodes=1, nodes=3 or scrub")
+	defaults := flag.Bool("defaults", false, "only: the CPU time of a stream with default settings and all background work, paired with -baseline; with -peers beside ClickHouse and Kafka; -only selects never, views, queried, replicated, plain, steady or half")
 	var compare comparison
 	compare.flags()
 	var served serving
@@ -82,6 +85,8 @@ func main() {
 			return b.failovers(*rounds, *only, *kafkaRounds)
 		case *cost:
 			return b.costs(compare, *only)
+		case *defaults:
+			return b.defaultsTable(compare, nex, *only)
 		case *queues:
 			return b.queueTables(nex, *peers, *only)
 		case *files:
@@ -183,6 +188,10 @@ type row struct {
 
 // report prints a figure and writes it to bench.json.
 func (b *bench) report(name string, value float64, unit string, settings map[string]any) error {
+	if b.collect != nil {
+		b.collect(name, value)
+		return nil
+	}
 	if err := b.write(row{name, value, unit, settings}); err != nil {
 		return err
 	}

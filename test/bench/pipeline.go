@@ -17,8 +17,8 @@ package main
 //   - The CPU time of the JVMs' just-in-time compilers is not counted.
 //   - Each kind of event has its own topic, so Flink does not read the kinds that a query does not use.
 //   - Flink's sources know their last offsets. The job commits as soon as it reaches them, without waiting for the checkpoint interval.
-//   - Flink's CPU time ends with the job. Millrace's includes the work that it defers until it is idle: counting dead letters, and
-//     summarizing the logs for ad-hoc queries. The table also shows Millrace's rate without that work.
+//   - Flink's CPU time ends with the job. Millrace's includes any work that it defers, also of the warm-up, and seven
+//     seconds of waiting for it. The table also shows Millrace's rate without that work.
 //   - Flink has separate settings for throughput and for latency; see flinkThroughput and flinkLatency. Millrace runs with its defaults.
 //   - Flink appends its result to a topic. Millrace stores an indexed view that can be queried.
 //
@@ -46,8 +46,8 @@ type comparison struct {
 }
 
 func (c *comparison) flags() {
-	flag.IntVar(&c.runs, "runs", besideRuns, "runs of each system, with -pipeline, -files and -cost")
-	flag.StringVar(&c.baseline, "baseline", "", "an earlier binary of Millrace to compare with, with -pipeline, -files and -cost")
+	flag.IntVar(&c.runs, "runs", besideRuns, "runs of each system, with -pipeline, -defaults, -files and -cost")
+	flag.StringVar(&c.baseline, "baseline", "", "an earlier binary of Millrace to compare with, with -pipeline, -defaults, -files and -cost")
 	flag.StringVar(&c.sealAfter, "seal-after", "", "the option seal_after of Millrace's streams, with -pipeline, such as never")
 	flag.StringVar(&c.codec, "compression", "none", "of the producer, with -pipeline: none, snappy, lz4 or zstd")
 }
@@ -296,8 +296,10 @@ func (p *pipeline) measure(s pipelineSystem, w *workload, out *pipelineRuns, che
 	if err := send(0, w.warm); err != nil {
 		return d, err
 	}
-	if err := job.finish(ctx); err != nil {
-		return d, err
+	if _, own := s.(*ownPipeline); !own {
+		if err := job.finish(ctx); err != nil {
+			return d, err
+		}
 	}
 	if own, ok := s.(*ownPipeline); ok && s == p.systems[0] && w.name != "warm-up" {
 		profiled := p.x.profile(ctx, own.nodes, w.name)

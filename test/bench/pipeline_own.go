@@ -29,14 +29,13 @@ func (s *ownPipeline) start(ctx context.Context, w *workload) (pipelineJob, erro
 		}
 	}
 	_, err := s.nodes.client.Exec(ctx, setup+"CREATE MATERIALIZED VIEW "+resultTopic+" AS "+w.query)
-	return &ownJob{s.nodes, w, s.sealAfter == ""}, err
+	return &ownJob{s.nodes, w}, err
 }
 
 // ownJob is a materialized view with its streams.
 type ownJob struct {
 	*nodes
-	w     *workload
-	seals bool // during the run
+	w *workload
 }
 
 func (j *ownJob) topic(name string) string { return name }
@@ -46,22 +45,7 @@ func (j *ownJob) await(ctx context.Context, _ int) error {
 	return j.poll(ctx, "SHOW VIEWS", resultTopic, "tick", time.Now().UnixMicro())
 }
 
-func (j *ownJob) finish(ctx context.Context) error {
-	if !j.seals {
-		return j.awaitRest(ctx)
-	}
-	// A condition on a timestamp makes a query build the summaries that the node has not built yet. This one matches no record.
-	for _, in := range j.w.inputs {
-		if _, err := one(ctx, j.nodes, "SELECT count(*) AS c FROM "+in.name+" WHERE _timestamp < '2000-01-01'"); err != nil {
-			return err
-		}
-	}
-	// Until sealing has begun, the node can look idle. Its cost would then count in some runs and not in others.
-	if err := retry.Pause(ctx, sealingBegins); err != nil {
-		return err
-	}
-	return j.awaitRest(ctx)
-}
+func (j *ownJob) finish(ctx context.Context) error { return j.awaitBackground(ctx) }
 
 // sealingBegins is how long after the last append a node has begun to seal the ends of its logs.
 const sealingBegins = 7500 * time.Millisecond

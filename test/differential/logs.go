@@ -5,8 +5,8 @@ import (
 	"sync"
 
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/record/formats"
-	viewsource "github.com/millrace/millrace/views/source"
 )
 
 // logs are the committed logs of all streams, in memory. They implement views.LogReader.
@@ -45,21 +45,20 @@ func (l *logs) append(k logKey, tick ids.Tick, b *formats.BatchBuilder) {
 	g.end += ids.Offset(b.Count())
 }
 
-// ReadTicks implements views.LogReader.
-func (l *logs) ReadTicks(p ids.PartitionID, s ids.StreamID, from ids.Offset, maxTick ids.Tick, fn func(*viewsource.LogBatch) (bool, error)) error {
+// Read implements views.LogReader.
+func (l *logs) Read(c *logformat.Cursor, fn func(*logformat.Batch) (bool, error)) error {
 	l.mu.Lock()
 	var batches []logBatch
-	if g := l.parts[logKey{p, s}]; g != nil {
+	if g := l.parts[logKey{c.Partition, c.Stream}]; g != nil {
 		batches = g.batches
 	}
 	l.mu.Unlock()
-	i := sort.Search(len(batches), func(i int) bool { return batches[i].base+ids.Offset(batches[i].n) > from })
+	i := sort.Search(len(batches), func(i int) bool { return batches[i].base+ids.Offset(batches[i].n) > c.Next })
 	for _, b := range batches[i:] {
-		if b.tick > maxTick {
+		if b.tick > c.MaxTick {
 			return nil
 		}
-		more, err := fn(&viewsource.LogBatch{BaseOffset: b.base, Count: b.n, Tick: b.tick, TimeMicros: int64(b.tick),
-			Raw: func([]byte) ([]byte, error) { return b.raw, nil }})
+		more, err := fn(&logformat.Batch{BaseOffset: b.base, Count: b.n, Tick: b.tick, TimeMicros: int64(b.tick), Payload: b.raw})
 		if err != nil || !more {
 			return err
 		}

@@ -59,7 +59,7 @@ func TestLoad(t *testing.T) {
 
 	t.Run("send and ingest create the same stream", func(t *testing.T) {
 		for i, name := range []string{"pyarrow.parquet", "fastavro-snappy.avro", "openpyxl-1904.xlsx"} {
-			path := filepath.Join("../../fileload/testdata/files", name)
+			path := filepath.Join("../../sql/fileload/testdata/files", name)
 			data, err := os.ReadFile(path)
 			if err != nil {
 				t.Fatal(err)

@@ -255,6 +255,10 @@ func (p *pauses) beforeStep(ctx context.Context, job *internalv1.Job) {
 		x.each(job)
 	}
 	x.mu.Lock()
+	if job.Kind == internalv1.Job_KIND_APPLY_PROJECT && int(job.Step) < len(x.kinds) { // another attempt at the same step
+		x.mu.Unlock()
+		return
+	}
 	stops := len(x.kinds) == x.at && job.State != internalv1.Job_STATE_UNDOING // a timeout may come before the step
 	x.kinds = append(x.kinds, job.Kind)
 	x.mu.Unlock()

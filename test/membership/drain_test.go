@@ -60,6 +60,25 @@ func TestDrainSurvivesARestart(t *testing.T) {
 	first.MustCommand("cluster", "remove", "n2") // this fails if the node has returned to service
 }
 
+// Nodes that start without a leader register through each other, and such a request can arrive well after the election.
+func TestDrainRightAfterTheClusterStarts(t *testing.T) {
+	t.Parallel()
+	first := process.Start(t, "--partitions", "1")
+	second := process.Start(t, "--name", "n2", "--join", first.Gossip)
+	first.AwaitInSync(2)
+	first.Kill()
+	second.Launch()
+	first.Restart()
+	second.AwaitReady()
+	registrations := func() int { return strings.Count(second.Log(), `msg="registered with the cluster"`) }
+	before := registrations()
+	first.MustCommand("cluster", "drain", "n2")
+	first.MustCommand("cluster", "remove", "n2") // this fails if the node has returned to service
+	if registrations() != before {
+		t.Error("the node registered after it had started")
+	}
+}
+
 func TestDrainReportsLostRedundancy(t *testing.T) {
 	t.Parallel()
 	first := process.Start(t, "--partitions", "1")

@@ -36,6 +36,32 @@ func awaitSealed(t *testing.T, n *process.Node, samples int) {
 	})
 }
 
+// Followers build no series files, so they get small only by fetching the primary's. They still index the newest samples, for a failover.
+func TestFollowersFetchSeriesFiles(t *testing.T) {
+	t.Parallel()
+	const series, scrapes = 3000, 30
+	first := process.StartWithShortIntervals(t, "--partitions", "1", "--pprof")
+	nodes := []*process.Node{first, process.StartWithShortIntervals(t, "--join", first.Gossip, "--name", "n2", "--pprof")}
+	nodes = append(nodes, process.StartWithShortIntervals(t, "--join", first.Gossip, "--name", "n3", "--pprof"))
+	first.AwaitInSync(3)
+	f := newFleet(series)
+	for _, to := range []int{scrapes, 2 * scrapes} {
+		f.load(t, to-scrapes, to, api(first.HTTP))
+		for _, n := range nodes {
+			process.Eventually(t, func() error {
+				if size := n.StoredBytes("log/batches/metrics"); size == 0 || size > 1000*to { // stubs take 300 bytes for each scrape
+					return fmt.Errorf("a node stores %d bytes of batches for %d scrapes", size, to)
+				}
+				return nil
+			})
+		}
+	}
+	f.load(t, 2*scrapes, 2*scrapes+1, api(first.HTTP))
+	want := fingerprint(t, first)
+	first.Stop()
+	check(t, "after a failover", fingerprint(t, nodes[1]), want)
+}
+
 // TestSealedSamples compares with what the readers saw before the log became quiet, when its rows came from the JSON decoder.
 func TestSealedSamples(t *testing.T) {
 	t.Parallel()

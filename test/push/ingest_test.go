@@ -5,6 +5,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/millrace/millrace/test/process"
 )
@@ -21,7 +22,8 @@ func TestIdempotencyKey(t *testing.T) {
 	}
 	expectCount := func(want string) {
 		t.Helper()
-		if got := n.SQL("SELECT count(*) FROM s")[0][0]; got != want {
+		// Without min_tick, a query need not see what another client has just appended.
+		if got := n.SQL("SET min_tick = %d; SELECT count(*) FROM s", time.Now().UnixMicro())[0][0]; got != want {
 			t.Errorf("the stream has %s records, want %s", got, want)
 		}
 	}

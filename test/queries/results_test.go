@@ -145,6 +145,10 @@ func paddedLists(s *session) {
 	for condition, want := range map[string]string{
 		`c = ANY('{"ab  ", x}')`: "t", `c <> ALL('{"ab  "}')`: "f", "c = ANY(vs)": "t", "v = ANY(cs)": "t", "'ab ' = ANY(cs)": "t", "c = ANY(ARRAY['x', v])": "t",
 		"v = ANY(ARRAY[c])": "t", `c = ANY('{"ab "}'::char(4)[])`: "t", "c = ANY(ts)": "f", "t = ANY(cs)": "f", "c = ANY(ARRAY['ab  '])": "f", `v = ANY('{ab}')`: "f",
+		"greatest(c, v) = 'ab'": "t", "greatest(v, c) = 'ab'": "f", "greatest(v, c) = c": "t", "greatest(t, c) = c": "f", "length(greatest(c, t))": "2",
+		"length(CASE WHEN c = d THEN v ELSE c END)": "2", "length(CASE WHEN c <> d THEN c ELSE v END)": "4", "length(coalesce(nullif(c, d), v))": "2",
+		"length(coalesce(nullif(c, d), 'x '))": "1", "array_position(cs, v)": "1", "array_position(cs, t)": "1", "array_position(vs, c) IS NULL": "t",
+		"cardinality(array_remove(cs, 'ab '))": "0", "length((ARRAY[c, v])[2])": "2",
 	} {
 		s.expect("SELECT "+condition+" FROM pads", want)
 	}
@@ -250,6 +254,12 @@ func sideEffects(s *session) {
 		SELECT CASE WHEN id = 0 THEN setval('kept', 70) END FROM ids; SELECT nextval('kept')`, "1")
 	s.expect("SELECT CASE WHEN id = 7 THEN setval('kept', 80) END FROM ids; SELECT nextval('kept')", "81")
 	s.expect("CREATE SEQUENCE s7; SELECT n, n FROM (SELECT nextval('s' || id) AS n FROM ids WHERE id = 7) q", "1|1")
+	s.expect("SELECT CASE nextval('s' || id) WHEN 0 THEN 'a' WHEN NULL THEN 'b' WHEN 2 THEN 'c' ELSE 'd' END FROM ids WHERE id = 7", "c")
+	s.expect("SELECT nextval('s7')", "3")
+	const coin = "CASE floor(random() * 2) WHEN 0 THEN 'heads' WHEN 1 THEN 'tails' END"
+	s.expect("SELECT count("+coin+") FROM ids", "100")
+	s.expect("CREATE TABLE coins (id INT, side TEXT DEFAULT "+coin+"); INSERT INTO coins (id) SELECT id FROM ids; INSERT INTO coins VALUES "+
+		strings.Repeat("(0, "+coin+"), ", 99)+"(0, DEFAULT); SELECT count(side) FROM coins", "200")
 	for range 3 { // these must not leave a cached plan
 		if s.Exec(s.t.Context(), "SELECT current_setting('app.later')").Close() == nil {
 			s.t.Error("an unknown setting has a value")

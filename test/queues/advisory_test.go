@@ -31,6 +31,9 @@ func advisoryRowLocks(a, b *session) {
 		a.expect(c.rows, "%s", c.query)
 		holds(c.locks)
 	}
+	a.expect("t t t", "SELECT pg_try_advisory_lock(7) FROM tasks WHERE id < 4")
+	a.expect("t t", "SELECT pg_advisory_unlock(7) FROM tasks WHERE id < 3")
+	holds("7")
 	a.fails("0A000", "SELECT DISTINCT done FROM tasks WHERE pg_try_advisory_lock(id) LIMIT 1")
 	a.fails("0A000", "DELETE FROM tasks WHERE pg_try_advisory_lock(id)")
 

@@ -44,7 +44,7 @@ func messages(t *testing.T, directories ...string) map[string]string {
 }
 
 var server = []string{
-	"access", "backup", "catalog", "certs", "cluster", "coordinator", "internal/fault", "internal/monitoring", "node", "objstore", "partition", "server",
+	"catalog", "cluster", "coordinator", "internal/access", "internal/certs", "internal/fault", "internal/monitoring", "node", "partition", "server",
 	"service", "session", "sql", "storage", "views",
 }
 

@@ -85,6 +85,11 @@ var plantedMistakes = []plantedMistake{
 		needs: []string{`^insert .*into=stream`, `^sleep`}, caught: []string{"rows", "restore", "metrics"},
 	},
 	{
+		name: "a new replica does not store the column files that it receives", file: "partition/replica/earlyfiles.go",
+		from: "r.early[f.Stream] = now", to: "r.early[f.Stream] = now\nif MISTAKE {\nreturn EarlyFile{}\n}",
+		workload: "shipped-files", caught: []string{"repair", "redundancy", "rows", "error"},
+	},
+	{
 		name: "a spread query loses the rows for other nodes", file: "cluster/reading/outlet.go",
 		from: "d != nil {\n\t\tsent :=", to: "d != nil && !MISTAKE {\n\t\tsent :=",
 		needs: []string{`^insert .*into=((?:table|stream)\d+)`, `^create-view a=$1 .*new=plain`}, caught: []string{"rows"},

@@ -2,6 +2,7 @@ package simulation
 
 import (
 	"fmt"
+	"hash/crc32"
 	"slices"
 	"strings"
 )
@@ -73,6 +74,9 @@ func createStream(w *world, _ Step) {
 		options = " WITH (key = 'k')"
 	}
 	w.do("CREATE STREAM %s (id BIGINT, k BIGINT, v BIGINT)%s", o.name, options)
+	if crc32.ChecksumIEEE([]byte(o.name))%3 == uint32(w.settings.number("seed")%3) { // the others are sealed where the checks have read them
+		w.do("ALTER STREAM %s SET (seal_after = 0)", o.name)
+	}
 	w.add(o)
 }
 

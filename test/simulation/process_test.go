@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"regexp"
 	"runtime/metrics"
 	"runtime/pprof"
 	"strings"
@@ -94,10 +95,20 @@ func watch(ended <-chan Outcome, seconds *atomic.Int64) Outcome {
 			blocked++
 		}
 		if busy == busyLimit || blocked == blockedLimit {
-			DumpGoroutines(os.Stdout)
-			return Outcome{Check: "stall", Detail: fmt.Sprintf("the simulated clock stands still at %d s; the trace ends with the goroutines", last)}
+			var stacks strings.Builder
+			DumpGoroutines(io.MultiWriter(os.Stdout, &stacks))
+			return Outcome{Check: "stall", Detail: fmt.Sprintf("the simulated clock stands still at %d s, and %v wait for a mutex; the trace ends with the goroutines",
+				last, mutexWaiters(stacks.String()))}
 		}
 	}
+}
+
+// mutexWaiters returns, for each goroutine of a dump that waits for a mutex, its innermost function outside the standard library.
+func mutexWaiters(stacks string) (functions []string) {
+	for _, match := range regexp.MustCompile(`\[sync\.(?:RW)?Mutex.*\n(?:.+\n)*?\w+\.[\w.]+/(\S+)\(`).FindAllStringSubmatch(stacks, 10) {
+		functions = append(functions, match[1])
+	}
+	return functions
 }
 
 // run is a finished run of a workload.

@@ -64,6 +64,7 @@ func coldRig(t testing.TB, mib int, args ...string) *rig {
 // settledRig is coldRig without a tail that could still be uploaded: the history is sealed before the archive exists, and fits in one segment per partition.
 func settledRig(t *testing.T, mib int) *rig {
 	r := newRig(t, "--memory", "1GiB")
+	r.SQL("ALTER STREAM events SET (seal_after = 0)")
 	r.produce(mib * perMiB)
 	process.Eventually(t, func() error {
 		if records, disk := r.stream("records"), r.stream("disk_bytes"); records < r.records || disk > mib<<20*55/100 {

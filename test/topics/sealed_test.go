@@ -169,6 +169,7 @@ func TestSealedRecordsAreReturnedExactly(t *testing.T) {
 		}
 	}
 	for _, topic := range topics {
+		n.SQL("ALTER STREAM %s SET (seal_after = 0)", topic) // queries gain nothing from the files of a plain topic
 		n.awaitSealed(topic)
 	}
 	n.Restart() // recent batches are in memory as they arrived
@@ -185,7 +186,7 @@ func TestDamagedColumnFileIsRepairedFromReplica(t *testing.T) {
 	}
 	awaitReplicas(t, first, 3)
 	const partitions, records = 3, 12000
-	first.SQL("CREATE STREAM s (n BIGINT, digest TEXT, pad TEXT) WITH (partitions = %d)", partitions)
+	first.SQL("CREATE STREAM s (n BIGINT, digest TEXT, pad TEXT) WITH (partitions = %d, seal_after = 0)", partitions)
 	var sent []*kgo.Record
 	rng := rand.New(rand.NewPCG(1, 2))
 	for i := range records { // the files are large enough for value files

@@ -6,6 +6,7 @@ import (
 
 	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/views/progress"
@@ -37,6 +38,9 @@ func (c *chunk) backfillLog() error {
 	case !s.view.StartNow || s.plan.Log.NeedsPastTimes: // what is skipped tells the highest event time
 		if c.sealed = c.openColumnFiles(); c.sealed != nil {
 			defer c.sealed.Close()
+			if !s.view.StartNow {
+				defer c.noteScanned(c.scan.pos.Offset)
+			}
 		}
 		if err := c.readLog(limit, c.backfillBatch, atEnd); err != nil {
 			return err
@@ -54,13 +58,13 @@ func (c *chunk) backfillLog() error {
 	return nil
 }
 
-func (c *chunk) backfillBatch(b *LogBatch) (bool, error) {
+func (c *chunk) backfillBatch(b *logformat.Batch) (bool, error) {
 	if c.bytes > 0 && (c.full() || c.stops[c.scan.pos.Offset]) {
 		c.cut = true
 		return false, c.finish(true, 0)
 	}
 	c.beforeStart = b.Tick <= c.source.view.Start
-	if b.Bulk {
+	if b.Bulk() {
 		return true, c.backfillBulk(b)
 	}
 	return true, c.decode(b)
@@ -81,7 +85,7 @@ func (c *chunk) skip() error {
 		}
 		next := hi
 		after := true
-		err := s.readLog(mid, progress.MaxTick, func(b *LogBatch) (bool, error) {
+		err := s.readLog(mid, progress.MaxTick, func(b *logformat.Batch) (bool, error) {
 			after = b.Tick > s.view.Created
 			if !after {
 				next = b.BaseOffset + ids.Offset(b.Count)

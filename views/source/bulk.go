@@ -3,6 +3,7 @@ package source
 import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/views/progress"
 )
 
@@ -11,7 +12,7 @@ import (
 // sees all of the transaction or none of it. See ../DESIGN.md.
 
 // subTick returns the tick of the bulk transaction's batch that ends at an offset. The last batch gets the commit tick.
-func subTick(marker *LogBatch, end ids.Offset) ids.Tick {
+func subTick(marker *logformat.Batch, end ids.Offset) ids.Tick {
 	const pieces = progress.TickStep - 1
 	span := marker.BaseOffset - marker.First
 	return marker.Tick - pieces + ids.Tick(((end-marker.First)*pieces+span-1)/span)
@@ -19,7 +20,7 @@ func subTick(marker *LogBatch, end ids.Offset) ids.Tick {
 
 // bulkCommitted makes one step for each sub-tick of a committed bulk transaction. Until the last one the scan stays at the marker, where
 // Position.Through says which sub-ticks it has sent. more is false if the chunk ends before the transaction does.
-func (c *chunk) bulkCommitted(marker *LogBatch) (more bool, err error) {
+func (c *chunk) bulkCommitted(marker *logformat.Batch) (more bool, err error) {
 	s, sc := c.source, c.scan
 	s.set.lastBulk.Store(uint64(marker.Tick))
 	from := marker.First
@@ -28,12 +29,12 @@ func (c *chunk) bulkCommitted(marker *LogBatch) (more bool, err error) {
 	}
 	c.tick = 0 // the table was locked, so the commit tick has no earlier rows
 	var own error
-	err = s.readLog(from, marker.Tick, func(b *LogBatch) (bool, error) {
+	err = s.readLog(from, marker.Tick, func(b *logformat.Batch) (bool, error) {
 		if b.BaseOffset >= marker.BaseOffset {
 			return false, nil
 		}
 		tick := max(subTick(marker, b.BaseOffset+ids.Offset(b.Count)), s.view.Created+1) // the backfill has none of the transaction
-		if !b.Bulk || b.ProducerID != marker.ProducerID || tick <= sc.pos.Through {
+		if !b.Bulk() || b.ProducerID != marker.ProducerID || tick <= sc.pos.Through {
 			return true, nil
 		}
 		if c.tick != 0 && c.tick != tick {
@@ -62,7 +63,7 @@ func (c *chunk) bulkCommitted(marker *LogBatch) (more bool, err error) {
 
 // backfillBulk reads a batch of a bulk transaction in a backfill. If the transaction committed before the view was created, its batches are read
 // in place instead of at the marker, so that the backfill can stop and resume between them. The table was locked, so the order is the same.
-func (c *chunk) backfillBulk(b *LogBatch) error {
+func (c *chunk) backfillBulk(b *logformat.Batch) error {
 	sc, cost := c.scan, 0
 	if !b.Control && sc.bulk.id != b.ProducerID {
 		if err := c.findBulkOutcome(b); err != nil {
@@ -86,11 +87,11 @@ type bulkOutcome struct {
 }
 
 // findBulkOutcome looks ahead for the marker of a batch's transaction.
-func (c *chunk) findBulkOutcome(first *LogBatch) error {
+func (c *chunk) findBulkOutcome(first *logformat.Batch) error {
 	s := c.source
 	ended, outcome := false, bulkOutcome{id: first.ProducerID}
-	err := s.readLog(first.BaseOffset, c.closed, func(b *LogBatch) (bool, error) {
-		if b.Bulk && b.Control && b.ProducerID == outcome.id {
+	err := s.readLog(first.BaseOffset, c.closed, func(b *logformat.Batch) (bool, error) {
+		if b.Bulk() && b.Control && b.ProducerID == outcome.id {
 			ended, outcome.counts = true, b.Committed
 		}
 		return !ended, nil

@@ -7,6 +7,7 @@ import (
 	"github.com/millrace/millrace/dataflow/columnscan"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/views/progress"
@@ -97,10 +98,10 @@ func (c *chunk) prepare() error {
 }
 
 // readLog hands the log's batches up to limit to fn, and calls atEnd unless fn cut the chunk short.
-func (c *chunk) readLog(limit ids.Tick, fn func(*LogBatch) (bool, error), atEnd func() error) error {
+func (c *chunk) readLog(limit ids.Tick, fn func(*logformat.Batch) (bool, error), atEnd func() error) error {
 	s, sc := c.source, c.scan
 	var own error
-	err := s.readLog(sc.pos.Offset, limit, func(b *LogBatch) (bool, error) {
+	err := s.readLog(sc.pos.Offset, limit, func(b *logformat.Batch) (bool, error) {
 		if b.BaseOffset+b.Trimmed != sc.pos.Offset {
 			// Trimmed in spite of the reader, which is checked again.
 			return false, fault.New(fault.Unavailable, "expected offset %d, but the log continues at offset %d", sc.pos.Offset, b.BaseOffset)
@@ -123,12 +124,12 @@ func (c *chunk) full() bool {
 	return c.bytes >= most || c.source.account.Held() >= int64(expansion*most) || c.until != 0 && c.scan.pos.Offset >= c.until
 }
 
-func (c *chunk) liveBatch(b *LogBatch) (bool, error) {
+func (c *chunk) liveBatch(b *logformat.Batch) (bool, error) {
 	if c.tick != 0 && (b.Tick != c.tick || c.full()) {
 		part, through := b.Tick == c.tick, b.Tick-1
 		// A bulk transaction may still fill the sub-ticks before b.Tick. It locks the table, so an ordinary batch proves that they are empty.
 		// That must be reported: a target cannot take the first part of a large tick, and return credit, until all earlier ticks are complete.
-		if b.Bulk {
+		if b.Bulk() {
 			if through = max(c.scan.pos.Through, b.Tick-min(b.Tick, progress.TickStep)); !part {
 				through = max(through, c.tick)
 			}
@@ -141,14 +142,14 @@ func (c *chunk) liveBatch(b *LogBatch) (bool, error) {
 			return false, nil
 		}
 	}
-	if b.Bulk && b.Committed {
+	if b.Bulk() && b.Committed {
 		return c.bulkCommitted(b)
 	}
 	c.tick = b.Tick
 	return true, c.decode(b)
 }
 
-func (c *chunk) decode(b *LogBatch) error {
+func (c *chunk) decode(b *logformat.Batch) error {
 	cost, err := 0, error(nil)
 	switch {
 	case b.Committed:
@@ -164,7 +165,7 @@ func (c *chunk) decode(b *LogBatch) error {
 }
 
 // pass moves the scan behind a batch.
-func (c *chunk) pass(b *LogBatch, cost int) error {
+func (c *chunk) pass(b *logformat.Batch, cost int) error {
 	sc := c.scan
 	sc.pos.Offset, sc.pos.LastTick = b.BaseOffset+ids.Offset(b.Count), b.Tick
 	sc.noteOpen(b)
@@ -189,7 +190,7 @@ func (c *chunk) took(cost int) error {
 }
 
 // records appends a batch's rows to the scan's in, and returns what they cost.
-func (c *chunk) records(b *LogBatch) (cost int, err error) {
+func (c *chunk) records(b *logformat.Batch) (cost int, err error) {
 	s, sc := c.source, c.scan
 	c.rows += uint64(b.Count)
 	if c.live && !sc.skipping && b.Trimmed == 0 {
@@ -211,7 +212,7 @@ func (c *chunk) records(b *LogBatch) (cost int, err error) {
 		s.workspace.buf = make([]byte, 0, cap(raw)) // raw may be the log's own memory
 	}
 	before, rows := madeBytes(sc.in), sc.in.N
-	if err := sc.dec.Decode(raw, b.meta(s.p), sc.in, nil); err != nil {
+	if err := sc.dec.Decode(raw, b.Meta(s.p), sc.in, nil); err != nil {
 		return 0, err
 	}
 	s.host.decoded.noteDecoded(s.p, s.plan.Log, b, sc.in.N-rows)
@@ -220,7 +221,9 @@ func (c *chunk) records(b *LogBatch) (cost int, err error) {
 
 // batchCost is what a batch counts against ChunkBytes, of which so many bytes of rows were made. Its own size doesn't tell: Kafka's clients have compressed it, and a
 // stream with a source has no records.
-func batchCost(b *LogBatch, raw []byte, made int) int { return max(len(raw), made, int(b.Count)) }
+func batchCost(b *logformat.Batch, raw []byte, made int) int {
+	return max(len(raw), made, int(b.Count))
+}
 
 // madeBytes is what a delta's rows take.
 func madeBytes(d *record.Delta) int {

@@ -1,7 +1,6 @@
 package source
 
 import (
-	"container/list"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -9,6 +8,8 @@ import (
 
 	"github.com/millrace/millrace/dataflow"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/lru"
+	"github.com/millrace/millrace/partition/logformat"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
@@ -25,9 +26,7 @@ type decodedBatches struct {
 
 	mu      sync.Mutex
 	logs    map[logKey]*sharedLog
-	batches map[batchKey]*list.Element // of *decodedBatch
-	recent  list.List                  // those in batches, the last used first
-	bytes   int64
+	batches lru.Map[batchKey, *decodedBatch]
 
 	streams atomic.Pointer[map[ids.StreamID]*millracev1.Stream] // as they are defined now; nil: not known
 }
@@ -57,8 +56,8 @@ func (d *decodedBatches) decoder(l *graph.Log, columns []string) (*formats.Decod
 
 // noteDecoded reports a batch as valid if each of its records has become a row. The batches of transactions are left out, because they are
 // decoded with the tick of their commit.
-func (d *decodedBatches) noteDecoded(p ids.PartitionID, l *graph.Log, b *LogBatch, rows int) {
-	if d.valid != nil && rows == int(b.Count) && shareable(l) && l.Stream.Log == 0 && !b.Transactional && !b.Bulk {
+func (d *decodedBatches) noteDecoded(p ids.PartitionID, l *graph.Log, b *logformat.Batch, rows int) {
+	if d.valid != nil && rows == int(b.Count) && shareable(l) && l.Stream.Log == 0 && !b.Transactional && !b.Bulk() {
 		d.valid(p, l.ID, b.BaseOffset, b.BaseOffset+ids.Offset(b.Count))
 	}
 }
@@ -109,7 +108,7 @@ type eventTime struct {
 }
 
 func newDecodedBatches(limit int64) *decodedBatches {
-	return &decodedBatches{limit: limit, logs: map[logKey]*sharedLog{}, batches: map[batchKey]*list.Element{}}
+	return &decodedBatches{limit: limit, logs: map[logKey]*sharedLog{}}
 }
 
 // shareable tells whether what a source reads can be shared: the records of a log, which it wants and which cost something
@@ -156,19 +155,17 @@ func (d *decodedBatches) remove(p ids.PartitionID, l *graph.Log) {
 	}
 	if log.readers--; log.readers == 0 {
 		delete(d.logs, k)
-		for e := d.recent.Front(); e != nil; {
-			next := e.Next()
-			if e.Value.(*decodedBatch).key.logKey == k {
-				d.drop(e)
+		for key := range d.batches.All {
+			if key.logKey == k {
+				d.batches.Delete(key)
 			}
-			e = next
 		}
 	}
 }
 
 // get returns what a batch decodes to; nil when the reader has to decode it itself. The rows are shared: they must not be
 // changed.
-func (d *decodedBatches) get(p ids.PartitionID, l *graph.Log, before eventTime, b *LogBatch) *decodedBatch {
+func (d *decodedBatches) get(p ids.PartitionID, l *graph.Log, before eventTime, b *logformat.Batch) *decodedBatch {
 	if !shareable(l) {
 		return nil
 	}
@@ -183,19 +180,17 @@ func (d *decodedBatches) get(p ids.PartitionID, l *graph.Log, before eventTime, 
 		log.columns = newColumnSet(log.wanted)
 	}
 	columns := log.columns
-	e := d.batches[k]
-	if e == nil {
-		e = d.recent.PushFront(&decodedBatch{key: k, before: before, columns: columns})
-		d.batches[k] = e
-	} else {
-		d.recent.MoveToFront(e)
+	batch := d.batches.Get(k)
+	if batch == nil {
+		batch = &decodedBatch{key: k, before: before, columns: columns}
+		d.batches.Put(k, batch, 0)
 	}
 	d.mu.Unlock()
 
-	batch := e.Value.(*decodedBatch) // decoded without mu, so that only those wait who want this batch
+	// Decode without mu, so that only the readers of this batch wait.
 	batch.made.Do(func() {
 		batch.failed = log.decode(d, batch, l, b) != nil
-		d.keep(e, batch)
+		d.keep(batch)
 	})
 	if batch.failed || batch.before != before {
 		return nil
@@ -217,38 +212,27 @@ const decodedEntryBytes = 320
 
 // keep charges a decoded batch to the cache and evicts the least recently used ones. For a batch of a few records, the column
 // headers are larger than the values.
-func (d *decodedBatches) keep(e *list.Element, batch *decodedBatch) {
+func (d *decodedBatches) keep(batch *decodedBatch) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.batches[batch.key] != e {
+	if d.batches.Peek(batch.key) != batch {
 		return // dropped meanwhile
 	}
 	batch.bytes = decodedEntryBytes
 	if batch.rows != nil {
 		batch.bytes += batch.rows.Bytes() + int64(len(batch.rows.Cols))*int64(unsafe.Sizeof(record.Column{}))
 	}
-	d.bytes += batch.bytes
-	for e := d.recent.Back(); e != nil && d.bytes > d.limit; {
-		before := e.Prev()
-		d.drop(e)
-		e = before
-	}
+	d.batches.Put(batch.key, batch, batch.bytes)
+	d.batches.Trim(d.limit, nil)
 }
 
 func (d *decodedBatches) size() int64 {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.bytes
+	return d.batches.Bytes()
 }
 
-// drop forgets a batch. Called with mu held.
-func (d *decodedBatches) drop(e *list.Element) {
-	batch := d.recent.Remove(e).(*decodedBatch)
-	delete(d.batches, batch.key)
-	d.bytes -= batch.bytes
-}
-
-func (s *sharedLog) decode(d *decodedBatches, batch *decodedBatch, l *graph.Log, b *LogBatch) error {
+func (s *sharedLog) decode(d *decodedBatches, batch *decodedBatch, l *graph.Log, b *logformat.Batch) error {
 	raw, err := b.Raw(nil)
 	if err != nil {
 		return err
@@ -264,7 +248,7 @@ func (s *sharedLog) decode(d *decodedBatches, batch *decodedBatch, l *graph.Log,
 	}
 	s.dec.HasEventTime, s.dec.MaxEventTime = batch.before.has, batch.before.micros
 	rows := record.NewDelta(s.dec.Schema(), int(b.Count))
-	if err := s.dec.Decode(raw, b.meta(batch.key.p), rows, nil); err != nil {
+	if err := s.dec.Decode(raw, b.Meta(batch.key.p), rows, nil); err != nil {
 		s.decodes = nil // it may lack a new schema
 		return err
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/resource"
+	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/views/graph"
@@ -26,7 +27,7 @@ func decodedRows(t *testing.T, d *decodedBatches, l *memLog, log *graph.Log, fro
 	}
 	sc.dec, sc.in = dec, record.NewDelta(dec.Schema(), 0)
 	c := &chunk{source: s, scan: sc, live: true}
-	err = l.ReadTicks(0, log.ID, from, progress.MaxTick, func(b *LogBatch) (bool, error) {
+	err = l.Read(logformat.NewCursor(0, log.ID, from), func(b *logformat.Batch) (bool, error) {
 		before := s.shared
 		s.shared = nil
 		if err := c.decode(b); err != nil {
@@ -116,8 +117,8 @@ func TestDecodedOnce(t *testing.T) {
 	for _, p := range append(plans, late) {
 		d.remove(0, p)
 	}
-	if len(d.logs) != 0 || len(d.batches) != 0 || d.bytes != 0 || d.recent.Len() != 0 {
-		t.Fatalf("nobody reads, and %d logs, %d batches, %d bytes are kept", len(d.logs), len(d.batches), d.bytes)
+	if len(d.logs) != 0 || d.batches.Len() != 0 || d.size() != 0 {
+		t.Fatalf("nobody reads, and %d logs, %d batches, %d bytes are kept", len(d.logs), d.batches.Len(), d.size())
 	}
 }
 
@@ -146,8 +147,8 @@ func TestDecodedBound(t *testing.T) {
 		if got, _ := decodedRows(t, d, l, p, 0); got.N != 200 {
 			t.Fatalf("%d rows of 200", got.N)
 		}
-		if d.bytes > d.limit || len(d.batches) != d.recent.Len() || len(d.batches) == 0 || len(d.batches) > 40 {
-			t.Fatalf("%d batches of %d bytes are kept, the limit is %d", len(d.batches), d.bytes, d.limit)
+		if d.size() > d.limit || d.batches.Len() == 0 || d.batches.Len() > 40 {
+			t.Fatalf("%d batches of %d bytes are kept, the limit is %d", d.batches.Len(), d.size(), d.limit)
 		}
 	}
 }

@@ -32,6 +32,8 @@ type Config struct {
 // Deps holds the dependencies of a Host.
 type Deps struct {
 	Logs      LogReader
+	Sealed    SealedLogs // may be nil
+	Tiered    TieredLogs // may be nil
 	Scheduler *scheduler.Scheduler
 	Closed    *closedticks.Tracker
 	Memory    *memory.Budget

@@ -23,8 +23,8 @@ func (f *prefetched) waits(now time.Time) bool { return now.Before(f.retryAt) &&
 // views, so the scan is set aside until its input has arrived.
 func (c *chunk) prefetch() bool {
 	s, sc := c.source, c.scan
-	logs, tiered := s.host.deps.Logs.(TieredLogs)
-	if !tiered || s.up != nil || s.plan.Log.ID == 0 || sc.pos.Low() >= logs.LocalStart(s.p, s.plan.Log.StoredIn()) {
+	logs := s.host.deps.Tiered
+	if logs == nil || s.up != nil || s.plan.Log.ID == 0 || sc.pos.Low() >= logs.LocalStart(s.p, s.plan.Log.StoredIn()) {
 		return true
 	}
 	if s.view.StartNow && !s.plan.Log.NeedsPastTimes && sc.pos.Through < s.view.Created {
@@ -60,7 +60,7 @@ func (c *chunk) prefetch() bool {
 
 // localStart returns the offset from which reading the source's log does not wait for the archive.
 func (s *Source) localStart() ids.Offset {
-	if logs, ok := s.host.deps.Logs.(TieredLogs); ok {
+	if logs := s.host.deps.Tiered; logs != nil {
 		return logs.LocalStart(s.p, s.plan.Log.StoredIn())
 	}
 	return 0

@@ -10,6 +10,7 @@ import (
 	"github.com/millrace/millrace/internal/leaks"
 	"github.com/millrace/millrace/internal/resource"
 	"github.com/millrace/millrace/internal/ticks"
+	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/plan"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
@@ -37,21 +38,21 @@ func event(n int) string { return fmt.Sprintf(`{"k":"k%d","n":%d,"ts":%d}`, n%7,
 
 // memLog is one partition of a stream, for one goroutine.
 type memLog struct {
-	batches []LogBatch
+	batches []logformat.Batch
 	end     ids.Offset
 	raws    map[ids.Offset]int // how often each batch was decoded
 }
 
 func newMemLog() *memLog { return &memLog{raws: map[ids.Offset]int{}} }
 
-func (l *memLog) append(tick ids.Tick, records []string) *LogBatch {
+func (l *memLog) append(tick ids.Tick, records []string) *logformat.Batch {
 	var b formats.BatchBuilder
 	for _, r := range records {
 		b.Add(nil, false, []byte(r))
 	}
 	base := l.end
 	l.end += ids.Offset(len(records))
-	l.batches = append(l.batches, LogBatch{BaseOffset: base, Count: uint32(len(records)), Tick: tick, Raw: func([]byte) ([]byte, error) {
+	l.batches = append(l.batches, logformat.Batch{BaseOffset: base, Count: uint32(len(records)), Tick: tick, Rebuild: func() ([]byte, error) {
 		l.raws[base]++
 		return b.Payload(), nil
 	}})
@@ -59,7 +60,7 @@ func (l *memLog) append(tick ids.Tick, records []string) *LogBatch {
 }
 
 // fill appends a batch whose column n equals the offset.
-func (l *memLog) fill(tick ids.Tick, count int) *LogBatch {
+func (l *memLog) fill(tick ids.Tick, count int) *logformat.Batch {
 	records := make([]string, count)
 	for i := range records {
 		records[i] = event(int(l.end) + i)
@@ -67,9 +68,9 @@ func (l *memLog) fill(tick ids.Tick, count int) *LogBatch {
 	return l.append(tick, records)
 }
 
-func (l *memLog) ReadTicks(_ ids.PartitionID, _ ids.StreamID, from ids.Offset, maxTick ids.Tick, fn func(*LogBatch) (bool, error)) error {
+func (l *memLog) Read(c *logformat.Cursor, fn func(*logformat.Batch) (bool, error)) error {
 	for _, b := range l.batches {
-		if b.BaseOffset+ids.Offset(b.Count) > from && b.Tick <= maxTick {
+		if b.BaseOffset+ids.Offset(b.Count) > c.Next && b.Tick <= c.MaxTick {
 			if more, err := fn(&b); err != nil || !more {
 				return err
 			}
@@ -110,8 +111,9 @@ func newTestSource(t *testing.T, logs LogReader, created ids.Tick) *Source {
 	closed := closedticks.NewTracker()
 	closed.Resize(1)
 	budget := memory.NewBudget(resource.NewGovernor(resource.Config{ViewBytes: 1 << 30}), 1<<20)
+	tiered, _ := logs.(TieredLogs)
 	host := NewHost(Config{ChunkBytes: 1000}, Deps{
-		Logs: logs, Scheduler: scheduler.New(nil), Closed: closed, Memory: budget, Logger: slog.New(slog.DiscardHandler),
+		Logs: logs, Tiered: tiered, Scheduler: scheduler.New(nil), Closed: closed, Memory: budget, Logger: slog.New(slog.DiscardHandler),
 	})
 	s := host.NewSet(v, healthyView{t}, Mode{Tasks: &scheduler.Group{}, Usage: budget.NewView(t.Context(), resource.Spec{}, nil)}).NewSource(v.Sources[0], 0, 1, nil)
 	t.Cleanup(func() { s.Stop("the test has ended") })
@@ -204,10 +206,10 @@ func TestBulkTransaction(t *testing.T) {
 	l := newMemLog()
 	for range 10 {
 		b := l.fill(begin, 20)
-		b.Bulk, b.Transactional, b.ProducerID = true, true, 9
+		b.Transactional, b.ProducerID = true, logformat.BulkID(9)
 	}
 	marker := l.fill(commit, 1)
-	marker.Bulk, marker.Control, marker.Committed, marker.ProducerID = true, true, true, 9
+	marker.Transactional, marker.Control, marker.Committed, marker.ProducerID = true, true, true, logformat.BulkID(9)
 	read := func(created ids.Tick, from progress.Position) *collector {
 		s := newTestSource(t, l, created)
 		c := collect(t, s, from)

@@ -2,6 +2,7 @@ package source
 
 import (
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/views/progress"
 )
 
@@ -12,10 +13,10 @@ import (
 
 // committed appends the rows of the transaction that a marker commits, and returns what they cost. They come in one piece, as a position can't lie
 // within them: a transaction's rows in one partition have to fit into memory as those of a tick do.
-func (c *chunk) committed(marker *LogBatch) (cost int, err error) {
+func (c *chunk) committed(marker *logformat.Batch) (cost int, err error) {
 	s := c.source
 	var own error
-	err = s.readLog(marker.First, marker.Tick, func(b *LogBatch) (bool, error) {
+	err = s.readLog(marker.First, marker.Tick, func(b *logformat.Batch) (bool, error) {
 		if b.BaseOffset >= marker.BaseOffset {
 			return false, nil
 		}
@@ -44,7 +45,7 @@ func (c *chunk) committed(marker *LogBatch) (cost int, err error) {
 }
 
 // noteOpen keeps account of the open transactions behind a batch that the scan has passed.
-func (sc *scan) noteOpen(b *LogBatch) {
+func (sc *scan) noteOpen(b *logformat.Batch) {
 	switch {
 	case b.Control:
 		delete(sc.open, b.ProducerID)
@@ -69,7 +70,7 @@ func (c *chunk) findOpen() error {
 		return nil
 	}
 	at := sc.pos
-	err := s.readLog(at.Low(), progress.MaxTick, func(b *LogBatch) (bool, error) {
+	err := s.readLog(at.Low(), progress.MaxTick, func(b *logformat.Batch) (bool, error) {
 		if b.BaseOffset >= at.Offset {
 			return false, nil
 		}
@@ -88,7 +89,7 @@ func (c *chunk) skipOpen() error {
 	if err != nil {
 		return err
 	}
-	err = s.readLog(sc.pos.Offset, progress.MaxTick, func(b *LogBatch) (bool, error) {
+	err = s.readLog(sc.pos.Offset, progress.MaxTick, func(b *logformat.Batch) (bool, error) {
 		if b.Committed {
 			first = min(first, b.First)
 		}

@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/millrace/millrace/catalog"
@@ -8,6 +9,7 @@ import (
 	"github.com/millrace/millrace/dataflow"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/partition"
 	"github.com/millrace/millrace/partition/logformat"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/record"
@@ -39,23 +41,44 @@ func (r *run) continueNumbers(ctx context.Context) error {
 	}
 	stored := map[uint64]catalog.NumberRange{}
 	for _, f := range files {
-		err := backup.Entries(ctx, r.from, f, func(e *internalv1.LogEntry) error {
-			var h logformat.Header
-			if err := h.Decode(e.Header); err != nil {
-				return err
-			}
-			if log := logs[h.Stream]; log != nil && !e.Gone && !h.Flags.Has(logformat.FlagControl) {
-				return log.add(&h, e.Payload, stored)
-			}
-			return ctx.Err()
-		})
-		if err != nil {
+		file := numberedFile{logs: logs, stored: stored, sealed: map[ids.StreamID]*partition.Unsealer{}}
+		if err := backup.Entries(ctx, r.from, f, func(e *internalv1.LogEntry) error { return cmp.Or(file.add(e), ctx.Err()) }); err != nil {
 			return err
 		}
 		r.progress.Done.Add(f.Size)
 	}
 	r.cluster.ContinueNumbers(stored)
 	return nil
+}
+
+// numberedFile reads the numbers in one file of a backup.
+type numberedFile struct {
+	logs   map[ids.StreamID]*numberedLog
+	stored map[uint64]catalog.NumberRange
+	parts  logformat.FileAssembler
+	sealed map[ids.StreamID]*partition.Unsealer // each log's last column file
+}
+
+func (f *numberedFile) add(e *internalv1.LogEntry) error {
+	if e.File != nil {
+		whole, err := f.parts.Add(e.File)
+		if whole != nil && f.logs[whole.Stream] != nil {
+			f.sealed[whole.Stream] = &partition.Unsealer{File: whole.Content}
+		}
+		return err
+	}
+	var h logformat.Header
+	err := h.Decode(e.Header)
+	log, payload := f.logs[h.Stream], e.Payload
+	if err != nil || log == nil || e.Gone || h.Flags.Has(logformat.FlagControl) {
+		return err
+	}
+	if h.Form == logformat.Sealed {
+		if payload, err = cmp.Or(f.sealed[h.Stream], &partition.Unsealer{}).Unseal(&h, payload); err != nil {
+			return err
+		}
+	}
+	return log.add(&h, payload, f.stored)
 }
 
 // numberedLogs returns the logs that have numbered columns, by ID.
@@ -92,7 +115,7 @@ func (l *numberedLog) add(h *logformat.Header, payload []byte, stored map[uint64
 		return err
 	}
 	l.rows.Reset()
-	meta := formats.Meta{Partition: h.Partition, BaseOffset: b.BaseOffset, Tick: b.Tick, TimeMicros: b.TimeMicros, Schema: b.Schema, Kafka: b.Kafka}
+	meta := b.Meta(h.Partition)
 	// A schema is missing only for records from producers that nothing has read yet. SQL has not numbered those.
 	if err := l.decoder.Decode(raw, meta, l.rows, nil); err != nil && !fault.Retryable(err) {
 		return err

@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -166,12 +167,12 @@ func archivePartition(t *testing.T, a *partition.Archive, to backup.Store, p ids
 	out.Facts = []*internalv1.BackupFile{put(t, to, p, "facts-", records)}
 	records = nil
 	var term *internalv1.LogTerm
-	if err := a.Entries(t.Context(), p, 0, func(_ logformat.LSN, epoch ids.Epoch, boot uint64, e *internalv1.LogEntry) error {
-		term = &internalv1.LogTerm{Epoch: uint64(epoch), Boot: boot}
+	if err := a.Entries(t.Context(), p, 0, false, entryFunc(func(of logformat.Term, e *internalv1.LogEntry) error {
+		term = of.Proto()
 		b, err := proto.Marshal(e)
 		records = append(records, b)
 		return err
-	}); err != nil {
+	})); err != nil {
 		t.Fatal(err)
 	}
 	f := put(t, to, p, fmt.Sprintf("log-%020d-%020d-%d.%d-", first, last, term.GetEpoch(), term.GetBoot()), records)
@@ -376,4 +377,13 @@ func TestDamage(t *testing.T) {
 			t.Error(err)
 		}
 	})
+}
+
+// entryFunc is a partition.EntryWriter for a log without column files.
+type entryFunc func(logformat.Term, *internalv1.LogEntry) error
+
+func (entryFunc) File(*internalv1.ColumnFilePart) error { return errors.ErrUnsupported }
+
+func (f entryFunc) Entry(_ logformat.LSN, term logformat.Term, e *internalv1.LogEntry) (bool, error) {
+	return false, f(term, e)
 }

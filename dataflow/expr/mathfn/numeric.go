@@ -1,6 +1,7 @@
 package mathfn
 
 import (
+	"bytes"
 	"math"
 
 	"github.com/cockroachdb/apd/v3"
@@ -107,6 +108,10 @@ func RoundNumeric(dst, a []byte, digits int64) ([]byte, error) {
 
 // TruncNumeric appends a, truncated to a number of decimal places.
 func TruncNumeric(dst, a []byte, digits int64) ([]byte, error) {
+	// Cutting the text is enough, unless it needs padding or could become -0.
+	if point := bytes.IndexByte(a, '.'); point > 0 && digits >= 0 && digits < int64(len(a)-point) && !bytes.HasPrefix(a, []byte("-0")) {
+		return append(dst, a[:point+int(min(digits, 1)+digits)]...), nil
+	}
 	return cutNumeric(dst, a, digits, number.TruncateDecimal)
 }
 

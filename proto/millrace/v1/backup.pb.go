@@ -530,12 +530,15 @@ func (x *BackupCut) GetLiveBytes() uint64 {
 }
 
 type ReadBackupRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	Partition     uint32                 `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
-	Part          BackupPart             `protobuf:"varint,3,opt,name=part,proto3,enum=millrace.v1.BackupPart" json:"part,omitempty"`
-	From          uint64                 `protobuf:"varint,4,opt,name=from,proto3" json:"from,omitempty"`       // of the log: the first entry
-	Segment       string                 `protobuf:"bytes,10,opt,name=segment,proto3" json:"segment,omitempty"` // of BACKUP_PART_SEGMENT: its name
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Id        string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Partition uint32                 `protobuf:"varint,2,opt,name=partition,proto3" json:"partition,omitempty"`
+	Part      BackupPart             `protobuf:"varint,3,opt,name=part,proto3,enum=millrace.v1.BackupPart" json:"part,omitempty"`
+	From      uint64                 `protobuf:"varint,4,opt,name=from,proto3" json:"from,omitempty"`       // of the log: the first entry
+	Segment   string                 `protobuf:"bytes,10,opt,name=segment,proto3" json:"segment,omitempty"` // of BACKUP_PART_SEGMENT: its name
+	// Of the log. If it is not 0, sealed batches may come as stubs, after their column files. The records then form runs of about this many bytes,
+	// none of which needs another one.
+	FileBytes     uint64 `protobuf:"varint,11,opt,name=file_bytes,json=fileBytes,proto3" json:"file_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -605,10 +608,18 @@ func (x *ReadBackupRequest) GetSegment() string {
 	return ""
 }
 
+func (x *ReadBackupRequest) GetFileBytes() uint64 {
+	if x != nil {
+		return x.FileBytes
+	}
+	return 0
+}
+
 type ReadBackupResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Data          []byte                 `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"` // whole records, each with its length before it, as they belong into a file
-	Last          *BackupPosition        `protobuf:"bytes,2,opt,name=last,proto3" json:"last,omitempty"` // of the log: its last entry
+	Data          []byte                 `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"`            // whole records, each with its length before it, as they belong into a file
+	Last          *BackupPosition        `protobuf:"bytes,2,opt,name=last,proto3" json:"last,omitempty"`            // of the log: its last entry
+	Continues     bool                   `protobuf:"varint,3,opt,name=continues,proto3" json:"continues,omitempty"` // the run goes on in the next response, which therefore belongs into the same file
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -655,6 +666,13 @@ func (x *ReadBackupResponse) GetLast() *BackupPosition {
 		return x.Last
 	}
 	return nil
+}
+
+func (x *ReadBackupResponse) GetContinues() bool {
+	if x != nil {
+		return x.Continues
+	}
+	return false
 }
 
 type FinishBackupRequest struct {
@@ -1023,17 +1041,20 @@ const file_millrace_v1_backup_proto_rawDesc = "" +
 	"\x06agreed\x18\x06 \x03(\rR\x06agreed\x12\"\n" +
 	"\n" +
 	"live_bytes\x18\a \x01(\x04H\x00R\tliveBytes\x88\x01\x01B\r\n" +
-	"\v_live_bytes\"\x9c\x01\n" +
+	"\v_live_bytes\"\xbb\x01\n" +
 	"\x11ReadBackupRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\rR\tpartition\x12+\n" +
 	"\x04part\x18\x03 \x01(\x0e2\x17.millrace.v1.BackupPartR\x04part\x12\x12\n" +
 	"\x04from\x18\x04 \x01(\x04R\x04from\x12\x18\n" +
 	"\asegment\x18\n" +
-	" \x01(\tR\asegment\"Y\n" +
+	" \x01(\tR\asegment\x12\x1d\n" +
+	"\n" +
+	"file_bytes\x18\v \x01(\x04R\tfileBytes\"w\n" +
 	"\x12ReadBackupResponse\x12\x12\n" +
 	"\x04data\x18\x01 \x01(\fR\x04data\x12/\n" +
-	"\x04last\x18\x02 \x01(\v2\x1b.millrace.v1.BackupPositionR\x04last\"\x90\x01\n" +
+	"\x04last\x18\x02 \x01(\v2\x1b.millrace.v1.BackupPositionR\x04last\x12\x1c\n" +
+	"\tcontinues\x18\x03 \x01(\bR\tcontinues\"\x90\x01\n" +
 	"\x13FinishBackupRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1a\n" +

@@ -265,7 +265,9 @@ func (f *request) take(ctx context.Context, t Topic, p *fetched, to int64) int16
 	}
 	at, stream := t.Place(p.index)
 	before := p.records.size
-	err := f.s.cfg.Logs.ReadReady(at, stream, ids.Offset(p.next), most, 0, f.ring, func(b *logformat.Batch) (bool, error) {
+	cursor := logformat.NewCursor(at, stream, ids.Offset(p.next))
+	cursor.MaxBytes, cursor.Wake = most, f.ring
+	err := f.s.cfg.Logs.Read(cursor, func(b *logformat.Batch) (bool, error) {
 		if int64(b.BaseOffset) >= to {
 			return false, nil
 		}

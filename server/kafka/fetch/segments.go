@@ -4,6 +4,7 @@ import (
 	"math/bits"
 	"sync"
 
+	"github.com/millrace/millrace/internal/buffer"
 	"github.com/millrace/millrace/internal/recordbatch"
 	"github.com/millrace/millrace/partition/logformat"
 )
@@ -40,6 +41,7 @@ type segments struct {
 	chunk []byte // memory for copies, as far as it is used
 	grows bool   // the last part is the end of the chunk
 	taken []*[]byte
+	held  []*buffer.Lease // of the parts that are not copies
 }
 
 // free gives the chunks back, once the answer was sent.
@@ -48,6 +50,9 @@ func (s *segments) free() {
 		if class := bits.Len(uint(cap(*b) - 1)); class <= chunkMost {
 			chunks[class].Put(b)
 		}
+	}
+	for _, l := range s.held {
+		l.Release()
 	}
 	*s = segments{}
 }
@@ -76,7 +81,7 @@ func (s *segments) batch(b *logformat.Batch, body []byte, crc uint32, kept bool)
 		s.parts = append(s.parts, s.chunk[from:])
 	}
 	if s.grows = !kept; kept {
-		s.parts = append(s.parts, body)
+		s.parts, s.held = append(s.parts, body), append(s.held, b.Lease.Hold())
 	}
 	s.size += recordbatch.FrameLen + len(body)
 }

@@ -11,11 +11,10 @@ import (
 
 // Set parses all tokens of the cursor as SET or RESET of a setting, which is a statement or the end of ALTER ROLE.
 func Set(c *cursor.Cursor) (*syntax.Set, error) {
-	s := &syntax.Set{Base: c.Base()}
-	reset := c.Word(0) == "reset"
+	s := &syntax.Set{Base: c.Base(), Reset: c.Word(0) == "reset"}
 	c.Index = 1
 	var err error
-	if reset {
+	if s.Reset {
 		s.Default = true
 		if s.Name, err = SettingName(c, "a setting"); err != nil {
 			return nil, err

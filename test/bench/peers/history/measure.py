@@ -73,4 +73,5 @@ def main() -> None:
     json.dump({"Bytes": size, "Queries": [measure(run, query["Text"]) for query in dataset["Queries"]]}, sys.stdout)
 
 
-main()
+if __name__ == "__main__":
+    main()

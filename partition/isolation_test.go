@@ -1,7 +1,9 @@
 package partition
 
 import (
+	"cmp"
 	"fmt"
+	"io"
 	"maps"
 	"strings"
 	"testing"
@@ -46,7 +48,7 @@ func TestCommittedReads(t *testing.T) {
 	var got []string
 	read := func(maxTick ids.Tick) string {
 		got = nil
-		if err := h.ReadRecords(0, 1, maxTick, func(b *logformat.Batch) (bool, error) {
+		if err := h.Read(logformat.NewFollowCursor(0, 1, 0, maxTick), func(b *logformat.Batch) (bool, error) {
 			got = append(got, fmt.Sprintf("%d%s", b.BaseOffset, values(b)))
 			if b.Transactional && b.Tick != marker.Tick {
 				t.Errorf("the transaction's batch at %d has tick %d, its marker %d", b.BaseOffset, b.Tick, marker.Tick)
@@ -63,20 +65,46 @@ func TestCommittedReads(t *testing.T) {
 	for _, r := range []struct {
 		from  ids.Offset
 		want  string
+		next  ids.Offset
 		waits bool
-	}{{0, "0ab 2c 3- 4d 5ef 7- 8-", true}, {3, "3- 4d 5ef 7- 8-", true}, {7, "7- 8-", true}, {9, "", true}, {10, "10h", false}} {
+	}{{0, "0ab 2c 4d 5ef", 9, true}, {3, "4d 5ef", 9, true}, {7, "", 9, true}, {9, "", 9, true}, {10, "10h", 11, false}} {
 		got = nil
-		waits, err := h.ReadStable(0, 1, r.from, 0, func(b *logformat.Batch, counts bool) (bool, error) {
-			v := "-"
-			if counts {
-				v = values(b)
-			}
-			got = append(got, fmt.Sprintf("%d%s", b.BaseOffset, v))
+		cursor := cursorWith(logformat.InOffsetOrder, 1, r.from)
+		err := h.Read(cursor, func(b *logformat.Batch) (bool, error) {
+			got = append(got, fmt.Sprintf("%d%s", b.BaseOffset, values(b)))
 			return true, nil
 		})
-		if text := strings.Join(got, " "); err != nil || text != r.want || waits != r.waits {
-			t.Errorf("from %d: %s, waits %t, %v; wanted %s", r.from, text, waits, err, r.want)
+		if text := strings.Join(got, " "); err != nil || text != r.want || cursor.Next != r.next || cursor.Blocked != r.waits {
+			t.Errorf("got %q, next %d, blocked %t, %v; want %+v", text, cursor.Next, cursor.Blocked, err, r)
 		}
+	}
+
+	// Two adjacent ranges deliver each record once, wherever they meet. So does a reader that stops or fails at each batch, and continues.
+	collect := func(more bool) func(*logformat.Batch) (bool, error) {
+		return func(b *logformat.Batch) (bool, error) {
+			got = append(got, values(b))
+			return more, nil
+		}
+	}
+	for middle := range ids.Offset(12) {
+		got = nil
+		err := cmp.Or(h.Read(logformat.NewRangeCursor(t.Context(), 0, 1, 0, middle), collect(true)),
+			h.Read(logformat.NewRangeCursor(t.Context(), 0, 1, middle, 11), collect(true)))
+		if text := strings.Join(got, " "); err != nil || text != "ab d c ef h" {
+			t.Errorf("ranges that meet at %d: %q, %v", middle, text, err)
+		}
+	}
+	got = nil
+	cursor := logformat.NewFollowCursor(0, 1, 0, logformat.NoTickBound)
+	for range 4 {
+		failed := h.Read(cursor, func(*logformat.Batch) (bool, error) { return true, io.ErrShortWrite })
+		if err := h.Read(cursor, collect(false)); err != nil || failed != io.ErrShortWrite {
+			t.Fatal(failed, err)
+		}
+		got = append(got, "|")
+	}
+	if text := strings.Join(got, " "); text != "ab | d | c ef | h |" {
+		t.Errorf("one batch at a time: %q", text)
 	}
 }
 
@@ -119,7 +147,7 @@ func TestCompactionOfTransactions(t *testing.T) {
 	c.mustRecords(0, 1, recordbatch.Marker(9, 0, true, 1, 5))
 	want["hot"], want["open"] = "3"+filler, "1"+filler
 	var rs []readRecord
-	if err := n.host.ReadRecords(0, 1, ^ids.Tick(0), func(b *logformat.Batch) (bool, error) {
+	if err := n.host.Read(cursorWith(logformat.InCommitOrder, 1, 0), func(b *logformat.Batch) (bool, error) {
 		values, err := valuesOf(b)
 		for _, v := range values {
 			rs = append(rs, readRecord{value: v})
@@ -163,17 +191,15 @@ func TestCompactionSkipsUncommittedRows(t *testing.T) {
 		eventually(t, "the log is read before its start moves", func() bool {
 			end, _ := n.host.End(0, 1)
 			consumed = nil
-			waits, err := n.host.ReadStable(0, 1, end.Start, 0, func(b *logformat.Batch, counts bool) (bool, error) {
-				if !counts {
-					return true, nil
-				}
+			cursor := cursorWith(logformat.InOffsetOrder, 1, end.Start)
+			err := n.host.Read(cursor, func(b *logformat.Batch) (bool, error) {
 				values, err := valuesOf(b)
 				for _, v := range values {
 					consumed = append(consumed, readRecord{value: v})
 				}
 				return true, err
 			})
-			return err == nil && !waits
+			return err == nil && !cursor.Blocked
 		})
 		if got := tableOf(t, consumed); got["cold"] != "old" || got["committed"] != "new" || got["aborted"] != "old" {
 			t.Errorf("a consumer has %v", got)

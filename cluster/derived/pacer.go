@@ -1,7 +1,8 @@
-package reading
+package derived
 
 import (
 	"context"
+	"runtime"
 	"time"
 
 	"github.com/millrace/millrace/internal/retry"
@@ -26,11 +27,15 @@ const (
 	maxSlice = 10 * time.Millisecond
 )
 
-// pacer limits the processor time of summarizing and sealing, which one goroutine does.
-type pacer struct {
-	host *partition.Host
-	idle func() float64 // see Deps.IdleProcessors
-	part func() float64 // see resource.Governor.BackgroundPart
+// processors is read at the start, because a node has only one under a light load.
+var processors = runtime.GOMAXPROCS(0)
+
+// Pacer limits the processor time of the paced builders.
+type Pacer struct {
+	host  *partition.Host
+	idle  func() float64 // may be nil
+	part  func() float64
+	sleep func(context.Context, time.Duration) error
 
 	load      partition.Load // at loadAt
 	loadAt    time.Time
@@ -39,16 +44,26 @@ type pacer struct {
 	sliceFrom time.Time     // the end of the last pause or rest
 	rested    time.Duration // since workFrom
 	turn      yield.Turn
+	hurries   bool
 }
 
-// begin starts a piece of work.
-func (p *pacer) begin() {
+// NewPacer returns a pacer. idle, unless it is nil, returns how many processors have been idle since its last call. part is
+// resource.Governor.BackgroundPart.
+func NewPacer(host *partition.Host, idle, part func() float64) *Pacer {
+	return &Pacer{host: host, idle: idle, part: part, sleep: retry.Pause, loadAt: time.Now()}
+}
+
+// Slowed reports whether appends leave the work only a small share.
+func (p *Pacer) Slowed() bool { return p.currentShare() < quietShare }
+
+// Begin starts a piece of work. With hurry, it does not yield to appends, which would otherwise fill the disk.
+func (p *Pacer) Begin(hurry bool) {
 	now := time.Now()
-	p.workFrom, p.sliceFrom, p.rested = now, now, 0
+	p.workFrom, p.sliceFrom, p.rested, p.hurries = now, now, 0, hurry
 }
 
-// step is called often during a piece of work, and lets other work run.
-func (p *pacer) step() {
+// Step is called often during a piece of work, and lets other work run.
+func (p *Pacer) Step() {
 	if time.Since(p.sliceFrom) < workSlice || p.currentShare() >= quietShare && p.part() == 1 {
 		p.turn.Check()
 		return
@@ -60,24 +75,27 @@ func (p *pacer) step() {
 	p.rested += p.sliceFrom.Sub(from)
 }
 
-// pause sleeps in proportion to the work since the last pause.
-func (p *pacer) pause(ctx context.Context) error {
+// Pause sleeps in proportion to the work since the last pause.
+func (p *Pacer) Pause(ctx context.Context) error {
 	share := min(p.currentShare(), p.part())
 	sleep := time.Duration(float64(time.Since(p.workFrom)-p.rested) * (1 - share) / share)
-	err := retry.Pause(ctx, max(0, min(sleep, maintainEvery)-p.rested))
-	p.begin()
+	err := p.sleep(ctx, max(0, min(sleep, passEvery)-p.rested))
+	p.Begin(p.hurries)
 	return err
 }
 
 // currentShare returns the part of one processor that the work may take now.
-func (p *pacer) currentShare() float64 {
+func (p *Pacer) currentShare() float64 {
 	if time.Since(p.loadAt) >= loadInterval || p.share == 0 {
 		p.measure()
+	}
+	if p.hurries {
+		return max(p.share, quietShare)
 	}
 	return p.share
 }
 
-func (p *pacer) measure() {
+func (p *Pacer) measure() {
 	load, seconds := p.host.Load(), time.Since(p.loadAt).Seconds()
 	busy := float64(load.AppendBytes-p.load.AppendBytes) > busyBytes*seconds || float64(load.Appends-p.load.Appends) > busyAppends*seconds
 	p.load, p.loadAt = load, time.Now()

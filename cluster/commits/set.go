@@ -1,0 +1,185 @@
+package commits
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/millrace/millrace/cluster/catalogcache"
+	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/partition/logformat"
+	"github.com/millrace/millrace/partition/replica"
+	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/record/formats"
+	"github.com/millrace/millrace/ring"
+)
+
+// setBatchBytes is the approximate size of a Set's batches. A larger record gets its own batch.
+const setBatchBytes = 1 << 20
+
+// Placer prepares records as a plain append does; see ingest.Appender.
+type Placer interface {
+	// Place assigns records to the partitions of their stream.
+	Place(*millracev1.Stream, []*millracev1.Record) (map[ids.PartitionID][]*millracev1.Record, error)
+	Compress(*millracev1.Batch)
+}
+
+// Set groups the rows and records that must commit together into the Writes of one commit. It is not safe for concurrent use.
+type Set struct {
+	applied *catalogcache.Applied
+	widths  *catalogcache.Snapshot // places all rows, so that the batches of a log have one width
+	placer  Placer
+
+	order   []*logChanges
+	byPlace map[logPlace]*logChanges
+	last    *logChanges // of the last row
+}
+
+type logPlace struct {
+	partition ids.PartitionID // of the cluster
+	log       ids.StreamID
+}
+
+// logChanges is the part of a Set for one log.
+type logChanges struct {
+	placer Placer
+	place  logPlace
+	stream *millracev1.Stream
+	at     ids.PartitionID // in the stream
+	width  int
+	since  ids.Tick
+	open   formats.BatchBuilder
+	keys   []uint64 // of open
+	full   []Batch
+	shared *logChanges // unchanged rows that are locked FOR SHARE; may be nil
+}
+
+// NewSet returns an empty set.
+func NewSet(applied *catalogcache.Applied, placer Placer) *Set {
+	return &Set{applied: applied, widths: applied.Snapshot(), placer: placer, byPlace: map[logPlace]*logChanges{}}
+}
+
+// AddRow adds the new version of a row that was read at tick since. A nil value deletes the row. It is fastest if the rows of a partition are
+// adjacent.
+func (s *Set) AddRow(table *millracev1.Stream, since ids.Tick, key, value []byte) error {
+	l, err := s.logOfKey(table, key)
+	if err != nil {
+		return err
+	}
+	if l.since = since; value == nil {
+		l.add(key, true, nil)
+	} else {
+		l.add(nil, false, value)
+	}
+	l.keys = append(l.keys, logformat.KeyHash(key))
+	return nil
+}
+
+// ShareRow adds a row that must be unchanged since a tick. Several transactions may do so concurrently, because all write the same value.
+func (s *Set) ShareRow(table *millracev1.Stream, since ids.Tick, key, value []byte) error {
+	l, err := s.logOfKey(table, key)
+	if err != nil {
+		return err
+	}
+	if l.shared == nil {
+		l.shared = &logChanges{placer: l.placer, place: l.place, stream: l.stream, at: l.at, width: l.width}
+	}
+	l.shared.since = since
+	l.shared.add(nil, false, value)
+	l.shared.keys = append(l.shared.keys, logformat.KeyHash(key))
+	return nil
+}
+
+// AddRecords adds records to the partitions that a plain append would choose. If the stream is wider than the set knows, the batches state the old width,
+// and are refused.
+func (s *Set) AddRecords(stream *millracev1.Stream, records []*millracev1.Record) error {
+	parts, err := s.placer.Place(stream, records)
+	if err != nil {
+		return err
+	}
+	for _, p := range slices.Sorted(maps.Keys(parts)) {
+		l, err := s.logOf(stream, p)
+		if err != nil {
+			return err
+		}
+		for _, r := range parts[p] {
+			if l.add(r.Key, r.Key != nil, r.Value); len(stream.PrimaryKey) > 0 {
+				l.keys = append(l.keys, logformat.KeyHash(r.Key))
+			}
+		}
+	}
+	return nil
+}
+
+// Changes yields the stream and the key hashes of each batch. It omits rows that are only locked.
+func (s *Set) Changes(yield func(*millracev1.Stream, []uint64) bool) {
+	for _, l := range s.order {
+		for _, b := range l.full {
+			if !yield(l.stream, b.Keys) {
+				return
+			}
+		}
+		if l.open.Count() > 0 && !yield(l.stream, l.keys) {
+			return
+		}
+	}
+}
+
+// Writes completes the batches, and returns one Write for each log.
+func (s *Set) Writes() (out []Write) {
+	for _, l := range s.order {
+		l.flush()
+		w := Write{Partition: l.place.partition, Log: l.place.log, Since: l.since, Batches: l.full}
+		if l.shared != nil {
+			l.shared.flush()
+			for _, b := range l.shared.full {
+				w.Batches = append(w.Batches, Batch{Batch: b.Batch, Claims: &replica.Claims{Since: l.shared.since, Relies: b.Keys}})
+			}
+		}
+		out = append(out, w)
+	}
+	return out
+}
+
+// Stream returns the stream of the i-th of the Writes.
+func (s *Set) Stream(i int) *millracev1.Stream { return s.order[i].stream }
+
+func (s *Set) logOfKey(table *millracev1.Stream, key []byte) (l *logChanges, err error) {
+	if l = s.last; l == nil || l.stream != table || l.at != ring.Partition(key, l.width) {
+		s.last, err = s.logOf(table, ring.Partition(key, s.widths.PartitionsOf(table)))
+	}
+	return s.last, err
+}
+
+func (s *Set) logOf(stream *millracev1.Stream, p ids.PartitionID) (*logChanges, error) {
+	at, log, ok := s.applied.Snapshot().Place(stream, int(p))
+	if !ok {
+		return nil, fault.New(fault.Unavailable, "partition %d of %q is not known on this node yet; retry", p, stream.Name)
+	}
+	place := logPlace{at, log}
+	l := s.byPlace[place]
+	if l == nil {
+		l = &logChanges{placer: s.placer, place: place, stream: stream, at: p, width: s.widths.PartitionsOf(stream)}
+		s.byPlace[place], s.order = l, append(s.order, l)
+	}
+	return l, nil
+}
+
+func (l *logChanges) add(key []byte, hasKey bool, value []byte) {
+	if l.open.Bytes()+len(key)+len(value) > setBatchBytes {
+		l.flush()
+	}
+	l.open.Add(key, hasKey, value)
+}
+
+// flush completes the open batch, if it has records.
+func (l *logChanges) flush() {
+	if l.open.Count() == 0 {
+		return
+	}
+	batch := l.open.Batch(l.at)
+	batch.Schema, batch.Width = &l.stream.Schema, uint32(l.width)
+	l.placer.Compress(batch)
+	l.full = append(l.full, Batch{Batch: batch, Keys: l.keys})
+	l.open, l.keys = formats.BatchBuilder{}, nil
+}

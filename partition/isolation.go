@@ -1,0 +1,134 @@
+package partition
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/partition/logformat"
+)
+
+// deliver applies the cursor's isolation to a stored batch, and passes the result to the reader.
+func (s *scan) deliver(b *logformat.Batch) (more bool, err error) {
+	switch {
+	case s.Context != nil && s.Context.Err() != nil:
+		return false, s.Context.Err()
+	case s.SkipPartial && b.BaseOffset < s.reached:
+		return true, nil
+	case s.Isolation == logformat.AsStored || !b.Transactional && !b.Control:
+		return s.fn(b)
+	case s.Isolation == logformat.InOffsetOrder:
+		return s.deliverInPlace(b)
+	case b.Committed:
+		return s.deliverAtMarker(b)
+	}
+	return true, nil
+}
+
+// deliverAtMarker delivers the whole transaction that a marker commits, because the cursor cannot rest inside it.
+func (s *scan) deliverAtMarker(marker *logformat.Batch) (bool, error) {
+	fn, enough := s.fn, false
+	_, err := s.h.readTransaction(s.Partition, s.Stream, marker, s.HideTrimmed, func(b *logformat.Batch) (bool, error) {
+		more, err := fn(b)
+		enough = enough || !more
+		return true, err
+	})
+	return !enough, err
+}
+
+// readTransaction passes the batches of the transaction that a marker ends to fn.
+func (h *Host) readTransaction(p ids.PartitionID, stream ids.StreamID, marker *logformat.Batch, hideTrimmed bool, fn func(*logformat.Batch) (more bool, err error)) (more bool, err error) {
+	c := logformat.NewCursor(p, stream, marker.First)
+	c.To, c.HideTrimmed = marker.BaseOffset, hideTrimmed
+	more = true
+	err = h.Read(c, func(b *logformat.Batch) (_ bool, err error) {
+		if b.Transactional && !b.Control && b.ProducerID == marker.ProducerID {
+			b.Tick, b.Visible = marker.Tick, marker.BaseOffset
+			more, err = fn(b)
+		}
+		return more, err
+	})
+	return more, err
+}
+
+// deliverInPlace delivers a transaction's batch if the transaction has committed, and blocks the cursor if it is still open.
+func (s *scan) deliverInPlace(b *logformat.Batch) (more bool, err error) {
+	if s.outcomes == nil || b.BaseOffset >= s.outcomes.until {
+		if s.outcomes, err = s.h.outcomes(s.Partition, s.Stream, b.BaseOffset, s.To); err != nil {
+			return false, err
+		}
+	}
+	switch {
+	case b.BaseOffset >= s.outcomes.stable:
+		s.Blocked = true
+		return false, nil
+	case s.outcomes.counts(b):
+		return s.fn(b)
+	}
+	return true, nil
+}
+
+// outcomes tells how the transactions of a stretch of a log have ended.
+type outcomes struct {
+	stable  ids.Offset           // the last stable offset
+	until   ids.Offset           // the stretch ends here
+	aborted []AbortedTransaction // that haven't begun yet
+	now     map[uint64]bool      // producers with an aborted one under way
+}
+
+func (h *Host) outcomes(p ids.PartitionID, stream ids.StreamID, from, to ids.Offset) (*outcomes, error) {
+	end, err := h.End(p, stream)
+	if err != nil || from >= end.Stable {
+		return &outcomes{}, err
+	}
+	const stretch = 1 << 20 // bounds the work of one read in a long history
+	o := &outcomes{stable: end.Stable, until: min(end.Stable, from+stretch, to), now: map[uint64]bool{}}
+	o.aborted, err = h.Aborted(p, stream, from, o.until)
+	return o, err
+}
+
+// counts tells whether a transactional batch's records count. Batches must come in order.
+func (o *outcomes) counts(b *logformat.Batch) bool {
+	for len(o.aborted) > 0 && o.aborted[0].First <= b.BaseOffset {
+		o.now[uint64(o.aborted[0].ProducerID)] = true
+		o.aborted = o.aborted[1:]
+	}
+	if b.Control {
+		delete(o.now, b.ProducerID)
+		return false
+	}
+	return !o.now[b.ProducerID]
+}
+
+// readInvisible is Read with logformat.Invisible.
+func (h *Host) readInvisible(c *logformat.Cursor, fn func(*logformat.Batch) (more bool, err error)) error {
+	p, stream, ctx := c.Partition, c.Stream, cmp.Or(c.Context, context.Background())
+	x, err := h.extent(p, stream)
+	more := true
+	if err == nil && x.Start > 0 {
+		err = h.Read(logformat.NewCursor(p, stream, x.Start), func(first *logformat.Batch) (_ bool, err error) {
+			if first.BaseOffset < x.Start {
+				if err = first.HideFrom(x.Start); err == nil {
+					more, err = fn(first)
+				}
+			}
+			return false, err
+		})
+	}
+	if err != nil || !more {
+		return err
+	}
+	listErr := h.endedFrom(p, stream, x.Start, func(marker ids.Offset, t *logformat.EndedTransaction) bool {
+		if t.Commits || t.First == marker {
+			return true
+		}
+		end := &logformat.Batch{BaseOffset: marker, First: t.First, ProducerID: uint64(logformat.KafkaID(t.Producer))}
+		more, err = h.readTransaction(p, stream, end, true, func(b *logformat.Batch) (bool, error) {
+			b.Tick = ids.Tick(b.TimeMicros) // there is no commit tick, and a decoder compares event times with the tick
+			more, err := fn(b)
+			return more, cmp.Or(ctx.Err(), err)
+		})
+		return more && err == nil
+	})
+	return cmp.Or(err, listErr)
+}

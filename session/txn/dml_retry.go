@@ -1,0 +1,120 @@
+package txn
+
+import (
+	"context"
+	"errors"
+
+	"github.com/millrace/millrace/cluster/reading"
+	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/retry"
+)
+
+// changeAttempt is what the earlier attempts of an autocommit statement have decided for the next one.
+type changeAttempt struct {
+	failures  int
+	singleRow bool // try the path for a single row first
+	current   bool // the read includes all writes that precede the statement
+}
+
+// changeOutcome is how an attempt has ended.
+type changeOutcome uint8
+
+const (
+	changeFinished      changeOutcome = iota // it has committed, or failed permanently
+	changeNeedsSnapshot                      // the path for a single row cannot read the row here and now
+	changeOutdatedPlan                       // the table or its rules have changed since the statement was planned
+	changeLostInput                          // a partition has moved after it had returned rows, or the tick has expired
+	changeUnconfirmed                        // the result may come from an old read, and no conditional write would detect that
+	changeConflict                           // another writer has changed one of the rows
+)
+
+// run evaluates and commits the statement, and repeats it until it has finished.
+func (c *changer) run(ctx context.Context) error {
+	leave := func() {}
+	defer func() { leave() }()
+	for a := (changeAttempt{singleRow: true}); ; {
+		outcome, err := c.attempt(ctx, &a)
+		switch outcome {
+		case changeFinished:
+			return err
+		case changeNeedsSnapshot:
+			a.singleRow = false
+			continue // this is not a failure
+		case changeOutdatedPlan:
+			err = c.replan(ctx)
+		case changeLostInput:
+			if retry.Pause(ctx, retry.Soon) == nil {
+				err = nil
+			}
+		case changeUnconfirmed:
+			a.current, err = true, c.wr.reader.CatchUp(ctx)
+		case changeConflict:
+			if a.singleRow = false; a.failures == 0 {
+				// Statements that conflict take turns. Otherwise all but one would fail again.
+				endTurn, err := c.takeTurn(ctx)
+				if err != nil {
+					return err
+				}
+				leave = endTurn
+			}
+			err = c.pauseAfterConflict(ctx, a.failures+1)
+		}
+		if err != nil {
+			return err
+		}
+		a.failures++
+	}
+}
+
+// attempt reads at one tick, computes the new rows, and commits them on the condition that the old ones have not changed since.
+func (c *changer) attempt(ctx context.Context, a *changeAttempt) (_ changeOutcome, err error) {
+	var l *reading.Layout
+	if a.singleRow {
+		l = c.autocommitLayout(ctx)
+	}
+	if a.singleRow = l != nil; !a.singleRow {
+		l, err = c.optimisticLayout(ctx, a.failures == 0 && !a.current)
+	}
+	if reading.IsReplaced(err) {
+		return changeOutdatedPlan, nil
+	} else if err != nil {
+		return changeFinished, err
+	}
+
+	writes, err := c.evaluateAutocommit(ctx, l)
+	switch {
+	case a.singleRow && (reading.NotAsNow(err) || reading.Elsewhere(err)):
+		return changeNeedsSnapshot, nil
+	case reading.IsReplaced(err) || errors.Is(err, errOtherRules):
+		return changeOutdatedPlan, nil
+	case reading.Elsewhere(err) || TickExpired(err) && a.failures < maxExpiredRetries:
+		return changeLostInput, err
+	case fault.Retryable(err) || errors.Is(err, errNeedsBulk):
+		return changeFinished, err
+	case !a.current && !a.singleRow && !c.confirms(writes, err): // before the next case: an old read can also cause an error, such as a duplicate key
+		return changeUnconfirmed, nil
+	case err != nil:
+		return changeFinished, err
+	}
+
+	if c.counted != nil { // a retry keeps the generated values
+		c.given = c.counted
+	}
+	c.reads = readBy(l)
+	conflict, err := c.commit(ctx, writes, l.Tick)
+	switch {
+	case errors.Is(err, errOtherRules):
+		return changeOutdatedPlan, nil
+	case err == nil && conflict:
+		return changeConflict, nil
+	}
+	return changeFinished, err
+}
+
+func (c *changer) pauseAfterConflict(ctx context.Context, failures int) error {
+	c.wr.engine.leader.RequestTick() // it includes the conflicting change
+	if err := retry.Pause(ctx, retry.AfterConflict(failures)); err != nil {
+		return fault.Wrap(fault.Unavailable, err, "table %q: too many concurrent changes of the same rows; retry", c.ch.Table.Name).WithReason("TABLE_BUSY")
+	}
+	return nil
+}
