@@ -25,39 +25,39 @@ run: build # three nodes, real flights, live views: about a minute
 export RAPID_SEED ?= 1
 
 # The concurrent packages also run with the race detector. It makes them ten times slower, so they run with -short.
-RACED := ./views ./views/scheduler ./views/shipping ./partition ./partition/tiering ./coordinator ./node ./cluster/reading ./session/... ./test/scenarios ./test/jobs ./client \
+RACED := ./views ./views/scheduler ./views/shipping ./partition ./partition/tiering ./coordinator ./node ./cluster/reading ./session/... ./test/features/scenarios ./test/features/jobs ./client \
   ./server/console ./server/grpcserver ./server/httpingest ./server/kafka ./server/listener ./server/pgwire ./server/registry \
   ./cluster/commits ./cluster/ingest ./cluster/journal
 
 # Black-box tests whose nodes are the real binary with the race detector. Together they use every protocol, the audit log, alert delivery and queues.
 RACED_BINARY := -run '^Test(RefusalsOfEveryProtocolAreAudited|InsertOnlyRace|RejectedAlertIsReportedAndDeliveredLater|BankSurvivesCrashes|ShareGroupWorksOnQueue)$$' \
-  ./test/privileges ./test/queues
+  ./test/features/privileges ./test/features/queues
 
 # Tests of clusters mostly wait for ticks and timeouts, so more packages run at once than there are cores.
 JOBS ?= $(shell echo $$(($$(getconf _NPROCESSORS_ONLN) + 1)))
 TEST := $(GO) test -json -vet=off -p $(JOBS) -parallel 4
 
-# test/summary prints the results and, last, what was skipped. A pipe hides the exit status of go test, so a failure is passed on as an event.
+# test/kit/summary prints the results and, last, what was skipped. A pipe hides the exit status of go test, so a failure is passed on as an event.
 FAILED := echo '{"Action": "fail", "Package": "go test"}'
-SUMMARY := $(GO) run ./test/summary
+SUMMARY := $(GO) run ./test/kit/summary
 
 # The binaries are built first, so that no test occupies a job while it waits for them, and no package has to check whether they are current.
 BINARIES := MILLRACE_BINARY=$(CURDIR)/bin/millrace-test MILLRACE_FAULTY_BINARY=$(CURDIR)/bin/millrace-test-faulty
 
 .PHONY: test-binaries
 test-binaries:
-	@MILLRACE_BINARY= MILLRACE_FAULTY_BINARY= $(GO) test -vet=off $(TEST_TAGS) -count=1 -timeout 1h -run '^TestBinaries$$' ./test/process
+	@MILLRACE_BINARY= MILLRACE_FAULTY_BINARY= $(GO) test -vet=off $(TEST_TAGS) -count=1 -timeout 1h -run '^TestBinaries$$' ./test/kit/process
 
 # The packages that take the longest start first. The chaos test runs alone: beside other clusters, its replicas cannot catch up after a fault.
 .PHONY: test
 test: test-binaries # the tests that need only Go, a C compiler and make
 	@{ $(BINARIES) $(TEST) -timeout 30m $(TEST_TAGS) -skip '^Test(DeliberateFaults|Chaos)$$' \
 	    $(filter-out %/test/browser,$(shell $(GO) list -e -find ./test/... ./views ./storage ./node ./...)) || $(FAILED); \
-	  $(BINARIES) $(TEST) -timeout 30m $(TEST_TAGS) -run '^TestChaos$$' ./test/chaos || $(FAILED); } | $(SUMMARY)
+	  $(BINARIES) $(TEST) -timeout 30m $(TEST_TAGS) -run '^TestChaos$$' ./test/faults/chaos || $(FAILED); } | $(SUMMARY)
 
 .PHONY: test-browser
 test-browser: test-binaries # the console in Chromium
-	@{ $(BINARIES) $(TEST) -timeout 30m $(TEST_TAGS) ./test/browser || $(FAILED); } | $(SUMMARY)
+	@{ $(BINARIES) $(TEST) -timeout 30m $(TEST_TAGS) ./test/features/browser || $(FAILED); } | $(SUMMARY)
 
 # The race detector ignores C code, which is therefore compiled without optimization.
 RACE := CGO_CFLAGS=-O0 GORACE=atexit_sleep_ms=0 $(TEST) -timeout 30m -race -exec 'env "CGO_CFLAGS=$(CGO_CFLAGS)"'
@@ -79,28 +79,28 @@ quick: # within a minute once the build cache is warm: formatting, compilation, 
 	@{ $(TEST) $(TEST_TAGS) -short $(QUICK) || $(FAILED); } | $(SUMMARY)
 
 # The packages that take the longest start first.
-SYSTEM_PACKAGES = ./test/tools ./connect/postgres ./test/brokers $(sort $(dir $(shell grep -rl --include='*_test.go' '^func TestSystem' .)))
+SYSTEM_PACKAGES = ./test/oracles/tools ./connect/postgres ./test/features/brokers $(sort $(dir $(shell grep -rl --include='*_test.go' '^func TestSystem' .)))
 
 .PHONY: test-systems
-test-systems: test-binaries # the tests against real servers, which it installs and starts; ALL=1 adds the slow ones and other versions. See test/systems/README.md
+test-systems: test-binaries # the tests against real servers, which it installs and starts; ALL=1 adds the slow ones and other versions. See test/kit/systems/README.md
 	@{ $(BINARIES) MILLRACE_SYSTEMS=$(if $(ALL),all,standard) $(TEST) -timeout $(if $(ALL),3h,30m) $(TEST_TAGS) -count=1 -run '^TestSystem' $(SYSTEM_PACKAGES) || $(FAILED); } | $(SUMMARY)
 
 .PHONY: test-systems-core
-test-systems-core: SYSTEM_PACKAGES = ./connect/postgres ./connect/mysql ./connect/s3 ./test ./connect/redis ./connect/nats ./connect/mqtt ./cluster/backup ./test/privileges ./test/erasure ./test/sdk
+test-systems-core: SYSTEM_PACKAGES = ./connect/postgres ./connect/mysql ./connect/s3 ./test/features/core ./connect/redis ./connect/nats ./connect/mqtt ./cluster/backup ./test/features/privileges ./test/features/erasure ./test/features/sdk
 test-systems-core: test-systems # the part that CI runs
 
 .PHONY: test-upgrade
 test-upgrade: test-binaries # builds the previous release from git, upgrades a cluster of it under load, and runs its black-box tests against this binary
-	$(BINARIES) $(GO) test -vet=off $(TEST_TAGS),upgrade -timeout 2h -count=1 -v -run '^Test(RollingUpgrade|Previous)' ./test/upgrade
+	$(BINARIES) $(GO) test -vet=off $(TEST_TAGS),upgrade -timeout 2h -count=1 -v -run '^Test(RollingUpgrade|Previous)' ./test/faults/upgrade
 
 # It is a module of its own, because Prometheus's test package links its whole database and the SDKs of three clouds.
 .PHONY: test-promql
 test-promql: # the tests of Prometheus's engine, over unsealed and sealed samples
-	$(GO) test -C test/prometheus/engine -vet=off $(TEST_TAGS) -count=1 .
+	$(GO) test -C test/oracles/prometheus/engine -vet=off $(TEST_TAGS) -count=1 .
 
 .PHONY: faults
 faults: # after a change of coordinator, partition, views/progress or a simulation: whether these find mistakes that are put in on purpose
-	$(GO) test -vet=off $(TEST_TAGS) -v -timeout 1h -run '^TestDeliberateFaults$$' ./coordinator ./partition ./partition/replica ./views/progress ./test/simulation ./test/chaos
+	$(GO) test -vet=off $(TEST_TAGS) -v -timeout 1h -run '^TestDeliberateFaults$$' ./coordinator ./partition ./partition/replica ./views/progress ./test/faults/simulation ./test/faults/chaos
 
 .PHONY: simulate-scale
 simulate-scale: # messages, bytes and moves of 50 and 200 simulated nodes with 1,024 partitions; see docs/operations/capacity.md
@@ -115,13 +115,13 @@ POWER ?=
 
 .PHONY: chaos
 chaos: # disturb a cluster and check all it says; DURATION, NODES, SEED, RUNS, FAULTS=kill,cut,..., POWER=1, ARCHIVE=1, PREVIOUS=binary
-	$(GO) run ./test/chaos -duration $(DURATION) -nodes $(NODES) -seed $(SEED) -runs $(RUNS) -faults "$(FAULTS)" $(if $(POWER),-power) $(if $(ARCHIVE),-archive) -previous "$(PREVIOUS)"
+	$(GO) run ./test/faults/chaos -duration $(DURATION) -nodes $(NODES) -seed $(SEED) -runs $(RUNS) -faults "$(FAULTS)" $(if $(POWER),-power) $(if $(ARCHIVE),-archive) -previous "$(PREVIOUS)"
 
 WORKLOAD ?=
 
 .PHONY: simulate
-simulate: # random workloads and faults on simulated clusters, on all cores; DURATION, SEED, WORKLOAD=file; see test/simulation/DESIGN.md
-	$(GO) test -C test/simulation -vet=off $(TEST_TAGS) -count=1 -timeout 0 -run '^TestSimulate$$' -duration $(DURATION) -seed $(SEED) -workload "$(abspath $(WORKLOAD))" $(FLAGS)
+simulate: # random workloads and faults on simulated clusters, on all cores; DURATION, SEED, WORKLOAD=file; see test/faults/simulation/DESIGN.md
+	$(GO) test -C test/faults/simulation -vet=off $(TEST_TAGS) -count=1 -timeout 0 -run '^TestSimulate$$' -duration $(DURATION) -seed $(SEED) -workload "$(abspath $(WORKLOAD))" $(FLAGS)
 
 .PHONY: simulate-commit
 simulate-commit: # the same for three minutes, with seeds that the commit determines
@@ -129,12 +129,12 @@ simulate-commit: # the same for three minutes, with seeds that the commit determ
 
 .PHONY: expensive
 expensive: build # generated views and queries that try to take a node past its memory; DURATION, SEED, FLAGS="-memory 768"
-	MILLRACE_BINARY=$(CURDIR)/bin/millrace $(GO) test -C test/isolation -vet=off -count=1 -timeout 0 -v -run '^TestExpensiveWorkloads$$' -duration $(DURATION) -seed $(SEED) $(FLAGS)
+	MILLRACE_BINARY=$(CURDIR)/bin/millrace $(GO) test -C test/features/isolation -vet=off -count=1 -timeout 0 -v -run '^TestExpensiveWorkloads$$' -duration $(DURATION) -seed $(SEED) $(FLAGS)
 
 .PHONY: soak
 soak: DURATION = 30m
 soak: build # whether anything grows on three nodes under a steady load; DURATION (at least 10m), KILL=10m kills a node that often
-	MILLRACE_BINARY=$(CURDIR)/bin/millrace $(GO) test ./test/soak -run TestSoak -v -count=1 -timeout 0 -duration $(DURATION) $(if $(KILL),-kill $(KILL))
+	MILLRACE_BINARY=$(CURDIR)/bin/millrace $(GO) test ./test/faults/soak -run TestSoak -v -count=1 -timeout 0 -duration $(DURATION) $(if $(KILL),-kill $(KILL))
 
 # With -trimpath, cached output of cgo names the checkout that built it first, and vet reads the source there. -I gives each checkout its own entry.
 .PHONY: vet
@@ -198,7 +198,7 @@ bench-memory: build # RSS of a node with 256 MiB and 2.8 GB of state in all it d
 
 .PHONY: bench-isolation
 bench-isolation: build # a well-behaved tenant beside each of 23 careless workloads, on one node and on three; twelve minutes; FLAGS="-nodes 1 -only JavaScript -queue -restart -cgroup DIR"
-	MILLRACE_BINARY=$(CURDIR)/bin/millrace $(GO) test -C test/isolation -vet=off -tags bench,pebblegozstd -count=1 -timeout 0 -run '^TestBesideCarelessWorkloads$$' $(FLAGS)
+	MILLRACE_BINARY=$(CURDIR)/bin/millrace $(GO) test -C test/features/isolation -vet=off -tags bench,pebblegozstd -count=1 -timeout 0 -run '^TestBesideCarelessWorkloads$$' $(FLAGS)
 
 .PHONY: bench-move
 bench-move: build # a fourth node joins 5 GB of log and 1 GB of view state under load, then one is drained; some ten minutes, 25 GB of disk
@@ -223,7 +223,7 @@ bench-history: build # queries over 2 and 20 million sealed records, beside Clic
 
 .PHONY: bench-tpch
 bench-tpch: build # TPC-H at scale factor 1 beside DuckDB, with the default memory and with 256 MiB; bench-history includes it unless it has FLAGS; FLAGS="-scale 0.1 -memory 4GiB"
-	MILLRACE_SYSTEMS=all MILLRACE_BINARY=$(CURDIR)/bin/millrace $(GO) test -C test/tpc -vet=off -tags bench,pebblegozstd -count=1 -timeout 0 -run '^TestSystemTPCHBesideDuckDB$$' -scale 1 $(FLAGS)
+	MILLRACE_SYSTEMS=all MILLRACE_BINARY=$(CURDIR)/bin/millrace $(GO) test -C test/oracles/tpc -vet=off -tags bench,pebblegozstd -count=1 -timeout 0 -run '^TestSystemTPCHBesideDuckDB$$' -scale 1 $(FLAGS)
 
 .PHONY: bench-kafka
 bench-kafka: build # Kafka's own performance tools against Millrace; FLAGS=-peers runs Kafka beside: some twenty minutes; needs a JDK and Maven
@@ -235,7 +235,7 @@ bench-queues: build # jobs per CPU second beside Kafka's share groups and Rabbit
 
 .PHONY: bench-metrics
 bench-metrics: build # ingestion, size, dashboard queries and memory beside Prometheus, with 100,000 and a million series; 45 minutes, 8 GB of memory; FLAGS="-series 1000000 -scrapes 30 -peer=false"
-	MILLRACE_SYSTEMS=all MILLRACE_BINARY=$(CURDIR)/bin/millrace $(GO) test -C test/prometheus -vet=off -tags bench,pebblegozstd -count=1 -timeout 0 -run '^TestSystemBench' $(FLAGS)
+	MILLRACE_SYSTEMS=all MILLRACE_BINARY=$(CURDIR)/bin/millrace $(GO) test -C test/oracles/prometheus -vet=off -tags bench,pebblegozstd -count=1 -timeout 0 -run '^TestSystemBench' $(FLAGS)
 
 .PHONY: bench-peers
 bench-peers: build # appends beside Kafka, and Nexmark beside Flink, three warmed-up runs of each in turn: hours; needs a JDK, Maven and python3
@@ -243,13 +243,13 @@ bench-peers: build # appends beside Kafka, and Nexmark beside Flink, three warme
 
 .PHONY: differential
 differential: build # generated queries as live views against PostgreSQL 15; FLAGS="-postgres DSN -duration 1h", -nodes 3 for real processes
-	$(GO) run ./test/differential $(FLAGS)
+	$(GO) run ./test/oracles/differential $(FLAGS)
 
 BROKER ?= 127.0.0.1:9092
 
 .PHONY: clients
-clients: # real clients of Kafka's protocol against BROKER, in a table; see test/clients/README.md
-	test/clients/run $(BROKER)
+clients: # real clients of Kafka's protocol against BROKER, in a table; see test/oracles/clients/README.md
+	test/oracles/clients/run $(BROKER)
 
 .PHONY: package
 package: # dist/: a .deb, a tarball, a container image and a Helm chart, for this machine's architecture; minutes, as C code is compiled anew
@@ -261,4 +261,4 @@ package-test: # whether Kubernetes takes the Helm chart
 
 .PHONY: pictures
 pictures: build # docs/pictures, from the demo's console; needs Chromium
-	MILLRACE_BINARY=$(CURDIR)/bin/millrace $(GO) test -v -count=1 -tags pictures,pebblegozstd -run '^TestPictures$$' ./test/browser
+	MILLRACE_BINARY=$(CURDIR)/bin/millrace $(GO) test -v -count=1 -tags pictures,pebblegozstd -run '^TestPictures$$' ./test/features/browser

@@ -28,7 +28,7 @@ import (
 	"github.com/millrace/millrace/internal/network"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/storage"
-	"github.com/millrace/millrace/test/ports"
+	"github.com/millrace/millrace/test/kit/ports"
 )
 
 // A probe of memberlist under way outlives its Shutdown by up to its timeout. TestDamagedRaftLog leaves a goroutine that

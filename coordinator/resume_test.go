@@ -9,7 +9,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
-	"github.com/millrace/millrace/test/ports"
+	"github.com/millrace/millrace/test/kit/ports"
 )
 
 // TestSentOnceBack: what a leader has for a follower that is off isn't given up and tried less and less often, but waits, and is sent when the follower answers a heartbeat. When

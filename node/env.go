@@ -8,7 +8,7 @@ import (
 	"github.com/millrace/millrace/internal/network"
 )
 
-// Env is the machine that a node runs on. The zero value is the real machine; test/simulation supplies one that it can crash and partition.
+// Env is the machine that a node runs on. The zero value is the real machine; test/faults/simulation supplies one that it can crash and partition.
 type Env struct {
 	// Network carries all of the node's ports, and its connections to other nodes and to the receivers of alerts.
 	Network network.Network

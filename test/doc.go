@@ -1,19 +1,10 @@
-// Package test holds what checks the whole: the layers, the generated code, and black-box tests of the built binary
-// with real processes, real clients and faults. Nothing imports it.
+// Package test checks the source tree as a whole: the import rules, the generated code and the names in comments.
 //
-// Which file checks what, in files called NAME_test.go:
+// Its subdirectories have the tests that span packages:
 //
-//	statements      sql_scenarios (all of SQL, from testdata), sql_command, joins, as_of, explain_analyze, indexes, replace_view, alter,
-//	                tables, table_compaction, column_types, list_aggregates, now_in_views, alert_statements
-//	records         send_read, acknowledged_records (flights, sent while nodes die), future_records, large_records, generated_source
-//	views           view_answers (each says what its query says), views_after_restart, nexmark
-//	PostgreSQL      pg, pg_wire (messages, from testdata), pg_tools, pg_expressions, pg_names, pg_rows, pg_declared_types, grafana
-//	Kafka           kafka, kafka_admin, kafka_groups, kafka_transactions, kafka_sql, kafka_viewtopic, kafka_source, kafka_sink
-//	other clients   grpc, http_inlets, http_login, prometheus, agent
-//	the cluster     serve (one node: flags, exit codes, status), three_nodes, membership, cut_off_node, clock_steps, now_in_views
-//	faults          damaged_folder, recover_unsafe, resource_limits
-//	operation       metrics, traces, alerts, audit, secrets, tls, restore, demo
-//	the code        layers, comment_names
-//
-// harness_test.go starts processes and waits for conditions; sql_command_test.go has the helpers that run statements.
+//	kit       what the tests share: nodes, polling, other systems' servers, and fault injection
+//	features  black-box tests of the built binary, one package for each feature
+//	oracles   comparisons with PostgreSQL, DuckDB, Prometheus, and real clients and tools
+//	faults    crashes, damaged disks, network partitions, long runs and upgrades
+//	bench     benchmarks
 package test

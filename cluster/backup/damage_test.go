@@ -13,7 +13,7 @@ import (
 	"time"
 
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
-	"github.com/millrace/millrace/test/systems"
+	"github.com/millrace/millrace/test/kit/systems"
 )
 
 // restorable checks a backup as a restore reads it: every file matches its hash, and the log has each entry of the cluster.

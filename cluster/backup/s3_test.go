@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/storage/objstore"
-	"github.com/millrace/millrace/test/s3test"
-	"github.com/millrace/millrace/test/systems"
+	"github.com/millrace/millrace/test/kit/s3test"
+	"github.com/millrace/millrace/test/kit/systems"
 )
 
 // TestSystemS3 uses a role whose policy is limited to the archive's prefix, and whose keys come from a container credentials endpoint.

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/millrace/millrace/test/systems"
+	"github.com/millrace/millrace/test/kit/systems"
 )
 
 // modelLog is a log with its writer.

@@ -1,5 +1,5 @@
 // Package scenario runs tests that are text files: records and statements in, rows, changes and alerts out. It serves millrace test, and the
-// scenarios of the SQL features in test/scenarios.
+// scenarios of the SQL features in test/features/scenarios.
 //
 // Each script gets a real node in this process, with one partition and its stores in memory. docs/projects/testing.md describes the format.
 package scenario

@@ -13,9 +13,9 @@ import (
 	"github.com/Azure/go-amqp"
 
 	"github.com/millrace/millrace/connect"
-	"github.com/millrace/millrace/test/sinkcheck"
-	"github.com/millrace/millrace/test/sourcecheck"
-	"github.com/millrace/millrace/test/systems"
+	"github.com/millrace/millrace/test/kit/sinkcheck"
+	"github.com/millrace/millrace/test/kit/sourcecheck"
+	"github.com/millrace/millrace/test/kit/systems"
 )
 
 func broker(t *testing.T) string {

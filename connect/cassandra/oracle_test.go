@@ -12,9 +12,9 @@ import (
 
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/record"
-	"github.com/millrace/millrace/test/process"
-	"github.com/millrace/millrace/test/sinkcheck"
-	"github.com/millrace/millrace/test/systems"
+	"github.com/millrace/millrace/test/kit/process"
+	"github.com/millrace/millrace/test/kit/sinkcheck"
+	"github.com/millrace/millrace/test/kit/systems"
 )
 
 // decoded is a column as the oracle expects it.

@@ -19,8 +19,8 @@ import (
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/record"
-	"github.com/millrace/millrace/test/sinkcheck"
-	"github.com/millrace/millrace/test/systems"
+	"github.com/millrace/millrace/test/kit/sinkcheck"
+	"github.com/millrace/millrace/test/kit/systems"
 )
 
 // keyspace creates a keyspace in the shared server.

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/connect"
-	"github.com/millrace/millrace/test/sinkcheck"
+	"github.com/millrace/millrace/test/kit/sinkcheck"
 )
 
 // TestIceberg writes a table by the test of all sinks, and reads it as the format's specification says.

@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/connect/files/storetest"
-	"github.com/millrace/millrace/test/process"
-	"github.com/millrace/millrace/test/s3test"
-	"github.com/millrace/millrace/test/systems"
+	"github.com/millrace/millrace/test/kit/process"
+	"github.com/millrace/millrace/test/kit/s3test"
+	"github.com/millrace/millrace/test/kit/systems"
 )
 
 func TestSystemStore(t *testing.T) {

@@ -8,9 +8,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/millrace/millrace/test/proxy"
-	"github.com/millrace/millrace/test/sinkcheck"
-	"github.com/millrace/millrace/test/systems"
+	"github.com/millrace/millrace/test/kit/proxy"
+	"github.com/millrace/millrace/test/kit/sinkcheck"
+	"github.com/millrace/millrace/test/kit/systems"
 )
 
 func TestSystemOracle(t *testing.T) {

@@ -17,7 +17,7 @@ import (
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/connect/web"
 	"github.com/millrace/millrace/record"
-	"github.com/millrace/millrace/test/systems"
+	"github.com/millrace/millrace/test/kit/systems"
 )
 
 func open(t *testing.T, options map[string]string, columns record.Schema, key ...int) (connect.Sink, error) {

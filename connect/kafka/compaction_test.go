@@ -8,7 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/millrace/millrace/connect"
-	"github.com/millrace/millrace/test/sourcecheck"
+	"github.com/millrace/millrace/test/kit/sourcecheck"
 )
 
 func TestExpiredTombstones(t *testing.T) {

@@ -13,8 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/millrace/millrace/connect"
-	"github.com/millrace/millrace/test/sinkcheck"
-	"github.com/millrace/millrace/test/systems"
+	"github.com/millrace/millrace/test/kit/sinkcheck"
+	"github.com/millrace/millrace/test/kit/systems"
 )
 
 // alwaysKept reports that the broker keeps the tick. The sink leaves that to the node until its first commit, which the check does not expect.

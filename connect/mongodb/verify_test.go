@@ -8,8 +8,8 @@ import (
 	"github.com/jackc/pgx/v5"
 	"go.mongodb.org/mongo-driver/v2/bson"
 
-	"github.com/millrace/millrace/test/process"
-	"github.com/millrace/millrace/test/sinkcheck"
+	"github.com/millrace/millrace/test/kit/process"
+	"github.com/millrace/millrace/test/kit/sinkcheck"
 )
 
 // verify runs VERIFY SINK s with the extended protocol and checks its counts.

@@ -17,8 +17,8 @@ import (
 	"github.com/go-sql-driver/mysql"
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/millrace/millrace/test/process"
-	"github.com/millrace/millrace/test/systems"
+	"github.com/millrace/millrace/test/kit/process"
+	"github.com/millrace/millrace/test/kit/systems"
 )
 
 // flavor is a server version with its settings.

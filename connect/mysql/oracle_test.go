@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/millrace/millrace/test/process"
-	"github.com/millrace/millrace/test/proxy"
-	"github.com/millrace/millrace/test/systems"
+	"github.com/millrace/millrace/test/kit/process"
+	"github.com/millrace/millrace/test/kit/proxy"
+	"github.com/millrace/millrace/test/kit/systems"
 )
 
 // oracle changes upstream tables at random while it injects faults. The table items gets awkward values and DDL. Transfers between the tables debit and

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/millrace/millrace/test/process"
+	"github.com/millrace/millrace/test/kit/process"
 )
 
 // TestSystemScenarios runs testdata/scenarios.txt, which explains its directives. The scenarios run concurrently in one capture, so they also show that a

@@ -17,8 +17,8 @@ import (
 
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/record"
-	"github.com/millrace/millrace/test/sinkcheck"
-	"github.com/millrace/millrace/test/systems"
+	"github.com/millrace/millrace/test/kit/sinkcheck"
+	"github.com/millrace/millrace/test/kit/systems"
 )
 
 // connected returns the options for a database of the test's own, and a session there.

@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/millrace/millrace/test/process"
-	"github.com/millrace/millrace/test/proxy"
-	"github.com/millrace/millrace/test/sinkcheck"
+	"github.com/millrace/millrace/test/kit/process"
+	"github.com/millrace/millrace/test/kit/proxy"
+	"github.com/millrace/millrace/test/kit/sinkcheck"
 )
 
 func TestSystemSinkOracle(t *testing.T) {

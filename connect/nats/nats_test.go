@@ -15,9 +15,9 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/millrace/millrace/connect"
-	"github.com/millrace/millrace/test/sinkcheck"
-	"github.com/millrace/millrace/test/sourcecheck"
-	"github.com/millrace/millrace/test/systems"
+	"github.com/millrace/millrace/test/kit/sinkcheck"
+	"github.com/millrace/millrace/test/kit/sourcecheck"
+	"github.com/millrace/millrace/test/kit/systems"
 )
 
 func connected(t *testing.T) (string, jetstream.JetStream) {

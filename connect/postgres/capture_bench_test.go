@@ -12,7 +12,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/millrace/millrace/test/process"
+	"github.com/millrace/millrace/test/kit/process"
 )
 
 func (p *pair) session(url string) *pgconn.PgConn {

@@ -15,9 +15,9 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/millrace/millrace/test/process"
-	"github.com/millrace/millrace/test/proxy"
-	"github.com/millrace/millrace/test/systems"
+	"github.com/millrace/millrace/test/kit/process"
+	"github.com/millrace/millrace/test/kit/proxy"
+	"github.com/millrace/millrace/test/kit/systems"
 )
 
 // captureTests run against each version of the server.

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/millrace/millrace/test/process"
+	"github.com/millrace/millrace/test/kit/process"
 )
 
 // upstreamChange is applied to a captured table @, which has the rows 1 and 2. The publication is $PUB.

@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/millrace/millrace/test/process"
-	"github.com/millrace/millrace/test/proxy"
-	"github.com/millrace/millrace/test/systems"
+	"github.com/millrace/millrace/test/kit/process"
+	"github.com/millrace/millrace/test/kit/proxy"
+	"github.com/millrace/millrace/test/kit/systems"
 )
 
 // oracle applies random changes and faults, and then requires that both sides are equal.

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/millrace/millrace/test/sinkcheck"
+	"github.com/millrace/millrace/test/kit/sinkcheck"
 )
 
 func TestSystemSinkWithKilledWriters(t *testing.T) {

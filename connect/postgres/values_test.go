@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/millrace/millrace/test/process"
+	"github.com/millrace/millrace/test/kit/process"
 )
 
 // extremes has values of each type in text format. A value that starts with "!" must become a dead letter; all others must arrive exactly.

@@ -13,7 +13,7 @@ import (
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/connect/web"
 	"github.com/millrace/millrace/record"
-	"github.com/millrace/millrace/test/systems"
+	"github.com/millrace/millrace/test/kit/systems"
 )
 
 var columns = record.Schema{{Name: "page", Type: record.Text}, {Name: "n", Type: record.BigInt}, {Name: "rate", Type: record.Double}, {Name: "at", Type: record.TimestampTZ}}

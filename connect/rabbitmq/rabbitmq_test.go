@@ -13,10 +13,10 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/millrace/millrace/connect"
-	"github.com/millrace/millrace/test/process"
-	"github.com/millrace/millrace/test/sinkcheck"
-	"github.com/millrace/millrace/test/sourcecheck"
-	"github.com/millrace/millrace/test/systems"
+	"github.com/millrace/millrace/test/kit/process"
+	"github.com/millrace/millrace/test/kit/sinkcheck"
+	"github.com/millrace/millrace/test/kit/sourcecheck"
+	"github.com/millrace/millrace/test/kit/systems"
 )
 
 // server returns the URL of a RabbitMQ to test with.
@@ -95,7 +95,7 @@ func publisher(url, queue string) func(context.Context, []string) error {
 }
 
 func TestSystemSource(t *testing.T) {
-	systems.RequireAll(t) // the standard set has the oracle in test/brokers
+	systems.RequireAll(t) // the standard set has the oracle in test/features/brokers
 	url := server(t)
 	for _, kind := range []string{"classic", "quorum", "stream"} {
 		t.Run(kind, func(t *testing.T) {
@@ -234,7 +234,7 @@ func messagesOf(ctx context.Context, url, queue string) ([]sinkcheck.Row, error)
 }
 
 func TestSystemSink(t *testing.T) {
-	systems.RequireAll(t) // the standard set has the oracle in test/brokers
+	systems.RequireAll(t) // the standard set has the oracle in test/features/brokers
 	url := server(t)
 	queue := declare(t, url, "classic")
 	sinkcheck.Run(t, sinkcheck.Target{

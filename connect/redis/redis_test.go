@@ -16,10 +16,10 @@ import (
 
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/record"
-	"github.com/millrace/millrace/test/process"
-	"github.com/millrace/millrace/test/sinkcheck"
-	"github.com/millrace/millrace/test/sourcecheck"
-	"github.com/millrace/millrace/test/systems"
+	"github.com/millrace/millrace/test/kit/process"
+	"github.com/millrace/millrace/test/kit/sinkcheck"
+	"github.com/millrace/millrace/test/kit/sourcecheck"
+	"github.com/millrace/millrace/test/kit/systems"
 )
 
 // server returns the URL of an empty Redis.

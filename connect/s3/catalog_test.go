@@ -6,10 +6,10 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/millrace/millrace/test/process"
-	"github.com/millrace/millrace/test/proxy"
-	"github.com/millrace/millrace/test/s3test"
-	"github.com/millrace/millrace/test/systems"
+	"github.com/millrace/millrace/test/kit/process"
+	"github.com/millrace/millrace/test/kit/proxy"
+	"github.com/millrace/millrace/test/kit/s3test"
+	"github.com/millrace/millrace/test/kit/systems"
 )
 
 // TestSystemRESTCatalog commits through Iceberg's reference catalog, while Spark compacts, alters and rolls back the tables.

@@ -17,9 +17,9 @@ import (
 
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
-	"github.com/millrace/millrace/test/process"
-	"github.com/millrace/millrace/test/s3test"
-	"github.com/millrace/millrace/test/systems"
+	"github.com/millrace/millrace/test/kit/process"
+	"github.com/millrace/millrace/test/kit/s3test"
+	"github.com/millrace/millrace/test/kit/systems"
 )
 
 // amazon forwards requests to the S3 server, and adds two behaviors of Amazon's: keys expire, and a missing object is reported as 403 to keys that

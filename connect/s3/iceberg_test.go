@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/millrace/millrace/test/process"
-	"github.com/millrace/millrace/test/s3test"
-	"github.com/millrace/millrace/test/systems"
+	"github.com/millrace/millrace/test/kit/process"
+	"github.com/millrace/millrace/test/kit/s3test"
+	"github.com/millrace/millrace/test/kit/systems"
 )
 
 // engines compares Iceberg tables, as other programs read them, with a node's relations.

@@ -4,8 +4,8 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/connect/files/storetest"
-	"github.com/millrace/millrace/test/s3test"
-	"github.com/millrace/millrace/test/systems"
+	"github.com/millrace/millrace/test/kit/s3test"
+	"github.com/millrace/millrace/test/kit/systems"
 )
 
 // TestSystemStore runs with keys that are limited to a prefix.

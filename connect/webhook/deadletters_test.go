@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/millrace/millrace/test/process"
-	"github.com/millrace/millrace/test/sinkcheck"
+	"github.com/millrace/millrace/test/kit/process"
+	"github.com/millrace/millrace/test/kit/sinkcheck"
 )
 
 // TestDeadLetters checks that refused rows are visible, also after a restart, and that a row which is too large to be stored does not stop the sink.

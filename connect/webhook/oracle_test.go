@@ -11,9 +11,9 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/millrace/millrace/test/process"
-	"github.com/millrace/millrace/test/proxy"
-	"github.com/millrace/millrace/test/sinkcheck"
+	"github.com/millrace/millrace/test/kit/process"
+	"github.com/millrace/millrace/test/kit/proxy"
+	"github.com/millrace/millrace/test/kit/sinkcheck"
 )
 
 type message struct {

@@ -12,7 +12,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/millrace/millrace/test/sinkcheck"
+	"github.com/millrace/millrace/test/kit/sinkcheck"
 )
 
 // receiver is a program that takes changes and remembers which it has seen.

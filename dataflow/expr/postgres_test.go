@@ -244,7 +244,7 @@ func testFunctions() []plan.Function {
 				return true // their texts can't be read without their fields; see scenario row_types
 			}
 			if t.Elem() == record.Geometry {
-				return true // test/spatial compares these with PostGIS
+				return true // test/oracles/spatial compares these with PostGIS
 			}
 			return t.IsArray() && !slices.Contains([]record.Type{record.BigInt, record.Text, record.Numeric, record.JSONB}, t.Elem())
 		})

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/millrace/millrace/test/systems"
+	"github.com/millrace/millrace/test/kit/systems"
 )
 
 var (

@@ -12,7 +12,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/psql"
 	"github.com/millrace/millrace/internal/testsize"
-	"github.com/millrace/millrace/test/systems"
+	"github.com/millrace/millrace/test/kit/systems"
 )
 
 var (

@@ -86,7 +86,7 @@ func (f *fakeNode) Execute(_ context.Context, statement string) error {
 }
 
 func (f *fakeNode) AppendOnce(context.Context, string, []*millracev1.Record, string) (Appended, error) {
-	return Appended{}, errors.ErrUnsupported // test/push covers it on real nodes
+	return Appended{}, errors.ErrUnsupported // test/features/push covers it on real nodes
 }
 
 func (f *fakeNode) Append(_ context.Context, stream string, records []*millracev1.Record) (uint64, error) {

@@ -142,7 +142,7 @@ func each(t testing.TB) map[string]kmsg.Request {
 	put(members)
 	put(&kmsg.ShareGroupHeartbeatRequest{GroupID: "g", MemberID: "m", SubscribedTopicNames: []string{topic}})
 	put(&kmsg.ShareGroupDescribeRequest{GroupIDs: []string{"g"}})
-	put(&kmsg.ShareFetchRequest{GroupID: new("g"), MemberID: new("m"), MaxRecords: 1}) // test/queues asks for a partition
+	put(&kmsg.ShareFetchRequest{GroupID: new("g"), MemberID: new("m"), MaxRecords: 1}) // test/features/queues asks for a partition
 	put(&kmsg.ShareAcknowledgeRequest{GroupID: new("g"), MemberID: new("other"), ShareSessionEpoch: 1})
 	put(&kmsg.DescribeShareGroupOffsetsRequest{Groups: []kmsg.DescribeShareGroupOffsetsRequestGroup{{GroupID: "g"}}})
 	put(&kmsg.AlterShareGroupOffsetsRequest{GroupID: "g", Topics: []kmsg.AlterShareGroupOffsetsRequestTopic{{Topic: topic}}})

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/millrace/millrace/test/systems"
+	"github.com/millrace/millrace/test/kit/systems"
 )
 
 // ragged is a table as people keep it: with titles, gaps, missing values, and remarks beside some rows.

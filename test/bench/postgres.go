@@ -13,7 +13,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/millrace/millrace/test/ports"
+	"github.com/millrace/millrace/test/kit/ports"
 )
 
 const postgresName = "PostgreSQL"

@@ -25,7 +25,7 @@ func (b *bench) startShareKafka() (s queueSystem, stop func(), err error) {
 func (b *bench) startRabbitMQ() (s queueSystem, stop func(), err error) {
 	dir := filepath.Join(b.dir, "rabbitmq")
 	script := func(action string) ([]byte, error) {
-		cmd := exec.Command("test/systems/rabbitmq.sh", action)
+		cmd := exec.Command("test/kit/systems/rabbitmq.sh", action)
 		cmd.Env, cmd.Stderr = append(os.Environ(), "DATA="+dir), os.Stderr
 		return cmd.Output()
 	}

@@ -1,0 +1,99 @@
+package upgrade
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/jackc/pgx/v5/pgtype"
+
+	"github.com/millrace/millrace/test/kit/process"
+)
+
+var documents = []string{
+	"CREATE FUNCTION kind(d JSONB) RETURNS TEXT LANGUAGE javascript AS 'return typeof d.ts'",
+	"CREATE FUNCTION same(d JSONB) RETURNS JSONB LANGUAGE javascript AS 'return d'",
+	"CREATE TABLE docs (id INT PRIMARY KEY, j JSON)", `INSERT INTO docs VALUES (1, '{"ts": 1767225600000000001}')`,
+	"CREATE MATERIALIZED VIEW base AS SELECT id, j FROM docs", "CREATE MATERIALIZED VIEW kinds AS SELECT kind(j) FROM base", "SELECT * FROM kinds",
+}
+
+// programs has, by release, the statements that wrote programs.tar.gz. They use features whose rules have changed since.
+var programs = map[string][]string{
+	"20086f11": append([]string{
+		"CREATE TABLE quotes (at INT)", "INSERT INTO quotes VALUES (5), (7)",
+		"CREATE VIEW priced AS SELECT q.at FROM quotes t ASOF JOIN LATERAL (SELECT * FROM quotes WHERE at < t.at ORDER BY at DESC LIMIT 1) q ON true",
+		"CREATE STREAM scores (k TEXT, n INT, p TEXT) WITH (partitions = 1)",
+		`CREATE MATERIALIZED VIEW ranked AS SELECT k, max(r) AS r FROM (SELECT k, p,
+			rank() OVER (PARTITION BY k ORDER BY n) + count(*) OVER (PARTITION BY k) AS r FROM scores) x WHERE p <> '' GROUP BY k`,
+	}, documents...),
+	"4eaa22e0": append([]string{
+		"CREATE TABLE names (id INT PRIMARY KEY, name TEXT)", `CREATE UNIQUE INDEX ON names (name) WHERE name ~ '\W'`, "CREATE" + slugs,
+		"INSERT INTO names VALUES (1, 'José 2 1'), (2, 'Zoë')", "SELECT * FROM slugs",
+		`CREATE TABLE tags (id INT PRIMARY KEY, name TEXT, slug TEXT GENERATED ALWAYS AS (regexp_replace(name, '\W', '_')) STORED)`,
+		`CREATE UNIQUE INDEX ON tags (regexp_replace(name, '\W', ''))`, "INSERT INTO tags VALUES (1, 'Zoë')",
+	}, documents...),
+}
+
+const slugs = ` MATERIALIZED VIEW slugs AS SELECT regexp_replace(name, '\W+', '_', 'g'), name @@ plainto_tsquery('1.2') AS found, count(*) FROM names GROUP BY 1, 2`
+
+func openPrograms(t *testing.T, release string) *process.Node {
+	t.Parallel()
+	n := process.New(t, "--memory", "768MiB")
+	unpack(t, fixture(release, "programs.tar.gz"), n.Dir)
+	n.Restart()
+	return n
+}
+
+func expectWireType(t *testing.T, n *process.Node, query string, want uint32) {
+	t.Helper()
+	conn, err := connect(t.Context(), n)
+	must(t, err)
+	defer conn.Close(t.Context())
+	described, err := conn.Prepare(t.Context(), "", query, nil)
+	must(t, err)
+	if got := described.Fields[0].DataTypeOID; got != want {
+		t.Errorf("%s has the type %d, want %d", query, got, want)
+	}
+}
+
+func TestProgramsOf03(t *testing.T) {
+	n := openPrograms(t, "20086f11")
+	n.Restart()
+	awaitRows(t, n, "SELECT * FROM priced", "[[5]]")
+	awaitRows(t, n, "SELECT kind(j), same(j) = j FROM docs", "[[number t]]")
+	execute(t, n, "CREATE OR REPLACE FUNCTION kind(d JSONB) RETURNS TEXT LANGUAGE javascript AS 'return typeof(d.ts)'",
+		"CREATE OR REPLACE MATERIALIZED VIEW base AS SELECT id, j, 1 AS one FROM docs", "ALTER MATERIALIZED VIEW base WAIT FOR REPLACEMENT")
+	awaitRows(t, n, "SELECT kind, kind(j) FROM kinds, docs", "[[number bigint]]")
+
+	execute(t, n, "ALTER TABLE docs ADD COLUMN added JSON")
+	expectWireType(t, n, "SELECT j FROM docs", pgtype.JSONBOID)
+	expectWireType(t, n, "SELECT added FROM docs", pgtype.JSONOID)
+	execute(t, n, "ALTER TABLE docs ALTER COLUMN j TYPE JSON")
+	expectWireType(t, n, "SELECT j FROM docs", pgtype.JSONOID)
+}
+
+func TestLargeWindowPartitionOf03(t *testing.T) {
+	n := openPrograms(t, "20086f11")
+	for last := 40_000; last <= 120_000; last += 40_000 {
+		n.SQL("INSERT INTO scores SELECT 'hot', i, repeat('x', 200) FROM generate_series(%d, %d) i", last-39_999, last)
+		awaitRows(t, n, "SELECT r FROM ranked", fmt.Sprintf("[[%d]]", 2*last))
+	}
+	n.SQL("INSERT INTO scores VALUES ('hot', 0, 'x'), ('calm', 1, 'x')")
+	awaitRows(t, n, "SELECT * FROM ranked ORDER BY k", "[[calm 2] [hot 240002]]")
+}
+
+func TestProgramsOf04(t *testing.T) {
+	n := openPrograms(t, "4eaa22e0")
+	awaitRows(t, n, "SELECT kind(j) FROM docs", "[[bigint]]")
+	expectWireType(t, n, "SELECT j FROM docs", pgtype.JSONOID)
+	// The view must retract the row that it computed by the earlier rules.
+	execute(t, n, "CREATE OR REPLACE"+slugs, "DELETE FROM names WHERE id = 1", `INSERT INTO names VALUES (3, 'Zoë') ON CONFLICT (name) WHERE name ~ '\W' DO NOTHING`)
+	awaitRows(t, n, "SELECT * FROM slugs", "[[Zo_ f 1]]")
+	execute(t, n, "ALTER MATERIALIZED VIEW slugs REBUILD")
+	awaitRows(t, n, "SELECT * FROM slugs", "[[Zoë f 1]]")
+
+	// So do existing generated columns and expression indexes, which a query must then not use.
+	execute(t, n, "INSERT INTO tags VALUES (2, 'Zoë'), (3, 'José') ON CONFLICT DO NOTHING",
+		`ALTER TABLE tags ADD COLUMN added TEXT GENERATED ALWAYS AS (regexp_replace(name, '\W', '_')) STORED`)
+	awaitRows(t, n, "SELECT slug, added FROM tags ORDER BY id", "[[Zo_ Zoë] [Jos_ José]]")
+	awaitRows(t, n, `SELECT id FROM tags WHERE regexp_replace(name, '\W', '') = 'Zoë'`, "[[1]]")
+}

@@ -1,0 +1,78 @@
+//go:build bench
+
+package tpc
+
+import (
+	"flag"
+	"fmt"
+	"math"
+	"strings"
+	"testing"
+	"time"
+
+	gopsutil "github.com/shirou/gopsutil/v4/process"
+
+	"github.com/millrace/millrace/test/kit/process"
+)
+
+var (
+	memory       = flag.String("memory", "256MiB", "the smaller --memory in TestSystemTPCHBesideDuckDB")
+	queryTimeout = flag.String("query-timeout", "10min", "statement_timeout in TestSystemTPCHBesideDuckDB")
+)
+
+// TestSystemTPCHBesideDuckDB prints the CPU time of two runs of each TPC-H query, and that of DuckDB's second run on one thread, with its tables
+// in memory. The node runs with its default memory, and then with little. Each time, it has first made the column copies of the tables.
+func TestSystemTPCHBesideDuckDB(t *testing.T) {
+	s := generate(t, "tpch", *scale)
+	n := process.Start(t)
+	s.load(t, n)
+	s.measure(t, n, "default memory")
+	n.Stop()
+	n.Args = []string{"--memory", *memory}
+	n.Restart()
+	s.measure(t, n, *memory)
+}
+
+func cpuSeconds(t *testing.T, n *process.Node) float64 {
+	times, err := (&gopsutil.Process{Pid: int32(n.PID())}).Times()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return times.User + times.System
+}
+
+// awaitIdle waits until a node uses less than a tenth of a core for 3 seconds.
+func awaitIdle(t *testing.T, n *process.Node) {
+	for before := math.Inf(-1); cpuSeconds(t, n)-before > 0.3; time.Sleep(3 * time.Second) {
+		before = cpuSeconds(t, n)
+	}
+}
+
+func (s *suite) measure(t *testing.T, n *process.Node, title string) {
+	conn := connect(t, n)
+	run(t, conn, "SET statement_timeout = '"+*queryTimeout+"'")
+	awaitIdle(t, n)
+	begin := cpuSeconds(t, n)
+	for _, table := range s.Tables {
+		run(t, conn, "SELECT sum("+strings.Fields(table.Columns[0])[0]+") FROM "+table.Name)
+	}
+	awaitIdle(t, n)
+	fmt.Printf("The first scans and the column copies took %.0f CPU seconds.\n\n", cpuSeconds(t, n)-begin)
+	fmt.Printf("| TPC-H at scale factor %g with %s: CPU seconds | first run | second run | DuckDB | ratios |\n|---|---|---|---|---|\n", *scale, title)
+	var logFirst, logSecond, finished float64
+	for _, q := range s.Queries {
+		t.Run(fmt.Sprintf("%s/query%02d", title, q.Number), func(t *testing.T) {
+			once := func() float64 {
+				begin := cpuSeconds(t, n)
+				rows := run(t, conn, q.Text)
+				seconds := max(cpuSeconds(t, n)-begin, 0.01) // the clock's resolution
+				q.check(t, rows)
+				return seconds
+			}
+			first, second := once(), once()
+			fmt.Printf("| %d | %.2f | %.2f | %.3f | %.1f, %.1f |\n", q.Number, first, second, q.Seconds, first/q.Seconds, second/q.Seconds)
+			logFirst, logSecond, finished = logFirst+math.Log(first/q.Seconds), logSecond+math.Log(second/q.Seconds), finished+1
+		})
+	}
+	fmt.Printf("| geometric mean of %.0f queries | | | | %.1f, %.1f |\n", finished, math.Exp(logFirst/finished), math.Exp(logSecond/finished))
+}
