@@ -606,7 +606,7 @@ func FuzzDecodeCommand(f *testing.F) {
 		{Version: 1, Op: &internalv1.Command_ReserveTicks{ReserveTicks: &internalv1.ReserveTicks{Ceiling: 7}}},
 		{Version: 1, Op: &internalv1.Command_Bootstrap{Bootstrap: &internalv1.Bootstrap{ClusterId: "c", PartitionCount: 2, Replicas: 1, Member: &internalv1.Member{Id: "a", Name: "a", Grpc: "a:1"}}}},
 		{Version: 1, Op: &internalv1.Command_SetPartition{SetPartition: &internalv1.SetPartition{Changes: []*internalv1.PartitionChange{{Config: &internalv1.PartitionConfig{Id: 1, Primary: "a", Replicas: []string{"a"}, InSync: []string{"a"}}, ExpectedEpoch: 1}}}}},
-		createStream("s"), {Version: 9},
+		createStreamCommand("s"), {Version: 9},
 	} {
 		b, err := proto.Marshal(cmd)
 		if err != nil {
@@ -618,7 +618,7 @@ func FuzzDecodeCommand(f *testing.F) {
 	for i, cmd := range []*internalv1.Command{
 		{Op: &internalv1.Command_Bootstrap{Bootstrap: &internalv1.Bootstrap{ClusterId: "c", PartitionCount: 2, Replicas: 2, Member: &internalv1.Member{Id: "a", Name: "a", Grpc: "a:1"}}}},
 		{Op: &internalv1.Command_RegisterMember{RegisterMember: &internalv1.RegisterMember{Member: &internalv1.Member{Id: "b", Name: "b", Grpc: "b:1"}}}},
-		createStream("s"),
+		createStreamCommand("s"),
 	} {
 		var err error
 		if base, _, err = Apply(base, uint64(i+2), cmd); err != nil {
@@ -659,8 +659,7 @@ func checkInvariants(t *testing.T, st *internalv1.ClusterState) {
 		names[o.name] = true
 	}
 	for _, p := range st.Partitions {
-		a := application{st: st}
-		if err := a.checkShape(p); err != nil {
+		if err := checkShape(st.Members, p); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -681,13 +680,13 @@ func FuzzDecodeState(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if st, err := DecodeState(b); err == nil {
 			// What decodes is fit to be worked on.
-			_, _, _ = Apply(st, st.Index+1, createStream("x"))
+			_, _, _ = Apply(st, st.Index+1, createStreamCommand("x"))
 			_, _, _ = Apply(st, st.Index+1, &internalv1.Command{Op: &internalv1.Command_RemoveMember{RemoveMember: &internalv1.RemoveMember{Id: "a"}}})
 			SetVoters(st, st.Index+1, []string{"a"})
 		}
 	})
 }
 
-func createStream(name string) *internalv1.Command {
+func createStreamCommand(name string) *internalv1.Command {
 	return &internalv1.Command{Op: &internalv1.Command_CreateStream{CreateStream: &internalv1.CreateStream{Def: &internalv1.StreamDef{Stream: &millracev1.Stream{Name: name}}}}}
 }

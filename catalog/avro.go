@@ -20,12 +20,12 @@ const (
 )
 
 // pinAvroSchemas adds to a stream's Avro schemas. The first entry that covers an ID at a tick stays in force, because a reader may have used it.
-func (a *application) pinAvroSchemas(c *internalv1.PinAvroSchemas) error {
-	at := a.stream(c.Stream)
-	if at < 0 || a.st.Streams[at].Stream.Avro == nil || isLane(a.st.Streams[at]) {
+func pinAvroSchemas(w *workingState, c *internalv1.PinAvroSchemas) error {
+	at := streamIndex(w.st, c.Stream)
+	if at < 0 || w.st.Streams[at].Stream.Avro == nil || isLane(w.st.Streams[at]) {
 		return fault.SQL(fault.NotFound, sqlUndefined, "the stream or table was dropped")
 	}
-	old := a.st.Streams[at]
+	old := w.st.Streams[at]
 	def := editStream(old)
 	pins := def.Stream.Avro
 	pins.Subject = cmp.Or(c.Subject, pins.Subject)
@@ -49,7 +49,7 @@ func (a *application) pinAvroSchemas(c *internalv1.PinAvroSchemas) error {
 		pins.Gaps = append(slices.DeleteFunc(pins.Gaps, func(old *millracev1.AvroGap) bool { return containsGap(g, old) }), proto.CloneOf(g))
 	}
 	if !proto.Equal(old.Stream, def.Stream) {
-		a.setStream(at, def)
+		setStream(w, at, def)
 	}
 	return nil
 }

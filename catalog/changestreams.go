@@ -15,42 +15,42 @@ import (
 // ChangelogConnector is the connector type of a change stream.
 const ChangelogConnector = "changelog"
 
-// changeStream returns the index of a relation's change stream, or -1.
-func (a *application) changeStream(of uint64) int {
-	return slices.IndexFunc(a.st.Streams, func(s *internalv1.StreamDef) bool { return s.ChangelogOf == of && !s.ForQueue })
+// changeStreamIndex returns the index of a relation's change stream, or -1.
+func changeStreamIndex(st *internalv1.ClusterState, of uint64) int {
+	return slices.IndexFunc(st.Streams, func(s *internalv1.StreamDef) bool { return s.ChangelogOf == of && !s.ForQueue })
 }
 
 // checkChangeStream validates a new change stream. done is true if the relation already has one.
-func (a *application) checkChangeStream(def *internalv1.StreamDef) (done bool, err error) {
-	if at := a.changeStream(def.ChangelogOf); at >= 0 && !def.ForQueue {
-		a.res.ObjectId, a.res.Notice = a.st.Streams[at].Stream.Id, "the changelog already exists, skipping"
+func checkChangeStream(st *internalv1.ClusterState, res *internalv1.CommandResult, def *internalv1.StreamDef) (done bool, err error) {
+	if at := changeStreamIndex(st, def.ChangelogOf); at >= 0 && !def.ForQueue {
+		res.ObjectId, res.Notice = st.Streams[at].Stream.Id, "the changelog already exists, skipping"
 		return true, nil
 	}
-	if err := a.checkReads(kindStream, def.Stream.Name, nil, depgraph.InputsOf(def)); err != nil {
+	if err := checkReads(st, kindStream, def.Stream.Name, nil, depgraph.InputsOf(def)); err != nil {
 		return true, err
 	}
-	if a.view(def.ChangelogOf) < 0 {
+	if viewIndex(st, def.ChangelogOf) < 0 {
 		return true, fault.SQL(fault.Invalid, sqlWrongObjectType, "only a materialized view or table can have a changelog")
 	}
 	return false, nil
 }
 
 // ownChangeStream gives a new change stream to the owner of its relation, without the creator's default privileges.
-func (a *application) ownChangeStream(def *internalv1.StreamDef) {
-	a.disown(access.Relation, def.Stream.Name)
-	if at, ok := a.findObject(access.Relation, a.st.Views[a.view(def.ChangelogOf)].Name); ok {
-		owner := a.st.Access.Objects[at].Owner
-		a.entry(access.Relation, def.Stream.Name).Owner = owner
+func ownChangeStream(st *internalv1.ClusterState, priv *privileges, def *internalv1.StreamDef) {
+	priv.disown(access.Relation, def.Stream.Name)
+	if at, ok := findEntry(st.Access, access.Relation, st.Views[viewIndex(st, def.ChangelogOf)].Name); ok {
+		owner := st.Access.Objects[at].Owner
+		priv.entry(access.Relation, def.Stream.Name).Owner = owner
 	}
 }
 
 // changeStreamOf returns the name of a relation's change stream, or "".
-func (a *application) changeStreamOf(relation string) string {
-	for _, s := range a.st.Streams {
+func changeStreamOf(st *internalv1.ClusterState, relation string) string {
+	for _, s := range st.Streams {
 		if s.ChangelogOf == 0 || s.ForQueue {
 			continue
 		}
-		if at := a.view(s.ChangelogOf); at >= 0 && a.st.Views[at].Name == relation {
+		if at := viewIndex(st, s.ChangelogOf); at >= 0 && st.Views[at].Name == relation {
 			return s.Stream.Name
 		}
 	}
@@ -58,19 +58,19 @@ func (a *application) changeStreamOf(relation string) string {
 }
 
 // followOwner gives a relation's change stream, or the streams of a queue, to the object's current owner.
-func (a *application) followOwner(relation string) {
-	at, owned := a.findObject(access.Relation, relation)
+func followOwner(st *internalv1.ClusterState, priv *privileges, relation string) {
+	at, owned := findEntry(st.Access, access.Relation, relation)
 	if !owned {
 		return
 	}
-	owner := a.st.Access.Objects[at].Owner
-	if stream := a.changeStreamOf(relation); stream != "" {
-		a.transferOwnership(a.entry(access.Relation, stream), owner)
+	owner := st.Access.Objects[at].Owner
+	if stream := changeStreamOf(st, relation); stream != "" {
+		transferOwnership(priv.entry(access.Relation, stream), owner)
 	}
-	for _, q := range a.st.Queues {
+	for _, q := range st.Queues {
 		if q.Name == relation {
-			for _, s := range a.ownStreams(q) {
-				a.transferOwnership(a.entry(access.Relation, s.Stream.Name), owner)
+			for _, s := range queueStreams(st, q) {
+				transferOwnership(priv.entry(access.Relation, s.Stream.Name), owner)
 			}
 		}
 	}
@@ -78,13 +78,13 @@ func (a *application) followOwner(relation string) {
 
 // withChangeStreams returns the objects that a GRANT or REVOKE applies to. A change stream contains all rows of its relation, so it loses the same
 // privileges.
-func (a *application) withChangeStreams(c *internalv1.ChangeGrants) []*internalv1.ObjectName {
+func withChangeStreams(st *internalv1.ClusterState, cmd header, c *internalv1.ChangeGrants) []*internalv1.ObjectName {
 	all := slices.Clip(c.Objects)
-	if !c.Revoke || len(c.Columns) > 0 || a.cmd.Version <= release03 {
+	if !c.Revoke || len(c.Columns) > 0 || cmd.Version <= release03 {
 		return all
 	}
 	for _, on := range c.Objects {
-		if stream := a.changeStreamOf(on.Name); on.Class == access.Relation && stream != "" {
+		if stream := changeStreamOf(st, on.Name); on.Class == access.Relation && stream != "" {
 			all = append(all, &internalv1.ObjectName{Class: access.Relation, Name: stream})
 		}
 	}
@@ -92,12 +92,12 @@ func (a *application) withChangeStreams(c *internalv1.ChangeGrants) []*internalv
 }
 
 // moveChangeStream passes a relation's change streams to its replacement.
-func (a *application) moveChangeStream(from, to uint64) {
-	for at, s := range a.st.Streams {
+func moveChangeStream(w *workingState, from, to uint64) {
+	for at, s := range w.st.Streams {
 		if s.ChangelogOf == from {
 			def := editStream(s)
 			def.ChangelogOf = to
-			a.setStream(at, def)
+			setStream(w, at, def)
 		}
 	}
 }

@@ -10,10 +10,10 @@ import (
 )
 
 // changeColumnGrants applies a GRANT or REVOKE for one role to the columns that it names. As in PostgreSQL, a REVOKE on the whole relation covers all.
-func (a *application) changeColumnGrants(o *internalv1.ObjectAccess, role, grantor uint64, c *internalv1.ChangeGrants) error {
+func changeColumnGrants(st *internalv1.ClusterState, o *internalv1.ObjectAccess, role, grantor uint64, c *internalv1.ChangeGrants) error {
 	for _, name := range c.Columns {
-		relation, _, _ := findObject(a.st, o.Name)
-		if !slices.ContainsFunc(a.columnsOf(relation), func(col *millracev1.Column) bool { return col.Name == name }) {
+		relation, _, _ := findObject(st, o.Name)
+		if !slices.ContainsFunc(columnsOf(st, relation), func(col *millracev1.Column) bool { return col.Name == name }) {
 			return fault.SQL(fault.NotFound, "42703", "column %q of relation %q does not exist", OneLine(name), o.Name)
 		}
 		if !slices.ContainsFunc(o.Columns, func(col *internalv1.ColumnGrants) bool { return col.Name == name }) {
@@ -40,11 +40,11 @@ func (a *application) changeColumnGrants(o *internalv1.ObjectAccess, role, grant
 }
 
 // moveColumnGrants follows the rename of a column, or its removal if to is empty. A later column of the same name must not inherit the privileges.
-func (a *application) moveColumnGrants(relation, column, to string) {
-	if at, there := a.findObject(access.Relation, relation); !there || len(a.st.Access.Objects[at].Columns) == 0 {
+func moveColumnGrants(st *internalv1.ClusterState, priv *privileges, relation, column, to string) {
+	if at, there := findEntry(st.Access, access.Relation, relation); !there || len(st.Access.Objects[at].Columns) == 0 {
 		return
 	}
-	o := a.entry(access.Relation, relation)
+	o := priv.entry(access.Relation, relation)
 	o.Columns = slices.DeleteFunc(o.Columns, func(col *internalv1.ColumnGrants) bool {
 		if col.Name == column {
 			col.Name = to

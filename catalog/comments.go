@@ -10,21 +10,21 @@ import (
 )
 
 // commentOn stores a comment under the column's name, or under "" for the object itself.
-func (a *application) commentOn(c *internalv1.CommentOn) error {
+func commentOn(w *workingState, res *internalv1.CommandResult, c *internalv1.CommentOn) error {
 	if c.Kind == kindSchema {
-		at := a.schema(c.Name)
+		at := schemaIndex(w.st, c.Name)
 		if at < 0 {
 			return noSchema(c.Name)
 		}
-		a.editSchema(at).Comment = c.Comment
+		w.editSchema(at).Comment = c.Comment
 		return nil
 	}
-	o, err := a.toAlter(c.Name, c.Kind, false)
+	o, err := objectToAlter(w.st, res, c.Name, c.Kind, false)
 	if err != nil {
 		return err
 	}
 	if c.Constraint {
-		return a.commentOnConstraint(c, o)
+		return commentOnConstraint(w, res, c, o)
 	}
 	set := func(columns []*millracev1.Column, comments map[string]string) (map[string]string, error) {
 		if c.Column != "" && !slices.ContainsFunc(columns, func(col *millracev1.Column) bool { return col.Name == c.Column }) {
@@ -39,63 +39,63 @@ func (a *application) commentOn(c *internalv1.CommentOn) error {
 		}
 		return out, nil
 	}
-	a.res.ObjectId = o.id
+	res.ObjectId = o.id
 	id := o.id
 	if o.log != 0 { // ALTER gives a table's rows a new ID, so comments are stored with its log
 		id = o.log
 	}
-	if at := a.stream(id); at >= 0 {
-		def := editStream(a.st.Streams[at])
+	if at := streamIndex(w.st, id); at >= 0 {
+		def := editStream(w.st.Streams[at])
 		if def.Comments, err = set(def.Stream.Columns, def.Comments); err == nil {
-			a.setStream(at, def)
-			a.changed = true
+			setStream(w, at, def)
+			w.changed = true
 		}
 		return err
 	}
-	if at := a.view(id); at >= 0 {
-		comments, err := set(a.st.Views[at].Columns, a.st.Views[at].Comments)
+	if at := viewIndex(w.st, id); at >= 0 {
+		comments, err := set(w.st.Views[at].Columns, w.st.Views[at].Comments)
 		if err == nil {
-			a.editView(at).Comments = comments
+			w.editView(at).Comments = comments
 		}
 		return err
 	}
-	if at := a.plainView(id); at >= 0 {
-		comments, err := set(a.st.PlainViews[at].Columns, a.st.PlainViews[at].Comments)
+	if at := plainViewIndex(w.st, id); at >= 0 {
+		comments, err := set(w.st.PlainViews[at].Columns, w.st.PlainViews[at].Comments)
 		if err == nil {
-			a.editPlainView(at).Comments = comments
+			w.editPlainView(at).Comments = comments
 		}
 		return err
 	}
-	if at := a.userType(id); at >= 0 && c.Column == "" {
-		a.editType(at).Comment = c.Comment
+	if at := typeIndex(w.st, id); at >= 0 && c.Column == "" {
+		w.editType(at).Comment = c.Comment
 		return nil
 	}
-	if at := a.function(id); at >= 0 && c.Column == "" {
-		a.editFunction(at).Comment = c.Comment
+	if at := functionIndex(w.st, id); at >= 0 && c.Column == "" {
+		w.editFunction(at).Comment = c.Comment
 		return nil
 	}
-	if at := a.sequence(id); at >= 0 && c.Column == "" {
-		a.editSequence(at).Comment = c.Comment
+	if at := sequenceIndex(w.st, id); at >= 0 && c.Column == "" {
+		w.editSequence(at).Comment = c.Comment
 		return nil
 	}
 	return fault.SQL(fault.Unsupported, "0A000", "a comment on %s %q is not supported", kindWord(o.kind), c.Name)
 }
 
 // commentOnConstraint is commentOn for a constraint of a table.
-func (a *application) commentOnConstraint(c *internalv1.CommentOn, o object) error {
-	at := a.stream(o.log)
-	if at < 0 || !hasConstraint(a.st.Streams[at], c.Column) {
+func commentOnConstraint(w *workingState, res *internalv1.CommandResult, c *internalv1.CommentOn, o object) error {
+	at := streamIndex(w.st, o.log)
+	if at < 0 || !hasConstraint(w.st.Streams[at], c.Column) {
 		return fault.SQL(fault.NotFound, sqlNoObject, "constraint %q for table %q does not exist", OneLine(c.Column), c.Name)
 	}
-	def := editStream(a.st.Streams[at])
+	def := editStream(w.st.Streams[at])
 	if def.ConstraintComments == nil {
 		def.ConstraintComments = map[string]string{}
 	}
 	if def.ConstraintComments[c.Column] = c.Comment; c.Comment == "" {
 		delete(def.ConstraintComments, c.Column)
 	}
-	a.res.ObjectId = o.id
-	a.setStream(at, def)
+	res.ObjectId = o.id
+	setStream(w, at, def)
 	return nil
 }
 

@@ -22,21 +22,21 @@ func addedKey(def *internalv1.StreamDef) *internalv1.UniqueDef {
 }
 
 // keyNamed reports whether a primary key has the given schema-qualified name.
-func (a *application) keyNamed(name string) bool {
-	return slices.ContainsFunc(a.st.Streams, func(s *internalv1.StreamDef) bool {
-		return s.KeyName != "" && a.schemaPrefix(s.Stream.Name)+s.KeyName == name
+func keyNamed(st *internalv1.ClusterState, name string) bool {
+	return slices.ContainsFunc(st.Streams, func(s *internalv1.StreamDef) bool {
+		return s.KeyName != "" && schemaPrefix(st, s.Stream.Name)+s.KeyName == name
 	})
 }
 
 // relationNamed reports whether a relation, an index or a primary key has the name.
-func (a *application) relationNamed(name string) bool {
-	_, taken, _ := findObject(a.st, name)
-	return taken || a.indexNamed(name) != nil || a.keyNamed(name)
+func relationNamed(st *internalv1.ClusterState, name string) bool {
+	_, taken, _ := findObject(st, name)
+	return taken || indexNamed(st, name) != nil || keyNamed(st, name)
 }
 
 // renameConstraint renames a constraint and its index. at is the index of the table's log. An empty from stands for the original primary key.
-func (a *application) renameConstraint(at int, from, to string) error {
-	def := editStream(a.st.Streams[at])
+func renameConstraint(w *workingState, at int, from, to string) error {
+	def := editStream(w.st.Streams[at])
 	if !hasConstraint(def, from) && !slices.ContainsFunc(def.Uniques, func(u *internalv1.UniqueDef) bool { return u.Name == from }) {
 		return fault.SQL(fault.NotFound, sqlNoObject, "constraint %q for table %q does not exist", OneLine(from), def.Stream.Name)
 	}
@@ -46,9 +46,9 @@ func (a *application) renameConstraint(at int, from, to string) error {
 	if err := constraintExists(def, to); err != nil {
 		return err
 	}
-	prefix := a.schemaPrefix(def.Stream.Name)
+	prefix := schemaPrefix(w.st, def.Stream.Name)
 	unique := slices.IndexFunc(def.Uniques, func(u *internalv1.UniqueDef) bool { return u.Name == from })
-	if (from == "" || unique >= 0) && a.relationNamed(prefix+to) {
+	if (from == "" || unique >= 0) && relationNamed(w.st, prefix+to) {
 		return fault.SQL(fault.Exists, sqlDuplicate, "relation %q already exists", OneLine(to))
 	}
 	if text, ok := def.ConstraintComments[from]; ok && from != "" {
@@ -61,7 +61,7 @@ func (a *application) renameConstraint(at int, from, to string) error {
 	case unique >= 0:
 		u := proto.CloneOf(def.Uniques[unique])
 		u.Name, def.Uniques[unique] = to, u
-		a.nameIndex(u.Index, prefix+to)
+		nameIndex(w, u.Index, prefix+to)
 	default:
 		for i, r := range def.References {
 			if r.Name == from {
@@ -71,7 +71,7 @@ func (a *application) renameConstraint(at int, from, to string) error {
 		}
 		renameCheck(def.Stream, from, to)
 	}
-	a.setStream(at, def)
+	setStream(w, at, def)
 	return nil
 }
 
@@ -91,35 +91,35 @@ func renameCheck(s *millracev1.Stream, from, to string) {
 }
 
 // nameIndex renames an index in every version of its table's rows.
-func (a *application) nameIndex(id uint64, name string) {
-	for i, v := range a.st.Views {
+func nameIndex(w *workingState, id uint64, name string) {
+	for i, v := range w.st.Views {
 		at := slices.IndexFunc(v.Indexes, func(ix *internalv1.IndexDef) bool { return ix.Id == id })
 		if at >= 0 {
-			a.editView(i).Indexes[at].Name = name
+			w.editView(i).Indexes[at].Name = name
 		}
 	}
 }
 
 // renameIndex implements ALTER INDEX ... RENAME TO, which also renames the index's constraint.
-func (a *application) renameIndex(c *internalv1.RenameObject) error {
-	v := a.indexNamed(c.Name)
+func renameIndex(w *workingState, res *internalv1.CommandResult, c *internalv1.RenameObject) error {
+	v := indexNamed(w.st, c.Name)
 	switch {
 	case v == nil && c.IfExists:
-		a.res.Notice = "relation " + quote(OneLine(c.Name)) + " does not exist, skipping"
+		res.Notice = "relation " + quote(OneLine(c.Name)) + " does not exist, skipping"
 		return nil
 	case v == nil:
 		return fault.SQL(fault.NotFound, sqlUndefined, "relation %q does not exist", OneLine(c.Name))
 	}
-	if s, u := a.ofIndex(c.Name); u != nil {
-		return a.renameConstraint(a.stream(s.Stream.Id), u.Name, c.To[len(a.schemaPrefix(c.To)):])
+	if s, u := constraintOfIndex(w.st, c.Name); u != nil {
+		return renameConstraint(w, streamIndex(w.st, s.Stream.Id), u.Name, c.To[len(schemaPrefix(w.st, c.To)):])
 	}
-	if err := a.checkName(kindView, c.To); err != nil {
+	if err := checkName(w.st, kindView, c.To); err != nil {
 		return err
 	}
-	if a.relationNamed(c.To) {
+	if relationNamed(w.st, c.To) {
 		return fault.SQL(fault.Exists, sqlDuplicate, "relation %q already exists", c.To)
 	}
 	at := slices.IndexFunc(v.Indexes, func(ix *internalv1.IndexDef) bool { return ix.Name == c.Name })
-	a.nameIndex(v.Indexes[at].Id, c.To)
+	nameIndex(w, v.Indexes[at].Id, c.To)
 	return nil
 }

@@ -19,23 +19,23 @@ const maxReferences = 100
 const sqlDuplicateObject = "42710"
 
 // addKeys adds constraints to a table. The proposer has validated the existing rows.
-func (a *application) addKeys(log uint64, uniques []*internalv1.UniqueDef, references []*internalv1.ForeignKeyDef) error {
+func addKeys(w *workingState, res *internalv1.CommandResult, log uint64, uniques []*internalv1.UniqueDef, references []*internalv1.ForeignKeyDef) error {
 	if len(uniques)+len(references) == 0 {
 		return nil
 	}
-	at := a.stream(log)
-	def := editStream(a.st.Streams[at])
+	at := streamIndex(w.st, log)
+	def := editStream(w.st.Streams[at])
 	for _, u := range uniques {
-		if err := a.addUnique(def, u); err != nil {
+		if err := addUnique(w, res, def, u); err != nil {
 			return err
 		}
 	}
 	for _, r := range references {
-		if err := a.addReference(def, r); err != nil {
+		if err := addReference(w.st, w.ids, def, r); err != nil {
 			return err
 		}
 	}
-	a.setStream(at, def)
+	setStream(w, at, def)
 	return nil
 }
 
@@ -61,7 +61,7 @@ func checkColumnsExist(s *millracev1.Stream, columns []string) error {
 	return nil
 }
 
-func (a *application) addUnique(def *internalv1.StreamDef, u *internalv1.UniqueDef) error {
+func addUnique(w *workingState, res *internalv1.CommandResult, def *internalv1.StreamDef, u *internalv1.UniqueDef) error {
 	if err := constraintExists(def, u.Name); err != nil {
 		return err
 	}
@@ -71,20 +71,19 @@ func (a *application) addUnique(def *internalv1.StreamDef, u *internalv1.UniqueD
 	if err := checkColumnsExist(def.Stream, slices.Concat(u.Columns, u.Where.GetColumns())); err != nil {
 		return err
 	}
-	rows := RowsOf(a.st, def.Stream.Id)
-	id := a.st.NextObjectId
-	a.st.NextObjectId++
-	err := a.createIndex(&internalv1.CreateIndex{On: rows.Name, Object: rows.Id, Def: &internalv1.IndexDef{Name: a.schemaPrefix(rows.Name) + u.Name, Columns: u.Columns, Order: u.Order}})
+	rows := RowsOf(w.st, def.Stream.Id)
+	id := w.ids.take()
+	err := createIndex(w, res, &internalv1.CreateIndex{On: rows.Name, Object: rows.Id, Def: &internalv1.IndexDef{Name: schemaPrefix(w.st, rows.Name) + u.Name, Columns: u.Columns, Order: u.Order}})
 	if err != nil {
 		return err
 	}
 	u = proto.CloneOf(u)
-	u.Id, u.Index = id, a.res.ObjectId
+	u.Id, u.Index = id, res.ObjectId
 	def.Uniques = append(def.Uniques, u)
 	return nil
 }
 
-func (a *application) addReference(def *internalv1.StreamDef, r *internalv1.ForeignKeyDef) error {
+func addReference(st *internalv1.ClusterState, ids objectIDs, def *internalv1.StreamDef, r *internalv1.ForeignKeyDef) error {
 	if err := constraintExists(def, r.Name); err != nil {
 		return err
 	}
@@ -98,16 +97,15 @@ func (a *application) addReference(def *internalv1.StreamDef, r *internalv1.Fore
 	to := def
 	if r.Table == 0 || r.Table == def.Stream.Id {
 		r.Table = def.Stream.Id
-	} else if at := a.stream(r.Table); at >= 0 {
-		to = a.st.Streams[at]
+	} else if at := streamIndex(st, r.Table); at >= 0 {
+		to = st.Streams[at]
 	} else {
 		return fault.SQL(fault.NotFound, sqlUndefined, "the table that %q references was dropped concurrently", r.Name)
 	}
 	if !uniqueIn(to, r.Keys, nil) || len(r.Keys) != len(r.Columns) {
 		return fault.SQL(fault.Invalid, "42830", "there is no unique constraint matching given keys for referenced table %q", to.Stream.Name)
 	}
-	r.Id = a.st.NextObjectId
-	a.st.NextObjectId++
+	r.Id = ids.take()
 	def.References = append(def.References, r)
 	return nil
 }
@@ -122,37 +120,37 @@ func uniqueIn(to *internalv1.StreamDef, columns []string, without []string) bool
 	})
 }
 
-func (a *application) changeConstraints(c *internalv1.ChangeConstraints) error {
-	at := a.stream(c.Log)
-	if at < 0 || len(a.st.Streams[at].Stream.PrimaryKey) == 0 {
+func changeConstraints(w *workingState, res *internalv1.CommandResult, c *internalv1.ChangeConstraints) error {
+	at := streamIndex(w.st, c.Log)
+	if at < 0 || len(w.st.Streams[at].Stream.PrimaryKey) == 0 {
 		return fault.SQL(fault.NotFound, sqlUndefined, "the table was dropped concurrently")
 	}
 	if len(c.Drop) > 0 {
-		if err := a.dropKeys(at, c.Drop, c.Cascade); err != nil {
+		if err := dropKeys(w, at, c.Drop, c.Cascade); err != nil {
 			return err
 		}
 	}
 	if len(c.Validated) > 0 {
-		def := editStream(a.st.Streams[at])
+		def := editStream(w.st.Streams[at])
 		for i, r := range def.References {
 			if slices.Contains(c.Validated, r.Name) {
 				def.References[i] = proto.CloneOf(r)
 				def.References[i].Unchecked = false
 			}
 		}
-		a.setStream(at, def)
+		setStream(w, at, def)
 	}
 	if c.To != "" {
-		if err := a.renameConstraint(a.stream(c.Log), c.Rename, c.To); err != nil {
+		if err := renameConstraint(w, streamIndex(w.st, c.Log), c.Rename, c.To); err != nil {
 			return err
 		}
 	}
-	return a.addKeys(c.Log, c.AddUniques, c.AddReferences)
+	return addKeys(w, res, c.Log, c.AddUniques, c.AddReferences)
 }
 
 // dropKeys drops constraints of a table by name. Dropping a UNIQUE constraint that foreign keys refer to requires cascade, which drops them too.
-func (a *application) dropKeys(at int, names []string, cascade bool) error {
-	def := editStream(a.st.Streams[at])
+func dropKeys(w *workingState, at int, names []string, cascade bool) error {
+	def := editStream(w.st.Streams[at])
 	log := def.Stream.Id
 	dropped := func(name string) bool { return slices.Contains(names, name) }
 	for _, name := range names {
@@ -169,7 +167,7 @@ func (a *application) dropKeys(at int, names []string, cascade bool) error {
 		}
 	}
 	if len(indexes) > 0 {
-		err := a.dropReferences(def, func(r *internalv1.ForeignKeyDef) bool { return r.Table == log && !uniqueIn(def, r.Keys, names) }, cascade, func(by string) error {
+		err := dropReferences(w, def, func(r *internalv1.ForeignKeyDef) bool { return r.Table == log && !uniqueIn(def, r.Keys, names) }, cascade, func(by string) error {
 			return fault.SQL(fault.Conflict, sqlDependents, "cannot drop constraint %q of table %q because %s depends on it; drop that first, or use CASCADE",
 				names[0], def.Stream.Name, by).WithReason(ReasonDependents)
 		})
@@ -178,10 +176,10 @@ func (a *application) dropKeys(at int, names []string, cascade bool) error {
 		}
 		def.Uniques = slices.DeleteFunc(slices.Clone(def.Uniques), func(u *internalv1.UniqueDef) bool { return dropped(u.Name) })
 	}
-	a.setStream(a.stream(log), def)
-	for i, v := range a.st.Views {
+	setStream(w, streamIndex(w.st, log), def)
+	for i, v := range w.st.Views {
 		if v.Table == log && slices.ContainsFunc(v.Indexes, func(ix *internalv1.IndexDef) bool { return slices.Contains(indexes, ix.Id) }) {
-			e := a.editView(i)
+			e := w.editView(i)
 			e.Indexes = slices.DeleteFunc(slices.Clone(e.Indexes), func(ix *internalv1.IndexDef) bool { return slices.Contains(indexes, ix.Id) })
 		}
 	}
@@ -190,8 +188,8 @@ func (a *application) dropKeys(at int, names []string, cascade bool) error {
 
 // dropReferences drops the foreign keys for which gone is true. Without cascade, it returns the error of refuse for the first one instead. own is a
 // definition that the caller is modifying and has not stored yet.
-func (a *application) dropReferences(own *internalv1.StreamDef, gone func(*internalv1.ForeignKeyDef) bool, cascade bool, refuse func(by string) error) error {
-	for i, s := range a.st.Streams {
+func dropReferences(w *workingState, own *internalv1.StreamDef, gone func(*internalv1.ForeignKeyDef) bool, cascade bool, refuse func(by string) error) error {
+	for i, s := range w.st.Streams {
 		if own != nil && s.Stream.Id == own.Stream.Id {
 			s = own
 		}
@@ -208,14 +206,14 @@ func (a *application) dropReferences(own *internalv1.StreamDef, gone func(*inter
 		}
 		def.References = slices.DeleteFunc(slices.Clone(def.References), gone)
 		if s != own {
-			a.setStream(i, def)
+			setStream(w, i, def)
 		}
 	}
 	return nil
 }
 
 // dropReferencesTo drops the foreign keys that refer to dropped tables, or fails without cascade.
-func (a *application) dropReferencesTo(g *depgraph.Graph, drop dropSet, cascade bool) error {
+func dropReferencesTo(w *workingState, g *depgraph.Graph, drop dropSet, cascade bool) error {
 	for _, log := range drop.ids() {
 		if g.Node(log).Class != depgraph.TableLog {
 			continue
@@ -228,23 +226,23 @@ func (a *application) dropReferencesTo(g *depgraph.Graph, drop dropSet, cascade 
 				return fault.SQL(fault.Conflict, sqlDependents, "cannot drop %v because constraint %q of %v depends on it; drop that first, or use CASCADE",
 					g.Node(log), e.From.Name, g.Node(e.Dependent)).WithReason(ReasonDependents)
 			}
-			at := a.stream(e.Dependent)
-			def := editStream(a.st.Streams[at])
+			at := streamIndex(w.st, e.Dependent)
+			def := editStream(w.st.Streams[at])
 			def.References = slices.DeleteFunc(def.References, func(r *internalv1.ForeignKeyDef) bool { return r.Table == log })
-			a.setStream(at, def)
+			setStream(w, at, def)
 		}
 	}
 	return nil
 }
 
-// ofIndex returns the table and the constraint of an index, or nil.
-func (a *application) ofIndex(name string) (*internalv1.StreamDef, *internalv1.UniqueDef) {
-	for _, v := range a.st.Views {
+// constraintOfIndex returns the table and the constraint of an index, or nil.
+func constraintOfIndex(st *internalv1.ClusterState, name string) (*internalv1.StreamDef, *internalv1.UniqueDef) {
+	for _, v := range st.Views {
 		for _, ix := range v.Indexes {
 			if ix.Name != name || v.Table == 0 {
 				continue
 			}
-			s := a.st.Streams[a.stream(v.Table)]
+			s := st.Streams[streamIndex(st, v.Table)]
 			if i := slices.IndexFunc(s.Uniques, func(u *internalv1.UniqueDef) bool { return u.Index == ix.Id }); i >= 0 {
 				return s, s.Uniques[i]
 			}
@@ -254,8 +252,8 @@ func (a *application) ofIndex(name string) (*internalv1.StreamDef, *internalv1.U
 }
 
 // dropUniqueIndex drops an index of CREATE UNIQUE INDEX. It rejects the index of a constraint. ok is false if the index is not unique.
-func (a *application) dropUniqueIndex(name string) (ok bool, err error) {
-	s, u := a.ofIndex(name)
+func dropUniqueIndex(w *workingState, name string) (ok bool, err error) {
+	s, u := constraintOfIndex(w.st, name)
 	if u == nil {
 		return false, nil
 	}
@@ -263,13 +261,13 @@ func (a *application) dropUniqueIndex(name string) (ok bool, err error) {
 		return true, fault.SQL(fault.Conflict, sqlDependents, "cannot drop index %q because constraint %q of table %q requires it; use ALTER TABLE ... DROP CONSTRAINT", name, u.Name, s.Stream.Name).
 			WithReason(ReasonDependents)
 	}
-	return true, a.dropKeys(a.stream(s.Stream.Id), []string{u.Name}, false)
+	return true, dropKeys(w, streamIndex(w.st, s.Stream.Id), []string{u.Name}, false)
 }
 
 // dropKeysOf drops the constraints on a column. It fails if a foreign key refers to the column.
-func (a *application) dropKeysOf(def *internalv1.StreamDef, column string) error {
+func dropKeysOf(w *workingState, def *internalv1.StreamDef, column string) error {
 	log := def.Stream.Id
-	err := a.dropReferences(nil, func(r *internalv1.ForeignKeyDef) bool { return r.Table == log && slices.Contains(r.Keys, column) }, false, func(by string) error {
+	err := dropReferences(w, nil, func(r *internalv1.ForeignKeyDef) bool { return r.Table == log && slices.Contains(r.Keys, column) }, false, func(by string) error {
 		return fault.SQL(fault.Conflict, sqlDependents, "cannot drop column %q of table %q because %s depends on it; drop that first", column, def.Stream.Name, by).WithReason(ReasonDependents)
 	})
 	def.Uniques = slices.DeleteFunc(slices.Clone(def.Uniques), func(u *internalv1.UniqueDef) bool {
@@ -280,7 +278,7 @@ func (a *application) dropKeysOf(def *internalv1.StreamDef, column string) error
 }
 
 // renameInKeys renames a column in its table's constraints and in the foreign keys that refer to it.
-func (a *application) renameInKeys(def *internalv1.StreamDef, from, to string) error {
+func renameInKeys(w *workingState, def *internalv1.StreamDef, from, to string) error {
 	if i := slices.IndexFunc(def.Uniques, func(u *internalv1.UniqueDef) bool { return slices.Contains(u.Where.GetColumns(), from) }); i >= 0 {
 		return fault.SQL(fault.Unsupported, "0A000", "column %q is used in the predicate of unique index %q; drop the index, rename the column, and create the index again", from, def.Uniques[i].Name)
 	}
@@ -310,11 +308,11 @@ func (a *application) renameInKeys(def *internalv1.StreamDef, from, to string) e
 		def.References[i].Columns = renamed(r.Columns)
 	}
 	keys(def)
-	for i, s := range a.st.Streams {
+	for i, s := range w.st.Streams {
 		if s.Stream.Id != def.Stream.Id && slices.ContainsFunc(s.References, func(r *internalv1.ForeignKeyDef) bool { return r.Table == def.Stream.Id }) {
 			other := editStream(s)
 			keys(other)
-			a.setStream(i, other)
+			setStream(w, i, other)
 		}
 	}
 	return nil

@@ -21,17 +21,29 @@ const (
 	maxDashboardBytes = 128 << 10 // of one definition
 )
 
-// dashboard returns the index of the named dashboard, or -1.
-func (a *application) dashboard(name string) int {
-	return slices.IndexFunc(a.st.Dashboards, func(d *internalv1.DashboardDef) bool { return d.Name == name })
+// dashboards has the rules for dashboards and their panels.
+type dashboards struct {
+	defs       list[*internalv1.DashboardDef]
+	ids        objectIDs
+	privileges *privileges
+	res        *internalv1.CommandResult
+}
+
+func dashboardsOf(w *workingState, res *internalv1.CommandResult) *dashboards {
+	return &dashboards{defs: listOf(w, &w.st.Dashboards), ids: w.ids, privileges: w.privileges, res: res}
+}
+
+// dashboardIndex returns the index of the named dashboard, or -1.
+func dashboardIndex(defs []*internalv1.DashboardDef, name string) int {
+	return slices.IndexFunc(defs, func(d *internalv1.DashboardDef) bool { return d.Name == name })
 }
 
 func panelIndex(d *internalv1.DashboardDef, name string) int {
 	return slices.IndexFunc(d.Panels, func(p *internalv1.PanelDef) bool { return p.Name == name })
 }
 
-// storeDashboard validates a definition and stores it at an index, or appends it if the index is -1.
-func (a *application) storeDashboard(at int, def *internalv1.DashboardDef) error {
+// store validates a definition and stores it at an index, or appends it if the index is -1.
+func (b *dashboards) store(at int, def *internalv1.DashboardDef) error {
 	if err := checkNameLength(def.Name, MaxName); err != nil {
 		return err
 	}
@@ -46,13 +58,8 @@ func (a *application) storeDashboard(at int, def *internalv1.DashboardDef) error
 			return fault.SQL(fault.Exists, "42710", "panel %q of dashboard %q already exists", p.Name, def.Name)
 		}
 	}
-	a.st.Dashboards = slices.Clone(a.st.Dashboards)
-	if at < 0 {
-		a.st.Dashboards = append(a.st.Dashboards, def)
-	} else {
-		a.st.Dashboards[at] = def
-	}
-	a.res.ObjectId, a.changed = def.Id, true
+	b.defs.put(at, def)
+	b.res.ObjectId = def.Id
 	return nil
 }
 
@@ -63,19 +70,19 @@ func checkDashboardSize(def *internalv1.DashboardDef) error {
 	return nil
 }
 
-func (a *application) createDashboard(c *internalv1.CreateDashboard) error {
+func (b *dashboards) create(by uint64, c *internalv1.CreateDashboard) error {
 	if c.Def == nil {
 		return fault.New(fault.Invalid, "the dashboard has no definition")
 	}
 	name := c.Def.Name
-	at := a.dashboard(name)
+	at := dashboardIndex(b.defs.all(), name)
 	switch {
 	case at >= 0 && c.IfNotExists:
-		a.res.ObjectId, a.res.Notice = a.st.Dashboards[at].Id, "dashboard "+quote(name)+" already exists, skipping"
+		b.res.ObjectId, b.res.Notice = b.defs.all()[at].Id, "dashboard "+quote(name)+" already exists, skipping"
 		return nil
 	case at >= 0 && !c.Replace:
 		return fault.SQL(fault.Exists, "42710", "dashboard %q already exists; use CREATE OR REPLACE DASHBOARD, or another name", name)
-	case at < 0 && len(a.st.Dashboards) >= maxDashboards:
+	case at < 0 && len(b.defs.all()) >= maxDashboards:
 		return fault.New(fault.Exhausted, "the limit of %d dashboards has been reached; drop some first", maxDashboards)
 	}
 	def := proto.CloneOf(c.Def)
@@ -83,21 +90,20 @@ func (a *application) createDashboard(c *internalv1.CreateDashboard) error {
 		return err
 	}
 	if at >= 0 {
-		def.Id = a.st.Dashboards[at].Id
+		def.Id = b.defs.all()[at].Id
 	} else {
-		def.Id = a.st.NextObjectId
-		a.st.NextObjectId++
-		a.own(access.Dashboard, name)
+		def.Id = b.ids.take()
+		b.privileges.own(by, access.Dashboard, name)
 	}
-	return a.storeDashboard(at, def)
+	return b.store(at, def)
 }
 
-func (a *application) alterDashboard(c *internalv1.AlterDashboard) error {
-	at := a.dashboard(c.Name)
+func (b *dashboards) alter(c *internalv1.AlterDashboard) error {
+	at := dashboardIndex(b.defs.all(), c.Name)
 	if at < 0 {
-		return a.reportMissing("dashboard", c.Name, c.IfExists)
+		return reportMissing(b.res, "dashboard", c.Name, c.IfExists)
 	}
-	def := proto.CloneOf(a.st.Dashboards[at])
+	def := proto.CloneOf(b.defs.all()[at])
 	var err error
 	switch change := proto.CloneOf(c).Change.(type) {
 	case *internalv1.AlterDashboard_AddPanel:
@@ -113,7 +119,7 @@ func (a *application) alterDashboard(c *internalv1.AlterDashboard) error {
 	case *internalv1.AlterDashboard_DropPanel_:
 		i := panelIndex(def, change.DropPanel.Name)
 		if i < 0 && change.DropPanel.IfExists {
-			return a.reportMissing("panel", change.DropPanel.Name, true)
+			return reportMissing(b.res, "panel", change.DropPanel.Name, true)
 		} else if i < 0 {
 			return noPanel(def, change.DropPanel.Name)
 		}
@@ -127,18 +133,18 @@ func (a *application) alterDashboard(c *internalv1.AlterDashboard) error {
 		maps.Copy(def.Options, change.SetOptions.Values)
 		maps.DeleteFunc(def.Options, func(_, value string) bool { return value == "" })
 	case *internalv1.AlterDashboard_Rename:
-		if a.dashboard(change.Rename) >= 0 {
+		if dashboardIndex(b.defs.all(), change.Rename) >= 0 {
 			return fault.SQL(fault.Exists, "42710", "dashboard %q already exists", change.Rename)
 		}
 		def.Name = change.Rename
-		a.renameOwned(access.Dashboard, c.Name, def.Name)
+		b.privileges.renameOwned(access.Dashboard, c.Name, def.Name)
 	default:
 		err = fault.New(fault.Internal, "the change of dashboard %q has no operation", def.Name)
 	}
 	if err != nil {
 		return err
 	}
-	return a.storeDashboard(at, def)
+	return b.store(at, def)
 }
 
 func noPanel(d *internalv1.DashboardDef, name string) error {
@@ -165,33 +171,36 @@ func movePanel(d *internalv1.DashboardDef, m *internalv1.AlterDashboard_MovePane
 	return nil
 }
 
-func (a *application) dropDashboards(c *internalv1.DropDashboard) error {
+func (b *dashboards) drop(c *internalv1.DropDashboard) error {
 	var notices []string
 	for _, name := range c.Names {
-		if a.dashboard(name) >= 0 {
-			a.changed = true
-		} else if err := a.reportMissing("dashboard", name, c.IfExists); err != nil {
-			return err
-		} else {
-			notices = append(notices, a.res.Notice)
+		if dashboardIndex(b.defs.all(), name) >= 0 {
+			continue
 		}
+		if err := reportMissing(b.res, "dashboard", name, c.IfExists); err != nil {
+			return err
+		}
+		notices = append(notices, b.res.Notice)
 	}
-	a.setNotices(notices)
-	a.st.Dashboards = slices.DeleteFunc(slices.Clone(a.st.Dashboards), func(d *internalv1.DashboardDef) bool { return slices.Contains(c.Names, d.Name) })
-	a.disown(access.Dashboard, c.Names...)
+	setNotices(b.res, notices)
+	kept := slices.DeleteFunc(slices.Clone(b.defs.all()), func(d *internalv1.DashboardDef) bool { return slices.Contains(c.Names, d.Name) })
+	if len(kept) < len(b.defs.all()) {
+		b.defs.replaceAll(kept)
+	}
+	b.privileges.disown(access.Dashboard, c.Names...)
 	return nil
 }
 
 // renamePanelInputs makes the panels that read a relation follow its new name.
-func (a *application) renamePanelInputs(name, to string) {
+func renamePanelInputs(w *workingState, name, to string) {
 	reads := func(p *internalv1.PanelDef) bool { return slices.Contains(slices.Collect(maps.Values(p.Reads)), name) }
-	a.st.Dashboards = slices.Clone(a.st.Dashboards)
-	for i, d := range a.st.Dashboards {
+	w.st.Dashboards = slices.Clone(w.st.Dashboards)
+	for i, d := range w.st.Dashboards {
 		if !slices.ContainsFunc(d.Panels, reads) {
 			continue
 		}
-		a.st.Dashboards[i] = proto.CloneOf(d)
-		for _, p := range a.st.Dashboards[i].Panels {
+		w.st.Dashboards[i] = proto.CloneOf(d)
+		for _, p := range w.st.Dashboards[i].Panels {
 			for written, current := range p.Reads {
 				if current == name {
 					p.Reads[written] = to

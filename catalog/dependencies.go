@@ -11,9 +11,6 @@ import (
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
 
-// graph returns the dependencies of the state as it is now. Later changes of the state do not affect the result.
-func (a *application) graph() *depgraph.Graph { return depgraph.Of(a.st) }
-
 // describe names objects for a message. A view and its hidden versions appear once.
 func describe(nodes []depgraph.Node) (out []string) {
 	seen := map[string]bool{}
@@ -32,8 +29,8 @@ func reaches(g *depgraph.Graph, inputs []uint64, id uint64) bool {
 
 // checkReads rejects inputs that do not exist, are being replaced, or are temporary objects of another session. session is nil for a permanent
 // object.
-func (a *application) checkReads(kind internalv1.ObjectKind, name string, session *internalv1.Session, inputs []uint64) error {
-	g := a.graph()
+func checkReads(st *internalv1.ClusterState, kind internalv1.ObjectKind, name string, session *internalv1.Session, inputs []uint64) error {
+	g := depgraph.Of(st)
 	for _, id := range inputs {
 		n := g.Node(id)
 		if n.ReplacedBy != 0 {
@@ -43,37 +40,37 @@ func (a *application) checkReads(kind internalv1.ObjectKind, name string, sessio
 			return fault.SQL(fault.NotFound, sqlUndefined,
 				"%s %q uses an object that was dropped concurrently; run the statement again", kindWord(kind), name)
 		}
-		if of := a.session(n); of != nil && !proto.Equal(of, session) {
+		if of := sessionOf(st, n); of != nil && !proto.Equal(of, session) {
 			_, bare, _ := strings.Cut(n.Name, ".") // hide the internal name of the temporary schema
 			return fault.SQL(fault.Unsupported, "0A000", "%s %q cannot use the temporary %s %q, which is dropped at the end of its session; use a permanent table, or create a TEMPORARY VIEW", kindWord(kind), name,
 				n.Class, bare)
 		}
-		if Pending(a.st, id) != nil {
-			return beingReplaced(a.viewObject(id), "create views over it")
+		if Pending(st, id) != nil {
+			return beingReplaced(viewObject(st, id), "create views over it")
 		}
 	}
 	return nil
 }
 
-// session returns the session of a temporary table or view, or nil for a permanent object.
-func (a *application) session(n depgraph.Node) *internalv1.Session {
-	if at := a.stream(n.Log); at >= 0 {
-		return a.st.Streams[at].Temporary
+// sessionOf returns the session of a temporary table or view, or nil for a permanent object.
+func sessionOf(st *internalv1.ClusterState, n depgraph.Node) *internalv1.Session {
+	if at := streamIndex(st, n.Log); at >= 0 {
+		return st.Streams[at].Temporary
 	}
-	if at := a.plainView(n.ID); at >= 0 {
-		return a.st.PlainViews[at].Temporary
+	if at := plainViewIndex(st, n.ID); at >= 0 {
+		return st.PlainViews[at].Temporary
 	}
 	return nil
 }
 
 // checkNamesResolve rejects a command after which the columns of a stream or table name a sequence or type that does not exist. Such names that
 // they already had in the state before do not count, so that they can be repaired one at a time.
-func (a *application) checkNamesResolve(before *depgraph.Graph, id uint64) error {
+func checkNamesResolve(st *internalv1.ClusterState, cmd header, before *depgraph.Graph, id uint64) error {
 	const kinds = depgraph.Nextval | depgraph.ColumnType
-	if a.cmd.Version <= release03 {
+	if cmd.Version <= release03 {
 		return nil
 	}
-	g := a.graph()
+	g := depgraph.Of(st)
 	for _, e := range g.From(id, kinds) {
 		if e.Target != 0 || slices.ContainsFunc(before.From(id, kinds), func(old depgraph.Edge) bool { return old.Target == 0 && old.Name == e.Name }) {
 			continue

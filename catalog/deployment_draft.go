@@ -13,31 +13,33 @@ import (
 
 // The functions in this file compute the states against which a project is planned. None of these is ever committed.
 
-func drafting(st *internalv1.ClusterState, tick uint64) *application {
-	a := &application{st: fork(st), index: st.Index + 1, cmd: &internalv1.Command{Version: st.Version, Tick: tick}, res: &internalv1.CommandResult{}}
-	a.st.Index = a.index
-	return a
+// drafting returns a copy of a state, and the header of an imagined next entry.
+func drafting(st *internalv1.ClusterState, tick uint64) (*workingState, header) {
+	w := newWorkingState(fork(st))
+	w.st.Index++
+	return w, header{Index: w.st.Index, Version: st.Version, Tick: tick}
 }
 
 // Without returns a state that lacks some objects and their belongings. The objects that depend on them stay.
 func Without(st *internalv1.ClusterState, ids []uint64) *internalv1.ClusterState {
-	a, drop := drafting(st, 0), setOf(ids)
-	a.addQueueStreams(drop)
-	drop.add(a.graph().Belongings(depgraph.Owns, drop.ids()...))
-	a.forget(drop)
-	for i, v := range a.st.Views {
+	w, _ := drafting(st, 0)
+	drop := setOf(ids)
+	addQueueStreams(w.st, drop)
+	drop.add(depgraph.Of(w.st).Belongings(depgraph.Owns, drop.ids()...))
+	deleteDefinitions(w, drop)
+	for i, v := range w.st.Views {
 		if indexes := except(v.Indexes, drop); len(indexes) < len(v.Indexes) {
-			a.editView(i).Indexes = indexes
+			w.editView(i).Indexes = indexes
 		}
 	}
-	for i, s := range a.st.Streams {
+	for i, s := range w.st.Streams {
 		if uniques := slices.DeleteFunc(slices.Clone(s.Uniques), func(u *internalv1.UniqueDef) bool { return drop[u.Index] }); len(uniques) < len(s.Uniques) {
 			def := editStream(s)
 			def.Uniques = uniques
-			a.setStream(i, def)
+			setStream(w, i, def)
 		}
 	}
-	return a.st
+	return w.st
 }
 
 // BeginDraft returns an empty deployment that first removes some plain views and functions, and the state for planning its first change.
@@ -73,16 +75,16 @@ func Draft(st *internalv1.ClusterState, d *internalv1.Deployment, cmd *internalv
 	default:
 		return nil, fault.New(fault.Internal, "a deployment cannot have the command %T", cmd.Op)
 	}
-	a := drafting(st, cmd.Tick)
-	err := a.part(cmd, cmd.By, func(p *application) error { return p.stageChange(d.Group) })
+	w, head := drafting(st, cmd.Tick)
+	err := stagePlanned(w, head, cmd, cmd.By, d.Group)
 	if err == nil {
-		err = a.part(cmd, cmd.By, (*application).switchChange)
+		err = switchPlanned(w, head, cmd, cmd.By)
 	}
 	if err != nil {
 		return nil, err
 	}
-	d.Changes, d.NextId = append(d.Changes, &internalv1.Command{Op: cmd.Op}), a.st.NextObjectId
-	return a.st, nil
+	d.Changes, d.NextId = append(d.Changes, &internalv1.Command{Op: cmd.Op}), w.st.NextObjectId
+	return w.st, nil
 }
 
 // EndDraft completes a deployment that was begun in st, and returns the state after its switch.
@@ -90,18 +92,18 @@ func EndDraft(st *internalv1.ClusterState, d *internalv1.Deployment, tick, by ui
 	if size := proto.Size(d); size > maxRebuiltPlans {
 		return nil, fault.New(fault.TooLarge, "the plans of the new views have %d bytes, but the limit is %d; apply fewer changes at a time", size, maxRebuiltPlans)
 	}
-	a := drafting(st, tick)
-	d.Digest, d.NextId = a.digestFor(d), max(d.NextId, d.Group+1)
-	if err := a.stage(d, by); err != nil {
+	w, cmd := drafting(st, tick)
+	d.Digest, d.NextId = digestFor(w.st, d), max(d.NextId, d.Group+1)
+	if err := stageDeployment(w, cmd, d, by); err != nil {
 		return nil, err
 	}
-	return a.st, a.switchTo(d, by)
+	return w.st, switchDeployment(w, cmd, d, by)
 }
 
 // DraftStep returns the state after a step of a job, as if it did not have to wait for rows.
 func DraftStep(st *internalv1.ClusterState, step *internalv1.JobStep, tick, by uint64) (*internalv1.ClusterState, error) {
-	a := drafting(st, tick)
-	a.cmd.By = by
-	next, _, err := a.rehearse(&internalv1.JobPlan{Steps: []*internalv1.JobStep{step}})
+	w, cmd := drafting(st, tick)
+	cmd.By = by
+	next, _, err := rehearsePlan(w.st, cmd, &internalv1.JobPlan{Steps: []*internalv1.JobStep{step}})
 	return next, err
 }

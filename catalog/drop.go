@@ -23,12 +23,12 @@ func (d dropSet) add(nodes []depgraph.Node) {
 	}
 }
 
-// toDrop returns the objects that a DROP names, and checks their kind. missing is the SQLSTATE for an unknown name.
-func (a *application) toDrop(names []string, kind internalv1.ObjectKind, missing string, ifExists bool) (dropSet, error) {
+// objectsToDrop returns the objects that a DROP names, and checks their kind. missing is the SQLSTATE for an unknown name.
+func objectsToDrop(st *internalv1.ClusterState, res *internalv1.CommandResult, names []string, kind internalv1.ObjectKind, missing string, ifExists bool) (dropSet, error) {
 	drop := dropSet{}
 	var notices []string
 	for _, name := range names {
-		o, ok, _ := findObject(a.st, name)
+		o, ok, _ := findObject(st, name)
 		switch {
 		case !ok && ifExists:
 			notices = append(notices, kindWord(kind)+" "+quote(OneLine(name))+" does not exist, skipping")
@@ -41,28 +41,28 @@ func (a *application) toDrop(names []string, kind internalv1.ObjectKind, missing
 			drop[o.id] = true
 		}
 	}
-	a.setNotices(notices)
+	setNotices(res, notices)
 	return drop, nil
 }
 
-func (a *application) dropObjects(d *internalv1.DropObjects) error {
+func dropObjects(w *workingState, cmd header, res *internalv1.CommandResult, d *internalv1.DropObjects) error {
 	missing := sqlUndefined
 	if d.Kind == kindFunction {
 		missing = sqlNoFunction
 	}
-	named, err := a.toDrop(d.Names, d.Kind, missing, d.IfExists)
+	named, err := objectsToDrop(w.st, res, d.Names, d.Kind, missing, d.IfExists)
 	if err != nil || len(named) == 0 {
 		return err
 	}
-	g, drop := a.graph(), dropSet{}
+	g, drop := depgraph.Of(w.st), dropSet{}
 	drop.add(g.Belongings(depgraph.Part, named.ids()...))
-	for _, id := range a.replacedViews(g) { // a replaced view is invisible, so it must not block the DROP
+	for _, id := range replacedViews(w.st, cmd, g) { // a replaced view is invisible, so it must not block the DROP
 		if slices.ContainsFunc(g.Inputs(id), func(input uint64) bool { return drop[input] }) {
 			drop[id] = true
 		}
 	}
-	if a.addQueueStreams(drop); d.Cascade {
-		for more := true; more; more = a.addQueueStreams(drop) {
+	if addQueueStreams(w.st, drop); d.Cascade {
+		for more := true; more; more = addQueueStreams(w.st, drop) {
 			drop.add(g.Affected(depgraph.Input, drop.ids()...))
 		}
 	} else if err := checkNoDependents(g, drop); err != nil {
@@ -71,26 +71,26 @@ func (a *application) dropObjects(d *internalv1.DropObjects) error {
 	// List dependents first. They have higher IDs than their inputs, except for replaced plain views. Owned sequences are listed last.
 	for _, id := range slices.Backward(drop.ids()) {
 		if n := g.Node(id); n.IsRelation() && (n.Class != depgraph.Sequence || named[id]) {
-			a.res.Dropped = append(a.res.Dropped, n.Name)
+			res.Dropped = append(res.Dropped, n.Name)
 		}
 	}
-	eachObject(a.st, func(o object) {
+	eachObject(w.st, func(o object) {
 		if drop[o.id] {
-			a.releaseName(o)
+			releaseName(w, o)
 		}
 	})
-	a.addHidden(g, drop)
-	return a.remove(g, drop, d.Cascade)
+	addHiddenViews(w.st, cmd, g, drop)
+	return removeObjects(w, cmd, res, g, drop, d.Cascade)
 }
 
 // replacedViews lists the replaced views, each after those that it reads. Earlier releases used the order of IDs, which differs after a widening.
-func (a *application) replacedViews(g *depgraph.Graph) (out []uint64) {
-	for _, v := range a.st.Views {
+func replacedViews(st *internalv1.ClusterState, cmd header, g *depgraph.Graph) (out []uint64) {
+	for _, v := range st.Views {
 		if v.ReplacedBy != 0 {
 			out = append(out, v.Id)
 		}
 	}
-	if a.cmd.Version <= release03 {
+	if cmd.Version <= release03 {
 		return out
 	}
 	return slices.DeleteFunc(g.InputsFirst(out), func(id uint64) bool { return g.Node(id).ReplacedBy == 0 })
@@ -113,10 +113,10 @@ func checkNoDependents(g *depgraph.Graph, drop dropSet) error {
 	return nil
 }
 
-// addHidden adds to drop the hidden versions of its views, and the hidden views that lose an input. A replacement group that loses a member whose old
+// addHiddenViews adds to drop the hidden versions of its views, and the hidden views that lose an input. A replacement group that loses a member whose old
 // view stays could no longer switch as a whole, so it is dropped too.
-func (a *application) addHidden(g *depgraph.Graph, drop dropSet) {
-	if a.cmd.Version < release03 {
+func addHiddenViews(st *internalv1.ClusterState, cmd header, g *depgraph.Graph, drop dropSet) {
+	if cmd.Version < release03 {
 		drop.add(g.Dependents(depgraph.Version, drop.ids()...))
 		drop.add(g.Belongings(depgraph.Part, drop.ids()...))
 		return
@@ -125,7 +125,7 @@ func (a *application) addHidden(g *depgraph.Graph, drop dropSet) {
 		had = len(drop)
 		drop.add(g.Belongings(depgraph.Owns, drop.ids()...))
 		drop.add(slices.DeleteFunc(g.Dependents(depgraph.Input, drop.ids()...), func(n depgraph.Node) bool { return !n.Hidden() }))
-		for _, v := range a.st.Views {
+		for _, v := range st.Views {
 			if group := v.ReplacementGroup; group != 0 && (drop[group] || drop[v.Id] && !drop[v.Replaces]) {
 				drop[v.Id], drop[group] = true, true
 			}
@@ -133,22 +133,22 @@ func (a *application) addHidden(g *depgraph.Graph, drop dropSet) {
 	}
 }
 
-// remove deletes objects from the state, with their privileges. Foreign keys and defaults that refer to them require cascade. Columns and
+// removeObjects deletes objects from the state, with their privileges. Foreign keys and defaults that refer to them require cascade. Columns and
 // constraints that need a type or a function always make it fail.
-func (a *application) remove(g *depgraph.Graph, drop dropSet, cascade bool) error {
-	if err := a.dropReferencesTo(g, drop, cascade); err != nil {
+func removeObjects(w *workingState, cmd header, res *internalv1.CommandResult, g *depgraph.Graph, drop dropSet, cascade bool) error {
+	if err := dropReferencesTo(w, g, drop, cascade); err != nil {
 		return err
 	}
-	a.st.Streams = exceptByID(a.st.Streams, drop, streamID)
-	a.st.Views, a.st.PlainViews = except(a.st.Views, drop), except(a.st.PlainViews, drop)
-	a.st.Sinks, a.st.Silences, a.st.Queues = except(a.st.Sinks, drop), except(a.st.Silences, drop), except(a.st.Queues, drop)
+	w.st.Streams = exceptByID(w.st.Streams, drop, streamID)
+	w.st.Views, w.st.PlainViews = except(w.st.Views, drop), except(w.st.PlainViews, drop)
+	w.st.Sinks, w.st.Silences, w.st.Queues = except(w.st.Sinks, drop), except(w.st.Silences, drop), except(w.st.Queues, drop)
 	for _, id := range drop.ids() {
 		if n := g.Node(id); n.IsRelation() {
-			a.disown(access.Relation, n.Name)
+			w.privileges.disown(access.Relation, n.Name)
 		}
 	}
-	a.changed = true
-	return cmp.Or(a.removeSequences(drop, 0, cascade), a.removeTypes(drop), a.removeFunctions(drop))
+	w.changed = true
+	return cmp.Or(removeSequences(w, cmd, res, drop, 0, cascade), removeTypes(w, res, drop), removeFunctions(w, drop))
 }
 
 // except returns a copy of a list without the dropped definitions.

@@ -75,31 +75,31 @@ func ErasedBefore(st *internalv1.ClusterState, rows *internalv1.ViewDef) (tick i
 }
 
 // startErasure hides the records of a new job.
-func (a *application) startErasure(job *internalv1.Job, c *internalv1.Erasure) error {
-	at := a.stream(job.Object)
+func startErasure(w *workingState, cmd header, job *internalv1.Job, c *internalv1.Erasure) error {
+	at := streamIndex(w.st, job.Object)
 	if c == nil || at < 0 {
 		return fault.New(fault.Invalid, "the erasure names no stream or table")
 	}
-	def := a.st.Streams[at]
+	def := w.st.Streams[at]
 	if IsWidening(def) { // a new partition could copy a row whose tombstone is hidden
 		return beingWidened(def.Stream.Name)
 	}
 	e := proto.CloneOf(c)
-	e.Job, e.Log, e.LogCreated, e.Name, e.LostTicks = job.Id, job.Object, def.CreatedTick, job.Name, a.st.LostTicks
-	e.Index, e.Tick, e.TimeUs, e.Erased = a.index, a.cmd.Tick, int64(a.cmd.TimeUs), nil
-	if job.Irreversible = true; a.cmd.Version > release04 {
-		e.Cluster = a.st.ClusterId
+	e.Job, e.Log, e.LogCreated, e.Name, e.LostTicks = job.Id, job.Object, def.CreatedTick, job.Name, w.st.LostTicks
+	e.Index, e.Tick, e.TimeUs, e.Erased = cmd.Index, cmd.Tick, int64(cmd.TimeUs), nil
+	if job.Irreversible = true; cmd.Version > release04 {
+		e.Cluster = w.st.ClusterId
 	}
-	if err := a.hideRecords(e, c.Erased); err != nil {
+	if err := hideRecords(w.st, cmd, e, c.Erased); err != nil {
 		return err
 	}
-	a.st.Erasures = append(slices.Clone(a.st.Erasures), e)
-	count, size := len(a.st.Erasures), 0
-	for _, e := range a.st.Erasures {
+	w.st.Erasures = append(slices.Clone(w.st.Erasures), e)
+	count, size := len(w.st.Erasures), 0
+	for _, e := range w.st.Erasures {
 		size += proto.Size(e)
 	}
-	a.st.Erasures = slices.DeleteFunc(a.st.Erasures, func(e *internalv1.Erasure) bool {
-		if count <= maxErasures && size <= maxErasuresBytes || IsErasing(a.st, e) {
+	w.st.Erasures = slices.DeleteFunc(w.st.Erasures, func(e *internalv1.Erasure) bool {
+		if count <= maxErasures && size <= maxErasuresBytes || IsErasing(w.st, e) {
 			return false
 		}
 		count, size = count-1, size-proto.Size(e)
@@ -112,14 +112,14 @@ func (a *application) startErasure(job *internalv1.Job, c *internalv1.Erasure) e
 }
 
 // hideRecords adds records to an erasure that the caller may modify.
-func (a *application) hideRecords(e *internalv1.Erasure, erased []*internalv1.ErasedRecords) error {
+func hideRecords(st *internalv1.ClusterState, cmd header, e *internalv1.Erasure, erased []*internalv1.ErasedRecords) error {
 	for _, m := range erased {
 		if set, err := offsets.Decode(m.Offsets); err != nil || len(set) == 0 || m.Log == 0 {
 			return fault.New(fault.Invalid, "the erasure has an invalid set of records")
 		}
 		// The erasure may have the same offsets already, but only for the ticks before a restore, which assigns them again.
 		m = proto.CloneOf(m)
-		m.Index, m.ThroughTick, m.FirstView = a.index, a.cmd.Tick, a.st.NextObjectId
+		m.Index, m.ThroughTick, m.FirstView = cmd.Index, cmd.Tick, st.NextObjectId
 		e.Erased = append(e.Erased, m)
 	}
 	size := len(e.Keys)
@@ -132,64 +132,44 @@ func (a *application) hideRecords(e *internalv1.Erasure, erased []*internalv1.Er
 	return nil
 }
 
-func (a *application) updateErasure(c *internalv1.UpdateErasure) error {
-	old := FindErasure(a.st, c.Job)
-	if old == nil || !IsErasing(a.st, old) {
+func updateErasure(w *workingState, cmd header, c *internalv1.UpdateErasure) error {
+	old := FindErasure(w.st, c.Job)
+	if old == nil || !IsErasing(w.st, old) {
 		return fault.New(fault.Stale, "job %d has ended", c.Job)
 	}
 	// Records that are hidden later would not be rewritten, so only a deposed runner can send any.
-	if job := FindJob(a.st, c.Job); len(c.Erased) > 0 && int(job.Step) >= slices.Index(job.Steps, StepRewriteLogs) {
+	if job := FindJob(w.st, c.Job); len(c.Erased) > 0 && int(job.Step) >= slices.Index(job.Steps, StepRewriteLogs) {
 		return fault.New(fault.Stale, "job %d has been continued by another request", c.Job)
 	}
 	e := proto.CloneOf(old)
-	if err := cmp.Or(a.hideRecords(e, c.Erased), a.rebuildRows(c.RebuildRows)); err != nil {
+	if err := cmp.Or(hideRecords(w.st, cmd, e, c.Erased), rebuildRows(w, cmd, c.RebuildRows)); err != nil {
 		return err
 	}
 	for _, log := range c.Inspect {
-		a.startInspection(log)
+		startInspection(w, cmd, log)
 	}
 	for _, p := range c.Places {
 		e.Places = slices.DeleteFunc(e.Places, func(known *internalv1.ErasurePlace) bool { return known.Kind == p.Kind && known.Name == p.Name })
 		e.Places = append(e.Places, proto.CloneOf(p))
 	}
-	e.DeletedTick, a.st.ErasedIndex = max(e.DeletedTick, c.DeletedTick), max(a.st.ErasedIndex, c.ErasedIndex)
-	a.st.Erasures = slices.Clone(a.st.Erasures)
-	a.st.Erasures[slices.Index(a.st.Erasures, old)], a.changed = e, true
+	e.DeletedTick, w.st.ErasedIndex = max(e.DeletedTick, c.DeletedTick), max(w.st.ErasedIndex, c.ErasedIndex)
+	w.st.Erasures = slices.Clone(w.st.Erasures)
+	w.st.Erasures[slices.Index(w.st.Erasures, old)], w.changed = e, true
 	return nil
 }
 
 // rebuildRows gives the current rows of a table a replacement with the same layout, unless they have one.
-func (a *application) rebuildRows(id uint64) error {
-	at := a.view(id)
-	if at < 0 || a.st.Views[at].Table == 0 || RowsOf(a.st, a.st.Views[at].Table).GetId() != id || Pending(a.st, id) != nil {
+func rebuildRows(w *workingState, cmd header, id uint64) error {
+	at := viewIndex(w.st, id)
+	if at < 0 || w.st.Views[at].Table == 0 || RowsOf(w.st, w.st.Views[at].Table).GetId() != id || Pending(w.st, id) != nil {
 		return nil
 	}
-	old := a.st.Views[at]
-	if err := cmp.Or(CheckUnchanging(a.st, old.Table), a.checkRowsComputable(old.Table)); err != nil {
+	old := w.st.Views[at]
+	if err := cmp.Or(CheckUnchanging(w.st, old.Table), checkRowsComputable(w.st, cmd, old.Table)); err != nil {
 		return err
 	}
-	a.addReplacement(&internalv1.ViewDef{
+	addReplacement(w, cmd, &internalv1.ViewDef{
 		Name: old.Name, Sql: old.Sql, Columns: old.Columns, Table: old.Table, Schema: old.Schema, Partitions: old.Partitions, HistoryUs: old.HistoryUs,
 	}, id, 0)
 	return nil
-}
-
-// maxForcedTicks bounds ClusterState.ForcedTicks.
-const maxForcedTicks = 1024
-
-// noteForcedRecovery records a tick from which logs may assign offsets a second time. A forced quorum has no leader that could stamp a tick.
-func (a *application) noteForcedRecovery() {
-	if a.st.Version > release04 {
-		ticks := append(slices.Clone(a.st.ForcedTicks), cmp.Or(a.cmd.Tick, a.cmd.TimeUs))
-		slices.Sort(ticks)
-		a.st.ForcedTicks = ticks[max(0, len(ticks)-maxForcedTicks):]
-	}
-}
-
-// ForcedBefore returns the tick of the last forced recovery before a record's tick, or 0.
-func ForcedBefore(st *internalv1.ClusterState, tick uint64) uint64 {
-	if at, _ := slices.BinarySearch(st.ForcedTicks, tick+1); at > 0 {
-		return st.ForcedTicks[at-1]
-	}
-	return 0
 }

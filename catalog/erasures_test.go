@@ -11,8 +11,7 @@ import (
 func TestErasingReassignedOffsets(t *testing.T) {
 	e, records := &internalv1.Erasure{}, []*internalv1.ErasedRecords{{Log: 1, Offsets: offsets.Set{{From: 3, To: 5}}.Encode()}}
 	for _, tick := range []uint64{100, 200} {
-		a := &application{st: &internalv1.ClusterState{}, cmd: &internalv1.Command{Tick: tick}}
-		if err := a.hideRecords(e, records); err != nil || e.Erased[len(e.Erased)-1].ThroughTick != tick {
+		if err := hideRecords(&internalv1.ClusterState{}, header{Tick: tick}, e, records); err != nil || e.Erased[len(e.Erased)-1].ThroughTick != tick {
 			t.Errorf("the records of tick %d are not hidden: %v, %v", tick, e, err)
 		}
 	}

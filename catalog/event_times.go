@@ -24,12 +24,12 @@ func UnrecordedWidening(s *millracev1.Stream) ids.Tick {
 }
 
 // recordEventTimes lets the partitions of one widening inherit their event times. The first record stays in force, because readers may have used it.
-func (a *application) recordEventTimes(c *internalv1.RecordEventTimes) error {
-	at := a.stream(c.Stream)
-	if at < 0 || c.AfterTick == 0 || UnrecordedWidening(a.st.Streams[at].Stream) != ids.Tick(c.AfterTick) {
+func recordEventTimes(w *workingState, c *internalv1.RecordEventTimes) error {
+	at := streamIndex(w.st, c.Stream)
+	if at < 0 || c.AfterTick == 0 || UnrecordedWidening(w.st.Streams[at].Stream) != ids.Tick(c.AfterTick) {
 		return nil
 	}
-	def := editStream(a.st.Streams[at])
+	def := editStream(w.st.Streams[at])
 	s, layout := def.Stream, ring.TopicOf(def.Stream.Topic)
 	before, after := uint32(layout.WidthAt(ids.Tick(c.AfterTick))), uint32(layout.WidthAt(ids.Tick(c.AfterTick+1)))
 	reached := map[uint32]int64{}
@@ -60,6 +60,6 @@ func (a *application) recordEventTimes(c *internalv1.RecordEventTimes) error {
 		}
 	}
 	s.EventTimesTick = c.AfterTick
-	a.setStream(at, def)
+	setStream(w, at, def)
 	return nil
 }

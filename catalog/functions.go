@@ -21,27 +21,19 @@ const (
 	maxSignature = 8192
 )
 
-func (a *application) function(id uint64) int {
-	return slices.IndexFunc(a.st.Functions, func(f *internalv1.FunctionDef) bool { return f.Id == id })
+func functionIndex(st *internalv1.ClusterState, id uint64) int {
+	return slices.IndexFunc(st.Functions, func(f *internalv1.FunctionDef) bool { return f.Id == id })
 }
 
-func (a *application) editFunction(at int) *internalv1.FunctionDef {
-	def := proto.CloneOf(a.st.Functions[at])
-	a.st.Functions = slices.Clone(a.st.Functions)
-	a.st.Functions[at] = def
-	a.changed = true
-	return def
-}
-
-func (a *application) createFunction(c *internalv1.CreateFunction) error {
+func createFunction(w *workingState, cmd header, res *internalv1.CommandResult, c *internalv1.CreateFunction) error {
 	if c.Def == nil || !strings.HasSuffix(c.Def.Name, ")") {
 		return fault.New(fault.Invalid, "the function has no definition")
 	}
-	g, inputs := a.graph(), depgraph.InputsOf(c.Def)
-	if err := a.checkReads(kindFunction, c.Def.Name, nil, inputs); err != nil {
+	g, inputs := depgraph.Of(w.st), depgraph.InputsOf(c.Def)
+	if err := checkReads(w.st, kindFunction, c.Def.Name, nil, inputs); err != nil {
 		return err
 	}
-	old, there, _ := findObject(a.st, c.Def.Name)
+	old, there, _ := findObject(w.st, c.Def.Name)
 	switch {
 	case there && !c.Replace:
 		return fault.SQL(fault.Exists, "42723", "function %q already exists with same argument types", c.Def.Name)
@@ -50,43 +42,43 @@ func (a *application) createFunction(c *internalv1.CreateFunction) error {
 	case there && proto.Size(c.Def) > maxDefinition:
 		return fault.New(fault.TooLarge, "the definition of %q has %d bytes, but the limit is %d", c.Def.Name, proto.Size(c.Def), maxDefinition)
 	case there:
-		was := a.st.Functions[a.function(old.id)]
+		was := w.st.Functions[functionIndex(w.st, old.id)]
 		for _, f := range g.Affected(depgraph.BodyCall, old.id) {
 			if user := callerOf(g, f.ID, depgraph.StoredCall); user != "" && was.Body != c.Def.Body {
 				return fault.SQL(fault.Conflict, sqlDependents, "cannot change function %q because %s was computed with it; drop that first, or create a function with another name", was.Name, user).
 					WithReason(ReasonDependents)
 			}
 		}
-		def := a.editFunction(a.function(old.id))
+		def := w.editFunction(functionIndex(w.st, old.id))
 		def.LaterFunctions, def.NoBigint = nil, false
 		def.Sql, def.Body, def.DependsOn, def.Reads = c.Def.Sql, c.Def.Body, slices.Clone(inputs), nil
-		a.res.ObjectId = old.id
+		res.ObjectId = old.id
 		return nil
 	}
-	id, done, err := a.newObject(kindFunction, c.Def.Name, proto.Size(c.Def), false)
+	id, done, err := newObject(w, cmd, res, kindFunction, c.Def.Name, proto.Size(c.Def), false)
 	if done {
 		return err
 	}
 	def := proto.CloneOf(c.Def)
 	def.Id = id
-	a.st.Functions = append(slices.Clip(a.st.Functions), def)
-	a.hideFromEarlierCalls(def)
+	w.st.Functions = append(slices.Clip(w.st.Functions), def)
+	hideFromEarlierCalls(w, cmd, def)
 	return nil
 }
 
 // removeFunctions removes functions from the state, and fails if a table still calls one.
-func (a *application) removeFunctions(drop dropSet) error {
-	g := a.graph()
-	for _, f := range a.st.Functions {
+func removeFunctions(w *workingState, drop dropSet) error {
+	g := depgraph.Of(w.st)
+	for _, f := range w.st.Functions {
 		if !drop[f.Id] {
 			continue
 		}
 		if user := callerOf(g, f.Id, depgraph.StoredCall|depgraph.DefaultCall); user != "" {
 			return fault.SQL(fault.Conflict, sqlDependents, "cannot drop function %q because %s calls it; change that first", f.Name, user).WithReason(ReasonDependents)
 		}
-		a.changed = true
+		w.changed = true
 	}
-	a.st.Functions = except(a.st.Functions, drop)
+	w.st.Functions = except(w.st.Functions, drop)
 	return nil
 }
 
@@ -105,12 +97,12 @@ func callerOf(g *depgraph.Graph, function uint64, kinds depgraph.Kind) string {
 }
 
 // renameFunction renames a function. Views remember the old name, but other expressions would break, so their use of it is an error.
-func (a *application) renameFunction(id uint64, to string) error {
-	at := a.function(id)
+func renameFunction(w *workingState, cmd header, id uint64, to string) error {
+	at := functionIndex(w.st, id)
 	if at < 0 {
 		return nil
 	}
-	g := a.graph()
+	g := depgraph.Of(w.st)
 	user := callerOf(g, id, depgraph.StoredCall|depgraph.DefaultCall)
 	for _, n := range g.Readers(id) {
 		if user == "" && n.Class == depgraph.Function {
@@ -118,9 +110,9 @@ func (a *application) renameFunction(id uint64, to string) error {
 		}
 	}
 	if user != "" {
-		return fault.SQL(fault.Unsupported, "0A000", "cannot rename function %q because %s calls it; create a new function, and change the caller", a.st.Functions[at].Name, user)
+		return fault.SQL(fault.Unsupported, "0A000", "cannot rename function %q because %s calls it; create a new function, and change the caller", w.st.Functions[at].Name, user)
 	}
-	a.editFunction(at).Name = to
-	a.hideFromEarlierCalls(a.st.Functions[at])
+	w.editFunction(at).Name = to
+	hideFromEarlierCalls(w, cmd, w.st.Functions[at])
 	return nil
 }

@@ -4,8 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"google.golang.org/protobuf/proto"
-
+	"github.com/millrace/millrace/catalog/depgraph"
 	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/internal/fault"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
@@ -15,75 +14,17 @@ import (
 
 const sqlDependentGrants = "2BP01"
 
-// findObject returns the index of an object's entry, or the index at which to insert it.
-func (a *application) findObject(class internalv1.ObjectClass, name string) (int, bool) {
-	return slices.BinarySearchFunc(a.st.Access.GetObjects(), name, func(o *internalv1.ObjectAccess, name string) int {
-		return cmp.Or(cmp.Compare(o.Class, class), cmp.Compare(o.Name, name))
-	})
-}
-
-// entry returns an object's entry for modification, and creates it if necessary.
-func (a *application) entry(class internalv1.ObjectClass, name string) *internalv1.ObjectAccess {
-	acc := a.access()
-	at, there := a.findObject(class, name)
-	if !there {
-		o := &internalv1.ObjectAccess{Class: class, Name: name}
-		if class == access.Schema && name == access.Public.Name { // the implicit privilege of all roles, which REVOKE can remove
-			o.Grants = []*internalv1.Grant{{Privileges: uint32(access.Usage)}}
-		}
-		acc.Objects = slices.Insert(acc.Objects, at, o)
-	}
-	return acc.Objects[at]
-}
-
-// own makes the proposing role the owner of a new object, and applies that role's default privileges.
-func (a *application) own(class internalv1.ObjectClass, name string) {
-	if a.cmd.By == 0 && len(a.st.Access.GetDefaults()) == 0 {
-		return
-	}
-	o := a.entry(class, name)
-	o.Owner, o.Grants, o.Withheld = a.cmd.By, nil, nil
-	for _, d := range a.st.Access.GetDefaults() {
-		if d.Owner == a.cmd.By && d.Class == class {
-			o.Grants = append(o.Grants, proto.CloneOf(d.Grant))
-		}
-	}
-}
-
-// disown removes the owners and privileges of dropped objects.
-func (a *application) disown(class internalv1.ObjectClass, names ...string) {
-	for _, name := range names {
-		if _, there := a.findObject(class, name); there {
-			acc := a.access()
-			at, _ := a.findObject(class, name)
-			acc.Objects = slices.Delete(acc.Objects, at, at+1)
-		}
-	}
-}
-
-// renameOwned moves the owner and the privileges to an object's new name.
-func (a *application) renameOwned(class internalv1.ObjectClass, name, to string) {
-	if _, there := a.findObject(class, name); !there {
-		return
-	}
-	was := a.entry(class, name)
-	a.disown(class, name)
-	a.entry(class, to)
-	at, _ := a.findObject(class, to)
-	was.Name, a.st.Access.Objects[at] = to, was
-}
-
-func (a *application) hasObject(class internalv1.ObjectClass, name string) error {
+func checkObjectExists(st *internalv1.ClusterState, class internalv1.ObjectClass, name string) error {
 	there := false
 	switch class {
 	case access.Relation:
-		_, there = objectNamed(objects(a.st), name)
+		_, there = objectNamed(objects(st), name)
 	case access.Connection:
-		there = a.connection(name) >= 0
+		there = connectionIndex(st.Connections, name) >= 0
 	case access.Dashboard:
-		there = a.dashboard(name) >= 0
+		there = dashboardIndex(st.Dashboards, name) >= 0
 	case access.Schema:
-		there = name == access.Public.Name || a.schema(name) >= 0
+		there = name == access.Public.Name || schemaIndex(st, name) >= 0
 	}
 	switch {
 	case there:
@@ -96,8 +37,8 @@ func (a *application) hasObject(class internalv1.ObjectClass, name string) error
 	return fault.SQL(fault.NotFound, sqlNoObject, "%s %q does not exist", access.Object{Class: class}.Noun(), OneLine(name))
 }
 
-func (a *application) changeGrants(c *internalv1.ChangeGrants) error {
-	to, err := a.rolesOf(c.To)
+func changeGrants(st *internalv1.ClusterState, priv *privileges, cmd header, c *internalv1.ChangeGrants) error {
+	to, err := roleIDs(st, priv.edit(), c.To)
 	if err != nil {
 		return err
 	}
@@ -107,24 +48,24 @@ func (a *application) changeGrants(c *internalv1.ChangeGrants) error {
 		}
 	}
 	if len(c.DefaultsOf) > 0 {
-		return a.changeDefaults(c, to)
+		return changeDefaultPrivileges(st, priv.edit(), c, to)
 	}
 	grantor := uint64(0)
 	if c.Grantor != "" {
-		if grantor, err = a.role(c.Grantor); err != nil {
+		if grantor, err = roleID(st, priv.edit(), c.Grantor); err != nil {
 			return err
 		}
 	}
-	for _, on := range a.withChangeStreams(c) {
-		if err := a.hasObject(on.Class, on.Name); err != nil {
+	for _, on := range withChangeStreams(st, cmd, c) {
+		if err := checkObjectExists(st, on.Class, on.Name); err != nil {
 			return err
 		}
-		o := a.entry(on.Class, on.Name)
+		o := priv.entry(on.Class, on.Name)
 		for _, role := range to {
 			if role != 0 && role == o.Owner { // the owner has all privileges
 				continue
 			}
-			if err := a.changeColumnGrants(o, role, grantor, c); err != nil {
+			if err := changeColumnGrants(st, o, role, grantor, c); err != nil {
 				return err
 			}
 			if len(c.Columns) > 0 {
@@ -198,13 +139,12 @@ func revoke(o *internalv1.ObjectAccess, role, grantor uint64, c *internalv1.Chan
 	return nil
 }
 
-func (a *application) changeDefaults(c *internalv1.ChangeGrants, to []uint64) error {
-	acc := a.access()
+func changeDefaultPrivileges(st *internalv1.ClusterState, acc *internalv1.Access, c *internalv1.ChangeGrants, to []uint64) error {
 	for _, name := range c.DefaultsOf {
 		owner := uint64(0)
 		if name != "" {
 			var err error
-			if owner, err = a.role(name); err != nil {
+			if owner, err = roleID(st, acc, name); err != nil {
 				return err
 			}
 		}
@@ -239,23 +179,23 @@ func (a *application) changeDefaults(c *internalv1.ChangeGrants, to []uint64) er
 }
 
 // setOwner transfers an object to another role. The grants of the previous owner remain.
-func (a *application) setOwner(c *internalv1.SetOwner) error {
-	owner, err := a.role(c.Owner)
+func setOwner(st *internalv1.ClusterState, priv *privileges, cmd header, c *internalv1.SetOwner) error {
+	owner, err := roleID(st, priv.edit(), c.Owner)
 	if err != nil {
 		return err
 	}
 	on := c.Object
-	if err := a.hasObject(on.GetClass(), on.GetName()); err != nil {
+	if err := checkObjectExists(st, on.GetClass(), on.GetName()); err != nil {
 		return err
 	}
-	a.transferOwnership(a.entry(on.Class, on.Name), owner)
-	if on.Class == access.Relation && a.cmd.Version > release03 {
-		a.followOwner(on.Name)
+	transferOwnership(priv.entry(on.Class, on.Name), owner)
+	if on.Class == access.Relation && cmd.Version > release03 {
+		followOwner(st, priv, on.Name)
 	}
 	return nil
 }
 
-func (a *application) transferOwnership(o *internalv1.ObjectAccess, owner uint64) {
+func transferOwnership(o *internalv1.ObjectAccess, owner uint64) {
 	o.Owner = owner
 	o.Grants = slices.DeleteFunc(o.Grants, func(g *internalv1.Grant) bool { return g.Role == owner && owner != 0 })
 	for _, g := range o.Grants {
@@ -275,32 +215,32 @@ func (a *application) transferOwnership(o *internalv1.ObjectAccess, owner uint64
 	})
 }
 
-func (a *application) reassignOwned(c *internalv1.ReassignOwned) error {
-	from, err := a.rolesOf(c.From)
+func reassignOwned(st *internalv1.ClusterState, acc *internalv1.Access, c *internalv1.ReassignOwned) error {
+	from, err := roleIDs(st, acc, c.From)
 	if err != nil {
 		return err
 	}
-	to, err := a.role(c.To)
+	to, err := roleID(st, acc, c.To)
 	if err != nil {
 		return err
 	}
-	for _, o := range a.access().Objects {
+	for _, o := range acc.Objects {
 		if o.Owner != 0 && slices.Contains(from, o.Owner) {
-			a.transferOwnership(o, to)
+			transferOwnership(o, to)
 		}
 	}
 	return nil
 }
 
 // dropOwned drops the objects that the roles own, and removes their privileges and default privileges.
-func (a *application) dropOwned(c *internalv1.DropOwned) error {
-	roles, err := a.rolesOf(c.Roles)
+func dropOwned(w *workingState, cmd header, res *internalv1.CommandResult, c *internalv1.DropOwned) error {
+	roles, err := roleIDs(w.st, w.privileges.edit(), c.Roles)
 	if err != nil {
 		return err
 	}
 	mine := func(id uint64) bool { return id != 0 && slices.Contains(roles, id) }
 	var relations, dashboards []string
-	for _, o := range a.access().Objects {
+	for _, o := range w.privileges.edit().Objects {
 		if o.Class == access.Relation && mine(o.Owner) {
 			relations = append(relations, o.Name)
 		}
@@ -308,25 +248,25 @@ func (a *application) dropOwned(c *internalv1.DropOwned) error {
 			dashboards = append(dashboards, o.Name)
 		}
 	}
-	if err := a.dropDashboards(&internalv1.DropDashboard{Names: dashboards}); err != nil {
+	if err := dashboardsOf(w, res).drop(&internalv1.DropDashboard{Names: dashboards}); err != nil {
 		return err
 	}
-	if err := a.dropObjects(&internalv1.DropObjects{Names: relations, Cascade: c.Cascade}); err != nil {
+	if err := dropObjects(w, cmd, res, &internalv1.DropObjects{Names: relations, Cascade: c.Cascade}); err != nil {
 		return err
 	}
-	for _, o := range slices.Clone(a.access().Objects) {
+	for _, o := range slices.Clone(w.privileges.edit().Objects) {
 		if o.Class == access.Connection && mine(o.Owner) {
-			if err := a.dropConnection(&internalv1.DropConnection{Name: o.Name}); err != nil {
+			if err := connectionsOf(w, res).dropConnection(depgraph.Of(w.st), &internalv1.DropConnection{Name: o.Name}); err != nil {
 				return err
 			}
 		}
 	}
-	acc := a.access()
+	acc := w.privileges.edit()
 	for _, o := range acc.Objects {
 		for _, g := range allGrants(o) {
 			if mine(g.Role) {
 				all := &internalv1.ChangeGrants{Privileges: g.Privileges, Revoke: true, Cascade: true}
-				if err := cmp.Or(revoke(o, g.Role, 0, all), a.changeColumnGrants(o, g.Role, 0, all)); err != nil {
+				if err := cmp.Or(revoke(o, g.Role, 0, all), changeColumnGrants(w.st, o, g.Role, 0, all)); err != nil {
 					return err
 				}
 			}
@@ -336,13 +276,13 @@ func (a *application) dropOwned(c *internalv1.DropOwned) error {
 		}
 	}
 	acc.Defaults = slices.DeleteFunc(acc.Defaults, func(d *internalv1.DefaultPrivileges) bool { return mine(d.Owner) || mine(d.Grant.Role) })
-	a.leavePolicies(mine)
+	leavePolicies(w, mine)
 	return nil
 }
 
-// dependenciesOf describes the objects and privileges that prevent dropping a role.
-func (a *application) dependenciesOf(role uint64) (out []string) {
-	for _, o := range a.access().Objects {
+// roleDependencies describes the objects and privileges that prevent dropping a role.
+func roleDependencies(st *internalv1.ClusterState, acc *internalv1.Access, role uint64) (out []string) {
+	for _, o := range acc.Objects {
 		on := (access.Object{Class: o.Class, Name: o.Name}).String()
 		switch {
 		case o.Owner == role:
@@ -351,12 +291,12 @@ func (a *application) dependenciesOf(role uint64) (out []string) {
 			out = append(out, "privileges for "+on)
 		}
 	}
-	for _, v := range a.st.PlainViews {
+	for _, v := range st.PlainViews {
 		if slices.Contains(v.Policy.GetRoles(), role) {
 			out = append(out, "target of policy "+quote(v.Policy.Name))
 		}
 	}
-	if slices.ContainsFunc(a.access().Defaults, func(d *internalv1.DefaultPrivileges) bool { return d.Owner == role || d.Grant.Role == role }) {
+	if slices.ContainsFunc(acc.Defaults, func(d *internalv1.DefaultPrivileges) bool { return d.Owner == role || d.Grant.Role == role }) {
 		out = append(out, "default privileges")
 	}
 	return out

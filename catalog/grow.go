@@ -40,32 +40,32 @@ func SeparatesTicks(cmd *internalv1.Command) bool {
 }
 
 // growCluster adds empty partitions. All replicas of an empty partition are equal, so they start in sync.
-func (a *application) growCluster(c *internalv1.GrowCluster) error {
-	have := len(a.st.Partitions)
-	if err := CheckGrowth(a.st, int(c.Partitions)); err != nil || int(c.Partitions) == have {
+func growCluster(w *workingState, cmd header, c *internalv1.GrowCluster) error {
+	have := len(w.st.Partitions)
+	if err := CheckGrowth(w.st, int(c.Partitions)); err != nil || int(c.Partitions) == have {
 		return err
 	}
 	if have+len(c.Configs) != int(c.Partitions) {
 		return fault.New(fault.Stale, "the cluster has grown to %d partitions concurrently; run the command again", have)
 	}
-	parts := slices.Clone(a.st.Partitions)
+	parts := slices.Clone(w.st.Partitions)
 	for _, cfg := range c.Configs {
 		replicas := slices.Compact(slices.Sorted(slices.Values(cfg.Replicas)))
 		if !slices.Contains(replicas, cfg.Primary) {
 			return fault.New(fault.Unavailable, "no node is available for partition %d; see millrace cluster status", len(parts))
 		}
 		for _, id := range replicas {
-			if _, m := FindMember(a.st, id); m == nil || m.State == removed {
+			if _, m := FindMember(w.st, id); m == nil || m.State == removed {
 				return fault.New(fault.Stale, "node %s has left the cluster concurrently; run the command again", OneLine(id))
 			}
 		}
 		parts = append(parts, &internalv1.PartitionConfig{
-			Id: uint32(len(parts)), Epoch: 1, EpochIndex: a.index, Primary: cfg.Primary, Replicas: replicas, InSync: slices.Clone(replicas),
+			Id: uint32(len(parts)), Epoch: 1, EpochIndex: cmd.Index, Primary: cfg.Primary, Replicas: replicas, InSync: slices.Clone(replicas),
 		})
 	}
-	a.st.OriginalPartitions = uint32(OriginalPartitions(a.st))
-	a.st.Growths = append(slices.Clip(a.st.Growths), c.Partitions)
-	a.st.Partitions, a.st.PartitionCount, a.changed = parts, c.Partitions, true
-	a.widenQueueState()
+	w.st.OriginalPartitions = uint32(OriginalPartitions(w.st))
+	w.st.Growths = append(slices.Clip(w.st.Growths), c.Partitions)
+	w.st.Partitions, w.st.PartitionCount, w.changed = parts, c.Partitions, true
+	widenQueueState(w)
 	return nil
 }

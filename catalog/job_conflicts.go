@@ -38,24 +38,25 @@ func errBusy(job *internalv1.Job) error {
 		WithReason(ReasonBeingReplaced)
 }
 
-// checkJobConflicts rejects a command that has changed what another job relies on. Dropping the relation is allowed, and ends the job.
-func (a *application) checkJobConflicts(old *internalv1.ClusterState) error {
+// checkJobConflicts rejects a command that has changed what another job relies on. Dropping the relation is allowed, and ends the job. updated
+// is the job that the command itself advances, or 0.
+func checkJobConflicts(st *internalv1.ClusterState, old *internalv1.ClusterState, updated uint64) error {
 	before := depgraph.Of(old)
-	after := before.Next(a.st)
+	after := before.Next(st)
 	for _, job := range old.Jobs {
 		// The remaining steps or the undo of these kinds refer to the relation by its name.
 		named := job.Kind == internalv1.Job_KIND_CREATE_TABLE || job.Kind == internalv1.Job_KIND_TRUNCATE_STREAM && job.Step == 0
-		if len(job.Plan) == 0 || !named && !ChangesDefinition(job.Kind) || job.Id == a.cmd.GetUpdateJob().GetId() {
+		if len(job.Plan) == 0 || !named && !ChangesDefinition(job.Kind) || job.Id == updated {
 			continue
 		}
-		at := a.stream(job.Object)
+		at := streamIndex(st, job.Object)
 		if at < 0 {
 			continue
 		}
-		was, now := old.Streams[(&application{st: old}).stream(job.Object)], a.st.Streams[at]
+		was, now := old.Streams[streamIndex(old, job.Object)], st.Streams[at]
 		if was.Stream.Name != now.Stream.Name || !named && !sameDefinition(was, now) ||
-			job.ExcludesReaders && after != before && gainedReader(append(readersIn(old, before, job.Object), renamedPolicies(old, a.st, job.Object)...), readersIn(a.st, after, job.Object)) ||
-			refersToUnvalidated(old, a.st, job, now) {
+			job.ExcludesReaders && after != before && gainedReader(append(readersIn(old, before, job.Object), renamedPolicies(old, st, job.Object)...), readersIn(st, after, job.Object)) ||
+			refersToUnvalidated(old, st, job, now) {
 			return errBusy(job)
 		}
 	}
@@ -90,9 +91,8 @@ func readersIn(st *internalv1.ClusterState, g *depgraph.Graph, log uint64) (out 
 	if rows := RowsOf(st, log); rows != nil {
 		log = rows.Id
 	}
-	a := &application{st: st}
 	for _, n := range g.Readers(log) {
-		out = append(out, &internalv1.ViewText{Object: n.ID, Digest: DigestOf(a.viewText(n.ID))})
+		out = append(out, &internalv1.ViewText{Object: n.ID, Digest: DigestOf(viewText(st, n.ID))})
 	}
 	return out
 }

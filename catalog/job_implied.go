@@ -52,73 +52,63 @@ func isImplied(job *internalv1.Job) bool {
 }
 
 // recordImpliedJobs records the implied jobs that have just begun.
-func (a *application) recordImpliedJobs() {
-	for _, job := range impliedJobs(a.st) {
-		if !slices.ContainsFunc(a.st.Jobs, func(known *internalv1.Job) bool {
+func recordImpliedJobs(w *workingState, cmd header) {
+	for _, job := range impliedJobs(w.st) {
+		if !slices.ContainsFunc(w.st.Jobs, func(known *internalv1.Job) bool {
 			return known.Object == job.Object && (known.Kind == job.Kind || ChangesDefinition(known.Kind))
 		}) {
-			job.Owner = a.cmd.GetBy()
-			a.addJob(job)
+			job.Owner = cmd.By
+			addJob(w, cmd, job)
 		}
 	}
 }
 
-// recordBuild records a job for a command that makes the nodes build an index, or compute a view again.
-func (a *application) recordBuild() {
-	switch op := a.cmd.Op.(type) {
+// recordBuild records a job for a command that makes the nodes build an index, or compute a view again. created is the ID of its index.
+func recordBuild(w *workingState, cmd header, command *internalv1.Command, created uint64) {
+	switch op := command.Op.(type) {
 	case *internalv1.Command_CreateIndex:
-		a.addJob(&internalv1.Job{Kind: internalv1.Job_KIND_BUILD_INDEX, Object: a.res.ObjectId, Owner: a.cmd.By, Steps: []string{"build index"}})
+		addJob(w, cmd, &internalv1.Job{Kind: internalv1.Job_KIND_BUILD_INDEX, Object: created, Owner: cmd.By, Steps: []string{"build index"}})
 	case *internalv1.Command_RestartView:
 		job := &internalv1.Job{Kind: internalv1.Job_KIND_RESTART_VIEW, Object: op.RestartView.Id, Steps: []string{"build view"}, Irreversible: true}
-		if !slices.ContainsFunc(a.st.Jobs, func(known *internalv1.Job) bool { return known.Object == job.Object && known.Kind == job.Kind }) {
-			a.addJob(job)
+		if !slices.ContainsFunc(w.st.Jobs, func(known *internalv1.Job) bool { return known.Object == job.Object && known.Kind == job.Kind }) {
+			addJob(w, cmd, job)
 		}
 	}
 }
 
-// impliedOutcome is outcome for a running job that is implied.
-func (a *application) impliedOutcome(job *internalv1.Job, objectExists bool) (internalv1.Job_State, *internalv1.JobError) {
+// impliedOutcome is jobOutcome for a running job that is implied.
+func impliedOutcome(st *internalv1.ClusterState, command *internalv1.Command, job *internalv1.Job, objectExists bool) (internalv1.Job_State, *internalv1.JobError) {
 	if job.Kind == internalv1.Job_KIND_WIDEN_TABLE {
 		switch {
 		case !objectExists:
 			return jobCanceled, errDropped(job)
-		case IsWidening(a.st.Streams[a.stream(job.Object)]) || PendingRows(a.st, job.Object) != nil:
+		case IsWidening(st.Streams[streamIndex(st, job.Object)]) || PendingRows(st, job.Object) != nil:
 			return jobRunning, nil
-		case a.cmd.GetWidenTable().GetStep() == internalv1.WidenTable_STEP_LIFT:
+		case command.GetWidenTable().GetStep() == internalv1.WidenTable_STEP_LIFT:
 			return jobFailed, &internalv1.JobError{Kind: uint32(fault.Conflict), Message: "the writes to the table did not end in time, so it keeps its partitions"}
 		}
 		return jobSucceeded, nil
 	}
 	switch {
-	case !objectExists && a.cmd.GetCancelWidening() != nil:
-		return jobFailed, &internalv1.JobError{Kind: uint32(fault.Unsupported), Reason: ReasonCannotWiden, Message: a.cmd.GetCancelWidening().Reason}
+	case !objectExists && command.GetCancelWidening() != nil:
+		return jobFailed, &internalv1.JobError{Kind: uint32(fault.Unsupported), Reason: ReasonCannotWiden, Message: command.GetCancelWidening().Reason}
 	case !objectExists:
 		return jobCanceled, cancellation("another statement canceled the change, or dropped the view")
-	case a.st.Views[a.view(job.Object)].Replaces == 0:
+	case st.Views[viewIndex(st, job.Object)].Replaces == 0:
 		return jobSucceeded, nil
 	}
 	return jobRunning, nil
 }
 
 // dropBuilt drops the view or index that a canceled job was building.
-func (a *application) dropBuilt(job *internalv1.Job) error {
+func dropBuilt(w *workingState, res *internalv1.CommandResult, job *internalv1.Job) error {
 	switch job.Kind {
 	case internalv1.Job_KIND_REPLACE_VIEW, internalv1.Job_KIND_WIDEN_VIEW:
-		a.dropPending(a.st.Views[a.view(job.Object)].Replaces)
+		dropPending(w, w.st.Views[viewIndex(w.st, job.Object)].Replaces)
 	case internalv1.Job_KIND_BUILD_INDEX:
-		if _, ix := IndexByID(a.st, job.Object); ix != nil {
-			return a.dropIndex(&internalv1.DropIndex{Name: ix.Name})
+		if _, ix := IndexByID(w.st, job.Object); ix != nil {
+			return dropIndex(w, res, &internalv1.DropIndex{Name: ix.Name})
 		}
 	}
 	return nil
-}
-
-// IndexByID returns an index and the visible view that has it, or nil.
-func IndexByID(st *internalv1.ClusterState, id uint64) (*internalv1.ViewDef, *internalv1.IndexDef) {
-	for _, v := range st.Views {
-		if at := slices.IndexFunc(v.Indexes, func(ix *internalv1.IndexDef) bool { return ix.Id == id }); at >= 0 && v.Replaces == 0 && v.ReplacedBy == 0 {
-			return v, v.Indexes[at]
-		}
-	}
-	return nil, nil
 }

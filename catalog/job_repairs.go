@@ -33,26 +33,26 @@ func DropColumns(table string, columns []string) *internalv1.Command {
 }
 
 // startRepairs starts the jobs for the tables that an earlier release may have altered.
-func (a *application) startRepairs() {
-	for _, s := range a.st.Streams {
+func startRepairs(w *workingState, cmd header) {
+	for _, s := range w.st.Streams {
 		if len(s.Stream.PrimaryKey) == 0 || s.Internal || len(s.Stream.Schemas)+len(s.Uniques)+len(s.References) == 0 {
 			continue
 		}
 		if columns := LeftoverColumns(s); len(columns) > 0 {
 			// The repair takes over a rebuild that is in progress, because a table has only one such job.
-			a.st.Jobs = slices.DeleteFunc(slices.Clone(a.st.Jobs), func(job *internalv1.Job) bool { return job.Object == s.Stream.Id && ChangesDefinition(job.Kind) })
-			a.addPlannedJob(&internalv1.Job{Kind: internalv1.Job_KIND_REPAIR_TABLE, Object: s.Stream.Id},
+			w.st.Jobs = slices.DeleteFunc(slices.Clone(w.st.Jobs), func(job *internalv1.Job) bool { return job.Object == s.Stream.Id && ChangesDefinition(job.Kind) })
+			addPlannedJob(w, cmd, &internalv1.Job{Kind: internalv1.Job_KIND_REPAIR_TABLE, Object: s.Stream.Id},
 				&internalv1.JobPlan{Steps: []*internalv1.JobStep{{Name: "drop hidden columns", Changes: []*internalv1.Command{DropColumns(s.Stream.Name, columns)}, Irreversible: true}}})
 		}
-		a.startInspection(s.Stream.Id)
+		startInspection(w, cmd, s.Stream.Id)
 	}
 }
 
 // startInspection starts a job that reports a table until its rows satisfy its constraints, unless the table has one.
-func (a *application) startInspection(log uint64) {
+func startInspection(w *workingState, cmd header, log uint64) {
 	inspect := &internalv1.Job{Kind: internalv1.Job_KIND_INSPECT_TABLE, Object: log, Steps: []string{"check rows"}}
-	if s := StreamByID(a.st, log); s != nil && findJob(a.st, func(job *internalv1.Job) bool { return job.Kind == inspect.Kind && job.Object == log }) == nil {
-		inspect.Owner = a.protection(s.Stream.Name).GetOwner()
-		a.addJob(inspect)
+	if s := StreamByID(w.st, log); s != nil && findJob(w.st, func(job *internalv1.Job) bool { return job.Kind == inspect.Kind && job.Object == log }) == nil {
+		inspect.Owner = relationEntry(w.st.Access, s.Stream.Name).GetOwner()
+		addJob(w, cmd, inspect)
 	}
 }

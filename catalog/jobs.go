@@ -67,45 +67,46 @@ func Unvalidated(st *internalv1.ClusterState, log uint64, constraint string) boo
 	})
 }
 
-func (a *application) startJob(c *internalv1.StartJob) error {
+func startJob(w *workingState, cmd header, res *internalv1.CommandResult, c *internalv1.StartJob) error {
 	if c.Job == nil || len(c.Plan.GetSteps()) == 0 {
 		return fault.New(fault.Invalid, "the job has no steps")
 	}
-	if same := findJob(a.st, func(job *internalv1.Job) bool { return job.Token == c.Job.Token }); same != nil && c.Job.Token != 0 {
-		a.res.ObjectId = same.Id // a retry of a request whose outcome was unknown
+	if same := findJob(w.st, func(job *internalv1.Job) bool { return job.Token == c.Job.Token }); same != nil && c.Job.Token != 0 {
+		res.ObjectId = same.Id // a retry of a request whose outcome was unknown
 		return nil
 	}
-	if err := a.admitJob(c); err != nil {
+	if err := admitJob(w.st, c); err != nil {
 		return err
 	}
-	_, res, err := a.rehearse(c.Plan)
+	// The rehearsal finds the errors of later steps before the first one has changed anything.
+	_, rehearsed, err := rehearsePlan(w.st, cmd, c.Plan)
 	if err != nil {
 		return err
 	}
-	a.res.Notice, a.res.Notices, a.res.Dropped = res.Notice, res.Notices, res.Dropped
+	res.Notice, res.Notices, res.Dropped = rehearsed.Notice, rehearsed.Notices, rehearsed.Dropped
 	job := proto.CloneOf(c.Job)
-	job.Owner = a.cmd.By
+	job.Owner = cmd.By
 	if first := c.Plan.Steps[0]; first.Immediate {
-		res, err := a.applyChanges(first.Changes, job.Owner)
-		if err != nil || res.Notice != "" { // IF NOT EXISTS applies, and the undo must not drop the existing table
+		applied, err := applyChanges(w, cmd, first.Changes, job.Owner)
+		if err != nil || applied.Notice != "" { // IF NOT EXISTS applies, and the undo must not drop the existing table
 			return err
 		}
 		if job.Kind == internalv1.Job_KIND_CREATE_TABLE {
-			job.Object = a.st.Views[a.view(res.ObjectId)].Table
+			job.Object = w.st.Views[viewIndex(w.st, applied.ObjectId)].Table
 		}
 		job.Step, job.Irreversible = 1, first.Irreversible
 	}
-	a.res.ObjectId = a.addPlannedJob(job, c.Plan).Id
+	res.ObjectId = addPlannedJob(w, cmd, job, c.Plan).Id
 	if job.Kind == internalv1.Job_KIND_ERASE {
-		return a.startErasure(job, c.Erasure)
+		return startErasure(w, cmd, job, c.Erasure)
 	}
 	return nil
 }
 
 // admitJob rejects a job that exceeds a limit, or whose plan may be out of date.
-func (a *application) admitJob(c *internalv1.StartJob) error {
+func admitJob(st *internalv1.ClusterState, c *internalv1.StartJob) error {
 	started := 0
-	for _, job := range a.st.Jobs {
+	for _, job := range st.Jobs {
 		if job.Token != 0 {
 			started++
 		}
@@ -118,110 +119,42 @@ func (a *application) admitJob(c *internalv1.StartJob) error {
 	case c.Job.Kind == internalv1.Job_KIND_CREATE_TABLE:
 		return nil
 	case c.Job.Kind == internalv1.Job_KIND_APPLY_PROJECT:
-		return CheckNotApplying(a.st)
-	case a.jobObjectName(c.Job) == "":
+		return CheckNotApplying(st)
+	case jobObjectName(st, c.Job) == "":
 		return fault.SQL(fault.NotFound, sqlUndefined, "the relation was dropped concurrently")
 	case !ChangesDefinition(c.Job.Kind):
 		return nil
 	}
-	if err := CheckUnchanging(a.st, c.Job.Object); err != nil {
+	if err := CheckUnchanging(st, c.Job.Object); err != nil {
 		return err
 	}
-	if s := a.st.Streams[a.stream(c.Job.Object)].Stream; s.Schema != c.Schema {
+	if s := st.Streams[streamIndex(st, c.Job.Object)].Stream; s.Schema != c.Schema {
 		return fault.SQL(fault.Conflict, sqlInUse, "%q was altered concurrently; run the statement again", s.Name).WithReason(ReasonBeingReplaced)
 	}
 	return nil
 }
 
-// Rehearse returns the state after all steps of a plan, and their notices, as if no step had to wait for rows.
-func Rehearse(st *internalv1.ClusterState, plan *internalv1.JobPlan) (*internalv1.ClusterState, *internalv1.CommandResult, error) {
-	return (&application{st: st, index: st.Index + 1, cmd: &internalv1.Command{Version: st.Version, Tick: st.TickCeiling}}).rehearse(plan)
-}
-
-func (a *application) rehearse(plan *internalv1.JobPlan) (*internalv1.ClusterState, *internalv1.CommandResult, error) {
-	trial := &application{st: fork(a.st), index: a.index, cmd: a.cmd, res: &internalv1.CommandResult{}}
-	var notices []string
-	for _, step := range plan.Steps {
-		res, err := trial.applyChanges(step.Changes, a.cmd.By)
-		if err != nil {
-			return nil, nil, err
-		}
-		notices, trial.res.Dropped = append(notices, noticesOf(res)...), append(trial.res.Dropped, res.Dropped...)
-		for _, v := range trial.st.Views {
-			if v.Id >= a.st.NextObjectId && v.Replaces != 0 {
-				if err := trial.swapView(&internalv1.SwapView{Id: v.Id}); err != nil {
-					return nil, nil, err
-				}
-			}
-		}
-	}
-	trial.setNotices(notices)
-	return trial.st, trial.res, nil
-}
-
-func noticesOf(res *internalv1.CommandResult) []string {
-	if len(res.Notices) == 0 && res.Notice != "" {
-		return []string{res.Notice}
-	}
-	return res.Notices
-}
-
-// applyChanges applies the commands of a step on behalf of a role. The result has the notices of all, and the object of the last.
-func (a *application) applyChanges(changes []*internalv1.Command, by uint64) (*internalv1.CommandResult, error) {
-	all := &application{res: &internalv1.CommandResult{}}
-	var notices []string
-	for _, change := range changes {
-		switch change.Op.(type) {
-		case *internalv1.Command_AlterColumns, *internalv1.Command_ChangeConstraints, *internalv1.Command_CreateTable, *internalv1.Command_DropObjects,
-			*internalv1.Command_DropIndex, *internalv1.Command_TruncateStream, *internalv1.Command_AlterConnector:
-		default: // some commands need the leader's preparation, or a tick of their own
-			return nil, fault.New(fault.Internal, "a job cannot apply the command %T", change.Op)
-		}
-		part := &application{st: a.st, index: a.index, res: &internalv1.CommandResult{}, ownAccess: a.ownAccess,
-			cmd: &internalv1.Command{Version: a.cmd.Version, TimeUs: a.cmd.TimeUs, Tick: a.cmd.Tick, By: by, Withhold: a.cmd.Withhold, Op: change.Op}}
-		if err := part.dispatch(a.st); err != nil {
-			return nil, err
-		}
-		a.ownAccess, a.changed = part.ownAccess, a.changed || part.changed
-		notices, all.res.ObjectId = append(notices, noticesOf(part.res)...), part.res.ObjectId
-		if change.GetDropObjects() != nil {
-			all.res.Dropped = append(all.res.Dropped, part.res.Dropped...)
-		}
-	}
-	all.setNotices(notices)
-	return all.res, nil
-}
-
 // addPlannedJob is addJob for a job that follows a plan.
-func (a *application) addPlannedJob(job *internalv1.Job, plan *internalv1.JobPlan) *internalv1.Job {
+func addPlannedJob(w *workingState, cmd header, job *internalv1.Job, plan *internalv1.JobPlan) *internalv1.Job {
 	job.Plan, _ = proto.MarshalOptions{Deterministic: true}.Marshal(plan) // it has been decoded, or built from the state, so it is valid
 	for _, step := range plan.Steps {
 		job.Steps = append(job.Steps, step.Name)
 	}
-	return a.addJob(job)
+	return addJob(w, cmd, job)
 }
 
 // addJob gives a new job an ID and starts it.
-func (a *application) addJob(job *internalv1.Job) *internalv1.Job {
-	a.st.LastJobId++
-	job.Id, job.State, job.Name, job.StartedUs = a.st.LastJobId, jobRunning, a.jobObjectName(job), int64(a.cmd.GetTimeUs())
-	a.st.Jobs = append(slices.Clip(a.st.Jobs), job)
-	a.changed = true
-	return job
-}
-
-// editJob replaces the unfinished job at an index with a copy that the caller may modify.
-func (a *application) editJob(at int) *internalv1.Job {
-	job := proto.CloneOf(a.st.Jobs[at])
-	a.st.Jobs = slices.Clone(a.st.Jobs)
-	a.st.Jobs[at] = job
-	a.changed = true
+func addJob(w *workingState, cmd header, job *internalv1.Job) *internalv1.Job {
+	w.st.LastJobId++
+	job.Id, job.State, job.Name, job.StartedUs = w.st.LastJobId, jobRunning, jobObjectName(w.st, job), int64(cmd.TimeUs)
+	w.st.Jobs = append(slices.Clip(w.st.Jobs), job)
+	w.changed = true
 	return job
 }
 
 // jobAsSeen returns the index of a job, unless it has changed since a runner read it.
-func (a *application) jobAsSeen(c *internalv1.UpdateJob) (int, error) {
-	at := slices.IndexFunc(a.st.Jobs, func(job *internalv1.Job) bool {
+func jobAsSeen(st *internalv1.ClusterState, c *internalv1.UpdateJob) (int, error) {
+	at := slices.IndexFunc(st.Jobs, func(job *internalv1.Job) bool {
 		return job.Id == c.Id && job.Attempt == c.Attempt && job.Step == c.Step && job.State == c.State && !job.Undone
 	})
 	if at < 0 {
@@ -230,15 +163,15 @@ func (a *application) jobAsSeen(c *internalv1.UpdateJob) (int, error) {
 	return at, nil
 }
 
-func (a *application) updateJob(c *internalv1.UpdateJob) error {
+func updateJob(w *workingState, cmd header, res *internalv1.CommandResult, c *internalv1.UpdateJob) error {
 	if c.Action == internalv1.UpdateJob_ACTION_CANCEL {
-		return a.cancelJob(c)
+		return cancelJob(w, res, c)
 	}
-	at, err := a.jobAsSeen(c)
+	at, err := jobAsSeen(w.st, c)
 	if err != nil {
 		return err
 	}
-	switch job := a.editJob(at); {
+	switch job := w.editJob(at); {
 	case c.Action == internalv1.UpdateJob_ACTION_CLAIM:
 		job.Attempt++
 		if job.State == jobRunning { // otherwise the error says why the job is undone
@@ -246,21 +179,21 @@ func (a *application) updateJob(c *internalv1.UpdateJob) error {
 		}
 	case c.Action == internalv1.UpdateJob_ACTION_ADVANCE && job.State == jobUndoing:
 		job.Undone = true
-		return a.applyUndo(job, c.Changes)
+		return applyUndo(w, cmd, job, c.Changes)
 	case c.Action == internalv1.UpdateJob_ACTION_ADVANCE && int(job.Step) < len(job.Steps):
 		job.Step, job.Irreversible, job.Error = job.Step+1, job.Irreversible || c.Irreversible, nil
 		if int(job.Step) == len(job.Steps) {
 			job.Unvalidated = nil
 		}
 		if job.Kind == internalv1.Job_KIND_APPLY_PROJECT {
-			return a.advanceProject(job, c.Deployment)
+			return advanceProject(w, cmd, job, c.Deployment)
 		}
-		_, err := a.applyChanges(c.Changes, job.Owner)
+		_, err := applyChanges(w, cmd, c.Changes, job.Owner)
 		return err
 	case c.Action == internalv1.UpdateJob_ACTION_FAIL && c.Error != nil:
 		job.Undone = job.State == jobUndoing
 		beginUndo(job, c.Error)
-		a.abandonDeployment(job)
+		abandonDeployment(w, job)
 	default:
 		return fault.New(fault.Internal, "action %s is not valid for job %d", c.Action, c.Id)
 	}
@@ -272,8 +205,8 @@ func beginUndo(job *internalv1.Job, why *internalv1.JobError) {
 	job.State, job.Error, job.Undone = jobUndoing, boundedError(why), job.Undone || job.Step == 0
 }
 
-func (a *application) cancelJob(c *internalv1.UpdateJob) error {
-	job := FindJob(a.st, c.Id)
+func cancelJob(w *workingState, res *internalv1.CommandResult, c *internalv1.UpdateJob) error {
+	job := FindJob(w.st, c.Id)
 	switch {
 	case job == nil:
 		return fault.SQL(fault.NotFound, sqlNoObject, "job %d does not exist; SHOW JOBS lists the jobs", c.Id)
@@ -284,10 +217,10 @@ func (a *application) cancelJob(c *internalv1.UpdateJob) error {
 	case job.Irreversible:
 		return fault.SQL(fault.Conflict, "55000", "job %d can no longer be undone, so it runs to its end", c.Id).WithReason(ReasonIrreversible)
 	}
-	job = a.editJob(slices.Index(a.st.Jobs, job))
+	job = w.editJob(slices.Index(w.st.Jobs, job))
 	beginUndo(job, cancellation(c.Error.GetMessage()))
-	a.abandonDeployment(job)
-	return a.dropBuilt(job)
+	abandonDeployment(w, job)
+	return dropBuilt(w, res, job)
 }
 
 func cancellation(message string) *internalv1.JobError {
@@ -295,45 +228,12 @@ func cancellation(message string) *internalv1.JobError {
 }
 
 // undoJobsOf turns back the jobs that wait for sessions which have ended.
-func (a *application) undoJobsOf(ended []*internalv1.Session) {
-	for at, job := range a.st.Jobs {
+func undoJobsOf(w *workingState, ended []*internalv1.Session) {
+	for at, job := range w.st.Jobs {
 		if RunsInSession(job) && slices.ContainsFunc(ended, func(s *internalv1.Session) bool { return proto.Equal(s, job.Session) }) {
-			beginUndo(a.editJob(at), &internalv1.JobError{Kind: uint32(fault.Unavailable), Message: "the node that ran the statement has stopped; run the statement again"})
+			beginUndo(w.editJob(at), &internalv1.JobError{Kind: uint32(fault.Unavailable), Message: "the node that ran the statement has stopped; run the statement again"})
 		}
 	}
-}
-
-// applyUndo reverts a job's changes. Rows that are still being built with its columns are abandoned, so that the undo does not wait for them.
-func (a *application) applyUndo(job *internalv1.Job, changes []*internalv1.Command) error {
-	abandoned := PendingRows(a.st, job.Object)
-	if abandoned == nil || !ChangesDefinition(job.Kind) {
-		_, err := a.applyChanges(changes, job.Owner)
-		return err
-	}
-	a.dropPending(abandoned.Replaces)
-	if _, err := a.applyChanges(changes, job.Owner); err != nil {
-		return err
-	}
-	rows, next := RowsOf(a.st, job.Object), PendingRows(a.st, job.Object)
-	if next == nil {
-		return fault.New(fault.Internal, "the undo of job %d does not revert its change of columns", job.Id)
-	}
-	if sameLayout(rows, next) { // the current rows never had the job's columns
-		a.dropPending(rows.Id)
-		v := a.editView(a.view(rows.Id))
-		v.Columns, v.Schema = next.Columns, next.Schema
-	}
-	return nil
-}
-
-// sameLayout reports whether two copies of a table's rows have the same columns. Columns have no numbers until the table is first altered.
-func sameLayout(a, b *internalv1.ViewDef) bool {
-	for i, c := range a.Columns {
-		if i >= len(b.Columns) || c.Name != b.Columns[i].Name || c.Number != 0 && c.Number != b.Columns[i].Number {
-			return false
-		}
-	}
-	return len(a.Columns) == len(b.Columns)
 }
 
 func boundedError(e *internalv1.JobError) *internalv1.JobError {
@@ -348,24 +248,25 @@ func boundedError(e *internalv1.JobError) *internalv1.JobError {
 }
 
 // reconcileJobs runs after each command that has changed the state old. It rejects the command if that interferes with a job. Otherwise it records
-// the jobs that the command implies, and finishes those that have nothing left to do.
-func (a *application) reconcileJobs(old *internalv1.ClusterState) error {
-	if a.st.Version <= release03 || slices.Equal(a.st.Jobs, old.Jobs) && slices.Equal(a.st.Streams, old.Streams) && slices.Equal(a.st.Views, old.Views) &&
-		slices.Equal(a.st.PlainViews, old.PlainViews) && slices.Equal(a.st.Sinks, old.Sinks) && slices.Equal(a.st.Functions, old.Functions) {
+// the jobs that the command implies, and finishes those that have nothing left to do. created is the object in the command's result.
+func reconcileJobs(w *workingState, cmd header, old *internalv1.ClusterState, command *internalv1.Command, created uint64) error {
+	if w.st.Version <= release03 || slices.Equal(w.st.Jobs, old.Jobs) && slices.Equal(w.st.Streams, old.Streams) && slices.Equal(w.st.Views, old.Views) &&
+		slices.Equal(w.st.PlainViews, old.PlainViews) && slices.Equal(w.st.Sinks, old.Sinks) && slices.Equal(w.st.Functions, old.Functions) {
 		return nil
 	}
-	if err := a.checkJobConflicts(old); err != nil {
+	if err := checkJobConflicts(w.st, old, command.GetUpdateJob().GetId()); err != nil {
 		return err
 	}
-	a.recordImpliedJobs()
-	a.recordBuild()
-	if len(a.st.Jobs) == 0 {
+	// New jobs are recorded first, so that a job with nothing to do ends in the same entry.
+	recordImpliedJobs(w, cmd)
+	recordBuild(w, cmd, command, created)
+	if len(w.st.Jobs) == 0 {
 		return nil
 	}
-	names, unfinished := jobObjectNames(a.st), make([]*internalv1.Job, 0, len(a.st.Jobs))
-	for _, job := range a.st.Jobs {
+	names, unfinished := jobObjectNames(w.st), make([]*internalv1.Job, 0, len(w.st.Jobs))
+	for _, job := range w.st.Jobs {
 		name := names[job.Object]
-		state, why := a.outcome(job, name != "")
+		state, why := jobOutcome(w.st, command, job, name != "")
 		if state == job.State && name == job.Name {
 			unfinished = append(unfinished, job)
 			continue
@@ -377,17 +278,17 @@ func (a *application) reconcileJobs(old *internalv1.ClusterState) error {
 			unfinished = append(unfinished, job)
 			continue
 		}
-		job.State, job.Error, job.FinishedUs = state, boundedError(why), int64(a.cmd.TimeUs)
+		job.State, job.Error, job.FinishedUs = state, boundedError(why), int64(cmd.TimeUs)
 		job.Plan, job.Unvalidated = nil, nil
-		a.st.FinishedJobs = append(slices.Clone(a.st.FinishedJobs[max(0, len(a.st.FinishedJobs)-maxFinishedJobs+1):]), job)
+		w.st.FinishedJobs = append(slices.Clone(w.st.FinishedJobs[max(0, len(w.st.FinishedJobs)-maxFinishedJobs+1):]), job)
 	}
-	a.st.Jobs = unfinished
+	w.st.Jobs = unfinished
 	return nil
 }
 
-// outcome returns the state that an unfinished job has after a command, and its error if it has ended.
-func (a *application) outcome(job *internalv1.Job, objectExists bool) (internalv1.Job_State, *internalv1.JobError) {
-	rebuilding := func() bool { return ChangesDefinition(job.Kind) && PendingRows(a.st, job.Object) != nil }
+// jobOutcome returns the state that an unfinished job has after a command, and its error if it has ended.
+func jobOutcome(st *internalv1.ClusterState, command *internalv1.Command, job *internalv1.Job, objectExists bool) (internalv1.Job_State, *internalv1.JobError) {
+	rebuilding := func() bool { return ChangesDefinition(job.Kind) && PendingRows(st, job.Object) != nil }
 	switch {
 	case job.State == jobUndoing && (!objectExists || job.Undone && !rebuilding()):
 		if job.Error.GetKind() == uint32(fault.Canceled) {
@@ -396,7 +297,7 @@ func (a *application) outcome(job *internalv1.Job, objectExists bool) (internalv
 		return jobFailed, job.Error
 	case job.State == jobUndoing:
 	case isImplied(job):
-		return a.impliedOutcome(job, objectExists)
+		return impliedOutcome(st, command, job, objectExists)
 	case !objectExists && job.Kind != internalv1.Job_KIND_APPLY_PROJECT && job.Kind != internalv1.Job_KIND_ERASE: // the files still have the erased records
 		return jobCanceled, errDropped(job)
 	case int(job.Step) == len(job.Steps) && !rebuilding():
@@ -417,8 +318,8 @@ func jobObjectNames(st *internalv1.ClusterState) map[uint64]string {
 }
 
 // jobObjectName returns the name of a job's relation or sink, or "" if it does not exist.
-func (a *application) jobObjectName(job *internalv1.Job) (found string) {
-	eachJobObject(a.st, func(id uint64, name string) {
+func jobObjectName(st *internalv1.ClusterState, job *internalv1.Job) (found string) {
+	eachJobObject(st, func(id uint64, name string) {
 		if id == job.Object {
 			found = name
 		}

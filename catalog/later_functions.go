@@ -13,33 +13,33 @@ import (
 // that they depend on. The other texts have no such list, and record the functions that they must ignore.
 
 // hideFromEarlierCalls keeps a function that has just got its name out of the existing calls of that name.
-func (a *application) hideFromEarlierCalls(f *internalv1.FunctionDef) {
-	if a.cmd.Version <= release03 {
+func hideFromEarlierCalls(w *workingState, cmd header, f *internalv1.FunctionDef) {
+	if cmd.Version <= release03 {
 		return
 	}
-	calls := depgraph.CallPattern(a.st, f.Name)
-	for at, s := range a.st.Streams {
+	calls := depgraph.CallPattern(w.st, f.Name)
+	for at, s := range w.st.Streams {
 		texts := slices.DeleteFunc(expressionsOf(s), func(text string) bool { return !calls.MatchString(text) })
 		if len(texts) == 0 || isLane(s) {
 			continue
 		}
 		def := editStream(s)
-		def.LaterFunctions = slices.DeleteFunc(def.LaterFunctions, func(l *internalv1.LaterFunction) bool { return a.function(l.Function) < 0 })
+		def.LaterFunctions = slices.DeleteFunc(def.LaterFunctions, func(l *internalv1.LaterFunction) bool { return functionIndex(w.st, l.Function) < 0 })
 		for _, text := range texts {
 			def.LaterFunctions = append(def.LaterFunctions, &internalv1.LaterFunction{Expression: text, Function: f.Id})
 		}
-		a.setStream(at, def)
+		setStream(w, at, def)
 	}
 	// As in PostgreSQL, a body in quotes sees new overloads, but only those whose owner could replace that body anyway.
-	policy := access.NewPolicy(a.st.Access)
+	policy := access.NewPolicy(w.st.Access)
 	owner := policy.Owner(access.Object{Class: access.Relation, Name: f.Name})
 	if owner == 0 || policy.RoleByID(owner).GetSuperuser() {
 		return
 	}
-	for at, caller := range a.st.Functions {
+	for at, caller := range w.st.Functions {
 		if calls.MatchString(caller.Sql+" "+caller.Body) && !policy.Member(owner, policy.Owner(access.Object{Class: access.Relation, Name: caller.Name})) {
-			def := a.editFunction(at)
-			def.LaterFunctions = append(slices.DeleteFunc(def.LaterFunctions, func(id uint64) bool { return id == f.Id || a.function(id) < 0 }), f.Id)
+			def := w.editFunction(at)
+			def.LaterFunctions = append(slices.DeleteFunc(def.LaterFunctions, func(id uint64) bool { return id == f.Id || functionIndex(w.st, id) < 0 }), f.Id)
 		}
 	}
 }

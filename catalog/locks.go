@@ -18,28 +18,28 @@ const ReasonLocked = "LOCKED"
 // maxLocks bounds the advisory locks in the cluster, all of which every node stores.
 const maxLocks = 10_000
 
-func (a *application) changeLocks(c *internalv1.ChangeLocks) error {
+func changeLocks(w *workingState, c *internalv1.ChangeLocks) error {
 	gone := func(l *internalv1.AdvisoryLock) bool {
 		return slices.ContainsFunc(c.Free, func(f *internalv1.AdvisoryLock) bool { return proto.Equal(f, l) }) ||
 			slices.ContainsFunc(c.Ended, func(s *internalv1.Session) bool { return proto.Equal(s, l.Session) })
 	}
-	if slices.ContainsFunc(a.st.Locks, gone) {
-		a.st.Locks = slices.DeleteFunc(slices.Clone(a.st.Locks), gone)
-		a.changed = true
+	if slices.ContainsFunc(w.st.Locks, gone) {
+		w.st.Locks = slices.DeleteFunc(slices.Clone(w.st.Locks), gone)
+		w.changed = true
 	}
-	a.undoJobsOf(c.Ended)
+	undoJobsOf(w, c.Ended)
 	take := c.Take
-	if take == nil || slices.ContainsFunc(a.st.Locks, func(l *internalv1.AdvisoryLock) bool { return proto.Equal(l, take) }) {
+	if take == nil || slices.ContainsFunc(w.st.Locks, func(l *internalv1.AdvisoryLock) bool { return proto.Equal(l, take) }) {
 		return nil // a retry of a request whose outcome was unknown
 	}
-	if LockConflicts(a.st, take) {
+	if LockConflicts(w.st, take) {
 		return fault.New(fault.Conflict, "another session holds the advisory lock").WithReason(ReasonLocked)
 	}
-	if len(a.st.Locks) >= maxLocks {
+	if len(w.st.Locks) >= maxLocks {
 		return fault.SQL(fault.Exhausted, "53200", "sessions hold %d advisory locks, which is the limit", maxLocks)
 	}
-	a.st.Locks = append(slices.Clip(a.st.Locks), proto.CloneOf(take))
-	a.changed = true
+	w.st.Locks = append(slices.Clip(w.st.Locks), proto.CloneOf(take))
+	w.changed = true
 	return nil
 }
 

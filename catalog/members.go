@@ -67,12 +67,17 @@ func ValidateMember(m *internalv1.Member) error {
 	return nil
 }
 
+// FindMember returns the member with an ID and its index, or nil and the index at which it belongs.
 func FindMember(st *internalv1.ClusterState, id string) (int, *internalv1.Member) {
-	i, ok := slices.BinarySearchFunc(st.Members, id, func(m *internalv1.Member, id string) int { return cmp.Compare(m.Id, id) })
+	return findMember(st.Members, id)
+}
+
+func findMember(members []*internalv1.Member, id string) (int, *internalv1.Member) {
+	i, ok := slices.BinarySearchFunc(members, id, func(m *internalv1.Member, id string) int { return cmp.Compare(m.Id, id) })
 	if !ok {
 		return i, nil
 	}
-	return i, st.Members[i]
+	return i, members[i]
 }
 
 // MemberNamed returns the member with a name or ID, or nil. It ignores removed members.
@@ -90,35 +95,33 @@ func MemberNamed(st *internalv1.ClusterState, nameOrID string) *internalv1.Membe
 	return byID
 }
 
-// setMember inserts or replaces a member, without modifying the published slice.
-func (a *application) setMember(m *internalv1.Member) {
-	i, old := FindMember(a.st, m.Id)
-	a.st.Members = slices.Clone(a.st.Members)
-	if old != nil {
-		a.st.Members[i] = m
+// setMember inserts or replaces a member.
+func (t *topology) setMember(m *internalv1.Member) {
+	if at, old := findMember(t.members.all(), m.Id); old != nil {
+		t.members.put(at, m)
 	} else {
-		a.st.Members = slices.Insert(a.st.Members, i, m)
+		t.members.insert(at, m)
 	}
-	a.changed = true
 }
 
-func (a *application) registerMember(r *internalv1.RegisterMember) error {
+func (t *topology) registerMember(r *internalv1.RegisterMember) error {
 	in := r.Member
 	if in == nil {
 		return fault.New(fault.Invalid, "a registration must specify a member")
 	}
-	if r.ClusterId != "" && r.ClusterId != a.st.ClusterId {
-		return ForeignClusterError(r.ClusterId, a.st.ClusterId)
+	if r.ClusterId != "" && r.ClusterId != t.clusterID {
+		return ForeignClusterError(r.ClusterId, t.clusterID)
 	}
 	if err := ValidateMember(in); err != nil {
 		return err
 	}
-	_, old := FindMember(a.st, in.Id)
+	_, old := findMember(t.members.all(), in.Id)
 	if old != nil && old.State == removed {
 		return fault.New(fault.Conflict, "node %q (%s) was removed from the cluster; to join again, start it with an empty data directory",
 			old.Name, old.Id).WithReason(ReasonMemberRemoved)
 	}
-	if err := a.freeName(in); err != nil {
+	// The name is freed before the limit is checked, so that a node can take its own place in a full cluster.
+	if err := t.freeName(in); err != nil {
 		return err
 	}
 	m := cloneMember(in)
@@ -129,14 +132,14 @@ func (a *application) registerMember(r *internalv1.RegisterMember) error {
 		if old.State == dead || old.State == drained {
 			m.State = joining
 		}
-	} else if err := a.checkMemberLimit(); err != nil {
+	} else if err := t.checkMemberLimit(); err != nil {
 		return err
 	}
-	a.res.Member, a.res.ClusterId = m, a.st.ClusterId
+	t.res.Member, t.res.ClusterId = m, t.clusterID
 	if old != nil && SameMember(old, m) {
 		return nil
 	}
-	a.setMember(m)
+	t.setMember(m)
 	return nil
 }
 
@@ -149,24 +152,24 @@ func ForeignClusterError(own, other string) *fault.Error {
 	return fault.New(fault.Conflict, "this node's data belongs to cluster %s, but --join points to cluster %s; start it with an empty data directory, or without --join", own, other).WithReason(ReasonForeignCluster)
 }
 
-func (a *application) checkMemberLimit() error {
+func (t *topology) checkMemberLimit() error {
 	n := 0
-	for _, m := range a.st.Members {
+	for _, m := range t.members.all() {
 		if m.State != removed {
 			n++
 		}
 	}
-	if n >= maxMembers || len(a.st.Members) >= MaxMemberRecords {
+	if n >= maxMembers || len(t.members.all()) >= MaxMemberRecords {
 		return fault.New(fault.Exhausted, "the cluster has %d members (%d including removed ones); the limits are %d and %d",
-			n, len(a.st.Members), maxMembers, MaxMemberRecords)
+			n, len(t.members.all()), maxMembers, MaxMemberRecords)
 	}
 	return nil
 }
 
 // freeName removes a dead or drained member that has the new member's name, because that node has returned with an empty data directory. A live member
 // keeps its name.
-func (a *application) freeName(in *internalv1.Member) error {
-	for _, m := range a.st.Members {
+func (t *topology) freeName(in *internalv1.Member) error {
+	for _, m := range t.members.all() {
 		if m.Name != in.Name || m.Id == in.Id || m.State == removed {
 			continue
 		}
@@ -174,7 +177,7 @@ func (a *application) freeName(in *internalv1.Member) error {
 			return fault.New(fault.Exists, "the name %q belongs to another member (%s at %s, %s); choose another name for this node with --name",
 				OneLine(in.Name), m.Id, m.Grpc, StateName(m.State)).WithReason(ReasonNameTaken)
 		}
-		if err := a.evict(m); err != nil {
+		if err := t.evict(m); err != nil {
 			return err
 		}
 		return nil
@@ -182,12 +185,12 @@ func (a *application) freeName(in *internalv1.Member) error {
 	return nil
 }
 
-func (a *application) setMemberState(s *internalv1.SetMemberState) error {
-	_, m := FindMember(a.st, s.Id)
+func (t *topology) setMemberState(s *internalv1.SetMemberState) error {
+	_, m := findMember(t.members.all(), s.Id)
 	if m == nil {
 		return fault.New(fault.NotFound, "no member has the id %s", OneLine(s.Id)).WithReason(ReasonUnknownMember)
 	}
-	a.res.Member = m
+	t.res.Member = m
 	if m.State == s.State {
 		return nil
 	}
@@ -200,12 +203,12 @@ func (a *application) setMemberState(s *internalv1.SetMemberState) error {
 	switch s.State {
 	case joining, alive, dead:
 	case draining:
-		if !a.hasOtherLiveMember(m.Id) {
+		if !t.hasOtherLiveMember(m.Id) {
 			return fault.New(fault.Conflict, "node %q is the last serving node; add another node before draining it", m.Name).
 				WithReason(ReasonLastMember)
 		}
 	case drained:
-		if n := ReplicaCount(a.st, m.Id); n > 0 || m.Voter {
+		if n := replicaCount(t.partitions.all(), m.Id); n > 0 || m.Voter {
 			return fault.New(fault.Conflict, "node %q still holds %d replicas (voter: %v)", m.Name, n, m.Voter).WithReason(ReasonMemberState)
 		}
 	default:
@@ -213,19 +216,21 @@ func (a *application) setMemberState(s *internalv1.SetMemberState) error {
 	}
 	c := cloneMember(m)
 	c.State = s.State
-	a.setMember(c)
-	a.res.Member = c
+	t.setMember(c)
+	t.res.Member = c
 	return nil
 }
 
-func (a *application) hasOtherLiveMember(id string) bool {
-	return slices.ContainsFunc(a.st.Members, func(m *internalv1.Member) bool { return m.Id != id && m.State == alive })
+func (t *topology) hasOtherLiveMember(id string) bool {
+	return slices.ContainsFunc(t.members.all(), func(m *internalv1.Member) bool { return m.Id != id && m.State == alive })
 }
 
 // ReplicaCount returns the number of partitions of which a member has a replica, including incomplete ones.
-func ReplicaCount(st *internalv1.ClusterState, id string) int {
+func ReplicaCount(st *internalv1.ClusterState, id string) int { return replicaCount(st.Partitions, id) }
+
+func replicaCount(partitions []*internalv1.PartitionConfig, id string) int {
 	n := 0
-	for _, p := range st.Partitions {
+	for _, p := range partitions {
 		if slices.Contains(p.Replicas, id) {
 			n++
 		}
@@ -233,28 +238,28 @@ func ReplicaCount(st *internalv1.ClusterState, id string) int {
 	return n
 }
 
-func (a *application) removeMember(r *internalv1.RemoveMember) error {
-	_, m := FindMember(a.st, r.Id)
+func (t *topology) removeMember(r *internalv1.RemoveMember) error {
+	_, m := findMember(t.members.all(), r.Id)
 	if m == nil {
 		return fault.New(fault.NotFound, "no member has the id %s", OneLine(r.Id)).WithReason(ReasonUnknownMember)
 	}
 	if m.State == removed {
-		a.res.Member = m
+		t.res.Member = m
 		return nil
 	}
 	if m.State != dead && m.State != drained && !r.Force {
 		return fault.New(fault.Conflict, "node %q is %s; drain it first, or remove it with --force", m.Name, StateName(m.State)).
 			WithReason(ReasonMemberState)
 	}
-	if !slices.ContainsFunc(a.st.Members, func(o *internalv1.Member) bool { return o.Id != m.Id && o.State != removed }) {
+	if !slices.ContainsFunc(t.members.all(), func(o *internalv1.Member) bool { return o.Id != m.Id && o.State != removed }) {
 		return fault.New(fault.Conflict, "node %q is the only member of the cluster", m.Name).WithReason(ReasonLastMember)
 	}
-	return a.evict(m)
+	return t.evict(m)
 }
 
 // evict removes m from every partition and marks it as removed. It fails if m is a primary, which must fail over first, or the only in-sync replica.
-func (a *application) evict(m *internalv1.Member) error {
-	parts := slices.Clone(a.st.Partitions)
+func (t *topology) evict(m *internalv1.Member) error {
+	parts := slices.Clone(t.partitions.all())
 	for i, p := range parts {
 		if !slices.Contains(p.Replicas, m.Id) {
 			continue
@@ -269,17 +274,17 @@ func (a *application) evict(m *internalv1.Member) error {
 		}
 		c := ClonePartition(p)
 		c.Replicas, c.InSync = without(p.Replicas, m.Id), without(p.InSync, m.Id)
-		c.Epoch, c.EpochIndex = p.Epoch+1, a.index
+		c.Epoch, c.EpochIndex = p.Epoch+1, t.index
 		if c.HandoverTo == m.Id {
 			c.HandoverTo = ""
 		}
 		parts[i] = c
 	}
-	a.st.Partitions = parts
+	t.partitions.replaceAll(parts)
 	c := cloneMember(m)
 	c.State, c.Voter = removed, false
-	a.setMember(c)
-	a.res.Member = c
+	t.setMember(c)
+	t.res.Member = c
 	return nil
 }
 
@@ -292,4 +297,50 @@ func VoterCount(n int) int {
 		return 3
 	}
 	return n
+}
+
+// SetVoters copies the voters of the Raft configuration that was committed at index into Member.voter.
+func SetVoters(st *internalv1.ClusterState, index uint64, voters []string) *internalv1.ClusterState {
+	var out *internalv1.ClusterState
+	for i, m := range st.Members {
+		if voter := slices.Contains(voters, m.Id); voter != m.Voter {
+			if out == nil {
+				out = fork(st)
+				out.Members, out.Index = slices.Clone(st.Members), index
+			}
+			c := cloneMember(m)
+			c.Voter = voter
+			out.Members[i] = c
+		}
+	}
+	if out == nil {
+		return st
+	}
+	return out
+}
+
+// registerBroker records a member's Kafka address, and assigns its permanent broker ID.
+func (t *topology) registerBroker(r *internalv1.RegisterBroker) error {
+	_, m := findMember(t.members.all(), r.Id)
+	switch {
+	case m == nil:
+		return fault.New(fault.NotFound, "no member has the id %s", OneLine(r.Id)).WithReason(ReasonUnknownMember)
+	case m.State == removed:
+		return fault.New(fault.Conflict, "node %q was removed from the cluster", m.Name).WithReason(ReasonMemberRemoved)
+	case len(r.Kafka) > MaxAddress:
+		return fault.New(fault.Invalid, "node %q: addresses must have 1 to %d bytes", m.Name, MaxAddress)
+	}
+	t.res.Member = m
+	if m.Broker != 0 && m.Kafka == r.Kafka {
+		return nil
+	}
+	m = cloneMember(m)
+	if m.Broker == 0 {
+		*t.lastBroker++
+		m.Broker = *t.lastBroker
+	}
+	m.Kafka = r.Kafka
+	t.setMember(m)
+	t.res.Member = m
+	return nil
 }

@@ -12,22 +12,29 @@ func LenientBelow(st *internalv1.ClusterState) uint64 {
 }
 
 // migrate adapts existing objects when an upgrade or a restore raises the state to a version.
-func (a *application) migrate(version uint32, lenientBelow uint64) {
-	if a.st.Version > release03 || version <= release03 {
+func migrate(w *workingState, cmd header, version uint32, lenientBelow uint64) {
+	if w.st.Version > release03 || version <= release03 {
 		return
 	}
-	for at, s := range a.st.Streams {
+	for at, s := range w.st.Streams {
 		if s.Stream.Id < lenientBelow && !isLane(s) && !s.Internal {
 			def := editStream(s)
 			def.Stream.LenientIngest = true
-			a.setStream(at, def)
+			setStream(w, at, def)
 		}
-		if of := a.view(s.ChangelogOf); of >= 0 {
-			a.followOwner(a.st.Views[of].Name)
-			_ = a.widenChangeStream(s.ChangelogOf, a.st.Views[of].Columns) // an upgrade cannot be rejected; the stream then keeps its columns
+		if of := viewIndex(w.st, s.ChangelogOf); of >= 0 {
+			followOwner(w.st, w.privileges, w.st.Views[of].Name)
+			_ = widenChangeStream(w, cmd, s.ChangelogOf, w.st.Views[of].Columns) // an upgrade cannot be rejected; the stream then keeps its columns
 		}
 	}
-	a.st.MigratedBelow = a.st.NextObjectId
-	a.recordImpliedJobs()
-	a.startRepairs()
+	w.st.MigratedBelow = w.st.NextObjectId
+	recordImpliedJobs(w, cmd)
+	startRepairs(w, cmd)
+}
+
+// raiseVersion migrates the objects to the command's version. Apply stores the version itself.
+func raiseVersion(w *workingState, cmd header, c *internalv1.RaiseVersion) {
+	w.changed = cmd.Version > w.st.Version
+	migrate(w, cmd, cmd.Version, c.LenientBelow)
+	keepEarlierRules(w, cmd.Version, c.Skipped_18)
 }

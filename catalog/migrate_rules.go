@@ -9,25 +9,25 @@ import (
 
 // keepEarlierRules marks the objects whose behavior 0.4.0 or 0.5.0 would change, when the state is raised past 0.4.0. skipped says that the
 // cluster has never run that release.
-func (a *application) keepEarlierRules(version uint32, skipped bool) {
-	if a.st.Version > release04 || version <= release04 {
+func keepEarlierRules(w *workingState, version uint32, skipped bool) {
+	if w.st.Version > release04 || version <= release04 {
 		return
 	}
-	a.keepJavaScriptNumbers(skipped)
-	for at, s := range a.st.Streams {
+	keepJavaScriptNumbers(w, skipped)
+	for at, s := range w.st.Streams {
 		var columns []uint32
 		for i, c := range s.Stream.Columns {
 			if c.Json {
 				columns = append(columns, cmp.Or(c.Number, uint32(i+1)))
 			}
 		}
-		if !skipped || s.Stream.Id >= a.st.MigratedBelow {
+		if !skipped || s.Stream.Id >= w.st.MigratedBelow {
 			columns = nil
 		}
-		if generated := UncorrectedColumns(a.st, s); (columns != nil || generated != nil) && !isLane(s) {
+		if generated := UncorrectedColumns(w.st, s); (columns != nil || generated != nil) && !isLane(s) {
 			def := editStream(s)
 			def.JsonbColumns, def.UncorrectedColumns = columns, generated
-			a.setStream(at, def)
+			setStream(w, at, def)
 		}
 	}
 }
@@ -48,28 +48,28 @@ func UncorrectedColumns(st *internalv1.ClusterState, s *internalv1.StreamDef) (n
 
 // keepJavaScriptNumbers sets FunctionDef.NoBigint. 0.4.0 did not record when it replaced a function, so after that release only the copy in an
 // older view proves that a definition is old.
-func (a *application) keepJavaScriptNumbers(skipped bool) {
+func keepJavaScriptNumbers(w *workingState, skipped bool) {
 	type definition struct {
 		id  uint64
 		sql string
 	}
 	old := map[definition]bool{}
-	for _, v := range a.st.Views {
+	for _, v := range w.st.Views {
 		for _, f := range v.Calls {
-			if v.Id < a.st.MigratedBelow {
+			if v.Id < w.st.MigratedBelow {
 				old[definition{f.Id, f.Sql}] = true
 			}
 		}
 	}
-	for at, f := range a.st.Functions {
-		if skipped && f.Id < a.st.MigratedBelow || old[definition{f.Id, f.Sql}] {
-			a.editFunction(at).NoBigint = true
+	for at, f := range w.st.Functions {
+		if skipped && f.Id < w.st.MigratedBelow || old[definition{f.Id, f.Sql}] {
+			w.editFunction(at).NoBigint = true
 		}
 	}
-	for at, v := range a.st.Views {
+	for at, v := range w.st.Views {
 		for i, f := range v.Calls {
 			if old[definition{f.Id, f.Sql}] {
-				a.editView(at).Calls[i].NoBigint = true
+				w.editView(at).Calls[i].NoBigint = true
 			}
 		}
 	}

@@ -3,12 +3,8 @@ package catalog
 import (
 	"cmp"
 	"slices"
-	"strings"
 	"unicode/utf8"
 
-	"google.golang.org/protobuf/proto"
-
-	"github.com/millrace/millrace/catalog/depgraph"
 	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/internal/fault"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
@@ -148,9 +144,6 @@ func objectOf(v *internalv1.ViewDef) object {
 	return o
 }
 
-// viewObject returns the view, alert or table with an ID, which must exist.
-func (a *application) viewObject(id uint64) object { return objectOf(a.st.Views[a.view(id)]) }
-
 // findObject returns the oldest visible object with the name, and the number of all objects.
 func findObject(st *internalv1.ClusterState, name string) (found object, ok bool, count int) {
 	visit := func(o object) {
@@ -173,8 +166,8 @@ func findObject(st *internalv1.ClusterState, name string) (found object, ok bool
 }
 
 // objectLimit returns the number of objects that the cluster may have. Commands of earlier releases are replayed with their lower limit.
-func (a *application) objectLimit() int {
-	if ReachedVersion17(a.st) {
+func objectLimit(st *internalv1.ClusterState) int {
+	if ReachedVersion17(st) {
 		return maxObjects
 	}
 	return previousMaxObjects
@@ -190,46 +183,45 @@ func objectNamed(objs []object, name string) (object, bool) {
 }
 
 // newObject checks the name and the limits, and allocates an ID. If done is true, the caller returns err, which is nil if IF NOT EXISTS applies.
-func (a *application) newObject(kind internalv1.ObjectKind, name string, size int, ifNotExists bool) (id uint64, done bool, err error) {
-	if err := a.checkName(kind, name); err != nil {
+func newObject(w *workingState, cmd header, res *internalv1.CommandResult, kind internalv1.ObjectKind, name string, size int, ifNotExists bool) (id uint64, done bool, err error) {
+	if err := checkName(w.st, kind, name); err != nil {
 		return 0, true, err
 	}
-	o, exists, count := findObject(a.st, name)
+	o, exists, count := findObject(w.st, name)
 	if exists {
 		if !ifNotExists {
 			return 0, true, fault.SQL(fault.Exists, sqlDuplicate, "%s %q already exists", kindWord(o.kind), name)
 		}
-		a.res.ObjectId = o.id
-		a.res.Notice = kindWord(o.kind) + " " + quote(name) + " already exists, skipping"
+		res.ObjectId = o.id
+		res.Notice = kindWord(o.kind) + " " + quote(name) + " already exists, skipping"
 		return 0, true, nil
 	}
-	if a.indexNamed(name) != nil || a.keyNamed(name) {
+	if indexNamed(w.st, name) != nil || keyNamed(w.st, name) {
 		return 0, true, fault.SQL(fault.Exists, sqlDuplicate, "index %q already exists", name)
 	}
-	if count >= a.objectLimit() {
-		return 0, true, fault.New(fault.Exhausted, "the limit of %d streams, tables and views has been reached; drop some first", a.objectLimit())
+	if count >= objectLimit(w.st) {
+		return 0, true, fault.New(fault.Exhausted, "the limit of %d streams, tables and views has been reached; drop some first", objectLimit(w.st))
 	}
 	if size > maxDefinition {
 		return 0, true, fault.New(fault.TooLarge, "the definition of %q has %d bytes, but the limit is %d", name, size, maxDefinition)
 	}
-	id = a.st.NextObjectId
-	a.st.NextObjectId++
-	a.res.ObjectId = id
-	a.changed = true
-	a.own(access.Relation, name)
-	a.claimName(name, id)
+	id = w.ids.take()
+	res.ObjectId = id
+	w.changed = true
+	w.privileges.own(cmd.By, access.Relation, name)
+	claimName(w, cmd, name, id)
 	return id, false, nil
 }
 
 // checkName validates the name of an object. The schema prefix does not count towards the length.
-func (a *application) checkName(kind internalv1.ObjectKind, name string) error {
+func checkName(st *internalv1.ClusterState, kind internalv1.ObjectKind, name string) error {
 	switch kind {
 	case kindStream:
 		return checkNameLength(name, maxStreamName)
 	case kindFunction:
 		return checkNameLength(name, maxSignature)
 	}
-	return checkNameLength(name, MaxName+len(a.schemaPrefix(name)))
+	return checkNameLength(name, MaxName+len(schemaPrefix(st, name)))
 }
 
 func checkNameLength(name string, most int) error {
@@ -239,148 +231,6 @@ func checkNameLength(name string, most int) error {
 	return nil
 }
 
-func quote(name string) string { return `"` + name + `"` }
-
-func (a *application) createStream(c *internalv1.CreateStream) error {
-	if c.Def == nil || c.Def.Stream == nil {
-		return fault.New(fault.Invalid, "the stream has no definition")
-	}
-	if c.Def.ChangelogOf != 0 {
-		if done, err := a.checkChangeStream(c.Def); done {
-			return err
-		}
-	}
-	if a.view(c.Def.ChangelogOf) < 0 || a.viewObject(c.Def.ChangelogOf).name != c.Def.Stream.Name { // a changelog must not displace its own relation
-		a.displaceBuiltInAlert(c.Def.Stream.Name)
-	}
-	id, done, err := a.newObject(kindStream, c.Def.Stream.Name, proto.Size(c.Def), c.IfNotExists)
-	if done {
-		return err
-	}
-	a.withholdExposing(c.Def.Stream.Name, cmp.Or(c.Def.ChangelogOf, c.Def.Stream.Log))
-	def := proto.CloneOf(c.Def)
-	def.Stream.Id, def.CreatedTick = id, a.cmd.Tick
-	a.allowAltitudes(def.Stream.Reading, def.Stream.Columns)
-	if err := a.checkConnector(def.Stream.Name, def.Connector); err != nil {
-		return err
-	}
-	if def.ChangelogOf != 0 && !def.ForQueue {
-		a.ownChangeStream(def)
-	}
-	before := a.graph()
-	if err := a.addStream(def); err != nil {
-		return err
-	}
-	return a.checkNamesResolve(before, id)
-}
-
-// createTable creates a table's log and its rows.
-func (a *application) createTable(c *internalv1.CreateTable) error {
-	if c.Log == nil || c.Log.Stream == nil || len(c.Log.Stream.PrimaryKey) == 0 {
-		return fault.New(fault.Invalid, "the table has no definition or no primary key")
-	}
-	a.displaceBuiltInAlert(c.Log.Stream.Name)
-	log, done, err := a.newObject(kindTable, c.Log.Stream.Name, proto.Size(c.Log), c.IfNotExists)
-	if done {
-		return err
-	}
-	a.withholdDefaults(c.Log.Stream.Name)
-	rows := a.st.NextObjectId
-	a.st.NextObjectId++
-	a.res.ObjectId = rows
-	def := proto.CloneOf(c.Log)
-	def.Stream.Id, def.CreatedTick = log, a.cmd.Tick
-	a.allowAltitudes(def.Stream.Reading, def.Stream.Columns)
-	def.Uniques, def.References = nil, nil // added below
-	width := a.newWidth(def)
-	if err := CheckWidth(a.st, def.Stream.Name, width); err != nil {
-		return err
-	}
-	def.Stream.Topic = DirectTopic(a.st, width)
-	if err := a.checkConnector(def.Stream.Name, def.Connector); err != nil {
-		return err
-	}
-	if by := def.Connector; by.GetCapture() != "" {
-		by.Capture = a.captureID(by.Capture, log)
-	}
-	if name := def.KeyName; name != "" {
-		if def.KeyName = ""; a.relationNamed(a.schemaPrefix(def.Stream.Name) + name) {
-			return fault.SQL(fault.Exists, sqlDuplicate, "relation %q already exists", OneLine(name))
-		}
-		def.KeyName = name
-	}
-	before := a.graph()
-	a.st.Streams = append(slices.Clip(a.st.Streams), def)
-	a.st.Views = append(slices.Clip(a.st.Views), &internalv1.ViewDef{
-		Id: rows, Name: def.Stream.Name, Sql: def.Sql, Columns: def.Stream.Columns, CreatedTick: a.cmd.Tick, Table: log, Partitions: StoredWidth(a.st, width),
-	})
-	if err := a.addKeys(log, c.Log.Uniques, c.Log.References); err != nil {
-		return err
-	}
-	a.res.ObjectId = rows
-	return cmp.Or(a.addColumnSequences(log, c.Sequences), a.checkNamesResolve(before, log))
-}
-
-func (a *application) createView(c *internalv1.CreateView) error {
-	if c.Def == nil {
-		return fault.New(fault.Invalid, "the view has no definition")
-	}
-	if err := CheckWidth(a.st, c.Def.Name, int(c.Def.Partitions)); err != nil {
-		return err
-	}
-	if done, err := a.checkAlert(c.Def); done || err != nil {
-		return err
-	}
-	if c.Def.Alert == nil {
-		a.displaceBuiltInAlert(c.Def.Name)
-	}
-	if c.Replace {
-		if done, err := a.replaceView(c); done {
-			return err
-		}
-	}
-	id, done, err := a.newObject(kindView, c.Def.Name, proto.Size(c.Def), c.IfNotExists)
-	if done {
-		return err
-	}
-	a.withholdDefaults(c.Def.Name, depgraph.InputsOf(c.Def)...)
-	if err := a.checkReads(viewKind(c.Def), c.Def.Name, nil, depgraph.InputsOf(c.Def)); err != nil {
-		return err
-	}
-	def := proto.CloneOf(c.Def)
-	def.Id, def.CreatedTick = id, a.cmd.Tick
-	if a.cmd.Version >= release03 {
-		def.KeylessPartition = uint32(id % uint64(ViewWidth(a.st, def)))
-	}
-	a.st.Views = append(slices.Clip(a.st.Views), def)
-	a.st.HadBuiltIn = a.st.HadBuiltIn || def.Alert.GetBuiltIn()
-	return nil
-}
-
-// restartView makes a view start again from its inputs, unless it has restarted since the proposer looked.
-func (a *application) restartView(c *internalv1.RestartView) error {
-	at := slices.IndexFunc(a.st.Views, func(v *internalv1.ViewDef) bool { return v.Id == c.Id })
-	if at < 0 || a.st.Views[at].CreatedTick != c.CreatedTick || a.cmd.Tick <= c.CreatedTick {
-		return nil
-	}
-	if err := a.checkRowsComputable(a.st.Views[at].Table); err != nil {
-		return err
-	}
-	def := proto.CloneOf(a.st.Views[at])
-	def.CreatedTick, def.Incomplete, def.AsideKeys = a.cmd.Tick, "", nil
-	a.st.Views = slices.Clone(a.st.Views)
-	a.st.Views[at] = def
-	a.changed = true
-	return nil
-}
-
-// setNotices returns notices about skipped objects to the client.
-func (a *application) setNotices(notices []string) {
-	if a.res.Notice = strings.Join(notices, "; "); len(notices) > 1 {
-		a.res.Notices = notices
-	}
-}
-
 // indexByID returns the index of a definition in a list of the state, or -1. The lists are ordered by ID.
 func indexByID[T any](defs []T, id uint64, idOf func(T) uint64) int {
 	if at, ok := slices.BinarySearchFunc(defs, id, func(def T, id uint64) int { return cmp.Compare(idOf(def), id) }); ok {
@@ -388,5 +238,3 @@ func indexByID[T any](defs []T, id uint64, idOf func(T) uint64) int {
 	}
 	return -1
 }
-
-func streamID(s *internalv1.StreamDef) uint64 { return s.Stream.Id }

@@ -19,10 +19,10 @@ func ClonePartition(p *internalv1.PartitionConfig) *internalv1.PartitionConfig {
 func MinInSync(target uint32, replicas int) int { return min(int(target), replicas)/2 + 1 }
 
 // setPartitions applies each change independently. If a single change is rejected, that is an error. Among several, it is listed in the result.
-func (a *application) setPartitions(s *internalv1.SetPartition) error {
-	parts := slices.Clone(a.st.Partitions)
+func (t *topology) setPartitions(s *internalv1.SetPartition) error {
+	parts, changed := slices.Clone(t.partitions.all()), false
 	for _, ch := range s.Changes {
-		next, err := a.changePartition(parts, ch)
+		next, err := t.changePartition(parts, ch)
 		if err != nil {
 			if len(s.Changes) == 1 {
 				return err
@@ -34,22 +34,21 @@ func (a *application) setPartitions(s *internalv1.SetPartition) error {
 					r.Epoch = parts[c.Id].Epoch
 				}
 			}
-			a.res.Refused = append(a.res.Refused, r)
+			t.res.Refused = append(t.res.Refused, r)
 			continue
 		}
 		if next != parts[next.Id] {
-			parts[next.Id] = next
-			a.changed = true
+			parts[next.Id], changed = next, true
 		}
-		a.res.Partitions = append(a.res.Partitions, next)
+		t.res.Partitions = append(t.res.Partitions, next)
 	}
-	if a.changed {
-		a.st.Partitions = parts
+	if changed {
+		t.partitions.replaceAll(parts)
 	}
 	return nil
 }
 
-func (a *application) changePartition(parts []*internalv1.PartitionConfig, ch *internalv1.PartitionChange) (*internalv1.PartitionConfig, *fault.Error) {
+func (t *topology) changePartition(parts []*internalv1.PartitionConfig, ch *internalv1.PartitionChange) (*internalv1.PartitionConfig, *fault.Error) {
 	if ch.Config == nil || int(ch.Config.Id) >= len(parts) {
 		return nil, fault.New(fault.NotFound, "the partition does not exist; the cluster has %d partitions", len(parts))
 	}
@@ -60,42 +59,39 @@ func (a *application) changePartition(parts []*internalv1.PartitionConfig, ch *i
 	if cur.Epoch != ch.ExpectedEpoch {
 		return nil, fault.New(fault.Stale, "partition %d is in epoch %d, not %d", cur.Id, cur.Epoch, ch.ExpectedEpoch)
 	}
-	if err := a.checkConfig(cur, want, ch.Failover, ch.Unsafe); err != nil {
+	if err := t.checkConfig(cur, want, ch.Failover, ch.Unsafe); err != nil {
 		return nil, err
 	}
 	next := ClonePartition(want)
 	next.Epoch, next.EpochIndex, next.ForcedEpoch = cur.Epoch, cur.EpochIndex, cur.ForcedEpoch
 	if next.Primary != cur.Primary || !sameSet(next.Replicas, cur.Replicas) || !sameSet(next.InSync, cur.InSync) {
-		next.Epoch, next.EpochIndex = cur.Epoch+1, a.index
+		next.Epoch, next.EpochIndex = cur.Epoch+1, t.index
 	}
 	return next, nil
 }
 
-// forcePartition applies an operator's unsafe recovery, and checks only that the configuration is well formed. It marks the new epoch as forced, which
+// forceConfig applies an operator's unsafe recovery, and checks only that the configuration is well formed. It marks the new epoch as forced, which
 // allows replicas to discard entries that the new primary lacks.
-func (a *application) forcePartition(f *internalv1.ForcePartition) error {
-	if f.Config == nil || int(f.Config.Id) >= len(a.st.Partitions) {
-		return fault.New(fault.NotFound, "the partition does not exist; the cluster has %d partitions", len(a.st.Partitions))
+func (t *topology) forceConfig(f *internalv1.ForcePartition) error {
+	if f.Config == nil || int(f.Config.Id) >= len(t.partitions.all()) {
+		return fault.New(fault.NotFound, "the partition does not exist; the cluster has %d partitions", len(t.partitions.all()))
 	}
-	cur, want := a.st.Partitions[f.Config.Id], f.Config
+	cur, want := t.partitions.all()[f.Config.Id], f.Config
 	if cur.Epoch == f.ExpectedEpoch+1 && cur.ForcedEpoch == cur.Epoch && sameConfig(cur, want) {
-		a.res.Partitions = []*internalv1.PartitionConfig{cur} // a retry
+		t.res.Partitions = []*internalv1.PartitionConfig{cur} // a retry
 		return nil
 	}
 	if cur.Epoch != f.ExpectedEpoch {
 		return fault.New(fault.Stale, "partition %d is in epoch %d, not %d", cur.Id, cur.Epoch, f.ExpectedEpoch)
 	}
-	if err := a.checkShape(want); err != nil {
+	if err := checkShape(t.members.all(), want); err != nil {
 		return err
 	}
 	next := ClonePartition(want)
-	next.Epoch, next.EpochIndex = cur.Epoch+1, a.index
+	next.Epoch, next.EpochIndex = cur.Epoch+1, t.index
 	next.ForcedEpoch = next.Epoch
-	a.noteForcedRecovery()
-	a.st.Partitions = slices.Clone(a.st.Partitions)
-	a.st.Partitions[next.Id] = next
-	a.changed = true
-	a.res.Partitions = []*internalv1.PartitionConfig{next}
+	t.partitions.put(int(next.Id), next)
+	t.res.Partitions = []*internalv1.PartitionConfig{next}
 	return nil
 }
 
@@ -105,8 +101,8 @@ func sameConfig(a, b *internalv1.PartitionConfig) bool {
 
 // checkConfig enforces the rules that protect acknowledged records. A new primary was in sync, a new in-sync replica was a learner, and a planned change
 // leaves at least MinInSync replicas in sync. unsafe bypasses them.
-func (a *application) checkConfig(cur, want *internalv1.PartitionConfig, failover, unsafe bool) *fault.Error {
-	if f := a.checkShape(want); f != nil || unsafe {
+func (t *topology) checkConfig(cur, want *internalv1.PartitionConfig, failover, unsafe bool) *fault.Error {
+	if f := checkShape(t.members.all(), want); f != nil || unsafe {
 		return f
 	}
 	if !slices.Contains(cur.InSync, want.Primary) {
@@ -126,7 +122,7 @@ func (a *application) checkConfig(cur, want *internalv1.PartitionConfig, failove
 				WithReason(ReasonNotInSync)
 		}
 	}
-	if least := MinInSync(a.st.Replicas, len(want.Replicas)); shrinks && !failover && len(want.InSync) < least {
+	if least := MinInSync(t.replicas, len(want.Replicas)); shrinks && !failover && len(want.InSync) < least {
 		return fault.New(fault.Conflict, "partition %d: %d in-sync replicas would be left, but at least %d are required",
 			cur.Id, len(want.InSync), least).WithReason(ReasonMinInSync)
 	}
@@ -134,12 +130,12 @@ func (a *application) checkConfig(cur, want *internalv1.PartitionConfig, failove
 }
 
 // checkShape checks that a configuration is well formed, regardless of the previous one.
-func (a *application) checkShape(want *internalv1.PartitionConfig) *fault.Error {
+func checkShape(members []*internalv1.Member, want *internalv1.PartitionConfig) *fault.Error {
 	if len(want.Replicas) > 2*MaxReplicas {
 		return fault.New(fault.Invalid, "partition %d: %d replicas exceed the limit of %d during a move", want.Id, len(want.Replicas), 2*MaxReplicas)
 	}
 	for i, id := range want.Replicas {
-		if _, m := FindMember(a.st, id); m == nil || m.State == removed {
+		if _, m := findMember(members, id); m == nil || m.State == removed {
 			return fault.New(fault.NotFound, "partition %d: %s is not a member", want.Id, OneLine(id)).WithReason(ReasonUnknownMember)
 		}
 		if slices.Contains(want.Replicas[:i], id) {
@@ -159,4 +155,9 @@ func (a *application) checkShape(want *internalv1.PartitionConfig) *fault.Error 
 			WithReason(ReasonNotInSync)
 	}
 	return nil
+}
+
+// sameSet reports whether two lists without duplicates have the same elements.
+func sameSet(a, b []string) bool {
+	return len(a) == len(b) && !slices.ContainsFunc(a, func(e string) bool { return !slices.Contains(b, e) })
 }

@@ -26,43 +26,43 @@ func PausedByStatement(p *internalv1.ViewPause) bool {
 	return p.GetCause() == internalv1.ViewPause_CAUSE_STATEMENT
 }
 
-func (a *application) controlView(c *internalv1.ControlView) error {
-	at := a.view(c.Id)
-	if c.Run != nil && (at < 0 || a.st.Views[at].Run != *c.Run || a.st.Views[at].CreatedTick != c.CreatedTick) {
+func controlView(w *workingState, cmd header, res *internalv1.CommandResult, c *internalv1.ControlView) error {
+	at := viewIndex(w.st, c.Id)
+	if c.Run != nil && (at < 0 || w.st.Views[at].Run != *c.Run || w.st.Views[at].CreatedTick != c.CreatedTick) {
 		return nil
 	}
-	if at < 0 || a.st.Views[at].Table != 0 || c.Run == nil && a.st.Views[at].ReplacedBy != 0 {
+	if at < 0 || w.st.Views[at].Table != 0 || c.Run == nil && w.st.Views[at].ReplacedBy != 0 {
 		return fault.SQL(fault.Conflict, sqlInUse, "the view was dropped or replaced concurrently; run the statement again").WithReason(ReasonBeingReplaced)
 	}
-	was := a.st.Views[at]
+	was := w.st.Views[at]
 	switch action := c.Action.(type) {
 	case *internalv1.ControlView_Pause:
-		return a.pauseView(at, action.Pause)
+		return pauseView(w, cmd, res, at, action.Pause)
 	case *internalv1.ControlView_Resume:
 		if was.Pause == nil {
-			a.res.Notice = quote(was.Name) + " is not paused, skipping"
+			res.Notice = quote(was.Name) + " is not paused, skipping"
 			return nil
 		}
-		def := a.reloadView(at)
+		def := reloadView(w, at)
 		def.Pause, def.Recomputations = nil, 0
 	case *internalv1.ControlView_Recompute:
-		if was.Pause != nil && a.cmd.Tick > was.CreatedTick {
-			def := a.reloadView(at)
-			def.Pause, def.Incomplete, def.AsideKeys, def.CreatedTick, def.Recomputations = nil, "", nil, a.cmd.Tick, was.Recomputations+1
+		if was.Pause != nil && cmd.Tick > was.CreatedTick {
+			def := reloadView(w, at)
+			def.Pause, def.Incomplete, def.AsideKeys, def.CreatedTick, def.Recomputations = nil, "", nil, cmd.Tick, was.Recomputations+1
 		}
 	case *internalv1.ControlView_Release:
 		if was.Pause != nil && !was.Pause.Released {
-			a.reloadView(at).Pause.Released = true
+			reloadView(w, at).Pause.Released = true
 		}
 	case *internalv1.ControlView_SetAside:
-		a.setAside(at, c)
+		setAside(w, cmd, at, c)
 	case *internalv1.ControlView_ResourceGroup:
-		if err := a.checkResourceGroup(action.ResourceGroup); err != nil {
+		if err := checkResourceGroup(w.st, action.ResourceGroup); err != nil {
 			return err
 		}
-		for i, v := range a.st.Views {
+		for i, v := range w.st.Views {
 			if i == at || v.Replaces == c.Id {
-				a.editView(i).ResourceGroup = action.ResourceGroup
+				w.editView(i).ResourceGroup = action.ResourceGroup
 			}
 		}
 	default:
@@ -71,21 +71,21 @@ func (a *application) controlView(c *internalv1.ControlView) error {
 	return nil
 }
 
-func (a *application) pauseView(at int, pause *internalv1.ViewPause) error {
-	was := a.st.Views[at]
+func pauseView(w *workingState, cmd header, res *internalv1.CommandResult, at int, pause *internalv1.ViewPause) error {
+	was := w.st.Views[at]
 	byUser := PausedByStatement(pause)
 	switch {
 	case pause == nil:
 		return fault.New(fault.Invalid, "the pause has no cause")
 	case was.Pause != nil && (!byUser || PausedByStatement(was.Pause)):
-		a.res.Notice = quote(was.Name) + " is already paused, skipping"
+		res.Notice = quote(was.Name) + " is already paused, skipping"
 		return nil
-	case byUser && Pending(a.st, was.Id) != nil:
-		return beingReplaced(a.viewObject(was.Id), "pause it")
+	case byUser && Pending(w.st, was.Id) != nil:
+		return beingReplaced(viewObject(w.st, was.Id), "pause it")
 	}
-	def := a.reloadView(at)
+	def := reloadView(w, at)
 	def.Pause = proto.CloneOf(pause)
-	def.Pause.Reason, def.Pause.TimeUs = cutReason(pause.Reason), int64(a.cmd.TimeUs)
+	def.Pause.Reason, def.Pause.TimeUs = cutReason(pause.Reason), int64(cmd.TimeUs)
 	if was.Pause != nil { // the user takes over an automatic pause, which must not extend its hold
 		def.Pause.TimeUs, def.Pause.Released = was.Pause.TimeUs, was.Pause.Released
 	}
@@ -96,15 +96,15 @@ func (a *application) pauseView(at int, pause *internalv1.ViewPause) error {
 }
 
 // setAside marks a view as incomplete, and records the command's key if it has one.
-func (a *application) setAside(at int, c *internalv1.ControlView) {
-	was := a.st.Views[at]
-	if c.GetSetAside() == "" || c.Key == nil && was.Incomplete != "" || c.Key != nil && !MaySetAside(a.st, was, c.Key, c.Epoch) {
+func setAside(w *workingState, cmd header, at int, c *internalv1.ControlView) {
+	was := w.st.Views[at]
+	if c.GetSetAside() == "" || c.Key == nil && was.Incomplete != "" || c.Key != nil && !MaySetAside(w.st, was, c.Key, c.Epoch) {
 		return
 	}
-	def := a.reloadView(at)
+	def := reloadView(w, at)
 	if def.Incomplete = cmp.Or(def.Incomplete, cutReason(c.GetSetAside())); c.Key != nil {
 		key := proto.CloneOf(c.Key)
-		key.RecordedTick = a.cmd.Tick
+		key.RecordedTick = cmd.Tick
 		def.AsideKeys = append(def.AsideKeys, key)
 	}
 }
@@ -116,8 +116,8 @@ func MaySetAside(st *internalv1.ClusterState, def *internalv1.ViewDef, key *inte
 }
 
 // reloadView is editView for a change after which the nodes load the view again.
-func (a *application) reloadView(at int) *internalv1.ViewDef {
-	def := a.editView(at)
+func reloadView(w *workingState, at int) *internalv1.ViewDef {
+	def := w.editView(at)
 	def.Run++
 	return def
 }

@@ -14,62 +14,62 @@ import (
 
 // A plain view is a named query. It has no state, and each statement that reads it expands its text.
 
-// plainView returns the index of the plain view with an ID, or -1.
-func (a *application) plainView(id uint64) int {
-	return slices.IndexFunc(a.st.PlainViews, func(v *internalv1.PlainViewDef) bool { return v.Id == id })
+// plainViewIndex returns the index of the plain view with an ID, or -1.
+func plainViewIndex(st *internalv1.ClusterState, id uint64) int {
+	return slices.IndexFunc(st.PlainViews, func(v *internalv1.PlainViewDef) bool { return v.Id == id })
 }
 
-func (a *application) createPlainView(c *internalv1.CreatePlainView) error {
+func createPlainView(w *workingState, cmd header, res *internalv1.CommandResult, c *internalv1.CreatePlainView) error {
 	if c.Def == nil {
 		return fault.New(fault.Invalid, "the view has no definition")
 	}
-	a.displaceBuiltInAlert(c.Def.Name)
-	if old, ok, _ := findObject(a.st, c.Def.Name); ok && c.Replace {
-		return a.replacePlainView(c.Def, old)
+	displaceBuiltInAlert(w, cmd, res, c.Def.Name)
+	if old, ok, _ := findObject(w.st, c.Def.Name); ok && c.Replace {
+		return replacePlainView(w, cmd, res, c.Def, old)
 	}
-	id, done, err := a.newObject(kindPlainView, c.Def.Name, proto.Size(c.Def), false)
+	id, done, err := newObject(w, cmd, res, kindPlainView, c.Def.Name, proto.Size(c.Def), false)
 	if done {
 		return err
 	}
-	a.withholdDefaults(c.Def.Name, depgraph.InputsOf(c.Def)...)
-	if err := a.checkReads(kindPlainView, c.Def.Name, c.Def.Temporary, depgraph.InputsOf(c.Def)); err != nil {
+	withholdDefaults(w.st, w.privileges, cmd, c.Def.Name, depgraph.InputsOf(c.Def)...)
+	if err := checkReads(w.st, kindPlainView, c.Def.Name, c.Def.Temporary, depgraph.InputsOf(c.Def)); err != nil {
 		return err
 	}
 	def := proto.CloneOf(c.Def)
 	def.Id = id
-	a.st.PlainViews = append(slices.Clip(a.st.PlainViews), def)
+	w.st.PlainViews = append(slices.Clip(w.st.PlainViews), def)
 	return nil
 }
 
 // replacePlainView replaces a plain view's query. As in PostgreSQL, it may only append columns, because other views may use the existing ones.
-func (a *application) replacePlainView(c *internalv1.PlainViewDef, old object) error {
+func replacePlainView(w *workingState, cmd header, res *internalv1.CommandResult, c *internalv1.PlainViewDef, old object) error {
 	switch {
 	case old.kind != kindPlainView:
 		return fault.SQL(fault.Invalid, sqlWrongObjectType, "%q is %s, not a view", c.Name, aKind(old.kind))
 	case proto.Size(c) > maxDefinition:
 		return fault.New(fault.TooLarge, "the definition of %q has %d bytes, but the limit is %d", c.Name, proto.Size(c), maxDefinition)
-	case reaches(a.graph(), depgraph.InputsOf(c), old.id):
+	case reaches(depgraph.Of(w.st), depgraph.InputsOf(c), old.id):
 		return fault.SQL(fault.Invalid, "42P17", "view %q cannot read itself", c.Name)
 	}
-	if err := a.checkReads(kindPlainView, c.Name, c.Temporary, depgraph.InputsOf(c)); err != nil {
+	if err := checkReads(w.st, kindPlainView, c.Name, c.Temporary, depgraph.InputsOf(c)); err != nil {
 		return err
 	}
-	at := a.plainView(old.id)
-	was := a.st.PlainViews[at].Columns
-	if err := checkAppendsColumns(c.Name, was, c.Columns, "drop the view first"); err != nil && !a.deploying {
+	at := plainViewIndex(w.st, old.id)
+	was := w.st.PlainViews[at].Columns
+	if err := checkAppendsColumns(c.Name, was, c.Columns, "drop the view first"); err != nil && !cmd.InDeployment {
 		return err
 	}
 	def := proto.CloneOf(c)
 	def.Id = old.id
-	if before := a.st.PlainViews[at]; afterKeywords(before.Sql) != afterKeywords(c.Sql) || len(before.Reads) > 0 && !slices.Equal(depgraph.InputsOf(before), depgraph.InputsOf(c)) {
-		a.setUsedName(c.Name, old.id, a.cmd.Tick)
+	if before := w.st.PlainViews[at]; afterKeywords(before.Sql) != afterKeywords(c.Sql) || len(before.Reads) > 0 && !slices.Equal(depgraph.InputsOf(before), depgraph.InputsOf(c)) {
+		setUsedName(w, c.Name, old.id, cmd.Tick)
 	}
-	a.st.PlainViews = slices.Clone(a.st.PlainViews)
-	a.st.PlainViews[at] = def
+	w.st.PlainViews = slices.Clone(w.st.PlainViews)
+	w.st.PlainViews[at] = def
 	if len(c.Columns) > len(was) {
-		a.pinReferences(old, was, c.Columns)
+		pinReferences(w, old, was, c.Columns)
 	}
-	a.res.ObjectId, a.changed = old.id, true
+	res.ObjectId, w.changed = old.id, true
 	return nil
 }
 
@@ -91,8 +91,8 @@ func checkAppendsColumns(view string, before, after []*millracev1.Column, remedy
 
 // pinReferences records an object's current name and number of columns in the views that read it, before either changes. Their texts then keep their
 // meaning, including that of SELECT *. New columns are appended, and no text uses a dropped one.
-func (a *application) pinReferences(o object, before, after []*millracev1.Column) {
-	naming := textsNaming(a.graph(), o.id)
+func pinReferences(w *workingState, o object, before, after []*millracev1.Column) {
+	naming := textsNaming(depgraph.Of(w.st), o.id)
 	now := func(reader uint64, reads []*internalv1.Former) ([]*internalv1.Former, bool) {
 		at := slices.IndexFunc(reads, func(f *internalv1.Former) bool { return f.Object == o.id })
 		if at < 0 {
@@ -107,19 +107,19 @@ func (a *application) pinReferences(o object, before, after []*millracev1.Column
 		reads[at].Columns = columns
 		return reads, true
 	}
-	for i, v := range a.st.Views {
+	for i, v := range w.st.Views {
 		if reads, changed := now(v.Id, v.Reads); changed {
-			a.editView(i).Reads = reads
+			w.editView(i).Reads = reads
 		}
 	}
-	for i, v := range a.st.PlainViews {
+	for i, v := range w.st.PlainViews {
 		if reads, changed := now(v.Id, v.Reads); changed {
-			a.editPlainView(i).Reads = reads
+			w.editPlainView(i).Reads = reads
 		}
 	}
-	for i, f := range a.st.Functions {
+	for i, f := range w.st.Functions {
 		if reads, changed := now(f.Id, f.Reads); changed && o.kind != kindFunction {
-			a.editFunction(i).Reads = reads
+			w.editFunction(i).Reads = reads
 		}
 	}
 }
@@ -137,15 +137,6 @@ func survivingColumns(before, after []*millracev1.Column, n int) uint32 {
 		}
 	}
 	return 0
-}
-
-// editPlainView replaces the plain view at an index with a copy that the caller may modify.
-func (a *application) editPlainView(at int) *internalv1.PlainViewDef {
-	a.changed = true
-	def := proto.CloneOf(a.st.PlainViews[at])
-	a.st.PlainViews = slices.Clone(a.st.PlainViews)
-	a.st.PlainViews[at] = def
-	return def
 }
 
 const sqlBadTable = "42P16"

@@ -27,127 +27,115 @@ func QueueByID(st *internalv1.ClusterState, id uint64) *internalv1.QueueDef {
 	return nil
 }
 
-// StreamByID returns a stream or a table's log, or nil.
-func StreamByID(st *internalv1.ClusterState, id uint64) *internalv1.StreamDef {
-	if at := indexByID(st.GetStreams(), id, streamID); at >= 0 {
-		return st.Streams[at]
-	}
-	return nil
-}
-
 // createQueue creates a queue with its dead-letter stream and, for a view or table, its change stream.
-func (a *application) createQueue(c *internalv1.CreateQueue) error {
+func createQueue(w *workingState, cmd header, res *internalv1.CommandResult, c *internalv1.CreateQueue) error {
 	if c.Def == nil || c.DeadLetters.GetStream() == nil {
 		return fault.New(fault.Invalid, "the queue has no definition")
 	}
-	a.displaceBuiltInAlert(c.Def.Name)
-	id, done, err := a.newObject(kindQueue, c.Def.Name, proto.Size(c.Def), c.IfNotExists)
+	displaceBuiltInAlert(w, cmd, res, c.Def.Name)
+	id, done, err := newObject(w, cmd, res, kindQueue, c.Def.Name, proto.Size(c.Def), c.IfNotExists)
 	if done {
 		return err
 	}
 	def := proto.CloneOf(c.Def)
 	if c.Changes != nil {
-		if err := a.createStream(&internalv1.CreateStream{Def: c.Changes}); err != nil {
+		if err := createStream(w, cmd, res, &internalv1.CreateStream{Def: c.Changes}); err != nil {
 			return err
 		}
-		def.Stream = a.res.ObjectId
+		def.Stream = res.ObjectId
 	}
-	if err := a.createStream(&internalv1.CreateStream{Def: c.DeadLetters}); err != nil {
+	if err := createStream(w, cmd, res, &internalv1.CreateStream{Def: c.DeadLetters}); err != nil {
 		return err
 	}
-	def.Id, def.DeadLetters = id, a.res.ObjectId
-	a.withholdExposing(def.Name, def.Stream)
-	a.withholdExposing(c.DeadLetters.Stream.Name, def.Stream)
-	if err := a.checkReads(kindQueue, def.Name, nil, depgraph.InputsOf(def)); err != nil {
+	def.Id, def.DeadLetters = id, res.ObjectId
+	withholdExposing(w.st, w.privileges, cmd, def.Name, def.Stream)
+	withholdExposing(w.st, w.privileges, cmd, c.DeadLetters.Stream.Name, def.Stream)
+	if err := checkReads(w.st, kindQueue, def.Name, nil, depgraph.InputsOf(def)); err != nil {
 		return err
 	}
-	if err := a.addQueue(def); err != nil {
+	if err := addQueue(w, cmd, res, def); err != nil {
 		return err
 	}
-	if column := def.Options.GetDeliverAt(); column != "" && columnType(a.st.Streams[a.stream(def.Stream)].Stream, column) == "" {
+	if column := def.Options.GetDeliverAt(); column != "" && columnType(w.st.Streams[streamIndex(w.st, def.Stream)].Stream, column) == "" {
 		return fault.SQL(fault.NotFound, "42703", "column %q was dropped concurrently", column)
 	}
 	return nil
 }
 
-func (a *application) addQueue(def *internalv1.QueueDef) error {
+func addQueue(w *workingState, cmd header, res *internalv1.CommandResult, def *internalv1.QueueDef) error {
 	switch {
-	case a.stream(def.Stream) < 0:
+	case streamIndex(w.st, def.Stream) < 0:
 		return fault.SQL(fault.NotFound, sqlUndefined, "the stream of the queue was dropped concurrently")
-	case len(a.st.Queues) >= maxQueues:
+	case len(w.st.Queues) >= maxQueues:
 		return fault.New(fault.Exhausted, "the limit of %d queues and share group subscriptions has been reached; drop some first", maxQueues)
 	}
-	if a.st.QueueStateLog == 0 {
-		if err := a.createStream(&internalv1.CreateStream{Def: internaltable.CreateRaw(internaltable.QueueState, 0).GetCreateStream().Def}); err != nil {
+	if w.st.QueueStateLog == 0 {
+		if err := createStream(w, cmd, res, &internalv1.CreateStream{Def: internaltable.CreateRaw(internaltable.QueueState, 0).GetCreateStream().Def}); err != nil {
 			return err
 		}
-		a.disown(access.Relation, internaltable.QueueState)
-		a.st.QueueStateLog = a.res.ObjectId
-		a.widenQueueState()
+		w.privileges.disown(access.Relation, internaltable.QueueState)
+		w.st.QueueStateLog = res.ObjectId
+		widenQueueState(w)
 	}
-	def.CreatedTick = a.cmd.Tick
-	a.st.Queues = append(slices.Clip(a.st.Queues), def)
-	a.res.ObjectId, a.changed = def.Id, true
+	def.CreatedTick = cmd.Tick
+	w.st.Queues = append(slices.Clip(w.st.Queues), def)
+	res.ObjectId, w.changed = def.Id, true
 	return nil
 }
 
 // widenQueueState gives the state log all partitions of the cluster, because the state of a job is stored beside its record.
-func (a *application) widenQueueState() {
-	if log := StreamByID(a.st, a.st.QueueStateLog); log != nil {
+func widenQueueState(w *workingState) {
+	if log := StreamByID(w.st, w.st.QueueStateLog); log != nil {
 		def := editStream(log)
-		def.Stream.Topic = DirectTopic(a.st, int(a.st.PartitionCount))
-		a.setStream(a.stream(def.Stream.Id), def)
+		def.Stream.Topic = DirectTopic(w.st, int(w.st.PartitionCount))
+		setStream(w, streamIndex(w.st, def.Stream.Id), def)
 	}
 }
 
 // editQueue returns a definition that the caller may modify. The queue must exist.
-func (a *application) editQueue(id uint64) *internalv1.QueueDef {
-	at := indexByID(a.st.Queues, id, (*internalv1.QueueDef).GetId)
-	a.st.Queues, a.changed = slices.Clone(a.st.Queues), true
-	a.st.Queues[at] = proto.CloneOf(a.st.Queues[at])
-	return a.st.Queues[at]
+func editQueue(w *workingState, id uint64) *internalv1.QueueDef {
+	return listOf(w, &w.st.Queues).edit(indexByID(w.st.Queues, id, (*internalv1.QueueDef).GetId))
 }
 
-func (a *application) alterQueue(c *internalv1.AlterQueue) error {
-	o, err := a.toAlter(c.Name, kindQueue, c.IfExists)
+func alterQueue(w *workingState, res *internalv1.CommandResult, c *internalv1.AlterQueue) error {
+	o, err := objectToAlter(w.st, res, c.Name, kindQueue, c.IfExists)
 	if err != nil || o.id == 0 {
 		return err
 	}
-	def := a.editQueue(o.id)
+	def := editQueue(w, o.id)
 	proto.Merge(def, &internalv1.QueueDef{Options: c.Options})
 	def.RedriveTick = max(def.RedriveTick, c.RedriveTick)
-	a.res.ObjectId = o.id
+	res.ObjectId = o.id
 	return nil
 }
 
 // changeShareGroup adds, resets and removes the subscriptions of a Kafka share group.
-func (a *application) changeShareGroup(c *internalv1.ChangeShareGroup) error {
+func changeShareGroup(w *workingState, cmd header, res *internalv1.CommandResult, c *internalv1.ChangeShareGroup) error {
 	if c.Name == "" {
 		return fault.New(fault.Invalid, "the share group has no name")
 	}
 	find := func(stream uint64) int {
-		return slices.IndexFunc(a.st.Queues, func(q *internalv1.QueueDef) bool { return q.ShareGroup == c.Name && q.Stream == stream })
+		return slices.IndexFunc(w.st.Queues, func(q *internalv1.QueueDef) bool { return q.ShareGroup == c.Name && q.Stream == stream })
 	}
 	for _, stream := range c.Unsubscribe {
 		if at := find(stream); at >= 0 {
-			a.st.Queues, a.changed = slices.Delete(slices.Clone(a.st.Queues), at, at+1), true
+			w.st.Queues, w.changed = slices.Delete(slices.Clone(w.st.Queues), at, at+1), true
 		}
 	}
 	for _, s := range c.Subscribe {
 		if find(s.Stream) < 0 {
-			def := &internalv1.QueueDef{Id: a.st.NextObjectId, ShareGroup: c.Name, Stream: s.Stream, StartNow: s.StartNow, StartTimeMs: s.StartTimeMs, FormerQueue: s.FormerQueue}
-			a.st.NextObjectId++
-			if err := a.addQueue(def); err != nil {
+			def := &internalv1.QueueDef{Id: w.ids.take(), ShareGroup: c.Name, Stream: s.Stream, StartNow: s.StartNow, StartTimeMs: s.StartTimeMs, FormerQueue: s.FormerQueue}
+			if err := addQueue(w, cmd, res, def); err != nil {
 				return err
 			}
 		}
-		def := a.editQueue(a.st.Queues[find(s.Stream)].Id)
+		def := editQueue(w, w.st.Queues[find(s.Stream)].Id)
 		def.ShareOwner = s.ShareOwner
 		for p, reset := range s.Resets {
 			if def.Resets == nil {
 				def.Resets = map[uint32]*internalv1.QueueReset{}
 			}
-			def.Resets[p] = &internalv1.QueueReset{Offset: reset.Offset, Index: a.index}
+			def.Resets[p] = &internalv1.QueueReset{Offset: reset.Offset, Index: cmd.Index}
 		}
 	}
 	return nil
@@ -168,43 +156,43 @@ func Superseded(st *internalv1.ClusterState, queue *internalv1.QueueDef) (out []
 }
 
 // dropSuperseded removes the subscriptions that a command or an upgrade has superseded. Their backlog would grow forever.
-func (a *application) dropSuperseded(before *internalv1.ClusterState) {
-	if a.cmd.Version <= release04 || before.Version > release04 && slices.Equal(before.Queues, a.st.Queues) {
+func dropSuperseded(w *workingState, cmd header, before *internalv1.ClusterState) {
+	if cmd.Version <= release04 || before.Version > release04 && slices.Equal(before.Queues, w.st.Queues) {
 		return
 	}
 	groups, drop := map[string]bool{}, dropSet{}
-	for _, q := range a.st.Queues {
+	for _, q := range w.st.Queues {
 		groups[q.ShareGroup] = true
 	}
-	for _, q := range a.st.Queues {
+	for _, q := range w.st.Queues {
 		if groups[q.Name] {
-			for _, sub := range Superseded(a.st, q) {
+			for _, sub := range Superseded(w.st, q) {
 				drop[sub.Id] = true
 			}
 		}
 	}
 	if len(drop) > 0 {
-		a.st.Queues = except(a.st.Queues, drop)
+		w.st.Queues = except(w.st.Queues, drop)
 	}
 }
 
-// ownStreams returns the streams that were created with a queue.
-func (a *application) ownStreams(q *internalv1.QueueDef) (out []*internalv1.StreamDef) {
+// queueStreams returns the streams that were created with a queue.
+func queueStreams(st *internalv1.ClusterState, q *internalv1.QueueDef) (out []*internalv1.StreamDef) {
 	if q.DeadLetters == 0 {
 		return nil
 	}
-	if s := a.st.Streams[a.stream(q.Stream)]; s.ForQueue {
+	if s := st.Streams[streamIndex(st, q.Stream)]; s.ForQueue {
 		out = append(out, s)
 	}
-	return append(out, a.st.Streams[a.stream(q.DeadLetters)])
+	return append(out, st.Streams[streamIndex(st, q.DeadLetters)])
 }
 
 // addQueueStreams adds the own streams of the dropped queues, and reports whether any was missing.
-func (a *application) addQueueStreams(drop dropSet) bool {
+func addQueueStreams(st *internalv1.ClusterState, drop dropSet) bool {
 	had := len(drop)
-	for _, q := range a.st.Queues {
+	for _, q := range st.Queues {
 		if drop[q.Id] {
-			for _, s := range a.ownStreams(q) {
+			for _, s := range queueStreams(st, q) {
 				drop[s.Stream.Id] = true
 			}
 		}
@@ -213,8 +201,8 @@ func (a *application) addQueueStreams(drop dropSet) bool {
 }
 
 // checkDeliveryTimes rejects a change of a stream's columns that could change when a queue's jobs are due, or that affects its dead letters.
-func (a *application) checkDeliveryTimes(old, next *millracev1.Stream, changes []*internalv1.ColumnChange) error {
-	for _, q := range a.st.Queues {
+func checkDeliveryTimes(st *internalv1.ClusterState, old, next *millracev1.Stream, changes []*internalv1.ColumnChange) error {
+	for _, q := range st.Queues {
 		column := q.Options.GetDeliverAt()
 		removes := func(c *internalv1.ColumnChange) bool {
 			return c.Column == column && (c.GetDrop() || c.GetRename() != "")

@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"cmp"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
@@ -18,33 +19,62 @@ const (
 )
 
 // forceMajority makes a node the only voter after the loss of a quorum, and advances all counters.
-func (a *application) forceMajority(f *internalv1.ForceMajority) error {
-	if _, m := FindMember(a.st, f.Voter); m == nil || m.State == removed {
+func forceMajority(w *workingState, cmd header, f *internalv1.ForceMajority) error {
+	if _, m := FindMember(w.st, f.Voter); m == nil || m.State == removed {
 		return fault.New(fault.NotFound, "%s is not a member", OneLine(f.Voter)).WithReason(ReasonUnknownMember)
 	}
-	a.st.Members = SetVoters(a.st, a.index, []string{f.Voter}).Members
-	a.st.TickCeiling = max(a.st.TickCeiling, f.Ceiling)
-	a.st.Generation = max(a.st.Generation+1, a.cmd.TimeUs)
-	a.st.NextObjectId += objectGap
-	a.st.Streams = slices.Clone(a.st.Streams)
-	for i, s := range a.st.Streams {
+	w.st.Members = SetVoters(w.st, cmd.Index, []string{f.Voter}).Members
+	w.st.TickCeiling = max(w.st.TickCeiling, f.Ceiling)
+	w.st.Generation = max(w.st.Generation+1, cmd.TimeUs)
+	w.st.NextObjectId += objectGap
+	w.st.Streams = slices.Clone(w.st.Streams)
+	for i, s := range w.st.Streams {
 		if s.NextNumber > 0 {
 			s = proto.CloneOf(s)
 			s.NextNumber += numberGap
-			a.st.Streams[i] = s
+			w.st.Streams[i] = s
 		}
 	}
-	a.advanceSequences()
-	a.noteForcedRecovery()
-	a.st.Partitions = slices.Clone(a.st.Partitions)
-	for i, p := range a.st.Partitions {
+	advanceSequences(w)
+	noteForcedRecovery(w, cmd)
+	w.st.Partitions = slices.Clone(w.st.Partitions)
+	for i, p := range w.st.Partitions {
 		next := ClonePartition(p)
-		next.Epoch, next.EpochIndex, next.HandoverTo = p.Epoch+epochGap, a.index, ""
-		a.st.Partitions[i] = next
+		next.Epoch, next.EpochIndex, next.HandoverTo = p.Epoch+epochGap, cmd.Index, ""
+		w.st.Partitions[i] = next
 	}
-	a.changed = true
+	w.changed = true
 	return nil
 }
 
 // KeepsHistory reports whether nodes record and compare the commands that they apply. Release 0.4.0 cannot read a snapshot with that record.
 func KeepsHistory(st *internalv1.ClusterState) bool { return st.GetVersion() > release04 }
+
+// forcePartition forces the configuration of one partition.
+func forcePartition(w *workingState, cmd header, res *internalv1.CommandResult, f *internalv1.ForcePartition) error {
+	err := topologyOf(w, cmd.Index, res).forceConfig(f)
+	if w.changed { // a retry is not another recovery
+		noteForcedRecovery(w, cmd)
+	}
+	return err
+}
+
+// maxForcedTicks bounds ClusterState.ForcedTicks.
+const maxForcedTicks = 1024
+
+// noteForcedRecovery records a tick from which logs may assign offsets a second time. A forced quorum has no leader that could stamp a tick.
+func noteForcedRecovery(w *workingState, cmd header) {
+	if w.st.Version > release04 {
+		ticks := append(slices.Clone(w.st.ForcedTicks), cmp.Or(cmd.Tick, cmd.TimeUs))
+		slices.Sort(ticks)
+		w.st.ForcedTicks = ticks[max(0, len(ticks)-maxForcedTicks):]
+	}
+}
+
+// ForcedBefore returns the tick of the last forced recovery before a record's tick, or 0.
+func ForcedBefore(st *internalv1.ClusterState, tick uint64) uint64 {
+	if at, _ := slices.BinarySearch(st.ForcedTicks, tick+1); at > 0 {
+		return st.ForcedTicks[at-1]
+	}
+	return 0
+}

@@ -81,7 +81,7 @@ func (r *commandSource) inputs() (ids []uint64) {
 
 func (r *commandSource) expression() string {
 	if q := oneOf(r, r.st.Sequences...); q != nil && r.chance(50) {
-		return (&application{st: r.st}).nextvalOf(q.Name)
+		return nextvalOf(r.st, q.Name)
 	}
 	if f := oneOf(r, r.st.Functions...); f != nil && r.chance(50) {
 		return "1 + " + strings.Replace(f.Name, "integer", "1", 1)

@@ -33,12 +33,12 @@ func Dependents(st *internalv1.ClusterState, id uint64) []*internalv1.ViewDef {
 	}
 	// A command lists the dependents in this order, so it must not change.
 	var out []*internalv1.ViewDef
-	a, rebuilt := &application{st: st}, map[uint64]bool{id: true}
+	rebuilt := map[uint64]bool{id: true}
 	for _, id := range g.InputsFirst(visible) {
 		// A materialized view also lists the relations behind the plain views that it reads.
 		if n := g.Node(id); n.IsMaterialized() && !n.Hidden() && slices.ContainsFunc(g.Inputs(id), func(input uint64) bool { return rebuilt[input] }) {
 			rebuilt[id] = true
-			out = append(out, st.Views[a.view(id)])
+			out = append(out, st.Views[viewIndex(st, id)])
 		}
 	}
 	return out
@@ -57,38 +57,38 @@ func CheckReplacementColumns(st *internalv1.ClusterState, old, def *internalv1.V
 }
 
 // replaceWithDependents adds the replacement group of a command.
-func (a *application) replaceWithDependents(c *internalv1.CreateView, old object) error {
-	if err := CheckReplacementColumns(a.st, a.st.Views[a.view(old.id)], c.Def); err != nil {
+func replaceWithDependents(w *workingState, cmd header, res *internalv1.CommandResult, c *internalv1.CreateView, old object) error {
+	if err := CheckReplacementColumns(w.st, w.st.Views[viewIndex(w.st, old.id)], c.Def); err != nil {
 		return err
 	}
-	dependents := Dependents(a.st, old.id)
+	dependents := Dependents(w.st, old.id)
 	replaced := map[uint64]bool{old.id: true}
 	for _, v := range dependents {
 		replaced[v.Id] = true
 	}
-	for _, n := range a.graph().Dependents(depgraph.Input|depgraph.Version, slices.Sorted(maps.Keys(replaced))...) {
+	for _, n := range depgraph.Of(w.st).Dependents(depgraph.Input|depgraph.Version, slices.Sorted(maps.Keys(replaced))...) {
 		if n.Replaces != 0 {
-			return beingReplaced(a.viewObject(n.ID), "replace "+quote(old.name))
+			return beingReplaced(viewObject(w.st, n.ID), "replace "+quote(old.name))
 		}
 	}
-	if c.FirstId != a.st.NextObjectId || !slices.EqualFunc(dependents, c.Dependents, func(v *internalv1.ViewDef, r *internalv1.RebuiltView) bool { return v.Id == r.Replaces }) {
+	if c.FirstId != w.st.NextObjectId || !slices.EqualFunc(dependents, c.Dependents, func(v *internalv1.ViewDef, r *internalv1.RebuiltView) bool { return v.Id == r.Replaces }) {
 		return errReplan(old.name)
 	}
 	if size := proto.Size(c) - proto.Size(c.Def); size > maxRebuiltPlans {
 		return fault.New(fault.TooLarge, "the plans of the %d views that depend on %q have %d bytes, but the limit is %d; drop some of them first",
 			len(dependents), old.name, size, maxRebuiltPlans)
 	}
-	a.res.ObjectId = a.addReplacement(c.Def, old.id, c.FirstId).Id
+	res.ObjectId = addReplacement(w, cmd, c.Def, old.id, c.FirstId).Id
 	for i, r := range c.Dependents {
 		was := dependents[i]
-		outside := slices.DeleteFunc(slices.Clone(depgraph.InputsOf(r)), func(id uint64) bool { return id >= c.FirstId && id < a.st.NextObjectId })
+		outside := slices.DeleteFunc(slices.Clone(depgraph.InputsOf(r)), func(id uint64) bool { return id >= c.FirstId && id < w.st.NextObjectId })
 		if slices.ContainsFunc(outside, func(id uint64) bool { return replaced[id] }) {
 			return fault.New(fault.Internal, "the new plan of %q reads a view that is being replaced", was.Name)
 		}
-		if err := a.checkReads(viewKind(was), was.Name, nil, outside); err != nil {
+		if err := checkReads(w.st, viewKind(was), was.Name, nil, outside); err != nil {
 			return err
 		}
-		a.addReplacement(Rebuilt(was, r), was.Id, c.FirstId)
+		addReplacement(w, cmd, Rebuilt(was, r), was.Id, c.FirstId)
 	}
 	return nil
 }
@@ -106,25 +106,25 @@ func Rebuilt(was *internalv1.ViewDef, r *internalv1.RebuiltView) *internalv1.Vie
 }
 
 // swapGroup gives all views of a replacement group their names.
-func (a *application) swapGroup(group []*internalv1.ViewDef) {
+func swapGroup(w *workingState, cmd header, group []*internalv1.ViewDef) {
 	for _, def := range group {
-		a.redirectReaders(a.st.Views[a.view(def.Replaces)], def)
+		redirectReaders(w, w.st.Views[viewIndex(w.st, def.Replaces)], def)
 	}
 	for _, def := range group {
 		if IsRebuilt(def) { // it has the same text, whose names were just pinned in the old view
-			a.editView(a.view(def.Id)).Reads = a.st.Views[a.view(def.Replaces)].Reads
+			w.editView(viewIndex(w.st, def.Id)).Reads = w.st.Views[viewIndex(w.st, def.Replaces)].Reads
 		}
-		a.swapNames(def)
+		swapNames(w, cmd, def)
 	}
 }
 
 // redirectReaders makes stored texts and sinks refer to the replacement of a view. SELECT * in a text keeps its columns.
-func (a *application) redirectReaders(old, to *internalv1.ViewDef) {
-	a.moveReaders(object{kind: viewKind(old), id: old.Id, name: old.Name}, to)
-	naming := textsNaming(a.graph(), old.Id)
-	for i, f := range a.st.Functions {
+func redirectReaders(w *workingState, old, to *internalv1.ViewDef) {
+	moveReaders(w, object{kind: viewKind(old), id: old.Id, name: old.Name}, to)
+	naming := textsNaming(depgraph.Of(w.st), old.Id)
+	for i, f := range w.st.Functions {
 		if naming[f.Id] {
-			def := a.editFunction(i)
+			def := w.editFunction(i)
 			depgraph.Redirect(def, old.Id, to.Id)
 			for _, r := range def.Reads {
 				if r.Object == old.Id {
@@ -133,9 +133,9 @@ func (a *application) redirectReaders(old, to *internalv1.ViewDef) {
 			}
 		}
 	}
-	for i, s := range a.st.Sinks {
+	for i, s := range w.st.Sinks {
 		if s.Reads == old.Id {
-			depgraph.Redirect(a.editSink(i), old.Id, to.Id)
+			depgraph.Redirect(w.editSink(i), old.Id, to.Id)
 		}
 	}
 }
@@ -143,7 +143,7 @@ func (a *application) redirectReaders(old, to *internalv1.ViewDef) {
 // Preview returns a state in which def has replaced the view with the ID old, for planning the views above it. The new view gets the next ID. group
 // is the ID of the first view that was previewed.
 func Preview(st *internalv1.ClusterState, def *internalv1.ViewDef, old, group uint64) *internalv1.ClusterState {
-	a := &application{st: fork(st), index: st.Index, cmd: &internalv1.Command{}, res: &internalv1.CommandResult{}}
-	a.swapGroup([]*internalv1.ViewDef{a.addReplacement(def, old, group)})
-	return a.st
+	w, cmd := newWorkingState(fork(st)), header{Index: st.Index}
+	swapGroup(w, cmd, []*internalv1.ViewDef{addReplacement(w, cmd, def, old, group)})
+	return w.st
 }

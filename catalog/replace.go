@@ -15,11 +15,11 @@ import (
 // DropReplaced, so that running statements and lagging sinks can finish. rebuild.go has the rules for a view that other objects read.
 
 // replaceView creates the replacement for an existing view. done is false if no object has the name.
-func (a *application) replaceView(c *internalv1.CreateView) (done bool, err error) {
-	old, ok, count := findObject(a.st, c.Def.Name)
+func replaceView(w *workingState, cmd header, res *internalv1.CommandResult, c *internalv1.CreateView) (done bool, err error) {
+	old, ok, count := findObject(w.st, c.Def.Name)
 	kind, inputs := viewKind(c.Def), depgraph.InputsOf(c.Def)
 	switch {
-	case !ok && c.FirstId != 0, c.Rebuilds != 0 && (old.id != c.Rebuilds || Pending(a.st, old.id) != nil):
+	case !ok && c.FirstId != 0, c.Rebuilds != 0 && (old.id != c.Rebuilds || Pending(w.st, old.id) != nil):
 		return true, errReplan(c.Def.Name)
 	case !ok:
 		return false, nil
@@ -27,45 +27,44 @@ func (a *application) replaceView(c *internalv1.CreateView) (done bool, err erro
 		return true, fault.SQL(fault.Invalid, sqlWrongObjectType, "%q is %s, not %s", c.Def.Name, aKind(old.kind), aKind(kind))
 	case slices.Contains(inputs, old.id):
 		return true, fault.SQL(fault.Invalid, "42P17", "%s %q cannot read the object that it replaces", kindWord(kind), c.Def.Name)
-	case IsRebuilt(Pending(a.st, old.id)): // canceling it would silently undo another statement
+	case IsRebuilt(Pending(w.st, old.id)): // canceling it would silently undo another statement
 		return true, beingReplaced(old, "replace it")
-	case a.changesOf(old.id) >= 0 && ViewWidth(a.st, c.Def) != ViewWidth(a.st, a.st.Views[a.view(old.id)]):
+	case changelogIndex(w.st, old.id) >= 0 && ViewWidth(w.st, c.Def) != ViewWidth(w.st, w.st.Views[viewIndex(w.st, old.id)]):
 		return true, errHasTopic(old.name)
-	case kind == kindAlert && c.Rebuilds == 0 && a.updateAlertInPlace(old, c.Def):
+	case kind == kindAlert && c.Rebuilds == 0 && updateAlertInPlace(w, res, old, c.Def):
 		return true, nil
 	case proto.Size(c.Def) > maxDefinition:
 		return true, fault.New(fault.TooLarge, "the definition of %q has %d bytes, but the limit is %d", c.Def.Name, proto.Size(c.Def), maxDefinition)
-	case count+len(c.Dependents) >= a.objectLimit():
-		return true, fault.New(fault.Exhausted, "the limit of %d streams, tables and views has been reached; drop some first", a.objectLimit())
+	case count+len(c.Dependents) >= objectLimit(w.st):
+		return true, fault.New(fault.Exhausted, "the limit of %d streams, tables and views has been reached; drop some first", objectLimit(w.st))
 	}
-	a.dropPending(old.id)
-	if reaches(a.graph(), inputs, old.id) {
+	dropPending(w, old.id)
+	if reaches(depgraph.Of(w.st), inputs, old.id) {
 		return true, fault.SQL(fault.Invalid, "42P17", "%s %q cannot read a view that depends on it", kindWord(kind), c.Def.Name)
 	}
-	if err := a.checkReads(kind, c.Def.Name, nil, inputs); err != nil {
+	if err := checkReads(w.st, kind, c.Def.Name, nil, inputs); err != nil {
 		return true, err
 	}
 	if c.FirstId != 0 {
-		return true, a.replaceWithDependents(c, old)
+		return true, replaceWithDependents(w, cmd, res, c, old)
 	}
-	if err := a.checkNoReaders(old); err != nil {
+	if err := checkNoReaders(w.st, old); err != nil {
 		return true, err
 	}
-	a.res.ObjectId = a.addReplacement(c.Def, old.id, 0).Id
+	res.ObjectId = addReplacement(w, cmd, c.Def, old.id, 0).Id
 	return true, nil
 }
 
 // addReplacement adds a copy of def as the pending replacement of a view.
-func (a *application) addReplacement(def *internalv1.ViewDef, old, group uint64) *internalv1.ViewDef {
+func addReplacement(w *workingState, cmd header, def *internalv1.ViewDef, old, group uint64) *internalv1.ViewDef {
 	def = proto.CloneOf(def)
-	def.Id, def.CreatedTick, def.Replaces, def.ReplacementGroup = a.st.NextObjectId, a.cmd.Tick, old, group
-	was := a.st.Views[a.view(old)]
+	def.Id, def.CreatedTick, def.Replaces, def.ReplacementGroup = w.ids.take(), cmd.Tick, old, group
+	was := w.st.Views[viewIndex(w.st, old)]
 	def.Indexes, def.ResourceGroup = keptIndexes(was, def), was.ResourceGroup
 	def.Pause, def.Run, def.Recomputations, def.Incomplete, def.AsideKeys = nil, 0, 0, "", nil
-	def.KeylessPartition = was.KeylessPartition % uint32(ViewWidth(a.st, def))
-	a.st.NextObjectId++
-	a.st.Views = append(slices.Clip(a.st.Views), def)
-	a.changed = true
+	def.KeylessPartition = was.KeylessPartition % uint32(ViewWidth(w.st, def))
+	w.st.Views = append(slices.Clip(w.st.Views), def)
+	w.changed = true
 	return def
 }
 
@@ -86,31 +85,31 @@ func Group(st *internalv1.ClusterState, def *internalv1.ViewDef) []*internalv1.V
 }
 
 // dropPending drops the pending replacement of a view, if there is one, with the rest of its group.
-func (a *application) dropPending(id uint64) {
-	if def := Pending(a.st, id); def != nil {
-		group := Group(a.st, def)
-		a.st.Views = slices.DeleteFunc(slices.Clone(a.st.Views), func(v *internalv1.ViewDef) bool { return slices.Contains(group, v) })
-		a.changed = true
+func dropPending(w *workingState, id uint64) {
+	if def := Pending(w.st, id); def != nil {
+		group := Group(w.st, def)
+		w.st.Views = slices.DeleteFunc(slices.Clone(w.st.Views), func(v *internalv1.ViewDef) bool { return slices.Contains(group, v) })
+		w.changed = true
 	}
 }
 
-func (a *application) cancelReplacement(c *internalv1.CancelReplacement) error {
-	o, err := a.toAlter(c.Name, c.Kind, c.IfExists)
-	def := Pending(a.st, o.id)
+func cancelReplacement(w *workingState, res *internalv1.CommandResult, c *internalv1.CancelReplacement) error {
+	o, err := objectToAlter(w.st, res, c.Name, c.Kind, c.IfExists)
+	def := Pending(w.st, o.id)
 	switch {
 	case o.id == 0 || err != nil && !fault.HasReason(err, ReasonBeingReplaced):
 		return err
 	case o.log != 0: // its log already has the new columns
 		return fault.SQL(fault.Invalid, sqlWrongObjectType, "%q is a table, not a materialized view", o.name)
 	case def == nil:
-		a.res.Notice = kindWord(o.kind) + " " + quote(o.name) + " is not being replaced, skipping"
-	case DeployingJob(a.st, def) != nil:
-		return fault.SQL(fault.Conflict, sqlInUse, "%s %q is being rebuilt with a project; run CANCEL JOB %d instead", kindWord(o.kind), o.name, DeployingJob(a.st, def).Id)
+		res.Notice = kindWord(o.kind) + " " + quote(o.name) + " is not being replaced, skipping"
+	case DeployingJob(w.st, def) != nil:
+		return fault.SQL(fault.Conflict, sqlInUse, "%s %q is being rebuilt with a project; run CANCEL JOB %d instead", kindWord(o.kind), o.name, DeployingJob(w.st, def).Id)
 	case IsRebuilt(def):
 		return fault.SQL(fault.Conflict, sqlInUse, "%s %q is being rebuilt because %q is being replaced; cancel that replacement instead",
-			kindWord(o.kind), o.name, Group(a.st, def)[0].Name)
+			kindWord(o.kind), o.name, Group(w.st, def)[0].Name)
 	}
-	a.dropPending(o.id)
+	dropPending(w, o.id)
 	return nil
 }
 
@@ -126,8 +125,8 @@ func describeReaders(g *depgraph.Graph, view uint64) string {
 }
 
 // checkNoReaders rejects a replacement that does not provide for the objects that read the view.
-func (a *application) checkNoReaders(old object) error {
-	if readers := describeReaders(a.graph(), old.id); readers != "" {
+func checkNoReaders(st *internalv1.ClusterState, old object) error {
+	if readers := describeReaders(depgraph.Of(st), old.id); readers != "" {
 		return fault.SQL(fault.Conflict, sqlDependents, "cannot replace %s %q because other objects read it: %s; drop them first",
 			kindWord(old.kind), old.name, readers).WithReason(ReasonDependents)
 	}
@@ -135,63 +134,63 @@ func (a *application) checkNoReaders(old object) error {
 }
 
 // swapView makes a replacement and the rest of its group visible, and hides the views that they replace.
-func (a *application) swapView(c *internalv1.SwapView) error {
-	at := a.view(c.Id)
-	if at < 0 || a.st.Views[at].Replaces == 0 || IsRebuilt(a.st.Views[at]) {
+func swapView(w *workingState, cmd header, c *internalv1.SwapView) error {
+	at := viewIndex(w.st, c.Id)
+	if at < 0 || w.st.Views[at].Replaces == 0 || IsRebuilt(w.st.Views[at]) {
 		return nil
 	}
-	def, objs := a.st.Views[at], objects(a.st)
+	def, objs := w.st.Views[at], objects(w.st)
 	was := slices.IndexFunc(objs, func(o object) bool { return o.id == def.Replaces })
 	switch {
 	case was < 0:
 		return fault.New(fault.Internal, "view %d replaces a view that does not exist", c.Id)
 	case IsWiderCopy(def):
-		return a.swapWidened(def, c.EqualTick)
+		return swapWidened(w, cmd, def, c.EqualTick)
 	case def.ReplacementGroup != 0:
-		a.swapGroup(Group(a.st, def))
+		swapGroup(w, cmd, Group(w.st, def))
 		return nil
-	case objs[was].kind == kindTable && a.cmd.Version < release03:
-		a.moveReaders(objs[was], def)
+	case objs[was].kind == kindTable && cmd.Version < release03:
+		moveReaders(w, objs[was], def)
 	case objs[was].kind == kindTable:
-		a.redirectReaders(a.st.Views[a.view(def.Replaces)], def)
+		redirectReaders(w, w.st.Views[viewIndex(w.st, def.Replaces)], def)
 		if def.Widening != nil { // both copies have the same rows, so readers may switch at any tick
-			a.editView(at).FirstTick = max(a.cmd.Tick, def.CreatedTick)
+			w.editView(at).FirstTick = max(cmd.Tick, def.CreatedTick)
 		}
 	default:
-		if err := a.checkNoReaders(objs[was]); err != nil {
+		if err := checkNoReaders(w.st, objs[was]); err != nil {
 			return err
 		}
 	}
-	a.swapNames(def)
+	swapNames(w, cmd, def)
 	return nil
 }
 
 // swapNames gives a pending replacement the name of the view that it replaces.
-func (a *application) swapNames(pending *internalv1.ViewDef) {
-	def, old := a.editView(a.view(pending.Id)), a.editView(a.view(pending.Replaces))
-	def.Replaces, def.ReplacementGroup, def.SwapIndex = 0, 0, a.index
-	old.ReplacedBy, old.SwapIndex = def.Id, a.index
-	if a.cmd.Version >= release03 {
-		old.LastTick = a.cmd.Tick // in case all nodes stop before RecordSwap
+func swapNames(w *workingState, cmd header, pending *internalv1.ViewDef) {
+	def, old := w.editView(viewIndex(w.st, pending.Id)), w.editView(viewIndex(w.st, pending.Replaces))
+	def.Replaces, def.ReplacementGroup, def.SwapIndex = 0, 0, cmd.Index
+	old.ReplacedBy, old.SwapIndex = def.Id, cmd.Index
+	if cmd.Version >= release03 {
+		old.LastTick = cmd.Tick // in case all nodes stop before RecordSwap
 	}
-	a.moveChanges(old.Id, def.Id)
-	a.moveChangeStream(old.Id, def.Id)
+	moveChanges(w, old.Id, def.Id)
+	moveChangeStream(w, old.Id, def.Id)
 }
 
 // recordSwap stores the ticks of a swap. The first record stays in force, because subscribers may have used it.
-func (a *application) recordSwap(c *internalv1.RecordSwap) error {
-	for i, v := range a.st.Views {
+func recordSwap(w *workingState, c *internalv1.RecordSwap) error {
+	for i, v := range w.st.Views {
 		if c.Index == 0 || v.SwapIndex != c.Index {
 			continue
 		}
 		if v.ReplacedBy != 0 {
 			if c.LastTick > v.LastTick {
-				a.editView(i).LastTick = c.LastTick
+				w.editView(i).LastTick = c.LastTick
 			}
-			i = a.view(v.ReplacedBy) // its own SwapIndex differs if it has been replaced in turn
+			i = viewIndex(w.st, v.ReplacedBy) // its own SwapIndex differs if it has been replaced in turn
 		}
-		if i >= 0 && a.st.Views[i].FirstTick == 0 {
-			def := a.editView(i)
+		if i >= 0 && w.st.Views[i].FirstTick == 0 {
+			def := w.editView(i)
 			if def.FirstTick = c.FirstTick; c.Expired[def.Id] != nil {
 				def.Expired = c.Expired[def.Id]
 			}
@@ -200,14 +199,14 @@ func (a *application) recordSwap(c *internalv1.RecordSwap) error {
 	return nil
 }
 
-func (a *application) dropReplaced(c *internalv1.DropReplaced) error {
+func dropReplaced(w *workingState, c *internalv1.DropReplaced) error {
 	// A text reads whatever has the name now.
 	hasPlan := func(n depgraph.Node) bool { return n.IsMaterialized() || n.Class == depgraph.Sink }
-	at := a.view(c.Id)
-	if at < 0 || a.st.Views[at].ReplacedBy == 0 || slices.ContainsFunc(a.graph().Dependents(depgraph.Query, c.Id), hasPlan) {
+	at := viewIndex(w.st, c.Id)
+	if at < 0 || w.st.Views[at].ReplacedBy == 0 || slices.ContainsFunc(depgraph.Of(w.st).Dependents(depgraph.Query, c.Id), hasPlan) {
 		return nil
 	}
-	a.st.Views = slices.Delete(slices.Clone(a.st.Views), at, at+1)
-	a.changed = true
+	w.st.Views = slices.Delete(slices.Clone(w.st.Views), at, at+1)
+	w.changed = true
 	return nil
 }

@@ -27,18 +27,18 @@ func ResourceGroup(st *internalv1.ClusterState, name string) *internalv1.Resourc
 }
 
 // checkResourceGroup rejects a reference to a group that does not exist. An empty name refers to none.
-func (a *application) checkResourceGroup(name string) error {
-	if name == "" || name == resource.DefaultGroup || ResourceGroup(a.st, name) != nil {
+func checkResourceGroup(st *internalv1.ClusterState, name string) error {
+	if name == "" || name == resource.DefaultGroup || ResourceGroup(st, name) != nil {
 		return nil
 	}
 	return fault.SQL(fault.NotFound, sqlNoObject, "resource group %q does not exist", OneLine(name))
 }
 
-func (a *application) changeResourceGroup(c *internalv1.ChangeResourceGroup) error {
+func changeResourceGroup(st *internalv1.ClusterState, groups list[*internalv1.ResourceGroupDef], res *internalv1.CommandResult, c *internalv1.ChangeResourceGroup) error {
 	if err := checkNameLength(c.Name, MaxName); err != nil {
 		return err
 	}
-	missing, creates := a.checkResourceGroup(c.Name), c.Action == internalv1.ChangeResourceGroup_ACTION_CREATE
+	missing, creates := checkResourceGroup(st, c.Name), c.Action == internalv1.ChangeResourceGroup_ACTION_CREATE
 	problem := missing
 	if creates {
 		if problem = nil; missing == nil {
@@ -47,17 +47,17 @@ func (a *application) changeResourceGroup(c *internalv1.ChangeResourceGroup) err
 	}
 	switch {
 	case problem != nil && c.Optional:
-		a.res.Notice = problem.Error() + ", skipping"
+		res.Notice = problem.Error() + ", skipping"
 		return nil
 	case problem != nil:
 		return problem
 	case c.Action == internalv1.ChangeResourceGroup_ACTION_DROP:
-		return a.dropResourceGroup(c.Name)
-	case creates && len(a.st.ResourceGroups) >= maxResourceGroups:
+		return dropResourceGroup(st, groups, c.Name)
+	case creates && len(st.ResourceGroups) >= maxResourceGroups:
 		return fault.New(fault.Exhausted, "the limit of %d resource groups has been reached; drop some first", maxResourceGroups)
 	}
 	def := &internalv1.ResourceGroupDef{Name: c.Name, Limits: map[string]int64{}}
-	maps.Copy(def.Limits, ResourceGroup(a.st, c.Name).GetLimits())
+	maps.Copy(def.Limits, ResourceGroup(st, c.Name).GetLimits())
 	for _, name := range slices.Sorted(maps.Keys(c.Limits)) {
 		value := c.Limits[name]
 		if !slices.ContainsFunc(resource.Options, func(o resource.Option) bool { return o.Name == name && value >= 0 && value <= o.Max }) {
@@ -67,26 +67,25 @@ func (a *application) changeResourceGroup(c *internalv1.ChangeResourceGroup) err
 			delete(def.Limits, name)
 		}
 	}
-	at, found := findResourceGroup(a.st, c.Name)
-	if a.st.ResourceGroups, a.changed = slices.Clone(a.st.ResourceGroups), true; found {
-		a.st.ResourceGroups[at] = def
+	if at, found := findResourceGroup(st, c.Name); found {
+		groups.put(at, def)
 	} else {
-		a.st.ResourceGroups = slices.Insert(a.st.ResourceGroups, at, def)
+		groups.insert(at, def)
 	}
 	return nil
 }
 
-func (a *application) dropResourceGroup(name string) error {
+func dropResourceGroup(st *internalv1.ClusterState, groups list[*internalv1.ResourceGroupDef], name string) error {
 	if name == resource.DefaultGroup {
 		return fault.SQL(fault.Invalid, sqlReserved, "the default resource group cannot be dropped")
 	}
 	member := ""
-	for _, r := range a.st.Access.GetRoles() {
+	for _, r := range st.Access.GetRoles() {
 		if r.ResourceGroup == name {
 			member = cmp.Or(member, "role "+quote(r.Name)+"; move it with ALTER ROLE name RESET resource_group")
 		}
 	}
-	for _, v := range a.st.Views {
+	for _, v := range st.Views {
 		if v.ResourceGroup == name && v.ReplacedBy == 0 {
 			member = cmp.Or(member, "view "+quote(v.Name)+"; move it with ALTER MATERIALIZED VIEW name RESET (resource_group)")
 		}
@@ -94,7 +93,7 @@ func (a *application) dropResourceGroup(name string) error {
 	if member != "" {
 		return fault.SQL(fault.Conflict, sqlDependents, "resource group %q still contains %s", OneLine(name), member).WithReason(ReasonDependents)
 	}
-	at, _ := findResourceGroup(a.st, name)
-	a.st.ResourceGroups, a.changed = slices.Delete(slices.Clone(a.st.ResourceGroups), at, at+1), true
+	at, _ := findResourceGroup(st, name)
+	groups.remove(at)
 	return nil
 }

@@ -64,8 +64,9 @@ func Restore(r RestoreOptions) (*Restored, error) {
 	if st.LastBroker > 0 && st.TopicsClusterId == "" {
 		st.TopicsClusterId = st.ClusterId
 	}
-	(&application{st: st}).migrate(CurrentVersion, LenientBelow(st))
-	(&application{st: st}).keepEarlierRules(CurrentVersion, !ReachedVersion18(st))
+	w, cmd := newWorkingState(st), header{}
+	migrate(w, cmd, CurrentVersion, LenientBelow(st))
+	keepEarlierRules(w, CurrentVersion, !ReachedVersion18(st))
 	st.Version, st.RestoredTick = CurrentVersion, uint64(r.At)
 	for _, s := range st.Streams {
 		keepIdentity(st, s.Connector, s.Stream.Id, r.At)

@@ -79,19 +79,19 @@ func lastSharedTick(a, b []*internalv1.LostTicks) uint64 {
 // eraseAgain starts jobs for the result of ErasuresAfter, in a state that is being restored.
 func eraseAgain(st *internalv1.ClusterState, at ids.Tick, erasures []*internalv1.Erasure) error {
 	for _, e := range erasures {
-		a := &application{st: st, index: st.Index, cmd: &internalv1.Command{Tick: e.Tick, TimeUs: uint64(at)}}
+		w, cmd := newWorkingState(st), header{Index: st.Index, Tick: e.Tick, TimeUs: uint64(at)}
 		plan := ErasurePlan()
 		if len(e.Keys) > 0 {
 			plan = ErasurePlan(StepDeleteRestored)
 		}
-		job := a.addPlannedJob(&internalv1.Job{Kind: internalv1.Job_KIND_ERASE, Object: e.Log, Irreversible: true}, plan)
+		job := addPlannedJob(w, cmd, &internalv1.Job{Kind: internalv1.Job_KIND_ERASE, Object: e.Log, Irreversible: true}, plan)
 		again := &internalv1.Erasure{
 			Job: job.Id, Id: e.Id, Log: e.Log, LogCreated: e.LogCreated, Name: job.Name, Count: e.Count, Index: st.Index, Tick: e.Tick, TimeUs: e.TimeUs,
 			Keys: e.Keys, LostTicks: e.LostTicks, Cluster: e.Cluster, Repeated: true,
 		}
 		// The job finds the derived records itself. In the backup, those that it has found before may still be current.
-		own := slices.DeleteFunc(slices.Clone(e.Erased), func(m *internalv1.ErasedRecords) bool { return m.Index != e.Index || a.stream(m.Log) < 0 })
-		if err := a.hideRecords(again, own); err != nil {
+		own := slices.DeleteFunc(slices.Clone(e.Erased), func(m *internalv1.ErasedRecords) bool { return m.Index != e.Index || streamIndex(w.st, m.Log) < 0 })
+		if err := hideRecords(w.st, cmd, again, own); err != nil {
 			return err
 		}
 		st.Erasures = append(st.Erasures, again)

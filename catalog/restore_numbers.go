@@ -15,8 +15,8 @@ import (
 // WithReservations returns st with the counters of a later state. changed reports that a counter was set or dropped in between, so that its value
 // before that is unknown.
 func WithReservations(st, later *internalv1.ClusterState) (_ *internalv1.ClusterState, changed bool) {
-	a := &application{st: fork(st)}
-	a.st.NextProducerId = max(st.NextProducerId, later.NextProducerId)
+	w := newWorkingState(fork(st))
+	w.st.NextProducerId = max(st.NextProducerId, later.NextProducerId)
 	tables := make(map[uint64]*internalv1.StreamDef, len(later.Streams))
 	for _, s := range later.Streams {
 		tables[s.Stream.Id] = s
@@ -30,7 +30,7 @@ func WithReservations(st, later *internalv1.ClusterState) (_ *internalv1.Cluster
 		if next := now.GetNextNumber(); next != 0 && next != s.NextNumber {
 			def := editStream(s)
 			def.NextNumber = next
-			a.setStream(at, def)
+			setStream(w, at, def)
 		}
 	}
 	sequences := make(map[uint64]*internalv1.SequenceDef, len(later.Sequences))
@@ -42,11 +42,11 @@ func WithReservations(st, later *internalv1.ClusterState) (_ *internalv1.Cluster
 		changed = changed || now == nil || now.NumbersSet != q.NumbersSet
 		// ALTER SEQUENCE may have moved the bounds too.
 		if now != nil && now != q && now.Next >= q.Min && now.Next <= q.Max {
-			def := a.editSequence(at)
+			def := w.editSequence(at)
 			def.Next, def.Taken, def.Exhausted = now.Next, now.Taken, now.Exhausted
 		}
 	}
-	return a.st, changed
+	return w.st, changed
 }
 
 // NumberedColumn is a column that gets its values from a counter.

@@ -32,17 +32,17 @@ func AwaitsFirstTick(st *internalv1.ClusterState) bool {
 }
 
 // endLostTicks applies the first reservation of a restored cluster.
-func (a *application) endLostTicks(ceiling uint64) {
-	if !AwaitsFirstTick(a.st) {
+func endLostTicks(w *workingState, cmd header, ceiling uint64) {
+	if !AwaitsFirstTick(w.st) {
 		return
 	}
-	a.st.LostTicks = slices.Clone(a.st.LostTicks)
-	last := &a.st.LostTicks[len(a.st.LostTicks)-1]
+	w.st.LostTicks = slices.Clone(w.st.LostTicks)
+	last := &w.st.LostTicks[len(w.st.LostTicks)-1]
 	*last = &internalv1.LostTicks{After: (*last).After, Through: ceiling, Live: (*last).Live}
 	// A Kafka producer may have outlived the old cluster, or an earlier restore of this backup. If another producer got its ID, the batches of one
 	// would be dropped as duplicates of the other's. No cluster assigns an ID per microsecond, so the tick exceeds all earlier IDs.
-	a.st.NextProducerId = max(a.st.NextProducerId, int64(ceiling))
-	a.st.Index = a.index // unlike other reservations, this one must reach every node before the next tick
+	w.st.NextProducerId = max(w.st.NextProducerId, int64(ceiling))
+	w.st.Index = cmd.Index // unlike other reservations, this one must reach every node before the next tick
 }
 
 // RestoredAt returns the tick of the backup from which the cluster was restored. It is 0 if there was no restore since version 0.4.0.

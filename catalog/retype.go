@@ -44,8 +44,8 @@ func WiderChangeStream(stream, relation []*millracev1.Column) []*millracev1.Colu
 }
 
 // widenChangeStream lets the change streams of a view or table hold all values of the given columns.
-func (a *application) widenChangeStream(of uint64, columns []*millracev1.Column) error {
-	for at, s := range a.st.Streams {
+func widenChangeStream(w *workingState, cmd header, of uint64, columns []*millracev1.Column) error {
+	for at, s := range w.st.Streams {
 		if s.ChangelogOf != of {
 			continue
 		}
@@ -53,7 +53,7 @@ func (a *application) widenChangeStream(of uint64, columns []*millracev1.Column)
 		if wider == nil {
 			continue
 		}
-		err := a.amendColumns(at, func(next []*millracev1.Column) {
+		err := amendColumns(w, cmd, at, func(next []*millracev1.Column) {
 			for i, c := range next {
 				c.Declared = wider[i].Declared
 			}
@@ -66,32 +66,32 @@ func (a *application) widenChangeStream(of uint64, columns []*millracev1.Column)
 }
 
 // retypeReaders gives the views above a relation the declarations that the proposer has planned, and widens the change streams to match.
-func (a *application) retypeReaders(o object, columns []*millracev1.Column, r *internalv1.Retyping) error {
-	if a.cmd.Version <= release03 {
+func retypeReaders(w *workingState, cmd header, o object, columns []*millracev1.Column, r *internalv1.Retyping) error {
+	if cmd.Version <= release03 {
 		return nil
 	}
-	if r != nil && slices.ContainsFunc(Downstream(a.graph(), o.id), func(n depgraph.Node) bool { return n.ID >= r.NextObject }) {
+	if r != nil && slices.ContainsFunc(Downstream(depgraph.Of(w.st), o.id), func(n depgraph.Node) bool { return n.ID >= r.NextObject }) {
 		return errReplanTypes(o.name)
 	}
 	for _, v := range r.GetViews() {
-		if text := a.viewText(v.View.GetObject()); text != "" && DigestOf(text) != v.View.Digest { // the same statement may have dropped it
+		if text := viewText(w.st, v.View.GetObject()); text != "" && DigestOf(text) != v.View.Digest { // the same statement may have dropped it
 			return errReplanTypes(o.name)
 		}
-		if at := a.plainView(v.View.GetObject()); at >= 0 {
-			def := a.editPlainView(at)
+		if at := plainViewIndex(w.st, v.View.GetObject()); at >= 0 {
+			def := w.editPlainView(at)
 			if def.Reported = slices.Clone(v.Reported); WiderColumns(def.Columns, v.Declared) != nil {
 				def.Columns = WiderColumns(def.Columns, v.Declared)
 			}
-		} else if at := a.view(v.View.GetObject()); at >= 0 {
-			if wider := WiderColumns(a.st.Views[at].Columns, v.Declared); wider != nil {
-				a.editView(at).Columns = wider
+		} else if at := viewIndex(w.st, v.View.GetObject()); at >= 0 {
+			if wider := WiderColumns(w.st.Views[at].Columns, v.Declared); wider != nil {
+				w.editView(at).Columns = wider
 			}
-			if err := a.widenChangeStream(a.st.Views[at].Id, a.st.Views[at].Columns); err != nil {
+			if err := widenChangeStream(w, cmd, w.st.Views[at].Id, w.st.Views[at].Columns); err != nil {
 				return err
 			}
 		}
 	}
-	return a.widenChangeStream(o.id, columns)
+	return widenChangeStream(w, cmd, o.id, columns)
 }
 
 // Downstream returns the views, alerts and change streams that the values of a stream or table can reach, each after its inputs.

@@ -30,123 +30,36 @@ const (
 	sqlMemberCycle = "0LP01"
 )
 
-// access returns the roles and privileges for modification, and clones them on first use.
-func (a *application) access() *internalv1.Access {
-	if !a.ownAccess {
-		a.ownAccess = true
-		if a.st.Access == nil {
-			a.st.Access = &internalv1.Access{NextRole: access.FirstRole}
-		} else {
-			a.st.Access = proto.CloneOf(a.st.Access)
-		}
-	}
-	return a.st.Access
-}
-
-func (a *application) changeAccess(c *internalv1.ChangeAccess) error {
-	if c.Open && a.st.Access.GetClosed() {
-		return fault.New(fault.Unauthenticated, "authentication has just been turned on; log in and try again")
-	}
-	if a.st.Access == nil && !slices.ContainsFunc(c.Changes, func(x *internalv1.AccessChange) bool { return x.GetCreateRole().GetDef().GetName() == access.Admin }) {
-		if _, err := a.addRole(&internalv1.RoleDef{Name: access.Admin, Superuser: true, Login: true}); err != nil {
-			return err
-		}
-	}
-	var notices []string
-	for _, change := range c.Changes {
-		a.res.Notice = ""
-		if err := a.applyAccessChange(change); err != nil {
-			return err
-		}
-		if a.res.Notice != "" {
-			notices = append(notices, a.res.Notice)
-		}
-	}
-	a.setNotices(notices)
-	a.enableAuthentication(c.Secret)
-	a.changed = true
-	return nil
-}
-
-func (a *application) applyAccessChange(change *internalv1.AccessChange) error {
-	switch c := change.What.(type) {
-	case *internalv1.AccessChange_CreateRole:
-		return a.createRole(c.CreateRole)
-	case *internalv1.AccessChange_AlterRole:
-		return a.alterRole(c.AlterRole)
-	case *internalv1.AccessChange_DropRole:
-		return a.dropRole(c.DropRole)
-	case *internalv1.AccessChange_ChangeMembers:
-		return a.changeMembers(c.ChangeMembers)
-	case *internalv1.AccessChange_ChangeGrants:
-		return a.changeGrants(c.ChangeGrants)
-	case *internalv1.AccessChange_SetOwner:
-		return a.setOwner(c.SetOwner)
-	case *internalv1.AccessChange_ReassignOwned:
-		return a.reassignOwned(c.ReassignOwned)
-	case *internalv1.AccessChange_DropOwned:
-		return a.dropOwned(c.DropOwned)
-	case *internalv1.AccessChange_CreateToken:
-		return a.createToken(c.CreateToken)
-	case *internalv1.AccessChange_DropToken:
-		return a.dropToken(c.DropToken)
-	case *internalv1.AccessChange_ReleaseDefaults:
-		a.releaseDefaults(c.ReleaseDefaults)
-		return nil
-	case *internalv1.AccessChange_SetProtection:
-		return a.setProtection(c.SetProtection)
-	case *internalv1.AccessChange_ChangePolicy:
-		return a.changePolicy(c.ChangePolicy)
-	case *internalv1.AccessChange_ChangeProvider:
-		return a.changeProvider(c.ChangeProvider)
-	case *internalv1.AccessChange_EndSession:
-		return a.endSession(c.EndSession)
-	}
-	return fault.New(fault.Internal, "the role change has no operation")
-}
-
-// enableAuthentication turns authentication on as soon as admin has a password or another role can log in.
-func (a *application) enableAuthentication(secret []byte) {
-	acc := a.access()
-	if acc.Closed && len(acc.Secret) == 0 { // a restored cluster has no secret
-		acc.Secret = secret
-	}
-	if acc.Closed || !slices.ContainsFunc(acc.Roles, func(r *internalv1.RoleDef) bool { return r.Login && (r.Name != access.Admin || r.Password != "") }) {
-		return
-	}
-	acc.Closed, acc.Secret = true, secret
-}
-
-// role returns the ID of a role, which may be a built-in one.
-func (a *application) role(name string) (uint64, error) {
-	if r := a.roleNamed(name); r != nil {
+// roleID returns the ID of a role, which may be a built-in one.
+func roleID(st *internalv1.ClusterState, acc *internalv1.Access, name string) (uint64, error) {
+	if r := roleNamed(acc, name); r != nil {
 		return r.Id, nil
 	}
 	if id := access.BuiltinRole(name); id != 0 {
-		if name == access.JavaScriptRole && !ReachedVersion17(a.st) { // earlier releases rejected the command, so its replay must
-			return id, RequireUpgrade(a.st, "role "+name)
+		if name == access.JavaScriptRole && !ReachedVersion17(st) { // earlier releases rejected the command, so its replay must
+			return id, RequireUpgrade(st, "role "+name)
 		}
 		return id, nil
 	}
 	return 0, fault.SQL(fault.NotFound, sqlNoRole, "role %q does not exist", OneLine(name))
 }
 
-func (a *application) rolesOf(names []string) ([]uint64, error) {
+func roleIDs(st *internalv1.ClusterState, acc *internalv1.Access, names []string) ([]uint64, error) {
 	out := make([]uint64, len(names))
 	for i, name := range names {
 		if name == access.PublicRole {
 			continue
 		}
 		var err error
-		if out[i], err = a.role(name); err != nil {
+		if out[i], err = roleID(st, acc, name); err != nil {
 			return nil, err
 		}
 	}
 	return out, nil
 }
 
-func (a *application) roleNamed(name string) *internalv1.RoleDef {
-	for _, r := range a.access().Roles {
+func roleNamed(acc *internalv1.Access, name string) *internalv1.RoleDef {
+	for _, r := range acc.Roles {
 		if r.Name == name {
 			return r
 		}
@@ -154,8 +67,8 @@ func (a *application) roleNamed(name string) *internalv1.RoleDef {
 	return nil
 }
 
-func (a *application) roleByID(id uint64) *internalv1.RoleDef {
-	for _, r := range a.access().Roles {
+func roleByID(acc *internalv1.Access, id uint64) *internalv1.RoleDef {
+	for _, r := range acc.Roles {
 		if r.Id == id {
 			return r
 		}
@@ -164,22 +77,21 @@ func (a *application) roleByID(id uint64) *internalv1.RoleDef {
 }
 
 // checkRoleName rejects a role name that is invalid, reserved or in use.
-func (a *application) checkRoleName(name string) error {
+func checkRoleName(acc *internalv1.Access, name string) error {
 	if err := checkNameLength(name, MaxName); err != nil {
 		return err
 	}
 	switch {
 	case strings.HasPrefix(name, "pg_"), name == access.PublicRole, name == "none":
 		return fault.SQL(fault.Invalid, sqlReserved, "role name %q is reserved", name)
-	case a.roleNamed(name) != nil:
+	case roleNamed(acc, name) != nil:
 		return fault.SQL(fault.Exists, sqlRoleExists, "role %q already exists", name)
 	}
 	return nil
 }
 
-func (a *application) addRole(def *internalv1.RoleDef) (*internalv1.RoleDef, error) {
-	acc := a.access()
-	if err := a.checkRoleName(def.Name); err != nil {
+func addRole(acc *internalv1.Access, res *internalv1.CommandResult, def *internalv1.RoleDef) (*internalv1.RoleDef, error) {
+	if err := checkRoleName(acc, def.Name); err != nil {
 		return nil, err
 	}
 	if len(acc.Roles) >= maxRoles {
@@ -189,7 +101,7 @@ func (a *application) addRole(def *internalv1.RoleDef) (*internalv1.RoleDef, err
 	r.Id, r.MemberOf, r.Tokens = acc.NextRole, nil, nil
 	acc.NextRole++
 	acc.Roles = append(acc.Roles, r)
-	a.res.ObjectId = r.Id
+	res.ObjectId = r.Id
 	return r, checkSettings(r)
 }
 
@@ -204,22 +116,22 @@ func checkSettings(r *internalv1.RoleDef) error {
 	return nil
 }
 
-func (a *application) createRole(c *internalv1.CreateRole) error {
-	r, err := a.addRole(c.GetDef())
+func createRole(st *internalv1.ClusterState, acc *internalv1.Access, res *internalv1.CommandResult, c *internalv1.CreateRole) error {
+	r, err := addRole(acc, res, c.GetDef())
 	if err != nil {
 		return err
 	}
-	if err := a.changeMembers(&internalv1.ChangeMembers{Roles: c.MemberOf, Members: []string{r.Name}}); err != nil {
+	if err := changeMemberships(st, acc, res, &internalv1.ChangeMembers{Roles: c.MemberOf, Members: []string{r.Name}}); err != nil {
 		return err
 	}
-	if err := a.changeMembers(&internalv1.ChangeMembers{Roles: []string{r.Name}, Members: c.Members}); err != nil {
+	if err := changeMemberships(st, acc, res, &internalv1.ChangeMembers{Roles: []string{r.Name}, Members: c.Members}); err != nil {
 		return err
 	}
-	return a.changeMembers(&internalv1.ChangeMembers{Roles: []string{r.Name}, Members: c.Admins, Admin: true})
+	return changeMemberships(st, acc, res, &internalv1.ChangeMembers{Roles: []string{r.Name}, Members: c.Admins, Admin: true})
 }
 
-func (a *application) alterRole(c *internalv1.AlterRole) error {
-	r := a.roleNamed(c.Name)
+func alterRole(st *internalv1.ClusterState, acc *internalv1.Access, c *internalv1.AlterRole) error {
+	r := roleNamed(acc, c.Name)
 	if r == nil {
 		if access.BuiltinRole(c.Name) != 0 {
 			return fault.SQL(fault.Invalid, sqlReserved, "role %q is built in and cannot be altered", c.Name)
@@ -227,7 +139,7 @@ func (a *application) alterRole(c *internalv1.AlterRole) error {
 		return fault.SQL(fault.NotFound, sqlNoRole, "role %q does not exist", OneLine(c.Name))
 	}
 	if c.Rename != nil {
-		if err := a.checkRoleName(*c.Rename); err != nil {
+		if err := checkRoleName(acc, *c.Rename); err != nil {
 			return err
 		}
 		r.Name = *c.Rename
@@ -240,7 +152,7 @@ func (a *application) alterRole(c *internalv1.AlterRole) error {
 	set(&r.MaxConnections, c.MaxConnections)
 	set(&r.AppendRate, c.AppendRate)
 	set(&r.QueryMemory, c.QueryMemory)
-	if err := a.checkResourceGroup(c.GetResourceGroup()); err != nil {
+	if err := checkResourceGroup(st, c.GetResourceGroup()); err != nil {
 		return err
 	}
 	set(&r.ResourceGroup, c.ResourceGroup)
@@ -269,8 +181,8 @@ func set[T any](to *T, value *T) {
 }
 
 // dropRole drops a role that has no objects or privileges, and removes its memberships.
-func (a *application) dropRole(c *internalv1.DropRole) error {
-	r := a.roleNamed(c.Name)
+func dropRole(st *internalv1.ClusterState, acc *internalv1.Access, res *internalv1.CommandResult, c *internalv1.DropRole) error {
+	r := roleNamed(acc, c.Name)
 	switch {
 	case r != nil:
 	case access.BuiltinRole(c.Name) != 0:
@@ -278,13 +190,13 @@ func (a *application) dropRole(c *internalv1.DropRole) error {
 	case !c.IfExists:
 		return fault.SQL(fault.NotFound, sqlNoRole, "role %q does not exist", OneLine(c.Name))
 	default:
-		a.res.Notice = "role " + quote(OneLine(c.Name)) + " does not exist, skipping"
+		res.Notice = "role " + quote(OneLine(c.Name)) + " does not exist, skipping"
 		return nil
 	}
-	if users := a.providersUsing(r.Id, ""); len(users) > 0 {
+	if users := providersUsing(acc, r.Id, ""); len(users) > 0 {
 		return used("role", r.Name, users)
 	}
-	if has := a.dependenciesOf(r.Id); len(has) > 0 {
+	if has := roleDependencies(st, acc, r.Id); len(has) > 0 {
 		const told = 10
 		if more := len(has) - told; more > 0 {
 			has = append(has[:told], "and more")
@@ -292,7 +204,6 @@ func (a *application) dropRole(c *internalv1.DropRole) error {
 		return fault.SQL(fault.Conflict, sqlDependents, "role %q cannot be dropped because some objects depend on it: %s; REASSIGN OWNED BY %s TO another role, then DROP OWNED BY %s",
 			r.Name, strings.Join(has, ", "), access.Quoted(r.Name), access.Quoted(r.Name)).WithReason(ReasonDependents)
 	}
-	acc := a.access()
 	acc.Roles = slices.DeleteFunc(acc.Roles, func(x *internalv1.RoleDef) bool { return x.Id == r.Id })
 	for _, x := range acc.Roles {
 		x.MemberOf = slices.DeleteFunc(x.MemberOf, func(m *internalv1.Membership) bool { return m.Role == r.Id })
@@ -300,14 +211,14 @@ func (a *application) dropRole(c *internalv1.DropRole) error {
 	return nil
 }
 
-func (a *application) changeMembers(c *internalv1.ChangeMembers) error {
+func changeMemberships(st *internalv1.ClusterState, acc *internalv1.Access, res *internalv1.CommandResult, c *internalv1.ChangeMembers) error {
 	for _, of := range c.Roles {
-		role, err := a.role(of)
+		role, err := roleID(st, acc, of)
 		if err != nil {
 			return err
 		}
 		for _, name := range c.Members {
-			if err := a.changeMember(c, of, role, name); err != nil {
+			if err := changeMembership(st, acc, res, c, of, role, name); err != nil {
 				return err
 			}
 		}
@@ -315,11 +226,11 @@ func (a *application) changeMembers(c *internalv1.ChangeMembers) error {
 	return nil
 }
 
-// changeMember grants or revokes the membership of the role called name in another role.
-func (a *application) changeMember(c *internalv1.ChangeMembers, of string, role uint64, name string) error {
-	r := a.roleNamed(name)
+// changeMembership grants or revokes the membership of the role called name in another role.
+func changeMembership(st *internalv1.ClusterState, acc *internalv1.Access, res *internalv1.CommandResult, c *internalv1.ChangeMembers, of string, role uint64, name string) error {
+	r := roleNamed(acc, name)
 	if r == nil {
-		if _, err := a.role(name); err != nil {
+		if _, err := roleID(st, acc, name); err != nil {
 			return err
 		}
 		return fault.SQL(fault.Invalid, sqlReserved, "role %q is built in and cannot be a member of another role", name)
@@ -327,7 +238,7 @@ func (a *application) changeMember(c *internalv1.ChangeMembers, of string, role 
 	at, there := slices.BinarySearchFunc(r.MemberOf, role, func(m *internalv1.Membership, id uint64) int { return cmp.Compare(m.Role, id) })
 	switch {
 	case c.Revoke && !there:
-		a.res.Notice = "role " + quote(name) + " is not a member of role " + quote(of)
+		res.Notice = "role " + quote(name) + " is not a member of role " + quote(of)
 	case c.Revoke && c.Admin:
 		r.MemberOf[at].Admin = false
 	case c.Revoke:
@@ -336,10 +247,10 @@ func (a *application) changeMember(c *internalv1.ChangeMembers, of string, role 
 		if c.Admin && !r.MemberOf[at].Admin {
 			r.MemberOf[at].Admin = true
 		} else {
-			a.res.Notice = "role " + quote(name) + " is already a member of role " + quote(of)
+			res.Notice = "role " + quote(name) + " is already a member of role " + quote(of)
 		}
 	// A cycle would give each of its roles the privileges of all others.
-	case a.isMember(role, r.Id):
+	case isRoleMember(acc, role, r.Id):
 		return fault.SQL(fault.Invalid, sqlMemberCycle, "role %q is a member of role %q", of, name)
 	case len(r.MemberOf) >= maxMemberships:
 		return fault.New(fault.Exhausted, "role %q is a member of %d roles, which is the limit", name, len(r.MemberOf))
@@ -349,8 +260,8 @@ func (a *application) changeMember(c *internalv1.ChangeMembers, of string, role 
 	return nil
 }
 
-// isMember reports whether role is the role of, or a direct or indirect member of it.
-func (a *application) isMember(role, of uint64) bool {
+// isRoleMember reports whether role is the role of, or a direct or indirect member of it.
+func isRoleMember(acc *internalv1.Access, role, of uint64) bool {
 	seen := map[uint64]bool{}
 	for todo := []uint64{role}; len(todo) > 0; {
 		next := todo[len(todo)-1]
@@ -361,55 +272,9 @@ func (a *application) isMember(role, of uint64) bool {
 			continue
 		}
 		seen[next] = true
-		for _, m := range a.roleByID(next).GetMemberOf() {
+		for _, m := range roleByID(acc, next).GetMemberOf() {
 			todo = append(todo, m.Role)
 		}
 	}
 	return false
-}
-
-func (a *application) createToken(c *internalv1.CreateToken) error {
-	r := a.roleNamed(c.Role)
-	name := c.Def.GetName()
-	switch {
-	case r == nil:
-		return fault.SQL(fault.NotFound, sqlNoRole, "role %q does not exist", OneLine(c.Role))
-	case !r.Login:
-		return fault.SQL(fault.Invalid, "28000", "role %q is not permitted to log in, so it cannot have a token; run ALTER ROLE ... LOGIN first", r.Name)
-	case len(r.Tokens) >= maxTokens:
-		return fault.New(fault.Exhausted, "role %q has %d tokens, which is the limit; drop some first", r.Name, len(r.Tokens))
-	case len(c.Def.GetSha256()) != 32:
-		return fault.New(fault.Invalid, "the token has no hash")
-	}
-	if err := checkNameLength(name, MaxName); err != nil {
-		return err
-	}
-	acc := a.access()
-	if holder, _ := a.token(name); holder != nil {
-		return fault.SQL(fault.Exists, sqlRoleExists, "token %q already exists", name)
-	}
-	def := proto.CloneOf(c.Def)
-	def.Id, def.CreatedUs = acc.NextRole, int64(a.cmd.TimeUs)
-	acc.NextRole++
-	r.Tokens = append(r.Tokens, def)
-	return nil
-}
-
-// token returns the role that has the named token and the token's index, or nil.
-func (a *application) token(name string) (*internalv1.RoleDef, int) {
-	for _, r := range a.access().Roles {
-		if at := slices.IndexFunc(r.Tokens, func(t *internalv1.TokenDef) bool { return t.Name == name }); at >= 0 {
-			return r, at
-		}
-	}
-	return nil, 0
-}
-
-func (a *application) dropToken(c *internalv1.DropToken) error {
-	r, at := a.token(c.Name)
-	if r == nil {
-		return a.reportMissing("token", c.Name, c.IfExists)
-	}
-	r.Tokens = slices.Delete(r.Tokens, at, at+1)
-	return nil
 }

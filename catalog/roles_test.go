@@ -76,7 +76,7 @@ func grants(c *internalv1.ChangeGrants) []*internalv1.AccessChange {
 // TestAccessChanges: roles, owners, grants with their options and defaults, and what of them goes with what they are on.
 func TestAccessChanges(t *testing.T) {
 	a := &accessSteps{t: t, st: &internalv1.ClusterState{Version: 1, ClusterId: "c", PartitionCount: 1, NextObjectId: 1}}
-	a.ok(0, createStream("old"))
+	a.ok(0, createStreamCommand("old"))
 	if a.st.Access != nil {
 		t.Fatal("a cluster without roles has privileges")
 	}
@@ -102,8 +102,8 @@ func TestAccessChanges(t *testing.T) {
 	ann, bob := role("ann"), role("bob")
 
 	a.ok(0, grants(&internalv1.ChangeGrants{DefaultsOf: []string{"ann"}, Class: access.Relation, To: []string{"staff"}}))
-	a.ok(ann, createStream("mine"))
-	a.ok(bob, createStream("his"))
+	a.ok(ann, createStreamCommand("mine"))
+	a.ok(bob, createStreamCommand("his"))
 	if !can("ann", "mine") || !can("staff", "mine") || can("staff", "his") || can("bob", "mine") || can("ann", "old") {
 		t.Errorf("owners and defaults: %v", a.st.Access.Objects)
 	}
@@ -123,7 +123,7 @@ func TestAccessChanges(t *testing.T) {
 		t.Error("rights don't go with a name")
 	}
 	a.ok(0, &internalv1.Command{Op: &internalv1.Command_DropObjects{DropObjects: &internalv1.DropObjects{Names: []string{"ours"}}}})
-	a.ok(0, createStream("ours"))
+	a.ok(0, createStreamCommand("ours"))
 	if can("staff", "ours") || can("ann", "ours") {
 		t.Error("a new stream has the rights of one that was dropped")
 	}

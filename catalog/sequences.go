@@ -36,61 +36,51 @@ func plainName(name string) string {
 }
 
 // nextvalOf is NextvalOf for a stored name.
-func (a *application) nextvalOf(name string) string {
-	schema := a.schemaPrefix(name)
+func nextvalOf(st *internalv1.ClusterState, name string) string {
+	schema := schemaPrefix(st, name)
 	return NextvalOf(strings.TrimSuffix(schema, "."), strings.TrimPrefix(name, schema))
 }
 
-func (a *application) sequence(id uint64) int {
-	return slices.IndexFunc(a.st.Sequences, func(s *internalv1.SequenceDef) bool { return s.Id == id })
+func sequenceIndex(st *internalv1.ClusterState, id uint64) int {
+	return slices.IndexFunc(st.Sequences, func(s *internalv1.SequenceDef) bool { return s.Id == id })
 }
 
-// editSequence replaces the sequence at an index with a copy that the caller may modify.
-func (a *application) editSequence(at int) *internalv1.SequenceDef {
-	def := proto.CloneOf(a.st.Sequences[at])
-	a.st.Sequences = slices.Clone(a.st.Sequences)
-	a.st.Sequences[at] = def
-	a.changed = true
-	return def
-}
-
-func (a *application) createSequence(c *internalv1.CreateSequence) error {
+func createSequence(w *workingState, cmd header, res *internalv1.CommandResult, c *internalv1.CreateSequence) error {
 	if err := checkSequence(c.Def); err != nil {
 		return err
 	}
-	a.displaceBuiltInAlert(c.Def.Name)
-	id, done, err := a.newObject(kindSequence, c.Def.Name, proto.Size(c.Def), c.IfNotExists)
+	displaceBuiltInAlert(w, cmd, res, c.Def.Name)
+	id, done, err := newObject(w, cmd, res, kindSequence, c.Def.Name, proto.Size(c.Def), c.IfNotExists)
 	if done {
 		return err
 	}
-	return a.addSequence(id, c.Def)
+	return addSequence(w, id, c.Def)
 }
 
-func (a *application) addSequence(id uint64, from *internalv1.SequenceDef) error {
+func addSequence(w *workingState, id uint64, from *internalv1.SequenceDef) error {
 	def := proto.CloneOf(from)
 	def.Id, def.NumbersSet, def.Next, def.Exhausted, def.Taken = id, 0, def.Start, false, false
-	a.st.Sequences = append(slices.Clip(a.st.Sequences), def)
-	return a.checkOwner(def)
+	w.st.Sequences = append(slices.Clip(w.st.Sequences), def)
+	return checkSequenceOwner(w.st, def)
 }
 
 // addColumnSequences creates the sequences of new columns. As in PostgreSQL, a name that is in use gets a numeric suffix.
-func (a *application) addColumnSequences(log uint64, defs []*internalv1.SequenceDef) error {
+func addColumnSequences(w *workingState, cmd header, log uint64, defs []*internalv1.SequenceDef) error {
 	for _, d := range defs {
 		if err := checkSequence(d); err != nil {
 			return err
 		}
-		def, objs := proto.CloneOf(d), objects(a.st)
+		def, objs := proto.CloneOf(d), objects(w.st)
 		for i := 1; ; i++ {
-			if _, taken := objectNamed(objs, def.Name); !taken && a.indexNamed(def.Name) == nil {
+			if _, taken := objectNamed(objs, def.Name); !taken && indexNamed(w.st, def.Name) == nil {
 				break
 			}
 			def.Name = d.Name + strconv.Itoa(i)
 		}
 		def.OwnedBy = log
-		id := a.st.NextObjectId
-		a.st.NextObjectId++
-		a.own(access.Relation, def.Name)
-		if err := a.addSequence(id, def); err != nil {
+		id := w.ids.take()
+		w.privileges.own(cmd.By, access.Relation, def.Name)
+		if err := addSequence(w, id, def); err != nil {
 			return err
 		}
 	}
@@ -104,30 +94,30 @@ func checkSequence(d *internalv1.SequenceDef) error {
 	return nil
 }
 
-// checkOwner rejects a sequence whose owning column does not exist.
-func (a *application) checkOwner(def *internalv1.SequenceDef) error {
+// checkSequenceOwner rejects a sequence whose owning column does not exist.
+func checkSequenceOwner(st *internalv1.ClusterState, def *internalv1.SequenceDef) error {
 	if def.OwnedBy == 0 {
 		return nil
 	}
-	at := a.stream(def.OwnedBy)
+	at := streamIndex(st, def.OwnedBy)
 	if at < 0 {
 		return fault.SQL(fault.NotFound, sqlUndefined, "the table that owns sequence %q was dropped concurrently", def.Name)
 	}
-	if s := a.st.Streams[at].Stream; !slices.ContainsFunc(s.Columns, func(c *millracev1.Column) bool { return c.Name == def.OwnedColumn }) {
+	if s := st.Streams[at].Stream; !slices.ContainsFunc(s.Columns, func(c *millracev1.Column) bool { return c.Name == def.OwnedColumn }) {
 		return fault.SQL(fault.NotFound, sqlUndefinedColumn, "column %q of relation %q does not exist", OneLine(def.OwnedColumn), s.Name)
 	}
 	return nil
 }
 
-func (a *application) alterSequence(c *internalv1.AlterSequence) error {
-	o, err := a.toAlter(c.Name, kindSequence, c.IfExists)
+func alterSequence(w *workingState, res *internalv1.CommandResult, c *internalv1.AlterSequence) error {
+	o, err := objectToAlter(w.st, res, c.Name, kindSequence, c.IfExists)
 	if err != nil || o.id == 0 {
 		return err
 	}
 	if err := checkSequence(c.Def); err != nil {
 		return err
 	}
-	def := a.editSequence(a.sequence(o.id))
+	def := w.editSequence(sequenceIndex(w.st, o.id))
 	def.Type, def.Start, def.Increment, def.Min, def.Max, def.Cycle = c.Def.Type, c.Def.Start, c.Def.Increment, c.Def.Min, c.Def.Max, c.Def.Cycle
 	def.OwnedBy, def.OwnedColumn = c.Def.OwnedBy, c.Def.OwnedColumn
 	if c.Restart {
@@ -138,8 +128,8 @@ func (a *application) alterSequence(c *internalv1.AlterSequence) error {
 	}
 	def.Exhausted = false
 	def.NumbersSet++ // invalidates the values that nodes have cached
-	a.res.ObjectId = o.id
-	return a.checkOwner(def)
+	res.ObjectId = o.id
+	return checkSequenceOwner(w.st, def)
 }
 
 // steps returns how many values of a sequence remain after the next one.
@@ -152,17 +142,17 @@ func steps(s *internalv1.SequenceDef) uint64 {
 }
 
 // advanceSequences skips the values that lost nodes may have allocated, but at most half of those that remain.
-func (a *application) advanceSequences() {
-	for at, s := range a.st.Sequences {
+func advanceSequences(w *workingState) {
+	for at, s := range w.st.Sequences {
 		if s.Taken && !s.Exhausted {
-			a.editSequence(at).Next += int64(min(numberGap, steps(s)/2)) * s.Increment
+			w.editSequence(at).Next += int64(min(numberGap, steps(s)/2)) * s.Increment
 		}
 	}
 }
 
 // takeSequence allocates up to count values of a sequence, and fewer at its end.
-func (a *application) takeSequence(at int, count uint32) error {
-	s := a.st.Sequences[at]
+func takeSequence(w *workingState, res *internalv1.CommandResult, at int, count uint32) error {
+	s := w.st.Sequences[at]
 	if s.Exhausted {
 		if s.Increment > 0 {
 			return fault.SQL(fault.Exhausted, "2200H", "nextval: reached maximum value of sequence %q (%d)", s.Name, s.Max)
@@ -171,8 +161,8 @@ func (a *application) takeSequence(at int, count uint32) error {
 	}
 	left := steps(s)
 	n := min(uint64(max(count, 1)), min(left, math.MaxUint32-1)+1)
-	a.res.FirstNumber, a.res.Numbers = s.Next, uint32(n)
-	consumeValues(a.editSequence(at), n, left)
+	res.FirstNumber, res.Numbers = s.Next, uint32(n)
+	consumeValues(w.editSequence(at), n, left)
 	return nil
 }
 
@@ -192,8 +182,8 @@ func consumeValues(def *internalv1.SequenceDef, n, left uint64) {
 }
 
 // setSequence implements setval. If taken is true, the sequence continues after the value.
-func (a *application) setSequence(at int, next int64, taken bool) error {
-	def := a.editSequence(at)
+func setSequence(w *workingState, at int, next int64, taken bool) error {
+	def := w.editSequence(at)
 	if next < def.Min || next > def.Max {
 		return fault.SQL(fault.Invalid, "22003", "setval: value %d is out of bounds for sequence %q (%d..%d)", next, def.Name, def.Min, def.Max)
 	}
@@ -205,51 +195,51 @@ func (a *application) setSequence(at int, next int64, taken bool) error {
 	return nil
 }
 
-func (a *application) dropSequences(c *internalv1.DropSequences) error {
-	drop, err := a.toDrop(c.Names, kindSequence, sqlUndefined, c.IfExists)
+func dropSequences(w *workingState, cmd header, res *internalv1.CommandResult, c *internalv1.DropSequences) error {
+	drop, err := objectsToDrop(w.st, res, c.Names, kindSequence, sqlUndefined, c.IfExists)
 	if err != nil {
 		return err
 	}
-	return a.removeSequences(drop, 0, c.Cascade)
+	return removeSequences(w, cmd, res, drop, 0, c.Cascade)
 }
 
 // removeSequences removes the sequences among the dropped objects. With cascade, it also removes the defaults that use them. altered is the log of a
 // table whose columns the caller changes and checks, or 0.
-func (a *application) removeSequences(drop dropSet, altered uint64, cascade bool) error {
-	g := a.graph()
-	for _, s := range a.st.Sequences {
+func removeSequences(w *workingState, cmd header, res *internalv1.CommandResult, drop dropSet, altered uint64, cascade bool) error {
+	g := depgraph.Of(w.st)
+	for _, s := range w.st.Sequences {
 		if !drop[s.Id] {
 			continue
 		}
-		if err := a.detachSequence(g, s, altered, cascade); err != nil {
+		if err := detachSequence(w, cmd, g, s, altered, cascade); err != nil {
 			return err
 		}
-		if !slices.Contains(a.res.Dropped, s.Name) {
-			a.res.Dropped = append(a.res.Dropped, s.Name)
+		if !slices.Contains(res.Dropped, s.Name) {
+			res.Dropped = append(res.Dropped, s.Name)
 		}
-		a.disown(access.Relation, s.Name)
-		a.changed = true
+		w.privileges.disown(access.Relation, s.Name)
+		w.changed = true
 	}
-	a.st.Sequences = except(a.st.Sequences, drop)
+	w.st.Sequences = except(w.st.Sequences, drop)
 	return nil
 }
 
 // detachSequence removes the defaults that use a sequence, or fails without cascade. The sequence of an identity column cannot be dropped.
-func (a *application) detachSequence(g *depgraph.Graph, s *internalv1.SequenceDef, altered uint64, cascade bool) error {
-	if at := a.stream(s.OwnedBy); at >= 0 && s.OwnedBy != altered {
-		if t := a.st.Streams[at].Stream; slices.ContainsFunc(t.Columns, func(c *millracev1.Column) bool { return c.Identity != 0 && c.Name == s.OwnedColumn }) {
+func detachSequence(w *workingState, cmd header, g *depgraph.Graph, s *internalv1.SequenceDef, altered uint64, cascade bool) error {
+	if at := streamIndex(w.st, s.OwnedBy); at >= 0 && s.OwnedBy != altered {
+		if t := w.st.Streams[at].Stream; slices.ContainsFunc(t.Columns, func(c *millracev1.Column) bool { return c.Identity != 0 && c.Name == s.OwnedColumn }) {
 			return fault.SQL(fault.Conflict, sqlDependents, "cannot drop sequence %q because column %q of table %q requires it; drop the column instead", s.Name, s.OwnedColumn, t.Name).
 				WithReason(ReasonDependents)
 		}
 	}
-	for _, e := range a.defaultsUsing(g, s) {
+	for _, e := range defaultsUsing(w.st, cmd, g, s) {
 		switch {
 		case e.Dependent == altered:
 		case !cascade:
 			return fault.SQL(fault.Conflict, sqlDependents, "cannot drop sequence %q because the default value of column %q of table %q depends on it; use CASCADE", s.Name, e.From.Name, g.Node(e.Dependent).Name).
 				WithReason(ReasonDependents)
 		default:
-			if err := a.rewriteDefault(e, ""); err != nil {
+			if err := rewriteDefault(w, cmd, e, ""); err != nil {
 				return err
 			}
 		}
@@ -258,19 +248,19 @@ func (a *application) detachSequence(g *depgraph.Graph, s *internalv1.SequenceDe
 }
 
 // defaultsUsing returns the edges from column defaults to a sequence. Earlier releases overlooked a call from before CREATE SCHEMA had adopted the sequence.
-func (a *application) defaultsUsing(g *depgraph.Graph, s *internalv1.SequenceDef) []depgraph.Edge {
-	return slices.DeleteFunc(g.To(s.Id, depgraph.Nextval), func(e depgraph.Edge) bool { return a.cmd.Version <= release03 && e.Name != a.nextvalOf(s.Name) })
+func defaultsUsing(st *internalv1.ClusterState, cmd header, g *depgraph.Graph, s *internalv1.SequenceDef) []depgraph.Edge {
+	return slices.DeleteFunc(g.To(s.Id, depgraph.Nextval), func(e depgraph.Edge) bool { return cmd.Version <= release03 && e.Name != nextvalOf(st, s.Name) })
 }
 
 // rewriteDefault replaces the call of nextval that an edge stands for. An empty call removes the whole default.
-func (a *application) rewriteDefault(e depgraph.Edge, call string) error {
-	at := a.stream(e.Dependent)
-	columns := a.st.Streams[at].Stream.Columns
+func rewriteDefault(w *workingState, cmd header, e depgraph.Edge, call string) error {
+	at := streamIndex(w.st, e.Dependent)
+	columns := w.st.Streams[at].Stream.Columns
 	i := slices.IndexFunc(columns, func(c *millracev1.Column) bool { return c.Name == e.From.Name })
 	if !strings.Contains(columns[i].Default, e.Name) { // the default has several calls
 		return nil
 	}
-	return a.amendColumns(at, func(next []*millracev1.Column) {
+	return amendColumns(w, cmd, at, func(next []*millracev1.Column) {
 		if next[i].Default = strings.ReplaceAll(next[i].Default, e.Name, call); call == "" {
 			next[i].Default = ""
 		}
@@ -278,15 +268,15 @@ func (a *application) rewriteDefault(e depgraph.Edge, call string) error {
 }
 
 // renameSequence renames a sequence, and updates the defaults that use it.
-func (a *application) renameSequence(id uint64, to string) error {
-	at := a.sequence(id)
+func renameSequence(w *workingState, cmd header, id uint64, to string) error {
+	at := sequenceIndex(w.st, id)
 	if at < 0 {
 		return nil
 	}
-	defaults := a.defaultsUsing(a.graph(), a.st.Sequences[at])
-	a.editSequence(at).Name = to
+	defaults := defaultsUsing(w.st, cmd, depgraph.Of(w.st), w.st.Sequences[at])
+	w.editSequence(at).Name = to
 	for _, e := range defaults {
-		if err := a.rewriteDefault(e, a.nextvalOf(to)); err != nil {
+		if err := rewriteDefault(w, cmd, e, nextvalOf(w.st, to)); err != nil {
 			return err
 		}
 	}
@@ -300,18 +290,18 @@ func noIdentity(ch *internalv1.ColumnChange) bool {
 }
 
 // moveSequences applies dropped and renamed columns to the sequences that they own.
-func (a *application) moveSequences(log uint64, changes []*internalv1.ColumnChange) error {
+func moveSequences(w *workingState, cmd header, res *internalv1.CommandResult, log uint64, changes []*internalv1.ColumnChange) error {
 	drop := dropSet{}
 	for _, ch := range changes {
-		for at, s := range a.st.Sequences {
+		for at, s := range w.st.Sequences {
 			switch {
 			case s.OwnedBy != log || s.OwnedColumn != ch.Column:
 			case ch.GetDrop(), noIdentity(ch):
 				drop[s.Id] = true
 			case ch.GetRename() != "":
-				a.editSequence(at).OwnedColumn = ch.GetRename()
+				w.editSequence(at).OwnedColumn = ch.GetRename()
 			}
 		}
 	}
-	return a.removeSequences(drop, log, false)
+	return removeSequences(w, cmd, res, drop, log, false)
 }

@@ -25,25 +25,25 @@ func usedName(st *internalv1.ClusterState, name string) *internalv1.UsedName {
 }
 
 // releaseName records that an object loses its name, if clients can subscribe to it.
-func (a *application) releaseName(o object) {
+func releaseName(w *workingState, o object) {
 	if !o.hidden() && slices.Contains([]internalv1.ObjectKind{kindStream, kindTable, kindView, kindAlert, kindPlainView}, o.kind) {
-		a.setUsedName(o.name, cmp.Or(o.log, o.id), usedName(a.st, o.name).GetTick())
+		setUsedName(w, o.name, cmp.Or(o.log, o.id), usedName(w.st, o.name).GetTick())
 	}
 }
 
 // claimName records that an object gets a name, if another one has had it.
-func (a *application) claimName(name string, holder uint64) {
-	if u := usedName(a.st, name); u != nil && u.Holder != holder {
-		a.setUsedName(name, holder, a.cmd.Tick)
+func claimName(w *workingState, cmd header, name string, holder uint64) {
+	if u := usedName(w.st, name); u != nil && u.Holder != holder {
+		setUsedName(w, name, holder, cmd.Tick)
 	}
 }
 
-func (a *application) setUsedName(name string, holder, tick uint64) {
-	if !Upgraded(a.st) {
+func setUsedName(w *workingState, name string, holder, tick uint64) {
+	if !Upgraded(w.st) {
 		return
 	}
-	kept := slices.DeleteFunc(slices.Clone(a.st.UsedNames), func(u *internalv1.UsedName) bool { return u.Name == name })
-	a.st.UsedNames = append(kept[max(0, len(kept)-maxUsedNames+1):], &internalv1.UsedName{Name: name, Holder: holder, Tick: tick})
+	kept := slices.DeleteFunc(slices.Clone(w.st.UsedNames), func(u *internalv1.UsedName) bool { return u.Name == name })
+	w.st.UsedNames = append(kept[max(0, len(kept)-maxUsedNames+1):], &internalv1.UsedName{Name: name, Holder: holder, Tick: tick})
 }
 
 var createKeywords = regexp.MustCompile(`(?i)^\s*create\s+(or\s+replace\s+)?`)

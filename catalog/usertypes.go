@@ -21,16 +21,8 @@ import (
 
 const sqlNoLabel = "22023"
 
-func (a *application) userType(id uint64) int {
-	return slices.IndexFunc(a.st.Types, func(t *internalv1.TypeDef) bool { return t.Id == id })
-}
-
-func (a *application) editType(at int) *internalv1.TypeDef {
-	def := proto.CloneOf(a.st.Types[at])
-	a.st.Types = slices.Clone(a.st.Types)
-	a.st.Types[at] = def
-	a.changed = true
-	return def
+func typeIndex(st *internalv1.ClusterState, id uint64) int {
+	return slices.IndexFunc(st.Types, func(t *internalv1.TypeDef) bool { return t.Id == id })
 }
 
 // EnumOf returns an enum as columns declare it, or nil if the type is a domain.
@@ -41,7 +33,7 @@ func EnumOf(t *internalv1.TypeDef) *record.Enum {
 	return &record.Enum{ID: t.Id, Name: t.Name, Labels: t.Labels}
 }
 
-func (a *application) createType(c *internalv1.CreateType) error {
+func createType(w *workingState, cmd header, res *internalv1.CommandResult, c *internalv1.CreateType) error {
 	d := c.Def
 	if d == nil || d.Base != "" && len(d.Labels) > 0 || len(d.Labels) > record.MaxEnumLabels {
 		return fault.New(fault.Invalid, "the type has no definition")
@@ -51,29 +43,29 @@ func (a *application) createType(c *internalv1.CreateType) error {
 			return fault.SQL(fault.Exists, "42710", "enum label %q already exists", l)
 		}
 	}
-	if o, there := objectNamed(objects(a.st), d.Name); there && o.kind == kindType {
+	if o, there := objectNamed(objects(w.st), d.Name); there && o.kind == kindType {
 		return fault.SQL(fault.Exists, "42710", "type %q already exists", d.Name)
 	}
-	a.displaceBuiltInAlert(d.Name)
-	id, done, err := a.newObject(kindType, d.Name, proto.Size(d), false)
+	displaceBuiltInAlert(w, cmd, res, d.Name)
+	id, done, err := newObject(w, cmd, res, kindType, d.Name, proto.Size(d), false)
 	if done {
 		return err
 	}
 	def := proto.CloneOf(d)
 	def.Id = id
-	a.st.Types = append(slices.Clip(a.st.Types), def)
+	w.st.Types = append(slices.Clip(w.st.Types), def)
 	return nil
 }
 
 // alterType adds or renames an enum label. The order of the existing labels does not change.
-func (a *application) alterType(c *internalv1.AlterType) error {
-	o, err := a.toAlter(c.Name, kindType, false)
+func alterType(w *workingState, cmd header, res *internalv1.CommandResult, c *internalv1.AlterType) error {
+	o, err := objectToAlter(w.st, res, c.Name, kindType, false)
 	if err != nil {
 		return err
 	}
-	at := a.userType(o.id)
-	was := a.st.Types[at]
-	a.res.ObjectId = o.id
+	at := typeIndex(w.st, o.id)
+	was := w.st.Types[at]
+	res.ObjectId = o.id
 	if was.Base != "" {
 		return fault.SQL(fault.Invalid, sqlWrongObjectType, "%q is not an enum", c.Name)
 	}
@@ -87,7 +79,7 @@ func (a *application) alterType(c *internalv1.AlterType) error {
 	labels := slices.Clone(was.Labels)
 	switch there := slices.Contains(labels, c.AddLabel); {
 	case there && c.IfNotExists:
-		a.res.Notice = "enum label " + quote(OneLine(c.AddLabel)) + " already exists, skipping"
+		res.Notice = "enum label " + quote(OneLine(c.AddLabel)) + " already exists, skipping"
 		return nil
 	case there:
 		return fault.SQL(fault.Exists, "42710", "enum label %q already exists", c.AddLabel)
@@ -96,7 +88,7 @@ func (a *application) alterType(c *internalv1.AlterType) error {
 		if err != nil {
 			return err
 		}
-		if users := a.typeUsers(a.graph(), was.Id); len(users) > 0 {
+		if users := typeUsers(w.st, depgraph.Of(w.st), was.Id); len(users) > 0 {
 			return fault.SQL(fault.Unsupported, "0A000", "cannot rename a label of %q because %s stores its values; use ADD VALUE, and UPDATE the rows", c.Name, users[0])
 		}
 		labels[i] = c.AddLabel
@@ -114,26 +106,26 @@ func (a *application) alterType(c *internalv1.AlterType) error {
 		if err != nil {
 			return err
 		}
-		if user := a.ordersBy(was); user != "" {
+		if user := enumOrderUser(w.st, was); user != "" {
 			return fault.SQL(fault.Unsupported, "0A000", "%s depends on the current order of the values of %q; drop it, add the value, and create it again", user, c.Name)
 		}
 		labels = slices.Insert(labels, i, c.AddLabel)
 	}
-	before := a.graph()
-	def := a.editType(at)
+	before := depgraph.Of(w.st)
+	def := w.editType(at)
 	def.Labels = labels
-	return a.redeclare(before, was, def)
+	return redeclareColumns(w, cmd, before, was, def)
 }
 
-// ordersBy describes an object whose stored plan contains the order of an enum's labels, or returns "".
-func (a *application) ordersBy(t *internalv1.TypeDef) string {
+// enumOrderUser describes an object whose stored plan contains the order of an enum's labels, or returns "".
+func enumOrderUser(st *internalv1.ClusterState, t *internalv1.TypeDef) string {
 	order := []byte(base64.StdEncoding.EncodeToString(EnumOf(t).Order().Bytes))
-	for _, v := range a.st.Views {
+	for _, v := range st.Views {
 		if bytes.Contains(v.Plan, order) {
 			return kindWord(viewKind(v)) + " " + quote(v.Name)
 		}
 	}
-	for _, s := range a.st.Streams {
+	for _, s := range st.Streams {
 		if slices.ContainsFunc(s.Stream.Checks, func(c *millracev1.Check) bool { return bytes.Contains(c.Condition, order) }) {
 			return "a CHECK of " + quote(s.Stream.Name)
 		}
@@ -142,11 +134,11 @@ func (a *application) ordersBy(t *internalv1.TypeDef) string {
 }
 
 // typeUsers describes the columns that have a type, one per relation.
-func (a *application) typeUsers(g *depgraph.Graph, id uint64) (out []string) {
+func typeUsers(st *internalv1.ClusterState, g *depgraph.Graph, id uint64) (out []string) {
 	for _, e := range slices.CompactFunc(g.To(id, depgraph.ColumnType), func(a, b depgraph.Edge) bool { return a.Dependent == b.Dependent }) {
 		n := g.Node(e.Dependent)
 		// Replaced rows remain for a moment after DROP COLUMN, and do not need the type. Nodes of earlier releases count them.
-		if n.ReplacedBy != 0 && a.st.Version > release03 {
+		if n.ReplacedBy != 0 && st.Version > release03 {
 			continue
 		}
 		if n.Class != depgraph.TableLog { // its rows have the same columns
@@ -156,8 +148,8 @@ func (a *application) typeUsers(g *depgraph.Graph, id uint64) (out []string) {
 	return out
 }
 
-// redeclare updates all columns of a changed type. before is the graph from before the change.
-func (a *application) redeclare(before *depgraph.Graph, was, is *internalv1.TypeDef) error {
+// redeclareColumns updates all columns of a changed type. before is the graph from before the change.
+func redeclareColumns(w *workingState, cmd header, before *depgraph.Graph, was, is *internalv1.TypeDef) error {
 	change := func(columns []*millracev1.Column) {
 		for _, c := range columns {
 			if c.UserType == was.Name {
@@ -172,11 +164,11 @@ func (a *application) redeclare(before *depgraph.Graph, was, is *internalv1.Type
 		switch n.Class {
 		case depgraph.TableRows: // they follow their log
 		case depgraph.View, depgraph.Alert:
-			change(a.editView(a.view(n.ID)).Columns)
+			change(w.editView(viewIndex(w.st, n.ID)).Columns)
 		case depgraph.PlainView:
-			change(a.editPlainView(a.plainView(n.ID)).Columns)
+			change(w.editPlainView(plainViewIndex(w.st, n.ID)).Columns)
 		default:
-			if err := a.amendColumns(a.stream(n.ID), change); err != nil {
+			if err := amendColumns(w, cmd, streamIndex(w.st, n.ID), change); err != nil {
 				return err
 			}
 		}
@@ -184,42 +176,42 @@ func (a *application) redeclare(before *depgraph.Graph, was, is *internalv1.Type
 	return nil
 }
 
-func (a *application) dropTypes(c *internalv1.DropTypes) error {
-	drop, err := a.toDrop(c.Names, kindType, sqlNoObject, c.IfExists)
+func dropTypes(w *workingState, res *internalv1.CommandResult, c *internalv1.DropTypes) error {
+	drop, err := objectsToDrop(w.st, res, c.Names, kindType, sqlNoObject, c.IfExists)
 	if err != nil {
 		return err
 	}
-	return a.removeTypes(drop)
+	return removeTypes(w, res, drop)
 }
 
 // removeTypes removes types from the state, and fails if a column still has one.
-func (a *application) removeTypes(drop dropSet) error {
-	g := a.graph()
-	for _, t := range a.st.Types {
+func removeTypes(w *workingState, res *internalv1.CommandResult, drop dropSet) error {
+	g := depgraph.Of(w.st)
+	for _, t := range w.st.Types {
 		if !drop[t.Id] {
 			continue
 		}
-		if users := a.typeUsers(g, t.Id); len(users) > 0 {
+		if users := typeUsers(w.st, g, t.Id); len(users) > 0 {
 			return fault.SQL(fault.Conflict, sqlDependents, "cannot drop type %q because other objects depend on it: %s", t.Name, strings.Join(users, ", ")).WithReason(ReasonDependents)
 		}
-		if !slices.Contains(a.res.Dropped, t.Name) {
-			a.res.Dropped = append(a.res.Dropped, t.Name)
+		if !slices.Contains(res.Dropped, t.Name) {
+			res.Dropped = append(res.Dropped, t.Name)
 		}
-		a.disown(access.Relation, t.Name)
-		a.changed = true
+		w.privileges.disown(access.Relation, t.Name)
+		w.changed = true
 	}
-	a.st.Types = except(a.st.Types, drop)
+	w.st.Types = except(w.st.Types, drop)
 	return nil
 }
 
 // renameType renames a type, and updates the columns that have it.
-func (a *application) renameType(id uint64, to string) error {
-	at := a.userType(id)
+func renameType(w *workingState, cmd header, id uint64, to string) error {
+	at := typeIndex(w.st, id)
 	if at < 0 {
 		return nil
 	}
-	before, was := a.graph(), a.st.Types[at]
-	def := a.editType(at)
+	before, was := depgraph.Of(w.st), w.st.Types[at]
+	def := w.editType(at)
 	def.Name = to
-	return a.redeclare(before, was, def)
+	return redeclareColumns(w, cmd, before, was, def)
 }

@@ -24,7 +24,7 @@ import (
 
 // fromLater is a command with a field, deep inside, that a later version has given to streams.
 func fromLater(name string) *internalv1.Command {
-	cmd := createStream(name)
+	cmd := createStreamCommand(name)
 	unknown := protowire.AppendVarint(protowire.AppendTag(nil, 900, protowire.VarintType), 1)
 	cmd.GetCreateStream().Def.Stream.Columns = []*millracev1.Column{{Name: "c", Type: "bigint"}}
 	cmd.GetCreateStream().Def.Stream.Columns[0].ProtoReflect().SetUnknown(unknown)
@@ -41,7 +41,7 @@ func TestNewerIsRefused(t *testing.T) {
 		}
 		return b
 	}
-	higher, hidden := createStream("s"), fromLater("s")
+	higher, hidden := createStreamCommand("s"), fromLater("s")
 	higher.Version, hidden.Version = CurrentVersion+1, CurrentVersion
 	operation := protowire.AppendBytes(protowire.AppendTag(encode(&internalv1.Command{Version: CurrentVersion}), 900, protowire.BytesType), nil)
 	st := EmptyState()
@@ -90,7 +90,7 @@ func TestOlderStates(t *testing.T) {
 				}
 				return next
 			}
-			if st := apply(old, createStream("more")); st.Version != release03 || fault.ReasonOf(RequireUpgrade(st, "x")) != ReasonOlderNode {
+			if st := apply(old, createStreamCommand("more")); st.Version != release03 || fault.ReasonOf(RequireUpgrade(st, "x")) != ReasonOlderNode {
 				t.Errorf("an ordinary command sets version %d", st.Version)
 			}
 			raise := &internalv1.Command{Op: &internalv1.Command_RaiseVersion{RaiseVersion: &internalv1.RaiseVersion{}}}
@@ -120,7 +120,7 @@ func TestNewFeature(t *testing.T) {
 	maps.DeleteFunc(known, func(name protoreflect.FullName, _ bool) bool {
 		return name.Name() == "lenient_ingest" || name.Name() == "vacuum_table"
 	})
-	lenient, declared := createStream("s"), createStream("s")
+	lenient, declared := createStreamCommand("s"), createStreamCommand("s")
 	lenient.GetCreateStream().Def.Stream.LenientIngest = true
 	declared.GetCreateStream().Def.Stream.Columns = []*millracev1.Column{{Name: "c", Type: "inet", Identity: 1}}
 	declared.GetCreateStream().Def.Configs = map[string]string{"retention.ms": "1"}

@@ -5,8 +5,10 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/millrace/millrace/catalog/depgraph"
 	"github.com/millrace/millrace/internal/fault"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
+	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 )
 
 const sqlInUse = "55006"
@@ -14,115 +16,87 @@ const sqlInUse = "55006"
 // ReasonBeingReplaced means that a view cannot be used because it is being replaced, or has just been replaced.
 const ReasonBeingReplaced = "BEING_REPLACED"
 
-// view returns the index of the view with an ID, or -1.
-func (a *application) view(id uint64) int {
-	return indexByID(a.st.Views, id, (*internalv1.ViewDef).GetId)
+// viewIndex returns the index of the view with an ID, or -1.
+func viewIndex(st *internalv1.ClusterState, id uint64) int {
+	return indexByID(st.Views, id, (*internalv1.ViewDef).GetId)
 }
 
-// editView replaces the view at an index with a copy that the caller may modify.
-func (a *application) editView(at int) *internalv1.ViewDef {
-	a.changed = true
-	def := proto.CloneOf(a.st.Views[at])
-	a.st.Views = slices.Clone(a.st.Views)
-	a.st.Views[at] = def
-	return def
+// viewObject returns the view, alert or table with an ID, which must exist.
+func viewObject(st *internalv1.ClusterState, id uint64) object {
+	return objectOf(st.Views[viewIndex(st, id)])
 }
 
-// keptIndexes returns the indexes of a view whose columns also exist in its replacement.
-func keptIndexes(old, def *internalv1.ViewDef) []*internalv1.IndexDef {
-	var out []*internalv1.IndexDef
-	for _, ix := range old.Indexes {
-		if !slices.ContainsFunc(ix.Columns, func(name string) bool { return !hasColumn(def, name) }) {
-			out = append(out, ix)
-		}
+// viewText returns the statement of a materialized or plain view, or "" for any other object.
+func viewText(st *internalv1.ClusterState, id uint64) string {
+	if at := viewIndex(st, id); at >= 0 {
+		return st.Views[at].Sql
 	}
-	return out
-}
-
-func hasColumn(v *internalv1.ViewDef, name string) bool {
-	for _, c := range v.Columns {
-		if c.Name == name {
-			return true
-		}
+	if at := plainViewIndex(st, id); at >= 0 {
+		return st.PlainViews[at].Sql
 	}
-	return false
+	return ""
 }
 
-// maxIndexes bounds the indexes of one view or table.
-const maxIndexes = 16
-
-// indexNamed returns the view or table that has the named index, or nil.
-func (a *application) indexNamed(name string) *internalv1.ViewDef {
-	for _, v := range a.st.Views {
-		if v.ReplacedBy == 0 && slices.ContainsFunc(v.Indexes, func(ix *internalv1.IndexDef) bool { return ix.Name == name }) {
-			return v
-		}
+// viewColumns returns the columns of a materialized or plain view, or nil for another object.
+func viewColumns(st *internalv1.ClusterState, id uint64) []*millracev1.Column {
+	if at := viewIndex(st, id); at >= 0 {
+		return st.Views[at].Columns
+	}
+	if at := plainViewIndex(st, id); at >= 0 {
+		return st.PlainViews[at].Columns
 	}
 	return nil
 }
 
-func (a *application) createIndex(c *internalv1.CreateIndex) error {
-	if c.Def == nil || len(c.Def.Columns) == 0 {
-		return fault.New(fault.Invalid, "the index has no definition")
+func createView(w *workingState, cmd header, res *internalv1.CommandResult, c *internalv1.CreateView) error {
+	if c.Def == nil {
+		return fault.New(fault.Invalid, "the view has no definition")
 	}
-	name := c.Def.Name
-	if err := a.checkName(kindView, name); err != nil {
+	if err := CheckWidth(w.st, c.Def.Name, int(c.Def.Partitions)); err != nil {
 		return err
 	}
-	at := a.view(c.Object)
-	if at < 0 || a.st.Views[at].Name != c.On || a.st.Views[at].ReplacedBy != 0 {
-		return fault.SQL(fault.NotFound, sqlUndefined, "%q was dropped or replaced concurrently; run the statement again", OneLine(c.On))
+	if done, err := checkAlert(w.st, res, c.Def); done || err != nil {
+		return err
 	}
-	o, taken, _ := findObject(a.st, name)
-	if v := a.indexNamed(name); v != nil || taken || a.keyNamed(name) {
-		if !taken && c.IfNotExists {
-			a.res.Notice = "relation " + quote(name) + " already exists, skipping"
-			return nil
-		}
-		kind := "index"
-		if taken {
-			kind = kindWord(o.kind)
-		}
-		return fault.SQL(fault.Exists, sqlDuplicate, "%s %q already exists", kind, name)
+	if c.Def.Alert == nil {
+		displaceBuiltInAlert(w, cmd, res, c.Def.Name)
 	}
-	if len(a.st.Views[at].Indexes) >= maxIndexes {
-		return fault.New(fault.Exhausted, "%q has %d indexes, which is the limit", c.On, maxIndexes)
-	}
-	for _, col := range c.Def.Columns {
-		if !hasColumn(a.st.Views[at], col) {
-			return fault.SQL(fault.NotFound, "42703", "%q has no column %q", c.On, OneLine(col))
+	if c.Replace {
+		if done, err := replaceView(w, cmd, res, c); done {
+			return err
 		}
 	}
-	ix := proto.CloneOf(c.Def)
-	ix.Id = a.st.NextObjectId
-	a.st.NextObjectId++
-	a.res.ObjectId = ix.Id
-	for i, v := range a.st.Views { // a pending replacement gets the index too
-		if i == at || v.Replaces == c.Object && len(keptIndexes(&internalv1.ViewDef{Indexes: []*internalv1.IndexDef{ix}}, v)) > 0 {
-			def := a.editView(i)
-			def.Indexes = append(def.Indexes, ix)
-		}
+	id, done, err := newObject(w, cmd, res, kindView, c.Def.Name, proto.Size(c.Def), c.IfNotExists)
+	if done {
+		return err
 	}
+	withholdDefaults(w.st, w.privileges, cmd, c.Def.Name, depgraph.InputsOf(c.Def)...)
+	if err := checkReads(w.st, viewKind(c.Def), c.Def.Name, nil, depgraph.InputsOf(c.Def)); err != nil {
+		return err
+	}
+	def := proto.CloneOf(c.Def)
+	def.Id, def.CreatedTick = id, cmd.Tick
+	if cmd.Version >= release03 {
+		def.KeylessPartition = uint32(id % uint64(ViewWidth(w.st, def)))
+	}
+	w.st.Views = append(slices.Clip(w.st.Views), def)
+	w.st.HadBuiltIn = w.st.HadBuiltIn || def.Alert.GetBuiltIn()
 	return nil
 }
 
-func (a *application) dropIndex(c *internalv1.DropIndex) error {
-	if done, err := a.dropUniqueIndex(c.Name); done {
+// restartView makes a view start again from its inputs, unless it has restarted since the proposer looked.
+func restartView(w *workingState, cmd header, c *internalv1.RestartView) error {
+	at := slices.IndexFunc(w.st.Views, func(v *internalv1.ViewDef) bool { return v.Id == c.Id })
+	if at < 0 || w.st.Views[at].CreatedTick != c.CreatedTick || cmd.Tick <= c.CreatedTick {
+		return nil
+	}
+	if err := checkRowsComputable(w.st, cmd, w.st.Views[at].Table); err != nil {
 		return err
 	}
-	found := false
-	for i, v := range a.st.Views {
-		if slices.ContainsFunc(v.Indexes, func(ix *internalv1.IndexDef) bool { return ix.Name == c.Name }) {
-			found = true
-			def := a.editView(i)
-			def.Indexes = slices.DeleteFunc(def.Indexes, func(ix *internalv1.IndexDef) bool { return ix.Name == c.Name })
-		}
-	}
-	if !found && !c.IfExists {
-		return fault.SQL(fault.NotFound, "42704", "index %q does not exist", OneLine(c.Name))
-	}
-	if !found {
-		a.res.Notice = "index " + quote(OneLine(c.Name)) + " does not exist, skipping"
-	}
+	def := proto.CloneOf(w.st.Views[at])
+	def.CreatedTick, def.Incomplete, def.AsideKeys = cmd.Tick, "", nil
+	w.st.Views = slices.Clone(w.st.Views)
+	w.st.Views[at] = def
+	w.changed = true
 	return nil
 }

@@ -28,16 +28,6 @@ func CopiesRows(def *internalv1.StreamDef) bool {
 // IsWidening reports whether a table's log is fenced or copies rows.
 func IsWidening(def *internalv1.StreamDef) bool { return IsFenced(def) || CopiesRows(def) }
 
-// RowsOf returns the view that holds the current rows of the table with a log, or nil.
-func RowsOf(st *internalv1.ClusterState, log uint64) *internalv1.ViewDef {
-	for _, v := range st.Views {
-		if v.Table == log && v.Replaces == 0 && v.ReplacedBy == 0 {
-			return v
-		}
-	}
-	return nil
-}
-
 // MovedKeys returns a function that reports whether a key has left partition p of a table's log by a tick, so that its records there are obsolete. The
 // result is nil if the table had not been widened by then.
 func MovedKeys(log *millracev1.Stream, p ids.PartitionID, tick ids.Tick) func(key []byte) bool {
@@ -56,12 +46,12 @@ func MovedKeys(log *millracev1.Stream, p ids.PartitionID, tick ids.Tick) func(ke
 	}
 }
 
-func (a *application) widenTable(c *internalv1.WidenTable) error {
-	at := a.stream(c.Log)
-	if at < 0 || len(a.st.Streams[at].Stream.PrimaryKey) == 0 {
+func widenTable(w *workingState, cmd header, res *internalv1.CommandResult, c *internalv1.WidenTable) error {
+	at := streamIndex(w.st, c.Log)
+	if at < 0 || len(w.st.Streams[at].Stream.PrimaryKey) == 0 {
 		return fault.SQL(fault.NotFound, sqlUndefined, "the table was dropped concurrently")
 	}
-	old := a.st.Streams[at]
+	old := w.st.Streams[at]
 	def := editStream(old)
 	if def.Widening = proto.CloneOf(old.Widening); def.Widening == nil {
 		def.Widening = &internalv1.TableWidening{}
@@ -69,27 +59,27 @@ func (a *application) widenTable(c *internalv1.WidenTable) error {
 	var err error
 	switch current := def.Widening.Attempt == c.Attempt; {
 	case c.Step == internalv1.WidenTable_STEP_FENCE:
-		err = a.fenceTable(def, int(c.Partitions))
+		err = fenceTable(w.st, cmd, res, def, int(c.Partitions))
 	case c.Step == internalv1.WidenTable_STEP_LIFT && current && IsFenced(def):
 		def.Widening.Phase = internalv1.TableWidening_PHASE_UNSPECIFIED
 	case c.Step == internalv1.WidenTable_STEP_SWITCH && current && IsFenced(def):
-		a.switchTable(def, c.LastTick)
+		switchTable(w.st, cmd, def, c.LastTick)
 	case c.Step == internalv1.WidenTable_STEP_FINISH && current && CopiesRows(def):
-		err = a.finishWidening(def, c.LastTick)
+		err = finishWidening(w, cmd, res, def, c.LastTick)
 	default: // another step came first; the proposer sees that in the state
 		return nil
 	}
 	if err == nil {
-		a.setStream(at, def)
+		setStream(w, at, def)
 	}
 	return err
 }
 
 // fenceTable begins to widen a table.
-func (a *application) fenceTable(def *internalv1.StreamDef, width int) error {
+func fenceTable(st *internalv1.ClusterState, cmd header, res *internalv1.CommandResult, def *internalv1.StreamDef, width int) error {
 	name := def.Stream.Name
-	o, err := a.toAlter(name, kindTable, false)
-	switch have := StreamWidth(a.st, def.Stream); {
+	o, err := objectToAlter(st, res, name, kindTable, false)
+	switch have := StreamWidth(st, def.Stream); {
 	case err != nil:
 		return err
 	case IsWidening(def):
@@ -99,19 +89,19 @@ func (a *application) fenceTable(def *internalv1.StreamDef, width int) error {
 	case width <= have || width%have != 0:
 		return fault.SQL(fault.Invalid, "22023", "table %q has %d partitions, and %d is not a higher multiple of that", name, have, width)
 	default:
-		w := def.Widening
-		w.Phase, w.Attempt, w.From, w.To = internalv1.TableWidening_PHASE_FENCED, a.index, uint32(have), uint32(width)
-		a.res.ObjectId = o.id
-		return CheckWidth(a.st, name, width)
+		wide := def.Widening
+		wide.Phase, wide.Attempt, wide.From, wide.To = internalv1.TableWidening_PHASE_FENCED, cmd.Index, uint32(have), uint32(width)
+		res.ObjectId = o.id
+		return CheckWidth(st, name, width)
 	}
 }
 
 // switchTable gives a fenced log its new width. last is the highest tick in the log.
-func (a *application) switchTable(def *internalv1.StreamDef, last uint64) {
+func switchTable(st *internalv1.ClusterState, cmd header, def *internalv1.StreamDef, last uint64) {
 	w, s := def.Widening, def.Stream
 	// Existing rows must be older than the new partitions, or their backfill would ignore keys that had not been copied by then.
-	after := max(a.cmd.Tick, last, w.CopiedTick, 1)
-	for _, v := range a.st.Views {
+	after := max(cmd.Tick, last, w.CopiedTick, 1)
+	for _, v := range st.Views {
 		if v.Table == s.Id {
 			after = max(after, v.CreatedTick)
 		}
@@ -125,33 +115,32 @@ func (a *application) switchTable(def *internalv1.StreamDef, last uint64) {
 }
 
 // finishWidening starts to build the table's rows at the log's width. last is the highest tick of a copy.
-func (a *application) finishWidening(def *internalv1.StreamDef, last uint64) error {
-	if a.cmd.Tick < last || ids.Tick(a.cmd.Tick) <= ring.TopicOf(def.Stream.Topic).WidenedAfter() {
+func finishWidening(w *workingState, cmd header, res *internalv1.CommandResult, def *internalv1.StreamDef, last uint64) error {
+	if cmd.Tick < last || ids.Tick(cmd.Tick) <= ring.TopicOf(def.Stream.Topic).WidenedAfter() {
 		return fault.New(fault.Unavailable, "the cluster has not issued a tick since the rows of table %q were copied; retry", def.Stream.Name)
 	}
-	old := RowsOf(a.st, def.Stream.Id)
+	old := RowsOf(w.st, def.Stream.Id)
 	if old == nil {
 		return fault.New(fault.Internal, "table %q has no rows", def.Stream.Name)
 	}
 	rows := &internalv1.ViewDef{
-		Id: a.st.NextObjectId, Name: old.Name, Sql: old.Sql, Columns: old.Columns, CreatedTick: a.cmd.Tick, Table: old.Table, Replaces: old.Id,
-		Schema: old.Schema, Indexes: old.Indexes, HistoryUs: old.HistoryUs, Partitions: StoredWidth(a.st, int(def.Widening.To)),
+		Id: w.ids.take(), Name: old.Name, Sql: old.Sql, Columns: old.Columns, CreatedTick: cmd.Tick, Table: old.Table, Replaces: old.Id,
+		Schema: old.Schema, Indexes: old.Indexes, HistoryUs: old.HistoryUs, Partitions: StoredWidth(w.st, int(def.Widening.To)),
 		Widening: &internalv1.ViewWidening{From: old.Id},
 	}
-	a.st.NextObjectId++
-	a.st.Views = append(slices.Clip(a.st.Views), rows)
-	a.res.ObjectId = rows.Id
-	def.Widening.Phase, def.Widening.CopiedTick = internalv1.TableWidening_PHASE_UNSPECIFIED, a.cmd.Tick
+	w.st.Views = append(slices.Clip(w.st.Views), rows)
+	res.ObjectId = rows.Id
+	def.Widening.Phase, def.Widening.CopiedTick = internalv1.TableWidening_PHASE_UNSPECIFIED, cmd.Tick
 	return nil
 }
 
 // checkRowsComputable rejects a command that would compute a table's rows from its log at the command's tick, while rows have yet to be copied then.
-func (a *application) checkRowsComputable(log uint64) error {
-	at := a.stream(log)
+func checkRowsComputable(st *internalv1.ClusterState, cmd header, log uint64) error {
+	at := streamIndex(st, log)
 	if at < 0 {
 		return nil
 	}
-	if def := a.st.Streams[at]; IsWidening(def) || a.cmd.Tick < def.Widening.GetCopiedTick() {
+	if def := st.Streams[at]; IsWidening(def) || cmd.Tick < def.Widening.GetCopiedTick() {
 		return beingWidened(def.Stream.Name)
 	}
 	return nil

@@ -41,17 +41,17 @@ func PlannedTick(def *internalv1.ViewDef) uint64 {
 	return cmp.Or(def.Widening.GetPlannedTick(), def.CreatedTick)
 }
 
-func (a *application) widenView(c *internalv1.WidenView) error {
-	objs := objects(a.st)
+func widenView(w *workingState, cmd header, res *internalv1.CommandResult, c *internalv1.WidenView) error {
+	objs := objects(w.st)
 	at := slices.IndexFunc(objs, func(o object) bool { return o.id == c.Id && o.kind == kindView && !o.hidden() })
 	if at < 0 {
 		return fault.SQL(fault.Conflict, sqlInUse, "the view was dropped or replaced concurrently; run the statement again").WithReason(ReasonBeingReplaced)
 	}
-	old := a.st.Views[a.view(c.Id)]
-	have, width, pending := ViewWidth(a.st, old), int(c.Partitions), Pending(a.st, c.Id)
+	old := w.st.Views[viewIndex(w.st, c.Id)]
+	have, width, pending := ViewWidth(w.st, old), int(c.Partitions), Pending(w.st, c.Id)
 	switch {
-	case IsWiderCopy(pending) && ViewWidth(a.st, pending) == width: // a repeated statement
-		a.res.ObjectId = pending.Id
+	case IsWiderCopy(pending) && ViewWidth(w.st, pending) == width: // a repeated statement
+		res.ObjectId = pending.Id
 		return nil
 	case old.Pause != nil:
 		return fault.SQL(fault.Conflict, "55000", "materialized view %q is paused; resume it before you change its partitions", old.Name)
@@ -59,55 +59,55 @@ func (a *application) widenView(c *internalv1.WidenView) error {
 		return beingReplaced(objs[at], "change its partitions")
 	case width <= have || width%have != 0:
 		return fault.SQL(fault.Invalid, "22023", "materialized view %q has %d partitions, and %d is not a higher multiple of that", old.Name, have, width)
-	case a.changesOf(c.Id) >= 0:
+	case changelogIndex(w.st, c.Id) >= 0:
 		return errHasTopic(old.Name)
 	case len(objs) >= maxObjects:
 		return fault.New(fault.Exhausted, "the limit of %d streams, tables and views has been reached; drop some first", maxObjects)
 	}
-	if err := CheckWidth(a.st, old.Name, width); err != nil {
+	if err := CheckWidth(w.st, old.Name, width); err != nil {
 		return err
 	}
 	// The replacement of an input has already provided for its readers, and does not know of the copy.
 	for _, id := range depgraph.InputsOf(old) {
-		if Pending(a.st, id) != nil {
-			return beingReplaced(a.viewObject(id), "change the partitions of "+quote(old.Name))
+		if Pending(w.st, id) != nil {
+			return beingReplaced(viewObject(w.st, id), "change the partitions of "+quote(old.Name))
 		}
 	}
-	a.res.ObjectId = a.addReplacement(a.widerCopy(old, c), c.Id, 0).Id
-	a.editView(a.view(c.Id)).NotWidened = ""
+	res.ObjectId = addReplacement(w, cmd, widerCopy(w.st, old, c), c.Id, 0).Id
+	w.editView(viewIndex(w.st, c.Id)).NotWidened = ""
 	return nil
 }
 
 // widerCopy returns the definition of the view that WidenView adds.
-func (a *application) widerCopy(old *internalv1.ViewDef, c *internalv1.WidenView) *internalv1.ViewDef {
+func widerCopy(st *internalv1.ClusterState, old *internalv1.ViewDef, c *internalv1.WidenView) *internalv1.ViewDef {
 	def := proto.CloneOf(old)
-	def.Partitions, def.SwapIndex, def.FirstTick, def.NotWidened = StoredWidth(a.st, int(c.Partitions)), 0, 0, ""
+	def.Partitions, def.SwapIndex, def.FirstTick, def.NotWidened = StoredWidth(st, int(c.Partitions)), 0, 0, ""
 	def.Widening = &internalv1.ViewWidening{From: old.Id, PlannedTick: PlannedTick(old), Watermarks: c.Watermarks}
 	if old.StartNow {
 		def.StartTick = cmp.Or(old.StartTick, old.CreatedTick)
 	}
 	for _, in := range def.Inputs {
 		// A row of the copy must be in a partition that is congruent to its old one, because the readers rely on that.
-		if at := a.view(in.View); at >= 0 && int(in.Fold)%ViewWidth(a.st, old) == 0 {
-			in.Fold = uint32(ViewWidth(a.st, a.st.Views[at]))
+		if at := viewIndex(st, in.View); at >= 0 && int(in.Fold)%ViewWidth(st, old) == 0 {
+			in.Fold = uint32(ViewWidth(st, st.Views[at]))
 		}
 	}
 	for _, id := range depgraph.InputsOf(old) {
-		if rows := a.widerRows(id); rows != nil {
-			a.redirectInput(def, id, rows)
+		if rows := widerRows(st, id); rows != nil {
+			redirectInput(st, def, id, rows)
 		}
 	}
 	return def
 }
 
 // widerRows returns the rows that have replaced those of a table without changing its columns, or nil. Reading them lets the old rows be dropped.
-func (a *application) widerRows(id uint64) (newest *internalv1.ViewDef) {
-	at := a.view(id)
-	if at < 0 || a.st.Views[at].Table == 0 {
+func widerRows(st *internalv1.ClusterState, id uint64) (newest *internalv1.ViewDef) {
+	at := viewIndex(st, id)
+	if at < 0 || st.Views[at].Table == 0 {
 		return nil
 	}
-	old := a.st.Views[at]
-	for _, v := range a.st.Views {
+	old := st.Views[at]
+	for _, v := range st.Views {
 		if v.Table == old.Table && v.Schema == old.Schema && v.Id > id && v.Replaces == 0 && v.ReplacedBy == 0 {
 			return v
 		}
@@ -116,11 +116,11 @@ func (a *application) widerRows(id uint64) (newest *internalv1.ViewDef) {
 }
 
 // redirectInput makes a definition, which the caller may modify, read another view in place of an input.
-func (a *application) redirectInput(def *internalv1.ViewDef, from uint64, to *internalv1.ViewDef) {
+func redirectInput(st *internalv1.ClusterState, def *internalv1.ViewDef, from uint64, to *internalv1.ViewDef) {
 	at := slices.IndexFunc(def.Inputs, func(in *internalv1.ViewInput) bool { return in.View == from })
 	if at < 0 {
 		at = len(def.Inputs)
-		def.Inputs = append(def.Inputs, &internalv1.ViewInput{Planned: from, Fold: uint32(ViewWidth(a.st, a.st.Views[a.view(from)]))})
+		def.Inputs = append(def.Inputs, &internalv1.ViewInput{Planned: from, Fold: uint32(ViewWidth(st, st.Views[viewIndex(st, from)]))})
 	}
 	def.Inputs[at].View, def.Inputs[at].CreatedTick = to.Id, to.CreatedTick
 	depgraph.Redirect(def, from, to.Id)
@@ -132,31 +132,31 @@ func (a *application) redirectInput(def *internalv1.ViewDef, from uint64, to *in
 }
 
 // swapWidened gives the wider copy of a view its name and its readers. The two were equal at a tick, so that is the copy's first.
-func (a *application) swapWidened(pending *internalv1.ViewDef, equal uint64) error {
-	old := a.st.Views[a.view(pending.Replaces)]
+func swapWidened(w *workingState, cmd header, pending *internalv1.ViewDef, equal uint64) error {
+	old := w.st.Views[viewIndex(w.st, pending.Replaces)]
 	switch {
 	case equal < pending.CreatedTick: // the copy has restarted since the comparison
 		return nil
-	case a.changesOf(old.Id) >= 0:
+	case changelogIndex(w.st, old.Id) >= 0:
 		return errHasTopic(old.Name)
 	}
-	a.redirectReaders(old, pending)
-	for _, n := range a.graph().Readers(old.Id) {
+	redirectReaders(w, old, pending)
+	for _, n := range depgraph.Of(w.st).Readers(old.Id) {
 		if n.IsMaterialized() && n.ReplacedBy == 0 {
-			a.redirectInput(a.editView(a.view(n.ID)), old.Id, pending)
+			redirectInput(w.st, w.editView(viewIndex(w.st, n.ID)), old.Id, pending)
 		}
 	}
-	a.swapNames(pending)
-	def, old := a.editView(a.view(pending.Id)), a.st.Views[a.view(old.Id)]
+	swapNames(w, cmd, pending)
+	def, old := w.editView(viewIndex(w.st, pending.Id)), w.st.Views[viewIndex(w.st, old.Id)]
 	def.FirstTick, def.Comments, def.Reads = equal, old.Comments, old.Reads
 	return nil
 }
 
-func (a *application) cancelWidening(c *internalv1.CancelWidening) error {
-	if at := a.view(c.Id); at >= 0 && IsWiderCopy(a.st.Views[at]) {
-		old := a.st.Views[at].Replaces
-		a.dropPending(old)
-		a.editView(a.view(old)).NotWidened = strings.ToValidUTF8(c.Reason[:min(len(c.Reason), maxCancelReason)], "")
+func cancelWidening(w *workingState, c *internalv1.CancelWidening) error {
+	if at := viewIndex(w.st, c.Id); at >= 0 && IsWiderCopy(w.st.Views[at]) {
+		old := w.st.Views[at].Replaces
+		dropPending(w, old)
+		w.editView(viewIndex(w.st, old)).NotWidened = strings.ToValidUTF8(c.Reason[:min(len(c.Reason), maxCancelReason)], "")
 	}
 	return nil
 }

@@ -81,9 +81,9 @@ func CheckWidth(st *internalv1.ClusterState, name string, width int) error {
 }
 
 // newWidth returns the width of a stream or table that is being created.
-func (a *application) newWidth(def *internalv1.StreamDef) int {
+func newWidth(st *internalv1.ClusterState, def *internalv1.StreamDef) int {
 	if def.Internal {
-		return cmp.Or(int(def.Stream.Topic.GetPartitions()), OriginalPartitions(a.st))
+		return cmp.Or(int(def.Stream.Topic.GetPartitions()), OriginalPartitions(st))
 	}
-	return int(cmp.Or(def.Stream.Topic.GetPartitions(), def.Stream.Source.GetPartitions(), a.st.PartitionCount))
+	return int(cmp.Or(def.Stream.Topic.GetPartitions(), def.Stream.Source.GetPartitions(), st.PartitionCount))
 }

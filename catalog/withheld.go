@@ -49,7 +49,7 @@ func hidesFrom(o *internalv1.ObjectAccess, role uint64) bool {
 
 // hasOrigin reports whether the entry of one of some relations, or of one that they read, satisfies match. An entry may be nil.
 func hasOrigin(st *internalv1.ClusterState, match func(*internalv1.ObjectAccess) bool, relations []uint64) bool {
-	a, g := &application{st: st}, depgraph.Of(st)
+	g := depgraph.Of(st)
 	for seen := map[uint64]bool{}; len(relations) > 0; {
 		required := g.Required(depgraph.Input, relations...)
 		relations = nil
@@ -57,7 +57,7 @@ func hasOrigin(st *internalv1.ClusterState, match func(*internalv1.ObjectAccess)
 			for n.ReplacedBy != 0 {
 				n = g.Node(n.ReplacedBy)
 			}
-			if match(a.protection(n.Name)) {
+			if match(relationEntry(st.Access, n.Name)) {
 				return true
 			}
 			for _, q := range st.Queues {
@@ -70,35 +70,27 @@ func hasOrigin(st *internalv1.ClusterState, match func(*internalv1.ObjectAccess)
 	return false
 }
 
-// protection returns the entry of a relation for reading, or nil.
-func (a *application) protection(relation string) *internalv1.ObjectAccess {
-	if at, ok := a.findObject(access.Relation, relation); ok {
-		return a.st.Access.Objects[at]
-	}
-	return nil
-}
-
 // withholdDefaults follows newObject for a relation with rows.
-func (a *application) withholdDefaults(name string, inputs ...uint64) {
-	if o := a.protection(name); a.cmd.Version <= release04 || o == nil || len(allGrants(o)) == 0 {
+func withholdDefaults(st *internalv1.ClusterState, priv *privileges, cmd header, name string, inputs ...uint64) {
+	if o := relationEntry(st.Access, name); cmd.Version <= release04 || o == nil || len(allGrants(o)) == 0 {
 		return
 	}
-	o := a.entry(access.Relation, name)
+	o := priv.entry(access.Relation, name)
 	o.Withheld, o.Grants = &internalv1.Withheld{
-		Transaction: a.cmd.Withhold.GetTransaction(), ProtectedOrigin: a.cmd.Withhold.GetProtectedOrigin() || DefaultsWouldExpose(a.st, a.cmd.By, inputs...), Grants: allGrants(o),
+		Transaction: cmd.Withhold.GetTransaction(), ProtectedOrigin: cmd.Withhold.GetProtectedOrigin() || DefaultsWouldExpose(st, cmd.By, inputs...), Grants: allGrants(o),
 	}, nil
 	applyWithheld(o)
 }
 
 // withholdExposing is withholdDefaults for a queue or stream that passes on the rows of a source. The source's own row-level security extends to it.
-func (a *application) withholdExposing(name string, source uint64) {
-	if of := StreamByID(a.st, source).GetChangelogOf(); of != 0 {
+func withholdExposing(st *internalv1.ClusterState, priv *privileges, cmd header, name string, source uint64) {
+	if of := StreamByID(st, source).GetChangelogOf(); of != 0 {
 		source = of
 	}
-	if source == 0 || a.protection(a.graph().Node(source).Name).GetRowSecurity() {
-		a.withholdDefaults(name)
+	if source == 0 || relationEntry(st.Access, depgraph.Of(st).Node(source).Name).GetRowSecurity() {
+		withholdDefaults(st, priv, cmd, name)
 	} else {
-		a.withholdDefaults(name, source)
+		withholdDefaults(st, priv, cmd, name, source)
 	}
 }
 
@@ -115,8 +107,8 @@ func applyWithheld(o *internalv1.ObjectAccess) {
 }
 
 // releaseDefaults applies the commit of a transaction block.
-func (a *application) releaseDefaults(transaction uint64) {
-	for _, o := range a.access().Objects {
+func releaseDefaults(acc *internalv1.Access, transaction uint64) {
+	for _, o := range acc.Objects {
 		if o.Withheld != nil && o.Withheld.Transaction == transaction {
 			o.Withheld.Transaction = 0
 			applyWithheld(o)
@@ -125,8 +117,8 @@ func (a *application) releaseDefaults(transaction uint64) {
 }
 
 // releaseProtected follows ENABLE or DISABLE ROW LEVEL SECURITY. DDL may commit that statement before the rest of the relation's own transaction.
-func (a *application) releaseProtected(o *internalv1.ObjectAccess) {
-	if o.Withheld.ProtectedOrigin = false; o.Withheld.Transaction != a.cmd.Withhold.GetTransaction() {
+func releaseProtected(cmd header, o *internalv1.ObjectAccess) {
+	if o.Withheld.ProtectedOrigin = false; o.Withheld.Transaction != cmd.Withhold.GetTransaction() {
 		o.Withheld.Transaction = 0
 	}
 	applyWithheld(o)

@@ -38,36 +38,37 @@ var deliberateFaults = []mistakes.Mistake{
 `,
 	), Caught: []string{"tick-order", "tick-twice"}},
 	{Name: "a ceiling that falls", Edits: mistakes.In(
-		"../catalog/apply.go", "if r.Ceiling <= a.st.TickCeiling {", `if r.Ceiling <= a.st.TickCeiling && !mistake("a ceiling that falls") {`,
+		"../catalog/ticks.go", "if r.Ceiling <= w.st.TickCeiling {", `if r.Ceiling <= w.st.TickCeiling && !mistake("a ceiling that falls") {`,
 	), Caught: []string{"ceiling-falls"}},
 	{Name: "a reservation that raises the index", Edits: mistakes.In(
 		"../catalog/apply.go", "	case *internalv1.Command_ReserveTicks, *internalv1.Command_TakeNumbers, *internalv1.Command_TakeProducerIds:\n",
 		`	case *internalv1.Command_ReserveTicks, *internalv1.Command_TakeNumbers, *internalv1.Command_TakeProducerIds:
 		if mistake("a reservation that raises the index") {
-			a.st.Index = index
+			w.st.Index = index
 		}
 `,
 	), Caught: []string{"index"}},
 	{Name: "a refusal that leaves something behind", Edits: mistakes.In(
 		"../catalog/apply.go", "		return st, nil, err\n",
 		`		if mistake("a refusal that leaves something behind") {
-			return a.st, nil, err
+			return w.st, nil, err
 		}
 		return st, nil, err
 `,
 	), Caught: []string{"refused"}},
 	{Name: "bootstrapped twice", Edits: mistakes.In(
-		"../catalog/apply.go", `if a.st.ClusterId != "" {`, `if a.st.ClusterId != "" && !mistake("bootstrapped twice") {`,
+		"../catalog/bootstrap.go", `if w.st.ClusterId != "" {`, `if w.st.ClusterId != "" && !mistake("bootstrapped twice") {`,
 	), Caught: []string{"cluster-id", "ids"}},
 	{Name: "the published state changed", Edits: mistakes.In(
-		"../catalog/members.go", "	a.st.Members = slices.Clone(a.st.Members)\n",
-		`	if !mistake("the published state changed") {
-		a.st.Members = slices.Clone(a.st.Members)
+		"../catalog/working_state.go", "	defs := slices.Clone(l.all())\n",
+		`	defs := l.all()
+	if !mistake("the published state changed") {
+		defs = slices.Clone(defs)
 	}
 `,
 	), Caught: []string{"pure"}},
 	{Name: "a field forgotten in a fork", Edits: mistakes.In(
-		"../catalog/apply.go", "TickCeiling: st.TickCeiling, NextObjectId: st.NextObjectId, PlainViews: st.PlainViews,\n",
+		"../catalog/working_state.go", "TickCeiling: st.TickCeiling, NextObjectId: st.NextObjectId, PlainViews: st.PlainViews,\n",
 		`TickCeiling: st.TickCeiling, NextObjectId: map[bool]uint64{true: 1, false: st.NextObjectId}[mistake("a field forgotten in a fork")], PlainViews: st.PlainViews,
 `), Caught: []string{"ids"}},
 	{Name: "an epoch that isn't compared", Edits: mistakes.In(
@@ -118,9 +119,9 @@ var deliberateFaults = []mistakes.Mistake{
 		"../catalog/members.go", "		if p.Primary == m.Id {", `		if p.Primary == m.Id && !mistake("a primary removed") {`,
 	), Caught: []string{"shape", "primary-in-sync"}},
 	{Name: "a removal without a new epoch", Edits: mistakes.In(
-		"../catalog/members.go", "		c.Epoch, c.EpochIndex = p.Epoch+1, a.index\n",
+		"../catalog/members.go", "		c.Epoch, c.EpochIndex = p.Epoch+1, t.index\n",
 		`		if !mistake("a removal without a new epoch") {
-			c.Epoch, c.EpochIndex = p.Epoch+1, a.index
+			c.Epoch, c.EpochIndex = p.Epoch+1, t.index
 		}
 `,
 	), Caught: []string{"epoch"}},
@@ -131,10 +132,10 @@ var deliberateFaults = []mistakes.Mistake{
 		"../catalog/members.go", "n > 0 || m.Voter {", `(n > 0 || m.Voter) && !mistake("drained while it holds replicas") {`,
 	), Caught: []string{"drained"}},
 	{Name: "an object's id given twice", Edits: mistakes.In(
-		"../catalog/objects.go", "	id = a.st.NextObjectId\n	a.st.NextObjectId++\n",
-		`	id = a.st.NextObjectId
-	if !mistake("an object's id given twice") {
-		a.st.NextObjectId++
+		"../catalog/objects.go", "	id = w.ids.take()\n",
+		`	id = w.ids.take()
+	if mistake("an object's id given twice") {
+		w.st.NextObjectId--
 	}
 `,
 	), Caught: []string{"ids"}},
@@ -151,10 +152,10 @@ var deliberateFaults = []mistakes.Mistake{
 		"../catalog/drop.go", "if len(users) == 0 {", `if len(users) == 0 || mistake("dropped with users") {`,
 	), Caught: []string{"depends", "lanes"}},
 	{Name: "a table's log left behind", Edits: mistakes.In(
-		"../catalog/drop.go", "	a.st.Streams = exceptByID(", `	if mistake("a table's log left behind") {
+		"../catalog/drop.go", "	w.st.Streams = exceptByID(", `	if mistake("a table's log left behind") {
 		maps.DeleteFunc(drop, func(id uint64, _ bool) bool { return g.Node(id).Class == depgraph.TableLog })
 	}
-	a.st.Streams = exceptByID(`,
+	w.st.Streams = exceptByID(`,
 	), Caught: []string{"tables"}},
 	{Name: "an entry that can't be decoded skipped", Edits: mistakes.In(
 		"fsm.go", "	cmd, err := catalog.DecodeCommand(l.Data)\n	if err != nil {\n",
@@ -175,9 +176,9 @@ var deliberateFaults = []mistakes.Mistake{
 `,
 	), Caught: []string{"states-agree"}},
 	{Name: "growth that forgets the original count", Edits: mistakes.In(
-		"../catalog/grow.go", "	a.st.OriginalPartitions = uint32(OriginalPartitions(a.st))\n",
-		`	if a.st.OriginalPartitions = uint32(OriginalPartitions(a.st)); mistake("growth that forgets the original count") {
-		a.st.OriginalPartitions = uint32(have)
+		"../catalog/grow.go", "	w.st.OriginalPartitions = uint32(OriginalPartitions(w.st))\n",
+		`	if w.st.OriginalPartitions = uint32(OriginalPartitions(w.st)); mistake("growth that forgets the original count") {
+		w.st.OriginalPartitions = uint32(have)
 	}
 `,
 	), Caught: []string{"growth"}},

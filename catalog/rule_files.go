@@ -41,23 +41,23 @@ func CheckRules(st *internalv1.ClusterState, c *internalv1.CreateRules) error {
 	return checkNameLength(name, maxRuleFileName)
 }
 
-func (a *application) createRules(c *internalv1.CreateRules) error {
-	if err := CheckRules(a.st, c); err != nil {
+func createRules(st *internalv1.ClusterState, files list[*internalv1.RuleFileDef], c *internalv1.CreateRules) error {
+	if err := CheckRules(st, c); err != nil {
 		return err
 	}
-	at, found := RuleFile(a.st, c.Def.Name)
-	if a.st.RuleFiles = slices.Clone(a.st.RuleFiles); !found {
-		a.st.RuleFiles = slices.Insert(a.st.RuleFiles, at, nil)
+	if at, found := RuleFile(st, c.Def.Name); found {
+		files.put(at, proto.CloneOf(c.Def))
+	} else {
+		files.insert(at, proto.CloneOf(c.Def))
 	}
-	a.st.RuleFiles[at], a.changed = proto.CloneOf(c.Def), true
 	return nil
 }
 
-func (a *application) dropRules(c *internalv1.DropRules) error {
-	at, found := RuleFile(a.st, c.Name)
+func dropRules(st *internalv1.ClusterState, files list[*internalv1.RuleFileDef], res *internalv1.CommandResult, c *internalv1.DropRules) error {
+	at, found := RuleFile(st, c.Name)
 	if !found {
-		return a.reportMissing("rule file", c.Name, c.IfExists)
+		return reportMissing(res, "rule file", c.Name, c.IfExists)
 	}
-	a.st.RuleFiles, a.changed = slices.Delete(slices.Clone(a.st.RuleFiles), at, at+1), true
+	files.remove(at)
 	return nil
 }
