@@ -200,7 +200,10 @@ func (b *bucket) absent(ctx context.Context, name string) bool {
 func (b *bucket) List(ctx context.Context, folder string, fn func(Entry) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // else an iteration that is left goes on
-	for o := range b.client.ListObjectsIter(ctx, b.name, minio.ListObjectsOptions{Prefix: b.prefix + folder + "/", Recursive: true}) {
+	if folder != "" {
+		folder += "/"
+	}
+	for o := range b.client.ListObjectsIter(ctx, b.name, minio.ListObjectsOptions{Prefix: b.prefix + folder, Recursive: true}) {
 		if o.Err != nil {
 			return b.explain(o.Err, folder)
 		}

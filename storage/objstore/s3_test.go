@@ -1,0 +1,51 @@
+package objstore
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// openMock opens the archive s3://lake/DIRECTORY on a server that lists some keys, and answers all other requests with respond.
+func openMock(t *testing.T, directory string, keys []string, respond http.HandlerFunc) Store {
+	t.Helper()
+	t.Setenv("AWS_ACCESS_KEY_ID", "test")
+	t.Setenv("AWS_SECRET_ACCESS_KEY", "test")
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if !r.URL.Query().Has("list-type") {
+			respond(w, r)
+			return
+		}
+		fmt.Fprint(w, "<ListBucketResult>")
+		for _, key := range keys {
+			if strings.HasPrefix(key, r.URL.Query().Get("prefix")) {
+				fmt.Fprintf(w, "<Contents><Key>%s</Key></Contents>", key)
+			}
+		}
+		fmt.Fprint(w, "</ListBucketResult>")
+	}))
+	t.Cleanup(server.Close)
+	s, err := Open("s3://lake/" + directory + "?region=us-east-1&endpoint=" + server.URL)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return s
+}
+
+// Encrypted lists the root before it creates a data key. If it saw no files there, it would replace a lost key.
+func TestBucketListsItsRoot(t *testing.T) {
+	keys := []string{"prod/files/a.enc", "production/b"}
+	for directory, want := range map[string][]string{"prod": {"files/a.enc"}, "": keys} {
+		var got []string
+		err := openMock(t, directory, keys, http.NotFound).List(t.Context(), "", func(e Entry) error {
+			got = append(got, e.Name)
+			return nil
+		})
+		if err != nil || !slices.Equal(got, want) {
+			t.Errorf("the archive in %q has %q, %v; want %q", directory, got, err, want)
+		}
+	}
+}
