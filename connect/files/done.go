@@ -11,6 +11,7 @@ import (
 
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/storage/objstore"
 )
 
 // doneFiles remembers which files were read, because new files need not sort last. It stores a 64-bit hash of each name and a 32-bit hash of its version,
@@ -51,7 +52,7 @@ const (
 
 func digestOf(name string) uint64 { return xxhash.Sum64String(name) }
 
-func versionOf(e Entry) uint32 { return max(1, uint32(xxhash.Sum64String(e.Version))) }
+func versionOf(e objstore.Entry) uint32 { return max(1, uint32(xxhash.Sum64String(e.Version))) }
 
 func (d *doneFiles) load(from connect.Positions) error {
 	d.splits, d.byName = nil, map[uint64]*doneFile{}
@@ -99,7 +100,7 @@ func (d *doneFiles) endListing() {
 }
 
 // see notes that a file exists, and returns its state.
-func (d *doneFiles) see(e Entry) fileState {
+func (d *doneFiles) see(e objstore.Entry) fileState {
 	f := d.byName[digestOf(e.Name)]
 	if f == nil {
 		return fileNew
@@ -123,7 +124,7 @@ func (d *doneFiles) has(p place) bool {
 func (d *doneFiles) full() bool { return len(d.byName)-d.gone >= mostDone }
 
 // add records that a file was read.
-func (d *doneFiles) add(e Entry, to connect.Intake) {
+func (d *doneFiles) add(e objstore.Entry, to connect.Intake) {
 	f := d.byName[digestOf(e.Name)]
 	if f == nil {
 		f = &doneFile{name: digestOf(e.Name), split: d.room()}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/millrace/millrace/internal/tempfile"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/storage/objstore"
 )
 
 // fileSet gathers one file for each partition. The files are unlinked temporary files, so a crash leaves nothing behind.
@@ -131,7 +132,7 @@ func (s *fileSet) write(ctx context.Context, e entry, repeated bool) error {
 		if repeated {
 			if _, err := s.store.Stat(ctx, name(folder)); err == nil {
 				continue
-			} else if !errors.Is(err, ErrMissing) {
+			} else if !errors.Is(err, objstore.ErrMissing) {
 				return err
 			}
 		}
@@ -191,7 +192,7 @@ func (f *openFile) put(ctx context.Context, store Store, name string) error {
 		return err
 	}
 	size := f.temp.Size()
-	return store.Put(ctx, name, io.NewSectionReader(f.temp, 0, size), size)
+	return store.Upload(ctx, name, io.NewSectionReader(f.temp, 0, size), size)
 }
 
 // putRows encodes and stores a file at once.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/storage/objstore"
 )
 
 // icebergTable commits one sink's files to an Iceberg table exactly once.
@@ -113,7 +114,7 @@ func (t *icebergTable) removal() string {
 	return "delete the table's directory"
 }
 
-// load returns the current metadata, or ErrMissing.
+// load returns the current metadata, or objstore.ErrMissing.
 func (t *icebergTable) load(ctx context.Context) (*tableMetadata, error) {
 	m, err := t.catalog.load(ctx)
 	switch {
@@ -137,7 +138,7 @@ func (t *icebergTable) load(ctx context.Context) (*tableMetadata, error) {
 // reload is load for a table that must exist.
 func (t *icebergTable) reload(ctx context.Context) (*tableMetadata, error) {
 	m, err := t.load(ctx)
-	if errors.Is(err, ErrMissing) || err == nil && t.uuid != "" && t.uuid != m.UUID {
+	if errors.Is(err, objstore.ErrMissing) || err == nil && t.uuid != "" && t.uuid != m.UUID {
 		return nil, errDeleted
 	}
 	return m, err
@@ -172,7 +173,7 @@ func (t *icebergTable) check(ctx context.Context) (hasRows bool, err error) {
 	if err == nil && m.Properties[t.property(propertyEpoch)] == "" {
 		err = t.join(m, &tableUpdate{set: map[string]string{}})
 	}
-	if err != nil && !errors.Is(err, ErrMissing) {
+	if err != nil && !errors.Is(err, objstore.ErrMissing) {
 		return false, err
 	}
 	if t.files == nil {
@@ -196,7 +197,7 @@ func (t *icebergTable) update(ctx context.Context, prepare func(*tableMetadata, 
 		if err := prepare(m, u); err != nil || len(u.set) == 0 {
 			return u, err
 		}
-		if err := t.catalog.commit(ctx, m, u); !errors.Is(err, ErrExists) {
+		if err := t.catalog.commit(ctx, m, u); !errors.Is(err, objstore.ErrExists) {
 			return u, err
 		}
 	}
@@ -224,10 +225,10 @@ func (t *icebergTable) claim(m *tableMetadata, u *tableUpdate) error {
 // begin creates the table if necessary, fences older writers and reads the position.
 func (t *icebergTable) begin(ctx context.Context) error {
 	_, err := t.load(ctx)
-	if errors.Is(err, ErrMissing) {
+	if errors.Is(err, objstore.ErrMissing) {
 		err = t.catalog.create(ctx, t.shapes, newSpec(t.partitionBy))
 	}
-	if err != nil && !errors.Is(err, ErrExists) {
+	if err != nil && !errors.Is(err, objstore.ErrExists) {
 		return err
 	}
 	_, err = t.update(ctx, func(m *tableMetadata, u *tableUpdate) error {
@@ -280,7 +281,7 @@ func (t *icebergTable) commit(ctx context.Context, tick uint64, given fileChange
 		u.expire, err = t.stillExpirable(ctx, t.expirable(m, manifests), manifests)
 		return err
 	})
-	if errors.Is(err, ErrMissing) {
+	if errors.Is(err, objstore.ErrMissing) {
 		return t.damaged(err)
 	} else if err != nil {
 		return err
@@ -312,7 +313,7 @@ func (t *icebergTable) findWitness(ctx context.Context, m *tableMetadata) error 
 		t.witness = files[0]
 		err = t.statWitness(ctx)
 	}
-	if errors.Is(err, ErrMissing) {
+	if errors.Is(err, objstore.ErrMissing) {
 		return t.damaged(err)
 	}
 	return err
@@ -329,7 +330,7 @@ func (t *icebergTable) statWitness(ctx context.Context) error {
 	if err != nil { // there is no witness, or another writer stored it elsewhere
 		return nil
 	}
-	if _, err = t.files.store.Stat(ctx, name); errors.Is(err, ErrMissing) {
+	if _, err = t.files.store.Stat(ctx, name); errors.Is(err, objstore.ErrMissing) {
 		return fault.Wrap(fault.NotFound, err, "%s", t.witness)
 	}
 	return err
@@ -337,7 +338,7 @@ func (t *icebergTable) statWitness(ctx context.Context) error {
 
 // probe fails if the table's files have been deleted.
 func (t *icebergTable) probe(ctx context.Context) error {
-	if err := t.statWitness(ctx); !errors.Is(err, ErrMissing) {
+	if err := t.statWitness(ctx); !errors.Is(err, objstore.ErrMissing) {
 		return err
 	}
 	// Compaction followed by expiry deletes the witness too.

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/connect"
+	"github.com/millrace/millrace/storage/objstore"
 	"github.com/millrace/millrace/test/kit/sinkcheck"
 )
 
@@ -50,7 +51,7 @@ func readTable(ctx context.Context, m *memory) ([]sinkcheck.Row, error) {
 func newestMetadata(ctx context.Context, m *memory) (*tableMetadata, error) {
 	c, meta := &directoryCatalog{store: m, folder: "out"}, &tableMetadata{}
 	version, err := c.newestListed(ctx)
-	if errors.Is(err, ErrMissing) {
+	if errors.Is(err, objstore.ErrMissing) {
 		return meta, nil
 	} else if err != nil {
 		return nil, err

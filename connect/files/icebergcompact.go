@@ -12,6 +12,7 @@ import (
 	"github.com/parquet-go/parquet-go"
 
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/storage/objstore"
 )
 
 const (
@@ -39,7 +40,7 @@ func (t *icebergTable) maintain(ctx context.Context) error {
 		t.log.Warn("the table is not compacted until the sink restarts", "error", err) // appending does not need the other files
 		t.compacts = false
 		return nil
-	case errors.Is(err, ErrMissing):
+	case errors.Is(err, objstore.ErrMissing):
 		return t.damaged(err)
 	case err != nil:
 		return err

@@ -16,6 +16,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/storage/objstore"
 )
 
 // directoryCatalog keeps a table's metadata as Iceberg's Hadoop catalog does: in numbered files such as metadata/v12.metadata.json, with
@@ -42,12 +43,12 @@ func (c *directoryCatalog) hint() string { return path.Join(c.folder, "metadata"
 
 func (c *directoryCatalog) load(ctx context.Context) (*tableMetadata, error) {
 	hint, err := readAll(ctx, c.store, c.hint())
-	if err != nil && !errors.Is(err, ErrMissing) {
+	if err != nil && !errors.Is(err, objstore.ErrMissing) {
 		return nil, err
 	}
 	hinted, _ := strconv.Atoi(strings.TrimSpace(string(hint))) // an unreadable hint leads to a listing
 	version, text, err := c.newestFrom(ctx, max(hinted, c.version))
-	if errors.Is(err, ErrMissing) {
+	if errors.Is(err, objstore.ErrMissing) {
 		if version, err = c.newestListed(ctx); err == nil {
 			version, text, err = c.newestFrom(ctx, version)
 		}
@@ -76,7 +77,7 @@ func (c *directoryCatalog) newestFrom(ctx context.Context, version int) (int, []
 	newest, err := readAll(ctx, c.store, c.file(version))
 	for err == nil {
 		var next []byte
-		if next, err = readAll(ctx, c.store, c.file(version+1)); errors.Is(err, ErrMissing) {
+		if next, err = readAll(ctx, c.store, c.file(version+1)); errors.Is(err, objstore.ErrMissing) {
 			return version, newest, nil
 		}
 		version, newest = version+1, next
@@ -86,7 +87,7 @@ func (c *directoryCatalog) newestFrom(ctx context.Context, version int) (int, []
 
 func (c *directoryCatalog) newestListed(ctx context.Context) (int, error) {
 	newest := 0
-	err := c.store.List(ctx, path.Join(c.folder, "metadata"), func(e Entry) error {
+	err := c.store.List(ctx, path.Join(c.folder, "metadata"), func(e objstore.Entry) error {
 		name := path.Base(e.Name)
 		number, isMetadata := strings.CutSuffix(name, ".metadata.json")
 		n, err := strconv.Atoi(strings.TrimPrefix(number, "v"))
@@ -99,7 +100,7 @@ func (c *directoryCatalog) newestListed(ctx context.Context) (int, error) {
 		return nil
 	})
 	if err == nil && newest == 0 {
-		err = ErrMissing
+		err = objstore.ErrMissing
 	}
 	return newest, err
 }
@@ -110,7 +111,7 @@ func (c *directoryCatalog) removeAbandoned(ctx context.Context, version int) err
 	if err == nil && e.Size == 0 && time.Since(e.Modified) > abandonedAfter {
 		err = c.store.Delete(ctx, e.Name)
 	}
-	if err != nil && !errors.Is(err, ErrMissing) {
+	if err != nil && !errors.Is(err, objstore.ErrMissing) {
 		return err
 	}
 	return fault.New(fault.Unavailable, "%s is incomplete; unless another writer is at work, delete this file", c.store.URL(c.file(version)))
@@ -209,7 +210,7 @@ func (c *directoryCatalog) save(ctx context.Context, d document) error {
 	}
 	// Without its predecessor, the new version continues a deleted table, or this writer stalled for so long that the number was free again.
 	if c.version > 0 {
-		if _, err := c.store.Stat(ctx, c.file(c.version)); errors.Is(err, ErrMissing) {
+		if _, err := c.store.Stat(ctx, c.file(c.version)); errors.Is(err, objstore.ErrMissing) {
 			return errors.Join(errDeleted, c.store.Delete(ctx, c.file(c.version+1)))
 		} else if err != nil {
 			return err
@@ -231,7 +232,7 @@ const ownPrefix = `{"current-schema-id":`
 // deleteOwnVersion deletes a metadata file unless another program wrote it.
 func (c *directoryCatalog) deleteOwnVersion(ctx context.Context, version int) error {
 	r, err := c.store.Open(ctx, c.file(version))
-	if errors.Is(err, ErrMissing) {
+	if errors.Is(err, objstore.ErrMissing) {
 		return nil
 	} else if err != nil {
 		return err
@@ -246,5 +247,5 @@ func (c *directoryCatalog) deleteOwnVersion(ctx context.Context, version int) er
 
 func (c *directoryCatalog) writeHint(ctx context.Context) error {
 	hint := strconv.Itoa(c.version)
-	return c.store.Put(ctx, c.hint(), strings.NewReader(hint), int64(len(hint)))
+	return c.store.Put(ctx, c.hint(), []byte(hint))
 }

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strconv"
 	"time"
+
+	"github.com/millrace/millrace/storage/objstore"
 )
 
 // expireAtMost bounds the snapshots that one commit expires, and those whose files await deletion.
@@ -102,7 +104,7 @@ func (t *icebergTable) deleteExpired(ctx context.Context) error {
 	for _, s := range expired {
 		newest = max(newest, s.Sequence)
 		manifests, err := t.files.manifests(ctx, s)
-		if err != nil && !errors.Is(err, ErrMissing) {
+		if err != nil && !errors.Is(err, objstore.ErrMissing) {
 			return err
 		}
 		for _, f := range manifests {
@@ -143,7 +145,7 @@ func (t *icebergTable) unreferencedFiles(ctx context.Context, dead, live map[str
 	files := map[string]bool{}
 	for url := range dead {
 		listed, err := t.files.liveFiles(ctx, url)
-		if err != nil && !errors.Is(err, ErrMissing) {
+		if err != nil && !errors.Is(err, objstore.ErrMissing) {
 			return nil, err
 		}
 		for _, file := range listed {

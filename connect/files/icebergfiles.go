@@ -19,6 +19,7 @@ import (
 	"github.com/twmb/avro/ocf"
 
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/storage/objstore"
 )
 
 // tableFiles reads and writes the files below a table's location.
@@ -96,7 +97,7 @@ func readAvro[T any](ctx context.Context, t *tableFiles, url string, fn func(ite
 		return err
 	}
 	content, err := readAll(ctx, t.store, name)
-	if errors.Is(err, ErrMissing) {
+	if errors.Is(err, objstore.ErrMissing) {
 		return fmt.Errorf("%s: %w", url, err)
 	} else if err != nil {
 		return err
@@ -232,5 +233,5 @@ func writeAvro[T any](ctx context.Context, t *tableFiles, base, schema string, h
 		return "", 0, err
 	}
 	name, size := path.Join(t.folder, "metadata", base), int64(out.Len())
-	return t.url(name), size, t.store.Put(ctx, name, bytes.NewReader(out.Bytes()), size)
+	return t.url(name), size, t.store.Upload(ctx, name, bytes.NewReader(out.Bytes()), size)
 }

@@ -10,12 +10,12 @@ import (
 
 // icebergCatalog stores the metadata of one table.
 type icebergCatalog interface {
-	// load returns the current metadata, or ErrMissing.
+	// load returns the current metadata, or objstore.ErrMissing.
 	load(ctx context.Context) (*tableMetadata, error)
-	// create creates an empty table, or returns ErrExists.
+	// create creates an empty table, or returns objstore.ErrExists.
 	create(ctx context.Context, shapes []*shape, spec partitionSpec) error
-	// commit applies an update to base, the result of the last load. It returns ErrExists if the table has changed since. After any error, including
-	// ErrExists, the update may have been applied.
+	// commit applies an update to base, the result of the last load. It returns objstore.ErrExists if the table has changed since. After any error, including
+	// objstore.ErrExists, the update may have been applied.
 	commit(ctx context.Context, base *tableMetadata, u *tableUpdate) error
 }
 

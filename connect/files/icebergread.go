@@ -14,6 +14,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/tempfile"
 	"github.com/millrace/millrace/record/parquetfile"
+	"github.com/millrace/millrace/storage/objstore"
 )
 
 const (
@@ -63,7 +64,7 @@ func (t *icebergTable) download(ctx context.Context, f *liveFile, fn func(io.Rea
 		return err
 	}
 	defer r.temp.Close()
-	if err = fn(r); errors.Is(r.err, ErrMissing) {
+	if err = fn(r); errors.Is(r.err, objstore.ErrMissing) {
 		return t.damaged(fmt.Errorf("%s: %w", f.path, r.err))
 	}
 	return cmp.Or(r.err, err)

@@ -18,6 +18,7 @@ import (
 
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/storage/objstore"
 )
 
 // CatalogOptions are the connection options for an Iceberg REST catalog.
@@ -240,7 +241,7 @@ func (c *restCatalog) load(ctx context.Context) (*tableMetadata, error) {
 	}
 	err := c.client.call(ctx, http.MethodGet, c.table(), nil, &response)
 	if statusOf(err) == http.StatusNotFound {
-		return nil, ErrMissing
+		return nil, objstore.ErrMissing
 	}
 	c.token = response.Config.Token
 	return &response.Metadata, err
@@ -258,7 +259,7 @@ func (c *restCatalog) create(ctx context.Context, shapes []*shape, spec partitio
 		}
 	}
 	if statusOf(err) == http.StatusConflict {
-		return ErrExists
+		return objstore.ErrExists
 	}
 	return err
 }
@@ -309,11 +310,11 @@ func (c *restCatalog) commit(ctx context.Context, base *tableMetadata, u *tableU
 		if now, loadErr := c.load(ctx); connect.IsOutage(loadErr) {
 			return loadErr
 		} else if loadErr == nil && now.LastSequence != base.LastSequence {
-			return ErrExists
+			return objstore.ErrExists
 		}
 	}
 	if statusOf(err) == http.StatusConflict {
-		return ErrExists
+		return objstore.ErrExists
 	}
 	return err
 }

@@ -83,7 +83,7 @@ func (w *tableWriter) flush(ctx context.Context) error {
 	name := path.Join(t.files.folder, "data", fmt.Sprintf("%s-%016d-%s-%s.parquet", fileName(t.name), w.tick, t.files.tag, strings.ToLower(rand.Text()[:12])))
 	f := dataFile{Content: w.content, Path: t.files.url(name), Format: "PARQUET", Partition: w.tuple.record(), Records: int64(w.enc.rows), Size: w.enc.out.n}
 	w.addStatistics(&f)
-	if err := t.files.store.Put(ctx, name, io.NewSectionReader(w.temp, 0, f.Size), f.Size); err != nil {
+	if err := t.files.store.Upload(ctx, name, io.NewSectionReader(w.temp, 0, f.Size), f.Size); err != nil {
 		return err
 	}
 	w.files = append(w.files, addedFile{f, w.tuple.typ})

@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/storage/objstore"
 )
 
 // journalFolder is stored beside a sink's files. Spark, Hive and others ignore names that start with an underscore.
@@ -83,7 +84,7 @@ func (j *journal) readLast(ctx context.Context, numbers []uint64) error {
 	j.number = numbers[len(numbers)-1]
 	for _, number := range slices.Backward(numbers) {
 		text, err := readAll(ctx, j.store, j.name(number))
-		if errors.Is(err, ErrMissing) { // another writer is advancing the journal, or it is being deleted
+		if errors.Is(err, objstore.ErrMissing) { // another writer is advancing the journal, or it is being deleted
 			return errFenced
 		}
 		// In HDFS a crash can truncate the last entries. They never took effect.
@@ -102,7 +103,7 @@ func (j *journal) readLast(ctx context.Context, numbers []uint64) error {
 func (j *journal) numbers(ctx context.Context) ([]uint64, error) {
 	var numbers []uint64
 	j.anchorFound = false
-	err := j.store.List(ctx, j.folder, func(e Entry) error {
+	err := j.store.List(ctx, j.folder, func(e objstore.Entry) error {
 		j.anchorFound = j.anchorFound || e.Name == j.anchor()
 		if n, err := strconv.ParseUint(strings.TrimSuffix(path.Base(e.Name), ".json"), 10, 64); err == nil && e.Name == j.name(n) {
 			numbers = append(numbers, n)
@@ -124,7 +125,7 @@ func (j *journal) delete(ctx context.Context, numbers []uint64) error {
 // append writes the next entry. It returns errFenced or errDeleted if this writer must stop.
 func (j *journal) append(ctx context.Context, e entry) error {
 	if !j.last.Anchored {
-		if err := j.store.Put(ctx, j.anchor(), strings.NewReader("1"), 1); err != nil {
+		if err := j.store.Put(ctx, j.anchor(), []byte("1")); err != nil {
 			return err
 		}
 	}
@@ -134,7 +135,7 @@ func (j *journal) append(ctx context.Context, e entry) error {
 		return err
 	}
 	next := j.number + 1
-	if err = createOnce(ctx, j.store, j.name(next), text); errors.Is(err, ErrExists) {
+	if err = createOnce(ctx, j.store, j.name(next), text); errors.Is(err, objstore.ErrExists) {
 		return errFenced
 	} else if err != nil {
 		return err

@@ -12,6 +12,7 @@ import (
 
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/storage/objstore"
 )
 
 // memory is a Store. Its calls fail from one on, as those of a writer that dies do.
@@ -37,7 +38,11 @@ func (m *memory) call() error {
 	return nil
 }
 
-func (m *memory) Put(_ context.Context, name string, content io.ReadSeeker, _ int64) error {
+func (m *memory) Put(ctx context.Context, name string, content []byte) error {
+	return m.Upload(ctx, name, bytes.NewReader(content), int64(len(content)))
+}
+
+func (m *memory) Upload(_ context.Context, name string, content io.ReadSeeker, _ int64) error {
 	b, err := io.ReadAll(content)
 	if err != nil {
 		return err
@@ -65,7 +70,7 @@ func (m *memory) create(name string, content []byte) error {
 		return err
 	}
 	if _, ok := m.files[name]; ok {
-		return ErrExists
+		return objstore.ErrExists
 	}
 	m.files[name] = bytes.Clone(content)
 	return nil
@@ -77,7 +82,7 @@ func (m *memory) names() []string {
 	return slices.Sorted(maps.Keys(m.files))
 }
 
-func (m *memory) List(ctx context.Context, folder string, fn func(Entry) error) error {
+func (m *memory) List(ctx context.Context, folder string, fn func(objstore.Entry) error) error {
 	for _, name := range m.names() {
 		if strings.HasPrefix(name, folder+"/") {
 			e, err := m.Stat(ctx, name)
@@ -92,14 +97,14 @@ func (m *memory) List(ctx context.Context, folder string, fn func(Entry) error) 
 	return nil
 }
 
-func (m *memory) Stat(_ context.Context, name string) (Entry, error) {
+func (m *memory) Stat(_ context.Context, name string) (objstore.Entry, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	b, ok := m.files[name]
 	if !ok {
-		return Entry{}, ErrMissing
+		return objstore.Entry{}, objstore.ErrMissing
 	}
-	return Entry{Name: name, Size: int64(len(b)), Modified: time.Now(), Version: string(b)}, nil
+	return objstore.Entry{Name: name, Size: int64(len(b)), Modified: time.Now(), Version: string(b)}, nil
 }
 
 // remove deletes the files with a prefix.
@@ -114,7 +119,7 @@ func (m *memory) Open(_ context.Context, name string) (io.ReadCloser, error) {
 	defer m.mu.Unlock()
 	b, ok := m.files[name]
 	if !ok {
-		return nil, ErrMissing
+		return nil, objstore.ErrMissing
 	}
 	return io.NopCloser(bytes.NewReader(b)), m.call()
 }
@@ -124,7 +129,7 @@ func (m *memory) ReadAt(_ context.Context, name string, dst []byte, position int
 	defer m.mu.Unlock()
 	b, ok := m.files[name]
 	if !ok {
-		return ErrMissing
+		return objstore.ErrMissing
 	}
 	copy(dst, b[position:])
 	return m.call()

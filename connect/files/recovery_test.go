@@ -12,6 +12,7 @@ import (
 
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/storage/objstore"
 )
 
 var (
@@ -29,7 +30,7 @@ func eachFormat(t *testing.T, test func(t *testing.T, d *driver)) {
 // TestLostResponse answers every conditional write as S3 does when the client has repeated it.
 func TestLostResponse(t *testing.T) {
 	eachFormat(t, func(t *testing.T, d *driver) {
-		d.m.afterCreate = func(string) error { return ErrExists }
+		d.m.afterCreate = func(string) error { return objstore.ErrExists }
 		d.must(d.start(), d.write(1, false, 1), d.write(2, false, 2), d.start(), d.write(3, false, 3))
 		d.expect(1, 2, 3)
 	})
@@ -202,7 +203,7 @@ func TestRoundNumeric(t *testing.T) {
 type unconditional struct{ *memory }
 
 func (u unconditional) Create(ctx context.Context, name string, content []byte) error {
-	return u.Put(ctx, name, strings.NewReader(string(content)), int64(len(content)))
+	return u.Put(ctx, name, content)
 }
 
 func TestServerWithoutConditionalWrites(t *testing.T) {
@@ -235,7 +236,7 @@ func TestSourceNameIsReused(t *testing.T) {
 	if err := d.load(nil); err != nil {
 		t.Fatal(err)
 	}
-	monday, tuesday := Entry{Name: "export.csv", Version: "1"}, Entry{Name: "export.csv", Version: "2"}
+	monday, tuesday := objstore.Entry{Name: "export.csv", Version: "1"}, objstore.Entry{Name: "export.csv", Version: "2"}
 	d.add(monday, in)
 	overwritten := d.see(tuesday)
 	d.beginListing()
@@ -275,7 +276,7 @@ func FuzzDonePosition(f *testing.F) {
 		if d.load(connect.Positions{split: text}) != nil {
 			return
 		}
-		e := Entry{Name: "a", Version: "1"}
+		e := objstore.Entry{Name: "a", Version: "1"}
 		if d.add(e, &intake{positions: connect.Positions{}}); d.see(e) != fileRead {
 			t.Error("the file is not remembered")
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/storage/objstore"
 )
 
 // Columns of the envelope "changes".
@@ -135,7 +136,7 @@ func (s *sink) Check(ctx context.Context) error {
 	if err := checkWritable(ctx, s.store, s.layout.root); err != nil {
 		return err
 	}
-	err := s.store.List(ctx, s.layout.root, func(e Entry) error {
+	err := s.store.List(ctx, s.layout.root, func(e objstore.Entry) error {
 		if Hidden(strings.TrimPrefix(e.Name, s.layout.root)) {
 			return nil
 		}
@@ -192,7 +193,7 @@ func (s *sink) startOver(ctx context.Context) error {
 		return errFenced
 	}
 	var escaped []string
-	err := s.store.List(ctx, s.layout.root, func(e Entry) error {
+	err := s.store.List(ctx, s.layout.root, func(e objstore.Entry) error {
 		match := own.FindStringSubmatch(path.Base(e.Name))
 		if match == nil || Hidden(path.Base(e.Name)) {
 			return nil
@@ -220,7 +221,7 @@ func (s *sink) deleteUnfinished(ctx context.Context) error {
 	last := s.journal.last
 	pattern := regexp.MustCompile(fmt.Sprintf(`^%s-%016d-\d+%s$`, regexp.QuoteMeta(last.Name), last.Writing, regexp.QuoteMeta(last.Tag+s.layout.suffix)))
 	var names []string
-	err := s.store.List(ctx, s.layout.root, func(e Entry) error {
+	err := s.store.List(ctx, s.layout.root, func(e objstore.Entry) error {
 		if pattern.MatchString(path.Base(e.Name)) {
 			names = append(names, e.Name)
 		}

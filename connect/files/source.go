@@ -18,6 +18,7 @@ import (
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/datafile"
 	"github.com/millrace/millrace/record/formats"
+	"github.com/millrace/millrace/storage/objstore"
 )
 
 // Bounds of what a source has in memory.
@@ -94,7 +95,7 @@ func Hidden(name string) bool {
 var tableLog = regexp.MustCompile(`(^|/)(metadata/[^/]*\.metadata\.json|_delta_log/\d{20}\.json|\.hoodie/hoodie\.properties)$`)
 
 // wants reports whether a file is to be read. Hidden files and files that are being copied are not.
-func (s *source) wants(e Entry) bool {
+func (s *source) wants(e objstore.Entry) bool {
 	below := s.below(e.Name)
 	if e.Size == 0 || strings.HasSuffix(below, "._COPYING_") || strings.HasSuffix(below, ".tmp") || Hidden(below) {
 		return false
@@ -110,9 +111,9 @@ func (s *source) wants(e Entry) bool {
 }
 
 // look calls fn for each file to be read. The path may name a single file.
-func (s *source) look(ctx context.Context, fn func(Entry) error) error {
+func (s *source) look(ctx context.Context, fn func(objstore.Entry) error) error {
 	found := false
-	err := s.store.List(ctx, s.folder, func(e Entry) error {
+	err := s.store.List(ctx, s.folder, func(e objstore.Entry) error {
 		found = true
 		if s.match == "" && tableLog.MatchString(s.below(e.Name)) {
 			return fault.New(fault.Unsupported, "%s belongs to an Iceberg, Delta Lake or Hudi table, whose files include deleted and uncommitted rows; "+
@@ -151,7 +152,7 @@ func (s *source) Describe(ctx context.Context) (*connect.Description, error) {
 		d.Format = formats.Raw
 	}
 	first, listed := "", 0
-	err := s.look(ctx, func(e Entry) error {
+	err := s.look(ctx, func(e objstore.Entry) error {
 		first = cmp.Or(first, e.Name)
 		if listed++; listed == describeListed {
 			return errEnough
@@ -235,10 +236,10 @@ func (s *source) Read(ctx context.Context, from connect.Positions, to connect.In
 
 // readNew reads the new files, and reports those that have changed. more is true if it left some for the next call.
 func (s *source) readNew(ctx context.Context, to connect.Intake) (more bool, err error) {
-	var files []Entry
+	var files []objstore.Entry
 	begun := false
 	s.done.beginListing()
-	err = s.look(ctx, func(e Entry) error {
+	err = s.look(ctx, func(e objstore.Entry) error {
 		switch state := s.done.see(e); {
 		case state == fileRead:
 		case e.Name == s.current.Name: // it comes first, because the position has room for only one unfinished file
@@ -285,7 +286,7 @@ func (s *source) abandon(ctx context.Context, to connect.Intake) error {
 var errChanged = errors.New("the file changed after it had been read, and its new contents are ignored; to load them, copy the file to a new name")
 
 // handle reads a file, or makes a dead letter that says why it cannot be read.
-func (s *source) handle(ctx context.Context, e Entry, to connect.Intake) (err error) {
+func (s *source) handle(ctx context.Context, e objstore.Entry, to connect.Intake) (err error) {
 	state, version := s.done.see(e), versionOf(e)
 	if state == fileNew && s.done.full() {
 		return fault.New(fault.Exhausted, "%s has more than %d files that were read; delete or move old ones", s.store.URL(s.folder), mostDone)
@@ -300,7 +301,7 @@ func (s *source) handle(ctx context.Context, e Entry, to connect.Intake) (err er
 		s.current.Version = version
 		err = s.readFile(ctx, e, to)
 	}
-	if errors.Is(err, ErrMissing) {
+	if errors.Is(err, objstore.ErrMissing) {
 		return s.abandon(ctx, to)
 	}
 	if broken, ok := errors.AsType[*brokenFile](err); ok {
@@ -326,7 +327,7 @@ func (s *source) report(ctx context.Context, to connect.Intake, reason error) er
 }
 
 // readFile reads a file from the current place on. A *brokenFile means that the rest cannot be read.
-func (s *source) readFile(ctx context.Context, e Entry, to connect.Intake) error {
+func (s *source) readFile(ctx context.Context, e objstore.Entry, to connect.Intake) error {
 	r, err := s.store.Open(ctx, e.Name)
 	if err != nil {
 		return err

@@ -14,27 +14,17 @@ import (
 
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/storage/objstore"
 )
 
-// Store keeps files under slash-separated names. Temporary errors are of kind fault.Unavailable, and every error names the file.
+// Store is an object store with what sources and sinks need in addition. Every error names the file. URL returns the name by which other programs
+// know a file, such as s3://bucket/directory/file. Create is for small files, and in HDFS a crash may leave one truncated.
 type Store interface {
-	// Put writes a file atomically, and replaces a file of the same name.
-	Put(ctx context.Context, name string, content io.ReadSeeker, size int64) error
-	// Create writes a small file, or returns ErrExists. Of concurrent calls at most one succeeds. ErrExists may also mean that this call wrote the file,
-	// lost the response and retried.
-	Create(ctx context.Context, name string, content []byte) error
-	// List calls fn for each file in a directory and its subdirectories, ordered by name. A missing directory has no files. An error of fn is returned.
-	List(ctx context.Context, folder string, fn func(Entry) error) error
-	// Stat describes a file, or returns ErrMissing.
-	Stat(ctx context.Context, name string) (Entry, error)
-	// Open reads a file, or returns ErrMissing.
-	Open(ctx context.Context, name string) (io.ReadCloser, error)
-	// ReadAt fills dst from a position in a file, or returns ErrMissing.
-	ReadAt(ctx context.Context, name string, dst []byte, position int64) error
-	// Delete removes a file. A missing file is not an error.
-	Delete(ctx context.Context, name string) error
-	// URL returns the name by which other programs know a file, such as s3://bucket/directory/file.
-	URL(name string) string
+	objstore.Store
+	// Upload is Put for content that need not fit into memory.
+	Upload(ctx context.Context, name string, content io.ReadSeeker, size int64) error
+	// Stat describes a file, or returns objstore.ErrMissing.
+	Stat(ctx context.Context, name string) (objstore.Entry, error)
 	Close() error
 }
 
@@ -50,20 +40,6 @@ func vet(ctx context.Context, store Store, folder string) error {
 	}
 	return nil
 }
-
-// Entry is a file in a Store.
-type Entry struct {
-	Name     string // from the store's root, as the methods of Store expect it
-	Size     int64
-	Modified time.Time
-	Version  string // changes when the content changes
-}
-
-// Errors of a Store.
-var (
-	ErrExists  = errors.New("the file already exists")
-	ErrMissing = errors.New("the file does not exist")
-)
 
 // Opener opens the store that the options describe, and returns the directory in it that location names. location has the form of the option path.
 type Opener func(ctx context.Context, o connect.Options, location string) (store Store, folder string, err error)
@@ -87,12 +63,12 @@ func readAll(ctx context.Context, store Store, name string) ([]byte, error) {
 // createOnce is Store.Create for content that no other writer produces. It recognizes its own write after a lost response.
 func createOnce(ctx context.Context, store Store, name string, content []byte) error {
 	err := store.Create(ctx, name, content)
-	if !errors.Is(err, ErrExists) {
+	if !errors.Is(err, objstore.ErrExists) {
 		return err
 	}
 	stored, err := readAll(ctx, store, name)
-	if errors.Is(err, ErrMissing) || err == nil && !bytes.Equal(stored, content) {
-		return ErrExists
+	if errors.Is(err, objstore.ErrMissing) || err == nil && !bytes.Equal(stored, content) {
+		return objstore.ErrExists
 	}
 	return err
 }
@@ -111,8 +87,8 @@ func checkWritable(ctx context.Context, store Store, root string) error {
 	switch {
 	case err == nil:
 		err = fault.New(fault.Unsupported, "the server of %s ignores If-None-Match, so rows could be written twice; use a server version with conditional writes", store.URL(root))
-	case errors.Is(err, ErrExists):
-		err = store.List(ctx, folder, func(Entry) error { return nil })
+	case errors.Is(err, objstore.ErrExists):
+		err = store.List(ctx, folder, func(objstore.Entry) error { return nil })
 	}
 	return errors.Join(err, store.Delete(ctx, name))
 }

@@ -11,12 +11,12 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/millrace/millrace/connect/files"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/storage/objstore"
 )
 
-// archive is an objstore.Store in HDFS. It connects when it is first used.
+// archive is a directory of a store, with the guarantees that backups and tiered storage need in addition: it connects when it is first used, each
+// call ends with its context, concurrent calls of Put do not share a temporary file, and Create is atomic.
 type archive struct {
 	namenodes     []string
 	root, user    string
@@ -81,12 +81,6 @@ func call[T any](ctx context.Context, a *archive, fn func(*store) (T, error)) (T
 	}()
 	select {
 	case r := <-done:
-		switch {
-		case errors.Is(r.err, files.ErrMissing):
-			r.err = objstore.ErrMissing
-		case errors.Is(r.err, files.ErrExists):
-			r.err = objstore.ErrExists
-		}
 		return r.value, r.err
 	case <-ctx.Done():
 		var none T
@@ -147,9 +141,10 @@ func (a *archive) ReadAt(ctx context.Context, name string, dst []byte, position 
 // List implements objstore.Store.
 func (a *archive) List(ctx context.Context, directory string, fn func(objstore.Entry) error) error {
 	found, err := call(ctx, a, func(s *store) (found []objstore.Entry, err error) {
-		err = s.List(ctx, a.path(directory), func(e files.Entry) error {
+		err = s.List(ctx, a.path(directory), func(e objstore.Entry) error {
 			if !strings.HasPrefix(path.Base(e.Name), ".") || objstore.IsTemporary(e.Name) {
-				found = append(found, objstore.Entry{Name: strings.TrimPrefix(e.Name, a.root+"/"), Size: e.Size, Modified: e.Modified})
+				e.Name = strings.TrimPrefix(e.Name, a.root+"/")
+				found = append(found, e)
 			}
 			return nil
 		})

@@ -1,6 +1,7 @@
 package hdfs
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -36,7 +37,11 @@ func (s *store) Vet(ctx context.Context, folder string) error {
 // aside is what a file is called until it is whole. Readers pass over such names.
 func aside(name string) string { return path.Join(path.Dir(name), "."+path.Base(name)+".writing") }
 
-func (s *store) Put(ctx context.Context, name string, content io.ReadSeeker, _ int64) error {
+func (s *store) Put(ctx context.Context, name string, content []byte) error {
+	return s.Upload(ctx, name, bytes.NewReader(content), int64(len(content)))
+}
+
+func (s *store) Upload(ctx context.Context, name string, content io.ReadSeeker, _ int64) error {
 	name = "/" + name
 	temp := aside(name)
 	if err := s.client.Remove(temp); err != nil && !errors.Is(err, os.ErrNotExist) {
@@ -97,7 +102,7 @@ func (r *untilDone) Read(p []byte) (int, error) {
 func (s *store) Create(ctx context.Context, name string, content []byte) error {
 	err := s.create(ctx, "/"+name, strings.NewReader(string(content)))
 	if errors.Is(err, os.ErrExist) {
-		return files.ErrExists
+		return objstore.ErrExists
 	}
 	return err
 }
@@ -105,12 +110,12 @@ func (s *store) Create(ctx context.Context, name string, content []byte) error {
 // tableLogs are the hidden directories by which a source recognizes a table, which it must not read as plain files.
 var tableLogs = []string{"_delta_log", ".hoodie"}
 
-func (s *store) List(ctx context.Context, folder string, fn func(files.Entry) error) error {
+func (s *store) List(ctx context.Context, folder string, fn func(objstore.Entry) error) error {
 	return s.list(ctx, folder, false, fn)
 }
 
 // list skips a hidden directory that it may not read, such as the staging directory of another user's job.
-func (s *store) list(ctx context.Context, folder string, hidden bool, fn func(files.Entry) error) error {
+func (s *store) list(ctx context.Context, folder string, hidden bool, fn func(objstore.Entry) error) error {
 	found, err := s.client.ReadDir("/" + folder)
 	if errors.Is(err, os.ErrNotExist) || hidden && errors.Is(err, os.ErrPermission) {
 		return nil
@@ -147,17 +152,17 @@ func (s *store) list(ctx context.Context, folder string, hidden bool, fn func(fi
 	return nil
 }
 
-func entryOf(name string, f os.FileInfo) files.Entry {
-	return files.Entry{Name: name, Size: f.Size(), Modified: f.ModTime(), Version: fmt.Sprint(f.Size(), " ", f.ModTime().UnixMilli())}
+func entryOf(name string, f os.FileInfo) objstore.Entry {
+	return objstore.Entry{Name: name, Size: f.Size(), Modified: f.ModTime(), Version: fmt.Sprint(f.Size(), " ", f.ModTime().UnixMilli())}
 }
 
-func (s *store) Stat(ctx context.Context, name string) (files.Entry, error) {
+func (s *store) Stat(ctx context.Context, name string) (objstore.Entry, error) {
 	f, err := s.client.Stat("/" + name)
 	if errors.Is(err, os.ErrNotExist) || err == nil && f.IsDir() {
-		return files.Entry{}, files.ErrMissing
+		return objstore.Entry{}, objstore.ErrMissing
 	}
 	if err != nil {
-		return files.Entry{}, explain(err, "/"+name)
+		return objstore.Entry{}, explain(err, "/"+name)
 	}
 	connect.Advanced(ctx)
 	return entryOf(name, f), nil
@@ -166,7 +171,7 @@ func (s *store) Stat(ctx context.Context, name string) (files.Entry, error) {
 func (s *store) openFile(name string) (*hdfs.FileReader, error) {
 	f, err := s.client.Open("/" + name)
 	if errors.Is(err, os.ErrNotExist) {
-		return nil, files.ErrMissing
+		return nil, objstore.ErrMissing
 	}
 	if err != nil {
 		return nil, explain(err, "/"+name)

@@ -24,12 +24,12 @@ func TestUploadReportsProgress(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &store{bucket: "lake"}
-	if s.client, s.transport, err = newClient(o); err != nil {
+	s, err := newStore(o, "s3", "lake")
+	if err != nil {
 		t.Fatal(err)
 	}
 	defer s.Close()
-	if err := s.Put(activity.Context(t.Context()), "file", bytes.NewReader(make([]byte, 1<<20)), 1<<20); err != nil {
+	if err := s.Upload(activity.Context(t.Context()), "file", bytes.NewReader(make([]byte, 1<<20)), 1<<20); err != nil {
 		t.Fatal(err)
 	}
 }

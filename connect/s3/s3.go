@@ -6,7 +6,6 @@ import (
 	"context"
 	"fmt"
 	"net/http"
-	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -18,6 +17,7 @@ import (
 	"github.com/millrace/millrace/connect/files"
 	"github.com/millrace/millrace/internal/awsauth"
 	"github.com/millrace/millrace/internal/silence"
+	"github.com/millrace/millrace/storage/objstore"
 )
 
 // Connector returns that of S3.
@@ -49,12 +49,8 @@ func Connector() *connect.Connector {
 }
 
 func newClient(o connect.Options) (*minio.Client, *http.Transport, error) {
-	text := o.Text("url")
-	if !strings.Contains(text, "://") {
-		text = "https://" + text
-	}
-	u, err := url.Parse(text)
-	if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" || strings.Trim(u.Path, "/") != "" || u.User != nil {
+	u, ok := objstore.ParseEndpoint(o.Text("url"))
+	if !ok {
 		return nil, nil, &connect.OptionError{Option: "url", Message: "url must have the form http://host:port or https://host", Hint: "name a bucket in bucket or path, and keys in access_key and secret_key"}
 	}
 	creds, region, err := credentialsOf(o)
@@ -124,7 +120,7 @@ func check(ctx context.Context, o connect.Options) error {
 // checkBucket fails if the server rejects the keys or has no such bucket. It lists instead of calling HeadBucket, which a policy for a prefix denies and
 // whose response has no error code. A denied listing passes, because the policy may allow another prefix.
 func checkBucket(ctx context.Context, c *minio.Client, option, bucket, prefix string) error {
-	_, err := firstKey(ctx, c, bucket, prefix)
+	_, err := (&objstore.Bucket{Client: c, Name: bucket}).Absent(ctx, prefix)
 	switch minio.ToErrorResponse(err).Code {
 	case minio.AccessDenied:
 		return nil
@@ -136,14 +132,6 @@ func checkBucket(ctx context.Context, c *minio.Client, option, bucket, prefix st
 		return &connect.OptionError{Option: option, Message: fmt.Sprintf("there is no bucket %q at %s", bucket, c.EndpointURL())}
 	}
 	return explain(err, "bucket %q", bucket)
-}
-
-// firstKey returns the name of the first object with a prefix, or "".
-func firstKey(ctx context.Context, c *minio.Client, bucket, prefix string) (string, error) {
-	for o := range c.ListObjectsIter(ctx, bucket, minio.ListObjectsOptions{Prefix: prefix, MaxKeys: 1}) {
-		return o.Key, o.Err
-	}
-	return "", ctx.Err()
 }
 
 // open implements files.Opener.
@@ -164,13 +152,13 @@ func open(ctx context.Context, o connect.Options, location string) (files.Store,
 	if slices.Contains(strings.Split(folder, "/"), "..") {
 		return nil, "", &connect.OptionError{Option: "path", Message: `path must not contain ".."`}
 	}
-	c, transport, err := newClient(o)
+	s, err := newStore(o, scheme, bucket)
 	if err != nil {
 		return nil, "", err
 	}
-	if err := checkBucket(ctx, c, option, bucket, strings.TrimPrefix(folder+"/", "/")); err != nil {
-		transport.CloseIdleConnections()
+	if err := checkBucket(ctx, s.Client, option, bucket, strings.TrimPrefix(folder+"/", "/")); err != nil {
+		s.transport.CloseIdleConnections()
 		return nil, "", err
 	}
-	return &store{client: c, transport: transport, scheme: scheme, bucket: bucket}, folder, nil
+	return s, folder, nil
 }

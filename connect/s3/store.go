@@ -1,7 +1,6 @@
 package s3
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -9,106 +8,54 @@ import (
 	"io"
 	"net/http"
 	"slices"
-	"strings"
 
 	"github.com/minio/minio-go/v7"
 
 	"github.com/millrace/millrace/connect"
-	"github.com/millrace/millrace/connect/files"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/storage/objstore"
 )
 
+// store is a whole bucket as a files.Store. It is also the bucket's objstore.BucketErrors, which refer to the connector's options.
 type store struct {
-	client    *minio.Client
+	objstore.Bucket
 	transport *http.Transport
-	scheme    string // as the path has it: Hadoop's programs say s3a
-	bucket    string
+	scheme    string // as in the option path, because Hadoop's programs use s3a
 }
 
-// Put sends Content-MD5, which a bucket with Object Lock requires.
-func (s *store) Put(ctx context.Context, name string, content io.ReadSeeker, size int64) error {
-	_, err := s.client.PutObject(ctx, s.bucket, name, content, size, minio.PutObjectOptions{SendContentMd5: true})
-	return s.explain(err, name)
-}
-
-// Create leaves the decision to the server (If-None-Match).
-func (s *store) Create(ctx context.Context, name string, content []byte) error {
-	o := minio.PutObjectOptions{SendContentMd5: true, DisableMultipart: true}
-	o.SetMatchETagExcept("*")
-	_, err := s.client.PutObject(ctx, s.bucket, name, bytes.NewReader(content), int64(len(content)), o)
-	if r := minio.ToErrorResponse(err); r.Code == minio.PreconditionFailed || r.StatusCode == http.StatusPreconditionFailed || r.StatusCode == http.StatusConflict {
-		return files.ErrExists
-	}
-	return s.explain(err, name)
-}
-
-func (s *store) List(ctx context.Context, folder string, fn func(files.Entry) error) error {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel() // else an iteration that is left goes on
-	if folder != "" {
-		folder += "/"
-	}
-	for o := range s.client.ListObjectsIter(ctx, s.bucket, minio.ListObjectsOptions{Prefix: folder, Recursive: true}) {
-		if o.Err != nil {
-			return s.explain(o.Err, folder)
-		}
-		if strings.HasSuffix(o.Key, "/") { // a folder that a console has made
-			continue
-		}
-		if err := fn(entryOf(o)); err != nil {
-			return err
-		}
-	}
-	return ctx.Err()
-}
-
-func entryOf(o minio.ObjectInfo) files.Entry {
-	return files.Entry{Name: o.Key, Size: o.Size, Modified: o.LastModified, Version: fmt.Sprint(o.Size, " ", strings.Trim(o.ETag, `"`))}
-}
-
-func (s *store) Stat(ctx context.Context, name string) (files.Entry, error) {
-	o, err := s.client.StatObject(ctx, s.bucket, name, minio.StatObjectOptions{})
-	return entryOf(o), s.explainRead(ctx, err, name)
-}
-
-func (s *store) Open(ctx context.Context, name string) (io.ReadCloser, error) {
-	body, _, _, err := minio.Core{Client: s.client}.GetObject(ctx, s.bucket, name, minio.GetObjectOptions{})
+func newStore(o connect.Options, scheme, bucket string) (*store, error) {
+	c, transport, err := newClient(o)
 	if err != nil {
-		return nil, s.explainRead(ctx, err, name)
+		return nil, err
+	}
+	s := &store{transport: transport, scheme: scheme}
+	s.Bucket = objstore.Bucket{Client: c, Name: bucket, Errors: s}
+	return s, nil
+}
+
+// Open also explains the errors that occur while the file is read.
+func (s *store) Open(ctx context.Context, name string) (io.ReadCloser, error) {
+	body, err := s.Bucket.Open(ctx, name)
+	if err != nil {
+		return nil, err
 	}
 	return &reader{s, name, body}, nil
 }
 
-func (s *store) ReadAt(ctx context.Context, name string, dst []byte, position int64) error {
-	var o minio.GetObjectOptions
-	if err := o.SetRange(position, position+int64(len(dst))-1); err != nil {
-		return err
-	}
-	body, _, _, err := minio.Core{Client: s.client}.GetObject(ctx, s.bucket, name, o)
-	if err != nil {
-		return s.explainRead(ctx, err, name)
-	}
-	defer body.Close()
-	_, err = io.ReadFull(body, dst)
-	return s.explain(err, name)
-}
-
-// explainRead is explain for a request for one object.
-func (s *store) explainRead(ctx context.Context, err error, name string) error {
+// ExplainRead implements objstore.BucketErrors.
+func (s *store) ExplainRead(ctx context.Context, err error, name string) error {
 	r := minio.ToErrorResponse(err)
-	// For a missing object, S3 answers 403 instead of 404 unless the policy allows listing the whole bucket. The listing also has the error code that the
-	// response to HEAD lacks.
 	if r.StatusCode == http.StatusForbidden || r.StatusCode == http.StatusBadRequest {
-		first, listErr := firstKey(ctx, s.client, s.bucket, name)
-		if listErr == nil && first != name {
-			return files.ErrMissing
+		absent, listErr := s.Absent(ctx, name)
+		if absent {
+			return objstore.ErrMissing
 		}
-		err = cmp.Or(listErr, err)
+		err = cmp.Or(listErr, err) // the listing has the error code that the response to HEAD lacks
 	}
 	if r.Code == minio.NoSuchKey {
-		return files.ErrMissing
+		return objstore.ErrMissing
 	}
-	return s.explain(err, name)
+	return s.Explain(err, name)
 }
 
 type reader struct {
@@ -120,23 +67,23 @@ type reader struct {
 func (r *reader) Read(p []byte) (int, error) {
 	n, err := r.ReadCloser.Read(p)
 	if err != nil && err != io.EOF { // a wrapped EOF is a broken connection
-		err = r.store.explain(errors.New(err.Error()), r.name)
+		err = r.store.Explain(errors.New(err.Error()), r.name)
 	}
 	return n, err
 }
 
-func (s *store) Delete(ctx context.Context, name string) error {
-	return s.explain(s.client.RemoveObject(ctx, s.bucket, name, minio.RemoveObjectOptions{}), name)
-}
-
-func (s *store) URL(name string) string { return s.scheme + "://" + s.bucket + "/" + name }
+func (s *store) URL(name string) string { return s.scheme + "://" + s.Name + "/" + name }
 
 func (s *store) Close() error {
 	s.transport.CloseIdleConnections()
 	return nil
 }
 
-func (s *store) explain(err error, name string) error {
+// Explain implements objstore.BucketErrors.
+func (s *store) Explain(err error, name string) error {
+	if errors.Is(err, objstore.ErrShort) { // an outage, because another program may just have replaced the file
+		err = io.ErrUnexpectedEOF
+	}
 	// The keys were valid when the store was opened. An outage makes the node reopen it at once, with the current values of its secrets.
 	if rejectsKeys(err) {
 		return connect.Outage(err, "%s: the server no longer accepts the keys", s.URL(name))

@@ -2,215 +2,141 @@ package objstore
 
 import (
 	"bytes"
-	"cmp"
 	"context"
-	"crypto/x509"
-	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"net/url"
-	"os"
-	"path"
 	"strings"
 
 	"github.com/minio/minio-go/v7"
 
-	"github.com/millrace/millrace/internal/awsauth"
 	"github.com/millrace/millrace/internal/fault"
 )
 
-// Open returns the archive that a URL names: a path, file:///path, or s3://BUCKET/DIRECTORY. It contacts no server.
-//
-// For S3, the query parameters endpoint and region override $AWS_ENDPOINT_URL_S3, $AWS_ENDPOINT_URL and $AWS_REGION. Keys come from the environment or from
-// a shared profile. With credentials=aws, the role of the pod, task or instance is also used.
-//
-// Errors: Invalid, with what is wrong in the URL.
-func Open(text string) (Store, error) {
-	scheme, rest, isURL := strings.Cut(text, "://")
-	switch {
-	case text == "":
-		return nil, fault.New(fault.Invalid, "no archive is specified; specify a directory or s3://BUCKET/FOLDER")
-	case !isURL:
-		return folder{path.Clean(text)}, nil
-	case scheme == "file":
-		if !strings.HasPrefix(rest, "/") {
-			return nil, fault.New(fault.Invalid, "%q: a file URL needs three slashes and an absolute path, such as file:///backup/prod", text)
-		}
-		return folder{path.Clean(rest)}, nil
-	case scheme == "s3" || scheme == "s3a":
-		return openBucket(text)
+// Bucket is a Store in S3, or in a server with its protocol. Its creator configures the client, with the credentials and the number of retries.
+type Bucket struct {
+	Client *minio.Client
+	Name   string
+	Prefix string // of all keys; empty, or ends with a slash
+	Errors BucketErrors
+}
+
+// BucketErrors decides which errors of a Bucket are temporary, and what remedy the others suggest. That depends on where the bucket's settings come
+// from: an archive has a URL and the environment, and a connector has options and secrets.
+type BucketErrors interface {
+	// Explain returns the error for a failed request or transfer, and nil for nil. err is ErrShort if the server has sent only a part of a range.
+	Explain(err error, name string) error
+	// ExplainRead is Explain for a request that reads one file. It returns ErrMissing if the file does not exist.
+	ExplainRead(ctx context.Context, err error, name string) error
+}
+
+// ParseEndpoint parses the address of a server: http://HOST, https://HOST or HOST, each with an optional port. The default is HTTPS.
+func ParseEndpoint(text string) (server *url.URL, ok bool) {
+	if !strings.Contains(text, "://") {
+		text = "https://" + text
 	}
-	return nil, fault.New(fault.Invalid, "%q: an archive must be a directory, s3://BUCKET/FOLDER or hdfs://HOST:PORT/PATH; the scheme %s is not supported", cutKeys(text), scheme)
-}
-
-// cutKeys takes the part of a URL out that may have keys.
-func cutKeys(text string) string {
-	text, _, _ = strings.Cut(text, "?")
-	if scheme, rest, ok := strings.Cut(text, "://"); ok {
-		if _, host, ok := strings.Cut(rest, "@"); ok {
-			return scheme + "://" + host
-		}
-	}
-	return text
-}
-
-type bucket struct {
-	client *minio.Client
-	name   string
-	prefix string // of the archive's names, with its slash at the end; may be empty
-}
-
-func openBucket(text string) (Store, error) {
 	u, err := url.Parse(text)
-	if err != nil || u.Host == "" {
-		return nil, fault.New(fault.Invalid, "%q is not of the form s3://BUCKET/FOLDER", cutKeys(text))
-	}
-	if u.User != nil {
-		return nil, fault.New(fault.Invalid, "%q: do not put access keys in the URL, where others may see them; set $AWS_ACCESS_KEY_ID and $AWS_SECRET_ACCESS_KEY", cutKeys(text))
-	}
-	query := u.Query()
-	for name := range query {
-		if name != "endpoint" && name != "region" && name != "credentials" {
-			return nil, fault.New(fault.Invalid, "%q: unknown parameter %s; valid parameters are endpoint, region and credentials", cutKeys(text), name)
-		}
-	}
-	if c := query.Get("credentials"); query.Has("credentials") && c != "aws" {
-		return nil, fault.New(fault.Invalid, "%q: the only valid value of credentials is aws", cutKeys(text))
-	}
-	endpoint := cmp.Or(query.Get("endpoint"), os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"), "https://s3.amazonaws.com")
-	if !strings.Contains(endpoint, "://") {
-		endpoint = "https://" + endpoint
-	}
-	server, err := url.Parse(endpoint)
-	if err != nil || server.Host == "" || server.Scheme != "http" && server.Scheme != "https" || strings.Trim(server.Path, "/") != "" || server.User != nil {
-		return nil, fault.New(fault.Invalid, "the S3 endpoint must have the form http://host:port or https://host")
-	}
-	transport, err := newTransport(server.Scheme == "https")
-	if err != nil {
-		return nil, err
-	}
-	client, err := minio.New(server.Host, &minio.Options{
-		Transport: transport,
-		Creds:     awsauth.Chain(query.Has("credentials")),
-		Secure:    server.Scheme == "https",
-		Region:    cmp.Or(query.Get("region"), awsauth.Region()),
-	})
-	if err != nil {
-		return nil, fault.Wrap(fault.Invalid, err, "%s", cutKeys(text))
-	}
-	prefix := strings.Trim(path.Clean("/"+u.Path), "/")
-	if prefix != "" {
-		prefix += "/"
-	}
-	return &bucket{client, u.Host, prefix}, nil
-}
-
-// newTransport trusts the certificates in $AWS_CA_BUNDLE in addition to the system's.
-func newTransport(secure bool) (*http.Transport, error) {
-	transport, err := minio.DefaultTransport(secure)
-	file := os.Getenv("AWS_CA_BUNDLE")
-	if err != nil || !secure || file == "" {
-		return transport, err
-	}
-	roots, err := x509.SystemCertPool()
-	if err != nil { // a minimal container has none
-		roots = x509.NewCertPool()
-	}
-	if bundle, err := os.ReadFile(file); err != nil || !roots.AppendCertsFromPEM(bundle) {
-		return nil, fault.New(fault.Invalid, "$AWS_CA_BUNDLE names %s, which is not a readable file of PEM certificates", file)
-	}
-	transport.TLSClientConfig.RootCAs = roots
-	return transport, nil
+	return u, err == nil && u.Host != "" && (u.Scheme == "http" || u.Scheme == "https") && strings.Trim(u.Path, "/") == "" && u.User == nil
 }
 
 // URL implements Store.
-func (b *bucket) URL(name string) string {
-	return strings.TrimSuffix("s3://"+b.name+"/"+b.prefix+name, "/")
+func (b *Bucket) URL(name string) string {
+	return strings.TrimSuffix("s3://"+b.Name+"/"+b.Prefix+name, "/")
 }
 
-// Put implements Store.
-func (b *bucket) Put(ctx context.Context, name string, content []byte) error {
-	return b.put(ctx, name, content, minio.PutObjectOptions{})
+// Put implements Store, with one request.
+func (b *Bucket) Put(ctx context.Context, name string, content []byte) error {
+	return b.Errors.Explain(b.put(ctx, name, bytes.NewReader(content), int64(len(content)), minio.PutObjectOptions{DisableMultipart: true}), name)
 }
 
-func (b *bucket) put(ctx context.Context, name string, content []byte, o minio.PutObjectOptions) error {
-	o.ContentType, o.DisableMultipart = "application/octet-stream", true
-	o.SendContentMd5 = true // a bucket with Object Lock requires a checksum
-	_, err := b.client.PutObject(ctx, b.name, b.prefix+name, bytes.NewReader(content), int64(len(content)), o)
-	return b.explain(err, name)
+// Upload is Put for content that need not fit into memory. It sends a large file in parts.
+func (b *Bucket) Upload(ctx context.Context, name string, content io.ReadSeeker, size int64) error {
+	return b.Errors.Explain(b.put(ctx, name, content, size, minio.PutObjectOptions{}), name)
 }
 
 // Create implements Store. The server decides, by If-None-Match.
-func (b *bucket) Create(ctx context.Context, name string, content []byte) error {
-	var o minio.PutObjectOptions
+func (b *Bucket) Create(ctx context.Context, name string, content []byte) error {
+	o := minio.PutObjectOptions{DisableMultipart: true}
 	o.SetMatchETagExcept("*")
-	err := b.put(ctx, name, content, o)
-	r := minio.ToErrorResponse(errors.Unwrap(err))
-	if err != nil && (r.Code == minio.PreconditionFailed || r.StatusCode == http.StatusPreconditionFailed || r.StatusCode == http.StatusConflict) {
+	err := b.put(ctx, name, bytes.NewReader(content), int64(len(content)), o)
+	// The status 409 means that another conditional write of the key is in progress.
+	if r := minio.ToErrorResponse(err); r.Code == minio.PreconditionFailed || r.StatusCode == http.StatusPreconditionFailed || r.StatusCode == http.StatusConflict {
 		return ErrExists
 	}
+	return b.Errors.Explain(err, name)
+}
+
+func (b *Bucket) put(ctx context.Context, name string, content io.Reader, size int64, o minio.PutObjectOptions) error {
+	o.SendContentMd5 = true // a bucket with Object Lock requires a checksum
+	_, err := b.Client.PutObject(ctx, b.Name, b.Prefix+name, content, size, o)
 	return err
 }
 
+// Stat describes a file, or returns ErrMissing.
+func (b *Bucket) Stat(ctx context.Context, name string) (Entry, error) {
+	o, err := b.Client.StatObject(ctx, b.Name, b.Prefix+name, minio.StatObjectOptions{})
+	return b.entryOf(o), b.Errors.ExplainRead(ctx, err, name)
+}
+
+// entryOf must keep the format of Version, because sources store its hash in their positions.
+func (b *Bucket) entryOf(o minio.ObjectInfo) Entry {
+	return Entry{Name: strings.TrimPrefix(o.Key, b.Prefix), Size: o.Size, Modified: o.LastModified, Version: fmt.Sprint(o.Size, " ", strings.Trim(o.ETag, `"`))}
+}
+
 // Open implements Store.
-func (b *bucket) Open(ctx context.Context, name string) (io.ReadCloser, error) {
-	body, _, _, err := minio.Core{Client: b.client}.GetObject(ctx, b.name, b.prefix+name, minio.GetObjectOptions{})
-	if minio.ToErrorResponse(err).Code == minio.NoSuchKey {
-		return nil, ErrMissing
+func (b *Bucket) Open(ctx context.Context, name string) (io.ReadCloser, error) {
+	body, _, _, err := minio.Core{Client: b.Client}.GetObject(ctx, b.Name, b.Prefix+name, minio.GetObjectOptions{})
+	if err != nil {
+		return nil, b.Errors.ExplainRead(ctx, err, name)
 	}
-	if minio.ToErrorResponse(err).StatusCode == http.StatusForbidden && b.absent(ctx, name) {
-		return nil, ErrMissing
-	}
-	return body, b.explain(err, name)
+	return body, nil
 }
 
 // ReadAt implements Store.
-func (b *bucket) ReadAt(ctx context.Context, name string, dst []byte, position int64) error {
+func (b *Bucket) ReadAt(ctx context.Context, name string, dst []byte, position int64) error {
 	var o minio.GetObjectOptions
 	if err := o.SetRange(position, position+int64(len(dst))-1); err != nil {
 		return fault.Wrap(fault.Internal, err, "%s", b.URL(name))
 	}
-	body, info, _, err := minio.Core{Client: b.client}.GetObject(ctx, b.name, b.prefix+name, o)
-	switch r := minio.ToErrorResponse(err); {
-	case r.Code == minio.NoSuchKey, r.StatusCode == http.StatusForbidden && b.absent(ctx, name):
-		return ErrMissing
-	case r.StatusCode == http.StatusRequestedRangeNotSatisfiable:
-		return ErrShort
-	case err != nil:
-		return b.explain(err, name)
+	body, info, _, err := minio.Core{Client: b.Client}.GetObject(ctx, b.Name, b.Prefix+name, o)
+	if err != nil {
+		return b.Errors.ExplainRead(ctx, err, name)
 	}
 	defer body.Close()
 	if info.Size >= 0 && info.Size < int64(len(dst)) {
-		return ErrShort
+		return b.Errors.Explain(ErrShort, name)
 	}
 	// A body that ends before its announced length is a broken connection, not a truncated file.
 	_, err = io.ReadFull(body, dst)
-	return b.explain(err, name)
+	return b.Errors.Explain(err, name)
 }
 
-// absent reports whether a listing shows that a file does not exist. S3 answers 403 instead of 404 unless the policy allows listing the whole bucket.
-func (b *bucket) absent(ctx context.Context, name string) bool {
-	for o := range b.client.ListObjectsIter(ctx, b.name, minio.ListObjectsOptions{Prefix: b.prefix + name, MaxKeys: 1}) {
-		return o.Err == nil && o.Key != b.prefix+name
+// Absent reports whether a listing shows that a file does not exist. For a missing file, S3 answers 403 instead of 404 unless the policy allows
+// listing the whole bucket. The error is the client's own.
+func (b *Bucket) Absent(ctx context.Context, name string) (bool, error) {
+	for o := range b.Client.ListObjectsIter(ctx, b.Name, minio.ListObjectsOptions{Prefix: b.Prefix + name, MaxKeys: 1}) {
+		return o.Err == nil && o.Key != b.Prefix+name, o.Err
 	}
-	return ctx.Err() == nil
+	err := ctx.Err()
+	return err == nil, err
 }
 
 // List implements Store.
-func (b *bucket) List(ctx context.Context, folder string, fn func(Entry) error) error {
+func (b *Bucket) List(ctx context.Context, directory string, fn func(Entry) error) error {
 	ctx, cancel := context.WithCancel(ctx)
-	defer cancel() // else an iteration that is left goes on
-	if folder != "" {
-		folder += "/"
+	defer cancel() // otherwise the listing would continue after an early return
+	if directory != "" {
+		directory += "/"
 	}
-	for o := range b.client.ListObjectsIter(ctx, b.name, minio.ListObjectsOptions{Prefix: b.prefix + folder, Recursive: true}) {
+	for o := range b.Client.ListObjectsIter(ctx, b.Name, minio.ListObjectsOptions{Prefix: b.Prefix + directory, Recursive: true}) {
 		if o.Err != nil {
-			return b.explain(o.Err, folder)
+			return b.Errors.Explain(o.Err, directory)
 		}
-		if strings.HasSuffix(o.Key, "/") { // a folder that a console has made
+		if strings.HasSuffix(o.Key, "/") { // the marker with which a web console creates a directory
 			continue
 		}
-		if err := fn(Entry{Name: strings.TrimPrefix(o.Key, b.prefix), Size: o.Size, Modified: o.LastModified}); err != nil {
+		if err := fn(b.entryOf(o)); err != nil {
 			return err
 		}
 	}
@@ -218,34 +144,6 @@ func (b *bucket) List(ctx context.Context, folder string, fn func(Entry) error) 
 }
 
 // Delete implements Store.
-func (b *bucket) Delete(ctx context.Context, name string) error {
-	return b.explain(b.client.RemoveObject(ctx, b.name, b.prefix+name, minio.RemoveObjectOptions{}), name)
-}
-
-// explain says what an error means, and whether it may pass.
-func (b *bucket) explain(err error, name string) error {
-	if err == nil || errors.Is(err, context.Canceled) {
-		return err
-	}
-	r := minio.ToErrorResponse(err)
-	what := b.URL(name)
-	switch {
-	case errors.Is(err, awsauth.ErrNoCredentials):
-		return fault.Wrap(fault.Invalid, err, "%s", what)
-	case r.Code == "InvalidAccessKeyId" || r.Code == "SignatureDoesNotMatch":
-		return fault.Wrap(fault.Invalid, err, "%s: the server rejected the access keys; check $AWS_ACCESS_KEY_ID and $AWS_SECRET_ACCESS_KEY", what)
-	case r.Code == "InvalidObjectState":
-		return fault.Wrap(fault.Invalid, ErrCold, "%s", what)
-	case r.Code == minio.NoSuchBucket:
-		return fault.Wrap(fault.Invalid, err, "%s: there is no bucket %q at %s", what, b.name, b.client.EndpointURL())
-	case r.Code == "RequestTimeTooSkewed":
-		return fault.Wrap(fault.Invalid, err, "%s: this machine's clock differs too much from the server's; synchronize it", what)
-	case r.Code == "ExpiredToken":
-		return fault.Wrap(fault.Invalid, err, "%s: the access keys have expired; obtain new keys, and also set $AWS_SESSION_TOKEN", what)
-	case r.Code == minio.AccessDenied || r.StatusCode == http.StatusForbidden:
-		return fault.Wrap(fault.Invalid, err, "%s: access is denied; the keys must allow listing, reading, writing and deleting there, and an IAM role is used only with ?credentials=aws", what)
-	case r.StatusCode >= 400 && r.StatusCode < 500 && r.StatusCode != http.StatusTooManyRequests && r.StatusCode != http.StatusRequestTimeout:
-		return fault.Wrap(fault.Invalid, err, "%s", what)
-	}
-	return fault.Wrap(fault.Unavailable, err, "%s", what)
+func (b *Bucket) Delete(ctx context.Context, name string) error {
+	return b.Errors.Explain(b.Client.RemoveObject(ctx, b.Name, b.Prefix+name, minio.RemoveObjectOptions{}), name)
 }

@@ -1,5 +1,5 @@
-// Package objstore stores immutable files in a directory or an S3-compatible bucket. Backups and tiered storage are built on it. Package connect/hdfs
-// provides a third implementation.
+// Package objstore stores immutable files in a directory or an S3-compatible bucket. Backups, tiered storage and the connectors for files are built on
+// it. Package connect/hdfs provides a third implementation.
 package objstore
 
 import (
@@ -22,7 +22,8 @@ type Store interface {
 	Open(ctx context.Context, name string) (io.ReadCloser, error)
 	// ReadAt fills dst from a position in a file, with one request. It returns ErrMissing, or ErrShort if the file ends before dst is full.
 	ReadAt(ctx context.Context, name string, dst []byte, position int64) error
-	// List calls fn for each file in a directory and its subdirectories, ordered by name. A missing directory has no files. An error of fn is returned.
+	// List calls fn for each file in a directory and its subdirectories, ordered by name. The directory "" is the root. A missing directory has no
+	// files. An error of fn is returned.
 	List(ctx context.Context, directory string, fn func(Entry) error) error
 	// Delete removes a file or an empty directory. A missing file is not an error.
 	Delete(ctx context.Context, name string) error
@@ -32,9 +33,10 @@ type Store interface {
 
 // Entry is a file in a Store.
 type Entry struct {
-	Name     string
-	Size     int64 // bytes
+	Name     string // from the store's root, as the methods of Store expect it
+	Size     int64  // bytes
 	Modified time.Time
+	Version  string // changes when the content changes; empty in a directory
 }
 
 // Errors of a Store.

@@ -18,6 +18,7 @@ import (
 	"github.com/millrace/millrace/connect/files"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
+	"github.com/millrace/millrace/storage/objstore"
 )
 
 // Run writes files through a connector's sinks, in each format, and reads them with its sources. given are the options, with a path of which the test makes
@@ -57,13 +58,13 @@ func checkStore(t *testing.T, open files.Opener, o connect.Options) {
 		t.Fatal(err)
 	}
 	defer store.Close()
-	if _, err := store.Open(ctx, folder+"/none"); !errors.Is(err, files.ErrMissing) {
+	if _, err := store.Open(ctx, folder+"/none"); !errors.Is(err, objstore.ErrMissing) {
 		t.Errorf("open what isn't there: %v", err)
 	}
 	if err := store.Delete(ctx, folder+"/none"); err != nil {
 		t.Errorf("delete what isn't there: %v", err)
 	}
-	if _, err := store.Stat(ctx, folder+"/none"); !errors.Is(err, files.ErrMissing) {
+	if _, err := store.Stat(ctx, folder+"/none"); !errors.Is(err, objstore.ErrMissing) {
 		t.Errorf("stat of a missing file: %v", err)
 	}
 	var made int
@@ -76,7 +77,7 @@ func checkStore(t *testing.T, open files.Opener, o connect.Options) {
 			defer mu.Unlock()
 			if err == nil {
 				made++
-			} else if !errors.Is(err, files.ErrExists) {
+			} else if !errors.Is(err, objstore.ErrExists) {
 				t.Errorf("create what is there: %v", err)
 			}
 		})
@@ -86,23 +87,23 @@ func checkStore(t *testing.T, open files.Opener, o connect.Options) {
 	}
 	for _, name := range []string{"b/1", "a=ü x%3A/2", "b-1", "one"} {
 		for _, text := range []string{"old and long", "new"} { // the second replaces the first
-			if err := store.Put(ctx, folder+"/"+name, strings.NewReader(text), int64(len(text))); err != nil {
+			if err := store.Upload(ctx, folder+"/"+name, strings.NewReader(text), int64(len(text))); err != nil {
 				t.Fatal(err)
 			}
 		}
 	}
-	if err := store.List(ctx, folder+"/one", func(e files.Entry) error { return fmt.Errorf("found %s", e.Name) }); err != nil {
+	if err := store.List(ctx, folder+"/one", func(e objstore.Entry) error { return fmt.Errorf("found %s", e.Name) }); err != nil {
 		t.Errorf("listing a file as a directory: %v", err)
 	}
 	part := make([]byte, 2)
 	if err := store.ReadAt(ctx, folder+"/one", part, 1); err != nil || string(part) != "ew" {
 		t.Errorf("a ranged read returns %q, %v", part, err)
 	}
-	if err := store.ReadAt(ctx, folder+"/none", part, 0); !errors.Is(err, files.ErrMissing) {
+	if err := store.ReadAt(ctx, folder+"/none", part, 0); !errors.Is(err, objstore.ErrMissing) {
 		t.Errorf("a ranged read of a missing file: %v", err)
 	}
 	var found []string
-	err = store.List(ctx, folder, func(e files.Entry) error {
+	err = store.List(ctx, folder, func(e objstore.Entry) error {
 		if single, err := store.Stat(ctx, e.Name); err != nil || single.Version != e.Version {
 			t.Errorf("the listing has %+v, but Stat returns %+v, %v", e, single, err)
 		}
