@@ -7,10 +7,10 @@ import (
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
 
-// Some jobs have no plan. The progress of a replacement or a widening is part of the object's definition, where nodes of the previous release also find
+// Some jobs have no plan. The progress of a replacement or a widening is part of the object's definition, where releases up to 0.3.0 also keep
 // it, so these jobs are implied by the definitions. A build is work that each node does by itself, and its job only waits for it.
 
-// ActiveJobs returns the jobs that the leader must run. Until the cluster is upgraded none is recorded, and the implied ones have the ID 0.
+// ActiveJobs returns the jobs that the leader must run. A state of 0.3.0 or earlier records none, and its implied jobs have the ID 0.
 func ActiveJobs(st *internalv1.ClusterState) []*internalv1.Job {
 	if st.GetVersion() > release03 {
 		return st.Jobs

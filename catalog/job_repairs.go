@@ -32,22 +32,6 @@ func DropColumns(table string, columns []string) *internalv1.Command {
 	return &internalv1.Command{Op: &internalv1.Command_AlterColumns{AlterColumns: drop}}
 }
 
-// startRepairs starts the jobs for the tables that an earlier release may have altered.
-func startRepairs(w *workingState, cmd header) {
-	for _, s := range w.st.Streams {
-		if len(s.Stream.PrimaryKey) == 0 || s.Internal || len(s.Stream.Schemas)+len(s.Uniques)+len(s.References) == 0 {
-			continue
-		}
-		if columns := LeftoverColumns(s); len(columns) > 0 {
-			// The repair takes over a rebuild that is in progress, because a table has only one such job.
-			w.st.Jobs = slices.DeleteFunc(slices.Clone(w.st.Jobs), func(job *internalv1.Job) bool { return job.Object == s.Stream.Id && ChangesDefinition(job.Kind) })
-			addPlannedJob(w, cmd, &internalv1.Job{Kind: internalv1.Job_KIND_REPAIR_TABLE, Object: s.Stream.Id},
-				&internalv1.JobPlan{Steps: []*internalv1.JobStep{{Name: "drop hidden columns", Changes: []*internalv1.Command{DropColumns(s.Stream.Name, columns)}, Irreversible: true}}})
-		}
-		startInspection(w, cmd, s.Stream.Id)
-	}
-}
-
 // startInspection starts a job that reports a table until its rows satisfy its constraints, unless the table has one.
 func startInspection(w *workingState, cmd header, log uint64) {
 	inspect := &internalv1.Job{Kind: internalv1.Job_KIND_INSPECT_TABLE, Object: log, Steps: []string{"check rows"}}

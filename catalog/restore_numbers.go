@@ -1,7 +1,6 @@
 package catalog
 
 import (
-	"math"
 	"slices"
 
 	"github.com/millrace/millrace/catalog/depgraph"
@@ -75,42 +74,4 @@ func NumberedColumns(st *internalv1.ClusterState, s *millracev1.Stream) (out []N
 		}
 	}
 	return out
-}
-
-// NumberRange is the lowest and the highest stored value of a counter.
-type NumberRange struct{ Min, Max int64 }
-
-// ContinueNumbers advances the counters of a backup from before 0.4.0 past their stored values, which are given by counter. Clients may have
-// used a sequence that no column owns in any way, so it also skips ahead as after the loss of a quorum.
-func (r *Restored) ContinueNumbers(stored map[uint64]NumberRange) {
-	for _, s := range r.State.Streams {
-		if used, ok := stored[s.Stream.Id]; ok && s.NextNumber > 0 && used.Max < math.MaxInt64 {
-			s.NextNumber = max(s.NextNumber, used.Max+1)
-		}
-	}
-	for _, q := range r.State.Sequences {
-		if q.Cycle || q.Exhausted { // the values of a cycling sequence repeat anyway
-			continue
-		}
-		if used, ok := stored[q.Id]; ok {
-			continuePast(q, used)
-		}
-		if q.OwnedBy == 0 && !q.Exhausted {
-			q.Next += int64(min(numberGap, steps(q)/2)) * q.Increment
-		}
-	}
-}
-
-// continuePast advances a sequence by whole steps until it is past a range of values.
-func continuePast(q *internalv1.SequenceDef, used NumberRange) {
-	var taken uint64
-	switch {
-	case q.Increment > 0 && used.Max >= q.Next:
-		taken = (uint64(min(used.Max, q.Max)) - uint64(q.Next)) / uint64(q.Increment)
-	case q.Increment < 0 && used.Min <= q.Next:
-		taken = (uint64(q.Next) - uint64(max(used.Min, q.Min))) / -uint64(q.Increment)
-	default:
-		return
-	}
-	consumeValues(q, min(taken, math.MaxUint64-1)+1, steps(q))
 }

@@ -54,8 +54,9 @@ const ReasonOlderNode = "OLDER_NODE"
 // Upgraded reports whether every member runs this release, so that its features and formats may be used. Once true, it stays true.
 func Upgraded(st *internalv1.ClusterState) bool { return st.GetVersion() >= CurrentVersion }
 
-// ReachedVersion17 reports whether the cluster uses the rules and stored formats of 0.3.0. It is false only while a node replays the state of an earlier
-// release, whose ticks are not aligned and whose commands must have the same results as before.
+// ReachedVersion17 reports whether the cluster uses the rules and stored formats of 0.3.0. It is false only after a node has opened the data
+// directory of an earlier release: while it replays the Raft log, and until the first leader has raised the version. Components receive those states too.
+// Their ticks are not aligned, and their commands must have the same results as before.
 func ReachedVersion17(st *internalv1.ClusterState) bool { return st.GetVersion() >= release03 }
 
 // ReachedVersion18 is ReachedVersion17 for the rules and stored formats of 0.4.0.

@@ -27,7 +27,7 @@ func (rt *Runtime) Configure(st *internalv1.ClusterState) {
 	if rt.stopped || st.PartitionCount == 0 {
 		return
 	}
-	rt.upgraded.Store(catalog.ReachedVersion17(st))
+	rt.reachedVersion17.Store(catalog.ReachedVersion17(st))
 	rt.latest.Store(st)
 	if rt.state != nil && st.Index != 0 && st.Index == rt.state.Index {
 		return // only ticks or numbers were reserved: with thousands of views all that follows takes long

@@ -48,9 +48,9 @@ func progressKeys(k shipping.Key) (full, interim []byte) {
 	return full, append(slices.Clip(full), 'i')
 }
 
-// packsPositions reports whether the target has many sources, and all nodes can read the format for that.
+// packsPositions reports whether the target has many sources, and the cluster has reached version 17, which added the format for that.
 func (t *target) packsPositions() bool {
-	return len(t.cut.Positions) > fewSources && t.rt.upgraded.Load()
+	return len(t.cut.Positions) > fewSources && t.rt.reachedVersion17.Load()
 }
 
 // positionsDue reports whether a flush must include the positions. Called with mu held.

@@ -84,8 +84,9 @@ type Runtime struct {
 	// published by Configure
 	all       atomic.Pointer[inventory]
 	switching atomic.Bool                             // some view reads one that is being widened
-	upgraded  atomic.Bool                             // see catalog.ReachedVersion17
 	latest    atomic.Pointer[internalv1.ClusterState] // for readers that do not hold mu
+	// reachedVersion17 is false while the runtime works on a state of 0.1.0 or 0.2.0, whose formats it then writes; see catalog.ReachedVersion17.
+	reachedVersion17 atomic.Bool
 
 	mu      sync.Mutex // held by Configure, the first of all locks; guards what follows
 	state   *internalv1.ClusterState

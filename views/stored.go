@@ -190,6 +190,6 @@ func (t *target) storeOptions() store.Options {
 	cfg := &t.rt.cfg
 	return store.Options{
 		Store: t.rt.store, Node: string(cfg.NodeID), Partition: t.p, Codec: t.plan.Codec, Last: t.plan.Last, Prefix: t.prefix, Watch: t.watch, WatchState: t.watchState,
-		ReadBytes: cfg.ReadBytes, RestBytes: cfg.RestBytes, UndoBytes: cfg.UndoBytes, CopiesTables: !t.rt.upgraded.Load(),
+		ReadBytes: cfg.ReadBytes, RestBytes: cfg.RestBytes, UndoBytes: cfg.UndoBytes, CopiesTables: !t.rt.reachedVersion17.Load(),
 	}
 }

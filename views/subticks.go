@@ -21,9 +21,9 @@ func (rt *Runtime) HasSubTicks(id ids.StreamID) bool {
 	return v != nil && rt.hasSubTicks(v)
 }
 
-// hasSubTicks is false until the cluster is upgraded, because earlier releases issue any tick and write no bulk transactions.
+// hasSubTicks is false before cluster version 17, because releases up to 0.2.0 issue any tick and write no bulk transactions.
 func (rt *Runtime) hasSubTicks(v *view) bool {
-	return rt.upgraded.Load() && !rt.cfg.UnalignedTicks && slices.ContainsFunc(v.Streams, (*graph.Log).Compacted)
+	return rt.reachedVersion17.Load() && !rt.cfg.UnalignedTicks && slices.ContainsFunc(v.Streams, (*graph.Log).Compacted)
 }
 
 // awaitWhole waits until the targets have reached minTick, and returns a tick for reading them that is not a sub-tick.

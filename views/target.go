@@ -243,7 +243,7 @@ func (t *target) prepare() error {
 	number := (t.p + width - t.view.Keyless) % width
 	var err error
 	t.frag, err = dataflow.New(t.plan.Ops, operator.Env{Mode: dataflow.Live, State: t.data.State(), Partition: number, AppendOnly: t.plan.AppendOnly, Room: t.rt.memory.Buffers(), Watch: t.watchOps,
-		Withhold: t.rt.upgraded.Load(), Meter: t.account.Meter, PartBytes: t.view.usage.PartBytes(), SetAside: t.view.Def.Incomplete != "", Keys: &t.keys})
+		Withhold: t.rt.reachedVersion17.Load(), Meter: t.account.Meter, PartBytes: t.view.usage.PartBytes(), SetAside: t.view.Def.Incomplete != "", Keys: &t.keys})
 	return err
 }
 

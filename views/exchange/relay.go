@@ -36,8 +36,8 @@ type reportRoutes struct {
 	direct    map[ids.NodeID]time.Time // the nodes for which the relay has lagged, and when it last did
 }
 
-// configure applies a cluster state. Earlier releases cannot relay.
-func (r *reportRoutes) configure(partitions []*internalv1.PartitionConfig, upgraded bool) {
+// configure applies a cluster state. Releases before cluster version 17 cannot relay.
+func (r *reportRoutes) configure(partitions []*internalv1.PartitionConfig, reachedVersion17 bool) {
 	r.primaries, r.relay = r.primaries[:0], ""
 	nodes := map[ids.NodeID]time.Time{}
 	for _, p := range partitions {
@@ -49,7 +49,7 @@ func (r *reportRoutes) configure(partitions []*internalv1.PartitionConfig, upgra
 		}
 	}
 	r.direct, r.leading = nodes, len(nodes)
-	if !upgraded || r.leading < relayNodes {
+	if !reachedVersion17 || r.leading < relayNodes {
 		r.relay = ""
 	}
 	r.relayed = append(r.relayed, make([]ids.Tick, max(len(partitions)-len(r.relayed), 0))...)

@@ -41,7 +41,7 @@ type Options struct {
 	// UndoBytes bounds the encoded output deltas that a read takes back to reach an older tick.
 	UndoBytes int
 
-	// CopiesTables keeps a table readable by the previous release; see upserted.go.
+	// CopiesTables keeps a table readable by releases up to 0.2.0; see legacy.go.
 	CopiesTables bool
 
 	// Watch is called every few rows while a delta is applied; its error ends that. nil: nothing may end it.

@@ -21,7 +21,7 @@ type rowStore struct {
 	texts *texts
 	// reader reads the rows that state has; nil: it wasn't needed yet.
 	reader stateRows
-	// copies: table has a second copy of those rows; see upserted.go.
+	// copies: table has a second copy of those rows; see legacy.go.
 	copies bool
 
 	// layout appended: blocks not yet written

@@ -5,11 +5,9 @@ import (
 
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
-	"github.com/millrace/millrace/storage"
 )
 
-// The operator that maintains a table has every row in its state, so the table is read from there. Releases up to bf9dab99 read a second copy in
-// storage.SpaceRows. It is maintained while a node can be rolled back (Options.CopiesTables), and deleted when the partition is next loaded.
+// The operator that maintains a table has every row in its state, so the table is read from there.
 
 // upsertPrefix returns the prefix of the state's keys if a plan ends with an upsert by the plan's key, and otherwise nil.
 func upsertPrefix(p *plan.Plan) []byte {
@@ -50,19 +48,4 @@ func (r *upsertedReader) one(_, stored []byte, d *record.Delta) error {
 		d.Weights = append(d.Weights, 1)
 	}
 	return nil
-}
-
-// findObsoleteCopy makes the next Write delete a table's second copy, if there is one that is no longer maintained.
-func (p *Partition) findObsoleteCopy() error {
-	if p.o.Codec.upserted == nil || p.rows.copies {
-		return nil
-	}
-	it, err := p.o.Store.Iter(storage.PrefixRange(p.rows.table.prefix))
-	if err != nil {
-		return err
-	}
-	if p.obsoleteCopy = it.First(); p.obsoleteCopy {
-		p.state.bytes /= 2 // the stored estimate is the sum of both copies
-	}
-	return it.Close()
 }
