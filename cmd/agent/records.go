@@ -9,7 +9,7 @@ import (
 
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/autoschema"
-	"github.com/millrace/millrace/record/datafile"
+	"github.com/millrace/millrace/record/jsonscan"
 )
 
 // object writes a record: a JSON object.
@@ -97,7 +97,7 @@ func (s *source) record(text []byte, now time.Time) []byte {
 	if s.format == formatJSON {
 		text = autoschema.RepairJSON(text)
 		if bytes.Contains(text, []byte("NaN")) || bytes.Contains(text, []byte("Infinity")) { // as Python writes them
-			quoted, _ := datafile.AppendQuotedNaN(nil, text)
+			quoted, _ := jsonscan.AppendQuotedNaN(nil, text)
 			return quoted
 		}
 		return bytes.Clone(text)

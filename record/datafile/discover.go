@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/millrace/millrace/record/jsonscan"
 )
 
 // This file finds the structure of a file whose columns are not known.
@@ -128,15 +130,15 @@ var envelopes = []string{"data", "records", "results", "rows", "items", "events"
 // FindEnvelope returns the name of the list of records if a JSON file is a single object around one. The list must be the only member, or have a
 // usual name in an object without an ID, because an order with its items has the same shape.
 func FindEnvelope(in *Lines) (name string, others, found bool, err error) {
-	var scan valueScanner
+	var scan jsonscan.ValueScanner
 	var text []byte
 	for in.finish(); ; {
 		text = bytes.TrimLeft(in.buf[in.start:in.end], " \t\r\n")
 		if len(text) > 0 && text[0] != '{' {
 			return "", false, false, nil
 		}
-		scan.reset()
-		n, malformed := scan.scan(text)
+		scan.Reset()
+		n, malformed := scan.Scan(text)
 		if malformed != nil || n > 0 && len(bytes.TrimSpace(text[n:])) > 0 {
 			return "", false, false, nil
 		}

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+
+	"github.com/millrace/millrace/record/jsonscan"
 )
 
 // Documents reads the JSON objects of a file: one a line, indented over several lines, one after the other, the elements of an array, or those
@@ -14,7 +16,7 @@ type Documents struct {
 	enc   Encoding
 	names *ColumnNames
 	check func(value []byte) error
-	scan  valueScanner
+	scan  jsonscan.ValueScanner
 	fixed []byte // a value with NaN in quotes
 
 	inline   bool  // something may follow in the line
@@ -207,14 +209,14 @@ func (d *Documents) element() ([]byte, int64, error) {
 	if d.array > 0 {
 		return nil, line, d.otherElement(line)
 	}
-	d.scan.reset()
+	d.scan.Reset()
 	return nil, line, d.fail(fmt.Errorf("unexpected text after the value: %q", clip(firstLine(d.in.buf[d.in.start:d.in.end]))))
 }
 
 // otherElement skips an element of the array that isn't an object, and returns that as the error.
 func (d *Documents) otherElement(line int64) error {
 	in, n := d.in, 0
-	d.scan.reset()
+	d.scan.Reset()
 	for line >= d.tried {
 		rest := in.buf[in.start:in.end]
 		if n = valueLen(&d.scan, rest); n > 0 || in.eof || len(rest) > in.limit {
@@ -266,10 +268,10 @@ func (d *Documents) peek() (byte, error) {
 // object reads the object that begins here.
 func (d *Documents) object() ([]byte, int64, error) {
 	in, line := d.in, d.in.line+1
-	d.scan.reset()
+	d.scan.Reset()
 	for {
 		window := in.buf[in.start:in.end]
-		n, err := d.scan.scan(window)
+		n, err := d.scan.Scan(window)
 		switch {
 		case err != nil:
 			return nil, line, d.fail(err)
@@ -305,7 +307,7 @@ func (d *Documents) whole(window []byte, n int, line int64) ([]byte, int64, erro
 	d.inline = true
 	err := d.check(value)
 	if err != nil {
-		if fixed, ok := AppendQuotedNaN(d.fixed[:0], value); ok && d.check(fixed) == nil {
+		if fixed, ok := jsonscan.AppendQuotedNaN(d.fixed[:0], value); ok && d.check(fixed) == nil {
 			d.fixed, value, err = fixed, fixed, nil
 		}
 	}
@@ -331,10 +333,9 @@ func (d *Documents) closeWrapper() error {
 		return nil
 	}
 	d.wrapped = false
-	d.scan.reset()
-	d.scan.open, d.scan.last = append(d.scan.open, '{'), 'v'
+	d.scan.ResetInObject()
 	for {
-		n, err := d.scan.scan(d.in.buf[d.in.start:d.in.end])
+		n, err := d.scan.Scan(d.in.buf[d.in.start:d.in.end])
 		if n > 0 {
 			d.in.advance(n)
 			return nil
@@ -351,7 +352,7 @@ func (d *Documents) closeWrapper() error {
 // fail gives the value up that begins here, with the rest of its line.
 func (d *Documents) fail(err error) error {
 	in := d.in
-	stopped := min(d.scan.pos, in.end-in.start)
+	stopped := min(d.scan.Offset(), in.end-in.start)
 	at := in.line + 1 + countLineEnds(in.buf[in.start:in.start+stopped], false)
 	d.tried = max(d.tried, at)
 	if d.broken = at > in.line+1; d.broken {

@@ -3,19 +3,21 @@ package datafile
 import (
 	"bytes"
 	"encoding/json"
+
+	"github.com/millrace/millrace/record/jsonscan"
 )
 
 // walkMembers calls f with the name of each member of the object that b begins with, and with b from its value on, until f returns false or b
 // ends. The object need not be whole.
 func walkMembers(b []byte, f func(name []byte, value []byte) bool) {
-	var s valueScanner
+	var s jsonscan.ValueScanner
 	for i := 1; ; {
 		i = skipBlanks(b, i, ',')
 		if i >= len(b) || b[i] != '"' {
 			return
 		}
-		s.reset()
-		n, err := s.scan(b[i:])
+		s.Reset()
+		n, err := s.Scan(b[i:])
 		if n == 0 || err != nil {
 			return
 		}
@@ -40,7 +42,7 @@ func Names(object []byte, f func(name []byte)) {
 
 // Members calls f with the name and the value of each member of a well-formed object, until f returns false.
 func Members(object []byte, f func(name, value []byte) bool) {
-	var s valueScanner
+	var s jsonscan.ValueScanner
 	walkMembers(object, func(name, rest []byte) bool { return f(name, rest[:valueLen(&s, rest)]) })
 }
 
@@ -48,10 +50,10 @@ func Members(object []byte, f func(name, value []byte) bool) {
 func Unquote(value []byte) []byte { return plainText(value[1 : len(value)-1]) }
 
 // valueLen returns the length of the value that b begins with; 0: it has no end there.
-func valueLen(s *valueScanner, b []byte) int {
+func valueLen(s *jsonscan.ValueScanner, b []byte) int {
 	if b[0] == '"' || b[0] == '{' || b[0] == '[' {
-		s.reset()
-		n, err := s.scan(b)
+		s.Reset()
+		n, err := s.Scan(b)
 		if err != nil {
 			return 0
 		}

@@ -18,6 +18,7 @@ import (
 	"github.com/millrace/millrace/record/autoschema"
 	"github.com/millrace/millrace/record/datafile"
 	"github.com/millrace/millrace/record/formats"
+	"github.com/millrace/millrace/record/jsonscan"
 )
 
 // json accepts an object, an array of objects, or a sequence of objects such as JSON Lines. It passes other formats to file.
@@ -114,7 +115,7 @@ func plainJSON(data []byte, contentType string) (out []byte, notNumbers bool, er
 		return nil, false, err
 	}
 	if bytes.Contains(data, []byte("NaN")) || bytes.Contains(data, []byte("Infinity")) {
-		data, notNumbers = datafile.AppendQuotedNaN(make([]byte, 0, len(data)+len(data)/8), data)
+		data, notNumbers = jsonscan.AppendQuotedNaN(make([]byte, 0, len(data)+len(data)/8), data)
 	}
 	return data, notNumbers, nil
 }
