@@ -96,7 +96,7 @@ func (a *Archive) Closed(t ids.Tick) (bool, error) {
 	for _, p := range a.parts {
 		p.hd.mu.Lock()
 		r := p.hd.r
-		closed, hasClosed := r.ClosedTick()
+		closed, hasClosed := r.Sequencer().ClosedTick()
 		same := !r.Removed() && r.Role() == replica.RolePrimary && r.Term() == p.term
 		p.hd.mu.Unlock()
 		if !same {

@@ -31,7 +31,7 @@ type ColumnFiles struct {
 func (h *Host) ColumnFiles(p ids.PartitionID, stream ids.StreamID) (c *ColumnFiles) {
 	if hd := h.slot(p); hd != nil {
 		hd.View(func(r *replica.Replica) {
-			if l := r.Log(r.Catalog().LogOf(stream)); r.Catalog().Seals(stream) && r.CanSummarize(l.Stream) {
+			if l := r.Log(r.Catalog().LogOf(stream)); r.Catalog().Seals(stream) && r.Files().CanSummarize(l.Stream) {
 				c = &ColumnFiles{h: h, hd: hd, stream: stream, log: l.Stream, version: l.Version, local: l.Local}
 			}
 		})
@@ -158,7 +158,7 @@ func (h *Host) trimColumnFiles(hd *hosted) error {
 		if err != nil {
 			return err
 		}
-		h.do(hd, func(r *replica.Replica) { r.TrimColumnFiles(stream, end, stored) })
+		h.do(hd, func(r *replica.Replica) { r.Files().TrimColumnFiles(stream, end, stored) })
 		ok = it.SeekGE(storage.ColumnFileKey(p, stream+1, 0))
 	}
 	return it.Error()

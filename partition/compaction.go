@@ -38,7 +38,7 @@ func (h compactionHost) Release(hd replica.Handle, bytes int64) {
 func (h compactionHost) AppendCopies(hd replica.Handle, q *replica.Request) {
 	q.ArrivalMicros = h.cfg.Now().UnixMicro()
 	h.counts.pending.Add(1)
-	hd.Update(func(r *replica.Replica) { r.AppendCopies(h.now(), q) })
+	hd.Update(func(r *replica.Replica) { r.Sequencer().AppendCopies(h.now(), q) })
 }
 
 func (h compactionHost) LowWater(p ids.PartitionID, s ids.StreamID) ids.Offset {

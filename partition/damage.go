@@ -158,8 +158,8 @@ func (h *Host) conclude(f *finding, state damage.State, obstacle error, began ti
 	l.mu.Unlock()
 	if !state.Open() {
 		f.hd.Update(func(r *replica.Replica) {
-			for _, p := range r.Peers() {
-				r.ContinueCopy(p)
+			for _, p := range r.Peers().All() {
+				r.Peers().ContinueCopy(p)
 			}
 		})
 	}

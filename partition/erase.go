@@ -40,7 +40,7 @@ func (h *Host) Erase(ctx context.Context, index uint64, primariesOnly bool) (fir
 				return
 			}
 			for s := range r.Catalog().Streams {
-				if r.NeedsErasing(s, index) {
+				if r.Rewriter().NeedsErasing(s, index) {
 					passes = append(passes, &erasePass{h: h, hd: hd, index: index, log: replica.LogState{Stream: s}})
 				}
 			}
@@ -79,7 +79,7 @@ func (p *erasePass) run(ctx context.Context) error {
 	}
 	err := error(replica.ErrLogChanged)
 	p.hd.Update(func(r *replica.Replica) {
-		if r.NoteErased(p.log.Stream, p.log.Version, p.masks.Index()) {
+		if r.Rewriter().NoteErased(p.log.Stream, p.log.Version, p.masks.Index()) {
 			err = nil
 		}
 	})
@@ -227,11 +227,11 @@ func (p *erasePass) nextBatches(from ids.Offset) (batches []replica.StoredBatch,
 	return batches, at.Next, nil
 }
 
-// write calls Replica.Redact, and waits for the disk.
+// write calls Rewriter.Redact, and waits for the disk.
 func (p *erasePass) write(ctx context.Context, derived []logformat.Mutation, batches, entries []replica.StoredBatch) error {
 	err := error(replica.ErrLogChanged)
 	p.hd.Update(func(r *replica.Replica) {
-		if r.Redact(p.log.Stream, p.log.Version, derived, batches, entries) {
+		if r.Rewriter().Redact(p.log.Stream, p.log.Version, derived, batches, entries) {
 			p.log.Version, err = r.Log(p.log.Stream).Version, nil
 		}
 	})

@@ -149,7 +149,7 @@ func (h *Host) discardAbandonedFiles(ctx context.Context, hd *hosted) error {
 	var files []replica.EarlyFile
 	hd.View(func(r *replica.Replica) {
 		if r.Role() != replica.RoleNone && r.Role() != replica.RoleFailed {
-			files = r.AbandonedFiles()
+			files = r.Files().AbandonedFiles()
 		}
 	})
 	for _, f := range files {
@@ -169,7 +169,7 @@ func (h *Host) discardEarlyFile(ctx context.Context, hd *hosted, f replica.Early
 		return ctx.Err()
 	}
 	abandoned := false
-	hd.View(func(r *replica.Replica) { abandoned = r.IsAbandoned(f) })
+	hd.View(func(r *replica.Replica) { abandoned = r.Files().IsAbandoned(f) })
 	if !abandoned {
 		return nil
 	}
@@ -182,6 +182,6 @@ func (h *Host) discardEarlyFile(ctx context.Context, hd *hosted, f replica.Early
 			return fault.New(fault.Unavailable, "%d batches of a damaged column file have no good copy", r.remaining) // their readers report them
 		}
 	}
-	hd.Update(func(r *replica.Replica) { r.DropEarlyFile(f) })
+	hd.Update(func(r *replica.Replica) { r.Files().DropEarlyFile(f) })
 	return ctx.Err()
 }

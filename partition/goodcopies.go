@@ -143,7 +143,7 @@ func (s *copySearch) acceptAll(asked []int, resp *internalv1.FetchBatchesRespons
 	}
 	// Without masks, the erased records cannot be removed here. A segment log has none, and is rewritten together with its stream.
 	erases := len(s.log.Catalog.Masks(s.log.Partition, s.log.Stream)) > 0
-	s.hd.View(func(r *replica.Replica) { erases = erases || r.HasErased(logformat.OwnerOf(s.log.Stream)) })
+	s.hd.View(func(r *replica.Replica) { erases = erases || r.Rewriter().HasErased(logformat.OwnerOf(s.log.Stream)) })
 	for n, e := range resp.Batches {
 		var head logformat.Header
 		switch {
@@ -291,7 +291,7 @@ func (s *replicationService) FetchBatches(ctx context.Context, req *internalv1.F
 	}
 	defer h.providing.Release(1)
 	resp := &internalv1.FetchBatchesResponse{}
-	hd.View(func(r *replica.Replica) { resp.HasErased = r.HasErased(logformat.OwnerOf(heads[0].Stream)) })
+	hd.View(func(r *replica.Replica) { resp.HasErased = r.Rewriter().HasErased(logformat.OwnerOf(heads[0].Stream)) })
 	local := h.localCopies(hd)
 	defer local.close()
 	for _, head := range heads {

@@ -420,7 +420,7 @@ func (h *Host) take(p ids.PartitionID, wait patience, done func(replica.AppendRe
 	q.ArrivalMicros = h.clock.stamp(h.cfg.Now().UnixMicro())
 	if err != nil {
 		hd.mu.Lock()
-		hd.r.NoteRejected(q.Stream, &q.Header, q.ArrivalMicros)
+		hd.r.Sequencer().NoteRejected(q.Stream, &q.Header, q.ArrivalMicros)
 		hd.mu.Unlock()
 		refuse(err)
 		return
@@ -440,7 +440,7 @@ func (h *Host) take(p ids.PartitionID, wait patience, done func(replica.AppendRe
 	if total := h.counts.appendBytes.Add(q.RecordBytes); total/muchBytes != (total-q.RecordBytes)/muchBytes && h.cfg.Links.Observer != nil {
 		h.cfg.Links.Observer.MuchAppended()
 	}
-	hd.r.Append(h.now(), q)
+	hd.r.Sequencer().Append(h.now(), q)
 	h.settle(hd, &out)
 	hd.mu.Unlock()
 	h.finish(&out)
@@ -464,7 +464,7 @@ func (h *Host) fillsTick(hd *hosted, q *replica.Request) bool {
 	}
 	hd.mu.Lock()
 	defer hd.mu.Unlock()
-	return hd.r.Refusal() == nil
+	return hd.r.Sequencer().Refusal() == nil
 }
 
 // vitalBytes bounds the batches of AppendPolicy.Vital.
@@ -478,12 +478,12 @@ func (h *Host) roomOfOthers(hd *hosted) error {
 	hd.mu.Lock()
 	defer hd.mu.Unlock()
 	var short []string
-	for _, p := range hd.r.Peers() {
+	for _, p := range hd.r.Peers().All() {
 		if k := h.links.get(p.Node()); p.InSync() && k != nil && k.short.Load() {
 			short = append(short, string(p.Node()))
 		}
 	}
-	if len(short) == 0 || len(hd.r.Config().InSync)-len(short) >= hd.r.MinInSync() {
+	if len(short) == 0 || len(hd.r.Config().InSync)-len(short) >= hd.r.Sequencer().MinInSync() {
 		return nil
 	}
 	return fault.New(fault.Exhausted, "partition %d: the disks of required replicas are nearly full (millrace cluster status lists the nodes); free "+
@@ -636,7 +636,7 @@ func (h *Host) tick(e earlyTick, out *outcome) {
 	for _, hd := range h.primaries {
 		hd.mu.Lock()
 		if !hd.r.Removed() {
-			hd.r.Tick(now, e.tick, e.index)
+			hd.r.Sequencer().Tick(now, e.tick, e.index)
 			h.settle(hd, out)
 		}
 		hd.mu.Unlock()
@@ -653,7 +653,7 @@ func (h *Host) Closed(p ids.PartitionID) (ids.Tick, bool) {
 	}
 	hd.mu.Lock()
 	defer hd.mu.Unlock()
-	return hd.r.ClosedTick()
+	return hd.r.Sequencer().ClosedTick()
 }
 
 // Unclosed returns the tick that has to close for readers to see all that was acknowledged here at least so long ago; 0: they do.
@@ -664,7 +664,7 @@ func (h *Host) Unclosed(p ids.PartitionID, ago time.Duration) ids.Tick {
 	}
 	hd.mu.Lock()
 	defer hd.mu.Unlock()
-	return hd.r.UnclosedTick(h.now(), ago)
+	return hd.r.Sequencer().UnclosedTick(h.now(), ago)
 }
 
 // Committed returns how far this node's log of a partition is known to be committed. It may be read up to there.

@@ -19,7 +19,7 @@ func (h *Host) sweepIndex(ctx context.Context, hd *hosted) error {
 		h.do(hd, func(r *replica.Replica) {
 			// A backup replays the entries after its first snapshot up to a tick, and the entries that a sweep keeps may lie after that tick.
 			if h.backups.Load() == 0 {
-				job = r.NextSweep()
+				job = r.Retention().NextSweep()
 			}
 		})
 		if job == nil {
@@ -31,7 +31,7 @@ func (h *Host) sweepIndex(ctx context.Context, hd *hosted) error {
 		// The next step must see these deletions, and the log writer's queue has no bound of its own.
 		written, wrote := make(chan struct{}), false
 		h.do(hd, func(r *replica.Replica) {
-			if wrote = r.Swept(job); wrote {
+			if wrote = r.Retention().Swept(job); wrote {
 				r.OnDurable(func() { close(written) })
 			}
 		})

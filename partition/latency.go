@@ -32,7 +32,7 @@ func (h *Host) FollowerLatencies() []*internalv1.FollowerLatency {
 	h.all(func(hd *hosted) {
 		hd.mu.Lock()
 		defer hd.mu.Unlock()
-		hd.r.TakeLatencies(sums)
+		hd.r.Peers().TakeLatencies(sums)
 	})
 	l.ended, l.last = h.now(), nil
 	for node, sum := range sums {

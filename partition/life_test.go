@@ -134,7 +134,7 @@ func TestRetention(t *testing.T) {
 	eventually(t, "n2 is back", starts("n2", 120, 200))
 	// Another version, which doesn't know since when logs start there, leaves no note of it.
 	h := c.nodes["n2"].host
-	h.slot(0).Update(func(r *replica.Replica) { r.NoteSince(1, 0) })
+	h.slot(0).Update(func(r *replica.Replica) { r.Retention().NoteSince(1, 0) })
 	if _, _, err := h.Start(0, 1); fault.KindOf(err) != fault.Unavailable {
 		t.Errorf("a start of unknown age: %v", err)
 	}

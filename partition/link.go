@@ -131,13 +131,13 @@ func (h *Host) Unreached() (out []ids.NodeID) {
 // connect tells a new primary which peers can be reached already. The replica's lock is held: a link that goes up or
 // down now tells it right after.
 func (l *links) connect(r *replica.Replica) {
-	for _, p := range r.Peers() {
+	for _, p := range r.Peers().All() {
 		if k := l.get(p.Node()); k != nil && p.Down() {
 			k.mu.Lock()
 			up := k.up
 			k.mu.Unlock()
 			if up {
-				r.Connected(p.Node())
+				r.Peers().Connected(p.Node())
 			}
 		}
 	}
@@ -253,9 +253,9 @@ func (k *link) setUp(up bool) {
 	k.h.all(func(hd *hosted) {
 		k.h.do(hd, func(r *replica.Replica) {
 			if up {
-				r.Connected(k.node)
+				r.Peers().Connected(k.node)
 			} else {
-				r.Disconnected(k.node)
+				r.Peers().Disconnected(k.node)
 			}
 		})
 	})
@@ -353,7 +353,7 @@ func (k *link) send(s grpc.BidiStreamingClient[internalv1.ReplicateRequest, inte
 			var m *internalv1.LogAppend
 			it.hd.mu.Lock()
 			it.p.SendQueued = false
-			m = it.hd.r.MessageFor(it.p, k.h.now(), k.h.cfg.FrameBytes-size)
+			m = it.hd.r.Peers().MessageFor(it.p, k.h.now(), k.h.cfg.FrameBytes-size)
 			var out outcome
 			k.h.settle(it.hd, &out)
 			it.hd.mu.Unlock()
@@ -419,8 +419,8 @@ func (k *link) runCopies(ctx context.Context) {
 		unqueueCopies(items)
 		k.h.all(func(hd *hosted) {
 			k.h.do(hd, func(r *replica.Replica) {
-				if r.CopyingTo(k.node) {
-					r.Connected(k.node)
+				if r.Peers().CopyingTo(k.node) {
+					r.Peers().Connected(k.node)
 				}
 			})
 		})
@@ -486,7 +486,7 @@ func (k *link) copiesUnderWay() (yes bool) {
 	k.h.all(func(hd *hosted) {
 		hd.mu.Lock()
 		defer hd.mu.Unlock()
-		if hd.r.CopyingTo(k.node) {
+		if hd.r.Peers().CopyingTo(k.node) {
 			yes = true
 		}
 	})
@@ -508,7 +508,7 @@ func (k *link) copyOne(ctx context.Context, s grpc.BidiStreamingClient[internalv
 	it.hd.mu.Lock()
 	it.p.CopyQueued = false
 	it.hd.mu.Unlock()
-	k.h.do(it.hd, func(r *replica.Replica) { job, ok = r.NextCopy(it.p) })
+	k.h.do(it.hd, func(r *replica.Replica) { job, ok = r.Peers().NextCopy(it.p) })
 	if !ok {
 		return nil
 	}
@@ -531,8 +531,8 @@ func (k *link) copyOne(ctx context.Context, s grpc.BidiStreamingClient[internalv
 	}
 	var m *internalv1.LogAppend
 	k.h.do(it.hd, func(r *replica.Replica) {
-		m = r.Copied(it.p, job, chunk.entries, chunk.last, chunk.pos)
-		r.ContinueCopy(it.p)
+		m = r.Peers().Copied(it.p, job, chunk.entries, chunk.last, chunk.pos)
+		r.Peers().ContinueCopy(it.p)
 	})
 	if m == nil {
 		return nil
@@ -564,7 +564,7 @@ func (h *Host) awaitCopy(ctx context.Context, bytes int) error {
 // producers got.
 func (k *link) sendReset(s grpc.BidiStreamingClient[internalv1.ReplicateRequest, internalv1.ReplicateResponse], it linkItem, job replica.CopyJob) error {
 	var base *internalv1.LogReset
-	k.h.do(it.hd, func(r *replica.Replica) { base = r.BeginReset(it.p, job) })
+	k.h.do(it.hd, func(r *replica.Replica) { base = r.Peers().BeginReset(it.p, job) })
 	if base == nil {
 		return nil
 	}

@@ -80,5 +80,5 @@ func (h *Host) Missed(b RecordBatch) {
 	}
 	hd.mu.Lock()
 	defer hd.mu.Unlock()
-	hd.r.NoteRejected(b.Stream, &head, h.clock.stamp(h.cfg.Now().UnixMicro()))
+	hd.r.Sequencer().NoteRejected(b.Stream, &head, h.clock.stamp(h.cfg.Now().UnixMicro()))
 }

@@ -104,7 +104,7 @@ func (r *repair) settledLog(ctx context.Context) (replica.LogState, error) {
 		switch {
 		case rep.Role() == replica.RoleNone || rep.Role() == replica.RoleFailed:
 			err = fault.New(fault.Unavailable, "the replica is not running; see SHOW PROBLEMS")
-		case !rep.Shows(l.Version):
+		case !rep.Rewriter().Shows(l.Version):
 			err = replica.ErrLogChanged
 		}
 	})
@@ -147,7 +147,9 @@ func (r *repair) dropFile(ctx context.Context, end ids.Offset) error {
 	}
 	delete(r.staleEnds, end)
 	defer r.h.noteUnsealed(r.Partition, r.Object, max(previous, end-min(end, maxFileOffsets)), end)
-	return r.write(ctx, func(rep *replica.Replica) bool { return rep.DeleteColumnFile(r.Object, l.Stream, l.Version, end) })
+	return r.write(ctx, func(rep *replica.Replica) bool {
+		return rep.Rewriter().DeleteColumnFile(r.Object, l.Stream, l.Version, end)
+	})
 }
 
 // restore replaces the damaged batches in a range, and with unseal also the sealed ones.
@@ -223,9 +225,9 @@ func (r *repair) replace(ctx context.Context, l *replica.LogState, heads []logfo
 		return err
 	}
 	return r.write(ctx, func(rep *replica.Replica) bool {
-		accepted := erasable == r.h.erasable.Load() && rep.Repair(l.Stream, l.Version, batches)
+		accepted := erasable == r.h.erasable.Load() && rep.Rewriter().Repair(l.Stream, l.Version, batches)
 		if accepted {
-			rep.ForgetErased(l.Stream, erasable)
+			rep.Rewriter().ForgetErased(l.Stream, erasable)
 			r.losses = mergeLosses(append(r.losses, losses...))
 		}
 		return accepted

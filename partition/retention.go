@@ -122,7 +122,7 @@ func (h *Host) retainOne(hd *hosted) (first error) {
 		}
 		first = cmp.Or(first, h.retainLog(hd, &l.LogState, oldest, most)) // damage concerns only one log
 	}
-	h.do(hd, func(r *replica.Replica) { r.TrimIndex() })
+	h.do(hd, func(r *replica.Replica) { r.Retention().TrimIndex() })
 	return first
 }
 
@@ -200,7 +200,7 @@ func (h *Host) trim(r *replica.Replica, s ids.StreamID, to replica.TrimPoint) bo
 	if l := r.Log(s); !l.Primary || min(needed, l.Stable, h.queuedFrom(r.ID(), s)) < to.Start {
 		return false
 	}
-	return r.TrimLog(s, to, since)
+	return r.Retention().TrimLog(s, to, since)
 }
 
 // Current tells that the node knows the catalog's newest state, of which next is the id of the next object: from then on logs that were
@@ -210,7 +210,7 @@ func (h *Host) Current(next ids.StreamID) {
 	if h.opt.CatalogCurrent.Swap(true) {
 		return
 	}
-	h.all(func(hd *hosted) { h.do(hd, func(r *replica.Replica) { r.DateStarts(next) }) })
+	h.all(func(hd *hosted) { h.do(hd, func(r *replica.Replica) { r.Retention().DateStarts(next) }) })
 }
 
 // Start returns the offset of a stream's first record in a partition, and since when it is the first: objects whose id is `since` or
@@ -238,12 +238,12 @@ func (h *Host) Start(p ids.PartitionID, stream ids.StreamID) (start ids.Offset, 
 func (h *Host) trimTo(t queuedTrim) {
 	hd := t.hd
 	if t.stream == 0 {
-		h.do(hd, func(r *replica.Replica) { r.StartsApplied(t.all) })
+		h.do(hd, func(r *replica.Replica) { r.Retention().StartsApplied(t.all) })
 		return
 	}
 	hd.mu.Lock()
 	var l replica.LogState
-	if !hd.r.Removed() && hd.r.Role() != replica.RolePrimary && hd.r.SetCleaning(t.stream, t.clean) {
+	if !hd.r.Removed() && hd.r.Role() != replica.RolePrimary && hd.r.Retention().SetCleaning(t.stream, t.clean) {
 		l = hd.r.Log(t.stream)
 	}
 	stored := hd.r.CommitIsStored()
@@ -254,7 +254,7 @@ func (h *Host) trimTo(t queuedTrim) {
 	start := min(t.start, l.Committed)
 	if start <= l.Local {
 		if start == l.Local && t.since != 0 {
-			h.do(hd, func(r *replica.Replica) { r.NoteSince(t.stream, t.since) })
+			h.do(hd, func(r *replica.Replica) { r.Retention().NoteSince(t.stream, t.since) })
 		}
 		return
 	}
@@ -265,8 +265,8 @@ func (h *Host) trimTo(t queuedTrim) {
 	}
 	h.do(hd, func(r *replica.Replica) {
 		if r.Role() != replica.RolePrimary { // it may have become that meanwhile, and decides by itself then
-			r.Trim(t.stream, start, at, t.since)
-			r.TrimIndex()
+			r.Retention().Trim(t.stream, start, at, t.since)
+			r.Retention().TrimIndex()
 		}
 	})
 }
@@ -281,7 +281,7 @@ func (h *Host) sweepProducers(ctx context.Context) {
 				return err
 			}
 			if int64(rec.Tick) < cutoff {
-				h.do(hd, func(r *replica.Replica) { r.ExpireProducer(k, ids.Tick(max(cutoff, 0))) })
+				h.do(hd, func(r *replica.Replica) { r.Retention().ExpireProducer(k, ids.Tick(max(cutoff, 0))) })
 			}
 			return ctx.Err()
 		})

@@ -122,11 +122,11 @@ func (c *ColumnFiles) settledVersion(ctx context.Context) (replica.LogVersion, e
 	return l.Version, cmp.Or(err, c.h.store.Room(), c.h.writeError())
 }
 
-// write calls Replica.Reseal, waits for the disk, and returns the version that the write has made.
+// write calls Rewriter.Reseal, waits for the disk, and returns the version that the write has made.
 func (c *ColumnFiles) write(ctx context.Context, read replica.LogVersion, files []logformat.Mutation, batches []replica.StoredBatch) (made replica.LogVersion, err error) {
 	err = replica.ErrLogChanged
 	c.h.do(c.hd, func(r *replica.Replica) {
-		if r.Reseal(c.stream, read, files, batches) {
+		if r.Rewriter().Reseal(c.stream, read, files, batches) {
 			made, err = r.Log(c.log).Version, nil
 		}
 	})

@@ -43,7 +43,7 @@ func (c *cluster) addLearner() *node {
 
 func (n *node) hasEarlyFile() (has bool) {
 	if hd := n.host.slot(0); hd != nil {
-		hd.View(func(r *replica.Replica) { has = r.HasEarlyFile(1) })
+		hd.View(func(r *replica.Replica) { has = r.Files().HasEarlyFile(1) })
 	}
 	return has
 }

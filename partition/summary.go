@@ -52,7 +52,7 @@ func (h *Host) Summaries(p ids.PartitionID, stream ids.StreamID) *Summaries {
 	hd.mu.Lock()
 	defer hd.mu.Unlock()
 	l := hd.r.Log(hd.r.Catalog().LogOf(stream))
-	if !hd.r.CanSummarize(l.Stream) {
+	if !hd.r.Files().CanSummarize(l.Stream) {
 		return nil
 	}
 	return &Summaries{h: h, hd: hd, stream: stream, version: l.Version, log: l.Stream, local: l.Local}
@@ -118,7 +118,7 @@ func (s *Summaries) Put(summaries []StoredSummary) {
 	for i, sum := range summaries {
 		muts[i] = logformat.Mutation{Key: logformat.SummaryKey(s.hd.r.ID(), s.stream, sum.End, sum.Level), Value: sum.Value}
 	}
-	s.h.do(s.hd, func(r *replica.Replica) { r.PutDerived(s.stream, s.version, muts) })
+	s.h.do(s.hd, func(r *replica.Replica) { r.Files().PutDerived(s.stream, s.version, muts) })
 }
 
 // maxSegmentSummaries bounds the summaries in a segment's entry, which every read of the segment decodes.
@@ -189,7 +189,7 @@ func (h *Host) trimSummaries(hd *hosted) error {
 			return fault.New(fault.Corrupted, "partition %d: unexpected key %x among the summaries", p, it.Key())
 		}
 		first, next := bytes.Clone(it.Key()), logformat.SummaryKey(p, stream+1, 0, 0)
-		h.do(hd, func(r *replica.Replica) { r.TrimSummaries(stream, first, end) })
+		h.do(hd, func(r *replica.Replica) { r.Files().TrimSummaries(stream, first, end) })
 		ok = it.SeekGE(next)
 	}
 	return it.Error()

@@ -48,7 +48,7 @@ func TestSummariesFollowTheirBatches(t *testing.T) {
 		t.Fatal("a summary of live batches was deleted")
 	}
 
-	n.host.do(n.host.slot(0), func(r *replica.Replica) { r.Rewrite(1, r.Log(1).Version, r.Log(1).Local, 0, nil) }) // as a compaction does
+	n.host.do(n.host.slot(0), func(r *replica.Replica) { r.Rewriter().Rewrite(1, r.Log(1).Version, r.Log(1).Local, 0, nil) }) // as a compaction does
 	if put(first, 10); has(first, 8) || has(first, 10) {
 		t.Error("a summary has outlived the compaction of its batches")
 	}

@@ -112,14 +112,14 @@ func (t *together) find() bool {
 
 // possible tells whether all replicas take all batches now, at one tick. changed is the error when keys have changed.
 func (t *together) possible() (changed error, ok bool) {
-	tick := t.hosts[0].r.UnreplicatedTick()
+	tick := t.hosts[0].r.Sequencer().UnreplicatedTick()
 	for _, hd := range t.hosts {
-		if hd.r.Removed() || t.h.stopped.Load() || tick == 0 || hd.r.UnreplicatedTick() != tick {
+		if hd.r.Removed() || t.h.stopped.Load() || tick == 0 || hd.r.Sequencer().UnreplicatedTick() != tick {
 			return nil, false
 		}
 	}
 	for i, q := range t.queue {
-		if ok, changed := t.of[i].r.CheckTogether(q); !ok {
+		if ok, changed := t.of[i].r.Sequencer().CheckTogether(q); !ok {
 			return changed, changed != nil
 		}
 	}
@@ -131,7 +131,7 @@ func (t *together) append() {
 	h, now := t.h, t.h.now()
 	h.counts.pending.Add(int64(len(t.queue)))
 	for i, q := range t.queue {
-		t.of[i].r.AppendTogether(now, q)
+		t.of[i].r.Sequencer().AppendTogether(now, q)
 		h.counts.appends.Add(1)
 		h.counts.appendBytes.Add(int64(t.reqs[i].Batch.UncompressedBytes))
 		if h.cfg.Links.Observer != nil {

@@ -61,7 +61,7 @@ func (h *Host) EndTransaction(p ids.PartitionID, end TransactionEnd, done func(e
 	for _, q := range markers {
 		q.ArrivalMicros = h.clock.stamp(h.cfg.Now().UnixMicro())
 	}
-	hd.r.EndTransaction(h.now(), end.ID, end.Tick, end.Since, markers, func(_ replica.AppendResult, err error) { done(err) })
+	hd.r.Sequencer().EndTransaction(h.now(), end.ID, end.Tick, end.Since, markers, func(_ replica.AppendResult, err error) { done(err) })
 	h.settle(hd, &out)
 	hd.mu.Unlock()
 	h.finish(&out)

@@ -81,10 +81,10 @@ func (h *Host) tryTrim(p ids.PartitionID, s ids.StreamID, to ids.Offset, durable
 		case min(low, needed) < to:
 			err = fault.New(fault.Conflict, "partition %d, stream %d: views still need the records from offset %d; retry once they have read up to offset %d",
 				p, s, min(low, needed), to).WithReason(replica.ReasonInUse)
-		case !r.TrimLog(s, point, since):
+		case !r.Retention().TrimLog(s, point, since):
 			err = replica.ErrLogChanged
 		default:
-			r.TrimIndex()
+			r.Retention().TrimIndex()
 			start, err = r.LogStart(s), nil
 			r.OnDurable(durable)
 		}
@@ -103,12 +103,12 @@ func (h *Host) Trimmed(ctx context.Context, p ids.PartitionID) error {
 		return fault.New(fault.NotPrimary, "partition %d is not on this node; retry", p)
 	}
 	var version uint64
-	h.do(hd, func(r *replica.Replica) { version = r.AnnounceStarts() })
+	h.do(hd, func(r *replica.Replica) { version = r.Retention().AnnounceStarts() })
 	tick := time.NewTicker(trimmedCheck)
 	defer tick.Stop()
 	for {
 		hd.mu.Lock()
-		done, err := hd.r.StartsConfirmed(version)
+		done, err := hd.r.Retention().StartsConfirmed(version)
 		hd.mu.Unlock()
 		if err != nil || done {
 			return err

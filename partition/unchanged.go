@@ -14,5 +14,5 @@ func (h *Host) Unchanged(p ids.PartitionID, log ids.StreamID, width int, key uin
 	}
 	hd.mu.Lock()
 	defer hd.mu.Unlock()
-	return hd.r.Unchanged(log, width, key, since, heard)
+	return hd.r.Sequencer().Unchanged(log, width, key, since, heard)
 }

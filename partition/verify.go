@@ -25,9 +25,9 @@ const (
 
 func unpaced(ctx context.Context, _ int) error { return ctx.Err() }
 
-// stores is Replica.Stores. Memory changes before the store does, so call it after reading the store.
+// stores is Rewriter.Stores. Memory changes before the store does, so call it after reading the store.
 func (hd *hosted) stores(head *logformat.Header) (yes bool) {
-	hd.View(func(r *replica.Replica) { yes = r.Stores(head) })
+	hd.View(func(r *replica.Replica) { yes = r.Rewriter().Stores(head) })
 	return yes
 }
 

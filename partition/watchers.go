@@ -30,7 +30,7 @@ func (h *Host) Watch(p ids.PartitionID, stream ids.StreamID, fn func()) (stop fu
 // follower is sent the commit LSN, so that the reader finds the same end of the log there.
 func (h *Host) OfferReader(p ids.PartitionID, node ids.NodeID) (ok bool) {
 	if hd := h.slot(p); hd != nil {
-		h.do(hd, func(r *replica.Replica) { ok = r.OfferReader(node) })
+		h.do(hd, func(r *replica.Replica) { ok = r.Peers().OfferReader(node) })
 	}
 	return ok
 }

@@ -126,7 +126,7 @@ func (s *wideningService) Check(_ context.Context, req *internalv1.WideningCheck
 			return nil, fault.New(fault.NotPrimary, "partition %d is not on this node", p)
 		}
 		hd.mu.Lock()
-		last, err := hd.r.CheckWidening(ids.StreamID(req.Log), req.Attempt, req.Copying)
+		last, err := hd.r.Sequencer().CheckWidening(ids.StreamID(req.Log), req.Attempt, req.Copying)
 		hd.mu.Unlock()
 		if err != nil {
 			return nil, err

@@ -82,7 +82,7 @@ func (c *Compactor) adopt(ctx context.Context, hd replica.Handle, a adoption, fr
 			return from, err
 		}
 		if pass.last == math.MaxUint64 {
-			hd.Update(func(r *replica.Replica) { r.NoteAdopted(a.table, a.attempt) })
+			hd.Update(func(r *replica.Replica) { r.Sequencer().NoteAdopted(a.table, a.attempt) })
 			return from, nil
 		}
 		from = pass.last + 1
@@ -91,12 +91,12 @@ func (c *Compactor) adopt(ctx context.Context, hd replica.Handle, a adoption, fr
 
 // target returns the log into which this node must copy rows, or nil if there is nothing to do.
 func (a adoption) target(r *replica.Replica) (*compacted, error) {
-	_, hasClosed := r.ClosedTick()
+	_, hasClosed := r.Sequencer().ClosedTick()
 	def := r.Catalog().Streams[a.table]
 	switch w := def.GetWidening(); {
 	case r.Role() != replica.RolePrimary || !catalog.CopiesRows(def) || w.Attempt != a.attempt:
 		return nil, nil
-	case uint32(r.ID()) < w.From || uint32(r.ID()) >= w.To || r.Adopted(a.table, a.attempt):
+	case uint32(r.ID()) < w.From || uint32(r.ID()) >= w.To || r.Sequencer().Adopted(a.table, a.attempt):
 		return nil, nil
 	case !hasClosed: // it may not know yet how much of its log is committed
 		return nil, fault.New(fault.Unavailable, "partition %d is waiting for its first tick", r.ID())

@@ -43,7 +43,7 @@ type Writer interface {
 	Reserve(ctx context.Context, hd replica.Handle, bytes int64) error
 	// Release returns reserved bytes that are not passed to AppendCopies.
 	Release(hd replica.Handle, bytes int64)
-	// AppendCopies sets the arrival time of a request whose payload has been reserved, and passes it to Replica.AppendCopies.
+	// AppendCopies sets the arrival time of a request whose payload has been reserved, and passes it to Sequencer.AppendCopies.
 	AppendCopies(hd replica.Handle, q *replica.Request)
 	// LowWater returns the first offset that views still need, or the highest possible offset if no view reads the log. It does not block.
 	LowWater(p ids.PartitionID, stream ids.StreamID) ids.Offset

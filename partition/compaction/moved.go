@@ -102,7 +102,7 @@ func (c *Compactor) parentLog(req *internalv1.MovedRecordsRequest) (replica.Hand
 	if hd := c.driver.Replica(p); hd != nil {
 		var l *compacted
 		hd.View(func(r *replica.Replica) {
-			if closed, ok := r.ClosedTick(); ok && closed >= ids.Tick(def.Widening.LastOldTick) {
+			if closed, ok := r.Sequencer().ClosedTick(); ok && closed >= ids.Tick(def.Widening.LastOldTick) {
 				l = describeTable(r, def)
 			}
 		})

@@ -95,7 +95,7 @@ func (c *Compactor) compactReplica(ctx context.Context, hd replica.Handle, known
 
 // tableLogs returns the logs of tables that a primary may compact, and deletes obsolete entries from known.
 func tableLogs(r *replica.Replica, known map[ids.StreamID]*tableProgress) []*compacted {
-	if _, ok := r.ClosedTick(); !ok {
+	if _, ok := r.Sequencer().ClosedTick(); !ok {
 		clear(known)
 		return nil
 	}
@@ -191,7 +191,7 @@ func (c *Compactor) trimCompacted(hd replica.Handle, l *compacted, state *tableP
 		}
 		hd.Update(func(r *replica.Replica) {
 			if r.Log(l.Stream).PrimarySince == state.since && !catalog.IsWidening(r.Catalog().Streams[l.Stream]) && c.writer.Trim(r, l.Stream, replica.TrimPoint{Start: at.Base, Local: at, Evicted: l.Local}) {
-				r.TrimIndex()
+				r.Retention().TrimIndex()
 				c.counts.compactedBytes.Add(int64(at.Bytes - l.LocalBytes))
 			}
 		})

@@ -355,8 +355,8 @@ func (p *compactionPass) catchUp(ctx context.Context) error {
 func (p *compactionPass) append(ctx context.Context, size int64) (done bool, err error) {
 	c := p.compactor
 	// The hold makes it likely to succeed, not right: an append that is held too long gets through, and AppendCopies refuses the copies then.
-	p.hd.Update(func(r *replica.Replica) { r.PauseAppends(p.l.Stream, c.driver.Now()+hushWait) })
-	unhush := func() { p.hd.Update(func(r *replica.Replica) { r.ResumeAppends(c.driver.Now()) }) }
+	p.hd.Update(func(r *replica.Replica) { r.Sequencer().PauseAppends(p.l.Stream, c.driver.Now()+hushWait) })
+	unhush := func() { p.hd.Update(func(r *replica.Replica) { r.Sequencer().ResumeAppends(c.driver.Now()) }) }
 	settled, err := p.awaitCommitted(ctx)
 	if err == nil && settled {
 		err = p.catchUp(ctx)

@@ -170,7 +170,7 @@ func (c *Compactor) cleanable(hd replica.Handle, s ids.StreamID, st *replica.Log
 	if want.To <= state.To && (want.Tombstones <= state.Tombstones || state.deletions == 0) {
 		return false, nil
 	}
-	hd.Update(func(r *replica.Replica) { due = r.Role() == replica.RolePrimary && r.SetCleaning(s, want) })
+	hd.Update(func(r *replica.Replica) { due = r.Role() == replica.RolePrimary && r.Retention().SetCleaning(s, want) })
 	st.Cleaning = want
 	return due, nil
 }

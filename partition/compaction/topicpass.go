@@ -229,7 +229,7 @@ func (c *cleaner) flush(ctx context.Context) error {
 		if low := c.compactor.writer.LowWater(r.ID(), c.s); r.Role() == replica.RolePrimary && low != ^ids.Offset(0) {
 			return
 		}
-		if r.Rewrite(c.s, c.version, c.start, c.end, c.muts) {
+		if r.Rewriter().Rewrite(c.s, c.version, c.start, c.end, c.muts) {
 			err = nil
 			r.OnDurable(func() { close(done) })
 		}

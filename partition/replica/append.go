@@ -1,8 +1,11 @@
 package replica
 
 import (
+	"cmp"
+	"slices"
 	"time"
 
+	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/internal/buffer"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
@@ -27,190 +30,194 @@ type Request struct {
 	ArrivalMicros  int64                     // Unix time
 	Done           func(AppendResult, error) // returned in Effects.Done
 	deadline       time.Duration             // while it is held
-	sure           bool                      // this node was the primary after it came
+	sure           bool                      // the in-sync replicas have confirmed this primary since it arrived
 	WriterSchema   *uint32                   // nil: the stream's newest
 	Width          uint32                    // the number of partitions by which the keys were placed
-	IsCopy         bool                      // see Replica.AppendCopies
-	ExpectedEnd    ids.Offset                // see Replica.AppendCopies
+	IsCopy         bool                      // see Sequencer.AppendCopies
+	ExpectedEnd    ids.Offset                // see Sequencer.AppendCopies
 }
 
 // maxHeld bounds the appends that wait for their partition to open; their bytes are bounded with all that is in flight.
 const maxHeld = 1024
 
 // Append submits a batch. Its outcome appears in Effects.Done, and its payload counts as in flight until Effects.Freed includes it.
-func (r *Replica) Append(now time.Duration, q *Request) {
-	if err := r.Refusal(); err != nil {
-		r.refuse(q, err)
+func (sq *Sequencer) Append(now time.Duration, q *Request) {
+	if err := sq.Refusal(); err != nil {
+		sq.refuse(q, err)
 		return
 	}
-	ps := &r.primary
 	if len(q.Ends) > 0 {
-		q.Ends = r.tables(q.Ends)
+		q.Ends = sq.log.cat.tables(q.Ends)
 	}
-	if r.mustWait(q) {
-		r.block(now, q)
+	if sq.mustWait(q) {
+		sq.block(now, q)
 		return
 	}
-	// Those that wait keep their order, and whoever comes later waits behind them: a producer's batches must not pass
-	// each other. But they may wait for a tick that a transaction holds back, which must not wait for them.
+	// An append queues behind the held ones, so that a producer's batches stay in order. A transaction overtakes them,
+	// because they may be waiting for a tick that it delays.
 	passes := q.Urgent || q.InClusterTxn()
-	if q.InClusterTxn() && r.givesWay(q) {
-		r.refuse(q, fault.New(fault.Exhausted, "partition %d: a Kafka transaction on the same table is finishing; retry", r.id).WithRetryAfter(5*time.Millisecond))
+	if q.InClusterTxn() && sq.givesWay(q) {
+		sq.refuse(q, fault.New(fault.Exhausted, "partition %d: a Kafka transaction on the same table is finishing; retry", sq.log.id).WithRetryAfter(5*time.Millisecond))
 		return
 	}
-	if (len(ps.held) == 0 || passes) && r.openFor(q) {
-		r.admit(now, q)
+	if (len(sq.held) == 0 || passes) && sq.openFor(q) {
+		sq.admit(now, q)
 		return
 	}
 	if passes {
-		r.refuse(q, r.notOpen(q))
+		sq.refuse(q, sq.notOpen(q))
 		return
 	}
-	if len(ps.held) >= maxHeld {
-		r.refuse(q, fault.New(fault.Exhausted, "partition %d: %d appends are already waiting for the partition to open; retry", r.id, len(ps.held)).
+	if len(sq.held) >= maxHeld {
+		sq.refuse(q, fault.New(fault.Exhausted, "partition %d: %d appends are already waiting for the partition to open; retry", sq.log.id, len(sq.held)).
 			WithRetryAfter(20*time.Millisecond))
 		return
 	}
-	q.deadline = now + r.opt.HoldWait
-	ps.held = append(ps.held, q)
-	r.fx.WantTick = true
+	q.deadline = now + sq.opt.HoldWait
+	sq.held = append(sq.held, q)
+	sq.fx.WantTick = true
 }
 
 // Refusal returns the reason why the replica rejects all appends now, or nil.
-func (r *Replica) Refusal() error {
-	ps := &r.primary
+func (sq *Sequencer) Refusal() error {
 	switch {
-	case r.role == RoleFailed:
-		return fault.New(fault.Unavailable, "partition %d: this replica is corrupt; retry", r.id).WithRetryAfter(100 * time.Millisecond)
-	case r.role != RolePrimary:
-		return r.MovedError()
-	case len(r.cfg.InSync) < r.MinInSync():
+	case sq.member.role == RoleFailed:
+		return fault.New(fault.Unavailable, "partition %d: this replica is corrupt; retry", sq.log.id).WithRetryAfter(100 * time.Millisecond)
+	case sq.member.role != RolePrimary:
+		return sq.member.movedError()
+	case len(sq.member.cfg.InSync) < sq.MinInSync():
 		return fault.New(fault.Unavailable, "partition %d has %d in-sync replicas, but requires %d to accept appends; retry when more nodes are available",
-			r.id, len(r.cfg.InSync), r.MinInSync()).WithReason("MIN_IN_SYNC").WithRetryAfter(200 * time.Millisecond)
-	case ps.stalled:
-		return fault.New(fault.Unavailable, "partition %d: an in-sync replica is not responding; retry, and run millrace cluster status if this persists", r.id).
+			sq.log.id, len(sq.member.cfg.InSync), sq.MinInSync()).WithReason("MIN_IN_SYNC").WithRetryAfter(200 * time.Millisecond)
+	case sq.peers.stalled:
+		return fault.New(fault.Unavailable, "partition %d: an in-sync replica is not responding; retry, and run millrace cluster status if this persists", sq.log.id).
 			WithRetryAfter(100 * time.Millisecond)
 	}
 	return nil
 }
 
 // MinInSync returns how many in-sync replicas appends require.
-func (r *Replica) MinInSync() int {
-	if r.opt.MinInSync > 0 {
-		return r.opt.MinInSync
+func (sq *Sequencer) MinInSync() int {
+	if sq.opt.MinInSync > 0 {
+		return sq.opt.MinInSync
 	}
-	return min(len(r.hard.Members), max(1, r.cat.target))/2 + 1
+	return min(len(sq.log.hard.Members), max(1, sq.log.cat.target))/2 + 1
 }
 
-// openFor tells whether the append can be stamped now.
-func (r *Replica) openFor(q *Request) bool {
-	if r.primary.hushed != 0 && r.primary.hushed == q.Stream && !q.IsCopy && !q.InClusterTxn() {
+// openFor reports whether an append can be stamped with the open tick.
+func (sq *Sequencer) openFor(q *Request) bool {
+	if sq.paused != 0 && sq.paused == q.Stream && !q.IsCopy && !q.InClusterTxn() {
 		return false
 	}
-	if r.precedesWidening(q.Stream) {
+	if sq.widths.precedesWidening(q.Stream, sq.ticks.open) {
 		return false
 	}
-	return r.primary.open != 0 && q.SeenTick <= r.primary.open && !r.handingOver() && !r.primary.superseded && r.opDone >= r.loadOp
+	return sq.ticks.open != 0 && q.SeenTick <= sq.ticks.open && !sq.member.handingOver() && !sq.peers.superseded && sq.log.writes.done >= sq.log.loadOp
 }
 
-func (r *Replica) notOpen(q *Request) error {
+// notOpen returns the error for an append that openFor has refused.
+func (sq *Sequencer) notOpen(q *Request) error {
 	switch {
-	case r.primary.superseded:
-		return r.MovedError()
-	case r.handingOver():
-		return fault.New(fault.NotPrimary, "partition %d is moving to a new primary; retry", r.id).WithRetryAfter(20 * time.Millisecond)
-	case r.primary.open == 0, r.precedesWidening(q.Stream):
-		return fault.New(fault.Unavailable, "partition %d is waiting for its first tick; retry", r.id).WithReason(ReasonNotOpen).WithRetryAfter(50 * time.Millisecond)
+	case sq.peers.superseded:
+		return sq.member.movedError()
+	case sq.member.handingOver():
+		return fault.New(fault.NotPrimary, "partition %d is moving to a new primary; retry", sq.log.id).WithRetryAfter(20 * time.Millisecond)
+	case sq.ticks.open == 0, sq.widths.precedesWidening(q.Stream, sq.ticks.open):
+		return fault.New(fault.Unavailable, "partition %d is waiting for its first tick; retry", sq.log.id).WithReason(ReasonNotOpen).WithRetryAfter(50 * time.Millisecond)
 	}
-	return fault.New(fault.Unavailable, "partition %d is at tick %d, but the append requires tick %d; retry", r.id, r.primary.open, q.SeenTick).
+	return fault.New(fault.Unavailable, "partition %d is at tick %d, but the append requires tick %d; retry", sq.log.id, sq.ticks.open, q.SeenTick).
 		WithReason(ReasonNotOpen).WithRetryAfter(50 * time.Millisecond)
 }
 
-// release admits what was held, as far as it can be stamped now.
-func (r *Replica) release(now time.Duration) {
-	ps := &r.primary
-	for len(ps.held) > 0 && r.openFor(ps.held[0]) {
-		q := ps.held[0]
-		ps.held[0] = nil
-		ps.held = ps.held[1:]
-		r.admit(now, q)
+// admitHeld admits the held appends in order, up to the first that must still wait.
+func (sq *Sequencer) admitHeld(now time.Duration) {
+	for len(sq.held) > 0 && sq.openFor(sq.held[0]) {
+		q := sq.held[0]
+		sq.held[0] = nil
+		sq.held = sq.held[1:]
+		sq.admit(now, q)
 	}
-	if len(ps.held) == 0 {
-		ps.held = nil
+	if len(sq.held) == 0 {
+		sq.held = nil
 	}
 }
 
-// admit gives the batch its place in the log, unless it has one.
-func (r *Replica) admit(now time.Duration, q *Request) {
-	def := r.cat.Streams[q.Stream]
+// admit checks a batch and appends it, unless it is a duplicate.
+func (sq *Sequencer) admit(now time.Duration, q *Request) {
+	def := sq.log.cat.Streams[q.Stream]
 	if def == nil {
-		r.refuse(q, unknownStream(r.cat, q.Stream))
+		sq.refuse(q, unknownStream(sq.log.cat, q.Stream))
 		return
 	}
 	e := &entry{Entry: logformat.Entry{Header: q.Header, Payload: q.Payload}, lease: q.Lease.Hold(), at: now, charged: true}
 	switch newest := def.Stream.GetSchema(); {
-	case q.IsCopy, q.Flags.Has(logformat.FlagControl): // it is read as what it was copied from; it isn't read
+	case q.IsCopy, q.Flags.Has(logformat.FlagControl): // a copy keeps its original's schema, and a marker has none
 	case q.WriterSchema == nil:
 		e.Schema = newest
 	case *q.WriterSchema > newest: // readers would wait for it
-		r.refuse(q, fault.New(fault.Unavailable, "partition %d: stream %d has no schema %d yet; retry", r.id, q.Stream, *q.WriterSchema).WithRetryAfter(20*time.Millisecond))
+		sq.refuse(q, fault.New(fault.Unavailable, "partition %d: stream %d has no schema %d yet; retry", sq.log.id, q.Stream, *q.WriterSchema).WithRetryAfter(20*time.Millisecond))
 		return
 	default:
 		e.Schema = *q.WriterSchema
 	}
-	st := r.streams[q.Stream]
+	st := sq.log.streams[q.Stream]
 	if e.Base = 0; st != nil {
 		e.Base, e.StreamBytes, e.HighestTimestamp = st.next, st.nextBytes, max(st.highest, q.HighestTimestamp)
 	}
-	if q.Idempotent() && !r.admitSequence(now, q, e) {
+	if q.Idempotent() && !sq.admitSequence(now, q, e) {
 		return
 	}
 	// A duplicate has been answered by now, so its writer does not place the records a second time.
-	if err := r.checkWidth(q, def); err != nil {
-		r.refuse(q, err)
+	if err := sq.widths.checkWidth(q, def); err != nil {
+		sq.refuse(q, err)
 		return
 	}
-	if err := r.checkBulk(q); err != nil {
-		r.refuse(q, err)
+	if err := sq.txns.checkBulk(q); err != nil {
+		sq.refuse(q, err)
 		return
 	}
-	if r.changed(q) && q.UnchangedSince == 0 {
-		r.refuse(q, fault.New(fault.Exhausted, "partition %d: another transaction that changes the same rows is in progress; retry", r.id).WithRetryAfter(5*time.Millisecond))
+	if sq.conflicts.changed(q) && q.UnchangedSince == 0 {
+		sq.refuse(q, fault.New(fault.Exhausted, "partition %d: another transaction that changes the same rows is in progress; retry", sq.log.id).WithRetryAfter(5*time.Millisecond))
 		return
 	}
-	if r.changed(q) {
-		r.refuse(q, fault.New(fault.Conflict, "partition %d: stream %d has records newer than tick %d", r.id, q.Stream, q.UnchangedSince).WithReason(ReasonChanged))
+	if sq.conflicts.changed(q) {
+		sq.refuse(q, fault.New(fault.Conflict, "partition %d: stream %d has records newer than tick %d", sq.log.id, q.Stream, q.UnchangedSince).WithReason(ReasonChanged))
 		return
 	}
-	if err := r.checkReservations(q); err != nil {
-		r.refuse(q, err)
+	if err := sq.conflicts.checkReservations(q); err != nil {
+		sq.refuse(q, err)
 		return
 	}
-	if err := r.contest(q); err != nil {
-		r.refuse(q, err)
+	if err := sq.conflicts.checkClaims(q); err != nil {
+		sq.refuse(q, err)
 		return
 	}
 	if q.FixedBase && e.Base != q.Base {
-		r.refuse(q, fault.New(fault.Conflict, "partition %d: the next offset of stream %d is %d, not %d", r.id, q.Stream, e.Base, q.Base).WithReason(ReasonChanged))
+		sq.refuse(q, fault.New(fault.Conflict, "partition %d: the next offset of stream %d is %d, not %d", sq.log.id, q.Stream, e.Base, q.Base).WithReason(ReasonChanged))
 		return
 	}
 	if e.End() < e.Base {
-		r.refuse(q, fault.New(fault.Exhausted, "partition %d: stream %d has reached the maximum offset", r.id, q.Stream))
+		sq.refuse(q, fault.New(fault.Exhausted, "partition %d: stream %d has reached the maximum offset", sq.log.id, q.Stream))
 		return
 	}
-	if q.InClusterTxn() && !r.admitOwn(now, q, e) {
-		return
+	// This check is the last, because it registers the batch with its transaction if it succeeds.
+	if q.InClusterTxn() {
+		x, err := sq.txns.join(now, q, e, max(sq.ticks.newest, sq.ticks.open))
+		if err != nil {
+			sq.refuse(q, err)
+			return
+		}
+		sq.conflicts.lockTables(x, q.Locks)
 	}
 	e.wait(waiter{done: q.Done})
-	r.enter(now, e, q.ArrivalMicros)
-	r.notePending(q, e)
-	r.noteChange(q, e.Tick)
+	sq.enter(now, e, q.ArrivalMicros)
+	sq.conflicts.notePending(q, e)
+	sq.conflicts.noteChange(q, e.Tick)
 }
 
-// enter gives an entry its place at the end of the log.
-func (r *Replica) enter(now time.Duration, e *entry, wall int64) {
-	e.Partition, e.Term, e.LSN = r.id, r.hard.Term, r.end+1
-	e.Tick, e.TimeMicros, e.TotalBytes = r.primary.open, max(wall, r.lastTime), r.endBytes
+// enter stamps an entry with its position and the open tick, and appends it to the log.
+func (sq *Sequencer) enter(now time.Duration, e *entry, wall int64) {
+	e.Partition, e.Term, e.LSN = sq.log.id, sq.log.hard.Term, sq.log.end+1
+	e.Tick, e.TimeMicros, e.TotalBytes = sq.ticks.open, max(wall, sq.log.lastTime), sq.log.endBytes
 	if !e.Kafka { // the arrival is its records' timestamp
 		e.HighestTimestamp = max(e.HighestTimestamp, e.TimeMicros/1000)
 	}
@@ -218,72 +225,9 @@ func (r *Replica) enter(now time.Duration, e *entry, wall int64) {
 		e.ProducerRecord.Note(&e.Header)
 	}
 	e.Encode(e.Encoded[:])
-	for _, p := range r.primary.peers {
-		if p.counts() && p.match == r.end {
-			p.waitSince = now
-		}
-		if p.mode == modeStreaming {
-			r.fx.Send = append(r.fx.Send, p)
-		}
-	}
-	r.push(e)
-	r.fx.WantTick = true
-}
-
-// admitSequence checks an idempotent producer's sequence number and puts its record into e. It reports whether the
-// batch is to be appended; if not it has been answered, or waits for the first copy to be committed.
-func (r *Replica) admitSequence(now time.Duration, q *Request, e *entry) bool {
-	rec, err := r.producers.get(logformat.ProducerKey{Stream: q.Stream, ID: q.Producer}, r.opDone)
-	if err != nil {
-		r.refuse(q, err)
-		return false
-	}
-	switch {
-	case q.Kafka:
-		return r.admitKafka(now, q, e, rec)
-	case rec == nil && q.Sequence != 1:
-		r.doubt(now, q, fault.New(fault.Conflict, "partition %d: new producer %d started with sequence %d; start with sequence 1",
-			r.id, q.Producer, q.Sequence).WithReason("UNKNOWN_PRODUCER"))
-		return false
-	case rec == nil:
-		return true
-	case q.Sequence > rec.Last+1 || q.Sequence == 0:
-		r.doubt(now, q, fault.New(fault.Conflict, "partition %d expects sequence %d from producer %d, not %d; send the missing batches first",
-			r.id, rec.Last+1, q.Producer, q.Sequence).WithReason("OUT_OF_SEQUENCE"))
-		return false
-	case q.Sequence <= rec.Last:
-		r.repeat(now, q, rec)
-		return false
-	case rec.Full(r.commit):
-		r.refuse(q, fault.New(fault.Exhausted, "partition %d: %d batches of producer %d are waiting to be committed; retry",
-			r.id, rec.Len, q.Producer).WithRetryAfter(10*time.Millisecond))
-		return false
-	}
-	e.ProducerRecord = *rec
-	return true
-}
-
-// repeat answers a batch that is in the log already with what its first copy got, once that is committed.
-func (r *Replica) repeat(now time.Duration, q *Request, rec *logformat.ProducerRecord) {
-	res, ok := rec.Find(q.Sequence)
-	if !ok {
-		r.doubt(now, q, fault.New(fault.Conflict, "partition %d already appended sequence %d of producer %d, but keeps the results of only the last %d batches",
-			r.id, q.Sequence, q.Producer, rec.Len).WithReason("DUPLICATE_SEQUENCE"))
-		return
-	}
-	r.answerRepeat(q, res)
-}
-
-// answerRepeat gives a batch the answer of its first copy.
-func (r *Replica) answerRepeat(q *Request, res logformat.ProducerResult) {
-	r.fx.Freed += int64(len(q.Payload))
-	if e := r.tail.at(res.LSN); res.LSN > r.commit && e != nil {
-		e.wait(waiter{q.Done, true})
-		return
-	}
-	r.fx.Done = append(r.fx.Done, Completion{Done: q.Done, Result: AppendResult{
-		BaseOffset: res.Base, Count: res.Count, Tick: res.Tick, Duplicate: true,
-	}})
+	sq.peers.announceEntry(now)
+	sq.log.push(e, sq.member.role != RolePrimary)
+	sq.fx.WantTick = true
 }
 
 func unknownStream(c *Catalog, s ids.StreamID) error {
@@ -291,61 +235,6 @@ func unknownStream(c *Catalog, s ids.StreamID) error {
 		return fault.New(fault.Unavailable, "stream %d is not known on this node yet; retry", s).WithRetryAfter(20 * time.Millisecond)
 	}
 	return fault.New(fault.NotFound, "stream %d does not exist; it was dropped", s).WithReason("UNKNOWN_STREAM")
-}
-
-// verdict is an append that is to be refused for what the log says of its producer, once that is sure.
-type verdict struct {
-	q        *Request
-	barrier  uint64
-	deadline time.Duration
-}
-
-// doubt refuses a batch for what the log says of its producer. A primary that was replaced without knowing may lack
-// what the producer was told by its successor; its word would make the producer begin anew, and append twice. So every
-// in-sync member is asked first whether it still follows; then the batch is looked at again, since what it lacked may
-// have come.
-func (r *Replica) doubt(now time.Duration, q *Request, err error) {
-	if q.sure {
-		r.refuse(q, err)
-		return
-	}
-	ps := &r.primary
-	if len(ps.verdicts) >= maxHeld {
-		r.refuse(q, fault.New(fault.Exhausted, "partition %d: %d rejected appends are waiting for a response; retry", r.id, len(ps.verdicts)).
-			WithRetryAfter(20*time.Millisecond))
-		return
-	}
-	ps.probes++
-	ps.barrier = ps.probes
-	ps.verdicts = append(ps.verdicts, verdict{q, ps.barrier, now + r.opt.HoldWait})
-	r.wakeStreaming()
-	r.judge(now)
-}
-
-// judge looks again at the appends that waited for the in-sync members' word.
-func (r *Replica) judge(now time.Duration) {
-	ps := &r.primary
-	if len(ps.verdicts) == 0 || !ps.established {
-		return
-	}
-	sure := ps.probes
-	for _, p := range ps.peers {
-		if p.counts() {
-			sure = min(sure, p.echo)
-		}
-	}
-	n := 0
-	for n < len(ps.verdicts) && ps.verdicts[n].barrier <= sure {
-		n++
-	}
-	ready := ps.verdicts[:n]
-	if ps.verdicts = ps.verdicts[n:]; len(ps.verdicts) == 0 {
-		ps.verdicts = nil
-	}
-	for _, v := range ready {
-		v.q.sure = true
-		r.Append(now, v.q)
-	}
 }
 
 // AppendResult is the position of a committed batch.
@@ -359,4 +248,83 @@ type AppendResult struct {
 	// transaction ends. Epoch is then the partition's epoch.
 	Bound ids.Tick
 	Epoch ids.Epoch
+}
+
+// AppendCopies appends compaction's copies of rows, if the log still ends at q.ExpectedEnd. That condition makes each copy the last record of its key.
+// q.IsCopy must be set.
+func (sq *Sequencer) AppendCopies(now time.Duration, q *Request) {
+	switch st := cmp.Or(sq.log.streams[q.Stream], &streamLog{}); {
+	case sq.Refusal() != nil:
+		sq.refuse(q, sq.Refusal())
+	case !sq.openFor(q):
+		sq.refuse(q, sq.notOpen(q))
+	case st.next != q.ExpectedEnd || sq.txns.lockedByBulk(q.Stream): // a copy must not follow an uncommitted change of its row
+		sq.refuse(q, fault.New(fault.Conflict, "partition %d: stream %d has new records starting at offset %d", sq.log.id, q.Stream, q.ExpectedEnd).WithReason(ReasonChanged))
+	default:
+		sq.admit(now, q)
+	}
+}
+
+// mustWait reports whether an append has to wait for open cluster transactions. An unconditional append waits for those that change the same
+// rows of a table, which would otherwise overwrite a change that they have not seen.
+func (sq *Sequencer) mustWait(q *Request) bool {
+	if len(q.Ends) > 0 {
+		return slices.ContainsFunc(sq.txns.open, func(x *clusterTxn) bool {
+			return x.id != q.Producer && slices.ContainsFunc(x.streams, func(s ids.StreamID) bool { return slices.Contains(q.Ends, s) })
+		})
+	}
+	if len(sq.txns.open) == 0 && len(sq.blocked) == 0 || q.UnchangedSince != 0 || q.IsCopy || q.InClusterTxn() {
+		return false
+	}
+	if def := sq.log.cat.Streams[q.Stream]; def == nil || len(def.Stream.GetPrimaryKey()) == 0 {
+		return false
+	}
+	if slices.ContainsFunc(sq.blocked, func(o *Request) bool { return o.Stream == q.Stream }) {
+		return true // its producer's batches must stay in order
+	}
+	return sq.conflicts.locked(q)
+}
+
+// givesWay reports whether a transaction would begin in a table where a Kafka transaction's commit is blocked. New transactions would starve that commit.
+func (sq *Sequencer) givesWay(q *Request) bool {
+	if len(sq.blocked) == 0 || len(q.Ends) > 0 {
+		return false
+	}
+	if x := sq.txns.find(q.Producer); x != nil && slices.Contains(x.streams, q.Stream) {
+		return false
+	}
+	return slices.ContainsFunc(sq.blocked, func(o *Request) bool { return slices.Contains(o.Ends, q.Stream) })
+}
+
+// block queues an append for which mustWait is true.
+func (sq *Sequencer) block(now time.Duration, q *Request) {
+	if len(sq.blocked) >= maxHeld {
+		sq.refuse(q, fault.New(fault.Exhausted, "partition %d: %d appends are waiting for transactions to end; retry", sq.log.id, len(sq.blocked)).
+			WithRetryAfter(20*time.Millisecond))
+		return
+	}
+	if q.deadline == 0 {
+		q.deadline = now + sq.opt.HoldWait
+	}
+	sq.blocked = append(sq.blocked, q)
+}
+
+// unblock submits the blocked appends again, in order.
+func (sq *Sequencer) unblock(now time.Duration) {
+	all := sq.blocked
+	sq.blocked = nil
+	for _, q := range all {
+		sq.Append(now, q)
+	}
+}
+
+// Unchanged reports whether the row with a key hash is certain not to have changed after tick since. width is the number of partitions by which the
+// caller placed the key. heard is the newest tick that the caller has seen, which a deposed primary has not received.
+func (sq *Sequencer) Unchanged(log ids.StreamID, width int, key uint64, since, heard ids.Tick) bool {
+	def := sq.log.cat.Streams[log]
+	if catalog.IsFenced(def) || wasWidened(def) && uint32(width) != sq.log.cat.WidthOf(def) { // the key may already be written elsewhere
+		return false
+	}
+	return !sq.member.removed && sq.member.role == RolePrimary && !sq.peers.superseded && sq.ticks.newest >= heard && sq.peers.established &&
+		!sq.conflicts.changed(&Request{Header: logformat.Header{Stream: log}, UnchangedSince: since, Keys: []uint64{key}})
 }

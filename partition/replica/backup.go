@@ -19,10 +19,10 @@ type IndexState struct {
 
 // Index returns the state of the whole log, including uncommitted entries.
 func (r *Replica) Index() IndexState {
-	x := IndexState{First: r.hard.First, Last: r.end, LastTick: r.lastTick, Terms: r.hist, Bytes: r.endBytes}
-	for _, st := range r.streams {
+	x := IndexState{First: r.log.hard.First, Last: r.log.end, LastTick: r.log.lastTick, Terms: r.log.hist, Bytes: r.log.endBytes}
+	for _, st := range r.log.streams {
 		if st.firstLSN != 0 {
-			batches := min(uint64(r.end-st.firstLSN)+1, uint64(st.next-st.start)) // an upper bound
+			batches := min(uint64(r.log.end-st.firstLSN)+1, uint64(st.next-st.start)) // an upper bound
 			x.LiveBytes += st.nextBytes - st.startBytes + batches*logformat.HeaderLen
 		}
 	}
@@ -33,12 +33,12 @@ func (r *Replica) Index() IndexState {
 // from the batch and its index entry.
 func (r *Replica) Replay(stored logformat.Entry) (changes []logformat.Mutation, err error) {
 	if !r.take(&entry{Entry: stored}) {
-		return nil, r.cause
+		return nil, r.member.cause
 	}
 	for _, w := range r.fx.Writes {
 		changes = append(changes, w.Mutations...)
 		if e := w.Entry; e != nil && e.ProducerRecord.Len > 0 {
-			changes = append(changes, logformat.Mutation{Key: logformat.ProducerStoreKey(r.id, logformat.ProducerKey{Stream: e.Stream, ID: e.Producer}), Value: e.ProducerRecord.Append(nil)})
+			changes = append(changes, logformat.Mutation{Key: logformat.ProducerStoreKey(r.log.id, logformat.ProducerKey{Stream: e.Stream, ID: e.Producer}), Value: e.ProducerRecord.Append(nil)})
 		}
 	}
 	r.fx.Writes = r.fx.Writes[:0]
@@ -57,12 +57,12 @@ type StreamExtent struct {
 
 // StreamExtents returns the offsets of all streams, including uncommitted ones, ordered by stream.
 func (r *Replica) StreamExtents() []StreamExtent {
-	out := make([]StreamExtent, 0, len(r.streams))
-	for _, s := range slices.Sorted(maps.Keys(r.streams)) {
+	out := make([]StreamExtent, 0, len(r.log.streams))
+	for _, s := range slices.Sorted(maps.Keys(r.log.streams)) {
 		if logformat.IsSegmentLog(s) {
 			continue
 		}
-		st, start := r.streams[s], r.LogStart(s)
+		st, start := r.log.streams[s], r.LogStart(s)
 		out = append(out, StreamExtent{Stream: s, Start: start, End: st.next, Since: r.LogSince(s), Evicted: start < st.start})
 	}
 	return out

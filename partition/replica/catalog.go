@@ -43,7 +43,7 @@ func NewCatalog(st *internalv1.ClusterState) *Catalog {
 		c.Streams[ids.StreamID(s.Stream.Id)] = s
 		c.NextID = max(c.NextID, ids.StreamID(s.Stream.Id)+1)
 	}
-	c.upgraded, c.sealing, c.ShipsFiles = catalog.ReachedVersion17(st), catalog.ReachedVersion18(st), catalog.Upgraded(st)
+	c.reachedVersion17, c.sealing, c.ShipsFiles = catalog.ReachedVersion17(st), catalog.ReachedVersion18(st), catalog.Upgraded(st)
 	c.Cluster, c.Archive = st.ClusterId, st.Archive
 	c.insertOnly = insertOnlyTables(st)
 	c.definitions = definitionsOf(st, c.Streams)
@@ -58,8 +58,10 @@ type Catalog struct {
 	NextID  ids.StreamID // IDs from here on may exist without this node's knowledge
 	target  int          // replicas a partition should have
 
-	upgraded bool // all nodes support gaps in the index
-	sealing  bool // all nodes support column files
+	// reachedVersion17 permits gaps in the index, and summaries. It is false from the start on a data directory of 0.1.0 or 0.2.0 until the
+	// leader raises the cluster version.
+	reachedVersion17 bool
+	sealing          bool // all nodes support column files
 	// ShipsFiles reports that all nodes can send and receive column files.
 	ShipsFiles bool
 
@@ -94,6 +96,16 @@ func (c *Catalog) LogOf(stream ids.StreamID) ids.StreamID {
 		return ids.StreamID(def.Stream.Log)
 	}
 	return stream
+}
+
+// tables returns the logs among the given ones that belong to tables.
+func (c *Catalog) tables(logs []ids.StreamID) (out []ids.StreamID) {
+	for _, s := range logs {
+		if len(c.Streams[s].GetStream().GetPrimaryKey()) > 0 {
+			out = append(out, s)
+		}
+	}
+	return out
 }
 
 // Uploads reports whether a stream's batches are uploaded to the archive.

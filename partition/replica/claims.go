@@ -39,31 +39,31 @@ func others(among []uint64, id uint64) bool {
 	return len(among) > 1 || len(among) == 1 && among[0] != id
 }
 
-// contest returns why a batch's claims can't be taken; nil: they can.
-func (r *Replica) contest(q *Request) error {
+// checkClaims returns an error if a batch's claims conflict with a committed or an open transaction.
+func (ct *conflictTracker) checkClaims(q *Request) error {
 	if q.Claims == nil {
 		return nil
 	}
-	c := r.changesOf(q.Stream, r.streams[q.Stream])
+	c := ct.changesOf(q.Stream, ct.log.streams[q.Stream])
 	for _, f := range q.Claims.Relies {
 		if c.known > q.Claims.Since || c.changedAfter(f, q.Claims.Since) {
-			return fault.New(fault.Conflict, "partition %d: data that the transaction read was changed after tick %d", r.id, q.Claims.Since).WithReason(ReasonChanged)
+			return fault.New(fault.Conflict, "partition %d: data that the transaction read was changed after tick %d", ct.log.id, q.Claims.Since).WithReason(ReasonChanged)
 		}
 	}
-	if r.claimed(q, c) {
-		return fault.New(fault.Exhausted, "partition %d: another transaction with a read/write conflict is in progress; retry", r.id).
+	if ct.claimed(q, c) {
+		return fault.New(fault.Exhausted, "partition %d: another transaction with a read/write conflict is in progress; retry", ct.log.id).
 			WithRetryAfter(5 * time.Millisecond)
 	}
 	return nil
 }
 
-// claimed tells whether a transaction that hasn't ended claims the opposite of a batch.
-func (r *Replica) claimed(q *Request, c *changes) bool {
-	for _, x := range r.primary.own {
+// claimed reports whether an open transaction holds, or may hold, the opposite of one of a batch's claims.
+func (ct *conflictTracker) claimed(q *Request, c *changes) bool {
+	for _, x := range ct.txns.open {
 		if x.id != q.Producer && x.inherited && slices.Contains(x.streams, q.Stream) {
 			return true
 		}
-		if r.endsIn(x, q.Stream) {
+		if ct.txns.endsIn(x, q.Stream) {
 			return true
 		}
 	}
@@ -86,8 +86,8 @@ func (r *Replica) claimed(q *Request, c *changes) bool {
 	return false
 }
 
-// claim lets a transaction hold a batch's claims until it ends.
-func (r *Replica) claim(x *ownTransaction, q *Request, c *changes) {
+// claim holds a batch's claims for its transaction.
+func (ct *conflictTracker) claim(x *clusterTxn, q *Request, c *changes) {
 	if c.claims == nil {
 		c.claims = map[uint64]*claimants{}
 	}
@@ -118,10 +118,10 @@ func (r *Replica) claim(x *ownTransaction, q *Request, c *changes) {
 	}
 }
 
-// unclaim lets go of a transaction's claims. If it counts, what it breaks is broken from its tick on.
-func (r *Replica) unclaim(x *ownTransaction) {
+// unclaim releases a transaction's claims. If it has committed, the facts that it breaks count as changed at its commit tick.
+func (ct *conflictTracker) unclaim(x *clusterTxn) {
 	for _, held := range x.claims {
-		c := r.primary.changes[held.stream]
+		c := ct.changes[held.stream]
 		if c == nil {
 			continue
 		}

@@ -2,12 +2,8 @@ package replica
 
 import (
 	"slices"
-	"time"
 
-	"github.com/millrace/millrace/catalog"
-	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
-	"github.com/millrace/millrace/internal/internaltable"
 	"github.com/millrace/millrace/partition/logformat"
 )
 
@@ -15,14 +11,25 @@ import (
 // to twice as many changed keys.
 const MaxKeys = 1 << 16
 
-// changes is what a primary knows of who changed which keys of a log last, for appends on the condition that nobody has since a tick. It is in memory
-// alone: a new primary takes all that was there before for changed at that time.
+// conflictTracker detects write conflicts on a primary. It tracks changed and locked keys, claims (claims.go) and reservations (reserve.go).
+// All of that is only in memory, so a new primary treats every key as changed at the last tick of its log.
+type conflictTracker struct {
+	log  *entryLog
+	txns *clusterTxns
+
+	changes map[ids.StreamID]*changes
+
+	definedAt    uint64                    // the Raft index up to which definedTicks is complete
+	definedTicks map[ids.StreamID]ids.Tick // by table, a tick that has its current definition
+}
+
+// changes is the state of one log in a conflictTracker.
 type changes struct {
-	known      ids.Tick // changes up to here aren't told apart by key
+	known      ids.Tick // any key may have changed through this tick
 	young, old map[uint64]ids.Tick
 	oldest     ids.Tick                // the highest in old
 	newest     ids.Tick                // the highest in young
-	locks      map[uint64]uint64       // keys that a transaction has changed that hasn't ended: its id
+	locks      map[uint64]uint64       // by key, the open transaction that has changed it
 	claims     map[uint64]*claimants   // by fact; see Claims
 	pending    map[uint64]*pendingKeys // of open Kafka transactions, by producer
 	all        uint64                  // a transaction that has changed, or claims, more than MaxKeys; 0: none
@@ -53,46 +60,48 @@ func (c *changes) note(key uint64, t ids.Tick) {
 	c.young[key], c.newest = t, max(c.newest, t)
 }
 
-// changesOf returns what is known of a log, from now on.
-func (r *Replica) changesOf(s ids.StreamID, st *streamLog) *changes {
-	ps := &r.primary
-	c := ps.changes[s]
+// changesOf returns the state of a log, and starts to track it if necessary.
+func (ct *conflictTracker) changesOf(s ids.StreamID, st *streamLog) *changes {
+	c := ct.changes[s]
 	if c == nil {
 		c = &changes{locks: map[uint64]uint64{}}
 		if st != nil {
 			if c.known = st.lastTick; st.next > st.committed {
-				c.known = r.lastTick
+				c.known = ct.log.lastTick
 			}
 		}
-		if ps.changes == nil {
-			ps.changes = map[ids.StreamID]*changes{}
+		if ct.changes == nil {
+			ct.changes = map[ids.StreamID]*changes{}
 		}
-		ps.changes[s] = c
+		ct.changes[s] = c
 	}
-	c.known = max(c.known, r.lastOldTick(s))
+	c.known = max(c.known, ct.lastOldTick(s))
 	return c
 }
 
-// changed tells whether an append comes too late for its condition: somebody has changed its keys (without keys: the log) since the tick, or is about
-// to, in a transaction that hasn't ended. For the latter's sake a transaction's batch without a condition is refused too.
-func (r *Replica) changed(q *Request) bool {
-	if q.InClusterTxn() && !logformat.IsBulk(q.Producer) && r.lockedByBulk(q.Stream) {
+// forget drops the state of a log that has been deleted.
+func (ct *conflictTracker) forget(s ids.StreamID) { delete(ct.changes, s) }
+
+// changed reports whether an append's condition fails: its keys have changed since its tick, or an open transaction is changing them. An append
+// without keys stands for the whole log. An open transaction also conflicts with another transaction's unconditional batch.
+func (ct *conflictTracker) changed(q *Request) bool {
+	if q.InClusterTxn() && !logformat.IsBulk(q.Producer) && ct.txns.lockedByBulk(q.Stream) {
 		return true
 	}
 	if q.UnchangedSince == 0 && (!q.InClusterTxn() || len(q.Keys) == 0) {
 		return false
 	}
-	st := r.streams[q.Stream]
-	for _, x := range r.primary.own {
-		if x.id != q.Producer && (slices.Contains(x.streams, q.Stream) && (x.inherited || len(q.Keys) == 0) || r.endsIn(x, q.Stream)) {
+	st := ct.log.streams[q.Stream]
+	for _, x := range ct.txns.open {
+		if x.id != q.Producer && (slices.Contains(x.streams, q.Stream) && (x.inherited || len(q.Keys) == 0) || ct.txns.endsIn(x, q.Stream)) {
 			return true
 		}
 	}
 	if len(q.Keys) == 0 {
-		return q.UnchangedSince < r.lastOldTick(q.Stream) || st != nil && (st.next > st.committed || st.lastTick > q.UnchangedSince)
+		return q.UnchangedSince < ct.lastOldTick(q.Stream) || st != nil && (st.next > st.committed || st.lastTick > q.UnchangedSince)
 	}
-	c := r.changesOf(q.Stream, st)
-	if q.UnchangedSince != 0 && max(c.known, r.primary.definedTicks[q.Stream]) > q.UnchangedSince || c.all != 0 && c.all != q.Producer {
+	c := ct.changesOf(q.Stream, st)
+	if q.UnchangedSince != 0 && max(c.known, ct.definedTicks[q.Stream]) > q.UnchangedSince || c.all != 0 && c.all != q.Producer {
 		return true
 	}
 	for _, k := range q.Keys {
@@ -103,24 +112,24 @@ func (r *Replica) changed(q *Request) bool {
 	return false
 }
 
-// relied tells whether a transaction besides one relies on a row.
+// relied reports whether a transaction other than but relies on a row.
 func (c *changes) relied(key, but uint64) bool {
 	by := c.claims[key]
 	return by != nil && others(by.relying, but)
 }
 
-// noteChange remembers what an append has changed.
-func (r *Replica) noteChange(q *Request, t ids.Tick) {
-	c := r.primary.changes[q.Stream]
+// noteChange records the keys or claims of a batch that was appended in tick t.
+func (ct *conflictTracker) noteChange(q *Request, t ids.Tick) {
+	c := ct.changes[q.Stream]
 	if q.InClusterTxn() && len(q.Keys) > 0 {
-		c = r.changesOf(q.Stream, r.streams[q.Stream])
+		c = ct.changesOf(q.Stream, ct.log.streams[q.Stream])
 	}
 	switch {
 	case q.Claims != nil:
-		r.claim(r.primary.ownOf(q.Producer), q, c)
-	case c == nil || q.IsCopy: // nobody asks for it; a copy changes nothing
+		ct.claim(ct.txns.find(q.Producer), q, c)
+	case c == nil || q.IsCopy: // the log is not tracked, or the batch changes no row
 	case q.InClusterTxn() && len(q.Keys) > 0:
-		r.lock(r.primary.ownOf(q.Producer), q, c)
+		ct.lock(ct.txns.find(q.Producer), q, c)
 	case len(q.Keys) == 0:
 		c.known = max(c.known, t)
 	default:
@@ -130,8 +139,8 @@ func (r *Replica) noteChange(q *Request, t ids.Tick) {
 	}
 }
 
-// lock lets a transaction hold the keys that it has changed until it ends.
-func (r *Replica) lock(x *ownTransaction, q *Request, c *changes) {
+// lock holds a batch's keys for its transaction.
+func (ct *conflictTracker) lock(x *clusterTxn, q *Request, c *changes) {
 	for _, k := range q.Keys {
 		switch {
 		case c.all == x.id:
@@ -147,11 +156,11 @@ func (r *Replica) lock(x *ownTransaction, q *Request, c *changes) {
 	}
 }
 
-// unlock lets go of them, at the tick from which on they are changed.
-func (r *Replica) unlock(x *ownTransaction) {
-	r.unclaim(x)
+// unlock releases the keys and claims of a transaction that has ended. If it has committed, they count as changed at its commit tick.
+func (ct *conflictTracker) unlock(x *clusterTxn) {
+	ct.unclaim(x)
 	for _, k := range x.keys {
-		c := r.primary.changes[k.stream]
+		c := ct.changes[k.stream]
 		switch {
 		case c == nil:
 		case k.all:
@@ -165,98 +174,23 @@ func (r *Replica) unlock(x *ownTransaction) {
 	}
 	if x.inherited {
 		for _, s := range x.streams {
-			if c := r.primary.changes[s]; c != nil {
+			if c := ct.changes[s]; c != nil {
 				c.known = max(c.known, x.tick)
 			}
 		}
 	}
 }
 
-// mustWait tells whether an append without a condition has to wait for a transaction that changes the same rows of a table (without keys: any): it would be
-// overwritten by what hasn't seen it.
-func (r *Replica) mustWait(q *Request) bool {
-	ps := &r.primary
-	if len(q.Ends) > 0 {
-		return slices.ContainsFunc(ps.own, func(x *ownTransaction) bool {
-			return x.id != q.Producer && slices.ContainsFunc(x.streams, func(s ids.StreamID) bool { return slices.Contains(q.Ends, s) })
-		})
-	}
-	if len(ps.own) == 0 && len(ps.blocked) == 0 || q.UnchangedSince != 0 || q.IsCopy || q.InClusterTxn() {
-		return false
-	}
-	if def := r.cat.Streams[q.Stream]; def == nil || len(def.Stream.GetPrimaryKey()) == 0 {
-		return false
-	}
-	if slices.ContainsFunc(ps.blocked, func(o *Request) bool { return o.Stream == q.Stream }) {
-		return true // its producer's batches must not pass each other
-	}
-	c := ps.changes[q.Stream]
-	return slices.ContainsFunc(ps.own, func(x *ownTransaction) bool {
+// locked reports whether an open transaction holds, or may hold, one of an append's keys.
+func (ct *conflictTracker) locked(q *Request) bool {
+	c := ct.changes[q.Stream]
+	return slices.ContainsFunc(ct.txns.open, func(x *clusterTxn) bool {
 		return slices.Contains(x.streams, q.Stream) && (x.inherited || len(q.Keys) == 0 || c == nil || c.all == x.id ||
 			slices.ContainsFunc(q.Keys, func(k uint64) bool { return c.locks[k] == x.id || c.relied(k, 0) }))
 	})
 }
 
-// endsIn tells whether a Kafka producer's transaction is about to end in a table with x. What an earlier primary has prepared may end in any.
-func (r *Replica) endsIn(x *ownTransaction, table ids.StreamID) bool {
-	return slices.Contains(x.ends, table) || x.inherited && slices.ContainsFunc(x.streams, func(s ids.StreamID) bool {
-		def := r.cat.Streams[s]
-		return def.GetInternal() && def.GetStream().GetName() == internaltable.Ends
-	})
-}
-
-// givesWay tells whether a transaction comes to a table where the end of a Kafka producer's waits for others: with ever more of them it would wait for ever.
-func (r *Replica) givesWay(q *Request) bool {
-	if len(r.primary.blocked) == 0 || len(q.Ends) > 0 {
-		return false
-	}
-	if x := r.primary.ownOf(q.Producer); x != nil && slices.Contains(x.streams, q.Stream) {
-		return false
-	}
-	return slices.ContainsFunc(r.primary.blocked, func(o *Request) bool { return slices.Contains(o.Ends, q.Stream) })
-}
-
-// tables returns those of some logs that are a table's.
-func (r *Replica) tables(logs []ids.StreamID) (out []ids.StreamID) {
-	for _, s := range logs {
-		if len(r.cat.Streams[s].GetStream().GetPrimaryKey()) > 0 {
-			out = append(out, s)
-		}
-	}
-	return out
-}
-
-// block holds an append back until the transactions have ended that it waits for.
-func (r *Replica) block(now time.Duration, q *Request) {
-	ps := &r.primary
-	if len(ps.blocked) >= maxHeld {
-		r.refuse(q, fault.New(fault.Exhausted, "partition %d: %d appends are waiting for transactions to end; retry", r.id, len(ps.blocked)).
-			WithRetryAfter(20*time.Millisecond))
-		return
-	}
-	if q.deadline == 0 {
-		q.deadline = now + r.opt.HoldWait
-	}
-	ps.blocked = append(ps.blocked, q)
-}
-
-// unblock looks at them again, in their order.
-func (r *Replica) unblock(now time.Duration) {
-	ps := &r.primary
-	all := ps.blocked
-	ps.blocked = nil
-	for _, q := range all {
-		r.Append(now, q)
-	}
-}
-
-// Unchanged reports whether the row with a key hash is certain not to have changed after tick since. width is the number of partitions by which the
-// caller placed the key. heard is the newest tick that the caller has seen, which a deposed primary has not received.
-func (r *Replica) Unchanged(log ids.StreamID, width int, key uint64, since, heard ids.Tick) bool {
-	ps, def := &r.primary, r.cat.Streams[log]
-	if catalog.IsFenced(def) || wasWidened(def) && uint32(width) != r.cat.WidthOf(def) { // the key may already be written elsewhere
-		return false
-	}
-	return !r.removed && r.role == RolePrimary && !ps.superseded && ps.newest >= heard && ps.established &&
-		!r.changed(&Request{Header: logformat.Header{Stream: log}, UnchangedSince: since, Keys: []uint64{key}})
+// lastOldTick returns the tick up to which the keys of a widened table may have been changed in other partitions.
+func (ct *conflictTracker) lastOldTick(table ids.StreamID) ids.Tick {
+	return ids.Tick(ct.log.cat.Streams[table].GetWidening().GetLastOldTick())
 }

@@ -1,86 +1,81 @@
 package replica
 
 import (
-	"slices"
-
 	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/storage"
 )
 
+// DerivedFiles decides when a replica's summaries and column files may be used, stored and deleted. It also tracks the column files that a
+// learner receives ahead of their batches (earlyfiles.go).
+type DerivedFiles struct {
+	member   *membership
+	log      *entryLog
+	rewriter *Rewriter
+
+	early map[ids.StreamID]earlyFile
+}
+
 // CanSummarize reports whether summaries and column files of a log may be read and built now.
-func (r *Replica) CanSummarize(log ids.StreamID) bool {
-	st := r.streams[log]
-	return r.Readable() == nil && r.cat.upgraded && st != nil && !catalog.IsCompactedTopic(r.cat.Streams[log]) && r.opDone >= max(r.loadOp, st.rewriteOp) &&
-		!r.HasErased(log) && !r.HasEarlyFile(log)
+func (df *DerivedFiles) CanSummarize(log ids.StreamID) bool {
+	st := df.log.streams[log]
+	return df.member.readable() == nil && df.log.cat.reachedVersion17 && st != nil && !catalog.IsCompactedTopic(df.log.cat.Streams[log]) && df.log.writes.done >= max(df.log.loadOp, st.rewrites.rewriteOp) &&
+		!df.rewriter.HasErased(log) && !df.HasEarlyFile(log)
 }
 
 // PutDerived writes summaries of a stream, unless its log has changed since the version from which they were built.
-func (r *Replica) PutDerived(stream ids.StreamID, built LogVersion, muts []logformat.Mutation) {
-	if l := r.Log(r.cat.LogOf(stream)); l.Exists && r.role != RoleFailed && l.Version.SameRecords(built) {
-		r.write(muts...)
+func (df *DerivedFiles) PutDerived(stream ids.StreamID, built LogVersion, muts []logformat.Mutation) {
+	if log := df.log.cat.LogOf(stream); df.log.streams[log] != nil && df.member.role != RoleFailed && df.rewriter.version(log).SameRecords(built) {
+		df.log.write(muts...)
 	}
-}
-
-// StoredBatch is a header and a payload that replace those of a committed batch.
-type StoredBatch struct {
-	Base, End ids.Offset
-	Value     []byte
-}
-
-// Reseal atomically changes the column files of a stream, and the forms of its log's batches. It returns false and does nothing if the log
-// no longer has the version that was read. It omits the batches that retention has removed since.
-func (r *Replica) Reseal(stream ids.StreamID, read LogVersion, files []logformat.Mutation, batches []StoredBatch) bool {
-	log := r.cat.LogOf(stream)
-	st := r.streams[log]
-	if r.Readable() != nil || st == nil || read.Sealing || r.Log(log).Version != read {
-		return false
-	}
-	muts := append(slices.Clip(files), r.stateMut()) // a restart knows that the batches are committed
-	for _, b := range batches {
-		if b.End > st.start {
-			muts = append(muts, logformat.Mutation{Key: storage.LogKey(r.id, log, b.Base), Value: b.Value})
-		}
-	}
-	if n := len(batches); n > 0 {
-		muts = append(muts, logformat.Mutation{Key: storage.LogKey(r.id, log, batches[0].Base), End: storage.LogKey(r.id, log, batches[n-1].End), Reclaim: true})
-	}
-	st.sealOp = r.write(muts...)
-	return true
 }
 
 // TrimSummaries deletes the summaries of a stream's removed batches. first is the key of its first summary, whose range ends at end.
-func (r *Replica) TrimSummaries(stream ids.StreamID, first []byte, end ids.Offset) {
-	switch start := r.LogStart(r.cat.LogOf(stream)); {
-	case r.role == RoleFailed:
-	case r.cat.Dropped(stream):
-		r.write(logformat.Mutation{Key: first, End: logformat.SummaryKey(r.id, stream+1, 0, 0)})
+func (df *DerivedFiles) TrimSummaries(stream ids.StreamID, first []byte, end ids.Offset) {
+	switch start := df.log.streams.start(df.log.cat.LogOf(stream)); {
+	case df.member.role == RoleFailed:
+	case df.log.cat.Dropped(stream):
+		df.log.write(logformat.Mutation{Key: first, End: logformat.SummaryKey(df.log.id, stream+1, 0, 0)})
 	case end <= start:
-		r.write(logformat.Mutation{Key: first, End: logformat.SummaryKey(r.id, stream, start+1, 0)})
+		df.log.write(logformat.Mutation{Key: first, End: logformat.SummaryKey(df.log.id, stream, start+1, 0)})
 	}
 }
 
 // TrimColumnFiles deletes the column files of a stream's removed or evicted batches. The range of its first file ends at end, and the
 // first batch in the store begins at `stored`.
-func (r *Replica) TrimColumnFiles(stream ids.StreamID, end, stored ids.Offset) {
-	first := storage.ColumnFileKey(r.id, stream, end)
-	switch st := r.streams[r.cat.LogOf(stream)]; {
-	case r.role == RoleFailed:
-	case r.cat.Dropped(stream):
-		r.write(logformat.Mutation{Key: first, End: storage.ColumnFileKey(r.id, stream+1, 0)})
+func (df *DerivedFiles) TrimColumnFiles(stream ids.StreamID, end, stored ids.Offset) {
+	first := storage.ColumnFileKey(df.log.id, stream, end)
+	switch st := df.log.streams[df.log.cat.LogOf(stream)]; {
+	case df.member.role == RoleFailed:
+	case df.log.cat.Dropped(stream):
+		df.log.write(logformat.Mutation{Key: first, End: storage.ColumnFileKey(df.log.id, stream+1, 0)})
 	case st != nil && end <= min(st.start, stored):
-		r.write(logformat.Mutation{Key: first, End: storage.ColumnFileKey(r.id, stream, min(st.start, stored)+1)})
+		df.log.write(logformat.Mutation{Key: first, End: storage.ColumnFileKey(df.log.id, stream, min(st.start, stored)+1)})
 	}
 }
 
 // deleteDerived returns the deletions of all summaries and column files of a log's batches.
-func (r *Replica) deleteDerived(log ids.StreamID) (muts []logformat.Mutation) {
-	for stream := range r.cat.Streams {
-		if r.cat.upgraded && r.cat.LogOf(stream) == log {
+func deleteDerived(cat *Catalog, p ids.PartitionID, log ids.StreamID) (muts []logformat.Mutation) {
+	for stream := range cat.Streams {
+		if cat.reachedVersion17 && cat.LogOf(stream) == log {
 			muts = append(muts,
-				logformat.Mutation{Key: logformat.SummaryKey(r.id, stream, 0, 0), End: logformat.SummaryKey(r.id, stream+1, 0, 0)},
-				logformat.Mutation{Key: storage.ColumnFileKey(r.id, stream, 0), End: storage.ColumnFileKey(r.id, stream+1, 0)})
+				logformat.Mutation{Key: logformat.SummaryKey(p, stream, 0, 0), End: logformat.SummaryKey(p, stream+1, 0, 0)},
+				logformat.Mutation{Key: storage.ColumnFileKey(p, stream, 0), End: storage.ColumnFileKey(p, stream+1, 0)})
+		}
+	}
+	return muts
+}
+
+// deleteDerivedAfter returns the deletions of the summaries, and of other streams' column files, that may have rows from an offset of a log on.
+func deleteDerivedAfter(cat *Catalog, p ids.PartitionID, log ids.StreamID, o ids.Offset) (muts []logformat.Mutation) {
+	for stream := range cat.Streams {
+		if cat.LogOf(stream) != log {
+			continue
+		}
+		muts = append(muts, logformat.Mutation{Key: logformat.SummaryKey(p, stream, o+1, 0), End: logformat.SummaryKey(p, stream+1, 0, 0)})
+		if stream != log {
+			muts = append(muts, logformat.Mutation{Key: storage.ColumnFileKey(p, stream, o+1), End: storage.ColumnFileKey(p, stream+1, 0)})
 		}
 	}
 	return muts

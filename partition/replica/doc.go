@@ -2,7 +2,8 @@
 //
 // A driver, which is partition.Host or the simulation, creates a Replica with New and then repeats these steps:
 //
-//  1. It calls an event method under its lock, such as Apply, Tick, Append, Receive, ReceiveReply, Written or Elapse.
+//  1. It calls an event method under its lock, such as Apply, Receive, ReceiveReply, Written or Elapse, or one of a part, such as
+//     Sequencer.Append, Sequencer.Tick or Retention.Trim.
 //  2. It performs and clears the Effects. Writes must reach the disk in order.
 //  3. It releases the lock, and runs the completions and callbacks.
 //

@@ -71,3 +71,41 @@ func (fx *Effects) TakeCallbacks(dst []func()) []func() {
 	fx.watched = fx.watched[:0]
 	return dst
 }
+
+// answerWaiters completes the appends that wait for an entry, which is committed.
+func (fx *Effects) answerWaiters(e *entry) {
+	for _, w := range e.waiters {
+		res := AppendResult{BaseOffset: e.Base, Count: e.Count, Tick: e.Tick, Duplicate: w.duplicate}
+		if e.InClusterTxn() {
+			res.Bound, res.Epoch = e.Bound, e.Term.Epoch
+		}
+		fx.Done = append(fx.Done, Completion{Done: w.done, At: e.at, Result: res})
+	}
+	e.waiters, e.first = nil, [1]waiter{}
+}
+
+// refuseWaiters fails the appends that wait for an entry. The entry may still be committed.
+func (fx *Effects) refuseWaiters(e *entry, err error) {
+	for _, w := range e.waiters {
+		fx.Done = append(fx.Done, Completion{Done: w.done, Err: err, At: e.at})
+	}
+	e.waiters, e.first = nil, [1]waiter{}
+}
+
+// free removes an entry from the bytes in flight.
+func (fx *Effects) free(e *entry) {
+	if e.charged {
+		e.charged = false
+		fx.Freed += int64(e.PayloadLen)
+	}
+}
+
+// wake schedules the callbacks of watchers, once for each event.
+func (fx *Effects) wake(watchers []*Watcher) {
+	for _, w := range watchers {
+		if !w.due {
+			w.due = true
+			fx.watched = append(fx.watched, w)
+		}
+	}
+}

@@ -42,47 +42,47 @@ func (c *Catalog) Masks(p ids.PartitionID, s ids.StreamID) logformat.Masks {
 
 // HasErased reports whether this replica may still store erased records of a log. Its column files and summaries must then not be used, and
 // nothing is uploaded.
-func (r *Replica) HasErased(s ids.StreamID) bool { return r.NeedsErasing(s, math.MaxUint64) }
+func (rw *Rewriter) HasErased(s ids.StreamID) bool { return rw.NeedsErasing(s, math.MaxUint64) }
 
 // NeedsErasing is HasErased for the masks up to an index. A learner may yet receive the records from its primary.
-func (r *Replica) NeedsErasing(s ids.StreamID, index uint64) bool {
-	st, last := r.streams[s], r.cat.Masks(r.id, s).UpTo(index).Index()
-	return last > 0 && (st != nil && last > st.erasedIndex || r.Readable() != nil)
+func (rw *Rewriter) NeedsErasing(s ids.StreamID, index uint64) bool {
+	st, last := rw.log.streams[s], rw.log.cat.Masks(rw.log.id, s).UpTo(index).Index()
+	return last > 0 && (st != nil && last > st.rewrites.erasedIndex || rw.member.readable() != nil)
 }
 
 // Redact replaces committed batches of a log and of its segment log, and deletes derived data. It returns false and does nothing if the log no
 // longer has the version that was read. It omits the batches that retention has removed since.
-func (r *Replica) Redact(s ids.StreamID, read LogVersion, derived []logformat.Mutation, batches, entries []StoredBatch) bool {
-	if !r.Reseal(s, read, derived, batches) {
+func (rw *Rewriter) Redact(s ids.StreamID, read LogVersion, derived []logformat.Mutation, batches, entries []StoredBatch) bool {
+	if !rw.Reseal(s, read, derived, batches) {
 		return false
 	}
-	st := r.streams[s]
-	if segments := r.streams[logformat.SegmentLogOf(s)]; segments != nil {
+	st := rw.log.streams[s]
+	if segments := rw.log.streams[logformat.SegmentLogOf(s)]; segments != nil {
 		for _, e := range entries {
 			if e.End > segments.start {
-				st.sealOp = r.write(logformat.Mutation{Key: storage.LogKey(r.id, logformat.SegmentLogOf(s), e.Base), Value: e.Value})
+				st.rewrites.sealOp = rw.log.write(logformat.Mutation{Key: storage.LogKey(rw.log.id, logformat.SegmentLogOf(s), e.Base), Value: e.Value})
 			}
 		}
 	}
-	st.rewriteOp = st.sealOp
-	r.forget(st)
+	st.rewrites.rewriteOp = st.rewrites.sealOp
+	st.clearRecent()
 	return true
 }
 
 // NoteErased records that a version of a log lacks the records of the masks up to an index. It returns false if the log has changed since.
 // A restart forgets it, which costs only another pass.
-func (r *Replica) NoteErased(s ids.StreamID, read LogVersion, index uint64) bool {
-	st := r.streams[s]
-	if st == nil || r.Log(s).Version != read {
+func (rw *Rewriter) NoteErased(s ids.StreamID, read LogVersion, index uint64) bool {
+	st := rw.log.streams[s]
+	if st == nil || rw.version(s) != read {
 		return false
 	}
-	st.erasedIndex = max(st.erasedIndex, index)
+	st.rewrites.erasedIndex = max(st.rewrites.erasedIndex, index)
 	return true
 }
 
 // ForgetErased records that a log may again have records of the masks after an index.
-func (r *Replica) ForgetErased(s ids.StreamID, after uint64) {
-	if st := r.streams[logformat.OwnerOf(s)]; st != nil {
-		st.erasedIndex = min(st.erasedIndex, after)
+func (rw *Rewriter) ForgetErased(s ids.StreamID, after uint64) {
+	if st := rw.log.streams[logformat.OwnerOf(s)]; st != nil {
+		st.rewrites.erasedIndex = min(st.rewrites.erasedIndex, after)
 	}
 }

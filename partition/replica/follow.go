@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"slices"
 	"time"
 
 	"github.com/millrace/millrace/internal/buffer"
@@ -63,67 +62,81 @@ func DecodeAppend(m *internalv1.LogAppend) (Message, error) {
 	return out, nil
 }
 
-func (r *Replica) reply(kind internalv1.LogReplyKind) *internalv1.LogReply {
-	return &internalv1.LogReply{Partition: uint32(r.id), Kind: kind, Term: r.hard.Term.Proto()}
+// followerState is what a follower or learner knows about its primary's log.
+type followerState struct {
+	agreed logformat.LSN // this log matches the primary's through here
+	known  logformat.LSN // the primary's commit LSN
+	probe  uint64        // the probe to answer
+
+	readersReported bool // the last acknowledgement said that readers wait here
+
+	resetting uint64 // the probe of the reset that a learner is receiving; 0: none
+	resetPart uint32 // the next part of that reset
 }
 
-// hear decides whether a message of a primary's term is taken, and follows that primary when it is new.
+func (r *Replica) reply(kind internalv1.LogReplyKind) *internalv1.LogReply {
+	return &internalv1.LogReply{Partition: uint32(r.log.id), Kind: kind, Term: r.log.hard.Term.Proto()}
+}
+
+// hear reports whether a message from the primary of a term is accepted. If the term is new, the replica adopts it.
 func (r *Replica) hear(from ids.NodeID, t logformat.Term, termStart logformat.LSN) bool {
-	if cfg := r.cfg; r.role == RoleFailed && t.Epoch == ids.Epoch(cfg.Epoch) && r.restart(cfg) {
-		r.cfg = cfg // a learner begins anew at once
+	if cfg := r.member.cfg; r.member.role == RoleFailed && t.Epoch == ids.Epoch(cfg.Epoch) && r.restart(cfg) {
+		r.member.cfg = cfg // a learner restarts without waiting for another configuration
 		r.noteMembers()
 		r.follow()
 	}
 	switch {
-	case r.role == RoleFailed:
+	case r.member.role == RoleFailed:
 		m := r.reply(internalv1.LogReplyKind_LOG_REPLY_KIND_FAILED)
-		m.Term = t.Proto() // the primary's own, or it wouldn't listen
+		m.Term = t.Proto() // the primary ignores replies of other terms
 		r.fx.Replies = append(r.fx.Replies, m)
 		return false
 	case t.Epoch < r.Epoch():
 		r.fx.Replies = append(r.fx.Replies, r.reply(internalv1.LogReplyKind_LOG_REPLY_KIND_STALE))
 		return false
-	case t.Less(r.hard.Term), t.Epoch == r.Epoch() && r.role == RolePrimary:
-		return false // of a process that is no more
-	case t == r.hard.Term && r.leader != "":
+	case t.Less(r.log.hard.Term), t.Epoch == r.Epoch() && r.member.role == RolePrimary:
+		return false // the sender has restarted since
+	case t == r.log.hard.Term && r.member.leader != "":
 		return true
 	}
-	if r.role == RolePrimary {
+	if r.member.role == RolePrimary {
 		r.stepDown(r.MovedError())
-		r.role = RoleNone // in sync or not: the configuration that says so is on its way
+		r.member.role = RoleNone // the next configuration says whether it is in sync
 	}
-	if t != r.hard.Term && termStart-1 < r.commit && !r.ahead(t, termStart-1) {
+	if t != r.log.hard.Term && termStart-1 < r.log.commit && !r.ahead(t, termStart-1) {
 		return false
 	}
-	r.leader = from
-	if t == r.hard.Term { // this node restarted
+	r.member.leader = from
+	if t == r.log.hard.Term { // this node restarted
 		return true
 	}
 	r.adopt(t)
-	// The log as it was when that primary took over ends before termStart, and what it appended itself has its own
-	// term: the rest is what an earlier primary didn't get committed. It must go before anything is acknowledged, or it
-	// could come back after its tick was closed.
-	if r.end >= termStart {
+	// The entries from termStart on are uncommitted ones of an earlier primary. They are truncated before anything is
+	// acknowledged, because they could otherwise reappear after their tick has closed.
+	if r.log.end >= termStart {
 		if !r.cutTo(termStart - 1) {
 			return false
 		}
-		r.termOp = r.op // the answer waits for this write too: it mustn't come back after a crash
+		r.log.termOp = r.log.writes.last // the acknowledgement also waits for the truncation, which a crash must not undo
 	}
 	return true
 }
 
-// cutTo truncates what isn't committed.
+// cutTo truncates the log after end. It returns false if that would discard committed entries, or if the replica has stopped.
 func (r *Replica) cutTo(end logformat.LSN) bool {
-	if end < r.commit {
-		if r.givenUp() && !slices.Contains(r.cfg.InSync, string(r.self)) {
-			r.wipe(0, logformat.Term{}, 0) // the primary hears of it with the next message
+	if end < r.log.commit {
+		if r.givenUp() && !r.member.inSync(r.member.cfg) {
+			r.wipe() // the reply to the primary's next message reports it
 			return false
 		}
 		r.hold(r.heldBecause(end))
 		return false
 	}
-	r.truncate(end)
-	return r.role != RoleFailed
+	if err := r.log.truncate(end); err != nil {
+		r.Fail(err)
+	}
+	r.follower.agreed = min(r.follower.agreed, r.log.end)
+	return r.member.role != RoleFailed
 }
 
 // Receive delivers a primary's message.
@@ -132,22 +145,22 @@ func (r *Replica) Receive(now time.Duration, from ids.NodeID, m Message) {
 		return
 	}
 	prev, prevTerm := logformat.LSN(m.Prev), logformat.TermOf(m.PrevTerm)
-	loading := r.opDone < r.loadOp
+	loading := r.log.writes.done < r.log.loadOp
 	if loading && m.Probe != 0 {
 		return // the primary asks again
 	}
-	if loading || !r.has(prev, prevTerm) {
+	if loading || !r.log.has(prev, prevTerm) {
 		if m.Probe == 0 && len(m.entries) == 0 {
 			return
 		}
-		hint := r.hist.Floor(prevTerm, min(prev, r.end))
-		hint = max(hint, r.hist.Base)
+		hint := r.log.hist.Floor(prevTerm, min(prev, r.log.end))
+		hint = max(hint, r.log.hist.Base)
 		reject := r.reply(internalv1.LogReplyKind_LOG_REPLY_KIND_REJECT)
-		reject.Probe, reject.Hint, reject.HintTerm = m.Probe, uint64(hint), r.hist.At(hint).Proto()
+		reject.Probe, reject.Hint, reject.HintTerm = m.Probe, uint64(hint), r.log.hist.At(hint).Proto()
 		r.fx.Replies = append(r.fx.Replies, reject)
 		return
 	}
-	r.agreed = max(r.agreed, prev)
+	r.follower.agreed = max(r.follower.agreed, prev)
 	for _, e := range m.entries {
 		if e.skipped == 0 && !r.take(e) || e.skipped > 0 && !r.takeAfterGap(now, e, prevTerm) {
 			return
@@ -155,38 +168,27 @@ func (r *Replica) Receive(now time.Duration, from ids.NodeID, m Message) {
 		prevTerm = e.Term
 	}
 	r.agrees()
-	r.startup = startupCheck{loaded: r.startup.loaded, passed: r.startup.passed || uint64(r.agreed) >= max(m.Commit, m.TermStart-1)}
-	r.known = max(r.known, logformat.LSN(m.Commit))
+	r.startup = startupCheck{loaded: r.startup.loaded, passed: r.startup.passed || uint64(r.follower.agreed) >= max(m.Commit, m.TermStart-1)}
+	r.follower.known = max(r.follower.known, logformat.LSN(m.Commit))
 	r.advance(now, r.commitKnown())
 	if m.Probe != 0 {
-		r.probe = max(r.probe, m.Probe)
+		r.follower.probe = max(r.follower.probe, m.Probe)
 	}
-	if m.Probe != 0 || len(m.entries) > 0 && r.agreed <= r.durable { // new entries are acknowledged once they are on disk
+	if m.Probe != 0 || len(m.entries) > 0 && r.follower.agreed <= r.log.durable { // new entries are acknowledged once they are on disk
 		r.fx.Ack = true
 	}
 	if m.StartsVersion != 0 || len(m.Starts) > 0 {
-		r.fx.Starts = append(r.fx.Starts, StartOffsets{m.Starts, r.hard.Term, m.StartsVersion})
+		r.fx.Starts = append(r.fx.Starts, StartOffsets{m.Starts, r.log.hard.Term, m.StartsVersion})
 	}
 }
 
-// has tells whether the log agrees with one that has term t at lsn. What is committed agrees with every primary's.
-func (r *Replica) has(lsn logformat.LSN, t logformat.Term) bool {
-	if lsn > r.end {
-		return false
-	}
-	if lsn <= r.commit && (lsn < r.hard.First || lsn <= r.hist.Base) {
-		return true
-	}
-	return lsn == 0 || r.hist.At(lsn) == t
-}
-
-// take adds an entry that follows what agrees, unless it is there already.
+// take appends an entry that follows the matching part of the log, unless the log has it already.
 func (r *Replica) take(e *entry) bool {
 	switch {
-	case e.LSN <= r.hist.Base || e.LSN <= r.end && r.hist.At(e.LSN) == e.Term:
-		r.agreed = max(r.agreed, e.LSN)
+	case e.LSN <= r.log.hist.Base || e.LSN <= r.log.end && r.log.hist.At(e.LSN) == e.Term:
+		r.follower.agreed = max(r.follower.agreed, e.LSN)
 		return true
-	case e.LSN <= r.end:
+	case e.LSN <= r.log.end:
 		if !r.cutTo(e.LSN - 1) {
 			return false
 		}
@@ -194,34 +196,40 @@ func (r *Replica) take(e *entry) bool {
 	if !r.accept(e) {
 		return false
 	}
-	r.push(e)
-	r.agreed = max(r.agreed, e.LSN)
+	r.pushReceived(e)
+	r.follower.agreed = max(r.follower.agreed, e.LSN)
 	return true
+}
+
+// pushReceived appends an entry from the primary, which may be the last batch of an early file.
+func (r *Replica) pushReceived(e *entry) {
+	r.log.push(e, r.member.role != RolePrimary)
+	r.files.completeFile(e)
 }
 
 // accept checks that an entry can be appended to the log, and prepares its stream and its producer's record.
 func (r *Replica) accept(e *entry) bool {
-	if e.Term.Less(r.hist.At(r.end)) || r.hard.Term.Less(e.Term) {
-		r.Fail(r.corrupt("batch %d has term %v, after %v", e.LSN, e.Term, r.hist.At(r.end)))
+	if e.Term.Less(r.log.hist.At(r.log.end)) || r.log.hard.Term.Less(e.Term) {
+		r.Fail(r.member.corrupt("batch %d has term %v, after %v", e.LSN, e.Term, r.log.hist.At(r.log.end)))
 		return false
 	}
-	st := r.streams[e.Stream]
-	if r.cat.Dropped(e.Stream) || st != nil && e.End() <= st.start {
+	st := r.log.streams[e.Stream]
+	if r.log.cat.Dropped(e.Stream) || st != nil && e.End() <= st.start {
 		e.Gone, e.Payload = true, nil // dropped; or retention was about to remove it when the primary read it from disk
 	}
-	if st != nil && e.Base > st.next && r.garbage.hasGaps {
-		r.skipRemoved(st, e)
+	if st != nil && e.Base > st.next && r.log.garbage.hasGaps {
+		r.log.skipRemoved(st, e)
 	}
 	if st != nil && e.Base != st.next && !e.Gone {
-		r.Fail(r.corrupt("batch %d begins at offset %d of stream %d, which ends at %d", e.LSN, e.Base, e.Stream, st.next))
+		r.Fail(r.member.corrupt("batch %d begins at offset %d of stream %d, which ends at %d", e.LSN, e.Base, e.Stream, st.next))
 		return false
 	}
-	if r.lacksFile(e) { // the primary probes again, and then sends the file
+	if r.files.lacksFile(e) { // the primary probes again, and then sends the file
 		r.fx.Replies = append(r.fx.Replies, r.reply(internalv1.LogReplyKind_LOG_REPLY_KIND_REJECT))
 		return false
 	}
-	if e.Idempotent() && !r.cat.Dropped(e.Stream) {
-		rec, err := r.producers.get(logformat.ProducerKey{Stream: e.Stream, ID: e.Producer}, r.opDone)
+	if e.Idempotent() && !r.log.cat.Dropped(e.Stream) {
+		rec, err := r.log.producers.get(logformat.ProducerKey{Stream: e.Stream, ID: e.Producer})
 		if err != nil {
 			r.Fail(err)
 			return false
@@ -234,22 +242,22 @@ func (r *Replica) accept(e *entry) bool {
 	return true
 }
 
-// commitKnown is how far the log is known to be committed and is on disk here.
-func (r *Replica) commitKnown() logformat.LSN { return min(r.known, r.agreed, r.durable) }
+// commitKnown returns the LSN through which the log is committed, matches the primary's, and is on disk here.
+func (r *Replica) commitKnown() logformat.LSN {
+	return min(r.follower.known, r.follower.agreed, r.log.durable)
+}
 
 // TakeAck returns the acknowledgement for the primary, or nil. The driver calls it as late as possible after Effects.Ack, because it covers all
 // earlier ones.
 func (r *Replica) TakeAck() *internalv1.LogReply {
-	if r.leader == "" || r.opDone < r.termOp || r.opDone < r.loadOp || r.role == RoleFailed || r.role == RolePrimary || r.hard.Term.Boot == 0 {
+	if r.member.leader == "" || r.log.writes.done < r.log.termOp || r.log.writes.done < r.log.loadOp || r.member.role == RoleFailed || r.member.role == RolePrimary || r.log.hard.Term.Boot == 0 {
 		return nil
 	}
 	m := r.reply(internalv1.LogReplyKind_LOG_REPLY_KIND_ACK)
-	m.Agreed, m.Durable, m.Probe = uint64(r.agreed), uint64(min(r.agreed, r.durable)), r.probe
-	m.ReadersWait = len(r.watchers) > 0
-	r.readersReported = m.ReadersWait
-	if r.trimmed.term == r.hard.Term && r.opDone >= r.trimmed.op {
-		m.Trimmed = r.trimmed.version
-	}
+	m.Agreed, m.Durable, m.Probe = uint64(r.follower.agreed), uint64(min(r.follower.agreed, r.log.durable)), r.follower.probe
+	m.ReadersWait = r.watchers.hasReaders()
+	r.follower.readersReported = m.ReadersWait
+	m.Trimmed = r.retention.durableStarts()
 	return m
 }
 
@@ -258,21 +266,21 @@ func (r *Replica) ReceiveReset(now time.Duration, from ids.NodeID, m *internalv1
 	if !r.hear(from, logformat.TermOf(m.Term), logformat.LSN(m.TermStart)) {
 		return
 	}
-	if r.role != RoleLearner {
+	if r.member.role != RoleLearner {
 		return // only a member's copy may be needed; the configuration decides
 	}
-	if base := logformat.LSN(m.Base); base < r.commit && !r.givenUp() {
+	if base := logformat.LSN(m.Base); base < r.log.commit && !r.givenUp() {
 		r.spare(base, logformat.TermOf(m.BaseTerm), m)
 		return
 	}
 	if m.Part == 0 {
-		r.wipe(0, logformat.Term{}, 0)
-		r.resetting, r.resetPart = m.Probe, 0
+		r.wipe()
+		r.follower.resetting, r.follower.resetPart = m.Probe, 0
 	}
-	if r.resetting != m.Probe || r.resetPart != m.Part {
+	if r.follower.resetting != m.Probe || r.follower.resetPart != m.Part {
 		return
 	}
-	r.resetPart++
+	r.follower.resetPart++
 	var muts []logformat.Mutation
 	for _, p := range m.Producers {
 		var rec logformat.ProducerRecord
@@ -280,33 +288,13 @@ func (r *Replica) ReceiveReset(now time.Duration, from ids.NodeID, m *internalv1
 			return
 		}
 		rec.Truncate(logformat.LSN(m.Base))
-		muts = append(muts, logformat.Mutation{Key: logformat.ProducerStoreKey(r.id, logformat.ProducerKey{Stream: ids.StreamID(p.Stream), ID: p.ProducerId}), Value: rec.Append(nil)})
+		muts = append(muts, logformat.Mutation{Key: logformat.ProducerStoreKey(r.log.id, logformat.ProducerKey{Stream: ids.StreamID(p.Stream), ID: p.ProducerId}), Value: rec.Append(nil)})
 	}
 	if !m.Last {
-		r.write(muts...)
+		r.log.write(muts...)
 		return
 	}
-	base := logformat.LSN(m.Base)
-	r.resetting = 0
-	r.hist = logformat.History{Base: base, BaseTerm: logformat.TermOf(m.BaseTerm)}
-	r.hard.Base, r.hard.BaseTerm, r.hard.BaseBytes, r.hard.First = base, r.hist.BaseTerm, m.BaseBytes, base+1
-	r.end, r.endBytes, r.commit, r.agreed, r.known, r.memFirst = base, m.BaseBytes, base, base, base, base+1
-	r.commitPos = commitPos{bytes: m.BaseBytes}
-	for _, s := range m.Streams {
-		fact := logformat.StreamState{Start: ids.Offset(s.Next), StartBytes: s.Bytes, Next: ids.Offset(s.Next), NextBytes: s.Bytes, LastTick: ids.Tick(s.LastTick), LastTime: s.LastTimeUs}
-		r.streams[ids.StreamID(s.Stream)] = newStreamLog(&fact)
-		r.lastTick, r.lastTime = max(r.lastTick, fact.LastTick), max(r.lastTime, fact.LastTime)
-		muts = append(muts, logformat.Mutation{Key: logformat.StreamKey(r.id, ids.StreamID(s.Stream)), Value: fact.Append(nil)})
-	}
-	r.commitPos.tick, r.commitPos.time = r.lastTick, r.lastTime
-	r.probe, r.fx.Ack = max(r.probe, m.Probe), true
-	r.loadOp = r.write(append(muts, r.stateMut())...)
-}
-
-func newStreamLog(f *logformat.StreamState) *streamLog {
-	return &streamLog{
-		start: f.Start, committed: f.Next, next: f.Next,
-		startBytes: f.StartBytes, committedBytes: f.NextBytes, nextBytes: f.NextBytes,
-		lastTick: f.LastTick, lastTime: f.LastTime,
-	}
+	r.log.startAt(m, muts)
+	r.follower.resetting, r.follower.agreed, r.follower.known = 0, logformat.LSN(m.Base), logformat.LSN(m.Base)
+	r.follower.probe, r.fx.Ack = max(r.follower.probe, m.Probe), true
 }

@@ -44,7 +44,7 @@ func FuzzPeer(f *testing.F) {
 		opt := &Options{HoldWait: time.Second, AckTimeout: time.Second, CommitTimeout: time.Second, CopyWindow: 100}
 		cfg := &internalv1.PartitionConfig{Epoch: 1, Primary: "a", Replicas: []string{"a", "b", "c"}, InSync: []string{"a", "b"}}
 		settle := func(r *Replica) {
-			r.Written(0, r.op)
+			r.Written(0, r.log.writes.last)
 			r.fx = Effects{}
 		}
 		var req internalv1.ReplicateRequest
@@ -70,21 +70,21 @@ func FuzzPeer(f *testing.F) {
 		if proto.Unmarshal(response, &resp) == nil {
 			r := New(0, "a", 1, opt, load, 16)
 			r.configure(0, cfg)
-			r.Connected("b")
-			r.Connected("c")
+			r.Peers().Connected("b")
+			r.Peers().Connected("c")
 			for _, m := range resp.Replies {
 				settle(r)
-				for _, p := range r.primary.peers {
-					r.MessageFor(p, 0, 1000)
-					if job, ok := r.NextCopy(p); ok && !job.Reset {
-						r.Copied(p, job, nil, 0, 0)
+				for _, p := range r.peers.all {
+					r.Peers().MessageFor(p, 0, 1000)
+					if job, ok := r.Peers().NextCopy(p); ok && !job.Reset {
+						r.Peers().Copied(p, job, nil, 0, 0)
 					}
 				}
 				r.ReceiveReply(0, "b", m)
 				r.ReceiveReply(0, "c", m)
 				r.Elapse(time.Second)
 			}
-			if r.commit != 0 {
+			if r.log.commit != 0 {
 				t.Fatal("something is committed in an empty log")
 			}
 		}

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/version"
 	"github.com/millrace/millrace/partition/logformat"
 )
@@ -92,28 +93,26 @@ func (g *indexGarbage) decode(src []byte) error {
 	return nil
 }
 
-// loadGarbage reads the record of index garbage. An index that was never swept may have garbage anywhere.
-func (r *Replica) loadGarbage(it StoreIter) error {
-	if key := logformat.GarbageKey(r.id); it.SeekGE(key) && string(it.Key()) == string(key) {
-		return r.garbage.decode(it.Value())
-	}
-	r.garbage = indexGarbage{pending: lsnRanges{}.with(lsnRange{r.hard.First, r.end + 1})}
-	return it.Error()
-}
-
-// indexGarbage records that batches with LSNs from lo up to hi were removed. The result belongs in the write that removes them.
-func (r *Replica) indexGarbage(lo, hi logformat.LSN) []logformat.Mutation {
+// add records that batches with LSNs from lo up to hi were removed. The result belongs in the write that removes them.
+func (g *indexGarbage) add(p ids.PartitionID, lo, hi logformat.LSN) []logformat.Mutation {
 	if lo == 0 {
 		return nil
 	}
-	r.garbage.pending = r.garbage.pending.with(lsnRange{lo, hi})
-	if !r.garbage.stored {
+	g.pending = g.pending.with(lsnRange{lo, hi})
+	if !g.stored {
 		return nil
 	}
-	return []logformat.Mutation{r.garbageMut()}
+	return []logformat.Mutation{g.mutation(p)}
 }
 
-func (r *Replica) garbageMut() logformat.Mutation {
-	r.garbage.stored = true
-	return logformat.Mutation{Key: logformat.GarbageKey(r.id), Value: r.garbage.append(nil)}
+// mutation returns the mutation that stores the record.
+func (g *indexGarbage) mutation(p ids.PartitionID) logformat.Mutation {
+	g.stored = true
+	return logformat.Mutation{Key: logformat.GarbageKey(p), Value: g.append(nil)}
+}
+
+// examinePins makes the next sweep examine every pin.
+func (g *indexGarbage) examinePins() {
+	g.pinsDue, g.nextPin = true, 0
+	g.round++
 }

@@ -49,13 +49,13 @@ type sweptStream struct {
 func (st *streamLog) removedBelow() ids.Offset { return st.start }
 
 // NextSweep returns the next step of a sweep, or nil if there is nothing to do. Only one step may be under way.
-func (r *Replica) NextSweep() *SweepJob {
-	g := &r.garbage
-	if !r.cat.upgraded || r.role == RoleFailed || r.opDone < r.loadOp {
+func (rt *Retention) NextSweep() *SweepJob {
+	g := &rt.log.garbage
+	if !rt.log.cat.reachedVersion17 || rt.member.role == RoleFailed || rt.log.writes.done < rt.log.loadOp {
 		return nil
 	}
 	// The first entry stays, because a reset reads the log's position from it.
-	first, limit := r.hard.First+1, min(r.commit, r.durable)
+	first, limit := rt.log.hard.First+1, min(rt.log.commit, rt.log.durable)
 	if g.active = g.active.within(first, limit); len(g.active) == 0 {
 		g.active, g.pending = g.pending.within(first, limit), g.pending.within(max(first, limit), ^logformat.LSN(0))
 	}
@@ -63,11 +63,11 @@ func (r *Replica) NextSweep() *SweepJob {
 		return nil
 	}
 	job := &SweepJob{
-		Partition: r.id, loadOp: r.loadOp, limit: limit, cat: r.cat, terms: slices.Clone(r.hist.Starts), ranges: slices.Clone(g.active),
+		Partition: rt.log.id, loadOp: rt.log.loadOp, limit: limit, cat: rt.log.cat, terms: slices.Clone(rt.log.hist.Starts), ranges: slices.Clone(g.active),
 		nextPin: g.nextPin, allPins: g.pinsDue, round: g.round,
-		streams: make(map[ids.StreamID]*sweptStream, len(r.streams)), producers: map[logformat.ProducerKey]*logformat.ProducerRecord{},
+		streams: make(map[ids.StreamID]*sweptStream, len(rt.log.streams)), producers: map[logformat.ProducerKey]*logformat.ProducerRecord{},
 	}
-	for s, st := range r.streams {
+	for s, st := range rt.log.streams {
 		start := st.removedBelow()
 		job.streams[s] = &sweptStream{start: start, cut: start}
 		if len(st.open) > 0 {
@@ -78,9 +78,9 @@ func (r *Replica) NextSweep() *SweepJob {
 }
 
 // Swept applies the result of a step, and reports whether it wrote anything.
-func (r *Replica) Swept(job *SweepJob) bool {
-	g := &r.garbage
-	if r.loadOp != job.loadOp || r.role == RoleFailed {
+func (rt *Retention) Swept(job *SweepJob) bool {
+	g := &rt.log.garbage
+	if rt.log.loadOp != job.loadOp || rt.member.role == RoleFailed {
 		return false
 	}
 	changed := len(job.muts) > 0 || len(g.active) > 0
@@ -91,15 +91,9 @@ func (r *Replica) Swept(job *SweepJob) bool {
 	}
 	if changed {
 		// The state carries the commit LSN, from which recovery expects an index without gaps.
-		r.write(append(job.muts, r.garbageMut(), r.stateMut())...)
+		rt.log.write(append(job.muts, rt.log.garbage.mutation(rt.log.id), rt.log.stateMut())...)
 	}
 	return changed
-}
-
-// examinePins makes the next sweep examine every pin.
-func (r *Replica) examinePins() {
-	r.garbage.pinsDue, r.garbage.nextPin = true, 0
-	r.garbage.round++
 }
 
 // Run reads the index and collects the deletions. It needs two iterators over the same partition.

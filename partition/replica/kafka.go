@@ -29,21 +29,20 @@ func (q *Request) UseRecordBatch(transaction uint64) error {
 	return nil
 }
 
-// admitKafka checks the epoch and the sequence of a Kafka producer's batch, and notes in e what it does to the producer's transaction. It
-// reports whether the batch is to be appended; if not it has been answered, or will be.
-func (r *Replica) admitKafka(now time.Duration, q *Request, e *entry, rec *logformat.ProducerRecord) bool {
+// admitKafka is admitSequence for a Kafka producer. It also checks the producer's epoch, and marks in e whether the batch begins or ends a transaction.
+func (sq *Sequencer) admitKafka(now time.Duration, q *Request, e *entry, rec *logformat.ProducerRecord) bool {
 	s, id := rec.Session(), logformat.KafkaID(q.Producer)
 	refuse := func(reason, format string, args ...any) bool {
-		r.doubt(now, q, fault.New(fault.Conflict, "partition %d, producer %d: "+format, append([]any{r.id, id}, args...)...).WithReason(reason))
+		sq.rejectConfirmed(now, q, fault.New(fault.Conflict, "partition %d, producer %d: "+format, append([]any{sq.log.id, id}, args...)...).WithReason(reason))
 		return false
 	}
 	control := q.Flags.Has(logformat.FlagControl)
 	// The first batch of a sequence may have any number.
 	first := !control && (s.Epoch == logformat.UnknownEpoch || q.Renames != s.Renames)
-	// A repeat comes first: it gets the first answer, though the producer has a newer epoch or a transaction open by now.
+	// Duplicates are detected first. They get the original result, even if the producer has a newer epoch or an open transaction since.
 	if s.Epoch != logformat.UnknownEpoch && !control {
 		if res, ok := rec.FindKafka(&q.Header); ok {
-			r.answerRepeat(q, res)
+			sq.answerLike(q, res)
 			return false
 		}
 	}
@@ -64,24 +63,24 @@ func (r *Replica) admitKafka(now time.Duration, q *Request, e *entry, rec *logfo
 	if s.Open && !q.Flags.Has(logformat.FlagTransactional) {
 		return refuse(ReasonNotInTxn, "received a non-transactional batch while a transaction is open at offset %d", s.First)
 	}
-	// What follows is refused for now only, after all that is refused for good: a client sends these again.
-	if first && q.Renames != uint16(r.cat.Streams[q.Stream].Renames) { // a late batch for a former name would end the sequence of the current one
-		r.refuse(q, fault.New(fault.Unavailable, "partition %d: stream %d has just been renamed; retry", r.id, q.Stream).WithRetryAfter(10*time.Millisecond))
+	// Retryable rejections follow the permanent ones, so that a client does not resend a batch that can never succeed.
+	if first && q.Renames != uint16(sq.log.cat.Streams[q.Stream].Renames) { // a late batch for a former name would end the sequence of the current one
+		sq.refuse(q, fault.New(fault.Unavailable, "partition %d: stream %d has just been renamed; retry", sq.log.id, q.Stream).WithRetryAfter(10*time.Millisecond))
 		return false
 	}
-	if first && r.behindMissed(q) {
-		r.refuse(q, fault.New(fault.Exhausted, "partition %d: a batch of producer %d before sequence %d was rejected; resend that batch first", r.id, id, q.Sequence).
+	if first && sq.rejected.precedes(q) {
+		sq.refuse(q, fault.New(fault.Exhausted, "partition %d: a batch of producer %d before sequence %d was rejected; resend that batch first", sq.log.id, id, q.Sequence).
 			WithRetryAfter(10*time.Millisecond))
 		return false
 	}
-	if rec.Full(r.commit) {
-		r.refuse(q, fault.New(fault.Exhausted, "partition %d: %d batches of producer %d are waiting to be committed; retry", r.id, rec.Len, id).
+	if rec.Full(sq.log.commit) {
+		sq.refuse(q, fault.New(fault.Exhausted, "partition %d: %d batches of producer %d are waiting to be committed; retry", sq.log.id, rec.Len, id).
 			WithRetryAfter(10*time.Millisecond))
 		return false
 	}
 	begins := q.Flags.Has(logformat.FlagTransactional) && !control && !s.Open
-	if st := r.streams[q.Stream]; begins && st != nil && len(st.open) >= maxOpenTransactions {
-		r.refuse(q, fault.New(fault.Exhausted, "partition %d: %d transactions are open in stream %d; retry when some have ended", r.id, len(st.open), q.Stream).
+	if st := sq.log.streams[q.Stream]; begins && st != nil && len(st.open) >= maxOpenTransactions {
+		sq.refuse(q, fault.New(fault.Exhausted, "partition %d: %d transactions are open in stream %d; retry when some have ended", sq.log.id, len(st.open), q.Stream).
 			WithRetryAfter(100*time.Millisecond))
 		return false
 	}

@@ -17,7 +17,7 @@ func TestHeldProducer(t *testing.T) {
 	r := New(0, "a", 1, opt, func(logformat.ProducerKey) (logformat.ProducerRecord, bool, error) {
 		return logformat.ProducerRecord{}, false, nil
 	}, 16)
-	r.cat = &Catalog{Streams: map[ids.StreamID]*internalv1.StreamDef{1: {Stream: &millracev1.Stream{Id: 1}}}, NextID: 2}
+	r.log.cat = &Catalog{Streams: map[ids.StreamID]*internalv1.StreamDef{1: {Stream: &millracev1.Stream{Id: 1}}}, NextID: 2}
 	r.configure(0, &internalv1.PartitionConfig{Epoch: 1, Primary: "a", Replicas: []string{"a"}, InSync: []string{"a"}})
 	for i, producer := range []int64{7, 8, 7} {
 		h, err := logformat.KafkaHeader(batchtest.Kafka(producer, 0, int32(i/2), 0, "v"))
@@ -25,11 +25,11 @@ func TestHeldProducer(t *testing.T) {
 			t.Fatal(err)
 		}
 		h.Stream = 1
-		r.Append(time.Duration(i)*100*time.Millisecond, &Request{Header: h})
+		r.Sequencer().Append(time.Duration(i)*100*time.Millisecond, &Request{Header: h})
 	}
 	r.Elapse(time.Second) // the first one's time is over
-	r.Tick(time.Second, 5, 1)
-	if len(r.fx.Done) != 2 || r.end != 1 || r.tail.at(1).Producer != 8|logformat.KafkaProducerBit {
-		t.Fatalf("%d refused, %d taken", len(r.fx.Done), r.end)
+	r.Sequencer().Tick(time.Second, 5, 1)
+	if len(r.fx.Done) != 2 || r.log.end != 1 || r.log.tail.at(1).Producer != 8|logformat.KafkaProducerBit {
+		t.Fatalf("%d refused, %d taken", len(r.fx.Done), r.log.end)
 	}
 }

@@ -37,14 +37,14 @@ type timedEntry struct {
 }
 
 // timeAck is called before p.match rises to durable.
-func (r *Replica) timeAck(now time.Duration, p *Peer, durable logformat.LSN) {
-	t, peers := &r.primary.timed, r.primary.peers
+func (pt *PeerTracker) timeAck(now time.Duration, p *Peer, durable logformat.LSN) {
+	t, peers := &pt.timed, pt.all
 	if p.mode != modeStreaming {
 		return
 	}
 	if !slices.ContainsFunc(peers, func(q *Peer) bool { return q.mode == modeStreaming && q.match < t.lsn }) {
-		e := r.tail.at(p.match + 1)
-		if e == nil || e.LSN < r.primary.start || slices.ContainsFunc(peers, func(q *Peer) bool { return q.match > p.match }) {
+		e := pt.log.tail.at(p.match + 1)
+		if e == nil || e.LSN < pt.start || slices.ContainsFunc(peers, func(q *Peer) bool { return q.match > p.match }) {
 			return // only the first acknowledgement of an entry of this term starts a measurement
 		}
 		*t = timedEntry{lsn: e.LSN, at: e.at}
@@ -53,8 +53,8 @@ func (r *Replica) timeAck(now time.Duration, p *Peer, durable logformat.LSN) {
 		return
 	}
 	own := now - t.at
-	if p.latency.Sole = len(peers) == 1; p.latency.Sole && r.durable >= t.lsn {
-		t.majority = min(own, r.primary.writeTook)
+	if p.latency.Sole = len(peers) == 1; p.latency.Sole && pt.log.durable >= t.lsn {
+		t.majority = min(own, pt.writeTook)
 	} else if t.acks++; t.acks <= (len(peers)+1)/2 { // with the primary, so many followers are a majority
 		t.majority = own
 	}
@@ -62,18 +62,18 @@ func (r *Replica) timeAck(now time.Duration, p *Peer, durable logformat.LSN) {
 	p.latency.Majority.add(t.majority)
 }
 
-// timeWrite is called before r.durable rises to lsn.
-func (r *Replica) timeWrite(now time.Duration, lsn logformat.LSN) {
-	if r.role == RolePrimary && len(r.primary.peers) == 1 && lsn > r.durable {
-		if e := r.tail.at(lsn); e != nil {
-			r.primary.writeTook = now - e.at
+// timeWrite is called before pt.log.durable rises to lsn.
+func (pt *PeerTracker) timeWrite(now time.Duration, lsn logformat.LSN) {
+	if pt.member.role == RolePrimary && len(pt.all) == 1 && lsn > pt.log.durable {
+		if e := pt.log.tail.at(lsn); e != nil {
+			pt.writeTook = now - e.at
 		}
 	}
 }
 
 // TakeLatencies adds the measurements since the last call to sums.
-func (r *Replica) TakeLatencies(sums map[ids.NodeID]Latency) {
-	for _, p := range r.primary.peers {
+func (pt *PeerTracker) TakeLatencies(sums map[ids.NodeID]Latency) {
+	for _, p := range pt.all {
 		if p.latency == (Latency{}) {
 			continue
 		}

@@ -71,34 +71,18 @@ type LogState struct {
 	SegmentPending bool       // the segment log has uncommitted entries
 }
 
-// LogVersion changes when a log's committed batches are replaced: by a new copy of the replica, by Rewrite, or by Reseal.
-type LogVersion struct {
-	loadOp, rewriteOp, sealOp uint64
-	// Erasures is the Raft index of the last erasure in the log, which changes what readers receive.
-	Erasures uint64
-	// Sealing reports that the store may not show the last Reseal yet. Neither Rewrite nor Reseal accepts such a version.
-	Sealing bool
-}
-
-// SameRecords reports whether two versions differ at most in which batches are sealed.
-func (v LogVersion) SameRecords(o LogVersion) bool {
-	return v.loadOp == o.loadOp && v.rewriteOp == o.rewriteOp && v.Erasures == o.Erasures
-}
-
 // Log returns the state of a stream's log. Its offsets are 0 if the replica has nothing of the stream.
 func (r *Replica) Log(s ids.StreamID) LogState {
-	ps := &r.primary
 	l := LogState{
-		Partition: r.id, Stream: s, Catalog: r.cat, Term: r.hard.Term, Closed: ps.closed, Version: LogVersion{loadOp: r.loadOp, Erasures: r.cat.erasures[maskedLog{r.id, s}]},
-		Primary: r.role == RolePrimary, Established: r.Established(), PrimarySince: ps.since,
+		Partition: r.log.id, Stream: s, Catalog: r.log.cat, Term: r.log.hard.Term, Closed: r.seq.ticks.closed, Version: r.rewriter.version(s),
+		Primary: r.member.role == RolePrimary, Established: r.Established(), PrimarySince: r.primarySince,
 	}
-	if st := r.streams[s]; st != nil {
+	if st := r.log.streams[s]; st != nil {
 		l.Start, l.Local, l.Stable, l.Committed = r.LogStart(s), st.start, st.stable(), st.committed
 		l.LocalBytes, l.CommittedBytes = st.startBytes, st.committedBytes
-		l.Exists, l.Next, l.Cleaning, l.Version.rewriteOp = true, st.next, st.clean, st.rewriteOp
-		l.Version.sealOp, l.Version.Sealing = st.sealOp, r.opDone < st.sealOp
+		l.Exists, l.Next, l.Cleaning = true, st.next, st.clean
 	}
-	if segments := r.streams[logformat.SegmentLogOf(s)]; segments != nil {
+	if segments := r.log.streams[logformat.SegmentLogOf(s)]; segments != nil {
 		l.Archived, l.SegmentBytes, l.SegmentPending = segments.committed, segments.committedBytes, segments.next > segments.committed
 	}
 	return l
@@ -106,15 +90,15 @@ func (r *Replica) Log(s ids.StreamID) LogState {
 
 // Extent returns the readable part of a stream's log.
 func (r *Replica) Extent(s ids.StreamID) (x Extent) {
-	if st := r.streams[s]; st != nil {
-		x.Start, x.Local, x.End, x.Masks = r.LogStart(s), st.start, st.committed, r.cat.Masks(r.id, s)
+	if st := r.log.streams[s]; st != nil {
+		x.Start, x.Local, x.End, x.Masks = r.LogStart(s), st.start, st.committed, r.log.cat.Masks(r.log.id, s)
 	}
 	return x
 }
 
 // Recent appends consecutive batches of a stream that are in memory, of which the first has an offset or follows it. The caller holds their leases.
 func (r *Replica) Recent(dst []RecentBatch, s ids.StreamID, from ids.Offset) []RecentBatch {
-	st := r.streams[s]
+	st := r.log.streams[s]
 	if st == nil || len(st.recent) == 0 || from < st.recent[0].Base {
 		return dst
 	}
@@ -130,11 +114,11 @@ func (r *Replica) Recent(dst []RecentBatch, s ids.StreamID, from ids.Offset) []R
 
 // End returns the committed extent of a stream's log.
 func (r *Replica) End(stream ids.StreamID) LogEnd {
-	out := LogEnd{Epoch: ids.Epoch(r.cfg.Epoch)}
-	if r.role == RolePrimary {
-		out.Established, out.LeaderSince = r.primary.established, r.primary.since
+	out := LogEnd{Epoch: ids.Epoch(r.member.cfg.Epoch)}
+	if r.member.role == RolePrimary {
+		out.Established, out.LeaderSince = r.peers.established, r.primarySince
 	}
-	if st := r.streams[stream]; st != nil {
+	if st := r.log.streams[stream]; st != nil {
 		out.Start, out.End, out.LastTick, out.Bytes = r.LogStart(stream), st.committed, st.lastTick, int64(st.committedBytes-st.startBytes)
 		out.Local, out.Stable, out.MaxTimestamp = max(st.start, out.Start), st.stable(), st.committedHighest
 		out.Received = st.next

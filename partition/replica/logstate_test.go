@@ -20,16 +20,16 @@ func testReplica(self ids.NodeID, members ...string) *Replica {
 	r := New(0, self, 1, opt, nil, 16)
 	cat := NewCatalog(&internalv1.ClusterState{Streams: []*internalv1.StreamDef{{Stream: &millracev1.Stream{Id: 1}}}})
 	r.Apply(0, cat, &internalv1.PartitionConfig{Epoch: 2, Primary: "a", Replicas: members, InSync: members})
-	r.Written(0, r.op)
-	r.Tick(0, 5, 1)
+	r.Written(0, r.log.writes.last)
+	r.Sequencer().Tick(0, 5, 1)
 	return r
 }
 
 // commitBatches appends batches of one byte to an unreplicated partition.
 func commitBatches(r *Replica, n int) *Replica {
 	for range n {
-		r.Append(0, &Request{Header: logformat.Header{Stream: 1, Count: 1, PayloadLen: 1}, Payload: []byte("r")})
-		r.Written(0, r.op)
+		r.Sequencer().Append(0, &Request{Header: logformat.Header{Stream: 1, Count: 1, PayloadLen: 1}, Payload: []byte("r")})
+		r.Written(0, r.log.writes.last)
 	}
 	return r
 }
@@ -37,7 +37,7 @@ func commitBatches(r *Replica, n int) *Replica {
 // Small batches use far more memory than their payloads, and the bound on recent batches accounts for that.
 func TestRecentSmall(t *testing.T) {
 	r := commitBatches(testReplica("a", "a"), 300)
-	if n, most := len(r.streams[1].recent), int(r.opt.RecentBytes.Load()); n == 0 || n > most/int(unsafe.Sizeof(entry{})) {
+	if n, most := len(r.log.streams[1].recent), int(r.opt.RecentBytes.Load()); n == 0 || n > most/int(unsafe.Sizeof(entry{})) {
 		t.Errorf("%d batches are kept in %d bytes", n, most)
 	}
 }
@@ -46,7 +46,7 @@ func TestRecentSmall(t *testing.T) {
 func TestReadOutlivesPayloads(t *testing.T) {
 	r := commitBatches(testReplica("a", "a"), 20)
 	before := r.Recent(nil, 1, 0)
-	for _, e := range r.streams[1].recent {
+	for _, e := range r.log.streams[1].recent {
 		e.Payload = nil
 	}
 	if len(before) != 20 || slices.ContainsFunc(before, func(b RecentBatch) bool { return len(b.Payload) == 0 }) {
@@ -63,7 +63,7 @@ func TestUnwatchLeavesNothing(t *testing.T) {
 	if due := commitBatches(r, 2).Effects().TakeCallbacks(nil); len(due) != 1 {
 		t.Errorf("%d callbacks are due", len(due))
 	}
-	if r.Unwatch(1, w); len(r.watchers) != 0 {
+	if r.Unwatch(1, w); r.watchers.hasReaders() {
 		t.Error("watchers are left")
 	}
 }
@@ -71,13 +71,13 @@ func TestUnwatchLeavesNothing(t *testing.T) {
 func TestStartsAreConfirmedOnceDurable(t *testing.T) {
 	r, primary := testReplica("b", "a", "b"), logformat.Term{Epoch: 2, Boot: 1}
 	r.hear("a", primary, 1)
-	r.Written(0, r.op)
-	r.write(r.stateMut()) // stands for the trim
-	r.StartsApplied(StartOffsets{term: primary, version: 3})
+	r.Written(0, r.log.writes.last)
+	r.log.write(r.log.stateMut()) // stands for the trim
+	r.Retention().StartsApplied(StartOffsets{term: primary, version: 3})
 	if got := r.TakeAck().Trimmed; got != 0 {
 		t.Errorf("version %d is confirmed before the write", got)
 	}
-	if r.Written(0, r.op); r.TakeAck().Trimmed != 3 {
+	if r.Written(0, r.log.writes.last); r.TakeAck().Trimmed != 3 {
 		t.Error("the version is not confirmed after the write")
 	}
 }

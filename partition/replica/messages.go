@@ -12,8 +12,8 @@ import (
 
 // MessageFor returns the next message for a peer in Effects.Send, with about budget bytes of payloads at most. The driver calls it until it
 // returns nil, and calls Disconnected if it cannot deliver a message.
-func (r *Replica) MessageFor(p *Peer, now time.Duration, budget int) *internalv1.LogAppend {
-	if r.role != RolePrimary || p.r != r || r.peer(p.node) != p {
+func (pt *PeerTracker) MessageFor(p *Peer, now time.Duration, budget int) *internalv1.LogAppend {
+	if pt.member.role != RolePrimary || pt.find(p.node) != p {
 		return nil
 	}
 	switch p.mode {
@@ -21,29 +21,29 @@ func (r *Replica) MessageFor(p *Peer, now time.Duration, budget int) *internalv1
 		if p.probeSent {
 			return nil
 		}
-		if prev := p.next - 1; prev < r.hist.Base || prev+1 < r.hard.First || prev > r.end {
-			p.next = r.end + 1
+		if prev := p.next - 1; prev < pt.log.hist.Base || prev+1 < pt.log.hard.First || prev > pt.log.end {
+			p.next = pt.log.end + 1
 		}
 		p.probeSent, p.probeAt = true, now
-		m := r.message(p)
+		m := pt.message(p)
 		m.Probe = p.probe
 		return m
 	case modeStreaming:
-		return r.streamMessage(p, budget)
+		return pt.streamMessage(p, budget)
 	}
 	return nil
 }
 
-// message is a message without entries, whose place is p.next.
-func (r *Replica) message(p *Peer) *internalv1.LogAppend {
+// message returns a message without entries, positioned at p.next.
+func (pt *PeerTracker) message(p *Peer) *internalv1.LogAppend {
 	m := &internalv1.LogAppend{
-		Partition: uint32(r.id), Term: r.hard.Term.Proto(), TermStart: uint64(r.primary.start), Commit: uint64(r.commit),
-		Prev: uint64(p.next - 1), PrevTerm: r.hist.At(p.next - 1).Proto(), UnconfirmedFrom: r.unconfirmedFrom(p),
+		Partition: uint32(pt.log.id), Term: pt.log.hard.Term.Proto(), TermStart: uint64(pt.start), Commit: uint64(pt.log.commit),
+		Prev: uint64(p.next - 1), PrevTerm: pt.log.hist.At(p.next - 1).Proto(), UnconfirmedFrom: pt.startup.unconfirmedFrom(p),
 	}
-	p.commitSent = r.commit
-	if p.mode != modeProbing && p.startsSent != r.primary.startsVersion {
-		p.startsSent, m.StartsVersion = r.primary.startsVersion, r.primary.startsVersion
-		for s, st := range r.streams {
+	p.commitSent = pt.log.commit
+	if p.mode != modeProbing && p.startsSent != pt.startsVersion {
+		p.startsSent, m.StartsVersion = pt.startsVersion, pt.startsVersion
+		for s, st := range pt.log.streams {
 			if st.start > 0 || st.clean.To > 0 {
 				m.Starts = append(m.Starts, &internalv1.StreamStart{
 					Stream: uint64(s), Start: uint64(st.start), Since: uint64(st.since), Clean: uint64(st.clean.To), Tombstones: uint64(st.clean.Tombstones),
@@ -56,40 +56,31 @@ func (r *Replica) message(p *Peer) *internalv1.LogAppend {
 	return m
 }
 
-// posAt is the number of bytes of the log up to the end of the entry at lsn, which is in the tail or the last one.
-func (r *Replica) posAt(lsn logformat.LSN) uint64 {
-	if e := r.tail.at(lsn); e != nil {
-		return e.pos()
-	}
-	return r.endBytes
+// windowFull reports whether a learner has reached its limit of unacknowledged bytes. The limit on uncommitted bytes covers in-sync replicas.
+func (pt *PeerTracker) windowFull(p *Peer) bool {
+	return !p.counts() && len(p.marks) > 0 && int64(p.sentPos-p.ackPos) > pt.opt.CopyWindow
 }
 
-// windowFull tells whether a learner has as much under way as it may. What is under way to in-sync members is bounded
-// with all that isn't committed.
-func (r *Replica) windowFull(p *Peer) bool {
-	return !p.counts() && len(p.marks) > 0 && int64(p.sentPos-p.ackPos) > r.opt.CopyWindow
-}
-
-// streamMessage returns what a replica that is fed from memory is to get next: entries up to about budget bytes, or news alone; nil: there is none, or a
-// learner has enough under way.
-func (r *Replica) streamMessage(p *Peer, budget int) *internalv1.LogAppend {
-	if p.next < r.memFirst {
-		r.setMode(p, modeCopying)
+// streamMessage returns the next message for a peer that is served from memory. It has entries up to about budget bytes, or only a new
+// commit LSN, start offsets or a probe. It returns nil if there is nothing to send, or if a learner's window is full.
+func (pt *PeerTracker) streamMessage(p *Peer, budget int) *internalv1.LogAppend {
+	if p.next < pt.log.memFirst {
+		pt.setMode(p, modeCopying)
 		return nil
 	}
-	barrier := p.barrier < r.primary.barrier && p.counts()
-	if p.next > r.end && p.commitSent >= r.commit && p.startsSent == r.primary.startsVersion && !barrier ||
-		p.next <= r.end && r.windowFull(p) {
+	barrier := p.barrier < pt.barrier && p.counts()
+	if p.next > pt.log.end && p.commitSent >= pt.log.commit && p.startsSent == pt.startsVersion && !barrier ||
+		p.next <= pt.log.end && pt.windowFull(p) {
 		return nil
 	}
-	m := r.message(p)
+	m := pt.message(p)
 	if barrier {
-		p.barrier = r.primary.barrier
+		p.barrier = pt.barrier
 		m.Probe = p.barrier
 	}
 	size := 0
-	for p.next <= r.end && size < budget {
-		e := r.tail.at(p.next)
+	for p.next <= pt.log.end && size < budget {
+		e := pt.log.tail.at(p.next)
 		if size > 0 && size+int(e.PayloadLen) > budget {
 			break
 		}
@@ -99,14 +90,9 @@ func (r *Replica) streamMessage(p *Peer, budget int) *internalv1.LogAppend {
 		p.next++
 	}
 	if n := len(m.Entries); n > 0 && !p.counts() {
-		p.mark(p.next-1, r.posAt(p.next-1))
+		p.mark(p.next-1, pt.log.posAt(p.next-1))
 	}
 	return m
-}
-
-func (p *Peer) mark(lsn logformat.LSN, pos uint64) {
-	p.sentPos = pos
-	p.marks = append(p.marks, posMark{lsn, pos})
 }
 
 // CopyJob describes what the driver must read from the disk for a lagging peer.
@@ -114,7 +100,7 @@ type CopyJob struct {
 	From, Through logformat.LSN // of the index, inclusive
 	term          logformat.Term
 	probe         uint64
-	Reset         bool // the peer needs a reset instead of entries; see Replica.BeginReset
+	Reset         bool // the peer needs a reset instead of entries; see PeerTracker.BeginReset
 	Files         bool // the peer accepts column files, and stubs in place of sealed batches
 }
 
@@ -124,39 +110,39 @@ func (j CopyJob) Continues(earlier CopyJob) bool {
 }
 
 // NextCopy returns what to read from the disk for a peer in Effects.Copy.
-func (r *Replica) NextCopy(p *Peer) (job CopyJob, ok bool) {
-	if r.role != RolePrimary || r.peer(p.node) != p || p.mode != modeCopying || p.resetting || r.windowFull(p) {
+func (pt *PeerTracker) NextCopy(p *Peer) (job CopyJob, ok bool) {
+	if pt.member.role != RolePrimary || pt.find(p.node) != p || p.mode != modeCopying || p.resetting || pt.windowFull(p) {
 		return job, false
 	}
-	job = CopyJob{From: p.next, Through: r.durable, term: r.hard.Term, probe: p.probe, Files: r.cat.ShipsFiles && !p.counts()}
-	if p.lost || p.next < r.hard.First {
+	job = CopyJob{From: p.next, Through: pt.log.durable, term: pt.log.hard.Term, probe: p.probe, Files: pt.log.cat.ShipsFiles && !p.counts()}
+	if p.lost || p.next < pt.log.hard.First {
 		if p.counts() {
 			return job, false // it must not be reset; Elapse has it removed
 		}
 		job.Reset = true
 		return job, true
 	}
-	if p.next >= r.memFirst {
-		r.setMode(p, modeStreaming)
-		p.commitSent = 0 // something is said at once: the acknowledgements of what was copied come on the stream that spoke last
-		r.fx.Send = append(r.fx.Send, p)
+	if p.next >= pt.log.memFirst {
+		pt.setMode(p, modeStreaming)
+		p.commitSent = 0 // forces a message, because the peer acknowledges on the stream that was used last
+		pt.fx.Send = append(pt.fx.Send, p)
 		return job, false
 	}
-	return job, p.next <= r.durable
+	return job, p.next <= pt.log.durable
 }
 
 // Copied turns the entries that were read for a job into a message. last is the last entry's LSN, and pos the partition's payload bytes through
 // it. It returns nil if the job is out of date.
-func (r *Replica) Copied(p *Peer, job CopyJob, entries []*internalv1.LogEntry, last logformat.LSN, pos uint64) *internalv1.LogAppend {
-	if r.role != RolePrimary || r.peer(p.node) != p || p.mode != modeCopying || job.term != r.hard.Term ||
+func (pt *PeerTracker) Copied(p *Peer, job CopyJob, entries []*internalv1.LogEntry, last logformat.LSN, pos uint64) *internalv1.LogAppend {
+	if pt.member.role != RolePrimary || pt.find(p.node) != p || p.mode != modeCopying || job.term != pt.log.hard.Term ||
 		job.probe != p.probe || job.From != p.next {
 		return nil
 	}
 	// If the index was trimmed meanwhile, the missing entries are not a gap: the replica needs a reset.
-	if p.lost = p.next < r.hard.First; p.lost || len(entries) == 0 {
+	if p.lost = p.next < pt.log.hard.First; p.lost || len(entries) == 0 {
 		return nil
 	}
-	m := r.message(p)
+	m := pt.message(p)
 	m.Entries = entries
 	p.next = last + 1
 	p.mark(last, pos)
@@ -165,21 +151,21 @@ func (r *Replica) Copied(p *Peer, job CopyJob, entries []*internalv1.LogEntry, l
 
 // BeginReset returns the log's start and the emptied streams for a reset, or nil if the job is out of date. The driver adds BaseBytes and the
 // producers from the store.
-func (r *Replica) BeginReset(p *Peer, job CopyJob) *internalv1.LogReset {
-	if r.role != RolePrimary || r.peer(p.node) != p || p.mode != modeCopying || job.term != r.hard.Term || job.probe != p.probe {
+func (pt *PeerTracker) BeginReset(p *Peer, job CopyJob) *internalv1.LogReset {
+	if pt.member.role != RolePrimary || pt.find(p.node) != p || p.mode != modeCopying || job.term != pt.log.hard.Term || job.probe != p.probe {
 		return nil
 	}
-	base := r.hard.First - 1
-	r.primary.probes++
-	p.probe, p.resetting, p.lost, p.next = r.primary.probes, true, false, base+1
+	base := pt.log.hard.First - 1
+	pt.probes++
+	p.probe, p.resetting, p.lost, p.next = pt.probes, true, false, base+1
 	p.marks = p.marks[:0]
 	m := &internalv1.LogReset{
-		Partition: uint32(r.id), Term: r.hard.Term.Proto(), TermStart: uint64(r.primary.start), Probe: p.probe,
-		Base: uint64(base), BaseTerm: r.hist.At(base).Proto(),
+		Partition: uint32(pt.log.id), Term: pt.log.hard.Term.Proto(), TermStart: uint64(pt.start), Probe: p.probe,
+		Base: uint64(base), BaseTerm: pt.log.hist.At(base).Proto(),
 	}
-	for s, st := range r.streams {
+	for s, st := range pt.log.streams {
 		// The others are known by the entries that follow. Entries that aren't committed may never come.
-		if (st.firstLSN == 0 || st.firstLSN > r.commit) && !(logformat.IsSegmentLog(s) && st.committedBytes == 0) {
+		if (st.firstLSN == 0 || st.firstLSN > pt.log.commit) && !(logformat.IsSegmentLog(s) && st.committedBytes == 0) {
 			m.Streams = append(m.Streams, &internalv1.LogResetStream{
 				Stream: uint64(s), Next: uint64(st.committed), LastTick: uint64(st.lastTick), LastTimeUs: st.lastTime, Bytes: st.committedBytes,
 			})
@@ -188,15 +174,68 @@ func (r *Replica) BeginReset(p *Peer, job CopyJob) *internalv1.LogReset {
 	return m
 }
 
-// CopyingTo reports whether a node is receiving entries from this primary's disk.
-func (r *Replica) CopyingTo(node ids.NodeID) bool {
-	p := r.peer(node)
-	return p != nil && p.mode == modeCopying
+// ContinueCopy adds a peer to Effects.Copy again, unless it no longer needs entries from the disk.
+func (pt *PeerTracker) ContinueCopy(p *Peer) {
+	if p.mode == modeCopying {
+		pt.fx.Copy = append(pt.fx.Copy, p)
+	}
 }
 
-// ContinueCopy adds a peer to Effects.Copy again, unless it no longer needs entries from the disk.
-func (r *Replica) ContinueCopy(p *Peer) {
-	if p.mode == modeCopying {
-		r.fx.Copy = append(r.fx.Copy, p)
+// announceCommit sends the commit LSN to a follower that does not have it yet.
+func (pt *PeerTracker) announceCommit(p *Peer) {
+	if p.mode == modeStreaming && p.commitSent < pt.log.commit {
+		pt.fx.Send = append(pt.fx.Send, p)
+	}
+}
+
+// OfferReader reports whether a node is a connected in-sync follower of this primary. If so, it sends that node the commit LSN.
+func (pt *PeerTracker) OfferReader(node ids.NodeID) (ok bool) {
+	if peer := pt.find(node); peer != nil && peer.inSync && peer.confirmed && peer.mode == modeStreaming {
+		ok = true
+		pt.announceCommit(peer)
+	}
+	return ok
+}
+
+// announceEntry schedules the messages for an entry that is about to be appended. The timeout of a peer that owes nothing starts here.
+func (pt *PeerTracker) announceEntry(now time.Duration) {
+	for _, p := range pt.all {
+		if p.counts() && p.match == pt.log.end {
+			p.waitSince = now
+		}
+		if p.mode == modeStreaming {
+			pt.fx.Send = append(pt.fx.Send, p)
+		}
+	}
+}
+
+// announceToReaders sends the commit LSN to the followers on which readers wait.
+func (pt *PeerTracker) announceToReaders() {
+	for _, p := range pt.all {
+		if p.watched {
+			pt.announceCommit(p)
+		}
+	}
+}
+
+// A follower gets one message with only the commit LSN in each newsPause, unless readers wait on it. Each batch carries it too. These periods
+// begin together for all partitions, whose messages therefore share a packet.
+const newsPause = 100 * time.Millisecond
+
+// announcePeriodically sends the commit LSN to the followers that lack it, at most once in each newsPause.
+func (pt *PeerTracker) announcePeriodically(now time.Duration) {
+	for _, p := range pt.all {
+		if p.mode == modeStreaming && p.commitSent < pt.log.commit && (p.newsAt == 0 || now/newsPause != p.newsAt/newsPause) {
+			p.newsAt = max(now, 1)
+			pt.fx.Send = append(pt.fx.Send, p)
+		}
+	}
+}
+
+// announceStarts makes a primary send the streams' start offsets to its followers.
+func (pt *PeerTracker) announceStarts() {
+	if pt.member.role == RolePrimary {
+		pt.startsVersion++
+		pt.wakeStreaming()
 	}
 }

@@ -18,27 +18,27 @@ type startupCheck struct {
 	from   logformat.LSN // the first LSN that the log lacked when the replica began to lead; 0 if it has not
 }
 
-// awaitsStartupCheck reports whether a primary must not append yet. After another restart, its new entries would hide that its log was too short.
-func (r *Replica) awaitsStartupCheck() bool {
-	return r.startup.loaded && !r.startup.passed && len(r.cfg.InSync) > 1
+// blocksAppends reports whether a primary must not append yet. After another restart, its new entries would hide that its log was too short.
+func (s *startupCheck) blocksAppends(cfg *internalv1.PartitionConfig) bool {
+	return s.loaded && !s.passed && len(cfg.InSync) > 1
 }
 
 // unconfirmedFrom returns LogAppend.UnconfirmedFrom for a peer.
-func (r *Replica) unconfirmedFrom(p *Peer) uint64 {
-	if r.startup.passed || !p.inSync {
+func (s *startupCheck) unconfirmedFrom(p *Peer) uint64 {
+	if s.passed || !p.inSync {
 		return 0
 	}
-	return uint64(r.startup.from)
+	return uint64(s.from)
 }
 
 // refusesShorterLog replies to a restarted primary that lacks entries of this replica, and reports whether it did.
 func (r *Replica) refusesShorterLog(m *internalv1.LogAppend) bool {
 	t, from := logformat.TermOf(m.Term), logformat.LSN(m.UnconfirmedFrom)
-	if from == 0 || r.end < from || r.role == RoleFailed || !r.hard.Term.Less(t) || r.hist.At(from).Boot == t.Boot {
+	if from == 0 || r.log.end < from || r.member.role == RoleFailed || !r.log.hard.Term.Less(t) || r.log.hist.At(from).Boot == t.Boot {
 		return false
 	}
 	reply := r.reply(internalv1.LogReplyKind_LOG_REPLY_KIND_LOST)
-	reply.Term, reply.Hint = m.Term, uint64(r.commit)
+	reply.Term, reply.Hint = m.Term, uint64(r.log.commit)
 	r.fx.Replies = append(r.fx.Replies, reply)
 	return true
 }
@@ -46,8 +46,8 @@ func (r *Replica) refusesShorterLog(m *internalv1.LogAppend) bool {
 // resign asks the coordinator for a failover, because p has refused this log. p repeats its refusal at every probe.
 func (r *Replica) resign(now time.Duration, p *Peer) {
 	p.waitSince = now // it must not be removed as silent, because it may have the only copy of acknowledged entries
-	if r.outAskedAt == 0 || now-r.outAskedAt >= failedPause {
-		r.outAskedAt = max(now, 1)
-		r.fx.Calls = append(r.fx.Calls, Call{CallRemove, r.Epoch(), r.self})
+	if r.member.outAskedAt == 0 || now-r.member.outAskedAt >= failedPause {
+		r.member.outAskedAt = max(now, 1)
+		r.fx.Calls = append(r.fx.Calls, Call{CallRemove, r.Epoch(), r.member.self})
 	}
 }

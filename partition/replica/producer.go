@@ -5,9 +5,10 @@ import (
 	"github.com/millrace/millrace/partition/logformat"
 )
 
-// producerTable is a replica's producers: those that appended lately in memory, the others on disk.
+// producerTable has the last results of each idempotent producer. It caches the records in use, and reads the others from the store.
 type producerTable struct {
-	limit int
+	limit  int
+	writes *writeQueue // a record is not evicted before its write is durable
 	// load reads what is on disk; found is false when there is nothing.
 	load    func(k logformat.ProducerKey) (rec logformat.ProducerRecord, found bool, err error)
 	entries map[logformat.ProducerKey]*cachedProducer
@@ -18,9 +19,8 @@ type cachedProducer struct {
 	op  uint64 // the write that puts rec on disk; until it is done rec must stay in memory
 }
 
-// get returns the record of a producer, nil when it isn't known here. It is valid, and may be changed with set, until
-// the next get.
-func (t *producerTable) get(k logformat.ProducerKey, done uint64) (*logformat.ProducerRecord, error) {
+// get returns a producer's record, or nil if the log does not know the producer. The record is valid until the next get.
+func (t *producerTable) get(k logformat.ProducerKey) (*logformat.ProducerRecord, error) {
 	if c := t.entries[k]; c != nil {
 		return &c.rec, nil
 	}
@@ -28,15 +28,15 @@ func (t *producerTable) get(k logformat.ProducerKey, done uint64) (*logformat.Pr
 	if err != nil || !found {
 		return nil, err
 	}
-	return t.put(k, rec, 0, done), nil
+	return t.put(k, rec, 0), nil
 }
 
-// put keeps a record whose write is number op; writes up to done are on disk.
-func (t *producerTable) put(k logformat.ProducerKey, rec logformat.ProducerRecord, op, done uint64) *logformat.ProducerRecord {
+// put caches a record that write number op stores.
+func (t *producerTable) put(k logformat.ProducerKey, rec logformat.ProducerRecord, op uint64) *logformat.ProducerRecord {
 	c := t.entries[k]
 	if c == nil {
 		if len(t.entries) >= t.limit {
-			t.evict(done)
+			t.evict()
 		}
 		c = &cachedProducer{}
 		t.entries[k] = c
@@ -45,21 +45,21 @@ func (t *producerTable) put(k logformat.ProducerKey, rec logformat.ProducerRecor
 	return &c.rec
 }
 
-// evict drops some records that are on disk, whichever the map gives first.
-func (t *producerTable) evict(done uint64) {
+// evict drops a few arbitrary records that are on disk.
+func (t *producerTable) evict() {
 	looked, dropped := 0, 0
 	for k, c := range t.entries {
 		if looked++; looked > 64 || dropped == 16 {
 			return
 		}
-		if c.op <= done {
+		if c.op <= t.writes.done {
 			delete(t.entries, k)
 			dropped++
 		}
 	}
 }
 
-// forget drops what is in memory of a stream; all streams when stream is 0.
+// forget drops the cached records of a stream, or of all streams if it is 0.
 func (t *producerTable) forget(stream ids.StreamID) {
 	for k := range t.entries {
 		if stream == 0 || k.Stream == stream {
@@ -68,13 +68,26 @@ func (t *producerTable) forget(stream ids.StreamID) {
 	}
 }
 
-// ExpireProducer forgets a producer, unless it has appended since cutoff, or has an open transaction or an uncommitted batch.
-func (r *Replica) ExpireProducer(k logformat.ProducerKey, cutoff ids.Tick) {
-	rec, err := r.producers.get(k, r.opDone)
-	if err != nil || rec == nil || rec.Tick >= cutoff || rec.Session().Open || rec.Len > 0 && rec.Results[rec.Len-1].LSN > r.commit {
-		return
+// truncate removes the results after end from a producer's record, and returns the mutation for the next write, if there is a change.
+func (t *producerTable) truncate(p ids.PartitionID, k logformat.ProducerKey, end logformat.LSN) ([]logformat.Mutation, error) {
+	rec, err := t.get(k)
+	if err != nil {
+		return nil, err
 	}
-	delete(r.producers.entries, k)
-	r.examinePins()
-	r.write(logformat.Mutation{Key: logformat.ProducerStoreKey(r.id, k)})
+	if rec == nil || !rec.Truncate(end) {
+		return nil, nil
+	}
+	t.entries[k].op = t.writes.last + 1 // another producer of the same truncation must not evict it
+	return []logformat.Mutation{{Key: logformat.ProducerStoreKey(p, k), Value: rec.Append(nil)}}, nil
+}
+
+// keepUntil keeps the records that the mutations of write number op change in memory, until that write is durable.
+func (t *producerTable) keepUntil(op uint64, muts []logformat.Mutation) {
+	for i := range muts {
+		if k, ok := logformat.ParseProducerStoreKey(muts[i].Key); ok {
+			if c := t.entries[k]; c != nil {
+				c.op = op
+			}
+		}
+	}
 }

@@ -72,19 +72,18 @@ func (c *Catalog) updateDefinitions(d catalog.Diff, index uint64) {
 }
 
 // noteRedefinedTick records, for each table that has changed, the first tick that was issued after the change.
-func (r *Replica) noteRedefinedTick(t ids.Tick, index uint64) {
-	ps := &r.primary
-	if ps.definedAt >= r.cat.redefinedAt || index <= ps.definedAt {
+func (ct *conflictTracker) noteRedefinedTick(t ids.Tick, index uint64) {
+	if ct.definedAt >= ct.log.cat.redefinedAt || index <= ct.definedAt {
 		return
 	}
-	if ps.definedTicks == nil {
-		ps.definedTicks = map[ids.StreamID]ids.Tick{}
+	if ct.definedTicks == nil {
+		ct.definedTicks = map[ids.StreamID]ids.Tick{}
 	}
-	ForgetDropped(ps.definedTicks, r.cat)
-	for log, d := range r.cat.definitions {
-		if ps.definedAt < d.since && d.since <= index {
-			ps.definedTicks[log] = t
+	ForgetDropped(ct.definedTicks, ct.log.cat)
+	for log, d := range ct.log.cat.definitions {
+		if ct.definedAt < d.since && d.since <= index {
+			ct.definedTicks[log] = t
 		}
 	}
-	ps.definedAt = index
+	ct.definedAt = index
 }

@@ -74,15 +74,15 @@ func (q *Request) inKafkaTransaction() bool {
 
 // mayReserve reports whether a batch is subject to reservations. The catalog alone cannot decide that: the node that checked the privileges may have
 // seen a GRANT before this replica, and a reservation must outlive a change of privileges.
-func (r *Replica) mayReserve(q *Request) bool {
-	c := r.primary.changes[q.Stream]
-	return r.cat.insertOnly[q.Stream] || q.UnchangedSince != 0 && q.inKafkaTransaction() || c != nil && c.hasReservation()
+func (ct *conflictTracker) mayReserve(q *Request) bool {
+	c := ct.changes[q.Stream]
+	return ct.log.cat.insertOnly[q.Stream] || q.UnchangedSince != 0 && q.inKafkaTransaction() || c != nil && c.hasReservation()
 }
 
 // checkReservations refuses a batch that writes a reserved key, or that would reserve a key which another open transaction has written.
-func (r *Replica) checkReservations(q *Request) error {
-	st := r.streams[q.Stream]
-	if st == nil || !r.mayReserve(q) || q.IsCopy || q.Claims != nil || q.Flags.Has(logformat.FlagControl) {
+func (ct *conflictTracker) checkReservations(q *Request) error {
+	st := ct.log.streams[q.Stream]
+	if st == nil || !ct.mayReserve(q) || q.IsCopy || q.Claims != nil || q.Flags.Has(logformat.FlagControl) {
 		return nil
 	}
 	reserves := q.UnchangedSince != 0 && q.inKafkaTransaction()
@@ -90,13 +90,13 @@ func (r *Replica) checkReservations(q *Request) error {
 		if logformat.IsClusterTxn(t.producer) || t.end != 0 {
 			continue
 		}
-		p := r.changesOf(q.Stream, st).pending[t.producer]
+		p := ct.changesOf(q.Stream, st).pending[t.producer]
 		if p == nil {
 			p = &inheritedKeys
 		}
 		if q.Kafka && t.producer == q.Producer {
 			if reserves && p.has(q.Keys) {
-				return fault.New(fault.Conflict, "partition %d: the transaction has already written the same key", r.id).WithReason(ReasonOwnKey)
+				return fault.New(fault.Conflict, "partition %d: the transaction has already written the same key", ct.log.id).WithReason(ReasonOwnKey)
 			}
 			continue
 		}
@@ -104,26 +104,26 @@ func (r *Replica) checkReservations(q *Request) error {
 			continue
 		}
 		if q.UnchangedSince != 0 {
-			return fault.New(fault.Conflict, "partition %d: an open Kafka transaction writes the same rows", r.id).WithReason(ReasonChanged)
+			return fault.New(fault.Conflict, "partition %d: an open Kafka transaction writes the same rows", ct.log.id).WithReason(ReasonChanged)
 		}
-		return fault.New(fault.Exhausted, "partition %d: an open Kafka transaction inserts the same rows; retry", r.id).WithRetryAfter(20 * time.Millisecond)
+		return fault.New(fault.Exhausted, "partition %d: an open Kafka transaction inserts the same rows; retry", ct.log.id).WithRetryAfter(20 * time.Millisecond)
 	}
 	return nil
 }
 
 // notePending records the keys of an admitted batch of a Kafka transaction, and releases them at the transaction's marker.
-func (r *Replica) notePending(q *Request, e *entry) {
+func (ct *conflictTracker) notePending(q *Request, e *entry) {
 	if !q.inKafkaTransaction() {
 		return
 	}
-	c := r.primary.changes[q.Stream]
-	if q.Flags.Has(logformat.FlagControl) || !r.mayReserve(q) {
+	c := ct.changes[q.Stream]
+	if q.Flags.Has(logformat.FlagControl) || !ct.mayReserve(q) {
 		if c != nil {
 			delete(c.pending, q.Producer)
 		}
 		return
 	}
-	c = r.changesOf(q.Stream, r.streams[q.Stream])
+	c = ct.changesOf(q.Stream, ct.log.streams[q.Stream])
 	if e.Flags.Has(logformat.FlagBegins) {
 		if c.pending == nil {
 			c.pending = map[uint64]*pendingKeys{}

@@ -86,7 +86,7 @@ func (s *sim) script(d *datadriven.TestData) {
 			for _, o := range s.nodes {
 				if o != n && o.up && n.r != nil {
 					n.links[o.id] = true
-					n.r.Connected(o.id)
+					n.r.Peers().Connected(o.id)
 				}
 			}
 			n.drain()
@@ -97,14 +97,14 @@ func (s *sim) script(d *datadriven.TestData) {
 			index = num("index")
 		}
 		for _, n := range on {
-			n.r.Tick(s.now, ids.Tick(num("t")), index)
+			n.r.Sequencer().Tick(s.now, ids.Tick(num("t")), index)
 			n.drain()
 		}
 	case "append":
 		seq := num("sequence")
 		b := batchtest.Native(num("producer"), seq, fmt.Sprintf("value %d", seq))
 		stream := max(num("stream"), 1)
-		on[0].r.Append(s.now, &Request{
+		on[0].r.Sequencer().Append(s.now, &Request{
 			Header:  logformat.Header{Stream: ids.StreamID(stream), Count: 1, Producer: num("producer"), Sequence: seq, Uncompressed: b.UncompressedBytes, PayloadLen: uint32(len(b.Payload)), PayloadCRC: b.Crc32C},
 			Payload: b.Payload, SeenTick: ids.Tick(num("seen")), Done: func(res AppendResult, err error) {
 				if err != nil {
@@ -181,17 +181,17 @@ func (s *sim) script(d *datadriven.TestData) {
 	case "damage":
 		for _, n := range on {
 			n.damaged = true
-			n.r.Fail(n.r.corrupt("a script says so"))
+			n.r.Fail(n.r.member.corrupt("a script says so"))
 			n.drain()
 		}
 	case "allow-reset":
 		for _, n := range on {
-			n.r.AllowReset(ids.Epoch(n.r.cfg.Epoch))
+			n.r.AllowReset(ids.Epoch(n.r.member.cfg.Epoch))
 		}
 	case "status":
 		for _, n := range on {
 			r := n.r
-			s.trace("%s: %v in %v, end %d, durable %d, commit %d, open %d, closed %d", n.id, r.role, r.hard.Term, r.end, r.durable, r.commit, r.primary.open, r.primary.closed)
+			s.trace("%s: %v in %v, end %d, durable %d, commit %d, open %d, closed %d", n.id, r.member.role, r.log.hard.Term, r.log.end, r.log.durable, r.log.commit, r.seq.ticks.open, r.seq.ticks.closed)
 		}
 	default:
 		d.Fatalf(s.t, "no such command")

@@ -23,7 +23,18 @@ import (
 // Uncommitted entries count. After a restart, the entry that permitted an eviction may not be known to be committed, and the evicted records must not
 // appear to have expired meanwhile.
 func (r *Replica) ArchivedRange(s ids.StreamID) (from, to ids.Offset, ok bool) {
-	segments := r.streams[logformat.SegmentLogOf(s)]
+	return r.log.streams.archivedRange(s)
+}
+
+// LogStart returns the offset of a stream's first record, whether it is local or archived.
+func (r *Replica) LogStart(s ids.StreamID) ids.Offset { return r.log.streams.start(s) }
+
+// LogSince returns the ID of the first object that was created after LogStart last moved, or 0 if that is unknown. The log must exist.
+func (r *Replica) LogSince(s ids.StreamID) ids.StreamID { return r.log.streams.since(s) }
+
+// archivedRange is Replica.ArchivedRange.
+func (logs streamLogs) archivedRange(s ids.StreamID) (from, to ids.Offset, ok bool) {
+	segments := logs[logformat.SegmentLogOf(s)]
 	if segments == nil || logformat.IsSegmentLog(s) {
 		return 0, 0, false
 	}
@@ -31,22 +42,22 @@ func (r *Replica) ArchivedRange(s ids.StreamID) (from, to ids.Offset, ok bool) {
 	return from, segments.next, from < segments.next
 }
 
-// LogStart returns the offset of a stream's first record, whether it is local or archived.
-func (r *Replica) LogStart(s ids.StreamID) ids.Offset {
-	st := r.streams[s]
+// start is Replica.LogStart.
+func (logs streamLogs) start(s ids.StreamID) ids.Offset {
+	st := logs[s]
 	if st == nil {
 		return 0
 	}
-	from, _, ok := r.ArchivedRange(s)
+	from, _, ok := logs.archivedRange(s)
 	if ok {
 		return from
 	}
 	return max(from, st.start)
 }
 
-// LogSince returns the ID of the first object that was created after LogStart last moved, or 0 if that is unknown. The log must exist.
-func (r *Replica) LogSince(s ids.StreamID) ids.StreamID {
-	st, segments := r.streams[s], r.streams[logformat.SegmentLogOf(s)]
+// since is Replica.LogSince.
+func (logs streamLogs) since(s ids.StreamID) ids.StreamID {
+	st, segments := logs[s], logs[logformat.SegmentLogOf(s)]
 	if segments == nil {
 		return st.since
 	}
@@ -57,9 +68,9 @@ func (r *Replica) LogSince(s ids.StreamID) ids.StreamID {
 }
 
 // uploadFrom returns the first offset of a stream that is local and in no segment.
-func (r *Replica) uploadFrom(s ids.StreamID) ids.Offset {
-	from := r.streams[s].start
-	if segments := r.streams[logformat.SegmentLogOf(s)]; segments != nil {
+func (logs streamLogs) uploadFrom(s ids.StreamID) ids.Offset {
+	from := logs[s].start
+	if segments := logs[logformat.SegmentLogOf(s)]; segments != nil {
 		from = max(from, segments.next)
 	}
 	return from
@@ -70,7 +81,7 @@ var ErrUploadObsolete = fault.New(fault.Stale, "the log has changed during the u
 
 // CanAppendSegment reports whether the replica can append to a stream's segment log now. An upload is not begun otherwise, because it would be abandoned.
 func (r *Replica) CanAppendSegment(s ids.StreamID) bool {
-	return r.role == RolePrimary && r.streams[s] != nil && r.Refusal() == nil && r.openFor(&Request{Header: logformat.Header{Stream: logformat.SegmentLogOf(s)}}) &&
+	return r.member.role == RolePrimary && r.log.streams[s] != nil && r.seq.Refusal() == nil && r.seq.openFor(&Request{Header: logformat.Header{Stream: logformat.SegmentLogOf(s)}}) &&
 		(r.LogStart(s) == 0 || r.LogSince(s) != 0) // the floor needs it; see Host.Current
 }
 
@@ -80,13 +91,13 @@ func (r *Replica) AppendSegment(now time.Duration, wall int64, t logformat.Term,
 	if err := last.Decode(d.Blocks[len(d.Blocks)-1].LastHeader); err != nil {
 		return err
 	}
-	if r.role != RolePrimary || r.hard.Term != t || r.streams[s] == nil || !r.cat.Uploads(s) {
+	if r.member.role != RolePrimary || r.log.hard.Term != t || r.log.streams[s] == nil || !r.log.cat.Uploads(s) {
 		return ErrUploadObsolete
 	}
-	if !r.CanAppendSegment(s) || r.HasErased(s) || r.HasEarlyFile(s) || d.ErasedIndex < r.Log(s).Version.Erasures {
+	if !r.CanAppendSegment(s) || r.rewriter.HasErased(s) || r.files.HasEarlyFile(s) || d.ErasedIndex < r.Log(s).Version.Erasures {
 		return ErrUploadObsolete
 	}
-	from := r.uploadFrom(s)
+	from := r.log.streams.uploadFrom(s)
 	if from < ids.Offset(d.Blocks[0].Base) || from >= last.End() {
 		return ErrUploadObsolete
 	}
@@ -94,20 +105,20 @@ func (r *Replica) AppendSegment(now time.Duration, wall int64, t logformat.Term,
 	if err != nil {
 		return fault.Wrap(fault.Internal, err, "encode a segment")
 	}
-	floor, first := logformat.LogFloor{Start: r.LogStart(s), Since: r.LogSince(s)}, r.streams[logformat.SegmentLogOf(s)] == nil
-	if err := r.fillSegmentLog(now, wall, s, from, floor, d); err != nil {
+	floor, first := logformat.LogFloor{Start: r.LogStart(s), Since: r.LogSince(s)}, r.log.streams[logformat.SegmentLogOf(s)] == nil
+	if err := r.seq.fillSegmentLog(now, wall, s, from, floor, d); err != nil {
 		return err
 	}
-	r.enterSegment(now, wall, s, from, last.End(), floor, payload).wait(waiter{done: done})
+	r.seq.enterSegment(now, wall, s, from, last.End(), floor, payload).wait(waiter{done: done})
 	if first {
-		r.NoteSince(logformat.SegmentLogOf(s), floor.Since)
+		r.retention.NoteSince(logformat.SegmentLogOf(s), floor.Since)
 	}
 	return nil
 }
 
 // fillSegmentLog covers the offsets below `to` that were removed without being uploaded, because the offsets of a log are consecutive.
-func (r *Replica) fillSegmentLog(now time.Duration, wall int64, s ids.StreamID, to ids.Offset, floor logformat.LogFloor, following *internalv1.Segment) error {
-	segments := r.streams[logformat.SegmentLogOf(s)]
+func (sq *Sequencer) fillSegmentLog(now time.Duration, wall int64, s ids.StreamID, to ids.Offset, floor logformat.LogFloor, following *internalv1.Segment) error {
+	segments := sq.log.streams[logformat.SegmentLogOf(s)]
 	for segments != nil && segments.next < to {
 		// Searches need a header that is not below any of the missing batches, and not above the next block's.
 		var last logformat.Header
@@ -122,26 +133,26 @@ func (r *Replica) fillSegmentLog(now time.Duration, wall int64, s ids.StreamID, 
 		if err != nil {
 			return fault.Wrap(fault.Internal, err, "encode a segment")
 		}
-		r.enterSegment(now, wall, s, last.Base, last.End(), floor, payload)
+		sq.enterSegment(now, wall, s, last.Base, last.End(), floor, payload)
 	}
 	return nil
 }
 
-func (r *Replica) enterSegment(now time.Duration, wall int64, s ids.StreamID, base, end ids.Offset, floor logformat.LogFloor, payload []byte) *entry {
+func (sq *Sequencer) enterSegment(now time.Duration, wall int64, s ids.StreamID, base, end ids.Offset, floor logformat.LogFloor, payload []byte) *entry {
 	e := &entry{at: now, Entry: logformat.Entry{Payload: payload, Header: logformat.Header{
 		Stream: logformat.SegmentLogOf(s), Base: base, Count: uint32(end - base), Sequence: uint64(floor.Start), Schema: uint32(floor.Since),
 		Uncompressed: uint32(len(payload)), PayloadLen: uint32(len(payload)), PayloadCRC: formats.Checksum(payload),
 	}}}
-	if segments := r.streams[e.Stream]; segments != nil {
+	if segments := sq.log.streams[e.Stream]; segments != nil {
 		e.StreamBytes = segments.nextBytes
 	}
-	r.enter(now, e, wall)
+	sq.enter(now, e, wall)
 	return e
 }
 
 // Evict removes the local batches below `at`, if committed segments hold them. Readers see no change.
-func (r *Replica) Evict(s ids.StreamID, at logformat.Position) bool {
-	st, segments := r.streams[s], r.streams[logformat.SegmentLogOf(s)]
+func (rt *Retention) Evict(s ids.StreamID, at logformat.Position) bool {
+	st, segments := rt.log.streams[s], rt.log.streams[logformat.SegmentLogOf(s)]
 	if st == nil || segments == nil || at.Base > segments.committed || at.Base <= st.start {
 		return false
 	}
@@ -153,7 +164,7 @@ func (r *Replica) Evict(s ids.StreamID, at logformat.Position) bool {
 	if st.start == 0 {
 		since = 1 // every object has seen the log begin at 0
 	}
-	r.Trim(s, at.Base, at, since)
+	rt.Trim(s, at.Base, at, since)
 	return true
 }
 
@@ -169,28 +180,28 @@ type TrimPoint struct {
 
 // TrimLog removes the records below a point from the disk and from the segment log. It does nothing and returns false if the point is out of date: an
 // eviction may have hidden batches from the search, and a new segment would bring the records back.
-func (r *Replica) TrimLog(s ids.StreamID, to TrimPoint, since ids.StreamID) bool {
-	if st := r.streams[s]; st == nil || st.start != to.Evicted {
+func (rt *Retention) TrimLog(s ids.StreamID, to TrimPoint, since ids.StreamID) bool {
+	if st := rt.log.streams[s]; st == nil || st.start != to.Evicted {
 		return false
 	}
-	if segments := r.streams[logformat.SegmentLogOf(s)]; segments != nil {
+	if segments := rt.log.streams[logformat.SegmentLogOf(s)]; segments != nil {
 		if to.Start >= to.Archived && segments.next != to.Archived {
 			return false
 		}
 		// First the segment log, so that a crash cannot leave a hole between the two.
-		r.Trim(logformat.SegmentLogOf(s), min(to.Start, segments.committed), to.Segment, since)
+		rt.Trim(logformat.SegmentLogOf(s), min(to.Start, segments.committed), to.Segment, since)
 	}
-	r.Trim(s, to.Start, to.Local, since)
+	rt.Trim(s, to.Start, to.Local, since)
 	return true
 }
 
 // forgetSegmentLog undoes the creation of a segment log whose first entry is truncated. The next primary may begin it at another offset.
-func (r *Replica) forgetSegmentLog(e *entry) []logformat.Mutation {
+func (l *entryLog) forgetSegmentLog(e *entry) []logformat.Mutation {
 	if !logformat.IsSegmentLog(e.Stream) || e.StreamBytes > 0 {
 		return nil
 	}
-	delete(r.streams, e.Stream)
-	return []logformat.Mutation{{Key: logformat.TrimmedKey(r.id, e.Stream)}}
+	delete(l.streams, e.Stream)
+	return []logformat.Mutation{{Key: logformat.TrimmedKey(l.id, e.Stream)}}
 }
 
 // SegmentUse says whether a partition needs an object in the archive.

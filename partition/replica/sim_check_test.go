@@ -17,7 +17,7 @@ func (s *sim) noteCommits(n *simNode) {
 	if s.forgetful.undecided() {
 		return
 	}
-	for lsn := s.top + 1; lsn <= r.commit && r.role == RolePrimary && r.primary.established; lsn++ {
+	for lsn := s.top + 1; lsn <= r.log.commit && r.member.role == RolePrimary && r.peers.established; lsn++ {
 		v, ok := n.disk[string(logformat.IndexKey(0, lsn))]
 		if !ok {
 			s.violated("durable", "%s commits %d, which isn't on its disk", n.id, lsn)
@@ -40,8 +40,8 @@ func (s *sim) noteCommits(n *simNode) {
 // checkFollows: a batch that a primary takes is read there, and one that a follower gets isn't.
 func (s *sim) checkFollows(n *simNode, writes []logformat.Write) {
 	for i := range writes {
-		if w := &writes[i]; w.Entry != nil && (w.OnFollower && n.r.role == RolePrimary || !w.OnFollower && n.r.role == RoleFollower) {
-			s.fatalf("%s, a %s, writes %d with follows = %v", n.id, n.r.role, w.Entry.LSN, w.OnFollower)
+		if w := &writes[i]; w.Entry != nil && (w.OnFollower && n.r.member.role == RolePrimary || !w.OnFollower && n.r.member.role == RoleFollower) {
+			s.fatalf("%s, a %s, writes %d with follows = %v", n.id, n.r.member.role, w.Entry.LSN, w.OnFollower)
 		}
 	}
 }
@@ -54,7 +54,7 @@ func (s *sim) noteCommitter(n *simNode, h logformat.Header) {
 		s.violated("one-primary", "%s commits in epoch %d, in which %s did", n.id, epoch, by)
 	}
 	s.committers[epoch] = n.id
-	for _, id := range n.r.cfg.InSync {
+	for _, id := range n.r.member.cfg.InSync {
 		m := s.node(ids.NodeID(id))
 		if m.applied > 0 && ids.Epoch(s.states[m.applied-1].Partitions[0].Epoch) > epoch || m.r != nil && m.r.Epoch() > epoch {
 			continue
@@ -82,8 +82,8 @@ func (s *sim) noteClosing(n *simNode, c ticks.Closing) {
 		}
 	}
 	s.commits.noteClosing(n, c.Tick)
-	for lsn := s.top + 1; lsn <= n.r.end; lsn++ {
-		if e := n.r.tail.at(lsn); e != nil && e.Tick <= c.Tick {
+	for lsn := s.top + 1; lsn <= n.r.log.end; lsn++ {
+		if e := n.r.log.tail.at(lsn); e != nil && e.Tick <= c.Tick {
 			s.violated("closing", "%s closes %d while entry %d of tick %d isn't committed", n.id, c.Tick, lsn, e.Tick)
 		}
 	}
@@ -101,16 +101,16 @@ func (s *sim) check() {
 			continue
 		}
 		r := n.r
-		if r.durable > r.end || r.agreed > r.end && r.role != RolePrimary {
-			s.violated("own-state", "%s: durable %d, agreed %d, end %d", n.id, r.durable, r.agreed, r.end)
+		if r.log.durable > r.log.end || r.follower.agreed > r.log.end && r.member.role != RolePrimary {
+			s.violated("own-state", "%s: durable %d, agreed %d, end %d", n.id, r.log.durable, r.follower.agreed, r.log.end)
 		}
-		if r.commit > s.top {
-			s.violated("commit-known", "%s thinks %d is committed, which is %d", n.id, r.commit, s.top)
+		if r.log.commit > s.top {
+			s.violated("commit-known", "%s thinks %d is committed, which is %d", n.id, r.log.commit, s.top)
 		}
 		s.checkStable(n)
-		for lsn := max(r.hist.Base+1, r.hard.First, r.commit-min(r.commit, 5)); lsn <= r.commit; lsn++ {
-			if h := s.committed[lsn]; r.hist.At(lsn) != h.Term {
-				s.violated("logs-agree", "%s has %v at %d, committed is %v", n.id, r.hist.At(lsn), lsn, h.Term)
+		for lsn := max(r.log.hist.Base+1, r.log.hard.First, r.log.commit-min(r.log.commit, 5)); lsn <= r.log.commit; lsn++ {
+			if h := s.committed[lsn]; r.log.hist.At(lsn) != h.Term {
+				s.violated("logs-agree", "%s has %v at %d, committed is %v", n.id, r.log.hist.At(lsn), lsn, h.Term)
 			}
 		}
 	}
@@ -179,7 +179,7 @@ func (s *sim) final() {
 	}
 	for _, id := range s.last().Partitions[0].Replicas {
 		n := s.node(ids.NodeID(id))
-		for stream, st := range n.r.streams {
+		for stream, st := range n.r.log.streams {
 			if st.next != next[stream] || st.committed != st.next {
 				s.violated("contents", "%s: stream %d ends at %d/%d, not %d", id, stream, st.committed, st.next, next[stream])
 			}
@@ -188,7 +188,7 @@ func (s *sim) final() {
 		for lsn := logformat.LSN(1); lsn <= s.top; lsn++ {
 			h := s.committed[lsn]
 			v, ok := n.disk[string(storage.LogKey(0, h.Stream, h.Base))]
-			if h.End() <= n.r.streams[h.Stream].start {
+			if h.End() <= n.r.log.streams[h.Stream].start {
 				if ok {
 					s.violated("contents", "%s still has LSN %d", id, lsn)
 				}
@@ -206,8 +206,8 @@ func (s *sim) final() {
 		if err := again.r.Load(n.disk.iter()); err != nil {
 			s.violated("recovery", "%s can't recover: %v", id, err)
 		}
-		if r := again.r; r.end != n.r.end || r.endBytes != n.r.endBytes || r.lastTick != n.r.lastTick || r.hard.First != n.r.hard.First {
-			s.violated("recovery", "%s recovers to %d/%d/%d/%d, was %d/%d/%d/%d", id, r.end, r.endBytes, r.lastTick, r.hard.First, n.r.end, n.r.endBytes, n.r.lastTick, n.r.hard.First)
+		if r := again.r; r.log.end != n.r.log.end || r.log.endBytes != n.r.log.endBytes || r.log.lastTick != n.r.log.lastTick || r.log.hard.First != n.r.log.hard.First {
+			s.violated("recovery", "%s recovers to %d/%d/%d/%d, was %d/%d/%d/%d", id, r.log.end, r.log.endBytes, r.log.lastTick, r.log.hard.First, n.r.log.end, n.r.log.endBytes, n.r.log.lastTick, n.r.log.hard.First)
 		}
 	}
 	s.tiering.final()

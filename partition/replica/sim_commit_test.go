@@ -142,7 +142,7 @@ func (c *simCommits) send(n *simNode, x *simCommit) {
 		}
 		x.acked = append(x.acked, res)
 	}
-	n.r.Append(c.s.now, q)
+	n.r.Sequencer().Append(c.s.now, q)
 	n.drain()
 }
 
@@ -185,7 +185,7 @@ func (c *simCommits) tell(n *simNode, x *simCommit) {
 	if x.ending != nil && x.tick != 0 {
 		markers = x.ending.markers()
 	}
-	n.r.EndTransaction(c.s.now, x.id, x.tick, since, markers, func(_ AppendResult, err error) {
+	n.r.Sequencer().EndTransaction(c.s.now, x.id, x.tick, since, markers, func(_ AppendResult, err error) {
 		all := len(markers) == 0 || len(x.ending.told) == len(markers) // else they are told again
 		x.ended = x.ended || err == nil && all && (x.tick == 0 || len(x.marked) > 0)
 		if err == nil && x.tick != 0 && len(x.marked) == 0 {

@@ -51,7 +51,7 @@ func (e *simEnding) write(c *simCommits, n *simNode) {
 		return
 	}
 	s := e.streams[slices.IndexFunc(e.streams, func(s ids.StreamID) bool { return !e.written[s] })]
-	n.r.Append(c.s.now, kafkaRequest(s, batchtest.Kafka(e.producer, 0, 0, batchtest.Transactional, fmt.Sprintf("producer %d/%d", e.producer, s)), func(_ AppendResult, err error) {
+	n.r.Sequencer().Append(c.s.now, kafkaRequest(s, batchtest.Kafka(e.producer, 0, 0, batchtest.Transactional, fmt.Sprintf("producer %d/%d", e.producer, s)), func(_ AppendResult, err error) {
 		if err == nil {
 			e.written[s] = true
 		}

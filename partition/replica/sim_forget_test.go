@@ -25,7 +25,7 @@ func (f *simForgetting) undecided() bool { return f != nil && !f.decided }
 // forget has the primary's disk forget, lets things go on for a while without reconfigurations, and then has the operator choose.
 func (s *sim) forget() {
 	n := s.node(ids.NodeID(s.last().Partitions[0].Primary))
-	if !n.up || n.r == nil || n.r.role != RolePrimary {
+	if !n.up || n.r == nil || n.r.member.role != RolePrimary {
 		return
 	}
 	past := maps.Clone(n.disk)
@@ -82,8 +82,8 @@ func (s *sim) settleForgetting(primary *simNode) {
 		s.everyone()
 		s.checkKept()
 	}
-	if primary.r.role != RolePrimary {
-		s.violated("held", "%s, alone in sync, is %v", primary.id, primary.r.role)
+	if primary.r.member.role != RolePrimary {
+		s.violated("held", "%s, alone in sync, is %v", primary.id, primary.r.member.role)
 	}
 	for _, n := range s.nodes {
 		keeps := s.forgetful.keeps[n.id]
@@ -94,8 +94,8 @@ func (s *sim) settleForgetting(primary *simNode) {
 		if most == 0 || n == primary {
 			continue
 		}
-		if h, ok := primary.onDisk(most); (!ok || h.Term != keeps[most].Term) && primary.r.hard.First <= most && !n.r.hard.Held {
-			s.violated("held", "%s has %d acknowledged, which %s lacks, and isn't held: %v", n.id, most, primary.id, n.r.role)
+		if h, ok := primary.onDisk(most); (!ok || h.Term != keeps[most].Term) && primary.r.log.hard.First <= most && !n.r.log.hard.Held {
+			s.violated("held", "%s has %d acknowledged, which %s lacks, and isn't held: %v", n.id, most, primary.id, n.r.member.role)
 		}
 	}
 }
@@ -108,7 +108,7 @@ func (n *simNode) committedOnDisk() map[logformat.LSN]logformat.Header {
 		n.s.violated("recovery", "%s can't recover: %v", n.id, err)
 	}
 	out := map[logformat.LSN]logformat.Header{}
-	for lsn := r.hard.First; lsn <= r.commit; lsn++ {
+	for lsn := r.log.hard.First; lsn <= r.log.commit; lsn++ {
 		if h, ok := n.onDisk(lsn); ok {
 			out[lsn] = h
 		}
@@ -149,7 +149,7 @@ func (s *sim) checkKept() {
 func (s *sim) choose(primary *simNode) {
 	to := primary
 	for _, n := range s.nodes {
-		if n.up && n.r != nil && n.r.hard.Held && s.chance(50) {
+		if n.up && n.r != nil && n.r.log.hard.Held && s.chance(50) {
 			to = n
 		}
 	}
@@ -163,13 +163,13 @@ func (s *sim) choose(primary *simNode) {
 	s.calls = nil
 	s.trace("the operator chooses %s: %s", to.id, configText(st.Partitions[0]))
 	for lsn := range s.committed {
-		if lsn > to.r.end {
+		if lsn > to.r.log.end {
 			delete(s.committed, lsn)
 		}
 	}
-	s.top = to.r.end
+	s.top = to.r.log.end
 	s.ledger = newLedger()
-	for lsn := to.r.hard.First; lsn <= s.top; lsn++ {
+	for lsn := to.r.log.hard.First; lsn <= s.top; lsn++ {
 		h, ok := to.onDisk(lsn)
 		if !ok {
 			s.violated("durable", "%s lacks %d", to.id, lsn)
@@ -195,5 +195,5 @@ func (s *sim) learnAll() {
 
 // follows tells whether a replica has come to the operator's choice.
 func (s *sim) follows(r *Replica) bool {
-	return s.forgetful == nil || r.hard.Forced >= ids.Epoch(s.last().Partitions[0].ForcedEpoch)
+	return s.forgetful == nil || r.log.hard.Forced >= ids.Epoch(s.last().Partitions[0].ForcedEpoch)
 }

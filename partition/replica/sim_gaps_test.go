@@ -23,10 +23,10 @@ func (s *sim) sweepSomewhere() {
 	}
 	s.nodes[s.gaps.IntN(len(s.nodes))].stepSweep()
 	n := s.node(ids.NodeID(s.last().Partitions[0].Primary))
-	if s.forgets || s.gaps.IntN(40) > 0 || !n.up || n.r == nil || n.r.role != RolePrimary {
+	if s.forgets || s.gaps.IntN(40) > 0 || !n.up || n.r == nil || n.r.member.role != RolePrimary {
 		return
 	}
-	if st := n.r.streams[1]; st != nil && st.stable() > st.start {
+	if st := n.r.log.streams[1]; st != nil && st.stable() > st.start {
 		s.trimAt(n, 1, max(st.start+1, st.stable()-min(st.stable(), ids.Offset(s.gaps.IntN(4)))))
 	}
 }
@@ -38,7 +38,7 @@ func (n *simNode) stepSweep() bool {
 		n.sweep = nil
 	case w == nil || w.r != n.r:
 		if n.sweep = nil; len(n.queue) == 0 {
-			if job := n.r.NextSweep(); job != nil {
+			if job := n.r.Retention().NextSweep(); job != nil {
 				n.sweep = &simSweep{r: n.r, job: job}
 			}
 		}
@@ -49,7 +49,7 @@ func (n *simNode) stepSweep() bool {
 		w.read = true
 	default:
 		n.sweep = nil
-		n.r.Swept(w.job)
+		n.r.Retention().Swept(w.job)
 		n.drain()
 		return true
 	}
@@ -65,19 +65,19 @@ func (s *sim) checkSwept(n *simNode) {
 	for n.stepSweep() {
 		n.flush(len(n.queue))
 	}
-	n.r.examinePins()
+	n.r.log.garbage.examinePins()
 	for n.stepSweep() {
 		n.flush(len(n.queue))
 	}
 	later := map[logformat.ProducerKey]int{} // batches with records that a producer has appended after the current one
-	for lsn := s.top; lsn >= n.r.hard.First; lsn-- {
+	for lsn := s.top; lsn >= n.r.log.hard.First; lsn-- {
 		h := s.committed[lsn]
 		k := logformat.ProducerKey{Stream: h.Stream, ID: h.Producer}
 		_, indexed := n.onDisk(lsn)
-		switch start := n.r.streams[h.Stream].start; {
+		switch start := n.r.log.streams[h.Stream].start; {
 		case h.End() > start && !indexed:
 			s.violated("swept", "%s has swept the live batch %d", n.id, lsn)
-		case indexed && h.End() < s.oldestSpanning(h.Stream, start) && later[k] > logformat.RememberedResults && lsn > n.r.hard.First && h.Term == s.committed[lsn-1].Term:
+		case indexed && h.End() < s.oldestSpanning(h.Stream, start) && later[k] > logformat.RememberedResults && lsn > n.r.log.hard.First && h.Term == s.committed[lsn-1].Term:
 			s.violated("swept", "%s keeps the index entry of the removed batch %d", n.id, lsn)
 		}
 		if !h.Flags.Has(logformat.FlagControl) {

@@ -108,16 +108,16 @@ func (l *simLedger) note(s *sim, h *logformat.Header) {
 // checkStable: no member in sync takes for stable what an open transaction has, nor less than is.
 func (s *sim) checkStable(n *simNode) {
 	r := n.r
-	if r.role != RolePrimary && r.role != RoleFollower || r.commit > s.top {
+	if r.member.role != RolePrimary && r.member.role != RoleFollower || r.log.commit > s.top {
 		return
 	}
-	for stream, st := range r.streams {
-		want, open := s.ledger.stable[r.commit][stream]
+	for stream, st := range r.log.streams {
+		want, open := s.ledger.stable[r.log.commit][stream]
 		if !open || want > st.committed {
 			want = st.committed
 		}
 		if got := st.stable(); got != want && want >= st.start {
-			s.violated("stable", "%s, stream %d: the last stable offset is %d, not %d, at commit %d", n.id, stream, got, want, r.commit)
+			s.violated("stable", "%s, stream %d: the last stable offset is %d, not %d, at commit %d", n.id, stream, got, want, r.log.commit)
 		}
 	}
 }
@@ -127,7 +127,7 @@ func (s *sim) checkEnded(n *simNode) {
 	want := maps.Clone(s.ledger.ended)
 	for key := range want {
 		stream, marker, _ := logformat.ParsePairKey([]byte(key), logformat.KeyEnded)
-		if st := n.r.streams[stream]; st != nil && ids.Offset(marker) < st.start {
+		if st := n.r.log.streams[stream]; st != nil && ids.Offset(marker) < st.start {
 			delete(want, key)
 		}
 	}

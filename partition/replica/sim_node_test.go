@@ -89,7 +89,7 @@ func (n *simNode) crash() {
 	for _, o := range n.s.nodes {
 		if o.up && o.r != nil {
 			o.links[n.id] = false
-			o.r.Disconnected(n.id)
+			o.r.Peers().Disconnected(n.id)
 			o.drain()
 		}
 	}
@@ -139,15 +139,15 @@ func (n *simNode) learn() {
 	}
 	if n.r == nil {
 		n.r = n.make()
-		n.r.wipe(0, logformat.Term{}, 0)
+		n.r.wipe()
 	}
-	n.r.cat = NewCatalog(st)
-	n.r.cat.upgraded = n.s.gaps != nil
+	n.r.log.cat = NewCatalog(st)
+	n.r.log.cat.reachedVersion17 = n.s.gaps != nil
 	n.r.configure(n.s.now, cfg)
-	if n.r.role == RolePrimary {
-		for _, p := range n.r.primary.peers {
+	if n.r.member.role == RolePrimary {
+		for _, p := range n.r.peers.all {
 			if n.links[p.node] {
-				n.r.Connected(p.node)
+				n.r.Peers().Connected(p.node)
 			}
 		}
 	}
@@ -164,7 +164,7 @@ func (n *simNode) takeTick() {
 		t := n.ticks[0]
 		n.ticks = n.ticks[1:]
 		if n.r != nil {
-			n.r.Tick(n.s.now, t.tick, t.index)
+			n.r.Sequencer().Tick(n.s.now, t.tick, t.index)
 			n.drain()
 		}
 		if n.s.chance(50) {
@@ -179,7 +179,7 @@ func (n *simNode) elapse() {
 		n.drain()
 	}
 	for i, st := range n.trims {
-		if n.up && n.r != nil && n.r.role != RolePrimary {
+		if n.up && n.r != nil && n.r.member.role != RolePrimary {
 			n.s.trimAt(n, ids.StreamID(st.Stream), ids.Offset(st.Start))
 		}
 		n.trims[i] = nil
@@ -196,11 +196,11 @@ func (n *simNode) link() {
 	if n.links[o.id] && n.s.chance(90) {
 		return
 	}
-	n.r.Disconnected(o.id)
+	n.r.Peers().Disconnected(o.id)
 	n.links[o.id] = false
 	if o.up {
 		n.links[o.id] = true
-		n.r.Connected(o.id)
+		n.r.Peers().Connected(o.id)
 	}
 	n.drain()
 }
@@ -211,7 +211,7 @@ func (n *simNode) send() {
 		return
 	}
 	for _, p := range sortedPeers(n.wake) {
-		m := n.r.MessageFor(p, n.s.now, 60+n.s.rng.IntN(300))
+		m := n.r.Peers().MessageFor(p, n.s.now, 60+n.s.rng.IntN(300))
 		n.drain()
 		if m == nil {
 			delete(n.wake, p)
@@ -221,7 +221,7 @@ func (n *simNode) send() {
 	}
 	for _, p := range sortedPeers(n.copies) {
 		delete(n.copies, p)
-		job, ok := n.r.NextCopy(p)
+		job, ok := n.r.Peers().NextCopy(p)
 		n.drain()
 		if !ok {
 			continue
@@ -265,14 +265,14 @@ func (n *simNode) copyIndex(p *Peer, job CopyJob) {
 		out = append(out, e)
 		last, pos = lsn, h.TotalBytes+uint64(h.PayloadLen)
 	}
-	if m := n.r.Copied(p, job, out, last, pos); m != nil {
+	if m := n.r.Peers().Copied(p, job, out, last, pos); m != nil {
 		n.s.sendTo(n, p.node, simMessage{append: m})
 	}
 	n.drain()
 }
 
 func (n *simNode) sendReset(p *Peer, job CopyJob) {
-	m := n.r.BeginReset(p, job)
+	m := n.r.Peers().BeginReset(p, job)
 	n.drain()
 	if m == nil {
 		return
@@ -280,7 +280,7 @@ func (n *simNode) sendReset(p *Peer, job CopyJob) {
 	v, ok := n.disk[string(logformat.IndexKey(0, logformat.LSN(m.Base)+1))]
 	if !ok {
 		n.links[p.node] = false
-		n.r.Disconnected(p.node)
+		n.r.Peers().Disconnected(p.node)
 		n.drain()
 		return
 	}
@@ -342,8 +342,8 @@ func (n *simNode) drain() {
 	for _, c := range done {
 		c.Done(c.Result, c.Err)
 	}
-	if n.r.role == RoleFailed && !n.damaged && !(n.r.hard.Held && s.forgetful != nil) {
-		s.violated("own-check", "%s failed: %v", n.id, n.r.cause)
+	if n.r.member.role == RoleFailed && !n.damaged && !(n.r.log.hard.Held && s.forgetful != nil) {
+		s.violated("own-check", "%s failed: %v", n.id, n.r.member.cause)
 	}
 }
 
@@ -353,7 +353,7 @@ func (s *sim) trim() {
 		return
 	}
 	n := s.node(ids.NodeID(s.last().Partitions[0].Primary))
-	if !n.up || n.r == nil || n.r.role != RolePrimary || !s.chance(30) {
+	if !n.up || n.r == nil || n.r.member.role != RolePrimary || !s.chance(30) {
 		return
 	}
 	s.trimOn(n)
@@ -361,17 +361,17 @@ func (s *sim) trim() {
 
 func (s *sim) trimOn(n *simNode) {
 	stream := ids.StreamID(s.rng.IntN(2) + 1)
-	if st := n.r.streams[stream]; st != nil && st.stable() > st.start {
+	if st := n.r.log.streams[stream]; st != nil && st.stable() > st.start {
 		s.trimAt(n, stream, st.start+1+ids.Offset(s.rng.IntN(int(st.stable()-st.start))))
 	}
 }
 
 func (s *sim) trimAt(n *simNode, stream ids.StreamID, start ids.Offset) {
-	st := n.r.streams[stream]
+	st := n.r.log.streams[stream]
 	if st == nil {
 		return
 	}
-	if s.tiering != nil && n.r.role == RolePrimary {
+	if s.tiering != nil && n.r.member.role == RolePrimary {
 		s.tiering.retain(n, stream, start)
 		return
 	}
@@ -385,8 +385,8 @@ func (s *sim) trimAt(n *simNode, stream ids.StreamID, start ids.Offset) {
 		}
 	}
 	s.trace("%s trims stream %d to %d", n.id, stream, start)
-	n.r.Trim(stream, start, at, 0)
-	n.r.TrimIndex()
+	n.r.Retention().Trim(stream, start, at, 0)
+	n.r.Retention().TrimIndex()
 	n.drain()
 }
 

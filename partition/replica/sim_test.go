@@ -251,7 +251,7 @@ func (s *sim) produce() {
 	for _, seq := range slices.Clone(p.pending) {
 		q := p.request(seq)
 		q.SeenTick, q.ArrivalMicros, q.Done = seen, int64(s.tick), func(res AppendResult, err error) { s.answered(n, p, seq, seen, res, err) }
-		n.r.Append(s.now, q)
+		n.r.Sequencer().Append(s.now, q)
 		n.drain()
 	}
 }
@@ -293,11 +293,11 @@ func (s *sim) heal() {
 	}
 	for _, n := range s.nodes {
 		if n.r != nil {
-			s.t.Logf("%s: %v %v end %d durable %d commit %d agreed %d first %d cfg %v", n.id, n.r.role, n.r.hard.Term, n.r.end, n.r.durable, n.r.commit, n.r.agreed, n.r.hard.First, n.r.cfg)
-			for _, p := range n.r.primary.peers {
+			s.t.Logf("%s: %v %v end %d durable %d commit %d agreed %d first %d cfg %v", n.id, n.r.member.role, n.r.log.hard.Term, n.r.log.end, n.r.log.durable, n.r.log.commit, n.r.follower.agreed, n.r.log.hard.First, n.r.member.cfg)
+			for _, p := range n.r.peers.all {
 				s.t.Logf("   %+v", *p)
 			}
-			s.t.Logf("   open %d closed %d held %d superseded %v established %v", n.r.primary.open, n.r.primary.closed, len(n.r.primary.held), n.r.primary.superseded, n.r.primary.established)
+			s.t.Logf("   open %d closed %d held %d superseded %v established %v", n.r.seq.ticks.open, n.r.seq.ticks.closed, len(n.r.seq.held), n.r.peers.superseded, n.r.peers.established)
 		}
 	}
 	s.violated("heals", "doesn't heal: %d acknowledged, %d committed, pending %v %v %v %v", s.acks, s.top, s.producers[0].pending, s.producers[1].pending, s.producers[2].pending, s.producers[3].pending)
@@ -315,7 +315,7 @@ func (s *sim) everyone() {
 		for _, o := range s.nodes {
 			if o != n && !n.links[o.id] && n.r != nil {
 				n.links[o.id] = true
-				n.r.Connected(o.id)
+				n.r.Peers().Connected(o.id)
 				n.drain()
 			}
 		}
@@ -341,7 +341,7 @@ func (s *sim) healed() bool {
 	}
 	for _, id := range cfg.Replicas {
 		n := s.node(ids.NodeID(id))
-		if n.r == nil || n.r.commit < s.top || n.r.end > s.top || len(n.queue) > 0 || len(n.trims) > 0 {
+		if n.r == nil || n.r.log.commit < s.top || n.r.log.end > s.top || len(n.queue) > 0 || len(n.trims) > 0 {
 			return false
 		}
 	}
@@ -375,8 +375,8 @@ func (s *sim) untrimmed() ids.NodeID {
 	cfg := s.last().Partitions[0]
 	primary := s.node(ids.NodeID(cfg.Primary)).r
 	for _, id := range cfg.Replicas {
-		for stream, st := range s.node(ids.NodeID(id)).r.streams {
-			if p := primary.streams[stream]; p != nil && st.start < p.start {
+		for stream, st := range s.node(ids.NodeID(id)).r.log.streams {
+			if p := primary.log.streams[stream]; p != nil && st.start < p.start {
 				return ids.NodeID(id)
 			}
 		}

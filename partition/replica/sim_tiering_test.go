@@ -47,7 +47,7 @@ func (t *simTiering) step() {
 		return
 	}
 	n, stream := t.s.nodes[t.rng.IntN(len(t.s.nodes))], ids.StreamID(t.rng.IntN(2)+1)
-	if !n.up || n.r == nil || n.r.streams[stream] == nil {
+	if !n.up || n.r == nil || n.r.log.streams[stream] == nil {
 		return
 	}
 	l := n.r.Log(stream)
@@ -80,7 +80,7 @@ func (t *simTiering) batches(stream ids.StreamID, from ids.Offset) (out []logfor
 
 // placeOf returns the place of the committed batch that holds an offset, as a replica would find it.
 func (t *simTiering) placeOf(r *Replica, stream ids.StreamID, o ids.Offset) logformat.Position {
-	st := r.streams[stream]
+	st := r.log.streams[stream]
 	if st == nil {
 		return logformat.Position{}
 	}
@@ -96,7 +96,7 @@ func (t *simTiering) upload(n *simNode, l LogState) {
 	if !l.Established || from >= l.Stable || len(t.jobs) > 12 {
 		return
 	}
-	n.r.DateStarts(1) // as Host.Current does
+	n.r.Retention().DateStarts(1) // as Host.Current does
 	n.drain()
 	w, slow := logformat.NewSegmentWriter(0), t.rng.IntN(4) == 0
 	for _, h := range t.batches(l.Stream, from) {
@@ -122,8 +122,8 @@ func (t *simTiering) upload(n *simNode, l LogState) {
 	t.jobs = append(t.jobs, simTieringJob{n, n.r, d.Name, func() {
 		err := n.r.AppendSegment(t.s.now, int64(t.s.tick), l.Term, l.Stream, d, func(AppendResult, error) {})
 		t.s.trace("%s names %s: %v", n.id, d.Name, err)
-		if err == nil && n.r.hard.Term != l.Term { // a primary in between may have deleted the object
-			t.s.violated("fenced", "%s names %s in term %v", n.id, d.Name, n.r.hard.Term)
+		if err == nil && n.r.log.hard.Term != l.Term { // a primary in between may have deleted the object
+			t.s.violated("fenced", "%s names %s in term %v", n.id, d.Name, n.r.log.hard.Term)
 		}
 	}, slow})
 }
@@ -134,7 +134,7 @@ func (t *simTiering) finishJob() {
 	}
 	i := t.rng.IntN(len(t.jobs))
 	j := t.jobs[i]
-	if j.slow && j.n.r == j.r && (t.objects[j.object] || j.r.role != RolePrimary) && t.rng.IntN(100) > 0 {
+	if j.slow && j.n.r == j.r && (t.objects[j.object] || j.r.member.role != RolePrimary) && t.rng.IntN(100) > 0 {
 		return
 	}
 	t.jobs = slices.Delete(t.jobs, i, i+1)
@@ -150,9 +150,9 @@ func (t *simTiering) evict(n *simNode, l LogState) {
 		return
 	}
 	at := t.placeOf(n.r, l.Stream, l.Local+1+ids.Offset(t.rng.IntN(int(l.Committed-l.Local))))
-	if n.r.Evict(l.Stream, at) {
+	if n.r.Retention().Evict(l.Stream, at) {
 		t.s.trace("%s evicts stream %d up to %d", n.id, l.Stream, at.Base)
-		n.r.TrimIndex()
+		n.r.Retention().TrimIndex()
 		n.drain()
 	}
 }
@@ -163,13 +163,13 @@ func (t *simTiering) retain(n *simNode, stream ids.StreamID, start ids.Offset) {
 	l := r.Log(stream)
 	to := TrimPoint{start, t.placeOf(r, stream, start), t.placeOf(r, logformat.SegmentLogOf(stream), start), l.Local, l.Archived}
 	finish := func() {
-		if r.role == RolePrimary && r.TrimLog(stream, to, 1) {
+		if r.member.role == RolePrimary && r.Retention().TrimLog(stream, to, 1) {
 			t.s.trace("%s trims stream %d to %d", n.id, stream, start)
 			t.expired[stream] = max(t.expired[stream], start)
 			if r.LogStart(stream) < start {
 				t.s.violated("retention", "%s starts stream %d at %d after a trim to %d", n.id, stream, r.LogStart(stream), start)
 			}
-			r.TrimIndex()
+			r.Retention().TrimIndex()
 		}
 	}
 	if t.s.healing {
@@ -228,7 +228,7 @@ func (t *simTiering) check() {
 			continue
 		}
 		for stream := ids.StreamID(1); stream <= 2; stream++ {
-			if n.r.streams[stream] != nil {
+			if n.r.log.streams[stream] != nil {
 				t.checkLog(n, stream)
 			}
 		}
@@ -240,7 +240,7 @@ func (t *simTiering) checkLog(n *simNode, stream ids.StreamID) {
 	if start > expired {
 		t.s.violated("archived", "%s starts stream %d at %d, but retention has only reached %d", n.id, stream, start, expired)
 	}
-	for o := start; o < n.r.streams[stream].start; o++ {
+	for o := start; o < n.r.log.streams[stream].start; o++ {
 		g := t.segmentOn(n, stream, o)
 		if g != nil && g.Name == "" {
 			t.s.violated("archived", "%s has a hole at offset %d of stream %d, which starts at %d", n.id, o, stream, start)
@@ -278,7 +278,7 @@ var tieringFaults = []mistakes.Mistake{
 		`at.Base > segments.committed && !(mistake("evicted before the segment is committed") && at.Base <= segments.next) ||`,
 	), Caught: []string{"archived"}},
 	{Name: "a segment named in a later term", Seed: tieredSeeds, Edits: mistakes.In(
-		"segmentlog.go", "r.hard.Term != t ||", `r.hard.Term != t && !mistake("a segment named in a later term") ||`,
+		"segmentlog.go", "r.log.hard.Term != t ||", `r.log.hard.Term != t && !mistake("a segment named in a later term") ||`,
 	), Caught: []string{"fenced"}},
 	{Name: "the local start taken for the start", Seed: tieredSeeds, Edits: mistakes.In(
 		"segmentlog.go", "	if ok {\n		return from", `	if ok && !mistake("the local start taken for the start") {`+"\n		return from",

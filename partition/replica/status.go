@@ -1,28 +1,10 @@
 package replica
 
 import (
-	"slices"
-
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/partition/logformat"
 )
-
-// Role is a replica's part in replication.
-type Role uint8
-
-const (
-	RoleNone     Role = iota // waits for a configuration as new as what it has seen
-	RolePrimary              // orders appends
-	RoleFollower             // in sync
-	RoleLearner              // copies
-	RoleFailed               // its copy is damaged, or held; it serves nothing
-)
-
-var roleNames = [...]string{"none", "primary", "follower", "learner", "failed"}
-
-// String returns the role's name in lower case.
-func (r Role) String() string { return roleNames[r] }
 
 // Status describes a replica for monitoring.
 type Status struct {
@@ -65,7 +47,7 @@ func (p LogPosition) Rank() uint64 {
 
 // RetainedBytes returns the committed payload bytes of all streams on this node's disk.
 func (r *Replica) RetainedBytes() (bytes int64) {
-	for _, st := range r.streams {
+	for _, st := range r.log.streams {
 		bytes += int64(st.committedBytes - st.startBytes)
 	}
 	return bytes
@@ -73,12 +55,12 @@ func (r *Replica) RetainedBytes() (bytes int64) {
 
 // Status describes the replica. It leaves EndBytes unset, whose cost grows with the number of streams.
 func (r *Replica) Status() Status {
-	s := Status{Partition: r.id, Role: r.role, Epoch: r.Epoch(), Last: r.end, Commit: r.commit, Err: r.cause, Held: r.hard.Held}
-	if r.role == RolePrimary {
-		s.Open, s.Closed, s.Refuses = r.primary.open, r.primary.closed, r.Refusal() != nil
-		for _, p := range r.primary.peers {
+	s := Status{Partition: r.log.id, Role: r.member.role, Epoch: r.Epoch(), Last: r.log.end, Commit: r.log.commit, Err: r.member.cause, Held: r.log.hard.Held}
+	if r.member.role == RolePrimary {
+		s.Open, s.Closed, s.Refuses = r.seq.ticks.open, r.seq.ticks.closed, r.seq.Refusal() != nil
+		for _, p := range r.peers.all {
 			if !p.inSync {
-				s.Learners = append(s.Learners, LearnerStatus{Node: p.node, Done: r.copyDone(p), Total: int64(r.endBytes - r.hard.BaseBytes)})
+				s.Learners = append(s.Learners, LearnerStatus{Node: p.node, Done: r.copyDone(p), Total: int64(r.log.endBytes - r.log.hard.BaseBytes)})
 			}
 		}
 	}
@@ -88,20 +70,20 @@ func (r *Replica) Status() Status {
 // copyDone is how many bytes of the log a learner has.
 func (r *Replica) copyDone(p *Peer) int64 {
 	switch {
-	case p.match >= r.end:
-		return int64(r.endBytes - r.hard.BaseBytes)
-	case p.ackPos > r.hard.BaseBytes:
-		return int64(p.ackPos - r.hard.BaseBytes)
+	case p.match >= r.log.end:
+		return int64(r.log.endBytes - r.log.hard.BaseBytes)
+	case p.ackPos > r.log.hard.BaseBytes:
+		return int64(p.ackPos - r.log.hard.BaseBytes)
 	}
 	return 0
 }
 
 // Position returns the durable end of the log, by which a new primary is chosen. Errors: NotFound if this copy cannot be chosen.
 func (r *Replica) Position() (LogPosition, error) {
-	choice := r.hard.Held && !slices.Contains(r.cfg.InSync, string(r.self)) // an operator may force it
-	if r.removed || r.role == RoleFailed && !choice {
-		return LogPosition{}, fault.New(fault.NotFound, "partition %d has no complete replica on node %s", r.id, r.self)
+	choice := r.log.hard.Held && !r.member.inSync(r.member.cfg) // an operator may force it
+	if r.member.removed || r.member.role == RoleFailed && !choice {
+		return LogPosition{}, fault.New(fault.NotFound, "partition %d has no complete replica on node %s", r.log.id, r.member.self)
 	}
-	t := r.hist.At(r.durable)
-	return LogPosition{Partition: r.id, Epoch: r.Epoch(), LastEpoch: t.Epoch, LastBoot: t.Boot, Last: r.durable, Commit: r.commit}, nil
+	t := r.log.hist.At(r.log.durable)
+	return LogPosition{Partition: r.log.id, Epoch: r.Epoch(), LastEpoch: t.Epoch, LastBoot: t.Boot, Last: r.log.durable, Commit: r.log.commit}, nil
 }

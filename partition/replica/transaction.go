@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"cmp"
 	"encoding/binary"
 	"slices"
 
@@ -11,12 +10,11 @@ import (
 	"github.com/millrace/millrace/partition/logformat"
 )
 
-// transaction is one that has records in a stream's log and hasn't ended, or whose marker isn't committed: of a Kafka producer, or of this
-// cluster's own, whose id stands for the producer's.
+// transaction has records in a stream's log, and no committed marker. The ID of a cluster transaction stands for its producer.
 type transaction struct {
 	producer uint64
 	first    ids.Offset
-	end      logformat.LSN // of its marker; 0: none has come
+	end      logformat.LSN // of its marker; 0: it has none yet
 	bound    ids.Tick      // see Header.Bound
 }
 
@@ -53,112 +51,69 @@ func (t *transaction) decodeOpen(producer uint64, v []byte) error {
 // maxOpenTransactions bounds them in each log.
 const maxOpenTransactions = 1 << 14
 
-// stable returns the last stable offset: what is below is committed, and no transaction that has records there can still end.
-func (st *streamLog) stable() ids.Offset {
-	if len(st.open) > 0 {
-		return max(min(st.committed, st.open[0].first), st.start) // its first records may have been deleted
-	}
-	return st.committed
+// openTransactions are the transactions of one stream's log that have no committed marker, ordered by first offset. Every replica derives them
+// from the headers of the entries.
+type openTransactions []transaction
+
+// find returns the index of a producer's transaction that has no marker yet, or -1.
+func (open openTransactions) find(producer uint64) int {
+	return slices.IndexFunc(open, func(t transaction) bool { return t.producer == producer && t.end == 0 })
 }
 
-// ended forgets the transaction whose marker is committed now.
-func (st *streamLog) ended(marker logformat.LSN) {
-	st.open = slices.DeleteFunc(st.open, func(t transaction) bool { return t.end == marker })
+// ended removes the transaction whose marker has been committed.
+func (open *openTransactions) ended(marker logformat.LSN) {
+	*open = slices.DeleteFunc(*open, func(t transaction) bool { return t.end == marker })
 }
 
-// noteTransaction counts an entry that begins or ends one, and returns what is to be stored with it.
-func (r *Replica) noteTransaction(e *entry) []logformat.Mutation {
-	st := r.streams[e.Stream]
+// add applies an entry that begins, prepares or ends a transaction, and returns what must be stored with it.
+func (open *openTransactions) add(p ids.PartitionID, e *entry) []logformat.Mutation {
 	switch {
-	case st == nil:
 	case e.Flags.Has(logformat.FlagBegins):
-		st.open = append(st.open, transaction{producer: e.Producer, first: e.Base, bound: e.Bound})
-		return []logformat.Mutation{st.open[len(st.open)-1].openMut(r.id, e.Stream)}
+		*open = append(*open, transaction{producer: e.Producer, first: e.Base, bound: e.Bound})
+		return []logformat.Mutation{(*open)[len(*open)-1].openMut(p, e.Stream)}
 	case e.Bound != 0 && !e.Flags.Has(logformat.FlagControl):
-		if i := st.openOf(e.Producer); i >= 0 {
-			st.open[i].bound = e.Bound
-			return []logformat.Mutation{st.open[i].openMut(r.id, e.Stream)}
+		if i := open.find(e.Producer); i >= 0 {
+			(*open)[i].bound = e.Bound
+			return []logformat.Mutation{(*open)[i].openMut(p, e.Stream)}
 		}
 	case e.Flags.Has(logformat.FlagControl) && e.TransactionStart() < e.Base:
-		if i := st.openOf(e.Producer); i >= 0 {
-			st.open[i].end = e.LSN
+		if i := open.find(e.Producer); i >= 0 {
+			(*open)[i].end = e.LSN
 		}
-		muts := []logformat.Mutation{{Key: logformat.OpenKey(r.id, e.Stream, e.Producer)}}
+		muts := []logformat.Mutation{{Key: logformat.OpenKey(p, e.Stream, e.Producer)}}
 		if !e.Gone {
 			t := logformat.EndedTransaction{Producer: e.Producer, First: e.TransactionStart(), Stable: e.End(), Commits: e.Flags.Has(logformat.FlagCommits)}
-			for i := range st.open {
-				if st.open[i].end == 0 {
-					t.Stable = min(t.Stable, st.open[i].first)
+			for i := range *open {
+				if (*open)[i].end == 0 {
+					t.Stable = min(t.Stable, (*open)[i].first)
 				}
 			}
-			muts = append(muts, logformat.Mutation{Key: logformat.EndedKey(r.id, e.Stream, e.Base), Value: t.Append(nil)})
+			muts = append(muts, logformat.Mutation{Key: logformat.EndedKey(p, e.Stream, e.Base), Value: t.Append(nil)})
 		}
 		return muts
 	}
 	return nil
 }
 
-// openOf finds the producer's transaction that has no marker yet.
-func (st *streamLog) openOf(producer uint64) int {
-	return slices.IndexFunc(st.open, func(t transaction) bool { return t.producer == producer && t.end == 0 })
-}
-
-// truncateTransaction takes back what noteTransaction did for an entry that is cut off; later ones were taken back before.
-func (r *Replica) truncateTransaction(st *streamLog, e *entry) []logformat.Mutation {
+// undo reverses add for a truncated entry. The later entries must have been undone.
+func (open *openTransactions) undo(p ids.PartitionID, e *entry) []logformat.Mutation {
 	switch {
 	case e.Flags.Has(logformat.FlagBegins):
-		st.open = slices.DeleteFunc(st.open, func(t transaction) bool { return t.first == e.Base })
-		return []logformat.Mutation{{Key: logformat.OpenKey(r.id, e.Stream, e.Producer)}}
+		*open = slices.DeleteFunc(*open, func(t transaction) bool { return t.first == e.Base })
+		return []logformat.Mutation{{Key: logformat.OpenKey(p, e.Stream, e.Producer)}}
 	case e.Flags.Has(logformat.FlagControl) && e.TransactionStart() < e.Base:
-		for i := range st.open {
-			if st.open[i].end == e.LSN {
-				st.open[i].end = 0
+		for i := range *open {
+			if (*open)[i].end == e.LSN {
+				(*open)[i].end = 0
 			}
 		}
 		t := transaction{producer: e.Producer, first: e.TransactionStart(), bound: e.Bound}
-		return []logformat.Mutation{t.openMut(r.id, e.Stream), {Key: logformat.EndedKey(r.id, e.Stream, e.Base)}}
+		return []logformat.Mutation{t.openMut(p, e.Stream), {Key: logformat.EndedKey(p, e.Stream, e.Base)}}
 	case e.Bound != 0:
-		if i := st.openOf(e.Producer); i >= 0 {
-			st.open[i].bound = 0
-			return []logformat.Mutation{st.open[i].openMut(r.id, e.Stream)}
+		if i := open.find(e.Producer); i >= 0 {
+			(*open)[i].bound = 0
+			return []logformat.Mutation{(*open)[i].openMut(p, e.Stream)}
 		}
 	}
 	return nil
-}
-
-// noteHighest finds the highest timestamps of logs whose end was cut off.
-func (r *Replica) noteHighest(end logformat.LSN) {
-	for lsn := r.commit + 1; lsn <= end; lsn++ {
-		if e := r.tail.at(lsn); e != nil && r.streams[e.Stream] != nil {
-			st := r.streams[e.Stream]
-			st.highest = max(st.highest, e.HighestTimestamp)
-		}
-	}
-}
-
-// loadTransactions finds the transactions that are open where the log ends, and those whose marker isn't known to be committed.
-func (r *Replica) loadTransactions(it StoreIter) error {
-	for ok := it.SeekGE(logformat.OpenKey(r.id, 0, 0)); ok; ok = it.Next() {
-		s, producer, isOpen := logformat.ParsePairKey(it.Key(), logformat.KeyOpen)
-		if p, _ := logformat.PartitionOf(it.Key()); !isOpen || p != r.id {
-			break
-		}
-		var t transaction
-		if err := t.decodeOpen(producer, it.Value()); err != nil {
-			return err
-		}
-		if st := r.streams[s]; st != nil {
-			st.open = append(st.open, t)
-		}
-	}
-	for lsn := r.commit + 1; lsn <= r.end; lsn++ {
-		e := r.tail.at(lsn)
-		if st := r.streams[e.Stream]; st != nil && e.Flags.Has(logformat.FlagControl) && e.TransactionStart() < e.Base {
-			st.open = append(st.open, transaction{e.Producer, e.TransactionStart(), lsn, e.Bound})
-		}
-	}
-	for _, st := range r.streams {
-		slices.SortFunc(st.open, func(a, b transaction) int { return cmp.Compare(a.first, b.first) })
-	}
-	return it.Error()
 }

@@ -12,73 +12,84 @@ type Watcher struct {
 	due bool // fn is to be called for the event under way
 }
 
-// synced is who waits for a write to be on disk.
-type synced struct {
+// watcherSet has the callbacks that wait for commits and for the disk.
+type watcherSet struct {
+	byStream map[ids.StreamID][]*Watcher
+	durable  []durableWatcher
+}
+
+// durableWatcher waits until write number op is durable.
+type durableWatcher struct {
 	op uint64
 	w  *Watcher
 }
 
-// OnDurable schedules fn for when all writes so far are durable; see Effects.TakeCallbacks.
-func (r *Replica) OnDurable(fn func()) { r.syncing = append(r.syncing, synced{r.op, &Watcher{fn: fn}}) }
+func (ws *watcherSet) add(stream ids.StreamID, fn func()) *Watcher {
+	w := &Watcher{fn: fn}
+	if ws.byStream == nil {
+		ws.byStream = map[ids.StreamID][]*Watcher{}
+	}
+	ws.byStream[stream] = append(ws.byStream[stream], w)
+	return w
+}
 
-// wakeSynced calls those whose writes are on disk.
-func (r *Replica) wakeSynced() {
-	r.syncing = slices.DeleteFunc(r.syncing, func(s synced) bool {
-		if s.op <= r.opDone {
-			r.wake([]*Watcher{s.w})
+func (ws *watcherSet) remove(stream ids.StreamID, w *Watcher) {
+	rest := slices.DeleteFunc(ws.byStream[stream], func(o *Watcher) bool { return o == w })
+	if ws.byStream[stream] = rest; len(rest) == 0 {
+		delete(ws.byStream, stream)
+	}
+}
+
+// hasReaders reports whether any stream is watched.
+func (ws *watcherSet) hasReaders() bool { return len(ws.byStream) > 0 }
+
+// wake schedules the watchers of a stream.
+func (ws *watcherSet) wake(fx *Effects, stream ids.StreamID) {
+	if ws.hasReaders() {
+		fx.wake(ws.byStream[stream])
+	}
+}
+
+// wakeAll schedules the watchers of all streams.
+func (ws *watcherSet) wakeAll(fx *Effects) {
+	for _, all := range ws.byStream {
+		fx.wake(all)
+	}
+}
+
+func (ws *watcherSet) addDurable(op uint64, fn func()) {
+	ws.durable = append(ws.durable, durableWatcher{op, &Watcher{fn: fn}})
+}
+
+// wakeDurable schedules and removes the watchers of the writes through number done.
+func (ws *watcherSet) wakeDurable(fx *Effects, done uint64) {
+	if len(ws.durable) == 0 {
+		return
+	}
+	ws.durable = slices.DeleteFunc(ws.durable, func(d durableWatcher) bool {
+		if d.op <= done {
+			fx.wake([]*Watcher{d.w})
 		}
-		return s.op <= r.opDone
+		return d.op <= done
 	})
 }
+
+// OnDurable schedules fn for when all writes so far are durable; see Effects.TakeCallbacks.
+func (r *Replica) OnDurable(fn func()) { r.watchers.addDurable(r.log.writes.last, fn) }
 
 // Watch schedules fn after each commit in a stream, and when the replica stops being the primary; see Effects.TakeCallbacks. It returns nil if
 // the replica is not in sync.
 func (r *Replica) Watch(stream ids.StreamID, fn func()) *Watcher {
-	if r.role != RolePrimary && r.role != RoleFollower {
+	if r.member.role != RolePrimary && r.member.role != RoleFollower {
 		return nil
 	}
-	w := &Watcher{fn: fn}
-	if r.watchers == nil {
-		r.watchers = map[ids.StreamID][]*Watcher{}
-	}
-	r.watchers[stream] = append(r.watchers[stream], w)
+	w := r.watchers.add(stream, fn)
 	// Entries that were acknowledged before the reader came would otherwise wait for the next batch or tick.
-	if r.role == RoleFollower && r.commit < r.end && !r.readersReported {
+	if r.member.role == RoleFollower && r.log.commit < r.log.end && !r.follower.readersReported {
 		r.fx.Ack = true
 	}
 	return w
 }
 
-// announceCommit sends the commit LSN to a follower that does not have it yet.
-func (r *Replica) announceCommit(p *Peer) {
-	if p.mode == modeStreaming && p.commitSent < r.commit {
-		r.fx.Send = append(r.fx.Send, p)
-	}
-}
-
-// wake notes that they are to be called.
-func (r *Replica) wake(watchers []*Watcher) {
-	for _, w := range watchers {
-		if !w.due {
-			w.due = true
-			r.fx.watched = append(r.fx.watched, w)
-		}
-	}
-}
-
 // Unwatch ends a Watch.
-func (r *Replica) Unwatch(stream ids.StreamID, w *Watcher) {
-	rest := slices.DeleteFunc(r.watchers[stream], func(o *Watcher) bool { return o == w })
-	if r.watchers[stream] = rest; len(rest) == 0 {
-		delete(r.watchers, stream)
-	}
-}
-
-// OfferReader reports whether a node is a connected in-sync follower of this primary. If so, it sends that node the commit LSN.
-func (r *Replica) OfferReader(node ids.NodeID) (ok bool) {
-	if peer := r.peer(node); peer != nil && peer.inSync && peer.confirmed && peer.mode == modeStreaming {
-		ok = true
-		r.announceCommit(peer)
-	}
-	return ok
-}
+func (r *Replica) Unwatch(stream ids.StreamID, w *Watcher) { r.watchers.remove(stream, w) }

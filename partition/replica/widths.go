@@ -2,6 +2,7 @@ package replica
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"time"
 
@@ -15,66 +16,65 @@ import (
 // A writer places keys by its own copy of the catalog, which may be out of date. Each batch therefore states the width that it was placed by, and the
 // primary compares that with the log's. See "Widths" in ../DESIGN.md.
 
+// widthGuard is a primary's check of the widths that batches were placed by, and its progress in widening tables.
+type widthGuard struct {
+	log  *entryLog
+	txns *clusterTxns
+
+	widenedAt   uint64                  // the catalog's, when widenedTick arrived
+	widenedTick ids.Tick                // the first tick that was issued at or after that index
+	adopted     map[ids.StreamID]uint64 // by table, the widening whose rows this partition has copied completely
+}
+
 func wasWidened(def *internalv1.StreamDef) bool {
 	return len(def.GetStream().GetTopic().GetExtents()) > 0
 }
 
 // noteWidenedTick records the first tick that was issued after the widenings that this node knows.
-func (r *Replica) noteWidenedTick(t ids.Tick, index uint64) {
-	if ps := &r.primary; ps.widenedAt != r.cat.widenedAt && index >= r.cat.widenedAt {
-		ps.widenedAt, ps.widenedTick = r.cat.widenedAt, t
+func (g *widthGuard) noteWidenedTick(t ids.Tick, index uint64) {
+	if g.widenedAt != g.log.cat.widenedAt && index >= g.log.cat.widenedAt {
+		g.widenedAt, g.widenedTick = g.log.cat.widenedAt, t
 	}
 }
 
 // precedesWidening reports whether the open tick may have been issued before a log was widened. Other nodes may complete such a tick without reading
 // the new partitions, and the old partitions may have records of the same keys in it.
-func (r *Replica) precedesWidening(s ids.StreamID) bool {
-	ps := &r.primary
-	return (ps.widenedAt != r.cat.widenedAt || ps.open < ps.widenedTick) && wasWidened(r.cat.Streams[s])
+func (g *widthGuard) precedesWidening(s ids.StreamID, open ids.Tick) bool {
+	return (g.widenedAt != g.log.cat.widenedAt || open < g.widenedTick) && wasWidened(g.log.cat.Streams[s])
 }
 
 // checkWidth rejects a batch that was placed by another width than the log's, and a batch for a fenced table.
-func (r *Replica) checkWidth(q *Request, def *internalv1.StreamDef) error {
+func (g *widthGuard) checkWidth(q *Request, def *internalv1.StreamDef) error {
 	if q.Flags.Has(logformat.FlagControl) {
 		return nil
 	}
 	if len(q.Locks) > 0 {
-		return r.checkLockedWidths(q)
+		return g.checkLockedWidths(q)
 	}
-	width, table := r.cat.WidthOf(def), len(def.Stream.PrimaryKey) > 0
+	width, table := g.log.cat.WidthOf(def), len(def.Stream.PrimaryKey) > 0
 	switch {
 	case q.Width == 0 && table && wasWidened(def), q.Width != 0 && q.Width < width:
 		return staleWidth(def, width)
-	case q.Width > width, q.Width != 0 && !r.cat.hasPartition(def, r.id):
-		return fault.New(fault.Unavailable, "partition %d: this node does not know yet that %q has been widened; retry", r.id, def.Stream.Name).
+	case q.Width > width, q.Width != 0 && !g.log.cat.hasPartition(def, g.log.id):
+		return fault.New(fault.Unavailable, "partition %d: this node does not know yet that %q has been widened; retry", g.log.id, def.Stream.Name).
 			WithReason(ReasonNotOpen).WithRetryAfter(10 * time.Millisecond)
-	case catalog.IsFenced(def) && !r.continuesIn(q, q.Stream):
+	case catalog.IsFenced(def) && !g.txns.continuesIn(q, q.Stream):
 		return fenced(def)
 	}
 	return nil
 }
 
 // checkLockedWidths checks the first batch of a bulk transaction, whose width is the number of partitions that the transaction locks.
-func (r *Replica) checkLockedWidths(q *Request) error {
+func (g *widthGuard) checkLockedWidths(q *Request) error {
 	for _, table := range q.Locks {
-		switch def := r.cat.Streams[table]; {
-		case q.Width != 0 && q.Width < r.cat.WidthOf(def):
-			return staleWidth(def, r.cat.WidthOf(def))
-		case catalog.IsFenced(def) && !r.continuesIn(q, table):
+		switch def := g.log.cat.Streams[table]; {
+		case q.Width != 0 && q.Width < g.log.cat.WidthOf(def):
+			return staleWidth(def, g.log.cat.WidthOf(def))
+		case catalog.IsFenced(def) && !g.txns.continuesIn(q, table):
 			return fenced(def)
 		}
 	}
 	return nil
-}
-
-// continuesIn reports whether a batch belongs to a transaction that is already open in a log here. The fence lets such a transaction finish.
-func (r *Replica) continuesIn(q *Request, s ids.StreamID) bool {
-	if q.InClusterTxn() {
-		x := r.primary.ownOf(q.Producer)
-		return x != nil && slices.Contains(x.streams, s)
-	}
-	st := r.streams[s]
-	return st != nil && q.Flags.Has(logformat.FlagTransactional) && st.openOf(q.Producer) >= 0
 }
 
 func staleWidth(def *internalv1.StreamDef, width uint32) error {
@@ -86,28 +86,37 @@ func fenced(def *internalv1.StreamDef) error {
 	return fault.New(fault.Unavailable, "table %q is being widened; retry", def.Stream.Name).WithReason(ReasonNotOpen).WithRetryAfter(10 * time.Millisecond)
 }
 
-// lastOldTick returns the tick up to which the keys of a widened table may have been changed in other partitions.
-func (r *Replica) lastOldTick(table ids.StreamID) ids.Tick {
-	return ids.Tick(r.cat.Streams[table].GetWidening().GetLastOldTick())
-}
-
 // CheckWidening succeeds if this replica is the established primary, and has completed a phase of a table's widening. It returns the highest tick in the
 // log. A fenced log is complete when nothing can be added to it: no transaction is open, and every batch is committed.
-func (r *Replica) CheckWidening(table ids.StreamID, attempt uint64, copying bool) (ids.Tick, error) {
-	ps, def, st := &r.primary, r.cat.Streams[table], cmp.Or(r.streams[table], &streamLog{})
-	inTable := func(x *ownTransaction) bool { return slices.Contains(x.streams, table) }
+func (sq *Sequencer) CheckWidening(table ids.StreamID, attempt uint64, copying bool) (ids.Tick, error) {
+	def, st := sq.log.cat.Streams[table], cmp.Or(sq.log.streams[table], &streamLog{})
+	inTable := func(x *clusterTxn) bool { return slices.Contains(x.streams, table) }
 	switch {
-	case r.role != RolePrimary || !ps.established || ps.superseded:
-		return 0, fault.New(fault.NotPrimary, "partition %d has no working primary", r.id)
+	case sq.member.role != RolePrimary || !sq.peers.established || sq.peers.superseded:
+		return 0, fault.New(fault.NotPrimary, "partition %d has no working primary", sq.log.id)
 	case def.GetWidening().GetAttempt() != attempt || !catalog.IsWidening(def) || catalog.CopiesRows(def) != copying:
-		return 0, fault.New(fault.Unavailable, "the primary of partition %d has not applied the latest catalog", r.id)
-	case copying && ps.adopted[table] != attempt:
-		return 0, fault.New(fault.Unavailable, "partition %d is copying rows", r.id)
+		return 0, fault.New(fault.Unavailable, "the primary of partition %d has not applied the latest catalog", sq.log.id)
+	case copying && sq.widths.adopted[table] != attempt:
+		return 0, fault.New(fault.Unavailable, "partition %d is copying rows", sq.log.id)
 	case copying:
-	case len(st.open) > 0 || slices.ContainsFunc(ps.own, inTable):
-		return 0, fault.New(fault.Unavailable, "a transaction is open in partition %d", r.id).WithReason(ReasonInUse)
+	case len(st.open) > 0 || slices.ContainsFunc(sq.txns.open, inTable):
+		return 0, fault.New(fault.Unavailable, "a transaction is open in partition %d", sq.log.id).WithReason(ReasonInUse)
 	case st.next != st.committed:
-		return 0, fault.New(fault.Unavailable, "partition %d is waiting for its replicas", r.id)
+		return 0, fault.New(fault.Unavailable, "partition %d is waiting for its replicas", sq.log.id)
 	}
 	return st.lastTick, nil
+}
+
+// NoteAdopted records that every row is in the committed log, or has been superseded there. That stays true under any later primary.
+func (sq *Sequencer) NoteAdopted(table ids.StreamID, attempt uint64) {
+	if sq.widths.adopted == nil {
+		sq.widths.adopted = map[ids.StreamID]uint64{}
+	}
+	maps.DeleteFunc(sq.widths.adopted, func(table ids.StreamID, _ uint64) bool { return !catalog.CopiesRows(sq.log.cat.Streams[table]) })
+	sq.widths.adopted[table] = attempt
+}
+
+// Adopted reports whether this primary has received NoteAdopted for an attempt to widen a table.
+func (sq *Sequencer) Adopted(table ids.StreamID, attempt uint64) bool {
+	return sq.widths.adopted[table] == attempt
 }

@@ -231,7 +231,7 @@ func (a *archiver) planUpload(l *replicaLog, s *archiveState, hurry bool) (job *
 	}
 	canName := false
 	l.hd.View(func(r *replica.Replica) {
-		canName = r.CanAppendSegment(l.Stream) && !r.HasErased(l.Stream) && !r.HasEarlyFile(l.Stream)
+		canName = r.CanAppendSegment(l.Stream) && !r.Rewriter().HasErased(l.Stream) && !r.Files().HasEarlyFile(l.Stream)
 	})
 	if !canName {
 		return nil, backlog, nil

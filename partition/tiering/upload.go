@@ -171,15 +171,15 @@ func (t *Tier) evictThrough(l *replicaLog, g *logformat.Segment) error {
 	}
 	err = replica.ErrUploadObsolete
 	l.hd.Update(func(r *replica.Replica) {
-		if r.Term() == l.Term && !t.host.EvictionPaused() && at.Base <= g.End && r.Evict(l.Stream, at) {
-			r.TrimIndex()
+		if r.Term() == l.Term && !t.host.EvictionPaused() && at.Base <= g.End && r.Retention().Evict(l.Stream, at) {
+			r.Retention().TrimIndex()
 			err = nil
 		}
 	})
 	return err
 }
 
-// evictionEnd returns the first offset that stays local when a segment is evicted; see Replica.Evict.
+// evictionEnd returns the first offset that stays local when a segment is evicted; see Retention.Evict.
 func (l *replicaLog) evictionEnd(g *logformat.Segment) ids.Offset {
 	if g.End >= l.Committed {
 		return g.Newest().Base

@@ -86,7 +86,7 @@ var plantedMistakes = []plantedMistake{
 	},
 	{
 		name: "a new replica does not store the column files that it receives", file: "partition/replica/earlyfiles.go",
-		from: "r.early[f.Stream] = now", to: "r.early[f.Stream] = now\nif MISTAKE {\nreturn EarlyFile{}\n}",
+		from: "df.early[f.Stream] = now", to: "df.early[f.Stream] = now\nif MISTAKE {\nreturn EarlyFile{}\n}",
 		workload: "shipped-files", caught: []string{"repair", "redundancy", "rows", "error"},
 	},
 	{

@@ -87,8 +87,8 @@ var changes = []change{
 	// Planted mistakes: a repair writes wrong bytes; a primary on an old disk truncates its followers; a new replica gets batches without records.
 	{"storage/redundancy.go", "_, p.err = p.file.WriteAt(", `if switches.Mistake == "damage" { invert(data) }; _, p.err = p.file.WriteAt(`},
 	{"partition/replica/olddisk.go", "if from == 0 ||", `if from == 0 || switches.Mistake == "old-disk" ||`},
-	{"partition/replica/follow.go", "if t != r.hard.Term && termStart-1 < r.commit", `if switches.Mistake == "old-disk" && t != r.hard.Term { r.commit = min(r.commit, termStart-1) }
-		if t != r.hard.Term && termStart-1 < r.commit`},
+	{"partition/replica/follow.go", "if t != r.log.hard.Term && termStart-1 < r.log.commit", `if switches.Mistake == "old-disk" && t != r.log.hard.Term { r.log.commit = min(r.log.commit, termStart-1) }
+		if t != r.log.hard.Term && termStart-1 < r.log.commit`},
 	{"partition/replica/messages.go", "m.Entries = entries", `m.Entries = entries; for _, e := range entries { e.Gone = e.Gone || switches.Mistake == "replace" && !p.inSync }`},
 }
 
