@@ -285,7 +285,7 @@ func TestAwayBroker(t *testing.T) {
 			Id: fmt.Sprint("n", i+1), Broker: int32(i + 1), Kafka: fmt.Sprint("127.0.0.1:", 9092+i), State: internalv1.MemberState_MEMBER_STATE_ALIVE,
 		})
 	}
-	s := &Server{Deps: Deps{Self: "n1", Catalog: fixedCatalog{state: st}}}
+	s := &metadataService{view: &clusterView{self: "n1", Catalog: fixedCatalog{state: st}}}
 	s.complete.Store(true)
 	brokers := func() (out []int32) {
 		for _, b := range s.metadata(t.Context(), &client{}, kmsg.NewPtrMetadataRequest()).Brokers {
@@ -297,7 +297,7 @@ func TestAwayBroker(t *testing.T) {
 		t.Errorf("brokers %v, want %v", got, want)
 	}
 	// Who answers is there, whatever it holds.
-	s.Self = "n3"
+	s.view.self = "n3"
 	if got, want := brokers(), []int32{1, 2, 3, 4, 5}; !slices.Equal(got, want) {
 		t.Errorf("brokers by the one that is new: %v, want %v", got, want)
 	}
@@ -307,7 +307,7 @@ func TestAwayBroker(t *testing.T) {
 func TestByID(t *testing.T) {
 	k := newKit(t, nil)
 	k.create(raw("t"))
-	none, id := "", k.srv.topics().byName["t"].id
+	none, id := "", k.srv.view.topics().byName["t"].id
 	req := kmsg.NewPtrMetadataRequest()
 	req.Topics = []kmsg.MetadataRequestTopic{{Topic: &none, TopicID: id}, {Topic: &none, TopicID: topicID{1}}}
 	topics := tell[*kmsg.MetadataResponse](t, k, 12, req).Topics
@@ -351,7 +351,7 @@ func TestConfigsThatArentSet(t *testing.T) {
 	}
 	ask := kmsg.NewPtrDescribeConfigsRequest()
 	ask.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: "1", ConfigNames: []string{"message.max.bytes"}}}
-	if got, want := *tell[*kmsg.DescribeConfigsResponse](t, k, 4, ask).Resources[0].Configs[0].Value, fmt.Sprint(k.srv.Config.MaxBatchBytes); got != want {
+	if got, want := *tell[*kmsg.DescribeConfigsResponse](t, k, 4, ask).Resources[0].Configs[0].Value, fmt.Sprint(k.srv.config.MaxBatchBytes); got != want {
 		t.Errorf("message.max.bytes is %s, want %s", got, want)
 	}
 }

@@ -11,7 +11,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/internal/access"
-	"github.com/millrace/millrace/internal/fault"
 )
 
 // Kafka's access rules are a view of what roles were granted, as far as both can say the same: a topic by its name, a role, and a right. A change is the
@@ -33,20 +32,9 @@ type acl struct {
 	operation kmsg.ACLOperation
 }
 
-// noRoles is what a cluster says that has never had one, as a broker without an authorizer does.
-var noRoles = refuse(kerr.SecurityDisabled, "Authentication is off, so every client has all privileges. Create a role that can log in (CREATE ROLE) to turn it on.")
-
-// checkRoles refuses what is about roles while there are none.
-func (s *Server) checkRoles() error {
-	if s.Policy().Open() && len(s.Policy().Roles()) == 0 {
-		return noRoles
-	}
-	return nil
-}
-
 // acls lists all rules.
-func (s *Server) acls() []acl {
-	p := s.Policy()
+func (sa *securityAdmin) acls() []acl {
+	p := sa.view.Policy()
 	name := func(role uint64) string {
 		if role == 0 {
 			return everybodyName
@@ -54,7 +42,7 @@ func (s *Server) acls() []acl {
 		return p.RoleByID(role).GetName()
 	}
 	var out []acl
-	for _, o := range s.State().GetAccess().GetObjects() {
+	for _, o := range sa.view.State().GetAccess().GetObjects() {
 		if owner := p.RoleByID(o.Owner); owner != nil && o.Class == access.Relation {
 			out = append(out, acl{kmsg.ACLResourceTypeTopic, o.Name, owner.Name, kmsg.ACLOperationAll})
 		}
@@ -107,14 +95,14 @@ func (f *aclFilter) matches(a acl) bool {
 }
 
 // describeACLs lists what roles were granted.
-func (s *Server) describeACLs(_ context.Context, c *client, req *kmsg.DescribeACLsRequest) *kmsg.DescribeACLsResponse {
+func (sa *securityAdmin) describeACLs(_ context.Context, c *client, req *kmsg.DescribeACLsRequest) *kmsg.DescribeACLsResponse {
 	resp := req.ResponseKind().(*kmsg.DescribeACLsResponse)
-	if err := cmp.Or(s.checkRoles(), c.checkCluster("listing the privileges of roles")); err != nil {
+	if err := cmp.Or(sa.checkRoles(), c.checkCluster("listing the privileges of roles")); err != nil {
 		resp.ErrorCode, resp.ErrorMessage = adminError(err)
 		return resp
 	}
 	f := aclFilter{req.ResourceType, req.ResourcePatternType, req.ResourceName, req.Principal, req.Host, req.Operation, req.PermissionType}
-	for _, a := range s.acls() {
+	for _, a := range sa.acls() {
 		if !f.matches(a) {
 			continue
 		}
@@ -131,8 +119,8 @@ func (s *Server) describeACLs(_ context.Context, c *client, req *kmsg.DescribeAC
 	return resp
 }
 
-// createACLs grants. What goes along with other rights, as Describe does with Read, comes after those.
-func (s *Server) createACLs(ctx context.Context, _ *client, req *kmsg.CreateACLsRequest) *kmsg.CreateACLsResponse {
+// createACLs grants privileges. It handles implied operations, such as Describe with Read, in a second pass, after those that imply them.
+func (sa *securityAdmin) createACLs(ctx context.Context, _ *client, req *kmsg.CreateACLsRequest) *kmsg.CreateACLsResponse {
 	resp := req.ResponseKind().(*kmsg.CreateACLsResponse)
 	resp.Results = make([]kmsg.CreateACLsResponseResult, len(req.Creations))
 	for _, along := range []bool{false, true} {
@@ -140,21 +128,21 @@ func (s *Server) createACLs(ctx context.Context, _ *client, req *kmsg.CreateACLs
 			a, err := parseACL(&req.Creations[i])
 			statement := ""
 			if err == nil {
-				statement, err = a.statement(s.topics(), false)
+				statement, err = a.statement(sa.view.topics(), false)
 			}
 			if (err == nil && statement == "") != along {
 				continue
 			}
 			switch {
 			case err != nil:
-			case s.checkRoles() != nil:
+			case sa.checkRoles() != nil:
 				err = noRoles
 			case along:
-				if err = s.goesAlong(a); err == nil && (a.kind == kmsg.ACLResourceTypeGroup || a.kind == kmsg.ACLResourceTypeTransactionalId) {
-					s.Log.Warn("an ACL for a group or transactional ID has no effect", "name", a.name)
+				if err = sa.checkImplied(a); err == nil && (a.kind == kmsg.ACLResourceTypeGroup || a.kind == kmsg.ACLResourceTypeTransactionalId) {
+					sa.log.Warn("an ACL for a group or transactional ID has no effect", "name", a.name)
 				}
 			default:
-				err = s.Roles.Execute(ctx, statement)
+				err = sa.roles.Execute(ctx, statement)
 			}
 			resp.Results[i].ErrorCode, resp.Results[i].ErrorMessage = adminError(ruleError(err))
 		}
@@ -162,22 +150,22 @@ func (s *Server) createACLs(ctx context.Context, _ *client, req *kmsg.CreateACLs
 	return resp
 }
 
-// deleteACLs revokes what its filters find.
-func (s *Server) deleteACLs(ctx context.Context, _ *client, req *kmsg.DeleteACLsRequest) *kmsg.DeleteACLsResponse {
+// deleteACLs revokes the privileges that match the filters.
+func (sa *securityAdmin) deleteACLs(ctx context.Context, _ *client, req *kmsg.DeleteACLsRequest) *kmsg.DeleteACLsResponse {
 	resp := req.ResponseKind().(*kmsg.DeleteACLsResponse)
 	for _, q := range req.Filters {
 		out := kmsg.NewDeleteACLsResponseResult()
 		f := aclFilter{q.ResourceType, q.ResourcePatternType, q.ResourceName, q.Principal, q.Host, q.Operation, q.PermissionType}
-		err := s.checkRoles()
-		for _, a := range s.acls() {
+		err := sa.checkRoles()
+		for _, a := range sa.acls() {
 			if err != nil || !f.matches(a) {
 				continue
 			}
 			m := kmsg.NewDeleteACLsResponseResultMatchingACL()
 			m.ResourceType, m.ResourceName, m.Principal, m.Host, m.Operation, m.PermissionType = a.kind, a.name, userPrefix+a.role, anyHost, a.operation, kmsg.ACLPermissionTypeAllow
-			statement, failed := a.statement(s.topics(), true)
+			statement, failed := a.statement(sa.view.topics(), true)
 			if failed == nil {
-				failed = s.Roles.Execute(ctx, statement)
+				failed = sa.roles.Execute(ctx, statement)
 			}
 			m.ErrorCode, m.ErrorMessage = adminError(ruleError(failed))
 			out.MatchingACLs = append(out.MatchingACLs, m)
@@ -186,17 +174,6 @@ func (s *Server) deleteACLs(ctx context.Context, _ *client, req *kmsg.DeleteACLs
 		resp.Results = append(resp.Results, out)
 	}
 	return resp
-}
-
-// ruleError gives an error of a statement about roles the code that tools know for it.
-func ruleError(err error) error {
-	switch fault.KindOf(err) {
-	case fault.Denied:
-		return refuse(kerr.ClusterAuthorizationFailed, "%s", err.Error())
-	case fault.NotFound:
-		return refuse(kerr.InvalidRequest, "%s", err.Error())
-	}
-	return err
 }
 
 func parseACL(q *kmsg.CreateACLsRequestCreation) (a acl, err error) {
@@ -258,12 +235,12 @@ func (a acl) statement(known *topics, revoke bool) (string, error) {
 	return "", refuse(kerr.InvalidRequest, "This privilege cannot be granted separately; only superusers have it. In SQL, run ALTER ROLE %s SUPERUSER.", role)
 }
 
-// goesAlong refuses a rule that nobody has to make, if what it goes along with is missing.
-func (s *Server) goesAlong(a acl) error {
+// checkImplied rejects an ACL for an implied operation if the role lacks the privilege that implies it.
+func (sa *securityAdmin) checkImplied(a acl) error {
 	if a.kind != kmsg.ACLResourceTypeTopic {
 		return nil // groups and transactional ids are free for whoever uses them first
 	}
-	p := s.Policy()
+	p := sa.view.Policy()
 	id := p.Role(a.role).GetId()
 	has, _ := p.Privileges(id, relation(a.name))
 	may, _ := p.Privileges(id, access.Public)
@@ -272,6 +249,3 @@ func (s *Server) goesAlong(a acl) error {
 	}
 	return nil
 }
-
-// quoted is a name as statements have it.
-func quoted(name string) string { return `"` + strings.ReplaceAll(name, `"`, `""`) + `"` }

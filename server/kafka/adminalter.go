@@ -10,8 +10,25 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/internal/certs"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/server/kafka/consumers"
+	"github.com/millrace/millrace/server/kafka/group"
 )
+
+// configAdmin describes and alters the configs of topics, brokers and groups.
+type configAdmin struct {
+	view     *clusterView
+	proposer *proposer
+	log      *clientLog
+
+	// These are described as read-only configs of the broker.
+	config          Config
+	address         string
+	tls             certs.Mode
+	groupConfig     group.Config
+	consumersConfig consumers.Config
+}
 
 // source is where a topic's setting comes from. Kafka's clusters begin with a min.insync.replicas of their own, and tools tell it from a default.
 func (s *setting) source(set bool) kmsg.ConfigSource {
@@ -24,8 +41,8 @@ func (s *setting) source(set bool) kmsg.ConfigSource {
 	return kmsg.ConfigSourceDefaultConfig
 }
 
-// describeConfigs tells what is set of topics, and how the brokers are.
-func (s *Server) describeConfigs(_ context.Context, c *client, req *kmsg.DescribeConfigsRequest) *kmsg.DescribeConfigsResponse {
+// describeConfigs returns the configs of topics, brokers and groups.
+func (ca *configAdmin) describeConfigs(_ context.Context, c *client, req *kmsg.DescribeConfigsRequest) *kmsg.DescribeConfigsResponse {
 	resp := req.ResponseKind().(*kmsg.DescribeConfigsResponse)
 	for _, a := range req.Resources {
 		out := kmsg.NewDescribeConfigsResponseResource()
@@ -34,7 +51,7 @@ func (s *Server) describeConfigs(_ context.Context, c *client, req *kmsg.Describ
 		var err error
 		switch a.ResourceType {
 		case kmsg.ConfigResourceTypeTopic:
-			t := s.topics().byName[a.ResourceName]
+			t := ca.view.topics().byName[a.ResourceName]
 			if err = c.checkTopic(t, a.ResourceName); err != nil {
 				break
 			}
@@ -44,16 +61,16 @@ func (s *Server) describeConfigs(_ context.Context, c *client, req *kmsg.Describ
 				err = kerr.InvalidTopicException
 			}
 		case kmsg.ConfigResourceTypeBroker:
-			if !s.observes(c.is.Identity) {
+			if !ca.view.observes(c.is.Identity) {
 				err = refuse(kerr.ClusterAuthorizationFailed, "Reading node settings requires membership in pg_monitor; a superuser can run GRANT pg_monitor TO %s", quoted(c.is.Name))
-			} else if err = s.checkBroker(a.ResourceName); err == nil {
-				all = s.describeBroker(a.ResourceName)
+			} else if err = ca.checkBroker(a.ResourceName); err == nil {
+				all = ca.describeBroker(a.ResourceName)
 			}
 		case kmsg.ConfigResourceTypeGroupConfig:
 			if a.ResourceName == "" {
 				err = refuse(kerr.InvalidRequest, "The name of the group is empty.")
 			} else {
-				all = s.topics().describeStored(groupSettings, a.ResourceName, kmsg.ConfigSourceGroupConfig)
+				all = ca.view.topics().describeStored(groupSettings, a.ResourceName, kmsg.ConfigSourceGroupConfig)
 			}
 		case kmsg.ConfigResourceTypeBrokerLogger, kmsg.ConfigResourceTypeClientMetrics: // there are none
 		default:
@@ -102,8 +119,8 @@ func (t *topic) describeSettings() []kmsg.DescribeConfigsResponseResourceConfig 
 	return out
 }
 
-// checkBroker refuses the name of a broker that isn't one; empty: what holds for all.
-func (s *Server) checkBroker(name string) error {
+// checkBroker rejects a name that is not the ID of a broker. The empty name stands for all brokers.
+func (ca *configAdmin) checkBroker(name string) error {
 	if name == "" {
 		return nil
 	}
@@ -111,7 +128,7 @@ func (s *Server) checkBroker(name string) error {
 	if err != nil {
 		return refuse(kerr.InvalidRequest, "A broker must be specified by its ID, not %.100q.", name)
 	}
-	for _, m := range s.topics().brokers {
+	for _, m := range ca.view.topics().brokers {
 		if int(m.Broker) == n {
 			return nil
 		}
@@ -125,11 +142,11 @@ func hasStoredSettings(kind kmsg.ConfigResourceType) bool {
 }
 
 // alterSettings changes the settings of a topic.
-func (s *Server) alterSettings(ctx context.Context, c *client, kind kmsg.ConfigResourceType, name string, dry bool, edit func(*topic) (set map[string]string, unset []string, err error)) error {
+func (ca *configAdmin) alterSettings(ctx context.Context, c *client, kind kmsg.ConfigResourceType, name string, dry bool, edit func(*topic) (set map[string]string, unset []string, err error)) error {
 	if kind != kmsg.ConfigResourceTypeTopic {
 		return refuse(kerr.InvalidRequest, "Configs cannot be set for resource type %d", kind)
 	}
-	t := s.topics().byName[name]
+	t := ca.view.topics().byName[name]
 	if err := c.checkTopic(t, name); err != nil {
 		return err
 	}
@@ -150,12 +167,12 @@ func (s *Server) alterSettings(ctx context.Context, c *client, kind kmsg.ConfigR
 	if err := checkTogether(next); err != nil {
 		return err
 	}
-	s.warnOfIgnored(name, set)
-	return s.changeOrValidate(ctx, 0, dry, &internalv1.Command{Op: &internalv1.Command_AlterTopic{AlterTopic: &internalv1.AlterTopic{Name: name, Set: set, Unset: unset}}})
+	ca.log.warnOfIgnored(name, set)
+	return ca.proposer.changeOrValidate(ctx, 0, dry, &internalv1.Command{Op: &internalv1.Command_AlterTopic{AlterTopic: &internalv1.AlterTopic{Name: name, Set: set, Unset: unset}}})
 }
 
-// alterConfigs replaces all that is set: what isn't named gets its default again.
-func (s *Server) alterConfigs(ctx context.Context, c *client, req *kmsg.AlterConfigsRequest) *kmsg.AlterConfigsResponse {
+// alterConfigs replaces all configs of a resource. Those that the request omits return to their defaults.
+func (ca *configAdmin) alterConfigs(ctx context.Context, c *client, req *kmsg.AlterConfigsRequest) *kmsg.AlterConfigsResponse {
 	resp := req.ResponseKind().(*kmsg.AlterConfigsResponse)
 	for _, a := range req.Resources {
 		var changes []kmsg.IncrementalAlterConfigsRequestResourceConfig
@@ -164,9 +181,9 @@ func (s *Server) alterConfigs(ctx context.Context, c *client, req *kmsg.AlterCon
 		}
 		var err error
 		if hasStoredSettings(a.ResourceType) {
-			err = s.alterStored(ctx, c, a.ResourceType, a.ResourceName, changes, true, req.ValidateOnly)
+			err = ca.alterStored(ctx, c, a.ResourceType, a.ResourceName, changes, true, req.ValidateOnly)
 		} else {
-			err = s.alterSettings(ctx, c, a.ResourceType, a.ResourceName, req.ValidateOnly, func(t *topic) (map[string]string, []string, error) {
+			err = ca.alterSettings(ctx, c, a.ResourceType, a.ResourceName, req.ValidateOnly, func(t *topic) (map[string]string, []string, error) {
 				set, unset, err := t.edit(changes)
 				for i := range topicSettings {
 					_, named := set[topicSettings[i].name]
@@ -185,15 +202,15 @@ func (s *Server) alterConfigs(ctx context.Context, c *client, req *kmsg.AlterCon
 	return resp
 }
 
-// incrementalAlterConfigs changes what it names.
-func (s *Server) incrementalAlterConfigs(ctx context.Context, c *client, req *kmsg.IncrementalAlterConfigsRequest) *kmsg.IncrementalAlterConfigsResponse {
+// incrementalAlterConfigs changes only the configs that the request names.
+func (ca *configAdmin) incrementalAlterConfigs(ctx context.Context, c *client, req *kmsg.IncrementalAlterConfigsRequest) *kmsg.IncrementalAlterConfigsResponse {
 	resp := req.ResponseKind().(*kmsg.IncrementalAlterConfigsResponse)
 	for _, a := range req.Resources {
 		var err error
 		if hasStoredSettings(a.ResourceType) {
-			err = s.alterStored(ctx, c, a.ResourceType, a.ResourceName, a.Configs, false, req.ValidateOnly)
+			err = ca.alterStored(ctx, c, a.ResourceType, a.ResourceName, a.Configs, false, req.ValidateOnly)
 		} else {
-			err = s.alterSettings(ctx, c, a.ResourceType, a.ResourceName, req.ValidateOnly, func(t *topic) (map[string]string, []string, error) {
+			err = ca.alterSettings(ctx, c, a.ResourceType, a.ResourceName, req.ValidateOnly, func(t *topic) (map[string]string, []string, error) {
 				return t.edit(a.Configs)
 			})
 		}
@@ -244,4 +261,32 @@ func (t *topic) edit(changes []kmsg.IncrementalAlterConfigsRequestResourceConfig
 	}
 	set, err = checkSettings(maps.All(values))
 	return set, unset, err
+}
+
+// listConfigResources lists the resources that have configs.
+func (ca *configAdmin) listConfigResources(_ context.Context, c *client, req *kmsg.ListConfigResourcesRequest) *kmsg.ListConfigResourcesResponse {
+	resp := req.ResponseKind().(*kmsg.ListConfigResourcesResponse)
+	if req.Version == 0 { // of clients' metrics, of which there are none
+		return resp
+	}
+	add := func(kind kmsg.ConfigResourceType, name string) {
+		if len(req.ResourceTypes) == 0 || slices.Contains(req.ResourceTypes, int8(kind)) {
+			r := kmsg.NewListConfigResourcesResponseConfigResource()
+			r.Name, r.Type = name, int8(kind)
+			resp.ConfigResources = append(resp.ConfigResources, r)
+		}
+	}
+	all := ca.view.topics()
+	for _, t := range c.listed(all) {
+		add(kmsg.ConfigResourceTypeTopic, t.name)
+	}
+	if ca.view.observes(c.is.Identity) {
+		for _, name := range ca.configuredGroups() {
+			add(kmsg.ConfigResourceTypeGroupConfig, name)
+		}
+	}
+	for _, m := range all.members() {
+		add(kmsg.ConfigResourceTypeBroker, strconv.Itoa(int(m.Broker)))
+	}
+	return resp
 }

@@ -15,7 +15,6 @@ import (
 
 	"github.com/millrace/millrace/catalog"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
-	"github.com/millrace/millrace/server/kafka/consumers"
 	"github.com/millrace/millrace/server/kafka/fetch"
 	"github.com/millrace/millrace/server/kafka/txn"
 )
@@ -81,26 +80,14 @@ func (t *topics) autoCreates() bool {
 	return strings.EqualFold(value, "true")
 }
 
-// consumersConfigOf returns the configuration of a group, with the settings that were altered for it.
-func (s *Server) consumersConfigOf(group string) consumers.Config {
-	cfg, t := s.consumersConfig, s.topics()
-	if _, set := t.stored(&sessionSetting, group); set {
-		cfg.Session = t.duration(&sessionSetting, group, time.Millisecond)
-	}
-	if _, set := t.stored(&heartbeatSetting, group); set {
-		cfg.Interval = t.duration(&heartbeatSetting, group, time.Millisecond)
-	}
-	return cfg
-}
-
 // alterStored changes the settings of the brokers or of a group. With replace, the settings that changes does not name get their defaults.
-func (s *Server) alterStored(ctx context.Context, c *client, kind kmsg.ConfigResourceType, name string, changes []kmsg.IncrementalAlterConfigsRequestResourceConfig, replace, dry bool) error {
+func (ca *configAdmin) alterStored(ctx context.Context, c *client, kind kmsg.ConfigResourceType, name string, changes []kmsg.IncrementalAlterConfigsRequestResourceConfig, replace, dry bool) error {
 	settings, group := brokerSettings, ""
 	if kind == kmsg.ConfigResourceTypeGroupConfig {
 		if settings, group = groupSettings, name; name == "" {
 			return refuse(kerr.InvalidRequest, "The name of the group is empty.")
 		}
-	} else if err := s.checkBroker(name); err != nil {
+	} else if err := ca.checkBroker(name); err != nil {
 		return err
 	}
 	values, names := map[string][]byte{}, []string{}
@@ -139,7 +126,7 @@ func (s *Server) alterStored(ctx context.Context, c *client, kind kmsg.ConfigRes
 	for _, key := range slices.Sorted(maps.Keys(values)) {
 		set.Entities = append(set.Entities, &internalv1.KafkaEntity{Key: key, Value: values[key]})
 	}
-	return s.changeOrValidate(ctx, 0, dry, &internalv1.Command{Op: &internalv1.Command_SetKafkaEntities{SetKafkaEntities: set}})
+	return ca.proposer.changeOrValidate(ctx, 0, dry, &internalv1.Command{Op: &internalv1.Command_SetKafkaEntities{SetKafkaEntities: set}})
 }
 
 type describedConfig = kmsg.DescribeConfigsResponseResourceConfig
@@ -161,9 +148,9 @@ func (t *topics) describeStored(settings []*setting, group string, altered kmsg.
 }
 
 // configuredGroups returns the groups that have an altered setting.
-func (s *Server) configuredGroups() []string {
+func (ca *configAdmin) configuredGroups() []string {
 	var names []string
-	for key := range s.entities(groupEntity) {
+	for key := range ca.view.entities(groupEntity) {
 		_, name, _ := strings.Cut(key, "/")
 		names = append(names, name)
 	}
@@ -173,8 +160,8 @@ func (s *Server) configuredGroups() []string {
 
 // describeBroker returns the settings of the broker with a number, or with an empty name those that were altered for all brokers.
 // It lists what is true of a node, and omits Kafka's settings for threads, buffers and features that do not exist here.
-func (s *Server) describeBroker(name string) []describedConfig {
-	all := s.topics()
+func (ca *configAdmin) describeBroker(name string) []describedConfig {
+	all := ca.view.topics()
 	out := all.describeStored(brokerSettings, "", kmsg.ConfigSourceDynamicDefaultBrokerConfig)
 	if name == "" {
 		return slices.DeleteFunc(out, func(c describedConfig) bool { return c.IsDefault })
@@ -184,20 +171,20 @@ func (s *Server) describeBroker(name string) []describedConfig {
 		c.Name, c.Value, c.ReadOnly, c.Source, c.ConfigType, c.Documentation = name, &value, true, kmsg.ConfigSourceStaticBrokerConfig, kind, &doc
 		out = append(out, c)
 	}
-	address, zone := s.Address, ""
+	address, zone := ca.address, ""
 	for _, m := range all.brokers {
 		if strconv.Itoa(int(m.Broker)) == name {
 			address, zone = cmp.Or(m.Kafka, address), m.Zone
 		}
 	}
-	add("advertised.listeners", s.securityProtocol()+"://"+address, kmsg.ConfigTypeList, "The address that clients connect to: --kafka-advertise.")
+	add("advertised.listeners", securityProtocol(ca.tls, ca.view.Policy())+"://"+address, kmsg.ConfigTypeList, "The address that clients connect to: --kafka-advertise.")
 	add("broker.id", name, kmsg.ConfigTypeInt, "The node's broker ID.")
 	add("node.id", name, kmsg.ConfigTypeInt, "The node's broker ID.")
 	if zone != "" {
 		add("broker.rack", zone, kmsg.ConfigTypeString, "The node's zone: --zone.")
 	}
 	add("replica.selector.class", "org.apache.kafka.common.replica.RackAwareReplicaSelector", kmsg.ConfigTypeString, "A consumer with client.rack fetches from an in-sync replica in that zone.")
-	for _, f := range s.fixedSettings(all) {
+	for _, f := range ca.fixedSettings(all) {
 		add(f.name, f.value, f.kind, f.doc)
 	}
 	defaults := &topic{of: all}
@@ -212,7 +199,7 @@ func (s *Server) describeBroker(name string) []describedConfig {
 }
 
 // fixedSettings are the read-only settings that all brokers share.
-func (s *Server) fixedSettings(all *topics) (out []setting) {
+func (ca *configAdmin) fixedSettings(all *topics) (out []setting) {
 	add := func(kind kmsg.ConfigType, value, doc string, names ...string) {
 		for _, name := range names {
 			out = append(out, setting{name: name, kind: kind, value: value, doc: doc})
@@ -227,21 +214,21 @@ func (s *Server) fixedSettings(all *topics) (out []setting) {
 	count(int(catalog.DefaultRetention/time.Hour.Microseconds()), "The default retention of a topic.", "log.retention.hours")
 	count(maxOffsetMetadata, "The size limit of the metadata of a committed offset.", "offset.metadata.max.bytes")
 	count(fetch.MaxResponseBytes, "The size limit of a Fetch response. A single batch may exceed it.", "fetch.max.bytes")
-	count(s.Config.MaxRequestBytes, "The size limit of a Produce request.", "socket.request.max.bytes")
-	count(s.Config.MaxConnections, "The limit of Kafka connections to one node.", "max.connections")
+	count(ca.config.MaxRequestBytes, "The size limit of a Produce request.", "socket.request.max.bytes")
+	count(ca.config.MaxConnections, "The limit of Kafka connections to one node.", "max.connections")
 	count(partitionsAtOnce, "The limit of partitions in one DescribeTopicPartitions response.", "max.request.partition.size.limit")
-	count(s.groupConfig.MaxMembers, "The limit of members in a classic group.", "group.max.size")
-	count(s.consumersConfig.MaxMembers, "The limit of members in a group with group.protocol=consumer.", "group.consumer.max.size")
+	count(ca.groupConfig.MaxMembers, "The limit of members in a classic group.", "group.max.size")
+	count(ca.consumersConfig.MaxMembers, "The limit of members in a group with group.protocol=consumer.", "group.consumer.max.size")
 	count(int(sessionSetting.min), "The lowest consumer.session.timeout.ms of a group.", "group.consumer.min.session.timeout.ms")
 	count(int(sessionSetting.max), "The highest consumer.session.timeout.ms of a group.", "group.consumer.max.session.timeout.ms")
 	count(int(heartbeatSetting.min), "The lowest consumer.heartbeat.interval.ms of a group.", "group.consumer.min.heartbeat.interval.ms")
 	count(int(heartbeatSetting.max), "The highest consumer.heartbeat.interval.ms of a group.", "group.consumer.max.heartbeat.interval.ms")
-	millis(s.consumersConfig.Session, "The default of a group's consumer.session.timeout.ms.", "group.consumer.session.timeout.ms")
-	millis(s.consumersConfig.Interval, "The default of a group's consumer.heartbeat.interval.ms.", "group.consumer.heartbeat.interval.ms")
-	millis(s.groupConfig.MinSession, "The lowest session.timeout.ms of a classic group's member.", "group.min.session.timeout.ms")
-	millis(s.groupConfig.MaxSession, "The highest session.timeout.ms of a classic group's member.", "group.max.session.timeout.ms")
-	millis(s.groupConfig.Quiet, "How long the first rebalance of a group waits for another member.", "group.initial.rebalance.delay.ms")
-	millis(s.Config.IdleTimeout, "How long a connection may be idle.", "connections.max.idle.ms")
+	millis(ca.consumersConfig.Session, "The default of a group's consumer.session.timeout.ms.", "group.consumer.session.timeout.ms")
+	millis(ca.consumersConfig.Interval, "The default of a group's consumer.heartbeat.interval.ms.", "group.consumer.heartbeat.interval.ms")
+	millis(ca.groupConfig.MinSession, "The lowest session.timeout.ms of a classic group's member.", "group.min.session.timeout.ms")
+	millis(ca.groupConfig.MaxSession, "The highest session.timeout.ms of a classic group's member.", "group.max.session.timeout.ms")
+	millis(ca.groupConfig.Quiet, "How long the first rebalance of a group waits for another member.", "group.initial.rebalance.delay.ms")
+	millis(ca.config.IdleTimeout, "How long a connection may be idle.", "connections.max.idle.ms")
 	millis(sweepEvery, "How often expired offsets are removed.", "offsets.retention.check.interval.ms")
 	millis(txn.Expiration, "How long an unused transactional ID is kept.", "transactional.id.expiration.ms")
 	add(kmsg.ConfigTypeList, "uniform,range", "The assignors for group.remote.assignor.", "group.consumer.assignors")

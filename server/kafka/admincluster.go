@@ -3,35 +3,25 @@ package kafka
 import (
 	"context"
 	"slices"
-	"strconv"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/millrace/millrace/internal/certs"
+	"github.com/millrace/millrace/partition"
 )
 
-// describeCluster tells who the brokers are.
-func (s *Server) describeCluster(ctx context.Context, c *client, req *kmsg.DescribeClusterRequest) *kmsg.DescribeClusterResponse {
-	resp := req.ResponseKind().(*kmsg.DescribeClusterResponse)
-	if req.Version >= 1 && req.EndpointType != 1 {
-		resp.ErrorCode, resp.ErrorMessage = adminError(refuse(kerr.MismatchedEndpointType, "This endpoint is a broker; there are no separate controllers."))
-		return resp
-	}
-	s.awaitBrokers(ctx)
-	all := s.topics()
-	resp.ClusterID, resp.ControllerID, resp.EndpointType = all.state.ClusterId, all.brokers[s.Self].GetBroker(), 1
-	if req.IncludeClusterAuthorizedOperations {
-		resp.ClusterAuthorizedOperations = c.clusterOperations()
-	}
-	for _, m := range all.members() {
-		b, to := brokerOf(m), kmsg.NewDescribeClusterResponseBroker()
-		to.NodeID, to.Host, to.Port, to.Rack = b.id, b.host, b.port, b.rack
-		resp.Brokers = append(resp.Brokers, to)
-	}
-	return resp
+// clusterAdmin describes the placement of replicas, the disks and the quorum. It changes nothing, because the cluster places replicas and leaders itself.
+type clusterAdmin struct {
+	view      *clusterView
+	logs      *partition.Host
+	consensus Consensus
+	status    Status
+	tls       certs.Mode
 }
 
-// describeLogDirs tells how much of this node's disk its replicas take.
-func (s *Server) describeLogDirs(_ context.Context, c *client, req *kmsg.DescribeLogDirsRequest) *kmsg.DescribeLogDirsResponse {
+// describeLogDirs returns the disk usage of this node's replicas.
+func (ca *clusterAdmin) describeLogDirs(_ context.Context, c *client, req *kmsg.DescribeLogDirsRequest) *kmsg.DescribeLogDirsResponse {
 	resp := req.ResponseKind().(*kmsg.DescribeLogDirsResponse)
 	if err := c.checkCluster("describing log directories"); err != nil {
 		resp.ErrorCode = errorCode(err)
@@ -39,18 +29,18 @@ func (s *Server) describeLogDirs(_ context.Context, c *client, req *kmsg.Describ
 	}
 	dir := kmsg.NewDescribeLogDirsResponseDir()
 	dir.Dir, dir.TotalBytes, dir.UsableBytes = logDir, -1, -1
-	if total, free, err := s.Status.Disk(); err == nil {
+	if total, free, err := ca.status.Disk(); err == nil {
 		dir.TotalBytes, dir.UsableBytes = int64(total), int64(free)
 	}
-	all := s.topics()
+	all := ca.view.topics()
 	of := func(t *topic, wanted []int32) {
 		out := kmsg.NewDescribeLogDirsResponseDirTopic()
 		out.Topic = t.name
 		for i := range t.partitions {
-			if wanted != nil && !slices.Contains(wanted, int32(i)) || !slices.Contains(t.config(i).Replicas, string(s.Self)) {
+			if wanted != nil && !slices.Contains(wanted, int32(i)) || !slices.Contains(t.config(i).Replicas, string(ca.view.self)) {
 				continue
 			}
-			end, err := s.Logs.End(t.place(i))
+			end, err := ca.logs.End(t.place(i))
 			if err != nil {
 				continue // it is moving
 			}
@@ -76,12 +66,12 @@ func (s *Server) describeLogDirs(_ context.Context, c *client, req *kmsg.Describ
 	return resp
 }
 
-// electLeaders says that there is nothing to elect: leaders move back by themselves.
-func (s *Server) electLeaders(_ context.Context, c *client, req *kmsg.ElectLeadersRequest) *kmsg.ElectLeadersResponse {
+// electLeaders reports that no election is needed, because leadership is rebalanced automatically.
+func (ca *clusterAdmin) electLeaders(_ context.Context, c *client, req *kmsg.ElectLeadersRequest) *kmsg.ElectLeadersResponse {
 	resp := req.ResponseKind().(*kmsg.ElectLeadersResponse)
 	refused := c.checkCluster("electing leaders")
 	resp.ErrorCode = errorCode(refused)
-	all := s.topics()
+	all := ca.view.topics()
 	for _, a := range req.Topics {
 		out := kmsg.NewElectLeadersResponseTopic()
 		out.Topic = a.Topic
@@ -98,34 +88,6 @@ func (s *Server) electLeaders(_ context.Context, c *client, req *kmsg.ElectLeade
 			out.Partitions = append(out.Partitions, p)
 		}
 		resp.Topics = append(resp.Topics, out)
-	}
-	return resp
-}
-
-// listConfigResources names what has configs.
-func (s *Server) listConfigResources(_ context.Context, c *client, req *kmsg.ListConfigResourcesRequest) *kmsg.ListConfigResourcesResponse {
-	resp := req.ResponseKind().(*kmsg.ListConfigResourcesResponse)
-	if req.Version == 0 { // of clients' metrics, of which there are none
-		return resp
-	}
-	add := func(kind kmsg.ConfigResourceType, name string) {
-		if len(req.ResourceTypes) == 0 || slices.Contains(req.ResourceTypes, int8(kind)) {
-			r := kmsg.NewListConfigResourcesResponseConfigResource()
-			r.Name, r.Type = name, int8(kind)
-			resp.ConfigResources = append(resp.ConfigResources, r)
-		}
-	}
-	all := s.topics()
-	for _, t := range c.listed(all) {
-		add(kmsg.ConfigResourceTypeTopic, t.name)
-	}
-	if s.observes(c.is.Identity) {
-		for _, name := range s.configuredGroups() {
-			add(kmsg.ConfigResourceTypeGroupConfig, name)
-		}
-	}
-	for _, m := range all.members() {
-		add(kmsg.ConfigResourceTypeBroker, strconv.Itoa(int(m.Broker)))
 	}
 	return resp
 }

@@ -172,16 +172,6 @@ func checkSettings(set func(yield func(name string, value *string) bool)) (map[s
 	return out, nil
 }
 
-// warnOfIgnored logs the configs without effect to which a client gives another value than the default. Kafka's protocol has no warnings.
-func (s *Server) warnOfIgnored(topic string, configs map[string]string) {
-	for _, config := range topicSettings {
-		reason, ignored := strings.CutPrefix(config.doc, noEffect)
-		if value, set := configs[config.name]; set && ignored && value != config.value {
-			s.Log.Warn("a topic config has no effect", "topic", topic, "config", config.name, "reason", reason)
-		}
-	}
-}
-
 // checkTogether refuses settings of a topic that contradict each other.
 func checkTogether(set map[string]string) error {
 	least, _ := strconv.ParseInt(set["min.compaction.lag.ms"], 10, 64)

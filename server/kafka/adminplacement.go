@@ -19,10 +19,10 @@ const (
 	partitionsAtOnce = 2000
 )
 
-// describeTopicPartitions tells where partitions are, as Metadata does, in pieces: an answer that has no room for all says where the next one begins.
-func (s *Server) describeTopicPartitions(_ context.Context, c *client, req *kmsg.DescribeTopicPartitionsRequest) *kmsg.DescribeTopicPartitionsResponse {
+// describeTopicPartitions returns the placement of partitions, as Metadata does, in pages. A partial response has the cursor of the next page.
+func (ca *clusterAdmin) describeTopicPartitions(_ context.Context, c *client, req *kmsg.DescribeTopicPartitionsRequest) *kmsg.DescribeTopicPartitionsResponse {
 	resp := req.ResponseKind().(*kmsg.DescribeTopicPartitionsResponse)
-	all, from := s.topics(), kmsg.DescribeTopicPartitionsRequestCursor{}
+	all, from := ca.view.topics(), kmsg.DescribeTopicPartitionsRequestCursor{}
 	if req.Cursor != nil {
 		from = *req.Cursor
 	}
@@ -84,13 +84,13 @@ func (s *Server) describeTopicPartitions(_ context.Context, c *client, req *kmsg
 	return resp
 }
 
-// alterPartitionAssignments takes a placement that is as it is: replicas move by themselves, and nobody can say where to.
-func (s *Server) alterPartitionAssignments(_ context.Context, c *client, req *kmsg.AlterPartitionAssignmentsRequest) *kmsg.AlterPartitionAssignmentsResponse {
+// alterPartitionAssignments accepts only the current placement, because replicas are placed automatically.
+func (ca *clusterAdmin) alterPartitionAssignments(_ context.Context, c *client, req *kmsg.AlterPartitionAssignmentsRequest) *kmsg.AlterPartitionAssignmentsResponse {
 	resp := req.ResponseKind().(*kmsg.AlterPartitionAssignmentsResponse)
 	resp.AllowReplicationFactorChange = req.AllowReplicationFactorChange
 	refused := c.checkCluster("reassigning replicas")
 	resp.ErrorCode, resp.ErrorMessage = adminError(refused)
-	all := s.topics()
+	all := ca.view.topics()
 	for _, a := range req.Topics {
 		out := kmsg.NewAlterPartitionAssignmentsResponseTopic()
 		out.Topic = a.Topic
@@ -126,18 +126,18 @@ func (t *topics) checkPlacement(name string, i int32, wanted []int32) error {
 	return refuse(kerr.InvalidReplicaAssignment, "Replicas are placed automatically and cannot be reassigned manually: partition %d stays on %v, not %v.", i, is, wanted)
 }
 
-// listPartitionReassignments has nothing to tell: see alterPartitionAssignments.
-func (s *Server) listPartitionReassignments(_ context.Context, c *client, req *kmsg.ListPartitionReassignmentsRequest) *kmsg.ListPartitionReassignmentsResponse {
+// listPartitionReassignments returns an empty list; see alterPartitionAssignments.
+func (ca *clusterAdmin) listPartitionReassignments(_ context.Context, c *client, req *kmsg.ListPartitionReassignmentsRequest) *kmsg.ListPartitionReassignmentsResponse {
 	resp := req.ResponseKind().(*kmsg.ListPartitionReassignmentsResponse)
 	resp.ErrorCode, resp.ErrorMessage = adminError(c.checkCluster("listing partition reassignments"))
 	return resp
 }
 
-// alterReplicaLogDirs leaves replicas in the one folder that there is.
-func (s *Server) alterReplicaLogDirs(_ context.Context, c *client, req *kmsg.AlterReplicaLogDirsRequest) *kmsg.AlterReplicaLogDirsResponse {
+// alterReplicaLogDirs accepts only the node's single log directory.
+func (ca *clusterAdmin) alterReplicaLogDirs(_ context.Context, c *client, req *kmsg.AlterReplicaLogDirsRequest) *kmsg.AlterReplicaLogDirsResponse {
 	resp := req.ResponseKind().(*kmsg.AlterReplicaLogDirsResponse)
 	refused := c.checkCluster("reassigning replicas")
-	all := s.topics()
+	all := ca.view.topics()
 	for _, dir := range req.Dirs {
 		for _, a := range dir.Topics {
 			out := kmsg.NewAlterReplicaLogDirsResponseTopic()
@@ -150,7 +150,7 @@ func (s *Server) alterReplicaLogDirs(_ context.Context, c *client, req *kmsg.Alt
 					p.ErrorCode = errorCode(refused)
 				case t == nil || !t.has(i):
 					p.ErrorCode = kerr.UnknownTopicOrPartition.Code
-				case !slices.Contains(t.config(int(i)).Replicas, string(s.Self)):
+				case !slices.Contains(t.config(int(i)).Replicas, string(ca.view.self)):
 					p.ErrorCode = kerr.ReplicaNotAvailable.Code
 				case dir.Dir != logDir:
 					p.ErrorCode = kerr.LogDirNotFound.Code
@@ -163,15 +163,15 @@ func (s *Server) alterReplicaLogDirs(_ context.Context, c *client, req *kmsg.Alt
 	return resp
 }
 
-// describeQuorum tells who leads the nodes in what the cluster has to agree on, and how far that is.
-func (s *Server) describeQuorum(_ context.Context, c *client, req *kmsg.DescribeQuorumRequest) *kmsg.DescribeQuorumResponse {
+// describeQuorum returns the Raft leader, its term and the applied index.
+func (ca *clusterAdmin) describeQuorum(_ context.Context, c *client, req *kmsg.DescribeQuorumRequest) *kmsg.DescribeQuorumResponse {
 	resp := req.ResponseKind().(*kmsg.DescribeQuorumResponse)
 	if err := c.checkCluster("describing the quorum"); err != nil {
 		resp.ErrorCode, resp.ErrorMessage = adminError(err)
 		return resp
 	}
-	all := s.topics()
-	term, id := s.Consensus.Term()
+	all := ca.view.topics()
+	term, id := ca.consensus.Term()
 	leader := int32(-1)
 	if m := all.brokers[id]; m != nil {
 		leader = m.Broker
@@ -191,7 +191,7 @@ func (s *Server) describeQuorum(_ context.Context, c *client, req *kmsg.Describe
 			for _, m := range all.members() {
 				r := kmsg.NewDescribeQuorumResponseTopicPartitionReplicaState()
 				r.ReplicaID, r.ReplicaDirectoryID, r.LogEndOffset = m.Broker, idOf(m.Id, 0), -1 // nobody keeps count of the others
-				if ids.NodeID(m.Id) == s.Self || m.Broker == leader {
+				if ids.NodeID(m.Id) == ca.view.self || m.Broker == leader {
 					r.LogEndOffset = int64(all.state.Index)
 				}
 				p.CurrentVoters = append(p.CurrentVoters, r)
@@ -204,7 +204,7 @@ func (s *Server) describeQuorum(_ context.Context, c *client, req *kmsg.Describe
 		b, node := brokerOf(m), kmsg.NewDescribeQuorumResponseNode()
 		node.NodeID = b.id
 		at := kmsg.NewDescribeQuorumResponseNodeListener()
-		at.Name, at.Host, at.Port = s.securityProtocol(), b.host, uint16(b.port)
+		at.Name, at.Host, at.Port = securityProtocol(ca.tls, ca.view.Policy()), b.host, uint16(b.port)
 		node.Listeners = []kmsg.DescribeQuorumResponseNodeListener{at}
 		resp.Nodes = append(resp.Nodes, node)
 	}

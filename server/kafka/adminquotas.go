@@ -47,7 +47,7 @@ func (o quotaOwner) check(quota string) error {
 	return nil
 }
 
-func (s *Server) alterClientQuotas(ctx context.Context, c *client, req *kmsg.AlterClientQuotasRequest) *kmsg.AlterClientQuotasResponse {
+func (sa *securityAdmin) alterClientQuotas(ctx context.Context, c *client, req *kmsg.AlterClientQuotasRequest) *kmsg.AlterClientQuotasResponse {
 	resp := req.ResponseKind().(*kmsg.AlterClientQuotasResponse)
 	refused := c.checkCluster("setting quotas")
 	for _, e := range req.Entries {
@@ -73,8 +73,8 @@ func (s *Server) alterClientQuotas(ctx context.Context, c *client, req *kmsg.Alt
 			err = refused
 		}
 		if err == nil && !req.ValidateOnly {
-			s.Log.Warn("a client quota has no effect; limit a role with ALTER ROLE instead", "entity", string(key))
-			err = s.setEntities(ctx, set)
+			sa.log.Warn("a client quota has no effect; limit a role with ALTER ROLE instead", "entity", string(key))
+			err = sa.proposer.setEntities(ctx, set)
 		}
 		out.ErrorCode, out.ErrorMessage = adminError(err)
 		resp.Entries = append(resp.Entries, out)
@@ -82,15 +82,15 @@ func (s *Server) alterClientQuotas(ctx context.Context, c *client, req *kmsg.Alt
 	return resp
 }
 
-// describeClientQuotas tells the quotas of whoever has all that the request names.
-func (s *Server) describeClientQuotas(_ context.Context, c *client, req *kmsg.DescribeClientQuotasRequest) *kmsg.DescribeClientQuotasResponse {
+// describeClientQuotas returns the quotas of the entities that match all components of the request.
+func (sa *securityAdmin) describeClientQuotas(_ context.Context, c *client, req *kmsg.DescribeClientQuotasRequest) *kmsg.DescribeClientQuotasResponse {
 	resp := req.ResponseKind().(*kmsg.DescribeClientQuotasResponse)
 	resp.Entries = []kmsg.DescribeClientQuotasResponseEntry{}
 	if err := c.checkCluster("describing quotas"); err != nil {
 		resp.ErrorCode, resp.ErrorMessage = adminError(err)
 		return resp
 	}
-	all, last := s.entities(quotaKind), ""
+	all, last := sa.view.entities(quotaKind), ""
 	for _, key := range slices.Sorted(maps.Keys(all)) {
 		at := strings.LastIndexByte(key, '/')
 		var owner quotaOwner

@@ -13,48 +13,19 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/internaltable"
+	"github.com/millrace/millrace/partition"
 	"github.com/millrace/millrace/partition/logformat"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record/formats"
 )
 
-// adminWithin bounds how long a change of the catalog may take that asks for more time, or for none.
-const adminWithin = time.Minute
-
-// change puts a command through Raft and waits until this node answers by it.
-func (s *Server) change(ctx context.Context, millis int32, cmd *internalv1.Command) (*internalv1.CommandResult, error) {
-	within := adminWithin
-	if asked := time.Duration(millis) * time.Millisecond; asked > 0 && asked < within {
-		within = asked
-	}
-	ctx, cancel := context.WithTimeout(ctx, within)
-	defer cancel()
-	res, err := s.proposeForClient(ctx, cmd)
-	if err != nil {
-		return nil, err
-	}
-	for {
-		changed := s.NextState()
-		if s.State().Index >= res.Index {
-			return res, nil
-		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return res, kerr.RequestTimedOut
-		}
-	}
-}
-
-// changeOrValidate is change or, for a request with validate_only, a trial of the command on this node's state.
-func (s *Server) changeOrValidate(ctx context.Context, millis int32, validateOnly bool, cmd *internalv1.Command) (err error) {
-	if validateOnly {
-		_, _, err = catalog.Try(s.State(), cmd)
-	} else {
-		_, err = s.change(ctx, millis, cmd)
-	}
-	return err
+// topicAdmin creates, extends, truncates and deletes topics.
+type topicAdmin struct {
+	view     *clusterView
+	proposer *proposer
+	logs     *partition.Host
+	log      *clientLog
 }
 
 // adminError returns the code and text that tell a client of administration what went wrong; nil: 0 and none.
@@ -96,8 +67,8 @@ func newTopic(name string, partitions uint32, configs map[string]string) *intern
 	return def
 }
 
-// createTopics makes topics. A number of partitions that isn't given is the cluster's; the cluster's number of replicas holds whatever is asked for.
-func (s *Server) createTopics(ctx context.Context, c *client, req *kmsg.CreateTopicsRequest) *kmsg.CreateTopicsResponse {
+// createTopics creates topics. The default number of partitions is the cluster's, and the cluster's replication factor always applies.
+func (ta *topicAdmin) createTopics(ctx context.Context, c *client, req *kmsg.CreateTopicsRequest) *kmsg.CreateTopicsResponse {
 	resp := req.ResponseKind().(*kmsg.CreateTopicsResponse)
 	for _, asked := range req.Topics {
 		out := kmsg.NewCreateTopicsResponseTopic()
@@ -107,7 +78,7 @@ func (s *Server) createTopics(ctx context.Context, c *client, req *kmsg.CreateTo
 		if repeated(req.Topics, asked.Topic) {
 			err = refuse(kerr.InvalidRequest, "The request contains the topic more than once.")
 		} else if err = c.checkCreate(asked.Topic); err == nil {
-			made, err = s.createTopic(ctx, req, &asked)
+			made, err = ta.createTopic(ctx, req, &asked)
 		}
 		if out.ErrorCode, out.ErrorMessage = adminError(err); err == nil {
 			out.TopicID, out.NumPartitions, out.ReplicationFactor = made.id, int32(made.partitions), int16(made.of.replicas())
@@ -136,14 +107,14 @@ func repeated(topics []kmsg.CreateTopicsRequestTopic, name string) bool {
 	return n > 1
 }
 
-func (s *Server) createTopic(ctx context.Context, req *kmsg.CreateTopicsRequest, asked *kmsg.CreateTopicsRequestTopic) (*topic, error) {
+func (ta *topicAdmin) createTopic(ctx context.Context, req *kmsg.CreateTopicsRequest, asked *kmsg.CreateTopicsRequestTopic) (*topic, error) {
 	if !validTopic(asked.Topic) {
 		return nil, refuse(kerr.InvalidTopicException, `Invalid topic name %.300q: a name must have 1 to 249 letters, digits, dots, underscores and hyphens, and cannot be "." or ".."`, asked.Topic)
 	}
 	if asked.Topic == internaltable.ConsumerOffsets {
 		return nil, refuse(kerr.TopicAlreadyExists, "Topic %q is an internal topic.", internaltable.ConsumerOffsets)
 	}
-	if other := s.topics().taken(asked.Topic); other != "" { // "already exists" would say that it can be written to
+	if other := ta.view.topics().taken(asked.Topic); other != "" { // "already exists" would say that it can be written to
 		return nil, refuse(kerr.InvalidTopicException, "A %s named %q already exists, and topics share its namespace; choose another name.", other, asked.Topic)
 	}
 	partitions, err := partitionsAsked(asked)
@@ -169,20 +140,20 @@ func (s *Server) createTopic(ctx context.Context, req *kmsg.CreateTopicsRequest,
 	def := newTopic(asked.Topic, partitions, configs)
 	cmd := &internalv1.Command{Op: &internalv1.Command_CreateStream{CreateStream: &internalv1.CreateStream{Def: def}}}
 	if req.ValidateOnly {
-		st, res, err := catalog.Try(s.State(), cmd)
+		st, res, err := catalog.Try(ta.view.State(), cmd)
 		if err != nil {
 			return nil, err
 		}
-		return newTopics(st, s.Config.MaxBatchBytes).byLog[ids.StreamID(res.ObjectId)], nil
+		return newTopics(st, ta.view.maxBatch).byLog[ids.StreamID(res.ObjectId)], nil
 	}
-	res, err := s.change(ctx, req.TimeoutMillis, cmd)
+	res, err := ta.proposer.change(ctx, req.TimeoutMillis, cmd)
 	if err != nil {
 		return nil, err
 	}
-	if t := s.topics().byLog[ids.StreamID(res.ObjectId)]; t != nil {
-		s.warnOfIgnored(t.name, configs)
+	if t := ta.view.topics().byLog[ids.StreamID(res.ObjectId)]; t != nil {
+		ta.log.warnOfIgnored(t.name, configs)
 		if len(asked.ReplicaAssignment) > 0 || int(asked.ReplicationFactor) > t.of.replicas() {
-			s.Log.Warn("a topic's replication factor or replica assignment has no effect", "topic", t.name, "replicas", t.of.replicas())
+			ta.log.Warn("a topic's replication factor or replica assignment has no effect", "topic", t.name, "replicas", t.of.replicas())
 		}
 		return t, nil
 	}
@@ -213,8 +184,8 @@ func partitionsAsked(asked *kmsg.CreateTopicsRequestTopic) (uint32, error) {
 	return uint32(max(asked.NumPartitions, 0)), nil
 }
 
-// deleteTopics drops topics, unless something reads them. Of a view only the log of its changes goes.
-func (s *Server) deleteTopics(ctx context.Context, c *client, req *kmsg.DeleteTopicsRequest) *kmsg.DeleteTopicsResponse {
+// deleteTopics drops topics that have no dependents. For a view, it drops only the log of its changes.
+func (ta *topicAdmin) deleteTopics(ctx context.Context, c *client, req *kmsg.DeleteTopicsRequest) *kmsg.DeleteTopicsResponse {
 	resp := req.ResponseKind().(*kmsg.DeleteTopicsResponse)
 	asked := req.Topics
 	for _, name := range req.TopicNames {
@@ -227,7 +198,7 @@ func (s *Server) deleteTopics(ctx context.Context, c *client, req *kmsg.DeleteTo
 		if a.Topic != nil && a.TopicID == (topicID{}) {
 			name, unknown = *a.Topic, kerr.UnknownTopicOrPartition
 		}
-		t := s.topics().find(name, a.TopicID)
+		t := ta.view.topics().find(name, a.TopicID)
 		err := c.checkTopic(t, name)
 		switch {
 		case err != nil:
@@ -237,10 +208,10 @@ func (s *Server) deleteTopics(ctx context.Context, c *client, req *kmsg.DeleteTo
 			err = refuse(kerr.PolicyViolation, "Topic %q is an internal topic.", t.name)
 		case t.view != 0: // the view stays; whoever names the topic again gets a new one
 			out.Topic, out.TopicID = &t.name, t.id
-			_, err = s.change(ctx, req.TimeoutMillis, &internalv1.Command{Op: &internalv1.Command_KeepChanges{KeepChanges: &internalv1.KeepChanges{View: t.view, Drop: true}}})
+			_, err = ta.proposer.change(ctx, req.TimeoutMillis, &internalv1.Command{Op: &internalv1.Command_KeepChanges{KeepChanges: &internalv1.KeepChanges{View: t.view, Drop: true}}})
 		default:
 			out.Topic, out.TopicID = &t.name, t.id
-			_, err = s.change(ctx, req.TimeoutMillis, &internalv1.Command{Op: &internalv1.Command_DropObjects{DropObjects: &internalv1.DropObjects{
+			_, err = ta.proposer.change(ctx, req.TimeoutMillis, &internalv1.Command{Op: &internalv1.Command_DropObjects{DropObjects: &internalv1.DropObjects{
 				Names: []string{t.name}, Kind: internalv1.ObjectKind_OBJECT_KIND_STREAM,
 			}}})
 		}
@@ -250,13 +221,13 @@ func (s *Server) deleteTopics(ctx context.Context, c *client, req *kmsg.DeleteTo
 	return resp
 }
 
-// createPartitions gives topics more partitions. Where they lie isn't the client's choice.
-func (s *Server) createPartitions(ctx context.Context, c *client, req *kmsg.CreatePartitionsRequest) *kmsg.CreatePartitionsResponse {
+// createPartitions adds partitions to topics. The client cannot choose their placement.
+func (ta *topicAdmin) createPartitions(ctx context.Context, c *client, req *kmsg.CreatePartitionsRequest) *kmsg.CreatePartitionsResponse {
 	resp := req.ResponseKind().(*kmsg.CreatePartitionsResponse)
 	for _, a := range req.Topics {
 		out := kmsg.NewCreatePartitionsResponseTopic()
 		out.Topic = a.Topic
-		t := s.topics().byName[a.Topic]
+		t := ta.view.topics().byName[a.Topic]
 		err := c.checkTopic(t, a.Topic)
 		switch {
 		case err != nil:
@@ -271,7 +242,7 @@ func (s *Server) createPartitions(ctx context.Context, c *client, req *kmsg.Crea
 		case t.internal:
 			err = refuse(kerr.PolicyViolation, "Topic %q is an internal topic.", t.name)
 		default:
-			err = s.changeOrValidate(ctx, req.TimeoutMillis, req.ValidateOnly, &internalv1.Command{Op: &internalv1.Command_AlterTopic{AlterTopic: &internalv1.AlterTopic{
+			err = ta.proposer.changeOrValidate(ctx, req.TimeoutMillis, req.ValidateOnly, &internalv1.Command{Op: &internalv1.Command_AlterTopic{AlterTopic: &internalv1.AlterTopic{
 				Name: t.name, Partitions: uint32(a.Count),
 			}}})
 		}
@@ -281,13 +252,13 @@ func (s *Server) createPartitions(ctx context.Context, c *client, req *kmsg.Crea
 	return resp
 }
 
-// deleteRecords lets the logs of partitions begin later. Clients send it to the leaders.
-func (s *Server) deleteRecords(ctx context.Context, c *client, req *kmsg.DeleteRecordsRequest) *kmsg.DeleteRecordsResponse {
+// deleteRecords advances the start offsets of partitions. Clients send it to the leaders.
+func (ta *topicAdmin) deleteRecords(ctx context.Context, c *client, req *kmsg.DeleteRecordsRequest) *kmsg.DeleteRecordsResponse {
 	ctx, cancel := context.WithTimeout(ctx, max(time.Second, min(adminWithin, time.Duration(req.TimeoutMillis)*time.Millisecond)))
 	defer cancel()
 	resp := req.ResponseKind().(*kmsg.DeleteRecordsResponse)
 	for _, a := range req.Topics {
-		t := s.topics().byName[a.Topic]
+		t := ta.view.topics().byName[a.Topic]
 		to := kmsg.NewDeleteRecordsResponseTopic()
 		to.Topic = a.Topic
 		refused := c.checkTopic(t, a.Topic)
@@ -296,13 +267,13 @@ func (s *Server) deleteRecords(ctx context.Context, c *client, req *kmsg.DeleteR
 			out.Partition, out.LowWatermark = p.Partition, -1
 			start, err := ids.Offset(0), refused
 			if err == nil {
-				start, err = s.deleteBelow(ctx, t, p.Partition, p.Offset)
+				start, err = ta.deleteBelow(ctx, t, p.Partition, p.Offset)
 			}
 			if out.ErrorCode = errorCode(err); err == nil {
 				out.LowWatermark = int64(start)
 			} else if fault.KindOf(err) == fault.Conflict { // there is no text in the answer
 				out.ErrorCode = kerr.PolicyViolation.Code
-				s.complain("could not delete records", "topic", a.Topic, "partition", p.Partition, "err", err)
+				ta.log.complain("could not delete records", "topic", a.Topic, "partition", p.Partition, "err", err)
 			}
 			to.Partitions = append(to.Partitions, out)
 		}
@@ -311,7 +282,7 @@ func (s *Server) deleteRecords(ctx context.Context, c *client, req *kmsg.DeleteR
 	return resp
 }
 
-func (s *Server) deleteBelow(ctx context.Context, t *topic, i int32, offset int64) (ids.Offset, error) {
+func (ta *topicAdmin) deleteBelow(ctx context.Context, t *topic, i int32, offset int64) (ids.Offset, error) {
 	switch {
 	case t == nil || !t.has(i):
 		return 0, kerr.UnknownTopicOrPartition
@@ -319,10 +290,10 @@ func (s *Server) deleteBelow(ctx context.Context, t *topic, i int32, offset int6
 		return 0, kerr.PolicyViolation // such a log is the current state of its keys
 	}
 	p, log := t.place(int(i))
-	if m := s.State().Partitions[p]; m.Primary != string(s.Self) {
+	if m := ta.view.State().Partitions[p]; m.Primary != string(ta.view.self) {
 		return 0, kerr.NotLeaderForPartition
 	}
-	end, err := s.Logs.End(p, log)
+	end, err := ta.logs.End(p, log)
 	switch {
 	case err != nil:
 		return 0, err
@@ -332,23 +303,23 @@ func (s *Server) deleteBelow(ctx context.Context, t *topic, i int32, offset int6
 		return 0, kerr.OffsetOutOfRange
 	}
 	if ids.Offset(offset) > end.Start {
-		if err := s.markTruncated(ctx, t, s.tickBefore(p, log, ids.Offset(offset), end.LastTick)); err != nil {
+		if err := ta.markTruncated(ctx, t, ta.tickBefore(p, log, ids.Offset(offset), end.LastTick)); err != nil {
 			return 0, err
 		}
 	}
-	start, err := s.Logs.TrimTo(ctx, p, log, ids.Offset(offset))
+	start, err := ta.logs.TrimTo(ctx, p, log, ids.Offset(offset))
 	if err == nil {
-		err = s.Logs.Trimmed(ctx, p) // else the next leader might show the records again
+		err = ta.logs.Trimmed(ctx, p) // else the next leader might show the records again
 	}
 	return start, err
 }
 
 // tickBefore returns the tick at which the record before an offset became visible, or else the tick of the log's last batch.
-func (s *Server) tickBefore(p ids.PartitionID, log ids.StreamID, offset ids.Offset, last ids.Tick) ids.Tick {
+func (ta *topicAdmin) tickBefore(p ids.PartitionID, log ids.StreamID, offset ids.Offset, last ids.Tick) ids.Tick {
 	tick := last
 	cursor := logformat.NewCursor(p, log, offset-1)
 	cursor.MaxTick, cursor.Lazy = last, true
-	_ = s.Logs.Read(cursor, func(b *logformat.Batch) (bool, error) { // after an error, last is a safe bound
+	_ = ta.logs.Read(cursor, func(b *logformat.Batch) (bool, error) { // after an error, last is a safe bound
 		if !b.Transactional || b.Control { // otherwise a later marker has the tick
 			tick = b.Tick
 		}
@@ -359,11 +330,11 @@ func (s *Server) tickBefore(p ids.PartitionID, log ids.StreamID, offset ids.Offs
 
 // markTruncated records in the catalog, as TRUNCATE does, that records up to a tick are about to be removed. A subscription resumes by tick, and
 // could not notice the gap otherwise.
-func (s *Server) markTruncated(ctx context.Context, t *topic, tick ids.Tick) error {
+func (ta *topicAdmin) markTruncated(ctx context.Context, t *topic, tick ids.Tick) error {
 	if t.def.Stream.Truncated && uint64(tick) <= t.def.TruncatedTick {
 		return nil
 	}
-	_, err := s.change(access.WithNode(ctx), 0, &internalv1.Command{Op: &internalv1.Command_TruncateStream{
+	_, err := ta.proposer.change(access.WithNode(ctx), 0, &internalv1.Command{Op: &internalv1.Command_TruncateStream{
 		TruncateStream: &internalv1.TruncateStream{Name: t.def.Stream.Name, LastTick: uint64(tick)},
 	}})
 	return err

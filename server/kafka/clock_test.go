@@ -14,7 +14,7 @@ import (
 // transaction's time isn't up.
 func TestClockSteps(t *testing.T) {
 	k := newGroupKit(t)
-	if _, _, err := k.srv.journal.Partition(t.Context(), "right"); err != nil {
+	if _, _, err := k.srv.parts.journal.Partition(t.Context(), "right"); err != nil {
 		t.Fatal(err)
 	}
 	commitAlone(t, k, "right")
@@ -39,14 +39,14 @@ func TestClockSteps(t *testing.T) {
 			groups = append(groups, off.String())
 			commitAlone(t, k, off.String())
 		}
-		for _, l := range k.srv.groupLeads() {
+		for _, l := range k.srv.parts.groups.leads() {
 			l.sweep(k.host.Time())
 		}
-		for _, l := range k.srv.transactionLeads() {
+		for _, l := range k.srv.parts.transactions.leads() {
 			l.expire(k.host.Time(), true)
 		}
 		for _, name := range groups {
-			if err := k.srv.lookAtGroup(access.WithNode(t.Context()), name, func(_ time.Time, g *consumerGroup) {
+			if err := k.srv.parts.groups.lookAtGroup(access.WithNode(t.Context()), name, func(_ time.Time, g *consumerGroup) {
 				if g == nil || len(g.offsets) != 1 {
 					t.Errorf("with a clock that is %v off the group %s is forgotten", off, name)
 				}

@@ -10,7 +10,6 @@ import (
 	"io"
 	"net"
 	"os"
-	"runtime/debug"
 	"sync/atomic"
 	"time"
 
@@ -18,7 +17,6 @@ import (
 
 	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/internal/fault"
-	"github.com/millrace/millrace/server/kafka/fetch"
 )
 
 const (
@@ -33,32 +31,16 @@ const (
 	writeAtOnce = 1 << 20
 )
 
-// client is who sent a request. It never changes.
-type client struct {
-	*conn
-	id   string          // as it calls itself: any text, or none
-	host string          // its IP address
-	is   identity        // as it was when the request came
-	ctx  context.Context // the connection's, in which the identity asks
-	// request is the request's kind, and rule what that needs.
-	request int16
-	rule    rule
-}
-
 // conn is one connection. One goroutine reads requests and begins to serve them, another sends the answers in the requests' order.
 type conn struct {
-	srv    *Server
-	turn   uint64   // rises with each connection
-	socket net.Conn // as it was accepted
+	connState
+	srv *Server
 	// net is what requests and answers go over: the socket, or TLS. encrypted, for writing, is nil without that.
 	net       net.Conn
 	encrypted *bufio.Writer
-	// inside: it is the node's own, see Server.Dial
-	inside bool
-	in     *bufio.Reader
-	ctx    context.Context // ends with the connection, and with the server
-	end    context.CancelFunc
-	eof    chan struct{} // closed when nothing more comes
+	in        *bufio.Reader
+	ctx       context.Context // ends with the connection, and with the server
+	end       context.CancelFunc
 
 	who      *client   // of the last request
 	admitted *identity // from which who was made
@@ -66,14 +48,12 @@ type conn struct {
 	answers  chan *answer
 	waiting  atomic.Int32 // answers that aren't sent yet
 	served   bool         // see markServed; only the sending goroutine sets it
-	fetches  fetch.Conn
 
 	identity atomic.Pointer[identity]
-	widening atomic.Uint64 // the last widening of a table that the client was told about; see widenedError
-	expelled atomic.Bool   // the client may no longer be here
-	loginBy  time.Time     // while it hasn't logged in
-	login    *login        // under way; nil: none
-	leaves   bool          // after the answer that is made now
+	expelled atomic.Bool // the client may no longer be here
+	loginBy  time.Time   // while it hasn't logged in
+	login    *login      // under way; nil: none
+	leaves   bool        // after the answer that is made now
 }
 
 // answer is what is sent for one request.
@@ -88,13 +68,14 @@ type answer struct {
 }
 
 func newConn(s *Server, nc net.Conn) *conn {
-	c := &conn{srv: s, socket: nc, net: nc, in: bufio.NewReaderSize(nc, readBuffer), answers: make(chan *answer, maxPending), turn: s.turns.Add(1), eof: make(chan struct{})}
+	c := &conn{srv: s, net: nc, in: bufio.NewReaderSize(nc, readBuffer), answers: make(chan *answer, maxPending)}
+	c.turn, c.socket, c.eof = s.turns.Add(1), nc, make(chan struct{})
 	c.ctx, c.end = context.WithCancel(access.With(s.ctx, access.Identity{})) // the server's own may do everything
 	host, _, err := net.SplitHostPort(nc.RemoteAddr().String())
 	if err != nil {
 		host = nc.RemoteAddr().String()
 	}
-	c.who = &client{conn: c, host: host, ctx: c.ctx}
+	c.who = &client{connState: &c.connState, view: s.view, audit: s.audit, host: host, ctx: c.ctx}
 	c.identity.Store(&identity{})
 	return c
 }
@@ -123,7 +104,7 @@ func (c *conn) serve() {
 	c.complain(err, "id", c.who.id)
 	<-sent
 	c.fetches.Close()
-	c.srv.endShareSessions(c)
+	c.srv.parts.shareFetches.endShareSessions(c.turn, c.srv.ctx.Err() != nil)
 }
 
 // complain says why a connection had to be closed.
@@ -133,12 +114,12 @@ func (c *conn) complain(err error, more ...any) {
 	}
 	c.srv.stats.broken.Add(1)
 	if fault.KindOf(err) == fault.Unauthenticated {
-		c.srv.strangers.Do(func() {
-			c.srv.Log.Warn("closed a Kafka connection before its client authenticated; similar messages may be suppressed", "client", c.socket.RemoteAddr(), "err", err)
+		c.srv.log.strangers.Do(func() {
+			c.srv.log.Warn("closed a Kafka connection before its client authenticated; similar messages may be suppressed", "client", c.socket.RemoteAddr(), "err", err)
 		})
 		return
 	}
-	c.srv.complain("closed a Kafka connection", append([]any{"client", c.socket.RemoteAddr(), "err", err}, more...)...)
+	c.srv.log.complain("closed a Kafka connection", append([]any{"client", c.socket.RemoteAddr(), "err", err}, more...)...)
 }
 
 // read takes requests in until the connection has to end.
@@ -160,7 +141,7 @@ func (c *conn) read() error {
 			if !produce {
 				size *= decodedSize
 			}
-			if free, err = c.srv.Appender.Claim(c.ctx, c.socket.RemoteAddr().String(), size); err != nil {
+			if free, err = c.srv.appender.Claim(c.ctx, c.socket.RemoteAddr().String(), size); err != nil {
 				return errGone
 			}
 		}
@@ -182,7 +163,7 @@ func (c *conn) next() (length int, produce bool, err error) {
 	var first []byte
 	for _, want := range []int{lengthBytes, lengthBytes + keyBytes} {
 		for {
-			until := time.Now().Add(c.srv.Config.IdleTimeout)
+			until := time.Now().Add(c.srv.config.IdleTimeout)
 			if !c.known() && c.loginBy.Before(until) {
 				until = c.loginBy
 			}
@@ -197,8 +178,8 @@ func (c *conn) next() (length int, produce bool, err error) {
 			}
 		}
 		length = int(int32(binary.BigEndian.Uint32(first)))
-		if length < keyBytes || length > c.srv.Config.MaxRequestBytes {
-			return 0, false, errors.New(notKafka(first, c.srv.Config.MaxRequestBytes))
+		if length < keyBytes || length > c.srv.config.MaxRequestBytes {
+			return 0, false, errors.New(notKafka(first, c.srv.config.MaxRequestBytes))
 		}
 	}
 	produce = int16(binary.BigEndian.Uint16(first[lengthBytes:])) == kmsg.Produce.Int16()
@@ -269,7 +250,7 @@ func (c *conn) begin(r *reader, free func()) error {
 	head, err := parseHead(r)
 	var p *produced
 	if err == nil && key == kmsg.Produce.Int16() && head.version >= api.min && head.version <= api.max {
-		p = &produced{s: c.srv, version: head.version}
+		p = &produced{s: c.srv.parts.produce, version: head.version}
 		err = p.parse(r) // before anything that can wait, because bodyTimeout is running
 	}
 	if err != nil {
@@ -279,7 +260,10 @@ func (c *conn) begin(r *reader, free func()) error {
 	came := time.Now()
 	if is := c.identity.Load(); string(head.clientID) != c.who.id || is != c.admitted || key != c.who.request {
 		c.admitted, is = is, &identity{prolonged(is.Identity, expiryGrace), is.certificate}
-		c.who = &client{conn: c, id: string(head.clientID), host: c.who.host, is: *is, ctx: access.With(c.ctx, is.Identity), request: key, rule: api.rule}
+		c.who = &client{
+			connState: &c.connState, view: c.srv.view, audit: c.srv.audit,
+			id: string(head.clientID), host: c.who.host, is: *is, ctx: access.With(c.ctx, is.Identity), request: key, rule: api.rule,
+		}
 	}
 	a := &answer{ready: make(chan struct{}), handshake: api.rule.before}
 	switch {
@@ -292,14 +276,14 @@ func (c *conn) begin(r *reader, free func()) error {
 	case head.version < api.min || head.version > api.max:
 		err = fmt.Errorf("%s is supported in versions %d to %d, not %d", keyName(head.key), api.min, api.max, head.version)
 	case !api.rule.before:
-		err = c.srv.admit(c.ctx)
+		err = c.srv.parts.registration.admit(c.ctx)
 	}
 	if err != nil {
 		free()
 		return err
 	}
 	done := func() {
-		c.srv.Metrics.KafkaServed(keyName(head.key), time.Since(came))
+		c.srv.metrics.KafkaServed(keyName(head.key), time.Since(came))
 		close(a.ready)
 	}
 	if p != nil {
@@ -327,14 +311,14 @@ func (c *conn) handle(api api, head requestHead, body []byte, a *answer, done fu
 	run := func() {
 		defer done()
 		defer c.rescue(a)
-		resp := api.run(c.srv, who.ctx, who, req)
+		resp := api.run(who.ctx, c, who, req)
 		if resp == nil {
 			a.fatal = errGone
 			return
 		}
 		resp.SetVersion(head.version)
 		a.parts, a.free = encode(head.correlation, resp)
-		if !api.rule.sql && who.is.How == access.Unasked && c.srv.Policy().Standing(who.is.Identity) != nil {
+		if !api.rule.sql && who.is.How == access.Unasked && c.srv.view.Policy().Standing(who.is.Identity) != nil {
 			a.fatal = errGone // the cluster has closed meanwhile: the client asks again with its login, rather than hear that it lacks rights
 		}
 	}
@@ -346,20 +330,28 @@ func (c *conn) handle(api api, head requestHead, body []byte, a *answer, done fu
 	return nil
 }
 
+// produce starts the appends of a request, and returns before they are durable. The answer waits for that.
+func (c *conn) produce(head requestHead, p *produced, a *answer, done func()) {
+	a.finish = func() {
+		resp := p.response()
+		if p.acks == 0 {
+			// There is no response that could report the error. A closed connection makes the client refresh its metadata.
+			if p.misplaced() {
+				a.fatal = errGone
+			}
+			return
+		}
+		a.parts, a.free = encode(head.correlation, resp)
+	}
+	p.start(c.who, done)
+}
+
 // rescue keeps a defect of a handler from ending more than its connection.
 func (c *conn) rescue(a *answer) {
 	if p := recover(); p != nil {
-		c.srv.defect(p)
+		c.srv.log.defect(p)
 		a.parts, a.fatal = nil, errGone
 	}
-}
-
-// defect logs a panic, with the stack that led to it, and returns what the client hears.
-func (s *Server) defect(panicked any) error {
-	s.defects.Do(func() {
-		s.Log.Error("internal error in a Kafka request; please report it", "panic", panicked, "stack", string(debug.Stack()))
-	})
-	return fault.New(fault.Internal, "internal error (%v); the node's log says where", panicked)
 }
 
 // parted is an answer that isn't one piece of memory.
@@ -433,11 +425,11 @@ func (c *conn) write(parts net.Buffers) error {
 		}
 		piece := parts[:n:n]
 		parts = parts[n:]
-		if err := c.net.SetWriteDeadline(time.Now().Add(c.srv.Config.WriteTimeout)); err != nil {
+		if err := c.net.SetWriteDeadline(time.Now().Add(c.srv.config.WriteTimeout)); err != nil {
 			return errGone
 		}
 		if err := c.put(piece); errors.Is(err, os.ErrDeadlineExceeded) {
-			return fmt.Errorf("the client did not read its response for %s", c.srv.Config.WriteTimeout)
+			return fmt.Errorf("the client did not read its response for %s", c.srv.config.WriteTimeout)
 		} else if err != nil {
 			return errGone
 		}

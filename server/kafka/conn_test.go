@@ -255,7 +255,7 @@ func TestSilentClient(t *testing.T) {
 	if !strings.Contains(*k.lines.Load(), "did not read its response") {
 		t.Errorf("the log says %s", *k.lines.Load())
 	}
-	if k.srv.fetches.Stats().HeldBytes != 0 {
+	if k.srv.parts.fetches.Stats().HeldBytes != 0 {
 		t.Error("its answers still hold memory")
 	}
 }

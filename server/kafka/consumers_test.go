@@ -39,7 +39,7 @@ func TestConsumerProtocol(t *testing.T) {
 	k := newGroupKit(t)
 	for v := range int16(2) {
 		name, id := fmt.Sprint("g", v), "me"
-		if _, _, err := k.srv.journal.Partition(t.Context(), name); err != nil {
+		if _, _, err := k.srv.parts.journal.Partition(t.Context(), name); err != nil {
 			t.Fatal(err)
 		}
 		if v == 0 {
@@ -57,7 +57,7 @@ func TestConsumerProtocol(t *testing.T) {
 			req := kmsg.NewPtrTxnOffsetCommitRequest()
 			req.Group, req.MemberID, req.Generation, req.ProducerID = name, id, epoch, 1
 			req.Topics = []kmsg.TxnOffsetCommitRequestTopic{{Topic: "t", Partitions: make([]kmsg.TxnOffsetCommitRequestTopicPartition, 1)}}
-			return k.srv.PendOffsets(access.WithNode(t.Context()), req).Topics[0].Partitions[0].ErrorCode
+			return k.srv.parts.groups.PendOffsets(access.WithNode(t.Context()), req).Topics[0].Partitions[0].ErrorCode
 		}
 		fetch := kmsg.NewPtrOffsetFetchRequest()
 		g := kmsg.NewOffsetFetchRequestGroup()
@@ -126,12 +126,12 @@ func workerRequest(name string) *kmsg.JoinGroupRequest {
 // TestNextConsumerCoordinator: what a member has been told is known to whoever coordinates the group next.
 func TestNextConsumerCoordinator(t *testing.T) {
 	k := newGroupKit(t)
-	if _, _, err := k.srv.journal.Partition(t.Context(), "g"); err != nil {
+	if _, _, err := k.srv.parts.journal.Partition(t.Context(), "g"); err != nil {
 		t.Fatal(err)
 	}
 	k.beat(t, 1, "g", "me", 0, nil)
 	next := journal.New(journal.Config{
-		Self: "n1", Logs: k.host, State: k.srv.State, Changed: k.srv.NextState, Propose: k.Propose, Log: k.srv.Log, Kinds: []journal.Kind{k.srv.groupKind()},
+		Self: "n1", Logs: k.host, State: k.srv.view.State, Changed: k.srv.view.NextState, Propose: k.Propose, Log: k.srv.log.Logger, Kinds: []journal.Kind{k.srv.parts.groups.journalKind()},
 	})
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan struct{})
@@ -145,7 +145,7 @@ func TestNextConsumerCoordinator(t *testing.T) {
 	lead.mu.Lock()
 	defer lead.mu.Unlock()
 	g := lead.groups["g"]
-	if g == nil || g.consumers == nil || g.consumers.State() != consumers.Stable || len(g.presence(k.srv.topics()).members[0].has["t"]) != kitPartitions {
+	if g == nil || g.consumers == nil || g.consumers.State() != consumers.Stable || len(g.presence(k.srv.view.topics()).members[0].has["t"]) != kitPartitions {
 		t.Errorf("read again: %+v", g)
 	}
 	// A node that doesn't know of these members has an empty group, whose offsets it keeps.
@@ -157,7 +157,7 @@ func TestNextConsumerCoordinator(t *testing.T) {
 // TestServerSideBalancer has franz-go's consumers share the topics that a regular expression matches, and one that is made later.
 func TestServerSideBalancer(t *testing.T) {
 	k := newGroupKit(t)
-	k.srv.consumersConfig.Interval = 50 * time.Millisecond
+	k.srv.parts.groups.consumersConfig.Interval = 50 * time.Millisecond
 	shares := make(chan string, 100)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()

@@ -11,7 +11,7 @@ import (
 func TestCutOffPrimaryDoesNotResetConsumers(t *testing.T) {
 	k := newKit(t, nil)
 	k.create(raw("t"))
-	topic := k.srv.topics().byName["t"]
+	topic := k.srv.view.topics().byName["t"]
 	c := k.dial(t)
 	fetch := func() int16 {
 		p := kmsg.NewFetchRequestTopicPartition()
@@ -25,17 +25,17 @@ func TestCutOffPrimaryDoesNotResetConsumers(t *testing.T) {
 	if code := fetch(); code != kerr.OffsetOutOfRange.Code {
 		t.Errorf("a fetch beyond the end has the code %d", code)
 	}
-	if _, end, code := k.srv.epochEnd(t.Context(), topic, 0, -1, 1000); end != -1 || code != 0 {
+	if _, end, code := k.srv.parts.offsets.epochEnd(t.Context(), topic, 0, -1, 1000); end != -1 || code != 0 {
 		t.Errorf("an unknown epoch ends at %d, with the code %d", end, code)
 	}
 	k.cutOff.Store(true)
 	if code := fetch(); code != kerr.NotLeaderForPartition.Code {
 		t.Errorf("cut off, a fetch beyond the end has the code %d", code)
 	}
-	if _, _, code := k.srv.epochEnd(t.Context(), topic, 0, -1, 1000); code != kerr.NotLeaderForPartition.Code {
+	if _, _, code := k.srv.parts.offsets.epochEnd(t.Context(), topic, 0, -1, 1000); code != kerr.NotLeaderForPartition.Code {
 		t.Errorf("cut off, an unknown epoch has the code %d", code)
 	}
-	if code := k.srv.fetchOffsets(t.Context(), nil, kmsg.OffsetFetchRequestGroup{Group: "g"}, 8, false).ErrorCode; code != kerr.CoordinatorNotAvailable.Code {
+	if code := k.srv.parts.groups.fetchOffsets(t.Context(), nil, kmsg.OffsetFetchRequestGroup{Group: "g"}, 8, false).ErrorCode; code != kerr.CoordinatorNotAvailable.Code {
 		t.Errorf("cut off, a group's offsets have the code %d", code)
 	}
 }

@@ -11,36 +11,36 @@ import (
 	"github.com/millrace/millrace/server/kafka/fetch"
 )
 
-func (s *Server) fetch(ctx context.Context, c *client, req *kmsg.FetchRequest) *fetch.Response {
+func (s *services) fetch(ctx context.Context, c *client, req *kmsg.FetchRequest) *fetch.Response {
 	return s.fetches.Fetch(ctx, &c.fetches, c, req)
 }
 
 // MayRead implements fetch.Client.
 func (c *client) MayRead(name string, id topicID) bool {
-	return c.mayFetch(c.srv.topics().find(name, id), name)
+	return c.mayFetch(c.view.topics().find(name, id), name)
 }
 
 // mayFetch authorizes reading the records of a topic, and reports that to the audit log.
 func (c *client) mayFetch(t *topic, name string) bool {
 	allowed := c.checkTopic(t, name) == nil
-	if allowed && t != nil && c.srv.Policy().AuditsReads() {
-		c.srv.Audit.Read(c.is.Identity, t.name)
+	if allowed && t != nil && c.view.Policy().AuditsReads() {
+		c.audit.Read(c.is.Identity, t.name)
 	}
 	return allowed
 }
 
 // fetchNode implements fetch.Node.
-type fetchNode struct{ s *Server }
+type fetchNode struct{ view *clusterView }
 
 func (n fetchNode) Topic(name string, id topicID) fetch.Topic {
-	if t := n.s.topics().find(name, id); t != nil {
+	if t := n.view.topics().find(name, id); t != nil {
 		return fetchTopic{t}
 	}
 	return nil
 }
 
 func (n fetchNode) OtherLeader(name string, id topicID, index int32) (leader kmsg.FetchResponseBroker, epoch int32, ok bool) {
-	found := leaders{s: n.s}
+	found := leaders{view: n.view}
 	if _, epoch = found.of(name, id, index); len(found.brokers) == 0 {
 		return leader, epoch, false
 	}
@@ -48,9 +48,9 @@ func (n fetchNode) OtherLeader(name string, id topicID, index int32) (leader kms
 	return kmsg.FetchResponseBroker{NodeID: b.id, Host: b.host, Port: b.port, Rack: b.rack}, epoch, true
 }
 
-func (n fetchNode) Zone() string { return n.s.member().GetZone() }
+func (n fetchNode) Zone() string { return n.view.member().GetZone() }
 
-func (n fetchNode) ConfirmLeadership(ctx context.Context) bool { return n.s.confirmLeadership(ctx) }
+func (n fetchNode) ConfirmLeadership(ctx context.Context) bool { return n.view.confirmLeadership(ctx) }
 
 func (fetchNode) ReadErrorCode(err error) int16 { return readCode(err) }
 

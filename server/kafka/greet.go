@@ -36,24 +36,24 @@ func (c *conn) greet() error {
 	if err := c.srv.awaitState(c.ctx); err != nil {
 		return err
 	}
-	if c.srv.TLS != certs.Off || !c.srv.Policy().Open() {
-		if err := c.socket.SetReadDeadline(time.Now().Add(c.srv.Config.GreetTimeout)); err != nil || c.over() {
+	if c.srv.tls != certs.Off || !c.srv.view.Policy().Open() {
+		if err := c.socket.SetReadDeadline(time.Now().Add(c.srv.config.GreetTimeout)); err != nil || c.over() {
 			return errGone
 		}
 		first, err := c.in.Peek(1)
 		switch {
 		case err != nil:
 			return errGone
-		case first[0] == certs.RecordHeader && c.srv.TLS != certs.Off:
+		case first[0] == certs.RecordHeader && c.srv.tls != certs.Off:
 			if err := c.encrypt(); err != nil {
 				return err
 			}
-		case c.srv.TLS == certs.Require:
+		case c.srv.tls == certs.Require:
 			return errPlaintext
 		}
 	}
-	c.loginBy = time.Now().Add(c.srv.Config.LoginTimeout)
-	if c.srv.Policy().Open() {
+	c.loginBy = time.Now().Add(c.srv.config.LoginTimeout)
+	if c.srv.view.Policy().Open() {
 		return c.identify()
 	}
 	return nil
@@ -64,14 +64,14 @@ func (s *Server) awaitState(ctx context.Context) error {
 	over := time.NewTimer(admitWithin)
 	defer over.Stop()
 	for {
-		changed := s.NextState()
-		if s.State() != nil {
+		changed := s.view.NextState()
+		if s.view.State() != nil {
 			return nil
 		}
 		select {
 		case <-changed:
 		case <-over.C:
-			_, why := s.Status.Ready()
+			_, why := s.status.Ready()
 			return fmt.Errorf("%w: %s", errNotServing, why)
 		case <-ctx.Done():
 			return errGone
@@ -81,8 +81,8 @@ func (s *Server) awaitState(ctx context.Context) error {
 
 // encrypt does the handshake.
 func (c *conn) encrypt() error {
-	t := tls.Server(&greetedConn{c.socket, c.in}, c.srv.Certs.Server())
-	ctx, cancel := context.WithTimeout(c.ctx, c.srv.Config.GreetTimeout)
+	t := tls.Server(&greetedConn{c.socket, c.in}, c.srv.certs.Server())
+	ctx, cancel := context.WithTimeout(c.ctx, c.srv.config.GreetTimeout)
 	defer cancel()
 	if err := t.HandshakeContext(ctx); err != nil {
 		if c.ctx.Err() != nil {
@@ -92,7 +92,7 @@ func (c *conn) encrypt() error {
 	}
 	c.net, c.encrypted = t, bufio.NewWriterSize(t, tlsBuffer)
 	c.in = bufio.NewReaderSize(t, readBuffer)
-	c.identity.Store(&identity{certificate: c.srv.Certs.Role(t.ConnectionState())})
+	c.identity.Store(&identity{certificate: c.srv.certs.Role(t.ConnectionState())})
 	return nil
 }
 
@@ -107,7 +107,7 @@ func (c *greetedConn) Read(p []byte) (int, error) { return c.in.Read(p) }
 // identify finds out who a client is that says it by no request: anybody while the cluster is open, and who has shown a certificate. It does nothing for
 // who is known already and still may be here.
 func (c *conn) identify() error {
-	is, policy := c.identity.Load(), c.srv.Policy()
+	is, policy := c.identity.Load(), c.srv.view.Policy()
 	if is.How != access.Nobody {
 		if err := policy.Standing(is.Identity); err == nil || is.How != access.Unasked {
 			return err
@@ -117,9 +117,9 @@ func (c *conn) identify() error {
 	var id access.Identity
 	var err error
 	if is.certificate != "" {
-		id, err = c.srv.Logins.Certificate(c.ctx, from, is.certificate)
+		id, err = c.srv.logins.Certificate(c.ctx, from, is.certificate)
 	} else {
-		id, err = c.srv.Logins.Open(from, "")
+		id, err = c.srv.logins.Open(from, "")
 	}
 	if err != nil {
 		return err
@@ -154,18 +154,18 @@ func prolonged(who access.Identity, by time.Duration) access.Identity {
 // lapsed reports whether the client's JWT has expired too long ago for a response.
 func (c *conn) lapsed() bool {
 	user := c.identity.Load().User
-	return user != nil && c.srv.Policy().Time().Add(-expiryGrace).UnixMicro() >= user.Expires
+	return user != nil && c.srv.view.Policy().Time().Add(-expiryGrace).UnixMicro() >= user.Expires
 }
 
 // keepStanding ends the connections of clients that may no longer be here, as soon as the catalog says so: their roles or tokens are gone, or the cluster
 // has closed and they haven't logged in. Most come back at once, with the login that they were given.
 func (s *Server) keepStanding(ctx context.Context) {
 	var seen *access.Policy
-	expiry := s.Chores.Every(time.Second)
+	expiry := s.chores.Every(time.Second)
 	defer expiry.Stop()
 	for {
-		changed := s.NextState()
-		if p := s.Policy(); p != seen {
+		changed := s.view.NextState()
+		if p := s.view.Policy(); p != seen {
 			seen = p
 			s.mu.Lock()
 			for c := range s.conns {

@@ -21,7 +21,7 @@ import (
 // newGroupKit is a kit whose groups don't wait for members that start together.
 func newGroupKit(t testing.TB) *kit {
 	k := newKit(t, nil)
-	k.srv.groupConfig.Quiet = time.Millisecond
+	k.srv.parts.groups.groupConfig.Quiet = time.Millisecond
 	k.create(raw("t"))
 	return k
 }
@@ -63,7 +63,7 @@ func commitRequest(k *kit, v int16, name, member string, generation int32, offse
 	topic := kmsg.NewOffsetCommitRequestTopic()
 	topic.Partitions = []kmsg.OffsetCommitRequestTopicPartition{p}
 	if topic.Topic = "t"; v >= 10 {
-		topic.Topic, topic.TopicID = "", k.srv.topics().byName["t"].id
+		topic.Topic, topic.TopicID = "", k.srv.view.topics().byName["t"].id
 	}
 	req.Topics = []kmsg.OffsetCommitRequestTopic{topic}
 	return req
@@ -146,7 +146,7 @@ func (k *kit) checkFetch(t *testing.T, v int16, name string) {
 	g := kmsg.NewOffsetFetchRequestGroup()
 	topic := kmsg.OffsetFetchRequestGroupTopic{Topic: "t", Partitions: []int32{0, 1}}
 	if v >= 10 {
-		topic.Topic, topic.TopicID = "", k.srv.topics().byName["t"].id
+		topic.Topic, topic.TopicID = "", k.srv.view.topics().byName["t"].id
 	}
 	g.Group, g.Topics = name, []kmsg.OffsetFetchRequestGroupTopic{topic}
 	fetch.Groups = []kmsg.OffsetFetchRequestGroup{g}
@@ -181,7 +181,7 @@ func (k *kit) checkFetch(t *testing.T, v int16, name string) {
 // TestGroupErrors: clients find out by these codes what to do.
 func TestGroupErrors(t *testing.T) {
 	k := newGroupKit(t)
-	if _, _, err := k.srv.journal.Partition(t.Context(), "g"); err != nil {
+	if _, _, err := k.srv.parts.journal.Partition(t.Context(), "g"); err != nil {
 		t.Fatal(err)
 	}
 	commit := func(member string, generation int32) int16 {
@@ -222,7 +222,7 @@ func TestGroupErrors(t *testing.T) {
 // TestOffsetDelete takes a group's offset away, which only a group that doesn't read the topic allows.
 func TestOffsetDelete(t *testing.T) {
 	k := newGroupKit(t)
-	if _, _, err := k.srv.journal.Partition(t.Context(), "g"); err != nil {
+	if _, _, err := k.srv.parts.journal.Partition(t.Context(), "g"); err != nil {
 		t.Fatal(err)
 	}
 	commitAlone(t, k, "g")
@@ -270,7 +270,7 @@ func commitAlone(t *testing.T, k *kit, group string) {
 // TestPendingOffsets: what a transaction commits for a group is the group's when it ends, also where another coordinator has taken over meanwhile.
 func TestPendingOffsets(t *testing.T) {
 	k := newGroupKit(t)
-	if _, _, err := k.srv.journal.Partition(t.Context(), "g"); err != nil {
+	if _, _, err := k.srv.parts.journal.Partition(t.Context(), "g"); err != nil {
 		t.Fatal(err)
 	}
 	pend := func(producer, offset int64) {
@@ -281,7 +281,7 @@ func TestPendingOffsets(t *testing.T) {
 		p.Offset = offset
 		req.Topics = []kmsg.TxnOffsetCommitRequestTopic{{Topic: "t", Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{p}}}
 		for {
-			code := k.srv.PendOffsets(access.WithNode(t.Context()), req).Topics[0].Partitions[0].ErrorCode
+			code := k.srv.parts.groups.PendOffsets(access.WithNode(t.Context()), req).Topics[0].Partitions[0].ErrorCode
 			if code == 0 {
 				return
 			}
@@ -293,7 +293,7 @@ func TestPendingOffsets(t *testing.T) {
 	fetch := func(stable bool) string {
 		q := kmsg.NewOffsetFetchRequestGroup()
 		q.Group, q.Topics = "g", []kmsg.OffsetFetchRequestGroupTopic{{Topic: "t", Partitions: []int32{0}}}
-		r := k.srv.fetchOffsets(access.WithNode(t.Context()), &client{conn: &conn{srv: k.srv}, is: identity{Identity: access.Node}}, q, 9, stable)
+		r := k.srv.parts.groups.fetchOffsets(access.WithNode(t.Context()), &client{view: k.srv.view, audit: k, is: identity{Identity: access.Node}}, q, 9, stable)
 		if r.ErrorCode != 0 {
 			return fmt.Sprint(kerr.ErrorForCode(r.ErrorCode))
 		}
@@ -310,7 +310,7 @@ func TestPendingOffsets(t *testing.T) {
 	pend(2, 20)
 	expect("while transactions are open", "-1 false", false)
 	expect("while transactions are open, stable", "-1 true", true)
-	if err := k.srv.EndOffsets(access.WithNode(t.Context()), "g", 1, true); err != nil {
+	if err := k.srv.parts.groups.EndOffsets(access.WithNode(t.Context()), "g", 1, true); err != nil {
 		t.Fatal(err)
 	}
 	expect("after the first commit", "10 false", false)
@@ -318,7 +318,7 @@ func TestPendingOffsets(t *testing.T) {
 
 	// A second journal reads the same log, as the next coordinator would.
 	next := journal.New(journal.Config{
-		Self: "n1", Logs: k.host, State: k.srv.State, Changed: k.srv.NextState, Propose: k.Propose, Log: k.srv.Log, Kinds: []journal.Kind{k.srv.groupKind()},
+		Self: "n1", Logs: k.host, State: k.srv.view.State, Changed: k.srv.view.NextState, Propose: k.Propose, Log: k.srv.log.Logger, Kinds: []journal.Kind{k.srv.parts.groups.journalKind()},
 	})
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan struct{})
@@ -338,7 +338,7 @@ func TestPendingOffsets(t *testing.T) {
 		t.Errorf("read again: %+v", again)
 	}
 	g.mu.Unlock()
-	if err := k.srv.EndOffsets(access.WithNode(t.Context()), "g", 2, false); err != nil {
+	if err := k.srv.parts.groups.EndOffsets(access.WithNode(t.Context()), "g", 2, false); err != nil {
 		t.Fatal(err)
 	}
 	expect("after the second was aborted", "10 false", true)
@@ -349,8 +349,8 @@ func TestJournalIsShortened(t *testing.T) {
 	k := newGroupKit(t)
 	open := func(snapshot int64) *journal.Lead {
 		j := journal.New(journal.Config{
-			Self: "n1", Logs: k.host, State: k.srv.State, Changed: k.srv.NextState, Propose: k.Propose, Log: k.srv.Log, SnapshotBytes: snapshot,
-			Kinds: []journal.Kind{k.srv.groupKind()},
+			Self: "n1", Logs: k.host, State: k.srv.view.State, Changed: k.srv.view.NextState, Propose: k.Propose, Log: k.srv.log.Logger, SnapshotBytes: snapshot,
+			Kinds: []journal.Kind{k.srv.parts.groups.journalKind()},
 		})
 		if _, _, err := j.Partition(t.Context(), "g"); err != nil {
 			t.Fatal(err)
@@ -382,7 +382,7 @@ func TestJournalIsShortened(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	end, err := k.host.End(l.Partition(), k.srv.topics().byName[internaltable.KafkaState].logs[0])
+	end, err := k.host.End(l.Partition(), k.srv.view.topics().byName[internaltable.KafkaState].logs[0])
 	if err != nil || end.Start < 300 || end.Bytes > 10_000 {
 		t.Errorf("the log: %+v, %v", end, err)
 	}
@@ -398,10 +398,10 @@ func TestJournalIsShortened(t *testing.T) {
 func TestExpiry(t *testing.T) {
 	k := newGroupKit(t)
 	now := time.Now()
-	l := &groupLead{srv: k.srv, groups: map[string]*consumerGroup{}}
+	l := &groupLead{coord: k.srv.parts.groups, groups: map[string]*consumerGroup{}}
 	offset := func(topic string, age time.Duration) *internalv1.GroupOffset {
 		o := &internalv1.GroupOffset{CommittedMs: now.Add(-age).UnixMilli(), TopicId: make([]byte, 16)}
-		if t := k.srv.topics().byName[topic]; t != nil {
+		if t := k.srv.view.topics().byName[topic]; t != nil {
 			o.TopicId = t.id[:]
 		}
 		return o
@@ -426,7 +426,7 @@ func TestExpiry(t *testing.T) {
 			g.members.Restore(c.record, now)
 		}
 		g.set(place{c.topic, 0}, offset(c.topic, c.age))
-		if got := g.expired(k.srv.topics(), now); len(got) != c.want {
+		if got := g.expired(k.srv.view.topics(), now); len(got) != c.want {
 			t.Errorf("%s: %v", c.what, got)
 		}
 	}
@@ -435,7 +435,7 @@ func TestExpiry(t *testing.T) {
 // The setting offsets.retention.minutes moves the expiry in both directions.
 func TestOffsetRetentionSetting(t *testing.T) {
 	k := newGroupKit(t)
-	if _, _, err := k.srv.journal.Partition(t.Context(), "g"); err != nil {
+	if _, _, err := k.srv.parts.journal.Partition(t.Context(), "g"); err != nil {
 		t.Fatal(err)
 	}
 	commitAlone(t, k, "g")
@@ -447,7 +447,7 @@ func TestOffsetRetentionSetting(t *testing.T) {
 			t.Fatalf("%+v", got)
 		}
 		expired := 0
-		if err := k.srv.lookAtGroup(k.srv.ctx, "g", func(now time.Time, g *consumerGroup) { expired = len(g.expired(k.srv.topics(), now.Add(after))) }); err != nil {
+		if err := k.srv.parts.groups.lookAtGroup(k.srv.ctx, "g", func(now time.Time, g *consumerGroup) { expired = len(g.expired(k.srv.view.topics(), now.Add(after))) }); err != nil {
 			t.Fatal(err)
 		}
 		return expired == 0

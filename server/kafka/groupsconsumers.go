@@ -60,14 +60,14 @@ func (v visible) Matching(pattern string) (names []string, err error) {
 	return names, nil
 }
 
-// consumerGroupHeartbeat hears of a member whose partitions the coordinator assigns, and answers what it may have.
-func (s *Server) consumerGroupHeartbeat(ctx context.Context, c *client, req *kmsg.ConsumerGroupHeartbeatRequest) *kmsg.ConsumerGroupHeartbeatResponse {
-	h, refused := s.heard(c, req)
+// consumerGroupHeartbeat serves the heartbeat of a member of a group with server-side assignment, and returns its assignment.
+func (gc *groupCoordinator) consumerGroupHeartbeat(ctx context.Context, c *client, req *kmsg.ConsumerGroupHeartbeatRequest) *kmsg.ConsumerGroupHeartbeatResponse {
+	h, refused := gc.parseHeartbeat(c, req)
 	if refused != nil {
 		return heartbeatAnswer(req, consumers.Reply{Err: refused})
 	}
 	reply := make(chan consumers.Reply, 1)
-	err := s.inGroup(ctx, req.Group, h.Epoch == consumers.Joins, func(now time.Time, g *consumerGroup) {
+	err := gc.inGroup(ctx, req.Group, h.Epoch == consumers.Joins, func(now time.Time, g *consumerGroup) {
 		switch {
 		case g == nil || g.consumers == nil && h.Epoch != consumers.Joins:
 			reply <- consumers.Reply{Err: &consumers.Refusal{Code: kerr.UnknownMemberID, Text: "the group has no such member; join again"}}
@@ -76,7 +76,7 @@ func (s *Server) consumerGroupHeartbeat(ctx context.Context, c *client, req *kms
 			reply <- consumers.Reply{Err: &consumers.Refusal{Code: kerr.GroupIDNotFound, Text: "the group's members are not compatible with group.protocol=consumer; use another group, or stop them first"}}
 			return
 		}
-		g.consumers.Heartbeat(now, h, visible{s.topics(), c}, func(r consumers.Reply) { reply <- r })
+		g.consumers.Heartbeat(now, h, visible{gc.view.topics(), c}, func(r consumers.Reply) { reply <- r })
 	})
 	if err != nil {
 		return heartbeatAnswer(req, consumers.Reply{Err: &consumers.Refusal{Code: err, Text: err.Description}})
@@ -89,8 +89,8 @@ func (s *Server) consumerGroupHeartbeat(ctx context.Context, c *client, req *kms
 	}
 }
 
-// heard reads what a member says.
-func (s *Server) heard(c *client, req *kmsg.ConsumerGroupHeartbeatRequest) (consumers.Heartbeat, *consumers.Refusal) {
+// parseHeartbeat validates and authorizes a heartbeat, and converts it for package consumers.
+func (gc *groupCoordinator) parseHeartbeat(c *client, req *kmsg.ConsumerGroupHeartbeatRequest) (consumers.Heartbeat, *consumers.Refusal) {
 	h := consumers.Heartbeat{
 		Member: req.MemberID, Instance: deref(req.InstanceID), Epoch: req.MemberEpoch, Client: validText(c.id), Host: "/" + c.host, Rack: req.RackID,
 		Rebalance: time.Duration(req.RebalanceTimeoutMillis) * time.Millisecond, Names: req.SubscribedTopicNames, Pattern: req.SubscribedTopicRegex, Assignor: req.ServerAssignor,
@@ -115,7 +115,7 @@ func (s *Server) heard(c *client, req *kmsg.ConsumerGroupHeartbeatRequest) (cons
 			h.Owned = append(h.Owned, consumers.Partition{Topic: t.TopicID, Index: p})
 		}
 	}
-	topics := s.topics()
+	topics := gc.view.topics()
 	for _, name := range h.Names {
 		if err := c.checkTopic(topics.byName[name], name); err != nil {
 			return h, &consumers.Refusal{Code: kerr.TopicAuthorizationFailed, Text: err.Error()}
@@ -150,15 +150,15 @@ func (g *consumerGroup) saveConsumers(rec *internalv1.ConsumersRecord, done func
 	empty := rec.EmptySinceMs
 	if len(rec.Members) > 0 {
 		// Nodes that don't know of these members take the group for empty. They mustn't forget its offsets while they coordinate it.
-		empty = g.lead.srv.Logs.Time().AddDate(1, 0, 0).UnixMilli()
+		empty = g.lead.coord.now().AddDate(1, 0, 0).UnixMilli()
 	}
 	g.save(&internalv1.GroupRecord{Generation: rec.Epoch, ProtocolType: group.Consumers, EmptySinceMs: empty, Consumers: rec}, done)
 }
 
-// consumerGroupDescribe tells who is in groups whose partitions the coordinator assigns, and what they have.
-func (s *Server) consumerGroupDescribe(ctx context.Context, _ *client, req *kmsg.ConsumerGroupDescribeRequest) *kmsg.ConsumerGroupDescribeResponse {
+// consumerGroupDescribe returns the members of groups with server-side assignment, and their assignments.
+func (gc *groupCoordinator) consumerGroupDescribe(ctx context.Context, _ *client, req *kmsg.ConsumerGroupDescribeRequest) *kmsg.ConsumerGroupDescribeResponse {
 	resp := req.ResponseKind().(*kmsg.ConsumerGroupDescribeResponse)
-	topics := s.topics()
+	topics := gc.view.topics()
 	for _, name := range req.Groups {
 		r := kmsg.NewConsumerGroupDescribeResponseGroup()
 		if r.Group = name; req.IncludeAuthorizedOperations {
@@ -166,7 +166,7 @@ func (s *Server) consumerGroupDescribe(ctx context.Context, _ *client, req *kmsg
 		} else {
 			r.AuthorizedOperations = math.MinInt32
 		}
-		err := s.lookAtGroup(ctx, name, func(_ time.Time, g *consumerGroup) {
+		err := gc.lookAtGroup(ctx, name, func(_ time.Time, g *consumerGroup) {
 			if g == nil || g.consumers == nil {
 				r.ErrorCode, r.ErrorMessage = kerr.GroupIDNotFound.Code, groupNotFound(name, g, "consumer")
 				return
@@ -220,7 +220,7 @@ func (g *consumerGroup) mayCommit(now time.Time, id, instance string, generation
 		return kerr.UnsupportedVersion // its client couldn't tell what STALE_MEMBER_EPOCH means
 	}
 	partitions := make([]consumers.Partition, len(all))
-	topics := g.lead.srv.topics()
+	topics := g.lead.coord.view.topics()
 	for i, c := range all {
 		partitions[i] = consumers.Partition{Topic: topicID(c.offset.TopicId), Index: c.at.partition}
 		if renamed := topics.byOrigin[partitions[i].Topic]; renamed != nil {

@@ -15,8 +15,8 @@ const (
 	sweepEvery = time.Minute
 )
 
-// keepGroups forgets offsets whose time is over or whose topics are gone, and groups that have none left.
-func (s *Server) keepGroups(ctx context.Context) {
+// run periodically deletes the offsets that have expired or whose topics were dropped, and the groups that have none left.
+func (gc *groupCoordinator) run(ctx context.Context) {
 	tick := time.NewTicker(sweepEvery)
 	defer tick.Stop()
 	for {
@@ -25,8 +25,8 @@ func (s *Server) keepGroups(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		for _, l := range s.groupLeads() {
-			l.sweep(s.Logs.Time())
+		for _, l := range gc.leads() {
+			l.sweep(gc.now())
 		}
 	}
 }
@@ -37,7 +37,7 @@ func (l *groupLead) sweep(now time.Time) {
 	if l.lost {
 		return
 	}
-	topics, ignore := l.srv.topics(), func(error) {} // tried again at the next time
+	topics, ignore := l.coord.view.topics(), func(error) {} // tried again at the next time
 	for _, g := range l.groups {
 		gone := g.expired(topics, now)
 		switch idle := g.presence(topics).emptySince; {

@@ -13,52 +13,6 @@ import (
 	"github.com/millrace/millrace/server/kafka/group"
 )
 
-// findCoordinator tells which broker coordinates groups or transactional ids.
-func (s *Server) findCoordinator(ctx context.Context, _ *client, req *kmsg.FindCoordinatorRequest) *kmsg.FindCoordinatorResponse {
-	resp := req.ResponseKind().(*kmsg.FindCoordinatorResponse)
-	keys := req.CoordinatorKeys
-	if req.Version < 4 {
-		keys = []string{req.CoordinatorKey}
-	}
-	for _, key := range keys {
-		c := kmsg.NewFindCoordinatorResponseCoordinator()
-		c.Key, c.NodeID, c.Port = key, -1, -1
-		b, err := s.coordinatorOf(ctx, req.CoordinatorType, key)
-		if err != nil {
-			c.ErrorCode, c.ErrorMessage = err.Code, &err.Description
-		} else {
-			c.NodeID, c.Host, c.Port = b.id, b.host, b.port
-		}
-		resp.Coordinators = append(resp.Coordinators, c)
-	}
-	if req.Version < 4 {
-		c := resp.Coordinators[0]
-		resp.ErrorCode, resp.ErrorMessage, resp.NodeID, resp.Host, resp.Port = c.ErrorCode, c.ErrorMessage, c.NodeID, c.Host, c.Port
-		resp.Coordinators = nil
-	}
-	return resp
-}
-
-// coordinatorOf returns the broker that coordinates a group (kind 0) or a transactional id (1).
-func (s *Server) coordinatorOf(ctx context.Context, kind int8, key string) (broker, *kerr.Error) {
-	switch {
-	case kind != 0 && kind != 1:
-		return broker{}, kerr.InvalidRequest
-	case kind == 0 && (key == "" || !utf8.ValidString(key)):
-		return broker{}, kerr.InvalidGroupID
-	}
-	_, node, err := s.journal.Partition(ctx, key)
-	if err != nil {
-		s.complain("the coordinator for Kafka groups and transactions is unavailable", "err", err)
-		return broker{}, kerr.CoordinatorNotAvailable
-	}
-	m := s.topics().brokers[node]
-	if m == nil {
-		return broker{}, kerr.CoordinatorNotAvailable
-	}
-	return brokerOf(m), nil
-}
-
 func deref(s *string) string {
 	if s == nil {
 		return ""
@@ -85,7 +39,7 @@ func codeOf(err *kerr.Error) int16 {
 }
 
 // joinGroup answers when the group's next generation begins.
-func (s *Server) joinGroup(ctx context.Context, c *client, req *kmsg.JoinGroupRequest) *kmsg.JoinGroupResponse {
+func (gc *groupCoordinator) joinGroup(ctx context.Context, c *client, req *kmsg.JoinGroupRequest) *kmsg.JoinGroupResponse {
 	q := group.Join{
 		Member: req.MemberID, Instance: deref(req.InstanceID), Client: validText(c.id), Host: "/" + c.host,
 		Session: time.Duration(req.SessionTimeoutMillis) * time.Millisecond, Rebalance: time.Duration(req.RebalanceTimeoutMillis) * time.Millisecond,
@@ -109,7 +63,7 @@ func (s *Server) joinGroup(ctx context.Context, c *client, req *kmsg.JoinGroupRe
 	q.NewID += "-" + rand.Text()
 
 	reply := make(chan group.JoinReply, 1)
-	err := s.inGroup(ctx, req.Group, q.Member == "", func(now time.Time, g *consumerGroup) {
+	err := gc.inGroup(ctx, req.Group, q.Member == "", func(now time.Time, g *consumerGroup) {
 		if g == nil {
 			reply <- group.JoinReply{Err: kerr.UnknownMemberID, Member: q.Member, Generation: -1}
 			return
@@ -131,7 +85,7 @@ func (s *Server) joinGroup(ctx context.Context, c *client, req *kmsg.JoinGroupRe
 		return joinAnswer(req, r)
 	case <-ctx.Done():
 		if q.Member == "" { // nobody knows of this member
-			s.inGroup(ctx, req.Group, false, func(now time.Time, g *consumerGroup) {
+			gc.inGroup(ctx, req.Group, false, func(now time.Time, g *consumerGroup) {
 				if g != nil {
 					g.members.Gone(now, q.NewID)
 				}
@@ -156,7 +110,7 @@ func joinAnswer(req *kmsg.JoinGroupRequest, r group.JoinReply) *kmsg.JoinGroupRe
 }
 
 // syncGroup answers when the leader has assigned the partitions.
-func (s *Server) syncGroup(ctx context.Context, _ *client, req *kmsg.SyncGroupRequest) *kmsg.SyncGroupResponse {
+func (gc *groupCoordinator) syncGroup(ctx context.Context, _ *client, req *kmsg.SyncGroupRequest) *kmsg.SyncGroupResponse {
 	resp := req.ResponseKind().(*kmsg.SyncGroupResponse)
 	q := group.Sync{
 		Member: req.MemberID, Instance: deref(req.InstanceID), Generation: req.Generation, ProtocolType: deref(req.ProtocolType), Protocol: deref(req.Protocol),
@@ -166,7 +120,7 @@ func (s *Server) syncGroup(ctx context.Context, _ *client, req *kmsg.SyncGroupRe
 		q.Assignments[a.MemberID] = a.MemberAssignment
 	}
 	reply := make(chan group.SyncReply, 1)
-	err := s.inGroup(ctx, req.Group, false, func(now time.Time, g *consumerGroup) {
+	err := gc.inGroup(ctx, req.Group, false, func(now time.Time, g *consumerGroup) {
 		if g == nil {
 			reply <- group.SyncReply{Err: kerr.UnknownMemberID}
 			return
@@ -193,10 +147,10 @@ func (s *Server) syncGroup(ctx context.Context, _ *client, req *kmsg.SyncGroupRe
 }
 
 // heartbeat keeps a member in its group.
-func (s *Server) heartbeat(ctx context.Context, _ *client, req *kmsg.HeartbeatRequest) *kmsg.HeartbeatResponse {
+func (gc *groupCoordinator) heartbeat(ctx context.Context, _ *client, req *kmsg.HeartbeatRequest) *kmsg.HeartbeatResponse {
 	resp := req.ResponseKind().(*kmsg.HeartbeatResponse)
 	var answer *kerr.Error
-	err := s.inGroup(ctx, req.Group, false, func(now time.Time, g *consumerGroup) {
+	err := gc.inGroup(ctx, req.Group, false, func(now time.Time, g *consumerGroup) {
 		switch {
 		case g == nil:
 			answer = kerr.UnknownMemberID
@@ -213,15 +167,15 @@ func (s *Server) heartbeat(ctx context.Context, _ *client, req *kmsg.HeartbeatRe
 	return resp
 }
 
-// leaveGroup takes members out of their group.
-func (s *Server) leaveGroup(ctx context.Context, _ *client, req *kmsg.LeaveGroupRequest) *kmsg.LeaveGroupResponse {
+// leaveGroup removes members from their group.
+func (gc *groupCoordinator) leaveGroup(ctx context.Context, _ *client, req *kmsg.LeaveGroupRequest) *kmsg.LeaveGroupResponse {
 	resp := req.ResponseKind().(*kmsg.LeaveGroupResponse)
 	if req.Version < 3 {
 		m := kmsg.NewLeaveGroupRequestMember()
 		m.MemberID = req.MemberID
 		req.Members = []kmsg.LeaveGroupRequestMember{m}
 	}
-	err := s.inGroup(ctx, req.Group, false, func(now time.Time, g *consumerGroup) {
+	err := gc.inGroup(ctx, req.Group, false, func(now time.Time, g *consumerGroup) {
 		for _, m := range req.Members {
 			r := kmsg.NewLeaveGroupResponseMember()
 			r.MemberID, r.InstanceID, r.ErrorCode = m.MemberID, m.InstanceID, kerr.UnknownMemberID.Code

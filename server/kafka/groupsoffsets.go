@@ -11,6 +11,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/millrace/millrace/cluster/journal"
+	"github.com/millrace/millrace/internal/access"
+	"github.com/millrace/millrace/internal/fault"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
 
@@ -40,11 +42,11 @@ func checkOffset(t *topic, partition int32, offset int64, epoch int32, metadata 
 	}, 0
 }
 
-// offsetCommit keeps where a group goes on.
-func (s *Server) offsetCommit(ctx context.Context, c *client, req *kmsg.OffsetCommitRequest) *kmsg.OffsetCommitResponse {
+// offsetCommit stores the offsets of a group.
+func (gc *groupCoordinator) offsetCommit(ctx context.Context, c *client, req *kmsg.OffsetCommitRequest) *kmsg.OffsetCommitResponse {
 	resp := req.ResponseKind().(*kmsg.OffsetCommitResponse)
 	var all []committing
-	topics, now := s.topics(), s.Logs.Time()
+	topics, now := gc.view.topics(), gc.now()
 	for _, t := range req.Topics {
 		r := kmsg.NewOffsetCommitResponseTopic()
 		r.Topic, r.TopicID = t.Topic, t.TopicID
@@ -67,7 +69,7 @@ func (s *Server) offsetCommit(ctx context.Context, c *client, req *kmsg.OffsetCo
 		}
 		resp.Topics = append(resp.Topics, r)
 	}
-	err := s.commit(ctx, req.Group, all, func(now time.Time, g *consumerGroup) *kerr.Error {
+	err := gc.commit(ctx, req.Group, all, func(now time.Time, g *consumerGroup) *kerr.Error {
 		switch { // anybody but a member begins a group
 		case g == nil && req.Version >= 9: // Kafka would still have the empty group; clients of both protocols join again by this
 			return kerr.UnknownMemberID
@@ -87,10 +89,10 @@ func (s *Server) offsetCommit(ctx context.Context, c *client, req *kmsg.OffsetCo
 }
 
 // commit makes offsets durable, if check allows it; with a producer they are pending until its transaction ends.
-func (s *Server) commit(ctx context.Context, name string, all []committing, check func(time.Time, *consumerGroup) *kerr.Error, create bool, producer int64) *kerr.Error {
+func (gc *groupCoordinator) commit(ctx context.Context, name string, all []committing, check func(time.Time, *consumerGroup) *kerr.Error, create bool, producer int64) *kerr.Error {
 	var refused *kerr.Error
 	written := make(chan error, 1)
-	err := s.inGroup(ctx, name, create && len(all) > 0, func(now time.Time, g *consumerGroup) {
+	err := gc.inGroup(ctx, name, create && len(all) > 0, func(now time.Time, g *consumerGroup) {
 		if g == nil && len(all) == 0 {
 			written <- nil
 			return
@@ -148,13 +150,13 @@ func (s *Server) commit(ctx context.Context, name string, all []committing, chec
 }
 
 // PendOffsets implements txn.Offsets.
-func (s *Server) PendOffsets(ctx context.Context, req *kmsg.TxnOffsetCommitRequest) *kmsg.TxnOffsetCommitResponse {
-	if is, _ := s.topics().ofSource(req.Group); is {
-		return s.pendPositions(ctx, req)
+func (gc *groupCoordinator) PendOffsets(ctx context.Context, req *kmsg.TxnOffsetCommitRequest) *kmsg.TxnOffsetCommitResponse {
+	if is, _ := gc.view.topics().ofSource(req.Group); is {
+		return gc.pendPositions(ctx, req)
 	}
 	resp := req.ResponseKind().(*kmsg.TxnOffsetCommitResponse)
 	var all []committing
-	topics, now := s.topics(), s.Logs.Time()
+	topics, now := gc.view.topics(), gc.now()
 	for _, t := range req.Topics {
 		r := kmsg.NewTxnOffsetCommitResponseTopic()
 		r.Topic = t.Topic
@@ -167,7 +169,7 @@ func (s *Server) PendOffsets(ctx context.Context, req *kmsg.TxnOffsetCommitReque
 		}
 		resp.Topics = append(resp.Topics, r)
 	}
-	err := s.commit(ctx, req.Group, all, func(now time.Time, g *consumerGroup) *kerr.Error {
+	err := gc.commit(ctx, req.Group, all, func(now time.Time, g *consumerGroup) *kerr.Error {
 		if g == nil {
 			return kerr.IllegalGeneration
 		}
@@ -184,9 +186,9 @@ func (s *Server) PendOffsets(ctx context.Context, req *kmsg.TxnOffsetCommitReque
 }
 
 // EndOffsets implements txn.Offsets.
-func (s *Server) EndOffsets(ctx context.Context, name string, producer int64, commit bool) error {
+func (gc *groupCoordinator) EndOffsets(ctx context.Context, name string, producer int64, commit bool) error {
 	written := make(chan error, 1)
-	err := s.inGroup(ctx, name, false, func(now time.Time, g *consumerGroup) {
+	err := gc.inGroup(ctx, name, false, func(now time.Time, g *consumerGroup) {
 		if g == nil || len(g.pending[producer]) == 0 {
 			written <- nil
 			return
@@ -238,12 +240,12 @@ func (s *Server) EndOffsets(ctx context.Context, name string, producer int64, co
 	}
 }
 
-// offsetFetch tells where groups go on. Until version 7 a request is about one group.
-func (s *Server) offsetFetch(ctx context.Context, c *client, req *kmsg.OffsetFetchRequest) *kmsg.OffsetFetchResponse {
+// offsetFetch returns committed offsets. Up to version 7, a request names one group.
+func (gc *groupCoordinator) offsetFetch(ctx context.Context, c *client, req *kmsg.OffsetFetchRequest) *kmsg.OffsetFetchResponse {
 	resp := req.ResponseKind().(*kmsg.OffsetFetchResponse)
 	if req.Version >= 8 {
 		for _, g := range req.Groups {
-			resp.Groups = append(resp.Groups, s.fetchOffsets(ctx, c, g, req.Version, req.RequireStable))
+			resp.Groups = append(resp.Groups, gc.fetchOffsets(ctx, c, g, req.Version, req.RequireStable))
 		}
 		return resp
 	}
@@ -257,7 +259,7 @@ func (s *Server) offsetFetch(ctx context.Context, c *client, req *kmsg.OffsetFet
 		qt.Topic, qt.Partitions = t.Topic, t.Partitions
 		q.Topics = append(q.Topics, qt)
 	}
-	r := s.fetchOffsets(ctx, c, q, req.Version, req.RequireStable)
+	r := gc.fetchOffsets(ctx, c, q, req.Version, req.RequireStable)
 	resp.ErrorCode = r.ErrorCode
 	if r.ErrorCode != 0 && req.Version < 2 { // there the partitions bear it
 		for _, t := range q.Topics {
@@ -290,20 +292,20 @@ func noOffset(partition int32, code int16) kmsg.OffsetFetchResponseGroupTopicPar
 	return r
 }
 
-// fetchOffsets answers for one group; without topics for all that it has.
-func (s *Server) fetchOffsets(ctx context.Context, c *client, q kmsg.OffsetFetchRequestGroup, version int16, stable bool) kmsg.OffsetFetchResponseGroup {
+// fetchOffsets returns the offsets of one group. A request without topics gets all of them.
+func (gc *groupCoordinator) fetchOffsets(ctx context.Context, c *client, q kmsg.OffsetFetchRequestGroup, version int16, stable bool) kmsg.OffsetFetchResponseGroup {
 	resp := kmsg.NewOffsetFetchResponseGroup()
 	resp.Group = q.Group
 	// A coordinator that was replaced while it was cut off would return offsets that have since been committed again or reset.
-	if !s.confirmLeadership(ctx) {
+	if !gc.view.confirmLeadership(ctx) {
 		resp.ErrorCode = kerr.CoordinatorNotAvailable.Code
 		return resp
 	}
-	topics := s.topics()
+	topics := gc.view.topics()
 	if is, _ := topics.ofSource(q.Group); is {
-		return s.fetchPositions(ctx, q)
+		return gc.fetchPositions(ctx, q)
 	}
-	err := s.lookAtGroup(ctx, q.Group, func(_ time.Time, g *consumerGroup) {
+	err := gc.lookAtGroup(ctx, q.Group, func(_ time.Time, g *consumerGroup) {
 		if g != nil && g.consumers != nil {
 			if err := g.consumers.Fetch(q.MemberID, q.MemberEpoch); err != nil {
 				resp.ErrorCode = err.Code
@@ -360,4 +362,35 @@ func (g *consumerGroup) fetch(t *topics, at place, stable bool) kmsg.OffsetFetch
 		r.Offset, r.LeaderEpoch, r.Metadata = o.Offset, o.LeaderEpoch, &metadata
 	}
 	return r
+}
+
+// setOffsets commits offsets for a group that this node coordinates. A member would overwrite them with its next commit, so there must be none.
+func (gc *groupCoordinator) setOffsets(ctx context.Context, req *internalv1.SetOffsetsRequest) error {
+	topics := gc.view.topics()
+	all := make([]committing, len(req.Offsets))
+	for i, o := range req.Offsets {
+		offset, code := checkOffset(topics.byName[o.Topic], o.Partition, o.Offset, -1, nil, gc.now())
+		if code != 0 {
+			return fault.New(fault.Unavailable, "the group's coordinator does not know partition %d of topic %q; retry", o.Partition, o.Topic)
+		}
+		all[i] = committing{place{o.Topic, o.Partition}, offset}
+	}
+	refused := gc.commit(access.WithNode(ctx), req.Group, all, func(_ time.Time, g *consumerGroup) *kerr.Error {
+		switch {
+		case g == nil:
+			return kerr.GroupIDNotFound
+		case !g.vacant():
+			return kerr.NonEmptyGroup
+		}
+		return nil
+	}, false, -1)
+	switch refused {
+	case nil:
+		return nil
+	case kerr.GroupIDNotFound:
+		return fault.SQL(fault.NotFound, "42704", "group %q does not exist; SHOW GROUPS lists them", req.Group)
+	case kerr.NonEmptyGroup:
+		return fault.SQL(fault.Conflict, "55006", "group %q has active members; stop its consumers before you reset its offsets", req.Group)
+	}
+	return fault.Wrap(fault.Unavailable, refused, "the coordinator of group %q is unavailable; retry", req.Group)
 }

@@ -16,8 +16,8 @@ import (
 
 // upgrade has the coordinator assign the group's partitions from now on. It reports whether it can: whether all members are consumers, and not too many.
 func (g *consumerGroup) upgrade(now time.Time) bool {
-	s, rec := g.lead.srv, g.members.Record()
-	if len(rec.Members) >= s.consumersConfig.MaxMembers {
+	gc, rec := g.lead.coord, g.members.Record()
+	if len(rec.Members) >= gc.consumersConfig.MaxMembers {
 		return false
 	}
 	var members []consumers.Member
@@ -25,31 +25,31 @@ func (g *consumerGroup) upgrade(now time.Time) bool {
 		if rec.ProtocolType != group.Consumers || len(m.Protocols) == 0 {
 			return false
 		}
-		h, ok := s.fromClassic(m.Protocols[0].Metadata)
+		h, ok := gc.fromClassic(m.Protocols[0].Metadata)
 		if !ok {
 			return false
 		}
 		h.Member, h.Instance, h.Client, h.Host = m.Id, m.Instance, m.Client, m.Host
 		h.Rebalance, h.Classic = time.Duration(m.RebalanceMs)*time.Millisecond, &consumers.Classic{Session: time.Duration(m.SessionMs) * time.Millisecond}
-		members = append(members, consumers.Member{Heartbeat: h, Has: s.topics().partitions(group.Assigned(m.Assignment))})
+		members = append(members, consumers.Member{Heartbeat: h, Has: gc.view.topics().partitions(group.Assigned(m.Assignment))})
 	}
-	g.consumers = consumers.Upgrade(s.consumersConfigOf(g.name), g.saveConsumers, rec.Generation, members, now)
+	g.consumers = consumers.Upgrade(gc.consumersConfigOf(g.name), g.saveConsumers, rec.Generation, members, now)
 	g.members.Drop(kerr.RebalanceInProgress) // who waits for a generation joins again
-	g.members = group.New(s.groupConfig, g.save)
+	g.members = group.New(gc.groupConfig, g.save)
 	return true
 }
 
 // becomeClassic has the members assign the partitions again, when nobody is left for whom the coordinator does.
 func (g *consumerGroup) becomeClassic(now time.Time) {
 	if g.consumers != nil && g.consumers.Len() == 0 {
-		g.members = group.New(g.lead.srv.groupConfig, g.save)
+		g.members = group.New(g.lead.coord.groupConfig, g.save)
 		g.members.Restore(&internalv1.GroupRecord{Generation: g.consumers.Epoch(), EmptySinceMs: g.consumers.EmptySince().UnixMilli()}, now)
 		g.consumers = nil
 	}
 }
 
-// fromClassic reads what a member of the classic protocol says of itself as it joins.
-func (s *Server) fromClassic(metadata []byte) (h consumers.Heartbeat, ok bool) {
+// fromClassic converts the subscription with which a member of the classic protocol joins.
+func (gc *groupCoordinator) fromClassic(metadata []byte) (h consumers.Heartbeat, ok bool) {
 	var m kmsg.ConsumerMemberMetadata
 	if m.ReadFrom(metadata) != nil {
 		return h, false
@@ -59,7 +59,7 @@ func (s *Server) fromClassic(metadata []byte) (h consumers.Heartbeat, ok bool) {
 		owned[t.Topic] = t.Partitions
 	}
 	return consumers.Heartbeat{
-		Epoch: consumers.Joins, Rack: m.Rack, Names: append([]string{}, m.Topics...), Owned: append([]consumers.Partition{}, s.topics().partitions(owned)...),
+		Epoch: consumers.Joins, Rack: m.Rack, Names: append([]string{}, m.Topics...), Owned: append([]consumers.Partition{}, gc.view.topics().partitions(owned)...),
 	}, true
 }
 
@@ -77,9 +77,9 @@ func (t *topics) partitions(byTopic map[string][]int32) (out []consumers.Partiti
 
 // joinConsumers has a member of the classic protocol join a group whose partitions the coordinator assigns.
 func (g *consumerGroup) joinConsumers(now time.Time, c *client, q group.Join, reply func(group.JoinReply)) {
-	s := g.lead.srv
+	gc := g.lead.coord
 	refuse := func(err *kerr.Error) { reply(group.JoinReply{Err: err, Member: q.Member, Generation: -1}) }
-	if q.Session < s.groupConfig.MinSession || q.Session > s.groupConfig.MaxSession {
+	if q.Session < gc.groupConfig.MinSession || q.Session > gc.groupConfig.MaxSession {
 		refuse(kerr.InvalidSessionTimeout)
 		return
 	}
@@ -87,7 +87,7 @@ func (g *consumerGroup) joinConsumers(now time.Time, c *client, q group.Join, re
 		refuse(kerr.InconsistentGroupProtocol)
 		return
 	}
-	h, ok := s.fromClassic(q.Protocols[0].Metadata)
+	h, ok := gc.fromClassic(q.Protocols[0].Metadata)
 	if !ok {
 		refuse(kerr.InconsistentGroupProtocol)
 		return
@@ -99,7 +99,7 @@ func (g *consumerGroup) joinConsumers(now time.Time, c *client, q group.Join, re
 		}
 	}
 	h.Instance, h.Client, h.Host, h.Rebalance, h.Classic = q.Instance, q.Client, q.Host, q.Rebalance, &consumers.Classic{Session: q.Session}
-	g.consumers.Heartbeat(now, h, visible{s.topics(), c}, func(r consumers.Reply) {
+	g.consumers.Heartbeat(now, h, visible{gc.view.topics(), c}, func(r consumers.Reply) {
 		if r.Err != nil {
 			refuse(r.Err.Code)
 			return
@@ -116,7 +116,7 @@ func (g *consumerGroup) syncConsumers(now time.Time, q group.Sync) group.SyncRep
 		return group.SyncReply{Err: err}
 	}
 	var a kmsg.ConsumerMemberAssignment
-	for _, t := range g.lead.srv.topics().assignment(partitions).TopicPartitions {
+	for _, t := range g.lead.coord.view.topics().assignment(partitions).TopicPartitions {
 		a.Topics = append(a.Topics, kmsg.ConsumerMemberAssignmentTopic{Topic: t.Topic, Partitions: t.Partitions})
 	}
 	return group.SyncReply{ProtocolType: group.Consumers, Protocol: q.Protocol, Assignment: a.AppendTo(nil)}

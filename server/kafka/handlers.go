@@ -10,103 +10,111 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 )
 
-// api is one kind of request: the versions that Kafka 4.3 takes, what a client needs for it, and who answers it. run blocks until the answer is there; a
-// nil answer ends the connection.
+// api describes one type of request: the versions that Kafka 4.3 accepts, the privileges that it needs, and its handler. run blocks until the response
+// is ready. A nil response closes the connection.
 type api struct {
 	min, max int16
-	rule     rule // none: nobody may
-	run      func(s *Server, ctx context.Context, c *client, req kmsg.Request) kmsg.Response
+	rule     rule // the zero rule denies the request
+	run      func(ctx context.Context, conn *conn, c *client, req kmsg.Request) kmsg.Response
 }
 
-// on enters a handler with the range of versions that a broker of Kafka 4.3 advertises.
+// on returns the api for a handler, with the range of versions that a broker of Kafka 4.3 advertises.
 func on[Q kmsg.Request, R interface {
 	comparable
 	kmsg.Response
-}](from, to int16, needs rule, fn func(*Server, context.Context, *client, Q) R) api {
-	return api{min: from, max: to, rule: needs, run: func(s *Server, ctx context.Context, c *client, req kmsg.Request) kmsg.Response {
+}](from, to int16, needs rule, fn func(context.Context, *client, Q) R) api {
+	return api{min: from, max: to, rule: needs, run: func(ctx context.Context, _ *conn, c *client, req kmsg.Request) kmsg.Response {
 		var none R
-		if resp := fn(s, ctx, c, req.(Q)); resp != none {
+		if resp := fn(ctx, c, req.(Q)); resp != none {
 			return resp
 		}
 		return nil
 	}}
 }
 
-// handlers has every request that is served. Those of a connection are served one after the other, but for Produce, of which several are under
-// way at once (see conn.produce).
-func handlers() map[int16]api {
+// onLogin is on for a step of authentication. Only such a handler receives the whole connection, whose identity it changes.
+func onLogin[Q kmsg.Request, R kmsg.Response](from, to int16, fn func(*conn, context.Context, Q) R) api {
+	return api{min: from, max: to, rule: anybody, run: func(ctx context.Context, conn *conn, _ *client, req kmsg.Request) kmsg.Response {
+		return fn(conn, ctx, req.(Q))
+	}}
+}
+
+// handlerTable returns the supported requests. A connection's requests are served one at a time, except that several Produce requests can be in progress (see
+// conn.produce).
+func (s *Server) handlerTable() map[int16]api {
+	p := s.parts
 	return map[int16]api{
 		// Records.
 		kmsg.Produce.Int16():              {min: 0, max: 13, rule: writes}, // see conn.produce
-		kmsg.Fetch.Int16():                on(4, 18, reads, (*Server).fetch),
-		kmsg.ListOffsets.Int16():          on(1, 11, reads, (*Server).listOffsets),
-		kmsg.Metadata.Int16():             on(0, 13, sees, (*Server).metadata),
-		kmsg.ApiVersions.Int16():          on(0, 4, anybody, (*Server).apiVersions),
-		kmsg.OffsetForLeaderEpoch.Int16(): on(2, 4, reads, (*Server).offsetForLeaderEpoch),
+		kmsg.Fetch.Int16():                on(4, 18, reads, p.fetch),
+		kmsg.ListOffsets.Int16():          on(1, 11, reads, p.offsets.listOffsets),
+		kmsg.Metadata.Int16():             on(0, 13, sees, p.metadata.metadata),
+		kmsg.ApiVersions.Int16():          on(0, 4, anybody, s.apiVersions),
+		kmsg.OffsetForLeaderEpoch.Int16(): on(2, 4, reads, p.offsets.offsetForLeaderEpoch),
 
 		// Groups.
-		kmsg.FindCoordinator.Int16(): on(0, 6, loggedIn, (*Server).findCoordinator),
-		kmsg.JoinGroup.Int16():       on(0, 9, loggedIn, (*Server).joinGroup),
-		kmsg.SyncGroup.Int16():       on(0, 5, loggedIn, (*Server).syncGroup),
-		kmsg.Heartbeat.Int16():       on(0, 4, loggedIn, (*Server).heartbeat),
-		kmsg.LeaveGroup.Int16():      on(0, 5, loggedIn, (*Server).leaveGroup),
-		kmsg.OffsetCommit.Int16():    on(2, 10, reads, (*Server).offsetCommit),
-		kmsg.OffsetFetch.Int16():     on(1, 10, reads, (*Server).offsetFetch),
-		kmsg.DescribeGroups.Int16():  on(0, 6, loggedIn, (*Server).describeGroups),
-		kmsg.ListGroups.Int16():      on(0, 5, loggedIn, (*Server).listGroups),
-		kmsg.DeleteGroups.Int16():    on(0, 2, loggedIn, (*Server).deleteGroups),
-		kmsg.OffsetDelete.Int16():    on(0, 0, reads, (*Server).offsetDelete),
+		kmsg.FindCoordinator.Int16(): on(0, 6, loggedIn, p.metadata.findCoordinator),
+		kmsg.JoinGroup.Int16():       on(0, 9, loggedIn, p.groups.joinGroup),
+		kmsg.SyncGroup.Int16():       on(0, 5, loggedIn, p.groups.syncGroup),
+		kmsg.Heartbeat.Int16():       on(0, 4, loggedIn, p.groups.heartbeat),
+		kmsg.LeaveGroup.Int16():      on(0, 5, loggedIn, p.groups.leaveGroup),
+		kmsg.OffsetCommit.Int16():    on(2, 10, reads, p.groups.offsetCommit),
+		kmsg.OffsetFetch.Int16():     on(1, 10, reads, p.groups.offsetFetch),
+		kmsg.DescribeGroups.Int16():  on(0, 6, loggedIn, p.groups.describeGroups),
+		kmsg.ListGroups.Int16():      on(0, 5, loggedIn, p.groups.listGroups),
+		kmsg.DeleteGroups.Int16():    on(0, 2, loggedIn, p.groupAdmin.deleteGroups),
+		kmsg.OffsetDelete.Int16():    on(0, 0, reads, p.groups.offsetDelete),
 
-		kmsg.ConsumerGroupHeartbeat.Int16(): on(0, 1, reads, (*Server).consumerGroupHeartbeat),
-		kmsg.ConsumerGroupDescribe.Int16():  on(0, 1, loggedIn, (*Server).consumerGroupDescribe),
+		kmsg.ConsumerGroupHeartbeat.Int16(): on(0, 1, reads, p.groups.consumerGroupHeartbeat),
+		kmsg.ConsumerGroupDescribe.Int16():  on(0, 1, loggedIn, p.groups.consumerGroupDescribe),
 
 		// Share groups.
-		kmsg.ShareGroupHeartbeat.Int16():       on(1, 1, reads, (*Server).shareGroupHeartbeat),
-		kmsg.ShareGroupDescribe.Int16():        on(1, 1, loggedIn, (*Server).shareGroupDescribe),
-		kmsg.ShareFetch.Int16():                on(1, 2, reads, (*Server).shareFetch),
-		kmsg.ShareAcknowledge.Int16():          on(1, 2, reads, (*Server).shareAcknowledge),
-		kmsg.DescribeShareGroupOffsets.Int16(): on(0, 1, sees, (*Server).describeShareGroupOffsets),
-		kmsg.AlterShareGroupOffsets.Int16():    on(0, 0, reads, (*Server).alterShareGroupOffsets),
-		kmsg.DeleteShareGroupOffsets.Int16():   on(0, 0, reads, (*Server).deleteShareGroupOffsets),
+		kmsg.ShareGroupHeartbeat.Int16():       on(1, 1, reads, p.shares.shareGroupHeartbeat),
+		kmsg.ShareGroupDescribe.Int16():        on(1, 1, loggedIn, p.shares.shareGroupDescribe),
+		kmsg.ShareFetch.Int16():                on(1, 2, reads, p.shareFetches.shareFetch),
+		kmsg.ShareAcknowledge.Int16():          on(1, 2, reads, p.shareFetches.shareAcknowledge),
+		kmsg.DescribeShareGroupOffsets.Int16(): on(0, 1, sees, p.shares.describeShareGroupOffsets),
+		kmsg.AlterShareGroupOffsets.Int16():    on(0, 0, reads, p.shares.alterShareGroupOffsets),
+		kmsg.DeleteShareGroupOffsets.Int16():   on(0, 0, reads, p.shares.deleteShareGroupOffsets),
 
 		// Transactions.
-		kmsg.InitProducerID.Int16():       on(0, 5, loggedIn, (*Server).initProducerID),
-		kmsg.AddPartitionsToTxn.Int16():   on(0, 5, writes, (*Server).addPartitionsToTxn),
-		kmsg.AddOffsetsToTxn.Int16():      on(0, 4, loggedIn, (*Server).addOffsetsToTxn),
-		kmsg.TxnOffsetCommit.Int16():      on(0, 5, reads, (*Server).txnOffsetCommit),
-		kmsg.EndTxn.Int16():               on(0, 5, loggedIn, (*Server).endTxn),
-		kmsg.DescribeProducers.Int16():    on(0, 0, reads, (*Server).describeProducers),
-		kmsg.DescribeTransactions.Int16(): on(0, 0, loggedIn, (*Server).describeTransactions),
-		kmsg.ListTransactions.Int16():     on(0, 2, loggedIn, (*Server).listTransactions),
+		kmsg.InitProducerID.Int16():       on(0, 5, loggedIn, p.transactions.initProducerID),
+		kmsg.AddPartitionsToTxn.Int16():   on(0, 5, writes, p.transactions.addPartitionsToTxn),
+		kmsg.AddOffsetsToTxn.Int16():      on(0, 4, loggedIn, p.transactions.addOffsetsToTxn),
+		kmsg.TxnOffsetCommit.Int16():      on(0, 5, reads, p.participant.txnOffsetCommit),
+		kmsg.EndTxn.Int16():               on(0, 5, loggedIn, p.transactions.endTxn),
+		kmsg.DescribeProducers.Int16():    on(0, 0, reads, p.produce.describeProducers),
+		kmsg.DescribeTransactions.Int16(): on(0, 0, loggedIn, p.transactions.describeTransactions),
+		kmsg.ListTransactions.Int16():     on(0, 2, loggedIn, p.transactions.listTransactions),
 
 		// Administration.
-		kmsg.CreateTopics.Int16():               on(2, 7, creates, (*Server).createTopics),
-		kmsg.DeleteTopics.Int16():               on(1, 6, owns, (*Server).deleteTopics),
-		kmsg.DeleteRecords.Int16():              on(0, 2, owns, (*Server).deleteRecords),
-		kmsg.CreatePartitions.Int16():           on(0, 3, owns, (*Server).createPartitions),
-		kmsg.DescribeConfigs.Int16():            on(1, 4, sees, (*Server).describeConfigs),
-		kmsg.AlterConfigs.Int16():               on(0, 2, owns, (*Server).alterConfigs),
-		kmsg.IncrementalAlterConfigs.Int16():    on(0, 1, owns, (*Server).incrementalAlterConfigs),
-		kmsg.ListConfigResources.Int16():        on(0, 1, sees, (*Server).listConfigResources),
-		kmsg.DescribeCluster.Int16():            on(0, 2, loggedIn, (*Server).describeCluster),
-		kmsg.DescribeLogDirs.Int16():            on(1, 5, observes, (*Server).describeLogDirs),
-		kmsg.AlterReplicaLogDirs.Int16():        on(1, 2, commands, (*Server).alterReplicaLogDirs),
-		kmsg.DescribeTopicPartitions.Int16():    on(0, 0, sees, (*Server).describeTopicPartitions),
-		kmsg.AlterPartitionAssignments.Int16():  on(0, 1, commands, (*Server).alterPartitionAssignments),
-		kmsg.ListPartitionReassignments.Int16(): on(0, 0, observes, (*Server).listPartitionReassignments),
-		kmsg.ElectLeaders.Int16():               on(0, 2, commands, (*Server).electLeaders),
-		kmsg.DescribeQuorum.Int16():             on(0, 2, observes, (*Server).describeQuorum),
+		kmsg.CreateTopics.Int16():               on(2, 7, creates, p.topicAdmin.createTopics),
+		kmsg.DeleteTopics.Int16():               on(1, 6, owns, p.topicAdmin.deleteTopics),
+		kmsg.DeleteRecords.Int16():              on(0, 2, owns, p.topicAdmin.deleteRecords),
+		kmsg.CreatePartitions.Int16():           on(0, 3, owns, p.topicAdmin.createPartitions),
+		kmsg.DescribeConfigs.Int16():            on(1, 4, sees, p.configAdmin.describeConfigs),
+		kmsg.AlterConfigs.Int16():               on(0, 2, owns, p.configAdmin.alterConfigs),
+		kmsg.IncrementalAlterConfigs.Int16():    on(0, 1, owns, p.configAdmin.incrementalAlterConfigs),
+		kmsg.ListConfigResources.Int16():        on(0, 1, sees, p.configAdmin.listConfigResources),
+		kmsg.DescribeCluster.Int16():            on(0, 2, loggedIn, p.metadata.describeCluster),
+		kmsg.DescribeLogDirs.Int16():            on(1, 5, observes, p.clusterAdmin.describeLogDirs),
+		kmsg.AlterReplicaLogDirs.Int16():        on(1, 2, commands, p.clusterAdmin.alterReplicaLogDirs),
+		kmsg.DescribeTopicPartitions.Int16():    on(0, 0, sees, p.clusterAdmin.describeTopicPartitions),
+		kmsg.AlterPartitionAssignments.Int16():  on(0, 1, commands, p.clusterAdmin.alterPartitionAssignments),
+		kmsg.ListPartitionReassignments.Int16(): on(0, 0, observes, p.clusterAdmin.listPartitionReassignments),
+		kmsg.ElectLeaders.Int16():               on(0, 2, commands, p.clusterAdmin.electLeaders),
+		kmsg.DescribeQuorum.Int16():             on(0, 2, observes, p.clusterAdmin.describeQuorum),
 
 		// Who may do what, and how much.
-		kmsg.SASLHandshake.Int16():                on(0, 1, anybody, (*Server).saslHandshake),
-		kmsg.SASLAuthenticate.Int16():             on(0, 2, anybody, (*Server).saslAuthenticate),
-		kmsg.DescribeACLs.Int16():                 on(1, 3, observes, (*Server).describeACLs),
-		kmsg.CreateACLs.Int16():                   on(1, 3, statements, (*Server).createACLs),
-		kmsg.DeleteACLs.Int16():                   on(1, 3, statements, (*Server).deleteACLs),
-		kmsg.DescribeClientQuotas.Int16():         on(0, 1, observes, (*Server).describeClientQuotas),
-		kmsg.AlterClientQuotas.Int16():            on(0, 1, commands, (*Server).alterClientQuotas),
-		kmsg.DescribeUserSCRAMCredentials.Int16(): on(0, 0, observes, (*Server).describeUserSCRAMCredentials),
-		kmsg.AlterUserSCRAMCredentials.Int16():    on(0, 0, statements, (*Server).alterUserSCRAMCredentials),
+		kmsg.SASLHandshake.Int16():                onLogin(0, 1, (*conn).saslHandshake),
+		kmsg.SASLAuthenticate.Int16():             onLogin(0, 2, (*conn).saslAuthenticate),
+		kmsg.DescribeACLs.Int16():                 on(1, 3, observes, p.securityAdmin.describeACLs),
+		kmsg.CreateACLs.Int16():                   on(1, 3, statements, p.securityAdmin.createACLs),
+		kmsg.DeleteACLs.Int16():                   on(1, 3, statements, p.securityAdmin.deleteACLs),
+		kmsg.DescribeClientQuotas.Int16():         on(0, 1, observes, p.securityAdmin.describeClientQuotas),
+		kmsg.AlterClientQuotas.Int16():            on(0, 1, commands, p.securityAdmin.alterClientQuotas),
+		kmsg.DescribeUserSCRAMCredentials.Int16(): on(0, 0, observes, p.securityAdmin.describeUserSCRAMCredentials),
+		kmsg.AlterUserSCRAMCredentials.Int16():    on(0, 0, statements, p.securityAdmin.alterUserSCRAMCredentials),
 	}
 }
 

@@ -231,7 +231,7 @@ func (k *kit) create(def *internalv1.StreamDef) *topic {
 	if _, err := k.Propose(k.t.Context(), &internalv1.Command{Op: &internalv1.Command_CreateStream{CreateStream: &internalv1.CreateStream{Def: def}}}); err != nil {
 		k.t.Fatal(err)
 	}
-	return k.srv.topics().byName[def.Stream.Name]
+	return k.srv.view.topics().byName[def.Stream.Name]
 }
 
 // RequestTick implements partition.Coordinator.

@@ -17,7 +17,7 @@ func TestLaggingCoordinatorKeepsUnknownPartitions(t *testing.T) {
 	old := k.state.Load()
 	later := k.create(raw("later")).def.Stream.Id
 
-	lagging := &Server{Deps: Deps{Self: "n1", Catalog: fixedCatalog{state: old}}}
+	lagging := &transactionCoordinator{view: &clusterView{self: "n1", Catalog: fixedCatalog{state: old}}}
 	req := &internalv1.EndTransactionRequest{Commit: true, Partitions: []*txn.Partition{{Stream: dropped}, {Stream: later}, {Stream: known, Partition: kitPartitions}}}
 	rest := lagging.endTransaction(t.Context(), req, time.Second).Partitions
 	if len(rest) != 2 || rest[0].Stream != later || rest[1].Stream != known {

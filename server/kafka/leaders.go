@@ -29,19 +29,19 @@ func brokerOf(m *internalv1.Member) broker {
 
 // leaders collects who leads the partitions that a request has sought here in vain, so that the client can go there at once.
 type leaders struct {
-	s       *Server
+	view    *clusterView
 	brokers []broker // of those that were found
 }
 
 // of returns a partition's leader and epoch; -1 and -1 while there is none but this node.
 func (l *leaders) of(name string, id topicID, i int32) (leader, epoch int32) {
-	all := l.s.topics()
+	all := l.view.topics()
 	t := all.find(name, id)
 	if t == nil || !t.has(i) {
 		return -1, -1
 	}
 	m := all.brokers[ids.NodeID(t.config(int(i)).Primary)]
-	if m == nil || m.Id == string(l.s.Self) {
+	if m == nil || m.Id == string(l.view.self) {
 		return -1, -1
 	}
 	if !slices.ContainsFunc(l.brokers, func(b broker) bool { return b.id == m.Broker }) {

@@ -33,7 +33,7 @@ func (c *conn) mechanisms() []string {
 	all := []string{string(access.SHA256), string(access.SHA512)}
 	if c.encrypted != nil || c.local() {
 		all = append(all, plainMechanism)
-		if len(c.srv.Policy().Providers()) > 0 {
+		if len(c.srv.view.Policy().Providers()) > 0 {
 			all = append(all, bearerMechanism)
 		}
 	}
@@ -46,8 +46,8 @@ func (c *conn) local() bool {
 	return err == nil && at.Addr().Unmap().IsLoopback()
 }
 
-// saslHandshake begins a login. Who has logged in may do it again, to stay.
-func (s *Server) saslHandshake(_ context.Context, c *client, req *kmsg.SASLHandshakeRequest) *kmsg.SASLHandshakeResponse {
+// saslHandshake begins authentication. An authenticated client may repeat it to renew its session.
+func (c *conn) saslHandshake(_ context.Context, req *kmsg.SASLHandshakeRequest) *kmsg.SASLHandshakeResponse {
 	resp := req.ResponseKind().(*kmsg.SASLHandshakeResponse)
 	resp.SupportedMechanisms = c.mechanisms()
 	if !slices.Contains(resp.SupportedMechanisms, req.Mechanism) {
@@ -67,8 +67,8 @@ func (s *Server) saslHandshake(_ context.Context, c *client, req *kmsg.SASLHands
 	return resp
 }
 
-// saslAuthenticate goes on with a login. One that fails ends the connection, once the client has heard why.
-func (s *Server) saslAuthenticate(ctx context.Context, c *client, req *kmsg.SASLAuthenticateRequest) *kmsg.SASLAuthenticateResponse {
+// saslAuthenticate continues authentication. After a failure, the connection is closed once the client has the error.
+func (c *conn) saslAuthenticate(ctx context.Context, req *kmsg.SASLAuthenticateRequest) *kmsg.SASLAuthenticateResponse {
 	resp := req.ResponseKind().(*kmsg.SASLAuthenticateResponse)
 	if c.login == nil || c.login.bare {
 		c.leaves = true
@@ -83,7 +83,7 @@ func (s *Server) saslAuthenticate(ctx context.Context, c *client, req *kmsg.SASL
 		return resp
 	}
 	if user := c.identity.Load().User; user != nil && c.login == nil { // the client then reauthenticates in time
-		resp.SessionLifetimeMillis = max(1, user.Expires/1000-s.Policy().Time().UnixMilli())
+		resp.SessionLifetimeMillis = max(1, user.Expires/1000-c.srv.view.Policy().Time().UnixMilli())
 	}
 	resp.SASLAuthBytes = answer
 	return resp
@@ -114,11 +114,11 @@ func (c *conn) plainLogin(ctx context.Context, message string) (string, *access.
 		return "", nil, fault.New(fault.Unauthenticated, "PLAIN authentication requires a user name and a password, and does not support acting as another user")
 	}
 	from, name, password := c.socket.RemoteAddr().String(), parts[1], parts[2]
-	if !c.srv.Policy().IsToken(password) {
-		who, err := c.srv.Logins.Password(ctx, from, name, password)
+	if !c.srv.view.Policy().IsToken(password) {
+		who, err := c.srv.logins.Password(ctx, from, name, password)
 		return "", &who, err
 	}
-	who, err := c.srv.Logins.Token(ctx, from, password)
+	who, err := c.srv.logins.Token(ctx, from, password)
 	if err == nil && who.How != access.Unasked && who.User == nil && who.Name != name {
 		err = fault.New(fault.Unauthenticated, "the token does not belong to user %q", name)
 	}
@@ -129,7 +129,7 @@ func (c *conn) plainLogin(ctx context.Context, message string) (string, *access.
 func (c *conn) bearerLogin(ctx context.Context, message string) (string, *access.Identity, error) {
 	for pair := range strings.SplitSeq(message, "\x01") {
 		if key, token, _ := strings.Cut(pair, " "); strings.EqualFold(key, "auth=Bearer") {
-			who, err := c.srv.Logins.Token(ctx, c.socket.RemoteAddr().String(), strings.TrimSpace(token))
+			who, err := c.srv.logins.Token(ctx, c.socket.RemoteAddr().String(), strings.TrimSpace(token))
 			return "", &who, err
 		}
 	}
@@ -138,13 +138,13 @@ func (c *conn) bearerLogin(ctx context.Context, message string) (string, *access
 
 // scramLogin returns the steps of RFC 5802.
 func (c *conn) scramLogin(m access.Mechanism) func(context.Context, string) (string, *access.Identity, error) {
-	if c.srv.Policy().Open() {
+	if c.srv.view.Policy().Open() {
 		return c.openLogin(m)
 	}
 	var talk *access.Conversation
 	return func(ctx context.Context, message string) (answer string, who *access.Identity, err error) {
 		if talk == nil {
-			talk = c.srv.Logins.ConverseKafka(c.socket.RemoteAddr().String(), m)
+			talk = c.srv.logins.ConverseKafka(c.socket.RemoteAddr().String(), m)
 		}
 		answer, done, err := talk.Step(ctx, message)
 		if err != nil || !done {
@@ -160,7 +160,7 @@ func (c *conn) openLogin(m access.Mechanism) func(context.Context, string) (stri
 	var name string
 	talk := access.NewKafkaExchange(m, func(said string) (access.Verifier, error) {
 		name = said
-		v, ok := c.srv.credential(m, name)
+		v, ok := c.srv.view.credential(m, name)
 		if !ok {
 			return v, fault.New(fault.Unauthenticated, "authentication is off in this cluster, but %s requires a stored password, and user %q has none; set one "+
 				"(kafka-configs --entity-type users, or CREATE ROLE ... PASSWORD), use PLAIN, or connect without SASL", m, name)
@@ -175,7 +175,7 @@ func (c *conn) openLogin(m access.Mechanism) func(context.Context, string) (stri
 		case !talk.Valid():
 			return answer, nil, nil
 		}
-		who, err := c.srv.Logins.Open(c.socket.RemoteAddr().String(), name)
+		who, err := c.srv.logins.Open(c.socket.RemoteAddr().String(), name)
 		return answer, &who, err
 	}
 }

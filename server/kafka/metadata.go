@@ -7,11 +7,14 @@ import (
 	"math"
 	"regexp"
 	"slices"
+	"sync/atomic"
 	"time"
+	"unicode/utf8"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/cluster/journal"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/internaltable"
@@ -28,34 +31,45 @@ var topicName = regexp.MustCompile(`^[A-Za-z0-9._-]{1,249}$`)
 
 func validTopic(name string) bool { return topicName.MatchString(name) && name != "." && name != ".." }
 
-// metadata tells which brokers and topics there are, and makes topics that a client asks for.
-func (s *Server) metadata(ctx context.Context, c *client, req *kmsg.MetadataRequest) *kmsg.MetadataResponse {
+// metadataService directs clients to brokers, leaders and coordinators. It also creates the topics that a client's first request implies.
+type metadataService struct {
+	view       *clusterView
+	proposer   *proposer
+	journal    *journal.Journal
+	viewTopics ViewTopics
+	log        *clientLog
+
+	complete atomic.Bool // the other nodes have had time to register
+}
+
+// metadata lists the brokers and topics, and creates missing topics if the client allows that.
+func (s *metadataService) metadata(ctx context.Context, c *client, req *kmsg.MetadataRequest) *kmsg.MetadataResponse {
 	s.awaitBrokers(ctx)
 	resp := req.ResponseKind().(*kmsg.MetadataResponse)
 	var asked []kmsg.MetadataResponseTopic
 	if all := req.Topics == nil || req.Version == 0 && len(req.Topics) == 0; all {
-		for _, t := range c.listed(s.topics()) {
+		for _, t := range c.listed(s.view.topics()) {
 			asked = append(asked, t.describe())
 		}
 	}
 	for _, t := range req.Topics {
-		asked = append(asked, s.describeTopic(ctx, c, t, (req.AllowAutoTopicCreation || req.Version < 4) && s.topics().autoCreates()))
+		asked = append(asked, s.describeTopic(ctx, c, t, (req.AllowAutoTopicCreation || req.Version < 4) && s.view.topics().autoCreates()))
 	}
 	if req.IncludeTopicAuthorizedOperations {
 		for i := range asked {
-			asked[i].AuthorizedOperations = c.topicOperations(s.topics().byID[asked[i].TopicID])
+			asked[i].AuthorizedOperations = c.topicOperations(s.view.topics().byID[asked[i].TopicID])
 		}
 	}
 	if req.IncludeClusterAuthorizedOperations {
 		resp.AuthorizedOperations = c.clusterOperations()
 	}
 	resp.Topics = asked
-	all := s.topics()
+	all := s.view.topics()
 	resp.ClusterID = &all.state.ClusterId
-	resp.ControllerID = all.brokers[s.Self].GetBroker() // every node passes on what the cluster has to agree on
+	resp.ControllerID = all.brokers[s.view.self].GetBroker() // every node passes on what the cluster has to agree on
 	for _, m := range all.members() {
 		// Some clients ask a coordinator whose connections are refused again and again, until its node isn't listed any more.
-		if id := ids.NodeID(m.Id); all.away[id] && id != s.Self {
+		if id := ids.NodeID(m.Id); all.away[id] && id != s.view.self {
 			continue
 		}
 		b, to := brokerOf(m), kmsg.NewMetadataResponseBroker()
@@ -75,8 +89,8 @@ func (t *topics) members() []*internalv1.Member {
 	return out
 }
 
-// awaitBrokers gives the other nodes a moment for their numbers, when the cluster has its first client: it would see only a part of it.
-func (s *Server) awaitBrokers(ctx context.Context) {
+// awaitBrokers waits briefly for the other nodes to register. The cluster's first client would otherwise see only some of the brokers.
+func (s *metadataService) awaitBrokers(ctx context.Context) {
 	if s.complete.Load() {
 		return
 	}
@@ -84,8 +98,8 @@ func (s *Server) awaitBrokers(ctx context.Context) {
 	defer over.Stop()
 	defer s.complete.Store(true)
 	for {
-		changed := s.NextState()
-		if !slices.ContainsFunc(s.State().Members, func(m *internalv1.Member) bool {
+		changed := s.view.NextState()
+		if !slices.ContainsFunc(s.view.State().Members, func(m *internalv1.Member) bool {
 			return m.State == internalv1.MemberState_MEMBER_STATE_ALIVE && m.Broker == 0
 		}) {
 			return
@@ -100,12 +114,12 @@ func (s *Server) awaitBrokers(ctx context.Context) {
 	}
 }
 
-// describeTopic answers for a topic that was asked for by name, or by id.
-func (s *Server) describeTopic(ctx context.Context, c *client, asked kmsg.MetadataRequestTopic, create bool) kmsg.MetadataResponseTopic {
+// describeTopic describes a topic that was requested by name or by ID.
+func (s *metadataService) describeTopic(ctx context.Context, c *client, asked kmsg.MetadataRequestTopic, create bool) kmsg.MetadataResponseTopic {
 	out := kmsg.NewMetadataResponseTopic()
 	out.Topic, out.TopicID = asked.Topic, asked.TopicID
 	if asked.Topic == nil || *asked.Topic == "" && asked.TopicID != (topicID{}) { // Java's clients send an empty name with an id
-		t := s.topics().byID[asked.TopicID]
+		t := s.view.topics().byID[asked.TopicID]
 		switch {
 		case t == nil:
 			out.ErrorCode = kerr.UnknownTopicID.Code
@@ -117,13 +131,13 @@ func (s *Server) describeTopic(ctx context.Context, c *client, asked kmsg.Metada
 		return out
 	}
 	name := *asked.Topic
-	if name == internaltable.ConsumerOffsets && s.topics().byName[name] == nil { // the journal is created by its first use
+	if name == internaltable.ConsumerOffsets && s.view.topics().byName[name] == nil { // the journal is created by its first use
 		if _, _, err := s.journal.Partition(ctx, name); err != nil {
 			out.ErrorCode = kerr.LeaderNotAvailable.Code
 			return out
 		}
 	}
-	t := s.topics().byName[name]
+	t := s.view.topics().byName[name]
 	if c.checkTopic(t, name) != nil {
 		out.ErrorCode = kerr.TopicAuthorizationFailed.Code
 		return out
@@ -135,16 +149,16 @@ func (s *Server) describeTopic(ctx context.Context, c *client, asked kmsg.Metada
 		out.ErrorCode = kerr.TopicAuthorizationFailed.Code
 		return out
 	} else if err != nil {
-		s.complain("a view cannot be read as a topic", "view", name, "err", err)
-	} else if t := s.topics().byName[name]; t != nil {
+		s.log.complain("a view cannot be read as a topic", "view", name, "err", err)
+	} else if t := s.view.topics().byName[name]; t != nil {
 		return t.describe()
 	}
-	switch instead := s.topics().notTopic(name); {
+	switch instead := s.view.topics().notTopic(name); {
 	case !validTopic(name):
 		out.ErrorCode = kerr.InvalidTopicException.Code
 	case instead != "": // a client would ask for an unknown topic again and again
 		out.ErrorCode = kerr.InvalidTopicException.Code
-		s.complain("a Kafka client requested an object that is not a topic", "name", name, "instead", instead)
+		s.log.complain("a Kafka client requested an object that is not a topic", "name", name, "instead", instead)
 	case !create:
 		out.ErrorCode = kerr.UnknownTopicOrPartition.Code
 	case c.checkCreate(name) != nil:
@@ -155,7 +169,7 @@ func (s *Server) describeTopic(ctx context.Context, c *client, asked kmsg.Metada
 		err := s.makeTopic(ctx, name)
 		if out.ErrorCode = kerr.UnknownTopicOrPartition.Code; err != nil && !fault.Retryable(err) && !errors.Is(err, fault.Of(fault.Exists)) {
 			out.ErrorCode = kerr.InvalidTopicException.Code // such as a view of that name
-			s.complain("could not create a topic that a Kafka client requested", "topic", name, "err", err)
+			s.log.complain("could not create a topic that a Kafka client requested", "topic", name, "err", err)
 		}
 	}
 	return out
@@ -195,4 +209,79 @@ func (t *topic) describe() kmsg.MetadataResponseTopic {
 		}
 	}
 	return out
+}
+
+// makeTopic creates a topic on its first use, with as many partitions as the cluster.
+func (s *metadataService) makeTopic(ctx context.Context, name string) error {
+	_, err := s.proposer.proposeForClient(ctx, &internalv1.Command{Op: &internalv1.Command_CreateStream{CreateStream: &internalv1.CreateStream{
+		Def: newTopic(name, 0, nil), IfNotExists: true,
+	}}})
+	return err
+}
+
+// describeCluster lists the brokers.
+func (s *metadataService) describeCluster(ctx context.Context, c *client, req *kmsg.DescribeClusterRequest) *kmsg.DescribeClusterResponse {
+	resp := req.ResponseKind().(*kmsg.DescribeClusterResponse)
+	if req.Version >= 1 && req.EndpointType != 1 {
+		resp.ErrorCode, resp.ErrorMessage = adminError(refuse(kerr.MismatchedEndpointType, "This endpoint is a broker; there are no separate controllers."))
+		return resp
+	}
+	s.awaitBrokers(ctx)
+	all := s.view.topics()
+	resp.ClusterID, resp.ControllerID, resp.EndpointType = all.state.ClusterId, all.brokers[s.view.self].GetBroker(), 1
+	if req.IncludeClusterAuthorizedOperations {
+		resp.ClusterAuthorizedOperations = c.clusterOperations()
+	}
+	for _, m := range all.members() {
+		b, to := brokerOf(m), kmsg.NewDescribeClusterResponseBroker()
+		to.NodeID, to.Host, to.Port, to.Rack = b.id, b.host, b.port, b.rack
+		resp.Brokers = append(resp.Brokers, to)
+	}
+	return resp
+}
+
+// findCoordinator returns the brokers that coordinate groups or transactional IDs.
+func (s *metadataService) findCoordinator(ctx context.Context, _ *client, req *kmsg.FindCoordinatorRequest) *kmsg.FindCoordinatorResponse {
+	resp := req.ResponseKind().(*kmsg.FindCoordinatorResponse)
+	keys := req.CoordinatorKeys
+	if req.Version < 4 {
+		keys = []string{req.CoordinatorKey}
+	}
+	for _, key := range keys {
+		c := kmsg.NewFindCoordinatorResponseCoordinator()
+		c.Key, c.NodeID, c.Port = key, -1, -1
+		b, err := s.coordinatorOf(ctx, req.CoordinatorType, key)
+		if err != nil {
+			c.ErrorCode, c.ErrorMessage = err.Code, &err.Description
+		} else {
+			c.NodeID, c.Host, c.Port = b.id, b.host, b.port
+		}
+		resp.Coordinators = append(resp.Coordinators, c)
+	}
+	if req.Version < 4 {
+		c := resp.Coordinators[0]
+		resp.ErrorCode, resp.ErrorMessage, resp.NodeID, resp.Host, resp.Port = c.ErrorCode, c.ErrorMessage, c.NodeID, c.Host, c.Port
+		resp.Coordinators = nil
+	}
+	return resp
+}
+
+// coordinatorOf returns the broker that coordinates a group (kind 0) or a transactional id (1).
+func (s *metadataService) coordinatorOf(ctx context.Context, kind int8, key string) (broker, *kerr.Error) {
+	switch {
+	case kind != 0 && kind != 1:
+		return broker{}, kerr.InvalidRequest
+	case kind == 0 && (key == "" || !utf8.ValidString(key)):
+		return broker{}, kerr.InvalidGroupID
+	}
+	_, node, err := s.journal.Partition(ctx, key)
+	if err != nil {
+		s.log.complain("the coordinator for Kafka groups and transactions is unavailable", "err", err)
+		return broker{}, kerr.CoordinatorNotAvailable
+	}
+	m := s.view.topics().brokers[node]
+	if m == nil {
+		return broker{}, kerr.CoordinatorNotAvailable
+	}
+	return brokerOf(m), nil
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/recordbatch"
 	"github.com/millrace/millrace/internal/retry"
+	"github.com/millrace/millrace/partition"
 	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/partition/replica"
 	"github.com/millrace/millrace/server/kafka/fetch"
@@ -29,12 +30,18 @@ const (
 // settleWithin is how long a request waits for new leaders to know where their logs end.
 const settleWithin = 500 * time.Millisecond
 
-// settled returns the extent of a log whose leader is here, with an end below which is everything that was ever acknowledged. It waits for that
-// until ctx ends.
-func (s *Server) settled(ctx context.Context, t *topic, i int32, epoch int32) (replica.LogEnd, int16) {
+// offsetService looks up offsets in the logs that this node leads, by time and by leader epoch.
+type offsetService struct {
+	view *clusterView
+	logs *partition.Host
+}
+
+// awaitEnd returns the extent of a log that this node leads. It waits, until ctx ends, for a new leader to establish an end that includes every acknowledged
+// record.
+func (s *offsetService) awaitEnd(ctx context.Context, t *topic, i int32, epoch int32) (replica.LogEnd, int16) {
 	at, stream := t.place(int(i))
 	for {
-		log, err := s.Logs.End(at, stream)
+		log, err := s.logs.End(at, stream)
 		if err != nil {
 			return log, readCode(err)
 		}
@@ -47,23 +54,15 @@ func (s *Server) settled(ctx context.Context, t *topic, i int32, epoch int32) (r
 	}
 }
 
-// confirmLeadership reports whether this node's configuration of the partitions is current. A primary that is cut off does not know that it
-// was replaced. If it told a consumer that its position does not exist, the consumer would reset its offset and repeat or skip records.
-func (s *Server) confirmLeadership(ctx context.Context) bool {
-	ctx, cancel := context.WithTimeout(ctx, settleWithin)
-	defer cancel()
-	return s.Sync(ctx) == nil
-}
-
 // listOffsets finds records by their time, and the ends of logs.
-func (s *Server) listOffsets(ctx context.Context, c *client, req *kmsg.ListOffsetsRequest) *kmsg.ListOffsetsResponse {
+func (s *offsetService) listOffsets(ctx context.Context, c *client, req *kmsg.ListOffsetsRequest) *kmsg.ListOffsetsResponse {
 	ctx, cancel := context.WithTimeout(ctx, settleWithin)
 	defer cancel()
 	resp := req.ResponseKind().(*kmsg.ListOffsetsResponse)
 	for _, t := range req.Topics {
 		out := kmsg.NewListOffsetsResponseTopic()
 		out.Topic = t.Topic
-		topic := s.topics().byName[t.Topic]
+		topic := s.view.topics().byName[t.Topic]
 		refused := c.checkTopic(topic, t.Topic)
 		for i := range t.Partitions {
 			if refused != nil {
@@ -79,14 +78,14 @@ func (s *Server) listOffsets(ctx context.Context, c *client, req *kmsg.ListOffse
 	return resp
 }
 
-func (s *Server) listOffset(ctx context.Context, t *topic, req *kmsg.ListOffsetsRequestTopicPartition, committed bool) kmsg.ListOffsetsResponseTopicPartition {
+func (s *offsetService) listOffset(ctx context.Context, t *topic, req *kmsg.ListOffsetsRequestTopicPartition, committed bool) kmsg.ListOffsetsResponseTopicPartition {
 	out := kmsg.NewListOffsetsResponseTopicPartition()
 	out.Partition = req.Partition
 	if t == nil || !t.has(req.Partition) {
 		out.ErrorCode = kerr.UnknownTopicOrPartition.Code
 		return out
 	}
-	log, code := s.settled(ctx, t, req.Partition, req.CurrentLeaderEpoch)
+	log, code := s.awaitEnd(ctx, t, req.Partition, req.CurrentLeaderEpoch)
 	if code != 0 {
 		out.ErrorCode = code
 		return out
@@ -116,11 +115,11 @@ func (s *Server) listOffset(ctx context.Context, t *topic, req *kmsg.ListOffsets
 		}
 	}
 	p, stream := t.place(int(req.Partition))
-	offset, timestamp, epoch, found, err := s.Logs.OffsetAtTimestamp(p, stream, at)
+	offset, timestamp, epoch, found, err := s.logs.OffsetAtTimestamp(p, stream, at)
 	// The log's maximum includes records that have been removed, or that the client cannot read yet.
 	if req.Timestamp == offsetMaxTimestamp && err == nil && (!found || offset >= end) {
 		if at, err = s.highestTimestamp(ctx, p, stream, log.Start, end); err == nil {
-			offset, timestamp, epoch, found, err = s.Logs.OffsetAtTimestamp(p, stream, at)
+			offset, timestamp, epoch, found, err = s.logs.OffsetAtTimestamp(p, stream, at)
 		}
 	}
 	if err != nil {
@@ -132,9 +131,9 @@ func (s *Server) listOffset(ctx context.Context, t *topic, req *kmsg.ListOffsets
 }
 
 // highestTimestamp scans the records from start up to end for their highest timestamp.
-func (s *Server) highestTimestamp(ctx context.Context, p ids.PartitionID, stream ids.StreamID, start, end ids.Offset) (highest int64, err error) {
+func (s *offsetService) highestTimestamp(ctx context.Context, p ids.PartitionID, stream ids.StreamID, start, end ids.Offset) (highest int64, err error) {
 	var buf []byte
-	err = s.Logs.Read(logformat.NewCursor(p, stream, start), func(b *logformat.Batch) (bool, error) {
+	err = s.logs.Read(logformat.NewCursor(p, stream, start), func(b *logformat.Batch) (bool, error) {
 		switch {
 		case b.BaseOffset >= end, b.Control:
 			return b.BaseOffset < end, ctx.Err()
@@ -157,15 +156,15 @@ func (s *Server) highestTimestamp(ctx context.Context, p ids.PartitionID, stream
 	return highest, err
 }
 
-// offsetForLeaderEpoch tells where the records of an epoch end, by which consumers see whether what they have read is still there.
-func (s *Server) offsetForLeaderEpoch(ctx context.Context, c *client, req *kmsg.OffsetForLeaderEpochRequest) *kmsg.OffsetForLeaderEpochResponse {
+// offsetForLeaderEpoch returns the end offsets of leader epochs, with which consumers detect truncation.
+func (s *offsetService) offsetForLeaderEpoch(ctx context.Context, c *client, req *kmsg.OffsetForLeaderEpochRequest) *kmsg.OffsetForLeaderEpochResponse {
 	ctx, cancel := context.WithTimeout(ctx, settleWithin)
 	defer cancel()
 	resp := req.ResponseKind().(*kmsg.OffsetForLeaderEpochResponse)
 	for _, t := range req.Topics {
 		out := kmsg.NewOffsetForLeaderEpochResponseTopic()
 		out.Topic = t.Topic
-		topic := s.topics().byName[t.Topic]
+		topic := s.view.topics().byName[t.Topic]
 		refused := errorCode(c.checkTopic(topic, t.Topic))
 		for _, p := range t.Partitions {
 			r := kmsg.NewOffsetForLeaderEpochResponseTopicPartition()
@@ -179,23 +178,23 @@ func (s *Server) offsetForLeaderEpoch(ctx context.Context, c *client, req *kmsg.
 	return resp
 }
 
-func (s *Server) epochEnd(ctx context.Context, t *topic, i, current, epoch int32) (int32, int64, int16) {
+func (s *offsetService) epochEnd(ctx context.Context, t *topic, i, current, epoch int32) (int32, int64, int16) {
 	if t == nil || !t.has(i) {
 		return -1, -1, kerr.UnknownTopicOrPartition.Code
 	}
-	if _, code := s.settled(ctx, t, i, current); code != 0 {
+	if _, code := s.awaitEnd(ctx, t, i, current); code != 0 {
 		return -1, -1, code
 	}
 	if epoch < 0 {
 		return -1, -1, 0
 	}
 	at, stream := t.place(int(i))
-	e, end, err := s.Logs.EpochEnd(at, stream, ids.Epoch(epoch))
+	e, end, err := s.logs.EpochEnd(at, stream, ids.Epoch(epoch))
 	if err == nil && e == 0 {
-		if !s.confirmLeadership(ctx) {
+		if !s.view.confirmLeadership(ctx) {
 			return -1, -1, kerr.NotLeaderForPartition.Code
 		}
-		e, end, err = s.Logs.EpochEnd(at, stream, ids.Epoch(epoch))
+		e, end, err = s.logs.EpochEnd(at, stream, ids.Epoch(epoch))
 	}
 	if err != nil {
 		return -1, -1, readCode(err)

@@ -9,9 +9,10 @@ import (
 // A group, or a transactional id, belongs to the role that uses it first, until it is forgotten: so no application disturbs another's, and nobody has to
 // grant anything. Members of that role may use it too, and superusers. What was used while the cluster was open is nobody's, until somebody uses it who may.
 
-// ownerWith returns whose a group or transactional id is once somebody uses it; ok is false when it is another's. Superusers leave it as it is.
-func (s *Server) ownerWith(is access.Identity, owner uint64) (now uint64, ok bool) {
-	p := s.Policy()
+// ownerWith returns the owner of a group or transactional ID after a client has used it. ok is false if it belongs to another role. Use by a superuser does
+// not change the owner.
+func (cv *clusterView) ownerWith(is access.Identity, owner uint64) (now uint64, ok bool) {
+	p := cv.Policy()
 	switch {
 	case p.Standing(is) != nil:
 		return owner, false
@@ -23,8 +24,8 @@ func (s *Server) ownerWith(is access.Identity, owner uint64) (now uint64, ok boo
 	return owner, p.Member(is.Role, owner)
 }
 
-// observes tells whether somebody may see what isn't his.
-func (s *Server) observes(is access.Identity) bool { return s.Policy().Monitor(is, "") == nil }
+// observes reports whether a client may see the objects of other roles.
+func (cv *clusterView) observes(is access.Identity) bool { return cv.Policy().Monitor(is, "") == nil }
 
 // mayUse tells whether somebody may change what a group or transactional id of a name has. Some are the cluster's own.
 func mayUse(is access.Identity, name string) bool {
@@ -33,17 +34,17 @@ func mayUse(is access.Identity, name string) bool {
 
 // admits tells whether somebody may use the group, which makes it his if it was nobody's, or may look at it. The lock is held.
 func (g *consumerGroup) admits(is access.Identity, uses bool) bool {
-	s := g.lead.srv
-	owner, ok := s.ownerWith(is, g.owner)
+	gc := g.lead.coord
+	owner, ok := gc.view.ownerWith(is, g.owner)
 	if ok = ok && (owner == g.owner || g.readableBy(is)); ok && uses {
 		g.owner = owner
 	}
-	return ok || !uses && s.observes(is)
+	return ok || !uses && gc.view.observes(is)
 }
 
 // readableBy tells whether somebody may read all that a group has read: nobody takes a group over that he has nothing to do with.
 func (g *consumerGroup) readableBy(is access.Identity) bool {
-	p, topics := g.lead.srv.Policy(), g.lead.srv.topics()
+	p, topics := g.lead.coord.view.Policy(), g.lead.coord.view.topics()
 	for at, o := range g.offsets {
 		if topic := topics.ownerOf(at, o); topic != nil {
 			at.topic = topic.name
@@ -57,7 +58,7 @@ func (g *consumerGroup) readableBy(is access.Identity) bool {
 
 // loadOwner takes over what the journal says. A role that is gone has left the group to the next.
 func (g *consumerGroup) loadOwner(owner uint64) {
-	if owner != 0 && g.lead.srv.Policy().RoleByID(g.owner) == nil {
+	if owner != 0 && g.lead.coord.view.Policy().RoleByID(g.owner) == nil {
 		g.owner = owner
 	}
 }

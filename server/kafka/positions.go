@@ -45,11 +45,11 @@ func (t *topics) ofSource(name string) (is, current bool) {
 	return true, !grouped || round == strconv.FormatUint(topic.def.Connector.GetRound(), 10)
 }
 
-// pendPositions is PendOffsets for a source. One that reads an earlier round, as it hasn't heard of the next, can't commit.
-func (s *Server) pendPositions(ctx context.Context, req *kmsg.TxnOffsetCommitRequest) *kmsg.TxnOffsetCommitResponse {
+// pendPositions is PendOffsets for a source. A source that still reads an earlier round cannot commit.
+func (gc *groupCoordinator) pendPositions(ctx context.Context, req *kmsg.TxnOffsetCommitRequest) *kmsg.TxnOffsetCommitResponse {
 	resp := req.ResponseKind().(*kmsg.TxnOffsetCommitResponse)
 	var all []committing
-	now, code := s.Logs.Time().UnixMilli(), int16(0)
+	now, code := gc.now().UnixMilli(), int16(0)
 	for _, t := range req.Topics {
 		for _, p := range t.Partitions {
 			if len(deref(p.Metadata)) > maxOffsetMetadata {
@@ -59,8 +59,8 @@ func (s *Server) pendPositions(ctx context.Context, req *kmsg.TxnOffsetCommitReq
 		}
 	}
 	if code == 0 {
-		code = codeOf(s.commit(ctx, req.Group, all, func(time.Time, *consumerGroup) *kerr.Error {
-			if _, current := s.topics().ofSource(req.Group); !current {
+		code = codeOf(gc.commit(ctx, req.Group, all, func(time.Time, *consumerGroup) *kerr.Error {
+			if _, current := gc.view.topics().ofSource(req.Group); !current {
 				return kerr.ProducerFenced
 			}
 			return nil
@@ -77,11 +77,11 @@ func (s *Server) pendPositions(ctx context.Context, req *kmsg.TxnOffsetCommitReq
 	return resp
 }
 
-// fetchPositions tells where a source goes on, in all its splits.
-func (s *Server) fetchPositions(ctx context.Context, q kmsg.OffsetFetchRequestGroup) kmsg.OffsetFetchResponseGroup {
+// fetchPositions returns the positions of a source in all its splits.
+func (gc *groupCoordinator) fetchPositions(ctx context.Context, q kmsg.OffsetFetchRequestGroup) kmsg.OffsetFetchResponseGroup {
 	resp := kmsg.NewOffsetFetchResponseGroup()
 	resp.Group = q.Group
-	err := s.lookAtGroup(ctx, q.Group, func(_ time.Time, g *consumerGroup) {
+	err := gc.lookAtGroup(ctx, q.Group, func(_ time.Time, g *consumerGroup) {
 		if g == nil {
 			return
 		}

@@ -53,7 +53,7 @@ func TestPositions(t *testing.T) {
 	def.Connector = &internalv1.Connector{Type: "x", Round: 1}
 	stream := k.create(def).def.Stream.Id
 	id, name := SourceID(stream), SourceGroup(stream, 1)
-	if _, node, err := k.srv.journal.Partition(t.Context(), id); node != "n1" || err != nil {
+	if _, node, err := k.srv.parts.journal.Partition(t.Context(), id); node != "n1" || err != nil {
 		t.Fatal(node, err)
 	}
 	begin := kmsg.NewPtrInitProducerIDRequest()
@@ -107,7 +107,7 @@ func TestPositions(t *testing.T) {
 		return out
 	}
 	sweep := func() {
-		for _, l := range k.srv.groupLeads() {
+		for _, l := range k.srv.parts.groups.leads() {
 			l.sweep(time.Now().Add(2 * offsetRetention))
 		}
 	}

@@ -65,7 +65,7 @@ func (p PositionReader) ask(ctx context.Context, key string, req kmsg.Request, h
 }
 
 func (p PositionReader) askOnce(ctx context.Context, key string, req kmsg.Request) (kmsg.Response, error) {
-	_, node, err := p.Server.journal.Partition(ctx, key)
+	_, node, err := p.Server.parts.journal.Partition(ctx, key)
 	if err != nil {
 		return nil, err
 	}

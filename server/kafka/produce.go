@@ -15,6 +15,7 @@ import (
 	"github.com/millrace/millrace/internal/recordbatch"
 	"github.com/millrace/millrace/partition"
 	"github.com/millrace/millrace/partition/replica"
+	"github.com/millrace/millrace/server/kafka/txn"
 )
 
 const (
@@ -32,9 +33,22 @@ const (
 	rateWaitMost = 10 * time.Second
 )
 
+// produceService checks the batches of Produce requests, and appends them to the logs that this node leads.
+type produceService struct {
+	ctx         context.Context // has the node's identity, and ends when the server stops
+	view        *clusterView
+	logs        *partition.Host
+	appender    Appender
+	participant *participant
+	refused     *fault.Counts
+	log         *clientLog
+
+	checks chan struct{} // has a token for each batch that is being checked
+}
+
 // produced is a Produce request under way.
 type produced struct {
-	s             *Server
+	s             *produceService
 	who           *client
 	version       int16
 	transactional string // id; empty: none
@@ -64,39 +78,29 @@ type producedPart struct {
 	appended    int64 // milliseconds, where the topic has the time of appending; else -1
 }
 
-// produce begins to append what a request brings, and returns before it is durable: its answer waits for that.
-func (c *conn) produce(head requestHead, p *produced, a *answer, done func()) {
-	p.who, p.done = c.who, done
-	a.finish = func() {
-		resp := p.response()
-		if p.acks == 0 {
-			// The client can't be told: it looks for the partition's new place when the connection is closed.
-			if p.misplaced() {
-				a.fatal = errGone
-			}
-			return
-		}
-		a.parts, a.free = encode(head.correlation, resp)
-	}
+// start appends the request's batches. It calls done when each has been refused or is durable.
+func (p *produced) start(who *client, done func()) {
+	p.who, p.done = who, done
+	// This count keeps a batch that finishes early from completing the request before the others have started.
 	p.left.Store(1)
-	paced := c.srv.Appender.Throttle(c.who.ctx, p.size, min(p.wait, rateWaitMost))
+	paced := p.s.appender.Throttle(who.ctx, p.size, min(p.wait, rateWaitMost))
 	if paced == nil {
-		p.joinTogether(c.who.ctx)
+		p.joinTogether(who.ctx)
 	}
 	for t := range p.topics {
 		topic := &p.topics[t]
-		found := c.srv.topics().find(topic.name, topic.id)
-		refused := c.who.checkTopic(found, topic.name)
+		found := p.s.view.topics().find(topic.name, topic.id)
+		refused := who.checkTopic(found, topic.name)
 		for i := range topic.parts {
 			part := &topic.parts[i]
 			part.base, part.start, part.appended, part.topic = -1, -1, -1, found
 			p.left.Add(1)
 			err := cmp.Or(refused, paced)
 			if err == nil {
-				err = p.append(p.who.ctx, part)
+				err = p.append(who.ctx, part)
 			}
 			if err != nil {
-				c.srv.Refused.Add(err)
+				p.s.refused.Add(err)
 				part.err = err
 				p.answered()
 			}
@@ -130,7 +134,7 @@ func (p *produced) parse(r *reader) error {
 		}
 		for n := r.length(flexible); n > 0 && !r.short && partitions <= maxProduced; n-- {
 			part := producedPart{index: r.int32()}
-			part.records, part.lease = r.records(flexible, p.s.Logs.Buffers())
+			part.records, part.lease = r.records(flexible, p.s.logs.Buffers())
 			t.parts, p.size = append(t.parts, part), p.size+int64(len(part.records))
 			r.tags(flexible)
 			partitions++
@@ -171,14 +175,45 @@ func (p *produced) checkWritable(part *producedPart) error {
 	return nil
 }
 
-// append checks a partition's batch and gives it to the log. An error is the part's answer; without one the log answers.
+// joinTogether adds all logs of a request to its producer's transaction with one call to the coordinator. If that fails, each batch joins by itself.
+func (p *produced) joinTogether(ctx context.Context) {
+	if p.transactional == "" {
+		return
+	}
+	var who txn.Producer
+	var members []txn.Member
+	for t := range p.topics {
+		topic := p.s.view.topics().find(p.topics[t].name, p.topics[t].id)
+		for _, part := range p.topics[t].parts {
+			part.topic = topic
+			if len(part.records) < recordbatch.FrameLen || p.who.checkTopic(topic, p.topics[t].name) != nil || p.checkWritable(&part) != nil {
+				continue
+			}
+			head, err := recordbatch.ParseHead(part.records[recordbatch.FrameLen:]) // damaged ones are found later; the coordinator doesn't know their producer
+			if err != nil || !head.Transactional() || len(members) > 0 && who != (txn.Producer{ID: head.ProducerID, Epoch: head.ProducerEpoch}) {
+				continue
+			}
+			who = txn.Producer{ID: head.ProducerID, Epoch: head.ProducerEpoch}
+			at, stream := topic.place(int(part.index))
+			members = append(members, txn.Member{Producer: who.ID, Partition: at, Stream: stream})
+		}
+	}
+	if len(members) > 1 {
+		p.s.participant.enterTogether(ctx, p.transactional, who, p.version >= produceJoins, members)
+	}
+}
+
+// append checks a partition's batch and passes it to the log. It returns an error if the batch is refused before that. Otherwise the log's result completes
+// the part. It runs on the connection's goroutine, so a producer's batches reach the log in the order of its requests.
 func (p *produced) append(ctx context.Context, part *producedPart) (err error) {
-	defer func() { // the goroutine is the connection's, and the node's other clients have nothing to do with it
+	// A panic must fail only this batch. Nothing above recovers on this goroutine, so it would end the process.
+	defer func() {
 		if panicked := recover(); panicked != nil {
-			err = p.s.defect(panicked)
+			err = p.s.log.defect(panicked)
 		}
 	}()
 	t := part.topic
+	// This check comes first, because all later steps assume that the topic and the partition exist.
 	if err := p.checkWritable(part); err != nil {
 		return err
 	}
@@ -189,42 +224,46 @@ func (p *produced) append(ctx context.Context, part *producedPart) (err error) {
 	if len(rest) > 0 {
 		return fault.New(fault.Invalid, "partition %d of %q: more than one record batch in a request", part.index, t.name).WithReason("INVALID_RECORD")
 	}
+	// The size is checked before the contents, so that an oversized batch is never decompressed.
 	limit := t.maxBatch
-	if p.who.inside { // a source makes batches of its own, whatever the topic was told for clients
-		limit = p.s.Config.MaxBatchBytes
+	if p.who.inside { // max.message.bytes applies to clients, and not to the node's own sources
+		limit = p.s.view.maxBatch
 	}
-	if size := len(body) + recordbatch.FrameLen; size > p.s.Config.MaxBatchBytes {
-		return fault.New(fault.TooLarge, "a batch of %d bytes exceeds the node's limit of %d bytes, which applies regardless of max.message.bytes", size, p.s.Config.MaxBatchBytes)
+	if size := len(body) + recordbatch.FrameLen; size > p.s.view.maxBatch {
+		return fault.New(fault.TooLarge, "a batch of %d bytes exceeds the node's limit of %d bytes, which applies regardless of max.message.bytes", size, p.s.view.maxBatch)
 	} else if size > limit {
 		return fault.New(fault.TooLarge, "a batch of %d bytes is over the limit of topic %q, max.message.bytes=%d", size, t.name, limit)
 	}
-	// Every check precedes the transaction, which a refused batch must not join.
-	head, width, err := p.s.check(ctx, t, int(part.index), body, p.who.inside)
+	// The contents are checked before the row guard decodes them, and this pins the Avro schemas that it needs.
+	head, width, err := p.s.checkBatch(ctx, t, int(part.index), body, p.who.inside)
 	if err != nil {
 		return err
 	}
 	at, stream := t.place(int(part.index))
 	batch := partition.RecordBatch{Partition: at, Stream: stream, Body: body, Lease: part.lease, CRC: crc, Unpacked: head.Unpacked, Width: uint32(width), Renames: t.def.Renames, Wait: p.wait, Gone: ctx.Done()}
+	// Authorization is the last check. All checks precede the transaction, which a refused batch must not join or count against.
 	rows, err := p.inspectRows(part, &batch)
 	if err != nil {
 		return err
 	}
 	if head.Transactional() {
-		leave, err := p.s.joinTransaction(ctx, p.version, p.transactional, t, part.index, head)
+		leave, err := p.s.participant.joinTransaction(ctx, p.version, p.transactional, t, part.index, head)
 		if err != nil {
-			p.s.Logs.Missed(batch)
+			// The client may send the batch again, so the log must not let the producer's later batches overtake it.
+			p.s.logs.Missed(batch)
 			return err
 		}
+		// The membership is held until the batch has its position in the log, so that no marker can come before it.
 		defer leave()
-		if err := p.s.growTransaction(head, stream); err != nil {
-			p.s.Logs.Missed(batch)
+		if err := p.s.participant.growTransaction(head, stream); err != nil {
+			p.s.logs.Missed(batch)
 			return err
 		}
 	}
-	// Searches by time rely on the header's highest timestamp, which some clients leave wrong.
+	// Searches by time rely on the header's highest timestamp, which some clients set wrongly. Only a checked body may get a new checksum.
 	if said, err := recordbatch.ParseHead(body); t.appendTime || err == nil && said.MaxTimestamp != head.MaxTimestamp {
 		if t.appendTime {
-			part.appended = p.s.Logs.Time().UnixMilli()
+			part.appended = p.s.logs.Time().UnixMilli()
 			head.MaxTimestamp = part.appended
 		}
 		recordbatch.SetMaxTimestamp(body, head.MaxTimestamp, t.appendTime)
@@ -233,17 +272,20 @@ func (p *produced) append(ctx context.Context, part *producedPart) (err error) {
 	done := func(res replica.AppendResult, err error) {
 		part.err, part.base = p.widenedError(t, width, err), int64(res.BaseOffset)
 		if err == nil {
-			if end, err := p.s.Logs.End(at, stream); err == nil {
+			if end, err := p.s.logs.End(at, stream); err == nil {
 				part.start = int64(end.Start)
 			}
+			// Only a successful append releases the buffer for reuse. After an error, the garbage collector frees it.
 			part.lease.Release()
 		}
+		// This comes last, because it may hand the part to the goroutine that sends the response.
 		p.answered()
 	}
+	// A client without UPDATE appends synchronously, because the row guard may have to repeat the append.
 	if rows != nil {
 		done(p.insertRows(ctx, t, rows, batch, head.ProducerID >= 0))
 	} else {
-		p.s.Logs.AppendRecords(batch, done)
+		p.s.logs.AppendRecords(batch, done)
 	}
 	return nil
 }
@@ -252,7 +294,7 @@ func (p *produced) append(ctx context.Context, part *producedPart) (err error) {
 func (p *produced) response() *kmsg.ProduceResponse {
 	resp := kmsg.NewPtrProduceResponse()
 	resp.Version = p.version
-	leaders := leaders{s: p.s}
+	leaders := leaders{view: p.s.view}
 	for _, t := range p.topics {
 		out := kmsg.NewProduceResponseTopic()
 		out.Topic, out.TopicID = t.name, t.id

@@ -24,8 +24,7 @@ func FuzzProduceFromConnection(f *testing.F) {
 		f.Add(version, body[:len(body)-100])
 		f.Add(version, append(body, make([]byte, 1000)...))
 	}
-	s := &Server{}
-	s.Logs = &partition.Host{}
+	s := &produceService{logs: &partition.Host{}}
 	f.Fuzz(func(t *testing.T, version int16, body []byte) {
 		got, want, in := &produced{s: s, version: version}, &produced{s: s, version: version}, bytes.NewReader(body)
 		err := got.parse(&reader{unread: len(body), receive: func(b []byte) error {

@@ -19,10 +19,10 @@ func (p *produced) inspectRows(part *producedPart, batch *partition.RecordBatch)
 		return nil, nil
 	}
 	def := t.def.Stream
-	if now := p.s.topics().byID[t.id]; def.Avro != nil && now != nil { // check has just pinned the batch's schemas
+	if now := p.s.view.topics().byID[t.id]; def.Avro != nil && now != nil { // checkBatch has just pinned the batch's schemas
 		def = now.def.Stream
 	}
-	w := rowguard.For(p.s.Policy(), p.who.is.Identity, def, int(batch.Width))
+	w := rowguard.For(p.s.view.Policy(), p.who.is.Identity, def, int(batch.Width))
 	if w == nil {
 		return nil, nil
 	}
@@ -38,17 +38,17 @@ func (p *produced) inspectRows(part *producedPart, batch *partition.RecordBatch)
 
 // insertRows appends the batch of a client that lacks UPDATE, and waits for the result: a batch that must be sent again must not be overtaken.
 func (p *produced) insertRows(ctx context.Context, t *topic, rows *rowguard.Batch, batch partition.RecordBatch, idempotent bool) (res replica.AppendResult, err error) {
-	err = p.s.Appender.RowGuard().Append(ctx, []*rowguard.Batch{rows}, idempotent, func([]*rowguard.Batch) {
+	err = p.s.appender.RowGuard().Append(ctx, []*rowguard.Batch{rows}, idempotent, func([]*rowguard.Batch) {
 		done := make(chan struct{})
 		batch.UnchangedSince = rows.Since
-		p.s.Logs.AppendRecords(batch, func(r replica.AppendResult, err error) {
+		p.s.logs.AppendRecords(batch, func(r replica.AppendResult, err error) {
 			res, rows.Err = r, err
 			close(done)
 		})
 		<-done
 	})
 	if fault.Retryable(err) {
-		p.s.Logs.Missed(batch)
+		p.s.logs.Missed(batch)
 	}
 	return res, p.refusedRows(t, err)
 }
@@ -59,7 +59,7 @@ func (p *produced) widenedError(t *topic, width int, err error) error {
 	if !fault.HasReason(err, catalog.ReasonStaleWidth) || width == t.partitions {
 		return err
 	}
-	if widening := t.def.Widening.GetAttempt(); p.who.conn.widening.Swap(widening) < widening {
+	if widening := t.def.Widening.GetAttempt(); p.who.widening.Swap(widening) < widening {
 		return err
 	}
 	return refused("table %q has been widened from %d to %d partitions, and the batch has keys that have moved; produce its records again", t.name, width, t.partitions)
@@ -67,7 +67,7 @@ func (p *produced) widenedError(t *topic, width int, err error) error {
 
 func (p *produced) refusedRows(t *topic, err error) error {
 	if fault.KindOf(err) == fault.Denied {
-		p.s.Audit.Refused(p.who.is.Identity, "Produce", t.name, err)
+		p.who.audit.Refused(p.who.is.Identity, "Produce", t.name, err)
 	}
 	return err
 }

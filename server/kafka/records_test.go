@@ -201,7 +201,7 @@ func TestLongPoll(t *testing.T) {
 	fetch := func(wait int32) (*kmsg.FetchResponse, time.Duration) {
 		req := requests(t)[1].(*kmsg.FetchRequest)
 		req.MaxWaitMillis = wait
-		req.Topics[0].TopicID = k.srv.topics().byName["t"].id
+		req.Topics[0].TopicID = k.srv.view.topics().byName["t"].id
 		began := time.Now()
 		return ask[*kmsg.FetchResponse](t, c, req), time.Since(began)
 	}
@@ -231,7 +231,7 @@ func TestLongPoll(t *testing.T) {
 func TestSessions(t *testing.T) {
 	k := newKit(t, nil)
 	k.create(raw("t"))
-	id := k.srv.topics().byName["t"].id
+	id := k.srv.view.topics().byName["t"].id
 	c := k.dial(t, kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	fetch := func(session, epoch int32, topics ...kmsg.FetchRequestTopic) *kmsg.FetchResponse {
 		req := kmsg.NewPtrFetchRequest()
@@ -275,8 +275,8 @@ func TestSessions(t *testing.T) {
 	if other := fetch(first.SessionID+1, 1); other.ErrorCode != kerr.FetchSessionIDNotFound.Code {
 		t.Errorf("a session that nobody began gives %d", other.ErrorCode)
 	}
-	if last := fetch(first.SessionID, -1, wants(0)); last.SessionID != 0 || k.srv.fetches.Stats().SessionPartitions != 0 {
-		t.Errorf("the session's end leaves %d partitions", k.srv.fetches.Stats().SessionPartitions)
+	if last := fetch(first.SessionID, -1, wants(0)); last.SessionID != 0 || k.srv.parts.fetches.Stats().SessionPartitions != 0 {
+		t.Errorf("the session's end leaves %d partitions", k.srv.parts.fetches.Stats().SessionPartitions)
 	}
 }
 

@@ -46,14 +46,14 @@ func relation(name string) access.Object {
 // checkTopic refuses a client that doesn't have what its request needs of a topic. name is what the client calls it; empty: it gave an id. t is nil where
 // there is no such topic: then whoever could make it is told so, and others hear what they would hear of one that isn't theirs.
 func (c *client) checkTopic(t *topic, name string) error {
-	p := c.srv.Policy()
+	p := c.view.Policy()
 	switch {
 	case t == nil && (name == "" || p.MayCreate(c.is.Identity, name) == nil):
 		return nil
 	case t != nil && t.groupOffsets && c.rule.topics&^access.Select == 0 && !c.rule.owner:
 		err := p.Monitor(c.is.Identity, "reading "+internaltable.ConsumerOffsets)
 		if err != nil {
-			c.srv.noteRefusal(c, internaltable.ConsumerOffsets, err)
+			c.noteRefusal(internaltable.ConsumerOffsets, err)
 		}
 		return err
 	case t != nil && name == "" && !c.sees(t):
@@ -71,7 +71,7 @@ func (c *client) checkTopic(t *topic, name string) error {
 		err = p.Check(c.is.Identity, access.Select, relation(name))
 	}
 	if err != nil {
-		c.srv.noteRefusal(c, name, err)
+		c.noteRefusal(name, err)
 	}
 	return err
 }
@@ -79,14 +79,14 @@ func (c *client) checkTopic(t *topic, name string) error {
 // sees tells whether a client may know of a topic: it has some right to it.
 func (c *client) sees(t *topic) bool {
 	if t.groupOffsets {
-		return c.srv.observes(c.is.Identity)
+		return c.view.observes(c.is.Identity)
 	}
 	return c.has(anyRight, t.name)
 }
 
 // has tells whether a client has one of some privileges.
 func (c *client) has(some access.Privilege, name string) bool {
-	p := c.srv.Policy()
+	p := c.view.Policy()
 	if p.IsSuperuser(c.is.Identity) {
 		return true
 	}
@@ -99,7 +99,7 @@ func (c *client) has(some access.Privilege, name string) bool {
 
 // checkCluster refuses a client whose request is about the cluster itself, and who may not ask that. what names it.
 func (c *client) checkCluster(what string) error {
-	p := c.srv.Policy()
+	p := c.view.Policy()
 	var err error
 	if c.rule.monitor {
 		err = p.Monitor(c.is.Identity, what)
@@ -109,22 +109,22 @@ func (c *client) checkCluster(what string) error {
 	if err == nil {
 		return nil
 	}
-	c.srv.noteRefusal(c, what, err)
+	c.noteRefusal(what, err)
 	return refuse(kerr.ClusterAuthorizationFailed, "%s", err.Error())
 }
 
 // checkCreate refuses a client that may not make topics.
 func (c *client) checkCreate(name string) error {
-	err := c.srv.Policy().MayCreate(c.is.Identity, name)
+	err := c.view.Policy().MayCreate(c.is.Identity, name)
 	if err != nil {
-		c.srv.noteRefusal(c, name, err)
+		c.noteRefusal(name, err)
 	}
 	return err
 }
 
-// noteRefusal lets the audit know.
-func (s *Server) noteRefusal(c *client, object string, err error) {
-	s.Audit.Refused(c.is.Identity, keyName(c.request), object, err)
+// noteRefusal reports a denied request to the audit log.
+func (c *client) noteRefusal(object string, err error) {
+	c.audit.Refused(c.is.Identity, keyName(c.request), object, err)
 }
 
 // Kafka's bits for what may be done: read, write, create, delete, alter, describe, and describe and alter configs; of the cluster create, alter, describe,
@@ -150,7 +150,7 @@ func (c *client) topicOperations(t *topic) int32 {
 	if c.has(access.Insert, t.name) {
 		out |= writeOperation
 	}
-	if c.srv.Policy().Owns(c.is.Identity, relation(t.name)) == nil {
+	if c.view.Policy().Owns(c.is.Identity, relation(t.name)) == nil {
 		out |= ownerOperations
 	}
 	return out
@@ -158,7 +158,7 @@ func (c *client) topicOperations(t *topic) int32 {
 
 // clusterOperations is what a client may do with the cluster.
 func (c *client) clusterOperations() int32 {
-	p := c.srv.Policy()
+	p := c.view.Policy()
 	if p.IsSuperuser(c.is.Identity) {
 		return clusterOperations
 	}
@@ -166,15 +166,15 @@ func (c *client) clusterOperations() int32 {
 	if p.Check(c.is.Identity, access.Create, access.Public) == nil {
 		out |= 1 << kmsg.ACLOperationCreate
 	}
-	if c.srv.observes(c.is.Identity) {
+	if c.view.observes(c.is.Identity) {
 		out |= describeOperation
 	}
 	return out
 }
 
 // securityProtocol is what Kafka calls the way in which clients reach this node.
-func (s *Server) securityProtocol() string {
-	encrypted, open := s.TLS != certs.Off, s.Policy().Open()
+func securityProtocol(tls certs.Mode, policy *access.Policy) string {
+	encrypted, open := tls != certs.Off, policy.Open()
 	switch {
 	case encrypted && open:
 		return "SSL"

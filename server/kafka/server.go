@@ -4,21 +4,13 @@ import (
 	"context"
 	"errors"
 	"net"
-	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/time/rate"
-
-	"github.com/millrace/millrace/cluster/journal"
 	"github.com/millrace/millrace/internal/access"
-	internalv1 "github.com/millrace/millrace/proto/internalv1"
-	"github.com/millrace/millrace/server/kafka/consumers"
-	"github.com/millrace/millrace/server/kafka/fetch"
-	"github.com/millrace/millrace/server/kafka/group"
-	"github.com/millrace/millrace/server/kafka/share"
-	"github.com/millrace/millrace/server/kafka/txn"
+	"github.com/millrace/millrace/internal/certs"
+	"github.com/millrace/millrace/internal/chores"
 )
 
 // Config bounds what clients may cost.
@@ -43,40 +35,31 @@ func DefaultConfig() Config {
 	}
 }
 
-// Server serves the connections of one listener.
+// Server accepts the connections of one listener, authenticates their clients, and routes each request to the part that serves it.
 type Server struct {
-	Deps
+	config   Config
+	view     *clusterView
+	parts    *services
 	handlers map[int16]api
-	ctx      context.Context // ends when the server stops
-	stop     context.CancelFunc
-	tasks    sync.WaitGroup
-	fetches  *fetch.Service
-	checks   chan struct{} // a token for each batch that is being checked
-	complete atomic.Bool   // the other nodes had time to get their numbers
 
-	turns  atomic.Uint64 // of connections
-	dialed atomic.Uint64 // connections without a socket
+	certs  *certs.Store
+	tls    certs.Mode
+	logins *access.Logins
+	audit  Auditor
 
-	stats   stats
-	lines   rate.Sometimes // of the log, about clients
-	defects rate.Sometimes // of the log, with a stack each
-	// strangers is for those who don't log in: their clients try again and again.
-	strangers rate.Sometimes
+	appender Appender // bounds the memory of requests
+	status   Status
+	metrics  Observer
+	chores   *chores.Clock
+	log      *clientLog
 
-	wanted   chan struct{}          // has a token when a client needs this node to have a number
-	admitted atomic.Bool            // it has one
-	denied   atomic.Pointer[error]  // why it got none; nil: not refused
-	view     atomic.Pointer[topics] // of the newest state that was asked for
+	ctx   context.Context // has the node's identity, and ends when the server stops
+	stop  context.CancelFunc
+	tasks sync.WaitGroup
 
-	journal         *journal.Journal // of what is coordinated here
-	producerIDs     producerIDs
-	pauses          transactionPauses
-	members         memberships
-	asking          sync.Map // question: those that are being asked
-	offsets         txn.Offsets
-	groupConfig     group.Config
-	consumersConfig consumers.Config
-	shareSessions   share.Sessions
+	turns  atomic.Uint64 // counts all connections
+	dialed atomic.Uint64 // counts the connections without a socket
+	stats  stats
 
 	mu     sync.Mutex
 	conns  map[*conn]struct{}
@@ -87,42 +70,23 @@ type Server struct {
 // New returns a server; Serve starts it.
 func New(d Deps) *Server {
 	s := &Server{
-		Deps: d, handlers: handlers(), conns: map[*conn]struct{}{}, wanted: make(chan struct{}, 1),
-		checks: make(chan struct{}, max(2, runtime.GOMAXPROCS(0))),
-		lines:  rate.Sometimes{First: 20, Interval: time.Second}, defects: rate.Sometimes{First: 5, Interval: time.Minute},
-		strangers: rate.Sometimes{First: 1, Interval: time.Minute},
+		config: d.Config, view: &clusterView{Catalog: d.Catalog, self: d.Self, maxBatch: d.Config.MaxBatchBytes},
+		certs: d.Certs, tls: d.TLS, logins: d.Logins, audit: d.Audit,
+		appender: d.Appender, status: d.Status, metrics: d.Metrics, chores: d.Chores, log: newClientLog(d.Log),
+		conns: map[*conn]struct{}{},
 	}
-	s.fetches = fetch.New(fetch.Config{Node: fetchNode{s}, Logs: d.Logs, Policy: d.Policy, Changed: d.NextState, Fresh: d.Fresh, MemoryBytes: d.Config.AnswerBytes})
 	s.ctx, s.stop = context.WithCancel(access.WithNode(context.Background()))
-	s.offsets, s.groupConfig, s.consumersConfig = s, group.DefaultConfig(), consumers.DefaultConfig()
-	s.groupConfig.Time, s.consumersConfig.Time = d.Logs.Time, d.Logs.Time
-	s.journal = journal.New(journal.Config{
-		Self: d.Self, Logs: d.Logs, State: d.State, Changed: d.NextState, Propose: s.proposeOwn, Log: d.Log, Kinds: []journal.Kind{s.transactionKind(), s.groupKind()},
-		SnapshotBytes: d.JournalBytes,
-		Urgent:        true, // ticks may wait for what it says of transactions
-	})
+	s.parts = newServices(s.ctx, d, s.view, s.log, &s.tasks, &s.turns)
+	s.handlers = s.handlerTable()
 	return s
-}
-
-// proposeOwn proposes what the cluster needs for itself, whoever's request has shown that. Nobody becomes its owner.
-func (s *Server) proposeOwn(ctx context.Context, cmd *internalv1.Command) (*internalv1.CommandResult, error) {
-	return s.Consensus.Propose(access.WithNode(ctx), cmd)
-}
-
-// proposeForClient changes the cluster state in the name of the client of ctx.
-func (s *Server) proposeForClient(ctx context.Context, cmd *internalv1.Command) (*internalv1.CommandResult, error) {
-	if err := s.Audit.Attribute(cmd, access.From(ctx)); err != nil {
-		return nil, err
-	}
-	return s.Consensus.Propose(ctx, cmd)
 }
 
 // Serve accepts until the listener is closed.
 func (s *Server) Serve(l net.Listener) error {
-	s.tasks.Go(func() { s.keepRegistered(s.ctx) })
-	s.tasks.Go(func() { s.journal.Run(s.ctx) })
-	s.tasks.Go(func() { s.keepTransactions(s.ctx) })
-	s.tasks.Go(func() { s.keepGroups(s.ctx) })
+	s.tasks.Go(func() { s.parts.registration.run(s.ctx) })
+	s.tasks.Go(func() { s.parts.journal.Run(s.ctx) })
+	s.tasks.Go(func() { s.parts.transactions.run(s.ctx) })
+	s.tasks.Go(func() { s.parts.groups.run(s.ctx) })
 	s.tasks.Go(func() { s.keepStanding(s.ctx) })
 	for {
 		c, err := l.Accept()
@@ -155,10 +119,10 @@ func (s *Server) attend(c *conn) {
 func (s *Server) enter(nc net.Conn, inside bool) *conn {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.closed || inside && s.inside >= maxInside || !inside && len(s.conns)-s.inside >= s.Config.MaxConnections {
+	if s.closed || inside && s.inside >= maxInside || !inside && len(s.conns)-s.inside >= s.config.MaxConnections {
 		if !s.closed {
 			s.stats.refused.Add(1)
-			s.complain("closed a Kafka connection because there are too many connections", "limit", s.Config.MaxConnections, "client", nc.RemoteAddr())
+			s.log.complain("closed a Kafka connection because there are too many connections", "limit", s.config.MaxConnections, "client", nc.RemoteAddr())
 		}
 		nc.Close()
 		return nil
@@ -187,11 +151,6 @@ func (s *Server) Connections() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return len(s.conns) - s.inside
-}
-
-// complain logs what a client did wrong. Clients that do it again and again don't fill the log.
-func (s *Server) complain(text string, args ...any) {
-	s.lines.Do(func() { s.Log.Warn(text, args...) })
 }
 
 // Shutdown answers what was asked, waits included, closes all connections and waits until they are gone, or ctx ends: then they are cut.

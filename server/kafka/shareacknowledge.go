@@ -9,7 +9,7 @@ import (
 )
 
 // shareAcknowledge serves the request as a ShareFetch that acquires nothing.
-func (s *Server) shareAcknowledge(ctx context.Context, c *client, req *kmsg.ShareAcknowledgeRequest) *kmsg.ShareAcknowledgeResponse {
+func (s *shareFetchService) shareAcknowledge(ctx context.Context, c *client, req *kmsg.ShareAcknowledgeRequest) *kmsg.ShareAcknowledgeResponse {
 	fetch := &kmsg.ShareFetchRequest{GroupID: req.GroupID, MemberID: req.MemberID, ShareSessionEpoch: req.ShareSessionEpoch, IsRenewAck: req.IsRenewAck}
 	for _, t := range req.Topics {
 		ft := kmsg.ShareFetchRequestTopic{TopicID: t.TopicID}

@@ -49,13 +49,3 @@ func ShareOptions(st *internalv1.ClusterState, group string) *internalv1.QueueOp
 		MaxInFlight: uint32(t.number(&shareLocksSetting, group)), ReadUncommitted: isolation == shareIsolationSetting.value,
 	}
 }
-
-// newSubscription returns the subscription of a group to a topic, which starts where share.auto.offset.reset says.
-func (s *Server) newSubscription(group string, owner uint64, t *topic) *internalv1.QueueDef {
-	reset, _ := t.of.stored(&shareResetSetting, group)
-	def := &internalv1.QueueDef{Stream: t.def.Stream.Id, ShareOwner: owner, StartNow: reset == "latest"}
-	if ago, ok := resetDuration(reset); ok {
-		def.StartTimeMs = max(0, s.Logs.Time().UnixMilli()-ago/1000)
-	}
-	return def
-}

@@ -22,9 +22,25 @@ import (
 // shareTimeout bounds the wait of a request for the state of a partition.
 const shareTimeout = 10 * time.Second
 
+// shareFetchService delivers the records of the partitions that this node leads to the members of share groups, and applies their acknowledgements.
+type shareFetchService struct {
+	view   *clusterView
+	queues *queues.Service
+	memory responseMemory
+
+	sessions share.Sessions
+}
+
+// responseMemory bounds the records in unsent responses; see fetch.Service.
+type responseMemory interface {
+	Reserve(ctx context.Context, most int64) int64
+	Free(bytes int64)
+}
+
 // shareRequest is a ShareFetch, or a ShareAcknowledge in that form, while it is served.
 type shareRequest struct {
 	*client
+	service *shareFetchService
 	req     *kmsg.ShareFetchRequest
 	session *share.Session
 	lease   uint64
@@ -45,15 +61,15 @@ func (r *shareResponse) AppendParts(dst []byte) (net.Buffers, func()) {
 	return net.Buffers{r.AppendTo(dst)}, r.free
 }
 
-func (s *Server) shareFetch(ctx context.Context, c *client, req *kmsg.ShareFetchRequest) *shareResponse {
+func (s *shareFetchService) shareFetch(ctx context.Context, c *client, req *kmsg.ShareFetchRequest) *shareResponse {
 	return s.serveShare(ctx, c, req, true)
 }
 
 // serveShare applies the acknowledgements of a request and, with fetches, updates its session and acquires records.
-func (s *Server) serveShare(ctx context.Context, c *client, req *kmsg.ShareFetchRequest, fetches bool) *shareResponse {
+func (s *shareFetchService) serveShare(ctx context.Context, c *client, req *kmsg.ShareFetchRequest, fetches bool) *shareResponse {
 	resp := req.ResponseKind().(*kmsg.ShareFetchResponse)
 	r := &shareRequest{
-		client: c, req: req, leaders: leaders{s: s},
+		client: c, service: s, req: req, leaders: leaders{view: s.view},
 		parts: map[share.Partition]*kmsg.ShareFetchResponseTopicPartition{}, stored: map[share.Partition]queues.Pending{},
 	}
 	if resp.ErrorCode, resp.ErrorMessage = codeAndText(r.begin(ctx, fetches)); resp.ErrorCode != 0 {
@@ -91,7 +107,7 @@ func (r *shareRequest) begin(ctx context.Context, fetches bool) error {
 	case opens && !fetches:
 		return kerr.InvalidShareSessionEpoch
 	}
-	topics, known := r.srv.topics(), !opens
+	topics, known := r.view.topics(), !opens
 	for _, t := range r.req.Topics {
 		if opens && slices.ContainsFunc(t.Partitions, func(p kmsg.ShareFetchRequestTopicPartition) bool { return len(p.AcknowledgementBatches) > 0 }) {
 			return refuse(kerr.InvalidRequest, "A request that opens a share session cannot acknowledge records.")
@@ -101,27 +117,27 @@ func (r *shareRequest) begin(ctx context.Context, fetches bool) error {
 	if !known { // the coordinator may just have added or reset a subscription
 		ctx, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()
-		_ = r.srv.Sync(ctx) // otherwise the partitions report errors that the client retries
+		_ = r.view.Sync(ctx) // otherwise the partitions report errors that the client retries
 	}
-	session, err := r.srv.shareSessions.Use(key, r.turn, r.req.ShareSessionEpoch)
+	session, err := r.service.sessions.Use(key, r.turn, r.req.ShareSessionEpoch)
 	r.session, r.lease = session, queues.MemberLease(key.Member, key.Role)
 	return orNil(err)
 }
 
 // endShareSession makes the records that a member still holds available to the others.
-func (s *Server) endShareSession(session *share.Session, how ledger.Action) {
+func (s *shareFetchService) endShareSession(session *share.Session, how ledger.Action) {
 	for id := range session.Acquired {
-		s.Queues.Abandon(id, queues.MemberLease(session.Member, session.Role), how)
+		s.queues.Abandon(id, queues.MemberLease(session.Member, session.Role), how)
 	}
 }
 
-// endShareSessions ends the sessions of a closed connection.
-func (s *Server) endShareSessions(c *conn) {
+// endShareSessions ends the sessions of the closed connection with a turn. stopping means that the server, and not the client, has closed it.
+func (s *shareFetchService) endShareSessions(turn uint64, stopping bool) {
 	how := ledger.Vanish
-	if s.ctx.Err() != nil {
+	if stopping {
 		how = ledger.Return
 	}
-	for _, session := range s.shareSessions.Disconnect(c.turn) {
+	for _, session := range s.sessions.Disconnect(turn) {
 		s.endShareSession(session, how)
 	}
 }
@@ -138,7 +154,7 @@ func (r *shareRequest) part(at share.Partition) *kmsg.ShareFetchResponseTopicPar
 
 // shardOf authorizes the use of a partition, and returns its shard.
 func (r *shareRequest) shardOf(at share.Partition) (id queues.ShardID, err error) {
-	topics := r.srv.topics()
+	topics := r.view.topics()
 	t := topics.byID[at.Topic]
 	sub, subscribed := topics.subscriptions()[r.session.Group][t]
 	switch {
@@ -168,7 +184,7 @@ func (r *shareRequest) failure(at share.Partition, err error) (int16, *string) {
 
 // addToSession adds a partition that exists, which bounds the session.
 func (r *shareRequest) addToSession(at share.Partition) {
-	if t := r.srv.topics().byID[at.Topic]; t != nil && t.has(at.Index) {
+	if t := r.view.topics().byID[at.Topic]; t != nil && t.has(at.Index) {
 		r.session.Partitions[at] = true
 		return
 	}
@@ -183,7 +199,7 @@ func (r *shareRequest) acknowledge(at share.Partition, batches []share.Acknowled
 	}
 	id, refused := r.shardOf(at)
 	outcomes, err := share.Outcomes(batches, r.lease, r.req.IsRenewAck)
-	if renews, _ := r.srv.topics().stored(&shareRenewSetting, r.session.Group); strings.EqualFold(renews, "false") &&
+	if renews, _ := r.view.topics().stored(&shareRenewSetting, r.session.Group); strings.EqualFold(renews, "false") &&
 		slices.ContainsFunc(outcomes, func(o ledger.Outcome) bool { return o.Action == ledger.Extend }) {
 		err = refuse(kerr.InvalidRecordState, "The group's %s is false.", shareRenewSetting.name)
 	}
@@ -198,15 +214,15 @@ func (r *shareRequest) acknowledge(at share.Partition, batches []share.Acknowled
 
 // apply applies acknowledgements. As Kafka does, it ignores those below the partition's start offset, whose records are finished.
 func (r *shareRequest) apply(id queues.ShardID, outcomes []ledger.Outcome) (queues.Pending, error) {
-	stored, err := r.srv.Queues.Apply(id, outcomes)
+	stored, err := r.service.queues.Apply(id, outcomes)
 	if !fault.HasReason(err, queues.ReasonStaleReceipt) {
 		return stored, err
 	}
-	status := r.srv.Queues.ShardStatus(id)
+	status := r.service.queues.ShardStatus(id)
 	if status != nil && uint64(outcomes[len(outcomes)-1].Offset) >= status.Position.Indexed {
 		return stored, kerr.InvalidRequest
 	}
-	return r.srv.Queues.Apply(id, slices.DeleteFunc(outcomes, func(o ledger.Outcome) bool { return uint64(o.Offset) < status.GetStart() }))
+	return r.service.queues.Apply(id, slices.DeleteFunc(outcomes, func(o ledger.Outcome) bool { return uint64(o.Offset) < status.GetStart() }))
 }
 
 // acquire waits until the session's partitions have records or an error, or the request's time is over.
@@ -229,7 +245,7 @@ func (r *shareRequest) acquire(ctx context.Context) {
 		for _, pending := range r.stored {
 			pending.Start()
 		}
-		r.srv.Queues.Await(waiting, slices.Collect(maps.Keys(partitions)))
+		r.service.queues.Await(waiting, slices.Collect(maps.Keys(partitions)))
 		select {
 		case <-r.eof: // the records would lose an attempt
 			return
@@ -242,19 +258,19 @@ func (r *shareRequest) acquire(ctx context.Context) {
 func (r *shareRequest) acquireOnce(ctx context.Context, partitions map[queues.ShardID]share.Partition) bool {
 	ctx, cancel := context.WithTimeout(ctx, shareTimeout)
 	defer cancel()
-	granted, used := r.srv.fetches.Reserve(ctx, min(max(int64(r.req.MaxBytes), 1), queues.ReceiveBytes)), int64(0)
+	granted, used := r.service.memory.Reserve(ctx, min(max(int64(r.req.MaxBytes), 1), queues.ReceiveBytes)), int64(0)
 	if granted == 0 {
 		return true
 	}
 	demand := &ledger.Demand{Lease: r.lease, Jobs: min(int(r.req.MaxRecords), queues.MaxReceive), Bytes: int(granted)}
-	jobs, failed := r.srv.Queues.Acquire(ctx, slices.Collect(maps.Keys(partitions)), demand)
+	jobs, failed := r.service.queues.Acquire(ctx, slices.Collect(maps.Keys(partitions)), demand)
 	for len(jobs) > 0 {
 		id, n := jobs[0].Shard, 1
 		for n < len(jobs) && jobs[n].Shard == id {
 			n++
 		}
 		at, epoch := partitions[id], int32(-1)
-		if t := r.srv.topics().byID[at.Topic]; t != nil {
+		if t := r.view.topics().byID[at.Topic]; t != nil {
 			_, epoch = t.leader(int(at.Index))
 		}
 		if err := share.AddRecords(r.part(at), jobs[:n], epoch); err != nil {
@@ -262,8 +278,8 @@ func (r *shareRequest) acquireOnce(ctx context.Context, partitions map[queues.Sh
 		}
 		r.session.Acquired[id], used, jobs = true, used+int64(len(r.part(at).Records)), jobs[n:]
 	}
-	r.srv.fetches.Free(granted - used)
-	r.free = func() { r.srv.fetches.Free(used) }
+	r.service.memory.Free(granted - used)
+	r.free = func() { r.service.memory.Free(used) }
 	maps.DeleteFunc(failed, func(_ queues.ShardID, err error) bool { return fault.KindOf(err) == fault.Unavailable }) // it is loading
 	for id, err := range failed {
 		at := partitions[id]
@@ -293,5 +309,5 @@ func (r *shareRequest) respond(ctx context.Context, resp *kmsg.ShareFetchRespons
 	for _, b := range r.leaders.brokers {
 		resp.NodeEndpoints = append(resp.NodeEndpoints, kmsg.ShareFetchResponseNodeEndpoint{NodeID: b.id, Host: b.host, Port: b.port, Rack: b.rack})
 	}
-	resp.AcquisitionLockTimeoutMillis = int32(min(cmp.Or(r.lockUs/1000, r.srv.topics().number(&shareLockSetting, r.session.Group)), math.MaxInt32))
+	resp.AcquisitionLockTimeoutMillis = int32(min(cmp.Or(r.lockUs/1000, r.view.topics().number(&shareLockSetting, r.session.Group)), math.MaxInt32))
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/catalog"
+	"github.com/millrace/millrace/cluster/queues"
 	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
@@ -24,6 +25,16 @@ const (
 	// maxShareName bounds the names of share groups, their members, racks and topics, in bytes.
 	maxShareName = 255
 )
+
+// shareGroupService serves the requests about the members and offsets of share groups. The members are in the group coordinator, the subscriptions in
+// the catalog, and the offsets in the queues.
+type shareGroupService struct {
+	view     *clusterView
+	proposer *proposer
+	groups   *groupCoordinator
+	queues   *queues.Service
+	now      func() time.Time // the cluster's time
+}
 
 // subscription is the queue through which a share group reads a topic.
 type subscription struct {
@@ -55,37 +66,14 @@ func (t *topics) indexSubscriptions() map[string]map[*topic]subscription {
 // checkSubscription rejects a client that may not take a subscription's jobs.
 func (c *client) checkSubscription(sub subscription) error {
 	if sub.def.Name == "" {
-		if _, ok := c.srv.ownerWith(c.is.Identity, sub.def.ShareOwner); !ok {
+		if _, ok := c.view.ownerWith(c.is.Identity, sub.def.ShareOwner); !ok {
 			return kerr.GroupAuthorizationFailed
 		}
-	} else if err := c.srv.Policy().Check(c.is.Identity, access.Select|access.Update, access.Object{Class: access.Relation, Name: sub.def.Name, Kind: "queue"}); err != nil {
-		c.srv.noteRefusal(c, sub.def.Name, err)
+	} else if err := c.view.Policy().Check(c.is.Identity, access.Select|access.Update, access.Object{Class: access.Relation, Name: sub.def.Name, Kind: "queue"}); err != nil {
+		c.noteRefusal(sub.def.Name, err)
 		return refuse(kerr.GroupAuthorizationFailed, "%v", err)
 	}
 	return nil
-}
-
-// inShareGroup calls fn with a share group that this node coordinates, and holds its lock.
-func (s *Server) inShareGroup(ctx context.Context, name string, create, uses bool, fn func(time.Time, *consumerGroup) error) (err error) {
-	if len(name) > maxShareName {
-		return kerr.InvalidGroupID
-	}
-	var stored chan error
-	refused := s.enterGroup(ctx, name, create, uses, func(now time.Time, g *consumerGroup) {
-		if create && !g.stored && g.vacant() && len(g.offsets)+len(g.pending) == 0 {
-			g.share, g.usedQueue, stored = &share.Group{}, false, make(chan error, 1)
-			g.save(&internalv1.GroupRecord{Share: true, ProtocolType: shareType}, func(_ time.Time, failure *kerr.Error) { stored <- orNil(failure) })
-		}
-		if g == nil || g.share == nil {
-			err = refuse(kerr.GroupIDNotFound, "%s", *groupNotFound(name, g, shareType))
-		} else {
-			err = fn(now, g)
-		}
-	})
-	if stored != nil {
-		refused = s.wait(ctx, stored)
-	}
-	return cmp.Or(orNil(refused), err)
 }
 
 func orNil(err *kerr.Error) error {
@@ -103,13 +91,13 @@ func codeAndText(err error) (int16, *string) {
 	return errorCode(err), new(err.Error())
 }
 
-func (s *Server) shareGroupHeartbeat(ctx context.Context, c *client, req *kmsg.ShareGroupHeartbeatRequest) *kmsg.ShareGroupHeartbeatResponse {
+func (s *shareGroupService) shareGroupHeartbeat(ctx context.Context, c *client, req *kmsg.ShareGroupHeartbeatRequest) *kmsg.ShareGroupHeartbeatResponse {
 	resp := req.ResponseKind().(*kmsg.ShareGroupHeartbeatResponse)
 	err := checkShareHeartbeat(req)
 	if err == nil && req.MemberEpoch != share.Leaves {
 		err = s.subscribe(ctx, c, req)
 	}
-	topics := s.topics()
+	topics := s.view.topics()
 	find := func(name string) (share.Topic, bool) {
 		t := topics.byName[name]
 		if sub, ok := topics.subscriptions()[req.GroupID][t]; !ok || sub.redriven && sub.def.RedriveTick == 0 {
@@ -118,7 +106,7 @@ func (s *Server) shareGroupHeartbeat(ctx context.Context, c *client, req *kmsg.S
 		return share.Topic{ID: t.id, Name: name, Partitions: t.partitions}, true
 	}
 	if err == nil {
-		err = s.inShareGroup(ctx, req.GroupID, false, true, func(now time.Time, g *consumerGroup) error {
+		err = s.groups.inShareGroup(ctx, req.GroupID, false, true, func(now time.Time, g *consumerGroup) error {
 			h := share.Member{ID: req.MemberID, Client: validText(c.id), Host: "/" + c.host, Rack: req.RackID, Epoch: req.MemberEpoch, Topics: req.SubscribedTopicNames}
 			m, send, err := g.share.Heartbeat(now.Add(topics.duration(&shareSessionSetting, g.name, time.Millisecond)), h, find)
 			if resp.MemberID, resp.MemberEpoch = &m.ID, m.Epoch; send {
@@ -161,15 +149,15 @@ func indexesBelow(n int) []int32 {
 }
 
 // subscribe authorizes the topics of a heartbeat, and adds the subscriptions that its group lacks to the catalog.
-func (s *Server) subscribe(ctx context.Context, c *client, req *kmsg.ShareGroupHeartbeatRequest) error {
-	topics, names := s.topics(), req.SubscribedTopicNames
+func (s *shareGroupService) subscribe(ctx context.Context, c *client, req *kmsg.ShareGroupHeartbeatRequest) error {
+	topics, names := s.view.topics(), req.SubscribedTopicNames
 	for _, name := range names { // before the group exists, which would belong to this role
 		if err := c.checkShareTopic(topics, req.GroupID, name); err != nil {
 			return err
 		}
 	}
 	change := &internalv1.ChangeShareGroup{Name: req.GroupID}
-	err := s.inShareGroup(ctx, req.GroupID, req.MemberEpoch == share.Joins, true, func(_ time.Time, g *consumerGroup) error {
+	err := s.groups.inShareGroup(ctx, req.GroupID, req.MemberEpoch == share.Joins, true, func(_ time.Time, g *consumerGroup) error {
 		if names == nil {
 			names = g.share.Subscription(req.MemberID)
 		}
@@ -189,20 +177,10 @@ func (s *Server) subscribe(ctx context.Context, c *client, req *kmsg.ShareGroupH
 	if err != nil || change.Subscribe == nil {
 		return err
 	}
-	if err := s.Sync(ctx); err != nil || s.State().Index != topics.state.Index { // the group's configs or its queue may just have been created
+	if err := s.view.Sync(ctx); err != nil || s.view.State().Index != topics.state.Index { // the group's configs or its queue may just have been created
 		return kerr.CoordinatorLoadInProgress
 	}
 	return s.changeShareGroup(ctx, change)
-}
-
-// noteQueue records that a share group works on a queue, so that it does not become a plain group unnoticed when the queue is dropped or renamed.
-func (g *consumerGroup) noteQueue() {
-	if !g.usedQueue {
-		g.usedQueue = true
-		g.save(&internalv1.GroupRecord{Share: true, ProtocolType: shareType, UsedQueue: true}, func(_ time.Time, failure *kerr.Error) {
-			g.usedQueue = g.usedQueue && failure == nil // otherwise the next heartbeat tries again
-		})
-	}
 }
 
 func (c *client) checkShareTopic(topics *topics, group, name string) error {
@@ -216,11 +194,21 @@ func (c *client) checkShareTopic(topics *topics, group, name string) error {
 	return nil
 }
 
-func (s *Server) changeShareGroup(ctx context.Context, change *internalv1.ChangeShareGroup) error {
+// newSubscription returns the subscription of a group to a topic, which starts where share.auto.offset.reset says.
+func (s *shareGroupService) newSubscription(group string, owner uint64, t *topic) *internalv1.QueueDef {
+	reset, _ := t.of.stored(&shareResetSetting, group)
+	def := &internalv1.QueueDef{Stream: t.def.Stream.Id, ShareOwner: owner, StartNow: reset == "latest"}
+	if ago, ok := resetDuration(reset); ok {
+		def.StartTimeMs = max(0, s.now().UnixMilli()-ago/1000)
+	}
+	return def
+}
+
+func (s *shareGroupService) changeShareGroup(ctx context.Context, change *internalv1.ChangeShareGroup) error {
 	if len(change.Subscribe)+len(change.Unsubscribe) == 0 {
 		return nil
 	}
-	switch _, err := s.change(ctx, 0, &internalv1.Command{Op: &internalv1.Command_ChangeShareGroup{ChangeShareGroup: change}}); {
+	switch _, err := s.proposer.change(ctx, 0, &internalv1.Command{Op: &internalv1.Command_ChangeShareGroup{ChangeShareGroup: change}}); {
 	case err == nil:
 		return nil
 	case fault.KindOf(err) == fault.Exhausted:
@@ -230,14 +218,14 @@ func (s *Server) changeShareGroup(ctx context.Context, change *internalv1.Change
 	}
 }
 
-func (s *Server) shareGroupDescribe(ctx context.Context, _ *client, req *kmsg.ShareGroupDescribeRequest) *kmsg.ShareGroupDescribeResponse {
+func (s *shareGroupService) shareGroupDescribe(ctx context.Context, _ *client, req *kmsg.ShareGroupDescribeRequest) *kmsg.ShareGroupDescribeResponse {
 	resp := req.ResponseKind().(*kmsg.ShareGroupDescribeResponse)
 	for _, name := range req.GroupIDs {
 		r := kmsg.ShareGroupDescribeResponseGroup{GroupID: name, AuthorizedOperations: math.MinInt32}
 		if req.IncludeAuthorizedOperations {
 			r.AuthorizedOperations = groupOperations
 		}
-		r.ErrorCode, r.ErrorMessage = codeAndText(s.inShareGroup(ctx, name, false, false, func(_ time.Time, g *consumerGroup) error {
+		r.ErrorCode, r.ErrorMessage = codeAndText(s.groups.inShareGroup(ctx, name, false, false, func(_ time.Time, g *consumerGroup) error {
 			r.GroupState, r.GroupEpoch, r.AssignmentEpoch, r.Assignor = g.share.State(), g.share.Epoch, g.share.Epoch, "simple"
 			for _, m := range g.share.Members() {
 				rm := kmsg.ShareGroupDescribeResponseGroupMember{MemberID: m.ID, RackID: m.Rack, MemberEpoch: m.Epoch, ClientID: m.Client, ClientHost: m.Host, SubscribedTopicNames: m.Topics}

@@ -12,9 +12,9 @@ import (
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
 
-func (s *Server) describeShareGroupOffsets(ctx context.Context, c *client, req *kmsg.DescribeShareGroupOffsetsRequest) *kmsg.DescribeShareGroupOffsetsResponse {
+func (s *shareGroupService) describeShareGroupOffsets(ctx context.Context, c *client, req *kmsg.DescribeShareGroupOffsetsRequest) *kmsg.DescribeShareGroupOffsetsResponse {
 	resp := req.ResponseKind().(*kmsg.DescribeShareGroupOffsetsResponse)
-	topics := s.topics()
+	topics := s.view.topics()
 	for _, g := range req.Groups {
 		r := kmsg.DescribeShareGroupOffsetsResponseGroup{GroupID: g.GroupID}
 		subscribed, wanted := topics.subscriptions()[g.GroupID], g.Topics
@@ -23,7 +23,7 @@ func (s *Server) describeShareGroupOffsets(ctx context.Context, c *client, req *
 				wanted = append(wanted, kmsg.DescribeShareGroupOffsetsRequestGroupTopic{Topic: t.name, Partitions: indexesBelow(t.partitions)})
 			}
 		}
-		err := orNil(s.lookAtGroup(ctx, g.GroupID, func(time.Time, *consumerGroup) {}))
+		err := orNil(s.groups.lookAtGroup(ctx, g.GroupID, func(time.Time, *consumerGroup) {}))
 		for i := 0; i < len(wanted) && err == nil; i++ {
 			t := topics.byName[wanted[i].Topic]
 			var described kmsg.DescribeShareGroupOffsetsResponseGroupTopic
@@ -37,13 +37,13 @@ func (s *Server) describeShareGroupOffsets(ctx context.Context, c *client, req *
 }
 
 // describeShareTopic returns the start offset and the lag of some partitions, or -1 for those that the group has not read. t may be nil.
-func (s *Server) describeShareTopic(ctx context.Context, c *client, t *topic, sub subscription, q kmsg.DescribeShareGroupOffsetsRequestGroupTopic) (r kmsg.DescribeShareGroupOffsetsResponseGroupTopic, _ error) {
+func (s *shareGroupService) describeShareTopic(ctx context.Context, c *client, t *topic, sub subscription, q kmsg.DescribeShareGroupOffsetsRequestGroupTopic) (r kmsg.DescribeShareGroupOffsetsResponseGroupTopic, _ error) {
 	denied, shards := c.checkTopic(t, q.Topic), map[int32]*internalv1.QueueShardStatus{}
 	if r.Topic = q.Topic; t != nil && denied == nil {
 		r.TopicID = t.id
 	}
 	if sub.def != nil && denied == nil {
-		for _, status := range s.Queues.Status(ctx, sub.def.Id) {
+		for _, status := range s.queues.Status(ctx, sub.def.Id) {
 			if status.Unavailable > 0 {
 				return r, kerr.CoordinatorLoadInProgress
 			}
@@ -67,11 +67,11 @@ func (s *Server) describeShareTopic(ctx context.Context, c *client, t *topic, su
 
 // emptyShareGroup returns the owner of a share group that the client may change, and that has no members. It waits for a coordinator that is
 // loading, because not all clients retry these requests.
-func (s *Server) emptyShareGroup(ctx context.Context, name string, create bool) (owner uint64, err error) {
+func (s *shareGroupService) emptyShareGroup(ctx context.Context, name string, create bool) (owner uint64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, shareTimeout)
 	defer cancel()
 	err = retry.Do(ctx, retry.Promptly, func(int) (bool, error) {
-		err := s.inShareGroup(ctx, name, create, true, func(_ time.Time, g *consumerGroup) error {
+		err := s.groups.inShareGroup(ctx, name, create, true, func(_ time.Time, g *consumerGroup) error {
 			if owner = g.owner; g.share.Len() > 0 {
 				return kerr.NonEmptyGroup
 			}
@@ -96,10 +96,10 @@ func (c *client) alterableTopic(topics *topics, group, name string) (*topic, err
 	return t, nil
 }
 
-func (s *Server) alterShareGroupOffsets(ctx context.Context, c *client, req *kmsg.AlterShareGroupOffsetsRequest) *kmsg.AlterShareGroupOffsetsResponse {
+func (s *shareGroupService) alterShareGroupOffsets(ctx context.Context, c *client, req *kmsg.AlterShareGroupOffsetsRequest) *kmsg.AlterShareGroupOffsetsResponse {
 	resp := req.ResponseKind().(*kmsg.AlterShareGroupOffsetsResponse)
 	owner, err := s.emptyShareGroup(ctx, req.GroupID, true)
-	topics, change := s.topics(), &internalv1.ChangeShareGroup{Name: req.GroupID}
+	topics, change := s.view.topics(), &internalv1.ChangeShareGroup{Name: req.GroupID}
 	for _, q := range req.Topics {
 		r, resets := kmsg.AlterShareGroupOffsetsResponseTopic{Topic: q.Topic}, map[uint32]*internalv1.QueueReset{}
 		t, refused := c.alterableTopic(topics, req.GroupID, q.Topic)
@@ -132,10 +132,10 @@ func (s *Server) alterShareGroupOffsets(ctx context.Context, c *client, req *kms
 	return resp
 }
 
-func (s *Server) deleteShareGroupOffsets(ctx context.Context, c *client, req *kmsg.DeleteShareGroupOffsetsRequest) *kmsg.DeleteShareGroupOffsetsResponse {
+func (s *shareGroupService) deleteShareGroupOffsets(ctx context.Context, c *client, req *kmsg.DeleteShareGroupOffsetsRequest) *kmsg.DeleteShareGroupOffsetsResponse {
 	resp := req.ResponseKind().(*kmsg.DeleteShareGroupOffsetsResponse)
 	_, err := s.emptyShareGroup(ctx, req.GroupID, false)
-	topics, change := s.topics(), &internalv1.ChangeShareGroup{Name: req.GroupID}
+	topics, change := s.view.topics(), &internalv1.ChangeShareGroup{Name: req.GroupID}
 	for _, q := range req.Topics {
 		r := kmsg.DeleteShareGroupOffsetsResponseTopic{Topic: q.Topic}
 		t, refused := c.alterableTopic(topics, req.GroupID, q.Topic)
@@ -157,9 +157,9 @@ func (s *Server) deleteShareGroupOffsets(ctx context.Context, c *client, req *km
 }
 
 // unsubscribeAll removes the subscriptions of a share group that is about to be deleted. It does nothing for another group.
-func (s *Server) unsubscribeAll(ctx context.Context, name string) *kerr.Error {
+func (s *shareGroupService) unsubscribeAll(ctx context.Context, name string) *kerr.Error {
 	change := &internalv1.ChangeShareGroup{Name: name}
-	for _, q := range s.State().GetQueues() {
+	for _, q := range s.view.State().GetQueues() {
 		if q.ShareGroup == name && name != "" {
 			change.Unsubscribe = append(change.Unsubscribe, q.Stream)
 		}

@@ -23,7 +23,7 @@ type Stats struct {
 
 // Stats returns the counts.
 func (s *Server) Stats() Stats {
-	fetched := s.fetches.Stats()
+	fetched := s.parts.fetches.Stats()
 	return Stats{
 		Connections: s.Connections(), Refused: s.stats.refused.Load(), Broken: s.stats.broken.Load(),
 		BytesIn: s.stats.in.Load(), BytesOut: s.stats.out.Load(),

@@ -30,7 +30,7 @@ func (l *transactionLead) noteState(id string, next *txn.Transaction) {
 	case txn.Unused(previous): // no EndTxn of this epoch can be in transit
 		l.conns[id] = transactionConns{}
 	default:
-		l.conns[id] = transactionConns{newerThan: l.srv.turns.Load()}
+		l.conns[id] = transactionConns{newerThan: l.coord.turns.Load()}
 	}
 }
 

@@ -87,17 +87,6 @@ type topic struct {
 	keyed      bool // records without a key have no meaning
 }
 
-// topics returns those of the newest state.
-func (s *Server) topics() *topics {
-	st := s.State()
-	if t := s.view.Load(); t != nil && t.state == st {
-		return t
-	}
-	t := newTopics(st, s.Config.MaxBatchBytes)
-	s.view.Store(t)
-	return t
-}
-
 func newTopics(st *internalv1.ClusterState, maxBatch int) *topics {
 	t := &topics{state: st, maxBatch: maxBatch, byName: map[string]*topic{}, byID: map[topicID]*topic{}, byOrigin: map[topicID]*topic{}, byLog: map[ids.StreamID]*topic{}, brokers: map[ids.NodeID]*internalv1.Member{}}
 	for _, m := range st.GetMembers() {

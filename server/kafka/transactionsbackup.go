@@ -69,13 +69,12 @@ func (p *transactionPauses) end(pause *transactionPause) (broken bool) {
 	return pause.broken
 }
 
-// PauseTransactions keeps this node's coordinators from beginning, extending or ending transactions, and waits for those that are ending. resume
-// returns a retryable error if requests had to be admitted before it was called.
-func (s *Server) PauseTransactions(ctx context.Context) (resume func() error, err error) {
-	pause := s.pauses.begin()
+// pause implements Server.PauseTransactions.
+func (tc *transactionCoordinator) pause(ctx context.Context) (resume func() error, err error) {
+	pause := tc.pauses.begin()
 	resume = func() error {
-		broken := s.pauses.end(pause)
-		for _, l := range s.transactionLeads() {
+		broken := tc.pauses.end(pause)
+		for _, l := range tc.leads() {
 			l.mu.Lock()
 			l.bell()
 			l.mu.Unlock()
@@ -87,7 +86,7 @@ func (s *Server) PauseTransactions(ctx context.Context) (resume func() error, er
 	}
 	ctx, cancel := context.WithTimeout(ctx, maxPause)
 	defer cancel()
-	for _, l := range s.transactionLeads() {
+	for _, l := range tc.leads() {
 		if err := l.awaitIdle(ctx); err != nil {
 			_ = resume() // the attempt has failed already
 			return nil, err

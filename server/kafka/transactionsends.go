@@ -9,7 +9,6 @@ import (
 	"github.com/millrace/millrace/cluster/commits"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
-	"github.com/millrace/millrace/partition"
 	"github.com/millrace/millrace/partition/logformat"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/server/kafka/txn"
@@ -39,12 +38,12 @@ func endCoordinator(id uint64) ids.PartitionID {
 	return ids.PartitionID(id >> 1 & (1<<coordinatorBits - 1))
 }
 
-// severalLogs returns the logs of a transaction that is to have one tick for them, and has none yet; nil: it needs none.
-func (s *Server) severalLogs(t *txn.Transaction) commits.Ends {
-	if s.Ends == nil || !txn.Decided(t) || !txn.Commits(t) || t.At != nil || len(t.Partitions) < 2 {
+// severalLogs returns the logs of a committing transaction that still needs a common tick for them, or nil if it needs none.
+func (tc *transactionCoordinator) severalLogs(t *txn.Transaction) commits.Ends {
+	if tc.ends == nil || !txn.Decided(t) || !txn.Commits(t) || t.At != nil || len(t.Partitions) < 2 {
 		return nil
 	}
-	topics, out, n := s.topics(), commits.Ends{}, 0
+	topics, out, n := tc.view.topics(), commits.Ends{}, 0
 	for _, p := range t.Partitions {
 		if stream := ids.StreamID(p.Stream); !topics.dropped(p.Stream) {
 			out[ids.PartitionID(p.Partition)] = append(out[ids.PartitionID(p.Partition)], stream)
@@ -59,26 +58,26 @@ func (s *Server) severalLogs(t *txn.Transaction) commits.Ends {
 
 // prepare prepares logs. After an error that can't be retried the cluster doesn't know how.
 func (l *transactionLead) prepare(logs commits.Ends, within time.Duration) (*internalv1.TransactionTick, error) {
-	ctx, cancel := context.WithTimeout(l.srv.ctx, within)
+	ctx, cancel := context.WithTimeout(l.coord.ctx, within)
 	defer cancel()
 	id := (rand.Uint64()|1<<63)>>1&^(1<<(coordinatorBits+1)-1) | uint64(l.lead.Partition())<<1
 	l.mu.Lock()
 	l.ends[id] = nil
 	l.mu.Unlock()
-	tick, err := l.srv.Ends.PrepareEnds(ctx, id, logs)
+	tick, err := l.coord.ends.PrepareEnds(ctx, id, logs)
 	if err != nil {
 		l.mu.Lock()
 		delete(l.ends, id)
 		l.mu.Unlock()
 		return nil, err
 	}
-	return &internalv1.TransactionTick{Prepared: id, Tick: uint64(tick), Newest: commits.Origin(l.srv.State())}, nil
+	return &internalv1.TransactionTick{Prepared: id, Tick: uint64(tick), Newest: commits.Origin(l.coord.view.State())}, nil
 }
 
 // schedule sees to it that a transaction has its tick before anybody is told of it. False: the state that has it is on its way, and who writes that tells them.
 func (l *transactionLead) schedule(id string, t *txn.Transaction) bool {
 	for tries := 1; ; tries++ {
-		logs := l.srv.severalLogs(t)
+		logs := l.coord.severalLogs(t)
 		if logs == nil {
 			return true
 		}
@@ -89,7 +88,7 @@ func (l *transactionLead) schedule(id string, t *txn.Transaction) bool {
 		if err == nil {
 			written := make(chan error, 1)
 			l.mu.Lock()
-			if a := l.ids.At(l.srv.Logs.Time(), id, t.Number, at); a.Write != nil && !l.lost {
+			if a := l.ids.At(l.coord.now(), id, t.Number, at); a.Write != nil && !l.lost {
 				l.append(id, a.Write, func(err error) { written <- err })
 			} else {
 				delete(l.ends, at.Prepared)
@@ -120,10 +119,10 @@ func (l *transactionLead) endOf(t *txn.Transaction) *internalv1.EndTransactionRe
 	}
 }
 
-// resolveHere answers a partition, as the coordinator, that hasn't heard of what it was prepared for. What isn't known here was given up, or is over: nobody else can
-// have written a state with it, as this coordinator has read all of them.
-func (s *Server) resolveHere(req *internalv1.ResolveEndRequest) (*internalv1.ResolveEndResponse, error) {
-	at, err := s.journal.At(endCoordinator(req.Prepared))
+// resolveHere reports the outcome of a transaction for which a partition was prepared. An unknown one was abandoned or has ended: this coordinator has read
+// every stored state, so no other can have decided it.
+func (tc *transactionCoordinator) resolveHere(req *internalv1.ResolveEndRequest) (*internalv1.ResolveEndResponse, error) {
+	at, err := tc.journal.At(endCoordinator(req.Prepared))
 	if err != nil {
 		return nil, err
 	}
@@ -140,53 +139,7 @@ func (s *Server) resolveHere(req *internalv1.ResolveEndRequest) (*internalv1.Res
 		return &internalv1.ResolveEndResponse{Undecided: true}, nil
 	}
 	end := l.endOf(t)
-	end.Groups, end.State = nil, s.topics().state.Index
+	end.Groups, end.State = nil, tc.view.topics().state.Index
 	end.Partitions = slices.DeleteFunc(slices.Clone(t.Partitions), func(p *txn.Partition) bool { return p.Partition != req.Partition })
 	return &internalv1.ResolveEndResponse{End: end}, nil
-}
-
-// question is what a partition asks.
-type question struct {
-	p  ids.PartitionID
-	id uint64
-}
-
-// Unresolved is for partition.Config: it finds out what becomes of what a partition was prepared for, and tells it.
-func (s *Server) Unresolved(p ids.PartitionID, id uint64) {
-	q := question{p, id}
-	if _, there := s.asking.LoadOrStore(q, true); there || s.ctx.Err() != nil {
-		return
-	}
-	s.tasks.Go(func() {
-		defer s.asking.Delete(q)
-		ctx, cancel := context.WithTimeout(s.ctx, time.Second)
-		defer cancel()
-		resp, err := s.resolve(ctx, &internalv1.ResolveEndRequest{Prepared: id, Partition: uint32(p)})
-		switch {
-		case err != nil || resp.Undecided: // the partition asks again
-		case resp.End != nil:
-			s.endHere(ctx, resp.End)
-		default:
-			s.Logs.EndTransaction(p, partition.TransactionEnd{ID: id}, func(error) {})
-		}
-	})
-}
-
-func (s *Server) resolve(ctx context.Context, req *internalv1.ResolveEndRequest) (*internalv1.ResolveEndResponse, error) {
-	all, at := s.State().GetPartitions(), endCoordinator(req.Prepared)
-	if len(all) == 0 {
-		return nil, fault.New(fault.Unavailable, "this node has not received the cluster state yet; retry")
-	}
-	if int(at) >= len(all) {
-		return &internalv1.ResolveEndResponse{}, nil
-	}
-	node := ids.NodeID(all[at].Primary)
-	if node == s.Self {
-		return s.resolveHere(req)
-	}
-	conn, err := s.Peers.Conn(node)
-	if err != nil {
-		return nil, err
-	}
-	return internalv1.NewTransactionsClient(conn).ResolveEnd(ctx, req)
 }

@@ -9,18 +9,18 @@ import (
 
 // A view is a topic too, as soon as a client names it: of how its rows change, by their keys.
 
-// followView lets a view's changes be kept, if the name is a view's.
-func (s *Server) followView(ctx context.Context, c *client, name string) error {
-	id, err := s.ViewTopics.View(name)
+// followView starts the log of a view's changes, if the name is that of a view.
+func (s *metadataService) followView(ctx context.Context, c *client, name string) error {
+	id, err := s.viewTopics.View(name)
 	if id == 0 || err != nil {
 		return err
 	}
-	if err := s.Policy().Check(c.is.Identity, access.Select, relation(name)); err != nil {
+	if err := s.view.Policy().Check(c.is.Identity, access.Select, relation(name)); err != nil {
 		return err
 	}
-	made, err := s.proposeOwn(ctx, &internalv1.Command{Op: &internalv1.Command_KeepChanges{KeepChanges: &internalv1.KeepChanges{View: id}}})
+	made, err := s.proposer.proposeOwn(ctx, &internalv1.Command{Op: &internalv1.Command_KeepChanges{KeepChanges: &internalv1.KeepChanges{View: id}}})
 	if err == nil {
-		s.ViewTopics.AwaitRows(ctx, id, made.ObjectId)
+		s.viewTopics.AwaitRows(ctx, id, made.ObjectId)
 	}
 	return err
 }

@@ -35,10 +35,22 @@ type place struct {
 	partition int32
 }
 
-// groupLead is the coordinator of a partition's groups, while this node leads it.
+// groupCoordinator coordinates the groups whose names hash to the journal partitions that this node leads: their members and their committed offsets.
+// The groups of each such partition are in a groupLead, which has its own lock.
+type groupCoordinator struct {
+	view    *clusterView
+	journal *journal.Journal
+	now     func() time.Time // the cluster's time
+	log     *clientLog
+
+	groupConfig     group.Config     // for classic groups
+	consumersConfig consumers.Config // for groups with server-side assignment; see consumersConfigOf
+}
+
+// groupLead holds the groups of one journal partition while this node leads it.
 type groupLead struct {
-	srv  *Server
-	lead *journal.Lead
+	coord *groupCoordinator
+	lead  *journal.Lead
 
 	mu     sync.Mutex
 	groups map[string]*consumerGroup
@@ -66,17 +78,17 @@ type consumerGroup struct {
 	due   time.Time // when the timer fires; zero: never
 }
 
-// groupKind is how the journal makes coordinators of groups.
-func (s *Server) groupKind() journal.Kind {
+// journalKind returns the kind with which the journal opens a groupLead.
+func (gc *groupCoordinator) journalKind() journal.Kind {
 	return journal.Kind{Prefix: groupPrefix, Open: func(l *journal.Lead) journal.State {
-		return &groupLead{srv: s, lead: l, groups: map[string]*consumerGroup{}}
+		return &groupLead{coord: gc, lead: l, groups: map[string]*consumerGroup{}}
 	}}
 }
 
-// groupLeads returns all coordinators of groups that are here.
-func (s *Server) groupLeads() []*groupLead {
+// leads returns the groupLead of each journal partition that this node leads.
+func (gc *groupCoordinator) leads() []*groupLead {
 	var out []*groupLead
-	for _, l := range s.journal.Leads() {
+	for _, l := range gc.journal.Leads() {
 		out = append(out, l.State(groupPrefix).(*groupLead))
 	}
 	return out
@@ -92,7 +104,7 @@ func (l *groupLead) Apply(e journal.Entry) {
 	if kind == keyMembers {
 		rec := &internalv1.GroupRecord{}
 		if err := proto.Unmarshal(e.Value, rec); err != nil {
-			l.srv.Log.Error("could not read a group's members; they must rejoin", "group", name, "err", err)
+			l.coord.log.Error("could not read a group's members; they must rejoin", "group", name, "err", err)
 			rec.Reset()
 		}
 		g.stored = len(e.Value) > 0
@@ -102,7 +114,7 @@ func (l *groupLead) Apply(e journal.Entry) {
 			g.share, g.usedQueue = &share.Group{}, rec.UsedQueue
 		}
 		if g.consumers = nil; rec.Consumers != nil {
-			g.consumers = consumers.Restore(l.srv.consumersConfigOf(name), g.saveConsumers, rec.Consumers, time.Now())
+			g.consumers = consumers.Restore(l.coord.consumersConfigOf(name), g.saveConsumers, rec.Consumers, time.Now())
 		}
 		return
 	}
@@ -110,7 +122,7 @@ func (l *groupLead) Apply(e journal.Entry) {
 	if len(e.Value) > 0 {
 		o = &internalv1.GroupOffset{}
 		if err := proto.Unmarshal(e.Value, o); err != nil {
-			l.srv.Log.Error("a group's offset cannot be read", "group", name, "topic", at.topic, "partition", at.partition, "err", err)
+			l.coord.log.Error("a group's offset cannot be read", "group", name, "topic", at.topic, "partition", at.partition, "err", err)
 			o = nil
 		}
 		g.loadOwner(o.GetOwner())
@@ -153,17 +165,17 @@ func (l *groupLead) get(name string) *consumerGroup {
 	g := l.groups[name]
 	if g == nil {
 		g = &consumerGroup{lead: l, name: name, writing: map[place]uint64{}, offsets: map[place]*internalv1.GroupOffset{}, pending: map[int64]map[place]*internalv1.GroupOffset{}}
-		g.members = group.New(l.srv.groupConfig, g.save)
+		g.members = group.New(l.coord.groupConfig, g.save)
 		l.groups[name] = g
 	}
 	return g
 }
 
-// inGroup runs fn on a group that is coordinated here, with its lock held. Where there is none fn gets nil, or with create a new one. Who asks in ctx uses
-// the group: see consumerGroup.admits.
-func (s *Server) inGroup(ctx context.Context, name string, create bool, fn func(now time.Time, g *consumerGroup)) *kerr.Error {
+// inGroup calls fn with a consumer group that this node coordinates, and holds its lock. If the group does not exist, fn gets nil, or a new group with
+// create. The client of ctx uses the group; see consumerGroup.admits.
+func (gc *groupCoordinator) inGroup(ctx context.Context, name string, create bool, fn func(now time.Time, g *consumerGroup)) *kerr.Error {
 	var otherType *kerr.Error
-	err := s.enterGroup(ctx, name, create, true, func(now time.Time, g *consumerGroup) {
+	err := gc.enterGroup(ctx, name, create, true, func(now time.Time, g *consumerGroup) {
 		if g != nil && g.share != nil {
 			otherType = kerr.GroupIDNotFound
 		} else {
@@ -173,12 +185,13 @@ func (s *Server) inGroup(ctx context.Context, name string, create bool, fn func(
 	return cmp.Or(err, otherType)
 }
 
-// lookAtGroup is inGroup for who only wants to see how it is.
-func (s *Server) lookAtGroup(ctx context.Context, name string, fn func(now time.Time, g *consumerGroup)) *kerr.Error {
-	return s.enterGroup(ctx, name, false, false, fn)
+// lookAtGroup is inGroup for a client that only reads the group, which may be of any type.
+func (gc *groupCoordinator) lookAtGroup(ctx context.Context, name string, fn func(now time.Time, g *consumerGroup)) *kerr.Error {
+	return gc.enterGroup(ctx, name, false, false, fn)
 }
 
-func (s *Server) enterGroup(ctx context.Context, name string, create, uses bool, fn func(now time.Time, g *consumerGroup)) *kerr.Error {
+// enterGroup implements inGroup and lookAtGroup. With uses, the client may become the group's owner.
+func (gc *groupCoordinator) enterGroup(ctx context.Context, name string, create, uses bool, fn func(now time.Time, g *consumerGroup)) *kerr.Error {
 	if name == "" || !utf8.ValidString(name) {
 		return kerr.InvalidGroupID
 	}
@@ -186,13 +199,14 @@ func (s *Server) enterGroup(ctx context.Context, name string, create, uses bool,
 	if uses && !mayUse(is, name) {
 		return kerr.GroupAuthorizationFailed
 	}
-	lead, err := s.journal.Lead(name)
+	lead, err := gc.journal.Lead(name)
 	if err != nil {
 		return coordinatorError(err)
 	}
 	l := lead.State(groupPrefix).(*groupLead)
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	// Leadership may have moved since the lookup, and only the lock makes this check reliable.
 	if l.lost {
 		return kerr.NotCoordinator
 	}
@@ -204,13 +218,15 @@ func (s *Server) enterGroup(ctx context.Context, name string, create, uses bool,
 	if g != nil && !g.admits(is, uses) {
 		return kerr.GroupAuthorizationFailed
 	}
+	// fn must see the current configs of the group, and no expired members.
 	if g != nil && g.consumers != nil {
-		g.consumers.Configure(s.consumersConfigOf(name))
+		g.consumers.Configure(gc.consumersConfigOf(name))
 	}
 	if g != nil && g.share != nil {
 		g.share.Expire(now)
 	}
 	fn(now, g)
+	// fn may have changed the next deadline, or left a new group empty.
 	if g != nil {
 		g.settle()
 	}
@@ -369,4 +385,29 @@ func parseGroupKey(k []byte) (kind byte, name string, at place, producer int64, 
 		producer = int64(binary.BigEndian.Uint64(k[4:]))
 	}
 	return kind, name, at, producer, true
+}
+
+// consumersConfigOf returns the configuration of a group, with the settings that were altered for it.
+func (gc *groupCoordinator) consumersConfigOf(group string) consumers.Config {
+	cfg, t := gc.consumersConfig, gc.view.topics()
+	if _, set := t.stored(&sessionSetting, group); set {
+		cfg.Session = t.duration(&sessionSetting, group, time.Millisecond)
+	}
+	if _, set := t.stored(&heartbeatSetting, group); set {
+		cfg.Interval = t.duration(&heartbeatSetting, group, time.Millisecond)
+	}
+	return cfg
+}
+
+// awaitWritten waits for the result of a write to the journal.
+func awaitWritten(ctx context.Context, written <-chan error) *kerr.Error {
+	select {
+	case err := <-written:
+		if err != nil {
+			return coordinatorError(err)
+		}
+		return nil
+	case <-ctx.Done():
+		return kerr.RequestTimedOut
+	}
 }

@@ -3,9 +3,6 @@ package kafka
 import (
 	"context"
 	"slices"
-	"time"
-
-	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/internal/fault"
@@ -21,19 +18,18 @@ type OffsetChange struct {
 	From, To  int64 // From is -1 if the group had no offset
 }
 
-// ResetOffsets moves the offsets of a group without members, all of them or none. As in Kafka's protocol, the client must be a superuser or a
-// member of the group's owner, and needs SELECT on the topics. A target outside a log is replaced by the log's nearest end.
-func (s *Server) ResetOffsets(ctx context.Context, who access.Identity, st *syntax.ResetOffsets) ([]OffsetChange, error) {
-	_, node, err := s.journal.Partition(ctx, st.Group)
+// resetOffsets implements Server.ResetOffsets.
+func (ga *groupAdmin) resetOffsets(ctx context.Context, who access.Identity, st *syntax.ResetOffsets) ([]OffsetChange, error) {
+	_, node, err := ga.journal.Partition(ctx, st.Group)
 	if err != nil {
 		return nil, err
 	}
-	g, err := s.groupToReset(ctx, who, node, st.Group)
+	g, err := ga.groupToReset(ctx, who, node, st.Group)
 	if err != nil {
 		return nil, err
 	}
-	topics := s.topics()
-	places, err := s.placesToReset(who, topics, g, st)
+	topics := ga.view.topics()
+	places, err := ga.placesToReset(who, topics, g, st)
 	if err != nil {
 		return nil, err
 	}
@@ -41,7 +37,7 @@ func (s *Server) ResetOffsets(ctx context.Context, who access.Identity, st *synt
 	if st.To == syntax.ToTimestamp {
 		timestampMs = new(max(0, st.Value/1000))
 	}
-	extents := s.extents(ctx, topics, places, timestampMs)
+	extents := ga.extents.of(ctx, topics, places, timestampMs)
 	before := map[place]int64{}
 	for _, o := range g.Offsets {
 		before[place{o.Topic, o.Partition}] = o.Offset
@@ -60,10 +56,10 @@ func (s *Server) ResetOffsets(ctx context.Context, who access.Identity, st *synt
 		changes = append(changes, OffsetChange{at.topic, at.partition, from, targetOffset(st, e)})
 		req.Offsets = append(req.Offsets, &internalv1.GroupRowOffset{Topic: at.topic, Partition: at.partition, Offset: targetOffset(st, e)})
 	}
-	if node == s.Self {
-		return changes, s.setOffsets(ctx, req)
+	if node == ga.view.self {
+		return changes, ga.groups.setOffsets(ctx, req)
 	}
-	conn, err := s.Peers.Conn(node)
+	conn, err := ga.peers.Conn(node)
 	if err != nil {
 		return nil, err
 	}
@@ -84,15 +80,15 @@ func targetOffset(st *syntax.ResetOffsets, e *internalv1.LogExtent) int64 {
 }
 
 // groupToReset returns a group from its coordinator if the client may change it. Only members of pg_monitor learn whether another role's group exists.
-func (s *Server) groupToReset(ctx context.Context, who access.Identity, node ids.NodeID, name string) (*internalv1.GroupRow, error) {
-	rows, err := s.groupsOn(ctx, node)
+func (ga *groupAdmin) groupToReset(ctx context.Context, who access.Identity, node ids.NodeID, name string) (*internalv1.GroupRow, error) {
+	rows, err := ga.groupsOn(ctx, node)
 	if err != nil {
 		return nil, err
 	}
-	p := s.Policy()
+	p := ga.view.Policy()
 	i := slices.IndexFunc(rows, func(r *internalv1.GroupRow) bool { return r.Group == name })
 	switch {
-	case i < 0 && s.observes(who):
+	case i < 0 && ga.view.observes(who):
 		return nil, fault.SQL(fault.NotFound, "42704", "group %q does not exist; SHOW GROUPS lists them", name)
 	case i < 0, !mayUse(who, name), !p.IsSuperuser(who) && !p.Member(who.Role, rows[i].Owner):
 		return nil, fault.New(fault.Denied, "permission denied for group %q: only a superuser, or the role that its consumers log in as, can reset its offsets", name)
@@ -101,7 +97,7 @@ func (s *Server) groupToReset(ctx context.Context, who access.Identity, node ids
 }
 
 // placesToReset returns the partitions that a statement selects, in order.
-func (s *Server) placesToReset(who access.Identity, topics *topics, g *internalv1.GroupRow, st *syntax.ResetOffsets) (out []place, err error) {
+func (ga *groupAdmin) placesToReset(who access.Identity, topics *topics, g *internalv1.GroupRow, st *syntax.ResetOffsets) (out []place, err error) {
 	switch t := topics.byName[st.Topic]; {
 	case st.Topic == "":
 		for _, o := range g.Offsets {
@@ -120,46 +116,10 @@ func (s *Server) placesToReset(who access.Identity, topics *topics, g *internalv
 		return nil, fault.SQL(fault.Invalid, "55000", "group %q has no offsets; name a topic with FOR TOPIC", g.Group)
 	}
 	for _, at := range out {
-		if err := s.Policy().Check(who, access.Select, relation(at.topic)); err != nil {
+		if err := ga.view.Policy().Check(who, access.Select, relation(at.topic)); err != nil {
 			return nil, err
 		}
 	}
 	slices.SortFunc(out, comparePlaces)
 	return out, nil
-}
-
-// SetOffsets implements internalv1.GroupsServer.
-func (g groupService) SetOffsets(ctx context.Context, req *internalv1.SetOffsetsRequest) (*internalv1.SetOffsetsResponse, error) {
-	return &internalv1.SetOffsetsResponse{}, g.srv.setOffsets(ctx, req)
-}
-
-// setOffsets commits offsets for a group that this node coordinates. A member would overwrite them with its next commit, so there must be none.
-func (s *Server) setOffsets(ctx context.Context, req *internalv1.SetOffsetsRequest) error {
-	topics := s.topics()
-	all := make([]committing, len(req.Offsets))
-	for i, o := range req.Offsets {
-		offset, code := checkOffset(topics.byName[o.Topic], o.Partition, o.Offset, -1, nil, s.Logs.Time())
-		if code != 0 {
-			return fault.New(fault.Unavailable, "the group's coordinator does not know partition %d of topic %q; retry", o.Partition, o.Topic)
-		}
-		all[i] = committing{place{o.Topic, o.Partition}, offset}
-	}
-	refused := s.commit(access.WithNode(ctx), req.Group, all, func(_ time.Time, g *consumerGroup) *kerr.Error {
-		switch {
-		case g == nil:
-			return kerr.GroupIDNotFound
-		case !g.vacant():
-			return kerr.NonEmptyGroup
-		}
-		return nil
-	}, false, -1)
-	switch refused {
-	case nil:
-		return nil
-	case kerr.GroupIDNotFound:
-		return fault.SQL(fault.NotFound, "42704", "group %q does not exist; SHOW GROUPS lists them", req.Group)
-	case kerr.NonEmptyGroup:
-		return fault.SQL(fault.Conflict, "55006", "group %q has active members; stop its consumers before you reset its offsets", req.Group)
-	}
-	return fault.Wrap(fault.Unavailable, refused, "the coordinator of group %q is unavailable; retry", req.Group)
 }

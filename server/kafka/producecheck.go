@@ -25,9 +25,10 @@ func (t *topic) configure(maxBatch int) {
 	t.keyed = t.table || slices.Contains(strings.Split(strings.ReplaceAll(set["cleanup.policy"], " ", ""), ","), "compact")
 }
 
-// check refuses a batch that no reader could make sense of: once appended, it is there for good. As batches may unpack to much, only some are
-// checked at once. placed: the records are where the topic has their keys. For a table, width is that by which the records were placed.
-func (s *Server) check(ctx context.Context, t *topic, i int, body []byte, placed bool) (head recordbatch.Head, width int, err error) {
+// checkBatch rejects a batch that readers could not decode, because an append is permanent. Decompression can need much memory, so the number of concurrent
+// checks is limited. With placed, the keys are known to be in the right partition. For a table, width is the partition count by which the records were
+// placed.
+func (s *produceService) checkBatch(ctx context.Context, t *topic, i int, body []byte, placed bool) (head recordbatch.Head, width int, err error) {
 	select {
 	case s.checks <- struct{}{}:
 		defer func() { <-s.checks }()
@@ -50,9 +51,9 @@ func (s *Server) check(ctx context.Context, t *topic, i int, body []byte, placed
 	return head, 0, err
 }
 
-// checkPlaces refuses records that aren't where a table's rows are looked for. Clients of Kafka don't agree on where a key belongs: with the
-// same row in two partitions, the table would have it twice.
-func (s *Server) checkPlaces(t *topic, i int, body []byte, width int) error {
+// checkPlaces rejects the records of a table whose keys belong in another partition. Kafka clients have different partitioners, and a key in two partitions
+// would give the table a duplicate row.
+func (s *produceService) checkPlaces(t *topic, i int, body []byte, width int) error {
 	var buf []byte
 	it, err := recordbatch.Open(body, &buf)
 	if err != nil {
@@ -60,7 +61,7 @@ func (s *Server) checkPlaces(t *topic, i int, body []byte, width int) error {
 	}
 	def := t.def.Stream
 	if def.Avro != nil {
-		def, err = s.Appender.AdmitAvro(s.ctx, def, func(yield func([]byte) bool) {
+		def, err = s.appender.AdmitAvro(s.ctx, def, func(yield func([]byte) bool) {
 			for values, err := recordbatch.Open(body, nil); err == nil && values.Next() && yield(values.Value); {
 			}
 		})
@@ -68,7 +69,7 @@ func (s *Server) checkPlaces(t *topic, i int, body []byte, width int) error {
 			return err
 		}
 	}
-	keyOf, release, err := s.Appender.KeyExtractor(def)
+	keyOf, release, err := s.appender.KeyExtractor(def)
 	if err != nil {
 		return err
 	}

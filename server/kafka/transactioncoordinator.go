@@ -3,6 +3,7 @@ package kafka
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -11,7 +12,9 @@ import (
 	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/journal"
 	"github.com/millrace/millrace/internal/access"
+	"github.com/millrace/millrace/internal/chores"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/partition"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/server/kafka/txn"
 )
@@ -30,9 +33,34 @@ const (
 	forgetEvery = 10 * time.Minute
 )
 
-// transactionLead is the coordinator of a partition's transactional ids, while this node leads it.
+// transactionCoordinator coordinates the transactional IDs that hash to the journal partitions that this node leads. It stores each decision in the
+// journal, and then sends it to the participants. The IDs of each such partition are in a transactionLead, which has its own lock.
+type transactionCoordinator struct {
+	ctx         context.Context // has the node's identity, and ends when the server stops
+	tasks       *sync.WaitGroup // the server waits for these when it stops
+	view        *clusterView
+	journal     *journal.Journal
+	peers       partition.Peers
+	participant localParticipant
+	ends        Ends             // may be nil; see Deps.Ends
+	turns       *atomic.Uint64   // the turn of the newest connection; see superseded.go
+	now         func() time.Time // the cluster's time
+	chores      *chores.Clock
+	log         *clientLog
+
+	producerIDs producerIDs
+	pauses      transactionPauses
+}
+
+// localParticipant is the participant on the coordinator's node, which it calls without an RPC.
+type localParticipant interface {
+	endHere(context.Context, *internalv1.EndTransactionRequest) *internalv1.EndTransactionResponse
+	sweep()
+}
+
+// transactionLead holds the transactional IDs of one journal partition while this node leads it.
 type transactionLead struct {
-	srv       *Server
+	coord     *transactionCoordinator
 	lead      *journal.Lead
 	firstTurn uint64 // of the newest connection when this node became the coordinator
 
@@ -44,26 +72,26 @@ type transactionLead struct {
 	lost    bool
 }
 
-// transactionKind is how the journal makes coordinators of transactions.
-func (s *Server) transactionKind() journal.Kind {
+// journalKind returns the kind with which the journal opens a transactionLead.
+func (tc *transactionCoordinator) journalKind() journal.Kind {
 	return journal.Kind{Prefix: transactionPrefix, Open: func(l *journal.Lead) journal.State {
-		return &transactionLead{srv: s, lead: l, ids: txn.New(), firstTurn: s.turns.Load(), conns: map[string]transactionConns{}, ends: map[uint64]*txn.Transaction{}, changed: make(chan struct{})}
+		return &transactionLead{coord: tc, lead: l, ids: txn.New(), firstTurn: tc.turns.Load(), conns: map[string]transactionConns{}, ends: map[uint64]*txn.Transaction{}, changed: make(chan struct{})}
 	}}
 }
 
-// transactionLead returns the coordinator of a transactional id; errors are those of Journal.Lead.
-func (s *Server) transactionLead(id string) (*transactionLead, error) {
-	l, err := s.journal.Lead(id)
+// leadOf returns the transactionLead of a transactional ID. Its errors are those of Journal.Lead.
+func (tc *transactionCoordinator) leadOf(id string) (*transactionLead, error) {
+	l, err := tc.journal.Lead(id)
 	if err != nil {
 		return nil, err
 	}
 	return l.State(transactionPrefix).(*transactionLead), nil
 }
 
-// transactionLeads returns all coordinators of transactions that are here.
-func (s *Server) transactionLeads() []*transactionLead {
+// leads returns the transactionLead of each journal partition that this node leads.
+func (tc *transactionCoordinator) leads() []*transactionLead {
 	var out []*transactionLead
-	for _, l := range s.journal.Leads() {
+	for _, l := range tc.journal.Leads() {
 		out = append(out, l.State(transactionPrefix).(*transactionLead))
 	}
 	return out
@@ -78,11 +106,11 @@ func (l *transactionLead) Apply(e journal.Entry) {
 	}
 	t := &internalv1.Transaction{}
 	if err := proto.Unmarshal(e.Value, t); err != nil {
-		l.srv.Log.Error("could not read the state of a transactional ID; its producer must restart", "id", id, "err", err)
+		l.coord.log.Error("could not read the state of a transactional ID; its producer must restart", "id", id, "err", err)
 		l.ids.Load(id, nil)
 		return
 	}
-	l.ids.Load(id, afterRestore(l.srv.State(), t))
+	l.ids.Load(id, afterRestore(l.coord.view.State(), t))
 }
 
 // Loaded implements journal.State: it goes on with what the coordinator before has decided.
@@ -92,7 +120,7 @@ func (l *transactionLead) Loaded() {
 	l.ids.All(func(id string, t *txn.Transaction) {
 		if txn.Decided(t) {
 			l.noteEnd(t)
-			l.srv.tasks.Go(func() { l.tell(id, t) })
+			l.coord.tasks.Go(func() { l.tell(id, t) })
 		}
 	})
 }
@@ -125,13 +153,13 @@ func (l *transactionLead) ask(ctx context.Context, id string, is access.Identity
 			l.mu.Unlock()
 			return txn.Answer{Err: kerr.NotCoordinator}
 		}
-		owner, ok := l.srv.ownerWith(is, l.ids.Get(id).GetOwner())
+		owner, ok := l.coord.view.ownerWith(is, l.ids.Get(id).GetOwner())
 		if !ok {
 			l.mu.Unlock()
 			return txn.Answer{Err: kerr.TransactionalIDAuthorizationFailed}
 		}
-		a, changed := ask(l.srv.Logs.Time(), spare), l.changed
-		if a.Write != nil && l.srv.pauses.active() {
+		a, changed := ask(l.coord.now(), spare), l.changed
+		if a.Write != nil && l.coord.pauses.active() {
 			l.ids.Written(id, nil, false)
 			a = txn.Answer{Err: kerr.ConcurrentTransactions}
 		}
@@ -143,7 +171,7 @@ func (l *transactionLead) ask(ctx context.Context, id string, is access.Identity
 		l.mu.Unlock()
 		if a.NeedsID {
 			var err error
-			if spare, err = l.srv.producerIDs.take(ctx, l.srv); err != nil {
+			if spare, err = l.coord.producerIDs.take(ctx); err != nil {
 				return txn.Answer{Err: kerr.CoordinatorNotAvailable}
 			}
 			continue
@@ -167,14 +195,14 @@ func (l *transactionLead) ask(ctx context.Context, id string, is access.Identity
 // write makes an id's state durable (nil: that it is forgotten), and then takes the next step. The lock is held; done is called without. A transaction that
 // commits to several logs has them prepared first, which takes no longer than to tell them twice.
 func (l *transactionLead) write(id string, t *txn.Transaction, done func(error)) {
-	l.srv.pauses.noteWrite()
+	l.coord.pauses.noteWrite()
 	l.noteState(id, t)
-	logs := l.srv.severalLogs(t)
+	logs := l.coord.severalLogs(t)
 	if logs == nil {
 		l.append(id, t, done)
 		return
 	}
-	l.srv.tasks.Go(func() {
+	l.coord.tasks.Go(func() {
 		at, _ := l.prepare(logs, prepareFirst) // else the transaction is decided without, and its logs are prepared afterwards
 		l.mu.Lock()
 		defer l.mu.Unlock()
@@ -188,7 +216,7 @@ func (l *transactionLead) append(id string, t *txn.Transaction, done func(error)
 	entry := journal.Entry{Key: append([]byte{transactionPrefix}, id...)}
 	var err error
 	if t != nil {
-		t.RestoredAt = uint64(catalog.RestoredAt(l.srv.State()))
+		t.RestoredAt = uint64(catalog.RestoredAt(l.coord.view.State()))
 		entry.Value, err = proto.Marshal(t)
 	}
 	end := func(err error) {
@@ -204,7 +232,7 @@ func (l *transactionLead) append(id string, t *txn.Transaction, done func(error)
 		l.bell()
 		l.mu.Unlock()
 		if err == nil && txn.Decided(t) {
-			l.srv.tasks.Go(func() { l.tell(id, t) })
+			l.coord.tasks.Go(func() { l.tell(id, t) })
 		}
 		done(err)
 	}
@@ -226,11 +254,11 @@ func coordinatorError(err error) *kerr.Error {
 	return kerr.CoordinatorNotAvailable
 }
 
-// keepTransactions ends transactions whose time is up and forgets ids that nobody uses, for all that are coordinated here.
-func (s *Server) keepTransactions(ctx context.Context) {
+// run aborts the transactions that have timed out, and deletes unused IDs.
+func (tc *transactionCoordinator) run(ctx context.Context) {
 	tick := time.NewTimer(expireEvery)
 	defer tick.Stop()
-	turn := s.Chores.Every(expireIdle)
+	turn := tc.chores.Every(expireIdle)
 	defer turn.Stop()
 	forget := time.Now().Add(forgetEvery)
 	for {
@@ -242,15 +270,15 @@ func (s *Server) keepTransactions(ctx context.Context) {
 		}
 		now := time.Now()
 		open := false
-		for _, l := range s.transactionLeads() {
-			open = l.expire(s.Logs.Time(), now.After(forget)) || open
+		for _, l := range tc.leads() {
+			open = l.expire(tc.now(), now.After(forget)) || open
 		}
 		if open {
 			tick.Reset(expireEvery)
 		}
 		if now.After(forget) {
 			forget = now.Add(forgetEvery)
-			s.members.sweep(s.State())
+			tc.participant.sweep()
 		}
 	}
 }
@@ -259,13 +287,13 @@ func (s *Server) keepTransactions(ctx context.Context) {
 func (l *transactionLead) expire(now time.Time, forget bool) (open bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.srv.pauses.active() {
+	if l.coord.pauses.active() {
 		return l.ids.Open()
 	}
 	ignore := func(error) {} // tried again at the next time
 	for id, a := range l.ids.Expire(now) {
-		l.srv.lines.Do(func() {
-			l.srv.Log.Info("aborted a transaction that exceeded its producer's transaction timeout", "id", id, "timeout", time.Duration(a.Write.TimeoutMs)*time.Millisecond)
+		l.coord.log.lines.Do(func() {
+			l.coord.log.Info("aborted a transaction that exceeded its producer's transaction timeout", "id", id, "timeout", time.Duration(a.Write.TimeoutMs)*time.Millisecond)
 		})
 		l.write(id, a.Write, ignore)
 	}
@@ -273,7 +301,7 @@ func (l *transactionLead) expire(now time.Time, forget bool) (open bool) {
 		l.write(id, a.Write, ignore)
 	}
 	if forget {
-		topics := l.srv.topics()
+		topics := l.coord.view.topics()
 		dropped := func(id string) bool {
 			is, current := topics.ofSource(id)
 			return is && !current
@@ -284,42 +312,4 @@ func (l *transactionLead) expire(now time.Time, forget bool) (open bool) {
 		}
 	}
 	return l.ids.Open()
-}
-
-// tell tells those who took part in a decided transaction, until all know it or another coordinator goes on with it. Then the id is free for the next.
-func (l *transactionLead) tell(id string, t *txn.Transaction) {
-	if !l.schedule(id, t) {
-		return
-	}
-	req := l.endOf(t)
-	began, warned := time.Now(), false
-	for tries := 1; len(req.Partitions)+len(req.Groups) > 0; tries++ {
-		// An attempt at a node that is gone ends soon, as another one takes over; one at a busy node gets more time from try to try.
-		rest := l.srv.endTransaction(l.srv.ctx, req, min(time.Duration(tries)*time.Second, 10*time.Second))
-		req.Partitions, req.Groups = rest.Partitions, rest.Groups
-		if len(rest.Partitions)+len(rest.Groups) > 0 && !l.pause(min(time.Duration(tries)*10*time.Millisecond, 500*time.Millisecond)) {
-			return
-		}
-		if !warned && time.Since(began) > 10*time.Second {
-			warned = true
-			l.srv.complain("could not write the end of a transaction to all of its partitions; their consumers must wait", "id", id, "partitions", len(req.Partitions), "groups", len(req.Groups))
-		}
-	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	delete(l.ends, t.At.GetPrepared())
-	l.ids.Told(l.srv.Logs.Time(), id, t.Number)
-	l.bell()
-}
-
-// pause waits; false: the coordinator is another one now.
-func (l *transactionLead) pause(d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-l.lead.Done():
-		return false
-	}
 }
