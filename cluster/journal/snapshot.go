@@ -51,7 +51,7 @@ func (g *log) snapshotted(keys int) {
 	*s = snapshot{}
 	if _, err := l.j.cfg.Logs.TrimTo(l.ctx, l.id, l.stream, from); err != nil {
 		s.above = 2 * g.bytes // not with every batch
-		l.j.cfg.Log.Warn("could not truncate a Kafka coordinator's state log; it continues to grow", "partition", l.id, "bytes", g.bytes, "error", err)
+		l.j.cfg.Log.Warn("could not truncate a journal; it continues to grow", "stream", l.j.cfg.Stream, "partition", l.id, "bytes", g.bytes, "error", err)
 		return
 	}
 	if end, err := l.j.cfg.Logs.End(l.id, l.stream); err == nil {
