@@ -8,6 +8,7 @@ import (
 	"strconv"
 
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/resource"
 )
 
 // Bounds of Config.Memory, in bytes.
@@ -19,8 +20,8 @@ const (
 // tablesInMemory is the maximum number of memtables of both stores together.
 const tablesInMemory = 7
 
-// Budget divides a node's memory, in bytes. Each part is shared by all views,
-// partitions and connections of the node.
+// Budget has the limits into which a node's memory is divided, in bytes. Each part is shared by all views, partitions and connections of the
+// node. Budget.ledger says which parts are reserved, and how they add up.
 type Budget struct {
 	Total int64
 
@@ -28,7 +29,7 @@ type Budget struct {
 	Tables     int64 // memtables of both stores
 	BlockCache int64 // of both stores
 
-	// Heap is the Go runtime's memory limit. The parts below it are reserved: with fixedHeap, they fit into it together.
+	// Heap is the Go runtime's memory limit, and contains the parts below.
 	Heap     int64
 	InFlight int64 // uncommitted appends of local primaries; as much again for those of other primaries
 	Ingest   int64 // clients' appends, whatever their primary
@@ -42,7 +43,6 @@ type Budget struct {
 	Backlog  int64 // view state in transit to other replicas
 	Queries  int64 // rows and groups of ad hoc queries
 
-	// These parts are overcommitted. They are limits on what the reserved parts leave unused, and their sum can exceed that.
 	Views     int64 // the working memory of operators
 	Fetches   int64 // responses to Kafka consumers
 	Queues    int64 // the jobs that queues track, and their cached records
@@ -79,31 +79,75 @@ func budget(total int64) Budget {
 		Statement:  part(10, mib, math.MaxInt64),
 	}
 	b.divide()
-	b.Queries = max(min(b.Queries, b.Heap-fixedHeap-b.parts()), b.Statement)
-	b.Archive = max(min(total/8, 320*mib, b.Heap-fixedHeap-b.parts()-b.Queries), 10*mib)
-	b.Series = max(min(total/6, b.Heap-fixedHeap-b.parts()-b.Queries), total/12)
+	// Queries shrinks if the reserved parts do not fit into the heap, but must still hold one statement.
+	b.Queries = max(b.Queries+min(b.ledger().Unreserved(), 0), b.Statement)
+	// Archive and Series are overcommitted: each may have all that is unreserved, regardless of the other.
+	unreserved := b.ledger().Unreserved()
+	b.Archive = max(min(total/8, 320*mib, unreserved), 10*mib)
+	b.Series = max(min(total/6, unreserved), total/12)
 	return b
 }
 
-// parts returns the sum of the reserved parts except Queries, with InFlight counted twice.
-func (b *Budget) parts() int64 {
-	return 2*b.InFlight + b.Ingest + b.Batches + b.Dirty + b.State + b.Exchange + b.Decoded + b.Scratch + b.Changes + b.Backlog
+// ledger returns the parts as accounts, without their use. This is the only list of the node's pools: the sums, the metrics and the table in
+// docs/operations/resources.md follow it.
+func (b *Budget) ledger() resource.Ledger {
+	return resource.Ledger{Total: b.Total, Heap: b.Heap, FixedOffHeap: fixedMemory, FixedHeap: fixedHeap, Accounts: []resource.Account{
+		{Name: "tables", Class: resource.OffHeap, Limit: b.Tables},
+		{Name: "block_cache", Class: resource.OffHeap, Limit: b.BlockCache},
+
+		{Name: "in_flight", Class: resource.Reserved, Limit: b.InFlight, Headroom: b.InFlight},
+		{Name: "ingest", Class: resource.Reserved, Limit: b.Ingest},
+		{Name: "batches", Class: resource.Reserved, Limit: b.Batches},
+		{Name: "dirty", Class: resource.Reserved, Limit: b.Dirty},
+		{Name: "state", Class: resource.Reserved, Limit: b.State},
+		{Name: "exchange", Class: resource.Reserved, Limit: b.Exchange},
+		{Name: "decoded", Class: resource.Reserved, Limit: b.Decoded},
+		{Name: "scratch", Class: resource.Reserved, Limit: b.Scratch},
+		{Name: "changes", Class: resource.Reserved, Limit: b.Changes},
+		{Name: "backlog", Class: resource.Reserved, Limit: b.Backlog},
+		{Name: "queries", Class: resource.Reserved, Limit: b.Queries},
+
+		{Name: "views", Class: resource.Overcommitted, Limit: b.Views},
+		{Name: "fetches", Class: resource.Overcommitted, Limit: b.Fetches},
+		{Name: "queues", Class: resource.Overcommitted, Limit: b.Queues},
+		{Name: "buffers", Class: resource.Overcommitted, Limit: b.Buffers},
+		{Name: "rebuilt", Class: resource.Overcommitted, Limit: b.Rebuilt},
+		{Name: "archive", Class: resource.Overcommitted, Limit: b.Archive},
+		{Name: "series", Class: resource.Overcommitted, Limit: b.Series},
+		{Name: "decrypted", Class: resource.Overcommitted, Limit: b.Decrypted},
+
+		{Name: "statement", Class: resource.PerClient, Limit: b.Statement},
+		{Name: "transaction", Class: resource.PerClient, Limit: b.Transaction},
+	}}
+}
+
+// memoryLedger returns the ledger with the current use of each pool that counts it.
+func (n *Node) memoryLedger() resource.Ledger {
+	l := n.budget.ledger()
+	log, state, views := n.stores.log.Metrics(), n.stores.state.Metrics(), n.runtime.Metrics()
+	l.Record("tables", int64(log.MemTableBytes+state.MemTableBytes))
+	l.Record("block_cache", log.CacheBytes+state.CacheBytes)
+	l.Record("in_flight", n.host.PendingBytes())
+	l.Record("ingest", n.appender.Admission.Held())
+	l.Record("dirty", views.DirtyBytes)
+	l.Record("state", views.StateBytes)
+	l.Record("decoded", views.DecodedBytes)
+	l.Record("scratch", views.ScratchBytes)
+	l.Record("backlog", n.runtime.ShipMetrics().BacklogBytes)
+	l.Record("queries", n.queries.Held())
+	l.Record("views", n.resources.Held(resource.View))
+	l.Record("fetches", n.servers.kafka.Stats().ResponseBytes)
+	l.Record("queues", n.queues.Memory())
+	l.Record("buffers", n.host.Buffers().Bytes())
+	l.Record("rebuilt", n.host.RebuiltBytes())
+	l.Record("series", n.series.Memory())
+	l.Record("decrypted", log.DecryptedBytes)
+	return l
 }
 
 // Tick returns how many bytes a node accepts per tick for streams that views read. A view may fail once one partition holds a sixteenth of the
 // heap. This is half of that, which is safe even if all records have one key and the operators keep them twice.
 func (b *Budget) Tick() int64 { return b.Heap / 32 }
-
-// byName returns the parts by their label in the metric memory_budget_bytes.
-func (b *Budget) byName() map[string]int64 {
-	return map[string]int64{
-		"total": b.Total, "heap": b.Heap, "tables": b.Tables, "block_cache": b.BlockCache, "in_flight": b.InFlight, "ingest": b.Ingest,
-		"batches": b.Batches, "dirty": b.Dirty, "state": b.State, "exchange": b.Exchange, "decoded": b.Decoded, "scratch": b.Scratch,
-		"changes": b.Changes, "backlog": b.Backlog, "queries": b.Queries, "statement": b.Statement, "archive": b.Archive, "series": b.Series,
-		"decrypted": b.Decrypted, "views": b.Views, "fetches": b.Fetches, "queues": b.Queues, "buffers": b.Buffers, "rebuilt": b.Rebuilt,
-		"transaction": b.Transaction,
-	}
-}
 
 // minInFlight is the minimum memory for appends: slightly more than the largest batch.
 const minInFlight = 10 << 20
@@ -147,7 +191,7 @@ func (c Config) Budget() Budget {
 	b.divide()
 	b.Views, b.Fetches, b.Queues = b.Heap/2, b.Ingest, total/12
 	b.Buffers, b.Rebuilt, b.Transaction = b.Batches/2, b.Batches/2, max(total/10, b.Statement)
-	b.Decrypted = max(min(total/16, b.Heap-fixedHeap-b.parts()-b.Queries-b.Archive-b.Series), 0)
+	b.Decrypted = max(min(total/16, b.ledger().Unreserved()-b.Archive-b.Series), 0)
 	return b
 }
 

@@ -1,20 +1,78 @@
 package node
 
 import (
+	"fmt"
+	"os"
+	"reflect"
+	"strings"
 	"testing"
+
+	"github.com/millrace/millrace/internal/resource"
 )
 
-// For any total, the parts fit into the total and the heap's parts into the heap.
+// For any total, the heap and the parts outside it fit into the total, and the reserved parts fit into the heap.
+func TestLedgerAddsUp(t *testing.T) {
+	for total := int64(LeastMemory); total <= 2<<40; total += total / 100 {
+		b := Config{Memory: total}.Budget()
+		l := b.ledger()
+		if l.Unassigned() < 0 {
+			t.Errorf("%d MiB: the heap and the parts outside it exceed the total by %d bytes", total>>20, -l.Unassigned())
+		}
+		if l.Unreserved() < 0 {
+			t.Errorf("%d MiB: the reserved parts exceed the heap by %d bytes", total>>20, -l.Unreserved())
+		}
+		if l.Overcommit() > l.Heap/10*11 { // the smallest budget is closest to this bound
+			t.Errorf("%d MiB: a heap of %d MiB is overcommitted by %d MiB", total>>20, l.Heap>>20, l.Overcommit()>>20)
+		}
+	}
+}
+
+// A field of Budget that the ledger omits would be missing from the sums and the metrics.
+func TestLedgerHasEveryPart(t *testing.T) {
+	var b Budget
+	fields := reflect.ValueOf(&b).Elem()
+	for i := range fields.NumField() {
+		fields.Field(i).SetInt(int64(i))
+	}
+	l := b.ledger()
+	names := map[int64]string{l.Total: "total", l.Heap: "heap"}
+	for _, a := range l.Accounts {
+		names[a.Limit] += a.Name
+	}
+	for i := range fields.NumField() {
+		if field := fields.Type().Field(i).Name; !strings.EqualFold(strings.ReplaceAll(names[int64(i)], "_", ""), field) {
+			t.Errorf("the account of Budget.%s is %q", field, names[int64(i)])
+		}
+	}
+}
+
+func TestManualHasLedger(t *testing.T) {
+	page, err := os.ReadFile("../docs/operations/resources.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	b := Config{Memory: 1 << 30}.Budget()
+	l := b.ledger()
+	want := []string{
+		fmt.Sprintf("the Go heap gets %d MiB", l.Heap>>20),
+		fmt.Sprintf("add up to %d MiB, and the reserved parts leave %d MiB, so the heap is overcommitted by %d MiB",
+			l.Sum(resource.Overcommitted)>>20, l.Unreserved()>>20, l.Overcommit()>>20),
+	}
+	classes := map[resource.AccountClass]string{resource.OffHeap: "off heap", resource.Reserved: "reserved", resource.Overcommitted: "overcommitted", resource.PerClient: "per client"}
+	for _, a := range l.Accounts {
+		want = append(want, fmt.Sprintf("| `%s` | %s | %d |", a.Name, classes[a.Class], a.Limit>>20))
+	}
+	for _, text := range want {
+		if !strings.Contains(string(page), text) {
+			t.Errorf("the manual lacks %q", text)
+		}
+	}
+}
+
+// Any total gives a valid configuration, and a part's own setting overrides its share.
 func TestBudget(t *testing.T) {
 	for _, mib := range []int64{256, 300, 512, 1 << 10, 3 << 10, 4 << 10, 6 << 10, 64 << 10, 1 << 20} {
 		b := Config{Memory: mib << 20}.Budget()
-		if sum := b.Tables + b.BlockCache + fixedMemory + b.Heap; sum > b.Total {
-			t.Errorf("%d MiB: %d MiB are given out", mib, sum>>20)
-		}
-		parts := b.parts() + b.Queries
-		if parts+fixedHeap > b.Heap {
-			t.Errorf("%d MiB: parts of %d MiB in a heap of %d MiB", mib, parts>>20, b.Heap>>20)
-		}
 		if b.Statement > b.Queries {
 			t.Errorf("%d MiB: a statement may hold %d, all of them %d", mib, b.Statement, b.Queries)
 		}

@@ -74,10 +74,7 @@ func (n *Node) composeMonitor() {
 		Logs:     n.host, Views: n.runtime, LogStore: n.stores.log, StateStore: n.stores.state, DeadLetters: n.deadLetters,
 		Connectors: n.connectors, Alerts: n.alerts, Backups: n.backups, Archive: n.archive, Governor: n.governor, Queues: n.queues, Rules: n.rules, Scrubs: n.scrubs,
 	})
-	n.metrics.Add(monitor.Memory{
-		Budget: n.budget.byName(), Admission: n.appender.Admission, Queries: n.queries, Readers: n.records.Readers,
-		Logs: n.host, Views: n.runtime, LogStore: n.stores.log, StateStore: n.stores.state,
-	}.Report)
+	n.metrics.Add(monitor.Memory{Ledger: n.memoryLedger, Admission: n.appender.Admission, Queries: n.queries, Readers: n.records.Readers}.Report)
 	n.metrics.Add(func(s *monitor.Scrape) {
 		same, other := n.gateway.ZoneQueries()
 		s.Put("zone_queries_total", float64(same), "same_zone")

@@ -25,7 +25,6 @@ func (n *Node) composeTimeSeries() {
 	})
 	n.loops = append(n.loops, n.rules.Run)
 	n.metrics.Add(func(s *monitor.Scrape) {
-		s.Put("memory_used_bytes", float64(n.series.Memory()), "series")
 		s.Put("series_read_bytes_total", float64(n.series.BytesRead()))
 	})
 }

@@ -48,6 +48,13 @@ func (c *rebuiltCache) init(limit int64) {
 	c.limit, c.turns = limit, make(chan struct{}, runtime.GOMAXPROCS(0))
 }
 
+// RebuiltBytes returns the size of the cached batches that were rebuilt from column files.
+func (h *Host) RebuiltBytes() int64 {
+	h.rebuilt.mu.Lock()
+	defer h.rebuilt.mu.Unlock()
+	return h.rebuilt.bytes
+}
+
 // get returns the range with a batch, or nil. The caller holds its lease, as do the callers of all functions in this file that return one.
 func (c *rebuiltCache) get(h *logformat.Header, checksum uint32) *sealing.Rebuilt {
 	c.mu.Lock()

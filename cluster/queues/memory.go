@@ -11,6 +11,9 @@ const (
 	minWindow = 256
 )
 
+// Memory returns the bytes of Deps.MemoryBytes that the windows and the cached batches use.
+func (s *Service) Memory() int64 { return s.windowJobs.Load()*jobBytes + s.cachedBytes.Load() }
+
 // chargeWindow updates the shard's use of the shared memory. The caller holds the store's lock.
 func (sh *shard) chargeWindow() {
 	jobs := max(0, sh.ledger.Len()-minWindow)

@@ -3,21 +3,15 @@ package monitor
 import (
 	"github.com/millrace/millrace/cluster/ingest"
 	"github.com/millrace/millrace/cluster/reading"
-	"github.com/millrace/millrace/partition"
-	"github.com/millrace/millrace/storage"
-	"github.com/millrace/millrace/views"
+	"github.com/millrace/millrace/internal/resource"
 )
 
 // Memory is the components whose memory use is bounded by the node's budget.
 type Memory struct {
-	Budget     map[string]int64 // bytes, by the label of memory_budget_bytes
-	Admission  *ingest.Admission
-	Queries    *reading.Memory
-	Readers    *reading.Readers
-	Logs       *partition.Host
-	Views      *views.Runtime
-	LogStore   *storage.Store
-	StateStore *storage.Store
+	Ledger    func() resource.Ledger // with the current use
+	Admission *ingest.Admission
+	Queries   *reading.Memory
+	Readers   *reading.Readers
 }
 
 // Report reports the budget and its use; pass it to Metrics.Add.
@@ -37,16 +31,14 @@ func (m Memory) reportLimits(s *Scrape) {
 
 // reportBudget reports the parts of the memory budget and their use.
 func (m Memory) reportBudget(s *Scrape) {
-	s.Put("memory_limit_bytes", float64(m.Budget["total"]))
-	for name, part := range m.Budget {
-		s.Put("memory_budget_bytes", float64(part), name)
-	}
-	log, state, views := m.LogStore.Metrics(), m.StateStore.Metrics(), m.Views.Metrics()
-	for name, used := range map[string]int64{
-		"tables": int64(log.MemTableBytes + state.MemTableBytes), "block_cache": log.CacheBytes + state.CacheBytes, "decrypted": log.DecryptedBytes,
-		"in_flight": m.Logs.Load().PendingBytes, "ingest": m.Admission.Held(), "dirty": views.DirtyBytes, "state": views.StateBytes,
-		"decoded": views.DecodedBytes, "scratch": views.ScratchBytes, "backlog": m.Views.ShipMetrics().BacklogBytes, "queries": m.Queries.Held(),
-	} {
-		s.Put("memory_used_bytes", float64(used), name)
+	ledger := m.Ledger()
+	s.Put("memory_limit_bytes", float64(ledger.Total))
+	s.Put("memory_budget_bytes", float64(ledger.Total), "total")
+	s.Put("memory_budget_bytes", float64(ledger.Heap), "heap")
+	for _, a := range ledger.Accounts {
+		s.Put("memory_budget_bytes", float64(a.Limit), a.Name)
+		if a.Measured {
+			s.Put("memory_used_bytes", float64(a.Used), a.Name)
+		}
 	}
 }
