@@ -2,34 +2,18 @@ package partition
 
 import (
 	"context"
-	"sync"
 	"time"
 
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/resource"
 )
 
-// budget bounds the bytes in flight, on the node and in each partition. Who doesn't fit waits in line for a while.
-type budget struct {
-	limit, partitionLimit int64
+// budget bounds the bytes in flight, on the node and in each partition.
+type budget struct{ queue *resource.WaitQueue }
 
-	mu      sync.Mutex
-	used    int64
-	waiting []*budgetWaiter
-}
-
-type budgetWaiter struct {
-	hd    *hosted
-	n     int64
-	ready chan struct{}
-}
-
-func (b *budget) fits(hd *hosted, n int64) bool {
-	return b.used+n <= b.limit && hd.used+n <= b.partitionLimit
-}
-
-func (b *budget) take(hd *hosted, n int64) {
-	b.used += n
-	hd.used += n
+// newBudget returns a budget in which a full partition does not delay the others.
+func newBudget(limit, partitionLimit int64) budget {
+	return budget{resource.NewWaitQueue(resource.QueueRules{Limit: limit, ShareLimit: partitionLimit, Overtake: true})}
 }
 
 // patience is how long one waits for room: at most so long, and no longer than somebody wants it.
@@ -52,68 +36,25 @@ func (p patience) until(ctx context.Context, ready <-chan struct{}) bool {
 	return false
 }
 
-// acquire takes n bytes for a partition. Exhausted when there is no room within wait.
-func (b *budget) acquire(ctx context.Context, hd *hosted, n int64, wait patience) error {
-	b.mu.Lock()
-	if len(b.waiting) == 0 && b.fits(hd, n) {
-		b.take(hd, n)
-		b.mu.Unlock()
+// acquire takes n bytes for a partition. It fails with Exhausted if they do not become free within wait.
+func (b budget) acquire(ctx context.Context, hd *hosted, n int64, wait patience) error {
+	_, w := b.queue.Enter(&hd.used, n)
+	if w == nil {
 		return nil
 	}
-	w := &budgetWaiter{hd, n, make(chan struct{})}
-	b.waiting = append(b.waiting, w)
-	b.admit() // others may wait only for another partition
-	b.mu.Unlock()
-	if wait.until(ctx, w.ready) {
+	// Only Leave decides, because the bytes may be granted just after the wait has ended.
+	wait.until(ctx, w.Ready())
+	if _, ok := b.queue.Leave(w); ok {
 		return nil
 	}
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	for i, o := range b.waiting {
-		if o == w {
-			b.waiting = append(b.waiting[:i], b.waiting[i+1:]...)
-			return fault.New(fault.Exhausted, "partition %d: %d MiB are waiting to be committed on this node, %d MiB of them in this partition; reduce the send rate, or retry",
-				hd.r.ID(), b.used>>20, hd.used>>20).WithRetryAfter(50 * time.Millisecond)
-		}
-	}
-	return nil // let in at the last moment
+	return fault.New(fault.Exhausted, "partition %d: %d MiB are waiting to be committed on this node, %d MiB of them in this partition; reduce the send rate, or retry",
+		hd.r.ID(), b.inUse()>>20, b.queue.Used(&hd.used)>>20).WithRetryAfter(50 * time.Millisecond)
 }
 
-// force takes n bytes whether there is room or not.
-func (b *budget) force(hd *hosted, n int64) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.take(hd, n)
-}
+// force takes n bytes, even beyond the limits.
+func (b budget) force(hd *hosted, n int64) { b.queue.Force(&hd.used, n) }
 
-// release gives n bytes back.
-func (b *budget) release(hd *hosted, n int64) {
-	b.mu.Lock()
-	b.used -= n
-	hd.used -= n
-	if len(b.waiting) > 0 {
-		b.admit()
-	}
-	b.mu.Unlock()
-}
+// release returns n bytes.
+func (b budget) release(hd *hosted, n int64) { b.queue.Release(&hd.used, n) }
 
-// admit lets in whoever fits, in order; a full partition doesn't hold back the others.
-func (b *budget) admit() {
-	kept := b.waiting[:0]
-	for _, w := range b.waiting {
-		if b.fits(w.hd, w.n) {
-			b.take(w.hd, w.n)
-			close(w.ready)
-		} else {
-			kept = append(kept, w)
-		}
-	}
-	clear(b.waiting[len(kept):])
-	b.waiting = kept
-}
-
-func (b *budget) inUse() int64 {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.used
-}
+func (b budget) inUse() int64 { return b.queue.Used(nil) }

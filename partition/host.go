@@ -14,6 +14,7 @@ import (
 	"github.com/millrace/millrace/internal/damage"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/resource"
 	"github.com/millrace/millrace/partition/compaction"
 	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/partition/replica"
@@ -101,9 +102,9 @@ type hosted struct {
 	inbound   *inbound // where the primary's messages come from
 	ackQueued bool
 	watched   bool
-	held      bool   // as was told in the log
-	queued    [2]int // writes in the log writer's queues; guarded by it
-	used      int64  // guarded by the budget
+	held      bool           // as was told in the log
+	queued    [2]int         // writes in the log writer's queues; guarded by it
+	used      resource.Share // of Host.flight
 
 	retention map[ids.StreamID]retained // only for the retention loop
 	findings  findings
@@ -126,7 +127,7 @@ func NewHost(cfg Config, store *storage.Store, peers Peers, log *slog.Logger) (*
 		MinInSync: cfg.MinInSync, CopyWindow: cfg.CopyWindow,
 	}
 	h.stopCtx, h.stop = context.WithCancel(context.Background())
-	h.flight = budget{limit: cfg.InFlightBytes, partitionLimit: cfg.PartitionBytes}
+	h.flight = newBudget(cfg.InFlightBytes, cfg.PartitionBytes)
 	h.inTick.limit = cfg.TickBytes
 	h.writer = newLogWriter(store, cfg.GroupBytes, int(2*cfg.InFlightBytes))
 	h.writer.written, h.writer.refused, h.writer.broken = h.written, h.writesRefused, h.writesBroken

@@ -6,10 +6,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/sync/semaphore"
 	"google.golang.org/grpc/peer"
 
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/resource"
 )
 
 // ReasonOverloaded is the reason of an append that was rejected for lack of memory. The error carries a retry delay.
@@ -27,10 +27,9 @@ const (
 // Admission bounds the memory of clients' appends, from receiving a request to answering it. There is a limit for the node, and one for each
 // connection across all its calls.
 type Admission struct {
-	total     *semaphore.Weighted
+	total     *resource.WaitQueue
 	limit     int64 // bytes, for the node
 	connLimit int64 // bytes, for one connection
-	held      atomic.Int64
 	refused   atomic.Int64
 
 	mu    sync.Mutex
@@ -39,20 +38,25 @@ type Admission struct {
 
 // connShare is the quota of one connection. It exists while the connection has calls.
 type connShare struct {
-	inFlight *semaphore.Weighted
+	inFlight *resource.WaitQueue
 	calls    int // under Admission.mu
 }
 
 // NewAdmission returns an Admission with a limit for the node and one for each connection, in bytes.
 func NewAdmission(limit, connLimit int64) *Admission {
-	return &Admission{total: semaphore.NewWeighted(limit), limit: limit, connLimit: min(connLimit, limit), conns: map[string]*connShare{}}
+	return &Admission{total: newQueue(limit), limit: limit, connLimit: min(connLimit, limit), conns: map[string]*connShare{}}
+}
+
+// newQueue returns a queue that grants strictly in order, so that small appends cannot starve a large one.
+func newQueue(limit int64) *resource.WaitQueue {
+	return resource.NewWaitQueue(resource.QueueRules{Limit: limit})
 }
 
 // conn returns the quota of a call's connection. The caller must call leave when the call ends.
 func (in *Admission) conn(ctx context.Context) (c *connShare, leave func()) {
 	p, ok := peer.FromContext(ctx)
 	if !ok || p.Addr == nil { // an internal call
-		return &connShare{inFlight: semaphore.NewWeighted(in.connLimit)}, func() {}
+		return &connShare{inFlight: newQueue(in.connLimit)}, func() {}
 	}
 	return in.connFrom(p.Addr.String())
 }
@@ -62,7 +66,7 @@ func (in *Admission) connFrom(name string) (c *connShare, leave func()) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	if c = in.conns[name]; c == nil {
-		c = &connShare{inFlight: semaphore.NewWeighted(in.connLimit)}
+		c = &connShare{inFlight: newQueue(in.connLimit)}
 		in.conns[name] = c
 	}
 	c.calls++
@@ -126,13 +130,12 @@ func (c *claim) grow(ctx context.Context, n int64) error {
 		return overloaded("this connection already has %d MiB of appends in flight (--conn-in-flight)", c.in.connLimit)
 	}
 	if err := c.in.total.Acquire(ctx, n); err != nil {
-		c.conn.inFlight.Release(n)
+		c.conn.inFlight.Release(nil, n)
 		return overloaded("it already has %d MiB of appends in flight (--ingest-memory)", c.in.limit)
 	}
 	c.mu.Lock()
 	c.size += n
 	c.mu.Unlock()
-	c.in.held.Add(n)
 	return nil
 }
 
@@ -141,9 +144,8 @@ func (c *claim) shrink(n int64) {
 	n = min(n, c.size)
 	c.size -= n
 	c.mu.Unlock()
-	c.in.held.Add(-n)
-	c.in.total.Release(n)
-	c.conn.inFlight.Release(n)
+	c.in.total.Release(nil, n)
+	c.conn.inFlight.Release(nil, n)
 }
 
 // free releases the claim. It is idempotent.
@@ -165,21 +167,19 @@ func (in *Admission) Claim(ctx context.Context, addr string, size int64) (free f
 		return nil, err
 	}
 	if err := in.total.Acquire(ctx, size); err != nil {
-		conn.inFlight.Release(own)
+		conn.inFlight.Release(nil, own)
 		leave()
 		return nil, err
 	}
-	in.held.Add(size)
 	return func() {
-		in.held.Add(-size)
-		in.total.Release(size)
-		conn.inFlight.Release(own)
+		in.total.Release(nil, size)
+		conn.inFlight.Release(nil, own)
 		leave()
 	}, nil
 }
 
 // Held returns the bytes of the appends that are in progress.
-func (in *Admission) Held() int64 { return in.held.Load() }
+func (in *Admission) Held() int64 { return in.total.Used(nil) }
 
 // Refused returns the number of appends that were rejected for lack of memory.
 func (in *Admission) Refused() int64 { return in.refused.Load() }

@@ -2,81 +2,62 @@ package fetch
 
 import (
 	"context"
-	"sync"
 	"time"
+
+	"github.com/millrace/millrace/internal/resource"
 )
 
 const (
-	// minGrant is what an answer gets at least, bytes; a batch that is larger goes out all the same.
+	// minGrant is the smallest grant, in bytes, for a response that wants that much. A batch that exceeds its grant is still sent.
 	minGrant = 32 << 10
-	// budgetWait is how long a client waits while there is none. Then its answer is empty, and it asks again.
+	// budgetWait is how long a request waits for memory. It then gets an empty response, and the client asks again.
 	budgetWait = 5 * time.Second
 )
 
-// budget is the memory that answers to Fetch may hold until they are sent. Clients that ask for much and take nothing keep what they have got until their
-// connection is closed, so none gets much of what is left: of one half an eighth at a time, and of the other minGrant.
-type budget struct {
-	size int64
+// budget bounds the memory that responses to Fetch hold until they are sent.
+type budget struct{ queue *resource.WaitQueue }
 
-	mu    sync.Mutex
-	free  int64         // below 0 where batches were larger than what they were given
-	freed chan struct{} // closed when some is given back; nil: nobody waits
+// newBudget returns a budget of size bytes. A client that does not read its response keeps its grant until its connection is closed, so no grant
+// is a large part of the free memory: it is an eighth of what is free in the upper half, and at least minGrant.
+func newBudget(size int64) *budget {
+	least := min(minGrant, size)
+	return &budget{resource.NewWaitQueue(resource.QueueRules{Limit: size, Grant: func(wanted, free int64) (int64, bool) {
+		return min(wanted, max((free-size/2)/8, least)), free >= least
+	}})}
 }
 
-func newBudget(size int64) *budget { return &budget{size: size, free: size} }
-
-// take returns how many bytes an answer may have, up to most; 0: none now. With wait it waits for some.
+// take returns how many bytes, up to most, a response may hold, or 0 if none are free. With wait, it waits up to budgetWait for some.
 func (r *budget) take(ctx context.Context, most int64, wait bool) int64 {
-	least := min(minGrant, r.size)
-	var over <-chan time.Time
-	for {
-		r.mu.Lock()
-		if r.free >= least {
-			n := min(most, max((r.free-r.size/2)/8, least))
-			r.free -= n
-			r.mu.Unlock()
-			return n
-		}
-		if r.freed == nil {
-			r.freed = make(chan struct{})
-		}
-		freed := r.freed
-		r.mu.Unlock()
-		if !wait {
-			return 0
-		}
-		if over == nil {
-			timer := time.NewTimer(budgetWait)
-			defer timer.Stop()
-			over = timer.C
-		}
-		select {
-		case <-freed:
-		case <-over:
-			return 0
-		case <-ctx.Done():
-			return 0
-		}
+	if !wait {
+		granted, _ := r.queue.TryAcquire(nil, most)
+		return granted
 	}
+	granted, w := r.queue.Enter(nil, most)
+	if w == nil {
+		return granted
+	}
+	timer := time.NewTimer(budgetWait)
+	defer timer.Stop()
+	select {
+	case <-w.Ready():
+	case <-timer.C:
+	case <-ctx.Done():
+	}
+	granted, _ = r.queue.Leave(w)
+	return granted
 }
 
-// give gives n bytes back; less than 0: an answer has so many more than it was given.
+// give returns n bytes. A negative n charges a response for the bytes by which it exceeds its grant.
 func (r *budget) give(n int64) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.free += n
-	if r.freed != nil && n > 0 {
-		close(r.freed)
-		r.freed = nil
+	if n < 0 {
+		r.queue.Force(nil, -n)
+	} else {
+		r.queue.Release(nil, n)
 	}
 }
 
 // used returns the bytes that responses hold.
-func (r *budget) used() int64 {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.size - r.free
-}
+func (r *budget) used() int64 { return r.queue.Used(nil) }
 
 // Reserve returns how many bytes, up to most, another kind of response may hold. It returns 0 if none became free in time.
 func (s *Service) Reserve(ctx context.Context, most int64) int64 {
