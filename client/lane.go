@@ -164,8 +164,8 @@ func (l *lane) sealAt(linger time.Duration, nextBeat time.Time) time.Time {
 
 // returnCredit gives back what an idle lane holds of the budget.
 func (l *lane) returnCredit() {
-	if l.open == nil {
-		l.p.memory.give(l.credit)
+	if l.open == nil && l.credit > 0 {
+		l.p.memory.Release(int64(l.credit))
 		l.credit = 0
 	}
 }
@@ -494,7 +494,7 @@ func (l *lane) deliver() {
 		}
 		l.mu.Unlock()
 		for _, b := range batches {
-			l.p.memory.give(b.memory)
+			l.p.memory.Release(int64(b.memory))
 			err := b.err
 			if b.sends == 1 && err == nil { // else an older stream may still hold its payload
 				b.reset(&l.p.recordMemory)

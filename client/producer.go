@@ -7,6 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/retry"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
@@ -61,18 +63,18 @@ type Producer struct {
 
 	extractors sync.Pool // of *keyExtractor; used when the stream has a key column
 	set        atomic.Pointer[laneSet]
-	replacing  sync.Mutex // held while set is replaced or closed; taken before the lanes' mutexes
-	memory     *budget
-	spare      sync.Pool // of *batch
+	replacing  sync.Mutex          // held while set is replaced or closed; taken before the lanes' mutexes
+	memory     *semaphore.Weighted // bytes of the records that are not acknowledged
+	spare      sync.Pool           // of *batch
 
 	recordMemory recordMemory
 	compressor   *compressor
 
-	ctx     context.Context // ends when the producer gives up
-	cancel  context.CancelFunc
-	closing chan struct{} // closed first: no more records
-	closed  sync.Once
-	tasks   sync.WaitGroup
+	ctx          context.Context // ends when the producer gives up
+	cancel       context.CancelFunc
+	closing      context.Context // ends earlier, when the producer stops accepting records
+	startClosing context.CancelFunc
+	tasks        sync.WaitGroup
 
 	ackMicros   atomic.Int64 // moving average of the time from sending to acknowledgement
 	outstanding atomic.Int64 // batches not done, the open ones too
@@ -114,14 +116,15 @@ func (c *Client) Producer(ctx context.Context, stream string, opts ...ProducerOp
 	p := &Producer{
 		c: c, stream: d.Stream.GetName(), def: d.Stream, opts: o, maxRecord: int(d.MaxRecordBytes),
 		streams: map[string]*appendStream{}, avoid: map[string]time.Time{},
-		closing: make(chan struct{}), progress: make(chan struct{}),
-		wake: make(chan struct{}, 1), refresh: make(chan struct{}, 1), overdue: make(chan struct{}, 1),
+		progress: make(chan struct{}),
+		wake:     make(chan struct{}, 1), refresh: make(chan struct{}, 1), overdue: make(chan struct{}, 1),
 	}
 	if p.maxRecord == 0 {
 		p.maxRecord = maxBatchBytes
 	}
 	p.opts.bufferBytes = max(o.bufferBytes, 2*(p.maxRecord+recordOverhead))
-	p.memory = newBudget(p.opts.bufferBytes)
+	p.memory = semaphore.NewWeighted(int64(p.opts.bufferBytes))
+	p.closing, p.startClosing = context.WithCancel(context.Background())
 	p.spare.New = func() any { return new(batch) }
 	p.recordMemory.most = 2 * o.batchBytes
 	p.compressor = newCompressor(o.compression, &p.recordMemory)
@@ -272,16 +275,23 @@ func (p *Producer) laneOf(set *laneSet, key, value []byte) (*lane, bool) {
 	return set.lanes[set.sticky.Load()], false
 }
 
-// takeMemory takes n bytes of the budget, and waits for them. They come: open batches are sealed in time, what lanes
-// hold unused is little, and every batch is acknowledged or times out.
+// takeMemory waits for n bytes of the buffer, in the order of the calls. The wait ends: open batches are sealed in time, lanes hold little
+// unused memory, and every batch is acknowledged or times out.
 func (p *Producer) takeMemory(ctx context.Context, n int) error {
-	if err := p.memory.take(ctx, p.closing, n); err != nil {
-		if ctx.Err() != nil {
-			return fault.Wrap(fault.KindOfContext(ctx), err, "send to %q: the buffer is full", p.stream)
-		}
-		return err
+	// ctx bounds only the wait. Acquire would fail with an ended context even if the bytes are free.
+	if p.memory.TryAcquire(int64(n)) {
+		return nil
 	}
-	return nil
+	wait, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(p.closing, cancel)()
+	switch {
+	case p.memory.Acquire(wait, int64(n)) == nil:
+		return nil
+	case ctx.Err() != nil:
+		return fault.Wrap(fault.KindOfContext(ctx), ctx.Err(), "send to %q: the buffer is full", p.stream)
+	}
+	return errProducerClosed
 }
 
 // Flush sends everything that was given to Send before, and waits until it is acknowledged or given up. It returns the
@@ -360,7 +370,7 @@ func (p *Producer) Abort() {
 
 // refuse makes Send fail from now on.
 func (p *Producer) refuse() {
-	p.closed.Do(func() { close(p.closing) })
+	p.startClosing()
 	p.replacing.Lock()
 	defer p.replacing.Unlock()
 	for _, l := range p.lanes() {
