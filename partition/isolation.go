@@ -36,16 +36,12 @@ func (s *scan) deliverAtMarker(marker *logformat.Batch) (bool, error) {
 	return !enough, err
 }
 
-// readTransaction passes the batches of the transaction that a marker ends to fn.
+// readTransaction is logformat.ReadTransaction for a whole transaction. more is false if fn has stopped it.
 func (h *Host) readTransaction(p ids.PartitionID, stream ids.StreamID, marker *logformat.Batch, hideTrimmed bool, fn func(*logformat.Batch) (more bool, err error)) (more bool, err error) {
 	c := logformat.NewCursor(p, stream, marker.First)
-	c.To, c.HideTrimmed = marker.BaseOffset, hideTrimmed
-	more = true
-	err = h.Read(c, func(b *logformat.Batch) (_ bool, err error) {
-		if b.Transactional && !b.Control && b.ProducerID == marker.ProducerID {
-			b.Tick, b.Visible = marker.Tick, marker.BaseOffset
-			more, err = fn(b)
-		}
+	c.HideTrimmed, more = hideTrimmed, true
+	err = logformat.ReadTransaction(h, c, marker, func(b *logformat.Batch) (_ bool, err error) {
+		more, err = fn(b)
 		return more, err
 	})
 	return more, err

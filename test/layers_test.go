@@ -68,6 +68,7 @@ var siblings = map[string]map[string][]string{
 	"partition": {
 		".":          {"compaction", "logformat", "replica", "salvage", "sealing", "tiering"},
 		"compaction": {"logformat", "replica"},
+		"logrows":    {"logformat"},
 		"replica":    {"logformat"},
 		"salvage":    {"logformat", "replica", "sealing"},
 		"tiering":    {"logformat", "replica", "sealing"},
@@ -146,6 +147,7 @@ func checkImport(from, to string) error {
 	toRoot, toRest := splitRoot(to)
 	allowed, restricted := siblings[fromRoot]
 	switch {
+	case fromRoot == "views" && to == "partition/logrows": // it imports only layer 3, but two directories of it
 	case toLayer > fromLayer || toLayer == fromLayer && fromLayer > 0 && fromRoot != toRoot:
 		return fmt.Errorf("layer %d may not import layer %d", fromLayer, toLayer)
 	case toRoot == "connect" && to != "connect" && !isUnder([]string{"connect", "cmd/millrace", "test"}, from):

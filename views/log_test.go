@@ -114,7 +114,7 @@ func (l *memLogs) Read(c *logformat.Cursor, fn func(*logformat.Batch) (bool, err
 	l.mu.Unlock()
 	i := sort.Search(len(batches), func(i int) bool { return batches[i].base+ids.Offset(batches[i].n) > c.Next })
 	for _, b := range batches[i:] {
-		if b.tick > c.MaxTick {
+		if b.tick > c.MaxTick || b.base >= c.To {
 			return nil
 		}
 		out := b.as

@@ -9,13 +9,13 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/cluster/catalogcache"
-	"github.com/millrace/millrace/cluster/reading"
 	"github.com/millrace/millrace/dataflow"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/yield"
 	"github.com/millrace/millrace/partition"
 	"github.com/millrace/millrace/partition/logformat"
+	"github.com/millrace/millrace/partition/logrows"
 	"github.com/millrace/millrace/partition/replica"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
@@ -249,7 +249,7 @@ func (d *Counter) scan(ctx context.Context, c *ranges, p ids.PartitionID, def *m
 		dec.AvroSource = d.Avro(ctx)
 	}
 	rows := record.NewDelta(dec.Schema(), 0)
-	var buf reading.RawBuffer
+	var buf logrows.Buffer
 	var turn yield.Turn
 	// The records of an open transaction are counted only when it has ended.
 	cursor := logformat.NewCursor(p, catalogcache.RecordsOf(def), c.next)

@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/partition/logformat"
+	"github.com/millrace/millrace/partition/logrows"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
 
@@ -118,7 +119,7 @@ func (rd *Reader) recordsHere(ctx context.Context, req *internalv1.RecordsReques
 			case <-ctx.Done():
 				return ctx.Err()
 			}
-			var buf reading.RawBuffer // not kept across chunks, because a follower may wait long for the next
+			var buf logrows.Buffer // not kept across chunks, because a follower may wait long for the next
 			var undecodable error
 			cursor := logformat.NewCursor(p, id, from)
 			cursor.To, cursor.MaxBytes, cursor.Isolation = stop, readBytes, logformat.InOffsetOrder

@@ -4,11 +4,11 @@ import (
 	"bytes"
 	"context"
 
-	"github.com/millrace/millrace/cluster/reading"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/partition/logformat"
+	"github.com/millrace/millrace/partition/logrows"
 	"github.com/millrace/millrace/proto/internalv1"
 )
 
@@ -45,7 +45,7 @@ func (rd *Reader) pieceHere(req *internalv1.RecordsRequest, take func(*internalv
 			return err
 		}
 	}
-	var buf reading.RawBuffer
+	var buf logrows.Buffer
 	size := 0
 	cursor := logformat.NewFollowCursor(p, id, from, ids.Tick(req.MaxTick))
 	err = rd.Logs.Read(cursor, func(b *logformat.Batch) (bool, error) {

@@ -11,6 +11,10 @@ import (
 	"github.com/millrace/millrace/views/progress"
 )
 
+// ticksAreAligned reports whether the leader issues only multiples of progress.TickStep, so that every other tick is a sub-tick. It is false from
+// the start on a data directory of 0.1.0 or 0.2.0 until the leader raises the cluster version, and the node serves reads meanwhile.
+func ticksAreAligned(c *catalogcache.Snapshot) bool { return catalog.ReachedVersion17(c.State) }
+
 // readableHere finds the newest tick at which this node alone can read all inputs: from the logs of its replicas, and
 // from what was shipped to it of the views' state. That tick is the same for all inputs and partitions, and so is as
 // consistent as any other, only older.
@@ -28,7 +32,7 @@ func (gw Gateway) readableHere(inputs []Input, minTick ids.Tick, maxStaleness ti
 			l.Tick = tick
 		}
 	}
-	if catalog.ReachedVersion17(gw.n.catalog().State) {
+	if ticksAreAligned(gw.n.catalog()) {
 		l.Tick -= l.Tick % progress.TickStep
 	}
 	if age := gw.n.TickAge(l.Tick); age > maxStaleness {

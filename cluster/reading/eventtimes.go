@@ -95,7 +95,7 @@ func (pr Partitions) highestEventTime(ctx context.Context, def *millracev1.Strea
 	if err := w.visit(ctx, loc.First, loc.To); err != nil {
 		return 0, false, err
 	}
-	highest, ok = w.plain.dec.MaxEventTime, w.plain.dec.HasEventTime
+	highest, ok = w.plain.log.Decoder.MaxEventTime, w.plain.log.Decoder.HasEventTime
 	// Retention may have removed the record that has raised the views' watermark.
 	if seen, has := pr.n.runtime.HighestEventTime(ids.StreamID(def.Id), p, tick); has && (!ok || seen > highest) {
 		return seen, true, nil

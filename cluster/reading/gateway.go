@@ -207,8 +207,8 @@ func (gw Gateway) tryReadable(ctx context.Context, inputs []Input, minTick ids.T
 		return nil, fault.New(fault.Unavailable, "this node has not received the cluster state yet")
 	}
 	// The tick may also be used for other inputs, later in a transaction, so it must never be a sub-tick; see views.TickStep.
-	whole := catalog.ReachedVersion17(c.State)
-	if whole {
+	aligned := ticksAreAligned(c)
+	if aligned {
 		minTick = progress.WholeTick(minTick)
 	}
 	l := &Layout{nodes: map[ids.NodeID][]ids.PartitionID{}}
@@ -241,7 +241,7 @@ func (gw Gateway) tryReadable(ctx context.Context, inputs []Input, minTick ids.T
 	if err != nil {
 		return nil, err
 	}
-	if whole {
+	if aligned {
 		l.Tick -= l.Tick % progress.TickStep
 	}
 	return l, nil

@@ -61,9 +61,9 @@ func (n *reading) newLogWalk(ctx context.Context, def *millracev1.Stream, scan *
 }
 
 func (w *logWalk) newReader(ctx context.Context, scan *plan.Scan) (*streamReader, error) {
-	r, err := newStreamReader(w.def, scan)
+	r, err := newStreamReader(w.def, scan, w.p)
 	if err == nil && w.def.Avro != nil {
-		r.dec.AvroSource = w.n.avro(ctx)
+		r.log.Decoder.AvroSource = w.n.avro(ctx)
 	}
 	return r, err
 }
@@ -108,7 +108,7 @@ func (w *logWalk) visit(ctx context.Context, from, to ids.Offset) error {
 }
 
 func (w *logWalk) process(ctx context.Context, piece pruning.Piece) error {
-	switch sum, dec := piece.Summary, w.plain.dec; piece.Action {
+	switch sum, dec := piece.Summary, w.plain.log.Decoder; piece.Action {
 	case pruning.Skip:
 		// _watermark of later rows depends on the skipped ones.
 		if sum.Mark != math.MinInt64 && (!dec.HasEventTime || sum.Mark > dec.MaxEventTime) {
@@ -142,11 +142,11 @@ func (w *logWalk) readBatches(ctx context.Context, piece pruning.Piece) error {
 		return err
 	}
 	r, cursor := w.current, logformat.NewRangeCursor(ctx, w.p, catalogcache.RecordsOf(w.def), piece.From, piece.To)
-	var sealed *columnscan.Cursor
+	// Summaries are built batch by batch, so read cannot pass whole files to the scanner. A local file still saves the decoding.
 	if piece.Builder != nil && w.files != nil && piece.From >= w.files.Local() {
-		cursor.Lazy, sealed = true, columnscan.NewCursor(w.files, w.p, r.dec)
-		sealed.Ahead = piece.To - piece.From
-		defer sealed.Close()
+		cursor.Lazy = true
+		r.log.OpenFiles(w.files, piece.To-piece.From)
+		defer r.log.CloseFiles()
 	}
 	return w.host.Read(cursor, func(b *logformat.Batch) (bool, error) {
 		at := b.Visible
@@ -157,16 +157,20 @@ func (w *logWalk) readBatches(ctx context.Context, piece pruning.Piece) error {
 		}
 		rows := r.rows.N
 		if piece.Builder != nil {
-			r.dec.HasEventTime, r.dec.MaxEventTime, r.undecodable = false, math.MinInt64, 0 // to learn what this batch contributes
+			r.log.Decoder.HasEventTime, r.log.Decoder.MaxEventTime, r.undecodable = false, math.MinInt64, 0 // to learn what this batch contributes
 		}
-		if err := w.addRows(at, b, sealed); err != nil {
+		res, err := r.add(b)
+		if !res.FromFile && w.decoded != nil {
+			w.decoded(at, max(at+1, b.BaseOffset+ids.Offset(b.Count)))
+		}
+		if err != nil {
 			return false, err
 		}
 		if w.n.valid != nil && !r.dead && r.rows.N-rows == int(b.Count) && at == b.BaseOffset && w.def.Log == 0 {
 			w.n.valid(w.p, ids.StreamID(w.def.Id), at, at+ids.Offset(b.Count))
 		}
 		if piece.Builder != nil {
-			piece.Builder.Add(at, b, r.rows.Cols[len(w.scan.Columns):], rows, r.undecodable, r.dec.MaxEventTime)
+			piece.Builder.Add(at, b, r.rows.Cols[len(w.scan.Columns):], rows, r.undecodable, r.log.Decoder.MaxEventTime)
 		}
 		if w.turn.Check(); r.rows.N < ScanRows && r.rows.Bytes() < ScanBytes {
 			return true, nil

@@ -9,14 +9,13 @@ import (
 	"github.com/millrace/millrace/dataflow/columnscan"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
-	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/partition/tiering"
 )
 
 // useColumnFiles makes the walk read column files where the log has them. cfg needs only the fields that describe the stage. It must be
 // called before the log is located, and close afterwards.
 func (w *logWalk) useColumnFiles(cfg columnscan.Config) {
-	cfg.Stream, cfg.Partition, cfg.Decoder = w.def, w.p, w.plain.dec
+	cfg.Stream, cfg.Partition, cfg.Decoder = w.def, w.p, w.plain.log.Decoder
 	w.scanning = cfg
 	w.openFiles()
 }
@@ -26,20 +25,6 @@ func (w *logWalk) openFiles() {
 	if !w.plain.dead && columnscan.Applies(w.def) {
 		w.files = w.host.ColumnFiles(w.p, ids.StreamID(w.def.Id))
 	}
-}
-
-// addRows appends the rows of a batch to the current reader. It takes them from sealed, unless that is nil, if each record has one.
-func (w *logWalk) addRows(at ids.Offset, b *logformat.Batch, sealed *columnscan.Cursor) error {
-	r := w.current
-	if sealed != nil && at == b.BaseOffset && b.Trimmed == 0 {
-		if ok, err := sealed.AppendIfComplete(at, int(b.Count), r.rows); ok || err != nil {
-			return err
-		}
-	}
-	if w.decoded != nil {
-		w.decoded(at, max(at+1, b.BaseOffset+ids.Offset(b.Count)))
-	}
-	return r.add(w.p, b)
 }
 
 func (w *logWalk) close() {

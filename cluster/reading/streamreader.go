@@ -10,48 +10,38 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/partition/logformat"
+	"github.com/millrace/millrace/partition/logrows"
 	"github.com/millrace/millrace/plan"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
 )
 
-// RawBuffer is memory for one batch's records after another.
-type RawBuffer struct{ buf []byte }
-
-// Raw returns a batch's encoded records, decompressed; they are valid until the next call.
-func (r *RawBuffer) Raw(b *logformat.Batch) ([]byte, error) {
-	raw, err := b.Raw(r.buf[:0])
-	if err == nil && b.Compression != millracev1.Compression_COMPRESSION_NONE {
-		r.buf = raw // of a batch that isn't compressed, raw is the batch's own memory
-	}
-	return raw, err
-}
-
 // streamReader turns batches into rows: a stream's, or those of its records that don't decode.
 type streamReader struct {
-	dec  *formats.Decoder
+	log  logrows.Reader
 	dead bool
 	name []string // of the columns of dead letters
 	def  *millracev1.Stream
-	buf  RawBuffer
 	rows *record.Delta // read so far
 	skip *record.Delta // decoded rows, where only the dead ones are wanted
 
 	undecodable uint64 // counts the records that were left out of rows
 }
 
-func newStreamReader(def *millracev1.Stream, scan *plan.Scan) (*streamReader, error) {
+func newStreamReader(def *millracev1.Stream, scan *plan.Scan, p ids.PartitionID) (*streamReader, error) {
 	r := &streamReader{dead: scan.Kind == plan.ScanDead, name: scan.Columns, def: def}
 	columns := scan.Columns
 	if r.dead {
 		columns = nil
 	}
-	var err error
-	if r.dec, err = dataflow.NewDecoder(def, columns); err != nil {
+	dec, err := dataflow.NewDecoder(def, columns)
+	if err != nil {
 		return nil, err
 	}
-	r.rows = record.NewDelta(r.dec.Schema(), ScanRows)
+	r.log = logrows.Reader{Partition: p, Decoder: dec, Buffer: &logrows.Buffer{}}
+	r.log.Invalid = func(ids.Offset, []byte, bool, []byte, error) { r.undecodable++ }
+	r.rows = record.NewDelta(dec.Schema(), ScanRows)
 	if r.dead {
 		r.skip = r.rows
 		schema, err := deadSchema(scan.Columns)
@@ -82,19 +72,16 @@ func deadSchema(columns []string) (record.Schema, error) {
 	return out, nil
 }
 
-func (r *streamReader) add(p ids.PartitionID, b *logformat.Batch) error {
-	raw, err := r.buf.Raw(b)
-	if err != nil {
-		return err
-	}
-	meta := b.Meta(p)
+// add appends the rows, or the dead letters, of a batch to r.rows.
+func (r *streamReader) add(b *logformat.Batch) (logrows.Result, error) {
 	if !r.dead {
-		return r.dec.Decode(raw, meta, r.rows, func(ids.Offset, []byte, bool, []byte, error) { r.undecodable++ })
+		return r.log.Append(b, r.rows)
 	}
 	r.skip.Reset()
-	return r.dec.Decode(raw, meta, r.skip, func(offset ids.Offset, _ []byte, _ bool, value []byte, derr error) {
-		r.addDead(p, offset, b.Tick, value, derr)
-	})
+	r.log.Invalid = func(offset ids.Offset, _ []byte, _ bool, value []byte, derr error) {
+		r.addDead(r.log.Partition, offset, b.Tick, value, derr)
+	}
+	return r.log.Decode(b, r.skip)
 }
 
 func (r *streamReader) addDead(p ids.PartitionID, offset ids.Offset, tick ids.Tick, value []byte, derr error) {

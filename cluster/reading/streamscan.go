@@ -136,7 +136,7 @@ func (s *streamScan) readAborted(ctx context.Context) error {
 	cursor := logformat.NewCursor(s.p, catalogcache.RecordsOf(s.def), 0)
 	cursor.Isolation, cursor.Context = logformat.Invisible, ctx
 	return s.host.Read(cursor, func(b *logformat.Batch) (bool, error) {
-		if err := s.plain.add(s.p, b); err != nil {
+		if _, err := s.plain.add(b); err != nil {
 			return false, err
 		}
 		return true, s.flush()

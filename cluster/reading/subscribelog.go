@@ -7,16 +7,15 @@ import (
 
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/dataflow"
-	"github.com/millrace/millrace/dataflow/columnscan"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/partition"
 	"github.com/millrace/millrace/partition/logformat"
+	"github.com/millrace/millrace/partition/logrows"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/record"
-	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/syntax"
 )
@@ -47,19 +46,17 @@ func logColumns(o *sql.Object) []string {
 
 // logFollower reads one of a stream's logs in a partition of the cluster.
 type logFollower struct {
-	n       *reading
-	p       ids.PartitionID
-	stream  ids.StreamID
-	log     ids.StreamID
-	number  int64 // of the stream's partition
-	decoder *formats.Decoder
-	buf     RawBuffer
+	n      *reading
+	p      ids.PartitionID
+	stream ids.StreamID
+	log    ids.StreamID
+	number int64 // of the stream's partition
+	reader logrows.Reader
 
 	positions bool // see IsPosition
 
-	lane     ids.StreamID       // see laneOver
-	columns  *columnscan.Cursor // nil between reads
-	lastRead ids.Offset         // the length of the last read that was ended by its size
+	lane     ids.StreamID // see laneOver
+	lastRead ids.Offset   // the length of the last read that was ended by its size
 }
 
 // positioned is a subscriber of a stream that keeps offsets, and therefore accepts the rows that IsPosition and IsRemoval describe.
@@ -94,7 +91,8 @@ func (fo Follower) logChanges(ctx context.Context, req *internalv1.ChangesReques
 			decoder.AvroSource = fo.n.avro(ctx)
 		}
 		found = true
-		f := &logFollower{n: fo.n, p: p, stream: ids.StreamID(req.View), log: log, lane: laneOver(c, def, log), number: int64(i), decoder: decoder, positions: req.Positions}
+		f := &logFollower{n: fo.n, p: p, stream: ids.StreamID(req.View), log: log, lane: laneOver(c, def, log), number: int64(i), positions: req.Positions}
+		f.reader = logrows.Reader{Partition: p, Decoder: decoder, Buffer: &logrows.Buffer{}}
 		input(func(put func(change) error) error { return f.follow(ctx, after, put) })
 	}
 	if !found { // the stream has fewer partitions than the cluster
@@ -192,7 +190,7 @@ func (f *logFollower) read(from ids.Offset, closed ids.Tick, found *[]change) (n
 	defer f.closeColumns()
 	cursor := logformat.NewFollowCursor(f.p, f.log, from, closed)
 	err = f.n.host.Read(cursor, func(b *logformat.Batch) (bool, error) {
-		rows := record.NewDelta(f.decoder.Schema(), int(b.Count))
+		rows := record.NewDelta(f.reader.Decoder.Schema(), int(b.Count))
 		if own = f.decode(b, rows); own != nil {
 			return false, own
 		}
@@ -228,7 +226,7 @@ func (f *logFollower) read(from ids.Offset, closed ids.Tick, found *[]change) (n
 
 // position returns the row that IsPosition describes.
 func (f *logFollower) position(offset ids.Offset) *record.Delta {
-	columns := f.decoder.Schema()
+	columns := f.reader.Decoder.Schema()
 	d := widened(columns[:len(columns)-1], &record.Delta{N: 1, Weights: []int64{0}})
 	for _, value := range []int64{f.number, int64(offset)} {
 		column := record.NewColumn(record.BigInt, 1)
@@ -240,11 +238,7 @@ func (f *logFollower) position(offset ids.Offset) *record.Delta {
 
 // decode appends the records of a batch, but for those that don't decode: they are the stream's dead letters.
 func (f *logFollower) decode(b *logformat.Batch, rows *record.Delta) error {
-	found, err := f.readColumns(b, rows)
-	if err == nil && !found {
-		err = f.decodePayload(b, rows)
-	}
-	if err != nil {
+	if err := f.appendRows(b, rows); err != nil {
 		return err
 	}
 	offsets := len(rows.Cols) - 1
@@ -254,15 +248,6 @@ func (f *logFollower) decode(b *logformat.Batch, rows *record.Delta) error {
 	}
 	rows.Cols = append(rows.Cols[:offsets:offsets], numbers, rows.Cols[offsets])
 	return nil
-}
-
-func (f *logFollower) decodePayload(b *logformat.Batch, rows *record.Delta) error {
-	raw, err := f.buf.Raw(b)
-	if err != nil {
-		return err
-	}
-	meta := b.Meta(f.p)
-	return f.decoder.Decode(raw, meta, rows, nil)
 }
 
 // FollowLog hands over the records of a stream after a tick until ctx ends, whole ticks in order. When partitions move it goes on where it was.

@@ -2,9 +2,9 @@ package reading
 
 import (
 	"github.com/millrace/millrace/cluster/catalogcache"
-	"github.com/millrace/millrace/dataflow/columnscan"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/partition/logformat"
+	"github.com/millrace/millrace/partition/logrows"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
 )
@@ -22,36 +22,31 @@ func laneOver(c *catalogcache.Snapshot, def *millracev1.Stream, log ids.StreamID
 	return 0
 }
 
-// readColumns appends the rows of a batch from its column file. It returns false if the batch must be decoded instead.
-func (f *logFollower) readColumns(b *logformat.Batch, rows *record.Delta) (bool, error) {
-	if b.Transactional || b.Trimmed > 0 || b.Kept { // a follower of the log's end must not pay for a search in the store
-		return false, nil
+// appendRows appends the rows of a batch. It opens the column files at the first batch that they may have.
+func (f *logFollower) appendRows(b *logformat.Batch, rows *record.Delta) (err error) {
+	// A batch that is still in memory is decoded, because a follower of the log's end must not pay for a search in the store.
+	if !b.Kept && logrows.MayUseFile(b) && (f.reader.HasFiles() || f.openColumns()) {
+		_, err = f.reader.Append(b, rows)
+	} else {
+		_, err = f.reader.Decode(b, rows)
 	}
-	if f.columns == nil && !f.openColumns() {
-		return false, nil
-	}
-	return f.columns.Append(b.BaseOffset, rows)
+	return err
 }
 
 func (f *logFollower) openColumns() bool {
 	if f.n.followerCursors.Add(1) <= maxFollowerCursors {
-		if files := f.n.host.ColumnFiles(f.p, f.lane); files != nil {
-			f.columns = columnscan.NewCursor(files, f.p, f.decoder)
+		if files := f.n.host.ColumnFiles(f.p, f.lane); files != nil && f.reader.OpenFiles(files, f.lastRead+f.lastRead/4) {
+			return true
 		}
 	}
-	if f.columns == nil {
-		f.n.followerCursors.Add(-1)
-		return false
-	}
-	f.columns.Ahead = f.lastRead + f.lastRead/4
-	return true
+	f.n.followerCursors.Add(-1)
+	return false
 }
 
-// closeColumns frees the cursor, which a follower must not hold while it waits for its subscriber.
+// closeColumns frees the loaded columns, which a follower must not hold while it waits for its subscriber.
 func (f *logFollower) closeColumns() {
-	if f.columns != nil {
-		f.columns.Close()
-		f.columns = nil
+	if f.reader.HasFiles() {
+		f.reader.CloseFiles()
 		f.n.followerCursors.Add(-1)
 	}
 }

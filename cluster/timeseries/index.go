@@ -8,13 +8,13 @@ import (
 	"sync"
 	"time"
 
-	"github.com/millrace/millrace/cluster/reading"
 	"github.com/millrace/millrace/dataflow"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/slowlock"
 	"github.com/millrace/millrace/internal/yield"
 	"github.com/millrace/millrace/partition"
 	"github.com/millrace/millrace/partition/logformat"
+	"github.com/millrace/millrace/partition/logrows"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record/sample"
 	"github.com/millrace/millrace/record/series"
@@ -56,7 +56,7 @@ type logIndex struct {
 type batchReader struct {
 	def    *millracev1.Stream
 	loader *series.Loader
-	buf    reading.RawBuffer
+	buf    logrows.Buffer
 	start  ids.Offset // the records below it are omitted
 }
 

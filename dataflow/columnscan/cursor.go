@@ -45,13 +45,9 @@ func (c *Cursor) Close() {
 }
 
 // Append appends the rows of the batch that begins at an offset to out. Offsets must increase, and the batch must not belong to a transaction.
-// It returns false if the batch has to be decoded instead. Errors: as formats.Decoder.Replay.
-func (c *Cursor) Append(offset ids.Offset, out *record.Delta) (bool, error) {
-	return c.AppendIfComplete(offset, 0, out)
-}
-
-// AppendIfComplete is Append, but returns false unless the batch has at least a number of rows.
-func (c *Cursor) AppendIfComplete(offset ids.Offset, rows int, out *record.Delta) (bool, error) {
+// It returns false if the batch has to be decoded instead: no file has it, or it has fewer than minRows rows there. Errors, which come only with
+// true: as formats.Decoder.Replay.
+func (c *Cursor) Append(offset ids.Offset, minRows int, out *record.Delta) (bool, error) {
 	if offset >= c.next {
 		c.load(offset)
 	}
@@ -62,7 +58,7 @@ func (c *Cursor) AppendIfComplete(offset ids.Offset, rows int, out *record.Delta
 	visible := s.other[visibleOffsets].Values.Ints[:s.file.Rows]
 	s.lo, _ = slices.BinarySearch(visible, int64(offset))
 	s.hi, _ = slices.BinarySearch(visible, int64(offset+1))
-	if s.hi-s.lo < rows {
+	if s.hi-s.lo < minRows {
 		return false, nil
 	}
 	s.all, s.selected = false, s.everyRow()

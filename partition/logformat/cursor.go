@@ -70,3 +70,21 @@ func NewFollowCursor(p ids.PartitionID, stream ids.StreamID, from ids.Offset, ma
 	c.MaxTick, c.Isolation, c.HideTrimmed, c.FailIfRemoved, c.Lazy = maxTick, InCommitOrder, true, true, true
 	return c
 }
+
+// BatchReader reads logs through cursors, as partition.Host does.
+type BatchReader interface {
+	Read(c *Cursor, fn func(*Batch) (more bool, err error)) error
+}
+
+// ReadTransaction passes the batches of the transaction that a marker ends to fn, with the marker's tick and with its offset in Visible. c must
+// be an AsStored cursor at marker.First, or at a later offset to resume. It is bounded at the marker.
+func ReadTransaction(logs BatchReader, c *Cursor, marker *Batch, fn func(*Batch) (more bool, err error)) error {
+	c.To = marker.BaseOffset
+	return logs.Read(c, func(b *Batch) (bool, error) {
+		if !b.Transactional || b.Control || b.ProducerID != marker.ProducerID {
+			return true, nil
+		}
+		b.Tick, b.Visible = marker.Tick, marker.BaseOffset
+		return fn(b)
+	})
+}

@@ -36,8 +36,8 @@ func (c *chunk) backfillLog() error {
 	c.tick = s.view.Created
 	switch {
 	case !s.view.StartNow || s.plan.Log.NeedsPastTimes: // what is skipped tells the highest event time
-		if c.sealed = c.openColumnFiles(); c.sealed != nil {
-			defer c.sealed.Close()
+		if c.openColumnFiles() {
+			defer c.reader.CloseFiles()
 			if !s.view.StartNow {
 				defer c.noteScanned(c.scan.pos.Offset)
 			}

@@ -29,12 +29,9 @@ func (c *chunk) bulkCommitted(marker *logformat.Batch) (more bool, err error) {
 	}
 	c.tick = 0 // the table was locked, so the commit tick has no earlier rows
 	var own error
-	err = s.readLog(from, marker.Tick, func(b *logformat.Batch) (bool, error) {
-		if b.BaseOffset >= marker.BaseOffset {
-			return false, nil
-		}
+	err = s.readTransaction(marker, from, func(b *logformat.Batch) (bool, error) {
 		tick := max(subTick(marker, b.BaseOffset+ids.Offset(b.Count)), s.view.Created+1) // the backfill has none of the transaction
-		if !b.Bulk() || b.ProducerID != marker.ProducerID || tick <= sc.pos.Through {
+		if !b.Bulk() || tick <= sc.pos.Through {
 			return true, nil
 		}
 		if c.tick != 0 && c.tick != tick {
@@ -43,7 +40,7 @@ func (c *chunk) bulkCommitted(marker *logformat.Batch) (more bool, err error) {
 				return false, own
 			}
 		}
-		c.tick, b.Tick = tick, marker.Tick
+		c.tick = tick
 		var cost int
 		if cost, own = c.records(b); own == nil {
 			own = c.took(cost)

@@ -4,10 +4,10 @@ import (
 	"cmp"
 	"errors"
 
-	"github.com/millrace/millrace/dataflow/columnscan"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/partition/logformat"
+	"github.com/millrace/millrace/partition/logrows"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/views/progress"
@@ -28,9 +28,9 @@ type chunk struct {
 	scan   *scan
 	closed ids.Tick // what is read is closed; of the history, up to its end
 	stops  map[ids.Offset]bool
-	until  ids.Offset         // the chunk ends here, because later batches have not arrived from the archive; 0: no bound
-	sealed *columnscan.Cursor // of a backfill; may be nil
-	waits  bool               // nothing was read for that reason
+	until  ids.Offset     // the chunk ends here, because later batches have not arrived from the archive; 0: no bound
+	waits  bool           // nothing was read for that reason
+	reader logrows.Reader // only a backfill opens its column files
 
 	steps  []*shuffle.Step
 	tick   ids.Tick // being built; 0: none
@@ -58,6 +58,7 @@ func (c *chunk) read() error {
 		c.steps = append(c.steps, &shuffle.Step{Through: c.closed, Position: sc.pos})
 		return nil
 	}
+	c.reader = logrows.Reader{Partition: s.p, Decoder: sc.dec, Buffer: &s.workspace.buf}
 	if sc.pos.Through >= s.view.Created {
 		c.live = true
 		return c.readLog(c.closed, c.liveBatch, func() error {
@@ -200,29 +201,20 @@ func (c *chunk) records(b *logformat.Batch) (cost int, err error) {
 			return batch.cost, c.share(batch)
 		}
 	}
-	if cost, ok, err := c.sealedRecords(b); ok {
-		return cost, err
-	}
-	raw, err := b.Raw(s.workspace.buf[:0])
-	if err != nil {
-		c.logErr = true // a sealed batch is read only now
-		return 0, err
-	}
-	if !b.Kafka && cap(raw) > cap(s.workspace.buf) && len(raw) <= 4<<20 {
-		s.workspace.buf = make([]byte, 0, cap(raw)) // raw may be the log's own memory
-	}
 	before, rows := madeBytes(sc.in), sc.in.N
-	if err := sc.dec.Decode(raw, b.Meta(s.p), sc.in, nil); err != nil {
+	res, err := c.reader.Append(b, sc.in)
+	if err != nil {
+		c.logErr = c.logErr || res.Unreadable // a sealed batch is read only when it is decoded
 		return 0, err
 	}
 	s.host.decoded.noteDecoded(s.p, s.plan.Log, b, sc.in.N-rows)
-	return batchCost(b, raw, madeBytes(sc.in)-before), nil
+	return batchCost(b, res.RawBytes, madeBytes(sc.in)-before), nil
 }
 
 // batchCost is what a batch counts against ChunkBytes, of which so many bytes of rows were made. Its own size doesn't tell: Kafka's clients have compressed it, and a
 // stream with a source has no records.
-func batchCost(b *logformat.Batch, raw []byte, made int) int {
-	return max(len(raw), made, int(b.Count))
+func batchCost(b *logformat.Batch, rawBytes, made int) int {
+	return max(rawBytes, made, int(b.Count))
 }
 
 // madeBytes is what a delta's rows take.

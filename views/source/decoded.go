@@ -253,7 +253,7 @@ func (s *sharedLog) decode(d *decodedBatches, batch *decodedBatch, l *graph.Log,
 		return err
 	}
 	d.noteDecoded(batch.key.p, l, b, rows.N)
-	batch.rows, batch.cost = rows, batchCost(b, raw, madeBytes(rows))
+	batch.rows, batch.cost = rows, batchCost(b, len(raw), madeBytes(rows))
 	batch.after = eventTime{s.dec.HasEventTime, s.dec.MaxEventTime}
 	return nil
 }

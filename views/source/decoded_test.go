@@ -8,6 +8,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/resource"
 	"github.com/millrace/millrace/partition/logformat"
+	"github.com/millrace/millrace/partition/logrows"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/views/graph"
@@ -26,7 +27,7 @@ func decodedRows(t *testing.T, d *decodedBatches, l *memLog, log *graph.Log, fro
 		t.Fatal(err)
 	}
 	sc.dec, sc.in = dec, record.NewDelta(dec.Schema(), 0)
-	c := &chunk{source: s, scan: sc, live: true}
+	c := &chunk{source: s, scan: sc, live: true, reader: logrows.Reader{Decoder: dec, Buffer: &s.workspace.buf}}
 	err = l.Read(logformat.NewCursor(0, log.ID, from), func(b *logformat.Batch) (bool, error) {
 		before := s.shared
 		s.shared = nil

@@ -7,7 +7,7 @@ import (
 
 // LogReader reads the logs of this node's partitions. It must be safe for concurrent use.
 type LogReader interface {
-	// Read is partition.Host.Read. Sources bound it only by MaxTick, and resolve transactions themselves.
+	// Read is partition.Host.Read. Sources read AsStored, for the reasons in transaction.go, and bound it only by MaxTick and To.
 	Read(*logformat.Cursor, func(*logformat.Batch) (more bool, err error)) error
 	// End returns the offset of the first retained record and the offset after the last committed one.
 	End(p ids.PartitionID, stream ids.StreamID) (start, end ids.Offset, err error)
@@ -28,7 +28,16 @@ type TieredLogs interface {
 
 // readLog reads the source's log from an offset on, through a tick.
 func (s *Source) readLog(from ids.Offset, maxTick ids.Tick, fn func(*logformat.Batch) (more bool, err error)) error {
+	return s.host.deps.Logs.Read(s.newCursor(from, maxTick), fn)
+}
+
+// readTransaction reads the batches of the transaction that a marker ends, from an offset on.
+func (s *Source) readTransaction(marker *logformat.Batch, from ids.Offset, fn func(*logformat.Batch) (more bool, err error)) error {
+	return logformat.ReadTransaction(s.host.deps.Logs, s.newCursor(from, marker.Tick), marker, fn)
+}
+
+func (s *Source) newCursor(from ids.Offset, maxTick ids.Tick) *logformat.Cursor {
 	cursor := logformat.NewCursor(s.p, s.plan.Log.StoredIn(), from)
 	cursor.MaxTick, cursor.View, cursor.HideTrimmed, cursor.Lazy = maxTick, s.view.ID, true, true
-	return s.host.deps.Logs.Read(cursor, fn)
+	return cursor
 }

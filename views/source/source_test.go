@@ -70,7 +70,7 @@ func (l *memLog) fill(tick ids.Tick, count int) *logformat.Batch {
 
 func (l *memLog) Read(c *logformat.Cursor, fn func(*logformat.Batch) (bool, error)) error {
 	for _, b := range l.batches {
-		if b.BaseOffset+ids.Offset(b.Count) > c.Next && b.Tick <= c.MaxTick {
+		if b.BaseOffset+ids.Offset(b.Count) > c.Next && b.BaseOffset < c.To && b.Tick <= c.MaxTick {
 			if more, err := fn(&b); err != nil || !more {
 				return err
 			}

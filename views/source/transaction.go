@@ -6,24 +6,17 @@ import (
 	"github.com/millrace/millrace/views/progress"
 )
 
-// A transaction of Kafka's clients is batches of one producer and a marker behind them, in each log that it writes to. A source passes the batches
-// over, and at a marker that commits reads them again: they are records of the marker's tick, with their own offsets. So what a view has at a tick is
-// still a function of the logs up to it. For that a log must be kept from the first batch of the oldest open transaction on, which is what a
-// position tells (position.low).
+// A source skips a transaction's batches, and reads them again at the marker that commits them. They are records of the marker's tick, with their
+// own offsets, so a view's state at a tick remains a function of the logs up to that tick. logformat.InCommitOrder gives the same order, but hides
+// the skipped batches and the markers. A source needs those: its position says where the oldest open transaction begins (Position.Low), from
+// where the log must be retained, and it splits bulk transactions (bulk.go).
 
-// committed appends the rows of the transaction that a marker commits, and returns what they cost. They come in one piece, as a position can't lie
-// within them: a transaction's rows in one partition have to fit into memory as those of a tick do.
+// committed appends the rows of the transaction that a marker commits, and returns their cost. A position cannot be inside the transaction, so
+// its rows in one partition must fit in memory, like those of a tick.
 func (c *chunk) committed(marker *logformat.Batch) (cost int, err error) {
 	s := c.source
 	var own error
-	err = s.readLog(marker.First, marker.Tick, func(b *logformat.Batch) (bool, error) {
-		if b.BaseOffset >= marker.BaseOffset {
-			return false, nil
-		}
-		if !b.Transactional || b.Control || b.ProducerID != marker.ProducerID {
-			return true, nil
-		}
-		b.Tick = marker.Tick
+	err = s.readTransaction(marker, marker.First, func(b *logformat.Batch) (bool, error) {
 		first := c.scan.in.N
 		n, err := c.records(b)
 		if err == nil && s.plan.Log.Table {

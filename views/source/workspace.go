@@ -8,10 +8,14 @@ import (
 	"github.com/millrace/millrace/dataflow"
 	"github.com/millrace/millrace/dataflow/operator"
 	"github.com/millrace/millrace/internal/resource"
+	"github.com/millrace/millrace/partition/logrows"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/views/memory"
 	"github.com/millrace/millrace/views/shuffle"
 )
+
+// maxBufferBytes is the size of the largest decompressed batch whose memory a workspace keeps.
+const maxBufferBytes = 4 << 20
 
 // workspace is what a source needs to work on a chunk, and of which nothing stays in it: the fragment, with the columns that its operators fill,
 // the splitter, buffers. The sources of a plan share a few in all partitions, as many as work at once.
@@ -20,7 +24,7 @@ type workspace struct {
 	user  *Source            // nil: nobody
 	frag  *dataflow.Fragment // nil: rows are handed over as they are read
 	split *shuffle.Splitter
-	buf   []byte       // for encoded records
+	buf   logrows.Buffer
 	input record.Delta // columns of a shared batch
 
 	opRows []uint64 // of frag, those that were counted
@@ -50,6 +54,7 @@ func (d *workspacePool) take(s *Source) (*workspace, error) {
 	}
 	d.mu.Unlock()
 	w := &workspace{host: s.host, user: s, split: shuffle.NewSplitter(s.plan.Exchange, s.view.Partitions, &s.host.pieces, &d.pieces, &d.keys)}
+	w.buf.MaxBytes = maxBufferBytes
 	if s.plan.Ops == nil {
 		return w, nil
 	}
@@ -124,7 +129,7 @@ const fragmentBytes = 16 << 10
 
 // bytes is about what the workspace takes: each operator fills its columns, and groups have keys and values.
 func (w *workspace) bytes() int64 {
-	n := cap(w.buf)
+	n := w.buf.Bytes()
 	if w.frag != nil {
 		width := 4
 		for i := range w.user.plan.Ops {
