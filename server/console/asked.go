@@ -23,19 +23,22 @@ type asked[T any] struct {
 }
 
 type answer[T any] struct {
-	at    time.Time
-	value T
+	at      time.Time
+	catalog uint64 // Backend.CatalogIndex before the value was read
+	value   T
 }
 
-func (a *asked[T]) get(ctx context.Context, door Door, ask func(context.Context) (T, error)) (T, error) {
+// get returns the cached answer if it is recent and the catalog has not changed, so that a page shows an object as soon as it is created.
+func (a *asked[T]) get(ctx context.Context, backend Backend, ask func(context.Context) (T, error)) (T, error) {
 	var none T
-	who, err := asker(ctx, door)
+	catalog := backend.CatalogIndex()
+	who, err := asker(ctx, backend)
 	if err != nil {
 		return none, err
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if had, ok := a.by[who]; ok && time.Since(had.at) < askedFor {
+	if had, ok := a.by[who]; ok && had.catalog >= catalog && time.Since(had.at) < askedFor {
 		return had.value, nil
 	}
 	// The one who asks may leave; those who wait want the answer all the same.
@@ -46,7 +49,7 @@ func (a *asked[T]) get(ctx context.Context, door Door, ask func(context.Context)
 		if a.by == nil || len(a.by) >= maxAskers {
 			a.by = map[access.Key]answer[T]{}
 		}
-		a.by[who] = answer[T]{time.Now(), value}
+		a.by[who] = answer[T]{time.Now(), catalog, value}
 	}
 	return value, err
 }

@@ -32,6 +32,8 @@ type Backend interface {
 	Begin(context.Context) (Session, error)
 	// Known tells whether a relation has a name.
 	Known(name string) bool
+	// CatalogIndex returns a number that grows with every change of the catalog.
+	CatalogIndex() uint64
 }
 
 // Cluster describes the cluster and changes its membership: millrace.v1.Cluster.

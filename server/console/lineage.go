@@ -64,12 +64,6 @@ func (s *Server) selectLineage(r *http.Request) (*lineagePage, error) {
 	if err != nil {
 		return nil, err
 	}
-	if _, found := f.byID[focus]; focus != "" && !found { // it may be newer than the cached graph
-		s.flows.forget()
-		if f, err = s.flows.get(r.Context(), s.backend, s.readFlow); err != nil {
-			return nil, err
-		}
-	}
 	p := &lineagePage{flow: f, All: len(f.objects), Missing: f.missing, matched: map[int]bool{}}
 	for _, o := range f.objects {
 		if o.troubled() {

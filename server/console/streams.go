@@ -77,15 +77,7 @@ func (s *Server) stream(ctx context.Context, name string) (*streamLine, error) {
 	if err != nil {
 		return nil, err
 	}
-	called := func(st Stream) bool { return st.Name == name }
-	i := slices.IndexFunc(f.Streams, called)
-	if i < 0 { // unless it was created since the nodes were asked
-		s.figured.forget()
-		if f, err = s.figures(ctx); err != nil {
-			return nil, err
-		}
-		i = slices.IndexFunc(f.Streams, called)
-	}
+	i := slices.IndexFunc(f.Streams, func(st Stream) bool { return st.Name == name })
 	if i < 0 {
 		return nil, fault.New(fault.NotFound, "stream or table %q does not exist", name)
 	}

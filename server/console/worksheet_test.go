@@ -31,6 +31,7 @@ type fakeNode struct {
 	figures Figures
 	detail  *ViewDetail
 	cluster *millracev1.DescribeResponse
+	catalog uint64
 
 	mu  sync.Mutex
 	ran []string
@@ -38,6 +39,7 @@ type fakeNode struct {
 
 func (f *fakeNode) Begin(context.Context) (Session, error)               { return &fakeSession{node: f}, nil }
 func (f *fakeNode) Known(string) bool                                    { return false }
+func (f *fakeNode) CatalogIndex() uint64                                 { return f.catalog }
 func (f *fakeNode) History(context.Context, time.Time) ([]Series, error) { return nil, nil }
 func (f *fakeNode) Reads(st *syntax.Select) ([]string, bool, error) {
 	return []string{"traffic"}, strings.Contains(st.Text(), "pg_catalog"), nil
@@ -364,6 +366,7 @@ func TestNewStream(t *testing.T) {
 		t.Fatalf("a stream that isn't there: %d", code)
 	}
 	f.figures.Streams = []Stream{{Name: "clicks", Def: &millracev1.Stream{Columns: []*millracev1.Column{{Name: "page"}}}}}
+	f.catalog++
 	if code, page := get("/streams/clicks"); code != http.StatusOK {
 		t.Errorf("a new one: %d %s", code, page)
 	}

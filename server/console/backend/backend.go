@@ -51,6 +51,14 @@ type Backend struct {
 // Known implements console.Backend.
 func (b *Backend) Known(name string) bool { return b.Applied.Snapshot().Known(name) }
 
+// CatalogIndex implements console.Backend.
+func (b *Backend) CatalogIndex() uint64 {
+	if c := b.Applied.Snapshot(); c != nil {
+		return c.State.Index
+	}
+	return 0
+}
+
 // Begin implements console.Backend.
 func (b *Backend) Begin(ctx context.Context) (console.Session, error) {
 	who, err := b.Auth.Who(ctx)
