@@ -3,11 +3,7 @@ package objects
 import (
 	"flag"
 	"fmt"
-	"io"
-	"net/http"
-	"regexp"
 	"slices"
-	"strconv"
 	"testing"
 	"time"
 
@@ -31,9 +27,9 @@ func BenchmarkCatalog(b *testing.B) {
 		fill(b, n, created, size)
 		created = size
 		conn := connect(b, n)
-		cpu := metric(b, n, "process_cpu_seconds_total")
+		cpu := n.Metric("process_cpu_seconds_total")
 		times := measureDDL(b, conn, created)
-		cpu = metric(b, n, "process_cpu_seconds_total") - cpu
+		cpu = n.Metric("process_cpu_seconds_total") - cpu
 		slices.Sort(times)
 		report := func(value float64, unit string) { b.ReportMetric(value, fmt.Sprintf("%s@%d", unit, size)) }
 		report(times[len(times)/2].Seconds()*1e3, "ddl-ms")
@@ -48,8 +44,8 @@ func BenchmarkCatalog(b *testing.B) {
 			return err
 		})
 		report(time.Since(start).Seconds(), "restart-s")
-		report(metric(b, n, "process_cpu_seconds_total"), "restart-cpu-s")
-		report(metric(b, n, "process_resident_memory_bytes")/1e6, "resident-MB")
+		report(n.Metric("process_cpu_seconds_total"), "restart-cpu-s")
+		report(n.Metric("process_resident_memory_bytes")/1e6, "resident-MB")
 	}
 }
 
@@ -112,25 +108,4 @@ func run(b *testing.B, conn *pgconn.PgConn, sql string) {
 	if _, err := conn.Exec(b.Context(), sql).ReadAll(); err != nil {
 		b.Fatalf("%s: %v", sql, err)
 	}
-}
-
-func metric(b *testing.B, n *process.Node, name string) float64 {
-	resp, err := http.Get("http://" + n.HTTP + "/metrics")
-	if err != nil {
-		b.Fatal(err)
-	}
-	defer resp.Body.Close()
-	body, err := io.ReadAll(resp.Body)
-	if err != nil {
-		b.Fatal(err)
-	}
-	m := regexp.MustCompile("(?m)^" + name + ` (\S+)`).FindSubmatch(body)
-	if m == nil {
-		b.Fatalf("the node has no metric %s", name)
-	}
-	value, err := strconv.ParseFloat(string(m[1]), 64)
-	if err != nil {
-		b.Fatal(err)
-	}
-	return value
 }

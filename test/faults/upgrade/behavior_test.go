@@ -45,9 +45,9 @@ func TestIngestRules(t *testing.T) {
 			n := openBehavior(t, release)
 			n.Restart()
 			post(t, n, "/_bulk", weeklyIndex)
-			awaitRows(t, n, "SELECT count(*) FROM "+want.weekly, "[[2]]")
+			n.Await("SELECT count(*) FROM "+want.weekly, "[[2]]")
 			post(t, n, "/ingest/ex", `{"day":"2026-01-31T10:00:00Z","at":"2026-01-31T10:00:00+01:00"}`)
-			awaitRows(t, n, "SELECT day, at FROM ex", want.times)
+			n.Await("SELECT day, at FROM ex", want.times)
 			n.SQL("CREATE TABLE fresh (id BIGINT PRIMARY KEY)")
 			for target, want := range map[string]string{"t": want.extraField, "csv": want.extraField, "fresh": "400 Bad Request"} {
 				if got := post(t, n, "/ingest/"+target, `{"id":1,"note":"x"}`); !strings.Contains(got, want) {
@@ -60,13 +60,13 @@ func TestIngestRules(t *testing.T) {
 
 func TestTypeNamedGeometry(t *testing.T) {
 	n := openBehavior(t, "bf9dab99")
-	awaitRows(t, n, "SELECT shape, 'square'::public.geometry FROM round WHERE shape = 'round'::geometry", "[[round square]]")
+	n.Await("SELECT shape, 'square'::public.geometry FROM round WHERE shape = 'round'::geometry", "[[round square]]")
 }
 
 // TestCorrectionsOfExistingObjects checks that privilege holes close for existing objects, and that these stay consistent with their stored state.
 func TestCorrectionsOfExistingObjects(t *testing.T) {
 	n := openBehavior(t, "20086f11")
-	awaitRows(t, n, "SELECT length(name) FROM staff", "[[32]]")
+	n.Await("SELECT length(name) FROM staff", "[[32]]")
 	for _, statement := range []string{"SELECT * FROM salaries", "ALTER STREAM cards_changelog PAUSE"} {
 		if _, err := n.Try("SET ROLE analyst; " + statement); !strings.Contains(fmt.Sprint(err), "42501") {
 			t.Errorf("%s: got %v, want a denial", statement, err)
@@ -75,14 +75,14 @@ func TestCorrectionsOfExistingObjects(t *testing.T) {
 
 	// The view retracts the rounded ID and the NULL that it had computed.
 	n.SQL("UPDATE docs SET id = 2")
-	awaitRows(t, n, "SELECT * FROM converted", `[[1234567890123456800 `+process.Null+` 2]]`)
+	n.Await("SELECT * FROM converted", `[[1234567890123456800 `+process.Null+` 2]]`)
 	n.SQL("ALTER MATERIALIZED VIEW converted REBUILD")
-	awaitRows(t, n, "SELECT * FROM converted", `[[1234567890123456789 1 2]]`)
+	n.Await("SELECT * FROM converted", `[[1234567890123456789 1 2]]`)
 
 	n.SQL("ALTER STREAM feed SET (reading = 3)")
 	post(t, n, "/ingest/feed", `{"g":`+highPoint+`}`)
-	awaitRows(t, n, "SELECT count(*), (SELECT count(*) FROM dead_letters('feed')) FROM feed", "[[1 1]]")
+	n.Await("SELECT count(*), (SELECT count(*) FROM dead_letters('feed')) FROM feed", "[[1 1]]")
 
 	n.SQL("CREATE OR REPLACE MATERIALIZED VIEW total AS SELECT sum(n) FROM truncated; ALTER MATERIALIZED VIEW total WAIT FOR REPLACEMENT")
-	awaitRows(t, n, "SELECT * FROM total", "[[5]]")
+	n.Await("SELECT * FROM total", "[[5]]")
 }

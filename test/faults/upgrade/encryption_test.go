@@ -18,6 +18,6 @@ func TestPreviousDirectoryCanBeEncrypted(t *testing.T) {
 	n.Program, n.Args = process.Binary(t), append(n.Args, "--encryption-key-command", "echo "+strings.Repeat("5", 64))
 	for range 2 {
 		n.Restart()
-		awaitRows(t, n, "SELECT count(*) FROM s JOIN v USING (n) WHERE note = max AND note = md5(n::text)", "[[50000]]")
+		n.Await("SELECT count(*) FROM s JOIN v USING (n) WHERE note = max AND note = md5(n::text)", "[[50000]]")
 	}
 }

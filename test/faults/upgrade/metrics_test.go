@@ -31,7 +31,7 @@ func TestPreviousSamplesAreInPromQL(t *testing.T) {
 			}
 			remoteWrite(t, n, &req)
 		}
-		awaitRows(t, nodes[2], "SELECT count(*) FROM metrics", fmt.Sprintf("[[%d]]", hosts*scrapes))
+		nodes[2].Await("SELECT count(*) FROM metrics", fmt.Sprintf("[[%d]]", hosts*scrapes))
 	}
 	for _, n := range nodes {
 		n.Restart()
@@ -43,8 +43,9 @@ func TestPreviousSamplesAreInPromQL(t *testing.T) {
 		n.Restart()
 	}
 	scrapeThroughEach()
-	awaitRows(t, nodes[0], fmt.Sprintf("SELECT count(*), value FROM promql('sum_over_time(scrapes[1h])', to_timestamp(%d)) GROUP BY value", epoch+scrapes),
+	nodes[0].Await(fmt.Sprintf("SELECT count(*), value FROM promql('sum_over_time(scrapes[1h])', to_timestamp(%d)) GROUP BY value", epoch+scrapes),
 		fmt.Sprintf("[[%d %d]]", hosts, scrapes*(scrapes+1)/2))
+
 }
 
 func remoteWrite(t *testing.T, n *process.Node, samples *prompb.WriteRequest) {

@@ -41,18 +41,7 @@ func TestConnectorPositions(t *testing.T) {
 // awaitIDs waits until a stream has each of count IDs exactly once.
 func awaitIDs(t *testing.T, n *process.Node, stream string, count int) {
 	t.Helper()
-	awaitRows(t, n, "SELECT count(*), count(DISTINCT id) FROM "+stream, fmt.Sprintf("[[%d %[1]d]]", count))
-}
-
-func awaitRows(t *testing.T, n *process.Node, query, want string) {
-	t.Helper()
-	process.Eventually(t, func() error {
-		rows, err := n.Try(query)
-		if got := fmt.Sprint(rows); err == nil && got != want {
-			return fmt.Errorf("%s: got %s, want %s", query, got, want)
-		}
-		return err
-	})
+	n.Await("SELECT count(*), count(DISTINCT id) FROM "+stream, fmt.Sprintf("[[%d %[1]d]]", count))
 }
 
 // The fixture has a log file of 250 lines and the agent's directory. The node has 200 of the lines, and the agent has buffered the others.
@@ -88,7 +77,7 @@ func appendLines(t *testing.T, home string, first, last int) {
 
 func awaitLines(t *testing.T, n *process.Node, count int) {
 	t.Helper()
-	awaitRows(t, n, "SELECT count(*), count(DISTINCT message) FROM logs", fmt.Sprintf("[[%d %[1]d]]", count))
+	n.Await("SELECT count(*), count(DISTINCT message) FROM logs", fmt.Sprintf("[[%d %[1]d]]", count))
 }
 
 // startAgent follows app.log in the directory home, with the node's binary.

@@ -58,11 +58,11 @@ func expectWireType(t *testing.T, n *process.Node, query string, want uint32) {
 func TestProgramsOf03(t *testing.T) {
 	n := openPrograms(t, "20086f11")
 	n.Restart()
-	awaitRows(t, n, "SELECT * FROM priced", "[[5]]")
-	awaitRows(t, n, "SELECT kind(j), same(j) = j FROM docs", "[[number t]]")
+	n.Await("SELECT * FROM priced", "[[5]]")
+	n.Await("SELECT kind(j), same(j) = j FROM docs", "[[number t]]")
 	execute(t, n, "CREATE OR REPLACE FUNCTION kind(d JSONB) RETURNS TEXT LANGUAGE javascript AS 'return typeof(d.ts)'",
 		"CREATE OR REPLACE MATERIALIZED VIEW base AS SELECT id, j, 1 AS one FROM docs", "ALTER MATERIALIZED VIEW base WAIT FOR REPLACEMENT")
-	awaitRows(t, n, "SELECT kind, kind(j) FROM kinds, docs", "[[number bigint]]")
+	n.Await("SELECT kind, kind(j) FROM kinds, docs", "[[number bigint]]")
 
 	execute(t, n, "ALTER TABLE docs ADD COLUMN added JSON")
 	expectWireType(t, n, "SELECT j FROM docs", pgtype.JSONBOID)
@@ -75,25 +75,25 @@ func TestLargeWindowPartitionOf03(t *testing.T) {
 	n := openPrograms(t, "20086f11")
 	for last := 40_000; last <= 120_000; last += 40_000 {
 		n.SQL("INSERT INTO scores SELECT 'hot', i, repeat('x', 200) FROM generate_series(%d, %d) i", last-39_999, last)
-		awaitRows(t, n, "SELECT r FROM ranked", fmt.Sprintf("[[%d]]", 2*last))
+		n.Await("SELECT r FROM ranked", fmt.Sprintf("[[%d]]", 2*last))
 	}
 	n.SQL("INSERT INTO scores VALUES ('hot', 0, 'x'), ('calm', 1, 'x')")
-	awaitRows(t, n, "SELECT * FROM ranked ORDER BY k", "[[calm 2] [hot 240002]]")
+	n.Await("SELECT * FROM ranked ORDER BY k", "[[calm 2] [hot 240002]]")
 }
 
 func TestProgramsOf04(t *testing.T) {
 	n := openPrograms(t, "4eaa22e0")
-	awaitRows(t, n, "SELECT kind(j) FROM docs", "[[bigint]]")
+	n.Await("SELECT kind(j) FROM docs", "[[bigint]]")
 	expectWireType(t, n, "SELECT j FROM docs", pgtype.JSONOID)
 	// The view must retract the row that it computed by the earlier rules.
 	execute(t, n, "CREATE OR REPLACE"+slugs, "DELETE FROM names WHERE id = 1", `INSERT INTO names VALUES (3, 'Zoë') ON CONFLICT (name) WHERE name ~ '\W' DO NOTHING`)
-	awaitRows(t, n, "SELECT * FROM slugs", "[[Zo_ f 1]]")
+	n.Await("SELECT * FROM slugs", "[[Zo_ f 1]]")
 	execute(t, n, "ALTER MATERIALIZED VIEW slugs REBUILD")
-	awaitRows(t, n, "SELECT * FROM slugs", "[[Zoë f 1]]")
+	n.Await("SELECT * FROM slugs", "[[Zoë f 1]]")
 
 	// So do existing generated columns and expression indexes, which a query must then not use.
 	execute(t, n, "INSERT INTO tags VALUES (2, 'Zoë'), (3, 'José') ON CONFLICT DO NOTHING",
 		`ALTER TABLE tags ADD COLUMN added TEXT GENERATED ALWAYS AS (regexp_replace(name, '\W', '_')) STORED`)
-	awaitRows(t, n, "SELECT slug, added FROM tags ORDER BY id", "[[Zo_ Zoë] [Jos_ José]]")
-	awaitRows(t, n, `SELECT id FROM tags WHERE regexp_replace(name, '\W', '') = 'Zoë'`, "[[1]]")
+	n.Await("SELECT slug, added FROM tags ORDER BY id", "[[Zo_ Zoë] [Jos_ José]]")
+	n.Await(`SELECT id FROM tags WHERE regexp_replace(name, '\W', '') = 'Zoë'`, "[[1]]")
 }

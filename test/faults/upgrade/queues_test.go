@@ -22,7 +22,7 @@ func TestPreviousJobsKeepTheirState(t *testing.T) {
 		receipts[key] = "'" + receiveJob(t, n, "q") + "'"
 	}
 	execute(t, n, "ACKNOWLEDGE "+receipts["acknowledged"], "REJECT "+receipts["dead"], "RELEASE "+receipts["released"], "INSERT INTO s VALUES ('locked'), ('unread')")
-	awaitRows(t, n, "SELECT job->>'k' FROM q_dead", "[[dead]]")
+	n.Await("SELECT job->>'k' FROM q_dead", "[[dead]]")
 	n.Program = process.Binary(t)
 	n.Restart()
 

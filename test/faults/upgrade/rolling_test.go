@@ -83,7 +83,7 @@ func TestRollingUpgrade(t *testing.T) {
 	w.awaitProgress()
 	w.stopAndCheck()
 	for _, view := range []string{"per_key", "first_new", "first_old", "second_new", "second_old"} {
-		awaitRows(t, nodes[1], "SELECT k, c, ids FROM "+view+" ORDER BY k", w.wantPerKey())
+		nodes[1].Await("SELECT k, c, ids FROM "+view+" ORDER BY k", w.wantPerKey())
 	}
 
 	// The previous release refuses the upgraded directory, and leaves it intact.
@@ -94,7 +94,7 @@ func TestRollingUpgrade(t *testing.T) {
 		t.Errorf("the previous release on an upgraded directory: %v\n%s", err, out)
 	}
 	nodes[2].Restart()
-	awaitRows(t, nodes[2], "SELECT k, c, ids FROM per_key ORDER BY k", w.wantPerKey())
+	nodes[2].Await("SELECT k, c, ids FROM per_key ORDER BY k", w.wantPerKey())
 }
 
 // checkMixed checks that a cluster of both releases rejects every new feature, and accepts the old ones through either release.

@@ -11,10 +11,7 @@ import (
 // Every statement works through any node, and the lists remain available when a node is down.
 func TestThreeNodes(t *testing.T) {
 	t.Parallel()
-	nodes := []*process.Node{process.Start(t, "--partitions", "3")}
-	for _, name := range []string{"n2", "n3"} {
-		nodes = append(nodes, process.Start(t, "--name", name, "--join", nodes[0].Gossip))
-	}
+	nodes := process.Start(t, "--partitions", "3").Grow(3)
 	nodes[0].SQL("CREATE STREAM orders (n int)")
 	process.Eventually(t, func() error {
 		for _, p := range nodes[0].Show("SHOW PARTITIONS orders") {
@@ -33,7 +30,7 @@ func TestThreeNodes(t *testing.T) {
 	ended := background(nodes[1].URL(), "SELECT pg_sleep(100)")
 	row := awaitStatement(t, nodes[2].URL(), "SELECT pg_sleep(100)")
 	nodes[0].SQL("CANCEL STATEMENT '%s'", row[idColumn])
-	if err := <-ended; stateOf(err) != "57014" || row[nodeColumn] != "n2" {
+	if err := <-ended; process.SQLState(err) != "57014" || row[nodeColumn] != "n2" {
 		t.Errorf("%q ended with %v", row, err)
 	}
 

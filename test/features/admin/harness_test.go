@@ -1,12 +1,9 @@
 package admin
 
 import (
-	"errors"
 	"fmt"
 	"reflect"
 	"testing"
-
-	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/millrace/millrace/test/kit/process"
 )
@@ -24,17 +21,10 @@ func expect(t *testing.T, url, sql string, want ...[]string) {
 func fails(t *testing.T, url, sql, state string) string {
 	t.Helper()
 	_, err := process.Query(url, sql)
-	if stateOf(err) != state {
+	if process.SQLState(err) != state {
 		t.Errorf("%s: got %v, want SQLSTATE %s", sql, err, state)
 	}
 	return fmt.Sprint(err)
-}
-
-func stateOf(err error) string {
-	if e, ok := errors.AsType[*pgconn.PgError](err); ok {
-		return e.Code
-	}
-	return ""
 }
 
 const password = "a long password"

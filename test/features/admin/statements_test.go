@@ -28,7 +28,7 @@ func TestStatementPrivileges(t *testing.T) {
 	fails(t, as(n, "watcher"), cancel, "42501")
 	fails(t, as(n, "root"), "CANCEL STATEMENT ''", "42704")
 	expect(t, as(n, "ann"), cancel)
-	if err := <-ended; stateOf(err) != "57014" || !strings.Contains(err.Error(), "user request") {
+	if err := <-ended; process.SQLState(err) != "57014" || !strings.Contains(err.Error(), "user request") {
 		t.Errorf("the canceled statement ended with %v", err)
 	}
 	expect(t, as(n, "root"), "SHOW STATEMENTS")
@@ -53,7 +53,7 @@ func TestCancelSubscriptions(t *testing.T) {
 	n.SQL("CREATE TABLE t (id int PRIMARY KEY)")
 	ended := background(n.URL(), "SUBSCRIBE TO t")
 	n.SQL("CANCEL STATEMENT '%s'", awaitStatement(t, n.URL(), "SUBSCRIBE TO t")[idColumn])
-	if err := <-ended; stateOf(err) != "57014" {
+	if err := <-ended; process.SQLState(err) != "57014" {
 		t.Errorf("the subscription ended with %v", err)
 	}
 

@@ -47,13 +47,6 @@ func contains(t *testing.T, text string, parts ...string) {
 	}
 }
 
-func expect(t *testing.T, n *process.Node, query, want string) {
-	t.Helper()
-	if got := fmt.Sprint(n.SQL("%s", query)); got != want {
-		t.Errorf("%s returns %s, want %s", query, got, want)
-	}
-}
-
 func take(t *testing.T, n *process.Node, archive string, flags ...string) (result backup.Result, stderr string) {
 	t.Helper()
 	stdout, stderr := run(t, 0, append([]string{"backup", archive, "--addr", n.GRPC, "--json"}, flags...)...)
@@ -115,7 +108,7 @@ func TestDamagedArchive(t *testing.T) {
 	run(t, 1, "backup", "verify", archive)
 	take(t, n, archive, "--no-verify")
 	again, _ := restored(t, archive)
-	expect(t, again, "SELECT count(*), sum(n) FROM s", "[[1001 501501]]")
+	again.Expect("SELECT count(*), sum(n) FROM s", "[[1001 501501]]")
 
 	flipBit(t, archive)
 	full, _ := take(t, n, archive, "--full")
@@ -181,8 +174,8 @@ func TestBackupOlderThanRetention(t *testing.T) {
 	}
 	n.SQL("%s", statement)
 	awaitEmpty(t, n, "released") // which shows that retention has run
-	expect(t, n, "SELECT count(DISTINCT n) FROM kept", "[[1000]]")
-	expect(t, n, "SHOW CREATE STREAM kept", definition)
+	n.Expect("SELECT count(DISTINCT n) FROM kept", "[[1000]]")
+	n.Expect("SHOW CREATE STREAM kept", definition)
 	if got := suspended(); !slices.Equal(got, []string{"kept"}) {
 		t.Errorf("the problems name %q", got)
 	}
@@ -282,7 +275,7 @@ func TestInterruptedRestore(t *testing.T) {
 	run(t, 0, "restore", archive, "--data", n.Dir, "--backup", first.Backup)
 	n.Restart()
 	n.SQL("INSERT INTO s VALUES (3)")
-	expect(t, n, "SELECT n, _offset, _tick > "+lost+" FROM s ORDER BY n", "[[1 0 f] [3 1 t]]")
+	n.Expect("SELECT n, _offset, _tick > "+lost+" FROM s ORDER BY n", "[[1 0 f] [3 1 t]]")
 }
 
 // TestViewsOverDeletedRecords restores views whose input is gone. One reads a topic with more partitions than the cluster, and one reads a second stream over a topic.
@@ -297,7 +290,7 @@ func TestViewsOverDeletedRecords(t *testing.T) {
 	}
 	old.SQL("INSERT INTO wide VALUES ('x'), ('x')")
 	old.SQL("INSERT INTO topic VALUES ('x'), ('x')")
-	expect(t, old, "SELECT bool_and(_partition > 0) FROM wide", "[[t]]")
+	old.Expect("SELECT bool_and(_partition > 0) FROM wide", "[[t]]")
 	for _, name := range []string{"wide", "topic"} {
 		old.SQL("TRUNCATE %s", name)
 		awaitEmpty(t, old, name)
@@ -305,7 +298,7 @@ func TestViewsOverDeletedRecords(t *testing.T) {
 	}
 	take(t, old, archive)
 	n, _ := restored(t, archive)
-	expect(t, n, "SELECT w.n, s.n FROM of_wide w, of_second s", "[[3 3]]")
+	n.Expect("SELECT w.n, s.n FROM of_wide w, of_second s", "[[3 3]]")
 	report, _ := run(t, 0, "backup", "verify", archive, "--rehearse", "--json")
 	contains(t, report, `"different":0,"unknown":0`, `"name":"wide","kind":"stream","rows":1,`, `"name":"second","kind":"stream","rows":1,`)
 }
@@ -350,7 +343,7 @@ func TestSystemRestoredSource(t *testing.T) {
 
 	n, output := restored(t, archive)
 	contains(t, output, "paused sources and sinks: s;")
-	expect(t, n, "SELECT n FROM s", "[[1]]")
+	n.Expect("SELECT n FROM s", "[[1]]")
 	n.SQL("ALTER STREAM s RESUME")
 	await(n, "[[1] [2]]")
 }

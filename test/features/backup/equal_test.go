@@ -50,16 +50,6 @@ func each(n *process.Node, statements ...string) {
 	}
 }
 
-func await(t *testing.T, n *process.Node, query, want string) {
-	t.Helper()
-	process.Eventually(t, func() error {
-		if rows, err := n.Try(query); err != nil || fmt.Sprint(rows) != want {
-			return fmt.Errorf("%s returns %v (%v), want %s", query, rows, err, want)
-		}
-		return nil
-	})
-}
-
 // asOfLastChange returns a copy of a backup in which the counters are those of an earlier backup, as in a backup of version 0.3.0.
 func asOfLastChange(t *testing.T, archive, earlier, later string) string {
 	t.Helper()
@@ -106,16 +96,16 @@ func TestNumbersContinue(t *testing.T) {
 	second, _ := take(t, old, archive)
 	check := func(t *testing.T, n *process.Node) {
 		write(n, 100)
-		expect(t, n, "SELECT count(DISTINCT id), count(DISTINCT small), count(DISTINCT fifth), bool_and(fifth % 5 = 0) FROM t", "[[1000 1000 1000 t]]")
-		expect(t, n, "SELECT (SELECT count(*) FROM keyless), count(*), bool_and(ticket % 2 = -1) FROM queue", "[[1000 1000 t]]")
-		expect(t, n, "SELECT nextval('q') > "+last, "[[t]]")
+		n.Expect("SELECT count(DISTINCT id), count(DISTINCT small), count(DISTINCT fifth), bool_and(fifth % 5 = 0) FROM t", "[[1000 1000 1000 t]]")
+		n.Expect("SELECT (SELECT count(*) FROM keyless), count(*), bool_and(ticket % 2 = -1) FROM queue", "[[1000 1000 t]]")
+		n.Expect("SELECT nextval('q') > "+last, "[[t]]")
 		n.Kill()
 	}
 	t.Run("one table", func(t *testing.T) {
 		run(t, 0, "restore", archive, "--only", "t", "--as", "app.again", "--addr", old.GRPC)
 		old.SQL("INSERT INTO app.again (v) VALUES (0), (0)")
-		expect(t, old, "SELECT count(DISTINCT id), count(DISTINCT small), count(DISTINCT fifth), bool_and(fifth % 5 = 0) FROM app.again", "[[902 902 902 t]]")
-		expect(t, old, "SELECT count(*) FROM pg_class WHERE relname LIKE '%restoring%'", "[[0]]")
+		old.Expect("SELECT count(DISTINCT id), count(DISTINCT small), count(DISTINCT fifth), bool_and(fifth % 5 = 0) FROM app.again", "[[902 902 902 t]]")
+		old.Expect("SELECT count(*) FROM pg_class WHERE relname LIKE '%restoring%'", "[[0]]")
 	})
 	old.Kill()
 	t.Run("standby", func(t *testing.T) { check(t, promoted(t, archive)) })
@@ -142,15 +132,15 @@ func TestReadersOfChangedViews(t *testing.T) {
 	}
 	for i, step := range []string{"(1, 9), (2, 9)", "(1, 11), (2, -5)", "(1, 10), (3, 7)"} {
 		old.SQL("INSERT INTO readings VALUES %s", step)
-		await(t, old, "SELECT v FROM for_joined WHERE k = 1", fmt.Sprintf("[[%d]]", []int{9, 20, 30}[i]))
+		old.Await("SELECT v FROM for_joined WHERE k = 1", fmt.Sprintf("[[%d]]", []int{9, 20, 30}[i]))
 		old.SQL("INSERT INTO s VALUES (%d)", i)
-		await(t, old, "SELECT count(*) FROM joined", fmt.Sprintf("[[%d]]", i+1))
+		old.Await("SELECT count(*) FROM joined", fmt.Sprintf("[[%d]]", i+1))
 	}
 	run(t, 0, "cluster", "grow", "--partitions", "4", "--addr", old.GRPC)
 	for name := range readers {
 		old.SQL("ALTER MATERIALIZED VIEW for_%s SET (partitions = 4)", name)
 	}
-	await(t, old, "SELECT k, v, _state FROM high ORDER BY k", "[[1 30 firing] [2 4 firing] [3 7 firing]]")
+	old.Await("SELECT k, v, _state FROM high ORDER BY k", "[[1 30 firing] [2 4 firing] [3 7 firing]]")
 	b, _ := take(t, old, archive)
 	want := map[string]string{}
 	for name := range readers {
@@ -159,12 +149,12 @@ func TestReadersOfChangedViews(t *testing.T) {
 	old.Kill()
 	n, _ := restored(t, archive, "--live")
 	for name, rows := range want {
-		expect(t, n, fmt.Sprintf("SELECT * FROM %s ORDER BY 1", name), rows)
-		expect(t, n, fmt.Sprintf("SELECT * FROM %s AS OF TICK %d ORDER BY 1", name, b.At.UnixMicro()), rows)
+		n.Expect(fmt.Sprintf("SELECT * FROM %s ORDER BY 1", name), rows)
+		n.Expect(fmt.Sprintf("SELECT * FROM %s AS OF TICK %d ORDER BY 1", name, b.At.UnixMicro()), rows)
 	}
 	each(n, "INSERT INTO readings VALUES (2, -2), (4, 1)", "INSERT INTO s VALUES (3)")
-	await(t, n, "SELECT k, v FROM joined ORDER BY k", "[[0 9] [1 20] [2 30] [3 30]]")
-	await(t, n, "SELECT k FROM high WHERE _state = 'firing' ORDER BY k", "[[1] [3]]")
+	n.Await("SELECT k, v FROM joined ORDER BY k", "[[0 9] [1 20] [2 30] [3 30]]")
+	n.Await("SELECT k FROM high WHERE _state = 'firing' ORDER BY k", "[[1] [3]]")
 }
 
 // firstRow returns the first row of a statement that may never end.

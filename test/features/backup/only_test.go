@@ -83,14 +83,14 @@ func TestRestoreOnly(t *testing.T) {
 
 	restoreOnly := func(t *testing.T, name string) (stdout string) {
 		stdout, _ = run(t, 0, "restore", archive, "--only", name, "--as", name+"_old", "--addr", n.GRPC)
-		expect(t, n, "SELECT * FROM "+name+"_old ORDER BY 1, "+name+"_old::text", fmt.Sprint(n.SQL("SELECT * FROM %s ORDER BY 1, %[1]s::text", name)))
+		n.Expect("SELECT * FROM "+name+"_old ORDER BY 1, "+name+"_old::text", fmt.Sprint(n.SQL("SELECT * FROM %s ORDER BY 1, %[1]s::text", name)))
 		return stdout
 	}
 	t.Run("objects", func(t *testing.T) {
 		for name, check := range map[string]func(t *testing.T, stdout string){
 			"in_json": func(t *testing.T, _ string) {
-				expect(t, n, "SELECT country FROM in_json_old ORDER BY id", "[[US] [US] [FR] [US]]")
-				expect(t, n, "SELECT count(*) FROM dead_letters('in_json_old')", "[[1]]")
+				n.Expect("SELECT country FROM in_json_old ORDER BY id", "[[US] [US] [FR] [US]]")
+				n.Expect("SELECT count(*) FROM dead_letters('in_json_old')", "[[1]]")
 			},
 			"in_csv": func(t *testing.T, _ string) {
 				contains(t, fmt.Sprint(n.SQL("SHOW CREATE STREAM in_csv_old")), "format = 'csv'")
@@ -99,10 +99,10 @@ func TestRestoreOnly(t *testing.T) {
 			"in_protobuf": func(t *testing.T, stdout string) { contains(t, stdout, "has the format json") }, // the field n cannot be NULL
 			"revived":     func(t *testing.T, stdout string) { contains(t, stdout, "omitted 1 dead letters") },
 			"over_topic": func(t *testing.T, _ string) {
-				expect(t, n, "SELECT (SELECT count(*) FROM topic), id FROM over_topic_old", "[[1 1]]")
+				n.Expect("SELECT (SELECT count(*) FROM topic), id FROM over_topic_old", "[[1 1]]")
 			},
 			"widened": func(t *testing.T, _ string) {
-				expect(t, n, "SELECT DISTINCT array_agg(step ORDER BY _offset) FROM widened_old GROUP BY k", "[[{0,1,2}]]")
+				n.Expect("SELECT DISTINCT array_agg(step ORDER BY _offset) FROM widened_old GROUP BY k", "[[{0,1,2}]]")
 			},
 		} {
 			t.Run(name, func(t *testing.T) {
@@ -122,8 +122,8 @@ func TestRestoreOnly(t *testing.T) {
 		rows := fmt.Sprint(n.SQL(digest))
 		n.SQL("DROP TABLE app.wide")
 		run(t, 0, "restore", archive, "--only", "app.wide", "--as", "app.wide", "--addr", n.GRPC)
-		expect(t, n, digest, rows)
-		expect(t, n, "SHOW CREATE TABLE app.wide", definition)
+		n.Expect(digest, rows)
+		n.Expect("SHOW CREATE TABLE app.wide", definition)
 	})
 	t.Run("interrupted", func(t *testing.T) {
 		const copies = "SELECT count(*) FILTER (WHERE relname = 'half'), count(*) FROM pg_class WHERE relname LIKE 'half%' AND relkind = 'r'"
@@ -131,11 +131,11 @@ func TestRestoreOnly(t *testing.T) {
 		if err := cmd.Start(); err != nil {
 			t.Fatal(err)
 		}
-		await(t, n, copies, "[[0 1]]")
+		n.Await(copies, "[[0 1]]")
 		if err := cmd.Process.Signal(syscall.SIGTERM); err != nil || cmd.Wait() == nil {
 			t.Fatalf("the command was not interrupted: %v", err)
 		}
-		expect(t, n, copies, "[[0 0]]")
+		n.Expect(copies, "[[0 0]]")
 		_, stderr := run(t, 1, "restore", archive, "--only", "big", "--as", "in_csv", "--addr", n.GRPC)
 		contains(t, stderr, "already exists")
 	})

@@ -52,7 +52,7 @@ func TestOpenKafkaTransaction(t *testing.T) {
 	if err := errors.Join(next.BeginTransaction(), produceTo(t.Context(), next, 0, "whole"), next.EndTransaction(t.Context(), kgo.TryCommit)); err != nil {
 		t.Fatal(err)
 	}
-	await(t, n, "SELECT txn FROM s", "[[whole]]")
+	n.Await("SELECT txn FROM s", "[[whole]]")
 }
 
 // TestBackupsDuringKafkaTransactions restores backups of a cluster whose commits hold partitions at different ticks. Each must have
@@ -79,7 +79,7 @@ func TestBackupsDuringKafkaTransactions(t *testing.T) {
 			}
 		})
 	}
-	await(t, old, "SELECT count(*) > 20 FROM s", "[[t]]")
+	old.Await("SELECT count(*) > 20 FROM s", "[[t]]")
 	var backups []string
 	for range testsize.Pick(2, 40) {
 		b, _ := take(t, old, archive)
@@ -91,7 +91,7 @@ func TestBackupsDuringKafkaTransactions(t *testing.T) {
 	for _, id := range backups {
 		n, _ := restored(t, archive, "--backup", id)
 		awaitNoOpenTransaction(t, n)
-		expect(t, n, fmt.Sprintf("SELECT txn, count(*) FROM s GROUP BY txn HAVING count(*) <> %d", records), "[]")
+		n.Expect(fmt.Sprintf("SELECT txn, count(*) FROM s GROUP BY txn HAVING count(*) <> %d", records), "[]")
 		n.Kill()
 	}
 }

@@ -85,5 +85,5 @@ func TestSystemMapMessages(t *testing.T) {
 		t.Fatalf("%v\n%s", err, out)
 	}
 	node.SQL("CREATE STREAM maps (n INT, grade TEXT) WITH (connector = 'activemq', url = '%s', queue = 'maps')", server.Get("ACTIVEMQ_URL"))
-	awaitRows(t, node, "SELECT count(*), count(DISTINCT n), max(grade) FROM maps", "[[20 20 A]]")
+	node.Await("SELECT count(*), count(DISTINCT n), max(grade) FROM maps", "[[20 20 A]]")
 }

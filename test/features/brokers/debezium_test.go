@@ -29,29 +29,29 @@ func TestDebeziumEvents(t *testing.T) {
 		message{`{"id":1}`, `{"op":"c","after":{"id":1,"d":19000,"t":36000000000,"ts":2592000000000,"b":"AP8=","j":"{\"a\":1}","m":"BNI=","doc":"long"}}`},
 		message{`{"id":2}`, `{"op":"c","after":{"id":2,"b":"not base64"}}`},
 	)
-	awaitRows(t, node, "SELECT * FROM t", `[[1 2022-01-08 10:00:00 1970-01-31 00:00:00 \x00ff {"a": 1} 12.34 long]]`)
-	awaitRows(t, node, "SELECT count(*) FROM dead_letters('t') WHERE error LIKE '%is not base64%'", "[[1]]")
+	node.Await("SELECT * FROM t", `[[1 2022-01-08 10:00:00 1970-01-31 00:00:00 \x00ff {"a": 1} 12.34 long]]`)
+	node.Await("SELECT count(*) FROM dead_letters('t') WHERE error LIKE '%is not base64%'", "[[1]]")
 	k.publish("events", message{`{"id":1}`, `{"op":"u","after":{"id":1,"d":0,"j":"__debezium_unavailable_value","doc":"__debezium_unavailable_value"}}`})
-	awaitRows(t, node, "SELECT d, j, doc FROM t", `[[1970-01-01 {"a": 1} long]]`)
+	node.Await("SELECT d, j, doc FROM t", `[[1970-01-01 {"a": 1} long]]`)
 
 	node.SQL("CREATE TABLE direct (id BIGINT PRIMARY KEY, doc TEXT)")
 	k.publish("direct", message{"1", `{"id":1,"doc":"long"}`})
 	if err := k.produce("direct", message{"1", `{"id":1,"doc":"__debezium_unavailable_value"}`}); !errors.Is(err, kerr.InvalidRecord) {
 		t.Errorf("a table's topic answers a placeholder with %v", err)
 	}
-	awaitRows(t, node, "SELECT doc FROM direct", "[[long]]")
+	node.Await("SELECT doc FROM direct", "[[long]]")
 
 	k.create("unordered", 2, nil)
 	create := "CREATE TABLE u (id BIGINT PRIMARY KEY) WITH (connector = 'kafka', url = '%s', topic = 'unordered', envelope = 'debezium', %s)"
 	k.publish("unordered", message{`{"id":1}`, `{"op":"c","after":{"id":1}}`})
 	node.SQL(create, node.Kafka, "start = 'earliest'")
-	awaitRows(t, node, "SELECT id FROM u", "[[1]]")
+	node.Await("SELECT id FROM u", "[[1]]")
 	k.publish("unordered", message{"", `{"op":"t"}`})
 	_, start, _ := strings.Cut(awaitStatus(t, node, "u", "failed", "was truncated"), "create it again with ")
 	k.publish("unordered", message{`{"id":2}`, `{"op":"c","after":{"id":2}}`})
 	node.SQL("DROP TABLE u")
 	node.SQL(create, node.Kafka, start)
-	awaitRows(t, node, "SELECT id FROM u", "[[2]]")
+	node.Await("SELECT id FROM u", "[[2]]")
 }
 
 // debeziumColumns has a key that Debezium encodes, and columns that PostgreSQL stores out of line.
@@ -118,7 +118,7 @@ func testDirectWrites(t *testing.T, node *process.Node, connect kafkaConnect, up
 		"transforms.route.replacement": "$1", "value.converter.schemas.enable": "false", "decimal.handling.mode": "string", "time.precision.mode": "isostring",
 	}
 	connect.put("direct", "direct", direct)
-	awaitRows(t, node, "SELECT n, length(doc), d, t, ts, m FROM direct", "[[0 12800 1970-01-02 10:00:00 1970-01-31 00:00:00 12.50]]")
+	node.Await("SELECT n, length(doc), d, t, ts, m FROM direct", "[[0 12800 1970-01-02 10:00:00 1970-01-31 00:00:00 12.50]]")
 	upstream("UPDATE direct SET n = 1")
 	process.Eventually(t, func() error {
 		if status := connect.call(http.MethodGet, "/connectors/direct/status", nil); !strings.Contains(status, "ReselectColumnsPostProcessor") {
@@ -128,7 +128,7 @@ func testDirectWrites(t *testing.T, node *process.Node, connect kafkaConnect, up
 	})
 	direct["post.processors"], direct["post.processors.reselect.type"] = "reselect", "io.debezium.processors.reselect.ReselectColumnsPostProcessor"
 	connect.put("direct", "direct", direct)
-	awaitRows(t, node, "SELECT n, length(doc) FROM direct", "[[1 12800]]")
+	node.Await("SELECT n, length(doc) FROM direct", "[[1 12800]]")
 }
 
 type kafkaConnect struct {

@@ -152,8 +152,8 @@ func testKafkaLimits(t *testing.T, k kafka) {
 	node.SQL("INSERT INTO s SELECT g, (SELECT string_agg(md5(i::text), '') FROM generate_series(1, 400) i) FROM generate_series(0, 0) g")
 	node.SQL("INSERT INTO s SELECT g, md5(g::text) FROM generate_series(1, 500) g")
 	node.SQL("CREATE STREAM back (n BIGINT) WITH (connection = k, topic = 'small', on_gap = 'skip')")
-	awaitRows(t, node, "SELECT count(*), min(n) FROM back", "[[500 1]]")
-	awaitRows(t, node, "SELECT count(*) FROM dead_letters('small')", "[[1]]")
+	node.Await("SELECT count(*), min(n) FROM back", "[[500 1]]")
+	node.Await("SELECT count(*) FROM dead_letters('small')", "[[1]]")
 
 	node.SQL("ALTER STREAM back PAUSE")
 	awaitStatus(t, node, "back", "paused", "")
@@ -174,7 +174,7 @@ func testKafkaTruncation(t *testing.T, k kafka, server *systems.Server) {
 	must(t, err)
 	k.publish("truncated", numbers(3)...)
 	node.SQL("CREATE STREAM s (n BIGINT) WITH (connector = 'kafka', url = '%s', topic = 'truncated')", k.broker)
-	awaitRows(t, node, "SELECT count(*) FROM s", "[[5]]")
+	node.Await("SELECT count(*) FROM s", "[[5]]")
 	node.Stop()
 	must(t, server.Kill())
 	must(t, os.Truncate(segment, before.Size()))
@@ -182,7 +182,7 @@ func testKafkaTruncation(t *testing.T, k kafka, server *systems.Server) {
 	k.publish("truncated", numbers(8)...)
 	node.Restart()
 	node.SQL("%s", remedy.FindString(awaitStatus(t, node, "s", "failed", "lost data after its offset 4 was read")))
-	awaitRows(t, node, "SELECT count(*) FROM s", "[[15]]")
+	node.Await("SELECT count(*) FROM s", "[[15]]")
 }
 
 // TestCompressedBacklog reads a topic of the node itself in which one fetch expands to more than a source may commit at once.
@@ -192,5 +192,5 @@ func TestCompressedBacklog(t *testing.T) {
 	k.create("compressed", 1, nil)
 	k.publish("compressed", slices.Repeat([]message{{"k", `{"n":1}` + strings.Repeat(" ", 300_000)}}, 110)...)
 	node.SQL("CREATE STREAM s (n BIGINT) WITH (connector = 'kafka', url = '%s', topic = 'compressed')", node.Kafka)
-	awaitRows(t, node, "SELECT count(*) FROM s", "[[110]]")
+	node.Await("SELECT count(*) FROM s", "[[110]]")
 }

@@ -87,5 +87,5 @@ func (l lossTrial) await(state, cause string) (message string) {
 }
 
 func (l lossTrial) awaitCount(condition string, want int) {
-	awaitRows(l.t, l.node, fmt.Sprintf("SELECT count(*) FROM %s WHERE %s", l.stream, condition), fmt.Sprintf("[[%d]]", want))
+	l.node.Await(fmt.Sprintf("SELECT count(*) FROM %s WHERE %s", l.stream, condition), fmt.Sprintf("[[%d]]", want))
 }

@@ -19,16 +19,6 @@ func sourceStatus(node *process.Node, name string) map[string]string {
 	return nil
 }
 
-func awaitRows(t *testing.T, node *process.Node, query, want string) {
-	t.Helper()
-	process.Eventually(t, func() error {
-		if got := fmt.Sprint(node.SQL("%s", query)); got != want {
-			return fmt.Errorf("%s returns %.2000s, want %.2000s", query, got, want)
-		}
-		return nil
-	})
-}
-
 func must(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {

@@ -69,7 +69,7 @@ func testOAuth(t *testing.T, k kafka, listener string) {
 	roundTrip := func() {
 		rows++
 		node.SQL("INSERT INTO s VALUES (%d)", rows)
-		awaitRows(t, node, "SELECT count(*) FROM back", fmt.Sprintf("[[%d]]", rows))
+		node.Await("SELECT count(*) FROM back", fmt.Sprintf("[[%d]]", rows))
 	}
 	roundTrip()
 	before := issued.Load()

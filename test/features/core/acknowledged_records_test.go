@@ -166,34 +166,34 @@ func sendLater(t *testing.T, addr, file string, extra ...string) <-chan sendRepo
 func TestOneNode(t *testing.T) {
 	t.Parallel()
 	s := serve(t, "solo")
-	sql(t, s.grpc, createFlights)
+	sql(t, s.GRPC, createFlights)
 	const n = 50_000
-	rep := send(t, s.grpc, asJSON(t, n))
+	rep := send(t, s.GRPC, asJSON(t, n))
 	if rep.Acknowledged != n || rep.Rejected != 0 {
 		t.Fatalf("%+v", rep)
 	}
 	want := hourly(flights()[:n])
 	wait := fmt.Sprintf("SET min_tick = %d; ", rep.Tick)
-	same(t, "after sending", readHourly(t, s.grpc, wait), want)
+	same(t, "after sending", readHourly(t, s.GRPC, wait), want)
 
-	s.kill()
-	s.start()
-	same(t, "after kill -9", readHourly(t, s.grpc, wait), want)
-	if c := one(t, s.grpc, "SELECT count(*) AS c, count(n) AS k, sum(n) AS s FROM flights"); fmt.Sprintf("%v %v", c["c"], c["s"]) != fmt.Sprintf("%d %d", n, n*(n-1)/2) {
+	s.Kill()
+	s.Restart()
+	same(t, "after kill -9", readHourly(t, s.GRPC, wait), want)
+	if c := one(t, s.GRPC, "SELECT count(*) AS c, count(n) AS k, sum(n) AS s FROM flights"); fmt.Sprintf("%v %v", c["c"], c["s"]) != fmt.Sprintf("%d %d", n, n*(n-1)/2) {
 		t.Fatalf("after kill -9: %v", c)
 	}
-	s.stop()
-	s.start()
-	same(t, "after a clean stop", readHourly(t, s.grpc, wait), want)
+	s.StopCleanly()
+	s.Restart()
+	same(t, "after a clean stop", readHourly(t, s.GRPC, wait), want)
 }
 
 func TestThreeNodesAgree(t *testing.T) {
 	t.Parallel()
 	servers := cluster(t, 3)
-	sql(t, servers[1].grpc, createFlights)
+	sql(t, servers[1].GRPC, createFlights)
 	const n = 100_000
 	file := asJSON(t, n)
-	done := sendLater(t, servers[2].grpc, file, "--rate", "50000")
+	done := sendLater(t, servers[2].GRPC, file, "--rate", "50000")
 
 	// In the middle, through each node: the view equals the records up to its tick.
 	for i := 0; ; i++ {
@@ -204,14 +204,14 @@ func TestThreeNodesAgree(t *testing.T) {
 			}
 			want := hourly(flights()[:n])
 			for _, s := range servers {
-				same(t, "through "+s.name, readHourly(t, s.grpc, fmt.Sprintf("SET min_tick = %d; ", rep.Tick)), want)
+				same(t, "through "+s.Name, readHourly(t, s.GRPC, fmt.Sprintf("SET min_tick = %d; ", rep.Tick)), want)
 			}
 			if i == 0 {
 				t.Fatal("the view was never read in the middle")
 			}
 			return
 		default:
-			checkMiddle(t, servers[i%3].grpc)
+			checkMiddle(t, servers[i%3].GRPC)
 		}
 	}
 }
@@ -239,25 +239,25 @@ func TestKillAllInMidSend(t *testing.T) {
 	testsize.Slow(t)
 	t.Parallel()
 	servers := cluster(t, 3)
-	sql(t, servers[0].grpc, createFlights)
+	sql(t, servers[0].GRPC, createFlights)
 	const n = 100_000
 	file := asJSON(t, n)
-	addrs := servers[0].grpc + "," + servers[1].grpc + "," + servers[2].grpc
+	addrs := servers[0].GRPC + "," + servers[1].GRPC + "," + servers[2].GRPC
 	done := sendLater(t, addrs, file, "--rate", "50000")
 	eventually(t, func() string {
-		if c := one(t, servers[0].grpc, "SELECT count(*) AS c FROM flights"); fmt.Sprint(c["c"]) < "1" {
+		if c := one(t, servers[0].GRPC, "SELECT count(*) AS c FROM flights"); fmt.Sprint(c["c"]) < "1" {
 			return "nothing arrives"
 		}
 		return ""
 	})
 	for _, s := range servers {
-		s.kill()
+		s.Kill()
 	}
 	for _, s := range servers {
-		s.startLater()
+		s.Launch()
 	}
 	for _, s := range servers {
-		s.awaitReady()
+		s.AwaitReady()
 	}
 	var rep sendReport
 	select {
@@ -270,10 +270,10 @@ func TestKillAllInMidSend(t *testing.T) {
 	}
 	wait := fmt.Sprintf("SET min_tick = %d; ", rep.Tick)
 	for _, s := range servers {
-		c := one(t, s.grpc, wait+"SELECT count(*) AS c, sum(n) AS s, min(n) AS lo, max(n) AS hi FROM flights")
+		c := one(t, s.GRPC, wait+"SELECT count(*) AS c, sum(n) AS s, min(n) AS lo, max(n) AS hi FROM flights")
 		if fmt.Sprintf("%v %v %v %v", c["c"], c["s"], c["lo"], c["hi"]) != fmt.Sprintf("%d %d 0 %d", n, n*(n-1)/2, n-1) {
-			t.Fatalf("through %s: %v", s.name, c)
+			t.Fatalf("through %s: %v", s.Name, c)
 		}
-		same(t, "through "+s.name, readHourly(t, s.grpc, wait), hourly(flights()[:n]))
+		same(t, "through "+s.Name, readHourly(t, s.GRPC, wait), hourly(flights()[:n]))
 	}
 }

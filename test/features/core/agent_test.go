@@ -24,7 +24,7 @@ func TestAgent(t *testing.T) {
 	defer log.Close()
 	const rounds, lines = 4, 20_000
 	for round := range rounds {
-		c := exec.Command(process.Binary(t), "agent", "--addr", s.grpc, "--file", log.Name(), "--data", filepath.Join(dir, "agent"))
+		c := exec.Command(process.Binary(t), "agent", "--addr", s.GRPC, "--file", log.Name(), "--data", filepath.Join(dir, "agent"))
 		if err := c.Start(); err != nil {
 			t.Fatal(err)
 		}
@@ -34,7 +34,7 @@ func TestAgent(t *testing.T) {
 		}
 		if round < rounds-1 { // somewhere in the middle of this round's lines
 			eventually(t, func() string {
-				if got := cli(t, nil, "sql", "--addr", s.grpc, "--format", "json", "-c", fmt.Sprintf("SELECT 1 FROM logs WHERE message LIKE '%%round %d' LIMIT 1", round)); got.code != 0 || got.out == "" {
+				if got := cli(t, nil, "sql", "--addr", s.GRPC, "--format", "json", "-c", fmt.Sprintf("SELECT 1 FROM logs WHERE message LIKE '%%round %d' LIMIT 1", round)); got.code != 0 || got.out == "" {
 					return "nothing of the round has come: " + got.err
 				}
 				return ""
@@ -45,7 +45,7 @@ func TestAgent(t *testing.T) {
 	}
 	want := fmt.Sprintf("map[lines:%d n:%d]", rounds*lines, rounds*lines)
 	eventuallyWithin(t, time.Minute, func() string {
-		if got := fmt.Sprint(one(t, s.grpc, "SELECT count(*) AS n, count(DISTINCT message) AS lines FROM logs")); got != want {
+		if got := fmt.Sprint(one(t, s.GRPC, "SELECT count(*) AS n, count(DISTINCT message) AS lines FROM logs")); got != want {
 			return "the stream has " + got + ", want " + want
 		}
 		return ""
@@ -61,7 +61,7 @@ func TestAgentWidens(t *testing.T) {
 	if err := os.WriteFile(events, []byte(`{"at":"2026-12-22T10:00:00Z","n":1}`+"\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	c := exec.Command(process.Binary(t), "agent", "--addr", s.grpc, "--file", events, "--format", "json", "--stream", "events", "--data", filepath.Join(dir, "agent"))
+	c := exec.Command(process.Binary(t), "agent", "--addr", s.GRPC, "--file", events, "--format", "json", "--stream", "events", "--data", filepath.Join(dir, "agent"))
 	if err := c.Start(); err != nil {
 		t.Fatal(err)
 	}
@@ -70,7 +70,7 @@ func TestAgentWidens(t *testing.T) {
 	await := func(sql, want string) {
 		t.Helper()
 		eventuallyWithin(t, time.Minute, func() string {
-			if got := cli(t, nil, "sql", "--addr", s.grpc, "--format", "json", "-c", sql); strings.TrimSpace(got.out) != want {
+			if got := cli(t, nil, "sql", "--addr", s.GRPC, "--format", "json", "-c", sql); strings.TrimSpace(got.out) != want {
 				return "got " + got.out + got.err + ", want " + want
 			}
 			return ""

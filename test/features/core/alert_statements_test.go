@@ -9,20 +9,22 @@ import (
 	"testing"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/millrace/millrace/test/kit/process"
 )
 
 // TestAlertStatements holds what SHOW says of alerts, receivers and silences, that secrets stay secret, and that the cluster watches itself.
 func TestAlertStatements(t *testing.T) {
 	t.Parallel()
 	s := serve(t, "a")
-	at := s.grpc
+	at := s.GRPC
 	t.Run("secrets", func(t *testing.T) { secretsStay(t, s) })
 	t.Run("alerts", func(t *testing.T) { alertsShown(t, at) })
 	t.Run("cluster", func(t *testing.T) { watchesItself(t, s) })
 }
 
 // secretsStay gives secrets away in every option that takes one, and looks for them wherever a user, or who reads logs, could see them.
-func secretsStay(t *testing.T, s *server) {
+func secretsStay(t *testing.T, s *process.Node) {
 	said := ""
 	for i, statement := range []string{
 		`CREATE RECEIVER r0 WITH (type = 'webhook', url = 'http://127.0.0.1:1/x?key=hush', secret = 'hush', user = 'me', password = 'hush')`,
@@ -33,20 +35,20 @@ func secretsStay(t *testing.T, s *server) {
 		`CREATE RECEIVER r4 WITH (type = 'webhook', secret = 'hush')`,               // without its URL
 		`CREATE RECEIVER r4 WITH (type = 'webhook', url = 'http://me:hush@127.0.0.1:1', secret = 'hush')`,
 	} {
-		r := session(t, s.grpc, statement)
+		r := session(t, s.GRPC, statement)
 		if (r.code == 0) != (i < 4) {
 			t.Errorf("%s: exit %d, %s", statement, r.code, r.err)
 		}
 		said += r.out + r.err
 	}
 	for _, statement := range []string{"SHOW RECEIVERS", "SHOW CREATE RECEIVER r0", "SHOW CREATE RECEIVER r1", "SHOW CREATE RECEIVER r2", "SHOW CREATE RECEIVER r3", "SHOW ALL"} {
-		r := session(t, s.grpc, statement)
+		r := session(t, s.GRPC, statement)
 		if r.code != 0 || r.out == "" {
 			t.Errorf("%s: exit %d, %s", statement, r.code, r.err)
 		}
 		said += r.out
 	}
-	resp, err := http.Get("http://" + s.http + "/metrics")
+	resp, err := http.Get("http://" + s.HTTP + "/metrics")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -55,12 +57,12 @@ func secretsStay(t *testing.T, s *server) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for what, text := range map[string]string{"an answer": said, "the log": s.log.String(), "a metric": string(metrics)} {
+	for what, text := range map[string]string{"an answer": said, "the log": s.LastLog(), "a metric": string(metrics)} {
 		if at := strings.Index(text, "hush"); at >= 0 {
 			t.Errorf("%s gives a secret away: %s", what, text[max(0, at-200):at+4])
 		}
 	}
-	sql(t, s.grpc, "DROP RECEIVER r0, r1, r2, r3")
+	sql(t, s.GRPC, "DROP RECEIVER r0, r1, r2, r3")
 }
 
 // shownAlerts are the rows of SHOW ALERTS but for the built-in one, which comes some time after the start.
@@ -124,8 +126,8 @@ func alertsShown(t *testing.T, at string) {
 }
 
 // watchesItself waits for the alert that each cluster has, lets it find something, and tries to write where only the cluster does.
-func watchesItself(t *testing.T, s *server) {
-	at := s.grpc
+func watchesItself(t *testing.T, s *process.Node) {
+	at := s.GRPC
 	sql(t, at, "CREATE STREAM silent (n BIGINT) WITH (quiet_after = '1 second')")
 	eventually(t, func() string {
 		if r := session(t, at, "SELECT object, _state FROM cluster WHERE problem = 'source_quiet'"); r.code != 0 || !strings.Contains(r.out, "silent") {
@@ -149,7 +151,7 @@ func watchesItself(t *testing.T, s *server) {
 		t.Errorf("lists have what is the cluster's own: %s", lists)
 	}
 
-	c, err := pgx.Connect(t.Context(), "postgres://me@"+s.pg+"/x")
+	c, err := pgx.Connect(t.Context(), "postgres://me@"+s.PG+"/x")
 	if err != nil {
 		t.Fatal(err)
 	}

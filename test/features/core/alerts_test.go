@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/testsize"
+	"github.com/millrace/millrace/test/kit/process"
 	"github.com/millrace/millrace/test/kit/systems"
 )
 
@@ -126,7 +127,7 @@ func TestAlerts(t *testing.T) {
 	t.Parallel()
 	s := serve(t, "alerts")
 	told := newHook(t, "hush")
-	sql(t, s.grpc, `CREATE RECEIVER ops WITH (type = 'webhook', url = '`+told.URL+`', secret = 'hush');
+	sql(t, s.GRPC, `CREATE RECEIVER ops WITH (type = 'webhook', url = '`+told.URL+`', secret = 'hush');
 		CREATE TABLE latency (host TEXT PRIMARY KEY, p99 BIGINT);
 		CREATE STREAM readings (host TEXT, celsius BIGINT) WITH (format = 'json');
 		CREATE ALERT slow WITH (until = 'p99 < 300', severity = 'critical', summary = '{host}: p99 is {p99} ms') AS SELECT host, p99 FROM latency WHERE p99 > 500;
@@ -138,32 +139,32 @@ func TestAlerts(t *testing.T) {
 	told.hears(t, "slow", "a firing")
 	// It swings around the limit without ever being well, then it is.
 	for _, p99 := range []int{450, 550, 301, 900, 299} {
-		sql(t, s.grpc, fmt.Sprintf("UPDATE latency SET p99 = %d WHERE host = 'a'", p99))
+		sql(t, s.GRPC, fmt.Sprintf("UPDATE latency SET p99 = %d WHERE host = 'a'", p99))
 	}
 	told.hears(t, "slow", "a firing", "a resolved")
 	told.hears(t, "quiet", "x firing")
 	told.hears(t, "unheard")
 	eventually(t, func() string {
-		got := sql(t, s.grpc, "SELECT summary FROM _alert_history WHERE alert = 'slow' AND labels->>'host' = 'a' AND resolved_at > fired_at")
+		got := sql(t, s.GRPC, "SELECT summary FROM _alert_history WHERE alert = 'slow' AND labels->>'host' = 'a' AND resolved_at > fired_at")
 		if len(got) != 1 {
 			return fmt.Sprintf("the history has %v", got)
 		}
 		return ""
 	})
-	sql(t, s.grpc, "CREATE OR REPLACE ALERT unheard WITH (notify = '') AS SELECT host FROM latency WHERE p99 > 5000") // what fired is over
+	sql(t, s.GRPC, "CREATE OR REPLACE ALERT unheard WITH (notify = '') AS SELECT host FROM latency WHERE p99 > 5000") // what fired is over
 	eventually(t, func() string {
-		if got := sql(t, s.grpc, "SELECT instance FROM _alert_history WHERE alert = 'unheard' AND resolved_at IS NULL"); len(got) > 0 {
+		if got := sql(t, s.GRPC, "SELECT instance FROM _alert_history WHERE alert = 'unheard' AND resolved_at IS NULL"); len(got) > 0 {
 			return fmt.Sprintf("by the history fires still %v", got)
 		}
 		return ""
 	})
-	if got := one(t, s.grpc, "SHOW RECEIVERS"); got["name"] != "ops" || got["last_told"] == nil || got["last_error"] != nil {
+	if got := one(t, s.GRPC, "SHOW RECEIVERS"); got["name"] != "ops" || got["last_told"] == nil || got["last_error"] != nil {
 		t.Errorf("SHOW RECEIVERS says %v", got)
 	}
-	if n := metric(t, s, "millrace_notifications_total"); n < 3 {
+	if n := s.Metric("millrace_notifications_total"); n < 3 {
 		t.Errorf("%v notifications were counted", n)
 	}
-	sql(t, s.grpc, "DROP ALERT quiet") // nobody would ever hear that it has ended
+	sql(t, s.GRPC, "DROP ALERT quiet") // nobody would ever hear that it has ended
 	told.hears(t, "quiet", "x firing", "x resolved")
 }
 
@@ -173,15 +174,15 @@ func TestAlertFailover(t *testing.T) {
 	t.Parallel()
 	servers := cluster(t, 3)
 	told := newHook(t, "")
-	sql(t, servers[0].grpc, `CREATE RECEIVER ops WITH (type = 'webhook', url = '`+told.URL+`');
+	sql(t, servers[0].GRPC, `CREATE RECEIVER ops WITH (type = 'webhook', url = '`+told.URL+`');
 		CREATE TABLE latency (host TEXT PRIMARY KEY, p99 BIGINT);
 		CREATE ALERT slow AS SELECT host, p99 FROM latency WHERE p99 > 500;
 		INSERT INTO latency VALUES ('a', 600)`)
 	told.hears(t, "slow", "a firing")
-	var owner *server
+	var owner *process.Node
 	eventually(t, func() string {
 		for _, s := range servers {
-			if strings.Contains(get(t, "http://"+s.http+"/metrics"), `millrace_notifications_total{receiver="ops",result="sent"}`) {
+			if strings.Contains(get(t, "http://"+s.HTTP+"/metrics"), `millrace_notifications_total{receiver="ops",result="sent"}`) {
 				if owner != nil && owner != s {
 					t.Fatal("two nodes have told the receiver")
 				}
@@ -194,16 +195,16 @@ func TestAlertFailover(t *testing.T) {
 		return ""
 	})
 	told.answer(http.StatusInternalServerError)
-	rest := slices.DeleteFunc(slices.Clone(servers), func(s *server) bool { return s == owner })
-	sql(t, rest[0].grpc, "INSERT INTO latency VALUES ('b', 600), ('c', 600)")
+	rest := slices.DeleteFunc(slices.Clone(servers), func(s *process.Node) bool { return s == owner })
+	sql(t, rest[0].GRPC, "INSERT INTO latency VALUES ('b', 600), ('c', 600)")
 	eventually(t, func() string { // b and c are being told
-		if !strings.Contains(get(t, "http://"+owner.http+"/metrics"), `millrace_notifications_total{receiver="ops",result="failed"}`) {
+		if !strings.Contains(get(t, "http://"+owner.HTTP+"/metrics"), `millrace_notifications_total{receiver="ops",result="failed"}`) {
 			return "nobody has tried to tell the receiver"
 		}
 		return ""
 	})
-	owner.kill()
-	sql(t, rest[0].grpc, "UPDATE latency SET p99 = 1 WHERE host = 'c'")
+	owner.Kill()
+	sql(t, rest[0].GRPC, "UPDATE latency SET p99 = 1 WHERE host = 'c'")
 	told.answer(0)
 	eventually(t, func() string {
 		told.mu.Lock()
@@ -213,7 +214,7 @@ func TestAlertFailover(t *testing.T) {
 		}
 		return ""
 	})
-	sql(t, rest[0].grpc, "UPDATE latency SET p99 = 1 WHERE host = 'a'")
+	sql(t, rest[0].GRPC, "UPDATE latency SET p99 = 1 WHERE host = 'a'")
 	eventually(t, func() string {
 		told.mu.Lock()
 		defer told.mu.Unlock()
@@ -271,7 +272,7 @@ func TestSystemAlertmanager(t *testing.T) {
 		direct <- body
 	}))
 	defer own.Close()
-	dir, at := t.TempDir(), reserve(t)
+	dir, at := t.TempDir(), process.Address(t)
 	config := filepath.Join(dir, "alertmanager.yml")
 	text := "route: {receiver: ops, group_by: [alertname], group_wait: 1s, group_interval: 1s}\nreceivers: [{name: ops, webhook_configs: [{url: '" + sink.URL + "'}]}]\n"
 	if err := os.WriteFile(config, []byte(text), 0o600); err != nil {
@@ -284,7 +285,7 @@ func TestSystemAlertmanager(t *testing.T) {
 	}
 	defer func() { am.Process.Kill(); am.Wait() }()
 	s := serve(t, "manager")
-	sql(t, s.grpc, `CREATE RECEIVER am WITH (type = 'alertmanager', url = 'http://`+at+`'); CREATE RECEIVER ops WITH (type = 'webhook', url = '`+own.URL+`');
+	sql(t, s.GRPC, `CREATE RECEIVER am WITH (type = 'alertmanager', url = 'http://`+at+`'); CREATE RECEIVER ops WITH (type = 'webhook', url = '`+own.URL+`');
 		CREATE TABLE latency (host TEXT PRIMARY KEY, p99 BIGINT);
 		CREATE ALERT slow WITH (summary = '{host}: p99 is {p99} ms') AS SELECT host, p99 FROM latency WHERE p99 > 500;
 		INSERT INTO latency VALUES ('a', 612)`)
@@ -315,6 +316,6 @@ func TestSystemAlertmanager(t *testing.T) {
 	if left := time.Until(alerts[0].EndsAt); left < 3*time.Minute || left > 4*time.Minute { // so it doesn't end when a repetition is lost
 		t.Errorf("it would end in %v", left)
 	}
-	sql(t, s.grpc, "UPDATE latency SET p99 = 1")
+	sql(t, s.GRPC, "UPDATE latency SET p99 = 1")
 	compare("resolved")
 }

@@ -13,20 +13,20 @@ import (
 func TestAlterWhileRecordsCome(t *testing.T) {
 	t.Parallel()
 	nodes := cluster(t, 3)
-	a := nodes[0].grpc
+	a := nodes[0].GRPC
 	answer(t, a, "json", `CREATE TABLE t (k BIGINT PRIMARY KEY, v BIGINT); CREATE STREAM s (k BIGINT, v BIGINT) WITH (key = 'k');
 		CREATE MATERIALIZED VIEW of_t AS SELECT count(*) AS n, sum(v) AS v FROM t; CREATE MATERIALIZED VIEW of_s AS SELECT count(*) AS n, sum(v) AS v FROM s`)
 	w := &alterWriters{t: t, stop: make(chan struct{})}
 	for i := range 2 {
-		w.wg.Go(func() { w.run(nodes[i].grpc, 100_000*(i+1)) })
+		w.wg.Go(func() { w.run(nodes[i].GRPC, 100_000*(i+1)) })
 	}
 	w.goOn()
-	answer(t, nodes[1].grpc, "json", `ALTER TABLE t ADD COLUMN c BIGINT DEFAULT 5; ALTER STREAM s ADD COLUMN c BIGINT DEFAULT 5`)
+	answer(t, nodes[1].GRPC, "json", `ALTER TABLE t ADD COLUMN c BIGINT DEFAULT 5; ALTER STREAM s ADD COLUMN c BIGINT DEFAULT 5`)
 	w.altered.Store(true)
-	nodes[2].kill()
+	nodes[2].Kill()
 	w.goOn()
 	answer(t, a, "json", `ALTER TABLE t ADD COLUMN d TEXT`)
-	nodes[2].start()
+	nodes[2].Restart()
 	w.goOn()
 	close(w.stop)
 	w.wg.Wait()
@@ -47,11 +47,11 @@ func TestAlterWhileRecordsCome(t *testing.T) {
 		return ""
 	}
 	for _, n := range nodes {
-		eventually(t, func() string { return check(n.grpc) })
+		eventually(t, func() string { return check(n.GRPC) })
 	}
 	for _, n := range nodes { // what is read anew from the logs is the same
-		n.kill()
-		n.start()
+		n.Kill()
+		n.Restart()
 	}
 	answer(t, a, "json", `CREATE MATERIALIZED VIEW late AS SELECT sum(c) AS c FROM s`)
 	eventually(t, func() string { return check(a) })

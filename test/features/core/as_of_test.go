@@ -16,7 +16,7 @@ func tickOf(t *testing.T, addr, relation string) string {
 func TestAsOf(t *testing.T) {
 	t.Parallel()
 	s := serve(t, "past")
-	a := s.grpc
+	a := s.GRPC
 	answer(t, a, "json", `CREATE STREAM hits (page TEXT, n BIGINT);
 		CREATE MATERIALIZED VIEW pages AS SELECT page, sum(n) AS n FROM hits GROUP BY page;
 		CREATE MATERIALIZED VIEW large AS SELECT page, n FROM hits WHERE n > 1;

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/millrace/millrace/test/kit/process"
 )
 
 // TestAudit has somebody guess, ask for what he may not have, and change the catalog around a kill: each stands in the audit, changes once, and no
@@ -16,7 +18,7 @@ func TestAudit(t *testing.T) {
 	t.Parallel()
 	s := serve(t, "audit")
 	as := func(user, password string) (*pgx.Conn, error) {
-		return pgx.Connect(t.Context(), fmt.Sprintf("postgres://%s:%s@%s/x?sslmode=disable", user, password, s.pg))
+		return pgx.Connect(t.Context(), fmt.Sprintf("postgres://%s:%s@%s/x?sslmode=disable", user, password, s.PG))
 	}
 	run := func(c *pgx.Conn, statements ...string) {
 		t.Helper()
@@ -31,14 +33,14 @@ func TestAudit(t *testing.T) {
 		t.Fatal(err)
 	}
 	run(first, "CREATE TABLE pay (id BIGINT PRIMARY KEY)", "BEGIN", "CREATE ROLE boss SUPERUSER LOGIN PASSWORD 'tulip-b'", "CREATE ROLE app LOGIN PASSWORD 'tulip-a'", "COMMIT")
-	if _, err := as("app", "tulip-x"); pgState(err) != "28P01" {
+	if _, err := as("app", "tulip-x"); process.SQLState(err) != "28P01" {
 		t.Errorf("a wrong password: %v", err)
 	}
 	app, err := as("app", "tulip-a")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := app.Exec(t.Context(), "SELECT * FROM pay"); pgState(err) != "42501" {
+	if _, err := app.Exec(t.Context(), "SELECT * FROM pay"); process.SQLState(err) != "42501" {
 		t.Errorf("app reads what it may not: %v", err)
 	}
 	boss, err := as("boss", "tulip-b")
@@ -71,8 +73,8 @@ func TestAudit(t *testing.T) {
 		t.Fatalf("the audit has\n%s\nnot\n%s", strings.Join(got, "\n"), strings.Join(wanted, "\n"))
 	}
 	eventually(boss, []string{want[0], want[1], want[3]})
-	s.kill()
-	s.start()
+	s.Kill()
+	s.Restart()
 	if boss, err = as("boss", "tulip-b"); err != nil {
 		t.Fatal(err)
 	}
@@ -82,7 +84,7 @@ func TestAudit(t *testing.T) {
 	if err := boss.QueryRow(t.Context(), "SELECT count(*) FROM _audit WHERE _audit::text LIKE '%tulip%'").Scan(&secrets); err != nil || secrets > 0 {
 		t.Errorf("%d entries have a password: %v", secrets, err)
 	}
-	if s.log.buf.Len() == 0 || strings.Contains(s.log.buf.String(), "tulip") {
+	if s.LastLog() == "" || strings.Contains(s.LastLog(), "tulip") {
 		t.Error("the node's log has a password, or nothing")
 	}
 }

@@ -3,7 +3,6 @@ package core
 import (
 	"encoding/json"
 	"fmt"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -16,7 +15,7 @@ import (
 // stepped is a cluster of three nodes, one of whose clocks is wrong at any time, and what was sent to it.
 type stepped struct {
 	t       *testing.T
-	servers []*server
+	servers []*process.Node
 	control []string // the switches of each
 	addrs   string
 	sent    [2]int // to the stream that nothing but retention looks at, and to the one with a view
@@ -39,7 +38,7 @@ func TestClockSteps(t *testing.T) {
 		c.look("at first")
 	}
 	for i, step := range []time.Duration{time.Hour, -time.Hour, 24 * time.Hour, -24 * time.Hour, time.Hour, -3 * time.Second} {
-		what := fmt.Sprintf("with the clock of %s off by %v", c.servers[i%3].name, step)
+		what := fmt.Sprintf("with the clock of %s off by %v", c.servers[i%3].Name, step)
 		if err := faulty.Set(c.control[i%3], faulty.Clock, fmt.Sprint(step.Microseconds())); err != nil {
 			t.Fatal(err)
 		}
@@ -49,7 +48,7 @@ func TestClockSteps(t *testing.T) {
 		if err := faulty.Clear(c.control[i%3], faulty.Clock); err != nil { // it steps back again
 			t.Fatal(err)
 		}
-		c.look("after the clock of " + c.servers[i%3].name + " was set right")
+		c.look("after the clock of " + c.servers[i%3].Name + " was set right")
 	}
 	sub.awaits(fmt.Sprintf("{\"c\":%d}\n", c.sent[1]))
 	sub.mu.Lock()
@@ -66,14 +65,15 @@ func startStepped(t *testing.T) *stepped {
 	var addrs []string
 	for i := range 3 {
 		name := fmt.Sprintf("n%d", i+1)
-		s := &server{t: t, name: name, dir: filepath.Join(t.TempDir(), name), program: program}
+		s := prepare(t, name)
+		s.Program = program
 		c.control = append(c.control, t.TempDir())
-		s.env = []string{"MILLRACE_CHAOS_CONTROL=" + c.control[i], faulty.Interval + "=100ms"}
+		s.Env = []string{"MILLRACE_CHAOS_CONTROL=" + c.control[i], faulty.Interval + "=100ms"}
 		if i > 0 {
-			s.extra = []string{"--join", c.servers[0].gossip}
+			s.Args = []string{"--join", c.servers[0].Gossip}
 		}
-		s.start()
-		c.servers, addrs = append(c.servers, s), append(addrs, s.grpc)
+		s.Restart()
+		c.servers, addrs = append(c.servers, s), append(addrs, s.GRPC)
 	}
 	waitInSync(t, c.servers[0], 3)
 	c.addrs = strings.Join(addrs, ",")
@@ -95,7 +95,7 @@ func (c *stepped) look(what string) {
 		c.t.Fatalf("no tick in %s", r.out)
 	}
 	// Clocks are off by an hour at least, but for the small step, which only ticks that go back would show.
-	row := one(c.t, c.servers[n%3].grpc, "SET min_tick = "+m[1]+`; SELECT (SELECT count(*) FROM s0) AS plain, (SELECT coalesce(max(c), 0) FROM v) AS viewed,
+	row := one(c.t, c.servers[n%3].GRPC, "SET min_tick = "+m[1]+`; SELECT (SELECT count(*) FROM s0) AS plain, (SELECT coalesce(max(c), 0) FROM v) AS viewed,
 		count(*) AS n, current_tick() AS tick, min(t) >= now() - INTERVAL '20 minutes' AND max(t) <= now() + INTERVAL '20 minutes' AS dated
 		FROM (SELECT _time AS t FROM s0 UNION ALL SELECT _time FROM s1) AS both_streams`)
 	c.longest = max(c.longest, time.Since(begun))

@@ -5,7 +5,7 @@ import "testing"
 // TestTypes takes values of every type from records through a view to answers.
 func TestTypes(t *testing.T) {
 	t.Parallel()
-	a := serve(t, "types").grpc
+	a := serve(t, "types").GRPC
 	answer(t, a, "json", `CREATE STREAM s (k BIGINT, d DATE, c TIME, ts TIMESTAMP, u UUID, tags TEXT[], n NUMERIC[]) WITH (key = 'k');
 		CREATE MATERIALIZED VIEW v AS SELECT d, tags, n, count(*) AS rows, max(ts) AS last, min(c) AS first FROM s GROUP BY d, tags, n`)
 	sends(t, a, "s",

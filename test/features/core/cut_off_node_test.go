@@ -19,8 +19,8 @@ import (
 func TestCutOff(t *testing.T) {
 	t.Parallel()
 	servers := cluster(t, 3, "--max-staleness", "4s")
-	at := servers[2].grpc
-	addrs := at + "," + servers[0].grpc + "," + servers[1].grpc
+	at := servers[2].GRPC
+	addrs := at + "," + servers[0].GRPC + "," + servers[1].GRPC
 	sql(t, at, "CREATE STREAM s (k TEXT, n BIGINT) WITH (key = 'k'); CREATE MATERIALIZED VIEW v AS SELECT k, count(*) AS c, sum(n) AS t FROM s GROUP BY k;"+
 		"CREATE MATERIALIZED VIEW big AS SELECT k, n FROM s WHERE n % 10 = 0")
 	sub := follow(t, addrs, "v")
@@ -67,18 +67,18 @@ func TestCutOff(t *testing.T) {
 	// And that the views' state has got there at all.
 	eventually(t, func() string {
 		for _, s := range servers[:2] {
-			if n := metric(t, s, "millrace_ship_replicas_behind"); n != 0 {
-				return fmt.Sprintf("%s: %v replicas lack the state of some view", s.name, n)
+			if n := s.Metric("millrace_ship_replicas_behind"); n != 0 {
+				return fmt.Sprintf("%s: %v replicas lack the state of some view", s.Name, n)
 			}
-			if lag := metric(t, s, "millrace_ship_lag_seconds"); lag > 30 {
-				return fmt.Sprintf("%s: the replicas' state is %v s behind", s.name, lag)
+			if lag := s.Metric("millrace_ship_lag_seconds"); lag > 30 {
+				return fmt.Sprintf("%s: the replicas' state is %v s behind", s.Name, lag)
 			}
 		}
 		return ""
 	})
 
 	for _, s := range servers[:2] {
-		s.hang()
+		s.Pause()
 	}
 	const patient = "SET max_staleness = '2 minutes'; "
 	tick := fmt.Sprint(one(t, at, patient+"SELECT current_tick() AS t FROM v LIMIT 1")["t"])
@@ -131,7 +131,7 @@ func TestCutOff(t *testing.T) {
 		return ""
 	})
 	for _, s := range servers[:2] {
-		s.resume()
+		s.Resume()
 	}
 	close(stopFeed)
 	n := <-fed
@@ -141,12 +141,12 @@ func TestCutOff(t *testing.T) {
 	}
 	// What was said then is what all nodes say of that tick.
 	for _, s := range servers {
-		want := sql(t, s.grpc, "SELECT k, count(*) AS c, sum(n) AS t FROM s WHERE _tick <= "+tick+" GROUP BY k ORDER BY k")
+		want := sql(t, s.GRPC, "SELECT k, count(*) AS c, sum(n) AS t FROM s WHERE _tick <= "+tick+" GROUP BY k ORDER BY k")
 		if !reflect.DeepEqual(view, want) {
 			t.Errorf("at tick %s the cut-off node said\n %v\nit was\n %v", tick, view, want)
 		}
 		bigTick := fmt.Sprint(big[0]["tick"])
-		wantBig := sql(t, s.grpc, "SELECT count(*) AS n, sum(n) AS t, "+bigTick+" AS tick FROM s WHERE n % 10 = 0 AND _tick <= "+bigTick)
+		wantBig := sql(t, s.GRPC, "SELECT count(*) AS n, sum(n) AS t, "+bigTick+" AS tick FROM s WHERE n % 10 = 0 AND _tick <= "+bigTick)
 		if !reflect.DeepEqual(big, wantBig) {
 			t.Errorf("of the other view it said %v, it was %v", big, wantBig)
 		}

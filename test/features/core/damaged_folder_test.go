@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/testsize"
+	"github.com/millrace/millrace/test/kit/process"
 )
 
 // damage is one way to spoil a stopped node's folder.
@@ -95,42 +96,37 @@ func TestDamagedFolder(t *testing.T) {
 	servers := cluster(t, 3)
 	w := startTraffic(t, addresses(servers...)...)
 	victim := servers[1]
-	victim.extra = []string{"--join", servers[0].gossip}
+	victim.Args = []string{"--join", servers[0].Gossip}
 	const seed = 4
 	rnd := rand.New(rand.NewPCG(seed, seed))
 	for i, d := range damages {
 		w.flows()
 		if i%2 == 0 {
-			victim.kill()
+			victim.Kill()
 		} else {
-			victim.stop()
+			victim.StopCleanly()
 		}
-		d.do(t, victim.dir, rnd)
-		victim.startLater()
-		select {
-		case <-victim.ready:
-		case <-victim.exited:
-		case <-time.After(startTimeout):
-			t.Fatalf("%s: it neither comes up nor refuses:\n%s", d.name, victim.log)
-		}
+		d.do(t, victim.Dir, rnd)
+		victim.Launch()
+		victim.Starts()
 		healed := healthy(t, servers[0], victim)
 		t.Logf("%s: healed %v", d.name, healed)
 		if healed {
 			continue
 		}
-		said := victim.log.String()
-		if code := victim.cmd.ProcessState.ExitCode(); code != 1 || strings.Contains(said, "panic") {
+		said := victim.LastLog()
+		if code := victim.AwaitExit(); code != 1 || strings.Contains(said, "panic") {
 			t.Fatalf("%s: exit code %d:\n%s", d.name, code, said)
 		}
 		if last := said[strings.LastIndex(strings.TrimSpace(said), "\n")+1:]; !strings.HasPrefix(last, "millrace: ") {
 			t.Errorf("%s: it ends with %s", d.name, last)
 		}
 		if !d.heals {
-			if err := os.RemoveAll(victim.dir); err != nil {
+			if err := os.RemoveAll(victim.Dir); err != nil {
 				t.Fatal(err)
 			}
 		}
-		victim.start()
+		victim.Restart()
 		waitInSync(t, servers[0], 3)
 	}
 	w.flows()
@@ -138,16 +134,14 @@ func TestDamagedFolder(t *testing.T) {
 }
 
 // healthy waits until the node has all its replicas in sync, or has ended.
-func healthy(t *testing.T, of, victim *server) bool {
+func healthy(t *testing.T, of, victim *process.Node) bool {
 	t.Helper()
 	deadline := time.Now().Add(stepTimeout)
 	for time.Now().Before(deadline) {
-		select {
-		case <-victim.exited:
+		if victim.PID() == 0 {
 			return false
-		default:
 		}
-		st := status(t, of.grpc)
+		st := status(t, of.GRPC)
 		whole := len(st.Partitions) > 0 && st.Moves == 0
 		for _, p := range st.Partitions {
 			whole = whole && len(p.InSync) == 3
@@ -157,7 +151,7 @@ func healthy(t *testing.T, of, victim *server) bool {
 		}
 		time.Sleep(50 * time.Millisecond) // between two looks at a condition with a deadline
 	}
-	t.Fatalf("the replicas don't get whole, and the node goes on: %s\n%s", fmt.Sprint(status(t, of.grpc)), victim.log)
+	t.Fatalf("the replicas don't get whole, and the node goes on: %s\n%s", fmt.Sprint(status(t, of.GRPC)), victim.LastLog())
 	return false
 }
 
@@ -166,17 +160,12 @@ func TestForeignFolder(t *testing.T) {
 	t.Parallel()
 	one := serve(t, "a1")
 	other := serve(t, "b1")
-	other.stop()
-	refusesWith := func(s *server, words ...string) {
+	other.StopCleanly()
+	refusesWith := func(s *process.Node, words ...string) {
 		t.Helper()
-		s.startLater()
-		select {
-		case <-s.exited:
-		case <-time.After(startTimeout):
-			t.Fatalf("%s goes on:\n%s", s.name, s.log)
-		}
-		said := s.log.String()
-		if code := s.cmd.ProcessState.ExitCode(); code != 1 {
+		s.Launch()
+		code, said := s.AwaitExit(), s.LastLog()
+		if code != 1 {
 			t.Errorf("exit code %d:\n%s", code, said)
 		}
 		for _, w := range words {
@@ -185,10 +174,10 @@ func TestForeignFolder(t *testing.T) {
 			}
 		}
 	}
-	other.extra = []string{"--join", one.gossip}
+	other.Args = []string{"--join", one.Gossip}
 	refusesWith(other, "belongs to cluster", "empty data directory")
-	other.extra = nil
-	format := filepath.Join(other.dir, "log", "MILLRACE")
+	other.Args = nil
+	format := filepath.Join(other.Dir, "log", "MILLRACE")
 	was, err := os.ReadFile(format)
 	if err != nil {
 		t.Fatal(err)
@@ -200,12 +189,12 @@ func TestForeignFolder(t *testing.T) {
 	if err := os.WriteFile(format, was, 0o644); err != nil {
 		t.Fatal(err)
 	}
-	other.start() // nothing was touched
-	stranger := &server{t: t, name: "c1", dir: t.TempDir()}
-	if err := os.MkdirAll(filepath.Join(stranger.dir, "log"), 0o755); err != nil {
+	other.Restart() // nothing was touched
+	stranger := prepare(t, "c1")
+	if err := os.MkdirAll(filepath.Join(stranger.Dir, "log"), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.WriteFile(filepath.Join(stranger.dir, "log", "thesis.txt"), []byte("years of work"), 0o644); err != nil {
+	if err := os.WriteFile(filepath.Join(stranger.Dir, "log", "thesis.txt"), []byte("years of work"), 0o644); err != nil {
 		t.Fatal(err)
 	}
 	refusesWith(stranger, "is not a Millrace log store", "thesis.txt")

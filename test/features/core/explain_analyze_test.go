@@ -21,7 +21,7 @@ func explained(t *testing.T, addr, statement string) string {
 func TestExplainAnalyze(t *testing.T) {
 	t.Parallel()
 	nodes := cluster(t, 3)
-	a := nodes[0].grpc
+	a := nodes[0].GRPC
 	answer(t, a, "json", `CREATE STREAM bids (auction BIGINT, price BIGINT);
 		CREATE TABLE people (id BIGINT PRIMARY KEY, name TEXT);
 		CREATE MATERIALIZED VIEW totals AS SELECT auction, sum(price) AS total FROM bids WHERE price > 10 GROUP BY auction;

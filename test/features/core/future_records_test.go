@@ -12,7 +12,7 @@ import (
 func TestImpossibleTime(t *testing.T) {
 	t.Parallel()
 	s := serve(t, "solo", "--partitions", "2")
-	at := s.grpc
+	at := s.GRPC
 	sql(t, at, `
 		CREATE STREAM meters (gw TEXT, ts TIMESTAMPTZ, kwh BIGINT, WATERMARK FOR ts AS ts - INTERVAL '5 seconds') WITH (key = 'gw');
 		CREATE STREAM alarms (gw TEXT, ts TIMESTAMPTZ, WATERMARK FOR ts AS ts - INTERVAL '5 seconds') WITH (key = 'gw');
@@ -101,25 +101,25 @@ func TestImpossibleTime(t *testing.T) {
 func TestDeadCounts(t *testing.T) {
 	t.Parallel()
 	s := serve(t, "solo", "--partitions", "1")
-	sql(t, s.grpc, "CREATE STREAM n (a BIGINT)")
+	sql(t, s.GRPC, "CREATE STREAM n (a BIGINT)")
 	lines := func(value string, n int) string { return strings.Repeat("{\"a\":"+value+"}\n", n) }
-	sendText(t, s.grpc, "n", lines("1", 10)+lines(`"x"`, 3)+lines("2", 10))
+	sendText(t, s.GRPC, "n", lines("1", 10)+lines(`"x"`, 3)+lines("2", 10))
 	check := func(dead, records int) {
 		t.Helper()
-		if got := one(t, s.grpc, "SHOW STREAMS"); fmt.Sprintf("%v %v", got["dead"], got["records"]) != fmt.Sprintf("%d %d", dead, records) {
+		if got := one(t, s.GRPC, "SHOW STREAMS"); fmt.Sprintf("%v %v", got["dead"], got["records"]) != fmt.Sprintf("%d %d", dead, records) {
 			t.Errorf("%v; %d dead letters of %d records", got, dead, records)
 		}
-		if got := metric(t, s, "millrace_stream_dead_records"); got != float64(dead) {
+		if got := s.Metric("millrace_stream_dead_records"); got != float64(dead) {
 			t.Errorf("the metric says %v dead letters, not %d", got, dead)
 		}
 	}
 	check(3, 23)
-	s.stop()
-	s.start()
+	s.StopCleanly()
+	s.Restart()
 	check(3, 23)
-	sendText(t, s.grpc, "n", lines(`"x"`, 2))
+	sendText(t, s.GRPC, "n", lines(`"x"`, 2))
 	check(5, 25)
-	s.kill()
-	s.start()
+	s.Kill()
+	s.Restart()
 	check(5, 25)
 }

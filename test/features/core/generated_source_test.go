@@ -16,32 +16,32 @@ func TestGeneratedSource(t *testing.T) {
 	t.Parallel()
 	const events, rate = 30_000, 2000
 	s := serve(t, "source")
-	sql(t, s.grpc, fmt.Sprintf("CREATE STREAM paced WITH (source = 'nexmark', events = %d, rate = 6000, event_rate = %d)", events, rate))
-	sql(t, s.grpc, fmt.Sprintf("CREATE STREAM fast WITH (source = 'nexmark', kind = 'bid', events = 3000000, rate = 0, event_rate = %d)", rate))
+	sql(t, s.GRPC, fmt.Sprintf("CREATE STREAM paced WITH (source = 'nexmark', events = %d, rate = 6000, event_rate = %d)", events, rate))
+	sql(t, s.GRPC, fmt.Sprintf("CREATE STREAM fast WITH (source = 'nexmark', kind = 'bid', events = 3000000, rate = 0, event_rate = %d)", rate))
 	const kinds = " AS SELECT event_type, count(*) AS n, count(DISTINCT id) AS ids, sum(price) AS price FROM paced GROUP BY event_type"
-	sql(t, s.grpc, "CREATE MATERIALIZED VIEW before"+kinds)
-	if n := one(t, s.grpc, "SELECT count(*) AS n FROM fast")["n"]; fmt.Sprint(n) != "0" {
+	sql(t, s.GRPC, "CREATE MATERIALIZED VIEW before"+kinds)
+	if n := one(t, s.GRPC, "SELECT count(*) AS n FROM fast")["n"]; fmt.Sprint(n) != "0" {
 		t.Errorf("a stream without a rate went on without a view: %v records", n)
 	}
-	sql(t, s.grpc, "CREATE MATERIALIZED VIEW taken AS SELECT auction % 10 AS k, count(*) AS n, sum(price) AS price FROM fast GROUP BY auction % 10")
+	sql(t, s.GRPC, "CREATE MATERIALIZED VIEW taken AS SELECT auction % 10 AS k, count(*) AS n, sum(price) AS price FROM fast GROUP BY auction % 10")
 	for range 2 {
-		s.kill()
-		s.start()
+		s.Kill()
+		s.Restart()
 	}
-	if r := cli(t, nil, "sql", "--addr", s.grpc, "-c", "INSERT INTO fast (auction) VALUES (1)"); r.code == 0 || !strings.Contains(r.err, "its source generates") {
+	if r := cli(t, nil, "sql", "--addr", s.GRPC, "-c", "INSERT INTO fast (auction) VALUES (1)"); r.code == 0 || !strings.Contains(r.err, "its source generates") {
 		t.Errorf("an INSERT: %d, %s", r.code, r.err)
 	}
 	eventuallyWithin(t, 3*stepTimeout, func() string {
-		got := fmt.Sprint(one(t, s.grpc, "SELECT (SELECT count(*) FROM paced) AS paced, (SELECT count(*) FROM fast) AS fast"))
+		got := fmt.Sprint(one(t, s.GRPC, "SELECT (SELECT count(*) FROM paced) AS paced, (SELECT count(*) FROM fast) AS fast"))
 		if want := fmt.Sprint(map[string]any{"paced": events, "fast": 46 * 3_000_000 / 50}); got != want {
 			return got + ", want " + want
 		}
 		return ""
 	})
-	sql(t, s.grpc, "CREATE MATERIALIZED VIEW after"+kinds)
-	tick := one(t, s.grpc, "SELECT current_tick() AS tick, count(*) AS n FROM paced")["tick"]
+	sql(t, s.GRPC, "CREATE MATERIALIZED VIEW after"+kinds)
+	tick := one(t, s.GRPC, "SELECT current_tick() AS tick, count(*) AS n FROM paced")["tick"]
 	ask := func(query string) string {
-		return fmt.Sprint(sql(t, s.grpc, fmt.Sprintf("SET min_tick = %v; %s", tick, query)))
+		return fmt.Sprint(sql(t, s.GRPC, fmt.Sprintf("SET min_tick = %v; %s", tick, query)))
 	}
 	want := ask("SELECT event_type, count(*) AS n, count(DISTINCT id) AS ids, sum(price) AS price FROM paced GROUP BY event_type ORDER BY 1")
 	for _, view := range []string{"before", "after"} {
@@ -52,7 +52,7 @@ func TestGeneratedSource(t *testing.T) {
 	if got, want := ask("SELECT * FROM taken ORDER BY 1"), ask("SELECT auction % 10 AS k, count(*) AS n, sum(price) AS price FROM fast GROUP BY auction % 10 ORDER BY 1"); got != want {
 		t.Errorf("view taken has %s, the stream gives %s", got, want)
 	}
-	read := cli(t, nil, "read", "paced", "--addr", s.grpc)
+	read := cli(t, nil, "read", "paced", "--addr", s.GRPC)
 	got := strings.Split(strings.TrimSpace(read.out), "\n")
 	g, err := datagen.NewNexmark(datagen.All, rate, columnNames(datagen.Table(datagen.All)))
 	if err != nil {
@@ -74,12 +74,12 @@ func TestGeneratedSourcesKeepStep(t *testing.T) {
 	t.Parallel()
 	s := serve(t, "steps")
 	for _, kind := range []string{"auction", "bid"} {
-		sql(t, s.grpc, fmt.Sprintf("CREATE STREAM %s WITH (source = 'nexmark', kind = '%[1]s', rate = 0)", kind))
+		sql(t, s.GRPC, fmt.Sprintf("CREATE STREAM %s WITH (source = 'nexmark', kind = '%[1]s', rate = 0)", kind))
 	}
-	sql(t, s.grpc, "CREATE MATERIALIZED VIEW rounds AS SELECT (SELECT count(*) FROM auction) / 3 AS auctions, (SELECT count(*) FROM bid) / 46 AS bids")
+	sql(t, s.GRPC, "CREATE MATERIALIZED VIEW rounds AS SELECT (SELECT count(*) FROM auction) / 3 AS auctions, (SELECT count(*) FROM bid) / 46 AS bids")
 	var auctions, bids int
 	eventually(t, func() string {
-		row := one(t, s.grpc, "SELECT * FROM rounds")
+		row := one(t, s.GRPC, "SELECT * FROM rounds")
 		if _, err := fmt.Sscan(fmt.Sprint(row["auctions"], " ", row["bids"]), &auctions, &bids); err != nil || bids < 50_000 {
 			return fmt.Sprint(row, err)
 		}

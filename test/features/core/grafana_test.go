@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/millrace/millrace/test/kit/process"
 	"github.com/millrace/millrace/test/kit/systems"
 )
 
@@ -129,14 +130,14 @@ func pgText(ctx context.Context, c *pgx.Conn, query string, args []string, exten
 		}
 		r := c.PgConn().ExecParams(ctx, query, values, nil, nil, nil).Read()
 		if r.Err != nil {
-			return "error " + pgState(r.Err) + "\n"
+			return "error " + process.SQLState(r.Err) + "\n"
 		}
 		write(r)
 		return out.String()
 	}
 	results, err := c.PgConn().Exec(ctx, query).ReadAll()
 	if err != nil {
-		return "error " + pgState(err) + "\n"
+		return "error " + process.SQLState(err) + "\n"
 	}
 	for _, r := range results {
 		write(r)
@@ -231,7 +232,7 @@ func TestSystemGrafanaPostgres(t *testing.T) {
 }
 
 // lateRecords holds that on every node the late records of a view are as many as it counts, whatever partition they are in.
-func lateRecords(t *testing.T, servers []*server, conns []*pgx.Conn) {
+func lateRecords(t *testing.T, servers []*process.Node, conns []*pgx.Conn) {
 	pgExec(t, conns[0], "CREATE STREAM visits (page TEXT, at TIMESTAMPTZ, WATERMARK FOR at AS at - INTERVAL '5 minutes') WITH (key = 'page')")
 	pgExec(t, conns[1], "CREATE MATERIALIZED VIEW hops AS SELECT window_end, count(*) AS n FROM HOP(visits, at, INTERVAL '1 minute', INTERVAL '5 minutes') GROUP BY window_start, window_end")
 	pgExec(t, conns[2], "CREATE MATERIALIZED VIEW missed AS SELECT * FROM late_records('hops')")
@@ -240,14 +241,14 @@ func lateRecords(t *testing.T, servers []*server, conns []*pgx.Conn) {
 	for range 5000 {
 		lines = append(lines, fmt.Sprintf(`{"page":"p%d","at":"%s"}`, rng.IntN(100), grafanaFrom.Add(time.Duration(rng.IntN(1800))*time.Second).Format(time.RFC3339)))
 	}
-	if r := cli(t, strings.NewReader(strings.Join(lines, "\n")), "send", "visits", "--addr", servers[0].grpc); r.code != 0 {
+	if r := cli(t, strings.NewReader(strings.Join(lines, "\n")), "send", "visits", "--addr", servers[0].GRPC); r.code != 0 {
 		t.Fatalf("%+v", r)
 	}
 	for i, c := range conns {
 		eventually(t, func() string {
 			var read, followed, all int64
 			err := c.QueryRow(t.Context(), "SELECT (SELECT count(*) FROM late_records('hops')), (SELECT count(*) FROM missed), (SELECT count(*) FROM visits)").Scan(&read, &followed, &all)
-			counted := number(viewStats(t, servers[i].grpc, "hops")["late"])
+			counted := number(viewStats(t, servers[i].GRPC, "hops")["late"])
 			if err != nil || all != int64(len(lines)) || read == 0 || read != followed || read != counted {
 				return fmt.Sprintf("%d late records read, %d in the view of them, %d counted, of %d: %v", read, followed, counted, all, err)
 			}

@@ -23,6 +23,7 @@ import (
 
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record/formats"
+	"github.com/millrace/millrace/test/kit/process"
 )
 
 // plainConn is a connection of a client that knows nothing but the .proto files.
@@ -118,15 +119,15 @@ func saysWhy(t *testing.T, err error, code codes.Code, reason string) {
 }
 
 // plainClients checks that a client with nothing but stubs, or reflection, appends, reads and queries through any node.
-func plainClients(t *testing.T, servers []*server) {
-	first := servers[0].grpc
+func plainClients(t *testing.T, servers []*process.Node) {
+	first := servers[0].GRPC
 	sql(t, first, "CREATE STREAM plain (a BIGINT, k TEXT) WITH (key = 'k'); CREATE MATERIALIZED VIEW plainv AS SELECT k, count(*) AS n FROM plain GROUP BY k")
 	total, tick := 0, uint64(0)
 	for i, s := range servers {
 		// What one node acknowledged, each other shows from then on.
-		tick = max(tick, appendRaw(t, s.grpc, "plain", []byte(`{"a":1,"k":"x"}`), []byte(`{"a":2,"k":"y"}`), []byte(`{"a":3,"k":"x"}`)))
+		tick = max(tick, appendRaw(t, s.GRPC, "plain", []byte(`{"a":1,"k":"x"}`), []byte(`{"a":2,"k":"y"}`), []byte(`{"a":3,"k":"x"}`)))
 		total += 3
-		other := servers[(i+1)%len(servers)].grpc
+		other := servers[(i+1)%len(servers)].GRPC
 		for _, q := range []string{"SELECT count(*) FROM plain", "SELECT sum(n)::BIGINT FROM plainv"} {
 			rows, seen := execute(t, other, q, tick)
 			if len(rows) != 1 || rows[0].Values[0].GetBigint() != int64(total) || seen < tick {
@@ -134,11 +135,11 @@ func plainClients(t *testing.T, servers []*server) {
 			}
 			tick = max(tick, seen)
 		}
-		total += streamAppends(t, s.grpc, &tick)
+		total += streamAppends(t, s.GRPC, &tick)
 		if n := readAll(t, other); n != total {
 			t.Errorf("read %d records, want %d", n, total)
 		}
-		reflected(t, s.grpc)
+		reflected(t, s.GRPC)
 		total++
 	}
 }

@@ -1,29 +1,22 @@
 package core
 
 import (
-	"bufio"
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
 	"io"
-	"net/http"
-	"os"
 	"os/exec"
-	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
 	"github.com/millrace/millrace/client"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/test/kit/faulty"
-	"github.com/millrace/millrace/test/kit/ports"
+	"github.com/millrace/millrace/test/kit/poll"
 	"github.com/millrace/millrace/test/kit/process"
 )
 
@@ -31,35 +24,6 @@ const (
 	startTimeout = 60 * time.Second // of a process, on a busy machine
 	stepTimeout  = 60 * time.Second // of anything else that is waited for
 )
-
-// reserve keeps a port until the test ends and returns its address, at which nobody listens and a process can.
-func reserve(t *testing.T) string {
-	t.Helper()
-	port, release, err := ports.Reserve()
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(release)
-	return fmt.Sprint("127.0.0.1:", port)
-}
-
-// server is one millrace process.
-type server struct {
-	t     *testing.T
-	name  string
-	dir   string
-	extra []string
-	env   []string // besides the test's own
-	// program is the binary, if it isn't the one that all tests use.
-	program string
-	cmd     *exec.Cmd
-	exited  chan struct{}
-	log     *lockedBuffer
-
-	ready              chan string
-	grpc, gossip, http string
-	pg, kafka          string
-}
 
 type lockedBuffer struct {
 	mu  sync.Mutex
@@ -78,151 +42,38 @@ func (b *lockedBuffer) String() string {
 	return b.buf.String()
 }
 
-// serve starts a node on ports of its own and waits until it is ready.
-func serve(t *testing.T, name string, extra ...string) *server {
+// serve starts a node, and checks the line with which it announces that it is ready.
+func serve(t *testing.T, name string, args ...string) *process.Node {
 	t.Helper()
-	s := &server{t: t, name: name, dir: filepath.Join(t.TempDir(), name), extra: extra}
-	s.start()
-	return s
+	n := prepare(t, name, args...)
+	n.Launch()
+	want := fmt.Sprintf("millrace ready name=%s grpc=%s gossip=%s http=%s pg=%s kafka=%s auth=", n.Name, n.GRPC, n.Gossip, n.HTTP, n.PG, n.Kafka)
+	if line := n.AwaitReady(); !strings.HasPrefix(line, want) {
+		t.Fatalf("%s says %q, not %q", name, line, want)
+	}
+	return n
 }
 
-// start starts the process, each time on the same ports, and waits until it is ready.
-func (s *server) start() {
-	s.t.Helper()
-	s.startLater()
-	s.awaitReady()
-}
-
-// startLater starts the process: several that need each other to be ready start together.
-func (s *server) startLater() {
-	s.t.Helper()
-	for _, addr := range []*string{&s.grpc, &s.gossip, &s.http, &s.pg, &s.kafka} {
-		if *addr == "" {
-			*addr = reserve(s.t)
-		}
-	}
-	args := append([]string{"serve", "--data", s.dir, "--name", s.name,
-		"--listen", s.grpc, "--gossip", s.gossip, "--http", s.http, "--pg", s.pg, "--kafka", s.kafka}, s.extra...)
-	s.cmd = exec.Command(cmp.Or(s.program, process.Binary(s.t)), args...)
-	s.cmd.Env = append(os.Environ(), s.env...)
-	s.log = &lockedBuffer{}
-	s.cmd.Stderr = s.log
-	s.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	stdout, err := s.cmd.StdoutPipe()
-	if err != nil {
-		s.t.Fatal(err)
-	}
-	if err := s.cmd.Start(); err != nil {
-		s.t.Fatal(err)
-	}
-	cmd, exited := s.cmd, make(chan struct{})
-	s.exited = exited
-	s.t.Cleanup(func() {
-		cmd.Process.Kill()
-		<-exited
-		if s.t.Failed() {
-			tail := s.log.String()
-			s.t.Logf("log of %s:\n%s", s.name, tail[max(0, len(tail)-4000):])
-		}
-	})
-	ready := make(chan string, 1)
-	s.ready = ready
-	go func() {
-		in := bufio.NewScanner(stdout)
-		for in.Scan() {
-			if strings.HasPrefix(in.Text(), "millrace ready ") {
-				ready <- in.Text()
-			}
-		}
-		io.Copy(io.Discard, stdout)
-		cmd.Wait()
-		close(exited)
-	}()
-}
-
-func (s *server) awaitReady() {
-	s.t.Helper()
-	select {
-	case line := <-s.ready:
-		if want := fmt.Sprintf("millrace ready name=%s grpc=%s gossip=%s http=%s pg=%s kafka=%s auth=", s.name, s.grpc, s.gossip, s.http, s.pg, s.kafka); !strings.HasPrefix(line, want) {
-			s.t.Fatalf("%s says %q, not %q", s.name, line, want)
-		}
-	case <-s.exited:
-		s.t.Fatalf("%s ended before it was ready:\n%s", s.name, s.log)
-	case <-time.After(startTimeout):
-		s.t.Fatalf("%s is not ready after %v:\n%s", s.name, startTimeout, s.log)
-	}
-}
-
-// hasten has the node, from its next start on, look ten times a second for what retention and compaction may remove, and keep old rows for
-// a second.
-func (s *server) hasten() {
-	s.t.Helper()
-	s.program, s.env = process.FaultyBinary(s.t), []string{faulty.Interval + "=100ms", faulty.Retained + "=1s"}
-}
-
-// kill is kill -9.
-func (s *server) kill() {
-	s.t.Helper()
-	if err := s.cmd.Process.Kill(); err != nil {
-		s.t.Fatal(err)
-	}
-	<-s.exited
-}
-
-// stop is SIGTERM; the exit code must be 0.
-func (s *server) stop() {
-	s.t.Helper()
-	if err := s.cmd.Process.Signal(syscall.SIGTERM); err != nil {
-		s.t.Fatal(err)
-	}
-	select {
-	case <-s.exited:
-	case <-time.After(startTimeout):
-		s.t.Fatalf("%s did not stop on SIGTERM:\n%s", s.name, s.log)
-	}
-	if c := s.cmd.ProcessState.ExitCode(); c != 0 {
-		s.t.Fatalf("%s stopped with exit code %d:\n%s", s.name, c, s.log)
-	}
-}
-
-// hang is SIGSTOP. It returns when all threads of the node have stopped: the signal alone leaves
-// them some time, in which a record may still be acknowledged.
-func (s *server) hang() {
-	s.t.Helper()
-	if err := s.cmd.Process.Signal(syscall.SIGSTOP); err != nil {
-		s.t.Fatal(err)
-	}
-	var status syscall.WaitStatus
-	for {
-		_, err := syscall.Wait4(s.cmd.Process.Pid, &status, syscall.WUNTRACED, nil)
-		if err == syscall.EINTR {
-			continue
-		}
-		if err != nil || !status.Stopped() {
-			s.t.Fatalf("%s isn't stopped: %v, wait status %#x", s.name, err, status)
-		}
-		return
-	}
-}
-
-// resume lets a node that hangs go on.
-func (s *server) resume() {
-	s.t.Helper()
-	if err := s.cmd.Process.Signal(syscall.SIGCONT); err != nil {
-		s.t.Fatal(err)
-	}
-}
-
-// cluster starts n nodes and waits until every partition has all its replicas.
-func cluster(t *testing.T, n int, extra ...string) []*server {
+// prepare returns a node that is not running yet.
+func prepare(t *testing.T, name string, args ...string) *process.Node {
 	t.Helper()
-	servers := []*server{serve(t, "n1", extra...)}
-	for i := 2; i <= n; i++ {
-		servers = append(servers, serve(t, fmt.Sprintf("n%d", i), append([]string{"--join", servers[0].gossip}, extra...)...))
-	}
-	waitInSync(t, servers[0], min(n, 3))
-	return servers
+	n := process.New(t, args...)
+	n.Name = name
+	return n
+}
+
+// shortenIntervals makes a node apply retention and compaction ten times a second from its next start on, and keep old rows for one second.
+func shortenIntervals(t *testing.T, n *process.Node) {
+	t.Helper()
+	n.Program, n.Env = process.FaultyBinary(t), []string{faulty.Interval + "=100ms", faulty.Retained + "=1s"}
+}
+
+// cluster starts nodes, and waits until every partition has all its replicas.
+func cluster(t *testing.T, count int, args ...string) []*process.Node {
+	t.Helper()
+	nodes := process.Start(t, args...).Grow(count, args...)
+	waitInSync(t, nodes[0], min(count, 3))
+	return nodes
 }
 
 // result is what a command-line client printed and how it ended.
@@ -294,45 +145,7 @@ func eventually(t *testing.T, check func() string) {
 // eventuallyWithin is eventually with a limit of its own.
 func eventuallyWithin(t *testing.T, limit time.Duration, check func() string) {
 	t.Helper()
-	deadline := time.Now().Add(limit)
-	for {
-		why := check()
-		if why == "" {
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("after %v: %s", limit, why)
-		}
-		time.Sleep(50 * time.Millisecond) // between two looks at a condition with a deadline
-	}
-}
-
-// metric reads a figure without labels, or the sum over its labels.
-func metric(t *testing.T, s *server, name string) float64 {
-	t.Helper()
-	resp, err := http.Get("http://" + s.http + "/metrics")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer resp.Body.Close()
-	sum, found := 0.0, false
-	in := bufio.NewScanner(resp.Body)
-	in.Buffer(nil, 1<<20)
-	for in.Scan() {
-		rest, ok := strings.CutPrefix(in.Text(), name)
-		if !ok || rest == "" || rest[0] != ' ' && rest[0] != '{' {
-			continue
-		}
-		v, err := strconv.ParseFloat(rest[strings.LastIndexByte(rest, ' ')+1:], 64)
-		if err != nil {
-			t.Fatalf("%v in %s", err, in.Text())
-		}
-		sum, found = sum+v, true
-	}
-	if err := in.Err(); err != nil || !found {
-		t.Fatalf("no figure %s: %v", name, err)
-	}
-	return sum
+	poll.Poller{Limit: limit, Min: 50 * time.Millisecond, Max: 50 * time.Millisecond}.Require(t, poll.Complaint(check))
 }
 
 type clusterStatus struct {
@@ -364,10 +177,10 @@ func status(t *testing.T, addr string) (st clusterStatus) {
 }
 
 // waitInSync waits until every partition has n replicas, all in sync, and nothing moves.
-func waitInSync(t *testing.T, s *server, n int) {
+func waitInSync(t *testing.T, s *process.Node, n int) {
 	t.Helper()
 	eventually(t, func() string {
-		st := status(t, s.grpc)
+		st := status(t, s.GRPC)
 		if len(st.Partitions) == 0 {
 			return "no answer"
 		}

@@ -22,7 +22,7 @@ func TestInlets(t *testing.T) {
 	t.Parallel()
 	s := serve(t, "inlets")
 	post := func(path, body string, headers ...string) (int, string) {
-		r, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://"+s.http+path, strings.NewReader(body))
+		r, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://"+s.HTTP+path, strings.NewReader(body))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -51,13 +51,13 @@ func TestInlets(t *testing.T) {
 		})
 	}
 	all.Wait()
-	got := one(t, s.grpc, "SELECT count(*) AS n, sum(usage) AS total, sum(own0) AS first, sum(own7) AS last, count(extra) AS extra FROM cpu")
+	got := one(t, s.GRPC, "SELECT count(*) AS n, sum(usage) AS total, sum(own0) AS first, sum(own7) AS last, count(extra) AS extra FROM cpu")
 	if fmt.Sprint(got) != "map[extra:0 first:1 last:1 n:8 total:28]" {
 		t.Errorf("the points are %v", got)
 	}
 
 	// OTLP on the port of gRPC.
-	conn, err := grpc.NewClient(s.grpc, grpc.WithTransportCredentials(insecure.NewCredentials()))
+	conn, err := grpc.NewClient(s.GRPC, grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -70,7 +70,7 @@ func TestInlets(t *testing.T) {
 	if err := export(t.Context(), "hello"); err != nil {
 		t.Error(err)
 	}
-	if got := one(t, s.grpc, "SELECT message FROM logs"); got["message"] != "hello" {
+	if got := one(t, s.GRPC, "SELECT message FROM logs"); got["message"] != "hello" {
 		t.Errorf("the log has %v", got)
 	}
 
@@ -83,7 +83,7 @@ func TestInlets(t *testing.T) {
 		{"another website's frame", []string{"Origin", "null"}, http.StatusForbidden},
 		{"a browser that tells so", []string{"Sec-Fetch-Site", "cross-site"}, http.StatusForbidden},
 		{"a name that was given this address", []string{"Host", "elsewhere.example", "Origin", "http://elsewhere.example"}, http.StatusMisdirectedRequest},
-		{"a page of the console", []string{"Origin", "http://" + s.http}, http.StatusOK},
+		{"a page of the console", []string{"Origin", "http://" + s.HTTP}, http.StatusOK},
 		{"Node.js under a service name", []string{"Host", "millrace", "Sec-Fetch-Mode", "cors"}, http.StatusOK},
 		{"an agent that knows the node by a name", []string{"Host", "millrace"}, http.StatusOK},
 	} {

@@ -15,7 +15,7 @@ import (
 func TestLoggedInByHTTP(t *testing.T) {
 	t.Parallel()
 	s := serve(t, "rights")
-	c, err := pgx.Connect(t.Context(), "postgres://me@"+s.pg+"/x?sslmode=disable")
+	c, err := pgx.Connect(t.Context(), "postgres://me@"+s.PG+"/x?sslmode=disable")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -42,7 +42,7 @@ func TestLoggedInByHTTP(t *testing.T) {
 		{"/ingest/clicks", `{"page":"/"}`, "app", 429, "append_rate"},
 		{"/ingest/pay", `{"id":1}`, "app", 403, "GRANT INSERT ON pay TO app"},
 	} {
-		req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://"+s.http+r.path, strings.NewReader(r.body))
+		req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://"+s.HTTP+r.path, strings.NewReader(r.body))
 		if err != nil {
 			t.Fatal(err)
 		}

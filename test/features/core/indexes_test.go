@@ -10,7 +10,7 @@ import (
 func TestIndexes(t *testing.T) {
 	t.Parallel()
 	nodes := cluster(t, 3)
-	a := nodes[0].grpc
+	a := nodes[0].GRPC
 	answer(t, a, "json", `CREATE STREAM sales (shop BIGINT, item TEXT, price BIGINT);
 		CREATE MATERIALIZED VIEW items AS SELECT item, max(shop) AS shop, sum(price) AS total FROM sales GROUP BY item;
 		CREATE MATERIALIZED VIEW dear AS SELECT shop, item, price FROM sales WHERE price >= 0;
@@ -59,9 +59,9 @@ func TestIndexes(t *testing.T) {
 	answers(t, a, `SELECT count(*) AS n, min(id) AS least FROM people AS OF TICK `+before+` WHERE city = 'city 3'`, `{"n":25,"least":3}`)
 	answers(t, a, `SELECT count(*) AS n FROM people AS OF TICK `+before+` WHERE city = 'city 5'`, `{"n":25}`)
 	answer(t, a, "json", `UPDATE people SET city = 'city 5' WHERE id = 5; INSERT INTO people VALUES (3, 'city 3')`)
-	nodes[2].kill()
+	nodes[2].Kill()
 	check(a)
-	check(nodes[1].grpc)
+	check(nodes[1].GRPC)
 	answer(t, a, "json", `DROP INDEX people_city; DROP INDEX IF EXISTS people_city`)
 	fails(t, a, `DROP INDEX people_city`, "does not exist")
 	check(a)

@@ -50,13 +50,13 @@ func TestKafkaAdmin(t *testing.T) {
 	ctx, cancel := context.WithTimeout(context.Background(), 3*stepTimeout)
 	defer cancel()
 	node := serve(t, "n1", "--partitions", "4")
-	c, err := client.Dial(ctx, []string{node.grpc})
+	c, err := client.Dial(ctx, []string{node.GRPC})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { c.Close() })
 	k := &kafkaTools{ctx: ctx, session: c.Session()}
-	k.admin, k.kafka = kafkaAdmin(t, node.kafka)
+	k.admin, k.kafka = kafkaAdmin(t, node.Kafka)
 	k.exec(t, "CREATE MATERIALIZED VIEW taken AS SELECT 1 AS one")
 	k.exec(t, "CREATE TABLE rows (id BIGINT PRIMARY KEY)")
 	t.Run("create", func(t *testing.T) { createTopics(t, k) })

@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/ring"
+	"github.com/millrace/millrace/test/kit/process"
 )
 
 // groupLedger is what the members of a group have done, together.
@@ -142,11 +143,11 @@ func (l *groupLedger) progress(t *testing.T) {
 }
 
 // settled waits until the group is stable and nothing was assigned for a while, and returns how much ever was.
-func (l *groupLedger) settled(t *testing.T, s *server) (moved int) {
+func (l *groupLedger) settled(t *testing.T, s *process.Node) (moved int) {
 	t.Helper()
 	last := time.Now()
 	eventually(t, func() string {
-		stable := slices.ContainsFunc(sql(t, s.grpc, `SHOW GROUPS`), func(r map[string]any) bool { return r["name"] == l.name && r["state"] == "Stable" })
+		stable := slices.ContainsFunc(sql(t, s.GRPC, `SHOW GROUPS`), func(r map[string]any) bool { return r["name"] == l.name && r["state"] == "Stable" })
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		if l.moved != moved || !stable {
@@ -168,10 +169,10 @@ func TestKafkaGroup(t *testing.T) {
 	servers := cluster(t, 3)
 	var seeds []string
 	for _, s := range servers {
-		seeds = append(seeds, s.kafka)
+		seeds = append(seeds, s.Kafka)
 	}
 	const topic = "orders"
-	sql(t, servers[0].grpc, `CREATE STREAM orders (n BIGINT) WITH (format = 'json')`)
+	sql(t, servers[0].GRPC, `CREATE STREAM orders (n BIGINT) WITH (format = 'json')`)
 
 	producer, err := kgo.NewClient(kgo.SeedBrokers(seeds...), kgo.DefaultProduceTopic(topic), kgo.RecordPartitioner(kgo.RoundRobinPartitioner()))
 	if err != nil {
@@ -214,7 +215,7 @@ func TestKafkaGroup(t *testing.T) {
 		}
 	}
 
-	if r := session(t, servers[0].grpc, `DROP STREAM _kafka_state`); !strings.Contains(r.err, "internal and read-only") {
+	if r := session(t, servers[0].GRPC, `DROP STREAM _kafka_state`); !strings.Contains(r.err, "internal and read-only") {
 		t.Errorf("dropping the coordinators' state: %d, %s%s", r.code, r.out, r.err)
 	}
 
@@ -225,7 +226,7 @@ func TestKafkaGroup(t *testing.T) {
 		before[l] = l.settled(t, lives)
 	}
 	eventually(t, func() string {
-		if lag := metric(t, dies, "millrace_kafka_group_lag_records"); lag > 200 {
+		if lag := dies.Metric("millrace_kafka_group_lag_records"); lag > 200 {
 			return fmt.Sprint("lag of the groups: ", lag)
 		}
 		return ""
@@ -235,7 +236,7 @@ func TestKafkaGroup(t *testing.T) {
 		l.longest = 0
 		l.mu.Unlock()
 	}
-	dies.kill()
+	dies.Kill()
 	for _, l := range groups {
 		l.progress(t)
 		l.progress(t)
@@ -257,7 +258,7 @@ func TestKafkaGroup(t *testing.T) {
 }
 
 // groupCoordinator returns the node that coordinates a group.
-func groupCoordinator(t *testing.T, servers []*server, c *kgo.Client, group string) *server {
+func groupCoordinator(t *testing.T, servers []*process.Node, c *kgo.Client, group string) *process.Node {
 	t.Helper()
 	req := kmsg.NewPtrFindCoordinatorRequest()
 	req.CoordinatorKeys = []string{group}
@@ -265,8 +266,8 @@ func groupCoordinator(t *testing.T, servers []*server, c *kgo.Client, group stri
 	if err != nil || len(found.Coordinators) != 1 || found.Coordinators[0].ErrorCode != 0 {
 		t.Fatalf("FindCoordinator: %v, %+v", err, found)
 	}
-	i := slices.IndexFunc(servers, func(s *server) bool {
-		return s.kafka == fmt.Sprintf("%s:%d", found.Coordinators[0].Host, found.Coordinators[0].Port)
+	i := slices.IndexFunc(servers, func(s *process.Node) bool {
+		return s.Kafka == fmt.Sprintf("%s:%d", found.Coordinators[0].Host, found.Coordinators[0].Port)
 	})
 	if i < 0 {
 		t.Fatalf("FindCoordinator: %+v", found)

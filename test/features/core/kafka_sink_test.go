@@ -14,6 +14,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/millrace/millrace/test/kit/process"
 )
 
 var (
@@ -25,28 +27,28 @@ var (
 
 // kafkaSink writes a view whose rows come, change and go, and a stream of transactions, to topics of another cluster, while the node that writes and the
 // target are killed and the target hangs. Whenever one looks the topic has the view's rows as of the tick that is named there; and each record comes once.
-func kafkaSink(t *testing.T, nodes []*server) {
+func kafkaSink(t *testing.T, nodes []*process.Node) {
 	target := serve(t, "target")
-	sql(t, nodes[0].grpc, `CREATE STREAM moves (id BIGINT, n BIGINT); CREATE STREAM orders (n BIGINT);
+	sql(t, nodes[0].GRPC, `CREATE STREAM moves (id BIGINT, n BIGINT); CREATE STREAM orders (n BIGINT);
 		CREATE MATERIALIZED VIEW balances AS SELECT id, sum(n) AS n FROM moves GROUP BY id HAVING sum(n) / 7 % 3 <> 0`)
 	made, step, steps := 0, 0, 1+3**sinkKills
-	move := func(by *server) {
+	move := func(by *process.Node) {
 		t.Helper()
 		step++
 		for to := *sinkChanges * step / steps; made < to; {
 			next := min(to, made+2000)
-			sql(t, by.grpc, fmt.Sprintf("INSERT INTO moves SELECT g * 7919 %% %d, g FROM generate_series(%d, %d) AS x(g)", *sinkKeys, made, next-1))
+			sql(t, by.GRPC, fmt.Sprintf("INSERT INTO moves SELECT g * 7919 %% %d, g FROM generate_series(%d, %d) AS x(g)", *sinkKeys, made, next-1))
 			made = next
 		}
 	}
 	orders := &orderer{t: t, nodes: nodes}
-	if _, err := kadm.NewClient(kafkaClient(t, []*server{target})).CreateTopic(t.Context(), 3, -1, nil, "_millrace_sinks"); err != nil { // as somebody who looks for it may do
+	if _, err := kadm.NewClient(kafkaClient(t, []*process.Node{target})).CreateTopic(t.Context(), 3, -1, nil, "_millrace_sinks"); err != nil { // as somebody who looks for it may do
 		t.Fatal(err)
 	}
 	move(nodes[0])
-	sql(t, nodes[0].grpc, fmt.Sprintf(`CREATE CONNECTION other WITH (type = 'kafka', url = '%s');
+	sql(t, nodes[0].GRPC, fmt.Sprintf(`CREATE CONNECTION other WITH (type = 'kafka', url = '%s');
 		CREATE SINK told FROM balances WITH (connection = other, topic = 'balances', partitions = 1, commit = '200ms');
-		CREATE SINK ordered FROM orders WITH (connection = other, topic = 'orders', partitions = 1)`, target.kafka))
+		CREATE SINK ordered FROM orders WITH (connection = other, topic = 'orders', partitions = 1)`, target.Kafka))
 	writerOf(t, nodes, "told") // it has made the topic by then
 	view := &sinkView{t: t, rows: map[string]string{}, known: map[string][]byte{}, notes: followTopic(t, target, "_millrace_sinks"), topic: followTopic(t, target, "balances")}
 	view.compare(nodes[0], 0)
@@ -54,30 +56,30 @@ func kafkaSink(t *testing.T, nodes []*server) {
 		writer := writerOf(t, nodes, "told")
 		other := nodes[(slices.Index(nodes, writer)+1)%len(nodes)]
 		orders.transact(kgo.TryCommit, func() {
-			writer.kill()
+			writer.Kill()
 			move(other)
 		})
 		view.compare(other, 0)
-		writer.start()
+		writer.Restart()
 		orders.transact(kgo.TryAbort, func() {
-			target.kill()
+			target.Kill()
 			move(other)
 		})
-		target.start()
+		target.Restart()
 		view.compare(other, 0)
-		target.hang()
+		target.Pause()
 		move(other)
-		time.AfterFunc(*sinkPause, target.resume)
+		time.AfterFunc(*sinkPause, target.Resume)
 		view.compare(other, 0)
 	}
-	newest, _ := one(t, nodes[0].grpc, "SELECT max(_tick) AS tick FROM moves")["tick"].(json.Number).Int64()
+	newest, _ := one(t, nodes[0].GRPC, "SELECT max(_tick) AS tick FROM moves")["tick"].(json.Number).Int64()
 	view.compare(nodes[0], newest)
 
 	writerOf(t, nodes, "ordered")
 	topic := followTopic(t, target, "orders")
 	topic.sameOrders(orders.all)
 	t.Run("retention", func(t *testing.T) { sinkMisses(t, nodes[0], orders, topic) })
-	sql(t, nodes[0].grpc, "DROP SINK told; DROP SINK ordered; DROP MATERIALIZED VIEW balances; DROP STREAM moves; DROP STREAM orders")
+	sql(t, nodes[0].GRPC, "DROP SINK told; DROP SINK ordered; DROP MATERIALIZED VIEW balances; DROP STREAM moves; DROP STREAM orders")
 	view.notes.until(func() string {
 		for key, value := range view.known {
 			if value != nil {
@@ -89,13 +91,13 @@ func kafkaSink(t *testing.T, nodes []*server) {
 }
 
 // writerOf waits until a sink runs, and returns the node that writes.
-func writerOf(t *testing.T, nodes []*server, name string) (writer *server) {
+func writerOf(t *testing.T, nodes []*process.Node, name string) (writer *process.Node) {
 	t.Helper()
 	eventually(t, func() string {
-		all := sql(t, nodes[0].grpc, "SHOW SINKS")
+		all := sql(t, nodes[0].GRPC, "SHOW SINKS")
 		for _, r := range all {
 			for _, s := range nodes {
-				if r["name"] == name && r["state"] == "running" && s.name == r["node"] {
+				if r["name"] == name && r["state"] == "running" && s.Name == r["node"] {
 					writer = s
 					return ""
 				}
@@ -114,8 +116,8 @@ type topicReader struct {
 	next  int64
 }
 
-func followTopic(t *testing.T, target *server, topic string) *topicReader {
-	return &topicReader{t: t, topic: topic, cl: kafkaClient(t, []*server{target}, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: {0: kgo.NewOffset().AtStart()}}),
+func followTopic(t *testing.T, target *process.Node, topic string) *topicReader {
+	return &topicReader{t: t, topic: topic, cl: kafkaClient(t, []*process.Node{target}, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{topic: {0: kgo.NewOffset().AtStart()}}),
 		kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.FetchMaxWait(100*time.Millisecond), kgo.KeepControlRecords())}
 }
 
@@ -175,12 +177,12 @@ func (f *sinkView) note(r *kgo.Record) {
 }
 
 // compare waits until the target names a tick that is no older than least, or with 0 a new one, and compares it with the view at that tick.
-func (f *sinkView) compare(by *server, least int64) {
+func (f *sinkView) compare(by *process.Node, least int64) {
 	f.t.Helper()
 	before := f.tick
 	f.notes.until(func() string {
 		if f.tick < least || least == 0 && f.tick == before {
-			return fmt.Sprintf("the target is at tick %d, and was at %d: %v", f.tick, before, sql(f.t, by.grpc, "SHOW SINKS"))
+			return fmt.Sprintf("the target is at tick %d, and was at %d: %v", f.tick, before, sql(f.t, by.GRPC, "SHOW SINKS"))
 		}
 		return ""
 	}, f.note)
@@ -195,7 +197,7 @@ func (f *sinkView) compare(by *server, least int64) {
 		}
 	}
 	want := map[string]string{}
-	for _, r := range sql(f.t, by.grpc, fmt.Sprintf("SELECT id, n FROM balances AS OF TICK %d", f.tick)) {
+	for _, r := range sql(f.t, by.GRPC, fmt.Sprintf("SELECT id, n FROM balances AS OF TICK %d", f.tick)) {
 		want[fmt.Sprint(r["id"])] = fmt.Sprintf(`{"id":%v,"n":%v}`, r["id"], r["n"])
 	}
 	f.t.Logf("%v: tick %d, %d rows", time.Now().Format(time.TimeOnly), f.tick, len(want))
@@ -210,7 +212,7 @@ func (f *sinkView) compare(by *server, least int64) {
 // orderer writes numbers to the stream orders, in transactions of Kafka's clients.
 type orderer struct {
 	t     *testing.T
-	nodes []*server
+	nodes []*process.Node
 	cl    *kgo.Client
 	n     int
 }
@@ -248,7 +250,7 @@ func (o *orderer) transact(try kgo.TransactionEndTry, meanwhile func()) {
 
 // all returns the records that the stream has, sorted as texts.
 func (o *orderer) all() (out []string) {
-	for _, r := range sql(o.t, o.nodes[0].grpc, "SELECT n FROM orders") {
+	for _, r := range sql(o.t, o.nodes[0].GRPC, "SELECT n FROM orders") {
 		out = append(out, fmt.Sprintf(`{"n":%v}`, r["n"]))
 	}
 	slices.Sort(out)
@@ -270,9 +272,9 @@ func (f *topicReader) sameOrders(wanted func() []string) {
 }
 
 // sinkMisses deletes records that a paused sink hasn't taken: it fails and says so, until it is told to go on with what is left.
-func sinkMisses(t *testing.T, node *server, orders *orderer, topic *topicReader) {
-	sql(t, node.grpc, "ALTER SINK ordered PAUSE")
-	admin := kadm.NewClient(kafkaClient(t, []*server{node}))
+func sinkMisses(t *testing.T, node *process.Node, orders *orderer, topic *topicReader) {
+	sql(t, node.GRPC, "ALTER SINK ordered PAUSE")
+	admin := kadm.NewClient(kafkaClient(t, []*process.Node{node}))
 	orders.transact(kgo.TryCommit, func() {})
 	eventually(t, func() string { // not before the transaction's markers have come to all partitions
 		ends, err := admin.ListEndOffsets(t.Context(), "orders")
@@ -296,13 +298,13 @@ func sinkMisses(t *testing.T, node *server, orders *orderer, topic *topicReader)
 		}
 		return ""
 	})
-	sql(t, node.grpc, "ALTER SINK ordered RESUME")
+	sql(t, node.GRPC, "ALTER SINK ordered RESUME")
 	eventually(t, func() string {
-		if got := fmt.Sprint(sql(t, node.grpc, "SHOW SINKS")); !strings.Contains(got, "retention deleted records") {
+		if got := fmt.Sprint(sql(t, node.GRPC, "SHOW SINKS")); !strings.Contains(got, "retention deleted records") {
 			return got
 		}
 		return ""
 	})
-	sql(t, node.grpc, "ALTER SINK ordered RESUME WITH (start = 'earliest')")
+	sql(t, node.GRPC, "ALTER SINK ordered RESUME WITH (start = 'earliest')")
 	topic.sameOrders(func() []string { return want })
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/millrace/millrace/test/kit/process"
 	"github.com/millrace/millrace/test/kit/systems"
 )
 
@@ -27,15 +28,15 @@ func TestSystemKafkaSource(t *testing.T) {
 
 // kafkaSource reads a topic's numbered records while they come, and while the node that reads is killed: each is there once, in order for each key.
 // The topic is in the broker at upstream, or in the cluster itself if that is empty.
-func kafkaSource(t *testing.T, nodes []*server, upstream string) {
+func kafkaSource(t *testing.T, nodes []*process.Node, upstream string) {
 	const keys = 10
 	ctx, cancel := context.WithTimeout(t.Context(), 10*stepTimeout)
 	defer cancel()
 	p := kafkaClient(t, nodes, kgo.DefaultProduceTopic("numbers"))
 	if upstream == "" {
-		upstream = strings.Join([]string{nodes[0].kafka, nodes[1].kafka, nodes[2].kafka}, ",")
+		upstream = strings.Join([]string{nodes[0].Kafka, nodes[1].Kafka, nodes[2].Kafka}, ",")
 	} else {
-		p = kafkaClient(t, []*server{{kafka: upstream}}, kgo.DefaultProduceTopic("numbers"))
+		p = kafkaClient(t, []*process.Node{{Kafka: upstream}}, kgo.DefaultProduceTopic("numbers"))
 	}
 	if _, err := kadm.NewClient(p).CreateTopic(ctx, 3, -1, nil, "numbers"); err != nil {
 		t.Fatal(err)
@@ -56,7 +57,7 @@ func kafkaSource(t *testing.T, nodes []*server, upstream string) {
 			t.Fatal(err)
 		}
 	}
-	ask := func(statement string) string { return fmt.Sprint(sql(t, nodes[0].grpc, statement)) }
+	ask := func(statement string) string { return fmt.Sprint(sql(t, nodes[0].GRPC, statement)) }
 	arrived := func(n, from int) {
 		t.Helper()
 		want := fmt.Sprint([]map[string]any{{"n": n, "different": n, "first": from, "last": sent - 1, "keys": keys}})
@@ -70,7 +71,7 @@ func kafkaSource(t *testing.T, nodes []*server, upstream string) {
 
 	total, rounds := *sourceRecords, *sourceKills+1
 	send(total / rounds / 2)
-	sql(t, nodes[0].grpc, fmt.Sprintf("CREATE STREAM copied (n BIGINT) WITH (connector = 'kafka', url = '%s', topic = 'numbers')", upstream))
+	sql(t, nodes[0].GRPC, fmt.Sprintf("CREATE STREAM copied (n BIGINT) WITH (connector = 'kafka', url = '%s', topic = 'numbers')", upstream))
 	for i := range *sourceKills {
 		send(total * (i + 1) / rounds)
 		disturb(t, nodes, "copied", i)
@@ -81,66 +82,66 @@ func kafkaSource(t *testing.T, nodes []*server, upstream string) {
 		t.Errorf("records that aren't behind the one before of their key: %s", got)
 	}
 
-	sql(t, nodes[0].grpc, "ALTER STREAM copied PAUSE")
+	sql(t, nodes[0].GRPC, "ALTER STREAM copied PAUSE")
 	send(total + 100)
-	sql(t, nodes[0].grpc, "ALTER STREAM copied RESUME")
+	sql(t, nodes[0].GRPC, "ALTER STREAM copied RESUME")
 	arrived(total+100, 0)
 	// A new round begins where it is told to: these aren't read.
-	sql(t, nodes[0].grpc, "ALTER STREAM copied PAUSE")
+	sql(t, nodes[0].GRPC, "ALTER STREAM copied PAUSE")
 	send(total + 200)
-	sql(t, nodes[0].grpc, "ALTER STREAM copied RESUME WITH (start = 'latest')")
+	sql(t, nodes[0].GRPC, "ALTER STREAM copied RESUME WITH (start = 'latest')")
 	readerOf(t, nodes, "copied")
 	send(total + 300)
 	arrived(total+200, 0)
-	sql(t, nodes[0].grpc, "DROP STREAM copied")
+	sql(t, nodes[0].GRPC, "DROP STREAM copied")
 }
 
 // disturb has something happen to the node that reads a source, or to all.
-func disturb(t *testing.T, nodes []*server, source string, how int) {
+func disturb(t *testing.T, nodes []*process.Node, source string, how int) {
 	t.Helper()
 	reader := readerOf(t, nodes, source)
 	i := slices.Index(nodes, reader)
 	others := slices.Concat(nodes[:i], nodes[i+1:])
 	switch how % 5 {
 	case 0:
-		reader.kill()
-		reader.start()
+		reader.Kill()
+		reader.Restart()
 	case 1: // it goes on when another has taken its place
-		reader.hang()
+		reader.Pause()
 		readerOf(t, others, source)
-		reader.resume()
+		reader.Resume()
 	case 2: // one by one
 		for _, s := range nodes {
-			s.stop()
-			s.start()
+			s.StopCleanly()
+			s.Restart()
 			waitInSync(t, s, len(nodes))
 		}
 	case 3:
 		for _, s := range nodes {
-			s.kill()
+			s.Kill()
 		}
 		for _, s := range nodes {
-			s.startLater()
+			s.Launch()
 		}
 		for _, s := range nodes {
-			s.awaitReady()
+			s.AwaitReady()
 		}
 	case 4:
-		if r := cli(t, nil, "cluster", "drain", reader.name, "--addr", reader.grpc); r.code != 0 {
+		if r := cli(t, nil, "cluster", "drain", reader.Name, "--addr", reader.GRPC); r.code != 0 {
 			t.Fatalf("drain: %s", r.err)
 		}
-		reader.stop()
-		reader.start()
+		reader.StopCleanly()
+		reader.Restart()
 	}
 }
 
 // readerOf waits until a source runs, and returns the node that reads it.
-func readerOf(t *testing.T, nodes []*server, name string) (reader *server) {
+func readerOf(t *testing.T, nodes []*process.Node, name string) (reader *process.Node) {
 	t.Helper()
 	eventually(t, func() string {
-		rows := sql(t, nodes[0].grpc, "SHOW SOURCES")
+		rows := sql(t, nodes[0].GRPC, "SHOW SOURCES")
 		for _, r := range rows {
-			i := slices.IndexFunc(nodes, func(s *server) bool { return s.name == r["node"] })
+			i := slices.IndexFunc(nodes, func(s *process.Node) bool { return s.Name == r["node"] })
 			if r["name"] == name && r["state"] == "running" && i >= 0 {
 				reader = nodes[i]
 				return ""

@@ -9,14 +9,16 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/millrace/millrace/test/kit/process"
 )
 
 // kafkaViews: what Kafka's clients send, with any compression and in transactions, is at once rows of views that were there before and of those that are
 // made afterwards; queries and reads agree with them.
-func kafkaViews(t *testing.T, nodes []*server) {
+func kafkaViews(t *testing.T, nodes []*process.Node) {
 	ctx, cancel := context.WithTimeout(t.Context(), stepTimeout)
 	defer cancel()
-	addr := nodes[0].grpc
+	addr := nodes[0].GRPC
 	sql(t, addr, `CREATE STREAM "orders.v1" (value BYTEA) WITH (format = 'raw', partitions = 11);
 		CREATE STREAM orders (codec TEXT, n BIGINT) WITH (topic = 'orders.v1', format = 'json');
 		CREATE MATERIALIZED VIEW early AS SELECT codec, count(*) AS records, sum(n)::text AS total FROM orders GROUP BY codec`)

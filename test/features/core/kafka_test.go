@@ -11,17 +11,19 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/millrace/millrace/test/kit/process"
 )
 
 // kafkaGap is the longest time that a producer or consumer may stand still when a node dies: some 0.5 s, and 10 s if only missing reports told that it is dead.
 const kafkaGap = 9 * time.Second
 
 // kafkaClient connects to some nodes as clients of Kafka do, with the retries that Java's have.
-func kafkaClient(t *testing.T, nodes []*server, options ...kgo.Opt) *kgo.Client {
+func kafkaClient(t *testing.T, nodes []*process.Node, options ...kgo.Opt) *kgo.Client {
 	t.Helper()
 	var seeds []string
 	for _, s := range nodes {
-		seeds = append(seeds, s.kafka)
+		seeds = append(seeds, s.Kafka)
 	}
 	c, err := kgo.NewClient(append([]kgo.Opt{
 		kgo.SeedBrokers(seeds...), kgo.AllowAutoTopicCreation(), kgo.MetadataMinAge(50 * time.Millisecond), kgo.RetryTimeout(stepTimeout),
@@ -46,25 +48,25 @@ func TestKafka(t *testing.T) {
 	if followed {
 		defer changes.kafka.Close()
 		t.Run("view as topic after failover", func(t *testing.T) {
-			sql(t, nodes[0].grpc, `INSERT INTO offers VALUES ('c', 4), ('d', 5)`)
+			sql(t, nodes[0].GRPC, `INSERT INTO offers VALUES ('c', 4), ('d', 5)`)
 			changes.await(t, `a={"item":"a","price":7} c={"item":"c","price":4} d={"item":"d","price":5}`)
 		})
 	}
 }
 
 // kafkaAndSQL: what one side writes the other reads.
-func kafkaAndSQL(t *testing.T, nodes []*server) {
-	sql(t, nodes[0].grpc, `CREATE STREAM clicks (page TEXT, n BIGINT); CREATE TABLE pages (page TEXT PRIMARY KEY, title TEXT);
+func kafkaAndSQL(t *testing.T, nodes []*process.Node) {
+	sql(t, nodes[0].GRPC, `CREATE STREAM clicks (page TEXT, n BIGINT); CREATE TABLE pages (page TEXT PRIMARY KEY, title TEXT);
 		INSERT INTO clicks VALUES ('a', 1); INSERT INTO pages VALUES ('a', 'A'), ('b', 'B'); DELETE FROM pages WHERE page = 'a'`)
 	p := kafkaClient(t, nodes)
 	if err := p.ProduceSync(t.Context(), &kgo.Record{Topic: "clicks", Value: []byte(`{"page": "b", "n": 2}`)},
 		&kgo.Record{Topic: "pages", Key: []byte("c"), Value: []byte(`{"page": "c", "title": "C"}`)}).FirstErr(); err != nil {
 		t.Fatal(err)
 	}
-	if got := fmt.Sprint(sql(t, nodes[1].grpc, "SELECT page, n FROM clicks ORDER BY n")); got != "[map[n:1 page:a] map[n:2 page:b]]" {
+	if got := fmt.Sprint(sql(t, nodes[1].GRPC, "SELECT page, n FROM clicks ORDER BY n")); got != "[map[n:1 page:a] map[n:2 page:b]]" {
 		t.Errorf("SQL reads %s", got)
 	}
-	if got := fmt.Sprint(sql(t, nodes[1].grpc, "SELECT page FROM pages ORDER BY page")); got != "[map[page:b] map[page:c]]" {
+	if got := fmt.Sprint(sql(t, nodes[1].GRPC, "SELECT page FROM pages ORDER BY page")); got != "[map[page:b] map[page:c]]" {
 		t.Errorf("the table has %s", got)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), stepTimeout)
@@ -92,11 +94,11 @@ func kafkaAndSQL(t *testing.T, nodes []*server) {
 }
 
 // kafkaFailover kills a node under load: producer and consumer go on at once, and every record that was acknowledged is read once, in order.
-func kafkaFailover(t *testing.T, nodes []*server) {
+func kafkaFailover(t *testing.T, nodes []*process.Node) {
 	const topic = "load"
 	p := kafkaClient(t, nodes[:1], kgo.DefaultProduceTopic(topic), kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	c := kafkaClient(t, nodes[:1], kgo.ConsumeTopics(topic), kgo.FetchMaxWait(500*time.Millisecond), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
-	partitions := len(status(t, nodes[0].grpc).Partitions)
+	partitions := len(status(t, nodes[0].GRPC).Partitions)
 	watch := newGaps(partitions)
 	ctx, cancel := context.WithTimeout(t.Context(), stepTimeout)
 	defer cancel()
@@ -146,7 +148,7 @@ func kafkaFailover(t *testing.T, nodes []*server) {
 	until(time.Second)
 	watch.acked.begin()
 	watch.read.begin()
-	nodes[2].kill()
+	nodes[2].Kill()
 	until(3 * time.Second)
 	close(stop)
 	load.Wait()

@@ -20,6 +20,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kversion"
 
 	"github.com/millrace/millrace/client"
+	"github.com/millrace/millrace/test/kit/process"
 )
 
 // TestKafkaTransactions has transactions of Kafka's clients on three nodes; the last part kills one.
@@ -52,7 +53,7 @@ func values(t *testing.T, c *kgo.Client, last string) []string {
 }
 
 // transactionIsolation: nobody who asks for committed records sees an aborted one, or one whose transaction is open, and SQL doesn't either.
-func transactionIsolation(t *testing.T, nodes []*server) {
+func transactionIsolation(t *testing.T, nodes []*process.Node) {
 	const topic = "isolation"
 	ctx, cancel := context.WithTimeout(t.Context(), stepTimeout)
 	defer cancel()
@@ -111,7 +112,7 @@ func transactionIsolation(t *testing.T, nodes []*server) {
 		t.Errorf("after the commit: %q", got)
 	}
 	eventually(t, func() string {
-		if n := len(sql(t, nodes[1].grpc, `SELECT value FROM isolation`)); n != 4 {
+		if n := len(sql(t, nodes[1].GRPC, `SELECT value FROM isolation`)); n != 4 {
 			return fmt.Sprintf("SQL sees %d records, want the 4 that were committed", n)
 		}
 		return ""
@@ -119,7 +120,7 @@ func transactionIsolation(t *testing.T, nodes []*server) {
 }
 
 // transactionFencing: who has the transactional id now is the only one who can commit.
-func transactionFencing(t *testing.T, nodes []*server) {
+func transactionFencing(t *testing.T, nodes []*process.Node) {
 	ctx, cancel := context.WithTimeout(t.Context(), stepTimeout)
 	defer cancel()
 	start := func() *kgo.Client {
@@ -154,16 +155,16 @@ func transactionFencing(t *testing.T, nodes []*server) {
 }
 
 // transactionTicks: what a producer commits to partitions of two topics is in a view over both as a whole, at every tick, and so it is for who asks for both.
-func transactionTicks(t *testing.T, nodes []*server) {
+func transactionTicks(t *testing.T, nodes []*process.Node) {
 	const transactions, records = 25, 6
-	sql(t, nodes[0].grpc, `CREATE STREAM boarded (trip TEXT, n BIGINT) WITH (format = 'json'); CREATE STREAM alighted (trip TEXT, n BIGINT) WITH (format = 'json');
+	sql(t, nodes[0].GRPC, `CREATE STREAM boarded (trip TEXT, n BIGINT) WITH (format = 'json'); CREATE STREAM alighted (trip TEXT, n BIGINT) WITH (format = 'json');
 		CREATE MATERIALIZED VIEW trips AS SELECT trip, count(*) AS records FROM (SELECT trip FROM boarded UNION ALL SELECT trip FROM alighted) AS x GROUP BY trip`)
 	reading, stop := context.WithCancel(t.Context())
 	var readers, writers sync.WaitGroup
 	defer readers.Wait()
 	defer stop()
 	whole := make(chan string, 3*transactions)
-	c, err := client.Dial(t.Context(), []string{nodes[1].grpc})
+	c, err := client.Dial(t.Context(), []string{nodes[1].GRPC})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -239,7 +240,7 @@ func transactionTicks(t *testing.T, nodes []*server) {
 }
 
 // transactionEnds sends the requests themselves, as clients do that were started again, or gave up.
-func transactionEnds(t *testing.T, nodes []*server) {
+func transactionEnds(t *testing.T, nodes []*process.Node) {
 	ctx, cancel := context.WithTimeout(t.Context(), stepTimeout)
 	defer cancel()
 	newer, older := kafkaClient(t, nodes), kafkaClient(t, nodes, kgo.MaxVersions(kversion.V3_8_0()))
@@ -285,7 +286,7 @@ func transactionEnds(t *testing.T, nodes []*server) {
 			t.Errorf("%s: %v, want %v", what, err, want)
 		}
 	}
-	sql(t, nodes[0].grpc, `CREATE STREAM ends (n BIGINT) WITH (format = 'json')`)
+	sql(t, nodes[0].GRPC, `CREATE STREAM ends (n BIGINT) WITH (format = 'json')`)
 	_, err := end(older, who.ProducerEpoch, true)
 	check("commit of a transaction that has nothing", err, kerr.InvalidTxnState)
 	check("a topic that isn't there", add("nowhere"), kerr.UnknownTopicOrPartition)
@@ -372,7 +373,7 @@ func dialCoordinator(t *testing.T, c *kgo.Client, id string) net.Conn {
 
 // transactionsExactlyOnce has members of a group pass records from one topic to another, within transactions, while a node is killed: each record arrives
 // once for those who read what was committed.
-func transactionsExactlyOnce(t *testing.T, nodes []*server) {
+func transactionsExactlyOnce(t *testing.T, nodes []*process.Node) {
 	const records, members = 3000, 2
 	ctx, cancel := context.WithTimeout(t.Context(), stepTimeout)
 	defer cancel()
@@ -417,7 +418,7 @@ func transactionsExactlyOnce(t *testing.T, nodes []*server) {
 		}
 		return ""
 	})
-	nodes[2].kill()
+	nodes[2].Kill()
 	send(records/2, records)
 
 	out := kafkaClient(t, nodes[:1], kgo.ConsumeTopics("out"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
@@ -455,8 +456,8 @@ func transactionsExactlyOnce(t *testing.T, nodes []*server) {
 }
 
 // passOn copies records from in to out until working ends, and then ends its transaction.
-func passOn(ctx, working context.Context, nodes []*server, id string, committed *atomic.Int64) error {
-	seeds := []string{nodes[0].kafka, nodes[1].kafka}
+func passOn(ctx, working context.Context, nodes []*process.Node, id string, committed *atomic.Int64) error {
+	seeds := []string{nodes[0].Kafka, nodes[1].Kafka}
 	s, err := kgo.NewGroupTransactSession(kgo.SeedBrokers(seeds...), kgo.TransactionalID(id), kgo.ConsumerGroup("copiers"), kgo.ConsumeTopics("in"),
 		kgo.DefaultProduceTopic("out"), kgo.AllowAutoTopicCreation(), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
 		kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.FetchMaxPartitionBytes(2000), kgo.MetadataMinAge(50*time.Millisecond),

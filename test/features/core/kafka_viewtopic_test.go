@@ -11,6 +11,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/millrace/millrace/test/kit/process"
 )
 
 // viewReader follows a view by its topic, and has the rows that the records so far tell of.
@@ -21,10 +23,10 @@ type viewReader struct {
 	whole map[int32]bool    // that was its tick's last
 }
 
-func followView(t *testing.T, nodes []*server, view string) *viewReader {
+func followView(t *testing.T, nodes []*process.Node, view string) *viewReader {
 	var seeds []string
 	for _, s := range nodes {
-		seeds = append(seeds, s.kafka)
+		seeds = append(seeds, s.Kafka)
 	}
 	c, err := kgo.NewClient(kgo.SeedBrokers(seeds...), kgo.ConsumeTopics(view), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
 	if err != nil {
@@ -74,8 +76,8 @@ func (v *viewReader) text() string {
 }
 
 // kafkaViewTopic follows a view as its rows change and go, when it gets another query, and after its topic was deleted, which takes nothing from the view.
-func kafkaViewTopic(t *testing.T, nodes []*server) *viewReader {
-	addr := nodes[0].grpc
+func kafkaViewTopic(t *testing.T, nodes []*process.Node) *viewReader {
+	addr := nodes[0].GRPC
 	sql(t, addr, `CREATE STREAM offers (item TEXT, price BIGINT);
 		CREATE MATERIALIZED VIEW best AS SELECT item, max(price) AS price FROM offers GROUP BY item HAVING max(price) < 10;
 		INSERT INTO offers VALUES ('a', 1), ('b', 2), ('c', 3)`)
@@ -88,7 +90,7 @@ func kafkaViewTopic(t *testing.T, nodes []*server) *viewReader {
 	first.await(t, `a={"item":"a","price":1} b={"item":"b","price":2} c={"item":"c","price":3}`)
 	first.kafka.Close() // it would ask for the topic again at once
 
-	admin, _ := kafkaAdmin(t, nodes[1].kafka)
+	admin, _ := kafkaAdmin(t, nodes[1].Kafka)
 	if _, err := admin.DeleteTopic(t.Context(), "best"); err != nil {
 		t.Fatal(err)
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/millrace/millrace/internal/testsize"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/test/kit/process"
 )
 
 // TestLargeBetweenNodes: what is larger than a message between nodes gets from one to the other all the same: rows of queries, of
@@ -21,8 +22,8 @@ func TestLargeBetweenNodes(t *testing.T) {
 	testsize.Slow(t)
 	t.Parallel()
 	first := serve(t, "n1", "--replicas", "1")
-	servers := []*server{first, serve(t, "n2", "--join", first.gossip)}
-	at := first.grpc
+	servers := []*process.Node{first, serve(t, "n2", "--join", first.Gossip)}
+	at := first.GRPC
 	sql(t, at, `CREATE STREAM s (k TEXT, v TEXT) WITH (key = 'k'); CREATE STREAM seeds (k TEXT) WITH (key = 'k');
 		CREATE MATERIALIZED VIEW many AS SELECT n, t, r FROM (
 			SELECT n, repeat(k, 1000) AS t, row_number() OVER (PARTITION BY length(k) ORDER BY k, n) AS r FROM seeds, generate_series(1, 18000) AS g(n)) x
@@ -35,7 +36,7 @@ func TestLargeBetweenNodes(t *testing.T) {
 	subs := make([]millracev1.Sql_SubscribeClient, len(servers)) // from before there is anything
 	for i, s := range servers {
 		var err error
-		if subs[i], err = millracev1.NewSqlClient(plainConn(t, s.grpc)).Subscribe(subscribed, &millracev1.SubscribeRequest{View: "many"}); err != nil {
+		if subs[i], err = millracev1.NewSqlClient(plainConn(t, s.GRPC)).Subscribe(subscribed, &millracev1.SubscribeRequest{View: "many"}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -57,8 +58,8 @@ func TestLargeBetweenNodes(t *testing.T) {
 			"SELECT count(*) AS a, sum(length(t)) AS b, max(r) AS c FROM (SELECT * FROM many) x":   "map[a:36000 b:36000000 c:36000]",
 			"SELECT length(a) AS a, length(b) AS b FROM (SELECT * FROM one) x":                     "map[a:9000000 b:9000001]",
 		} {
-			if got := fmt.Sprint(one(t, s.grpc, query)); got != want {
-				t.Errorf("%s: %s gives %.200s, want %s", s.name, query, got, want)
+			if got := fmt.Sprint(one(t, s.GRPC, query)); got != want {
+				t.Errorf("%s: %s gives %.200s, want %s", s.Name, query, got, want)
 			}
 		}
 	}
@@ -67,7 +68,7 @@ func TestLargeBetweenNodes(t *testing.T) {
 		for rows < 36000 {
 			resp, err := sub.Recv()
 			if err != nil {
-				t.Fatalf("the subscription at %s after %d rows: %v", servers[i].name, rows, err)
+				t.Fatalf("the subscription at %s after %d rows: %v", servers[i].Name, rows, err)
 			}
 			for _, r := range resp.Rows {
 				rows += r.Weight
@@ -75,18 +76,18 @@ func TestLargeBetweenNodes(t *testing.T) {
 			}
 		}
 		if rows != 36000 || bytes != 36_000_000 {
-			t.Errorf("the subscription at %s has %d rows of %d bytes", servers[i].name, rows, bytes)
+			t.Errorf("the subscription at %s has %d rows of %d bytes", servers[i].Name, rows, bytes)
 		}
 	}
 
 	// A client gets a row in one message, which has its limit, and hears of it.
 	for _, s := range servers {
-		call, err := millracev1.NewSqlClient(plainConn(t, s.grpc)).Execute(callContext(t), &millracev1.ExecuteRequest{Sql: "SELECT * FROM one"}, grpc.MaxCallRecvMsgSize(1<<30))
+		call, err := millracev1.NewSqlClient(plainConn(t, s.GRPC)).Execute(callContext(t), &millracev1.ExecuteRequest{Sql: "SELECT * FROM one"}, grpc.MaxCallRecvMsgSize(1<<30))
 		for err == nil {
 			_, err = call.Recv()
 		}
 		if errors.Is(err, io.EOF) {
-			t.Errorf("%s gives a row of 18 MB in a message", s.name)
+			t.Errorf("%s gives a row of 18 MB in a message", s.Name)
 			continue
 		}
 		saysWhy(t, err, codes.InvalidArgument, "ANSWER_TOO_LARGE")
@@ -94,21 +95,21 @@ func TestLargeBetweenNodes(t *testing.T) {
 }
 
 // keysApart returns two keys of one letter whose partitions are led by different nodes.
-func keysApart(t *testing.T, servers []*server) (x, y string) {
+func keysApart(t *testing.T, servers []*process.Node) (x, y string) {
 	t.Helper()
-	sql(t, servers[0].grpc, "CREATE STREAM keys (k TEXT) WITH (key = 'k')")
+	sql(t, servers[0].GRPC, "CREATE STREAM keys (k TEXT) WITH (key = 'k')")
 	var in strings.Builder
 	for c := 'a'; c <= 'z'; c++ {
 		fmt.Fprintf(&in, "{\"k\":\"%c\"}\n", c)
 	}
-	sendText(t, servers[0].grpc, "keys", in.String())
+	sendText(t, servers[0].GRPC, "keys", in.String())
 	eventually(t, func() string {
 		primary := map[string]string{}
-		for _, p := range status(t, servers[0].grpc).Partitions {
+		for _, p := range status(t, servers[0].GRPC).Partitions {
 			primary[fmt.Sprint(p.Id)] = p.Primary
 		}
 		x, y = "", ""
-		for _, row := range sql(t, servers[0].grpc, "SELECT k, _partition AS p FROM keys") {
+		for _, row := range sql(t, servers[0].GRPC, "SELECT k, _partition AS p FROM keys") {
 			if k := row["k"].(string); primary[fmt.Sprint(row["p"])] == "n1" {
 				x = k
 			} else if primary[fmt.Sprint(row["p"])] == "n2" {

@@ -5,7 +5,7 @@ import "testing"
 // TestListAggregates keeps arrays and objects of a table's rows in a view while rows change and go.
 func TestListAggregates(t *testing.T) {
 	t.Parallel()
-	a := serve(t, "lists").grpc
+	a := serve(t, "lists").GRPC
 	answer(t, a, "json", `CREATE TABLE t (id BIGINT PRIMARY KEY, k TEXT, v BIGINT);
 		CREATE MATERIALIZED VIEW lists AS SELECT k, array_agg(v ORDER BY v DESC, id) AS v, array_agg(id ORDER BY id) FILTER (WHERE v > 5) AS big,
 			jsonb_object_agg(id, v) AS o, string_agg(v::text, '+' ORDER BY id) AS s FROM t GROUP BY k;

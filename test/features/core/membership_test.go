@@ -16,6 +16,7 @@ import (
 
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/internal/testsize"
+	"github.com/millrace/millrace/test/kit/process"
 )
 
 // traffic is a producer that goes on while a test changes the cluster, and that remembers what was acknowledged.
@@ -92,7 +93,7 @@ func (w *traffic) flows() {
 }
 
 // stop ends the traffic: no record was refused or lost, and each node's view has each of them once.
-func (w *traffic) stop(servers ...*server) {
+func (w *traffic) stop(servers ...*process.Node) {
 	w.t.Helper()
 	w.cancel()
 	<-w.done
@@ -104,23 +105,23 @@ func (w *traffic) stop(servers ...*server) {
 		w.t.Errorf("%d of %d records acknowledged", acked, sent)
 	}
 	for _, s := range servers {
-		got := one(w.t, s.grpc, fmt.Sprintf("SET min_tick = %d; SELECT sum(n) AS n, max(most) AS most FROM per_key", w.c.SeenTick()))
+		got := one(w.t, s.GRPC, fmt.Sprintf("SET min_tick = %d; SELECT sum(n) AS n, max(most) AS most FROM per_key", w.c.SeenTick()))
 		if fmt.Sprint(got["n"]) != fmt.Sprint(sent) || fmt.Sprint(got["most"]) != fmt.Sprint(sent-1) {
-			w.t.Errorf("%s has %v, want %d records", s.name, got, sent)
+			w.t.Errorf("%s has %v, want %d records", s.Name, got, sent)
 		}
 	}
 }
 
-func addresses(servers ...*server) (out []string) {
+func addresses(servers ...*process.Node) (out []string) {
 	for _, s := range servers {
-		out = append(out, s.grpc)
+		out = append(out, s.GRPC)
 	}
 	return out
 }
 
 // nodeState is a node's state as the cluster sees it; "" when it isn't listed.
-func nodeState(t *testing.T, of *server, name string) string {
-	for _, n := range status(t, of.grpc).Nodes {
+func nodeState(t *testing.T, of *process.Node, name string) string {
+	for _, n := range status(t, of.GRPC).Nodes {
 		if n.Name == name && n.State != "removed" {
 			return n.State
 		}
@@ -130,20 +131,20 @@ func nodeState(t *testing.T, of *server, name string) string {
 
 // ask lets a client of PostgreSQL's protocol query a node's view again and again until the test ends it. It is told when the node
 // is stopping or starting; any other error fails the test.
-func (w *traffic) ask(s *server) (end func()) {
+func (w *traffic) ask(s *process.Node) (end func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
 		for ctx.Err() == nil {
-			c, err := pgx.Connect(ctx, "postgres://me@"+s.pg+"/traffic")
+			c, err := pgx.Connect(ctx, "postgres://me@"+s.PG+"/traffic")
 			for err == nil {
 				var n *int64
 				err = c.QueryRow(ctx, "SELECT sum(n)::bigint FROM per_key").Scan(&n)
 			}
 			var said *pgconn.PgError
 			if errors.As(err, &said) && said.Code != "57P01" && said.Code != "57P03" && ctx.Err() == nil {
-				w.t.Errorf("a client of %s: %v", s.name, err)
+				w.t.Errorf("a client of %s: %v", s.Name, err)
 				return
 			}
 			if c != nil {
@@ -166,9 +167,9 @@ func TestRollingRestart(t *testing.T) {
 	}
 	for _, s := range servers {
 		w.flows()
-		s.stop()
+		s.StopCleanly()
 		w.flows() // without it
-		s.start()
+		s.Restart()
 		waitInSync(t, s, 3)
 	}
 	w.flows()
@@ -182,20 +183,20 @@ func TestEmptyFolderUnderAnOldName(t *testing.T) {
 	w := startTraffic(t, addresses(servers...)...)
 	w.flows()
 	lost := servers[1]
-	lost.extra = []string{"--join", servers[0].gossip}
-	lost.kill()
-	if err := os.RemoveAll(lost.dir); err != nil {
+	lost.Args = []string{"--join", servers[0].Gossip}
+	lost.Kill()
+	if err := os.RemoveAll(lost.Dir); err != nil {
 		t.Fatal(err)
 	}
-	lost.start()
+	lost.Restart()
 	waitInSync(t, servers[0], 3)
 	w.flows()
 	eventually(t, func() string { // a busy machine makes any node suspect for a moment
 		live, removed := 0, 0
-		st := status(t, servers[2].grpc)
+		st := status(t, servers[2].GRPC)
 		for _, n := range st.Nodes {
 			switch {
-			case n.Name != lost.name:
+			case n.Name != lost.Name:
 			case n.State == "removed":
 				removed++
 			case n.State == "alive":
@@ -209,7 +210,7 @@ func TestEmptyFolderUnderAnOldName(t *testing.T) {
 	})
 	eventually(t, func() string {
 		voters := 0
-		for _, n := range status(t, servers[0].grpc).Nodes {
+		for _, n := range status(t, servers[0].GRPC).Nodes {
 			if n.Voter {
 				voters++
 			}
@@ -226,20 +227,15 @@ func TestEmptyFolderUnderAnOldName(t *testing.T) {
 func TestNameOfALiveNode(t *testing.T) {
 	t.Parallel()
 	s := serve(t, "n1")
-	other := &server{t: t, name: "n1", dir: t.TempDir() + "/other", extra: []string{"--join", s.gossip}}
-	other.startLater()
-	select {
-	case <-other.exited:
-	case <-time.After(startTimeout):
-		t.Fatal("it goes on")
-	}
-	if code := other.cmd.ProcessState.ExitCode(); code != 1 {
+	other := prepare(t, "n1", "--join", s.Gossip)
+	other.Launch()
+	if code := other.AwaitExit(); code != 1 {
 		t.Errorf("exit code %d", code)
 	}
-	if !strings.Contains(other.log.String(), `the name \"n1\" belongs to another member`) && !strings.Contains(other.log.String(), `the name "n1" belongs to another member`) {
-		t.Errorf("it says: %s", other.log)
+	if !strings.Contains(other.LastLog(), `the name \"n1\" belongs to another member`) && !strings.Contains(other.LastLog(), `the name "n1" belongs to another member`) {
+		t.Errorf("it says: %s", other.LastLog())
 	}
-	if n := len(status(t, s.grpc).Nodes); n != 1 {
+	if n := len(status(t, s.GRPC).Nodes); n != 1 {
 		t.Errorf("%d members", n)
 	}
 }
@@ -249,21 +245,21 @@ func TestNameOfALiveNode(t *testing.T) {
 func TestWrongJoin(t *testing.T) {
 	t.Parallel()
 	s := serve(t, "n1")
-	lost := &server{t: t, name: "n2", dir: t.TempDir() + "/n2", extra: []string{"--join", s.grpc, "--max-staleness", "1s"}}
-	lost.startLater()
+	lost := prepare(t, "n2", "--join", s.GRPC, "--max-staleness", "1s")
+	lost.Launch()
 	eventually(t, func() string {
-		if text := lost.log.String(); !strings.Contains(text, "not a gossip address") {
+		if text := lost.LastLog(); !strings.Contains(text, "not a gossip address") {
 			return "it says: " + text
 		}
 		return ""
 	})
-	if _, err := pgx.Connect(t.Context(), "postgres://me@"+lost.pg+"/x"); pgState(err) != "57P03" || !strings.Contains(err.Error(), "--join") {
+	if _, err := pgx.Connect(t.Context(), "postgres://me@"+lost.PG+"/x"); process.SQLState(err) != "57P03" || !strings.Contains(err.Error(), "--join") {
 		t.Errorf("a client of PostgreSQL's protocol: %v", err)
 	}
-	if r := cli(t, nil, "cluster", "status", "--addr", lost.grpc); r.code != 0 || !strings.Contains(r.out, "does not belong to a cluster yet: waiting for a peer") {
+	if r := cli(t, nil, "cluster", "status", "--addr", lost.GRPC); r.code != 0 || !strings.Contains(r.out, "does not belong to a cluster yet: waiting for a peer") {
 		t.Errorf("cluster status: %+v", r)
 	}
-	if r := cli(t, nil, "sql", "--addr", lost.grpc, "-c", "SELECT now()"); r.code != 1 || !strings.Contains(r.err, "has not received the cluster state yet") {
+	if r := cli(t, nil, "sql", "--addr", lost.GRPC, "-c", "SELECT now()"); r.code != 1 || !strings.Contains(r.err, "has not received the cluster state yet") {
 		t.Errorf("a statement: %+v", r)
 	}
 }
@@ -274,15 +270,15 @@ func TestReplaceAtRuntime(t *testing.T) {
 	servers := cluster(t, 3)
 	w := startTraffic(t, addresses(servers...)...)
 	w.flows()
-	fresh := serve(t, "n4", "--join", servers[0].gossip)
+	fresh := serve(t, "n4", "--join", servers[0].Gossip)
 	w.flows()
 	old := servers[0]
-	r := cli(t, nil, "cluster", "drain", "n1", "--addr", fresh.grpc)
+	r := cli(t, nil, "cluster", "drain", "n1", "--addr", fresh.GRPC)
 	if r.code != 0 || !strings.Contains(r.out, "can be stopped") {
 		t.Fatalf("drain: %+v", r)
 	}
 	eventually(t, func() string { // the leader says that it is drained, and this node may hear of the last step later
-		for _, n := range status(t, fresh.grpc).Nodes {
+		for _, n := range status(t, fresh.GRPC).Nodes {
 			if n.Name == "n1" && (n.State != "drained" || n.Replicas != 0 || n.Primaries != 0 || n.Voter) {
 				return fmt.Sprintf("drained, and still %+v", n)
 			}
@@ -290,24 +286,20 @@ func TestReplaceAtRuntime(t *testing.T) {
 		return ""
 	})
 	w.flows()
-	old.stop()
+	old.StopCleanly()
 	w.flows()
-	if r := cli(t, nil, "cluster", "remove", "n1", "--addr", fresh.grpc); r.code != 0 {
+	if r := cli(t, nil, "cluster", "remove", "n1", "--addr", fresh.GRPC); r.code != 0 {
 		t.Fatalf("remove: %+v", r)
 	}
-	rest := []*server{servers[1], servers[2], fresh}
+	rest := []*process.Node{servers[1], servers[2], fresh}
 	waitInSync(t, fresh, 3)
 	w.flows()
 	w.stop(rest...)
 	// The old node's folder is of no use any more, and it says so.
-	old.startLater()
-	select {
-	case <-old.exited:
-	case <-time.After(startTimeout):
-		t.Fatal("a removed node goes on")
-	}
-	if !strings.Contains(old.log.String(), "was removed from the cluster") {
-		t.Errorf("it says: %s", old.log)
+	old.Launch()
+	old.AwaitExit()
+	if !strings.Contains(old.LastLog(), "was removed from the cluster") {
+		t.Errorf("it says: %s", old.LastLog())
 	}
 }
 
@@ -315,17 +307,12 @@ func TestRemovedNodeExitsSuccessfully(t *testing.T) {
 	t.Parallel()
 	servers := cluster(t, 2)
 	for _, verb := range []string{"drain", "remove"} {
-		if r := cli(t, nil, "cluster", verb, "n2", "--addr", servers[0].grpc); r.code != 0 {
+		if r := cli(t, nil, "cluster", verb, "n2", "--addr", servers[0].GRPC); r.code != 0 {
 			t.Fatalf("%s: %+v", verb, r)
 		}
 	}
-	select {
-	case <-servers[1].exited:
-	case <-time.After(startTimeout):
-		t.Fatal("the removed node is still running")
-	}
-	if state := servers[1].cmd.ProcessState; !state.Success() {
-		t.Errorf("%v\n%s", state, servers[1].log)
+	if code := servers[1].AwaitExit(); code != 0 {
+		t.Errorf("exit code %d", code)
 	}
 }
 
@@ -336,7 +323,7 @@ func TestRemoveADeadNode(t *testing.T) {
 	servers := cluster(t, 4)
 	w := startTraffic(t, addresses(servers...)...)
 	w.flows()
-	servers[3].kill()
+	servers[3].Kill()
 	w.flows()
 	eventually(t, func() string {
 		if st := nodeState(t, servers[0], "n4"); st != "dead" {
@@ -344,11 +331,11 @@ func TestRemoveADeadNode(t *testing.T) {
 		}
 		return ""
 	})
-	if r := cli(t, nil, "cluster", "remove", "n4", "--addr", servers[0].grpc); r.code != 0 {
+	if r := cli(t, nil, "cluster", "remove", "n4", "--addr", servers[0].GRPC); r.code != 0 {
 		t.Fatalf("remove: %+v", r)
 	}
 	waitInSync(t, servers[0], 3)
-	for _, p := range status(t, servers[0].grpc).Partitions {
+	for _, p := range status(t, servers[0].GRPC).Partitions {
 		for _, r := range p.Replicas {
 			if r == "n4" {
 				t.Errorf("partition %d is still on n4", p.Id)

@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/common/model"
 
 	"github.com/millrace/millrace/internal/monitoring"
+	"github.com/millrace/millrace/test/kit/process"
 )
 
 // scrape is what a node tells at /metrics.
@@ -37,9 +38,9 @@ func (s scrape) value(name string, labels ...string) float64 {
 	return -1
 }
 
-func scraped(t *testing.T, s *server) scrape {
+func scraped(t *testing.T, s *process.Node) scrape {
 	t.Helper()
-	resp, err := http.Get("http://" + s.http + "/metrics")
+	resp, err := http.Get("http://" + s.HTTP + "/metrics")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -100,7 +101,7 @@ func stillReleased(t *testing.T, families map[string]*dto.MetricFamily) {
 }
 
 // ask has statements of all kinds come by PostgreSQL's protocol, and some by the console.
-func ask(t *testing.T, s *server) {
+func ask(t *testing.T, s *process.Node) {
 	t.Helper()
 	c := pgConnect(t, s, "").PgConn()
 	if _, err := c.Exec(t.Context(), "CREATE TABLE copied (a BIGINT PRIMARY KEY)").ReadAll(); err != nil {
@@ -124,21 +125,21 @@ func ask(t *testing.T, s *server) {
 		t.Error(err)
 	}
 	for _, text := range []string{"SELECT+a+FROM+copied", "SELECT+nothing+FROM+copied"} {
-		resp, err := http.Get("http://" + s.http + "/sql/csv?q=" + text)
+		resp, err := http.Get("http://" + s.HTTP + "/sql/csv?q=" + text)
 		if err != nil {
 			t.Fatal(err)
 		}
 		resp.Body.Close()
 	}
-	resp, err := http.PostForm("http://"+s.http+"/sql", url.Values{"q": {"SELEC 1"}})
+	resp, err := http.PostForm("http://"+s.HTTP+"/sql", url.Values{"q": {"SELEC 1"}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	resp.Body.Close()
-	if cli(t, nil, "sql", "--addr", s.grpc, "-c", "SELEC 1").code == 0 {
+	if cli(t, nil, "sql", "--addr", s.GRPC, "-c", "SELEC 1").code == 0 {
 		t.Error("SELEC is a statement")
 	}
-	if err := kafkaClient(t, []*server{s}).Ping(t.Context()); err != nil {
+	if err := kafkaClient(t, []*process.Node{s}).Ping(t.Context()); err != nil {
 		t.Error(err)
 	}
 }
@@ -147,15 +148,15 @@ func ask(t *testing.T, s *server) {
 func TestMetrics(t *testing.T) {
 	t.Parallel()
 	s := serve(t, "measured", "--partitions", "2")
-	sql(t, s.grpc, `CREATE STREAM clicks (a BIGINT) WITH (quiet_after = '1 day'); CREATE TABLE kept (a BIGINT PRIMARY KEY);
+	sql(t, s.GRPC, `CREATE STREAM clicks (a BIGINT) WITH (quiet_after = '1 day'); CREATE TABLE kept (a BIGINT PRIMARY KEY);
 		CREATE STREAM silent (a BIGINT) WITH (quiet_after = '1 second'); CREATE QUEUE jobs ON clicks;
 		CREATE MATERIALIZED VIEW shares AS SELECT a, count(*) AS n, sum(10 / a) AS x FROM clicks GROUP BY a`)
-	sql(t, s.grpc, fmt.Sprintf(`CREATE CONNECTION itself WITH (type = 'kafka', url = '%s');
+	sql(t, s.GRPC, fmt.Sprintf(`CREATE CONNECTION itself WITH (type = 'kafka', url = '%s');
 		CREATE STREAM echo (a BIGINT) WITH (connection = itself, topic = 'silent', format = 'json');
-		CREATE SINK written FROM kept WITH (connection = itself, topic = 'kept_changes')`, s.kafka))
-	sendText(t, s.grpc, "clicks", strings.Repeat(`{"a":1}`+"\n", 20)+`{"a":0}`+"\n"+`{"a":"x"}`+"\n")
-	sql(t, s.grpc, "SELECT * FROM shares")
-	if cli(t, nil, "sql", "--addr", s.grpc, "-c", "SELECT * FROM nothing").code == 0 {
+		CREATE SINK written FROM kept WITH (connection = itself, topic = 'kept_changes')`, s.Kafka))
+	sendText(t, s.GRPC, "clicks", strings.Repeat(`{"a":1}`+"\n", 20)+`{"a":0}`+"\n"+`{"a":"x"}`+"\n")
+	sql(t, s.GRPC, "SELECT * FROM shares")
+	if cli(t, nil, "sql", "--addr", s.GRPC, "-c", "SELECT * FROM nothing").code == 0 {
 		t.Fatal("a table that isn't there can be read")
 	}
 	ask(t, s)
@@ -177,10 +178,10 @@ func TestMetrics(t *testing.T) {
 	t.Run("what was done", func(t *testing.T) { countsWhatWasDone(t, told) })
 }
 
-func problemsFound(t *testing.T, s *server) {
+func problemsFound(t *testing.T, s *process.Node) {
 	eventually(t, func() string {
 		found := ""
-		for _, p := range sql(t, s.grpc, "SHOW PROBLEMS") {
+		for _, p := range sql(t, s.GRPC, "SHOW PROBLEMS") {
 			found += fmt.Sprintf("%s %s; ", p["problem"], p["object"])
 		}
 		if found != "source_quiet silent; records_dead clicks; " {
@@ -191,12 +192,12 @@ func problemsFound(t *testing.T, s *server) {
 }
 
 // viewAsMetrics: Prometheus can scrape a view's rows.
-func viewAsMetrics(t *testing.T, s *server) {
+func viewAsMetrics(t *testing.T, s *process.Node) {
 	want := "# HELP shares_n Column n of shares.\n# TYPE shares_n gauge\nshares_n{a=\"0\"} 1\nshares_n{a=\"1\"} 20\n"
-	if series := get(t, "http://"+s.http+"/metrics/views/shares"); !strings.Contains(series, want) {
+	if series := get(t, "http://"+s.HTTP+"/metrics/views/shares"); !strings.Contains(series, want) {
 		t.Errorf("a view as metrics: %s", series)
 	}
-	if resp, err := http.Get("http://" + s.http + "/metrics/views/clicks"); err != nil || resp.StatusCode != http.StatusNotFound {
+	if resp, err := http.Get("http://" + s.HTTP + "/metrics/views/clicks"); err != nil || resp.StatusCode != http.StatusNotFound {
 		t.Errorf("a stream as metrics: %v %v", resp, err)
 	}
 }

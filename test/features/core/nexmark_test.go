@@ -20,6 +20,7 @@ import (
 
 	"github.com/millrace/millrace/internal/testsize"
 	"github.com/millrace/millrace/record/datagen"
+	"github.com/millrace/millrace/test/kit/process"
 	"github.com/millrace/millrace/test/kit/systems"
 )
 
@@ -166,11 +167,11 @@ func TestNexmark(t *testing.T) {
 	s := nodes[0]
 	queries := nexmarkQueries(t)
 	for _, kind := range []string{"person", "auction"} {
-		sql(t, s.grpc, fmt.Sprintf("CREATE STREAM %s WITH (source = 'nexmark', kind = '%[1]s', events = %d, rate = %d, event_rate = %d)",
+		sql(t, s.GRPC, fmt.Sprintf("CREATE STREAM %s WITH (source = 'nexmark', kind = '%[1]s', events = %d, rate = %d, event_rate = %d)",
 			kind, nexmarkEvents, nexmarkEvents/10, nexmarkEventRate))
 	}
 	schema := nexmarkFile(t, "../../oracles/nexmark/schema.sql")
-	sql(t, s.grpc, schema[strings.Index(schema, "CREATE STREAM bid"):])
+	sql(t, s.GRPC, schema[strings.Index(schema, "CREATE STREAM bid"):])
 	half := len(queries) / 2
 	nexmarkViews(t, s, queries[:half])
 	sent := make(chan result, 1)
@@ -184,23 +185,23 @@ func TestNexmark(t *testing.T) {
 		}
 		return ""
 	})
-	nodes[2].kill()
+	nodes[2].Kill()
 	if n := nexmarkCount(t, s, "bid"); n == 46*nexmarkEvents/50 {
 		t.Error("all bids were there before the node was killed")
 	}
 	nexmarkViews(t, s, queries[half:])
-	nodes[2].start()
+	nodes[2].Restart()
 	if r := <-sent; r.code != 0 {
 		t.Fatalf("send: %s", r.err)
 	}
 	nexmarkCheck(t, s, queries)
 }
 
-func nexmarkViews(t *testing.T, s *server, queries []nexmarkQuery) {
+func nexmarkViews(t *testing.T, s *process.Node, queries []nexmarkQuery) {
 	t.Helper()
 	for _, q := range queries {
 		eventually(t, func() string { // the node that leads may lose that when another one was killed, and not know what became of it
-			r := cli(t, nil, "sql", "--addr", s.grpc, "-c", "CREATE MATERIALIZED VIEW IF NOT EXISTS "+q.name+" AS "+q.text)
+			r := cli(t, nil, "sql", "--addr", s.GRPC, "-c", "CREATE MATERIALIZED VIEW IF NOT EXISTS "+q.name+" AS "+q.text)
 			switch {
 			case r.code == 0:
 				return ""
@@ -213,9 +214,9 @@ func nexmarkViews(t *testing.T, s *server, queries []nexmarkQuery) {
 }
 
 // nexmarkCount counts a stream's records; -1 while a node is silent.
-func nexmarkCount(t *testing.T, s *server, stream string) int {
+func nexmarkCount(t *testing.T, s *process.Node, stream string) int {
 	t.Helper()
-	r := cli(t, nil, "sql", "--addr", s.grpc, "--format", "json", "-c", "SELECT count(*) AS n FROM "+stream)
+	r := cli(t, nil, "sql", "--addr", s.GRPC, "--format", "json", "-c", "SELECT count(*) AS n FROM "+stream)
 	if r.code != 0 {
 		return -1
 	}
@@ -228,7 +229,7 @@ func nexmarkCount(t *testing.T, s *server, stream string) int {
 
 // nexmarkCheck waits until all events are there, and then compares what the views have at a tick after that with the
 // results of a batch database.
-func nexmarkCheck(t *testing.T, s *server, queries []nexmarkQuery) {
+func nexmarkCheck(t *testing.T, s *process.Node, queries []nexmarkQuery) {
 	t.Helper()
 	want := map[string]string{}
 	for line := range strings.Lines(nexmarkFile(t, nexmarkResults)) {
@@ -243,7 +244,7 @@ func nexmarkCheck(t *testing.T, s *server, queries []nexmarkQuery) {
 		}
 		return ""
 	})
-	tick := one(t, s.grpc, "SELECT current_tick() AS tick")["tick"]
+	tick := one(t, s.GRPC, "SELECT current_tick() AS tick")["tick"]
 	c := pgConnect(t, s, "")
 	pgExec(t, c, fmt.Sprintf("SET min_tick = %v", tick), pgx.QueryExecModeSimpleProtocol)
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)

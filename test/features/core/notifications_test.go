@@ -8,13 +8,15 @@ import (
 	"testing"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/millrace/millrace/test/kit/process"
 )
 
 // notificationsOfAll commits rows with notifications of them through every node, some at once, of which one dies meanwhile and comes back. Those who listen, at any
 // node, hear of exactly the rows that are there, in one order, and find each.
-func notificationsOfAll(t *testing.T, servers []*server) {
-	connect := func(s *server) *pgx.Conn {
-		c, err := pgx.Connect(t.Context(), "postgres://me@"+s.pg+"/x?sslmode=disable")
+func notificationsOfAll(t *testing.T, servers []*process.Node) {
+	connect := func(s *process.Node) *pgx.Conn {
+		c, err := pgx.Connect(t.Context(), "postgres://me@"+s.PG+"/x?sslmode=disable")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -57,7 +59,7 @@ func notificationsOfAll(t *testing.T, servers []*server) {
 			for n := range each {
 				_, err := c.Exec(t.Context(), fmt.Sprintf("BEGIN; INSERT INTO told VALUES ('%d-%d'); NOTIFY told, '%d-%d'; COMMIT", i, n, i, n))
 				if i == 2 && n == each/2 {
-					s.kill()
+					s.Kill()
 				}
 				if err != nil && i != 2 {
 					t.Errorf("node %d, row %d: %v", i, n, err)
@@ -66,7 +68,7 @@ func notificationsOfAll(t *testing.T, servers []*server) {
 		})
 	}
 	senders.Wait()
-	servers[2].start()
+	servers[2].Restart()
 	if _, err := first.Exec(t.Context(), "NOTIFY told, 'end'"); err != nil {
 		t.Fatal(err)
 	}

@@ -6,13 +6,14 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/client"
+	"github.com/millrace/millrace/test/kit/process"
 )
 
 // TestNowMoves: a row leaves a view when now() has passed it, in the tick that is that time, on whichever node one looks.
 func TestNowMoves(t *testing.T) {
 	t.Parallel()
 	first := serve(t, "n1")
-	servers := []*server{first, serve(t, "n2", "--join", first.gossip), serve(t, "n3", "--join", first.gossip)}
+	servers := []*process.Node{first, serve(t, "n2", "--join", first.Gossip), serve(t, "n3", "--join", first.Gossip)}
 	waitInSync(t, first, 3)
 	c, err := client.Dial(t.Context(), []string{addresses(servers...)[0]})
 	if err != nil {
@@ -58,8 +59,8 @@ func TestNowMoves(t *testing.T) {
 		inserted = exec(fmt.Sprintf("INSERT INTO seen SELECT %d + i, now() + i * INTERVAL '37 milliseconds' FROM generate_series(1, 20) AS i", 100*rounds))
 	}
 	for _, s := range servers {
-		if n := one(t, s.grpc, "SELECT count(*) AS n FROM fresh")["n"]; fmt.Sprint(n) != "0" {
-			t.Errorf("%s still has %v rows", s.name, n)
+		if n := one(t, s.GRPC, "SELECT count(*) AS n FROM fresh")["n"]; fmt.Sprint(n) != "0" {
+			t.Errorf("%s still has %v rows", s.Name, n)
 		}
 	}
 }

@@ -7,16 +7,18 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/millrace/millrace/test/kit/process"
 )
 
 // TestTransactionsOfOneNode is transactionsOverPartitions where no other node has a part in the partitions.
 func TestTransactionsOfOneNode(t *testing.T) {
 	t.Parallel()
-	transactionsOverPartitions(t, []*server{serve(t, "a")})
+	transactionsOverPartitions(t, []*process.Node{serve(t, "a")})
 }
 
 // oneRowStatements runs statements about one row, by its key, over several connections: each sees what was committed before it, and none fails but for who changes the same row at once.
-func oneRowStatements(t *testing.T, s *server) {
+func oneRowStatements(t *testing.T, s *process.Node) {
 	one, other := pgConnect(t, s, ""), pgConnect(t, s, "")
 	pgExec(t, one, "CREATE TABLE stock (id BIGINT PRIMARY KEY, n BIGINT, note TEXT)")
 	pgExec(t, one, "INSERT INTO stock SELECT g, 0, 'new' FROM generate_series(1, 50) AS x(g)")
@@ -72,7 +74,7 @@ func oneRowStatements(t *testing.T, s *server) {
 	if err == nil {
 		_, err = one.Exec(t.Context(), "COMMIT")
 	}
-	if pgState(err) != "40001" {
+	if process.SQLState(err) != "40001" {
 		t.Errorf("a row that others have changed since the transaction did: %v", err)
 	}
 	pgExec(t, one, "ROLLBACK")
@@ -97,7 +99,7 @@ func oneRowStatements(t *testing.T, s *server) {
 	number(one, "SELECT n FROM stock WHERE id = 4 FOR UPDATE")
 	pgExec(t, other, "UPDATE stock SET n = 0 WHERE id = 4")
 	pgExec(t, one, "UPDATE stock SET n = 1 WHERE id = 5")
-	if _, err := one.Exec(t.Context(), "COMMIT"); pgState(err) != "40001" {
+	if _, err := one.Exec(t.Context(), "COMMIT"); process.SQLState(err) != "40001" {
 		t.Errorf("a row that was locked, and changed by others: %v", err)
 	}
 
@@ -108,7 +110,7 @@ func oneRowStatements(t *testing.T, s *server) {
 			t.Fatalf("of a row that isn't there: %s", tag)
 		}
 		pgExec(t, one, fmt.Sprintf("INSERT INTO stock VALUES (%d, %d, 'it''s')", id, i))
-		if _, err := other.Exec(t.Context(), fmt.Sprintf("INSERT INTO stock VALUES (%d, %d, 'again')", id, i)); pgState(err) != "23505" {
+		if _, err := other.Exec(t.Context(), fmt.Sprintf("INSERT INTO stock VALUES (%d, %d, 'again')", id, i)); process.SQLState(err) != "23505" {
 			t.Fatalf("the same key once more: %v", err)
 		}
 		pgExec(t, other, "BEGIN")
@@ -122,7 +124,7 @@ func oneRowStatements(t *testing.T, s *server) {
 	}
 	// An error tells the place in the text that the client has written.
 	for range 3 {
-		if _, err := one.Exec(t.Context(), "UPDATE stock SET n = 123456789 WHERE ident = 1"); err == nil || pgState(err) != "42703" || pgPosition(err) != 38 {
+		if _, err := one.Exec(t.Context(), "UPDATE stock SET n = 123456789 WHERE ident = 1"); err == nil || process.SQLState(err) != "42703" || pgPosition(err) != 38 {
 			t.Errorf("an unknown column: %v at %d", err, pgPosition(err))
 		}
 	}

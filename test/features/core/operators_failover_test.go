@@ -21,7 +21,7 @@ func TestOperatorsSurviveFailover(t *testing.T) {
 		"paths": "WITH RECURSIVE r (n, d) AS (SELECT 0::bigint, 0 UNION ALL SELECT b, d + 1 FROM r JOIN edges ON a = n WHERE d < 4) SELECT * FROM r",
 	}
 	nodes := cluster(t, 3, "--partitions", "4")
-	at := nodes[0].grpc
+	at := nodes[0].GRPC
 	sql(t, at, `CREATE TABLE edges (a BIGINT, b BIGINT, PRIMARY KEY (a, b));
 		CREATE STREAM events (k BIGINT, n BIGINT, at TIMESTAMPTZ, WATERMARK FOR at AS at - INTERVAL '1 hour') WITH (key = 'k', idle = '1 hour')`)
 	for name, query := range queries {
@@ -55,21 +55,21 @@ func TestOperatorsSurviveFailover(t *testing.T) {
 	}
 	// Every node is killed once, so the partition of the recursions changes its primary at least once.
 	for i, victim := range nodes {
-		at = nodes[(i+1)%len(nodes)].grpc
+		at = nodes[(i+1)%len(nodes)].GRPC
 		change()
-		victim.kill()
+		victim.Kill()
 		change()
-		victim.start()
+		victim.Restart()
 		waitInSync(t, victim, len(nodes))
 	}
 	for _, n := range nodes {
-		n.kill()
+		n.Kill()
 	}
 	for _, n := range nodes {
-		n.startLater()
+		n.Launch()
 	}
 	for _, n := range nodes {
-		n.awaitReady()
+		n.AwaitReady()
 	}
 	change()
 	// Later records in every partition move the watermark past all matches. Their keys differ, so they match nothing.

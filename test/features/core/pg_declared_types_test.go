@@ -7,6 +7,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
+
+	"github.com/millrace/millrace/test/kit/process"
 )
 
 // TestPostgresDeclaredTypes: drivers see a column as it was declared, in results, parameters, binary copies and the catalog; expressions
@@ -52,7 +54,7 @@ func TestPostgresDeclaredTypes(t *testing.T) {
 			t.Errorf("%v: %s", mode, got)
 		}
 	}
-	if _, err := c.CopyFrom(t.Context(), pgx.Identifier{"t"}, []string{"i", "v"}, pgx.CopyFromRows([][]any{{int32(8), strings.Repeat("x", 21)}})); pgState(err) != "22001" {
+	if _, err := c.CopyFrom(t.Context(), pgx.Identifier{"t"}, []string{"i", "v"}, pgx.CopyFromRows([][]any{{int32(8), strings.Repeat("x", 21)}})); process.SQLState(err) != "22001" {
 		t.Errorf("a text that is too long: %v", err)
 	}
 

@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/millrace/millrace/test/kit/process"
 )
 
 // TestPostgresDump loads tables as pg_dump writes them, by the name that current_user tells where nobody has to log in.
@@ -51,10 +53,10 @@ func TestPostgresDump(t *testing.T) {
 	if ids != 3 || codes != 3 || states != 3 {
 		t.Errorf("highest id %d, %d codes, %d rows in the view; want 3 of each", ids, codes, states)
 	}
-	if _, err := c.Exec(t.Context(), "ALTER TABLE parcels OWNER TO ann"); pgState(err) != "42704" {
+	if _, err := c.Exec(t.Context(), "ALTER TABLE parcels OWNER TO ann"); process.SQLState(err) != "42704" {
 		t.Errorf("an owner that is no role: %v", err)
 	}
-	if _, err := c.Exec(t.Context(), "ALTER TABLE parcels ADD EXCLUDE (name WITH =)"); pgState(err) != "0A000" {
+	if _, err := c.Exec(t.Context(), "ALTER TABLE parcels ADD EXCLUDE (name WITH =)"); process.SQLState(err) != "0A000" {
 		t.Errorf("a constraint that isn't kept: %v", err)
 	}
 	if _, err := c.Exec(t.Context(), "ALTER TABLE nowhere OWNER TO me"); err == nil {
@@ -121,7 +123,7 @@ func TestRandomDefault(t *testing.T) {
 	if err := c.QueryRow(t.Context(), "INSERT INTO numbered (n) VALUES (1) RETURNING id").Scan(&id); err != nil || id != 100 {
 		t.Errorf("the sequence goes on with %d, %v", id, err)
 	}
-	if _, err := c.Exec(t.Context(), "ALTER SEQUENCE numbered_id_seq INCREMENT BY 2"); pgState(err) != "0A000" {
+	if _, err := c.Exec(t.Context(), "ALTER SEQUENCE numbered_id_seq INCREMENT BY 2"); process.SQLState(err) != "0A000" {
 		t.Errorf("another increment: %v", err)
 	}
 	var shown string

@@ -8,13 +8,15 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/millrace/millrace/test/kit/process"
 )
 
 // TestPostgresNames holds what names may have before them and how long they are, and who has privileges.
 func TestPostgresNames(t *testing.T) {
 	t.Parallel()
 	s := serve(t, "a")
-	cfg, err := pgx.ParseConfig("postgres://me@" + s.pg + "/flights")
+	cfg, err := pgx.ParseConfig("postgres://me@" + s.PG + "/flights")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -49,7 +51,7 @@ func TestPostgresNames(t *testing.T) {
 		`SELECT has_schema_privilege('tenant_a', 'USAGE')`:      "3F000",
 		`SELECT pg_has_role('nobody', 'MEMBER')`:                "42704",
 	} {
-		if _, err := c.Exec(t.Context(), q); pgState(err) != want {
+		if _, err := c.Exec(t.Context(), q); process.SQLState(err) != want {
 			t.Errorf("%s: %v, want %s", q, err, want)
 		}
 	}
@@ -67,7 +69,7 @@ func TestPostgresNames(t *testing.T) {
 		t.Errorf("notices %q, want %q", notices, want)
 	}
 	for _, refused := range []string{"application_name=pg_restore", "application_name=pg_dump", "application_name=pg_dumpall"} {
-		if c, err := pgx.Connect(t.Context(), "postgres://me@"+s.pg+"/flights?"+refused); pgState(err) != "0A000" {
+		if c, err := pgx.Connect(t.Context(), "postgres://me@"+s.PG+"/flights?"+refused); process.SQLState(err) != "0A000" {
 			t.Errorf("%s: %v", refused, err)
 			if err == nil {
 				c.Close(context.Background())
@@ -82,7 +84,7 @@ func TestPostgresSchemas(t *testing.T) {
 	s := serve(t, "a")
 	connect := func(options string) *pgx.Conn {
 		t.Helper()
-		c, err := pgx.Connect(t.Context(), "postgres://me@"+s.pg+"/flights?"+options)
+		c, err := pgx.Connect(t.Context(), "postgres://me@"+s.PG+"/flights?"+options)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -98,7 +100,7 @@ func TestPostgresSchemas(t *testing.T) {
 	}
 	a, b := connect("search_path=tenant_a"), connect("options=-c%20search_path%3Dtenant_b,public")
 	for _, c := range []*pgx.Conn{a, b} {
-		if _, err := c.Exec(t.Context(), "CREATE TABLE t (id INT)"); c == a && pgState(err) != "3F000" {
+		if _, err := c.Exec(t.Context(), "CREATE TABLE t (id INT)"); c == a && process.SQLState(err) != "3F000" {
 			t.Errorf("in no schema: %v", err)
 		}
 	}
@@ -130,10 +132,10 @@ func TestPostgresSchemas(t *testing.T) {
 	one(b, "SELECT relpersistence::text FROM pg_class WHERE relname = 't' AND pg_table_is_visible(oid)", "t")
 	c := connect("search_path=tenant_b")
 	one(c, "SELECT name FROM t", "b")
-	if _, err := b.Exec(t.Context(), "CREATE VIEW bad AS SELECT * FROM t"); pgState(err) != "0A000" {
+	if _, err := b.Exec(t.Context(), "CREATE VIEW bad AS SELECT * FROM t"); process.SQLState(err) != "0A000" {
 		t.Errorf("a view over a temporary table: %v", err)
 	}
-	if _, err := b.Exec(t.Context(), "DROP SCHEMA tenant_b"); pgState(err) != "2BP01" {
+	if _, err := b.Exec(t.Context(), "DROP SCHEMA tenant_b"); process.SQLState(err) != "2BP01" {
 		t.Errorf("DROP SCHEMA: %v", err)
 	}
 	pgExec(t, b, "DROP SCHEMA tenant_b, first CASCADE")

@@ -18,13 +18,14 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
 	"github.com/jackc/pgx/v5/pgtype"
+	"github.com/millrace/millrace/test/kit/process"
 	"github.com/millrace/millrace/test/kit/systems"
 )
 
 // pgConnect connects to a node as a client of PostgreSQL.
-func pgConnect(t *testing.T, s *server, options string) *pgx.Conn {
+func pgConnect(t *testing.T, s *process.Node, options string) *pgx.Conn {
 	t.Helper()
-	c, err := pgx.Connect(t.Context(), "postgres://me@"+s.pg+"/flights"+options)
+	c, err := pgx.Connect(t.Context(), "postgres://me@"+s.PG+"/flights"+options)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -39,15 +40,6 @@ func pgExec(t *testing.T, c *pgx.Conn, sql string, args ...any) string {
 		t.Fatalf("%s: %v", sql, err)
 	}
 	return tag.String()
-}
-
-// pgState returns an error's SQLSTATE.
-func pgState(err error) string {
-	var e *pgconn.PgError
-	if errors.As(err, &e) {
-		return e.Code
-	}
-	return fmt.Sprint(err)
 }
 
 // TestPostgresDriver is a driver's usual day: prepared statements, all types in both formats, batches, portals.
@@ -156,7 +148,7 @@ func checkLongLists(t *testing.T, c *pgx.Conn) {
 }
 
 // checkPortal takes a portal's rows in parts, with other statements in between.
-func checkPortal(t *testing.T, s *server) {
+func checkPortal(t *testing.T, s *process.Node) {
 	c := pgConnect(t, s, "")
 	pgExec(t, c, "CREATE STREAM many (n BIGINT)")
 	rows := make([][]any, 10_000)
@@ -249,10 +241,10 @@ func TestPostgresTransactions(t *testing.T) {
 	if n, m := count(c, "s"), count(c, "v"); n != 2 || m != 1 {
 		t.Errorf("the transaction reads %d and %d rows, not those of its tick with its own record", n, m)
 	}
-	if _, err := c.Exec(t.Context(), "CREATE STREAM s (n BIGINT)"); pgState(err) != "42P07" {
+	if _, err := c.Exec(t.Context(), "CREATE STREAM s (n BIGINT)"); process.SQLState(err) != "42P07" {
 		t.Errorf("CREATE of what is there: %v", err)
 	}
-	if _, err := c.Exec(t.Context(), "SELECT 1"); pgState(err) != "25P02" {
+	if _, err := c.Exec(t.Context(), "SELECT 1"); process.SQLState(err) != "25P02" {
 		t.Errorf("after an error: %v", err)
 	}
 	if tag := pgExec(t, c, "COMMIT"); tag != "ROLLBACK" {
@@ -268,12 +260,12 @@ func TestPostgresTransactions(t *testing.T) {
 		t.Errorf("%d and %d rows in the end", n, m)
 	}
 	pgExec(t, c, "BEGIN READ ONLY")
-	if _, err := c.Exec(t.Context(), "INSERT INTO s VALUES (7)"); pgState(err) != "25006" {
+	if _, err := c.Exec(t.Context(), "INSERT INTO s VALUES (7)"); process.SQLState(err) != "25006" {
 		t.Errorf("INSERT in a read-only transaction: %v", err)
 	}
 	pgExec(t, c, "ROLLBACK")
 	pgExec(t, c, "SET statement_timeout = 300")
-	if _, err := c.Exec(t.Context(), "SUBSCRIBE TO v"); pgState(err) != "57014" {
+	if _, err := c.Exec(t.Context(), "SUBSCRIBE TO v"); process.SQLState(err) != "57014" {
 		t.Errorf("statement_timeout: %v", err)
 	}
 }
@@ -312,7 +304,7 @@ func TestPostgresErrors(t *testing.T) {
 		"SELECT 'x'::bigint": "22P02", "SELECT nope() FROM pg_class": "42883", "COPY nope TO STDOUT": "42P01",
 	} {
 		_, err := c.Exec(t.Context(), sql, pgx.QueryExecModeSimpleProtocol)
-		if pgState(err) != want {
+		if process.SQLState(err) != want {
 			t.Errorf("%s: %v, want %s", sql, err, want)
 		}
 	}
@@ -341,7 +333,7 @@ func TestPostgresErrors(t *testing.T) {
 	// A text is one transaction: the second statement fails, the third isn't tried, and the first is taken back.
 	pgExec(t, c, "CREATE STREAM s (n BIGINT)")
 	results, err := c.PgConn().Exec(t.Context(), "INSERT INTO s VALUES (1); SELECT 1/0; INSERT INTO s VALUES (2)").ReadAll()
-	if pgState(err) != "22012" || len(results) < 1 {
+	if process.SQLState(err) != "22012" || len(results) < 1 {
 		t.Errorf("%d results, %v", len(results), err)
 	}
 	var n int
@@ -390,10 +382,10 @@ func TestPostgresCopy(t *testing.T) {
 	if got := out("COPY (SELECT k, n FROM copy ORDER BY n) TO STDOUT (FORMAT binary)"); got != before {
 		t.Error("a binary copy of a binary copy differs")
 	}
-	if err := in("COPY s FROM STDIN", "a\tx\n"); pgState(err) != "22P02" || !strings.Contains(err.Error(), "line 1, column n") {
+	if err := in("COPY s FROM STDIN", "a\tx\n"); process.SQLState(err) != "22P02" || !strings.Contains(err.Error(), "line 1, column n") {
 		t.Errorf("a bad value: %v", err)
 	}
-	if err := in("COPY s FROM STDIN", "a\t1\tx\n"); pgState(err) != "22P04" {
+	if err := in("COPY s FROM STDIN", "a\t1\tx\n"); process.SQLState(err) != "22P04" {
 		t.Errorf("too many fields: %v", err)
 	}
 	pgExec(t, c, "SELECT 1") // the connection is as before
@@ -445,7 +437,7 @@ func TestPostgresSubscribe(t *testing.T) {
 	if err := c.PgConn().CancelRequest(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if err := <-ended; pgState(err) != "57014" {
+	if err := <-ended; process.SQLState(err) != "57014" {
 		t.Errorf("after a cancel request: %v", err)
 	}
 	pgExec(t, c, "BEGIN")
@@ -472,14 +464,14 @@ func TestPostgresLimits(t *testing.T) {
 	var all []*pgx.Conn
 	var refused error
 	for range 5 {
-		more, err := pgx.Connect(t.Context(), "postgres://me@"+s.pg+"/x")
+		more, err := pgx.Connect(t.Context(), "postgres://me@"+s.PG+"/x")
 		if err != nil {
 			refused = err
 			break
 		}
 		all = append(all, more)
 	}
-	if refused == nil || pgState(refused) != "53300" {
+	if refused == nil || process.SQLState(refused) != "53300" {
 		t.Errorf("over the limit: %v", refused)
 	}
 	for _, c := range all {
@@ -487,7 +479,7 @@ func TestPostgresLimits(t *testing.T) {
 	}
 	deadline := time.Now().Add(60 * time.Second)
 	for { // a closed connection is gone a moment later
-		again, err := pgx.Connect(t.Context(), "postgres://me@"+s.pg+"/x")
+		again, err := pgx.Connect(t.Context(), "postgres://me@"+s.PG+"/x")
 		if err == nil {
 			again.Close(t.Context())
 			break
@@ -496,15 +488,15 @@ func TestPostgresLimits(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	sendGarbage(t, s.pg)
+	sendGarbage(t, s.PG)
 	pgExec(t, c, "SELECT 1")
 	idle := make(chan error, 1)
 	go func() {
 		_, err := c.PgConn().ReceiveMessage(context.Background())
 		idle <- err
 	}()
-	s.stop()
-	if err := <-idle; pgState(err) != "57P01" {
+	s.StopCleanly()
+	if err := <-idle; process.SQLState(err) != "57P01" {
 		t.Errorf("an idle client of a stopping node: %v", err)
 	}
 }
@@ -555,7 +547,7 @@ func TestSystemPsql(t *testing.T) {
 	t.Parallel()
 	systems.Install(t, "postgresql")
 	s := serve(t, "a")
-	host, port, _ := net.SplitHostPort(s.pg)
+	host, port, _ := net.SplitHostPort(s.PG)
 	psql := func(commands ...string) string {
 		t.Helper()
 		args := []string{"-X", "-A", "-t", "-h", host, "-p", port, "-U", "me", "-d", "flights", "-v", "ON_ERROR_STOP=1"}

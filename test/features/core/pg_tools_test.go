@@ -14,6 +14,7 @@ import (
 
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/test/kit/process"
 	"github.com/millrace/millrace/test/kit/systems"
 )
 
@@ -22,7 +23,7 @@ func TestSystemPsqlTables(t *testing.T) {
 	t.Parallel()
 	systems.Install(t, "postgresql")
 	s := serve(t, "a")
-	host, port, _ := net.SplitHostPort(s.pg)
+	host, port, _ := net.SplitHostPort(s.PG)
 	psql := func(commands ...string) string {
 		t.Helper()
 		args := []string{"-X", "-A", "-h", host, "-p", port, "-U", "me", "-d", "flights"}
@@ -76,7 +77,7 @@ func TestPostgresSavepoints(t *testing.T) {
 	pgExec(t, c, "CREATE TABLE t (id BIGINT PRIMARY KEY)")
 	fails := func(state, sql string) {
 		t.Helper()
-		if _, err := c.Exec(t.Context(), sql); pgState(err) != state {
+		if _, err := c.Exec(t.Context(), sql); process.SQLState(err) != state {
 			t.Errorf("%s: %v, want %s", sql, err, state)
 		}
 	}
@@ -127,7 +128,7 @@ func TestPostgresSavepoints(t *testing.T) {
 func TestPostgresTransactionalDDL(t *testing.T) {
 	t.Parallel()
 	s := serve(t, "a")
-	cfg, err := pgx.ParseConfig("postgres://me@" + s.pg + "/flights")
+	cfg, err := pgx.ParseConfig("postgres://me@" + s.PG + "/flights")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -173,7 +174,7 @@ func (d *warnedConn) warns(t *testing.T, want ...string) {
 
 func (d *warnedConn) fails(t *testing.T, state, sql string) {
 	t.Helper()
-	if _, err := d.Exec(t.Context(), sql); pgState(err) != state {
+	if _, err := d.Exec(t.Context(), sql); process.SQLState(err) != state {
 		t.Errorf("%s: %v, want %s", sql, err, state)
 	}
 }
@@ -286,8 +287,8 @@ func chainedTransactions(t *testing.T, d *warnedConn) {
 }
 
 // refusedWithoutWarnings: where a warning can't be told, there is a refusal.
-func refusedWithoutWarnings(t *testing.T, s *server) {
-	g, err := client.Dial(t.Context(), []string{s.grpc})
+func refusedWithoutWarnings(t *testing.T, s *process.Node) {
+	g, err := client.Dial(t.Context(), []string{s.GRPC})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -331,7 +332,7 @@ func TestPostgresSleep(t *testing.T) {
 	c := pgConnect(t, s, "")
 	pgExec(t, c, "SELECT pg_sleep(0.001)")
 	pgExec(t, c, "SET statement_timeout = 50")
-	if _, err := c.Exec(t.Context(), "SELECT pg_sleep(3600)"); pgState(err) != "57014" {
+	if _, err := c.Exec(t.Context(), "SELECT pg_sleep(3600)"); process.SQLState(err) != "57014" {
 		t.Errorf("an hour: %v", err)
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/millrace/millrace/test/kit/process"
 	"github.com/millrace/millrace/test/kit/systems"
 )
 
@@ -32,7 +33,7 @@ func startPrometheus(t *testing.T, binary, dir string) prometheus {
 	}
 	quicker("prometheus.yml", regexp.MustCompile(`_interval: 15s`), "_interval: 1s")
 	quicker("millrace.rules.yml", regexp.MustCompile(`for: \d+m`), "for: 1s")
-	p := prometheus{addr: reserve(t)}
+	p := prometheus{addr: process.Address(t)}
 	log, err := os.Create(filepath.Join(dir, "log"))
 	if err != nil {
 		t.Fatal(err)
@@ -86,9 +87,9 @@ func TestSystemPrometheus(t *testing.T) {
 	program := systems.Install(t, "prometheus")["PROMETHEUS"]
 	t.Parallel()
 	s := serve(t, "scraped", "--partitions", "2")
-	sql(t, s.grpc, `CREATE STREAM beats (a BIGINT) WITH (quiet_after = '6 seconds'); CREATE MATERIALIZED VIEW pulse AS SELECT a, count(*) AS n FROM beats GROUP BY a`)
+	sql(t, s.GRPC, `CREATE STREAM beats (a BIGINT) WITH (quiet_after = '6 seconds'); CREATE MATERIALIZED VIEW pulse AS SELECT a, count(*) AS n FROM beats GROUP BY a`)
 	dir := t.TempDir()
-	if r := cli(t, nil, "monitoring", dir, "--addr", s.grpc); r.code != 0 || strings.Count(r.out, "\n") != 5 {
+	if r := cli(t, nil, "monitoring", dir, "--addr", s.GRPC); r.code != 0 || strings.Count(r.out, "\n") != 5 {
 		t.Fatalf("monitoring: %+v", r)
 	}
 	if r := cli(t, nil, "monitoring", dir); r.code != 1 || !strings.Contains(r.err, "--force") {
@@ -121,8 +122,8 @@ func TestSystemPrometheus(t *testing.T) {
 		t.Fatalf("the dashboard has %d queries", len(left))
 	}
 	eventually(t, func() string {
-		sendText(t, s.grpc, "beats", `{"a":1}`+"\n")
-		sql(t, s.grpc, "SELECT * FROM pulse")
+		sendText(t, s.GRPC, "beats", `{"a":1}`+"\n")
+		sql(t, s.GRPC, "SELECT * FROM pulse")
 		missing := ""
 		for expr, title := range left {
 			switch n, err := p.results(expr); {
@@ -168,7 +169,7 @@ func TestSystemPrometheus(t *testing.T) {
 		t.Errorf("%v fire, and all is well", got)
 	}
 	fires("MillraceSourceQuiet beats") // nobody sends any more
-	s.kill()
+	s.Kill()
 	fires("MillraceNodeGone ")
 	fires("MillraceNoLeader ")
 }

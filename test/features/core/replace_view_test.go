@@ -34,14 +34,14 @@ func viewStates(t *testing.T, addr, name string) []string {
 func TestReplaceView(t *testing.T) {
 	t.Parallel()
 	nodes := cluster(t, 3)
-	a := nodes[0].grpc
+	a := nodes[0].GRPC
 	answer(t, a, "json", `CREATE STREAM orders (customer BIGINT, amount BIGINT) WITH (key = 'customer');
 		CREATE MATERIALIZED VIEW spent AS SELECT customer, sum(amount) AS total FROM orders GROUP BY customer;
 		CREATE MATERIALIZED VIEW spent_again AS SELECT customer, sum(amount) AS total FROM orders GROUP BY customer;
 		CREATE INDEX spent_total ON spent (total);
 		INSERT INTO orders SELECT g % 10, 1 FROM generate_series(1, 1000) AS x(g)`)
 	answers(t, a, `SELECT sum(total) AS s FROM spent`, `{"s":1000}`)
-	sub := track(t, nodes[1].grpc, "SUBSCRIBE TO spent")
+	sub := track(t, nodes[1].GRPC, "SUBSCRIBE TO spent")
 	sub.awaits(t, func(rows map[string]int) bool { return len(rows) == 10 })
 
 	// Readers on all nodes note what they see at which tick.
@@ -61,7 +61,7 @@ func TestReplaceView(t *testing.T) {
 					return
 				default:
 				}
-				r := cli(t, nil, "sql", "--addr", n.grpc, "--format", "json", "-c", "SELECT current_tick() AS tick, sum(total)::bigint AS s FROM spent")
+				r := cli(t, nil, "sql", "--addr", n.GRPC, "--format", "json", "-c", "SELECT current_tick() AS tick, sum(total)::bigint AS s FROM spent")
 				if r.code != 0 {
 					t.Errorf("a reader got: %s", r.err)
 					return
@@ -77,7 +77,7 @@ func TestReplaceView(t *testing.T) {
 	}
 	answer(t, a, "json", `CREATE OR REPLACE MATERIALIZED VIEW spent AS SELECT customer, sum(amount) * 5 AS total FROM orders WHERE customer < 5 GROUP BY customer`)
 	eventually(t, func() string {
-		if r := answer(t, nodes[2].grpc, "json", `SELECT sum(total) AS s FROM spent`); !strings.Contains(r, "2500") {
+		if r := answer(t, nodes[2].GRPC, "json", `SELECT sum(total) AS s FROM spent`); !strings.Contains(r, "2500") {
 			return "still " + r
 		}
 		return ""
@@ -101,10 +101,10 @@ func TestReplaceView(t *testing.T) {
 
 	// Whoever makes a view over one that was just replaced gets it over the new one.
 	for n := range 3 {
-		answer(t, nodes[n].grpc, "json", fmt.Sprintf(`CREATE OR REPLACE MATERIALIZED VIEW spent_again AS SELECT customer, %[1]d AS n%[1]d FROM orders GROUP BY customer;
+		answer(t, nodes[n].GRPC, "json", fmt.Sprintf(`CREATE OR REPLACE MATERIALIZED VIEW spent_again AS SELECT customer, %[1]d AS n%[1]d FROM orders GROUP BY customer;
 			CREATE MATERIALIZED VIEW over_again AS SELECT max(n%[1]d) AS n FROM spent_again`, n))
 		answers(t, a, `SELECT n FROM over_again`, fmt.Sprintf(`{"n":%d}`, n))
-		answer(t, nodes[(n+1)%3].grpc, "json", `DROP MATERIALIZED VIEW over_again`)
+		answer(t, nodes[(n+1)%3].GRPC, "json", `DROP MATERIALIZED VIEW over_again`)
 	}
 
 	// What would not do is refused, and the view stays.
@@ -115,7 +115,7 @@ func TestReplaceView(t *testing.T) {
 	answer(t, a, "json", `DROP MATERIALIZED VIEW over_spent`)
 
 	// Other columns end a subscription; the node that leads may die while a view is built.
-	other := track(t, nodes[1].grpc, "SUBSCRIBE TO spent")
+	other := track(t, nodes[1].GRPC, "SUBSCRIBE TO spent")
 	other.awaits(t, func(rows map[string]int) bool { return len(rows) == 5 })
 	answer(t, a, "json", `CREATE OR REPLACE MATERIALIZED VIEW spent AS SELECT customer, count(*) AS n, max(amount) AS most FROM orders GROUP BY customer`)
 	other.ends(t, "other columns")
@@ -126,8 +126,8 @@ func TestReplaceView(t *testing.T) {
 		return ""
 	})
 	answer(t, a, "json", `CREATE OR REPLACE MATERIALIZED VIEW spent AS SELECT customer, min(amount) AS least FROM orders GROUP BY customer`)
-	nodes[0].kill()
-	b := nodes[1].grpc
+	nodes[0].Kill()
+	b := nodes[1].GRPC
 	eventually(t, func() string {
 		if r := cli(t, nil, "sql", "--addr", b, "--format", "json", "-c", `SELECT least FROM spent WHERE customer = 1`); r.out != "{\"least\":1}\n" {
 			return r.out + r.err

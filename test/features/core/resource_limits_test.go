@@ -24,12 +24,13 @@ import (
 
 	"github.com/millrace/millrace/internal/testsize"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/test/kit/process"
 )
 
 // memoryOf returns the most that a process ever had in memory, in MiB.
-func memoryOf(t *testing.T, s *server) int {
+func memoryOf(t *testing.T, s *process.Node) int {
 	t.Helper()
-	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", s.cmd.Process.Pid))
+	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", s.PID()))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -77,14 +78,14 @@ func saysWhen(t *testing.T, st *grpcstatus.Status, reason string) time.Duration 
 func TestOverload(t *testing.T) {
 	testsize.Slow(t)
 	s := serve(t, "n1", "--in-flight", "16MiB", "--ingest-memory", "32MiB", "--conn-in-flight", "16MiB", "--memory", "1536MiB", "--partitions", "2")
-	sql(t, s.grpc, "CREATE STREAM heavy (a BIGINT, k TEXT) WITH (format = 'json'); CREATE STREAM light (a BIGINT) WITH (format = 'json')")
+	sql(t, s.GRPC, "CREATE STREAM heavy (a BIGINT, k TEXT) WITH (format = 'json'); CREATE STREAM light (a BIGINT) WITH (format = 'json')")
 	records := rawRecords(noise(7 << 20))
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	var taken, refused atomic.Int64
 	var wg sync.WaitGroup
 	for range 24 {
-		client := millracev1.NewIngestClient(plainConn(t, s.grpc))
+		client := millracev1.NewIngestClient(plainConn(t, s.GRPC))
 		wg.Go(func() {
 			for ctx.Err() == nil {
 				stream, err := client.AppendStream(ctx)
@@ -116,14 +117,14 @@ func TestOverload(t *testing.T) {
 	// Others get through: their requests wait for memory like all, and are small.
 	for n := range 3 {
 		eventuallyWithin(t, 3*stepTimeout, func() string {
-			r := cli(t, strings.NewReader(fmt.Sprintf("{\"a\":%d}\n", n)), "send", "light", "--addr", s.grpc, "--timeout", "60s")
+			r := cli(t, strings.NewReader(fmt.Sprintf("{\"a\":%d}\n", n)), "send", "light", "--addr", s.GRPC, "--timeout", "60s")
 			if r.code != 0 {
 				return r.err
 			}
 			return ""
 		})
 		eventuallyWithin(t, 3*stepTimeout, func() string { // another session: its tick may be from before
-			r := session(t, s.grpc, "SELECT count(*) AS n FROM light")
+			r := session(t, s.GRPC, "SELECT count(*) AS n FROM light")
 			if r.code != 0 { // the overloaded node may be slower than the client's connect timeout
 				return r.err
 			}
@@ -155,24 +156,24 @@ func TestOverload(t *testing.T) {
 func TestTooManyRows(t *testing.T) {
 	t.Parallel()
 	s := serve(t, "n1", "--memory", "256MiB")
-	sql(t, s.grpc, `CREATE TABLE a (id BIGINT PRIMARY KEY); CREATE TABLE b (id BIGINT PRIMARY KEY); CREATE TABLE c (id BIGINT PRIMARY KEY);
+	sql(t, s.GRPC, `CREATE TABLE a (id BIGINT PRIMARY KEY); CREATE TABLE b (id BIGINT PRIMARY KEY); CREATE TABLE c (id BIGINT PRIMARY KEY);
 		INSERT INTO a SELECT generate_series(1, 20000); INSERT INTO b SELECT generate_series(1, 20000);
 		CREATE MATERIALIZED VIEW counted AS SELECT count(*) AS n FROM c;
 		CREATE MATERIALIZED VIEW pairs AS SELECT a.id AS x, b.id AS y FROM a, b;
 		CREATE MATERIALIZED VIEW series AS SELECT id, generate_series(1, 1000000000) AS n FROM a`)
 	rows := 0
 	eventuallyWithin(t, 5*stepTimeout, func() string {
-		if r := cli(t, nil, "sql", "--addr", s.grpc, "-c", fmt.Sprintf("INSERT INTO c VALUES (%d) ON CONFLICT DO NOTHING", rows+1)); r.code != 0 {
+		if r := cli(t, nil, "sql", "--addr", s.GRPC, "-c", fmt.Sprintf("INSERT INTO c VALUES (%d) ON CONFLICT DO NOTHING", rows+1)); r.code != 0 {
 			return r.err
 		}
 		rows++
 		eventually(t, func() string {
-			if r := cli(t, nil, "sql", "--addr", s.grpc, "-c", "SELECT n FROM counted"); !strings.Contains(r.out, strconv.Itoa(rows)) {
+			if r := cli(t, nil, "sql", "--addr", s.GRPC, "-c", "SELECT n FROM counted"); !strings.Contains(r.out, strconv.Itoa(rows)) {
 				return fmt.Sprintf("%d rows aren't counted: %s%s", rows, r.out, r.err)
 			}
 			return ""
 		})
-		if r := cli(t, nil, "sql", "--addr", s.grpc, "-c", "SHOW VIEWS"); strings.Count(r.out, "too many rows in one tick") != 2 {
+		if r := cli(t, nil, "sql", "--addr", s.GRPC, "-c", "SHOW VIEWS"); strings.Count(r.out, "too many rows in one tick") != 2 {
 			return r.out + r.err
 		}
 		return ""
@@ -180,9 +181,9 @@ func TestTooManyRows(t *testing.T) {
 	if most := memoryOf(t, s); most > 1536 { // else it is 3 GB for the pairs, and 8 for each of the series
 		t.Errorf("the node had %d MiB in memory", most)
 	}
-	sql(t, s.grpc, "DROP MATERIALIZED VIEW pairs; DROP MATERIALIZED VIEW series; CREATE MATERIALIZED VIEW pairs AS SELECT a.id AS x, b.id AS y FROM a, b")
+	sql(t, s.GRPC, "DROP MATERIALIZED VIEW pairs; DROP MATERIALIZED VIEW series; CREATE MATERIALIZED VIEW pairs AS SELECT a.id AS x, b.id AS y FROM a, b")
 	began := time.Now()
-	s.stop() // the pairs are given up
+	s.StopCleanly() // the pairs are given up
 	if took := time.Since(began); took > stepTimeout {
 		t.Errorf("it took %v to stop", took)
 	}
@@ -194,7 +195,7 @@ func TestBulkLoadInLittleMemory(t *testing.T) {
 	t.Parallel()
 	const records = 12_000
 	s := serveLittle(t)
-	sql(t, s.grpc, `CREATE STREAM notes (i BIGINT, txt TEXT) WITH (format = 'json');
+	sql(t, s.GRPC, `CREATE STREAM notes (i BIGINT, txt TEXT) WITH (format = 'json');
 		CREATE MATERIALIZED VIEW newest AS SELECT i, txt FROM (SELECT *, row_number() OVER (PARTITION BY i % 100 ORDER BY i DESC) AS place FROM notes) AS ranked WHERE place = 1;
 		CREATE MATERIALIZED VIEW copied AS SELECT i, txt FROM notes`)
 	sendNotes(t, s, records)
@@ -208,36 +209,36 @@ func TestLargeTableInLittleMemory(t *testing.T) {
 	t.Parallel()
 	const rows = 9_000
 	s := serveLittle(t, "--partitions", "1")
-	sql(t, s.grpc, "CREATE TABLE notes (i BIGINT PRIMARY KEY, txt TEXT)")
+	sql(t, s.GRPC, "CREATE TABLE notes (i BIGINT PRIMARY KEY, txt TEXT)")
 	sendNotes(t, s, rows)
 	eventuallyCounts(t, s, "SELECT count(*) AS n FROM notes", rows)
-	sql(t, s.grpc, "ALTER TABLE notes ADD COLUMN seen BIGINT DEFAULT 2")
+	sql(t, s.GRPC, "ALTER TABLE notes ADD COLUMN seen BIGINT DEFAULT 2")
 	eventuallyCounts(t, s, "SELECT sum(seen) AS n FROM notes", 2*rows)
 }
 
 // serveLittle starts a node with the least memory, whose statements wait for views that have much to do.
-func serveLittle(t *testing.T, flags ...string) *server {
+func serveLittle(t *testing.T, flags ...string) *process.Node {
 	t.Helper()
 	return serve(t, "n1", append(flags, "--memory", "256MiB", "--statement-timeout", "2m")...)
 }
 
 // sendNotes sends records of 10 KB that compress to next to nothing.
-func sendNotes(t *testing.T, s *server, records int) {
+func sendNotes(t *testing.T, s *process.Node, records int) {
 	t.Helper()
 	var lines bytes.Buffer
 	for i := range records {
 		fmt.Fprintf(&lines, `{"i":%d,"txt":"%d%s"}`+"\n", i, i, strings.Repeat("x", 10_000))
 	}
-	if r := cli(t, &lines, "send", "notes", "--addr", s.grpc); r.code != 0 {
+	if r := cli(t, &lines, "send", "notes", "--addr", s.GRPC); r.code != 0 {
 		t.Fatal(r.err)
 	}
 }
 
 // eventuallyCounts waits for a query's column n. A view that has failed ends the test.
-func eventuallyCounts(t *testing.T, s *server, query string, want int) {
+func eventuallyCounts(t *testing.T, s *process.Node, query string, want int) {
 	t.Helper()
 	eventuallyWithin(t, 5*stepTimeout, func() string {
-		if got := fmt.Sprint(one(t, s.grpc, query)["n"]); got != strconv.Itoa(want) {
+		if got := fmt.Sprint(one(t, s.GRPC, query)["n"]); got != strconv.Itoa(want) {
 			return fmt.Sprintf("%s: %s, want %d", query, got, want)
 		}
 		return ""
@@ -249,7 +250,7 @@ func TestTransactionInLittleMemory(t *testing.T) {
 	testsize.Slow(t)
 	t.Parallel()
 	s := serveLittle(t)
-	sql(t, s.grpc, `CREATE TABLE t (i BIGINT PRIMARY KEY, txt TEXT);
+	sql(t, s.GRPC, `CREATE TABLE t (i BIGINT PRIMARY KEY, txt TEXT);
 		CREATE MATERIALIZED VIEW firsts AS SELECT DISTINCT ON (i / 2) i, txt FROM t ORDER BY i / 2, i`)
 	const each = 2_000 // rows of 4 KB
 	transaction := func(statements int) string {
@@ -259,10 +260,10 @@ func TestTransactionInLittleMemory(t *testing.T) {
 		}
 		return text + "COMMIT"
 	}
-	if r := cli(t, nil, "sql", "--addr", s.grpc, "-c", transaction(7)); !strings.Contains(r.err, "changes exceed 25 MiB") {
+	if r := cli(t, nil, "sql", "--addr", s.GRPC, "-c", transaction(7)); !strings.Contains(r.err, "changes exceed 25 MiB") {
 		t.Fatalf("%+v", r)
 	}
-	sql(t, s.grpc, transaction(3))
+	sql(t, s.GRPC, transaction(3))
 	eventuallyCounts(t, s, "SELECT count(*) AS n FROM firsts", 3*each/2)
 }
 
@@ -270,8 +271,8 @@ func TestTransactionInLittleMemory(t *testing.T) {
 func TestAppendRefusal(t *testing.T) {
 	t.Parallel()
 	s := serve(t, "n1", "--conn-in-flight", "1MiB", "--ingest-memory", "1MiB", "--partitions", "1")
-	sql(t, s.grpc, "CREATE STREAM heavy (a BIGINT, k TEXT) WITH (format = 'json')")
-	client := millracev1.NewIngestClient(plainConn(t, s.grpc))
+	sql(t, s.GRPC, "CREATE STREAM heavy (a BIGINT, k TEXT) WITH (format = 'json')")
+	client := millracev1.NewIngestClient(plainConn(t, s.GRPC))
 	records := rawRecords(noise(1 << 20))
 	var seen atomic.Pointer[grpcstatus.Status]
 	ctx, cancel := context.WithTimeout(t.Context(), stepTimeout)
@@ -300,12 +301,12 @@ func TestAppendRefusal(t *testing.T) {
 func TestSlowReaders(t *testing.T) {
 	testsize.Slow(t)
 	s := serve(t, "n1", "--max-readers", "301")
-	sql(t, s.grpc, "CREATE STREAM s (a BIGINT, k TEXT) WITH (format = 'json'); CREATE MATERIALIZED VIEW v AS SELECT a, k FROM s")
+	sql(t, s.GRPC, "CREATE STREAM s (a BIGINT, k TEXT) WITH (format = 'json'); CREATE MATERIALIZED VIEW v AS SELECT a, k FROM s")
 	before := memoryOf(t, s)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	for i := range 300 {
-		cc := plainConn(t, s.grpc) // each its own: a process that hangs has one
+		cc := plainConn(t, s.GRPC) // each its own: a process that hangs has one
 		var err error
 		if i < 200 {
 			_, err = millracev1.NewSqlClient(cc).Subscribe(ctx, &millracev1.SubscribeRequest{View: "v"})
@@ -317,25 +318,25 @@ func TestSlowReaders(t *testing.T) {
 		}
 	}
 	eventually(t, func() string {
-		if n := metric(t, s, "millrace_readers"); n != 300 {
+		if n := s.Metric("millrace_readers"); n != 300 {
 			return fmt.Sprintf("%v readers", n)
 		}
 		return ""
 	})
-	sub := follow(t, s.grpc, "v")
+	sub := follow(t, s.GRPC, "v")
 	eventually(t, func() string {
-		if n := metric(t, s, "millrace_readers"); n != 301 {
+		if n := s.Metric("millrace_readers"); n != 301 {
 			return fmt.Sprintf("%v readers", n)
 		}
 		return ""
 	})
 	// One more is too many, and says so.
-	over, err := millracev1.NewLogClient(plainConn(t, s.grpc)).Read(callContext(t), &millracev1.ReadRequest{Stream: "s"})
+	over, err := millracev1.NewLogClient(plainConn(t, s.GRPC)).Read(callContext(t), &millracev1.ReadRequest{Stream: "s"})
 	if err == nil {
 		_, err = over.Recv()
 	}
 	saysWhen(t, grpcstatus.Convert(err), "TOO_MANY_READERS")
-	client := millracev1.NewIngestClient(plainConn(t, s.grpc))
+	client := millracev1.NewIngestClient(plainConn(t, s.GRPC))
 	const appends, each = 400, 100 << 10
 	for range appends {
 		value := noise(each / 4)
@@ -351,7 +352,7 @@ func TestSlowReaders(t *testing.T) {
 		}
 		return ""
 	})
-	if n := metric(t, s, "millrace_readers"); n != 301 {
+	if n := s.Metric("millrace_readers"); n != 301 {
 		t.Errorf("%v readers are left of 301", n)
 	}
 	grown := memoryOf(t, s) - before
@@ -375,12 +376,13 @@ func TestDiskNearlyFull(t *testing.T) {
 		t.Skipf("a file system of its own can't be mounted here: %v", err)
 	}
 	t.Cleanup(func() { syscall.Unmount(disk, syscall.MNT_DETACH) })
-	s := &server{t: t, name: "n1", dir: filepath.Join(disk, "data"), extra: []string{"--partitions", "2"}}
-	s.start()
-	sql(t, s.grpc, "CREATE STREAM kept (a BIGINT, k TEXT) WITH (format = 'json'); CREATE MATERIALIZED VIEW v AS SELECT count(*) AS n FROM kept;"+
+	s := prepare(t, "n1", "--partitions", "2")
+	s.Dir = filepath.Join(disk, "data")
+	s.Restart()
+	sql(t, s.GRPC, "CREATE STREAM kept (a BIGINT, k TEXT) WITH (format = 'json'); CREATE MATERIALIZED VIEW v AS SELECT count(*) AS n FROM kept;"+
 		"CREATE STREAM bulk (a BIGINT, k TEXT) WITH (format = 'json'); CREATE TABLE rows (a BIGINT PRIMARY KEY, n BIGINT); INSERT INTO rows VALUES (1, 0)")
-	sendText(t, s.grpc, "kept", `{"a":1,"k":"x"}`+"\n")
-	client := millracev1.NewIngestClient(plainConn(t, s.grpc))
+	sendText(t, s.GRPC, "kept", `{"a":1,"k":"x"}`+"\n")
+	client := millracev1.NewIngestClient(plainConn(t, s.GRPC))
 	value := noise(1 << 20)
 	var refusal *grpcstatus.Status
 	ctx, cancel := context.WithTimeout(t.Context(), 2*stepTimeout)
@@ -404,45 +406,45 @@ func TestDiskNearlyFull(t *testing.T) {
 	saysWhen(t, grpcstatus.Convert(err), "DISK_FULL")
 	waiting := make(chan result, 1)
 	go func() {
-		waiting <- cli(t, strings.NewReader(`{"a":3,"k":"z"}`+"\n"), "send", "kept", "--addr", s.grpc, "--timeout", "110s", "--json")
+		waiting <- cli(t, strings.NewReader(`{"a":3,"k":"z"}`+"\n"), "send", "kept", "--addr", s.GRPC, "--timeout", "110s", "--json")
 	}()
-	if n := fmt.Sprint(one(t, s.grpc, "SELECT n FROM v")["n"]); n != "1" {
+	if n := fmt.Sprint(one(t, s.GRPC, "SELECT n FROM v")["n"]); n != "1" {
 		t.Errorf("the view says %s", n)
 	}
-	if n := fmt.Sprint(one(t, s.grpc, "SELECT count(*) AS n FROM kept")["n"]); n != "1" {
+	if n := fmt.Sprint(one(t, s.GRPC, "SELECT count(*) AS n FROM kept")["n"]); n != "1" {
 		t.Errorf("the stream says %s", n)
 	}
-	sql(t, s.grpc, "CREATE STREAM another (a BIGINT) WITH (format = 'json')")
-	if free := metric(t, s, "millrace_disk_free_bytes"); free < 256<<20 {
+	sql(t, s.GRPC, "CREATE STREAM another (a BIGINT) WITH (format = 'json')")
+	if free := s.Metric("millrace_disk_free_bytes"); free < 256<<20 {
 		t.Errorf("%v bytes are free when appends are refused", free)
 	}
-	if metric(t, s, "millrace_disk_refused_total") == 0 {
+	if s.Metric("millrace_disk_refused_total") == 0 {
 		t.Error("no refusal was counted")
 	}
 	for _, change := range []string{"UPDATE rows SET n = 1", "BEGIN; UPDATE rows SET n = 1; INSERT INTO kept VALUES (1, 'x'); COMMIT"} {
 		begun := time.Now()
-		if r := cli(t, nil, "sql", "--addr", s.grpc, "-c", change); r.code == 0 || !strings.Contains(r.err, "--disk-reserve") || time.Since(begun) > 20*time.Second {
+		if r := cli(t, nil, "sql", "--addr", s.GRPC, "-c", change); r.code == 0 || !strings.Contains(r.err, "--disk-reserve") || time.Since(begun) > 20*time.Second {
 			t.Errorf("%s: exit %d after %v: %s", change, r.code, time.Since(begun), r.err)
 		}
 	}
 	eventually(t, func() string { // what alerts go by
-		if r := cli(t, nil, "sql", "--addr", s.grpc, "-c", "SELECT text FROM _problems WHERE severity = 'critical'"); !strings.Contains(r.out, "the disk of node n1 is full") {
+		if r := cli(t, nil, "sql", "--addr", s.GRPC, "-c", "SELECT text FROM _problems WHERE severity = 'critical'"); !strings.Contains(r.out, "the disk of node n1 is full") {
 			return "_problems has " + r.out + r.err
 		}
 		return ""
 	})
-	sql(t, s.grpc, "DROP STREAM bulk")
+	sql(t, s.GRPC, "DROP STREAM bulk")
 	r := <-waiting
 	if r.code != 0 || !strings.Contains(r.out, `"acknowledged":1`) {
 		t.Fatalf("the producer that waited: exit %d: %s%s", r.code, r.out, r.err)
 	}
 	eventually(t, func() string {
-		if n := fmt.Sprint(one(t, s.grpc, "SELECT n FROM v")["n"]); n != "2" {
+		if n := fmt.Sprint(one(t, s.GRPC, "SELECT n FROM v")["n"]); n != "2" {
 			return "the view says " + n
 		}
 		return ""
 	})
-	s.stop()
+	s.StopCleanly()
 }
 
 // TestDiskFull fills a disk to the last byte, beside the node: it ends what it does, and goes on by itself once there is room, with all that it had acknowledged.
@@ -456,9 +458,10 @@ func TestDiskFull(t *testing.T) {
 		t.Skipf("a file system of its own can't be mounted here: %v", err)
 	}
 	t.Cleanup(func() { syscall.Unmount(disk, syscall.MNT_DETACH) })
-	s := &server{t: t, name: "n1", dir: filepath.Join(disk, "data"), extra: []string{"--partitions", "2"}}
-	s.start()
-	sql(t, s.grpc, "CREATE TABLE kept (a BIGINT PRIMARY KEY); CREATE MATERIALIZED VIEW v AS SELECT count(*) AS n FROM kept; INSERT INTO kept VALUES (1), (2)")
+	s := prepare(t, "n1", "--partitions", "2")
+	s.Dir = filepath.Join(disk, "data")
+	s.Restart()
+	sql(t, s.GRPC, "CREATE TABLE kept (a BIGINT PRIMARY KEY); CREATE MATERIALIZED VIEW v AS SELECT count(*) AS n FROM kept; INSERT INTO kept VALUES (1), (2)")
 	other, err := os.Create(filepath.Join(disk, "other"))
 	if err != nil {
 		t.Fatal(err)
@@ -471,34 +474,34 @@ func TestDiskFull(t *testing.T) {
 		t.Fatal(err)
 	}
 	waits := func() string {
-		alive, _ := httpGet(s.http, "/healthz")
-		ready, why := httpGet(s.http, "/readyz")
+		alive, _ := httpGet(s.HTTP, "/healthz")
+		ready, why := httpGet(s.HTTP, "/readyz")
 		if alive != http.StatusOK || ready != http.StatusServiceUnavailable || !strings.Contains(why, "disk is full") {
 			return fmt.Sprintf("healthz %d, readyz %d: %s", alive, ready, why)
 		}
 		return ""
 	}
 	eventually(t, waits)
-	s.kill() // as who looks after it may do: it must not be started again and again
-	s.startLater()
+	s.Kill() // as who looks after it may do: it must not be started again and again
+	s.Launch()
 	eventually(t, waits)
-	if r := cli(t, nil, "cluster", "status", "--addr", s.grpc); r.code == 0 || !strings.Contains(r.err, "once space is freed") {
+	if r := cli(t, nil, "cluster", "status", "--addr", s.GRPC); r.code == 0 || !strings.Contains(r.err, "once space is freed") {
 		t.Errorf("exit %d, it doesn't say what to do: %s", r.code, r.err)
 	}
 	if err := os.Remove(other.Name()); err != nil {
 		t.Fatal(err)
 	}
 	eventually(t, func() string {
-		if r := cli(t, nil, "sql", "--addr", s.grpc, "-c", "INSERT INTO kept VALUES (3) ON CONFLICT DO NOTHING"); r.code != 0 {
+		if r := cli(t, nil, "sql", "--addr", s.GRPC, "-c", "INSERT INTO kept VALUES (3) ON CONFLICT DO NOTHING"); r.code != 0 {
 			return r.err
 		}
 		return ""
 	})
-	if n := fmt.Sprint(one(t, s.grpc, "SELECT n FROM v")["n"]); n != "3" {
+	if n := fmt.Sprint(one(t, s.GRPC, "SELECT n FROM v")["n"]); n != "3" {
 		t.Errorf("the view says %s", n)
 	}
-	s.awaitReady()
-	s.stop()
+	s.AwaitReady()
+	s.StopCleanly()
 }
 
 // TestOneDiskNearlyFull: where one node of three has hardly any room, the others lead its partitions, and producers go on.
@@ -515,14 +518,15 @@ func TestOneDiskNearlyFull(t *testing.T) {
 	}
 	t.Cleanup(func() { syscall.Unmount(disk, syscall.MNT_DETACH) })
 	first := serve(t, "n1")
-	full := &server{t: t, name: "n2", dir: filepath.Join(disk, "data"), extra: []string{"--join", first.gossip}}
-	full.start()
-	third := serve(t, "n3", "--join", first.gossip)
+	full := prepare(t, "n2", "--join", first.Gossip)
+	full.Dir = filepath.Join(disk, "data")
+	full.Restart()
+	third := serve(t, "n3", "--join", first.Gossip)
 	waitInSync(t, first, 3)
 	w := startTraffic(t, addresses(first, full, third)...)
 	w.flows()
 	primaries := func() (n int) {
-		for _, p := range status(t, first.grpc).Partitions {
+		for _, p := range status(t, first.GRPC).Partitions {
 			if p.Primary == "n2" {
 				n++
 			}
@@ -546,7 +550,7 @@ func TestOneDiskNearlyFull(t *testing.T) {
 		}
 		return ""
 	})
-	if r := cli(t, nil, "cluster", "status", "--addr", first.grpc); !strings.Contains(r.out, "the disk of n2 is nearly full") {
+	if r := cli(t, nil, "cluster", "status", "--addr", first.GRPC); !strings.Contains(r.out, "the disk of n2 is nearly full") {
 		t.Errorf("cluster status: %s%s", r.out, r.err)
 	}
 	w.flows()

@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/millrace/millrace/test/kit/process"
 )
 
 // TestRestore backs three nodes up and restores them into two, and one stream beside the living one; then it damages the archive.
@@ -26,30 +28,30 @@ func TestRestore(t *testing.T) {
 			if got := contents(t, s); !slices.Equal(got, was) {
 				for i := range got {
 					if got[i] != was[i] {
-						t.Errorf("%s on %s:\n%.2000s\nwas\n%.2000s", restoredQueries[i], s.name, got[i], was[i])
+						t.Errorf("%s on %s:\n%.2000s\nwas\n%.2000s", restoredQueries[i], s.Name, got[i], was[i])
 					}
 				}
 			}
 		}
 	})
 	t.Run("clients go on", func(t *testing.T) { // the group where it was, and numbers after those that were given out
-		sql(t, two[1].grpc, "INSERT INTO clicks VALUES ('new', 5); INSERT INTO accounts (name) VALUES ('new')")
+		sql(t, two[1].GRPC, "INSERT INTO clicks VALUES ('new', 5); INSERT INTO accounts (name) VALUES ('new')")
 		readClicks(t, two[0], 701)
-		answers(t, two[0].grpc, "SELECT count(*) AS n, max(id) > 50 AS higher FROM accounts", `{"n":41,"higher":true}`)
-		answers(t, two[0].grpc, "SELECT clicks, total FROM totals WHERE who = 'new'", `{"clicks":1,"total":5}`)
+		answers(t, two[0].GRPC, "SELECT count(*) AS n, max(id) > 50 AS higher FROM accounts", `{"n":41,"higher":true}`)
+		answers(t, two[0].GRPC, "SELECT clicks, total FROM totals WHERE who = 'new'", `{"clicks":1,"total":5}`)
 	})
 	t.Run("one object beside the living one", func(t *testing.T) {
-		succeeds(t, "restore", archive, "--only", "clicks", "--as", "clicks_old", "--addr", two[0].grpc)
-		answers(t, two[1].grpc, "SELECT count(*) AS n, sum(n) AS total FROM clicks_old", `{"n":1000,"total":500500}`)
-		succeeds(t, "restore", archive, "--only", "accounts", "--as", "accounts_old", "--addr", two[0].grpc)
-		answers(t, two[1].grpc, "SELECT count(*) AS n, max(id) AS id FROM accounts_old", `{"n":40,"id":49}`)
-		answers(t, two[1].grpc, "SELECT note FROM accounts_old WHERE id = 7", `{"note":"it's \\ 7"}`)
-		succeeds(t, "restore", archive, "--only", "notes", "--as", "notes_old", "--addr", two[0].grpc) // whose rows are numbered, as it had no key at first
-		sql(t, two[1].grpc, "INSERT INTO notes_old VALUES (2, 'c') ON CONFLICT (id) DO NOTHING")
-		answers(t, two[1].grpc, "SELECT count(*) AS n, max(note) AS note, sum(size) AS size FROM notes_old", `{"n":2,"note":"b","size":2}`)
+		succeeds(t, "restore", archive, "--only", "clicks", "--as", "clicks_old", "--addr", two[0].GRPC)
+		answers(t, two[1].GRPC, "SELECT count(*) AS n, sum(n) AS total FROM clicks_old", `{"n":1000,"total":500500}`)
+		succeeds(t, "restore", archive, "--only", "accounts", "--as", "accounts_old", "--addr", two[0].GRPC)
+		answers(t, two[1].GRPC, "SELECT count(*) AS n, max(id) AS id FROM accounts_old", `{"n":40,"id":49}`)
+		answers(t, two[1].GRPC, "SELECT note FROM accounts_old WHERE id = 7", `{"note":"it's \\ 7"}`)
+		succeeds(t, "restore", archive, "--only", "notes", "--as", "notes_old", "--addr", two[0].GRPC) // whose rows are numbered, as it had no key at first
+		sql(t, two[1].GRPC, "INSERT INTO notes_old VALUES (2, 'c') ON CONFLICT (id) DO NOTHING")
+		answers(t, two[1].GRPC, "SELECT count(*) AS n, max(note) AS note, sum(size) AS size FROM notes_old", `{"n":2,"note":"b","size":2}`)
 	})
 	for _, s := range two {
-		s.kill()
+		s.Kill()
 	}
 	t.Run("rehearsal", func(t *testing.T) {
 		if out := succeeds(t, "backup", "verify", archive, "--rehearse"); !strings.Contains(out, " 0 different, 0 could not be compared") {
@@ -70,10 +72,10 @@ var restoredQueries = []string{
 	"SHOW CREATE VIEW totals",
 }
 
-func contents(t *testing.T, s *server) (out []string) {
+func contents(t *testing.T, s *process.Node) (out []string) {
 	t.Helper()
 	for _, q := range restoredQueries {
-		b, err := json.Marshal(sql(t, s.grpc, q))
+		b, err := json.Marshal(sql(t, s.GRPC, q))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -93,9 +95,9 @@ func succeeds(t *testing.T, args ...string) string {
 }
 
 // readClicks reads records of the stream clicks as a consumer group, and commits that.
-func readClicks(t *testing.T, s *server, records int) {
+func readClicks(t *testing.T, s *process.Node, records int) {
 	t.Helper()
-	c, err := kgo.NewClient(kgo.SeedBrokers(s.kafka), kgo.ConsumerGroup("g"), kgo.ConsumeTopics("clicks"), kgo.DisableAutoCommit(),
+	c, err := kgo.NewClient(kgo.SeedBrokers(s.Kafka), kgo.ConsumerGroup("g"), kgo.ConsumeTopics("clicks"), kgo.DisableAutoCommit(),
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.MetadataMinAge(100*time.Millisecond))
 	if err != nil {
 		t.Fatal(err)
@@ -120,7 +122,7 @@ func readClicks(t *testing.T, s *server, records int) {
 func backUpThree(t *testing.T) (archive string, was []string) {
 	t.Helper()
 	old := cluster(t, 3, "--partitions", "4")
-	sql(t, old[0].grpc, `CREATE STREAM clicks (who TEXT, n BIGINT) WITH (format = 'json', key = 'who');
+	sql(t, old[0].GRPC, `CREATE STREAM clicks (who TEXT, n BIGINT) WITH (format = 'json', key = 'who');
 		CREATE TABLE accounts (id BIGINT GENERATED ALWAYS AS IDENTITY PRIMARY KEY, name TEXT, note TEXT);
 		CREATE TABLE notes (id BIGINT, note TEXT, size BIGINT GENERATED ALWAYS AS (length(note)) STORED); INSERT INTO notes VALUES (1, 'a'), (2, 'b'); ALTER TABLE notes ADD CONSTRAINT pk PRIMARY KEY (id);
 		CREATE MATERIALIZED VIEW totals AS SELECT who, count(*) AS clicks, sum(n) AS total FROM clicks GROUP BY who;
@@ -132,23 +134,20 @@ func backUpThree(t *testing.T) (archive string, was []string) {
 	readClicks(t, old[1], 300)
 	was = contents(t, old[0])
 	archive = filepath.Join(t.TempDir(), "archive")
-	succeeds(t, "backup", archive, "--addr", old[2].grpc)
-	sql(t, old[0].grpc, "INSERT INTO clicks VALUES ('late', 1); DELETE FROM accounts; DROP MATERIALIZED VIEW totals CASCADE")
+	succeeds(t, "backup", archive, "--addr", old[2].GRPC)
+	sql(t, old[0].GRPC, "INSERT INTO clicks VALUES ('late', 1); DELETE FROM accounts; DROP MATERIALIZED VIEW totals CASCADE")
 	for _, s := range old {
-		s.kill()
+		s.Kill()
 	}
 	return archive, was
 }
 
 // restoreTwo makes two nodes of an archive, side by side, and starts them.
-func restoreTwo(t *testing.T, archive string) []*server {
+func restoreTwo(t *testing.T, archive string) []*process.Node {
 	t.Helper()
-	two := []*server{{t: t, name: "a", dir: filepath.Join(t.TempDir(), "a")}, {t: t, name: "b", dir: filepath.Join(t.TempDir(), "b")}}
-	for _, s := range two {
-		s.gossip = reserve(t)
-	}
+	two := []*process.Node{prepare(t, "a"), prepare(t, "b")}
 	restore := func(i int) []string {
-		return []string{"restore", archive, "--data", two[i].dir, "--node", fmt.Sprint(i + 1), "--of", "2", "--peers", two[0].gossip + "," + two[1].gossip}
+		return []string{"restore", archive, "--data", two[i].Dir, "--node", fmt.Sprint(i + 1), "--of", "2", "--peers", two[0].Gossip + "," + two[1].Gossip}
 	}
 	var wg sync.WaitGroup
 	results := make([]result, 2)
@@ -165,10 +164,10 @@ func restoreTwo(t *testing.T, archive string) []*server {
 		t.Fatalf("a folder with data is taken: exit %d, %s", r.code, r.err)
 	}
 	for _, s := range two {
-		s.startLater()
+		s.Launch()
 	}
 	for _, s := range two {
-		s.awaitReady()
+		s.AwaitReady()
 	}
 	return two
 }

@@ -13,6 +13,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/millrace/millrace/test/kit/process"
 )
 
 // What receivers need to be told lies in the data folder, which is for its owner alone; passwords lie nowhere.
@@ -23,7 +25,7 @@ const markedPassword, markedKey = "tulip7", "daisy7"
 func TestNoSecretTold(t *testing.T) {
 	t.Parallel()
 	s := serve(t, "secrets", "--log-level", "debug", "--pprof")
-	boss, err := pgx.Connect(t.Context(), "postgres://me@"+s.pg+"/x?sslmode=disable")
+	boss, err := pgx.Connect(t.Context(), "postgres://me@"+s.PG+"/x?sslmode=disable")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -31,7 +33,7 @@ func TestNoSecretTold(t *testing.T) {
 	t.Run("answers to logins", func(t *testing.T) { loginsHaveNoSecret(t, s) })
 	t.Run("metrics and profiles", func(t *testing.T) { pagesHaveNoSecret(t, s, boss) })
 	t.Run("tables and the audit", func(t *testing.T) { tablesHaveNoSecret(t, boss) })
-	s.stop()
+	s.StopCleanly()
 	t.Run("the log and the data folder", func(t *testing.T) { filesHaveNoPassword(t, s) })
 }
 
@@ -69,7 +71,7 @@ func errorsHaveNoSecret(t *testing.T, boss *pgx.Conn) {
 		{text: "CREATE RECEIVER chat WITH (type = 'slack', url = 'http://127.0.0.1:1/services/daisy7')"},
 	} {
 		_, err := boss.Exec(t.Context(), st.text, st.args...)
-		if state := pgState(err); err == nil && st.state != "" || err != nil && state != st.state {
+		if state := process.SQLState(err); err == nil && st.state != "" || err != nil && state != st.state {
 			t.Errorf("%s: %v", st.text, err)
 		}
 		if e := (*pgconn.PgError)(nil); errors.As(err, &e) {
@@ -79,9 +81,9 @@ func errorsHaveNoSecret(t *testing.T, boss *pgx.Conn) {
 }
 
 // askPage returns a page of the node, whatever its status.
-func askPage(t *testing.T, s *server, path string, header ...string) string {
+func askPage(t *testing.T, s *process.Node, path string, header ...string) string {
 	t.Helper()
-	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+s.http+path, nil)
+	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+s.HTTP+path, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -101,7 +103,7 @@ func askPage(t *testing.T, s *server, path string, header ...string) string {
 	return string(body)
 }
 
-func loginsHaveNoSecret(t *testing.T, s *server) {
+func loginsHaveNoSecret(t *testing.T, s *process.Node) {
 	tells(t, "a login in the URL", askPage(t, s, "/query?u=nobody&p=tulip7&q=SHOW"))
 	for _, h := range []string{"Bearer mrt_tulip7", "Basic tulip7", "tulip7", "ApiKey tulip7", "Token nobody:tulip7"} {
 		tells(t, "a login by "+h, askPage(t, s, "/metrics", "Authorization: "+h))
@@ -109,7 +111,7 @@ func loginsHaveNoSecret(t *testing.T, s *server) {
 	tells(t, "a login by a cookie", askPage(t, s, "/metrics", "Cookie: millrace=tulip7"))
 }
 
-func pagesHaveNoSecret(t *testing.T, s *server, boss *pgx.Conn) {
+func pagesHaveNoSecret(t *testing.T, s *process.Node, boss *pgx.Conn) {
 	if _, err := boss.Exec(t.Context(), "CREATE ROLE eye LOGIN PASSWORD 'eye'"); err != nil {
 		t.Fatal(err)
 	}
@@ -133,7 +135,7 @@ func tablesHaveNoSecret(t *testing.T, boss *pgx.Conn) {
 				all.Write(append(v, ' '))
 			}
 		}
-		if err := rows.Err(); err != nil && pgState(err) != "42P01" { // the audit is made a moment later
+		if err := rows.Err(); err != nil && process.SQLState(err) != "42P01" { // the audit is made a moment later
 			t.Fatalf("%s: %v", query, err)
 		}
 		return all.String()
@@ -153,11 +155,11 @@ func tablesHaveNoSecret(t *testing.T, boss *pgx.Conn) {
 	}
 }
 
-func filesHaveNoPassword(t *testing.T, s *server) {
-	if tells(t, "the log", s.log.buf.String()); s.log.buf.Len() == 0 {
+func filesHaveNoPassword(t *testing.T, s *process.Node) {
+	if tells(t, "the log", s.LastLog()); s.LastLog() == "" {
 		t.Error("nothing was logged")
 	}
-	if err := filepath.WalkDir(s.dir, func(path string, d fs.DirEntry, err error) error {
+	if err := filepath.WalkDir(s.Dir, func(path string, d fs.DirEntry, err error) error {
 		if err != nil || !d.Type().IsRegular() {
 			return err
 		}

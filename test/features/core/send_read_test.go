@@ -73,7 +73,7 @@ var tickForm = regexp.MustCompile(`tick"?[: ](\d+)`)
 func TestSendAndRead(t *testing.T) {
 	t.Parallel()
 	s := serve(t, "solo", "--max-record", "1MiB")
-	at := s.grpc
+	at := s.GRPC
 
 	t.Run("result line", func(t *testing.T) { resultLine(t, at) })
 	t.Run("malformed lines", func(t *testing.T) { malformedLines(t, at) })
@@ -87,8 +87,8 @@ func TestSendAndRead(t *testing.T) {
 	t.Run("timeout", func(t *testing.T) { sendTimeout(t, s) })
 }
 
-func sendTimeout(t *testing.T, s *server) {
-	at := s.grpc
+func sendTimeout(t *testing.T, s *process.Node) {
+	at := s.GRPC
 	// A node that is stopped takes nothing: send gives up in time and names the lines.
 	sql(t, at, "CREATE STREAM slow (a BIGINT)")
 	in, feed, err := os.Pipe()
@@ -110,8 +110,8 @@ func sendTimeout(t *testing.T, s *server) {
 		}
 		return ""
 	})
-	s.hang()
-	defer s.resume()
+	s.Pause()
+	defer s.Resume()
 	fmt.Fprintln(feed, `{"a":2}`)
 	fmt.Fprintln(feed, `{"a":3}`)
 	feed.Close()

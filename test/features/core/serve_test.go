@@ -69,7 +69,7 @@ func TestServe(t *testing.T) {
 }
 
 // readyLine: a node prints one line once it is ready, and its folder belongs to its cluster.
-func readyLine(t *testing.T, s *server) {
+func readyLine(t *testing.T, s *process.Node) {
 	dir := filepath.Join(t.TempDir(), "other")
 	cmd := exec.Command(process.Binary(t), "serve", "--data", dir, "--name", "o", "--listen", "127.0.0.1:0", "--gossip", "127.0.0.1:0", "--http", "127.0.0.1:0")
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
@@ -103,8 +103,8 @@ func readyLine(t *testing.T, s *server) {
 		t.Errorf("stdout has more than the ready line: %q", rest)
 	}
 	// The folder belongs to another cluster now.
-	id := status(t, s.grpc).Cluster
-	r := cli(t, nil, "serve", "--data", dir, "--name", "o", "--listen", "127.0.0.1:0", "--gossip", "127.0.0.1:0", "--http", "127.0.0.1:0", "--join", s.gossip)
+	id := status(t, s.GRPC).Cluster
+	r := cli(t, nil, "serve", "--data", dir, "--name", "o", "--listen", "127.0.0.1:0", "--gossip", "127.0.0.1:0", "--http", "127.0.0.1:0", "--join", s.Gossip)
 	refused(t, r, 1, id)
 	if ids := regexp.MustCompile(`[0-9a-f]{32}`).FindAllString(r.err, -1); len(ids) != 2 || ids[0] == ids[1] {
 		t.Errorf("%q doesn't name both clusters", r.err)
@@ -112,25 +112,25 @@ func readyLine(t *testing.T, s *server) {
 }
 
 // healthPages: what load balancers and Prometheus ask for; profiles are there only with --pprof.
-func healthPages(t *testing.T, s *server) {
+func healthPages(t *testing.T, s *process.Node) {
 	for _, path := range []string{"/healthz", "/readyz"} {
-		if code, body := httpGet(s.http, path); code != 200 {
+		if code, body := httpGet(s.HTTP, path); code != 200 {
 			t.Errorf("%s: %d %q", path, code, body)
 		}
 	}
-	if code, body := httpGet(s.http, "/metrics"); code != 200 || !strings.Contains(body, "# TYPE millrace_") {
+	if code, body := httpGet(s.HTTP, "/metrics"); code != 200 || !strings.Contains(body, "# TYPE millrace_") {
 		t.Errorf("/metrics: %d %.200q", code, body)
 	}
-	if code, _ := httpGet(s.http, "/debug/pprof/"); code != 404 {
+	if code, _ := httpGet(s.HTTP, "/debug/pprof/"); code != 404 {
 		t.Errorf("/debug/pprof/ without --pprof: %d", code)
 	}
 }
 
 // notReadyBefore: a node that looks for its cluster lives, says what it waits for, and prints nothing.
-func notReadyBefore(t *testing.T, s *server) {
-	addr := reserve(t)
+func notReadyBefore(t *testing.T, s *process.Node) {
+	addr := process.Address(t)
 	cmd := exec.Command(process.Binary(t), "serve", "--data", filepath.Join(t.TempDir(), "w"), "--listen", "127.0.0.1:0", "--gossip", "127.0.0.1:0",
-		"--http", addr, "--join", reserve(t))
+		"--http", addr, "--join", process.Address(t))
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	var out lockedBuffer
 	cmd.Stdout = &out
@@ -158,14 +158,14 @@ func notReadyBefore(t *testing.T, s *server) {
 }
 
 // refusedStarts: a start that can't work ends with one line that names what is wrong.
-func refusedStarts(t *testing.T, s *server) {
+func refusedStarts(t *testing.T, s *process.Node) {
 	free := []string{"--listen", "127.0.0.1:0", "--gossip", "127.0.0.1:0", "--http", "127.0.0.1:0", "--pg", "127.0.0.1:0", "--kafka", "127.0.0.1:0"}
 	start := func(args ...string) result {
 		return cli(t, nil, append(append([]string{"serve", "--data", filepath.Join(t.TempDir(), "x")}, free...), args...)...)
 	}
-	refused(t, start("--name", "solo", "--join", s.gossip), 1, `"solo"`)
-	refusedInOneLine(t, start("--listen", s.grpc), 1, s.grpc)
-	refusedInOneLine(t, start("--data", s.dir), 1, s.dir)
+	refused(t, start("--name", "solo", "--join", s.Gossip), 1, `"solo"`)
+	refusedInOneLine(t, start("--listen", s.GRPC), 1, s.GRPC)
+	refusedInOneLine(t, start("--data", s.Dir), 1, s.Dir)
 	refusedInOneLine(t, start("--listen", "nonsense"), 2, "nonsense")
 	refusedInOneLine(t, start("--partitions", "0"), 2, "--partitions")
 	refusedInOneLine(t, start("--replicas", "0"), 2, "--replicas")
@@ -174,22 +174,22 @@ func refusedStarts(t *testing.T, s *server) {
 }
 
 // configFile: a flag wins over the file.
-func configFile(t *testing.T, s *server) {
+func configFile(t *testing.T, s *process.Node) {
 	f := filepath.Join(t.TempDir(), "m.toml")
 	if err := os.WriteFile(f, []byte("partitions = 3\nname = \"from-file\"\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	o := serve(t, "flag-wins", "--config", f)
-	st := status(t, o.grpc)
+	st := status(t, o.GRPC)
 	if len(st.Partitions) != 3 || st.Nodes[0].Name != "flag-wins" {
 		t.Errorf("%+v", st)
 	}
-	o.stop()
+	o.StopCleanly()
 }
 
 // clusterStatusKeys: keys of "cluster status --json" and their order are a contract.
-func clusterStatusKeys(t *testing.T, s *server) {
-	r := cli(t, nil, "cluster", "status", "--addr", s.grpc, "--json")
+func clusterStatusKeys(t *testing.T, s *process.Node) {
+	r := cli(t, nil, "cluster", "status", "--addr", s.GRPC, "--json")
 	if r.code != 0 || strings.Count(r.out, "\n") != 1 {
 		t.Fatalf("%+v", r)
 	}
@@ -206,19 +206,19 @@ func clusterStatusKeys(t *testing.T, s *server) {
 	}
 	keysAre(t, string(nodes[0]), "name", "grpc", "gossip", "http", "zone", "state", "voter", "replicas", "primaries", "pg")
 	keysAre(t, string(parts[0]), "id", "epoch", "primary", "replicas", "in_sync", "end_bytes")
-	want := fmt.Sprintf(`{"name":"solo","grpc":%q,"gossip":%q,"http":%q,"zone":"z1","state":"alive","voter":true,"replicas":8,"primaries":8,"pg":%q}`, s.grpc, s.gossip, s.http, s.pg)
+	want := fmt.Sprintf(`{"name":"solo","grpc":%q,"gossip":%q,"http":%q,"zone":"z1","state":"alive","voter":true,"replicas":8,"primaries":8,"pg":%q}`, s.GRPC, s.Gossip, s.HTTP, s.PG)
 	if string(nodes[0]) != want {
 		t.Errorf("node\n%s, want\n%s", nodes[0], want)
 	}
 	// A smaller cluster than --replicas says so.
-	if text := cli(t, nil, "cluster", "status", "--addr", s.grpc); text.code != 0 || !strings.Contains(text.out, "1 of 3 replicas") {
+	if text := cli(t, nil, "cluster", "status", "--addr", s.GRPC); text.code != 0 || !strings.Contains(text.out, "1 of 3 replicas") {
 		t.Errorf("%+v", text)
 	}
 }
 
 // exitCodes: 2 for wrong usage, 1 for what the cluster refuses.
-func exitCodes(t *testing.T, s *server) {
-	at := []string{"--addr", s.grpc}
+func exitCodes(t *testing.T, s *process.Node) {
+	at := []string{"--addr", s.GRPC}
 	run := func(args ...string) result { return cli(t, nil, append(args, at...)...) }
 	refusedInOneLine(t, cli(t, nil, "nonsense"), 2, "nonsense")
 	refusedInOneLine(t, run("send"), 2)
@@ -232,9 +232,9 @@ func exitCodes(t *testing.T, s *server) {
 	refusedInOneLine(t, run("cluster", "drain", "nobody"), 1, "nobody")
 	refusedInOneLine(t, run("cluster", "remove", "nobody"), 1, "nobody")
 	refusedInOneLine(t, run("cluster", "remove", "solo"), 1, "solo", "--force")
-	refusedInOneLine(t, cli(t, nil, "sql", "--addr", reserve(t), "-c", "SELECT 1"), 1, "refused")
+	refusedInOneLine(t, cli(t, nil, "sql", "--addr", process.Address(t), "-c", "SELECT 1"), 1, "refused")
 	// The second of two addresses answers, given in either way.
-	for _, two := range [][]string{{"--addr", reserve(t) + "," + s.grpc}, {"--addr", reserve(t), "--addr", s.grpc}} {
+	for _, two := range [][]string{{"--addr", process.Address(t) + "," + s.GRPC}, {"--addr", process.Address(t), "--addr", s.GRPC}} {
 		if r := cli(t, nil, append([]string{"sql", "--format", "csv", "-c", "SELECT 1 AS a"}, two...)...); r.code != 0 || r.out != "a\n1\n" {
 			t.Errorf("%v: %+v", two, r)
 		}
@@ -242,12 +242,12 @@ func exitCodes(t *testing.T, s *server) {
 }
 
 // restartOfOne: a folder of a cluster ignores --join.
-func restartOfOne(t *testing.T, s *server) {
-	before := status(t, s.grpc)
-	s.stop()
-	s.extra = append(s.extra, "--join", reserve(t)) // a folder of the cluster ignores it
-	s.start()
-	after := status(t, s.grpc)
+func restartOfOne(t *testing.T, s *process.Node) {
+	before := status(t, s.GRPC)
+	s.StopCleanly()
+	s.Args = append(s.Args, "--join", process.Address(t)) // a folder of the cluster ignores it
+	s.Restart()
+	after := status(t, s.GRPC)
 	if before.Cluster != after.Cluster || len(after.Nodes) != 1 || after.Nodes[0].Name != "solo" {
 		t.Errorf("before %+v, after %+v", before, after)
 	}

@@ -12,7 +12,7 @@ import (
 func TestSQLCommand(t *testing.T) {
 	t.Parallel()
 	s := serve(t, "solo")
-	at := s.grpc
+	at := s.GRPC
 	sql(t, at, `CREATE STREAM types (id TEXT, n BIGINT, d DOUBLE PRECISION, x NUMERIC, b BYTEA, at TIMESTAMPTZ, i INTERVAL, j JSONB, o BOOLEAN) WITH (format = 'json', key = 'id')`)
 	sends(t, at, "types",
 		`{"id":"a","n":9223372036854775807,"d":"NaN","x":123456789012345678901234567890.50,"b":"\\x00ff","at":"2026-01-01T12:00:01.000001Z","i":"1 mon 2 days 03:04:05.5","j":{"z":1,"a":[1,null]},"o":true}`,

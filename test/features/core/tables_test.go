@@ -12,12 +12,14 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+
+	"github.com/millrace/millrace/test/kit/process"
 )
 
 func TestTables(t *testing.T) {
 	t.Parallel()
 	s := serve(t, "tables")
-	a := s.grpc
+	a := s.GRPC
 	answer(t, a, "json", `CREATE TABLE airports (code TEXT PRIMARY KEY, city TEXT NOT NULL, runways BIGINT);
 		INSERT INTO airports VALUES ('JFK', 'New York', 4), ('LGA', 'New York', 2), ('SFO', 'San Francisco', 4)`)
 	all := `SELECT * FROM airports ORDER BY code`
@@ -51,7 +53,7 @@ func TestTables(t *testing.T) {
 
 func TestTableKeyOfSeveralColumns(t *testing.T) {
 	t.Parallel()
-	a := serve(t, "table-keys").grpc
+	a := serve(t, "table-keys").GRPC
 	answer(t, a, "json", `CREATE TABLE seats (flight BIGINT, seat TEXT, at TIMESTAMPTZ, who TEXT, PRIMARY KEY (seat, flight));
 		INSERT INTO seats (flight, seat, who) VALUES (1, '1A', 'Ann'), (1, '1B', 'Bob'), (2, '1A', 'Cy')`)
 	fails(t, a, `INSERT INTO seats (flight, seat) VALUES (1, '1A')`, "(seat, flight)=(1A, 1) already exists")
@@ -68,16 +70,16 @@ func TestTableKeyOfSeveralColumns(t *testing.T) {
 func TestTableStatementsExclude(t *testing.T) {
 	t.Parallel()
 	nodes := cluster(t, 3)
-	answer(t, nodes[0].grpc, "json", `CREATE TABLE counters (name TEXT PRIMARY KEY, n BIGINT); INSERT INTO counters VALUES ('x', 0)`)
+	answer(t, nodes[0].GRPC, "json", `CREATE TABLE counters (name TEXT PRIMARY KEY, n BIGINT); INSERT INTO counters VALUES ('x', 0)`)
 	var mu sync.Mutex
 	added, unknown, inserted := 0, 0, map[int]int{}
 	var wg sync.WaitGroup
 	for w := range 6 {
-		addr := nodes[w%2].grpc // the third one dies
+		addr := nodes[w%2].GRPC // the third one dies
 		wg.Go(func() {
 			for i := range 12 {
 				if w == 0 && i == 3 {
-					nodes[2].kill()
+					nodes[2].Kill()
 				}
 				r := cli(t, nil, "sql", "--addr", addr, "-c", "UPDATE counters SET n = n + 1 WHERE name = 'x'")
 				mu.Lock()
@@ -107,7 +109,7 @@ func TestTableStatementsExclude(t *testing.T) {
 	}
 	deadline := time.Now().Add(60 * time.Second)
 	for {
-		got, err := one(t, nodes[0].grpc, "SELECT n FROM counters WHERE name = 'x'")["n"].(json.Number).Int64()
+		got, err := one(t, nodes[0].GRPC, "SELECT n FROM counters WHERE name = 'x'")["n"].(json.Number).Int64()
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -129,21 +131,21 @@ func TestTableStatementsExclude(t *testing.T) {
 func TestTableStatementAfterKill(t *testing.T) {
 	t.Parallel()
 	s := serve(t, "tables")
-	answer(t, s.grpc, "json", `CREATE TABLE counters (name TEXT PRIMARY KEY, n BIGINT)`)
+	answer(t, s.GRPC, "json", `CREATE TABLE counters (name TEXT PRIMARY KEY, n BIGINT)`)
 	for i := range 5 {
-		answer(t, s.grpc, "json", fmt.Sprintf(`INSERT INTO counters SELECT 'filler %d of ' || g, g FROM generate_series(1, 20000) AS x(g)`, i))
+		answer(t, s.GRPC, "json", fmt.Sprintf(`INSERT INTO counters SELECT 'filler %d of ' || g, g FROM generate_series(1, 20000) AS x(g)`, i))
 	}
-	answer(t, s.grpc, "json", `INSERT INTO counters VALUES ('x', 0)`)
+	answer(t, s.GRPC, "json", `INSERT INTO counters VALUES ('x', 0)`)
 	const rounds = 3
 	for i := range rounds {
-		s.kill()
-		if err := os.RemoveAll(filepath.Join(s.dir, "state")); err != nil {
+		s.Kill()
+		if err := os.RemoveAll(filepath.Join(s.Dir, "state")); err != nil {
 			t.Fatal(err)
 		}
-		s.start()
-		answer(t, s.grpc, "json", `UPDATE counters SET n = n + 1 WHERE name = 'x'`)
-		answer(t, s.grpc, "json", `DELETE FROM counters WHERE n < 0`)
-		answers(t, s.grpc, `SELECT n FROM counters WHERE name = 'x'`, fmt.Sprintf(`{"n":%d}`, i+1))
+		s.Restart()
+		answer(t, s.GRPC, "json", `UPDATE counters SET n = n + 1 WHERE name = 'x'`)
+		answer(t, s.GRPC, "json", `DELETE FROM counters WHERE n < 0`)
+		answers(t, s.GRPC, `SELECT n FROM counters WHERE name = 'x'`, fmt.Sprintf(`{"n":%d}`, i+1))
 	}
 }
 
@@ -158,14 +160,14 @@ func TestTableReturning(t *testing.T) {
 		t.Helper()
 		rows, err := c.Query(t.Context(), sql, args...)
 		if err != nil {
-			return pgState(err)
+			return process.SQLState(err)
 		}
 		all, err := pgx.CollectRows(rows, func(r pgx.CollectableRow) (string, error) {
 			v, err := r.Values()
 			return fmt.Sprint(v), err
 		})
 		if err != nil {
-			return pgState(err)
+			return process.SQLState(err)
 		}
 		return rows.CommandTag().String() + strings.Join(all, "")
 	}
@@ -214,10 +216,10 @@ func TestTableReturning(t *testing.T) {
 	if err := in("COPY stock (item) FROM STDIN", "a\nb\n"); err != nil {
 		t.Error(err)
 	}
-	if err := in("COPY stock (item, n) FROM STDIN", "c\t1\na\t1\n"); pgState(err) != "23505" {
+	if err := in("COPY stock (item, n) FROM STDIN", "c\t1\na\t1\n"); process.SQLState(err) != "23505" {
 		t.Errorf("a key that exists: %v", err)
 	}
-	if err := in("COPY stock (item, n) FROM STDIN", "c\t\\N\n"); pgState(err) != "23502" {
+	if err := in("COPY stock (item, n) FROM STDIN", "c\t\\N\n"); process.SQLState(err) != "23502" {
 		t.Errorf("NULL where none may be: %v", err)
 	}
 	tx, err := c.Begin(t.Context())
@@ -234,8 +236,8 @@ func TestTableReturning(t *testing.T) {
 		t.Errorf("%s, want %s", g, want)
 	}
 	// gRPC's statements return rows as well, and streams have defaults too.
-	answers(t, s.grpc, `DELETE FROM stock WHERE item = 'd' RETURNING item, n + 1 AS next`, `{"item":"d","next":5}`)
-	answers(t, s.grpc, `CREATE STREAM log (what TEXT DEFAULT 'x', n BIGINT); INSERT INTO log (n) VALUES (1), (2) RETURNING n, what`,
+	answers(t, s.GRPC, `DELETE FROM stock WHERE item = 'd' RETURNING item, n + 1 AS next`, `{"item":"d","next":5}`)
+	answers(t, s.GRPC, `CREATE STREAM log (what TEXT DEFAULT 'x', n BIGINT); INSERT INTO log (n) VALUES (1), (2) RETURNING n, what`,
 		`{"n":1,"what":"x"}`, `{"n":2,"what":"x"}`)
 }
 
@@ -267,11 +269,11 @@ func TestStatementsWhilePartitionsMove(t *testing.T) {
 		}
 	}()
 	for i := range 2 {
-		serve(t, fmt.Sprint("moves", i+2), "--join", first.gossip)
+		serve(t, fmt.Sprint("moves", i+2), "--join", first.Gossip)
 	}
 	waitInSync(t, first, 3)
 	joined.Store(true)
 	rounds := <-done
-	answers(t, first.grpc, `SELECT count(*) AS rows, min(n) AS least, max(n) AS most FROM counters`, fmt.Sprintf(`{"rows":50,"least":%d,"most":%d}`, rounds, rounds))
-	answers(t, first.grpc, `SELECT count(*) AS n FROM events`, fmt.Sprintf(`{"n":%d}`, 10*rounds))
+	answers(t, first.GRPC, `SELECT count(*) AS rows, min(n) AS least, max(n) AS most FROM counters`, fmt.Sprintf(`{"rows":50,"least":%d,"most":%d}`, rounds, rounds))
+	answers(t, first.GRPC, `SELECT count(*) AS n FROM events`, fmt.Sprintf(`{"n":%d}`, 10*rounds))
 }

@@ -18,43 +18,43 @@ import (
 func TestThreeNodes(t *testing.T) {
 	t.Parallel()
 	servers := cluster(t, 3)
-	addrs := servers[0].grpc + "," + servers[1].grpc + "," + servers[2].grpc
+	addrs := servers[0].GRPC + "," + servers[1].GRPC + "," + servers[2].GRPC
 
 	t.Run("plain clients", func(t *testing.T) { plainClients(t, servers) })
-	t.Run("errors", func(t *testing.T) { errorsSayWhy(t, servers[1].grpc) })
-	t.Run("dead letters", func(t *testing.T) { deadLetters(t, servers[2].grpc) })
+	t.Run("errors", func(t *testing.T) { errorsSayWhy(t, servers[1].GRPC) })
+	t.Run("dead letters", func(t *testing.T) { deadLetters(t, servers[2].GRPC) })
 	t.Run("subscribe", func(t *testing.T) { subscribing(t, servers) })
 	t.Run("names made anew", func(t *testing.T) { madeAnew(t, servers) })
 	t.Run("transactions", func(t *testing.T) { transactionsOverPartitions(t, servers) })
 	t.Run("one row", func(t *testing.T) { oneRowStatements(t, servers[1]) })
-	t.Run("keys", func(t *testing.T) { keysHold(t, []string{servers[0].pg, servers[1].pg, servers[2].pg}) })
-	t.Run("serializable", func(t *testing.T) { serializable(t, []string{servers[0].pg, servers[1].pg}) })
+	t.Run("keys", func(t *testing.T) { keysHold(t, []string{servers[0].PG, servers[1].PG, servers[2].PG}) })
+	t.Run("serializable", func(t *testing.T) { serializable(t, []string{servers[0].PG, servers[1].PG}) })
 	t.Run("notifications", func(t *testing.T) { notificationsOfAll(t, servers) })
 	t.Run("nodes die", func(t *testing.T) { nodesDie(t, servers, addrs) })
 	t.Run("drain and remove", func(t *testing.T) { drainAndRemove(t, servers, addrs) })
 	t.Run("cut off", func(t *testing.T) {
 		// Without a majority there are no new ticks: a node says so, and doesn't make up an answer or wait for ever.
-		servers[0].kill()
-		servers[1].kill()
+		servers[0].Kill()
+		servers[1].Kill()
 		eventually(t, func() string {
-			if code, body := httpGet(servers[2].http, "/readyz"); code != 503 {
+			if code, body := httpGet(servers[2].HTTP, "/readyz"); code != 503 {
 				return fmt.Sprintf("/readyz: %d %s", code, body)
 			}
 			return ""
 		})
-		if code, body := httpGet(servers[2].http, "/healthz"); code != 200 {
+		if code, body := httpGet(servers[2].HTTP, "/healthz"); code != 200 {
 			t.Errorf("/healthz: %d %s", code, body)
 		}
-		fails(t, servers[2].grpc, "SET max_staleness = '1s'; SELECT count(*) FROM deaths", "max_staleness")
+		fails(t, servers[2].GRPC, "SET max_staleness = '1s'; SELECT count(*) FROM deaths", "max_staleness")
 	})
 }
 
 // madeAnew makes a view of one name again and again through a node, and reads it at once through the others with the tick that the
 // statement's answer had: a node that lags must not take it for the one before.
-func madeAnew(t *testing.T, servers []*server) {
+func madeAnew(t *testing.T, servers []*process.Node) {
 	var clients []*client.Client
 	for _, s := range servers {
-		c, err := client.Dial(t.Context(), []string{s.grpc})
+		c, err := client.Dial(t.Context(), []string{s.GRPC})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -206,19 +206,19 @@ func (f *follower) awaits(want string) {
 	}
 }
 
-func subscribing(t *testing.T, servers []*server) {
-	at := servers[0].grpc
+func subscribing(t *testing.T, servers []*process.Node) {
+	at := servers[0].GRPC
 	sql(t, at, "CREATE STREAM subs (a BIGINT, k TEXT) WITH (key = 'k'); CREATE MATERIALIZED VIEW subv AS SELECT k, count(*) AS n FROM subs GROUP BY k")
 	sends(t, at, "subs", `{"k":"a"}`, `{"k":"b"}`, `{"k":"a"}`)
 	answers(t, at, "SELECT count(*) AS n FROM subv", `{"n":2}`) // else the subscription may begin before them
-	f := follow(t, servers[1].grpc, "subv")
+	f := follow(t, servers[1].GRPC, "subv")
 	f.awaits("{\"k\":\"a\",\"n\":2}\n{\"k\":\"b\",\"n\":1}\n")
 	f.mu.Lock()
 	if f.lines-f.progress != 2 {
 		t.Errorf("the first rows took %d lines, not 2", f.lines-f.progress)
 	}
 	f.mu.Unlock()
-	sends(t, servers[2].grpc, "subs", `{"k":"a"}`, `{"k":"c"}`)
+	sends(t, servers[2].GRPC, "subs", `{"k":"a"}`, `{"k":"c"}`)
 	f.awaits("{\"k\":\"a\",\"n\":3}\n{\"k\":\"b\",\"n\":1}\n{\"k\":\"c\",\"n\":1}\n")
 	f.mu.Lock()
 	before := f.progress
@@ -269,7 +269,7 @@ func subscribing(t *testing.T, servers []*server) {
 
 // nodesDie kills one node and stops another while records are sent and a view is followed through them: no client
 // notices, nothing is lost or there twice, and the order per key is kept.
-func nodesDie(t *testing.T, servers []*server, addrs string) {
+func nodesDie(t *testing.T, servers []*process.Node, addrs string) {
 	sql(t, addrs, `CREATE STREAM deaths (n BIGINT, k TEXT) WITH (key = 'k');
 		CREATE MATERIALIZED VIEW deathsv AS SELECT k, count(*) AS c, sum(n) AS s FROM deaths GROUP BY k`)
 	const n = 24_000
@@ -277,7 +277,7 @@ func nodesDie(t *testing.T, servers []*server, addrs string) {
 	for i := range n {
 		fmt.Fprintf(&in, "{\"n\":%d,\"k\":\"k%d\"}\n", i, i%7)
 	}
-	reversed := servers[2].grpc + "," + servers[0].grpc + "," + servers[1].grpc
+	reversed := servers[2].GRPC + "," + servers[0].GRPC + "," + servers[1].GRPC
 	f := follow(t, reversed, "deathsv")
 	sent := make(chan result, 1)
 	go func() {
@@ -293,16 +293,14 @@ func nodesDie(t *testing.T, servers []*server, addrs string) {
 		})
 	}
 	arrives(1000)
-	servers[2].kill() // the follower's
+	servers[2].Kill() // the follower's
 	arrives(6000)     // appends go on without it
-	servers[2].start()
+	servers[2].Restart()
 	waitInSync(t, servers[0], 3)
 	stopped := servers[0] // the sender's
-	if err := stopped.cmd.Process.Signal(syscall.SIGTERM); err != nil {
-		t.Fatal(err)
-	}
+	stopped.Signal(syscall.SIGTERM)
 	for said := ""; ; {
-		code, body := httpGet(stopped.http, "/readyz")
+		code, body := httpGet(stopped.HTTP, "/readyz")
 		if code == 0 {
 			break // it is gone
 		}
@@ -312,8 +310,7 @@ func nodesDie(t *testing.T, servers []*server, addrs string) {
 			t.Error("/readyz is 200 again while the node stops")
 		}
 	}
-	<-stopped.exited
-	if c := stopped.cmd.ProcessState.ExitCode(); c != 0 {
+	if c := stopped.AwaitExit(); c != 0 {
 		t.Errorf("SIGTERM: exit %d", c)
 	}
 	select {
@@ -324,7 +321,7 @@ func nodesDie(t *testing.T, servers []*server, addrs string) {
 		var rep sendReport
 		json.Unmarshal([]byte(r.out), &rep)
 		acknowledge(t, rep.Tick)
-		left := servers[1].grpc + "," + servers[2].grpc
+		left := servers[1].GRPC + "," + servers[2].GRPC
 		answers(t, left, "SELECT count(*) AS c, sum(n) AS s, min(n) AS lo, max(n) AS hi FROM deaths",
 			fmt.Sprintf(`{"c":%d,"s":%d,"lo":0,"hi":%d}`, n, n*(n-1)/2, n-1))
 		f.awaits(answer(t, left, "json", "SELECT * FROM deathsv"))
@@ -334,7 +331,7 @@ func nodesDie(t *testing.T, servers []*server, addrs string) {
 		t.Fatal("send doesn't end")
 	}
 	last := map[string]int64{}
-	for _, r := range reads(t, servers[1].grpc, "deaths") {
+	for _, r := range reads(t, servers[1].GRPC, "deaths") {
 		var v struct {
 			N int64
 			K string
@@ -345,13 +342,13 @@ func nodesDie(t *testing.T, servers []*server, addrs string) {
 		}
 		last[v.K] = v.N
 	}
-	stopped.start()
+	stopped.Restart()
 	waitInSync(t, servers[1], 3)
 }
 
 // drainAndRemove adds a fourth node and takes it out again.
-func drainAndRemove(t *testing.T, servers []*server, addrs string) {
-	fourth := serve(t, "n4", "--join", servers[1].gossip)
+func drainAndRemove(t *testing.T, servers []*process.Node, addrs string) {
+	fourth := serve(t, "n4", "--join", servers[1].Gossip)
 	id := status(t, addrs).Cluster
 	state := func() (state string, replicas, primaries int) {
 		for _, n := range status(t, addrs).Nodes {
@@ -379,7 +376,7 @@ func drainAndRemove(t *testing.T, servers []*server, addrs string) {
 		}
 		return ""
 	})
-	before := answer(t, fourth.grpc, "json", "SELECT k, count(*) AS c, sum(n) AS s FROM deaths GROUP BY k ORDER BY k")
+	before := answer(t, fourth.GRPC, "json", "SELECT k, count(*) AS c, sum(n) AS s FROM deaths GROUP BY k ORDER BY k")
 	refusedInOneLine(t, cli(t, nil, "cluster", "remove", "n4", "--addr", addrs), 1, "n4", "--force")
 	r := cli(t, nil, "cluster", "drain", "n4", "--addr", addrs, "--json")
 	if r.code != 0 || r.out != "{\"node\":\"n4\",\"state\":\"drained\"}\n" || r.err == "" {
@@ -392,12 +389,12 @@ func drainAndRemove(t *testing.T, servers []*server, addrs string) {
 		return ""
 	})
 	eventually(t, func() string { // it hears of its state after the leader has said that it is drained
-		if code, body := httpGet(fourth.http, "/readyz"); code != 503 || strings.TrimSpace(body) == "" {
+		if code, body := httpGet(fourth.HTTP, "/readyz"); code != 503 || strings.TrimSpace(body) == "" {
 			return fmt.Sprintf("/readyz of a drained node: %d %q", code, body)
 		}
 		return ""
 	})
-	fourth.stop()
+	fourth.StopCleanly()
 	if r := cli(t, nil, "cluster", "remove", "n4", "--addr", addrs); r.code != 0 {
 		t.Fatalf("remove: %+v", r)
 	}
@@ -408,8 +405,8 @@ func drainAndRemove(t *testing.T, servers []*server, addrs string) {
 		return ""
 	})
 	for _, s := range servers {
-		if got := answer(t, s.grpc, "json", "SELECT k, c, s FROM deathsv ORDER BY k"); got != before {
-			t.Errorf("through %s: %s, want %s", s.name, got, before)
+		if got := answer(t, s.GRPC, "json", "SELECT k, c, s FROM deathsv ORDER BY k"); got != before {
+			t.Errorf("through %s: %s, want %s", s.Name, got, before)
 		}
 	}
 	if after := status(t, addrs); after.Cluster != id {

@@ -26,10 +26,10 @@ func TestMoveToTLS(t *testing.T) {
 		t.Fatal(r)
 	}
 	nodes := cluster(t, 3, "--partitions", "2")
-	sql(t, nodes[0].grpc, "CREATE TABLE kept (id BIGINT PRIMARY KEY)")
+	sql(t, nodes[0].GRPC, "CREATE TABLE kept (id BIGINT PRIMARY KEY)")
 	var addrs []string
 	for _, s := range nodes {
-		addrs = append(addrs, s.grpc)
+		addrs = append(addrs, s.GRPC)
 	}
 	written := 0
 	write := func(c *client.Client) {
@@ -47,10 +47,10 @@ func TestMoveToTLS(t *testing.T) {
 		}
 		t.Cleanup(func() { c.Close() })
 		for i, s := range nodes {
-			s.stop()
+			s.StopCleanly()
 			write(c)
-			s.extra = append([]string{"--join", nodes[(i+1)%len(nodes)].gossip}, flags...)
-			s.start()
+			s.Args = append([]string{"--join", nodes[(i+1)%len(nodes)].Gossip}, flags...)
+			s.Restart()
 			eventually(t, func() string {
 				st, err := c.Cluster().Describe(t.Context())
 				if err != nil {

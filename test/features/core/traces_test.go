@@ -54,14 +54,14 @@ func TestTraces(t *testing.T) {
 	at := httptest.NewServer(got)
 	defer at.Close()
 	s := serve(t, "traced", "--traces", at.URL, "--trace-share", "1")
-	sql(t, s.grpc, "CREATE STREAM readings (device TEXT, celsius BIGINT) WITH (format = 'json')")
-	sql(t, s.grpc, "CREATE MATERIALIZED VIEW warmest AS SELECT device, max(celsius) AS celsius FROM readings GROUP BY device")
+	sql(t, s.GRPC, "CREATE STREAM readings (device TEXT, celsius BIGINT) WITH (format = 'json')")
+	sql(t, s.GRPC, "CREATE MATERIALIZED VIEW warmest AS SELECT device, max(celsius) AS celsius FROM readings GROUP BY device")
 	told := newHook(t, "")
-	sql(t, s.grpc, "CREATE RECEIVER ops WITH (type = 'webhook', url = '"+told.URL+"'); CREATE ALERT hot AS SELECT device AS host FROM warmest WHERE celsius > 20")
-	sql(t, s.grpc, "INSERT INTO readings VALUES ('b', 30)")
+	sql(t, s.GRPC, "CREATE RECEIVER ops WITH (type = 'webhook', url = '"+told.URL+"'); CREATE ALERT hot AS SELECT device AS host FROM warmest WHERE celsius > 20")
+	sql(t, s.GRPC, "INSERT INTO readings VALUES ('b', 30)")
 	told.hears(t, "hot", "b firing") // the alert is followed
 
-	conn, err := grpc.NewClient(s.grpc, grpc.WithTransportCredentials(insecure.NewCredentials()))
+	conn, err := grpc.NewClient(s.GRPC, grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -8,15 +8,16 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/client"
+	"github.com/millrace/millrace/test/kit/process"
 )
 
 // transactionsOverPartitions moves amounts between accounts through every node, and appends to two streams at once, while others read: the totals never change, and no
 // stream is ahead of the other, in the table, in a view and for a subscription.
-func transactionsOverPartitions(t *testing.T, servers []*server) {
+func transactionsOverPartitions(t *testing.T, servers []*process.Node) {
 	const accounts, total = 20, 2000
 	var clients []*client.Client
 	for _, s := range servers {
-		c, err := client.Dial(t.Context(), []string{s.grpc})
+		c, err := client.Dial(t.Context(), []string{s.GRPC})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -101,7 +102,7 @@ func transactionsOverPartitions(t *testing.T, servers []*server) {
 		acknowledge(t, int64(c.SeenTick()))
 	}
 	each := 25 * len(servers)
-	if got := one(t, servers[len(servers)-1].grpc, "SELECT (SELECT count(*) FROM sold) AS sold, (SELECT count(*) FROM paid) AS paid"); fmt.Sprint(got) != fmt.Sprintf("map[paid:%d sold:%d]", each, each) {
+	if got := one(t, servers[len(servers)-1].GRPC, "SELECT (SELECT count(*) FROM sold) AS sold, (SELECT count(*) FROM paid) AS paid"); fmt.Sprint(got) != fmt.Sprintf("map[paid:%d sold:%d]", each, each) {
 		t.Errorf("%v, want %d of each", got, each)
 	}
 }

@@ -6,18 +6,19 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/client"
+	"github.com/millrace/millrace/test/kit/process"
 )
 
 // TestUnwatchedViews: views that nobody looks at take their time while ticks hurry for a subscriber. Who reads one of them sees what the subscriber has seen.
 func TestUnwatchedViews(t *testing.T) {
 	t.Parallel()
 	nodes := cluster(t, 3)
-	answer(t, nodes[0].grpc, "json", `CREATE STREAM events (k BIGINT);
+	answer(t, nodes[0].GRPC, "json", `CREATE STREAM events (k BIGINT);
 		CREATE MATERIALIZED VIEW watched AS SELECT count(*) AS n FROM events;
 		CREATE MATERIALIZED VIEW by_key AS SELECT k, count(*) AS n FROM events GROUP BY k;
 		CREATE MATERIALIZED VIEW unwatched AS SELECT sum(n)::bigint AS n FROM by_key`)
-	dial := func(s *server) *client.Client { // each of its own, or it would ask for the ticks that it has seen
-		c, err := client.Dial(t.Context(), []string{s.grpc})
+	dial := func(s *process.Node) *client.Client { // each of its own, or it would ask for the ticks that it has seen
+		c, err := client.Dial(t.Context(), []string{s.GRPC})
 		if err != nil {
 			t.Fatal(err)
 		}

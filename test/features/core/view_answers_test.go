@@ -37,7 +37,7 @@ var liveOrder = []string{"credits", "debits", "balances", "total", "named", "hot
 func TestLiveViews(t *testing.T) {
 	t.Parallel()
 	nodes := cluster(t, 3)
-	addr := nodes[0].grpc
+	addr := nodes[0].GRPC
 	answer(t, addr, "json", `CREATE STREAM transfers (id BIGINT, src BIGINT, dst BIGINT, amount BIGINT, ts TIMESTAMPTZ, WATERMARK FOR ts AS ts - INTERVAL '4 seconds') WITH (key = 'id');
 		CREATE TABLE accounts (id BIGINT PRIMARY KEY, name TEXT)`)
 	for _, name := range liveOrder {
@@ -56,7 +56,7 @@ func TestLiveViews(t *testing.T) {
 		}
 		sends(t, addr, "transfers", lines...)
 		if round == 2 {
-			nodes[2].kill()
+			nodes[2].Kill()
 		}
 		if round == 3 {
 			answer(t, addr, "json", `UPDATE accounts SET name = 'renamed' WHERE id = 3; DELETE FROM accounts WHERE id = 4`)

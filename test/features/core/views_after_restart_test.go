@@ -10,14 +10,14 @@ import (
 // have stored, as nothing else has it any more.
 func TestViewsOutliveRestart(t *testing.T) {
 	t.Parallel()
-	s := &server{t: t, name: "restart", dir: t.TempDir(), extra: []string{"--partitions", "2"}}
-	s.hasten()
-	s.start()
-	sql(t, s.grpc, `CREATE STREAM s (a BIGINT, filler TEXT) WITH (retention_bytes = 100000);
+	s := prepare(t, "restart", "--partitions", "2")
+	shortenIntervals(t, s)
+	s.Restart()
+	sql(t, s.GRPC, `CREATE STREAM s (a BIGINT, filler TEXT) WITH (retention_bytes = 100000);
 		CREATE MATERIALIZED VIEW v AS SELECT count(*) AS n, sum(a) AS total FROM s`)
 	const n, batches = 20_000, 5
 	for range batches {
-		sql(t, s.grpc, fmt.Sprintf("INSERT INTO s SELECT g, 'text ' || g FROM generate_series(1, %d) AS x(g)", n))
+		sql(t, s.GRPC, fmt.Sprintf("INSERT INTO s SELECT g, 'text ' || g FROM generate_series(1, %d) AS x(g)", n))
 	}
 	c := pgConnect(t, s, "")
 	eventuallyWithin(t, 3*time.Minute, func() string { // logs are cut once views are durable
@@ -31,10 +31,10 @@ func TestViewsOutliveRestart(t *testing.T) {
 		return ""
 	})
 	want := fmt.Sprintf(`{"n":%d,"total":%d}`, batches*n, batches*n*(n+1)/2)
-	answers(t, s.grpc, "SELECT * FROM v", want)
-	for _, end := range []func(){s.stop, s.stop, s.kill} {
+	answers(t, s.GRPC, "SELECT * FROM v", want)
+	for _, end := range []func(){s.StopCleanly, s.StopCleanly, s.Kill} {
 		end()
-		s.start()
-		answers(t, s.grpc, "SELECT * FROM v", want)
+		s.Restart()
+		answers(t, s.GRPC, "SELECT * FROM v", want)
 	}
 }

@@ -89,13 +89,6 @@ func expectGone(t *testing.T, dirs ...string) {
 	}
 }
 
-func expect(t *testing.T, n *process.Node, query, want string) {
-	t.Helper()
-	if got := fmt.Sprint(n.SQL("%s", query)); got != want {
-		t.Errorf("%s: got %.500s, want %.500s", query, got, want)
-	}
-}
-
 // await waits until the text of a result matches a pattern, or no longer does.
 func await(t *testing.T, n *process.Node, query, pattern string, matches bool) {
 	t.Helper()

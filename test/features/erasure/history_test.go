@@ -64,7 +64,7 @@ func TestErasureBelongsToOneHistory(t *testing.T) {
 	expectErasures(first, "0 repeated, 2 skipped", "--erasures=original")
 
 	production.SQL("INSERT INTO s VALUES (3)")
-	expect(t, startRestored(t, backups, takeBackup(t, production, backups)), "SELECT count(*) FROM s, t", "[[6]]")
+	startRestored(t, backups, takeBackup(t, production, backups)).Expect("SELECT count(*) FROM s, t", "[[6]]")
 	expectErasures(first, "0 repeated, 2 skipped")
 	expectErasures(first, "2 repeated, 0 skipped", "--erasures=all")
 	eraseIn(production, "ERASE FROM t WHERE n = 1")
@@ -93,8 +93,8 @@ func TestRestoreRepeatsForeignKeyActions(t *testing.T) {
 	}
 	n.Kill()
 	n = startRestored(t, backups, first)
-	expect(t, n, "SELECT * FROM people, addresses", "[[b 2 b]]")
-	expect(t, n, "SELECT id FROM parcels WHERE address IS NULL", "[[1]]")
+	n.Expect("SELECT * FROM people, addresses", "[[b 2 b]]")
+	n.Expect("SELECT id FROM parcels WHERE address IS NULL", "[[1]]")
 	await(t, n, "SHOW PROBLEMS", "table_inconsistent.*notes", true)
 }
 
@@ -127,7 +127,7 @@ func TestErasureAfterForcedRecovery(t *testing.T) {
 	nodes[name].SQL("INSERT INTO s VALUES ('secret'); ERASE FROM s WHERE who = 'secret'")
 	nodes[name].SQL("ERASE FROM dead_letters('s') WHERE true")
 	takeBackup(t, nodes[name], backups)
-	expect(t, startRestored(t, backups, first), "TABLE s", "[[lost]]")
+	startRestored(t, backups, first).Expect("TABLE s", "[[lost]]")
 }
 
 func TestReportFollowsWhatRemains(t *testing.T) {
@@ -137,7 +137,7 @@ func TestReportFollowsWhatRemains(t *testing.T) {
 		CREATE MATERIALIZED VIEW bills AS TABLE priced; CREATE MATERIALIZED VIEW direct AS SELECT who, fee(n) FROM s; INSERT INTO s VALUES ('ada', 1), ('gone', 1);
 		CREATE OR REPLACE FUNCTION fee(n INT) RETURNS INT RETURN n * 100; ERASE FROM s WHERE who = 'gone'`)
 	expectPlaces(t, awaitReport(t, n), "view bills", "t.*fee", "view direct", "f")
-	expect(t, n, "SELECT * FROM bills JOIN direct USING (who)", "[[ada 2 2]]")
+	n.Expect("SELECT * FROM bills JOIN direct USING (who)", "[[ada 2 2]]")
 	await(t, n, "SHOW PROBLEMS", "erasure_incomplete.*remain in view bills", true)
 	n.SQL("ALTER MATERIALIZED VIEW bills REBUILD")
 	await(t, n, "SHOW PROBLEMS", "erasure_incomplete", false)

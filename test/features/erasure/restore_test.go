@@ -36,18 +36,18 @@ func TestRestoreErasesAgain(t *testing.T) {
 	for _, name := range []string{"s", "t"} {
 		run(t, "restore", backups, "--backup", old, "--only", name, "--as", name+"2", "--addr", n.GRPC)
 	}
-	expect(t, n, "SELECT count(*) FROM s2, t2", "[[21997]]")
+	n.Expect("SELECT count(*) FROM s2, t2", "[[21997]]")
 	n.Stop()
 	restore := func(from string, args ...string) {
 		restored := process.New(t)
 		run(t, append([]string{"restore", from, "--data", restored.Dir}, args...)...)
 		restored.Program, restored.Env = n.Program, n.Env
 		restored.Restart()
-		expect(t, restored, "TABLE t", "[[a]]")
-		expect(t, restored, digest, want)
+		restored.Expect("TABLE t", "[[a]]")
+		restored.Expect(digest, want)
 		restored.SQL("INSERT INTO s VALUES (0, '%s')", control)
 		awaitReport(t, restored)
-		expect(t, restored, "SELECT max, who FROM v, s WHERE id = 0", "[[u4 "+control+"]]")
+		restored.Expect("SELECT max, who FROM v, s WHERE id = 0", "[[u4 "+control+"]]")
 		expectGone(t, restored.Dir)
 		restored.Stop()
 	}

@@ -62,8 +62,8 @@ func TestStreamOnThreeNodesWithArchive(t *testing.T) {
 	want, records, consumed := fmt.Sprint(n.SQL(digest+" WHERE who <> '%s'", marker)), unmarked(read(t, n, "s")), unmarked(consume(t, n, "s", 55008))
 	check := func(n *process.Node) {
 		t.Helper()
-		expect(t, n, digest, want)
-		expect(t, n, "SELECT count(*) FROM s", "[[54995]]")
+		n.Expect(digest, want)
+		n.Expect("SELECT count(*) FROM s", "[[54995]]")
 		expectLines(t, "read", read(t, n, "s"), records)
 		expectLines(t, "Kafka", consume(t, n, "s", len(consumed)), consumed)
 	}
@@ -73,7 +73,7 @@ func TestStreamOnThreeNodesWithArchive(t *testing.T) {
 	n.SQL("ERASE FROM s WHERE who = '%s'", marker)
 	check(nodes[1])
 	await(t, n, "SHOW JOBS", "rewrite logs.*node n2", true)
-	expect(t, n, "TABLE top", "[[u4 54995]]")
+	n.Expect("TABLE top", "[[u4 54995]]")
 
 	nodes[2].Restart()
 	expectPlaces(t, awaitReport(t, n), "view counts", "f: rebuilt", "view top", "f: rebuilt", "archive", "f")
@@ -108,9 +108,9 @@ func TestDerivedLogs(t *testing.T) {
 	}
 	expectPlaces(t, awaitReport(t, n), "queue q", "f", "topic copied", "f", "changelog sums_changelog", "t", "view sum_history", "t.*sums_changelog", "view copy_history", "f")
 	expectGone(t, n.Dir)
-	expect(t, n, "SELECT sum, changelog_op FROM sum_history ORDER BY 1, 2", "[[1 1] [1 4] [3 3]]")
-	expect(t, n, "SELECT changelog_op FROM copy_history", "[[1] [1]]")
-	expect(t, n, "SELECT job->>'who' FROM q_dead", "[["+control+"]]")
+	n.Expect("SELECT sum, changelog_op FROM sum_history ORDER BY 1, 2", "[[1 1] [1 4] [3 3]]")
+	n.Expect("SELECT changelog_op FROM copy_history", "[[1] [1]]")
+	n.Expect("SELECT job->>'who' FROM q_dead", "[["+control+"]]")
 	expectLines(t, "the view's topic", consume(t, n, "copied", 2), copied)
 }
 
@@ -127,7 +127,7 @@ func TestViewsThatWouldChangeAreReported(t *testing.T) {
 	n.SQL("INSERT INTO other VALUES ('old'); INSERT INTO s VALUES ('%s'), ('%s'); TRUNCATE other", marker, control)
 	n.SQL("ERASE FROM s WHERE who = '%s'", marker)
 	expectPlaces(t, awaitReport(t, n), "view total", `t.*expired rows of "other"`, "view above", "t.*its input", "view stale", "t.*plain view", "view timed", "t.*instances", "view quiet", "f")
-	expect(t, n, "SELECT (SELECT count(*) FROM total), (SELECT count(*) FROM stale)", "[[3 2]]")
+	n.Expect("SELECT (SELECT count(*) FROM total), (SELECT count(*) FROM stale)", "[[3 2]]")
 
 	n.SQL("DROP ALERT timed; DROP MATERIALIZED VIEW stale; ALTER MATERIALIZED VIEW total REBUILD; ERASE FROM s WHERE false")
 	expectPlaces(t, awaitReport(t, n), "view total", "f", "view above", "f")

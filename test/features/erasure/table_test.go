@@ -30,8 +30,8 @@ func TestTableWithHistory(t *testing.T) {
 	n.SQL("ERASE FROM keyless WHERE email IN (SELECT max(email) FROM keyless)")
 	check := func() {
 		t.Helper()
-		expect(t, n, "SELECT id, email FROM t ORDER BY 1", "[[corrected c] [kept "+control+"]]")
-		expect(t, n, "SELECT * FROM latest, keyless", "[[c 2 k]]")
+		n.Expect("SELECT id, email FROM t ORDER BY 1", "[[corrected c] [kept "+control+"]]")
+		n.Expect("SELECT * FROM latest, keyless", "[[c 2 k]]")
 		if _, err := n.Try("SELECT * FROM t AS OF TIMESTAMP '" + before + "'"); err == nil || !strings.Contains(err.Error(), "72000") {
 			t.Errorf("reading the past: %v", err)
 		}
@@ -43,8 +43,8 @@ func TestTableWithHistory(t *testing.T) {
 	n.Kill()
 	n.Restart()
 	check()
-	expect(t, n, "SELECT id, changelog_op FROM history ORDER BY 1, 2", "[[corrected 3] [gone 1] [gone 2] [kept 1]]")
-	expect(t, n, "TABLE keyless_history", "[[k]]")
+	n.Expect("SELECT id, changelog_op FROM history ORDER BY 1, 2", "[[corrected 3] [gone 1] [gone 2] [kept 1]]")
+	n.Expect("TABLE keyless_history", "[[k]]")
 	if _, err := n.Try("INSERT INTO t VALUES ('twin', 'c')"); err == nil {
 		t.Error("the table has lost its unique constraint")
 	}
@@ -66,6 +66,6 @@ func TestRefusals(t *testing.T) {
 			t.Errorf("%s: got %v, want %s", statement, err, state)
 		}
 	}
-	expect(t, n, "SHOW ERASURES", "[]")
-	expect(t, n, "SELECT count(*) FROM s, t", "[[2]]")
+	n.Expect("SHOW ERASURES", "[]")
+	n.Expect("SELECT count(*) FROM s, t", "[[2]]")
 }

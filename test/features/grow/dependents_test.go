@@ -1,6 +1,10 @@
 package grow_test
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/millrace/millrace/test/kit/process"
+)
 
 // Widening a table and changing its columns both give its rows a new ID. The objects that depend on the table must follow.
 func TestDependentsOfRebuiltTable(t *testing.T) {
@@ -22,9 +26,9 @@ func TestDependentsOfRebuiltTable(t *testing.T) {
 			c.SQL("ALTER TABLE t RENAME TO renamed; REVOKE SELECT ON renamed FROM bob; UPDATE renamed SET n = 9")
 
 			sink.awaitRows(c.SQL("SELECT usr, n FROM renamed"))
-			c.expect("SELECT n_of(1)", "[[9]]")
-			c.expect("SET ROLE bob; SELECT * FROM indirect", "[[1]]")
-			if rows, err := c.Try("SET ROLE bob; SELECT * FROM direct"); stateOf(err) != "42501" {
+			c.Expect("SELECT n_of(1)", "[[9]]")
+			c.Expect("SET ROLE bob; SELECT * FROM indirect", "[[1]]")
+			if rows, err := c.Try("SET ROLE bob; SELECT * FROM direct"); process.SQLState(err) != "42501" {
 				t.Errorf("after REVOKE, the view returns %v, error %v", rows, err)
 			}
 			if readers := c.SQL("SHOW READERS renamed"); len(readers) != 4 {

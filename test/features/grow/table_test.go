@@ -12,29 +12,12 @@ import (
 	"testing"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/millrace/millrace/internal/testsize"
 	"github.com/millrace/millrace/test/kit/process"
 	"github.com/millrace/millrace/test/kit/systems"
 )
-
-// stateOf returns the SQLSTATE of an error, or "".
-func stateOf(err error) string {
-	if e, ok := errors.AsType[*pgconn.PgError](err); ok {
-		return e.Code
-	}
-	return ""
-}
-
-// expect checks the first answer to a query, which is compared in the format of fmt.Sprint.
-func (c *cluster) expect(query, want string) {
-	c.t.Helper()
-	if got := fmt.Sprint(c.SQL("%s", query)); got != want {
-		c.t.Errorf("%s returns %s, want %s", query, got, want)
-	}
-}
 
 // worker runs a step in a loop on its own connection.
 type worker struct {
@@ -99,7 +82,7 @@ func TestWidenTableUnderStatements(t *testing.T) {
 		}), startWorker(t, n, func(conn *pgx.Conn) error {
 			from, to := 1+shared.IntN(accounts), 1+shared.IntN(accounts)
 			_, err := conn.Exec(ctx, fmt.Sprintf("BEGIN; UPDATE t SET n = n - 1 WHERE id = -%d; UPDATE t SET n = n + 1 WHERE id = -%d; COMMIT", from, to))
-			if stateOf(err) == "40001" {
+			if process.SQLState(err) == "40001" {
 				_, err = conn.Exec(ctx, "ROLLBACK")
 				return err
 			}
@@ -157,7 +140,7 @@ func TestOwnWritesAcrossWidening(t *testing.T) {
 			transfer := fmt.Sprintf("BEGIN; UPDATE %s SET n = n - 1 WHERE abs(id) = %d; UPDATE %[1]s SET n = n + 1 WHERE id = %[2]d; COMMIT", table, id)
 			workers = append(workers, startWorker(t, c.Node, func(conn *pgx.Conn) error {
 				_, err := conn.Exec(ctx, transfer)
-				if stateOf(err) == "40001" {
+				if process.SQLState(err) == "40001" {
 					_, err = conn.Exec(ctx, "ROLLBACK")
 				}
 				return err
@@ -167,7 +150,7 @@ func TestOwnWritesAcrossWidening(t *testing.T) {
 		for _, w := range workers {
 			w.stop()
 		}
-		c.expect("SELECT * FROM "+table+" WHERE n <> 0", "[]")
+		c.Expect("SELECT * FROM "+table+" WHERE n <> 0", "[]")
 	}
 }
 
@@ -220,12 +203,12 @@ func TestWidenedTableKeepsItsDefinition(t *testing.T) {
 			"INSERT INTO t VALUES (%d, 0)": "23505", "INSERT INTO t VALUES (0, %d)": "23505",
 			"INSERT INTO child VALUES ('c', %d)": "23505", "INSERT INTO child VALUES ('c', -%d)": "23503",
 		} {
-			if _, err := c.Try(fmt.Sprintf(statement, i)); stateOf(err) != state {
+			if _, err := c.Try(fmt.Sprintf(statement, i)); process.SQLState(err) != state {
 				t.Errorf("%s with %d: %v, want SQLSTATE %s", statement, i, err, state)
 			}
 		}
 	}
-	c.expect("SELECT obj_description('t'::regclass, 'pg_class'), has_table_privilege('reader', 't', 'SELECT')", "[[users t]]")
+	c.Expect("SELECT obj_description('t'::regclass, 'pg_class'), has_table_privilege('reader', 't', 'SELECT')", "[[users t]]")
 	c.SQL("DELETE FROM t WHERE usr > 50; UPDATE child SET added = added + 1; DELETE FROM keyless WHERE n = 0")
 	for _, table := range []string{"child", "keyless"} {
 		c.SQL("ALTER TABLE %s ADD COLUMN later text", table)
@@ -253,14 +236,14 @@ func TestWidenTableWithOpenTransaction(t *testing.T) {
 	if err := errors.Join(producer.BeginTransaction(), producer.ProduceSync(t.Context(), records...).FirstErr()); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := c.Try("ALTER TABLE t SET (partitions = 8)"); stateOf(err) != "55006" || !strings.Contains(err.Error(), "a transaction is open") {
+	if _, err := c.Try("ALTER TABLE t SET (partitions = 8)"); process.SQLState(err) != "55006" || !strings.Contains(err.Error(), "a transaction is open") {
 		t.Errorf("ALTER TABLE: %v", err)
 	}
 	if err := producer.EndTransaction(t.Context(), kgo.TryCommit); err != nil {
 		t.Fatal(err)
 	}
 	c.SQL("ALTER TABLE t SET (partitions = 8)")
-	c.expect("SELECT count(*), sum(n) FROM t", "[[20 20]]")
+	c.Expect("SELECT count(*), sum(n) FROM t", "[[20 20]]")
 }
 
 // A widening whose statement has timed out completes after a kill, and in a cluster that is restored from a backup of that time.
@@ -288,6 +271,6 @@ func TestInterruptedTableWidening(t *testing.T) {
 	for _, c := range []*cluster{c, {Node: restored, t: t}} {
 		c.Restart()
 		c.grow(32, "--widen")
-		c.expect("SELECT count(*), sum(n) FROM t", "[[99900 100000]]")
+		c.Expect("SELECT count(*), sum(n) FROM t", "[[99900 100000]]")
 	}
 }

@@ -93,7 +93,7 @@ func TestBesideCarelessWorkloads(t *testing.T) {
 
 func measureCluster(t *testing.T, count int) {
 	syscall.Sync() // or the files of the build or of the last cluster would delay the nodes' writes
-	nodes := startCluster(t, count, "--memory", fmt.Sprint(benchMemory))
+	nodes := process.StartCluster(t, count, "--memory", fmt.Sprint(benchMemory))
 	if *cgroup != "" {
 		confine(t, nodes)
 	}

@@ -36,16 +36,6 @@ func createRoles(n *process.Node) {
 		GRANT CREATE ON SCHEMA public TO ann, bob; GRANT pg_create_javascript TO ann, bob; COMMIT`, password)
 }
 
-// startCluster starts nodes that keep a replica of every partition each.
-func startCluster(t testing.TB, count int, args ...string) []*process.Node {
-	nodes := []*process.Node{process.Start(t, args...)}
-	for i := 2; i <= count; i++ {
-		nodes = append(nodes, process.Start(t, append([]string{"--name", fmt.Sprint("n", i), "--join", nodes[0].Gossip}, args...)...))
-	}
-	nodes[0].AwaitInSync(count)
-	return nodes
-}
-
 func run(t testing.TB, url, sql string) [][]string {
 	t.Helper()
 	rows, err := process.Query(url, sql)

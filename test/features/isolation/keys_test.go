@@ -18,7 +18,7 @@ const runningText = "SELECT k, id, length(string_agg(md5(id::text), '') OVER (PA
 
 // startLimited starts nodes whose views have little memory, with the view v over the stream s.
 func startLimited(t *testing.T, count int, query string) []*process.Node {
-	nodes := startCluster(t, count, "--memory", "512MiB", "--partitions", "3")
+	nodes := process.StartCluster(t, count, "--memory", "512MiB", "--partitions", "3")
 	nodes[0].SQL(`ALTER RESOURCE GROUP default SET (memory_share = 4); CREATE STREAM s (k TEXT, id BIGINT);
 		CREATE FUNCTION twice(s TEXT, x BIGINT) RETURNS TEXT RETURN s || s; CREATE AGGREGATE doubled(BIGINT) (SFUNC = twice, STYPE = TEXT, INITCOND = 'x');
 		CREATE MATERIALIZED VIEW v AS %s; SELECT * FROM v`, query)

@@ -143,7 +143,7 @@ func TestNoRoleTakesAllSubscriptions(t *testing.T) {
 
 func TestBackendsAcrossNodes(t *testing.T) {
 	t.Parallel()
-	nodes := startCluster(t, 2)
+	nodes := process.StartCluster(t, 2)
 	createRoles(nodes[0])
 	root, bob := as(nodes[0], "root"), as(nodes[0], "bob")
 	// Until the node knows the roles, it accepts every connection, and closes it later.

@@ -9,6 +9,7 @@ import (
 	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/test/kit/process"
 )
 
 // fixed is a connector whose upstream table has one row, and whose target accepts everything.
@@ -88,7 +89,7 @@ func TestInterruptResyncs(t *testing.T) {
 
 	s, _ := n.pausedAt("k", 0, "ALTER SINK k RESYNC")
 	n.sql("CANCEL JOB " + n.newestJob("k").id)
-	if err := <-s.done; stateOf(err) != "57014" {
+	if err := <-s.done; process.SQLState(err) != "57014" {
 		t.Errorf("the canceled statement returned %v", err)
 	}
 	n.sql("ALTER SINK k RESYNC")

@@ -15,6 +15,7 @@ import (
 
 	"github.com/millrace/millrace/internal/testsize"
 	"github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/test/kit/process"
 )
 
 // change is a statement that runs a job. In its texts, $t stands for a table with the columns of tableOf, and $o for another relation.
@@ -138,7 +139,7 @@ func (x *trial) describe(n *testNode) (string, error) {
 			continue
 		}
 		rows, err := n.try(x.text(query))
-		switch state := stateOf(err); {
+		switch state := process.SQLState(err); {
 		case state == "42P01" || state == "42703":
 			rows = []string{state}
 		case err != nil:
@@ -175,7 +176,7 @@ func (x *trial) begin(n *testNode) (err error) {
 		if job.Kind == internalv1.Job_KIND_WIDEN_TABLE { // a fence would hold the write until the job continues
 			return
 		}
-		if err := x.write(n); err != nil && stateOf(err) != "" && !strings.HasPrefix(stateOf(err), "57") { // the node may be stopping
+		if err := x.write(n); err != nil && process.SQLState(err) != "" && !strings.HasPrefix(process.SQLState(err), "57") { // the node may be stopping
 			n.t.Errorf("%s: a write before step %d failed: %v", x.name, job.Step, err)
 		}
 	})
@@ -213,7 +214,7 @@ func (x *trial) verify(n *testNode, written []string) (changed bool, err error) 
 		return changed, nil
 	}
 	_, err = n.try(x.text("INSERT INTO $t (id, v, n) VALUES " + x.allowed + "; DELETE FROM $t WHERE id < 0"))
-	if rejected := strings.HasPrefix(stateOf(err), "22") || strings.HasPrefix(stateOf(err), "23"); rejected != changed || err != nil && !rejected {
+	if rejected := strings.HasPrefix(process.SQLState(err), "22") || strings.HasPrefix(process.SQLState(err), "23"); rejected != changed || err != nil && !rejected {
 		return false, fmt.Errorf("the change is complete: %t, but inserting %s returned %v", changed, x.allowed, err)
 	}
 	return changed, nil
@@ -248,7 +249,7 @@ func (x *trial) cancel(n *testNode, byStatement bool) error {
 	job, waits := jobs[0], !slices.Contains([]string{"build index", "erase", "replace view", "widen view", "widen table"}, jobs[0].kind)
 	if byStatement && waits {
 		err = x.running.conn.CancelRequest(n.t.Context())
-	} else if _, err = n.try("CANCEL JOB " + job.id); job.cancelable == "f" && stateOf(err) == "55000" {
+	} else if _, err = n.try("CANCEL JOB " + job.id); job.cancelable == "f" && process.SQLState(err) == "55000" {
 		err = nil
 	}
 	if err != nil {
@@ -264,7 +265,7 @@ func (x *trial) cancel(n *testNode, byStatement bool) error {
 		return err
 	case succeeded != (job.cancelable == "f"):
 		return fmt.Errorf("job %v succeeded: %t", job, succeeded)
-	case waits && !succeeded && stateOf(outcome) != "57014", succeeded && outcome != nil && job.kind != "truncate stream":
+	case waits && !succeeded && process.SQLState(outcome) != "57014", succeeded && outcome != nil && job.kind != "truncate stream":
 		return fmt.Errorf("job %v succeeded: %t, but its statement returned %v", job, succeeded, outcome)
 	}
 	return nil

@@ -2,7 +2,6 @@ package jobs
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -20,6 +19,8 @@ import (
 	"github.com/millrace/millrace/node"
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/storage/objstore"
+	"github.com/millrace/millrace/test/kit/poll"
+	"github.com/millrace/millrace/test/kit/process"
 )
 
 // patience bounds each wait, on a busy machine.
@@ -121,16 +122,9 @@ func (n *testNode) expect(sql, want string) {
 
 func (n *testNode) refuses(sql, state string) {
 	n.t.Helper()
-	if _, err := n.try(sql); stateOf(err) != state {
+	if _, err := n.try(sql); process.SQLState(err) != state {
 		n.t.Errorf("%s: got %v, want SQLSTATE %s", sql, err, state)
 	}
-}
-
-func stateOf(err error) string {
-	if e, ok := errors.AsType[*pgconn.PgError](err); ok {
-		return e.Code
-	}
-	return ""
 }
 
 func must(t *testing.T, err error) {
@@ -141,13 +135,7 @@ func must(t *testing.T, err error) {
 }
 
 func eventually(check func() error) error {
-	deadline := time.Now().Add(patience)
-	for delay := 5 * time.Millisecond; ; delay = min(2*delay, 200*time.Millisecond) {
-		if err := check(); err == nil || time.Now().After(deadline) {
-			return err
-		}
-		time.Sleep(delay)
-	}
+	return poll.Poller{Limit: patience, Min: 5 * time.Millisecond, Max: 200 * time.Millisecond}.Run(check)
 }
 
 // job is a row of SHOW JOBS.

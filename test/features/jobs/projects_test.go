@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/millrace/millrace/test/kit/process"
 )
 
 const (
@@ -33,7 +35,7 @@ func TestInterruptProject(t *testing.T) {
 			} else {
 				n.expect(relations, "old")
 				n.sql("CANCEL JOB " + jobs[0].id)
-				if err := <-running.done; stateOf(err) != "57014" || len(n.sql("SHOW VIEWS")) != 1 {
+				if err := <-running.done; process.SQLState(err) != "57014" || len(n.sql("SHOW VIEWS")) != 1 {
 					t.Errorf("got %v, and the views %v", err, n.sql("SHOW VIEWS"))
 				}
 				n.expect("SELECT * FROM total", "3")

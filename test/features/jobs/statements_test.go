@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgproto3"
 
 	"github.com/millrace/millrace/client"
+	"github.com/millrace/millrace/test/kit/process"
 )
 
 func (n *testNode) createTable(name string) {
@@ -88,7 +89,7 @@ func TestStatements(t *testing.T) {
 			s, p := n.pausedAt(name, 1, "ALTER TABLE "+name+" DROP COLUMN old, ADD COLUMN extra BIGINT, "+c.action) // after the first check of the rows
 			n.sql("INSERT INTO " + name + " (id, v) VALUES (9, '1')")
 			p.resume()
-			if err := <-s.done; stateOf(err) != c.state {
+			if err := <-s.done; process.SQLState(err) != c.state {
 				t.Errorf("%s: got %v, want SQLSTATE %s", c.action, err, c.state)
 			}
 			n.expect("SHOW CREATE "+name, before)
@@ -133,13 +134,13 @@ func TestStatements(t *testing.T) {
 		n.createTable("busy")
 		first, _ := n.pausedAt("busy", 2, "ALTER TABLE busy ADD COLUMN u UUID DEFAULT gen_random_uuid()")
 		n.refuses("ALTER TABLE busy RENAME TO other", "55006")
-		if _, err := n.try("SET statement_timeout = '100ms'; CREATE VIEW reader AS SELECT u FROM busy"); stateOf(err) != "55006" && stateOf(err) != "57014" {
+		if _, err := n.try("SET statement_timeout = '100ms'; CREATE VIEW reader AS SELECT u FROM busy"); process.SQLState(err) != "55006" && process.SQLState(err) != "57014" {
 			t.Errorf("creating a view over the new column returned %v", err)
 		}
 		second, err := n.begin("ALTER TABLE busy ADD COLUMN IF NOT EXISTS u BIGINT DEFAULT 1")
 		must(t, err)
 		n.sql("CANCEL JOB " + n.newestJob("busy").id)
-		if err := <-first.done; stateOf(err) != "57014" {
+		if err := <-first.done; process.SQLState(err) != "57014" {
 			t.Errorf("the canceled statement returned %v", err)
 		}
 		must(t, <-second.done)
@@ -150,7 +151,7 @@ func TestStatements(t *testing.T) {
 		n.createTable("dropped")
 		s, _ := n.pausedAt("dropped", 1, "ALTER TABLE dropped ADD UNIQUE (n)")
 		n.sql("DROP TABLE dropped")
-		if err := <-s.done; stateOf(err) != "42P01" || n.newestJob("dropped").state != "canceled" {
+		if err := <-s.done; process.SQLState(err) != "42P01" || n.newestJob("dropped").state != "canceled" {
 			t.Errorf("the statement returned %v, and its job is %v", err, n.newestJob("dropped"))
 		}
 	})
@@ -184,7 +185,7 @@ func TestStatements(t *testing.T) {
 			defer conn.Close(t.Context())
 			must(t, conn.Exec(t.Context(), text("BEGIN; INSERT INTO $t (id, v, n) VALUES (8, '8', 8)")).Close())
 			n.sql(text("ALTER TABLE $t " + action))
-			if err := conn.Exec(t.Context(), text("UPDATE $t SET n = 9, id = 9 WHERE id = 8")).Close(); stateOf(err) != "40001" {
+			if err := conn.Exec(t.Context(), text("UPDATE $t SET n = 9, id = 9 WHERE id = 8")).Close(); process.SQLState(err) != "40001" {
 				t.Errorf("%s: got %v, want SQLSTATE 40001", action, err)
 			}
 		}
@@ -239,7 +240,7 @@ func TestStatements(t *testing.T) {
 		cancel := "CANCEL JOB " + ann.newestJob("anns").id
 		bob.refuses(cancel, "42501")
 		ann.sql(cancel)
-		if err := <-s.done; stateOf(err) != "57014" {
+		if err := <-s.done; process.SQLState(err) != "57014" {
 			t.Errorf("the canceled statement returned %v", err)
 		}
 		ann.refuses("CANCEL JOB 999999", "42704")

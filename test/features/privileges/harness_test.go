@@ -127,7 +127,7 @@ func (u *user) do(format string, args ...any) string {
 func (u *user) refused(state, text, sql string) {
 	u.t.Helper()
 	_, err := u.try("%s", sql)
-	if sqlState(err) != state || !strings.Contains(explain(err), text) {
+	if process.SQLState(err) != state || !strings.Contains(explain(err), text) {
 		u.t.Errorf("%s: %s: got %s, want %s with %q", u.name, sql, explain(err), state, text)
 	}
 }
@@ -142,14 +142,6 @@ func (u *user) awaits(sql, text string, present bool) {
 		}
 		return err
 	})
-}
-
-func sqlState(err error) string {
-	var e *pgconn.PgError
-	if errors.As(err, &e) {
-		return e.Code
-	}
-	return ""
 }
 
 func explain(err error) string {

@@ -113,7 +113,7 @@ func TestReadmeTurnsAuthenticationOn(t *testing.T) {
 			t.Fatalf("%s: %v: %s", step, err, out)
 		}
 	}
-	if _, err := process.Query(stranger, "SELECT 1"); sqlState(err) != "28P01" {
+	if _, err := process.Query(stranger, "SELECT 1"); process.SQLState(err) != "28P01" {
 		t.Errorf("a client without a password: %v", err)
 	}
 	process.Eventually(t, func() error {

@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/millrace/millrace/internal/access"
+	"github.com/millrace/millrace/test/kit/process"
 	"github.com/millrace/millrace/test/kit/systems"
 )
 
@@ -116,7 +117,7 @@ func outcome(t *testing.T, conn *pgconn.PgConn, sql string) string {
 	rows, err := query(t.Context(), conn, sql)
 	switch {
 	case err != nil:
-		return "error " + sqlState(err)
+		return "error " + process.SQLState(err)
 	case strings.HasPrefix(sql, "EXPLAIN"):
 		return "a plan"
 	case strings.Contains(rows, "\n"):

@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/millrace/millrace/test/kit/process"
 	"github.com/millrace/millrace/test/kit/systems"
 )
 
@@ -86,7 +87,7 @@ func effect(t *testing.T, conn *pgconn.PgConn, role, sql string) (result string,
 	defer outcome(t, conn, "ROLLBACK")
 	rows, err := query(t.Context(), conn, sql)
 	if err != nil {
-		return "error " + sqlState(err), err
+		return "error " + process.SQLState(err), err
 	}
 	after, err := query(t.Context(), conn, "RESET ROLE; SELECT md5(string_agg(to_jsonb(d)::text, '' ORDER BY id)) FROM docs d")
 	must(t, err)

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/millrace/millrace/test/kit/process"
 )
 
 // filteringRoutes are the routes of the matrix that apply policies. All others must refuse a role that has any.
@@ -182,7 +184,7 @@ func TestRestrictionsSurviveChanges(t *testing.T) {
 		GRANT SELECT (id, n), UPDATE (n), INSERT (team) ON t TO ann; CREATE FUNCTION same(a BIGINT) RETURNS BIGINT RETURN a`, hidden)
 	keeper.do("BEGIN; ALTER TABLE t ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY; CREATE POLICY p ON t TO ann USING (same(t.team) IN (TABLE teams)); COMMIT")
 	for _, sql := range []string{"UPDATE t SET n = 3", "UPDATE t SET n = 99"} {
-		if _, err := ann.try("%s", sql); !strings.HasPrefix(sqlState(err), "23") || strings.Contains(fmt.Sprintf("%#v", err), hidden) {
+		if _, err := ann.try("%s", sql); !strings.HasPrefix(process.SQLState(err), "23") || strings.Contains(fmt.Sprintf("%#v", err), hidden) {
 			t.Errorf("%s: %#v", sql, err)
 		}
 	}

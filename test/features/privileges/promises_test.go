@@ -53,7 +53,7 @@ func TestRoleAttributesAndLimits(t *testing.T) {
 
 	c.admin.do("ALTER ROLE reader CONNECTION LIMIT 1")
 	reader.do("SELECT 1")
-	if _, err := process.Query(fmt.Sprintf("postgres://reader:%s@%s/millrace?sslmode=disable", password, c.PG), "SELECT 1"); sqlState(err) != "53300" {
+	if _, err := process.Query(fmt.Sprintf("postgres://reader:%s@%s/millrace?sslmode=disable", password, c.PG), "SELECT 1"); process.SQLState(err) != "53300" {
 		t.Errorf("a connection beyond the limit: %v", err)
 	}
 	const large = "SELECT length(string_agg(repeat('x', 1000) || n, '')) FROM generate_series(1, 5000) AS n"
@@ -103,7 +103,7 @@ func TestAuthenticationStaysOn(t *testing.T) {
 		t.Fatal(err, out)
 	}
 	n.Restart()
-	if _, err := n.Try("SELECT 1"); sqlState(err) != "28P01" {
+	if _, err := n.Try("SELECT 1"); process.SQLState(err) != "28P01" {
 		t.Errorf("after the only role was dropped: %v", err)
 	}
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/millrace/millrace/test/kit/process"
 	"github.com/millrace/millrace/test/kit/systems"
 )
 
@@ -56,10 +57,10 @@ func exchange(t *testing.T, conn *pgconn.PgConn, pipelined bool, statements ...s
 		}
 	}
 	err := reader.Close()
-	if sqlState(err) == "" {
+	if process.SQLState(err) == "" {
 		must(t, err)
 	}
-	return text + sqlState(err) + string(conn.TxStatus())
+	return text + process.SQLState(err) + string(conn.TxStatus())
 }
 
 func TestSystemSettingsMatchPostgreSQL(t *testing.T) {

@@ -72,16 +72,9 @@ func mustNext(t testing.TB, s subscriber) tick {
 // expectEnd checks that a subscription ends with a SQLSTATE and delivers nothing before that.
 func expectEnd(t testing.TB, s subscriber, state string) {
 	t.Helper()
-	if got, err := s.next(); stateOf(err) != state {
+	if got, err := s.next(); process.SQLState(err) != state {
 		t.Fatalf("got %v and error %v, want SQLSTATE %s", got, err, state)
 	}
-}
-
-func stateOf(err error) string {
-	if e := (*pgconn.PgError)(nil); errors.As(err, &e) {
-		return e.Code
-	}
-	return ""
 }
 
 func bounded(t testing.TB) context.Context {

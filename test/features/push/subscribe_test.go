@@ -333,7 +333,7 @@ func TestBadSubscriptions(t *testing.T) {
 		"posts WITH (progress = maybe)": "22023",
 		"posts WITH (colour = true)":    "42704",
 	} {
-		if _, err := n.Try("SUBSCRIBE TO " + text); stateOf(err) != state {
+		if _, err := n.Try("SUBSCRIBE TO " + text); process.SQLState(err) != state {
 			t.Errorf("%s: got %v, want SQLSTATE %s", text, err, state)
 		}
 	}

@@ -15,12 +15,7 @@ import (
 )
 
 func startCluster(t *testing.T, nodes int, args ...string) []*process.Node {
-	all := []*process.Node{process.Start(t, append([]string{"--partitions", "3"}, args...)...)}
-	for len(all) < nodes {
-		all = append(all, process.Start(t, append([]string{"--join", all[0].Gossip, "--name", fmt.Sprint("n", len(all)+1)}, args...)...))
-	}
-	all[0].AwaitInSync(nodes)
-	return all
+	return process.StartCluster(t, nodes, append([]string{"--partitions", "3"}, args...)...)
 }
 
 // onClusters runs scenarios in parallel on one node and on three, each in a schema of its own.

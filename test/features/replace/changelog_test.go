@@ -18,21 +18,21 @@ func TestChangelog(t *testing.T) {
 	refused(t, n.URL(), "CREATE VIEW v AS WITH c AS CHANGELOG FROM scores SELECT * FROM c", "42809", "requires a materialized view or table")
 	refused(t, n.URL(), "CREATE VIEW v AS WITH c AS CHANGELOG FROM points SELECT typo FROM c", "42703", "typo")
 	refused(t, n.URL(), "SELECT * FROM points_changelog", "42P01", "unknown")
-	expect(t, n, "SELECT max(points), min(team) AS changelog FROM points", "[[2 ants]]")
+	n.Expect("SELECT max(points), min(team) AS changelog FROM points", "[[2 ants]]")
 
 	n.SQL("CREATE MATERIALIZED VIEW history AS " + changes)
 	n.SQL("INSERT INTO scores VALUES ('ants', true)")
 	const ants = "SELECT points, changelog_op FROM %s WHERE team = 'ants' ORDER BY _changelog_row_id"
-	await(t, n, fmt.Sprintf(ants, "history"), "[[2 1] [2 4] [4 3]]")
+	n.Await(fmt.Sprintf(ants, "history"), "[[2 1] [2 4] [4 3]]")
 
 	// The history survives a replacement and a rename, and a later view has the same rows.
 	n.SQL("%s", strings.Replace(perWin(3), "FROM scores", ", 1 AS added FROM scores WHERE won", 1)+wait)
 	n.SQL(`CREATE VIEW plain AS WITH one AS (SELECT 1), c (team, points) AS CHANGELOG FROM public.points, s AS CHANGELOG FROM standings SELECT c.* FROM c;
 		ALTER MATERIALIZED VIEW points RENAME TO renamed;
 		CREATE MATERIALIZED VIEW later AS SELECT * FROM plain`)
-	await(t, n, fmt.Sprintf(ants, "later"), "[[2 1] [2 4] [4 3] [4 4] [6 3]]")
-	expect(t, n, "SELECT changelog_op FROM history WHERE team = 'bees' ORDER BY changelog_time", "[[1] [2]]")
-	expect(t, n, "SELECT * FROM later EXCEPT ALL SELECT * FROM history", "[]")
+	n.Await(fmt.Sprintf(ants, "later"), "[[2 1] [2 4] [4 3] [4 4] [6 3]]")
+	n.Expect("SELECT changelog_op FROM history WHERE team = 'bees' ORDER BY changelog_time", "[[1] [2]]")
+	n.Expect("SELECT * FROM later EXCEPT ALL SELECT * FROM history", "[]")
 	if text := fmt.Sprint(n.SQL("SHOW CREATE MATERIALIZED VIEW history")); !strings.Contains(text, "CHANGELOG FROM renamed SELECT") {
 		t.Error(text)
 	}
@@ -43,7 +43,7 @@ func TestChangelog(t *testing.T) {
 	n.SQL("DROP MATERIALIZED VIEW standings")
 	refused(t, n.URL(), "DROP MATERIALIZED VIEW renamed", "2BP01", "history")
 	n.SQL("DROP MATERIALIZED VIEW history, later; DROP VIEW plain; DROP MATERIALIZED VIEW renamed")
-	expect(t, n, "SHOW SOURCES", "[]")
+	n.Expect("SHOW SOURCES", "[]")
 }
 
 func TestChangelogKeepsValues(t *testing.T) {
@@ -57,16 +57,16 @@ func TestChangelogKeepsValues(t *testing.T) {
 		INSERT INTO t (id, at, day) VALUES (5, '0044-03-15 BC', '0044-03-15 BC'), (6, '12345-01-01', '12345-01-01');
 		CREATE MATERIALIZED VIEW members AS SELECT j->'a'->1 AS member FROM t WHERE id = 1;
 		CREATE VIEW member_changes AS WITH c AS CHANGELOG FROM members SELECT * FROM c`)
-	await(t, n, "SELECT jsonb_typeof(member) FROM member_changes", "[[null]]")
+	n.Await("SELECT jsonb_typeof(member) FROM member_changes", "[[null]]")
 	want := fmt.Sprint(n.SQL("SELECT *, 1 FROM t ORDER BY id"))
-	await(t, n, `SELECT id, f, d, b, j, i, at, day, a, u, m, "Odd ""name", changelog_op FROM changes ORDER BY id`, want)
+	n.Await(`SELECT id, f, d, b, j, i, at, day, a, u, m, "Odd ""name", changelog_op FROM changes ORDER BY id`, want)
 
 	refused(t, n.URL(), "ALTER TABLE t DROP COLUMN f", "2BP01", "t_changelog")
 	refused(t, n.URL(), "ALTER TABLE t ALTER COLUMN u TYPE text", "2BP01", `column "u"`)
 	n.SQL("ALTER TABLE t ADD COLUMN extra INT DEFAULT 5; DELETE FROM t WHERE id = 4")
-	await(t, n, "SELECT id, changelog_op FROM changes WHERE _changelog_row_id > 6", "[[4 2]]")
+	n.Await("SELECT id, changelog_op FROM changes WHERE _changelog_row_id > 6", "[[4 2]]")
 	n.SQL("ALTER TABLE t DROP COLUMN extra; DELETE FROM t WHERE id = 3")
-	await(t, n, "SELECT id FROM changes WHERE changelog_op = 2 ORDER BY 1", "[[3] [4]]")
+	n.Await("SELECT id FROM changes WHERE changelog_op = 2 ORDER BY 1", "[[3] [4]]")
 }
 
 func TestChangelogPrivileges(t *testing.T) {
@@ -97,14 +97,14 @@ func TestChangelogAcrossCrashes(t *testing.T) {
 			price := len(want[id]) / 2
 			n.SQL("UPDATE prices SET price = %d WHERE id = %d", price+1, id)
 			want[id] = append(want[id], []int{price, 4}, []int{price + 1, 3})
-			await(t, n, fmt.Sprint("SELECT price FROM prices WHERE id = ", id), fmt.Sprintf("[[%d]]", price+1)) // the next update gets a later tick
+			n.Await(fmt.Sprint("SELECT price FROM prices WHERE id = ", id), fmt.Sprintf("[[%d]]", price+1)) // the next update gets a later tick
 		}
 		n.Restart()
 	}
 	for id, rows := range want {
-		await(t, n, fmt.Sprintf("SELECT price, changelog_op FROM history WHERE id = %d ORDER BY _changelog_row_id", id), fmt.Sprint(rows))
+		n.Await(fmt.Sprintf("SELECT price, changelog_op FROM history WHERE id = %d ORDER BY _changelog_row_id", id), fmt.Sprint(rows))
 	}
-	expect(t, n, "SELECT count(*) = max(_changelog_row_id), count(*) = count(DISTINCT _changelog_row_id) FROM history", "[[t t]]")
+	n.Expect("SELECT count(*) = max(_changelog_row_id), count(*) = count(DISTINCT _changelog_row_id) FROM history", "[[t t]]")
 }
 
 // TestChangelogAfterLostChanges resumes a changelog after a replacement whose difference does not fit in memory, so that it must be repaired.
@@ -113,9 +113,9 @@ func TestChangelogAfterLostChanges(t *testing.T) {
 	const view = "MATERIALIZED VIEW wide AS SELECT id, repeat('x', 400) AS pad, %d AS version FROM ids"
 	n.SQL("CREATE TABLE ids (id INT PRIMARY KEY); INSERT INTO ids SELECT generate_series(1, 1500); CREATE "+view, 1)
 	n.SQL("CREATE MATERIALIZED VIEW history AS WITH c AS CHANGELOG FROM wide SELECT version, changelog_op IN (1, 3) AS added FROM c")
-	await(t, n, "SELECT count(*) FROM history", "[[1500]]")
+	n.Await("SELECT count(*) FROM history", "[[1500]]")
 	n.SQL("CREATE OR REPLACE "+view, 2)
-	await(t, n, "SELECT version, added, count(*) FROM history GROUP BY 1, 2 ORDER BY 1, 2", "[[1 f 1500] [1 t 1500] [2 t 1500]]")
+	n.Await("SELECT version, added, count(*) FROM history GROUP BY 1, 2 ORDER BY 1, 2", "[[1 f 1500] [1 t 1500] [2 t 1500]]")
 	process.Eventually(t, func() error {
 		if sources := n.Show("SHOW SOURCES"); !strings.Contains(sources[0]["last_error"], "only their net effect") {
 			return fmt.Errorf("the gap is not reported: %v", sources)
@@ -132,8 +132,8 @@ func TestChangelogOfLargeSnapshot(t *testing.T) {
 	n.SQL(`CREATE TABLE ids (id INT PRIMARY KEY); INSERT INTO ids SELECT generate_series(1, %d);
 		CREATE MATERIALIZED VIEW wide AS SELECT id, repeat(md5(id::text), 250) AS pad FROM ids;
 		CREATE MATERIALIZED VIEW history AS WITH c AS CHANGELOG FROM wide SELECT id, changelog_op FROM c`, rows)
-	await(t, n, "SELECT count(*) > 0 FROM history", "[[t]]")
+	n.Await("SELECT count(*) > 0 FROM history", "[[t]]")
 	t.Logf("position before the kill: %s", n.Show("SHOW SOURCES")[0]["position"])
 	n.Restart()
-	await(t, n, "SELECT count(*), count(DISTINCT id), max(changelog_op) FROM history", fmt.Sprintf("[[%d %[1]d 1]]", rows))
+	n.Await("SELECT count(*), count(DISTINCT id), max(changelog_op) FROM history", fmt.Sprintf("[[%d %[1]d 1]]", rows))
 }

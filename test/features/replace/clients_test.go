@@ -36,25 +36,8 @@ func start(t *testing.T, args ...string) *process.Node {
 	t.Parallel()
 	n := process.Start(t, append([]string{"--partitions", "4"}, args...)...)
 	n.SQL(league)
-	expect(t, n, "SELECT * FROM standings ORDER BY 1", "[[ants 2] [bees 0]]")
+	n.Expect("SELECT * FROM standings ORDER BY 1", "[[ants 2] [bees 0]]")
 	return n
-}
-
-func expect(t *testing.T, n *process.Node, query, want string) {
-	t.Helper()
-	if got := fmt.Sprint(n.SQL("%s", query)); got != want {
-		t.Fatalf("%s: got %s, want %s", query, got, want)
-	}
-}
-
-func await(t *testing.T, n *process.Node, query, want string) {
-	t.Helper()
-	process.Eventually(t, func() error {
-		if rows, err := n.Try(query); err != nil || fmt.Sprint(rows) != want {
-			return fmt.Errorf("%s: got %v, %v; want %s", query, rows, err, want)
-		}
-		return nil
-	})
 }
 
 func refused(t *testing.T, url, statement, state, text string) {

@@ -59,8 +59,8 @@ func TestSystemDbt(t *testing.T) {
 	if out, err := dbt("--full-refresh", "--select", "bonus", "wins", "earned"); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
-	expect(t, n, "SELECT * FROM mine, dbt.wins", "[[ants 33 ants 3]]")
-	expect(t, n, "SELECT count(*) FROM pg_class WHERE relname LIKE '%dbt%'", "[[0]]")
+	n.Expect("SELECT * FROM mine, dbt.wins", "[[ants 33 ants 3]]")
+	n.Expect("SELECT count(*) FROM pg_class WHERE relname LIKE '%dbt%'", "[[0]]")
 	if sinks := n.Show("SHOW SINKS"); len(sinks) != 1 {
 		t.Errorf("sinks: %v", sinks)
 	}
@@ -70,5 +70,5 @@ func TestSystemDbt(t *testing.T) {
 	if out, err := dbt("--select", "bonus", "earned"); err == nil || !strings.Contains(out, "ERROR=2") || !strings.Contains(out, "ranked would be dropped") {
 		t.Errorf("incompatible models: %v\n%s", err, out)
 	}
-	expect(t, n, "SELECT * FROM mine", "[[ants 33]]")
+	n.Expect("SELECT * FROM mine", "[[ants 33]]")
 }

@@ -114,10 +114,10 @@ func TestExpiredRowsAndReaders(t *testing.T) {
 					CREATE MATERIALIZED VIEW $h AS WITH c AS CHANGELOG FROM $v SELECT v, sum(CASE WHEN changelog_op IN (1, 3) THEN 1 ELSE -1 END) AS n FROM c GROUP BY v`)
 				subscriber := follow(t, n, names.Replace("$v"))
 				run("INSERT INTO $s VALUES (to_timestamp(0), 10), (to_timestamp(70), 20), (to_timestamp(200), 30)")
-				await(t, n, names.Replace("SELECT count(*) FROM $h WHERE v = 20"), "[[1]]")
-				await(t, n, names.Replace("SELECT count(*) FROM $v"), fmt.Sprintf("[[%d]]", c.left))
+				n.Await(names.Replace("SELECT count(*) FROM $h WHERE v = 20"), "[[1]]")
+				n.Await(names.Replace("SELECT count(*) FROM $v"), fmt.Sprintf("[[%d]]", c.left))
 				if c.name == "retention added" { // the rows must be older than the new retention
-					await(t, n, names.Replace("SELECT bool_and(_time < now() - INTERVAL '1 second') FROM $s"), "[[t]]")
+					n.Await(names.Replace("SELECT bool_and(_time < now() - INTERVAL '1 second') FROM $s"), "[[t]]")
 				}
 				for _, version := range c.versions[1:] {
 					got := run("CREATE OR REPLACE MATERIALIZED VIEW $v " + version + "; ALTER MATERIALIZED VIEW $v WAIT FOR REPLACEMENT")
@@ -131,7 +131,7 @@ func TestExpiredRowsAndReaders(t *testing.T) {
 				for _, v := range c.want {
 					want = append(want, []int64{v, 1})
 				}
-				await(t, n, names.Replace("SELECT * FROM $h WHERE n <> 0 ORDER BY v"), fmt.Sprint(want))
+				n.Await(names.Replace("SELECT * FROM $h WHERE n <> 0 ORDER BY v"), fmt.Sprint(want))
 			})
 		})
 	}

@@ -77,7 +77,7 @@ func TestConcurrentStatements(t *testing.T) {
 		})
 	}
 	sessions.Wait()
-	await(t, n, "SELECT * FROM extra", "[[36]]")
+	n.Await("SELECT * FROM extra", "[[36]]")
 }
 
 func TestBackupDuringReplacement(t *testing.T) {
@@ -96,7 +96,7 @@ func TestBackupDuringReplacement(t *testing.T) {
 	n.Kill()
 	run("restore", archive, "--data", restored.Dir)
 	restored.Restart()
-	await(t, restored, perWinNow, "[[3 3]]")
+	restored.Await(perWinNow, "[[3 3]]")
 	restored.SQL("DROP MATERIALIZED VIEW top")
-	await(t, restored, perWinNow, "[[7 7]]")
+	restored.Await(perWinNow, "[[7 7]]")
 }

@@ -50,10 +50,10 @@ func TestChangelogIgnoresOtherColumns(t *testing.T) {
 	t.Parallel()
 	n := process.Start(t, "--partitions", "2")
 	n.SQL("CREATE TABLE p (id INT PRIMARY KEY); INSERT INTO p VALUES (0); CREATE VIEW history AS WITH c AS CHANGELOG FROM p SELECT * FROM c")
-	await(t, n, "SELECT id FROM p_changelog", "[[0]]")
+	n.Await("SELECT id FROM p_changelog", "[[0]]")
 	n.SQL("TRUNCATE p_changelog")
 	for i, change := range []string{"ADD COLUMN a INT DEFAULT 1", "RENAME COLUMN a TO b", "ALTER COLUMN b TYPE TEXT", "DROP COLUMN b"} {
 		n.SQL("ALTER TABLE p %s; INSERT INTO p (id) VALUES (%d)", change, i+1)
-		await(t, n, "SELECT max(id), count(*) FROM p_changelog", fmt.Sprintf("[[%d %[1]d]]", i+1))
+		n.Await("SELECT max(id), count(*) FROM p_changelog", fmt.Sprintf("[[%d %[1]d]]", i+1))
 	}
 }

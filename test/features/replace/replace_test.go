@@ -68,7 +68,7 @@ func TestAllReadersSwitchAtOneTick(t *testing.T) {
 
 	// The old chain, which is still in the catalog, must not get in the way.
 	n.SQL("DROP MATERIALIZED VIEW points CASCADE; DROP STREAM scores")
-	expect(t, n, "SHOW VIEWS", "[]")
+	n.Expect("SHOW VIEWS", "[]")
 }
 
 func TestAddedColumns(t *testing.T) {
@@ -90,18 +90,18 @@ func TestAddedColumns(t *testing.T) {
 	whole.expect(t, "[-1 ants 2] [1 ants 3]")
 	hook.expect(t, `upsert {"team":"ants","points":3,"games":1}`, `upsert {"team":"bees","points":0,"games":1}`)
 	for _, view := range []string{"plain", "copied", "standings"} {
-		expect(t, n, "SELECT * FROM "+view+" ORDER BY 1", "[[ants 3] [bees 0]]")
+		n.Expect("SELECT * FROM "+view+" ORDER BY 1", "[[ants 3] [bees 0]]")
 	}
-	expect(t, n, "SELECT best()", "[[3]]")
+	n.Expect("SELECT best()", "[[3]]")
 
 	// The added column becomes a part of the key, which the sink cannot follow.
 	regroup := "CREATE OR REPLACE MATERIALIZED VIEW points AS SELECT team, sum(1) AS points, count(*) AS games, won FROM scores GROUP BY team, won"
 	refused(t, n.URL(), regroup, "2BP01", `sink "hook"`)
 	n.SQL("DROP SINK hook; INSERT INTO scores VALUES ('ants', false); %s", regroup+wait)
 	for _, view := range []string{"plain", "copied"} {
-		expect(t, n, "SELECT * FROM "+view+" WHERE team = 'ants'", "[[ants 1] [ants 1]]")
+		n.Expect("SELECT * FROM "+view+" WHERE team = 'ants'", "[[ants 1] [ants 1]]")
 	}
-	expect(t, n, "SELECT * FROM joined ORDER BY 1", "[[ants 2] [ants 2] [bees 1]]")
+	n.Expect("SELECT * FROM joined ORDER BY 1", "[[ants 2] [ants 2] [bees 1]]")
 }
 
 func TestDependentsKeepTheirProperties(t *testing.T) {
@@ -169,7 +169,7 @@ func TestFailureAndCancellation(t *testing.T) {
 	})
 	n.Restart()
 	n.SQL("INSERT INTO scores VALUES ('bees', true)")
-	await(t, n, "SELECT * FROM points JOIN top USING (team) ORDER BY 1", "[[ants 2 2] [bees 2 2]]")
+	n.Await("SELECT * FROM points JOIN top USING (team) ORDER BY 1", "[[ants 2 2] [bees 2 2]]")
 
 	for _, statement := range []string{
 		"ALTER MATERIALIZED VIEW standings RENAME TO other",
@@ -185,7 +185,7 @@ func TestFailureAndCancellation(t *testing.T) {
 		t.Errorf("after the cancellation: %v", got)
 	}
 	n.SQL("%s; %s", perWin(7), perWin(5)+wait) // the second statement supersedes the first
-	expect(t, n, "SELECT * FROM top ORDER BY 1", "[[ants 5] [bees 5]]")
+	n.Expect("SELECT * FROM top ORDER BY 1", "[[ants 5] [bees 5]]")
 }
 
 func TestWarningOfRemovedRecords(t *testing.T) {
@@ -247,7 +247,7 @@ func TestIntegerColumns(t *testing.T) {
 	refused(t, n.URL(), fmt.Sprintf(mid, "v", "v"), "42P16", `"wide"`)
 	n.SQL(mid+"; ALTER MATERIALIZED VIEW mid WAIT FOR REPLACEMENT", "v * 10", "v::bigint")
 	const want = "[[1 50 5] [2 <NULL> 2000000000]]"
-	expect(t, n, "SELECT id, plain, computed FROM top ORDER BY 1", want)
+	n.Expect("SELECT id, plain, computed FROM top ORDER BY 1", want)
 	n.SQL("CREATE OR REPLACE MATERIALIZED VIEW low AS SELECT id, v FROM t; ALTER MATERIALIZED VIEW low WAIT FOR REPLACEMENT")
-	expect(t, n, "SELECT id, plain, computed FROM top ORDER BY 1", want)
+	n.Expect("SELECT id, plain, computed FROM top ORDER BY 1", want)
 }

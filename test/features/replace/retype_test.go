@@ -23,20 +23,20 @@ func TestReadersFollowWiderTypes(t *testing.T) {
 		INSERT INTO t VALUES (1, 5000000000, 'longer', 1234567.5);
 		INSERT INTO events VALUES (5000000000)`)
 	check := func() {
-		await(t, n, "SELECT * FROM on_old_rows", "[[1 5000000000]]")
-		await(t, n, "SELECT * FROM history", "[[5000000000 longer 1234567.50]]")
-		await(t, n, "SELECT * FROM highest", "[[longer 5000000000 5000000000]]")
-		await(t, n, "SELECT * FROM above", "[[5000000000 longer]]")
-		await(t, n, "SELECT * FROM copied", "[[5000000000]]")
+		n.Await("SELECT * FROM on_old_rows", "[[1 5000000000]]")
+		n.Await("SELECT * FROM history", "[[5000000000 longer 1234567.50]]")
+		n.Await("SELECT * FROM highest", "[[longer 5000000000 5000000000]]")
+		n.Await("SELECT * FROM above", "[[5000000000 longer]]")
+		n.Await("SELECT * FROM copied", "[[5000000000]]")
 	}
 	check()
 	const types = "SELECT table_name, data_type FROM information_schema.columns WHERE column_name IN ('renamed', 'most') ORDER BY 1"
-	expect(t, n, types, "[[above bigint] [highest bigint] [highest_changelog bigint] [plain bigint]]")
+	n.Expect(types, "[[above bigint] [highest bigint] [highest_changelog bigint] [plain bigint]]")
 	n.Kill()
 	n.Restart()
 	check()
 
 	// The changelog still has the large value, so a narrower column must not narrow its readers.
 	n.SQL("DELETE FROM t; ALTER TABLE t ALTER COLUMN n TYPE INTEGER")
-	await(t, n, "SELECT n FROM history", "[[5000000000] [5000000000]]")
+	n.Await("SELECT n FROM history", "[[5000000000] [5000000000]]")
 }

@@ -14,10 +14,7 @@ import (
 
 // startCluster returns three nodes once each of them is a primary, so that statements reach both local and remote partitions.
 func startCluster(t *testing.T) []*process.Node {
-	nodes := []*process.Node{process.Start(t)}
-	for _, name := range []string{"n2", "n3"} {
-		nodes = append(nodes, process.Start(t, "--name", name, "--join", nodes[0].Gossip))
-	}
+	nodes := process.Start(t).Grow(3)
 	nodes[0].SQL("CREATE TABLE placed (id bigint PRIMARY KEY)")
 	process.Eventually(t, func() error {
 		primaries := map[string]bool{}

@@ -49,7 +49,7 @@ func TestBackupSharesSegments(t *testing.T) {
 	r := settledRig(t, 24)
 	url, segments := r.s3.URL(), r.s3.Segments()
 	r.SQL("CREATE MATERIALIZED VIEW totals AS SELECT count(pad) AS n, sum(id) AS ids FROM events")
-	r.await("SELECT * FROM totals", r.total())
+	r.Await("SELECT * FROM totals", r.total())
 	if result := r.backup(url); result.Written > 2<<20 || result.Bytes < 10<<20 {
 		t.Errorf("the backup wrote %d of its %d bytes", result.Written, result.Bytes)
 	}
@@ -57,7 +57,7 @@ func TestBackupSharesSegments(t *testing.T) {
 	r.SQL("DROP STREAM events CASCADE")
 	r.collected()
 	copied := r.restored(url)
-	copied.await("SELECT * FROM totals", r.total())
+	copied.Await("SELECT * FROM totals", r.total())
 	r.backup(url)
 	r.run(0, "backup", "prune", url, "--keep", "0s")
 	r.collected()
@@ -80,7 +80,7 @@ func TestBackupElsewhere(t *testing.T) {
 		t.Errorf("the backups wrote %d and %d bytes", first.Written, second.Written)
 	}
 	r.run(0, "restore", dir, "--only", "events", "--as", "again", "--addr", r.GRPC)
-	r.await("SELECT count(pad), sum(id) FROM again", r.total())
+	r.Await("SELECT count(pad), sum(id) FROM again", r.total())
 	r.SQL("DROP STREAM again; DROP STREAM events")
 	r.awaitSegments(0)
 	r.run(0, "backup", "verify", dir, "--rehearse")

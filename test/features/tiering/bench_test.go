@@ -104,7 +104,7 @@ func (r *rig) latencyDuringBackfill() time.Duration {
 			r.t.Fatal(err)
 		}
 	}
-	r.await("SELECT * FROM totals", r.total())
+	r.Await("SELECT * FROM totals", r.total())
 	slices.Sort(latencies)
 	return latencies[len(latencies)*99/100]
 }

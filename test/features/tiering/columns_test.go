@@ -17,7 +17,7 @@ func TestQueriesFetchOnlyTheirColumns(t *testing.T) {
 	r.Restart()
 	fetchedBy := func(query, want string) int64 {
 		before := r.s3.RangedBytes.Load()
-		r.await(query, "[["+want+"]]")
+		r.Await(query, "[["+want+"]]")
 		return r.s3.RangedBytes.Load() - before
 	}
 	for _, c := range []struct {

@@ -166,17 +166,6 @@ func (r *rig) total() string { return fmt.Sprintf("[[%d %d]]", r.records, r.reco
 
 const totalQuery = "SELECT count(pad), sum(id) FROM events"
 
-// await waits until a statement returns rows that print as want.
-func (r *rig) await(sql, want string) {
-	r.t.Helper()
-	process.Eventually(r.t, func() error {
-		if rows, err := r.Try(sql); err != nil || fmt.Sprint(rows) != want {
-			return fmt.Errorf("%s returns %v, want %s: %v", sql, rows, want, err)
-		}
-		return nil
-	})
-}
-
 // expectAll checks the whole history through SQL. A query may fail while the node recovers, but must never return a part.
 func (r *rig) expectAll() {
 	r.t.Helper()

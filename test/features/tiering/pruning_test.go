@@ -17,7 +17,7 @@ func TestQueriesSkipArchivedBlocks(t *testing.T) {
 	r.run(0, "cluster", "drain", "n1", "--addr", second.GRPC)
 	r.Kill()
 	r.Node = second
-	r.await("SELECT 1 FROM events WHERE _offset < 0", "[]")
+	r.Await("SELECT 1 FROM events WHERE _offset < 0", "[]")
 	for _, c := range []struct {
 		query, want string
 		maxMiB      int64
@@ -29,7 +29,7 @@ func TestQueriesSkipArchivedBlocks(t *testing.T) {
 		{fmt.Sprintf("SELECT id FROM events WHERE _timestamp = '%s' AND id = %d", row[1], id), fmt.Sprint(id), 8 + 8}, // the producer can give 8 MiB of records one timestamp
 	} {
 		before := r.s3.RangedBytes.Load()
-		r.await(c.query, "[["+c.want+"]]")
+		r.Await(c.query, "[["+c.want+"]]")
 		if fetched := r.s3.RangedBytes.Load() - before; fetched > c.maxMiB<<19 { // the records compress to half their size
 			t.Errorf("%s fetched %d bytes", c.query, fetched)
 		}

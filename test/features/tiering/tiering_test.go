@@ -45,7 +45,7 @@ func readEverywhere(r *rig, url string) {
 	}
 	r.SQL("CREATE MATERIALIZED VIEW totals AS SELECT count(pad) AS n, sum(id) AS ids FROM events")
 	r.produce(10)
-	r.await("SELECT * FROM totals", r.total())
+	r.Await("SELECT * FROM totals", r.total())
 }
 
 func filesIn(t testing.TB, dir, suffix string) (names []string) {
@@ -165,7 +165,7 @@ func TestOptions(t *testing.T) {
 		contains(t, fmt.Sprint(err), want)
 	}
 	r.SQL("TRUNCATE events")
-	r.await(totalQuery, "[[0 "+process.Null+"]]")
+	r.Await(totalQuery, "[[0 "+process.Null+"]]")
 	r.awaitSegments(0)
 }
 
@@ -182,7 +182,7 @@ func TestArchiveDown(t *testing.T) {
 	// A new view waits for its history without delaying a live one, and a cold partition does not delay a hot one in the same fetch.
 	r.SQL("CREATE MATERIALIZED VIEW totals AS SELECT count(pad) AS n, sum(id) AS ids FROM events")
 	r.SQL("INSERT INTO other VALUES (1)")
-	r.await("SELECT * FROM others", "[[1]]")
+	r.Await("SELECT * FROM others", "[[1]]")
 	mixed := r.kafka(kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{"events": {0: kgo.NewOffset().AtStart(), 1: kgo.NewOffset().At(int64(cold / 2))}}))
 	ctx, cancel := context.WithTimeout(t.Context(), process.Timeout)
 	defer cancel()
@@ -200,7 +200,7 @@ func TestArchiveDown(t *testing.T) {
 
 	r.s3.Set(fakes3.Faults{Delay: 20 * time.Millisecond})
 	r.consume(waiting, 0, r.records)
-	r.await("SELECT * FROM totals", r.total())
+	r.Await("SELECT * FROM totals", r.total())
 	r.expectAll()
 	r.problem("archive_behind", false)
 }
@@ -309,7 +309,7 @@ func TestViewStateComesFromAReplica(t *testing.T) {
 	r.awaitEviction()
 	r.SQL("CREATE MATERIALIZED VIEW totals AS SELECT mod(id, 16), count(pad) AS n, sum(id) FROM events GROUP BY 1")
 	const query = "SELECT sum(n), sum(sum) FROM totals"
-	r.await(query, r.total())
+	r.Await(query, r.total())
 	process.Eventually(t, func() error {
 		for _, n := range []*process.Node{r.Node, second} {
 			resp, err := http.Get("http://" + n.HTTP + "/metrics")
@@ -333,7 +333,7 @@ func TestViewStateComesFromAReplica(t *testing.T) {
 	second.Launch()
 	r.Restart()
 	second.AwaitReady()
-	r.await(query, r.total())
+	r.Await(query, r.total())
 	if fetched := r.s3.RangedBytes.Load() - before; fetched > 4<<20 { // a replay reads at least 7 MB
 		t.Errorf("%d bytes of the archive were read", fetched)
 	}

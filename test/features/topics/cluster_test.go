@@ -1,9 +1,7 @@
 package topics
 
 import (
-	"encoding/json"
 	"fmt"
-	"os/exec"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -11,33 +9,12 @@ import (
 	"github.com/millrace/millrace/test/kit/process"
 )
 
-func awaitReplicas(t *testing.T, n *node, count int) {
-	process.Eventually(t, func() error {
-		out, err := exec.Command(n.Program, "cluster", "status", "--json", "--addr", n.GRPC).Output()
-		var status struct {
-			Moves      []any
-			Partitions []struct {
-				InSync []string `json:"in_sync"`
-			}
-		}
-		if err != nil || json.Unmarshal(out, &status) != nil || len(status.Moves) > 0 {
-			return fmt.Errorf("%v: %s", err, out)
-		}
-		for _, p := range status.Partitions {
-			if len(p.InSync) != count {
-				return fmt.Errorf("in sync: %v", p.InSync)
-			}
-		}
-		return nil
-	})
-}
-
 // Schemas are registered through one node and read by all. TRUNCATE reaches every replica, and waits for the view's state on all of them.
 func TestAvroAndTruncateOnThreeNodes(t *testing.T) {
 	first := start(t)
 	second := attach(t, process.Start(t, "--name", "n2", "--join", first.Gossip))
 	third := attach(t, process.Start(t, "--name", "n3", "--join", first.Gossip))
-	awaitReplicas(t, first, 3)
+	first.AwaitInSync(3)
 	first.topic("orders", 11, nil)
 	second.SQL("CREATE STREAM o (id BIGINT) WITH (topic = 'orders', format = 'avro')")
 	second.SQL("CREATE MATERIALIZED VIEW total AS SELECT count(*) AS n, sum(id) AS sum FROM o")

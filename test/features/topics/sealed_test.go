@@ -184,7 +184,7 @@ func TestDamagedColumnFileIsRepairedFromReplica(t *testing.T) {
 	for _, name := range []string{"n2", "n3"} {
 		nodes = append(nodes, attach(t, process.Start(t, "--name", name, "--join", first.Gossip)))
 	}
-	awaitReplicas(t, first, 3)
+	first.AwaitInSync(3)
 	const partitions, records = 3, 12000
 	first.SQL("CREATE STREAM s (n BIGINT, digest TEXT, pad TEXT) WITH (partitions = %d, seal_after = 0)", partitions)
 	var sent []*kgo.Record
@@ -208,7 +208,7 @@ func TestDamagedColumnFileIsRepairedFromReplica(t *testing.T) {
 	if log := nodes[victim].Log(); !strings.Contains(log, "stored data is damaged") {
 		t.Fatalf("the damage went unnoticed:\n%s", log)
 	}
-	awaitReplicas(t, first, 3)
+	first.AwaitInSync(3)
 	for _, r := range first.consume("s", records) {
 		if want := sent[int(r.Offset)*partitions+int(r.Partition)]; !bytes.Equal(r.Value, want.Value) {
 			t.Fatalf("partition %d has %q at offset %d, want %q", r.Partition, r.Value, r.Offset, want.Value)

@@ -1,10 +1,8 @@
 package topics
 
 import (
-	"bufio"
 	"errors"
 	"fmt"
-	"net/http"
 	"strings"
 	"testing"
 	"time"
@@ -37,7 +35,7 @@ func TestTransactionOverridesInterleavedRow(t *testing.T) {
 	put(n.kafka, "written", "between")
 	process.Eventually(t, func() error {
 		put(n.kafka, "hot", strings.Repeat("x", 500))
-		if n.metric("millrace_compaction_copied_records_total") == 0 {
+		if n.Metric("millrace_compaction_copied_records_total") == 0 {
 			return errors.New("compaction has not copied a row")
 		}
 		return nil
@@ -48,18 +46,4 @@ func TestTransactionOverridesInterleavedRow(t *testing.T) {
 	n.expect(query, want)
 	n.SQL("ALTER TABLE t ADD COLUMN w INT DEFAULT 1") // computes the rows from the log again
 	n.must(n.compare(query, want))
-}
-
-// metric returns the value of a metric without labels.
-func (n *node) metric(name string) (value float64) {
-	resp, err := http.Get("http://" + n.HTTP + "/metrics")
-	n.must(err)
-	defer resp.Body.Close()
-	for lines := bufio.NewScanner(resp.Body); lines.Scan(); {
-		if _, err := fmt.Sscanf(lines.Text(), name+" %g", &value); err == nil {
-			return value
-		}
-	}
-	n.t.Fatalf("there is no metric %s", name)
-	return 0
 }

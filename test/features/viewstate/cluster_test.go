@@ -19,10 +19,7 @@ const (
 
 // startCluster starts the nodes n1, n2 and so on, with one partition.
 func startCluster(t *testing.T, count, replicas int) []*process.Node {
-	nodes := []*process.Node{process.Start(t, "--partitions", "1", "--replicas", fmt.Sprint(replicas))}
-	for i := 2; i <= count; i++ {
-		nodes = append(nodes, process.Start(t, "--name", fmt.Sprint("n", i), "--join", nodes[0].Gossip))
-	}
+	nodes := process.Start(t, "--partitions", "1", "--replicas", fmt.Sprint(replicas)).Grow(count)
 	nodes[0].AwaitInSync(replicas)
 	return nodes
 }

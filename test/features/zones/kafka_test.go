@@ -102,7 +102,7 @@ func (c cluster) testConsumers(t *testing.T) {
 				return fmt.Errorf("zone %s: %d bytes came from the zone, and %d from others", zone, own, other)
 			}
 			t.Logf("zone %s: %d bytes came from the zone, and %d from others", zone, own, other)
-			if got := metric(t, c[i], `millrace_kafka_fetched_bytes_total{locality="same_zone"}`); got < float64(own) {
+			if got := c[i].Metric(`millrace_kafka_fetched_bytes_total{locality="same_zone"}`); got < float64(own) {
 				t.Errorf("node %s has counted %v bytes", zone, got)
 			}
 			consumers = append(consumers, r)

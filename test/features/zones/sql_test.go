@@ -111,7 +111,7 @@ func (c cluster) testQueries(t *testing.T) {
 	}
 	s.expect(t, "ROLLBACK; SET read_from = PRIMARY; SHOW read_from", "primary")
 	s.expect(t, "RESET read_from; SHOW read_from", "zone")
-	if metric(t, c[1], `millrace_zone_queries_total{locality="same_zone"}`) == 0 {
+	if c[1].Metric(`millrace_zone_queries_total{locality="same_zone"}`) == 0 {
 		t.Error("the node has counted no query")
 	}
 }

@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"strconv"
-	"strings"
 	"testing"
 	"time"
 
@@ -56,19 +54,6 @@ func must(t *testing.T, n *process.Node, format string, args ...any) (rows [][]s
 		return err
 	})
 	return rows
-}
-
-// metric returns the value of one series.
-func metric(t *testing.T, n *process.Node, series string) float64 {
-	t.Helper()
-	for line := range strings.Lines(metrics(t, n)) {
-		if text, ok := strings.CutPrefix(line, series+" "); ok {
-			value, _ := strconv.ParseFloat(strings.TrimSpace(text), 64)
-			return value
-		}
-	}
-	t.Fatalf("the node has no series %s", series)
-	return 0
 }
 
 func metrics(t *testing.T, n *process.Node) string {

@@ -1,56 +1,63 @@
-// Package process runs the millrace binary as a single-node cluster for tests outside package test, such as the connectors' oracle tests.
+// Package process runs the millrace binary for black-box tests: single nodes, clusters and the demo. It sends them SQL and commands, and waits for
+// their results.
 package process
 
 import (
-	"bufio"
-	"context"
+	"errors"
 	"fmt"
-	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
 
-	"github.com/jackc/pgx/v5/pgconn"
-
-	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/test/kit/faulty"
+	"github.com/millrace/millrace/test/kit/poll"
 	"github.com/millrace/millrace/test/kit/ports"
 )
 
-// Timeout bounds every wait. It is generous because CI machines are busy.
-const Timeout = 2 * time.Minute
+// Timeout bounds every wait.
+const Timeout = poll.Timeout
 
 // Node is a millrace process. It keeps its addresses and its data directory across restarts.
 type Node struct {
+	Name                          string   // n1, unless New received --name
 	Program                       string   // the binary of the next start
 	Dir                           string   // the data directory
 	Args                          []string // additional flags of serve
 	Env                           []string // additional NAME=value settings
 	GRPC, Gossip, HTTP, PG, Kafka string   // host:port
 
-	t      testing.TB
-	log    string
-	cmd    *exec.Cmd
-	ready  chan struct{}
-	exited chan struct{}
+	t         testing.TB
+	log       string // the file with the standard error of all starts
+	lastStart int    // the offset in that file at which the last start begins
+	child     *Child // of the last start
+}
+
+// Address reserves a port of 127.0.0.1 until the test ends, and returns its address. Nothing listens there yet.
+func Address(t testing.TB) string {
+	t.Helper()
+	port, release, err := ports.Reserve()
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(release)
+	return fmt.Sprint("127.0.0.1:", port)
 }
 
 // New returns a node that is not running yet. It is killed when the test ends.
 func New(t testing.TB, args ...string) *Node {
 	t.Helper()
 	home := t.TempDir()
-	n := &Node{Program: Binary(t), Dir: filepath.Join(home, "data"), Args: args, t: t, log: filepath.Join(home, "log")}
+	n := &Node{Name: "n1", Program: Binary(t), Dir: filepath.Join(home, "data"), Args: args, t: t, log: filepath.Join(home, "log")}
+	if i := slices.Index(args, "--name"); i >= 0 {
+		n.Name = args[i+1]
+	}
 	for _, address := range []*string{&n.GRPC, &n.Gossip, &n.HTTP, &n.PG, &n.Kafka} {
-		port, release, err := ports.Reserve()
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(release)
-		*address = fmt.Sprint("127.0.0.1:", port)
+		*address = Address(t)
 	}
 	t.Cleanup(func() {
 		n.Kill()
@@ -59,7 +66,7 @@ func New(t testing.TB, args ...string) *Node {
 			t.Errorf("the node reported a data race:%s", report[:min(len(report), 8000)])
 		}
 		if t.Failed() {
-			t.Logf("end of the node's log:\n%s", log[max(0, len(log)-4000):])
+			t.Logf("end of the log of %s:\n%s", n.Name, log[max(0, len(log)-4000):])
 		}
 	})
 	return n
@@ -94,75 +101,104 @@ func (n *Node) Restart() {
 func (n *Node) Launch() {
 	n.t.Helper()
 	n.Kill()
-	log, err := os.OpenFile(n.log, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o644)
-	if err != nil {
-		n.t.Fatal(err)
-	}
-	defer log.Close()
-	args := []string{"serve", "--data", n.Dir, "--name", "n1", "--listen", n.GRPC, "--gossip", n.Gossip, "--http", n.HTTP, "--pg", n.PG}
+	args := []string{"serve", "--data", n.Dir, "--name", n.Name, "--listen", n.GRPC, "--gossip", n.Gossip, "--http", n.HTTP, "--pg", n.PG}
 	if n.Kafka != "" { // the first release has no such flag
 		args = append(args, "--kafka", n.Kafka)
 	}
 	cmd := exec.Command(n.Program, append(args, n.Args...)...)
 	// No test may reach the metadata service of a machine in AWS.
 	isolated := append(os.Environ(), "AWS_EC2_METADATA_DISABLED=true", "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI=", "AWS_CONTAINER_CREDENTIALS_FULL_URI=")
-	cmd.Env, cmd.Stderr = append(isolated, n.Env...), log
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	stdout, err := cmd.StdoutPipe()
-	if err == nil {
-		err = cmd.Start()
-	}
+	cmd.Env = append(isolated, n.Env...)
+	n.lastStart = len(n.Log())
+	child, err := Spawn(cmd, n.log)
 	if err != nil {
 		n.t.Fatal(err)
 	}
-	ready, exited := make(chan struct{}), make(chan struct{})
-	n.cmd, n.ready, n.exited = cmd, ready, exited
-	go func() {
-		defer close(exited)
-		for lines := bufio.NewScanner(stdout); lines.Scan(); {
-			if strings.HasPrefix(lines.Text(), "millrace ready ") {
-				close(ready)
-				break
-			}
-		}
-		io.Copy(io.Discard, stdout)
-		cmd.Wait()
-	}()
+	n.child = child
 }
 
-// AwaitReady waits until the launched process is ready.
-func (n *Node) AwaitReady() {
+// AwaitReady waits until the launched process is ready, and returns the line with which it says so.
+func (n *Node) AwaitReady() (line string) {
 	n.t.Helper()
-	if !n.Starts() {
-		n.t.Fatal("the node exited before it was ready")
+	line, err := n.child.AwaitReady(Timeout)
+	if err != nil {
+		n.t.Fatalf("%s: %v", n.Name, err)
 	}
+	return line
 }
 
 // Starts waits until the launched process is ready, and returns false if it exits instead.
 func (n *Node) Starts() bool {
 	n.t.Helper()
-	select {
-	case <-n.ready:
-		return true
-	case <-n.exited:
-	case <-time.After(Timeout):
-		n.t.Fatalf("the node is not ready after %v", Timeout)
+	_, err := n.child.AwaitReady(Timeout)
+	if err != nil && !errors.Is(err, ErrExited) {
+		n.t.Fatalf("%s: %v", n.Name, err)
 	}
-	return false
+	return err == nil
+}
+
+// AwaitExit waits until the launched process has exited, and returns its exit code.
+func (n *Node) AwaitExit() int {
+	n.t.Helper()
+	select {
+	case <-n.child.Exited():
+	case <-time.After(Timeout):
+		n.t.Fatalf("%s is still running after %v", n.Name, Timeout)
+	}
+	return n.child.Cmd.ProcessState.ExitCode()
 }
 
 // Kill sends SIGKILL and waits until the process has exited.
-func (n *Node) Kill() { n.signal(syscall.SIGKILL) }
+func (n *Node) Kill() { n.end(syscall.SIGKILL) }
 
 // Stop sends SIGTERM and waits until the process has exited.
-func (n *Node) Stop() { n.signal(syscall.SIGTERM) }
+func (n *Node) Stop() { n.end(syscall.SIGTERM) }
 
-func (n *Node) signal(s syscall.Signal) {
-	if n.cmd != nil {
-		_ = n.cmd.Process.Signal(s) // the process may have exited already
-		<-n.exited
-		n.cmd = nil
+func (n *Node) end(s syscall.Signal) {
+	if n.child != nil {
+		n.child.Signal(s)
+		<-n.child.Exited()
 	}
+}
+
+// StopCleanly is like Stop, but fails the test unless the exit code is 0.
+func (n *Node) StopCleanly() {
+	n.t.Helper()
+	n.Signal(syscall.SIGTERM)
+	if code := n.AwaitExit(); code != 0 {
+		n.t.Fatalf("%s stopped with exit code %d", n.Name, code)
+	}
+}
+
+// Signal sends a signal to the launched process, and does not wait for its effect.
+func (n *Node) Signal(s syscall.Signal) { n.child.Signal(s) }
+
+// Pause sends SIGSTOP. It returns when all threads have stopped, because until then the node may still acknowledge a record.
+func (n *Node) Pause() {
+	n.t.Helper()
+	n.Signal(syscall.SIGSTOP)
+	for {
+		var status syscall.WaitStatus
+		_, err := syscall.Wait4(n.child.Cmd.Process.Pid, &status, syscall.WUNTRACED, nil)
+		if errors.Is(err, syscall.EINTR) {
+			continue
+		}
+		if err != nil || !status.Stopped() {
+			n.t.Fatalf("%s has not stopped: %v, wait status %#x", n.Name, err, status)
+		}
+		return
+	}
+}
+
+// Resume ends a Pause.
+func (n *Node) Resume() { n.Signal(syscall.SIGCONT) }
+
+// PID returns the ID of the running process, or 0 if it has exited.
+func (n *Node) PID() int {
+	if !n.child.Running() {
+		return 0
+	}
+	return n.child.Cmd.Process.Pid
 }
 
 // Log returns the standard error of all starts so far.
@@ -171,106 +207,14 @@ func (n *Node) Log() string {
 	return string(log)
 }
 
-// URL returns the address for PostgreSQL clients.
-func (n *Node) URL() string { return "postgres://admin@" + n.PG + "/millrace?sslmode=disable" }
-
-// Null is the text by which Query represents NULL.
-const Null = "<NULL>"
-
-// Try runs statements on a new connection and returns the rows of the last one, in PostgreSQL's text format.
-func (n *Node) Try(sql string) ([][]string, error) { return Query(n.URL(), sql) }
-
-// SQL is like Try, but an error fails the test.
-func (n *Node) SQL(format string, args ...any) [][]string {
-	n.t.Helper()
-	if len(args) > 0 {
-		format = fmt.Sprintf(format, args...)
-	}
-	rows, err := n.Try(format)
-	if err != nil {
-		n.t.Fatalf("%s: %v", format, err)
-	}
-	return rows
-}
-
-// Show runs a statement, such as SHOW SOURCES, and returns each row as a map from column names to values.
-func (n *Node) Show(sql string) []map[string]string {
-	n.t.Helper()
-	result, err := query(n.URL(), sql)
-	if err != nil {
-		n.t.Fatalf("%s: %v", sql, err)
-	}
-	var rows []map[string]string
-	for _, row := range texts(result) {
-		named := map[string]string{}
-		for i, value := range row {
-			named[result.FieldDescriptions[i].Name] = value
-		}
-		rows = append(rows, named)
-	}
-	return rows
-}
-
-// Query runs statements on any server that speaks PostgreSQL's protocol, and returns the rows of the last one.
-func Query(url, sql string) ([][]string, error) {
-	result, err := query(url, sql)
-	if err != nil {
-		return nil, err
-	}
-	return texts(result), nil
-}
-
-func query(url, sql string) (*pgconn.Result, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), Timeout)
-	defer cancel()
-	conn, err := pgconn.Connect(ctx, url)
-	if err != nil {
-		return nil, err
-	}
-	defer conn.Close(ctx)
-	results, err := conn.Exec(ctx, sql).ReadAll()
-	if err != nil || len(results) == 0 {
-		return &pgconn.Result{}, err
-	}
-	return results[len(results)-1], nil
-}
-
-func texts(result *pgconn.Result) [][]string {
-	rows := make([][]string, len(result.Rows))
-	for i, row := range result.Rows {
-		for _, value := range row {
-			if value == nil {
-				value = []byte(Null)
-			}
-			rows[i] = append(rows[i], string(value))
-		}
-	}
-	return rows
+// LastLog returns the standard error of the last start.
+func (n *Node) LastLog() string {
+	log := n.Log()
+	return log[min(n.lastStart, len(log)):]
 }
 
 // Eventually calls check until it returns nil. After Timeout it fails the test with the last error.
 func Eventually(t testing.TB, check func() error) {
 	t.Helper()
-	deadline := time.Now().Add(Timeout)
-	backoff := retry.Backoff{Min: 10 * time.Millisecond, Max: 500 * time.Millisecond}
-	for {
-		err := check()
-		if err == nil {
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("after %v: %v", Timeout, err)
-		}
-		time.Sleep(backoff.Next())
-	}
-}
-
-// PID returns the ID of the running process, or 0 if it has exited.
-func (n *Node) PID() int {
-	select {
-	case <-n.exited:
-		return 0
-	default:
-		return n.cmd.Process.Pid
-	}
+	poll.Poller{Limit: Timeout, Min: 10 * time.Millisecond, Max: 500 * time.Millisecond}.Require(t, check)
 }

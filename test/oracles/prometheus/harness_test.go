@@ -216,13 +216,6 @@ func awaitRows(t testing.TB, n *process.Node, sql, want string) {
 	process.Eventually(t, func() error { return matches(sql, rows(n.URL(), sql), want) })
 }
 
-func startThree(t testing.TB) []*process.Node {
-	first := process.Start(t)
-	nodes := []*process.Node{first, process.Start(t, "--join", first.Gossip, "--name", "n2"), process.Start(t, "--join", first.Gossip, "--name", "n3")}
-	first.AwaitInSync(3)
-	return nodes
-}
-
 func writeFile(t testing.TB, dir, name, content string) string {
 	path := filepath.Join(dir, name)
 	must(t, os.WriteFile(path, []byte(content), 0o600))

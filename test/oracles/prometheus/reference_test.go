@@ -48,7 +48,7 @@ func dashboardQueries() (all []string) {
 // TestSystemSameResultsAsPrometheus lets Prometheus scrape a node exporter and itself, and write to a cluster with both versions of the protocol.
 func TestSystemSameResultsAsPrometheus(t *testing.T) {
 	programs := systems.Install(t, "prometheus3")
-	nodes, exporter, dir := startThree(t), freeAddress(t), t.TempDir()
+	nodes, exporter, dir := process.StartCluster(t, 3), freeAddress(t), t.TempDir()
 	flags := []string{"--web.listen-address", exporter, "--collector.disable-defaults"}
 	for name := range strings.FieldsSeq("cpu diskstats filefd filesystem loadavg meminfo netdev netstat sockstat stat time uname vmstat") {
 		flags = append(flags, "--collector."+name)

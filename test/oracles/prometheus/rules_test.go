@@ -96,7 +96,7 @@ func evaluatedFromNow() string {
 
 func TestRulesSurviveFailovers(t *testing.T) {
 	t.Parallel()
-	nodes, received := startThree(t), &webhook{}
+	nodes, received := process.StartCluster(t, 3), &webhook{}
 	n, hook := nodes[0], httptest.NewServer(received)
 	defer hook.Close()
 	n.SQL("CREATE RECEIVER hook WITH (type = 'webhook', url = '%s')", hook.URL)

@@ -1,22 +1,21 @@
 package cluster
 
 import (
-	"bufio"
+	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
 	"net"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
 
 	"github.com/millrace/millrace/test/kit/faulty"
+	"github.com/millrace/millrace/test/kit/process"
 )
 
 // Node is one node: a name, an address and a folder that outlive its processes.
@@ -32,9 +31,9 @@ type Node struct {
 	upgraded atomic.Bool
 
 	mu      sync.Mutex
-	cmd     *exec.Cmd
-	exited  chan struct{} // of the process
-	ready   chan struct{}
+	child   *process.Child // nil while no process runs
+	last    *process.Child // of the last start
+	ended   chan struct{}  // closed when child has been reset after the last start
 	paused  bool
 	wanted  bool // it is to run: an end of the process is unexpected
 	lost    bool // its data may be damaged: it may refuse to start
@@ -89,14 +88,14 @@ func (n *Node) LogFile() string { return filepath.Join(n.home, n.Name+".log") }
 func (n *Node) Up() bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.cmd != nil
+	return n.child != nil
 }
 
 // Serving tells whether a process runs and isn't paused.
 func (n *Node) Serving() bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.cmd != nil && !n.paused
+	return n.child != nil && !n.paused
 }
 
 // Cluster returns the node's cluster.
@@ -112,7 +111,7 @@ func (n *Node) Upgrade() { n.upgraded.Store(true) }
 func (n *Node) Launch() error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.cmd != nil {
+	if n.child != nil {
 		return fmt.Errorf("%s runs already", n.Name)
 	}
 	host := n.c.net.host(n.index)
@@ -132,7 +131,6 @@ func (n *Node) Launch() error {
 		binary = n.c.cfg.Previous
 	}
 	cmd := n.c.net.command(n.index, binary, args...)
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	cmd.Env = append(os.Environ(), "MILLRACE_CHAOS_CONTROL="+n.Control(), faulty.Interval+"=500ms", faulty.Patience+"=3s")
 	for _, v := range []string{"HTTP_PROXY", "HTTPS_PROXY", "ALL_PROXY"} { // nodes reach each other without one
 		cmd.Env = append(cmd.Env, v+"=http://"+nobodyListens)
@@ -149,39 +147,27 @@ func (n *Node) Launch() error {
 	if err != nil {
 		return err
 	}
-	defer log.Close() // the process has it
+	defer log.Close()
 	n.starts++
 	fmt.Fprintf(log, "--- start %d of %s at %s\n", n.starts, n.Name, time.Now().UTC().Format(time.RFC3339Nano))
-	cmd.Stderr = log
-	stdout, err := cmd.StdoutPipe()
+	child, err := process.Spawn(cmd, n.LogFile())
 	if err != nil {
 		return err
 	}
-	if err := cmd.Start(); err != nil {
-		return err
-	}
-	n.cmd, n.exited, n.ready, n.paused, n.wanted = cmd, make(chan struct{}), make(chan struct{}), false, true
-	n.c.wg.Go(func() { n.watch(cmd, stdout, n.ready, n.exited) })
+	ended := make(chan struct{})
+	n.child, n.last, n.ended, n.paused, n.wanted = child, child, ended, false, true
+	n.c.wg.Go(func() { n.watch(child, ended) })
 	return nil
 }
 
-// watch waits for the process's ready line and for its end.
-func (n *Node) watch(cmd *exec.Cmd, stdout io.Reader, ready, exited chan struct{}) {
-	in := bufio.NewScanner(stdout)
-	told := false
-	for in.Scan() {
-		if strings.HasPrefix(in.Text(), "millrace ready ") && !told {
-			told = true
-			close(ready)
-		}
-	}
-	_, _ = io.Copy(io.Discard, stdout)
-	err := cmd.Wait()
+// watch waits for the end of the process, and reports it unless it was expected.
+func (n *Node) watch(child *process.Child, ended chan struct{}) {
+	err := child.Wait()
 	n.mu.Lock()
 	unexpected := n.wanted && !n.lost
-	n.cmd, n.wanted = nil, false
+	n.child, n.wanted = nil, false
 	n.mu.Unlock()
-	close(exited)
+	close(ended)
 	if unexpected {
 		n.c.cfg.Died(n, fmt.Sprintf("the process ended by itself (%v); its log ends:\n%s", err, n.LogTail(3000)))
 	}
@@ -190,31 +176,29 @@ func (n *Node) watch(cmd *exec.Cmd, stdout io.Reader, ready, exited chan struct{
 // Await waits until the process is ready. It returns an error when it ended, or wasn't ready in time.
 func (n *Node) Await() error {
 	n.mu.Lock()
-	ready, exited := n.ready, n.exited
+	last, ended := n.last, n.ended
 	n.mu.Unlock()
-	timer := time.NewTimer(StartPatience)
-	defer timer.Stop()
-	select {
-	case <-ready:
-		return nil
-	case <-exited:
-		return fmt.Errorf("%s ended before it was ready; its log ends:\n%s", n.Name, n.LogTail(1500))
-	case <-timer.C:
-		return fmt.Errorf("%s isn't ready after %v; its log ends:\n%s", n.Name, StartPatience, n.LogTail(1500))
+	_, err := last.AwaitReady(StartPatience)
+	if errors.Is(err, process.ErrExited) {
+		<-ended // the caller may launch the node again
 	}
+	if err != nil {
+		return fmt.Errorf("%s: %w; its log ends:\n%s", n.Name, err, n.LogTail(1500))
+	}
+	return nil
 }
 
 // Kill ends the process at once, as kill -9 or, with Config.Memory, a power failure.
 func (n *Node) Kill() {
 	n.mu.Lock()
-	cmd, exited := n.cmd, n.exited
+	child, exited := n.child, n.ended
 	n.wanted = false
 	n.mu.Unlock()
-	if cmd == nil {
+	if child == nil {
 		return
 	}
 	if n.c.cfg.Memory {
-		_ = cmd.Process.Signal(syscall.SIGCONT)
+		child.Signal(syscall.SIGCONT)
 		how := fmt.Sprintf("%d %d", rand.IntN(101), rand.Uint64()>>1)
 		if err := faulty.Set(n.Control(), faulty.Power, how); err == nil {
 			select {
@@ -224,35 +208,33 @@ func (n *Node) Kill() {
 			}
 		}
 	}
-	_ = cmd.Process.Signal(syscall.SIGKILL)
+	child.Signal(syscall.SIGKILL)
 	<-exited
 }
 
 // Term asks the process to end, and waits for it. A process that doesn't is killed, and the error says so.
 func (n *Node) Term() error {
 	n.mu.Lock()
-	cmd, exited, ready := n.cmd, n.exited, n.ready
+	child, exited := n.child, n.ended
 	n.wanted = false
 	n.mu.Unlock()
-	if cmd == nil {
+	if child == nil {
 		return nil
 	}
-	_ = cmd.Process.Signal(syscall.SIGTERM)
+	child.Signal(syscall.SIGTERM)
 	timer := time.NewTimer(StartPatience)
 	defer timer.Stop()
 	select {
 	case <-exited:
 	case <-timer.C:
-		_ = cmd.Process.Signal(syscall.SIGQUIT) // its goroutines go to the log
+		child.Signal(syscall.SIGQUIT) // its goroutines go to the log
 		<-exited
 		return fmt.Errorf("%s didn't end within %v of SIGTERM", n.Name, StartPatience)
 	}
-	select {
-	case <-ready:
-	default:
+	if !child.WasReady() {
 		return nil // it may not have got as far as to take signals
 	}
-	if c := cmd.ProcessState.ExitCode(); c != 0 {
+	if c := child.Cmd.ProcessState.ExitCode(); c != 0 {
 		return fmt.Errorf("%s ended with exit code %d on SIGTERM; its log ends:\n%s", n.Name, c, n.LogTail(1500))
 	}
 	return nil
@@ -265,8 +247,8 @@ func (n *Node) Resume() { n.signal(syscall.SIGCONT, false) }
 func (n *Node) signal(s syscall.Signal, paused bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.cmd != nil {
-		_ = n.cmd.Process.Signal(s)
+	if n.child != nil {
+		n.child.Signal(s)
 		n.paused = paused
 	}
 }
