@@ -1,5 +1,5 @@
-// Command summary reads the output of "go test -json". It prints each package's result and time, and the output of failed tests. It ends with the slowest
-// packages and tests, and with the reasons why tests were skipped. It exits with status 1 if anything failed.
+// Command summary reads the output of "go test -json". It prints each package's result and time, the output of failed tests, and what is running while
+// no package finishes. It ends with the slowest packages and tests, and with the reasons why tests were skipped. It exits with status 1 if anything failed.
 package main
 
 import (
@@ -24,12 +24,13 @@ type event struct {
 type test struct{ pkg, name string }
 
 type summary struct {
-	out     io.Writer
-	running map[test][]string // the output of each test so far
-	passed  map[test]bool
-	skipped map[test]string // with the reason
-	failed  []string
-	slow    []event // the packages and top-level tests that took at least slowSeconds
+	out      io.Writer
+	running  map[test][]string // the output of each test so far
+	passed   map[test]bool
+	skipped  map[test]string // with the reason
+	failed   []string
+	progress progress
+	slow     []event // the packages and top-level tests that took at least slowSeconds
 }
 
 // The summary lists up to maxSlow packages, and as many tests, that took at least slowSeconds.
@@ -50,23 +51,44 @@ func main() {
 // summarize reports whether at least one test passed and none failed.
 func summarize(in io.Reader, out io.Writer) bool {
 	s := &summary{out: out, running: map[test][]string{}, passed: map[test]bool{}, skipped: map[test]string{}}
-	for lines := bufio.NewReader(in); ; {
-		line, err := lines.ReadBytes('\n')
-		var e event
-		if json.Unmarshal(line, &e) == nil {
-			s.add(e)
-		} else {
-			out.Write(line)
-		}
-		if err != nil {
-			break
+	s.progress.begin()
+	defer s.progress.silence.Stop()
+	for lines := readLines(in); lines != nil; {
+		select {
+		case line, more := <-lines:
+			var e event
+			if !more {
+				lines = nil
+			} else if json.Unmarshal(line, &e) == nil {
+				s.add(e)
+			} else {
+				out.Write(line)
+			}
+		case <-s.progress.silence.C:
+			fmt.Fprintln(out, s.progress.report(len(s.passed)))
 		}
 	}
 	s.print()
 	return len(s.failed) == 0 && len(s.passed) > 0
 }
 
+// readLines returns the lines of a reader, of any length, and closes the channel at its end.
+func readLines(in io.Reader) <-chan []byte {
+	lines := make(chan []byte)
+	go func() {
+		defer close(lines)
+		for r := bufio.NewReader(in); ; {
+			line, err := r.ReadBytes('\n')
+			if lines <- line; err != nil {
+				return
+			}
+		}
+	}()
+	return lines
+}
+
 func (s *summary) add(e event) {
+	s.progress.add(e)
 	t := test{e.Package, e.Test}
 	if e.Elapsed >= slowSeconds && !strings.Contains(e.Test, "/") {
 		s.slow = append(s.slow, e)

@@ -1,8 +1,12 @@
 package main
 
 import (
+	"fmt"
+	"io"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 )
 
 func TestSummarize(t *testing.T) {
@@ -41,4 +45,31 @@ func TestSummarize(t *testing.T) {
 			t.Errorf("got %v and %q, want %v and %q", ok, &out, c.ok, c.want)
 		}
 	}
+}
+
+func TestProgress(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		in, events := io.Pipe()
+		go func() {
+			defer events.Close()
+			for _, step := range []struct {
+				after time.Duration
+				event string
+			}{
+				{16 * time.Second, `{"Action":"start","Package":"m/p"}`},
+				{0, `{"Action":"start","Package":"m/q"}`},
+				{0, `{"Action":"pass","Package":"m/p","Test":"TestA"}`},
+				{16 * time.Second, `{"Action":"pass","Package":"m/p"}`},
+				{14 * time.Second, `{"Action":"pass","Package":"m/q"}`},
+			} {
+				time.Sleep(step.after)
+				fmt.Fprintln(events, step.event)
+			}
+		}()
+		var out strings.Builder
+		summarize(in, &out)
+		if want := "... 15s, 0 tests passed; compiling\n... 30s, 1 tests passed; running p, q\n\n1 passed, 0 failed, 0 skipped\n"; out.String() != want {
+			t.Errorf("got %q, want %q", &out, want)
+		}
+	})
 }
