@@ -104,6 +104,7 @@ func (n *Node) composeReads() error {
 		Demand: &n.demand, AvroSource: n.avro.Source, Valid: n.valid.Add, Written: n.written.Newest, Awaits: n.coord.AwaitTicks,
 		Serving: n.scope.Serving(), WhileServing: n.scope.WhileServing, Guarded: n.scope.Guarded,
 	})
+	n.tableReader = &reading.TableReader{Gateway: n.gateway, Leader: n.coord, Written: &n.written}
 	n.sealer = derived.NewSealer(derived.Deps{
 		Self: n.id, Applied: &n.applied, Logs: n.host, Peers: n.peers, Demand: &n.demand, Limits: n.columnFileLimits(), Log: n.log,
 		Avro: n.avro.Source, Valid: n.valid.Add, Summarize: n.reads.SummarizeRange, Guarded: n.scope.Guarded,
@@ -158,7 +159,7 @@ func (n *Node) composeWrites() {
 		},
 		Self: n.id, Applied: &n.applied, Scope: n.scope, Log: n.log, Logs: n.host, Peers: n.peers, Commits: n.commits,
 		Admission: ingest.NewAdmission(n.cfg.IngestBytes, n.cfg.ConnInFlightBytes), Rates: ingest.NewRates(&n.applied, n.coord),
-		Auth: n.gate, Audit: n.audit, Tables: n.sessions, Avro: n.avro,
+		Auth: n.gate, Audit: n.audit, Keys: n.tableReader, Tables: n.sessions, Avro: n.avro,
 		Metrics: n.metrics, Tracer: n.tracer, Refusals: &n.metrics.Refusals,
 	})
 	n.truncator = &truncate.Truncator{Self: n.id, Applied: &n.applied, Peers: n.peers, Logs: n.host, Views: n.runtime, StatementTimeout: n.cfg.StatementTimeout}

@@ -60,7 +60,6 @@ import (
 	"github.com/millrace/millrace/service/trace"
 	"github.com/millrace/millrace/service/widener"
 	"github.com/millrace/millrace/session"
-	"github.com/millrace/millrace/session/txn"
 	"github.com/millrace/millrace/views"
 )
 
@@ -117,6 +116,7 @@ type Node struct {
 	valid       deadletters.Valid
 	demand      derived.Demand
 	sealer      *derived.Sealer
+	tableReader *reading.TableReader
 	stats       *stats.Collector
 	commits     *commits.Server
 	queues      *queues.Service
@@ -143,7 +143,7 @@ type Node struct {
 	monitor    *monitor.Monitor
 
 	sessions *session.Server // allocated first and initialized last, because services run SQL and statements use services
-	written  txn.Written
+	written  reading.Written
 	servers  servers
 }
 

@@ -4,18 +4,15 @@ import (
 	"context"
 
 	"github.com/millrace/millrace/cluster/catalogcache"
-	"github.com/millrace/millrace/cluster/reading"
 	"github.com/millrace/millrace/cluster/systable"
 	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/internaltable"
-	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/session/result"
-	"github.com/millrace/millrace/session/txn"
 	"github.com/millrace/millrace/sql/compile"
 	"github.com/millrace/millrace/sql/define"
 	"github.com/millrace/millrace/sql/parser"
@@ -90,22 +87,6 @@ func (s *Session) runAsCluster(ctx context.Context, text string, row func(d *rec
 // HasInternal reports whether an internal table exists. A user's table with the same name does not count.
 func (srv *Server) HasInternal(ctx context.Context, name string) (bool, error) {
 	return srv.catalog.Lookup(ctx, func(c *catalogcache.Snapshot) bool { return c.Internal(c.ByName[name]) })
-}
-
-// FindKey implements rowguard.Guard.FindKey. It reads as the node, because a role that may insert need not have SELECT.
-func (srv *Server) FindKey(ctx context.Context, log *millracev1.Stream, keys *record.Delta, current bool) (ids.Tick, []byte, error) {
-	s := Own(srv)
-	if current {
-		if err := s.reader.CatchUp(ctx); err != nil {
-			return 0, nil, err
-		}
-	}
-	var tick ids.Tick
-	found, err := retry.Call(ctx, retry.Promptly, func(int) (found []byte, again bool, err error) {
-		tick, found, err = s.writer.FindKey(ctx, log, keys)
-		return found, reading.IsReplaced(err) || reading.Elsewhere(err) || txn.TickExpired(err), err
-	})
-	return tick, found, err
 }
 
 // QueryAsNode runs a query with the privileges of the node, at a tick no older than seen.

@@ -40,10 +40,13 @@ type Auditor interface {
 	Refused(who access.Identity, action, object string, err error)
 }
 
-// Tables answers the questions about tables that need the SQL engine.
-type Tables interface {
-	// FindKey is rowguard.Guard.FindKey.
+// KeyFinder looks up primary keys in tables; see reading.TableReader.
+type KeyFinder interface {
 	FindKey(ctx context.Context, log *millracev1.Stream, keys *record.Delta, current bool) (ids.Tick, []byte, error)
+}
+
+// Tables maintains the internal table of idempotency keys.
+type Tables interface {
 	// MakeInternal creates an internal table unless it exists.
 	MakeInternal(ctx context.Context, name string) error
 	// OwnSQL runs a statement as the node.
@@ -87,6 +90,7 @@ type Deps struct {
 
 	Auth   Authorizer
 	Audit  Auditor
+	Keys   KeyFinder
 	Tables Tables
 	Avro   AvroSchemas
 

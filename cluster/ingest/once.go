@@ -48,7 +48,7 @@ func (ap *Appender) AppendOnce(ctx context.Context, stream string, records []*mi
 	wanted := record.NewDelta(record.Schema{{Type: record.Text}}, 1)
 	wanted.Cols[0].AppendBytes([]byte(key))
 	wanted.N = 1
-	tick, found, unknown := ap.Tables.FindKey(ctx, keys, wanted, true)
+	tick, found, unknown := ap.Keys.FindKey(ctx, keys, wanted, true)
 	if found != nil || unknown != nil {
 		return tick, found != nil, unknown
 	}

@@ -21,7 +21,7 @@ import (
 
 // RowGuard returns the guard for the appends of insert-only roles.
 func (ap *Appender) RowGuard() rowguard.Guard {
-	return rowguard.Guard{FindKey: ap.Tables.FindKey, Timeout: ap.StatementTimeout}
+	return rowguard.Guard{FindKey: ap.Keys.FindKey, Timeout: ap.StatementTimeout}
 }
 
 // tableWriter returns the client of ctx, and its rowguard.Writer if its records, which are placed by width, need inspection.

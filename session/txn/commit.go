@@ -169,7 +169,7 @@ func (c *tableCommit) check(ctx context.Context) error {
 	if !c.checked.isCurrent(now, c.ch.Table) {
 		return errOtherRules
 	}
-	for part := range slices.Chunk(c.rows, maxKeysPerRead) {
+	for part := range slices.Chunk(c.rows, reading.MaxKeysPerRead) {
 		if err := c.checkRows(ctx, l, part); err != nil {
 			return err
 		}
@@ -192,11 +192,11 @@ func (c *tableCommit) checkRows(ctx context.Context, l *reading.Layout, changes 
 	}
 	var prints fingerprints
 	for i, r := range changes {
-		at, there := found.at[r.key]
+		at, there := found.At[r.key]
 		switch {
 		case there && !r.stored:
 			return c.duplicate(KeyText(c.ch.Table, rows, i, c.key))
-		case there != r.stored, there && prints.of(found.rows, at) != r.before:
+		case there != r.stored, there && prints.of(found.Rows, at) != r.before:
 			return c.concurrentUpdate(rows, i)
 		}
 	}

@@ -100,7 +100,7 @@ func (k *constraintChecker) holders(ctx context.Context, r *keyRules, fact int, 
 	for v := range values {
 		all = append(all, v)
 	}
-	for part := range slices.Chunk(all, maxKeysPerRead) {
+	for part := range slices.Chunk(all, reading.MaxKeysPerRead) {
 		if err := k.stored(ctx, reader, r, fact, part, check); err != nil {
 			return err
 		}
@@ -129,15 +129,15 @@ func (k *constraintChecker) stored(ctx context.Context, reader *changer, r *keyR
 			keys[i] = reader.keyOf(rows, i)
 		}
 		found, err := reader.existing(ctx, k.l, rows, keys, true)
-		if err != nil || len(found.at) == 0 {
+		if err != nil || len(found.At) == 0 {
 			return err
 		}
-		return check(found.rows)
+		return check(found.Rows)
 	}
 	schema := r.table.Columns
 	scan := reader.tableScan()
 	ops := []plan.Op{{Kind: plan.OpScan, Schema: schema, Scan: scan}}
-	if scan.Index = r.indexRead(fact, values); scan.Index == nil && len(values) <= maxKeyTerms {
+	if scan.Index = r.indexRead(fact, values); scan.Index == nil && len(values) <= reading.MaxKeyTerms {
 		ops = append(ops, plan.Op{Kind: plan.OpFilter, Inputs: []int{0}, Schema: schema, Filter: &plan.Filter{Pred: r.oneOf(fact, values)}})
 	}
 	p := &plan.Plan{Version: plan.AdHocVersion, Output: schema, Stages: []plan.Stage{
@@ -189,9 +189,9 @@ func (r *keyRules) oneOf(fact int, values []string) plan.Expr {
 			}
 			all = append(all, plan.Expr{Kind: plan.ExprCall, Func: "eq", Type: record.Boolean, Args: []plan.Expr{col, {Kind: plan.ExprConst, Type: t, Const: &part}}})
 		}
-		any = append(any, logical(plan.ExprAnd, all))
+		any = append(any, reading.Logical(plan.ExprAnd, all))
 	}
-	return logical(plan.ExprOr, any)
+	return reading.Logical(plan.ExprOr, any)
 }
 
 // holders returns the changed rows that have one of the values, or nil.

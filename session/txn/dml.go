@@ -168,10 +168,7 @@ func (c *changer) replan(ctx context.Context) error {
 }
 
 func (c *changer) prepare() (err error) {
-	c.key = nil
-	for _, name := range c.ch.Table.Stream.PrimaryKey {
-		c.key = append(c.key, c.ch.Table.Columns.Index(name))
-	}
+	c.key = reading.PrimaryKeyOf(c.ch.Table)
 	c.rules = rulesOf(c.wr.catalog.Snapshot(), c.ch.Table)
 	if c.checks, err = rowChecks(c.ch.Table); err != nil {
 		return err
@@ -312,6 +309,11 @@ func tableScan(table *sql.Object) *plan.Scan {
 		scan.Columns = append(scan.Columns, f.Name)
 	}
 	return scan
+}
+
+// existing looks up the stored rows with the keys of rows at l's tick. whole selects all columns instead of only the key.
+func (c *changer) existing(ctx context.Context, l *reading.Layout, rows *record.Delta, keys [][]byte, whole bool) (*reading.KeyedRows, error) {
+	return c.wr.engine.gateway.ReadKeys(ctx, c.wr.tc.latest(l), reading.KeyLookup{Table: c.ch.Table, Key: c.key, Rows: rows, Records: keys, Whole: whole})
 }
 
 // evaluate computes the statement's records at l's tick.

@@ -13,7 +13,7 @@ type conflicts struct {
 	c       *changer
 	rows    *record.Delta
 	keys    [][]byte
-	byKey   *existingRows
+	byKey   *reading.KeyedRows
 	others  *record.Delta    // rows found through UNIQUE constraints
 	byFact  map[factOf]int   // their positions in others
 	written map[string]bool  // keys of rows that the statement has written so far
@@ -64,8 +64,8 @@ func (c *changer) findConflicts(ctx context.Context, l *reading.Layout, rows *re
 
 // of returns the existing row that row i conflicts with, or nil.
 func (f *conflicts) of(i int) (*record.Delta, int) {
-	if at, there := f.byKey.at[string(f.keys[i])]; there && f.c.ch.Arbiters.Key {
-		return f.byKey.rows, at
+	if at, there := f.byKey.At[string(f.keys[i])]; there && f.c.ch.Arbiters.Key {
+		return f.byKey.Rows, at
 	}
 	if f.facts != nil {
 		for fact, value := range f.facts[i] {
@@ -94,7 +94,7 @@ func (f *conflicts) again(i int, was *record.Delta, at int) bool {
 
 // exists reports whether row i's key is taken.
 func (f *conflicts) exists(i int) bool {
-	_, there := f.byKey.at[string(f.keys[i])]
+	_, there := f.byKey.At[string(f.keys[i])]
 	return there || f.written[string(f.keys[i])]
 }
 

@@ -52,7 +52,7 @@ func (c *changer) move(ctx context.Context, l *reading.Layout, out map[ids.Parti
 		return err
 	}
 	for i, key := range keys {
-		if _, exists := known.at[string(key)]; exists {
+		if _, exists := known.At[string(key)]; exists {
 			return c.duplicate(KeyText(c.ch.Table, unknown, i, c.key))
 		}
 	}

@@ -87,7 +87,7 @@ func (c *changer) attempt(ctx context.Context, a *changeAttempt) (_ changeOutcom
 		return changeNeedsSnapshot, nil
 	case reading.IsReplaced(err) || errors.Is(err, errOtherRules):
 		return changeOutdatedPlan, nil
-	case reading.Elsewhere(err) || TickExpired(err) && a.failures < maxExpiredRetries:
+	case reading.Elsewhere(err) || reading.TickExpired(err) && a.failures < reading.MaxExpiredRetries:
 		return changeLostInput, err
 	case fault.Retryable(err) || errors.Is(err, errNeedsBulk):
 		return changeFinished, err

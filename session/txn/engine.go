@@ -83,7 +83,7 @@ type Config struct {
 	Statements *plancache.Cache // caches plans
 	Gateway    reading.Gateway
 	Memory     *reading.Memory
-	Written    *Written
+	Written    *reading.Written
 	Leader     Leader
 	Committer  Committer
 	Appender   Appender
@@ -101,7 +101,7 @@ type Engine struct {
 	statements *plancache.Cache
 	gateway    reading.Gateway
 	memory     *reading.Memory
-	written    *Written
+	written    *reading.Written
 	leader     Leader
 	committer  Committer
 	appender   Appender

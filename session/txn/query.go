@@ -2,19 +2,16 @@ package txn
 
 import (
 	"context"
-	"errors"
 	"strconv"
 
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/reading"
-	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/syntax"
-	"github.com/millrace/millrace/views"
 )
 
 // locksRows reports whether a plan calls advisory lock functions and reads relations.
@@ -77,20 +74,10 @@ func (rd *Reader) Query(ctx context.Context, st *syntax.Select, out result.Outpu
 			now = false
 			continue
 		}
-		if !TickExpired(err) || watched.Started || rd.tc.tx.tick > 0 || try == maxExpiredRetries || retry.Pause(ctx, retry.Soon) != nil {
+		if !reading.TickExpired(err) || watched.Started || rd.tc.tx.tick > 0 || try == reading.MaxExpiredRetries || retry.Pause(ctx, retry.Soon) != nil {
 			return tag, err
 		}
 	}
-}
-
-// maxExpiredRetries bounds the retries when the chosen tick is no longer retained.
-const maxExpiredRetries = 5
-
-// TickExpired reports whether a tick was readable when it was chosen, but is no longer retained: the node stalled, or a new primary lacks it. A
-// newer tick can be read instead.
-func TickExpired(err error) bool {
-	var f *fault.Error
-	return errors.As(err, &f) && f.GetReason() == views.ReasonTickNotRetained
 }
 
 // OpenQuery plans a query and chooses its tick; run sends its rows. With later, run may be called while the session executes other statements.

@@ -19,15 +19,15 @@ import (
 
 // CatchUp advances the session's minimum read tick past all writes that have been acknowledged so far.
 func (rd *Reader) CatchUp(ctx context.Context) error {
-	return retry.Do(ctx, retry.Promptly, func(int) (bool, error) {
-		tick, err := rd.engine.leader.NewestTick(ctx)
-		if err == nil {
-			rd.Seen = max(rd.Seen, tick)
-			rd.engine.leader.RequestTick()
-			return false, nil
-		}
-		return fault.Retryable(err), err
-	})
+	tick, err := reading.CurrentTick(ctx, rd.engine.leader)
+	rd.Seen = max(rd.Seen, tick)
+	return err
+}
+
+// Acknowledge records the tick of a write that the session has committed.
+func (rd *Reader) Acknowledge(t ids.Tick) {
+	rd.Seen = max(rd.Seen, t)
+	rd.engine.written.Raise(t)
 }
 
 // CatchUpCatalog waits briefly for a catalog that is as new as the ticks that the session has seen, and as its min_tick.
@@ -185,7 +185,7 @@ func (rd *Reader) chooseTick(ctx context.Context, inputs []reading.Input, needsT
 		wanted = 0
 	} else if rd.MaxStaleness <= rd.engine.limits.MaxStaleness {
 		// After a crash, tables and views replay their logs from a checkpoint. Reading them meanwhile would lose acknowledged writes from sight.
-		minTick = max(minTick, ids.Tick(rd.engine.written.start.Load()))
+		minTick = max(minTick, rd.engine.written.Started())
 	}
 	if len(inputs) == 0 {
 		inputs = []reading.Input{{}} // selects the tick that all partitions have closed

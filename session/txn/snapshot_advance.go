@@ -112,7 +112,7 @@ func (c *tableCommit) checkEarlierReads(ctx context.Context, l *reading.Layout, 
 	}
 	var prints fingerprints
 	for i, r := range changes {
-		if at, there := found.at[r.key]; there && (!r.stored || prints.of(found.rows, at) != r.before) {
+		if at, there := found.At[r.key]; there && (!r.stored || prints.of(found.Rows, at) != r.before) {
 			return c.concurrentUpdate(rows, i)
 		}
 	}
