@@ -162,6 +162,7 @@ func (n *Node) composeWrites() {
 		Auth: n.gate, Audit: n.audit, Keys: n.tableReader, Tables: n.sessions, Avro: n.avro,
 		Metrics: n.metrics, Tracer: n.tracer, Refusals: &n.metrics.Refusals,
 	})
+	n.producers = commits.NewProducers(n.appender)
 	n.truncator = &truncate.Truncator{Self: n.id, Applied: &n.applied, Peers: n.peers, Logs: n.host, Views: n.runtime, StatementTimeout: n.cfg.StatementTimeout}
 	changes := changelog.New(n.runtime, n.host, n.log.With("part", "changelog"))
 	n.topics = &changelog.Topics{Self: n.id, Applied: &n.applied, Writer: changes, Stats: n.stats}
@@ -196,6 +197,7 @@ func (n *Node) configure(st *internalv1.ClusterState) {
 	n.sinks.Configure(c) // before the views, which delete the changes that no sink needs
 	n.views.take(st)     // after the host, whose logs the views read
 	n.appender.Configure(c)
+	n.producers.Configure(c)
 	n.sessions.Configure(c)
 	n.deadLetters.Configure(c)
 	n.metrics.Configure(c)

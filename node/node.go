@@ -122,6 +122,7 @@ type Node struct {
 	queues      *queues.Service
 	rowLocks    *rowlocks.Service
 	appender    *ingest.Appender
+	producers   *commits.Producers
 	truncator   *truncate.Truncator
 	topics      *changelog.Topics
 

@@ -3,17 +3,12 @@ package txn
 import (
 	"context"
 
+	"github.com/millrace/millrace/cluster/commits"
 	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record/sample"
-)
-
-// appendRows and appendBytes bound one append of a statement that writes many records.
-const (
-	appendRows  = 4096
-	appendBytes = 1 << 20
 )
 
 // write appends records to a stream, at COMMIT when a transaction is open.
@@ -35,21 +30,15 @@ func (wr *Writer) write(ctx context.Context, stream *millracev1.Stream, records 
 // AppendRecords appends records in requests of bounded size, sequentially so that they stay in order.
 func (wr *Writer) AppendRecords(ctx context.Context, stream string, records []*millracev1.Record) error {
 	ctx = access.ForClient(ctx, wr.auth.Current()) // the caller has checked INSERT, but not the records' effect on a table
-	for len(records) > 0 {
-		n, size := 0, 0
-		for n < len(records) && n < appendRows && (n == 0 || size < appendBytes) {
-			size += len(records[n].Key) + len(records[n].Value)
-			n++
-		}
+	for chunk, size := range commits.Chunks(records) {
 		wr.engine.quotas.Charge(wr.auth.Login.Role, int64(size))
 		resp, err := wr.engine.appender.Append(ctx, &millracev1.AppendRequest{
-			Stream: stream, SeenTick: uint64(wr.reader.Seen), Records: &millracev1.Records{Records: records[:n]},
+			Stream: stream, SeenTick: uint64(wr.reader.Seen), Records: &millracev1.Records{Records: chunk},
 		})
 		if err != nil {
 			return fault.FromGRPC(err)
 		}
 		wr.reader.Acknowledge(ids.Tick(resp.Tick))
-		records = records[n:]
 	}
 	return nil
 }

@@ -7,12 +7,12 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/millrace/millrace/cluster/commits"
 	"github.com/millrace/millrace/cluster/reading"
 	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/retry"
-	"github.com/millrace/millrace/partition/replica"
 	"github.com/millrace/millrace/plan"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
@@ -500,7 +500,7 @@ func (c *changer) append(ctx context.Context, writes map[ids.PartitionID]*write,
 // applySet commits the set and counts the statement's rows. again reports a conflict with a concurrent change.
 func (c *changer) applySet(ctx context.Context, set *commitSet, writes map[ids.PartitionID]*write) (again bool, err error) {
 	tick, err := c.wr.apply(ctx, set)
-	if fault.HasReason(err, replica.ReasonChanged) || staleWidth(err) {
+	if commits.IsConflict(err) {
 		return true, nil
 	}
 	if err != nil {

@@ -60,7 +60,7 @@ func (c *changer) runBulk(ctx context.Context) (err error) {
 	drawn := c.wr.drawn
 	c.wr.drawn = nil // recording the results of nextval() for a retry would take memory for each row
 	for attempt := 1; ; attempt++ {
-		if err = c.tryBulk(ctx); staleWidth(err) {
+		if err = c.tryBulk(ctx); commits.IsStaleWidth(err) {
 			err = errOtherRules
 		}
 		if attempt == bulkAttempts || !errors.Is(err, errOtherRules) && !fault.HasReason(err, commits.ReasonAborted) {

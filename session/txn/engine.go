@@ -46,8 +46,6 @@ type Committer interface {
 // Appender writes to logs. The caller has checked the privileges.
 type Appender interface {
 	commits.Placer
-	// Send sends the only batch of a write to its partition's primary.
-	Send(ctx context.Context, stream *millracev1.Stream, w commits.Write, seen ids.Tick, done func(*millracev1.Appended, error))
 	Append(context.Context, *millracev1.AppendRequest) (*millracev1.AppendResponse, error)
 	AppendSamples(ctx context.Context, stream string, samples *sample.Batch, seen ids.Tick) (ids.Tick, error)
 	// Ends returns the end offset of each partition of a stream. The cluster must be upgraded.
@@ -86,6 +84,7 @@ type Config struct {
 	Written    *reading.Written
 	Leader     Leader
 	Committer  Committer
+	Producers  *commits.Producers
 	Appender   Appender
 	Quotas     Quotas
 	Auditor    Auditor
@@ -104,6 +103,7 @@ type Engine struct {
 	written    *reading.Written
 	leader     Leader
 	committer  Committer
+	producers  *commits.Producers
 	appender   Appender
 	quotas     Quotas
 	auditor    Auditor
@@ -119,7 +119,8 @@ type Engine struct {
 func NewEngine(c Config) *Engine {
 	return &Engine{
 		limits: c.Limits, catalog: c.Catalog, statements: c.Statements, gateway: c.Gateway, memory: c.Memory, written: c.Written,
-		leader: c.Leader, committer: c.Committer, appender: c.Appender, quotas: c.Quotas, auditor: c.Auditor, jobs: c.Jobs, queues: c.Queues, rowLocks: c.RowLocks,
+		leader: c.Leader, committer: c.Committer, producers: c.Producers, appender: c.Appender,
+		quotas: c.Quotas, auditor: c.Auditor, jobs: c.Jobs, queues: c.Queues, rowLocks: c.RowLocks,
 	}
 }
 
