@@ -20,12 +20,14 @@ import (
 	"github.com/millrace/millrace/cluster/reading"
 	"github.com/millrace/millrace/cluster/rowlocks"
 	"github.com/millrace/millrace/cluster/stats"
+	"github.com/millrace/millrace/cluster/systable"
 	"github.com/millrace/millrace/cluster/truncate"
 	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/resource"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
+	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/server/kafka"
 	"github.com/millrace/millrace/service/audit"
 	"github.com/millrace/millrace/service/auth"
@@ -159,15 +161,27 @@ func (n *Node) composeWrites() {
 		},
 		Self: n.id, Applied: &n.applied, Scope: n.scope, Log: n.log, Logs: n.host, Peers: n.peers, Commits: n.commits,
 		Admission: ingest.NewAdmission(n.cfg.IngestBytes, n.cfg.ConnInFlightBytes), Rates: ingest.NewRates(&n.applied, n.coord),
-		Auth: n.gate, Audit: n.audit, Keys: n.tableReader, Tables: n.sessions, Avro: n.avro,
+		Auth: n.gate, Audit: n.audit, Keys: n.tableReader, Avro: n.avro,
 		Metrics: n.metrics, Tracer: n.tracer, Refusals: &n.metrics.Refusals,
 	})
 	n.producers = commits.NewProducers(n.appender)
+	n.tables = systable.Store{
+		Applied: &n.applied, Coord: n.coord, Reader: n.tableReader, Memory: n.queries, Commits: n.commits, Producers: n.producers, Appender: trustedAppender{n.appender},
+		MaxRecordBytes: n.cfg.MaxRecordBytes, MaxStaleness: n.cfg.MaxStaleness, StatementTimeout: n.cfg.StatementTimeout,
+	}
+	n.dedup = ingest.NewDeduplicator(n.appender, &n.tables)
 	n.truncator = &truncate.Truncator{Self: n.id, Applied: &n.applied, Peers: n.peers, Logs: n.host, Views: n.runtime, StatementTimeout: n.cfg.StatementTimeout}
 	changes := changelog.New(n.runtime, n.host, n.log.With("part", "changelog"))
 	n.topics = &changelog.Topics{Self: n.id, Applied: &n.applied, Writer: changes, Stats: n.stats}
 	n.widener = widener.New(widener.Deps{Applied: &n.applied, Coord: n.coord, Logs: n.host, Log: n.log})
 	n.loops = append(n.loops, n.commits.Run, n.queues.Run, changes.Run)
+}
+
+// trustedAppender appends without checking privileges, for callers that have done so or act as the node.
+type trustedAppender struct{ *ingest.Appender }
+
+func (a trustedAppender) Append(ctx context.Context, req *millracev1.AppendRequest) (*millracev1.AppendResponse, error) {
+	return a.Appender.Append(auth.Trusted(ctx), req)
 }
 
 // configure passes a cluster state to every component that depends on it. The coordinator calls it in Raft order, and it must not block.

@@ -26,6 +26,7 @@ import (
 	"github.com/millrace/millrace/cluster/reading"
 	"github.com/millrace/millrace/cluster/rowlocks"
 	"github.com/millrace/millrace/cluster/stats"
+	"github.com/millrace/millrace/cluster/systable"
 	"github.com/millrace/millrace/cluster/timeseries"
 	"github.com/millrace/millrace/cluster/truncate"
 	"github.com/millrace/millrace/coordinator"
@@ -123,6 +124,8 @@ type Node struct {
 	rowLocks    *rowlocks.Service
 	appender    *ingest.Appender
 	producers   *commits.Producers
+	tables      systable.Store // filled by composeWrites, although the schema registry receives it earlier
+	dedup       *ingest.Deduplicator
 	truncator   *truncate.Truncator
 	topics      *changelog.Topics
 

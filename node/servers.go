@@ -49,7 +49,7 @@ func (n *Node) composeServers() {
 	}, n.log.With("part", "console"))
 	n.servers.http = httpserver.New(httpserver.Deps{
 		Applied: &n.applied, Auth: n.gate, Log: n.log, Probes: n.readiness, Metrics: n.metrics.Handler(), Console: pages, Registry: n.registry,
-		SQL: n.sessions, Appender: n.appender, Keys: &monitor.KeyCensus{Applied: &n.applied, LogStore: n.stores.log, StateStore: n.stores.state},
+		SQL: n.sessions, Appender: n.appender, Dedup: n.dedup, Keys: &monitor.KeyCensus{Applied: &n.applied, LogStore: n.stores.log, StateStore: n.stores.state},
 		Applications: httpsql.New(httpsql.Config{
 			Sessions: n.sessions, Auth: n.gate, Scope: n.scope, Memory: n.queries,
 			Origins: n.cfg.HTTPOrigins, KnownHost: pages.KnownHost, MaxStatementBytes: n.cfg.MaxStatementBytes, MaxRequestBytes: n.cfg.MaxMessageBytes,

@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"github.com/millrace/millrace/cluster/catalogcache"
-	"github.com/millrace/millrace/cluster/ingest"
 	"github.com/millrace/millrace/cluster/peers"
 	"github.com/millrace/millrace/cluster/reading"
 	"github.com/millrace/millrace/cluster/truncate"
@@ -17,7 +16,6 @@ import (
 	"github.com/millrace/millrace/server/kafka"
 	"github.com/millrace/millrace/server/registry"
 	"github.com/millrace/millrace/service/alerts"
-	"github.com/millrace/millrace/service/auth"
 	"github.com/millrace/millrace/service/connectors"
 	"github.com/millrace/millrace/service/jobs"
 	"github.com/millrace/millrace/service/monitor"
@@ -43,7 +41,7 @@ func (n *Node) sessionConfig() session.Config {
 			TransactionBytes: n.budget.Transaction, BulkBytes: 8 * n.budget.Total,
 		},
 		Catalog: &n.applied, Statements: statements, Gateway: n.gateway, Memory: n.queries, Written: &n.written, Queues: n.queues, RowLocks: n.rowLocks,
-		Leader: n.coord, Committer: n.commits, Producers: n.producers, Appender: sessionAppender{n.appender, n.truncator}, Quotas: n.appender.Rates, Auditor: n.audit,
+		Leader: n.coord, Committer: n.commits, Producers: n.producers, Appender: sessionAppender{trustedAppender{n.appender}, n.truncator}, Quotas: n.appender.Rates, Auditor: n.audit,
 		Jobs: &jobs.Client{
 			Steps: n.jobSteps(), Applied: &n.applied, Coord: n.coord, Lifetime: n.scope, StatementTimeout: n.cfg.StatementTimeout,
 			Process: &internalv1.Session{Node: string(n.id), Incarnation: n.coord.Incarnation()},
@@ -53,7 +51,7 @@ func (n *Node) sessionConfig() session.Config {
 	return session.Config{
 		MaxConnections: n.cfg.MaxPGConnections, HasTLS: n.cfg.Certs != "", Encryption: n.keys.Status, ClusterEncrypted: n.coord.Encrypted,
 		Log: n.log, Catalog: &n.applied, Statements: statements, Follower: n.follower, Fanout: n.fanout, Lifetime: n.scope, Member: n.coord, Auditor: n.audit, Metrics: n.metrics,
-		Engine: engine, Cluster: cluster, Registry: sessionRegistry{n.registry}, Stats: n.stats, Monitor: sessionMonitor{n.monitor, n.alerts, n.servers.kafka},
+		Engine: engine, Tables: &n.tables, Cluster: cluster, Registry: sessionRegistry{n.registry}, Stats: n.stats, Monitor: sessionMonitor{n.monitor, n.alerts, n.servers.kafka},
 		Activity: n.activity.Tracker, PromQL: n.promQL, Erasures: n.erasures,
 		Lists: show.Lists{Resources: n.monitor, Backups: n.backups, Statements: n.activity, Usage: n.governor, Logs: n.servers.kafka, Subjects: sessionRegistry{n.registry}, Queues: n.queues, Rules: n.rules},
 		Projects: project.Config{
@@ -70,12 +68,8 @@ func (n *Node) sessionConfig() session.Config {
 
 // sessionAppender implements txn.Appender.
 type sessionAppender struct {
-	*ingest.Appender
+	trustedAppender
 	truncator *truncate.Truncator
-}
-
-func (a sessionAppender) Append(ctx context.Context, req *millracev1.AppendRequest) (*millracev1.AppendResponse, error) {
-	return a.Appender.Append(auth.Trusted(ctx), req) // the session has authorized it
 }
 
 func (a sessionAppender) Ends(ctx context.Context, stream uint64) ([]uint64, ids.Tick, error) {

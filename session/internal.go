@@ -8,50 +8,17 @@ import (
 	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
-	"github.com/millrace/millrace/internal/internaltable"
-	"github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/sql/compile"
-	"github.com/millrace/millrace/sql/define"
 	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
-// MakeInternal creates a table or stream of package internaltable, unless it exists. It fails with Exists if a user's object has the name.
+// MakeInternal is systable.Store.Create.
 func (srv *Server) MakeInternal(ctx context.Context, name string) error {
-	cmd, err := createInternal(name)
-	if err != nil {
-		return err
-	}
-	if _, there := srv.catalog.Snapshot().ByName[name]; !there || cmd.GetCreateStream() != nil {
-		if _, err := Own(srv).tx.Propose(ctx, cmd); err != nil {
-			return err
-		}
-	}
-	if c := srv.catalog.Snapshot(); !c.Internal(c.ByName[name]) {
-		return fault.SQL(fault.Exists, "42P07", "%q already exists, but the cluster needs that name for an internal relation; rename it", name)
-	}
-	return nil
-}
-
-// createInternal returns the command that creates an internal table or stream.
-func createInternal(name string) (*internalv1.Command, error) {
-	def := &internalv1.StreamDef{Sql: internaltable.Definition(name), Internal: true}
-	if def.Sql == "" {
-		return nil, fault.New(fault.Internal, "internal relation %q has no SQL definition", name)
-	}
-	parsed, err := parser.Parse(def.Sql)
-	if err != nil {
-		return nil, err
-	}
-	if table, ok := parsed[0].(*syntax.CreateTable); ok {
-		def.Stream, err = define.TableOf(table)
-		return &internalv1.Command{Op: &internalv1.Command_CreateTable{CreateTable: &internalv1.CreateTable{Log: def, IfNotExists: true}}}, err
-	}
-	def.Stream, err = define.StreamOf(parsed[0].(*syntax.CreateStream))
-	return &internalv1.Command{Op: &internalv1.Command_CreateStream{CreateStream: &internalv1.CreateStream{Def: def, IfNotExists: true}}}, err
+	return srv.cfg.Tables.Create(ctx, name)
 }
 
 // OwnSQL runs a statement with parameters as the node, which may change internal tables. row, unless it is nil, receives each result row.

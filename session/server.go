@@ -10,6 +10,7 @@ import (
 	"github.com/millrace/millrace/cluster/fanout"
 	"github.com/millrace/millrace/cluster/pgcatalog"
 	"github.com/millrace/millrace/cluster/reading"
+	"github.com/millrace/millrace/cluster/systable"
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/internal/ids"
@@ -86,6 +87,7 @@ type Config struct {
 	Metrics    Metrics
 
 	Engine     *txn.Engine
+	Tables     *systable.Store
 	Connectors connectorddl.Config
 	Cluster    ddl.Cluster
 	Registry   ddl.Registry

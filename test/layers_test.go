@@ -61,7 +61,7 @@ var siblings = map[string]map[string][]string{
 		"reading":        {"catalogcache", "derived", "pgcatalog", "pruning"},
 		"rowlocks":       {"catalogcache", "peers"},
 		"stats":          {"catalogcache", "deadletters", "peers", "reading"},
-		"systable":       {"catalogcache"},
+		"systable":       {"catalogcache", "commits", "reading"},
 		"timeseries":     {"catalogcache", "derived", "peers", "pruning", "reading"},
 		"truncate":       {"catalogcache", "peers"},
 	},

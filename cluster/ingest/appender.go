@@ -4,7 +4,6 @@ import (
 	"context"
 	"iter"
 	"log/slog"
-	"sync/atomic"
 	"time"
 
 	"github.com/millrace/millrace/cluster/catalogcache"
@@ -45,14 +44,6 @@ type KeyFinder interface {
 	FindKey(ctx context.Context, log *millracev1.Stream, keys *record.Delta, current bool) (ids.Tick, []byte, error)
 }
 
-// Tables maintains the internal table of idempotency keys.
-type Tables interface {
-	// MakeInternal creates an internal table unless it exists.
-	MakeInternal(ctx context.Context, name string) error
-	// OwnSQL runs a statement as the node.
-	OwnSQL(ctx context.Context, text string, row func(d *record.Delta, i int), values ...record.Value) (tag string, err error)
-}
-
 // Committer commits writes to several logs at one tick.
 type Committer interface {
 	Commit(ctx context.Context, seen ids.Tick, writes []commits.Write, claims ...commits.Claim) (commits.Result, error)
@@ -88,11 +79,10 @@ type Deps struct {
 	Admission *Admission
 	Rates     *Rates
 
-	Auth   Authorizer
-	Audit  Auditor
-	Keys   KeyFinder
-	Tables Tables
-	Avro   AvroSchemas
+	Auth  Authorizer
+	Audit Auditor
+	Keys  KeyFinder
+	Avro  AvroSchemas
 
 	Metrics  Observer
 	Tracer   Tracer
@@ -106,8 +96,6 @@ type Appender struct {
 	batcher    *batcher
 	router     *router
 	compressor compressor
-
-	forgetAt atomic.Int64 // when forgetKeys is due, in Unix seconds
 }
 
 // New returns an Appender, which the caller must close.

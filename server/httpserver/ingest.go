@@ -27,7 +27,7 @@ func (s *Server) newIngest() *httpingest.Server {
 		MaxBytes: min(maxIngestBytes, s.IngestBytes), MaxRecord: s.MaxRecordBytes, Memory: s.IngestBytes, Guard: httpingest.Guarded(s.Console.KnownHost),
 		Elastic: func(next http.Handler) http.Handler { return s.enforce(forElastic, next) },
 	}
-	backend := &ingestBackend{Applied: s.Applied, Auth: s.Auth, SQL: s.SQL, Appender: s.Appender, Metadata: s.Prometheus.Metadata, StatementTimeout: s.StatementTimeout}
+	backend := &ingestBackend{Applied: s.Applied, Auth: s.Auth, SQL: s.SQL, Appender: s.Appender, Dedup: s.Dedup, Metadata: s.Prometheus.Metadata, StatementTimeout: s.StatementTimeout}
 	return httpingest.New(cfg, backend, s.Log.With("part", "inlets"))
 }
 
@@ -37,6 +37,7 @@ type ingestBackend struct {
 	Auth             *auth.Gate
 	SQL              *session.Server
 	Appender         *ingest.Appender
+	Dedup            *ingest.Deduplicator
 	Metadata         *promquery.Metadata
 	StatementTimeout time.Duration
 }
@@ -93,7 +94,7 @@ func (b *ingestBackend) AppendOnce(ctx context.Context, stream string, records [
 		out.Ignored = "the cluster needs the name " + keys.Name + " for an internal table; rename that relation"
 	default:
 		_, err = b.appendWith(ctx, stream, func(ctx context.Context, _ *session.Session) error {
-			tick, repeated, err := b.Appender.AppendOnce(ctx, stream, records, key)
+			tick, repeated, err := b.Dedup.AppendOnce(ctx, stream, records, key)
 			out.Tick, out.Repeated = uint64(tick), repeated
 			return err
 		})

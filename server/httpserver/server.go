@@ -43,6 +43,7 @@ type Deps struct {
 	Registry *registry.Registry
 	SQL      *session.Server
 	Appender *ingest.Appender
+	Dedup    *ingest.Deduplicator
 
 	Applications *httpsql.Server // POST /sql and GET /subscribe
 	Prometheus   *promapi.Server

@@ -3,7 +3,7 @@ package ingest
 import (
 	"context"
 	"encoding/json"
-	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/millrace/millrace/cluster/commits"
@@ -16,17 +16,33 @@ import (
 	"github.com/millrace/millrace/record"
 )
 
-const (
-	// A node that receives idempotency keys deletes those older than keyLifetime, once in each forgetEvery and forgetRows at a time.
-	keyLifetime, forgetEvery = time.Hour, 5 * time.Minute
-	forgetRows               = 50_000
-)
+// A node that receives idempotency keys deletes those older than keyLifetime, once in each forgetEvery.
+const keyLifetime, forgetEvery = time.Hour, 5 * time.Minute
+
+// keyRow is a row of internaltable.IngestKeys.
+type keyRow struct {
+	Key  string    `json:"key"`
+	Seen time.Time `json:"seen"`
+}
+
+// Deduplicator appends the requests that have an idempotency key. It is separate from the Appender, through which internal tables are written.
+type Deduplicator struct {
+	appender *Appender
+	tables   *systable.Store
+	forgetAt atomic.Int64 // when forgetKeys is due, in Unix seconds
+}
+
+// NewDeduplicator returns a Deduplicator.
+func NewDeduplicator(appender *Appender, tables *systable.Store) *Deduplicator {
+	return &Deduplicator{appender: appender, tables: tables}
+}
 
 // AppendOnce appends records atomically, unless a request with the same key has done so within keyLifetime. They can be read at the returned tick.
 //
 // The key is a row that commits with the records. Unlike a producer's sequence number, it still holds after the stream has been widened.
-func (ap *Appender) AppendOnce(ctx context.Context, stream string, records []*millracev1.Record, key string) (tick ids.Tick, repeated bool, err error) {
-	if err := ap.Tables.MakeInternal(ctx, internaltable.IngestKeys); err != nil {
+func (d *Deduplicator) AppendOnce(ctx context.Context, stream string, records []*millracev1.Record, key string) (tick ids.Tick, repeated bool, err error) {
+	ap := d.appender
+	if err := d.tables.Create(ctx, internaltable.IngestKeys); err != nil {
 		return 0, false, err
 	}
 	keys, err := ap.Applied.Stream(ctx, internaltable.IngestKeys)
@@ -34,8 +50,8 @@ func (ap *Appender) AppendOnce(ctx context.Context, stream string, records []*mi
 		return 0, false, err
 	}
 	now := ap.Applied.Snapshot().Time()
-	defer ap.forgetKeys(now)
-	row, _ := json.Marshal(map[string]any{"key": key, "seen": now}) // it has no value that can fail
+	defer d.forgetKeys(now)
+	row, _ := json.Marshal(keyRow{key, now}) // it has no value that can fail
 	req := &millracev1.AppendTogetherRequest{Streams: []*millracev1.StreamRecords{{Stream: stream, Records: records}}}
 	resp, err := ap.commitRequest(ctx, req, func(set *commits.Set, writers map[ids.StreamID]*rowguard.Writer) error {
 		writers[ids.StreamID(keys.Id)] = rowguard.Unique(keys, ap.width(keys))
@@ -55,22 +71,17 @@ func (ap *Appender) AppendOnce(ctx context.Context, stream string, records []*mi
 	return 0, false, err
 }
 
-func (ap *Appender) forgetKeys(now time.Time) {
-	if due := ap.forgetAt.Load(); now.Unix() < due || !ap.forgetAt.CompareAndSwap(due, now.Add(forgetEvery).Unix()) {
+// forgetKeys deletes the expired keys in the background, if that is due.
+func (d *Deduplicator) forgetKeys(now time.Time) {
+	if due := d.forgetAt.Load(); now.Unix() < due || !d.forgetAt.CompareAndSwap(due, now.Add(forgetEvery).Unix()) {
 		return
 	}
-	ap.Scope.Go(func() {
-		ctx, cancel := context.WithTimeout(ap.Scope.Serving(), forgetEvery)
+	d.appender.Scope.Go(func() {
+		ctx, cancel := context.WithTimeout(d.appender.Scope.Serving(), forgetEvery)
 		defer cancel()
-		for {
-			tag, err := ap.Tables.OwnSQL(ctx, "DELETE FROM _ingest_keys WHERE key IN (SELECT key FROM _ingest_keys WHERE seen < $1 LIMIT $2)", nil,
-				systable.Time(now.Add(-keyLifetime)), systable.BigInt(forgetRows))
-			if err != nil && ctx.Err() == nil {
-				ap.Log.Warn("could not delete expired idempotency keys; will retry", "error", err)
-			}
-			if tag != fmt.Sprint("DELETE ", forgetRows) {
-				return
-			}
+		_, err := systable.Of[keyRow](d.tables, internaltable.IngestKeys).Delete(ctx, systable.Less("seen", now.Add(-keyLifetime)))
+		if err != nil && ctx.Err() == nil {
+			d.appender.Log.Warn("could not delete expired idempotency keys; will retry", "error", err)
 		}
 	})
 }
