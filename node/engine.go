@@ -53,7 +53,7 @@ func (n *Node) composeEngine() (err error) {
 	}
 	n.peers = peers.NewPool(n.id, n.cfg.MaxMessageBytes, n.ports.dialer, n.coord.StampCalls(), n.log)
 	n.tracer = trace.NewRecorder(n.cfg.Traces, n.cfg.TraceShare, n.name(), n.log)
-	n.registry = registry.New(&registrystore.Table{Applied: &n.applied, SQL: n.sessions, StatementTimeout: n.cfg.StatementTimeout})
+	n.registry = registry.New(&registrystore.Table{Applied: &n.applied, Tables: &n.tables, StatementTimeout: n.cfg.StatementTimeout})
 	streams := &registrystore.Streams{Applied: &n.applied, Coord: n.coord, Gateway: &n.gateway, MaxStaleness: n.cfg.MaxStaleness}
 	n.avro = registry.NewPinner(n.registry, streams, n.log.With("part", "registry"))
 	n.composeEncryption()

@@ -68,9 +68,6 @@ func (srv *Server) QueryAsNode(ctx context.Context, seen ids.Tick, query string,
 	return err
 }
 
-// AsCluster returns a context for the node's own statements, which may change internal tables.
-func AsCluster(ctx context.Context) context.Context { return systable.AsCluster(ctx) }
-
 // AppendRecords appends records to a stream or table, in order. The caller has checked the privileges.
 func (s *Session) AppendRecords(ctx context.Context, stream string, records []*millracev1.Record) error {
 	return s.writer.AppendRecords(ctx, stream, records)
