@@ -64,7 +64,7 @@ func (n *Node) compose() error {
 
 // composeAuth creates the audit log and the gate. The stores are locked by now, so no other process owns the admin file.
 func (n *Node) composeAuth() error {
-	n.audit = audit.New(audit.Deps{Node: n.coord.Name(), Applied: &n.applied, SQL: n.sessions, Chores: &n.chores, Logger: n.log})
+	n.audit = audit.New(audit.Deps{Node: n.coord.Name(), Applied: &n.applied, Chores: &n.chores, Logger: n.log})
 	token, _ := access.NewToken()
 	n.gate = &auth.Gate{
 		Applied: &n.applied, Scope: n.scope, Logins: access.NewLogins(n.applied.Policy, n.audit.Record, token), Audit: n.audit,
@@ -72,7 +72,7 @@ func (n *Node) composeAuth() error {
 	}
 	n.gate.Logins.JWTs = n.gate.Providers
 	maintenance := &auth.Maintenance{Applied: &n.applied, Coord: n.coord, Chores: &n.chores, Log: n.log, StatementTimeout: n.cfg.StatementTimeout}
-	n.loops = append(n.loops, n.audit.Run, maintenance.Run, n.gate.Providers.Run)
+	n.loops = append(n.loops, maintenance.Run, n.gate.Providers.Run)
 	n.adminToken = true
 	return writeAdmin(n.cfg, n.ports.shared.Addr(), token)
 }
@@ -174,7 +174,7 @@ func (n *Node) composeWrites() {
 	changes := changelog.New(n.runtime, n.host, n.log.With("part", "changelog"))
 	n.topics = &changelog.Topics{Self: n.id, Applied: &n.applied, Writer: changes, Stats: n.stats}
 	n.widener = widener.New(widener.Deps{Applied: &n.applied, Coord: n.coord, Logs: n.host, Log: n.log})
-	n.loops = append(n.loops, n.commits.Run, n.queues.Run, changes.Run)
+	n.loops = append(n.loops, n.commits.Run, n.queues.Run, changes.Run, func(ctx context.Context) error { return n.audit.Run(ctx, &n.tables) })
 }
 
 // trustedAppender appends without checking privileges, for callers that have done so or act as the node.

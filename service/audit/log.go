@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"log/slog"
-	"strconv"
 	"strings"
 	"time"
 
@@ -16,7 +15,6 @@ import (
 	"github.com/millrace/millrace/internal/chores"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/internaltable"
-	"github.com/millrace/millrace/record"
 )
 
 // logEntry is a record of the stream.
@@ -44,18 +42,10 @@ func (e logEntry) json() []byte {
 	return b
 }
 
-// Statements runs SQL as the node itself, which may change internal tables.
-type Statements interface {
-	OwnSQL(ctx context.Context, text string, row func(d *record.Delta, i int), values ...record.Value) (tag string, err error)
-	HasInternal(ctx context.Context, name string) (bool, error)
-	MakeInternal(ctx context.Context, name string) error
-}
-
 // Deps is what a Log needs.
 type Deps struct {
 	Node    string // this node's name
 	Applied *catalogcache.Applied
-	SQL     Statements
 	Chores  *chores.Clock
 	Logger  *slog.Logger
 }
@@ -105,17 +95,19 @@ func (l *Log) Succeeded(who access.Identity, action, object string) {
 }
 
 const (
-	// auditBatch is the number of entries per INSERT.
+	// auditBatch is the number of entries per append.
 	auditBatch = 500
 	// maxAuditWaiting bounds the entries that wait while the stream is unavailable. Beyond it they are written to the node's log instead.
 	maxAuditWaiting = 20 * auditBatch
 )
 
 // Run appends the queued events until ctx ends, and creates the stream once authentication is on. Events wait while the stream is unavailable.
-func (l *Log) Run(ctx context.Context) error {
+// The tables are an argument because they are written through the append path, which reports its denials to the Log.
+func (l *Log) Run(ctx context.Context, tables *systable.Store) error {
 	ctx = access.WithNode(ctx)
 	every := l.Chores.Every(auditEvery)
 	defer every.Stop()
+	stream := systable.Of[logEntry](tables, internaltable.Audit)
 	var waiting []logEntry
 	for last := false; !last; {
 		select {
@@ -128,10 +120,10 @@ func (l *Log) Run(ctx context.Context) error {
 			continue
 		}
 		waiting = append(waiting, l.queue.take(time.Now(), last)...)
-		err := l.createStream(ctx)
+		err := createStream(ctx, tables)
 		for err == nil && len(waiting) > 0 {
 			some := waiting[:min(len(waiting), auditBatch)]
-			if err = l.appendEntries(ctx, some); err == nil {
+			if err = stream.Append(ctx, some...); err == nil {
 				waiting = waiting[len(some):]
 			}
 		}
@@ -147,30 +139,12 @@ func (l *Log) Run(ctx context.Context) error {
 }
 
 // createStream creates the stream if it is missing.
-func (l *Log) createStream(ctx context.Context) error {
-	there, err := l.SQL.HasInternal(ctx, internaltable.Audit)
+func createStream(ctx context.Context, tables *systable.Store) error {
+	there, err := tables.Exists(ctx, internaltable.Audit)
 	if err != nil || there {
 		return err
 	}
-	return l.SQL.MakeInternal(ctx, internaltable.Audit)
-}
-
-// appendEntries appends entries to the stream.
-func (l *Log) appendEntries(ctx context.Context, entries []logEntry) error {
-	text, values := strings.Builder{}, make([]record.Value, 0, 8*len(entries))
-	text.WriteString("INSERT INTO " + internaltable.Audit + " VALUES ")
-	for i, e := range entries {
-		if i > 0 {
-			text.WriteString(", ")
-		}
-		for j, v := range []record.Value{systable.Untyped([]byte(e.At)), systable.Text(e.Node), systable.Text(e.Role), systable.Text(e.Address), systable.Text(e.Action), systable.Text(e.Object), systable.Text(e.Outcome), systable.BigInt(int64(e.Times))} {
-			text.WriteString(map[bool]string{true: "(", false: ", "}[j == 0] + "$" + strconv.Itoa(len(values)+1))
-			values = append(values, v)
-		}
-		text.WriteString(")")
-	}
-	_, err := l.SQL.OwnSQL(ctx, text.String(), nil, values...)
-	return err
+	return tables.Create(ctx, internaltable.Audit)
 }
 
 // hostOf removes the port from an address, since it differs for each connection.
