@@ -61,6 +61,7 @@ import (
 	"github.com/millrace/millrace/service/trace"
 	"github.com/millrace/millrace/service/widener"
 	"github.com/millrace/millrace/session"
+	"github.com/millrace/millrace/session/connectorddl"
 	"github.com/millrace/millrace/views"
 )
 
@@ -130,6 +131,7 @@ type Node struct {
 	topics      *changelog.Topics
 
 	// Background services; see services.go.
+	binder     *connectorddl.Binder
 	sources    *sources.Runner
 	sinks      *sinks.Runner
 	connectors *connectors.Runners

@@ -22,14 +22,17 @@ import (
 	"github.com/millrace/millrace/service/replacer"
 	"github.com/millrace/millrace/service/sinks"
 	"github.com/millrace/millrace/service/sources"
+	"github.com/millrace/millrace/session/connectorddl"
 )
 
 // composeServices creates the background services.
 func (n *Node) composeServices() {
+	n.binder = connectorddl.NewBinder(n.cfg.Connectors, n.log)
 	n.sources = n.newSources()
 	n.sinks = sinks.NewRunner(sinks.Deps{
 		Self: n.id, Applied: &n.applied, Startup: n.views, Scope: n.scope, Chores: &n.chores, Log: n.log,
-		SQL: n.sessions, Binder: n.sessions, Coord: n.coord, Views: n.runtime, Changelogs: n.sources, Written: &n.written, Gateway: n.gateway, Follower: n.follower, Records: n.records,
+		Tables: &n.tables, SQL: n.sessions, Binder: n.binder, Coord: n.coord, Views: n.runtime, Changelogs: n.sources,
+		Written: &n.written, Gateway: n.gateway, Follower: n.follower, Records: n.records,
 		StatementTimeout: n.cfg.StatementTimeout, MaxStaleness: n.cfg.MaxStaleness,
 	})
 	n.connectors.Sources, n.connectors.Sinks = n.sources, n.sinks

@@ -62,7 +62,7 @@ func (n *Node) sessionConfig() session.Config {
 		Admin: admin.Config{
 			Catalog: &n.applied, Auditor: n.audit, Statements: n.activity, Groups: sessionGroups{n.servers.kafka}, Receivers: n.alerts,
 		},
-		Connectors: connectorddl.Config{Binder: connectorddl.NewBinder(n.cfg.Connectors, n.log), Sources: n.sources, Cluster: cluster, Stats: n.stats},
+		Connectors: connectorddl.Config{Binder: n.binder, Sources: n.sources, Cluster: cluster, Stats: n.stats},
 	}
 }
 

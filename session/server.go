@@ -137,11 +137,6 @@ func (srv *Server) Bind(c *catalogcache.Snapshot, def *internalv1.Connector, own
 	return srv.cfg.Connectors.Binder.Bind(c, def, own)
 }
 
-// SinkSpec is connectorddl.Binder.SinkSpec.
-func (srv *Server) SinkSpec(c *catalogcache.Snapshot, def *internalv1.SinkDef, reads *sql.Object, options connect.Options) (connect.SinkSpec, error) {
-	return srv.cfg.Connectors.Binder.SinkSpec(c, def, reads, options)
-}
-
 // Names returns the catalog for the node's own statements, including pg_catalog.
 func (srv *Server) Names(c *catalogcache.Snapshot) sql.Catalog {
 	return withSystem{c, pgcatalog.New(Own(srv).names.System)}

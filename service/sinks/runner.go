@@ -14,6 +14,7 @@ import (
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/logreader"
 	"github.com/millrace/millrace/cluster/reading"
+	"github.com/millrace/millrace/cluster/systable"
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/internal/chores"
 	"github.com/millrace/millrace/internal/fault"
@@ -26,11 +27,9 @@ import (
 	"github.com/millrace/millrace/sql/syntax"
 )
 
-// Statements runs SQL as the node itself, which may change internal tables.
-type Statements interface {
+// Querier runs a query over users' relations with the privileges of the node.
+type Querier interface {
 	OwnSQL(ctx context.Context, text string, row func(d *record.Delta, i int), values ...record.Value) (tag string, err error)
-	HasInternal(ctx context.Context, name string) (bool, error)
-	MakeInternal(ctx context.Context, name string) error
 }
 
 // Binder resolves the definition of a sink into its connector and the specification that the connector is opened with.
@@ -74,7 +73,8 @@ type Deps struct {
 	Chores  *chores.Clock
 	Log     *slog.Logger
 
-	SQL        Statements
+	Tables     *systable.Store
+	SQL        Querier // searches for duplicate keys
 	Binder     Binder
 	Coord      Ticks
 	Views      ChangeRetention
@@ -188,7 +188,7 @@ func (r *Runner) start(ctx context.Context, def *internalv1.SinkDef, with []prot
 	ctx, t.stop = context.WithCancel(ctx)
 	t.writer = &Writer{
 		Log:  r.Log.With("sink", def.Name),
-		Work: func(ctx context.Context) (*Work, error) { return r.sinkWork(ctx, def) }, Store: &tableStore{sql: r.SQL, sink: def.Id},
+		Work: func(ctx context.Context) (*Work, error) { return r.sinkWork(ctx, def) }, Store: &tableStore{tables: r.Tables, sink: def.Id},
 	}
 	r.all.Go(func() {
 		defer close(t.done)
@@ -326,7 +326,7 @@ func sinkByID(c *catalogcache.Snapshot, id uint64) *internalv1.SinkDef {
 
 // refreshProgress reads the progress of all sinks, and deletes the rows of dropped sinks.
 func (r *Runner) refreshProgress(ctx context.Context, c *catalogcache.Snapshot) {
-	taken, err := r.takenTicks(ctx)
+	taken, err := takenTicks(ctx, r.Tables)
 	if err != nil {
 		r.Log.Debug("cannot read the progress of sinks", "error", err)
 		return
@@ -344,7 +344,7 @@ func (r *Runner) refreshProgress(ctx context.Context, c *catalogcache.Snapshot) 
 		if sinkByID(c, id) != nil || id >= c.State.NextObjectId || !c.Owns(r.Self, sinkKey(id)) {
 			continue
 		}
-		if err := r.forgetSink(ctx, id); err != nil {
+		if err := (&tableStore{tables: r.Tables, sink: id}).forget(ctx); err != nil {
 			r.Log.Debug("cannot delete the rows of a dropped sink", "error", err)
 		}
 	}

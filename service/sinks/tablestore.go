@@ -1,11 +1,11 @@
 package sinks
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
-	"strings"
+	"slices"
 	"time"
 
 	"github.com/millrace/millrace/cluster/systable"
@@ -13,29 +13,66 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/internaltable"
-	"github.com/millrace/millrace/record"
 )
 
 const (
-
 	// maxSinkDead is about how many rejected rows are kept per sink. The oldest are deleted.
 	maxSinkDead = 10_000
 	// truncatedRowBytes is how much is kept of a refused row that the table cannot store.
 	truncatedRowBytes = 4 << 10
 )
 
-// tableStore implements Store in these tables.
-type tableStore struct {
-	sql  Statements
-	sink uint64
-	dead int // rows in internaltable.SinkDead since it was trimmed
+// progressRow is a row of internaltable.Sinks.
+type progressRow struct {
+	Sink    uint64   `json:"sink"`
+	Epoch   int64    `json:"epoch"`
+	Round   uint64   `json:"round"`
+	Tick    ids.Tick `json:"tick"`
+	From    ids.Tick `json:"passed"`
+	Offsets string   `json:"offsets"`
 }
 
-func (s *tableStore) id() record.Value { return systable.BigInt(int64(s.sink)) }
+// deadKey is the key of a dead letter within its sink.
+type deadKey struct {
+	Tick   uint64 `json:"tick"`
+	Number uint64 `json:"number"`
+}
 
-// fenced takes the result of a statement that is conditional on the writer's epoch, and fails if no row had that epoch.
-func fenced(tag string, err error) error {
-	if err == nil && !systable.ChangedOne(tag) {
+// deadCause is why and when a row was refused.
+type deadCause struct {
+	Reason string    `json:"error"`
+	At     time.Time `json:"time"`
+}
+
+// deadRow is a row of internaltable.SinkDead.
+type deadRow struct {
+	Sink uint64 `json:"sink"`
+	deadKey
+	Row string `json:"row"`
+	deadCause
+}
+
+// tableStore implements Store in internaltable.Sinks and internaltable.SinkDead.
+type tableStore struct {
+	tables *systable.Store
+	sink   uint64
+	dead   int // rows in internaltable.SinkDead since it was trimmed
+}
+
+func (s *tableStore) progress() systable.Table[progressRow] {
+	return systable.Of[progressRow](s.tables, internaltable.Sinks)
+}
+
+func (s *tableStore) deadRows() systable.Table[deadRow] {
+	return systable.Of[deadRow](s.tables, internaltable.SinkDead)
+}
+
+// own selects the rows of this sink.
+func (s *tableStore) own() systable.Condition { return systable.Eq("sink", s.sink) }
+
+// fenced takes the result of a change that is conditional on the writer's epoch, and fails if no row had that epoch.
+func fenced(changed int, err error) error {
+	if err == nil && changed != 1 {
 		return fault.New(fault.Unavailable, "another node has taken over this sink")
 	}
 	return err
@@ -44,23 +81,21 @@ func fenced(tag string, err error) error {
 // Begin implements Store.
 func (s *tableStore) Begin(ctx context.Context) (Progress, error) {
 	p := Progress{}
-	if err := s.sql.MakeInternal(ctx, internaltable.Sinks); err != nil {
+	if err := s.tables.Create(ctx, internaltable.Sinks); err != nil {
 		return p, err
 	}
-	_, err := s.sql.OwnSQL(ctx, "SELECT epoch, round, tick, passed, offsets FROM _sinks WHERE sink = $1", func(d *record.Delta, i int) {
-		p.Epoch, p.Round = d.Cols[0].Ints[i], uint64(d.Cols[1].Ints[i])
-		p.Tick, p.From = ids.Tick(d.Cols[2].Ints[i]), ids.Tick(d.Cols[3].Ints[i])
-		_ = json.Unmarshal(record.AppendText(nil, &d.Cols[4], i), &p.Offsets) // the offsets only detect lost records
-	}, s.id())
+	err := s.progress().Scan(ctx, func(row progressRow) {
+		p.Epoch, p.Round, p.Tick, p.From = row.Epoch, row.Round, row.Tick, row.From
+		_ = json.Unmarshal([]byte(row.Offsets), &p.Offsets) // the offsets only detect lost records
+	}, s.own())
 	if err != nil {
 		return p, err
 	}
+	// The new epoch fences the previous writer. Of two nodes that have read the same epoch, only one succeeds.
 	if p.Epoch++; p.Epoch == 1 {
-		err = fenced(s.sql.OwnSQL(ctx, "INSERT INTO _sinks VALUES ($1, 1, 0, 0, 0, '{}') ON CONFLICT DO NOTHING", nil, s.id()))
-	} else {
-		err = fenced(s.sql.OwnSQL(ctx, "UPDATE _sinks SET epoch = $2 WHERE sink = $1 AND epoch = $3", nil, s.id(), systable.BigInt(p.Epoch), systable.BigInt(p.Epoch-1)))
+		return p, fenced(s.progress().Insert(ctx, progressRow{Sink: s.sink, Epoch: 1, Offsets: "{}"}))
 	}
-	return p, err
+	return p, fenced(s.progress().Update(ctx, func(row *progressRow) { row.Epoch = p.Epoch }, s.own(), systable.Eq("epoch", p.Epoch-1)))
 }
 
 // Save implements Store.
@@ -72,13 +107,14 @@ func (s *tableStore) Save(ctx context.Context, p Progress) error {
 			return err
 		}
 	}
-	return fenced(s.sql.OwnSQL(ctx, "UPDATE _sinks SET round = $3, tick = $4, passed = $5, offsets = $6 WHERE sink = $1 AND epoch = $2", nil,
-		s.id(), systable.BigInt(p.Epoch), systable.BigInt(int64(p.Round)), systable.BigInt(int64(p.Tick)), systable.BigInt(int64(p.From)), systable.Untyped(offsets)))
+	return fenced(s.progress().Update(ctx, func(row *progressRow) {
+		row.Round, row.Tick, row.From, row.Offsets = p.Round, p.Tick, p.From, string(offsets)
+	}, s.own(), systable.Eq("epoch", p.Epoch)))
 }
 
 // Refuse implements Store.
 func (s *tableStore) Refuse(ctx context.Context, rows []Refusal) error {
-	if err := s.sql.MakeInternal(ctx, internaltable.SinkDead); err != nil {
+	if err := s.tables.Create(ctx, internaltable.SinkDead); err != nil {
 		return err
 	}
 	if err := s.insertAll(ctx, rows); err != nil {
@@ -106,83 +142,64 @@ func (s *tableStore) insertAll(ctx context.Context, rows []Refusal) error {
 	return s.insert(ctx, []Refusal{short})
 }
 
-func (s *tableStore) insert(ctx context.Context, rows []Refusal) error {
-	var text strings.Builder
-	text.WriteString("INSERT INTO _sink_dead VALUES ")
-	values := []record.Value{s.id(), systable.Time(time.Now())}
-	seen := map[[2]uint64]bool{} // a statement may insert each key only once
-	for _, r := range rows {
-		if id := [2]uint64{r.Tick, r.Number}; !seen[id] {
-			if seen[id] = true; len(seen) > 1 {
-				text.WriteString(", ")
-			}
-			at := len(values)
-			fmt.Fprintf(&text, "($1, $%d, $%d, $%d, $%d, $2)", at+1, at+2, at+3, at+4)
-			values = append(values, systable.BigInt(int64(r.Tick)), systable.BigInt(int64(r.Number)), systable.Untyped(r.Row), systable.Text(r.Reason))
-		}
+// insert stores the dead letters that a previous attempt has not stored.
+func (s *tableStore) insert(ctx context.Context, refused []Refusal) error {
+	rows, now := make([]deadRow, len(refused)), time.Now()
+	for i, r := range refused {
+		rows[i] = deadRow{s.sink, deadKey{r.Tick, r.Number}, string(r.Row), deadCause{r.Reason, now}}
 	}
-	text.WriteString(` ON CONFLICT DO NOTHING`)
-	_, err := s.sql.OwnSQL(ctx, text.String(), nil, values...)
+	_, err := s.deadRows().Insert(ctx, rows...)
 	return err
 }
 
 // trim deletes the oldest dead letters beyond maxSinkDead. All rows of a snapshot have the same tick, so the tick alone is not a usable boundary.
 func (s *tableStore) trim(ctx context.Context) error {
-	var boundary []record.Value
-	_, err := s.sql.OwnSQL(ctx, fmt.Sprintf("SELECT tick, number FROM _sink_dead WHERE sink = $1 ORDER BY tick DESC, number DESC LIMIT 1 OFFSET %d", maxSinkDead),
-		func(d *record.Delta, i int) {
-			boundary = []record.Value{s.id(), systable.BigInt(d.Cols[0].Ints[i]), systable.BigInt(d.Cols[1].Ints[i])}
-		}, s.id())
-	if err == nil && boundary != nil {
-		_, err = s.sql.OwnSQL(ctx, "DELETE FROM _sink_dead WHERE sink = $1 AND (tick < $2 OR tick = $2 AND number <= $3)", nil, boundary...)
+	var keys []deadKey
+	err := systable.Of[deadKey](s.tables, internaltable.SinkDead).Scan(ctx, func(key deadKey) { keys = append(keys, key) }, s.own())
+	if err != nil || len(keys) <= maxSinkDead {
+		return err
 	}
+	// The columns are signed, and the order must be that of the conditions below.
+	slices.SortFunc(keys, func(a, b deadKey) int {
+		return cmp.Or(cmp.Compare(int64(a.Tick), int64(b.Tick)), cmp.Compare(int64(a.Number), int64(b.Number)))
+	})
+	kept := keys[len(keys)-maxSinkDead] // the oldest that stays
+	sameTick := systable.And(systable.Eq("tick", kept.Tick), systable.Less("number", kept.Number))
+	_, err = s.deadRows().Delete(ctx, s.own(), systable.Or(systable.Less("tick", kept.Tick), sameTick))
 	return err
 }
 
 // DeadLetters implements Store.
 func (s *tableStore) DeadLetters(ctx context.Context) (dead DeadLetters, err error) {
-	if there, err := s.sql.HasInternal(ctx, internaltable.SinkDead); err != nil || !there {
-		return dead, err
-	}
-	_, err = s.sql.OwnSQL(ctx, `SELECT error, "time" FROM _sink_dead WHERE sink = $1`, func(d *record.Delta, i int) {
-		dead.Count++
-		if at := time.UnixMicro(d.Cols[1].Ints[i]); at.After(dead.At) {
-			dead.Reason, dead.At = string(d.Cols[0].At(i)), at
+	err = systable.Of[deadCause](s.tables, internaltable.SinkDead).Scan(ctx, func(row deadCause) {
+		if dead.Count++; row.At.After(dead.At) {
+			dead.Reason, dead.At = row.Reason, row.At
 		}
-	}, s.id())
+	}, s.own())
 	return dead, err
 }
 
 // ForgetRefusals implements Store.
 func (s *tableStore) ForgetRefusals(ctx context.Context, before ids.Tick) error {
-	if there, err := s.sql.HasInternal(ctx, internaltable.SinkDead); err != nil || !there {
-		return err
-	}
-	_, err := s.sql.OwnSQL(ctx, "DELETE FROM _sink_dead WHERE sink = $1 AND tick < $2", nil, s.id(), systable.BigInt(int64(before)))
+	_, err := s.deadRows().Delete(ctx, s.own(), systable.Less("tick", before))
 	return err
 }
 
-// takenTicks returns the tick of each sink's target, or nil if there has never been a sink.
-func (r *Runner) takenTicks(ctx context.Context) (map[uint64]ids.Tick, error) {
-	if there, err := r.SQL.HasInternal(ctx, internaltable.Sinks); err != nil || !there {
-		return nil, err
+// forget deletes the rows of a dropped sink. The progress goes last, because it is how an interrupted deletion is found again.
+func (s *tableStore) forget(ctx context.Context) error {
+	_, err := s.deadRows().Delete(ctx, s.own())
+	if err == nil {
+		_, err = s.progress().Delete(ctx, s.own())
+	}
+	return err
+}
+
+// takenTicks returns the tick of each sink's target.
+func takenTicks(ctx context.Context, tables *systable.Store) (map[uint64]ids.Tick, error) {
+	type position struct {
+		Sink uint64   `json:"sink"`
+		Tick ids.Tick `json:"tick"`
 	}
 	out := map[uint64]ids.Tick{}
-	_, err := r.SQL.OwnSQL(ctx, "SELECT sink, tick FROM _sinks", func(d *record.Delta, i int) {
-		out[uint64(d.Cols[0].Ints[i])] = ids.Tick(d.Cols[1].Ints[i])
-	})
-	return out, err
-}
-
-// forgetSink deletes the rows of a dropped sink.
-func (r *Runner) forgetSink(ctx context.Context, sink uint64) error {
-	if there, err := r.SQL.HasInternal(ctx, internaltable.SinkDead); err != nil {
-		return err
-	} else if there {
-		if _, err := r.SQL.OwnSQL(ctx, "DELETE FROM _sink_dead WHERE sink = $1", nil, systable.BigInt(int64(sink))); err != nil {
-			return err
-		}
-	}
-	_, err := r.SQL.OwnSQL(ctx, "DELETE FROM _sinks WHERE sink = $1", nil, systable.BigInt(int64(sink)))
-	return err
+	return out, systable.Of[position](tables, internaltable.Sinks).Scan(ctx, func(row position) { out[row.Sink] = row.Tick })
 }
