@@ -101,7 +101,7 @@ func (n *Node) newSources() *sources.Runner {
 		return n.servers.links.DialKafka(ctx, node, "source")
 	}
 	return sources.New(sources.Deps{
-		Statements: n.sessions, Applied: &n.applied, Commits: n.commits, Gateway: n.gateway, Follower: n.follower,
+		SQL: n.sessions, Binder: n.binder, Tables: &n.tables, Applied: &n.applied, Commits: n.commits, Gateway: n.gateway, Follower: n.follower,
 		Legacy:  kafka.PositionReader{Server: n.servers.kafka, Dial: dial},
 		TempDir: reading.SpillDir(n.cfg.DataDir), MaxRecord: ingest.MaxBatchBytes - ingest.MaxBatchBytes/6 - batchOverhead,
 		MaxTransaction: min(n.budget.Transaction, maxSourceTransaction), Log: n.log.With("part", "sources"),

@@ -11,7 +11,6 @@ import (
 	"github.com/millrace/millrace/cluster/pgcatalog"
 	"github.com/millrace/millrace/cluster/reading"
 	"github.com/millrace/millrace/cluster/systable"
-	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/proto/internalv1"
@@ -130,11 +129,6 @@ func LimitMemory(ctx context.Context, srv *Server, who access.Identity) context.
 // SettleWriters is txn.Engine.AwaitWriters.
 func (srv *Server) SettleWriters(ctx context.Context, index uint64) error {
 	return srv.cfg.Engine.AwaitWriters(ctx, index)
-}
-
-// Bind is connectorddl.Binder.Bind.
-func (srv *Server) Bind(c *catalogcache.Snapshot, def *internalv1.Connector, own func(*connect.Connector) []connect.Option) (*connect.Connector, connect.Options, error) {
-	return srv.cfg.Connectors.Binder.Bind(c, def, own)
 }
 
 // Names returns the catalog for the node's own statements, including pg_catalog.

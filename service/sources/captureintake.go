@@ -262,7 +262,7 @@ func (in tableIntake) Alter(ctx context.Context, columns record.Schema) error {
 	}
 	in.log.Info("applying a change of the upstream table's columns", "statement", statement)
 	// The change of the catalog cancels this task, usually before the statement returns.
-	if _, err := in.runner.OwnSQL(ctx, statement, nil); err != nil && ctx.Err() == nil && in.ctx.Err() == nil {
+	if _, err := in.runner.SQL.OwnSQL(ctx, statement, nil); err != nil && ctx.Err() == nil && in.ctx.Err() == nil {
 		return fault.Wrap(fault.Invalid, err, "could not apply the upstream column change with %s", statement)
 	}
 	return connect.ErrRestart

@@ -113,7 +113,7 @@ func (w *changelogWriter) oldestRow(view *sql.Object, quoted string, tick ids.Ti
 		return "", "", nil
 	}
 	query := fmt.Sprintf("SELECT min(%s)::text FROM %s AS OF TICK %d", syntax.Quoted(view.Columns[at].Name), quoted, tick)
-	_, err = w.source.runner.OwnSQL(w.ctx, query, func(d *record.Delta, i int) {
+	_, err = w.source.runner.SQL.OwnSQL(w.ctx, query, func(d *record.Delta, i int) {
 		if v := d.Cols[0].Value(i); !v.Null {
 			column, value = view.Columns[at].Name, string(v.Bytes)
 		}
@@ -139,7 +139,7 @@ func (w *changelogWriter) sum(queries []string, key []int, s share) (fits bool, 
 		positions[i] = i
 	}
 	for _, query := range queries {
-		_, err := w.source.runner.OwnSQL(ctx, query, func(d *record.Delta, i int) {
+		_, err := w.source.runner.SQL.OwnSQL(ctx, query, func(d *record.Delta, i int) {
 			if free < 0 {
 				cancel()
 			} else if c := w.encode(d, i, positions, key, d.Weight(i)*d.Cols[len(positions)].Ints[i]); xxhash.Sum64String(cmp.Or(c.key, c.row))%s.divisor == s.remainder {

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/cluster/catalogcache"
+	"github.com/millrace/millrace/cluster/systable"
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/internaltable"
@@ -53,14 +54,11 @@ func (r *Runner) Drop(ctx context.Context, before *catalogcache.Snapshot, def *i
 func (r *Runner) forget(ctx context.Context, job *Job) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), clusterPatience)
 	defer cancel()
-	statement := "DELETE FROM " + internaltable.SourcePositions + " WHERE job = $1"
-	var err error
-	if len(job.Targets) == 1 {
-		_, err = r.OwnSQL(ctx, statement, nil, textValue(job.Key))
-	} else {
-		_, err = r.OwnSQL(ctx, statement+" AND item = $2", nil, textValue(job.Key), textValue(targetItem(job.Targets[0].Stream.Id)))
+	where := []systable.Condition{systable.Eq("job", job.Key)}
+	if len(job.Targets) > 1 { // the other rows belong to the capture's remaining tables
+		where = append(where, systable.Eq("item", targetItem(job.Targets[0].Stream.Id)))
 	}
-	if err != nil {
+	if _, err := systable.Of[struct{}](r.Tables, internaltable.SourcePositions).Delete(ctx, where...); err != nil {
 		r.Log.Warn("could not delete the positions of a dropped source", "source", job.Targets[0].Stream.Name, "error", err)
 	}
 }

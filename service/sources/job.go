@@ -89,7 +89,7 @@ func (r *Runner) bind(c *catalogcache.Snapshot, def *internalv1.StreamDef, start
 		}
 		by.Options["start"] = start
 	}
-	return r.Bind(c, by, func(x *connect.Connector) []connect.Option { return x.Source })
+	return r.Binder.Bind(c, by, func(x *connect.Connector) []connect.Option { return x.Source })
 }
 
 // reader is an opened job. Either source or capture is set.

@@ -63,7 +63,7 @@ func textValue(s string) record.Value { return record.Value{Type: record.Text, B
 func (r *Runner) takeOver(ctx context.Context, j *Job) (*positionStore, error) {
 	ctx, cancel := context.WithTimeout(ctx, clusterPatience)
 	defer cancel()
-	if err := r.MakeInternal(ctx, internaltable.SourcePositions); err != nil {
+	if err := r.Tables.Create(ctx, internaltable.SourcePositions); err != nil {
 		return nil, err
 	}
 	for {

@@ -8,6 +8,7 @@ import (
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/commits"
 	"github.com/millrace/millrace/cluster/reading"
+	"github.com/millrace/millrace/cluster/systable"
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/retry"
@@ -15,10 +16,14 @@ import (
 	"github.com/millrace/millrace/record"
 )
 
-// Statements runs the node's own SQL.
+// Statements runs SQL about users' relations with the privileges of the node: the ALTER TABLE that follows an upstream change, and the queries
+// that repair a changelog.
 type Statements interface {
 	OwnSQL(ctx context.Context, text string, row func(d *record.Delta, i int), values ...record.Value) (tag string, err error)
-	MakeInternal(ctx context.Context, name string) error
+}
+
+// Binder resolves a definition into its connector and options.
+type Binder interface {
 	Bind(c *catalogcache.Snapshot, def *internalv1.Connector, own func(*connect.Connector) []connect.Option) (*connect.Connector, connect.Options, error)
 }
 
@@ -29,7 +34,9 @@ type Committer interface {
 
 // Deps is what the runner needs of its node.
 type Deps struct {
-	Statements
+	SQL      Statements
+	Binder   Binder
+	Tables   *systable.Store
 	Applied  *catalogcache.Applied
 	Commits  Committer
 	Gateway  reading.Gateway
