@@ -38,7 +38,7 @@ func (n *Node) composeServices() {
 	n.connectors.Sources, n.connectors.Sinks = n.sources, n.sinks
 	n.generator = generator.New(generator.Deps{Self: n.id, Applied: &n.applied, Scope: n.scope, Coord: n.coord, Logs: n.host, Views: n.runtime})
 	n.alerts = alerts.New(alerts.Deps{
-		Self: n.id, Started: n.started, Applied: &n.applied, Startup: n.views, SQL: n.sessions, Follower: n.follower, Clock: n.host, Now: n.now,
+		Self: n.id, Started: n.started, Applied: &n.applied, Startup: n.views, Tables: &n.tables, Follower: n.follower, Clock: n.host, Now: n.now,
 		Network: n.cfg.Env.network(), Chores: &n.chores, Metrics: n.metrics, Tracer: n.tracer, Log: n.log, ExternalLabels: n.cfg.externalLabels(),
 	})
 	n.replacer = replacer.New(replacer.Deps{Applied: &n.applied, Coord: n.coord, Stats: n.stats, Sinks: n.sinks, Rows: n.gateway, Log: n.log, StatementTimeout: n.cfg.StatementTimeout})

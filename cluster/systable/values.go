@@ -1,7 +1,6 @@
 package systable
 
 import (
-	"strings"
 	"time"
 
 	"github.com/millrace/millrace/record"
@@ -17,9 +16,3 @@ func BigInt(i int64) record.Value { return record.Value{Type: record.BigInt, Int
 func Time(t time.Time) record.Value {
 	return record.Value{Type: record.TimestampTZ, Int: t.UnixMicro()}
 }
-
-// Untyped returns a parameter whose type is inferred from its position, like a string literal.
-func Untyped(text []byte) record.Value { return record.Value{Type: record.Unknown, Bytes: text} }
-
-// ChangedOne reports whether a command tag, such as "UPDATE 1", counts exactly one row.
-func ChangedOne(tag string) bool { return strings.HasSuffix(tag, " 1") }

@@ -3,9 +3,7 @@ package alerts
 import (
 	"context"
 	"encoding/json"
-	"fmt"
 	"maps"
-	"strings"
 	"sync"
 	"time"
 
@@ -15,7 +13,6 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/internaltable"
 	"github.com/millrace/millrace/internal/retry"
-	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/service/notify"
 	"github.com/millrace/millrace/views"
 )
@@ -25,9 +22,20 @@ const (
 	historySweep = 6 * time.Hour   // interval between deletions of old episodes
 	historyPause = time.Second     // minimum interval between writes
 	historyRetry = 5 * time.Second // delay after an error
-	historyBatch = 200             // episodes per statement
+	historyBatch = 200             // episodes per commit
 	historyQueue = 20_000          // episodes waiting to be written; more are dropped with a warning
 )
+
+// episodeRow is a row of internaltable.AlertHistory.
+type episodeRow struct {
+	Alert    string     `json:"alert"`
+	Instance string     `json:"instance"`
+	Fired    time.Time  `json:"fired_at"`
+	Resolved *time.Time `json:"resolved_at"` // nil while the instance fires
+	Labels   string     `json:"labels"`
+	Severity string     `json:"severity"`
+	Summary  string     `json:"summary"`
+}
 
 // alertHistory writes an alert's episodes into internaltable.AlertHistory.
 type alertHistory struct {
@@ -57,6 +65,10 @@ type episode struct {
 
 func newAlertHistory(svc *Service, alert string) *alertHistory {
 	return &alertHistory{svc: svc, alert: alert, wake: make(chan struct{}, 1), waiting: map[episodeID]episode{}}
+}
+
+func (h *alertHistory) table() systable.Table[episodeRow] {
+	return systable.Of[episodeRow](h.svc.Tables, internaltable.AlertHistory)
 }
 
 // define sets where missed changes are read from.
@@ -119,12 +131,12 @@ func (h *alertHistory) run(ctx context.Context) {
 
 // write stores the waiting episodes.
 func (h *alertHistory) write(ctx context.Context) error {
-	there, err := h.svc.SQL.HasInternal(ctx, internaltable.AlertHistory)
+	there, err := h.svc.Tables.Exists(ctx, internaltable.AlertHistory)
 	if err != nil {
 		return err
 	}
 	if !there && h.alert != catalogcache.BuiltInAlert { // make the table queryable before anything fires, but only in a cluster with alerts
-		if err := h.svc.SQL.MakeInternal(ctx, internaltable.AlertHistory); err != nil && fault.KindOf(err) != fault.Exists {
+		if err := h.svc.Tables.Create(ctx, internaltable.AlertHistory); err != nil && fault.KindOf(err) != fault.Exists {
 			return err
 		}
 	}
@@ -149,7 +161,7 @@ func (h *alertHistory) write(ctx context.Context) error {
 	if len(batch) == 0 {
 		return nil
 	}
-	if err := h.svc.SQL.MakeInternal(ctx, internaltable.AlertHistory); err != nil {
+	if err := h.svc.Tables.Create(ctx, internaltable.AlertHistory); err != nil {
 		return err
 	}
 	if err := h.insert(ctx, batch, rows); err != nil {
@@ -175,14 +187,13 @@ func (h *alertHistory) read(ctx context.Context, there bool) error {
 	written := map[episodeID]bool{}
 	open := map[episodeID]episode{}
 	if there {
-		_, err := h.svc.SQL.CurrentSQL(ctx, "SELECT instance, fired_at, resolved_at, severity, summary FROM _alert_history WHERE alert = $1 AND (resolved_at IS NULL OR resolved_at > $2)",
-			func(d *record.Delta, i int) {
-				text := func(c int) string { return string(record.AppendText(nil, &d.Cols[c], i)) }
-				id := episodeID{text(0), d.Cols[1].Ints[i]}
-				if written[id] = !d.Cols[2].Null(i); !written[id] {
-					open[id] = episode{&notify.Instance{Key: id.instance, State: notify.Resolved, Fired: time.UnixMicro(id.fired), Summary: text(4)}, text(3)}
-				}
-			}, systable.Text(h.alert), systable.Time(h.svc.Clock.Time().Add(-time.Hour)))
+		recent := systable.Or(systable.IsNull("resolved_at"), systable.Greater("resolved_at", h.svc.Clock.Time().Add(-time.Hour)))
+		err := h.table().Current().Scan(ctx, func(row episodeRow) {
+			id := episodeID{row.Instance, row.Fired.UnixMicro()}
+			if written[id] = row.Resolved != nil; !written[id] {
+				open[id] = episode{&notify.Instance{Key: id.instance, State: notify.Resolved, Fired: row.Fired, Summary: row.Summary}, row.Severity}
+			}
+		}, systable.Eq("alert", h.alert), recent)
 		if err != nil {
 			return err
 		}
@@ -210,26 +221,17 @@ func (h *alertHistory) read(ctx context.Context, there bool) error {
 }
 
 // insert stores episodes, and updates the end of those that exist.
-func (h *alertHistory) insert(ctx context.Context, batch []episodeID, rows []episode) error {
-	var text strings.Builder
-	text.WriteString("INSERT INTO _alert_history (alert, instance, fired_at, resolved_at, labels, severity, summary) VALUES ")
-	var values []record.Value
-	for k, id := range batch {
-		e := rows[k]
-		if k > 0 {
-			text.WriteString(", ")
-		}
-		at := len(values)
-		fmt.Fprintf(&text, "($%d, $%d, $%d, $%d, $%d, $%d, $%d)", at+1, at+2, at+3, at+4, at+5, at+6, at+7)
-		ended := record.Value{Type: record.TimestampTZ, Null: true}
+func (h *alertHistory) insert(ctx context.Context, batch []episodeID, episodes []episode) error {
+	rows := make([]episodeRow, len(batch))
+	for k, e := range episodes {
+		rows[k] = episodeRow{Alert: h.alert, Instance: batch[k].instance, Fired: e.Fired, Labels: string(e.labels()), Severity: e.severity, Summary: e.Summary}
 		if e.State == notify.Resolved {
-			ended = systable.Time(e.Resolved)
+			rows[k].Resolved = new(e.Resolved)
 		}
-		values = append(values, systable.Text(h.alert), systable.Text(id.instance), systable.Time(e.Fired), ended, systable.Untyped(e.labels()), systable.Text(e.severity), systable.Text(e.Summary))
 	}
-	text.WriteString(" ON CONFLICT (alert, instance, fired_at) DO UPDATE SET resolved_at = excluded.resolved_at, summary = excluded.summary")
-	_, err := h.svc.SQL.OwnSQL(ctx, text.String(), nil, values...)
-	return err
+	return h.table().Upsert(ctx, func(stored *episodeRow, given episodeRow) {
+		stored.Resolved, stored.Summary = given.Resolved, given.Summary
+	}, rows...)
 }
 
 // labels returns the episode's labels as a JSON object. For an episode that was read from the table, that is its key.
@@ -270,25 +272,18 @@ func (h *alertHistory) wrote(batch []episodeID, rows []episode) {
 
 // end resolves all episodes of a dropped alert.
 func (h *alertHistory) end(ctx context.Context) {
-	there, err := h.svc.SQL.HasInternal(ctx, internaltable.AlertHistory)
-	for ; ctx.Err() == nil && (there || err != nil); _ = retry.Pause(ctx, historyRetry) {
-		if err == nil {
-			_, err = h.svc.SQL.OwnSQL(ctx, "UPDATE _alert_history SET resolved_at = $2 WHERE alert = $1 AND resolved_at IS NULL", nil, systable.Text(h.alert), systable.Time(h.svc.Clock.Time()))
-		}
+	for ; ctx.Err() == nil; _ = retry.Pause(ctx, historyRetry) {
+		now := h.svc.Clock.Time()
+		_, err := h.table().Update(ctx, func(row *episodeRow) { row.Resolved = &now }, systable.Eq("alert", h.alert), systable.IsNull("resolved_at"))
 		if err == nil || !fault.Retryable(err) {
 			return
 		}
-		there, err = h.svc.SQL.HasInternal(ctx, internaltable.AlertHistory)
 	}
 }
 
 // sweep deletes the episodes that are older than historyKept. It covers all alerts, because a dropped or quiet alert does not sweep its own.
 func (h *alertHistory) sweep(ctx context.Context) {
-	if there, err := h.svc.SQL.HasInternal(ctx, internaltable.AlertHistory); err != nil || !there {
-		return
-	}
-	_, err := h.svc.SQL.OwnSQL(ctx, "DELETE FROM _alert_history WHERE resolved_at < $1", nil, systable.Time(h.svc.Clock.Time().Add(-historyKept)))
-	if err != nil {
+	if _, err := h.table().Delete(ctx, systable.Less("resolved_at", h.svc.Clock.Time().Add(-historyKept))); err != nil {
 		h.svc.Log.Debug("cannot delete the old history of alerts", "err", err)
 	}
 }

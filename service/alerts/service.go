@@ -23,19 +23,10 @@ import (
 	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/internal/version"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
-	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/service/notify"
 	"github.com/millrace/millrace/service/trace"
 	"github.com/millrace/millrace/sql/syntax"
 )
-
-// Statements runs SQL as the node itself, which may change internal tables.
-type Statements interface {
-	OwnSQL(ctx context.Context, text string, row func(d *record.Delta, i int), values ...record.Value) (tag string, err error)
-	CurrentSQL(ctx context.Context, text string, row func(d *record.Delta, i int), values ...record.Value) (tag string, err error)
-	HasInternal(ctx context.Context, name string) (bool, error)
-	MakeInternal(ctx context.Context, name string) error
-}
 
 // Startup reports whether the node has caught up with the cluster state. Before that, it replays states that may be long outdated.
 type Startup interface {
@@ -65,7 +56,7 @@ type Deps struct {
 	Started  time.Time // distinguishes this process from earlier ones of the same node
 	Applied  *catalogcache.Applied
 	Startup  Startup
-	SQL      Statements
+	Tables   *systable.Store
 	Follower reading.Follower
 	Clock    Clock
 	Now      func() time.Time // the time by which silences expire
@@ -286,10 +277,7 @@ func (t *Service) runLanes(a *alertTask, c *catalogcache.Snapshot, selected func
 
 // forget deletes the notification state of a dropped receiver, which a new receiver of the same name must not inherit.
 func (t *Service) forget(ctx context.Context, alert, receiver string) {
-	if there, err := t.SQL.HasInternal(ctx, internaltable.Notified); err != nil || !there {
-		return
-	}
-	if _, err := t.SQL.OwnSQL(ctx, "DELETE FROM _notified WHERE alert = $1 AND receiver = $2", nil, systable.Text(alert), systable.Text(receiver)); err != nil {
+	if _, err := t.notified().Delete(ctx, systable.Eq("alert", alert), systable.Eq("receiver", receiver)); err != nil {
 		t.Log.Debug("cannot delete the notification state of a dropped receiver", "receiver", receiver, "err", err)
 	}
 }
@@ -390,13 +378,11 @@ func (t *Service) end(a *alertTask, c *catalogcache.Snapshot) {
 
 // resolveDropped finds alerts that were dropped while no node owned them, and notifies their receivers.
 func (t *Service) resolveDropped(ctx context.Context, c *catalogcache.Snapshot) {
-	if there, err := t.SQL.HasInternal(ctx, internaltable.Notified); err != nil || !there {
-		return
+	type alertName struct {
+		Alert string `json:"alert"`
 	}
 	alerts := map[string]bool{}
-	_, err := t.SQL.OwnSQL(ctx, "SELECT DISTINCT alert FROM _notified", func(d *record.Delta, i int) {
-		alerts[string(record.AppendText(nil, &d.Cols[0], i))] = true
-	})
+	err := systable.Of[alertName](t.Tables, internaltable.Notified).Scan(ctx, func(row alertName) { alerts[row.Alert] = true })
 	if err != nil && fault.KindOf(err) != fault.Canceled {
 		t.Log.Debug("cannot search for dropped alerts", "err", err)
 	}

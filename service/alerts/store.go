@@ -8,9 +8,21 @@ import (
 	"github.com/millrace/millrace/cluster/systable"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/internaltable"
-	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/service/notify"
 )
+
+// notifiedRow is a row of internaltable.Notified.
+type notifiedRow struct {
+	Alert    string `json:"alert"`
+	Receiver string `json:"receiver"`
+	Endpoint string `json:"endpoint"`
+	Version  int64  `json:"version"`
+	Told     string `json:"told"` // a notify.Told as JSON
+}
+
+func (t *Service) notified() systable.Table[notifiedRow] {
+	return systable.Of[notifiedRow](t.Tables, internaltable.Notified)
+}
 
 // tableStore implements notify.Store for one lane, in internaltable.Notified.
 type tableStore struct {
@@ -20,8 +32,9 @@ type tableStore struct {
 	fallback *memoryStore // the fallback if a user's object has the table's name
 }
 
-func (s *tableStore) key() []record.Value {
-	return []record.Value{systable.Text(s.alert), systable.Text(s.receiver), systable.Text(s.endpoint)}
+// row selects the lane's row, if it also satisfies further conditions.
+func (s *tableStore) row(where ...systable.Condition) []systable.Condition {
+	return append(where, systable.Eq("alert", s.alert), systable.Eq("receiver", s.receiver), systable.Eq("endpoint", s.endpoint))
 }
 
 // Load implements notify.Store.
@@ -29,15 +42,13 @@ func (s *tableStore) Load(ctx context.Context) (told *notify.Told, version int64
 	if s.fallback != nil {
 		return s.fallback.Load(ctx)
 	}
-	if there, err := s.svc.SQL.HasInternal(ctx, internaltable.Notified); err != nil {
+	if there, err := s.svc.Tables.Exists(ctx, internaltable.Notified); err != nil {
 		return nil, 0, err
 	} else if !there { // make the table queryable as soon as there is a receiver
 		return nil, 0, s.makeTable(ctx)
 	}
 	var text []byte
-	_, err = s.svc.SQL.OwnSQL(ctx, "SELECT version, told FROM _notified WHERE alert = $1 AND receiver = $2 AND endpoint = $3", func(d *record.Delta, i int) {
-		version, text = d.Cols[0].Ints[i], record.AppendText(nil, &d.Cols[1], i)
-	}, s.key()...)
+	err = s.svc.notified().Scan(ctx, func(row notifiedRow) { version, text = row.Version, []byte(row.Told) }, s.row()...)
 	if err != nil || text == nil {
 		return nil, 0, err
 	}
@@ -55,8 +66,8 @@ func (s *tableStore) Save(ctx context.Context, version int64, told *notify.Told)
 		return err
 	}
 	if version > 0 {
-		return changedOne(s.svc.SQL.OwnSQL(ctx, "UPDATE _notified SET version = version + 1, told = $5 WHERE alert = $1 AND receiver = $2 AND endpoint = $3 AND version = $4",
-			nil, append(s.key(), systable.BigInt(version), systable.Untyped(text))...))
+		next := func(row *notifiedRow) { row.Version, row.Told = version+1, string(text) }
+		return changedOne(s.svc.notified().Update(ctx, next, s.row(systable.Eq("version", version))...))
 	}
 	if err := s.makeTable(ctx); err != nil {
 		return err
@@ -64,12 +75,12 @@ func (s *tableStore) Save(ctx context.Context, version int64, told *notify.Told)
 	if s.fallback != nil {
 		return s.fallback.Save(ctx, version, told)
 	}
-	return changedOne(s.svc.SQL.OwnSQL(ctx, "INSERT INTO _notified VALUES ($1, $2, $3, 1, $4) ON CONFLICT DO NOTHING", nil, append(s.key(), systable.Untyped(text))...))
+	return changedOne(s.svc.notified().Insert(ctx, notifiedRow{s.alert, s.receiver, s.endpoint, 1, string(text)}))
 }
 
 // makeTable creates the table if it is missing. If its name is taken, the store falls back to memory.
 func (s *tableStore) makeTable(ctx context.Context) error {
-	err := s.svc.SQL.MakeInternal(ctx, internaltable.Notified)
+	err := s.svc.Tables.Create(ctx, internaltable.Notified)
 	if fault.KindOf(err) != fault.Exists {
 		return err
 	}
@@ -83,15 +94,15 @@ func (s *tableStore) Forget(ctx context.Context, version int64) error {
 	if s.fallback != nil {
 		return nil
 	}
-	return changedOne(s.svc.SQL.OwnSQL(ctx, "DELETE FROM _notified WHERE alert = $1 AND receiver = $2 AND endpoint = $3 AND version = $4", nil, append(s.key(), systable.BigInt(version))...))
+	return changedOne(s.svc.notified().Delete(ctx, s.row(systable.Eq("version", version))...))
 }
 
-// changedOne returns notify.ErrConflict if a statement matched no row with the expected version.
-func changedOne(tag string, err error) error {
+// changedOne returns notify.ErrConflict if a change matched no row with the expected version.
+func changedOne(changed int, err error) error {
 	if err != nil {
 		return err
 	}
-	if !systable.ChangedOne(tag) {
+	if changed != 1 {
 		return notify.ErrConflict
 	}
 	return nil
@@ -126,15 +137,11 @@ type ReceiverResult struct {
 // ReceiverResults returns the last result of each receiver that has been notified.
 func (t *Service) ReceiverResults(ctx context.Context) (map[string]ReceiverResult, error) {
 	out := map[string]ReceiverResult{}
-	if there, err := t.SQL.HasInternal(ctx, internaltable.Notified); err != nil || !there {
-		return out, err
-	}
-	_, err := t.SQL.OwnSQL(ctx, "SELECT receiver, told FROM _notified", func(d *record.Delta, i int) {
+	err := t.notified().Scan(ctx, func(row notifiedRow) {
 		var told notify.Told
-		_ = json.Unmarshal(record.AppendText(nil, &d.Cols[1], i), &told) // an unreadable row counts as no result
-		name, at := string(record.AppendText(nil, &d.Cols[0], i)), time.UnixMicro(told.Tried)
-		if told.Tried > 0 && at.After(out[name].At) {
-			out[name] = ReceiverResult{At: at, Error: told.Error}
+		_ = json.Unmarshal([]byte(row.Told), &told) // an unreadable row counts as no result
+		if at := time.UnixMicro(told.Tried); told.Tried > 0 && at.After(out[row.Receiver].At) {
+			out[row.Receiver] = ReceiverResult{At: at, Error: told.Error}
 		}
 	})
 	return out, err
