@@ -20,7 +20,7 @@ func (n *Node) composeTimeSeries() {
 	})
 	n.promQL = &promquery.Service{Applied: &n.applied, Series: n.series, Memory: n.queries, Log: n.log.With("part", "promql"), Step: n.cfg.EvaluationInterval}
 	n.rules = rules.New(rules.Deps{
-		Self: n.id, Applied: &n.applied, Scope: n.scope, Startup: n.views, SQL: n.sessions, Log: n.log.With("part", "rules"),
+		Self: n.id, Applied: &n.applied, Scope: n.scope, Startup: n.views, Tables: &n.tables, PromQL: n.sessions, Log: n.log.With("part", "rules"),
 		Interval: n.cfg.EvaluationInterval, ExternalLabels: n.cfg.externalLabels(),
 	})
 	n.loops = append(n.loops, n.rules.Run)
@@ -31,7 +31,7 @@ func (n *Node) composeTimeSeries() {
 
 func (n *Node) newPrometheusAPI() *promapi.Server {
 	return &promapi.Server{
-		Sessions: n.sessions, Auth: n.gate, Scope: n.scope, Rules: n.rules, Now: n.now, Metadata: &promquery.Metadata{Applied: &n.applied, SQL: n.sessions},
+		Sessions: n.sessions, Auth: n.gate, Scope: n.scope, Rules: n.rules, Now: n.now, Metadata: &promquery.Metadata{Applied: &n.applied, Tables: &n.tables},
 	}
 }
 

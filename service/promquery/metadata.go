@@ -15,18 +15,8 @@ import (
 	"github.com/millrace/millrace/cluster/systable"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/internaltable"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
-	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/sample"
 )
-
-// Statements runs SQL as the node itself, which may change internal tables.
-type Statements interface {
-	OwnSQL(ctx context.Context, text string, row func(d *record.Delta, i int), values ...record.Value) (tag string, err error)
-	OwnAppend(ctx context.Context, table string, records []*millracev1.Record) error
-	HasInternal(ctx context.Context, name string) (bool, error)
-	MakeInternal(ctx context.Context, name string) error
-}
 
 const (
 	// A node stores a description again after metadataRefresh, and deletes those that no node has stored for metadataLifetime.
@@ -38,7 +28,7 @@ const (
 // Metadata keeps the types and descriptions of metrics in internaltable.MetricMetadata. Remote write 1 sends them apart from the samples.
 type Metadata struct {
 	Applied *catalogcache.Applied
-	SQL     Statements
+	Tables  *systable.Store
 
 	mu     sync.Mutex
 	stored map[uint64]bool // hashes of the rows that this node has stored since `since`
@@ -61,19 +51,20 @@ func (m *Metadata) Store(ctx context.Context, stream string, metrics []sample.Me
 	if len(metrics) == 0 || c.ByName[stream] == nil {
 		return nil
 	}
-	records, hashes, refreshes := m.unknown(c.ByName[stream].ID, metrics, c.Time())
-	if len(records) == 0 {
+	rows, hashes, refreshes := m.unknown(c.ByName[stream].ID, metrics, c.Time())
+	if len(rows) == 0 {
 		return nil
 	}
-	err := m.SQL.MakeInternal(ctx, internaltable.MetricMetadata)
+	table := systable.Of[metadataRow](m.Tables, internaltable.MetricMetadata)
+	err := m.Tables.Create(ctx, internaltable.MetricMetadata)
 	if fault.KindOf(err) == fault.Exists { // a user's table from an earlier release has the name, which must not stop the samples
 		return nil
 	}
 	if err == nil {
-		err = m.SQL.OwnAppend(ctx, internaltable.MetricMetadata, records)
+		err = table.Put(ctx, rows...)
 	}
 	if err == nil && refreshes {
-		_, err = m.SQL.OwnSQL(ctx, "DELETE FROM _metric_metadata WHERE seen < $1", nil, systable.Time(c.Time().Add(-metadataLifetime)))
+		_, err = table.Delete(ctx, systable.Less("seen", c.Time().Add(-metadataLifetime)))
 	}
 	if err != nil { // whatever its kind, the sender must not drop the request's samples
 		return fault.New(fault.Unavailable, "cannot store the descriptions of metrics: %v", err)
@@ -87,7 +78,7 @@ func (m *Metadata) Store(ctx context.Context, stream string, metrics []sample.Me
 }
 
 // unknown returns the rows that are to be stored, and whether another period of metadataRefresh has ended.
-func (m *Metadata) unknown(stream uint64, metrics []sample.Metadata, now time.Time) (records []*millracev1.Record, hashes []uint64, refreshes bool) {
+func (m *Metadata) unknown(stream uint64, metrics []sample.Metadata, now time.Time) (rows []metadataRow, hashes []uint64, refreshes bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if now.Sub(m.since) > metadataRefresh {
@@ -96,11 +87,10 @@ func (m *Metadata) unknown(stream uint64, metrics []sample.Metadata, now time.Ti
 	for _, metric := range metrics {
 		row := metadataRow{stream, metric, now}
 		if hash := row.hash(); !m.stored[hash] && len(m.stored) < maxMetadata && !strings.Contains(row.Name+row.Unit+row.Help, "\x00") {
-			value, _ := json.Marshal(row) // it has no value that can fail
-			records, hashes = append(records, &millracev1.Record{Value: value}), append(hashes, hash)
+			rows, hashes = append(rows, row), append(hashes, hash)
 		}
 	}
-	return records, hashes, refreshes
+	return rows, hashes, refreshes
 }
 
 // List returns the descriptions of the metrics that a reader sees, by name.
@@ -118,16 +108,15 @@ func (m *Metadata) List(ctx context.Context, r *Reader) (map[string]sample.Metad
 		}
 	}
 	stream, _ := r.Stream(ctx, "") // LabelValues has reported any error
-	if there, err := m.SQL.HasInternal(ctx, internaltable.MetricMetadata); err != nil || !there || stream == nil {
-		return all, err
+	if stream == nil {
+		return all, nil
 	}
 	var full error
-	_, err = m.SQL.OwnSQL(ctx, "SELECT name, type, help, unit FROM _metric_metadata WHERE stream = $1", func(d *record.Delta, i int) {
-		text := func(column int) string { return string(d.Cols[column].At(i)) }
+	err = systable.Of[sample.Metadata](m.Tables, internaltable.MetricMetadata).Scan(ctx, func(metric sample.Metadata) {
 		if full == nil {
-			all[text(0)] = sample.Metadata{Name: text(0), Type: text(1), Help: text(2), Unit: text(3)}
-			full = r.Reserve(seriesBytes + len(text(2)))
+			all[metric.Name] = metric
+			full = r.Reserve(seriesBytes + len(metric.Help))
 		}
-	}, systable.BigInt(int64(stream.ID)))
+	}, systable.Eq("stream", stream.ID))
 	return all, cmp.Or(err, full)
 }

@@ -67,7 +67,7 @@ func (e *evaluator) lagging(ctx context.Context, r *Rule, paused, resumed, now t
 
 // eachSeries visits the series that an expression selects, with their samples in a time range.
 func (e *evaluator) eachSeries(ctx context.Context, expr parser.Expr, from, to time.Time, visit func(labels.Labels, chunkenc.Iterator)) error {
-	return e.SQL.OwnPromQL(ctx, e.group.Stream, func(ctx context.Context, reader *promquery.Reader) error {
+	return e.PromQL.OwnPromQL(ctx, e.group.Stream, func(ctx context.Context, reader *promquery.Reader) error {
 		q, err := reader.Querier(from.UnixMilli(), to.UnixMilli())
 		if err != nil {
 			return err

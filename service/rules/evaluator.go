@@ -15,7 +15,6 @@ import (
 	"github.com/prometheus/prometheus/util/annotations"
 
 	"github.com/millrace/millrace/internal/fault"
-	"github.com/millrace/millrace/internal/internaltable"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record/sample"
 	"github.com/millrace/millrace/service/promquery"
@@ -66,7 +65,7 @@ func (e *evaluator) evaluate(ctx context.Context, at time.Time) error {
 		return err
 	}
 	done.Seconds = time.Since(began).Seconds()
-	return save(ctx, e.SQL, internaltable.RuleGroups, done)
+	return e.evaluationTable().Put(ctx, done)
 }
 
 // evaluateRule evaluates a rule, unless it waits for senders. previous is the time of the group's last evaluation on any node, or zero.
@@ -101,7 +100,7 @@ func (e *evaluator) evaluateRule(ctx context.Context, r *Rule, before []Instance
 
 // instances returns the stored instances by their rules.
 func (e *evaluator) instances(ctx context.Context) (map[string][]Instance, error) {
-	rows, err := load[Instance](ctx, e.SQL.CurrentSQL, internaltable.RuleAlerts, e.group.key())
+	rows, err := load(ctx, e.instanceTable().Current(), inGroup(e.group.key()))
 	byRule := map[string][]Instance{}
 	for _, i := range rows {
 		byRule[i.Rule] = append(byRule[i.Rule], i)
@@ -113,7 +112,7 @@ func (e *evaluator) instances(ctx context.Context) (map[string][]Instance, error
 func (e *evaluator) endOthers(ctx context.Context, instances map[string][]Instance, present map[string]Outcome) (err error) {
 	for _, id := range slices.Sorted(maps.Keys(instances)) {
 		if _, ok := present[id]; !ok {
-			err = cmp.Or(err, save(ctx, e.SQL, internaltable.RuleAlerts, new(Rule).advance(instances[id], nil, e.at)...))
+			err = cmp.Or(err, e.instanceTable().Put(ctx, new(Rule).advance(instances[id], nil, e.at)...))
 		}
 	}
 	for _, id := range slices.Sorted(maps.Keys(e.written)) {
@@ -130,7 +129,7 @@ func (e *evaluator) endOthers(ctx context.Context, instances map[string][]Instan
 
 // query implements template.QueryFunc.
 func (e *evaluator) query(ctx context.Context, text string, at time.Time) (vector promql.Vector, err error) {
-	err = e.SQL.OwnPromQL(ctx, e.group.Stream, func(ctx context.Context, r *promquery.Reader) error {
+	err = e.PromQL.OwnPromQL(ctx, e.group.Stream, func(ctx context.Context, r *promquery.Reader) error {
 		r.Present = at
 		result, err := r.Evaluate(ctx, promquery.Query{Text: text, End: at})
 		if err == nil && e.Applied.Snapshot().ByName[e.group.Stream] == nil { // the empty result would resolve every instance
@@ -199,7 +198,7 @@ func (e *evaluator) alert(ctx context.Context, r *Rule, before []Instance) error
 		after[i].Group = e.group.key()
 	}
 	unchecked := e.noteStoppedSeries(ctx, r, after) // its failure must not keep the instances from resolving
-	if err := save(ctx, e.SQL, internaltable.RuleAlerts, after...); err != nil {
+	if err := e.instanceTable().Put(ctx, after...); err != nil {
 		return err
 	}
 	if _, known := e.written[r.id]; !known {
@@ -258,7 +257,7 @@ func (e *evaluator) write(ctx context.Context, rule string, samples promql.Vecto
 		}
 	}
 	if err == nil && batch.Len() > 0 {
-		err = e.SQL.OwnSamples(ctx, e.group.Stream, &batch)
+		err = e.PromQL.OwnSamples(ctx, e.group.Stream, &batch)
 	}
 	if err == nil {
 		e.written[rule] = labelsOf(samples)

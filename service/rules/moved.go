@@ -8,8 +8,6 @@ import (
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 	"github.com/prometheus/prometheus/promql"
-
-	"github.com/millrace/millrace/internal/internaltable"
 )
 
 // withoutContinued returns those series of a removed rule that no present rule yields. A rule may have moved to another group or file, and a staleness
@@ -40,6 +38,6 @@ func (e *evaluator) namesakes(ctx context.Context, r *Rule, series labels.Labels
 	if r.Alert == "" || r.Alert != series.Get(model.AlertNameLabel) {
 		return nil, nil
 	}
-	instances, err := load[Instance](ctx, e.SQL.CurrentSQL, internaltable.RuleAlerts, e.group.key())
+	instances, err := load(ctx, e.instanceTable().Current(), inGroup(e.group.key()))
 	return alertSeries(instances), err
 }

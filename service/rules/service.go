@@ -14,22 +14,18 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/millrace/millrace/cluster/catalogcache"
+	"github.com/millrace/millrace/cluster/systable"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/internaltable"
 	"github.com/millrace/millrace/internal/lifetime"
 	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/proto/internalv1"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
-	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/sample"
 	"github.com/millrace/millrace/service/promquery"
 )
 
-// Statements acts as the node itself.
-type Statements interface {
-	OwnSQL(ctx context.Context, text string, row func(d *record.Delta, i int), values ...record.Value) (tag string, err error)
-	CurrentSQL(ctx context.Context, text string, row func(d *record.Delta, i int), values ...record.Value) (tag string, err error)
-	OwnAppend(ctx context.Context, table string, records []*millracev1.Record) error
+// PromQL runs the queries of users' rules, and appends their results, with the privileges of the node.
+type PromQL interface {
 	OwnSamples(ctx context.Context, stream string, samples *sample.Batch) error
 	OwnPromQL(ctx context.Context, stream string, run func(context.Context, *promquery.Reader) error) error
 }
@@ -40,7 +36,8 @@ type Deps struct {
 	Applied *catalogcache.Applied
 	Scope   *lifetime.Scope
 	Startup interface{ CaughtUp() bool } // false while the node replays outdated states
-	SQL     Statements
+	Tables  *systable.Store
+	PromQL  PromQL
 	Log     *slog.Logger
 
 	Interval       time.Duration     // of a group that has none; 0 is a minute
@@ -198,7 +195,7 @@ func (e *evaluator) run(ctx context.Context, changed bool) {
 }
 
 func (e *evaluator) resume(ctx context.Context) error {
-	last, err := load[Evaluation](ctx, e.SQL.CurrentSQL, internaltable.RuleGroups, e.group.key())
+	last, err := load(ctx, e.evaluationTable().Current(), inGroup(e.group.key()))
 	if len(last) > 0 {
 		e.at, e.outcomes = last[0].At, last[0].Rules
 	}

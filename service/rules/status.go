@@ -6,7 +6,6 @@ import (
 
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/ids"
-	"github.com/millrace/millrace/internal/internaltable"
 )
 
 // The health of a rule, in Prometheus's terms.
@@ -40,10 +39,10 @@ func (s *Service) Status(ctx context.Context, withInstances bool) ([]GroupStatus
 	if len(groups) == 0 {
 		return nil, nil
 	}
-	evaluations, err := load[Evaluation](ctx, s.SQL.OwnSQL, internaltable.RuleGroups, "")
+	evaluations, err := load(ctx, s.evaluationTable())
 	var instances []Instance
 	if err == nil && withInstances {
-		instances, err = load[Instance](ctx, s.SQL.OwnSQL, internaltable.RuleAlerts, "")
+		instances, err = load(ctx, s.instanceTable())
 	}
 	if err != nil {
 		return nil, err
