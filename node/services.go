@@ -72,7 +72,7 @@ func (n *Node) composeMonitor() {
 	n.monitor = monitor.New(monitor.Deps{
 		Self: n.id, Applied: &n.applied, Chores: &n.chores, Log: n.log, StatementTimeout: n.cfg.StatementTimeout,
 		Started: n.started, DataDir: n.cfg.DataDir, MemoryLimit: n.budget.Total,
-		Metrics: n.metrics, Readiness: n.readiness, Coord: n.coord, Versions: n.coord, Peers: n.peers, Stats: n.stats, SQL: n.sessions,
+		Metrics: n.metrics, Readiness: n.readiness, Coord: n.coord, Versions: n.coord, Peers: n.peers, Stats: n.stats, Tables: &n.tables, SQL: n.sessions,
 		Security: monitor.Security{Certs: p.certs, TLS: p.mode, Dialer: p.dialer, Gossip: p.gossip, Exposed: p.addresses().exposed(), Key: n.keys.Status},
 		Logs:     n.host, Views: n.runtime, LogStore: n.stores.log, StateStore: n.stores.state, DeadLetters: n.deadLetters,
 		Connectors: n.connectors, Alerts: n.alerts, Backups: n.backups, Archive: n.archive, Governor: n.governor, Queues: n.queues, Rules: n.rules, Scrubs: n.scrubs,

@@ -3,7 +3,6 @@ package session
 import (
 	"context"
 
-	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/systable"
 	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/internal/fault"
@@ -21,22 +20,9 @@ func (srv *Server) MakeInternal(ctx context.Context, name string) error {
 	return srv.cfg.Tables.Create(ctx, name)
 }
 
-// OwnSQL runs a statement with parameters as the node, which may change internal tables. row, unless it is nil, receives each result row.
+// OwnSQL runs a statement with parameters as the node. row, unless it is nil, receives each result row. Components keep their own state through
+// package systable instead.
 func (srv *Server) OwnSQL(ctx context.Context, text string, row func(d *record.Delta, i int), values ...record.Value) (tag string, err error) {
-	return Own(srv).runAsCluster(ctx, text, row, values)
-}
-
-// CurrentSQL is like OwnSQL, but sees every write that was acknowledged before the call. A task needs it to read state that it then overwrites
-// unconditionally: while a new primary replays a table's log, OwnSQL may return rows that are as old as max_staleness.
-func (srv *Server) CurrentSQL(ctx context.Context, text string, row func(d *record.Delta, i int), values ...record.Value) (tag string, err error) {
-	s := Own(srv)
-	if err := s.CatchUp(ctx); err != nil {
-		return "", err
-	}
-	return s.runAsCluster(ctx, text, row, values)
-}
-
-func (s *Session) runAsCluster(ctx context.Context, text string, row func(d *record.Delta, i int), values []record.Value) (tag string, err error) {
 	parsed, err := parser.Parse(text)
 	if err != nil {
 		return "", err
@@ -44,16 +30,11 @@ func (s *Session) runAsCluster(ctx context.Context, text string, row func(d *rec
 	if len(parsed) != 1 {
 		return "", fault.New(fault.Internal, "expected one statement, got %d", len(parsed))
 	}
-	return s.Do(systable.AsCluster(ctx), compile.WithValues(parsed[0], values), result.Rows(func(d *record.Delta) {
+	return Own(srv).Do(systable.AsCluster(ctx), compile.WithValues(parsed[0], values), result.Rows(func(d *record.Delta) {
 		for i := 0; row != nil && i < d.N; i++ {
 			row(d, i)
 		}
 	}))
-}
-
-// HasInternal reports whether an internal table exists. A user's table with the same name does not count.
-func (srv *Server) HasInternal(ctx context.Context, name string) (bool, error) {
-	return srv.catalog.Lookup(ctx, func(c *catalogcache.Snapshot) bool { return c.Internal(c.ByName[name]) })
 }
 
 // QueryAsNode runs a query with the privileges of the node, at a tick no older than seen.

@@ -54,7 +54,7 @@ func (srv *Server) PromQL(ctx context.Context, who access.Identity, text, stream
 	return running.Explain(promClient{s: s}.read(s.reader.LimitMemory(running), stream, run))
 }
 
-// OwnPromQL is PromQL with the privileges of the node. It reads views as CurrentSQL does, so that an alert does not flap during a failover.
+// OwnPromQL is PromQL with the privileges of the node. Its reads of views include every acknowledged write, so that an alert does not flap during a failover.
 func (srv *Server) OwnPromQL(ctx context.Context, stream string, run func(context.Context, *promquery.Reader) error) error {
 	return promClient{s: Own(srv), current: true}.read(ctx, stream, run)
 }

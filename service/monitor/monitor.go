@@ -10,11 +10,11 @@ import (
 	"github.com/millrace/millrace/cluster/peers"
 	"github.com/millrace/millrace/cluster/queues"
 	"github.com/millrace/millrace/cluster/stats"
+	"github.com/millrace/millrace/cluster/systable"
 	"github.com/millrace/millrace/internal/chores"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/partition"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/service/rules"
 	"github.com/millrace/millrace/storage"
@@ -43,12 +43,9 @@ type Versions interface {
 	UpgradeBlocker() string
 }
 
-// Statements runs SQL as the node itself, which may change internal tables.
+// Statements runs SQL as the node itself. The monitor needs it to create the built-in alert, whose query must be planned.
 type Statements interface {
 	OwnSQL(ctx context.Context, text string, row func(d *record.Delta, i int), values ...record.Value) (tag string, err error)
-	CurrentSQL(ctx context.Context, text string, row func(d *record.Delta, i int), values ...record.Value) (tag string, err error)
-	MakeInternal(ctx context.Context, name string) error
-	OwnAppend(ctx context.Context, table string, records []*millracev1.Record) error
 }
 
 // Deliveries lists the alerts of this node that a receiver has not accepted.
@@ -86,6 +83,7 @@ type Deps struct {
 	Versions  Versions
 	Peers     *peers.Pool
 	Stats     *stats.Collector
+	Tables    *systable.Store
 	SQL       Statements
 
 	Logs        *partition.Host

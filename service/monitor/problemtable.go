@@ -2,14 +2,12 @@ package monitor
 
 import (
 	"context"
-	"encoding/json"
 	"time"
 
 	"github.com/millrace/millrace/cluster/catalogcache"
+	"github.com/millrace/millrace/cluster/systable"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/internaltable"
-	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
-	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/service/health"
 )
 
@@ -30,11 +28,29 @@ AS SELECT problem, object, severity, text, advice FROM ` + internaltable.Problem
 	maxStored = 1000
 )
 
+// problemRow is a row of internaltable.Problems.
+type problemRow struct {
+	Deleted  bool   `json:"_deleted,omitzero"`
+	Advice   string `json:"advice"`
+	Object   string `json:"object"`
+	Name     string `json:"problem"`
+	Severity string `json:"severity"`
+	Text     string `json:"text"`
+}
+
+func rowOfProblem(f health.Problem, deleted bool) problemRow {
+	return problemRow{Deleted: deleted, Name: f.Name, Object: f.Object, Severity: f.Severity, Text: f.Text, Advice: f.Advice}
+}
+
 // problemWriter updates the table while this node is the leader.
 type problemWriter struct {
 	mon     *Monitor
 	stored  map[[2]string]health.Problem // the table's rows by problem and object; nil until they are read
 	refused string                       // the last logged reason why the table or the alert cannot be created
+}
+
+func (p *problemWriter) table() systable.Table[problemRow] {
+	return systable.Of[problemRow](p.mon.Tables, internaltable.Problems)
 }
 
 // RunProblemTable keeps the table up to date while this node leads, until ctx ends.
@@ -78,23 +94,23 @@ func (p *problemWriter) update(ctx context.Context) error {
 			return err
 		}
 	}
-	var changes []*millracev1.Record
+	var changes []problemRow
 	now := map[[2]string]health.Problem{}
 	for _, f := range found[:min(len(found), maxStored)] {
 		f, key := f.WithoutKey(), [2]string{f.Name, f.Object}
 		if now[key] = f; p.stored[key] != f {
-			changes = append(changes, problemRecord(f, false))
+			changes = append(changes, rowOfProblem(f, false))
 		}
 	}
 	for key, f := range p.stored {
 		if _, still := now[key]; !still {
-			changes = append(changes, problemRecord(f, true))
+			changes = append(changes, rowOfProblem(f, true))
 		}
 	}
 	if len(changes) == 0 {
 		return nil
 	}
-	if err := p.mon.SQL.OwnAppend(ctx, internaltable.Problems, changes); err != nil {
+	if err := p.table().Put(ctx, changes...); err != nil {
 		return err
 	}
 	p.stored = now
@@ -104,7 +120,7 @@ func (p *problemWriter) update(ctx context.Context) error {
 // prepare creates the table and the alert, and reports whether the table can be written.
 func (p *problemWriter) prepare(ctx context.Context) (ok bool, err error) {
 	c := p.mon.Applied.Snapshot()
-	err = p.mon.SQL.MakeInternal(ctx, internaltable.Problems)
+	err = p.mon.Tables.Create(ctx, internaltable.Problems)
 	if err == nil && !c.State.HadBuiltIn {
 		err = p.makeAlert(ctx)
 	}
@@ -131,24 +147,11 @@ func (p *problemWriter) makeAlert(ctx context.Context) error {
 // read loads the rows that an earlier leader has written.
 func (p *problemWriter) read(ctx context.Context) error {
 	stored := map[[2]string]health.Problem{}
-	_, err := p.mon.SQL.CurrentSQL(ctx, "SELECT problem, object, severity, text, advice FROM "+internaltable.Problems, func(d *record.Delta, i int) {
-		text := func(c int) string { return string(record.AppendText(nil, &d.Cols[c], i)) }
-		stored[[2]string{text(0), text(1)}] = health.Problem{Name: text(0), Object: text(1), Severity: text(2), Text: text(3), Advice: text(4)}
+	err := p.table().Current().Scan(ctx, func(row problemRow) {
+		stored[[2]string{row.Name, row.Object}] = health.Problem{Name: row.Name, Object: row.Object, Severity: row.Severity, Text: row.Text, Advice: row.Advice}
 	})
 	if err == nil {
 		p.stored = stored
 	}
 	return err
-}
-
-func problemRecord(f health.Problem, gone bool) *millracev1.Record {
-	value := map[string]any{"problem": f.Name, "object": f.Object, "severity": f.Severity, "text": f.Text, "advice": f.Advice}
-	if gone {
-		value["_deleted"] = true
-	}
-	text, err := json.Marshal(value)
-	if err != nil {
-		panic(err) // strings always encode
-	}
-	return &millracev1.Record{Value: text}
 }
