@@ -5,4 +5,6 @@
 // coordinator: the primary of the partition that the transaction's id is given to, preferably this node. The decision is an entry of the coordinator's
 // journal. From then on the coordinator tells the partitions until all of them know, and so does the next one after a failover. A partition that hears
 // nothing asks; what isn't decided by then is aborted. Where no other node has a part in the partitions, all of it is one write instead (together.go).
+//
+// A transaction that consists of one batch needs no protocol. Producers appends it idempotently.
 package commits

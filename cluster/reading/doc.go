@@ -5,6 +5,8 @@
 // A Follower hands out changes in whole ticks, in
 // their order, and goes on where it was when partitions move.
 //
+// A TableReader reads tables for the node itself, without a session.
+//
 // What a transaction has written comes as an Overlay; what a transaction is isn't known here, nor who may read what: that was checked before. Rows are
 // never changed, and a tick that was picked never is either: where its rows can't be had, that is an error, and the caller picks another one.
 //
