@@ -178,6 +178,35 @@ func TestChangelog(t *testing.T) {
 	}
 }
 
+// TestRepairWritesRowsOnce repairs the log of a view without a key in several passes. A pass must not repeat the rows that an earlier one has buffered.
+func TestRepairWritesRowsOnce(t *testing.T) {
+	defer func(n int) { knownKeys = n }(knownKeys)
+	knownKeys = 3
+	for seed := range uint64(50) {
+		log, view, rows := &fakeLog{lossy: rand.New(rand.NewPCG(seed, 1))}, &fakeView{}, map[string]int64{}
+		w := New(view, log, slog.New(slog.DiscardHandler))
+		for range 3 {
+			for range 10 {
+				rows[fmt.Sprint("k", len(rows))] = 1
+			}
+			view.states = append(view.states, maps.Clone(rows))
+			view.floor = ids.Tick(len(view.states))
+			for done := false; !done; {
+				ctx, stop := context.WithCancel(t.Context())
+				view.caught = func() { done = true; stop() }
+				f := &follower{Writer: w, at: Place{View: 1}, rows: newRows(Source{Columns: columns, Plan: &plan.Plan{}})}
+				if err := f.follow(ctx); !done && !fault.Retryable(err) {
+					t.Fatalf("seed %d: %v", seed, err)
+				}
+				stop()
+			}
+			if int(log.end()) != len(rows) {
+				t.Fatalf("seed %d: the log has %d records for %d rows", seed, log.end(), len(rows))
+			}
+		}
+	}
+}
+
 func checkLog(t *testing.T, seed uint64, log *fakeLog, view *fakeView) {
 	t.Helper()
 	rows, last := map[string]string{}, ""

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"hash/maphash"
+	"math"
 	"slices"
 
 	"github.com/millrace/millrace/internal/ids"
@@ -26,23 +27,19 @@ func (f *follower) compare(ctx context.Context, least ids.Tick, exactly bool) (i
 	if exactly {
 		ticks[0] = least
 	}
-	c := &comparison{follower: f, tick: ticks[0], seeds: [2]maphash.Seed{maphash.MakeSeed(), maphash.MakeSeed()}, shares: 1}
-	for c.share = 0; c.share < c.shares; {
-		few, err := c.read()
-		switch {
-		case err != nil:
-			return 0, err
-		case !few: // what was written for earlier shares is in the log, and found there
-			c.shares, c.share = 2*c.shares, 0
-			continue
+	c := &comparison{follower: f, tick: ticks[0], seeds: [2]maphash.Seed{maphash.MakeSeed(), maphash.MakeSeed()}}
+	err = EachShare(2, math.MaxUint32, func(s Share) (fits bool, err error) {
+		c.share = s
+		if fits, err = c.read(); !fits || err != nil {
+			return false, err
 		}
 		if err := c.writeRows(ctx); err != nil {
-			return 0, err
+			return false, err
 		}
-		if err := c.writeGone(ctx); err != nil {
-			return 0, err
-		}
-		c.share++
+		return true, c.writeGone(ctx)
+	})
+	if err != nil {
+		return 0, err
 	}
 	return c.tick, f.end(ctx)
 }
@@ -50,11 +47,11 @@ func (f *follower) compare(ctx context.Context, least ids.Tick, exactly bool) (i
 // comparison goes over the log and the rows once for each share of the keys.
 type comparison struct {
 	*follower
-	tick          ids.Tick
-	seeds         [2]maphash.Seed
-	share, shares uint64
-	oldest        *int64          // the lowest value of the rows in rows.expiry
-	known         map[hash]uint64 // by key, the hash of the row that the log has; by row without a key, how many of it there are
+	tick   ids.Tick
+	seeds  [2]maphash.Seed
+	share  Share
+	oldest *int64          // the lowest value of the rows in rows.expiry
+	known  map[hash]uint64 // by key, the hash of the row that the log has; by row without a key, how many of it there are
 }
 
 type hash [2]uint64
@@ -63,15 +60,13 @@ func (c *comparison) hash(b []byte) hash {
 	return hash{maphash.Bytes(c.seeds[0], b), maphash.Bytes(c.seeds[1], b)}
 }
 
-func (c *comparison) mine(h hash) bool { return h[1]%c.shares == c.share }
+func (c *comparison) mine(h hash) bool { return c.share.Has(h[1]) }
 
-// read finds out what the log says of this share's keys, unless they are too many.
-func (c *comparison) read() (few bool, err error) {
+// read loads the log's rows of the current share into known, and reports whether they fit.
+func (c *comparison) read() (fits bool, err error) {
 	c.known = map[hash]uint64{}
-	few = true
-	err = c.each(0, func(r *recordbatch.Record) {
+	err = c.eachWhile(0, func(_ ids.Offset, r *recordbatch.Record) bool {
 		switch id := c.hash(r.Key); {
-		case !few:
 		case !c.rows.keyed:
 			if id = c.hash(r.Value); c.mine(id) {
 				c.known[id]++
@@ -82,9 +77,9 @@ func (c *comparison) read() (few bool, err error) {
 		default:
 			c.known[id] = c.hash(r.Value)[0]
 		}
-		few = few && len(c.known) <= knownKeys
+		return len(c.known) <= knownKeys
 	})
-	return few, err
+	return len(c.known) <= knownKeys, err
 }
 
 // writeRows writes the rows that the log hasn't, or has otherwise. What stays in known are rows that have gone.

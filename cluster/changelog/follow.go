@@ -129,6 +129,11 @@ func (f *follower) each(from ids.Offset, fn func(*recordbatch.Record)) error {
 
 // eachAt is each with the records' offsets.
 func (f *follower) eachAt(from ids.Offset, fn func(ids.Offset, *recordbatch.Record)) error {
+	return f.eachWhile(from, func(at ids.Offset, r *recordbatch.Record) bool { fn(at, r); return true })
+}
+
+// eachWhile is eachAt that stops when fn returns false.
+func (f *follower) eachWhile(from ids.Offset, fn func(ids.Offset, *recordbatch.Record) bool) error {
 	var buf []byte
 	return f.logs.Read(logformat.NewCursor(f.at.Partition, f.at.Log, from), func(b *logformat.Batch) (bool, error) {
 		it, err := recordbatch.Open(b.Payload, &buf)
@@ -136,7 +141,9 @@ func (f *follower) eachAt(from ids.Offset, fn func(ids.Offset, *recordbatch.Reco
 			return false, err
 		}
 		for it.Next() {
-			fn(b.BaseOffset+ids.Offset(it.OffsetDelta), &it.Record)
+			if !fn(b.BaseOffset+ids.Offset(it.OffsetDelta), &it.Record) {
+				return false, nil
+			}
 		}
 		return true, it.Err()
 	})

@@ -3,12 +3,14 @@ package sources
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/cespare/xxhash/v2"
 
+	"github.com/millrace/millrace/cluster/changelog"
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
@@ -46,9 +48,6 @@ func (w *changelogWriter) repair(stream, relation string, first ids.Tick) error 
 	return nil
 }
 
-// share is the rows whose key has a hash with a remainder modulo a divisor.
-type share struct{ remainder, divisor uint64 }
-
 const (
 	shareParts = 4    // a share that does not fit in memory is split into this many
 	maxDivisor = 4096 // bounds the passes over the rows
@@ -80,26 +79,21 @@ func (w *changelogWriter) sendDifference(stream, relation string, tick ids.Tick)
 			queries[1] += fmt.Sprintf(" WHERE %[1]s IS NULL OR %[1]s >= %s", syntax.Quoted(column), syntax.Literal(since))
 		}
 	}
-	for todo := []share{{0, 1}}; len(todo) > 0; todo = todo[1:] {
-		s := todo[0]
+	err := changelog.EachShare(shareParts, maxDivisor, func(s changelog.Share) (bool, error) {
 		fits, err := w.sum(queries, key, s)
-		switch {
-		case err != nil:
-		case fits:
-			if !deletes {
-				w.dropDeletions()
-			}
-			err = w.flush(tick)
-		case s.divisor >= maxDivisor:
-			err = fault.New(fault.TooLarge, "the changelog of %q is too large to repair; raise the node's --memory, or drop the stream", relation)
-		default:
-			for part := range uint64(shareParts) {
-				todo = append(todo, share{s.remainder + part*s.divisor, s.divisor * shareParts})
-			}
+		if !fits {
+			w.changes, w.byRow = nil, map[string]int{}
+			return false, err
 		}
-		if w.changes, w.byRow = nil, map[string]int{}; err != nil {
-			return err
+		if !deletes {
+			w.dropDeletions()
 		}
+		return true, w.flush(tick)
+	})
+	if errors.Is(err, changelog.ErrTooManyPasses) {
+		return fault.New(fault.TooLarge, "the changelog of %q is too large to repair; raise the node's --memory, or drop the stream", relation)
+	} else if err != nil {
+		return err
 	}
 	w.reached(tick, tickComplete)
 	return nil
@@ -131,7 +125,7 @@ func (w *changelogWriter) dropDeletions() {
 }
 
 // sum buffers one share of the rows of queries, whose last column is a weight. It reports whether they fit in memory.
-func (w *changelogWriter) sum(queries []string, key []int, s share) (fits bool, err error) {
+func (w *changelogWriter) sum(queries []string, key []int, s changelog.Share) (fits bool, err error) {
 	ctx, cancel := context.WithCancel(w.ctx)
 	defer cancel()
 	positions, free := make([]int, len(w.columns)), w.source.runner.MaxTransaction
@@ -142,7 +136,7 @@ func (w *changelogWriter) sum(queries []string, key []int, s share) (fits bool, 
 		_, err := w.source.runner.SQL.OwnSQL(ctx, query, func(d *record.Delta, i int) {
 			if free < 0 {
 				cancel()
-			} else if c := w.encode(d, i, positions, key, d.Weight(i)*d.Cols[len(positions)].Ints[i]); xxhash.Sum64String(cmp.Or(c.key, c.row))%s.divisor == s.remainder {
+			} else if c := w.encode(d, i, positions, key, d.Weight(i)*d.Cols[len(positions)].Ints[i]); s.Has(xxhash.Sum64String(cmp.Or(c.key, c.row))) {
 				free -= w.add(c)
 			}
 		})
