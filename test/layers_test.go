@@ -49,7 +49,7 @@ var siblings = map[string]map[string][]string{
 	"cluster": {
 		"backup/restore": {"backup"},
 		"catalogcache":   {"pgcatalog"},
-		"changelog":      {"catalogcache"},
+		"changelog":      {"catalogcache", "reading"},
 		"commits":        {"catalogcache", "journal"},
 		"deadletters":    {"catalogcache", "reading"},
 		"derived":        {"catalogcache"},

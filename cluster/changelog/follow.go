@@ -13,7 +13,6 @@ import (
 	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/partition/replica"
 	"github.com/millrace/millrace/record"
-	"github.com/millrace/millrace/views"
 )
 
 const (
@@ -38,6 +37,7 @@ type follower struct {
 	rows *rows
 
 	swapTick func(context.Context) (ids.Tick, error) // see Source
+	swapped  ids.Tick                                // the result of swapTick
 	warning  func() string
 
 	next  ids.Offset // of the next batch
@@ -47,53 +47,69 @@ type follower struct {
 	tick  ids.Tick
 }
 
-// follow goes on where the log ends, until ctx ends or something fails.
+// errGap means that the view no longer retains the changes that follow the log's end.
+var errGap = errors.New("the changes of the view are no longer retained")
+
+// follow continues the log where it ends, until ctx ends or something fails.
 func (f *follower) follow(ctx context.Context) error {
-	after, whole, err := f.resume()
+	tick, complete, err := f.readEnd()
 	if err != nil {
 		return err
 	}
-	var swap ids.Tick
 	if f.swapTick != nil {
-		if swap, err = f.swapTick(ctx); err != nil {
+		if f.swapped, err = f.swapTick(ctx); err != nil {
 			return err
 		}
 	}
-	if !whole && after > 0 && after < swap { // the log ends with the replaced view, and all partitions switch at the same tick
-		if after, err = f.compare(ctx, swap, true); err != nil && !fault.HasReason(err, views.ReasonTickNotRetained) {
-			return err
-		}
-		whole = err == nil
+	var at Position
+	switch {
+	case complete:
+		at = Position{Tick: tick, Complete: true}
+	case 0 < tick && tick < f.swapped: // the log ends with the replaced view, and all partitions switch at the same tick
+		at.Tick = f.swapped
 	}
 	for {
-		if !whole {
-			if after, err = f.compare(ctx, swap, false); err != nil {
-				return err
-			}
-		}
-		f.following.Store(f.at, f)
-		err = f.views.Subscribe(ctx, f.at.View, []ids.PartitionID{f.at.Partition}, after, func(tick ids.Tick, d *record.Delta) error {
-			if d == nil || d.N == 0 {
-				return nil
-			}
-			for _, c := range f.rows.changes(d) {
-				if err := f.write(ctx, tick, c); err != nil {
-					return err
-				}
-			}
-			return f.end(ctx)
-		})
-		f.following.CompareAndDelete(f.at, f)
-		var known *fault.Error
-		if !errors.As(err, &known) || known.GetReason() != views.ReasonTickNotRetained {
+		if err := Resume(ctx, f, at); !errors.Is(err, errGap) {
 			return err
 		}
-		whole = false
+		at = Position{}
 	}
 }
 
-// resume reads where the log ends, and up to which tick it has all changes; not whole: that can't be told.
-func (f *follower) resume() (tick ids.Tick, whole bool, err error) {
+// RepairAt implements Log.
+func (f *follower) RepairAt(ctx context.Context, tick ids.Tick) error {
+	_, err := f.compare(ctx, tick, true)
+	return err
+}
+
+// RepairNow implements Log.
+func (f *follower) RepairNow(ctx context.Context) (ids.Tick, error) {
+	return f.compare(ctx, f.swapped, false)
+}
+
+// Follow implements Log.
+func (f *follower) Follow(ctx context.Context, after ids.Tick) error {
+	f.following.Store(f.at, f)
+	defer f.following.CompareAndDelete(f.at, f)
+	err := f.views.Subscribe(ctx, f.at.View, []ids.PartitionID{f.at.Partition}, after, func(tick ids.Tick, d *record.Delta) error {
+		if d == nil || d.N == 0 {
+			return nil
+		}
+		for _, c := range f.rows.changes(d) {
+			if err := f.write(ctx, tick, c); err != nil {
+				return err
+			}
+		}
+		return f.end(ctx)
+	})
+	if ChangesAreGone(err) {
+		return errGap
+	}
+	return err
+}
+
+// readEnd returns the tick of the log's last record, and whether the log has all changes of this view up to that tick.
+func (f *follower) readEnd() (tick ids.Tick, whole bool, err error) {
 	end, err := f.logs.End(f.at.Partition, f.at.Log)
 	if err != nil {
 		return 0, false, err

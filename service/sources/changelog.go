@@ -5,12 +5,11 @@ import (
 	"fmt"
 
 	"github.com/millrace/millrace/cluster/catalogcache"
-	"github.com/millrace/millrace/cluster/reading"
+	"github.com/millrace/millrace/cluster/changelog"
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
-	"github.com/millrace/millrace/views"
 )
 
 // changelogSplit is the only split of a changelog.
@@ -105,25 +104,26 @@ func (s changelogSource) Read(ctx context.Context, from connect.Positions, to co
 	first = max(first, s.runner.Applied.CreatedTick(view))
 	w := newChangelogWriter(ctx, s, def, view, at, to)
 	if at.tick == 0 {
+		// The snapshot is that of the changelog's creation, or a newer one if that tick is no longer retained.
 		first = max(first, ids.Tick(def.CreatedTick))
-		if err = s.runner.Follower.Follow(ctx, view, 0, first, first, w); changesAreGone(err) && w.at == at {
+		if err = s.runner.Follower.Follow(ctx, view, 0, first, first, w); changelog.ChangesAreGone(err) && w.at == at {
 			err = s.runner.Follower.Follow(ctx, view, 0, 0, first, w)
 		}
-	} else {
-		if at.state != tickComplete {
-			if err := w.repair(def.Stream.Name, view.Name, first); err != nil {
-				return err
-			}
-		}
-		err = s.runner.Follower.Follow(ctx, view, w.at.tick, 0, 0, w)
+		return w.restartIfLost(err)
 	}
-	if !changesAreGone(err) || w.at.tick == 0 {
+	end := changelog.Position{Tick: at.tick, Complete: at.state == tickComplete}
+	if !end.Complete && at.state != tickPartial {
+		end.Tick = 0
+	}
+	return changelog.Resume(ctx, &streamLog{w: w, view: view, stream: def.Stream.Name, first: first}, end)
+}
+
+// restartIfLost records a gap if err means that the subscription cannot continue. The task then restarts, because the repair must see everything
+// that was sent.
+func (w *changelogWriter) restartIfLost(err error) error {
+	if !changelog.ChangesAreGone(err) || w.at.tick == 0 {
 		return err
 	}
 	w.reached(w.at.tick, changesLost)
-	return connect.ErrRestart // the repair must see everything that was sent
-}
-
-func changesAreGone(err error) bool {
-	return fault.HasReason(err, views.ReasonTickNotRetained) || fault.HasReason(err, reading.ReasonColumnsChanged)
+	return connect.ErrRestart
 }

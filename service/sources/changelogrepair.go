@@ -21,22 +21,35 @@ import (
 	"github.com/millrace/millrace/views/progress"
 )
 
-// repair completes a changelog that cannot simply continue, with the difference between the relation's rows and the sum of the changelog. first is the
-// first tick at which the relation can be read.
-func (w *changelogWriter) repair(stream, relation string, first ids.Tick) error {
-	was := w.at
-	if was.state == tickPartial {
-		if err := w.sendDifference(stream, relation, was.tick); !changesAreGone(err) {
-			return err
-		}
-		if w.at != was { // the next attempt must see what this one has sent
-			w.reached(was.tick, changesLost)
-			return connect.ErrRestart
-		}
-	}
-	now := max(w.source.committed, first, was.tick+progress.TickStep)
-	if err := w.sendDifference(stream, relation, now); err != nil {
+// streamLog implements changelog.Log for the stream of a changelog that has its initial snapshot.
+type streamLog struct {
+	w      *changelogWriter
+	view   *sql.Object
+	stream string
+	first  ids.Tick // the first tick at which the view can be read
+}
+
+// Follow implements changelog.Log.
+func (l *streamLog) Follow(ctx context.Context, after ids.Tick) error {
+	return l.w.restartIfLost(l.w.source.runner.Follower.Follow(ctx, l.view, after, 0, 0, l.w))
+}
+
+// RepairAt implements changelog.Log.
+func (l *streamLog) RepairAt(_ context.Context, tick ids.Tick) error {
+	was := l.w.at
+	err := l.w.sendDifference(l.stream, l.view.Name, tick)
+	if l.w.at == was { // nothing was sent, so RepairNow may follow in this task
 		return err
+	}
+	return l.w.restartIfLost(err)
+}
+
+// RepairNow implements changelog.Log. It also notifies the operator of the gap.
+func (l *streamLog) RepairNow(context.Context) (ids.Tick, error) {
+	w, relation, was := l.w, l.view.Name, l.w.at
+	now := max(w.source.committed, l.first, was.tick+progress.TickStep)
+	if err := w.sendDifference(l.stream, relation, now); err != nil {
+		return 0, err
 	}
 	text := fmt.Sprintf("the changes of %q between ticks %d and %d were not available, so the changelog has only their net effect", relation, was.tick, now)
 	if s := w.source.runner.Applied.Snapshot().Streams[w.source.stream].GetStream(); s.GetRetentionUs() > 0 || s.GetRetentionBytes() > 0 {
@@ -45,7 +58,7 @@ func (w *changelogWriter) repair(stream, relation string, first ids.Tick) error 
 	if teller, ok := w.to.(connect.Teller); ok {
 		teller.Tell(text)
 	}
-	return nil
+	return now, nil
 }
 
 const (
