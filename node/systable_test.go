@@ -157,6 +157,16 @@ func TestInternalTables(t *testing.T) {
 		changes(t, 0)(history.Delete(t.Context(), systable.Eq("alert", "c")))
 	})
 
+	t.Run("no foreign key can reference an internal table", func(t *testing.T) {
+		createInternal(t, n, internaltable.RuleGroups)
+		ownSQL(t, n, "CREATE TABLE child (name TEXT PRIMARY KEY)")
+		for _, text := range []string{"CREATE TABLE other (name TEXT PRIMARY KEY REFERENCES _rule_groups)", "ALTER TABLE child ADD FOREIGN KEY (name) REFERENCES _rule_groups"} {
+			if _, err := n.sessions.OwnSQL(t.Context(), text, nil); err == nil || !strings.Contains(err.Error(), "which is internal") {
+				t.Errorf("%s: %v", text, err)
+			}
+		}
+	})
+
 	t.Run("a deletion can exceed one commit", func(t *testing.T) {
 		createInternal(t, n, internaltable.IngestKeys)
 		ownSQL(t, n, "INSERT INTO _ingest_keys SELECT n::text, '2000-01-01Z' FROM generate_series(1, 50001) AS s(n)")

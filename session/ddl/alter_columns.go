@@ -137,7 +137,17 @@ func (al *Alterer) addedKeys(c *catalogcache.Snapshot, a *alteration) (*internal
 	}
 	added := &internalv1.ChangeConstraints{Log: o.Stream.Id}
 	added.AddUniques, added.AddReferences = catalogcache.KeyDefs(keys, o.Stream.Columns)
-	return added, al.temp.checkForeignKeys(o.Name, al.temp.onCommit[o.Name], keys)
+	return added, cmp.Or(checkReferencedTables(c, keys), al.temp.checkForeignKeys(o.Name, al.temp.onCommit[o.Name], keys))
+}
+
+// checkReferencedTables rejects a foreign key to an internal table, whose rows the cluster could then no longer replace or delete.
+func checkReferencedTables(c *catalogcache.Snapshot, keys *define.DeclaredKeys) error {
+	for _, r := range keys.References {
+		if o := c.ByName[r.To]; c.Internal(o) && !c.IsTemporary(o) {
+			return fault.SQL(fault.Conflict, "42501", "a foreign key cannot reference table %q, which is internal", r.To)
+		}
+	}
+	return nil
 }
 
 // columnChange converts a change to its catalog form. The DEFAULT of a new column is evaluated once, for all existing records.

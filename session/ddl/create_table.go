@@ -129,7 +129,7 @@ func (ex *Executor) CreateTable(ctx context.Context, st *syntax.CreateTable, out
 	if err != nil {
 		return "", err
 	}
-	if err := ex.temp.checkForeignKeys(def.Name, st.OnCommit, keys); err != nil {
+	if err := cmp.Or(checkReferencedTables(ex.catalog.Snapshot(), keys), ex.temp.checkForeignKeys(def.Name, st.OnCommit, keys)); err != nil {
 		return "", err
 	}
 	uniques, references := catalogcache.KeyDefs(keys, def.Columns)
