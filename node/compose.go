@@ -20,6 +20,7 @@ import (
 	"github.com/millrace/millrace/cluster/reading"
 	"github.com/millrace/millrace/cluster/rowlocks"
 	"github.com/millrace/millrace/cluster/stats"
+	"github.com/millrace/millrace/cluster/subscribe"
 	"github.com/millrace/millrace/cluster/systable"
 	"github.com/millrace/millrace/cluster/truncate"
 	"github.com/millrace/millrace/internal/access"
@@ -96,15 +97,20 @@ func (n *Node) composeReads() error {
 	spill.Encrypt = n.cfg.Encryption.Enabled()
 	n.queries = &reading.Memory{Each: n.cfg.QueryMemoryBytes, Governor: n.resources}
 	readers := reading.NewReaders(n.cfg.MaxReaders)
-	n.gateway, n.reads, n.follower = reading.New(reading.Deps{
-		Self: n.id, Applied: &n.applied, Views: n.runtime, Logs: n.host, Peers: n.peers, Memory: n.queries, Spill: spill, Readers: readers, Log: n.log,
+	n.gateway, n.reads = reading.New(reading.Deps{
+		Self: n.id, Applied: &n.applied, Views: n.runtime, Logs: n.host, Peers: n.peers, Memory: n.queries, Spill: spill, Log: n.log,
 		Limits: reading.Limits{
-			MaxStaleness: n.cfg.MaxStaleness, StatementTimeout: n.cfg.StatementTimeout, SubscribeProgress: n.cfg.SubscribeProgress,
+			MaxStaleness: n.cfg.MaxStaleness, StatementTimeout: n.cfg.StatementTimeout,
 			MaxMessageBytes: n.cfg.MaxMessageBytes, QueryMemoryBytes: n.cfg.QueryMemoryBytes,
 			ColumnFile: n.columnFileLimits(), JoinFilterRows: n.cfg.JoinFilterRows, SpreadRows: n.cfg.SpreadRows,
 		},
-		Demand: &n.demand, AvroSource: n.avro.Source, Valid: n.valid.Add, Written: n.written.Newest, Awaits: n.coord.AwaitTicks,
-		Serving: n.scope.Serving(), WhileServing: n.scope.WhileServing, Guarded: n.scope.Guarded,
+		Demand: &n.demand, AvroSource: n.avro.Source, Valid: n.valid.Add, Awaits: n.coord.AwaitTicks, Guarded: n.scope.Guarded,
+	})
+	n.avroStreams.Gateway = n.gateway
+	n.follower = subscribe.NewFollower(subscribe.Config{
+		Self: n.id, Catalog: &n.applied, Views: n.runtime, Logs: n.host, Gateway: n.gateway, Partitions: n.reads, Readers: readers, Scope: n.scope,
+		Written: n.written.Newest, AvroSource: n.avro.Source, MaxStaleness: n.cfg.MaxStaleness, StatementTimeout: n.cfg.StatementTimeout,
+		ProgressInterval: n.cfg.SubscribeProgress, QueryMemoryBytes: n.cfg.QueryMemoryBytes,
 	})
 	n.tableReader = &reading.TableReader{Gateway: n.gateway, Leader: n.coord, Written: &n.written}
 	n.sealer = derived.NewSealer(derived.Deps{

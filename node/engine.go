@@ -54,8 +54,8 @@ func (n *Node) composeEngine() (err error) {
 	n.peers = peers.NewPool(n.id, n.cfg.MaxMessageBytes, n.ports.dialer, n.coord.StampCalls(), n.log)
 	n.tracer = trace.NewRecorder(n.cfg.Traces, n.cfg.TraceShare, n.name(), n.log)
 	n.registry = registry.New(&registrystore.Table{Applied: &n.applied, Tables: &n.tables, StatementTimeout: n.cfg.StatementTimeout})
-	streams := &registrystore.Streams{Applied: &n.applied, Coord: n.coord, Gateway: &n.gateway, MaxStaleness: n.cfg.MaxStaleness}
-	n.avro = registry.NewPinner(n.registry, streams, n.log.With("part", "registry"))
+	n.avroStreams = &registrystore.Streams{Applied: &n.applied, Coord: n.coord, MaxStaleness: n.cfg.MaxStaleness}
+	n.avro = registry.NewPinner(n.registry, n.avroStreams, n.log.With("part", "registry"))
 	n.composeEncryption()
 	if n.host, err = n.newHost(); err != nil {
 		return err

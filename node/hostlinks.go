@@ -106,7 +106,7 @@ func (r transactionResolver) Unresolved(p ids.PartitionID, id uint64) {
 
 // derivedFiles implements partition.DerivedFiles.
 type derivedFiles struct {
-	reads  reading.Partitions
+	reads  *reading.Partitions
 	demand *derived.Demand
 }
 

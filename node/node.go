@@ -26,6 +26,7 @@ import (
 	"github.com/millrace/millrace/cluster/reading"
 	"github.com/millrace/millrace/cluster/rowlocks"
 	"github.com/millrace/millrace/cluster/stats"
+	"github.com/millrace/millrace/cluster/subscribe"
 	"github.com/millrace/millrace/cluster/systable"
 	"github.com/millrace/millrace/cluster/timeseries"
 	"github.com/millrace/millrace/cluster/truncate"
@@ -39,6 +40,7 @@ import (
 	"github.com/millrace/millrace/internal/version"
 	"github.com/millrace/millrace/partition"
 	"github.com/millrace/millrace/server/registry"
+	registrystore "github.com/millrace/millrace/server/registry/store"
 	"github.com/millrace/millrace/service/activity"
 	"github.com/millrace/millrace/service/alerts"
 	"github.com/millrace/millrace/service/archive"
@@ -105,13 +107,14 @@ type Node struct {
 	gate        *auth.Gate
 	registry    *registry.Registry
 	avro        *registry.Pinner
+	avroStreams *registrystore.Streams
 	queries     *reading.Memory
-	gateway     reading.Gateway
-	reads       reading.Partitions
+	gateway     *reading.Gateway
+	reads       *reading.Partitions
 	series      *timeseries.Service
 	promQL      *promquery.Service
 	rules       *rules.Service
-	follower    reading.Follower
+	follower    *subscribe.Follower
 	fanout      *fanout.Hub
 	records     *logreader.Reader
 	deadLetters *deadletters.Counter

@@ -81,7 +81,7 @@ type sessionCluster struct {
 	applied *catalogcache.Applied
 	coord   *coordinator.Coordinator
 	peers   *peers.Pool
-	gateway reading.Gateway
+	gateway *reading.Gateway
 	runners *connectors.Runners
 	engine  *txn.Engine
 	widener *widener.Widener

@@ -10,6 +10,7 @@ import (
 	"github.com/millrace/millrace/cluster/fanout"
 	"github.com/millrace/millrace/cluster/pgcatalog"
 	"github.com/millrace/millrace/cluster/reading"
+	"github.com/millrace/millrace/cluster/subscribe"
 	"github.com/millrace/millrace/cluster/systable"
 	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/internal/ids"
@@ -78,7 +79,7 @@ type Config struct {
 	Log        *slog.Logger
 	Catalog    *catalogcache.Applied
 	Statements *plancache.Cache // caches syntax trees and plans
-	Follower   reading.Follower
+	Follower   *subscribe.Follower
 	Fanout     *fanout.Hub
 	Lifetime   Lifetime
 	Member     Member

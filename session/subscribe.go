@@ -10,7 +10,7 @@ import (
 
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/fanout"
-	"github.com/millrace/millrace/cluster/reading"
+	"github.com/millrace/millrace/cluster/subscribe"
 	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
@@ -131,7 +131,7 @@ func (sub *Subscription) run(ctx context.Context, to fanout.Subscriber) error {
 		return err
 	}
 	for _, name := range sub.names {
-		named, err := reading.CheckResume(sub.srv.catalog.Snapshot(), name, start.After)
+		named, err := subscribe.CheckResume(sub.srv.catalog.Snapshot(), name, start.After)
 		if err != nil {
 			return err
 		}
@@ -181,10 +181,10 @@ func (sub *Subscription) allowed() error {
 		case now == nil:
 			return fault.SQL(fault.NotFound, "42P01", "%s %q was dropped", was.Kind, was.Name)
 		case was.Kind == syntax.ObjectPlainView && now.Text != was.Text:
-			return fault.SQL(fault.Conflict, "0A000", "view %q was replaced; subscribe again", was.Name).WithReason(reading.ReasonColumnsChanged)
+			return fault.SQL(fault.Conflict, "0A000", "view %q was replaced; subscribe again", was.Name).WithReason(subscribe.ReasonColumnsChanged)
 		}
 		if use.Through == nil && sub.whole == nil { // the follower of a whole relation checks this itself
-			if err := reading.CheckNameNotTaken(c, sub.names[i], now.ID); err != nil {
+			if err := subscribe.CheckNameNotTaken(c, sub.names[i], now.ID); err != nil {
 				return err
 			}
 		}
@@ -311,7 +311,7 @@ func (s *Session) explainWiderType(ctx context.Context, planned []resolve.Use, e
 		for _, was := range use.Object.Columns {
 			if at := now.Columns.Index(was.Name); at >= 0 && now.Columns[at].TypeName() != was.TypeName() {
 				return fault.SQL(fault.Conflict, "0A000", "the type of column %q of %q has changed; subscribe again, with AFTER TICK to continue", was.Name, now.Name).
-					WithReason(reading.ReasonColumnsChanged)
+					WithReason(subscribe.ReasonColumnsChanged)
 			}
 		}
 	}

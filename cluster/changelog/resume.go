@@ -3,7 +3,7 @@ package changelog
 import (
 	"context"
 
-	"github.com/millrace/millrace/cluster/reading"
+	"github.com/millrace/millrace/cluster/subscribe"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/views"
@@ -45,5 +45,5 @@ func Resume(ctx context.Context, log Log, at Position) (err error) {
 
 // ChangesAreGone reports whether a relation can no longer be read or followed at the requested tick.
 func ChangesAreGone(err error) bool {
-	return fault.HasReason(err, views.ReasonTickNotRetained) || fault.HasReason(err, reading.ReasonColumnsChanged)
+	return fault.HasReason(err, views.ReasonTickNotRetained) || fault.HasReason(err, subscribe.ReasonColumnsChanged)
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/logreader"
 	"github.com/millrace/millrace/cluster/reading"
+	"github.com/millrace/millrace/cluster/subscribe"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/lifetime"
@@ -26,8 +27,8 @@ import (
 type Config struct {
 	Catalog  *catalogcache.Applied
 	Scope    *lifetime.Scope
-	Gateway  reading.Gateway
-	Follower reading.Follower
+	Gateway  *reading.Gateway
+	Follower *subscribe.Follower
 	Logs     *logreader.Reader
 	Memory   *reading.Memory
 	Readers  *reading.Readers // counts each feed, and each subscription while it catches up

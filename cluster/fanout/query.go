@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/cluster/catalogcache"
-	"github.com/millrace/millrace/cluster/reading"
+	"github.com/millrace/millrace/cluster/subscribe"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/plan"
@@ -116,7 +116,7 @@ func followed(c *catalogcache.Snapshot, scan *plan.Scan, scanned record.Schema) 
 	if len(columns) == 0 { // a log cannot be followed without columns
 		columns = record.Schema{{Name: plan.ColTime, Type: record.TimestampTZ}}
 	}
-	return reading.FollowedLog(o, columns), nil
+	return subscribe.FollowedLog(o, columns), nil
 }
 
 // unscaled returns a view without the declared scales of its columns. Its changes then arrive as they are stored, which is how the expressions

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/cluster/reading"
+	"github.com/millrace/millrace/cluster/subscribe"
 	"github.com/millrace/millrace/dataflow"
 	"github.com/millrace/millrace/dataflow/operator"
 	"github.com/millrace/millrace/internal/fault"
@@ -280,7 +281,7 @@ func (s *subscription) currentSource(ctx context.Context) (*sql.Object, error) {
 	}
 	same := func(a, b record.Field) bool { return a.Name == b.Name && a.Type == b.Type }
 	if n := len(source.Columns); now == nil || now.Plan == nil || len(now.Columns) < n || !slices.EqualFunc(now.Columns[:n], source.Columns, same) {
-		return nil, fault.SQL(fault.Conflict, "0A000", "view %q was dropped, or replaced by one with other columns; subscribe again", source.Name).WithReason(reading.ReasonColumnsChanged)
+		return nil, fault.SQL(fault.Conflict, "0A000", "view %q was dropped, or replaced by one with other columns; subscribe again", source.Name).WithReason(subscribe.ReasonColumnsChanged)
 	}
 	return unscaled(now), nil
 }

@@ -49,7 +49,7 @@ type Reader struct {
 	Scope    *lifetime.Scope
 	Peers    *peers.Pool
 	Logs     *partition.Host
-	Reads    reading.Partitions
+	Reads    *reading.Partitions
 	Readers  *reading.Readers // bounds the concurrent reads
 	Governor *resource.Governor
 	Avro     AvroSchemas

@@ -20,14 +20,14 @@ type anyRows struct {
 }
 
 // takesAny tells whether a stage gives the first rows of a view that has them in no order.
-func (pr Partitions) takesAny(s *plan.Stage) bool {
+func (pr *Partitions) takesAny(s *plan.Stage) bool {
 	last := len(s.Ops) - 1
 	sort := s.Ops[last].Sort
 	if sort == nil || len(sort.Keys) > 0 || sort.Limit < 0 || sort.Offset != 0 {
 		return false
 	}
 	for _, op := range s.Ops[:last] {
-		if op.Kind != plan.OpProject && (op.Kind != plan.OpScan || op.Scan.Kind != plan.ScanView || op.Scan.AsOf > 0 || !pr.n.runtime.Appended(ids.StreamID(op.Scan.Object))) {
+		if op.Kind != plan.OpProject && (op.Kind != plan.OpScan || op.Scan.Kind != plan.ScanView || op.Scan.AsOf > 0 || !pr.runtime.Appended(ids.StreamID(op.Scan.Object))) {
 			return false
 		}
 	}
@@ -35,8 +35,8 @@ func (pr Partitions) takesAny(s *plan.Stage) bool {
 }
 
 // anyRowsOf returns what a query takes, with its plan for that; nil: it is another query.
-func (gw Gateway) anyRowsOf(p *plan.Plan, l *Layout) (*anyRows, *plan.Plan) {
-	if len(p.Stages) != 2 || l.Measure != nil || l.overlaid() || !gw.n.reads.takesAny(&p.Stages[0]) {
+func (gw *Gateway) anyRowsOf(p *plan.Plan, l *Layout) (*anyRows, *plan.Plan) {
+	if len(p.Stages) != 2 || l.Measure != nil || l.overlaid() || !gw.local.takesAny(&p.Stages[0]) {
 		return nil, nil
 	}
 	at := slices.IndexFunc(p.Stages[1].Ops, func(op plan.Op) bool { return op.Sort != nil })
@@ -52,7 +52,7 @@ func (gw Gateway) anyRowsOf(p *plan.Plan, l *Layout) (*anyRows, *plan.Plan) {
 }
 
 // gather asks the partitions one after the other until there are enough rows.
-func (a *anyRows) gather(ctx context.Context, gw Gateway, p *plan.Plan, l *Layout, take func(stage int, d *record.Delta) error) error {
+func (a *anyRows) gather(ctx context.Context, gw *Gateway, p *plan.Plan, l *Layout, take func(stage int, d *record.Delta) error) error {
 	type place struct {
 		node ids.NodeID
 		part ids.PartitionID

@@ -31,7 +31,7 @@ const ofOne = time.Second
 
 // AsNow returns a layout for statements about rows of a table that are looked for by their keys, one in each query: each row is as of the layout's tick and as it is now, or the query fails
 // with NotAsNow. heard is the newest tick that who asks has seen something of, at least 1. tick is that of a transaction that goes on; 0: the newest that this node has at hand. Nil: there is none.
-func (gw Gateway) AsNow(ctx context.Context, table *sql.Object, tick, heard ids.Tick) *Layout {
+func (gw *Gateway) AsNow(ctx context.Context, table *sql.Object, tick, heard ids.Tick) *Layout {
 	var l *Layout
 	if tick == 0 {
 		l = gw.recentLayout(ctx, table)
@@ -45,29 +45,29 @@ func (gw Gateway) AsNow(ctx context.Context, table *sql.Object, tick, heard ids.
 }
 
 // atHand returns the newest tick as of which this node can read a table in all partitions that it leads; 0: there is none, or it is too old.
-func (gw Gateway) atHand(ctx context.Context, table *sql.Object) ids.Tick {
-	c := gw.n.catalog()
+func (gw *Gateway) atHand(ctx context.Context, table *sql.Object) ids.Tick {
+	c := gw.catalog()
 	if c.Views[ids.StreamID(table.ID)] == nil {
 		return 0
 	}
 	var parts []ids.PartitionID
 	for _, p := range c.State.Partitions {
-		if ids.NodeID(p.Primary) == gw.n.id {
+		if ids.NodeID(p.Primary) == gw.self {
 			parts = append(parts, ids.PartitionID(p.Id))
 		}
 	}
 	// A partition that has just come here may have to work the rows out first: that is waited for by Readable, which knows what else to do.
 	ctx, cancel := context.WithTimeout(ctx, apart)
 	defer cancel()
-	done, err := gw.n.runtime.BeginRead(ctx, ids.StreamID(table.ID), parts, 0)
+	done, err := gw.runtime.BeginRead(ctx, ids.StreamID(table.ID), parts, 0)
 	if err != nil || len(done) == 0 {
 		return 0
 	}
 	tick := slices.Min(done)
 	if len(parts) < len(c.State.Partitions) {
-		tick = gw.n.reached.before(tick, time.Now())
+		tick = gw.reached.before(tick, time.Now())
 	}
-	if gw.n.TickAge(tick) <= ofOne {
+	if gw.applied.TickAge(tick) <= ofOne {
 		return tick
 	}
 	return 0
@@ -98,16 +98,16 @@ func (r *reachedTicks) before(tick ids.Tick, now time.Time) ids.Tick {
 
 // At returns a layout for statements about rows of a table that are looked for by their keys, as of a tick that all partitions have reached, or will in a moment. Nobody is
 // asked where they are: those that have moved say so. Nil: this node may be cut off, or the table wasn't there at that tick, or isn't any more.
-func (gw Gateway) At(ctx context.Context, table *sql.Object, tick ids.Tick) *Layout {
-	c := gw.n.catalog()
+func (gw *Gateway) At(ctx context.Context, table *sql.Object, tick ids.Tick) *Layout {
+	c := gw.catalog()
 	def := c.Views[ids.StreamID(table.ID)]
-	if def == nil || def.ReplacedBy != 0 || table.Kind != syntax.ObjectTable || tick < ids.Tick(def.CreatedTick) || gw.n.Fresh(catalogcache.StaleGrace) != nil {
+	if def == nil || def.ReplacedBy != 0 || table.Kind != syntax.ObjectTable || tick < ids.Tick(def.CreatedTick) || gw.applied.Fresh(catalogcache.StaleGrace) != nil {
 		return nil
 	}
-	if first, err := gw.n.SwapTick(ctx, table.ID); err != nil || tick < first {
+	if first, err := gw.applied.SwapTick(ctx, table.ID); err != nil || tick < first {
 		return nil
 	}
-	l := &Layout{Tick: tick, nodes: map[ids.NodeID][]ids.PartitionID{}, unasked: true, maxStaleness: gw.n.cfg.MaxStaleness}
+	l := &Layout{Tick: tick, nodes: map[ids.NodeID][]ids.PartitionID{}, unasked: true, maxStaleness: gw.cfg.MaxStaleness}
 	for _, p := range c.State.Partitions {
 		if p.Primary == "" {
 			return nil
@@ -162,11 +162,11 @@ func rowOf(c *catalogcache.Snapshot, s *plan.Scan) (p ids.PartitionID, log ids.S
 }
 
 // asNow tells whether the row that a stage looks for in some partitions is as it was at l's tick.
-func (pr Partitions) asNow(s *plan.Stage, parts []ids.PartitionID, l *Layout) bool {
+func (pr *Partitions) asNow(s *plan.Stage, parts []ids.PartitionID, l *Layout) bool {
 	leaf := LeafOf(s)
 	if leaf < 0 {
 		return false
 	}
-	p, log, width, key, ok := rowOf(pr.n.catalog(), s.Ops[leaf].Scan)
-	return ok && len(parts) == 1 && parts[0] == p && pr.n.host.Unchanged(p, log, width, key, l.Tick, l.asNow)
+	p, log, width, key, ok := rowOf(pr.catalog(), s.Ops[leaf].Scan)
+	return ok && len(parts) == 1 && parts[0] == p && pr.host.Unchanged(p, log, width, key, l.Tick, l.asNow)
 }

@@ -3,6 +3,7 @@ package reading
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"maps"
 	"slices"
 	"strconv"
@@ -15,6 +16,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/views"
 )
 
 // Tables are stored by row, which makes full scans slow. A partition that queries scan therefore gets a column copy in the background.
@@ -113,30 +115,38 @@ func (cs *columnCopies) dropAll() {
 }
 
 // ColumnCopier is the derived.Builder of column copies.
-type ColumnCopier struct{ n *reading }
+type ColumnCopier struct {
+	copies  *columnCopies
+	runtime *views.Runtime
+	spill   *Spill
+	limits  columnscan.Limits
+	log     *slog.Logger
+	guarded func(func() error) func() error
+}
 
 // ColumnCopier returns the builder of this node's copies.
-func (pr Partitions) ColumnCopier() ColumnCopier { return ColumnCopier(pr) }
+func (pr *Partitions) ColumnCopier() *ColumnCopier {
+	return &ColumnCopier{copies: &pr.copies, runtime: pr.runtime, spill: pr.spill, limits: pr.columnFile, log: pr.log, guarded: pr.guarded}
+}
 
 // Close removes all copies.
-func (c ColumnCopier) Close() { c.n.copies.dropAll() }
+func (cc *ColumnCopier) Close() { cc.copies.dropAll() }
 
 // Pass removes the copies that are no longer needed, and makes one that is due. It reports whether it has tried that.
-func (c ColumnCopier) Pass(ctx context.Context, pace *derived.Pacer) (more bool) {
-	n := c.n
-	all, bytes := n.copies.list()
+func (cc *ColumnCopier) Pass(ctx context.Context, pace *derived.Pacer) (more bool) {
+	all, bytes := cc.copies.list()
 	if len(all) == 0 {
 		return false
 	}
-	room := int64(n.spill.free()/copyDiskShare) - bytes
+	room := int64(cc.spill.free()/copyDiskShare) - bytes
 	if room < -bytes/2 { // the disk is filling up
-		n.copies.dropAll()
+		cc.copies.dropAll()
 		return false
 	}
 	var due *logID
 	for _, id := range all {
-		here, rows := n.runtime.HasRanges(id.stream, id.p), n.runtime.RowsNow(id.stream, id.p)
-		n.copies.update(id, func(s *copyState) bool {
+		here, rows := cc.runtime.HasRanges(id.stream, id.p), cc.runtime.RowsNow(id.stream, id.p)
+		cc.copies.update(id, func(s *copyState) bool {
 			if here && due == nil && room > 0 && s.byRow > 0 && s.byRow >= s.scans*rows {
 				due = &id
 			}
@@ -147,11 +157,11 @@ func (c ColumnCopier) Pass(ctx context.Context, pace *derived.Pacer) (more bool)
 		return false
 	}
 	var made *columnCopy
-	err := n.guarded(func() (err error) { made, err = n.buildCopy(ctx, *due, room, pace); return err })()
+	err := cc.guarded(func() (err error) { made, err = cc.buildCopy(ctx, *due, room, pace); return err })()
 	if err != nil && ctx.Err() == nil && !fault.Retryable(err) && fault.KindOf(err) != fault.NotFound && !errors.Is(err, errNoRoomForCopy) {
-		n.log.Warn("could not make a column copy; queries will read the rows instead", "view", due.stream, "partition", due.p, "error", err)
+		cc.log.Warn("could not make a column copy; queries will read the rows instead", "view", due.stream, "partition", due.p, "error", err)
 	}
-	n.copies.update(*due, func(s *copyState) bool {
+	cc.copies.update(*due, func(s *copyState) bool {
 		if s.byRow, s.scans = 0, min(2*s.scans, maxCopyDelay); made != nil {
 			s.copy, made, s.scans = made, s.copy, copyCost
 		}
@@ -163,9 +173,9 @@ func (c ColumnCopier) Pass(ctx context.Context, pace *derived.Pacer) (more bool)
 
 // scanCopied pushes all rows of a view's partition to a scan, with the help of its copy. pick has the scan's columns, and byRow pushes rows
 // with all columns. It returns false if there is no usable copy.
-func (pr Partitions) scanCopied(ctx context.Context, id logID, s *PartitionScan, stage *plan.Stage, pick []int, skipped []bool, counts *scanCounts,
+func (pr *Partitions) scanCopied(ctx context.Context, id logID, s *PartitionScan, stage *plan.Stage, pick []int, skipped []bool, counts *scanCounts,
 	byRow func(*record.Delta) error) (bool, error) {
-	c := pr.n.copies.acquire(id)
+	c := pr.copies.acquire(id)
 	if c == nil {
 		return false, nil
 	}
@@ -176,5 +186,5 @@ func (pr Partitions) scanCopied(ctx context.Context, id logID, s *PartitionScan,
 	}
 	scanner := columnscan.NewRowScanner(columnscan.Config{Stage: stage, Now: s.Tick, Cutoff: s.cutoff, Step: s.task.Check}, stage.Ops[s.leaf].Schema, names)
 	defer scanner.Close()
-	return pr.n.runtime.ReadChanged(ctx, id.stream, id.p, s.asOf, c.ranges, skipped, func(i int) (bool, error) { return c.scan(i, scanner, s, counts) }, byRow)
+	return pr.runtime.ReadChanged(ctx, id.stream, id.p, s.asOf, c.ranges, skipped, func(i int) (bool, error) { return c.scan(i, scanner, s, counts) }, byRow)
 }

@@ -47,9 +47,9 @@ var errNoRoomForCopy = errors.New("the disk has no room for a column copy")
 
 // buildCopy copies the rows of a view's partition, and returns the copy with one user. Errors: errNoRoomForCopy beyond maxBytes; as
 // views.Runtime.ReadRanges.
-func (n *reading) buildCopy(ctx context.Context, id logID, maxBytes int64, pace *derived.Pacer) (_ *columnCopy, err error) {
+func (cc *ColumnCopier) buildCopy(ctx context.Context, id logID, maxBytes int64, pace *derived.Pacer) (_ *columnCopy, err error) {
 	c := &columnCopy{}
-	if c.file, err = n.spill.createFile(); err != nil {
+	if c.file, err = cc.spill.createFile(); err != nil {
 		return nil, err
 	}
 	c.users.Store(1)
@@ -69,7 +69,7 @@ func (n *reading) buildCopy(ctx context.Context, id logID, maxBytes int64, pace 
 		rows.Reset()
 		return cmp.Or(err, pace.Pause(ctx))
 	}
-	c.ranges, err = n.runtime.ReadRanges(ctx, id.stream, id.p, func(d *record.Delta) (bool, error) {
+	c.ranges, err = cc.runtime.ReadRanges(ctx, id.stream, id.p, func(d *record.Delta) (bool, error) {
 		if rows == nil {
 			for i := range d.Cols {
 				schema = append(schema, record.Field{Name: strconv.Itoa(i), Type: d.Cols[i].Type})
@@ -79,7 +79,7 @@ func (n *reading) buildCopy(ctx context.Context, id logID, maxBytes int64, pace 
 		for i := range d.Cols {
 			rows.Cols[i].AppendAll(&d.Cols[i])
 		}
-		if rows.N += d.N; rows.N < n.cfg.ColumnFile.Rows && rows.Bytes() < n.cfg.ColumnFile.Bytes {
+		if rows.N += d.N; rows.N < cc.limits.Rows && rows.Bytes() < cc.limits.Bytes {
 			return false, nil
 		}
 		return true, write()

@@ -29,8 +29,8 @@ func onlyCounts(a *plan.Aggregate) bool {
 }
 
 // countView pushes one row that stands for all of a view's in a partition, by its weight. False: they have to be read.
-func (pr Partitions) countView(ctx context.Context, s *PartitionScan, scan *plan.Scan, p ids.PartitionID) (bool, error) {
-	rows, ok, err := pr.n.runtime.Count(ctx, ids.StreamID(scan.Object), p, s.asOf)
+func (pr *Partitions) countView(ctx context.Context, s *PartitionScan, scan *plan.Scan, p ids.PartitionID) (bool, error) {
+	rows, ok, err := pr.runtime.Count(ctx, ids.StreamID(scan.Object), p, s.asOf)
 	if !ok || err != nil || rows <= 0 {
 		return ok, err
 	}

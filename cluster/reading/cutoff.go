@@ -1,7 +1,6 @@
 package reading
 
 import (
-	"context"
 	"time"
 
 	"github.com/millrace/millrace/catalog"
@@ -21,10 +20,10 @@ func ticksAreAligned(c *catalogcache.Snapshot) bool { return catalog.ReachedVers
 //
 // Errors: Unavailable, when there is none (reason NOT_HELD), or it lies below minTick or further back than maxStaleness
 // (reason TOO_STALE).
-func (gw Gateway) readableHere(inputs []Input, minTick ids.Tick, maxStaleness time.Duration) (*Layout, error) {
+func (gw *Gateway) readableHere(inputs []Input, minTick ids.Tick, maxStaleness time.Duration) (*Layout, error) {
 	l := &Layout{Alone: true, nodes: map[ids.NodeID][]ids.PartitionID{}}
 	for i, in := range inputs {
-		tick, err := gw.n.runtime.LocalTick(ids.StreamID(in.Object), in.View)
+		tick, err := gw.runtime.LocalTick(ids.StreamID(in.Object), in.View)
 		if err != nil {
 			return nil, err
 		}
@@ -32,10 +31,10 @@ func (gw Gateway) readableHere(inputs []Input, minTick ids.Tick, maxStaleness ti
 			l.Tick = tick
 		}
 	}
-	if ticksAreAligned(gw.n.catalog()) {
+	if ticksAreAligned(gw.catalog()) {
 		l.Tick -= l.Tick % progress.TickStep
 	}
-	if age := gw.n.TickAge(l.Tick); age > maxStaleness {
+	if age := gw.applied.TickAge(l.Tick); age > maxStaleness {
 		return nil, fault.New(fault.Unavailable, "the newest tick that this node can read locally, %d, is %v old",
 			l.Tick, age.Round(100*time.Millisecond)).WithReason(catalogcache.ReasonTooStale)
 	}
@@ -43,35 +42,8 @@ func (gw Gateway) readableHere(inputs []Input, minTick ids.Tick, maxStaleness ti
 		return nil, fault.New(fault.Unavailable, "the newest tick that this node can read locally is %d, but the statement requires %d",
 			l.Tick, minTick).WithReason(catalogcache.ReasonTooStale)
 	}
-	for _, p := range gw.n.catalog().State.Partitions {
-		l.nodes[gw.n.id] = append(l.nodes[gw.n.id], ids.PartitionID(p.Id))
+	for _, p := range gw.catalog().State.Partitions {
+		l.nodes[gw.self] = append(l.nodes[gw.self], ids.PartitionID(p.Id))
 	}
 	return l, nil
-}
-
-// whileFresh returns a context that ends, with a TOO_STALE error as its cause, when this node has been cut off for longer
-// than max_staleness: whoever listens here should go elsewhere.
-func (gw Gateway) whileFresh(ctx context.Context) (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithCancelCause(ctx)
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		look := time.NewTicker(max(gw.n.cfg.MaxStaleness/4, time.Millisecond))
-		defer look.Stop()
-		for {
-			select {
-			case <-ctx.Done():
-				return
-			case <-look.C:
-				if err := gw.n.Fresh(gw.n.cfg.MaxStaleness); err != nil {
-					cancel(err)
-					return
-				}
-			}
-		}
-	}()
-	return ctx, func() {
-		cancel(nil)
-		<-done
-	}
 }

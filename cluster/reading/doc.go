@@ -1,9 +1,8 @@
-// Package reading reads the rows of relations at one tick, and follows how they change.
+// Package reading reads the rows of relations at one tick.
 //
 // A Gateway finds a tick that can be read in all partitions (Readable), and runs a plan at exactly that tick (Query): all stages but the last in the
 // partitions, by their primaries' nodes, and the last one here. Partitions is the primary's side of it. ReadableInZone chooses followers instead.
-// A Follower hands out changes in whole ticks, in
-// their order, and goes on where it was when partitions move.
+// Package subscribe follows the changes after such a tick.
 //
 // A TableReader reads tables for the node itself, without a session.
 //

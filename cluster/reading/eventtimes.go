@@ -17,7 +17,7 @@ import (
 )
 
 // EventTimes returns the highest event time that each partition of a stream had at a tick. Partitions without one are omitted.
-func (gw Gateway) EventTimes(ctx context.Context, stream *millracev1.Stream, tick ids.Tick) (map[uint32]int64, error) {
+func (gw *Gateway) EventTimes(ctx context.Context, stream *millracev1.Stream, tick ids.Tick) (map[uint32]int64, error) {
 	l, err := gw.tryReadable(ctx, []Input{{Object: stream.Id, Name: stream.Name}}, tick)
 	if err != nil {
 		return nil, err
@@ -25,8 +25,8 @@ func (gw Gateway) EventTimes(ctx context.Context, stream *millracev1.Stream, tic
 	highest := map[uint32]int64{}
 	err = askEach(ctx, l.nodes, func(ctx context.Context, node ids.NodeID, parts []uint32) (*internalv1.EventTimesResponse, error) {
 		req := &internalv1.EventTimesRequest{Stream: stream.Id, Partitions: parts, Tick: uint64(tick)}
-		if node == gw.n.id {
-			return gw.n.reads.EventTimes(ctx, req)
+		if node == gw.self {
+			return gw.local.EventTimes(ctx, req)
 		}
 		client, err := gw.QueryClient(node)
 		if err != nil {
@@ -39,12 +39,12 @@ func (gw Gateway) EventTimes(ctx context.Context, stream *millracev1.Stream, tic
 }
 
 // EventTimes is this node's share of Gateway.EventTimes. The partitions have closed the tick.
-func (pr Partitions) EventTimes(ctx context.Context, req *internalv1.EventTimesRequest) (*internalv1.EventTimesResponse, error) {
-	parts, err := pr.partitionsOf(req.Partitions)
+func (pr *Partitions) EventTimes(ctx context.Context, req *internalv1.EventTimesRequest) (*internalv1.EventTimesResponse, error) {
+	parts, err := pr.Requested(req.Partitions)
 	if err != nil {
 		return nil, err
 	}
-	c, tick := pr.n.catalog(), ids.Tick(req.Tick)
+	c, tick := pr.catalog(), ids.Tick(req.Tick)
 	stream := c.Streams[ids.StreamID(req.Stream)].GetStream()
 	if stream == nil {
 		return nil, pr.Gone("stream", &plan.Scan{Object: req.Stream})
@@ -70,8 +70,8 @@ func (pr Partitions) EventTimes(ctx context.Context, req *internalv1.EventTimesR
 }
 
 // highestEventTime reads one log up to a tick. It decodes only the blocks that have no summary.
-func (pr Partitions) highestEventTime(ctx context.Context, def *millracev1.Stream, p ids.PartitionID, tick ids.Tick) (highest int64, ok bool, err error) {
-	w, err := pr.n.newLogWalk(ctx, def, &plan.Scan{Kind: plan.ScanStream, Object: def.Id, Name: def.Name}, p, func(*record.Delta) error { return nil })
+func (pr *Partitions) highestEventTime(ctx context.Context, def *millracev1.Stream, p ids.PartitionID, tick ids.Tick) (highest int64, ok bool, err error) {
+	w, err := pr.newLogWalk(ctx, def, &plan.Scan{Kind: plan.ScanStream, Object: def.Id, Name: def.Name}, p, func(*record.Delta) error { return nil })
 	if err != nil {
 		return 0, false, err
 	}
@@ -84,7 +84,7 @@ func (pr Partitions) highestEventTime(ctx context.Context, def *millracev1.Strea
 	all := pruning.Unbounded()
 	bounds := all.OfHeaders()
 	bounds.MaxTick = int64(min(tick, math.MaxInt64))
-	loc, err := pr.n.host.Locate(p, catalogcache.RecordsOf(def), bounds)
+	loc, err := pr.host.Locate(p, catalogcache.RecordsOf(def), bounds)
 	if err != nil {
 		return 0, false, err
 	}
@@ -97,7 +97,7 @@ func (pr Partitions) highestEventTime(ctx context.Context, def *millracev1.Strea
 	}
 	highest, ok = w.plain.log.Decoder.MaxEventTime, w.plain.log.Decoder.HasEventTime
 	// Retention may have removed the record that has raised the views' watermark.
-	if seen, has := pr.n.runtime.HighestEventTime(ids.StreamID(def.Id), p, tick); has && (!ok || seen > highest) {
+	if seen, has := pr.runtime.HighestEventTime(ids.StreamID(def.Id), p, tick); has && (!ok || seen > highest) {
 		return seen, true, nil
 	}
 	return highest, ok, nil

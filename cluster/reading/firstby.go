@@ -23,7 +23,7 @@ type firstRead struct {
 // firstBy returns a stage that ends with a sort, without it, where a partition's rows come in that order or the other way round, and nil for others: a
 // program that shows the first or last rows of a large table, or the first of a stream, reads no more than these. The sort at the node that was asked
 // has the last word.
-func (pr Partitions) firstBy(s *plan.Stage, leaf int) *firstRead {
+func (pr *Partitions) firstBy(s *plan.Stage, leaf int) *firstRead {
 	last, scan := len(s.Ops)-1, s.Ops[leaf].Scan
 	sort := s.Ops[last].Sort
 	if pr.takesAny(s) {
@@ -51,18 +51,18 @@ func (pr Partitions) firstBy(s *plan.Stage, leaf int) *firstRead {
 }
 
 // comesBy returns the columns by which a scan's rows come in each partition, but for those that are the same in all of them.
-func (pr Partitions) comesBy(scan *plan.Scan) (order []string) {
+func (pr *Partitions) comesBy(scan *plan.Scan) (order []string) {
 	switch {
 	case scan.Kind == plan.ScanStream:
 		return plan.Arrival
 	case scan.Kind != plan.ScanView || scan.Index != nil || len(scan.Keys) > 0 || len(scan.KeyAmong) > 0:
 		return nil
 	}
-	def := pr.n.catalog().Views[ids.StreamID(scan.Object)]
+	def := pr.catalog().Views[ids.StreamID(scan.Object)]
 	if def == nil {
 		return nil
 	}
-	by, fixed := pr.n.runtime.Order(ids.StreamID(scan.Object))
+	by, fixed := pr.runtime.Order(ids.StreamID(scan.Object))
 	for _, col := range by {
 		if !slices.Contains(fixed[:min(len(fixed), len(scan.KeyPrefix))], col) {
 			order = append(order, def.Columns[col].Name)

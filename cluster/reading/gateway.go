@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -87,7 +88,30 @@ type noted interface {
 }
 
 // Gateway answers queries: it picks a tick that can be read, and asks the partitions' nodes. Sessions, the console and whatever else reads rows use it.
-type Gateway struct{ n *reading }
+type Gateway struct {
+	self    ids.NodeID
+	applied *catalogcache.Applied
+	runtime *views.Runtime
+	host    *partition.Host
+	peers   queryPeers
+	cfg     Limits
+	queries *Memory
+	spill   *Spill
+	log     *slog.Logger
+	awaits  func() ids.Tick
+	guarded func(func() error) func() error
+
+	local   *Partitions
+	workers *workers // shared with local, through which other nodes send rows to this node's workers
+
+	reached reachedTicks
+	zoned   zoneCounts
+	recent  recentLayouts
+	sought  recentLayouts // of views: the layouts that statements have begun to find
+	lookups lookupStreams
+}
+
+func (gw *Gateway) catalog() *catalogcache.Snapshot { return gw.applied.Current.Load() }
 
 // unseenPatience is how long a statement waits for what was appended just before it.
 const unseenPatience = 100 * time.Millisecond
@@ -98,9 +122,9 @@ const unseenPatience = 100 * time.Millisecond
 // while that is younger than maxStaleness; and it doesn't wait where waiting is in vain: when no tick has come for so long.
 // What the primaries answer is also no older than wanted, unless that takes as long; what this node reads alone may be. Where ticks came slowly as nobody
 // read, it looks for one that has what was appended until now.
-func (gw Gateway) Readable(ctx context.Context, inputs []Input, minTick, wanted ids.Tick, maxStaleness time.Duration) (*Layout, error) {
+func (gw *Gateway) Readable(ctx context.Context, inputs []Input, minTick, wanted ids.Tick, maxStaleness time.Duration) (*Layout, error) {
 	begun := time.Now()
-	unseen := gw.n.awaits()
+	unseen := gw.awaits()
 	var alone error // why this node can't answer alone
 	var bulk error  // set while an input is applying a bulk transaction
 	// A replaced view has no newer tick to wait for, and its past does not become stale.
@@ -109,12 +133,12 @@ func (gw Gateway) Readable(ctx context.Context, inputs []Input, minTick, wanted 
 		unseen = 0
 	}
 	for waited := past; ; {
-		if time.Since(begun) >= catalogcache.StaleGrace || gw.n.Fresh(catalogcache.StaleGrace) != nil {
+		if time.Since(begun) >= catalogcache.StaleGrace || gw.applied.Fresh(catalogcache.StaleGrace) != nil {
 			var l *Layout
 			if l, alone = gw.readableHere(inputs, minTick, maxStaleness); alone == nil {
 				return l, nil
 			}
-			if stale := gw.n.Fresh(maxStaleness); stale != nil {
+			if stale := gw.applied.Fresh(maxStaleness); stale != nil {
 				return nil, fault.New(fault.Unavailable, "%v; %v", stale, alone).WithReason(catalogcache.ReasonTooStale)
 			}
 		}
@@ -141,11 +165,11 @@ func (gw Gateway) Readable(ctx context.Context, inputs []Input, minTick, wanted 
 		}
 		if err == nil && !waited && l.unclosed > l.Tick && l.unclosed-l.Tick < ids.Tick(catalogcache.StaleGrace.Microseconds()) { // else it is far behind
 			unseen, waited = l.unclosed, true
-			gw.n.WantTick()
+			gw.applied.WantTick()
 			continue
 		}
 		if err == nil && !past {
-			if age := gw.n.TickAge(l.Tick); age > maxStaleness {
+			if age := gw.applied.TickAge(l.Tick); age > maxStaleness {
 				err = fault.New(fault.Unavailable, "the newest tick that can be read in all partitions, %d, is %v old, more than max_staleness (%v)",
 					l.Tick, age.Round(time.Second), maxStaleness).WithReason(catalogcache.ReasonTooStale)
 			}
@@ -172,8 +196,8 @@ func (gw Gateway) Readable(ctx context.Context, inputs []Input, minTick, wanted 
 }
 
 // readsReplaced reports whether the only input is a replaced view as of a tick.
-func (gw Gateway) readsReplaced(inputs []Input) bool {
-	return len(inputs) == 1 && inputs[0].AsOf != 0 && gw.n.catalog().Views[ids.StreamID(inputs[0].Object)].GetReplacedBy() != 0
+func (gw *Gateway) readsReplaced(inputs []Input) bool {
+	return len(inputs) == 1 && inputs[0].AsOf != 0 && gw.catalog().Views[ids.StreamID(inputs[0].Object)].GetReplacedBy() != 0
 }
 
 // notReadable is the error of a statement whose time is over: err is what the last try of the primaries met, alone why this
@@ -189,11 +213,11 @@ func notReadable(err, alone error, minTick ids.Tick) error {
 		WithReason(views.ReasonNotReadable)
 }
 
-func (gw Gateway) tryReadable(ctx context.Context, inputs []Input, minTick ids.Tick) (*Layout, error) {
-	c := gw.n.catalog()
+func (gw *Gateway) tryReadable(ctx context.Context, inputs []Input, minTick ids.Tick) (*Layout, error) {
+	c := gw.catalog()
 	for _, in := range inputs {
 		if id := ids.StreamID(in.Object); id != 0 && c.Streams[id] == nil && c.Views[id] == nil {
-			return nil, wasReplaced(in.Name) // or dropped: planning again tells
+			return nil, WasReplaced(in.Name) // or dropped: planning again tells
 		}
 		if in.AsOf == 0 {
 			continue
@@ -270,9 +294,9 @@ func NotRetained(in Input, oldest ids.Tick) error {
 }
 
 // AskProgress asks a node how far the partitions are that it leads.
-func (gw Gateway) AskProgress(ctx context.Context, node ids.NodeID, req *internalv1.ProgressRequest) (*internalv1.ProgressResponse, error) {
-	if node == gw.n.id {
-		return gw.n.reads.Progress(ctx, req)
+func (gw *Gateway) AskProgress(ctx context.Context, node ids.NodeID, req *internalv1.ProgressRequest) (*internalv1.ProgressResponse, error) {
+	if node == gw.self {
+		return gw.local.Progress(ctx, req)
 	}
 	client, err := gw.QueryClient(node)
 	if err != nil {
@@ -283,12 +307,8 @@ func (gw Gateway) AskProgress(ctx context.Context, node ids.NodeID, req *interna
 }
 
 // QueryClient returns what asks another node.
-func (gw Gateway) QueryClient(node ids.NodeID) (internalv1.QueryClient, error) {
-	conn, err := gw.n.peers.QueryConn(node)
-	if err != nil {
-		return nil, err
-	}
-	return internalv1.NewQueryClient(conn), nil
+func (gw *Gateway) QueryClient(node ids.NodeID) (internalv1.QueryClient, error) {
+	return queryClient(gw.peers, node)
 }
 
 func samePartitions(got []uint32, want []ids.PartitionID) bool {
@@ -305,9 +325,9 @@ func samePartitions(got []uint32, want []ids.PartitionID) bool {
 
 // Query runs an ad-hoc plan at the layout's tick. emit gets the result in parts, in order, and must not keep them. When
 // partitions move, or a node is lost, before rows have gone out, it begins anew at the same tick.
-func (gw Gateway) Query(ctx context.Context, p *plan.Plan, l *Layout, emit func(*record.Delta) error) error {
+func (gw *Gateway) Query(ctx context.Context, p *plan.Plan, l *Layout, emit func(*record.Delta) error) error {
 	if l.Reads != nil {
-		if err := l.Reads.Note(gw.n.catalog(), p, l.Own); err != nil {
+		if err := l.Reads.Note(gw.catalog(), p, l.Own); err != nil {
 			return err
 		}
 	}
@@ -323,7 +343,7 @@ func (gw Gateway) Query(ctx context.Context, p *plan.Plan, l *Layout, emit func(
 		err = gw.firstTry(ctx, l, once)
 	}
 	if Elsewhere(err) && !l.Alone && l.Measure == nil && !errors.As(err, new(searched)) {
-		wait, cancel := retry.WithinDeadline(ctx, gw.n.cfg.StatementTimeout)
+		wait, cancel := retry.WithinDeadline(ctx, gw.cfg.StatementTimeout)
 		defer cancel()
 		for Elsewhere(err) && out.drop() && retry.Pause(wait, retry.Soon) == nil {
 			now, lerr := gw.Readable(wait, InputsOf(p), l.Tick, 0, l.maxStaleness)
@@ -348,8 +368,8 @@ func (gw Gateway) Query(ctx context.Context, p *plan.Plan, l *Layout, emit func(
 }
 
 // firstTry calls once, for no longer than a statement waits to hear where partitions are, if nobody was asked.
-func (gw Gateway) firstTry(ctx context.Context, l *Layout, once func(context.Context) error) error {
-	if _, here := l.nodes[gw.n.id]; !l.unasked || here && len(l.nodes) == 1 {
+func (gw *Gateway) firstTry(ctx context.Context, l *Layout, once func(context.Context) error) error {
+	if _, here := l.nodes[gw.self]; !l.unasked || here && len(l.nodes) == 1 {
 		return once(ctx)
 	}
 	try, cancel := context.WithTimeout(ctx, catalogcache.StaleGrace)
@@ -368,7 +388,7 @@ func Elsewhere(err error) bool {
 }
 
 // queryOnce runs all stages but the last in the partitions, each a scan, all at one tick; the last one here, or spread over all nodes.
-func (gw Gateway) queryOnce(ctx context.Context, p *plan.Plan, l *Layout, maySpread *bool, emit func(*record.Delta) error) error {
+func (gw *Gateway) queryOnce(ctx context.Context, p *plan.Plan, l *Layout, maySpread *bool, emit func(*record.Delta) error) error {
 	last := len(p.Stages) - 1
 	for i := range last {
 		if LeafOf(&p.Stages[i]) < 0 || p.Stages[i].Exchange == nil || !p.Stages[i].Exchange.Gather {
@@ -386,21 +406,21 @@ func (gw Gateway) queryOnce(ctx context.Context, p *plan.Plan, l *Layout, maySpr
 }
 
 // queryHere is queryOnce with all of the last stage on this node. Errors: errSpread, before any row is emitted.
-func (gw Gateway) queryHere(ctx context.Context, p *plan.Plan, l *Layout, maySpread bool, emit func(*record.Delta) error) error {
+func (gw *Gateway) queryHere(ctx context.Context, p *plan.Plan, l *Layout, maySpread bool, emit func(*record.Delta) error) error {
 	last := len(p.Stages) - 1
 	some, rest := gw.anyRowsOf(p, l)
 	if some != nil {
 		p = rest
 	}
-	memory := gw.n.queries.Begin(ctx)
+	memory := gw.queries.Begin(ctx)
 	defer memory.End()
 	g := &gathering{stage: &p.Stages[last], tick: l.Tick, stream: last == 1 && Linear(&p.Stages[last])}
 	env := operator.Env{AppendOnly: g.stream}
 	if l.System != nil {
 		env.System = l.System.FunctionsIn(ctx)
 	}
-	defer g.close(gw.n)
-	err := g.open(ctx, gw.n, memory, 1, env, emit)
+	defer g.close(gw.log)
+	err := g.open(ctx, gw.spill, memory, 1, env, emit)
 	if err == nil && l.System != nil {
 		err = l.System.Feed(g.stage, g.frag)
 	}
@@ -434,18 +454,18 @@ func (gw Gateway) queryHere(ctx context.Context, p *plan.Plan, l *Layout, maySpr
 }
 
 // gather runs all stages but the last in all partitions; take is called by one goroutine at a time.
-func (gw Gateway) gather(ctx context.Context, p *plan.Plan, l *Layout, take func(stage int, d *record.Delta) error) error {
+func (gw *Gateway) gather(ctx context.Context, p *plan.Plan, l *Layout, take func(stage int, d *record.Delta) error) error {
 	return gw.gatherStages(ctx, p, nil, l, take)
 }
 
 // gatherStages is gather for some stages, unless those are nil.
-func (gw Gateway) gatherStages(ctx context.Context, p *plan.Plan, stages []int, l *Layout, take func(stage int, d *record.Delta) error) error {
+func (gw *Gateway) gatherStages(ctx context.Context, p *plan.Plan, stages []int, l *Layout, take func(stage int, d *record.Delta) error) error {
 	left, err := gw.leftOut(p, l)
 	if err != nil {
 		return err
 	}
 	encode := sync.OnceValues(func() ([]byte, error) {
-		if st := gw.n.catalog().State; !catalog.Upgraded(st) {
+		if st := gw.catalog().State; !catalog.Upgraded(st) {
 			// The last stage runs on this node, so it may use new features.
 			if feature := (&plan.Plan{Stages: p.Stages[:len(p.Stages)-1]}).NewFeature(); feature != "" {
 				return nil, catalog.RequireUpgrade(st, feature)
@@ -467,8 +487,8 @@ func (gw Gateway) gatherStages(ctx context.Context, p *plan.Plan, stages []int, 
 			defer mu.Unlock()
 			return take(stage, d)
 		}
-		nodes := l.nodesOf(gw.n.catalog(), &p.Stages[stage])
-		start := func(f func() error) { g.Go(gw.n.guarded(f)) }
+		nodes := l.nodesOf(gw.catalog(), &p.Stages[stage])
+		start := func(f func() error) { g.Go(gw.guarded(f)) }
 		if l.InOrder || len(p.Stages) == 2 && onePartition(nodes) { // a row is looked for, which costs less than a goroutine whose stack has to grow
 			start = func(f func() error) {
 				if failed == nil {
@@ -483,11 +503,11 @@ func (gw Gateway) gatherStages(ctx context.Context, p *plan.Plan, stages []int, 
 		for node, parts := range l.scanOrder(nodes) {
 			start(func() error {
 				return gw.whereverTheyAre(ctx, p, l, node, parts, func(node ids.NodeID, parts []ids.PartitionID, l *Layout) error {
-					if node == gw.n.id {
-						if l.asNow != 0 && !gw.n.reads.asNow(&p.Stages[stage], parts, l) {
+					if node == gw.self {
+						if l.asNow != 0 && !gw.local.asNow(&p.Stages[stage], parts, l) {
 							return ErrNotAsNow
 						}
-						return gw.n.reads.scan(ctx, p, stage, parts, l, locked)
+						return gw.local.scan(ctx, p, stage, parts, l, locked)
 					}
 					return gw.scanThere(ctx, node, parts, l, scan)
 				})
@@ -498,19 +518,20 @@ func (gw Gateway) gatherStages(ctx context.Context, p *plan.Plan, stages []int, 
 }
 
 // encodePlan returns a plan for a message to another node.
-func (gw Gateway) encodePlan(p *plan.Plan) ([]byte, error) {
+func (gw *Gateway) encodePlan(p *plan.Plan) ([]byte, error) {
 	b, err := plan.Marshal(p)
 	if err != nil {
 		return nil, fault.Wrap(fault.Internal, err, "plan")
 	}
-	if limit := gw.n.cfg.MaxMessageBytes - 64<<10; len(b) > limit { // constants: nothing else is as large
+	if limit := gw.cfg.MaxMessageBytes - 64<<10; len(b) > limit { // constants: nothing else is as large
 		return nil, fault.SQL(fault.TooLarge, "54000", "the statement's constants take %d bytes, which exceeds the limit of %d bytes for messages between nodes (--max-message)",
 			len(b), limit)
 	}
 	return b, nil
 }
 
-func partitionNumbers(parts []ids.PartitionID) []uint32 {
+// PartitionNumbers converts partition IDs for a request to another node.
+func PartitionNumbers(parts []ids.PartitionID) []uint32 {
 	out := make([]uint32, len(parts))
 	for i, p := range parts {
 		out[i] = uint32(p)
@@ -536,7 +557,7 @@ func statementOf(ctx context.Context) (role, statement uint64) {
 }
 
 // scanThere has another node scan partitions. Those that aren't there any more are noted in l.moved: all of them, where nothing comes from that node.
-func (gw Gateway) scanThere(ctx context.Context, node ids.NodeID, parts []ids.PartitionID, l *Layout, s *stageScan) error {
+func (gw *Gateway) scanThere(ctx context.Context, node ids.NodeID, parts []ids.PartitionID, l *Layout, s *stageScan) error {
 	encoded, err := s.encode()
 	if err != nil {
 		return err
@@ -544,7 +565,7 @@ func (gw Gateway) scanThere(ctx context.Context, node ids.NodeID, parts []ids.Pa
 	began := l.work != 0 // the node may have sent rows to others
 	role, statement := statementOf(ctx)
 	err = gw.askToScan(ctx, node, &internalv1.ScanRequest{
-		Plan: encoded, Partitions: partitionNumbers(parts), Tick: uint64(l.Tick), Stage: uint32(s.stage), Analyze: l.Measure != nil, Superseded: s.left, TellMoved: l.moved != nil,
+		Plan: encoded, Partitions: PartitionNumbers(parts), Tick: uint64(l.Tick), Stage: uint32(s.stage), Analyze: l.Measure != nil, Superseded: s.left, TellMoved: l.moved != nil,
 		AsNow: uint64(l.asNow), Followers: l.followers, Role: role, Statement: statement, Work: l.work,
 	}, l, s.schema, func(d *record.Delta) error {
 		began = true
@@ -556,7 +577,7 @@ func (gw Gateway) scanThere(ctx context.Context, node ids.NodeID, parts []ids.Pa
 	return err
 }
 
-func (gw Gateway) askToScan(ctx context.Context, node ids.NodeID, req *internalv1.ScanRequest, l *Layout, schema record.Schema, take func(*record.Delta) error) error {
+func (gw *Gateway) askToScan(ctx context.Context, node ids.NodeID, req *internalv1.ScanRequest, l *Layout, schema record.Schema, take func(*record.Delta) error) error {
 	client, err := gw.QueryClient(node)
 	if err != nil {
 		return err

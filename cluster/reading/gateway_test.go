@@ -62,11 +62,11 @@ func (steadyLeader) LastTick() (ids.Tick, time.Time)         { return 7, time.No
 func (steadyLeader) WantTick()                               {}
 
 // gatewayTo is that of a node that asks a peer, which leads the only partition.
-func gatewayTo(p queryPeers) Gateway {
-	n := &reading{Applied: &catalogcache.Applied{}, id: "a", peers: p, awaits: func() ids.Tick { return 0 }}
+func gatewayTo(p queryPeers) *Gateway {
+	n := &catalogcache.Applied{}
 	n.Follow(steadyLeader{}, time.Now())
 	n.Current.Store(&catalogcache.Snapshot{State: &internalv1.ClusterState{Partitions: []*internalv1.PartitionConfig{{Primary: "b"}}}})
-	return Gateway{n}
+	return &Gateway{applied: n, self: "a", peers: p, awaits: func() ids.Tick { return 0 }}
 }
 
 // TestSeesAcknowledged: a statement waits for the tick of what was acknowledged to others before it, but not for long.

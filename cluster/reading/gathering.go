@@ -2,6 +2,7 @@ package reading
 
 import (
 	"context"
+	"log/slog"
 
 	"github.com/millrace/millrace/dataflow"
 	"github.com/millrace/millrace/dataflow/operator"
@@ -25,8 +26,8 @@ type gathering struct {
 }
 
 // open builds the fragment. It is one of a number of stages that share the memory.
-func (g *gathering) open(ctx context.Context, n *reading, memory *Holding, stages int, env operator.Env, emit func(*record.Delta) error) (err error) {
-	g.task, g.spilled.space = memory.newTask(ctx, g.stream), n.spill
+func (g *gathering) open(ctx context.Context, spill *Spill, memory *Holding, stages int, env operator.Env, emit func(*record.Delta) error) (err error) {
+	g.task, g.spilled.space = memory.newTask(ctx, g.stream), spill
 	g.emit = g.task.outside(func(d *record.Delta) error {
 		g.emitted = true
 		return emit(d)
@@ -39,10 +40,10 @@ func (g *gathering) open(ctx context.Context, n *reading, memory *Holding, stage
 	return err
 }
 
-func (g *gathering) close(n *reading) {
+func (g *gathering) close(log *slog.Logger) {
 	g.task.release()
 	if err := g.spilled.end(); err != nil {
-		n.log.Warn("could not remove a statement's temporary file", "error", err)
+		log.Warn("could not remove a statement's temporary file", "error", err)
 	}
 }
 

@@ -8,17 +8,17 @@ import (
 )
 
 // EstimateRows returns about how many rows a stream or a view has. It extrapolates from this node's partitions, and returns 0 if they have none.
-func (gw Gateway) EstimateRows(object ids.StreamID) int64 {
-	c := gw.n.catalog()
+func (gw *Gateway) EstimateRows(object ids.StreamID) int64 {
+	c := gw.catalog()
 	var rows, led int64
 	for _, part := range c.State.Partitions {
-		if ids.NodeID(part.Primary) != gw.n.id {
+		if ids.NodeID(part.Primary) != gw.self {
 			continue
 		}
 		led++
 		if def := c.Streams[object]; def == nil {
-			rows += gw.n.runtime.RowsNow(object, ids.PartitionID(part.Id))
-		} else if end, err := gw.n.host.End(ids.PartitionID(part.Id), catalogcache.RecordsOf(def.Stream)); err == nil {
+			rows += gw.runtime.RowsNow(object, ids.PartitionID(part.Id))
+		} else if end, err := gw.host.End(ids.PartitionID(part.Id), catalogcache.RecordsOf(def.Stream)); err == nil {
 			rows += int64(end.End - end.Start)
 		}
 	}
@@ -26,15 +26,15 @@ func (gw Gateway) EstimateRows(object ids.StreamID) int64 {
 }
 
 // scheduleJoins returns the schedule by which a plan's scans filter each other, or nil if they are to run at once.
-func (gw Gateway) scheduleJoins(p *plan.Plan, l *Layout, memoryLimit int64) *joinfilter.Schedule {
+func (gw *Gateway) scheduleJoins(p *plan.Plan, l *Layout, memoryLimit int64) *joinfilter.Schedule {
 	if l.InOrder {
 		return nil
 	}
-	return joinfilter.New(p, gw.scannedRows, gw.n.cfg.JoinFilterRows, joinKeyBytes(memoryLimit))
+	return joinfilter.New(p, gw.scannedRows, gw.cfg.JoinFilterRows, joinKeyBytes(memoryLimit))
 }
 
 // scannedRows estimates the rows that a scan reads, or returns 0.
-func (gw Gateway) scannedRows(scan *plan.Scan) int64 {
+func (gw *Gateway) scannedRows(scan *plan.Scan) int64 {
 	if !readsAll(scan) {
 		return 1
 	}

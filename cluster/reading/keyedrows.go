@@ -52,7 +52,7 @@ func RecordKeys(rows *record.Delta, key []int) [][]byte {
 }
 
 // ReadKeys looks up rows at l's tick.
-func (gw Gateway) ReadKeys(ctx context.Context, l *Layout, q KeyLookup) (*KeyedRows, error) {
+func (gw *Gateway) ReadKeys(ctx context.Context, l *Layout, q KeyLookup) (*KeyedRows, error) {
 	found := &KeyedRows{At: map[string]int{}}
 	if q.Rows.N == 0 {
 		return found, nil
@@ -65,12 +65,12 @@ func (gw Gateway) ReadKeys(ctx context.Context, l *Layout, q KeyLookup) (*KeyedR
 		}
 	}
 	found.Rows = record.NewDelta(schema, 0)
-	memory := gw.n.queries.Begin(ctx)
+	memory := gw.queries.Begin(ctx)
 	defer memory.End()
 	for from := 0; from < q.Rows.N; from += MaxKeysPerRead {
 		to := min(from+MaxKeysPerRead, q.Rows.N)
-		p := q.plan(gw.n.catalog().ViewWidth(q.Table.ID), from, to, schema, at) // the log may be wider than the rows
-		var wanted map[string]bool                                              // built on demand, because an INSERT usually finds no row
+		p := q.plan(gw.catalog().ViewWidth(q.Table.ID), from, to, schema, at) // the log may be wider than the rows
+		var wanted map[string]bool                                            // built on demand, because an INSERT usually finds no row
 		err := gw.Query(ctx, p, l, func(d *record.Delta) error {
 			if wanted == nil {
 				wanted = make(map[string]bool, to-from)

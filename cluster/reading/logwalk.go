@@ -26,13 +26,13 @@ const maxBuildOffsets = 256 * pruning.BlockOffsets
 // logWalk decodes ranges of one stream's log in one partition. It skips what the summaries allow, and builds the missing summaries
 // of what it reads.
 type logWalk struct {
-	n    *reading
-	host *partition.Host
-	def  *millracev1.Stream
-	scan *plan.Scan
-	p    ids.PartitionID
-	emit func(*record.Delta) error // receives the scan's columns, and must not keep them
-	turn yield.Turn
+	local *Partitions
+	host  *partition.Host
+	def   *millracev1.Stream
+	scan  *plan.Scan
+	p     ids.PartitionID
+	emit  func(*record.Delta) error // receives the scan's columns, and must not keep them
+	turn  yield.Turn
 
 	plain    *streamReader // decodes the scan's columns
 	building *streamReader // decodes those of the summaries too; nil until it is needed
@@ -52,8 +52,8 @@ type logWalk struct {
 	stored    int        // summaries
 }
 
-func (n *reading) newLogWalk(ctx context.Context, def *millracev1.Stream, scan *plan.Scan, p ids.PartitionID, emit func(*record.Delta) error) (*logWalk, error) {
-	w := &logWalk{n: n, host: n.host, def: def, scan: scan, p: p, emit: emit, counts: &internalv1.ScanCounts{}}
+func (pr *Partitions) newLogWalk(ctx context.Context, def *millracev1.Stream, scan *plan.Scan, p ids.PartitionID, emit func(*record.Delta) error) (*logWalk, error) {
+	w := &logWalk{local: pr, host: pr.host, def: def, scan: scan, p: p, emit: emit, counts: &internalv1.ScanCounts{}}
 	var err error
 	w.plain, err = w.newReader(ctx, scan)
 	w.current = w.plain
@@ -63,14 +63,14 @@ func (n *reading) newLogWalk(ctx context.Context, def *millracev1.Stream, scan *
 func (w *logWalk) newReader(ctx context.Context, scan *plan.Scan) (*streamReader, error) {
 	r, err := newStreamReader(w.def, scan, w.p)
 	if err == nil && w.def.Avro != nil {
-		r.log.Decoder.AvroSource = w.n.avro(ctx)
+		r.log.Decoder.AvroSource = w.local.avro(ctx)
 	}
 	return r, err
 }
 
 // useSummaries enables summaries, if the stream can have them. It must be called before the log is located.
 func (w *logWalk) useSummaries(decide func(*pruning.Summary, bool) pruning.Action, build bool) {
-	w.walk = pruning.Walk{Shape: pruning.ShapeOf(w.def, w.n.catalog().PartitionsOf(w.def)), Decide: decide, Build: build, MaxBuild: maxBuildOffsets}
+	w.walk = pruning.Walk{Shape: pruning.ShapeOf(w.def, w.local.catalog().PartitionsOf(w.def)), Decide: decide, Build: build, MaxBuild: maxBuildOffsets}
 	if w.walk.Shape != nil {
 		w.summaries = w.host.Summaries(w.p, ids.StreamID(w.def.Id))
 	}
@@ -166,8 +166,8 @@ func (w *logWalk) readBatches(ctx context.Context, piece pruning.Piece) error {
 		if err != nil {
 			return false, err
 		}
-		if w.n.valid != nil && !r.dead && r.rows.N-rows == int(b.Count) && at == b.BaseOffset && w.def.Log == 0 {
-			w.n.valid(w.p, ids.StreamID(w.def.Id), at, at+ids.Offset(b.Count))
+		if w.local.valid != nil && !r.dead && r.rows.N-rows == int(b.Count) && at == b.BaseOffset && w.def.Log == 0 {
+			w.local.valid(w.p, ids.StreamID(w.def.Id), at, at+ids.Offset(b.Count))
 		}
 		if piece.Builder != nil {
 			piece.Builder.Add(at, b, r.rows.Cols[len(w.scan.Columns):], rows, r.undecodable, r.log.Decoder.MaxEventTime)

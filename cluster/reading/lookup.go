@@ -22,17 +22,17 @@ import (
 var errNoLookup = errors.New("the row cannot be looked up")
 
 // lookUp runs p if it is a lookup. If done is false, nothing has been emitted, and err is nil unless the node did not respond in time.
-func (gw Gateway) lookUp(ctx context.Context, p *plan.Plan, l *Layout, emit func(*record.Delta) error) (done bool, err error) {
+func (gw *Gateway) lookUp(ctx context.Context, p *plan.Plan, l *Layout, emit func(*record.Delta) error) (done bool, err error) {
 	if !isLookup(p) || l.Alone || l.followers || l.Measure != nil || l.System != nil || ctx.Err() != nil {
 		return false, nil
 	}
-	c, leaf := gw.n.catalog(), &p.Stages[0].Ops[0]
+	c, leaf := gw.catalog(), &p.Stages[0].Ops[0]
 	o := c.Objects[ids.StreamID(leaf.Scan.Object)]
 	if o == nil || !ofOneRow(leaf.Scan, o) || l.overlaid() && l.Own.Reader(leaf.Scan) != nil {
 		return false, nil
 	}
 	try := ctx
-	if _, here := l.nodes[gw.n.id]; l.unasked && (!here || len(l.nodes) > 1) { // as in firstTry
+	if _, here := l.nodes[gw.self]; l.unasked && (!here || len(l.nodes) > 1) { // as in firstTry
 		var cancel context.CancelFunc
 		try, cancel = context.WithTimeout(ctx, catalogcache.StaleGrace)
 		defer cancel()
@@ -55,7 +55,7 @@ func (gw Gateway) lookUp(ctx context.Context, p *plan.Plan, l *Layout, emit func
 }
 
 // fetchRow reads the row that a scan names from its partition's node. It returns nil if there is no such row.
-func (gw Gateway) fetchRow(ctx context.Context, c *catalogcache.Snapshot, o *sql.Object, leaf *plan.Op, l *Layout) (*record.Delta, error) {
+func (gw *Gateway) fetchRow(ctx context.Context, c *catalogcache.Snapshot, o *sql.Object, leaf *plan.Op, l *Layout) (*record.Delta, error) {
 	p, ok := partitionOfKey(c, o, leaf.Scan.KeyPrefix)
 	if !ok {
 		return nil, errNoLookup
@@ -63,8 +63,8 @@ func (gw Gateway) fetchRow(ctx context.Context, c *catalogcache.Snapshot, o *sql
 	switch node := l.nodeOf(p); node {
 	case "":
 		return nil, errNoLookup
-	case gw.n.id:
-		return gw.n.reads.readRow(gw.n.reads.waiting(ctx), c, o, leaf.Scan, p, l.Tick, l.asNow)
+	case gw.self:
+		return gw.local.readRow(gw.local.waiting(ctx), c, o, leaf.Scan, p, l.Tick, l.asNow)
 	default:
 		return gw.askForRow(ctx, c, remoteRow{node, leaf.Scan, leaf.Schema, p, l.Tick, l.asNow}, true)
 	}
@@ -74,22 +74,22 @@ func (gw Gateway) fetchRow(ctx context.Context, c *catalogcache.Snapshot, o *sql
 type rowReader func(view ids.StreamID, p ids.PartitionID, tick ids.Tick, key []record.Value) (views.Row, error)
 
 // waiting returns a rowReader that waits for the tick until ctx ends.
-func (pr Partitions) waiting(ctx context.Context) rowReader {
+func (pr *Partitions) waiting(ctx context.Context) rowReader {
 	return func(view ids.StreamID, p ids.PartitionID, tick ids.Tick, key []record.Value) (views.Row, error) {
-		return pr.n.runtime.ReadRow(ctx, view, p, tick, key)
+		return pr.runtime.ReadRow(ctx, view, p, tick, key)
 	}
 }
 
 // peek is a rowReader that never waits.
-func (pr Partitions) peek(view ids.StreamID, p ids.PartitionID, tick ids.Tick, key []record.Value) (views.Row, error) {
-	if row, ok := pr.n.runtime.PeekRow(view, p, tick, key, views.Peek{}); ok {
+func (pr *Partitions) peek(view ids.StreamID, p ids.PartitionID, tick ids.Tick, key []record.Value) (views.Row, error) {
+	if row, ok := pr.runtime.PeekRow(view, p, tick, key, views.Peek{}); ok {
 		return row, nil
 	}
 	return views.Row{}, errNoLookup
 }
 
 // readRow reads the row that a scan names from a local partition, with the scan's columns. heard is as in AsNow and ViewAsNow, or 0.
-func (pr Partitions) readRow(read rowReader, c *catalogcache.Snapshot, o *sql.Object, scan *plan.Scan, p ids.PartitionID, tick, heard ids.Tick) (*record.Delta, error) {
+func (pr *Partitions) readRow(read rowReader, c *catalogcache.Snapshot, o *sql.Object, scan *plan.Scan, p ids.PartitionID, tick, heard ids.Tick) (*record.Delta, error) {
 	isTable := o.Kind == syntax.ObjectTable
 	if heard != 0 && isTable && !pr.rowUnchanged(c, scan, p, tick, heard) {
 		return nil, ErrNotAsNow
@@ -122,7 +122,7 @@ func (pr Partitions) readRow(read rowReader, c *catalogcache.Snapshot, o *sql.Ob
 }
 
 // rowUnchanged reports whether the row that a scan names in partition p is known not to have changed since a tick.
-func (pr Partitions) rowUnchanged(c *catalogcache.Snapshot, scan *plan.Scan, p ids.PartitionID, tick, heard ids.Tick) bool {
+func (pr *Partitions) rowUnchanged(c *catalogcache.Snapshot, scan *plan.Scan, p ids.PartitionID, tick, heard ids.Tick) bool {
 	at, log, width, key, ok := rowOf(c, scan)
-	return ok && at == p && pr.n.host.Unchanged(at, log, width, key, tick, heard)
+	return ok && at == p && pr.host.Unchanged(at, log, width, key, tick, heard)
 }

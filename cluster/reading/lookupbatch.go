@@ -108,7 +108,7 @@ func (lb *lookupBatcher) awaitTurn() bool {
 }
 
 // answerBatch answers the first lookups of a batch, as many as fit into a message.
-func (pr Partitions) answerBatch(batch []*internalv1.LookupRequest) *internalv1.LookupResponse {
+func (pr *Partitions) answerBatch(batch []*internalv1.LookupRequest) *internalv1.LookupResponse {
 	resp, size := &internalv1.LookupResponse{Batch: make([]*internalv1.LookupResponse, 0, len(batch))}, 0
 	for _, req := range batch {
 		one := pr.answerLookup(req, pr.peek)

@@ -33,7 +33,7 @@ type remoteRow struct {
 }
 
 // askForRow is readRow on another node. Unless wait is set, it fails if the row cannot be read at once.
-func (gw Gateway) askForRow(ctx context.Context, c *catalogcache.Snapshot, r remoteRow, wait bool) (*record.Delta, error) {
+func (gw *Gateway) askForRow(ctx context.Context, c *catalogcache.Snapshot, r remoteRow, wait bool) (*record.Delta, error) {
 	key := &record.Delta{N: 1, Cols: make([]record.Column, len(r.scan.KeyPrefix))}
 	for i, v := range r.scan.KeyPrefix {
 		key.Cols[i] = record.NewColumn(v.Type, 1)
@@ -46,16 +46,16 @@ func (gw Gateway) askForRow(ctx context.Context, c *catalogcache.Snapshot, r rem
 		View: r.scan.Object, Partition: uint32(r.p), Tick: uint64(r.tick), AsNow: uint64(r.heard), Key: record.MarshalDelta(nil, key), Columns: r.scan.Columns,
 	}
 	call := func(ctx context.Context, req *internalv1.LookupRequest) (*internalv1.LookupResponse, error) {
-		conn, err := gw.n.peers.QueryConn(r.node)
+		conn, err := gw.peers.QueryConn(r.node)
 		if err != nil {
 			return nil, err
 		}
-		return gw.n.lookups.call(ctx, r.node, conn, req)
+		return gw.lookups.call(ctx, r.node, conn, req)
 	}
 	var resp *internalv1.LookupResponse
 	var err error
 	if len(req.Key) <= maxBatchKeyBytes {
-		resp = gw.n.lookups.batcherOf(r.node).ask(ctx, req, call)
+		resp = gw.lookups.batcherOf(r.node).ask(ctx, req, call)
 	}
 	if wait && resp.GetOutcome() == internalv1.LookupResponse_OUTCOME_UNSPECIFIED {
 		resp, err = call(ctx, req)
@@ -74,7 +74,7 @@ func (gw Gateway) askForRow(ctx context.Context, c *catalogcache.Snapshot, r rem
 }
 
 // ServeLookups answers another node's lookups until it closes the stream.
-func (pr Partitions) ServeLookups(stream internalv1.Query_LookupServer) error {
+func (pr *Partitions) ServeLookups(stream internalv1.Query_LookupServer) error {
 	for {
 		req, err := stream.Recv()
 		if errors.Is(err, io.EOF) {
@@ -95,7 +95,7 @@ func (pr Partitions) ServeLookups(stream internalv1.Query_LookupServer) error {
 	}
 }
 
-func (pr Partitions) answerLookup(req *internalv1.LookupRequest, read rowReader) *internalv1.LookupResponse {
+func (pr *Partitions) answerLookup(req *internalv1.LookupRequest, read rowReader) *internalv1.LookupResponse {
 	resp := &internalv1.LookupResponse{}
 	switch row, err := pr.requestedRow(req, read); {
 	case NotAsNow(err):
@@ -109,8 +109,8 @@ func (pr Partitions) answerLookup(req *internalv1.LookupRequest, read rowReader)
 	return resp
 }
 
-func (pr Partitions) requestedRow(req *internalv1.LookupRequest, read rowReader) (*record.Delta, error) {
-	c := pr.n.catalog()
+func (pr *Partitions) requestedRow(req *internalv1.LookupRequest, read rowReader) (*record.Delta, error) {
+	c := pr.catalog()
 	o := c.Objects[ids.StreamID(req.View)]
 	if o == nil || len(o.Key) == 0 || int(req.Partition) >= c.Partitions() {
 		return nil, errNoLookup

@@ -37,7 +37,7 @@ type searched struct{ error }
 func (s searched) Unwrap() error { return s.error }
 
 // whereverTheyAre has scan read partitions at l's tick: those of a node there, and those that have moved meanwhile where they are by then.
-func (gw Gateway) whereverTheyAre(ctx context.Context, p *plan.Plan, l *Layout, node ids.NodeID, parts []ids.PartitionID, scan func(ids.NodeID, []ids.PartitionID, *Layout) error) error {
+func (gw *Gateway) whereverTheyAre(ctx context.Context, p *plan.Plan, l *Layout, node ids.NodeID, parts []ids.PartitionID, scan func(ids.NodeID, []ids.PartitionID, *Layout) error) error {
 	if l.Alone || l.overlaid() { // what a transaction has changed is left out where it was said to be
 		return scan(node, parts, l)
 	}
@@ -56,7 +56,7 @@ func (gw Gateway) whereverTheyAre(ctx context.Context, p *plan.Plan, l *Layout, 
 		case n == 0:
 			return nil
 		case n < left: // the others were read, which may have taken long
-			left, until = n, time.Now().Add(gw.n.cfg.StatementTimeout)
+			left, until = n, time.Now().Add(gw.cfg.StatementTimeout)
 		}
 		var err error
 		if todo, err = gw.whereMoved(ctx, until, p, l, moved); err != nil {
@@ -66,7 +66,7 @@ func (gw Gateway) whereverTheyAre(ctx context.Context, p *plan.Plan, l *Layout, 
 }
 
 // whereMoved finds the nodes of partitions that have moved, once those can read them at l's tick.
-func (gw Gateway) whereMoved(ctx context.Context, until time.Time, p *plan.Plan, l *Layout, moved *movedPartitions) (map[ids.NodeID][]ids.PartitionID, error) {
+func (gw *Gateway) whereMoved(ctx context.Context, until time.Time, p *plan.Plan, l *Layout, moved *movedPartitions) (map[ids.NodeID][]ids.PartitionID, error) {
 	wait, cancel := retry.WithinDeadline(ctx, time.Until(until))
 	defer cancel()
 	if retry.Pause(wait, retry.Soon) != nil {

@@ -80,7 +80,7 @@ func (o *outlet) send(node int) error {
 	if d := o.pending[node]; d != nil {
 		sent := make(chan error, 1)
 		o.pending[node], o.sent[node] = nil, sent
-		go func() { sent <- o.of.n.guarded(func() error { return o.feed(node, d) })() }()
+		go func() { sent <- o.of.pool.guarded(func() error { return o.feed(node, d) })() }()
 	}
 	return nil
 }
@@ -96,7 +96,7 @@ func (o *outlet) flush() (err error) {
 }
 
 func (o *outlet) feed(node int, d *record.Delta) error {
-	client, err := o.of.n.gateway.QueryClient(o.of.nodes[node])
+	client, err := queryClient(o.of.pool.peers, o.of.nodes[node])
 	if err != nil {
 		return err
 	}
@@ -104,7 +104,7 @@ func (o *outlet) feed(node int, d *record.Delta) error {
 	if err != nil {
 		return fault.FromGRPC(err)
 	}
-	err = sendDelta(d, func(piece []byte, more bool) error {
+	err = SendDelta(d, func(piece []byte, more bool) error {
 		return stream.Send(&internalv1.FeedRequest{Work: o.of.id, Stage: uint32(o.to.Stage), Op: uint32(o.to.Op), Delta: piece, More: more})
 	})
 	if err == nil || errors.Is(err, io.EOF) { // the response has the cause
@@ -114,7 +114,7 @@ func (o *outlet) feed(node int, d *record.Delta) error {
 }
 
 // ServeFeed receives the rows of another node's outlet.
-func (pr Partitions) ServeFeed(stream internalv1.Query_FeedServer) error {
+func (pr *Partitions) ServeFeed(stream internalv1.Query_FeedServer) error {
 	var pieces Pieces
 	for {
 		req, err := stream.Recv()
@@ -124,7 +124,7 @@ func (pr Partitions) ServeFeed(stream internalv1.Query_FeedServer) error {
 		if err != nil {
 			return err
 		}
-		w, to := pr.n.workers.find(req.Work), spread.Place{Stage: int(req.Stage), Op: int(req.Op)}
+		w, to := pr.workers.find(req.Work), spread.Place{Stage: int(req.Stage), Op: int(req.Op)}
 		if w == nil {
 			return errWorkEnded
 		}

@@ -85,8 +85,8 @@ func (l *Layout) superseded(scan *plan.Scan) *SupersededRows {
 }
 
 // leftOut returns which stored rows the other nodes are to leave out, by the stage that scans them.
-func (gw Gateway) leftOut(p *plan.Plan, l *Layout) (map[int]*internalv1.SupersededRows, error) {
-	if _, here := l.nodes[gw.n.id]; !l.overlaid() || here && len(l.nodes) == 1 {
+func (gw *Gateway) leftOut(p *plan.Plan, l *Layout) (map[int]*internalv1.SupersededRows, error) {
+	if _, here := l.nodes[gw.self]; !l.overlaid() || here && len(l.nodes) == 1 {
 		return nil, nil
 	}
 	out, size := map[int]*internalv1.SupersededRows{}, 0
@@ -99,7 +99,7 @@ func (gw Gateway) leftOut(p *plan.Plan, l *Layout) (map[int]*internalv1.Supersed
 		for _, key := range left.Keys {
 			size += len(key) + 8
 		}
-		if limit := gw.n.cfg.MaxMessageBytes / 2; size > limit {
+		if limit := gw.cfg.MaxMessageBytes / 2; size > limit {
 			return nil, fault.SQL(fault.TooLarge, "54000", "the transaction has changed too many rows of table %q to read it: their keys exceed the limit of %d bytes for a request between nodes; commit first", scan.Name, limit)
 		}
 		if len(left.Keys) > 0 {
@@ -110,17 +110,17 @@ func (gw Gateway) leftOut(p *plan.Plan, l *Layout) (map[int]*internalv1.Supersed
 }
 
 // scanOwn runs a stage of p over what the transaction has written of what the stage scans, as if that were in a partition of its own.
-func (gw Gateway) scanOwn(ctx context.Context, p *plan.Plan, number int, l *Layout, emit func(*record.Delta) error) error {
+func (gw *Gateway) scanOwn(ctx context.Context, p *plan.Plan, number int, l *Layout, emit func(*record.Delta) error) error {
 	stage := &p.Stages[number]
 	leaf := LeafOf(stage)
 	read := l.Own.Reader(stage.Ops[leaf].Scan)
 	if read == nil {
 		return nil
 	}
-	memory := gw.n.queries.Begin(ctx)
+	memory := gw.queries.Begin(ctx)
 	defer memory.End()
-	none := ids.PartitionID(gw.n.catalog().Partitions())
-	return gw.n.reads.scanInto(ctx, stage, leaf, none, l, number, scanMemory{memory, scanBytes(memory.Limit(), p, 1)}, func(d *record.Delta) error {
+	none := ids.PartitionID(gw.catalog().Partitions())
+	return gw.local.scanInto(ctx, stage, leaf, none, l, number, scanMemory{memory, scanBytes(memory.Limit(), p, 1)}, func(d *record.Delta) error {
 		if d == nil || d.N == 0 {
 			return nil
 		}

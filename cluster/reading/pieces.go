@@ -11,8 +11,8 @@ import (
 // their size, no message nears --max-message, which may be another one there.
 const pieceBytes = 1 << 20
 
-// sendDelta sends rows, in deltas of about pieceBytes; a row that is larger goes in several pieces.
-func sendDelta(d *record.Delta, send func(piece []byte, more bool) error) error {
+// SendDelta sends rows, in deltas of about pieceBytes; a row that is larger goes in several pieces.
+func SendDelta(d *record.Delta, send func(piece []byte, more bool) error) error {
 	return d.Pieces(pieceBytes, func(d *record.Delta) error { return SendPieces(record.MarshalDelta(nil, d), send) })
 }
 

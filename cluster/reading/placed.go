@@ -20,7 +20,7 @@ func (l *Layout) nodesOf(c *catalogcache.Snapshot, s *plan.Stage) map[ids.NodeID
 	scan := s.Ops[LeafOf(s)].Scan
 	wanted, some := placedIn(c, scan)
 	if !some {
-		return within(c, l.nodes, scan.Object)
+		return WithinView(c, l.nodes, scan.Object)
 	}
 	out := map[ids.NodeID][]ids.PartitionID{}
 	for node, parts := range l.nodes {

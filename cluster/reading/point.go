@@ -77,8 +77,8 @@ func NewPointRead(c *catalogcache.Snapshot, p *plan.Plan) *PointRead {
 
 // ReadPoint reads the current row with a key, and calls emit once with its tick and the row, which is nil if there is none. heard is as in AsNow.
 // It does not call emit if the row has just changed, or cannot be read at once. Query must then run the plan.
-func (gw Gateway) ReadPoint(ctx context.Context, r *PointRead, key []record.Value, heard ids.Tick, emit func(ids.Tick, *record.Delta) error) error {
-	c := gw.n.catalog()
+func (gw *Gateway) ReadPoint(ctx context.Context, r *PointRead, key []record.Value, heard ids.Tick, emit func(ids.Tick, *record.Delta) error) error {
+	c := gw.catalog()
 	if c.Objects[ids.StreamID(r.table.ID)] != r.table || ctx.Err() != nil {
 		return nil
 	}
@@ -93,7 +93,7 @@ func (gw Gateway) ReadPoint(ctx context.Context, r *PointRead, key []record.Valu
 	var row *record.Delta
 	var err error
 	columns := r.stored
-	if node == gw.n.id {
+	if node == gw.self {
 		row, err = gw.readLocalPoint(c, r, p, l.Tick, heard)
 	} else {
 		row, err = gw.askForRow(ctx, c, remoteRow{node, &r.scan, r.schema, p, l.Tick, heard}, false)
@@ -112,11 +112,11 @@ func (gw Gateway) ReadPoint(ctx context.Context, r *PointRead, key []record.Valu
 }
 
 // readLocalPoint returns all columns of the row, or nil if there is no such row.
-func (gw Gateway) readLocalPoint(c *catalogcache.Snapshot, r *PointRead, p ids.PartitionID, tick, heard ids.Tick) (*record.Delta, error) {
-	if r.table.Kind == syntax.ObjectTable && !gw.n.reads.rowUnchanged(c, &r.scan, p, tick, heard) {
+func (gw *Gateway) readLocalPoint(c *catalogcache.Snapshot, r *PointRead, p ids.PartitionID, tick, heard ids.Tick) (*record.Delta, error) {
+	if r.table.Kind == syntax.ObjectTable && !gw.local.rowUnchanged(c, &r.scan, p, tick, heard) {
 		return nil, ErrNotAsNow
 	}
-	found, ok := gw.n.runtime.PeekRow(ids.StreamID(r.table.ID), p, tick, r.scan.KeyPrefix, views.Peek{Patience: peekPatience, Buffer: &r.row})
+	found, ok := gw.runtime.PeekRow(ids.StreamID(r.table.ID), p, tick, r.scan.KeyPrefix, views.Peek{Patience: peekPatience, Buffer: &r.row})
 	if !ok || !found.Current || found.Values != nil && len(found.Values.Cols) < len(r.table.Columns) {
 		return nil, errNoLookup
 	}
@@ -132,7 +132,7 @@ func (r *PointRead) release() {
 }
 
 // pointLayout returns a shared layout at which to read a row, or nil.
-func (gw Gateway) pointLayout(ctx context.Context, o *sql.Object, heard ids.Tick) *Layout {
+func (gw *Gateway) pointLayout(ctx context.Context, o *sql.Object, heard ids.Tick) *Layout {
 	if o.Kind == syntax.ObjectTable {
 		return gw.sharedLayout(ctx, o)
 	}

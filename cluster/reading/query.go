@@ -3,6 +3,7 @@ package reading
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"runtime"
 	"slices"
 	"sync"
@@ -13,7 +14,9 @@ import (
 
 	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/catalogcache"
+	"github.com/millrace/millrace/cluster/derived"
 	"github.com/millrace/millrace/dataflow"
+	"github.com/millrace/millrace/dataflow/columnscan"
 	"github.com/millrace/millrace/dataflow/joinfilter"
 	"github.com/millrace/millrace/dataflow/operator"
 	"github.com/millrace/millrace/internal/fault"
@@ -24,6 +27,7 @@ import (
 	"github.com/millrace/millrace/plan"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/views"
 )
 
@@ -40,22 +44,40 @@ var processors = runtime.GOMAXPROCS(0)
 const aMoment = 40 * time.Millisecond
 
 // Partitions reads partitions that this node has, for queries of its own and of other nodes.
-type Partitions struct{ n *reading }
+type Partitions struct {
+	self       ids.NodeID
+	applied    *catalogcache.Applied
+	runtime    *views.Runtime
+	host       *partition.Host
+	queries    *Memory
+	spill      *Spill
+	log        *slog.Logger
+	guarded    func(func() error) func() error
+	columnFile columnscan.Limits
+	demand     *derived.Demand
+	avro       func(context.Context) formats.AvroSource
+	valid      func(p ids.PartitionID, stream ids.StreamID, from, to ids.Offset)
+
+	workers *workers
+	copies  columnCopies
+}
+
+func (pr *Partitions) catalog() *catalogcache.Snapshot { return pr.applied.Current.Load() }
 
 // Progress is Progress, for this node's own statements too.
-func (pr Partitions) Progress(ctx context.Context, req *internalv1.ProgressRequest) (*internalv1.ProgressResponse, error) {
+func (pr *Partitions) Progress(ctx context.Context, req *internalv1.ProgressRequest) (*internalv1.ProgressResponse, error) {
 	if len(req.Replicas) > 0 {
 		return pr.replicaProgress(req)
 	}
 	object := ids.StreamID(req.Object)
 	var parts []ids.PartitionID
-	err := pr.n.Await(ctx, func(c *catalogcache.Snapshot) (bool, error) {
+	err := pr.applied.Await(ctx, func(c *catalogcache.Snapshot) (bool, error) {
 		if object != 0 && c.Streams[object] == nil && c.Views[object] == nil {
 			return false, nil // this node has not applied its CREATE
 		}
 		parts = parts[:0]
 		for _, p := range c.State.Partitions {
-			if ids.NodeID(p.Primary) == pr.n.id {
+			if ids.NodeID(p.Primary) == pr.self {
 				parts = append(parts, ids.PartitionID(p.Id))
 			}
 		}
@@ -68,38 +90,38 @@ func (pr Partitions) Progress(ctx context.Context, req *internalv1.ProgressReque
 	defer func() { resp.PartitionCount = pr.grownCount() }()
 	for _, p := range parts {
 		resp.Partitions = append(resp.Partitions, uint32(p))
-		resp.UnclosedTick = max(resp.UnclosedTick, uint64(pr.n.host.Unclosed(p, aMoment-viewLayoutReuse)))
+		resp.UnclosedTick = max(resp.UnclosedTick, uint64(pr.host.Unclosed(p, aMoment-viewLayoutReuse)))
 	}
 	if req.View {
 		done, err := pr.beginRead(ctx, object, parts, ids.Tick(req.MinTick))
 		if err != nil {
-			return nil, notServedYet(err)
+			return nil, NotServedYet(err)
 		}
 		resp.Tick, resp.Unchanged = least(done), pr.unchanged(req, parts)
-		resp.UnclosedTick = max(resp.UnclosedTick, uint64(pr.n.runtime.Deferred(object)))
-		if last, ok := pr.n.LastReadable(object); ok && len(done) > 0 {
+		resp.UnclosedTick = max(resp.UnclosedTick, uint64(pr.runtime.Deferred(object)))
+		if last, ok := pr.applied.LastReadable(object); ok && len(done) > 0 {
 			if resp.Tick = min(resp.Tick, uint64(last)); resp.Tick == 0 || resp.Tick < req.MinTick {
-				return nil, wasReplaced(pr.n.catalog().Views[object].GetName())
+				return nil, WasReplaced(pr.catalog().Views[object].GetName())
 			}
 		}
 		if req.Oldest {
-			oldest, err := pr.n.runtime.Oldest(ctx, object, parts)
+			oldest, err := pr.runtime.Oldest(ctx, object, parts)
 			if err != nil {
-				return nil, notServedYet(err)
+				return nil, NotServedYet(err)
 			}
 			resp.OldestTick = uint64(oldest)
 		}
 		return resp, nil
 	}
 	closed := make([]ids.Tick, len(parts))
-	err = pr.n.Await(ctx, func(*catalogcache.Snapshot) (bool, error) {
+	err = pr.applied.Await(ctx, func(*catalogcache.Snapshot) (bool, error) {
 		for i, p := range parts {
-			t, ok := pr.n.host.Closed(p)
+			t, ok := pr.host.Closed(p)
 			if !ok {
 				return false, fault.New(fault.NotPrimary, "partition %d has moved; retry", p)
 			}
 			if uint64(t) < max(req.MinTick, 1) {
-				pr.n.WantTick()
+				pr.applied.WantTick()
 				return false, nil
 			}
 			closed[i] = t
@@ -112,19 +134,19 @@ func (pr Partitions) Progress(ctx context.Context, req *internalv1.ProgressReque
 
 // beginRead is views.Runtime.BeginRead. It reports a paused or failed view only once the runtime has applied the catalog of minTick, which
 // may have resumed the view.
-func (pr Partitions) beginRead(ctx context.Context, view ids.StreamID, parts []ids.PartitionID, minTick ids.Tick) ([]ids.Tick, error) {
-	done, err := pr.n.runtime.BeginRead(ctx, view, parts, minTick)
+func (pr *Partitions) beginRead(ctx context.Context, view ids.StreamID, parts []ids.PartitionID, minTick ids.Tick) ([]ids.Tick, error) {
+	done, err := pr.runtime.BeginRead(ctx, view, parts, minTick)
 	if !fault.HasReason(err, views.ReasonViewPaused) && !fault.HasReason(err, views.ReasonViewFailed) {
 		return done, err
 	}
-	c, err := pr.n.Covering(ctx, minTick)
+	c, err := pr.applied.Covering(ctx, minTick)
 	if err != nil {
 		return nil, err
 	}
-	if err := pr.n.Await(ctx, func(*catalogcache.Snapshot) (bool, error) { return pr.n.runtime.AppliedIndex() >= c.State.Index, nil }); err != nil {
+	if err := pr.applied.Await(ctx, func(*catalogcache.Snapshot) (bool, error) { return pr.runtime.AppliedIndex() >= c.State.Index, nil }); err != nil {
 		return nil, err
 	}
-	return pr.n.runtime.BeginRead(ctx, view, parts, minTick)
+	return pr.runtime.BeginRead(ctx, view, parts, minTick)
 }
 
 func least(ticks []ids.Tick) uint64 {
@@ -138,12 +160,12 @@ func least(ticks []ids.Tick) uint64 {
 }
 
 // Serve answers another node's Scan.
-func (pr Partitions) Serve(req *internalv1.ScanRequest, stream internalv1.Query_ScanServer) error {
+func (pr *Partitions) Serve(req *internalv1.ScanRequest, stream internalv1.Query_ScanServer) error {
 	p, err := plan.Unmarshal(req.Plan)
 	if err != nil {
 		return fault.Wrap(fault.Invalid, err, "scan")
 	}
-	parts, err := pr.partitionsOf(req.Partitions)
+	parts, err := pr.Requested(req.Partitions)
 	if err != nil {
 		return err
 	}
@@ -165,14 +187,14 @@ func (pr Partitions) Serve(req *internalv1.ScanRequest, stream internalv1.Query_
 			return err
 		}
 	}
-	statement := pr.n.queries.Governor.Start(stream.Context(), resource.Spec{Kind: resource.Statement, ID: req.Statement, Role: req.Role})
+	statement := pr.queries.Governor.Start(stream.Context(), resource.Spec{Kind: resource.Statement, ID: req.Statement, Role: req.Role})
 	defer statement.Close()
-	w := pr.n.workers.find(req.Work)
+	w := pr.workers.find(req.Work)
 	err = statement.Explain(pr.scan(statement, p, int(req.Stage), parts, l, func(d *record.Delta) error {
 		if w != nil {
 			return w.explain(w.route(int(req.Stage), d))
 		}
-		return sendDelta(d, func(piece []byte, more bool) error {
+		return SendDelta(d, func(piece []byte, more bool) error {
 			return stream.Send(&internalv1.ScanResponse{Delta: piece, More: more})
 		})
 	}))
@@ -183,18 +205,18 @@ func (pr Partitions) Serve(req *internalv1.ScanRequest, stream internalv1.Query_
 		err = stream.Send(&internalv1.ScanResponse{Late: late})
 	}
 	if err == nil && req.TellMoved && len(l.moved.parts) > 0 {
-		err = stream.Send(&internalv1.ScanResponse{Moved: partitionNumbers(l.moved.parts)})
+		err = stream.Send(&internalv1.ScanResponse{Moved: PartitionNumbers(l.moved.parts)})
 	}
 	return err
 }
 
-// partitionsOf checks the partitions that another node asks for: each exists and comes once. A cluster never loses partitions, so an unknown one
+// Requested checks the partitions that another node asks for: each exists and comes once. A cluster never loses partitions, so an unknown one
 // means that this node's catalog is lagging, for example while it replays the Raft log at startup.
-func (pr Partitions) partitionsOf(numbers []uint32) ([]ids.PartitionID, error) {
+func (pr *Partitions) Requested(numbers []uint32) ([]ids.PartitionID, error) {
 	if len(numbers) == 0 {
 		return nil, fault.New(fault.Invalid, "no partitions were requested")
 	}
-	seen := make([]bool, pr.n.catalog().Partitions())
+	seen := make([]bool, pr.catalog().Partitions())
 	parts := make([]ids.PartitionID, len(numbers))
 	for i, p := range numbers {
 		switch {
@@ -212,7 +234,7 @@ func (pr Partitions) partitionsOf(numbers []uint32) ([]ids.PartitionID, error) {
 
 // scan runs a stage of p over partitions of which this node is the primary, at l's tick, which Progress allowed.
 // emit is called by one goroutine at a time and must not keep the delta. Partitions that aren't here any more are noted in l.moved.
-func (pr Partitions) scan(ctx context.Context, p *plan.Plan, number int, parts []ids.PartitionID, l *Layout, emit func(*record.Delta) error) error {
+func (pr *Partitions) scan(ctx context.Context, p *plan.Plan, number int, parts []ids.PartitionID, l *Layout, emit func(*record.Delta) error) error {
 	first := &p.Stages[number]
 	leaf := LeafOf(first)
 	if leaf < 0 {
@@ -228,7 +250,7 @@ func (pr Partitions) scan(ctx context.Context, p *plan.Plan, number int, parts [
 		defer mu.Unlock()
 		return emit(d)
 	}
-	memory := pr.n.queries.Begin(ctx)
+	memory := pr.queries.Begin(ctx)
 	defer memory.End()
 	todo := make(chan ids.PartitionID, len(parts))
 	for _, id := range parts {
@@ -253,10 +275,10 @@ func (pr Partitions) scan(ctx context.Context, p *plan.Plan, number int, parts [
 	if len(parts) == 1 {
 		return work(ctx)
 	}
-	pr.n.queries.Governor.NoteParallel()
+	pr.queries.Governor.NoteParallel()
 	g, ctx := errgroup.WithContext(ctx)
 	for range workers {
-		g.Go(pr.n.guarded(func() error { return work(ctx) }))
+		g.Go(pr.guarded(func() error { return work(ctx) }))
 	}
 	return g.Wait()
 }
@@ -316,7 +338,7 @@ func (s *PartitionScan) flush() error {
 }
 
 // scanPartition runs a stage over one partition. counted is as for laneStage.
-func (pr Partitions) scanPartition(ctx context.Context, first *plan.Stage, leaf int, counted bool, p ids.PartitionID, l *Layout, number int, memory scanMemory, emit func(*record.Delta) error) error {
+func (pr *Partitions) scanPartition(ctx context.Context, first *plan.Stage, leaf int, counted bool, p ids.PartitionID, l *Layout, number int, memory scanMemory, emit func(*record.Delta) error) error {
 	scan := first.Ops[leaf].Scan
 	backwards := false
 	if l.Measure == nil {
@@ -329,7 +351,7 @@ func (pr Partitions) scanPartition(ctx context.Context, first *plan.Stage, leaf 
 		case plan.ScanView:
 			if s.left = l.superseded(scan); s.left == nil && l.Measure == nil && countsAll(first) {
 				if done, err := pr.countView(ctx, s, scan, p); done || err != nil {
-					return notServedYet(err)
+					return NotServedYet(err)
 				}
 			}
 			var files scanCounts
@@ -357,7 +379,7 @@ func (pr Partitions) scanPartition(ctx context.Context, first *plan.Stage, leaf 
 }
 
 // scanInto runs a stage over the rows that read pushes into its scan, as partition p's.
-func (pr Partitions) scanInto(ctx context.Context, first *plan.Stage, leaf int, p ids.PartitionID, l *Layout, number int, memory scanMemory, emit func(*record.Delta) error,
+func (pr *Partitions) scanInto(ctx context.Context, first *plan.Stage, leaf int, p ids.PartitionID, l *Layout, number int, memory scanMemory, emit func(*record.Delta) error,
 	read func(*PartitionScan) error) error {
 	s := &PartitionScan{leaf: leaf, Tick: l.Tick, cache: l.Scans, stream: Linear(first), sieve: joinfilter.Sieve{Filters: first.Ops[leaf].Scan.JoinFilters}}
 	s.task = memory.newTask(ctx, s.stream)
@@ -401,13 +423,13 @@ func readsAll(s *plan.Scan) bool {
 
 // Spared turns the word that this node's copy of a partition is damaged into one that is retried, where another node has the
 // partition whole: that one takes over.
-func (pr Partitions) Spared(p ids.PartitionID, err error) error {
-	parts := pr.n.catalog().State.Partitions
+func (pr *Partitions) Spared(p ids.PartitionID, err error) error {
+	parts := pr.catalog().State.Partitions
 	if fault.KindOf(err) != fault.Corrupted || partition.IsRangeError(err) || int(p) >= len(parts) {
 		return err
 	}
 	for _, id := range parts[p].InSync {
-		if ids.NodeID(id) != pr.n.id {
+		if ids.NodeID(id) != pr.self {
 			return fault.Wrap(fault.Unavailable, err, "this node's replica of partition %d is damaged, and another node is taking over", p).
 				WithReason("DAMAGED_COPY").WithRetryAfter(retry.Soon)
 		}
@@ -417,16 +439,16 @@ func (pr Partitions) Spared(p ids.PartitionID, err error) error {
 
 // Gone tells that an object isn't in the catalog here: it was dropped, or this node hasn't heard of it yet. Ids are never
 // reused.
-func (pr Partitions) Gone(what string, scan *plan.Scan) error {
-	if scan.Object >= pr.n.catalog().State.NextObjectId {
+func (pr *Partitions) Gone(what string, scan *plan.Scan) error {
+	if scan.Object >= pr.catalog().State.NextObjectId {
 		return fault.New(fault.Unavailable, "%s %q is not known yet on one of the nodes; retry", what, scan.Name).WithRetryAfter(retry.Soon)
 	}
 	return fault.New(fault.NotFound, "%s %q no longer exists", what, scan.Name)
 }
 
-func (pr Partitions) scanView(ctx context.Context, s *PartitionScan, stage *plan.Stage, p ids.PartitionID, backwards bool, files *scanCounts) error {
+func (pr *Partitions) scanView(ctx context.Context, s *PartitionScan, stage *plan.Stage, p ids.PartitionID, backwards bool, files *scanCounts) error {
 	op := &stage.Ops[s.leaf]
-	def := pr.n.catalog().Views[ids.StreamID(op.Scan.Object)]
+	def := pr.catalog().Views[ids.StreamID(op.Scan.Object)]
 	if def == nil {
 		return pr.Gone("view", op.Scan)
 	}
@@ -459,19 +481,19 @@ func (pr Partitions) scanView(ctx context.Context, s *PartitionScan, stage *plan
 	}
 	if s.cache != nil && readsAll(op.Scan) && !op.Scan.Arrivals && !backwards && pr.isSmall(id) {
 		read := func(take func(*record.Delta) error) error {
-			return pr.n.runtime.ReadScan(ctx, id.stream, p, s.asOf, &plan.Scan{}, false, nil, take) // the plan's filter repeats a key range
+			return pr.runtime.ReadScan(ctx, id.stream, p, s.asOf, &plan.Scan{}, false, nil, take) // the plan's filter repeats a key range
 		}
 		if done, err := s.cache.scan(cachedScan{id, s.asOf}, read, push); done {
-			return notServedYet(err)
+			return NotServedYet(err)
 		}
 	}
-	if sc := op.Scan; readsAll(sc) && sc.KeyLow == nil && sc.KeyHigh == nil && !sc.Arrivals && !backwards && s.left == nil && pr.n.runtime.HasRanges(id.stream, p) {
-		defer func() { pr.n.copies.noteScan(id, byRow, int64(pr.n.cfg.ColumnFile.Shortest())) }()
+	if sc := op.Scan; readsAll(sc) && sc.KeyLow == nil && sc.KeyHigh == nil && !sc.Arrivals && !backwards && s.left == nil && pr.runtime.HasRanges(id.stream, p) {
+		defer func() { pr.copies.noteScan(id, byRow, int64(pr.columnFile.Shortest())) }()
 		if done, err := pr.scanCopied(ctx, id, s, stage, pick, skipped, files, push); done || err != nil {
-			return notServedYet(err)
+			return NotServedYet(err)
 		}
 	}
-	return notServedYet(pr.n.runtime.ReadScan(ctx, id.stream, p, s.asOf, WithKeys(op.Scan, p), backwards, skipped, push))
+	return NotServedYet(pr.runtime.ReadScan(ctx, id.stream, p, s.asOf, WithKeys(op.Scan, p), backwards, skipped, push))
 }
 
 // WithKeys is the scan with the rows named that it looks for in a partition, if they are few.

@@ -30,7 +30,7 @@ type recentLayout struct {
 }
 
 // recentLayout returns a layout at the newest tick that this node has at hand for a table, or nil. The caller may modify it.
-func (gw Gateway) recentLayout(ctx context.Context, table *sql.Object) *Layout {
+func (gw *Gateway) recentLayout(ctx context.Context, table *sql.Object) *Layout {
 	if l := gw.sharedLayout(ctx, table); l != nil {
 		return new(*l)
 	}
@@ -38,11 +38,11 @@ func (gw Gateway) recentLayout(ctx context.Context, table *sql.Object) *Layout {
 }
 
 // sharedLayout is recentLayout for a caller that does not modify the layout.
-func (gw Gateway) sharedLayout(ctx context.Context, table *sql.Object) *Layout {
+func (gw *Gateway) sharedLayout(ctx context.Context, table *sql.Object) *Layout {
 	if table.Kind != syntax.ObjectTable {
 		return nil
 	}
-	c, slot := gw.n.catalog(), gw.n.recent.slot(table)
+	c, slot := gw.catalog(), gw.recent.slot(table)
 	if r := slot.Load(); r != nil && r.catalog == c && r.table == table && time.Since(r.made) < layoutReuse {
 		return r.layout
 	}

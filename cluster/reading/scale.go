@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"slices"
 
-	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/record"
 )
 
@@ -51,19 +50,6 @@ func scaledRows(c *record.Column, d record.Declared) record.Column {
 		}
 	}
 	return out
-}
-
-// scaledChanges passes a subscription's changes on as they are shown.
-type scaledChanges struct {
-	subscriber
-	schema record.Schema
-}
-
-func (s *scaledChanges) Change(tick ids.Tick, rows *record.Delta, last bool) error {
-	if rows != nil {
-		rows = Scaled(s.schema, widened(s.schema, rows))
-	}
-	return s.subscriber.Change(tick, rows, last)
 }
 
 func scaledColumn(c *record.Column, scale int) (out record.Column, changed bool) {

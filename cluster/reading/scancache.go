@@ -28,8 +28,8 @@ type cachedScan struct {
 }
 
 // isSmall reports whether a partition of a view is known to have few enough rows for a ScanCache.
-func (pr Partitions) isSmall(view logID) bool {
-	rows := pr.n.runtime.RowsNow(view.stream, view.p)
+func (pr *Partitions) isSmall(view logID) bool {
+	rows := pr.runtime.RowsNow(view.stream, view.p)
 	return rows > 0 && rows <= maxCachedRows
 }
 

@@ -25,11 +25,11 @@ import (
 var errSpread = errors.New("the query is large enough to use all nodes")
 
 // untilLarge returns g.take, which fails with errSpread once the query should be spread.
-func (gw Gateway) untilLarge(p *plan.Plan, l *Layout, g *gathering) func(stage int, d *record.Delta) error {
-	if g.stream || l.Alone || l.InOrder || len(l.nodes) < 2 || !catalog.Upgraded(gw.n.catalog().State) && (p.HasRuns() || p.NewFeature() != "") {
+func (gw *Gateway) untilLarge(p *plan.Plan, l *Layout, g *gathering) func(stage int, d *record.Delta) error {
+	if g.stream || l.Alone || l.InOrder || len(l.nodes) < 2 || !catalog.Upgraded(gw.catalog().State) && (p.HasRuns() || p.NewFeature() != "") {
 		return g.take
 	}
-	rows, limit, large := make([]int64, len(p.Stages)), gw.n.cfg.SpreadRows, false
+	rows, limit, large := make([]int64, len(p.Stages)), gw.cfg.SpreadRows, false
 	return func(stage int, d *record.Delta) error {
 		before := rows[stage]
 		if rows[stage] += int64(d.N); before < limit && rows[stage] >= limit && !g.emitted && !large {
@@ -47,11 +47,11 @@ func readsStage(s *plan.Stage, stage int) bool {
 	return slices.ContainsFunc(s.Ops, func(op plan.Op) bool { return op.Input != nil && op.Input.Stage == stage })
 }
 
-func (gw Gateway) spreadPlan(p *plan.Plan, watched map[int][]int) *spread.Plan {
+func (gw *Gateway) spreadPlan(p *plan.Plan, watched map[int][]int) *spread.Plan {
 	return spread.New(p, func(stage int) bool {
 		s := &p.Stages[stage]
 		rows := gw.scannedRows(s.Ops[LeafOf(s)].Scan)
-		return rows > 0 && rows < gw.n.cfg.SpreadRows
+		return rows > 0 && rows < gw.cfg.SpreadRows
 	}, watched)
 }
 
@@ -67,8 +67,8 @@ type spreadQuery struct {
 }
 
 // querySpread is queryOnce on all nodes.
-func (gw Gateway) querySpread(ctx context.Context, p *plan.Plan, layout *Layout, emit func(*record.Delta) error) error {
-	memory := gw.n.queries.Begin(ctx)
+func (gw *Gateway) querySpread(ctx context.Context, p *plan.Plan, layout *Layout, emit func(*record.Delta) error) error {
+	memory := gw.queries.Begin(ctx)
 	q := &spreadQuery{schedule: gw.scheduleJoins(p, layout, memory.Limit())}
 	memory.End()
 	var watched map[int][]int
@@ -78,9 +78,9 @@ func (gw Gateway) querySpread(ctx context.Context, p *plan.Plan, layout *Layout,
 	if q.Plan = gw.spreadPlan(p, watched); q.Plan == nil { // a side of a join is no longer small
 		return gw.queryHere(ctx, p, layout, false, emit)
 	}
-	l, nodes := *layout, []ids.NodeID{gw.n.id}
+	l, nodes := *layout, []ids.NodeID{gw.self}
 	for _, node := range slices.Sorted(maps.Keys(l.nodes)) {
-		if node != gw.n.id {
+		if node != gw.self {
 			nodes = append(nodes, node)
 		}
 	}
@@ -88,7 +88,7 @@ func (gw Gateway) querySpread(ctx context.Context, p *plan.Plan, layout *Layout,
 		*l.Measure = Measured{Stages: map[int][]uint64{}, Nodes: len(nodes)}
 	}
 	var err error
-	if q.own, err = gw.n.newWorker(ctx, l.work, q.Stages, nodes, l.Tick, emit); err != nil {
+	if q.own, err = gw.workers.start(ctx, l.work, q.Stages, nodes, l.Tick, emit); err != nil {
 		return err
 	}
 	defer q.own.close()
@@ -105,7 +105,7 @@ func (gw Gateway) querySpread(ctx context.Context, p *plan.Plan, layout *Layout,
 }
 
 // start starts the other nodes' workers. They end with this node's.
-func (q *spreadQuery) start(gw Gateway, tick ids.Tick) error {
+func (q *spreadQuery) start(gw *Gateway, tick ids.Tick) error {
 	q.finished, q.opRows = make([]bool, len(q.Stages)), make([][]uint64, len(q.Stages))
 	encoded, err := gw.encodePlan(&plan.Plan{Version: plan.AdHocVersion, Stages: q.Stages})
 	if err != nil {
@@ -138,7 +138,7 @@ func (q *spreadQuery) step(req *internalv1.WorkRequest) (opRows []uint64, failed
 	ask := func(call func() (*internalv1.WorkResponse, error)) {
 		all.Go(func() {
 			var resp *internalv1.WorkResponse
-			err := q.own.n.guarded(func() (err error) { resp, err = call(); return err })()
+			err := q.own.pool.guarded(func() (err error) { resp, err = call(); return err })()
 			mu.Lock()
 			defer mu.Unlock()
 			q.late += resp.GetLate()
@@ -162,7 +162,7 @@ func (q *spreadQuery) step(req *internalv1.WorkRequest) (opRows []uint64, failed
 	return opRows, failed
 }
 
-func (q *spreadQuery) run(gw Gateway, p *plan.Plan, l *Layout) (err error) {
+func (q *spreadQuery) run(gw *Gateway, p *plan.Plan, l *Layout) (err error) {
 	last := len(q.Stages) - 1
 	scan := func(p *plan.Plan, stages []int) error {
 		if err := q.muteWatches(); err != nil {

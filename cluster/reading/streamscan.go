@@ -44,9 +44,9 @@ type streamScan struct {
 
 // scanStream feeds a stage with the rows of a stream, or its dead letters, in one partition. If counted is true, one row
 // with a weight may stand for many.
-func (pr Partitions) scanStream(ctx context.Context, out *PartitionScan, stage *plan.Stage, p ids.PartitionID, counted bool) (*internalv1.ScanCounts, error) {
+func (pr *Partitions) scanStream(ctx context.Context, out *PartitionScan, stage *plan.Stage, p ids.PartitionID, counted bool) (*internalv1.ScanCounts, error) {
 	scan := stage.Ops[out.leaf].Scan
-	def := pr.n.catalog().Streams[ids.StreamID(scan.Object)]
+	def := pr.catalog().Streams[ids.StreamID(scan.Object)]
 	if def == nil {
 		return nil, pr.Gone("stream", scan)
 	}
@@ -63,7 +63,7 @@ func (pr Partitions) scanStream(ctx context.Context, out *PartitionScan, stage *
 			return nil, err
 		}
 	}
-	if s.logWalk, err = pr.n.newLogWalk(ctx, def.Stream, scan, p, s.push); err != nil {
+	if s.logWalk, err = pr.newLogWalk(ctx, def.Stream, scan, p, s.push); err != nil {
 		return nil, err
 	}
 	if scan.Aborted {
@@ -84,14 +84,14 @@ func (pr Partitions) scanStream(ctx context.Context, out *PartitionScan, stage *
 		return nil, err
 	}
 	if s.decoded != nil && s.reachesEnd {
-		pr.n.demand.Queried(p, ids.StreamID(def.Stream.Id), s.walk.End, time.Now())
+		pr.demand.Queried(p, ids.StreamID(def.Stream.Id), s.walk.End, time.Now())
 	}
 	return s.measured(), s.flush()
 }
 
 // noteDecoded extends the range of decoded batches, or reports it and begins another one.
 func (s *streamScan) noteDecoded(from, to ids.Offset) {
-	if from < s.unsealed.From || from > s.unsealed.To+ids.Offset(s.n.cfg.ColumnFile.Rows) || s.unsealed.To == 0 {
+	if from < s.unsealed.From || from > s.unsealed.To+ids.Offset(s.local.columnFile.Rows) || s.unsealed.To == 0 {
 		s.reportDecoded()
 		s.unsealed.From = from
 	}
@@ -100,8 +100,8 @@ func (s *streamScan) noteDecoded(from, to ids.Offset) {
 
 // reportDecoded asks for the last range of decoded batches to be sealed.
 func (s *streamScan) reportDecoded() {
-	if r := s.unsealed; r.To-r.From >= ids.Offset(s.n.cfg.ColumnFile.Shortest()) {
-		s.n.demand.Scanned(s.p, ids.StreamID(s.def.Id), r.From, r.To)
+	if r := s.unsealed; r.To-r.From >= ids.Offset(s.local.columnFile.Shortest()) {
+		s.local.demand.Scanned(s.p, ids.StreamID(s.def.Id), r.From, r.To)
 	}
 }
 

@@ -14,17 +14,17 @@ import (
 )
 
 // Summarize implements partition.DerivedFiles.
-func (pr Partitions) Summarize(ctx context.Context, p ids.PartitionID, stream ids.StreamID, from, to ids.Offset) {
-	if def := pr.n.catalog().Streams[stream]; def != nil && def.Stream.Source == nil {
+func (pr *Partitions) Summarize(ctx context.Context, p ids.PartitionID, stream ids.StreamID, from, to ids.Offset) {
+	if def := pr.catalog().Streams[stream]; def != nil && def.Stream.Source == nil {
 		// The block at the end is completed now, while all its batches are local.
 		pr.SummarizeRange(ctx, def.Stream, p, from, to+pruning.BlockOffsets-1)
 	}
 }
 
 // SummarizeRange builds the missing summaries of a stream's local batches in a range of offsets. A failure only makes queries read more.
-func (pr Partitions) SummarizeRange(ctx context.Context, def *millracev1.Stream, p ids.PartitionID, from, to ids.Offset) {
-	err := pr.n.guarded(func() error {
-		w, err := pr.n.newLogWalk(ctx, def, &plan.Scan{Kind: plan.ScanStream}, p, func(*record.Delta) error { return nil })
+func (pr *Partitions) SummarizeRange(ctx context.Context, def *millracev1.Stream, p ids.PartitionID, from, to ids.Offset) {
+	err := pr.guarded(func() error {
+		w, err := pr.newLogWalk(ctx, def, &plan.Scan{Kind: plan.ScanStream}, p, func(*record.Delta) error { return nil })
 		if err != nil {
 			return err
 		}
@@ -36,7 +36,7 @@ func (pr Partitions) SummarizeRange(ctx context.Context, def *millracev1.Stream,
 		return w.summarize(ctx, from, to)
 	})()
 	if err != nil && ctx.Err() == nil && !fault.Retryable(err) {
-		pr.n.log.Warn("could not summarize a log; queries will read more of it", "stream", def.Name, "partition", p, "error", err)
+		pr.log.Warn("could not summarize a log; queries will read more of it", "stream", def.Name, "partition", p, "error", err)
 	}
 }
 

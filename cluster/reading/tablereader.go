@@ -44,7 +44,7 @@ func TickExpired(err error) bool {
 
 // TableReader reads tables for the node itself. It checks no privileges, and chooses ticks as a new session with default settings does.
 type TableReader struct {
-	Gateway Gateway
+	Gateway *Gateway
 	Leader  Leader
 	Written *Written
 }
@@ -52,11 +52,11 @@ type TableReader struct {
 // Layout chooses a tick at which a table can be read, no older than least. The tick is also no older than wanted, unless the node is cut off or
 // that takes longer than catalogcache.StaleGrace.
 func (r *TableReader) Layout(ctx context.Context, table *sql.Object, least, wanted ids.Tick) (*Layout, error) {
-	n := r.Gateway.n
-	ctx, cancel := retry.WithinDeadline(ctx, n.cfg.StatementTimeout)
+	gw := r.Gateway
+	ctx, cancel := retry.WithinDeadline(ctx, gw.cfg.StatementTimeout)
 	defer cancel()
-	if v := n.catalog().Views[ids.StreamID(table.ID)]; v != nil {
-		swapped, err := n.SwapTick(ctx, table.ID)
+	if v := gw.catalog().Views[ids.StreamID(table.ID)]; v != nil {
+		swapped, err := gw.applied.SwapTick(ctx, table.ID)
 		if err != nil {
 			return nil, err
 		}
@@ -64,11 +64,11 @@ func (r *TableReader) Layout(ctx context.Context, table *sql.Object, least, want
 	}
 	// After a crash, a table replays its log from a checkpoint. An older tick could lack writes that this node has acknowledged.
 	least = max(least, r.Written.Started())
-	l, err := r.Gateway.Readable(ctx, []Input{{Object: table.ID, View: true, Name: table.Name}}, least, wanted, n.cfg.MaxStaleness)
+	l, err := gw.Readable(ctx, []Input{{Object: table.ID, View: true, Name: table.Name}}, least, wanted, gw.cfg.MaxStaleness)
 	if err != nil || l.Alone {
 		return l, err
 	}
-	return l, n.Fresh(n.cfg.MaxStaleness)
+	return l, gw.applied.Fresh(gw.cfg.MaxStaleness)
 }
 
 // RowLayout is Gateway.AsNow for the lookup of one row, which must include the writes up to least and those of this node. It returns nil if Layout
@@ -94,7 +94,7 @@ func (r *TableReader) FindKey(ctx context.Context, log *millracev1.Stream, keys 
 }
 
 func (r *TableReader) findKeyOnce(ctx context.Context, log *millracev1.Stream, keys *record.Delta, least ids.Tick) (ids.Tick, []byte, error) {
-	table, err := r.Gateway.n.catalog().CurrentTable(log.Id)
+	table, err := r.Gateway.catalog().CurrentTable(log.Id)
 	if err != nil {
 		return 0, nil, err
 	}

@@ -9,7 +9,7 @@ import (
 
 // Unchanged reports whether an input has the same rows at the layout's tick as at an earlier tick. It reads no rows, and returns false whenever it
 // cannot be sure.
-func (gw Gateway) Unchanged(ctx context.Context, l *Layout, in Input, since ids.Tick) bool {
+func (gw *Gateway) Unchanged(ctx context.Context, l *Layout, in Input, since ids.Tick) bool {
 	if l.Alone || len(l.nodes) == 0 || since == 0 || since > l.Tick {
 		return false
 	}
@@ -23,21 +23,21 @@ func (gw Gateway) Unchanged(ctx context.Context, l *Layout, in Input, since ids.
 }
 
 // unchanged answers ProgressRequest.unchanged_since for this node's partitions, once they have reached the request's tick.
-func (pr Partitions) unchanged(req *internalv1.ProgressRequest, parts []ids.PartitionID) bool {
+func (pr *Partitions) unchanged(req *internalv1.ProgressRequest, parts []ids.PartitionID) bool {
 	object, since := ids.StreamID(req.Object), ids.Tick(req.UnchangedSince)
 	if since == 0 {
 		return false
 	}
 	if req.View {
-		return pr.n.runtime.Unchanged(object, parts, since)
+		return pr.runtime.Unchanged(object, parts, since)
 	}
 	// The log of a stream that decodes another stream's records has a different ID, and a topic may be compacted.
-	if s := pr.n.catalog().Streams[object].GetStream(); s == nil || s.Log != 0 || s.Topic != nil {
+	if s := pr.catalog().Streams[object].GetStream(); s == nil || s.Log != 0 || s.Topic != nil {
 		return false
 	}
 	for _, p := range parts {
 		// Trimming removes records without a tick, so a log that has ever been trimmed counts as changed.
-		if end, err := pr.n.host.End(p, object); err != nil || end.Start > 0 || end.LastTick > since {
+		if end, err := pr.host.End(p, object); err != nil || end.Start > 0 || end.LastTick > since {
 			return false
 		}
 	}

@@ -40,26 +40,26 @@ func lookedUpView(c *catalogcache.Snapshot, p *plan.Plan) *sql.Object {
 }
 
 // ShareViewLayout returns the result of find, which calls Readable. If the plan is a lookup in a view, other statements may use that result.
-func (gw Gateway) ShareViewLayout(p *plan.Plan, find func() (*Layout, error)) (*Layout, error) {
-	c := gw.n.catalog()
+func (gw *Gateway) ShareViewLayout(p *plan.Plan, find func() (*Layout, error)) (*Layout, error) {
+	c := gw.catalog()
 	view := lookedUpView(c, p)
 	if view == nil {
 		return find()
 	}
 	r := &recentLayout{catalog: c, table: view, made: time.Now(), found: make(chan struct{})}
 	defer close(r.found)
-	gw.n.sought.slot(view).Store(r)
+	gw.sought.slot(view).Store(r)
 	l, err := find()
-	if err == nil && !l.Alone && gw.n.TickAge(l.Tick) <= ofOne-viewLayoutReuse {
-		r.layout = &Layout{Tick: l.Tick, nodes: maps.Clone(l.nodes), unasked: true, maxStaleness: gw.n.cfg.MaxStaleness}
-		gw.n.recent.slot(view).Store(r)
+	if err == nil && !l.Alone && gw.applied.TickAge(l.Tick) <= ofOne-viewLayoutReuse {
+		r.layout = &Layout{Tick: l.Tick, nodes: maps.Clone(l.nodes), unasked: true, maxStaleness: gw.cfg.MaxStaleness}
+		gw.recent.slot(view).Store(r)
 	}
 	return l, err
 }
 
 // ViewAsNow is AsNow for a lookup in a view, outside a transaction. If it returns nil, call ShareViewLayout.
-func (gw Gateway) ViewAsNow(p *plan.Plan, heard ids.Tick) *Layout {
-	view := lookedUpView(gw.n.catalog(), p)
+func (gw *Gateway) ViewAsNow(p *plan.Plan, heard ids.Tick) *Layout {
+	view := lookedUpView(gw.catalog(), p)
 	if view == nil {
 		return nil
 	}
@@ -74,13 +74,13 @@ func (gw Gateway) ViewAsNow(p *plan.Plan, heard ids.Tick) *Layout {
 
 // sharedViewLayout returns a view's shared layout if it includes a tick, and otherwise nil. If that layout has expired and another statement is
 // finding the next one, it waits for the result: otherwise all concurrent lookups would call Readable.
-func (gw Gateway) sharedViewLayout(view *sql.Object, heard ids.Tick) *Layout {
+func (gw *Gateway) sharedViewLayout(view *sql.Object, heard ids.Tick) *Layout {
 	valid := func(r *recentLayout) bool {
-		return r != nil && r.catalog == gw.n.catalog() && r.table == view && time.Since(r.made) < viewLayoutReuse
+		return r != nil && r.catalog == gw.catalog() && r.table == view && time.Since(r.made) < viewLayoutReuse
 	}
-	r := gw.n.recent.slot(view).Load()
+	r := gw.recent.slot(view).Load()
 	if !valid(r) {
-		if r = gw.n.sought.slot(view).Load(); !valid(r) {
+		if r = gw.sought.slot(view).Load(); !valid(r) {
 			return nil
 		}
 		select {

@@ -12,13 +12,11 @@ import (
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
-	"github.com/millrace/millrace/internal/retry"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
-	"github.com/millrace/millrace/sql"
 )
 
-// within returns those of the nodes' partitions that a view occupies. The result may be nodes itself.
-func within(c *catalogcache.Snapshot, nodes map[ids.NodeID][]ids.PartitionID, view uint64) map[ids.NodeID][]ids.PartitionID {
+// WithinView returns those of the nodes' partitions that a view occupies. The result may be nodes itself.
+func WithinView(c *catalogcache.Snapshot, nodes map[ids.NodeID][]ids.PartitionID, view uint64) map[ids.NodeID][]ids.PartitionID {
 	def := c.Views[ids.StreamID(view)]
 	width := catalog.ViewWidth(c.State, def)
 	if def == nil || width >= c.Partitions() {
@@ -35,43 +33,11 @@ func within(c *catalogcache.Snapshot, nodes map[ids.NodeID][]ids.PartitionID, vi
 
 // grownCount returns the cluster's partition count, or 0 if it has never grown. A gateway that has not applied a growth would miss the records in
 // the new partitions, so each reported tick comes with a count that was read after it.
-func (pr Partitions) grownCount() uint32 {
-	if st := pr.n.catalog().State; st.OriginalPartitions != 0 {
+func (pr *Partitions) grownCount() uint32 {
+	if st := pr.catalog().State; st.OriginalPartitions != 0 {
 		return st.PartitionCount
 	}
 	return 0
-}
-
-// checkStreamWidth fails a subscription to a stream that does not have the width by which the subscriber chose its partitions. The subscriber
-// continues from its last tick with a newer catalog.
-func (fo Follower) checkStreamWidth(stream ids.StreamID, width int) error {
-	if now := streamWidth(fo.n.catalog(), stream); width != 0 && now != 0 && now != width {
-		return fault.New(fault.Unavailable, "the stream has gained partitions; retry").WithRetryAfter(retry.Soon)
-	}
-	return nil
-}
-
-// streamWidth returns 0 if the object is not a stream.
-func streamWidth(c *catalogcache.Snapshot, id ids.StreamID) int {
-	if def := c.Streams[id]; def != nil {
-		return c.PartitionsOf(def.Stream)
-	}
-	return 0
-}
-
-// widerCopy returns the view that has replaced a view with the same rows in more partitions, or nil. ready is true if a subscriber that has all
-// changes up to a tick should continue with that copy.
-func (fo Follower) widerCopy(view *sql.Object, done ids.Tick) (next *sql.Object, ready bool) {
-	c := fo.n.catalog()
-	old := c.Views[ids.StreamID(view.ID)]
-	def := c.Views[ids.StreamID(old.GetReplacedBy())]
-	if named := c.ByName[view.Name]; old == nil && named != nil {
-		def = c.Views[ids.StreamID(named.ID)]
-	}
-	if def.GetWidening().GetFrom() != view.ID {
-		return nil, false
-	}
-	return c.Objects[ids.StreamID(def.Id)], old == nil || done >= ids.Tick(def.FirstTick)
 }
 
 // Checksum summarizes a view's rows, independently of their order and placement.
@@ -81,12 +47,12 @@ type Checksum struct {
 }
 
 // Checksum returns the checksum of a view at the layout's tick.
-func (gw Gateway) Checksum(ctx context.Context, l *Layout, view uint64) (Checksum, error) {
+func (gw *Gateway) Checksum(ctx context.Context, l *Layout, view uint64) (Checksum, error) {
 	var total Checksum
-	err := askEach(ctx, within(gw.n.catalog(), l.nodes, view), func(ctx context.Context, node ids.NodeID, parts []uint32) (*internalv1.ChecksumResponse, error) {
+	err := askEach(ctx, WithinView(gw.catalog(), l.nodes, view), func(ctx context.Context, node ids.NodeID, parts []uint32) (*internalv1.ChecksumResponse, error) {
 		req := &internalv1.ChecksumRequest{View: view, Partitions: parts, Tick: uint64(l.Tick)}
-		if node == gw.n.id {
-			return gw.n.reads.Checksum(ctx, req)
+		if node == gw.self {
+			return gw.local.Checksum(ctx, req)
 		}
 		client, err := gw.QueryClient(node)
 		if err != nil {
@@ -101,13 +67,13 @@ func (gw Gateway) Checksum(ctx context.Context, l *Layout, view uint64) (Checksu
 }
 
 // Checksum is this node's share of Gateway.Checksum.
-func (pr Partitions) Checksum(ctx context.Context, req *internalv1.ChecksumRequest) (*internalv1.ChecksumResponse, error) {
-	parts, err := pr.partitionsOf(req.Partitions)
+func (pr *Partitions) Checksum(ctx context.Context, req *internalv1.ChecksumRequest) (*internalv1.ChecksumResponse, error) {
+	parts, err := pr.Requested(req.Partitions)
 	if err != nil {
 		return nil, err
 	}
-	rows, sum, err := pr.n.runtime.Checksum(ctx, ids.StreamID(req.View), parts, ids.Tick(req.Tick))
-	return &internalv1.ChecksumResponse{Rows: rows, Sum: sum}, notServedYet(err)
+	rows, sum, err := pr.runtime.Checksum(ctx, ids.StreamID(req.View), parts, ids.Tick(req.Tick))
+	return &internalv1.ChecksumResponse{Rows: rows, Sum: sum}, NotServedYet(err)
 }
 
 // askEach calls ask for all nodes concurrently, and add for one response at a time.
@@ -116,7 +82,7 @@ func askEach[R any](ctx context.Context, nodes map[ids.NodeID][]ids.PartitionID,
 	g, ctx := errgroup.WithContext(ctx)
 	for node, parts := range nodes {
 		g.Go(func() error {
-			resp, err := ask(ctx, node, partitionNumbers(parts))
+			resp, err := ask(ctx, node, PartitionNumbers(parts))
 			if err == nil {
 				mu.Lock()
 				defer mu.Unlock()

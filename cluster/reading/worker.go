@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"log/slog"
 	"slices"
 	"sync"
 
@@ -20,8 +21,17 @@ import (
 
 var errWorkEnded = fault.New(fault.Unavailable, "a node has stopped working on the query; retry")
 
-// workers is the workers of a node. The zero value has none, and is safe for concurrent use.
-type workers struct{ byID sync.Map }
+// workers has a node's workers, and starts new ones. It is safe for concurrent use.
+type workers struct {
+	self    ids.NodeID
+	peers   queryPeers
+	queries *Memory
+	spill   *Spill
+	log     *slog.Logger
+	guarded func(func() error) func() error
+
+	byID sync.Map
+}
 
 func (ws *workers) find(id uint64) *worker {
 	found, _ := ws.byID.Load(id)
@@ -33,7 +43,7 @@ func (ws *workers) find(id uint64) *worker {
 //
 // A goroutine that holds the locks of a stage waits only for later stages, here or on other nodes, so there is no deadlock.
 type worker struct {
-	n      *reading
+	pool   *workers
 	id     uint64
 	plan   []plan.Stage
 	nodes  []ids.NodeID
@@ -51,9 +61,9 @@ type workerStage struct {
 	outlets  []*outlet
 }
 
-// newWorker starts a worker, which must be closed. emit receives the result on the gateway.
-func (n *reading) newWorker(ctx context.Context, id uint64, stages []plan.Stage, nodes []ids.NodeID, tick ids.Tick, emit func(*record.Delta) error) (*worker, error) {
-	self, scans := slices.Index(nodes, n.id), slices.IndexFunc(stages, func(s plan.Stage) bool { return LeafOf(&s) < 0 })
+// start starts a worker, which must be closed. emit receives the result on the gateway.
+func (ws *workers) start(ctx context.Context, id uint64, stages []plan.Stage, nodes []ids.NodeID, tick ids.Tick, emit func(*record.Delta) error) (*worker, error) {
+	self, scans := slices.Index(nodes, ws.self), slices.IndexFunc(stages, func(s plan.Stage) bool { return LeafOf(&s) < 0 })
 	if self < 0 || scans < 0 || id == 0 {
 		return nil, fault.New(fault.Invalid, "this node has no part in the query")
 	}
@@ -64,7 +74,7 @@ func (n *reading) newWorker(ctx context.Context, id uint64, stages []plan.Stage,
 			}
 		}
 	}
-	w := &worker{n: n, id: id, plan: stages, nodes: nodes, stages: make([]workerStage, len(stages)), memory: n.queries.Begin(ctx)}
+	w := &worker{pool: ws, id: id, plan: stages, nodes: nodes, stages: make([]workerStage, len(stages)), memory: ws.queries.Begin(ctx)}
 	w.ctx, w.cancel = context.WithCancel(ctx)
 	for i := scans; i < len(stages); i++ {
 		w.addOutlets(i, self)
@@ -75,12 +85,12 @@ func (n *reading) newWorker(ctx context.Context, id uint64, stages []plan.Stage,
 			}
 		}
 		w.stages[i].running = &gathering{stage: &stages[i], tick: tick}
-		if err := w.stages[i].running.open(w.ctx, n, w.memory, len(stages)-scans, env, out); err != nil {
+		if err := w.stages[i].running.open(w.ctx, ws.spill, w.memory, len(stages)-scans, env, out); err != nil {
 			w.close()
 			return nil, err
 		}
 	}
-	n.workers.byID.Store(id, w)
+	ws.byID.Store(id, w)
 	return w, nil
 }
 
@@ -97,12 +107,12 @@ func (w *worker) addOutlets(stage, self int) {
 }
 
 func (w *worker) close() {
-	w.n.workers.byID.CompareAndDelete(w.id, w)
+	w.pool.byID.CompareAndDelete(w.id, w)
 	w.cancel()
 	for i := range w.stages {
 		_ = w.with(i, func(g *gathering) error { // it fails if the stage is not running
 			w.stages[i].running = nil
-			g.close(w.n)
+			g.close(w.pool.log)
 			return nil
 		})
 	}
@@ -176,7 +186,7 @@ func (w *worker) step(req *internalv1.WorkRequest) (*internalv1.WorkResponse, er
 		}
 		if LeafOf(&w.plan[stage]) < 0 {
 			err := w.with(stage, func(g *gathering) error {
-				defer g.close(w.n)
+				defer g.close(w.pool.log)
 				err := g.finish()
 				w.stages[stage].running, resp.OpRows = nil, g.frag.OpRows(nil)
 				resp.Late += g.frag.Counts().Late
@@ -194,7 +204,7 @@ func (w *worker) step(req *internalv1.WorkRequest) (*internalv1.WorkResponse, er
 }
 
 // ServeWork runs a worker for another node's query.
-func (pr Partitions) ServeWork(stream internalv1.Query_WorkServer) error {
+func (pr *Partitions) ServeWork(stream internalv1.Query_WorkServer) error {
 	req, err := stream.Recv()
 	if err != nil {
 		return err
@@ -204,14 +214,14 @@ func (pr Partitions) ServeWork(stream internalv1.Query_WorkServer) error {
 	if err != nil {
 		return fault.Wrap(fault.Invalid, err, "work")
 	}
-	pr.n.queries.Governor.NoteParallel()
-	statement := pr.n.queries.Governor.Start(stream.Context(), resource.Spec{Kind: resource.Statement, ID: start.Statement, Role: start.Role})
+	pr.queries.Governor.NoteParallel()
+	statement := pr.queries.Governor.Start(stream.Context(), resource.Spec{Kind: resource.Statement, ID: start.Statement, Role: start.Role})
 	defer statement.Close()
 	nodes := make([]ids.NodeID, len(start.Nodes))
 	for i, id := range start.Nodes {
 		nodes[i] = ids.NodeID(id)
 	}
-	w, err := pr.n.newWorker(WithMemory(statement, start.RoleMemory), start.Id, p.Stages, nodes, ids.Tick(start.Tick), nil)
+	w, err := pr.workers.start(WithMemory(statement, start.RoleMemory), start.Id, p.Stages, nodes, ids.Tick(start.Tick), nil)
 	if err != nil {
 		return err
 	}

@@ -26,19 +26,19 @@ const zonePatience = time.Second
 type zoneCounts struct{ same, other atomic.Uint64 }
 
 // ZoneQueries returns how many layouts of ReadableInZone stayed within the zone, and how many did not.
-func (gw Gateway) ZoneQueries() (same, other uint64) {
-	return gw.n.zoned.same.Load(), gw.n.zoned.other.Load()
+func (gw *Gateway) ZoneQueries() (same, other uint64) {
+	return gw.zoned.same.Load(), gw.zoned.other.Load()
 }
 
 // ReadableInZone is Readable for a plan that prefers the replicas in this node's zone. It chooses the newest tick that all of them have, and ignores
 // wanted. If they cannot serve a tick within minTick and maxStaleness, it chooses the primaries.
-func (gw Gateway) ReadableInZone(ctx context.Context, p *plan.Plan, minTick, wanted ids.Tick, maxStaleness time.Duration) (*Layout, error) {
-	c, inputs := gw.n.catalog(), InputsOf(p)
-	near := nearestReplicas(c.State, gw.n.id)
+func (gw *Gateway) ReadableInZone(ctx context.Context, p *plan.Plan, minTick, wanted ids.Tick, maxStaleness time.Duration) (*Layout, error) {
+	c, inputs := gw.catalog(), InputsOf(p)
+	near := nearestReplicas(c.State, gw.self)
 	var tick ids.Tick
 	var why error // the zone's followers cannot be read
 	if near.followers > 0 {
-		if tick, why = gw.zoneTick(ctx, c, inputs, near.nodes); why == nil && gw.n.TickAge(tick) > maxStaleness {
+		if tick, why = gw.zoneTick(ctx, c, inputs, near.nodes); why == nil && gw.applied.TickAge(tick) > maxStaleness {
 			tick, why = 0, errors.New("the zone's replicas are older than max_staleness")
 		}
 	}
@@ -65,17 +65,17 @@ func (gw Gateway) ReadableInZone(ctx context.Context, p *plan.Plan, minTick, wan
 	if tick > 0 {
 		l.Tick = minTick
 	}
-	gw.n.zoned.other.Add(1)
+	gw.zoned.other.Add(1)
 	l.Placement = "read from primaries: " + why.Error()
 	return l, nil
 }
 
 // placed describes and counts a layout that reads the nearest replicas.
-func (gw Gateway) placed(l *Layout, near nearest) *Layout {
+func (gw *Gateway) placed(l *Layout, near nearest) *Layout {
 	if near.outside == 0 {
-		gw.n.zoned.same.Add(1)
+		gw.zoned.same.Add(1)
 	} else {
-		gw.n.zoned.other.Add(1)
+		gw.zoned.other.Add(1)
 	}
 	l.Placement = fmt.Sprintf("read from the zone: %d of %d partitions, %d of them on followers", near.total-near.outside, near.total, near.followers)
 	return l
@@ -118,16 +118,16 @@ func nearestReplicas(st *internalv1.ClusterState, self ids.NodeID) nearest {
 }
 
 // zoneTick returns the newest tick at which the nodes can read all inputs in their partitions.
-func (gw Gateway) zoneTick(ctx context.Context, c *catalogcache.Snapshot, inputs []Input, nodes map[ids.NodeID][]ids.PartitionID) (ids.Tick, error) {
+func (gw *Gateway) zoneTick(ctx context.Context, c *catalogcache.Snapshot, inputs []Input, nodes map[ids.NodeID][]ids.PartitionID) (ids.Tick, error) {
 	ctx, cancel := context.WithTimeout(ctx, zonePatience)
 	defer cancel()
 	var mu sync.Mutex
 	var ticks []ids.Tick
 	g, ctx := errgroup.WithContext(ctx)
 	for _, in := range inputs {
-		for node, parts := range within(c, nodes, in.Object) {
+		for node, parts := range WithinView(c, nodes, in.Object) {
 			g.Go(func() error {
-				resp, err := gw.AskProgress(ctx, node, &internalv1.ProgressRequest{Object: in.Object, View: in.View, Replicas: partitionNumbers(parts)})
+				resp, err := gw.AskProgress(ctx, node, &internalv1.ProgressRequest{Object: in.Object, View: in.View, Replicas: PartitionNumbers(parts)})
 				if err != nil {
 					return fmt.Errorf("node %s: %w", c.Name(string(node)), err)
 				}
@@ -156,32 +156,32 @@ func usesIndex(p *plan.Plan) bool {
 }
 
 // replicaProgress reports the newest tick at which this node's replicas of some partitions can be read.
-func (pr Partitions) replicaProgress(req *internalv1.ProgressRequest) (*internalv1.ProgressResponse, error) {
-	parts, err := pr.partitionsOf(req.Replicas)
+func (pr *Partitions) replicaProgress(req *internalv1.ProgressRequest) (*internalv1.ProgressResponse, error) {
+	parts, err := pr.Requested(req.Replicas)
 	if err != nil {
 		return nil, err
 	}
-	c, object := pr.n.catalog(), ids.StreamID(req.Object)
+	c, object := pr.catalog(), ids.StreamID(req.Object)
 	if c.Streams[object] == nil && c.Views[object] == nil {
 		return nil, fault.New(fault.Unavailable, "the relation is not known there")
 	}
-	tick, err := pr.n.runtime.ReplicaTick(object, req.View, parts)
-	if last, replaced := pr.n.LastReadable(object); req.View && replaced && tick > last {
-		return nil, wasReplaced(c.Views[object].GetName())
+	tick, err := pr.runtime.ReplicaTick(object, req.View, parts)
+	if last, replaced := pr.applied.LastReadable(object); req.View && replaced && tick > last {
+		return nil, WasReplaced(c.Views[object].GetName())
 	}
 	return &internalv1.ProgressResponse{Tick: uint64(tick), PartitionCount: pr.grownCount()}, err
 }
 
 // checkReached fails unless a follower's log is complete up to a tick. A follower that has restarted since it reported its tick knows less to be
 // committed, and would silently omit records.
-func (pr Partitions) checkReached(l *Layout, p ids.PartitionID, tick ids.Tick) error {
+func (pr *Partitions) checkReached(l *Layout, p ids.PartitionID, tick ids.Tick) error {
 	if !l.followers {
 		return nil
 	}
-	if _, primary := pr.n.host.Closed(p); primary {
+	if _, primary := pr.host.Closed(p); primary {
 		return nil
 	}
-	reached, err := pr.n.runtime.ReplicaTick(0, false, []ids.PartitionID{p})
+	reached, err := pr.runtime.ReplicaTick(0, false, []ids.PartitionID{p})
 	if err == nil && reached < tick {
 		err = fault.New(fault.Unavailable, "this node's replica of partition %d has not reached tick %d; retry", p, tick)
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/millrace/millrace/cluster/logreader"
 	"github.com/millrace/millrace/cluster/reading"
 	"github.com/millrace/millrace/cluster/stats"
+	"github.com/millrace/millrace/cluster/subscribe"
 	"github.com/millrace/millrace/cluster/truncate"
 	"github.com/millrace/millrace/internal/ids"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
@@ -29,8 +30,8 @@ type Query struct {
 	internalv1.UnimplementedQueryServer
 	Applied    *catalogcache.Applied
 	Writers    Writers
-	Reads      reading.Partitions
-	Follower   reading.Follower
+	Reads      *reading.Partitions
+	Follower   *subscribe.Follower
 	Reader     *logreader.Reader
 	Truncator  *truncate.Truncator
 	Statistics *stats.Collector

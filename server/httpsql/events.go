@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/cluster/fanout"
-	"github.com/millrace/millrace/cluster/reading"
+	"github.com/millrace/millrace/cluster/subscribe"
 	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
@@ -78,7 +78,7 @@ func (s *Server) subscribe(r *http.Request, out *eventStream) error {
 			out.written = time.Now() // the snapshot comes first and carries the tick
 		}
 		err = s.follow(r.Context(), subs, out)
-		lost := slices.Contains([]string{views.ReasonTickNotRetained, partition.ReasonRemoved, reading.ReasonColumnsChanged}, asFault(err).Reason)
+		lost := slices.Contains([]string{views.ReasonTickNotRetained, partition.ReasonRemoved, subscribe.ReasonColumnsChanged}, asFault(err).Reason)
 		if !lost || out.inEvent || out.reset {
 			return err
 		}

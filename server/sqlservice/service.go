@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/millrace/millrace/cluster/catalogcache"
-	"github.com/millrace/millrace/cluster/reading"
+	"github.com/millrace/millrace/cluster/subscribe"
 	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
@@ -35,7 +35,7 @@ type Service struct {
 	millracev1.UnimplementedSqlServer
 	Sessions          *session.Server
 	Catalog           *catalogcache.Applied
-	Follower          reading.Follower
+	Follower          *subscribe.Follower
 	Gate              Gate
 	MaxStatementBytes int
 }
@@ -169,7 +169,7 @@ func (s *Service) Subscribe(req *millracev1.SubscribeRequest, stream millracev1.
 	if err := s.Catalog.CheckNotLost(after); err != nil {
 		return err
 	}
-	named, err := reading.CheckResume(s.Catalog.Snapshot(), view.Name, after)
+	named, err := subscribe.CheckResume(s.Catalog.Snapshot(), view.Name, after)
 	if err != nil {
 		return err
 	}

@@ -13,7 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/millrace/millrace/cluster/catalogcache"
-	"github.com/millrace/millrace/cluster/reading"
+	"github.com/millrace/millrace/cluster/subscribe"
 	"github.com/millrace/millrace/cluster/systable"
 	"github.com/millrace/millrace/internal/chores"
 	"github.com/millrace/millrace/internal/fault"
@@ -57,7 +57,7 @@ type Deps struct {
 	Applied  *catalogcache.Applied
 	Startup  Startup
 	Tables   *systable.Store
-	Follower reading.Follower
+	Follower *subscribe.Follower
 	Clock    Clock
 	Now      func() time.Time // the time by which silences expire
 	Network  network.Network  // reaches the receivers

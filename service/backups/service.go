@@ -54,7 +54,7 @@ type Deps struct {
 	Kafka    Transactions
 	Logs     *partition.Host
 	Views    *views.Runtime
-	Gateway  reading.Gateway
+	Gateway  *reading.Gateway
 	LogStore *storage.Store
 }
 

@@ -7,7 +7,7 @@ import (
 
 	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/catalogcache"
-	"github.com/millrace/millrace/cluster/reading"
+	"github.com/millrace/millrace/cluster/subscribe"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
@@ -56,7 +56,7 @@ func (s swap) expired(ctx context.Context, earlier *internalv1.ExpiredRows) (*in
 			out.Tick = max(out.Tick, uint64(s.last-retention))
 		}
 	}
-	column, delay, ok := reading.SharedExpiryColumn(s.from, s.to)
+	column, delay, ok := subscribe.SharedExpiryColumn(s.from, s.to)
 	if !ok || s.from.Columns[column].Name != out.Column {
 		out.Column, out.Time = "", 0
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/logreader"
 	"github.com/millrace/millrace/cluster/reading"
+	"github.com/millrace/millrace/cluster/subscribe"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/retry"
@@ -125,9 +126,9 @@ func (f *viewFeed) Follow(ctx context.Context, after ids.Tick, to Changes) error
 	var known *fault.Error
 	switch {
 	case !errors.As(err, &known):
-	case known.GetReason() == reading.ReasonColumnsChanged && f.runner.Applied.Snapshot().Newest(view.ID) != view.ID:
+	case known.GetReason() == subscribe.ReasonColumnsChanged && f.runner.Applied.Snapshot().Newest(view.ID) != view.ID:
 		return fault.Wrap(fault.Unavailable, err, "the columns of %q have changed", f.view.Name) // the sink restarts with the new columns
-	case known.GetReason() == reading.ReasonColumnsChanged, known.GetReason() == views.ReasonTickNotRetained:
+	case known.GetReason() == subscribe.ReasonColumnsChanged, known.GetReason() == views.ReasonTickNotRetained:
 		return ErrNotKept
 	}
 	return err
@@ -165,7 +166,7 @@ func (s sameColumns) Change(tick ids.Tick, rows *record.Delta, last bool) error 
 // logFeed is a stream that a sink reads. All its records are changes.
 type logFeed struct {
 	runner *Runner
-	stream *sql.Object // as reading.FollowedLog returns it
+	stream *sql.Object // as subscribe.FollowedLog returns it
 }
 
 // Newest implements Feed.

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/millrace/millrace/cluster/reading"
+	"github.com/millrace/millrace/cluster/subscribe"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/record"
 )
@@ -16,7 +16,7 @@ type gathering struct {
 	ctx    context.Context
 	work   *Work
 	parts  []*record.Delta // of a tick that isn't whole
-	behind map[int64]int64 // of that tick, by partition: the offsets after what the work's query or reading.IsPosition has consumed
+	behind map[int64]int64 // of that tick, by partition: the offsets after what the work's query or subscribe.IsPosition has consumed
 	note   func(failed string)
 
 	mu    sync.Mutex
@@ -69,7 +69,7 @@ func (g *gathering) full() bool { return g.until == 0 && g.large() }
 
 // Change implements Changes.
 func (g *gathering) Change(tick ids.Tick, rows *record.Delta, last bool) error {
-	if g.work.Stream && reading.IsPosition(rows) {
+	if g.work.Stream && subscribe.IsPosition(rows) {
 		passed(g.behind, rows)
 		rows = nil
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/logreader"
 	"github.com/millrace/millrace/cluster/reading"
+	"github.com/millrace/millrace/cluster/subscribe"
 	"github.com/millrace/millrace/cluster/systable"
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/internal/chores"
@@ -80,8 +81,8 @@ type Deps struct {
 	Views      ChangeRetention
 	Changelogs Changelogs
 	Written    Writes
-	Gateway    reading.Gateway
-	Follower   reading.Follower
+	Gateway    *reading.Gateway
+	Follower   *subscribe.Follower
 	Records    *logreader.Reader
 
 	StatementTimeout time.Duration // how long a read waits for its tick
@@ -241,7 +242,7 @@ func (r *Runner) sinkWork(ctx context.Context, def *internalv1.SinkDef) (*Work, 
 			}
 			read, w.Query = q.read, q.run
 		}
-		feed := &logFeed{runner: r, stream: reading.FollowedLog(reads, read)}
+		feed := &logFeed{runner: r, stream: subscribe.FollowedLog(reads, read)}
 		w.Stream, w.Feed, w.Ends = true, feed, feed.ends
 		w.Truncated = func() ids.Tick { return r.Applied.Snapshot().TruncatedTick(ids.StreamID(reads.ID)) }
 		log, age := c.LogOf(reads.Stream), r.Applied.TickAge(ids.Tick(def.CreatedTick))

@@ -6,7 +6,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/millrace/millrace/cluster/reading"
+	"github.com/millrace/millrace/cluster/subscribe"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/record"
@@ -81,7 +81,7 @@ type gapCheck struct {
 }
 
 func (c gapCheck) Change(tick ids.Tick, rows *record.Delta, last bool) error {
-	if reading.IsRemoval(rows) {
+	if subscribe.IsRemoval(rows) {
 		if partition, removed := placeOf(rows, 0); removed >= c.next[partition] {
 			return errMissed(partition, c.next[partition], removed)
 		}

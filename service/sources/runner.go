@@ -8,6 +8,7 @@ import (
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/commits"
 	"github.com/millrace/millrace/cluster/reading"
+	"github.com/millrace/millrace/cluster/subscribe"
 	"github.com/millrace/millrace/cluster/systable"
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/internal/ids"
@@ -39,8 +40,8 @@ type Deps struct {
 	Tables   *systable.Store
 	Applied  *catalogcache.Applied
 	Commits  Committer
-	Gateway  reading.Gateway
-	Follower reading.Follower
+	Gateway  *reading.Gateway
+	Follower *subscribe.Follower
 	Legacy   LegacyPositions
 
 	TempDir        string

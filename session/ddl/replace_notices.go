@@ -11,8 +11,8 @@ import (
 	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/catalog/depgraph"
 	"github.com/millrace/millrace/cluster/catalogcache"
-	"github.com/millrace/millrace/cluster/reading"
 	"github.com/millrace/millrace/cluster/stats"
+	"github.com/millrace/millrace/cluster/subscribe"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/session/result"
@@ -146,7 +146,7 @@ func keylessWarnings(c *catalogcache.Snapshot, def *internalv1.ViewDef) (out []s
 func undatedWarnings(c *catalogcache.Snapshot, def *internalv1.ViewDef) []string {
 	old := c.Objects[ids.StreamID(cmp.Or(def.Replaces, c.Predecessor(def.Id).GetId()))]
 	view := c.Objects[ids.StreamID(def.Id)]
-	if old == nil || reading.ExpiryIsKnown(old, view) || old.Plan.Retention != view.Plan.Retention && queryText(old) == queryText(view) {
+	if old == nil || subscribe.ExpiryIsKnown(old, view) || old.Plan.Retention != view.Plan.Retention && queryText(old) == queryText(view) {
 		return nil
 	}
 	return []string{fmt.Sprintf("it is not known which rows of the new %q correspond to expired ones, so its sinks, subscribers and changelog may miss, "+

@@ -8,7 +8,7 @@ import (
 
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/channels"
-	"github.com/millrace/millrace/cluster/reading"
+	"github.com/millrace/millrace/cluster/subscribe"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/internaltable"
@@ -33,14 +33,14 @@ type Service struct {
 	node     ids.NodeID
 	catalog  *catalogcache.Applied
 	streams  Streams
-	follower reading.Follower
+	follower *subscribe.Follower
 	lifetime Lifetime
 	timeout  time.Duration // for the creation of the stream
 	hub      *channels.Hub
 }
 
 // NewService returns a service. It follows the stream only while a session listens.
-func NewService(node ids.NodeID, catalog *catalogcache.Applied, streams Streams, follower reading.Follower, lifetime Lifetime, timeout time.Duration) *Service {
+func NewService(node ids.NodeID, catalog *catalogcache.Applied, streams Streams, follower *subscribe.Follower, lifetime Lifetime, timeout time.Duration) *Service {
 	sv := &Service{node: node, catalog: catalog, streams: streams, follower: follower, lifetime: lifetime, timeout: timeout}
 	sv.hub = channels.New(sv.followNotifications, lifetime.Go)
 	return sv
@@ -71,7 +71,7 @@ func (sv *Service) followNotifications(ctx context.Context, after ids.Tick, take
 		if !c.Internal(o) {
 			return false, fault.New(fault.NotFound, "stream %s no longer exists", internaltable.Notifications)
 		}
-		err := sv.follower.FollowLog(ctx, reading.FollowedLog(o, o.Columns), to.done, to)
+		err := sv.follower.FollowLog(ctx, subscribe.FollowedLog(o, o.Columns), to.done, to)
 		if ctx.Err() != nil || sv.lifetime.Serving().Err() != nil {
 			return false, nil
 		}

@@ -50,7 +50,7 @@ type Config struct {
 	Logs    Logs
 	Views   Views
 	Records *logreader.Reader
-	Gateway reading.Gateway
+	Gateway *reading.Gateway
 	Memory  *reading.Memory
 	// Offline leaves out whatever would contact another system, and lets tests advance the watermarks of streams.
 	Offline bool

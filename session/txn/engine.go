@@ -79,7 +79,7 @@ type Config struct {
 	Limits     Limits
 	Catalog    *catalogcache.Applied
 	Statements *plancache.Cache // caches plans
-	Gateway    reading.Gateway
+	Gateway    *reading.Gateway
 	Memory     *reading.Memory
 	Written    *reading.Written
 	Leader     Leader
@@ -98,7 +98,7 @@ type Engine struct {
 	limits     Limits
 	catalog    *catalogcache.Applied
 	statements *plancache.Cache
-	gateway    reading.Gateway
+	gateway    *reading.Gateway
 	memory     *reading.Memory
 	written    *reading.Written
 	leader     Leader

@@ -20,7 +20,7 @@ type Coordinator interface {
 type Streams struct {
 	Applied      *catalogcache.Applied
 	Coord        Coordinator
-	Gateway      *reading.Gateway // a pointer, because reads need the registry and are created after it
+	Gateway      *reading.Gateway // set last, because reads need the registry and are created after it
 	MaxStaleness time.Duration
 }
 

@@ -1,12 +1,12 @@
-package reading
+package subscribe
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"time"
 
 	"github.com/millrace/millrace/cluster/catalogcache"
+	"github.com/millrace/millrace/cluster/reading"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/retry"
@@ -16,36 +16,17 @@ import (
 
 // A view may be replaced by another one, which has its name from some tick on. Who follows it goes on with that one.
 
-// reasonReplaced says that a view was replaced by another one, which has its name.
-const reasonReplaced = "VIEW_REPLACED"
-
 // ReasonColumnsChanged says that the view that has the name now has other columns.
 const ReasonColumnsChanged = "COLUMNS_CHANGED"
 
-func wasReplaced(name string) error {
-	return fault.New(fault.Unavailable, "view %q was replaced concurrently; retry", name).WithReason(reasonReplaced).WithRetryAfter(retry.Soon)
-}
-
-// ReplacedInTransaction returns the error for a transaction that has used a view, or a table's rows, from before they were rebuilt.
-func ReplacedInTransaction(name string) error {
-	return fault.SQL(fault.Conflict, "40001", "could not serialize access: %q was altered or replaced during the transaction; retry the transaction", name).
-		WithReason(reasonReplaced)
-}
-
-// IsReplaced tells whether an error says that a view was replaced meanwhile: planning again finds the one that has its name.
-func IsReplaced(err error) bool {
-	var f *fault.Error
-	return errors.As(err, &f) && f.GetReason() == reasonReplaced
-}
-
 // replaced tells whether a subscription that ended with err has to look for the view's successor.
-func (fo Follower) replaced(view *sql.Object, err error) bool {
-	d := fo.n.catalog().Views[ids.StreamID(view.ID)]
-	return IsReplaced(err) || d == nil || d.ReplacedBy != 0
+func (fo *Follower) replaced(view *sql.Object, err error) bool {
+	d := fo.catalog().Views[ids.StreamID(view.ID)]
+	return reading.IsReplaced(err) || d == nil || d.ReplacedBy != 0
 }
 
 // successor returns the view with which a reader of a replaced view continues, or nil if the view was not replaced.
-func (fo Follower) successor(ctx context.Context, view *sql.Object) (*sql.Object, error) {
+func (fo *Follower) successor(ctx context.Context, view *sql.Object) (*sql.Object, error) {
 	find := func(c *catalogcache.Snapshot) *sql.Object {
 		newest := c.Newest(view.ID)
 		// A reader must pass through every version whose rows expire, because no later version has them. The same applies to an append-only
@@ -64,26 +45,26 @@ func (fo Follower) successor(ctx context.Context, view *sql.Object) (*sql.Object
 		}
 		return nil
 	}
-	if o := find(fo.n.catalog()); o != nil {
+	if o := find(fo.catalog()); o != nil {
 		return o, nil
 	}
-	if err := fo.n.Sync(ctx); err != nil {
+	if err := fo.cfg.Catalog.Sync(ctx); err != nil {
 		return nil, err
 	}
-	return find(fo.n.catalog()), nil
+	return find(fo.catalog()), nil
 }
 
 // NamedAt returns the view that had the name of view at a tick: view itself, or one of its predecessors. It fails if that view is gone or unknown.
-func (fo Follower) NamedAt(ctx context.Context, view *sql.Object, tick ids.Tick) (*sql.Object, error) {
-	c := fo.n.catalog()
+func (fo *Follower) NamedAt(ctx context.Context, view *sql.Object, tick ids.Tick) (*sql.Object, error) {
+	c := fo.catalog()
 	for d := c.Views[ids.StreamID(view.ID)]; d != nil; {
 		old := c.Predecessor(d.Id)
-		first, err := fo.n.NamedSince(ctx, d, old)
+		first, err := fo.cfg.Catalog.NamedSince(ctx, d, old)
 		if err != nil || tick >= first {
 			return view, err
 		}
-		if last, _ := fo.n.LastReadable(ids.StreamID(old.GetId())); tick > last {
-			return nil, NotRetained(Input{Name: view.Name, AsOf: tick}, first)
+		if last, _ := fo.cfg.Catalog.LastReadable(ids.StreamID(old.GetId())); tick > last {
+			return nil, reading.NotRetained(reading.Input{Name: view.Name, AsOf: tick}, first)
 		}
 		d, view = old, c.Objects[ids.StreamID(old.Id)]
 	}
@@ -92,7 +73,7 @@ func (fo Follower) NamedAt(ctx context.Context, view *sql.Object, tick ids.Tick)
 
 // moveOn moves a subscriber from a replaced view to its successor. It sends the difference between their rows as one change, at the tick of the swap.
 // ended is the error that ended the subscription to the replaced view. moveOn returns it if the subscriber must first resume that subscription.
-func (fo Follower) moveOn(ctx context.Context, from, to *sql.Object, out *wholeTicks, ended error) error {
+func (fo *Follower) moveOn(ctx context.Context, from, to *sql.Object, out *wholeTicks, ended error) error {
 	if out.selects && extends(from.Columns, out.columns) && extends(to.Columns, out.columns) {
 		from, to = new(*from), new(*to)
 		from.Columns, to.Columns = out.columns, out.columns
@@ -100,15 +81,15 @@ func (fo Follower) moveOn(ctx context.Context, from, to *sql.Object, out *wholeT
 	if !extends(to.Columns, from.Columns) || len(to.Columns) != len(out.columns) && !out.widens {
 		return columnsChanged(from.Name)
 	}
-	wait, cancel := retry.WithinDeadline(ctx, fo.n.cfg.StatementTimeout)
+	wait, cancel := retry.WithinDeadline(ctx, fo.cfg.StatementTimeout)
 	defer cancel()
-	first, err := fo.n.AgreedSwapTick(wait, ids.StreamID(to.ID))
+	first, err := fo.cfg.Catalog.AgreedSwapTick(wait, ids.StreamID(to.ID))
 	if err != nil {
 		return fault.Wrap(fault.Unavailable, err, "the replacement of view %q has not taken effect yet", to.Name)
 	}
 	// A node that missed a tick, or a broken connection, ends the subscription early. The remaining changes would then get the tick of the swap,
 	// and a sink that repeats them would send them under other IDs.
-	if resumable(ended) && out.done < ids.Tick(fo.n.catalog().Views[ids.StreamID(from.ID)].GetLastTick()) {
+	if resumable(ended) && out.done < ids.Tick(fo.catalog().Views[ids.StreamID(from.ID)].GetLastTick()) {
 		return ended
 	}
 	tick := max(first, out.done+1)
@@ -146,19 +127,4 @@ func widened(columns record.Schema, rows *record.Delta) *record.Delta {
 		out.Cols = append(out.Cols, c)
 	}
 	return out
-}
-
-// narrowedChanges omits the columns that were added since a subscription began, and the changes that affect only those.
-type narrowedChanges struct {
-	subscriber
-	schema record.Schema
-}
-
-func (n *narrowedChanges) Change(tick ids.Tick, rows *record.Delta, last bool) error {
-	if rows != nil && len(rows.Cols) > len(n.schema) {
-		net := newNetChange(n.schema)
-		net.addAll(rows)
-		rows = net.delta()
-	}
-	return n.subscriber.Change(tick, rows, last)
 }

@@ -1,4 +1,4 @@
-package reading
+package subscribe
 
 import (
 	"github.com/millrace/millrace/internal/ids"

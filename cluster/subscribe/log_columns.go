@@ -1,4 +1,4 @@
-package reading
+package subscribe
 
 import (
 	"github.com/millrace/millrace/cluster/catalogcache"
@@ -34,12 +34,12 @@ func (f *logFollower) appendRows(b *logformat.Batch, rows *record.Delta) (err er
 }
 
 func (f *logFollower) openColumns() bool {
-	if f.n.followerCursors.Add(1) <= maxFollowerCursors {
-		if files := f.n.host.ColumnFiles(f.p, f.lane); files != nil && f.reader.OpenFiles(files, f.lastRead+f.lastRead/4) {
+	if f.fo.openCursors.Add(1) <= maxFollowerCursors {
+		if files := f.fo.cfg.Logs.ColumnFiles(f.p, f.lane); files != nil && f.reader.OpenFiles(files, f.lastRead+f.lastRead/4) {
 			return true
 		}
 	}
-	f.n.followerCursors.Add(-1)
+	f.fo.openCursors.Add(-1)
 	return false
 }
 
@@ -47,6 +47,6 @@ func (f *logFollower) openColumns() bool {
 func (f *logFollower) closeColumns() {
 	if f.reader.HasFiles() {
 		f.reader.CloseFiles()
-		f.n.followerCursors.Add(-1)
+		f.fo.openCursors.Add(-1)
 	}
 }

@@ -1,4 +1,4 @@
-package reading
+package subscribe
 
 import (
 	"context"
@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/cluster/catalogcache"
+	"github.com/millrace/millrace/cluster/reading"
 	"github.com/millrace/millrace/dataflow"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
@@ -46,7 +47,7 @@ func logColumns(o *sql.Object) []string {
 
 // logFollower reads one of a stream's logs in a partition of the cluster.
 type logFollower struct {
-	n      *reading
+	fo     *Follower
 	p      ids.PartitionID
 	stream ids.StreamID
 	log    ids.StreamID
@@ -59,9 +60,6 @@ type logFollower struct {
 	lastRead ids.Offset   // the length of the last read that was ended by its size
 }
 
-// positioned is a subscriber of a stream that keeps offsets, and therefore accepts the rows that IsPosition and IsRemoval describe.
-type positioned interface{ KeepsOffsets() }
-
 // IsPosition reports whether a change of a stream is no record, but only the last offset that has been read in a partition. That offset belongs to a
 // transaction's marker, an aborted record or a dead letter. A subscriber that did not pass it would later mistake its removal for lost records.
 func IsPosition(rows *record.Delta) bool { return rows != nil && rows.N == 1 && rows.Weight(0) == 0 }
@@ -71,8 +69,8 @@ func IsPosition(rows *record.Delta) bool { return rows != nil && rows.N == 1 && 
 func IsRemoval(rows *record.Delta) bool { return rows != nil && rows.N == 1 && rows.Weight(0) < 0 }
 
 // logChanges hands over a reader for each log that a stream has in a partition whose primary is here.
-func (fo Follower) logChanges(ctx context.Context, req *internalv1.ChangesRequest, p ids.PartitionID, input func(func(put func(change) error) error)) error {
-	c, after := fo.n.catalog(), ids.Tick(req.AfterTick)
+func (fo *Follower) logChanges(ctx context.Context, req *internalv1.ChangesRequest, p ids.PartitionID, input func(func(put func(change) error) error)) error {
+	c, after := fo.catalog(), ids.Tick(req.AfterTick)
 	def := c.Streams[ids.StreamID(req.View)].GetStream()
 	if def == nil {
 		return fault.New(fault.Unavailable, "the stream is not known yet on one of the nodes; retry").WithRetryAfter(retry.Soon)
@@ -88,10 +86,10 @@ func (fo Follower) logChanges(ctx context.Context, req *internalv1.ChangesReques
 			return err
 		}
 		if def.Avro != nil {
-			decoder.AvroSource = fo.n.avro(ctx)
+			decoder.AvroSource = fo.cfg.AvroSource(ctx)
 		}
 		found = true
-		f := &logFollower{n: fo.n, p: p, stream: ids.StreamID(req.View), log: log, lane: laneOver(c, def, log), number: int64(i), positions: req.Positions}
+		f := &logFollower{fo: fo, p: p, stream: ids.StreamID(req.View), log: log, lane: laneOver(c, def, log), number: int64(i), positions: req.Positions}
 		f.reader = logrows.Reader{Partition: p, Decoder: decoder, Buffer: &logrows.Buffer{}}
 		input(func(put func(change) error) error { return f.follow(ctx, after, put) })
 	}
@@ -102,10 +100,10 @@ func (fo Follower) logChanges(ctx context.Context, req *internalv1.ChangesReques
 }
 
 // nextClosed waits for a closed tick above one.
-func (fo Follower) nextClosed(ctx context.Context, p ids.PartitionID, after ids.Tick) (closed ids.Tick, err error) {
-	err = fo.n.Await(ctx, func(*catalogcache.Snapshot) (bool, error) {
+func (fo *Follower) nextClosed(ctx context.Context, p ids.PartitionID, after ids.Tick) (closed ids.Tick, err error) {
+	err = fo.cfg.Catalog.Await(ctx, func(*catalogcache.Snapshot) (bool, error) {
 		var ok bool
-		if closed, ok = fo.n.host.Closed(p); !ok {
+		if closed, ok = fo.cfg.Logs.Closed(p); !ok {
 			return false, fault.New(fault.NotPrimary, "partition %d has moved; retry", p)
 		}
 		return closed > after, nil
@@ -114,7 +112,7 @@ func (fo Follower) nextClosed(ctx context.Context, p ids.PartitionID, after ids.
 }
 
 // closings tells which ticks a partition has closed.
-func (fo Follower) closings(ctx context.Context, p ids.PartitionID, after ids.Tick, put func(change) error) error {
+func (fo *Follower) closings(ctx context.Context, p ids.PartitionID, after ids.Tick, put func(change) error) error {
 	for {
 		closed, err := fo.nextClosed(ctx, p, after)
 		if err == nil {
@@ -129,15 +127,15 @@ func (fo Follower) closings(ctx context.Context, p ids.PartitionID, after ids.Ti
 
 // follow hands over the records after a tick, until ctx ends or the partition moves.
 func (f *logFollower) follow(ctx context.Context, after ids.Tick, put func(change) error) error {
-	next, err := f.n.host.OffsetAfter(f.p, f.log, after)
+	next, err := f.fo.cfg.Logs.OffsetAfter(f.p, f.log, after)
 	if err != nil {
-		return f.n.reads.Spared(f.p, err)
+		return f.fo.cfg.Partitions.Spared(f.p, err)
 	}
 	if err := f.reportStart(next, after+1, put); err != nil {
 		return err
 	}
 	for {
-		closed, err := f.n.follower.nextClosed(ctx, f.p, after)
+		closed, err := f.fo.nextClosed(ctx, f.p, after)
 		if err != nil {
 			return err
 		}
@@ -162,14 +160,14 @@ func (f *logFollower) follow(ctx context.Context, after ids.Tick, put func(chang
 // reportStart reports to a subscriber that keeps offsets why reading begins at an offset: the record before it is either too old or removed.
 // Any other subscriber gets an error if TRUNCATE or DeleteRecords has removed records of the tick or a later one.
 func (f *logFollower) reportStart(next ids.Offset, tick ids.Tick, put func(change) error) error {
-	c := f.n.catalog()
+	c := f.fo.catalog()
 	if next == 0 || !f.positions && tick > c.TruncatedTick(f.stream) {
 		return nil
 	}
-	start, _, err := f.n.host.Start(f.p, f.log)
+	start, _, err := f.fo.cfg.Logs.Start(f.p, f.log)
 	switch {
 	case err != nil:
-		return f.n.reads.Spared(f.p, err)
+		return f.fo.cfg.Partitions.Spared(f.p, err)
 	case !f.positions && start >= next:
 		return fault.New(fault.NotFound, "DeleteRecords or TRUNCATE has removed records of stream %q after tick %d; subscribe again without AFTER TICK", c.Streams[f.stream].Stream.Name, tick-1).
 			WithReason(partition.ReasonRemoved)
@@ -189,7 +187,7 @@ func (f *logFollower) read(from ids.Offset, closed ids.Tick, found *[]change) (n
 	var own error
 	defer f.closeColumns()
 	cursor := logformat.NewFollowCursor(f.p, f.log, from, closed)
-	err = f.n.host.Read(cursor, func(b *logformat.Batch) (bool, error) {
+	err = f.fo.cfg.Logs.Read(cursor, func(b *logformat.Batch) (bool, error) {
 		rows := record.NewDelta(f.reader.Decoder.Schema(), int(b.Count))
 		if own = f.decode(b, rows); own != nil {
 			return false, own
@@ -211,7 +209,7 @@ func (f *logFollower) read(from ids.Offset, closed ids.Tick, found *[]change) (n
 	})
 	next = cursor.Next
 	if err != nil && !errors.Is(err, own) {
-		err = f.n.reads.Spared(f.p, err)
+		err = f.fo.cfg.Partitions.Spared(f.p, err)
 	}
 	if whole = bytes < logBytes; !whole {
 		f.lastRead = next - from
@@ -251,18 +249,18 @@ func (f *logFollower) decode(b *logformat.Batch, rows *record.Delta) error {
 }
 
 // FollowLog hands over the records of a stream after a tick until ctx ends, whole ticks in order. When partitions move it goes on where it was.
-func (fo Follower) FollowLog(ctx context.Context, stream *sql.Object, after ids.Tick, to subscriber) error {
-	ctx, cancel := fo.n.whileServing(ctx)
+func (fo *Follower) FollowLog(ctx context.Context, stream *sql.Object, after ids.Tick, to subscriber) error {
+	ctx, cancel := fo.cfg.Scope.WhileServing(ctx)
 	defer cancel()
-	ctx, release := fo.n.gateway.whileFresh(ctx)
+	ctx, release := fo.whileFresh(ctx)
 	defer release()
 	_, positions := to.(positioned)
 	out := &wholeTicks{to: &scaledChanges{to, stream.Columns}, positions: positions, done: after, every: fo.progressInterval(to)}
 	for {
 		err := fo.subscribeOnce(ctx, stream, 0, out)
 		switch {
-		case fo.n.serving.Err() != nil:
-			return Stopping()
+		case fo.cfg.Scope.Serving().Err() != nil:
+			return reading.Stopping()
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
 		case !fault.Retryable(err):
@@ -276,9 +274,9 @@ func (fo Follower) FollowLog(ctx context.Context, stream *sql.Object, after ids.
 }
 
 // awaitColumns fails if a stream lacks some of the columns. It first brings this node's catalog up to date, because they may be new.
-func (fo Follower) awaitColumns(ctx context.Context, stream ids.StreamID, columns []string) error {
+func (fo *Follower) awaitColumns(ctx context.Context, stream ids.StreamID, columns []string) error {
 	var lacking *internalv1.StreamDef
-	_, err := fo.n.Lookup(ctx, func(c *catalogcache.Snapshot) bool {
+	_, err := fo.cfg.Catalog.Lookup(ctx, func(c *catalogcache.Snapshot) bool {
 		lacking = nil
 		if def := c.Streams[stream]; def != nil { // otherwise logChanges has the subscriber retry
 			if _, err := dataflow.NewDecoder(def.Stream, columns); err != nil {

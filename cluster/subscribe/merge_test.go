@@ -1,4 +1,4 @@
-package reading
+package subscribe
 
 import (
 	"context"
@@ -11,6 +11,8 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/record"
 )
+
+var errEnough = errors.New("the test has received all ticks")
 
 // Inputs at random paces: what comes out is in the order of the ticks, complete, and never ahead of the slowest.
 func TestMergeKeepsTicksWhole(t *testing.T) {

@@ -1,13 +1,13 @@
-package reading
+package subscribe
 
 import (
 	"context"
 	"errors"
 	"slices"
 
+	"github.com/millrace/millrace/cluster/reading"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
-	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/record"
@@ -42,8 +42,8 @@ func ExpiryIsKnown(from, to *sql.Object) bool {
 }
 
 // swapDifference returns the change from the rows that a reader has of a view at tick done to those of its replacement at a later tick.
-func (fo Follower) swapDifference(ctx context.Context, from, to *sql.Object, done, tick ids.Tick) (*record.Delta, error) {
-	c, base := fo.n.catalog(), tick
+func (fo *Follower) swapDifference(ctx context.Context, from, to *sql.Object, done, tick ids.Tick) (*record.Delta, error) {
+	c, base := fo.catalog(), tick
 	old, def := c.Views[ids.StreamID(from.ID)], c.Views[ids.StreamID(to.ID)]
 	expired, later := def.GetExpired(), record.NewDelta(to.Columns, 0)
 	// Both views are read at one tick, because rows that expire between two ticks would look deleted.
@@ -59,10 +59,10 @@ func (fo Follower) swapDifference(ctx context.Context, from, to *sql.Object, don
 		return view.Plan.Appends() && (view.Plan.Stamped() || def.GetCreatedTick() <= expired.Tick)
 	}
 	byTick := expired.GetTick() > 0 && dated(from, old) && to.Plan.Stamped()
-	rows, err := difference(to.Columns, fo.n.cfg.QueryMemoryBytes, func(add func(*record.Delta, int64) error) error {
+	rows, err := difference(to.Columns, fo.cfg.QueryMemoryBytes, func(add func(*record.Delta, int64) error) error {
 		err := fo.unexpiredRows(ctx, from, done, expired, byTick, func(d *record.Delta) error { return add(widened(to.Columns, d), -1) })
-		if IsReplaced(err) || fault.KindOf(err) == fault.NotFound {
-			return NotRetained(Input{Name: from.Name, AsOf: done}, tick)
+		if reading.IsReplaced(err) || fault.KindOf(err) == fault.NotFound {
+			return reading.NotRetained(reading.Input{Name: from.Name, AsOf: done}, tick)
 		}
 		if err != nil {
 			return err
@@ -108,15 +108,15 @@ func withoutUndated(rows *record.Delta, from, to *sql.Object, created, done ids.
 }
 
 // unexpiredRows passes the rows of a view as of a tick to fn, except those that expired describes. Its tick applies only if byTick is set.
-func (fo Follower) unexpiredRows(ctx context.Context, view *sql.Object, tick ids.Tick, expired *internalv1.ExpiredRows, byTick bool, fn func(*record.Delta) error) error {
-	p, column, limit := ScanAll(view), -1, expired.GetTime()
+func (fo *Follower) unexpiredRows(ctx context.Context, view *sql.Object, tick ids.Tick, expired *internalv1.ExpiredRows, byTick bool, fn func(*record.Delta) error) error {
+	p, column, limit := reading.ScanAll(view), -1, expired.GetTime()
 	if byTick {
-		column, limit = AddArrivals(p), int64(expired.Tick)
+		column, limit = reading.AddArrivals(p), int64(expired.Tick)
 	} else if expired.GetColumn() != "" {
 		column = view.Columns.Index(expired.Column)
 	}
 	var kept []int32
-	return fo.n.gateway.queryAt(ctx, p, tick, func(d *record.Delta) error {
+	return fo.cfg.Gateway.QueryAt(ctx, p, tick, func(d *record.Delta) error {
 		if column < 0 {
 			return fn(d)
 		}
@@ -130,48 +130,9 @@ func (fo Follower) unexpiredRows(ctx context.Context, view *sql.Object, tick ids
 	})
 }
 
-// AddArrivals adds the two columns of plan.Scan.Arrivals to a plan of ScanAll, and returns the position of the first.
-func AddArrivals(p *plan.Plan) int {
-	width := len(p.Output)
-	p.Output = append(slices.Clone(p.Output), record.Field{Name: plan.ColTick, Type: record.BigInt}, record.Field{Name: plan.ColOffset, Type: record.BigInt})
-	scan, input := &p.Stages[0].Ops[0], &p.Stages[1].Ops[0]
-	scan.Scan.Arrivals, scan.Schema, input.Schema = true, p.Output, p.Output
-	return width
-}
-
-// TimeRange returns the lowest and the highest value of a view's time column as of a tick. ok is false if the column has no value.
-func (gw Gateway) TimeRange(ctx context.Context, view *sql.Object, column int, tick ids.Tick) (lowest, highest int64, ok bool, err error) {
-	narrow := &sql.Object{ID: view.ID, Name: view.Name, Columns: view.Columns[column : column+1]}
-	err = gw.queryAt(ctx, ScanAll(narrow), tick, func(d *record.Delta) error {
-		for i, time := range d.Cols[0].Ints[:d.N] {
-			switch {
-			case d.Cols[0].Null(i):
-			case ok:
-				lowest, highest = min(lowest, time), max(highest, time)
-			default:
-				lowest, highest, ok = time, time, true
-			}
-		}
-		return nil
-	})
-	return lowest, highest, ok && err == nil, err
-}
-
-// queryAt runs a plan of ScanAll as of a tick.
-func (gw Gateway) queryAt(ctx context.Context, p *plan.Plan, tick ids.Tick, fn func(*record.Delta) error) error {
-	p.Stages[0].Ops[0].Scan.AsOf = uint64(tick)
-	wait, cancel := retry.WithinDeadline(ctx, gw.n.cfg.StatementTimeout)
-	defer cancel()
-	l, err := gw.Readable(wait, InputsOf(p), tick, 0, gw.n.cfg.MaxStaleness)
-	if err != nil {
-		return err
-	}
-	return gw.Query(ctx, p, l, fn)
-}
-
 // changesBetween returns the net change of a view in the ticks (after, upto].
-func (fo Follower) changesBetween(ctx context.Context, view *sql.Object, after, upto ids.Tick) (*record.Delta, error) {
-	sum := &changeSum{net: newNetChange(view.Columns), upto: upto, limit: fo.n.cfg.QueryMemoryBytes}
+func (fo *Follower) changesBetween(ctx context.Context, view *sql.Object, after, upto ids.Tick) (*record.Delta, error) {
+	sum := &changeSum{net: newNetChange(view.Columns), upto: upto, limit: fo.cfg.QueryMemoryBytes}
 	if err := fo.subscribeOnce(ctx, view, 0, &wholeTicks{to: sum, done: after}); !errors.Is(err, errSumComplete) {
 		return nil, err
 	}
