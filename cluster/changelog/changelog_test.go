@@ -2,6 +2,7 @@ package changelog
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -204,6 +205,31 @@ func TestRepairWritesRowsOnce(t *testing.T) {
 				t.Fatalf("seed %d: the log has %d records for %d rows", seed, log.end(), len(rows))
 			}
 		}
+	}
+}
+
+// expiringView loses one tick after it has returned that tick's rows.
+type expiringView struct {
+	*fakeView
+	expires ids.Tick
+}
+
+func (v expiringView) Read(ctx context.Context, id ids.StreamID, p ids.PartitionID, t ids.Tick, key []record.Value, fn func(*record.Delta) error) error {
+	if err := v.fakeView.Read(ctx, id, p, t, key, fn); err != nil || t != v.expires {
+		return err
+	}
+	return fault.New(fault.NotFound, "gone").WithReason(views.ReasonTickNotRetained)
+}
+
+// The repair at a recent tick must not repeat the rows that a failed repair at an exact tick has buffered.
+func TestFailedRepairLeavesNoRecords(t *testing.T) {
+	ctx, stop := context.WithCancel(t.Context())
+	view := &fakeView{states: []map[string]int64{{"a": 1, "b": 1}, {"a": 1, "b": 1, "c": 1}}, caught: stop}
+	log := &fakeLog{lossy: rand.New(rand.NewPCG(1, 1))}
+	w := New(expiringView{view, 1}, log, slog.New(slog.DiscardHandler))
+	f := &follower{Writer: w, at: Place{View: 1}, rows: newRows(Source{Columns: columns, Plan: &plan.Plan{}})}
+	if err := Resume(ctx, f, Position{Tick: 1}); !errors.Is(err, context.Canceled) || log.end() != 3 {
+		t.Errorf("the log has %d records for 3 rows: %v", log.end(), err)
 	}
 }
 

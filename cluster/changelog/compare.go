@@ -20,6 +20,9 @@ var knownKeys = 1 << 20
 func (f *follower) compare(ctx context.Context, least ids.Tick, exactly bool) (ids.Tick, error) {
 	f.comparing.Lock()
 	defer f.comparing.Unlock()
+	// A comparison that has failed may have left records that are not in the log. This one does not see them, and writes what is missing.
+	f.holds = false
+	f.batch.Reset(recordbatch.Plain(recordbatch.None))
 	ticks, err := f.views.BeginRead(ctx, f.at.View, []ids.PartitionID{f.at.Partition}, least)
 	if err != nil {
 		return 0, err
