@@ -10,6 +10,7 @@ import (
 
 	"github.com/millrace/millrace/catalog"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/test/kit/poll"
 )
 
 func cpuTime(b *testing.B) time.Duration {
@@ -31,7 +32,7 @@ func benchCluster(b *testing.B, size int) []*testNode {
 		nodes = append(nodes, n)
 		n.waitReady()
 	}
-	eventually(b, "at rest", func() bool { return nodes[0].settled(nodes...) && voters(nodes[0].State()) == catalog.VoterCount(size) })
+	poll.Until(b, "at rest", func() bool { return nodes[0].settled(nodes...) && voters(nodes[0].State()) == catalog.VoterCount(size) })
 	return nodes
 }
 

@@ -28,6 +28,7 @@ import (
 	"github.com/millrace/millrace/internal/network"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/storage"
+	"github.com/millrace/millrace/test/kit/poll"
 	"github.com/millrace/millrace/test/kit/ports"
 )
 
@@ -422,20 +423,9 @@ func (h *fakeHost) serve(ctx context.Context, c *Coordinator) (busy bool) {
 	return busy
 }
 
-// eventually waits for cond, up to a deadline that a loaded machine meets.
-func eventually(t testing.TB, what string, cond func() bool) {
-	t.Helper()
-	for end := time.Now().Add(time.Minute); !cond(); {
-		if time.Now().After(end) {
-			t.Fatalf("timeout: %s", what)
-		}
-		time.Sleep(2 * time.Millisecond)
-	}
-}
-
 func (n *testNode) waitReady() {
 	n.t.Helper()
-	eventually(n.t, n.name+" is ready", func() bool { ok, _ := n.Ready(); return ok })
+	poll.Until(n.t, n.name+" is ready", func() bool { ok, _ := n.Ready(); return ok })
 }
 
 func (n *testNode) member(of *testNode) *internalv1.Member {
@@ -480,7 +470,7 @@ func startThree(t testing.TB, conf func(*Config)) []*testNode {
 		n.waitReady()
 	}
 	// All have to know the three: Raft votes for nobody whom it doesn't know as a voter, so the one that is behind would elect nobody if another is killed now.
-	eventually(t, "three voters, partitions at rest", func() bool {
+	poll.Until(t, "three voters, partitions at rest", func() bool {
 		return !slices.ContainsFunc(nodes, func(n *testNode) bool { return voters(n.State()) != 3 }) && a.settled(nodes...)
 	})
 	return nodes
@@ -488,7 +478,7 @@ func startThree(t testing.TB, conf func(*Config)) []*testNode {
 
 func leaderOf(t testing.TB, nodes []*testNode) (leader *testNode, others []*testNode) {
 	t.Helper()
-	eventually(t, "there is a leader", func() bool {
+	poll.Until(t, "there is a leader", func() bool {
 		leader, others = nil, nil
 		for _, n := range nodes {
 			if !n.gone && n.IsLeader() {

@@ -14,6 +14,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/test/kit/poll"
 )
 
 func createStream(name string) *internalv1.Command {
@@ -124,13 +125,13 @@ func TestLeaderKilled(t *testing.T) {
 	}()
 	next, _ := leaderOf(t, others)
 	t.Logf("new leader after %v", time.Since(killed))
-	eventually(t, "ticks go on", func() bool {
+	poll.Until(t, "ticks go on", func() bool {
 		tick, _ := next.LastTick()
 		other, _ := others[0].ticks.seen()
 		return tick > before && other > before
 	})
 	t.Logf("ticks after %v", time.Since(killed))
-	eventually(t, "partitions fail over", func() bool {
+	poll.Until(t, "partitions fail over", func() bool {
 		for _, p := range next.State().Partitions {
 			if p.Primary == string(leader.ID()) {
 				return false
@@ -145,7 +146,7 @@ func TestLeaderKilled(t *testing.T) {
 	if _, err := others[0].Propose(context.Background(), createStream("after")); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the member is declared dead", func() bool { return next.member(leader).State == dead })
+	poll.Until(t, "the member is declared dead", func() bool { return next.member(leader).State == dead })
 
 	leader.start()
 	leader.waitReady()
@@ -187,7 +188,7 @@ func TestHungNode(t *testing.T) {
 			frozen := time.Now()
 			hung.mux.gate.freeze()
 			now := rest[0]
-			eventually(t, "its partitions fail over", func() bool {
+			poll.Until(t, "its partitions fail over", func() bool {
 				for _, p := range held {
 					if now.State().Partitions[p].Primary == string(hung.ID()) {
 						return false
@@ -212,7 +213,7 @@ func TestHungNode(t *testing.T) {
 				t.Error("the hung node believes that it can serve")
 			}
 			hung.mux.gate.thaw()
-			eventually(t, "it is back", func() bool { return now.settled(nodes...) && len(hung.State().Streams) == 1 })
+			poll.Until(t, "it is back", func() bool { return now.settled(nodes...) && len(hung.State().Streams) == 1 })
 			for _, n := range nodes {
 				n.ticks.check(t, n.name)
 			}
@@ -273,7 +274,7 @@ func TestFourthNodeDrainRemove(t *testing.T) {
 	d := newTestNode(t, "n4", nil).start(leader)
 	d.waitReady()
 	four := append(nodes, d)
-	eventually(t, "the fourth node has its share", func() bool {
+	poll.Until(t, "the fourth node has its share", func() bool {
 		return leader.settled(four...) && catalog.ReplicaCount(leader.State(), string(d.ID())) > 0
 	})
 
@@ -285,7 +286,7 @@ func TestFourthNodeDrainRemove(t *testing.T) {
 	if err := d.Drain(ctx, out.ID()); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "it is drained", func() bool { return leader.member(out).State == drained })
+	poll.Until(t, "it is drained", func() bool { return leader.member(out).State == drained })
 	if leader.member(out).Voter || voters(leader.State()) != 3 {
 		t.Errorf("voters after the drain: %v", leader.State().Members)
 	}
@@ -305,7 +306,7 @@ func TestFourthNodeDrainRemove(t *testing.T) {
 	if err := out.wait(); !errors.As(err, &f) || f.GetReason() != catalog.ReasonMemberRemoved {
 		t.Errorf("the removed node, started again: %v", err)
 	}
-	eventually(t, "Raft forgets it", func() bool {
+	poll.Until(t, "Raft forgets it", func() bool {
 		return len(leader.raft.GetConfiguration().Configuration().Servers) == 3
 	})
 }
@@ -314,11 +315,11 @@ func TestDrainTheLeader(t *testing.T) {
 	t.Parallel()
 	nodes := startThree(t, nil)
 	leader, others := leaderOf(t, nodes)
-	eventually(t, "it has started", leader.CompleteStart)
+	poll.Until(t, "it has started", leader.CompleteStart)
 	if err := leader.Drain(context.Background(), leader.ID()); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "it is drained", func() bool { return others[0].member(leader).State == drained })
+	poll.Until(t, "it is drained", func() bool { return others[0].member(leader).State == drained })
 	if leader.IsLeader() {
 		t.Error("a drained node leads")
 	}
@@ -326,7 +327,7 @@ func TestDrainTheLeader(t *testing.T) {
 	if _, err := leader.ensureRegistered(context.Background()); err != nil || others[0].member(leader).State != drained {
 		t.Errorf("after another attempt to register: %v, %v", others[0].member(leader), err)
 	}
-	eventually(t, "the others hold everything", func() bool { return others[0].settled(others...) })
+	poll.Until(t, "the others hold everything", func() bool { return others[0].settled(others...) })
 }
 
 func TestForcedRemoveOfLiveNode(t *testing.T) {
@@ -340,7 +341,7 @@ func TestForcedRemoveOfLiveNode(t *testing.T) {
 	if err := out.wait(); err == nil {
 		t.Error("the removed node goes on")
 	}
-	eventually(t, "the others hold everything", func() bool { return leader.settled(leader, others[1]) })
+	poll.Until(t, "the others hold everything", func() bool { return leader.settled(leader, others[1]) })
 }
 
 func TestPrepareStop(t *testing.T) {
@@ -366,7 +367,7 @@ func TestPrepareStop(t *testing.T) {
 		}
 		n.start()
 		n.waitReady()
-		eventually(t, "it is back", func() bool { return leader.settled(nodes...) })
+		poll.Until(t, "it is back", func() bool { return leader.settled(nodes...) })
 	}
 	next, _ := leaderOf(t, []*testNode{others[0], others[1]})
 	if _, err := next.Propose(context.Background(), createStream("s")); err != nil {

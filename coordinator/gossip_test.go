@@ -12,6 +12,7 @@ import (
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 
 	"github.com/millrace/millrace/internal/network"
+	"github.com/millrace/millrace/test/kit/poll"
 )
 
 func startTestGossip(t *testing.T, node, process string, started int64) *gossip {
@@ -53,9 +54,9 @@ func TestSuspendedPeer(t *testing.T) {
 		m, _ := other.find("x")
 		return m.GetGrpc()
 	}
-	eventually(t, "the others see the new process", func() bool { return finds() == "x2:1" })
+	poll.Until(t, "the others see the new process", func() bool { return finds() == "x2:1" })
 	join(suspended, other)
-	eventually(t, "they hear of the old one", func() bool {
+	poll.Until(t, "they hear of the old one", func() bool {
 		other.mu.Lock()
 		defer other.mu.Unlock()
 		_, ok := other.peers["x/1"]
@@ -85,10 +86,10 @@ func TestGoodbye(t *testing.T) {
 		t.Fatal(err)
 	}
 	knows := func() bool { _, there := stays.find("g"); return there }
-	eventually(t, "they know each other", knows)
+	poll.Until(t, "they know each other", knows)
 	goes.leave()
 	goes.stop()
-	eventually(t, "it is gone", func() bool { return !knows() })
+	poll.Until(t, "it is gone", func() bool { return !knows() })
 	if foundOut.Load() {
 		t.Error("it was found dead")
 	}

@@ -15,6 +15,7 @@ import (
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/storage"
+	"github.com/millrace/millrace/test/kit/poll"
 )
 
 func TestNameClash(t *testing.T) {
@@ -41,7 +42,7 @@ func TestNobodyInSight(t *testing.T) {
 		}
 	}
 	alone := nodes[0].start()
-	eventually(t, "it says where it has looked", func() bool {
+	poll.Until(t, "it says where it has looked", func() bool {
 		ok, why := alone.Ready()
 		return !ok && strings.Contains(why, "no other node is reachable at") && strings.Contains(why, nodes[1].gossipAt) && strings.Contains(why, nodes[2].gossipAt)
 	})
@@ -212,5 +213,5 @@ func TestReplacedFolder(t *testing.T) {
 	if m := leader.member(lost); m.State != removed {
 		t.Errorf("the old identity is %v", m)
 	}
-	eventually(t, "the newcomer takes the places", func() bool { return leader.settled(leader, others[1], fresh) && voters(leader.State()) == 3 })
+	poll.Until(t, "the newcomer takes the places", func() bool { return leader.settled(leader, others[1], fresh) && voters(leader.State()) == 3 })
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/storage"
+	"github.com/millrace/millrace/test/kit/poll"
 )
 
 // offline opens the log store of a node that is stopped.
@@ -41,7 +42,7 @@ func TestForcedMajority(t *testing.T) {
 	a.waitReady()
 	b := newTestNode(t, "n2", nil).start(a)
 	both := func() bool { return voters(a.State()) == 2 && a.settled(a, b) }
-	eventually(t, "both vote", both)
+	poll.Until(t, "both vote", both)
 	for _, n := range []*testNode{b, a} {
 		if err := n.stop(); err != nil {
 			t.Fatal(err)
@@ -76,7 +77,7 @@ func TestForcedMajority(t *testing.T) {
 	a.waitReady()
 	b.start(a)
 	b.waitReady()
-	eventually(t, "both vote again", both)
+	poll.Until(t, "both vote again", both)
 	if _, err := b.Propose(context.Background(), createStream("s")); err != nil {
 		t.Fatal(err)
 	}
@@ -100,7 +101,7 @@ func TestForcedMajority(t *testing.T) {
 	b.offline(func(s *storage.Store) error { return second(FollowMajority(s, testLogger(b.name))) })
 	b.start(a)
 	b.waitReady()
-	eventually(t, "both vote in the end", both)
+	poll.Until(t, "both vote in the end", both)
 }
 
 // TestForcedWithoutNeed makes a node the only voter while the others go on with a majority: it stops, they go on, and it follows once it is told to.
@@ -110,7 +111,7 @@ func TestForcedWithoutNeed(t *testing.T) {
 	a.waitReady()
 	b, c := newTestNode(t, "n2", nil).start(a), newTestNode(t, "n3", nil).start(a)
 	all := func() bool { return voters(a.State()) == 3 && a.settled(a, b, c) }
-	eventually(t, "all vote", all)
+	poll.Until(t, "all vote", all)
 	before := a.State().Generation
 	if err := c.stop(); err != nil {
 		t.Fatal(err)
@@ -126,7 +127,7 @@ func TestForcedWithoutNeed(t *testing.T) {
 	}
 	c.offline(func(s *storage.Store) error { return second(FollowMajority(s, testLogger(c.name))) })
 	c.start(a)
-	eventually(t, "all vote again", func() bool { return all() && len(c.State().Streams) == 1 })
+	poll.Until(t, "all vote again", func() bool { return all() && len(c.State().Streams) == 1 })
 	if now := a.State().Generation; now != before {
 		t.Errorf("generation %d became %d", before, now)
 	}

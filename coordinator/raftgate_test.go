@@ -9,6 +9,7 @@ import (
 
 	"github.com/millrace/millrace/coordinator/history"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/test/kit/poll"
 )
 
 // openGate passes all of Raft's requests unchanged.
@@ -71,7 +72,7 @@ func TestHistoryThroughSnapshot(t *testing.T) {
 	a.start().waitReady()
 	b := newTestNode(t, "n2", nil).start(a)
 	b.waitReady()
-	eventually(t, "the histories are equal", func() bool { return proto.Equal(a.applied.get(), b.applied.get()) })
+	poll.Until(t, "the histories are equal", func() bool { return proto.Equal(a.applied.get(), b.applied.get()) })
 	if got := b.applied.get(); len(got.Runs) < 2 || !history.Contains(got, before) || b.State().History != nil {
 		t.Errorf("the history %v became %v", before, got)
 	}

@@ -10,6 +10,7 @@ import (
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/storage"
+	"github.com/millrace/millrace/test/kit/poll"
 )
 
 // TestRestoredStarts writes the folders of three nodes and starts them all, none told to join.
@@ -48,11 +49,11 @@ func TestRestoredStarts(t *testing.T) {
 			t.Errorf("node %d is %s, not %s", i, n.ID(), got.Nodes[i])
 		}
 	}
-	eventually(t, "all have the partitions, under their own names", func() bool {
+	poll.Until(t, "all have the partitions, under their own names", func() bool {
 		st := nodes[0].State()
 		return voters(st) == 3 && nodes[0].settled(nodes...) && nodes[0].member(nodes[2]).Name == "z" && len(st.Members) == 3
 	})
-	eventually(t, "ticks go on above the old ones", func() bool { last, _ := nodes[1].ticks.seen(); return last > ids.Tick(old.TickCeiling) })
+	poll.Until(t, "ticks go on above the old ones", func() bool { last, _ := nodes[1].ticks.seen(); return last > ids.Tick(old.TickCeiling) })
 	res, err := nodes[2].Propose(context.Background(), createStream("s"))
 	if err != nil || res.ObjectId <= old.NextObjectId {
 		t.Fatalf("%v, %v", res, err)

@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
+	"github.com/millrace/millrace/test/kit/poll"
 	"github.com/millrace/millrace/test/kit/ports"
 )
 
@@ -30,7 +31,7 @@ func TestSentOnceBack(t *testing.T) {
 	leader := voterOf(t, "A", trans, []raft.Configuration{{Servers: []raft.Server{
 		{ID: "A", Address: inner.LocalAddr()}, {ID: "B", Address: raft.ServerAddress(at), Suffrage: raft.Nonvoter},
 	}}})
-	eventually(t, "it leads", func() bool { return leader.State() == raft.Leader })
+	poll.Until(t, "it leads", func() bool { return leader.State() == raft.Leader })
 	send := func() chan error {
 		sent := make(chan error, 1)
 		go func() {

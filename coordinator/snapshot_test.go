@@ -13,6 +13,7 @@ import (
 
 	"github.com/millrace/millrace/internal/fault"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/test/kit/poll"
 )
 
 // memMeta is a metaStore in memory that can fail.
@@ -129,7 +130,7 @@ func TestLateNodeGetsASnapshot(t *testing.T) {
 		}
 	}
 	missing := late.raftIndex
-	eventually(t, "the log is cut", func() bool {
+	poll.Until(t, "the log is cut", func() bool {
 		_ = leader.raft.Snapshot().Error() // nothing new is an error too
 		first, err := leader.stores.logs.FirstIndex()
 		return err == nil && first > missing+1

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/test/kit/poll"
 )
 
 // TestRaftRestsWithTicks: while nothing happens Raft's heartbeats go out with the ticks, and its own timers wait longer than that; both are as before as soon as
@@ -19,15 +20,15 @@ func TestRaftRestsWithTicks(t *testing.T) {
 	}
 	usual := nodes[0].cfg.Raft.Heartbeat
 	for range 2 {
-		eventually(t, "the cluster rests", func() bool { return own()/10 > nodes[0].cfg.Raft.Rest })
+		poll.Until(t, "the cluster rests", func() bool { return own()/10 > nodes[0].cfg.Raft.Rest })
 		for range 3 {
 			at := time.Now()
 			_, others := leaderOf(t, nodes)
 			for _, n := range others {
-				eventually(t, n.name+" hears of its leader", func() bool { return n.IsLeader() || n.raft.LastContact().After(at) })
+				poll.Until(t, n.name+" hears of its leader", func() bool { return n.IsLeader() || n.raft.LastContact().After(at) })
 			}
 		}
-		eventually(t, "heartbeats are as often as usual", func() bool {
+		poll.Until(t, "heartbeats are as often as usual", func() bool {
 			nodes[0].appends.Add(1)
 			nodes[0].RequestTick()
 			return own() == usual
@@ -54,13 +55,13 @@ func TestTicksFollowReaders(t *testing.T) {
 		}
 	}
 	for _, n := range nodes {
-		eventually(t, "nobody reads", hurries(false))
-		eventually(t, "ticks hurry", func() bool {
+		poll.Until(t, "nobody reads", hurries(false))
+		poll.Until(t, "ticks hurry", func() bool {
 			n.AwaitTicks()
 			return hurries(true)()
 		})
 	}
-	eventually(t, "nobody reads any more", hurries(false))
+	poll.Until(t, "nobody reads any more", hurries(false))
 }
 
 func TestTicksFollowAppends(t *testing.T) {
@@ -70,7 +71,7 @@ func TestTicksFollowAppends(t *testing.T) {
 	n := others[0]
 	// A loaded machine may delay any one of them.
 	for try := 0; ; try++ {
-		eventually(t, "ticks are at their quiet pace", func() bool {
+		poll.Until(t, "ticks are at their quiet pace", func() bool {
 			l := leader.lead.Load()
 			l.mu.Lock()
 			defer l.mu.Unlock()
@@ -80,7 +81,7 @@ func TestTicksFollowAppends(t *testing.T) {
 		began := time.Now()
 		n.appends.Add(1)
 		n.RequestTick()
-		eventually(t, "ticks come", func() bool { _, c := n.ticks.seen(); return c >= before+3 })
+		poll.Until(t, "ticks come", func() bool { _, c := n.ticks.seen(); return c >= before+3 })
 		took := time.Since(began)
 		t.Logf("three ticks after %v", took)
 		if took < leader.cfg.Ticks.Quiet {
@@ -120,7 +121,7 @@ func TestTicksOnDemand(t *testing.T) {
 	}
 	for _, n := range nodes {
 		// A change of the cluster's state lets ticks hurry for a moment, and then nobody has to ask.
-		eventually(t, "ten requests in a row are answered on demand", func() bool {
+		poll.Until(t, "ten requests in a row are answered on demand", func() bool {
 			for range 10 {
 				if !n.Coordinator.ticks.onDemand() || !answered(n) {
 					return false
@@ -128,7 +129,7 @@ func TestTicksOnDemand(t *testing.T) {
 			}
 			return true
 		})
-		eventually(t, "ticks come without being asked for", func() bool {
+		poll.Until(t, "ticks come without being asked for", func() bool {
 			n.AwaitTicks()
 			return !n.Coordinator.ticks.onDemand()
 		})
@@ -139,9 +140,9 @@ func TestTicksOnDemand(t *testing.T) {
 func TestUnseenTicks(t *testing.T) {
 	t.Parallel()
 	for _, n := range startThree(t, nil) {
-		eventually(t, "nothing is appended, and no tick to be waited for", func() bool { return n.AwaitTicks() == 0 })
+		poll.Until(t, "nothing is appended, and no tick to be waited for", func() bool { return n.AwaitTicks() == 0 })
 		var unseen ids.Tick
-		eventually(t, "ticks take their time", func() bool {
+		poll.Until(t, "ticks take their time", func() bool {
 			n.appends.Add(1)
 			n.RequestTick()
 			if n.Coordinator.ticks.lazily(time.Now(), time.Minute) { // not sooner: they hurry once somebody has asked
@@ -149,7 +150,7 @@ func TestUnseenTicks(t *testing.T) {
 			}
 			return unseen != 0
 		})
-		eventually(t, "the next tick comes", func() bool { last, _ := n.LastTick(); return last > unseen })
+		poll.Until(t, "the next tick comes", func() bool { last, _ := n.LastTick(); return last > unseen })
 	}
 }
 
@@ -169,8 +170,8 @@ func TestBurstEndsLazyTick(t *testing.T) {
 		// A loaded machine may delay any one of them.
 		for try := 0; ; try++ {
 			var before, next time.Time
-			eventually(t, "ticks are lazy", func() (lazy bool) { before, lazy = last(); return lazy })
-			eventually(t, "a tick comes", func() bool {
+			poll.Until(t, "ticks are lazy", func() (lazy bool) { before, lazy = last(); return lazy })
+			poll.Until(t, "a tick comes", func() bool {
 				if next, _ = last(); next.Equal(before) {
 					bytes.Add(4 << 20)
 					n.ReportSoon()

@@ -10,6 +10,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/version"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/test/kit/poll"
 )
 
 // pretendRelease makes a node advertise another cluster version, and waits until the observer has seen it.
@@ -19,7 +20,7 @@ func pretendRelease(t *testing.T, n, observer *testNode, format uint32) {
 	g.mu.Lock()
 	g.self.Format, g.self.Build = format, ""
 	g.mu.Unlock()
-	eventually(t, "the advertised version has spread", func() bool {
+	poll.Until(t, "the advertised version has spread", func() bool {
 		g.update()
 		peer, ok := observer.findPeer(n.ID())
 		return ok && peer.Format == format
@@ -69,7 +70,7 @@ func TestClusterVersion(t *testing.T) {
 	}
 
 	pretendRelease(t, other, leader, catalog.CurrentVersion)
-	eventually(t, "the leader has raised the version", func() bool { return catalog.Upgraded(leader.State()) })
+	poll.Until(t, "the leader has raised the version", func() bool { return catalog.Upgraded(leader.State()) })
 	if err := leader.checkFeatures(future); err != nil {
 		t.Errorf("a new feature after the upgrade: %v", err)
 	}

@@ -6,6 +6,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+
+	"github.com/millrace/millrace/test/kit/poll"
 )
 
 // voterOf starts a voter whose log has the first of configurations, all of one term.
@@ -74,7 +76,7 @@ func TestVotesForWhoIsNew(t *testing.T) {
 				log = append(log, conf)
 			}
 			b, all := voterOf(t, "B", trans['B'], log[:c.b]), voterOf(t, "C", trans['C'], log)
-			eventually(t, "there is a leader", func() bool { return all.State() == raft.Leader || b.State() == raft.Leader })
+			poll.Until(t, "there is a leader", func() bool { return all.State() == raft.Leader || b.State() == raft.Leader })
 		})
 	}
 }
@@ -87,10 +89,10 @@ func TestDrainedVotes(t *testing.T) {
 	if err := leader.Drain(context.Background(), others[0].ID()); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "it is drained, and votes", func() bool {
+	poll.Until(t, "it is drained, and votes", func() bool {
 		m := others[1].member(others[0]) // who may lead next has to know it
 		return m.State == drained && m.Voter
 	})
 	leader.kill()
-	eventually(t, "the node that is left leads", others[1].IsLeader)
+	poll.Until(t, "the node that is left leads", others[1].IsLeader)
 }

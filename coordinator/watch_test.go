@@ -8,6 +8,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/test/kit/poll"
 )
 
 // TestLeaderGone kills the leader of nodes whose heartbeat timeout is long: the others find that its address refuses
@@ -25,10 +26,10 @@ func TestLeaderGone(t *testing.T) {
 	for _, n := range []*testNode{a, b, c} {
 		n.waitReady()
 	}
-	eventually(t, "settled", func() bool { return a.settled(a, b, c) && a.member(b).Voter && a.member(c).Voter })
+	poll.Until(t, "settled", func() bool { return a.settled(a, b, c) && a.member(b).Voter && a.member(c).Voter })
 	dead := string(a.ID())
 	a.kill()
-	eventually(t, "another leader, and its partitions", func() bool {
+	poll.Until(t, "another leader, and its partitions", func() bool {
 		if !b.IsLeader() && !c.IsLeader() {
 			return false
 		}

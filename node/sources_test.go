@@ -24,6 +24,7 @@ import (
 	"github.com/millrace/millrace/internal/testsize"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/test/kit/poll"
 )
 
 // counter is an upstream system with two splits, each holding the numbers from 0 to limit. Its connections fail constantly.
@@ -348,7 +349,7 @@ func tellOdd(ctx context.Context, to connect.Intake) error {
 }
 
 func oddRecords(t *testing.T, n *inProcess) {
-	testsize.SlowWithRace(t)
+	testsize.Long(t)
 	for _, c := range []struct {
 		format, columns, options string
 		there, dead              int
@@ -380,11 +381,5 @@ func differs(got []string, want string) string {
 
 func eventually(t *testing.T, check func() string) {
 	t.Helper()
-	why := ""
-	for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(5 * time.Millisecond) {
-		if why = check(); why == "" {
-			return
-		}
-	}
-	t.Fatal(why)
+	poll.Poller{Limit: poll.Timeout, Min: 5 * time.Millisecond, Max: 5 * time.Millisecond}.Require(t, poll.Complaint(check))
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/millrace/millrace/partition/replica"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/storage"
+	"github.com/millrace/millrace/test/kit/poll"
 )
 
 // TestArchive restores a log with a trimmed beginning, producers and transactions, while more comes, and looks whether all is as it was when the tick closed.
@@ -39,7 +40,7 @@ func TestArchive(t *testing.T) {
 	c.mustRecords(0, 3, recordbatch.Marker(1, 0, false, 1, 5000))
 	last := send(22, "v21")
 	tick := last.Tick
-	eventually(t, "the tick is closed", func() bool {
+	poll.Until(t, "the tick is closed", func() bool {
 		ok, err := archive.Closed(tick)
 		if err != nil {
 			t.Fatal(err)
@@ -70,7 +71,7 @@ func TestArchive(t *testing.T) {
 	restored.tick = tick + 1
 	restored.startAll()
 	m := restored.nodes["n1"]
-	eventually(t, "open", func() bool { _, err := m.append(1, 1, batchtest.Native(0, 0, "new"), 0); return err == nil })
+	poll.Until(t, "open", func() bool { _, err := m.append(1, 1, batchtest.Native(0, 0, "new"), 0); return err == nil })
 	got, err := m.readAll(0, 2, 0)
 	if err != nil || len(got) != 17 || got[0].offset != 5 || got[16].value != "v21" || got[16].tick != tick {
 		t.Fatalf("%v, %v", got, err)
@@ -108,7 +109,7 @@ func TestArchiveDuringTrim(t *testing.T) {
 		return c.must(0, 1, batchtest.Native(0, 0, "kept"))
 	}
 	var garbage []byte
-	eventually(t, "a sweep has stored its record", func() bool {
+	poll.Until(t, "a sweep has stored its record", func() bool {
 		appendAndTrim()
 		value, closer, err := n.host.store.Get(logformat.GarbageKey(0))
 		if err == nil {
@@ -120,7 +121,7 @@ func TestArchiveDuringTrim(t *testing.T) {
 	archive := takeArchive(t, n)
 	defer archive.Close()
 	tick := appendAndTrim().Tick
-	eventually(t, "the tick is closed", func() bool { ok, _ := archive.Closed(tick); return ok })
+	poll.Until(t, "the tick is closed", func() bool { ok, _ := archive.Closed(tick); return ok })
 	if err := archive.Cut(tick); err != nil {
 		t.Fatal(err)
 	}
@@ -164,9 +165,9 @@ func TestArchiveOfCopiedLog(t *testing.T) {
 	if _, err := source.TrimTo(t.Context(), 0, 1, 6); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the index is trimmed", func() bool { return !stores(source.store, logformat.IndexKey(0, 6)) })
+	poll.Until(t, "the index is trimmed", func() bool { return !stores(source.store, logformat.IndexKey(0, 6)) })
 	c.reassign(0, func(cfg *internalv1.PartitionConfig) { cfg.Replicas = []string{"n1", "n2"} })
-	eventually(t, "n2 is in sync", func() bool { return len(c.config(0).InSync) == 2 })
+	poll.Until(t, "n2 is in sync", func() bool { return len(c.config(0).InSync) == 2 })
 	c.reassign(0, func(cfg *internalv1.PartitionConfig) { cfg.Primary = "n2" })
 	c.must(0, 1, batchtest.Native(0, 0, "v10"))
 	copied := c.nodes["n2"]
@@ -184,7 +185,7 @@ func TestArchiveOfCopiedLog(t *testing.T) {
 	archive := takeArchive(t, copied)
 	defer archive.Close()
 	tick := c.must(0, 1, batchtest.Native(0, 0, "v11")).Tick
-	eventually(t, "the tick is closed", func() bool { ok, _ := archive.Closed(tick); return ok })
+	poll.Until(t, "the tick is closed", func() bool { ok, _ := archive.Closed(tick); return ok })
 	if err := archive.Cut(tick); err != nil {
 		t.Fatal(err)
 	}
@@ -210,7 +211,7 @@ func TestArchiveMoves(t *testing.T) {
 	archive := takeArchive(t, c.primary(0))
 	defer archive.Close()
 	c.reassign(0, func(cfg *internalv1.PartitionConfig) { cfg.Primary = "n2" })
-	eventually(t, "it has moved", func() bool {
+	poll.Until(t, "it has moved", func() bool {
 		_, err := archive.Closed(res.Tick)
 		return fault.KindOf(err) == fault.NotPrimary
 	})
@@ -219,7 +220,7 @@ func TestArchiveMoves(t *testing.T) {
 func takeArchive(t *testing.T, n *node) *Archive {
 	t.Helper()
 	var archive *Archive
-	eventually(t, "an archive", func() bool {
+	poll.Until(t, "an archive", func() bool {
 		var err error
 		archive, err = n.host.NewArchive()
 		return err == nil

@@ -17,6 +17,7 @@ import (
 	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/partition/replica"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/test/kit/poll"
 )
 
 var (
@@ -157,7 +158,7 @@ func TestChaos(t *testing.T) {
 	c.recoverAll()
 	for p := range ids.PartitionID(2) {
 		c.must(p, 3, batchtest.Native(0, 0, "end"))
-		eventually(t, "all in sync", func() bool { return len(c.config(p).InSync) == 3 })
+		poll.Until(t, "all in sync", func() bool { return len(c.config(p).InSync) == 3 })
 	}
 	close(stop)
 	wg.Wait()
@@ -262,7 +263,7 @@ func (c *cluster) verify(producers []*chaosProducer, ticks *closedTicks) {
 			}
 		}
 		for _, id := range c.order {
-			eventually(t, "members agree", func() bool {
+			poll.Until(t, "members agree", func() bool {
 				got, err := c.nodes[id].readAll(p.partition, p.stream, 0)
 				return err == nil && slices.Equal(got, recs)
 			})

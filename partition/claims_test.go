@@ -8,6 +8,7 @@ import (
 	"github.com/millrace/millrace/partition/internal/batchtest"
 	"github.com/millrace/millrace/partition/replica"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/test/kit/poll"
 )
 
 // TestClaims: who relies on a fact and who breaks it disturb each other until one has ended, also over a failover, and nobody else does.
@@ -17,7 +18,7 @@ func TestClaims(t *testing.T) {
 	since := c.must(0, 1, batchtest.Native(0, 0, "a")).Tick
 	closed := func(tick ids.Tick) {
 		t.Helper()
-		eventually(t, "a tick closes", func() bool { now, ok := c.primary(0).host.Closed(0); return ok && now >= tick })
+		poll.Until(t, "a tick closes", func() bool { now, ok := c.primary(0).host.Closed(0); return ok && now >= tick })
 	}
 	closed(since)
 	claim := func(id uint64, claims replica.Claims) (replica.AppendResult, error) {
@@ -98,7 +99,7 @@ func TestManyClaims(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, 1, patient).startAll()
 	since := c.must(0, 1, batchtest.Native(0, 0, "a")).Tick
-	eventually(t, "a tick closes", func() bool { now, ok := c.primary(0).host.Closed(0); return ok && now >= since })
+	poll.Until(t, "a tick closes", func() bool { now, ok := c.primary(0).host.Closed(0); return ok && now >= since })
 	claim := func(id uint64, claims replica.Claims) error {
 		claims.Since = since
 		_, err := c.primary(0).request(AppendRequest{Stream: 3, Batch: batchtest.Native(0, 0, "-"), Transaction: id, Claims: &claims})
@@ -130,7 +131,7 @@ func TestSharedRows(t *testing.T) {
 	c := newCluster(t, 1, 1, patient).startAll()
 	since := c.must(0, 2, batchtest.Native(0, 0, "a")).Tick
 	n := c.primary(0)
-	eventually(t, "a tick closes", func() bool { now, ok := n.host.Closed(0); return ok && now >= since })
+	poll.Until(t, "a tick closes", func() bool { now, ok := n.host.Closed(0); return ok && now >= since })
 	row := []uint64{5}
 	share := func(id uint64) (replica.AppendResult, error) {
 		return n.request(AppendRequest{Stream: 2, Batch: batchtest.Native(0, 0, "a"), Transaction: id, Prepares: true, Claims: &replica.Claims{Since: since, Relies: row}})

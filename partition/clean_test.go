@@ -14,6 +14,7 @@ import (
 	"github.com/millrace/millrace/partition/logformat"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/test/kit/poll"
 )
 
 // keyed makes a compressed batch of "key=value" records; "key" alone is a deletion.
@@ -108,7 +109,7 @@ func TestCompactedTopic(t *testing.T) {
 		t.Helper()
 		for _, id := range c.config(0).InSync {
 			n := c.nodes[ids.NodeID(id)]
-			eventually(t, fmt.Sprintf("%s: %s has %s", what, id, want), func() bool { return n.keyedRecords(t, 1) == want })
+			poll.Until(t, fmt.Sprintf("%s: %s has %s", what, id, want), func() bool { return n.keyedRecords(t, 1) == want })
 		}
 	}
 	everywhere("nothing is taken out while a view reads it", whole)
@@ -121,7 +122,7 @@ func TestCompactedTopic(t *testing.T) {
 	done := "2:a=2 |||5!|6:c=1 ||10:d=3 |11:e=1 |12!|13:f=1 |"
 	everywhere("the transaction has ended", done)
 	c.reassign(0, func(cfg *internalv1.PartitionConfig) { cfg.Replicas = append(cfg.Replicas, "n4") })
-	eventually(t, "a copy is in sync", func() bool { return slices.Contains(c.config(0).InSync, "n4") })
+	poll.Until(t, "a copy is in sync", func() bool { return slices.Contains(c.config(0).InSync, "n4") })
 	for _, id := range c.order {
 		c.stop(id)
 	}

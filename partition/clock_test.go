@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/partition/internal/batchtest"
 	"github.com/millrace/millrace/partition/logformat"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/test/kit/poll"
 )
 
 // TestTimeWithoutTicks has a clock that is a year off, and then no tick for a while: the time goes on all the same.
@@ -76,7 +77,7 @@ func TestClockSteps(t *testing.T) {
 	add() // the producer is still known
 	// What is old by both clocks goes.
 	c.setStreams(&millracev1.Stream{Id: 1, RetentionUs: 1})
-	eventually(t, "removed", func() bool {
+	poll.Until(t, "removed", func() bool {
 		end, err := h.End(0, 1)
 		return err == nil && uint64(end.Start) == seq
 	})

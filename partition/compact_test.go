@@ -17,6 +17,7 @@ import (
 	"github.com/millrace/millrace/internal/testsize"
 	"github.com/millrace/millrace/partition/internal/batchtest"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/test/kit/poll"
 )
 
 var tableLog = &millracev1.Stream{
@@ -49,7 +50,7 @@ func tableOf(t *testing.T, rs []readRecord) map[string]string {
 // and compares what the log says of the rows with what was acknowledged: with the fronts of logs removed, and with all of
 // the log, where a copy that came too late would bring an old row back.
 func TestCompaction(t *testing.T) {
-	testsize.SlowWithRace(t)
+	testsize.Long(t)
 	t.Parallel()
 	for _, keep := range []bool{false, true} {
 		t.Run(fmt.Sprintf("keep=%v", keep), func(t *testing.T) { testCompaction(t, keep) })
@@ -109,14 +110,14 @@ func testCompaction(t *testing.T, keep bool) {
 		})
 	}
 	copied := func() uint64 { return c.primary(0).host.Load().CopiedRecords }
-	eventually(t, "rows are copied", func() bool { return copied() > 20 })
+	poll.Until(t, "rows are copied", func() bool { return copied() > 20 })
 	c.crash(c.primary(0).id, 50, randSource{3})
-	eventually(t, "another primary", func() bool { return c.failover(0) == nil })
-	eventually(t, "it compacts too", func() bool { // with all of the log kept it may find everything copied
+	poll.Until(t, "another primary", func() bool { return c.failover(0) == nil })
+	poll.Until(t, "it compacts too", func() bool { // with all of the log kept it may find everything copied
 		return copied() > 50 || keep && c.primary(0).host.Load().Compactions > 0
 	})
 	if !keep {
-		eventually(t, "fronts are removed", func() bool { return c.primary(0).host.Load().CompactedBytes > 200<<10 })
+		poll.Until(t, "fronts are removed", func() bool { return c.primary(0).host.Load().CompactedBytes > 200<<10 })
 	}
 	stop.Store(true)
 	wg.Wait()
@@ -145,7 +146,7 @@ func testCompaction(t *testing.T, keep bool) {
 		}
 	}
 	if !keep {
-		eventually(t, "the log is short", func() bool {
+		poll.Until(t, "the log is short", func() bool {
 			end, err := n.host.End(0, 1)
 			return err == nil && end.Bytes < 150<<10
 		})
@@ -177,7 +178,7 @@ func TestCompactionLeavesRows(t *testing.T) {
 	for i := 50; i < 190; i++ {
 		put(fmt.Sprintf(`{"k":"%d","_deleted":true}`, i))
 	}
-	eventually(t, "deletions are gone", func() bool {
+	poll.Until(t, "deletions are gone", func() bool {
 		put(`{"k":"199","v":"again"}`)
 		return n.host.Load().CompactedBytes > 5<<10
 	})
@@ -203,7 +204,7 @@ func TestCompactionOpensEnvelopes(t *testing.T) {
 	}
 	c.mustRecords(0, 1, body)
 	n, seq := c.primary(0), uint64(0)
-	eventually(t, "the first record is removed", func() bool {
+	poll.Until(t, "the first record is removed", func() bool {
 		seq++
 		c.must(0, 1, batchtest.Native(1, seq, `{"k":"hot","v":"`+strings.Repeat("x", 200)+`"}`))
 		end, err := n.host.End(0, 1)

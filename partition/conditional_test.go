@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/partition/replica"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record/formats"
+	"github.com/millrace/millrace/test/kit/poll"
 )
 
 func changed(err error) bool {
@@ -32,18 +33,18 @@ func TestConditionalAppend(t *testing.T) {
 	if _, err := n.request(AppendRequest{Stream: 1, Batch: batchtest.Native(0, 0, "c"), UnchangedSince: 1}); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the tick closes", func() bool { closed, ok := n.host.Closed(0); return ok && closed >= first.Tick })
+	poll.Until(t, "the tick closes", func() bool { closed, ok := n.host.Closed(0); return ok && closed >= first.Tick })
 	if _, err := n.request(AppendRequest{Stream: 2, Batch: batchtest.Native(0, 0, "d"), UnchangedSince: first.Tick}); err != nil {
 		t.Fatal(err)
 	}
 	// A repeat of a conditional batch gets the first answer although the log has changed since.
-	eventually(t, "the tick closes", func() bool { closed, ok := n.host.Closed(0); return ok && closed > first.Tick })
+	poll.Until(t, "the tick closes", func() bool { closed, ok := n.host.Closed(0); return ok && closed > first.Tick })
 	closed, _ := n.host.Closed(0)
 	end, err := n.host.End(0, 2)
 	if err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "all is closed", func() bool { closed, _ = n.host.Closed(0); return closed >= end.LastTick })
+	poll.Until(t, "all is closed", func() bool { closed, _ = n.host.Closed(0); return closed >= end.LastTick })
 	res, err := n.request(AppendRequest{Stream: 2, Batch: batchtest.Native(9, 1, "e"), UnchangedSince: closed})
 	if err != nil {
 		t.Fatal(err)

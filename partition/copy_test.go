@@ -10,6 +10,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/partition/internal/batchtest"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/test/kit/poll"
 )
 
 // TestCopiesThroughBrokenStreams copies many partitions from disk to an empty node while the streams to it break again
@@ -40,7 +41,7 @@ func TestCopiesThroughBrokenStreams(t *testing.T) {
 		c.isolate("n2", true)
 	}
 	c.isolate("n2", false)
-	eventually(t, "all copies in sync", func() bool {
+	poll.Until(t, "all copies in sync", func() bool {
 		for p := range ids.PartitionID(partitions) {
 			if !slices.Contains(c.config(p).InSync, "n2") {
 				return false

@@ -18,6 +18,7 @@ import (
 	"github.com/millrace/millrace/partition/logformat"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/storage"
+	"github.com/millrace/millrace/test/kit/poll"
 )
 
 // TestRandomDamage damages three replicas that have sealed differently. A model knows which batches still have a good copy. Those must be
@@ -98,7 +99,7 @@ func (r *damageRun) spoil(n *node) {
 		to = min(from+2+2*ids.Offset(r.rng.IntN(5)), end)
 		sealed, fileLost := r.rng.IntN(2) == 0, r.rng.IntN(3) == 0
 		if sealed {
-			eventually(r.t, "sealing", func() bool { return seal(n.host, from, to, math.MaxInt) == nil })
+			poll.Until(r.t, "sealing", func() bool { return seal(n.host, from, to, math.MaxInt) == nil })
 		}
 		if sealed && fileLost {
 			muts = append(muts, r.spoiled(n, storage.ColumnFileKey(0, 1, to), storage.LogKey(0, 1, 0), true))

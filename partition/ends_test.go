@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/partition/replica"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/test/kit/poll"
 )
 
 // TestEndsOfProducers: a producer's transaction ends in two logs at the tick that its partition was prepared for, also over a failover; and in a table nobody else's is
@@ -42,7 +43,7 @@ func TestEndsOfProducers(t *testing.T) {
 		res, err := c.primary(0).request(AppendRequest{Stream: ends, Batch: batchtest.Native(0, 0, "-"), Transaction: 20, Prepares: true, Ends: []ids.StreamID{stream, table}})
 		prepared <- outcomeOf{res, err}
 	}()
-	eventually(t, "another transaction gives way", func() bool {
+	poll.Until(t, "another transaction gives way", func() bool {
 		err := change(13)
 		if err == nil { // it came first
 			err = end(TransactionEnd{ID: 13})
@@ -70,7 +71,7 @@ func TestEndsOfProducers(t *testing.T) {
 	}); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the new primary takes appends", func() bool {
+	poll.Until(t, "the new primary takes appends", func() bool {
 		_, err := c.primary(0).request(AppendRequest{Stream: stream, Batch: batchtest.Native(0, 0, "c")})
 		return err == nil
 	})

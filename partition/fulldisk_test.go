@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/partition/internal/batchtest"
 	"github.com/millrace/millrace/storage"
+	"github.com/millrace/millrace/test/kit/poll"
 )
 
 // tightFS has as much room as a test says.
@@ -70,7 +71,7 @@ func TestFullDisks(t *testing.T) {
 					}
 				})
 			}
-			eventually(t, "appends", func() bool { return acked.Load() > 50 })
+			poll.Until(t, "appends", func() bool { return acked.Load() > 50 })
 			for id, bytes := range tc.left {
 				free[id].Store(bytes)
 			}
@@ -79,9 +80,9 @@ func TestFullDisks(t *testing.T) {
 				t.Fatal("no append was refused for want of room")
 			}
 			now := ids.Tick(time.Now().UnixMicro())
-			eventually(t, "a tick that closes", func() bool { k, ok := n.host.Closed(0); return ok && k >= now })
-			eventually(t, "that people can hear of it", func() bool { _, err := n.append(0, 2, batchtest.Native(0, 0, "a disk is full"), 0); return err == nil })
-			eventually(t, "that transactions end", func() bool {
+			poll.Until(t, "a tick that closes", func() bool { k, ok := n.host.Closed(0); return ok && k >= now })
+			poll.Until(t, "that people can hear of it", func() bool { _, err := n.append(0, 2, batchtest.Native(0, 0, "a disk is full"), 0); return err == nil })
+			poll.Until(t, "that transactions end", func() bool {
 				_, err := n.request(AppendRequest{Partition: 0, Stream: 3, Batch: batchtest.Native(0, 0, "committed"), Urgent: true})
 				return err == nil
 			})

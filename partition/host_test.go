@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/partition/internal/batchtest"
 	"github.com/millrace/millrace/partition/logformat"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/test/kit/poll"
 )
 
 func TestMain(m *testing.M) { leaks.Main(m) }
@@ -59,7 +60,7 @@ func TestAppendAndRead(t *testing.T) {
 			c.start("n1")
 			n = c.nodes["n1"]
 		}
-		eventually(t, "open", func() bool { _, err := n.append(1, 1, batchtest.Native(0, 0, "x"), 0); return err == nil })
+		poll.Until(t, "open", func() bool { _, err := n.append(1, 1, batchtest.Native(0, 0, "x"), 0); return err == nil })
 		res, err := n.append(1, 2, batchtest.Native(7, 48, "a47", "b47"), 0)
 		if err != nil || !res.Duplicate || res.BaseOffset != 94 {
 			t.Fatalf("repeat: %+v, %v", res, err)
@@ -92,7 +93,7 @@ func TestReplication(t *testing.T) {
 			t.Fatalf("%d: %v %v", p, want, err)
 		}
 		for _, id := range c.order {
-			eventually(t, "followers have it", func() bool {
+			poll.Until(t, "followers have it", func() bool {
 				got, err := c.nodes[id].readAll(p, 1, 0)
 				return err == nil && slices.Equal(got, want)
 			})
@@ -122,8 +123,8 @@ func TestFailover(t *testing.T) {
 		t.Fatalf("%v", values(want))
 	}
 	c.start("n1") // comes back as a learner and is added
-	eventually(t, "n1 in sync", func() bool { return slices.Contains(c.config(0).InSync, "n1") })
-	eventually(t, "n1 reads", func() bool {
+	poll.Until(t, "n1 in sync", func() bool { return slices.Contains(c.config(0).InSync, "n1") })
+	poll.Until(t, "n1 reads", func() bool {
 		got, err := c.nodes["n1"].readAll(0, 1, 0)
 		return err == nil && slices.Equal(got, want)
 	})
@@ -146,7 +147,7 @@ func TestUnresponsiveIsRemoved(t *testing.T) {
 	c.isolate("n3", false)
 	c.isolate("n2", false)
 	c.must(0, 1, batchtest.Native(0, 0, "d"))
-	eventually(t, "n2 in sync", func() bool { return slices.Contains(c.config(0).InSync, "n2") })
+	poll.Until(t, "n2 in sync", func() bool { return slices.Contains(c.config(0).InSync, "n2") })
 }
 
 // TestTwoOfThreeLost: the primary and another in-sync member are lost at once. The third one can't commit without that member, nor have it taken out as long as it would be alone. A new
@@ -156,7 +157,7 @@ func TestTwoOfThreeLost(t *testing.T) {
 	c := newCluster(t, 4, 1, nil).startAll()
 	// On a busy machine, an append may time out and be repeated, or be acknowledged without n3.
 	c.must(0, 1, batchtest.Native(5, 1, "a"))
-	eventually(t, "the first record on n3", func() bool {
+	poll.Until(t, "the first record on n3", func() bool {
 		all, err := c.nodes["n3"].readAll(0, 1, 0)
 		return err == nil && len(all) == 1
 	})
@@ -173,7 +174,7 @@ func TestTwoOfThreeLost(t *testing.T) {
 		t.Errorf("in sync are %v", in)
 	}
 	for _, id := range []ids.NodeID{"n3", "n4"} {
-		eventually(t, "both records on "+string(id), func() bool {
+		poll.Until(t, "both records on "+string(id), func() bool {
 			all, err := c.nodes[id].readAll(0, 1, 0)
 			return err == nil && slices.Equal(values(all), []string{"a", "b"})
 		})
@@ -201,7 +202,7 @@ func TestHandover(t *testing.T) {
 	}()
 	for _, to := range []string{"n2", "n3", "n1"} {
 		begin := time.Now()
-		eventually(t, "handed over", func() bool {
+		poll.Until(t, "handed over", func() bool {
 			// On a busy machine the successor may leave the in-sync set, which cancels the handover.
 			cfg := c.config(0)
 			if cfg.Primary != to && cfg.HandoverTo == "" && slices.Contains(cfg.InSync, to) {
@@ -231,9 +232,9 @@ func TestClosedTicks(t *testing.T) {
 	last := c.must(0, 1, batchtest.Native(0, 0, "a"))
 	last = c.must(0, 2, batchtest.Native(0, 0, "b"))
 	n := c.nodes["n1"]
-	eventually(t, "closed", func() bool { k, ok := n.host.Closed(0); return ok && k >= last.Tick })
+	poll.Until(t, "closed", func() bool { k, ok := n.host.Closed(0); return ok && k >= last.Tick })
 	seen := map[ids.StreamID]ids.Tick{}
-	eventually(t, "told", func() bool {
+	poll.Until(t, "told", func() bool {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		for _, cl := range n.closings {

@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/partition/replica"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/test/kit/poll"
 )
 
 // indexEntries counts the index entries of partition 0 on a node.
@@ -32,7 +33,7 @@ func (n *node) indexEntries(t *testing.T) (count int) {
 // TestIndexBesideSmallTable checks that one old batch does not keep the index entries of later, removed batches: on the replicas,
 // on a learner that was away meanwhile, and in a backup.
 func TestIndexBesideSmallTable(t *testing.T) {
-	testsize.SlowWithRace(t)
+	testsize.Long(t)
 	t.Parallel()
 	const batches, few = 300, 20
 	c := newCluster(t, 3, 1, func(cfg *Config) { patient(cfg); cfg.RetentionInterval = 10 * time.Millisecond }).startAll()
@@ -61,16 +62,16 @@ func TestIndexBesideSmallTable(t *testing.T) {
 
 	c.upgrade()
 	for _, id := range []ids.NodeID{"n1", "n2"} {
-		eventually(t, "a swept index on "+string(id), func() bool { return c.nodes[id].indexEntries(t) < few })
+		poll.Until(t, "a swept index on "+string(id), func() bool { return c.nodes[id].indexEntries(t) < few })
 	}
 	c.start("n3")
-	eventually(t, "n3 is in sync", func() bool { return slices.Contains(c.config(0).InSync, "n3") })
+	poll.Until(t, "n3 is in sync", func() bool { return slices.Contains(c.config(0).InSync, "n3") })
 	if got := c.nodes["n3"].indexEntries(t); got >= few {
 		t.Errorf("the learner has %d index entries", got)
 	}
 	check := func(n *node) {
 		t.Helper()
-		eventually(t, "a duplicate is recognized", func() bool {
+		poll.Until(t, "a duplicate is recognized", func() bool {
 			res, err := n.append(0, 2, batchtest.Native(7, batches-1, "again"), 0)
 			return err == nil && res.Duplicate && res.BaseOffset == batches-2
 		})
@@ -89,7 +90,7 @@ func TestIndexBesideSmallTable(t *testing.T) {
 	c.mu.Lock()
 	tick := c.tick + 1
 	c.mu.Unlock()
-	eventually(t, "the tick is closed", func() bool { ok, _ := archive.Closed(tick); return ok })
+	poll.Until(t, "the tick is closed", func() bool { ok, _ := archive.Closed(tick); return ok })
 	if err := archive.Cut(tick); err != nil {
 		t.Fatal(err)
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/millrace/millrace/partition/internal/batchtest"
 	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/record/formats"
+	"github.com/millrace/millrace/test/kit/poll"
 )
 
 // TestCommittedReads: the records of transactions as SQL has them, and in the order of their offsets.
@@ -136,7 +137,7 @@ func TestCompactionOfTransactions(t *testing.T) {
 	opened, _ := c.nodes["n1"].host.End(0, 1)
 	want["plain"], want["first"] = "1"+filler, "0"+filler
 	n := c.nodes["n1"]
-	eventually(t, "the front is removed", func() bool {
+	poll.Until(t, "the front is removed", func() bool {
 		c.must(0, 1, batchtest.Native(0, 0, row("hot", 3)))
 		end, err := n.host.End(0, 1)
 		return err == nil && end.Start > 0
@@ -178,7 +179,7 @@ func TestCompactionSkipsUncommittedRows(t *testing.T) {
 	c.mustRecords(0, 1, batchtest.Kafka(7, 0, 0, batchtest.Transactional, `{"k":"committed","v":"new"}`))
 	c.mustRecords(0, 1, batchtest.Kafka(8, 0, 0, batchtest.Transactional, `{"k":"aborted","v":"new"}`))
 	writeUntil := func(what string, cond func() bool) {
-		eventually(t, what, func() bool {
+		poll.Until(t, what, func() bool {
 			c.must(0, 1, batchtest.Native(0, 0, `{"k":"hot","v":"`+strings.Repeat("x", 200)+`"}`))
 			return cond()
 		})
@@ -188,7 +189,7 @@ func TestCompactionSkipsUncommittedRows(t *testing.T) {
 	c.mustRecords(0, 1, recordbatch.Marker(8, 0, false, 1, 5))
 	check := func() {
 		var consumed []readRecord
-		eventually(t, "the log is read before its start moves", func() bool {
+		poll.Until(t, "the log is read before its start moves", func() bool {
 			end, _ := n.host.End(0, 1)
 			consumed = nil
 			cursor := cursorWith(logformat.InOffsetOrder, 1, end.Start)

@@ -11,6 +11,7 @@ import (
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/storage"
+	"github.com/millrace/millrace/test/kit/poll"
 )
 
 func TestFollowerStoresOnlyKnownStreams(t *testing.T) {
@@ -38,13 +39,13 @@ func TestFollowerStoresOnlyKnownStreams(t *testing.T) {
 		late.up = true
 	})
 	c.nodes["n1"].host.Append(AppendRequest{Stream: 5000, Batch: batchtest.Native(0, 0, "new")}, func(replica.AppendResult, error) {})
-	eventually(t, "the other follower has the batch", func() bool { return stores(c.nodes["n2"].store, key) })
+	poll.Until(t, "the other follower has the batch", func() bool { return stores(c.nodes["n2"].store, key) })
 	conflict.Store(true)
 	late.mu(func() { late.host.Configure(c.state) })
-	eventually(t, "the follower refuses the primary", func() bool { return refused.Load() > 1 })
+	poll.Until(t, "the follower refuses the primary", func() bool { return refused.Load() > 1 })
 	if stores(late.store, key) {
 		t.Fatal("the follower has stored records for an ID that it knows from another history")
 	}
 	conflict.Store(false)
-	eventually(t, "the follower has the batch", func() bool { return stores(late.store, key) })
+	poll.Until(t, "the follower has the batch", func() bool { return stores(late.store, key) })
 }

@@ -22,12 +22,13 @@ import (
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/storage"
+	"github.com/millrace/millrace/test/kit/poll"
 )
 
 // reassign changes a partition's replicas and in-sync set.
 func (c *cluster) reassign(p ids.PartitionID, fn func(*internalv1.PartitionConfig)) {
 	c.t.Helper()
-	eventually(c.t, "the configuration is changed", func() bool { // a primary may change it at the same time
+	poll.Until(c.t, "the configuration is changed", func() bool { // a primary may change it at the same time
 		err := c.change(p, ids.Epoch(c.config(p).Epoch), func(cfg *internalv1.PartitionConfig) error { fn(cfg); return nil })
 		if err != nil && fault.KindOf(err) != fault.Stale {
 			c.t.Fatal(err)
@@ -72,7 +73,7 @@ func TestGrowFromOne(t *testing.T) {
 		t.Fatal(len(want), err)
 	}
 	for _, id := range c.order {
-		eventually(t, "copied", func() bool {
+		poll.Until(t, "copied", func() bool {
 			got, err := c.nodes[id].readAll(0, 1, 0)
 			return err == nil && slices.Equal(got, want)
 		})
@@ -119,7 +120,7 @@ func TestRetention(t *testing.T) {
 		}
 	}
 	for _, id := range []ids.NodeID{"n1", "n2"} {
-		eventually(t, "trimmed", starts(id, 120, 200)) // 1: held back by the view; 2: nothing is left
+		poll.Until(t, "trimmed", starts(id, 120, 200)) // 1: held back by the view; 2: nothing is left
 	}
 	recs, err := c.nodes["n2"].readAll(0, 1, 5)
 	if err != nil || len(recs) != 80 || recs[0].offset != 120 || !strings.HasPrefix(recs[0].value, "120") {
@@ -131,7 +132,7 @@ func TestRetention(t *testing.T) {
 	// A restart finds the same, with the ends of emptied logs.
 	c.crash("n2", 0, randSource{5})
 	c.start("n2")
-	eventually(t, "n2 is back", starts("n2", 120, 200))
+	poll.Until(t, "n2 is back", starts("n2", 120, 200))
 	// Another version, which doesn't know since when logs start there, leaves no note of it.
 	h := c.nodes["n2"].host
 	h.slot(0).Update(func(r *replica.Replica) { r.Retention().NoteSince(1, 0) })
@@ -144,8 +145,8 @@ func TestRetention(t *testing.T) {
 	}
 	// A new copy begins where the log does.
 	c.reassign(0, func(cfg *internalv1.PartitionConfig) { cfg.Replicas = append(cfg.Replicas, "n3") })
-	eventually(t, "n3 in sync", func() bool { return slices.Contains(c.config(0).InSync, "n3") })
-	eventually(t, "n3 agrees", starts("n3", 120, 200))
+	poll.Until(t, "n3 in sync", func() bool { return slices.Contains(c.config(0).InSync, "n3") })
+	poll.Until(t, "n3 agrees", starts("n3", 120, 200))
 	c.reassign(0, func(cfg *internalv1.PartitionConfig) {
 		cfg.Primary, cfg.InSync, cfg.Replicas = "n3", []string{"n3"}, []string{"n3"}
 	})
@@ -157,7 +158,7 @@ func TestRetention(t *testing.T) {
 	}
 	// The others have deleted theirs.
 	for _, id := range []ids.NodeID{"n1", "n2"} {
-		eventually(t, "removed from disk", func() bool { return c.nodes[id].keys(0) == 0 })
+		poll.Until(t, "removed from disk", func() bool { return c.nodes[id].keys(0) == 0 })
 		if _, err := c.nodes[id].host.End(0, 1); fault.KindOf(err) != fault.NotPrimary {
 			t.Fatal(err)
 		}
@@ -205,7 +206,7 @@ func TestDroppedStream(t *testing.T) {
 	it.Close()
 	c.crash("n1", 0, randSource{1})
 	c.start("n1")
-	eventually(t, "read", func() bool {
+	poll.Until(t, "read", func() bool {
 		got, err := c.nodes["n1"].readAll(0, 2, 0)
 		return err == nil && slices.Equal(values(got), []string{"b", "d"})
 	})
@@ -295,7 +296,7 @@ func corruption(t *testing.T, damage func(*testing.T, *node, []byte)) {
 		c.must(0, 1, batchtest.Native(0, 0, fmt.Sprint("value ", i)))
 	}
 	n := c.nodes["n2"]
-	eventually(t, "n2 has it", func() bool { got, err := n.readAll(0, 1, 0); return err == nil && len(got) == 20 })
+	poll.Until(t, "n2 has it", func() bool { got, err := n.readAll(0, 1, 0); return err == nil && len(got) == 20 })
 	damage(t, n, storage.LogKey(0, 1, 7))
 	if got, err := n.readAll(0, 1, 0); err != nil || len(got) != 20 || got[7].value != "value 7" {
 		t.Fatalf("read %v, %v", got, err)
@@ -423,7 +424,7 @@ func TestEstablished(t *testing.T) {
 	}
 	n := c.primary(0)
 	c.start(n.id)
-	eventually(t, "it leads", func() bool {
+	poll.Until(t, "it leads", func() bool {
 		e, err := n.host.End(0, 1)
 		if err == nil && e.Established {
 			t.Fatalf("settled without the others: %+v", e)
@@ -435,7 +436,7 @@ func TestEstablished(t *testing.T) {
 			c.start(id)
 		}
 	}
-	eventually(t, "it is settled", func() bool {
+	poll.Until(t, "it is settled", func() bool {
 		e, err := n.host.End(0, 1)
 		if err == nil && e.Established && e.End != 20 {
 			t.Fatalf("settled at %+v", e)
@@ -461,15 +462,15 @@ func TestDiskThatForgets(t *testing.T) {
 	if other == first {
 		other = c.nodes["n2"]
 	}
-	eventually(t, "the follower is in sync and knows that all is committed", func() bool { // a busy machine takes it out for a while
+	poll.Until(t, "the follower is in sync and knows that all is committed", func() bool { // a busy machine takes it out for a while
 		got, err := other.readAll(0, 1, 0)
 		return err == nil && len(got) == 40 && slices.Contains(c.config(0).InSync, string(other.id))
 	})
 	c.crash(first.id, 0, randSource{1})
 	first.fs = earlier
 	c.start(first.id)
-	eventually(t, "the follower takes over", func() bool { return c.primary(0) == other })
-	eventually(t, "the other is whole again", func() bool {
+	poll.Until(t, "the follower takes over", func() bool { return c.primary(0) == other })
+	poll.Until(t, "the other is whole again", func() bool {
 		got, err := first.readAll(0, 1, 0)
 		return err == nil && len(got) == 40 && slices.Contains(c.config(0).InSync, string(first.id))
 	})
@@ -489,14 +490,14 @@ func TestHeldReplica(t *testing.T) {
 				s := other.host.Status()
 				return len(s) == 1 && s[0].Held && s[0].Err != nil && s[0].Last == 40
 			}
-			eventually(t, "the other replica is held", held)
+			poll.Until(t, "the other replica is held", held)
 			c.crash(other.id, 0, randSource{1})
 			c.start(other.id)
-			eventually(t, "it is held after a restart", held)
+			poll.Until(t, "it is held after a restart", held)
 			c.reassign(0, func(cfg *internalv1.PartitionConfig) {
 				cfg.Replicas = []string{string(first.id)}
 			})
-			eventually(t, "it is held though it was moved", held)
+			poll.Until(t, "it is held though it was moved", held)
 			chosen, records := first, 20
 			if choice == "the held replica" {
 				chosen, records = other, 40
@@ -506,7 +507,7 @@ func TestHeldReplica(t *testing.T) {
 				cfg.Primary, cfg.InSync, cfg.ForcedEpoch = string(chosen.id), []string{string(chosen.id)}, cfg.Epoch+1
 			})
 			for _, n := range []*node{first, other} {
-				eventually(t, fmt.Sprintf("%s has %d records and is in sync", n.id, records), func() bool {
+				poll.Until(t, fmt.Sprintf("%s has %d records and is in sync", n.id, records), func() bool {
 					got, err := n.readAll(0, 1, 0)
 					return err == nil && len(got) == records && slices.Contains(c.config(0).InSync, string(n.id))
 				})
@@ -530,7 +531,7 @@ func forgetAlone(t *testing.T) (c *cluster, first, other *node) {
 	if other = c.nodes["n1"]; other == first {
 		other = c.nodes["n2"]
 	}
-	eventually(t, "the follower knows that all is committed", func() bool {
+	poll.Until(t, "the follower knows that all is committed", func() bool {
 		got, err := other.readAll(0, 1, 0)
 		return err == nil && len(got) == 40
 	})
@@ -561,6 +562,6 @@ func TestMovedOffAndBack(t *testing.T) {
 		c.reassign(0, func(cfg *internalv1.PartitionConfig) {
 			cfg.Replicas = []string{string(first.id), string(other.id)}
 		})
-		eventually(t, "it is in sync again", func() bool { return slices.Contains(c.config(0).InSync, string(other.id)) })
+		poll.Until(t, "it is in sync again", func() bool { return slices.Contains(c.config(0).InSync, string(other.id)) })
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/millrace/millrace/partition/replica"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/storage"
+	"github.com/millrace/millrace/test/kit/poll"
 )
 
 // rebuildAll rebuilds all partitions of a stopped cluster's first node on the nodes of a new one, which isn't started.
@@ -125,7 +126,7 @@ func TestRebuild(t *testing.T) {
 	check := func(n *node) {
 		t.Helper()
 		// A follower hears of a commit after the producer does.
-		eventually(t, "the replica has all", func() bool { got, err := n.readAll(1, 1, 80); return err == nil && len(got) == 2 })
+		poll.Until(t, "the replica has all", func() bool { got, err := n.readAll(1, 1, 80); return err == nil && len(got) == 2 })
 		for p := range ids.PartitionID(2) {
 			if got, err := n.readAll(p, 1, 21); err != nil || !slices.Equal(got, want[p]) {
 				t.Fatalf("partition %d on %s: %v, %v; should be %v", p, n.id, got, err, want[p])
@@ -135,7 +136,7 @@ func TestRebuild(t *testing.T) {
 			t.Fatalf("%+v, %v: the log should begin at 21", e, err)
 		}
 	}
-	eventually(t, "both lead and follow", func() bool { _, err := to.primary(0).host.End(0, 1); return err == nil })
+	poll.Until(t, "both lead and follow", func() bool { _, err := to.primary(0).host.End(0, 1); return err == nil })
 	// A batch that was acknowledged by the old cluster is known, the next one follows, in the same logs.
 	if res := to.must(0, 1, batchtest.Native(7, 40, "a39", "b39")); !res.Duplicate || res.BaseOffset != 78 {
 		t.Fatalf("%+v", res)

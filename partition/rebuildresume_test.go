@@ -10,6 +10,7 @@ import (
 	"github.com/millrace/millrace/partition/internal/batchtest"
 	"github.com/millrace/millrace/partition/logformat"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/test/kit/poll"
 )
 
 // archiveAfterAppends appends batches to stream 1 of partition 0, trims that stream, and returns an archive of the result.
@@ -25,7 +26,7 @@ func archiveAfterAppends(t *testing.T, c *cluster, batches int, start ids.Offset
 	a := takeArchive(t, n)
 	t.Cleanup(func() { a.Close() })
 	tick := c.must(0, 1, batchtest.Native(0, 0, "x")).Tick
-	eventually(t, "the tick is closed", func() bool { closed, _ := a.Closed(tick); return closed })
+	poll.Until(t, "the tick is closed", func() bool { closed, _ := a.Closed(tick); return closed })
 	if err := a.Cut(tick); err != nil {
 		t.Fatal(err)
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/partition/replica"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/test/kit/poll"
 )
 
 // records appends a batch on a node and waits for the outcome.
@@ -29,7 +30,7 @@ func (n *node) records(p ids.PartitionID, s ids.StreamID, body []byte) (replica.
 // mustRecords appends at the primary until it is acknowledged.
 func (c *cluster) mustRecords(p ids.PartitionID, s ids.StreamID, body []byte) (res replica.AppendResult) {
 	c.t.Helper()
-	eventually(c.t, "a record batch is taken", func() (done bool) {
+	poll.Until(c.t, "a record batch is taken", func() (done bool) {
 		var err error
 		if res, err = c.primary(p).records(p, s, body); err != nil && !fault.Retryable(err) {
 			c.t.Fatal(err)
@@ -228,7 +229,7 @@ func TestTransactions(t *testing.T) {
 	if start, err := c.primary(0).host.TrimTo(t.Context(), 0, 1, 6); err != nil || start != 6 {
 		t.Fatal(start, err)
 	}
-	eventually(t, "the trimmed transactions are gone", func() bool {
+	poll.Until(t, "the trimmed transactions are gone", func() bool {
 		got, err := c.primary(0).host.Aborted(0, 1, 0, 11)
 		return err == nil && slices.Equal(got, both[1:])
 	})
@@ -315,7 +316,7 @@ func TestTimestampsAndEpochs(t *testing.T) {
 	c.stop("n1")
 	c.start("n1")
 	h = c.nodes["n1"].host
-	eventually(t, "the log's end is known again", func() bool { e, err := h.End(0, 1); return err == nil && e.Established })
+	poll.Until(t, "the log's end is known again", func() bool { e, err := h.End(0, 1); return err == nil && e.Established })
 	check()
 	if start, err := h.TrimTo(t.Context(), 0, 1, 99); fault.KindOf(err) != fault.Invalid || start != 2 {
 		t.Error(start, err)
@@ -407,7 +408,7 @@ func TestEveryReplicaReportsBatchSizes(t *testing.T) {
 			}
 		}
 	}).startAll()
-	eventually(t, "three nodes have reported both kinds of batch", func() bool {
+	poll.Until(t, "three nodes have reported both kinds of batch", func() bool {
 		c.mustRecords(0, 1, batchtest.Kafka(-1, -1, -1, 0, value))
 		c.must(0, 2, batchtest.Native(0, 0, value))
 		count := 0

@@ -23,6 +23,7 @@ import (
 	"github.com/millrace/millrace/partition/replica"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/storage"
+	"github.com/millrace/millrace/test/kit/poll"
 )
 
 // newUncached returns an upgraded cluster of one partition that reads all batches from its disks.
@@ -64,7 +65,7 @@ func (n *node) expectDamage(want ...string) {
 			n.c.t.Logf("%s reports %q", n.id, got)
 		}
 	}()
-	eventually(n.c.t, fmt.Sprint(n.id, " reports ", want), func() bool {
+	poll.Until(n.c.t, fmt.Sprint(n.id, " reports ", want), func() bool {
 		items, _ := n.host.cfg.Damage.Items()
 		got = nil
 		for _, it := range items {
@@ -162,7 +163,7 @@ func TestRepairFromArchive(t *testing.T) {
 	c := newTiered(t, 1, func(cfg *Config) { cfg.Tiering.SealRecords = 4 }, upgraded)
 	n, want := c.primary(0), c.fillForSealing(120)
 	n.sealAll(240, 20)
-	eventually(t, "uploads", func() bool { l, _ := n.host.tieredLog(0, 1); return l.Archived > 100 })
+	poll.Until(t, "uploads", func() bool { l, _ := n.host.tieredLog(0, 1); return l.Archived > 100 })
 	c.archive.down.Store(true)
 	overwrite(t, n.store, logformat.Mutation{Key: storage.ColumnFileKey(0, 1, 40), Value: make([]byte, 100)})
 	if losses, err := n.host.Salvage(t.Context(), false); len(losses) > 0 || err == nil {
@@ -186,10 +187,10 @@ func TestRepairDuringErasure(t *testing.T) {
 		})
 	})
 	erase := func(primariesOnly bool) {
-		eventually(t, "the erasure", func() bool { return n.host.Erase(t.Context(), ^uint64(0), primariesOnly) == nil })
+		poll.Until(t, "the erasure", func() bool { return n.host.Erase(t.Context(), ^uint64(0), primariesOnly) == nil })
 	}
 	expect := func(when string, secret bool) {
-		eventually(t, "the right records "+when, func() bool {
+		poll.Until(t, "the right records "+when, func() bool {
 			n.scrub()
 			stored, _ := n.store.Load(nil, storage.LogKey(0, 1, 0))
 			return strings.Contains(string(stored), "secret") == secret && strings.Contains(string(stored), "public")
@@ -220,7 +221,7 @@ func TestRepairOfCompactedBatch(t *testing.T) {
 	})
 	n.expectDamage("records 0-2 repaired")
 	for _, n := range c.nodes {
-		eventually(t, "compaction", func() bool { return n.keyedRecords(t, 1) == "1:b=1 |2:a=2 3:c=1 |4:d=1 |" })
+		poll.Until(t, "compaction", func() bool { return n.keyedRecords(t, 1) == "1:b=1 |2:a=2 3:c=1 |4:d=1 |" })
 	}
 	n.destroy(0)
 	n.scrub()
@@ -236,7 +237,7 @@ func TestBackupWaitsForRepair(t *testing.T) {
 	archive := takeArchive(t, n)
 	defer archive.Close()
 	tick := c.must(0, 2, batchtest.Native(0, 0, "later")).Tick + 1
-	eventually(t, "the tick is closed", func() bool { closed, _ := archive.Closed(tick); return closed })
+	poll.Until(t, "the tick is closed", func() bool { closed, _ := archive.Closed(tick); return closed })
 	if err := archive.Cut(tick); err != nil {
 		t.Fatal(err)
 	}
@@ -269,11 +270,11 @@ func TestDamagedUncommittedBatch(t *testing.T) {
 	n, want := c.nodes["n1"], c.fillForSealing(2)
 	c.isolate("n1", true)
 	n.host.Append(AppendRequest{Stream: 1, Batch: batchtest.Native(0, 0, "unacknowledged")}, func(replica.AppendResult, error) {})
-	eventually(t, "the primary's write", func() bool { return stores(n.store, storage.LogKey(0, 1, 4)) })
+	poll.Until(t, "the primary's write", func() bool { return stores(n.store, storage.LogKey(0, 1, 4)) })
 	n.destroy(4)
 	c.restart("n1")
 	c.isolate("n1", false)
-	eventually(t, "another primary", func() bool { return c.config(0).Primary != "n1" && len(c.config(0).InSync) == 3 })
+	poll.Until(t, "another primary", func() bool { return c.config(0).Primary != "n1" && len(c.config(0).InSync) == 3 })
 	n.expectContents(want)
 	c.must(0, 1, batchtest.Native(0, 0, "later"))
 }
@@ -325,7 +326,7 @@ func TestFollowerIsVerifiedForAPreviousPrimary(t *testing.T) {
 	c.nodes["n2"].destroy(4)
 	leader := &Host{peers: previousPrimary{Peers: c.nodes["n3"]}, log: quiet()}
 	staying := &internalv1.PartitionConfig{Epoch: c.config(0).Epoch, Primary: "n1", InSync: []string{"n1", "n2"}}
-	eventually(t, "the verification", func() bool { return leader.VerifyLog(t.Context(), staying) == nil })
+	poll.Until(t, "the verification", func() bool { return leader.VerifyLog(t.Context(), staying) == nil })
 	c.nodes["n2"].expectDamage("records 4-6 repaired")
 }
 
@@ -335,7 +336,7 @@ func TestRepairsAreBounded(t *testing.T) {
 	n, want := c.nodes["n1"], c.fillForSealing(4)
 	damaged := func() bool { return n.host.slot(0).findings.find(func(*finding) bool { return true }) != nil }
 	for _, slots := range []*semaphore.Weighted{n.host.repairing, c.nodes["n2"].host.providing} {
-		eventually(t, "all slots are free", func() bool { return slots.TryAcquire(maxRepairs) })
+		poll.Until(t, "all slots are free", func() bool { return slots.TryAcquire(maxRepairs) })
 		n.destroy(2)
 		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 		if n.host.Scrub(ctx, 0, unpaced) == nil && !damaged() { // a scrub also ends without an error if the peer notices the deadline first
@@ -344,6 +345,6 @@ func TestRepairsAreBounded(t *testing.T) {
 		cancel()
 		slots.Release(maxRepairs)
 		n.expectContents(want)
-		eventually(t, "the repair has ended", func() bool { return !damaged() })
+		poll.Until(t, "the repair has ended", func() bool { return !damaged() })
 	}
 }

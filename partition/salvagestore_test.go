@@ -14,6 +14,7 @@ import (
 	"github.com/millrace/millrace/partition/logformat"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/storage"
+	"github.com/millrace/millrace/test/kit/poll"
 )
 
 // TestSalvageStore deletes random batches, index entries and metadata. Afterwards exactly the listed records are missing, for both ways of
@@ -78,7 +79,7 @@ func salvageRandomStore(t *testing.T, rng *rand.Rand) {
 			t.Errorf("stream %d continues at offset %d", s, last)
 		}
 		for _, n := range c.nodes {
-			eventually(t, "the log is stable", func() bool { end, _ := n.host.End(0, s); return end.Stable > last })
+			poll.Until(t, "the log is stable", func() bool { end, _ := n.host.End(0, s); return end.Stable > last })
 			n.expectVisible(s, want)
 			for mark := range marks[Log{0, s}] {
 				if start, err := n.host.BatchStart(0, s, mark); start != mark {

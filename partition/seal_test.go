@@ -29,6 +29,7 @@ import (
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/storage"
+	"github.com/millrace/millrace/test/kit/poll"
 )
 
 func upgraded(c *cluster) { c.state.Version = catalog.CurrentVersion }
@@ -56,9 +57,9 @@ func seal(h *Host, from, end ids.Offset, maxBytes int) error {
 func (n *node) sealAll(end, step ids.Offset) {
 	t := n.c.t
 	t.Helper()
-	eventually(t, "the batches are committed", func() bool { e, err := n.host.End(0, 1); return err == nil && e.End >= end })
+	poll.Until(t, "the batches are committed", func() bool { e, err := n.host.End(0, 1); return err == nil && e.End >= end })
 	for from := ids.Offset(0); from < end; from += step {
-		eventually(t, "sealing", func() bool { return seal(n.host, from, min(from+step, end), math.MaxInt) == nil })
+		poll.Until(t, "sealing", func() bool { return seal(n.host, from, min(from+step, end), math.MaxInt) == nil })
 	}
 	if forms := n.forms(); forms[logformat.Sealed] == 0 || forms[logformat.Recompressed] > 0 {
 		t.Fatalf("the forms of the batches are %v", forms)
@@ -108,7 +109,7 @@ func (n *node) expectContents(want []string) {
 	n.c.t.Helper()
 	for _, lazy := range []bool{false, true} {
 		var got []string
-		eventually(n.c.t, fmt.Sprint("the log is complete on ", n.id), func() bool {
+		poll.Until(n.c.t, fmt.Sprint("the log is complete on ", n.id), func() bool {
 			var err error
 			if got, err = contents(n.host, lazy); fault.KindOf(err) == fault.Corrupted {
 				n.c.t.Fatal(err)
@@ -148,7 +149,7 @@ func (c *cluster) fillForSealing(batches int) []string {
 
 // Files are replaced by others with different ranges, and discarded, while readers run and the node loses power.
 func TestSealingLosesNothing(t *testing.T) {
-	testsize.SlowWithRace(t)
+	testsize.Long(t)
 	t.Parallel()
 	const batches = 40
 	c := newCluster(t, 1, 1, func(cfg *Config) { patient(cfg); cfg.CacheBytes, cfg.RebuiltBytes = 0, 0 })
@@ -223,7 +224,7 @@ func TestSealedBatchesAreCopiedAndBackedUp(t *testing.T) {
 		t.Fatal(err)
 	}
 	want = want[9:]
-	eventually(t, "two files are deleted", func() bool { end, err := logformat.LastColumnFile(n.store, 0, 1, 23); return end == 0 && err == nil })
+	poll.Until(t, "two files are deleted", func() bool { end, err := logformat.LastColumnFile(n.store, 0, 1, 23); return end == 0 && err == nil })
 	n.expectContents(want)
 
 	c.reassign(0, func(cfg *internalv1.PartitionConfig) { cfg.Replicas = append(cfg.Replicas, "n2") })
@@ -242,7 +243,7 @@ func TestSealedBatchesAreCopiedAndBackedUp(t *testing.T) {
 	archive := takeArchive(t, n)
 	defer archive.Close()
 	tick := c.must(0, 2, batchtest.Native(0, 0, "later")).Tick + 1
-	eventually(t, "the tick is closed", func() bool { c.issueTick(); closed, _ := archive.Closed(tick); return closed })
+	poll.Until(t, "the tick is closed", func() bool { c.issueTick(); closed, _ := archive.Closed(tick); return closed })
 	if err := archive.Cut(tick); err != nil {
 		t.Fatal(err)
 	}
@@ -267,7 +268,7 @@ func TestCompactionRestoresSealedBatches(t *testing.T) {
 	(&tiered{cluster: c}).alter(func(def *internalv1.StreamDef) {
 		def.Configs = map[string]string{"cleanup.policy": "compact", "segment.ms": "0", "min.cleanable.dirty.ratio": "0.01"}
 	})
-	eventually(t, "compaction", func() bool { return n.keyedRecords(t, 1) == "1:b=1 |2:c=1 3:d=1 |4:a=2 5:e=1 |6:f=1 7:g=1 |" })
+	poll.Until(t, "compaction", func() bool { return n.keyedRecords(t, 1) == "1:b=1 |2:c=1 3:d=1 |4:a=2 5:e=1 |6:f=1 7:g=1 |" })
 	if forms := n.forms(); forms[logformat.Sealed] > 0 {
 		t.Errorf("the compacted topic has the forms %v", forms)
 	}
@@ -282,7 +283,7 @@ func TestSegmentsHaveColumnFiles(t *testing.T) {
 		t.Fatalf("%v did not wait for column files", files)
 	}
 	n.sealAll(240, 20)
-	eventually(t, "uploads", func() bool { l, _ := n.host.tieredLog(0, 1); return l.Archived > 100 })
+	poll.Until(t, "uploads", func() bool { l, _ := n.host.tieredLog(0, 1); return l.Archived > 100 })
 	if err := c.archive.Delete(t.Context(), c.files()[0]); err != nil { // it is recreated before its eviction
 		t.Fatal(err)
 	}
@@ -314,7 +315,7 @@ func TestRepairOfSegmentAfterSealing(t *testing.T) {
 	c := newTiered(t, 1, nil, upgraded)
 	n := c.primary(0)
 	c.fill(100)
-	eventually(t, "uploads", func() bool { l, _ := n.host.tieredLog(0, 1); return l.Archived > 100 })
+	poll.Until(t, "uploads", func() bool { l, _ := n.host.tieredLog(0, 1); return l.Archived > 100 })
 	n.sealAll(200, 20)
 	c.corrupt(c.files()[0])
 	c.evictAll()

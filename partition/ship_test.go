@@ -18,6 +18,7 @@ import (
 	"github.com/millrace/millrace/partition/replica"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/storage"
+	"github.com/millrace/millrace/test/kit/poll"
 )
 
 // manyBatches need several messages of a replica copy even as stubs.
@@ -50,7 +51,7 @@ func (n *node) hasEarlyFile() (has bool) {
 
 // The learner crashes, and the primary replaces its files and changes its term, while the log is copied.
 func TestCopyWithFilesSurvivesChanges(t *testing.T) {
-	testsize.SlowWithRace(t)
+	testsize.Long(t)
 	t.Parallel()
 	rng, sealed := rand.New(rand.NewPCG(firstSeed(), 5)), 0
 	for range testsize.Pick(3, 40) {
@@ -58,7 +59,7 @@ func TestCopyWithFilesSurvivesChanges(t *testing.T) {
 		c, want := sealedPrimary(t, ids.Offset(2*(20+rng.IntN(300))), limit)
 		primary, learner := c.nodes["n1"], c.addLearner()
 		for copied := 0; copied < manyBatches/2; {
-			eventually(t, "the copy advances", func() bool {
+			poll.Until(t, "the copy advances", func() bool {
 				before := copied
 				forms := learner.forms()
 				copied = forms[logformat.Original] + forms[logformat.Recompressed] + forms[logformat.Sealed]
@@ -78,7 +79,7 @@ func TestCopyWithFilesSurvivesChanges(t *testing.T) {
 		}
 		limit.SetLimit(rate.Inf)
 		learner.expectContents(want)
-		eventually(t, "no file is early", func() bool { return !learner.hasEarlyFile() })
+		poll.Until(t, "no file is early", func() bool { return !learner.hasEarlyFile() })
 		c.restart("n2")
 		learner.expectContents(want)
 		sealed += learner.forms()[logformat.Sealed]
@@ -94,7 +95,7 @@ func TestEarlyFileIsDiscarded(t *testing.T) {
 	t.Parallel()
 	c, want := sealedPrimary(t, 2*manyBatches, rate.NewLimiter(8<<10, 32<<10))
 	learner := c.addLearner()
-	eventually(t, "the learner has some stubs", func() bool { return learner.forms()[logformat.Sealed] > 0 })
+	poll.Until(t, "the learner has some stubs", func() bool { return learner.forms()[logformat.Sealed] > 0 })
 	c.stop("n1")
 	if !learner.hasEarlyFile() {
 		t.Fatal("the copy has been completed")
@@ -102,7 +103,7 @@ func TestEarlyFileIsDiscarded(t *testing.T) {
 	c.reassign(0, func(cfg *internalv1.PartitionConfig) {
 		cfg.Primary, cfg.Replicas, cfg.InSync, cfg.ForcedEpoch = "n2", []string{"n2"}, []string{"n2"}, cfg.Epoch+1
 	})
-	eventually(t, "the file is gone", func() bool {
+	poll.Until(t, "the file is gone", func() bool {
 		files := learner.host.ColumnFiles(0, 1)
 		if files == nil {
 			return false
@@ -119,7 +120,7 @@ func TestEarlyFileIsDiscarded(t *testing.T) {
 
 // fetch stores the primary's first file that ends above an offset, after change has seen it.
 func (n *node) fetch(after ids.Offset, change func(*NewFile)) (err error) {
-	eventually(n.c.t, "a file is fetched", func() bool {
+	poll.Until(n.c.t, "a file is fetched", func() bool {
 		files := n.host.ColumnFiles(0, 1)
 		f, _ := files.Fetch(n.c.t.Context(), "n1", after, math.MaxInt64)
 		if f != nil {
@@ -171,7 +172,7 @@ func cutNow(t *testing.T, n *node) *Archive {
 	a := takeArchive(t, n)
 	t.Cleanup(func() { a.Close() })
 	tick := n.c.must(0, 2, batchtest.Native(0, 0, "later")).Tick + 1
-	eventually(t, "the tick is closed", func() bool { n.c.issueTick(); closed, _ := a.Closed(tick); return closed })
+	poll.Until(t, "the tick is closed", func() bool { n.c.issueTick(); closed, _ := a.Closed(tick); return closed })
 	if err := a.Cut(tick); err != nil {
 		t.Fatal(err)
 	}

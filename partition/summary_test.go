@@ -9,6 +9,7 @@ import (
 	"github.com/millrace/millrace/partition/internal/batchtest"
 	"github.com/millrace/millrace/partition/replica"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/test/kit/poll"
 )
 
 // TestSummariesFollowTheirBatches checks that summaries are deleted with their batches, and not stored for a log that has changed.
@@ -43,7 +44,7 @@ func TestSummariesFollowTheirBatches(t *testing.T) {
 	if _, err := n.host.TrimTo(t.Context(), 0, 1, 6); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the summary of removed batches is deleted", func() bool { return !has(first, 4) })
+	poll.Until(t, "the summary of removed batches is deleted", func() bool { return !has(first, 4) })
 	if !has(first, 8) || !has(second, 4) {
 		t.Fatal("a summary of live batches was deleted")
 	}
@@ -53,5 +54,5 @@ func TestSummariesFollowTheirBatches(t *testing.T) {
 		t.Error("a summary has outlived the compaction of its batches")
 	}
 	n.mu(func() { c.update(func(st *internalv1.ClusterState) { st.Streams = st.Streams[:1] }) })
-	eventually(t, "the summary of a dropped stream is deleted", func() bool { return !has(second, 4) })
+	poll.Until(t, "the summary of a dropped stream is deleted", func() bool { return !has(second, 4) })
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/partition/internal/batchtest"
+	"github.com/millrace/millrace/test/kit/poll"
 )
 
 // TestFullTick: while no tick comes, the open one takes only so much of what views read. Who waits gets into the next ones, in turn.
@@ -47,7 +48,7 @@ func TestFullTick(t *testing.T) {
 			done <- outcomeOf{res, err}
 		}()
 	}
-	eventually(t, "all wait", func() bool {
+	poll.Until(t, "all wait", func() bool {
 		n.host.inTick.mu.Lock()
 		defer n.host.inTick.mu.Unlock()
 		return len(n.host.inTick.waiting) == waiters

@@ -33,6 +33,7 @@ import (
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/storage"
 	"github.com/millrace/millrace/storage/objstore"
+	"github.com/millrace/millrace/test/kit/poll"
 )
 
 // testArchive is a directory that counts reads, and can fail or hang.
@@ -127,7 +128,7 @@ func (c *tiered) fill(batches int) {
 func (c *tiered) evictAll() {
 	c.alter(func(def *internalv1.StreamDef) { def.Configs = map[string]string{catalog.ConfigLocalRetention: "0"} })
 	for _, id := range c.config(0).InSync {
-		eventually(c.t, "eviction on "+id, func() bool {
+		poll.Until(c.t, "eviction on "+id, func() bool {
 			l, err := c.nodes[ids.NodeID(id)].host.tieredLog(0, 1)
 			return err == nil && l.Archived == l.Committed && l.Local+2 >= l.Committed
 		})
@@ -208,7 +209,7 @@ func answers(t *testing.T, h *Host) (out []any) {
 
 // A log with interleaved transactions gives the same answers before and after its eviction, on every replica and after a restart.
 func TestColdReadsEqualHotReads(t *testing.T) {
-	testsize.SlowWithRace(t)
+	testsize.Long(t)
 	t.Parallel()
 	c := newTiered(t, 3, nil)
 	rng := rand.New(rand.NewPCG(firstSeed(), 1))
@@ -320,10 +321,10 @@ func TestNothingWaitsForTheArchive(t *testing.T) {
 	if _, err := c.primary(0).readAll(0, 1, 0); reasonOf(err) != tiering.ReasonArchiveUnavailable || !fault.Retryable(err) {
 		t.Fatal(err)
 	}
-	eventually(t, "the status has the error", func() bool { s := h.tier.Status(); return s.Error != "" && s.BacklogBytes > 0 && len(s.Damage) == 0 })
+	poll.Until(t, "the status has the error", func() bool { s := h.tier.Status(); return s.Error != "" && s.BacklogBytes > 0 && len(s.Damage) == 0 })
 	c.archive.down.Store(false)
 	c.evictAll()
-	eventually(t, "the read succeeds", func() bool { return read(0) == nil })
+	poll.Until(t, "the read succeeds", func() bool { return read(0) == nil })
 	c.expect(c.primary(0), 0)
 }
 
@@ -332,7 +333,7 @@ func TestDamagedSegments(t *testing.T) {
 	c := newTiered(t, 1, nil)
 	c.fill(150)
 	n := c.primary(0)
-	eventually(t, "uploads", func() bool { l, _ := n.host.tieredLog(0, 1); return l.Archived > 100 })
+	poll.Until(t, "uploads", func() bool { l, _ := n.host.tieredLog(0, 1); return l.Archived > 100 })
 	// Segments that are still local are repaired before they are evicted.
 	files := c.files()
 	c.corrupt(files[0])
@@ -355,7 +356,7 @@ func TestDamagedSegments(t *testing.T) {
 	if err := c.archive.Put(context.Background(), files[2], original); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the damage is gone", func() bool {
+	poll.Until(t, "the damage is gone", func() bool {
 		_, err := n.readAll(0, 1, 0)
 		return err == nil && len(n.host.tier.Status().Damage) == 0
 	})
@@ -376,19 +377,19 @@ func TestTightDiskEvictsEarly(t *testing.T) {
 	})
 	c.fill(200)
 	local := func(id ids.NodeID) ids.Offset { l, _ := c.nodes[id].host.tieredLog(0, 1); return l.Local }
-	eventually(t, "uploads", func() bool { l, _ := c.primary(0).host.tieredLog(0, 1); return l.Archived > 300 })
+	poll.Until(t, "uploads", func() bool { l, _ := c.primary(0).host.tieredLog(0, 1); return l.Archived > 300 })
 	c.archive.down.Store(true)
 	for _, id := range []ids.NodeID{"n3", "n1"} {
 		if local("n1") != 0 {
 			t.Fatal("the primary has evicted although it has free space")
 		}
 		free[id].Store(900 << 20)
-		eventually(t, "eviction on "+string(id), func() bool { return local(id) > 300 })
+		poll.Until(t, "eviction on "+string(id), func() bool { return local(id) > 300 })
 	}
 	c.fill(10)
 	c.archive.down.Store(false)
 	for _, id := range c.order {
-		eventually(t, "the commit on "+string(id), func() bool { end, _ := c.nodes[id].host.End(0, 1); return int(end.End) == len(c.want) })
+		poll.Until(t, "the commit on "+string(id), func() bool { end, _ := c.nodes[id].host.End(0, 1); return int(end.End) == len(c.want) })
 		c.expect(c.nodes[id], 0)
 	}
 }
@@ -404,7 +405,7 @@ func TestLiveViewsHoldBackEviction(t *testing.T) {
 	})
 	c.fill(200)
 	c.alter(func(def *internalv1.StreamDef) { def.Configs = map[string]string{catalog.ConfigLocalRetention: "0"} })
-	eventually(t, "uploads", func() bool {
+	poll.Until(t, "uploads", func() bool {
 		l, _ := c.primary(0).host.tieredLog(0, 1)
 		if l.Local > 100 {
 			t.Fatalf("evicted up to %d", l.Local)
@@ -428,7 +429,7 @@ func TestLearnerCopiesOnlyTheTail(t *testing.T) {
 		}
 	}
 	change(func(cfg *internalv1.PartitionConfig) { cfg.Replicas = append(cfg.Replicas, "n4") })
-	eventually(t, "n4 is in sync", func() bool { return len(c.config(0).InSync) == 4 })
+	poll.Until(t, "n4 is in sync", func() bool { return len(c.config(0).InSync) == 4 })
 	change(func(cfg *internalv1.PartitionConfig) { cfg.Primary = "n4" })
 	c.fill(1)
 	if u, err := c.nodes["n4"].host.tier.Usage(0, 1); err != nil || u.Local > u.Total/50 || u.Archived < u.Total*9/10 {
@@ -471,9 +472,9 @@ func TestRetentionOfArchivedRecords(t *testing.T) {
 	startsIn := func(lo, hi ids.Offset) func() bool {
 		return func() bool { end, _ := h.End(0, 1); return end.Start >= lo && end.Start <= hi }
 	}
-	eventually(t, "retention reaches the view", startsIn(100, 150))
+	poll.Until(t, "retention reaches the view", startsIn(100, 150))
 	low.Store(220)
-	eventually(t, "retention passes the last segment", startsIn(220, 220))
+	poll.Until(t, "retention passes the last segment", startsIn(220, 220))
 	c.archive.down.Store(false)
 	c.evictAll()
 	for _, id := range c.order {

@@ -15,6 +15,7 @@ import (
 	"github.com/millrace/millrace/partition/internal/batchtest"
 	"github.com/millrace/millrace/partition/replica"
 	"github.com/millrace/millrace/storage"
+	"github.com/millrace/millrace/test/kit/poll"
 )
 
 // together appends a batch with one value to several partitions, and waits for the outcome. Not ok: that isn't possible.
@@ -37,7 +38,7 @@ func (n *node) together(since ids.Tick, keys []uint64, value string, parts ...id
 
 // TestAppendTogetherAfterPowerLoss: what was appended to several partitions at once is in all of them after a crash, or in none, at one tick; and all that was acknowledged is there.
 func TestAppendTogetherAfterPowerLoss(t *testing.T) {
-	testsize.SlowWithRace(t)
+	testsize.Long(t)
 	t.Parallel()
 	const partitions, writers = 4, 4
 	crashes := testsize.Pick(3, 6) // each crash copies the whole disk
@@ -55,7 +56,7 @@ func TestAppendTogetherAfterPowerLoss(t *testing.T) {
 	acked := map[string]ids.Tick{}
 	for round := range crashes {
 		n := c.nodes["n1"]
-		eventually(t, "the partitions are open", func() bool {
+		poll.Until(t, "the partitions are open", func() bool {
 			_, ok, err := n.together(0, nil, fmt.Sprintf("first-%d", round), 0, 1)
 			return ok && err == nil
 		})
@@ -95,7 +96,7 @@ func TestAppendTogetherAfterPowerLoss(t *testing.T) {
 		c.start("n1")
 	}
 	found := make([]map[string]ids.Tick, partitions)
-	eventually(t, "all is committed again", func() bool {
+	poll.Until(t, "all is committed again", func() bool {
 		for p := range found {
 			_, err := c.nodes["n1"].append(ids.PartitionID(p), 2, batchtest.Native(0, 0, "x"), 0)
 			if err != nil {
@@ -139,13 +140,13 @@ func TestAppendTogetherRefuses(t *testing.T) {
 	c := newCluster(t, 1, 2, patient).startAll()
 	n := c.nodes["n1"]
 	var first []replica.AppendResult
-	eventually(t, "the partitions are open", func() (ok bool) { first, ok, _ = n.together(0, []uint64{7}, "a", 0, 1); return ok })
-	eventually(t, "the tick closes", func() bool { closed, _ := n.host.Closed(1); return closed >= first[0].Tick })
+	poll.Until(t, "the partitions are open", func() (ok bool) { first, ok, _ = n.together(0, []uint64{7}, "a", 0, 1); return ok })
+	poll.Until(t, "the tick closes", func() bool { closed, _ := n.host.Closed(1); return closed >= first[0].Tick })
 	since, _ := n.host.Closed(1)
 	if n.host.Unchanged(1, 1, 2, 7, since, 1) { // what it doesn't know, as nobody has asked before, it takes for changed
-		eventually(t, "a later tick closes", func() bool { closed, _ := n.host.Closed(1); return closed > since })
+		poll.Until(t, "a later tick closes", func() bool { closed, _ := n.host.Closed(1); return closed > since })
 	}
-	eventually(t, "the row is known not to change", func() bool { since, _ = n.host.Closed(1); return n.host.Unchanged(1, 1, 2, 7, since, 1) })
+	poll.Until(t, "the row is known not to change", func() bool { since, _ = n.host.Closed(1); return n.host.Unchanged(1, 1, 2, 7, since, 1) })
 	if n.host.Unchanged(1, 1, 2, 7, since, ^ids.Tick(0)) {
 		t.Error("a primary that hasn't heard of a tick says what was so then")
 	}

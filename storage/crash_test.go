@@ -16,6 +16,7 @@ import (
 
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/testsize"
+	"github.com/millrace/millrace/test/kit/poll"
 )
 
 var (
@@ -39,11 +40,7 @@ func seeded(t testing.TB) *rand.Rand {
 
 func waitFor(t testing.TB, cond func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(60 * time.Second); !cond(); time.Sleep(time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatal("waited 60 s in vain")
-		}
-	}
+	poll.Until(t, "the condition", cond)
 }
 
 // watched calls hook before every operation that changes the file system. Unlike errorfs alone it also wraps files that

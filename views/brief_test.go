@@ -3,6 +3,8 @@ package views
 import (
 	"math/rand/v2"
 	"testing"
+
+	"github.com/millrace/millrace/test/kit/poll"
 )
 
 // TestBriefs compares the summaries that do not wait for a view's work with its rows.
@@ -13,7 +15,7 @@ func TestBriefs(t *testing.T) {
 	c.fill(rand.New(rand.NewPCG(1, 1)), 5, 20)
 	c.check(100, v, m, c.tick)
 	rt := c.nodes[0].rt
-	eventually(t, "the brief counts all rows", func() bool { return rt.Briefs()[0].Rows == uint64(len(v.naive(m, c.tick))) })
+	poll.Until(t, "the brief counts all rows", func() bool { return rt.Briefs()[0].Rows == uint64(len(v.naive(m, c.tick))) })
 	if b := rt.Briefs(); len(b) != 2 || b[0].State != StateLive || b[0].Tick != c.tick || b[0].Busy == 0 || b[1].State != StateFailed {
 		t.Errorf("the briefs at tick %d are %+v", c.tick, b)
 	}

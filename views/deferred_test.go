@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/test/kit/poll"
 )
 
 // longestDeferral is how long the sources of an unwatched view may wait while ticks are closed.
@@ -47,7 +48,7 @@ func (r *deferredRun) awaitDone() {
 		r.t.Fatal(err)
 	}
 	for _, s := range r.rt.all.Load().sources() { // each notes how much it has read after it has sent it
-		eventually(r.t.(*testing.T), "the source rests", func() bool { return s.Idle() })
+		poll.Until(r.t.(*testing.T), "the source rests", func() bool { return s.Idle() })
 	}
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/storage"
+	"github.com/millrace/millrace/test/kit/poll"
 )
 
 func inputOf(stage int, s record.Schema) plan.Op {
@@ -454,7 +455,7 @@ func TestRandomGraph(t *testing.T) {
 
 // TestGraphPlans runs each plan alone, on one node and on three, and reads it at old ticks too.
 func TestGraphPlans(t *testing.T) {
-	testsize.SlowWithRace(t)
+	testsize.Long(t)
 	t.Parallel()
 	for _, nodes := range []int{1, 3} {
 		for _, v := range []testView{histogram(), relayed(), deep(), diamond(), everywhere(5), finals(0)} {
@@ -503,7 +504,7 @@ func TestStageLost(t *testing.T) {
 			}
 			return true
 		}
-		eventually(t, "the stages let go of their history", trimmed)
+		poll.Until(t, "the stages let go of their history", trimmed)
 		c.lose(n, func(b *storage.Batch) {
 			if lost == 2 {
 				b.DeleteRange(storage.StageRange(100, 0, 1))

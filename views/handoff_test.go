@@ -7,6 +7,7 @@ import (
 
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/testsize"
+	"github.com/millrace/millrace/test/kit/poll"
 )
 
 // TestHandOff: on a node that is alone, a stage's output goes without waiting for the store to be made durable, and power failures in between change no answer.
@@ -38,7 +39,7 @@ func TestHandOff(t *testing.T) {
 	}
 	for range roundsOf(testsize.Pick(4, 12)) {
 		since := c.tick
-		eventually(t, "all stages have let go of what they put out before", func() bool {
+		poll.Until(t, "all stages have let go of what they put out before", func() bool {
 			c.fill(rng, 1, 10)
 			for id, v := range views { // on a slow machine, the input would otherwise outrun the views
 				c.check(id, v, models[id], c.tick)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/test/kit/poll"
 	"github.com/millrace/millrace/views/shuffle"
 	"github.com/millrace/millrace/views/source"
 )
@@ -18,7 +19,7 @@ func TestHeavyTick(t *testing.T) {
 	c := newTestCluster(t, 1, 2, nil)
 	c.createView(10, histogram(), false)
 	c.fill(rand.New(rand.NewPCG(1, 2)), 5, 20)
-	eventually(t, "the view is live", func() bool { return c.live(1) })
+	poll.Until(t, "the view is live", func() bool { return c.live(1) })
 	n := c.nodes[0]
 	rt := n.runtime()
 	var s *source.Source
@@ -47,7 +48,7 @@ func TestHeavyTick(t *testing.T) {
 	if err := r.Attach(); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the source waits for the stage", func() bool {
+	poll.Until(t, "the source waits for the stage", func() bool {
 		var stacks strings.Builder
 		_ = pprof.Lookup("goroutine").WriteTo(&stacks, 1) // a Builder does not fail
 		return strings.Contains(stacks.String(), "(*target).Retained")

@@ -19,6 +19,7 @@ import (
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/storage"
+	"github.com/millrace/millrace/test/kit/poll"
 )
 
 // setIndexes changes the indexes of a view.
@@ -123,7 +124,7 @@ func testIndexes(t *testing.T, seed uint64) {
 		c.fill(rng, 1, 4) // a node that was just started knows of no tick
 		if round%8 == 7 {
 			for id := range views {
-				eventually(t, "the index is complete", func() bool {
+				poll.Until(t, "the index is complete", func() bool {
 					c.fill(rng, 1, 1)
 					return c.built(id, 7)
 				})
@@ -145,7 +146,7 @@ func testIndexes(t *testing.T, seed uint64) {
 	for id := range views {
 		c.setIndexes(id)
 	}
-	eventually(t, "the indexes' entries go", func() bool {
+	poll.Until(t, "the indexes' entries go", func() bool {
 		c.fill(rng, 1, 1)
 		for id := range views {
 			for p := range len(c.state.Partitions) {

@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/test/kit/poll"
 )
 
 // TestKeepChanges: the changes of a view that a sink hasn't taken outlive the retention, but not the room for them.
@@ -29,7 +30,7 @@ func TestKeepChanges(t *testing.T) {
 		return reasonOf(err) != ReasonTickNotRetained
 	}
 	rt.KeepChanges(map[ids.StreamID]ids.Tick{100: first})
-	eventually(t, "changes are kept for the sink alone", func() bool {
+	poll.Until(t, "changes are kept for the sink alone", func() bool {
 		c.fill(rng, 5, 5)
 		return rt.HeldChanges(100) > 2000
 	})
@@ -37,13 +38,13 @@ func TestKeepChanges(t *testing.T) {
 		t.Fatal("a change went that the sink hasn't taken")
 	}
 	rt.KeepChanges(map[ids.StreamID]ids.Tick{100: c.tick})
-	eventually(t, "what was taken goes", func() bool {
+	poll.Until(t, "what was taken goes", func() bool {
 		c.fill(rng, 1, 5)
 		return !kept()
 	})
 	first = c.tick
 	rt.KeepChanges(map[ids.StreamID]ids.Tick{100: first})
-	eventually(t, "more than there is room for goes", func() bool {
+	poll.Until(t, "more than there is room for goes", func() bool {
 		c.fill(rng, 5, 50)
 		return !kept()
 	})

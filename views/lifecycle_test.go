@@ -18,6 +18,7 @@ import (
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/storage"
+	"github.com/millrace/millrace/test/kit/poll"
 	"github.com/millrace/millrace/views/progress"
 	"github.com/millrace/millrace/views/shuffle"
 	"github.com/millrace/millrace/views/source"
@@ -64,7 +65,7 @@ func TestRetention(t *testing.T) {
 		if id == 101 {
 			continue // only its deltas are trimmed; its rows tell their ticks
 		}
-		eventually(t, "the oldest ticks are forgotten", func() bool {
+		poll.Until(t, "the oldest ticks are forgotten", func() bool {
 			c.fill(rng, 1, 5)
 			_, err := c.read(id, first)
 			return reasonOf(err) == ReasonTickNotRetained
@@ -104,7 +105,7 @@ func TestLowWater(t *testing.T) {
 	for range roundsOf(testsize.Pick(4, 5)) {
 		c.fill(rng, 10, 20)
 		for p := range ids.PartitionID(4) {
-			eventually(t, "the low water rises", func() bool {
+			poll.Until(t, "the low water rises", func() bool {
 				c.fill(rng, 1, 3)
 				low, _ := c.primary(p).rt.LowWater(testStream, p)
 				c.logs.mu.Lock()
@@ -136,7 +137,7 @@ func TestLostLog(t *testing.T) {
 	c.createView(100, perKey(), false)
 	c.fill(rng, 5, 20)
 	n := c.nodes[0]
-	eventually(t, "the view is at the newest tick", func() bool { return n.rt.Stats()[0].Tick >= uint64(c.tick) })
+	poll.Until(t, "the view is at the newest tick", func() bool { return n.rt.Stats()[0].Tick >= uint64(c.tick) })
 	c.stop(n)
 	for range 10 {
 		next := c.tick + 10_000
@@ -148,7 +149,7 @@ func TestLostLog(t *testing.T) {
 	c.start(n)
 	c.fill(rng, 1, 10)
 	other := c.createView(101, filtered(), true)
-	eventually(t, "the view fails", func() bool {
+	poll.Until(t, "the view fails", func() bool {
 		s := n.rt.Stats()[0]
 		return s.State == StateFailed && strings.HasPrefix(s.LastError, "LOG_TRUNCATED: ") && strings.Contains(s.LastError, "now starts at")
 	})
@@ -376,7 +377,7 @@ func TestSlowReader(t *testing.T) {
 			want = append(want, e.tick)
 		}
 	}
-	eventually(t, "the slow reader has got everything", func() bool {
+	poll.Until(t, "the slow reader has got everything", func() bool {
 		mu.Lock()
 		n := owed
 		owed = 0
@@ -392,7 +393,7 @@ func TestSlowReader(t *testing.T) {
 			t.Fatalf("step %d is of tick %d, want %d", i, ticks[i], want[i])
 		}
 	}
-	eventually(t, "the scans become one", func() bool {
+	poll.Until(t, "the scans become one", func() bool {
 		c.fill(rng, 1, 5)
 		mu.Lock()
 		n := owed
@@ -423,7 +424,7 @@ func (c *testCluster) live(n int) bool {
 
 // TestCrashInHistory crashes nodes again and again while they read a view's history.
 func TestCrashInHistory(t *testing.T) {
-	testsize.SlowWithRace(t)
+	testsize.Long(t)
 	t.Parallel()
 	seeds := seedsOf(1, 0, 2)
 	required := len(seeds)
@@ -490,7 +491,7 @@ func TestCrashInHistory(t *testing.T) {
 // must lie above the closed one for that.
 func (c *testCluster) awaitReadHistory(t *testing.T, n *testNode) {
 	t.Helper()
-	eventually(t, "all of the history is stored, but that it is complete", func() bool {
+	poll.Until(t, "all of the history is stored, but that it is complete", func() bool {
 		for _, tg := range n.rt.all.Load().targets {
 			if tg.plan.Derived { // it reads a stage, whose history isn't out yet
 				continue
@@ -563,7 +564,7 @@ func TestDiskFull(t *testing.T) {
 	c.fill(rng, 5, 20)
 	c.check(100, v, m, c.tick)
 	full.Store(true)
-	eventually(t, "a flush is refused", func() bool {
+	poll.Until(t, "a flush is refused", func() bool {
 		c.fill(rng, 1, 20)
 		return refused.Load() > 3
 	})
@@ -585,7 +586,7 @@ func TestPieceNotStored(t *testing.T) {
 	m := c.createView(100, v, false)
 	n := c.nodes[0]
 	tg := n.rt.all.Load().targets[0]
-	eventually(t, "the view has all of its history in hand", func() bool {
+	poll.Until(t, "the view has all of its history in hand", func() bool {
 		tg.mu.Lock()
 		defer tg.mu.Unlock()
 		return tg.partial != 0 && tg.cut.Positions[0].Offset == c.logs.ends[0]

@@ -12,6 +12,7 @@ import (
 	"github.com/millrace/millrace/internal/testsize"
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/storage"
+	"github.com/millrace/millrace/test/kit/poll"
 )
 
 func (c *testCluster) raiseVersion() {
@@ -96,7 +97,7 @@ func TestBytesPerFlush(t *testing.T) {
 
 // TestWideRandom is TestRandom with enough partitions for interim progress records, and enough nodes for a relay.
 func TestWideRandom(t *testing.T) {
-	testsize.SlowWithRace(t)
+	testsize.Long(t)
 	t.Parallel()
 	for _, seed := range seedsOf(1, 2) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -141,7 +142,7 @@ func TestWideRandom(t *testing.T) {
 
 // TestInterimLowWater: logs are released only up to the stored positions, and ReleaseLogs brings those up to date.
 func TestInterimLowWater(t *testing.T) {
-	testsize.SlowWithRace(t)
+	testsize.Long(t)
 	t.Parallel()
 	const partitions = 8 * fewSources
 	c := newTestCluster(t, 2, partitions, func(cfg *Config) {
@@ -161,7 +162,7 @@ func TestInterimLowWater(t *testing.T) {
 	}
 	step()
 	end, low := c.logs.ends[0], ids.Offset(0)
-	eventually(t, "the log is released", func() bool {
+	poll.Until(t, "the log is released", func() bool {
 		for _, n := range c.nodes {
 			n.rt.ReleaseLogs()
 		}

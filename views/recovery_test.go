@@ -12,6 +12,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/storage"
+	"github.com/millrace/millrace/test/kit/poll"
 )
 
 // trimmedCluster is three nodes with a view whose oldest records retention has removed, and what the view must have.
@@ -64,7 +65,7 @@ func TestLeadWithoutState(t *testing.T) {
 				s := n.rt.Stats()[0]
 				return s.State == StateHeld && strings.HasPrefix(s.LastError, "LOG_TRUNCATED: ")
 			}
-			eventually(t, "the view waits for the others", func() bool { // in any partition: those of a total are in one
+			poll.Until(t, "the view waits for the others", func() bool { // in any partition: those of a total are in one
 				return held() && strings.Contains(n.rt.Stats()[0].LastError, "waiting for n")
 			})
 			c.fill(rng, 2, 20)
@@ -94,7 +95,7 @@ func TestStateNowhere(t *testing.T) {
 		c.forgets(n)
 	}
 	c.fill(rng, 2, 20)
-	eventually(t, "the view has failed", func() bool {
+	poll.Until(t, "the view has failed", func() bool {
 		c.fill(rng, 1, 5)
 		for _, n := range c.nodes {
 			if s := n.rt.Stats()[0]; s.State == StateFailed && strings.Contains(s.LastError, "drop the view and create it again") {
@@ -194,7 +195,7 @@ func TestRowTooLarge(t *testing.T) {
 	})
 	rng := rand.New(rand.NewPCG(7, 1))
 	c.createView(100, perKey(), false)
-	eventually(t, "the view has failed", func() bool {
+	poll.Until(t, "the view has failed", func() bool {
 		c.fill(rng, 1, 5)
 		for _, n := range c.nodes {
 			if s := n.rt.Stats()[0]; s.State == StateFailed && strings.Contains(s.LastError, "has a row of about ") {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/test/kit/poll"
 )
 
 // mutedConn drops the exchange's responses while muted is set, as if the other node hung.
@@ -93,7 +94,7 @@ func TestRelay(t *testing.T) {
 	}
 	c.raiseVersion()
 	// No tick closes meanwhile, because nodes bypass a relay that is slow to report one.
-	eventually(t, "all nodes use the relay", func() bool {
+	poll.Until(t, "all nodes use the relay", func() bool {
 		direct, relayed := asked.count()
 		return direct == nodes-1 && relayed == nodes-1
 	})
@@ -104,7 +105,7 @@ func TestRelay(t *testing.T) {
 	othersLearn := func(what string, partitions ...int) {
 		c.closeTick(c.tick+1000, partitions)
 		for _, i := range partitions {
-			eventually(t, what, func() bool {
+			poll.Until(t, what, func() bool {
 				all := true
 				for _, p := range partitions {
 					c.nodes[i].rt.closed.Each([]ids.PartitionID{ids.PartitionID(p)}, func(_ int, closed ids.Tick) { all = all && closed == c.tick })

@@ -11,11 +11,12 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/test/kit/poll"
 )
 
 // awaitStored waits until a node has the view's current state in all partitions.
 func (c *testCluster) awaitStored(t *testing.T, n *testNode) {
-	eventually(t, "the node has the state", func() bool {
+	poll.Until(t, "the node has the state", func() bool {
 		tick, _ := n.rt.LocalTick(100, true)
 		return tick >= c.tick
 	})
@@ -40,7 +41,7 @@ func scrubUntil(t *testing.T, n *testNode, want damage.State) {
 	if err := n.rt.Scrub(t.Context(), func(context.Context, int) error { return nil }); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the damage is "+string(want), func() bool {
+	poll.Until(t, "the damage is "+string(want), func() bool {
 		items, _ := n.rt.repair.registry.Items()
 		items = slices.DeleteFunc(items, func(it damage.Item) bool { return it.Kind != damage.ViewState })
 		return len(items) > 0 && !slices.ContainsFunc(items, func(it damage.Item) bool { return it.State != want })
@@ -77,7 +78,7 @@ func TestSalvageGivesUpOnlyTheLastCopy(t *testing.T) {
 		c.fill(rng, 10, 300)
 		c.rises(t, rng)
 		c.salvageFirst(t)
-		eventually(t, "the view has failed", func() bool { return strings.Contains(c.nodes[0].rt.Stats()[0].LastError, "REBUILD") })
+		poll.Until(t, "the view has failed", func() bool { return strings.Contains(c.nodes[0].rt.Stats()[0].LastError, "REBUILD") })
 	})
 	t.Run("history", func(t *testing.T) {
 		rng, v := rand.New(rand.NewPCG(4, 1)), perKey()
@@ -145,7 +146,7 @@ func TestCopyIsVerified(t *testing.T) {
 	prospectOf := func(verify bool) prospect {
 		return (&repairRound{rt: rt, inv: rt.all.Load(), silent: map[ids.NodeID]bool{}, verify: verify}).prospectOf(viewPartition{100, 0})
 	}
-	eventually(t, "the replica reports a copy", func() bool { return prospectOf(false) == obtainable })
+	poll.Until(t, "the replica reports a copy", func() bool { return prospectOf(false) == obtainable })
 	if prospectOf(true) == obtainable {
 		t.Error("a damaged copy has passed the verification")
 	}

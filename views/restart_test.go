@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/storage"
+	"github.com/millrace/millrace/test/kit/poll"
 )
 
 // TestBeginAnew: once another copy of a log counts, views are computed again and those over them follow, but for one that would lose by it.
@@ -43,12 +44,12 @@ func TestBeginAnew(t *testing.T) {
 	if kept := n.rt.BeginAnew(); !slices.Equal(kept, []string{filtered().name}) {
 		t.Errorf("%q go on with what they have", kept)
 	}
-	eventually(t, "the view that others are over is asked to begin anew, alone", asked(100))
+	poll.Until(t, "the view that others are over is asked to begin anew, alone", asked(100))
 	c.change(func(st *internalv1.ClusterState) {
 		st.Views[0] = proto.CloneOf(st.Views[0])
 		st.Views[0].CreatedTick = uint64(c.tick)
 	})
-	eventually(t, "the view over it follows", asked(100, 101))
+	poll.Until(t, "the view over it follows", asked(100, 101))
 }
 
 // TestTooManyChangesSinceBeginning: a view that has to be computed again begins anew where the one below has changed more since than can be taken back.
@@ -71,7 +72,7 @@ func TestTooManyChangesSinceBeginning(t *testing.T) {
 	c.fill(rng, 5, 10)
 	c.check(101, over, m, c.tick)
 	c.lose(n, func(b *storage.Batch) { b.DeleteRange(storage.StateViewRange(101)) })
-	eventually(t, "it is asked to begin anew", func() bool {
+	poll.Until(t, "it is asked to begin anew", func() bool {
 		c.fill(rng, 1, 1)
 		return begun.Load() == 101
 	})

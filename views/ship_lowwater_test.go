@@ -7,6 +7,7 @@ import (
 
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/test/kit/poll"
 	"github.com/millrace/millrace/views/progress"
 	"github.com/millrace/millrace/views/shipping"
 )
@@ -28,7 +29,7 @@ func retainedCluster(t *testing.T, nodes int, patience time.Duration) *testClust
 func (c *testCluster) rises(t *testing.T, rng *rand.Rand) {
 	t.Helper()
 	for p := range ids.PartitionID(2) {
-		eventually(t, "the low water rises", func() bool {
+		poll.Until(t, "the low water rises", func() bool {
 			c.fill(rng, 1, 3)
 			low, _ := c.primary(p).rt.LowWater(testStream, p)
 			if low <= c.logs.start[p] {
@@ -49,7 +50,7 @@ func TestPositionsOfARepeatedTickDoNotCount(t *testing.T) {
 	c.check(100, v, m, c.tick)
 	tg := c.nodes[0].rt.all.Load().targets[0]
 	var first *shipping.Positions
-	eventually(t, "two flushes at the last tick", func() bool {
+	poll.Until(t, "two flushes at the last tick", func() bool {
 		tg.mu.Lock()
 		defer tg.mu.Unlock()
 		if err := tg.flush(); err != nil || tg.writer.Tick() != c.tick || tg.cut.Tick != c.tick {
@@ -63,7 +64,7 @@ func TestPositionsOfARepeatedTickDoNotCount(t *testing.T) {
 		t.Fatal("the positions of the second flush count")
 	}
 	c.closeTick(c.tick+10_000, []int{0, 1})
-	eventually(t, "they are stored at a later tick", func() bool { return tg.saved.Load().Tick > first.Tick })
+	poll.Until(t, "they are stored at a later tick", func() bool { return tg.saved.Load().Tick > first.Tick })
 }
 
 // TestShipLowWater: logs are kept as far back as a replica that is behind needs them, should it become the primary.

@@ -17,6 +17,7 @@ import (
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/storage"
+	"github.com/millrace/millrace/test/kit/poll"
 	"github.com/millrace/millrace/views/shipping"
 )
 
@@ -214,7 +215,7 @@ func TestShipFailover(t *testing.T) {
 	c.awaitShipped(t, shards)
 	c.sameEverywhere(t, shards, true)
 	retained := c.tick
-	eventually(t, "positions are stored after the history", func() bool {
+	poll.Until(t, "positions are stored after the history", func() bool {
 		c.fill(rng, 2, 20)
 		c.awaitShipped(t, shards)
 		return c.coveredBy(t, shards) > models[100].created
@@ -275,7 +276,7 @@ func TestShipHistory(t *testing.T) {
 				c.awaitReadHistory(t, n)
 			}
 		}
-		eventually(t, "the others have the state", func() bool {
+		poll.Until(t, "the others have the state", func() bool {
 			for _, k := range shards {
 				head := c.markOf(c.primary(k.Partition), k)
 				for _, n := range c.nodes {
@@ -481,7 +482,7 @@ func TestShipReads(t *testing.T) {
 		c.closeTick(c.tick+10_000, []int{0, 1, 2, 3}) // nothing comes
 		for id, v := range views {
 			for _, n := range c.nodes {
-				eventually(t, "the newest tick can be read everywhere", func() bool {
+				poll.Until(t, "the newest tick can be read everywhere", func() bool {
 					tick, err := n.rt.LocalTick(id, true)
 					return err == nil && tick >= c.tick && c.checkAlone(t, n, id, v, models[id])
 				})
@@ -500,7 +501,7 @@ func TestShipReads(t *testing.T) {
 		t.Errorf("a node without a replica of each partition: %v", err)
 	}
 	tick := c.tick
-	eventually(t, "another node goes on", func() bool {
+	poll.Until(t, "another node goes on", func() bool {
 		at, err := c.nodes[2].rt.LocalTick(100, true)
 		return err == nil && at >= tick
 	})

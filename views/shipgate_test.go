@@ -16,6 +16,7 @@ import (
 
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/test/kit/poll"
 	"github.com/millrace/millrace/views/shipping"
 )
 
@@ -39,7 +40,7 @@ func TestShipHalfCopy(t *testing.T) {
 	c.start(c.nodes[1])
 	c.fill(rng, 1, 50)
 	passed := time.Now()
-	eventually(t, "a copy is under way", func() bool {
+	poll.Until(t, "a copy is under way", func() bool {
 		for _, k := range shards {
 			if m := c.markOf(c.nodes[1], k); m.Copying && m.Tick > 0 {
 				half = k
@@ -136,7 +137,7 @@ func TestDroppedFreed(t *testing.T) {
 	c := newTestCluster(t, 3, 3, nil)
 	views, _, shards := shippedViews(c)
 	rng := rand.New(rand.NewPCG(6, 1))
-	eventually(t, "something is kept for the replicas", func() bool {
+	poll.Until(t, "something is kept for the replicas", func() bool {
 		c.fill(rng, 2, 20)
 		c.awaitShipped(t, shards)
 		return !slices.ContainsFunc(c.nodes, func(n *testNode) bool {
@@ -155,7 +156,7 @@ func TestDroppedFreed(t *testing.T) {
 		t.Fatalf("%d views have %d targets", len(views), len(ran))
 	}
 	c.change(func(st *internalv1.ClusterState) { st.Views = nil })
-	eventually(t, "nothing is left", func() bool {
+	poll.Until(t, "nothing is left", func() bool {
 		runtime.GC()
 		maps.DeleteFunc(ran, func(p weak.Pointer[target], _ string) bool { return p.Value() == nil })
 		return len(ran) == 0

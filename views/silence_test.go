@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/plan"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/test/kit/poll"
 )
 
 // exchangeTap stands between the nodes of a cluster.
@@ -98,10 +99,10 @@ func TestWatchedElsewhere(t *testing.T) {
 	c.emptyTicks(1, 10, 100, v, m)
 	for range 3 {
 		for _, n := range c.nodes {
-			eventually(t, "nobody watches", func() bool { return !n.rt.all.Load().views[100].watchers.any() })
+			poll.Until(t, "nobody watches", func() bool { return !n.rt.all.Load().views[100].watchers.any() })
 		}
 		c.closeTick(c.tick+10, []int{0, 1, 2, 3, 4})
-		eventually(t, "the tick can be read", func() bool {
+		poll.Until(t, "the tick can be read", func() bool {
 			ctx, cancel := context.WithTimeout(t.Context(), watchedFor)
 			defer cancel()
 			_, err := c.primary(0).rt.BeginRead(ctx, 100, []ids.PartitionID{0}, c.tick)

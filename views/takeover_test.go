@@ -9,6 +9,7 @@ import (
 	"time"
 
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/test/kit/poll"
 	"github.com/millrace/millrace/views/shipping"
 )
 
@@ -28,14 +29,14 @@ func TestTakeoverNeedsReplicas(t *testing.T) {
 			if needs := n.rt.ReplicaNeeds(); len(needs.Replicas) != 4 {
 				t.Fatalf("the primary needs %v, want both other replicas of both partitions", needs)
 			}
-			eventually(t, "the view names the missing nodes", func() bool { return strings.Contains(n.rt.Stats()[0].LastError, "waiting for n") })
+			poll.Until(t, "the view names the missing nodes", func() bool { return strings.Contains(n.rt.Stats()[0].LastError, "waiting for n") })
 			if snap, err := n.rt.SnapshotState(); err == nil {
 				t.Error("a backup may begin without the state", snap.Close())
 			}
 			c.start(c.nodes[1])
 			c.start(c.nodes[2])
-			eventually(t, "the primary releases the replicas", func() bool { return len(n.rt.ReplicaNeeds().Replicas) == 0 })
-			eventually(t, "a backup may begin", func() bool { snap, err := n.rt.SnapshotState(); return err == nil && snap.Close() == nil })
+			poll.Until(t, "the primary releases the replicas", func() bool { return len(n.rt.ReplicaNeeds().Replicas) == 0 })
+			poll.Until(t, "a backup may begin", func() bool { snap, err := n.rt.SnapshotState(); return err == nil && snap.Close() == nil })
 			c.stop(c.nodes[1])
 			c.stop(c.nodes[2])
 			c.fill(rng, 5, 20)
@@ -54,12 +55,12 @@ func TestFailedViewIsShipped(t *testing.T) {
 	rt := c.nodes[0].rt
 	rt.failView(rt.all.Load().views[100], errors.New("injected"))
 	c.stop(c.nodes[1])
-	eventually(t, "the primary misses the copies", func() bool {
+	poll.Until(t, "the primary misses the copies", func() bool {
 		lagging := rt.ReplicaNeeds().Lagging
 		return len(lagging) == 2 && lagging[0].Node == nodeName(1) && lagging[1].Node == nodeName(1) && lagging[0].Lacks == 100
 	})
 	c.forgets(c.nodes[1])
-	eventually(t, "the replica has durable copies", func() bool { return len(rt.ReplicaNeeds().Lagging) == 0 })
+	poll.Until(t, "the replica has durable copies", func() bool { return len(rt.ReplicaNeeds().Lagging) == 0 })
 	c.stop(c.nodes[0])
 	c.stop(c.nodes[2])
 	c.leads(1)
@@ -85,7 +86,7 @@ func TestPrimaryIsLostDuringFullCopy(t *testing.T) {
 			c.start(follower)
 			c.cfg = func(cfg *Config) { cfg.Ship.ChunkBytes, cfg.Ship.BytesPerSecond = 64, 1 }
 			c.start(primary)
-			eventually(t, "a partial copy", func() bool {
+			poll.Until(t, "a partial copy", func() bool {
 				return slices.ContainsFunc(primary.rt.all.Load().targets, func(target *target) bool {
 					mark, _ := shipping.ReadMark(follower.store, shipping.KeyOf(target.plan, target.p))
 					return mark.Copying
@@ -94,7 +95,7 @@ func TestPrimaryIsLostDuringFullCopy(t *testing.T) {
 			c.loses(0)
 			c.fill(rng, 2, 20)
 			c.check(100, v, m, c.tick)
-			eventually(t, "the snapshots are released", func() bool {
+			poll.Until(t, "the snapshots are released", func() bool {
 				return !slices.ContainsFunc(follower.rt.all.Load().targets, func(target *target) bool { return follower.rt.ship.HasFallback(shipping.KeyOf(target.plan, target.p)) })
 			})
 		})

@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/partition/logformat"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/test/kit/poll"
 )
 
 // transaction is one that hasn't ended in a partition.
@@ -146,7 +147,7 @@ func TestTransactions(t *testing.T) {
 	check()
 	for p := range ids.PartitionID(2) {
 		c.send(p, c.tick+1, 7, randomEvents(rng, c.tick, 10))
-		eventually(t, "the low water rises to the open transaction, and no further", func() bool {
+		poll.Until(t, "the low water rises to the open transaction, and no further", func() bool {
 			c.fill(rng, 1, 3)
 			low, _ := c.primary(p).rt.LowWater(testStream, p)
 			if low > first[p] {
@@ -172,7 +173,7 @@ func TestTransactions(t *testing.T) {
 	create(103, late, false)
 	check()
 	for p := range ids.PartitionID(2) {
-		eventually(t, "the low water rises above what has ended", func() bool {
+		poll.Until(t, "the low water rises above what has ended", func() bool {
 			c.fill(rng, 1, 3)
 			low, _ := c.primary(p).rt.LowWater(testStream, p)
 			return low > first[p]+70

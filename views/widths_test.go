@@ -16,6 +16,7 @@ import (
 	"github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/test/kit/poll"
 )
 
 // placedAt declares where a view's rows are, which lets the views above it read them without an exchange.
@@ -228,7 +229,7 @@ func (r *widthRun) widenView(v *runView, to int) {
 	if a, b := r.checksum(old, equal), r.checksum(v.id, equal); a != b {
 		r.t.Fatalf("%s has the checksum %v, and its copy %v", v.name, a, b)
 	}
-	eventually(r.t, "the readers of "+v.name+" are durable", func() bool {
+	poll.Until(r.t, "the readers of "+v.name+" are durable", func() bool {
 		r.c.closeTick(r.c.tick+1000, r.rng.Perm(len(r.c.state.Partitions)))
 		for _, n := range r.c.nodes {
 			for _, s := range n.rt.Stats() {
@@ -248,7 +249,7 @@ func (r *widthRun) widenView(v *runView, to int) {
 
 func (r *widthRun) checksum(view ids.StreamID, tick ids.Tick) (total [2]uint64) {
 	for p := range ids.PartitionID(len(r.c.state.Partitions)) {
-		eventually(r.t, "a checksum", func() bool {
+		poll.Until(r.t, "a checksum", func() bool {
 			rows, sum, err := r.c.primary(p).rt.Checksum(context.Background(), view, []ids.PartitionID{p}, tick)
 			total[0], total[1] = total[0]+uint64(rows), total[1]+sum
 			return err == nil
@@ -353,7 +354,7 @@ func TestWidthMistakes(t *testing.T) {
 			r.grow(mostPartitions)
 			r.tick()
 			v := mistake(r)
-			eventually(t, "the view differs from the model", func() bool {
+			poll.Until(t, "the view differs from the model", func() bool {
 				r.tick()
 				return differs(r, v)
 			})

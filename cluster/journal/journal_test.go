@@ -18,6 +18,7 @@ import (
 	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/partition/replica"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/test/kit/poll"
 )
 
 func TestMain(m *testing.M) { leaks.Main(m) }
@@ -235,7 +236,7 @@ func TestFailovers(t *testing.T) {
 		}
 		all.Wait()
 		if round%2 == 0 {
-			eventually(t, "the old lead is told", func() bool { got.mu.Lock(); defer got.mu.Unlock(); return got.lost })
+			poll.Until(t, "the old lead is told", func() bool { got.mu.Lock(); defer got.mu.Unlock(); return got.lost })
 		}
 	}
 	f.mu.Lock()
@@ -254,15 +255,6 @@ func contains(all []string, s string) bool {
 		}
 	}
 	return false
-}
-
-func eventually(t *testing.T, what string, cond func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(time.Minute); !cond(); time.Sleep(time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("not within a minute: %s", what)
-		}
-	}
 }
 
 // TestMissedFailover: another node has led and written meanwhile, and this one has heard of neither. It notices with its next append.
@@ -284,7 +276,7 @@ func TestMissedFailover(t *testing.T) {
 	if err := write(old, "x2", "lost"); fault.ReasonOf(err) != ReasonMoved {
 		t.Fatalf("an append behind another coordinator's: %v", err)
 	}
-	eventually(t, "another lead", func() bool { l, err := a.Lead("k"); return err == nil && l != old })
+	poll.Until(t, "another lead", func() bool { l, err := a.Lead("k"); return err == nil && l != old })
 	if got := await(t, a).State('x').(*table); got.of["x1"] != "old" || got.of["x2"] != "lost" {
 		t.Errorf("the state that was read again: %v", got.of)
 	}
@@ -299,7 +291,7 @@ func TestEpochOfLead(t *testing.T) {
 	if _, _, err := a.Partition(t.Context(), "k"); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "a lead begins", func() bool { _, err := a.Lead("k"); return fault.ReasonOf(err) == ReasonLoading })
+	poll.Until(t, "a lead begins", func() bool { _, err := a.Lead("k"); return fault.ReasonOf(err) == ReasonLoading })
 	f.change(func(s *internalv1.ClusterState) { s.Partitions[0].Epoch, f.since, f.looks = 39, 39, 0 })
 	first := await(t, a)
 	if first.Epoch() != 39 {
@@ -313,10 +305,10 @@ func TestEpochOfLead(t *testing.T) {
 	if err := write(first, "x2", "lost"); fault.ReasonOf(err) != ReasonMoved {
 		t.Fatalf("an append after another one may have led: %v", err)
 	}
-	eventually(t, "a lead of the new epoch", func() bool { l, err := a.Lead("k"); return err == nil && l.Epoch() == 42 })
+	poll.Until(t, "a lead of the new epoch", func() bool { l, err := a.Lead("k"); return err == nil && l.Epoch() == 42 })
 	// A coordinator whose markers are rejected writes nothing, so it must notice without a write.
 	f.change(func(s *internalv1.ClusterState) { s.Partitions[0].Epoch, f.since = 44, 44 })
-	eventually(t, "a lead after the second gap", func() bool { l, err := a.Lead("k"); return err == nil && l.Epoch() == 44 })
+	poll.Until(t, "a lead after the second gap", func() bool { l, err := a.Lead("k"); return err == nil && l.Epoch() == 44 })
 }
 
 // TestEmptyLog loads a log from which a snapshot without entries has removed every record.
@@ -332,7 +324,7 @@ func TestEmptyLog(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	eventually(t, "the log is empty", func() bool { f.mu.Lock(); defer f.mu.Unlock(); return len(f.log) == 0 })
+	poll.Until(t, "the log is empty", func() bool { f.mu.Lock(); defer f.mu.Unlock(); return len(f.log) == 0 })
 	f.lead("b")
 	if err := write(await(t, b), "x2", "new"); err != nil {
 		t.Fatal(err)

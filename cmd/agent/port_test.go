@@ -14,9 +14,9 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/millrace/millrace/internal/certs"
+	"github.com/millrace/millrace/test/kit/poll"
 )
 
 // said is a log that several goroutines write.
@@ -35,15 +35,6 @@ func (s *said) String() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.text.String()
-}
-
-func eventually(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	for end := time.Now().Add(time.Minute); !ok(); time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("not within a minute: %s", what)
-		}
-	}
 }
 
 // listening runs a port until the test ends, and returns its address, what came, and its log.
@@ -74,7 +65,7 @@ func listening(t *testing.T, network, folder string, clientCerts bool) (addr str
 			t.Error(err)
 		}
 	})
-	eventually(t, "the port is open", func() bool {
+	poll.Until(t, "the port is open", func() bool {
 		c, err := net.Dial("tcp", addr)
 		if err == nil {
 			c.Close()
@@ -136,10 +127,10 @@ func TestPortWithTLS(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				eventually(t, "the line has come", func() bool { return came.String() == "a line\n" })
+				poll.Until(t, "the line has come", func() bool { return came.String() == "a line\n" })
 				return
 			}
-			eventually(t, fmt.Sprintf("the log has %q", c.problem), func() bool { return strings.Contains(told.String(), c.problem) })
+			poll.Until(t, fmt.Sprintf("the log has %q", c.problem), func() bool { return strings.Contains(told.String(), c.problem) })
 			if came.String() != "" {
 				t.Errorf("%q came", came)
 			}

@@ -10,7 +10,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/health"
@@ -19,6 +18,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record/formats"
+	"github.com/millrace/millrace/test/kit/poll"
 )
 
 // fakeNode is a node for tests of the command line: it keeps what is appended in memory and answers statements from a
@@ -291,10 +291,5 @@ func (n *fakeNode) Read(req *millracev1.ReadRequest, stream millracev1.Log_ReadS
 // waitFor waits until cond holds; it fails the test when that takes long.
 func waitFor(t *testing.T, cond func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(60 * time.Second); !cond(); {
-		if time.Now().After(deadline) {
-			t.Fatal("waited too long")
-		}
-		time.Sleep(time.Millisecond)
-	}
+	poll.Until(t, "the condition", cond)
 }

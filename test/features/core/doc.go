@@ -13,5 +13,5 @@
 //	faults          damaged_folder, recover_unsafe, resource_limits
 //	operation       metrics, traces, alerts, audit, secrets, tls, restore, demo
 //
-// harness_test.go starts processes and waits for conditions; sql_command_test.go has the helpers that run statements.
+// harness_test.go runs client commands and waits for the cluster; sql_command_test.go has the helpers that run statements.
 package core
