@@ -48,9 +48,19 @@ BINARIES := MILLRACE_BINARY=$(CURDIR)/bin/millrace-test MILLRACE_FAULTY_BINARY=$
 test-binaries:
 	@MILLRACE_BINARY= MILLRACE_FAULTY_BINARY= $(GO) test -vet=off $(TEST_TAGS) -count=1 -timeout 1h -run '^TestBinaries$$' ./test/kit/process
 
-# The packages that take the longest start first. The chaos test runs alone: beside other clusters, its replicas cannot catch up after a fault.
+# It has no tag of its own, so it reuses what make build has compiled. The packages that take the longest start first.
+MAIN_PATHS = $(addprefix ./test/,$(shell awk '/^[a-z]/ { print $$1 }' test/main-paths.txt))
+UNITS = $(filter-out $(shell $(GO) list -m)/test/%,$(shell $(GO) list -e -find ./storage ./views ./node ./...))
+
 .PHONY: test
-test: test-binaries # the tests that need only Go, a C compiler and make
+test: build # the unit tests, and each feature's main path on the binary; needs only Go, a C compiler and make
+	@echo "running the unit tests and the tests in test/main-paths.txt"
+	@{ MILLRACE_BINARY=$(CURDIR)/bin/millrace MILLRACE_FAULTY_BINARY=only-built-by-make-test-long \
+	  $(TEST) -timeout 30m -short -skip '^TestDeliberateFaults$$' -exec $(CURDIR)/test/kit/main-paths.sh $(MAIN_PATHS) $(UNITS) || $(FAILED); } | $(SUMMARY)
+
+# The chaos test runs alone: beside other clusters, its replicas cannot catch up after a fault.
+.PHONY: test-long
+test-long: test-binaries # all tests that need no other server, with the assertions of the tag invariants
 	@{ $(BINARIES) $(TEST) -timeout 30m $(TEST_TAGS) -skip '^Test(DeliberateFaults|Chaos)$$' \
 	    $(filter-out %/test/browser,$(shell $(GO) list -e -find ./test/... ./views ./storage ./node ./...)) || $(FAILED); \
 	  $(BINARIES) $(TEST) -timeout 30m $(TEST_TAGS) -run '^TestChaos$$' ./test/faults/chaos || $(FAILED); } | $(SUMMARY)
@@ -68,15 +78,15 @@ test-race: # the concurrent packages with the race detector, for which everythin
 
 .PHONY: test-all
 test-all: # everything: the slow tests, more seeds and larger inputs, planted mistakes, the upgrade, and all real servers
-	MILLRACE_TEST_ALL=1 $(MAKE) --keep-going test test-browser test-race faults test-upgrade test-promql test-systems ALL=1
+	MILLRACE_TEST_ALL=1 $(MAKE) --keep-going test-long test-browser test-race faults test-upgrade test-promql test-systems ALL=1
 
 QUICK := ./internal/access ./catalog ./coordinator ./dataflow/... ./plan/... ./record/... ./ring ./sql/... ./cluster/ingest ./service/audit ./service/monitor ./service/sinks ./service/sources ./session/...
 
 .PHONY: quick
 quick: # within a minute once the build cache is warm: formatting, compilation, and the short tests of SQL, the engine and the catalog
 	@test -z "$$(gofmt -l . | tee /dev/stderr)"
-	$(GO) build $(TEST_TAGS) -o /dev/null ./node ./connect/all ./cmd/agent ./cluster/backup/...
-	@{ $(TEST) $(TEST_TAGS) -short $(QUICK) || $(FAILED); } | $(SUMMARY)
+	$(GO) build -o /dev/null ./node ./connect/all ./cmd/agent ./cluster/backup/...
+	@{ $(TEST) -short $(QUICK) || $(FAILED); } | $(SUMMARY)
 
 # The packages that take the longest start first.
 SYSTEM_PACKAGES = ./test/oracles/tools ./connect/postgres ./test/features/brokers $(sort $(dir $(shell grep -rl --include='*_test.go' '^func TestSystem' .)))

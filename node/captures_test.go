@@ -190,7 +190,7 @@ func TestCapture(t *testing.T) {
 		awaitRows(t, n, "SELECT count(*) FROM stopped", "[1]")
 	})
 	t.Run("a transaction larger than the limit is applied in parts", func(t *testing.T) {
-		testsize.SlowWithRace(t)
+		testsize.Long(t)
 		capture(t, n, "large", "v TEXT")
 		u.commit(put("large", 9999, "old"))
 		awaitRows(t, n, "SELECT count(*) FROM large", "[1]")

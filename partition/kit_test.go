@@ -496,18 +496,6 @@ func (c *cluster) must(p ids.PartitionID, s ids.StreamID, b *millracev1.Batch) r
 	}
 }
 
-// eventually waits for a condition.
-func eventually(t testing.TB, what string, cond func() bool) {
-	t.Helper()
-	deadline := time.Now().Add(60 * time.Second)
-	for !cond() {
-		if time.Now().After(deadline) {
-			t.Fatalf("not within 60 s: %s", what)
-		}
-		time.Sleep(time.Millisecond)
-	}
-}
-
 type readRecord struct {
 	offset ids.Offset
 	tick   ids.Tick

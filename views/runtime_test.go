@@ -10,7 +10,6 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/leaks"
@@ -400,15 +399,4 @@ func (c *testCluster) keysIn(lo, hi []byte) int {
 		c.t.Fatal(err)
 	}
 	return n
-}
-
-// eventually waits for a condition.
-func eventually(t *testing.T, what string, cond func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(wait); !cond(); {
-		if time.Now().After(deadline) {
-			t.Fatalf("%s didn't come about", what)
-		}
-		time.Sleep(time.Millisecond)
-	}
 }

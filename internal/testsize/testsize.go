@@ -1,4 +1,5 @@
-// Package testsize lets a test choose between the standard run (make test) and the full run (make test-all). Only tests import it.
+// Package testsize lets a test choose between the short run (make test), the standard run (make test-long) and the full run (make test-all).
+// Only tests import it.
 package testsize
 
 import (
@@ -17,7 +18,7 @@ func Pick[T any](standard, all T) T {
 	return standard
 }
 
-// Slow skips a test that is slow by nature, except in the full run. The summary of make test counts these skips.
+// Slow skips a test that is slow by nature, except in the full run. The summary counts these skips.
 func Slow(t testing.TB) {
 	t.Helper()
 	if !All() {
@@ -25,10 +26,10 @@ func Slow(t testing.TB) {
 	}
 }
 
-// SlowWithRace is Slow for the run with the race detector (make test-race), which passes -short. It is for tests that process much data.
-func SlowWithRace(t testing.TB) {
+// Long skips a test that processes much data under -short, which make test and make test-race pass.
+func Long(t testing.TB) {
 	t.Helper()
-	if testing.Short() {
-		Slow(t)
+	if testing.Short() && !All() {
+		t.Skip("long; run make test-long")
 	}
 }

@@ -155,7 +155,7 @@ func TestDeliberateFaults(t *testing.T) {
 		t.Skip("rebuilds the server; run make faults")
 	}
 	all := allMistakes()
-	t.Setenv("GOFLAGS", os.Getenv("GOFLAGS")+" -vet=off -tags=invariants,pebblegozstd") // as make test, so that the build reuses its packages
+	t.Setenv("GOFLAGS", os.Getenv("GOFLAGS")+" -vet=off -tags=invariants,pebblegozstd") // as make test-long, so that the build reuses its packages
 	binary := mistakes.Build(t, "simulation", all)
 	for i, m := range plantedMistakes {
 		t.Run(m.name, func(t *testing.T) {

@@ -306,7 +306,7 @@ func keepWriting(n *testNode, all []*trial) (stop func()) {
 
 // TestInterruptEveryStep cancels each change before each of its steps, and stops the node and restores a backup there, while rows are written.
 func TestInterruptEveryStep(t *testing.T) {
-	testsize.SlowWithRace(t)
+	testsize.Long(t)
 	t.Parallel()
 	dir := t.TempDir()
 	n := start(t, dir, &pauses{})
