@@ -14,6 +14,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/millrace/millrace/internal/testsize"
 )
 
 const module = "github.com/millrace/millrace/"
@@ -241,6 +243,7 @@ func TestDependenciesComeFromTheGraph(t *testing.T) {
 }
 
 func TestGeneratedCodeIsFresh(t *testing.T) {
+	testsize.Long(t) // it builds the generator
 	t.Parallel()
 	cmd := exec.Command("go", "run", "./internal/protogen", "-check")
 	cmd.Dir = ".."

@@ -15,7 +15,7 @@ var withoutMainPath = map[string]string{
 	"features/remedies": "checks messages, and has no feature of its own",
 }
 
-// go test accepts a name that matches no test, so a renamed test would drop out of make test unnoticed.
+// A name that matches no test is no error for go test, so a renamed test would drop out of make test unnoticed.
 func TestMainPaths(t *testing.T) {
 	t.Parallel()
 	list, err := os.ReadFile("main-paths.txt")
