@@ -62,7 +62,7 @@ test: build # the unit tests, and each feature's main path on the binary; needs 
 .PHONY: test-long
 test-long: test-binaries # all tests that need no other server, with the assertions of the tag invariants
 	@{ $(BINARIES) $(TEST) -timeout 30m $(TEST_TAGS) -skip '^Test(DeliberateFaults|Chaos)$$' \
-	    $(filter-out %/test/browser,$(shell $(GO) list -e -find ./test/... ./views ./storage ./node ./...)) || $(FAILED); \
+	    $(filter-out %/test/features/browser,$(shell $(GO) list -e -find ./test/... ./views ./storage ./node ./...)) || $(FAILED); \
 	  $(BINARIES) $(TEST) -timeout 30m $(TEST_TAGS) -run '^TestChaos$$' ./test/faults/chaos || $(FAILED); } | $(SUMMARY)
 
 .PHONY: test-browser

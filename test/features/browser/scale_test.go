@@ -75,6 +75,7 @@ func (l *large) Who(context.Context) (access.Identity, error) {
 }
 func (l *large) Can(context.Context, console.Ability, string) bool  { return true }
 func (l *large) Sees(context.Context, string) bool                  { return true }
+func (l *large) CatalogIndex() uint64                               { return 1 }
 func (l *large) Figures(context.Context) (*console.Figures, error)  { return l.figures, nil }
 func (l *large) Problems(context.Context) ([]health.Problem, error) { return nil, nil }
 func (l *large) Begin(context.Context) (console.Session, error)     { return emptySession{}, nil }
