@@ -5,6 +5,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/millrace/millrace/cluster/systable"
 	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/session/ddl"
@@ -44,6 +45,8 @@ func (s *Session) openSandbox(box *project.Sandbox) project.Session {
 	srv := &Server{cfg: s.srv.cfg, catalog: &box.Applied, notify: s.srv.notify}
 	srv.cfg.Catalog, srv.cfg.Queues.Catalog, srv.cfg.Statements = srv.catalog, srv.catalog, plancache.New()
 	srv.cfg.Engine = srv.cfg.Engine.ForCatalog(srv.catalog, box, box)
+	// This store can only create internal tables, and only in the sandbox.
+	srv.cfg.Tables = &systable.Store{Applied: srv.catalog, Coord: box, StatementTimeout: s.srv.cfg.Tables.StatementTimeout}
 	dry := newProjectSession(srv, s.auth.Current())
 	dry.ddl.DryRun(s.reader)
 	dry.connectors.DryRun = s.catalog.Snapshot()
