@@ -165,7 +165,7 @@ func (l *leadership) outlook() *outlook {
 	o := &outlook{
 		now: now, down: map[string]bool{}, silent: map[string]bool{}, gone: map[string]bool{}, stopping: map[string]bool{},
 		progress: map[progressKey]*internalv1.ReplicaProgress{}, held: map[progressKey]*internalv1.HeldReplica{},
-		refusing: map[progressKey]bool{}, short: map[string]bool{}, unsteady: map[string]bool{}, shut: map[string]bool{},
+		refusing: map[progressKey]bool{}, short: map[string]bool{}, unsteady: map[string]bool{}, shut: map[string]bool{}, unheard: map[string]bool{},
 	}
 	self := string(l.c.id.node)
 	o.stopping[self] = l.c.stopping.Load()
@@ -175,6 +175,10 @@ func (l *leadership) outlook() *outlook {
 	o.severed = l.severedPairs(st, now)
 	l.apart = apartOf(o.severed, l.apart, self)
 	o.apart, o.needs = l.apart, l.replicaNeeds(st)
+	for _, m := range st.Members {
+		life := l.tracker.lives[ids.NodeID(m.Id)]
+		o.unheard[m.Id] = life == nil || life.report == nil
+	}
 	for id, life := range l.tracker.lives {
 		if string(id) != self {
 			d := l.tracker.downFor(id, now)

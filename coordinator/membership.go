@@ -163,6 +163,10 @@ func (l *leadership) decidesWithout(m *internalv1.Member) error {
 			missing = append(missing, l.name(id))
 		}
 	}
+	if len(missing) == 0 { // the reason makes Propose repeat the command
+		return fault.New(fault.Unavailable, "node %q cannot be removed until the other nodes have reported to the new leader; retry", m.Name).
+			WithReason(ReasonNoLeader).WithRetryAfter(retryStep)
+	}
 	return fault.New(fault.Conflict, "node %q cannot be removed while %s is unreachable, because the cluster would lose its quorum; restart or remove the unreachable nodes first",
 		m.Name, strings.Join(missing, ", ")).WithReason(catalog.ReasonMemberState)
 }

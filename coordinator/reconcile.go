@@ -18,6 +18,7 @@ type outlook struct {
 	now      time.Time
 	down     map[string]bool // its partitions fail over
 	silent   map[string]bool // it has been probed since just now, or is down
+	unheard  map[string]bool // it has not reported to this leader, which may be too new to have noticed a failure
 	shut     map[string]bool // down, as nobody can reach it, although it reports
 	gone     map[string]bool // down for so long that its replicas go to others
 	stopping map[string]bool // about to stop: no primary, and out of the in-sync sets

@@ -580,6 +580,21 @@ func TestLastVotesStay(t *testing.T) {
 	}
 }
 
+// A new leader does not know yet that a voter is down. If it demoted the draining one, it would lose its quorum.
+func TestNewLeaderKeepsTheDrainingVote(t *testing.T) {
+	r := startMoves(t, 1, 3, newRand(t))
+	r.join("b")
+	r.join("c")
+	r.do(setMemberState("c", draining))
+	servers := []raft.Server{{ID: "a"}, {ID: "b"}, {ID: "c"}} // voters
+	for _, unheard := range []bool{true, false} {
+		r.o.unheard = map[string]bool{"b": unheard}
+		if ch, ok := nextServerChange(r.st, servers, "a", r.o, func(string) bool { return true }); ok == unheard || ok && ch != (serverChange{demote, "c"}) {
+			t.Errorf("b has not reported: %v; the change is %v, %v", unheard, ch, ok)
+		}
+	}
+}
+
 // TestDrainedStandsIn drains one of three voters. It is without a vote until it is drained, and then has it for as long as no other member can take it.
 func TestDrainedStandsIn(t *testing.T) {
 	r := startMoves(t, 1, 3, newRand(t))

@@ -86,7 +86,7 @@ func majorityWithout(servers []raft.Server, id, self string, o *outlook) bool {
 	for _, s := range servers {
 		if other := string(s.ID); s.Suffrage == raft.Voter && other != id {
 			voters++
-			if other == self || !o.silent[other] && !o.down[other] {
+			if other == self || !o.silent[other] && !o.down[other] && !o.unheard[other] {
 				there++
 			}
 		}
