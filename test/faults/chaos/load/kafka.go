@@ -98,10 +98,14 @@ func (l *Load) produceKafka(ctx context.Context, id uint32) {
 	}
 }
 
+// stuckAfter is when a copier's session must have ended. It lasts up to a minute, and then waits for the results of its records.
+const stuckAfter = 4 * time.Minute
+
 // copyKafka is a member of the group that copies the topic.
 func (l *Load) copyKafka(ctx context.Context, id int) {
 	for ctx.Err() == nil {
-		s, err := kgo.NewGroupTransactSession(l.kafkaOptions(kgo.TransactionalID(fmt.Sprint("copier-", id)), kgo.ConsumerGroup(kafkaCopiers),
+		log := &clientLog{}
+		s, err := kgo.NewGroupTransactSession(l.kafkaOptions(kgo.TransactionalID(fmt.Sprint("copier-", id)), kgo.ConsumerGroup(kafkaCopiers), kgo.WithLogger(log),
 			kgo.ConsumeTopics(kafkaTopic), kgo.DefaultProduceTopic(kafkaCopy), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
 			kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.FetchMaxWait(500*time.Millisecond),
 			kgo.TransactionTimeout(20*time.Second), kgo.SessionTimeout(6*time.Second), kgo.HeartbeatInterval(500*time.Millisecond))...)
@@ -110,7 +114,12 @@ func (l *Load) copyKafka(ctx context.Context, id int) {
 			return
 		}
 		until, cancel := context.WithTimeout(ctx, 10*time.Second+rand.N(50*time.Second))
+		// A member that is stuck still sends heartbeats, so it keeps its partitions and the copy never ends.
+		stuck := time.AfterFunc(stuckAfter, func() {
+			l.f.Add("recovery", "copier-%d is stuck after %v; its client's log ends:\n%s", id, stuckAfter, log)
+		})
 		err = l.copySession(until, s)
+		stuck.Stop()
 		cancel()
 		if err != nil && ctx.Err() == nil {
 			l.failures.add("kafka transaction: " + kafkaReason(err))
