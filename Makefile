@@ -162,9 +162,15 @@ lint: vet # staticcheck, and the client for other operating systems
 proto: # generated code under proto/, after a change of a .proto
 	$(GO) run ./internal/protogen
 
-.PHONY: bench
-bench: build # about fifteen minutes; writes bench.json
-	$(GO) run ./test/bench
+BENCH := $(GO) run ./test/bench
+
+.PHONY: bench bench-list
+bench: bench-basics # about fifteen minutes; writes bench.json
+bench-list: # the benchmarks, with their durations and flags
+	@$(BENCH) list
+
+bench-%: build # one benchmark of bench-list, with FLAGS
+	$(BENCH) $* $(FLAGS)
 
 # The previous release, built from git as bin/millrace is.
 RELEASE := 4eaa22e0
@@ -175,81 +181,17 @@ $(RELEASED):
 
 .PHONY: bench-quick
 bench-quick: build $(if $(PAIRED),$(RELEASED)) # within one minute; PAIRED=1 instead compares the CPU time for each record with the previous release, and fails if it has grown: five minutes
-	$(GO) run ./test/bench -quick $(if $(PAIRED),-defaults -only views$(comma)queried$(comma)plain -baseline $(RELEASED))
+	$(BENCH) $(if $(PAIRED),defaults -quick -peers=false -only views$(comma)queried$(comma)plain -baseline $(RELEASED),quick)
 
 .PHONY: bench-defaults
-bench-defaults: build $(RELEASED) # storing, replay, copies and latency with default settings, beside the previous release, ClickHouse and Kafka: half an hour; then Nexmark beside Flink: an hour
-	$(GO) run ./test/bench -defaults -peers -baseline $(RELEASED) -latency-time 15s $(FLAGS)
-	$(if $(FLAGS),,$(GO) run ./test/bench -pipeline -peers -events 2000000 -out bin/pipeline.json)
-
-.PHONY: bench-cost
-bench-cost: build # the cost of a scrub, and with FLAGS="-baseline PATH" that of this binary against an earlier one, in pairs of runs; ten minutes
-	$(GO) run ./test/bench -cost -runs 10 $(FLAGS)
-
-.PHONY: bench-failover
-bench-failover: build # 50 times kill -9 under load, hangs, handovers, rolling restarts: some ten minutes; FLAGS=-peers adds Kafka
-	$(GO) run ./test/bench -failover $(FLAGS)
-
-.PHONY: bench-serving
-bench-serving: build # reads and writes by key and COPY beside PostgreSQL 15, as a Markdown table; eight minutes; FLAGS="-only read,update -before OLD_BINARY"
-	$(GO) run ./test/bench -serving $(FLAGS)
-
-.PHONY: bench-state
-bench-state: build # how long a view of 1 GB lacks the newest tick when a node is lost; three minutes
-	$(GO) run ./test/bench -state
-
-.PHONY: bench-growth
-bench-growth: build # what a record costs with 1 to 1,000 views, 1 to 12 nodes, and state of 1 to 40 times the memory; half an hour, 30 GB of disk; FLAGS="-only nodes"
-	$(GO) run ./test/bench -growth $(FLAGS)
-
-.PHONY: bench-memory
-bench-memory: build # RSS of a node with 256 MiB and 2.8 GB of state in all it does, and whether its answers are right; some five minutes, 10 GB of disk
-	$(GO) run ./test/bench -memory $(FLAGS)
-
-.PHONY: bench-isolation
-bench-isolation: build # a well-behaved tenant beside each of 23 careless workloads, on one node and on three; twelve minutes; FLAGS="-nodes 1 -only JavaScript -queue -restart -cgroup DIR"
-	MILLRACE_BINARY=$(CURDIR)/bin/millrace $(GO) test -C test/features/isolation -vet=off -tags bench,pebblegozstd -count=1 -timeout 0 -run '^TestBesideCarelessWorkloads$$' $(FLAGS)
-
-.PHONY: bench-move
-bench-move: build # a fourth node joins 5 GB of log and 1 GB of view state under load, then one is drained; some ten minutes, 25 GB of disk
-	$(GO) run ./test/bench -move $(FLAGS)
-
-.PHONY: bench-nexmark
-bench-nexmark: build # Nexmark's queries on one node; FLAGS=-peers runs Flink beside, FLAGS="-only q5,q7 -events 2000000" sizes it
-	$(GO) run ./test/bench -nexmark $(FLAGS)
-
-.PHONY: bench-pipeline
-bench-pipeline: build # Nexmark as JSON from a Kafka producer to a visible result, beside Kafka and Flink; needs a JDK and Maven; FLAGS="-only q5,latency -runs 1 -events 500000" sizes it, FLAGS="-only state" changes a large state instead, FLAGS=-peers=false runs Millrace alone
-	$(GO) run ./test/bench -pipeline -peers $(FLAGS)
-
-.PHONY: bench-files
-bench-files: build # millrace send of 10 million JSON records, and a full scan of them beside DuckDB; needs python3 with pip and 2 GB of disk; FLAGS="-baseline PATH" adds an earlier binary
-	$(GO) run ./test/bench -files -peers $(FLAGS)
+bench-defaults: build $(RELEASED) # beside the previous release; without FLAGS, Nexmark beside Flink follows
+	$(BENCH) defaults -baseline $(RELEASED) $(FLAGS)
+	$(if $(FLAGS),,$(BENCH) pipeline -events 2000000 -out bin/pipeline.json)
 
 .PHONY: bench-history
-bench-history: build # queries over 2 and 20 million sealed records, beside ClickHouse and DuckDB; needs python3 with pip and 10 GB of disk; FLAGS="-events 2000000 -only logs -baseline PATH"
-	$(GO) run ./test/bench -history -peers $(FLAGS)
-	$(if $(FLAGS),,$(MAKE) bench-tpch)
-
-.PHONY: bench-tpch
-bench-tpch: build # TPC-H at scale factor 1 beside DuckDB, with the default memory and with 256 MiB; bench-history includes it unless it has FLAGS; FLAGS="-scale 0.1 -memory 4GiB"
-	MILLRACE_SYSTEMS=all MILLRACE_BINARY=$(CURDIR)/bin/millrace $(GO) test -C test/oracles/tpc -vet=off -tags bench,pebblegozstd -count=1 -timeout 0 -run '^TestSystemTPCHBesideDuckDB$$' -scale 1 $(FLAGS)
-
-.PHONY: bench-kafka
-bench-kafka: build # Kafka's own performance tools against Millrace; FLAGS=-peers runs Kafka beside: some twenty minutes; needs a JDK and Maven
-	$(GO) run ./test/bench -kafka $(FLAGS)
-
-.PHONY: bench-queues
-bench-queues: build # jobs per CPU second beside Kafka's share groups and RabbitMQ's quorum queues, and the memory of a backlog; seven minutes; needs a JDK, Maven and micromamba; FLAGS="-peers=false -only cpu"
-	$(GO) run ./test/bench -queues -peers $(FLAGS)
-
-.PHONY: bench-metrics
-bench-metrics: build # ingestion, size, dashboard queries and memory beside Prometheus, with 100,000 and a million series; 45 minutes, 8 GB of memory; FLAGS="-series 1000000 -scrapes 30 -peer=false"
-	MILLRACE_SYSTEMS=all MILLRACE_BINARY=$(CURDIR)/bin/millrace $(GO) test -C test/oracles/prometheus -vet=off -tags bench,pebblegozstd -count=1 -timeout 0 -run '^TestSystemBench' $(FLAGS)
-
-.PHONY: bench-peers
-bench-peers: build # appends beside Kafka, and Nexmark beside Flink, three warmed-up runs of each in turn: hours; needs a JDK, Maven and python3
-	$(GO) run ./test/bench -peers $(FLAGS)
+bench-history: build # without FLAGS, TPC-H follows
+	$(BENCH) history $(FLAGS)
+	$(if $(FLAGS),,$(BENCH) tpch)
 
 .PHONY: differential
 differential: build # generated queries as live views against PostgreSQL 15; FLAGS="-postgres DSN -duration 1h", -nodes 3 for real processes

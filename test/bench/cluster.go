@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bufio"
 	"context"
 	"fmt"
 	"os"
@@ -13,6 +12,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/client"
+	"github.com/millrace/millrace/test/kit/process"
 )
 
 const startTimeout = 3 * time.Minute
@@ -24,7 +24,7 @@ type nodes struct {
 }
 
 type proc struct {
-	cmd                       *exec.Cmd
+	*process.Child
 	grpc, gossip, http, kafka string
 	pg                        string
 	ready                     time.Duration // from start to the ready line
@@ -68,28 +68,18 @@ func (b *bench) cluster(n, partitions int) (*nodes, error) {
 	return c, nil
 }
 
+// spawn starts a node and waits until it is ready.
 func (b *bench) spawn(args []string) (*proc, error) {
-	p := &proc{cmd: exec.CommandContext(b.ctx, b.binary, args...)}
-	p.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	log, err := os.CreateTemp(b.dir, "log-")
-	if err != nil {
-		return nil, err
-	}
-	defer log.Close()
-	p.cmd.Stderr, p.log = log, log.Name()
-	stdout, err := p.cmd.StdoutPipe()
-	if err != nil {
-		return nil, err
-	}
 	begin := time.Now()
-	if err := p.cmd.Start(); err != nil {
+	p, err := b.launch(exec.CommandContext(b.ctx, b.binary, args...))
+	if err != nil {
 		return nil, err
 	}
-	line, err := bufio.NewReader(stdout).ReadString('\n')
+	line, err := p.AwaitReady(startTimeout)
 	if err != nil {
-		p.cmd.Wait()
-		said, _ := os.ReadFile(log.Name())
-		return nil, fmt.Errorf("%s %s ended before it was ready: %s", b.binary, strings.Join(args, " "), said)
+		p.Signal(syscall.SIGKILL)
+		said, _ := os.ReadFile(p.log)
+		return nil, fmt.Errorf("%s %s: %w: %s", b.binary, strings.Join(args, " "), err, said)
 	}
 	p.ready = time.Since(begin)
 	for _, f := range strings.Fields(line) {
@@ -107,6 +97,20 @@ func (b *bench) spawn(args []string) (*proc, error) {
 		}
 	}
 	return p, nil
+}
+
+// launch starts a server, with its standard error in a new file.
+func (b *bench) launch(cmd *exec.Cmd) (*proc, error) {
+	log, err := os.CreateTemp(b.dir, "log-")
+	if err != nil {
+		return nil, err
+	}
+	defer log.Close()
+	child, err := process.Spawn(cmd, log.Name())
+	if err != nil {
+		return nil, err
+	}
+	return &proc{Child: child, log: log.Name()}, nil
 }
 
 func (c *nodes) inSync(ctx context.Context, replicas int) error {
@@ -137,11 +141,11 @@ func (c *nodes) stop() {
 		c.client.Close()
 	}
 	for _, p := range c.procs {
-		p.cmd.Process.Signal(syscall.SIGTERM)
+		p.Signal(syscall.SIGTERM)
 	}
 	for _, p := range c.procs {
-		kill := time.AfterFunc(20*time.Second, func() { p.cmd.Process.Kill() })
-		p.cmd.Wait()
+		kill := time.AfterFunc(20*time.Second, func() { p.Cmd.Process.Kill() })
+		p.Wait()
 		kill.Stop()
 	}
 }
@@ -150,7 +154,7 @@ func (c *nodes) stop() {
 func (c *nodes) cpu() float64 {
 	total := 0.0
 	for _, p := range c.procs {
-		total += processCPU(p.cmd.Process.Pid)
+		total += processCPU(p.Cmd.Process.Pid)
 	}
 	return total
 }
@@ -159,7 +163,7 @@ func (c *nodes) cpu() float64 {
 func (c *nodes) cpuByNode() []float64 {
 	each := make([]float64, len(c.procs))
 	for i, p := range c.procs {
-		each[i] = processCPU(p.cmd.Process.Pid)
+		each[i] = processCPU(p.Cmd.Process.Pid)
 	}
 	return each
 }
@@ -196,7 +200,7 @@ func (c *nodes) peakRSS() float64 { return c.memory("VmHWM:") * 1e6 }
 // forgetPeak lets peakRSS begin anew.
 func (c *nodes) forgetPeak() {
 	for _, p := range c.procs {
-		os.WriteFile(fmt.Sprintf("/proc/%d/clear_refs", p.cmd.Process.Pid), []byte("5"), 0) // else it is that of all before
+		os.WriteFile(fmt.Sprintf("/proc/%d/clear_refs", p.Cmd.Process.Pid), []byte("5"), 0) // else it is that of all before
 	}
 }
 
@@ -207,7 +211,7 @@ func (c *nodes) rss() float64 { return c.memory("VmRSS:") }
 func (c *nodes) memory(name string) float64 {
 	most := 0.0
 	for _, p := range c.procs {
-		status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", p.cmd.Process.Pid))
+		status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", p.Cmd.Process.Pid))
 		if err != nil {
 			continue
 		}

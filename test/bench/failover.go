@@ -302,7 +302,7 @@ func (b *bench) kill(c *nodes, l *steadyLoad, i int) (took, rest time.Duration, 
 		return 0, 0, false, err
 	}
 	since := l.markNow()
-	if err := c.procs[i].cmd.Process.Kill(); err != nil {
+	if err := c.procs[i].Cmd.Process.Kill(); err != nil {
 		return 0, 0, false, err
 	}
 	took, err = l.await(b.ctx, since, parts)
@@ -318,14 +318,14 @@ func (b *bench) kill(c *nodes, l *steadyLoad, i int) (took, rest time.Duration, 
 	if rest, err = l.await(b.ctx, since, followed); err != nil {
 		return 0, 0, false, err
 	}
-	c.procs[i].cmd.Wait()
+	c.procs[i].Wait()
 	return took, rest, leads, b.restart(c, i)
 }
 
 // restart starts a node again on its folder and ports, and waits until everything is as it was.
 func (b *bench) restart(c *nodes, i int) error {
 	old := c.procs[i]
-	args := slices.Clone(old.cmd.Args[1:])
+	args := slices.Clone(old.Cmd.Args[1:])
 	for k := range args {
 		switch args[k] {
 		case "--listen":
@@ -377,7 +377,7 @@ func (b *bench) hang(c *nodes, l *steadyLoad, i int) (time.Duration, error) {
 	case <-b.ctx.Done():
 		return 0, b.ctx.Err()
 	}
-	p := c.procs[i].cmd.Process
+	p := c.procs[i].Cmd.Process
 	since := l.markNow()
 	if err := p.Signal(syscall.SIGSTOP); err != nil {
 		return 0, err
@@ -412,10 +412,10 @@ func (b *bench) handOver(c *nodes, l *steadyLoad, i int) (time.Duration, error) 
 		return 0, err
 	}
 	l.markNow()
-	if err := c.procs[i].cmd.Process.Signal(syscall.SIGTERM); err != nil {
+	if err := c.procs[i].Cmd.Process.Signal(syscall.SIGTERM); err != nil {
 		return 0, err
 	}
-	if err := c.procs[i].cmd.Wait(); err != nil {
+	if err := c.procs[i].Wait(); err != nil {
 		return 0, err
 	}
 	if err := b.restart(c, i); err != nil {

@@ -7,7 +7,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"time"
 )
 
@@ -73,9 +72,8 @@ func (t *kafkaTools) start(n int, flush, property string) (_ *kafkaServers, err 
 		if out, err := exec.CommandContext(t.b.ctx, "java", append(java, "kafka.tools.StorageTool", "format", "-t", "TWlsbHJhY2VCZW5jaDAwMA", "-c", file)...).CombinedOutput(); err != nil {
 			return nil, fmt.Errorf("format Kafka's folder: %w: %s", err, out)
 		}
-		p := &proc{cmd: exec.CommandContext(t.b.ctx, "java", append(java, "kafka.Kafka", file)...)}
-		p.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-		if err := p.cmd.Start(); err != nil {
+		p, err := t.b.launch(exec.CommandContext(t.b.ctx, "java", append(java, "kafka.Kafka", file)...))
+		if err != nil {
 			return nil, err
 		}
 		c.procs = append(c.procs, p)

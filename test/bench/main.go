@@ -1,18 +1,19 @@
-// Command bench measures the built binary (bin/millrace) from outside: real processes on loopback ports, data in a
-// temporary folder. It prints a table and writes the same to bench.json, one object a line.
+// Command bench runs the benchmarks of the manual: go run ./test/bench NAME [FLAGS], or make bench-NAME. Without a name, it lists them.
 //
-// These machines are noisy: compare ratios within one run, with nothing else running.
+// It measures bin/millrace from outside, with real processes on loopback ports and data in a temporary directory. It prints a table, and writes
+// the same results to bench.json, one object a line. Compare ratios within one run, on a machine that runs nothing else.
 package main
 
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"flag"
 	"fmt"
 	"os"
+	"os/exec"
 	"os/signal"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -35,92 +36,56 @@ type bench struct {
 	collect func(name string, value float64) // unless it is nil, it receives the figures that report would print
 }
 
+// options are the flags of the benchmarks that run in this process.
+type options struct {
+	binary, out, peersDir         string
+	only, like, serve             string
+	quick, peers                  bool
+	rounds, kafkaRounds, halfRate int
+	latencyTime                   time.Duration
+
+	nexmark    nexmark
+	scaling    scaling
+	comparison comparison
+	serving    serving
+}
+
+func (o *options) declare(flags *flag.FlagSet) {
+	flags.StringVar(&o.binary, "binary", defaultBinary, "the binary to measure")
+	flags.StringVar(&o.out, "out", "bench.json", "the file for the results")
+	flags.StringVar(&o.only, "only", "", "the parts of the benchmark to run, comma-separated")
+	flags.StringVar(&o.like, "like", "", "the settings to measure, comma-separated. With -only append: nodes=1, nodes=3, 100, 1024, json, random, none, s2. With -only latency: nodes=1, nodes=3, plain, views, rest, query, history, deletion, half")
+	flags.StringVar(&o.serve, "serve", "", "more flags of the nodes, such as --memory=1GiB; memory and growth set their own")
+	flags.BoolVar(&o.quick, "quick", false, "fewer and shorter runs")
+	flags.BoolVar(&o.peers, "peers", false, "measure other systems too")
+	flags.StringVar(&o.peersDir, "peers-dir", "test/bench/peers", "the directory of the other systems' scripts")
+	flags.IntVar(&o.rounds, "rounds", 50, "with failover: rounds of kill -9; the other faults get a fifth as many")
+	flags.IntVar(&o.kafkaRounds, "kafka-rounds", 5, "with failover -peers: Kafka's rounds, of about 45 seconds each")
+	flags.DurationVar(&o.latencyTime, "latency-time", time.Minute, "with -only latency: the length of each run, except beside a query or a backfill")
+	flags.IntVar(&o.halfRate, "half-rate", 0, "with -only latency: the records per second of the load half, so that two builds get the same; 0: half of the measured maximum")
+	o.nexmark.declare(flags)
+	o.scaling.declare(flags)
+	o.comparison.declare(flags)
+	o.serving.declare(flags)
+}
+
+const defaultBinary = "bin/millrace"
+
 func main() {
-	quick := flag.Bool("quick", false, "within a minute: fewer figures, shorter runs")
-	peers := flag.Bool("peers", false, "appends beside Kafka, then Nexmark beside Flink: three warmed-up runs of each in turn, and the ratios")
-	dir := flag.String("peers-dir", "test/bench/peers", "where the peers' scripts are")
-	failover := flag.Bool("failover", false, "only: how long appends stop when a node is lost; with -peers beside Kafka")
-	state := flag.Bool("state", false, "only: how long a view of 1 GB lacks the newest tick when a node is lost")
-	move := flag.Bool("move", false, "only: a node joins, and one is drained, with 5 GB of log and 1 GB of view state, under load")
-	growth := flag.Bool("growth", false, "only: what a record costs with 1 to 1,000 views, with 1 to 12 nodes, and with state of 1 to 40 times the memory")
-	memory := flag.Bool("memory", false, "only: the memory of a node whose state is ten times as large as --memory, and whether its answers are right")
-	kafkaRounds := flag.Int("kafka-rounds", 5, "of Kafka, with -failover -peers; some 45 seconds each")
-	kafka := flag.Bool("kafka", false, "only: Kafka's own performance tools against one node and three; with -peers Kafka beside, run by run")
-	var nex nexmark
-	queries := flag.Bool("nexmark", false, "only: Nexmark's queries on one node, from events that are made and from the log; with -peers beside Flink")
-	nex.flags()
-	var scale scaling
-	scale.flags()
-	pipeline := flag.Bool("pipeline", false, "only: Nexmark as JSON from a Kafka producer to a visible result; with -peers beside Kafka and Flink")
-	files := flag.Bool("files", false, "only: millrace send of a JSON file, and a full scan of its records; with -peers beside DuckDB")
-	history := flag.Bool("history", false, "only: the CPU time of queries over 2 and 20 million sealed records; with -peers beside ClickHouse and DuckDB; -only selects logs or samples")
-	queues := flag.Bool("queues", false, "only: jobs per CPU second, and the memory of a backlog; with -peers beside Kafka and RabbitMQ; -only selects cpu or memory")
-	cost := flag.Bool("cost", false, "only: CPU time, throughput and p99, paired with -baseline, and with and without a scrub; -only selects nodes=1, nodes=3 or scrub")
-	defaults := flag.Bool("defaults", false, "only: the CPU time of a stream with default settings and all background work, paired with -baseline; with -peers beside ClickHouse and Kafka; -only selects never, views, queried, replicated, plain, steady or half")
-	var compare comparison
-	compare.flags()
-	var served serving
-	byKey := flag.Bool("serving", false, "only: reads, updates and transfers by key and COPY, beside PostgreSQL; -only selects read, read1, simple, view, update, copy or transfer")
-	served.flags()
-	rounds := flag.Int("rounds", 50, "of kill -9, with -failover; a fifth as many of the other faults")
-	only := flag.String("only", "", "comma-separated: append, views, many (small views over one stream), latency, start, idle; with -growth: views, nodes, state; with -failover: kill, hang, quiet, handover, rolling, alarms; with -nexmark: q0 to q23, patterns; with -pipeline: latency, q0 to q23, or state alone; with -peers: append, q0 to q23")
-	like := flag.String("like", "", "with -only append, also beside Kafka: comma-separated settings to measure alone: nodes=1, nodes=3, 100, 1024, json, random, none, s2; with -only latency: nodes=1, nodes=3, plain, views, rest, query, history, deletion, half")
-	binary := flag.String("binary", "bin/millrace", "what to measure")
-	serve := flag.String("serve", "", "more flags of the nodes, such as --memory=1GiB; -memory and -growth set their own")
-	file := flag.String("out", "bench.json", "where the figures go")
-	latencyTime := flag.Duration("latency-time", time.Minute, "with -only latency: the length of each run, except beside a query or a backfill")
-	halfRate := flag.Int("half-rate", 0, "with -only latency: the records per second of the load half, so that two builds get the same; 0: half of the measured maximum")
-	flag.Parse()
-	scale.profiles = nex.profiles
+	if len(os.Args) < 2 || os.Args[1] == "list" {
+		list()
+		return
+	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	err := run(ctx, func(b *bench) error {
-		b.quick, b.peers, b.likes = *quick, *dir, strings.Split(*like, ",")
-		b.latencyTime, b.halfRate = *latencyTime, *halfRate
-		b.extra, nex.flink = strings.Fields(*serve), *peers
-		switch {
-		case *failover:
-			if !*peers {
-				*kafkaRounds = 0
-			}
-			return b.failovers(*rounds, *only, *kafkaRounds)
-		case *cost:
-			return b.costs(compare, *only)
-		case *defaults:
-			return b.defaultsTable(compare, nex, *only)
-		case *queues:
-			return b.queueTables(nex, *peers, *only)
-		case *files:
-			return b.filesTable(nex, compare)
-		case *history:
-			return b.historyTables(nex, compare, *only)
-		case *pipeline:
-			return b.pipelineTable(nex, compare, *only)
-		case *kafka:
-			return b.kafkaTable(*peers)
-		case *byKey:
-			return b.serving(served, *only)
-		case *move:
-			return b.moves()
-		case *memory:
-			return b.memoryBounds()
-		case *growth:
-			return b.growth(*only, scale)
-		case *state:
-			return b.stateLoss()
-		case *queries:
-			return b.nexmark(nex, *only)
-		case *peers:
-			var err error
-			if wanted(*only, "append") {
-				err = b.besideKafka()
-			}
-			if *only == "append" {
-				return err
-			}
-			return errors.Join(err, b.nexmark(nex, *only))
-		}
-		return b.figures(*only, scale)
-	}, *binary, *file)
+	var err error
+	switch m, ok := lookUp(os.Args[1]); {
+	case !ok:
+		err = fmt.Errorf("there is no benchmark %q; make bench-list lists them", os.Args[1])
+	case m.run == nil:
+		err = runTest(ctx, m, os.Args[2:])
+	default:
+		err = measure(ctx, m, os.Args[2:])
+	}
 	stop()
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "bench:", err)
@@ -128,8 +93,49 @@ func main() {
 	}
 }
 
-func run(ctx context.Context, do func(*bench) error, binary, file string) error {
-	binary, err := filepath.Abs(binary)
+func list() {
+	fmt.Print("Usage: make bench-NAME FLAGS=\"...\". Where a benchmark runs beside other systems, -peers=false omits them.\n\n")
+	for _, m := range benchmarks {
+		fmt.Printf("%-12s %s\n", m.name, m.summary)
+	}
+}
+
+func lookUp(name string) (benchmark, bool) {
+	i := slices.IndexFunc(benchmarks, func(m benchmark) bool { return m.name == name })
+	if i < 0 {
+		return benchmark{}, false
+	}
+	return benchmarks[i], true
+}
+
+// runTest runs a benchmark that is part of a package's tests.
+func runTest(ctx context.Context, m benchmark, args []string) error {
+	binary, err := filepath.Abs(defaultBinary)
+	if err != nil {
+		return err
+	}
+	// With -C and no package argument, go test prints results as they appear.
+	test := []string{"test", "-C", m.dir, "-vet=off", "-tags", "bench,pebblegozstd", "-timeout", "0", "-run", "^$"}
+	cmd := exec.CommandContext(ctx, "go", append(test, m.arguments(args)...)...)
+	cmd.Env = append(os.Environ(), "MILLRACE_SYSTEMS=all", "MILLRACE_BINARY="+binary)
+	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
+	// An interrupt reaches the whole process group. Killing go test would prevent its cleanup.
+	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
+	return cmd.Run()
+}
+
+// measure runs a benchmark in this process.
+func measure(ctx context.Context, m benchmark, args []string) error {
+	var o options
+	flags := flag.NewFlagSet(m.name, flag.ExitOnError)
+	o.declare(flags)
+	_ = flags.Parse(m.arguments(args)) // it exits after an error
+	if flags.NArg() > 0 {
+		return fmt.Errorf("unexpected argument %q", flags.Arg(0))
+	}
+	o.scaling.profiles, o.nexmark.flink = o.nexmark.profiles, o.peers
+
+	binary, err := filepath.Abs(o.binary)
 	if err != nil {
 		return err
 	}
@@ -138,12 +144,13 @@ func run(ctx context.Context, do func(*bench) error, binary, file string) error 
 		return err
 	}
 	defer os.RemoveAll(dir)
-	out, err := os.Create(file)
+	out, err := os.Create(o.out)
 	if err != nil {
 		return err
 	}
 	defer out.Close()
-	return do(&bench{ctx: ctx, binary: binary, dir: dir, out: out})
+	return m.run(&bench{ctx: ctx, binary: binary, dir: dir, out: out, quick: o.quick, peers: o.peersDir, extra: strings.Fields(o.serve),
+		likes: strings.Split(o.like, ","), latencyTime: o.latencyTime, halfRate: o.halfRate}, &o)
 }
 
 // length is that of a measured append run.

@@ -31,7 +31,7 @@ const (
 	memoryGrowth = 20_000           // records that come while statements run
 )
 
-// memoryRun is a run of -memory, which samples how much memory the node has by what it is doing.
+// memoryRun is a run of the benchmark memory, which samples how much memory the node has by what it is doing.
 type memoryRun struct {
 	*bench
 	c *nodes
@@ -142,7 +142,7 @@ func (m *memoryRun) stateBytes() (state, disk float64, err error) {
 	for rows.Next() {
 		state += float64(rows.Values()[at].Int)
 	}
-	err = filepath.WalkDir(filepath.Join(argOf(m.c.procs[0].cmd.Args, "--data"), "state"), func(_ string, e fs.DirEntry, err error) error {
+	err = filepath.WalkDir(filepath.Join(argOf(m.c.procs[0].Cmd.Args, "--data"), "state"), func(_ string, e fs.DirEntry, err error) error {
 		if err != nil || e.IsDir() {
 			return nil // a file that has just been removed
 		}
@@ -488,11 +488,11 @@ func (m *memoryRun) many() (int64, error) {
 // restart kills the node and starts it again.
 func (m *memoryRun) restart() (int64, error) {
 	p := m.c.procs[0]
-	if err := p.cmd.Process.Kill(); err != nil {
+	if err := p.Cmd.Process.Kill(); err != nil {
 		return 0, err
 	}
-	_ = p.cmd.Wait() // it was killed
-	args := slices.Clone(p.cmd.Args[1:])
+	_ = p.Wait() // it was killed
+	args := slices.Clone(p.Cmd.Args[1:])
 	for i, a := range args {
 		if a == "--listen" {
 			args[i+1] = p.grpc // where the client looks for it

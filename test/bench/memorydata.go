@@ -19,7 +19,7 @@ const (
 	memoryGroup = 1000
 )
 
-// memoryData is what -memory puts into two streams, and with it every row that the views over them have to have: record i
+// memoryData is what the benchmark memory puts into two streams, and with it every row that the views over them have to have: record i
 // of the left stream has key keyOf(i) and a text and score that are functions of i, and a key has one record on the right.
 type memoryData struct {
 	keys   int64 // of the right stream, and of the first records of the left one

@@ -131,7 +131,7 @@ func sleep(ctx context.Context, d time.Duration) error {
 // joinFourth starts a fourth node and waits until nothing moves any more and it has its share.
 func (b *bench) joinFourth(c *nodes) error {
 	first := c.procs[0]
-	dir := filepath.Join(filepath.Dir(argOf(first.cmd.Args, "--data")), strconv.Itoa(len(c.procs)))
+	dir := filepath.Join(filepath.Dir(argOf(first.Cmd.Args, "--data")), strconv.Itoa(len(c.procs)))
 	p, err := b.spawn(append([]string{"serve", "--data", dir, "--name", fmt.Sprintf("n%d", len(c.procs)+1), "--listen", "127.0.0.1:0", "--gossip", "127.0.0.1:0",
 		"--http", "127.0.0.1:0", "--pg", "127.0.0.1:0", "--join", first.gossip, "--pprof"}, b.extra...))
 	if err != nil {

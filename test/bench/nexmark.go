@@ -25,11 +25,11 @@ type nexmark struct {
 	profiles  string // where CPU profiles go; "": none are taken
 }
 
-func (x *nexmark) flags() {
-	flag.IntVar(&x.events, "events", 0, "of a query, with -nexmark, -peers and -pipeline; 0: 5 million at most, beside Flink what takes it some ten seconds, and 1 million with -pipeline; with -files, the records of the file, by default 10 million")
-	flag.IntVar(&x.logEvents, "log-events", 1_000_000, "that are read from the log, with -nexmark; 0: none")
-	flag.StringVar(&x.dir, "queries", "test/oracles/nexmark", "where Nexmark's queries are")
-	flag.StringVar(&x.profiles, "profiles", "", "with -nexmark, -pipeline, or -growth -only nodes: directory for CPU profiles of the nodes")
+func (x *nexmark) declare(flags *flag.FlagSet) {
+	flags.IntVar(&x.events, "events", 0, "of a query, with nexmark, peers and pipeline; 0: 5 million at most, beside Flink what takes it some ten seconds, and 1 million with pipeline; with files, the records of the file, by default 10 million")
+	flags.IntVar(&x.logEvents, "log-events", 1_000_000, "that are read from the log, with nexmark; 0: none")
+	flags.StringVar(&x.dir, "queries", "test/oracles/nexmark", "where Nexmark's queries are")
+	flags.StringVar(&x.profiles, "profiles", "", "with nexmark, pipeline, or growth -only nodes: directory for CPU profiles of the nodes")
 }
 
 // nexmarkMillions is how many events each query gets: a run of some ten seconds on a system that needs more time.

@@ -45,11 +45,11 @@ type comparison struct {
 	sealAfter string // the option of the streams of the binary under test; may be empty
 }
 
-func (c *comparison) flags() {
-	flag.IntVar(&c.runs, "runs", besideRuns, "runs of each system, with -pipeline, -defaults, -files and -cost")
-	flag.StringVar(&c.baseline, "baseline", "", "an earlier binary of Millrace to compare with, with -pipeline, -defaults, -files and -cost")
-	flag.StringVar(&c.sealAfter, "seal-after", "", "the option seal_after of Millrace's streams, with -pipeline, such as never")
-	flag.StringVar(&c.codec, "compression", "none", "of the producer, with -pipeline: none, snappy, lz4 or zstd")
+func (c *comparison) declare(flags *flag.FlagSet) {
+	flags.IntVar(&c.runs, "runs", besideRuns, "runs of each system, with pipeline, defaults, files and cost")
+	flags.StringVar(&c.baseline, "baseline", "", "an earlier binary of Millrace to compare with, with pipeline, defaults, files and cost")
+	flags.StringVar(&c.sealAfter, "seal-after", "", "the option seal_after of Millrace's streams, with pipeline, such as never")
+	flags.StringVar(&c.codec, "compression", "none", "of the producer, with pipeline: none, snappy, lz4 or zstd")
 }
 
 // pipelineSystem is a set of servers that accepts events through Kafka's protocol and maintains the result of one query at a time.
@@ -329,7 +329,7 @@ func (p *pipeline) measure(s pipelineSystem, w *workload, out *pipelineRuns, che
 // cpu returns the CPU seconds that the servers have used, without the compiler threads of JVMs.
 func (s *pipelineServers) cpu() (seconds float64) {
 	for _, p := range s.procs {
-		seconds += processCPU(p.cmd.Process.Pid) - compilerCPU(p.cmd.Process.Pid)
+		seconds += processCPU(p.Cmd.Process.Pid) - compilerCPU(p.Cmd.Process.Pid)
 	}
 	return seconds
 }

@@ -13,7 +13,6 @@ import (
 	"runtime"
 	"slices"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -91,18 +90,19 @@ func (b *bench) startFlink(managed int64) (_ *flinkPipeline, err error) {
 	args = append(args, "--add-opens=java.base/sun.nio.ch=ALL-UNNAMED", "-cp", classpath, "FlinkPipeline", fmt.Sprintf("taskmanager.memory.managed.size=%db", managed),
 		fmt.Sprintf("parallelism.default=%d", min(runtime.NumCPU(), partitionsFor(1))), "execution.checkpointing.dir=file://"+filepath.Join(f.dir, "checkpoints"))
 	cmd := exec.CommandContext(b.ctx, "java", append(args, flinkCluster...)...)
-	cmd.SysProcAttr, cmd.Stderr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}, os.Stderr
 	if f.stdin, err = cmd.StdinPipe(); err != nil {
 		return nil, err
 	}
-	stdout, err := cmd.StdoutPipe()
+	stdout, childStdout, err := os.Pipe()
 	if err != nil {
 		return nil, err
 	}
-	if err := cmd.Start(); err != nil {
+	cmd.Stdout, f.answers = childStdout, bufio.NewReader(stdout)
+	f.driver, err = b.launch(cmd)
+	childStdout.Close() // so that reading ends when the driver exits
+	if err != nil {
 		return nil, err
 	}
-	f.driver, f.answers = &proc{cmd: cmd}, bufio.NewReader(stdout)
 	_, err = f.answer(b.ctx)
 	return f, err
 }
@@ -152,11 +152,12 @@ func (f *flinkPipeline) command(ctx context.Context, args ...string) (string, er
 
 func (f *flinkPipeline) answer(ctx context.Context) (string, error) {
 	// The driver cannot be interrupted, and a late answer would be taken for that of the next command.
-	defer context.AfterFunc(ctx, func() { f.driver.cmd.Process.Kill() })()
+	defer context.AfterFunc(ctx, func() { f.driver.Cmd.Process.Kill() })()
 	for {
 		line, err := f.answers.ReadString('\n')
 		if err != nil {
-			return "", fmt.Errorf("the Flink driver has ended: %w", errors.Join(err, ctx.Err()))
+			said, _ := os.ReadFile(f.driver.log)
+			return "", fmt.Errorf("the Flink driver has ended: %w\n%s", errors.Join(err, ctx.Err()), said)
 		}
 		switch status, text, _ := strings.Cut(strings.TrimSpace(line), " "); status {
 		case "ok":
@@ -283,8 +284,8 @@ func (j *flinkJob) reached(read []string, ends [][]int64) bool {
 // finish waits for compactions and for the just-in-time compilers, unless the job has ended.
 func (j *flinkJob) finish(ctx context.Context) error {
 	for !j.ended {
-		before := processCPU(j.driver.cmd.Process.Pid)
-		if err := retry.Pause(ctx, restInterval); err != nil || processCPU(j.driver.cmd.Process.Pid)-before <= restInterval.Seconds()/2 {
+		before := processCPU(j.driver.Cmd.Process.Pid)
+		if err := retry.Pause(ctx, restInterval); err != nil || processCPU(j.driver.Cmd.Process.Pid)-before <= restInterval.Seconds()/2 {
 			return err
 		}
 	}

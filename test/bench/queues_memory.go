@@ -39,7 +39,7 @@ func (b *bench) backlogMemory(ready, delayed int) error {
 		return err
 	}
 	c.stop()
-	p, err := b.spawn(c.procs[0].cmd.Args[1:])
+	p, err := b.spawn(c.procs[0].Cmd.Args[1:])
 	if err != nil {
 		return err
 	}

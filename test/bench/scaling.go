@@ -28,11 +28,11 @@ type scaling struct {
 	profiles   string // directory for a CPU profile of each node; empty: none
 }
 
-func (s *scaling) flags() {
-	flag.StringVar(&s.nodes, "nodes", "1,3,6,12", "with -growth -only nodes: comma-separated sizes of the cluster")
-	flag.IntVar(&s.partitions, "partitions", 0, "with -growth -only nodes (default 64) or -only idle: partitions of the cluster")
-	flag.IntVar(&s.records, "records", 10_000_000, "with -growth -only nodes: records that are measured, after a warm-up with a tenth as many")
-	flag.IntVar(&s.keys, "keys", 1000, "with -growth -only nodes: groups of the view")
+func (s *scaling) declare(flags *flag.FlagSet) {
+	flags.StringVar(&s.nodes, "nodes", "1,3,6,12", "with growth -only nodes: comma-separated sizes of the cluster")
+	flags.IntVar(&s.partitions, "partitions", 0, "with growth -only nodes (default 64) or -only idle: partitions of the cluster")
+	flags.IntVar(&s.records, "records", 10_000_000, "with growth -only nodes: records that are measured, after a warm-up with a tenth as many")
+	flags.IntVar(&s.keys, "keys", 1000, "with growth -only nodes: groups of the view")
 }
 
 // growingCluster sends the same records into one view on more and more nodes. The nodes share this machine, so the result is

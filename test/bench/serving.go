@@ -25,12 +25,12 @@ type serving struct {
 	tools    string
 }
 
-func (s *serving) flags() {
-	flag.DurationVar(&s.length, "serving-time", 6*time.Second, "with -serving: the length of each run, in whole seconds")
-	flag.IntVar(&s.runs, "serving-runs", 3, "with -serving: the runs of each server, which alternate")
-	flag.IntVar(&s.copyRows, "copy-rows", 1_000_000, "with -serving: the rows of each COPY")
-	flag.StringVar(&s.before, "before", "", "with -serving: an earlier Millrace binary to measure as well")
-	flag.StringVar(&s.tools, "postgres", "/usr/lib/postgresql/15/bin", "with -serving: the directory of PostgreSQL's programs")
+func (s *serving) declare(flags *flag.FlagSet) {
+	flags.DurationVar(&s.length, "serving-time", 6*time.Second, "with serving: the length of each run, in whole seconds")
+	flags.IntVar(&s.runs, "serving-runs", 3, "with serving: the runs of each server, which alternate")
+	flags.IntVar(&s.copyRows, "copy-rows", 1_000_000, "with serving: the rows of each COPY")
+	flags.StringVar(&s.before, "before", "", "with serving: an earlier Millrace binary to measure as well")
+	flags.StringVar(&s.tools, "postgres", "/usr/lib/postgresql/15/bin", "with serving: the directory of PostgreSQL's programs")
 }
 
 const (

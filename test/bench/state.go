@@ -156,7 +156,7 @@ func (b *bench) loseNode(c *nodes) (acked, took time.Duration, err error) {
 	last := len(c.procs) - 1
 	lost := c.procs[last]
 	begin := time.Now()
-	if err := lost.cmd.Process.Kill(); err != nil {
+	if err := lost.Cmd.Process.Kill(); err != nil {
 		return 0, 0, err
 	}
 	answers := make(chan error, 64)
@@ -183,11 +183,11 @@ func (b *bench) loseNode(c *nodes) (acked, took time.Duration, err error) {
 		}
 	}
 	took = time.Since(begin)
-	lost.cmd.Wait()
+	lost.Wait()
 	if err := p.Close(b.ctx); err != nil {
 		return 0, 0, err
 	}
-	again, err := b.spawn(lost.cmd.Args[1:])
+	again, err := b.spawn(lost.Cmd.Args[1:])
 	if err != nil {
 		return 0, 0, err
 	}

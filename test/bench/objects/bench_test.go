@@ -18,7 +18,7 @@ var objects = flag.Int("objects", 1000, "number of objects in the larger catalog
 // BenchmarkCatalog fills a catalog with equal numbers of streams, tables and materialized views. At a tenth of the objects and at all of them, it
 // measures the median time of a CREATE or DROP, and the time from a kill until every view answers.
 //
-//	go test ./test/bench/objects -run '^$' -bench Catalog -benchtime 1x -timeout 0 -objects 10000
+//	make bench-objects
 func BenchmarkCatalog(b *testing.B) {
 	n := process.Start(b, "--pprof")
 	b.Log("profiles:", n.HTTP)

@@ -17,7 +17,7 @@ import (
 
 // BenchmarkCost reports the speed of an encrypted node relative to an unencrypted one, as the median of pairs that alternate:
 //
-//	go test ./test/features/encryption -run '^$' -bench Cost -benchtime 1x
+//	make bench-encryption
 func BenchmarkCost(b *testing.B) {
 	for _, memory := range []string{"6GiB", "1GiB"} { // with and without a cache of decrypted values
 		b.Run(memory, func(b *testing.B) { benchmarkCost(b, "--memory="+memory) })

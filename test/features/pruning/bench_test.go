@@ -17,7 +17,7 @@ var benchRecords = flag.Int("records", 1_000_000, "records in the stream of Benc
 // BenchmarkPruning compares queries over 1 % of a stream with a full scan, and repeats them when the stream is ten times as long.
 // Each reports the median of its runs, and its share of the full scan's time at the same length.
 //
-//	MILLRACE_BINARY=$PWD/bin/millrace go test ./test/features/pruning -run '^$' -bench Pruning -benchtime 9x -records 1000000
+//	make bench-pruning
 func BenchmarkPruning(b *testing.B) {
 	const each = 2000 // records in one statement, which makes batches of 250
 	node := process.Start(b)

@@ -29,7 +29,7 @@ var (
 // BenchmarkSubscribers measures the time from an append to its event, and the node's memory for each subscriber. Each subscriber filters one view
 // by its own key. It runs once:
 //
-//	go test ./test/features/push -run '^$' -bench Subscribers -benchtime 1x -subscribers 10000 -rate 10000 -seconds 20
+//	make bench-subscribers
 func BenchmarkSubscribers(b *testing.B) {
 	n := process.New(b, "--pprof")
 	n.Env = []string{"KEY=" + signingKey}

@@ -15,7 +15,7 @@ import (
 // ErrExited is returned by Child.AwaitReady if the process exits instead.
 var ErrExited = errors.New("the process exited before it was ready")
 
-// Child is one run of millrace serve. It needs no test, so the chaos suite and the benchmarks use it too.
+// Child is one run of a server, usually of millrace serve. It needs no test, so the chaos suite and the benchmarks use it too.
 type Child struct {
 	Cmd *exec.Cmd
 
@@ -25,6 +25,7 @@ type Child struct {
 }
 
 // Spawn starts a command, and appends its standard error to a file. The process is killed if this process dies.
+// A caller that sets cmd.Stdout reads the output itself, and cannot use AwaitReady.
 func Spawn(cmd *exec.Cmd, logFile string) (*Child, error) {
 	log, err := os.OpenFile(logFile, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o644)
 	if err != nil {
@@ -32,9 +33,11 @@ func Spawn(cmd *exec.Cmd, logFile string) (*Child, error) {
 	}
 	defer log.Close()
 	cmd.Stderr, cmd.SysProcAttr = log, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	stdout, err := cmd.StdoutPipe()
-	if err != nil {
-		return nil, err
+	var stdout io.Reader = strings.NewReader("")
+	if cmd.Stdout == nil {
+		if stdout, err = cmd.StdoutPipe(); err != nil {
+			return nil, err
+		}
 	}
 	if err := cmd.Start(); err != nil {
 		return nil, err
