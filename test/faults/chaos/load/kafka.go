@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"math/rand/v2"
 	"time"
 
@@ -105,10 +106,10 @@ const stuckAfter = 4 * time.Minute
 func (l *Load) copyKafka(ctx context.Context, id int) {
 	for ctx.Err() == nil {
 		log := &clientLog{}
-		s, err := kgo.NewGroupTransactSession(l.kafkaOptions(kgo.TransactionalID(fmt.Sprint("copier-", id)), kgo.ConsumerGroup(kafkaCopiers), kgo.WithLogger(log),
-			kgo.ConsumeTopics(kafkaTopic), kgo.DefaultProduceTopic(kafkaCopy), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
+		s, err := kgo.NewGroupTransactSession(l.kafkaOptions(append(copyOptions(id), kgo.ConsumerGroup(kafkaCopiers), kgo.WithLogger(log),
+			kgo.ConsumeTopics(kafkaTopic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
 			kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.FetchMaxWait(500*time.Millisecond),
-			kgo.TransactionTimeout(20*time.Second), kgo.SessionTimeout(6*time.Second), kgo.HeartbeatInterval(500*time.Millisecond))...)
+			kgo.SessionTimeout(6*time.Second), kgo.HeartbeatInterval(500*time.Millisecond))...)...)
 		if err != nil {
 			l.f.Add("recovery", "a client of Kafka's protocol: %v", err)
 			return
@@ -132,22 +133,42 @@ func (l *Load) copyKafka(ctx context.Context, id int) {
 // copySession copies until ctx ends, or a transaction can't go on. What it leaves open its successor ends.
 func (l *Load) copySession(ctx context.Context, s *kgo.GroupTransactSession) error {
 	for ctx.Err() == nil {
-		fetches := s.PollFetches(ctx)
+		fetches := s.PollRecords(ctx, maxCopied)
 		if fetches.NumRecords() == 0 {
 			continue
 		}
 		if err := s.Begin(); err != nil {
 			return err
 		}
-		promise := kgo.AbortingFirstErrPromise(s.Client())
-		fetches.EachRecord(func(r *kgo.Record) {
-			s.Produce(ctx, &kgo.Record{Key: r.Key, Value: r.Value}, promise.Promise())
-		})
-		if _, err := s.End(ctx, kgo.TransactionEndTry(promise.Err() == nil)); err != nil {
+		produced := copyRecords(ctx, s.Client(), fetches.RecordsAll()) == nil
+		if _, err := s.End(ctx, kgo.TransactionEndTry(produced)); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// maxCopied bounds the records of a transaction, so that they fit in one batch of 1 MB; see copyOptions.
+const maxCopied = 5000
+
+// copyOptions configure the producer of a copier. Manual flushing gives a transaction one batch per partition, which avoids a defect of franz-go 1.22.4.
+// If a partition's first batch fails while its second one waits for an AddPartitionsToTxn request that also fails, the client resumes at the second
+// batch (kgo's undoStagedBatches). It never resends or fails the first one, and ignores the responses to all later ones.
+func copyOptions(id int) []kgo.Opt {
+	return []kgo.Opt{kgo.TransactionalID(fmt.Sprint("copier-", id)), kgo.TransactionTimeout(20 * time.Second), kgo.DefaultProduceTopic(kafkaCopy), kgo.ManualFlushing()}
+}
+
+// copyRecords produces copies of records, and returns the first error. It waits for all results even after ctx has ended, so that stuckAfter
+// exposes a node that never gives a final response.
+func copyRecords(ctx context.Context, c *kgo.Client, records iter.Seq[*kgo.Record]) error {
+	promise := kgo.AbortingFirstErrPromise(c)
+	for r := range records {
+		c.Produce(ctx, &kgo.Record{Key: r.Key, Value: r.Value}, promise.Promise())
+	}
+	if err := c.Flush(context.WithoutCancel(ctx)); err != nil {
+		return err
+	}
+	return promise.Err()
 }
 
 // followKafka reads both topics from their beginning, again and again.
