@@ -190,7 +190,7 @@ const domain = "millrace"
 
 // GRPCStatus makes every Error a gRPC status with google.rpc.ErrorInfo.
 func (e *Error) GRPCStatus() *status.Status {
-	st := status.New(kinds[e.Kind].code, e.Error())
+	st := status.New(kinds[e.Kind].code, validMessage(e.Error()))
 	info := &errdetails.ErrorInfo{
 		Reason: e.GetReason(), Domain: domain,
 		Metadata: map[string]string{"kind": kinds[e.Kind].reason, "sqlstate": e.GetSQLState()},
@@ -211,6 +211,8 @@ func (e *Error) GRPCStatus() *status.Status {
 // Status returns the gRPC status of any error: ours with its details, a context's by its kind, others as Internal.
 func Status(err error) *status.Status {
 	switch {
+	case err == nil:
+		return nil // which means OK
 	case errors.Is(err, context.Canceled):
 		return New(Canceled, "%v", err).GRPCStatus()
 	case errors.Is(err, context.DeadlineExceeded):
@@ -223,10 +225,16 @@ func Status(err error) *status.Status {
 		return out.GRPCStatus()
 	}
 	if st, ok := status.FromError(err); ok {
-		return st
+		foreign := st.Proto()
+		foreign.Message = validMessage(foreign.Message)
+		return status.FromProto(foreign)
 	}
 	return New(Internal, "%v", err).GRPCStatus()
 }
+
+// validMessage replaces invalid UTF-8, which an error may quote from its input. Protobuf cannot encode such a string, so gRPC would drop the
+// status's details, and a response that contains the status could not be sent.
+func validMessage(text string) string { return strings.ToValidUTF8(text, "\ufffd") }
 
 // FromGRPC turns an error of a gRPC call into an Error: ours as it was, a foreign status by its code.
 func FromGRPC(err error) error {
