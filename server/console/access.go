@@ -11,6 +11,15 @@ import (
 	"github.com/millrace/millrace/internal/internaltable"
 )
 
+// accessHandler serves the roles, grants and tokens, and the audit log. It has no state.
+type accessHandler struct {
+	sql     *sqlRunner
+	backend interface {
+		identifier
+		privileges
+	}
+}
+
 // accessPage is one of the lists of the Access section.
 type accessPage struct {
 	*listing
@@ -19,31 +28,31 @@ type accessPage struct {
 	ManageRoles bool
 }
 
-func (s *Server) accessPage(ctx context.Context, current string, l *listing) *accessPage {
+func (h *accessHandler) accessPage(ctx context.Context, current string, l *listing) *accessPage {
 	tabs := []tab{{Title: "Roles", Path: "/access"}, {Title: "Grants", Path: "/access/grants"}, {Title: "Tokens", Path: "/access/tokens"}}
-	if s.backend.Sees(ctx, "") || s.backend.Can(ctx, Select, internaltable.Audit) {
+	if h.backend.Sees(ctx, "") || h.backend.Can(ctx, Select, internaltable.Audit) {
 		tabs = append(tabs, tab{Title: "Audit log", Path: "/access/audit"})
 	}
-	who, err := s.backend.Who(ctx)
-	return &accessPage{listing: l, Tabs: selectTab(current, tabs), Open: err == nil && who.How == access.Unasked, ManageRoles: s.backend.Can(ctx, ManageRoles, "")}
+	who, err := h.backend.Who(ctx)
+	return &accessPage{listing: l, Tabs: selectTab(current, tabs), Open: err == nil && who.How == access.Unasked, ManageRoles: h.backend.Can(ctx, ManageRoles, "")}
 }
 
-func (s *Server) loadRoles(r *http.Request) (any, error) {
-	l, err := s.list(r.Context(), "SHOW ROLES")
-	return s.accessPage(r.Context(), "Roles", l.browse(r.URL.Query(), "page", "name", "member_of")), err
+func (h *accessHandler) loadRoles(r *http.Request) (any, error) {
+	l, err := h.sql.list(r.Context(), "SHOW ROLES")
+	return h.accessPage(r.Context(), "Roles", l.browse(r.URL.Query(), "page", "name", "member_of")), err
 }
 
-func (s *Server) loadGrants(r *http.Request) (any, error) {
-	l, err := s.listGrants(r, "SHOW GRANTS")
-	return s.accessPage(r.Context(), "Grants", l), err
+func (h *accessHandler) loadGrants(r *http.Request) (any, error) {
+	l, err := h.listGrants(r, "SHOW GRANTS")
+	return h.accessPage(r.Context(), "Grants", l), err
 }
 
 // listGrants runs a form of SHOW GRANTS, and marks the grants that the role can expect to revoke.
-func (s *Server) listGrants(r *http.Request, statement string) (*listing, error) {
+func (h *accessHandler) listGrants(r *http.Request, statement string) (*listing, error) {
 	ctx := r.Context()
-	l, err := s.list(ctx, statement)
+	l, err := h.sql.list(ctx, statement)
 	l = l.browse(r.URL.Query(), "page", "object", "role", "kind", "privileges")
-	superuser, user := s.backend.Can(ctx, ActAsSuperuser, ""), s.user(ctx)
+	superuser, user := h.backend.Can(ctx, ActAsSuperuser, ""), userLabel(ctx, h.backend)
 	for _, row := range l.Rows {
 		if row["privileges"] != "OWNER" && (superuser || row["granted_by"] == user) {
 			row["may_revoke"] = "t"
@@ -52,9 +61,9 @@ func (s *Server) listGrants(r *http.Request, statement string) (*listing, error)
 	return l, err
 }
 
-func (s *Server) loadTokens(r *http.Request) (any, error) {
-	l, err := s.list(r.Context(), "SHOW TOKENS")
-	return s.accessPage(r.Context(), "Tokens", l.browse(r.URL.Query(), "page", "name", "role")), err
+func (h *accessHandler) loadTokens(r *http.Request) (any, error) {
+	l, err := h.sql.list(r.Context(), "SHOW TOKENS")
+	return h.accessPage(r.Context(), "Tokens", l.browse(r.URL.Query(), "page", "name", "role")), err
 }
 
 // rolePage is a role with its memberships and privileges.
@@ -64,9 +73,9 @@ type rolePage struct {
 	MemberOf    []string
 }
 
-func (s *Server) loadRole(r *http.Request) (any, error) {
+func (h *accessHandler) loadRole(r *http.Request) (any, error) {
 	name := r.PathValue("name")
-	roles, err := s.collect(r.Context(), "SHOW ROLES")
+	roles, err := h.sql.collect(r.Context(), "SHOW ROLES")
 	if err != nil {
 		return nil, err
 	}
@@ -75,8 +84,8 @@ func (s *Server) loadRole(r *http.Request) (any, error) {
 		return nil, fault.New(fault.NotFound, "role %q does not exist, or your role cannot see it", name)
 	}
 	p.MemberOf = splitRoles(p.Role["member_of"], roles)
-	grants, err := s.listGrants(r, "SHOW GRANTS FOR "+sqlName(name))
-	p.accessPage = s.accessPage(r.Context(), "Roles", grants)
+	grants, err := h.listGrants(r, "SHOW GRANTS FOR "+sqlName(name))
+	p.accessPage = h.accessPage(r.Context(), "Roles", grants)
 	return p, err
 }
 

@@ -12,7 +12,7 @@ import (
 
 func rolePath(name string) string { return "/access/roles/" + graph.PathOf(name) }
 
-func (s *Server) createRole(ctx context.Context, _ url.Values) (*operation, error) {
+func (h *accessHandler) createRole(ctx context.Context, _ url.Values) (*operation, error) {
 	op := &operation{
 		Section: "access", Title: "Create a role", Button: "Create role", Back: "/access", Done: "The role was created.",
 		About: "A role with a password can log in. A role without one is a group that holds privileges for its members.",
@@ -24,7 +24,7 @@ func (s *Server) createRole(ctx context.Context, _ url.Values) (*operation, erro
 		},
 		statement: createRoleStatement,
 	}
-	if who, err := s.backend.Who(ctx); err == nil && who.How == access.Unasked {
+	if who, err := h.backend.Who(ctx); err == nil && who.How == access.Unasked {
 		// The first role with LOGIN turns authentication on for all clients, which must not happen by accident.
 		op.About = "Authentication is off, so this form creates only roles that cannot log in. The Roles page shows how to turn authentication on."
 		op.Fields = op.Fields[:1]
@@ -46,7 +46,7 @@ func createRoleStatement(form url.Values) (string, error) {
 	return text, nil
 }
 
-func (s *Server) dropRole(_ context.Context, params url.Values) (*operation, error) {
+func dropRole(_ context.Context, params url.Values) (*operation, error) {
 	name := params.Get("name")
 	return &operation{
 		Section: "access", Title: "Drop the role " + name + "?", Button: "Drop role", Destructive: true, Back: "/access", Done: "The role was dropped.",
@@ -55,7 +55,7 @@ func (s *Server) dropRole(_ context.Context, params url.Values) (*operation, err
 	}, nil
 }
 
-func (s *Server) grantRole(_ context.Context, params url.Values) (*operation, error) {
+func grantRole(_ context.Context, params url.Values) (*operation, error) {
 	member := params.Get("name")
 	return &operation{
 		Section: "access", Title: "Add " + member + " to a role", Button: "Add membership", Back: rolePath(member), Done: "The membership was added.",
@@ -67,7 +67,7 @@ func (s *Server) grantRole(_ context.Context, params url.Values) (*operation, er
 	}, nil
 }
 
-func (s *Server) revokeRole(_ context.Context, params url.Values) (*operation, error) {
+func revokeRole(_ context.Context, params url.Values) (*operation, error) {
 	member, role := params.Get("name"), params.Get("role")
 	return &operation{
 		Section: "access", Title: "Remove " + member + " from " + role + "?", Button: "Remove membership", Destructive: true,
@@ -98,7 +98,7 @@ func grantee(name string) string {
 // grantablePrivileges are the checkboxes of the form.
 var grantablePrivileges = []string{"SELECT", "INSERT", "UPDATE", "DELETE", "TRUNCATE", "CREATE", "USAGE"}
 
-func (s *Server) grant(_ context.Context, params url.Values) (*operation, error) {
+func grant(_ context.Context, params url.Values) (*operation, error) {
 	op := &operation{
 		Section: "access", Title: "Grant privileges", Button: "Grant", Back: "/access/grants", Done: "The statement was run.",
 		About: "You can grant privileges on the objects that you own, and those that you hold with the grant option.",
@@ -130,7 +130,7 @@ func grantStatement(form url.Values) (string, error) {
 	return "GRANT " + strings.Join(privileges, ", ") + " ON " + grantTarget(form.Get("kind"), form.Get("object")) + " TO " + grantee(form.Get("role")), nil
 }
 
-func (s *Server) revoke(_ context.Context, params url.Values) (*operation, error) {
+func revoke(_ context.Context, params url.Values) (*operation, error) {
 	var privileges access.Privilege
 	for name := range strings.SplitSeq(params.Get("privileges"), ", ") {
 		p := access.ParsePrivilege(name)
@@ -147,7 +147,7 @@ func (s *Server) revoke(_ context.Context, params url.Values) (*operation, error
 	}, nil
 }
 
-func (s *Server) dropToken(_ context.Context, params url.Values) (*operation, error) {
+func dropToken(_ context.Context, params url.Values) (*operation, error) {
 	name := params.Get("name")
 	return &operation{
 		Section: "access", Title: "Revoke the token " + name + "?", Button: "Revoke token", Destructive: true, Back: "/access/tokens", Done: "The token was revoked.",

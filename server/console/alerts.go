@@ -24,6 +24,17 @@ const (
 	shownEpisodes = 25
 )
 
+// alertHandler serves the alerts, silences and receivers. Its cache has its own lock.
+type alertHandler struct {
+	sql      *sqlRunner
+	outcomes *outcomes
+	backend  interface {
+		Authorizer
+		Episodes(ctx context.Context, limit int) ([]Episode, error)
+	}
+	cache *roleCache[*alertsPage]
+}
+
 // alertsPage is what fires, what may, what is silenced, and what was.
 type alertsPage struct {
 	Alerts   []alertLine
@@ -86,30 +97,6 @@ type Episode struct {
 // Lasted is how long it fired; 0: it still does.
 func (e Episode) Lasted() time.Duration { return max(0, e.Resolved.Sub(e.Fired)) }
 
-// firingTimeout is how long the first page waits for word of alerts: without a leader there is none, and that is said there anyway.
-const firingTimeout = time.Second
-
-// firing is the alerts that fire and aren't silenced, but for the cluster's own, which tells of the same problems as the first page.
-func (s *Server) firing(ctx context.Context) ([]alertLine, error) {
-	return s.fires.get(ctx, s.backend, func(ctx context.Context) ([]alertLine, error) {
-		ctx, cancel := context.WithTimeout(ctx, firingTimeout)
-		defer cancel()
-		all, err := s.query(ctx, "SHOW ALERTS", listed)
-		if err != nil {
-			s.log.Debug("alert status is unavailable", "err", err)
-			return nil, nil
-		}
-		var out []alertLine
-		for i := range all.Rows {
-			a := alertLineOf(all, i)
-			if a.State == "firing" && a.Loud > 0 && a.Name != clusterAlert {
-				out = append(out, a)
-			}
-		}
-		return out, nil
-	})
-}
-
 // clusterAlert is the alert that every cluster has, of its own problems.
 const clusterAlert = "cluster"
 
@@ -123,13 +110,13 @@ func alertLineOf(all *rows, i int) alertLine {
 	return a
 }
 
-func (s *Server) loadAlerts(r *http.Request) (any, error) {
-	return s.alerts.get(r.Context(), s.backend, func(ctx context.Context) (*alertsPage, error) { return s.askAlerts(ctx) })
+func (h *alertHandler) loadAlerts(r *http.Request) (any, error) {
+	return h.cache.get(r.Context(), h.readAlerts)
 }
 
-func (s *Server) askAlerts(ctx context.Context) (*alertsPage, error) {
-	p := &alertsPage{Tabs: s.alertTabs(ctx, "Alerts")}
-	all, err := s.query(ctx, "SHOW ALERTS", listed)
+func (h *alertHandler) readAlerts(ctx context.Context) (*alertsPage, error) {
+	p := &alertsPage{Tabs: h.alertTabs(ctx, "Alerts")}
+	all, err := h.sql.query(ctx, "SHOW ALERTS", listed)
 	if err != nil {
 		return nil, err
 	}
@@ -137,26 +124,26 @@ func (s *Server) askAlerts(ctx context.Context) (*alertsPage, error) {
 	for i := range all.Rows {
 		a := alertLineOf(all, i)
 		if a.Loud > 0 {
-			p.Firing++ // as the first page counts
+			p.Firing++ // the overview counts in the same way
 		}
 		if (a.State == "firing" || a.State == "pending") && asked < shownAlerts {
 			asked++
-			if err := s.instances(ctx, &a, all.at(i, "summary")); err != nil {
-				a.Why = err.Error() // one that can't be read hides no other
+			if err := h.instances(ctx, &a, all.at(i, "summary")); err != nil {
+				a.Why = err.Error() // the other alerts are still shown
 			}
 		}
 		p.Alerts = append(p.Alerts, a)
 	}
-	if err := s.silences(ctx, p); err != nil {
+	if err := h.silences(ctx, p); err != nil {
 		return nil, err
 	}
-	p.History, err = s.backend.Episodes(ctx, shownEpisodes)
+	p.History, err = h.backend.Episodes(ctx, shownEpisodes)
 	return p, err
 }
 
-// instances reads the rows of an alert that fire or may soon, those that fire first.
-func (s *Server) instances(ctx context.Context, a *alertLine, summary string) error {
-	got, err := s.query(ctx, fmt.Sprintf("SELECT * FROM %s WHERE _state IN ('firing', 'pending') ORDER BY _state, _since LIMIT %d", quoteName(a.Name), shownInstances+1), shownInstances)
+// instances reads an alert's firing rows, followed by its pending ones.
+func (h *alertHandler) instances(ctx context.Context, a *alertLine, summary string) error {
+	got, err := h.sql.query(ctx, fmt.Sprintf("SELECT * FROM %s WHERE _state IN ('firing', 'pending') ORDER BY _state, _since LIMIT %d", quoteName(a.Name), shownInstances+1), shownInstances)
 	if err != nil {
 		return err
 	}
@@ -177,7 +164,7 @@ func (s *Server) instances(ctx context.Context, a *alertLine, summary string) er
 		if text.Len() == 0 {
 			text.WriteString(ruleInstanceText(got.at(i, "labels"), got.at(i, "annotations")))
 		}
-		if text.Len() == 0 { // no summary: the values tell
+		if text.Len() == 0 { // without a summary, show the row's values
 			for c, f := range got.Columns {
 				if !strings.HasPrefix(f.Name, "_") {
 					fmt.Fprintf(&text, "%s %s  ", f.Name, got.Rows[i][c].Text)
@@ -199,8 +186,8 @@ func ruleInstanceText(labelsJSON, annotationsJSON string) string {
 	return string(cmp.Or(annotations["summary"], annotations["description"])) + " " + labels.String()
 }
 
-func (s *Server) silences(ctx context.Context, p *alertsPage) error {
-	got, err := s.query(ctx, "SHOW SILENCES", listed)
+func (h *alertHandler) silences(ctx context.Context, p *alertsPage) error {
+	got, err := h.sql.query(ctx, "SHOW SILENCES", listed)
 	if err != nil {
 		return err
 	}
@@ -227,8 +214,8 @@ type silencePage struct {
 // durations are for how long the form offers to be silent.
 var durations = []string{"1 hour", "2 hours", "8 hours", "1 day", "7 days"}
 
-func (s *Server) loadSilence(r *http.Request) (any, error) {
-	all, err := s.query(r.Context(), "SHOW ALERTS", listed)
+func (h *alertHandler) loadSilence(r *http.Request) (any, error) {
+	all, err := h.sql.query(r.Context(), "SHOW ALERTS", listed)
 	if err != nil {
 		return nil, err
 	}
@@ -240,8 +227,8 @@ func (s *Server) loadSilence(r *http.Request) (any, error) {
 	return p, nil
 }
 
-// silence does what the form of silence.html asks.
-func (s *Server) silence(r *http.Request) (string, error) {
+// silence handles the form of silence.html.
+func (h *alertHandler) silence(r *http.Request) (string, error) {
 	f := r.PostForm
 	text := "SILENCE " + quoteName(f.Get("alert"))
 	if where := strings.TrimSpace(f.Get("where")); where != "" {
@@ -251,24 +238,24 @@ func (s *Server) silence(r *http.Request) (string, error) {
 	if comment := strings.TrimSpace(f.Get("comment")); comment != "" {
 		text += " COMMENT " + quoteText(comment)
 	}
-	return s.changeSilences(r.Context(), text, "The alert was silenced.")
+	return h.changeSilences(r.Context(), text, "The alert was silenced.")
 }
 
 // changeSilences runs a statement about silences, and returns the address of its outcome.
-func (s *Server) changeSilences(ctx context.Context, statement, done string) (string, error) {
-	result, err := s.collect(ctx, statement)
+func (h *alertHandler) changeSilences(ctx context.Context, statement, done string) (string, error) {
+	result, err := h.sql.collect(ctx, statement)
 	if err != nil {
 		return "", err
 	}
-	s.alerts.forget()
-	return s.report(ctx, "/alerts", done, result), nil
+	h.cache.invalidate()
+	return h.outcomes.report(ctx, "/alerts", done, result), nil
 }
 
-// endSilence ends one before its time.
-func (s *Server) endSilence(r *http.Request) (string, error) {
+// endSilence ends a silence before it expires.
+func (h *alertHandler) endSilence(r *http.Request) (string, error) {
 	var id uint64
 	if _, err := fmt.Sscan(r.PostForm.Get("id"), &id); err != nil {
 		return "", fault.New(fault.Invalid, "silence %q does not exist", r.PostForm.Get("id"))
 	}
-	return s.changeSilences(r.Context(), fmt.Sprintf("DROP SILENCE %d", id), "The silence was ended.")
+	return h.changeSilences(r.Context(), fmt.Sprintf("DROP SILENCE %d", id), "The silence was ended.")
 }

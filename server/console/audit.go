@@ -26,14 +26,14 @@ type auditPage struct {
 	Truncated bool // older events match too
 }
 
-func (s *Server) loadAudit(r *http.Request) (any, error) {
+func (h *accessHandler) loadAudit(r *http.Request) (any, error) {
 	q := r.URL.Query()
 	period, err := oneOf("period", cmp.Or(q.Get("period"), auditPeriods[1]), auditPeriods...)
 	if err != nil {
 		return nil, err
 	}
-	p := &auditPage{accessPage: s.accessPage(r.Context(), "Audit log", &listing{}), Periods: auditPeriods, Period: period, Failures: q.Has("failures")}
-	if p.Open || !s.backend.Known(internaltable.Audit) {
+	p := &auditPage{accessPage: h.accessPage(r.Context(), "Audit log", &listing{}), Periods: auditPeriods, Period: period, Failures: q.Has("failures")}
+	if p.Open || !h.sql.Known(internaltable.Audit) {
 		return p, nil
 	}
 	where := "at >= now() - INTERVAL " + sqlText(period)
@@ -43,7 +43,7 @@ func (s *Server) loadAudit(r *http.Request) (any, error) {
 	if text := strings.TrimSpace(q.Get("q")); text != "" {
 		where += " AND strpos(lower(concat_ws(' ', role, address, action, object, outcome)), lower(" + sqlText(text) + ")) > 0"
 	}
-	l, err := s.list(r.Context(), fmt.Sprintf("SELECT * FROM %s WHERE %s ORDER BY at DESC LIMIT %d", internaltable.Audit, where, auditEvents))
+	l, err := h.sql.list(r.Context(), fmt.Sprintf("SELECT * FROM %s WHERE %s ORDER BY at DESC LIMIT %d", internaltable.Audit, where, auditEvents))
 	p.listing, p.Truncated = l.browse(q, "page"), len(l.Rows) == auditEvents
 	return p, err
 }

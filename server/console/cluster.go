@@ -3,6 +3,7 @@ package console
 import (
 	"cmp"
 	"context"
+	"log/slog"
 	"net/http"
 	"slices"
 	"strings"
@@ -13,6 +14,19 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 )
+
+// clusterHandler serves the cluster page, and drains and removes nodes. Its cache has its own lock.
+type clusterHandler struct {
+	sql     *sqlRunner
+	status  *clusterStatus
+	backend interface {
+		visibility
+		Drain(context.Context, *millracev1.DrainRequest) (*millracev1.DrainResponse, error)
+		Remove(context.Context, *millracev1.RemoveRequest) (*millracev1.RemoveResponse, error)
+	}
+	log       *slog.Logger
+	resources *roleCache[*listing] // SHOW NODES
+}
 
 // clusterPage is the nodes, what they hold, and what moves between them.
 type clusterPage struct {
@@ -47,13 +61,13 @@ type zone struct {
 	Nodes []*millracev1.Node
 }
 
-func (s *Server) loadCluster(r *http.Request) (any, error) {
+func (h *clusterHandler) loadCluster(r *http.Request) (any, error) {
 	p := &clusterPage{}
 	var g errgroup.Group // an unreachable node is waited for only once
-	if s.backend.Sees(r.Context(), "") {
-		g.Go(func() (err error) { p.Resources, err = s.nodeResources(r.Context()); return err })
+	if h.backend.Sees(r.Context(), "") {
+		g.Go(func() (err error) { p.Resources, err = h.nodeResources(r.Context()); return err })
 	}
-	d, err := s.cluster(r.Context())
+	d, err := h.status.describe(r.Context())
 	if err = cmp.Or(g.Wait(), err); err != nil {
 		return nil, err
 	}
@@ -145,25 +159,25 @@ func typed(r *http.Request) (string, error) {
 	return node, nil
 }
 
-func (s *Server) drain(r *http.Request) (string, error) {
-	return s.change(r, func(ctx context.Context, node string) error {
-		_, err := s.backend.Drain(ctx, &millracev1.DrainRequest{Node: node})
+func (h *clusterHandler) drain(r *http.Request) (string, error) {
+	return h.change(r, func(ctx context.Context, node string) error {
+		_, err := h.backend.Drain(ctx, &millracev1.DrainRequest{Node: node})
 		return err
 	})
 }
 
-func (s *Server) remove(r *http.Request) (string, error) {
-	return s.change(r, func(ctx context.Context, node string) error {
-		_, err := s.backend.Remove(ctx, &millracev1.RemoveRequest{Node: node})
+func (h *clusterHandler) remove(r *http.Request) (string, error) {
+	return h.change(r, func(ctx context.Context, node string) error {
+		_, err := h.backend.Remove(ctx, &millracev1.RemoveRequest{Node: node})
 		return err
 	})
 }
 
-func (s *Server) change(r *http.Request, do func(ctx context.Context, node string) error) (string, error) {
+func (h *clusterHandler) change(r *http.Request, do func(ctx context.Context, node string) error) (string, error) {
 	node, err := typed(r)
 	if err != nil {
 		return "", err
 	}
-	s.log.Info("requested in the console", "path", r.URL.Path, "node", node, "from", r.RemoteAddr)
+	h.log.Info("requested in the console", "path", r.URL.Path, "node", node, "from", r.RemoteAddr)
 	return "/cluster", do(r.Context(), node)
 }

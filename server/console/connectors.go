@@ -9,6 +9,14 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
+// connectorHandler serves the sources, sinks and connections. Its cache has its own lock.
+type connectorHandler struct {
+	sql        *sqlRunner
+	status     *clusterStatus
+	authorizer Authorizer
+	cache      *roleCache[*connectorsPage]
+}
+
 // connectorsPage lists the sources, sinks and connections. Secrets appear in it only by name.
 type connectorsPage struct {
 	Sources, Sinks, Connections *listing
@@ -20,8 +28,8 @@ func (p *connectorsPage) Empty() bool {
 	return p.Sources.Empty() && p.Sinks.Empty() && p.Connections.Empty()
 }
 
-func (s *Server) loadConnectors(r *http.Request) (any, error) {
-	all, err := s.connected.get(r.Context(), s.backend, s.askConnectors)
+func (h *connectorHandler) loadConnectors(r *http.Request) (any, error) {
+	all, err := h.cache.get(r.Context(), h.readConnectors)
 	if err != nil {
 		return nil, err
 	}
@@ -34,15 +42,15 @@ func (s *Server) loadConnectors(r *http.Request) (any, error) {
 	}, nil
 }
 
-func (s *Server) askConnectors(ctx context.Context) (*connectorsPage, error) {
+func (h *connectorHandler) readConnectors(ctx context.Context) (*connectorsPage, error) {
 	p := &connectorsPage{}
 	tables := map[string]bool{}
 	var g errgroup.Group
-	g.Go(func() (err error) { p.Sources, err = s.list(ctx, "SHOW SOURCES"); return err })
-	g.Go(func() (err error) { p.Sinks, err = s.list(ctx, "SHOW SINKS"); return err })
-	g.Go(func() (err error) { p.Connections, err = s.list(ctx, "SHOW CONNECTIONS"); return err })
+	g.Go(func() (err error) { p.Sources, err = h.sql.list(ctx, "SHOW SOURCES"); return err })
+	g.Go(func() (err error) { p.Sinks, err = h.sql.list(ctx, "SHOW SINKS"); return err })
+	g.Go(func() (err error) { p.Connections, err = h.sql.list(ctx, "SHOW CONNECTIONS"); return err })
 	g.Go(func() error {
-		f, err := s.figures(ctx)
+		f, err := h.status.figures(ctx)
 		for i := 0; err == nil && i < len(f.Streams); i++ {
 			tables[f.Streams[i].Name] = f.Streams[i].Table
 		}
@@ -63,7 +71,7 @@ func (s *Server) askConnectors(ctx context.Context) (*connectorsPage, error) {
 		if row["mark"] = connectorMark(row["state"]); connectorFails(row) {
 			p.Failing++
 		}
-		if s.backend.Can(ctx, Own, row["name"]) {
+		if h.authorizer.Can(ctx, Own, row["name"]) {
 			row["owned"] = "t"
 		}
 	}
@@ -101,27 +109,27 @@ func connectorOperation(params url.Values, before, after string, op operation) (
 	return &op, err
 }
 
-func (s *Server) pauseConnector(_ context.Context, params url.Values) (*operation, error) {
+func pauseConnector(_ context.Context, params url.Values) (*operation, error) {
 	return connectorOperation(params, "ALTER", " PAUSE", operation{
 		Button: "Pause", Done: "The connector was paused.", Destructive: true,
 		About: "The connector stops and keeps its position. Its lag grows until you resume it, and the changes that it has not read may take up disk space.",
 	})
 }
 
-func (s *Server) resumeConnector(_ context.Context, params url.Values) (*operation, error) {
+func resumeConnector(_ context.Context, params url.Values) (*operation, error) {
 	return connectorOperation(params, "ALTER", " RESUME", operation{
 		Button: "Resume", Done: "The connector was resumed.", About: "The connector continues from its stored position.",
 	})
 }
 
-func (s *Server) verifyConnector(_ context.Context, params url.Values) (*operation, error) {
+func verifyConnector(_ context.Context, params url.Values) (*operation, error) {
 	return connectorOperation(params, "VERIFY", "", operation{
 		Button: "Verify", Done: "No differences were found.",
 		About: "Millrace compares all rows with the other system and changes nothing. This puts load on that system, and takes a while for a large table.",
 	})
 }
 
-func (s *Server) resyncConnector(_ context.Context, params url.Values) (*operation, error) {
+func resyncConnector(_ context.Context, params url.Values) (*operation, error) {
 	return connectorOperation(params, "ALTER", " RESYNC", operation{
 		Button: "Resync", Done: "The differences were repaired.", Destructive: true,
 		About: "Millrace repairs the copy so that it equals the original: missing rows are added, different rows are overwritten, and extra rows are deleted.",

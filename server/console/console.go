@@ -10,11 +10,8 @@ import (
 
 	"github.com/millrace/millrace/internal/ids"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
-	"github.com/millrace/millrace/server/console/upload"
 	"github.com/millrace/millrace/server/pgwire"
 	"github.com/millrace/millrace/service/health"
-	"github.com/millrace/millrace/service/sso"
-	"github.com/millrace/millrace/session/panels"
 )
 
 // Backend is the node as the console sees it. Its calls may run at once; errors are those of package fault.
@@ -106,69 +103,27 @@ type Config struct {
 	IdleProcessors func() float64 // see panels.Hub
 }
 
-// Server is the console.
+// Server is the console's HTTP handler. The state of the pages is in their handlers; see DESIGN.md.
 type Server struct {
-	machine string // the host name of this machine
-	cfg     Config
-	backend Backend
-	log     *slog.Logger
-	pages   map[string]func() *template.Template // by page.template
-	streams streams
+	guard   *guard
 	handler http.Handler
-
-	described asked[*millracev1.DescribeResponse]
-	resources asked[*listing]
-	figured   asked[*Figures]
-	alerts    asked[*alertsPage]
-	connected asked[*connectorsPage]
-	fires     asked[[]alertLine]
-	hours     asked[[]Chart]
-	flows     asked[*flow]
-	meters    meters
-	past      past
-	watched   watched
-	sheets    sheets
-	panelHub  panels.Hub
-	uploads   upload.Store
-	outcomes  outcomes
 }
 
-// New makes a console over a node.
+// New returns the console of a node.
 func New(cfg Config, backend Backend, log *slog.Logger) *Server {
-	s := &Server{cfg: cfg, backend: backend, log: log, pages: map[string]func() *template.Template{}}
-	s.panelHub.IdleProcessors = cfg.IdleProcessors
-	s.machine, _ = os.Hostname() // without it, only the other names are known
-	s.uploads.Dir, s.uploads.Room = cfg.TempDir, cfg.DiskRoom
-	context.AfterFunc(cfg.Serving, s.uploads.Close)
-	mux := http.NewServeMux()
-	for i := range pages {
-		p := &pages[i]
-		s.pages[p.template] = lazyTemplate(p.template)
-		mux.HandleFunc("GET "+p.path, func(w http.ResponseWriter, r *http.Request) { s.serve(w, r, p) })
-	}
-	for _, a := range actions {
-		mux.HandleFunc("POST "+a.path, func(w http.ResponseWriter, r *http.Request) { s.act(w, r, a) })
-	}
-	s.pages["error"], s.pages["login"] = lazyTemplate("error"), lazyTemplate("login")
-	s.routeDashboards(mux)
-	s.pages["operation"] = lazyTemplate("operation")
-	mux.HandleFunc("GET /do/{operation}", s.serveOperation)
-	mux.HandleFunc("POST /do/{operation}", s.serveOperation)
-	mux.HandleFunc("GET /login", s.showLogin)
-	mux.HandleFunc("POST /login", s.login)
-	mux.HandleFunc("GET /login/providers", s.listProviders)
-	mux.HandleFunc("GET /login/start", s.beginSignOn)
-	mux.HandleFunc("GET "+sso.CallbackPath, s.finishSignOn)
-	mux.HandleFunc("POST /logout", s.logout)
-	mux.Handle("GET /static/", staticFiles())
-	mux.HandleFunc("GET /sql/csv", s.download)
-	mux.HandleFunc("GET /sql/vocabulary", s.serveVocabulary)
-	mux.HandleFunc("POST /sql/check", s.checkSyntax)
-	mux.HandleFunc("POST "+uploadPath, s.receiveFile)
-	mux.HandleFunc("/", s.notFound)
-	s.handler = s.guard(s.enter(mux))
-	return s
+	outcomes := &outcomes{identity: backend}
+	render := &renderer{node: cfg.Node, identity: backend, outcomes: outcomes, log: log, templates: map[string]func() *template.Template{}}
+	live := &liveUpdates{serving: cfg.Serving, render: render, log: log}
+	h := newHandlers(cfg, backend, render, outcomes, log)
+	machine, _ := os.Hostname() // after an error, only the other host names are accepted
+	g := &guard{machine: machine, hosts: cfg.Hosts, render: render}
+	// The guard comes first, so that it also covers the login, and so that every response has its headers.
+	return &Server{guard: g, handler: g.protect(h.login.authenticate(h.routes(render, live)))}
 }
 
 // ServeHTTP implements http.Handler.
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) { s.handler.ServeHTTP(w, r) }
+
+// KnownHost reports whether a request's Host header is safe from DNS rebinding, in which a website points its own name at this node and so
+// becomes the node's origin. An IP address cannot be rebound.
+func (s *Server) KnownHost(host string) bool { return s.guard.knownHost(host) }

@@ -45,7 +45,7 @@ func TestPagesLoadNothingElse(t *testing.T) {
 }
 
 func TestKnownHosts(t *testing.T) {
-	s := &Server{machine: "box", cfg: Config{Hosts: []string{"console.example"}}}
+	s := &Server{guard: &guard{machine: "box", hosts: []string{"console.example"}}}
 	for host, want := range map[string]bool{
 		"127.0.0.1:7080": true, "10.1.2.3": true, "[::1]:7080": true, "[fe80::1]": true, "localhost": true, "LOCALHOST:7080": true, "localhost.:7080": true,
 		"box:7080": true, "Box": true, "console.example:7080": true, "console.example.": true,
@@ -128,8 +128,8 @@ func TestTotal(t *testing.T) {
 	}
 }
 
-// TestPast asks nodes again and again for what is new.
-func TestPast(t *testing.T) {
+// TestMetricHistory merges the samples of repeated requests to the nodes.
+func TestMetricHistory(t *testing.T) {
 	now := time.Now()
 	samples := func(node string, from, to int) Series {
 		s := Series{Node: node, Name: "records"}
@@ -138,7 +138,7 @@ func TestPast(t *testing.T) {
 		}
 		return s
 	}
-	p := past{at: now}
+	p := metricHistory{at: now}
 	old := now.Add(-time.Hour).UnixMilli()
 	p.merge([]Series{samples("a", -900, -5), samples("b", -3, 0)}, old)
 	if n := len(p.series[0].At); n < 710 || n > 716 {

@@ -81,8 +81,8 @@ func (c *csvOutput) raw(i int, text string) {
 }
 
 // download sends the result of a text's last query.
-func (s *Server) download(w http.ResponseWriter, r *http.Request) {
-	sheet, all := s.sheetOf(r)
+func (h *worksheetHandler) download(w http.ResponseWriter, r *http.Request) {
+	sheet, all := h.sheetOf(r)
 	var last syntax.Statement
 	for _, st := range all {
 		if _, endless := st.(*syntax.Subscribe); !endless {
@@ -90,12 +90,12 @@ func (s *Server) download(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 	if !sheet.reading || last == nil {
-		s.fail(w, r, http.StatusBadRequest, errNoDownload)
+		h.render.fail(w, r, http.StatusBadRequest, errNoDownload)
 		return
 	}
-	session, err := s.begin(r.Context(), true)
+	session, err := h.sql.beginReadOnly(r.Context())
 	if err != nil {
-		s.fail(w, r, statusOf(err), err)
+		h.render.fail(w, r, statusOf(err), err)
 		return
 	}
 	defer session.Close()
@@ -103,9 +103,9 @@ func (s *Server) download(w http.ResponseWriter, r *http.Request) {
 	_, err = session.Execute(r.Context(), last, out)
 	switch {
 	case err != nil && out.columns == nil:
-		s.fail(w, r, statusOf(err), err)
+		h.render.fail(w, r, statusOf(err), err)
 	case errors.Join(err, out.out.Flush()) != nil:
-		panic(http.ErrAbortHandler) // so that the browser says that the file isn't whole
+		panic(http.ErrAbortHandler) // the browser then reports an incomplete download
 	}
 }
 

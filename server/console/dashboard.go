@@ -21,6 +21,18 @@ type Dashboards interface {
 	ViewDashboard(ctx context.Context, hub *panels.Hub, name string, r panels.Range) (*panels.Viewer, error)
 }
 
+// dashboardHandler shows dashboards. It owns the hub in which viewers share the evaluation of panels; the hub has its own lock.
+type dashboardHandler struct {
+	sql     *sqlRunner
+	sheets  *sheets
+	render  *renderer
+	backend interface {
+		identifier
+		Dashboards
+	}
+	hub panels.Hub
+}
+
 // maxListedDashboards is the catalog's limit.
 const maxListedDashboards = 1000
 
@@ -33,8 +45,9 @@ type dashboardList struct {
 	Ran        string // the statement that led here
 }
 
-func (s *Server) listDashboards(ctx context.Context) ([]dashboardEntry, error) {
-	got, err := s.query(ctx, "SHOW DASHBOARDS", maxListedDashboards)
+// listDashboards returns the dashboards that the role may see.
+func listDashboards(ctx context.Context, sql *sqlRunner) ([]dashboardEntry, error) {
+	got, err := sql.query(ctx, "SHOW DASHBOARDS", maxListedDashboards)
 	if err != nil {
 		return nil, err
 	}
@@ -46,9 +59,9 @@ func (s *Server) listDashboards(ctx context.Context) ([]dashboardEntry, error) {
 	return out, nil
 }
 
-func (s *Server) loadDashboards(r *http.Request) (any, error) {
-	all, err := s.listDashboards(r.Context())
-	return &dashboardList{Dashboards: all, Ran: s.dashboardStatement(r)}, err
+func (h *dashboardHandler) loadDashboards(r *http.Request) (any, error) {
+	all, err := listDashboards(r.Context(), h.sql)
+	return &dashboardList{Dashboards: all, Ran: h.dashboardStatement(r)}, err
 }
 
 // dashboardPage is the frame of one dashboard. The event stream supplies its panels.
@@ -70,12 +83,12 @@ func (p *dashboardPage) Path() string { return dashboardPath(p.Name) }
 func dashboardPath(name string) string { return "/dashboards/" + graph.PathOf(name) }
 
 // openDashboard returns a dashboard's definition. The statement runs first, so that a lagging node catches up and a denial is audited.
-func (s *Server) openDashboard(ctx context.Context, name string) (*dashboardPage, error) {
+func (h *dashboardHandler) openDashboard(ctx context.Context, name string) (*dashboardPage, error) {
 	var export definitionOutput
-	if err := s.runDashboardStatement(ctx, "SHOW CREATE DASHBOARD "+quoteName(name), &export); err != nil {
+	if err := h.sql.executeAll(ctx, "SHOW CREATE DASHBOARD "+quoteName(name), &export); err != nil {
 		return nil, err
 	}
-	viewer, err := s.backend.ViewDashboard(ctx, &s.panelHub, name, panels.Range{})
+	viewer, err := h.backend.ViewDashboard(ctx, &h.hub, name, panels.Range{})
 	if err != nil {
 		return nil, err
 	}
@@ -84,26 +97,26 @@ func (s *Server) openDashboard(ctx context.Context, name string) (*dashboardPage
 	return &dashboardPage{Board: board, Export: export.text + ";\n"}, err
 }
 
-func (s *Server) loadDashboard(r *http.Request) (any, error) {
+func (h *dashboardHandler) loadDashboard(r *http.Request) (any, error) {
 	query := r.URL.Query()
 	selected, err := parseTimeRange(query)
 	if err != nil {
 		return nil, err
 	}
-	p, err := s.openDashboard(r.Context(), r.PathValue("name"))
+	p, err := h.openDashboard(r.Context(), r.PathValue("name"))
 	if err != nil {
 		return nil, err
 	}
 	p.Ranges, p.View = rangeOffers(selected, query.Get("range"), p.Options["time_range"]), viewParameters(query).Encode()
-	p.Full, p.Ran = query.Has("full"), s.dashboardStatement(r)
+	p.Full, p.Ran = query.Has("full"), h.dashboardStatement(r)
 	return p, nil
 }
 
 // exportDashboard sends the statement that recreates a dashboard as a file.
-func (s *Server) exportDashboard(w http.ResponseWriter, r *http.Request) {
-	p, err := s.openDashboard(r.Context(), graph.NameOf(r.PathValue("name")))
+func (h *dashboardHandler) exportDashboard(w http.ResponseWriter, r *http.Request) {
+	p, err := h.openDashboard(r.Context(), graph.NameOf(r.PathValue("name")))
 	if err != nil {
-		s.fail(w, r, statusOf(err), err)
+		h.render.fail(w, r, statusOf(err), err)
 		return
 	}
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
@@ -176,4 +189,14 @@ func rangeOffers(selected panels.Range, requested, saved string) []rangeOffer {
 		out = append(out, rangeOffer{"", "Fixed range", true})
 	}
 	return out
+}
+
+// dashboardStatement returns the statement of the form that redirected to a page.
+func (h *dashboardHandler) dashboardStatement(r *http.Request) string {
+	who, err := roleKey(r.Context(), h.backend)
+	id := r.URL.Query().Get("ran")
+	if k := h.sheets.find(func(k *keptSheet) bool { return err == nil && k.id == id && k.who == who }); k != nil {
+		return k.text
+	}
+	return ""
 }

@@ -10,12 +10,24 @@ import (
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/record"
-	"github.com/millrace/millrace/server/pgwire"
 	"github.com/millrace/millrace/session/panels"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
-// Every form about dashboards runs one statement as the logged-in role. The page that follows shows that statement.
+// dashboardFormHandler serves the forms that change dashboards. Each form runs one statement as the logged-in role, and the page that
+// follows shows that statement. The handler has no state.
+type dashboardFormHandler struct {
+	sql        *sqlRunner
+	sheets     *sheets
+	render     *renderer
+	identity   identifier
+	dashboards dashboardOpener
+}
+
+// dashboardOpener reads a dashboard's definition.
+type dashboardOpener interface {
+	openDashboard(ctx context.Context, name string) (*dashboardPage, error)
+}
 
 // dashboardForm is a page with a form, either new or as it was submitted together with an error.
 type dashboardForm struct {
@@ -36,32 +48,13 @@ type dashboardChange struct{ statement, dashboard, panel string }
 // dashboardAction handles a form. After an error it shows template again, if it has one.
 type dashboardAction struct {
 	path, template string
-	change         func(*Server, context.Context, url.Values) (dashboardChange, error)
+	change         func(context.Context, url.Values) (dashboardChange, error)
 }
 
-var dashboardActions = []dashboardAction{
-	{"/dashboards/create", "dashboard-new", (*Server).createDashboard},
-	{"/dashboards/import", "dashboard-new", (*Server).importDashboard},
-	{"/dashboards/add", "dashboard-panel", (*Server).addResult},
-	{"/dashboards/panel", "dashboard-panel", (*Server).savePanel},
-	{"/dashboards/move", "", (*Server).movePanel},
-	{"/dashboards/remove", "", (*Server).removeFromDashboard},
-	{"/dashboards/settings", "dashboard-settings", (*Server).saveDashboardSettings},
-	{"/dashboards/share", "dashboard-settings", (*Server).shareDashboard},
-}
-
-func (s *Server) routeDashboards(mux *http.ServeMux) {
-	s.panelHub.Display = panelDisplay{}
-	mux.HandleFunc("GET /dashboards/{name}/export", s.exportDashboard)
-	for _, a := range dashboardActions {
-		mux.HandleFunc("POST "+a.path, func(w http.ResponseWriter, r *http.Request) { s.submitDashboardForm(w, r, a) })
-	}
-}
-
-func (s *Server) submitDashboardForm(w http.ResponseWriter, r *http.Request, a dashboardAction) {
+func (h *dashboardFormHandler) submitDashboardForm(w http.ResponseWriter, r *http.Request, a dashboardAction) {
 	ctx := r.Context()
 	if err := r.ParseForm(); err != nil {
-		s.fail(w, r, http.StatusBadRequest, fault.Wrap(fault.Invalid, err, "the form cannot be read"))
+		h.render.fail(w, r, http.StatusBadRequest, fault.Wrap(fault.Invalid, err, "the form cannot be read"))
 		return
 	}
 	form := r.PostForm
@@ -69,24 +62,24 @@ func (s *Server) submitDashboardForm(w http.ResponseWriter, r *http.Request, a d
 		values[0] = strings.ReplaceAll(values[0], "\r\n", "\n")
 	}
 	if form.Has("choose") && a.template != "" {
-		s.showDashboardForm(w, r, a.template, "", nil)
+		h.showDashboardForm(w, r, a.template, "", nil)
 		return
 	}
-	c, err := a.change(s, ctx, form)
+	c, err := a.change(ctx, form)
 	if err == nil {
-		err = s.runDashboardStatement(ctx, c.statement, resultOutput{&result{}})
+		err = h.sql.executeAll(ctx, c.statement, resultOutput{&result{}})
 	}
 	if err != nil && a.template == "" {
-		s.fail(w, r, statusOf(err), err)
+		h.render.fail(w, r, statusOf(err), err)
 		return
 	} else if err != nil {
-		s.showDashboardForm(w, r, a.template, c.statement, err)
+		h.showDashboardForm(w, r, a.template, c.statement, err)
 		return
 	}
 	view, _ := url.ParseQuery(form.Get("view")) // a malformed one selects the default range
 	view = viewParameters(view)
-	if who, err := asker(ctx, s.backend); err == nil {
-		view.Set("ran", s.sheets.keep(who, c.statement, nil))
+	if who, err := roleKey(ctx, h.identity); err == nil {
+		view.Set("ran", h.sheets.keep(who, c.statement, nil))
 	}
 	to := url.URL{RawQuery: view.Encode(), Fragment: c.panel}
 	path := "/dashboards"
@@ -97,51 +90,22 @@ func (s *Server) submitDashboardForm(w http.ResponseWriter, r *http.Request, a d
 }
 
 // showDashboardForm shows a submitted form again, with the error of its statement if there is one.
-func (s *Server) showDashboardForm(w http.ResponseWriter, r *http.Request, template, statement string, failed error) {
+func (h *dashboardFormHandler) showDashboardForm(w http.ResponseWriter, r *http.Request, template, statement string, failed error) {
 	f, status := &dashboardForm{Values: r.PostForm, Statement: statement}, http.StatusOK
 	if failed != nil {
 		f.Error, status = failed.Error(), statusOf(failed)
 	}
 	var err error
 	if name := f.Values.Get("dashboard"); name != "" || template == "dashboard-settings" {
-		f.Dashboard, err = s.openDashboard(r.Context(), name)
+		f.Dashboard, err = h.dashboards.openDashboard(r.Context(), name)
 	} else {
-		f.Choices, err = s.listDashboards(r.Context())
+		f.Choices, err = listDashboards(r.Context(), h.sql)
 	}
 	if err != nil {
-		s.fail(w, r, statusOf(err), err)
+		h.render.fail(w, r, statusOf(err), err)
 		return
 	}
-	s.show(w, r, status, &page{template: template, section: "dashboards"}, f)
-}
-
-// dashboardStatement returns the statement of the form that redirected to a page.
-func (s *Server) dashboardStatement(r *http.Request) string {
-	who, err := asker(r.Context(), s.backend)
-	id := r.URL.Query().Get("ran")
-	if k := s.sheets.find(func(k *keptSheet) bool { return err == nil && k.id == id && k.who == who }); k != nil {
-		return k.text
-	}
-	return ""
-}
-
-// runDashboardStatement runs statements in order, up to the first error.
-func (s *Server) runDashboardStatement(ctx context.Context, text string, out pgwire.Output) error {
-	all, err := s.parseSheet(text)
-	if err != nil {
-		return err
-	}
-	session, err := s.backend.Begin(ctx)
-	if err != nil {
-		return err
-	}
-	defer session.Close()
-	for _, st := range all {
-		if _, err := session.Execute(ctx, st, out); err != nil {
-			return err
-		}
-	}
-	return nil
+	h.render.show(w, r, status, &page{template: template, section: "dashboards"}, f)
 }
 
 // definitionOutput receives the text of SHOW CREATE, which is longer than a cell may be.
@@ -160,8 +124,8 @@ func (o *definitionOutput) Rows(d *record.Delta) error {
 }
 
 // loadDashboardForm loads the forms of an existing dashboard, with the current options of the dashboard or of the panel in the URL.
-func (s *Server) loadDashboardForm(r *http.Request) (any, error) {
-	d, err := s.openDashboard(r.Context(), r.PathValue("name"))
+func (h *dashboardFormHandler) loadDashboardForm(r *http.Request) (any, error) {
+	d, err := h.dashboards.openDashboard(r.Context(), r.PathValue("name"))
 	if err != nil {
 		return nil, err
 	}
@@ -182,8 +146,8 @@ func (s *Server) loadDashboardForm(r *http.Request) (any, error) {
 }
 
 // loadDashboardRemoval loads the page that confirms the removal of a panel or dashboard.
-func (s *Server) loadDashboardRemoval(r *http.Request) (any, error) {
-	data, err := s.loadDashboardForm(r)
+func (h *dashboardFormHandler) loadDashboardRemoval(r *http.Request) (any, error) {
+	data, err := h.loadDashboardForm(r)
 	if err != nil {
 		return nil, err
 	}
@@ -192,7 +156,7 @@ func (s *Server) loadDashboardRemoval(r *http.Request) (any, error) {
 	return f, nil
 }
 
-func (*Server) loadNewDashboard(*http.Request) (any, error) { return &dashboardForm{}, nil }
+func loadNewDashboard(*http.Request) (any, error) { return &dashboardForm{}, nil }
 
 // Setting returns an option of the dashboard as it was submitted, or else as it is stored.
 func (f *dashboardForm) Setting(name string) string {
@@ -204,9 +168,9 @@ func (f *dashboardForm) Setting(name string) string {
 
 func alterDashboardText(name string) string { return "ALTER DASHBOARD " + syntax.NameText(name) + " " }
 
-func (s *Server) createDashboard(ctx context.Context, form url.Values) (dashboardChange, error) {
+func (h *dashboardFormHandler) createDashboard(ctx context.Context, form url.Values) (dashboardChange, error) {
 	title := strings.TrimSpace(form.Get("title"))
-	all, err := s.listDashboards(ctx)
+	all, err := listDashboards(ctx, h.sql)
 	name := unusedName(identifierFrom(title, "dashboard"), func(name string) bool {
 		return slices.ContainsFunc(all, func(d dashboardEntry) bool { return d.Name == name })
 	})
@@ -214,8 +178,8 @@ func (s *Server) createDashboard(ctx context.Context, form url.Values) (dashboar
 }
 
 // importDashboard accepts only CREATE DASHBOARD, because the text may come from a stranger and runs as the logged-in role.
-func (s *Server) importDashboard(_ context.Context, form url.Values) (dashboardChange, error) {
-	all, err := s.parseSheet(strings.TrimPrefix(form.Get("definition"), "\ufeff"))
+func (h *dashboardFormHandler) importDashboard(_ context.Context, form url.Values) (dashboardChange, error) {
+	all, err := h.sql.parse(strings.TrimPrefix(form.Get("definition"), "\ufeff"))
 	if err != nil {
 		return dashboardChange{}, err
 	}
@@ -233,7 +197,7 @@ func (s *Server) importDashboard(_ context.Context, form url.Values) (dashboardC
 	return dashboardChange{statement: text, dashboard: create.Name}, nil
 }
 
-func (*Server) movePanel(_ context.Context, form url.Values) (dashboardChange, error) {
+func movePanel(_ context.Context, form url.Values) (dashboardChange, error) {
 	name, panel, side := form.Get("dashboard"), form.Get("panel"), " BEFORE "
 	if form.Get("side") == "after" {
 		side = " AFTER "
@@ -241,7 +205,7 @@ func (*Server) movePanel(_ context.Context, form url.Values) (dashboardChange, e
 	return dashboardChange{alterDashboardText(name) + "MOVE PANEL " + syntax.NameText(panel) + side + syntax.NameText(form.Get("anchor")), name, panel}, nil
 }
 
-func (*Server) removeFromDashboard(_ context.Context, form url.Values) (dashboardChange, error) {
+func removeFromDashboard(_ context.Context, form url.Values) (dashboardChange, error) {
 	return removalOf(form.Get("dashboard"), form.Get("panel")), nil
 }
 
@@ -253,7 +217,7 @@ func removalOf(dashboard, panel string) dashboardChange {
 	return dashboardChange{statement: alterDashboardText(dashboard) + "DROP PANEL " + syntax.NameText(panel), dashboard: dashboard}
 }
 
-func (*Server) saveDashboardSettings(_ context.Context, form url.Values) (dashboardChange, error) {
+func saveDashboardSettings(_ context.Context, form url.Values) (dashboardChange, error) {
 	var options []string
 	for _, name := range []string{"title", "time_range", "refresh"} {
 		options = append(options, name+" = "+quoteText(strings.TrimSpace(form.Get(name))))
@@ -262,7 +226,7 @@ func (*Server) saveDashboardSettings(_ context.Context, form url.Values) (dashbo
 	return dashboardChange{statement: alterDashboardText(name) + "SET (" + strings.Join(options, ", ") + ")", dashboard: name}, nil
 }
 
-func (*Server) shareDashboard(_ context.Context, form url.Values) (dashboardChange, error) {
+func shareDashboard(_ context.Context, form url.Values) (dashboardChange, error) {
 	name, role := form.Get("dashboard"), syntax.NameText(strings.TrimSpace(form.Get("role")))
 	on := " ON DASHBOARD " + syntax.NameText(name)
 	statement := map[string]string{"edit": "GRANT SELECT, UPDATE" + on + " TO ", "none": "REVOKE ALL" + on + " FROM "}[form.Get("access")]

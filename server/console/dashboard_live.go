@@ -67,20 +67,20 @@ type boardSender struct {
 }
 
 // followDashboard sends a dashboard's frames. The browser closes the stream while its tab is hidden.
-func (s *Server) followDashboard(r *http.Request, _ *page, e *events) error {
-	ctx := r.Context()
+func (h *dashboardHandler) followDashboard(r *http.Request, shown *shown) error {
+	ctx, e := r.Context(), shown.e
 	selected, err := parseTimeRange(r.URL.Query())
 	if err != nil {
 		return err
 	}
-	viewer, err := s.backend.ViewDashboard(ctx, &s.panelHub, r.PathValue("name"), selected)
+	viewer, err := h.backend.ViewDashboard(ctx, &h.hub, r.PathValue("name"), selected)
 	if err != nil {
 		return err
 	}
 	defer viewer.Close()
 	to := &boardSender{e: e}
 	for {
-		if _, err := s.backend.Who(ctx); err != nil { // the login has expired
+		if _, err := h.backend.Who(ctx); err != nil { // the login has expired
 			return cmp.Or(to.fail(err), err)
 		}
 		pause := dashboardPoll

@@ -19,8 +19,8 @@ import (
 )
 
 // panelQuery returns the single SELECT in a text, without the semicolon and comments around it, so that it can be embedded in a statement.
-func (s *Server) panelQuery(text string) (string, error) {
-	all, err := s.parseSheet(text)
+func (h *dashboardFormHandler) panelQuery(text string) (string, error) {
+	all, err := h.sql.parse(text)
 	if err != nil {
 		return "", err
 	}
@@ -44,8 +44,8 @@ func promQLPanel(expression, panelType string) (string, error) {
 }
 
 // savePanel adds a panel, or replaces the one that the form names. If the form has no dashboard, the field target selects it.
-func (s *Server) savePanel(ctx context.Context, form url.Values) (dashboardChange, error) {
-	query, err := s.panelQuery(form.Get("q"))
+func (h *dashboardFormHandler) savePanel(ctx context.Context, form url.Values) (dashboardChange, error) {
+	query, err := h.panelQuery(form.Get("q"))
 	if err != nil && !sqlStart.MatchString(form.Get("q")) {
 		query, err = promQLPanel(form.Get("q"), form.Get("type"))
 	}
@@ -60,31 +60,31 @@ func (s *Server) savePanel(ctx context.Context, form url.Values) (dashboardChang
 	if name := form.Get("panel"); name != "" {
 		return dashboardChange{alterDashboardText(dashboard) + "REPLACE " + syntax.PanelDefinition(name, options, query), dashboard, name}, nil
 	}
-	return s.addPanel(ctx, dashboard, options, query)
+	return h.addPanel(ctx, dashboard, options, query)
 }
 
 // addResult turns a worksheet's query into a panel of the role's own dashboard, with a type and a title that suit its result.
-func (s *Server) addResult(ctx context.Context, form url.Values) (dashboardChange, error) {
-	query, err := s.panelQuery(form.Get("q"))
+func (h *dashboardFormHandler) addResult(ctx context.Context, form url.Values) (dashboardChange, error) {
+	query, err := h.panelQuery(form.Get("q"))
 	if err != nil {
 		return dashboardChange{}, err
 	}
-	options, err := s.suggestPanel(ctx, query)
+	options, err := h.suggestPanel(ctx, query)
 	if err != nil {
 		return dashboardChange{}, err
 	}
-	return s.addPanel(ctx, "", options, query)
+	return h.addPanel(ctx, "", options, query)
 }
 
 // suggestPanel runs a query and returns panel options for it. If it is slow, the dashboard chooses the type later.
-func (s *Server) suggestPanel(ctx context.Context, query string) (map[string]string, error) {
-	all, err := s.parseSheet(query)
+func (h *dashboardFormHandler) suggestPanel(ctx context.Context, query string) (map[string]string, error) {
+	all, err := h.sql.parse(query)
 	if err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, loadTimeout)
 	defer cancel()
-	session, err := s.begin(ctx, true)
+	session, err := h.sql.beginReadOnly(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -127,15 +127,15 @@ func (o *chartOutput) Rows(d *record.Delta) error {
 }
 
 // addPanel appends a panel to a dashboard. An empty name selects the role's own dashboard, which is created on first use.
-func (s *Server) addPanel(ctx context.Context, dashboard string, options map[string]string, query string) (dashboardChange, error) {
+func (h *dashboardFormHandler) addPanel(ctx context.Context, dashboard string, options map[string]string, query string) (dashboardChange, error) {
 	name, title := identifierFrom(options["title"], "panel"), ""
 	if dashboard == "" {
 		dashboard, title = "my_dashboard", "My dashboard"
-		if user := s.user(ctx); user != "" {
+		if user := userLabel(ctx, h.identity); user != "" {
 			dashboard, title = syntax.CutName(user+"_dashboard"), "Dashboard of "+user
 		}
 	}
-	d, err := s.openDashboard(ctx, dashboard)
+	d, err := h.dashboards.openDashboard(ctx, dashboard)
 	if fault.KindOf(err) == fault.NotFound && title != "" {
 		create := syntax.DashboardDefinition(dashboard, map[string]string{"title": title}, []string{syntax.PanelDefinition(name, options, query)})
 		return dashboardChange{create, dashboard, name}, nil

@@ -5,9 +5,9 @@
 // second, and of several states only the newest. Charts get arrays of numbers. GET changes nothing. Everything that a page
 // needs is embedded, and nothing that a user wrote becomes markup: it goes through the templates, or textContent.
 //
-// A page consists of a file with its load function, a template of the same name, a line in the table of pages.go and, usually, a
-// link in navigation.go. The template defines "title" and "content". It may also define "head", which links the page's own style
-// sheets and scripts, and "width" as "wide" to use the whole window.
+// A page consists of a load method on the handler of its area, a template, a line in the table of routes.go and, usually, a link in
+// navigation.go. The template defines "title" and "content". It may also define "head", which links the page's own style sheets and
+// scripts, and "width" as "wide" to use the whole window. DESIGN.md lists the handlers and the parts that they share.
 //
 // A page that lists the result of a statement uses a listing (listing.go). A form that runs a statement is an operation (operation.go).
 package console

@@ -15,6 +15,13 @@ import (
 // completedColumns bounds the columns that the editor receives. The relations beyond it are listed without columns.
 const completedColumns = 100_000
 
+// editorHandler serves the SQL editor's completions and syntax checks. It has no state.
+type editorHandler struct {
+	sql     *sqlRunner
+	catalog Cataloger
+	render  *renderer
+}
+
 // vocabulary is the content of the SQL editor's completion list and object browser.
 type vocabulary struct {
 	Relations []editorRelation `json:"relations"`
@@ -43,10 +50,10 @@ type editorFunction struct {
 }
 
 // serveVocabulary responds with the names that the caller's role may see.
-func (s *Server) serveVocabulary(w http.ResponseWriter, r *http.Request) {
-	objects, err := s.backend.Objects(r.Context())
+func (h *editorHandler) serveVocabulary(w http.ResponseWriter, r *http.Request) {
+	objects, err := h.catalog.Objects(r.Context())
 	if err != nil {
-		s.fail(w, r, statusOf(err), err)
+		h.render.fail(w, r, statusOf(err), err)
 		return
 	}
 	v := vocabulary{Relations: []editorRelation{}}
@@ -105,9 +112,9 @@ var builtinFunctions = sync.OnceValue(func() []editorFunction {
 
 // checkSyntax responds with the first syntax error of a text, or with null. The editor calls it while the user types, so it runs nothing
 // and counts no failed statement.
-func (s *Server) checkSyntax(w http.ResponseWriter, r *http.Request) {
+func (h *editorHandler) checkSyntax(w http.ResponseWriter, r *http.Request) {
 	if err := r.ParseForm(); err != nil {
-		s.fail(w, r, http.StatusBadRequest, fault.Wrap(fault.Invalid, err, "the form cannot be read"))
+		h.render.fail(w, r, http.StatusBadRequest, fault.Wrap(fault.Invalid, err, "the form cannot be read"))
 		return
 	}
 	type syntaxError struct {
@@ -116,7 +123,7 @@ func (s *Server) checkSyntax(w http.ResponseWriter, r *http.Request) {
 	}
 	var found *syntaxError
 	text := r.PostForm.Get("q")
-	if _, err := s.parseSheet(text); err != nil {
+	if _, err := h.sql.parse(text); err != nil {
 		if f := asFault(err); f != nil && f.Place != nil && f.Place.Char > 0 {
 			found = &syntaxError{sentence(err.Error()), f.Place.Char - 1}
 		}

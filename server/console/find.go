@@ -11,6 +11,13 @@ import (
 	"github.com/millrace/millrace/server/console/graph"
 )
 
+// findHandler searches all kinds of objects by name. It has no state.
+type findHandler struct {
+	sql        *sqlRunner
+	status     *clusterStatus
+	privileges privileges
+}
+
 // found is the result of a search.
 type found struct {
 	Query      string
@@ -46,9 +53,9 @@ func (l searchedList) hit(name string) hit {
 }
 
 // loadFind searches all objects that the role may see by name, and opens the only hit. The parameter "exact" opens a relation of any kind.
-func (s *Server) loadFind(r *http.Request) (any, error) {
+func (h *findHandler) loadFind(r *http.Request) (any, error) {
 	if name := r.URL.Query().Get("exact"); name != "" {
-		return nil, s.openRelation(r.Context(), name)
+		return nil, h.openRelation(r.Context(), name)
 	}
 	f := &found{Query: strings.TrimSpace(r.URL.Query().Get("q"))}
 	if f.Query == "" {
@@ -58,17 +65,17 @@ func (s *Server) loadFind(r *http.Request) (any, error) {
 	var asking sync.WaitGroup
 	ctx := r.Context()
 	for i, l := range searchedLists {
-		if (!l.monitor || s.backend.Sees(ctx, "")) && (!l.superuser || s.backend.Can(ctx, ActAsSuperuser, "")) {
-			asking.Go(func() { lists[i], _ = s.list(ctx, l.statement) }) // the error is in the listing
+		if (!l.monitor || h.privileges.Sees(ctx, "")) && (!l.superuser || h.privileges.Can(ctx, ActAsSuperuser, "")) {
+			asking.Go(func() { lists[i], _ = h.sql.list(ctx, l.statement) }) // the error is in the listing
 		}
 	}
-	hits, err := s.relationsAndNodes(ctx)
-	dashboards, dashboardsErr := s.listDashboards(ctx)
+	hits, err := h.relationsAndNodes(ctx)
+	dashboards, dashboardsErr := listDashboards(ctx, h.sql)
 	if asking.Wait(); err != nil {
 		return nil, err
 	}
-	for _, h := range hits {
-		f.add(h)
+	for _, object := range hits {
+		f.add(object)
 	}
 	if dashboardsErr != nil {
 		f.Unsearched = append(f.Unsearched, "dashboards")
@@ -110,12 +117,12 @@ func (f *found) add(h hit) {
 	}
 }
 
-func (s *Server) relationsAndNodes(ctx context.Context) ([]hit, error) {
-	hits, err := s.relationHits(ctx)
-	if err != nil || !s.backend.Sees(ctx, "") {
+func (h *findHandler) relationsAndNodes(ctx context.Context) ([]hit, error) {
+	hits, err := h.relationHits(ctx)
+	if err != nil || !h.privileges.Sees(ctx, "") {
 		return hits, err
 	}
-	cluster, err := s.cluster(ctx)
+	cluster, err := h.status.describe(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -125,8 +132,8 @@ func (s *Server) relationsAndNodes(ctx context.Context) ([]hit, error) {
 	return hits, nil
 }
 
-func (s *Server) relationHits(ctx context.Context) (hits []hit, err error) {
-	figures, err := s.figures(ctx)
+func (h *findHandler) relationHits(ctx context.Context) (hits []hit, err error) {
+	figures, err := h.status.figures(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -148,14 +155,14 @@ func (s *Server) relationHits(ctx context.Context) (hits []hit, err error) {
 }
 
 // openRelation returns the redirect to the page of a stream, table or view.
-func (s *Server) openRelation(ctx context.Context, name string) error {
-	hits, err := s.relationHits(ctx)
+func (h *findHandler) openRelation(ctx context.Context, name string) error {
+	hits, err := h.relationHits(ctx)
 	if err != nil {
 		return err
 	}
-	for _, h := range hits {
-		if h.Name == name {
-			return redirect(h.Path)
+	for _, relation := range hits {
+		if relation.Name == name {
+			return redirect(relation.Path)
 		}
 	}
 	return fault.New(fault.NotFound, "relation %q does not exist, or your role cannot see it", name)

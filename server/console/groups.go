@@ -11,8 +11,11 @@ import (
 	"github.com/millrace/millrace/server/console/graph"
 )
 
-func (s *Server) loadGroups(r *http.Request) (any, error) {
-	l, err := s.list(r.Context(), "SHOW GROUPS")
+// groupHandler serves the consumer groups, and the form that resets their offsets.
+type groupHandler struct{ sql *sqlRunner }
+
+func (h *groupHandler) loadGroups(r *http.Request) (any, error) {
+	l, err := h.sql.list(r.Context(), "SHOW GROUPS")
 	return l.browse(r.URL.Query(), "page", "name", "state"), err
 }
 
@@ -27,9 +30,9 @@ type groupPage struct {
 	LatestPartition entry
 }
 
-func (s *Server) loadGroup(r *http.Request) (any, error) {
+func (h *groupHandler) loadGroup(r *http.Request) (any, error) {
 	name := r.PathValue("name")
-	l, err := s.list(r.Context(), "SHOW GROUP "+sqlText(name))
+	l, err := h.sql.list(r.Context(), "SHOW GROUP "+sqlText(name))
 	p := &groupPage{listing: l.browse(r.URL.Query(), "page", "topic", "client", "host"), Name: name, Topics: topicsOf(l), LagKnown: true}
 	members := map[string]bool{}
 	for _, row := range l.Rows {
@@ -54,9 +57,9 @@ func topicsOf(group *listing) (topics []string) {
 	return slices.Compact(topics)
 }
 
-func (s *Server) resetOffsets(ctx context.Context, params url.Values) (*operation, error) {
+func (h *groupHandler) resetOffsets(ctx context.Context, params url.Values) (*operation, error) {
 	name := params.Get("name")
-	group, err := s.list(ctx, "SHOW GROUP "+sqlText(name))
+	group, err := h.sql.list(ctx, "SHOW GROUP "+sqlText(name))
 	if err != nil {
 		return nil, err
 	}

@@ -25,11 +25,18 @@ func allowStyleSheet(h http.Header) (nonce string) {
 // maxFormBytes bounds what a browser may post.
 const maxFormBytes = 2 << 20
 
-// guard keeps other websites out: without a login, whoever can reach the port may do everything, and a browser carries the
-// requests of every page that its user opens.
-func (s *Server) guard(next http.Handler) http.Handler {
+// guard rejects requests from other websites. With authentication off, any client that reaches the port may do everything, and a browser sends
+// the requests of every page that its user opens. It has no mutable state.
+type guard struct {
+	machine string   // the host name of this machine
+	hosts   []string // see Config.Hosts
+	render  *renderer
+}
+
+// protect sets the security headers, checks a request's host and origin, and limits the size of its body.
+func (g *guard) protect(next http.Handler) http.Handler {
 	elsewhere := func(w http.ResponseWriter, r *http.Request) {
-		s.fail(w, r, http.StatusForbidden, fault.New(fault.Invalid, "this request came from another website; use the console directly"))
+		g.render.fail(w, r, http.StatusForbidden, fault.New(fault.Invalid, "this request came from another website; use the console directly"))
 	}
 	crossOrigin := http.NewCrossOriginProtection()
 	crossOrigin.SetDenyHandler(http.HandlerFunc(elsewhere))
@@ -41,13 +48,13 @@ func (s *Server) guard(next http.Handler) http.Handler {
 		h.Set("Referrer-Policy", "same-origin")
 		h.Set("Cross-Origin-Resource-Policy", "same-origin")
 		h.Set("Cross-Origin-Opener-Policy", "same-origin")
-		if !s.KnownHost(r.Host) {
-			s.fail(w, r, http.StatusMisdirectedRequest, fault.New(fault.Invalid,
+		if !g.knownHost(r.Host) {
+			g.render.fail(w, r, http.StatusMisdirectedRequest, fault.New(fault.Invalid,
 				"the console is not served under the name %q; use the node's IP address or localhost, or start the node with --console-host %s",
 				hostname(r.Host), hostname(r.Host)))
 			return
 		}
-		// A live page is read by its own script alone, and may run statements: another site's mustn't cause that work.
+		// An event stream may run statements, so other websites must not open one, although it is a GET request.
 		if site := r.Header.Get("Sec-Fetch-Site"); isLive(r) && site != "" && site != "same-origin" {
 			elsewhere(w, r)
 			return
@@ -61,15 +68,14 @@ func (s *Server) guard(next http.Handler) http.Handler {
 	})
 }
 
-// KnownHost reports whether a request's Host header is safe from DNS rebinding, in which a website points its own name at this node and so
-// becomes the node's origin. An IP address cannot be rebound.
-func (s *Server) KnownHost(host string) bool {
+// knownHost implements Server.KnownHost.
+func (g *guard) knownHost(host string) bool {
 	name := hostname(host)
 	if net.ParseIP(name) != nil || name == "localhost" || strings.HasSuffix(name, ".localhost") {
 		return true
 	}
 	same := func(other string) bool { return other != "" && strings.EqualFold(strings.TrimSuffix(other, "."), name) }
-	return same(s.machine) || slices.ContainsFunc(s.cfg.Hosts, same)
+	return same(g.machine) || slices.ContainsFunc(g.hosts, same)
 }
 
 // hostname is a Host header without port, brackets and a last dot, in lower case.

@@ -2,6 +2,7 @@ package console
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"hash/maphash"
 	"net/http"
@@ -23,6 +24,19 @@ const (
 	drawnNameLength = 22
 )
 
+// lineageHandler serves the graph of objects. It owns the cached graph and the meters for its rates, which each have their own lock.
+type lineageHandler struct {
+	sql     *sqlRunner
+	history *metricHistory
+	alerts  *firingAlerts
+	backend interface {
+		Cataloger
+		Figures(context.Context) (*Figures, error)
+	}
+	flows  *roleCache[*flow]
+	meters meters
+}
+
 // lineagePage is the graph of all objects, of those that match a search, or of one object with its upstream and downstream.
 type lineagePage struct {
 	Query     string
@@ -38,8 +52,8 @@ type lineagePage struct {
 	matched map[int]bool // the highlighted ones
 }
 
-func (s *Server) loadLineage(r *http.Request) (any, error) {
-	p, err := s.selectLineage(r)
+func (h *lineageHandler) loadLineage(r *http.Request) (any, error) {
+	p, err := h.selectLineage(r)
 	if err != nil || p.Query == "" {
 		return p, err
 	}
@@ -52,7 +66,7 @@ func (s *Server) loadLineage(r *http.Request) (any, error) {
 }
 
 // selectLineage finds the objects that a request asks for.
-func (s *Server) selectLineage(r *http.Request) (*lineagePage, error) {
+func (h *lineageHandler) selectLineage(r *http.Request) (*lineagePage, error) {
 	q := r.URL.Query()
 	focus := ""
 	if q.Has("source") {
@@ -60,7 +74,7 @@ func (s *Server) selectLineage(r *http.Request) (*lineagePage, error) {
 	} else if q.Has("focus") {
 		focus = objectID(q.Get("focus"))
 	}
-	f, err := s.flows.get(r.Context(), s.backend, s.readFlow)
+	f, err := h.flows.get(r.Context(), h.readFlow)
 	if err != nil {
 		return nil, err
 	}
@@ -199,12 +213,12 @@ func (p *lineagePage) structure(seed maphash.Seed) uint64 {
 }
 
 // followLineage sends the picture when objects come or go, and otherwise only the metrics that have changed.
-func (s *Server) followLineage(r *http.Request, pg *page, e *events) error {
-	shown, seed := s.shown(pg, e), maphash.MakeSeed()
+func (h *lineageHandler) followLineage(r *http.Request, shown *shown) error {
+	e, seed := shown.e, maphash.MakeSeed()
 	var structure uint64
 	var sent map[string]flowMetrics
 	for {
-		p, err := s.selectLineage(r)
+		p, err := h.selectLineage(r)
 		if err != nil {
 			return err
 		}

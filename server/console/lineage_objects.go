@@ -56,8 +56,8 @@ func (f *flow) addSource(of int, connector, path string, live flowMetrics) {
 }
 
 // readFlow combines the catalog with the metrics of streams, views and connectors.
-func (s *Server) readFlow(ctx context.Context) (*flow, error) {
-	objects, err := s.backend.Objects(ctx)
+func (h *lineageHandler) readFlow(ctx context.Context) (*flow, error) {
+	objects, err := h.backend.Objects(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -81,26 +81,26 @@ func (s *Server) readFlow(ctx context.Context) (*flow, error) {
 			}
 		}
 	}
-	if err := s.addRelationMetrics(ctx, f); err != nil {
+	if err := h.addRelationMetrics(ctx, f); err != nil {
 		return nil, err
 	}
-	if err := s.addConnectors(ctx, f); err != nil {
+	if err := h.addConnectors(ctx, f); err != nil {
 		return nil, err
 	}
 	f.readers = f.inputs.Reversed()
 	return f, nil
 }
 
-func (s *Server) addRelationMetrics(ctx context.Context, f *flow) error {
-	figures, err := s.backend.Figures(ctx) // not the cached ones, because a rate needs the time of its reading
+func (h *lineageHandler) addRelationMetrics(ctx context.Context, f *flow) error {
+	figures, err := h.backend.Figures(ctx) // not the cached ones, because a rate needs the time of its reading
 	if err != nil {
 		return err
 	}
-	rates, err := s.rates(ctx)
+	rates, err := h.history.rates(ctx)
 	if err != nil {
 		return err
 	}
-	firing, err := s.firing(ctx)
+	firing, err := h.alerts.list(ctx)
 	if err != nil {
 		return err
 	}
@@ -110,7 +110,7 @@ func (s *Server) addRelationMetrics(ctx context.Context, f *flow) error {
 		if figures.Missing > 0 { // the count is partial, and would jump when the partitions return
 			return nil
 		}
-		return s.meters.rate(objectID(name), count, now)
+		return h.meters.rate(objectID(name), count, now)
 	}
 	for _, st := range figures.Streams {
 		n, ok := f.byID[objectID(st.Name)]
@@ -155,9 +155,9 @@ func (s *Server) addRelationMetrics(ctx context.Context, f *flow) error {
 }
 
 // addConnectors adds the sources, and the metrics of the sinks.
-func (s *Server) addConnectors(ctx context.Context, f *flow) error {
+func (h *lineageHandler) addConnectors(ctx context.Context, f *flow) error {
 	for _, kind := range []string{"source", "sink"} {
-		got, err := s.query(ctx, "SHOW "+kind+"S", len(f.objects))
+		got, err := h.sql.query(ctx, "SHOW "+kind+"S", len(f.objects))
 		if err != nil {
 			return err
 		}
@@ -173,7 +173,7 @@ func (s *Server) addConnectors(ctx context.Context, f *flow) error {
 			if seconds, err := strconv.ParseFloat(got.at(i, "behind_seconds"), 64); err == nil {
 				lag = span(time.Duration(seconds * float64(time.Second)))
 			}
-			live := flowMetrics{Mark: connectorMark(state), Text: metricsText(s.meters.rate(kind+":"+f.objects[n].Name, count, now), lag)}
+			live := flowMetrics{Mark: connectorMark(state), Text: metricsText(h.meters.rate(kind+":"+f.objects[n].Name, count, now), lag)}
 			if state != "running" {
 				live.State = state
 			}

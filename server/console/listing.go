@@ -90,9 +90,9 @@ func (o listingOutput) Notice(_, text string) error {
 }
 
 // collect runs a statement as the logged-in role. The listing is never nil, and has no rows after an error.
-func (s *Server) collect(ctx context.Context, statement string) (*listing, error) {
+func (q *sqlRunner) collect(ctx context.Context, statement string) (*listing, error) {
 	l := &listing{Statement: statement}
-	if err := s.execute(ctx, statement, listingOutput{l}); err != nil && !errors.Is(err, errMost) {
+	if err := q.execute(ctx, statement, listingOutput{l}); err != nil && !errors.Is(err, errMost) {
 		return &listing{Statement: statement, Error: errorText(err)}, err
 	}
 	return l, nil
@@ -112,10 +112,10 @@ func errorText(err error) string {
 
 // list runs a statement for a page. It returns an error only if a retry cannot help: a privilege or the object is missing. Other errors are
 // shown in place of the rows, so that a live page recovers by itself, for example after a failover.
-func (s *Server) list(ctx context.Context, statement string) (*listing, error) {
+func (q *sqlRunner) list(ctx context.Context, statement string) (*listing, error) {
 	within, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
-	l, err := s.collect(within, statement)
+	l, err := q.collect(within, statement)
 	switch fault.KindOf(err) {
 	case fault.Denied, fault.Unauthenticated, fault.NotFound:
 		return l, fault.New(fault.KindOf(err), "%s", l.Error)

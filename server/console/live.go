@@ -6,7 +6,9 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"html/template"
 	"io"
+	"log/slog"
 	"net/http"
 	"slices"
 	"sync"
@@ -127,24 +129,19 @@ type part struct {
 	HTML string `json:"html"`
 }
 
-// shown is what a browser has of a page.
+// shown records the parts and charts that a browser has received, so that only changes are sent. It is used by one goroutine.
 type shown struct {
-	s     *Server
-	p     *page
-	e     *events
-	texts map[string][]byte
-	at    time.Time // when something was sent last
-}
-
-func (s *Server) shown(p *page, e *events) *shown {
-	return &shown{s: s, p: p, e: e, texts: map[string][]byte{}, at: time.Now()}
+	template func() *template.Template
+	e        *events
+	texts    map[string][]byte
+	at       time.Time // when something was sent last
 }
 
 // parts sends those of the named parts whose text differs from what the browser has.
 func (h *shown) parts(data any, names ...string) error {
 	for _, name := range names {
 		var html bytes.Buffer
-		if err := h.s.pages[h.p.template]().ExecuteTemplate(&html, name, data); err != nil {
+		if err := h.template().ExecuteTemplate(&html, name, data); err != nil {
 			return err
 		}
 		if h.news(name, html.Bytes()) {
@@ -189,64 +186,71 @@ func (h *shown) alive() error {
 	return h.e.write(comment)
 }
 
-// follow sends the parts and charts of a page whenever they differ from what the browser has.
-func (s *Server) follow(r *http.Request, p *page, e *events) error {
+// followParts loads a page periodically, and sends the parts and charts that have changed.
+func (p *page) followParts(r *http.Request, shown *shown) error {
 	every := max(p.every, leastPause)
 	if p.every == 0 {
 		every = refresh
 	}
-	shown := s.shown(p, e)
 	for {
-		data, err := p.load(s, r)
+		data, err := p.load(r)
 		if err != nil {
 			return err
 		}
 		if err := errors.Join(shown.parts(data, p.parts...), shown.charts(data), shown.alive()); err != nil {
 			return err
 		}
-		if _, err := e.wait(r.Context(), every, nil); err != nil {
+		if _, err := shown.e.wait(r.Context(), every, nil); err != nil {
 			return err
 		}
 	}
 }
 
-// live answers with a page's stream.
-func (s *Server) live(w http.ResponseWriter, r *http.Request, p *page) {
-	browser := r.URL.Query().Get("live") // what its tabs have in common
+// liveUpdates serves the event streams of pages, and limits their number. streams has its own lock.
+type liveUpdates struct {
+	serving context.Context // see Config.Serving
+	render  *renderer
+	log     *slog.Logger
+	streams streams
+}
+
+// serve responds with a page's event stream.
+func (l *liveUpdates) serve(w http.ResponseWriter, r *http.Request, p *page) {
+	browser := r.URL.Query().Get("live") // an ID that the browser's tabs share
 	if browser == "" {
 		browser = hostname(r.RemoteAddr)
 	}
 	last := r.Header.Get("Last-Event-ID")
-	t, ok := s.streams.enter(browser, last != "")
+	t, ok := l.streams.enter(browser, last != "")
 	if !ok {
-		s.fail(w, r, http.StatusServiceUnavailable, fault.New(fault.Exhausted, "too many console pages are open on this node (%d); close some, or use another node", maxStreams))
+		l.render.fail(w, r, http.StatusServiceUnavailable, fault.New(fault.Exhausted, "too many console pages are open on this node (%d); close some, or use another node", maxStreams))
 		return
 	}
-	defer s.streams.leave(t)
+	defer l.streams.leave(t)
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
-	defer context.AfterFunc(s.cfg.Serving, cancel)()
+	defer context.AfterFunc(l.serving, cancel)()
 	r = r.WithContext(ctx)
 
 	h := w.Header()
 	h.Set("Content-Type", "text/event-stream")
 	h.Set("Cache-Control", "no-store")
-	h.Set("X-Accel-Buffering", "no") // nginx would keep events until it has enough of them
+	h.Set("X-Accel-Buffering", "no") // otherwise nginx buffers the events
 	e := &events{Last: last, w: w, flow: http.NewResponseController(w), turn: t}
-	// Every event stream has an id from its first event on, by which a tab that comes back is told from a new one.
+	// The first event has an ID, so that a tab that reconnects can be distinguished from a new one.
 	if e.write(fmt.Appendf(nil, "retry: %d\nid: %s\nevent: hello\ndata: {}\n\n", turnPause.Milliseconds(), orText(last, "0"))) != nil {
 		return
 	}
-	defer func() { _ = e.flow.SetWriteDeadline(time.Now().Add(writeTimeout)) }() // for the answer's end: that of the last sending may be over
-	run := (*Server).follow
+	defer func() { _ = e.flow.SetWriteDeadline(time.Now().Add(writeTimeout)) }() // for the end of the response; the last deadline may have passed
+	run := p.followParts
 	if p.stream != nil {
 		run = p.stream
 	}
-	err := run(s, r, p, e)
+	err := run(r, &shown{template: l.render.templates[p.template], e: e, texts: map[string][]byte{}, at: time.Now()})
 	if err == nil || err == errTurn || ctx.Err() != nil {
 		return
 	}
-	s.log.Debug("live updates of a console page ended", "path", r.URL.Path, "err", err)
+	l.log.Debug("live updates of a console page ended", "path", r.URL.Path, "err", err)
 	_ = e.send("trouble", "", map[string]string{"text": err.Error()}) // the browser may be gone
 }
 

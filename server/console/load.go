@@ -32,32 +32,45 @@ type Loader interface {
 	MayLoad(context.Context) error
 }
 
+// uploadHandler receives files, shows their review, and loads them. It owns the store of uploaded files, which has its own lock.
+type uploadHandler struct {
+	sql     *sqlRunner
+	render  *renderer
+	backend interface {
+		identifier
+		Loader
+	}
+	status  invalidator     // the cached metrics, which a load makes stale
+	serving context.Context // see Config.Serving
+	store   upload.Store
+}
+
 type loadPage struct{ MaxBytes int }
 
-func (s *Server) loadUploadForm(*http.Request) (any, error) { return loadPage{upload.MaxBytes}, nil }
+func loadUploadForm(*http.Request) (any, error) { return loadPage{upload.MaxBytes}, nil }
 
 // receiveFile stores an uploaded file, infers its columns, and redirects to their review.
-func (s *Server) receiveFile(w http.ResponseWriter, r *http.Request) {
-	f, err := s.storeFile(w, r)
+func (h *uploadHandler) receiveFile(w http.ResponseWriter, r *http.Request) {
+	f, err := h.storeFile(w, r)
 	if err != nil {
 		w.Header().Set("Connection", "close") // otherwise the server would wait for more of the file before it responds
-		s.fail(w, r, statusOf(err), err)
+		h.render.fail(w, r, statusOf(err), err)
 		return
 	}
 	defer f.Release()
-	f.Check(r.Context(), s.backend, upload.Draft{Stream: s.unusedName(fileload.StreamName(f.Name))})
+	f.Check(r.Context(), h.backend, upload.Draft{Stream: h.unusedName(fileload.StreamName(f.Name))})
 	if err := cmp.Or(f.Review.Err, r.Context().Err()); f.Review.Hopeless || r.Context().Err() != nil {
 		f.Discard()
-		s.fail(w, r, statusOf(err), err)
+		h.render.fail(w, r, statusOf(err), err)
 		return
 	}
 	http.Redirect(w, r, uploadPath+"/"+f.ID, http.StatusSeeOther)
 }
 
-func (s *Server) storeFile(w http.ResponseWriter, r *http.Request) (*upload.File, error) {
-	who, err := asker(r.Context(), s.backend)
+func (h *uploadHandler) storeFile(w http.ResponseWriter, r *http.Request) (*upload.File, error) {
+	who, err := roleKey(r.Context(), h.backend)
 	if err == nil {
-		err = s.backend.MayLoad(r.Context())
+		err = h.backend.MayLoad(r.Context())
 	}
 	if err != nil {
 		return nil, err
@@ -81,13 +94,13 @@ func (s *Server) storeFile(w http.ResponseWriter, r *http.Request) (*upload.File
 	if err != nil || part.FileName() == "" {
 		return nil, fault.New(fault.Invalid, "the form has no file; choose one")
 	}
-	return s.uploads.Add(who, fmt.Sprintf("%.200s", part.FileName()), size, part)
+	return h.store.Add(who, fmt.Sprintf("%.200s", part.FileName()), size, part)
 }
 
 // unusedName numbers a stream's name if it is taken, so that rows are appended to an existing stream only when the user types its name.
-func (s *Server) unusedName(name string) string {
+func (h *uploadHandler) unusedName(name string) string {
 	candidate := name
-	for n := 2; s.backend.Known(candidate) && n < 1000; n++ {
+	for n := 2; h.sql.Known(candidate) && n < 1000; n++ {
 		candidate = fmt.Sprintf("%s_%d", strings.ToValidUTF8(name[:min(len(name), 58)], ""), n)
 	}
 	return candidate
@@ -108,16 +121,16 @@ func script(statements []string) string { return strings.Join(statements, ";\n\n
 // Rows returns the number of rows in the file.
 func (p *reviewPage) Rows() int { return p.Valid + p.Invalid }
 
-func (s *Server) openFile(ctx context.Context, id string) (*upload.File, error) {
-	who, err := asker(ctx, s.backend)
+func (h *uploadHandler) openFile(ctx context.Context, id string) (*upload.File, error) {
+	who, err := roleKey(ctx, h.backend)
 	if err != nil {
 		return nil, err
 	}
-	return s.uploads.Open(ctx, who, id)
+	return h.store.Open(ctx, who, id)
 }
 
-func (s *Server) loadReview(r *http.Request) (any, error) {
-	f, err := s.openFile(r.Context(), r.PathValue("id"))
+func (h *uploadHandler) loadReview(r *http.Request) (any, error) {
+	f, err := h.openFile(r.Context(), r.PathValue("id"))
 	if err != nil {
 		return nil, err
 	}
@@ -133,8 +146,8 @@ func (s *Server) loadReview(r *http.Request) (any, error) {
 }
 
 // reviewFile applies the user's corrections, and loads or discards the file if the form says so.
-func (s *Server) reviewFile(r *http.Request) (string, error) {
-	f, err := s.openFile(r.Context(), r.PathValue("id"))
+func (h *uploadHandler) reviewFile(r *http.Request) (string, error) {
+	f, err := h.openFile(r.Context(), r.PathValue("id"))
 	if err != nil {
 		return "", err
 	}
@@ -148,7 +161,7 @@ func (s *Server) reviewFile(r *http.Request) (string, error) {
 		return page, nil
 	}
 	draft, before := draftOf(form), f.Review.Settings
-	f.Check(r.Context(), s.backend, draft)
+	f.Check(r.Context(), h.backend, draft)
 	if err := r.Context().Err(); err != nil {
 		return "", err
 	}
@@ -162,14 +175,14 @@ func (s *Server) reviewFile(r *http.Request) (string, error) {
 	// The load continues if the browser leaves, because a part of a file is of no use.
 	ctx, cancel := context.WithCancel(context.WithoutCancel(r.Context()))
 	defer cancel()
-	defer context.AfterFunc(s.cfg.Serving, cancel)()
-	session, err := s.backend.Begin(ctx)
+	defer context.AfterFunc(h.serving, cancel)()
+	session, err := h.sql.Begin(ctx)
 	if err != nil {
 		return "", err
 	}
 	defer session.Close()
-	review.Err = f.Load(ctx, s.backend, session)
-	s.figured.forget()
+	review.Err = f.Load(ctx, h.backend, session)
+	h.status.invalidate()
 	return page, nil
 }
 
@@ -196,8 +209,8 @@ type loadReport struct{ *upload.Outcome }
 func (l loadReport) Script() string { return script(l.Statements) }
 
 // reportOf returns the outcome of a load, or nil if it is no longer kept.
-func (s *Server) reportOf(ctx context.Context, id string) *loadReport {
-	f, err := s.openFile(ctx, id)
+func (h *uploadHandler) reportOf(ctx context.Context, id string) *loadReport {
+	f, err := h.openFile(ctx, id)
 	if err != nil {
 		return nil
 	}

@@ -13,15 +13,15 @@ import (
 	"github.com/millrace/millrace/service/sso"
 )
 
-// Door lets people in. Pages show, and do, what the one who asks may see and do: he is in the context of all calls to the node.
+// Door authenticates requests. The client's identity is in the context of every call to the node, which applies that role's privileges.
 type Door interface {
-	// Enter returns a request with who asks in its context. Unauthenticated: he has to log in.
+	// Enter returns the request with the client's identity in its context. The error is Unauthenticated if the client must log in.
 	Enter(*http.Request) (*http.Request, error)
-	// Logins returns what begins and ends the sessions of browsers.
+	// Logins returns the component that begins and ends the sessions of browsers.
 	Logins() Logins
-	// Who tells who asks, as long as he may.
+	// Who returns the client's identity, or an error once it is no longer valid.
 	Who(context.Context) (access.Identity, error)
-	// Sees tells whether he may know how a stream or view is doing; of "", the cluster.
+	// Sees reports whether the client may monitor a stream or view. The empty name stands for the cluster.
 	Sees(ctx context.Context, object string) bool
 }
 
@@ -42,19 +42,28 @@ type loginForm struct {
 
 var loginPage = page{template: "login", section: "login"}
 
-// enter passes on requests of who has logged in, and shows others where to.
-func (s *Server) enter(next http.Handler) http.Handler {
+// loginHandler authenticates requests, and serves the login form and single sign-on. The node stores the sessions, so it has no state.
+type loginHandler struct {
+	door interface {
+		Enter(*http.Request) (*http.Request, error)
+		Logins() Logins
+	}
+	render *renderer
+}
+
+// authenticate passes on authenticated requests, and redirects others to the login form. Static files and the login itself are exempt.
+func (h *loginHandler) authenticate(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if strings.HasPrefix(r.URL.Path, "/static/") || slices.Contains([]string{"/login", "/login/providers", "/login/start", sso.CallbackPath}, r.URL.Path) {
 			next.ServeHTTP(w, r)
 			return
 		}
-		in, err := s.backend.Enter(r)
+		in, err := h.door.Enter(r)
 		switch {
 		case err == nil:
 			next.ServeHTTP(w, in)
 		case fault.KindOf(err) != fault.Unauthenticated || isLive(r):
-			s.fail(w, r, statusOf(err), err)
+			h.render.fail(w, r, statusOf(err), err)
 		case r.Method == http.MethodGet || r.Method == http.MethodHead:
 			http.Redirect(w, r, "/login?to="+url.QueryEscape(r.URL.RequestURI()), http.StatusSeeOther)
 		default:
@@ -63,40 +72,40 @@ func (s *Server) enter(next http.Handler) http.Handler {
 	})
 }
 
-func (s *Server) showLogin(w http.ResponseWriter, r *http.Request) {
-	s.show(w, r, http.StatusOK, &loginPage, loginForm{To: r.URL.Query().Get("to"), Providers: s.backend.Logins().Offers()})
+func (h *loginHandler) showLogin(w http.ResponseWriter, r *http.Request) {
+	h.render.show(w, r, http.StatusOK, &loginPage, loginForm{To: r.URL.Query().Get("to"), Providers: h.door.Logins().Offers()})
 }
 
-func (s *Server) login(w http.ResponseWriter, r *http.Request) {
+func (h *loginHandler) login(w http.ResponseWriter, r *http.Request) {
 	form := loginForm{To: r.PostFormValue("to"), Name: r.PostFormValue("name")}
-	s.continueLogin(w, r, form, here(form.To), s.backend.Logins().Login(w, r, form.Name, r.PostFormValue("password")))
+	h.continueLogin(w, r, form, here(form.To), h.door.Logins().Login(w, r, form.Name, r.PostFormValue("password")))
 }
 
-func (s *Server) beginSignOn(w http.ResponseWriter, r *http.Request) {
+func (h *loginHandler) beginSignOn(w http.ResponseWriter, r *http.Request) {
 	to := r.URL.Query().Get("to")
-	page, err := s.backend.Logins().BeginSignOn(w, r, r.URL.Query().Get("provider"), to)
-	s.continueLogin(w, r, loginForm{To: to}, page, err)
+	page, err := h.door.Logins().BeginSignOn(w, r, r.URL.Query().Get("provider"), to)
+	h.continueLogin(w, r, loginForm{To: to}, page, err)
 }
 
-func (s *Server) finishSignOn(w http.ResponseWriter, r *http.Request) {
-	to, err := s.backend.Logins().FinishSignOn(w, r)
-	s.continueLogin(w, r, loginForm{To: to}, here(to), err)
+func (h *loginHandler) finishSignOn(w http.ResponseWriter, r *http.Request) {
+	to, err := h.door.Logins().FinishSignOn(w, r)
+	h.continueLogin(w, r, loginForm{To: to}, here(to), err)
 }
 
 // continueLogin redirects to the next page, or shows the form again with an error.
-func (s *Server) continueLogin(w http.ResponseWriter, r *http.Request, form loginForm, next string, err error) {
+func (h *loginHandler) continueLogin(w http.ResponseWriter, r *http.Request, form loginForm, next string, err error) {
 	if err == nil {
 		http.Redirect(w, r, next, http.StatusSeeOther)
 		return
 	}
-	form.Error, form.Providers = err.Error(), s.backend.Logins().Offers()
-	s.show(w, r, statusOf(err), &loginPage, form)
+	form.Error, form.Providers = err.Error(), h.door.Logins().Offers()
+	h.render.show(w, r, statusOf(err), &loginPage, form)
 }
 
 // listProviders serves millrace login.
-func (s *Server) listProviders(w http.ResponseWriter, _ *http.Request) {
+func (h *loginHandler) listProviders(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Content-Type", "application/json")
-	_ = json.NewEncoder(w).Encode(s.backend.Logins().Offers()) // it fails only if the client has left
+	_ = json.NewEncoder(w).Encode(h.door.Logins().Offers()) // it fails only if the client has left
 }
 
 // here is a page of the console: a link to the login mustn't lead elsewhere after it.
@@ -107,19 +116,10 @@ func here(to string) string {
 	return to
 }
 
-func (s *Server) logout(w http.ResponseWriter, r *http.Request) {
-	if err := s.backend.Logins().Logout(w, r); err != nil {
-		s.fail(w, r, statusOf(err), err)
+func (h *loginHandler) logout(w http.ResponseWriter, r *http.Request) {
+	if err := h.door.Logins().Logout(w, r); err != nil {
+		h.render.fail(w, r, statusOf(err), err)
 		return
 	}
 	http.Redirect(w, r, "/login", http.StatusSeeOther)
-}
-
-// user is who asks, for the frame of a page; empty: nobody has logged in.
-func (s *Server) user(ctx context.Context) string {
-	who, err := s.backend.Who(ctx)
-	if err != nil || who.How == access.Unasked {
-		return ""
-	}
-	return who.Label()
 }

@@ -16,9 +16,9 @@ const (
 	certificateWarning = 30 * 24 * time.Hour
 )
 
-func (s *Server) nodeResources(ctx context.Context) (*listing, error) {
-	return s.resources.get(ctx, s.backend, func(ctx context.Context) (*listing, error) {
-		l, err := s.list(ctx, "SHOW NODES")
+func (h *clusterHandler) nodeResources(ctx context.Context) (*listing, error) {
+	return h.resources.get(ctx, func(ctx context.Context) (*listing, error) {
+		l, err := h.sql.list(ctx, "SHOW NODES")
 		l.Rows = slices.DeleteFunc(l.Rows, func(row entry) bool { return row["state"] == "removed" })
 		return l, err
 	})

@@ -41,24 +41,19 @@ type formField struct {
 
 type formOption struct{ Value, Label string }
 
-// operations has a constructor for each operation. Its parameters, from the URL, identify the object.
-var operations = map[string]func(s *Server, ctx context.Context, params url.Values) (*operation, error){
-	"reset-offsets":    (*Server).resetOffsets,
-	"produce":          (*Server).produce,
-	"set-retention":    (*Server).setRetention,
-	"pause":            (*Server).pauseConnector,
-	"resume":           (*Server).resumeConnector,
-	"verify":           (*Server).verifyConnector,
-	"resync":           (*Server).resyncConnector,
-	"test-receiver":    (*Server).testReceiver,
-	"cancel-statement": (*Server).cancelStatement,
-	"create-role":      (*Server).createRole,
-	"drop-role":        (*Server).dropRole,
-	"grant-role":       (*Server).grantRole,
-	"revoke-role":      (*Server).revokeRole,
-	"grant":            (*Server).grant,
-	"revoke":           (*Server).revoke,
-	"drop-token":       (*Server).dropToken,
+// operationConstructor returns an operation. Its parameters, from the URL, identify the object.
+type operationConstructor func(ctx context.Context, params url.Values) (*operation, error)
+
+// invalidator is a cache that a statement can make stale.
+type invalidator interface{ invalidate() }
+
+// operationHandler shows the forms of all operations, and runs their statements. It has no mutable state.
+type operationHandler struct {
+	constructors map[string]operationConstructor // by the name in the URL
+	sql          *sqlRunner
+	outcomes     *outcomes
+	render       *renderer
+	caches       []invalidator // invalidated after each operation, so that the next page shows its effect
 }
 
 // fixed returns the builder of a statement that needs no input.
@@ -77,25 +72,25 @@ type operationPage struct {
 }
 
 // serveOperation shows an operation's form, or runs it.
-func (s *Server) serveOperation(w http.ResponseWriter, r *http.Request) {
-	construct := operations[r.PathValue("operation")]
+func (h *operationHandler) serveOperation(w http.ResponseWriter, r *http.Request) {
+	construct := h.constructors[r.PathValue("operation")]
 	if construct == nil {
-		s.notFound(w, r)
+		h.render.notFound(w, r)
 		return
 	}
 	if err := r.ParseForm(); err != nil {
-		s.fail(w, r, http.StatusBadRequest, fault.Wrap(fault.Invalid, err, "the form cannot be read"))
+		h.render.fail(w, r, http.StatusBadRequest, fault.Wrap(fault.Invalid, err, "the form cannot be read"))
 		return
 	}
-	op, err := construct(s, r.Context(), r.URL.Query())
+	op, err := construct(r.Context(), r.URL.Query())
 	if err != nil {
-		s.fail(w, r, statusOf(err), err)
+		h.render.fail(w, r, statusOf(err), err)
 		return
 	}
 	p := &operationPage{operation: op, Action: r.URL.RequestURI(), Confirm: len(op.Fields) == 0}
 	status := http.StatusOK
 	if r.Method == http.MethodPost {
-		done, err := s.submit(r, p)
+		done, err := h.submit(r, p)
 		if done != "" {
 			http.Redirect(w, r, done, http.StatusSeeOther)
 			return
@@ -106,11 +101,11 @@ func (s *Server) serveOperation(w http.ResponseWriter, r *http.Request) {
 	} else if p.Confirm {
 		p.Statement, _ = op.statement(nil) // a statement without input cannot fail
 	}
-	s.show(w, r, status, &page{template: "operation", section: op.Section}, p)
+	h.render.show(w, r, status, &page{template: "operation", section: op.Section}, p)
 }
 
 // submit handles a posted form. It returns the address of the outcome if the statement ran, and otherwise leaves p ready to be shown again.
-func (s *Server) submit(r *http.Request, p *operationPage) (done string, err error) {
+func (h *operationHandler) submit(r *http.Request, p *operationPage) (done string, err error) {
 	form, shown := p.fill(r.PostForm)
 	if r.PostForm.Has("edit") {
 		return "", nil
@@ -128,14 +123,15 @@ func (s *Server) submit(r *http.Request, p *operationPage) (done string, err err
 	if err != nil {
 		return "", err
 	}
-	result, err := s.collect(r.Context(), statement)
+	result, err := h.sql.collect(r.Context(), statement)
 	if err != nil {
 		return "", err
 	}
 	result.Statement = p.Statement
-	s.figured.forget()
-	s.connected.forget()
-	return s.report(r.Context(), p.Back, p.Done, result), nil
+	for _, c := range h.caches {
+		c.invalidate()
+	}
+	return h.outcomes.report(r.Context(), p.Back, p.Done, result), nil
 }
 
 // Confirmation is the value with which the form confirms its statement. It is escaped, because browsers change the line breaks in a form.

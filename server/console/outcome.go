@@ -29,15 +29,17 @@ type outcome struct {
 	at  time.Time
 }
 
-// outcomes are the latest outcomes of this node, the oldest first.
+// outcomes stores the latest outcomes of this node. Forms add to it, and the renderer reads it.
 type outcomes struct {
+	identity identifier
+
 	mu   sync.Mutex
-	kept []*outcome
+	kept []*outcome // the oldest first; guarded by mu
 }
 
 // report remembers the result of a statement, and returns the address at which the page with a path shows it.
-func (s *Server) report(ctx context.Context, path, message string, result *listing) string {
-	who, err := asker(ctx, s.backend)
+func (s *outcomes) report(ctx context.Context, path, message string, result *listing) string {
+	who, err := roleKey(ctx, s.identity)
 	if err != nil { // the statement has ended the login
 		return path
 	}
@@ -45,22 +47,22 @@ func (s *Server) report(ctx context.Context, path, message string, result *listi
 		result.Rows, result.Notices = slices.Clone(result.Rows[:pageRows]), append(result.Notices, plural(more, "more row is", "more rows are")+" not shown")
 	}
 	o := &outcome{Message: message, listing: result, id: rand.Text(), who: who, at: time.Now()}
-	s.outcomes.mu.Lock()
-	defer s.outcomes.mu.Unlock()
-	s.outcomes.kept = append(s.outcomes.kept[max(0, len(s.outcomes.kept)-keptOutcomes+1):], o)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.kept = append(s.kept[max(0, len(s.kept)-keptOutcomes+1):], o)
 	return path + "?" + doneParam + "=" + o.id
 }
 
 // outcomeFor returns the outcome that a request names, or nil if it has expired or is another role's.
-func (s *Server) outcomeFor(r *http.Request) *outcome {
+func (s *outcomes) outcomeFor(r *http.Request) *outcome {
 	id := r.URL.Query().Get(doneParam)
 	if id == "" {
 		return nil
 	}
-	who, err := asker(r.Context(), s.backend)
-	s.outcomes.mu.Lock()
-	defer s.outcomes.mu.Unlock()
-	for _, o := range s.outcomes.kept {
+	who, err := roleKey(r.Context(), s.identity)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, o := range s.kept {
 		if err == nil && o.id == id && o.who == who && time.Since(o.at) < outcomeLifetime {
 			return o
 		}

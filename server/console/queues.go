@@ -2,7 +2,10 @@ package console
 
 import "net/http"
 
-func (s *Server) loadQueues(r *http.Request) (any, error) {
-	l, err := s.list(r.Context(), "SHOW QUEUES")
+// queueHandler serves the list of queues.
+type queueHandler struct{ sql *sqlRunner }
+
+func (h *queueHandler) loadQueues(r *http.Request) (any, error) {
+	l, err := h.sql.list(r.Context(), "SHOW QUEUES")
 	return l.browse(r.URL.Query(), "page", "name", "kind", "source"), err
 }

@@ -7,8 +7,8 @@ import (
 )
 
 // alertTabs returns the tabs of the Alerts section. Only superusers can see receivers.
-func (s *Server) alertTabs(ctx context.Context, current string) []tab {
-	if !s.backend.Can(ctx, ActAsSuperuser, "") {
+func (h *alertHandler) alertTabs(ctx context.Context, current string) []tab {
+	if !h.backend.Can(ctx, ActAsSuperuser, "") {
 		return nil
 	}
 	return selectTab(current, []tab{{Title: "Alerts", Path: "/alerts"}, {Title: "Receivers", Path: "/alerts/receivers"}})
@@ -20,12 +20,12 @@ type receiversPage struct {
 	Tabs []tab
 }
 
-func (s *Server) loadReceivers(r *http.Request) (any, error) {
-	l, err := s.list(r.Context(), "SHOW RECEIVERS")
-	return &receiversPage{l.browse(r.URL.Query(), "page", "name", "type", "url"), s.alertTabs(r.Context(), "Receivers")}, err
+func (h *alertHandler) loadReceivers(r *http.Request) (any, error) {
+	l, err := h.sql.list(r.Context(), "SHOW RECEIVERS")
+	return &receiversPage{l.browse(r.URL.Query(), "page", "name", "type", "url"), h.alertTabs(r.Context(), "Receivers")}, err
 }
 
-func (s *Server) testReceiver(_ context.Context, params url.Values) (*operation, error) {
+func testReceiver(_ context.Context, params url.Values) (*operation, error) {
 	name := params.Get("name")
 	return &operation{
 		Section: "alerts", Title: "Send a test message to " + name + "?", Button: "Send test message",

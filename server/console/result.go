@@ -93,26 +93,13 @@ func (o resultOutput) Notice(_, message string) error {
 // At is the result's tick as a time.
 func (r *result) At() time.Time { return time.UnixMicro(int64(r.Tick)) }
 
-// begin returns a session for a worksheet: one that only reads can't write, whatever its statements are.
-func (s *Server) begin(ctx context.Context, reading bool) (Session, error) {
-	session, err := s.backend.Begin(ctx)
-	if err != nil || !reading {
-		return session, err
-	}
-	set, err := parser.Parse("SET default_transaction_read_only = on")
-	if err == nil {
-		_, err = session.Execute(ctx, set[0], resultOutput{&result{}})
-	}
-	if err != nil {
-		session.Close()
-		return nil, err
-	}
-	return session, nil
-}
-
 // runAll runs the statements of a text one after the other in a session, up to the first that fails.
-func (s *Server) runAll(ctx context.Context, text string, all []syntax.Statement, reading bool) []*result {
-	session, err := s.begin(ctx, reading)
+func (h *worksheetHandler) runAll(ctx context.Context, text string, all []syntax.Statement, reading bool) []*result {
+	begin := h.sql.Begin
+	if reading {
+		begin = h.sql.beginReadOnly
+	}
+	session, err := begin(ctx)
 	if err != nil {
 		return []*result{{Error: &mistake{Text: err.Error()}}}
 	}
@@ -163,18 +150,18 @@ func (alarm) Rows(*record.Delta) error { return errChanged }
 // Progress implements pgwire.Output.
 func (alarm) Progress(ids.Tick) error { return nil }
 
-// firstChange returns when a view has changed after a tick, or can't be followed.
-func (s *Server) firstChange(ctx context.Context, view string, after ids.Tick) {
+// firstChange returns when a view has changed after a tick, or when the subscription fails.
+func (h *worksheetHandler) firstChange(ctx context.Context, view string, after ids.Tick) {
 	all, err := parser.Parse(fmt.Sprintf("SUBSCRIBE TO %s AFTER TICK %d", quoteName(view), after))
 	if err != nil {
 		return
 	}
-	session, err := s.backend.Begin(ctx)
+	session, err := h.sql.Begin(ctx)
 	if err != nil {
 		return
 	}
 	defer session.Close()
-	_, _ = session.Execute(ctx, all[0], alarm{}) // whatever it ends with, the query that runs then tells
+	_, _ = session.Execute(ctx, all[0], alarm{}) // after an error, the query runs again and reports it
 }
 
 // subscription collects the changes of a SUBSCRIBE between two looks of its page.
@@ -209,18 +196,18 @@ func (t *subscription) Progress(ids.Tick) error { return nil }
 // Notice implements pgwire.Output.
 func (t *subscription) Notice(string, string) error { return nil }
 
-// tailSheet shows a subscription: its newest changes, as they come.
-func (s *Server) tailSheet(ctx context.Context, w *worksheet, all []syntax.Statement, shown *shown) error {
+// tailSheet shows the newest changes of a subscription as they arrive.
+func (h *worksheetHandler) tailSheet(ctx context.Context, w *worksheet, all []syntax.Statement, shown *shown) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	session, err := s.begin(ctx, true)
+	session, err := h.sql.beginReadOnly(ctx)
 	if err != nil {
 		return err
 	}
 	at := slices.IndexFunc(all, func(st syntax.Statement) bool { _, is := st.(*syntax.Subscribe); return is })
 	t := &subscription{result: &result{}, turned: make(chan struct{}, 1), fresh: make(chan [][]Cell, 1)}
 	ended := make(chan error, 1)
-	// The statement goes on beside the page, which shows the newest rows when it is ready for them; cancel ends it with the page.
+	// The statement runs concurrently, so that a slow browser does not block it. It is canceled when the event stream ends.
 	go func() {
 		_, err := session.Execute(ctx, all[at], t)
 		session.Close()

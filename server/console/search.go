@@ -62,8 +62,8 @@ func (h *streamHeading) textColumns() (names []string) {
 // Searchable reports whether the stream's page offers a search for words.
 func (h *streamHeading) Searchable() bool { return !h.Table && len(h.textColumns()) > 0 }
 
-func (s *Server) loadSearch(r *http.Request) (any, error) {
-	heading, err := s.streamHeading(r, "Search")
+func (h *streamHandler) loadSearch(r *http.Request) (any, error) {
+	heading, err := h.streamHeading(r, "Search")
 	if err != nil {
 		return nil, err
 	}
@@ -78,7 +78,7 @@ func (s *Server) loadSearch(r *http.Request) (any, error) {
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), listTimeout)
 	defer cancel()
-	switch err := s.search(ctx, p, selected); {
+	switch err := h.search(ctx, p, selected); {
 	case err == nil:
 	case fault.KindOf(err) == fault.Denied:
 		return nil, err
@@ -148,7 +148,7 @@ func (p *searchPage) matches(w panels.Window) string {
 }
 
 // search runs the page's statements. An error belongs to p.Newest if that is set, and otherwise to p.Count.
-func (s *Server) search(ctx context.Context, p *searchPage, selected panels.Range) error {
+func (h *streamHandler) search(ctx context.Context, p *searchPage, selected panels.Range) error {
 	column, w := sqlName(p.TimeColumn), selected.Fixed
 	switch {
 	case selected.Last > 0:
@@ -156,7 +156,7 @@ func (s *Server) search(ctx context.Context, p *searchPage, selected panels.Rang
 		w = panels.Window{From: now.Add(-selected.Last).UnixMicro(), To: now.UnixMicro()}
 	case w == panels.AllTime:
 		p.Count = &listing{Statement: fmt.Sprintf("SELECT min(%s), max(%[1]s) %s", column, p.matches(searchableTimes))}
-		extent, err := s.integerPairs(ctx, p.Count.Statement)
+		extent, err := h.integerPairs(ctx, p.Count.Statement)
 		if err != nil || len(extent) == 0 {
 			return err
 		}
@@ -170,7 +170,7 @@ func (s *Server) search(ctx context.Context, p *searchPage, selected panels.Rang
 	}
 
 	p.Count = &listing{Statement: fmt.Sprintf("SELECT %s AS time, count(*) AS records %s GROUP BY 1 ORDER BY 1", width.binSQL(column), p.matches(w))}
-	counts, err := s.integerPairs(ctx, p.Count.Statement)
+	counts, err := h.integerPairs(ctx, p.Count.Statement)
 	if err != nil || len(counts) == 0 {
 		return err
 	}
@@ -179,7 +179,7 @@ func (s *Server) search(ctx context.Context, p *searchPage, selected panels.Rang
 	// The histogram shows where the newest matches are, so this statement need not read the whole range again.
 	p.Newest = &listing{Statement: fmt.Sprintf("SELECT %s, * %s ORDER BY %s DESC, _partition, _offset DESC LIMIT %d",
 		recordPosition, p.matches(p.Histogram.newest(searchRows)), column, searchRows)}
-	got, err := s.query(ctx, p.Newest.Statement, searchRows)
+	got, err := h.sql.query(ctx, p.Newest.Statement, searchRows)
 	if err != nil {
 		return err
 	}
@@ -189,9 +189,9 @@ func (s *Server) search(ctx context.Context, p *searchPage, selected panels.Rang
 
 // integerPairs runs a query with two columns of integers or times, and maps the first to the second. Times are in microseconds, and
 // do not depend on the role's time zone. Rows that start with NULL are omitted.
-func (s *Server) integerPairs(ctx context.Context, text string) (map[int64]int64, error) {
+func (h *streamHandler) integerPairs(ctx context.Context, text string) (map[int64]int64, error) {
 	out := pairsOutput{rowsOutput{&rows{}}, map[int64]int64{}}
-	return out.pairs, s.execute(ctx, text, out)
+	return out.pairs, h.sql.execute(ctx, text, out)
 }
 
 // pairsOutput collects the result of integerPairs.

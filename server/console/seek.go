@@ -33,8 +33,8 @@ type seekPage struct {
 	Invalid string // what is wrong with the form
 }
 
-func (s *Server) loadSeek(r *http.Request) (any, error) {
-	heading, err := s.streamHeading(r, "Seek")
+func (h *streamHandler) loadSeek(r *http.Request) (any, error) {
+	heading, err := h.streamHeading(r, "Seek")
 	if err != nil {
 		return nil, err
 	}
@@ -51,7 +51,7 @@ func (s *Server) loadSeek(r *http.Request) (any, error) {
 	defer cancel()
 	for _, where := range conditions {
 		text := fmt.Sprintf("SELECT %s, * FROM %s WHERE %s ORDER BY %s LIMIT %d", recordPosition, sqlName(heading.Name), where, order, seekRows+1)
-		got, err := s.query(ctx, text, seekRows)
+		got, err := h.sql.query(ctx, text, seekRows)
 		switch {
 		case fault.KindOf(err) == fault.Denied:
 			return nil, err

@@ -2,6 +2,7 @@ package console
 
 import (
 	"cmp"
+	"context"
 	"net/http"
 	"slices"
 	"time"
@@ -12,6 +13,19 @@ import (
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/service/health"
 )
+
+// overviewHandler serves the first page. Its cache has its own lock.
+type overviewHandler struct {
+	node    string // this node's name
+	status  *clusterStatus
+	history *metricHistory
+	alerts  *firingAlerts
+	backend interface {
+		visibility
+		Problems(context.Context) ([]health.Problem, error)
+	}
+	charts *roleCache[[]Chart]
+}
 
 // overview is the first page: whether all is well, what isn't, and how the last hour was.
 type overview struct {
@@ -64,23 +78,23 @@ func thingsOf(problems []health.Problem, firing []alertLine) []thing {
 	return out
 }
 
-func (s *Server) loadStart(r *http.Request) (any, error) {
+func (h *overviewHandler) loadStart(r *http.Request) (any, error) {
 	o := &overview{}
 	var rates map[string]*float64
 	var problems []health.Problem
 	var firing []alertLine
 	g, ctx := errgroup.WithContext(r.Context())
 	o.Cluster = &millracev1.DescribeResponse{}
-	if s.backend.Sees(r.Context(), "") {
-		g.Go(func() (err error) { o.Cluster, err = s.cluster(ctx); return err })
-		g.Go(func() (err error) { problems, err = s.backend.Problems(ctx); return err })
+	if h.backend.Sees(r.Context(), "") {
+		g.Go(func() (err error) { o.Cluster, err = h.status.describe(ctx); return err })
+		g.Go(func() (err error) { problems, err = h.backend.Problems(ctx); return err })
 	}
-	g.Go(func() (err error) { firing, err = s.firing(ctx); return err })
-	g.Go(func() (err error) { o.Figures, err = s.figures(ctx); return err })
-	g.Go(func() (err error) { rates, err = s.rates(ctx); return err })
-	g.Go(func() (err error) { o.charts, err = s.hour(ctx); return err })
+	g.Go(func() (err error) { firing, err = h.alerts.list(ctx); return err })
+	g.Go(func() (err error) { o.Figures, err = h.status.figures(ctx); return err })
+	g.Go(func() (err error) { rates, err = h.history.rates(ctx); return err })
+	g.Go(func() (err error) { o.charts, err = h.hour(ctx); return err })
 	if err := g.Wait(); err != nil {
-		if fault.Retryable(err) && r.Context().Err() == nil { // as a node that has just started
+		if fault.Retryable(err) && r.Context().Err() == nil { // for example, the node has just started
 			return &overview{Waiting: err.Error(), Cluster: &millracev1.DescribeResponse{}, Figures: &Figures{}}, nil
 		}
 		return nil, err
@@ -107,8 +121,29 @@ func (s *Server) loadStart(r *http.Request) (any, error) {
 	o.Slowest = slices.DeleteFunc(slices.Clone(o.Figures.Views), View.Plain)
 	slices.SortStableFunc(o.Slowest, func(a, b View) int { return cmp.Compare(b.Lag, a.Lag) })
 	o.Slowest = o.Slowest[:min(len(o.Slowest), few)]
-	if i := slices.IndexFunc(o.Cluster.Nodes, func(n *millracev1.Node) bool { return n.Name == s.cfg.Node && n.State != "removed" }); i >= 0 && o.Cluster.Nodes[i].Grpc != defaultAddress {
+	if i := slices.IndexFunc(o.Cluster.Nodes, func(n *millracev1.Node) bool { return n.Name == h.node && n.State != "removed" }); i >= 0 && o.Cluster.Nodes[i].Grpc != defaultAddress {
 		o.Address = " --addr " + o.Cluster.Nodes[i].Grpc
 	}
 	return o, nil
+}
+
+// hour returns the charts of the last hour. They are cached, because a large cluster has thousands of series.
+func (h *overviewHandler) hour(ctx context.Context) ([]Chart, error) {
+	return h.charts.get(ctx, h.drawHour)
+}
+
+func (h *overviewHandler) drawHour(ctx context.Context) ([]Chart, error) {
+	all, err := h.history.lastHour(ctx)
+	if err != nil {
+		return nil, err
+	}
+	times := timesOf(all)
+	line := func(name string, join func(a, b float64) float64) [][]*float64 {
+		return [][]*float64{total(all, times, func(x *Series) bool { return x.Name == name }, join)}
+	}
+	return []Chart{
+		{ID: "records", Title: "Records appended", Unit: "rate", Names: []string{"records"}, At: times, Lines: line(figureRecords, sum)},
+		{ID: "lag", Title: "Maximum view lag", Unit: "seconds", Names: []string{"lag"}, At: times, Lines: line(figureLag, largest)},
+		{ID: "errors", Title: "Errors", Unit: "rate", Names: []string{"errors"}, At: times, Lines: line(figureErrors, sum)},
+	}, nil
 }

@@ -8,14 +8,17 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 )
 
-func (s *Server) loadStatements(r *http.Request) (any, error) {
-	l, err := s.list(r.Context(), "SHOW STATEMENTS")
+// statementHandler serves the running statements, and the form that cancels one.
+type statementHandler struct{ sql *sqlRunner }
+
+func (h *statementHandler) loadStatements(r *http.Request) (any, error) {
+	l, err := h.sql.list(r.Context(), "SHOW STATEMENTS")
 	return l.browse(r.URL.Query(), "page", "statement", "role", "application", "node", "address"), err
 }
 
-func (s *Server) cancelStatement(ctx context.Context, params url.Values) (*operation, error) {
+func (h *statementHandler) cancelStatement(ctx context.Context, params url.Values) (*operation, error) {
 	id := params.Get("id")
-	running, err := s.list(ctx, "SHOW STATEMENTS")
+	running, err := h.sql.list(ctx, "SHOW STATEMENTS")
 	if err != nil {
 		return nil, err
 	}

@@ -75,14 +75,14 @@ func (t tailed) First() bool { return len(t.looks) < 2 }
 // Partly tells whether more comes than is looked at.
 func (t tailed) Partly() bool { return t.Where != "" && t.Looked < 0.99*t.Rate }
 
-func (s *Server) loadStream(r *http.Request) (any, error) {
-	p, err := s.streamFigures(r)
+func (h *streamHandler) loadStream(r *http.Request) (any, error) {
+	p, err := h.streamFigures(r)
 	if err != nil {
 		return nil, err
 	}
-	// What there is when the page is opened, for those without a script too.
+	// The page includes the newest records, so that it is complete without the script.
 	once := errors.New("once")
-	err = s.backend.Tail(r.Context(), Tail{Stream: p.Name, Where: p.Tail.Where, First: tailRows, Rows: newRows}, func(t *Tailed) error {
+	err = h.reader.Tail(r.Context(), Tail{Stream: p.Name, Where: p.Tail.Where, First: tailRows, Rows: newRows}, func(t *Tailed) error {
 		p.Tail.add(t)
 		return once
 	})
@@ -92,27 +92,43 @@ func (s *Server) loadStream(r *http.Request) (any, error) {
 	return p, nil
 }
 
-func (s *Server) streamFigures(r *http.Request) (*streamPage, error) {
-	line, err := s.streamHeading(r, "Live")
+func (h *streamHandler) streamFigures(r *http.Request) (*streamPage, error) {
+	line, err := h.streamHeading(r, "Live")
 	if err != nil {
 		return nil, err
 	}
 	p := &streamPage{streamHeading: line, Tail: tailed{Stream: line.Name, Where: r.URL.Query().Get("where")}}
-	p.charts, err = s.streamCharts(r.Context(), line.Name)
+	p.charts, err = h.streamCharts(r.Context(), line.Name)
 	return p, err
 }
 
-// followStream sends what comes in, and the figures now and then.
-func (s *Server) followStream(r *http.Request, p *page, e *events) error {
-	shown, tail := s.shown(p, e), tailed{Stream: r.PathValue("name"), Where: r.URL.Query().Get("where")}
+// streamCharts returns the charts of one stream.
+func (h *streamHandler) streamCharts(ctx context.Context, name string) ([]Chart, error) {
+	all, err := h.history.lastHour(ctx)
+	if err != nil {
+		return nil, err
+	}
+	times := timesOf(all)
+	line := func(figure string) [][]*float64 {
+		return [][]*float64{total(all, times, func(x *Series) bool { return x.Name == figure && x.Object == name }, sum)}
+	}
+	return []Chart{
+		{ID: "records", Title: "Records appended", Unit: "rate", Names: []string{"records"}, At: times, Lines: line(figureRecords)},
+		{ID: "bytes", Title: "Bytes appended", Unit: "byterate", Names: []string{"bytes"}, At: times, Lines: line(figureBytes)},
+	}, nil
+}
+
+// followStream sends new records as they arrive, and the metrics once per refresh.
+func (h *streamHandler) followStream(r *http.Request, shown *shown) error {
+	e, tail := shown.e, tailed{Stream: r.PathValue("name"), Where: r.URL.Query().Get("where")}
 	var figures time.Time
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
-	err := s.backend.Tail(ctx, Tail{Stream: tail.Stream, Where: tail.Where, First: tailRows, Rows: newRows}, func(t *Tailed) error {
+	err := h.reader.Tail(ctx, Tail{Stream: tail.Stream, Where: tail.Where, First: tailRows, Rows: newRows}, func(t *Tailed) error {
 		tail.add(t)
 		if time.Since(figures) > refresh {
 			figures = time.Now()
-			data, err := s.streamFigures(r)
+			data, err := h.streamFigures(r)
 			if err != nil {
 				return err
 			}
@@ -133,7 +149,7 @@ func (s *Server) followStream(r *http.Request, p *page, e *events) error {
 	if err == errTurn || ctx.Err() != nil || fault.Retryable(err) {
 		return err
 	}
-	// The filter is wrong, or the stream is gone: trying again won't help.
+	// The filter is invalid or the stream was dropped. The event stream stays open, because a retry would not help.
 	tail.Error = err.Error()
 	if err := shown.parts(&tail, "tail"); err != nil {
 		return err
@@ -150,15 +166,15 @@ type deadPage struct {
 // Partial reports whether the stream has dead letters that the page does not show.
 func (p *deadPage) Partial() bool { return uint64(len(p.Rows)) < p.Dead }
 
-func (s *Server) loadDead(r *http.Request) (any, error) {
-	heading, err := s.streamHeading(r, "Dead letters")
+func (h *streamHandler) loadDead(r *http.Request) (any, error) {
+	heading, err := h.streamHeading(r, "Dead letters")
 	if err != nil {
 		return nil, err
 	}
 	if heading.Dead == 0 { // a search would read the whole log
 		return &deadPage{heading, nil}, nil
 	}
-	rows, err := s.backend.Dead(r.Context(), heading.Name, deadRows, heading.Dead)
+	rows, err := h.reader.Dead(r.Context(), heading.Name, deadRows, heading.Dead)
 	return &deadPage{heading, rows}, err
 }
 
@@ -171,13 +187,13 @@ type recordPage struct {
 	Binary     bool // Value is written in hexadecimal digits
 }
 
-func (s *Server) loadRecord(r *http.Request) (any, error) {
+func (h *streamHandler) loadRecord(r *http.Request) (any, error) {
 	partition, perr := strconv.ParseUint(r.PathValue("partition"), 10, 32)
 	offset, oerr := strconv.ParseUint(r.PathValue("offset"), 10, 64)
 	if perr != nil || oerr != nil {
 		return nil, fault.New(fault.NotFound, "a record's address needs a partition and an offset, such as /streams/%s/0/42", r.PathValue("name"))
 	}
-	rec, err := s.backend.Record(r.Context(), r.PathValue("name"), uint32(partition), offset)
+	rec, err := h.reader.Record(r.Context(), r.PathValue("name"), uint32(partition), offset)
 	if err != nil {
 		return nil, err
 	}

@@ -25,8 +25,8 @@ type streamHeading struct {
 func streamPath(name string) string { return "/streams/" + graph.PathOf(name) }
 
 // streamHeading finds the stream that a request's path names, and marks one of its tabs.
-func (s *Server) streamHeading(r *http.Request, current string) (*streamHeading, error) {
-	line, err := s.stream(r.Context(), r.PathValue("name"))
+func (h *streamHandler) streamHeading(r *http.Request, current string) (*streamHeading, error) {
+	line, err := h.stream(r.Context(), r.PathValue("name"))
 	if err != nil {
 		return nil, err
 	}
@@ -38,7 +38,7 @@ func (s *Server) streamHeading(r *http.Request, current string) (*streamHeading,
 	tabs = append(tabs, tab{Title: "Columns and retention", Path: path + "/columns"}, tab{Title: "Partitions", Path: path + "/partitions"},
 		tab{Title: "Readers", Path: path + "/readers"}, tab{Title: "Dead letters", Path: path + "/dead"})
 	appendable := line.Def.GetSource() == nil && line.Def.GetLog() == 0
-	return &streamHeading{*line, selectTab(current, tabs), appendable && s.backend.Can(r.Context(), Insert, line.Name)}, nil
+	return &streamHeading{*line, selectTab(current, tabs), appendable && h.authorizer.Can(r.Context(), Insert, line.Name)}, nil
 }
 
 // streamListPage is a page of a stream that shows one listing.
@@ -48,27 +48,27 @@ type streamListPage struct {
 }
 
 // loadStreamList runs a statement that ends with the stream's name.
-func (s *Server) loadStreamList(r *http.Request, current, statement string) (*streamListPage, error) {
+func (h *streamHandler) loadStreamList(r *http.Request, current, statement string) (*streamListPage, error) {
 	var heading *streamHeading
 	var g errgroup.Group // an unreachable node is waited for only once
-	g.Go(func() (err error) { heading, err = s.streamHeading(r, current); return err })
-	l, listErr := s.list(r.Context(), statement+" "+sqlName(r.PathValue("name")))
+	g.Go(func() (err error) { heading, err = h.streamHeading(r, current); return err })
+	l, listErr := h.sql.list(r.Context(), statement+" "+sqlName(r.PathValue("name")))
 	if err := g.Wait(); err != nil {
 		return nil, err
 	}
 	return &streamListPage{l.browse(r.URL.Query(), "page"), heading}, listErr
 }
 
-func (s *Server) loadPartitions(r *http.Request) (any, error) {
-	return s.loadStreamList(r, "Partitions", "SHOW PARTITIONS")
+func (h *streamHandler) loadPartitions(r *http.Request) (any, error) {
+	return h.loadStreamList(r, "Partitions", "SHOW PARTITIONS")
 }
 
-func (s *Server) loadReaders(r *http.Request) (any, error) {
-	p, err := s.loadStreamList(r, "Readers", "SHOW READERS")
+func (h *streamHandler) loadReaders(r *http.Request) (any, error) {
+	p, err := h.loadStreamList(r, "Readers", "SHOW READERS")
 	if err != nil {
 		return nil, err
 	}
-	f, err := s.figures(r.Context())
+	f, err := h.status.figures(r.Context())
 	if err != nil {
 		return nil, err
 	}
@@ -105,16 +105,16 @@ type columnsPage struct {
 	MayAlter   bool
 }
 
-func (s *Server) loadColumns(r *http.Request) (any, error) {
-	list, err := s.loadStreamList(r, "Columns and retention", "DESCRIBE")
+func (h *streamHandler) loadColumns(r *http.Request) (any, error) {
+	list, err := h.loadStreamList(r, "Columns and retention", "DESCRIBE")
 	if err != nil {
 		return nil, err
 	}
 	ctx, st := r.Context(), list.Stream
-	owner := s.backend.Can(ctx, Own, st.Name)
+	owner := h.authorizer.Can(ctx, Own, st.Name)
 	p := &columnsPage{streamListPage: list, MayAlter: owner && !st.Table && st.Def.Log == 0}
-	if owner || s.backend.Can(ctx, Select, st.Name) {
-		definition, err := s.list(ctx, "SHOW CREATE STREAM "+sqlName(st.Name))
+	if owner || h.authorizer.Can(ctx, Select, st.Name) {
+		definition, err := h.sql.list(ctx, "SHOW CREATE STREAM "+sqlName(st.Name))
 		if err != nil {
 			return nil, err
 		}
@@ -139,8 +139,8 @@ func (st Stream) Retention() string {
 	return ""
 }
 
-func (s *Server) setRetention(ctx context.Context, params url.Values) (*operation, error) {
-	st, err := s.stream(ctx, params.Get("name"))
+func (h *streamHandler) setRetention(ctx context.Context, params url.Values) (*operation, error) {
+	st, err := h.stream(ctx, params.Get("name"))
 	if err != nil {
 		return nil, err
 	}
@@ -167,8 +167,8 @@ func (s *Server) setRetention(ctx context.Context, params url.Values) (*operatio
 	}, nil
 }
 
-func (s *Server) produce(ctx context.Context, params url.Values) (*operation, error) {
-	st, err := s.stream(ctx, params.Get("name"))
+func (h *streamHandler) produce(ctx context.Context, params url.Values) (*operation, error) {
+	st, err := h.stream(ctx, params.Get("name"))
 	if err != nil {
 		return nil, err
 	}
@@ -179,7 +179,7 @@ func (s *Server) produce(ctx context.Context, params url.Values) (*operation, er
 	if st.Table {
 		op.Title, op.Button, op.Done = "Insert a row into "+st.Name, "Insert row", "The row was inserted."
 	}
-	columns, err := s.collect(ctx, "DESCRIBE "+sqlName(st.Name))
+	columns, err := h.sql.collect(ctx, "DESCRIBE "+sqlName(st.Name))
 	if err != nil {
 		return nil, err
 	}

@@ -13,6 +13,15 @@ import (
 // listed bounds the rows of a list; a search finds the others.
 const listed = 200
 
+// streamHandler serves the list of streams and tables, and all pages and forms of one stream or table. It has no state.
+type streamHandler struct {
+	sql        *sqlRunner
+	status     *clusterStatus
+	history    *metricHistory
+	reader     Reader
+	authorizer Authorizer
+}
+
 // streamList is the page of all streams and tables.
 type streamList struct {
 	Query, Sort string
@@ -27,12 +36,12 @@ type streamLine struct {
 	Rate *float64 // records a second, of late; nil: not known
 }
 
-func (s *Server) loadStreams(r *http.Request) (any, error) {
-	f, err := s.figures(r.Context())
+func (h *streamHandler) loadStreams(r *http.Request) (any, error) {
+	f, err := h.status.figures(r.Context())
 	if err != nil {
 		return nil, err
 	}
-	rates, err := s.rates(r.Context())
+	rates, err := h.history.rates(r.Context())
 	if err != nil {
 		return nil, err
 	}
@@ -72,8 +81,8 @@ func orZero(v *float64) float64 {
 }
 
 // stream finds a stream or table that the role may see.
-func (s *Server) stream(ctx context.Context, name string) (*streamLine, error) {
-	f, err := s.figures(ctx)
+func (h *streamHandler) stream(ctx context.Context, name string) (*streamLine, error) {
+	f, err := h.status.figures(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -81,6 +90,6 @@ func (s *Server) stream(ctx context.Context, name string) (*streamLine, error) {
 	if i < 0 {
 		return nil, fault.New(fault.NotFound, "stream or table %q does not exist", name)
 	}
-	rates, err := s.rates(ctx)
+	rates, err := h.history.rates(ctx)
 	return &streamLine{f.Streams[i], rates[name]}, err
 }

@@ -7,8 +7,11 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 )
 
-func (s *Server) loadSubjects(r *http.Request) (any, error) {
-	l, err := s.list(r.Context(), "SHOW SUBJECTS")
+// subjectHandler serves the subjects of the schema registry.
+type subjectHandler struct{ sql *sqlRunner }
+
+func (h *subjectHandler) loadSubjects(r *http.Request) (any, error) {
+	l, err := h.sql.list(r.Context(), "SHOW SUBJECTS")
 	return l.browse(r.URL.Query(), "page", "subject", "type"), err
 }
 
@@ -20,9 +23,9 @@ type subjectPage struct {
 	Schema  string // of Version, indented if it is JSON
 }
 
-func (s *Server) loadSubject(r *http.Request) (any, error) {
+func (h *subjectHandler) loadSubject(r *http.Request) (any, error) {
 	name, query := r.PathValue("name"), r.URL.Query()
-	l, err := s.list(r.Context(), "SHOW SUBJECT "+sqlText(name))
+	l, err := h.sql.list(r.Context(), "SHOW SUBJECT "+sqlText(name))
 	slices.Reverse(l.Rows)
 	p := &subjectPage{listing: l.browse(query, "page"), Name: name}
 	if len(l.Rows) == 0 {

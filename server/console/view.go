@@ -78,17 +78,20 @@ type trouble struct {
 	Example   string
 }
 
-// watched is what is remembered of the views that somebody looks at.
+// watched holds the state of the views whose pages were opened last.
 type watched struct {
+	scope cacheScope
+
 	mu    sync.Mutex
-	views map[string]*watchedView
+	views map[string]*watchedView // guarded by mu
 }
 
+// watchedView is the state of one view's page. The lock of its cache also guards the fields after used.
 type watchedView struct {
-	asked[*viewPage]
-	used    time.Time // guarded by watched's mu
-	samples []sample  // the newest last; used by who asks
-	after   ids.Tick  // changes up to it have been looked at
+	cache   *roleCache[*viewPage]
+	used    time.Time // guarded by watched.mu
+	samples []sample  // the newest last
+	after   ids.Tick  // the changes up to this tick have been read
 	newest  []Row     // the newest first
 	heads   record.Schema
 }
@@ -116,18 +119,18 @@ func (w *watched) view(name string) *watchedView {
 		if w.views == nil {
 			w.views = map[string]*watchedView{}
 		}
-		v = &watchedView{}
+		v = &watchedView{cache: newRoleCache[*viewPage](w.scope)}
 		w.views[name] = v
 	}
 	v.used = time.Now()
 	return v
 }
 
-func (s *Server) loadView(r *http.Request) (any, error) {
+func (h *viewHandler) loadView(r *http.Request) (any, error) {
 	name := r.PathValue("name")
-	v := s.watched.view(name)
-	return v.get(r.Context(), s.backend, func(ctx context.Context) (*viewPage, error) {
-		d, err := s.backend.View(ctx, name)
+	v := h.watched.view(name)
+	return v.cache.get(r.Context(), func(ctx context.Context) (*viewPage, error) {
+		d, err := h.backend.View(ctx, name)
 		if err != nil {
 			return nil, err
 		}
@@ -137,10 +140,10 @@ func (s *Server) loadView(r *http.Request) (any, error) {
 		}
 		now := sample{time.Now(), d.Stages}
 		p.draw(v.since(now), now)
-		if err := s.newest(ctx, v, p); err != nil {
-			p.Unread = err.Error() // as of a view that has failed; all else is worth a look then
+		if err := h.newest(ctx, v, p); err != nil {
+			p.Unread = err.Error() // for example, the view has failed; the rest of the page is still useful
 		}
-		p.charts, err = s.viewCharts(ctx, name)
+		p.charts, err = h.viewCharts(ctx, name)
 		return p, err
 	})
 }
@@ -356,14 +359,14 @@ func (a *arrivals) Progress(tick ids.Tick) error {
 // Notice implements pgwire.Output.
 func (a *arrivals) Notice(string, string) error { return nil }
 
-// newest finds the rows that have come since the last look; before there are any, it takes some of those that there are.
-func (s *Server) newest(ctx context.Context, v *watchedView, p *viewPage) error {
-	if v.after+lookedBack < p.Tick || v.after > p.Tick { // nobody has looked for a while, and changes aren't kept for ever
+// newest sets the page's rows to those that were added most recently. Until a row has been added, it uses arbitrary rows of the view.
+func (h *viewHandler) newest(ctx context.Context, v *watchedView, p *viewPage) error {
+	if v.after+lookedBack < p.Tick || v.after > p.Tick { // the changes since the last request may have been discarded
 		v.after, v.newest = p.Tick, nil
 	} else if p.Tick > v.after {
-		got, err := s.arrived(ctx, p.Name, v.after)
+		got, err := h.arrived(ctx, p.Name, v.after)
 		if err != nil {
-			v.after = 0 // begins anew
+			v.after = 0 // the next request restarts at the view's tick
 			return err
 		}
 		if got.looked >= newestLooked {
@@ -381,9 +384,9 @@ func (s *Server) newest(ctx context.Context, v *watchedView, p *viewPage) error 
 		return nil
 	}
 	p.Some = true
-	within, cancel := context.WithTimeout(ctx, newestWithin) // a view that is far behind is the one whose page must come at once
+	within, cancel := context.WithTimeout(ctx, newestWithin) // the page of a lagging view must not wait for its rows
 	defer cancel()
-	some, err := s.query(within, fmt.Sprintf("SELECT * FROM %s LIMIT %d", quoteName(p.Name), newestRows), newestRows)
+	some, err := h.sql.query(within, fmt.Sprintf("SELECT * FROM %s LIMIT %d", quoteName(p.Name), newestRows), newestRows)
 	if within.Err() != nil && ctx.Err() == nil {
 		return errNoRowsYet
 	}
@@ -397,13 +400,13 @@ func (s *Server) newest(ctx context.Context, v *watchedView, p *viewPage) error 
 	return nil
 }
 
-// arrived subscribes to a view for a moment.
-func (s *Server) arrived(ctx context.Context, view string, after ids.Tick) (*arrivals, error) {
+// arrived reads the changes of a view after a tick, for at most newestWithin.
+func (h *viewHandler) arrived(ctx context.Context, view string, after ids.Tick) (*arrivals, error) {
 	all, err := parser.Parse(fmt.Sprintf("SUBSCRIBE TO %s AFTER TICK %d", quoteName(view), after))
 	if err != nil {
 		return nil, err
 	}
-	session, err := s.backend.Begin(ctx)
+	session, err := h.sql.Begin(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -417,9 +420,9 @@ func (s *Server) arrived(ctx context.Context, view string, after ids.Tick) (*arr
 	return out, ctx.Err()
 }
 
-// viewCharts is the charts of one view.
-func (s *Server) viewCharts(ctx context.Context, name string) ([]Chart, error) {
-	all, err := s.history(ctx)
+// viewCharts returns the charts of one view.
+func (h *viewHandler) viewCharts(ctx context.Context, name string) ([]Chart, error) {
+	all, err := h.history.lastHour(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -23,6 +23,18 @@ type Viewer interface {
 	Reads(st *syntax.Select) (views []string, streams bool, err error)
 }
 
+// viewHandler serves the list of views and the page of one view. It owns the samples and newest rows of recently opened views; see watched
+// for their locks.
+type viewHandler struct {
+	sql     *sqlRunner
+	status  *clusterStatus
+	history *metricHistory
+	backend interface {
+		View(ctx context.Context, name string) (*ViewDetail, error)
+	}
+	watched watched
+}
+
 // View is a view, or an alert, which is a materialized one.
 type View struct {
 	Name, State  string // as SHOW VIEWS has them, and incomplete: no node answers for some of its partitions
@@ -101,8 +113,8 @@ func (l *viewList) Next() int {
 	return l.Page + 1
 }
 
-func (s *Server) loadViews(r *http.Request) (any, error) {
-	f, err := s.figures(r.Context())
+func (h *viewHandler) loadViews(r *http.Request) (any, error) {
+	f, err := h.status.figures(r.Context())
 	if err != nil {
 		return nil, err
 	}

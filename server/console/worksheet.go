@@ -2,7 +2,6 @@ package console
 
 import (
 	"context"
-	"crypto/rand"
 	"net/http"
 	"net/url"
 	"regexp"
@@ -12,9 +11,7 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/internal/ids"
-	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -23,14 +20,29 @@ const (
 	sheetPatience = 2 * time.Second
 	// urlMost is how long a text may be, in bytes, to stand in the address.
 	urlMost = 6000
-	// keptSheets and keptFor bound what is remembered of texts that ran.
-	keptSheets = 64
-	keptFor    = 10 * time.Minute
 	// againAfter is how soon a query runs again that can't be followed.
 	againAfter = time.Second
 	// restAfter is how many times as long as a query took it rests before it runs again.
 	restAfter = 4
 )
+
+// worksheetHandler runs the statements of the SQL page, keeps their results up to date, and serves them as CSV. Its only state is in
+// sheets.
+type worksheetHandler struct {
+	sql     *sqlRunner
+	sheets  *sheets
+	render  *renderer
+	backend interface {
+		identifier
+		Reads(st *syntax.Select) (views []string, streams bool, err error)
+	}
+	loads loadReporter
+}
+
+// loadReporter returns the outcome of loading a file.
+type loadReporter interface {
+	reportOf(ctx context.Context, id string) *loadReport
+}
 
 // worksheet is the page for statements.
 type worksheet struct {
@@ -142,52 +154,15 @@ func (w *worksheet) Rowed() bool {
 	return slices.ContainsFunc(w.Results, func(r *result) bool { return len(r.Rows) > 0 && !r.Plan })
 }
 
-// keptSheet is a text that ran, with its results if it changed something.
-type keptSheet struct {
-	id      string
-	who     access.Key // whose it is
-	at      time.Time
-	text    string
-	results []*result
-}
-
-// sheets are those that ran last on this node.
-type sheets struct {
-	mu   sync.Mutex
-	kept []keptSheet // the newest last
-}
-
-func (s *sheets) keep(who access.Key, text string, results []*result) string {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	id := rand.Text()
-	s.kept = append(s.kept, keptSheet{id, who, time.Now(), text, results})
-	s.kept = slices.DeleteFunc(s.kept, func(k keptSheet) bool { return time.Since(k.at) > keptFor })
-	s.kept = s.kept[max(0, len(s.kept)-keptSheets):]
-	return id
-}
-
-func (s *sheets) find(is func(*keptSheet) bool) *keptSheet {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for i := len(s.kept) - 1; i >= 0; i-- {
-		if is(&s.kept[i]) {
-			found := s.kept[i]
-			return &found
-		}
-	}
-	return nil
-}
-
 // sheetOf reads a request for the page, and runs nothing.
-func (s *Server) sheetOf(r *http.Request) (*worksheet, []syntax.Statement) {
-	// A link from elsewhere may have semicolons as they are, and a parameter with one is otherwise taken for none.
-	q, _ := url.ParseQuery(strings.ReplaceAll(r.URL.RawQuery, ";", "%3B")) // what can't be read is left out
+func (h *worksheetHandler) sheetOf(r *http.Request) (*worksheet, []syntax.Statement) {
+	// An external link may contain unescaped semicolons, and ParseQuery would drop such a parameter.
+	q, _ := url.ParseQuery(strings.ReplaceAll(r.URL.RawQuery, ";", "%3B")) // malformed parameters are ignored
 	// The browser drops the carriage returns, so positions must not count them.
 	w := &worksheet{Text: strings.ReplaceAll(q.Get("q"), "\r\n", "\n"), As: q.Get("as"), ID: q.Get("ran")}
 	if w.ID != "" {
-		who, _ := asker(r.Context(), s.backend)
-		k := s.sheets.find(func(k *keptSheet) bool { return k.id == w.ID && k.who == who })
+		who, _ := roleKey(r.Context(), h.backend)
+		k := h.sheets.find(func(k *keptSheet) bool { return k.id == w.ID && k.who == who })
 		if k == nil {
 			w.ID, w.Lost = "", true
 			return w, nil
@@ -196,7 +171,7 @@ func (s *Server) sheetOf(r *http.Request) (*worksheet, []syntax.Statement) {
 			return w, nil
 		}
 	}
-	all, err := s.parseSheet(w.Text)
+	all, err := h.sql.parse(w.Text)
 	if err != nil {
 		w.Error = mistakeIn(w.Text, err)
 		return w, nil
@@ -204,15 +179,9 @@ func (s *Server) sheetOf(r *http.Request) (*worksheet, []syntax.Statement) {
 	w.reading = !slices.ContainsFunc(all, func(st syntax.Statement) bool { return !reads(st) })
 	w.Asks = !w.reading
 	if w.reading {
-		w.Live, w.views = s.liveness(all)
+		w.Live, w.views = h.liveness(all)
 	}
 	return w, all
-}
-
-// parseSheet reads statements as clients of PostgreSQL's protocol have them, with names as long as theirs.
-func (s *Server) parseSheet(text string) ([]syntax.Statement, error) {
-	p := parser.Parser{Known: s.backend.Known}
-	return p.Parse(text)
 }
 
 // reads tells whether a statement changes nothing: only those run when a page is opened.
@@ -227,8 +196,8 @@ func reads(st syntax.Statement) bool {
 // moving are functions whose value changes by itself.
 var moving = regexp.MustCompile(`(?i)\b(now\s*\(|current_(timestamp|time|date|tick)|localtime|clock_timestamp|statement_timestamp|transaction_timestamp|random|gen_random_uuid)`)
 
-// liveness finds how the results of statements stay up to date, and the views that they are followed by.
-func (s *Server) liveness(all []syntax.Statement) (live, []string) {
+// liveness returns how the results of statements are kept up to date, and the views whose changes affect them.
+func (h *worksheetHandler) liveness(all []syntax.Statement) (live, []string) {
 	var views []string
 	how := ranOnce
 	for _, st := range all {
@@ -236,9 +205,9 @@ func (s *Server) liveness(all []syntax.Statement) (live, []string) {
 		case *syntax.Subscribe:
 			return isTail, nil
 		case *syntax.Select:
-			v, streams, err := s.backend.Reads(st)
+			v, streams, err := h.backend.Reads(st)
 			switch {
-			case err != nil: // running it says so
+			case err != nil: // the query reports the error when it runs
 			case streams || moving.MatchString(st.Text()):
 				how = runsAgain
 			case len(v) > 0 && how == ranOnce:
@@ -253,10 +222,10 @@ func (s *Server) liveness(all []syntax.Statement) (live, []string) {
 	return how, slices.Compact(views)
 }
 
-func (s *Server) loadSheet(r *http.Request) (any, error) {
-	w, all := s.sheetOf(r)
+func (h *worksheetHandler) loadSheet(r *http.Request) (any, error) {
+	w, all := h.sheetOf(r)
 	if id := r.URL.Query().Get("loaded"); id != "" {
-		w.Loaded = s.reportOf(r.Context(), id)
+		w.Loaded = h.loads.reportOf(r.Context(), id)
 	}
 	if !w.reading || len(all) == 0 {
 		return w, nil
@@ -267,68 +236,67 @@ func (s *Server) loadSheet(r *http.Request) (any, error) {
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), sheetPatience)
 	defer cancel()
-	w.Results = s.runAll(ctx, w.Text, all, true)
+	w.Results = h.runAll(ctx, w.Text, all, true)
 	if ctx.Err() != nil && r.Context().Err() == nil {
 		w.Results, w.Running = nil, true
 	} else {
-		who, _ := asker(r.Context(), s.backend)
-		s.sheets.keep(who, "live\x00"+w.Text, w.Results) // for the event stream, which begins in a moment
+		who, _ := roleKey(r.Context(), h.backend)
+		h.sheets.keep(who, "live\x00"+w.Text, w.Results) // for the event stream, which begins in a moment
 	}
 	return w, nil
 }
 
-// runSheet runs a text that a form has sent. One that only reads runs when its page is opened.
-func (s *Server) runSheet(r *http.Request) (string, error) {
+// runSheet runs a posted text that changes something. A text that only reads runs after the redirect, when its page is opened.
+func (h *worksheetHandler) runSheet(r *http.Request) (string, error) {
 	w := &worksheet{Text: strings.ReplaceAll(r.PostForm.Get("q"), "\r\n", "\n"), As: r.PostForm.Get("as")}
 	if r.PostForm.Get("do") == "explain" {
 		w.Text = "EXPLAIN " + strings.TrimSpace(w.Text)
 	}
-	who, err := asker(r.Context(), s.backend)
+	who, err := roleKey(r.Context(), h.backend)
 	if err != nil {
 		return "", err
 	}
 	if r.PostForm.Get("do") == "rehearse" {
 		w.Text = withRehearsals(w.Text)
 	}
-	all, err := s.parseSheet(w.Text)
+	all, err := h.sql.parse(w.Text)
 	if err != nil {
-		s.noteUnparsed(r.Context(), err)
+		h.noteUnparsed(r.Context(), err)
 	}
 	if err == nil && slices.ContainsFunc(all, func(st syntax.Statement) bool { return !reads(st) }) {
-		w.ID = s.sheets.keep(who, w.Text, s.runAll(r.Context(), w.Text, all, false))
+		w.ID = h.sheets.keep(who, w.Text, h.runAll(r.Context(), w.Text, all, false))
 	} else if len(w.Text) > urlMost {
-		w.ID = s.sheets.keep(who, w.Text, nil)
+		w.ID = h.sheets.keep(who, w.Text, nil)
 	}
 	return w.Link(w.As), nil
 }
 
-// noteUnparsed has a text counted that came to no statement.
-func (s *Server) noteUnparsed(ctx context.Context, err error) {
-	if session, e := s.backend.Begin(ctx); e == nil { // else the page says so
+// noteUnparsed counts a text with a syntax error as a failed statement.
+func (h *worksheetHandler) noteUnparsed(ctx context.Context, err error) {
+	if session, e := h.sql.Begin(ctx); e == nil { // otherwise the page reports the error
 		session.Began(nil)(err)
 		session.Close()
 	}
 }
 
-// followSheet keeps results up to date while their page is looked at.
-func (s *Server) followSheet(r *http.Request, p *page, e *events) error {
-	ctx := r.Context()
-	w, all := s.sheetOf(r)
-	shown := s.shown(p, e)
+// followSheet keeps results up to date while their page is open.
+func (h *worksheetHandler) followSheet(r *http.Request, shown *shown) error {
+	ctx, e := r.Context(), shown.e
+	w, all := h.sheetOf(r)
 	switch {
-	// What changes something isn't run by looking at the page, nor what is run once a second time: the stream only says that the node is there.
-	case !w.reading || len(all) == 0 || w.Live == ranOnce && s.ranBefore(ctx, w.Text) != nil:
+	// Opening a page must not run a write, or repeat a statement that runs once. The stream then sends only heartbeats.
+	case !w.reading || len(all) == 0 || w.Live == ranOnce && h.ranBefore(ctx, w.Text) != nil:
 		return e.whenever(ctx, nil, func() error { return nil })
 	case w.Live == isTail:
-		return s.tailSheet(ctx, w, all, shown)
+		return h.tailSheet(ctx, w, all, shown)
 	}
-	if k := s.ranBefore(ctx, w.Text); k != nil {
+	if k := h.ranBefore(ctx, w.Text); k != nil {
 		w.Results = k.results
 	}
 	for {
 		began := time.Now()
 		if w.Results == nil {
-			w.Results = s.runAll(ctx, w.Text, all, true)
+			w.Results = h.runAll(ctx, w.Text, all, true)
 		}
 		if ctx.Err() != nil {
 			return ctx.Err()
@@ -336,7 +304,7 @@ func (s *Server) followSheet(r *http.Request, p *page, e *events) error {
 		if err := shown.parts(w, "results"); err != nil {
 			return err
 		}
-		rest := restAfter * time.Since(began) // a query that takes long runs seldom, so that a page that is left open costs the node a share at most
+		rest := restAfter * time.Since(began) // a slow query runs less often, which bounds the load of an open page
 		if w.Live == runsAgain || w.Failed() {
 			rest = max(rest, againAfter)
 		}
@@ -344,7 +312,7 @@ func (s *Server) followSheet(r *http.Request, p *page, e *events) error {
 			return err
 		}
 		if w.Live != runsAgain {
-			if err := s.changed(ctx, w, e); err != nil {
+			if err := h.changed(ctx, w, e); err != nil {
 				return err
 			}
 		}
@@ -352,16 +320,16 @@ func (s *Server) followSheet(r *http.Request, p *page, e *events) error {
 	}
 }
 
-// ranBefore finds the results that a page was just opened with.
-func (s *Server) ranBefore(ctx context.Context, text string) *keptSheet {
-	who, err := asker(ctx, s.backend)
-	return s.sheets.find(func(k *keptSheet) bool {
+// ranBefore returns the results that loadSheet has just stored for a text, or nil.
+func (h *worksheetHandler) ranBefore(ctx context.Context, text string) *keptSheet {
+	who, err := roleKey(ctx, h.backend)
+	return h.sheets.find(func(k *keptSheet) bool {
 		return err == nil && k.who == who && k.text == "live\x00"+text && time.Since(k.at) < 5*time.Second
 	})
 }
 
-// changed waits until a view has changed that the results were made of.
-func (s *Server) changed(ctx context.Context, w *worksheet, e *events) error {
+// changed waits for a change of one of the views that the results depend on.
+func (h *worksheetHandler) changed(ctx context.Context, w *worksheet, e *events) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var after ids.Tick
@@ -374,14 +342,14 @@ func (s *Server) changed(ctx context.Context, w *worksheet, e *events) error {
 	defer cancel()
 	for _, v := range w.views {
 		wg.Go(func() {
-			s.firstChange(ctx, v, after)
+			h.firstChange(ctx, v, after)
 			select {
 			case bell <- struct{}{}:
 			default:
 			}
 		})
 	}
-	if len(w.views) == 0 { // as EXPLAIN: nothing changes by itself
+	if len(w.views) == 0 { // for example, EXPLAIN; the results never change
 		bell = nil
 	}
 	for {

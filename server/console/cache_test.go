@@ -9,11 +9,11 @@ import (
 
 func TestCachedAnswerEndsWithTheCatalog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var cache asked[int]
 		node, reads := &fakeNode{}, 0
+		cache := newRoleCache[int](node)
 		expect := func(when string, want int) {
 			t.Helper()
-			got, err := cache.get(t.Context(), node, func(context.Context) (int, error) { reads++; return reads, nil })
+			got, err := cache.get(t.Context(), func(context.Context) (int, error) { reads++; return reads, nil })
 			if got != want || err != nil {
 				t.Errorf("%s, the answer is from read %d (%v), want %d", when, got, err, want)
 			}
@@ -23,7 +23,7 @@ func TestCachedAnswerEndsWithTheCatalog(t *testing.T) {
 		node.catalog++
 		expect("after a change of the catalog", 2)
 		expect("without another change", 2)
-		time.Sleep(askedFor)
+		time.Sleep(cacheLifetime)
 		expect("after the answer has expired", 3)
 	})
 }

@@ -10,7 +10,17 @@ import (
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/server/pgwire"
 	"github.com/millrace/millrace/sql/parser"
+	"github.com/millrace/millrace/sql/syntax"
 )
+
+// sqlBackend opens sessions, and resolves names for the parser.
+type sqlBackend interface {
+	Begin(context.Context) (Session, error)
+	Known(name string) bool
+}
+
+// sqlRunner runs statements as the logged-in role, so they are authorized and audited like those of any other client. It has no state.
+type sqlRunner struct{ sqlBackend }
 
 // rows is a statement's result for a page.
 type rows struct {
@@ -55,14 +65,56 @@ func (o rowsOutput) Progress(ids.Tick) error { return nil }
 // Notice implements pgwire.Output.
 func (o rowsOutput) Notice(string, string) error { return nil }
 
-// execute runs one statement that the console has written, as the logged-in role.
-func (s *Server) execute(ctx context.Context, text string, out pgwire.Output) error {
-	session, err := s.backend.Begin(ctx)
+// beginReadOnly returns a session that cannot write, whatever its statements are.
+func (q *sqlRunner) beginReadOnly(ctx context.Context) (Session, error) {
+	session, err := q.Begin(ctx)
+	if err != nil {
+		return session, err
+	}
+	set, err := parser.Parse("SET default_transaction_read_only = on")
+	if err == nil {
+		_, err = session.Execute(ctx, set[0], resultOutput{&result{}})
+	}
+	if err != nil {
+		session.Close()
+		return nil, err
+	}
+	return session, nil
+}
+
+// parse reads statements in the same way as the PostgreSQL server of the node.
+func (q *sqlRunner) parse(text string) ([]syntax.Statement, error) {
+	p := parser.Parser{Known: q.Known}
+	return p.Parse(text)
+}
+
+// executeAll runs statements in order, up to the first error.
+func (q *sqlRunner) executeAll(ctx context.Context, text string, out pgwire.Output) error {
+	all, err := q.parse(text)
+	if err != nil {
+		return err
+	}
+	session, err := q.Begin(ctx)
 	if err != nil {
 		return err
 	}
 	defer session.Close()
-	all, err := (&parser.Parser{Known: s.backend.Known}).Parse(text)
+	for _, st := range all {
+		if _, err := session.Execute(ctx, st, out); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// execute runs one statement that the console has written, as the logged-in role.
+func (q *sqlRunner) execute(ctx context.Context, text string, out pgwire.Output) error {
+	session, err := q.Begin(ctx)
+	if err != nil {
+		return err
+	}
+	defer session.Close()
+	all, err := q.parse(text)
 	if err != nil {
 		return err
 	}
@@ -73,10 +125,10 @@ func (s *Server) execute(ctx context.Context, text string, out pgwire.Output) er
 	return err
 }
 
-// query is execute for a statement of which at most so many rows are needed.
-func (s *Server) query(ctx context.Context, text string, most int) (*rows, error) {
+// query runs one statement, and returns at most the given number of its rows.
+func (q *sqlRunner) query(ctx context.Context, text string, most int) (*rows, error) {
 	out := &rows{most: most}
-	if err := s.execute(ctx, text, rowsOutput{out}); err != nil && !errors.Is(err, errMost) {
+	if err := q.execute(ctx, text, rowsOutput{out}); err != nil && !errors.Is(err, errMost) {
 		return nil, err
 	}
 	return out, nil
