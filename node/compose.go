@@ -179,7 +179,7 @@ func (n *Node) composeWrites() {
 	n.truncator = &truncate.Truncator{Self: n.id, Applied: &n.applied, Peers: n.peers, Logs: n.host, Views: n.runtime, StatementTimeout: n.cfg.StatementTimeout}
 	changes := changelog.New(n.runtime, n.host, n.log.With("part", "changelog"))
 	n.topics = &changelog.Topics{Self: n.id, Applied: &n.applied, Writer: changes, Stats: n.stats}
-	n.widener = widener.New(widener.Deps{Applied: &n.applied, Coord: n.coord, Logs: n.host, Log: n.log})
+	n.widener = widener.New(widener.Deps{Applied: &n.applied, Coord: n.coord, Logs: n.host.Widening(), Log: n.log})
 	n.loops = append(n.loops, n.commits.Run, n.queues.Run, changes.Run, func(ctx context.Context) error { return n.audit.Run(ctx, &n.tables) })
 }
 

@@ -120,7 +120,9 @@ func (n *Node) newCoordinator() (*coordinator.Coordinator, error) {
 		cfg.Version = catalog.PreviousVersion
 	}
 	cfg.Check = n.checkDefinitions
-	cfg.VerifyLog = func(ctx context.Context, p *internalv1.PartitionConfig) error { return n.host.VerifyLog(ctx, p) }
+	cfg.VerifyLog = func(ctx context.Context, p *internalv1.PartitionConfig) error {
+		return n.host.Repairer().VerifyLog(ctx, p)
+	}
 	cfg.LogEnds = func(ctx context.Context, node ids.NodeID, p ids.PartitionID) (uint64, error) {
 		positions, err := n.host.LogEnds(ctx, node, []ids.PartitionID{p})
 		if err != nil {

@@ -39,7 +39,7 @@ func (r logReader) Start(p ids.PartitionID, stream ids.StreamID) (start ids.Offs
 
 // ColumnFiles implements source.SealedLogs.
 func (r logReader) ColumnFiles(p ids.PartitionID, stream ids.StreamID) columnscan.Files {
-	if files := r.host.ColumnFiles(p, stream); files != nil {
+	if files := r.host.Files().ColumnFiles(p, stream); files != nil {
 		return files
 	}
 	return nil

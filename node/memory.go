@@ -139,7 +139,7 @@ func (n *Node) memoryLedger() resource.Ledger {
 	l.Record("fetches", n.servers.kafka.Stats().ResponseBytes)
 	l.Record("queues", n.queues.Memory())
 	l.Record("buffers", n.host.Buffers().Bytes())
-	l.Record("rebuilt", n.host.RebuiltBytes())
+	l.Record("rebuilt", n.host.Files().RebuiltBytes())
 	l.Record("series", n.series.Memory())
 	l.Record("decrypted", log.DecryptedBytes)
 	return l

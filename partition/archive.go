@@ -14,6 +14,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/partition/replica"
+	"github.com/millrace/millrace/partition/tiering"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/storage"
 )
@@ -23,7 +24,7 @@ import (
 //
 // Snapshots of the store keep all that until Close, whatever retention does meanwhile.
 type Archive struct {
-	h             *Host
+	backups       *Backups
 	before, after *storage.Snapshot
 	parts         map[ids.PartitionID]*archived
 	closed        atomic.Bool
@@ -44,37 +45,11 @@ type archived struct {
 	streams    []replica.StreamExtent
 }
 
-// NewArchive takes the partitions that are led here. Close it.
-//
-// Errors: Unavailable while a primary hasn't heard all in-sync replicas since it took over: what of its log is committed isn't known yet.
-func (h *Host) NewArchive() (*Archive, error) {
-	a := &Archive{h: h, parts: map[ids.PartitionID]*archived{}}
-	var err error
-	h.all(func(hd *hosted) {
-		hd.mu.Lock()
-		defer hd.mu.Unlock()
-		switch r := hd.r; {
-		case hd.r.Removed() || r.Role() != replica.RolePrimary:
-		case !r.Established():
-			err = fault.New(fault.Unavailable, "partition %d: the new primary has not reached the other replicas yet; retry", r.ID())
-		default:
-			a.parts[r.ID()] = &archived{id: r.ID(), hd: hd, term: r.Term()}
-		}
-	})
-	if err != nil {
-		return nil, err
-	}
-	h.backups.Add(1)
-	h.cuts.begin(a)
-	a.before = h.store.Snapshot()
-	return a, nil
-}
-
 // Close releases the archive's snapshots. Nothing may be read from it any more.
 func (a *Archive) Close() error {
 	if !a.closed.Swap(true) {
-		a.h.backups.Add(-1)
-		a.h.cuts.end(a)
+		a.backups.open.Add(-1)
+		a.backups.end(a)
 	}
 	err := a.before.Close()
 	if a.after != nil {
@@ -111,8 +86,8 @@ func (a *Archive) Closed(t ids.Tick) (bool, error) {
 
 // Cut ends the logs behind the last entry of a tick that is Closed, and was issued after NewArchive returned.
 func (a *Archive) Cut(t ids.Tick) error {
-	a.after = a.h.store.Snapshot()
-	a.h.cuts.cut(a)
+	a.after = a.backups.store.Snapshot()
+	a.backups.cut(a)
 	for _, id := range a.Partitions() {
 		if err := a.cut(a.parts[id], t); err != nil {
 			return fault.Wrap(fault.KindOf(err), err, "partition %d", id)
@@ -124,7 +99,7 @@ func (a *Archive) Cut(t ids.Tick) error {
 // cut finds out what the entries up to the tick that came since NewArchive have changed, by giving them to a replica that was loaded from the
 // snapshot before them, as they would come from a primary.
 func (a *Archive) cut(p *archived, t ids.Tick) error {
-	r := replica.New(p.id, a.h.cfg.Node, a.h.boot, &a.h.opt, logformat.ProducerLoader(a.before, p.id), a.h.cfg.ProducerCache)
+	r := replica.New(p.id, a.backups.node, a.backups.boot, a.backups.opt, logformat.ProducerLoader(a.before, p.id), a.backups.producerCache)
 	if err := load(r, a.before); err != nil {
 		return err
 	}
@@ -209,24 +184,6 @@ func (a *Archive) LiveBytes(id ids.PartitionID) uint64 { return a.parts[id].live
 // Streams returns what a partition has of each stream up to the tick.
 func (a *Archive) Streams(p ids.PartitionID) []replica.StreamExtent { return a.parts[p].streams }
 
-// Streams returns what a partition that is led here has of each stream, as far as it is committed.
-func (h *Host) Streams(p ids.PartitionID) []replica.StreamExtent {
-	hd := h.slot(p)
-	if hd == nil {
-		return nil
-	}
-	hd.mu.Lock()
-	defer hd.mu.Unlock()
-	if hd.r.Readable() != nil {
-		return nil
-	}
-	out := hd.r.StreamExtents()
-	for i := range out {
-		out[i].End = hd.r.Log(out[i].Stream).Committed
-	}
-	return out
-}
-
 // Has tells whether the partition's log has the entry of this number and term, and so all before it as who has it knows them.
 func (a *Archive) Has(p ids.PartitionID, lsn logformat.LSN, epoch ids.Epoch, boot uint64) bool {
 	part := a.parts[p]
@@ -244,7 +201,7 @@ type EntryWriter interface {
 // Entries writes a partition's entries from an LSN on, in order. Without files, sealed batches are rebuilt.
 func (a *Archive) Entries(ctx context.Context, id ids.PartitionID, from logformat.LSN, files bool, w EntryWriter) error {
 	p := a.parts[id]
-	x := &exporter{h: a.h, hd: p.hd}
+	x := &exporter{store: a.backups.store, rebuilt: a.backups.rebuilt, hd: p.hd}
 	if files && p.hd.logOf(0).Catalog.ShipsFiles {
 		x.sent = map[ids.StreamID]sentFile{}
 	}
@@ -286,14 +243,14 @@ func (a *Archive) entries(ctx context.Context, r *storage.Snapshot, p *archived,
 		e, file, err := a.export(ctx, x, r, &h)
 		if err == nil && file != nil {
 			err = file.Send(func(part *internalv1.ColumnFilePart) error {
-				return cmp.Or(a.h.awaitCopy(ctx, len(part.Data)), w.File(part))
+				return cmp.Or(awaitCopy(ctx, a.backups.copyLimit, len(part.Data)), w.File(part))
 			})
 		}
 		if err != nil {
 			return err
 		}
 		e.Skipped = uint64(h.LSN - from)
-		if err := a.h.awaitCopy(ctx, len(e.Payload)+logformat.HeaderLen); err != nil {
+		if err := awaitCopy(ctx, a.backups.copyLimit, len(e.Payload)+logformat.HeaderLen); err != nil {
 			return err
 		}
 		if endsRun, err := w.Entry(h.LSN, h.Term, e); err != nil {
@@ -318,15 +275,15 @@ func (a *Archive) export(ctx context.Context, x *exporter, snapshot *storage.Sna
 	if fault.KindOf(err) != fault.Corrupted {
 		return e, file, err
 	}
-	if err := a.h.awaitRepair(ctx, a.h.damaged(x.hd, err)); err != nil && !errors.Is(err, errResealed) {
+	if err := awaitRepair(ctx, x.hd.ReportDamage(err)); err != nil && !errors.Is(err, errResealed) {
 		return nil, nil, err
 	}
-	snapshot = a.h.store.Snapshot()
+	snapshot = a.backups.store.Snapshot()
 	defer snapshot.Close()
 	if e, file, err = x.entry(snapshot, head); err == nil && e.Gone {
 		err = errResealed
 	}
-	return e, file, a.h.damaged(x.hd, err)
+	return e, file, x.hd.ReportDamage(err)
 }
 
 // archiveChunk is about how large chunks of pairs are, in bytes.
@@ -512,4 +469,27 @@ func (o *overlay) pairs() []pair {
 // removes tells whether a key of the snapshot is in a range that was deleted.
 func (o *overlay) removes(key []byte) bool {
 	return slices.ContainsFunc(o.ranges, func(r [2][]byte) bool { return bytes.Compare(key, r[0]) >= 0 && bytes.Compare(key, r[1]) < 0 })
+}
+
+// Segments calls fn for each segment that a partition's log names as of the tick.
+func (a *Archive) Segments(id ids.PartitionID, fn func(tiering.SegmentFile) error) error {
+	p := a.parts[id]
+	for _, x := range p.streams {
+		var own error
+		visit, next := visitFiles(fn, &own), x.Start
+		// As for the entries, the older snapshot has what retention has removed since, and the newer one what was appended.
+		for _, snapshot := range []*storage.Snapshot{a.before, a.after} {
+			err := logformat.ScanSegments(snapshot, id, x.Stream, next, func(g *logformat.Segment) bool {
+				if g.At.LSN > p.end {
+					return false
+				}
+				next = g.End
+				return visit(g)
+			})
+			if err = cmp.Or(err, own); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }

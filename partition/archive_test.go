@@ -79,7 +79,7 @@ func TestArchive(t *testing.T) {
 	if e, err := m.host.End(0, 3); err != nil || e.End != 3 || e.Stable != 1 {
 		t.Errorf("transactions: %+v, %v", e, err)
 	}
-	if a, err := m.host.Aborted(0, 3, 0, 3); err != nil || !slices.Equal(a, []AbortedTransaction{{1, 0}}) {
+	if a, err := m.host.Reader().Aborted(0, 3, 0, 3); err != nil || !slices.Equal(a, []AbortedTransaction{{1, 0}}) {
 		t.Errorf("aborted: %v, %v", a, err)
 	}
 	// What was there is a repeat, and what came later is taken.
@@ -222,7 +222,7 @@ func takeArchive(t *testing.T, n *node) *Archive {
 	var archive *Archive
 	poll.Until(t, "an archive", func() bool {
 		var err error
-		archive, err = n.host.NewArchive()
+		archive, err = n.host.Backups().NewArchive()
 		return err == nil
 	})
 	return archive

@@ -13,18 +13,18 @@ import (
 // Configure takes each published state, in Raft order: it makes and removes replicas, promotes and demotes them, and
 // drops the logs of dropped streams. st must not change afterwards.
 func (h *Host) Configure(st *internalv1.ClusterState) {
-	h.confMu.Lock()
-	defer h.confMu.Unlock()
-	last := h.state
-	h.state = st
+	h.cluster.mu.Lock()
+	defer h.cluster.mu.Unlock()
+	last := h.cluster.state
+	h.cluster.state = st
 	newCatalog := last == nil || !slices.Equal(last.Streams, st.Streams) || last.NextObjectId != st.NextObjectId || last.Replicas != st.Replicas ||
 		last.Archive != st.Archive || !slices.Equal(last.Views, st.Views) ||
 		last.Version != st.Version || !catalog.SameErasures(last, st) || !replica.SameReservations(last, st)
 	if newCatalog {
-		h.cat = h.cat.Next(last, st)
-		h.counts.forget(h.cat)
+		h.cluster.cat = h.cluster.cat.Next(last, st)
+		h.counts.forget(h.cluster.cat)
 	}
-	h.resize(len(st.Partitions))
+	h.replicas.resize(len(st.Partitions))
 	var out outcome
 	for _, cfg := range st.Partitions {
 		if newCatalog || last == nil || int(cfg.Id) >= len(last.Partitions) || last.Partitions[cfg.Id] != cfg {
@@ -32,10 +32,10 @@ func (h *Host) Configure(st *internalv1.ClusterState) {
 		}
 	}
 	if newCatalog {
-		h.noteKnown(h.cat.NextID)
+		h.cluster.noteKnown(h.cluster.cat.NextID)
 	}
 	h.primaries = h.primaries[:0]
-	h.all(func(hd *hosted) {
+	h.replicas.all(func(hd *hosted) {
 		hd.mu.Lock()
 		if hd.r.Role() == replica.RolePrimary {
 			h.primaries = append(h.primaries, hd)
@@ -44,7 +44,7 @@ func (h *Host) Configure(st *internalv1.ClusterState) {
 	})
 	h.shareCache()
 	h.compactor.ClusterChanged()
-	h.links.reconcile(h.wantedPeers(st))
+	h.outbound.reconcile(h.wantedPeers(st))
 	// Ticks that came before the state that they were issued in. Only now is it known which partitions they are for.
 	n := 0
 	for n < len(h.early) && h.early[n].index <= st.Index {
@@ -55,24 +55,9 @@ func (h *Host) Configure(st *internalv1.ClusterState) {
 	h.finish(&out)
 }
 
-// resize makes room for n partitions. The slots are replaced as a whole, since readers take no lock.
-func (h *Host) resize(n int) {
-	if old := *h.slots.Load(); len(old) < n {
-		slots := make([]*hosted, n)
-		copy(slots, old)
-		h.slots.Store(&slots)
-	}
-}
-
-func (h *Host) setSlot(p ids.PartitionID, hd *hosted) {
-	slots := slices.Clone(*h.slots.Load())
-	slots[p] = hd
-	h.slots.Store(&slots)
-}
-
 func (h *Host) configure(cfg *internalv1.PartitionConfig, out *outcome) {
 	p := ids.PartitionID(cfg.Id)
-	hd := h.slot(p)
+	hd := h.replicas.slot(p)
 	if !slices.Contains(cfg.Replicas, string(h.cfg.Node)) {
 		if hd != nil {
 			h.remove(hd, cfg, out)
@@ -82,11 +67,11 @@ func (h *Host) configure(cfg *internalv1.PartitionConfig, out *outcome) {
 	if hd == nil {
 		hd = h.newHosted(p)
 		hd.r.Init() // what a copy that was removed has left may still be there
-		h.setSlot(p, hd)
+		h.replicas.setSlot(p, hd)
 	}
-	h.event(hd, out, func(r *replica.Replica) {
-		if r.Apply(h.now(), h.cat, cfg) {
-			h.links.connect(r)
+	hd.event(out, func(r *replica.Replica) {
+		if r.Apply(h.clock.uptime(), h.cluster.cat, cfg) {
+			h.outbound.connect(r)
 		}
 	})
 }
@@ -101,9 +86,9 @@ func (h *Host) newHosted(p ids.PartitionID) *hosted {
 // from a Raft log that still catches up, removes nothing.
 func (h *Host) remove(hd *hosted, cfg *internalv1.PartitionConfig, out *outcome) {
 	removed := false
-	h.event(hd, out, func(r *replica.Replica) { removed = r.Remove(cfg) })
+	hd.event(out, func(r *replica.Replica) { removed = r.Remove(cfg) })
 	if removed {
-		h.setSlot(hd.r.ID(), nil)
+		h.replicas.setSlot(hd.r.ID(), nil)
 		h.log.Info("removed a replica that is no longer assigned to this node", "partition", hd.r.ID(), "epoch", cfg.Epoch)
 	}
 }
@@ -126,6 +111,6 @@ func (h *Host) wantedPeers(st *internalv1.ClusterState) map[ids.NodeID]bool {
 
 // shareCache divides the memory for recent batches among the logs.
 func (h *Host) shareCache() {
-	logs := int64(max(1, len(h.primaries)) * max(1, len(h.cat.Streams)))
+	logs := int64(max(1, len(h.primaries)) * max(1, len(h.cluster.cat.Streams)))
 	h.opt.RecentBytes.Store(h.cfg.CacheBytes / logs)
 }

@@ -134,7 +134,7 @@ func TestCompactedTopic(t *testing.T) {
 	if got := c.primary(0).keyedRecords(t, 2); !strings.HasPrefix(got, whole) {
 		t.Errorf("a topic that isn't compacted: %s", got)
 	}
-	if off, _, _, found, err := c.primary(0).host.OffsetAtTimestamp(0, 1, 101); err != nil || !found || off != 2 {
+	if off, _, _, found, err := c.primary(0).host.Reader().OffsetAtTimestamp(0, 1, 101); err != nil || !found || off != 2 {
 		t.Errorf("offset %d at timestamp 101, %v, %v", off, found, err)
 	}
 }

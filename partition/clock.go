@@ -68,3 +68,21 @@ func (c *clusterClock) reached(wall int64) int64 {
 	}
 	return min(wall, tick)
 }
+
+// hostClock combines the machine's clock with the cluster's. It needs no lock.
+type hostClock struct {
+	clusterClock
+	wall func() time.Time // Config.Now
+}
+
+// uptime returns the monotonic time since the host was created.
+func (c *hostClock) uptime() time.Duration { return time.Since(c.began) }
+
+// wallMicros returns the machine's time in microseconds since the Unix epoch.
+func (c *hostClock) wallMicros() int64 { return c.wall().UnixMicro() }
+
+// arrival returns the timestamp of a batch that arrives now.
+func (c *hostClock) arrival() int64 { return c.stamp(c.wallMicros()) }
+
+// passedMicros returns a time that both clocks have reached. Retention measures ages from it.
+func (c *hostClock) passedMicros() int64 { return c.passed(c.wallMicros()) }

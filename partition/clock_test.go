@@ -66,10 +66,10 @@ func TestClockSteps(t *testing.T) {
 		for range 5 {
 			add()
 		}
-		if err := h.retainOne(h.slot(0)); err != nil {
+		if err := h.retainer.retainOne(h.replicas.slot(0)); err != nil {
 			t.Fatal(err)
 		}
-		h.sweepProducers(t.Context())
+		h.retainer.sweepProducers(t.Context())
 		if end, err := h.End(0, 1); err != nil || end.Start != 0 || uint64(end.End) != seq {
 			t.Fatalf("with a clock that is %v off the log is %+v, %v; want 0 to %d", s, end, err, seq)
 		}

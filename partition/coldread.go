@@ -5,6 +5,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/partition/replica"
+	"github.com/millrace/millrace/partition/tiering"
 )
 
 // maxReadAhead is how many blocks a sequential reader has in flight. That allows 300 MB/s at a latency of 50 ms.
@@ -12,12 +13,12 @@ const maxReadAhead = 16
 
 // cold delivers the batches of the segment that holds s.next, which is below the local start.
 func (s *scan) cold(x replica.Extent) error {
-	g, err := s.h.tier.SegmentAt(s.Partition, s.Stream, s.Next)
+	g, err := s.reader.tier.SegmentAt(s.Partition, s.Stream, s.Next)
 	if err != nil {
 		return err
 	}
 	if g == nil || g.Name == "" {
-		return s.h.notArchived(s.Partition, s.Stream, s.Next, x, g)
+		return s.reader.notArchived(s.Partition, s.Stream, s.Next, x, g)
 	}
 	s.kept = false
 	defer func() { s.archivedFile = nil }()
@@ -26,12 +27,12 @@ func (s *scan) cold(x replica.Extent) error {
 			s.finished, s.reached = true, max(s.reached, s.To)
 			break
 		}
-		b, window, err := s.h.tier.Block(s.Context, g, i, s.Wake)
+		b, window, err := s.reader.tier.Block(s.Context, g, i, s.Wake)
 		if err != nil {
-			if now, _ := s.h.tier.SegmentAt(s.Partition, s.Stream, s.Next); now != nil && now.Name != g.Name {
+			if now, _ := s.reader.tier.SegmentAt(s.Partition, s.Stream, s.Next); now != nil && now.Name != g.Name {
 				return nil // an erasure has replaced the segment
 			}
-			return s.h.unlessExpired(s.Partition, s.Stream, s.Next, err)
+			return s.reader.unlessExpired(s.Partition, s.Stream, s.Next, err)
 		}
 		s.rebuilt, s.archivedFile = b.Rebuilt, b.File
 		for j := b.Search(func(h *logformat.Header) bool { return h.End() > s.Next }); j < b.Len() && !s.finished; j++ {
@@ -41,7 +42,7 @@ func (s *scan) cold(x replica.Extent) error {
 			}
 		}
 		if s.Next >= g.Last[i].End() {
-			s.h.tier.Consumed(g, i)
+			s.reader.tier.Consumed(g, i)
 			s.readAhead(g, i+1, x.Local, min(2*window+1, maxReadAhead))
 		}
 	}
@@ -57,13 +58,13 @@ func (s *scan) readAhead(g *logformat.Segment, i int, local ids.Offset, window i
 			return
 		}
 		if i == len(g.Blocks) {
-			next, _ := s.h.tier.SegmentAt(s.Partition, s.Stream, g.End) // the read itself reports an error
+			next, _ := s.reader.tier.SegmentAt(s.Partition, s.Stream, g.End) // the read itself reports an error
 			if next == nil || next.Name == "" {
 				return
 			}
 			g, i = next, next.BlockOf(g.End)
 		}
-		if !s.h.tier.Prefetch(g, i, window) {
+		if !s.reader.tier.Prefetch(g, i, window) {
 			return
 		}
 		i++
@@ -71,8 +72,8 @@ func (s *scan) readAhead(g *logformat.Segment, i int, local ids.Offset, window i
 }
 
 // unlessExpired returns err, or nil if retention has removed the offset since the read began. The caller then looks at the log again.
-func (h *Host) unlessExpired(p ids.PartitionID, stream ids.StreamID, o ids.Offset, err error) error {
-	now, xerr := h.extent(p, stream)
+func (rd *Reader) unlessExpired(p ids.PartitionID, stream ids.StreamID, o ids.Offset, err error) error {
+	now, xerr := rd.replicas.extent(p, stream)
 	switch {
 	case xerr != nil:
 		return xerr
@@ -83,87 +84,82 @@ func (h *Host) unlessExpired(p ids.PartitionID, stream ids.StreamID, o ids.Offse
 }
 
 // notArchived reports an offset below the local start that no segment holds, which only a forced recovery can leave. g is its entry, if any.
-func (h *Host) notArchived(p ids.PartitionID, stream ids.StreamID, o ids.Offset, x replica.Extent, g *logformat.Segment) error {
+func (rd *Reader) notArchived(p ids.PartitionID, stream ids.StreamID, o ids.Offset, x replica.Extent, g *logformat.Segment) error {
 	first, end, lost := o, x.Local, error(fault.New(fault.Corrupted, "no segment holds them"))
 	if g != nil {
 		first, end = g.Base, g.End
 	}
-	if err := h.unlessExpired(p, stream, o, lost); err != lost {
+	if err := rd.unlessExpired(p, stream, o, lost); err != lost {
 		return err
 	}
-	return h.tier.ReportLost(p, stream, first, end, lost)
+	return rd.tier.ReportLost(p, stream, first, end, lost)
 }
 
 // search returns the first batch in [start, end), which are committed, for which keep is true. keep is false for all batches before it and true for all
 // after it. If the batch is archived, search fetches its block.
-func (h *Host) search(p ids.PartitionID, stream ids.StreamID, start, end ids.Offset, keep func(*logformat.Header) bool) (logformat.Position, error) {
+func (rd *Reader) search(p ids.PartitionID, stream ids.StreamID, start, end ids.Offset, keep func(*logformat.Header) bool) (logformat.Position, error) {
 	for {
-		x, err := h.extent(p, stream)
+		x, err := rd.replicas.extent(p, stream)
 		if err != nil {
 			return logformat.Position{}, err
 		}
 		if start = max(start, x.Start); start < min(x.Local, end) {
-			if at, found, err := h.searchCold(p, stream, start, x, keep); err != nil || found {
+			if at, found, err := rd.searchCold(p, stream, start, x, keep); err != nil || found {
 				if at.Base >= end {
 					at = logformat.Position{Base: end}
 				}
 				return at, err
 			}
 		}
-		at, err := logformat.Search(h.store, p, stream, min(max(start, x.Local), end), end, keep)
+		at, err := logformat.Search(rd.store, p, stream, min(max(start, x.Local), end), end, keep)
 		if err != nil {
 			return at, err
 		}
 		// An eviction would have hidden batches that are still in the log.
-		if now, err := h.extent(p, stream); err != nil || now.Local == x.Local && now.Start == x.Start {
+		if now, err := rd.replicas.extent(p, stream); err != nil || now.Local == x.Local && now.Start == x.Start {
 			return at, err
 		}
 	}
 }
 
 // searchCold is search for the batches from start up to the local start.
-func (h *Host) searchCold(p ids.PartitionID, stream ids.StreamID, start ids.Offset, x replica.Extent, keep func(*logformat.Header) bool) (at logformat.Position, found bool, err error) {
+func (rd *Reader) searchCold(p ids.PartitionID, stream ids.StreamID, start ids.Offset, x replica.Extent, keep func(*logformat.Header) bool) (at logformat.Position, found bool, err error) {
 	wanted := func(b *logformat.Header) bool { return b.End() > start && keep(b) }
-	g, i, err := h.tier.SearchBlocks(p, stream, start, x.Local, wanted)
+	g, i, err := rd.tier.SearchBlocks(p, stream, start, x.Local, wanted)
 	if err != nil || g == nil {
 		return at, false, err
 	}
 	if g.Name == "" {
-		return at, false, h.notArchived(p, stream, max(start, g.Base), x, g)
+		return at, false, rd.notArchived(p, stream, max(start, g.Base), x, g)
 	}
-	b, err := h.tier.Headers(h.stopCtx, g, i)
+	b, err := rd.tier.Headers(rd.stopCtx, g, i)
 	if err != nil {
-		return at, false, h.unlessExpired(p, stream, g.End-1, err)
+		return at, false, rd.unlessExpired(p, stream, g.End-1, err)
 	}
 	head, _ := b.Batch(b.Search(wanted))
 	return logformat.Position{Base: head.Base, Bytes: head.StreamBytes, LSN: head.LSN}, true, nil
 }
 
-// endedFrom calls fn for the transactions whose markers are at an offset or later, by marker, until it returns false. It does not contact the archive.
-//
-// After each evicted segment, fn also gets a committed transaction without records, which has the last stable offset at that point. Callers stop on
-// that offset, and would otherwise visit all segments of a log that has no transactions.
-func (h *Host) endedFrom(p ids.PartitionID, s ids.StreamID, from ids.Offset, fn func(marker ids.Offset, t *logformat.EndedTransaction) bool) error {
-	for more := true; more; {
-		local, err := h.endedLocal(p, s, from, fn)
-		if err != nil || local <= from {
+// Segments calls fn for each segment that this node's replica of a partition names. Errors as Read, and those of fn.
+func (rd *Reader) Segments(p ids.PartitionID, fn func(tiering.SegmentFile) error) error {
+	for _, x := range rd.replicas.streams(p) {
+		var own error
+		if err := rd.tier.SegmentsFrom(p, x.Stream, x.Start, visitFiles(fn, &own)); err != nil {
 			return err
 		}
-		err = h.tier.SegmentsFrom(p, s, from, func(g *logformat.Segment) bool {
-			for _, t := range g.Transactions {
-				if marker := ids.Offset(t.Marker); more && marker >= from && marker < local {
-					more = fn(marker, &logformat.EndedTransaction{Producer: t.Producer, First: ids.Offset(t.First), Stable: ids.Offset(t.Stable), Commits: t.Commits})
-				}
-			}
-			if more && g.End <= local {
-				more = fn(g.End, &logformat.EndedTransaction{First: g.End, Stable: ids.Offset(g.Stable), Commits: true})
-			}
-			return more && g.End < local
-		})
-		if err != nil {
-			return err
+		if own != nil {
+			return own
 		}
-		from = local
 	}
 	return nil
+}
+
+// visitFiles adapts fn to SegmentsFrom, and stores its error in err.
+func visitFiles(fn func(tiering.SegmentFile) error, err *error) func(*logformat.Segment) bool {
+	return func(g *logformat.Segment) bool {
+		if g.Name != "" {
+			*err = fn(tiering.SegmentFile{Name: g.Name, Size: int64(g.Size), SHA256: g.Sha256})
+		}
+		return *err == nil
+	}
 }

@@ -69,13 +69,13 @@ func (r *damageRun) run() {
 	}
 	r.restart(r.order[r.rng.IntN(3)])
 	r.isolate("n3", true)
-	if losses, _ := r.nodes["n2"].host.Salvage(r.t.Context(), false); len(losses) > 0 {
+	if losses, _ := r.nodes["n2"].host.Repairer().Salvage(r.t.Context(), false); len(losses) > 0 {
 		r.t.Fatalf("check [evidence]: %v were given up while a replica was unreachable", lostOffsets(losses))
 	}
 	r.isolate("n3", false)
 	r.reassign(0, func(cfg *internalv1.PartitionConfig) { cfg.Replicas = append(cfg.Replicas, "n4") })
 	if r.rng.IntN(2) == 0 {
-		r.check("verified", func() error { return r.nodes["n4"].host.VerifyLog(r.t.Context(), r.config(0)) })
+		r.check("verified", func() error { return r.nodes["n4"].host.Repairer().VerifyLog(r.t.Context(), r.config(0)) })
 		r.reassign(0, func(cfg *internalv1.PartitionConfig) { cfg.Replicas, cfg.InSync = []string{"n1", "n4"}, []string{"n1"} })
 	}
 	r.salvage(true, lost)
@@ -140,7 +140,7 @@ func (r *damageRun) salvage(dryRun bool, want []ids.Offset) {
 	listed := map[ids.Offset]bool{}
 	for _, i := range r.rng.Perm(len(r.order)) {
 		r.check("salvaged", func() error {
-			losses, err := r.nodes[r.order[i]].host.Salvage(r.t.Context(), dryRun)
+			losses, err := r.nodes[r.order[i]].host.Repairer().Salvage(r.t.Context(), dryRun)
 			for _, o := range lostOffsets(losses) {
 				listed[o] = true
 			}
@@ -171,15 +171,15 @@ var repairFaults = []mistakes.Mistake{
 	{Name: "a dry run writes", Caught: []string{"exact"}, Edits: mistakes.In(
 		"repair.go", "r.mode == giveUp {", `r.mode == giveUp || mistake("a dry run writes") {`)},
 	{Name: "only the primary is asked", Caught: []string{"evidence", "exact"}, Edits: mistakes.In(
-		"goodcopies.go", "if id != string(h.cfg.Node) &&", `if id != string(h.cfg.Node) && (id == r.Config().Primary || !mistake("only the primary is asked")) &&`)},
+		"clusterview.go", "if id != string(c.node) &&", `if id != string(c.node) && (id == r.Config().Primary || !mistake("only the primary is asked")) &&`)},
 	{Name: "a missing batch is copied as removed", Caught: []string{"contents"}, Edits: mistakes.In(
 		"export.go", "err == nil && x.hd.stores(head)", `err == nil && x.hd.stores(head) && !mistake("a missing batch is copied as removed")`)},
 	{Name: "a scrub trusts stubs", Caught: []string{"exact", "contents"}, Edits: mistakes.In(
 		"verify.go", "head.Base >= *fileEnd:", `head.Base >= *fileEnd && !mistake("a scrub trusts stubs"):`)},
 	{Name: "replicas leave before the primary is verified", Caught: []string{"exact"}, Edits: mistakes.In(
-		"release.go", "if req.To == string(h.cfg.Node) {", `if mistake("replicas leave before the primary is verified") {
+		"verifylog.go", "if req.To == string(rp.node) {", `if mistake("replicas leave before the primary is verified") {
 			return nil
-		} else if req.To == string(h.cfg.Node) {`)},
+		} else if req.To == string(rp.node) {`)},
 }
 
 func TestMistakesMatchTheCode(t *testing.T) { mistakes.Verify(t, repairFaults) }

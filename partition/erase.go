@@ -4,10 +4,13 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"encoding/binary"
 	"io"
 	"maps"
 	"math"
 	"slices"
+	"sync/atomic"
+	"time"
 
 	"github.com/millrace/millrace/dataflow/columnscan"
 	"github.com/millrace/millrace/internal/fault"
@@ -16,32 +19,74 @@ import (
 	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/partition/replica"
+	"github.com/millrace/millrace/partition/tiering"
 	"github.com/millrace/millrace/storage"
 )
 
 // erasedPerWrite bounds the bytes of the batches that one write of an erasure replaces, because appends queue behind it.
 const erasedPerWrite = 1 << 20
 
+// Eraser removes erased records from this node's replicas. It has no lock, because calls of Erase do not overlap.
+type Eraser struct {
+	replicas      *replicaTable
+	store         *storage.Store
+	tier          *tiering.Tier
+	reader        *Reader
+	files         *Files
+	links         *Links
+	commitTimeout time.Duration
+
+	// erasable is a Raft index. All views have passed the erasures up to it, and this node has yet to be rewritten for the later ones. A repair
+	// must therefore omit the records of the former, and keep those of the latter for the views. It is stored under metaKeyErasable.
+	erasable atomic.Uint64
+}
+
+const metaKeyErasable = "partition erasable"
+
+func (e *Eraser) loadErasable() error {
+	value, err := e.store.Load(nil, storage.MetaKey(metaKeyErasable))
+	if fault.KindOf(err) == fault.NotFound {
+		return nil
+	}
+	index, _ := binary.Uvarint(value)
+	e.erasable.Store(index)
+	return err
+}
+
+func (e *Eraser) raiseErasable(index uint64) error {
+	if index <= e.erasable.Load() {
+		return nil
+	}
+	b := e.store.NewBatch()
+	defer b.Close()
+	b.Set(storage.MetaKey(metaKeyErasable), binary.AppendUvarint(nil, index))
+	err := e.store.Commit(b, true)
+	if err == nil {
+		e.erasable.Store(index)
+	}
+	return err
+}
+
 // Erase removes the records that were erased up to a Raft index from the logs, column files, summaries and segments of this node's replicas, or
 // only of its primaries. The store may keep them until it is purged. Call it for the primaries of all nodes first: only they know whether views
 // still need the records. Calls must not overlap.
 //
 // It continues with the other logs after an error, and may be repeated. Errors: replica.ReasonInUse; Unavailable; those of the archive.
-func (h *Host) Erase(ctx context.Context, index uint64, primariesOnly bool) (first error) {
+func (e *Eraser) Erase(ctx context.Context, index uint64, primariesOnly bool) (first error) {
 	if !primariesOnly {
-		if err := h.raiseErasable(index); err != nil {
+		if err := e.raiseErasable(index); err != nil {
 			return err
 		}
 	}
 	var passes []*erasePass
-	h.all(func(hd *hosted) {
+	e.replicas.all(func(hd *hosted) {
 		hd.View(func(r *replica.Replica) {
 			if r.Removed() || primariesOnly && r.Role() != replica.RolePrimary {
 				return
 			}
 			for s := range r.Catalog().Streams {
 				if r.Rewriter().NeedsErasing(s, index) {
-					passes = append(passes, &erasePass{h: h, hd: hd, index: index, log: replica.LogState{Stream: s}})
+					passes = append(passes, &erasePass{eraser: e, hd: hd, index: index, log: replica.LogState{Stream: s}})
 				}
 			}
 		})
@@ -51,18 +96,18 @@ func (h *Host) Erase(ctx context.Context, index uint64, primariesOnly bool) (fir
 	}
 	if first == nil && !primariesOnly {
 		// The masks end after this call, so damage to a write-ahead log must no longer be able to undo the rewrite.
-		first = h.store.Flush()
+		first = e.store.Flush()
 	}
 	return first
 }
 
 // erasePass rewrites one replica of one log. It has no stored progress, and each of its steps is idempotent.
 type erasePass struct {
-	h     *Host
-	hd    *hosted
-	index uint64
-	log   replica.LogState // its Version follows the pass's own writes
-	masks logformat.Masks
+	eraser *Eraser
+	hd     *hosted
+	index  uint64
+	log    replica.LogState // its Version follows the pass's own writes
+	masks  logformat.Masks
 
 	// Column files and summaries have a transaction's rows at its commit marker, so the touched offsets include those markers.
 	touchedBy []offsets.Set // for each mask
@@ -91,7 +136,7 @@ func (p *erasePass) begin(ctx context.Context) (err error) {
 	if p.log, err = p.hd.Log(p.log.Stream); err != nil {
 		return err
 	}
-	wait, cancel := context.WithTimeout(ctx, p.h.cfg.CommitTimeout)
+	wait, cancel := context.WithTimeout(ctx, p.eraser.commitTimeout)
 	defer cancel()
 	for received := p.log.Next; p.log.Committed < received || p.log.SegmentPending || p.log.Version.Sealing; {
 		if retry.Pause(wait, retry.Soon) != nil {
@@ -102,7 +147,7 @@ func (p *erasePass) begin(ctx context.Context) (err error) {
 		}
 	}
 	p.masks = p.log.Catalog.Masks(p.log.Partition, p.log.Stream).UpTo(p.index)
-	p.h.awaitWrites(ctx, p.hd)
+	p.hd.awaitWrites(ctx)
 	return nil
 }
 
@@ -113,7 +158,7 @@ func (p *erasePass) findTouched(context.Context) error {
 		for _, r := range m.Offsets {
 			touched.Add(r.From, r.To)
 		}
-		err := p.h.endedFrom(l.Partition, l.Stream, max(m.Offsets[0].From, l.Start), func(marker ids.Offset, t *logformat.EndedTransaction) bool {
+		err := p.eraser.reader.endedFrom(l.Partition, l.Stream, max(m.Offsets[0].From, l.Start), func(marker ids.Offset, t *logformat.EndedTransaction) bool {
 			if t.Commits && m.Offsets.Intersects(t.First, marker) {
 				touched.Add(marker, marker+1)
 			}
@@ -129,7 +174,7 @@ func (p *erasePass) findTouched(context.Context) error {
 		p.touchedBy = append(p.touchedBy, set)
 	}
 	p.touched = p.stale.Set()
-	if low, _ := p.h.lowWater(l.Partition, l.Stream); l.Primary && low < min(p.touched.End(), l.Committed) {
+	if low, _ := p.eraser.links.lowWater(l.Partition, l.Stream); l.Primary && low < min(p.touched.End(), l.Committed) {
 		return fault.New(fault.Unavailable, "a view over %q has yet to pass the erased records; resume it if it is paused", l.Catalog.Streams[l.Stream].GetStream().GetName()).
 			WithReason(replica.ReasonInUse)
 	}
@@ -144,7 +189,7 @@ func (p *erasePass) readers() []ids.StreamID {
 
 // discardFiles deletes the touched column files, and restores their batches. The sealer builds the files again later.
 func (p *erasePass) discardFiles(ctx context.Context) (err error) {
-	files := &ColumnFiles{h: p.h, hd: p.hd, log: p.log.Stream, version: p.log.Version}
+	files := &ColumnFiles{owner: p.eraser.files, hd: p.hd, log: p.log.Stream, version: p.log.Version}
 	for _, files.stream = range p.readers() {
 		for after := ids.Offset(0); len(p.touched.From(after)) > 0; {
 			var r columnscan.Range
@@ -157,11 +202,11 @@ func (p *erasePass) discardFiles(ctx context.Context) (err error) {
 			case after == 0:
 				after = p.touched.End()
 			case !p.touched.Intersects(r.From, after):
-			case p.h.store.Tight():
+			case p.eraser.store.Tight():
 				err = fault.New(fault.Exhausted, "the disk has no space to unseal the batches that have erased records")
 			default:
 				err = files.Discard(ctx, after)
-				p.h.noteUnsealed(p.log.Partition, files.stream, r.From, after)
+				p.eraser.links.noteUnsealed(p.log.Partition, files.stream, r.From, after)
 			}
 			if err != nil {
 				return err
@@ -189,7 +234,7 @@ func (p *erasePass) rewriteBatches(ctx context.Context) error {
 // nextBatches returns the new values of some batches from an offset on, and where to continue.
 func (p *erasePass) nextBatches(from ids.Offset) (batches []replica.StoredBatch, next ids.Offset, err error) {
 	at := logformat.Locator{Partition: p.log.Partition, Stream: p.log.Stream, Next: from}
-	it, err := p.h.store.Iter(storage.LogKey(at.Partition, at.Stream, 0), storage.LogKey(at.Partition, at.Stream, p.log.Committed))
+	it, err := p.eraser.store.Iter(storage.LogKey(at.Partition, at.Stream, 0), storage.LogKey(at.Partition, at.Stream, p.log.Committed))
 	if err != nil {
 		return nil, 0, err
 	}
@@ -235,7 +280,7 @@ func (p *erasePass) write(ctx context.Context, derived []logformat.Mutation, bat
 			p.log.Version, err = r.Log(p.log.Stream).Version, nil
 		}
 	})
-	p.h.awaitWrites(ctx, p.hd)
+	p.hd.awaitWrites(ctx)
 	p.log.Version.Sealing = false // if the write is still pending, the next one is refused
 	return cmp.Or(err, ctx.Err())
 }
@@ -261,7 +306,7 @@ func (p *erasePass) deleteSummaries(ctx context.Context) error {
 	var deletions []logformat.Mutation
 	stale := p.staleSummaries()
 	for _, stream := range p.readers() {
-		it, err := p.h.store.Iter(logformat.SummaryKey(p.log.Partition, stream, 0, 0), logformat.SummaryKey(p.log.Partition, stream+1, 0, 0))
+		it, err := p.eraser.store.Iter(logformat.SummaryKey(p.log.Partition, stream, 0, 0), logformat.SummaryKey(p.log.Partition, stream+1, 0, 0))
 		if err != nil {
 			return err
 		}

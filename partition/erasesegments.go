@@ -11,7 +11,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/partition/replica"
-	"github.com/millrace/millrace/proto/internalv1"
+	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/storage"
 )
 
@@ -35,7 +35,7 @@ func (p *erasePass) rewriteSegments(ctx context.Context) error {
 			if p.log.Catalog.Archive.GetReadOnly() {
 				return fault.New(fault.Conflict, "the archive is read-only")
 			}
-			if d, err = p.h.tier.Erase(ctx, p.log.Catalog.Cluster, g, p.masks, last, p.touched); err != nil {
+			if d, err = p.eraser.tier.Erase(ctx, p.log.Catalog.Cluster, g, p.masks, last, p.touched); err != nil {
 				return err
 			}
 		}
@@ -53,7 +53,7 @@ func (p *erasePass) rewriteSegments(ctx context.Context) error {
 func (p *erasePass) eachSegment(visit func(*logformat.Segment) error) error {
 	for next := ids.Offset(0); ; {
 		var g *logformat.Segment
-		err := p.h.tier.SegmentsFrom(p.log.Partition, p.log.Stream, next, func(found *logformat.Segment) bool { g = found; return false })
+		err := p.eraser.tier.SegmentsFrom(p.log.Partition, p.log.Stream, next, func(found *logformat.Segment) bool { g = found; return false })
 		if err != nil || g == nil {
 			return err
 		}
@@ -76,7 +76,7 @@ func (p *erasePass) lastMaskOf(g *logformat.Segment) logformat.Mask {
 }
 
 func (p *erasePass) replaceEntry(ctx context.Context, g *logformat.Segment, d *internalv1.Segment) error {
-	stored, err := p.h.store.Load(nil, storage.LogKey(p.log.Partition, logformat.SegmentLogOf(p.log.Stream), g.Base))
+	stored, err := p.eraser.store.Load(nil, storage.LogKey(p.log.Partition, logformat.SegmentLogOf(p.log.Stream), g.Base))
 	if err != nil {
 		return err
 	}

@@ -2,13 +2,10 @@ package partition
 
 import (
 	"bytes"
-	"context"
 
-	"github.com/millrace/millrace/internal/damage"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/partition/logformat"
-	"github.com/millrace/millrace/partition/replica"
 	"github.com/millrace/millrace/partition/sealing"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/storage"
@@ -19,8 +16,9 @@ import (
 
 // exporter reads the entries of one partition for one receiver.
 type exporter struct {
-	h  *Host
-	hd *hosted
+	store   *storage.Store
+	rebuilt *rebuiltCache
+	hd      *hosted
 	// sent has each stream's last file. If it is nil, the receiver gets sealed batches rebuilt.
 	sent map[ids.StreamID]sentFile
 }
@@ -42,7 +40,7 @@ func (x *exporter) entry(snapshot *storage.Snapshot, head *logformat.Header) (e 
 	if payload != nil && head.Form == logformat.Sealed {
 		var asStub bool
 		if asStub, file, err = x.fileOf(snapshot, head); !asStub && err == nil {
-			payload, err = x.h.unseal(snapshot, head, payload)
+			payload, err = x.rebuilt.unseal(snapshot, head, payload)
 		}
 	}
 	if err != nil {
@@ -90,7 +88,7 @@ type copyChunk struct {
 // chunk reads the entries from one LSN through another, up to about budget bytes. It stops before a damaged batch, and fails only if that is
 // the first. Only its first entry may need a new file, because the receiver completes one file of a stream before it accepts the next.
 func (x *exporter) chunk(from, through logformat.LSN, budget int) (c copyChunk, err error) {
-	p, snapshot := x.hd.ID(), x.h.store.Snapshot()
+	p, snapshot := x.hd.ID(), x.store.Snapshot()
 	defer snapshot.Close()
 	it, err := snapshot.Iter(logformat.IndexKey(p, from), logformat.IndexKey(p, through+1))
 	if err != nil {
@@ -123,65 +121,4 @@ func (x *exporter) chunk(from, through logformat.LSN, budget int) (c copyChunk, 
 		size += len(e.Payload) + logformat.HeaderLen
 	}
 	return c, it.Error()
-}
-
-// receiveFile gives a learner a column file. It first discards an early file that is in the way.
-func (h *Host) receiveFile(ctx context.Context, in *inbound, m *internalv1.ReplicateRequest) error {
-	f, err := in.files.Add(m.File)
-	hd := h.slot(ids.PartitionID(m.FilePartition))
-	if f == nil || hd == nil {
-		return err
-	}
-	var other replica.EarlyFile
-	receive := func(r *replica.Replica) { other = r.ReceiveFile(m.FileTerm, f) }
-	if h.receiveOn(in, m.FilePartition, m.FileTerm, receive); other.End == 0 {
-		return nil
-	}
-	if err := h.discardEarlyFile(ctx, hd, other); err != nil {
-		return err
-	}
-	h.receiveOn(in, m.FilePartition, m.FileTerm, receive)
-	return nil
-}
-
-// discardAbandonedFiles discards the early files that a replica can no longer complete.
-func (h *Host) discardAbandonedFiles(ctx context.Context, hd *hosted) error {
-	var files []replica.EarlyFile
-	hd.View(func(r *replica.Replica) {
-		if r.Role() != replica.RoleNone && r.Role() != replica.RoleFailed {
-			files = r.Files().AbandonedFiles()
-		}
-	})
-	for _, f := range files {
-		if err := h.discardEarlyFile(ctx, hd, f); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// discardEarlyFile restores the batches that need an abandoned file, and deletes it.
-func (h *Host) discardEarlyFile(ctx context.Context, hd *hosted, f replica.EarlyFile) error {
-	select { // one attempt at a time changes a replica, so the file cannot be replaced meanwhile
-	case hd.findings.turn <- struct{}{}:
-		defer func() { <-hd.findings.turn }()
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-	abandoned := false
-	hd.View(func(r *replica.Replica) { abandoned = r.Files().IsAbandoned(f) })
-	if !abandoned {
-		return nil
-	}
-	if h.awaitWrites(ctx, hd); hd.logOf(f.Stream).Exists {
-		r := &repair{h: h, finding: &finding{hd: hd, Location: damage.Location{Kind: damage.ColumnFile, Partition: hd.ID(), Object: f.Stream}}}
-		if err := r.dropFile(ctx, f.End); err != nil {
-			return err
-		}
-		if r.remaining > 0 {
-			return fault.New(fault.Unavailable, "%d batches of a damaged column file have no good copy", r.remaining) // their readers report them
-		}
-	}
-	hd.Update(func(r *replica.Replica) { r.Files().DropEarlyFile(f) })
-	return ctx.Err()
 }

@@ -39,7 +39,7 @@ var ErrFetchFailed = fault.New(fault.Unavailable, "could not fetch a column file
 // Fetch returns the first usable file of another replica that ends above one offset and begins below another, or nil. Pass it to Replace.
 // Errors: Unavailable, also if this replica has yet to commit the file's batches or the replicas are at different steps of an erasure.
 func (c *ColumnFiles) Fetch(ctx context.Context, node ids.NodeID, after, before ids.Offset) (*NewFile, error) {
-	conn, err := c.h.peers.Conn(node)
+	conn, err := c.owner.peers.Conn(node)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %v", ErrFetchFailed, err)
 	}
@@ -57,16 +57,16 @@ func (c *ColumnFiles) Fetch(ctx context.Context, node ids.NodeID, after, before 
 		}
 	}
 	if ctx.Err() != nil {
-		return nil, fmt.Errorf("%w: node %s does not respond", ErrFetchFailed, c.h.memberName(node))
+		return nil, fmt.Errorf("%w: node %s does not respond", ErrFetchFailed, c.owner.cluster.memberName(node))
 	} else if !errors.Is(err, io.EOF) {
-		return nil, fault.New(fault.Unavailable, "node %s cannot send a column file: %v", c.h.memberName(node), fault.FromGRPC(err))
+		return nil, fault.New(fault.Unavailable, "node %s cannot send a column file: %v", c.owner.cluster.memberName(node), fault.FromGRPC(err))
 	}
 	if f.Content == nil {
 		return nil, nil
 	}
 	r, err := columnscan.RangeOf(bytes.NewReader(f.Content), int64(len(f.Content)))
 	if err != nil || r.End != f.End || f.End <= after {
-		return nil, fault.New(fault.Unavailable, "node %s sent an invalid column file", c.h.memberName(node))
+		return nil, fault.New(fault.Unavailable, "node %s sent an invalid column file", c.owner.cluster.memberName(node))
 	}
 	if l, err := c.hd.Log(c.log); err != nil || l.Committed < f.End {
 		return nil, cmp.Or[error](err, fault.New(fault.Unavailable, "the batches of a column file are not committed here yet"))
@@ -95,29 +95,28 @@ func (f *NewFile) add(m *internalv1.FetchColumnFileResponse, parts *logformat.Fi
 
 // FetchColumnFile implements internalv1.ReplicationServer.
 func (s *replicationService) FetchColumnFile(req *internalv1.FetchColumnFileRequest, out grpc.ServerStreamingServer[internalv1.FetchColumnFileResponse]) error {
-	h := s.h
-	hd, err := h.beginCall(req.To, req.Partition)
+	hd, err := s.replicas.beginCall(s.life, req.To, req.Partition)
 	if err != nil {
 		return err
 	}
-	defer h.serving.Done()
-	if err := h.providing.Acquire(out.Context(), 1); err != nil {
+	defer s.life.tasks.Done()
+	if err := s.providing.Acquire(out.Context(), 1); err != nil {
 		return err
 	}
-	defer h.providing.Release(1)
-	c := h.ColumnFiles(hd.ID(), ids.StreamID(req.Stream))
+	defer s.providing.Release(1)
+	c := s.files.ColumnFiles(hd.ID(), ids.StreamID(req.Stream))
 	if c == nil || c.version.Erasures != req.Erasures {
 		return fault.New(fault.Unavailable, "the column files of stream %d cannot be read now", req.Stream)
 	}
 	if _, err := c.settledVersion(out.Context()); err != nil && fault.KindOf(err) != fault.Exhausted { // a file may get its stubs in several writes
 		return err
 	}
-	snapshot := h.store.Snapshot()
+	snapshot := s.store.Snapshot()
 	defer snapshot.Close()
-	if !c.SameLog(h.ColumnFiles(hd.ID(), c.stream)) {
+	if !c.SameLog(s.files.ColumnFiles(hd.ID(), c.stream)) {
 		return replica.ErrLogChanged
 	}
-	return h.damaged(hd, c.sendFile(snapshot, ids.Offset(req.After), ids.Offset(req.Before), out.Send))
+	return hd.ReportDamage(c.sendFile(snapshot, ids.Offset(req.After), ids.Offset(req.Before), out.Send))
 }
 
 // sendFile sends the first usable file in a range, if there is one, and the checksums of the batches that it has sealed.
@@ -187,11 +186,11 @@ func (c *ColumnFiles) sendStubs(snapshot *storage.Snapshot, from, end ids.Offset
 
 // fetchTwin replaces a damaged file with the same one from another replica, and reports whether it has.
 func (r *repair) fetchTwin(ctx context.Context) bool {
-	files := r.h.ColumnFiles(r.Partition, r.Object)
+	files := r.repairer.files.ColumnFiles(r.Partition, r.Object)
 	if files == nil {
 		return false
 	}
-	for _, node := range r.h.otherReplicas(r.hd) {
+	for _, node := range r.repairer.cluster.otherReplicas(r.hd) {
 		briefly, cancel := context.WithTimeout(ctx, twinTimeout)
 		f, _ := files.Fetch(briefly, node, r.To-1, r.To) // the batches are fetched instead, which reports an unreachable node
 		if cancel(); f != nil && f.End == r.To && files.reseal(ctx, f.From, f.End, f) == nil {

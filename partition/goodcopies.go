@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"slices"
 	"sync"
 	"time"
 
@@ -25,23 +24,23 @@ const fetchTimeout = 10 * time.Second
 
 // copySearch looks for good copies of some batches of one log.
 type copySearch struct {
-	h      *Host
-	hd     *hosted
-	log    *replica.LogState
-	heads  []logformat.Header
-	copies []replica.Replacement // one for each header; without a payload until it is found
-	doubt  error                 // a source could not state whether it has a good copy
+	repairer *Repairer
+	hd       *hosted
+	log      *replica.LogState
+	heads    []logformat.Header
+	copies   []replica.Replacement // one for each header; without a payload until it is found
+	doubt    error                 // a source could not state whether it has a good copy
 }
 
 // findCopies returns a replacement for each batch, from this node, another replica or the archive. If one has no payload and doubt is nil, all
 // sources have confirmed that they have no good copy.
-func (h *Host) findCopies(ctx context.Context, hd *hosted, l *replica.LogState, heads []logformat.Header) (copies []replica.Replacement, doubt error) {
-	s := &copySearch{h: h, hd: hd, log: l, heads: heads, copies: make([]replica.Replacement, len(heads))}
-	local := h.localCopies(hd)
+func (rp *Repairer) findCopies(ctx context.Context, hd *hosted, l *replica.LogState, heads []logformat.Header) (copies []replica.Replacement, doubt error) {
+	s := &copySearch{repairer: rp, hd: hd, log: l, heads: heads, copies: make([]replica.Replacement, len(heads))}
+	local := rp.localCopies(hd)
 	s.fill(local.get)
 	local.close()
 	s.askPeers(ctx)
-	s.fill(func(head *logformat.Header) ([]byte, error) { return h.archivedCopy(ctx, head) })
+	s.fill(func(head *logformat.Header) ([]byte, error) { return rp.archivedCopy(ctx, head) })
 	s.fill(func(head *logformat.Header) ([]byte, error) { return head.Regenerate(), nil })
 	for i, c := range s.copies {
 		if c.Blank && s.doubt != nil {
@@ -87,7 +86,7 @@ func (s *copySearch) accept(i int, head logformat.Header, payload []byte, remote
 		want, _ := scratch.Blank() // a failure means that no replica has stored one
 		blank = bytes.Equal(payload, want)
 	}
-	if payload, err = s.log.Catalog.Masks(own.Partition, own.Stream).UpTo(s.h.erasable.Load()).Erase(&head, payload); err != nil {
+	if payload, err = s.log.Catalog.Masks(own.Partition, own.Stream).UpTo(s.repairer.eraser.erasable.Load()).Erase(&head, payload); err != nil {
 		return err
 	}
 	// A copy that is less compacted could bring back a key whose tombstone this replica has removed.
@@ -114,17 +113,17 @@ func (s *copySearch) askPeers(ctx context.Context) {
 	defer cancel()
 	var wg sync.WaitGroup
 	var mu sync.Mutex
-	for _, node := range s.h.otherReplicas(s.hd) {
+	for _, node := range s.repairer.cluster.otherReplicas(s.hd) {
 		wg.Go(func() {
 			var resp *internalv1.FetchBatchesResponse
-			conn, err := s.h.peers.Conn(node)
+			conn, err := s.repairer.peers.Conn(node)
 			if err == nil {
 				req := &internalv1.FetchBatchesRequest{To: string(node), Partition: uint32(s.log.Partition), Headers: headers}
 				resp, err = internalv1.NewReplicationClient(conn).FetchBatches(ctx, req)
 			}
 			mu.Lock()
 			defer mu.Unlock()
-			if name := s.h.memberName(node); err != nil {
+			if name := s.repairer.cluster.memberName(node); err != nil {
 				s.doubt = fault.New(fault.Unavailable, "node %s may have a good copy, but does not respond (%v); start or upgrade it, or remove it from the cluster", name, fault.FromGRPC(err))
 			} else if err := s.acceptAll(asked, resp); err != nil {
 				s.doubt = fault.Wrap(fault.Unavailable, err, "node %s", name)
@@ -158,34 +157,17 @@ func (s *copySearch) acceptAll(asked []int, resp *internalv1.FetchBatchesRespons
 	return first
 }
 
-// otherReplicas returns the nodes of a partition's other replicas, whether or not they are in sync, except those that an operator has removed.
-func (h *Host) otherReplicas(hd *hosted) (nodes []ids.NodeID) {
-	h.confMu.Lock()
-	defer h.confMu.Unlock()
-	hd.View(func(r *replica.Replica) {
-		for _, id := range r.Config().Replicas {
-			removed := func(m *internalv1.Member) bool {
-				return m.Id == id && m.State == internalv1.MemberState_MEMBER_STATE_REMOVED
-			}
-			if id != string(h.cfg.Node) && !slices.ContainsFunc(h.state.GetMembers(), removed) {
-				nodes = append(nodes, ids.NodeID(id))
-			}
-		}
-	})
-	return nodes
-}
-
 // localCopies reads batches of one log from this node's memory and disk, in ascending order. It works whatever the replica's state.
 type localCopies struct {
-	h         *Host
+	rebuilt   *rebuiltCache
 	hd        *hosted
 	snapshot  *storage.Snapshot
 	uselessTo ids.Offset // the end of a column file from which nothing can be rebuilt
 	damage    error      // the first that was met
 }
 
-func (h *Host) localCopies(hd *hosted) *localCopies {
-	return &localCopies{h: h, hd: hd, snapshot: h.store.Snapshot()}
+func (rp *Repairer) localCopies(hd *hosted) *localCopies {
+	return &localCopies{rebuilt: rp.rebuilt, hd: hd, snapshot: rp.store.Snapshot()}
 }
 
 func (c *localCopies) close() { _ = c.snapshot.Close() } // nothing was written
@@ -210,12 +192,12 @@ func (c *localCopies) get(head *logformat.Header) ([]byte, error) {
 	return payload, nil
 }
 
-// unseal is Host.unseal for a file that may be partly damaged.
+// unseal is rebuiltCache.unseal for a file that may be partly damaged.
 func (c *localCopies) unseal(head *logformat.Header, stub []byte) ([]byte, error) {
-	if head.Base < c.uselessTo && c.h.rebuilt.get(head, logformat.StubChecksum(stub)) == nil {
+	if head.Base < c.uselessTo && c.rebuilt.get(head, logformat.StubChecksum(stub)) == nil {
 		return nil, nil
 	}
-	payload, cause := c.h.unseal(c.snapshot, head, stub)
+	payload, cause := c.rebuilt.unseal(c.snapshot, head, stub)
 	if fault.KindOf(cause) != fault.Corrupted {
 		return payload, cause
 	}
@@ -234,7 +216,7 @@ func (c *localCopies) unseal(head *logformat.Header, stub []byte) ([]byte, error
 }
 
 // archivedCopy is a source for copySearch.fill.
-func (h *Host) archivedCopy(ctx context.Context, head *logformat.Header) (payload []byte, err error) {
+func (rp *Repairer) archivedCopy(ctx context.Context, head *logformat.Header) (payload []byte, err error) {
 	if logformat.IsSegmentLog(head.Stream) {
 		return nil, nil
 	}
@@ -243,12 +225,12 @@ func (h *Host) archivedCopy(ctx context.Context, head *logformat.Header) (payloa
 			payload, err = nil, nil
 		}
 	}()
-	g, err := h.tier.SegmentAt(head.Partition, head.Stream, head.End()-1)
+	g, err := rp.tier.SegmentAt(head.Partition, head.Stream, head.End()-1)
 	if g == nil || g.Name == "" {
 		return nil, err
 	}
 	var b *tiering.Block
-	if b, _, err = h.tier.Block(ctx, g, g.BlockOf(head.End()-1), nil); err != nil {
+	if b, _, err = rp.tier.Block(ctx, g, g.BlockOf(head.End()-1), nil); err != nil {
 		return nil, err
 	}
 	stored, payload := b.Batch(b.Search(func(o *logformat.Header) bool { return o.End() >= head.End() }))
@@ -260,7 +242,7 @@ func (h *Host) archivedCopy(ctx context.Context, head *logformat.Header) (payloa
 	}
 	rebuilt, checksum := b.Rebuilt, logformat.StubChecksum(payload)
 	if b.File != nil {
-		if rebuilt, err = h.rebuildArchived(b.File, head, checksum); err != nil {
+		if rebuilt, err = rp.rebuilt.rebuildArchived(b.File, head, checksum); err != nil {
 			return nil, err
 		}
 	}
@@ -269,12 +251,11 @@ func (h *Host) archivedCopy(ctx context.Context, head *logformat.Header) (payloa
 
 // FetchBatches implements internalv1.ReplicationServer.
 func (s *replicationService) FetchBatches(ctx context.Context, req *internalv1.FetchBatchesRequest) (*internalv1.FetchBatchesResponse, error) {
-	h := s.h
-	hd, err := h.beginCall(req.To, req.Partition)
+	hd, err := s.replicas.beginCall(s.life, req.To, req.Partition)
 	if err != nil {
 		return nil, err
 	}
-	defer h.serving.Done()
+	defer s.life.tasks.Done()
 	heads := make([]logformat.Header, len(req.Headers))
 	if len(heads) == 0 || len(heads) > repairBatches {
 		return nil, fault.New(fault.Invalid, "a request must name between 1 and %d batches", repairBatches)
@@ -286,38 +267,24 @@ func (s *replicationService) FetchBatches(ctx context.Context, req *internalv1.F
 		}
 		size += int(heads[i].PayloadLen)
 	}
-	if err := h.providing.Acquire(ctx, 1); err != nil {
+	if err := s.providing.Acquire(ctx, 1); err != nil {
 		return nil, err
 	}
-	defer h.providing.Release(1)
+	defer s.providing.Release(1)
 	resp := &internalv1.FetchBatchesResponse{}
 	hd.View(func(r *replica.Replica) { resp.HasErased = r.Rewriter().HasErased(logformat.OwnerOf(heads[0].Stream)) })
-	local := h.localCopies(hd)
+	local := s.repairer.localCopies(hd)
 	defer local.close()
 	for _, head := range heads {
 		payload, err := local.get(&head)
 		if payload == nil && err == nil && !hd.stores(&head) { // the caller may not have the entry of the segment yet
-			payload, err = h.archivedCopy(ctx, &head)
+			payload, err = s.repairer.archivedCopy(ctx, &head)
 		}
 		if err := cmp.Or(err, ctx.Err()); err != nil {
 			return nil, err
 		}
 		resp.Batches = append(resp.Batches, &internalv1.LogEntry{Header: head.Bytes(0), Payload: payload, Gone: payload == nil})
 	}
-	_ = h.damaged(hd, local.damage) // starts this replica's own repair
+	_ = hd.ReportDamage(local.damage) // starts this replica's own repair
 	return resp, nil
-}
-
-// beginCall returns the replica that a peer's request concerns. After success, the caller must call h.serving.Done.
-func (h *Host) beginCall(to string, partition uint32) (*hosted, error) {
-	hd := h.slot(ids.PartitionID(partition))
-	switch {
-	case to != string(h.cfg.Node):
-		return nil, fault.New(fault.Conflict, "this is node %s, not %s", h.cfg.Node, to).WithReason("WRONG_NODE")
-	case hd == nil:
-		return nil, fault.New(fault.NotPrimary, "partition %d is not on this node; retry", partition)
-	case !h.begin():
-		return nil, fault.New(fault.Unavailable, "this node is stopping")
-	}
-	return hd, nil
 }

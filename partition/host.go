@@ -8,25 +8,18 @@ import (
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/sync/semaphore"
-
 	"github.com/millrace/millrace/internal/buffer"
-	"github.com/millrace/millrace/internal/damage"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
-	"github.com/millrace/millrace/internal/resource"
-	"github.com/millrace/millrace/partition/compaction"
 	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/partition/replica"
-	"github.com/millrace/millrace/partition/tiering"
-	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/storage"
 )
 
-// Host runs the replicas of one node. Its methods are safe for concurrent use; those that give it something in order
-// (Configure, Tick) must be called one after the other.
+// Host runs the replicas of one node: it creates and removes them, and passes appends and ticks to them. Everything else belongs to a part;
+// see parts.go. Its methods are safe for concurrent use, but calls of Configure and Tick must not overlap.
 type Host struct {
 	cfg   Config
 	opt   replica.Options
@@ -34,47 +27,30 @@ type Host struct {
 	peers Peers
 	log   *slog.Logger
 	boot  uint64
-	start time.Time
 
-	slots   atomic.Pointer[[]*hosted] // by partition id; nil: no replica here
-	clock   clusterClock
-	writer  *logWriter
-	flight  budget
-	buffers *buffer.Pool // see Buffers
-	inTick  tickBudget
-	closed  closings
-	links   links
-	caller  caller
-	watch   watch
-	trims   trimQueue
-	asked   atomic.Bool           // a tick was asked for since the last one
-	backups atomic.Int32          // open Archives
-	broken  atomic.Pointer[error] // no write will succeed any more
-	refused atomic.Pointer[error] // writes are refused for now
-	stopped atomic.Bool
-	stopCtx context.Context // ends when Run does
-	stop    context.CancelFunc
+	// The state that the parts share.
+	replicas replicaTable
+	cluster  clusterView
+	life     lifetime
+	clock    hostClock
+	writes   writeStatus
+	buffers  *buffer.Pool // see Buffers
 
-	servingMu sync.Mutex
-	serving   sync.WaitGroup // peers' requests, and repairs
+	// The append path.
+	writer    *logWriter
+	flight    budget
+	inTick    tickBudget
+	closed    closings
+	watch     watch
+	asked     atomic.Bool // a tick has been requested since the last one
+	counts    counts
+	latencies latencies
 
-	confMu    sync.Mutex
-	state     *internalv1.ClusterState // the last given to Configure
-	cat       *replica.Catalog
+	// cluster.mu guards these two.
 	primaries []*hosted
 	early     []earlyTick
 
-	tier                 *tiering.Tier
-	compactor            *compaction.Compactor
-	cuts                 openCuts
-	rebuilt              rebuiltCache
-	verifying            *semaphore.Weighted // see maxVerifications
-	repairing, providing *semaphore.Weighted // for the batches that are fetched for this node, and for others
-	known                atomic.Pointer[knownStreams]
-	erasable             atomic.Uint64 // see erasable.go
-
-	counts    counts
-	latencies latencies
+	parts
 }
 
 type counts struct {
@@ -93,23 +69,6 @@ type earlyTick struct {
 // maxEarlyTicks bounds them; a tick that is left out only makes the next one coarser.
 const maxEarlyTicks = 1024
 
-// hosted is a replica with its lock, and what the host keeps with it. Lock order: confMu, hosted.mu, everything else.
-type hosted struct {
-	host *Host
-
-	mu        sync.Mutex
-	r         *replica.Replica
-	inbound   *inbound // where the primary's messages come from
-	ackQueued bool
-	watched   bool
-	held      bool           // as was told in the log
-	queued    [2]int         // writes in the log writer's queues; guarded by it
-	used      resource.Share // of Host.flight
-
-	retention map[ids.StreamID]retained // only for the retention loop
-	findings  findings
-}
-
 // NewHost returns a host with the replicas that the log store holds. They do nothing before Configure.
 //
 // Errors: Invalid settings; those of the store; Corrupted when a replica's state can't be read.
@@ -120,33 +79,29 @@ func NewHost(cfg Config, store *storage.Store, peers Peers, log *slog.Logger) (*
 	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}
-	h := &Host{cfg: cfg, store: store, peers: peers, log: log, start: time.Now(), cat: &replica.Catalog{}}
-	h.clock.began, h.buffers = h.start, buffer.NewPool(minLeased(), cfg.BufferBytes)
+	h := &Host{cfg: cfg, store: store, peers: peers, log: log, buffers: buffer.NewPool(minLeased(), cfg.BufferBytes)}
 	h.opt = replica.Options{
 		HoldWait: cfg.HoldWait, AckTimeout: cfg.AckTimeout, StartGrace: cfg.StartGrace, CommitTimeout: cfg.CommitTimeout,
 		MinInSync: cfg.MinInSync, CopyWindow: cfg.CopyWindow,
 	}
-	h.stopCtx, h.stop = context.WithCancel(context.Background())
+	h.replicas.node = cfg.Node
+	h.replicas.slots.Store(&[]*hosted{})
+	h.cluster.node, h.cluster.cat = cfg.Node, &replica.Catalog{}
+	h.cluster.noteKnown(0)
+	h.life.ctx, h.life.cancel = context.WithCancel(context.Background())
+	h.clock.began, h.clock.wall = time.Now(), cfg.Now
+	h.writes = writeStatus{store: store, life: &h.life, log: log}
 	h.flight = newBudget(cfg.InFlightBytes, cfg.PartitionBytes)
 	h.inTick.limit = cfg.TickBytes
 	h.writer = newLogWriter(store, cfg.GroupBytes, int(2*cfg.InFlightBytes))
-	h.writer.written, h.writer.refused, h.writer.broken = h.written, h.writesRefused, h.writesBroken
+	h.writer.written, h.writer.refused, h.writer.broken = h.written, h.writes.setRefused, h.writesBroken
 	h.closed.notify = make(chan struct{}, 1)
-	h.caller.notify = make(chan struct{}, 1)
 	h.watch.init()
-	h.verifying, h.repairing, h.providing = semaphore.NewWeighted(maxVerifications), semaphore.NewWeighted(maxRepairs), semaphore.NewWeighted(maxRepairs)
-	h.noteKnown(0)
-	h.rebuilt.init(cfg.RebuiltBytes)
-	h.tier = tiering.New(h.stopCtx, cfg.Tiering, driver{h}, tieringHost{h}, store, log)
-	h.compactor = h.newCompactor()
-	h.trims.notify = make(chan struct{}, 1)
-	h.links.byNode, h.links.closed = map[ids.NodeID]*link{}, map[ids.NodeID]*link{}
-	slots := []*hosted{}
-	h.slots.Store(&slots)
 	if err := h.countBoot(); err != nil {
 		return nil, err
 	}
-	if err := h.loadErasable(); err != nil {
+	h.createParts() // after countBoot, because Backups needs the count
+	if err := h.eraser.loadErasable(); err != nil {
 		return nil, err
 	}
 	return h, h.recover()
@@ -181,115 +136,6 @@ func (h *Host) countBoot() error {
 	return h.store.Commit(b, true)
 }
 
-// now is the time since the host was made.
-func (h *Host) now() time.Duration { return time.Since(h.start) }
-
-// slot returns the replica of a partition, or nil.
-func (h *Host) slot(p ids.PartitionID) *hosted {
-	if s := *h.slots.Load(); int(p) < len(s) {
-		return s[p]
-	}
-	return nil
-}
-
-// all calls fn for every replica here.
-func (h *Host) all(fn func(*hosted)) {
-	for _, hd := range *h.slots.Load() {
-		if hd != nil {
-			fn(hd)
-		}
-	}
-}
-
-// outcome is what is left to do after an event, without the replica's lock.
-type outcome struct {
-	done    []replica.Completion
-	watched []func()
-	tick    bool
-	closed  bool // a tick has closed
-}
-
-// event runs fn on a replica and carries out its effects; what has to wait for the lock to be free goes to out.
-func (h *Host) event(hd *hosted, out *outcome, fn func(*replica.Replica)) {
-	hd.mu.Lock()
-	defer hd.mu.Unlock()
-	if hd.r.Removed() {
-		return
-	}
-	fn(hd.r)
-	h.settle(hd, out)
-}
-
-// do is event with the rest done at once.
-func (h *Host) do(hd *hosted, fn func(*replica.Replica)) {
-	var out outcome
-	h.event(hd, &out, fn)
-	h.finish(&out)
-}
-
-// settle carries out the effects of an event. hd.mu is held.
-func (h *Host) settle(hd *hosted, out *outcome) {
-	r, fx := hd.r, hd.r.Effects()
-	if len(fx.Writes) > 0 {
-		h.writer.enqueue(hd, fx.Writes, r.Role() == replica.RoleLearner && hd.inbound != nil && hd.inbound.bulk)
-		clear(fx.Writes)
-		fx.Writes = fx.Writes[:0]
-	}
-	for _, p := range fx.Send {
-		h.links.wake(hd, p)
-	}
-	for _, p := range fx.Copy {
-		h.links.wakeCopy(hd, p)
-	}
-	fx.Send, fx.Copy = fx.Send[:0], fx.Copy[:0]
-	if len(fx.Replies) > 0 || fx.Ack {
-		hd.answer(fx.Replies, fx.Ack)
-		clear(fx.Replies)
-		fx.Replies, fx.Ack = fx.Replies[:0], false
-	}
-	if len(fx.Starts) > 0 {
-		h.trims.push(hd, fx.Starts)
-		fx.Starts = fx.Starts[:0]
-	}
-	if len(fx.Closings) > 0 {
-		h.closed.push(fx.Closings)
-		out.closed = true
-		clear(fx.Closings)
-		fx.Closings = fx.Closings[:0]
-	}
-	for _, c := range fx.Calls {
-		h.caller.push(hd, c)
-	}
-	for _, id := range fx.Unresolved {
-		if h.cfg.Links.Transactions != nil {
-			h.cfg.Links.Transactions.Unresolved(r.ID(), id)
-		}
-	}
-	fx.Unresolved = fx.Unresolved[:0]
-	fx.Calls = fx.Calls[:0]
-	// Answers run their callers' code: finish calls them without mu.
-	out.done = append(out.done, fx.Done...)
-	clear(fx.Done)
-	fx.Done = fx.Done[:0]
-	out.watched = fx.TakeCallbacks(out.watched)
-	if fx.Freed != 0 {
-		h.flight.release(hd, fx.Freed)
-		fx.Freed = 0
-	}
-	out.tick, fx.WantTick = out.tick || fx.WantTick, false
-	if r.Held() != hd.held {
-		hd.held = r.Held()
-		h.noteHeld(r)
-	}
-	if r.Failed() {
-		h.found(hd, damage.Location{Kind: damage.Replica}, r.Status().Err)
-	}
-	if !hd.watched && r.NeedsTime() {
-		hd.watched = true
-		h.watch.add(hd)
-	}
-}
-
 // noteHeld tells of a replica that stops, or goes on, for an operator's sake.
 func (h *Host) noteHeld(r *replica.Replica) {
 	if r.Held() {
@@ -307,7 +153,7 @@ func (h *Host) finish(out *outcome) {
 		poke(h.closed.notify)
 	}
 	if len(out.done) > 0 {
-		now := h.now()
+		now := h.clock.uptime()
 		for _, c := range out.done {
 			h.counts.pending.Add(-1)
 			if c.Err != nil {
@@ -390,12 +236,12 @@ func (h *Host) take(p ids.PartitionID, wait patience, done func(replica.AppendRe
 		h.counts.refusals.Add(err)
 		done(replica.AppendResult{}, err)
 	}
-	hd := h.slot(p)
+	hd := h.replicas.slot(p)
 	if hd == nil {
 		refuse(fault.New(fault.NotPrimary, "partition %d is not on this node; retry", p))
 		return
 	}
-	if err := h.writeError(); err != nil {
+	if err := h.writes.err(); err != nil {
 		refuse(err)
 		return
 	}
@@ -418,7 +264,7 @@ func (h *Host) take(p ids.PartitionID, wait patience, done func(replica.AppendRe
 	default:
 		err = h.awaitRoom(hd, q, wait)
 	}
-	q.ArrivalMicros = h.clock.stamp(h.cfg.Now().UnixMicro())
+	q.ArrivalMicros = h.clock.arrival()
 	if err != nil {
 		hd.mu.Lock()
 		hd.r.Sequencer().NoteRejected(q.Stream, &q.Header, q.ArrivalMicros)
@@ -431,7 +277,7 @@ func (h *Host) take(p ids.PartitionID, wait patience, done func(replica.AppendRe
 	}
 	var out outcome
 	hd.mu.Lock()
-	if hd.r.Removed() || h.stopped.Load() { // while it waited for room
+	if hd.r.Removed() || h.life.stopped.Load() { // while it waited for room
 		hd.mu.Unlock()
 		h.flight.release(hd, size)
 		refuse(fault.New(fault.NotPrimary, "partition %d is not on this node any more; retry", p))
@@ -441,8 +287,8 @@ func (h *Host) take(p ids.PartitionID, wait patience, done func(replica.AppendRe
 	if total := h.counts.appendBytes.Add(q.RecordBytes); total/muchBytes != (total-q.RecordBytes)/muchBytes && h.cfg.Links.Observer != nil {
 		h.cfg.Links.Observer.MuchAppended()
 	}
-	hd.r.Sequencer().Append(h.now(), q)
-	h.settle(hd, &out)
+	hd.r.Sequencer().Append(h.clock.uptime(), q)
+	hd.settle(&out)
 	hd.mu.Unlock()
 	h.finish(&out)
 }
@@ -450,11 +296,11 @@ func (h *Host) take(p ids.PartitionID, wait patience, done func(replica.AppendRe
 // awaitRoom waits until an append has room in a tick, and among the bytes in flight.
 func (h *Host) awaitRoom(hd *hosted, q *replica.Request, wait patience) error {
 	if h.fillsTick(hd, q) {
-		if err := h.inTick.acquire(h.stopCtx, q.RecordBytes, wait); err != nil {
+		if err := h.inTick.acquire(h.life.ctx, q.RecordBytes, wait); err != nil {
 			return err
 		}
 	}
-	return h.flight.acquire(h.stopCtx, hd, int64(len(q.Payload)), wait)
+	return h.flight.acquire(h.life.ctx, hd, int64(len(q.Payload)), wait)
 }
 
 // fillsTick tells whether an append counts against Config.TickBytes. Not those of transactions, which views get with the marker whenever they came; nor those that will
@@ -473,14 +319,14 @@ const vitalBytes = 64 << 10
 
 // roomOfOthers refuses what couldn't be committed without replicas whose disks are nearly full. These hold back what they are sent, and while it isn't committed nobody can read.
 func (h *Host) roomOfOthers(hd *hosted) error {
-	if h.links.short.Load() == 0 {
+	if h.outbound.short.Load() == 0 {
 		return nil
 	}
 	hd.mu.Lock()
 	defer hd.mu.Unlock()
 	var short []string
 	for _, p := range hd.r.Peers().All() {
-		if k := h.links.get(p.Node()); p.InSync() && k != nil && k.short.Load() {
+		if k := h.outbound.get(p.Node()); p.InSync() && k != nil && k.short.Load() {
 			short = append(short, string(p.Node()))
 		}
 	}
@@ -518,62 +364,24 @@ func checkBatch(req *AppendRequest, limit int) error {
 	return nil
 }
 
-// writeError tells why nothing can be written.
-func (h *Host) writeError() error {
-	if h.stopped.Load() {
-		return fault.New(fault.Unavailable, "this node is stopping; retry on another node")
-	}
-	if err := h.broken.Load(); err != nil {
-		return *err
-	}
-	if err := h.refused.Load(); err != nil {
-		return *err
-	}
-	return unwritable(h.store.Healthy())
-}
-
-// unwritable is what an append is told of a log that takes nothing any more. What is wrong with the log, such as that it is
-// damaged, isn't wrong with the append: one under way may be committed elsewhere yet, and others are welcome there.
-func unwritable(err error) error {
-	if err == nil {
-		return nil
-	}
-	return fault.Wrap(fault.Unavailable, err, "this node's log is no longer writable; retry")
-}
-
 // written passes on that groups of writes are on disk.
 func (h *Host) written(group []groupEnd) {
 	var out outcome
 	h.counts.groups.Add(1)
-	now := h.now()
+	now := h.clock.uptime()
 	for _, g := range group {
-		h.event(g.hd, &out, func(r *replica.Replica) { r.Written(now, g.op) })
+		g.hd.event(&out, func(r *replica.Replica) { r.Written(now, g.op) })
 		h.finish(&out)
 	}
 }
 
-func (h *Host) writesRefused(err error) {
-	if err == nil {
-		h.log.Info("the log is writable again")
-		h.refused.Store(nil)
-		return
-	}
-	if h.refused.Swap(&err) == nil {
-		h.log.Warn("the log is temporarily not writable; appends are rejected", "error", err)
-	}
-}
-
-func (h *Host) writesBroken(err error) {
-	h.log.Error("the log is no longer writable; appends are rejected, but reads continue", "error", err)
-	err = unwritable(err)
-	h.broken.Store(&err)
-	h.abort(err)
-}
+// writesBroken fails all waiting appends after a permanent failure of the log store.
+func (h *Host) writesBroken(err error) { h.abort(h.writes.setBroken(err)) }
 
 // abort refuses all appends that wait.
 func (h *Host) abort(err error) {
-	h.all(func(hd *hosted) {
-		h.do(hd, func(r *replica.Replica) { r.Abort(err) })
+	h.replicas.all(func(hd *hosted) {
+		hd.Update(func(r *replica.Replica) { r.Abort(err) })
 	})
 }
 
@@ -584,20 +392,17 @@ func (h *Host) Run(ctx context.Context) error {
 	var wg sync.WaitGroup
 	wg.Go(func() { h.writer.run(ctx) })
 	wg.Go(func() { h.closed.run(ctx, h.cfg.Links.Observer) })
-	wg.Go(func() { h.caller.run(ctx, h) })
+	wg.Go(func() { h.caller.run(ctx) })
 	wg.Go(func() { h.watch.run(ctx, h) })
-	wg.Go(func() { h.retain(ctx) })
+	wg.Go(func() { h.retainer.run(ctx) })
 	wg.Go(func() { h.compactor.Run(ctx) })
 	wg.Go(func() { h.tier.Run(ctx) })
-	h.links.run(ctx, h)
+	h.outbound.run(ctx)
 	<-ctx.Done()
-	h.servingMu.Lock()
-	h.stopped.Store(true)
-	h.servingMu.Unlock()
-	h.stop()
-	h.links.wait()
+	h.life.stop()
+	h.outbound.wait()
 	wg.Wait()
-	h.serving.Wait()
+	h.life.tasks.Wait()
 	h.tier.Close()
 	h.abort(fault.New(fault.Unavailable, "this node is stopping, and it is unknown whether the batch was appended; retry on another node").
 		WithReason("OUTCOME_UNKNOWN"))
@@ -605,20 +410,20 @@ func (h *Host) Run(ctx context.Context) error {
 }
 
 // Time is what the cluster takes for the time: this machine's clock, or what has passed since the newest tick where that clock is far off. By it is dated what is kept, and judged what is old or out of date. It has no monotonic part.
-func (h *Host) Time() time.Time { return time.UnixMicro(h.clock.now(h.cfg.Now().UnixMicro())) }
+func (h *Host) Time() time.Time { return time.UnixMicro(h.clock.now(h.clock.wallMicros())) }
 
 // TimeReached returns a time in Unix microseconds that has passed even if this machine's clock is wrong, or the ticks are ahead after a change of
 // the leader. It is 0 before the first tick.
-func (h *Host) TimeReached() int64 { return h.clock.reached(h.cfg.Now().UnixMicro()) }
+func (h *Host) TimeReached() int64 { return h.clock.reached(h.clock.wallMicros()) }
 
 // Tick says that tick t was issued when the leader had applied raftIndex. The host keeps it until Configure has reached
 // that index. Ticks rise.
 func (h *Host) Tick(t ids.Tick, raftIndex uint64) {
 	h.clock.heard(t)
-	h.confMu.Lock()
-	defer h.confMu.Unlock()
+	h.cluster.mu.Lock()
+	defer h.cluster.mu.Unlock()
 	e := earlyTick{t, raftIndex}
-	if h.state == nil || raftIndex > h.state.Index || len(h.early) > 0 {
+	if h.cluster.state == nil || raftIndex > h.cluster.state.Index || len(h.early) > 0 {
 		if len(h.early) == maxEarlyTicks {
 			h.early = append(h.early[:0], h.early[1:]...)
 		}
@@ -630,15 +435,15 @@ func (h *Host) Tick(t ids.Tick, raftIndex uint64) {
 	h.finish(&out)
 }
 
-// tick gives a tick to every primary here. confMu is held.
+// tick gives a tick to every primary here. cluster.mu is held.
 func (h *Host) tick(e earlyTick, out *outcome) {
 	h.asked.Store(false)
-	now := h.now()
+	now := h.clock.uptime()
 	for _, hd := range h.primaries {
 		hd.mu.Lock()
 		if !hd.r.Removed() {
 			hd.r.Sequencer().Tick(now, e.tick, e.index)
-			h.settle(hd, out)
+			hd.settle(out)
 		}
 		hd.mu.Unlock()
 	}
@@ -648,7 +453,7 @@ func (h *Host) tick(e earlyTick, out *outcome) {
 // Closed returns the highest tick that a partition has closed here; false when the primary isn't here, or hasn't closed
 // one yet.
 func (h *Host) Closed(p ids.PartitionID) (ids.Tick, bool) {
-	hd := h.slot(p)
+	hd := h.replicas.slot(p)
 	if hd == nil {
 		return 0, false
 	}
@@ -659,19 +464,19 @@ func (h *Host) Closed(p ids.PartitionID) (ids.Tick, bool) {
 
 // Unclosed returns the tick that has to close for readers to see all that was acknowledged here at least so long ago; 0: they do.
 func (h *Host) Unclosed(p ids.PartitionID, ago time.Duration) ids.Tick {
-	hd := h.slot(p)
+	hd := h.replicas.slot(p)
 	if hd == nil {
 		return 0
 	}
 	hd.mu.Lock()
 	defer hd.mu.Unlock()
-	return hd.r.Sequencer().UnclosedTick(h.now(), ago)
+	return hd.r.Sequencer().UnclosedTick(h.clock.uptime(), ago)
 }
 
 // Committed returns how far this node's log of a partition is known to be committed. It may be read up to there.
 // Errors as Read.
 func (h *Host) Committed(p ids.PartitionID) (logformat.LSN, error) {
-	hd := h.slot(p)
+	hd := h.replicas.slot(p)
 	if hd == nil {
 		return 0, fault.New(fault.NotPrimary, "partition %d is not on this node; retry", p)
 	}
@@ -699,3 +504,17 @@ func (h *Host) Load() Load {
 		BlocksFetched: tiered.BlocksFetched, BytesFetched: tiered.BytesFetched, ArchiveErrors: tiered.Errors,
 	}
 }
+
+// Read is Reader.Read. With Append, End and TrimTo, it forms the interface of a log, which packages such as cluster/journal declare.
+func (h *Host) Read(c *logformat.Cursor, fn func(*logformat.Batch) (more bool, err error)) error {
+	return h.reader.Read(c, fn)
+}
+
+// End returns the extent of a stream's log, which is zero if the partition has no records of the stream. Errors as Read, except those
+// that concern single batches.
+func (h *Host) End(p ids.PartitionID, stream ids.StreamID) (replica.LogEnd, error) {
+	return h.replicas.end(p, stream)
+}
+
+// Streams returns the committed extent of each stream in a partition, or nil if the partition cannot be read here.
+func (h *Host) Streams(p ids.PartitionID) []replica.StreamExtent { return h.replicas.streams(p) }

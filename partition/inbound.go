@@ -4,29 +4,42 @@ import (
 	"context"
 	"errors"
 	"io"
+	"log/slog"
 	"slices"
 	"sync"
 	"time"
 
+	"golang.org/x/sync/semaphore"
 	"google.golang.org/grpc"
 
+	"github.com/millrace/millrace/internal/buffer"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/partition/replica"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/storage"
 )
 
-// replicationService is the peers' end of links: this node as a follower and learner.
+// replicationService is the receiving side of replication. It passes the primaries' messages to this node's followers and learners, and
+// serves the requests of other replicas for batches and column files. Each stream has its own state and lock; see inbound.
 type replicationService struct {
 	internalv1.UnimplementedReplicationServer
-	h *Host
-}
+	node       ids.NodeID
+	replicas   *replicaTable
+	cluster    *clusterView
+	life       *lifetime
+	clock      *hostClock
+	store      *storage.Store
+	writer     *logWriter
+	buffers    *buffer.Pool
+	links      *Links
+	log        *slog.Logger
+	ackTimeout time.Duration
 
-// Register adds the peers' service to a server.
-func (h *Host) Register(s grpc.ServiceRegistrar) {
-	internalv1.RegisterReplicationServer(s, &replicationService{h: h})
-	internalv1.RegisterWideningServer(s, &wideningService{h: h})
+	files     *Files
+	repairer  *Repairer
+	providing *semaphore.Weighted // bounds the requests for batches and files that are served at once
 }
 
 // inbound is one stream of a peer that is the primary of partitions.
@@ -83,17 +96,6 @@ func (hd *hosted) attach(in *inbound) {
 	}
 }
 
-// begin counts a stream that is being served, unless the host has stopped.
-func (h *Host) begin() bool {
-	h.servingMu.Lock()
-	defer h.servingMu.Unlock()
-	if h.stopped.Load() {
-		return false
-	}
-	h.serving.Add(1)
-	return true
-}
-
 // Replicate implements internalv1.ReplicationServer.
 func (s *replicationService) Replicate(stream grpc.BidiStreamingServer[internalv1.ReplicateRequest, internalv1.ReplicateResponse]) error {
 	first, err := stream.Recv()
@@ -104,22 +106,22 @@ func (s *replicationService) Replicate(stream grpc.BidiStreamingServer[internalv
 	switch {
 	case hello == nil || hello.Version != protocolVersion:
 		return fault.New(fault.Unsupported, "replication protocol version %d is not supported; this node uses version %d", hello.GetVersion(), protocolVersion)
-	case hello.To != string(s.h.cfg.Node):
-		return fault.New(fault.Conflict, "this is node %s, not %s", s.h.cfg.Node, hello.To).WithReason("WRONG_NODE")
+	case hello.To != string(s.node):
+		return fault.New(fault.Conflict, "this is node %s, not %s", s.node, hello.To).WithReason("WRONG_NODE")
 	case hello.From == hello.To:
 		return fault.New(fault.Conflict, "node %s cannot replicate to itself", hello.From).WithReason("WRONG_NODE")
-	case !s.h.begin():
+	case !s.life.begin():
 		return fault.New(fault.Unavailable, "this node is stopping")
 	}
-	defer s.h.serving.Done()
+	defer s.life.tasks.Done()
 	ctx, cancel := context.WithCancel(stream.Context())
 	defer cancel()
-	defer context.AfterFunc(s.h.stopCtx, cancel)()
-	in := &inbound{from: ids.NodeID(hello.From), bulk: hello.Bulk, short: s.h.store.Short, notify: make(chan struct{}, 1)}
+	defer context.AfterFunc(s.life.ctx, cancel)()
+	in := &inbound{from: ids.NodeID(hello.From), bulk: hello.Bulk, short: s.store.Short, notify: make(chan struct{}, 1)}
 	received := make(chan error, 1)
-	s.h.serving.Go(func() { received <- s.h.receive(ctx, in, first, stream) })
+	s.life.tasks.Go(func() { received <- s.receive(ctx, in, first, stream) })
 	sent := make(chan error, 1)
-	s.h.serving.Go(func() { sent <- in.send(ctx, stream) })
+	s.life.tasks.Go(func() { sent <- in.send(ctx, stream) })
 	select {
 	case err = <-received:
 		cancel()
@@ -132,7 +134,7 @@ func (s *replicationService) Replicate(stream grpc.BidiStreamingServer[internalv
 	in.mu.Lock()
 	in.closed = true
 	in.mu.Unlock()
-	s.h.all(func(hd *hosted) {
+	s.replicas.all(func(hd *hosted) {
 		hd.mu.Lock()
 		if hd.inbound == in {
 			hd.inbound = nil
@@ -185,11 +187,10 @@ func (in *inbound) send(ctx context.Context, stream grpc.BidiStreamingServer[int
 	}
 }
 
-// receive takes a primary's messages until the stream ends. It waits while too much waits for the disk, and for nothing
-// else.
-func (h *Host) receive(ctx context.Context, in *inbound, m *internalv1.ReplicateRequest, stream grpc.BidiStreamingServer[internalv1.ReplicateRequest, internalv1.ReplicateResponse]) error {
+// receive processes a primary's messages until the stream ends. It pauses while the log writer's queue is full.
+func (s *replicationService) receive(ctx context.Context, in *inbound, m *internalv1.ReplicateRequest, stream grpc.BidiStreamingServer[internalv1.ReplicateRequest, internalv1.ReplicateResponse]) error {
 	for {
-		if err := h.writer.wait(ctx, in.bulk); err != nil {
+		if err := s.writer.wait(ctx, in.bulk); err != nil {
 			return err
 		}
 		in.mu.Lock()
@@ -198,16 +199,16 @@ func (h *Host) receive(ctx context.Context, in *inbound, m *internalv1.Replicate
 		if full {
 			return fault.New(fault.Exhausted, "node %s is not reading its %d pending responses", in.from, maxReplies)
 		}
-		if err := h.waitForRoom(ctx, in, m); err != nil {
+		if err := s.waitForRoom(ctx, in, m); err != nil {
 			return err
 		}
 		if m.File != nil {
-			if err := h.receiveFile(ctx, in, m); err != nil {
+			if err := s.receiveFile(ctx, in, m); err != nil {
 				return err
 			}
 		}
 		for _, a := range m.Appends {
-			if err := h.receiveAppend(ctx, in, a); err != nil {
+			if err := s.receiveAppend(ctx, in, a); err != nil {
 				return err
 			}
 		}
@@ -215,7 +216,7 @@ func (h *Host) receive(ctx context.Context, in *inbound, m *internalv1.Replicate
 			if err := checkTerm(r.Term, r.TermStart); err != nil {
 				return err
 			}
-			h.receiveOn(in, r.Partition, r.Term, func(rep *replica.Replica) { rep.ReceiveReset(h.now(), in.from, r) })
+			s.receiveOn(in, r.Partition, r.Term, func(rep *replica.Replica) { rep.ReceiveReset(s.clock.uptime(), in.from, r) })
 		}
 		var err error
 		if m, err = stream.Recv(); err != nil {
@@ -231,17 +232,17 @@ const (
 	roomTold = 500 * time.Millisecond
 )
 
-// waitForRoom holds a primary's entries back while there is hardly any room for them: the primary then goes on without this
-// replica. What is left of the disk is for this node's own deletions, which would have to wait behind the entries.
+// waitForRoom holds a primary's entries back while the disk is nearly full, so that the primary continues without this replica. The remaining
+// space is for this node's own deletions, which would otherwise queue behind the entries.
 //
-// If the replica is in sync after all that time, the primary can't go on without it. Then it takes what was appended before the primary heard that there is no room: that isn't much,
-// and until it is committed no tick closes and nobody can read.
-func (h *Host) waitForRoom(ctx context.Context, in *inbound, m *internalv1.ReplicateRequest) error {
+// If the replica is still in sync after three acknowledgement timeouts, the primary cannot continue without it. The replica then accepts the
+// few entries that were appended before the primary learned of the full disk, because no tick closes until they are committed.
+func (s *replicationService) waitForRoom(ctx context.Context, in *inbound, m *internalv1.ReplicateRequest) error {
 	entries := slices.ContainsFunc(m.Appends, func(a *internalv1.LogAppend) bool { return len(a.Entries) > 0 })
 	if !entries && m.File == nil {
 		return nil
 	}
-	if h.store.Spare() == nil {
+	if s.store.Spare() == nil {
 		in.heldBack = time.Time{}
 		return nil
 	}
@@ -250,10 +251,10 @@ func (h *Host) waitForRoom(ctx context.Context, in *inbound, m *internalv1.Repli
 	if in.heldBack.IsZero() {
 		in.heldBack = time.Now()
 		poke(in.notify) // the primary should know
-		h.log.Warn("this node's disk is nearly full; it stops replicating partitions that have enough other replicas", "primary", in.from, "error", h.store.Spare())
+		s.log.Warn("this node's disk is nearly full; it stops replicating partitions that have enough other replicas", "primary", in.from, "error", s.store.Spare())
 	}
-	for h.store.Spare() != nil {
-		if time.Since(in.heldBack) > 3*h.cfg.AckTimeout && slices.ContainsFunc(m.Appends, h.inSyncFor) {
+	for s.store.Spare() != nil {
+		if time.Since(in.heldBack) > 3*s.ackTimeout && slices.ContainsFunc(m.Appends, s.inSyncFor) {
 			return nil
 		}
 		select {
@@ -266,34 +267,34 @@ func (h *Host) waitForRoom(ctx context.Context, in *inbound, m *internalv1.Repli
 	return nil
 }
 
-// inSyncFor tells whether commits of what a message is about wait for this node.
-func (h *Host) inSyncFor(a *internalv1.LogAppend) bool {
-	hd := h.slot(ids.PartitionID(a.Partition))
+// inSyncFor reports whether this node is in the in-sync set of a message's partition.
+func (s *replicationService) inSyncFor(a *internalv1.LogAppend) bool {
+	hd := s.replicas.slot(ids.PartitionID(a.Partition))
 	if hd == nil {
 		return false
 	}
 	hd.mu.Lock()
 	defer hd.mu.Unlock()
-	return slices.Contains(hd.r.Config().InSync, string(h.cfg.Node))
+	return slices.Contains(hd.r.Config().InSync, string(s.node))
 }
 
-func (h *Host) receiveAppend(ctx context.Context, in *inbound, a *internalv1.LogAppend) error {
+func (s *replicationService) receiveAppend(ctx context.Context, in *inbound, a *internalv1.LogAppend) error {
 	m, err := replica.DecodeAppend(a)
 	if err == nil {
 		err = checkTerm(a.Term, a.TermStart)
 	}
 	if err != nil {
-		// Damaged on the way: the primary begins anew on another stream.
+		// The message was corrupted in transit. The primary starts over on a new stream.
 		return fault.Wrap(fault.Corrupted, err, "unexpected message from node %s for partition %d", in.from, a.Partition)
 	}
-	if err := h.awaitStreams(ctx, in, m); err != nil {
+	if err := s.awaitStreams(ctx, in, m); err != nil {
 		return err
 	}
-	if h.cfg.Links.Observer != nil && !in.bulk {
-		m.EachBatch(h.cfg.Links.Observer.Received)
+	if s.links.Observer != nil && !in.bulk {
+		m.EachBatch(s.links.Observer.Received)
 	}
-	m.ReuseIn(h.buffers)
-	h.receiveOn(in, a.Partition, a.Term, func(r *replica.Replica) { r.Receive(h.now(), in.from, m) })
+	m.ReuseIn(s.buffers)
+	s.receiveOn(in, a.Partition, a.Term, func(r *replica.Replica) { r.Receive(s.clock.uptime(), in.from, m) })
 	return nil
 }
 
@@ -308,15 +309,15 @@ func checkTerm(t *internalv1.LogTerm, start uint64) error {
 // maxEpoch is far above any epoch that a partition will have.
 const maxEpoch = 1 << 56
 
-// receiveOn gives a message to its replica.
-func (h *Host) receiveOn(in *inbound, partition uint32, t *internalv1.LogTerm, fn func(*replica.Replica)) {
+// receiveOn passes a message to its replica, or replies that the replica is missing.
+func (s *replicationService) receiveOn(in *inbound, partition uint32, t *internalv1.LogTerm, fn func(*replica.Replica)) {
 	missing := func() {
 		in.mu.Lock()
 		in.reply(&internalv1.LogReply{Partition: partition, Kind: internalv1.LogReplyKind_LOG_REPLY_KIND_MISSING, Term: t})
 		in.mu.Unlock()
 		poke(in.notify)
 	}
-	hd := h.slot(ids.PartitionID(partition))
+	hd := s.replicas.slot(ids.PartitionID(partition))
 	if hd == nil {
 		missing()
 		return
@@ -331,7 +332,7 @@ func (h *Host) receiveOn(in *inbound, partition uint32, t *internalv1.LogTerm, f
 		hd.mu.Unlock()
 		return
 	case hd.r.Removed(), !slices.Contains(hd.r.Config().GetReplicas(), string(in.from)):
-		// Gone; or the sender holds none that this node knows of: then the configuration which says so is on its way.
+		// The replica has been removed, or this node has yet to apply the configuration that includes the sender.
 		hd.mu.Unlock()
 		missing()
 		return
@@ -339,22 +340,22 @@ func (h *Host) receiveOn(in *inbound, partition uint32, t *internalv1.LogTerm, f
 	current, late := hd.inbound, logformat.TermOf(t).Less(hd.r.Term())
 	hd.attach(in)
 	fn(hd.r)
-	h.settle(hd, &out)
+	hd.settle(&out)
 	if late && current != nil { // a former primary gets its rejection, but not the acknowledgements that the current one waits for
 		hd.attach(current)
 	}
 	hd.mu.Unlock()
-	h.finish(&out)
+	hd.finish(&out)
 }
 
 // LogEnds implements internalv1.ReplicationServer.
 func (s *replicationService) LogEnds(_ context.Context, req *internalv1.LogEndsRequest) (*internalv1.LogEndsResponse, error) {
-	if req.To != string(s.h.cfg.Node) {
-		return nil, fault.New(fault.Conflict, "this is node %s, not %s", s.h.cfg.Node, req.To).WithReason("WRONG_NODE")
+	if req.To != string(s.node) {
+		return nil, fault.New(fault.Conflict, "this is node %s, not %s", s.node, req.To).WithReason("WRONG_NODE")
 	}
 	resp := &internalv1.LogEndsResponse{}
 	for _, p := range req.Partitions {
-		pos, err := s.h.logEnd(ids.PartitionID(p))
+		pos, err := s.replicas.logEnd(ids.PartitionID(p))
 		if err != nil {
 			continue
 		}

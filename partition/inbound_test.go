@@ -22,10 +22,10 @@ func TestLateMessageKeepsTheStream(t *testing.T) {
 	c.must(0, 1, batchtest.Native(0, 0, "b"))
 
 	late := &inbound{from: ids.NodeID(former)}
-	if err := follower.receiveAppend(t.Context(), late, &internalv1.LogAppend{Term: &internalv1.LogTerm{Epoch: old.Epoch, Boot: 1}, TermStart: 1}); err != nil {
+	if err := follower.service.receiveAppend(t.Context(), late, &internalv1.LogAppend{Term: &internalv1.LogTerm{Epoch: old.Epoch, Boot: 1}, TermStart: 1}); err != nil {
 		t.Fatal(err)
 	}
-	hd := follower.slot(0)
+	hd := follower.replicas.slot(0)
 	hd.mu.Lock()
 	defer hd.mu.Unlock()
 	if hd.inbound.from != ids.NodeID(next) || len(late.direct) != 1 {

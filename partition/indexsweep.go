@@ -13,24 +13,24 @@ import (
 const sweepSteps = 64
 
 // sweepIndex sweeps the index of one replica, whatever its role. It stops after sweepSteps, so that a backlog does not delay retention.
-func (h *Host) sweepIndex(ctx context.Context, hd *hosted) error {
+func (rt *retainer) sweepIndex(ctx context.Context, hd *hosted) error {
 	for step := 0; step < sweepSteps && ctx.Err() == nil; step++ {
 		var job *replica.SweepJob
-		h.do(hd, func(r *replica.Replica) {
+		hd.Update(func(r *replica.Replica) {
 			// A backup replays the entries after its first snapshot up to a tick, and the entries that a sweep keeps may lie after that tick.
-			if h.backups.Load() == 0 {
+			if rt.backups.open.Load() == 0 {
 				job = r.Retention().NextSweep()
 			}
 		})
 		if job == nil {
 			return nil
 		}
-		if err := h.runSweep(job); err != nil {
-			return h.damaged(hd, err)
+		if err := rt.runSweep(job); err != nil {
+			return hd.ReportDamage(err)
 		}
 		// The next step must see these deletions, and the log writer's queue has no bound of its own.
 		written, wrote := make(chan struct{}), false
-		h.do(hd, func(r *replica.Replica) {
+		hd.Update(func(r *replica.Replica) {
 			if wrote = r.Retention().Swept(job); wrote {
 				r.OnDurable(func() { close(written) })
 			}
@@ -41,20 +41,20 @@ func (h *Host) sweepIndex(ctx context.Context, hd *hosted) error {
 		select {
 		case <-written:
 		case <-ctx.Done():
-		case <-time.After(h.cfg.RetentionInterval): // the disk is full; retention must continue, because it frees space
+		case <-time.After(rt.interval): // the disk is full; retention must continue, because it frees space
 			return nil
 		}
 	}
 	return nil
 }
 
-func (h *Host) runSweep(job *replica.SweepJob) error {
-	it, err := h.store.Iter(storage.PartitionRange(job.Partition))
+func (rt *retainer) runSweep(job *replica.SweepJob) error {
+	it, err := rt.store.Iter(storage.PartitionRange(job.Partition))
 	if err != nil {
 		return err
 	}
 	defer it.Close()
-	lookup, err := h.store.Iter(storage.PartitionRange(job.Partition))
+	lookup, err := rt.store.Iter(storage.PartitionRange(job.Partition))
 	if err != nil {
 		return err
 	}

@@ -51,7 +51,7 @@ func TestIndexBesideSmallTable(t *testing.T) {
 		t.Fatal(err)
 	}
 	primary.mu(func() { c.update(func(st *internalv1.ClusterState) { st.Streams = st.Streams[:2] }) })
-	primary.host.do(primary.host.slot(0), func(r *replica.Replica) {
+	primary.host.replicas.slot(0).Update(func(r *replica.Replica) {
 		if r.Retention().NextSweep() != nil {
 			t.Error("a sweep begins, although an older node could not copy an index with gaps")
 		}

@@ -28,7 +28,7 @@ func (s *scan) deliver(b *logformat.Batch) (more bool, err error) {
 // deliverAtMarker delivers the whole transaction that a marker commits, because the cursor cannot rest inside it.
 func (s *scan) deliverAtMarker(marker *logformat.Batch) (bool, error) {
 	fn, enough := s.fn, false
-	_, err := s.h.readTransaction(s.Partition, s.Stream, marker, s.HideTrimmed, func(b *logformat.Batch) (bool, error) {
+	_, err := s.reader.readTransaction(s.Partition, s.Stream, marker, s.HideTrimmed, func(b *logformat.Batch) (bool, error) {
 		more, err := fn(b)
 		enough = enough || !more
 		return true, err
@@ -37,10 +37,10 @@ func (s *scan) deliverAtMarker(marker *logformat.Batch) (bool, error) {
 }
 
 // readTransaction is logformat.ReadTransaction for a whole transaction. more is false if fn has stopped it.
-func (h *Host) readTransaction(p ids.PartitionID, stream ids.StreamID, marker *logformat.Batch, hideTrimmed bool, fn func(*logformat.Batch) (more bool, err error)) (more bool, err error) {
+func (rd *Reader) readTransaction(p ids.PartitionID, stream ids.StreamID, marker *logformat.Batch, hideTrimmed bool, fn func(*logformat.Batch) (more bool, err error)) (more bool, err error) {
 	c := logformat.NewCursor(p, stream, marker.First)
 	c.HideTrimmed, more = hideTrimmed, true
-	err = logformat.ReadTransaction(h, c, marker, func(b *logformat.Batch) (_ bool, err error) {
+	err = logformat.ReadTransaction(rd, c, marker, func(b *logformat.Batch) (_ bool, err error) {
 		more, err = fn(b)
 		return more, err
 	})
@@ -50,7 +50,7 @@ func (h *Host) readTransaction(p ids.PartitionID, stream ids.StreamID, marker *l
 // deliverInPlace delivers a transaction's batch if the transaction has committed, and blocks the cursor if it is still open.
 func (s *scan) deliverInPlace(b *logformat.Batch) (more bool, err error) {
 	if s.outcomes == nil || b.BaseOffset >= s.outcomes.until {
-		if s.outcomes, err = s.h.outcomes(s.Partition, s.Stream, b.BaseOffset, s.To); err != nil {
+		if s.outcomes, err = s.reader.outcomes(s.Partition, s.Stream, b.BaseOffset, s.To); err != nil {
 			return false, err
 		}
 	}
@@ -72,14 +72,14 @@ type outcomes struct {
 	now     map[uint64]bool      // producers with an aborted one under way
 }
 
-func (h *Host) outcomes(p ids.PartitionID, stream ids.StreamID, from, to ids.Offset) (*outcomes, error) {
-	end, err := h.End(p, stream)
+func (rd *Reader) outcomes(p ids.PartitionID, stream ids.StreamID, from, to ids.Offset) (*outcomes, error) {
+	end, err := rd.replicas.end(p, stream)
 	if err != nil || from >= end.Stable {
 		return &outcomes{}, err
 	}
 	const stretch = 1 << 20 // bounds the work of one read in a long history
 	o := &outcomes{stable: end.Stable, until: min(end.Stable, from+stretch, to), now: map[uint64]bool{}}
-	o.aborted, err = h.Aborted(p, stream, from, o.until)
+	o.aborted, err = rd.Aborted(p, stream, from, o.until)
 	return o, err
 }
 
@@ -97,12 +97,12 @@ func (o *outcomes) counts(b *logformat.Batch) bool {
 }
 
 // readInvisible is Read with logformat.Invisible.
-func (h *Host) readInvisible(c *logformat.Cursor, fn func(*logformat.Batch) (more bool, err error)) error {
+func (rd *Reader) readInvisible(c *logformat.Cursor, fn func(*logformat.Batch) (more bool, err error)) error {
 	p, stream, ctx := c.Partition, c.Stream, cmp.Or(c.Context, context.Background())
-	x, err := h.extent(p, stream)
+	x, err := rd.replicas.extent(p, stream)
 	more := true
 	if err == nil && x.Start > 0 {
-		err = h.Read(logformat.NewCursor(p, stream, x.Start), func(first *logformat.Batch) (_ bool, err error) {
+		err = rd.Read(logformat.NewCursor(p, stream, x.Start), func(first *logformat.Batch) (_ bool, err error) {
 			if first.BaseOffset < x.Start {
 				if err = first.HideFrom(x.Start); err == nil {
 					more, err = fn(first)
@@ -114,12 +114,12 @@ func (h *Host) readInvisible(c *logformat.Cursor, fn func(*logformat.Batch) (mor
 	if err != nil || !more {
 		return err
 	}
-	listErr := h.endedFrom(p, stream, x.Start, func(marker ids.Offset, t *logformat.EndedTransaction) bool {
+	listErr := rd.endedFrom(p, stream, x.Start, func(marker ids.Offset, t *logformat.EndedTransaction) bool {
 		if t.Commits || t.First == marker {
 			return true
 		}
 		end := &logformat.Batch{BaseOffset: marker, First: t.First, ProducerID: uint64(logformat.KafkaID(t.Producer))}
-		more, err = h.readTransaction(p, stream, end, true, func(b *logformat.Batch) (bool, error) {
+		more, err = rd.readTransaction(p, stream, end, true, func(b *logformat.Batch) (bool, error) {
 			b.Tick = ids.Tick(b.TimeMicros) // there is no commit tick, and a decoder compares event times with the tick
 			more, err := fn(b)
 			return more, cmp.Or(ctx.Err(), err)

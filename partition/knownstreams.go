@@ -17,22 +17,22 @@ type knownStreams struct {
 	changed chan struct{} // closed when next is outdated
 }
 
-// noteKnown is called with confMu held.
-func (h *Host) noteKnown(next ids.StreamID) {
-	if old := h.known.Swap(&knownStreams{next, make(chan struct{})}); old != nil {
+// noteKnown is called with c.mu held.
+func (c *clusterView) noteKnown(next ids.StreamID) {
+	if old := c.known.Swap(&knownStreams{next, make(chan struct{})}); old != nil {
 		close(old.changed)
 	}
 }
 
 // awaitStreams waits until this node has applied the creation of a message's streams.
-func (h *Host) awaitStreams(ctx context.Context, in *inbound, m replica.Message) error {
+func (s *replicationService) awaitStreams(ctx context.Context, in *inbound, m replica.Message) error {
 	var highest ids.StreamID
 	m.EachBatch(func(s ids.StreamID, _ int64) { highest = max(highest, logformat.OwnerOf(s)) })
-	if highest == 0 || highest < in.agreedBelow || h.cfg.Links.Callers == nil {
+	if highest == 0 || highest < in.agreedBelow || s.links.Callers == nil {
 		return nil
 	}
-	known := h.known.Load()
-	for ; highest >= known.next; known = h.known.Load() {
+	known := s.cluster.known.Load()
+	for ; highest >= known.next; known = s.cluster.known.Load() {
 		select {
 		case <-known.changed:
 		case <-ctx.Done():
@@ -41,5 +41,5 @@ func (h *Host) awaitStreams(ctx context.Context, in *inbound, m replica.Message)
 	}
 	// The sender was last checked when the message arrived, and a leader with another history may have assigned the ID since.
 	in.agreedBelow = highest + 1
-	return h.cfg.Links.Callers.CheckCaller(ctx)
+	return s.links.Callers.CheckCaller(ctx)
 }

@@ -25,16 +25,16 @@ func (h *Host) FollowerLatencies() []*internalv1.FollowerLatency {
 	l := &h.latencies
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if h.now()-l.ended < latencyPeriod {
+	if h.clock.uptime()-l.ended < latencyPeriod {
 		return l.last
 	}
 	sums := map[ids.NodeID]replica.Latency{}
-	h.all(func(hd *hosted) {
+	h.replicas.all(func(hd *hosted) {
 		hd.mu.Lock()
 		defer hd.mu.Unlock()
 		hd.r.Peers().TakeLatencies(sums)
 	})
-	l.ended, l.last = h.now(), nil
+	l.ended, l.last = h.clock.uptime(), nil
 	for node, sum := range sums {
 		l.last = append(l.last, &internalv1.FollowerLatency{
 			Node: string(node), Sole: sum.Sole, OwnUs: uint64(sum.Own.Mean().Microseconds()), MajorityUs: uint64(sum.Majority.Mean().Microseconds()),

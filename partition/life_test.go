@@ -126,7 +126,7 @@ func TestRetention(t *testing.T) {
 	if err != nil || len(recs) != 80 || recs[0].offset != 120 || !strings.HasPrefix(recs[0].value, "120") {
 		t.Fatalf("%d records, %v", len(recs), err)
 	}
-	if o, err := c.nodes["n1"].host.OffsetAtTime(0, 1, 0); err != nil || o != 120 {
+	if o, err := c.nodes["n1"].host.Reader().OffsetAtTime(0, 1, 0); err != nil || o != 120 {
 		t.Fatal(o, err)
 	}
 	// A restart finds the same, with the ends of emptied logs.
@@ -135,7 +135,7 @@ func TestRetention(t *testing.T) {
 	poll.Until(t, "n2 is back", starts("n2", 120, 200))
 	// Another version, which doesn't know since when logs start there, leaves no note of it.
 	h := c.nodes["n2"].host
-	h.slot(0).Update(func(r *replica.Replica) { r.Retention().NoteSince(1, 0) })
+	h.replicas.slot(0).Update(func(r *replica.Replica) { r.Retention().NoteSince(1, 0) })
 	if _, _, err := h.Start(0, 1); fault.KindOf(err) != fault.Unavailable {
 		t.Errorf("a start of unknown age: %v", err)
 	}

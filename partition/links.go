@@ -70,3 +70,25 @@ type CallerCheck interface {
 func (h *Host) Viewed(stream ids.StreamID) bool {
 	return h.cfg.Links.Appends != nil && h.cfg.Links.Appends.Viewed(stream)
 }
+
+// lowWater is RetentionHolds.LowWater, also without Holds.
+func (l *Links) lowWater(p ids.PartitionID, s ids.StreamID) (ids.Offset, ids.StreamID) {
+	if l.Holds == nil {
+		return ^ids.Offset(0), 1
+	}
+	return l.Holds.LowWater(p, s)
+}
+
+// queuedFrom is RetentionHolds.QueuedFrom, also without Holds.
+func (l *Links) queuedFrom(p ids.PartitionID, s ids.StreamID) ids.Offset {
+	if l.Holds == nil {
+		return ^ids.Offset(0)
+	}
+	return l.Holds.QueuedFrom(p, s)
+}
+
+func (l *Links) noteUnsealed(p ids.PartitionID, stream ids.StreamID, from, to ids.Offset) {
+	if l.Files != nil {
+		l.Files.Unsealed(p, stream, from, to)
+	}
+}

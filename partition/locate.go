@@ -31,24 +31,24 @@ type Location struct {
 const maxMarkers = 1024
 
 // Locate finds the part of a log within bounds, by searching the batch headers. Errors as Read.
-func (h *Host) Locate(p ids.PartitionID, stream ids.StreamID, b Bounds) (Location, error) {
-	log, err := h.End(p, stream)
+func (rd *Reader) Locate(p ids.PartitionID, stream ids.StreamID, b Bounds) (Location, error) {
+	log, err := rd.replicas.end(p, stream)
 	loc := Location{Start: log.Start, First: log.End, End: log.End, LastTick: log.LastTick, From: log.End, To: log.End}
 	if err != nil || log.Start == log.End {
 		return loc, err
 	}
-	x, err := h.extent(p, stream)
+	x, err := rd.replicas.extent(p, stream)
 	// find returns the first batch from an offset on that satisfies a condition. An empty range or an earlier error saves the search.
 	find := func(from, to ids.Offset, holds func(*logformat.Header) bool) ids.Offset {
 		if from = max(from, log.Start); err != nil || from >= to {
 			return to
 		}
 		var at logformat.Position
-		at, err = h.search(p, stream, from, to, holds)
+		at, err = rd.search(p, stream, from, to, holds)
 		return at.Base
 	}
 	loc.First, loc.From, loc.Local = log.Start, log.Start, x.Local
-	if b.MinOffset > 0 || b.MinTick > 0 || b.MinTime > 0 || !h.beginsBatch(p, stream, log.Start, x.Local) {
+	if b.MinOffset > 0 || b.MinTick > 0 || b.MinTime > 0 || !rd.beginsBatch(p, stream, log.Start, x.Local) {
 		loc.From = find(log.Start, log.End, func(h *logformat.Header) bool {
 			return int64(h.End()) > b.MinOffset && int64(h.Tick) >= b.MinTick && h.TimeMicros >= b.MinTime
 		})
@@ -62,24 +62,24 @@ func (h *Host) Locate(p ids.PartitionID, stream ids.StreamID, b Bounds) (Locatio
 		loc.To = find(loc.From, visible, func(h *logformat.Header) bool { return int64(h.Base) > b.MaxOffset || h.TimeMicros > b.MaxTime })
 	}
 	if err == nil && loc.To < visible {
-		err = h.findMarkers(p, stream, &loc, visible)
+		err = rd.findMarkers(p, stream, &loc, visible)
 	}
 	return loc, err
 }
 
 // beginsBatch reports whether a batch is known to begin at a log's start. It saves a search, which may need the archive.
-func (h *Host) beginsBatch(p ids.PartitionID, stream ids.StreamID, start, local ids.Offset) bool {
+func (rd *Reader) beginsBatch(p ids.PartitionID, stream ids.StreamID, start, local ids.Offset) bool {
 	if start == 0 || start >= local {
 		return start == 0
 	}
-	g, _ := h.tier.SegmentAt(p, stream, start) // the search reports an error
+	g, _ := rd.tier.SegmentAt(p, stream, start) // the search reports an error
 	return g != nil && g.Name != "" && ids.Offset(g.Blocks[g.BlockOf(start)].Base) == start
 }
 
 // findMarkers sets loc.Markers to those below `visible`.
-func (h *Host) findMarkers(p ids.PartitionID, stream ids.StreamID, loc *Location, visible ids.Offset) error {
+func (rd *Reader) findMarkers(p ids.PartitionID, stream ids.StreamID, loc *Location, visible ids.Offset) error {
 	to := loc.To
-	return h.endedFrom(p, stream, to, func(marker ids.Offset, t *logformat.EndedTransaction) bool {
+	return rd.endedFrom(p, stream, to, func(marker ids.Offset, t *logformat.EndedTransaction) bool {
 		if marker < visible && t.Commits && t.First < to {
 			if loc.Markers = append(loc.Markers, marker); len(loc.Markers) > maxMarkers {
 				loc.To, loc.Markers = marker+1, nil
@@ -90,7 +90,7 @@ func (h *Host) findMarkers(p ids.PartitionID, stream ids.StreamID, loc *Location
 }
 
 // BatchStart returns the first offset of the batch that contains an offset of the log. Errors as Read.
-func (h *Host) BatchStart(p ids.PartitionID, stream ids.StreamID, offset ids.Offset) (ids.Offset, error) {
-	at, err := h.search(p, stream, offset, offset+1, func(*logformat.Header) bool { return true })
+func (rd *Reader) BatchStart(p ids.PartitionID, stream ids.StreamID, offset ids.Offset) (ids.Offset, error) {
+	at, err := rd.search(p, stream, offset, offset+1, func(*logformat.Header) bool { return true })
 	return min(at.Base, offset), err
 }

@@ -2,6 +2,7 @@ package partition
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"math"
 
@@ -12,28 +13,18 @@ import (
 	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/partition/replica"
 	"github.com/millrace/millrace/partition/sealing"
+	"github.com/millrace/millrace/partition/tiering"
 	"github.com/millrace/millrace/storage"
 )
 
-// extent returns what may be read of a stream.
-func (h *Host) extent(p ids.PartitionID, s ids.StreamID) (x replica.Extent, err error) {
-	err = h.readable(p, func(r *replica.Replica) { x = r.Extent(s) })
-	return x, err
-}
-
-// readable calls fn with the replica's lock held, if its logs may be read.
-func (h *Host) readable(p ids.PartitionID, fn func(*replica.Replica)) error {
-	hd := h.slot(p)
-	if hd == nil {
-		return fault.New(fault.NotPrimary, "partition %d is not on this node; retry", p)
-	}
-	hd.mu.Lock()
-	defer hd.mu.Unlock()
-	if err := hd.r.Readable(); err != nil {
-		return err
-	}
-	fn(hd.r)
-	return nil
+// Reader reads and searches the committed logs of this node, whether their batches are in memory, on disk, sealed or archived. It has no
+// state or lock of its own. It copies a log's extent under the replica's lock, and does its I/O without that lock.
+type Reader struct {
+	replicas *replicaTable
+	store    *storage.Store
+	tier     *tiering.Tier
+	rebuilt  *rebuiltCache
+	stopCtx  context.Context // ends when the host stops
 }
 
 // Read passes the replicated batches that a cursor selects to fn, and advances the cursor. It returns at the cursor's bounds, at the offset where
@@ -45,15 +36,15 @@ func (h *Host) readable(p ids.PartitionID, fn func(*replica.Replica)) error {
 // Errors: those of fn; NotPrimary if the partition is not here; Unavailable if it is not in sync; NotFound if the stream is dropped meanwhile,
 // or with ReasonRemoved; ReasonDamaged at a batch that cannot be repaired within a few seconds; ReasonArchiveUnavailable and
 // ReasonArchiveDamaged at an archived batch.
-func (h *Host) Read(c *logformat.Cursor, fn func(*logformat.Batch) (more bool, err error)) error {
+func (rd *Reader) Read(c *logformat.Cursor, fn func(*logformat.Batch) (more bool, err error)) error {
 	c.Blocked = false
 	switch {
 	case c.Isolation == logformat.Invisible:
-		return h.readInvisible(c, fn)
+		return rd.readInvisible(c, fn)
 	case c.MaxTick == 0 || c.Next >= c.To:
 		return nil
 	}
-	s := &scan{Cursor: *c, h: h, fn: fn, left: c.MaxBytes, reached: c.Next}
+	s := &scan{Cursor: *c, reader: rd, fn: fn, left: c.MaxBytes, reached: c.Next}
 	err := s.run()
 	c.Next, c.Blocked = s.reached, s.Blocked
 	return err
@@ -62,7 +53,7 @@ func (h *Host) Read(c *logformat.Cursor, fn func(*logformat.Batch) (more bool, e
 // scan is one call of Read.
 type scan struct {
 	logformat.Cursor
-	h        *Host
+	reader   *Reader
 	fn       func(*logformat.Batch) (bool, error)
 	first    ids.Offset // where it begins
 	reached  ids.Offset // where the next read continues; Next can be further
@@ -140,7 +131,7 @@ func (s *scan) run() error {
 // look returns the log's extent, and takes the batches from s.Next on that are in memory.
 func (s *scan) look() (x replica.Extent, err error) {
 	s.releaseRecent()
-	err = s.h.readable(s.Partition, func(r *replica.Replica) { x, s.recent = r.Extent(s.Stream), r.Recent(s.recent, s.Stream, s.Next) })
+	err = s.reader.replicas.readable(s.Partition, func(r *replica.Replica) { x, s.recent = r.Extent(s.Stream), r.Recent(s.recent, s.Stream, s.Next) })
 	return x, err
 }
 
@@ -158,12 +149,12 @@ func (s *scan) releaseRebuilt() {
 	}
 }
 
-// awaitRepair is Host.awaitRepair for the readers that may wait. Views and Kafka fetches share their goroutines, and retry by themselves.
+// awaitRepair waits for a repair if the reader may block. Views and Kafka fetches share their goroutines, and retry by themselves.
 func (s *scan) awaitRepair(err error) error {
 	if s.View != 0 || s.Wake != nil {
 		return err
 	}
-	return s.h.awaitRepair(cmp.Or(s.Context, s.h.stopCtx), err)
+	return awaitRepair(cmp.Or(s.Context, s.reader.stopCtx), err)
 }
 
 // give hands out one batch, whose stored payload it receives.
@@ -213,9 +204,9 @@ func (s *scan) rebuild(h *logformat.Header) (err error) {
 		head, file := *h, s.archivedFile
 		b.Rebuild = func() (_ []byte, err error) {
 			if s.releaseRebuilt(); file != nil {
-				s.rebuilt, err = s.h.rebuildArchived(file, &head, b.CRC)
+				s.rebuilt, err = s.reader.rebuilt.rebuildArchived(file, &head, b.CRC)
 			} else {
-				s.rebuilt, err = s.h.rebuildLatest(&head, b.CRC)
+				s.rebuilt, err = s.reader.rebuildLatest(&head, b.CRC)
 			}
 			if err != nil && s.Lazy {
 				return s.restored(&head, err)
@@ -231,13 +222,29 @@ func (s *scan) rebuild(h *logformat.Header) (err error) {
 	return err
 }
 
+// rebuildLatest is rebuiltCache.rebuildIn for a stub that was read at an earlier moment. It starts a repair if the file is damaged. Errors: also errResealed.
+func (rd *Reader) rebuildLatest(head *logformat.Header, checksum uint32) (*sealing.Rebuilt, error) {
+	if r := rd.rebuilt.get(head, checksum); r != nil {
+		return r, nil
+	}
+	hd := rd.replicas.slot(head.Partition)
+	snapshot := rd.store.Snapshot()
+	defer snapshot.Close()
+	now := *head
+	if stub, _ := logformat.ReadPayload(snapshot, &now); stub == nil || now != *head { // the next read reports an error
+		return nil, errResealed
+	}
+	r, err := rd.rebuilt.rebuildIn(snapshot, head, checksum)
+	return r, hd.ReportDamage(err)
+}
+
 // restored returns the records of a batch that could not be rebuilt, if a repair has unsealed it. fn has the batch, so the scan cannot go back.
 func (s *scan) restored(head *logformat.Header, cause error) ([]byte, error) {
 	if err := s.awaitRepair(cause); err != nil && !errors.Is(err, errResealed) {
 		return nil, err
 	}
 	now := *head
-	payload, _ := logformat.ReadPayload(s.h.store, &now) // the next read reports an error
+	payload, _ := logformat.ReadPayload(s.reader.store, &now) // the next read reports an error
 	if payload == nil || now.Form == logformat.Sealed {
 		return nil, errResealed
 	}
@@ -268,7 +275,7 @@ func (s *scan) disk(x replica.Extent, stop ids.Offset) (err error) {
 	s.kept = false
 	end := min(x.End, stop)
 	lo, hi := storage.LogKey(s.Partition, s.Stream, 0), storage.LogKey(s.Partition, s.Stream, end) // the first batch may begin below the log's start
-	it, err := s.h.store.Iter(lo, hi)
+	it, err := s.reader.store.Iter(lo, hi)
 	if err != nil {
 		return err
 	}
@@ -279,7 +286,7 @@ func (s *scan) disk(x replica.Extent, stop ids.Offset) (err error) {
 		case s.moved(x):
 			err = nil // the log was trimmed, dropped or moved away meanwhile
 		default:
-			err = s.h.damaged(s.h.slot(s.Partition), err)
+			err = s.reader.replicas.slot(s.Partition).ReportDamage(err)
 		}
 	}()
 	for ok := s.Seek(it); ; ok = it.Next() {
@@ -312,7 +319,7 @@ func (s *scan) disk(x replica.Extent, stop ids.Offset) (err error) {
 
 // moved tells whether what was read isn't the log as it is now.
 func (s *scan) moved(x replica.Extent) bool {
-	now, err := s.h.extent(s.Partition, s.Stream)
+	now, err := s.reader.replicas.extent(s.Partition, s.Stream)
 	if err != nil {
 		return fault.KindOf(err) != fault.Corrupted // the replica was removed, or is being copied again
 	}
@@ -325,7 +332,7 @@ func (s *scan) unexpected(x replica.Extent, cause error) error {
 	if cause != nil && s.MaxTick == logformat.NoTickBound { // saves a scan of the index
 		return logformat.DamageAt(s.Stream, s.Next, cause)
 	}
-	head, err := s.IndexedHeader(s.h.store)
+	head, err := s.IndexedHeader(s.reader.store)
 	switch {
 	case head.LSN != 0 && head.Tick > s.MaxTick:
 		s.finished = true
@@ -336,46 +343,23 @@ func (s *scan) unexpected(x replica.Extent, cause error) error {
 	return logformat.DamageAt(s.Stream, s.Next, cmp.Or[error](cause, logformat.ErrMissing))
 }
 
-// End returns the extent of a stream's log; zero when the partition has nothing of it. Errors as Read, but not Corrupted
-// for single batches.
-func (h *Host) End(p ids.PartitionID, stream ids.StreamID) (replica.LogEnd, error) {
-	hd := h.slot(p)
-	if hd == nil {
-		return replica.LogEnd{}, fault.New(fault.NotPrimary, "partition %d is not on this node; retry", p)
-	}
-	hd.mu.Lock()
-	defer hd.mu.Unlock()
-	if err := hd.r.Readable(); err != nil {
-		return replica.LogEnd{}, err
-	}
-	return hd.r.End(stream), nil
-}
-
-// OffsetAtTime returns the offset of the first record that was appended at or after a time, in microseconds since the
-// Unix epoch: that of its batch; the committed end when there is none. Errors as Read.
-func (h *Host) OffsetAtTime(p ids.PartitionID, stream ids.StreamID, micros int64) (ids.Offset, error) {
-	x, err := h.extent(p, stream)
+// OffsetAtTime returns the offset of the first batch that was appended at or after a time, in microseconds since the Unix epoch. It returns
+// the committed end if there is none. Errors as Read.
+func (rd *Reader) OffsetAtTime(p ids.PartitionID, stream ids.StreamID, micros int64) (ids.Offset, error) {
+	x, err := rd.replicas.extent(p, stream)
 	if err != nil || x.Start == x.End {
 		return x.End, err
 	}
-	at, err := h.search(p, stream, x.Start, x.End, func(b *logformat.Header) bool { return b.TimeMicros >= micros })
+	at, err := rd.search(p, stream, x.Start, x.End, func(b *logformat.Header) bool { return b.TimeMicros >= micros })
 	return at.Base, err
 }
 
 // OffsetAfter returns the offset of the first batch that is stamped above a tick; the committed end when there is none. Errors as Read.
-func (h *Host) OffsetAfter(p ids.PartitionID, stream ids.StreamID, tick ids.Tick) (ids.Offset, error) {
-	x, err := h.extent(p, stream)
+func (rd *Reader) OffsetAfter(p ids.PartitionID, stream ids.StreamID, tick ids.Tick) (ids.Offset, error) {
+	x, err := rd.replicas.extent(p, stream)
 	if err != nil || x.Start == x.End {
 		return x.End, err
 	}
-	at, err := h.search(p, stream, x.Start, x.End, func(b *logformat.Header) bool { return b.Tick > tick })
+	at, err := rd.search(p, stream, x.Start, x.End, func(b *logformat.Header) bool { return b.Tick > tick })
 	return max(at.Base, x.Start), err
-}
-
-func (h *Host) tieredLog(p ids.PartitionID, s ids.StreamID) (replica.LogState, error) {
-	hd := h.slot(p)
-	if hd == nil {
-		return replica.LogState{}, fault.New(fault.NotPrimary, "partition %d is not on this node; retry", p)
-	}
-	return hd.Log(s)
 }

@@ -67,7 +67,7 @@ func copyLog(from, to *storage.Store, st *internalv1.ClusterState, p ids.Partiti
 		}
 	}
 	for lsn := old.Index().First; lsn <= old.Index().Last; {
-		c, err := (&exporter{h: h, hd: h.newHosted(p)}).chunk(lsn, old.Index().Last, 1000)
+		c, err := (&exporter{store: from, hd: h.newHosted(p)}).chunk(lsn, old.Index().Last, 1000)
 		if err != nil {
 			return err
 		}
@@ -159,7 +159,7 @@ func TestRebuild(t *testing.T) {
 	}
 	send(to, 2, 1, "more")
 	to.mustRecords(0, 3, recordbatch.Marker(2, 0, false, 1, 5000))
-	if got, err := to.primary(0).host.Aborted(0, 3, 0, 5); err != nil || !slices.Equal(got, []AbortedTransaction{{2, 2}}) {
+	if got, err := to.primary(0).host.Reader().Aborted(0, 3, 0, 5); err != nil || !slices.Equal(got, []AbortedTransaction{{2, 2}}) {
 		t.Fatal(got, err)
 	}
 	check(to.primary(0))
@@ -187,7 +187,7 @@ func TestRebuildRefuses(t *testing.T) {
 	}
 	defer store.Close()
 	h := &Host{store: store}
-	chunk, err := (&exporter{h: h, hd: h.newHosted(0)}).chunk(1, 3, 1<<20)
+	chunk, err := (&exporter{store: store, hd: h.newHosted(0)}).chunk(1, 3, 1<<20)
 	entries := chunk.entries
 	if err != nil || len(entries) != 3 {
 		t.Fatal(len(entries), err)

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/millrace/millrace/internal/buffer"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/partition/logformat"
@@ -27,11 +28,12 @@ const (
 // errResealed means that a sealed batch was removed or restored after its stub was read, or a damaged one was repaired.
 var errResealed = fault.New(fault.Unavailable, "the log has changed while it was read; retry")
 
-// rebuiltCache keeps recently rebuilt batches, because consumers, replica copies and transactions read few batches in each call.
-// A stub has the checksum of its payload, so an entry never has to be invalidated.
+// rebuiltCache rebuilds sealed batches from their column files. It keeps the recent ones, because consumers, replica copies and transactions
+// read few batches in each call. A stub has the checksum of its payload, so an entry never has to be invalidated.
 type rebuiltCache struct {
-	limit int64
-	turns chan struct{} // bounds the rebuilds in progress, each of which needs a few megabytes
+	buffers *buffer.Pool
+	limit   int64
+	turns   chan struct{} // bounds the rebuilds in progress, each of which needs a few megabytes
 
 	mu     sync.Mutex
 	ranges []rebuiltRange // the most recently used one is last
@@ -44,15 +46,14 @@ type rebuiltRange struct {
 	idle bool // not used since dropIdle
 }
 
-func (c *rebuiltCache) init(limit int64) {
-	c.limit, c.turns = limit, make(chan struct{}, runtime.GOMAXPROCS(0))
+func newRebuiltCache(buffers *buffer.Pool, limit int64) *rebuiltCache {
+	return &rebuiltCache{buffers: buffers, limit: limit, turns: make(chan struct{}, runtime.GOMAXPROCS(0))}
 }
 
-// RebuiltBytes returns the size of the cached batches that were rebuilt from column files.
-func (h *Host) RebuiltBytes() int64 {
-	h.rebuilt.mu.Lock()
-	defer h.rebuilt.mu.Unlock()
-	return h.rebuilt.bytes
+func (c *rebuiltCache) size() int64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.bytes
 }
 
 // get returns the range with a batch, or nil. The caller holds its lease, as do the callers of all functions in this file that return one.
@@ -114,16 +115,16 @@ func (c *rebuiltCache) dropIdle() {
 }
 
 // rebuildIn returns batches that include a sealed one, whose stub with a checksum is in the snapshot. Errors: those of the store; Corrupted.
-func (h *Host) rebuildIn(snapshot *storage.Snapshot, head *logformat.Header, checksum uint32) (*sealing.Rebuilt, error) {
-	return h.rebuildFrom(head, checksum, func(use func(io.ReaderAt, int64) error) error {
+func (c *rebuiltCache) rebuildIn(snapshot *storage.Snapshot, head *logformat.Header, checksum uint32) (*sealing.Rebuilt, error) {
+	return c.rebuildFrom(head, checksum, func(use func(io.ReaderAt, int64) error) error {
 		_, err := logformat.NextColumnFile(snapshot, head.Partition, head.Stream, head.Base, use)
 		return err
 	})
 }
 
 // rebuildArchived is rebuildIn for a file from the archive. Errors: tiering.ReasonArchiveDamaged.
-func (h *Host) rebuildArchived(file []byte, head *logformat.Header, checksum uint32) (*sealing.Rebuilt, error) {
-	r, err := h.rebuildFrom(head, checksum, func(use func(io.ReaderAt, int64) error) error { return use(bytes.NewReader(file), int64(len(file))) })
+func (c *rebuiltCache) rebuildArchived(file []byte, head *logformat.Header, checksum uint32) (*sealing.Rebuilt, error) {
+	r, err := c.rebuildFrom(head, checksum, func(use func(io.ReaderAt, int64) error) error { return use(bytes.NewReader(file), int64(len(file))) })
 	if err != nil {
 		return nil, fault.Wrap(fault.Corrupted, err, "in the archive").WithReason(tiering.ReasonArchiveDamaged)
 	}
@@ -131,14 +132,14 @@ func (h *Host) rebuildArchived(file []byte, head *logformat.Header, checksum uin
 }
 
 // rebuildFrom calls withFile for the file of a sealed batch, unless the batch is cached.
-func (h *Host) rebuildFrom(head *logformat.Header, checksum uint32, withFile func(use func(io.ReaderAt, int64) error) error) (r *sealing.Rebuilt, err error) {
-	if r = h.rebuilt.get(head, checksum); r != nil {
+func (c *rebuiltCache) rebuildFrom(head *logformat.Header, checksum uint32, withFile func(use func(io.ReaderAt, int64) error) error) (r *sealing.Rebuilt, err error) {
+	if r = c.get(head, checksum); r != nil {
 		return r, nil
 	}
-	h.rebuilt.turns <- struct{}{}
-	defer func() { <-h.rebuilt.turns }()
+	c.turns <- struct{}{}
+	defer func() { <-c.turns }()
 	err = withFile(func(file io.ReaderAt, size int64) (err error) {
-		r, err = sealing.RebuildLeased(h.buffers, file, size, head.Base, ids.Offset(math.MaxInt64), h.rebuilt.bytesAt(head))
+		r, err = sealing.RebuildLeased(c.buffers, file, size, head.Base, ids.Offset(math.MaxInt64), c.bytesAt(head))
 		if fault.KindOf(err) == fault.Corrupted { // the damage may concern only later batches
 			r, err = sealing.Rebuild(file, size, head.Base, head.End(), 1)
 		}
@@ -150,30 +151,14 @@ func (h *Host) rebuildFrom(head *logformat.Header, checksum uint32, withFile fun
 	case r.Payload(head.Base, checksum) == nil:
 		return nil, logformat.MissingColumnFile(head)
 	}
-	h.rebuilt.put(head, r)
+	c.put(head, r)
 	return r, nil
 }
 
-// rebuildLatest is rebuildIn for a stub that was read at an earlier moment. It starts a repair if the file is damaged. Errors: also errResealed.
-func (h *Host) rebuildLatest(head *logformat.Header, checksum uint32) (*sealing.Rebuilt, error) {
-	if r := h.rebuilt.get(head, checksum); r != nil {
-		return r, nil
-	}
-	hd := h.slot(head.Partition)
-	snapshot := h.store.Snapshot()
-	defer snapshot.Close()
-	now := *head
-	if stub, _ := logformat.ReadPayload(snapshot, &now); stub == nil || now != *head { // the next read reports an error
-		return nil, errResealed
-	}
-	r, err := h.rebuildIn(snapshot, head, checksum)
-	return r, h.damaged(hd, err)
-}
-
 // unseal returns the payload of a sealed batch in the snapshot, in the form that it sets in the header.
-func (h *Host) unseal(snapshot *storage.Snapshot, head *logformat.Header, stub []byte) ([]byte, error) {
+func (c *rebuiltCache) unseal(snapshot *storage.Snapshot, head *logformat.Header, stub []byte) ([]byte, error) {
 	checksum := logformat.StubChecksum(stub)
-	r, err := h.rebuildIn(snapshot, head, checksum)
+	r, err := c.rebuildIn(snapshot, head, checksum)
 	if err != nil {
 		return nil, err
 	}

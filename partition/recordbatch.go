@@ -74,11 +74,11 @@ func (h *Host) AppendRecords(b RecordBatch, done func(replica.AppendResult, erro
 // Missed tells the log that a batch was refused before it came here, though its client will send it again: what the producer has sent behind it has to wait.
 func (h *Host) Missed(b RecordBatch) {
 	head, err := b.header()
-	hd := h.slot(b.Partition)
+	hd := h.replicas.slot(b.Partition)
 	if err != nil || hd == nil {
 		return
 	}
 	hd.mu.Lock()
 	defer hd.mu.Unlock()
-	hd.r.Sequencer().NoteRejected(b.Stream, &head, h.clock.stamp(h.cfg.Now().UnixMicro()))
+	hd.r.Sequencer().NoteRejected(b.Stream, &head, h.clock.arrival())
 }

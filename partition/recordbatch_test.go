@@ -103,7 +103,7 @@ func TestKafkaProducers(t *testing.T) {
 			t.Fatalf("step %d, %+v: %s (%v)", i, s, got, err)
 		}
 	}
-	states, err := c.nodes["n1"].host.Producers(0, 1)
+	states, err := c.nodes["n1"].host.Reader().Producers(0, 1)
 	if err != nil || len(states) != 4 || states[0].ProducerID != 0 || states[0].LastSequence != 5 || states[1].Epoch != 1 || states[3].LastSequence != 1 {
 		t.Fatalf("%+v, %v", states, err)
 	}
@@ -173,7 +173,7 @@ func TestTransactions(t *testing.T) {
 		if err != nil || e.Stable != stable {
 			t.Fatalf("%+v, %v; the last stable offset should be %d", e, err, stable)
 		}
-		if got, err := h.Aborted(0, 1, 0, e.End); err != nil || !slices.Equal(got, aborted) {
+		if got, err := h.Reader().Aborted(0, 1, 0, e.End); err != nil || !slices.Equal(got, aborted) {
 			t.Fatalf("aborted %v, %v; should be %v", got, err, aborted)
 		}
 	}
@@ -230,7 +230,7 @@ func TestTransactions(t *testing.T) {
 		t.Fatal(start, err)
 	}
 	poll.Until(t, "the trimmed transactions are gone", func() bool {
-		got, err := c.primary(0).host.Aborted(0, 1, 0, 11)
+		got, err := c.primary(0).host.Reader().Aborted(0, 1, 0, 11)
 		return err == nil && slices.Equal(got, both[1:])
 	})
 	if _, err := c.primary(0).records(0, 1, batchtest.Kafka(1, 0, 1, batchtest.Transactional, "old")); err == nil {
@@ -246,7 +246,7 @@ func TestTimestampsAndEpochs(t *testing.T) {
 	h := c.nodes["n1"].host
 	at := func(millis int64) string {
 		t.Helper()
-		o, ts, _, found, err := h.OffsetAtTimestamp(0, 1, millis)
+		o, ts, _, found, err := h.Reader().OffsetAtTimestamp(0, 1, millis)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -325,7 +325,7 @@ func TestTimestampsAndEpochs(t *testing.T) {
 	c.reassign(0, func(cfg *internalv1.PartitionConfig) { cfg.ForcedEpoch = cfg.Epoch + 1 })
 	c.must(0, 1, batchtest.Native(0, 0, "in epoch 3"))
 	for epoch, want := range []string{"0 0", "1 14", "2 14", "3 15", "0 0"} {
-		e, end, err := h.EpochEnd(0, 1, ids.Epoch(epoch))
+		e, end, err := h.Reader().EpochEnd(0, 1, ids.Epoch(epoch))
 		if got := fmt.Sprint(e, " ", end); err != nil || got != want {
 			t.Errorf("epoch %d ends %s, %v; should be %s", epoch, got, err, want)
 		}

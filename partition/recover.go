@@ -2,10 +2,8 @@ package partition
 
 import (
 	"github.com/millrace/millrace/internal/fault"
-	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/partition/replica"
-	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/storage"
 )
 
@@ -35,8 +33,8 @@ func (h *Host) recover() (err error) {
 			hd = h.newHosted(p)
 			hd.r.InitFailed(term, err) // its first event reports the damage
 		}
-		h.resize(int(p) + 1)
-		h.setSlot(p, hd)
+		h.replicas.resize(int(p) + 1)
+		h.replicas.setSlot(p, hd)
 		_, next := storage.PartitionRange(p)
 		ok = it.SeekGE(next)
 	}
@@ -51,39 +49,4 @@ func load(r *replica.Replica, from storage.Reader) error {
 	}
 	defer it.Close()
 	return r.Load(&logformat.HeaderIter{Iter: it, Reader: from})
-}
-
-// producers hands the stored records of a partition's producers to fn; rec is valid during fn.
-func (h *Host) producers(p ids.PartitionID, fn func(k logformat.ProducerKey, rec []byte) error) (err error) {
-	it, err := h.store.Iter(storage.ProducerPartitionRange(p))
-	if err != nil {
-		return err
-	}
-	defer func() {
-		if cerr := it.Close(); err == nil {
-			err = cerr
-		}
-	}()
-	for ok := it.First(); ok; ok = it.Next() {
-		k, isProducer := logformat.ParseProducerStoreKey(it.Key())
-		if !isProducer {
-			return fault.New(fault.Corrupted, "partition %d has unexpected key %x among its producers", p, it.Key())
-		}
-		if err := fn(k, it.Value()); err != nil {
-			return err
-		}
-	}
-	return it.Error()
-}
-
-// fillReset adds what only the disk knows.
-func (h *Host) fillReset(m *internalv1.LogReset) error {
-	v, closer, err := h.store.Get(logformat.IndexKey(ids.PartitionID(m.Partition), logformat.LSN(m.Base)+1))
-	if err != nil {
-		return err // also NotFound: the index has moved on, and so this reset is out of date
-	}
-	defer closer.Close()
-	head, _, err := logformat.DecodeIndex(v)
-	m.BaseBytes = head.TotalBytes
-	return err
 }

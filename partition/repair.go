@@ -31,22 +31,22 @@ const (
 )
 
 // attempt tries to repair a finding, and records the outcome. It returns an error if the outcome is inconclusive.
-func (h *Host) attempt(ctx context.Context, f *finding, mode repairMode) (losses []damage.Loss, err error) {
+func (rp *Repairer) attempt(ctx context.Context, f *finding, mode repairMode) (losses []damage.Loss, err error) {
 	select {
 	case f.hd.findings.turn <- struct{}{}:
 		defer func() { <-f.hd.findings.turn }()
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	began := h.now()
+	began := rp.clock.uptime()
 	state, _ := f.outcome()
 	switch {
 	case !state.Open():
 		return nil, nil
 	case f.Kind == damage.Replica:
-		state, err = h.repairReplica(ctx, f.hd)
+		state, err = rp.repairReplica(ctx, f.hd)
 	default:
-		r := &repair{h: h, finding: f, mode: mode}
+		r := &repair{repairer: rp, finding: f, mode: mode}
 		for range repairRounds {
 			if state, err = r.run(ctx); !errors.Is(err, replica.ErrLogChanged) {
 				break
@@ -54,13 +54,13 @@ func (h *Host) attempt(ctx context.Context, f *finding, mode repairMode) (losses
 		}
 		losses = r.losses
 	}
-	h.conclude(f, state, err, began)
+	rp.conclude(f, state, err, began)
 	return losses, err
 }
 
 // repair is one attempt to repair batches or a column file. It has no stored progress, and each of its writes leaves a valid log.
 type repair struct {
-	h *Host
+	repairer *Repairer
 	*finding
 	mode repairMode
 
@@ -98,7 +98,7 @@ func (r *repair) run(ctx context.Context) (_ damage.State, err error) {
 
 // settledLog returns the state of the log, once the store shows its version.
 func (r *repair) settledLog(ctx context.Context) (replica.LogState, error) {
-	r.h.awaitWrites(ctx, r.hd)
+	r.hd.awaitWrites(ctx)
 	l, err := r.hd.logOf(r.Object), ctx.Err()
 	r.hd.View(func(rep *replica.Replica) {
 		switch {
@@ -113,7 +113,7 @@ func (r *repair) settledLog(ctx context.Context) (replica.LogState, error) {
 
 // write submits a change to the replica, and waits until the store shows it.
 func (r *repair) write(ctx context.Context, change func(*replica.Replica) bool) error {
-	if err := r.h.writeError(); err != nil {
+	if err := r.repairer.writes.err(); err != nil {
 		return err
 	}
 	accepted := false
@@ -126,7 +126,7 @@ func (r *repair) write(ctx context.Context, change func(*replica.Replica) bool) 
 
 // dropFile unseals the batches of the column file that ends at an offset, and deletes the file if none remains. The sealer builds a new one.
 func (r *repair) dropFile(ctx context.Context, end ids.Offset) error {
-	from, err := logformat.LastColumnFile(r.h.store, r.Partition, r.Object, end-1)
+	from, err := logformat.LastColumnFile(r.repairer.store, r.Partition, r.Object, end-1)
 	if err == nil {
 		err = r.restore(ctx, from, end, true)
 	}
@@ -138,7 +138,7 @@ func (r *repair) dropFile(ctx context.Context, end ids.Offset) error {
 	if err != nil {
 		return err
 	}
-	if from, err = logformat.LastColumnFile(r.h.store, r.Partition, r.Object, end-1); err != nil {
+	if from, err = logformat.LastColumnFile(r.repairer.store, r.Partition, r.Object, end-1); err != nil {
 		return err
 	}
 	previous := from
@@ -146,7 +146,7 @@ func (r *repair) dropFile(ctx context.Context, end ids.Offset) error {
 		return cmp.Or[error](err, replica.ErrLogChanged)
 	}
 	delete(r.staleEnds, end)
-	defer r.h.noteUnsealed(r.Partition, r.Object, max(previous, end-min(end, maxFileOffsets)), end)
+	defer r.repairer.links.noteUnsealed(r.Partition, r.Object, max(previous, end-min(end, maxFileOffsets)), end)
 	return r.write(ctx, func(rep *replica.Replica) bool {
 		return rep.Rewriter().DeleteColumnFile(r.Object, l.Stream, l.Version, end)
 	})
@@ -175,7 +175,7 @@ func (r *repair) collect(l *replica.LogState, from *ids.Offset, to ids.Offset, u
 	if l.Stream != r.Object { // the files of a stream over another one's log replace no batches
 		return nil, nil
 	}
-	snapshot := r.h.store.Snapshot()
+	snapshot := r.repairer.store.Snapshot()
 	defer snapshot.Close()
 	at, size := logformat.Locator{Partition: r.Partition, Stream: r.Object, Next: max(*from, l.Local)}, 0
 	err = at.Inspect(snapshot, min(to, l.Next), func(head *logformat.Header, _ []byte, cause error) (bool, error) {
@@ -190,12 +190,12 @@ func (r *repair) collect(l *replica.LogState, from *ids.Offset, to ids.Offset, u
 
 // replace writes the good copies of some batches, and accounts for the others.
 func (r *repair) replace(ctx context.Context, l *replica.LogState, heads []logformat.Header) (err error) {
-	if err := r.h.repairing.Acquire(ctx, 1); err != nil {
+	if err := r.repairer.repairing.Acquire(ctx, 1); err != nil {
 		return err
 	}
-	defer r.h.repairing.Release(1)
-	erasable := r.h.erasable.Load()
-	copies, doubt := r.h.findCopies(ctx, r.hd, l, heads)
+	defer r.repairer.repairing.Release(1)
+	erasable := r.repairer.eraser.erasable.Load()
+	copies, doubt := r.repairer.findCopies(ctx, r.hd, l, heads)
 	var batches []replica.Replacement
 	var losses []damage.Loss
 	for i, c := range copies {
@@ -221,11 +221,11 @@ func (r *repair) replace(ctx context.Context, l *replica.LogState, heads []logfo
 		r.losses = mergeLosses(append(r.losses, losses...))
 		return nil
 	}
-	if err := r.h.store.Room(); err != nil {
+	if err := r.repairer.store.Room(); err != nil {
 		return err
 	}
 	return r.write(ctx, func(rep *replica.Replica) bool {
-		accepted := erasable == r.h.erasable.Load() && rep.Rewriter().Repair(l.Stream, l.Version, batches)
+		accepted := erasable == r.repairer.eraser.erasable.Load() && rep.Rewriter().Repair(l.Stream, l.Version, batches)
 		if accepted {
 			rep.Rewriter().ForgetErased(l.Stream, erasable)
 			r.losses = mergeLosses(append(r.losses, losses...))
@@ -238,7 +238,7 @@ func (r *repair) replace(ctx context.Context, l *replica.LogState, heads []logfo
 func (r *repair) noteBlank(head *logformat.Header) error {
 	visible := head.Base
 	if head.Flags.Has(logformat.FlagTransactional) {
-		err := r.h.endedFrom(r.Partition, r.Object, head.End(), func(marker ids.Offset, t *logformat.EndedTransaction) bool {
+		err := r.repairer.reader.endedFrom(r.Partition, r.Object, head.End(), func(marker ids.Offset, t *logformat.EndedTransaction) bool {
 			if t.Producer == head.Producer {
 				visible = marker
 			}
@@ -251,7 +251,7 @@ func (r *repair) noteBlank(head *logformat.Header) error {
 	if !r.blanks {
 		r.blanks, r.staleEnds = true, map[ids.Offset]bool{}
 	}
-	end, err := logformat.NextColumnFile(r.h.store, r.Partition, r.Object, visible, nil)
+	end, err := logformat.NextColumnFile(r.repairer.store, r.Partition, r.Object, visible, nil)
 	if end != 0 {
 		r.staleEnds[end] = true
 	}

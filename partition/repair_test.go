@@ -51,7 +51,7 @@ func (n *node) destroy(base ids.Offset) {
 
 func (n *node) scrub() {
 	n.c.t.Helper()
-	if err := n.host.Scrub(n.c.t.Context(), 0, unpaced); err != nil {
+	if err := n.host.Repairer().Scrub(n.c.t.Context(), 0, unpaced); err != nil {
 		n.c.t.Fatal(err)
 	}
 }
@@ -163,10 +163,10 @@ func TestRepairFromArchive(t *testing.T) {
 	c := newTiered(t, 1, func(cfg *Config) { cfg.Tiering.SealRecords = 4 }, upgraded)
 	n, want := c.primary(0), c.fillForSealing(120)
 	n.sealAll(240, 20)
-	poll.Until(t, "uploads", func() bool { l, _ := n.host.tieredLog(0, 1); return l.Archived > 100 })
+	poll.Until(t, "uploads", func() bool { l, _ := n.host.replicas.tieredLog(0, 1); return l.Archived > 100 })
 	c.archive.down.Store(true)
 	overwrite(t, n.store, logformat.Mutation{Key: storage.ColumnFileKey(0, 1, 40), Value: make([]byte, 100)})
-	if losses, err := n.host.Salvage(t.Context(), false); len(losses) > 0 || err == nil {
+	if losses, err := n.host.Repairer().Salvage(t.Context(), false); len(losses) > 0 || err == nil {
 		t.Fatalf("salvage without the archive: %v, %v", losses, err)
 	}
 	c.archive.down.Store(false)
@@ -187,7 +187,7 @@ func TestRepairDuringErasure(t *testing.T) {
 		})
 	})
 	erase := func(primariesOnly bool) {
-		poll.Until(t, "the erasure", func() bool { return n.host.Erase(t.Context(), ^uint64(0), primariesOnly) == nil })
+		poll.Until(t, "the erasure", func() bool { return n.host.Eraser().Erase(t.Context(), ^uint64(0), primariesOnly) == nil })
 	}
 	expect := func(when string, secret bool) {
 		poll.Until(t, "the right records "+when, func() bool {
@@ -324,7 +324,7 @@ func TestFollowerIsVerifiedForAPreviousPrimary(t *testing.T) {
 	c.fillForSealing(8)
 	c.nodes["n1"].destroy(4)
 	c.nodes["n2"].destroy(4)
-	leader := &Host{peers: previousPrimary{Peers: c.nodes["n3"]}, log: quiet()}
+	leader := &Repairer{peers: previousPrimary{Peers: c.nodes["n3"]}, log: quiet()}
 	staying := &internalv1.PartitionConfig{Epoch: c.config(0).Epoch, Primary: "n1", InSync: []string{"n1", "n2"}}
 	poll.Until(t, "the verification", func() bool { return leader.VerifyLog(t.Context(), staying) == nil })
 	c.nodes["n2"].expectDamage("records 4-6 repaired")
@@ -334,12 +334,12 @@ func TestRepairsAreBounded(t *testing.T) {
 	t.Parallel()
 	c := newUncached(t, 2).startAll()
 	n, want := c.nodes["n1"], c.fillForSealing(4)
-	damaged := func() bool { return n.host.slot(0).findings.find(func(*finding) bool { return true }) != nil }
-	for _, slots := range []*semaphore.Weighted{n.host.repairing, c.nodes["n2"].host.providing} {
+	damaged := func() bool { return n.host.replicas.slot(0).findings.find(func(*finding) bool { return true }) != nil }
+	for _, slots := range []*semaphore.Weighted{n.host.repairer.repairing, c.nodes["n2"].host.service.providing} {
 		poll.Until(t, "all slots are free", func() bool { return slots.TryAcquire(maxRepairs) })
 		n.destroy(2)
 		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
-		if n.host.Scrub(ctx, 0, unpaced) == nil && !damaged() { // a scrub also ends without an error if the peer notices the deadline first
+		if n.host.Repairer().Scrub(ctx, 0, unpaced) == nil && !damaged() { // a scrub also ends without an error if the peer notices the deadline first
 			t.Error("a repair has run without a slot")
 		}
 		cancel()

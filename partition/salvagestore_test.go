@@ -82,7 +82,7 @@ func salvageRandomStore(t *testing.T, rng *rand.Rand) {
 			poll.Until(t, "the log is stable", func() bool { end, _ := n.host.End(0, s); return end.Stable > last })
 			n.expectVisible(s, want)
 			for mark := range marks[Log{0, s}] {
-				if start, err := n.host.BatchStart(0, s, mark); start != mark {
+				if start, err := n.host.Reader().BatchStart(0, s, mark); start != mark {
 					t.Errorf("no batch of stream %d begins at offset %d: %v", s, mark, err)
 				}
 			}

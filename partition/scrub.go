@@ -15,18 +15,18 @@ import (
 
 // Scrub verifies the metadata, batches and column files of this node's replica of a partition, if it has one, and tries once to repair each
 // finding. It reports damage to Config.Damage. Errors: those of pace, and those of the store other than damage.
-func (h *Host) Scrub(ctx context.Context, p ids.PartitionID, pace damage.Pace) error {
-	hd := h.slot(p)
+func (rp *Repairer) Scrub(ctx context.Context, p ids.PartitionID, pace damage.Pace) error {
+	hd := rp.replicas.slot(p)
 	if hd == nil {
 		return nil
 	}
-	return h.scrub(ctx, hd, pace, func(f *finding) {
-		_, _ = h.attempt(ctx, f, repairOnly) // the finding stays open, and repairLoop tries again
+	return rp.scrub(ctx, hd, pace, func(f *finding) {
+		_, _ = rp.attempt(ctx, f, repairOnly) // the finding stays open, and repairLoop tries again
 	})
 }
 
 // scrub verifies a replica, and calls handle once for each finding, including those that were known before.
-func (h *Host) scrub(ctx context.Context, hd *hosted, pace damage.Pace, handle func(*finding)) error {
+func (rp *Repairer) scrub(ctx context.Context, hd *hosted, pace damage.Pace, handle func(*finding)) error {
 	handled := map[*finding]bool{} // at most about maxFindings
 	step := func(f *finding, read int, err error) error {
 		if f != nil && !handled[f] {
@@ -36,7 +36,7 @@ func (h *Host) scrub(ctx context.Context, hd *hosted, pace damage.Pace, handle f
 		}
 		return cmp.Or(err, ctx.Err(), pace(ctx, read))
 	}
-	whole, err := h.verifyMetadata(ctx, hd, pace)
+	whole, err := rp.verifyMetadata(ctx, hd, pace)
 	if err := step(whole, 0, err); err != nil {
 		return err
 	}
@@ -47,7 +47,7 @@ func (h *Host) scrub(ctx context.Context, hd *hosted, pace damage.Pace, handle f
 	slices.Sort(streams)
 	for _, s := range slices.Compact(streams) {
 		// Damaged metadata may prevent the verification of a log, and has been reported.
-		if err := h.scrubStream(hd, s, step); err != nil && (whole == nil || fault.KindOf(err) != fault.Corrupted) {
+		if err := rp.scrubStream(hd, s, step); err != nil && (whole == nil || fault.KindOf(err) != fault.Corrupted) {
 			return err
 		}
 	}
@@ -63,10 +63,10 @@ func (h *Host) scrub(ctx context.Context, hd *hosted, pace damage.Pace, handle f
 }
 
 // scrubStream verifies the column files and batches that a stream has at the time of the call.
-func (h *Host) scrubStream(hd *hosted, s ids.StreamID, step func(f *finding, read int, err error) error) error {
+func (rp *Repairer) scrubStream(hd *hosted, s ids.StreamID, step func(f *finding, read int, err error) error) error {
 	l := hd.logOf(s)
 	for after := l.Local; after < l.Next; {
-		f, end, read, err := h.verifyFile(hd, s, after)
+		f, end, read, err := rp.verifyFile(hd, s, after)
 		if err := step(f, read, err); err != nil {
 			return err
 		}
@@ -74,36 +74,27 @@ func (h *Host) scrubStream(hd *hosted, s ids.StreamID, step func(f *finding, rea
 	}
 	var fileEnd ids.Offset
 	for at := (logformat.Locator{Partition: hd.ID(), Stream: s}); s == l.Stream && at.Next < l.Next; {
-		if err := step(h.verifyBatches(hd, &at, l.Next, &fileEnd)); err != nil {
+		if err := step(rp.verifyBatches(hd, &at, l.Next, &fileEnd)); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// logOf returns the state of the log that has a stream's records, whether or not the replica is readable.
-func (hd *hosted) logOf(s ids.StreamID) (l replica.LogState) {
-	hd.View(func(r *replica.Replica) {
-		l = r.Log(cmp.Or(r.Catalog().LogOf(s), s))
-		l.Exists = l.Exists && !r.Removed() && !r.Catalog().Dropped(s)
-	})
-	return l
-}
-
 // Salvage verifies all replicas of this node, repairs what it can, and replaces the batches without any good copy by blank ones. It returns the
 // records that it has given up, or would give up in a dry run. The other replicas adopt the blank batches by themselves.
 //
 // It gives up nothing that an unreachable replica or archive may have. It then continues, and returns the first such error with the losses.
-func (h *Host) Salvage(ctx context.Context, dryRun bool) (losses []damage.Loss, first error) {
+func (rp *Repairer) Salvage(ctx context.Context, dryRun bool) (losses []damage.Loss, first error) {
 	mode := giveUp
 	if dryRun {
 		mode = listLosses
 	}
-	h.all(func(hd *hosted) {
-		err := h.scrub(ctx, hd, unpaced, func(f *finding) {
-			lost, err := h.attempt(ctx, f, mode)
+	rp.replicas.all(func(hd *hosted) {
+		err := rp.scrub(ctx, hd, unpaced, func(f *finding) {
+			lost, err := rp.attempt(ctx, f, mode)
 			if losses = append(losses, lost...); err != nil && first == nil {
-				first = fault.Wrap(fault.Conflict, err, "%s, and cannot be salvaged now", h.describe(f))
+				first = fault.Wrap(fault.Conflict, err, "%s, and cannot be salvaged now", rp.describe(f))
 			}
 		})
 		first = cmp.Or(first, err)

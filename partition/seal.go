@@ -65,11 +65,7 @@ func (c *ColumnFiles) Repair(ctx context.Context, end ids.Offset, cause error) e
 	if stored, err := c.Next(end-1, nil); stored != end { // another reader came first
 		return err
 	}
-	f, err := c.h.foundInFile(c.hd, c.h.store, c.stream, end-1, cause)
-	if err != nil {
-		return err
-	}
-	return c.h.awaitRepair(ctx, c.h.errorOf(f))
+	return awaitRepair(ctx, c.hd.reportDamagedFile(c.stream, end-1, cause))
 }
 
 // reseal deletes the files that end above `from` and at most at `to`, and stores f unless it is empty.
@@ -78,7 +74,7 @@ func (c *ColumnFiles) reseal(ctx context.Context, from, to ids.Offset, f *NewFil
 	if err != nil {
 		return err
 	}
-	s := &sealWrite{ColumnFiles: c, file: f, snapshot: c.h.store.Snapshot(), content: f.Content, unpacked: f.Unpacked}
+	s := &sealWrite{ColumnFiles: c, file: f, snapshot: c.owner.store.Snapshot(), content: f.Content, unpacked: f.Unpacked}
 	if s.unpacked == nil {
 		s.unpacked = NewUnpacked()
 		defer s.unpacked.Close()
@@ -86,7 +82,7 @@ func (c *ColumnFiles) reseal(ctx context.Context, from, to ids.Offset, f *NewFil
 	s.writeRestored = func() (err error) {
 		slices.SortFunc(s.restored, byBase)
 		version, err = c.write(ctx, version, nil, s.restored)
-		return cmp.Or(err, c.h.store.Room())
+		return cmp.Or(err, c.owner.store.Room())
 	}
 	err = s.prepare(from, to)
 	if err := cmp.Or(err, s.snapshot.Close()); err != nil {
@@ -113,24 +109,24 @@ func byBase(a, b replica.StoredBatch) int { return cmp.Compare(a.Base, b.Base) }
 func (c *ColumnFiles) settledVersion(ctx context.Context) (replica.LogVersion, error) {
 	l, err := c.hd.Log(c.log)
 	if err == nil && l.Version.Sealing {
-		c.h.awaitWrites(ctx, c.hd)
+		c.hd.awaitWrites(ctx)
 		l, err = c.hd.Log(c.log)
 	}
 	if err == nil && (l.Version.Sealing || !l.Version.SameRecords(c.version)) {
 		err = replica.ErrLogChanged
 	}
-	return l.Version, cmp.Or(err, c.h.store.Room(), c.h.writeError())
+	return l.Version, cmp.Or(err, c.owner.store.Room(), c.owner.writes.err())
 }
 
 // write calls Rewriter.Reseal, waits for the disk, and returns the version that the write has made.
 func (c *ColumnFiles) write(ctx context.Context, read replica.LogVersion, files []logformat.Mutation, batches []replica.StoredBatch) (made replica.LogVersion, err error) {
 	err = replica.ErrLogChanged
-	c.h.do(c.hd, func(r *replica.Replica) {
+	c.hd.Update(func(r *replica.Replica) {
 		if r.Rewriter().Reseal(c.stream, read, files, batches) {
 			made, err = r.Log(c.log).Version, nil
 		}
 	})
-	c.h.awaitWrites(ctx, c.hd)
+	c.hd.awaitWrites(ctx)
 	made.Sealing = false
 	return made, cmp.Or(err, ctx.Err())
 }
@@ -267,7 +263,7 @@ func (s *sealWrite) consider(head *logformat.Header, payload []byte) (err error)
 	c, raw := candidate{Header: *head, codec: b.Codec}, []byte(nil)
 	switch {
 	case head.Form == logformat.Sealed:
-		rebuilt, err := s.h.rebuildIn(s.snapshot, head, b.CRC)
+		rebuilt, err := s.owner.rebuilt.rebuildIn(s.snapshot, head, b.CRC)
 		if err != nil {
 			return err
 		}
@@ -287,7 +283,7 @@ func (s *sealWrite) consider(head *logformat.Header, payload []byte) (err error)
 
 // add adds a batch to s.batches, unless it is too large to be sealed.
 func (s *sealWrite) add(c candidate, raw []byte) {
-	if c.stub != nil || len(raw) <= min(sealing.MaxBatchBytes, s.h.cfg.MaxBatchBytes/2) {
+	if c.stub != nil || len(raw) <= min(sealing.MaxBatchBytes, s.owner.maxBatchBytes/2) {
 		s.batches, s.heads, s.bytes = append(s.batches, sealing.Batch{Base: c.Base, Kafka: c.Kafka, Raw: raw}), append(s.heads, c), s.bytes+len(raw)
 	}
 	s.file.Step()
@@ -325,7 +321,7 @@ func (s *sealWrite) pack() error {
 }
 
 func (s *sealWrite) restore(head logformat.Header, stub []byte) error {
-	payload, err := s.h.unseal(s.snapshot, &head, stub)
+	payload, err := s.owner.rebuilt.unseal(s.snapshot, &head, stub)
 	s.restored = append(s.restored, replica.StoredBatch{Base: head.Base, End: head.End(), Value: append(head.Bytes(len(payload)), payload...)})
 	if s.restoredBytes += len(payload); err == nil && s.restoredBytes >= restoredPerWrite {
 		err = s.writeRestored()

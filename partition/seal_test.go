@@ -37,18 +37,18 @@ func upgraded(c *cluster) { c.state.Version = catalog.CurrentVersion }
 // seal stores a column file without rows for a range of stream 1, which replaces at most some bytes of its batches.
 func seal(h *Host, from, end ids.Offset, maxBytes int) error {
 	var def *millracev1.Stream
-	if hd := h.slot(0); hd != nil {
+	if hd := h.replicas.slot(0); hd != nil {
 		def = hd.logOf(1).Catalog.Streams[1].GetStream()
 	}
 	if def == nil {
 		return replica.ErrLogChanged
 	}
 	content, _, err := columnscan.Empty(def, from, end, false)
-	files := h.ColumnFiles(0, 1)
+	files := h.Files().ColumnFiles(0, 1)
 	if err != nil || files == nil {
 		return errors.Join(err, replica.ErrLogChanged)
 	}
-	ctx, cancel := context.WithTimeout(h.stopCtx, time.Minute)
+	ctx, cancel := context.WithTimeout(h.life.ctx, time.Minute)
 	defer cancel()
 	return files.Replace(ctx, &NewFile{Content: content, From: from, End: end, HasRows: true, MaxBytes: maxBytes, Step: func() {}})
 }
@@ -177,8 +177,8 @@ func TestSealingLosesNothing(t *testing.T) {
 				from := ids.Offset(2 * rng.IntN(batches))
 				err := seal(h, from, min(from+ids.Offset(2+2*rng.IntN(12)), 2*batches), []int{300, math.MaxInt}[rng.IntN(2)])
 				if end, _ := logformat.LastColumnFile(h.store, 0, 1, from); end != 0 && rng.IntN(4) == 0 && err == nil {
-					if files := h.ColumnFiles(0, 1); files != nil {
-						err = files.Discard(h.stopCtx, end)
+					if files := h.Files().ColumnFiles(0, 1); files != nil {
+						err = files.Discard(h.life.ctx, end)
 					}
 				}
 				if fault.KindOf(err) == fault.Corrupted {
@@ -217,7 +217,7 @@ func TestSealedBatchesAreCopiedAndBackedUp(t *testing.T) {
 	want := c.fillForSealing(20)
 	before, _ := n.host.End(0, 1)
 	n.sealAll(40, 8)
-	if disk, err := n.host.DiskBytes(0, 1, 1); err != nil || disk >= before.Bytes {
+	if disk, err := n.host.Files().DiskBytes(0, 1, 1); err != nil || disk >= before.Bytes {
 		t.Errorf("%d of %d bytes are on the disk: %v", disk, before.Bytes, err)
 	}
 	if _, err := n.host.TrimTo(t.Context(), 0, 1, 19); err != nil { // within a batch and a file
@@ -283,14 +283,14 @@ func TestSegmentsHaveColumnFiles(t *testing.T) {
 		t.Fatalf("%v did not wait for column files", files)
 	}
 	n.sealAll(240, 20)
-	poll.Until(t, "uploads", func() bool { l, _ := n.host.tieredLog(0, 1); return l.Archived > 100 })
+	poll.Until(t, "uploads", func() bool { l, _ := n.host.replicas.tieredLog(0, 1); return l.Archived > 100 })
 	if err := c.archive.Delete(t.Context(), c.files()[0]); err != nil { // it is recreated before its eviction
 		t.Fatal(err)
 	}
 	c.evictAll()
 	n.expectContents(want)
 
-	files := n.host.ColumnFiles(0, 1)
+	files := n.host.Files().ColumnFiles(0, 1)
 	defer files.Close()
 	var ends []ids.Offset
 	for after := ids.Offset(0); after < 240; {
@@ -315,7 +315,7 @@ func TestRepairOfSegmentAfterSealing(t *testing.T) {
 	c := newTiered(t, 1, nil, upgraded)
 	n := c.primary(0)
 	c.fill(100)
-	poll.Until(t, "uploads", func() bool { l, _ := n.host.tieredLog(0, 1); return l.Archived > 100 })
+	poll.Until(t, "uploads", func() bool { l, _ := n.host.replicas.tieredLog(0, 1); return l.Archived > 100 })
 	n.sealAll(200, 20)
 	c.corrupt(c.files()[0])
 	c.evictAll()

@@ -43,7 +43,7 @@ func (c *cluster) addLearner() *node {
 }
 
 func (n *node) hasEarlyFile() (has bool) {
-	if hd := n.host.slot(0); hd != nil {
+	if hd := n.host.replicas.slot(0); hd != nil {
 		hd.View(func(r *replica.Replica) { has = r.Files().HasEarlyFile(1) })
 	}
 	return has
@@ -104,11 +104,11 @@ func TestEarlyFileIsDiscarded(t *testing.T) {
 		cfg.Primary, cfg.Replicas, cfg.InSync, cfg.ForcedEpoch = "n2", []string{"n2"}, []string{"n2"}, cfg.Epoch+1
 	})
 	poll.Until(t, "the file is gone", func() bool {
-		files := learner.host.ColumnFiles(0, 1)
+		files := learner.host.Files().ColumnFiles(0, 1)
 		if files == nil {
 			return false
 		}
-		learner.host.awaitWrites(t.Context(), files.hd)
+		files.hd.awaitWrites(t.Context())
 		if end, err := files.LastEnd(); end != 0 || err != nil {
 			t.Fatalf("the file that ends at %d can be read: %v", end, err)
 		}
@@ -121,7 +121,7 @@ func TestEarlyFileIsDiscarded(t *testing.T) {
 // fetch stores the primary's first file that ends above an offset, after change has seen it.
 func (n *node) fetch(after ids.Offset, change func(*NewFile)) (err error) {
 	poll.Until(n.c.t, "a file is fetched", func() bool {
-		files := n.host.ColumnFiles(0, 1)
+		files := n.host.Files().ColumnFiles(0, 1)
 		f, _ := files.Fetch(n.c.t.Context(), "n1", after, math.MaxInt64)
 		if f != nil {
 			change(f)

@@ -13,7 +13,7 @@ import (
 // Status describes the replicas of this node, by partition.
 func (h *Host) Status() []replica.Status {
 	var out []replica.Status
-	h.all(func(hd *hosted) {
+	h.replicas.all(func(hd *hosted) {
 		hd.mu.Lock()
 		defer hd.mu.Unlock()
 		s := hd.r.Status()
@@ -27,7 +27,7 @@ func (h *Host) Status() []replica.Status {
 // streams there are.
 func (h *Host) Unsettled() []replica.Status {
 	var out []replica.Status
-	h.all(func(hd *hosted) {
+	h.replicas.all(func(hd *hosted) {
 		hd.mu.Lock()
 		defer hd.mu.Unlock()
 		if s := hd.r.Status(); s.Held || s.Refuses || len(s.Learners) > 0 {
@@ -37,17 +37,6 @@ func (h *Host) Unsettled() []replica.Status {
 	return out
 }
 
-// logEnd returns how long this node's log of a partition is, on disk.
-func (h *Host) logEnd(p ids.PartitionID) (replica.LogPosition, error) {
-	hd := h.slot(p)
-	if hd == nil {
-		return replica.LogPosition{}, fault.New(fault.NotFound, "partition %d is not on node %s", p, h.cfg.Node)
-	}
-	hd.mu.Lock()
-	defer hd.mu.Unlock()
-	return hd.r.Position()
-}
-
 // LogEnds returns how long a node's logs of some partitions are, in the order asked. NotFound when the node holds no
 // whole copy of one of them; the errors of the connection.
 func (h *Host) LogEnds(ctx context.Context, node ids.NodeID, partitions []ids.PartitionID) ([]replica.LogPosition, error) {
@@ -55,7 +44,7 @@ func (h *Host) LogEnds(ctx context.Context, node ids.NodeID, partitions []ids.Pa
 	if node == h.cfg.Node {
 		var err error
 		for i, p := range partitions {
-			if out[i], err = h.logEnd(p); err != nil {
+			if out[i], err = h.replicas.logEnd(p); err != nil {
 				return nil, err
 			}
 		}
@@ -88,3 +77,6 @@ func (h *Host) LogEnds(ctx context.Context, node ids.NodeID, partitions []ids.Pa
 	}
 	return out, nil
 }
+
+// Unreached returns the nodes that have been unreachable for some seconds, among those with replicas of partitions whose primary is here.
+func (h *Host) Unreached() []ids.NodeID { return h.outbound.unreached() }

@@ -5,7 +5,6 @@ import (
 	"context"
 	"maps"
 	"slices"
-	"time"
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
@@ -30,7 +29,7 @@ type StoredSummary struct {
 
 // Summaries reads and writes the summaries of one stream in one partition.
 type Summaries struct {
-	h      *Host
+	owner  *Files
 	hd     *hosted
 	stream ids.StreamID
 	// The log's identity when the summaries were opened. What was built from an earlier log must not be stored.
@@ -44,8 +43,8 @@ type Summaries struct {
 
 // Summaries returns the summaries of a stream. Call it before reading the batches from which summaries are built. It returns nil if
 // the log cannot have any now: it is not here, it is a compacted topic, or the cluster has a node of an earlier release.
-func (h *Host) Summaries(p ids.PartitionID, stream ids.StreamID) *Summaries {
-	hd := h.slot(p)
+func (fs *Files) Summaries(p ids.PartitionID, stream ids.StreamID) *Summaries {
+	hd := fs.replicas.slot(p)
 	if hd == nil {
 		return nil
 	}
@@ -55,7 +54,7 @@ func (h *Host) Summaries(p ids.PartitionID, stream ids.StreamID) *Summaries {
 	if !hd.r.Files().CanSummarize(l.Stream) {
 		return nil
 	}
-	return &Summaries{h: h, hd: hd, stream: stream, version: l.Version, log: l.Stream, local: l.Local}
+	return &Summaries{owner: fs, hd: hd, stream: stream, version: l.Version, log: l.Stream, local: l.Local}
 }
 
 // Get returns the summary of a level whose range ends at an offset, or nil. It is valid until the next call. Call Release after a
@@ -63,7 +62,7 @@ func (h *Host) Summaries(p ids.PartitionID, stream ids.StreamID) *Summaries {
 func (s *Summaries) Get(end ids.Offset, level uint8) (value []byte, err error) {
 	p := s.hd.r.ID()
 	if s.it == nil {
-		if s.it, err = s.h.store.Iter(logformat.SummaryKey(p, s.stream, 0, 0), logformat.SummaryKey(p, s.stream+1, 0, 0)); err != nil {
+		if s.it, err = s.owner.store.Iter(logformat.SummaryKey(p, s.stream, 0, 0), logformat.SummaryKey(p, s.stream+1, 0, 0)); err != nil {
 			return nil, err
 		}
 	}
@@ -94,7 +93,7 @@ func (s *Summaries) segmentAt(o ids.Offset) (*logformat.Segment, error) {
 			return g, nil
 		}
 	}
-	g, err := s.h.tier.SegmentAt(s.hd.r.ID(), s.log, o)
+	g, err := s.owner.tier.SegmentAt(s.hd.r.ID(), s.log, o)
 	if g != nil {
 		s.archived = slices.Insert(s.archived[:min(len(s.archived), cachedSegments-1)], 0, g)
 	}
@@ -111,14 +110,14 @@ func (s *Summaries) Release() {
 
 // Put stores summaries without waiting for the disk. It drops them if the log has changed in the meantime, or the disk is nearly full.
 func (s *Summaries) Put(summaries []StoredSummary) {
-	if len(summaries) == 0 || s.h.store.Room() != nil || s.h.writeError() != nil {
+	if len(summaries) == 0 || s.owner.store.Room() != nil || s.owner.writes.err() != nil {
 		return
 	}
 	muts := make([]logformat.Mutation, len(summaries))
 	for i, sum := range summaries {
 		muts[i] = logformat.Mutation{Key: logformat.SummaryKey(s.hd.r.ID(), s.stream, sum.End, sum.Level), Value: sum.Value}
 	}
-	s.h.do(s.hd, func(r *replica.Replica) { r.Files().PutDerived(s.stream, s.version, muts) })
+	s.hd.Update(func(r *replica.Replica) { r.Files().PutDerived(s.stream, s.version, muts) })
 }
 
 // maxSegmentSummaries bounds the summaries in a segment's entry, which every read of the segment decodes.
@@ -126,16 +125,16 @@ const maxSegmentSummaries = 256
 
 // segmentSummaries returns the summaries whose ranges end within a segment, after building those that are missing. With them, another
 // replica can skip the segment's blocks without having read them. If there are too many, those of the shortest ranges are omitted.
-func (h *Host) segmentSummaries(ctx context.Context, l *replica.LogState, base, end ids.Offset) (out []*internalv1.SegmentSummary, err error) {
-	if h.cfg.Links.Files == nil {
+func (fs *Files) segmentSummaries(ctx context.Context, l *replica.LogState, base, end ids.Offset) (out []*internalv1.SegmentSummary, err error) {
+	if fs.links.Files == nil {
 		return nil, nil
 	}
 	for _, stream := range slices.Sorted(maps.Keys(l.Catalog.Streams)) {
 		if l.Catalog.LogOf(stream) != l.Stream {
 			continue
 		}
-		h.cfg.Links.Files.Summarize(ctx, l.Partition, stream, base, end)
-		it, err := h.store.Iter(logformat.SummaryKey(l.Partition, stream, base+1, 0), logformat.SummaryKey(l.Partition, stream, end+1, 0))
+		fs.links.Files.Summarize(ctx, l.Partition, stream, base, end)
+		it, err := fs.store.Iter(logformat.SummaryKey(l.Partition, stream, base+1, 0), logformat.SummaryKey(l.Partition, stream, end+1, 0))
 		if err != nil {
 			return nil, err
 		}
@@ -155,30 +154,12 @@ func (h *Host) segmentSummaries(ctx context.Context, l *replica.LogState, base, 
 }
 
 // Sync waits until Get can see what was Put, or ctx ends.
-func (s *Summaries) Sync(ctx context.Context) { s.h.awaitWrites(ctx, s.hd) }
-
-// awaitWrites waits until a replica's pending writes are in the store, or ctx ends.
-func (h *Host) awaitWrites(ctx context.Context, hd *hosted) {
-	written, waits := make(chan struct{}), false
-	h.do(hd, func(r *replica.Replica) {
-		if waits = r.HasPendingWrites(); waits {
-			r.OnDurable(func() { close(written) })
-		}
-	})
-	if !waits {
-		return
-	}
-	select {
-	case <-written:
-	case <-ctx.Done():
-	case <-time.After(h.cfg.CommitTimeout): // the replica was removed, or its disk has failed
-	}
-}
+func (s *Summaries) Sync(ctx context.Context) { s.hd.awaitWrites(ctx) }
 
 // trimSummaries deletes the summaries of dropped streams, and of ranges that retention has removed.
-func (h *Host) trimSummaries(hd *hosted) error {
+func (fs *Files) trimSummaries(hd *hosted) error {
 	p := hd.r.ID()
-	it, err := h.store.Iter(logformat.SummaryKey(p, 0, 0, 0), logformat.SummaryKey(p, ^ids.StreamID(0), 0, 0))
+	it, err := fs.store.Iter(logformat.SummaryKey(p, 0, 0, 0), logformat.SummaryKey(p, ^ids.StreamID(0), 0, 0))
 	if err != nil {
 		return err
 	}
@@ -189,7 +170,7 @@ func (h *Host) trimSummaries(hd *hosted) error {
 			return fault.New(fault.Corrupted, "partition %d: unexpected key %x among the summaries", p, it.Key())
 		}
 		first, next := bytes.Clone(it.Key()), logformat.SummaryKey(p, stream+1, 0, 0)
-		h.do(hd, func(r *replica.Replica) { r.Files().TrimSummaries(stream, first, end) })
+		hd.Update(func(r *replica.Replica) { r.Files().TrimSummaries(stream, first, end) })
 		ok = it.SeekGE(next)
 	}
 	return it.Error()

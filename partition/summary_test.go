@@ -21,7 +21,7 @@ func TestSummariesFollowTheirBatches(t *testing.T) {
 		c.must(0, 1, batchtest.Native(0, 0, fmt.Sprint(i)))
 		c.must(0, 2, batchtest.Native(0, 0, fmt.Sprint(i)))
 	}
-	if n.host.Summaries(0, 1) != nil {
+	if n.host.Files().Summaries(0, 1) != nil {
 		t.Fatal("there are summaries, although an older node would not know their keys")
 	}
 	c.upgrade()
@@ -37,7 +37,7 @@ func TestSummariesFollowTheirBatches(t *testing.T) {
 		}
 		return value != nil
 	}
-	first, second := n.host.Summaries(0, 1), n.host.Summaries(0, 2)
+	first, second := n.host.Files().Summaries(0, 1), n.host.Files().Summaries(0, 2)
 	put(first, 4)
 	put(first, 8)
 	put(second, 4)
@@ -49,7 +49,7 @@ func TestSummariesFollowTheirBatches(t *testing.T) {
 		t.Fatal("a summary of live batches was deleted")
 	}
 
-	n.host.do(n.host.slot(0), func(r *replica.Replica) { r.Rewriter().Rewrite(1, r.Log(1).Version, r.Log(1).Local, 0, nil) }) // as a compaction does
+	n.host.replicas.slot(0).Update(func(r *replica.Replica) { r.Rewriter().Rewrite(1, r.Log(1).Version, r.Log(1).Local, 0, nil) }) // as a compaction does
 	if put(first, 10); has(first, 8) || has(first, 10) {
 		t.Error("a summary has outlived the compaction of its batches")
 	}

@@ -129,7 +129,7 @@ func (c *tiered) evictAll() {
 	c.alter(func(def *internalv1.StreamDef) { def.Configs = map[string]string{catalog.ConfigLocalRetention: "0"} })
 	for _, id := range c.config(0).InSync {
 		poll.Until(c.t, "eviction on "+id, func() bool {
-			l, err := c.nodes[ids.NodeID(id)].host.tieredLog(0, 1)
+			l, err := c.nodes[ids.NodeID(id)].host.replicas.tieredLog(0, 1)
 			return err == nil && l.Archived == l.Committed && l.Local+2 >= l.Committed
 		})
 	}
@@ -193,11 +193,11 @@ func answers(t *testing.T, h *Host) (out []any) {
 	note(h.Read(cursorWith(logformat.InCommitOrder, 1, 0), keep))
 	note(h.Read(cursorWith(logformat.InOffsetOrder, 1, 0), keep))
 	for _, b := range all {
-		note(h.Aborted(0, 1, b.BaseOffset, b.BaseOffset+7))
-		note(h.OffsetAtTime(0, 1, b.TimeMicros))
-		note(h.OffsetAfter(0, 1, b.Tick))
-		note(h.OffsetAtTimestamp(0, 1, b.MaxTimestamp))
-		note(h.EpochEnd(0, 1, b.Epoch))
+		note(h.Reader().Aborted(0, 1, b.BaseOffset, b.BaseOffset+7))
+		note(h.Reader().OffsetAtTime(0, 1, b.TimeMicros))
+		note(h.Reader().OffsetAfter(0, 1, b.Tick))
+		note(h.Reader().OffsetAtTimestamp(0, 1, b.MaxTimestamp))
+		note(h.Reader().EpochEnd(0, 1, b.Epoch))
 		one := logformat.NewCursor(0, 1, b.BaseOffset+ids.Offset(b.Count)-1)
 		one.MaxBytes = 1
 		note(h.Read(one, keep))
@@ -275,7 +275,7 @@ func TestReadsDuringEvictionSkipNothing(t *testing.T) {
 			<-done
 			t.Fatal(err)
 		}
-		l, _ := c.primary(0).host.tieredLog(0, 1)
+		l, _ := c.primary(0).host.replicas.tieredLog(0, 1)
 		from = l.Local
 	}
 	c.expect(c.primary(0), 0)
@@ -289,10 +289,10 @@ func TestSeekByTimeNeedsOneRequest(t *testing.T) {
 	c.fill(100)
 	c.evictAll()
 	h := c.primary(0).host
-	if _, _, _, found, err := h.OffsetAtTimestamp(0, 1, time.Now().Add(time.Hour).UnixMilli()); found || err != nil || c.archive.reads.Load() != 0 {
+	if _, _, _, found, err := h.Reader().OffsetAtTimestamp(0, 1, time.Now().Add(time.Hour).UnixMilli()); found || err != nil || c.archive.reads.Load() != 0 {
 		t.Fatalf("beyond the end: found %v after %d requests: %v", found, c.archive.reads.Load(), err)
 	}
-	if at, err := h.OffsetAtTime(0, 1, middle.UnixMicro()); at != 200 || err != nil || c.archive.reads.Load() != 1 {
+	if at, err := h.Reader().OffsetAtTime(0, 1, middle.UnixMicro()); at != 200 || err != nil || c.archive.reads.Load() != 1 {
 		t.Fatalf("offset %d after %d requests: %v", at, c.archive.reads.Load(), err)
 	}
 }
@@ -333,7 +333,7 @@ func TestDamagedSegments(t *testing.T) {
 	c := newTiered(t, 1, nil)
 	c.fill(150)
 	n := c.primary(0)
-	poll.Until(t, "uploads", func() bool { l, _ := n.host.tieredLog(0, 1); return l.Archived > 100 })
+	poll.Until(t, "uploads", func() bool { l, _ := n.host.replicas.tieredLog(0, 1); return l.Archived > 100 })
 	// Segments that are still local are repaired before they are evicted.
 	files := c.files()
 	c.corrupt(files[0])
@@ -376,8 +376,8 @@ func TestTightDiskEvictsEarly(t *testing.T) {
 		}
 	})
 	c.fill(200)
-	local := func(id ids.NodeID) ids.Offset { l, _ := c.nodes[id].host.tieredLog(0, 1); return l.Local }
-	poll.Until(t, "uploads", func() bool { l, _ := c.primary(0).host.tieredLog(0, 1); return l.Archived > 300 })
+	local := func(id ids.NodeID) ids.Offset { l, _ := c.nodes[id].host.replicas.tieredLog(0, 1); return l.Local }
+	poll.Until(t, "uploads", func() bool { l, _ := c.primary(0).host.replicas.tieredLog(0, 1); return l.Archived > 300 })
 	c.archive.down.Store(true)
 	for _, id := range []ids.NodeID{"n3", "n1"} {
 		if local("n1") != 0 {
@@ -406,7 +406,7 @@ func TestLiveViewsHoldBackEviction(t *testing.T) {
 	c.fill(200)
 	c.alter(func(def *internalv1.StreamDef) { def.Configs = map[string]string{catalog.ConfigLocalRetention: "0"} })
 	poll.Until(t, "uploads", func() bool {
-		l, _ := c.primary(0).host.tieredLog(0, 1)
+		l, _ := c.primary(0).host.replicas.tieredLog(0, 1)
 		if l.Local > 100 {
 			t.Fatalf("evicted up to %d", l.Local)
 		}
@@ -505,13 +505,13 @@ func TestSegmentsTakeNoMemory(t *testing.T) {
 	heapWith := func(segments int) int64 {
 		for h := c.primary(0).host; int(next) < segments; {
 			c.must(0, 1, batchtest.Native(0, 0, "waits for a tick after a restart"))
-			h.do(h.slot(0), func(r *replica.Replica) {
+			h.replicas.slot(0).Update(func(r *replica.Replica) {
 				for range 1000 {
 					last := logformat.Header{Stream: 2, Base: next, Count: 1, LSN: 1, Tick: ids.Tick(next)}
 					b := &internalv1.SegmentBlock{Base: uint64(next), LastHeader: make([]byte, logformat.HeaderLen)}
 					last.Encode(b.LastHeader)
 					d := &internalv1.Segment{Blocks: []*internalv1.SegmentBlock{b}}
-					if err := r.AppendSegment(h.now(), 0, r.Term(), 2, d, func(replica.AppendResult, error) {}); err != nil {
+					if err := r.AppendSegment(h.clock.uptime(), 0, r.Term(), 2, d, func(replica.AppendResult, error) {}); err != nil {
 						t.Fatal(err)
 					}
 					next++

@@ -8,19 +8,19 @@ import (
 )
 
 // OffsetAtTimestamp returns the first record whose timestamp is at or after a time, both in milliseconds since the Unix epoch, and the epoch
-// in which it was appended. Timestamps are those of Kafka's clients; records that others sent have their arrival. Errors as Read.
-func (h *Host) OffsetAtTimestamp(p ids.PartitionID, stream ids.StreamID, millis int64) (offset ids.Offset, timestamp int64, epoch ids.Epoch, found bool, err error) {
-	x, err := h.extent(p, stream)
+// in which it was appended. The timestamp of a record that did not come from a Kafka client is its arrival time. Errors as Read.
+func (rd *Reader) OffsetAtTimestamp(p ids.PartitionID, stream ids.StreamID, millis int64) (offset ids.Offset, timestamp int64, epoch ids.Epoch, found bool, err error) {
+	x, err := rd.replicas.extent(p, stream)
 	if err != nil || x.Start == x.End {
 		return 0, 0, 0, false, err
 	}
-	at, err := h.search(p, stream, x.Start, x.End, func(b *logformat.Header) bool { return b.HighestTimestamp >= min(millis, logformat.MaxTimestamp) })
+	at, err := rd.search(p, stream, x.Start, x.End, func(b *logformat.Header) bool { return b.HighestTimestamp >= min(millis, logformat.MaxTimestamp) })
 	if err != nil {
-		return 0, 0, 0, false, h.damaged(h.slot(p), err)
+		return 0, 0, 0, false, rd.replicas.slot(p).ReportDamage(err)
 	}
 	var buf []byte
 	// The batch found has the record, unless that was removed, or the timestamps before it weren't known exactly after a crash.
-	err = h.Read(logformat.NewCursor(p, stream, max(at.Base, x.Start)), func(b *logformat.Batch) (bool, error) {
+	err = rd.Read(logformat.NewCursor(p, stream, max(at.Base, x.Start)), func(b *logformat.Batch) (bool, error) {
 		if !b.Kafka {
 			offset, timestamp, epoch = max(b.BaseOffset, x.Start), b.TimeMicros/1000, b.Epoch
 			found = timestamp >= millis
@@ -48,10 +48,10 @@ func (h *Host) OffsetAtTimestamp(p ids.PartitionID, stream ids.StreamID, millis 
 	return offset, timestamp, epoch, true, nil
 }
 
-// EpochEnd returns where the records of an epoch, and of those before it, end in a stream's log: the committed end for the newest. Epoch 0:
-// the partition hasn't had that epoch yet, as far as this node knows. Errors as Read.
-func (h *Host) EpochEnd(p ids.PartitionID, stream ids.StreamID, epoch ids.Epoch) (ids.Epoch, ids.Offset, error) {
-	hd := h.slot(p)
+// EpochEnd returns the offset at which the records of an epoch and all earlier ones end, which is the committed end for the newest epoch. It
+// returns epoch 0 if this node does not know the epoch yet. Errors as Read.
+func (rd *Reader) EpochEnd(p ids.PartitionID, stream ids.StreamID, epoch ids.Epoch) (ids.Epoch, ids.Offset, error) {
+	hd := rd.replicas.slot(p)
 	if hd == nil {
 		return 0, 0, fault.New(fault.NotPrimary, "partition %d is not on this node; retry", p)
 	}
@@ -67,6 +67,6 @@ func (h *Host) EpochEnd(p ids.PartitionID, stream ids.StreamID, epoch ids.Epoch)
 	if next == ^logformat.LSN(0) || start == end {
 		return epoch, end, nil
 	}
-	at, err := h.search(p, stream, start, end, func(b *logformat.Header) bool { return b.LSN >= next })
-	return epoch, max(at.Base, start), h.damaged(hd, err)
+	at, err := rd.search(p, stream, start, end, func(b *logformat.Header) bool { return b.LSN >= next })
+	return epoch, max(at.Base, start), hd.ReportDamage(err)
 }

@@ -22,11 +22,11 @@ import (
 // Errors: Conflict with ReasonChanged, when keys have changed since AppendRequest.UnchangedSince; Unavailable with OUTCOME_UNKNOWN.
 func (h *Host) AppendTogether(reqs []AppendRequest, done func([]replica.AppendResult, error)) bool {
 	t := &together{h: h, reqs: reqs, results: make([]replica.AppendResult, len(reqs)), left: len(reqs), done: done}
-	if h.writeError() != nil || h.store.Room() != nil || !t.find() {
+	if h.writes.err() != nil || h.store.Room() != nil || !t.find() {
 		return false
 	}
 	for i, hd := range t.hosts {
-		if h.flight.acquire(h.stopCtx, hd, t.sizes[i], patience{}) != nil {
+		if h.flight.acquire(h.life.ctx, hd, t.sizes[i], patience{}) != nil {
 			for k := range i {
 				h.flight.release(t.hosts[k], t.sizes[k])
 			}
@@ -78,14 +78,14 @@ func (t *together) find() bool {
 	}
 	slices.Sort(parts)
 	for _, p := range parts {
-		hd := t.h.slot(p)
+		hd := t.h.replicas.slot(p)
 		if hd == nil {
 			return false
 		}
 		t.hosts = append(t.hosts, hd)
 	}
 	t.sizes = make([]int64, len(parts))
-	wall := t.h.clock.stamp(t.h.cfg.Now().UnixMicro())
+	wall := t.h.clock.arrival()
 	for i := range t.reqs {
 		req := &t.reqs[i]
 		b := req.Batch
@@ -114,7 +114,7 @@ func (t *together) find() bool {
 func (t *together) possible() (changed error, ok bool) {
 	tick := t.hosts[0].r.Sequencer().UnreplicatedTick()
 	for _, hd := range t.hosts {
-		if hd.r.Removed() || t.h.stopped.Load() || tick == 0 || hd.r.Sequencer().UnreplicatedTick() != tick {
+		if hd.r.Removed() || t.h.life.stopped.Load() || tick == 0 || hd.r.Sequencer().UnreplicatedTick() != tick {
 			return nil, false
 		}
 	}
@@ -128,7 +128,7 @@ func (t *together) possible() (changed error, ok bool) {
 
 // append gives the batches their places. The replicas are locked; it unlocks them.
 func (t *together) append() {
-	h, now := t.h, t.h.now()
+	h, now := t.h, t.h.clock.uptime()
 	h.counts.pending.Add(int64(len(t.queue)))
 	for i, q := range t.queue {
 		t.of[i].r.Sequencer().AppendTogether(now, q)
@@ -141,7 +141,7 @@ func (t *together) append() {
 	h.writer.enqueueTogether(t.hosts)
 	var out outcome
 	for _, hd := range t.hosts {
-		h.settle(hd, &out)
+		hd.settle(&out)
 		hd.mu.Unlock()
 	}
 	h.finish(&out)

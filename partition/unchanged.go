@@ -8,7 +8,7 @@ import "github.com/millrace/millrace/internal/ids"
 // width is that by which the caller has chosen the partition. heard is the newest tick that who asks has seen something of. A primary that was deposed never hears of ticks that were issued since: what
 // its successor has taken, it can't pass over.
 func (h *Host) Unchanged(p ids.PartitionID, log ids.StreamID, width int, key uint64, since, heard ids.Tick) bool {
-	hd := h.slot(p)
+	hd := h.replicas.slot(p)
 	if hd == nil || since == 0 {
 		return false
 	}

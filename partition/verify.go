@@ -25,18 +25,12 @@ const (
 
 func unpaced(ctx context.Context, _ int) error { return ctx.Err() }
 
-// stores is Rewriter.Stores. Memory changes before the store does, so call it after reading the store.
-func (hd *hosted) stores(head *logformat.Header) (yes bool) {
-	hd.View(func(r *replica.Replica) { yes = r.Rewriter().Stores(head) })
-	return yes
-}
-
 // verifyBatches verifies about verifyBytes of the batches from the cursor up to an offset. It stops after the first finding, and advances the
 // cursor. Of the sealed batches, it rebuilds only the first of each file, which proves that the file belongs there. fileEnd is the end of
 // the last such file.
-func (h *Host) verifyBatches(hd *hosted, at *logformat.Locator, to ids.Offset, fileEnd *ids.Offset) (f *finding, read int, err error) {
+func (rp *Repairer) verifyBatches(hd *hosted, at *logformat.Locator, to ids.Offset, fileEnd *ids.Offset) (f *finding, read int, err error) {
 	l, _ := hd.Log(at.Stream)
-	snapshot := h.store.Snapshot()
+	snapshot := rp.store.Snapshot()
 	defer snapshot.Close()
 	if at.Next = max(at.Next, l.Local); at.Next >= min(to, l.Next) {
 		at.Next = to
@@ -57,13 +51,13 @@ func (h *Host) verifyBatches(hd *hosted, at *logformat.Locator, to ids.Offset, f
 			return false, nil
 		case cause == nil && head.Form == logformat.Sealed && head.Base >= *fileEnd:
 			if *fileEnd, err = verifyStub(snapshot, head, payload); fault.KindOf(err) == fault.Corrupted {
-				f, err = h.foundInFile(hd, snapshot, at.Stream, head.Base, err)
+				f, err = rp.foundInFile(hd, snapshot, at.Stream, head.Base, err)
 			}
 		}
 		return f == nil && read < verifyBytes && head.End() < to, err
 	})
 	if first != nil {
-		f = h.found(hd, run, first)
+		f = rp.found(hd, run, first)
 	}
 	if f != nil {
 		at.Next = f.To
@@ -85,9 +79,9 @@ func verifyStub(snapshot *storage.Snapshot, head *logformat.Header, stub []byte)
 }
 
 // verifyFile verifies the first column file of a stream that ends above an offset. It returns the file's end, or 0 if there is none.
-func (h *Host) verifyFile(hd *hosted, stream ids.StreamID, after ids.Offset) (f *finding, end ids.Offset, read int, err error) {
+func (rp *Repairer) verifyFile(hd *hosted, stream ids.StreamID, after ids.Offset) (f *finding, end ids.Offset, read int, err error) {
 	var r columnscan.Range
-	end, err = logformat.NextColumnFile(h.store, hd.ID(), stream, after, func(file io.ReaderAt, size int64) (err error) {
+	end, err = logformat.NextColumnFile(rp.store, hd.ID(), stream, after, func(file io.ReaderAt, size int64) (err error) {
 		read = int(size)
 		r, err = columnscan.RangeOf(file, size)
 		return cmp.Or(err, sealing.Verify(file, size))
@@ -96,14 +90,14 @@ func (h *Host) verifyFile(hd *hosted, stream ids.StreamID, after ids.Offset) (f 
 		err = fault.New(fault.Corrupted, "the column file belongs to other offsets")
 	}
 	if end != 0 && fault.KindOf(err) == fault.Corrupted {
-		f, err = h.foundInFile(hd, h.store, stream, end-1, err)
+		f, err = rp.foundInFile(hd, rp.store, stream, end-1, err)
 	}
 	return f, end, read, err
 }
 
 // foundInFile records that the column file that has an offset is damaged or missing. A damaged file cannot state its own range, so the
 // finding begins where the previous file ends.
-func (h *Host) foundInFile(hd *hosted, r storage.Reader, stream ids.StreamID, o ids.Offset, cause error) (*finding, error) {
+func (rp *Repairer) foundInFile(hd *hosted, r storage.Reader, stream ids.StreamID, o ids.Offset, cause error) (*finding, error) {
 	from, err := logformat.LastColumnFile(r, hd.ID(), stream, o)
 	if err != nil {
 		return nil, err
@@ -119,27 +113,27 @@ func (h *Host) foundInFile(hd *hosted, r storage.Reader, stream ids.StreamID, o 
 		}
 		end = max(l.Committed, o+1)
 	}
-	return h.found(hd, damage.Location{Kind: damage.ColumnFile, Object: stream, From: max(from, min(l.Local, o)), To: end}, cause), nil
+	return rp.found(hd, damage.Location{Kind: damage.ColumnFile, Object: stream, From: max(from, min(l.Local, o)), To: end}, cause), nil
 }
 
 // verifyMetadata returns a finding if the replica has stopped or checkMetadata fails.
-func (h *Host) verifyMetadata(ctx context.Context, hd *hosted, pace damage.Pace) (*finding, error) {
+func (rp *Repairer) verifyMetadata(ctx context.Context, hd *hosted, pace damage.Pace) (*finding, error) {
 	if f := hd.findings.find(func(f *finding) bool { return f.Kind == damage.Replica }); f != nil {
 		return f, nil
 	}
-	err := h.checkMetadata(ctx, hd, pace)
+	err := rp.checkMetadata(ctx, hd, pace)
 	if fault.KindOf(err) == fault.Corrupted {
-		return h.found(hd, damage.Location{Kind: damage.Replica}, err), nil
+		return rp.found(hd, damage.Location{Kind: damage.Replica}, err), nil
 	}
 	return nil, err
 }
 
 // checkMetadata decodes the index, the producers and the ended transactions of a replica, and checks that the index omits no stored offsets.
-func (h *Host) checkMetadata(ctx context.Context, hd *hosted, pace damage.Pace) error {
+func (rp *Repairer) checkMetadata(ctx context.Context, hd *hosted, pace damage.Pace) error {
 	p, previous := hd.ID(), map[ids.StreamID]logformat.Header{}
 	var commit logformat.LSN // later entries may be replaced during the check
 	hd.View(func(r *replica.Replica) { commit = r.Commit() })
-	err := h.eachValue(ctx, logformat.IndexKey(p, 0), logformat.IndexKey(p, commit+1), pace, func(value []byte) error {
+	err := rp.eachValue(ctx, logformat.IndexKey(p, 0), logformat.IndexKey(p, commit+1), pace, func(value []byte) error {
 		head, _, err := logformat.DecodeIndex(value)
 		if before, ok := previous[head.Stream]; err == nil && ok && before.End() != head.Base && hd.stores(&before) {
 			return fault.New(fault.Corrupted, "the index of stream %d continues at offset %d instead of %d", head.Stream, head.Base, before.End())
@@ -148,18 +142,18 @@ func (h *Host) checkMetadata(ctx context.Context, hd *hosted, pace damage.Pace) 
 		return err
 	})
 	if lo, hi := storage.ProducerPartitionRange(p); err == nil {
-		err = h.eachValue(ctx, lo, hi, pace, new(logformat.ProducerRecord).Decode)
+		err = rp.eachValue(ctx, lo, hi, pace, new(logformat.ProducerRecord).Decode)
 	}
 	if lo, hi := storage.PrefixRange(storage.ReplicaKey(p, logformat.KeyEnded)); err == nil {
-		err = h.eachValue(ctx, lo, hi, pace, new(logformat.EndedTransaction).Decode)
+		err = rp.eachValue(ctx, lo, hi, pace, new(logformat.EndedTransaction).Decode)
 	}
 	return err
 }
 
 // eachValue calls fn for the values in a range of keys. It holds no iterator while it calls pace.
-func (h *Host) eachValue(ctx context.Context, lo, hi []byte, pace damage.Pace, fn func([]byte) error) error {
+func (rp *Repairer) eachValue(ctx context.Context, lo, hi []byte, pace damage.Pace, fn func([]byte) error) error {
 	for lo != nil {
-		it, err := h.store.Iter(lo, hi)
+		it, err := rp.store.Iter(lo, hi)
 		if err != nil {
 			return err
 		}

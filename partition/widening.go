@@ -12,6 +12,7 @@ import (
 	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/partition/compaction"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
 
@@ -20,16 +21,24 @@ import (
 // movedPatience is how long a new partition waits for a response. A node that hangs must not hold up the copying.
 const movedPatience = 10 * time.Second
 
+// WideningClient calls the primaries of a table's log, including those on this node. It has no state of its own.
+type WideningClient struct {
+	node    ids.NodeID
+	cluster *clusterView
+	peers   Peers
+	local   *wideningService
+}
+
 // CheckWidening succeeds if all partitions of a table's log have completed the phase that def is in, and returns the highest tick in the log. Otherwise
 // the error names a partition that has not. It has ReasonInUse if the obstacle is an open transaction.
-func (h *Host) CheckWidening(ctx context.Context, def *internalv1.StreamDef) (ids.Tick, error) {
+func (wc *WideningClient) CheckWidening(ctx context.Context, def *internalv1.StreamDef) (ids.Tick, error) {
 	w, copying := def.Widening, catalog.CopiesRows(def)
 	requests := map[ids.NodeID]*internalv1.WideningCheckRequest{}
 	for p := range w.To { // a fenced table's new partitions are asked too, so that it does not switch to one that is unavailable
 		if copying && p < w.From {
 			continue
 		}
-		node, err := h.primaryOf(ids.PartitionID(p))
+		node, err := wc.cluster.primaryOf(ids.PartitionID(p))
 		if err != nil {
 			return 0, err
 		}
@@ -43,7 +52,7 @@ func (h *Host) CheckWidening(ctx context.Context, def *internalv1.StreamDef) (id
 	all, ctx := errgroup.WithContext(ctx)
 	for node, req := range requests {
 		all.Go(func() error {
-			resp, err := h.askCheck(ctx, node, req)
+			resp, err := wc.askCheck(ctx, node, req)
 			mu.Lock()
 			defer mu.Unlock()
 			last = max(last, ids.Tick(resp.GetLastTick()))
@@ -54,20 +63,11 @@ func (h *Host) CheckWidening(ctx context.Context, def *internalv1.StreamDef) (id
 	return last, err
 }
 
-func (h *Host) primaryOf(p ids.PartitionID) (ids.NodeID, error) {
-	h.confMu.Lock()
-	defer h.confMu.Unlock()
-	if all := h.state.GetPartitions(); int(p) < len(all) && all[p].Primary != "" {
-		return ids.NodeID(all[p].Primary), nil
+func (wc *WideningClient) askCheck(ctx context.Context, node ids.NodeID, req *internalv1.WideningCheckRequest) (*internalv1.WideningCheckResponse, error) {
+	if node == wc.node {
+		return wc.local.Check(ctx, req)
 	}
-	return "", fault.New(fault.Unavailable, "partition %d has no primary", p)
-}
-
-func (h *Host) askCheck(ctx context.Context, node ids.NodeID, req *internalv1.WideningCheckRequest) (*internalv1.WideningCheckResponse, error) {
-	if node == h.cfg.Node {
-		return (&wideningService{h: h}).Check(ctx, req)
-	}
-	conn, err := h.peers.Conn(node)
+	conn, err := wc.peers.Conn(node)
 	if err != nil {
 		return nil, err
 	}
@@ -76,15 +76,15 @@ func (h *Host) askCheck(ctx context.Context, node ids.NodeID, req *internalv1.Wi
 }
 
 // AskMovedRecords reads moved records from the primary of the old partition.
-func (h compactionHost) AskMovedRecords(ctx context.Context, parent ids.PartitionID, req *internalv1.MovedRecordsRequest, fn func(*internalv1.MovedRecordsResponse) error) error {
-	node, err := h.primaryOf(parent)
+func (wc *WideningClient) AskMovedRecords(ctx context.Context, parent ids.PartitionID, req *internalv1.MovedRecordsRequest, fn func(*internalv1.MovedRecordsResponse) error) error {
+	node, err := wc.cluster.primaryOf(parent)
 	if err != nil {
 		return err
 	}
-	if node == h.cfg.Node {
-		return h.compactor.MovedRecords(ctx, req, fn)
+	if node == wc.node {
+		return wc.local.compactor.MovedRecords(ctx, req, fn)
 	}
-	conn, err := h.peers.Conn(node)
+	conn, err := wc.peers.Conn(node)
 	if err != nil {
 		return err
 	}
@@ -112,16 +112,18 @@ func (h compactionHost) AskMovedRecords(ctx context.Context, parent ids.Partitio
 	}
 }
 
+// wideningService answers the calls of a WideningClient.
 type wideningService struct {
 	internalv1.UnimplementedWideningServer
-	h *Host
+	replicas  *replicaTable
+	compactor *compaction.Compactor
 }
 
 // Check implements internalv1.WideningServer.
 func (s *wideningService) Check(_ context.Context, req *internalv1.WideningCheckRequest) (*internalv1.WideningCheckResponse, error) {
 	resp := &internalv1.WideningCheckResponse{}
 	for _, p := range req.Partitions {
-		hd := s.h.slot(ids.PartitionID(p))
+		hd := s.replicas.slot(ids.PartitionID(p))
 		if hd == nil {
 			return nil, fault.New(fault.NotPrimary, "partition %d is not on this node", p)
 		}
@@ -138,5 +140,5 @@ func (s *wideningService) Check(_ context.Context, req *internalv1.WideningCheck
 
 // MovedRecords implements internalv1.WideningServer.
 func (s *wideningService) MovedRecords(req *internalv1.MovedRecordsRequest, stream internalv1.Widening_MovedRecordsServer) error {
-	return s.h.compactor.MovedRecords(stream.Context(), req, stream.Send)
+	return s.compactor.MovedRecords(stream.Context(), req, stream.Send)
 }

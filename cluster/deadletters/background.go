@@ -122,7 +122,7 @@ func (d *Counter) worthCounting(ctx context.Context, k *logCount, p ids.Partitio
 		return false, nil
 	}
 	k.sampled = end.End
-	last, err := d.Logs.BatchStart(p, catalogcache.RecordsOf(def), max(end.Stable, 1)-1)
+	last, err := d.Logs.Reader().BatchStart(p, catalogcache.RecordsOf(def), max(end.Stable, 1)-1)
 	if err != nil {
 		return false, err
 	}

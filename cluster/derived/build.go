@@ -123,7 +123,7 @@ func (b *fileBuilder) gapAt(ctx context.Context, o ids.Offset, next localFile) (
 		return g, err
 	}
 	if o-g.from >= ids.Offset(b.Limits.Rows) { // a shorter distance would later get a short file of its own
-		g.from, err = b.Logs.BatchStart(b.p, catalogcache.RecordsOf(b.def), o)
+		g.from, err = b.Logs.Reader().BatchStart(b.p, catalogcache.RecordsOf(b.def), o)
 		return g, err
 	}
 	if previous > b.end.Local {

@@ -93,7 +93,7 @@ type round struct {
 
 // Pass implements Builder.
 func (s *Sealer) Pass(ctx context.Context, pace *Pacer) (more bool) {
-	r := &round{Sealer: s, pace: pace, catalog: s.Applied.Snapshot(), now: time.Now(), tight: s.Logs.NeedsSpace()}
+	r := &round{Sealer: s, pace: pace, catalog: s.Applied.Snapshot(), now: time.Now(), tight: s.Logs.Files().NeedsSpace()}
 	if r.now.Sub(s.last.usedAt) > keepBuilder {
 		s.last = keptBuilder{}
 	}
@@ -137,7 +137,7 @@ func (r *round) visit(ctx context.Context, part *internalv1.PartitionConfig, log
 	if err != nil || end.Local == end.End {
 		return false
 	}
-	files, source := r.Logs.ColumnFiles(log.p, log.stream), ids.NodeID(part.Primary)
+	files, source := r.Logs.Files().ColumnFiles(log.p, log.stream), ids.NodeID(part.Primary)
 	if files == nil {
 		return false
 	}
@@ -198,7 +198,7 @@ func (t *turn) plan() bool {
 		return false
 	}
 	if age > 0 && t.source == t.Self {
-		young, err := t.Logs.OffsetAtTime(t.p, catalogcache.RecordsOf(t.def), t.Logs.Time().UnixMicro()-age)
+		young, err := t.Logs.Reader().OffsetAtTime(t.p, catalogcache.RecordsOf(t.def), t.Logs.Time().UnixMicro()-age)
 		if t.old = min(young, t.end.End); err != nil {
 			return false
 		}

@@ -99,7 +99,7 @@ func (rd *Reader) recordsHere(ctx context.Context, req *internalv1.RecordsReques
 	case req.FromEnd:
 		from = end.End
 	case req.FromTimeUs != 0:
-		if from, err = rd.Logs.OffsetAtTime(p, id, req.FromTimeUs); err != nil {
+		if from, err = rd.Logs.Reader().OffsetAtTime(p, id, req.FromTimeUs); err != nil {
 			return err
 		}
 	}

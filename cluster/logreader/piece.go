@@ -41,7 +41,7 @@ func (rd *Reader) pieceHere(req *internalv1.RecordsRequest, take func(*internalv
 		return fault.New(fault.NotFound, "the stream was dropped").WithReason("UNKNOWN_STREAM")
 	}
 	if from == 0 {
-		if from, err = rd.Logs.OffsetAfter(p, id, ids.Tick(req.AfterTick)); err != nil {
+		if from, err = rd.Logs.Reader().OffsetAfter(p, id, ids.Tick(req.AfterTick)); err != nil {
 			return err
 		}
 	}

@@ -48,7 +48,7 @@ func (r *reader) locateBarriers(passed ids.Tick) error {
 			b = r.barriers[at]
 		} else {
 			closed, _ := s.Logs.Closed(r.store.partition)
-			if b.end, err = s.Logs.OffsetAfter(r.store.partition, r.log, b.tick); err != nil {
+			if b.end, err = s.Logs.Reader().OffsetAfter(r.store.partition, r.log, b.tick); err != nil {
 				return err
 			}
 			b.final = closed >= b.tick

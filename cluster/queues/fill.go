@@ -182,7 +182,7 @@ func (r *reader) locate() error {
 		end = log.End
 	}
 	if r.id.Redriven && r.redriveTick != def.RedriveTick {
-		if r.redriveEnd, err = logs.OffsetAfter(r.store.partition, r.log, ids.Tick(def.RedriveTick)); err != nil {
+		if r.redriveEnd, err = logs.Reader().OffsetAfter(r.store.partition, r.log, ids.Tick(def.RedriveTick)); err != nil {
 			return err
 		}
 	}
@@ -211,9 +211,9 @@ func (r *reader) firstOffset(log replica.LogEnd) (ids.Offset, error) {
 	case reset != nil:
 		return ids.Offset(reset.Offset), nil
 	case def.StartNow:
-		return logs.OffsetAfter(r.store.partition, r.log, ids.Tick(def.CreatedTick))
+		return logs.Reader().OffsetAfter(r.store.partition, r.log, ids.Tick(def.CreatedTick))
 	case def.StartTimeMs != 0:
-		offset, _, _, found, err := logs.OffsetAtTimestamp(r.store.partition, r.log, def.StartTimeMs)
+		offset, _, _, found, err := logs.Reader().OffsetAtTimestamp(r.store.partition, r.log, def.StartTimeMs)
 		if !found {
 			offset = log.End
 		}

@@ -84,7 +84,7 @@ func (pr *Partitions) highestEventTime(ctx context.Context, def *millracev1.Stre
 	all := pruning.Unbounded()
 	bounds := all.OfHeaders()
 	bounds.MaxTick = int64(min(tick, math.MaxInt64))
-	loc, err := pr.host.Locate(p, catalogcache.RecordsOf(def), bounds)
+	loc, err := pr.host.Reader().Locate(p, catalogcache.RecordsOf(def), bounds)
 	if err != nil {
 		return 0, false, err
 	}

@@ -72,7 +72,7 @@ func (w *logWalk) newReader(ctx context.Context, scan *plan.Scan) (*streamReader
 func (w *logWalk) useSummaries(decide func(*pruning.Summary, bool) pruning.Action, build bool) {
 	w.walk = pruning.Walk{Shape: pruning.ShapeOf(w.def, w.local.catalog().PartitionsOf(w.def)), Decide: decide, Build: build, MaxBuild: maxBuildOffsets}
 	if w.walk.Shape != nil {
-		w.summaries = w.host.Summaries(w.p, ids.StreamID(w.def.Id))
+		w.summaries = w.host.Files().Summaries(w.p, ids.StreamID(w.def.Id))
 	}
 }
 

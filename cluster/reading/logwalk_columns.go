@@ -23,7 +23,7 @@ func (w *logWalk) useColumnFiles(cfg columnscan.Config) {
 // openFiles lets the walk build summaries from column files.
 func (w *logWalk) openFiles() {
 	if !w.plain.dead && columnscan.Applies(w.def) {
-		w.files = w.host.ColumnFiles(w.p, ids.StreamID(w.def.Id))
+		w.files = w.host.Files().ColumnFiles(w.p, ids.StreamID(w.def.Id))
 	}
 }
 

@@ -149,7 +149,7 @@ func (s *streamScan) locate() (partition.Location, error) {
 	if s.inOrder { // the walk begins at the first batch
 		b.MinOffset, b.MinTick, b.MinTime = 0, 0, 0
 	}
-	return s.host.Locate(s.p, catalogcache.RecordsOf(s.def), b)
+	return s.host.Reader().Locate(s.p, catalogcache.RecordsOf(s.def), b)
 }
 
 // decide is the pruning.Walk's Decide.
@@ -187,7 +187,7 @@ func (s *streamScan) backwards(ctx context.Context, loc partition.Location) erro
 		from := loc.From
 		if start := pruning.BlockStart(to - min(size, to)); start > from {
 			if start >= loc.Local { // a batch that spans many blocks would otherwise be read for each range within it
-				batch, err := s.host.BatchStart(s.p, catalogcache.RecordsOf(s.def), start)
+				batch, err := s.host.Reader().BatchStart(s.p, catalogcache.RecordsOf(s.def), start)
 				if err != nil {
 					return err
 				}

@@ -42,7 +42,7 @@ func (pr *Partitions) SummarizeRange(ctx context.Context, def *millracev1.Stream
 
 func (w *logWalk) summarize(ctx context.Context, from, to ids.Offset) error {
 	everything := pruning.Unbounded()
-	loc, err := w.host.Locate(w.p, catalogcache.RecordsOf(w.def), everything.OfHeaders())
+	loc, err := w.host.Reader().Locate(w.p, catalogcache.RecordsOf(w.def), everything.OfHeaders())
 	if err != nil {
 		return err
 	}

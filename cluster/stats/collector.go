@@ -75,7 +75,7 @@ func (co *Collector) Local(ctx context.Context, req *internalv1.StatsRequest) (*
 				bytes += uint64(end.Bytes)
 			}
 			if req.Disk {
-				disk, err := co.Logs.DiskBytes(ids.PartitionID(p.Id), id, catalogcache.RecordsOf(c.Streams[id].Stream))
+				disk, err := co.Logs.Files().DiskBytes(ids.PartitionID(p.Id), id, catalogcache.RecordsOf(c.Streams[id].Stream))
 				if err != nil {
 					return nil, err
 				}

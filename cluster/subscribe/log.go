@@ -127,7 +127,7 @@ func (fo *Follower) closings(ctx context.Context, p ids.PartitionID, after ids.T
 
 // follow hands over the records after a tick, until ctx ends or the partition moves.
 func (f *logFollower) follow(ctx context.Context, after ids.Tick, put func(change) error) error {
-	next, err := f.fo.cfg.Logs.OffsetAfter(f.p, f.log, after)
+	next, err := f.fo.cfg.Logs.Reader().OffsetAfter(f.p, f.log, after)
 	if err != nil {
 		return f.fo.cfg.Partitions.Spared(f.p, err)
 	}

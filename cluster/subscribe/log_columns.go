@@ -35,7 +35,7 @@ func (f *logFollower) appendRows(b *logformat.Batch, rows *record.Delta) (err er
 
 func (f *logFollower) openColumns() bool {
 	if f.fo.openCursors.Add(1) <= maxFollowerCursors {
-		if files := f.fo.cfg.Logs.ColumnFiles(f.p, f.lane); files != nil && f.reader.OpenFiles(files, f.lastRead+f.lastRead/4) {
+		if files := f.fo.cfg.Logs.Files().ColumnFiles(f.p, f.lane); files != nil && f.reader.OpenFiles(files, f.lastRead+f.lastRead/4) {
 			return true
 		}
 	}

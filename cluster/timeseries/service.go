@@ -90,7 +90,7 @@ func (s *Service) headLimit() int64 {
 
 // index returns the index of a log and a handle for its files, or nil if the log can have no files now.
 func (s *Service) index(id logID) (*logIndex, *partition.ColumnFiles) {
-	files := s.Logs.ColumnFiles(id.p, id.stream)
+	files := s.Logs.Files().ColumnFiles(id.p, id.stream)
 	if files == nil {
 		return nil, nil
 	}

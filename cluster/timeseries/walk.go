@@ -41,7 +41,7 @@ func (w *walk) run(ctx context.Context) error {
 	}
 	if w.log = (partition.Location{First: end.Start, Local: end.Local, End: end.End}); err == nil && end.Start > 0 {
 		everything := pruning.Unbounded()
-		w.log, err = w.Logs.Locate(w.p, w.stream, everything.OfHeaders())
+		w.log, err = w.Logs.Reader().Locate(w.p, w.stream, everything.OfHeaders())
 	}
 	if err == nil && w.index != nil {
 		defer w.files.Close()

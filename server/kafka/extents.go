@@ -111,7 +111,7 @@ func (s *extentService) extentHere(l *internalv1.LogPlace) *internalv1.LogExtent
 		out.Bytes = new(int64(usage.Total))
 	}
 	if l.TimestampMs != nil {
-		offset, _, _, found, err := s.logs.OffsetAtTimestamp(p, stream, *l.TimestampMs)
+		offset, _, _, found, err := s.logs.Reader().OffsetAtTimestamp(p, stream, *l.TimestampMs)
 		if out.Known = err == nil; found {
 			out.AtTimestamp = min(int64(offset), out.End)
 		}

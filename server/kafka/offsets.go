@@ -115,11 +115,11 @@ func (s *offsetService) listOffset(ctx context.Context, t *topic, req *kmsg.List
 		}
 	}
 	p, stream := t.place(int(req.Partition))
-	offset, timestamp, epoch, found, err := s.logs.OffsetAtTimestamp(p, stream, at)
+	offset, timestamp, epoch, found, err := s.logs.Reader().OffsetAtTimestamp(p, stream, at)
 	// The log's maximum includes records that have been removed, or that the client cannot read yet.
 	if req.Timestamp == offsetMaxTimestamp && err == nil && (!found || offset >= end) {
 		if at, err = s.highestTimestamp(ctx, p, stream, log.Start, end); err == nil {
-			offset, timestamp, epoch, found, err = s.logs.OffsetAtTimestamp(p, stream, at)
+			offset, timestamp, epoch, found, err = s.logs.Reader().OffsetAtTimestamp(p, stream, at)
 		}
 	}
 	if err != nil {
@@ -189,12 +189,12 @@ func (s *offsetService) epochEnd(ctx context.Context, t *topic, i, current, epoc
 		return -1, -1, 0
 	}
 	at, stream := t.place(int(i))
-	e, end, err := s.logs.EpochEnd(at, stream, ids.Epoch(epoch))
+	e, end, err := s.logs.Reader().EpochEnd(at, stream, ids.Epoch(epoch))
 	if err == nil && e == 0 {
 		if !s.view.confirmLeadership(ctx) {
 			return -1, -1, kerr.NotLeaderForPartition.Code
 		}
-		e, end, err = s.logs.EpochEnd(at, stream, ids.Epoch(epoch))
+		e, end, err = s.logs.Reader().EpochEnd(at, stream, ids.Epoch(epoch))
 	}
 	if err != nil {
 		return -1, -1, readCode(err)

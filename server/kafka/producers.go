@@ -61,7 +61,7 @@ func (s *produceService) describeProducers(_ context.Context, c *client, req *km
 				continue
 			}
 			at, stream := topic.place(int(i))
-			all, err := s.logs.Producers(at, stream)
+			all, err := s.logs.Reader().Producers(at, stream)
 			if err != nil {
 				text := err.Error()
 				p.ErrorCode, p.ErrorMessage = errorCode(err), &text

@@ -14,6 +14,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/retry"
+	"github.com/millrace/millrace/partition"
 	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/partition/replica"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
@@ -37,16 +38,25 @@ const (
 	maxOutages  = 4
 )
 
-// Logs is what the collector asks the partitions; see partition.Host.
+// Logs is what the collector asks of this node's partitions; see hostLogs.
 type Logs interface {
 	SegmentUse(p ids.PartitionID, name string) (replica.SegmentUse, error)
 	Trimmed(ctx context.Context, p ids.PartitionID) error
 	OldestBackup() (began time.Time, ok bool)
 }
 
+// hostLogs implements Logs.
+type hostLogs struct{ *partition.Host }
+
+func (l hostLogs) SegmentUse(p ids.PartitionID, name string) (replica.SegmentUse, error) {
+	return l.Tiering().SegmentUse(p, name)
+}
+
+func (l hostLogs) OldestBackup() (began time.Time, ok bool) { return l.Backups().OldestBackup() }
+
 // Run deletes unneeded segments of the partitions whose primary is here, until ctx ends.
 func (s *Service) Run(ctx context.Context) error {
-	c := &collector{logs: s.Logs, grace: s.Grace}
+	c := &collector{logs: hostLogs{s.Logs}, grace: s.Grace}
 	var seen [2]string // the logs before the last two passes; one pass may have met a partition that could not decide
 	var last time.Time
 	for rest, failed := s.Grace/4, false; retry.Pause(ctx, rest) == nil; {

@@ -7,7 +7,6 @@ import (
 
 	"github.com/millrace/millrace/cluster/backup"
 	"github.com/millrace/millrace/internal/ids"
-	"github.com/millrace/millrace/partition"
 	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/partition/replica"
 	"github.com/millrace/millrace/storage/objstore"
@@ -30,7 +29,7 @@ func (s *Service) DeleteUnneeded(ctx context.Context, logs []uint64) (kept int, 
 		return 0, nil
 	}
 	err = segmentStore{s.Location}.write(func(store objstore.Store) (err error) {
-		r := &pass{collector: &collector{logs: decidedLogs{s.Logs}}, store: store, cluster: st.ClusterId}
+		r := &pass{collector: &collector{logs: decidedLogs{hostLogs{s.Logs}}}, store: store, cluster: st.ClusterId}
 		if r.foreign, err = backup.NamedSegments(ctx, store, st.ClusterId); err != nil {
 			return err
 		}
@@ -74,7 +73,7 @@ func (r *pass) deleteNow(ctx context.Context, p ids.PartitionID, log ids.StreamI
 }
 
 // decidedLogs fails where the collector would wait for its next pass.
-type decidedLogs struct{ *partition.Host }
+type decidedLogs struct{ hostLogs }
 
 func (l decidedLogs) SegmentUse(p ids.PartitionID, name string) (replica.SegmentUse, error) {
 	return l.Tiering().DecidedUse(p, name)

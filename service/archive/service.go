@@ -165,7 +165,7 @@ func probe(ctx context.Context, store objstore.Store, cluster, token string) err
 func (s *Service) checkSegments(ctx context.Context, store objstore.Store, st *internalv1.ClusterState) error {
 	for _, p := range s.primaries(st) {
 		listed, sizes := "", map[string]int64{} // of one stream's directory at a time
-		err := s.Logs.Segments(p, func(f tiering.SegmentFile) error {
+		err := s.Logs.Reader().Segments(p, func(f tiering.SegmentFile) error {
 			if dir := path.Dir(f.Name); dir != listed {
 				listed = dir
 				clear(sizes)

@@ -129,7 +129,7 @@ func (b *heldBackup) take() (*internalv1.HoldResponse, error) {
 	if b.state, err = b.svc.Views.SnapshotState(); err != nil {
 		return nil, err
 	}
-	logs, err := b.svc.Logs.NewArchive()
+	logs, err := b.svc.Logs.Backups().NewArchive()
 	if err != nil {
 		return nil, err
 	}

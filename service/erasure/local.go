@@ -33,7 +33,7 @@ func (s *Service) Local(ctx context.Context, req *internalv1.EraseRequest) (*int
 	case internalv1.EraseRequest_ACTION_REWRITE_PRIMARIES, internalv1.EraseRequest_ACTION_REWRITE_REPLICAS:
 		s.Views.ReleaseLogs()
 		primariesOnly := req.Action == internalv1.EraseRequest_ACTION_REWRITE_PRIMARIES
-		err := s.Logs.Erase(ctx, req.Index, primariesOnly)
+		err := s.Logs.Eraser().Erase(ctx, req.Index, primariesOnly)
 		if err == nil && !primariesOnly && catalog.KeepsHistory(s.Applied.State()) { // 0.4.0 would not update the index after a rollback
 			err = s.noteRewritten(req.Index)
 		}

@@ -35,7 +35,7 @@ type Coordinator interface {
 	RequestTick()
 }
 
-// Logs asks the primaries of a table's log. See partition.Host.
+// Logs asks the primaries of a table's log. See partition.WideningClient.
 type Logs interface {
 	CheckWidening(context.Context, *internalv1.StreamDef) (ids.Tick, error)
 }

@@ -103,7 +103,7 @@ func makeArchive(t *testing.T) (dir string, from backup.Store, m *internalv1.Bac
 			appendOne(t, host, p, i+1)
 		}
 	}
-	archive, err := host.NewArchive()
+	archive, err := host.Backups().NewArchive()
 	if err != nil {
 		t.Fatal(err)
 	}

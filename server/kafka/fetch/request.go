@@ -323,7 +323,7 @@ func (f *request) finish() {
 		}
 		at, stream := t.Place(p.index)
 		var err error
-		if p.aborted, err = f.s.cfg.Logs.Aborted(at, stream, ids.Offset(p.from), ids.Offset(p.next)); err != nil {
+		if p.aborted, err = f.s.cfg.Logs.Reader().Aborted(at, stream, ids.Offset(p.from), ids.Offset(p.next)); err != nil {
 			p.code = f.s.cfg.Node.ReadErrorCode(err)
 			p.records.free()
 		}

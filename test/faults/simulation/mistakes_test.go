@@ -126,7 +126,7 @@ var plantedMistakes = []plantedMistake{
 	},
 	{
 		name: "a repair asks only one other replica", file: "partition/goodcopies.go",
-		from: "for _, node := range s.h.otherReplicas(s.hd) {", to: "for i, node := range s.h.otherReplicas(s.hd) {\nif i > 0 && MISTAKE {\nbreak\n}",
+		from: "for _, node := range s.repairer.cluster.otherReplicas(s.hd) {", to: "for i, node := range s.repairer.cluster.otherReplicas(s.hd) {\nif i > 0 && MISTAKE {\nbreak\n}",
 		workload: "rot", caught: []string{"repair"},
 	},
 	{

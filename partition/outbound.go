@@ -3,10 +3,12 @@ package partition
 import (
 	"cmp"
 	"context"
+	"log/slog"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/time/rate"
 	"google.golang.org/grpc"
 
 	"github.com/millrace/millrace/internal/fault"
@@ -15,27 +17,38 @@ import (
 	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/partition/replica"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/storage"
 )
 
 // protocolVersion is of replication.proto.
 const protocolVersion = 1
 
-// links are the streams to the nodes that hold other replicas of the partitions whose primary is here.
-type links struct {
-	mu     sync.RWMutex
+// outbound is the sending side of replication. It has one link to each node with another replica of a partition whose primary is here.
+type outbound struct {
+	node       ids.NodeID
+	replicas   *replicaTable
+	clock      *hostClock
+	store      *storage.Store
+	rebuilt    *rebuiltCache
+	peers      Peers
+	log        *slog.Logger
+	frameBytes int
+	copyLimit  *rate.Limiter
+
+	wg    sync.WaitGroup
+	short atomic.Int32 // the number of nodes whose disk is nearly full
+
+	mu     sync.RWMutex // guards the fields below
 	byNode map[ids.NodeID]*link
-	closed map[ids.NodeID]*link // the last one to a node that has none, which may not have ended yet
+	closed map[ids.NodeID]*link // the last link to a node that has none now; it may still be running
 	wanted map[ids.NodeID]bool
-	host   *Host           // set while running
-	ctx    context.Context // of run
-	wg     sync.WaitGroup
-	short  atomic.Int32 // nodes whose disk is nearly full
+	ctx    context.Context // nil before run
 }
 
 // link is the stream to one node, and a second one for copies. Replicas are queued, not messages: what is sent is
 // decided when the stream can take it, so a slow peer costs no memory, and a message says all there is to say.
 type link struct {
-	h      *Host
+	set    *outbound
 	node   ids.NodeID
 	cancel context.CancelFunc
 
@@ -57,44 +70,44 @@ type linkItem struct {
 	p  *replica.Peer
 }
 
-// run lets links be opened until ctx ends.
-func (l *links) run(ctx context.Context, h *Host) {
-	l.mu.Lock()
-	l.host, l.ctx = h, ctx
-	wanted := l.wanted
-	l.mu.Unlock()
-	l.reconcile(wanted)
+// run allows links to be opened until ctx ends. It does not block.
+func (o *outbound) run(ctx context.Context) {
+	o.mu.Lock()
+	o.ctx = ctx
+	wanted := o.wanted
+	o.mu.Unlock()
+	o.reconcile(wanted)
 }
 
-func (l *links) wait() { l.wg.Wait() }
+func (o *outbound) wait() { o.wg.Wait() }
 
 // reconcile opens and closes links.
-func (l *links) reconcile(wanted map[ids.NodeID]bool) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.wanted = wanted
-	if l.host == nil || l.ctx.Err() != nil {
+func (o *outbound) reconcile(wanted map[ids.NodeID]bool) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.wanted = wanted
+	if o.ctx == nil || o.ctx.Err() != nil {
 		return
 	}
-	for node, k := range l.byNode {
+	for node, k := range o.byNode {
 		if !wanted[node] {
 			k.cancel()
-			delete(l.byNode, node)
-			l.closed[node] = k
+			delete(o.byNode, node)
+			o.closed[node] = k
 		}
 	}
 	for node := range wanted {
-		if l.byNode[node] != nil {
+		if o.byNode[node] != nil {
 			continue
 		}
-		ctx, cancel := context.WithCancel(l.ctx)
-		k := &link{h: l.host, node: node, cancel: cancel, since: time.Now(), notify: make(chan struct{}, 1), notifyCopy: make(chan struct{}, 1)}
-		l.byNode[node] = k
-		before := l.closed[node]
-		delete(l.closed, node)
+		ctx, cancel := context.WithCancel(o.ctx)
+		k := &link{set: o, node: node, cancel: cancel, since: time.Now(), notify: make(chan struct{}, 1), notifyCopy: make(chan struct{}, 1)}
+		o.byNode[node] = k
+		before := o.closed[node]
+		delete(o.closed, node)
 		for _, run := range []func(context.Context){k.run, k.runCopies} {
 			k.running.Add(1)
-			l.wg.Go(func() {
+			o.wg.Go(func() {
 				defer k.running.Done()
 				if before != nil { // the last that it tells replicas is that the node can't be reached
 					before.running.Wait()
@@ -105,20 +118,20 @@ func (l *links) reconcile(wanted map[ids.NodeID]bool) {
 	}
 }
 
-func (l *links) get(node ids.NodeID) *link {
-	l.mu.RLock()
-	defer l.mu.RUnlock()
-	return l.byNode[node]
+func (o *outbound) get(node ids.NodeID) *link {
+	o.mu.RLock()
+	defer o.mu.RUnlock()
+	return o.byNode[node]
 }
 
-// unreachedFor is how long a node must have been out of reach for others to hear of it: by then it is known whether it is down.
+// unreachedFor is how long a node must be unreachable before it is reported. By then, the coordinator knows whether it is down.
 const unreachedFor = 5 * time.Second
 
-// Unreached returns the nodes that have replicas of partitions led here, and that haven't been reached for some seconds.
-func (h *Host) Unreached() (out []ids.NodeID) {
-	h.links.mu.RLock()
-	defer h.links.mu.RUnlock()
-	for node, k := range h.links.byNode {
+// unreached implements Host.Unreached.
+func (o *outbound) unreached() (out []ids.NodeID) {
+	o.mu.RLock()
+	defer o.mu.RUnlock()
+	for node, k := range o.byNode {
 		k.mu.Lock()
 		if !k.up && time.Since(k.since) >= unreachedFor {
 			out = append(out, node)
@@ -128,11 +141,10 @@ func (h *Host) Unreached() (out []ids.NodeID) {
 	return out
 }
 
-// connect tells a new primary which peers can be reached already. The replica's lock is held: a link that goes up or
-// down now tells it right after.
-func (l *links) connect(r *replica.Replica) {
+// connect reports the reachable peers to a new primary. The caller holds the replica's lock, so a link that changes meanwhile reports afterwards.
+func (o *outbound) connect(r *replica.Replica) {
 	for _, p := range r.Peers().All() {
-		if k := l.get(p.Node()); k != nil && p.Down() {
+		if k := o.get(p.Node()); k != nil && p.Down() {
 			k.mu.Lock()
 			up := k.up
 			k.mu.Unlock()
@@ -144,11 +156,11 @@ func (l *links) connect(r *replica.Replica) {
 }
 
 // wake queues a replica for sending. Its lock is held.
-func (l *links) wake(hd *hosted, p *replica.Peer) {
+func (o *outbound) wake(hd *hosted, p *replica.Peer) {
 	if p.SendQueued {
 		return
 	}
-	if k := l.get(p.Node()); k != nil {
+	if k := o.get(p.Node()); k != nil {
 		k.mu.Lock()
 		if p.SendQueued = !k.ended; p.SendQueued {
 			k.dirty = append(k.dirty, linkItem{hd, p})
@@ -159,11 +171,11 @@ func (l *links) wake(hd *hosted, p *replica.Peer) {
 }
 
 // wakeCopy queues a replica for copying. Its lock is held.
-func (l *links) wakeCopy(hd *hosted, p *replica.Peer) {
+func (o *outbound) wakeCopy(hd *hosted, p *replica.Peer) {
 	if p.CopyQueued {
 		return
 	}
-	if k := l.get(p.Node()); k != nil {
+	if k := o.get(p.Node()); k != nil {
 		k.mu.Lock()
 		if p.CopyQueued = !k.ended; p.CopyQueued {
 			k.copy = append(k.copy, linkItem{hd, p})
@@ -193,7 +205,7 @@ func (k *link) run(ctx context.Context) {
 		if time.Since(begin) > time.Second {
 			backoff.Reset()
 		}
-		k.h.log.Debug("replication stream ended", "to", k.node, "error", err)
+		k.set.log.Debug("replication stream ended", "to", k.node, "error", err)
 		_ = backoff.Wait(ctx) // the loop checks ctx
 	}
 }
@@ -236,9 +248,9 @@ func (k *link) setShort(short bool) {
 		return
 	}
 	if short {
-		k.h.links.short.Add(1)
+		k.set.short.Add(1)
 	} else {
-		k.h.links.short.Add(-1)
+		k.set.short.Add(-1)
 	}
 }
 
@@ -250,8 +262,8 @@ func (k *link) setUp(up bool) {
 	}
 	k.mu.Unlock()
 	k.setShort(false) // until it says so
-	k.h.all(func(hd *hosted) {
-		k.h.do(hd, func(r *replica.Replica) {
+	k.set.replicas.all(func(hd *hosted) {
+		hd.Update(func(r *replica.Replica) {
 			if up {
 				r.Peers().Connected(k.node)
 			} else {
@@ -263,7 +275,7 @@ func (k *link) setUp(up bool) {
 
 // open opens a stream and starts a goroutine that takes what comes back; failed gets its end.
 func (k *link) open(ctx context.Context, bulk bool) (s grpc.BidiStreamingClient[internalv1.ReplicateRequest, internalv1.ReplicateResponse], failed <-chan error, err error) {
-	conn, err := k.h.peers.Conn(k.node)
+	conn, err := k.set.peers.Conn(k.node)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -271,14 +283,14 @@ func (k *link) open(ctx context.Context, bulk bool) (s grpc.BidiStreamingClient[
 	if err != nil {
 		return nil, nil, err
 	}
-	hello := &internalv1.ReplicateHello{Version: protocolVersion, From: string(k.h.cfg.Node), To: string(k.node), Bulk: bulk}
+	hello := &internalv1.ReplicateHello{Version: protocolVersion, From: string(k.set.node), To: string(k.node), Bulk: bulk}
 	if err := s.Send(&internalv1.ReplicateRequest{Hello: hello}); err != nil {
 		_ = s.CloseSend() // ends a call that gRPC reopens
 		_, reason := s.Recv()
 		return nil, nil, cmp.Or(reason, err)
 	}
 	end := make(chan error, 1)
-	k.h.links.wg.Go(func() {
+	k.set.wg.Go(func() {
 		for {
 			m, err := s.Recv()
 			if err != nil {
@@ -296,9 +308,9 @@ func (k *link) take(answer *internalv1.ReplicateResponse) {
 	k.setShort(answer.DiskShort)
 	var out outcome
 	for _, m := range answer.Replies {
-		if hd := k.h.slot(ids.PartitionID(m.Partition)); hd != nil {
-			k.h.event(hd, &out, func(r *replica.Replica) { r.ReceiveReply(k.h.now(), k.node, m) })
-			k.h.finish(&out)
+		if hd := k.set.replicas.slot(ids.PartitionID(m.Partition)); hd != nil {
+			hd.event(&out, func(r *replica.Replica) { r.ReceiveReply(k.set.clock.uptime(), k.node, m) })
+			hd.finish(&out)
 		}
 	}
 }
@@ -353,23 +365,23 @@ func (k *link) send(s grpc.BidiStreamingClient[internalv1.ReplicateRequest, inte
 			var m *internalv1.LogAppend
 			it.hd.mu.Lock()
 			it.p.SendQueued = false
-			m = it.hd.r.Peers().MessageFor(it.p, k.h.now(), k.h.cfg.FrameBytes-size)
+			m = it.hd.r.Peers().MessageFor(it.p, k.set.clock.uptime(), k.set.frameBytes-size)
 			var out outcome
-			k.h.settle(it.hd, &out)
+			it.hd.settle(&out)
 			it.hd.mu.Unlock()
-			k.h.finish(&out)
+			it.hd.finish(&out)
 			if m == nil {
 				break
 			}
 			n := messageSize(m)
-			if size > 0 && size+n > k.h.cfg.FrameBytes {
+			if size > 0 && size+n > k.set.frameBytes {
 				if err := flush(); err != nil {
 					return err
 				}
 			}
 			frame.Appends, size = append(frame.Appends, m), size+n
 			more = len(m.Entries) > 0
-			if size >= k.h.cfg.FrameBytes*3/4 {
+			if size >= k.set.frameBytes*3/4 {
 				if err := flush(); err != nil {
 					return err
 				}
@@ -408,7 +420,7 @@ func (k *link) runCopies(ctx context.Context) {
 			backoff.Reset()
 			continue
 		}
-		k.h.log.Debug("copy stream ended", "to", k.node, "error", err)
+		k.set.log.Debug("copy stream ended", "to", k.node, "error", err)
 		_ = backoff.Wait(ctx) // the loop checks ctx
 		// What was under way is lost, and whoever is in line waits for a stream that isn't there: ask each replica again
 		// where it is.
@@ -417,8 +429,8 @@ func (k *link) runCopies(ctx context.Context) {
 		k.copy = nil
 		k.mu.Unlock()
 		unqueueCopies(items)
-		k.h.all(func(hd *hosted) {
-			k.h.do(hd, func(r *replica.Replica) {
+		k.set.replicas.all(func(hd *hosted) {
+			hd.Update(func(r *replica.Replica) {
 				if r.Peers().CopyingTo(k.node) {
 					r.Peers().Connected(k.node)
 				}
@@ -483,7 +495,7 @@ func (k *link) serveCopies(ctx context.Context) error {
 }
 
 func (k *link) copiesUnderWay() (yes bool) {
-	k.h.all(func(hd *hosted) {
+	k.set.replicas.all(func(hd *hosted) {
 		hd.mu.Lock()
 		defer hd.mu.Unlock()
 		if hd.r.Peers().CopyingTo(k.node) {
@@ -508,7 +520,7 @@ func (k *link) copyOne(ctx context.Context, s grpc.BidiStreamingClient[internalv
 	it.hd.mu.Lock()
 	it.p.CopyQueued = false
 	it.hd.mu.Unlock()
-	k.h.do(it.hd, func(r *replica.Replica) { job, ok = r.Peers().NextCopy(it.p) })
+	it.hd.Update(func(r *replica.Replica) { job, ok = r.Peers().NextCopy(it.p) })
 	if !ok {
 		return nil
 	}
@@ -517,20 +529,20 @@ func (k *link) copyOne(ctx context.Context, s grpc.BidiStreamingClient[internalv
 	}
 	c := copies[it.hd.ID()]
 	if c == nil || c.hd != it.hd || !job.Continues(c.job) || job.Files != c.job.Files {
-		if c = (&replicaCopy{exporter{h: k.h, hd: it.hd}, job}); job.Files {
+		if c = (&replicaCopy{exporter{store: k.set.store, rebuilt: k.set.rebuilt, hd: it.hd}, job}); job.Files {
 			c.sent = map[ids.StreamID]sentFile{}
 		}
 	}
 	delete(copies, it.hd.ID()) // unless the chunk is sent, its file must be sent again
-	chunk, err := c.chunk(job.From, job.Through, k.h.cfg.FrameBytes)
-	if err = k.h.damaged(it.hd, err); fault.HasReason(err, ReasonDamaged) {
-		k.h.do(it.hd, func(r *replica.Replica) { r.CannotCopy(it.p, job, err) })
+	chunk, err := c.chunk(job.From, job.Through, k.set.frameBytes)
+	if err = it.hd.ReportDamage(err); fault.HasReason(err, ReasonDamaged) {
+		it.hd.Update(func(r *replica.Replica) { r.CannotCopy(it.p, job, err) })
 		return nil // the repair resumes this copy, and the other partitions continue meanwhile
 	} else if err != nil {
 		return err
 	}
 	var m *internalv1.LogAppend
-	k.h.do(it.hd, func(r *replica.Replica) {
+	it.hd.Update(func(r *replica.Replica) {
 		m = r.Peers().Copied(it.p, job, chunk.entries, chunk.last, chunk.pos)
 		r.Peers().ContinueCopy(it.p)
 	})
@@ -539,37 +551,36 @@ func (k *link) copyOne(ctx context.Context, s grpc.BidiStreamingClient[internalv
 	}
 	if copies[it.hd.ID()] = c; chunk.file != nil {
 		err := chunk.file.Send(func(part *internalv1.ColumnFilePart) error {
-			return cmp.Or(k.h.awaitCopy(ctx, len(part.Data)), s.Send(&internalv1.ReplicateRequest{File: part, FilePartition: m.Partition, FileTerm: m.Term}))
+			return cmp.Or(awaitCopy(ctx, k.set.copyLimit, len(part.Data)), s.Send(&internalv1.ReplicateRequest{File: part, FilePartition: m.Partition, FileTerm: m.Term}))
 		})
 		if err != nil {
 			return err
 		}
 	}
-	if err := k.h.awaitCopy(ctx, messageSize(m)); err != nil {
+	if err := awaitCopy(ctx, k.set.copyLimit, messageSize(m)); err != nil {
 		return err
 	}
 	return s.Send(&internalv1.ReplicateRequest{Appends: []*internalv1.LogAppend{m}})
 }
 
-// awaitCopy waits until so many more bytes may be copied from here.
-func (h *Host) awaitCopy(ctx context.Context, bytes int) error {
-	l := h.cfg.CopyLimit
-	if l == nil {
+// awaitCopy waits until Config.CopyLimit, which may be nil, allows a number of bytes.
+func awaitCopy(ctx context.Context, limit *rate.Limiter, bytes int) error {
+	if limit == nil {
 		return nil
 	}
-	return l.WaitN(ctx, min(bytes, l.Burst()))
+	return limit.WaitN(ctx, min(bytes, limit.Burst()))
 }
 
 // sendReset sends a learner what it needs to begin behind the log's start: where the streams were, and what the
 // producers got.
 func (k *link) sendReset(s grpc.BidiStreamingClient[internalv1.ReplicateRequest, internalv1.ReplicateResponse], it linkItem, job replica.CopyJob) error {
 	var base *internalv1.LogReset
-	k.h.do(it.hd, func(r *replica.Replica) { base = r.Peers().BeginReset(it.p, job) })
+	it.hd.Update(func(r *replica.Replica) { base = r.Peers().BeginReset(it.p, job) })
 	if base == nil {
 		return nil
 	}
-	if err := k.h.fillReset(base); err != nil {
-		return k.h.damaged(it.hd, err)
+	if err := fillReset(k.set.store, base); err != nil {
+		return it.hd.ReportDamage(err)
 	}
 	part := &internalv1.LogReset{}
 	send := func(last bool) error {
@@ -580,19 +591,31 @@ func (k *link) sendReset(s grpc.BidiStreamingClient[internalv1.ReplicateRequest,
 		return err
 	}
 	size := 0
-	err := k.h.producers(ids.PartitionID(base.Partition), func(key logformat.ProducerKey, rec []byte) error {
+	err := eachProducer(k.set.store, ids.PartitionID(base.Partition), func(key logformat.ProducerKey, rec []byte) error {
 		part.Producers = append(part.Producers, &internalv1.LogResetProducer{
 			Stream: uint64(key.Stream), ProducerId: key.ID, Record: append([]byte(nil), rec...),
 		})
-		if size += len(rec) + 32; size < k.h.cfg.FrameBytes {
+		if size += len(rec) + 32; size < k.set.frameBytes {
 			return nil
 		}
 		size = 0
 		return send(false)
 	})
 	if err != nil {
-		return k.h.damaged(it.hd, err)
+		return it.hd.ReportDamage(err)
 	}
 	part.Streams = base.Streams // with the last part, from which on the replica has a log
 	return send(true)
+}
+
+// fillReset sets BaseBytes, which only the index has.
+func fillReset(store *storage.Store, m *internalv1.LogReset) error {
+	v, closer, err := store.Get(logformat.IndexKey(ids.PartitionID(m.Partition), logformat.LSN(m.Base)+1))
+	if err != nil {
+		return err // NotFound means that the index has been trimmed, so the reset is out of date
+	}
+	defer closer.Close()
+	head, _, err := logformat.DecodeIndex(v)
+	m.BaseBytes = head.TotalBytes
+	return err
 }

@@ -21,16 +21,16 @@ const maxVerifications = 2
 
 // VerifyLog makes the primary of a configuration verify and repair its log, and waits. It returns nil if no other replica has a batch that the
 // primary lacks. Release 0.4 cannot do that, so another replica of cfg.InSync, which must list only those that stay, takes its place.
-func (h *Host) VerifyLog(ctx context.Context, cfg *internalv1.PartitionConfig) error {
-	return h.verifyLogs(ctx, cfg, 1)
+func (rp *Repairer) VerifyLog(ctx context.Context, cfg *internalv1.PartitionConfig) error {
+	return rp.verifyLogs(ctx, cfg, 1)
 }
 
 // verifyLogs has some in-sync replicas verified, as far as there are any whose release supports it.
-func (h *Host) verifyLogs(ctx context.Context, cfg *internalv1.PartitionConfig, wanted int) error {
+func (rp *Repairer) verifyLogs(ctx context.Context, cfg *internalv1.PartitionConfig, wanted int) error {
 	verified := 0
 	followers := slices.DeleteFunc(slices.Clone(cfg.InSync), func(id string) bool { return id == cfg.Primary })
 	for _, node := range append([]string{cfg.Primary}, followers...) {
-		err := h.verifyOn(ctx, &internalv1.VerifyLogRequest{To: node, Partition: cfg.Id, Epoch: cfg.Epoch})
+		err := rp.verifyOn(ctx, &internalv1.VerifyLogRequest{To: node, Partition: cfg.Id, Epoch: cfg.Epoch})
 		if status.Code(err) == codes.Unimplemented {
 			continue
 		}
@@ -39,17 +39,17 @@ func (h *Host) verifyLogs(ctx context.Context, cfg *internalv1.PartitionConfig, 
 		}
 	}
 	if verified == 0 {
-		h.log.Warn("a replica is deleted although the remaining ones run 0.4.0 and cannot verify their logs; run millrace cluster scrub after the upgrade", "partition", cfg.Id)
+		rp.log.Warn("a replica is deleted although the remaining ones run 0.4.0 and cannot verify their logs; run millrace cluster scrub after the upgrade", "partition", cfg.Id)
 	}
 	return nil
 }
 
-func (h *Host) verifyOn(ctx context.Context, req *internalv1.VerifyLogRequest) error {
-	if req.To == string(h.cfg.Node) {
-		_, err := (&replicationService{h: h}).VerifyLog(ctx, req)
+func (rp *Repairer) verifyOn(ctx context.Context, req *internalv1.VerifyLogRequest) error {
+	if req.To == string(rp.node) {
+		_, err := rp.verifyHere(ctx, req)
 		return err
 	}
-	conn, err := h.peers.Conn(ids.NodeID(req.To))
+	conn, err := rp.peers.Conn(ids.NodeID(req.To))
 	if err == nil {
 		_, err = internalv1.NewReplicationClient(conn).VerifyLog(ctx, req)
 	}
@@ -58,15 +58,19 @@ func (h *Host) verifyOn(ctx context.Context, req *internalv1.VerifyLogRequest) e
 
 // VerifyLog implements internalv1.ReplicationServer.
 func (s *replicationService) VerifyLog(ctx context.Context, req *internalv1.VerifyLogRequest) (*internalv1.VerifyLogResponse, error) {
-	h := s.h
-	hd, err := h.beginCall(req.To, req.Partition)
+	return s.repairer.verifyHere(ctx, req)
+}
+
+// verifyHere scrubs and repairs this node's replica. It fails unless the replica stays in sync in the request's epoch.
+func (rp *Repairer) verifyHere(ctx context.Context, req *internalv1.VerifyLogRequest) (*internalv1.VerifyLogResponse, error) {
+	hd, err := rp.replicas.beginCall(rp.life, req.To, req.Partition)
 	if err != nil {
 		return nil, err
 	}
-	defer h.serving.Done()
+	defer rp.life.tasks.Done()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	defer context.AfterFunc(h.stopCtx, func() { cancel(nil) })()
+	defer context.AfterFunc(rp.life.ctx, func() { cancel(nil) })()
 	inSync := func(context.Context, int) (err error) {
 		hd.View(func(r *replica.Replica) {
 			if r.Role() != replica.RolePrimary && r.Role() != replica.RoleFollower || r.Epoch() != ids.Epoch(req.Epoch) {
@@ -77,15 +81,15 @@ func (s *replicationService) VerifyLog(ctx context.Context, req *internalv1.Veri
 	}
 	// The caller repeats the request, which must not read the whole log each time.
 	if f := hd.findings.find(func(f *finding) bool { return f.state == damage.Repairing }); f != nil {
-		return nil, h.errorOf(f)
+		return nil, rp.errorOf(f)
 	}
-	if err := h.verifying.Acquire(ctx, 1); err != nil {
+	if err := rp.verifying.Acquire(ctx, 1); err != nil {
 		return nil, err
 	}
-	defer h.verifying.Release(1)
-	err = h.scrub(ctx, hd, inSync, func(f *finding) {
-		if _, err := h.attempt(ctx, f, repairOnly); err != nil {
-			cancel(h.errorOf(f))
+	defer rp.verifying.Release(1)
+	err = rp.scrub(ctx, hd, inSync, func(f *finding) {
+		if _, err := rp.attempt(ctx, f, repairOnly); err != nil {
+			cancel(rp.errorOf(f))
 		}
 	})
 	if ctx.Err() != nil {
@@ -96,7 +100,7 @@ func (s *replicationService) VerifyLog(ctx context.Context, req *internalv1.Veri
 
 // repairReplica takes the next step for a replica whose metadata is damaged: it stops, leaves the in-sync set, is reset, and is copied again.
 // A replica without a successor keeps serving whatever it can. The error says why the damage remains.
-func (h *Host) repairReplica(ctx context.Context, hd *hosted) (damage.State, error) {
+func (rp *Repairer) repairReplica(ctx context.Context, hd *hosted) (damage.State, error) {
 	var cfg *internalv1.PartitionConfig
 	var role replica.Role
 	var removed, awaitsReset bool
@@ -108,19 +112,19 @@ func (h *Host) repairReplica(ctx context.Context, hd *hosted) (damage.State, err
 		return damage.Removed, nil
 	case awaitsReset:
 		// The reset precedes the copy, so the other replicas must be able to lose one more node meanwhile.
-		if err := h.verifyLogs(ctx, cfg, 2); err != nil {
+		if err := rp.verifyLogs(ctx, cfg, 2); err != nil {
 			return damage.Repairing, fault.Wrap(fault.Unavailable, err, "the other replicas have not verified their logs")
 		}
 		hd.Update(func(r *replica.Replica) { r.AllowReset(ids.Epoch(cfg.Epoch)) })
 	case role != replica.RoleFailed && role != replica.RoleNone:
-		switch err := h.checkMetadata(ctx, hd, unpaced); {
+		switch err := rp.checkMetadata(ctx, hd, unpaced); {
 		case err == nil && role != replica.RoleLearner:
 			return damage.Repaired, nil
 		case fault.KindOf(err) == fault.Corrupted && (role != replica.RolePrimary || len(cfg.InSync) > 1):
 			hd.Update(func(r *replica.Replica) { r.Fail(err) })
 		}
 	}
-	if cfg.Primary != "" && len(h.otherReplicas(hd)) == 0 {
+	if cfg.Primary != "" && len(rp.cluster.otherReplicas(hd)) == 0 {
 		return damage.Irreparable, fault.New(fault.Corrupted, adviseOffline)
 	}
 	return damage.Repairing, fault.New(fault.Unavailable, "the replica has yet to be copied from another node; see millrace cluster status")
