@@ -83,6 +83,31 @@ func TestClockSteps(t *testing.T) {
 	})
 }
 
+// TestCompactionWithWrongClock checks that the copies of a compaction get the cluster's time. Times in a log never decrease, so one copy with
+// the machine's time would misdate all later batches.
+func TestCompactionWithWrongClock(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 1, 1, func(cfg *Config) {
+		cfg.RetentionInterval, cfg.CompactBytes, cfg.CompactDelay = 5*time.Millisecond, 1<<10, 1
+		cfg.Now = func() time.Time { return time.Now().AddDate(1, 0, 0) }
+	}).startAll()
+	c.setStreams(tableLog)
+	h, seq := c.nodes["n1"].host, uint64(0)
+	put := func(key string) {
+		seq++
+		c.must(0, 1, batchtest.Native(9, seq, fmt.Sprintf(`{"k":%q,"v":"%0500d"}`, key, seq)))
+	}
+	poll.Until(t, "the first tick", func() bool { return h.TimeReached() != 0 })
+	put("cold")
+	poll.Until(t, "a row is copied", func() bool { put("hot"); return h.Load().CopiedRecords > 0 })
+	put("last")
+	var newest int64
+	err := h.Read(logformat.NewCursor(0, 1, 0), func(b *logformat.Batch) (bool, error) { newest = b.TimeMicros; return true, nil })
+	if d := time.Since(time.UnixMicro(newest)); err != nil || d.Abs() > time.Minute {
+		t.Fatalf("the last batch is dated %v from now: %v", -d, err)
+	}
+}
+
 func TestTimeReached(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		now := time.Now()

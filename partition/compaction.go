@@ -47,7 +47,7 @@ func (w *compactionWriter) Release(hd replica.Handle, bytes int64) {
 }
 
 func (w *compactionWriter) AppendCopies(hd replica.Handle, q *replica.Request) {
-	q.ArrivalMicros = w.clock.wall().UnixMicro()
+	q.ArrivalMicros = w.clock.arrival()
 	w.pending.Add(1)
 	hd.Update(func(r *replica.Replica) { r.Sequencer().AppendCopies(w.clock.uptime(), q) })
 }
