@@ -98,7 +98,7 @@ func (n *Node) composeReads() error {
 	n.queries = &reading.Memory{Each: n.cfg.QueryMemoryBytes, Governor: n.resources}
 	readers := reading.NewReaders(n.cfg.MaxReaders)
 	n.gateway, n.reads = reading.New(reading.Deps{
-		Self: n.id, Applied: &n.applied, Views: n.runtime, Logs: n.host, Peers: n.peers, Memory: n.queries, Spill: spill, Log: n.log,
+		Self: n.id, Applied: &n.applied, Views: n.runtime.Reader(), Logs: n.host, Peers: n.peers, Memory: n.queries, Spill: spill, Log: n.log,
 		Limits: reading.Limits{
 			MaxStaleness: n.cfg.MaxStaleness, StatementTimeout: n.cfg.StatementTimeout,
 			MaxMessageBytes: n.cfg.MaxMessageBytes, QueryMemoryBytes: n.cfg.QueryMemoryBytes,
@@ -108,7 +108,7 @@ func (n *Node) composeReads() error {
 	})
 	n.avroStreams.Gateway = n.gateway
 	n.follower = subscribe.NewFollower(subscribe.Config{
-		Self: n.id, Catalog: &n.applied, Views: n.runtime, Logs: n.host, Gateway: n.gateway, Partitions: n.reads, Readers: readers, Scope: n.scope,
+		Self: n.id, Catalog: &n.applied, Views: n.runtime.Reader(), Logs: n.host, Gateway: n.gateway, Partitions: n.reads, Readers: readers, Scope: n.scope,
 		Written: n.written.Newest, AvroSource: n.avro.Source, MaxStaleness: n.cfg.MaxStaleness, StatementTimeout: n.cfg.StatementTimeout,
 		ProgressInterval: n.cfg.SubscribeProgress, QueryMemoryBytes: n.cfg.QueryMemoryBytes,
 	})
@@ -131,7 +131,7 @@ func (n *Node) composeReads() error {
 	}
 	n.connectors = &connectors.Runners{Applied: &n.applied, Peers: n.peers} // composeServices adds the runners
 	n.stats = &stats.Collector{
-		Self: n.id, Applied: &n.applied, Peers: n.peers, Coord: n.coord, Logs: n.host, Views: n.runtime, DeadLetters: n.deadLetters, Connectors: n.connectors,
+		Self: n.id, Applied: &n.applied, Peers: n.peers, Coord: n.coord, Logs: n.host, Views: n.runtime.Status(), DeadLetters: n.deadLetters, Connectors: n.connectors,
 	}
 	n.loops = append(n.loops, func(ctx context.Context) error { return n.deadLetters.Run(ctx, &n.chores) })
 	return nil
@@ -176,8 +176,8 @@ func (n *Node) composeWrites() {
 		MaxRecordBytes: n.cfg.MaxRecordBytes, MaxStaleness: n.cfg.MaxStaleness, StatementTimeout: n.cfg.StatementTimeout,
 	}
 	n.dedup = ingest.NewDeduplicator(n.appender, &n.tables)
-	n.truncator = &truncate.Truncator{Self: n.id, Applied: &n.applied, Peers: n.peers, Logs: n.host, Views: n.runtime, StatementTimeout: n.cfg.StatementTimeout}
-	changes := changelog.New(n.runtime, n.host, n.log.With("part", "changelog"))
+	n.truncator = &truncate.Truncator{Self: n.id, Applied: &n.applied, Peers: n.peers, Logs: n.host, Views: n.runtime.Durability(), StatementTimeout: n.cfg.StatementTimeout}
+	changes := changelog.New(n.runtime.Reader(), n.host, n.log.With("part", "changelog"))
 	n.topics = &changelog.Topics{Self: n.id, Applied: &n.applied, Writer: changes, Stats: n.stats}
 	n.widener = widener.New(widener.Deps{Applied: &n.applied, Coord: n.coord, Logs: n.host.Widening(), Log: n.log})
 	n.loops = append(n.loops, n.commits.Run, n.queues.Run, changes.Run, func(ctx context.Context) error { return n.audit.Run(ctx, &n.tables) })

@@ -68,7 +68,7 @@ func (n *Node) composeEngine() (err error) {
 		return err
 	}
 	n.governor = governor.New(governor.Deps{
-		Self: n.id, Applied: &n.applied, Coord: n.coord, Peers: n.peers, Views: n.runtime, Resources: n.resources, Failed: failed,
+		Self: n.id, Applied: &n.applied, Coord: n.coord, Peers: n.peers, Views: n.runtime.Status(), Resources: n.resources, Failed: failed,
 		LogStore: n.stores.log, StateStore: n.stores.state, Chores: &n.chores, Log: n.log.With("part", "governor"),
 	})
 	n.views = newViewStates(func(st *internalv1.ClusterState) {
@@ -264,14 +264,14 @@ func (n *Node) load() coordinator.Load {
 		Waiting:     n.applied.Changed.Waiting.Load() > 0, Subscribed: n.records.Readers.Count() > 0, DiskShort: n.stores.log.Short(), Appended: n.appender.Rates.Report(), Unreached: n.host.Unreached(),
 	}
 	out.Latencies = n.host.FollowerLatencies()
-	out.Needs = n.runtime.ReplicaNeeds() // before Shipped, which must be at least as new
+	out.Needs = n.runtime.Recovery().ReplicaNeeds() // before Shipped, which must be at least as new
 	n.cfg.Env.limitReport(&out)
 	type replica struct {
 		p    ids.PartitionID
 		node ids.NodeID
 	}
 	behind := map[replica]shipping.Replica{}
-	for _, s := range n.runtime.Shipped() {
+	for _, s := range n.runtime.Status().Shipped() {
 		if s.Behind {
 			behind[replica{s.Partition, s.Node}] = s
 		}

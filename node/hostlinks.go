@@ -23,7 +23,7 @@ import (
 // linkHost connects the logs to the components that use them. All of these exist by now.
 func (n *Node) linkHost() {
 	n.hostLinks = partition.Links{
-		Holds:        retentionHolds{n.runtime, n.queues},
+		Holds:        retentionHolds{n.runtime.Durability(), n.queues},
 		Appends:      appendPolicy{n.runtime, &n.applied},
 		Observer:     &logObserver{n.runtime, &n.applied, n.coord, n.governor, n.tracer},
 		Transactions: transactionResolver{n.commits, n.servers.kafka},
@@ -34,7 +34,7 @@ func (n *Node) linkHost() {
 
 // retentionHolds implements partition.RetentionHolds.
 type retentionHolds struct {
-	views  *views.Runtime
+	views  *views.Durability
 	queues *queues.Service
 }
 

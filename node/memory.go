@@ -133,7 +133,7 @@ func (n *Node) memoryLedger() resource.Ledger {
 	l.Record("state", views.StateBytes)
 	l.Record("decoded", views.DecodedBytes)
 	l.Record("scratch", views.ScratchBytes)
-	l.Record("backlog", n.runtime.ShipMetrics().BacklogBytes)
+	l.Record("backlog", n.runtime.Status().ShipMetrics().BacklogBytes)
 	l.Record("queries", n.queries.Held())
 	l.Record("views", n.resources.Held(resource.View))
 	l.Record("fetches", n.servers.kafka.Stats().ResponseBytes)

@@ -91,7 +91,7 @@ func drainedOf(t *testing.T, n *Node, view *internalv1.ViewDef) {
 	}
 	for p := range ids.PartitionID(n.applied.Snapshot().Partitions()) {
 		err := errors.New("not asked")
-		for ; fault.KindOf(err) != fault.NotPrimary; err = n.runtime.Read(t.Context(), ids.StreamID(view.Id), p, ids.Tick(view.CreatedTick), nil, func(*record.Delta) error { return nil }) {
+		for ; fault.KindOf(err) != fault.NotPrimary; err = n.runtime.Reader().Read(t.Context(), ids.StreamID(view.Id), p, ids.Tick(view.CreatedTick), nil, func(*record.Delta) error { return nil }) {
 			if retry.Pause(t.Context(), retry.Soon) != nil {
 				t.Errorf("partition %d is still there: %v", p, err)
 				return

@@ -31,12 +31,12 @@ func (n *Node) composeServices() {
 	n.sources = n.newSources()
 	n.sinks = sinks.NewRunner(sinks.Deps{
 		Self: n.id, Applied: &n.applied, Startup: n.views, Scope: n.scope, Chores: &n.chores, Log: n.log,
-		Tables: &n.tables, SQL: n.sessions, Binder: n.binder, Coord: n.coord, Views: n.runtime, Changelogs: n.sources,
+		Tables: &n.tables, SQL: n.sessions, Binder: n.binder, Coord: n.coord, Views: n.runtime.Durability(), Changelogs: n.sources,
 		Written: &n.written, Gateway: n.gateway, Follower: n.follower, Records: n.records,
 		StatementTimeout: n.cfg.StatementTimeout, MaxStaleness: n.cfg.MaxStaleness,
 	})
 	n.connectors.Sources, n.connectors.Sinks = n.sources, n.sinks
-	n.generator = generator.New(generator.Deps{Self: n.id, Applied: &n.applied, Scope: n.scope, Coord: n.coord, Logs: n.host, Views: n.runtime})
+	n.generator = generator.New(generator.Deps{Self: n.id, Applied: &n.applied, Scope: n.scope, Coord: n.coord, Logs: n.host, Views: n.runtime.Status()})
 	n.alerts = alerts.New(alerts.Deps{
 		Self: n.id, Started: n.started, Applied: &n.applied, Startup: n.views, Tables: &n.tables, Follower: n.follower, Clock: n.host, Now: n.now,
 		Network: n.cfg.Env.network(), Chores: &n.chores, Metrics: n.metrics, Tracer: n.tracer, Log: n.log, ExternalLabels: n.cfg.externalLabels(),
@@ -53,7 +53,7 @@ func (n *Node) composeServices() {
 	}}
 	n.erasures = erasure.New(erasure.Deps{
 		Self: n.id, Applied: &n.applied, Scope: n.scope, Coord: n.coord, Peers: n.peers, Stats: n.stats, SQL: n.sessions, Changelogs: n.sources, Sinks: n.sinks,
-		Logs: n.host, Views: n.runtime, Topics: n.topics.Writer, Archive: n.archive, LogStore: n.stores.log, StateStore: n.stores.state, StatementTimeout: n.cfg.StatementTimeout,
+		Logs: n.host, Views: n.runtime.Durability(), Topics: n.topics.Writer, Archive: n.archive, LogStore: n.stores.log, StateStore: n.stores.state, StatementTimeout: n.cfg.StatementTimeout,
 	})
 	runner := jobs.NewRunner(jobs.Deps{
 		Steps: n.jobSteps(), Applied: &n.applied, Coord: n.coord, Views: n.replacer, Logs: n.widener, Stats: n.stats, Snapshots: n.sources, Log: n.log.With("part", "jobs"),
@@ -74,7 +74,7 @@ func (n *Node) composeMonitor() {
 		Started: n.started, DataDir: n.cfg.DataDir, MemoryLimit: n.budget.Total,
 		Metrics: n.metrics, Readiness: n.readiness, Coord: n.coord, Versions: n.coord, Peers: n.peers, Stats: n.stats, Tables: &n.tables, SQL: n.sessions,
 		Security: monitor.Security{Certs: p.certs, TLS: p.mode, Dialer: p.dialer, Gossip: p.gossip, Exposed: p.addresses().exposed(), Key: n.keys.Status},
-		Logs:     n.host, Views: n.runtime, LogStore: n.stores.log, StateStore: n.stores.state, DeadLetters: n.deadLetters,
+		Logs:     n.host, Views: n.runtime.Status(), LogStore: n.stores.log, StateStore: n.stores.state, DeadLetters: n.deadLetters,
 		Connectors: n.connectors, Alerts: n.alerts, Backups: n.backups, Archive: n.archive, Governor: n.governor, Queues: n.queues, Rules: n.rules, Scrubs: n.scrubs,
 	})
 	n.metrics.Add(monitor.Memory{Ledger: n.memoryLedger, Admission: n.appender.Admission, Queries: n.queries, Readers: n.records.Readers}.Report)

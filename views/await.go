@@ -97,40 +97,6 @@ func awaitAll(ctx context.Context, targets []*target, tick ids.Tick) (ids.Tick, 
 	return least, nil
 }
 
-// prefer lets the work of a view, and of those that it reads, go before that of others until done is called.
-func (rt *Runtime) prefer(v *view) (done func()) {
-	all := rt.withInputs(v)
-	for _, v := range all {
-		rt.sched.Prioritize(&v.tasks)
-	}
-	return func() {
-		for _, v := range all {
-			rt.sched.Deprioritize(&v.tasks)
-		}
-	}
-}
-
-// withInputs returns a view and those that it reads, also by way of others.
-func (rt *Runtime) withInputs(v *view) []*view {
-	all, views := []*view{v}, rt.all.Load().views
-	for i := 0; i < len(all); i++ {
-		for _, id := range all[i].Uses {
-			if used := views[id]; used != nil && !slices.Contains(all, used) {
-				all = append(all, used)
-			}
-		}
-	}
-	return all
-}
-
-// await is awaitAll for one target.
-func (t *target) await(ctx context.Context, tick ids.Tick) (ids.Tick, error) {
-	if t.done() < tick {
-		defer t.rt.watch(t.view)()
-	}
-	return t.group.await(ctx, []*target{t}, tick)
-}
-
 func kindOfContext(ctx context.Context) fault.Kind {
 	if ctx.Err() == context.DeadlineExceeded {
 		return fault.Deadline

@@ -143,7 +143,7 @@ func BenchmarkThroughput(b *testing.B) {
 				b.StartTimer()
 				began := time.Now()
 				closeAll(rt, last, nil)
-				if _, err := rt.BeginRead(context.Background(), 100, allParts(), last); err != nil {
+				if _, err := rt.Reader().BeginRead(context.Background(), 100, allParts(), last); err != nil {
 					b.Fatal(err)
 				}
 				b.ReportMetric(n/time.Since(began).Seconds(), "records/s")
@@ -163,7 +163,7 @@ func BenchmarkThroughput(b *testing.B) {
 func countRows(b *testing.B, rt *Runtime, name string, tick ids.Tick) (n int64) {
 	col := map[string]int{"windows": 2, "per_key": 1}
 	for _, p := range allParts() {
-		err := rt.Read(context.Background(), 100, p, tick, nil, func(d *record.Delta) error {
+		err := rt.Reader().Read(context.Background(), 100, p, tick, nil, func(d *record.Delta) error {
 			c, counts := col[name]
 			for i := range d.N {
 				if counts {
@@ -198,7 +198,7 @@ func BenchmarkLive(b *testing.B) {
 			defer cancel()
 			for p := range benchPartitions {
 				go func() {
-					_ = rt.Subscribe(subs, 100, []ids.PartitionID{ids.PartitionID(p)}, 10, func(t ids.Tick, d *record.Delta) error {
+					_ = rt.Reader().Subscribe(subs, 100, []ids.PartitionID{ids.PartitionID(p)}, 10, func(t ids.Tick, d *record.Delta) error {
 						last.Store(max(last.Load(), uint64(t)))
 						return nil
 					})
@@ -218,7 +218,7 @@ func BenchmarkLive(b *testing.B) {
 				closed := time.Now()
 				closeAll(rt, tick, []ticks.Data{{Stream: testStream, Tick: tick}})
 				if i%50 == 0 {
-					if _, err := rt.BeginRead(context.Background(), 100, allParts(), tick); err != nil {
+					if _, err := rt.Reader().BeginRead(context.Background(), 100, allParts(), tick); err != nil {
 						b.Fatal(err)
 					}
 					lat = append(lat, time.Since(closed))
@@ -291,7 +291,7 @@ func BenchmarkCluster(b *testing.B) {
 				c.closeTick(next, order)
 				if i%20 == 0 {
 					for p := range ids.PartitionID(32) {
-						if _, err := c.primary(p).rt.BeginRead(context.Background(), 100, []ids.PartitionID{p}, next); err != nil {
+						if _, err := c.primary(p).rt.Reader().BeginRead(context.Background(), 100, []ids.PartitionID{p}, next); err != nil {
 							b.Fatal(err)
 						}
 					}
@@ -325,7 +325,7 @@ func BenchmarkManyViews(b *testing.B) {
 				b.StartTimer()
 				closeAll(rt, last, nil)
 				for i := range views {
-					if _, err := rt.BeginRead(context.Background(), ids.StreamID(100+i), allParts(), last); err != nil {
+					if _, err := rt.Reader().BeginRead(context.Background(), ids.StreamID(100+i), allParts(), last); err != nil {
 						b.Fatal(err)
 					}
 				}
@@ -360,7 +360,7 @@ func BenchmarkSmallTicks(b *testing.B) {
 			tick := first + ids.Tick((turn+1)*ticksInTurn)*gap
 			closeAll(rt, tick, []ticks.Data{{Stream: testStream, Tick: tick}})
 			for i := range count {
-				if _, err := rt.BeginRead(context.Background(), ids.StreamID(100+i), allParts(), tick); err != nil {
+				if _, err := rt.Reader().BeginRead(context.Background(), ids.StreamID(100+i), allParts(), tick); err != nil {
 					b.Fatal(err)
 				}
 			}

@@ -435,9 +435,9 @@ func (c *testCluster) readWithin(limit time.Duration, view ids.StreamID, tick id
 		for {
 			n := c.primary(ids.PartitionID(p))
 			got := map[string]int64{}
-			_, err := n.rt.BeginRead(ctx, view, []ids.PartitionID{ids.PartitionID(p)}, tick)
+			_, err := n.rt.Reader().BeginRead(ctx, view, []ids.PartitionID{ids.PartitionID(p)}, tick)
 			if err == nil {
-				err = n.rt.Read(ctx, view, ids.PartitionID(p), tick, prefix, func(d *record.Delta) error {
+				err = n.rt.Reader().Read(ctx, view, ids.PartitionID(p), tick, prefix, func(d *record.Delta) error {
 					addRows(got, d)
 					return nil
 				})
@@ -466,7 +466,7 @@ func (c *testCluster) check(view ids.StreamID, v testView, m *model, tick ids.Ti
 	got, err := c.read(view, tick)
 	if err != nil {
 		for _, n := range c.nodes {
-			for _, s := range n.rt.Stats() {
+			for _, s := range n.rt.Status().Stats() {
 				c.t.Logf("%s: %v", n.id, s)
 			}
 		}
@@ -482,7 +482,7 @@ func (c *testCluster) check(view ids.StreamID, v testView, m *model, tick ids.Ti
 
 // checkCount holds what Count says against the rows that were read.
 func (n *testNode) checkCount(ctx context.Context, view ids.StreamID, p ids.PartitionID, tick ids.Tick, rows map[string]int64) error {
-	got, ok, err := n.rt.Count(ctx, view, p, tick)
+	got, ok, err := n.rt.Reader().Count(ctx, view, p, tick)
 	if !ok || err != nil {
 		return err
 	}
@@ -521,7 +521,7 @@ func (c *testCluster) follow(view ids.StreamID, p ids.PartitionID, from ids.Tick
 func (f *follower) run(ctx context.Context, from ids.Tick) {
 	defer close(f.ended)
 	for ctx.Err() == nil {
-		err := f.at().runtime().Read(ctx, f.view, f.p, from, nil, func(d *record.Delta) error {
+		err := f.at().runtime().Reader().Read(ctx, f.view, f.p, from, nil, func(d *record.Delta) error {
 			addRows(f.rows, d)
 			return nil
 		})
@@ -541,7 +541,7 @@ func (f *follower) run(ctx context.Context, from ids.Tick) {
 		f.mu.Unlock()
 		last := after
 		pending := map[string]int64{}
-		err := f.at().runtime().Subscribe(ctx, f.view, []ids.PartitionID{f.p}, after, func(tick ids.Tick, d *record.Delta) error {
+		err := f.at().runtime().Reader().Subscribe(ctx, f.view, []ids.PartitionID{f.p}, after, func(tick ids.Tick, d *record.Delta) error {
 			f.mu.Lock()
 			defer f.mu.Unlock()
 			if d == nil {

@@ -204,9 +204,9 @@ type Deps struct {
 	Readable func(view ids.StreamID, age time.Duration)
 	// Resources limits the views' CPU time and the memory of their ticks. If it is nil, only Config.TickBytes applies.
 	Resources *resource.Governor
-	// OnFailure, if not nil, is called when Runtime.Failures has a new entry. It must not block.
+	// OnFailure, if not nil, is called when Status.Failures has a new entry. It must not block.
 	OnFailure func()
-	// OnReplicaNeeds, if not nil, is called when Runtime.ReplicaNeeds has changed. It must not block.
+	// OnReplicaNeeds, if not nil, is called when Recovery.ReplicaNeeds has changed. It must not block.
 	OnReplicaNeeds func()
 	// Damage receives reports of damaged state. It may be nil.
 	Damage *damage.Registry

@@ -15,21 +15,20 @@ import (
 	"github.com/millrace/millrace/views/exchange"
 	"github.com/millrace/millrace/views/graph"
 	"github.com/millrace/millrace/views/shipping"
-	"github.com/millrace/millrace/views/source"
 )
 
 // Configure brings the runtime in line with a new state of the cluster: views come and go, and so do the partitions
 // whose primary is here. The state isn't changed afterwards by anyone. The first one must be as new as the last that an earlier
 // process had: what is stored of views that it doesn't have is deleted.
 func (rt *Runtime) Configure(st *internalv1.ClusterState) {
-	rt.mu.Lock()
-	defer rt.mu.Unlock()
-	if rt.stopped || st.PartitionCount == 0 {
+	rt.reg.mu.Lock()
+	defer rt.reg.mu.Unlock()
+	if rt.reg.stopped || st.PartitionCount == 0 {
 		return
 	}
 	rt.reachedVersion17.Store(catalog.ReachedVersion17(st))
 	rt.latest.Store(st)
-	if rt.state != nil && st.Index != 0 && st.Index == rt.state.Index {
+	if rt.reg.state != nil && st.Index != 0 && st.Index == rt.reg.state.Index {
 		return // only ticks or numbers were reserved: with thousands of views all that follows takes long
 	}
 	if d, ok := rt.diffTo(st); ok {
@@ -39,7 +38,7 @@ func (rt *Runtime) Configure(st *internalv1.ClusterState) {
 	}
 	rt.recovery.wake.notify() // other replicas may be there
 	rt.closed.KeepStreams(func(s ids.StreamID) bool {
-		return rt.streams[s] != nil || uint64(s) >= st.NextObjectId // made since: other nodes tell only once when it last got records
+		return rt.reg.streams[s] != nil || uint64(s) >= st.NextObjectId // made since: other nodes tell only once when it last got records
 	})
 	rt.fence.advance(0, st.Index)
 	rt.events.closed.notify()
@@ -47,25 +46,25 @@ func (rt *Runtime) Configure(st *internalv1.ClusterState) {
 
 // configureAll applies any state, and visits all sources and targets for that.
 func (rt *Runtime) configureAll(st *internalv1.ClusterState) {
-	first := rt.state == nil
-	moved := movedPrimaries(rt.state, st)
-	rt.state, rt.reaped = st, false
+	first := rt.reg.state == nil
+	moved := movedPrimaries(rt.reg.state, st)
+	rt.reg.state, rt.reaped = st, false
 	rt.inputs.Configure(st)
 	rt.closed.Resize(int(st.PartitionCount))
 	rt.exchange.Configure(st)
 	rt.ship.Prepare(st)
-	here := rt.primaryEpochs(st)
-	rt.dropHeld(st, here)
-	rt.streams = graph.StreamsByID(st)
-	rt.addViews(st, rt.dropViews(st, rt.streams))
+	here := rt.reg.primaryEpochs(st)
+	rt.recovery.dropHeld(st, here)
+	rt.reg.streams = graph.StreamsByID(st)
+	rt.addViews(st, rt.dropViews(st, rt.reg.streams))
 	rt.releaseSuspects()
 	rt.noteWidenings(st)
 	if first {
 		rt.dropOrphans()
 	}
-	rt.dropSources(here)
+	rt.reg.dropSources(here)
 	if len(moved) > 0 {
-		for _, s := range rt.sources {
+		for _, s := range rt.reg.sources {
 			s.ForgetDurable(moved)
 		}
 	}
@@ -80,19 +79,19 @@ func (rt *Runtime) configureAll(st *internalv1.ClusterState) {
 func (rt *Runtime) connect(st *internalv1.ClusterState, here map[ids.PartitionID]ids.Epoch) {
 	rt.configureShipping(st)
 	rt.configureSources(here)
-	rt.publish(st, rt.newInventory(st, here))
+	rt.publish(st, rt.reg.newInventory(st, here))
 	rt.indexer.notify() // of targets that came
-	rt.configureFeeds(st, rt.groups)
+	rt.configureFeeds(st, rt.reg.groups)
 }
 
 // redo takes down targets that have to be computed again from their inputs, and groups that have to begin again at what
 // is stored, and makes them anew.
 func (rt *Runtime) redo() {
-	if rt.stopped || rt.state == nil {
+	if rt.reg.stopped || rt.reg.state == nil {
 		return
 	}
 	again := rt.events.reopen.Swap(false)
-	for _, g := range slices.Clone(rt.groups) {
+	for _, g := range slices.Clone(rt.reg.groups) {
 		g.mu.Lock()
 		targets, broken := g.targets, g.state.Broken() || len(g.missing) > 0 // targets is never changed in place
 		lacks := map[*target]*heldTarget{}
@@ -109,26 +108,36 @@ func (rt *Runtime) redo() {
 			}
 			again = true
 			rt.removeTarget(t)
-			delete(rt.targets, t.key())
+			delete(rt.reg.targets, t.key())
 			if l := lacks[t]; l != nil && !lost {
-				rt.hold(l)
+				rt.recovery.hold(l)
 			}
 			if lost {
 				t.writer.Withdraw()
-				lo, hi := t.stored()
+				lo, hi := shardRange(t.plan, t.p)
 				rt.deleteRange(lo, hi)
-				rt.recovery.recomputed.Add(1)
-				rt.recovery.recomputing[t.key()] = true
+				rt.recovery.noteRecomputing(t.key())
 				rt.log.Info("recomputing a view stage from its inputs", "view", t.view.Name, "stage", t.plan.Index, "partition", t.p)
 			}
 		}
 	}
 	if again {
-		here := rt.primaryEpochs(rt.state)
-		rt.configureTargets(rt.state, here, false)
-		rt.connect(rt.state, here)
-		rt.events.closed.notify()
+		rt.reloadTargets()
 	}
+}
+
+// reloadTargets starts the missing targets, and connects them. Called with registry.mu held.
+func (rt *Runtime) reloadTargets() {
+	here := rt.reg.primaryEpochs(rt.reg.state)
+	rt.configureTargets(rt.reg.state, here, false)
+	rt.connect(rt.reg.state, here)
+	rt.events.closed.notify()
+}
+
+// reloadViews applies the current state again, which loads the views that are marked for a reload. Called with registry.mu held.
+func (rt *Runtime) reloadViews() {
+	rt.configureAll(rt.reg.state)
+	rt.events.closed.notify()
 }
 
 // reopenSoon opens feeds anew that a source of this node gave up, after a pause.
@@ -142,17 +151,6 @@ func (rt *Runtime) reopenSoon() {
 // backoff returns the delays for retrying work that has failed.
 func (rt *Runtime) backoff() retry.Backoff {
 	return retry.Backoff{Min: rt.cfg.RetryMin, Max: rt.cfg.RetryMax}
-}
-
-// primaryEpochs returns the partitions whose primary is here, with their epochs.
-func (rt *Runtime) primaryEpochs(st *internalv1.ClusterState) map[ids.PartitionID]ids.Epoch {
-	here := map[ids.PartitionID]ids.Epoch{}
-	for _, p := range st.Partitions {
-		if ids.NodeID(p.Primary) == rt.cfg.NodeID {
-			here[ids.PartitionID(p.Id)] = ids.Epoch(p.Epoch)
-		}
-	}
-	return here
 }
 
 // movedPrimaries returns the partitions whose primary is another one than before.
@@ -173,7 +171,7 @@ func (rt *Runtime) dropViews(st *internalv1.ClusterState, streams map[ids.Stream
 	for _, v := range st.Views {
 		keep[ids.StreamID(v.Id)] = v
 	}
-	ordered := slices.SortedFunc(maps.Values(rt.views), compareViews)
+	ordered := slices.SortedFunc(maps.Values(rt.reg.views), compareViews)
 	gone, kept := map[ids.StreamID]bool{}, map[ids.StreamID]*view{}
 	for _, v := range ordered {
 		def := keep[v.ID]
@@ -183,7 +181,7 @@ func (rt *Runtime) dropViews(st *internalv1.ClusterState, streams map[ids.Stream
 		}
 		gone[v.ID] = true
 		rt.takeDown(v, same)
-		delete(rt.views, v.ID)
+		delete(rt.reg.views, v.ID)
 		if same {
 			kept[v.ID] = v
 			continue
@@ -202,26 +200,19 @@ func (rt *Runtime) takeDown(v *view, store bool) {
 	} else {
 		v.usage.Close()
 	}
-	parts := rt.partsOf(v, rt.all.Load().primaries)
+	parts := rt.reg.partsOf(v, rt.all.Load().primaries)
 	for k, s := range parts.sources {
 		s.Stop("the view was dropped")
-		delete(rt.sources, k)
+		delete(rt.reg.sources, k)
 	}
 	v.inputs.Free()
-	v.wasHeld = false
-	for k, l := range rt.recovery.held { // it refers to the sources by their numbers, and is found again if it persists
-		if k.view == v.ID {
-			l.end()
-			delete(rt.recovery.held, k)
-			v.wasHeld = true
-		}
-	}
+	v.wasHeld = rt.recovery.dropView(v.ID)
 	if store {
 		for _, t := range parts.targets {
 			rt.removeTarget(t)
 		}
 	}
-	rt.groups = slices.DeleteFunc(rt.groups, func(g *group) bool {
+	rt.reg.groups = slices.DeleteFunc(rt.reg.groups, func(g *group) bool {
 		if g.view != v {
 			return false
 		}
@@ -230,7 +221,7 @@ func (rt *Runtime) takeDown(v *view, store bool) {
 	})
 	for k, t := range parts.targets {
 		t.close()
-		delete(rt.targets, k)
+		delete(rt.reg.targets, k)
 		v.wasHeld = v.wasHeld || rt.recovery.unproven[k]
 	}
 }
@@ -248,7 +239,7 @@ func (rt *Runtime) deleteRange(lo, hi []byte) {
 func (rt *Runtime) addViews(st *internalv1.ClusterState, before map[ids.StreamID]*view) {
 	owners := relationOwners(st)
 	for _, def := range graph.InputsFirst(st) {
-		if v := rt.views[ids.StreamID(def.Id)]; v != nil {
+		if v := rt.reg.views[ids.StreamID(def.Id)]; v != nil {
 			v.assign(st, def, owners)
 			if v.setIndexes(def) {
 				rt.indexer.notify()
@@ -261,7 +252,7 @@ func (rt *Runtime) addViews(st *internalv1.ClusterState, before map[ids.StreamID
 
 // addView compiles a view. old is its earlier compilation, or nil.
 func (rt *Runtime) addView(st *internalv1.ClusterState, def *internalv1.ViewDef, owners map[string]uint64, old *view) *view {
-	v, err := rt.compileView(def, rt.streams, rt.views, st)
+	v, err := rt.compileView(def, rt.reg.streams, rt.reg.views, st)
 	v.assign(st, def, owners)
 	if err == nil && rt.quarantine != nil && catalog.ReachedVersion18(st) && def.Table == 0 && v.pause.def == nil && rt.quarantine.Suspects(v.ID) {
 		err = fault.New(fault.Conflict, "it may have crashed a node, whose log has the details").WithReason(ReasonCrashed)
@@ -270,7 +261,7 @@ func (rt *Runtime) addView(st *internalv1.ClusterState, def *internalv1.ViewDef,
 		v.markFailed(err)
 		rt.log.Error("could not start a view", "view", def.Name, "error", err)
 	}
-	rt.views[v.ID], v.addedAt = v, st.Index
+	rt.reg.views[v.ID], v.addedAt = v, st.Index
 	if old != nil {
 		v.wasHeld = old.wasHeld
 		// Metrics must not go back.
@@ -280,7 +271,7 @@ func (rt *Runtime) addView(st *internalv1.ClusterState, def *internalv1.ViewDef,
 		v.usage.Inherit(old.usage.Usage())
 	}
 	for _, id := range v.Uses {
-		if err == nil && v.OutdatedBy(rt.views[id].View) {
+		if err == nil && v.OutdatedBy(rt.reg.views[id].View) {
 			rt.wantRestart(v) // what it reads has begun anew
 		}
 	}
@@ -300,7 +291,7 @@ func (rt *Runtime) dropOrphans() {
 		if !good {
 			break
 		}
-		if rt.views[id] == nil || !rt.replicaHere(p) {
+		if rt.reg.views[id] == nil || !rt.reg.replicaHere(p) {
 			lost = append(lost, viewPartition{id, p})
 		}
 		_, hi := storage.StatePartitionRange(id, p)
@@ -316,57 +307,19 @@ func (rt *Runtime) dropOrphans() {
 	}
 }
 
-// replicaHere tells whether this node is a replica of the partition.
-func (rt *Runtime) replicaHere(p ids.PartitionID) bool {
-	if int(p) >= len(rt.state.Partitions) {
-		return false
-	}
-	c := rt.state.Partitions[p]
-	return slices.Contains(c.Replicas, string(rt.cfg.NodeID)) || c.Primary == string(rt.cfg.NodeID)
-}
-
-// dropSources ends the sources whose epoch is over: each belongs to one epoch of its partition.
-func (rt *Runtime) dropSources(here map[ids.PartitionID]ids.Epoch) {
-	for k, s := range rt.sources {
-		if epoch, ok := here[k.p]; !ok || epoch != s.Epoch() {
-			s.Stop("the partition's primary or epoch has changed")
-			delete(rt.sources, k)
-		}
-	}
-}
-
-// upstream returns the target whose output a source reads in a partition; nil when it reads a log, or there is none here.
-func (rt *Runtime) upstream(plan *graph.Source, p ids.PartitionID) source.Upstream {
-	if plan.Log != nil {
-		return nil
-	}
-	k := targetKey{plan.View.ID, plan.InputStage, p}
-	if plan.InputView != 0 {
-		up := rt.views[plan.InputView]
-		if up == nil || up.failed.Load() != nil {
-			return nil
-		}
-		k = targetKey{up.ID, up.Last().Index, p}
-	}
-	if t := rt.targets[k]; t != nil {
-		return t
-	}
-	return nil
-}
-
 // configureSources ends the sources that read something else by now, and makes the ones that are missing.
 func (rt *Runtime) configureSources(here map[ids.PartitionID]ids.Epoch) {
 	there := map[*graph.View]int{} // as in configureTargets
-	for k, s := range rt.sources {
-		if s.Upstream() != rt.upstream(s.Plan(), s.Partition()) {
+	for k, s := range rt.reg.sources {
+		if s.Upstream() != rt.reg.upstream(s.Plan(), s.Partition()) {
 			s.Stop("its input is being recomputed")
-			delete(rt.sources, k)
+			delete(rt.reg.sources, k)
 			continue
 		}
 		there[s.Plan().View]++
 	}
 	ordered := slices.Sorted(maps.Keys(here))
-	for _, v := range rt.views {
+	for _, v := range rt.reg.views {
 		wanted := 0
 		for _, plan := range v.Sources {
 			wanted += len(below(ordered, plan.Span))
@@ -376,13 +329,13 @@ func (rt *Runtime) configureSources(here map[ids.PartitionID]ids.Epoch) {
 		}
 		rt.startSources(v, here, ordered)
 	}
-	rt.connectOutputs()
+	rt.reg.connectOutputs()
 }
 
 // startSources creates the missing sources of a view. ordered has the sorted keys of here.
 func (rt *Runtime) startSources(v *view, here map[ids.PartitionID]ids.Epoch, ordered []ids.PartitionID) {
 	for _, plan := range v.Sources {
-		if up := rt.views[plan.InputView]; plan.InputView != 0 && (up == nil || up.failed.Load() != nil) {
+		if up := rt.reg.views[plan.InputView]; plan.InputView != 0 && (up == nil || up.failed.Load() != nil) {
 			var err error = fault.New(fault.Conflict, "view %q reads a view that has failed", v.Name)
 			if up != nil && up.metDamage() {
 				err = up.failed.Load().err
@@ -392,24 +345,9 @@ func (rt *Runtime) startSources(v *view, here map[ids.PartitionID]ids.Epoch, ord
 		}
 		for _, p := range below(ordered, plan.Span) {
 			k := sourceKey{v.ID, plan.Index, p}
-			if up := rt.upstream(plan, p); rt.sources[k] == nil && (plan.Log != nil || up != nil) {
-				rt.sources[k] = v.inputs.NewSource(plan, p, here[p], up)
+			if up := rt.reg.upstream(plan, p); rt.reg.sources[k] == nil && (plan.Log != nil || up != nil) {
+				rt.reg.sources[k] = v.inputs.NewSource(plan, p, here[p], up)
 			}
-		}
-	}
-}
-
-// connectOutputs tells the targets who reads them.
-func (rt *Runtime) connectOutputs() {
-	outs := map[source.Upstream][]*source.Source{}
-	for _, s := range rt.sources {
-		if s.Upstream() != nil {
-			outs[s.Upstream()] = append(outs[s.Upstream()], s)
-		}
-	}
-	for _, t := range rt.targets {
-		if list := outs[t]; len(list)+len(*t.outs.Load()) > 0 { // of thousands of targets few are read
-			t.outs.Store(&list)
 		}
 	}
 }
@@ -418,7 +356,7 @@ func (rt *Runtime) connectOutputs() {
 // what is stored has been read from the disk, since the store was just opened.
 func (rt *Runtime) configureTargets(st *internalv1.ClusterState, here map[ids.PartitionID]ids.Epoch, first bool) {
 	var leaving []*target
-	for k, t := range rt.targets {
+	for k, t := range rt.reg.targets {
 		if _, ok := here[k.p]; !ok {
 			leaving = append(leaving, t)
 		}
@@ -430,20 +368,20 @@ func (rt *Runtime) configureTargets(st *internalv1.ClusterState, here map[ids.Pa
 	})
 	for _, t := range leaving {
 		rt.removeTarget(t)
-		delete(rt.targets, t.key())
+		delete(rt.reg.targets, t.key())
 	}
 	late.Stop()
 	for _, p := range st.Partitions {
-		if id := ids.PartitionID(p.Id); !rt.replicaHere(id) {
+		if id := ids.PartitionID(p.Id); !rt.reg.replicaHere(id) {
 			rt.dropReplica(id)
 		}
 	}
 	ordered := slices.Sorted(maps.Keys(here))
 	there := map[*view]int{} // targets: of hundreds of views all have theirs but the one that was just made
-	for _, t := range rt.targets {
+	for _, t := range rt.reg.targets {
 		there[t.view]++
 	}
-	for _, v := range rt.views {
+	for _, v := range rt.reg.views {
 		if v.runs() && there[v] != len(v.Targets)*len(below(ordered, v.Partitions)) {
 			rt.startTargets(st, v, ordered, first)
 		}
@@ -456,12 +394,11 @@ func (rt *Runtime) startTargets(st *internalv1.ClusterState, v *view, ordered []
 		var fresh []*target
 		for _, p := range below(ordered, v.Partitions) {
 			k := targetKey{v.ID, plan.Index, p}
-			held := rt.recovery.held[k]
-			if rt.targets[k] != nil || held != nil && !held.resume {
+			if rt.reg.targets[k] != nil || !rt.recovery.mayLoad(k) {
 				continue
 			}
-			if d := rt.damageAt(v.ID, p); d != nil {
-				rt.recovery.held[k] = &heldTarget{plan: plan, p: p, damage: d}
+			if d := rt.repair.damageAt(v.ID, p); d != nil {
+				rt.recovery.holdDamaged(plan, p, d)
 				continue
 			}
 			if err := rt.ship.DiscardUnusable(shipping.KeyOf(plan, p), v.Created); err != nil {
@@ -473,25 +410,11 @@ func (rt *Runtime) startTargets(st *internalv1.ClusterState, v *view, ordered []
 				rt.failView(v, err)
 				break
 			}
-			if held == nil && !rt.recovery.recomputing[k] {
-				if l := rt.holdBeforeStart(st, t, first); l != nil {
-					t.close()
-					rt.hold(l)
-					continue
-				}
+			if !rt.recovery.admit(st, t, first, rt.repair.discarded[viewPartition{v.ID, p}]) {
+				continue
 			}
 			t.diskBytes.Store(t.data.StoredBytes())
-			t.recomputed = rt.recovery.recomputing[k]
-			t.lastResort = t.recomputed // what others have doesn't do: so the stages before it are to be computed again too
-			if held != nil {
-				if !held.optional() {
-					t.lost, t.lastResort = held.lost, held.lastResort
-				}
-				delete(rt.recovery.held, k)
-				rt.recovery.noteUnflushed(p)
-			}
-			delete(rt.recovery.recomputing, k)
-			rt.targets[k] = t
+			rt.reg.targets[k] = t
 			fresh = append(fresh, t)
 		}
 		if v.failed.Load() == nil {
@@ -508,12 +431,12 @@ func (rt *Runtime) addGroups(plan *graph.Target, fresh []*target, durable bool) 
 		return
 	}
 	if !plan.HasLocalInput {
-		durable = durable && !slices.ContainsFunc(fresh, func(t *target) bool { return rt.followed(t.p) })
-		rt.groups = append(rt.groups, newGroup(rt, plan, plan.Inflows(0), fresh, durable))
+		durable = durable && !slices.ContainsFunc(fresh, func(t *target) bool { return rt.reg.followed(t.p) })
+		rt.reg.groups = append(rt.reg.groups, newGroup(rt, plan, plan.Inflows(0), fresh, durable))
 		return
 	}
 	for _, t := range fresh {
-		rt.groups = append(rt.groups, newGroup(rt, plan, plan.Inflows(t.p), []*target{t}, durable && !rt.followed(t.p)))
+		rt.reg.groups = append(rt.reg.groups, newGroup(rt, plan, plan.Inflows(t.p), []*target{t}, durable && !rt.reg.followed(t.p)))
 	}
 }
 
@@ -524,7 +447,7 @@ func (rt *Runtime) removeTarget(t *target) {
 		left := g.remove(t)
 		if left == 0 {
 			closeFeeds(g.stop())
-			rt.groups = slices.DeleteFunc(rt.groups, func(o *group) bool { return o == g })
+			rt.reg.groups = slices.DeleteFunc(rt.reg.groups, func(o *group) bool { return o == g })
 		}
 	}
 	t.lockToEnd()
@@ -558,7 +481,7 @@ func (rt *Runtime) dropReplica(p ids.PartitionID) {
 		return
 	}
 	delete(rt.stored, p)
-	for id := range rt.views {
+	for id := range rt.reg.views {
 		lo, hi := storage.StatePartitionRange(id, p)
 		rt.deleteRange(lo, hi)
 	}
@@ -597,7 +520,7 @@ func (rt *Runtime) otherPrimaries(st *internalv1.ClusterState) (nodes []ids.Node
 	if inv.alone || len(inv.derived)+len(inv.outputs) == 0 {
 		return nil
 	}
-	for _, v := range rt.views {
+	for _, v := range rt.reg.views {
 		narrow = narrow || !v.FillsCluster(len(st.Partitions))
 	}
 	if !narrow {
@@ -618,7 +541,7 @@ func (rt *Runtime) openFeed(g *group, src int, node ids.NodeID, epoch ids.Epoch)
 	}
 	flow := g.sources[src]
 	in := g.plan.Inputs[flow.Input].Source
-	s := rt.sources[sourceKey{g.view.ID, in.Index, flow.Partition}]
+	s := rt.reg.sources[sourceKey{g.view.ID, in.Index, flow.Partition}]
 	if s == nil {
 		if in.Log != nil { // else what it reads has failed
 			rt.failView(g.view, fault.New(fault.Internal, "views: partition %d has no source", flow.Partition))

@@ -22,8 +22,8 @@ type damagedRange struct {
 }
 
 // damageAt returns the damaged range that covers a view's partition, or nil.
-func (rt *Runtime) damageAt(view ids.StreamID, p ids.PartitionID) *damagedRange {
-	for _, r := range *rt.repair.ranges.Load() {
+func (rp *Repairer) damageAt(view ids.StreamID, p ids.PartitionID) *damagedRange {
+	for _, r := range *rp.ranges.Load() {
 		if r.Covers(view, p) {
 			return r
 		}
@@ -60,11 +60,11 @@ func (v *view) metDamage() bool {
 }
 
 // isolateDamage publishes the damaged ranges, and reloads the views that are affected by a change, so that their targets in these ranges are held.
-func (rt *Runtime) isolateDamage(found []storage.DamagedRange) []*damagedRange {
-	rt.mu.Lock()
-	defer rt.mu.Unlock()
+func (rp *Repairer) isolateDamage(found []storage.DamagedRange) []*damagedRange {
+	rp.reg.mu.Lock()
+	defer rp.reg.mu.Unlock()
 	var ranges []*damagedRange
-	changed := slices.Clone(*rt.repair.ranges.Load())
+	changed := slices.Clone(*rp.ranges.Load())
 	for _, f := range found {
 		if at := slices.IndexFunc(changed, func(r *damagedRange) bool { return bytes.Equal(r.Lo, f.Lo) && bytes.Equal(r.Hi, f.Hi) }); at >= 0 {
 			ranges = append(ranges, changed[at])
@@ -74,47 +74,22 @@ func (rt *Runtime) isolateDamage(found []storage.DamagedRange) []*damagedRange {
 		r := &damagedRange{DamagedRange: f}
 		ranges, changed = append(ranges, r), append(changed, r)
 	}
-	if rt.repair.ranges.Store(&ranges); len(changed) > 0 {
-		rt.ship.Follower().DropDamaged()
+	if rp.ranges.Store(&ranges); len(changed) > 0 {
+		rp.ship.Follower().DropDamaged()
 	}
 	reload := false
-	for _, v := range rt.views {
+	for _, v := range rp.reg.views {
 		v.reload = v.metDamage()
 		for _, r := range changed {
-			v.reload = v.reload || slices.ContainsFunc(below(rt.all.Load().primaries, v.Partitions), func(p ids.PartitionID) bool { return r.Covers(v.ID, p) })
+			v.reload = v.reload || slices.ContainsFunc(below(rp.all.Load().primaries, v.Partitions), func(p ids.PartitionID) bool { return r.Covers(v.ID, p) })
 		}
 		reload = reload || v.reload
 	}
-	if len(changed) > 0 && len(ranges) == 0 && rt.state != nil {
-		rt.dropOrphans() // the damage may have interrupted it at the start
+	if len(changed) > 0 && len(ranges) == 0 && rp.reg.state != nil {
+		rp.loader.dropOrphans() // the damage may have interrupted it at the start
 	}
-	if reload && !rt.stopped {
-		rt.configureAll(rt.state)
-		rt.events.closed.notify()
+	if reload && !rp.reg.stopped {
+		rp.loader.reloadViews()
 	}
 	return ranges
-}
-
-// lostInputOf returns the error of a view that another one reads, if it has lost state on this node. The reader would wait for it indefinitely.
-func (rt *Runtime) lostInputOf(v *view) error {
-	for _, l := range *rt.recovery.published.Load() {
-		if state, _ := l.state(); state == StateFailed && l.plan.View.ID != v.ID && rt.all.Load().withReaders(l.plan.View.ID)[v.ID] {
-			return l.err()
-		}
-	}
-	return nil
-}
-
-// withReaders returns a view and all views over it.
-func (inv *inventory) withReaders(id ids.StreamID) map[ids.StreamID]bool {
-	out := map[ids.StreamID]bool{id: true}
-	for known := 0; known < len(out); {
-		known = len(out)
-		for _, v := range inv.views {
-			if slices.ContainsFunc(v.Uses, func(input ids.StreamID) bool { return out[input] }) {
-				out[v.ID] = true
-			}
-		}
-	}
-	return out
 }

@@ -54,7 +54,7 @@ func (r *deferredRun) awaitDone() {
 
 func (r *deferredRun) readAtOnce(what string, gap ids.Tick, records int) {
 	r.t.Helper()
-	if r.next(gap, records); r.rt.Deferred(100) == r.tick {
+	if r.next(gap, records); r.rt.Reader().Deferred(100) == r.tick {
 		r.t.Fatalf("%s is deferred", what)
 	}
 	r.awaitDone()
@@ -62,8 +62,8 @@ func (r *deferredRun) readAtOnce(what string, gap ids.Tick, records int) {
 
 func (r *deferredRun) deferred() {
 	r.t.Helper()
-	if r.next(1000, 3); r.rt.Deferred(100) != r.tick {
-		r.t.Fatalf("tick %d is read at once; the last that wasn't is %d", r.tick, r.rt.Deferred(100))
+	if r.next(1000, 3); r.rt.Reader().Deferred(100) != r.tick {
+		r.t.Fatalf("tick %d is read at once; the last that wasn't is %d", r.tick, r.rt.Reader().Deferred(100))
 	}
 }
 
@@ -89,7 +89,7 @@ func TestDeferredReader(t *testing.T) {
 	r := newDeferredRun(t, time.Hour)
 	r.deferred()
 	r.check(100, perKey(), r.model, r.tick)
-	defer r.rt.watch(r.rt.all.Load().views[100])()
+	defer r.rt.priority.watch(r.rt.all.Load().views[100])()
 	r.readAtOnce("a tick that somebody waits for", 1000, 3)
 }
 

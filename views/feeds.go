@@ -88,15 +88,15 @@ func (n exchangeNode) Primaries() []ids.PartitionID { return n.rt.all.Load().pri
 
 func (n exchangeNode) Watch(view ids.StreamID) {
 	if v := n.rt.all.Load().views[view]; v != nil {
-		n.rt.watchHere(v)()
+		n.rt.priority.watchHere(v)()
 	}
 }
 
 func (n exchangeNode) Source(v ids.StreamID, index int, p ids.PartitionID, epoch ids.Epoch) (*source.Source, error) {
 	rt := n.rt
-	rt.mu.Lock()
-	defer rt.mu.Unlock()
-	s := rt.sources[sourceKey{v, index, p}]
+	rt.reg.mu.Lock()
+	defer rt.reg.mu.Unlock()
+	s := rt.reg.sources[sourceKey{v, index, p}]
 	switch {
 	case s == nil:
 		return nil, fault.New(fault.NotPrimary, "exchange: this node does not read input for view %d in partition %d", v, p)

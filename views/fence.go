@@ -46,13 +46,6 @@ func (rt *Runtime) Announce(st *internalv1.ClusterState) {
 	}
 }
 
-// AppliedIndex returns the Raft index of the last state for which Configure has finished.
-func (rt *Runtime) AppliedIndex() uint64 {
-	rt.fence.mu.Lock()
-	defer rt.fence.mu.Unlock()
-	return rt.fence.configured
-}
-
 // advance notes a tick that was closed here, or a state whose sources all groups now have. The other argument is 0.
 func (f *fence) advance(closed ids.Tick, configured uint64) {
 	f.mu.Lock()
@@ -64,3 +57,9 @@ func (f *fence) advance(closed ids.Tick, configured uint64) {
 }
 
 func (f *fence) limit() ids.Tick { return ids.Tick(f.tick.Load()) }
+
+func (f *fence) configuredIndex() uint64 {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.configured
+}

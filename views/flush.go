@@ -190,7 +190,7 @@ func (t *target) trim(b *storage.Batch, low ids.Tick) {
 		t.data.KeepDeltas(t.neededByIrreplaceable)
 		low = t.withSinks(low)
 		maxBytes := int64(t.rt.share(t.rt.cfg.RetainBytes))
-		if t.rt.hasSubTicks(t.view) && low < t.subTick && t.applied < t.subTick+bulkRetention {
+		if t.view.hasSubTicks() && low < t.subTick && t.applied < t.subTick+bulkRetention {
 			maxBytes = math.MaxInt64 // a dependent view would have to be recomputed, and a sink to start over
 		}
 		t.late.Store(t.data.Trim(b, t.applied, t.history(), maxBytes, low))
@@ -203,20 +203,4 @@ func (t *target) trim(b *storage.Batch, low ids.Tick) {
 		t.base = false
 		t.data.DropRows(b)
 	}
-}
-
-// prefix is what the keys of one space of the target begin with.
-func (t *target) prefix(space byte) []byte {
-	if t.plan.Last {
-		return storage.StateKey(t.view.ID, t.p, space, nil)
-	}
-	return storage.StagePrefix(t.view.ID, t.p, byte(t.plan.Index), space)
-}
-
-// stored is the range of all that the target stores.
-func (t *target) stored() (lo, hi []byte) {
-	if t.plan.Last {
-		return storage.LastStageRange(t.view.ID, t.p)
-	}
-	return storage.StageRange(t.view.ID, t.p, byte(t.plan.Index))
 }

@@ -525,7 +525,7 @@ func TestUnsupportedPlans(t *testing.T) {
 	v := overCounts(55)
 	c.createView(100, v, false)
 	c.createView(101, overCounts(100), false)
-	for _, s := range c.nodes[0].rt.Stats() {
+	for _, s := range c.nodes[0].rt.Status().Stats() {
 		if s.State != StateFailed || !strings.Contains(s.LastError, map[uint64]string{100: "does not exist", 101: "has failed"}[s.View]) {
 			t.Errorf("%v", s)
 		}

@@ -42,7 +42,7 @@ type group struct {
 
 	durableTick atomic.Uint64 // no replica would resume the targets from an earlier tick; updated only while heldBack
 
-	narrowed bool // it has lost targets since its feeds were opened; guarded by the runtime's mu
+	narrowed bool // it has lost targets since its feeds were opened; guarded by registry.mu
 
 	unread atomic.Uint64 // of a last stage: the oldest tick with new rows that can't be read in all targets yet; 0: none
 }

@@ -13,7 +13,7 @@ func TestClosedWithTimeDue(t *testing.T) {
 	v := fresh()
 	m := c.createView(100, v, false)
 	c.check(100, v, m, c.tick)
-	of, err := c.nodes[0].rt.find(100, 0)
+	of, err := c.nodes[0].rt.reader.find(100, 0)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -101,10 +101,10 @@ func TestGroupedReads(t *testing.T) {
 				read, points := map[string]int64{}, map[string]int64{}
 				for p := range ids.PartitionID(4) {
 					rt := c.primary(p).rt
-					err := rt.Read(t.Context(), 100, p, tick, key[:columns], func(d *record.Delta) error { addRows(read, d); return nil })
+					err := rt.Reader().Read(t.Context(), 100, p, tick, key[:columns], func(d *record.Delta) error { addRows(read, d); return nil })
 					if err == nil && columns == 3 {
 						scan := &plan.Scan{Keys: []plan.KeyRead{{Partition: uint32(p), Key: key}}}
-						err = rt.ReadScan(t.Context(), 100, p, tick, scan, false, nil, func(d *record.Delta) error { addRows(points, d); return nil })
+						err = rt.Reader().ReadScan(t.Context(), 100, p, tick, scan, false, nil, func(d *record.Delta) error { addRows(points, d); return nil })
 					}
 					if err != nil {
 						t.Fatal(err)

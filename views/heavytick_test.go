@@ -66,8 +66,8 @@ func TestHeavyTick(t *testing.T) {
 	}
 	within("the source's lock", r.Detach)
 	within("a change of the cluster", func() { c.change(func(*internalv1.ClusterState) {}) })
-	within("what makes positions durable", rt.makeDurable)
-	within("a look at the figures", func() { rt.Stats() })
+	within("what makes positions durable", rt.durability.makeDurable)
+	within("a look at the figures", func() { rt.Status().Stats() })
 	select {
 	case <-given:
 		t.Fatal("the tick was given up before the node stopped")

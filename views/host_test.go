@@ -144,11 +144,11 @@ func runWithHost(t *testing.T, st *internalv1.ClusterState, m *model, views []te
 		id := ids.StreamID(100 + i)
 		got := map[string]int64{}
 		rctx, stop := context.WithTimeout(ctx, wait)
-		if _, err := rt.BeginRead(rctx, id, parts, last); err != nil {
+		if _, err := rt.Reader().BeginRead(rctx, id, parts, last); err != nil {
 			t.Fatal(err)
 		}
 		for _, p := range parts {
-			if err := rt.Read(rctx, id, p, last, nil, func(d *record.Delta) error { addRows(got, d); return nil }); err != nil {
+			if err := rt.Reader().Read(rctx, id, p, last, nil, func(d *record.Delta) error { addRows(got, d); return nil }); err != nil {
 				t.Fatal(err)
 			}
 		}

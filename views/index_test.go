@@ -38,7 +38,7 @@ func (c *testCluster) setIndexes(view ids.StreamID, indexes ...*internalv1.Index
 // built tells whether the primary of each partition has a complete index.
 func (c *testCluster) built(view ids.StreamID, index uint64) bool {
 	for p := range len(c.state.Partitions) {
-		t, err := c.primary(ids.PartitionID(p)).rt.find(view, ids.PartitionID(p))
+		t, err := c.primary(ids.PartitionID(p)).rt.reader.find(view, ids.PartitionID(p))
 		if err != nil {
 			return false
 		}
@@ -60,7 +60,7 @@ func (c *testCluster) scanned(view ids.StreamID, tick ids.Tick, by *plan.IndexRe
 	for p := range len(c.state.Partitions) {
 		for {
 			got := map[string]int64{}
-			err := c.primary(ids.PartitionID(p)).rt.ReadScan(ctx, view, ids.PartitionID(p), tick, &plan.Scan{Index: by}, false, nil, func(d *record.Delta) error {
+			err := c.primary(ids.PartitionID(p)).rt.Reader().ReadScan(ctx, view, ids.PartitionID(p), tick, &plan.Scan{Index: by}, false, nil, func(d *record.Delta) error {
 				addRows(got, d)
 				return nil
 			})
@@ -150,12 +150,12 @@ func testIndexes(t *testing.T, seed uint64) {
 		c.fill(rng, 1, 1)
 		for id := range views {
 			for p := range len(c.state.Partitions) {
-				t, err := c.primary(ids.PartitionID(p)).rt.find(id, ids.PartitionID(p))
+				t, err := c.primary(ids.PartitionID(p)).rt.reader.find(id, ids.PartitionID(p))
 				if err != nil {
 					return false
 				}
 				for _, space := range []byte{storage.SpaceIndex, storage.SpaceMarks} {
-					it, err := t.rt.store.Iter(storage.PrefixRange(t.prefix(space)))
+					it, err := t.rt.store.Iter(storage.PrefixRange(shardPrefix(t.plan, t.p, space)))
 					if err != nil {
 						return false
 					}

@@ -30,6 +30,7 @@ type inventory struct {
 	byAge      []*view                             // in the order of their created_tick
 
 	irreplaceable map[ids.StreamID]bool // see irreplaceableViews
+	held          []*heldTarget         // none of them is in targets
 }
 
 // viewParts is the targets and sources of one view.
@@ -69,19 +70,19 @@ func (inv *inventory) createdAfter(tick ids.Tick) []*view {
 }
 
 // partsOf returns what runs of a view in some partitions. Called with mu held.
-func (rt *Runtime) partsOf(v *view, primaries []ids.PartitionID) viewParts {
+func (r *registry) partsOf(v *view, primaries []ids.PartitionID) viewParts {
 	out := viewParts{map[targetKey]*target{}, map[sourceKey]*source.Source{}}
 	for _, plan := range v.Targets {
 		for _, p := range below(primaries, v.Partitions) {
-			if k := (targetKey{v.ID, plan.Index, p}); rt.targets[k] != nil {
-				out.targets[k] = rt.targets[k]
+			if k := (targetKey{v.ID, plan.Index, p}); r.targets[k] != nil {
+				out.targets[k] = r.targets[k]
 			}
 		}
 	}
 	for _, plan := range v.Sources {
 		for _, p := range below(primaries, plan.Span) {
-			if k := (sourceKey{v.ID, plan.Index, p}); rt.sources[k] != nil {
-				out.sources[k] = rt.sources[k]
+			if k := (sourceKey{v.ID, plan.Index, p}); r.sources[k] != nil {
+				out.sources[k] = r.sources[k]
 			}
 		}
 	}
@@ -89,33 +90,32 @@ func (rt *Runtime) partsOf(v *view, primaries []ids.PartitionID) viewParts {
 }
 
 // newInventory lists everything that runs. Called with mu held.
-func (rt *Runtime) newInventory(st *internalv1.ClusterState, here map[ids.PartitionID]ids.Epoch) *inventory {
+func (r *registry) newInventory(st *internalv1.ClusterState, here map[ids.PartitionID]ids.Epoch) *inventory {
 	inv := &inventory{
 		clusterID: st.ClusterId, partitions: int(st.PartitionCount), primaries: slices.Sorted(maps.Keys(here)),
-		views: make(map[ids.StreamID]*view, len(rt.views)), parts: make(map[ids.StreamID]viewParts, len(rt.views)), byStream: map[ids.StreamID][][]*source.Source{},
+		views: make(map[ids.StreamID]*view, len(r.views)), parts: make(map[ids.StreamID]viewParts, len(r.views)), byStream: map[ids.StreamID][][]*source.Source{},
 	}
 	inv.alone = len(here) == len(st.Partitions) && !slices.ContainsFunc(st.Partitions, func(p *internalv1.PartitionConfig) bool { return len(p.Replicas) > 1 })
-	for _, v := range slices.SortedFunc(maps.Values(rt.views), func(a, b *view) int { return cmp.Compare(a.Created, b.Created) }) {
-		inv.addView(v, rt.partsOf(v, inv.primaries))
+	for _, v := range slices.SortedFunc(maps.Values(r.views), func(a, b *view) int { return cmp.Compare(a.Created, b.Created) }) {
+		inv.addView(v, r.partsOf(v, inv.primaries))
 	}
-	inv.addGroups(rt.groups)
+	inv.addGroups(r.groups)
 	return inv
 }
 
-// publish makes an inventory the current one. Called with mu held.
+// publish makes an inventory the current one. Called with registry.mu held.
 func (rt *Runtime) publish(st *internalv1.ClusterState, inv *inventory) {
 	inv.state, inv.next = st, ids.StreamID(st.NextObjectId)
-	inv.irreplaceable = rt.irreplaceableViews()
+	inv.irreplaceable, inv.held = rt.reg.irreplaceableViews(), rt.recovery.listHeld()
 	for p := range ids.PartitionID(len(st.Partitions)) {
-		if rt.replicaHere(p) {
+		if rt.reg.replicaHere(p) {
 			rt.stored[p] = true
 		}
 	}
 	rt.store.Isolate(slices.Sorted(maps.Keys(inv.irreplaceable)))
 	rt.all.Store(inv)
 	rt.ship.ExpireStatus()
-	rt.recovery.publish()
-	rt.publishNeeds(st)
+	rt.recovery.publishNeeds(st)
 }
 
 // successor returns a copy to which views can be added, and from which they can be removed. The two share their lists. Appending is safe, because
@@ -205,4 +205,41 @@ func without[T comparable](list []T, gone map[T]bool) []T {
 		return list
 	}
 	return slices.DeleteFunc(slices.Clone(list), func(x T) bool { return gone[x] })
+}
+
+// withInputs returns a view and all views that it reads, directly or indirectly.
+func (inv *inventory) withInputs(v *view) []*view {
+	all := []*view{v}
+	for i := 0; i < len(all); i++ {
+		for _, id := range all[i].Uses {
+			if used := inv.views[id]; used != nil && !slices.Contains(all, used) {
+				all = append(all, used)
+			}
+		}
+	}
+	return all
+}
+
+// withReaders returns a view and all views over it.
+func (inv *inventory) withReaders(id ids.StreamID) map[ids.StreamID]bool {
+	out := map[ids.StreamID]bool{id: true}
+	for known := 0; known < len(out); {
+		known = len(out)
+		for _, v := range inv.views {
+			if slices.ContainsFunc(v.Uses, func(input ids.StreamID) bool { return out[input] }) {
+				out[v.ID] = true
+			}
+		}
+	}
+	return out
+}
+
+// heldOf returns a view's held targets.
+func (inv *inventory) heldOf(id ids.StreamID) (out []*heldTarget) {
+	for _, l := range inv.held {
+		if l.plan.View.ID == id {
+			out = append(out, l)
+		}
+	}
+	return out
 }

@@ -7,24 +7,25 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/views/graph"
 	"github.com/millrace/millrace/views/shipping"
+	"github.com/millrace/millrace/views/source"
 )
 
 // irreplaceableViews returns the views whose state counts as data, because computing it again may not give the same result. A view that
 // restarts makes the views over it restart too, so the inputs of such a view are included. Called with mu held.
-func (rt *Runtime) irreplaceableViews() map[ids.StreamID]bool {
+func (r *registry) irreplaceableViews() map[ids.StreamID]bool {
 	out := map[ids.StreamID]bool{}
 	var add func(v *view)
 	add = func(v *view) {
-		if v == nil || out[v.ID] || !rt.retains(v) {
+		if v == nil || out[v.ID] || !retains(r.inputs, v) {
 			return
 		}
 		out[v.ID] = true
 		for _, id := range v.Uses {
-			add(rt.views[id])
+			add(r.views[id])
 		}
 	}
-	for _, v := range rt.views {
-		if rt.losesByRestart(v.View) || needsInputHistory(v) {
+	for _, v := range r.views {
+		if losesByRestart(r.inputs, v.View) || needsInputHistory(v) {
 			add(v)
 		}
 	}
@@ -41,7 +42,7 @@ func needsInputHistory(v *view) bool {
 func (rt *Runtime) wantsFallback(k shipping.Key, created ids.Tick) bool {
 	inv := rt.all.Load()
 	v := inv.views[k.View]
-	return inv.views == nil || v != nil && v.Created == created && slices.Contains(inv.state.Partitions[k.Partition].Replicas, string(rt.cfg.NodeID)) && !rt.store.Tight() && !rt.erasing()
+	return inv.views == nil || v != nil && v.Created == created && slices.Contains(inv.state.Partitions[k.Partition].Replicas, string(rt.cfg.NodeID)) && !rt.store.Tight() && !erasing(rt.latest.Load())
 }
 
 // neededByIrreplaceable returns the tick after which an irreplaceable view may have yet to read the output of a last stage.
@@ -70,13 +71,13 @@ func (t *target) neededByIrreplaceable() ids.Tick {
 }
 
 // idleWriters returns writers for the shards that a failed view has not loaded. They commit nothing, but new replicas get the stored state.
-// Called with mu held.
+// Called with registry.mu held.
 func (rt *Runtime) idleWriters(v *view) (out []*shipping.Writer) {
 	before := v.idle
 	v.idle = map[shipping.Key]*shipping.Writer{}
-	for p := range rt.primaryEpochs(rt.state) {
+	for p := range rt.reg.primaryEpochs(rt.reg.state) {
 		for _, plan := range v.Targets {
-			if k := (targetKey{v.ID, plan.Index, p}); rt.targets[k] != nil || rt.recovery.held[k] != nil || rt.damageAt(v.ID, p) != nil {
+			if k := (targetKey{v.ID, plan.Index, p}); rt.reg.targets[k] != nil || rt.recovery.held[k] != nil || rt.repair.damageAt(v.ID, p) != nil {
 				continue
 			}
 			k := shipping.KeyOf(plan, p)
@@ -102,3 +103,52 @@ func (idleShard) Background() bool                        { return true }
 func (idleShard) BackgroundPart() float64                 { return 1 }
 func (idleShard) TryPause() (ids.Tick, bool, sync.Locker) { return 0, false, nil }
 func (idleShard) Fail(error)                              {}
+
+// retains reports whether some input of a view is retained until the view's state is durable: a log that may be truncated, or a stage's
+// output.
+func retains(inputs *source.Host, v *view) bool {
+	for _, s := range v.Sources {
+		if s.Log == nil || inputs.MayTruncate(s.Log) {
+			return true
+		}
+	}
+	return false
+}
+
+// losesByRestart reports whether a view may lose rows if it is recomputed, because retention trims its logs or because it ignores input from
+// before its creation.
+func losesByRestart(inputs *source.Host, v *graph.View) bool {
+	return startsLate(v) || slices.ContainsFunc(v.Sources, func(s *graph.Source) bool {
+		return s.Log != nil && !s.Log.TimesOnly && !s.Log.Compacted() && inputs.MayTruncate(s.Log)
+	})
+}
+
+// restartLoses is losesByRestart for a view and the views over it, which restart with it. Called with mu held.
+func (r *registry) restartLoses(v *graph.View) bool {
+	if losesByRestart(r.inputs, v) {
+		return true
+	}
+	for _, o := range r.views { // views over views are made later: this ends
+		if slices.Contains(o.Uses, v.ID) && r.restartLoses(o.View) {
+			return true
+		}
+	}
+	return false
+}
+
+// historyMatters reports whether the result of a view, or of a view over it, depends on the order in which rows arrived. The caller holds mu.
+func (r *registry) historyMatters(v *view) bool {
+	if v.Plan.DependsOnHistory() && v.Def.Alert == nil {
+		return true
+	}
+	for _, o := range r.views {
+		if slices.Contains(o.Uses, v.ID) && r.historyMatters(o) {
+			return true
+		}
+	}
+	return false
+}
+
+func (r *registry) mayRecompute(v *view) bool {
+	return !r.restartLoses(v.View) && !r.historyMatters(v)
+}

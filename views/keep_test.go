@@ -26,29 +26,29 @@ func TestKeepChanges(t *testing.T) {
 	kept := func() bool {
 		ctx, cancel := context.WithCancel(context.Background())
 		defer cancel()
-		err := rt.Subscribe(ctx, 100, []ids.PartitionID{0}, first, func(ids.Tick, *record.Delta) error { cancel(); return nil })
+		err := rt.Reader().Subscribe(ctx, 100, []ids.PartitionID{0}, first, func(ids.Tick, *record.Delta) error { cancel(); return nil })
 		return reasonOf(err) != ReasonTickNotRetained
 	}
-	rt.KeepChanges(map[ids.StreamID]ids.Tick{100: first})
+	rt.Durability().KeepChanges(map[ids.StreamID]ids.Tick{100: first})
 	poll.Until(t, "changes are kept for the sink alone", func() bool {
 		c.fill(rng, 5, 5)
-		return rt.HeldChanges(100) > 2000
+		return rt.Durability().HeldChanges(100) > 2000
 	})
 	if !kept() {
 		t.Fatal("a change went that the sink hasn't taken")
 	}
-	rt.KeepChanges(map[ids.StreamID]ids.Tick{100: c.tick})
+	rt.Durability().KeepChanges(map[ids.StreamID]ids.Tick{100: c.tick})
 	poll.Until(t, "what was taken goes", func() bool {
 		c.fill(rng, 1, 5)
 		return !kept()
 	})
 	first = c.tick
-	rt.KeepChanges(map[ids.StreamID]ids.Tick{100: first})
+	rt.Durability().KeepChanges(map[ids.StreamID]ids.Tick{100: first})
 	poll.Until(t, "more than there is room for goes", func() bool {
 		c.fill(rng, 5, 50)
 		return !kept()
 	})
-	if held := rt.HeldChanges(100); held > 250<<10 {
+	if held := rt.Durability().HeldChanges(100); held > 250<<10 {
 		t.Errorf("%d bytes are held", held)
 	}
 }

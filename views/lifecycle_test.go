@@ -73,7 +73,7 @@ func TestRetention(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), wait)
 	defer cancel()
-	err := c.primary(0).rt.Subscribe(ctx, 100, []ids.PartitionID{0}, first, func(ids.Tick, *record.Delta) error { return nil })
+	err := c.primary(0).rt.Reader().Subscribe(ctx, 100, []ids.PartitionID{0}, first, func(ids.Tick, *record.Delta) error { return nil })
 	if reasonOf(err) != ReasonTickNotRetained {
 		t.Errorf("a subscription from a forgotten tick: %v", err)
 	}
@@ -93,7 +93,7 @@ func TestLowWater(t *testing.T) {
 	c.change(func(st *internalv1.ClusterState) {
 		st.Streams = []*internalv1.StreamDef{{Stream: def, CreatedTick: uint64(streamCreated)}}
 	})
-	if low, _ := c.nodes[0].rt.LowWater(testStream, 0); low != math.MaxUint64 {
+	if low, _ := c.nodes[0].rt.Durability().LowWater(testStream, 0); low != math.MaxUint64 {
 		t.Error("a stream without views is held")
 	}
 	c.fill(rng, 3, 20)
@@ -107,12 +107,12 @@ func TestLowWater(t *testing.T) {
 		for p := range ids.PartitionID(4) {
 			poll.Until(t, "the low water rises", func() bool {
 				c.fill(rng, 1, 3)
-				low, _ := c.primary(p).rt.LowWater(testStream, p)
+				low, _ := c.primary(p).rt.Durability().LowWater(testStream, p)
 				c.logs.mu.Lock()
 				defer c.logs.mu.Unlock()
 				return low > c.logs.start[p]
 			})
-			low, _ := c.primary(p).rt.LowWater(testStream, p)
+			low, _ := c.primary(p).rt.Durability().LowWater(testStream, p)
 			c.logs.truncate(p, low)
 		}
 		for _, n := range c.nodes {
@@ -137,7 +137,7 @@ func TestLostLog(t *testing.T) {
 	c.createView(100, perKey(), false)
 	c.fill(rng, 5, 20)
 	n := c.nodes[0]
-	poll.Until(t, "the view is at the newest tick", func() bool { return n.rt.Stats()[0].Tick >= uint64(c.tick) })
+	poll.Until(t, "the view is at the newest tick", func() bool { return n.rt.Status().Stats()[0].Tick >= uint64(c.tick) })
 	c.stop(n)
 	for range 10 {
 		next := c.tick + 10_000
@@ -150,7 +150,7 @@ func TestLostLog(t *testing.T) {
 	c.fill(rng, 1, 10)
 	other := c.createView(101, filtered(), true)
 	poll.Until(t, "the view fails", func() bool {
-		s := n.rt.Stats()[0]
+		s := n.rt.Status().Stats()[0]
 		return s.State == StateFailed && strings.HasPrefix(s.LastError, "LOG_TRUNCATED: ") && strings.Contains(s.LastError, "now starts at")
 	})
 	if _, err := c.read(100, c.tick); reasonOf(err) != ReasonLogTruncated {
@@ -196,7 +196,7 @@ func TestFailedView(t *testing.T) {
 	c.fill(rng, 3, 10)
 	c.check(100, v, m, c.tick)
 	for _, n := range c.nodes {
-		s := n.rt.Stats()
+		s := n.rt.Status().Stats()
 		if len(s) != 2 || s[0].State != StateFailed || !strings.Contains(s[0].LastError, "plan") || s[1].State != StateLive {
 			t.Errorf("%s: %v", n.id, s)
 		}
@@ -204,15 +204,15 @@ func TestFailedView(t *testing.T) {
 	if _, err := c.read(99, c.tick); reasonOf(err) != ReasonViewFailed {
 		t.Errorf("a read of a failed view: %v", err)
 	}
-	if _, err := c.nodes[0].rt.BeginRead(context.Background(), 98, []ids.PartitionID{0}, 0); fault.KindOf(err) != fault.NotFound {
+	if _, err := c.nodes[0].rt.Reader().BeginRead(context.Background(), 98, []ids.PartitionID{0}, 0); fault.KindOf(err) != fault.NotFound {
 		t.Errorf("an unknown view: %v", err)
 	}
-	if _, err := c.nodes[0].rt.BeginRead(context.Background(), 100, []ids.PartitionID{1}, 0); fault.KindOf(err) != fault.NotPrimary {
+	if _, err := c.nodes[0].rt.Reader().BeginRead(context.Background(), 100, []ids.PartitionID{1}, 0); fault.KindOf(err) != fault.NotPrimary {
 		t.Errorf("another node's partition: %v", err)
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Millisecond)
 	defer cancel()
-	if _, err := c.nodes[0].rt.BeginRead(ctx, 100, []ids.PartitionID{0}, c.tick+1); fault.KindOf(err) != fault.Deadline {
+	if _, err := c.nodes[0].rt.Reader().BeginRead(ctx, 100, []ids.PartitionID{0}, c.tick+1); fault.KindOf(err) != fault.Deadline {
 		t.Errorf("a tick that doesn't come: %v", err)
 	}
 }
@@ -409,7 +409,7 @@ func TestSlowReader(t *testing.T) {
 // live tells whether all nodes say that n views are.
 func (c *testCluster) live(n int) bool {
 	for _, node := range c.nodes {
-		stats := node.rt.Stats()
+		stats := node.rt.Status().Stats()
 		for _, s := range stats {
 			if s.State != StateLive {
 				return false
@@ -469,7 +469,7 @@ func TestCrashInHistory(t *testing.T) {
 			c.crash(n, rng)
 			c.move(ids.PartitionID(rng.IntN(4)), rng.IntN(len(c.nodes)))
 			for _, n := range c.nodes {
-				for _, s := range n.rt.Stats() {
+				for _, s := range n.rt.Status().Stats() {
 					if s.State == StateBackfilling && s.StateBytes > 0 {
 						half++
 					}
@@ -571,7 +571,7 @@ func TestDiskFull(t *testing.T) {
 	full.Store(false)
 	c.fill(rng, 5, 20)
 	c.check(100, v, m, c.tick)
-	if s := c.nodes[0].rt.Stats()[0]; s.State != StateLive {
+	if s := c.nodes[0].rt.Status().Stats()[0]; s.State != StateLive {
 		t.Errorf("the view is %s: %s", s.State, s.LastError)
 	}
 }

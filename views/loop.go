@@ -85,15 +85,15 @@ func (rt *Runtime) followOutputs(inv *inventory, rouse bool) {
 
 // reap takes down what failed views still have running.
 func (rt *Runtime) reap() {
-	rt.mu.Lock()
-	defer rt.mu.Unlock()
+	rt.reg.mu.Lock()
+	defer rt.reg.mu.Unlock()
 	rt.reaped = true
-	for k, s := range rt.sources {
-		if rt.views[k.view].failed.Load() != nil {
+	for k, s := range rt.reg.sources {
+		if rt.reg.views[k.view].failed.Load() != nil {
 			s.Stop("the view has failed")
 		}
 	}
-	for _, g := range rt.groups {
+	for _, g := range rt.reg.groups {
 		if g.view.failed.Load() != nil {
 			closeFeeds(g.stop())
 		}

@@ -8,13 +8,10 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/catalog"
-	"github.com/millrace/millrace/dataflow/operator"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/resource"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
-	"github.com/millrace/millrace/views/graph"
-	"github.com/millrace/millrace/views/progress"
 )
 
 // ReasonCrashed is the reason of the failure of a view that Quarantine suspects.
@@ -59,13 +56,13 @@ func (v *view) setPause(views map[ids.StreamID]*view) {
 	}
 }
 
-// releaseSuspects forgets the suspects that no longer need the quarantine, because the catalog has paused or dropped them. The caller holds mu.
+// releaseSuspects forgets the suspects that no longer need the quarantine, because the catalog has paused or dropped them. The caller holds registry.mu.
 func (rt *Runtime) releaseSuspects() {
 	if rt.quarantine == nil {
 		return
 	}
 	rt.quarantine.Keep(func(id ids.StreamID) bool {
-		v := rt.views[id]
+		v := rt.reg.views[id]
 		return v != nil && v.failed.Load() != nil && v.Def.Pause == nil
 	})
 }
@@ -159,107 +156,4 @@ func SQLStateOf(err error) string {
 		return e.SQLState
 	}
 	return ""
-}
-
-// Failure describes a view that has failed on this node, and that the catalog has not paused.
-type Failure struct {
-	Def         *internalv1.ViewDef // from which the view was loaded
-	Err         error
-	Since       time.Time
-	Tick        ids.Tick // that could not be computed
-	MemoryLimit int64
-	LargeKey    *LargeKey // may be nil
-}
-
-// SetsAside reports whether MATCH_RECOGNIZE could continue without a key.
-func (f Failure) SetsAside() bool {
-	return f.Def.Incomplete == "" && fault.HasReason(f.Err, operator.ReasonKeyLimit)
-}
-
-// Failures returns the views that have failed on this node, and that the catalog has not paused.
-func (rt *Runtime) Failures() (out []Failure) {
-	for _, v := range rt.all.Load().views {
-		if f := v.failed.Load(); f != nil && v.pause.def == nil && !v.metDamage() {
-			tick := cmp.Or(ids.Tick(v.failedTick.Load()), rt.closed.Highest())
-			tick += (progress.TickStep - tick%progress.TickStep) % progress.TickStep // a sub-tick belongs to the commit that follows it
-			out = append(out, Failure{Def: v.Def, Err: f.err, Since: f.at, Tick: tick, MemoryLimit: v.usage.MemoryLimit(), LargeKey: v.largeKey.Load()})
-		}
-	}
-	return out
-}
-
-// MemoryLimit returns the limit for the ticks of a view on this node, in bytes, or 0 if the view is not known.
-func (rt *Runtime) MemoryLimit(id ids.StreamID) int64 {
-	if v := rt.all.Load().views[id]; v != nil {
-		return v.usage.MemoryLimit()
-	}
-	return 0
-}
-
-// MayBeCorrected reports whether a view could get past a tick by being computed again: a table that it reads has changed since, and neither its
-// result nor that of a view over it depends on when it was created.
-func (rt *Runtime) MayBeCorrected(id ids.StreamID, tick ids.Tick) bool {
-	rt.mu.Lock()
-	defer rt.mu.Unlock()
-	v, changed := rt.views[id], false
-	if v == nil {
-		return false
-	}
-	for _, l := range rt.tablesBelow(v) {
-		rt.closed.EachWithData(l.StoredIn(), rt.all.Load().primaries, func(_ int, _, last ids.Tick) { changed = changed || last > tick })
-	}
-	return changed && rt.mayRecompute(v)
-}
-
-// MayRecompute reports whether computing a view again from the start loses nothing.
-func (rt *Runtime) MayRecompute(id ids.StreamID) bool {
-	rt.mu.Lock()
-	defer rt.mu.Unlock()
-	return rt.views[id] != nil && rt.mayRecompute(rt.views[id])
-}
-
-func (rt *Runtime) mayRecompute(v *view) bool {
-	return !rt.restartLoses(v.View) && !rt.historyMatters(v)
-}
-
-// tablesBelow returns the logs of the tables that a view reads, also through other views. The caller holds mu.
-func (rt *Runtime) tablesBelow(v *view) (out []*graph.Log) {
-	seen, todo := map[ids.StreamID]bool{}, []*view{v}
-	for i := 0; i < len(todo); i++ {
-		for _, s := range todo[i].Sources {
-			if s.Log != nil && s.Log.Table {
-				out = append(out, s.Log)
-			}
-		}
-		for _, id := range todo[i].Uses {
-			if up := rt.views[id]; up != nil && !seen[id] {
-				seen[id], todo = true, append(todo, up)
-			}
-		}
-	}
-	return out
-}
-
-// historyMatters reports whether the result of a view, or of a view over it, depends on the order in which rows arrived. The caller holds mu.
-func (rt *Runtime) historyMatters(v *view) bool {
-	if v.Plan.DependsOnHistory() && v.Def.Alert == nil {
-		return true
-	}
-	for _, o := range rt.views {
-		if slices.Contains(o.Uses, v.ID) && rt.historyMatters(o) {
-			return true
-		}
-	}
-	return false
-}
-
-// SlowestReader returns the view that needs the oldest records of a log in a partition whose primary is here, or 0.
-func (rt *Runtime) SlowestReader(stream ids.StreamID, p ids.PartitionID) (id ids.StreamID) {
-	inv, lowest := rt.all.Load(), ids.Offset(0)
-	for _, v := range inv.views {
-		if low, reads := inv.lowWater(v, stream, p); reads && (id == 0 || low < lowest) {
-			id, lowest = v.ID, low
-		}
-	}
-	return id
 }

@@ -67,7 +67,7 @@ func TestBytesPerFlush(t *testing.T) {
 			func(s *storage.Store) Store { return countingStore{s, &written} })
 		rng, v := rand.New(rand.NewPCG(1, 1)), perKey()
 		m := c.createView(100, v, false)
-		defer c.nodes[0].rt.watch(c.nodes[0].rt.all.Load().views[100])() // or each tick would be deferred
+		defer c.nodes[0].rt.priority.watch(c.nodes[0].rt.all.Load().views[100])() // or each tick would be deferred
 		measure := func(flushes int) int64 {
 			written.Store(0)
 			for range flushes {
@@ -164,17 +164,17 @@ func TestInterimLowWater(t *testing.T) {
 	end, low := c.logs.ends[0], ids.Offset(0)
 	poll.Until(t, "the log is released", func() bool {
 		for _, n := range c.nodes {
-			n.rt.ReleaseLogs()
+			n.rt.Durability().ReleaseLogs()
 		}
 		step()
-		low, _ = c.primary(0).rt.LowWater(testStream, 0)
+		low, _ = c.primary(0).rt.Durability().LowWater(testStream, 0)
 		return low >= end
 	})
 	for range 4 {
 		step()
 		c.awaitShipped(t, c.shardsOf(100))
 		for p := range ids.PartitionID(partitions) {
-			low, _ = c.primary(p).rt.LowWater(testStream, p)
+			low, _ = c.primary(p).rt.Durability().LowWater(testStream, p)
 			c.logs.truncate(p, low)
 		}
 	}

@@ -66,11 +66,11 @@ func (r *repairRound) restartProspect(v *view) prospect {
 // exact replay. A log that may be trimmed, and that this node does not replicate, counts as trimmed.
 func (r *repairRound) logProspect(v *view, exact bool) (out prospect) {
 	for _, s := range v.Sources {
-		if s.Log == nil || s.Log.TimesOnly || !r.rt.inputs.MayTruncate(s.Log) || s.Log.Compacted() && !exact {
+		if s.Log == nil || s.Log.TimesOnly || !r.rp.inputs.MayTruncate(s.Log) || s.Log.Compacted() && !exact {
 			continue
 		}
 		for p := range ids.PartitionID(s.Span) {
-			switch start, since, err := r.rt.logs.Start(p, s.Log.StoredIn()); {
+			switch start, since, err := r.rp.logs.Start(p, s.Log.StoredIn()); {
 			case err != nil && slices.Contains(r.inv.primaries, p):
 				out = undecided
 			case err != nil || start > 0 && since > v.ID:
@@ -84,21 +84,21 @@ func (r *repairRound) logProspect(v *view, exact bool) (out prospect) {
 // copyProspect asks the other replicas for a shard.
 func (r *repairRound) copyProspect(plan *graph.Target, p ids.PartitionID) prospect {
 	usable := func(m shipping.Mark, has *internalv1.TargetProgress) bool {
-		return (&heldTarget{plan: plan, p: p}).usable(m, has) && r.rt.retainsInput(plan, p, has)
+		return (&heldTarget{plan: plan, p: p}).usable(m, has) && r.rp.retainsInput(plan, p, has)
 	}
 	out, request := unobtainable, &shipping.Recovery{Key: shipping.KeyOf(plan, p), View: plan.View, Usable: usable, AnyRole: true}
 	for _, id := range r.inv.state.Partitions[p].Replicas {
 		node := ids.NodeID(id)
-		if node == r.rt.cfg.NodeID {
+		if node == r.rp.reg.self {
 			continue
 		}
 		if r.silent[node] {
 			out = undecided
 			continue
 		}
-		m, err := r.rt.ship.Probe(request, node)
+		m, err := r.rp.ship.Probe(request, node)
 		if m.Tick > 0 && r.verify {
-			err = r.rt.ship.Verify(request, node)
+			err = r.rp.ship.Verify(request, node)
 		}
 		switch {
 		case m.Tick > 0 && err == nil:
@@ -111,11 +111,11 @@ func (r *repairRound) copyProspect(plan *graph.Target, p ids.PartitionID) prospe
 }
 
 // retainsInput is false if a log on this node shows that retention has removed input which a replica's state has yet to include.
-func (rt *Runtime) retainsInput(plan *graph.Target, p ids.PartitionID, has *internalv1.TargetProgress) bool {
+func (rp *Repairer) retainsInput(plan *graph.Target, p ids.PartitionID, has *internalv1.TargetProgress) bool {
 	positions, _ := plan.RestorePositions(p, has) // the caller has checked that they fit
 	for i, in := range plan.Inflows(p) {
 		if log := plan.Inputs[in.Input].Source.Log; log != nil && log.ID != 0 && !log.TimesOnly && positions[i].Offset > 0 {
-			if start, _, err := rt.logs.Start(in.Partition, log.StoredIn()); err == nil && positions[i].Low() < start {
+			if start, _, err := rp.logs.Start(in.Partition, log.StoredIn()); err == nil && positions[i].Low() < start {
 				return false
 			}
 		}

@@ -13,19 +13,19 @@ import (
 var ErrRowsChanged = fault.New(fault.Unavailable, "the rows have changed")
 
 // HasRanges reports whether ReadRanges applies to a view in a partition, of which this node must be the primary.
-func (rt *Runtime) HasRanges(view ids.StreamID, p ids.PartitionID) bool {
-	t, err := rt.find(view, p)
+func (r *Reader) HasRanges(view ids.StreamID, p ids.PartitionID) bool {
+	t, err := r.find(view, p)
 	return err == nil && t.plan.Codec.HasRanges()
 }
 
 // ReadRanges passes the current rows of a view's partition to fn in the order of their keys, and begins a new range whenever fn returns
 // true. The partition then records which ranges change. Errors: ErrRowsChanged; as Read.
-func (rt *Runtime) ReadRanges(ctx context.Context, view ids.StreamID, p ids.PartitionID, fn func(*record.Delta) (full bool, err error)) (*store.Ranges, error) {
-	t, err := rt.find(view, p)
+func (r *Reader) ReadRanges(ctx context.Context, view ids.StreamID, p ids.PartitionID, fn func(*record.Delta) (full bool, err error)) (*store.Ranges, error) {
+	t, err := r.find(view, p)
 	if err != nil {
 		return nil, err
 	}
-	tick, err := t.await(ctx, t.view.Created)
+	tick, err := r.await(ctx, t, t.view.Created)
 	if err != nil {
 		return nil, err
 	}
@@ -58,25 +58,16 @@ func (rt *Runtime) ReadRanges(ctx context.Context, view ids.StreamID, p ids.Part
 	return ranges, err
 }
 
-// holds calls fn with the target's lock. It returns false if the target is closed or ctx ends first.
-func (t *target) holds(ctx context.Context, fn func() bool) bool {
-	if t.lockToRead(ctx) != nil {
-		return false
-	}
-	defer t.mu.Unlock()
-	return !t.closed && fn()
-}
-
 // ReadChanged reads all rows as of a tick, in the order of their keys. It calls unchanged for each range that still has the rows of
 // ReadRanges. It passes the rows of the other ranges to fn, and those of a range for which unchanged returns false. skipped is as in
 // store.Keys. It returns false and reads nothing if the ranges do not apply any more. Errors: as Read.
-func (rt *Runtime) ReadChanged(ctx context.Context, view ids.StreamID, p ids.PartitionID, tick ids.Tick, ranges *store.Ranges, skipped []bool,
+func (r *Reader) ReadChanged(ctx context.Context, view ids.StreamID, p ids.PartitionID, tick ids.Tick, ranges *store.Ranges, skipped []bool,
 	unchanged func(i int) (bool, error), fn func(*record.Delta) error) (bool, error) {
-	t, err := rt.find(view, p)
+	t, err := r.find(view, p)
 	if err != nil || tick < t.view.Created {
 		return false, nil
 	}
-	if _, err := t.await(ctx, tick); err != nil {
+	if _, err := r.await(ctx, t, tick); err != nil {
 		return false, err
 	}
 	at, err := t.asOf(ctx, tick, nil)

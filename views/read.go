@@ -15,112 +15,16 @@ import (
 // readRows is how many rows a read hands over at a time.
 const readRows = 1024
 
-// errOutside is the error of find for a partition beyond the view's width. Such a partition has no rows.
-var errOutside = fault.New(fault.Invalid, "the view does not occupy the partition")
-
-// running returns a view, unless it is unknown, is paused, or has failed on this node.
-func (inv *inventory) running(id ids.StreamID) (*view, error) {
-	if inv.views == nil {
-		return nil, fault.New(fault.Unavailable, "this node is starting or stopping; retry")
-	}
-	v := inv.views[id]
-	if v == nil {
-		return nil, fault.SQL(fault.NotFound, "42P01", "view %d does not exist on this node", id)
-	}
-	return v, v.failure()
-}
-
-// find returns the target of a view's partition, or why there is none.
-func (rt *Runtime) find(id ids.StreamID, p ids.PartitionID) (*target, error) {
-	inv := rt.all.Load()
-	v, err := inv.running(id)
-	if err != nil {
-		return nil, err
-	}
-	if !v.Occupies(p) {
-		return nil, errOutside
-	}
-	for _, l := range rt.recovery.heldOf(id) {
-		if l.p == p {
-			return nil, l.err()
-		}
-	}
-	t := inv.target(targetKey{id, v.Last().Index, p})
-	if t == nil || t.group == nil {
-		return nil, fault.New(fault.NotPrimary, "partition %d of view %q is served by another node; retry", p, v.Name)
-	}
-	return t, nil
-}
-
-// findAll returns a view, and its targets in those of the partitions that it occupies.
-func (rt *Runtime) findAll(id ids.StreamID, parts []ids.PartitionID) (*view, []*target, error) {
-	v, err := rt.all.Load().running(id)
-	if err == nil && len(v.Uses) > 0 {
-		err = rt.lostInputOf(v)
-	}
-	if err != nil {
-		return nil, nil, err
-	}
-	out := make([]*target, 0, min(len(parts), v.Partitions))
-	for _, p := range parts {
-		if !v.Occupies(p) {
-			continue
-		}
-		t, err := rt.find(id, p)
-		if err != nil {
-			return nil, nil, err
-		}
-		out = append(out, t)
-	}
-	return v, out, nil
-}
-
-// BeginRead waits until the view has done at least minTick, and its history, in each of the partitions that it occupies, and returns for
-// each of these the tick that it has done. Any tick from the view's created_tick on up to that can be read as long as it is
-// retained.
-//
-// Errors: NotFound for an unknown view; NotPrimary when a partition isn't, or no longer, served here; Conflict with
-// reason VIEW_FAILED; Unavailable with reason LOG_TRUNCATED while a partition waits for its state, Conflict when nobody has it;
-// Canceled and Deadline by ctx.
-func (rt *Runtime) BeginRead(ctx context.Context, view ids.StreamID, parts []ids.PartitionID, minTick ids.Tick) ([]ids.Tick, error) {
-	if len(parts) == 0 {
-		return nil, nil
-	}
-	v, targets, err := rt.findAll(view, parts)
-	if err != nil {
-		return nil, err
-	}
-	defer rt.watch(v)() // also without targets, because this node may have its sources
-	if err := rt.waitsForLog(v); err != nil || len(targets) == 0 {
-		return nil, err
-	}
-	if rt.hasSubTicks(v) {
-		tick, err := awaitWhole(ctx, targets, max(minTick, v.Created))
-		if err != nil {
-			return nil, err
-		}
-		return slices.Repeat([]ids.Tick{tick}, len(targets)), nil
-	}
-	if _, err := awaitAll(ctx, targets, max(minTick, v.Created)); err != nil {
-		return nil, err
-	}
-	out := make([]ids.Tick, len(targets))
-	for i, t := range targets {
-		out[i] = t.done()
-	}
-	return out, nil
-}
-
 // Unchanged reports whether no row of the view has changed in the partitions after a tick, as far as they have got. Retention removes rows without a
 // delta, so a view with retention always counts as changed.
-func (rt *Runtime) Unchanged(view ids.StreamID, parts []ids.PartitionID, since ids.Tick) bool {
-	_, targets, err := rt.findAll(view, parts)
+func (r *Reader) Unchanged(view ids.StreamID, parts []ids.PartitionID, since ids.Tick) bool {
+	_, targets, err := r.findAll(view, parts)
 	return err == nil && !slices.ContainsFunc(targets, func(t *target) bool { return t.view.Plan.Retention > 0 || ids.Tick(t.lastOut.Load()) > since })
 }
 
 // Oldest returns the oldest tick as of which the view can be read in all of the partitions, which must be here.
-func (rt *Runtime) Oldest(ctx context.Context, view ids.StreamID, parts []ids.PartitionID) (ids.Tick, error) {
-	_, targets, err := rt.findAll(view, parts)
+func (r *Reader) Oldest(ctx context.Context, view ids.StreamID, parts []ids.PartitionID) (ids.Tick, error) {
+	_, targets, err := r.findAll(view, parts)
 	if err != nil {
 		return 0, err
 	}
@@ -139,29 +43,29 @@ func (rt *Runtime) Oldest(ctx context.Context, view ids.StreamID, parts []ids.Pa
 	return out, nil
 }
 
-// Order returns the columns of a view by whose values all rows of a partition come when they are read, NULL last; nil: they come in no order. named is
-// those of its key, of which a read's prefix fixes the first ones.
-func (rt *Runtime) Order(view ids.StreamID) (by, named []int) {
-	if v := rt.all.Load().views[view]; v != nil {
+// Order returns the columns by which a read sorts the rows of a partition, with NULL last, or nil if the rows have no order. named lists the
+// key columns, of which a read's prefix fixes the first.
+func (r *Reader) Order(view ids.StreamID) (by, named []int) {
+	if v := r.all.Load().views[view]; v != nil {
 		return v.Codec.Order(), v.Codec.Named()
 	}
 	return nil, nil
 }
 
-// Appended tells whether a view's rows only come, and have no key: they are read in the order in which they were stored.
-func (rt *Runtime) Appended(view ids.StreamID) bool {
-	v := rt.all.Load().views[view]
+// Appended reports whether a view is append-only and has no key. Its rows are read in the order in which they were stored.
+func (r *Reader) Appended(view ids.StreamID) bool {
+	v := r.all.Load().views[view]
 	return v != nil && v.Codec.Appended()
 }
 
-// ReadScan is Read for a scan, whose key prefix or index says which rows are wanted at least. backwards: rows that come in an order (see Order) come
-// the other way round. skipped is as in store.Keys.
-func (rt *Runtime) ReadScan(ctx context.Context, view ids.StreamID, p ids.PartitionID, tick ids.Tick, scan *plan.Scan, backwards bool, skipped []bool, fn func(*record.Delta) error) error {
+// ReadScan is Read for a scan, whose key prefix or index selects the rows; it may return more. backwards reverses the order of the rows, if
+// they have one (see Order). skipped is as in store.Keys.
+func (r *Reader) ReadScan(ctx context.Context, view ids.StreamID, p ids.PartitionID, tick ids.Tick, scan *plan.Scan, backwards bool, skipped []bool, fn func(*record.Delta) error) error {
 	if scan.Arrivals {
-		return rt.readArrivals(ctx, view, p, tick, fn)
+		return r.readArrivals(ctx, view, p, tick, fn)
 	}
-	if t, err := rt.find(view, p); err == nil && scan.Index != nil && tick >= t.view.Created {
-		if _, err := t.await(ctx, tick); err != nil {
+	if t, err := r.find(view, p); err == nil && scan.Index != nil && tick >= t.view.Created {
+		if _, err := r.await(ctx, t, tick); err != nil {
 			return err
 		}
 		if len(scan.Index.Among) > 0 && t.view.Keyed() {
@@ -181,24 +85,23 @@ func (rt *Runtime) ReadScan(ctx context.Context, view ids.StreamID, p ids.Partit
 			return drain(ctx, s, fn)
 		}
 	}
-	if t, err := rt.find(view, p); err == nil && len(scan.Keys) > 0 && tick >= t.view.Created && t.view.Keyed() {
-		if _, err := t.await(ctx, tick); err != nil {
+	if t, err := r.find(view, p); err == nil && len(scan.Keys) > 0 && tick >= t.view.Created && t.view.Keyed() {
+		if _, err := r.await(ctx, t, tick); err != nil {
 			return err
 		}
 		return t.readPoints(ctx, tick, scan.Keys, fn)
 	}
-	return rt.read(ctx, view, p, tick, keyRange{scan.KeyPrefix, scan.KeyLow, scan.KeyHigh, backwards, scan.Keys, skipped}, fn)
+	return r.read(ctx, view, p, tick, keyRange{scan.KeyPrefix, scan.KeyLow, scan.KeyHigh, backwards, scan.Keys, skipped}, fn)
 }
 
-// Read hands the view's rows in a partition, exactly as of a tick, to fn, in batches of all the plan's output columns;
-// Weights is nil when all are 1. prefix, if any, is values of the leading key columns: only rows with these are read.
-// fn must not keep the delta. It waits for the tick.
+// Read passes the view's rows in a partition, exactly as of a tick, to fn. It waits for the tick. The batches have all output columns of the
+// plan, and Weights is nil if all weights are 1. prefix, if not empty, selects rows by their leading key columns. fn must not keep the delta.
 //
-// Where this node isn't the partition's primary, it reads what was shipped here, if that is the view at the tick.
+// If another node is the partition's primary, Read uses the shipped state, provided that it covers the tick.
 //
-// Errors: as BeginRead; NotFound with reason TICK_NOT_RETAINED when the tick lies too far back; those of fn.
-func (rt *Runtime) Read(ctx context.Context, view ids.StreamID, p ids.PartitionID, tick ids.Tick, prefix []record.Value, fn func(*record.Delta) error) error {
-	return rt.read(ctx, view, p, tick, keyRange{prefix: prefix}, fn)
+// Errors: as BeginRead; NotFound with reason TICK_NOT_RETAINED if the tick is too old; those of fn.
+func (r *Reader) Read(ctx context.Context, view ids.StreamID, p ids.PartitionID, tick ids.Tick, prefix []record.Value, fn func(*record.Delta) error) error {
+	return r.read(ctx, view, p, tick, keyRange{prefix: prefix}, fn)
 }
 
 // keyRange says which rows are wanted at least: those with values of the leading key columns, and the next one within bounds, if any.
@@ -210,13 +113,13 @@ type keyRange struct {
 	skipped   []bool
 }
 
-func (rt *Runtime) read(ctx context.Context, view ids.StreamID, p ids.PartitionID, tick ids.Tick, rows keyRange, fn func(*record.Delta) error) error {
-	t, err := rt.find(view, p)
+func (r *Reader) read(ctx context.Context, view ids.StreamID, p ids.PartitionID, tick ids.Tick, rows keyRange, fn func(*record.Delta) error) error {
+	t, err := r.find(view, p)
 	if err == errOutside {
 		return nil
 	}
 	if fault.KindOf(err) == fault.NotPrimary {
-		return rt.readShipped(ctx, view, p, tick, rows, fn, err)
+		return r.readShipped(ctx, view, p, tick, rows, fn, err)
 	}
 	if err != nil {
 		return err
@@ -228,7 +131,7 @@ func (rt *Runtime) read(ctx context.Context, view ids.StreamID, p ids.PartitionI
 	if len(rows.skipped) == len(t.plan.Codec.Schema()) {
 		key.Skipped = rows.skipped
 	}
-	if _, err := t.await(ctx, max(tick, t.view.Created)); err != nil {
+	if _, err := r.await(ctx, t, max(tick, t.view.Created)); err != nil {
 		return err
 	}
 	if tick < t.view.Created {
@@ -242,107 +145,11 @@ func (rt *Runtime) read(ctx context.Context, view ids.StreamID, p ids.PartitionI
 		}
 		return fn(found)
 	}
-	return t.scan(ctx, tick, key, fn)
-}
-
-// pointsAtOnce is how many rows readPoints looks for while it keeps the target from closing a tick.
-const pointsAtOnce = 256
-
-// readPoints reads the rows with the keys that are said to be in this partition.
-func (t *target) readPoints(ctx context.Context, tick ids.Tick, all []plan.KeyRead, fn func(*record.Delta) error) error {
-	var keys [][]byte
-	for _, k := range all {
-		if ids.PartitionID(k.Partition) != t.p || !t.view.HasKey(len(k.Key)) {
-			continue
-		}
-		key, err := t.plan.Codec.Key(k.Key)
-		if err != nil {
-			return err
-		}
-		keys = append(keys, key)
-	}
-	for chunk := range slices.Chunk(keys, pointsAtOnce) {
-		if err := ctx.Err(); err != nil {
-			return fault.Wrap(kindOfContext(ctx), err, "read of view %q", t.view.Name)
-		}
-		rows, err := t.points(ctx, tick, chunk)
-		if err != nil {
-			return err
-		}
-		if rows.N > 0 {
-			if err := fn(rows); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
-}
-
-// points returns the rows with some keys, as of a tick.
-func (t *target) points(ctx context.Context, tick ids.Tick, keys [][]byte) (*record.Delta, error) {
-	if err := t.lockToRead(ctx); err != nil {
-		return nil, err
-	}
-	err := t.gone()
-	var found *store.Points
-	if err == nil {
-		found, err = t.data.Points(tick, keys)
-	}
-	t.mu.Unlock()
-	if err != nil {
-		return nil, err
-	}
-	rows, _, err := found.Rows()
-	return rows, err
-}
-
-// gone tells whether the target was closed meanwhile. Called with mu held.
-func (t *target) gone() error {
-	if t.closed {
-		return fault.New(fault.NotPrimary, "partition %d of view %q has moved; retry", t.p, t.view.Name)
-	}
-	return nil
-}
-
-// scan hands over all rows with some keys.
-func (t *target) scan(ctx context.Context, tick ids.Tick, keys store.Keys, fn func(*record.Delta) error) error {
-	s, err := t.open(ctx, tick, keys, nil)
+	s, err := t.open(ctx, tick, key, nil)
 	if err != nil {
 		return err
 	}
 	return drain(ctx, s, fn)
-}
-
-// open begins to read the rows as of a tick, of an index's range if read isn't nil; nil: the index isn't complete here.
-func (t *target) open(ctx context.Context, tick ids.Tick, keys store.Keys, read *plan.IndexRead) (*store.Scan, error) {
-	at, err := t.asOf(ctx, tick, read)
-	if at == nil || err != nil {
-		return nil, err
-	}
-	return at.Scan(keys) // without mu: it may have many changes to take back
-}
-
-func (t *target) asOf(ctx context.Context, tick ids.Tick, read *plan.IndexRead) (*store.AsOf, error) {
-	if err := t.lockToRead(ctx); err != nil {
-		return nil, err
-	}
-	defer t.mu.Unlock()
-	if read != nil && (t.closed || !t.data.HasIndex(read.ID)) {
-		return nil, nil
-	}
-	if err := t.gone(); err != nil {
-		return nil, err
-	}
-	if t.data.RowsDirty() { // a snapshot has only what is stored
-		if err := t.flush(); err != nil {
-			return nil, err
-		}
-		if t.data.RowsDirty() {
-			return nil, fault.New(fault.Unavailable, "view %q cannot be read in partition %d until its pending state is stored; retry",
-				t.view.Name, t.p)
-		}
-	}
-	return t.data.AsOf(tick, read)
 }
 
 // slowReader is how long a reader takes with some rows before the next ones wait for him without an iterator.
@@ -369,4 +176,65 @@ func drain(ctx context.Context, s *store.Scan, fn func(*record.Delta) error) err
 			return s.Close()
 		}
 	}
+}
+
+// readArrivals reads an append-only view on a partition's primary, with the two columns of plan.Scan.Arrivals after the view's own.
+func (r *Reader) readArrivals(ctx context.Context, view ids.StreamID, p ids.PartitionID, tick ids.Tick, fn func(*record.Delta) error) error {
+	t, err := r.find(view, p)
+	if err == errOutside {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	if !t.view.Codec.Appended() {
+		return fault.New(fault.Internal, "view %q does not store when its rows appeared", t.view.Name)
+	}
+	if _, err := r.await(ctx, t, tick); err != nil {
+		return err
+	}
+	s, err := t.open(ctx, tick, store.Keys{}, nil)
+	if err != nil {
+		return err
+	}
+	s.Stamped = true
+	place := int64(p) << 40
+	return drain(ctx, s, func(d *record.Delta) error {
+		ticks, places := record.NewColumn(record.BigInt, d.N), record.NewColumn(record.BigInt, d.N)
+		for _, at := range s.Ticks {
+			ticks.AppendInt(at)
+			places.AppendInt(place)
+			place++
+		}
+		return fn(&record.Delta{N: d.N, Weights: d.Weights, Cols: append(slices.Clip(d.Cols), ticks, places)})
+	})
+}
+
+// Count returns the number of a view's rows in a partition as of a tick. It waits for the tick. ok is false if the caller must read the rows
+// to count them, as when another node serves the partition or the tick precedes the view. Errors: as Read.
+func (r *Reader) Count(ctx context.Context, view ids.StreamID, p ids.PartitionID, tick ids.Tick) (rows int64, ok bool, err error) {
+	t, err := r.find(view, p)
+	if err != nil || tick < t.view.Created {
+		return 0, false, nil
+	}
+	if _, err := r.await(ctx, t, tick); err != nil {
+		return 0, false, err
+	}
+	if err := t.lockToRead(ctx); err != nil {
+		return 0, false, err
+	}
+	defer t.mu.Unlock()
+	if err := t.gone(); err != nil {
+		return 0, false, err
+	}
+	return t.data.CountAsOf(tick)
+}
+
+// RowsNow returns about how many rows a view has in a partition, without waiting. It returns 0 if that is unknown.
+func (r *Reader) RowsNow(view ids.StreamID, p ids.PartitionID) int64 {
+	t, err := r.find(view, p)
+	if err != nil {
+		return 0
+	}
+	return int64(t.figures(0).Rows)
 }

@@ -7,7 +7,6 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/record"
-	"github.com/millrace/millrace/views/store"
 )
 
 // Row is the result of a read by key.
@@ -20,12 +19,12 @@ type Row struct {
 //
 // It fails in the cases that only Read handles: the partition's primary is on another node, or the values are not the whole key of a keyed view.
 // Its other errors are those of Read.
-func (rt *Runtime) ReadRow(ctx context.Context, view ids.StreamID, p ids.PartitionID, tick ids.Tick, values []record.Value) (Row, error) {
-	t, key, err := rt.findRow(view, p, tick, values)
+func (r *Reader) ReadRow(ctx context.Context, view ids.StreamID, p ids.PartitionID, tick ids.Tick, values []record.Value) (Row, error) {
+	t, key, err := r.findRow(view, p, tick, values)
 	if err != nil {
 		return Row{}, err
 	}
-	if _, err := t.await(ctx, tick); err != nil {
+	if _, err := r.await(ctx, t, tick); err != nil {
 		return Row{}, err
 	}
 	if err := t.lockToRead(ctx); err != nil {
@@ -41,8 +40,8 @@ type Peek struct {
 }
 
 // PeekRow is ReadRow without the wait. ok is false if ReadRow would wait or fail.
-func (rt *Runtime) PeekRow(view ids.StreamID, p ids.PartitionID, tick ids.Tick, values []record.Value, o Peek) (row Row, ok bool) {
-	t, key, err := rt.findRow(view, p, tick, values)
+func (r *Reader) PeekRow(view ids.StreamID, p ids.PartitionID, tick ids.Tick, values []record.Value, o Peek) (row Row, ok bool) {
+	t, key, err := r.findRow(view, p, tick, values)
 	if err != nil || !t.reached(tick) || t.view.failure() != nil {
 		return Row{}, false
 	}
@@ -61,8 +60,8 @@ func (rt *Runtime) PeekRow(view ids.StreamID, p ids.PartitionID, tick ids.Tick, 
 }
 
 // findRow returns the target that has a row, and the row's encoded key.
-func (rt *Runtime) findRow(view ids.StreamID, p ids.PartitionID, tick ids.Tick, values []record.Value) (*target, []byte, error) {
-	t, err := rt.find(view, p)
+func (r *Reader) findRow(view ids.StreamID, p ids.PartitionID, tick ids.Tick, values []record.Value) (*target, []byte, error) {
+	t, err := r.find(view, p)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -71,35 +70,4 @@ func (rt *Runtime) findRow(view ids.StreamID, p ids.PartitionID, tick ids.Tick, 
 	}
 	key, err := t.plan.Codec.Key(values)
 	return t, key, err
-}
-
-// reached reports whether the target is still running and has finished a tick.
-func (t *target) reached(tick ids.Tick) bool {
-	t.group.mu.Lock()
-	defer t.group.mu.Unlock()
-	return !t.group.ended(t) && t.group.doneOf(t) >= tick
-}
-
-// rowAndUnlock reads a row into buffer, unless that is nil. The caller holds mu.
-func (t *target) rowAndUnlock(tick ids.Tick, key []byte, buffer *record.Delta) (Row, error) {
-	if buffer == nil {
-		buffer = &record.Delta{}
-	}
-	var found store.Points
-	err := t.gone()
-	if err == nil {
-		// Reads fill only half of the cache, so that they never displace state that ticks need.
-		found, err = t.data.Point(tick, key, buffer, t.rt.usage.total.Load() < t.rt.cfg.CacheBytes/2)
-		if t.data.Memory() != t.counted {
-			t.countTables()
-		}
-	}
-	if t.mu.Unlock(); err != nil {
-		return Row{}, err
-	}
-	values, current, err := found.Rows()
-	if err != nil || values.N == 0 {
-		values = nil
-	}
-	return Row{values, current}, err
 }

@@ -62,15 +62,15 @@ func TestLeadWithoutState(t *testing.T) {
 			c.leads(0)
 			c.fill(rng, 2, 20)
 			held := func() bool {
-				s := n.rt.Stats()[0]
+				s := n.rt.Status().Stats()[0]
 				return s.State == StateHeld && strings.HasPrefix(s.LastError, "LOG_TRUNCATED: ")
 			}
 			poll.Until(t, "the view waits for the others", func() bool { // in any partition: those of a total are in one
-				return held() && strings.Contains(n.rt.Stats()[0].LastError, "waiting for n")
+				return held() && strings.Contains(n.rt.Status().Stats()[0].LastError, "waiting for n")
 			})
 			c.fill(rng, 2, 20)
 			if !held() { // which partition speaks, and whether it is asking again just now, changes
-				t.Errorf("the view doesn't wait any more: %v", n.rt.Stats()[0])
+				t.Errorf("the view doesn't wait any more: %v", n.rt.Status().Stats()[0])
 			}
 			c.start(c.nodes[1])
 			c.start(c.nodes[2])
@@ -98,7 +98,7 @@ func TestStateNowhere(t *testing.T) {
 	poll.Until(t, "the view has failed", func() bool {
 		c.fill(rng, 1, 5)
 		for _, n := range c.nodes {
-			if s := n.rt.Stats()[0]; s.State == StateFailed && strings.Contains(s.LastError, "drop the view and create it again") {
+			if s := n.rt.Status().Stats()[0]; s.State == StateFailed && strings.Contains(s.LastError, "drop the view and create it again") {
 				return true
 			}
 		}
@@ -198,7 +198,7 @@ func TestRowTooLarge(t *testing.T) {
 	poll.Until(t, "the view has failed", func() bool {
 		c.fill(rng, 1, 5)
 		for _, n := range c.nodes {
-			if s := n.rt.Stats()[0]; s.State == StateFailed && strings.Contains(s.LastError, "has a row of about ") {
+			if s := n.rt.Status().Stats()[0]; s.State == StateFailed && strings.Contains(s.LastError, "has a row of about ") {
 				return true
 			}
 		}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
 	"slices"
 	"sync/atomic"
@@ -16,6 +17,7 @@ import (
 	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/storage"
 	"github.com/millrace/millrace/views/shipping"
+	"github.com/millrace/millrace/views/source"
 )
 
 // DamageStore is the part of the state store that handles damage.
@@ -33,17 +35,34 @@ type AsideStores interface {
 	RemoveAside(storage.AsideStore) error
 }
 
-// repair is the state of the repair of damaged view state. Its maps have at most one entry for each view and partition.
-type repair struct {
-	registry *damage.Registry
-	wake     wakeup // of repairLoop
-	ranges   atomic.Pointer[[]*damagedRange]
+// Repairer takes damaged view state out of service, and repairs or discards it. Recovery then replaces what was discarded. Each map has at
+// most one entry for each view and partition.
+type Repairer struct {
+	*published
+	reg     *registry
+	loader  viewLoader
+	store   Store
+	ship    *shipping.Shipper
+	logs    source.LogReader
+	inputs  *source.Host
+	reports *damage.Registry // may be nil
+	log     *slog.Logger
+	backoff retry.Backoff // each loop works on a copy
 
-	turn     chan struct{}          // holds a value during a round; before Runtime.mu
-	reported map[viewPartition]bool // open in the registry; guarded by turn
-	aside    []storage.AsideStore   // the same
+	wake   wakeup // of run
+	ranges atomic.Pointer[[]*damagedRange]
 
-	discarded map[viewPartition]bool // not restored yet; guarded by Runtime.mu
+	turn     chan struct{}          // holds a value during a round; before registry.mu
+	reported map[viewPartition]bool // open in reports; guarded by turn
+	aside    []storage.AsideStore   // guarded by turn
+
+	discarded map[viewPartition]bool // not restored yet; guarded by registry.mu
+}
+
+// viewLoader applies a change of the damaged ranges to the running views. It is called with registry.mu held.
+type viewLoader interface {
+	dropOrphans()
+	reloadViews()
 }
 
 func (u viewPartition) location() damage.Location {
@@ -55,13 +74,13 @@ const scrubPatience = 15 * time.Second
 
 // Scrub verifies the state store on the disk, including the copies that this node has as a follower, and repairs what it can. It reports
 // damage to Deps.Damage, and returns an error only if it could not finish.
-func (rt *Runtime) Scrub(ctx context.Context, pace damage.Pace) error {
-	if err := rt.store.Scrub(ctx, pace); err != nil {
+func (rp *Repairer) Scrub(ctx context.Context, pace damage.Pace) error {
+	if err := rp.store.Scrub(ctx, pace); err != nil {
 		return err
 	}
-	defer rt.repair.wake.notify()
-	backoff, deadline := rt.backoff(), time.Now().Add(scrubPatience)
-	for r := (&repairRound{rt: rt, recheck: true}); ; r = (&repairRound{rt: rt}) {
+	defer rp.wake.notify()
+	backoff, deadline := rp.backoff, time.Now().Add(scrubPatience)
+	for r := (&repairRound{rp: rp, recheck: true}); ; r = (&repairRound{rp: rp}) {
 		if err := r.run(ctx); err != nil || !r.restoring || time.Now().After(deadline) {
 			return err
 		}
@@ -73,41 +92,41 @@ func (rt *Runtime) Scrub(ctx context.Context, pace damage.Pace) error {
 
 // Salvage gives up the damaged view state of this node that neither another replica nor the logs can provide, and lists it. State that an
 // unreachable replica may have is kept. A view that has lost state fails until it is rebuilt, and never returns a part of its rows.
-func (rt *Runtime) Salvage(ctx context.Context, dryRun bool) ([]damage.Loss, error) {
-	defer rt.repair.wake.notify()
-	r := &repairRound{rt: rt, recheck: true, giveUp: !dryRun}
+func (rp *Repairer) Salvage(ctx context.Context, dryRun bool) ([]damage.Loss, error) {
+	defer rp.wake.notify()
+	r := &repairRound{rp: rp, recheck: true, giveUp: !dryRun}
 	err := r.run(ctx)
 	return r.losses, err
 }
 
-// repairLoop runs rounds for as long as the state store has damage.
-func (rt *Runtime) repairLoop() {
-	backoff := rt.backoff()
+// run runs rounds whenever the state store has damage, until ctx ends.
+func (rp *Repairer) run(ctx context.Context) {
+	backoff := rp.backoff
 	for {
 		var again <-chan time.Time
-		if rt.all.Load().views != nil { // else Configure wakes the loop
-			r := &repairRound{rt: rt}
-			err := r.run(rt.ctx)
-			if err != nil && rt.ctx.Err() == nil {
-				rt.log.Warn("could not repair damaged view state; retrying", "error", err)
+		if rp.all.Load().views != nil { // else Configure wakes the loop
+			r := &repairRound{rp: rp}
+			err := r.run(ctx)
+			if err != nil && ctx.Err() == nil {
+				rp.log.Warn("could not repair damaged view state; retrying", "error", err)
 			}
 			if err != nil || r.unfinished {
 				again = time.After(0)
 			}
 			// The pause also follows a finished round, because a read may keep failing on a file that passes verification.
-			if backoff.Wait(rt.ctx) != nil {
+			if backoff.Wait(ctx) != nil {
 				return
 			}
 		}
 		idleSince := time.Now()
 		select {
-		case <-rt.ctx.Done():
+		case <-ctx.Done():
 			return
 		case <-again:
-		case <-rt.repair.wake:
-		case <-rt.store.Suspicious():
+		case <-rp.wake:
+		case <-rp.store.Suspicious():
 		}
-		if time.Since(idleSince) > rt.cfg.RetryMax {
+		if time.Since(idleSince) > backoff.Max {
 			backoff.Reset()
 		}
 	}
@@ -115,7 +134,7 @@ func (rt *Runtime) repairLoop() {
 
 // repairRound is one pass over all damage.
 type repairRound struct {
-	rt      *Runtime
+	rp      *Repairer
 	recheck bool // see storage.Store.Examine
 	giveUp  bool // irreparable state is discarded too
 	verify  bool // a replica's copy counts only if the replica has read all of it
@@ -129,20 +148,20 @@ type repairRound struct {
 }
 
 func (r *repairRound) run(ctx context.Context) error {
-	rt := r.rt
+	rp := r.rp
 	select {
-	case rt.repair.turn <- struct{}{}:
-		defer func() { <-rt.repair.turn }()
+	case rp.turn <- struct{}{}:
+		defer func() { <-rp.turn }()
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 	r.silent = map[ids.NodeID]bool{}
 	var errs []error
 	for changed := true; changed; {
-		found, err := rt.store.Examine(ctx, r.recheck)
-		ranges := rt.isolateDamage(found)
+		found, err := rp.store.Examine(ctx, r.recheck)
+		ranges := rp.isolateDamage(found)
 		r.recheck = false
-		if r.inv = rt.all.Load(); r.inv.views == nil {
+		if r.inv = rp.all.Load(); r.inv.views == nil {
 			return fault.New(fault.Unavailable, "this node is starting or stopping; retry").WithRetryAfter(retry.Soon)
 		}
 		changed, errs, r.open, r.unfinished = false, []error{err}, map[viewPartition]bool{}, len(ranges) > 0
@@ -169,13 +188,13 @@ func (r *repairRound) units(match func(ids.StreamID, ids.PartitionID) bool) (out
 }
 
 func (r *repairRound) replicates(p ids.PartitionID) bool {
-	return int(p) < len(r.inv.state.Partitions) && slices.Contains(r.inv.state.Partitions[p].Replicas, string(r.rt.cfg.NodeID))
+	return int(p) < len(r.inv.state.Partitions) && slices.Contains(r.inv.state.Partitions[p].Replicas, string(r.rp.reg.self))
 }
 
 // repairRange restores the damaged values of a range, or else discards it if all its state can be replaced.
 // Targets and followers then recover as they do from any missing state. It reports whether the store must be examined again.
 func (r *repairRound) repairRange(ctx context.Context, d *damagedRange, values [][]byte) (again bool, err error) {
-	rt, units := r.rt, r.units(d.Covers)
+	rp, units := r.rp, r.units(d.Covers)
 	if len(units) == 1 && len(values) > 0 {
 		r.report(units[0], d.Cause)
 		if restored, err := r.restoreValues(units[0], values); restored || err != nil {
@@ -198,27 +217,27 @@ func (r *repairRound) repairRange(ctx context.Context, d *damagedRange, values [
 		return again, err
 	}
 	if outlook == obtainable || r.giveUp {
-		if done, err := rt.store.Discard(ctx, d.DamagedRange); !done {
+		if done, err := rp.store.Discard(ctx, d.DamagedRange); !done {
 			return true, err
 		}
 		again = true
-		rt.mu.Lock()
+		rp.reg.mu.Lock()
 		for _, u := range units {
-			rt.repair.discarded[u] = true
+			rp.discarded[u] = true
 		}
-		rt.mu.Unlock()
+		rp.reg.mu.Unlock()
 	}
 	if len(units) == 0 { // the store's own keys, or state that is no longer used
-		rt.repair.registry.Found(d.File, d.Cause)
-		rt.repair.registry.Update(d.File, damage.Repaired)
+		rp.reports.Found(d.File, d.Cause)
+		rp.reports.Update(d.File, damage.Repaired)
 	}
 	r.noteLost(lost)
 	return again, nil
 }
 
 func (r *repairRound) report(u viewPartition, cause error) {
-	r.rt.repair.registry.Found(u.location(), cause)
-	r.rt.repair.reported[u], r.open[u] = true, true
+	r.rp.reports.Found(u.location(), cause)
+	r.rp.reported[u], r.open[u] = true, true
 }
 
 // assess reports damaged units to the registry. It returns the prospect of replacing all of them, and those that cannot be replaced.
@@ -229,7 +248,7 @@ func (r *repairRound) assess(units []viewPartition, cause error) (outlook prospe
 		if outlook = max(outlook, own); own == unobtainable {
 			lost, state = append(lost, u), damage.Irreparable
 		}
-		r.rt.repair.registry.Update(u.location(), state)
+		r.rp.reports.Update(u.location(), state)
 	}
 	return outlook, lost
 }
@@ -248,8 +267,8 @@ func (r *repairRound) noteLost(units []viewPartition) {
 			}
 		}
 		if r.giveUp {
-			r.rt.repair.registry.Update(u.location(), damage.Removed)
-			delete(r.rt.repair.reported, u)
+			r.rp.reports.Update(u.location(), damage.Removed)
+			delete(r.rp.reported, u)
 		}
 	}
 }
@@ -274,18 +293,18 @@ func (r *repairRound) addLoss(at damage.Location, detail string) {
 
 // resolveAside deletes the stores that were set aside, once this node again has all irreplaceable state.
 func (r *repairRound) resolveAside() error {
-	rt, registry := r.rt, r.rt.repair.registry
-	aside, err := rt.store.SetAside()
+	rp, registry := r.rp, r.rp.reports
+	aside, err := rp.store.SetAside()
 	if err != nil {
 		return err
 	}
 	locate := func(a storage.AsideStore) damage.Location { return damage.Location{Kind: damage.File, File: a.Name} }
-	for _, a := range rt.repair.aside {
+	for _, a := range rp.aside {
 		if !slices.Contains(aside, a) { // an operator may have moved it
 			registry.Update(locate(a), damage.Removed)
 		}
 	}
-	if rt.repair.aside = aside; len(aside) == 0 {
+	if rp.aside = aside; len(aside) == 0 {
 		return nil
 	}
 	r.unfinished = true
@@ -303,7 +322,7 @@ func (r *repairRound) resolveAside() error {
 			r.addLoss(locate(a), "this directory with unusable view state is deleted")
 		}
 		if state == damage.Repairing && len(missing) == 0 || state == damage.Irreparable && r.giveUp {
-			if err := rt.store.RemoveAside(a); err != nil {
+			if err := rp.store.RemoveAside(a); err != nil {
 				return err
 			}
 			state = outcome
@@ -320,18 +339,18 @@ func (r *repairRound) resolveAside() error {
 func (r *repairRound) restored(u viewPartition) bool {
 	v := r.inv.views[u.view]
 	for _, plan := range v.Targets {
-		m, err := shipping.ReadMark(r.rt.store, shipping.KeyOf(plan, u.p))
+		m, err := shipping.ReadMark(r.rp.store, shipping.KeyOf(plan, u.p))
 		if err != nil || m.Copying || !m.Live() || m.Created != v.Created {
 			return false
 		}
 	}
-	return !slices.ContainsFunc(r.rt.recovery.heldOf(u.view), func(l *heldTarget) bool { return l.p == u.p })
+	return !slices.ContainsFunc(r.rp.all.Load().heldOf(u.view), func(l *heldTarget) bool { return l.p == u.p })
 }
 
 // followRepairs updates the reports of the units whose damaged state is gone.
 func (r *repairRound) followRepairs() {
-	rt := r.rt
-	for u := range rt.repair.reported {
+	rp := r.rp
+	for u := range rp.reported {
 		state := damage.Repairing
 		switch {
 		case r.open[u]:
@@ -345,12 +364,12 @@ func (r *repairRound) followRepairs() {
 			r.noteLost([]viewPartition{u})
 		}
 		r.restoring = r.restoring || state == damage.Repairing
-		if rt.repair.registry.Update(u.location(), state); !state.Open() {
-			delete(rt.repair.reported, u)
+		if rp.reports.Update(u.location(), state); !state.Open() {
+			delete(rp.reported, u)
 		}
 	}
-	r.unfinished = r.unfinished || len(rt.repair.reported) > 0
-	rt.mu.Lock()
-	defer rt.mu.Unlock()
-	maps.DeleteFunc(rt.repair.discarded, func(u viewPartition, _ bool) bool { return !rt.repair.reported[u] })
+	r.unfinished = r.unfinished || len(rp.reported) > 0
+	rp.reg.mu.Lock()
+	defer rp.reg.mu.Unlock()
+	maps.DeleteFunc(rp.discarded, func(u viewPartition, _ bool) bool { return !rp.reported[u] })
 }

@@ -17,7 +17,7 @@ import (
 // awaitStored waits until a node has the view's current state in all partitions.
 func (c *testCluster) awaitStored(t *testing.T, n *testNode) {
 	poll.Until(t, "the node has the state", func() bool {
-		tick, _ := n.rt.LocalTick(100, true)
+		tick, _ := n.rt.Reader().LocalTick(100, true)
 		return tick >= c.tick
 	})
 }
@@ -38,11 +38,11 @@ func (c *testCluster) removeValueFiles(n *testNode) {
 // scrubUntil scrubs a node, and waits until it has reported damaged view state and all of that is in one state.
 func scrubUntil(t *testing.T, n *testNode, want damage.State) {
 	t.Helper()
-	if err := n.rt.Scrub(t.Context(), func(context.Context, int) error { return nil }); err != nil {
+	if err := n.rt.Repairer().Scrub(t.Context(), func(context.Context, int) error { return nil }); err != nil {
 		t.Fatal(err)
 	}
 	poll.Until(t, "the damage is "+string(want), func() bool {
-		items, _ := n.rt.repair.registry.Items()
+		items, _ := n.rt.repair.reports.Items()
 		items = slices.DeleteFunc(items, func(it damage.Item) bool { return it.Kind != damage.ViewState })
 		return len(items) > 0 && !slices.ContainsFunc(items, func(it damage.Item) bool { return it.State != want })
 	})
@@ -78,7 +78,7 @@ func TestSalvageGivesUpOnlyTheLastCopy(t *testing.T) {
 		c.fill(rng, 10, 300)
 		c.rises(t, rng)
 		c.salvageFirst(t)
-		poll.Until(t, "the view has failed", func() bool { return strings.Contains(c.nodes[0].rt.Stats()[0].LastError, "REBUILD") })
+		poll.Until(t, "the view has failed", func() bool { return strings.Contains(c.nodes[0].rt.Status().Stats()[0].LastError, "REBUILD") })
 	})
 	t.Run("history", func(t *testing.T) {
 		rng, v := rand.New(rand.NewPCG(4, 1)), perKey()
@@ -102,7 +102,7 @@ func (c *testCluster) salvageFirst(t *testing.T) {
 	c.removeValueFiles(first)
 	c.start(first)
 	scrubUntil(t, first, damage.Repairing)
-	if losses, err := first.rt.Salvage(t.Context(), false); len(losses) > 0 || err != nil {
+	if losses, err := first.rt.Repairer().Salvage(t.Context(), false); len(losses) > 0 || err != nil {
 		t.Fatalf("salvage gives up %v, which an unreachable replica may have: %v", losses, err)
 	}
 	c.change(func(st *internalv1.ClusterState) {
@@ -112,11 +112,11 @@ func (c *testCluster) salvageFirst(t *testing.T) {
 	})
 	scrubUntil(t, first, damage.Irreparable)
 	for _, dryRun := range []bool{true, false} {
-		if _, err := first.rt.find(100, 0); fault.KindOf(err) != fault.Corrupted || !strings.Contains(err.Error(), ".values") {
-			items, _ := first.rt.repair.registry.Items()
+		if _, err := first.rt.reader.find(100, 0); fault.KindOf(err) != fault.Corrupted || !strings.Contains(err.Error(), ".values") {
+			items, _ := first.rt.repair.reports.Items()
 			t.Fatalf("a read returns %v, and the damage is %v", err, items)
 		}
-		if losses, err := first.rt.Salvage(t.Context(), dryRun); len(losses) != 2 || err != nil {
+		if losses, err := first.rt.Repairer().Salvage(t.Context(), dryRun); len(losses) != 2 || err != nil {
 			t.Fatalf("salvage lists %v, want both partitions: %v", losses, err)
 		}
 	}
@@ -144,7 +144,7 @@ func TestCopyIsVerified(t *testing.T) {
 	c.start(c.nodes[2])
 	rt := c.nodes[0].rt
 	prospectOf := func(verify bool) prospect {
-		return (&repairRound{rt: rt, inv: rt.all.Load(), silent: map[ids.NodeID]bool{}, verify: verify}).prospectOf(viewPartition{100, 0})
+		return (&repairRound{rp: rt.repair, inv: rt.all.Load(), silent: map[ids.NodeID]bool{}, verify: verify}).prospectOf(viewPartition{100, 0})
 	}
 	poll.Until(t, "the replica reports a copy", func() bool { return prospectOf(false) == obtainable })
 	if prospectOf(true) == obtainable {

@@ -21,12 +21,12 @@ func (r *repairRound) restoreValues(u viewPartition, keys [][]byte) (restored bo
 	for _, key := range keys {
 		done := false
 		for _, id := range r.inv.state.Partitions[u.p].Replicas {
-			if node := ids.NodeID(id); !done && node != r.rt.cfg.NodeID && !r.silent[node] {
-				value, err := r.rt.ship.FetchValue(r.inv.views[u.view].View, key, node)
+			if node := ids.NodeID(id); !done && node != r.rp.reg.self && !r.silent[node] {
+				value, err := r.rp.ship.FetchValue(r.inv.views[u.view].View, key, node)
 				if err != nil { // the partition is repaired as a whole instead
 					continue
 				}
-				if done, err = r.rt.store.RestoreValue(key, value); err != nil {
+				if done, err = r.rp.store.RestoreValue(key, value); err != nil {
 					return restored, err
 				}
 			}
@@ -37,7 +37,7 @@ func (r *repairRound) restoreValues(u viewPartition, keys [][]byte) (restored bo
 		restored = true
 	}
 	if restored {
-		err = r.rt.store.Flush()
+		err = r.rp.store.Flush()
 	}
 	return restored, err
 }
@@ -60,18 +60,18 @@ func (r *repairRound) salvageHistory(u viewPartition, through ids.Tick) (done bo
 	if !r.giveUp {
 		return false, nil
 	}
-	rt, k := r.rt, shipping.Key{View: u.view, Partition: u.p}
-	rt.mu.Lock() // Configure may be deleting the shard
-	defer rt.mu.Unlock()
-	if v := rt.views[u.view]; v == nil || v.Created != r.inv.views[u.view].Created || !rt.replicaHere(u.p) {
+	rp, k := r.rp, shipping.Key{View: u.view, Partition: u.p}
+	rp.reg.mu.Lock() // Configure may be deleting the shard
+	defer rp.reg.mu.Unlock()
+	if v := rp.reg.views[u.view]; v == nil || v.Created != r.inv.views[u.view].Created || !rp.reg.replicaHere(u.p) {
 		return true, nil
 	}
-	b := rt.store.NewBatch()
+	b := rp.store.NewBatch()
 	defer b.Close()
 	b.DeleteRange(storage.StateKey(u.view, u.p, storage.SpaceDeltas, nil), storage.StateKey(u.view, u.p, storage.SpaceDeltas, binary.BigEndian.AppendUint64(nil, uint64(through+1))))
 	full, interim := progressKeys(k)
 	for _, key := range [][]byte{full, interim} {
-		m, err := readProgress(rt.store, key)
+		m, err := readProgress(rp.store, key)
 		if err != nil {
 			return false, err
 		} else if m == nil {
@@ -84,13 +84,13 @@ func (r *repairRound) salvageHistory(u viewPartition, through ids.Tick) (done bo
 		}
 		b.Set(key, raw)
 	}
-	if err := shipping.RaiseFloor(rt.store, b, k, through); err != nil {
+	if err := shipping.RaiseFloor(rp.store, b, k, through); err != nil {
 		return false, err
 	}
-	if err := rt.store.Commit(b, true); err != nil {
+	if err := rp.store.Commit(b, true); err != nil {
 		return false, err
 	}
-	rt.repair.registry.Update(u.location(), damage.Removed)
-	delete(rt.repair.reported, u)
+	rp.reports.Update(u.location(), damage.Removed)
+	delete(rp.reported, u)
 	return true, nil
 }

@@ -14,22 +14,21 @@ import (
 // ReasonNotHeld is the reason of an error when this node doesn't have what is needed to answer without the others.
 const ReasonNotHeld = "NOT_HELD"
 
-// LocalTick returns the newest tick at which this node can read an object in all partitions without asking any other:
-// a view, a stream, or of object 0 nothing, but all partitions have closed the tick. Read, and the logs up to that tick,
-// then give exactly what the object was at it.
+// LocalTick returns the newest tick at which this node can read a view or a stream in all partitions without other nodes. For object 0, it
+// returns a tick that all partitions have closed. Read, and the logs up to that tick, then return exactly the object's rows at that tick.
 //
-// Errors: Unavailable with reason NOT_HELD when the node holds no replica of some partition, or hasn't got there yet.
-func (rt *Runtime) LocalTick(object ids.StreamID, isView bool) (ids.Tick, error) {
-	parts := make([]ids.PartitionID, rt.closed.Partitions())
+// Errors: Unavailable with reason NOT_HELD if the node has no replica of some partition, or if that replica has not caught up.
+func (r *Reader) LocalTick(object ids.StreamID, isView bool) (ids.Tick, error) {
+	parts := make([]ids.PartitionID, r.closed.Partitions())
 	for p := range parts {
 		parts[p] = ids.PartitionID(p)
 	}
-	return rt.ReplicaTick(object, isView, parts)
+	return r.ReplicaTick(object, isView, parts)
 }
 
 // ReplicaTick is LocalTick for some of the partitions. A view must occupy at least one of them.
-func (rt *Runtime) ReplicaTick(object ids.StreamID, isView bool, parts []ids.PartitionID) (ids.Tick, error) {
-	inv := rt.all.Load()
+func (r *Reader) ReplicaTick(object ids.StreamID, isView bool, parts []ids.PartitionID) (ids.Tick, error) {
+	inv := r.all.Load()
 	v := inv.views[object]
 	if isView && v == nil {
 		return 0, fault.New(fault.Unavailable, "view %d is not known on this node", object).WithReason(ReasonNotHeld)
@@ -47,14 +46,14 @@ func (rt *Runtime) ReplicaTick(object ids.StreamID, isView bool, parts []ids.Par
 		var tick ids.Tick
 		var why string
 		if isView {
-			tick, why = rt.localView(inv, v, p)
+			tick, why = r.localView(inv, v, p)
 		} else {
-			tick, why = rt.localLog(inv, p)
+			tick, why = r.localLog(inv, p)
 		}
 		if tick == 0 {
 			return 0, fault.New(fault.Unavailable, "this node cannot answer from local data: %s of partition %d", why, p).WithReason(ReasonNotHeld)
 		}
-		if isView && tick%progress.TickStep != 0 && rt.hasSubTicks(v) {
+		if isView && tick%progress.TickStep != 0 && v.hasSubTicks() {
 			return 0, fault.New(fault.Unavailable, "this node cannot answer from local data: partition %d is between two ticks", p).WithReason(ReasonNotHeld)
 		}
 		least = min(least, tick)
@@ -65,16 +64,16 @@ func (rt *Runtime) ReplicaTick(object ids.StreamID, isView bool, parts []ids.Par
 	return least, nil
 }
 
-// localLog is the newest tick up to which this node's log of a partition is complete; 0 with the reason when none is.
-func (rt *Runtime) localLog(inv *inventory, p ids.PartitionID) (ids.Tick, string) {
+// localLog returns the newest tick up to which this node's log of a partition is complete, or 0 and the reason.
+func (r *Reader) localLog(inv *inventory, p ids.PartitionID) (ids.Tick, string) {
 	if slices.Contains(inv.primaries, p) {
-		return rt.closed.LastLocal(p), "no tick has been closed on this node"
+		return r.closed.LastLocal(p), "no tick has been closed on this node"
 	}
-	return rt.ship.Follower().LogTick(p)
+	return r.follower.LogTick(p)
 }
 
-// localView is the newest tick at which a view can be read here in a partition.
-func (rt *Runtime) localView(inv *inventory, v *view, p ids.PartitionID) (ids.Tick, string) {
+// localView returns the newest tick at which this node can read a view in a partition, or 0 and the reason.
+func (r *Reader) localView(inv *inventory, v *view, p ids.PartitionID) (ids.Tick, string) {
 	if len(v.Targets) == 0 {
 		return 0, "the view has failed"
 	}
@@ -86,13 +85,13 @@ func (rt *Runtime) localView(inv *inventory, v *view, p ids.PartitionID) (ids.Ti
 		}
 		return 0, "the view is still backfilling"
 	}
-	return rt.ship.Follower().ViewTick(v.View, p)
+	return r.follower.ViewTick(v.View, p)
 }
 
-// readShipped is Read where another node is the primary; notHere is what to say if what was shipped doesn't do.
-func (rt *Runtime) readShipped(ctx context.Context, id ids.StreamID, p ids.PartitionID, tick ids.Tick, rows keyRange,
+// readShipped is Read for a partition whose primary is on another node. It returns notHere if the shipped state does not cover the tick.
+func (r *Reader) readShipped(ctx context.Context, id ids.StreamID, p ids.PartitionID, tick ids.Tick, rows keyRange,
 	fn func(*record.Delta) error, notHere error) error {
-	v := rt.all.Load().views[id]
+	v := r.all.Load().views[id]
 	if v == nil || len(v.Targets) == 0 || tick < v.Created {
 		return notHere
 	}
@@ -100,13 +99,12 @@ func (rt *Runtime) readShipped(ctx context.Context, id ids.StreamID, p ids.Parti
 	if err != nil {
 		return err
 	}
-	snap, floor, err := rt.ship.Follower().Snapshot(v.View, p, tick)
+	snap, floor, err := r.follower.Snapshot(v.View, p, tick)
 	if err != nil {
 		return notHere
 	}
 	defer snap.Close()
-	t := &target{rt: rt, view: v, plan: v.Last(), p: p} // nothing runs it: it says where its rows are
-	at, err := store.ShippedAsOf(t.storeOptions(), snap, floor, tick)
+	at, err := store.ShippedAsOf(shardOptions(r.cfg, r.store, v.Last(), p, r.reachedVersion17.Load()), snap, floor, tick)
 	if err != nil {
 		return err
 	}

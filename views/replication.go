@@ -15,12 +15,6 @@ import (
 
 // This file connects the runtime and its targets to package shipping.
 
-// Shipped reports how much view state the other replicas have; see shipping.Shipper.Replicas.
-func (rt *Runtime) Shipped() []shipping.Replica { return rt.ship.Replicas() }
-
-// ShipMetrics returns the metrics of state shipping.
-func (rt *Runtime) ShipMetrics() shipping.Metrics { return rt.ship.Metrics() }
-
 // shippingNode implements shipping.Node.
 type shippingNode struct{ rt *Runtime }
 
@@ -39,7 +33,7 @@ func (n shippingNode) Progress(r storage.Reader, k shipping.Key) (*internalv1.Ta
 	return storedProgress(r, k)
 }
 
-func (n shippingNode) ReplicaDurable() { n.rt.durability.release.notify() }
+func (n shippingNode) ReplicaDurable() { n.rt.durability.releaseDue.notify() }
 
 func (n shippingNode) Irreplaceable(view ids.StreamID) bool {
 	inv := n.rt.all.Load()
@@ -47,7 +41,7 @@ func (n shippingNode) Irreplaceable(view ids.StreamID) bool {
 }
 
 func (n shippingNode) Damage(k shipping.Key) error {
-	if d := n.rt.damageAt(k.View, k.Partition); d != nil {
+	if d := n.rt.repair.damageAt(k.View, k.Partition); d != nil {
 		return fault.Wrap(fault.Corrupted, d.Cause, "the state of view %d in partition %d is damaged on this node", k.View, k.Partition)
 	}
 	return nil
@@ -76,13 +70,13 @@ func (t *target) commit(b *storage.Batch) error {
 	return t.writer.Commit(b, t.applied, t.data.FloorAfter())
 }
 
-// configureShipping passes the current targets to the shipper. Called with mu held.
+// configureShipping passes the current targets to the shipper. Called with registry.mu held.
 func (rt *Runtime) configureShipping(st *internalv1.ClusterState) {
-	writers := make([]*shipping.Writer, 0, len(rt.targets))
-	for _, t := range rt.targets {
+	writers := make([]*shipping.Writer, 0, len(rt.reg.targets))
+	for _, t := range rt.reg.targets {
 		writers = append(writers, t.writer)
 	}
-	for _, v := range rt.views {
+	for _, v := range rt.reg.views {
 		if v.Failed() {
 			writers = append(writers, rt.idleWriters(v)...)
 		}
@@ -111,20 +105,6 @@ func (t *target) quiet() (ids.Tick, bool) {
 	t.group.mu.Lock()
 	defer t.group.mu.Unlock()
 	return max(t.applied, t.group.doneOf(t)), true
-}
-
-// followed tells whether a partition has other replicas than this node's.
-func (rt *Runtime) followed(p ids.PartitionID) bool { return len(rt.state.Partitions[p].Replicas) > 1 }
-
-// retains tells whether something is kept of what a view reads until the view's state is durable: a log that is truncated,
-// or the output of a stage.
-func (rt *Runtime) retains(v *view) bool {
-	for _, s := range v.Sources {
-		if s.Log == nil || rt.inputs.MayTruncate(s.Log) {
-			return true
-		}
-	}
-	return false
 }
 
 // BackgroundPart implements shipping.Target.

@@ -8,7 +8,6 @@ import (
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
-	"github.com/millrace/millrace/views/graph"
 )
 
 // restartQueue holds the views whose restart has yet to be requested from the cluster.
@@ -35,13 +34,13 @@ func (q *restartQueue) take() (views []*view) {
 // BeginAnew has tables and views computed again from the logs, since an operator has chosen which copy of a partition's log counts: their state may have been made of the other
 // one. It returns the names of those that go on with what they have, as they, or others over them, would lose what they have counted of records that retention has removed.
 func (rt *Runtime) BeginAnew() (kept []string) {
-	rt.mu.Lock()
-	defer rt.mu.Unlock()
+	rt.reg.mu.Lock()
+	defer rt.reg.mu.Unlock()
 	anew := map[ids.StreamID]bool{}
-	for _, v := range slices.SortedFunc(maps.Values(rt.views), compareViews) {
+	for _, v := range slices.SortedFunc(maps.Values(rt.reg.views), compareViews) {
 		switch {
 		case slices.ContainsFunc(v.Uses, func(id ids.StreamID) bool { return anew[id] }): // it follows by itself: see addViews
-		case rt.restartLoses(v.View):
+		case rt.reg.restartLoses(v.View):
 			kept = append(kept, v.Name)
 			continue
 		default:
@@ -65,14 +64,14 @@ func (rt *Runtime) wantRestart(v *view) {
 	rt.events.requestRepair()
 }
 
-// restartViews asks for the views that must begin anew. Called with mu held.
+// restartViews asks for the views that must begin anew. Called with registry.mu held.
 func (rt *Runtime) restartViews() {
 	views := rt.restarts.take()
-	if rt.stopped {
+	if rt.reg.stopped {
 		return
 	}
 	for _, v := range views {
-		if v.resumed && rt.restartLoses(v.View) {
+		if v.resumed && rt.reg.restartLoses(v.View) {
 			rt.failView(v, fault.New(fault.Conflict, "view %q needs changes of an input view that were discarded while it was paused; "+
 				"ALTER MATERIALIZED VIEW name REBUILD computes it again from the records that are retained", v.Name))
 			continue
@@ -87,25 +86,4 @@ func (rt *Runtime) restartViews() {
 			}
 		})
 	}
-}
-
-// losesByRestart tells whether the view may come out with less if it is computed again: it reads logs whose front retention removes,
-// or nothing from before it was made.
-func (rt *Runtime) losesByRestart(v *graph.View) bool {
-	return startsLate(v) || slices.ContainsFunc(v.Sources, func(s *graph.Source) bool {
-		return s.Log != nil && !s.Log.TimesOnly && !s.Log.Compacted() && rt.inputs.MayTruncate(s.Log)
-	})
-}
-
-// restartLoses tells whether that holds for the view or for one over it, which begins anew with it. Called with mu held.
-func (rt *Runtime) restartLoses(v *graph.View) bool {
-	if rt.losesByRestart(v) {
-		return true
-	}
-	for _, o := range rt.views { // views over views are made later: this ends
-		if slices.Contains(o.Uses, v.ID) && rt.restartLoses(o.View) {
-			return true
-		}
-	}
-	return false
 }

@@ -5,9 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"math"
-	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -21,9 +19,7 @@ import (
 	"github.com/millrace/millrace/storage"
 	"github.com/millrace/millrace/views/closedticks"
 	"github.com/millrace/millrace/views/exchange"
-	"github.com/millrace/millrace/views/graph"
 	"github.com/millrace/millrace/views/memory"
-	"github.com/millrace/millrace/views/progress"
 	"github.com/millrace/millrace/views/scheduler"
 	"github.com/millrace/millrace/views/shipping"
 	"github.com/millrace/millrace/views/source"
@@ -37,14 +33,12 @@ const (
 	ReasonViewPaused      = "VIEW_PAUSED"
 )
 
-// Runtime is the view runtime of one node. All methods are safe for concurrent use; Configure and OnClosed must be called in the
-// order of the events that they report.
+// Runtime is the view runtime of one node. It starts and stops sources and targets, and runs the loops of its parts. All methods are safe
+// for concurrent use; Configure and OnClosed must be called in the order of the events that they report.
 type Runtime struct {
 	// immutable; see Deps
 	cfg        Config
 	store      Store
-	logs       source.LogReader
-	tiered     source.TieredLogs // may be nil
 	log        *slog.Logger
 	tracer     Tracer
 	newestTick func() ids.Tick
@@ -70,34 +64,25 @@ type Runtime struct {
 	ship     *shipping.Shipper
 
 	// parts in this package
+	published
+	reg        registry
+	reader     *Reader
+	status     *Status
+	durability *Durability
+	recovery   *Recovery
+	repair     *Repairer
+	priority   *prioritizer
 	events     loopEvents
 	fence      fence
 	usage      stateMemory
 	pacer      flushPacer
-	durability durability
-	recovery   recovery
-	repair     repair
 	restarts   restartQueue
 	indexer    wakeup    // of indexLoop
 	ranges     sync.Pool // of *record.Delta; see shuffle.Part.Rows
 
-	// published by Configure
-	all       atomic.Pointer[inventory]
-	switching atomic.Bool                             // some view reads one that is being widened
-	latest    atomic.Pointer[internalv1.ClusterState] // for readers that do not hold mu
-	// reachedVersion17 is false while the runtime works on a state of 0.1.0 or 0.2.0, whose formats it then writes; see catalog.ReachedVersion17.
-	reachedVersion17 atomic.Bool
-
-	mu      sync.Mutex // held by Configure, the first of all locks; guards what follows
-	state   *internalv1.ClusterState
-	streams map[ids.StreamID]*internalv1.StreamDef // of state
-	views   map[ids.StreamID]*view
-	sources map[sourceKey]*source.Source
-	targets map[targetKey]*target // each is in one of groups, unless its view has failed
-	groups  []*group
-	stored  map[ids.PartitionID]bool // partitions that have, or may have, state here
-	reaped  bool                     // a view may have failed since configureAll, which then also stops the views that read it
-	stopped bool
+	// guarded by registry.mu
+	stored map[ids.PartitionID]bool // partitions that have, or may have, state here
+	reaped bool                     // a view may have failed since configureAll, which then also stops the views that read it
 }
 
 type viewPartition struct {
@@ -132,27 +117,17 @@ func New(cfg Config, d Deps) (*Runtime, error) {
 	}
 	rt := &Runtime{
 		onFailure: d.OnFailure, quarantine: d.Quarantine,
-		cfg: cfg, store: d.Store, logs: d.Logs, tiered: d.Tiered, log: d.Logger.With("part", "stage"), tracer: d.Tracer, readable: d.Readable, newestTick: d.NewestTick, chores: d.Chores,
-		views: map[ids.StreamID]*view{}, sources: map[sourceKey]*source.Source{}, targets: map[targetKey]*target{}, stored: map[ids.PartitionID]bool{},
+		cfg: cfg, store: d.Store, log: d.Logger.With("part", "stage"), tracer: d.Tracer, readable: d.Readable, newestTick: d.NewestTick, chores: d.Chores,
+		stored: map[ids.PartitionID]bool{},
 
-		closed:     closedticks.NewTracker(),
-		memory:     memory.NewBudget(d.Resources, cfg.ScratchBytes),
-		events:     loopEvents{closed: newWakeup(), output: newWakeup()},
-		pacer:      flushPacer{interval: cfg.FlushInterval},
-		durability: durability{sync: newWakeup(), release: newWakeup()},
-		recovery: recovery{
-			wake: newWakeup(), onNeeds: d.OnReplicaNeeds,
-			held: map[targetKey]*heldTarget{}, recomputing: map[targetKey]bool{}, unflushed: map[ids.PartitionID]int{},
-			unproven: map[targetKey]bool{},
-		},
-		repair: repair{
-			registry: d.Damage, wake: newWakeup(), turn: make(chan struct{}, 1), reported: map[viewPartition]bool{}, discarded: map[viewPartition]bool{},
-		},
+		closed:   closedticks.NewTracker(),
+		memory:   memory.NewBudget(d.Resources, cfg.ScratchBytes),
+		events:   loopEvents{closed: newWakeup(), output: newWakeup()},
+		pacer:    flushPacer{interval: cfg.FlushInterval},
 		restarts: restartQueue{request: d.Restart},
 		indexer:  newWakeup(),
 	}
 	rt.sched = scheduler.New(func() { rt.exchange.BecameIdle() })
-	rt.KeepChanges(nil)
 	rt.ctx, rt.cancel = context.WithCancel(context.Background())
 	rt.work, rt.abort = context.WithCancel(context.Background())
 	rt.exchange = exchange.New(rt.ctx, exchange.Deps{
@@ -172,11 +147,54 @@ func New(cfg Config, d Deps) (*Runtime, error) {
 		DeferPatience: cfg.deferPatience, Backoff: rt.backoff(),
 	}, inputs)
 	rt.all.Store(&inventory{})
-	rt.repair.ranges.Store(new([]*damagedRange))
-	rt.recovery.publish()
-	rt.recovery.needs.Store(&internalv1.ReplicaNeeds{})
+	rt.createParts(d)
 	return rt, nil
 }
+
+// createParts creates the parts in this package. Those in other packages exist by now.
+func (rt *Runtime) createParts(d Deps) {
+	pub, reg := &rt.published, &rt.reg
+	rt.reg = registry{
+		self: rt.cfg.NodeID, inputs: rt.inputs,
+		views: map[ids.StreamID]*view{}, sources: map[sourceKey]*source.Source{}, targets: map[targetKey]*target{},
+	}
+	rt.priority = &prioritizer{published: pub, sched: rt.sched, exchange: rt.exchange, output: rt.events.output}
+	rt.reader = &Reader{
+		published: pub, cfg: &rt.cfg, store: d.Store, closed: rt.closed, inputs: rt.inputs, follower: rt.ship.Follower(), priority: rt.priority, fence: &rt.fence,
+	}
+	rt.status = &Status{published: pub, reg: reg, closed: rt.closed, ship: rt.ship}
+
+	rt.durability = &Durability{published: pub, store: d.Store, ship: rt.ship, inputs: rt.inputs, log: rt.log, syncDue: newWakeup(), releaseDue: newWakeup()}
+	rt.durability.KeepChanges(nil)
+
+	rt.recovery = &Recovery{
+		published: pub, reg: reg, loader: rt, store: d.Store, ship: rt.ship, tiered: d.Tiered, log: rt.log, backoff: rt.backoff(),
+		onNeeds: d.OnReplicaNeeds, wake: newWakeup(),
+		held: map[targetKey]*heldTarget{}, recomputing: map[targetKey]bool{}, unflushed: map[ids.PartitionID]int{}, unproven: map[targetKey]bool{},
+	}
+	rt.recovery.needs.Store(&internalv1.ReplicaNeeds{})
+
+	rt.repair = &Repairer{
+		published: pub, reg: reg, loader: rt, store: d.Store, ship: rt.ship, logs: d.Logs, inputs: rt.inputs, reports: d.Damage, log: rt.log, backoff: rt.backoff(),
+		wake: newWakeup(), turn: make(chan struct{}, 1), reported: map[viewPartition]bool{}, discarded: map[viewPartition]bool{},
+	}
+	rt.repair.ranges.Store(new([]*damagedRange))
+}
+
+// Reader returns the part that reads views and subscribes to them.
+func (rt *Runtime) Reader() *Reader { return rt.reader }
+
+// Status returns the part that reports the state and progress of views.
+func (rt *Runtime) Status() *Status { return rt.status }
+
+// Durability returns the part that decides when processed input and output may be removed.
+func (rt *Runtime) Durability() *Durability { return rt.durability }
+
+// Recovery returns the part that fetches missing state from other replicas.
+func (rt *Runtime) Recovery() *Recovery { return rt.recovery }
+
+// Repairer returns the part that repairs damaged state.
+func (rt *Runtime) Repairer() *Repairer { return rt.repair }
 
 // Run executes views until ctx ends, then stores what isn't. Run or Close must be called once New succeeded.
 func (rt *Runtime) Run(ctx context.Context) error {
@@ -186,8 +204,8 @@ func (rt *Runtime) Run(ctx context.Context) error {
 	workers.Go(func() { rt.sched.Run(wctx, rt.cfg.Workers) })
 	rt.events.closed.notify()
 	rt.tasks.Go(rt.indexLoop)
-	rt.tasks.Go(rt.recoverLoop)
-	rt.tasks.Go(rt.repairLoop)
+	rt.tasks.Go(func() { rt.recovery.run(rt.ctx) })
+	rt.tasks.Go(func() { rt.repair.run(rt.ctx) })
 	keeper.Go(func() { rt.keepHouse(ctx) })
 	keeper.Go(func() {
 		<-ctx.Done() // not only once loop has ended: it may wait for Configure, and that for a tick
@@ -215,20 +233,20 @@ func (rt *Runtime) Close() {
 
 // shut ends everything but the workers.
 func (rt *Runtime) shut() {
-	rt.mu.Lock()
-	rt.stopped = true
+	rt.reg.mu.Lock()
+	rt.reg.stopped = true
 	rt.cancel()
 	rt.ship.Follower().Stop()
 	inv := *rt.all.Load()
 	inv.views, inv.byStream, inv.byAge = nil, nil, nil
 	rt.all.Store(&inv)
-	for _, s := range rt.sources {
+	for _, s := range rt.reg.sources {
 		s.Stop("the node is stopping")
 	}
-	for _, g := range rt.groups {
+	for _, g := range rt.reg.groups {
 		closeFeeds(g.stop())
 	}
-	rt.mu.Unlock()
+	rt.reg.mu.Unlock()
 	rt.tasks.Wait()
 }
 
@@ -278,16 +296,16 @@ func (rt *Runtime) keepHouse(ctx context.Context) {
 				rt.restScratch(now)
 			}
 			if rt.ship.Follower().TakeSyncRequest() || turn%4 == 0 && rt.switching.Load() { // a move or a swap waits for it
-				rt.makeDurable()
+				rt.durability.makeDurable()
 			}
 			rt.ship.ReleaseFallbacks(rt.wantsFallback)
 			turn++
 		case <-durable.C:
-			rt.makeDurable()
-		case <-rt.durability.sync:
-			rt.makeDurable()
-		case <-rt.durability.release:
-			rt.release(rt.all.Load().groups)
+			rt.durability.makeDurable()
+		case <-rt.durability.syncDue:
+			rt.durability.makeDurable()
+		case <-rt.durability.releaseDue:
+			rt.durability.release(rt.all.Load().groups)
 		}
 	}
 }
@@ -357,43 +375,6 @@ func (rt *Runtime) window() int64 {
 // share is a target's part of something that is limited for all of them.
 func (rt *Runtime) share(total int64) int {
 	return int(min(total/max(1, int64(len(rt.all.Load().targets))), math.MaxInt32))
-}
-
-// Taken returns the tick up to which all views that read a stream, be it by way of others, are done in the partitions here,
-// and whether there is any such view. One that has failed or is paused doesn't count.
-func (rt *Runtime) Taken(stream ids.StreamID) (ids.Tick, bool) {
-	inv := rt.all.Load()
-	low, read := maxTick, false
-	for _, v := range inv.views {
-		if !v.halted() && slices.ContainsFunc(v.Streams, func(l *graph.Log) bool { return l.ID == stream }) {
-			read = true
-		}
-	}
-	if !read {
-		return 0, false
-	}
-	for _, t := range inv.targets {
-		if t.view.halted() || !slices.ContainsFunc(t.view.Streams, func(l *graph.Log) bool { return l.ID == stream }) {
-			continue
-		}
-		low = min(low, t.done())
-	}
-	if low == maxTick { // the views have no partition here, or none yet
-		low = inv.sent(stream)
-	}
-	return low, true
-}
-
-// sent returns the tick up to which the sources on this node have sent a stream's records to all their readers, or 0 if they have none.
-func (inv *inventory) sent(stream ids.StreamID) ids.Tick {
-	low := maxTick
-	for _, s := range slices.Concat(inv.byStream[stream]...) {
-		s.EachPosition(func(pos progress.Position) { low = min(low, pos.Through) })
-	}
-	if low == maxTick {
-		return 0
-	}
-	return low
 }
 
 // Reads tells whether a view reads a stream's log in a partition here.

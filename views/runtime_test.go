@@ -245,7 +245,7 @@ func (r *randomRun) checkLate(v *runView, tick ids.Tick) {
 	want := m.eachWindowed(tick, func(*event, int64) {})
 	var got uint64
 	for _, n := range r.c.nodes {
-		for _, s := range n.rt.Stats() {
+		for _, s := range n.rt.Status().Stats() {
 			if s.View == uint64(v.id) {
 				got += s.Late
 				if s.State != StateLive {
@@ -330,7 +330,7 @@ func TestPointReads(t *testing.T) {
 				value := record.Value{Type: record.Text, Bytes: []byte(key), Null: key == ""}
 				scan.Keys = append(scan.Keys, plan.KeyRead{Partition: uint32(p), Key: []record.Value{value}}, plan.KeyRead{Partition: 9, Key: []record.Value{value}})
 			}
-			err := c.primary(p).rt.ReadScan(t.Context(), 100, p, tick, scan, false, nil, func(d *record.Delta) error {
+			err := c.primary(p).rt.Reader().ReadScan(t.Context(), 100, p, tick, scan, false, nil, func(d *record.Delta) error {
 				rows := map[string]int64{}
 				addRows(rows, d)
 				for row := range rows { // a key that is asked for twice may come twice

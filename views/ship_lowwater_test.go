@@ -31,7 +31,7 @@ func (c *testCluster) rises(t *testing.T, rng *rand.Rand) {
 	for p := range ids.PartitionID(2) {
 		poll.Until(t, "the low water rises", func() bool {
 			c.fill(rng, 1, 3)
-			low, _ := c.primary(p).rt.LowWater(testStream, p)
+			low, _ := c.primary(p).rt.Durability().LowWater(testStream, p)
 			if low <= c.logs.start[p] {
 				return false
 			}
@@ -80,7 +80,7 @@ func TestShipLowWater(t *testing.T) {
 		c.fill(rng, 3, 20)
 		c.check(100, v, m, c.tick)
 		for p := range ids.PartitionID(2) {
-			low, _ := c.primary(p).rt.LowWater(testStream, p)
+			low, _ := c.primary(p).rt.Durability().LowWater(testStream, p)
 			c.logs.truncate(p, low)
 		}
 	}

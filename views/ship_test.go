@@ -290,7 +290,7 @@ func TestShipHistory(t *testing.T) {
 	}
 	same()
 	for id := range views {
-		if tick, err := c.nodes[2].rt.LocalTick(id, true); reasonOf(err) != ReasonNotHeld {
+		if tick, err := c.nodes[2].rt.Reader().LocalTick(id, true); reasonOf(err) != ReasonNotHeld {
 			t.Fatalf("a view whose history isn't complete can be read at %d: %v", tick, err)
 		}
 	}
@@ -330,7 +330,7 @@ func TestShipCopy(t *testing.T) {
 	}
 	kept := func() (n int64) {
 		for _, o := range c.nodes[:2] {
-			n = max(n, o.rt.ShipMetrics().BacklogBytes)
+			n = max(n, o.rt.Status().ShipMetrics().BacklogBytes)
 		}
 		return n
 	}
@@ -345,7 +345,7 @@ func TestShipCopy(t *testing.T) {
 	c.sameEverywhere(t, shards, false)
 	copies := int64(0)
 	for _, n := range c.nodes[:2] {
-		copies += n.rt.ShipMetrics().Copies
+		copies += n.rt.Status().ShipMetrics().Copies
 	}
 	if copies == 0 {
 		t.Error("no shard was copied")
@@ -441,7 +441,7 @@ func shipAtRandom(t *testing.T, rng *rand.Rand) {
 // checkAlone reads a view on one node, without the others: it gives what the view was at the tick, or nothing at all.
 func (c *testCluster) checkAlone(t *testing.T, n *testNode, id ids.StreamID, v testView, m *model) (answered bool) {
 	t.Helper()
-	tick, err := n.rt.LocalTick(id, true)
+	tick, err := n.rt.Reader().LocalTick(id, true)
 	if err != nil {
 		return false
 	}
@@ -451,7 +451,7 @@ func (c *testCluster) checkAlone(t *testing.T, n *testNode, id ids.StreamID, v t
 		got := map[string]int64{}
 		for p := range ids.PartitionID(len(c.state.Partitions)) {
 			if err == nil {
-				err = n.rt.Read(ctx, id, p, at, nil, func(d *record.Delta) error { addRows(got, d); return nil })
+				err = n.rt.Reader().Read(ctx, id, p, at, nil, func(d *record.Delta) error { addRows(got, d); return nil })
 			}
 		}
 		if err != nil && (fault.Retryable(err) || reasonOf(err) == ReasonTickNotRetained) {
@@ -483,13 +483,13 @@ func TestShipReads(t *testing.T) {
 		for id, v := range views {
 			for _, n := range c.nodes {
 				poll.Until(t, "the newest tick can be read everywhere", func() bool {
-					tick, err := n.rt.LocalTick(id, true)
+					tick, err := n.rt.Reader().LocalTick(id, true)
 					return err == nil && tick >= c.tick && c.checkAlone(t, n, id, v, models[id])
 				})
 			}
 		}
 	}
-	_, err := c.nodes[0].rt.LocalTick(999, true)
+	_, err := c.nodes[0].rt.Reader().LocalTick(999, true)
 	if reasonOf(err) != ReasonNotHeld {
 		t.Errorf("a view that isn't known: %v", err)
 	}
@@ -497,12 +497,12 @@ func TestShipReads(t *testing.T) {
 		st.Partitions[1].Epoch++
 		st.Partitions[1].Replicas = []string{"n1", "n2"}
 	})
-	if _, err := c.nodes[0].rt.LocalTick(100, true); reasonOf(err) != ReasonNotHeld {
+	if _, err := c.nodes[0].rt.Reader().LocalTick(100, true); reasonOf(err) != ReasonNotHeld {
 		t.Errorf("a node without a replica of each partition: %v", err)
 	}
 	tick := c.tick
 	poll.Until(t, "another node goes on", func() bool {
-		at, err := c.nodes[2].rt.LocalTick(100, true)
+		at, err := c.nodes[2].rt.Reader().LocalTick(100, true)
 		return err == nil && at >= tick
 	})
 }

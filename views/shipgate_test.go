@@ -141,16 +141,16 @@ func TestDroppedFreed(t *testing.T) {
 		c.fill(rng, 2, 20)
 		c.awaitShipped(t, shards)
 		return !slices.ContainsFunc(c.nodes, func(n *testNode) bool {
-			return n.rt.ShipMetrics().BacklogBytes == 0
+			return n.rt.Status().ShipMetrics().BacklogBytes == 0
 		})
 	})
 	ran := map[weak.Pointer[target]]string{}
 	for _, n := range c.nodes {
-		n.rt.mu.Lock()
-		for _, x := range n.rt.targets {
+		n.rt.reg.mu.Lock()
+		for _, x := range n.rt.reg.targets {
 			ran[weak.Make(x)] = fmt.Sprintf("partition %d of view %s", x.p, x.view.Name)
 		}
-		n.rt.mu.Unlock()
+		n.rt.reg.mu.Unlock()
 	}
 	if len(ran) < len(views) {
 		t.Fatalf("%d views have %d targets", len(views), len(ran))

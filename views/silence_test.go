@@ -105,7 +105,7 @@ func TestWatchedElsewhere(t *testing.T) {
 		poll.Until(t, "the tick can be read", func() bool {
 			ctx, cancel := context.WithTimeout(t.Context(), watchedFor)
 			defer cancel()
-			_, err := c.primary(0).rt.BeginRead(ctx, 100, []ids.PartitionID{0}, c.tick)
+			_, err := c.primary(0).rt.Reader().BeginRead(ctx, 100, []ids.PartitionID{0}, c.tick)
 			return err == nil
 		})
 	}

@@ -11,7 +11,11 @@ import (
 
 	"github.com/millrace/millrace/dataflow"
 	"github.com/millrace/millrace/internal/ids"
-	"github.com/millrace/millrace/proto/internalv1"
+	internalv1 "github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/views/closedticks"
+	"github.com/millrace/millrace/views/graph"
+	"github.com/millrace/millrace/views/progress"
+	"github.com/millrace/millrace/views/shipping"
 	"github.com/millrace/millrace/views/source"
 	"github.com/millrace/millrace/views/store"
 )
@@ -25,38 +29,47 @@ const (
 	StatePaused      = "paused"
 )
 
-// Stats tells how this node's partitions of every view are doing, by view id. The tick is the least of theirs.
-func (rt *Runtime) Stats() []*internalv1.ViewStats { return rt.DetailedStats(0, 0) }
+// Status reports the state, progress and resource usage of the views on one node. It holds registry.mu only for what the published inventory
+// does not answer. Its fields are immutable, and it is safe for concurrent use.
+type Status struct {
+	*published
+	reg    *registry
+	closed *closedticks.Tracker
+	ship   *shipping.Shipper
+}
 
-// DetailedStats is Stats; of the view detail it tells too what each operator keeps, which reads some of its state. With only it tells
-// of that view alone.
-func (rt *Runtime) DetailedStats(detail, only ids.StreamID) []*internalv1.ViewStats {
-	rt.mu.Lock()
-	views := make([]*view, 0, len(rt.views))
-	for _, v := range rt.views {
+// Stats returns the statistics of every view over this node's partitions, ordered by view ID. A view's tick is the lowest of its partitions.
+func (s *Status) Stats() []*internalv1.ViewStats { return s.DetailedStats(0, 0) }
+
+// DetailedStats is Stats with more options. For the view detail, it adds the size of each operator's state, for which it reads some of that
+// state. If only is not 0, it reports that view alone.
+func (s *Status) DetailedStats(detail, only ids.StreamID) []*internalv1.ViewStats {
+	s.reg.mu.Lock()
+	views := make([]*view, 0, len(s.reg.views))
+	for _, v := range s.reg.views {
 		if only == 0 || v.ID == only {
 			views = append(views, v)
 		}
 	}
 	targets := map[ids.StreamID][]*target{}
-	for k, t := range rt.targets {
+	for k, t := range s.reg.targets {
 		if only == 0 || k.view == only {
 			targets[k.view] = append(targets[k.view], t)
 		}
 	}
 	sources := map[ids.StreamID][]*source.Source{}
-	for k, s := range rt.sources {
+	for k, src := range s.reg.sources {
 		if only == 0 || k.view == only {
-			sources[k.view] = append(sources[k.view], s)
+			sources[k.view] = append(sources[k.view], src)
 		}
 	}
-	rt.mu.Unlock()
+	s.reg.mu.Unlock()
 	slices.SortFunc(views, func(a, b *view) int { return cmp.Compare(a.ID, b.ID) })
 	out := make([]*internalv1.ViewStats, len(views))
 	for i, v := range views {
 		out[i] = v.stats(targets[v.ID], sources[v.ID], v.ID == detail)
 		v.addWidening(out[i], targets[v.ID], v.ID == detail)
-		addHeld(out[i], rt.recovery.heldOf(v.ID))
+		addHeld(out[i], s.all.Load().heldOf(v.ID))
 		if v.ID == detail {
 			v.addKept(out[i], targets[v.ID])
 			v.addExpiredTime(out[i], targets[v.ID])
@@ -327,27 +340,70 @@ type Metrics struct {
 
 // Metrics returns the runtime's numbers.
 func (rt *Runtime) Metrics() Metrics {
-	rt.mu.Lock()
-	defer rt.mu.Unlock()
-	return Metrics{Views: len(rt.views), Targets: len(rt.targets), Feeds: rt.all.Load().feeds, DirtyBytes: rt.usage.dirty.Load(), Redone: rt.recovery.recomputed.Load(),
+	rt.reg.mu.Lock()
+	defer rt.reg.mu.Unlock()
+	return Metrics{Views: len(rt.reg.views), Targets: len(rt.reg.targets), Feeds: rt.all.Load().feeds, DirtyBytes: rt.usage.dirty.Load(), Redone: rt.recovery.recomputed.Load(),
 		StateBytes: rt.usage.total.Load(), ScratchBytes: rt.memory.ScratchBytes(), DecodedBytes: rt.inputs.DecodedBytes()}
 }
 
 // TakeKeyLoads returns the distribution of the rows that this node has sent into each keyed exchange since the last call.
-func (rt *Runtime) TakeKeyLoads() (out []*internalv1.KeyLoad) {
-	for _, v := range rt.all.Load().views {
-		for _, s := range v.Sources {
-			load := v.inputs.TakeKeyLoad(s)
+func (s *Status) TakeKeyLoads() (out []*internalv1.KeyLoad) {
+	for _, v := range s.all.Load().views {
+		for _, src := range v.Sources {
+			load := v.inputs.TakeKeyLoad(src)
 			if load == nil {
 				continue
 			}
 			var names []string
-			for _, c := range s.Exchange.Key {
-				names = append(names, s.Schema[c].Name)
+			for _, c := range src.Exchange.Key {
+				names = append(names, src.Schema[c].Name)
 			}
-			load.Object, load.Exchange, load.Columns = uint64(v.ID), uint32(s.Index), strings.Join(names, ", ")
+			load.Object, load.Exchange, load.Columns = uint64(v.ID), uint32(src.Index), strings.Join(names, ", ")
 			out = append(out, load)
 		}
 	}
 	return out
+}
+
+// Shipped reports how much view state the other replicas have; see shipping.Shipper.Replicas.
+func (s *Status) Shipped() []shipping.Replica { return s.ship.Replicas() }
+
+// ShipMetrics returns the metrics of state shipping.
+func (s *Status) ShipMetrics() shipping.Metrics { return s.ship.Metrics() }
+
+// Taken returns the tick up to which all views that read a stream, directly or indirectly, are complete in the partitions here, and whether
+// there is such a view. It ignores failed and paused views.
+func (s *Status) Taken(stream ids.StreamID) (ids.Tick, bool) {
+	inv := s.all.Load()
+	low, read := maxTick, false
+	for _, v := range inv.views {
+		if !v.halted() && slices.ContainsFunc(v.Streams, func(l *graph.Log) bool { return l.ID == stream }) {
+			read = true
+		}
+	}
+	if !read {
+		return 0, false
+	}
+	for _, t := range inv.targets {
+		if t.view.halted() || !slices.ContainsFunc(t.view.Streams, func(l *graph.Log) bool { return l.ID == stream }) {
+			continue
+		}
+		low = min(low, t.done())
+	}
+	if low == maxTick { // the views have no partition here, or none yet
+		low = inv.sent(stream)
+	}
+	return low, true
+}
+
+// sent returns the tick up to which the sources on this node have sent a stream's records to all their readers, or 0 if they have none.
+func (inv *inventory) sent(stream ids.StreamID) ids.Tick {
+	low := maxTick
+	for _, s := range slices.Concat(inv.byStream[stream]...) {
+		s.EachPosition(func(pos progress.Position) { low = min(low, pos.Through) })
+	}
+	if low == maxTick {
+		return 0
+	}
+	return low
 }

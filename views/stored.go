@@ -10,6 +10,7 @@ import (
 	"github.com/millrace/millrace/internal/version"
 	"github.com/millrace/millrace/plan"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/storage"
 	"github.com/millrace/millrace/views/graph"
 	"github.com/millrace/millrace/views/progress"
 	"github.com/millrace/millrace/views/shipping"
@@ -112,7 +113,9 @@ func loadTarget(rt *Runtime, v *view, plan *graph.Target, p ids.PartitionID) (*t
 
 // begin sets a target's state to that of one that has nothing yet.
 func (t *target) begin(sources int) {
-	t.data = store.New(t.storeOptions())
+	o := shardOptions(&t.rt.cfg, t.rt.store, t.plan, t.p, t.rt.reachedVersion17.Load())
+	o.Watch, o.WatchState = t.watch, t.watchState
+	t.data = store.New(o)
 	t.account = t.view.usage.NewAccount()
 	t.setLimit()
 	t.cut = progress.Cut{Positions: make([]progress.Position, sources)}
@@ -133,7 +136,7 @@ func (t *target) standing() progress.Standing {
 
 // wipe makes sure that a target begins with nothing.
 func (t *target) wipe(sources int) error {
-	lo, hi := t.stored()
+	lo, hi := shardRange(t.plan, t.p)
 	it, err := t.rt.store.Iter(lo, hi)
 	if err != nil {
 		return err
@@ -185,11 +188,27 @@ func (t *target) restore(m *internalv1.TargetProgress, sources int) error {
 	return err
 }
 
-// storeOptions says what a target keeps and where.
-func (t *target) storeOptions() store.Options {
-	cfg := &t.rt.cfg
+// shardPrefix returns the prefix of a shard's keys in one space.
+func shardPrefix(stage *graph.Target, p ids.PartitionID, space byte) []byte {
+	if stage.Last {
+		return storage.StateKey(stage.View.ID, p, space, nil)
+	}
+	return storage.StagePrefix(stage.View.ID, p, byte(stage.Index), space)
+}
+
+// shardRange returns the range of all keys of a shard.
+func shardRange(stage *graph.Target, p ids.PartitionID) (lo, hi []byte) {
+	if stage.Last {
+		return storage.LastStageRange(stage.View.ID, p)
+	}
+	return storage.StageRange(stage.View.ID, p, byte(stage.Index))
+}
+
+// shardOptions describes what a shard stores, and where.
+func shardOptions(cfg *Config, in Store, stage *graph.Target, p ids.PartitionID, reachedVersion17 bool) store.Options {
 	return store.Options{
-		Store: t.rt.store, Node: string(cfg.NodeID), Partition: t.p, Codec: t.plan.Codec, Last: t.plan.Last, Prefix: t.prefix, Watch: t.watch, WatchState: t.watchState,
-		ReadBytes: cfg.ReadBytes, RestBytes: cfg.RestBytes, UndoBytes: cfg.UndoBytes, CopiesTables: !t.rt.reachedVersion17.Load(),
+		Store: in, Node: string(cfg.NodeID), Partition: p, Codec: stage.Codec, Last: stage.Last,
+		Prefix:    func(space byte) []byte { return shardPrefix(stage, p, space) },
+		ReadBytes: cfg.ReadBytes, RestBytes: cfg.RestBytes, UndoBytes: cfg.UndoBytes, CopiesTables: !reachedVersion17,
 	}
 }

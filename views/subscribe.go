@@ -14,20 +14,19 @@ import (
 // subscribeBytes is how much a subscription takes from a target at a time, in bytes of encoded deltas.
 const subscribeBytes = 128 << 10
 
-// Subscribe hands the view's output deltas in some partitions to fn, in the order of their ticks, only of ticks > after; and
-// after what there is of them, with nil rows, the news that all of the partitions are done through tick. It goes on until ctx or
-// fn ends it, and never holds the view back: one that is slower than the retention gets TICK_NOT_RETAINED. fn must not
-// change the delta.
+// Subscribe passes the view's output deltas in some partitions to fn, in tick order, starting above the tick after. Each run of deltas is
+// followed by a call with nil rows, which reports that all the partitions are complete through its tick. Subscribe continues until ctx or fn
+// ends it. It never delays the view: a subscriber that lags beyond the retention gets TICK_NOT_RETAINED. fn must not change the delta.
 //
 // Errors: as BeginRead; NotFound with reason TICK_NOT_RETAINED; those of fn.
-func (rt *Runtime) Subscribe(ctx context.Context, view ids.StreamID, parts []ids.PartitionID, after ids.Tick, fn func(tick ids.Tick, rows *record.Delta) error) error {
-	return rt.SubscribeEvery(ctx, view, parts, after, 0, fn)
+func (r *Reader) Subscribe(ctx context.Context, view ids.StreamID, parts []ids.PartitionID, after ids.Tick, fn func(tick ids.Tick, rows *record.Delta) error) error {
+	return r.SubscribeEvery(ctx, view, parts, after, 0, fn)
 }
 
-// SubscribeEvery is Subscribe for who isn't in a hurry: it hands over what there is when the view has passed a multiple of gap, which spares the work for
-// each tick. 0: at once.
-func (rt *Runtime) SubscribeEvery(ctx context.Context, view ids.StreamID, parts []ids.PartitionID, after, gap ids.Tick, fn func(tick ids.Tick, rows *record.Delta) error) error {
-	v, targets, err := rt.findAll(view, parts)
+// SubscribeEvery is Subscribe with fewer wakeups: it delivers the deltas whenever the view has passed a multiple of gap. With a gap of 0, it
+// delivers them at once.
+func (r *Reader) SubscribeEvery(ctx context.Context, view ids.StreamID, parts []ids.PartitionID, after, gap ids.Tick, fn func(tick ids.Tick, rows *record.Delta) error) error {
+	v, targets, err := r.findAll(view, parts)
 	if err != nil {
 		return err
 	}
@@ -35,10 +34,10 @@ func (rt *Runtime) SubscribeEvery(ctx context.Context, view ids.StreamID, parts 
 		return fault.New(fault.Invalid, "a subscription to view %d specifies none of its partitions", view)
 	}
 	if gap > 0 {
-		defer rt.prefer(v)()
+		defer r.priority.prefer(v)()
 	} else {
 		gap = 1
-		defer rt.watch(v)()
+		defer r.priority.watch(v)()
 	}
 	if after < v.Created {
 		if _, err := awaitAll(ctx, targets, v.Created); err != nil {
@@ -48,7 +47,7 @@ func (rt *Runtime) SubscribeEvery(ctx context.Context, view ids.StreamID, parts 
 			WithReason(ReasonTickNotRetained)
 	}
 	for {
-		// Ticks without a change count too: who merges nodes waits for the slowest.
+		// Ticks without changes are reported too, because a caller that merges several nodes waits for the slowest.
 		upto, err := awaitAll(ctx, targets, after-after%gap+gap)
 		if err != nil {
 			return err

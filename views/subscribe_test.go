@@ -23,7 +23,7 @@ func TestSubscribePartitions(t *testing.T) {
 	all := []ids.PartitionID{0, 1, 2, 3}
 	rows, done, pieces := map[string]int64{}, first, 0
 	until := func(end ids.Tick) error {
-		err := c.nodes[0].rt.Subscribe(context.Background(), 100, all, done, func(tick ids.Tick, d *record.Delta) error {
+		err := c.nodes[0].rt.Reader().Subscribe(context.Background(), 100, all, done, func(tick ids.Tick, d *record.Delta) error {
 			if tick <= done {
 				return fmt.Errorf("tick %d comes, and %d is done", tick, done)
 			}
@@ -74,7 +74,7 @@ func TestSubscribeEvery(t *testing.T) {
 	rows, done, rounds := map[string]int64{}, first, 0
 	ended := make(chan error, 1)
 	go func() {
-		ended <- c.nodes[0].rt.SubscribeEvery(t.Context(), 100, []ids.PartitionID{0, 1}, first, gap, func(tick ids.Tick, d *record.Delta) error {
+		ended <- c.nodes[0].rt.Reader().SubscribeEvery(t.Context(), 100, []ids.PartitionID{0, 1}, first, gap, func(tick ids.Tick, d *record.Delta) error {
 			if d != nil {
 				addRows(rows, d)
 				return nil

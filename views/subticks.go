@@ -16,18 +16,18 @@ import (
 const bulkRetention = ids.Tick(600_000_000)
 
 // HasSubTicks reports whether a view's changes can have sub-ticks.
-func (rt *Runtime) HasSubTicks(id ids.StreamID) bool {
-	v := rt.all.Load().views[id]
-	return v != nil && rt.hasSubTicks(v)
+func (r *Reader) HasSubTicks(id ids.StreamID) bool {
+	v := r.all.Load().views[id]
+	return v != nil && v.hasSubTicks()
 }
 
 // hasSubTicks is false before cluster version 17, because releases up to 0.2.0 issue any tick and write no bulk transactions.
-func (rt *Runtime) hasSubTicks(v *view) bool {
-	return rt.reachedVersion17.Load() && !rt.cfg.UnalignedTicks && slices.ContainsFunc(v.Streams, (*graph.Log).Compacted)
+func (v *view) hasSubTicks() bool {
+	return v.rt.reachedVersion17.Load() && !v.rt.cfg.UnalignedTicks && slices.ContainsFunc(v.Streams, (*graph.Log).Compacted)
 }
 
 // awaitWhole waits until the targets have reached minTick, and returns a tick for reading them that is not a sub-tick.
-func awaitWhole(ctx context.Context, targets []*target, minTick ids.Tick) (ids.Tick, error) {
+func (r *Reader) awaitWhole(ctx context.Context, targets []*target, minTick ids.Tick) (ids.Tick, error) {
 	// A target at a sub-tick has probably changed too much to undo, so the read waits for the commit tick.
 	for _, t := range targets {
 		if done := t.done(); done%progress.TickStep != 0 {
@@ -39,7 +39,7 @@ func awaitWhole(ctx context.Context, targets []*target, minTick ids.Tick) (ids.T
 	defer cancel()
 	least, err := awaitAll(early, targets, progress.WholeTick(minTick))
 	if err != nil && early.Err() != nil && ctx.Err() == nil {
-		if err := applyingBulk(targets); err != nil {
+		if err := r.applyingBulk(targets); err != nil {
 			return 0, err
 		}
 		least, err = awaitAll(ctx, targets, progress.WholeTick(minTick))
@@ -51,9 +51,9 @@ func awaitWhole(ctx context.Context, targets []*target, minTick ids.Tick) (ids.T
 const ReasonNotReadable = "NOT_READABLE"
 
 // applyingBulk returns an error if one of a view's targets has yet to finish a bulk transaction that a table below it has committed.
-func applyingBulk(targets []*target) error {
+func (r *Reader) applyingBulk(targets []*target) error {
 	v, committed := targets[0].view, ids.Tick(0)
-	for _, input := range targets[0].rt.withInputs(v) {
+	for _, input := range r.all.Load().withInputs(v) {
 		committed = max(committed, input.inputs.LastBulk())
 	}
 	unfinished := func(t *target) bool { return t.done()%progress.TickStep != 0 || max(t.done(), v.Created) < committed }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/catalog"
+	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
@@ -23,12 +24,12 @@ const namedViews = 16
 
 // ReplicaNeeds returns the replicas that may have the only durable copy of some view state, and those that still lack state, for the
 // partitions whose primary is here. The result must not be modified.
-func (rt *Runtime) ReplicaNeeds() *internalv1.ReplicaNeeds {
-	needed := rt.recovery.needs.Load() // first, so that the status of shipping is at least as new as the index
+func (r *Recovery) ReplicaNeeds() *internalv1.ReplicaNeeds {
+	needed := r.needs.Load() // first, so that the status of shipping is at least as new as the index
 	out := &internalv1.ReplicaNeeds{Index: needed.Index, Replicas: needed.Replicas, ListsLagging: true}
-	for _, r := range rt.ship.Replicas() {
-		if r.Awaited {
-			out.Lagging = append(out.Lagging, &internalv1.LaggingReplica{Partition: uint32(r.Partition), Node: string(r.Node), Lacks: uint64(r.Lacks), Lasting: r.Lasting})
+	for _, other := range r.ship.Replicas() {
+		if other.Awaited {
+			out.Lagging = append(out.Lagging, &internalv1.LaggingReplica{Partition: uint32(other.Partition), Node: string(other.Node), Lacks: uint64(other.Lacks), Lasting: other.Lasting})
 		}
 	}
 	slices.SortFunc(out.Lagging, func(a, b *internalv1.LaggingReplica) int {
@@ -38,12 +39,12 @@ func (rt *Runtime) ReplicaNeeds() *internalv1.ReplicaNeeds {
 }
 
 // takesOver reports whether a target's partition has just got its primary here, while its state is at risk. Otherwise it is early enough
-// if the sources reject a target that lacks its state, which those of a paused view do not. Called with mu held, before publish.
-func (rt *Runtime) takesOver(st *internalv1.ClusterState, t *target) bool {
-	_, wasPrimary := slices.BinarySearch(rt.all.Load().primaries, t.p)
+// if the sources reject a target that lacks its state, which those of a paused view do not. Called with registry.mu held, before publish.
+func (r *Recovery) takesOver(st *internalv1.ClusterState, t *target) bool {
+	_, wasPrimary := slices.BinarySearch(r.all.Load().primaries, t.p)
 	again := t.view.wasHeld && t.view.addedAt == st.Index // PAUSE, RESUME or a widening has interrupted the search
-	return (!wasPrimary || again) && rt.followed(t.p) && (t.view.pause.def != nil || losesReplica(st, t.p)) &&
-		(rt.restartLoses(t.view.View) || needsInputHistory(t.view) || rt.all.Load().irreplaceable[t.view.ID])
+	return (!wasPrimary || again) && r.reg.followed(t.p) && (t.view.pause.def != nil || losesReplica(st, t.p)) &&
+		(r.reg.restartLoses(t.view.View) || needsInputHistory(t.view) || r.all.Load().irreplaceable[t.view.ID])
 }
 
 // losesReplica reports whether the leader is about to remove one of a partition's replicas.
@@ -56,15 +57,15 @@ func losesReplica(st *internalv1.ClusterState, p ids.PartitionID) bool {
 }
 
 // holdBeforeStart returns an optional heldTarget if a target that was just loaded should ask the other replicas for their state before it
-// runs. first is as in configureTargets. Called with mu held.
-func (rt *Runtime) holdBeforeStart(st *internalv1.ClusterState, t *target, first bool) *heldTarget {
-	_, wasPrimary := slices.BinarySearch(rt.all.Load().primaries, t.p)
-	discarded := rt.repair.discarded[viewPartition{t.view.ID, t.p}] && rt.followed(t.p)
-	if (discarded || !wasPrimary && rt.followed(t.p)) && t.applied < t.view.Created {
-		rt.recovery.unproven[t.key()] = true
+// runs. first is as in configureTargets, and discarded means that the Repairer has deleted the target's state. Called with registry.mu held.
+func (r *Recovery) holdBeforeStart(st *internalv1.ClusterState, t *target, first, discarded bool) *heldTarget {
+	_, wasPrimary := slices.BinarySearch(r.all.Load().primaries, t.p)
+	discarded = discarded && r.reg.followed(t.p)
+	if (discarded || !wasPrimary && r.reg.followed(t.p)) && t.applied < t.view.Created {
+		r.unproven[t.key()] = true
 	}
-	if discarded || rt.takesOver(st, t) {
-		rt.recovery.noteUnflushed(t.p)
+	if discarded || r.takesOver(st, t) {
+		r.noteUnflushed(t.p)
 		if t.applied < t.view.Created && len(t.loaded.Positions) > 0 {
 			lost := lostInput{reason: "the partition has just moved"} // any complete state is usable
 			if discarded {
@@ -76,42 +77,42 @@ func (rt *Runtime) holdBeforeStart(st *internalv1.ClusterState, t *target, first
 	if !first && t.view.addedAt == st.Index { // no replica has the state of a new view
 		return nil
 	}
-	return rt.archiveReplay(st, t)
+	return r.archiveReplay(st, t)
 }
 
-// noteUnflushed records that a partition has state from another replica that a crash would lose. Called with Runtime.mu held.
-func (r *recovery) noteUnflushed(p ids.PartitionID) { r.unflushed[p]++ }
+// noteUnflushed records that a partition has state from another replica that a crash would lose. Called with registry.mu held.
+func (r *Recovery) noteUnflushed(p ids.PartitionID) { r.unflushed[p]++ }
 
 // flushAdopted makes the state that came from other replicas durable, and publishes which replicas are still needed. It reports whether it
 // must be called again.
-func (rt *Runtime) flushAdopted() (again bool) {
-	rt.mu.Lock()
-	flushed := maps.Clone(rt.recovery.unflushed)
-	rt.mu.Unlock()
+func (r *Recovery) flushAdopted() (again bool) {
+	r.reg.mu.Lock()
+	flushed := maps.Clone(r.unflushed)
+	r.reg.mu.Unlock()
 	if len(flushed) > 0 {
-		if err := rt.store.Flush(); err != nil {
-			rt.log.Warn("could not flush the state store; partition moves wait until a flush succeeds", "error", err)
+		if err := r.store.Flush(); err != nil {
+			r.log.Warn("could not flush the state store; partition moves wait until a flush succeeds", "error", err)
 			return true
 		}
 	}
-	rt.mu.Lock()
-	defer rt.mu.Unlock()
-	if rt.stopped || rt.state == nil {
+	r.reg.mu.Lock()
+	defer r.reg.mu.Unlock()
+	if r.reg.stopped || r.reg.state == nil {
 		return false
 	}
-	maps.DeleteFunc(rt.recovery.unflushed, func(p ids.PartitionID, count int) bool { return count == flushed[p] })
-	rt.publishNeeds(rt.state)
-	return len(rt.recovery.unflushed)+len(rt.recovery.unproven) > 0
+	maps.DeleteFunc(r.unflushed, func(p ids.PartitionID, count int) bool { return count == flushed[p] })
+	r.publishNeeds(r.reg.state)
+	return len(r.unflushed)+len(r.unproven) > 0
 }
 
-// unprovenTargets returns, by partition, the running targets that may yet turn out to need another replica's state. Called with mu held.
-func (rt *Runtime) unprovenTargets() map[ids.PartitionID][]*target {
+// unprovenTargets returns, by partition, the running targets that may yet turn out to need another replica's state. Called with registry.mu held.
+func (r *Recovery) unprovenTargets() map[ids.PartitionID][]*target {
 	out := map[ids.PartitionID][]*target{}
-	for k := range rt.recovery.unproven {
-		switch t := rt.targets[k]; {
-		case rt.recovery.held[k] != nil:
-		case t == nil || !rt.all.Load().irreplaceable[k.view] || t.hasInput():
-			delete(rt.recovery.unproven, k)
+	for k := range r.unproven {
+		switch t := r.reg.targets[k]; {
+		case r.held[k] != nil:
+		case t == nil || !r.all.Load().irreplaceable[k.view] || t.hasInput():
+			delete(r.unproven, k)
 		default:
 			out[k.p] = append(out[k.p], t)
 		}
@@ -137,16 +138,16 @@ func (t *target) mayBegin() bool {
 	return t.group.state.MayBegin()
 }
 
-// publishNeeds updates the result of ReplicaNeeds. Called with mu held.
-func (rt *Runtime) publishNeeds(st *internalv1.ClusterState) {
-	inv, held, unproven := rt.all.Load(), map[ids.PartitionID][]*heldTarget{}, rt.unprovenTargets()
-	for _, l := range rt.recovery.held {
+// publishNeeds updates the result of ReplicaNeeds. Called with registry.mu held.
+func (r *Recovery) publishNeeds(st *internalv1.ClusterState) {
+	inv, held, unproven := r.all.Load(), map[ids.PartitionID][]*heldTarget{}, r.unprovenTargets()
+	for _, l := range r.held {
 		held[l.p] = append(held[l.p], l)
 	}
-	needs, self := &internalv1.ReplicaNeeds{Index: st.Index}, string(rt.cfg.NodeID)
+	needs, self := &internalv1.ReplicaNeeds{Index: st.Index}, string(r.reg.self)
 	for _, p := range inv.primaries {
 		for _, node := range st.Partitions[p].Replicas {
-			needed, absent := rt.recovery.unflushed[p] > 0, !slices.Contains(st.Partitions[p].InSync, node)
+			needed, absent := r.unflushed[p] > 0, !slices.Contains(st.Partitions[p].InSync, node)
 			var views []uint64
 			for _, l := range held[p] {
 				may, only := l.mayGetFrom(ids.NodeID(node))
@@ -168,16 +169,25 @@ func (rt *Runtime) publishNeeds(st *internalv1.ClusterState) {
 			}
 		}
 	}
-	before := rt.recovery.needs.Swap(needs)
-	if rt.recovery.onNeeds != nil && (before.Index != needs.Index || len(before.Replicas) != len(needs.Replicas)) {
-		rt.recovery.onNeeds()
+	before := r.needs.Swap(needs)
+	if r.onNeeds != nil && (before.Index != needs.Index || len(before.Replicas) != len(needs.Replicas)) {
+		r.onNeeds()
 	}
 }
 
-// mayGetFrom reports whether a replica has the missing state or has not answered yet, and whether, in addition, no other is known to have it.
-func (l *heldTarget) mayGetFrom(node ids.NodeID) (may, only bool) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	may = !l.recomputed && !slices.Contains(l.lacking, node)
-	return may, may && !slices.ContainsFunc(l.holders, func(n ids.NodeID) bool { return n != node })
+// checkComplete returns an Unavailable error while a target may still have to fetch irreplaceable state. Called with registry.mu held.
+func (r *Recovery) checkComplete(inv *inventory) error {
+	for _, l := range r.held {
+		if state, why := l.state(); state == StateHeld && inv.irreplaceable[l.plan.View.ID] {
+			return fault.New(fault.Unavailable, "a backup would lack the state of %q, which cannot be recomputed: %s", l.plan.View.Name, why)
+		}
+	}
+	for p, targets := range r.unprovenTargets() {
+		for _, t := range targets {
+			if !t.view.halted() && !t.mayBegin() {
+				return fault.New(fault.Unavailable, "partition %d may lack the state of %q; retry", p, t.view.Name)
+			}
+		}
+	}
+	return nil
 }

@@ -26,16 +26,16 @@ func TestTakeoverNeedsReplicas(t *testing.T) {
 			n := c.nodes[0]
 			c.forgets(n)
 			c.leads(0)
-			if needs := n.rt.ReplicaNeeds(); len(needs.Replicas) != 4 {
+			if needs := n.rt.Recovery().ReplicaNeeds(); len(needs.Replicas) != 4 {
 				t.Fatalf("the primary needs %v, want both other replicas of both partitions", needs)
 			}
-			poll.Until(t, "the view names the missing nodes", func() bool { return strings.Contains(n.rt.Stats()[0].LastError, "waiting for n") })
+			poll.Until(t, "the view names the missing nodes", func() bool { return strings.Contains(n.rt.Status().Stats()[0].LastError, "waiting for n") })
 			if snap, err := n.rt.SnapshotState(); err == nil {
 				t.Error("a backup may begin without the state", snap.Close())
 			}
 			c.start(c.nodes[1])
 			c.start(c.nodes[2])
-			poll.Until(t, "the primary releases the replicas", func() bool { return len(n.rt.ReplicaNeeds().Replicas) == 0 })
+			poll.Until(t, "the primary releases the replicas", func() bool { return len(n.rt.Recovery().ReplicaNeeds().Replicas) == 0 })
 			poll.Until(t, "a backup may begin", func() bool { snap, err := n.rt.SnapshotState(); return err == nil && snap.Close() == nil })
 			c.stop(c.nodes[1])
 			c.stop(c.nodes[2])
@@ -56,11 +56,11 @@ func TestFailedViewIsShipped(t *testing.T) {
 	rt.failView(rt.all.Load().views[100], errors.New("injected"))
 	c.stop(c.nodes[1])
 	poll.Until(t, "the primary misses the copies", func() bool {
-		lagging := rt.ReplicaNeeds().Lagging
+		lagging := rt.Recovery().ReplicaNeeds().Lagging
 		return len(lagging) == 2 && lagging[0].Node == nodeName(1) && lagging[1].Node == nodeName(1) && lagging[0].Lacks == 100
 	})
 	c.forgets(c.nodes[1])
-	poll.Until(t, "the replica has durable copies", func() bool { return len(rt.ReplicaNeeds().Lagging) == 0 })
+	poll.Until(t, "the replica has durable copies", func() bool { return len(rt.Recovery().ReplicaNeeds().Lagging) == 0 })
 	c.stop(c.nodes[0])
 	c.stop(c.nodes[2])
 	c.leads(1)

@@ -149,7 +149,7 @@ func TestTransactions(t *testing.T) {
 		c.send(p, c.tick+1, 7, randomEvents(rng, c.tick, 10))
 		poll.Until(t, "the low water rises to the open transaction, and no further", func() bool {
 			c.fill(rng, 1, 3)
-			low, _ := c.primary(p).rt.LowWater(testStream, p)
+			low, _ := c.primary(p).rt.Durability().LowWater(testStream, p)
 			if low > first[p] {
 				t.Fatalf("offset %d may go; the transaction began at %d", low, first[p])
 			}
@@ -175,7 +175,7 @@ func TestTransactions(t *testing.T) {
 	for p := range ids.PartitionID(2) {
 		poll.Until(t, "the low water rises above what has ended", func() bool {
 			c.fill(rng, 1, 3)
-			low, _ := c.primary(p).rt.LowWater(testStream, p)
+			low, _ := c.primary(p).rt.Durability().LowWater(testStream, p)
 			return low > first[p]+70
 		})
 	}
@@ -221,7 +221,7 @@ func TestAlias(t *testing.T) {
 	for i, m := range models {
 		c.check(ids.StreamID(100+i), views[i%2], m, c.tick)
 	}
-	if low, _ := c.primary(0).rt.LowWater(testStream, 0); low == math.MaxUint64 {
+	if low, _ := c.primary(0).rt.Durability().LowWater(testStream, 0); low == math.MaxUint64 {
 		t.Error("nobody seems to read the topic's log")
 	}
 }

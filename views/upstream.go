@@ -37,14 +37,3 @@ func (t *target) Recompute() {
 func (t *target) Changes(after, upto ids.Tick, maxBytes int) ([]store.TickDelta, bool, error) {
 	return t.changes(context.Background(), after, upto, maxBytes)
 }
-
-func (t *target) changes(ctx context.Context, after, upto ids.Tick, maxBytes int) ([]store.TickDelta, bool, error) {
-	if err := t.lockToRead(ctx); err != nil {
-		return nil, false, err
-	}
-	defer t.mu.Unlock()
-	if err := t.gone(); err != nil {
-		return nil, false, err
-	}
-	return t.data.Between(after, upto, maxBytes)
-}

@@ -22,11 +22,11 @@ type view struct {
 	*graph.View
 	rt      *Runtime
 	addedAt uint64 // the index of the cluster state with which this node learned of the view
-	wasHeld bool   // a target was held when the view was last taken down; guarded by Runtime.mu
-	reload  bool   // configureAll is to load it again; guarded by Runtime.mu
+	wasHeld bool   // a target was held when the view was last taken down; guarded by registry.mu
+	reload  bool   // configureAll is to load it again; guarded by registry.mu
 	inputs  *source.Set
 
-	idle map[shipping.Key]*shipping.Writer // see idleWriters; guarded by Runtime.mu
+	idle map[shipping.Key]*shipping.Writer // see idleWriters; guarded by registry.mu
 
 	pending   atomic.Bool // it is the wider copy of a view that it has not replaced yet
 	switching atomic.Bool // a view that it reads is being widened

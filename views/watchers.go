@@ -4,7 +4,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/views/exchange"
+	"github.com/millrace/millrace/views/scheduler"
 )
 
 // watchedFor is how long a view counts as watched after somebody has begun to read it: whoever finds it behind has to ask twice.
@@ -24,25 +25,47 @@ func within(at *atomic.Pointer[time.Time], d time.Duration) bool {
 	return t != nil && time.Since(*t) < d
 }
 
-// watch is prefer for who wants each tick as it comes. The other nodes hear of it: one partition's rows come from all of them.
-func (rt *Runtime) watch(v *view) (done func()) {
-	if rt.exchange.Connected() && !within(&v.watchers.told, watchedFor/2) {
-		v.watchers.told.Store(new(time.Now()))
-		rt.exchange.AnnounceWatch(v.ID)
-	}
-	return rt.watchHere(v)
+// prioritizer gives priority to the views that clients wait for. It maintains each view's watchers, and needs no lock.
+type prioritizer struct {
+	*published
+	sched    *scheduler.Scheduler
+	exchange *exchange.Exchange
+	output   wakeup // loopEvents.output
 }
 
-func (rt *Runtime) watchHere(v *view) (done func()) {
-	all, preferred, now := rt.withInputs(v), rt.prefer(v), time.Now()
+// prefer gives the work of a view and of its inputs priority until done is called.
+func (p *prioritizer) prefer(v *view) (done func()) {
+	all := p.all.Load().withInputs(v)
+	for _, v := range all {
+		p.sched.Prioritize(&v.tasks)
+	}
+	return func() {
+		for _, v := range all {
+			p.sched.Deprioritize(&v.tasks)
+		}
+	}
+}
+
+// watch is prefer for a caller that wants each tick at once. It notifies the other nodes, because a partition receives rows from all of them.
+func (p *prioritizer) watch(v *view) (done func()) {
+	if p.exchange.Connected() && !within(&v.watchers.told, watchedFor/2) {
+		v.watchers.told.Store(new(time.Now()))
+		p.exchange.AnnounceWatch(v.ID)
+	}
+	return p.watchHere(v)
+}
+
+// watchHere is watch without the notification of other nodes.
+func (p *prioritizer) watchHere(v *view) (done func()) {
+	all, preferred, now := p.all.Load().withInputs(v), p.prefer(v), time.Now()
 	for _, v := range all {
 		was := v.watchers.any()
 		v.watchers.now.Add(1)
 		v.watchers.came.Store(&now)
 		v.inputs.WakeDeferred()
 		if !was {
-			rt.exchange.BecameWatched()
-			rt.events.output.notify() // the exchange then reports the progress that it has withheld
+			p.exchange.BecameWatched()
+			p.output.notify() // the exchange then reports the progress that it has withheld
 		}
 	}
 	return func() {
@@ -51,17 +74,4 @@ func (rt *Runtime) watchHere(v *view) (done func()) {
 			v.watchers.now.Add(-1)
 		}
 	}
-}
-
-// Deferred returns the last tick that this node didn't hurry to read for a view, or for one that it reads, since nobody looked; 0: there was none.
-// Whoever finds the view below it gets a newer answer after a moment.
-func (rt *Runtime) Deferred(id ids.StreamID) (last ids.Tick) {
-	v := rt.all.Load().views[id]
-	if v == nil {
-		return 0
-	}
-	for _, v := range rt.withInputs(v) {
-		last = max(last, v.inputs.LastDeferred())
-	}
-	return last
 }

@@ -18,19 +18,19 @@ import (
 // A view is widened by building a copy of it. service/replacer swaps the two once their rows are equal and the views that read the old one can
 // continue from the new one. This file provides the evidence for both.
 
-// noteWidenings marks the copies that are being built, and the views that will switch to one. Called with mu held.
+// noteWidenings marks the copies that are being built, and the views that will switch to one. Called with registry.mu held.
 func (rt *Runtime) noteWidenings(st *internalv1.ClusterState) {
 	widened := map[ids.StreamID]bool{}
 	for _, def := range st.Views {
 		pending := catalog.IsWiderCopy(def)
-		if rt.views[ids.StreamID(def.Id)].pending.Store(pending); pending {
+		if rt.reg.views[ids.StreamID(def.Id)].pending.Store(pending); pending {
 			widened[ids.StreamID(def.Replaces)] = true
 		}
 	}
 	some := false
 	for _, def := range st.Views {
 		switches := slices.ContainsFunc(depgraph.InputsOf(def), func(id uint64) bool { return widened[ids.StreamID(id)] })
-		rt.views[ids.StreamID(def.Id)].switching.Store(switches)
+		rt.reg.views[ids.StreamID(def.Id)].switching.Store(switches)
 		some = some || switches
 	}
 	rt.switching.Store(some)
@@ -64,8 +64,8 @@ func (v *view) addWidening(st *internalv1.ViewStats, targets []*target, detailed
 }
 
 // Checksum returns the number of a view's rows in some partitions as of a tick, and the sum of their hashes. Errors: as those of Read.
-func (rt *Runtime) Checksum(ctx context.Context, view ids.StreamID, parts []ids.PartitionID, tick ids.Tick) (rows int64, sum uint64, err error) {
-	v, targets, err := rt.findAll(view, parts)
+func (r *Reader) Checksum(ctx context.Context, view ids.StreamID, parts []ids.PartitionID, tick ids.Tick) (rows int64, sum uint64, err error) {
+	v, targets, err := r.findAll(view, parts)
 	if err != nil {
 		return 0, 0, err
 	}
@@ -107,8 +107,8 @@ func (rt *Runtime) Checksum(ctx context.Context, view ids.StreamID, parts []ids.
 
 // HighestEventTime returns the highest event time that a view is known to have read from a stream's log in a partition up to a tick. The record may
 // have been removed from the log since.
-func (rt *Runtime) HighestEventTime(stream ids.StreamID, p ids.PartitionID, tick ids.Tick) (highest int64, ok bool) {
-	for k, s := range rt.all.Load().sources() {
+func (r *Reader) HighestEventTime(stream ids.StreamID, p ids.PartitionID, tick ids.Tick) (highest int64, ok bool) {
+	for k, s := range r.all.Load().sources() {
 		if k.p != p || s.Plan().Log == nil || s.Plan().Log.ID != stream {
 			continue
 		}

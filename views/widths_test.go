@@ -219,7 +219,7 @@ func (r *widthRun) widenView(v *runView, to int) {
 	r.checkNow(v)
 	widen := &internalv1.WidenView{Id: uint64(v.id), Partitions: uint32(to), Watermarks: map[uint64]int64{}}
 	for _, n := range r.c.nodes {
-		maps.Copy(widen.Watermarks, n.rt.DetailedStats(v.id, v.id)[0].Watermarks)
+		maps.Copy(widen.Watermarks, n.rt.Status().DetailedStats(v.id, v.id)[0].Watermarks)
 	}
 	old := v.id
 	v.id = ids.StreamID(r.apply(&internalv1.Command{Op: &internalv1.Command_WidenView{WidenView: widen}}).ObjectId)
@@ -232,7 +232,7 @@ func (r *widthRun) widenView(v *runView, to int) {
 	poll.Until(r.t, "the readers of "+v.name+" are durable", func() bool {
 		r.c.closeTick(r.c.tick+1000, r.rng.Perm(len(r.c.state.Partitions)))
 		for _, n := range r.c.nodes {
-			for _, s := range n.rt.Stats() {
+			for _, s := range n.rt.Status().Stats() {
 				if s.Partitions > 0 && slices.Contains(r.def(ids.StreamID(s.View)).DependsOn, uint64(old)) && ids.Tick(s.DurableTick) < equal {
 					return false
 				}
@@ -250,7 +250,7 @@ func (r *widthRun) widenView(v *runView, to int) {
 func (r *widthRun) checksum(view ids.StreamID, tick ids.Tick) (total [2]uint64) {
 	for p := range ids.PartitionID(len(r.c.state.Partitions)) {
 		poll.Until(r.t, "a checksum", func() bool {
-			rows, sum, err := r.c.primary(p).rt.Checksum(context.Background(), view, []ids.PartitionID{p}, tick)
+			rows, sum, err := r.c.primary(p).rt.Reader().Checksum(context.Background(), view, []ids.PartitionID{p}, tick)
 			total[0], total[1] = total[0]+uint64(rows), total[1]+sum
 			return err == nil
 		})

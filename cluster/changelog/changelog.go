@@ -19,7 +19,7 @@ import (
 // retryPause is between two attempts of a log whose partition or view isn't ready.
 const retryPause = 100 * time.Millisecond
 
-// Views are this node's views, as views.Runtime has them.
+// Views are this node's views, as views.Reader has them.
 type Views interface {
 	Subscribe(ctx context.Context, view ids.StreamID, parts []ids.PartitionID, after ids.Tick, fn func(tick ids.Tick, rows *record.Delta) error) error
 	BeginRead(ctx context.Context, view ids.StreamID, parts []ids.PartitionID, minTick ids.Tick) ([]ids.Tick, error)

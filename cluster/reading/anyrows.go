@@ -27,7 +27,7 @@ func (pr *Partitions) takesAny(s *plan.Stage) bool {
 		return false
 	}
 	for _, op := range s.Ops[:last] {
-		if op.Kind != plan.OpProject && (op.Kind != plan.OpScan || op.Scan.Kind != plan.ScanView || op.Scan.AsOf > 0 || !pr.runtime.Appended(ids.StreamID(op.Scan.Object))) {
+		if op.Kind != plan.OpProject && (op.Kind != plan.OpScan || op.Scan.Kind != plan.ScanView || op.Scan.AsOf > 0 || !pr.views.Appended(ids.StreamID(op.Scan.Object))) {
 			return false
 		}
 	}

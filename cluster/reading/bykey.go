@@ -59,7 +59,7 @@ func (gw *Gateway) atHand(ctx context.Context, table *sql.Object) ids.Tick {
 	// A partition that has just come here may have to work the rows out first: that is waited for by Readable, which knows what else to do.
 	ctx, cancel := context.WithTimeout(ctx, apart)
 	defer cancel()
-	done, err := gw.runtime.BeginRead(ctx, ids.StreamID(table.ID), parts, 0)
+	done, err := gw.views.BeginRead(ctx, ids.StreamID(table.ID), parts, 0)
 	if err != nil || len(done) == 0 {
 		return 0
 	}

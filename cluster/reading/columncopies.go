@@ -117,7 +117,7 @@ func (cs *columnCopies) dropAll() {
 // ColumnCopier is the derived.Builder of column copies.
 type ColumnCopier struct {
 	copies  *columnCopies
-	runtime *views.Runtime
+	views   *views.Reader
 	spill   *Spill
 	limits  columnscan.Limits
 	log     *slog.Logger
@@ -126,7 +126,7 @@ type ColumnCopier struct {
 
 // ColumnCopier returns the builder of this node's copies.
 func (pr *Partitions) ColumnCopier() *ColumnCopier {
-	return &ColumnCopier{copies: &pr.copies, runtime: pr.runtime, spill: pr.spill, limits: pr.columnFile, log: pr.log, guarded: pr.guarded}
+	return &ColumnCopier{copies: &pr.copies, views: pr.views, spill: pr.spill, limits: pr.columnFile, log: pr.log, guarded: pr.guarded}
 }
 
 // Close removes all copies.
@@ -145,7 +145,7 @@ func (cc *ColumnCopier) Pass(ctx context.Context, pace *derived.Pacer) (more boo
 	}
 	var due *logID
 	for _, id := range all {
-		here, rows := cc.runtime.HasRanges(id.stream, id.p), cc.runtime.RowsNow(id.stream, id.p)
+		here, rows := cc.views.HasRanges(id.stream, id.p), cc.views.RowsNow(id.stream, id.p)
 		cc.copies.update(id, func(s *copyState) bool {
 			if here && due == nil && room > 0 && s.byRow > 0 && s.byRow >= s.scans*rows {
 				due = &id
@@ -186,5 +186,5 @@ func (pr *Partitions) scanCopied(ctx context.Context, id logID, s *PartitionScan
 	}
 	scanner := columnscan.NewRowScanner(columnscan.Config{Stage: stage, Now: s.Tick, Cutoff: s.cutoff, Step: s.task.Check}, stage.Ops[s.leaf].Schema, names)
 	defer scanner.Close()
-	return pr.runtime.ReadChanged(ctx, id.stream, id.p, s.asOf, c.ranges, skipped, func(i int) (bool, error) { return c.scan(i, scanner, s, counts) }, byRow)
+	return pr.views.ReadChanged(ctx, id.stream, id.p, s.asOf, c.ranges, skipped, func(i int) (bool, error) { return c.scan(i, scanner, s, counts) }, byRow)
 }

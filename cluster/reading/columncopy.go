@@ -46,7 +46,7 @@ func (c *columnCopy) release() {
 var errNoRoomForCopy = errors.New("the disk has no room for a column copy")
 
 // buildCopy copies the rows of a view's partition, and returns the copy with one user. Errors: errNoRoomForCopy beyond maxBytes; as
-// views.Runtime.ReadRanges.
+// views.Reader.ReadRanges.
 func (cc *ColumnCopier) buildCopy(ctx context.Context, id logID, maxBytes int64, pace *derived.Pacer) (_ *columnCopy, err error) {
 	c := &columnCopy{}
 	if c.file, err = cc.spill.createFile(); err != nil {
@@ -69,7 +69,7 @@ func (cc *ColumnCopier) buildCopy(ctx context.Context, id logID, maxBytes int64,
 		rows.Reset()
 		return cmp.Or(err, pace.Pause(ctx))
 	}
-	c.ranges, err = cc.runtime.ReadRanges(ctx, id.stream, id.p, func(d *record.Delta) (bool, error) {
+	c.ranges, err = cc.views.ReadRanges(ctx, id.stream, id.p, func(d *record.Delta) (bool, error) {
 		if rows == nil {
 			for i := range d.Cols {
 				schema = append(schema, record.Field{Name: strconv.Itoa(i), Type: d.Cols[i].Type})

@@ -30,7 +30,7 @@ func onlyCounts(a *plan.Aggregate) bool {
 
 // countView pushes one row that stands for all of a view's in a partition, by its weight. False: they have to be read.
 func (pr *Partitions) countView(ctx context.Context, s *PartitionScan, scan *plan.Scan, p ids.PartitionID) (bool, error) {
-	rows, ok, err := pr.runtime.Count(ctx, ids.StreamID(scan.Object), p, s.asOf)
+	rows, ok, err := pr.views.Count(ctx, ids.StreamID(scan.Object), p, s.asOf)
 	if !ok || err != nil || rows <= 0 {
 		return ok, err
 	}

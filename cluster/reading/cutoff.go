@@ -23,7 +23,7 @@ func ticksAreAligned(c *catalogcache.Snapshot) bool { return catalog.ReachedVers
 func (gw *Gateway) readableHere(inputs []Input, minTick ids.Tick, maxStaleness time.Duration) (*Layout, error) {
 	l := &Layout{Alone: true, nodes: map[ids.NodeID][]ids.PartitionID{}}
 	for i, in := range inputs {
-		tick, err := gw.runtime.LocalTick(ids.StreamID(in.Object), in.View)
+		tick, err := gw.views.LocalTick(ids.StreamID(in.Object), in.View)
 		if err != nil {
 			return nil, err
 		}

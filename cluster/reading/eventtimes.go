@@ -97,7 +97,7 @@ func (pr *Partitions) highestEventTime(ctx context.Context, def *millracev1.Stre
 	}
 	highest, ok = w.plain.log.Decoder.MaxEventTime, w.plain.log.Decoder.HasEventTime
 	// Retention may have removed the record that has raised the views' watermark.
-	if seen, has := pr.runtime.HighestEventTime(ids.StreamID(def.Id), p, tick); has && (!ok || seen > highest) {
+	if seen, has := pr.views.HighestEventTime(ids.StreamID(def.Id), p, tick); has && (!ok || seen > highest) {
 		return seen, true, nil
 	}
 	return highest, ok, nil

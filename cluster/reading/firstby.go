@@ -62,7 +62,7 @@ func (pr *Partitions) comesBy(scan *plan.Scan) (order []string) {
 	if def == nil {
 		return nil
 	}
-	by, fixed := pr.runtime.Order(ids.StreamID(scan.Object))
+	by, fixed := pr.views.Order(ids.StreamID(scan.Object))
 	for _, col := range by {
 		if !slices.Contains(fixed[:min(len(fixed), len(scan.KeyPrefix))], col) {
 			order = append(order, def.Columns[col].Name)

@@ -91,7 +91,7 @@ type noted interface {
 type Gateway struct {
 	self    ids.NodeID
 	applied *catalogcache.Applied
-	runtime *views.Runtime
+	views   *views.Reader
 	host    *partition.Host
 	peers   queryPeers
 	cfg     Limits

@@ -17,7 +17,7 @@ func (gw *Gateway) EstimateRows(object ids.StreamID) int64 {
 		}
 		led++
 		if def := c.Streams[object]; def == nil {
-			rows += gw.runtime.RowsNow(object, ids.PartitionID(part.Id))
+			rows += gw.views.RowsNow(object, ids.PartitionID(part.Id))
 		} else if end, err := gw.host.End(ids.PartitionID(part.Id), catalogcache.RecordsOf(def.Stream)); err == nil {
 			rows += int64(end.End - end.Start)
 		}

@@ -76,13 +76,13 @@ type rowReader func(view ids.StreamID, p ids.PartitionID, tick ids.Tick, key []r
 // waiting returns a rowReader that waits for the tick until ctx ends.
 func (pr *Partitions) waiting(ctx context.Context) rowReader {
 	return func(view ids.StreamID, p ids.PartitionID, tick ids.Tick, key []record.Value) (views.Row, error) {
-		return pr.runtime.ReadRow(ctx, view, p, tick, key)
+		return pr.views.ReadRow(ctx, view, p, tick, key)
 	}
 }
 
 // peek is a rowReader that never waits.
 func (pr *Partitions) peek(view ids.StreamID, p ids.PartitionID, tick ids.Tick, key []record.Value) (views.Row, error) {
-	if row, ok := pr.runtime.PeekRow(view, p, tick, key, views.Peek{}); ok {
+	if row, ok := pr.views.PeekRow(view, p, tick, key, views.Peek{}); ok {
 		return row, nil
 	}
 	return views.Row{}, errNoLookup

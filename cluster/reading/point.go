@@ -116,7 +116,7 @@ func (gw *Gateway) readLocalPoint(c *catalogcache.Snapshot, r *PointRead, p ids.
 	if r.table.Kind == syntax.ObjectTable && !gw.local.rowUnchanged(c, &r.scan, p, tick, heard) {
 		return nil, ErrNotAsNow
 	}
-	found, ok := gw.runtime.PeekRow(ids.StreamID(r.table.ID), p, tick, r.scan.KeyPrefix, views.Peek{Patience: peekPatience, Buffer: &r.row})
+	found, ok := gw.views.PeekRow(ids.StreamID(r.table.ID), p, tick, r.scan.KeyPrefix, views.Peek{Patience: peekPatience, Buffer: &r.row})
 	if !ok || !found.Current || found.Values != nil && len(found.Values.Cols) < len(r.table.Columns) {
 		return nil, errNoLookup
 	}

@@ -47,7 +47,7 @@ const aMoment = 40 * time.Millisecond
 type Partitions struct {
 	self       ids.NodeID
 	applied    *catalogcache.Applied
-	runtime    *views.Runtime
+	views      *views.Reader
 	host       *partition.Host
 	queries    *Memory
 	spill      *Spill
@@ -98,14 +98,14 @@ func (pr *Partitions) Progress(ctx context.Context, req *internalv1.ProgressRequ
 			return nil, NotServedYet(err)
 		}
 		resp.Tick, resp.Unchanged = least(done), pr.unchanged(req, parts)
-		resp.UnclosedTick = max(resp.UnclosedTick, uint64(pr.runtime.Deferred(object)))
+		resp.UnclosedTick = max(resp.UnclosedTick, uint64(pr.views.Deferred(object)))
 		if last, ok := pr.applied.LastReadable(object); ok && len(done) > 0 {
 			if resp.Tick = min(resp.Tick, uint64(last)); resp.Tick == 0 || resp.Tick < req.MinTick {
 				return nil, WasReplaced(pr.catalog().Views[object].GetName())
 			}
 		}
 		if req.Oldest {
-			oldest, err := pr.runtime.Oldest(ctx, object, parts)
+			oldest, err := pr.views.Oldest(ctx, object, parts)
 			if err != nil {
 				return nil, NotServedYet(err)
 			}
@@ -132,10 +132,10 @@ func (pr *Partitions) Progress(ctx context.Context, req *internalv1.ProgressRequ
 	return resp, err
 }
 
-// beginRead is views.Runtime.BeginRead. It reports a paused or failed view only once the runtime has applied the catalog of minTick, which
+// beginRead is views.Reader.BeginRead. It reports a paused or failed view only once the runtime has applied the catalog of minTick, which
 // may have resumed the view.
 func (pr *Partitions) beginRead(ctx context.Context, view ids.StreamID, parts []ids.PartitionID, minTick ids.Tick) ([]ids.Tick, error) {
-	done, err := pr.runtime.BeginRead(ctx, view, parts, minTick)
+	done, err := pr.views.BeginRead(ctx, view, parts, minTick)
 	if !fault.HasReason(err, views.ReasonViewPaused) && !fault.HasReason(err, views.ReasonViewFailed) {
 		return done, err
 	}
@@ -143,10 +143,10 @@ func (pr *Partitions) beginRead(ctx context.Context, view ids.StreamID, parts []
 	if err != nil {
 		return nil, err
 	}
-	if err := pr.applied.Await(ctx, func(*catalogcache.Snapshot) (bool, error) { return pr.runtime.AppliedIndex() >= c.State.Index, nil }); err != nil {
+	if err := pr.applied.Await(ctx, func(*catalogcache.Snapshot) (bool, error) { return pr.views.AppliedIndex() >= c.State.Index, nil }); err != nil {
 		return nil, err
 	}
-	return pr.runtime.BeginRead(ctx, view, parts, minTick)
+	return pr.views.BeginRead(ctx, view, parts, minTick)
 }
 
 func least(ticks []ids.Tick) uint64 {
@@ -481,19 +481,19 @@ func (pr *Partitions) scanView(ctx context.Context, s *PartitionScan, stage *pla
 	}
 	if s.cache != nil && readsAll(op.Scan) && !op.Scan.Arrivals && !backwards && pr.isSmall(id) {
 		read := func(take func(*record.Delta) error) error {
-			return pr.runtime.ReadScan(ctx, id.stream, p, s.asOf, &plan.Scan{}, false, nil, take) // the plan's filter repeats a key range
+			return pr.views.ReadScan(ctx, id.stream, p, s.asOf, &plan.Scan{}, false, nil, take) // the plan's filter repeats a key range
 		}
 		if done, err := s.cache.scan(cachedScan{id, s.asOf}, read, push); done {
 			return NotServedYet(err)
 		}
 	}
-	if sc := op.Scan; readsAll(sc) && sc.KeyLow == nil && sc.KeyHigh == nil && !sc.Arrivals && !backwards && s.left == nil && pr.runtime.HasRanges(id.stream, p) {
+	if sc := op.Scan; readsAll(sc) && sc.KeyLow == nil && sc.KeyHigh == nil && !sc.Arrivals && !backwards && s.left == nil && pr.views.HasRanges(id.stream, p) {
 		defer func() { pr.copies.noteScan(id, byRow, int64(pr.columnFile.Shortest())) }()
 		if done, err := pr.scanCopied(ctx, id, s, stage, pick, skipped, files, push); done || err != nil {
 			return NotServedYet(err)
 		}
 	}
-	return NotServedYet(pr.runtime.ReadScan(ctx, id.stream, p, s.asOf, WithKeys(op.Scan, p), backwards, skipped, push))
+	return NotServedYet(pr.views.ReadScan(ctx, id.stream, p, s.asOf, WithKeys(op.Scan, p), backwards, skipped, push))
 }
 
 // WithKeys is the scan with the rows named that it looks for in a partition, if they are few.

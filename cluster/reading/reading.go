@@ -33,7 +33,7 @@ type Limits struct {
 type Deps struct {
 	Self    ids.NodeID
 	Applied *catalogcache.Applied
-	Views   *views.Runtime
+	Views   *views.Reader
 	Logs    *partition.Host
 	Peers   queryPeers
 	Limits  Limits
@@ -68,11 +68,11 @@ func queryClient(peers queryPeers, node ids.NodeID) (internalv1.QueryClient, err
 func New(d Deps) (*Gateway, *Partitions) {
 	spread := &workers{self: d.Self, peers: d.Peers, queries: d.Memory, spill: d.Spill, log: d.Log, guarded: d.Guarded}
 	local := &Partitions{
-		self: d.Self, applied: d.Applied, runtime: d.Views, host: d.Logs, queries: d.Memory, spill: d.Spill, log: d.Log, guarded: d.Guarded,
+		self: d.Self, applied: d.Applied, views: d.Views, host: d.Logs, queries: d.Memory, spill: d.Spill, log: d.Log, guarded: d.Guarded,
 		columnFile: d.Limits.ColumnFile, demand: cmp.Or(d.Demand, &derived.Demand{}), avro: d.AvroSource, valid: d.Valid, workers: spread,
 	}
 	return &Gateway{
-		self: d.Self, applied: d.Applied, runtime: d.Views, host: d.Logs, peers: d.Peers, cfg: d.Limits, queries: d.Memory, spill: d.Spill,
+		self: d.Self, applied: d.Applied, views: d.Views, host: d.Logs, peers: d.Peers, cfg: d.Limits, queries: d.Memory, spill: d.Spill,
 		log: d.Log, awaits: d.Awaits, guarded: d.Guarded, local: local, workers: spread,
 	}, local
 }

@@ -29,7 +29,7 @@ type cachedScan struct {
 
 // isSmall reports whether a partition of a view is known to have few enough rows for a ScanCache.
 func (pr *Partitions) isSmall(view logID) bool {
-	rows := pr.runtime.RowsNow(view.stream, view.p)
+	rows := pr.views.RowsNow(view.stream, view.p)
 	return rows > 0 && rows <= maxCachedRows
 }
 

@@ -29,7 +29,7 @@ func (pr *Partitions) unchanged(req *internalv1.ProgressRequest, parts []ids.Par
 		return false
 	}
 	if req.View {
-		return pr.runtime.Unchanged(object, parts, since)
+		return pr.views.Unchanged(object, parts, since)
 	}
 	// The log of a stream that decodes another stream's records has a different ID, and a topic may be compacted.
 	if s := pr.catalog().Streams[object].GetStream(); s == nil || s.Log != 0 || s.Topic != nil {

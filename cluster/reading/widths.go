@@ -72,7 +72,7 @@ func (pr *Partitions) Checksum(ctx context.Context, req *internalv1.ChecksumRequ
 	if err != nil {
 		return nil, err
 	}
-	rows, sum, err := pr.runtime.Checksum(ctx, ids.StreamID(req.View), parts, ids.Tick(req.Tick))
+	rows, sum, err := pr.views.Checksum(ctx, ids.StreamID(req.View), parts, ids.Tick(req.Tick))
 	return &internalv1.ChecksumResponse{Rows: rows, Sum: sum}, NotServedYet(err)
 }
 

@@ -165,7 +165,7 @@ func (pr *Partitions) replicaProgress(req *internalv1.ProgressRequest) (*interna
 	if c.Streams[object] == nil && c.Views[object] == nil {
 		return nil, fault.New(fault.Unavailable, "the relation is not known there")
 	}
-	tick, err := pr.runtime.ReplicaTick(object, req.View, parts)
+	tick, err := pr.views.ReplicaTick(object, req.View, parts)
 	if last, replaced := pr.applied.LastReadable(object); req.View && replaced && tick > last {
 		return nil, WasReplaced(c.Views[object].GetName())
 	}
@@ -181,7 +181,7 @@ func (pr *Partitions) checkReached(l *Layout, p ids.PartitionID, tick ids.Tick) 
 	if _, primary := pr.host.Closed(p); primary {
 		return nil
 	}
-	reached, err := pr.runtime.ReplicaTick(0, false, []ids.PartitionID{p})
+	reached, err := pr.views.ReplicaTick(0, false, []ids.PartitionID{p})
 	if err == nil && reached < tick {
 		err = fault.New(fault.Unavailable, "this node's replica of partition %d has not reached tick %d; retry", p, tick)
 	}

@@ -31,7 +31,7 @@ type Collector struct {
 	Peers       *peers.Pool
 	Coord       Ticks
 	Logs        *partition.Host
-	Views       *views.Runtime
+	Views       *views.Status
 	DeadLetters *deadletters.Counter
 	Connectors  Connectors
 }

@@ -31,7 +31,7 @@ import (
 type Config struct {
 	Self       ids.NodeID
 	Catalog    *catalogcache.Applied
-	Views      *views.Runtime
+	Views      *views.Reader
 	Logs       *partition.Host
 	Gateway    Gateway
 	Partitions Partitions

@@ -259,7 +259,7 @@ func (s *Service) digestHere(ctx context.Context, req *internalv1.ArchiveDigestR
 func (s *Service) digestRows(ctx context.Context, view ids.StreamID, p ids.PartitionID, tick ids.Tick, d *internalv1.ViewDigest) error {
 	var row []byte
 	var cols []int
-	return s.Views.Read(ctx, view, p, tick, nil, func(delta *record.Delta) error {
+	return s.Views.Reader().Read(ctx, view, p, tick, nil, func(delta *record.Delta) error {
 		for len(cols) < len(delta.Cols) {
 			cols = append(cols, len(cols))
 		}

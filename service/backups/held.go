@@ -51,7 +51,7 @@ func (s *Service) holdBackup(id string) (*heldBackup, error) {
 	if len(s.held) >= maxHeldBackups {
 		return nil, fault.New(fault.Exhausted, "%d backups are already running; wait for one to end", len(s.held)).WithRetryAfter(retry.Soon)
 	}
-	b := &heldBackup{svc: s, id: id, release: s.Views.HoldBack()}
+	b := &heldBackup{svc: s, id: id, release: s.Views.Durability().HoldBack()}
 	s.held[id] = b
 	return b, nil
 }
@@ -147,7 +147,7 @@ func (b *heldBackup) take() (*internalv1.HoldResponse, error) {
 func (b *heldBackup) floors(partitions []ids.PartitionID) (floors []*internalv1.LogFloor, nextObject uint64) {
 	nextObject = math.MaxUint64
 	for _, p := range partitions {
-		lows, next := b.svc.Views.LowWaters(p)
+		lows, next := b.svc.Views.Durability().LowWaters(p)
 		nextObject = min(nextObject, uint64(next))
 		for stream, low := range lows {
 			floors = append(floors, &internalv1.LogFloor{Partition: uint32(p), Stream: uint64(stream), Offset: uint64(low)})

@@ -52,7 +52,7 @@ type Archive interface {
 	DeleteUnneeded(ctx context.Context, logs []uint64) (kept int, err error)
 }
 
-// Views makes the state of this node's views durable. See views.Runtime.
+// Views makes the state of this node's views durable. See views.Durability.
 type Views interface {
 	ReleaseLogs()
 }

@@ -87,7 +87,7 @@ type Deps struct {
 	SQL       Statements
 
 	Logs        *partition.Host
-	Views       *views.Runtime
+	Views       *views.Status
 	LogStore    *storage.Store
 	StateStore  *storage.Store
 	DeadLetters *deadletters.Counter

@@ -317,9 +317,9 @@ func (m *memory) readPartition(ctx context.Context, view ids.StreamID, p ids.Par
 	for {
 		got := zset{}
 		rt := m.node(p).rt
-		_, err := rt.BeginRead(ctx, view, []ids.PartitionID{p}, tick)
+		_, err := rt.Reader().BeginRead(ctx, view, []ids.PartitionID{p}, tick)
 		if err == nil {
-			err = rt.Read(ctx, view, p, tick, nil, func(d *record.Delta) error { got.add(d); return nil })
+			err = rt.Reader().Read(ctx, view, p, tick, nil, func(d *record.Delta) error { got.add(d); return nil })
 		}
 		if fault.Retryable(err) && ctx.Err() == nil {
 			continue
@@ -377,7 +377,7 @@ func (m *memory) sums(v *View, ticks []ids.Tick) ([][][]string, error) {
 				}
 			}
 		}
-		err := m.node(p).rt.Subscribe(ctx, l.id, []ids.PartitionID{p}, l.created, func(tick ids.Tick, d *record.Delta) error {
+		err := m.node(p).rt.Reader().Subscribe(ctx, l.id, []ids.PartitionID{p}, l.created, func(tick ids.Tick, d *record.Delta) error {
 			if d == nil {
 				if upTo(tick + 1); at == len(ticks) {
 					return errEnough

@@ -12,7 +12,7 @@ import (
 )
 
 // standings returns the state, last error, tick and partitions of all views that have partitions here, without waiting for their work.
-func (rt *Runtime) standings(inv *inventory) map[ids.StreamID]*internalv1.ViewStats {
+func (inv *inventory) standings() map[ids.StreamID]*internalv1.ViewStats {
 	found := make(map[ids.StreamID]*internalv1.ViewStats, len(inv.views))
 	of := func(v *graph.View) *internalv1.ViewStats {
 		st := found[v.ID]
@@ -40,7 +40,7 @@ func (rt *Runtime) standings(inv *inventory) map[ids.StreamID]*internalv1.ViewSt
 			st.State = StateBackfilling
 		}
 	}
-	for _, l := range *rt.recovery.published.Load() {
+	for _, l := range inv.held {
 		st := of(l.plan.View)
 		addHeld(st, []*heldTarget{l})
 		st.Tick = 0 // none that could be read
@@ -48,11 +48,11 @@ func (rt *Runtime) standings(inv *inventory) map[ids.StreamID]*internalv1.ViewSt
 	return found
 }
 
-// Troubled returns the views that make no progress in some partition here, or haven't reached a tick: with their state, last error, tick and
-// partitions. It costs next to nothing while all is well.
-func (rt *Runtime) Troubled(tick ids.Tick) []*internalv1.ViewStats {
+// Troubled returns the views that make no progress in some partition here, or that have not reached a tick, with their state, last error, tick
+// and partitions. It is cheap while all views are healthy.
+func (s *Status) Troubled(tick ids.Tick) []*internalv1.ViewStats {
 	var out []*internalv1.ViewStats
-	for _, st := range rt.standings(rt.all.Load()) {
+	for _, st := range s.all.Load().standings() {
 		if st.State == StateHeld || st.State == StateFailed || st.State == StatePaused || ids.Tick(st.Tick) < tick {
 			out = append(out, st)
 		}
@@ -84,8 +84,8 @@ type Usage struct {
 }
 
 // Usages returns the usage of all views, without waiting for their work. The memory includes the state that is cached or not yet stored.
-func (rt *Runtime) Usages() []Usage {
-	inv := rt.all.Load()
+func (s *Status) Usages() []Usage {
+	inv := s.all.Load()
 	disk := map[*view]int64{}
 	for _, t := range inv.targets {
 		disk[t.view] += t.diskBytes.Load()
@@ -99,18 +99,18 @@ func (rt *Runtime) Usages() []Usage {
 	return out
 }
 
-// Briefs returns the figures of all views that have partitions here, by id.
-func (rt *Runtime) Briefs() []Brief {
-	inv := rt.all.Load()
-	for _, s := range inv.sources() {
-		s.UpdateBusy()
+// Briefs returns a summary of each view that has partitions here, ordered by view ID.
+func (s *Status) Briefs() []Brief {
+	inv := s.all.Load()
+	for _, src := range inv.sources() {
+		src.UpdateBusy()
 	}
 	for _, t := range inv.targets {
 		t.UpdateBusy()
 	}
 	at := map[ids.StreamID]int{}
 	var out []Brief
-	for id, st := range rt.standings(inv) {
+	for id, st := range inv.standings() {
 		b := Brief{View: id, State: st.State, Tick: ids.Tick(st.Tick)}
 		if v := inv.views[id]; v != nil {
 			b.Errors, b.Late, b.Busy = uint64(v.errors.Load()), uint64(v.late.Load()), v.tasks.Busy()

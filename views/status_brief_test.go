@@ -15,17 +15,17 @@ func TestBriefs(t *testing.T) {
 	c.fill(rand.New(rand.NewPCG(1, 1)), 5, 20)
 	c.check(100, v, m, c.tick)
 	rt := c.nodes[0].rt
-	poll.Until(t, "the brief counts all rows", func() bool { return rt.Briefs()[0].Rows == uint64(len(v.naive(m, c.tick))) })
-	if b := rt.Briefs(); len(b) != 2 || b[0].State != StateLive || b[0].Tick != c.tick || b[0].Busy == 0 || b[1].State != StateFailed {
+	poll.Until(t, "the brief counts all rows", func() bool { return rt.Status().Briefs()[0].Rows == uint64(len(v.naive(m, c.tick))) })
+	if b := rt.Status().Briefs(); len(b) != 2 || b[0].State != StateLive || b[0].Tick != c.tick || b[0].Busy == 0 || b[1].State != StateFailed {
 		t.Errorf("the briefs at tick %d are %+v", c.tick, b)
 	}
-	if got := rt.Troubled(c.tick); len(got) != 1 || got[0].View != 101 {
+	if got := rt.Status().Troubled(c.tick); len(got) != 1 || got[0].View != 101 {
 		t.Errorf("troubled views: %v, want the failed one", got)
 	}
-	if got := rt.Troubled(c.tick + 1); len(got) != 2 {
+	if got := rt.Status().Troubled(c.tick + 1); len(got) != 2 {
 		t.Errorf("views below a future tick: %v, want both", got)
 	}
-	if tick, read := rt.Taken(testStream); !read || tick != c.tick {
+	if tick, read := rt.Status().Taken(testStream); !read || tick != c.tick {
 		t.Errorf("the stream is consumed up to %d (%v), want %d", tick, read, c.tick)
 	}
 }

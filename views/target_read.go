@@ -1,0 +1,178 @@
+package views
+
+import (
+	"context"
+	"slices"
+
+	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/plan"
+	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/views/store"
+)
+
+// This file has the methods through which a Reader, or a source, reads a target's data under its lock.
+
+// lockToRead locks t.mu unless ctx ends first. A tick holds the lock, and can take minutes.
+func (t *target) lockToRead(ctx context.Context) error {
+	if t.mu.TryLock() {
+		return nil
+	}
+	locked := make(chan struct{})
+	go func() { // ends with the tick
+		t.mu.Lock()
+		select {
+		case locked <- struct{}{}:
+		case <-ctx.Done():
+			t.mu.Unlock()
+		}
+	}()
+	select {
+	case <-locked:
+		return nil
+	case <-ctx.Done():
+		return fault.Wrap(kindOfContext(ctx), ctx.Err(), "partition %d of view %q is still processing a tick", t.p, t.view.Name)
+	}
+}
+
+// gone returns an error if the target has been closed. Called with mu held.
+func (t *target) gone() error {
+	if t.closed {
+		return fault.New(fault.NotPrimary, "partition %d of view %q has moved; retry", t.p, t.view.Name)
+	}
+	return nil
+}
+
+// holds calls fn with the target's lock. It returns false if the target is closed or ctx ends first.
+func (t *target) holds(ctx context.Context, fn func() bool) bool {
+	if t.lockToRead(ctx) != nil {
+		return false
+	}
+	defer t.mu.Unlock()
+	return !t.closed && fn()
+}
+
+// reached reports whether the target is still running and has finished a tick.
+func (t *target) reached(tick ids.Tick) bool {
+	t.group.mu.Lock()
+	defer t.group.mu.Unlock()
+	return !t.group.ended(t) && t.group.doneOf(t) >= tick
+}
+
+// pointsAtOnce is how many keys readPoints looks up while it holds the target's lock.
+const pointsAtOnce = 256
+
+// readPoints reads the rows for those of the keys that belong to this partition.
+func (t *target) readPoints(ctx context.Context, tick ids.Tick, all []plan.KeyRead, fn func(*record.Delta) error) error {
+	var keys [][]byte
+	for _, k := range all {
+		if ids.PartitionID(k.Partition) != t.p || !t.view.HasKey(len(k.Key)) {
+			continue
+		}
+		key, err := t.plan.Codec.Key(k.Key)
+		if err != nil {
+			return err
+		}
+		keys = append(keys, key)
+	}
+	for chunk := range slices.Chunk(keys, pointsAtOnce) {
+		if err := ctx.Err(); err != nil {
+			return fault.Wrap(kindOfContext(ctx), err, "read of view %q", t.view.Name)
+		}
+		rows, err := t.points(ctx, tick, chunk)
+		if err != nil {
+			return err
+		}
+		if rows.N > 0 {
+			if err := fn(rows); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// points returns the rows with some keys, as of a tick.
+func (t *target) points(ctx context.Context, tick ids.Tick, keys [][]byte) (*record.Delta, error) {
+	if err := t.lockToRead(ctx); err != nil {
+		return nil, err
+	}
+	err := t.gone()
+	var found *store.Points
+	if err == nil {
+		found, err = t.data.Points(tick, keys)
+	}
+	t.mu.Unlock()
+	if err != nil {
+		return nil, err
+	}
+	rows, _, err := found.Rows()
+	return rows, err
+}
+
+// rowAndUnlock reads a row into buffer, unless that is nil. The caller holds mu.
+func (t *target) rowAndUnlock(tick ids.Tick, key []byte, buffer *record.Delta) (Row, error) {
+	if buffer == nil {
+		buffer = &record.Delta{}
+	}
+	var found store.Points
+	err := t.gone()
+	if err == nil {
+		// Reads fill only half of the cache, so that they never displace state that ticks need.
+		found, err = t.data.Point(tick, key, buffer, t.rt.usage.total.Load() < t.rt.cfg.CacheBytes/2)
+		if t.data.Memory() != t.counted {
+			t.countTables()
+		}
+	}
+	if t.mu.Unlock(); err != nil {
+		return Row{}, err
+	}
+	values, current, err := found.Rows()
+	if err != nil || values.N == 0 {
+		values = nil
+	}
+	return Row{values, current}, err
+}
+
+// open starts a scan of the rows as of a tick, or of an index range if read is not nil. It returns nil if that index is not complete here.
+func (t *target) open(ctx context.Context, tick ids.Tick, keys store.Keys, read *plan.IndexRead) (*store.Scan, error) {
+	at, err := t.asOf(ctx, tick, read)
+	if at == nil || err != nil {
+		return nil, err
+	}
+	return at.Scan(keys) // without mu: it may have many changes to undo
+}
+
+func (t *target) asOf(ctx context.Context, tick ids.Tick, read *plan.IndexRead) (*store.AsOf, error) {
+	if err := t.lockToRead(ctx); err != nil {
+		return nil, err
+	}
+	defer t.mu.Unlock()
+	if read != nil && (t.closed || !t.data.HasIndex(read.ID)) {
+		return nil, nil
+	}
+	if err := t.gone(); err != nil {
+		return nil, err
+	}
+	if t.data.RowsDirty() { // a snapshot has only what is stored
+		if err := t.flush(); err != nil {
+			return nil, err
+		}
+		if t.data.RowsDirty() {
+			return nil, fault.New(fault.Unavailable, "view %q cannot be read in partition %d until its pending state is stored; retry",
+				t.view.Name, t.p)
+		}
+	}
+	return t.data.AsOf(tick, read)
+}
+
+func (t *target) changes(ctx context.Context, after, upto ids.Tick, maxBytes int) ([]store.TickDelta, bool, error) {
+	if err := t.lockToRead(ctx); err != nil {
+		return nil, false, err
+	}
+	defer t.mu.Unlock()
+	if err := t.gone(); err != nil {
+		return nil, false, err
+	}
+	return t.data.Between(after, upto, maxBytes)
+}
