@@ -34,30 +34,29 @@ func (v *view) lastSetAside() ids.Tick {
 	return 0
 }
 
-// applyAsideKeys makes the operators ignore the keys that are set aside at the current tick. Earlier ticks must be replayed with these keys, because
-// later stages may have stored their output. The caller holds mu.
-func (t *target) applyAsideKeys() {
-	for _, k := range t.view.Def.AsideKeys {
-		if int(k.Stage) == t.plan.Index && ids.PartitionID(k.Partition) == t.p && ids.Tick(k.FromTick) <= t.tick {
-			t.frag.SetAside(operator.Key{Operator: byte(k.Operator), Hash: k.Hash})
+// applyAsideKeys makes the operators ignore the keys that are set aside at the current tick. Earlier ticks must be replayed with these keys,
+// because later stages may have stored their output.
+func (o *operators) applyAsideKeys() {
+	for _, k := range o.view.Def.AsideKeys {
+		if int(k.Stage) == o.plan.Index && ids.PartitionID(k.Partition) == o.p && ids.Tick(k.FromTick) <= o.tick {
+			o.frag.SetAside(operator.Key{Operator: byte(k.Operator), Hash: k.Hash})
 		}
 	}
 }
 
-// blameKey records the key that has caused the error of the current tick, if there is one. A pause loses nothing, so it is preferred in doubt. The
-// caller holds mu.
-func (t *target) blameKey(err error) {
+// blameKey records the key that has caused the error of the current tick, if there is one. A pause loses nothing, so it is preferred in doubt.
+func (o *operators) blameKey(err error) {
 	// A replay must give the same output. An earlier tick may have been computed with the key, and the pieces of a backfill all have one tick.
-	if t.tick < t.firstNew || t.tick <= t.view.Created || !fault.HasReason(err, resource.ReasonViewMemory) {
+	if o.tick < o.firstNew || o.tick <= o.view.Created || !fault.HasReason(err, resource.ReasonViewMemory) {
 		return
 	}
-	limit := t.view.usage.MemoryLimit()
-	key, found := t.keys.Dominant(limit / 4)
-	if !found || t.account.Held() < limit/2 || !t.frag.CanSetAside(key.Operator) || !t.view.Plan.ReadsOnlyAppends(t.plan.Index, int(key.Operator)) {
+	limit := o.view.usage.MemoryLimit()
+	key, found := o.keys.Dominant(limit / 4)
+	if !found || o.account.Held() < limit/2 || !o.frag.CanSetAside(key.Operator) || !o.view.Plan.ReadsOnlyAppends(o.plan.Index, int(key.Operator)) {
 		return
 	}
-	t.view.largeKey.CompareAndSwap(nil, &LargeKey{
-		Key:   &internalv1.AsideKey{Stage: uint32(t.plan.Index), Operator: uint32(key.Operator), Partition: uint32(t.p), Hash: key.Hash, FromTick: uint64(t.tick)},
-		Epoch: ids.Epoch(t.rt.latest.Load().Partitions[t.p].Epoch),
+	o.view.largeKey.CompareAndSwap(nil, &LargeKey{
+		Key:   &internalv1.AsideKey{Stage: uint32(o.plan.Index), Operator: uint32(key.Operator), Partition: uint32(o.p), Hash: key.Hash, FromTick: uint64(o.tick)},
+		Epoch: ids.Epoch(o.latest.Load().Partitions[o.p].Epoch),
 	})
 }

@@ -14,7 +14,7 @@ func (t *target) processHistory(w *work) (err error) {
 	defer release(w.Items)
 	defer t.mu.Unlock()
 	created := t.view.Created
-	t.beginWork(created)
+	t.ops.beginWork(created)
 	defer func() { t.endWork(err) }()
 	if t.closed {
 		return nil
@@ -24,7 +24,7 @@ func (t *target) processHistory(w *work) (err error) {
 			return err
 		}
 		t.partial = created
-		t.touched()
+		t.timer.touch()
 	}
 	if t.partial != 0 && (w.Finish || t.endsPieces()) {
 		if err := t.endHistory(operator.PhasePiece, operator.NoMarks); err != nil {
@@ -32,10 +32,10 @@ func (t *target) processHistory(w *work) (err error) {
 		}
 	}
 	if w.Cut != nil { // before anyone can store the rows: they would be read again
-		t.cut, w.Cut = *w.Cut, nil
+		t.positions.cut, w.Cut = *w.Cut, nil
 	}
 	if w.Finish {
-		t.account.Free() // the pieces have ended
+		t.ops.account.Free() // the pieces have ended
 		marks := operator.NoMarks
 		for _, s := range w.Steps {
 			if s.Tick <= created {
@@ -43,12 +43,12 @@ func (t *target) processHistory(w *work) (err error) {
 			}
 		}
 		// With a backlog the target is run again, after it has had the chance to store what it has produced.
-		if err := t.endHistory(operator.PhaseLast, marks); err != nil || t.frag.Backlog() {
+		if err := t.endHistory(operator.PhaseLast, marks); err != nil || t.ops.frag.Backlog() {
 			return err
 		}
 		t.applied = created
 		t.data.EndHistory(created)
-		t.lastOut.Store(uint64(created))
+		t.output.last.Store(uint64(created))
 		t.bulk.Store(false)
 		t.wantsCut.Store(true)
 	}
@@ -59,51 +59,51 @@ func (t *target) processHistory(w *work) (err error) {
 // many pieces is read, written and put out once for all of them.
 func (t *target) endsPieces() bool {
 	inMemory := t.rt.memory.TickBytes() + t.rt.usage.dirty.Load()
-	return inMemory > t.rt.cfg.DirtyBytes || time.Since(t.dirtyFrom) > t.flushAge()/2
+	return inMemory > t.rt.cfg.DirtyBytes || time.Since(t.timer.dirtyFrom) > t.timer.maxAge(t.backfilling())/2
 }
 
 func (t *target) endHistory(phase operator.Phase, marks operator.Marks) error {
-	t.frag.SetPhase(phase)
-	defer t.frag.SetPhase(operator.PhaseLive)
+	t.ops.frag.SetPhase(phase)
+	defer t.ops.frag.SetPhase(operator.PhaseLive)
 	if err := t.syncIndexes(); err != nil {
 		return err
 	}
 	if t.data.Silent() {
-		more, ok, err := t.frag.EndQuietly(t.view.Created, marks)
+		more, ok, err := t.ops.frag.EndQuietly(t.view.Created, marks)
 		if err != nil {
 			return err
 		}
 		if ok {
 			t.partial = 0
-			t.handled(&record.Delta{})
-			t.count(t.frag.TakeCounts())
-			t.touched()
-			t.rowsOut += max(0, more)
+			t.ops.handled(&record.Delta{})
+			t.rows.add(t.view, t.ops.frag.TakeCounts())
+			t.timer.touch()
+			t.rows.rowsOut += max(0, more)
 			t.data.CountHistory(more)
 			return nil
 		}
 	}
-	out, err := t.frag.EndTick(t.view.Created, marks)
+	out, err := t.ops.frag.EndTick(t.view.Created, marks)
 	if err != nil {
 		return err
 	}
 	t.partial = 0
-	t.handled(out)
-	t.count(t.frag.TakeCounts())
-	t.touched()
-	t.rowsOut += int64(out.N)
+	t.ops.handled(out)
+	t.rows.add(t.view, t.ops.frag.TakeCounts())
+	t.timer.touch()
+	t.rows.rowsOut += int64(out.N)
 	err = t.data.ApplyHistory(t.view.Created, out)
-	t.frag.Release()
+	t.ops.frag.Release()
 	return err
 }
 
 // endPieces ends the pieces of the history that the operators hold. Called with mu held.
 func (t *target) endPieces() error {
-	if t.partial == 0 || t.applied >= t.view.Created || t.closed {
+	if t.partial == 0 || !t.backfilling() || t.closed {
 		return nil
 	}
 	// The caller is not a worker, and must not wait for a turn, so this work is not metered.
-	t.tick = t.view.Created
+	t.ops.tick = t.view.Created
 	err := t.endHistory(operator.PhasePiece, operator.NoMarks)
 	t.endWork(err)
 	return err

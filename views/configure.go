@@ -363,7 +363,7 @@ func (rt *Runtime) configureTargets(st *internalv1.ClusterState, here map[ids.Pa
 	}
 	late := time.AfterFunc(hurryPatience, func() { // for all of them, or each would have that long after the one before
 		for _, t := range leaving {
-			t.hurry.Store(true)
+			t.ops.hurry.Store(true)
 		}
 	})
 	for _, t := range leaving {
@@ -413,7 +413,7 @@ func (rt *Runtime) startTargets(st *internalv1.ClusterState, v *view, ordered []
 			if !rt.recovery.admit(st, t, first, rt.repair.discarded[viewPartition{v.ID, p}]) {
 				continue
 			}
-			t.diskBytes.Store(t.data.StoredBytes())
+			t.usage.diskBytes.Store(t.data.StoredBytes())
 			rt.reg.targets[k] = t
 			fresh = append(fresh, t)
 		}

@@ -69,7 +69,7 @@ func (rt *Runtime) stopDropped(inv *inventory, defs []*internalv1.ViewDef) (gone
 		rt.deleteRange(storage.StateViewRange(v.ID))
 		for _, s := range inv.parts[v.ID].sources {
 			if t, ok := s.Upstream().(*target); ok {
-				t.outs.Store(new(without(*t.outs.Load(), map[*source.Source]bool{s: true})))
+				t.output.readers.Store(new(without(*t.output.readers.Load(), map[*source.Source]bool{s: true})))
 			}
 		}
 	}
@@ -100,7 +100,7 @@ func (rt *Runtime) startCreated(st *internalv1.ClusterState, inv *inventory, def
 		parts := rt.reg.partsOf(v, inv.primaries)
 		for _, s := range parts.sources {
 			if t, ok := s.Upstream().(*target); ok {
-				t.outs.Store(new(append(slices.Clip(*t.outs.Load()), s)))
+				t.output.readers.Store(new(append(slices.Clip(*t.output.readers.Load()), s)))
 			}
 		}
 		inv.addView(v, parts)
@@ -119,7 +119,7 @@ func (rt *Runtime) checkInventory() {
 	sameReaders := func(a, b [][]*source.Source) bool { return slices.EqualFunc(a, b, sameElements) }
 	var outs []*source.Source
 	for _, t := range rt.reg.targets {
-		outs = append(outs, *t.outs.Load()...)
+		outs = append(outs, *t.output.readers.Load()...)
 	}
 	if !maps.Equal(got.views, want.views) || !maps.Equal(maps.Collect(got.sources()), rt.reg.sources) || got.feeds != want.feeds || !sameElements(got.byAge, want.byAge) ||
 		!sameElements(got.targets, want.targets) || !sameElements(got.groups, want.groups) || !sameElements(got.derived, want.derived) ||

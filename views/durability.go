@@ -37,7 +37,7 @@ func (d *Durability) KeepChanges(taken map[ids.StreamID]ids.Tick) { d.sinks.Stor
 func (d *Durability) HeldChanges(view ids.StreamID) (bytes uint64) {
 	for _, t := range d.all.Load().targets {
 		if t.view.ID == view && t.plan.Last {
-			bytes += uint64(t.late.Load())
+			bytes += uint64(t.output.forSinks.Load())
 		}
 	}
 	return bytes
@@ -72,7 +72,7 @@ func (d *Durability) makeDurable() {
 	marks := d.ship.Follower().Applied()
 	saved, now := make([]*shipping.Positions, len(inv.targets)), time.Now()
 	for i, t := range inv.targets {
-		saved[i] = t.saved.Load()
+		saved[i] = t.positions.saved.Load()
 	}
 	if err := d.store.Flush(); err != nil {
 		d.log.Warn("could not flush the state store; logs are retained until a flush succeeds", "error", err)

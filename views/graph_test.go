@@ -496,7 +496,7 @@ func TestStageLost(t *testing.T) {
 			inv := n.rt.all.Load()
 			for _, t := range inv.targets {
 				t.mu.Lock()
-				kept := !t.plan.Last && t.base
+				kept := !t.plan.Last && t.output.base
 				t.mu.Unlock()
 				if kept {
 					return false

@@ -122,7 +122,7 @@ func (g *group) Receive(f *exchange.Feed, st *shuffle.Step, cost int64) {
 	clear(rows)
 	g.room = rows
 	wake := g.follow(e)
-	read := e.Advanced && slices.ContainsFunc(g.targets, func(t *target) bool { return len(*t.outs.Load()) > 0 })
+	read := e.Advanced && slices.ContainsFunc(g.targets, func(t *target) bool { return len(*t.output.readers.Load()) > 0 })
 	g.mu.Unlock()
 	if read { // targets with nothing to do follow the frontier without a word
 		g.rt.events.output.notify()
@@ -262,7 +262,7 @@ func (t *target) done() ids.Tick {
 // first.
 func (t *target) Progress() (done, last ids.Tick) {
 	done = t.done()
-	return done, ids.Tick(t.lastOut.Load())
+	return done, ids.Tick(t.output.last.Load())
 }
 
 // take hands a target what it has to do; false when there is nothing.

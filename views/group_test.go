@@ -18,7 +18,7 @@ func TestClosedWithTimeDue(t *testing.T) {
 		t.Fatal(err)
 	}
 	later := c.tick + 1_000_000
-	if due := of.nextTickNow(); due > later {
+	if due := of.ops.nextTick(); due > later {
 		t.Fatalf("nothing is due before %d", due)
 	}
 	of.close()

@@ -6,49 +6,50 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 )
 
-// What a stage puts out is stored for the stages that read it: after a crash they go on where they had stored their own state. Where all of them are in one store, and
-// in no other, that can be spared mostly. The store falls back to a prefix of its batches. So once a reader's state is in one of them, no later batch needs the output
-// that the state was made of: it is never there without the reader's. flushReaders has the readers stored first, and needed tells what is left.
+// A stage stores its output for the stages that read it, which resume from their own stored state after a crash. Most of that is unnecessary
+// if all of them are in one store, and in no other. The store recovers to a prefix of its batches, so once a batch has a reader's state, no
+// later batch needs the output that this state includes. flushReaders stores the readers first, and needed returns what remains.
 //
-// With other replicas, or readers on other nodes, each store falls back by itself: then only what all have made durable goes (Source.LowWater).
+// With other replicas, or readers on other nodes, each store recovers independently. Output is then dropped only when all of them have made
+// it durable (Source.LowWater).
 
-// flushReaders stores the targets that read t's output, if they have much that isn't. One that is being worked on is left out. Called with mu held, which comes before
-// a reader's; nobody waits for it with that one held.
+// flushReaders flushes the targets that read t's output, if their changes are old enough. It skips those that are busy. Called with mu held,
+// which is locked before a reader's.
 func (t *target) flushReaders() error {
 	inv := t.rt.all.Load()
-	if !t.handsOver(inv) {
+	if !t.output.handsOver(inv, t.applied) {
 		return nil
 	}
 	var err error
-	t.eachReader(inv, func(r *target, _ int) {
+	t.output.eachReader(inv, func(r *target, _ int) {
 		if err != nil || r == nil || !r.mu.TryLock() {
 			return
 		}
 		defer r.mu.Unlock()
-		if !r.closed && r.applied >= r.view.Created && !r.dirtyFrom.IsZero() && time.Since(r.dirtyFrom) > r.flushAge()/2 {
+		if !r.closed && !r.backfilling() && !r.timer.clean() && time.Since(r.timer.dirtyFrom) > r.timer.maxAge(r.backfilling())/2 {
 			err = r.flush()
 		}
 	})
 	return err
 }
 
-// needed returns the tick up to which nobody will ask for t's output again.
-func (t *target) needed() ids.Tick {
+// needed returns the tick up to which no view or stage will request the output again.
+func (o *output) needed(applied ids.Tick) ids.Tick {
 	low := maxTick
-	for _, s := range *t.outs.Load() {
+	for _, s := range *o.readers.Load() {
 		low = min(low, ids.Tick(s.LowWater()))
 	}
-	inv := t.rt.all.Load()
-	if !t.handsOver(inv) || t.rt.durability.backups.Load() > 0 {
+	inv := o.all.Load()
+	if !o.handsOver(inv, applied) || o.durability.backups.Load() > 0 {
 		return low
 	}
 	stored := maxTick
-	t.eachReader(inv, func(r *target, src int) {
+	o.eachReader(inv, func(r *target, src int) {
 		if r == nil {
 			stored = 0
 			return
 		}
-		saved := r.saved.Load()
+		saved := r.positions.saved.Load()
 		if saved.Tick < r.view.Created {
 			stored = 0
 			return
@@ -58,14 +59,15 @@ func (t *target) needed() ids.Tick {
 	return max(low, stored)
 }
 
-// handsOver tells whether t's output is only for stages whose state is in the same store, and in no other.
-func (t *target) handsOver(inv *inventory) bool {
-	return inv.alone && !t.plan.Last && t.applied >= t.view.Created && len(*t.outs.Load()) > 0
+// handsOver reports whether the output is read only by stages whose state is in this node's store, and in no other.
+func (o *output) handsOver(inv *inventory, applied ids.Tick) bool {
+	return inv.alone && !o.plan.Last && applied >= o.view.Created && len(*o.readers.Load()) > 0
 }
 
-// eachReader calls fn for each target that reads t's output, with the place of it among the target's sources; with nil for one that isn't there.
-func (t *target) eachReader(inv *inventory, fn func(r *target, src int)) {
-	for _, s := range *t.outs.Load() {
+// eachReader calls fn for each target that reads the output, with the index of the output among that target's sources. The target is nil if it
+// does not run here.
+func (o *output) eachReader(inv *inventory, fn func(r *target, src int)) {
+	for _, s := range *o.readers.Load() {
 		for _, plan := range s.Plan().View.Targets {
 			for i, in := range plan.Inputs {
 				if in.Source != s.Plan() {
@@ -73,7 +75,7 @@ func (t *target) eachReader(inv *inventory, fn func(r *target, src int)) {
 				}
 				first, end := 0, s.Plan().View.Partitions
 				if in.Local { // a stage of the same view, so it reads only this partition
-					first, end = int(t.p), int(t.p)+1
+					first, end = int(o.p), int(o.p)+1
 				}
 				for p := ids.PartitionID(first); int(p) < end; p++ {
 					at := 0
@@ -81,7 +83,7 @@ func (t *target) eachReader(inv *inventory, fn func(r *target, src int)) {
 						at += before.InflowCount(p)
 					}
 					if !in.Local {
-						at += int(t.p)
+						at += int(o.p)
 					}
 					fn(inv.target(targetKey{s.Plan().View.ID, plan.Index, p}), at)
 				}

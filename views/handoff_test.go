@@ -24,7 +24,7 @@ func TestHandOff(t *testing.T) {
 	letGo := func(since ids.Tick) bool {
 		gone := 0
 		for _, t := range n.rt.all.Load().targets {
-			if t.plan.Last || ids.Tick(t.lastOut.Load()) <= since {
+			if t.plan.Last || ids.Tick(t.output.last.Load()) <= since {
 				continue
 			}
 			t.mu.Lock()

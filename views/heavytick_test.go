@@ -39,7 +39,7 @@ func TestHeavyTick(t *testing.T) {
 		close(began)
 		poll := time.NewTicker(time.Millisecond)
 		defer poll.Stop()
-		for up.watch(0) == nil && t.Context().Err() == nil {
+		for up.ops.watch(0) == nil && t.Context().Err() == nil {
 			<-poll.C
 		}
 	}()

@@ -50,7 +50,7 @@ func (t *target) syncIndexes() error {
 		return err
 	}
 	t.indexed = defs
-	t.touched()
+	t.timer.touch()
 	t.rt.indexer.notify()
 	return nil
 }
@@ -110,7 +110,7 @@ func (t *target) buildIndexes() (more bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	t.touched()
+	t.timer.touch()
 	if x.Built && x.Bytes > 0 { // that of a table which was just made is no news, and there may be thousands
 		t.rt.log.Info("finished building an index of a view", "view", t.view.Name, "partition", t.p, "index", x.ID, "bytes", x.Bytes)
 	}

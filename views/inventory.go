@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"iter"
 	"maps"
+	"math"
 	"slices"
 
 	"github.com/millrace/millrace/internal/ids"
@@ -242,4 +243,9 @@ func (inv *inventory) heldOf(id ids.StreamID) (out []*heldTarget) {
 		}
 	}
 	return out
+}
+
+// share returns one target's part of a limit for all of them.
+func (inv *inventory) share(total int64) int {
+	return int(min(total/max(1, int64(len(inv.targets))), math.MaxInt32))
 }

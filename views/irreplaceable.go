@@ -45,31 +45,6 @@ func (rt *Runtime) wantsFallback(k shipping.Key, created ids.Tick) bool {
 	return inv.views == nil || v != nil && v.Created == created && slices.Contains(inv.state.Partitions[k.Partition].Replicas, string(rt.cfg.NodeID)) && !rt.store.Tight() && !erasing(rt.latest.Load())
 }
 
-// neededByIrreplaceable returns the tick after which an irreplaceable view may have yet to read the output of a last stage.
-func (t *target) neededByIrreplaceable() ids.Tick {
-	inv, after := t.rt.all.Load(), maxTick
-	if inv.views == nil { // the node is starting or stopping
-		return 0
-	}
-	for id := range inv.irreplaceable {
-		v := inv.views[id]
-		if v == nil || !slices.Contains(v.Uses, t.view.ID) || v.Failed() || v.pause.def.GetReleased() {
-			continue
-		}
-		for _, plan := range v.Sources {
-			if plan.InputView != t.view.ID {
-				continue
-			}
-			s := inv.source(sourceKey{id, plan.Index, t.p})
-			if s == nil {
-				return 0
-			}
-			after = min(after, ids.Tick(s.LowWater()))
-		}
-	}
-	return after
-}
-
 // idleWriters returns writers for the shards that a failed view has not loaded. They commit nothing, but new replicas get the stored state.
 // Called with registry.mu held.
 func (rt *Runtime) idleWriters(v *view) (out []*shipping.Writer) {

@@ -496,7 +496,7 @@ func (c *testCluster) awaitReadHistory(t *testing.T, n *testNode) {
 			if tg.plan.Derived { // it reads a stage, whose history isn't out yet
 				continue
 			}
-			saved := tg.saved.Load().Cut.Positions
+			saved := tg.positions.saved.Load().Cut.Positions
 			for p := range saved {
 				if _, end, err := c.logs.End(ids.PartitionID(p), testStream); err != nil || saved[p].Offset != end || saved[p].Through != 0 {
 					return false
@@ -533,7 +533,7 @@ func TestHistoryPositions(t *testing.T) {
 	}
 	tg.mu.Lock()
 	defer tg.mu.Unlock()
-	if got := tg.cut.Positions[0].Offset; got != 7 {
+	if got := tg.positions.cut.Positions[0].Offset; got != 7 {
 		t.Errorf("the positions to be stored are at %d, and the rows at 7", got)
 	}
 }
@@ -589,10 +589,10 @@ func TestPieceNotStored(t *testing.T) {
 	poll.Until(t, "the view has all of its history in hand", func() bool {
 		tg.mu.Lock()
 		defer tg.mu.Unlock()
-		return tg.partial != 0 && tg.cut.Positions[0].Offset == c.logs.ends[0]
+		return tg.partial != 0 && tg.positions.cut.Positions[0].Offset == c.logs.ends[0]
 	})
 	tg.mu.Lock()
-	if err := tg.account.Grow(n.rt.cfg.TickBytes + 1); err == nil {
+	if err := tg.ops.account.Grow(n.rt.cfg.TickBytes + 1); err == nil {
 		t.Error("there is room for any number of rows")
 	} else {
 		tg.view.usage.Stop(err)

@@ -3,6 +3,7 @@ package views
 import (
 	"errors"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -11,6 +12,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/storage"
+	"github.com/millrace/millrace/views/graph"
 	"github.com/millrace/millrace/views/progress"
 	"github.com/millrace/millrace/views/shipping"
 )
@@ -30,11 +32,28 @@ const (
 	replayRecords = 1024
 )
 
+// positionTracker owns one target's positions, and decides which flushes store them. target.mu guards it.
+type positionTracker struct {
+	// immutable once the target is loaded
+	*published
+	view     *view
+	plan     *graph.Target
+	p        ids.PartitionID
+	writer   *shipping.Writer
+	interval time.Duration  // Config.FlushInterval
+	releases *atomic.Uint64 // Durability.requests
+
+	cut      progress.Cut // to be stored; not after target.applied
+	arrivals uint64       // of the group, when cut last caught up with it
+	last     storedCut
+	saved    atomic.Pointer[shipping.Positions] // as stored last; may be read without the lock
+}
+
 // storedCut is what a target remembers of the flush that last stored its positions.
 type storedCut struct {
 	at       time.Time // zero: there was none since the target was loaded
 	rowsIn   int64
-	releases uint64 // durability.requests
+	releases uint64 // Durability.requests
 	outdated bool   // a later flush has left the positions out
 	repeated bool   // an earlier flush at the same tick had other positions, so these count only once they are stored at a later tick
 }
@@ -48,87 +67,91 @@ func progressKeys(k shipping.Key) (full, interim []byte) {
 	return full, append(slices.Clip(full), 'i')
 }
 
-// packsPositions reports whether the target has many sources, and the cluster has reached version 17, which added the format for that.
-func (t *target) packsPositions() bool {
-	return len(t.cut.Positions) > fewSources && t.rt.reachedVersion17.Load()
+// packs reports whether the target has many sources, and the cluster has reached version 17, which added the format for that.
+func (pt *positionTracker) packs() bool {
+	return len(pt.cut.Positions) > fewSources && pt.reachedVersion17.Load()
 }
 
-// positionsDue reports whether a flush must include the positions. Called with mu held.
-func (t *target) positionsDue(now time.Time) bool {
-	saved := t.saved.Load().Cut
+// due reports whether a flush at the tick applied must include the positions. rowsIn is the target's total input, and g is its group.
+func (pt *positionTracker) due(now time.Time, applied ids.Tick, rowsIn int64, g *group) bool {
+	saved := pt.saved.Load().Cut
 	switch {
-	case !t.packsPositions(), t.positions.at.IsZero(), len(saved.Positions) != len(t.cut.Positions):
+	case !pt.packs(), pt.last.at.IsZero(), len(saved.Positions) != len(pt.cut.Positions):
 		return true
-	case saved.Tick < t.view.Created: // in a backfill the positions identify the state
+	case saved.Tick < pt.view.Created: // in a backfill the positions identify the state
 		return true
-	case t.view.switching.Load(): // the swap of its input waits for recent positions
+	case pt.view.switching.Load(): // the swap of its input waits for recent positions
 		return true
-	case t.plan.ReadsViews(): // a view discards old output even if a reader's stored position needs it
+	case pt.plan.ReadsViews(): // a view discards old output even if a reader's stored position needs it
 		return true
-	case t.positions.outdated && t.applied == t.writer.Tick():
+	case pt.last.outdated && applied == pt.writer.Tick():
 		// Replicas confirm ticks, and could not say which of two flushes at this tick they have.
 		return false
 	}
 	records := ids.Offset(0)
-	for i, p := range t.cut.Positions {
-		if !t.group.derived(i) {
+	for i, p := range pt.cut.Positions {
+		if !g.derived(i) {
 			records += p.Offset - min(p.Offset, saved.Positions[i].Offset)
 		}
 	}
-	return t.positionsExpired(now) || records >= ids.Offset(replayRecords*len(saved.Positions)) || t.allRowsIn()-t.positions.rowsIn >= replayRecords
+	return pt.expired(now) || records >= ids.Offset(replayRecords*len(saved.Positions)) || rowsIn-pt.last.rowsIn >= replayRecords
 }
 
 // repeatsTick reports whether a flush would store other positions at the tick of the previous one. A replica that confirms this tick may have only
-// the earlier positions, so the logs must still be retained for those. Called with mu held.
-func (t *target) repeatsTick() bool {
-	return t.applied >= t.view.Created && t.applied == t.writer.Tick() && !slices.Equal(t.cut.Positions, t.saved.Load().Cut.Positions) && t.writer.Followed()
+// the earlier positions, so the logs must still be retained for those.
+func (pt *positionTracker) repeatsTick(applied ids.Tick) bool {
+	return applied >= pt.view.Created && applied == pt.writer.Tick() && !slices.Equal(pt.cut.Positions, pt.saved.Load().Cut.Positions) && pt.writer.Followed()
 }
 
-// positionsExpired reports whether newer positions must be stored, however little input there was. Called with mu held.
-func (t *target) positionsExpired(now time.Time) bool {
-	age := t.rt.cfg.FlushInterval * time.Duration(len(t.cut.Positions)) / sourcesPerFlush
-	return now.Sub(t.positions.at) >= age || t.positions.releases != t.rt.durability.requests.Load()
+// expired reports whether newer positions must be stored, however little input there was.
+func (pt *positionTracker) expired(now time.Time) bool {
+	age := pt.interval * time.Duration(len(pt.cut.Positions)) / sourcesPerFlush
+	return now.Sub(pt.last.at) >= age || pt.last.releases != pt.releases.Load()
 }
 
-func (t *target) allRowsIn() (n int64) {
-	for _, rows := range t.rowsIn {
-		n += rows
+// stored records a flush that has included the positions.
+func (pt *positionTracker) stored(flush storedCut) {
+	if pt.last = flush; !flush.repeated {
+		pt.noteSaved()
 	}
-	return n
 }
 
-// writeProgress adds the target's progress to a batch. Called with mu held.
-func (t *target) writeProgress(b *storage.Batch, withPositions bool) error {
-	full, key := progressKeys(shipping.KeyOf(t.plan, t.p))
-	m := t.describe()
+// noteSaved publishes the positions that are now stored.
+func (pt *positionTracker) noteSaved() {
+	pt.saved.Store(&shipping.Positions{Tick: pt.writer.Tick(), Cut: pt.cut})
+}
+
+// writeProgress adds a progress record to a batch. m is the record without the positions.
+func (pt *positionTracker) writeProgress(b *storage.Batch, m *internalv1.TargetProgress, withPositions bool) error {
+	full, key := progressKeys(shipping.KeyOf(pt.plan, pt.p))
 	if withPositions {
-		if len(t.cut.Positions) > fewSources {
+		if len(pt.cut.Positions) > fewSources {
 			b.Delete(key)
 		}
-		t.describeCut(m)
+		pt.describeCut(m)
 		key = full
 	}
 	raw, err := proto.Marshal(m)
 	if err != nil {
-		return fault.Wrap(fault.Internal, err, "encode the progress of view %q", t.view.Name)
+		return fault.Wrap(fault.Internal, err, "encode the progress of view %q", pt.view.Name)
 	}
 	b.Set(key, raw)
 	return nil
 }
 
 // describeCut sets the fields of m that belong to the positions. takeCut lists them too.
-func (t *target) describeCut(m *internalv1.TargetProgress) {
-	m.CutTick, m.Inputs = uint64(t.cut.Tick), t.plan.Extents(t.p)
-	if t.packsPositions() {
-		m.PackedPositions = progress.PackPositions(t.cut.Positions)
+func (pt *positionTracker) describeCut(m *internalv1.TargetProgress) {
+	m.CutTick, m.Inputs = uint64(pt.cut.Tick), pt.plan.Extents(pt.p)
+	if pt.packs() {
+		m.PackedPositions = progress.PackPositions(pt.cut.Positions)
 	} else {
-		m.Positions = positionMessages(t.cut.Positions)
+		m.Positions = positionMessages(pt.cut.Positions)
 	}
-	if marks := t.cut.Watermarks; len(marks) == 1 {
+	if marks := pt.cut.Watermarks; len(marks) == 1 {
 		m.HasWatermark, m.Watermark = marks[0].Set, marks[0].Value
 		return
 	}
-	for _, w := range t.cut.Watermarks {
+	for _, w := range pt.cut.Watermarks {
 		m.Watermarks = append(m.Watermarks, &internalv1.StreamWatermark{Has: w.Set, Value: w.Value, Resumed: uint64(w.Resumed)})
 	}
 }
@@ -192,8 +215,8 @@ func readProgress(r storage.Reader, key []byte) (*internalv1.TargetProgress, err
 func shareCuts(targets []*target) {
 	for i := 1; i < len(targets); i++ {
 		if t, other := targets[i], targets[i-1].loaded.Positions; slices.Equal(t.loaded.Positions, other) {
-			t.loaded.Positions, t.cut.Positions = other, other
-			t.noteSaved()
+			t.loaded.Positions, t.positions.cut.Positions = other, other
+			t.positions.noteSaved()
 		}
 	}
 }

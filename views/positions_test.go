@@ -28,11 +28,11 @@ func (c *testCluster) flushAll() (interim int) {
 		}
 		for _, t := range n.rt.all.Load().targets {
 			t.mu.Lock()
-			if !t.positions.at.IsZero() {
-				t.positions.at = t.positions.at.Add(-n.rt.cfg.FlushInterval)
+			if !t.positions.last.at.IsZero() {
+				t.positions.last.at = t.positions.last.at.Add(-n.rt.cfg.FlushInterval)
 			}
 			err := t.flush()
-			if t.positions.outdated {
+			if t.positions.last.outdated {
 				interim++
 			}
 			t.mu.Unlock()

@@ -19,7 +19,7 @@ const readRows = 1024
 // delta, so a view with retention always counts as changed.
 func (r *Reader) Unchanged(view ids.StreamID, parts []ids.PartitionID, since ids.Tick) bool {
 	_, targets, err := r.findAll(view, parts)
-	return err == nil && !slices.ContainsFunc(targets, func(t *target) bool { return t.view.Plan.Retention > 0 || ids.Tick(t.lastOut.Load()) > since })
+	return err == nil && !slices.ContainsFunc(targets, func(t *target) bool { return t.view.Plan.Retention > 0 || ids.Tick(t.output.last.Load()) > since })
 }
 
 // Oldest returns the oldest tick as of which the view can be read in all of the partitions, which must be here.

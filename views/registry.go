@@ -101,8 +101,8 @@ func (r *registry) connectOutputs() {
 		}
 	}
 	for _, t := range r.targets {
-		if list := outs[t]; len(list)+len(*t.outs.Load()) > 0 { // of thousands of targets few are read
-			t.outs.Store(&list)
+		if list := outs[t]; len(list)+len(*t.output.readers.Load()) > 0 { // of thousands of targets few are read
+			t.output.readers.Store(&list)
 		}
 	}
 }

@@ -62,14 +62,6 @@ func (t *target) TryPause() (done ids.Tick, flushed bool, held sync.Locker) {
 	return done, flushed, &t.mu
 }
 
-// commit commits a flush. An unfinished backfill from a stage's output cannot be resumed, so it is not shipped. Called with mu held.
-func (t *target) commit(b *storage.Batch) error {
-	if t.applied < t.view.Created && t.plan.Derived {
-		return t.rt.store.Commit(b, false)
-	}
-	return t.writer.Commit(b, t.applied, t.data.FloorAfter())
-}
-
 // configureShipping passes the current targets to the shipper. Called with registry.mu held.
 func (rt *Runtime) configureShipping(st *internalv1.ClusterState) {
 	writers := make([]*shipping.Writer, 0, len(rt.reg.targets))
@@ -99,7 +91,7 @@ func replicatedCut(targets []*target, sources int) (progress.Cut, bool) {
 
 // quiet tells whether all that the target has done is stored, and up to which tick it is done. Called with mu held.
 func (t *target) quiet() (ids.Tick, bool) {
-	if t.closed || t.group == nil || !t.dirtyFrom.IsZero() || t.partial != 0 || t.applied < t.view.Created {
+	if t.closed || t.group == nil || !t.timer.clean() || t.partial != 0 || t.backfilling() {
 		return 0, false
 	}
 	t.group.mu.Lock()

@@ -6,7 +6,8 @@ import (
 
 	"github.com/millrace/millrace/dataflow/ttl"
 	"github.com/millrace/millrace/internal/ids"
-	"github.com/millrace/millrace/proto/internalv1"
+	internalv1 "github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/views/store"
 )
 
 const (
@@ -17,23 +18,23 @@ const (
 )
 
 // history is for how long the target keeps its output deltas although no reader needs them. It is 0 for an earlier stage.
-func (t *target) history() ids.Tick {
+func (o *output) history() ids.Tick {
 	switch {
-	case !t.plan.Last:
+	case !o.plan.Last:
 		return 0
-	case t.view.Def.Alert != nil && time.Since(t.since) < alertGrace:
-		return max(ids.Tick(t.view.Def.HistoryUs), t.rt.cfg.RetainTicks, alertHistory)
-	case t.view.pending.Load(): // for the readers that will switch to it
-		return max(ids.Tick(t.view.Def.HistoryUs), t.rt.cfg.RetainTicks)
-	case t.view.Def.HistoryUs > 0:
-		return ids.Tick(t.view.Def.HistoryUs)
+	case o.view.Def.Alert != nil && time.Since(o.since) < alertGrace:
+		return max(ids.Tick(o.view.Def.HistoryUs), o.cfg.RetainTicks, alertHistory)
+	case o.view.pending.Load(): // for the readers that will switch to it
+		return max(ids.Tick(o.view.Def.HistoryUs), o.cfg.RetainTicks)
+	case o.view.Def.HistoryUs > 0:
+		return ids.Tick(o.view.Def.HistoryUs)
 	}
-	return t.rt.cfg.RetainTicks
+	return o.cfg.RetainTicks
 }
 
 // withSinks lowers the tick up to which views have durably read the target's output to what sinks have taken of it.
-func (t *target) withSinks(low ids.Tick) ids.Tick {
-	if taken, ok := (*t.rt.durability.sinks.Load())[t.view.ID]; ok && t.plan.Last {
+func (o *output) withSinks(low ids.Tick) ids.Tick {
+	if taken, ok := (*o.durability.sinks.Load())[o.view.ID]; ok && o.plan.Last {
 		return min(low, taken)
 	}
 	return low
@@ -44,11 +45,11 @@ const leastGrace = ids.Tick(10_000_000)
 
 // grace is for how long expired rows of an append-only view stay in the store, for reads at earlier ticks. Without the option
 // history, a short retention shortens it: the expired rows should not outnumber the others.
-func (t *target) grace() ids.Tick {
-	if t.view.Def.HistoryUs > 0 {
-		return t.history()
+func (o *output) grace() ids.Tick {
+	if o.view.Def.HistoryUs > 0 {
+		return o.history()
 	}
-	return min(t.history(), max(ids.Tick(t.view.Plan.Retention), leastGrace))
+	return min(o.history(), max(ids.Tick(o.view.Plan.Retention), leastGrace))
 }
 
 // expiredTimePatience is how long the statistics of a view wait for its ticks.
@@ -75,22 +76,22 @@ func (v *view) addExpiredTime(st *internalv1.ViewStats, targets []*target) {
 
 // deletable returns the highest tick whose rows may be deleted from an append-only view with a retention, or 0. done is the
 // target's tick, and low is that of needed.
-func (t *target) deletable(now time.Time, done, low ids.Tick) ids.Tick {
-	if !t.plan.Last || t.view.Plan.Retention == 0 || !t.plan.Codec.Appended() || t.applied < t.view.Created {
+func (o *output) deletable(now time.Time, applied, done, low ids.Tick) ids.Tick {
+	if !o.plan.Last || o.view.Plan.Retention == 0 || !o.plan.Codec.Appended() || applied < o.view.Created {
 		return 0
 	}
 	// After a start, sinks have not reported their positions yet.
-	if now.Sub(t.since) < time.Duration(min(t.rt.cfg.RetainTicks, leastGrace))*time.Microsecond {
+	if now.Sub(o.since) < time.Duration(min(o.cfg.RetainTicks, leastGrace))*time.Microsecond {
 		return 0
 	}
-	age := ids.Tick(t.view.Plan.Retention) + t.grace()
-	return min(done-min(done, age), t.withSinks(low))
+	age := ids.Tick(o.view.Plan.Retention) + o.grace()
+	return min(done-min(done, age), o.withSinks(low))
 }
 
-// expireRows makes the next batch delete the rows that the view's retention has removed. Called with mu held.
-func (t *target) expireRows(now time.Time, low ids.Tick) error {
-	if through := t.deletable(now, t.applied, low); through > 0 {
-		return t.data.Expire(through)
+// expireRows makes the next batch delete the rows that the view's retention has removed.
+func (o *output) expireRows(data *store.Partition, now time.Time, applied, low ids.Tick) error {
+	if through := o.deletable(now, applied, applied, low); through > 0 {
+		return data.Expire(through)
 	}
 	return nil
 }
@@ -98,24 +99,24 @@ func (t *target) expireRows(now time.Time, low ids.Tick) error {
 // hasExpired reports whether a flush would delete rows or output deltas. Without it, a view whose input has stopped would
 // keep them indefinitely, including the retractions of all that has expired. Called with mu held.
 func (t *target) hasExpired(now time.Time) bool {
-	if t.applied < t.view.Created || t.view.Plan.Retention == 0 && !t.plan.Timed() {
+	if t.backfilling() || t.view.Plan.Retention == 0 && !t.plan.Timed() {
 		return false
 	}
-	oldest, hasDeltas := t.data.OldestDeltas()
 	// The tick is estimated first, because asking the group would end its rest.
-	if !t.expiredAt(now, t.rt.closed.Highest(), oldest, hasDeltas) {
+	if !t.output.expiredAt(t.data, now, t.applied, t.rt.closed.Highest()) {
 		return false
 	}
-	return t.expiredAt(now, t.done(), oldest, hasDeltas)
+	return t.output.expiredAt(t.data, now, t.applied, t.done())
 }
 
-func (t *target) expiredAt(now time.Time, done, oldest ids.Tick, hasDeltas bool) bool {
-	low, history := t.needed(), t.history()
-	if hasDeltas && oldest+history+history/8 <= done && oldest <= t.withSinks(low) {
+// expiredAt reports whether a flush would delete rows or output deltas if the target had reached the tick done.
+func (o *output) expiredAt(data *store.Partition, now time.Time, applied, done ids.Tick) bool {
+	low, history := o.needed(applied), o.history()
+	if oldest, ok := data.OldestDeltas(); ok && oldest+history+history/8 <= done && oldest <= o.withSinks(low) {
 		return true
 	}
-	through := t.deletable(now, done, low)
-	return through > 0 && t.data.HasRowsUpTo(through)
+	through := o.deletable(now, applied, done, low)
+	return through > 0 && data.HasRowsUpTo(through)
 }
 
 func (t *target) expiredTime(ctx context.Context) (cutoff int64, ok bool, err error) {

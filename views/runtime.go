@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"math"
 	"sync"
 	"time"
 
@@ -158,6 +157,7 @@ func (rt *Runtime) createParts(d Deps) {
 		self: rt.cfg.NodeID, inputs: rt.inputs,
 		views: map[ids.StreamID]*view{}, sources: map[sourceKey]*source.Source{}, targets: map[targetKey]*target{},
 	}
+	rt.usage.cfg = &rt.cfg
 	rt.priority = &prioritizer{published: pub, sched: rt.sched, exchange: rt.exchange, output: rt.events.output}
 	rt.reader = &Reader{
 		published: pub, cfg: &rt.cfg, store: d.Store, closed: rt.closed, inputs: rt.inputs, follower: rt.ship.Follower(), priority: rt.priority, fence: &rt.fence,
@@ -370,11 +370,6 @@ func (rt *Runtime) failView(v *view, err error) {
 // window is what a new feed may have under way, in bytes.
 func (rt *Runtime) window() int64 {
 	return min(max(rt.cfg.ExchangeBytes/max(1, int64(rt.all.Load().feeds)), rt.cfg.FeedBytes), max(8<<20, rt.cfg.FeedBytes))
-}
-
-// share is a target's part of something that is limited for all of them.
-func (rt *Runtime) share(total int64) int {
-	return int(min(total/max(1, int64(len(rt.all.Load().targets))), math.MaxInt32))
 }
 
 // Reads tells whether a view reads a stream's log in a partition here.

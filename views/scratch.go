@@ -7,10 +7,9 @@ import (
 	"github.com/millrace/millrace/views/memory"
 )
 
-// What sources and targets work in is kept from one piece of work to the next: a source's decoder and rows, its workspace, and a
-// target's fragment. Thousands of views would need more for that than for their state. So it is counted, and kept only while all together
-// stay within ScratchBytes; a source beyond that makes it anew for each chunk, and a target after each large tick. Those that have had
-// nothing to do for a while give theirs back, for others to keep.
+// Scratch memory is kept from one piece of work to the next: a source's decoder, rows and workspace, and a target's operators. Thousands of
+// views would need more memory for it than for their state, so the total is limited to ScratchBytes. Above that, a source allocates it for each
+// chunk, and a target after each large tick. Idle sources and targets free theirs.
 
 // restScratch makes the sources that haven't read for a while give back what they work in.
 func (rt *Runtime) restScratch(now time.Time) {
@@ -39,49 +38,37 @@ func workBytes(d *record.Delta, rows int) int64 {
 	return int64(n)
 }
 
-// handled notes how large a tick was. Called with mu held.
-func (t *target) handled(out *record.Delta) {
-	t.largest = max(t.largest, t.pushed+workBytes(out, out.N))
-	t.pushed = 0
+// handled records the size of a tick that has ended.
+func (o *operators) handled(out *record.Delta) {
+	o.largest = max(o.largest, o.pushed+workBytes(out, out.N))
+	o.pushed = 0
 }
 
-// keepScratch keeps a target's scratch memory after some work, or frees it. Called with mu held.
-func (t *target) keepScratch(now time.Time) {
-	t.worked = now
-	size := 3 * t.largest // about: the operators fill such columns too, and groups have keys and values
-	if t.closed || t.frag == nil || t.partial != 0 || size < min(smallScratch, t.rt.memory.ScratchLimit()) {
+// keepScratch records the end of some work. If the target is open and between two ticks, it reports the scratch memory, and frees it if the
+// node is over the limit.
+func (o *operators) keepScratch(now time.Time, betweenTicks bool) {
+	o.worked = now
+	size := 3 * o.largest // about: the operators fill such columns too, and groups have keys and values
+	if !betweenTicks || o.frag == nil || size < min(smallScratch, o.budget.ScratchLimit()) {
 		return
 	}
-	over := t.rt.memory.AddScratch(size - t.scratch)
-	if t.scratch = size; over {
-		t.dropScratch()
+	over := o.budget.AddScratch(size - o.scratch)
+	if o.scratch = size; over {
+		o.dropScratch()
 	}
 }
 
-// dropScratch frees the target's scratch memory. Called with mu held, between two ticks.
-func (t *target) dropScratch() {
-	t.opBase = t.opRows()
-	t.frag, t.largest = nil, 0
-	t.rt.memory.AddScratch(-t.scratch)
-	t.scratch = 0
+// dropScratch frees the operators and their scratch memory. It is called between two ticks.
+func (o *operators) dropScratch() {
+	o.opBase = o.opRows()
+	o.frag, o.largest = nil, 0
+	o.budget.AddScratch(-o.scratch)
+	o.scratch = 0
 }
 
-// opRows is how many rows each operator has put out.
-func (t *target) opRows() []uint64 {
-	if t.frag == nil {
-		return t.opBase
-	}
-	rows := t.frag.OpRows(nil)
-	for i := range min(len(rows), len(t.opBase)) {
-		rows[i] += t.opBase[i]
-	}
-	return rows
-}
-
-// rested makes a target that has had nothing to do for a while give back what it works in, and what it remembers of its state if there
-// is no room for all of it. Called with mu held.
+// rested frees the scratch memory of an idle target, and also its cached state if memory is short. Called with mu held.
 func (t *target) rested(now time.Time) {
-	if now.Sub(t.worked) < memory.ScratchIdle || t.partial != 0 {
+	if now.Sub(t.ops.worked) < memory.ScratchIdle || t.partial != 0 {
 		return
 	}
 	t.group.mu.Lock()
@@ -90,14 +77,11 @@ func (t *target) rested(now time.Time) {
 	if working {
 		return
 	}
-	if t.frag != nil { // of thousands of targets the small ones take much too
-		t.dropScratch()
+	if t.ops.frag != nil { // of thousands of targets the small ones take much too
+		t.ops.dropScratch()
 	}
-	if t.warm && t.data.DirtyBytes() == 0 && t.rt.tight() {
+	if t.usage.warm && t.data.DirtyBytes() == 0 && t.rt.usage.tight() {
 		t.data.ForgetState()
-		t.countTables()
+		t.usage.measure(t.data)
 	}
 }
-
-// tight tells whether the targets' state takes more memory than it may.
-func (rt *Runtime) tight() bool { return rt.usage.total.Load() > rt.cfg.CacheBytes+rt.cfg.DirtyBytes }

@@ -53,18 +53,18 @@ func TestPositionsOfARepeatedTickDoNotCount(t *testing.T) {
 	poll.Until(t, "two flushes at the last tick", func() bool {
 		tg.mu.Lock()
 		defer tg.mu.Unlock()
-		if err := tg.flush(); err != nil || tg.writer.Tick() != c.tick || tg.cut.Tick != c.tick {
+		if err := tg.flush(); err != nil || tg.writer.Tick() != c.tick || tg.positions.cut.Tick != c.tick {
 			return false
 		}
-		first = &shipping.Positions{Tick: c.tick, Cut: progress.Cut{Positions: make([]progress.Position, len(tg.cut.Positions))}}
-		tg.saved.Store(first)
+		first = &shipping.Positions{Tick: c.tick, Cut: progress.Cut{Positions: make([]progress.Position, len(tg.positions.cut.Positions))}}
+		tg.positions.saved.Store(first)
 		return tg.flush() == nil
 	})
-	if tg.saved.Load() != first {
+	if tg.positions.saved.Load() != first {
 		t.Fatal("the positions of the second flush count")
 	}
 	c.closeTick(c.tick+10_000, []int{0, 1})
-	poll.Until(t, "they are stored at a later tick", func() bool { return tg.saved.Load().Tick > first.Tick })
+	poll.Until(t, "they are stored at a later tick", func() bool { return tg.positions.saved.Load().Tick > first.Tick })
 }
 
 // TestShipLowWater: logs are kept as far back as a replica that is behind needs them, should it become the primary.

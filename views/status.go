@@ -223,8 +223,8 @@ func (t *target) figures(patience time.Duration) figures {
 // figuresNow is figures with mu held.
 func (t *target) figuresNow() figures {
 	return figures{
-		Figures: t.data.Figures(), rowsOut: uint64(t.rowsOut),
-		rowsIn: slices.Clone(t.rowsIn), opRows: slices.Clone(t.opRows()), counts: t.counts, applied: t.applied,
+		Figures: t.data.Figures(), rowsOut: uint64(t.rows.rowsOut),
+		rowsIn: slices.Clone(t.rows.rowsIn), opRows: slices.Clone(t.ops.opRows()), counts: t.rows.counts, applied: t.applied,
 	}
 }
 
@@ -288,7 +288,8 @@ func (v *view) addKept(st *internalv1.ViewStats, targets []*target) {
 	}
 	for _, t := range targets {
 		for op := range t.plan.Ops {
-			n, err := t.keptBy(byte(op))
+			lo, hi := t.data.OperatorRange(byte(op))
+			n, err := storedSize(t.rt.store, lo, hi)
 			if err != nil {
 				t.rt.log.Info("could not read an operator's state", "view", v.Name, "partition", t.p, "error", err)
 				return
@@ -298,10 +299,9 @@ func (v *view) addKept(st *internalv1.ViewStats, targets []*target) {
 	}
 }
 
-// keptBy returns how many bytes of state an operator has stored.
-func (t *target) keptBy(op byte) (uint64, error) {
-	lo, hi := t.data.OperatorRange(op)
-	it, err := t.rt.store.Iter(lo, hi)
+// storedSize returns the size of a key range in bytes. Beyond keptEntries, it uses the store's estimate of the size on disk.
+func storedSize(in Store, lo, hi []byte) (uint64, error) {
+	it, err := in.Iter(lo, hi)
 	if err != nil {
 		return 0, err
 	}
@@ -315,7 +315,7 @@ func (t *target) keptBy(op byte) (uint64, error) {
 	if err := it.Close(); err != nil || !ok {
 		return bytes, err
 	}
-	if d, known := t.rt.store.(interface {
+	if d, known := in.(interface {
 		DiskUsage(lo, hi []byte) (uint64, error)
 	}); known {
 		n, err := d.DiskUsage(lo, hi)

@@ -88,7 +88,7 @@ func (s *Status) Usages() []Usage {
 	inv := s.all.Load()
 	disk := map[*view]int64{}
 	for _, t := range inv.targets {
-		disk[t.view] += t.diskBytes.Load()
+		disk[t.view] += t.usage.diskBytes.Load()
 	}
 	out := make([]Usage, 0, len(inv.views))
 	for _, v := range inv.views {

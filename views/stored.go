@@ -14,7 +14,6 @@ import (
 	"github.com/millrace/millrace/views/graph"
 	"github.com/millrace/millrace/views/progress"
 	"github.com/millrace/millrace/views/shipping"
-	"github.com/millrace/millrace/views/source"
 	"github.com/millrace/millrace/views/store"
 )
 
@@ -30,7 +29,7 @@ const (
 
 // storedVersion is the version of what the target has stored.
 func (t *target) storedVersion() uint32 {
-	if t.packsPositions() {
+	if t.positions.packs() {
 		return packedVersion
 	}
 	if t.data.SharesTexts() {
@@ -57,10 +56,10 @@ func stageVersion(p *graph.Target) uint32 {
 
 // describe returns the target's progress without its positions. Called with mu held.
 func (t *target) describe() *internalv1.TargetProgress {
-	rows := t.countedRows()
+	rows := t.rows.toStore(t.partial != 0)
 	m := &internalv1.TargetProgress{
 		Version: t.storedVersion(), Done: uint64(t.applied),
-		Created: uint64(t.view.Created), Base: t.base, RowsIn: rows.rowsIn, RowsOut: t.rowsOut,
+		Created: uint64(t.view.Created), Base: t.output.base, RowsIn: rows.rowsIn, RowsOut: t.rows.rowsOut,
 		Late: rows.counts.Late, Errors: rows.counts.Errors, LastError: rows.counts.LastError,
 	}
 	t.data.Describe(m)
@@ -73,12 +72,11 @@ const newViewAge = 3 * time.Second
 // loadTarget makes a target from what the state store has of it; from nothing, if it has nothing.
 func loadTarget(rt *Runtime, v *view, plan *graph.Target, p ids.PartitionID) (*target, error) {
 	sources := len(plan.Inflows(p))
-	t := &target{rt: rt, view: v, plan: plan, p: p, since: time.Now(), firstNew: rt.openTick()}
-	if t.since.Sub(time.UnixMicro(int64(max(v.Created, v.lastSetAside())))) > newViewAge { // after a restart, a failover, a move or a pause
+	t := newTarget(rt, v, plan, p)
+	if t.output.since.Sub(time.UnixMicro(int64(max(v.Created, v.lastSetAside())))) > newViewAge { // after a restart, a failover, a move or a pause
 		v.usage.CatchUp()
 	}
 	t.Join(&v.tasks, true)
-	t.outs.Store(&[]*source.Source{})
 	t.begin(sources)
 	m, err := storedProgress(rt.store, shipping.KeyOf(plan, p))
 	switch {
@@ -100,13 +98,14 @@ func loadTarget(rt *Runtime, v *view, plan *graph.Target, p ids.PartitionID) (*t
 	if err := t.syncIndexes(); err != nil {
 		return nil, err
 	}
-	t.loaded = t.cut
+	t.loaded = t.positions.cut
 	stored, err := shipping.ReadMark(rt.store, shipping.KeyOf(plan, p))
 	if err != nil {
 		return nil, err
 	}
 	t.writer = rt.ship.NewWriter(shipping.KeyOf(plan, p), v.View, stored, t)
-	t.noteSaved()
+	t.positions.writer = t.writer
+	t.positions.noteSaved()
 	t.bulk.Store(t.applied < v.Created)
 	return t, nil
 }
@@ -114,12 +113,12 @@ func loadTarget(rt *Runtime, v *view, plan *graph.Target, p ids.PartitionID) (*t
 // begin sets a target's state to that of one that has nothing yet.
 func (t *target) begin(sources int) {
 	o := shardOptions(&t.rt.cfg, t.rt.store, t.plan, t.p, t.rt.reachedVersion17.Load())
-	o.Watch, o.WatchState = t.watch, t.watchState
+	o.Watch, o.WatchState = t.ops.watch, t.ops.watchState
 	t.data = store.New(o)
-	t.account = t.view.usage.NewAccount()
-	t.setLimit()
-	t.cut = progress.Cut{Positions: make([]progress.Position, sources)}
-	t.base, t.rowsIn = !t.plan.Last, make([]int64, len(t.plan.Inputs))
+	t.ops.account = t.view.usage.NewAccount()
+	t.data.SetLimit(t.rt.usage.cacheLimit())
+	t.positions.cut = progress.Cut{Positions: make([]progress.Position, sources)}
+	t.output.base, t.rows.rowsIn = !t.plan.Last, make([]int64, len(t.plan.Inputs))
 }
 
 // standing is where the target stands once it is loaded. What its state holds back is known only when the operators have been asked.
@@ -172,19 +171,19 @@ func (t *target) restore(m *internalv1.TargetProgress, sources int) error {
 			t.view.Name, t.p, len(m.Positions), sources)
 	}
 	t.applied = ids.Tick(m.Done)
-	t.cut.Tick = ids.Tick(m.CutTick)
+	t.positions.cut.Tick = ids.Tick(m.CutTick)
 	if m.HasWatermark {
-		t.cut.Watermarks = []progress.WatermarkValue{{Set: true, Value: m.Watermark}}
+		t.positions.cut.Watermarks = []progress.WatermarkValue{{Set: true, Value: m.Watermark}}
 	}
 	for _, w := range m.Watermarks {
-		t.cut.Watermarks = append(t.cut.Watermarks, progress.WatermarkValue{Set: w.Has, Value: w.Value, Resumed: ids.Tick(w.Resumed)})
+		t.positions.cut.Watermarks = append(t.positions.cut.Watermarks, progress.WatermarkValue{Set: w.Has, Value: w.Value, Resumed: ids.Tick(w.Resumed)})
 	}
-	t.cut.Positions = positions
-	copy(t.rowsIn, m.RowsIn)
-	t.base, t.rowsOut = m.Base, m.RowsOut
-	t.counts.Late, t.counts.Errors, t.counts.LastError = m.Late, m.Errors, m.LastError
+	t.positions.cut.Positions = positions
+	copy(t.rows.rowsIn, m.RowsIn)
+	t.output.base, t.rows.rowsOut = m.Base, m.RowsOut
+	t.rows.counts.Late, t.rows.counts.Errors, t.rows.counts.LastError = m.Late, m.Errors, m.LastError
 	last, err := t.data.Restore(m, t.view.Created)
-	t.lastOut.Store(uint64(last))
+	t.output.last.Store(uint64(last))
 	return err
 }
 

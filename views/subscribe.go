@@ -82,7 +82,7 @@ func (r *Reader) SubscribeEvery(ctx context.Context, view ids.StreamID, parts []
 func changes(ctx context.Context, targets []*target, after, upto ids.Tick) ([]store.TickDelta, ids.Tick, error) {
 	var out []store.TickDelta
 	for _, t := range targets {
-		if ids.Tick(t.lastOut.Load()) <= after {
+		if ids.Tick(t.output.last.Load()) <= after {
 			continue // without its lock, which the tick that it works on holds
 		}
 		some, all, err := t.changes(ctx, after, upto, subscribeBytes)

@@ -61,12 +61,12 @@ func losesReplica(st *internalv1.ClusterState, p ids.PartitionID) bool {
 func (r *Recovery) holdBeforeStart(st *internalv1.ClusterState, t *target, first, discarded bool) *heldTarget {
 	_, wasPrimary := slices.BinarySearch(r.all.Load().primaries, t.p)
 	discarded = discarded && r.reg.followed(t.p)
-	if (discarded || !wasPrimary && r.reg.followed(t.p)) && t.applied < t.view.Created {
+	if (discarded || !wasPrimary && r.reg.followed(t.p)) && t.backfilling() {
 		r.unproven[t.key()] = true
 	}
 	if discarded || r.takesOver(st, t) {
 		r.noteUnflushed(t.p)
-		if t.applied < t.view.Created && len(t.loaded.Positions) > 0 {
+		if t.backfilling() && len(t.loaded.Positions) > 0 {
 			lost := lostInput{reason: "the partition has just moved"} // any complete state is usable
 			if discarded {
 				lost.reason = "its damaged copy is being replaced"

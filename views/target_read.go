@@ -120,8 +120,8 @@ func (t *target) rowAndUnlock(tick ids.Tick, key []byte, buffer *record.Delta) (
 	if err == nil {
 		// Reads fill only half of the cache, so that they never displace state that ticks need.
 		found, err = t.data.Point(tick, key, buffer, t.rt.usage.total.Load() < t.rt.cfg.CacheBytes/2)
-		if t.data.Memory() != t.counted {
-			t.countTables()
+		if t.data.Memory() != t.usage.total {
+			t.usage.measure(t.data)
 		}
 	}
 	if t.mu.Unlock(); err != nil {

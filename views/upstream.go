@@ -12,11 +12,11 @@ import (
 func (t *target) Retained() source.Retained {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return source.Retained{Backfilling: t.applied < t.view.Created, Floor: t.data.ChangesFloor(), Oldest: t.data.Floor(), Last: t.plan.Last, HasBackfill: t.base}
+	return source.Retained{Backfilling: t.backfilling(), Floor: t.data.ChangesFloor(), Oldest: t.data.Floor(), Last: t.plan.Last, HasBackfill: t.output.base}
 }
 
 // LastOutput implements source.Upstream.
-func (t *target) LastOutput() ids.Tick { return ids.Tick(t.lastOut.Load()) }
+func (t *target) LastOutput() ids.Tick { return ids.Tick(t.output.last.Load()) }
 
 // Rows implements source.Upstream.
 func (t *target) Rows(tick ids.Tick) (*store.Scan, int64, error) {
