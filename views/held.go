@@ -17,17 +17,17 @@ import (
 	"github.com/millrace/millrace/views/source"
 )
 
-// ReasonLogTruncated is the reason of errors of a view that can't be computed any more from what retention has left.
+// ReasonLogTruncated is the reason of the errors of a view that cannot be computed from the input that retention has left.
 const ReasonLogTruncated = "LOG_TRUNCATED"
 
-// lostInput is what a target needs of one of its sources, and isn't retained.
+// lostInput describes input that a target needs from one of its sources, and that is no longer retained.
 type lostInput struct {
 	src    int // of the target's sources
 	reason string
 	source.Truncation
 }
 
-// hits tells whether a target that stands at a position needs what is gone.
+// hits reports whether a target at a position needs the lost input.
 func (l *lostInput) hits(pos progress.Position, created ids.Tick, derived bool) bool {
 	if derived {
 		return pos.Through < created || pos.Through < ids.Tick(l.Start)
@@ -35,14 +35,14 @@ func (l *lostInput) hits(pos progress.Position, created ids.Tick, derived bool) 
 	return pos.Through < created && pos.Offset == 0 || pos.Low() < l.Start
 }
 
-// heldTarget is a target that isn't run, as what it needs to go on from its state is gone. What other replicas have may do: the newest
-// such state is taken over, and as long as a replica doesn't answer it may be the one that has it.
+// heldTarget is a target that does not run, because the input that follows its state is gone. It adopts the newest usable state of another
+// replica, and waits for replicas that do not respond, because they may have it.
 type heldTarget struct {
 	plan       *graph.Target
 	p          ids.PartitionID
 	lost       []lostInput
-	lastResort bool // all have been asked; what can be computed again was
-	recomputed bool // what was here was deleted to be computed again: another replica's is no better
+	lastResort bool // all replicas have been asked, and the recomputable input has been recomputed
+	recomputed bool // the local state was deleted for a recomputation, so another replica's is no better
 	resume     bool // it is to be loaded again; guarded by registry.mu
 
 	damage *damagedRange // if set, its stored state is damaged, and it waits for the Repairer instead of Recovery
@@ -65,14 +65,14 @@ func (l *heldTarget) key() targetKey { return targetKey{l.plan.View.ID, l.plan.I
 // optional reports whether the target may be able to do without another replica's state, by replaying its input.
 func (l *heldTarget) optional() bool { return !l.replayAt.IsZero() }
 
-// end gives the shard up: when it returns, nothing more is stored.
+// end gives up the shard. Nothing more is stored once it has returned.
 func (l *heldTarget) end() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.ended = true
 }
 
-// say notes how it stands, and tells whether that is news.
+// say records the target's status, and reports whether the text has changed.
 func (l *heldTarget) say(final bool, format string, args ...any) bool {
 	lead := ReasonLogTruncated + ": the state of partition %d is missing or was damaged, and %s; "
 	if l.optional() {
@@ -86,7 +86,7 @@ func (l *heldTarget) say(final bool, format string, args ...any) bool {
 	return news
 }
 
-// state returns what SHOW VIEWS says.
+// state returns what SHOW VIEWS reports.
 func (l *heldTarget) state() (state, why string) {
 	if l.damage != nil {
 		return l.damage.state(l.p)
@@ -99,7 +99,7 @@ func (l *heldTarget) state() (state, why string) {
 	return StateHeld, l.why
 }
 
-// err is what a read of the view gets.
+// err returns the error for the readers of the view.
 func (l *heldTarget) err() error {
 	if l.damage != nil {
 		return l.damage.err(l.plan.View, l.p)
@@ -122,7 +122,7 @@ func (g *group) Truncated(f *exchange.Feed, reason string, t source.Truncation) 
 	g.rt.events.requestRepair()
 }
 
-// heldFor returns what a target of the group lacks; nil: nothing. Called with mu held.
+// heldFor returns what a target of the group lacks, or nil. Called with mu held.
 func (g *group) heldFor(t *target) *heldTarget {
 	var out *heldTarget
 	for _, l := range g.missing {
@@ -142,7 +142,7 @@ func (g *group) heldFor(t *target) *heldTarget {
 	return out
 }
 
-// usable tells whether a target that lacks state can go on from what another replica has.
+// usable reports whether the target can resume from another replica's state.
 func (l *heldTarget) usable(m shipping.Mark, has *internalv1.TargetProgress) bool {
 	created := l.plan.View.Created
 	positions, fits := l.plan.RestorePositions(l.p, has)

@@ -15,7 +15,8 @@ import (
 	"github.com/millrace/millrace/views/store"
 )
 
-// operators owns the compiled operators of one target, and accounts for the memory in which they work. target.mu guards it.
+// operators owns the compiled operators of one target, and accounts for the memory in which they work. target.mu guards it, but the
+// worker that is running the target may ask nextDue and nextTick without it.
 type operators struct {
 	// immutable
 	*published

@@ -75,7 +75,7 @@ func (v *view) addExpiredTime(st *internalv1.ViewStats, targets []*target) {
 }
 
 // deletable returns the highest tick whose rows may be deleted from an append-only view with a retention, or 0. done is the
-// target's tick, and low is that of needed.
+// tick that the target has finished, which can be above applied, and low is the result of needed.
 func (o *output) deletable(now time.Time, applied, done, low ids.Tick) ids.Tick {
 	if !o.plan.Last || o.view.Plan.Retention == 0 || !o.plan.Codec.Appended() || applied < o.view.Created {
 		return 0

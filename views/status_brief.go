@@ -61,7 +61,7 @@ func (s *Status) Troubled(tick ids.Tick) []*internalv1.ViewStats {
 	return out
 }
 
-// Brief is a view's figures in the partitions here, as far as they can be had without waiting for its work.
+// Brief summarizes a view's partitions on this node, as far as that is possible without waiting for its work.
 type Brief struct {
 	View       ids.StreamID
 	State      string
