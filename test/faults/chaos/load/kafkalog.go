@@ -23,7 +23,7 @@ func (*clientLog) Level() kgo.LogLevel { return kgo.LogLevelInfo }
 
 // Log implements kgo.Logger.
 func (c *clientLog) Log(_ kgo.LogLevel, message string, pairs ...any) {
-	line := fmt.Sprintf("%s %s %.300s", time.Now().Format("15:04:05.000"), message, fmt.Sprint(pairs))
+	line := fmt.Sprintf("%s %s %.300s", time.Now().Format("15:04:05.000"), message, strings.TrimSpace(fmt.Sprintln(pairs...)))
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.lines = append(c.lines[max(0, len(c.lines)-maxClientLines+1):], line)
