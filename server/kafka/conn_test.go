@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"bytes"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -25,6 +26,12 @@ import (
 // converse sends bytes, says that there will be no more, and returns the answers, each without its length.
 func converse(t testing.TB, addr string, sent []byte) [][]byte {
 	t.Helper()
+	return converseUntil(t, addr, sent, 0)
+}
+
+// converseUntil is like converse, but waits for a number of answers before it closes its side. After that, the server gives a request only goneAfter.
+func converseUntil(t testing.TB, addr string, sent []byte, awaited int) [][]byte {
+	t.Helper()
 	c, err := net.Dial("tcp", addr)
 	if errors.Is(err, syscall.ECONNRESET) {
 		return nil
@@ -36,10 +43,17 @@ func converse(t testing.TB, addr string, sent []byte) [][]byte {
 	if err := c.SetDeadline(time.Now().Add(30 * time.Second)); err != nil {
 		t.Fatal(err)
 	}
+	var early bytes.Buffer
 	if _, err := c.Write(sent); err == nil { // else the server has closed it already, and may have answered
+		for range awaited {
+			var size uint32
+			if binary.Read(io.TeeReader(c, &early), binary.BigEndian, &size) == nil {
+				_, _ = io.CopyN(&early, c, int64(size)) // a missing or incomplete answer is reported below or by the caller
+			}
+		}
 		_ = c.(*net.TCPConn).CloseWrite()
 	}
-	got, err := io.ReadAll(c)
+	got, err := io.ReadAll(io.MultiReader(&early, c))
 	if err != nil && !strings.Contains(err.Error(), "reset") {
 		t.Fatalf("after %d bytes: %v", len(got), err)
 	}

@@ -56,7 +56,7 @@ func TestAppendTime(t *testing.T) {
 	k.create(def)
 	p := requests(t)[0].(*kmsg.ProduceRequest)
 	began := time.Now().UnixMilli()
-	answers := converse(t, k.addr, request(p, 12, 1))
+	answers := converseUntil(t, k.addr, request(p, 12, 1), 1)
 	if len(answers) != 1 {
 		t.Fatalf("%d answers", len(answers))
 	}

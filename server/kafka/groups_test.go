@@ -31,7 +31,7 @@ func tell[R kmsg.Response](t testing.TB, k *kit, v int16, req kmsg.Request) R {
 	t.Helper()
 	api := k.srv.handlers[req.Key()]
 	v = min(max(v, api.min), api.max)
-	answers := converse(t, k.addr, request(req, v, 7))
+	answers := converseUntil(t, k.addr, request(req, v, 7), 1)
 	if len(answers) != 1 {
 		t.Fatalf("%s %d: %d answers", keyName(req.Key()), v, len(answers))
 	}

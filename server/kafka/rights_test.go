@@ -56,7 +56,7 @@ func tellAs[R kmsg.Response](t testing.TB, k *kit, user string, v int16, req kms
 	t.Helper()
 	api := k.srv.handlers[req.Key()]
 	v = min(max(v, api.min), api.max)
-	answers := converse(t, k.addr, append(logIn(user, user), request(req, v, 7)...))
+	answers := converseUntil(t, k.addr, append(logIn(user, user), request(req, v, 7)...), 3)
 	if len(answers) != 3 {
 		t.Fatalf("%s as %s: %d answers", keyName(req.Key()), user, len(answers))
 	}
