@@ -90,7 +90,7 @@ var Metrics = []Metric{
 	{Name: "disk_refused_total", Kind: Counter, Labels: []string{"store"}, Help: "Appends and commits rejected because the disk was nearly full, by store."},
 	{Name: "memory_limit_bytes", Kind: Gauge, Help: "The limit that the node's memory use should stay below."},
 	{Name: "memory_budget_bytes", Kind: Gauge, Labels: []string{"part"}, Help: "The memory budget of a part of the node. The part total is the whole budget, and the part heap is the limit of the Go heap."},
-	{Name: "memory_used_bytes", Kind: Gauge, Labels: []string{"part"}, Help: "Memory in use by a part of the budget. The parts batches, exchange, changes and archive are not measured."},
+	{Name: "memory_used_bytes", Kind: Gauge, Labels: []string{"part"}, Help: "Memory in use by a part of the node, for the parts that are measured."},
 	{Name: "compactions_total", Kind: Counter, Help: "Compactions of a table's log in a partition (see --compact)."},
 	{Name: "compaction_copied_records_total", Kind: Counter, Help: "Rows that compactions of table logs appended again."},
 	{Name: "compaction_removed_bytes_total", Kind: Counter, Help: "Bytes that compactions removed from table logs."},
