@@ -64,7 +64,7 @@ func (rt *Runtime) wantRestart(v *view) {
 	rt.events.requestRepair()
 }
 
-// restartViews asks for the views that must begin anew. Called with registry.mu held.
+// restartViews requests a restart of the views that must be rebuilt. Called with registry.mu held.
 func (rt *Runtime) restartViews() {
 	views := rt.restarts.take()
 	if rt.reg.stopped {
