@@ -48,15 +48,18 @@ BINARIES := MILLRACE_BINARY=$(CURDIR)/bin/millrace-test MILLRACE_FAULTY_BINARY=$
 test-binaries:
 	@MILLRACE_BINARY= MILLRACE_FAULTY_BINARY= $(GO) test -vet=off $(TEST_TAGS) -count=1 -timeout 1h -run '^TestBinaries$$' ./test/kit/process
 
-# It has no tag of its own, so it reuses what make build has compiled. The packages that take the longest start first.
-MAIN_PATHS = $(addprefix ./test/,$(shell awk '/^[a-z]/ { print $$1 }' test/main-paths.txt))
+# make test has no tag of its own, so it reuses what make build has compiled. The packages that take the longest start first.
+# Its flags let go test reuse the results of unchanged packages. The black-box tests always run, because make build touches the binary.
+MAIN_PATHS = -run '^($(shell awk '/^[a-z]/ { for (i = 2; i <= NF; i++) printf "%s%s", n++ ? "|" : "", $$i }' test/main-paths.txt))$$' \
+  $(addprefix ./test/,$(shell awk '/^[a-z]/ { print $$1 }' test/main-paths.txt))
 UNITS = $(filter-out $(shell $(GO) list -m)/test/%,$(shell $(GO) list -e -find ./storage ./views ./node ./...))
 
 .PHONY: test
 test: build # the unit tests, and each feature's main path on the binary; needs only Go, a C compiler and make
 	@echo "running the unit tests and the tests in test/main-paths.txt"
-	@{ MILLRACE_BINARY=$(CURDIR)/bin/millrace MILLRACE_FAULTY_BINARY=only-built-by-make-test-long \
-	  $(TEST) -timeout 30m -short -skip '^TestDeliberateFaults$$' -exec $(CURDIR)/test/kit/main-paths.sh $(MAIN_PATHS) $(UNITS) || $(FAILED); } | $(SUMMARY)
+	@export MILLRACE_BINARY=$(CURDIR)/bin/millrace MILLRACE_FAULTY_BINARY=only-built-by-make-test-long; \
+	{ $(TEST) -timeout 30m -short $(MAIN_PATHS) || $(FAILED); \
+	  $(TEST) -timeout 30m -short -skip '^TestDeliberateFaults$$' $(UNITS) || $(FAILED); } | $(SUMMARY)
 
 # The chaos test runs alone: beside other clusters, its replicas cannot catch up after a fault.
 .PHONY: test-long
