@@ -191,6 +191,11 @@ bench-defaults: build $(RELEASED) # beside the previous release; without FLAGS, 
 	$(BENCH) defaults -baseline $(RELEASED) $(FLAGS)
 	$(if $(FLAGS),,$(BENCH) pipeline -events 2000000 -out bin/pipeline.json)
 
+.PHONY: bench-serving
+bench-serving: build # without FLAGS, the first runs of TPC-H follow
+	$(BENCH) serving $(FLAGS)
+	$(if $(FLAGS),,$(BENCH) firstscan)
+
 .PHONY: bench-history
 bench-history: build # without FLAGS, TPC-H follows
 	$(BENCH) history $(FLAGS)

@@ -31,7 +31,7 @@ var benchmarks = []benchmark{
 		presets: "-peers", run: besidePeers},
 	{name: "kafka", summary: "Kafka's own performance tools against one node and three; twenty minutes; needs a JDK and Maven; -peers adds Kafka",
 		run: func(b *bench, o *options) error { return b.kafkaTable(o.peers) }},
-	{name: "serving", summary: "reads, updates and transfers by key, and COPY, beside PostgreSQL 15; eight minutes; -only read, read1, simple, view, update, copy or transfer; -before",
+	{name: "serving", summary: "reads, updates and transfers by key, and loads and scans of a table, beside PostgreSQL 15; twenty minutes; -only read, read1, simple, view, read3, view3, update, copy, transfer, transfer64, load, upserts or analytics; -before",
 		run: func(b *bench, o *options) error { return b.serving(o.serving, o.only) }},
 	{name: "history", summary: "queries over 2 and 20 million sealed records, beside ClickHouse and DuckDB; needs python3 with pip and 10 GB of disk; -only logs or samples; -events, -baseline",
 		presets: "-peers", run: func(b *bench, o *options) error { return b.historyTables(o.nexmark, o.comparison, o.only) }},
@@ -54,6 +54,8 @@ var benchmarks = []benchmark{
 
 	{name: "tpch", summary: "TPC-H beside DuckDB, with the default memory and with 256 MiB; -scale, -memory",
 		dir: "test/oracles/tpc", presets: "-run ^TestSystemTPCHBesideDuckDB$ -scale 1"},
+	{name: "firstscan", summary: "the first run of each TPC-H query after the load, beside DuckDB; three minutes; -scale",
+		dir: "test/oracles/tpc", presets: "-run ^TestSystemTPCHAfterLoad$ -scale 0.2"},
 	{name: "metrics", summary: "ingestion, size, dashboard queries and memory beside Prometheus; 45 minutes; needs 8 GB of memory; -series, -scrapes, -peer=false",
 		dir: "test/oracles/prometheus", presets: "-run ^TestSystemBench"},
 	{name: "isolation", summary: "a well-behaved tenant beside each of 23 careless workloads; twelve minutes; -nodes, -only, -queue, -restart, -cgroup",

@@ -222,6 +222,11 @@ func (use defaultsCase) statements() []string {
 }
 
 func (b *bench) produceLogs(bootstrap, topic string, events [][]byte, codec string) error {
+	return b.produce(bootstrap, topic, codec, len(events), func(i int) *kgo.Record { return &kgo.Record{Value: events[i]} })
+}
+
+// produce sends n records from a Kafka producer, and waits for their acknowledgments.
+func (b *bench) produce(bootstrap, topic, codec string, n int, record func(i int) *kgo.Record) error {
 	producer, err := kgo.NewClient(kgo.SeedBrokers(bootstrap), kgo.DefaultProduceTopic(topic), kgo.AllowAutoTopicCreation(),
 		kgo.ProducerBatchCompression(producerCodecs[codec]), kgo.ProducerLinger(5*time.Millisecond), kgo.MaxBufferedRecords(100_000), kgo.MetadataMinAge(metadataRetry))
 	if err != nil {
@@ -229,8 +234,8 @@ func (b *bench) produceLogs(bootstrap, topic string, events [][]byte, codec stri
 	}
 	defer producer.Close()
 	var failed kgo.FirstErrPromise
-	for _, e := range events {
-		producer.Produce(b.ctx, &kgo.Record{Value: e}, failed.Promise())
+	for i := range n {
+		producer.Produce(b.ctx, record(i), failed.Promise())
 	}
 	return cmp.Or(producer.Flush(b.ctx), failed.Err())
 }
@@ -255,10 +260,15 @@ func (b *bench) storeLogs(c *nodes, use defaultsCase, events [][]byte, codec str
 
 // awaitBackground returns when the nodes have done the work that they defer, without asking them for any.
 func (c *nodes) awaitBackground(ctx context.Context) error {
+	return awaitRest(ctx, c.cpu, len(c.procs))
+}
+
+// awaitRest is awaitBackground for a number of servers whose total CPU seconds cpu returns.
+func awaitRest(ctx context.Context, cpu func() float64, servers int) error {
 	// Until sealing has begun, a node can look idle.
 	for began := time.Now(); ; {
-		before := c.cpu()
-		if err := retry.Pause(ctx, 4*restInterval); err != nil || time.Since(began) > sealingBegins && c.cpu()-before <= 2*restCPU*float64(len(c.procs)) {
+		before := cpu()
+		if err := retry.Pause(ctx, 4*restInterval); err != nil || time.Since(began) > sealingBegins && cpu()-before <= 2*restCPU*float64(servers) {
 			return err
 		}
 	}

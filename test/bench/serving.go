@@ -28,7 +28,7 @@ type serving struct {
 func (s *serving) declare(flags *flag.FlagSet) {
 	flags.DurationVar(&s.length, "serving-time", 6*time.Second, "with serving: the length of each run, in whole seconds")
 	flags.IntVar(&s.runs, "serving-runs", 3, "with serving: the runs of each server, which alternate")
-	flags.IntVar(&s.copyRows, "copy-rows", 1_000_000, "with serving: the rows of each COPY")
+	flags.IntVar(&s.copyRows, "copy-rows", 1_000_000, "with serving: the rows of each load")
 	flags.StringVar(&s.before, "before", "", "with serving: an earlier Millrace binary to measure as well")
 	flags.StringVar(&s.tools, "postgres", "/usr/lib/postgresql/15/bin", "with serving: the directory of PostgreSQL's programs")
 }
@@ -72,12 +72,15 @@ var servingCases = []servingCase{
 	{name: "copy", title: "`COPY` into a table with a primary key, rows"},
 	{name: "transfer", title: "Transfers, replicated, 8 clients", replicated: true, script: transferScript, protocol: "simple", clients: 8,
 		check: "SELECT sum(balance) = sum(id) FROM accounts"},
+	{name: "transfer64", title: "Transfers, replicated, 64 clients", replicated: true, script: transferScript, protocol: "simple", clients: 64,
+		check: "SELECT sum(balance) = sum(id) FROM accounts"},
 }
 
 // sqlServer is a running server that is measured.
 type sqlServer struct {
 	name    string
 	address string         // host:port
+	kafka   string         // host:port; empty for PostgreSQL
 	cpu     func() float64 // seconds, of all its processes
 	stop    func()
 }
@@ -85,15 +88,32 @@ type sqlServer struct {
 // servingResult has the runs of one case on one server.
 type servingResult struct{ rate, cpu runs }
 
-// serving prints a Markdown table of the cases that only names.
+// serving prints the cases that only names as Markdown tables.
 func (b *bench) serving(s serving, only string) error {
+	var names []string
+	for _, c := range servingCases {
+		names = append(names, c.name)
+	}
+	for _, c := range tableCases {
+		names = append(names, c.name)
+	}
 	for name := range strings.SplitSeq(only, ",") {
-		if only != "" && !slices.ContainsFunc(servingCases, func(c servingCase) bool { return c.name == name }) {
-			return fmt.Errorf("unknown case %q; -only accepts read, read1, simple, view, read3, view3, update, copy and transfer", name)
+		if only != "" && !slices.Contains(names, name) {
+			return fmt.Errorf("unknown case %q; -only accepts %s", name, strings.Join(names, ", "))
 		}
 	}
 	if s.length < time.Second || s.runs < 1 || s.copyRows < 1 {
 		return fmt.Errorf("-serving-time must be at least 1s, and -serving-runs and -copy-rows at least 1")
+	}
+	if err := b.servingRates(s, only); err != nil {
+		return err
+	}
+	return b.tableCosts(s, only)
+}
+
+func (b *bench) servingRates(s serving, only string) error {
+	if !slices.ContainsFunc(servingCases, func(c servingCase) bool { return wanted(only, c.name) }) {
+		return nil
 	}
 	if s.before == "" {
 		fmt.Println("| Operations/s | Millrace | PostgreSQL | Ratio | Server CPU, µs per operation |\n|---|---|---|---|---|")
@@ -159,7 +179,7 @@ func (b *bench) startMillrace(name, binary string, replicated bool) (*sqlServer,
 	if err != nil {
 		return nil, err
 	}
-	return &sqlServer{name: name, address: c.procs[0].pg, cpu: c.cpu, stop: c.stop}, nil
+	return &sqlServer{name: name, address: c.procs[0].pg, kafka: c.procs[0].kafka, cpu: c.cpu, stop: c.stop}, nil
 }
 
 // loadServed creates the tables that a case uses.

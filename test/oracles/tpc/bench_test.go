@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgconn"
 	gopsutil "github.com/shirou/gopsutil/v4/process"
 
 	"github.com/millrace/millrace/test/kit/process"
@@ -17,19 +18,32 @@ import (
 
 var (
 	memory       = flag.String("memory", "256MiB", "the smaller --memory in TestSystemTPCHBesideDuckDB")
-	queryTimeout = flag.String("query-timeout", "10min", "statement_timeout in TestSystemTPCHBesideDuckDB")
+	queryTimeout = flag.String("query-timeout", "10min", "statement_timeout of the measured queries")
 )
 
-// TestSystemTPCHBesideDuckDB prints the CPU time of two runs of each TPC-H query, and that of DuckDB's second run on one thread, with its tables
-// in memory. The node runs with its default memory, and then with little. Each time, it has first made the column copies of the tables.
+// TestSystemTPCHAfterLoad prints the CPU time of two runs of each TPC-H query, and that of DuckDB's second run on one thread, with its tables
+// in memory. Nothing has scanned the tables before.
+func TestSystemTPCHAfterLoad(t *testing.T) {
+	s := generate(t, "tpch", *scale)
+	n := process.Start(t)
+	s.load(t, n)
+	awaitIdle(t, n)
+	fmt.Printf("The load and its background work took %.0f CPU seconds.\n\n", cpuSeconds(t, n))
+	s.measure(t, n, "no earlier scan")
+}
+
+// TestSystemTPCHBesideDuckDB is the same after the node has made the column copies of the tables. The node runs with its default memory, and
+// then with little.
 func TestSystemTPCHBesideDuckDB(t *testing.T) {
 	s := generate(t, "tpch", *scale)
 	n := process.Start(t)
 	s.load(t, n)
+	s.scan(t, n)
 	s.measure(t, n, "default memory")
 	n.Stop()
 	n.Args = []string{"--memory", *memory}
 	n.Restart()
+	s.scan(t, n)
 	s.measure(t, n, *memory)
 }
 
@@ -48,9 +62,15 @@ func awaitIdle(t *testing.T, n *process.Node) {
 	}
 }
 
-func (s *suite) measure(t *testing.T, n *process.Node, title string) {
+func connectPatiently(t *testing.T, n *process.Node) *pgconn.PgConn {
 	conn := connect(t, n)
 	run(t, conn, "SET statement_timeout = '"+*queryTimeout+"'")
+	return conn
+}
+
+// scan reads each table once, and waits for the background work that follows.
+func (s *suite) scan(t *testing.T, n *process.Node) {
+	conn := connectPatiently(t, n)
 	awaitIdle(t, n)
 	begin := cpuSeconds(t, n)
 	for _, table := range s.Tables {
@@ -58,6 +78,10 @@ func (s *suite) measure(t *testing.T, n *process.Node, title string) {
 	}
 	awaitIdle(t, n)
 	fmt.Printf("The first scans and the column copies took %.0f CPU seconds.\n\n", cpuSeconds(t, n)-begin)
+}
+
+func (s *suite) measure(t *testing.T, n *process.Node, title string) {
+	conn := connectPatiently(t, n)
 	fmt.Printf("| TPC-H at scale factor %g with %s: CPU seconds | first run | second run | DuckDB | ratios |\n|---|---|---|---|---|\n", *scale, title)
 	var logFirst, logSecond, finished float64
 	for _, q := range s.Queries {

@@ -40,7 +40,7 @@ type query struct {
 
 func TestSystemTPCH(t *testing.T) { compareWithDuckDB(t, "tpch", 22) }
 
-var scale = flag.Float64("scale", 0.02, "scale factor of TestSystemTPCHSpilling and TestSystemTPCHBesideDuckDB")
+var scale = flag.Float64("scale", 0.02, "scale factor of TestSystemTPCHSpilling and of the benchmarks")
 
 // TestSystemTPCHSpilling runs the queries with as much memory per row as scale factor 1 has with --memory 256MiB, or with the minimum.
 func TestSystemTPCHSpilling(t *testing.T) {
