@@ -121,7 +121,7 @@ func (b *Budget) ledger() resource.Ledger {
 	}}
 }
 
-// memoryLedger returns the ledger with the current use of each pool that counts it.
+// memoryLedger returns the ledger with the current use of each pool.
 func (n *Node) memoryLedger() resource.Ledger {
 	l := n.budget.ledger()
 	log, state, views := n.stores.log.Metrics(), n.stores.state.Metrics(), n.runtime.Metrics()
@@ -129,10 +129,13 @@ func (n *Node) memoryLedger() resource.Ledger {
 	l.Record("block_cache", log.CacheBytes+state.CacheBytes)
 	l.Record("in_flight", n.host.PendingBytes())
 	l.Record("ingest", n.appender.Admission.Held())
+	l.Record("batches", n.host.RecentBytes())
 	l.Record("dirty", views.DirtyBytes)
 	l.Record("state", views.StateBytes)
+	l.Record("exchange", views.ExchangeBytes)
 	l.Record("decoded", views.DecodedBytes)
 	l.Record("scratch", views.ScratchBytes)
+	l.Record("changes", views.RecentBytes)
 	l.Record("backlog", n.runtime.Status().ShipMetrics().BacklogBytes)
 	l.Record("queries", n.queries.Held())
 	l.Record("views", n.resources.Held(resource.View))
@@ -140,6 +143,7 @@ func (n *Node) memoryLedger() resource.Ledger {
 	l.Record("queues", n.queues.Memory())
 	l.Record("buffers", n.host.Buffers().Bytes())
 	l.Record("rebuilt", n.host.Files().RebuiltBytes())
+	l.Record("archive", n.host.Tiering().Memory())
 	l.Record("series", n.series.Memory())
 	l.Record("decrypted", log.DecryptedBytes)
 	return l

@@ -23,6 +23,16 @@ func (h *Host) Status() []replica.Status {
 	return out
 }
 
+// RecentBytes returns the memory that counts against Config.CacheBytes.
+func (h *Host) RecentBytes() (bytes int64) {
+	h.replicas.all(func(hd *hosted) {
+		hd.mu.Lock()
+		defer hd.mu.Unlock()
+		bytes += hd.r.RecentBytes()
+	})
+	return bytes
+}
+
 // Unsettled is Status of the replicas that are held, refuse appends or have learners, without EndBytes: it may be asked with each tick, however many
 // streams there are.
 func (h *Host) Unsettled() []replica.Status {

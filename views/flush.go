@@ -40,7 +40,7 @@ func (t *target) settle(c *progress.Cut) error {
 		defer t.ops.account.End()
 		return t.flush()
 	}
-	t.data.ForgetDeltas(inv.share(cfg.RecentBytes))
+	t.usage.forgetDeltas(t.data, inv.share(cfg.RecentBytes))
 	return nil
 }
 
@@ -86,7 +86,7 @@ func (t *target) flush() error {
 	if len(*t.output.readers.Load()) == 0 && t.applied > recentTicks {
 		t.data.ForgetOlderDeltas(t.applied - recentTicks)
 	}
-	t.data.ForgetDeltas(t.rt.all.Load().share(t.rt.cfg.RecentBytes))
+	t.usage.forgetDeltas(t.data, t.rt.all.Load().share(t.rt.cfg.RecentBytes))
 	t.usage.setDirty(0)
 	t.timer.flushed(began)
 	if withPositions {

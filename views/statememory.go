@@ -12,6 +12,8 @@ type stateMemory struct {
 	dirty atomic.Int64 // bytes that are not stored
 	total atomic.Int64 // bytes, including caches
 	warm  atomic.Int64 // targets with a significant cache
+
+	deltas atomic.Int64 // bytes of stored output deltas, which total does not include
 }
 
 // tight reports whether the state in memory exceeds its limit.
@@ -28,6 +30,7 @@ type stateUsage struct {
 
 	dirty     int          // bytes in node.dirty
 	total     int          // bytes in node.total
+	deltas    int          // bytes in node.deltas
 	warm      bool         // counted in node.warm
 	diskBytes atomic.Int64 // of the state, rows and output deltas; may be read without the lock
 }
@@ -43,6 +46,19 @@ func (u *stateUsage) setTotal(bytes int) {
 	u.node.total.Add(int64(bytes - u.total))
 	u.view.stateMemory.Add(int64(bytes - u.total))
 	u.total = bytes
+}
+
+// forgetDeltas frees the oldest stored output deltas beyond a limit in bytes, and records the rest.
+func (u *stateUsage) forgetDeltas(data *store.Partition, limit int) {
+	data.ForgetDeltas(limit)
+	u.setDeltas(data.CachedDeltaBytes())
+}
+
+func (u *stateUsage) setDeltas(bytes int) {
+	if bytes != u.deltas {
+		u.node.deltas.Add(int64(bytes - u.deltas))
+		u.deltas = bytes
+	}
 }
 
 // setWarm records whether the target is among those that share the cache.
@@ -66,5 +82,6 @@ func (u *stateUsage) measure(data *store.Partition) {
 func (u *stateUsage) free() {
 	u.setDirty(0)
 	u.setTotal(0)
+	u.setDeltas(0)
 	u.setWarm(false)
 }

@@ -331,8 +331,8 @@ type Metrics struct {
 	Feeds      int   // source partitions that they read
 	DirtyBytes int64 // changes in memory, not yet stored
 	StateBytes int64 // of the operators' state in memory, what is stored too
-	// ScratchBytes and DecodedBytes are what is kept within the bounds of these names in Config.
-	ScratchBytes, DecodedBytes int64
+	// These count against the limits of the same names in Config.
+	ScratchBytes, DecodedBytes, ExchangeBytes, RecentBytes int64
 	// Redone counts the partitions of stages that were computed again from their inputs, as another stage had lost its state,
 	// since the process began.
 	Redone int64
@@ -340,10 +340,17 @@ type Metrics struct {
 
 // Metrics returns the runtime's numbers.
 func (rt *Runtime) Metrics() Metrics {
+	var queued int64
+	for _, g := range rt.all.Load().groups {
+		g.mu.Lock()
+		queued += g.state.Queued()
+		g.mu.Unlock()
+	}
 	rt.reg.mu.Lock()
 	defer rt.reg.mu.Unlock()
 	return Metrics{Views: len(rt.reg.views), Targets: len(rt.reg.targets), Feeds: rt.all.Load().feeds, DirtyBytes: rt.usage.dirty.Load(), Redone: rt.recovery.recomputed.Load(),
-		StateBytes: rt.usage.total.Load(), ScratchBytes: rt.memory.ScratchBytes(), DecodedBytes: rt.inputs.DecodedBytes()}
+		StateBytes: rt.usage.total.Load(), ScratchBytes: rt.memory.ScratchBytes(), DecodedBytes: rt.inputs.DecodedBytes(),
+		ExchangeBytes: queued, RecentBytes: rt.usage.deltas.Load()}
 }
 
 // TakeKeyLoads returns the distribution of the rows that this node has sent into each keyed exchange since the last call.

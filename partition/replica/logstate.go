@@ -96,6 +96,14 @@ func (r *Replica) Extent(s ids.StreamID) (x Extent) {
 	return x
 }
 
+// RecentBytes returns the memory of the batches that Recent can return.
+func (r *Replica) RecentBytes() (bytes int64) {
+	for _, st := range r.log.streams {
+		bytes += st.recentBytes
+	}
+	return bytes
+}
+
 // Recent appends consecutive batches of a stream that are in memory, of which the first has an offset or follows it. The caller holds their leases.
 func (r *Replica) Recent(dst []RecentBatch, s ids.StreamID, from ids.Offset) []RecentBatch {
 	st := r.log.streams[s]

@@ -116,6 +116,13 @@ func newBlockCache(t *Tier, limit int64) *blockCache {
 	return &blockCache{tier: t, limit: limit, inFlight: semaphore.NewWeighted(limit / 2), blocks: map[blockID]*cachedBlock{}}
 }
 
+// memory returns the bytes of the blocks that have been fetched.
+func (c *blockCache) memory() int64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.completed.Bytes()
+}
+
 // request returns a block's entry, and starts fetching it if necessary. If the entry is not ready, wake is called when it is.
 func (c *blockCache) request(g *logformat.Segment, id blockID, wake func()) (b *cachedBlock, ready bool, err error) {
 	c.mu.Lock()

@@ -47,7 +47,8 @@ type Tier struct {
 	blocks    *blockCache
 	requests  *semaphore.Weighted // of FileReaders
 	damage    damageList
-	uploading sync.Map // the names of the segments that are being uploaded
+	uploading sync.Map     // the names of the segments that are being uploaded
+	outgoing  atomic.Int64 // the bytes of those segments
 	counts    struct{ segmentsUploaded, bytesUploaded, blocksFetched, bytesFetched, archiveErrors atomic.Int64 }
 }
 
@@ -79,6 +80,9 @@ type Counters struct {
 	BlocksFetched, BytesFetched     uint64
 	Errors                          uint64 // failed uploads, evictions and fetches
 }
+
+// Memory returns the bytes of the cached blocks and of the segments that are being uploaded.
+func (t *Tier) Memory() int64 { return t.blocks.memory() + t.outgoing.Load() }
 
 // Counters returns the current totals.
 func (t *Tier) Counters() Counters {

@@ -42,6 +42,8 @@ func (t *Tier) upload(ctx context.Context, l *replicaLog, to ids.Offset) error {
 	// The collector must not take the object for an orphan before its entry is in the log.
 	t.uploading.Store(d.Name, true)
 	defer t.uploading.Delete(d.Name)
+	t.outgoing.Add(int64(cap(w.Object)))
+	defer t.outgoing.Add(-int64(cap(w.Object)))
 	if err := t.putSegment(ctx, d.Name, w.Object); err != nil {
 		return err
 	}

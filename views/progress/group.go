@@ -148,6 +148,9 @@ func (g *Group[R]) beginEvents(c Cut) {
 	g.base.Watermarks = g.events.Watermarks()
 }
 
+// Queued returns the bytes of the rows that wait for the group's targets.
+func (g *Group[R]) Queued() int64 { return g.queued }
+
 // Open begins a new feed of a source, with so many bytes of credit, and returns where it is to go on; false: the group takes nothing
 // any more.
 func (g *Group[R]) Open(source int, window int64) (Position, bool) {

@@ -274,6 +274,9 @@ func (p *Partition) ForgetState() {
 // ForgetDeltas frees the oldest output deltas in memory that are stored, when all take more than limit bytes.
 func (p *Partition) ForgetDeltas(limit int) { p.deltas.forget(limit) }
 
+// CachedDeltaBytes returns the memory of the output deltas that are also stored.
+func (p *Partition) CachedDeltaBytes() int { return p.deltas.memory - p.deltas.dirty }
+
 // ForgetOlderDeltas frees the output deltas in memory that are stored, up to a tick.
 func (p *Partition) ForgetOlderDeltas(tick ids.Tick) { p.deltas.forgetOlder(tick) }
 

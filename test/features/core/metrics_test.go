@@ -175,7 +175,27 @@ func TestMetrics(t *testing.T) {
 	t.Run("the table of metrics", func(t *testing.T) { sameAsTable(t, told.families) })
 	t.Run("released names", func(t *testing.T) { stillReleased(t, told.families) })
 	t.Run("Prometheus' rules", func(t *testing.T) { keepsNamingRules(t, told.text) })
+	t.Run("memory", func(t *testing.T) { reportsEveryPool(t, s, told) })
 	t.Run("what was done", func(t *testing.T) { countsWhatWasDone(t, told) })
+}
+
+func reportsEveryPool(t *testing.T, s *process.Node, told scrape) {
+	for _, m := range told.families["millrace_memory_budget_bytes"].GetMetric() {
+		part := m.Label[0].GetValue()
+		pool := !slices.Contains([]string{"total", "heap", "statement", "transaction"}, part)
+		if used := told.value("millrace_memory_used_bytes", "part="+part); pool != (used >= 0) {
+			t.Errorf("the use of %s is %v", part, used)
+		}
+	}
+	eventually(t, func() string {
+		sendText(t, s.GRPC, "clicks", `{"a":1}`+"\n")
+		for _, part := range []string{"batches", "changes"} {
+			if scraped(t, s).value("millrace_memory_used_bytes", "part="+part) <= 0 {
+				return part + " is empty"
+			}
+		}
+		return ""
+	})
 }
 
 func problemsFound(t *testing.T, s *process.Node) {

@@ -40,6 +40,9 @@ func readEverywhere(r *rig, url string) {
 	r.Restart()
 	r.expectAll()
 	r.consume(r.kafka(kgo.ConsumeTopics("events")), 0, r.records)
+	if r.Metric(`millrace_memory_used_bytes{part="archive"}`) == 0 {
+		t.Error("the fetched blocks are not counted")
+	}
 	if lines := strings.Count(r.run(0, "read", "events", "--addr", r.GRPC), "\n"); lines != r.records {
 		t.Errorf("millrace read prints %d of %d records", lines, r.records)
 	}
