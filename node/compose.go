@@ -137,13 +137,12 @@ func (n *Node) composeReads() error {
 	return nil
 }
 
-// buildDerivedFiles builds column files, column copies and series files until ctx ends.
+// buildDerivedFiles builds column files and series files, and maintains the column copies, until ctx ends.
 func (n *Node) buildDerivedFiles(ctx context.Context) error {
 	s := derived.Scheduler{Pacer: derived.NewPacer(n.host, n.newIdleMeter(), n.resources.BackgroundPart), Urgent: []derived.Builder{n.series}}
+	s.Paced = []derived.Builder{n.reads.CopyKeeper()}
 	if n.cfg.Env.TestClock == nil { // column files cannot store watermark markers
-		copies := n.reads.ColumnCopier()
-		defer copies.Close()
-		s.Paced = []derived.Builder{n.sealer, copies}
+		s.Paced = append(s.Paced, n.sealer)
 	}
 	return s.Run(ctx, &n.chores)
 }

@@ -54,6 +54,7 @@ func (n *Node) composeServices() {
 	n.erasures = erasure.New(erasure.Deps{
 		Self: n.id, Applied: &n.applied, Scope: n.scope, Coord: n.coord, Peers: n.peers, Stats: n.stats, SQL: n.sessions, Changelogs: n.sources, Sinks: n.sinks,
 		Logs: n.host, Views: n.runtime.Durability(), Topics: n.topics.Writer, Archive: n.archive, LogStore: n.stores.log, StateStore: n.stores.state, StatementTimeout: n.cfg.StatementTimeout,
+		DropColumnCopies: n.runtime.Reader().Copies().DropAll,
 	})
 	runner := jobs.NewRunner(jobs.Deps{
 		Steps: n.jobSteps(), Applied: &n.applied, Coord: n.coord, Views: n.replacer, Logs: n.widener, Stats: n.stats, Snapshots: n.sources, Log: n.log.With("part", "jobs"),

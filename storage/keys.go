@@ -233,6 +233,7 @@ func AppendStateKey(dst []byte, view ids.StreamID, p ids.PartitionID, space byte
 
 // Spaces of what a view's stage keeps in one partition.
 const (
+	SpaceLocal    byte = 1   // what is not shipped: the shard's mark, and the column copy
 	SpaceProgress byte = 'p' // one TargetProgress
 	SpaceState    byte = 's' // of the stage's operators
 	SpaceRows     byte = 'r' // of the view; of an earlier stage, what it put out in the history
@@ -255,14 +256,26 @@ func ParseStateKey(key []byte) (view ids.StreamID, p ids.PartitionID, space byte
 		key[13], key[StatePrefixLen:], true
 }
 
-// isBlockKey tells the keys of blocks of output deltas, of the last stage and of earlier ones, and those of blocks of rows. The keys of some single rows are as long:
+// CopyPrefix returns the prefix of the keys of a column copy, given that of SpaceLocal. A copy is derived from the rows, and has its own checksums.
+func CopyPrefix(local []byte) []byte { return append(local, 'c') }
+
+// CopyRange holds the column copy of a view's rows in one partition.
+func CopyRange(view ids.StreamID, p ids.PartitionID) (lo, hi []byte) {
+	return PrefixRange(CopyPrefix(StateKey(view, p, SpaceLocal, nil)))
+}
+
+func isCopyKey(key []byte) bool {
+	return len(key) > StatePrefixLen && key[0] == prefixState && key[StatePrefixLen-1] == SpaceLocal && key[StatePrefixLen] == 'c'
+}
+
+// isBlockKey tells the keys of blocks of output deltas, of the last stage and of earlier ones, and those of blocks of rows and of column copies. The keys of some single rows are as long:
 // they may be taken for blocks.
 func isBlockKey(key []byte) bool {
 	if len(key) < StatePrefixLen+2 || key[0] != prefixState {
 		return false
 	}
 	space := key[StatePrefixLen-1]
-	return space == SpaceDeltas || space == earlierStages && key[StatePrefixLen+1] == SpaceDeltas || isRowBlockKey(key)
+	return space == SpaceDeltas || space == earlierStages && key[StatePrefixLen+1] == SpaceDeltas || isRowBlockKey(key) || isCopyKey(key)
 }
 
 // isRowBlockKey tells the keys of blocks of rows among those of a view's rows.

@@ -5,7 +5,7 @@ import (
 	"io"
 )
 
-// Section returns what follows the head of a log store's value for reading in parts, and its size. It is valid until the iterator moves.
+// Section returns what follows the head of a log store's value, or a file of a column copy, for reading in parts, and its size. It is valid until the iterator moves.
 // The parts are not verified, so the value needs checksums of its own. headLen is the length of the head that was given to SetParts.
 func (i *Iter) Section(headLen int) (io.ReaderAt, int64, error) {
 	stored, err := i.it.ValueAndErr()

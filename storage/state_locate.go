@@ -220,8 +220,10 @@ func (s *Store) verifyValues(number uint64, pace func(bytes int) error) (f damag
 		if key != nil {
 			var bad error
 			if buf, bad, err = s.verifyValue(buf, key, at); bad != nil {
-				f.cause = bad
-				f.addValue(key)
+				if !isCopyKey(key) { // a scan replaces such a file, so it must not take the partition out of service
+					f.cause = bad
+					f.addValue(key)
+				}
 				s.values.retireDamaged(number)
 			}
 		}

@@ -25,8 +25,13 @@ func (rt *Runtime) SnapshotState() (*storage.Snapshot, error) {
 	return rt.store.Snapshot(), nil
 }
 
-// StateChunks calls fn with all that a snapshot of the state store has of a view in a partition, in chunks of storage.Export.
+// StateChunks calls fn with all that a snapshot of the state store has of a view in a partition, in chunks of storage.Export. It omits the
+// column copy.
 func StateChunks(snap *storage.Snapshot, view ids.StreamID, p ids.PartitionID, maxChunkBytes int, fn func(chunk []byte) error) error {
 	lo, hi := storage.StatePartitionRange(view, p)
-	return storage.Export(snap, lo, hi, maxChunkBytes, fn)
+	copyLo, copyHi := storage.CopyRange(view, p)
+	if err := storage.Export(snap, lo, copyLo, maxChunkBytes, fn); err != nil {
+		return err
+	}
+	return storage.Export(snap, copyHi, hi, maxChunkBytes, fn)
 }

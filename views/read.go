@@ -3,7 +3,6 @@ package views
 import (
 	"context"
 	"slices"
-	"time"
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
@@ -152,30 +151,17 @@ func (r *Reader) read(ctx context.Context, view ids.StreamID, p ids.PartitionID,
 	return drain(ctx, s, fn)
 }
 
-// slowReader is how long a reader takes with some rows before the next ones wait for him without an iterator.
-const slowReader = 20 * time.Millisecond
-
 // drain hands all rows of a scan to fn and closes it.
 func drain(ctx context.Context, s *store.Scan, fn func(*record.Delta) error) error {
-	for {
-		d, err := s.Next(readRows)
-		if err == nil && d != nil {
-			if err = ctx.Err(); err != nil {
-				err = fault.Wrap(kindOfContext(ctx), err, "a view read was interrupted")
-			} else {
-				began := time.Now()
-				err = fn(d)
-				s.Slow = time.Since(began) > slowReader
-			}
-		}
-		if err != nil {
-			_ = s.Close()
-			return err
-		}
-		if d == nil {
-			return s.Close()
-		}
+	return interrupted(ctx, s.Drain(ctx, readRows, fn))
+}
+
+// interrupted gives the bare error of ctx a kind, and returns any other error as it is.
+func interrupted(ctx context.Context, err error) error {
+	if err != nil && err == ctx.Err() {
+		return fault.Wrap(kindOfContext(ctx), err, "a view read was interrupted")
 	}
+	return err
 }
 
 // readArrivals reads an append-only view on a partition's primary, with the two columns of plan.Scan.Arrivals after the view's own.

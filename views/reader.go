@@ -9,6 +9,7 @@ import (
 	"github.com/millrace/millrace/views/closedticks"
 	"github.com/millrace/millrace/views/shipping"
 	"github.com/millrace/millrace/views/source"
+	"github.com/millrace/millrace/views/store"
 )
 
 // Reader reads the views of one node at a tick, and subscribes to their changes. It finds targets in the published inventory, so it never
@@ -22,6 +23,7 @@ type Reader struct {
 	follower *shipping.Follower // has the state of the partitions whose primary is on another node
 	priority *prioritizer
 	fence    *fence
+	copies   *store.Copies
 }
 
 // errOutside is the error of find for a partition beyond the view's width. Such a partition has no rows.

@@ -161,6 +161,7 @@ func (rt *Runtime) createParts(d Deps) {
 	rt.priority = &prioritizer{published: pub, sched: rt.sched, exchange: rt.exchange, output: rt.events.output}
 	rt.reader = &Reader{
 		published: pub, cfg: &rt.cfg, store: d.Store, closed: rt.closed, inputs: rt.inputs, follower: rt.ship.Follower(), priority: rt.priority, fence: &rt.fence,
+		copies: newCopies(&rt.cfg, d.Store, &rt.usage),
 	}
 	rt.status = &Status{published: pub, reg: reg, closed: rt.closed, ship: rt.ship}
 

@@ -107,6 +107,7 @@ func loadTarget(rt *Runtime, v *view, plan *graph.Target, p ids.PartitionID) (*t
 	t.positions.writer = t.writer
 	t.positions.noteSaved()
 	t.bulk.Store(t.applied < v.Created)
+	t.loadCopy()
 	return t, nil
 }
 

@@ -43,15 +43,6 @@ func (t *target) gone() error {
 	return nil
 }
 
-// holds calls fn with the target's lock. It returns false if the target is closed or ctx ends first.
-func (t *target) holds(ctx context.Context, fn func() bool) bool {
-	if t.lockToRead(ctx) != nil {
-		return false
-	}
-	defer t.mu.Unlock()
-	return !t.closed && fn()
-}
-
 // reached reports whether the target is still running and has finished a tick.
 func (t *target) reached(tick ids.Tick) bool {
 	t.group.mu.Lock()
@@ -154,16 +145,24 @@ func (t *target) asOf(ctx context.Context, tick ids.Tick, read *plan.IndexRead) 
 	if err := t.gone(); err != nil {
 		return nil, err
 	}
-	if t.data.RowsDirty() { // a snapshot has only what is stored
-		if err := t.flush(); err != nil {
-			return nil, err
-		}
-		if t.data.RowsDirty() {
-			return nil, fault.New(fault.Unavailable, "view %q cannot be read in partition %d until its pending state is stored; retry",
-				t.view.Name, t.p)
-		}
+	if err := t.storeRows(); err != nil {
+		return nil, err
 	}
 	return t.data.AsOf(tick, read)
+}
+
+// storeRows flushes the target if rows are only in memory, because a snapshot has only what is stored. Called with mu held.
+func (t *target) storeRows() error {
+	if !t.data.RowsDirty() {
+		return nil
+	}
+	if err := t.flush(); err != nil {
+		return err
+	}
+	if t.data.RowsDirty() {
+		return fault.New(fault.Unavailable, "view %q cannot be read in partition %d until its pending state is stored; retry", t.view.Name, t.p)
+	}
+	return nil
 }
 
 func (t *target) changes(ctx context.Context, after, upto ids.Tick, maxBytes int) ([]store.TickDelta, bool, error) {

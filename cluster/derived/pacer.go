@@ -53,9 +53,6 @@ func NewPacer(host *partition.Host, idle, part func() float64) *Pacer {
 	return &Pacer{host: host, idle: idle, part: part, sleep: retry.Pause, loadAt: time.Now()}
 }
 
-// Slowed reports whether appends leave the work only a small share.
-func (p *Pacer) Slowed() bool { return p.currentShare() < quietShare }
-
 // Begin starts a piece of work. With hurry, it does not yield to appends, which would otherwise fill the disk.
 func (p *Pacer) Begin(hurry bool) {
 	now := time.Now()

@@ -59,7 +59,6 @@ type Partitions struct {
 	valid      func(p ids.PartitionID, stream ids.StreamID, from, to ids.Offset)
 
 	workers *workers
-	copies  columnCopies
 }
 
 func (pr *Partitions) catalog() *catalogcache.Snapshot { return pr.applied.Current.Load() }
@@ -466,9 +465,8 @@ func (pr *Partitions) scanView(ctx context.Context, s *PartitionScan, stage *pla
 			skipped[c] = false
 		}
 	}
-	id, byRow := logID{p, ids.StreamID(op.Scan.Object)}, int64(0)
+	id := logID{p, ids.StreamID(op.Scan.Object)}
 	push := func(d *record.Delta) error {
-		byRow += int64(d.N)
 		d = s.left.drop(d, schema)
 		cols := make([]record.Column, len(pick))
 		for i, c := range pick {
@@ -487,9 +485,8 @@ func (pr *Partitions) scanView(ctx context.Context, s *PartitionScan, stage *pla
 			return NotServedYet(err)
 		}
 	}
-	if sc := op.Scan; readsAll(sc) && sc.KeyLow == nil && sc.KeyHigh == nil && !sc.Arrivals && !backwards && s.left == nil && pr.views.HasRanges(id.stream, p) {
-		defer func() { pr.copies.noteScan(id, byRow, int64(pr.columnFile.Shortest())) }()
-		if done, err := pr.scanCopied(ctx, id, s, stage, pick, skipped, files, push); done || err != nil {
+	if sc := op.Scan; readsAll(sc) && sc.KeyLow == nil && sc.KeyHigh == nil && !sc.Arrivals && !backwards && s.left == nil {
+		if done, err := pr.scanCopied(ctx, id, &copyReader{scan: s, stage: stage, pick: pick, counts: files, byRow: push}, skipped); done || err != nil {
 			return NotServedYet(err)
 		}
 	}

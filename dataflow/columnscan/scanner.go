@@ -1,7 +1,9 @@
 package columnscan
 
 import (
+	"bytes"
 	"io"
+	"slices"
 	"sort"
 	"sync"
 
@@ -30,7 +32,10 @@ const (
 	Outcomes // their number
 )
 
-var errMissingColumn = fault.New(fault.Corrupted, "a column file lacks a column of its schema")
+var (
+	errMissingColumn = fault.New(fault.Corrupted, "a column file lacks a column of its schema")
+	errOtherFile     = fault.New(fault.Corrupted, "a column file is not the expected one")
+)
 
 // Config describes a scan.
 type Config struct {
@@ -112,7 +117,7 @@ func NewScanner(cfg Config) *Scanner {
 }
 
 // NewRowScanner returns a scanner for files of rows that belong to no stream. They have the columns of a schema under other names. cfg
-// needs only the fields that describe the stage. The caller calls LoadRows and Emit for each file.
+// needs only the fields that describe the stage. The caller calls LoadRows and EmitRows for each file.
 func NewRowScanner(cfg Config, schema record.Schema, names []string) *Scanner {
 	s := newScanner(cfg, schema, -1)
 	for _, name := range names {
@@ -121,12 +126,25 @@ func NewRowScanner(cfg Config, schema record.Schema, names []string) *Scanner {
 	return s
 }
 
-// LoadRows is Open and Load for all rows of a file.
-func (s *Scanner) LoadRows(file io.ReaderAt, size int64) (Outcome, error) {
+// LoadRows is Open and Load for all rows of a file, which must have the given metadata.
+func (s *Scanner) LoadRows(file io.ReaderAt, size int64, metadata []byte) (Outcome, error) {
 	if err := s.file.Open(file, size); err != nil {
 		return Read, err
 	}
+	if !bytes.Equal(s.file.Metadata, metadata) {
+		return Read, errOtherFile
+	}
+	s.newDictionaries()
 	return s.Load(0, 0)
+}
+
+// EmitRows is Emit for the loaded rows among the file's from the lo-th up to the hi-th.
+func (s *Scanner) EmitRows(lo, hi int, emit func(*record.Delta) error) error {
+	if !s.all {
+		lo, _ = slices.BinarySearch(s.selected, int32(lo))
+		hi, _ = slices.BinarySearch(s.selected, int32(hi))
+	}
+	return s.emitSelected(lo, hi, emit)
 }
 
 func newScanner(cfg Config, schema record.Schema, watermark int) *Scanner {
@@ -336,11 +354,21 @@ func (s *Scanner) Emit(emit func(*record.Delta) error) error {
 	if s.all {
 		n = s.file.Rows
 	}
+	s.newDictionaries()
+	return s.emitSelected(0, n, emit)
+}
+
+// newDictionaries tells the operators that the codes of the next rows refer to other dictionaries.
+func (s *Scanner) newDictionaries() {
 	for c := range s.delta.Cols {
 		s.codings[c].Version++
 	}
-	for lo := 0; lo < n; lo += emitRows {
-		hi := min(lo+emitRows, n)
+}
+
+// emitSelected emits the selected rows from the lo-th up to the end-th.
+func (s *Scanner) emitSelected(lo, end int, emit func(*record.Delta) error) error {
+	for hi := 0; lo < end; lo = hi {
+		hi = min(lo&^7+emitRows, end)
 		for c := range s.delta.Cols {
 			v := &s.vectors[c]
 			if len(v.Codes) == 0 {
@@ -379,13 +407,19 @@ func (s *Scanner) replay() error {
 	return s.Decoder.Replay(s.Partition, events, s.other[ticks].Values.Ints, s.lo, s.hi, watermarks)
 }
 
-// values returns the values of the selected rows from the lo-th up to the hi-th. lo is a multiple of 8. They may be in spare's memory.
+// values returns the values of the selected rows from the lo-th up to the hi-th. They may be in spare's memory.
 func (s *Scanner) values(v *columnar.Vector, lo, hi int, spare *record.Column) record.Column {
 	switch {
 	case len(v.Codes) > 0:
 		spare.Gather(&v.Values, s.codesOf(v, lo, hi, &s.codes))
-	case s.all:
+	case s.all && (lo%8 == 0 || v.Values.Validity == nil):
 		return v.Values.Slice(lo, hi)
+	case s.all: // the bitmap cannot be cut there
+		s.codes = buffer.Resize(s.codes, hi-lo)
+		for i := range s.codes {
+			s.codes[i] = int32(lo + i)
+		}
+		spare.Gather(&v.Values, s.codes)
 	default:
 		spare.Gather(&v.Values, s.selected[lo:hi])
 	}

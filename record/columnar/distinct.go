@@ -27,9 +27,15 @@ type slot struct {
 	code int32 // plus 1; 0: the slot is free
 }
 
-const firstSlots = 1 << 10
+const (
+	firstSlots = 1 << 10
+	// sampledRows is how many rows show whether a column could have a dictionary.
+	sampledRows = 2048
+)
 
-func (d *distinct) find(c *record.Column) {
+// find sets first and codes. With hurry, it returns false if the first rows make a dictionary unlikely. first then includes all later rows, and
+// codes is undefined.
+func (d *distinct) find(c *record.Column, hurry bool) bool {
 	d.first, d.codes, d.null = d.first[:0], buffer.Resize(d.codes, c.N), -1
 	d.slots = buffer.Resize(d.slots, firstSlots)
 	clear(d.slots)
@@ -37,6 +43,12 @@ func (d *distinct) find(c *record.Column) {
 	seed, factor, varlen := maphash.MakeSeed(), rand.Uint64()|1, c.Type.Varlen()
 	repeats := false // the last two rows were equal, so the next one is compared before it is hashed
 	for i := range c.N {
+		if hurry && i == sampledRows && (len(d.first) > i-i/16 || !varlen && len(d.first) > maxIntDictionary) {
+			for row := i; row < c.N; row++ {
+				d.first = append(d.first, int32(row))
+			}
+			return false
+		}
 		switch {
 		case c.Null(i):
 			if d.null < 0 {
@@ -55,6 +67,7 @@ func (d *distinct) find(c *record.Column) {
 		d.codes[i] = d.code(c, i, uint32(maphash.Bytes(seed, c.At(i))))
 		repeats = i > 0 && d.codes[i] == d.codes[i-1]
 	}
+	return true
 }
 
 // code returns the code of a row's value, which is not NULL.

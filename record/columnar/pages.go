@@ -2,6 +2,7 @@ package columnar
 
 import (
 	"bytes"
+	"encoding/binary"
 	"runtime"
 	"sync"
 
@@ -93,6 +94,9 @@ func (w *pageWriter) compress(page []byte) (method byte, stored []byte) {
 	}
 	method, stored = pageRaw, page
 	if w.fast { // only long matches decode almost as fast as a copy
+		if len(page) > 2*sampledBytes && !hasLongMatches(page[:sampledBytes]) {
+			return method, stored
+		}
 		if w.zstd = zstdEncoder().EncodeAll(page, w.zstd[:0]); len(w.zstd) < len(page)/16 {
 			return pageZstd, w.zstd
 		}
@@ -106,6 +110,24 @@ func (w *pageWriter) compress(page []byte) (method byte, stored []byte) {
 		return pageZstd, w.zstd
 	}
 	return method, stored
+}
+
+// sampledBytes is how much of a page shows whether it could shrink to a small part.
+const sampledBytes = 1024
+
+// hasLongMatches reports whether most of a sample repeats earlier sequences of 8 bytes. That takes a fraction of the time of compressing it.
+func hasLongMatches(sample []byte) bool {
+	var seen [1 << 10]uint64
+	repeats := 0
+	for i := 0; i+8 <= len(sample); i++ {
+		sequence := binary.LittleEndian.Uint64(sample[i:])
+		slot := &seen[sequence*0x9e37_79b9_7f4a_7c15>>54]
+		if *slot == sequence {
+			repeats++
+		}
+		*slot = sequence
+	}
+	return repeats > len(sample)/2
 }
 
 // pageReader decompresses what a pageWriter wrote.

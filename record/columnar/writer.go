@@ -27,7 +27,7 @@ type Writer struct {
 	Step func()
 	// Unindexed, if not nil, reports the columns that need no Bloom filter and no word index.
 	Unindexed func(name string) bool
-	// Fast makes files larger and faster to decode.
+	// Fast makes files larger, and faster to encode and decode. Only text with a dictionary gets word indexes.
 	Fast bool
 
 	values     valueWriter
@@ -84,9 +84,9 @@ func (w *Writer) writeColumn(c *Column, values *record.Column, indexed bool) {
 		w.writeValues(c, values)
 		return
 	}
-	w.distinct.find(values)
+	counted := w.distinct.find(values, w.Fast)
 	first := w.distinct.first
-	if len(first) <= values.N/2 && (c.Type.Varlen() || len(first) <= maxIntDictionary) {
+	if counted && len(first) <= values.N/2 && (c.Type.Varlen() || len(first) <= maxIntDictionary) {
 		c.Dictionary = len(first)
 		w.dictionary.Gather(values, first)
 		w.writeValues(c, &w.dictionary)
@@ -107,7 +107,7 @@ func (w *Writer) writeValues(c *Column, values *record.Column) {
 	w.endChunk(c, chunkValues, w.values.append(w.body, values))
 }
 
-// writeIndexes writes the Bloom filters and the vocabulary of a column whose distinct values are in the given rows.
+// writeIndexes writes the Bloom filters and the vocabulary of a column whose distinct values are among the given rows.
 func (w *Writer) writeIndexes(c *Column, values *record.Column, rows []int32) {
 	// If most integers of the range occur, the minimum and the maximum already say so.
 	dense := c.Type == record.BigInt && uint64(c.Max-c.Min)/2 < uint64(len(rows))
@@ -120,7 +120,7 @@ func (w *Writer) writeIndexes(c *Column, values *record.Column, rows []int32) {
 		}
 		w.endChunk(c, chunkBloom, append(w.body, filter...))
 	}
-	if c.Type == record.Text {
+	if c.Type == record.Text && (!w.Fast || c.Dictionary > 0) {
 		vocabulary, ids := w.words.index(values, rows, w.step)
 		if vocabulary != nil {
 			w.endChunk(c, chunkVocabulary, w.values.ints.pages.append(appendCount(w.body, len(vocabulary)), vocabulary))

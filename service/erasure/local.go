@@ -81,6 +81,9 @@ func (s *Service) purge(ctx context.Context) error {
 	if err := s.checkDropped(c); err != nil {
 		return err
 	}
+	if err := s.DropColumnCopies(); err != nil { // that of a view that was not rebuilt still has the rows that were deleted from it
+		return err
+	}
 	for _, store := range []*storage.Store{s.LogStore, s.StateStore} {
 		if err := store.Purge(ctx); err != nil {
 			return err

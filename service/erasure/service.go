@@ -72,6 +72,7 @@ type Deps struct {
 	// This node's data.
 	Logs                 *partition.Host
 	Views                Views
+	DropColumnCopies     func() error
 	Topics               *changelog.Writer
 	Archive              Archive
 	LogStore, StateStore *storage.Store

@@ -92,6 +92,9 @@ var spaceNames = map[byte]string{
 
 func describeStateKey(key []byte) (string, ids.StreamID) {
 	if view, _, space, _, ok := storage.ParseStateKey(key); ok {
+		if space == storage.SpaceLocal && len(key) > storage.StatePrefixLen {
+			return "column copy", view
+		}
 		return cmp.Or(spaceNames[space], "progress"), view
 	}
 	return "other", 0

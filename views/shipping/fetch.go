@@ -256,7 +256,7 @@ func (s *Shipper) storeChunk(r *Recovery, m Mark, changes []byte, restart bool) 
 	b := s.deps.Store.NewBatch()
 	defer b.Close()
 	if restart {
-		b.DeleteRange(lo, hi)
+		b.DeleteRange(wholeRange(k)) // with the column copy of the earlier state
 	}
 	if err := b.AddChanges(changes, nil, nil, [2][]byte{lo, hi}); err != nil {
 		return err

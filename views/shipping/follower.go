@@ -232,8 +232,7 @@ func (in *Follower) apply(from ids.NodeID, k Key, epoch ids.Epoch, p *internalv1
 		in.s.keepFallback(k, l.mark)
 	}
 	if p.Restart {
-		lo, hi := k.Range()
-		b.DeleteRange(lo, hi)
+		b.DeleteRange(wholeRange(k)) // with the column copy of the earlier state
 	}
 	var upto []byte // of a shard that is being copied, a batch concerns what is there
 	if l.mark.Copying && len(p.Cursor) == 0 {

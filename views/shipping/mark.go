@@ -42,8 +42,8 @@ func shardOf(key []byte) Key {
 	return Key{View: view, Partition: p}
 }
 
-// spaceMark holds the mark of a shard: the first of its keys, and the only one that isn't shipped.
-const spaceMark byte = 1
+// spaceMark holds the mark of a shard, which is the first of its keys. It is the only space that isn't shipped.
+const spaceMark = storage.SpaceLocal
 
 func markKey(k Key) []byte {
 	if k.Stage > 0 {
@@ -60,7 +60,7 @@ func wholeRange(k Key) (lo, hi []byte) {
 	return markKey(k), hi
 }
 
-// Range returns the range of the store's keys that are shipped, which excludes the mark.
+// Range returns the range of the store's keys that are shipped, which excludes the mark and the column copy.
 func (k Key) Range() (lo, hi []byte) {
 	lo, hi = wholeRange(k)
 	lo[len(lo)-1]++

@@ -49,15 +49,12 @@ type AsOf struct {
 	later []TickDelta // changes since, which are taken back
 	index *indexRange // nil: by the rows themselves
 	done  func()      // releases the snapshot; nil: the caller does
-
-	rows    *rowStore // only to be compared
-	version uint64    // its changed
 }
 
 // AsOf returns the rows as of a tick from the view's created_tick on, by an index if read isn't nil. All rows must be stored: the snapshot and the
 // deltas to take back in it are of one moment.
 func (p *Partition) AsOf(tick ids.Tick, read *plan.IndexRead) (*AsOf, error) {
-	a := &AsOf{o: &p.o, tick: tick, rows: p.rows, version: p.rows.changed}
+	a := &AsOf{o: &p.o, tick: tick}
 	if p.o.Codec.retention > 0 && tick < p.deltas.floor {
 		return nil, p.deltas.notRetained(tick)
 	}

@@ -180,16 +180,13 @@ type Keys struct {
 	Prefix    []byte
 	from, to  []byte // the first one, and what the last ones begin with
 	below     []byte // if not nil, what all keys are below
-	exact     bool   // no other rows may be returned
 	Backwards bool   // the highest come first, where they come in order
 	// Skipped, if not nil, marks the columns that the reader ignores. They may then have any number of values.
 	Skipped []bool
 }
 
-// have reports whether a stored key may be wanted. Only the bounds of Ranges are exact.
-func (k *Keys) have(key []byte) bool {
-	return bytes.HasPrefix(key, k.Prefix) && (!k.exact || bytes.Compare(key, k.from) >= 0 && (k.below == nil || bytes.Compare(key, k.below) < 0))
-}
+// have reports whether a stored key may be wanted.
+func (k *Keys) have(key []byte) bool { return bytes.HasPrefix(key, k.Prefix) }
 
 // Keys returns the keys of the rows whose first key columns have these values, and of which the next one is within bounds, if any.
 func (c *Codec) Keys(first []record.Value, low, high *record.Value) (Keys, error) {

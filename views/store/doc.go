@@ -5,7 +5,7 @@
 // Which files do what: partition.go is the face. statetable.go, table.go and tablesort.go are a keyed state in memory over the state store.
 // codec.go says how rows become entries: by their key, whole with a weight, or in blocks of a tick (rows.go, blockindex.go); those of a top-N lie in
 // its state (ranked.go). deltas.go has the output by tick. asof.go, undo.go and scan.go read rows as of an older tick: as they are stored, less the
-// changes since. index.go keeps and builds indexes.
+// changes since. index.go keeps and builds indexes. copies.go and the other copy*.go files keep column copies of the rows.
 //
 // It decides nothing about when to flush, and knows nothing of other nodes.
 package store

@@ -44,8 +44,7 @@ type rowStore struct {
 	dropped []uint64 // indexes of which something is stored
 	// changed counts the deltas applied, so that a snapshot knows whether it is still the newest.
 	changed uint64
-	stored  uint64  // changed as of what is stored
-	ranges  *Ranges // may be nil
+	stored  uint64 // changed as of what is stored
 	// watch is called every few rows while a delta is applied; its error ends that. nil: nothing may end it.
 	watch  func(more int64) error
 	placer placer
@@ -95,9 +94,7 @@ func (r *rowStore) apply(tick ids.Tick, d *record.Delta, own bool) (kept TickDel
 	if d.N == 0 {
 		return kept, nil
 	}
-	if r.changed++; r.ranges != nil {
-		r.noteRanges(d)
-	}
+	r.changed++
 	switch r.codec.layout {
 	case keyed:
 		if err := r.indexKeyed(d); err != nil {

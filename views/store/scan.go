@@ -2,6 +2,8 @@ package store
 
 import (
 	"bytes"
+	"context"
+	"time"
 
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/storage"
@@ -106,6 +108,30 @@ func (s *Scan) Next(n int) (*record.Delta, error) {
 		err = s.rest()
 	}
 	return d, err
+}
+
+// slowReader is how long a reader takes with some rows before the next ones wait for it without an iterator.
+const slowReader = 20 * time.Millisecond
+
+// Drain passes all rows to fn, about n at a time, and closes the scan. Errors: also those of ctx and fn.
+func (s *Scan) Drain(ctx context.Context, n int, fn func(*record.Delta) error) error {
+	for {
+		d, err := s.Next(n)
+		if err == nil && d != nil {
+			if err = ctx.Err(); err == nil {
+				began := time.Now()
+				err = fn(d)
+				s.Slow = time.Since(began) > slowReader
+			}
+		}
+		if err != nil {
+			_ = s.Close()
+			return err
+		}
+		if d == nil {
+			return s.Close()
+		}
+	}
 }
 
 func (s *Scan) take(n int) (*record.Delta, error) {
