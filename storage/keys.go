@@ -268,8 +268,8 @@ func isCopyKey(key []byte) bool {
 	return len(key) > StatePrefixLen && key[0] == prefixState && key[StatePrefixLen-1] == SpaceLocal && key[StatePrefixLen] == 'c'
 }
 
-// isBlockKey tells the keys of blocks of output deltas, of the last stage and of earlier ones, and those of blocks of rows and of column copies. The keys of some single rows are as long:
-// they may be taken for blocks.
+// isBlockKey tells the keys of blocks of output deltas, of the last stage and of earlier ones, and those of blocks of rows and of column copies. The
+// keys of some single rows are as long: they may be taken for blocks.
 func isBlockKey(key []byte) bool {
 	if len(key) < StatePrefixLen+2 || key[0] != prefixState {
 		return false

@@ -233,3 +233,22 @@ func TestDamageInLevelZero(t *testing.T) {
 		t.Fatalf("the damaged ranges are %v: %v", ranges, err)
 	}
 }
+
+func TestDamagedColumnCopyIsNotDamagedState(t *testing.T) {
+	f := &stateFixture{t: t, fs: vfs.NewMem()}
+	f.check(f.reopen())
+	defer f.Close()
+	key := append(CopyPrefix(StateKey(1, 0, SpaceLocal, nil)), 'f')
+	b := f.NewBatch()
+	b.Set(key, make([]byte, 2000))
+	f.check(f.Commit(b, false))
+	b.Close()
+	f.check(f.Flush())
+	rewrite(t, f.fs, f.values.name(1), func(b []byte) []byte { b[7]++; return b })
+	if _, err := f.Load(nil, key); !IsStateDamage(err) {
+		t.Fatalf("reading the damaged value: %v", err)
+	}
+	if ranges, err := f.Examine(t.Context(), true); len(ranges) > 0 || err != nil {
+		t.Errorf("the damaged ranges are %v, with error %v", ranges, err)
+	}
+}

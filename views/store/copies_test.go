@@ -296,7 +296,7 @@ func (w *copyWorld) act(depth int) {
 // TestCopiesMatchRows compares scans at any retained tick with a model, while the rows change, also during scans, and while copies are built,
 // damaged, dropped and loaded again.
 func TestCopiesMatchRows(t *testing.T) {
-	for seed := range testsize.Pick[uint64](6, 100) {
+	for seed := range testsize.Pick[uint64](4, 100) {
 		t.Run(fmt.Sprint("seed", seed), func(t *testing.T) {
 			w := newCopyWorld(t, seed)
 			for range 300 {

@@ -50,6 +50,17 @@ func TestTableWithHistory(t *testing.T) {
 	}
 }
 
+func TestTableWithColumnCopy(t *testing.T) {
+	t.Parallel()
+	n := startCluster(t, 1)[0]
+	n.SQL("CREATE TABLE t (id BIGINT PRIMARY KEY, email TEXT); INSERT INTO t SELECT i, CASE i WHEN 7 THEN '%s' ELSE '%s' END FROM generate_series(1, 2000) AS g (i)", marker, control)
+	await(t, n, "EXPLAIN ANALYZE SELECT max(email) FROM t", "column files", true)
+	n.SQL("ERASE FROM t WHERE id = 7")
+	awaitReport(t, n)
+	n.Expect("SELECT count(DISTINCT email) FROM t", "[[1]]")
+	expectGone(t, n.Dir)
+}
+
 func TestRefusals(t *testing.T) {
 	t.Parallel()
 	n := startCluster(t, 1)[0]

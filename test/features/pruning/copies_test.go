@@ -13,6 +13,33 @@ import (
 	"github.com/millrace/millrace/test/kit/systems"
 )
 
+// TestColumnCopySurvives checks that the first scan builds a copy, which scans still use after changes all over the table and after a restart.
+func TestColumnCopySurvives(t *testing.T) {
+	t.Parallel()
+	node := process.Start(t, "--partitions", "2")
+	node.SQL("%s", `CREATE TABLE items (id NUMERIC PRIMARY KEY, n BIGINT, note TEXT);
+		INSERT INTO items SELECT i / 4.0, nullif(i % 50, 3), 'note ' || i % 9 FROM generate_series(1, 5000) AS g (i)`)
+	const scan = "SELECT sum(n) FROM items"
+	node.SQL(scan)
+	check := func(when string) {
+		t.Helper()
+		if counts := fileCounts(node, scan); counts["read"] != 2 {
+			t.Errorf("%s, the first scan uses the column files %v", when, counts)
+		}
+		for _, query := range []string{"SELECT * FROM items WHERE %s", "SELECT id, n FROM items WHERE note = 'note 4' AND %s", "SELECT note, sum(n) FROM items WHERE %s GROUP BY 1"} {
+			sameRows(t, node, fmt.Sprintf(query, "true"), fmt.Sprintf(query, "id >= -1"))
+		}
+	}
+	check("after a scan")
+	node.SQL("UPDATE items SET n = NULL, note = 'note 4' WHERE id IN (7, 307, 607, 907); DELETE FROM items WHERE id IN (9, 409, 809)")
+	node.SQL("INSERT INTO items VALUES (0, 1, 'a'), (8.1, 2, 'b'), (9999, 3, 'c')")
+	check("after changes")
+	node.SQL("UPDATE items SET n = 1000 WHERE id = 500")
+	node.StopCleanly()
+	node.Restart()
+	check("after a restart")
+}
+
 // TestColumnCopies changes a table at random. It compares full scans of the table and of a keyed view, which use column copies, with scans
 // of a range of keys, which read rows. A transaction keeps reading the rows from before each change.
 func TestColumnCopies(t *testing.T) {
