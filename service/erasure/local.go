@@ -81,13 +81,16 @@ func (s *Service) purge(ctx context.Context) error {
 	if err := s.checkDropped(c); err != nil {
 		return err
 	}
-	if err := s.DropColumnCopies(); err != nil { // that of a view that was not rebuilt still has the rows that were deleted from it
-		return err
-	}
+	// The column copy of a view that was not rebuilt still has the rows that were deleted from it. If damage is in the way, the error of Purge
+	// names the remedy.
+	dropErr := s.DropColumnCopies()
 	for _, store := range []*storage.Store{s.LogStore, s.StateStore} {
 		if err := store.Purge(ctx); err != nil {
 			return err
 		}
+	}
+	if dropErr != nil {
+		return dropErr
 	}
 	s.purged = c.State.ErasedIndex
 	return nil
