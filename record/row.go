@@ -3,6 +3,7 @@ package record
 import (
 	"encoding/binary"
 	"math"
+	"math/bits"
 
 	"github.com/millrace/millrace/internal/buffer"
 	"github.com/millrace/millrace/internal/fault"
@@ -80,6 +81,9 @@ func DecodeRow(src []byte, d *Delta, cols []int) error {
 	return nil
 }
 
+// continuationBits has the bit of each byte of a varint that says that another follows.
+const continuationBits = 0x8080_8080_8080_8080
+
 // DecodeSome is DecodeRow that leaves out the columns of d that are marked in skipped. After an error, the columns may have different lengths.
 func DecodeSome(src []byte, d *Delta, cols []int, skipped []bool) error {
 	nulls := (len(cols) + 7) >> 3
@@ -89,14 +93,19 @@ func DecodeSome(src []byte, d *Delta, cols []int, skipped []bool) error {
 	rest := src[nulls:]
 	for k, col := range cols {
 		c, n := &d.Cols[col], 0
-		switch null := src[k>>3]&(1<<(k&7)) != 0; {
+		switch null, layout := src[k>>3]&(1<<(k&7)) != 0, c.Type.Layout(); {
 		case null && skipped[col]:
 		case null:
 			c.AppendNull()
-		case skipped[col]:
-			n = storedSize(c.Type.Layout(), rest)
-		default:
+		case !skipped[col]:
 			n = c.appendStored(rest)
+		// Most skipped values are short strings and integers, whose sizes are found without a call.
+		case layout == LayoutBytes && len(rest) > 0 && rest[0] < 0x80:
+			n = 1 + int(rest[0])
+		case layout == LayoutInts && len(rest) >= 8 && ^binary.LittleEndian.Uint64(rest)&continuationBits != 0:
+			n = 1 + bits.TrailingZeros64(^binary.LittleEndian.Uint64(rest)&continuationBits)/8
+		default:
+			n = storedSize(layout, rest)
 		}
 		if n < 0 || n > len(rest) {
 			return badRow(k, len(cols))

@@ -9,6 +9,7 @@ func TestDecodeSome(t *testing.T) {
 	values := []Value{
 		{Type: Boolean, Int: 1}, {Type: BigInt, Int: -1 << 40}, {Type: Text, Null: true}, {Type: Double, Float: 0.1},
 		{Type: IntervalT, Interval: Interval{Months: 200, Days: -1, Micros: 1e9}}, {Type: Bytea, Bytes: make([]byte, 300)},
+		{Type: BigInt, Int: 1 << 62}, {Type: Text, Bytes: []byte("short")},
 	}
 	var schema Schema
 	var all []int
