@@ -27,7 +27,7 @@ type Writer struct {
 	Step func()
 	// Unindexed, if not nil, reports the columns that need no Bloom filter and no word index.
 	Unindexed func(name string) bool
-	// Fast makes files larger, and faster to encode and decode. Only text with a dictionary gets word indexes.
+	// Fast makes files larger, and faster to encode and decode. Integers get no Bloom filter, and only text with a dictionary gets word indexes.
 	Fast bool
 
 	values     valueWriter
@@ -94,7 +94,7 @@ func (w *Writer) writeColumn(c *Column, values *record.Column, indexed bool) {
 	} else {
 		w.writeValues(c, values)
 	}
-	if indexed {
+	if indexed && (!w.Fast || c.Type.Varlen()) {
 		w.writeIndexes(c, values, first)
 	}
 }
