@@ -3,6 +3,8 @@ package pgwire
 import (
 	"bytes"
 	"encoding/binary"
+	"math/bits"
+	"unicode/utf8"
 
 	"github.com/millrace/millrace/sql/syntax"
 )
@@ -49,6 +51,33 @@ func (in *copyInput) endOfRow(b []byte, last bool) (end, size int, err error) {
 	return 0, 0, nil
 }
 
+// endOfLine is endOfRow for the usual row, which ends at the first newline. It searches many bytes at a time, and returns 0 if it is in doubt.
+func (in *copyInput) endOfLine(b []byte) (end, size int) {
+	if in.scanned > 0 || in.lineEnd == "" || in.lineEnd == "\r" {
+		return 0, 0
+	}
+	size = bytes.IndexByte(b, '\n') + 1
+	if size < 3 {
+		return 0, 0
+	}
+	if end = size - 1; b[end-1] == '\r' {
+		end--
+	}
+	st := in.st
+	switch {
+	case bytes.IndexByte(b[:end], '\r') >= 0:
+		return 0, 0
+	case st.Format != syntax.CopyCSV:
+		if b[end-1] == '\\' {
+			return 0, 0
+		}
+	case st.Quote == '\n' || st.Quote == '\r' || bytes.Count(b[:end], []byte{st.Quote})%2 != 0,
+		st.Escape != st.Quote && bytes.IndexByte(b[:end], st.Escape) >= 0:
+		return 0, 0
+	}
+	return end, size
+}
+
 // otherLineEnd is the error of a line that ends otherwise than the first one.
 func (in *copyInput) otherLineEnd(c byte) error {
 	in.line++
@@ -64,9 +93,13 @@ func (in *copyInput) otherLineEnd(c byte) error {
 
 // plainRow reads a row of the text format.
 func (in *copyInput) plainRow(row []byte) error {
-	col := 0
+	col, escaped := 0, bytes.IndexByte(row, '\\') >= 0
+	in.validText = !escaped && in.st.Delimiter < utf8.RuneSelf
 	for {
 		end := 0
+		if !escaped {
+			end = indexOrEnd(row, 0, in.st.Delimiter)
+		}
 		for end < len(row) && row[end] != in.st.Delimiter {
 			if row[end] == '\\' {
 				end++
@@ -75,13 +108,11 @@ func (in *copyInput) plainRow(row []byte) error {
 		}
 		end = min(end, len(row))
 		field := row[:end]
-		var err error
-		if string(field) == in.st.Null {
-			err = in.add(col, true, nil)
-		} else {
-			err = in.add(col, false, unescape(field))
+		null := string(field) == in.st.Null
+		if escaped {
+			field = unescape(field)
 		}
-		if err != nil {
+		if err := in.add(col, null, field); err != nil {
 			return err
 		}
 		col++
@@ -90,6 +121,22 @@ func (in *copyInput) plainRow(row []byte) error {
 		}
 		row = row[end+1:]
 	}
+}
+
+// indexOrEnd returns the position of the first c in b from position i on, or the length of b.
+func indexOrEnd(b []byte, i int, c byte) int {
+	// Most fields end within a word or two, which takes less time to search here than a call does.
+	const ones, highs = 0x0101010101010101, 0x8080808080808080
+	for stop := min(i+32, len(b)) - 8; i <= stop; i += 8 {
+		w := binary.LittleEndian.Uint64(b[i:]) ^ ones*uint64(c)
+		if zeros := (w - ones) &^ w & highs; zeros != 0 {
+			return i + bits.TrailingZeros64(zeros)/8
+		}
+	}
+	if n := bytes.IndexByte(b[i:], c); n >= 0 {
+		return i + n
+	}
+	return len(b)
 }
 
 var escapes = map[byte]byte{'b': '\b', 'f': '\f', 'n': '\n', 'r': '\r', 't': '\t', 'v': '\v'}
@@ -146,34 +193,21 @@ func hexDigit(b byte) int {
 // csvRow reads a row of the csv format; an unquoted field that is the text of NULL is NULL.
 func (in *copyInput) csvRow(row []byte) error {
 	st := in.st
-	col, i := 0, 0
+	in.validText = st.Delimiter|st.Quote|st.Escape < utf8.RuneSelf
+	col, i, quote := 0, 0, -1
 	for {
-		field, quoted := in.field[:0], false
-		for i < len(row) && row[i] != st.Delimiter {
-			if row[i] != st.Quote {
-				field = append(field, row[i])
-				i++
-				continue
-			}
-			quoted = true
-			closed := false
-			for i++; i < len(row); i++ {
-				if row[i] == st.Escape && i+1 < len(row) && (row[i+1] == st.Quote || row[i+1] == st.Escape) {
-					i++
-				} else if row[i] == st.Quote {
-					closed = true
-					i++
-					break
-				}
-				field = append(field, row[i])
-			}
-			if !closed {
+		if quote < i {
+			quote = indexOrEnd(row, i, st.Quote)
+		}
+		end := indexOrEnd(row, i, st.Delimiter)
+		field, quoted := row[i:end], quote < end
+		if quoted {
+			if field, end = in.quotedField(row, i); end < 0 {
 				return in.wrong("22P04", "unterminated CSV quoted field")
 			}
 		}
-		in.field = field
-		null := !quoted && string(field) == st.Null
-		if err := in.add(col, null, field); err != nil {
+		i = end
+		if err := in.add(col, !quoted && string(field) == st.Null, field); err != nil {
 			return err
 		}
 		col++
@@ -188,6 +222,37 @@ func (in *copyInput) csvRow(row []byte) error {
 			return in.complete(col + 1)
 		}
 	}
+}
+
+// quotedField returns the text of a CSV field that begins at position i and contains quotes. end is its end, or -1 if a quote is not closed.
+func (in *copyInput) quotedField(row []byte, i int) (field []byte, end int) {
+	st := in.st
+	field = in.field[:0]
+	for i < len(row) && row[i] != st.Delimiter {
+		if row[i] != st.Quote {
+			field = append(field, row[i])
+			i++
+			continue
+		}
+		for i++; ; i++ {
+			if st.Escape == st.Quote {
+				next := indexOrEnd(row, i, st.Quote)
+				field, i = append(field, row[i:next]...), next
+			}
+			if i == len(row) {
+				return nil, -1
+			}
+			if row[i] == st.Escape && i+1 < len(row) && (row[i+1] == st.Quote || row[i+1] == st.Escape) {
+				i++
+			} else if row[i] == st.Quote {
+				break
+			}
+			field = append(field, row[i])
+		}
+		i++
+	}
+	in.field = field
+	return field, i
 }
 
 // binaryRow reads a row of the binary format from the front of b and returns its length, 0 when it isn't complete.

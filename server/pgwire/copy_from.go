@@ -120,6 +120,9 @@ type copyInput struct {
 	begun   bool // binary: the signature was read; header: it was skipped
 	looked  bool // at how the data begins
 	header  []copyField
+
+	validText bool // the fields of the current row are valid text, because the row is and they were cut from it at ASCII characters
+	values    copyValues
 }
 
 // begin finds out what the options name.
@@ -224,6 +227,9 @@ func (in *copyInput) next(b []byte, last bool) (int, error) {
 	if in.st.Format == syntax.CopyBinary {
 		return in.binaryRow(b)
 	}
+	if end, size := in.endOfLine(b); size > 0 {
+		return size, in.textLine(b[:end])
+	}
 	end, size, err := in.endOfRow(b, last)
 	if size == 0 || err != nil {
 		return 0, err
@@ -233,6 +239,15 @@ func (in *copyInput) next(b []byte, last bool) (int, error) {
 }
 
 func (in *copyInput) textRow(row []byte) error {
+	err := in.textLine(row)
+	if in.st.Format == syntax.CopyCSV { // a row may have line ends in quotes
+		in.line += int64(max(bytes.Count(row, []byte{'\n'}), bytes.Count(row, []byte{'\r'})))
+	}
+	return err
+}
+
+// textLine is textRow, but counts the row as one line.
+func (in *copyInput) textLine(row []byte) error {
 	in.line++
 	if string(row) == `\.` {
 		in.over = true
@@ -241,11 +256,7 @@ func (in *copyInput) textRow(row []byte) error {
 	if !utf8.Valid(row) || bytes.IndexByte(row, 0) >= 0 {
 		return in.wrong("22021", "invalid byte sequence for encoding \"UTF8\": %s", invalidBytes(row))
 	}
-	err := in.fields(row)
-	if in.st.Format == syntax.CopyCSV { // a row may have line ends in quotes
-		in.line += int64(max(bytes.Count(row, []byte{'\n'}), bytes.Count(row, []byte{'\r'})))
-	}
-	return err
+	return in.fields(row)
 }
 
 // fields takes the row's fields, or the header's.
@@ -387,17 +398,17 @@ func (in *copyInput) add(col int, null bool, text []byte) error {
 		return nil
 	}
 	in.bytes += len(text) + 8
-	if appendPlain(c, &in.cols[col].Declared, text) {
+	f := &in.cols[col]
+	if in.validText && f.Type == record.Text && f.Declared.Kind == record.DeclaredNothing {
+		c.AppendBytes(text)
 		return nil
 	}
-	v, err := in.locale.Parse(in.cols[col], string(text))
-	if err == nil {
-		_, err = in.cols[col].Declared.Fit(nil, &v)
+	if appendPlain(c, &f.Declared, text) {
+		return nil
 	}
-	if err != nil {
+	if err := in.values.append(c, f, in.locale, text); err != nil {
 		return in.at(col, err)
 	}
-	c.AppendValue(v)
 	return nil
 }
 
