@@ -3,6 +3,7 @@ package commits
 import (
 	"maps"
 	"slices"
+	"sync"
 
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/fault"
@@ -17,10 +18,14 @@ import (
 // setBatchBytes is the approximate size of a Set's batches. A larger record gets its own batch.
 const setBatchBytes = 1 << 20
 
+// builders keeps the memory of uncompressed batches of up to twice that size, because growing a new one costs more than filling it.
+var builders = sync.Pool{New: func() any { return new(formats.BatchBuilder) }}
+
 // Placer prepares records as a plain append does; see ingest.Appender.
 type Placer interface {
 	// Place assigns records to the partitions of their stream.
 	Place(*millracev1.Stream, []*millracev1.Record) (map[ids.PartitionID][]*millracev1.Record, error)
+	// Compress may replace the payload by a compressed one. It must not retain the old one.
 	Compress(*millracev1.Batch)
 }
 
@@ -48,8 +53,8 @@ type logChanges struct {
 	at     ids.PartitionID // in the stream
 	width  int
 	since  ids.Tick
-	open   formats.BatchBuilder
-	keys   []uint64 // of open
+	open   *formats.BatchBuilder // from builders; nil if there are no records since the last flush
+	keys   []uint64              // of open
 	full   []Batch
 	shared *logChanges // unchanged rows that are locked FOR SHARE; may be nil
 }
@@ -119,7 +124,7 @@ func (s *Set) Changes(yield func(*millracev1.Stream, []uint64) bool) {
 				return
 			}
 		}
-		if l.open.Count() > 0 && !yield(l.stream, l.keys) {
+		if l.open != nil && !yield(l.stream, l.keys) {
 			return
 		}
 	}
@@ -166,20 +171,35 @@ func (s *Set) logOf(stream *millracev1.Stream, p ids.PartitionID) (*logChanges, 
 }
 
 func (l *logChanges) add(key []byte, hasKey bool, value []byte) {
-	if l.open.Bytes()+len(key)+len(value) > setBatchBytes {
+	l.makeRoom(len(key) + len(value))
+	l.open.Add(key, hasKey, value)
+}
+
+// makeRoom opens a batch that can take a record of the given size.
+func (l *logChanges) makeRoom(bytes int) {
+	if l.open != nil && l.open.Bytes()+bytes > setBatchBytes {
 		l.flush()
 	}
-	l.open.Add(key, hasKey, value)
+	if l.open == nil {
+		l.open = builders.Get().(*formats.BatchBuilder)
+	}
 }
 
 // flush completes the open batch, if it has records.
 func (l *logChanges) flush() {
-	if l.open.Count() == 0 {
+	if l.open == nil {
 		return
 	}
 	batch := l.open.Batch(l.at)
 	batch.Schema, batch.Width = &l.stream.Schema, uint32(l.width)
 	l.placer.Compress(batch)
+	if l.open.Bytes() <= 2*setBatchBytes {
+		if batch.Compression == millracev1.Compression_COMPRESSION_NONE {
+			batch.Payload = slices.Clone(batch.Payload) // it is still the builder's memory
+		}
+		l.open.Reset()
+		builders.Put(l.open)
+	}
 	l.full = append(l.full, Batch{Batch: batch, Keys: l.keys})
-	l.open, l.keys = formats.BatchBuilder{}, nil
+	l.open, l.keys = nil, nil
 }
