@@ -147,10 +147,13 @@ func (t *CopyTarget) appendBound(ctx context.Context, rows *record.Delta) error 
 		return err
 	}
 	if len(t.stream.PrimaryKey) > 0 {
-		own := record.NewDelta(t.all, rows.N) // a copy, because a transaction retains the rows
-		own.N = full.N
-		for i := range own.Cols {
-			own.Cols[i].AppendAll(&full.Cols[i])
+		own := full
+		if t.wr.tc.tx.status != txIdle { // a transaction may retain the rows
+			own = record.NewDelta(t.all, rows.N)
+			own.N = full.N
+			for i := range own.Cols {
+				own.Cols[i].AppendAll(&full.Cols[i])
+			}
 		}
 		var number []int
 		for i, c := range t.stream.Columns {

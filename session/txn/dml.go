@@ -424,7 +424,11 @@ func (c *changer) row(w *write, d *record.Delta, i, at int, replaced int64) ([]b
 	if err := c.check(d, i); err != nil {
 		return nil, err
 	}
-	var err error
+	return c.checkedRow(w, d, i, at, replaced)
+}
+
+// checkedRow is row for a row that has passed check.
+func (c *changer) checkedRow(w *write, d *record.Delta, i, at int, replaced int64) (_ []byte, err error) {
 	if c.scratch, err = c.enc.Encode(c.scratch[:0], d, i); err != nil {
 		return nil, err
 	}

@@ -1,6 +1,7 @@
 package txn
 
 import (
+	"bytes"
 	"context"
 
 	"github.com/millrace/millrace/cluster/reading"
@@ -16,14 +17,17 @@ type conflicts struct {
 	byKey   *reading.KeyedRows
 	others  *record.Delta    // rows found through UNIQUE constraints
 	byFact  map[factOf]int   // their positions in others
-	written map[string]bool  // keys of rows that the statement has written so far
+	written map[string]bool  // keys of rows that the statement has written so far; nil if no key can occur twice
 	taken   map[factOf]bool  // the unique values of those rows
 	facts   []map[int]string // the unique values of each input row, by fact
 }
 
 // findConflicts looks up the conflicting rows.
 func (c *changer) findConflicts(ctx context.Context, l *reading.Layout, rows *record.Delta, keys [][]byte) (*conflicts, error) {
-	f := &conflicts{c: c, rows: rows, keys: keys, written: make(map[string]bool, rows.N)}
+	f := &conflicts{c: c, rows: rows, keys: keys}
+	if c.ch.Conflict != nil || !ascending(keys) {
+		f.written = make(map[string]bool, rows.N)
+	}
 	var err error
 	if f.byKey, err = c.existing(ctx, l, rows, keys, c.ch.Conflict != nil); err != nil || c.rules == nil || len(c.ch.Arbiters.Uniques) == 0 {
 		return f, err
@@ -60,6 +64,16 @@ func (c *changer) findConflicts(ctx context.Context, l *reading.Layout, rows *re
 		}
 	}
 	return f, nil
+}
+
+// ascending reports whether the keys increase by length and then by bytes, as those of consecutive numbers do. They are then distinct.
+func ascending(keys [][]byte) bool {
+	for i := 1; i < len(keys); i++ {
+		if a, b := keys[i-1], keys[i]; len(a) > len(b) || len(a) == len(b) && bytes.Compare(a, b) >= 0 {
+			return false
+		}
+	}
+	return true
 }
 
 // of returns the existing row that row i conflicts with, or nil.
@@ -100,7 +114,9 @@ func (f *conflicts) exists(i int) bool {
 
 // write records that the statement writes row at of d under key.
 func (f *conflicts) write(key []byte, d *record.Delta, at int) {
-	f.written[string(key)] = true
+	if f.written != nil {
+		f.written[string(key)] = true
+	}
 	if f.facts != nil {
 		for _, u := range f.c.ch.Arbiters.Uniques {
 			fact := f.c.rules.uniques[u].fact

@@ -76,12 +76,15 @@ func (c *changer) inserts(ctx context.Context, l *reading.Layout, rows *record.D
 		}
 		found.write(key, from, at)
 		w := writeOf(out, ring.Partition(key, c.partitions))
-		w.rows++
-		var replaced int64
-		if was != nil {
-			replaced = 1
+		if w.rows++; w.changed == nil && c.own == nil {
+			w.changed = make([]keyValue, 0, 1+(rows.N+rows.N/8)/c.partitions)
 		}
-		value, err := c.row(w, from, at, i, replaced)
+		var value []byte
+		if was == nil {
+			value, err = c.checkedRow(w, from, at, i, 0)
+		} else {
+			value, err = c.row(w, from, at, i, 1)
+		}
 		if err != nil {
 			return nil, err
 		}
