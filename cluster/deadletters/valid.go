@@ -21,7 +21,7 @@ type validLog struct {
 
 type span struct{ from, to ids.Offset }
 
-// maxSpans bounds the ranges of a log. Each batch that has a dead letter or belongs to a transaction begins a new one.
+// maxSpans bounds the ranges of a log. Each batch that has a dead letter, or belongs to a transaction that was not reported, begins a new one.
 const maxSpans = 32
 
 // Add notes that the committed records of a stream's own log from offset from up to, but not including, offset to are all valid.

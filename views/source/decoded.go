@@ -54,11 +54,18 @@ func (d *decodedBatches) decoder(l *graph.Log, columns []string) (*formats.Decod
 	return dec, err
 }
 
-// noteDecoded reports a batch as valid if each of its records has become a row. The batches of transactions are left out, because they are
-// decoded with the tick of their commit.
+// noteDecoded reports a batch as valid if each of its records has become a row. The batches of transactions are decoded with the tick of their
+// commit, so they are left out where the tick may matter: in streams, and for Avro.
 func (d *decodedBatches) noteDecoded(p ids.PartitionID, l *graph.Log, b *logformat.Batch, rows int) {
-	if d.valid != nil && rows == int(b.Count) && shareable(l) && l.Stream.Log == 0 && !b.Transactional && !b.Bulk() {
-		d.valid(p, l.ID, b.BaseOffset, b.BaseOffset+ids.Offset(b.Count))
+	if d.valid == nil || rows != int(b.Count) || l == nil || l.ID == 0 || l.TimesOnly || l.Stream.Source != nil || l.Stream.Log != 0 {
+		return
+	}
+	if b.Transactional && (len(l.Stream.PrimaryKey) == 0 || l.Stream.Avro != nil) {
+		return
+	}
+	d.valid(p, l.ID, b.BaseOffset, b.BaseOffset+ids.Offset(b.Count))
+	if b.Visible > b.BaseOffset { // the marker has no records, and would otherwise leave a gap after each transaction
+		d.valid(p, l.ID, b.Visible, b.Visible+1)
 	}
 }
 
