@@ -46,6 +46,7 @@ type Decoder struct {
 	format recordFormat
 	avro   *avroFormat // format, if that is Avro
 	runs   bool        // see allowsRuns
+	layout *rowLayout  // of the binary rows that it reads directly; set at the first such batch
 
 	inherited inheritedTime
 
@@ -274,7 +275,7 @@ func unknownFormat(s *millracev1.Stream) error {
 func (d *Decoder) Schema() record.Schema { return d.schema }
 
 // Decode appends the records of a batch, raw being its uncompressed Records or the body of a batch from Kafka's clients, to out, which has the columns
-// of Schema. Markers of transactions hold no records.
+// of Schema. Markers of transactions hold no records. A binary row is decoded like the JSON record that it stands for.
 // A record of which any declared column doesn't decode is dead, whichever columns are asked for, so that every query agrees on which
 // records there are: dead, if not nil, is called for it, and it is skipped. Its offset is used up.
 // Records that are read by another of the stream's schemas have that one's columns; see schemas.
@@ -297,6 +298,15 @@ func (d *Decoder) Decode(raw []byte, m Meta, out *record.Delta, dead DeadFunc) e
 	}
 	if m.Kafka {
 		return d.decodeKafka(raw, &m, out, dead)
+	}
+	if HasBinaryRows(raw) {
+		if d.readsLayout(raw) {
+			return d.decodeBinaryRows(raw, &m, out, dead)
+		}
+		var err error
+		if raw, err = RestoreJSON(raw); err != nil {
+			return err
+		}
 	}
 	it := NewIter(raw)
 	if run := d.beginRun(len(raw), &m, out, dead); run != nil {
@@ -325,6 +335,11 @@ func (d *Decoder) add(it *Iter, offset ids.Offset, m *Meta, out *record.Delta, d
 		}
 		return
 	}
+	d.appendValues(it, offset, m, out)
+}
+
+// appendValues appends the current record, whose values are set and valid, to out.
+func (d *Decoder) appendValues(it *Iter, offset ids.Offset, m *Meta, out *record.Delta) {
 	for k := range d.out {
 		c, o := &out.Cols[k], d.out[k]
 		if o.declared < 0 {
@@ -382,12 +397,7 @@ func (d *Decoder) read(it *Iter, m *Meta) error {
 		if err := d.table.read(d.format, &d.fits, it, d.values); err != nil || d.table.deleted {
 			return err
 		}
-		for i := range d.checks {
-			if err := d.checks[i].check(d.values); err != nil {
-				return err
-			}
-		}
-		return nil
+		return d.checkRow()
 	}
 	if d.computed != nil {
 		if err := d.computed.read(d.format, &d.fits, it.value, d.values); err != nil {
@@ -402,6 +412,16 @@ func (d *Decoder) read(it *Iter, m *Meta) error {
 		return err
 	}
 	return d.fits.fit(d.values)
+}
+
+// checkRow applies the table's CHECK constraints to the current values.
+func (d *Decoder) checkRow() error {
+	for i := range d.checks {
+		if err := d.checks[i].check(d.values); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (d *Decoder) checkEventTime(it *Iter, m *Meta) error {

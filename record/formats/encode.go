@@ -28,6 +28,7 @@ type Encoder struct {
 	cols   []declared
 	reads  *record.Reading // how the records are read
 	names  [][]byte        // JSON: each column's name as a JSON string
+	layout *rowLayout      // nil: EncodeRow writes no binary rows
 	fields []protoColumn
 	pb     *protobufMessage
 	avro   *avroEncoder
@@ -63,6 +64,9 @@ func NewEncoder(s *millracev1.Stream) (*Encoder, error) {
 		for _, c := range cols {
 			e.names = append(e.names, record.AppendJSONString(nil, []byte(c.Name)))
 		}
+		if len(s.PrimaryKey) > 0 && e.stored == nil {
+			e.layout = newRowLayout(cols)
+		}
 	case CSV:
 	case Avro:
 		if e.avro, err = newAvroEncoder(s, cols); err != nil {
@@ -92,23 +96,11 @@ func NewEncoder(s *millracev1.Stream) (*Encoder, error) {
 // Encode appends row i of d, whose columns are all the declared ones in order, as the value of a record. What the
 // format can't hold, such as NULL in a protobuf field without presence, is fault.Invalid.
 func (e *Encoder) Encode(dst []byte, d *record.Delta, i int) ([]byte, error) {
-	if len(d.Cols) != e.width {
-		return dst, fault.New(fault.Internal, "the row has %d columns, but the stream has %d", len(d.Cols), e.width)
-	}
-	if e.event >= 0 && !d.Cols[e.event].Null(i) {
-		if err := e.ahead.check(d.Cols[e.event].Ints[i], e.Tick); err != nil {
-			return dst, err
-		}
+	if err := e.check(d, i); err != nil {
+		return dst, err
 	}
 	if e.stored != nil {
 		d = d.Only(e.stored)
-	}
-	if !e.reads.AllowsExtendedValues() {
-		for k := range d.Cols {
-			if c := &d.Cols[k]; c.Type.Varlen() && !c.Null(i) && record.IsLater(c.Type, c.At(i)) {
-				return dst, fault.SQL(fault.Unsupported, "0A000", "column %s: %v", excerpt.Quote(e.cols[k].Name), record.ExtendedValueError(c.Type))
-			}
-		}
 	}
 	switch e.format {
 	case JSON:
@@ -126,23 +118,51 @@ func (e *Encoder) Encode(dst []byte, d *record.Delta, i int) ([]byte, error) {
 	return e.protobuf(dst, d, i)
 }
 
+// check rejects a row that the stream's records cannot have in any format.
+func (e *Encoder) check(d *record.Delta, i int) error {
+	if len(d.Cols) != e.width {
+		return fault.New(fault.Internal, "the row has %d columns, but the stream has %d", len(d.Cols), e.width)
+	}
+	if e.event >= 0 && !d.Cols[e.event].Null(i) {
+		if err := e.ahead.check(d.Cols[e.event].Ints[i], e.Tick); err != nil {
+			return err
+		}
+	}
+	if e.reads.AllowsExtendedValues() {
+		return nil
+	}
+	if e.stored != nil {
+		d = d.Only(e.stored)
+	}
+	for k := range d.Cols {
+		if c := &d.Cols[k]; c.Type.Varlen() && !c.Null(i) && record.IsLater(c.Type, c.At(i)) {
+			return fault.SQL(fault.Unsupported, "0A000", "column %s: %v", excerpt.Quote(e.cols[k].Name), record.ExtendedValueError(c.Type))
+		}
+	}
+	return nil
+}
+
 func (e *Encoder) json(dst []byte, d *record.Delta, i int) []byte {
 	dst = append(dst, '{')
 	for k := range d.Cols {
 		if k > 0 {
 			dst = append(dst, ',')
 		}
-		dst = append(append(dst, e.names[k]...), ':')
-		if c := &d.Cols[k]; !c.Null(i) && needsText(c, i) {
-			e.text = record.AppendText(e.text[:0], c, i)
-			dst = record.AppendJSONString(dst, e.text)
-		} else if c.Type.Elem() == record.Row {
-			dst = e.cols[k].Field.AppendJSON(dst, c.Value(i))
-		} else {
-			dst = record.AppendJSON(dst, c, i)
-		}
+		dst = e.jsonValue(append(append(dst, e.names[k]...), ':'), &d.Cols[k], k, i)
 	}
 	return append(dst, '}')
+}
+
+// jsonValue appends value i of c, which is column k.
+func (e *Encoder) jsonValue(dst []byte, c *record.Column, k, i int) []byte {
+	switch {
+	case !c.Null(i) && needsText(c, i):
+		e.text = record.AppendText(e.text[:0], c, i)
+		return record.AppendJSONString(dst, e.text)
+	case c.Type.Elem() == record.Row:
+		return e.cols[k].Field.AppendJSON(dst, c.Value(i))
+	}
+	return record.AppendJSON(dst, c, i)
 }
 
 // needsText reports whether value i, which is not NULL, must be written as a string with its text, because its JSON would not decode to it.

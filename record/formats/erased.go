@@ -41,12 +41,17 @@ func BlankSize(raw []byte) int {
 // Erase returns a copy of the uncompressed records of a batch, with blanks for those whose offsets are chosen. Errors: Corrupted.
 func Erase(raw []byte, base ids.Offset, chosen func(ids.Offset) bool) ([]byte, error) {
 	out := bytes.Clone(raw)
-	for at, offset := 0, base; at < len(raw); {
+	for at, offset := layoutSize(raw), base; at < len(raw); {
 		if n := BlankSize(raw[at:]); n > 0 {
 			at, offset = at+n, offset+1
 			continue
 		}
 		num, typ, n := protowire.ConsumeField(raw[at:])
+		if raw[at] == tagRow && HasBinaryRows(raw) {
+			if _, size := consumeBytes(raw[at+1:]); size > 0 {
+				num, typ, n = 1, protowire.BytesType, 1+size // it is erased like a record
+			}
+		}
 		if n < 0 {
 			return nil, fault.New(fault.Corrupted, "the batch at offset %d has an invalid field at byte %d", base, at)
 		}

@@ -74,6 +74,11 @@ func (t *tableKey) read(format recordFormat, fits *fitter, it *Iter, values []re
 	if err := format.read(it.value, values); err != nil {
 		return err
 	}
+	return t.validate(fits, values)
+}
+
+// validate applies the declared limits and NOT NULL to the values of a record, and notes whether it deletes its row.
+func (t *tableKey) validate(fits *fitter, values []record.Value) error {
 	if err := fits.fit(values); err != nil {
 		return err
 	}

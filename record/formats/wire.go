@@ -70,7 +70,7 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 func Checksum(payload []byte) uint32 { return crc32.Checksum(payload, castagnoli) }
 
 // Iter walks over an encoded millrace.v1.Records. Keys and values alias it. Fields that it doesn't know are skipped, so
-// that a newer client's records can be read.
+// that a newer client's records can be read. It fails on binary rows; see RestoreJSON.
 type Iter struct {
 	rest   []byte
 	size   int
