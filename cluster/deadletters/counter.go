@@ -256,7 +256,7 @@ func (d *Counter) scan(ctx context.Context, c *ranges, p ids.PartitionID, def *m
 	cursor.To, cursor.MaxBytes, cursor.Isolation, cursor.Wake = to, readBytes, logformat.InOffsetOrder, func() {}
 	err = d.Logs.Read(cursor, func(b *logformat.Batch) (bool, error) {
 		turn.Check()
-		raw, err := buf.Raw(b)
+		raw, err := buf.Decompressed(b)
 		if err != nil {
 			return false, err
 		}

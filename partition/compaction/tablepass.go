@@ -197,7 +197,7 @@ func (p *compactionPass) read(ctx context.Context, from, to ids.Offset, fn func(
 
 // decode passes the key of each row of a batch to fn.
 func (p *compactionPass) decode(b *logformat.Batch, fn func(b *logformat.Batch, key []byte, gone bool, offset ids.Offset)) error {
-	raw, err := b.Raw(p.buf)
+	raw, err := b.Decompressed(p.buf)
 	if err != nil {
 		return err
 	}
@@ -265,7 +265,11 @@ func (p *compactionPass) take(b *logformat.Batch) error {
 		}
 		return it.Err()
 	}
-	it := formats.NewIter(p.raw)
+	raw, err := formats.RestoreJSON(p.raw) // a copy leaves the layout of its batch behind
+	if err != nil {
+		return err
+	}
+	it := formats.NewIter(raw)
 	for offset := b.BaseOffset; it.Next(); offset++ {
 		k, has := it.Key()
 		p.keep(b, offset+it.Erased(), k, has, it.Value())

@@ -47,8 +47,18 @@ type Batch struct {
 	Rebuild func() ([]byte, error)
 }
 
-// Raw returns the decompressed records. It may use dst's memory, and returns an uncompressed payload itself. Errors: Corrupted.
+// Raw returns the decompressed records as clients read them, with JSON in the place of binary rows. It may use dst's memory, and may return an
+// uncompressed payload itself. Errors: those of formats.RestoreJSON.
 func (b *Batch) Raw(dst []byte) ([]byte, error) {
+	raw, err := b.Decompressed(dst)
+	if err != nil || b.Kafka {
+		return raw, err
+	}
+	return formats.RestoreJSON(raw)
+}
+
+// Decompressed is Raw without the conversion of binary rows, for a formats.Decoder. A formats.Iter fails on such rows. Errors: Corrupted.
+func (b *Batch) Decompressed(dst []byte) ([]byte, error) {
 	if b.Rebuild != nil {
 		return b.Rebuild()
 	}

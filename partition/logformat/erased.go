@@ -74,7 +74,7 @@ func (b *Batch) HideFrom(start ids.Offset) error {
 }
 
 func (b *Batch) hide(hidden func(ids.Offset) bool) error {
-	raw, err := b.Raw(nil)
+	raw, err := b.Decompressed(nil) // the result must keep the size in the header
 	switch {
 	case err != nil:
 	case b.Kafka:

@@ -3,6 +3,7 @@ package logrows
 import (
 	"github.com/millrace/millrace/partition/logformat"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/record/formats"
 )
 
 // Buffer is the memory into which one batch after another is decompressed. The zero value is ready for use.
@@ -15,7 +16,16 @@ type Buffer struct {
 
 // Raw returns a batch's decompressed records, which are valid until the next call. Errors: as logformat.Batch.Raw.
 func (r *Buffer) Raw(b *logformat.Batch) ([]byte, error) {
-	raw, err := b.Raw(r.buf[:0])
+	raw, err := r.Decompressed(b)
+	if err != nil || b.Kafka {
+		return raw, err
+	}
+	return formats.RestoreJSON(raw)
+}
+
+// Decompressed is Raw for a formats.Decoder; see logformat.Batch.Decompressed.
+func (r *Buffer) Decompressed(b *logformat.Batch) ([]byte, error) {
+	raw, err := b.Decompressed(r.buf[:0])
 	// The records of an uncompressed batch are in the log's own memory, which the next batch must not overwrite.
 	if err == nil && b.Compression != millracev1.Compression_COMPRESSION_NONE && (r.MaxBytes == 0 || len(raw) <= r.MaxBytes) {
 		r.buf = raw

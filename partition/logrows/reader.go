@@ -68,7 +68,7 @@ func (r *Reader) Append(b *logformat.Batch, out *record.Delta) (Result, error) {
 
 // Decode is Append without column files.
 func (r *Reader) Decode(b *logformat.Batch, out *record.Delta) (Result, error) {
-	raw, err := r.Buffer.Raw(b)
+	raw, err := r.Buffer.Decompressed(b)
 	if err != nil {
 		return Result{Unreadable: true}, err
 	}

@@ -110,7 +110,7 @@ func numberedLogs(st *internalv1.ClusterState) (map[ids.StreamID]*numberedLog, e
 func (l *numberedLog) add(h *logformat.Header, payload []byte, stored map[uint64]catalog.NumberRange) error {
 	var b logformat.Batch
 	h.FillBatch(&b, payload)
-	raw, err := b.Raw(nil)
+	raw, err := b.Decompressed(nil)
 	if err != nil {
 		return err
 	}
