@@ -252,7 +252,7 @@ func (s *scan) restored(head *logformat.Header, cause error) ([]byte, error) {
 	if now.FillBatch(&b, payload); b.Kafka {
 		return recordbatch.AppendUncompressed(nil, b.Payload, nil)
 	}
-	return b.Raw(nil)
+	return b.Decompressed(nil)
 }
 
 // memory hands out batches that are in memory. They were checked when they came, and haven't been on the disk since.

@@ -240,7 +240,7 @@ func (d *decodedBatches) size() int64 {
 }
 
 func (s *sharedLog) decode(d *decodedBatches, batch *decodedBatch, l *graph.Log, b *logformat.Batch) error {
-	raw, err := b.Raw(nil)
+	raw, err := b.Decompressed(nil)
 	if err != nil {
 		return err
 	}
