@@ -55,6 +55,7 @@ type logChanges struct {
 	since  ids.Tick
 	open   *formats.BatchBuilder // from builders; nil if there are no records since the last flush
 	keys   []uint64              // of open
+	saved  int                   // bytes that open's binary rows save by sharing a layout; counted, to bound the batch's size as JSON
 	full   []Batch
 	shared *logChanges // unchanged rows that are locked FOR SHARE; may be nil
 }
@@ -64,8 +65,8 @@ func NewSet(applied *catalogcache.Applied, placer Placer) *Set {
 	return &Set{applied: applied, widths: applied.Snapshot(), placer: placer, byPlace: map[logPlace]*logChanges{}}
 }
 
-// AddRow adds the new version of a row that was read at tick since. A nil value deletes the row. It is fastest if the rows of a partition are
-// adjacent.
+// AddRow adds the new version of a row that was read at tick since. value must come from a formats.Encoder of the table, and never from a client.
+// A nil value deletes the row. It is fastest if the rows of a partition are adjacent.
 func (s *Set) AddRow(table *millracev1.Stream, since ids.Tick, key, value []byte) error {
 	l, err := s.logOfKey(table, key)
 	if err != nil {
@@ -73,8 +74,8 @@ func (s *Set) AddRow(table *millracev1.Stream, since ids.Tick, key, value []byte
 	}
 	if l.since = since; value == nil {
 		l.add(key, true, nil)
-	} else {
-		l.add(nil, false, value)
+	} else if err := l.addRow(value); err != nil {
+		return err
 	}
 	l.keys = append(l.keys, logformat.KeyHash(key))
 	return nil
@@ -90,7 +91,9 @@ func (s *Set) ShareRow(table *millracev1.Stream, since ids.Tick, key, value []by
 		l.shared = &logChanges{placer: l.placer, place: l.place, stream: l.stream, at: l.at, width: l.width}
 	}
 	l.shared.since = since
-	l.shared.add(nil, false, value)
+	if err := l.shared.addRow(value); err != nil {
+		return err
+	}
 	l.shared.keys = append(l.shared.keys, logformat.KeyHash(key))
 	return nil
 }
@@ -175,9 +178,17 @@ func (l *logChanges) add(key []byte, hasKey bool, value []byte) {
 	l.open.Add(key, hasKey, value)
 }
 
+func (l *logChanges) addRow(value []byte) error {
+	l.makeRoom(len(value))
+	before := l.open.Bytes()
+	err := l.open.AddRow(l.stream, value)
+	l.saved += max(before+len(value)-l.open.Bytes(), 0)
+	return err
+}
+
 // makeRoom opens a batch that can take a record of the given size.
 func (l *logChanges) makeRoom(bytes int) {
-	if l.open != nil && l.open.Bytes()+bytes > setBatchBytes {
+	if l.open != nil && l.open.Bytes()+l.saved+bytes > setBatchBytes {
 		l.flush()
 	}
 	if l.open == nil {
@@ -201,5 +212,5 @@ func (l *logChanges) flush() {
 		builders.Put(l.open)
 	}
 	l.full = append(l.full, Batch{Batch: batch, Keys: l.keys})
-	l.open, l.keys = nil, nil
+	l.open, l.keys, l.saved = nil, nil, 0
 }

@@ -219,7 +219,9 @@ func (t *tableChanges) holders(r *keyRules, fact int, values []string) (*record.
 	}
 	var b formats.BatchBuilder
 	for _, row := range out {
-		b.Add(nil, false, row.value)
+		if err := b.AddRow(t.table.Stream, row.value); err != nil {
+			return nil, err
+		}
 	}
 	rows := record.NewDelta(dec.Schema(), len(out))
 	return rows, dec.Decode(b.Payload(), formats.Meta{Schema: t.table.Stream.Schema}, rows, nil)

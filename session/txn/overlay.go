@@ -130,7 +130,9 @@ func (t *tableChanges) read(ctx context.Context, to *reading.PartitionScan, scan
 		if r.value == nil {
 			continue
 		}
-		own.batch.Add(nil, false, r.value)
+		if err := own.batch.AddRow(t.table.Stream, r.value); err != nil {
+			return err
+		}
 		if err := own.passFull(ctx); err != nil {
 			return err
 		}
