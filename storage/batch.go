@@ -27,6 +27,7 @@ type Batch struct {
 	err       error
 	committed bool
 	isOwed    bool
+	run       *stagedRun // see SetRun; may be nil
 
 	// large are values that go to value files. They are written by Prepare, or Commit; in a state store they are already.
 	large      []largeWrite
@@ -208,13 +209,23 @@ func (b *Batch) Reclaim(lo, hi []byte) {
 }
 
 // Len is the size of the batch as it will be written, in bytes.
-func (b *Batch) Len() int { return b.b.Len() + b.largeBytes }
+func (b *Batch) Len() int {
+	if b.run != nil {
+		return b.b.Len() + b.largeBytes + b.run.size()
+	}
+	return b.b.Len() + b.largeBytes
+}
 
 // Large is the size of the values that go to files of their own, in bytes: what Store.Prepare has to do.
 func (b *Batch) Large() int { return b.largeBytes }
 
 // Count is the number of writes in the batch.
-func (b *Batch) Count() int { return int(b.b.Count()) }
+func (b *Batch) Count() int {
+	if b.run != nil {
+		return int(b.b.Count()) + b.run.Len
+	}
+	return int(b.b.Count())
+}
 
 // Reset empties the batch for reuse and keeps its memory up to 16 MiB.
 func (b *Batch) Reset() {
@@ -228,8 +239,9 @@ func (b *Batch) Reset() {
 	b.settle()
 }
 
-// settle lets go of the large values: they are committed, or never will be.
+// settle lets go of the large values and the run: they are committed, or never will be.
 func (b *Batch) settle() {
+	b.dropRun()
 	if len(b.large) > 0 {
 		b.s.values.settle(b.large)
 	}

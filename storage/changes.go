@@ -32,6 +32,9 @@ func (b *Batch) Changes() []byte {
 	for i := range b.large {
 		size += b.large[i].ref.full
 	}
+	if b.run != nil {
+		size += b.run.size()
+	}
 	out := make([]byte, 0, 1+len(repr)-batchHeader+size+chunkFooter)
 	out = append(out, changesVersion)
 	from := batchHeader
@@ -44,6 +47,9 @@ func (b *Batch) Changes() []byte {
 		from = w.to
 	}
 	out = append(out, repr[from:]...)
+	if b.run != nil {
+		out = b.run.appendChanges(out)
+	}
 	return binary.LittleEndian.AppendUint32(out, crc32.Checksum(out, castagnoli))
 }
 

@@ -123,6 +123,9 @@ func randomBatch(rng *rand.Rand, b *Batch, m model, number int) {
 		m[k] = v
 	}
 	put("number", fmt.Sprint(number))
+	if b.s.IngestBytes() > 0 {
+		randomRun(rng, b, m, number)
+	}
 	for range 1 + rng.IntN(5) {
 		k := randomKey(rng, b.s.kind)
 		switch rng.IntN(10) {

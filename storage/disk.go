@@ -299,6 +299,9 @@ func (d *disk) RemoveAll(name string) error {
 }
 
 func (d *disk) Link(oldname, newname string) error {
+	if isStaged(oldname) {
+		return d.linkStaged(oldname, newname)
+	}
 	return d.mutate(func() error { return d.fs.Link(oldname, newname) })
 }
 

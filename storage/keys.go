@@ -24,6 +24,7 @@ import (
 //	  01 view:8 partition:4 space:1 suffix           state of a view's last stage
 //	  01 view:8 partition:4 00 stage:1 space:1 suffix  state of its earlier stages
 //	  04 file:8 offset:8                             as in the log store
+//	  05 number:8                                    how to undo an ingested table: see ingest.go
 const (
 	prefixMeta       = 0x00
 	prefixRaftLog    = 0x01
@@ -31,6 +32,7 @@ const (
 	prefixPartition  = 0x03
 	prefixPlace      = 0x04
 	prefixState      = 0x01 // in the state store
+	prefixUndo       = 0x05 // in the state store
 
 	earlierStages = 0x00 // a space of a view's state; no stage uses it for itself
 
@@ -125,6 +127,9 @@ func appendPlaceKey(dst []byte, file uint64, offset int64) []byte {
 func placeKey(file uint64, offset int64) []byte {
 	return appendPlaceKey(make([]byte, 0, placeKeyLen), file, offset)
 }
+
+// undoKey is the key of the undo record of an ingested table.
+func undoKey(number uint64) []byte { return binary.BigEndian.AppendUint64([]byte{prefixUndo}, number) }
 
 // parsePlaceKey is the inverse of placeKey.
 func parsePlaceKey(key []byte) (file uint64, offset int64, ok bool) {

@@ -29,8 +29,9 @@ type Metrics struct {
 	CacheHits             int64 // counter
 	CacheMisses           int64 // counter
 	OpenSnapshots         int
-	BytesWritten          uint64 // counter: by flushes and compactions
+	BytesWritten          uint64 // counter: by flushes, ingestions and compactions
 	BytesCompacted        uint64 // counter: by compactions alone
+	Ingestions            int64  // counter
 	BlobRewrites          int64  // counter
 	DeleteOnlyCompactions int64  // counter: tables dropped whole by range deletes
 }
@@ -48,7 +49,7 @@ func (s *Store) Metrics() Metrics {
 	}
 	defer s.leave()
 	p := s.db.Metrics()
-	m.Flushes, m.Compactions = p.Flush.Count, p.Compact.Count
+	m.Flushes, m.Compactions, m.Ingestions = p.Flush.Count, p.Compact.Count, int64(p.Ingest.Count)
 	m.DiskBytes, m.WALBytes = p.DiskSpaceUsage()+uint64(s.disk.redundant.usage()), p.WAL.Size
 	m.TableBytes = p.Table.Local.LiveSize
 	m.BlobBytes, m.BlobLiveBytes = p.BlobFiles.LiveSize, p.BlobFiles.ReferencedValueSize
@@ -62,7 +63,7 @@ func (s *Store) Metrics() Metrics {
 	for _, l := range p.Levels {
 		// Pebble 2.1.7 counts the blob bytes of a flush as compacted, too.
 		m.BytesCompacted += l.TableBytesCompacted + l.BlobBytesCompacted - l.BlobBytesFlushed
-		m.BytesWritten += l.TableBytesFlushed + l.BlobBytesFlushed
+		m.BytesWritten += l.TableBytesFlushed + l.BlobBytesFlushed + l.TableBytesIngested
 	}
 	m.BytesWritten += m.BytesCompacted
 	m.BlobRewrites, m.DeleteOnlyCompactions = p.Compact.BlobFileRewriteCount, p.Compact.DeleteOnlyCount

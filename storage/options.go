@@ -34,6 +34,9 @@ type Options struct {
 	// LargeValueBytes is from how many bytes on a value that Batch.SetParts adds to a stream's log, or a block of a view's rows or output deltas, lies in a file of its own
 	// kind, and not in the write-ahead log and a blob file. Small ones are better off there, where one fsync does all.
 	LargeValueBytes int
+	// IngestBytes is the size from which a state store ingests a run instead of passing it through a memtable; see Batch.SetRun. If it is 0,
+	// that size is a sixteenth of a memtable.
+	IngestBytes int
 	// HighWaterBytes is the free space of the disk, in bytes, below which Room says that nothing new should be taken, which
 	// ends by itself once there is an eighth more. 0, or anything below ReserveBytes: that is the mark.
 	HighWaterBytes uint64
@@ -105,6 +108,8 @@ func (o *Options) Validate() error {
 		return fault.New(fault.Invalid, "storage: a memtable of %d bytes is out of range; use 256 KiB to 1 GiB", o.MemTableBytes)
 	case o.LargeValueBytes < 1:
 		return fault.New(fault.Invalid, "storage: LargeValueBytes is %d; the minimum is 1", o.LargeValueBytes)
+	case o.IngestBytes < 0:
+		return fault.New(fault.Invalid, "storage: IngestBytes is %d; it must not be negative", o.IngestBytes)
 	}
 	return nil
 }

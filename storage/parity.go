@@ -101,9 +101,18 @@ func (f *parityFile) Close() error {
 	if err := f.File.Close(); err != nil || f.r.d.failed() != nil {
 		return err
 	}
-	content := f.parity.encode(f.r.seed(f.name))
-	f.r.noteSize(f.r.sidecar(f.name), int64(len(content)))
-	return writeFile(f.r.FS, f.r.sidecar(f.name), content)
+	if isStaged(f.name) {
+		f.r.keepParity(f.name, &f.parity)
+		return nil
+	}
+	return f.r.writeParity(f.name, &f.parity)
+}
+
+// writeParity writes and syncs the sidecar of a new file.
+func (r *redundantFS) writeParity(name string, parity *parityBuilder) error {
+	content := parity.encode(r.seed(name))
+	r.noteSize(r.sidecar(name), int64(len(content)))
+	return writeFile(r.FS, r.sidecar(name), content)
 }
 
 // pageSums are the checksums of a file's pages. They use a thousandth of its size in memory while it is open.

@@ -128,6 +128,8 @@ const separateBytes = 256
 // stateOptions: small values, many reads by key (most of them of keys that aren't there), no write-ahead log.
 func stateOptions(po *pebble.Options, rewriteAfter time.Duration) {
 	po.DisableWAL = true
+	// An ingestion that overlaps a memtable waits for its flush, and is durable when it returns. Pebble's alternative is designed around a WAL.
+	po.Experimental.DisableIngestAsFlushable = func() bool { return true }
 	// Pebble then starts a new manifest once the old one has more changes than tables. A purge has no other way to get one.
 	po.MaxManifestFileSize = 1
 	po.MemTableStopWritesThreshold = stateMemTables

@@ -184,12 +184,14 @@ type Snapshot struct {
 	age   uint64
 }
 
-// Snapshot returns the store as it is now. On a closed store it returns one whose reads fail.
+// Snapshot returns the store as it is now. It waits for an ingestion in progress. On a closed store it returns one whose reads fail.
 func (s *Store) Snapshot() *Snapshot {
 	if s.enter() != nil {
 		return &Snapshot{s: s}
 	}
 	defer s.leave()
+	s.ingest.mu.RLock()
+	defer s.ingest.mu.RUnlock()
 	s.open.Add(1)
 	age := s.values.ages.enter()
 	return &Snapshot{s: s, since: s.damage.discards.Load(), snap: s.db.NewSnapshot(), age: age}

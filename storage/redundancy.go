@@ -45,15 +45,16 @@ type redundantFS struct {
 	}
 
 	mu      sync.Mutex
-	sizes   map[string]int64         // of the sidecars, by path
-	sums    map[string]*pageSums     // of the tables and blob files that are open
-	mirrors map[string]*mirroredFile // the WALs and manifests that are being written
+	sizes   map[string]int64          // of the sidecars, by path
+	sums    map[string]*pageSums      // of the tables and blob files that are open
+	mirrors map[string]*mirroredFile  // the WALs and manifests that are being written
+	staged  map[string]*parityBuilder // of the staged tables
 }
 
 func newRedundantFS(d *disk, kind string, registry *damage.Registry) *redundantFS {
 	return &redundantFS{
 		FS: d.fs, d: d, kind: kind, damage: registry,
-		sizes: map[string]int64{}, sums: map[string]*pageSums{}, mirrors: map[string]*mirroredFile{},
+		sizes: map[string]int64{}, sums: map[string]*pageSums{}, mirrors: map[string]*mirroredFile{}, staged: map[string]*parityBuilder{},
 	}
 }
 
@@ -181,6 +182,8 @@ func (r *redundantFS) Create(name string, category vfs.DiskWriteCategory) (vfs.F
 		return r.mirror(f, name)
 	case hasParity(name):
 		return &parityFile{File: f, r: r, name: name, parity: parityBuilder{width: r.parityWidth(name)}}, nil
+	case isStaged(name):
+		return &parityFile{File: f, r: r, name: name, parity: parityBuilder{width: narrowParity}}, nil
 	}
 	return f, err
 }
@@ -234,6 +237,9 @@ type sizedInfo struct {
 func (i sizedInfo) Size() int64 { return i.size }
 
 func (r *redundantFS) Remove(name string) error {
+	if isStaged(name) {
+		return r.removeStaged(name)
+	}
 	if !r.hasMirror(name) && !hasParity(name) {
 		return r.FS.Remove(name)
 	}

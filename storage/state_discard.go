@@ -66,6 +66,10 @@ func (s *Store) Discard(ctx context.Context, r DamagedRange) (done bool, err err
 				return err
 			}
 		}
+		if span.overlaps(PrefixRange([]byte{prefixUndo})) { // the flush makes the existing undo records unnecessary
+			s.ingest.mu.RLock()
+			defer s.ingest.mu.RUnlock()
+		}
 		// Pebble would otherwise defer the removal to a flush, which could not report an error.
 		if err := s.Flush(); err != nil {
 			return err

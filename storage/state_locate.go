@@ -40,6 +40,10 @@ func (d *stateDamage) tableEnd(first []byte) (policy pebble.SpanPolicy, end []by
 			end = (*keys)[at]
 		}
 	}
+	// The store cannot be opened without its undo records, so damage to a table of other keys must not hide them.
+	if undo := []byte{prefixUndo}; end == nil && bytes.Compare(first, undo) < 0 {
+		end = undo
+	}
 	return policy, end, nil
 }
 

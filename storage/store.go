@@ -58,6 +58,7 @@ type Store struct {
 	reclaim  reclaimer
 	quiet    quietState
 	purger   purger
+	ingest   ingestion
 	damage   stateDamage
 	values   *values
 	arrays   func(block []byte) []arrays.Array // see Options
@@ -141,6 +142,9 @@ func openOnce(kind, dir string, o Options) (_ *Store, err error) {
 	if err = s.replaceMissingBlobs(); err == nil && encrypting {
 		err = s.finishEncryption()
 	}
+	if err == nil && kind == kindState {
+		err = s.undoIngestions()
+	}
 	if err == nil && o.salvage != nil {
 		s.values, err = o.salvage.openValues(d, &o)
 	} else if err == nil {
@@ -182,6 +186,10 @@ func (s *Store) openPebble(o Options) error {
 		}
 		return classify(err, "open the %s store in %s", s.kind, s.dir)
 	}
+	po.EnsureDefaults() // Pebble has done so on a copy
+	// An ingested table may never be compacted, so it has the compression of the lower levels.
+	s.ingest.options = po.MakeWriterOptions(1, s.db.TableFormat())
+	s.ingest.least, s.ingest.window = cmp.Or(o.IngestBytes, o.MemTableBytes/16), ingestWindow*int64(o.MemTableBytes)
 	return nil
 }
 
@@ -307,7 +315,12 @@ func (s *Store) Commit(b *Batch, sync bool) error {
 	if s.kind == kindLog && !b.b.Empty() {
 		appendDigest(b.b)
 	}
-	err := s.db.Apply(b.b, wo)
+	var err error
+	if b.run != nil {
+		err = s.applyWithRun(b)
+	} else {
+		err = s.db.Apply(b.b, wo)
+	}
 	if err == nil && sync && s.kind == kindState {
 		err = s.db.Flush()
 	}

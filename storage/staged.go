@@ -1,0 +1,122 @@
+package storage
+
+import (
+	"bufio"
+	"cmp"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"strings"
+
+	"github.com/cockroachdb/errors/oserror"
+	"github.com/cockroachdb/pebble/v2/sstable"
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/millrace/millrace/internal/yield"
+)
+
+// A staged table has been written for an ingestion. It is encrypted like any table, and gets its sidecar when Pebble gives it a number.
+const (
+	stagedPrefix                         = "staged-"
+	stagedCategory vfs.DiskWriteCategory = "millrace-staged"
+	// stagedWriteBytes is how much of a staged table is written at once, and stagedSyncBytes how much is passed to the disk at once.
+	stagedWriteBytes, stagedSyncBytes = 64 << 10, 1 << 20
+)
+
+func isStaged(name string) bool { return strings.HasPrefix(filepath.Base(name), stagedPrefix) }
+
+// stageTable writes and syncs one more table of a run.
+func (s *Store) stageTable(run *stagedRun, fill func(*sstable.Writer) error) error {
+	name := s.disk.PathJoin(s.dir, fmt.Sprintf("%s%d-%d", stagedPrefix, run.number, len(run.paths)))
+	run.paths = append(run.paths, name)
+	f, err := s.disk.Create(name, stagedCategory)
+	if err != nil {
+		return err
+	}
+	f = vfs.NewSyncingFile(f, vfs.SyncingFileOptions{BytesPerSync: stagedSyncBytes})
+	w := sstable.NewWriter(&stagedFile{file: f, buffer: bufio.NewWriterSize(f, stagedWriteBytes)}, s.ingest.options)
+	return cmp.Or(fill(w), w.Close(), s.disk.failed())
+}
+
+// stagedFile implements objstorage.Writable.
+type stagedFile struct {
+	file   vfs.File // nil once it is closed
+	buffer *bufio.Writer
+	turn   yield.Turn
+}
+
+func (f *stagedFile) Write(p []byte) error {
+	f.turn.Step()
+	_, err := f.buffer.Write(p)
+	return err
+}
+
+func (f *stagedFile) Finish() error {
+	err := cmp.Or(f.buffer.Flush(), f.file.Sync(), f.file.Close())
+	f.file = nil
+	return err
+}
+
+func (f *stagedFile) Abort() {
+	if f.file != nil {
+		_ = f.file.Close() // the file is removed next
+	}
+}
+
+// removeStaged removes staged tables. One that cannot be removed is only waste until the store is opened again.
+func (s *Store) removeStaged(paths []string) {
+	for _, name := range paths {
+		_ = s.disk.Remove(name)
+	}
+}
+
+// removeAllStaged removes the staged tables of an earlier process.
+func (s *Store) removeAllStaged() error {
+	names, err := s.files(isStaged)
+	for _, name := range names {
+		err = cmp.Or(err, s.disk.Remove(s.disk.PathJoin(s.dir, name)))
+	}
+	return err
+}
+
+// linkStaged is disk.Link for a staged table. It renames the file, because not every file system has hard links. Unlike other changes, it reports
+// a frozen disk to Pebble, which would otherwise list a missing table. Pebble responds to most other errors by copying the file.
+func (d *disk) linkStaged(staged, table string) error {
+	if d.do(func() error { return d.redundant.install(staged, table) }) != nil {
+		return fs.ErrPermission
+	}
+	return nil
+}
+
+// install gives a staged table its final name and its sidecar. Pebble syncs the directory before the manifest lists the table.
+func (r *redundantFS) install(staged, table string) error {
+	parity := r.takeParity(staged)
+	if err := r.FS.Rename(staged, table); err != nil {
+		return err
+	}
+	return r.writeParity(table, parity)
+}
+
+// keepParity keeps the parity of a staged table until the table is installed or removed.
+func (r *redundantFS) keepParity(staged string, parity *parityBuilder) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.staged[staged] = parity
+}
+
+func (r *redundantFS) takeParity(staged string) *parityBuilder {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	parity := r.staged[staged]
+	delete(r.staged, staged)
+	return parity
+}
+
+// removeStaged accepts a missing file, because Pebble removes the old name of a table that it has linked.
+func (r *redundantFS) removeStaged(name string) error {
+	r.takeParity(name)
+	if err := r.FS.Remove(name); !oserror.IsNotExist(err) {
+		return err
+	}
+	return nil
+}
