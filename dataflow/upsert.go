@@ -33,6 +33,7 @@ type upsert struct {
 	key     []byte   // holds stored
 	stored  [][]byte // the result of stateKeys
 	row     []byte
+	part    record.Delta // of rows
 }
 
 var errNullKey = fault.SQL(fault.Invalid, "23502", "a record of a table has NULL in its primary key")
@@ -96,13 +97,12 @@ func (u *upsert) EndTick(ids.Tick, operator.Marks) error {
 		return err
 	}
 	u.emitter.Begin()
-	for some := range slices.Chunk(u.last, upsertKeys) {
-		for k, key := range u.stateKeys(some) {
-			if err := u.apply(int(some[k]), key); err != nil {
-				return err
-			}
+	for lo := 0; lo < len(u.last); lo += batch.ChunkRows {
+		if err := u.applyChunk(lo, min(lo+batch.ChunkRows, len(u.last))); err != nil {
+			return err
 		}
 	}
+	clear(u.part.Cols[:cap(u.part.Cols)])
 	clear(u.stored[:cap(u.stored)])
 	u.key = buffer.Shrink(u.key, len(u.key))
 	u.last = buffer.Shrink(u.last, len(u.last))
@@ -153,15 +153,64 @@ func (u *upsert) stateKeys(records []int32) [][]byte {
 	return u.stored
 }
 
-// apply makes record i the row of its key.
-func (u *upsert) apply(i int, key []byte) error {
+// applyChunk applies the last records of the keys in slots lo to hi. As long as these are consecutive and insert rows, as in a load, it emits
+// them in whole columns.
+func (u *upsert) applyChunk(lo, hi int) error {
 	in := &u.rows.Rows
-	old, had, err := u.state.Get(key)
-	if err != nil {
+	deleted := &in.Cols[u.deleted]
+	inserted, inserting := lo, true // the records from lo to inserted are stored, and have yet to be emitted
+	for some := range slices.Chunk(u.last[lo:hi], upsertKeys) {
+		for k, key := range u.stateKeys(some) {
+			i := int(some[k])
+			old, had, err := u.state.Get(key)
+			if err != nil {
+				return err
+			}
+			gone := deleted.Bools[i] && !deleted.Null(i)
+			if inserting && i == inserted && !had && !gone {
+				u.row = record.AppendRow(u.row[:0], in, u.cols, i)
+				if err := u.state.Set(key, u.row); err != nil {
+					return err
+				}
+				inserted++
+				continue
+			}
+			if inserting {
+				if inserting = false; inserted > lo {
+					old = bytes.Clone(old) // the readers of the output may use the state
+				}
+				if err := u.emitInserted(lo, inserted); err != nil {
+					return err
+				}
+			}
+			if err := u.apply(i, key, old, had, gone); err != nil {
+				return err
+			}
+		}
+	}
+	if inserting {
+		return u.emitInserted(lo, inserted)
+	}
+	return nil
+}
+
+// emitInserted emits the records from lo to hi as new rows. lo is a multiple of 8, so that bitmaps can be cut there.
+func (u *upsert) emitInserted(lo, hi int) error {
+	if lo == hi {
+		return nil
+	}
+	if err := u.emitter.Finish(); err != nil {
 		return err
 	}
-	deleted := in.Cols[u.deleted]
-	gone := deleted.Bools[i] && !deleted.Null(i)
+	defer u.emitter.Begin()
+	u.part.Slice(&u.rows.Rows, lo, hi)
+	u.part.Cols, u.part.Weights = u.part.Cols[:len(u.cols)], nil
+	return u.emitter.Link().Emit(&u.part)
+}
+
+// apply makes record i the row of its key, or deletes that row if gone is set. had says whether the key has a row, and old is that row.
+func (u *upsert) apply(i int, key, old []byte, had, gone bool) error {
+	in := &u.rows.Rows
 	if !gone {
 		u.row = record.AppendRow(u.row[:0], in, u.cols, i)
 		// A record that says what is there already changes nothing downstream. Compaction writes many of them.
