@@ -181,10 +181,12 @@ func (c *testCluster) open(n *testNode) *storage.Store {
 	o := storage.DefaultOptions()
 	o.FS, o.ReserveBytes, o.Logger, o.MemTableBytes = n.fs, 0, quiet(), 1<<20
 	o.LargeValueBytes = 100 // most output deltas lie in value files
+	o.IngestBytes = 100
 	store, err := storage.OpenState("state", o)
 	if err != nil {
 		c.t.Fatal(err)
 	}
+	store.AllowIngestion()
 	return store
 }
 

@@ -32,6 +32,8 @@ func (t *target) settle(c *progress.Cut) error {
 	little := min(store.ArenaChunk, max(inv.share(min(cfg.DirtyBytes, cfg.CacheBytes))/2, store.LeastChunk))
 	t.usage.setWarm(t.usage.total > little)
 	t.data.SetLimit(t.rt.usage.cacheLimit())
+	// Larger batches would overflow the buffer from which replicas are served.
+	t.timer.loading = t.data.Loading() && !t.writer.Followed()
 	old := t.timer.maxAge(t.backfilling())
 	t.wantsCut.Store(age > old/2 || total > cfg.DirtyBytes/2)
 	if int64(dirty) > cfg.DirtyBytes/2 || (total > cfg.DirtyBytes || spent && total > cfg.DirtyBytes/2) && dirty > little ||

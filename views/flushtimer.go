@@ -34,6 +34,7 @@ type flushTimer struct {
 	pacer     *flushPacer
 	dirtyFrom time.Time     // of the oldest change that is not stored; zero if there is none
 	took      time.Duration // the duration of the last flush
+	loading   bool          // a table is being loaded, and is flushed as late as slowestFlushes allows
 }
 
 // touch records a change that is not stored.
@@ -49,6 +50,9 @@ func (f *flushTimer) clean() bool { return f.dirtyFrom.IsZero() }
 // maxAge returns for how long a change may remain in memory.
 func (f *flushTimer) maxAge(backfilling bool) time.Duration {
 	age := max(f.pacer.interval+time.Duration(f.pacer.delay.Load()), 20*f.took)
+	if f.loading {
+		age = max(age, slowestFlushes*f.pacer.interval)
+	}
 	if backfilling {
 		age = max(age, 30*f.pacer.interval)
 	}
@@ -57,6 +61,6 @@ func (f *flushTimer) maxAge(backfilling bool) time.Duration {
 
 // flushed records the end of a flush.
 func (f *flushTimer) flushed(began time.Time) {
-	f.dirtyFrom, f.took = time.Time{}, time.Since(began)
+	f.dirtyFrom, f.took, f.loading = time.Time{}, time.Since(began), false
 	f.pacer.spent.Add(int64(f.took))
 }

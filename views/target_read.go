@@ -56,21 +56,26 @@ const pointsAtOnce = 256
 // readPoints reads the rows for those of the keys that belong to this partition.
 func (t *target) readPoints(ctx context.Context, tick ids.Tick, all []plan.KeyRead, fn func(*record.Delta) error) error {
 	var keys [][]byte
-	for _, k := range all {
-		if ids.PartitionID(k.Partition) != t.p || !t.view.HasKey(len(k.Key)) {
-			continue
+	var encoded []byte
+	for len(all) > 0 {
+		for keys, encoded = keys[:0], encoded[:0]; len(all) > 0 && len(keys) < pointsAtOnce; all = all[1:] {
+			k, from := &all[0], len(encoded)
+			if ids.PartitionID(k.Partition) != t.p || !t.view.HasKey(len(k.Key)) {
+				continue
+			}
+			var err error
+			if encoded, err = t.plan.Codec.AppendKey(encoded, k.Key); err != nil {
+				return err
+			}
+			keys = append(keys, slices.Clip(encoded[from:]))
 		}
-		key, err := t.plan.Codec.Key(k.Key)
-		if err != nil {
-			return err
+		if len(keys) == 0 {
+			break
 		}
-		keys = append(keys, key)
-	}
-	for chunk := range slices.Chunk(keys, pointsAtOnce) {
 		if err := ctx.Err(); err != nil {
 			return fault.Wrap(kindOfContext(ctx), err, "read of view %q", t.view.Name)
 		}
-		rows, err := t.points(ctx, tick, chunk)
+		rows, err := t.points(ctx, tick, keys)
 		if err != nil {
 			return err
 		}
@@ -91,7 +96,8 @@ func (t *target) points(ctx context.Context, tick ids.Tick, keys [][]byte) (*rec
 	err := t.gone()
 	var found *store.Points
 	if err == nil {
-		found, err = t.data.Points(tick, keys)
+		found, err = t.data.Points(tick, keys, t.readsMayCache())
+		t.measureCache()
 	}
 	t.mu.Unlock()
 	if err != nil {
@@ -99,6 +105,16 @@ func (t *target) points(ctx context.Context, tick ids.Tick, keys [][]byte) (*rec
 	}
 	rows, _, err := found.Rows()
 	return rows, err
+}
+
+// readsMayCache reports whether a read may add rows to the cache. Reads fill only half of it, so that they never displace state that ticks need.
+func (t *target) readsMayCache() bool { return t.rt.usage.total.Load() < t.rt.cfg.CacheBytes/2 }
+
+// measureCache accounts for the rows that a read has added to the cache. Called with mu held.
+func (t *target) measureCache() {
+	if t.data.Memory() != t.usage.total {
+		t.usage.measure(t.data)
+	}
 }
 
 // rowAndUnlock reads a row into buffer, unless that is nil. The caller holds mu.
@@ -109,11 +125,8 @@ func (t *target) rowAndUnlock(tick ids.Tick, key []byte, buffer *record.Delta) (
 	var found store.Points
 	err := t.gone()
 	if err == nil {
-		// Reads fill only half of the cache, so that they never displace state that ticks need.
-		found, err = t.data.Point(tick, key, buffer, t.rt.usage.total.Load() < t.rt.cfg.CacheBytes/2)
-		if t.data.Memory() != t.usage.total {
-			t.usage.measure(t.data)
-		}
+		found, err = t.data.Point(tick, key, buffer, t.readsMayCache())
+		t.measureCache()
 	}
 	if t.mu.Unlock(); err != nil {
 		return Row{}, err

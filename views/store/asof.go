@@ -179,27 +179,25 @@ type Points struct {
 	later []TickDelta
 }
 
-// Points looks for the rows with some keys, as of a tick.
-func (p *Partition) Points(tick ids.Tick, keys [][]byte) (*Points, error) {
+// Points looks for the rows with some keys, as of a tick. With cache, a table's rows stay in memory as in Point, because a statement that reads
+// them may be about to change them.
+func (p *Partition) Points(tick ids.Tick, keys [][]byte, cache bool) (*Points, error) {
 	out := &Points{codec: p.o.Codec, keys: keys, now: p.o.Codec.newRows()}
-	var err error
-	if out.later, err = p.o.later(&p.deltas, p.o.Store, tick); err != nil {
+	rows, err := p.rows.getAll(keys, out.now, cache && p.o.Codec.upserted != nil)
+	if err != nil {
 		return nil, err
 	}
-	if len(out.later) > 0 {
-		out.at = make(map[string]int, len(keys))
+	// A key without a row had none at the tick either, unless a row has been removed since. An INSERT of new keys then decodes no changes.
+	if out.now.N == 0 && tick >= max(p.retracted, p.deltas.floor) {
+		return out, nil
 	}
-	for _, key := range keys {
-		before := out.now.N
-		if err := p.rows.get(key, out.now, false); err != nil {
-			return nil, err
-		}
-		if out.at == nil {
-			continue
-		}
-		out.at[string(key)] = before
-		if out.now.N == before {
-			out.at[string(key)] = -1
+	if out.later, err = p.o.later(&p.deltas, p.o.Store, tick); err != nil || len(out.later) == 0 {
+		return out, err
+	}
+	out.at = make(map[string]int, len(keys))
+	for i, key := range keys {
+		if out.at[string(key)] = -1; rows != nil {
+			out.at[string(key)] = rows[i]
 		}
 	}
 	return out, nil

@@ -156,6 +156,14 @@ func (c *Codec) Key(values []record.Value) ([]byte, error) {
 	if len(values) == 0 {
 		return nil, nil
 	}
+	return c.AppendKey(make([]byte, 0, 16*len(values)), values)
+}
+
+// AppendKey appends the result of Key to out.
+func (c *Codec) AppendKey(out []byte, values []record.Value) ([]byte, error) {
+	if len(values) == 0 {
+		return out, nil
+	}
 	if c.layout != keyed || len(values) > len(c.named) {
 		return nil, fault.New(fault.Internal, "views: a read by %d key columns of a view that has %d", len(values), len(c.named))
 	}
@@ -164,7 +172,6 @@ func (c *Codec) Key(values []record.Value) ([]byte, error) {
 			return nil, fault.New(fault.Internal, "views: key column %d is %s, not %s", i, c.schema[c.named[i]].Type, v.Type)
 		}
 	}
-	out := make([]byte, 0, 16*len(values))
 	for _, col := range c.key {
 		i := slices.Index(c.named[:len(values)], col)
 		if i < 0 {

@@ -61,6 +61,9 @@ type Partition struct {
 	deltas deltaLog
 	texts  texts
 
+	// retracted is the last tick whose output may have removed a row. It is maintained only for layout keyed.
+	retracted ids.Tick
+
 	obsoleteCopy bool // see findObsoleteCopy
 
 	snapMu sync.Mutex // of snap and what it refers to
@@ -77,6 +80,9 @@ func New(o Options) *Partition {
 func (p *Partition) clear() {
 	p.expiry = expiry{}
 	p.state = newStateTable(p.o.Store, p.o.Prefix(storage.SpaceState))
+	if p.o.Codec.upserted != nil {
+		p.state.tail = &tail{}
+	}
 	p.rows = newRowStore(p.state, p.o.Prefix(storage.SpaceRows), p.o.Codec)
 	p.rows.watch, p.rows.texts, p.rows.placer = p.o.Watch, &p.texts, p.o.Store.Place
 	p.state.watch, p.rows.table.watch = p.o.WatchState, p.o.WatchState
@@ -134,6 +140,7 @@ func (p *Partition) Restore(m *internalv1.TargetProgress, created ids.Tick) (las
 		return 0, err
 	}
 	done := ids.Tick(m.Done)
+	p.retracted = done
 	last = max(min(done, created), p.deltas.floor)
 	if n := len(p.deltas.blocks); n > 0 {
 		last = max(last, p.deltas.blocks[n-1].last)
@@ -163,6 +170,9 @@ func (p *Partition) SharesTexts() bool { return p.texts.stored }
 // Apply takes the stage's output of a tick, the highest so far. own tells that out won't change any more.
 func (p *Partition) Apply(tick ids.Tick, out *record.Delta, own bool) error {
 	var kept TickDelta
+	if p.o.Codec.layout == keyed && slices.ContainsFunc(out.Weights, func(w int64) bool { return w < 0 }) {
+		p.retracted = tick
+	}
 	if p.o.Last {
 		var err error
 		if kept, err = p.rows.apply(tick, p.o.Codec.rowsOf(out), own); err != nil {
@@ -246,12 +256,15 @@ func (p *Partition) ForgetSpent() (spent bool) {
 			spent = true
 		}
 	}
-	return spent
+	return spent || p.state.tail.size() > leastGeneration
 }
+
+// Loading reports whether many rows above a table's stored keys wait for a flush. The store ingests them more cheaply the more there are.
+func (p *Partition) Loading() bool { return p.state.tail.size() > cachedTail/2 }
 
 // Overfull tells whether more is in memory than the limit allows besides what isn't stored, so that it should be.
 func (p *Partition) Overfull() bool {
-	return p.state.young.bytes+p.rows.table.young.bytes > p.limits()+p.DirtyBytes()
+	return p.state.changing()+p.rows.table.young.bytes > p.limits()+p.DirtyBytes()
 }
 
 // ForgetOld gives up the older half of the clean state if there is more than the limit allows, and tells whether there was.

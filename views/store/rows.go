@@ -2,6 +2,7 @@ package store
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"slices"
 
@@ -525,8 +526,30 @@ func (r *rowStore) lastAppended(from storage.Reader) (ids.Tick, error) {
 	return last, it.Close()
 }
 
+// getAll is get for many keys. It returns the index in d of each key's row, or -1. The result is nil if none has a row.
+func (r *rowStore) getAll(keys [][]byte, d *record.Delta, cache bool) (rows []int, err error) {
+	for i, key := range keys {
+		before := d.N
+		if err = r.read(key, d, cache, len(keys) > fewLookups); err != nil {
+			break
+		}
+		if d.N > before {
+			if rows == nil {
+				rows = slices.Repeat([]int{-1}, len(keys))
+			}
+			rows[i] = before
+		}
+	}
+	return rows, cmp.Or(err, r.state.closeFinder(), r.table.closeFinder())
+}
+
 // get appends the row with this key as it is now to d. cache is as in Partition.Point.
 func (r *rowStore) get(key []byte, d *record.Delta, cache bool) error {
+	return r.read(key, d, cache, false)
+}
+
+// read implements get. If the key is one of many, it opens the table's finder, which the caller closes.
+func (r *rowStore) read(key []byte, d *record.Delta, cache, many bool) error {
 	table, entry, decode := r.table, key, r.codec.decode
 	if prefix, ok := r.codec.inState(); ok {
 		var err error
@@ -546,6 +569,15 @@ func (r *rowStore) get(key []byte, d *record.Delta, cache bool) error {
 	switch {
 	case !known && table.unstored(entry):
 		return nil
+	case !known && many:
+		value, ok, err := table.findStored(entry)
+		if !ok {
+			return err
+		}
+		if cache {
+			table.cache(entry, value)
+		}
+		return decode(key, value, d)
 	case !known:
 		return getEntry(table.store, table.storeKey(entry), func(value []byte) error {
 			if cache {

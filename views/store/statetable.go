@@ -23,6 +23,7 @@ type stateTable struct {
 	young  *table
 	old    *table         // only clean entries; nil: none
 	dirty  []int32        // entries of young
+	tail   *tail          // nil unless the space has a table's rows
 	orders []*keyOrder    // of dirty entries, as far as they were scanned
 	cursor *storage.Iter  // over the whole space, kept from one Scan to the next; nil: none is open
 	inScan bool           // cursor is in use
@@ -36,7 +37,7 @@ type stateTable struct {
 	bytes     int64                  // of keys and values of the whole space, about: exact for entries that were known when they changed
 	watch     func(more int64) error // see Options.WatchState; may be nil
 	scanned   int                    // stored entries that scans have visited
-	watched   int                    // young.bytes at the last call of watch
+	watched   int                    // changing() at the last call of watch
 	dirtyBytes,
 	limit int // of young, in bytes, beyond which flush turns the generations over
 }
@@ -53,6 +54,9 @@ func (s *stateTable) storeKey(key []byte) []byte {
 
 // lookup returns key's entry in the younger generation, read from below if need be.
 func (s *stateTable) lookup(key []byte) (int32, error) {
+	if err := s.leaveTail(key); err != nil {
+		return 0, err
+	}
 	if i := s.young.find(key); i >= 0 {
 		return i, nil
 	}
@@ -133,22 +137,31 @@ func (s *stateTable) cache(key, value []byte) {
 
 // unstored tells that a key which isn't in memory isn't in the store either, for certain.
 func (s *stateTable) unstored(key []byte) bool {
-	return s.complete && (s.forgotten.bytes == 0 || !s.forgotten.has(s.young.hash(key)))
+	return s.complete && !s.tail.unfiltered(key) && (s.forgotten.bytes == 0 || !s.forgotten.has(s.young.hash(key)))
 }
 
 // fewLookups is how many keys are asked for one by one: to make a finder takes as long as some of them.
 const fewLookups = 8
 
-// find is lookup's way to the store for many keys.
-func (s *stateTable) find(key []byte) (int32, error) {
+// findStored reads a key from the store through the finder, which it opens if necessary.
+func (s *stateTable) findStored(key []byte) (value []byte, ok bool, err error) {
 	if !s.finder.Open() {
-		lo, hi := storage.PrefixRange(s.prefix)
-		var err error
-		if s.finder, err = s.store.Finder(lo, hi); err != nil {
-			return 0, err
+		if s.finder, err = s.store.Finder(storage.PrefixRange(s.prefix)); err != nil {
+			return nil, false, err
 		}
 	}
-	value, ok, err := s.finder.Find(s.storeKey(key))
+	return s.finder.Find(s.storeKey(key))
+}
+
+func (s *stateTable) closeFinder() error {
+	err := s.finder.Close()
+	s.finder = storage.Finder{}
+	return err
+}
+
+// find is lookup's way to the store for many keys.
+func (s *stateTable) find(key []byte) (int32, error) {
+	value, ok, err := s.findStored(key)
 	if err != nil {
 		return 0, err
 	}
@@ -163,13 +176,16 @@ func (s *stateTable) find(key []byte) (int32, error) {
 // watchBytes is the growth of the younger generation after which watch is called.
 const watchBytes = 256 << 10
 
-// grown reports the growth of the younger generation, which keeps every entry that a tick reads or writes.
+// changing returns the bytes of the younger generation and of the tail.
+func (s *stateTable) changing() int { return s.young.bytes + s.tail.size() }
+
+// grown reports the growth of the younger generation and the tail, which keep every entry that a tick reads or writes.
 func (s *stateTable) grown() error {
-	more := s.young.bytes - s.watched
+	more := s.changing() - s.watched
 	if more >= 0 && more < watchBytes {
 		return nil
 	}
-	if s.watched = s.young.bytes; more < 0 || s.watch == nil {
+	if s.watched = s.changing(); more < 0 || s.watch == nil {
 		return nil
 	}
 	return s.watch(int64(more))
@@ -177,6 +193,10 @@ func (s *stateTable) grown() error {
 
 // Get implements opstate.State. What isn't there is only remembered where the store would have to be asked again.
 func (s *stateTable) Get(key []byte) ([]byte, bool, error) {
+	if s.tail.covers(key) {
+		value, ok := s.tail.get(key)
+		return value, ok, nil
+	}
 	if s.complete {
 		if _, known, _ := s.peek(key); !known && s.unstored(key) {
 			return nil, false, nil
@@ -194,6 +214,9 @@ func (s *stateTable) Get(key []byte) ([]byte, bool, error) {
 
 // Warm implements opstate.Warmer.
 func (s *stateTable) Warm(keys [][]byte) {
+	if len(keys) > 0 && s.tail.above(keys[0]) && s.tail.above(keys[len(keys)-1]) { // probably all are
+		return
+	}
 	s.young.warm(keys)
 	if s.old != nil {
 		s.old.warm(keys)
@@ -208,11 +231,15 @@ func (s *stateTable) NeedsWarming() bool {
 // Expect implements opstate.Expecter.
 func (s *stateTable) Expect(keys int) bool {
 	s.young.reserve(keys)
-	return s.complete && s.forgotten.bytes == 0 && s.old == nil && len(s.young.entries) == 0
+	return s.complete && s.forgotten.bytes == 0 && s.old == nil && len(s.young.entries) == 0 && (s.tail == nil || s.tail.top == nil)
 }
 
 // peek is Get without leaving a trace in the cache.
 func (s *stateTable) peek(key []byte) (value []byte, known, ok bool) {
+	if s.tail.covers(key) {
+		value, ok = s.tail.get(key)
+		return value, true, ok
+	}
 	for _, t := range []*table{s.young, s.old} {
 		if t == nil {
 			continue
@@ -255,6 +282,13 @@ func (s *stateTable) entryFor(key []byte) int32 {
 
 // Set implements opstate.State.
 func (s *stateTable) Set(key, value []byte) error {
+	if s.tail.above(key) {
+		s.appendTail(key, value)
+		return s.grown()
+	}
+	if err := s.leaveTail(key); err != nil {
+		return err
+	}
 	i := s.entryFor(key)
 	s.young.put(i, value)
 	s.dirtyBytes += len(value)
@@ -277,6 +311,9 @@ func (s *stateTable) Append(key, more []byte) error {
 
 // Delete implements opstate.State.
 func (s *stateTable) Delete(key []byte) error {
+	if err := s.leaveTail(key); err != nil {
+		return err
+	}
 	i := s.entryFor(key)
 	e := &s.young.entries[i]
 	if e.recalled { // what is read once more, to expire, isn't worth keeping until then
@@ -300,6 +337,7 @@ func (s *stateTable) order(lo, hi []byte) *keyOrder {
 
 // Scan implements opstate.State: the dirty entries in order, merged with the store's.
 func (s *stateTable) Scan(lo, hi []byte, fn func(key, value []byte) (bool, error)) error {
+	s.spillTail()
 	dirty := s.order(lo, hi)
 	from := append(append([]byte(nil), s.prefix...), lo...)
 	_, to := storage.PrefixRange(s.prefix)
@@ -333,8 +371,8 @@ func (s *stateTable) Scan(lo, hi []byte, fn func(key, value []byte) (bool, error
 
 // release closes the iterators that Scan and lookup keep: they hold on to what the store could free, so they live for a tick at most.
 func (s *stateTable) release() error {
-	err := s.finder.Close()
-	s.finder, s.asked = storage.Finder{}, 0
+	err := s.closeFinder()
+	s.asked = 0
 	if s.cursor != nil {
 		err = errors.Join(err, s.cursor.Close())
 		s.cursor = nil
@@ -403,7 +441,8 @@ func (s *stateTable) write(b *storage.Batch) {
 	s.orders = nil // they go by the places of entries in dirty, which may have to be written again
 	s.young.sortByKey(s.dirty)
 	var turn yield.Turn
-	for n, i := range s.dirty {
+	stored := s.belowTail()
+	for n, i := range s.dirty[:stored] {
 		if n%256 == 255 {
 			turn.Check()
 		}
@@ -416,12 +455,14 @@ func (s *stateTable) write(b *storage.Batch) {
 		copy(key[copy(key, s.prefix):], s.young.key(i))
 		copy(value, s.young.value(i))
 	}
+	s.writeTail(b, s.dirty[stored:])
 }
 
 // written makes the dirty entries clean, after the batch of write was committed. tight: there is no room for more than the
 // limit, as there is when a tick was far larger than it.
 func (s *stateTable) written(tight bool) {
 	_ = s.release() // an error of it was Scan's before
+	s.tailWritten()
 	for _, i := range s.dirty {
 		s.young.entries[i].dirty = false
 	}
@@ -455,12 +496,14 @@ func (s *stateTable) forgetOld() {
 // forget gives up all that is stored. Nothing may be dirty.
 func (s *stateTable) forget() {
 	s.old, s.young, s.orders, s.complete, s.forgotten = nil, newTable(), nil, false, keyFilter{}
-	s.recalled = 0
+	if s.recalled = 0; s.tail != nil {
+		s.tail.entries = nil
+	}
 }
 
 // memory is what the table takes, in bytes, about.
 func (s *stateTable) memory() int {
-	n := s.young.bytes + s.forgotten.bytes
+	n := s.young.bytes + s.tail.memory() + s.forgotten.bytes
 	if s.old != nil {
 		n += s.old.bytes
 	}

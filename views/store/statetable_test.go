@@ -24,6 +24,7 @@ func memStore(t testing.TB) *storage.Store {
 	o := storage.DefaultOptions()
 	o.FS, o.ReserveBytes, o.Logger = vfs.NewMem(), 0, slog.New(slog.DiscardHandler)
 	o.LargeValueBytes = 100 // some blocks of output deltas are larger
+	o.IngestBytes = 100     // for the tests that allow ingestion
 	s, err := storage.OpenState("state", o)
 	if err != nil {
 		t.Fatal(err)

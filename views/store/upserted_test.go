@@ -33,7 +33,7 @@ func TestTableCopy(t *testing.T) {
 		}
 		b.Close()
 
-		if found, err := p.Points(tick, keys); err != nil || found.now.N != len(keys) || saved.Rows != int64(len(keys)) {
+		if found, err := p.Points(tick, keys, false); err != nil || found.now.N != len(keys) || saved.Rows != int64(len(keys)) {
 			t.Fatalf("tick %d: found %+v and counted %d rows: %v", tick, found, saved.Rows, err)
 		}
 		it, err := state.Iter(storage.PrefixRange(prefix(storage.SpaceRows)))
