@@ -204,6 +204,8 @@ func (n *Node) configure(st *internalv1.ClusterState) {
 		// A full disk must not stop the node. Until the mark is written, an earlier release stops at the Raft log instead.
 		if err := n.stores.log.MarkUpgraded(); err != nil {
 			n.log.Warn("could not record the new format in the data directory; retrying at the next catalog change", "error", err)
+		} else {
+			n.stores.state.AllowIngestion()
 		}
 	}
 	n.peers.Configure(st)

@@ -21,6 +21,8 @@ type Env struct {
 	// TestClock, if not nil, replaces the wall clock of a single node that runs the tests of a project. Its ticks then advance only as far as they
 	// must to differ, views keep all their changes, and projects are applied without connectors and receivers.
 	TestClock func() time.Time
+	// IngestBytes, if not 0, is storage.Options.IngestBytes, so that a simulation can ingest its few rows.
+	IngestBytes int
 	// OwnsProcess says that the node is the only user of its process, with Budget.Heap as the memory limit. It then measures the heap, divides the
 	// processors, and receives the report of a crash.
 	OwnsProcess bool

@@ -232,7 +232,7 @@ func (n *Node) open() error {
 	if err := n.cfg.Encryption.Load(); err != nil {
 		return err
 	}
-	n.stores = stores{damage: n.damage, master: n.cfg.Encryption, fs: n.cfg.Env.fs(), dir: n.cfg.DataDir, logger: n.log}
+	n.stores = stores{damage: n.damage, master: n.cfg.Encryption, fs: n.cfg.Env.fs(), dir: n.cfg.DataDir, logger: n.log, ingestBytes: n.cfg.Env.IngestBytes}
 	if err := n.stores.open(n.budget, n.cfg.DiskReserve, n.metrics.Synced); err != nil {
 		return err
 	}

@@ -28,7 +28,8 @@ type stores struct {
 	log    *storage.Store // the logs of the partitions and of Raft
 	state  *storage.Store // the state of views
 
-	logOptions storage.Options
+	logOptions  storage.Options
+	ingestBytes int // see Env
 }
 
 func (s *stores) stateDir() string { return filepath.Join(s.dir, "state") }
@@ -54,7 +55,7 @@ func (s *stores) open(budget Budget, reserve int64, synced func(time.Duration)) 
 		return s.explain(err)
 	}
 	options.OnSync = nil // the state store has no write-ahead log
-	options.Arrays = record.DeltaArrays
+	options.Arrays, options.IngestBytes = record.DeltaArrays, s.ingestBytes
 	// The state store gets most of the cache, because only it has point lookups. Logs are read sequentially, through the page cache.
 	options.CacheBytes = budget.BlockCache - options.CacheBytes
 	return s.openState(options)
