@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/binary"
+	"errors"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -41,14 +42,15 @@ func (r *Run) span(first, last int) keyRange {
 // ingestion is the state of a store's ingestions.
 type ingestion struct {
 	allowed atomic.Bool
-	least   int   // see Options.IngestBytes
+	least   int   // see Options.IngestBytes; 0 if nothing may be ingested
 	window  int64 // the bytes of runs after which the memtables are flushed
 	options sstable.WriterOptions
-	last    atomic.Uint64 // the number of the newest staged run
+	staged  atomic.Uint64 // counts the staged tables, to name them
 
 	// mu is locked from an ingestion until its batch has been applied. Snapshots are taken with a read lock, so they have both or neither.
 	mu        sync.RWMutex
-	unflushed int64 // bytes of runs since they last caused a flush
+	last      uint64 // the number of the newest undo record
+	unflushed int64  // bytes of runs since they last caused a flush
 }
 
 // ingestWindow is the volume of runs, in memtables, that a crash can undo. Runs do not fill the memtables, so nothing else would flush them.
@@ -65,11 +67,11 @@ func (s *Store) IngestBytes() int {
 	return s.ingest.least
 }
 
-// stagedRun is a run whose tables have been written, but are not part of the store yet.
+// stagedRun is a run whose table has been written, but is not part of the store yet.
 type stagedRun struct {
 	Run
-	number uint64
-	paths  []string // of the run's table and of the undo record's
+	path   string
+	bounds keyRange // of the table
 }
 
 // SetRun adds the writes of a run. It is much cheaper than Set if the run is large, and the store has no key between its first and its last.
@@ -104,7 +106,7 @@ func (b *Batch) addRun(r Run) {
 	}
 }
 
-// stageRun writes the tables of a run. It returns nil if the run must be written in the ordinary way, which reports any failure of the disk.
+// stageRun writes the table of a run. It returns nil if the run must be written in the ordinary way, which reports any failure of the disk.
 func (s *Store) stageRun(r Run) *stagedRun {
 	if s.enter() != nil {
 		return nil
@@ -113,9 +115,8 @@ func (s *Store) stageRun(r Run) *stagedRun {
 	if s.Healthy() != nil || s.space.admit(int64(r.size()), ordinary) != nil || !s.isEmpty(r.span(0, r.Len-1)) {
 		return nil
 	}
-	staged := &stagedRun{Run: r, number: undoAnchor + s.ingest.last.Add(1)}
 	first, last := -1, -1
-	err := s.stageTable(staged, func(w *sstable.Writer) error {
+	path, err := s.stageTable(func(w *sstable.Writer) error {
 		whole := slices.Clone(r.Prefix)
 		for i := range r.Len {
 			key, value, deleted := r.Entry(i)
@@ -132,17 +133,11 @@ func (s *Store) stageRun(r Run) *stagedRun {
 		}
 		return nil
 	})
-	if err == nil && first >= 0 {
-		// The record has the bounds of the table, not those of the run. Only between these does Pebble first flush the deletions that have emptied
-		// the range, so beyond them a crash can bring keys back.
-		span := r.span(first, last)
-		record := append(binary.AppendUvarint(nil, uint64(len(span.lo))), slices.Concat(span.lo, span.hi)...)
-		if s.stageTable(staged, func(w *sstable.Writer) error { return w.Set(undoKey(staged.number), record) }) == nil {
-			return staged
-		}
+	if err != nil || first < 0 {
+		s.removeStaged(path)
+		return nil
 	}
-	s.removeStaged(staged.paths)
-	return nil
+	return &stagedRun{Run: r, path: path, bounds: r.span(first, last)}
 }
 
 // isEmpty reports whether a range is known to have no keys.
@@ -155,10 +150,10 @@ func (s *Store) isEmpty(span keyRange) bool {
 	return it.Close() == nil && !found
 }
 
-// dropRun removes the files of a run that has not been ingested.
+// dropRun removes the table of a run that has not been ingested.
 func (b *Batch) dropRun() {
-	if b.run != nil && b.s.enter() == nil { // after Close, the next process removes them
-		b.s.removeStaged(b.run.paths)
+	if b.run != nil && b.s.enter() == nil { // after Close, the next process removes it
+		b.s.removeStaged(b.run.path)
 		b.s.leave()
 	}
 	b.run = nil
@@ -170,16 +165,16 @@ func (s *Store) applyWithRun(b *Batch) error {
 	b.run = nil
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if s.db.Ingest(context.Background(), run.paths) != nil { // nothing has changed: the disk is frozen, or a neighboring table is damaged
-		s.removeStaged(run.paths)
+	in.last++
+	if s.ingestRun(run, in.last) != nil { // nothing has changed: the disk is frozen, or a neighboring table is damaged
 		b.addRun(run.Run)
 		if b.err != nil {
 			return b.err
 		}
 		return s.db.Apply(b.b, pebble.NoSync)
 	}
-	// The deletion of the anchor makes the flushed tables of these deletions overlap. Pebble would otherwise see no need to compact them.
-	err := cmp.Or(b.b.Delete(undoKey(undoAnchor), nil), b.b.Delete(undoKey(run.number), nil))
+	// Deleting number 0 too makes the flushed tables of these deletions overlap. Pebble would otherwise see no need to compact them.
+	err := cmp.Or(b.b.Set(ingestedKey, binary.BigEndian.AppendUint64(nil, in.last), nil), b.b.Delete(undoKey(0), nil), b.b.Delete(undoKey(in.last), nil))
 	if err == nil {
 		err = s.db.Apply(b.b, pebble.NoSync)
 	}
@@ -194,16 +189,49 @@ func (s *Store) applyWithRun(b *Batch) error {
 	return err
 }
 
-// undoAnchor is below the number of every undo record.
-const undoAnchor = 1
+// ingestRun ingests a run's table together with its undo record.
+func (s *Store) ingestRun(run *stagedRun, number uint64) error {
+	// The record has the bounds of the table, not those of the run. Only between these does Pebble first flush the deletions that have emptied
+	// the range, so beyond them a crash can bring keys back.
+	record := slices.Concat(binary.AppendUvarint(nil, uint64(len(run.bounds.lo))), run.bounds.lo, run.bounds.hi)
+	undo, err := s.stageTable(func(w *sstable.Writer) error { return w.Set(undoKey(number), record) })
+	if err == nil {
+		err = s.db.Ingest(context.Background(), []string{run.path, undo})
+	}
+	if err != nil {
+		s.removeStaged(run.path, undo)
+	}
+	return err
+}
 
-// undoIngestions deletes the runs whose batches were lost in a crash. The deletions need no flush, because they take the records with them.
-func (s *Store) undoIngestions() error {
-	if err := s.removeAllStaged(); err != nil {
+// ingestedKey has the number of the last undo record that a batch has deleted. Damage to the tables of such records then does not matter.
+var ingestedKey = []byte{prefixIngested}
+
+// readIngested sets ingestion.last to the stored number, if there is one.
+func (s *Store) readIngested() error {
+	stored, closer, err := s.db.Get(ingestedKey)
+	switch {
+	case errors.Is(err, pebble.ErrNotFound):
+		return nil
+	case isDamage(err):
+		s.ingest.least = 0 // if the number became readable again, it could hide new records
+		return nil
+	case err != nil:
 		return err
 	}
-	lo, hi := PrefixRange([]byte{prefixUndo})
-	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: lo, UpperBound: hi})
+	if len(stored) == 8 {
+		s.ingest.last = binary.BigEndian.Uint64(stored)
+	}
+	return closer.Close()
+}
+
+// undoIngestions deletes the runs whose batches were lost in a crash. The deletions need no flush, because they take the records with them.
+// An ingestion that reuses a record's number overlaps its deletion, and so waits for that flush.
+func (s *Store) undoIngestions() error {
+	if err := cmp.Or(s.removeAllStaged(), s.readIngested()); err != nil {
+		return err
+	}
+	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: undoKey(s.ingest.last + 1), UpperBound: []byte{prefixUndo + 1}})
 	if err != nil {
 		return err
 	}

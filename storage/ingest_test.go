@@ -15,6 +15,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+
+	"github.com/millrace/millrace/internal/fault"
 )
 
 // ingesting returns a state store's opener with which runs of a few bytes are ingested.
@@ -110,7 +112,7 @@ func TestCrashIngesting(t *testing.T) {
 func TestFailIngesting(t *testing.T) {
 	rng, o := seeded(t), ingesting(openers[1])
 	failing(t, o, rng, 0, syscall.EIO, false)
-	// Some 40 consecutive changes include every step of an ingestion.
+	// So many consecutive changes include every step of an ingestion.
 	for at := int64(60); at < 60+3*int64(*crashRuns) && !t.Failed(); at++ {
 		failing(t, o, rng, at, syscall.EIO, at%2 == 0)
 	}
@@ -127,13 +129,16 @@ func TestUndoKeepsNeighbors(t *testing.T) {
 	if n := s.Metrics().Ingestions; n != 1 {
 		t.Fatalf("%d ingestions", n)
 	}
-	// The second crash loses the undoing itself.
-	for range 2 {
+	// The second crash loses the undoing itself, and the third one another ingestion with the same number.
+	for round := range 3 {
 		mem = mem.CrashClone(vfs.CrashCloneCfg{})
 		after := mustOpen(t, o, mem)
 		defer mustClose(t, after)
 		if got := contents(t, after, nil, nil); got != "r0001=old" {
 			t.Fatalf("after the crash: %s", got)
+		}
+		if round == 1 {
+			commitRun(t, after, runOf("r", 7, "a value of a later run"))
 		}
 	}
 }
@@ -247,6 +252,31 @@ func TestIngestedFiles(t *testing.T) {
 	commitRun(t, hidden, runOf("r", 1, secret))
 	if names := filesWith(t, fs, secret); len(names) > 0 || hidden.Metrics().Ingestions != 1 {
 		t.Errorf("unencrypted data is in %v after %d ingestions", names, hidden.Metrics().Ingestions)
+	}
+}
+
+// TestDamagedUndoRecord destroys the table of an undo record together with its parity. That matters only if the record's batch was lost.
+func TestDamagedUndoRecord(t *testing.T) {
+	mem, o := vfs.NewCrashableMem(), ingesting(openers[1])
+	s := mustOpen(t, o, mem)
+	commitRun(t, s, runOf("r", 1, "a value of the run"))
+	crashed := mem.CrashClone(vfs.CrashCloneCfg{})
+	tree := s.tree()
+	undo := tree.tables[slices.IndexFunc(tree.tables, func(t table) bool { return t.first[0] == prefixUndo })].file
+	mustClose(t, s)
+	for _, fs := range []*vfs.MemFS{mem, crashed} {
+		for _, name := range []string{"data/" + undo, s.disk.redundant.sidecar(undo)} {
+			if err := writeFile(fs, name, []byte("damage")); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	_, err := o.open("data", small(crashed))
+	wantFault(t, err, fault.Corrupted, ReasonCorrupted)
+	s = mustOpen(t, o, mem)
+	defer mustClose(t, s)
+	if got := contents(t, s, []byte("r"), nil); got != "r0001=a value of the run" {
+		t.Errorf("the store has %s", got)
 	}
 }
 

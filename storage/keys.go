@@ -23,6 +23,7 @@ import (
 //	  00 name                                        meta
 //	  01 view:8 partition:4 space:1 suffix           state of a view's last stage
 //	  01 view:8 partition:4 00 stage:1 space:1 suffix  state of its earlier stages
+//	  03                                             the number of the last ingestion whose batch was committed
 //	  04 file:8 offset:8                             as in the log store
 //	  05 number:8                                    how to undo an ingested table: see ingest.go
 const (
@@ -32,6 +33,7 @@ const (
 	prefixPartition  = 0x03
 	prefixPlace      = 0x04
 	prefixState      = 0x01 // in the state store
+	prefixIngested   = 0x03 // in the state store
 	prefixUndo       = 0x05 // in the state store
 
 	earlierStages = 0x00 // a space of a view's state; no stage uses it for itself

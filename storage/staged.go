@@ -25,17 +25,16 @@ const (
 
 func isStaged(name string) bool { return strings.HasPrefix(filepath.Base(name), stagedPrefix) }
 
-// stageTable writes and syncs one more table of a run.
-func (s *Store) stageTable(run *stagedRun, fill func(*sstable.Writer) error) error {
-	name := s.disk.PathJoin(s.dir, fmt.Sprintf("%s%d-%d", stagedPrefix, run.number, len(run.paths)))
-	run.paths = append(run.paths, name)
-	f, err := s.disk.Create(name, stagedCategory)
+// stageTable writes and syncs a table. It returns the path also after an error, for the caller to remove.
+func (s *Store) stageTable(fill func(*sstable.Writer) error) (path string, err error) {
+	path = s.disk.PathJoin(s.dir, fmt.Sprint(stagedPrefix, s.ingest.staged.Add(1)))
+	f, err := s.disk.Create(path, stagedCategory)
 	if err != nil {
-		return err
+		return path, err
 	}
 	f = vfs.NewSyncingFile(f, vfs.SyncingFileOptions{BytesPerSync: stagedSyncBytes})
 	w := sstable.NewWriter(&stagedFile{file: f, buffer: bufio.NewWriterSize(f, stagedWriteBytes)}, s.ingest.options)
-	return cmp.Or(fill(w), w.Close(), s.disk.failed())
+	return path, cmp.Or(fill(w), w.Close(), s.disk.failed())
 }
 
 // stagedFile implements objstorage.Writable.
@@ -64,7 +63,7 @@ func (f *stagedFile) Abort() {
 }
 
 // removeStaged removes staged tables. One that cannot be removed is only waste until the store is opened again.
-func (s *Store) removeStaged(paths []string) {
+func (s *Store) removeStaged(paths ...string) {
 	for _, name := range paths {
 		_ = s.disk.Remove(name)
 	}

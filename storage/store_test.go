@@ -77,7 +77,7 @@ func contents(t testing.TB, r Reader, lo, hi []byte) string {
 	}
 	var out strings.Builder
 	for ok := it.First(); ok; ok = it.Next() {
-		if _, _, ok := parsePlaceKey(it.Key()); !ok && !bytes.Equal(it.Key(), sealKey) {
+		if _, _, ok := parsePlaceKey(it.Key()); !ok && !bytes.Equal(it.Key(), sealKey) && !bytes.Equal(it.Key(), ingestedKey) {
 			fmt.Fprintf(&out, "%s=%s ", it.Key(), it.Value())
 		}
 	}
