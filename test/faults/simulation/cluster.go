@@ -158,7 +158,7 @@ func (w *world) start(m *member) *process {
 	cfg.Partitions = max(w.settings.number("partitions"), 1)
 	cfg.Env, cfg.Encryption = node.Env{Network: p.network, FS: m.disk, PreviousRelease: m.previous.Load()}, w.masterKey()
 	if m.number%2 == 1 { // the other machines pass all rows through their memtables
-		cfg.Env.IngestBytes = 64
+		cfg.Env.IngestBytes = 1
 	}
 	cfg.Connectors = connect.Connectors{w.external.connector(&p.killed)}
 	if bytes := w.settings.number("compact"); bytes > 0 {
