@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -143,31 +144,36 @@ func TestUndoKeepsNeighbors(t *testing.T) {
 	}
 }
 
-// TestRunIsAtomicInSnapshots takes snapshots while runs are committed together with a count of their keys.
+// TestRunIsAtomicInSnapshots requests snapshots when Pebble removes the staged tables, which is between an ingestion and the rest of its batch.
 func TestRunIsAtomicInSnapshots(t *testing.T) {
-	s := mustOpen(t, ingesting(openers[1]), vfs.NewMem())
-	defer mustClose(t, s)
-	var done atomic.Bool
-	var reader sync.WaitGroup
-	defer reader.Wait()
-	defer done.Store(true)
-	reader.Go(func() {
-		for !done.Load() && !t.Failed() {
+	var s *Store
+	var readers sync.WaitGroup
+	var taken atomic.Int64
+	s = mustOpen(t, ingesting(openers[1]), errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+		if op.Kind != errorfs.OpStat || !isStaged(op.Path) { // a removal begins with Stat
+			return nil
+		}
+		readers.Go(func() {
 			snap := s.Snapshot()
-			if got := contents(t, snap, nil, nil); strings.Count(got, "marker") != strings.Count(got, "a value") {
+			defer mustClose(t, snap)
+			if got := contents(t, snap, nil, nil); got != "p=progress r0001=a value of the run" {
 				t.Errorf("a snapshot has a part of a batch: %s", got)
 			}
-			mustClose(t, snap)
+			taken.Add(1)
+		})
+		for range 1000 { // a reader that does not wait gets its chance
+			runtime.Gosched()
 		}
-	})
-	for i := range 40 {
-		b := s.NewBatch()
-		b.Set(fmt.Appendf(nil, "m%d", i), []byte("marker"))
-		b.SetRun(runOf("r", i, "a value of the run"))
-		if err := s.Commit(b, false); err != nil {
-			t.Fatal(err)
-		}
-		b.Close()
+		return nil
+	})))
+	defer mustClose(t, s)
+	b := s.NewBatch()
+	defer b.Close()
+	b.Set([]byte("p"), []byte("progress"))
+	b.SetRun(runOf("r", 1, "a value of the run"))
+	err := s.Commit(b, false)
+	if readers.Wait(); err != nil || taken.Load() == 0 {
+		t.Fatalf("%d snapshots: %v", taken.Load(), err)
 	}
 }
 
