@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/millrace/millrace/cluster/catalogcache"
+	"github.com/millrace/millrace/cluster/commits"
 	"github.com/millrace/millrace/cluster/peers"
 	"github.com/millrace/millrace/cluster/reading"
 	"github.com/millrace/millrace/cluster/truncate"
@@ -41,7 +42,8 @@ func (n *Node) sessionConfig() session.Config {
 			TransactionBytes: n.budget.Transaction, BulkBytes: 8 * n.budget.Total,
 		},
 		Catalog: &n.applied, Statements: statements, Gateway: n.gateway, Memory: n.queries, Written: &n.written, Queues: n.queues, RowLocks: n.rowLocks,
-		Leader: n.coord, Committer: n.commits, Producers: n.producers, Appender: sessionAppender{trustedAppender{n.appender}, n.truncator}, Quotas: n.appender.Rates, Auditor: n.audit,
+		Leader: n.coord, Committer: n.commits, Producers: n.producers, Groups: commits.NewGroups(n.commits, &n.applied, n.appender),
+		Appender: sessionAppender{trustedAppender{n.appender}, n.truncator}, Quotas: n.appender.Rates, Auditor: n.audit,
 		Jobs: &jobs.Client{
 			Steps: n.jobSteps(), Applied: &n.applied, Coord: n.coord, Lifetime: n.scope, StatementTimeout: n.cfg.StatementTimeout,
 			Process: &internalv1.Session{Node: string(n.id), Incarnation: n.coord.Incarnation()},

@@ -94,9 +94,18 @@ func betweenTries(n int) time.Duration {
 }
 
 func (s *Server) try(ctx context.Context, seen ids.Tick, writes []Write) (Result, error) {
-	id, err := s.newID(ctx)
+	t, err := s.prepare(ctx, seen, writes)
 	if err != nil {
 		return Result{}, err
+	}
+	return t.commit(ctx, writes)
+}
+
+// prepare begins a transaction, and prepares it in all partitions. After an error it has been aborted.
+func (s *Server) prepare(ctx context.Context, seen ids.Tick, writes []Write) (*attempt, error) {
+	id, err := s.newID(ctx)
+	if err != nil {
+		return nil, err
 	}
 	t := &attempt{srv: s, id: id, begun: s.Newest(), tick: seen, partitions: map[ids.PartitionID]ids.Epoch{}}
 	for _, w := range writes {
@@ -104,9 +113,14 @@ func (s *Server) try(ctx context.Context, seen ids.Tick, writes []Write) (Result
 	}
 	if err := t.prepare(ctx, writes); err != nil {
 		t.abort(writes)
-		return Result{}, err
+		return nil, err
 	}
-	d, err := s.decide(ctx, &internalv1.CommitDecideRequest{Transaction: id, Tick: uint64(t.tick), Partitions: t.members(), BegunTick: uint64(t.begun)})
+	return t, nil
+}
+
+// commit has a prepared transaction decided.
+func (t *attempt) commit(ctx context.Context, writes []Write) (Result, error) {
+	d, err := t.srv.decide(ctx, &internalv1.CommitDecideRequest{Transaction: t.id, Tick: uint64(t.tick), Partitions: t.members(), BegunTick: uint64(t.begun)})
 	switch {
 	case err != nil:
 		return Result{}, fault.Wrap(fault.Unavailable, err, "it is unknown whether the transaction was committed").WithReason("OUTCOME_UNKNOWN")

@@ -6,5 +6,5 @@
 // journal. From then on the coordinator tells the partitions until all of them know, and so does the next one after a failover. A partition that hears
 // nothing asks; what isn't decided by then is aborted. Where no other node has a part in the partitions, all of it is one write instead (together.go).
 //
-// A transaction that consists of one batch needs no protocol. Producers appends it idempotently.
+// A transaction that consists of one batch needs no protocol. Producers appends it idempotently. Groups merges small concurrent transactions into one.
 package commits

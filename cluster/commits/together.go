@@ -2,6 +2,7 @@ package commits
 
 import (
 	"context"
+	"slices"
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
@@ -12,14 +13,22 @@ import (
 // togetherBytes is how much is written as one at most: it holds up all partitions of the node.
 const togetherBytes = 1 << 20
 
+// unreplicated reports whether this node has the only replica of all partitions of the writes.
+func (s *Server) unreplicated(writes []Write) bool {
+	all := s.State().GetPartitions()
+	return !slices.ContainsFunc(writes, func(w Write) bool {
+		return int(w.Partition) >= len(all) || ids.NodeID(all[w.Partition].GetPrimary()) != s.Self || len(all[w.Partition].GetReplicas()) != 1
+	})
+}
+
 // together commits writes at once, where no other node has a part in their partitions. Not ok: some has, or it has to be tried as elsewhere.
 func (s *Server) together(ctx context.Context, seen ids.Tick, writes []Write) (res Result, ok bool, err error) {
-	all, size := s.State().GetPartitions(), 0
+	if !s.unreplicated(writes) {
+		return res, false, nil
+	}
+	size := 0
 	var reqs []partition.AppendRequest
 	for _, w := range writes {
-		if int(w.Partition) >= len(all) || ids.NodeID(all[w.Partition].GetPrimary()) != s.Self || len(all[w.Partition].GetReplicas()) != 1 {
-			return res, false, nil
-		}
 		for _, b := range w.Batches {
 			if size += len(b.Payload); b.Claims != nil || size > togetherBytes {
 				return res, false, nil

@@ -85,6 +85,7 @@ type Config struct {
 	Leader     Leader
 	Committer  Committer
 	Producers  *commits.Producers
+	Groups     *commits.Groups
 	Appender   Appender
 	Quotas     Quotas
 	Auditor    Auditor
@@ -104,6 +105,7 @@ type Engine struct {
 	leader     Leader
 	committer  Committer
 	producers  *commits.Producers
+	groups     *commits.Groups
 	appender   Appender
 	quotas     Quotas
 	auditor    Auditor
@@ -119,7 +121,7 @@ type Engine struct {
 func NewEngine(c Config) *Engine {
 	return &Engine{
 		limits: c.Limits, catalog: c.Catalog, statements: c.Statements, gateway: c.Gateway, memory: c.Memory, written: c.Written,
-		leader: c.Leader, committer: c.Committer, producers: c.Producers, appender: c.Appender,
+		leader: c.Leader, committer: c.Committer, producers: c.Producers, groups: c.Groups, appender: c.Appender,
 		quotas: c.Quotas, auditor: c.Auditor, jobs: c.Jobs, queues: c.Queues, rowLocks: c.RowLocks,
 	}
 }
