@@ -19,6 +19,16 @@ type commitSet struct {
 	claims []commits.Claim
 	// finished acknowledges jobs. Only the commit protocol validates their receipts.
 	finished []commits.Write
+	// rows are the first rows of the set, from which a group of transactions builds its own batches.
+	rows []commits.Row
+}
+
+// AddRow is commits.Set.AddRow. key and value must not change afterwards.
+func (c *commitSet) AddRow(table *millracev1.Stream, since ids.Tick, key, value []byte) error {
+	if len(c.rows) < commits.MaxMemberRows {
+		c.rows = append(c.rows, commits.Row{Table: table, Since: since, Key: key, Value: value})
+	}
+	return c.Set.AddRow(table, since, key, value)
 }
 
 func (en *Engine) newCommitSet() *commitSet {
@@ -57,6 +67,8 @@ func (wr *Writer) apply(ctx context.Context, set *commitSet) (ids.Tick, error) {
 		return 0, nil
 	case commits.IsSingleBatch(writes) && len(set.claims)+len(set.finished) == 0:
 		return wr.engine.producers.Append(ctx, set.Stream(0), writes[0], wr.reader.Seen)
+	case len(set.claims)+len(set.finished) == 0 && commits.CanGroup(set.rows, writes):
+		return wr.engine.groups.Commit(ctx, wr.reader.Seen, set.rows, writes)
 	}
 	res, err := wr.engine.committer.Commit(ctx, wr.reader.Seen, writes, set.claims...)
 	return res.Tick, err
