@@ -60,6 +60,21 @@ var plantedMistakes = []plantedMistake{
 		workload: "race", caught: []string{"shape"},
 	},
 	{
+		name: "a group has two transactions that change the same row", file: "cluster/commits/group_plan.go",
+		from: "return false\n\t}\n\tp.members,", to: "if !MISTAKE {\nreturn false\n}\n\t}\n\tp.members,",
+		workload: "groups", caught: []string{"rows", "atomicity"},
+	},
+	{
+		name: "a group commits although another node has changed one of its rows", file: "cluster/commits/group_plan.go",
+		from: "p.tables.find(r.Table.Id)].oldest", to: "p.tables.find(r.Table.Id)].oldest + map[bool]ids.Tick{true: 60e6}[MISTAKE]",
+		workload: "groups", caught: []string{"rows", "atomicity"},
+	},
+	{
+		name: "the members of a refused group are acknowledged", file: "cluster/commits/group.go",
+		from: "m.result <- outcome{res.Tick, err}", to: "m.result <- outcome{res.Tick, map[bool]error{false: err}[MISTAKE]}",
+		workload: "groups", caught: []string{"rows"},
+	},
+	{
 		name: "a canceled job is not undone", file: "service/jobs/steps.go",
 		from: "return s.refreshed(ctx, job, plan.Steps[job.Step-1].Undo)", to: "if MISTAKE {\nreturn nil, nil\n}\nreturn s.refreshed(ctx, job, plan.Steps[job.Step-1].Undo)",
 		workload: "undo", caught: []string{"shape", "error"},

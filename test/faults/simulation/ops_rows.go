@@ -26,7 +26,7 @@ var rowOperations = []operation{
 		name: "transaction", weight: 5, run: transaction,
 		draw: func(g *generator) string {
 			return fmt.Sprintf("of=%s into=%s rows=%d k=%d how=%s", g.pick(table), g.pick(table, stream), 1+g.IntN(g.rows), g.IntN(3),
-				oneOf(g, "commit", "commit", "serializable", "locked", "savepoint", "rollback"))
+				oneOf(g, "commit", "commit", "serializable", "locked", "savepoint", "rollback", "concurrent"))
 		},
 	},
 	{
@@ -155,9 +155,13 @@ func deleteRows(w *world, s Step) {
 	w.write(effect{fmt.Sprintf("DELETE FROM %s WHERE k = %d", w.qualified(o), k), map[*object][]row{o: kept}})
 }
 
-// transaction updates a table and inserts into a relation, which may be the same.
+// transaction updates a table and inserts into a relation, which may be the same. With how=concurrent, many sessions update the table instead.
 func transaction(w *world, s Step) {
 	o, into := w.arg("of"), w.arg("into")
+	if s.text("how") == "concurrent" {
+		incrementConcurrently(w, o, s)
+		return
+	}
 	e, rows := update(w, o, s.number("k")), w.newRows(into, s.number("rows"))
 	if into != o {
 		e.rows[into] = into.rows
