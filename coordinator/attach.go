@@ -28,12 +28,12 @@ func (c *Coordinator) nodeReport() *internalv1.NodeReport {
 	if fn := c.load.Load(); fn != nil {
 		load = (*fn)()
 	}
-	blocked := load.Waiting || c.awaited()
+	blocked, urges := load.Waiting || c.awaited(), c.urges.Swap(false)
 	r := &internalv1.NodeReport{
 		Node: string(c.id.node), Incarnation: c.incarnation, AppliedIndex: c.State().Index, RaftIndex: c.raft.LastIndex(),
 		WallUs: uint64(time.Now().Add(c.cfg.WallOffset).UnixMicro()), Appends: load.Appends, PendingAppends: load.PendingAppends,
 		PendingBytes: load.PendingBytes, CommitUs: uint64(load.CommitTime.Microseconds()), TicksBehind: load.TicksBehind,
-		RequestTick: c.request.Swap(false), Stopping: c.stopping.Load(), Waiting: blocked || load.Subscribed, Asks: !blocked, DiskShort: load.DiskShort, Detail: load.Detail, Appended: load.Appended,
+		RequestTick: c.request.Swap(false) || urges, Stopping: c.stopping.Load(), Waiting: blocked || load.Subscribed, Asks: !blocked && !urges, DiskShort: load.DiskShort, Detail: load.Detail, Appended: load.Appended,
 		AppendBytes: load.AppendBytes, Needs: load.Needs, Latencies: load.Latencies, Stutters: len(load.Latencies) > 0 && c.stutter.read(),
 	}
 	for _, p := range load.Progress {

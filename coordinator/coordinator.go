@@ -108,6 +108,7 @@ type Coordinator struct {
 	load     atomic.Pointer[func() Load]
 	stopping atomic.Bool
 	request  atomic.Bool                // a tick is asked for
+	urges    atomic.Bool                // the next report asks for the tick of AwaitOneTick
 	awaitAt  atomic.Int64               // when somebody here waited for ticks last, in nanoseconds since began; 0: nobody has
 	busyAt   atomic.Int64               // when the leader was last told of work here or asked for a tick, in nanoseconds since began
 	report   chan struct{}              // of capacity 1: report now
@@ -410,6 +411,19 @@ func (c *Coordinator) AwaitTicks() (unseen ids.Tick) {
 		signal(c.report)
 	}
 	return unseen
+}
+
+// AwaitOneTick is AwaitTicks for a caller that needs only the next tick, so later ticks keep their pace. It returns the newest tick, which the next
+// one closes. The request can be lost, and a leader of the previous release ignores it.
+func (c *Coordinator) AwaitOneTick() (open ids.Tick) {
+	open, _ = c.ticks.last()
+	if l := c.lead.Load(); l != nil {
+		l.urge()
+	} else {
+		c.urges.Store(true)
+		signal(c.report)
+	}
+	return open
 }
 
 // WantTick asks for a tick that somebody waits for, whether or not anything is appended.

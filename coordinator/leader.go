@@ -395,6 +395,9 @@ func (l *leadership) take(id ids.NodeID, r *internalv1.NodeReport) {
 	if r.RequestTick && l.oracle.ask() {
 		signal(l.beat)
 	}
+	if r.RequestTick && !r.Asks && l.oracle.urge() { // a statement is blocked
+		signal(l.beat)
+	}
 	all := workload{asks: true}
 	for _, n := range l.loads {
 		all.lively, all.asks = all.lively || n.lively, all.asks && n.asks
@@ -470,6 +473,15 @@ func (l *leadership) wanted() {
 	defer l.mu.Unlock()
 	l.active(time.Now())
 	if l.oracle.ask() {
+		signal(l.beat)
+	}
+}
+
+// urge is AwaitOneTick on the leading node.
+func (l *leadership) urge() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.oracle.urge() {
 		signal(l.beat)
 	}
 }

@@ -33,6 +33,7 @@ type oracle struct {
 	onDemand bool      // the last tick told the nodes to ask for the next
 	asked    bool      // one has since
 	answered time.Time // when the last tick was issued that had been asked for
+	urged    bool      // a statement waits for the next tick, but not for later ones
 }
 
 // workload is what the pace follows, of all nodes.
@@ -66,6 +67,12 @@ func (o *oracle) activity(now time.Time) {
 func (o *oracle) ask() (sooner bool) {
 	sooner = o.onDemand && !o.asked
 	o.asked = true
+	return sooner
+}
+
+// urge brings the next tick forward without changing the pace. It reports whether that is news.
+func (o *oracle) urge() (sooner bool) {
+	sooner, o.urged = !o.urged, true
 	return sooner
 }
 
@@ -132,6 +139,9 @@ func (o *oracle) due(now time.Time) time.Time {
 	if o.asked && o.waitsToBeAsked() {
 		return o.answered.Add(o.hurried())
 	}
+	if o.urged {
+		return o.issued.Add(min(o.pace(now), o.hurried()))
+	}
 	return o.issued.Add(o.pace(now))
 }
 
@@ -159,7 +169,7 @@ func (o *oracle) issue(now time.Time, wall uint64) (t ids.Tick, ok bool) {
 	if o.asked {
 		o.answered = now
 	}
-	o.asked, o.onDemand = false, o.work.lively && o.work.asks
+	o.asked, o.urged, o.onDemand = false, false, o.work.lively && o.work.asks
 	return next, true
 }
 

@@ -191,6 +191,26 @@ func TestOracleOnDemand(t *testing.T) {
 	}
 }
 
+// TestOracleUrged: a writer that needs one tick gets it at once, and the following ticks stay slow.
+func TestOracleUrged(t *testing.T) {
+	r := startOracle(t, 0, testWall)
+	appendFor := func(d time.Duration) (ticks int) {
+		before := len(r.times)
+		for end := r.now.Add(d); r.now.Before(end); {
+			r.o.activity(r.now)
+			r.run(time.Millisecond)
+		}
+		return len(r.times) - before
+	}
+	appendFor(time.Second)
+	for range 20 {
+		r.o.urge()
+		if first, later := appendFor(3*time.Millisecond), appendFor(50*time.Millisecond); first != 1 || later != 0 {
+			t.Fatalf("%d ticks at once and %d later, want 1 and 0", first, later)
+		}
+	}
+}
+
 // TestHeartbeatsAtRest drives the loop of ticks over random activity: while heartbeats go out with ticks no follower, nor the leader's lease, waits too long for one.
 func TestHeartbeatsAtRest(t *testing.T) {
 	seed := firstSeed()

@@ -104,7 +104,7 @@ func (n *Node) composeReads() error {
 			MaxMessageBytes: n.cfg.MaxMessageBytes, QueryMemoryBytes: n.cfg.QueryMemoryBytes,
 			ColumnFile: n.columnFileLimits(), JoinFilterRows: n.cfg.JoinFilterRows, SpreadRows: n.cfg.SpreadRows,
 		},
-		Demand: &n.demand, AvroSource: n.avro.Source, Valid: n.valid.Add, Awaits: n.coord.AwaitTicks, Guarded: n.scope.Guarded,
+		Demand: &n.demand, AvroSource: n.avro.Source, Valid: n.valid.Add, Awaits: n.coord.AwaitTicks, AwaitsOne: n.coord.AwaitOneTick, Guarded: n.scope.Guarded,
 	})
 	n.avroStreams.Gateway = n.gateway
 	n.follower = subscribe.NewFollower(subscribe.Config{

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
@@ -42,6 +43,19 @@ func (gw *Gateway) AsNow(ctx context.Context, table *sql.Object, tick, heard ids
 		l.asNow = heard
 	}
 	return l
+}
+
+// oneTickPatience is how long ReadableAfterChange relies on a single tick. It exceeds the longest interval of awaited ticks.
+const oneTickPatience = 50 * time.Millisecond
+
+// ReadableAfterChange is Readable for a writer whose row has changed since the tick that it has tried. Such a writer needs one more tick. Readable
+// would speed up all ticks for a while, and a busy table has enough of these writers to make that permanent.
+func (gw *Gateway) ReadableAfterChange(ctx context.Context, inputs []Input, minTick, wanted ids.Tick, maxStaleness time.Duration) (*Layout, error) {
+	if !catalog.Upgraded(gw.catalog().State) {
+		return gw.Readable(ctx, inputs, minTick, wanted, maxStaleness)
+	}
+	defer time.AfterFunc(oneTickPatience, gw.applied.WantTick).Stop()
+	return gw.readable(ctx, inputs, minTick, wanted, gw.awaitsOne(), maxStaleness)
 }
 
 // atHand returns the newest tick as of which this node can read a table in all partitions that it leads; 0: there is none, or it is too old.

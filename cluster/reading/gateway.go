@@ -101,6 +101,8 @@ type Gateway struct {
 	awaits  func() ids.Tick
 	guarded func(func() error) func() error
 
+	awaitsOne func() ids.Tick
+
 	local   *Partitions
 	workers *workers // shared with local, through which other nodes send rows to this node's workers
 
@@ -123,8 +125,12 @@ const unseenPatience = 100 * time.Millisecond
 // What the primaries answer is also no older than wanted, unless that takes as long; what this node reads alone may be. Where ticks came slowly as nobody
 // read, it looks for one that has what was appended until now.
 func (gw *Gateway) Readable(ctx context.Context, inputs []Input, minTick, wanted ids.Tick, maxStaleness time.Duration) (*Layout, error) {
+	return gw.readable(ctx, inputs, minTick, wanted, gw.awaits(), maxStaleness)
+}
+
+// readable is Readable after the leader has been notified. unseen is the tick that the notification has returned.
+func (gw *Gateway) readable(ctx context.Context, inputs []Input, minTick, wanted, unseen ids.Tick, maxStaleness time.Duration) (*Layout, error) {
 	begun := time.Now()
-	unseen := gw.awaits()
 	var alone error // why this node can't answer alone
 	var bulk error  // set while an input is applying a bulk transaction
 	// A replaced view has no newer tick to wait for, and its past does not become stale.

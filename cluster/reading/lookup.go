@@ -23,13 +23,28 @@ var errNoLookup = errors.New("the row cannot be looked up")
 
 // lookUp runs p if it is a lookup. If done is false, nothing has been emitted, and err is nil unless the node did not respond in time.
 func (gw *Gateway) lookUp(ctx context.Context, p *plan.Plan, l *Layout, emit func(*record.Delta) error) (done bool, err error) {
-	if !isLookup(p) || l.Alone || l.followers || l.Measure != nil || l.System != nil || ctx.Err() != nil {
+	if !isLookup(p) {
 		return false, nil
 	}
 	c, leaf := gw.catalog(), &p.Stages[0].Ops[0]
 	o := c.Objects[ids.StreamID(leaf.Scan.Object)]
+	row, done, err := gw.lookUpRow(ctx, c, o, leaf, l)
+	if row == nil {
+		return done, err
+	}
+	if row, err = evaluateRow(p, o, row, l.Tick); err != nil || row == nil {
+		return true, err
+	}
+	return true, emit(row)
+}
+
+// lookUpRow returns the row of o that the scan of a lookup reads, or nil. done and err are those of lookUp.
+func (gw *Gateway) lookUpRow(ctx context.Context, c *catalogcache.Snapshot, o *sql.Object, leaf *plan.Op, l *Layout) (row *record.Delta, done bool, err error) {
+	if l.Alone || l.followers || l.Measure != nil || l.System != nil || ctx.Err() != nil {
+		return nil, false, nil
+	}
 	if o == nil || !ofOneRow(leaf.Scan, o) || l.overlaid() && l.Own.Reader(leaf.Scan) != nil {
-		return false, nil
+		return nil, false, nil
 	}
 	try := ctx
 	if _, here := l.nodes[gw.self]; l.unasked && (!here || len(l.nodes) > 1) { // as in firstTry
@@ -37,21 +52,15 @@ func (gw *Gateway) lookUp(ctx context.Context, p *plan.Plan, l *Layout, emit fun
 		try, cancel = context.WithTimeout(ctx, catalogcache.StaleGrace)
 		defer cancel()
 	}
-	row, err := gw.fetchRow(try, c, o, leaf, l)
-	switch {
+	switch row, err = gw.fetchRow(try, c, o, leaf, l); {
+	case err == nil:
+		return row, true, nil
 	case NotAsNow(err):
-		return true, err
-	case err != nil && try.Err() != nil && ctx.Err() == nil:
-		return false, fault.New(fault.Unavailable, "a node is not responding: %v", err)
-	case err != nil:
-		return false, nil
-	case row == nil:
-		return true, nil
+		return nil, true, err
+	case try.Err() != nil && ctx.Err() == nil:
+		return nil, false, fault.New(fault.Unavailable, "a node is not responding: %v", err)
 	}
-	if row, err = evaluateRow(p, o, row, l.Tick); err != nil || row == nil {
-		return true, err
-	}
-	return true, emit(row)
+	return nil, false, nil
 }
 
 // fetchRow reads the row that a scan names from its partition's node. It returns nil if there is no such row.

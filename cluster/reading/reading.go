@@ -42,6 +42,8 @@ type Deps struct {
 	Log     *slog.Logger
 	Awaits  func() ids.Tick // tells that somebody waits for ticks; see coordinator.AwaitTicks
 
+	AwaitsOne func() ids.Tick // see coordinator.AwaitOneTick
+
 	Demand *derived.Demand // learns what is worth sealing; may be nil
 
 	AvroSource func(context.Context) formats.AvroSource
@@ -73,6 +75,6 @@ func New(d Deps) (*Gateway, *Partitions) {
 	}
 	return &Gateway{
 		self: d.Self, applied: d.Applied, views: d.Views, host: d.Logs, peers: d.Peers, cfg: d.Limits, queries: d.Memory, spill: d.Spill,
-		log: d.Log, awaits: d.Awaits, guarded: d.Guarded, local: local, workers: spread,
+		log: d.Log, awaits: d.Awaits, awaitsOne: d.AwaitsOne, guarded: d.Guarded, local: local, workers: spread,
 	}, local
 }

@@ -31,9 +31,12 @@ const (
 // run evaluates and commits the statement, and repeats it until it has finished.
 func (c *changer) run(ctx context.Context) error {
 	leave := func() {}
-	defer func() { leave() }()
+	defer func() { leave(); c.wr.reader.afterChange = false }()
 	for a := (changeAttempt{singleRow: true}); ; {
 		outcome, err := c.attempt(ctx, &a)
+		if a.singleRow && (outcome == changeNeedsSnapshot || outcome == changeConflict) {
+			c.wr.reader.afterChange = true
+		}
 		switch outcome {
 		case changeFinished:
 			return err

@@ -8,6 +8,7 @@ import (
 	"github.com/millrace/millrace/cluster/reading"
 	"github.com/millrace/millrace/cluster/rowlocks"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql"
@@ -80,6 +81,7 @@ func (c *changer) runInTransactionReplanning(ctx context.Context) error {
 func (c *changer) runInTransaction(ctx context.Context) error {
 	tx := &c.wr.tc.tx
 	picks := tx.tick == 0 || tx.mustSee != 0 // this statement chooses the transaction's tick
+	defer func() { c.wr.reader.afterChange = false }()
 	for ofOne := true; ; ofOne = false {
 		l, err := (*reading.Layout)(nil), error(nil)
 		if ofOne {
@@ -96,6 +98,7 @@ func (c *changer) runInTransaction(ctx context.Context) error {
 		case heard != 0:
 			// Neither advancing the tick nor COMMIT validates a row that the statement leaves unchanged.
 			if reading.NotAsNow(err) || reading.Elsewhere(err) || err == nil && !confirmed {
+				c.wr.reader.afterChange = reading.NotAsNow(err)
 				continue
 			}
 		case reading.Elsewhere(err) && !reading.IsReplaced(err) && retry.Pause(ctx, retry.Soon) == nil:
@@ -118,17 +121,23 @@ func (c *changer) runInTransaction(ctx context.Context) error {
 		if !confirmed {
 			tx.noteRead(c.ch.Plan, l)
 		}
-		if heard != 0 && tx.tick == 0 {
-			tx.tick, tx.mustSee = l.Tick, heard
-		}
-		for _, w := range writes {
-			c.changed += w.rows
-			if err := c.returned.add(w.returned); err != nil {
-				return err
-			}
-		}
-		return c.keep(ctx, l, tx.changes)
+		return c.buffer(ctx, l, writes)
 	}
+}
+
+// buffer adds the changes that the statement has computed at a layout to the open transaction.
+func (c *changer) buffer(ctx context.Context, l *reading.Layout, writes map[ids.PartitionID]*write) error {
+	tx := &c.wr.tc.tx
+	if heard := l.Heard(); heard != 0 && tx.tick == 0 {
+		tx.tick, tx.mustSee = l.Tick, heard
+	}
+	for _, w := range writes {
+		c.changed += w.rows
+		if err := c.returned.add(w.returned); err != nil {
+			return err
+		}
+	}
+	return c.keep(ctx, l, tx.changes)
 }
 
 // mergeInto adds a statement's changes to changes, which belong to the transaction or to the statement alone.

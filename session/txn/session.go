@@ -75,6 +75,8 @@ type Reader struct {
 	FromZone     bool            // the setting read_from is 'zone'
 	calling      context.Context // of the running query over pg_catalog, whose functions may wait; nil if there is none
 
+	afterChange bool // the running write has found its row changed; see reading.Gateway.ReadableAfterChange
+
 	warning *reading.Layout // of the running statement's query, if that can have warnings
 
 	points map[*plancache.Template]*reading.PointRead // nil for a template of another kind of query
@@ -90,6 +92,7 @@ type Reader struct {
 // Writer runs the statements of a session that change rows.
 type Writer struct {
 	encoder tableEncoder
+	points  pointChanges
 
 	engine  *Engine
 	catalog *catalogcache.Applied

@@ -409,11 +409,12 @@ func (k *Cache) findTemplate(of syntax.Statement, kinds []valueKind, c sessionCa
 	return tree, nil
 }
 
-// TemplateOf returns the template from which PlanSelect would copy the plan of a query, or nil. It checks privileges as planning does.
-func (k *Cache) TemplateOf(s *syntax.Select, c sql.Catalog) *Template {
+// TemplateOf returns the template from which PlanSelect or PlanChange would copy a statement's plan, or nil. It checks privileges as planning does.
+func (k *Cache) TemplateOf(s syntax.Statement, c sql.Catalog) *Template {
 	asked, whole := c.(sessionCatalog)
-	if kinds, ok := kindsOf(s.Params); ok && whole && s.Bound != nil {
-		if _, m := k.findTemplate(s.Bound.Of, kinds, asked); m != nil {
+	bound := syntax.BoundOf(s)
+	if kinds, ok := kindsOf(syntax.ValuesOf(s)); ok && whole && bound != nil {
+		if _, m := k.findTemplate(bound.Of, kinds, asked); m != nil {
 			return m.it
 		}
 	}
@@ -422,6 +423,17 @@ func (k *Cache) TemplateOf(s *syntax.Select, c sql.Catalog) *Template {
 
 // Plan returns the template's plan, which has a distinct sample in place of each value. It must not be modified.
 func (t *Template) Plan() *plan.Plan { return t.plan }
+
+// Change returns the change whose plan is Plan, or nil for a query. It must not be modified.
+func (t *Template) Change() *dml.Change { return t.change }
+
+// Parameter returns the position of the value that replaces a constant of Plan, or -1 if the constant stays.
+func (t *Template) Parameter(constant *record.Value) int {
+	if i := slices.IndexFunc(t.consts, func(p placeOf) bool { return p.at == constant }); i >= 0 {
+		return t.consts[i].value
+	}
+	return -1
+}
 
 // FirstKey returns the key prefix of the scan with which the plan begins, with the values in their places.
 func (t *Template) FirstKey(values []record.Value) []record.Value {
