@@ -31,7 +31,10 @@ import (
 func (wr *Writer) Change(ctx context.Context, st syntax.Statement, out result.Output) (string, error) {
 	memory := wr.engine.memory.Begin(ctx)
 	defer memory.End()
-	c, err := wr.runChange(ctx, func(c sql.Catalog) (*dml.Change, error) { return wr.engine.statements.PlanChange(st, c) }, nil, memory)
+	c, err := wr.changePoint(ctx, st, memory)
+	if c == nil && err == nil {
+		c, err = wr.runChange(ctx, func(c sql.Catalog) (*dml.Change, error) { return wr.engine.statements.PlanChange(st, c) }, nil, memory)
+	}
 	if err != nil {
 		return "", err
 	}
