@@ -31,11 +31,12 @@ const (
 // run evaluates and commits the statement, and repeats it until it has finished.
 func (c *changer) run(ctx context.Context) error {
 	leave := func() {}
-	defer func() { leave(); c.wr.reader.afterChange = false }()
+	defer func() { leave() }()
+	defer c.wr.reader.changed.endStatement()
 	for a := (changeAttempt{singleRow: true}); ; {
 		outcome, err := c.attempt(ctx, &a)
 		if a.singleRow && (outcome == changeNeedsSnapshot || outcome == changeConflict) {
-			c.wr.reader.afterChange = true
+			c.wr.reader.changed.found = true
 		}
 		switch outcome {
 		case changeFinished:

@@ -81,7 +81,7 @@ func (c *changer) runInTransactionReplanning(ctx context.Context) error {
 func (c *changer) runInTransaction(ctx context.Context) error {
 	tx := &c.wr.tc.tx
 	picks := tx.tick == 0 || tx.mustSee != 0 // this statement chooses the transaction's tick
-	defer func() { c.wr.reader.afterChange = false }()
+	defer c.wr.reader.changed.endStatement()
 	for ofOne := true; ; ofOne = false {
 		l, err := (*reading.Layout)(nil), error(nil)
 		if ofOne {
@@ -98,7 +98,7 @@ func (c *changer) runInTransaction(ctx context.Context) error {
 		case heard != 0:
 			// Neither advancing the tick nor COMMIT validates a row that the statement leaves unchanged.
 			if reading.NotAsNow(err) || reading.Elsewhere(err) || err == nil && !confirmed {
-				c.wr.reader.afterChange = reading.NotAsNow(err)
+				c.wr.reader.changed.found = reading.NotAsNow(err)
 				continue
 			}
 		case reading.Elsewhere(err) && !reading.IsReplaced(err) && retry.Pause(ctx, retry.Soon) == nil:

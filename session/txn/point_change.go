@@ -72,7 +72,7 @@ func (wr *Writer) compilePointChange(t *plancache.Template) *pointChange {
 
 // changePoint runs a statement as a pointChange. If both results are nil, nothing has happened, and the statement must be planned.
 func (wr *Writer) changePoint(ctx context.Context, st syntax.Statement, memory *reading.Holding) (*changer, error) {
-	if _, inserts := st.(*syntax.Insert); inserts {
+	if _, inserts := st.(*syntax.Insert); inserts || wr.reader.changed.hot() { // the attempt would probably fail
 		return nil, nil
 	}
 	t := wr.templateOf(ctx, st)
@@ -113,6 +113,7 @@ func (wr *Writer) changePoint(ctx context.Context, st syntax.Statement, memory *
 	if done, err := finish(ctx, l, row); !done {
 		return nil, err
 	}
+	wr.reader.changed.endStatement()
 	return c, nil
 }
 

@@ -95,7 +95,7 @@ func (rd *Reader) Layout(ctx context.Context, p *plan.Plan) (*reading.Layout, er
 
 // layoutSince is Layout with a further lower bound, which is ignored for a pinned tick and by a node that is cut off.
 func (rd *Reader) layoutSince(ctx context.Context, p *plan.Plan, wanted ids.Tick) (*reading.Layout, error) {
-	if rd.afterChange {
+	if rd.changed.found && !rd.changed.hot() {
 		return rd.layoutFrom(ctx, p, wanted, rd.engine.gateway.ReadableAfterChange)
 	}
 	return rd.layoutFrom(ctx, p, wanted, rd.engine.gateway.Readable)

@@ -75,7 +75,7 @@ type Reader struct {
 	FromZone     bool            // the setting read_from is 'zone'
 	calling      context.Context // of the running query over pg_catalog, whose functions may wait; nil if there is none
 
-	afterChange bool // the running write has found its row changed; see reading.Gateway.ReadableAfterChange
+	changed changedRows
 
 	warning *reading.Layout // of the running statement's query, if that can have warnings
 
