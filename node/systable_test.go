@@ -66,7 +66,7 @@ func storedRecords(t *testing.T, n *Node, name string) (all []string) {
 	c := n.applied.Snapshot()
 	for p := range ids.PartitionID(c.Partitions()) {
 		err := n.host.Read(logformat.NewCursor(p, ids.StreamID(c.ByName[name].Stream.Id), 0), func(b *logformat.Batch) (bool, error) {
-			raw, err := formats.Decompress(nil, b.Payload, b.Compression, int(b.UncompressedBytes))
+			raw, err := b.Raw(nil)
 			for it := formats.NewIter(raw); err == nil && it.Next(); {
 				key, _ := it.Key()
 				all = append(all, fmt.Sprintf("%d %q %q", p, key, it.Value()))
