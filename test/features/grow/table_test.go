@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"reflect"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -100,7 +101,13 @@ func TestWidenTableUnderStatements(t *testing.T) {
 		return err
 	}))
 	for _, width := range testsize.Pick([]int{2, 12}, []int{2, 4, 12}) {
-		c.grow(width, "--widen")
+		// On an overloaded machine, the commits in progress can outlast the pause of the writes. The command must then succeed when it is repeated.
+		if stdout, stderr, status := run(t, "cluster", "grow", "--addr", c.GRPC, "--partitions", strconv.Itoa(width), "--widen"); status != 0 {
+			if !strings.Contains(stdout+stderr, "retry later") {
+				t.Fatalf("millrace cluster grow: exit status %d\n%s%s", status, stdout, stderr)
+			}
+			c.grow(width, "--widen")
+		}
 		for _, w := range workers {
 			w.advance(t)
 		}
