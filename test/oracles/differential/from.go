@@ -40,6 +40,9 @@ type gen struct {
 func (g *gen) relation(fits func(*relation) bool) *relation {
 	var all []*relation
 	for _, r := range g.relations {
+		if g.atStart && r != nil && r.created > 0 { // the view would have to be created after that one
+			continue
+		}
 		if fits == nil || r != nil && fits(r) {
 			all = append(all, r)
 		}
