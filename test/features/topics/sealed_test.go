@@ -134,13 +134,16 @@ func (n *node) readEverything(topic string, sent []*kgo.Record) (out []string) {
 	return out
 }
 
-// awaitSealed waits until a stream takes a fraction of the space that its batches did.
+// awaitSealed waits until all partitions of a stream are sealed. They must have equal sizes. The limit is half the size of one partition's batches,
+// so a single unsealed partition exceeds it.
 func (n *node) awaitSealed(stream string) {
 	n.t.Helper()
 	process.Eventually(n.t, func() error {
 		for _, row := range n.Show("SHOW STREAMS") {
 			size, _ := strconv.Atoi(row["bytes"])
-			if disk, _ := strconv.Atoi(row["disk_bytes"]); row["name"] == stream && disk >= size/2 {
+			partitions, err := strconv.Atoi(row["partitions"])
+			n.must(err)
+			if disk, _ := strconv.Atoi(row["disk_bytes"]); row["name"] == stream && 2*disk*partitions >= size {
 				return fmt.Errorf("%s takes %d of %d bytes", stream, disk, size)
 			}
 		}
@@ -230,6 +233,9 @@ func (n *node) leads(topic string, partition int32) bool {
 // damageColumnFiles changes a column's name in the column files of the running node.
 func (n *node) damageColumnFiles() {
 	names, _ := filepath.Glob(filepath.Join(n.Dir, "*", "*.values"))
+	if len(names) == 0 {
+		n.t.Fatal("the node has no value file")
+	}
 	for _, name := range names {
 		data, err := os.ReadFile(name)
 		n.must(err)
