@@ -31,8 +31,8 @@ type postgres struct {
 	ports      []func() // releases them
 }
 
-// startPostgres starts a server. With replicated, its commits wait until a standby has flushed them.
-func (b *bench) startPostgres(tools string, replicated bool) (_ *sqlServer, err error) {
+// startPostgres starts a server with additional arguments. With replicated, its commits wait until a standby has flushed them.
+func (b *bench) startPostgres(tools string, replicated bool, args ...string) (_ *sqlServer, err error) {
 	pg := &postgres{ctx: b.ctx, tools: tools}
 	if pg.dir, err = os.MkdirTemp("", "millrace-bench-postgres-"); err != nil { // another user cannot enter b.dir
 		return nil, err
@@ -48,11 +48,10 @@ func (b *bench) startPostgres(tools string, replicated bool) (_ *sqlServer, err 
 	if err := pg.run("initdb", "-D", "primary", "-U", "postgres", "-A", "trust", "-E", "UTF8", "--locale=C", "--no-sync"); err != nil {
 		return nil, err
 	}
-	var settings []string
 	if replicated {
-		settings = []string{"-c", "synchronous_standby_names=*"}
+		args = append(args, "-c", "synchronous_standby_names=*")
 	}
-	address, err := pg.serve("primary", settings...)
+	address, err := pg.serve("primary", args...)
 	if err != nil {
 		return nil, err
 	}

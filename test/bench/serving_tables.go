@@ -33,6 +33,8 @@ type tableRun func(b *bench, s serving, server *sqlServer, rows *logRows) (float
 var tableCases = []tableCase{
 	{name: "load", title: "`COPY` of log rows, beside PostgreSQL", own: (*bench).copyLogRows},
 	{name: "upserts", title: "The same rows from a Kafka producer, beside a stream with a view", own: (*bench).upsertLogRows, peer: (*bench).streamLogRows},
+	{name: "snapshot", title: "The same rows as a CDC snapshot, beside that stream", own: (*bench).snapshotLogRows, peer: (*bench).streamLogRows},
+	{name: "capture", title: "The same rows as CDC changes, beside that stream", own: (*bench).captureLogRows, peer: (*bench).streamLogRows},
 	{name: "analytics", title: "Eight queries while 20 rows change each second, beside PostgreSQL", own: (*bench).queryLogRows},
 }
 
@@ -174,10 +176,12 @@ func (r *logRows) countCheck() string {
 }
 
 func (b *bench) copyLogRows(s serving, server *sqlServer, rows *logRows) (float64, error) {
-	return b.loadCost(s, server, []string{rows.createTable()}, func() error {
-		_, err := b.psql(s, server, bytes.NewReader(rows.csv), "-c", "COPY logs FROM STDIN CSV")
-		return err
-	}, rows.countCheck())
+	return b.loadCost(s, server, []string{rows.createTable()}, func() error { return b.sendCSV(s, server, rows) }, rows.countCheck())
+}
+
+func (b *bench) sendCSV(s serving, server *sqlServer, rows *logRows) error {
+	_, err := b.psql(s, server, bytes.NewReader(rows.csv), "-c", "COPY logs FROM STDIN CSV")
+	return err
 }
 
 func (b *bench) upsertLogRows(s serving, server *sqlServer, rows *logRows) (float64, error) {
