@@ -14,7 +14,10 @@ func (b Bitmap) Valid(i int) bool { return b == nil || b[i>>3]&(1<<(i&7)) != 0 }
 // Column is the values of one column in Arrow's memory layout (booleans are a byte each, as Go has them).
 // Only the slice that the type uses is set. The slot of a NULL holds the zero value; readers must not rely on more.
 type Column struct {
-	Type      Type
+	Type Type
+	// Scale is 0, unless a BigInt column has the coefficients of NUMERIC values in their place: value i is then Ints[i] / 10^Scale.
+	// Only Slice and Gather preserve it, so such a column must go only to a reader that has asked for it.
+	Scale     uint8
 	N         int    // number of values
 	Validity  Bitmap // nil: no NULLs
 	Bools     []bool
@@ -81,7 +84,7 @@ func (c *Column) Reset() {
 	if c.Validity != nil {
 		c.spare, c.Validity = c.Validity[:0], nil
 	}
-	c.N, c.coding = 0, nil
+	c.N, c.Scale, c.coding = 0, 0, nil
 	c.Bools, c.Ints, c.Floats, c.Intervals, c.Bytes = c.Bools[:0], c.Ints[:0], c.Floats[:0], c.Intervals[:0], c.Bytes[:0]
 	if c.Type.Varlen() {
 		c.Offsets = append(c.Offsets[:0], 0)
@@ -273,7 +276,7 @@ func (c *Column) appendValidity(src Bitmap, n int) {
 
 // Resize gives c n values, none of them NULL, whose contents are undefined; a varlen column has no bytes yet.
 func (c *Column) Resize(n int) {
-	c.N, c.Validity, c.coding = n, nil, nil
+	c.N, c.Scale, c.Validity, c.coding = n, 0, nil, nil
 	switch c.Type.Layout() {
 	case LayoutBools:
 		c.Bools = buffer.Resize(c.Bools, n)

@@ -193,6 +193,14 @@ func (c *Column) appendStored(src []byte) int {
 		c.AppendInterval(Interval{Months: int32(months), Days: int32(days), Micros: micros})
 		return n + m + o
 	case LayoutBytes:
+		if at := len(c.Bytes); len(src) > shortValue && src[0] <= shortValue && at+shortValue <= cap(c.Bytes) {
+			value := [shortValue]byte(src[1:])
+			*(*[shortValue]byte)(c.Bytes[at : at+shortValue]) = value
+			c.Bytes = c.Bytes[:at+int(src[0])]
+			c.Offsets = append(c.Offsets, int32(len(c.Bytes)))
+			c.grow()
+			return 1 + int(src[0])
+		}
 		size, n := binary.Uvarint(src)
 		if n <= 0 || size > uint64(len(src)-n) {
 			return -1

@@ -15,7 +15,7 @@ func (c *Column) Slice(lo, hi int) (out Column) {
 
 // sliceTo is Slice without copies of the Column itself, which cost more than all else for a few rows. out isn't c.
 func (c *Column) sliceTo(out *Column, lo, hi int) {
-	*out = Column{Type: c.Type}
+	*out = Column{Type: c.Type, Scale: c.Scale}
 	if c.N < hi {
 		return
 	}
@@ -61,7 +61,7 @@ func (c *Column) Gather(src *Column, rows []int32) {
 			}
 		}
 	}
-	c.N = len(rows)
+	c.N, c.Scale = len(rows), src.Scale
 	switch src.Type.Layout() {
 	case LayoutBools:
 		c.Bools = GatherSlice(c.Bools, src.Bools, rows)

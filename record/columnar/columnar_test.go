@@ -159,6 +159,54 @@ func TestValuesSurvive(t *testing.T) {
 	})
 }
 
+func TestReadSelected(t *testing.T) {
+	eachFile(t, func(t *testing.T, rng *rand.Rand, want *record.Delta, r *Reader) {
+		var v Vector // the values of the previous column remain in the rows that are not selected
+		for c := range r.Columns {
+			rows, share := []int32{}, pick(rng, 0, 0.01, 0.1, 0.1, 0.5)
+			for i := range int32(want.N) {
+				if rng.Float64() < share {
+					rows = append(rows, i)
+				}
+			}
+			if err := r.ReadSelected(&r.Columns[c], rows, &v); err != nil {
+				t.Fatal(err)
+			}
+			for _, i := range rows {
+				if got := v.Values.Value(v.Index(i)); !same(got, want.Cols[c].Value(int(i))) {
+					t.Fatalf("%s, row %d: got %+v, want %+v", r.Columns[c].Name, i, got, want.Cols[c].Value(int(i)))
+				}
+			}
+		}
+	})
+}
+
+// TestDistinctShortValues uses values that differ only in their length or in one byte, and more of them than distinct.recent has entries.
+func TestDistinctShortValues(t *testing.T) {
+	rng, c := rand.New(rand.NewPCG(1, 1)), record.NewColumn(record.Bytea, 0)
+	for range 20000 {
+		v := make([]byte, rng.IntN(19))
+		if len(v) > 0 {
+			v[rng.IntN(len(v))] = pick[byte](rng, 0, 1, 8, 15, 255)
+		}
+		c.AppendBytes(v)
+	}
+	var d distinct
+	if !d.find(&c, true) {
+		t.Fatal("the values were not counted")
+	}
+	codes := map[string]int64{}
+	for i := range c.N {
+		v := string(c.At(i))
+		if _, ok := codes[v]; !ok {
+			codes[v] = int64(len(codes))
+		}
+		if d.codes[i] != codes[v] {
+			t.Fatalf("row %d (%x) has code %d, want %d", i, v, d.codes[i], codes[v])
+		}
+	}
+}
+
 func TestReadKeys(t *testing.T) {
 	var v Vector
 	reduced := 0
@@ -258,7 +306,7 @@ func readAll(file []byte) error {
 			_, bloomErr := r.MayContain(c, []record.Value{{Type: c.Type}})
 			_, idErr := r.MayContainText(c, []byte(" 12345 "))
 			_, wordErr := r.MayContainText(c, []byte("a"))
-			for _, e := range []error{bloomErr, idErr, wordErr, r.Read(c, nil, &v), r.ReadKeys(c, []string{"k0"}, nil, &v)} {
+			for _, e := range []error{bloomErr, idErr, wordErr, r.Read(c, nil, &v), r.ReadSelected(c, []int32{}, &v), r.ReadKeys(c, []string{"k0"}, nil, &v)} {
 				if e != nil {
 					err = e
 				}

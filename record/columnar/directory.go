@@ -53,8 +53,19 @@ type chunk struct {
 const (
 	onlyObjects = 1 << iota // every value is an object or NULL
 	allKeys                 // every key of those objects has a field
-	allFlags    = 1<<iota - 1
+	scaleShift  = iota
 )
+
+// A NUMERIC column that is stored as coefficients has one more than their scale in the bits from scaleShift on.
+const (
+	maxScale = 18
+	maxFlags = (maxScale+2)<<scaleShift - 1
+)
+
+// coefficientScale returns false unless the column is stored as coefficients.
+func (c *Column) coefficientScale() (uint8, bool) {
+	return uint8(c.flags>>scaleShift - 1), c.flags>>scaleShift > 0
+}
 
 // Column describes a column of a file.
 type Column struct {
@@ -95,14 +106,14 @@ func readColumns(in *input, limit, rows int, at *int64, areFields bool) []Column
 	for i := range columns {
 		c := &columns[i]
 		c.Name, c.Type, c.Nulls = string(in.bytes()), record.Type(in.count(math.MaxUint8)), in.count(rows)
-		c.Min, c.Max, c.Dictionary, c.flags = in.varint(), in.varint(), in.count(rows), in.count(allFlags)
+		c.Min, c.Max, c.Dictionary, c.flags = in.varint(), in.varint(), in.count(rows), in.count(maxFlags)
 		for k := range c.chunks {
 			if size := in.count(2 * MaxBytes); size > 0 {
 				c.chunks[k] = chunk{at: *at, size: size, crc: uint32(in.uvarint())}
 				*at += int64(size)
 			}
 		}
-		if c.Type.Layout() == record.LayoutNone || areFields && c.Type != fieldType {
+		if _, scaled := c.coefficientScale(); c.Type.Layout() == record.LayoutNone || areFields && c.Type != fieldType || scaled && c.Type != record.Numeric {
 			in.fail()
 		}
 		if c.Type == record.JSONB {

@@ -20,6 +20,31 @@ type distinct struct {
 	slots []slot  // a hash table, which grows so that few values stay in the processor's cache
 	moved []slot  // for grow
 	null  int64   // the code of NULL, or -1
+
+	recent [1 << recentBits]recentValue // with hurry, saves most lookups of short values
+}
+
+// recentValue is the code of a value that fits in two words.
+type recentValue struct {
+	words [2]uint64
+	code  int64 // plus 1; 0: none
+}
+
+const recentBits = 9
+
+// shortWords returns an integer, or up to 15 bytes and their number. It returns false for longer values, and near the end of the column's memory.
+func shortWords(c *record.Column, row int, varlen bool) (low, high uint64, ok bool) {
+	if !varlen {
+		return uint64(c.Ints[row]), 0, true
+	}
+	from := int(c.Offsets[row])
+	size := uint(int(c.Offsets[row+1]) - from)
+	if size > 15 || from+16 > len(c.Bytes) {
+		return 0, 0, false
+	}
+	b := c.Bytes[from : from+16]
+	low, high = binary.LittleEndian.Uint64(b)&(1<<(8*size)-1), binary.LittleEndian.Uint64(b[8:])&(1<<(8*(max(size, 8)-8))-1)
+	return low, high | uint64(size)<<56, true
 }
 
 type slot struct {
@@ -42,6 +67,9 @@ func (d *distinct) find(c *record.Column, hurry bool) bool {
 	// The seeds keep chosen values from colliding, and do not affect the result.
 	seed, factor, varlen := maphash.MakeSeed(), rand.Uint64()|1, c.Type.Varlen()
 	repeats := false // the last two rows were equal, so the next one is compared before it is hashed
+	if hurry {
+		clear(d.recent[:])
+	}
 	for i := range c.N {
 		if hurry && i == sampledRows && (len(d.first) > i-i/16 || !varlen && len(d.first) > maxIntDictionary) {
 			for row := i; row < c.N; row++ {
@@ -49,23 +77,37 @@ func (d *distinct) find(c *record.Column, hurry bool) bool {
 			}
 			return false
 		}
-		switch {
-		case c.Null(i):
+		if c.Null(i) {
 			if d.null < 0 {
 				d.null, d.first = int64(len(d.first)), append(d.first, int32(i))
 			}
 			d.codes[i], repeats = d.null, false
 			continue
+		}
+		var recent *recentValue
+		if hurry {
+			if low, high, ok := shortWords(c, i, varlen); ok {
+				recent = &d.recent[(low^high*0xbf58_476d_1ce4_e5b9)*0x9e37_79b9_7f4a_7c15>>(64-recentBits)]
+				if recent.code > 0 && recent.words[0] == low && recent.words[1] == high {
+					d.codes[i], repeats = recent.code-1, false
+					continue
+				}
+				recent.words = [2]uint64{low, high}
+			}
+		}
+		switch {
 		case !varlen:
 			high, low := bits.Mul64(uint64(c.Ints[i])^factor, factor)
 			d.codes[i] = d.code(c, i, uint32((high^low)*factor>>32))
-			continue
 		case repeats && bytes.Equal(c.At(i), c.At(i-1)):
 			d.codes[i] = d.codes[i-1]
-			continue
+		default:
+			d.codes[i] = d.code(c, i, uint32(maphash.Bytes(seed, c.At(i))))
+			repeats = i > 0 && d.codes[i] == d.codes[i-1]
 		}
-		d.codes[i] = d.code(c, i, uint32(maphash.Bytes(seed, c.At(i))))
-		repeats = i > 0 && d.codes[i] == d.codes[i-1]
+		if recent != nil {
+			recent.code = d.codes[i] + 1
+		}
 	}
 	return true
 }

@@ -32,7 +32,7 @@ func (w *intWriter) append(dst []byte, values []int64) []byte {
 	if len(values) == 0 {
 		return dst
 	}
-	transform, base, divisor := chooseTransform(values)
+	transform, base, divisor := chooseTransform(values, w.pages.fast)
 	w.reduced = buffer.Resize(w.reduced, len(values))
 	planes := (bits.Len64(reduce(w.reduced, values, transform, base, newExactDivisor(divisor))) + 7) / 8
 	dst = binary.AppendVarint(binary.AppendVarint(appendCount(dst, transform), base), divisor)
@@ -105,11 +105,17 @@ func commonDivisor(values []int64, least, greatest int64) int64 {
 	return divisor
 }
 
+// fastRange is the range up to which a fast writer spends planes on fromMinimum, whose values can be decoded in any order.
+const fastRange = 1 << 24
+
 // chooseTransform picks the transform that leaves fewer significant bits.
-func chooseTransform(values []int64) (transform int, base, divisor int64) {
+func chooseTransform(values []int64, fast bool) (transform int, base, divisor int64) {
 	least, greatest := bounds(values)
 	if greatest-least <= 0 { // all are equal, or the differences overflow and could not be divided
 		return fromMinimum, least, 1
+	}
+	if divisor = commonDivisor(values, least, greatest); fast && (greatest-least)/divisor < fastRange {
+		return fromMinimum, least, divisor
 	}
 	var bitsFromMinimum, bitsFromPrevious int
 	previous := values[0]
@@ -118,7 +124,7 @@ func chooseTransform(values []int64) (transform int, base, divisor int64) {
 		bitsFromPrevious += bits.Len64(zigzag(v - previous))
 		previous = v
 	}
-	if divisor = commonDivisor(values, least, greatest); bitsFromPrevious+len(values) < bitsFromMinimum {
+	if bitsFromPrevious+len(values) < bitsFromMinimum {
 		return fromPrevious, values[0], divisor
 	}
 	return fromMinimum, least, divisor
@@ -147,20 +153,43 @@ func readInts[T int32 | int64](r *intReader, in *input, out []T) {
 	}
 	transform, base, divisor, planes := in.count(transforms-1), T(in.varint()), T(in.varint()), in.count(8)
 	r.planes = buffer.Resize(r.planes, planes*n)
-	for p := range planes {
-		r.pages.read(in, r.planes[p*n:][:n], nil)
+	all := r.planes
+	if planes == 1 {
+		all = r.pages.view(in, all)
+	} else {
+		for p := range planes {
+			r.pages.read(in, all[p*n:][:n], nil)
+		}
 	}
 	if in.bad {
 		return
 	}
 	if transform == fromMinimum {
-		joinPlanes(out, r.planes, base, divisor)
+		joinPlanes(out, all, base, divisor)
 		return
 	}
-	joinPlanes(out, r.planes, 0, 1)
+	joinPlanes(out, all, 0, 1)
 	for i, u := range out {
 		base += T(unzigzag(uint64(u))) * divisor
 		out[i] = base
+	}
+}
+
+// readSomeInts is readInts, except that it may set only the given rows of out, which must be distinct.
+func readSomeInts[T int32 | int64](r *intReader, in *input, rows []int32, out []T) {
+	if peek := *in; len(out) == 0 || peek.count(transforms-1) != fromMinimum {
+		readInts(r, in, out)
+		return
+	}
+	_, base, factor, planes := in.count(transforms-1), T(in.varint()), T(in.varint()), in.count(8)
+	for _, row := range rows {
+		out[row] = base
+	}
+	for r.planes = buffer.Resize(r.planes, len(out)); planes > 0; planes, factor = planes-1, factor<<8 {
+		plane := r.pages.view(in, r.planes)
+		for _, row := range rows {
+			out[row] += factor * T(plane[row])
+		}
 	}
 }
 

@@ -145,6 +145,18 @@ func (r *pageReader) read(in *input, dst []byte, wanted []bool) {
 	}
 }
 
+// view is read for all pages. It returns dst, or the input's own bytes if they need no decoding.
+func (r *pageReader) view(in *input, dst []byte) []byte {
+	if rest := *in; len(dst) <= pageBytes && rest.count(pageMethods-1) == pageRaw {
+		if stored := rest.bytes(); len(stored) == len(dst) {
+			*in = rest
+			return stored
+		}
+	}
+	r.read(in, dst, nil)
+	return dst
+}
+
 func (r *pageReader) decompress(method int, stored, page []byte) bool {
 	var out []byte
 	var err error

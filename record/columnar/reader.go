@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"hash/crc32"
 	"io"
+	"slices"
 
 	"github.com/millrace/millrace/internal/buffer"
 	"github.com/millrace/millrace/internal/version"
@@ -41,7 +42,7 @@ type Reader struct {
 
 // Vector is a decoded column.
 type Vector struct {
-	// Values has the value of each row, or the dictionary.
+	// Values has the value of each row, or the dictionary. It has the coefficients of a column that is stored as such.
 	Values record.Column
 	// Codes has each row's index in the dictionary. It is empty if there is no dictionary.
 	Codes []int32
@@ -199,24 +200,52 @@ func (r *Reader) Read(c *Column, rows []int32, out *Vector) error {
 	return r.readStored(c, rows, out)
 }
 
+// sparseRatio is how many integers can be decoded in sequence in the time that one takes by itself.
+const sparseRatio = 8
+
+// ReadSelected is Read, except that even the codes of other rows may be undefined. No row may be listed twice.
+func (r *Reader) ReadSelected(c *Column, rows []int32, out *Vector) error {
+	if rows == nil || len(rows) > r.Rows/sparseRatio || len(c.fields) > 0 {
+		return r.Read(c, rows, out)
+	}
+	return r.readVector(c, rows, true, out)
+}
+
 func (r *Reader) readStored(c *Column, rows []int32, out *Vector) error {
+	return r.readVector(c, rows, false, out)
+}
+
+// readVector reads a column's own chunks. With sparse, it decodes integers and codes only for the given rows.
+func (r *Reader) readVector(c *Column, rows []int32, sparse bool, out *Vector) error {
 	stored, err := r.chunk(c, chunkValues)
 	if err != nil {
 		return err
 	}
 	in := input{rest: stored}
-	out.reset(c.Type)
+	if scale, ok := c.coefficientScale(); ok {
+		out.reset(record.BigInt)
+		defer func() { out.Values.Scale = scale }()
+	} else {
+		out.reset(c.Type)
+	}
 	if c.Dictionary == 0 {
-		r.values.read(&in, r.Rows, rows, &out.Values)
+		r.values.read(&in, r.Rows, rows, sparse, &out.Values)
 		return in.end()
 	}
-	if r.values.read(&in, c.Dictionary, nil, &out.Values); in.end() != nil {
+	if r.values.read(&in, c.Dictionary, nil, false, &out.Values); in.end() != nil {
 		return errDamaged
 	}
 	if in.rest, err = r.chunk(c, chunkCodes); err != nil {
 		return err
 	}
 	out.Codes = buffer.Resize(out.Codes, r.Rows)
+	if sparse {
+		readSomeInts(&r.values.ints, &in, rows, out.Codes)
+		if slices.ContainsFunc(rows, func(row int32) bool { return uint32(out.Codes[row]) >= uint32(c.Dictionary) }) {
+			return errDamaged
+		}
+		return in.end()
+	}
 	readInts(&r.values.ints, &in, out.Codes)
 	if highestCode(out.Codes) >= uint32(c.Dictionary) {
 		return errDamaged

@@ -78,8 +78,9 @@ func (r *valueReader) readNumbers(in *input, n int) []int64 {
 	return r.numbers
 }
 
-// read sets out to n values of its type. If rows is not nil, the bytes of other variable-length values may be undefined.
-func (r *valueReader) read(in *input, n int, rows []int32, out *record.Column) {
+// read sets out to n values of its type. If rows is not nil, the bytes of other variable-length values may be undefined, and with sparse
+// also other integers.
+func (r *valueReader) read(in *input, n int, rows []int32, sparse bool, out *record.Column) {
 	out.Resize(n)
 	if in.count(1) == 1 {
 		out.Validity = make(record.Bitmap, (n+7)/8)
@@ -91,7 +92,11 @@ func (r *valueReader) read(in *input, n int, rows []int32, out *record.Column) {
 			out.Bools[i] = v != 0
 		}
 	case record.LayoutInts:
-		readInts(&r.ints, in, out.Ints)
+		if sparse {
+			readSomeInts(&r.ints, in, rows, out.Ints)
+		} else {
+			readInts(&r.ints, in, out.Ints)
+		}
 	case record.LayoutFloats:
 		r.readFloats(in, out.Floats)
 	case record.LayoutIntervals:

@@ -27,13 +27,17 @@ type Writer struct {
 	Step func()
 	// Unindexed, if not nil, reports the columns that need no Bloom filter and no word index.
 	Unindexed func(name string) bool
-	// Fast makes files larger, and faster to encode and decode. Integers get no Bloom filter, and only text with a dictionary gets word indexes.
+	// Fast makes files larger, and faster to encode and decode. Integers get no Bloom filter.
 	Fast bool
+	// Coefficients, if not nil, may convert a NUMERIC column to coefficients with a scale of at most 18 (see record.Column.Scale), and then
+	// returns true. The file stores those, and Reader.Read returns them. Release 0.4 cannot read such a file.
+	Coefficients func(name string, text, out *record.Column) bool
 
 	values     valueWriter
 	distinct   distinct
 	words      wordIndexer
 	dictionary record.Column
+	coefs      record.Column
 	body       []byte
 }
 
@@ -49,6 +53,9 @@ func (w *Writer) Write(schema record.Schema, rows *record.Delta, metadata []byte
 		c, values := &columns[i], &rows.Cols[i]
 		if c.Name = f.Name; f.Type == record.JSONB {
 			w.writeObjects(c, values)
+		} else if f.Type == record.Numeric && w.Coefficients != nil && w.Coefficients(f.Name, values, &w.coefs) {
+			w.writeColumn(c, &w.coefs, false)
+			c.Type, c.Min, c.Max, c.flags = record.Numeric, 0, 0, int(w.coefs.Scale+1)<<scaleShift
 		} else {
 			w.writeColumn(c, values, w.Unindexed == nil || !w.Unindexed(f.Name))
 		}
@@ -120,7 +127,7 @@ func (w *Writer) writeIndexes(c *Column, values *record.Column, rows []int32) {
 		}
 		w.endChunk(c, chunkBloom, append(w.body, filter...))
 	}
-	if c.Type == record.Text && (!w.Fast || c.Dictionary > 0) {
+	if c.Type == record.Text {
 		vocabulary, ids := w.words.index(values, rows, w.step)
 		if vocabulary != nil {
 			w.endChunk(c, chunkVocabulary, w.values.ints.pages.append(appendCount(w.body, len(vocabulary)), vocabulary))
