@@ -32,6 +32,7 @@ func NewBuffer(pool *buffer.Pool, s record.Schema, need []bool) *Buffer {
 
 // Push appends all rows of in. It fails if a column would exceed 2 GiB.
 func (g *Buffer) Push(in *record.Delta) error {
+	g.reserve(in.N)
 	for c := range g.Rows.Cols {
 		if !g.need[c] {
 			continue
@@ -45,6 +46,26 @@ func (g *Buffer) Push(in *record.Delta) error {
 	}
 	g.weigh(in, nil)
 	return nil
+}
+
+// maxDoubledRows is the size from which a buffer grows as append does, because no account includes the unused capacity.
+const maxDoubledRows = 1 << 18
+
+// reserve doubles the capacity for rows when it is used up. Growing by a quarter would allocate five times the final size for every query.
+func (g *Buffer) reserve(more int) {
+	n := g.Rows.N
+	if n+more <= cap(g.Rows.Weights) || n < ChunkRows/16 || n >= maxDoubledRows {
+		return
+	}
+	more += n
+	g.Rows.Weights = buffer.Grow(g.Rows.Weights, more)
+	for c := range g.Rows.Cols {
+		if col := &g.Rows.Cols[c]; g.need[c] && col.Type.Layout() == record.LayoutInts {
+			col.Ints = buffer.Grow(col.Ints, more)
+		} else if g.need[c] && col.Type.Varlen() {
+			col.Offsets = buffer.Grow(col.Offsets, more)
+		}
+	}
 }
 
 // makeRoom makes room for so many bytes more in column c, and for as many as the last tick had once a part of that is there: append
@@ -76,6 +97,7 @@ func (g *Buffer) PushRows(in *record.Delta, rows []int32) error {
 	case in.N:
 		return g.Push(in)
 	}
+	g.reserve(len(rows))
 	for c := range g.Rows.Cols {
 		if !g.need[c] {
 			continue

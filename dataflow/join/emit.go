@@ -12,6 +12,10 @@ func (j *Operator) addPairs(p *pairList, left, right []int32) error {
 	if len(left) == 0 || len(right) == 0 {
 		return nil
 	}
+	if len(left) == 1 && len(right) == 1 { // the most common case needs no calls
+		p.left, p.right = append(p.left, left[0]), append(p.right, right[0])
+		return j.flushFull(p)
+	}
 	// The longer one is copied, the shorter one repeated.
 	if len(left) > len(right) {
 		for _, r := range right {

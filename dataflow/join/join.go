@@ -264,6 +264,8 @@ func (j *Operator) join() error {
 	probe := j.probeAll
 	if j.keep && j.sides[0].transient {
 		probe = j.probeRightFirst
+	} else if !j.keep && j.not == nil && !j.sides[0].bounded && !j.sides[1].bounded {
+		probe = j.probeOnce
 	}
 	if err := probe(); err != nil {
 		return err
