@@ -39,6 +39,9 @@ func New(ops []plan.Op, env operator.Env) (*Fragment, error) {
 	}
 	// Before any operator is built: each lays out its buffers by the columns that are read.
 	markNeeded(ops, f.links)
+	if !keep {
+		markCoefficients(ops, f.links)
+	}
 	for i := range ops {
 		b := operator.Builder{Env: env, Persistent: keep, Faults: f.errs, Op: &ops[i], Index: byte(i), Out: &f.links[i], Phase: &f.current}
 		if err := f.add(&b); err != nil {

@@ -73,7 +73,7 @@ func (f *Fragment) push(op int, in *record.Delta) error {
 	if in.N == 0 {
 		return nil
 	}
-	if err := checkDelta(in, f.links[op].Schema); err != nil {
+	if err := checkDelta(in, &f.links[op]); err != nil {
 		return err
 	}
 	if in.N <= pushedRows {
@@ -96,13 +96,14 @@ func (f *Fragment) pushChunk(op int, in *record.Delta) error {
 	return f.errs.Failed()
 }
 
-// checkDelta checks that d has the columns of s.
-func checkDelta(d *record.Delta, s record.Schema) error {
+// checkDelta checks that d has the columns of a link.
+func checkDelta(d *record.Delta, l *operator.Link) error {
+	s := l.Schema
 	if len(d.Cols) != len(s) {
 		return operator.Defect("rows have %d columns, not %d", len(d.Cols), len(s))
 	}
 	for i := range s {
-		if d.Cols[i].Type != s[i].Type || d.Cols[i].N != d.N {
+		if t := d.Cols[i].Type; t != s[i].Type && (t != record.BigInt || !l.AcceptsCoefficients(i)) || d.Cols[i].N != d.N {
 			return operator.Defect("column %d (%s) of %d rows is %s with %d values, not %s",
 				i, s[i].Name, d.N, d.Cols[i].Type, d.Cols[i].N, s[i].Type)
 		}

@@ -39,7 +39,9 @@ func newProject(b *operator.Builder) (operator.Operator, error) {
 		if e.Typ() != b.Out.Schema[i].Type {
 			return nil, operator.Defect("operator %d computes column %d (%s) as %s", b.Index, i, b.Out.Schema[i].Type, e.Typ())
 		}
-		list = append(list, e)
+		if list = append(list, e); b.Out.AcceptsCoefficients(i) {
+			kernel.PassCoefficients(list[i:])
+		}
 	}
 	p.exprs = expr.NewProjection(list, b.Faults)
 	b.Out.Ordered = b.In.Ordered

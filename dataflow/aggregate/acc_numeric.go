@@ -211,6 +211,10 @@ func (a *numericSum) otherPart(s int, scale int32) *numericPart {
 
 func (a *numericSum) update(slots []int32, in *record.Delta) error {
 	c := &in.Cols[a.arg]
+	if c.Type == record.BigInt {
+		a.addCoefficients(slots, c, in.Weights)
+		return nil
+	}
 	for i, s := range slots {
 		if c.Null(i) {
 			continue
@@ -224,18 +228,40 @@ func (a *numericSum) update(slots []int32, in *record.Delta) error {
 	return nil
 }
 
+// addCoefficients is update for a column of coefficients.
+func (a *numericSum) addCoefficients(slots []int32, c *record.Column, weights []int64) {
+	scale, first, plain := int32(c.Scale)+scaleZero, a.first, c.Validity == nil && weights == nil
+	for i, coef := range c.Ints[:len(slots)] {
+		// A 64-bit value cannot overflow a sum that leaves its highest bits unused.
+		if p := &first[slots[i]]; plain && p.scale == scale && p.big == nil && p.sum.Hi == int64(int32(p.sum.Hi)) {
+			p.sum, p.n = p.sum.Add(number.Int128{Hi: coef >> 63, Lo: uint64(coef)}), p.n+1
+			continue
+		}
+		w := int64(1)
+		if weights != nil {
+			w = weights[i]
+		}
+		if w != 0 && !c.Null(i) {
+			a.addSmall(int(slots[i]), coef, scale, w).n += w
+		}
+	}
+}
+
+// addSmall adds a coefficient w times to the sum of a part, which it returns. The scale is shifted like a part's.
+func (a *numericSum) addSmall(s int, coef int64, scale int32, w int64) *numericPart {
+	p, v := a.part(s, scale), number.Mul64(coef, w)
+	if p.scale > scale {
+		p.addPart(&numericPart{scale: scale, sum: v})
+	} else {
+		p.addWide(v)
+	}
+	return p
+}
+
 // addText adds the number b, w times, and returns the scale of the part that it went to.
 func (a *numericSum) addText(s int, b []byte, w int64) int32 {
 	if coef, scale, ok := number.ParseSmall(b); ok {
-		p := a.part(s, int32(scale)+scaleZero)
-		v := number.Mul64(coef, w)
-		if up := p.scale - int32(scale) - scaleZero; up > 0 {
-			q := numericPart{scale: int32(scale) + scaleZero, sum: v}
-			p.addPart(&q)
-		} else {
-			p.addWide(v)
-		}
-		return p.scale
+		return a.addSmall(s, coef, int32(scale)+scaleZero, w).scale
 	}
 	var d apd.Decimal
 	number.ParseDecimal(&d, b)

@@ -71,6 +71,7 @@ type Operator struct {
 	quiet    bool // rows are counted, and not put out: see Fragment.EndQuietly
 	appeared int64
 	apart    rowGroups
+	sorted   sortedKeys
 	slotsOf0 []int32
 	longer   []int // slots whose partials take several rows; empty between calls
 	held     int64 // bytes that Env.Watch was told of
@@ -113,6 +114,11 @@ func (a *Operator) Push(in *record.Delta) error {
 	}
 	if err := a.accountAhead(in); err != nil {
 		return err
+	}
+	if a.sorted.ascending {
+		if err := a.followOrder(in); err != nil {
+			return err
+		}
 	}
 	slots, err := a.assign(in)
 	if err != nil {
@@ -161,6 +167,9 @@ func maskWeights(dst, in *record.Delta, c int) {
 
 // assign gives each row its group's slot.
 func (a *Operator) assign(in *record.Delta) ([]int32, error) {
+	if a.sorted.runs {
+		return a.assignRuns(in), nil
+	}
 	if a.apart.now {
 		return a.assignApart(in), nil
 	}
@@ -435,7 +444,7 @@ func (a *Operator) appendPartials(lo, hi int) {
 
 // appendSlotKeys begins a row for each of slots [lo, hi).
 func (a *Operator) appendSlotKeys(lo, hi int) {
-	if !a.session && !a.apart.now {
+	if !a.session && !a.apart.now && !a.sorted.runs {
 		a.table.AppendKeys(a.buf.Cols[:len(a.keys)], lo, hi)
 		return
 	}
@@ -483,6 +492,7 @@ func (a *Operator) flushGroups(n int) error {
 		a.fresh = e.Expect(n) && a.distinct
 		defer func() { a.fresh = false }()
 	}
+	stateless := !a.keep && !a.quiet && a.expiry == nil && len(a.sets)+len(a.indexed) == 0
 	for lo := 0; lo < n; lo += batch.ChunkRows {
 		hi := min(lo+batch.ChunkRows, n)
 		a.keyCols.Reset() // some at a time: they stay in the cache
@@ -490,10 +500,16 @@ func (a *Operator) flushGroups(n int) error {
 		a.keyCols.N, a.first = hi-lo, lo
 		for s := lo; s < hi; s++ {
 			at := (s - lo) % stateKeys
-			if at == 0 {
+			if at == 0 && !stateless {
 				a.encodeKeys(s, min(s+stateKeys, hi))
 			}
 			if a.nothing(s) && !a.global {
+				continue
+			}
+			if stateless {
+				if err := a.emitGroup(s); err != nil {
+					return err
+				}
 				continue
 			}
 			a.key = append(a.key[:0], a.stored[at]...)
@@ -515,6 +531,16 @@ func (a *Operator) flushGroups(n int) error {
 		a.stored, a.keyBytes = nil, nil
 	}
 	return nil
+}
+
+// emitGroup emits the result of a slot that has all of its group, none of which is in the state.
+func (a *Operator) emitGroup(s int) error {
+	if a.rows[s] > 0 || a.global {
+		if err := a.appendResult(s, s, 1); err != nil {
+			return err
+		}
+	}
+	return a.flushBuf()
 }
 
 // stateKeys is how many groups are looked for in the state at a time: what is read of them stays in the cache until it is their turn.

@@ -31,7 +31,7 @@ func New(b *operator.Builder) (*Operator, error) {
 	if err := a.checkPlan(b); err != nil {
 		return nil, err
 	}
-	a.apart = newRowGroups(p, b.In.Schema)
+	a.apart, a.sorted = newRowGroups(p, b.In.Schema), newSortedKeys(b)
 	a.masked = make(map[int]*record.Delta)
 	for i := range p.Aggs {
 		if f := p.Aggs[i].Filter; f > 0 && p.Phase != plan.AggFinal {

@@ -29,7 +29,7 @@ func (s *Scanner) analyzeSort() {
 	if column == s.watermark || layout != record.LayoutInts && layout != record.LayoutFloats {
 		return
 	}
-	s.conditions = append(s.conditions, &condition{column: column, direct: func(values *record.Column, passed []bool) {
+	s.conditions = append(s.conditions, &condition{column: column, useful: 1, direct: func(values *record.Column, passed []bool) {
 		switch row := s.Cutoff(); {
 		case row == nil || row.Cols[key.Col].Null(0):
 			buffer.Fill(passed, true)

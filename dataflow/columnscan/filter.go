@@ -1,6 +1,7 @@
 package columnscan
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/millrace/millrace/dataflow/expr"
@@ -19,7 +20,12 @@ type condition struct {
 	faults *kernel.Faults
 	// direct, if not nil, takes the place of pred. It sets passed for each value.
 	direct func(values *record.Column, passed []bool)
-	rest   int // files for which it is not evaluated row by row, because it recently passed most rows
+	// selects, if not nil, is faster for all rows of an integer column without NULLs. It is like joinfilter.Select.
+	selects func(values []int64, rows []int32) int
+	within  *intRange // what direct and selects test, if it is a range
+	rest    int       // files for which it is not evaluated row by row, because it recently passed most rows
+	useful  float64   // the share of passing rows up to which it does not rest
+	share   float64   // of the rows that passed when it was last evaluated row by row
 }
 
 // restFiles is the value of condition.rest after a condition has passed most rows.
@@ -51,7 +57,9 @@ func (s *Scanner) analyzeFilters() {
 		}
 		e = s.fold(e, nil)
 		tests = append(tests, testOf(&e))
-		s.addCondition(e)
+		if !s.addRange(&e) {
+			s.addCondition(e)
+		}
 	}
 	for _, op := range s.Stage.Ops[1:] {
 		if op.Kind != plan.OpFilter {
@@ -62,8 +70,10 @@ func (s *Scanner) analyzeFilters() {
 	filters := s.Stage.Ops[0].Scan.JoinFilters
 	for i := range filters {
 		if f := &filters[i]; f.Column != s.watermark {
-			direct := func(values *record.Column, passed []bool) { joinfilter.Test(f, values, passed) }
-			s.conditions, tests = append(s.conditions, &condition{column: f.Column, direct: direct}), append(tests, s.testOfJoin(f))
+			c := &condition{column: f.Column, useful: 0.95}
+			c.direct = func(values *record.Column, passed []bool) { joinfilter.Test(f, values, passed) }
+			c.selects = func(values []int64, rows []int32) int { return joinfilter.Select(f, values, rows) }
+			s.conditions, tests = append(s.conditions, c), append(tests, s.testOfJoin(f))
 		}
 	}
 	s.excludes = anyExcludes(tests)
@@ -122,7 +132,7 @@ func narrow(e *plan.Expr, column *int) bool {
 }
 
 func (s *Scanner) addCondition(e plan.Expr) {
-	c := &condition{column: -1, faults: kernel.NewFaults(kernel.AdHoc)}
+	c := &condition{column: -1, useful: 0.5, faults: kernel.NewFaults(kernel.AdHoc)}
 	if !narrow(&e, &c.column) || c.column < 0 || c.column == s.watermark {
 		return
 	}
@@ -153,6 +163,7 @@ func (s *Scanner) cost(c *condition) int {
 
 // filter reduces the selected rows to those that pass the conditions.
 func (s *Scanner) filter() (Outcome, error) {
+	slices.SortStableFunc(s.conditions, func(a, b *condition) int { return cmp.Compare(a.share, b.share) })
 	for cost := range costs {
 		for _, c := range s.conditions {
 			if s.cost(c) != cost || !s.all && len(s.selected) == 0 {
@@ -189,10 +200,20 @@ func (s *Scanner) apply(c *condition) (Outcome, error) {
 		c.rest = max(c.rest-1, 0)
 		return Read, nil
 	}
-	if ok, err := s.evaluate(c, n, func(lo, hi int) record.Column { return s.values(v, lo, hi, &s.part) }); !ok {
+	if c.selects != nil && s.all && len(v.Codes) == 0 && v.Values.Validity == nil && v.Values.Type.Layout() == record.LayoutInts {
+		s.rows = buffer.Resize(s.rows, n)
+		if kept := c.selects(v.Values.Ints[:n], s.rows); kept < n {
+			s.all, s.selected = false, s.rows[:kept]
+		}
+	} else if ok, err := s.evaluate(c, n, func(lo, hi int) record.Column { return s.values(v, lo, hi, &s.part) }); ok {
+		s.keepPassed()
+	} else {
 		return Read, err
 	}
-	if s.keepPassed(); c.direct == nil && (s.all || len(s.selected) > n/2) {
+	if c.share = 1; !s.all {
+		c.share = float64(len(s.selected)) / float64(n)
+	}
+	if c.share > c.useful {
 		c.rest = restFiles
 	}
 	return Read, nil

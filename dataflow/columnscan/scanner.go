@@ -7,6 +7,7 @@ import (
 	"sort"
 	"sync"
 
+	"github.com/millrace/millrace/dataflow/number"
 	"github.com/millrace/millrace/internal/buffer"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
@@ -49,6 +50,8 @@ type Config struct {
 	Now   ids.Tick
 	// Cutoff, if not nil, is dataflow.Fragment.Cutoff for the stage.
 	Cutoff func() *record.Delta
+	// Coefficients, if not nil, is dataflow.Fragment.Coefficients for the scan. The other NUMERIC columns are always emitted as text.
+	Coefficients []bool
 	// Step, if not nil, is called between pieces of work. Its error ends the scan.
 	Step func() error
 
@@ -298,7 +301,7 @@ func (s *Scanner) loadEventTimes() error {
 	return s.readNumbers(s.Stream.WatermarkColumn, &s.other[eventTimes])
 }
 
-// load decodes an output column for the selected rows, unless that has been done.
+// load decodes an output column for the selected rows, unless that has been done. The selection may only shrink afterward.
 func (s *Scanner) load(c int) error {
 	if s.loaded[c] || c == s.watermark {
 		return nil
@@ -309,7 +312,7 @@ func (s *Scanner) load(c int) error {
 	case stored != nil && s.keys[c] != nil:
 		return s.file.ReadKeys(stored, s.keys[c], rows, out)
 	case stored != nil:
-		return s.file.Read(stored, rows, out)
+		return s.file.ReadSelected(stored, rows, out)
 	case source.Name == "":
 		out.Fill(source.Fill, s.file.Rows)
 	case source.Name == plan.ColPartition:
@@ -371,6 +374,12 @@ func (s *Scanner) emitSelected(lo, end int, emit func(*record.Delta) error) erro
 		hi = min(lo&^7+emitRows, end)
 		for c := range s.delta.Cols {
 			v := &s.vectors[c]
+			if s.needsText(c) {
+				coefs := s.values(v, lo, hi, &s.part)
+				number.FromCoefficients(&coefs, &s.out[c])
+				s.delta.Cols[c] = s.out[c]
+				continue
+			}
 			if len(v.Codes) == 0 {
 				s.delta.Cols[c] = s.values(v, lo, hi, &s.out[c])
 				continue
@@ -387,6 +396,11 @@ func (s *Scanner) emitSelected(lo, end int, emit func(*record.Delta) error) erro
 		}
 	}
 	return nil
+}
+
+// needsText reports whether an output column was read as coefficients, which the stage does not accept for it.
+func (s *Scanner) needsText(c int) bool {
+	return s.schema[c].Type == record.Numeric && s.vectors[c].Values.Type == record.BigInt && (s.Coefficients == nil || !s.Coefficients[c])
 }
 
 // replay advances the decoder's highest event time over all rows in the range, and computes _watermark.

@@ -52,7 +52,7 @@ func (c *compiler) argument(e *plan.Expr) (kernel.Expression, error) {
 	if e.Col < 0 || at >= len(c.schema) || c.schema[at].Type != e.Type {
 		return nil, kernel.BadPlan("an expression reads argument %d as %s, of %d", e.Col, e.Type, len(c.schema)-c.bound)
 	}
-	return &columnRef{at, e.Type}, nil
+	return kernel.NewColumnRef(at, e.Type), nil
 }
 
 func (b *bound) Typ() record.Type { return b.body.Typ() }

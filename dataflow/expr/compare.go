@@ -150,6 +150,14 @@ func compareNumerics(rel kernel.Relation) kernel.Func {
 func equalBytes(want bool) kernel.Func {
 	return func(c *kernel.Call) {
 		a, b := c.Args[0], c.Args[1]
+		if b.Scalar() && !a.Scalar() { // most values differ from the constant in their length or first byte, which saves a call
+			constant, out, data, offsets := b.Col.At(0), c.Out.Bools, a.Col.Bytes, a.Col.Offsets[:len(c.Out.Bools)+1]
+			for i := range out {
+				v := data[offsets[i]:offsets[i+1]]
+				out[i] = (len(v) == len(constant) && (len(v) == 0 || v[0] == constant[0] && (len(v) == 1 || bytes.Equal(v, constant)))) == want
+			}
+			return
+		}
 		for i := range c.Out.Bools {
 			c.Out.Bools[i] = bytes.Equal(a.Col.At(i&a.Mask), b.Col.At(i&b.Mask)) == want
 		}

@@ -58,7 +58,7 @@ func (c *compiler) compile(e *plan.Expr, depth int) (kernel.Expression, error) {
 		if c.schema[e.Col].Type != e.Type {
 			return nil, kernel.BadPlan("an expression reads column %d as %s, which is %s", e.Col, e.Type, c.schema[e.Col].Type)
 		}
-		return &columnRef{e.Col, e.Type}, nil
+		return kernel.NewColumnRef(e.Col, e.Type), nil
 	case plan.ExprConst:
 		if e.Const == nil {
 			return nil, kernel.BadPlan("a constant has no value")
@@ -192,20 +192,6 @@ func Evaluate(e *plan.Expr) (record.Value, error) {
 	}
 	return v.Col.Value(0), nil
 }
-
-// columnRef is a column of the input, not copied.
-type columnRef struct {
-	col int
-	t   record.Type
-}
-
-func (c *columnRef) Typ() record.Type { return c.t }
-func (c *columnRef) Eval(in *record.Delta) kernel.Vector {
-	return kernel.Vector{Col: &in.Cols[c.col], Mask: -1}
-}
-func (c *columnRef) Safe() bool           { return true }
-func (c *columnRef) Columns(fn func(int)) { fn(c.col) }
-func (c *columnRef) Trim()                {}
 
 // isNull is IS NULL.
 type isNull struct {

@@ -72,6 +72,7 @@ func broadcast(dst, src *record.Column, n int) {
 		return
 	}
 	dst.Resize(n)
+	dst.Scale = src.Scale
 	switch src.Type.Layout() {
 	case record.LayoutBools:
 		buffer.Fill(dst.Bools, src.Bools[0])

@@ -102,6 +102,28 @@ func Test(f *plan.JoinFilter, c *record.Column, passed []bool) {
 	}
 }
 
+// Select is Test for integers without NULLs. It writes the positions of those that pass to rows, which is as long as keys, and returns their number.
+func Select(f *plan.JoinFilter, keys []int64, rows []int32) (n int) {
+	if bloom := f.Bloom; len(bloom) >= 8 {
+		for i, key := range keys {
+			at, mask := bloomWord(key, len(bloom))
+			if binary.LittleEndian.Uint64(bloom[at:])&mask == mask {
+				rows[n] = int32(i)
+				n++
+			}
+		}
+		return n
+	}
+	least, bitmap := f.Min, f.Bitmap
+	for i, key := range keys {
+		if at := uint64(key - least); at/8 < uint64(len(bitmap)) {
+			rows[n] = int32(i)
+			n += int(bitmap[at/8] >> (at % 8) & 1)
+		}
+	}
+	return n
+}
+
 // Sieve applies the join filters of a scan. It is not safe for concurrent use.
 type Sieve struct {
 	Filters []plan.JoinFilter

@@ -14,6 +14,8 @@ type Link struct {
 	Schema record.Schema
 	// Need marks the columns that any reader uses. The operator may omit the values of the others.
 	Need []bool
+	// Coefficients marks the NUMERIC columns that all readers also accept as coefficients; see record.Column.Scale. It is nil if there is none.
+	Coefficients []bool
 	// Distinct lists columns that together are unique among a tick's rows. It is nil if there is no such guarantee.
 	Distinct []int
 	// Ordered is set if the order of the rows is significant.
@@ -26,6 +28,9 @@ type Link struct {
 	sink   *Sink                  // if nobody else reads them, and it takes them as they are
 	rows   uint64
 }
+
+// AcceptsCoefficients reports whether Coefficients marks a column.
+func (l *Link) AcceptsCoefficients(col int) bool { return l.Coefficients != nil && l.Coefficients[col] }
 
 // Readers returns the connected ports.
 func (l *Link) Readers() []Port { return l.to }

@@ -29,8 +29,8 @@ func (c *Call) evalCoefficients(mask int) (v Vector, ok bool) {
 		return Vector{}, false
 	}
 	if c.inCoefficients {
-		c.coefs.Validity = c.Out.Validity
-		return Vector{&c.coefs, mask, scale}, true
+		c.coefs.Scale, c.coefs.Validity = uint8(scale), c.Out.Validity
+		return Vector{Col: &c.coefs, Mask: mask}, true
 	}
 	if !c.errs.Fits(c.N * number.MaxSmallBytes) {
 		return Vector{}, false
@@ -60,8 +60,8 @@ func (c *Call) parseArgument(i int) {
 		}
 		out.Ints[row], scale = coef, own
 	}
-	out.Validity = text.Validity
-	c.Args[i] = Vector{out, -1, max(scale, 0)}
+	out.Scale, out.Validity = uint8(max(scale, 0)), text.Validity
+	c.Args[i].Col = out
 }
 
 // SameScale returns the coefficients of two arguments at a common scale, and their row masks. It rescales only a scalar, and

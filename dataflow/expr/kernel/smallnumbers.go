@@ -21,7 +21,7 @@ func (n *Numerics) Scale() int { return n.scale }
 
 // NewNumerics returns a reader of v. It parses a scalar only once.
 func NewNumerics(v Vector) Numerics {
-	n := Numerics{of: v, ints: v.Col.Type == record.BigInt, scale: v.scale}
+	n := Numerics{of: v, ints: v.Col.Type == record.BigInt, scale: int(v.Col.Scale)}
 	if v.Scalar() && !v.Null(0) {
 		n.coef, n.scale, n.ok = n.read(0)
 	}
@@ -68,13 +68,15 @@ func (n *Numerics) Bytes(i int) []byte {
 // casts from BIGINT.
 func PassCoefficients(args []Expression) {
 	for i, a := range args {
-		c, ok := a.(*Call)
-		switch {
-		case !ok:
-		case c.CastsBigInt:
-			args[i] = c.exprs[0]
-		default:
-			c.inCoefficients = c.coefficients != nil
+		switch a := a.(type) {
+		case *ColumnRef:
+			a.inCoefficients = true
+		case *Call:
+			if a.CastsBigInt {
+				args[i] = a.exprs[0]
+			} else {
+				a.inCoefficients = a.coefficients != nil
+			}
 		}
 	}
 }

@@ -13,8 +13,6 @@ type Vector struct {
 	Col *record.Column
 	// Mask is -1, or 0 for a scalar. The value for row i has index i&Mask.
 	Mask int
-	// scale of the numbers whose coefficients Col has: BIGINTs in place of NUMERICs (see PassCoefficients).
-	scale int
 }
 
 // Scalar reports whether one value applies to all rows.

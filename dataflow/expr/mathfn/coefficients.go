@@ -2,10 +2,20 @@ package mathfn
 
 import (
 	"math"
+	"math/bits"
 
 	"github.com/millrace/millrace/dataflow/expr/kernel"
 	"github.com/millrace/millrace/dataflow/number"
 )
+
+// magnitudeBits returns a number n such that no value's magnitude exceeds 2^n.
+func magnitudeBits(values []int64) int {
+	all := int64(0)
+	for _, v := range values {
+		all |= v ^ v>>63
+	}
+	return bits.Len64(uint64(all))
+}
 
 // mulCoefficients is a*b.
 func mulCoefficients() kernel.CoefficientFunc {
@@ -15,6 +25,12 @@ func mulCoefficients() kernel.CoefficientFunc {
 		b, bm := y.Coefficients()
 		if a == nil || b == nil || x.Scale()+y.Scale() > number.MaxSmallScale {
 			return 0, false
+		}
+		if magnitudeBits(a)+magnitudeBits(b) < 63 {
+			for i := range out {
+				out[i] = a[i&am] * b[i&bm]
+			}
+			return x.Scale() + y.Scale(), true
 		}
 		over := int64(0) // not 0 if a product takes more than 64 bits
 		for i := range out {
@@ -40,6 +56,12 @@ func addCoefficients(neg bool) func() kernel.CoefficientFunc {
 			timesA, timesB := int64(number.Pow10[scale-x.Scale()]), int64(number.Pow10[scale-y.Scale()])
 			if neg {
 				timesB = -timesB
+			}
+			if max(magnitudeBits(a)+magnitudeBits([]int64{timesA}), magnitudeBits(b)+magnitudeBits([]int64{timesB})) < 62 {
+				for i := range out {
+					out[i] = a[i&am]*timesA + b[i&bm]*timesB
+				}
+				return scale, true
 			}
 			over := int64(0)
 			for i := range out {
