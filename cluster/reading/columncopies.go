@@ -62,7 +62,8 @@ func (r *copyReader) Load(file io.ReaderAt, size int64, metadata []byte) error {
 		for i, column := range r.pick {
 			names[i] = store.CopyColumn(column)
 		}
-		r.scanner = columnscan.NewRowScanner(columnscan.Config{Stage: r.stage, Now: s.Tick, Cutoff: s.cutoff, Step: s.task.Check}, r.stage.Ops[s.leaf].Schema, names)
+		cfg := columnscan.Config{Stage: r.stage, Now: s.Tick, Cutoff: s.cutoff, Coefficients: s.frag.Coefficients(s.leaf), Step: s.task.Check}
+		r.scanner = columnscan.NewRowScanner(cfg, r.stage.Ops[s.leaf].Schema, names)
 	}
 	outcome, err := r.scanner.LoadRows(file, size, metadata)
 	if err == nil {

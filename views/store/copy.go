@@ -276,8 +276,8 @@ func (c *columnCopy) shed() {
 	c.measure()
 }
 
-// commit commits a batch with keys of the copy, unless the copy or its partition is gone: whoever deletes a partition's state stops it first.
-// stored is as in CopySource.
+// commit commits a batch with keys of the copy, unless the copy has been dropped or its partition has stopped. A partition is always stopped
+// before its state is deleted, so the batch cannot leave keys behind. stored is as in CopySource.
 func (c *columnCopy) commit(ctx context.Context, b *storage.Batch, stored bool) error {
 	return c.source.WithRows(ctx, stored, func(*Partition, ids.Tick) error {
 		c.all.mu.Lock()

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/millrace/millrace/dataflow/number"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/yield"
 	"github.com/millrace/millrace/record"
@@ -109,7 +110,7 @@ type copyBuilder struct {
 
 func newCopyBuilder(s *copyScanner) *copyBuilder {
 	b := &copyBuilder{copyBuffers: pooledCopyBuffers.Get().(*copyBuffers), scan: s, free: s.Free()}
-	b.writer.Fast, b.writer.Step = true, b.turn.Check
+	b.writer.Fast, b.writer.Step, b.writer.Coefficients = true, b.turn.Check, b.coefficients
 	reusable := len(b.rows.Cols) == len(s.copy.codec.schema)
 	for i, f := range s.copy.codec.schema {
 		b.schema = append(b.schema, record.Field{Name: CopyColumn(i), Type: f.Type})
@@ -119,6 +120,11 @@ func newCopyBuilder(s *copyScanner) *copyBuilder {
 		b.rows = *record.NewDelta(b.schema, 0)
 	}
 	return b
+}
+
+// coefficients is columnar.Writer.Coefficients. The key's columns stay text, because readKeys encodes them.
+func (b *copyBuilder) coefficients(name string, text, out *record.Column) bool {
+	return !slices.Contains(b.scan.copy.codec.key, b.schema.Index(name)) && number.ToCoefficients(text, out)
 }
 
 // begin starts a range of keys, at the start of a part.
@@ -181,7 +187,7 @@ func (b *copyBuilder) fail(ctx context.Context) {
 // finish adds the remaining files to the copy, and frees the builder.
 func (b *copyBuilder) finish(ctx context.Context) {
 	b.install(ctx)
-	b.writer.Step = nil
+	b.writer.Step, b.writer.Coefficients = nil, nil
 	pooledCopyBuffers.Put(b.copyBuffers)
 }
 
