@@ -11,13 +11,17 @@ type Builder struct {
 	head Head
 	buf  []byte // head and records
 	out  []byte // the compressed body
+
+	rows   bool   // see ResetRows
+	saved  int    // bytes by which the restored records are larger than those in buf
+	tagged []byte // the last value with its tag
 }
 
 // Reset begins a batch with the producer, codec and attributes of a head. Its LastOffsetDelta stays where the records end before: a batch
 // of which records were taken uses up all the same offsets. The other fields come from the records; without any the timestamps stay.
 func (b *Builder) Reset(h Head) {
 	h.Count = 0
-	b.head = h
+	b.head, b.rows, b.saved = h, false, 0
 	b.buf = append(b.buf[:0], make([]byte, HeadLen)...)
 }
 
@@ -35,6 +39,14 @@ func Transactional(c Codec) Head {
 
 // Add appends a record, whose OffsetDelta is higher than all before. It copies what it holds.
 func (b *Builder) Add(r *Record) {
+	if b.rows && r.Value != nil {
+		b.addTagged(r, tagVerbatim, len(r.Value))
+	} else {
+		b.add(r)
+	}
+}
+
+func (b *Builder) add(r *Record) {
 	if b.head.Count == 0 {
 		b.head.BaseTimestamp, b.head.MaxTimestamp = r.Timestamp, r.Timestamp
 	}
@@ -44,15 +56,15 @@ func (b *Builder) Add(r *Record) {
 	b.buf = appendRecord(b.buf, b.head.BaseTimestamp, r)
 }
 
-// Bytes returns the body's size in bytes before compression.
-func (b *Builder) Bytes() int { return len(b.buf) }
+// Bytes returns the body's size in bytes before compression, with JSON in the place of binary rows.
+func (b *Builder) Bytes() int { return len(b.buf) + b.saved }
 
 // Count returns how many records were added.
 func (b *Builder) Count() int { return int(b.head.Count) }
 
 // Body returns the batch; it belongs to the builder and is valid until the next Reset. Records over MaxUnpackedBytes, which nobody would read, are fault.TooLarge.
 func (b *Builder) Body() ([]byte, error) {
-	if len(b.buf)-HeadLen > MaxUnpackedBytes {
+	if b.Bytes()-HeadLen > MaxUnpackedBytes {
 		return nil, tooLarge(MaxUnpackedBytes)
 	}
 	b.head.append(b.buf[:0])

@@ -11,6 +11,12 @@ const maxPooledBytes = 4 << 20
 
 var unpacked = sync.Pool{New: func() any { return new([]byte) }}
 
+func recycle(buf *[]byte) {
+	if cap(*buf) <= maxPooledBytes {
+		unpacked.Put(buf)
+	}
+}
+
 // Check returns the head of a batch from a producer if all is well with it: its records unpack to at most limit bytes, and to no more than MaxUnpackedBytes;
 // they parse, their number and offsets agree with the head, and keyed, each has a key. MaxTimestamp is the records' highest, whatever the batch says:
 // where the two differ, SetMaxTimestamp puts it right.
@@ -28,13 +34,11 @@ func Check(body []byte, keyed bool, limit int) (Head, error) {
 		return h, invalid("a record batch claims %d records in %d offsets", h.Count, int64(h.LastOffsetDelta)+1)
 	case h.Transactional() && h.ProducerID < 0:
 		return h, invalid("a transactional record batch has no producer ID")
+	case HasRows(body):
+		return h, unknownCodec(rowsCodec)
 	}
 	buf := unpacked.Get().(*[]byte)
-	defer func() {
-		if cap(*buf) <= maxPooledBytes {
-			unpacked.Put(buf)
-		}
-	}()
+	defer recycle(buf)
 	it, err := open(body, buf, min(limit, MaxUnpackedBytes))
 	if err != nil {
 		if fault.KindOf(err) == fault.Corrupted {

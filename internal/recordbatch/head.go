@@ -65,7 +65,12 @@ func (h Head) Control() bool { return h.Attributes&controlBit != 0 }
 func (h Head) LogAppendTime() bool { return h.Attributes&logAppendTimeBit != 0 }
 
 // Codec returns the records' compression.
-func (h Head) Codec() Codec { return Codec(h.Attributes & codecBits) }
+func (h Head) Codec() Codec {
+	if h.Attributes&codecBits == rowsCodec {
+		return Snappy
+	}
+	return Codec(h.Attributes & codecBits)
+}
 
 // ParseHead reads the head of a body. It looks at no record.
 func ParseHead(body []byte) (Head, error) {

@@ -62,6 +62,9 @@ type Iter struct {
 func Open(body []byte, buf *[]byte) (Iter, error) { return open(body, buf, MaxUnpackedBytes) }
 
 func open(body []byte, buf *[]byte, limit int) (Iter, error) {
+	if HasRows(body) {
+		return openRestored(body, buf, limit)
+	}
 	h, err := ParseHead(body)
 	if err != nil {
 		return Iter{}, err

@@ -147,15 +147,16 @@ func (it *Iter) nextRow() (isRow, ok bool) {
 var errMalformedRow = fault.New(fault.Corrupted, "the batch has a malformed binary row")
 
 // read sets one value for each column, and reports whether the row is well formed. A value of kindJSON gets its JSON as Bytes. Text is not
-// validated again, because only an Encoder writes rows, and a checksum protects them.
+// validated again, because only the node writes rows, and a checksum protects them.
 func (l *rowLayout) read(row []byte, out []record.Value) bool {
+	// The bitmap has bit i%8 of byte i/8 for column i. The values follow in the order of the columns, without padding; NULL takes no bytes.
 	size := (len(l.kinds) + 7) / 8
 	if len(row) < size {
 		return false
 	}
 	nulls, b := row[:size], row[size:]
 	for i, kind := range l.kinds {
-		v, n := &out[i], -1
+		v, n := &out[i], -1 // n becomes the encoded size, and stays negative for a value that is truncated or that no encoder writes
 		if v.Null = nulls[i>>3]&(1<<(i&7)) != 0; v.Null {
 			continue
 		}
@@ -190,5 +191,5 @@ func (l *rowLayout) read(row []byte, out []record.Value) bool {
 		}
 		b = b[n:]
 	}
-	return len(b) == 0
+	return len(b) == 0 // bytes after the last value mean that the row has another layout
 }

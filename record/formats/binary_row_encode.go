@@ -30,7 +30,9 @@ func (e *Encoder) EncodeRow(dst []byte, d *record.Delta, i, limit int) ([]byte, 
 
 // binaryRow fails at a value that might not survive the way through JSON unchanged.
 func (e *Encoder) binaryRow(dst []byte, d *record.Delta, i int) (_ []byte, ok bool) {
+	// The byte after the tag is reserved for the row's length, which setLength widens if the row has 128 bytes or more.
 	dst = append(append(dst, e.layout.encoded...), tagRow, 0)
+	// The bitmap starts empty. A NULL in column k sets bit k%8 of byte k/8, and adds no value.
 	nulls := len(dst)
 	for range (len(e.layout.kinds) + 7) / 8 {
 		dst = append(dst, 0)
@@ -46,7 +48,7 @@ func (e *Encoder) binaryRow(dst []byte, d *record.Delta, i int) (_ []byte, ok bo
 		}
 		ok = true
 		switch kind {
-		case kindJSON:
+		case kindJSON: // its length is reserved in the same way
 			dst = setLength(e.jsonValue(append(dst, 0), c, k, i), len(dst))
 		case kindBoolean:
 			if dst = append(dst, 0); c.Bools[i] {

@@ -102,14 +102,14 @@ func (notSeven) Check(row *record.Delta) error {
 }
 
 // decodeAll describes everything that a decoder makes of a batch of schema 0. It prints the columns' memory, so that -0 differs from 0.
-func decodeAll(t testing.TB, s *millracev1.Stream, columns []string, raw []byte) (string, error) {
+func decodeAll(t testing.TB, s *millracev1.Stream, columns []string, raw []byte, m Meta) (string, error) {
 	d, err := NewCheckedDecoder(s, append(slices.Clone(columns), "_offset", "_key"), func(*millracev1.Stream) ([]Check, error) { return []Check{notSeven{}}, nil })
 	if err != nil {
 		t.Fatal(err)
 	}
 	var text strings.Builder
 	out := record.NewDelta(d.Schema(), 0)
-	err = d.Decode(raw, Meta{BaseOffset: 100}, out, func(at ids.Offset, key []byte, hasKey bool, value []byte, err error) {
+	err = d.Decode(raw, m, out, func(at ids.Offset, key []byte, hasKey bool, value []byte, err error) {
 		fmt.Fprintf(&text, "dead %d %q %v %q: %v\n", at, key, hasKey, value, err)
 	})
 	for _, c := range out.Cols {
@@ -233,8 +233,8 @@ func TestBinaryRowsEqualJSON(t *testing.T) {
 			if reader.PrimaryKey != nil {
 				columns = append(columns, deletedField)
 			}
-			got, err := decodeAll(t, reader, columns, binary)
-			want, wantErr := decodeAll(t, reader, columns, json)
+			got, err := decodeAll(t, reader, columns, binary, Meta{BaseOffset: 100})
+			want, wantErr := decodeAll(t, reader, columns, json, Meta{BaseOffset: 100})
 			if got != want || err != nil || wantErr != nil {
 				t.Fatalf("seed %d: reader %d of %q gets\n%s%v; want\n%s%v", seed, i, json, got, err, want, wantErr)
 			}
@@ -273,7 +273,7 @@ func TestBinaryRowFormat(t *testing.T) {
 	}
 	var sent, raw BatchBuilder
 	sent.Add(nil, false, value)
-	if got, _ := decodeAll(t, s, nil, sent.Payload()); !strings.HasPrefix(got, "dead 100") {
+	if got, _ := decodeAll(t, s, nil, sent.Payload(), Meta{BaseOffset: 100}); !strings.HasPrefix(got, "dead 100") {
 		t.Errorf("a record that imitates a row gives %s", got)
 	}
 	if err := raw.AddRow(stream(Raw, "value bytea"), value); err != nil || !bytes.Equal(raw.Payload(), sent.Payload()) {
@@ -281,7 +281,7 @@ func TestBinaryRowFormat(t *testing.T) {
 	}
 	later := slices.Clone(value)
 	later[2]++
-	if _, err := decodeAll(t, s, nil, later); !fault.HasReason(err, version.ReasonNewerFormat) {
+	if _, err := decodeAll(t, s, nil, later, Meta{}); !fault.HasReason(err, version.ReasonNewerFormat) {
 		t.Errorf("a later layout gives %v", err)
 	}
 	if _, value := oneBinaryRow(t, "id bigint", "_DELETED bigint"); HasBinaryRows(value) {
@@ -321,7 +321,7 @@ func FuzzBinaryRows(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, raw []byte) {
 		_, _ = Erase(raw, 0, func(at ids.Offset) bool { return at%2 == 0 }) // it must not panic
-		got, err := decodeAll(t, s, columnNames(s), raw)
+		got, err := decodeAll(t, s, columnNames(s), raw, Meta{})
 		json, restoreErr := RestoreJSON(raw)
 		if restoreErr != nil {
 			if err == nil {
@@ -329,7 +329,7 @@ func FuzzBinaryRows(f *testing.F) {
 			}
 			return
 		}
-		if want, wantErr := decodeAll(t, s, columnNames(s), json); got != want || (err == nil) != (wantErr == nil) {
+		if want, wantErr := decodeAll(t, s, columnNames(s), json, Meta{}); got != want || (err == nil) != (wantErr == nil) {
 			t.Fatalf("%q gives\n%s%v; want\n%s%v", raw, got, err, want, wantErr)
 		}
 	})

@@ -47,6 +47,7 @@ type Decoder struct {
 	avro   *avroFormat // format, if that is Avro
 	runs   bool        // see allowsRuns
 	layout *rowLayout  // of the binary rows that it reads directly; set at the first such batch
+	source *sourceRows // for the last batch with the binary rows of a source
 
 	inherited inheritedTime
 

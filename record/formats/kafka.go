@@ -17,7 +17,7 @@ const maxKeptUnpacked = 4 << 20
 // decodeKafka is Decode for a batch of Kafka's clients. A record without a value is one where the value is taken as it is; in a table it deletes a row.
 // What serializers put around a record is taken off first; see Envelope.
 func (d *Decoder) decodeKafka(body []byte, m *Meta, out *record.Delta, dead DeadFunc) error {
-	in, err := recordbatch.Open(body, &d.unpacked)
+	in, rows, err := d.openKafka(body)
 	if err != nil || in.Head().Control() {
 		return err
 	}
@@ -30,6 +30,15 @@ func (d *Decoder) decodeKafka(body []byte, m *Meta, out *record.Delta, dead Dead
 	for in.Next() {
 		offset := m.BaseOffset + ids.Offset(in.OffsetDelta)
 		it.key, it.hasKey = in.Key, in.Key != nil
+		if rows != nil {
+			if valid, err := d.readSourceValue(rows, &in.Record); err != nil {
+				run.end()
+				return err
+			} else if valid {
+				d.appendValues(&it, offset, m, out)
+				continue
+			}
+		}
 		if err = rejection(&in.Record); err == nil {
 			it.value, err = d.envelope.Open(in.Value)
 		}

@@ -14,6 +14,10 @@ func bodyOf(t *topic, i int, b *logformat.Batch) (body []byte, crc uint32, kept 
 		body, err = recordbatch.AppendCompressed(nil, b.Payload, b.Codec)
 		return body, recordbatch.Checksum(body), true, err
 	}
+	if b.Kafka && recordbatch.HasRows(b.Payload) {
+		body, err = recordbatch.RestoreRows(b.Payload)
+		return body, recordbatch.Checksum(body), true, err
+	}
 	if b.Kafka {
 		return b.Payload, b.CRC, b.Kept, nil
 	}
