@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/millrace/millrace/internal/sourcerow"
 	"github.com/millrace/millrace/record"
 )
 
@@ -104,6 +105,17 @@ type Record struct {
 	Invalid error
 	// Consumed says that the other system deletes the record once it is confirmed. If it is too large, its dead letters keep all of it, in parts.
 	Consumed bool
+
+	// Layout is set if Value is a binary row, which stands for JSONBytes bytes of JSON. Only a RowSender accepts such a record, and only without
+	// Unchanged and Invalid.
+	Layout    *sourcerow.Layout
+	JSONBytes int
+}
+
+// RowSender is a Sender that may accept binary rows, which cost less to write and to decode than JSON.
+type RowSender interface {
+	// AcceptsRows reports whether it does. Once it is true, it stays true.
+	AcceptsRows() bool
 }
 
 // Limiter is an Intake that limits the size of records.

@@ -8,6 +8,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/millrace/millrace/connect"
+	"github.com/millrace/millrace/internal/sourcerow"
 	"github.com/millrace/millrace/record"
 )
 
@@ -15,6 +16,7 @@ import (
 type encoder struct {
 	columns []encodedColumn
 	key     []int
+	layout  *sourcerow.Layout // of the binary rows that stand for the records; nil if put writes only JSON
 }
 
 type encodedColumn struct {
@@ -35,10 +37,43 @@ func newEncoder(columns record.Schema, key []string, l *layout) *encoder {
 	return e
 }
 
+// useRows makes a new encoder write binary rows where it can.
+func (e *encoder) useRows(l *layout) {
+	var columns []sourcerow.Column
+	for _, c := range e.columns {
+		if c.rounds { // each value needs a check, which costs more than its JSON
+			return
+		}
+		columns = append(columns, sourcerow.Column{Name: c.prefix[:len(c.prefix)-1], Kind: rowKind(c.Type, l.column(c.Name).field().Type)})
+	}
+	e.layout = sourcerow.NewLayout(columns)
+}
+
+// rowKind returns the kind whose JSON is that of appendValue, for a column that is filled from an upstream column of type from.
+func rowKind(t, from record.Type) sourcerow.Kind {
+	switch {
+	case t == record.Text:
+		return sourcerow.Text
+	case t != from:
+	case t == record.Boolean:
+		return sourcerow.Boolean
+	case t == record.BigInt:
+		return sourcerow.Integer
+	case t == record.Timestamp:
+		return sourcerow.Timestamp
+	case t == record.TimestampTZ:
+		return sourcerow.TimestampTZ
+	}
+	return sourcerow.JSON
+}
+
 // records is a batch of records whose values share a buffer.
 type records struct {
 	list   []connect.Record
 	buffer []byte
+
+	values [][]byte // of the last binary row
+	json   []byte   // those of them that are JSON
 }
 
 // recordsBytes is the size at which a batch is sent.
@@ -49,12 +84,15 @@ func (b *records) full() bool { return len(b.buffer)+64*len(b.list) >= recordsBy
 func (b *records) reset() {
 	clear(b.list)
 	if b.list, b.buffer = b.list[:0], b.buffer[:0]; cap(b.buffer) > 4*recordsBytes {
-		b.buffer = nil // it held a very large row
+		b.buffer, b.values, b.json = nil, nil, nil // it held a very large row
 	}
 }
 
 // put appends a row, in which nil is NULL, and returns its record. The columns that unchanged names are omitted.
 func (e *encoder) put(b *records, row [][]byte, unchanged []string) *connect.Record {
+	if e.layout != nil && unchanged == nil && e.putRow(b, row) {
+		return &b.list[len(b.list)-1]
+	}
 	r := connect.Record{Unchanged: unchanged}
 	start := len(b.buffer)
 	dst := append(b.buffer, '{')
@@ -83,6 +121,23 @@ func (e *encoder) put(b *records, row [][]byte, unchanged []string) *connect.Rec
 	return &b.list[len(b.list)-1]
 }
 
+// putRow appends a binary row, unless that cannot reproduce the JSON record.
+func (e *encoder) putRow(b *records, row [][]byte) bool {
+	b.values, b.json = append(b.values[:0], row...), b.json[:0]
+	for i := range e.columns {
+		if start := len(b.json); e.layout.Columns[i].Kind == sourcerow.JSON && row[i] != nil {
+			b.json = e.columns[i].appendValue(b.json, row[i])
+			b.values[i] = b.json[start:]
+		}
+	}
+	dst, size, ok := e.layout.AppendRow(b.buffer, b.values)
+	if ok {
+		b.list = append(b.list, connect.Record{Value: dst[len(b.buffer):len(dst):len(dst)], Layout: e.layout, JSONBytes: size})
+		b.buffer = dst
+	}
+	return ok
+}
+
 // remove appends the deletion of a row. A row without a valid key was a dead letter, so there is nothing to delete.
 func (e *encoder) remove(b *records, row [][]byte) {
 	if key := e.rowKey(row); key != nil {
@@ -104,7 +159,7 @@ func (c *encodedColumn) appendValue(dst, text []byte) []byte {
 	case isNumeric(c.Type) && len(text) > 0 && text[len(text)-1] <= '9': // NaN and Infinity end with a letter
 		return append(dst, text...)
 	}
-	return appendString(dst, text)
+	return sourcerow.AppendString(dst, text)
 }
 
 // appendDocument appends a json or jsonb value.
@@ -116,25 +171,6 @@ func appendDocument(dst, text []byte) []byte {
 		return append(append(dst, "{ "...), text[1:]...)
 	}
 	return append(dst, text...)
-}
-
-// appendString appends a JSON string. It keeps invalid UTF-8 as it is, so that put notices it.
-func appendString(dst, text []byte) []byte {
-	dst = append(dst, '"')
-	start := 0
-	for i, b := range text {
-		if b >= ' ' && b != '"' && b != '\\' {
-			continue
-		}
-		dst, start = append(dst, text[start:i]...), i+1
-		if b < ' ' {
-			const hex = "0123456789abcdef"
-			dst = append(dst, '\\', 'u', '0', '0', hex[b>>4], hex[b&15])
-		} else {
-			dst = append(dst, '\\', b)
-		}
-	}
-	return append(append(dst, text[start:]...), '"')
 }
 
 // exact reports whether the column stores a value without rounding it. The node rejects a value that is out of range, with a better message.

@@ -139,6 +139,9 @@ func (r *reader) reconcile(ctx context.Context, t *capturedTable, u *upstream, r
 	}
 	t.upstream, t.checked, t.state.Layout, t.state.Server = u, read, &u.layout, r.server.history
 	t.encoder = newEncoder(t.Columns, t.Key, &u.layout)
+	if to, ok := t.to.(connect.RowSender); ok && to.AcceptsRows() {
+		t.encoder.useRows(&u.layout)
+	}
 	if v.refresh != "" {
 		r.refresh(t, v.refresh)
 	} else {

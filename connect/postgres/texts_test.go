@@ -8,6 +8,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/millrace/millrace/connect"
+	"github.com/millrace/millrace/internal/sourcerow"
 	"github.com/millrace/millrace/record"
 )
 
@@ -74,7 +75,7 @@ func FuzzAppendString(f *testing.F) {
 	f.Add("a\"\\\n\x01é")
 	f.Fuzz(func(t *testing.T, text string) {
 		var back string
-		if err := json.Unmarshal(appendString(nil, []byte(text)), &back); utf8.ValidString(text) && (err != nil || back != text) {
+		if err := json.Unmarshal(sourcerow.AppendString(nil, []byte(text)), &back); utf8.ValidString(text) && (err != nil || back != text) {
 			t.Errorf("%q is read back as %q, %v", text, back, err)
 		}
 	})

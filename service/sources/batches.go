@@ -8,6 +8,7 @@ import (
 	"github.com/millrace/millrace/cluster/commits"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/recordbatch"
+	"github.com/millrace/millrace/internal/sourcerow"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/ring"
 )
@@ -21,7 +22,8 @@ var builders = sync.Pool{New: func() any { return new(recordbatch.Builder) }}
 type batches struct {
 	stream     *millracev1.Stream
 	partitions int
-	keyless    int // the partition of records without a key, until its batch is closed
+	layout     *sourcerow.Layout // of the binary rows; nil if there are none. It changes only while no batch is open.
+	keyless    int               // the partition of records without a key, until its batch is closed
 	open       map[int]*recordbatch.Builder
 	closed     map[int][]commits.Batch
 }
@@ -30,8 +32,8 @@ func newBatches(stream *millracev1.Stream, partitions int) *batches {
 	return &batches{stream: stream, partitions: partitions, open: map[int]*recordbatch.Builder{}, closed: map[int][]commits.Batch{}}
 }
 
-// add appends a record and returns its encoded size.
-func (b *batches) add(r *recordbatch.Record) (int, error) {
+// add appends a record and returns its encoded size. If jsonBytes is not 0, the value is a binary row, which counts as so many bytes.
+func (b *batches) add(r *recordbatch.Record, jsonBytes int) (int, error) {
 	p := b.keyless
 	if r.Key != nil {
 		p = int(ring.Partition(r.Key, b.partitions))
@@ -39,12 +41,20 @@ func (b *batches) add(r *recordbatch.Record) (int, error) {
 	builder := b.open[p]
 	if builder == nil {
 		builder = builders.Get().(*recordbatch.Builder)
-		builder.Reset(recordbatch.Plain(recordbatch.Snappy))
+		if b.layout != nil {
+			builder.ResetRows(b.layout)
+		} else {
+			builder.Reset(recordbatch.Plain(recordbatch.Snappy))
+		}
 		b.open[p] = builder
 	}
 	before := builder.Bytes()
 	r.OffsetDelta = int32(builder.Count())
-	builder.Add(r)
+	if jsonBytes > 0 {
+		builder.AddRow(r, jsonBytes)
+	} else {
+		builder.Add(r)
+	}
 	size := builder.Bytes() - before
 	if builder.Bytes() < batchBytes {
 		return size, nil

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/record"
@@ -170,6 +171,9 @@ func (in tableIntake) mark(ctx context.Context, kind entryKind) error {
 func (in tableIntake) Send(ctx context.Context, records ...connect.Record) error {
 	return in.do(func() error { return in.send(ctx, in.table, records) })
 }
+
+// AcceptsRows implements connect.RowSender.
+func (in tableIntake) AcceptsRows() bool { return catalog.Upgraded(in.runner.Applied.Snapshot().State) }
 
 // Truncate implements connect.TableIntake.
 func (in tableIntake) Truncate(ctx context.Context) error {

@@ -6,6 +6,7 @@ import (
 	"github.com/millrace/millrace/dataflow"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/recordbatch"
+	"github.com/millrace/millrace/internal/sourcerow"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
@@ -36,6 +37,12 @@ func newRowDecoder(stream *millracev1.Stream, columns []string) (*rowDecoder, er
 // setTime sets the arrival time, against which event times are checked.
 func (d *rowDecoder) setTime(now time.Time) {
 	d.meta.Tick, d.meta.TimeMicros = ids.Tick(now.UnixMicro()), now.UnixMicro()
+}
+
+// accepts decodes a binary row if it is certainly valid.
+func (d *rowDecoder) accepts(l *sourcerow.Layout, row []byte) bool {
+	d.row.Reset()
+	return d.decoder.DecodeSourceRow(l, row, d.row)
 }
 
 // decode returns the reason why a record is invalid, or nil.

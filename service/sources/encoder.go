@@ -8,6 +8,7 @@ import (
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/internal/recordbatch"
+	"github.com/millrace/millrace/internal/sourcerow"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
@@ -54,9 +55,10 @@ func newEncoder(w *writer, def *internalv1.StreamDef) (e *encoder, err error) {
 	return e, err
 }
 
-// begin prepares for the next units. unchanged says that some of their records refer to stored values.
-func (e *encoder) begin(now time.Time, unchanged bool) {
+// begin prepares for the next units. unchanged says that some of their records refer to stored values. layout is that of their binary rows, or nil.
+func (e *encoder) begin(now time.Time, unchanged bool, layout *sourcerow.Layout) {
 	e.decoder.setTime(now)
+	e.batches.layout = layout
 	e.recent = recentRows{}
 	if unchanged {
 		e.recent.written = map[string][]byte{}
@@ -133,8 +135,14 @@ func (e *encoder) addRow(ctx context.Context, r *entry, ahead lookahead) error {
 
 // put writes a row, or deletes it if the record has no value.
 func (e *encoder) put(r *entry) error {
-	if err := e.decoder.decode(r.key, r.value, r.millis); err != nil {
-		return e.reject(r, err.Error())
+	// A binary row becomes JSON if it may be a dead letter, or if fill may need its values.
+	if r.jsonBytes == 0 || e.recent.written != nil || !e.decoder.accepts(e.batches.layout, r.value) {
+		if err := r.restoreJSON(e.batches.layout); err != nil {
+			return err
+		}
+		if err := e.decoder.decode(r.key, r.value, r.millis); err != nil {
+			return e.reject(r, err.Error())
+		}
 	}
 	// The decoded key is canonical, so all versions of a row reach the same partition.
 	key := e.decoded.of(e.decoder.row, 0)
@@ -153,7 +161,7 @@ func (e *encoder) append(key []byte, r *entry) error {
 	for _, h := range r.headers {
 		out.Headers.Add(h.Name, h.Value)
 	}
-	size, err := e.batches.add(&out)
+	size, err := e.batches.add(&out, r.jsonBytes)
 	e.w.size += int64(size)
 	e.rows++
 	return err

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/connect"
+	"github.com/millrace/millrace/internal/sourcerow"
 )
 
 type entryKind byte
@@ -26,9 +27,19 @@ type entry struct {
 
 	millis             int64 // the record's timestamp
 	key, value, oldKey []byte
+	jsonBytes          int // if it is not 0, value is a binary row with the layout of its target, and stands for so many bytes
 	headers            []connect.Header
 	unchanged          []string
 	reason             string // why the record was rejected
+}
+
+// restoreJSON replaces a binary row by its JSON.
+func (e *entry) restoreJSON(l *sourcerow.Layout) (err error) {
+	if e.jsonBytes > 0 {
+		e.value, err = l.AppendJSON(make([]byte, 0, e.jsonBytes), e.value)
+		e.jsonBytes = 0
+	}
+	return err
 }
 
 func (e *entry) appendTo(dst []byte) []byte {
@@ -36,6 +47,7 @@ func (e *entry) appendTo(dst []byte) []byte {
 	dst = append(dst, 0, 0, 0, 0, byte(e.kind))
 	dst = binary.AppendUvarint(dst, uint64(e.target))
 	dst = binary.AppendUvarint(dst, uint64(e.millis))
+	dst = binary.AppendUvarint(dst, uint64(e.jsonBytes))
 	dst = appendField(appendField(appendField(dst, e.key), e.value), e.oldKey)
 	dst = binary.AppendUvarint(dst, uint64(len(e.headers)))
 	for _, h := range e.headers {
@@ -109,7 +121,7 @@ func (r *entryReader) next() bool {
 	r.offset, r.end = r.end, r.end+int64(size)
 
 	f := fields(r.buf[5:])
-	r.kind, r.target, r.millis = entryKind(r.buf[4]), int(f.number()), int64(f.number())
+	r.kind, r.target, r.millis, r.jsonBytes = entryKind(r.buf[4]), int(f.number()), int64(f.number()), int(f.number())
 	r.key, r.value, r.oldKey = f.bytes(), f.bytes(), f.bytes()
 	r.headers, r.unchanged = r.headers[:0], r.unchanged[:0]
 	for range f.number() {

@@ -1,6 +1,7 @@
 package sources
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/connect"
+	"github.com/millrace/millrace/internal/sourcerow"
 )
 
 const (
@@ -38,6 +40,17 @@ type units struct {
 	resets    []reset       // in the order of the entries
 	discarded map[int]int64 // by target: the offset from which its entries are void
 	unchanged map[int]bool  // the targets with records that refer to stored values
+
+	layouts map[int]*sourcerow.Layout // by target: that of all its binary rows
+}
+
+// adopt reports whether binary rows with a layout can be added for a target.
+func (u *units) adopt(target int, l *sourcerow.Layout) bool {
+	if known := u.layouts[target]; known != nil {
+		return known == l || bytes.Equal(known.Encoded, l.Encoded)
+	}
+	u.layouts[target] = l
+	return true
 }
 
 // reset is an entry that makes the earlier records of its target irrelevant.
@@ -85,7 +98,10 @@ func newIntake(ctx context.Context, t *task, at *checkpoint, capture bool) *inta
 }
 
 func (in *intake) renew() {
-	in.pending = &units{entries: spool{dir: in.runner.TempDir, tail: in.spare}, splits: connect.Positions{}, discarded: map[int]int64{}, unchanged: map[int]bool{}}
+	in.pending = &units{
+		entries: spool{dir: in.runner.TempDir, tail: in.spare}, splits: connect.Positions{}, discarded: map[int]int64{}, unchanged: map[int]bool{},
+		layouts: map[int]*sourcerow.Layout{},
+	}
 	in.spare, in.taken, in.unitStart, in.moved = nil, make(chan struct{}), 0, false
 }
 
@@ -116,11 +132,18 @@ func (in *intake) send(ctx context.Context, target int, records []connect.Record
 	now := time.Now().UnixMilli()
 	for i := range records {
 		r := &records[i]
-		e := entry{target: target, millis: now, key: r.Key, value: r.Value, oldKey: r.OldKey, headers: r.Headers, unchanged: r.Unchanged}
+		e := entry{target: target, millis: now, key: r.Key, value: r.Value, jsonBytes: r.JSONBytes, oldKey: r.OldKey, headers: r.Headers, unchanged: r.Unchanged}
 		if !r.Time.IsZero() {
 			e.millis = r.Time.UnixMilli()
 		}
-		switch size := sizeOf(r); {
+		size := sizeOf(r)
+		if r.Layout != nil && (size > in.runner.MaxRecord || !in.pending.adopt(target, r.Layout)) {
+			if err := e.restoreJSON(r.Layout); err != nil {
+				in.broken = true
+				return err
+			}
+		}
+		switch {
 		case size > in.runner.MaxRecord && r.Consumed && len(r.Value) > 0:
 			if err := in.addParts(e, size); err != nil {
 				return err
@@ -141,7 +164,7 @@ func (in *intake) send(ctx context.Context, target int, records []connect.Record
 }
 
 func sizeOf(r *connect.Record) int {
-	size := len(r.Key) + len(r.Value)
+	size := len(r.Key) + cmp.Or(r.JSONBytes, len(r.Value))
 	for _, h := range r.Headers {
 		size += len(h.Name) + len(h.Value) + headerBytes
 	}

@@ -65,7 +65,7 @@ func (w *writer) encode(ctx context.Context, u *units) error {
 	}
 	now := time.Now()
 	for i, e := range w.encoders {
-		e.begin(now, u.unchanged[i])
+		e.begin(now, u.unchanged[i], u.layouts[i])
 	}
 	w.split = false
 	entries := readEntries(&u.entries, 0)
