@@ -21,6 +21,10 @@ const (
 	statusEvery = 500 * time.Millisecond
 	// batchBytes is the size from which a batch ends at the next commit. It ends in any case at four times that size.
 	batchBytes = 256 << 10
+	// The server sends each message by itself, and to wake up for one costs more than to process it. The stream therefore passes on at most
+	// eagerBatches small batches in a gatherPeriod.
+	eagerBatches = 4
+	gatherPeriod = 2 * time.Millisecond
 	// streamSilence is how long the server may send nothing. It answers status updates late while it decodes a large transaction of other tables.
 	streamSilence = 5 * connect.Silence
 )
@@ -78,9 +82,26 @@ func (s *stream) close() {
 	}
 }
 
-// receive passes messages on as soon as no more have arrived, so batches add no latency.
+// pacer limits the rate of small batches.
+type pacer struct {
+	began   time.Time // the current period
+	batches int
+}
+
+// wait counts a small batch. After the last one of a period, it lets messages gather in the socket until the period ends.
+func (p *pacer) wait() {
+	if time.Since(p.began) >= gatherPeriod {
+		*p = pacer{began: time.Now()}
+	}
+	if p.batches++; p.batches >= eagerBatches {
+		time.Sleep(gatherPeriod - time.Since(p.began))
+	}
+}
+
+// receive passes messages on as soon as no more have arrived, so batches add no latency to single changes.
 func (s *stream) receive() error {
 	var batch [][]byte
+	var pace pacer
 	size, frontend := 0, s.session.Frontend()
 	for {
 		if len(batch) == 0 {
@@ -106,6 +127,9 @@ func (s *stream) receive() error {
 		}
 		select {
 		case s.batches <- batch:
+			if size < batchBytes {
+				pace.wait()
+			}
 			batch, size = nil, 0
 		case <-s.closing:
 			return context.Canceled
