@@ -126,7 +126,9 @@ func (e *encoder) putRow(b *records, row [][]byte) bool {
 	b.values, b.json = append(b.values[:0], row...), b.json[:0]
 	for i := range e.columns {
 		if start := len(b.json); e.layout.Columns[i].Kind == sourcerow.JSON && row[i] != nil {
-			b.json = e.columns[i].appendValue(b.json, row[i])
+			if b.json = e.columns[i].appendValue(b.json, row[i]); len(b.json) == start {
+				return false // an empty document is invalid, and must not become NULL
+			}
 			b.values[i] = b.json[start:]
 		}
 	}

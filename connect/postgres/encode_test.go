@@ -48,7 +48,7 @@ var rowTexts = map[int]struct{ binary, json []string }{
 	},
 	5: {[]string{"2026-01-02 03:04:05.6+00"}, []string{"2026-01-02 03:04:05+01", "2026-01-02 03:04:05", "-infinity"}},
 	6: {[]string{"1.50", "NaN"}, nil},
-	7: {[]string{`{"a": [1, null]}`, "null"}, []string{"\"\xff\""}},
+	7: {[]string{`{"a": [1, null]}`, "null"}, []string{"\"\xff\"", "", " "}},
 	8: {[]string{"007", "x"}, nil},
 }
 
