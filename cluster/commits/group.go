@@ -10,6 +10,7 @@ import (
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 )
 
 // Small transactions that commit concurrently on one node are merged into one cluster transaction. They then share a batch and a marker in each
@@ -30,9 +31,13 @@ const (
 // errDissolved means that no group has written a transaction's rows, and that it must commit alone.
 var errDissolved = errors.New("the group was dissolved")
 
+// errChanged is what the primary would respond for a row that this node has written since the transaction's snapshot.
+var errChanged = fault.New(fault.Conflict, "another transaction has changed the same row").WithReason(ReasonConflict)
+
 // groupProtocol commits transactions for Groups.
 type groupProtocol interface {
 	Commit(ctx context.Context, seen ids.Tick, writes []Write, claims ...Claim) (Result, error)
+	Append(ctx context.Context, stream *millracev1.Stream, w Write, seen ids.Tick) (ids.Tick, error)
 	// tryGroup makes one attempt to commit rows. It calls seal before they can commit, and gives up if that returns false. Nothing is committed
 	// after an error, unless its reason is OUTCOME_UNKNOWN.
 	tryGroup(ctx context.Context, seen ids.Tick, rows []Row, seal func() bool) (Result, error)
@@ -50,19 +55,25 @@ type Groups struct {
 	round   int         // rises when the timer fires
 	limit   int         // of a group's members; it falls when groups fail, for example because of the writers on other nodes
 	commits int
-	recent  recentKeys
+	known   knownRows
+
+	gathering gathering
 }
 
 // member is a transaction in Groups.
 type member struct {
+	pace   *Pace
 	rows   []Row
 	keys   []rowKey // of rows
 	seen   ids.Tick
+	single bool         // its writes are one batch
 	result chan outcome // receives one outcome if it has waited
 
 	// Groups.mu guards these.
-	group *group // nil unless it has departed in one
-	round int    // of its departure; 0 before, and once it no longer makes others wait
+	gap     time.Duration // since the end of its session's previous commit
+	writing bool          // its rows count as being written
+	group   *group        // nil unless it has departed in one
+	round   int           // of its departure; 0 before, and once it no longer makes others wait
 }
 
 type outcome struct {
@@ -79,24 +90,27 @@ type group struct {
 }
 
 // NewGroups returns the Groups of a node. applied and placer are as in NewSet.
-func NewGroups(srv *Server, applied *catalogcache.Applied, placer Placer) *Groups {
-	return newGroups(srv, serverProtocol{srv, applied, placer})
+func NewGroups(srv *Server, producers *Producers, applied *catalogcache.Applied, placer Placer) *Groups {
+	return newGroups(srv, serverProtocol{srv, producers, applied, placer})
 }
 
 func newGroups(srv *Server, protocol groupProtocol) *Groups {
-	return &Groups{srv: srv, protocol: protocol, round: 1, limit: maxMembers}
+	return &Groups{srv: srv, protocol: protocol, round: 1, limit: maxMembers, gathering: gathering{wave: 1}}
 }
 
-// Commit is Server.Commit for writes and their rows, of which CanGroup must be true. It returns the commit tick. The rows may still be read after
-// an error.
-func (gs *Groups) Commit(ctx context.Context, seen ids.Tick, rows []Row, writes []Write) (tick ids.Tick, err error) {
-	m := &member{rows: rows, keys: keysOf(rows), seen: seen}
+// Commit is Server.Commit for a session's writes and their rows, of which CanGroup must be true. It returns the commit tick. The rows may still be
+// read after an error.
+func (gs *Groups) Commit(ctx context.Context, pace *Pace, seen ids.Tick, rows []Row, writes []Write) (tick ids.Tick, err error) {
+	m := &member{pace: pace, rows: rows, keys: keysOf(rows), seen: seen, single: IsSingleBatch(writes)}
 	waits := gs.join(m)
 	defer func() { gs.leave(m, tick) }()
 	if waits {
 		if out := gs.await(ctx, m); !errors.Is(out.err, errDissolved) {
 			return out.tick, out.err
 		}
+	}
+	if m.single {
+		return gs.protocol.Append(ctx, rows[0].Table, writes[0], seen)
 	}
 	res, err := gs.protocol.Commit(ctx, seen, writes)
 	return res.Tick, err
@@ -107,16 +121,52 @@ func (gs *Groups) join(m *member) (waits bool) {
 	ahead := m.seen > gs.srv.Newest() // its tick would delay the whole group
 	gs.mu.Lock()
 	defer gs.mu.Unlock()
-	if gs.busy < busyMembers || gs.limit == 1 || ahead {
+	m.gap = time.Since(m.pace.ended)
+	forming := len(gs.waiting) > 0 || gs.gathering.expected > 0
+	gs.gathering.forget(m.pace)
+	// A single batch needs only one round, so it never starts a group.
+	if waits = gs.limit > 1 && !ahead && (forming || gs.busy >= busyMembers && !m.single); waits {
+		m.result = make(chan outcome, 1)
+		if gs.waiting = append(gs.waiting, m); gs.timer == nil {
+			gs.timer = time.AfterFunc(groupPatience, gs.overtake)
+		}
+	} else {
+		gs.begin(m)
+	}
+	gs.departIfDue()
+	return waits
+}
+
+// begin counts a member as being under way. The lock is held.
+func (gs *Groups) begin(m *member) {
+	if !m.single {
 		gs.busy, m.round = gs.busy+1, gs.round
-		gs.recent.note(m.keys, beingWritten)
-		return false
 	}
-	m.result = make(chan outcome, 1)
-	if gs.waiting = append(gs.waiting, m); gs.timer == nil {
-		gs.timer = time.AfterFunc(groupPatience, gs.overtake)
+	m.writing = true
+	gs.known.begin(m.keys)
+}
+
+// end records the outcome of a member that was under way. tick is 0 unless it is known to have committed. The lock is held.
+func (gs *Groups) end(m *member, tick ids.Tick) {
+	if !m.writing {
+		return
 	}
-	return true
+	change := rowChange{tick: tick, certain: true}
+	if tick == 0 { // another writer has probably changed one of its rows
+		change = rowChange{tick: gs.srv.Newest()}
+	} else if gs.commits++; gs.commits%commitsPerStep == 0 {
+		gs.limit = min(gs.limit+1, maxMembers)
+	}
+	m.writing = false
+	gs.known.end(m.keys, change)
+}
+
+// release stops counting a member as busy. The lock is held.
+func (gs *Groups) release(m *member) {
+	if m.round == gs.round {
+		gs.busy--
+	}
+	m.round = 0
 }
 
 // overtake lets the waiting members depart although others are still under way, which from then on delay nobody.
@@ -124,65 +174,97 @@ func (gs *Groups) overtake() {
 	gs.mu.Lock()
 	defer gs.mu.Unlock()
 	gs.round, gs.busy = gs.round+1, 0
-	gs.depart()
+	gs.depart(true)
 }
 
-// release stops counting members as busy, and lets the waiting ones depart if few remain. The lock is held.
-func (gs *Groups) release(members ...*member) {
-	for _, m := range members {
-		if m.round == gs.round {
-			gs.busy--
-		}
-		m.round = 0
-	}
-	if gs.busy < busyMembers {
-		gs.depart()
+// departIfDue lets the waiting members depart if they are many, or if few others are under way and none is expected. The lock is held.
+func (gs *Groups) departIfDue() {
+	if len(gs.waiting) >= fullMembers || gs.busy < busyMembers && gs.gathering.expected == 0 {
+		gs.depart(false)
 	}
 }
 
-// depart starts the commits of all waiting members. The lock is held.
-func (gs *Groups) depart() {
-	if gs.timer != nil {
+// depart starts the commits of the waiting members. The lock is held.
+func (gs *Groups) depart(all bool) {
+	gs.gathering.endWave()
+	ready := gs.takeReady(all)
+	if len(gs.waiting) == 0 && gs.timer != nil {
 		gs.timer.Stop()
+		gs.timer = nil
 	}
-	for _, m := range gs.waiting {
-		gs.busy, m.round = gs.busy+1, gs.round
-	}
-	for _, p := range planGroups(gs.waiting, gs.limit, &gs.recent) {
-		if len(p.members) == 1 {
-			p.members[0].result <- outcome{err: errDissolved}
+	var hold time.Duration
+	for _, p := range planGroups(ready, gs.limit, &gs.known) {
+		if len(p.members) == 1 || !slices.ContainsFunc(p.members, func(m *member) bool { return !m.single }) {
+			for _, m := range p.members {
+				m.result <- outcome{err: errDissolved}
+			}
 			continue
 		}
 		ctx, cancel := context.WithCancel(gs.srv.ctx)
 		g := &group{waiting: len(p.members), cancel: cancel}
 		for _, m := range p.members {
-			m.group = g
+			if m.group = g; m.gap < gs.gathering.patience() {
+				hold = gs.gathering.patience()
+			}
 		}
 		gs.srv.tasks.Go(func() { gs.run(ctx, g, p) })
 	}
-	gs.waiting, gs.timer = nil, nil
+	// The outcomes of these groups share the messages of the next one. Earlier outcomes share theirs, or have nothing to wait for.
+	if held := gs.srv.holdOutcomes.Swap(int64(hold)); held != 0 && len(ready) == 0 {
+		gs.srv.flushOutcomes()
+	}
+}
+
+// takeReady removes the waiting members that can join a group, and counts them as being under way. The lock is held.
+//
+// Two members of a group must never change the same row, because a partition does not check a batch against itself. A member whose row is being
+// written would also race with that writer's group, and could make it fail. It keeps waiting, or commits alone if all is set.
+func (gs *Groups) takeReady(all bool) (ready []*member) {
+	gs.waiting = slices.DeleteFunc(gs.waiting, func(m *member) bool {
+		switch {
+		case gs.known.refuses(m):
+			m.result <- outcome{err: errChanged}
+		case !gs.known.isWriting(m.keys):
+			gs.begin(m)
+			ready = append(ready, m)
+		case all:
+			gs.begin(m)
+			m.result <- outcome{err: errDissolved}
+		default:
+			return false
+		}
+		return true
+	})
+	return ready
 }
 
 // run makes one attempt to commit a group, and passes the outcome to its members. They retry by themselves, each for as long as it may.
 func (gs *Groups) run(ctx context.Context, g *group, p *groupPlan) {
 	defer g.cancel()
+	began := time.Now()
 	rows, seen := p.merge()
 	res, err := gs.protocol.tryGroup(ctx, seen, rows, func() bool {
 		gs.mu.Lock()
 		defer gs.mu.Unlock()
 		g.sealed = !g.abandoned
-		gs.release(p.members...) // the next group prepares while this one is decided
 		return g.sealed
 	})
 	gs.mu.Lock()
 	defer gs.mu.Unlock()
-	if err != nil && !fault.HasReason(err, "OUTCOME_UNKNOWN") {
+	if err == nil {
+		gs.gathering.finished(time.Since(began))
+	} else if !fault.HasReason(err, "OUTCOME_UNKNOWN") {
 		err, gs.limit = errDissolved, max(1, min(gs.limit, len(p.members))/2)
 	}
 	for _, m := range p.members {
+		if gs.release(m); err == nil && m.writing { // otherwise it commits alone, or has left
+			if gs.end(m, res.Tick); m.gap < gs.gathering.patience() {
+				gs.expect(m.pace)
+			}
+		}
 		m.result <- outcome{res.Tick, err}
 	}
-	gs.release(p.members...)
+	gs.departIfDue()
 }
 
 // await returns the outcome of a waiting member's group.
@@ -226,24 +308,18 @@ func (gs *Groups) withdraw(m *member) bool {
 
 // leave removes a member that has finished. tick is 0 unless it is known to have committed.
 func (gs *Groups) leave(m *member, tick ids.Tick) {
-	committed := tick != 0
-	if !committed { // another writer has probably changed one of its rows
-		tick = gs.srv.Newest()
-	}
 	gs.mu.Lock()
 	defer gs.mu.Unlock()
-	if committed {
-		if gs.commits++; gs.commits%commitsPerStep == 0 {
-			gs.limit = min(gs.limit+1, maxMembers)
-		}
-	}
-	gs.recent.note(m.keys, tick)
+	m.pace.ended = time.Now()
+	gs.end(m, tick)
 	gs.release(m)
+	gs.departIfDue()
 }
 
 // serverProtocol implements groupProtocol.
 type serverProtocol struct {
 	*Server
+	*Producers
 	applied *catalogcache.Applied
 	placer  Placer
 }

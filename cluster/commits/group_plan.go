@@ -1,7 +1,6 @@
 package commits
 
 import (
-	"math"
 	"slices"
 
 	"github.com/millrace/millrace/internal/ids"
@@ -19,7 +18,7 @@ const (
 	maxMembers     = 64
 	// maxSinceSpread bounds the difference between the snapshots of a group's members, in microseconds. The oldest applies to all their rows.
 	maxSinceSpread ids.Tick = 1_000_000
-	// maxRecentKeys bounds each of the two generations of recentKeys, apart from the rows of one member.
+	// maxRecentKeys bounds each of the two generations of knownRows, apart from the rows of one member.
 	maxRecentKeys = 1 << 13
 )
 
@@ -31,9 +30,9 @@ type Row struct {
 }
 
 // CanGroup reports whether Groups.Commit accepts the writes of a Set that was given the rows. The transaction must be small, consist of nothing
-// else, and change several logs. A single batch commits faster than a group.
+// else, and change several rows. A single row commits faster than a group.
 func CanGroup(rows []Row, writes []Write) bool {
-	if len(writes) < 2 || len(rows) > MaxMemberRows {
+	if len(rows) < 2 || len(rows) > MaxMemberRows {
 		return false
 	}
 	records, size := 0, 0
@@ -59,33 +58,64 @@ func keysOf(rows []Row) []rowKey {
 	return keys
 }
 
-// beingWritten is the tick in recentKeys of a row whose commit is under way.
-const beingWritten ids.Tick = math.MaxUint64
+// rowChange is the last known change of a row.
+type rowChange struct {
+	tick    ids.Tick
+	certain bool // this node has committed it; otherwise a failed commit suggests it
+}
 
-// recentKeys remembers when this node's transactions have last written some rows. It only predicts conflicts; the primaries decide them.
-type recentKeys struct{ young, old map[rowKey]ids.Tick }
+// knownRows remembers which rows this node's transactions are writing, and have recently written. A row that it does not know may still conflict.
+type knownRows struct {
+	writing    map[rowKey]int // the number of members that are under way with each row
+	young, old map[rowKey]rowChange
+}
 
-func (r *recentKeys) note(keys []rowKey, tick ids.Tick) {
-	if r.young == nil || len(r.young) >= maxRecentKeys {
-		r.young, r.old = map[rowKey]ids.Tick{}, r.young
+func (r *knownRows) begin(keys []rowKey) {
+	if r.writing == nil {
+		r.writing = map[rowKey]int{}
 	}
 	for _, k := range keys {
-		r.young[k] = tick
+		r.writing[k]++
 	}
 }
 
-// changed returns the tick of a row, or 0.
-func (r *recentKeys) changed(k rowKey) ids.Tick {
-	if tick, ok := r.young[k]; ok {
-		return tick
+func (r *knownRows) end(keys []rowKey, change rowChange) {
+	if r.young == nil || len(r.young) >= maxRecentKeys {
+		r.young, r.old = map[rowKey]rowChange{}, r.young
+	}
+	for _, k := range keys {
+		if r.writing[k]--; r.writing[k] == 0 {
+			delete(r.writing, k)
+		}
+		r.young[k] = change
+	}
+}
+
+func (r *knownRows) isWriting(keys []rowKey) bool {
+	return slices.ContainsFunc(keys, func(k rowKey) bool { return r.writing[k] > 0 })
+}
+
+// changed returns the last change of a row, or the zero value.
+func (r *knownRows) changed(k rowKey) rowChange {
+	if change, ok := r.young[k]; ok {
+		return change
 	}
 	return r.old[k]
+}
+
+// refuses reports whether a member is certain to conflict.
+func (r *knownRows) refuses(m *member) bool {
+	for i, k := range m.keys {
+		if change := r.changed(k); change.certain && change.tick > m.rows[i].Since {
+			return true
+		}
+	}
+	return false
 }
 
 // groupPlan is a group that is being formed.
 type groupPlan struct {
 	members []*member
-	keys    []rowKey
 	tables  tableSpans
 }
 
@@ -119,36 +149,34 @@ func (ts tableSpans) with(more tableSpans) (all tableSpans, ok bool) {
 	return all, ok && !slices.ContainsFunc(all, func(t tableSpan) bool { return t.changed > t.oldest || t.newest-t.oldest > maxSinceSpread })
 }
 
-// planGroups divides members into groups of at most limit, in the order of their arrival, and notes their rows as being written.
-func planGroups(members []*member, limit int, recent *recentKeys) (plans []*groupPlan) {
+// planGroups divides members into groups of at most limit, in the order of their arrival. The members must change different rows.
+func planGroups(members []*member, limit int, known *knownRows) (plans []*groupPlan) {
 	for _, m := range members {
 		spans := make(tableSpans, len(m.rows))
 		for i, r := range m.rows {
-			spans[i] = tableSpan{r.Table.Id, r.Table.Schema, r.Since, r.Since, recent.changed(m.keys[i])}
+			spans[i] = tableSpan{r.Table.Id, r.Table.Schema, r.Since, r.Since, known.changed(m.keys[i]).tick}
 		}
-		recent.note(m.keys, beingWritten)
 		if !slices.ContainsFunc(plans, func(p *groupPlan) bool { return len(p.members) < limit && p.admit(m, spans) }) {
 			tables, _ := tableSpans{}.with(spans)
-			plans = append(plans, &groupPlan{members: []*member{m}, keys: slices.Clone(m.keys), tables: tables})
+			plans = append(plans, &groupPlan{members: []*member{m}, tables: tables})
 		}
 	}
 	return plans
 }
 
-// admit adds a member if it fits. Two members must never change the same row, because a partition does not check a batch against itself.
+// admit adds a member if it fits.
 func (p *groupPlan) admit(m *member, spans tableSpans) bool {
 	tables, ok := p.tables.with(spans)
-	if !ok || slices.ContainsFunc(m.keys, func(k rowKey) bool { return slices.Contains(p.keys, k) }) {
-		return false
+	if ok {
+		p.members, p.tables = append(p.members, m), tables
 	}
-	p.members, p.keys, p.tables = append(p.members, m), append(p.keys, m.keys...), tables
-	return true
+	return ok
 }
 
 // merge returns the rows of all members, and the lowest tick at which they may commit. A batch has one snapshot, so all rows of a table get the
 // oldest. That condition implies those of the members.
 func (p *groupPlan) merge() (rows []Row, seen ids.Tick) {
-	rows = make([]Row, 0, len(p.keys))
+	rows = make([]Row, 0, 2*len(p.members))
 	for _, m := range p.members {
 		seen = max(seen, m.seen)
 		for _, r := range m.rows {

@@ -58,6 +58,11 @@ func (p *modelPartitions) Commit(_ context.Context, _ ids.Tick, writes []Write, 
 	return p.apply(p.rows[writes[0].Since])
 }
 
+func (p *modelPartitions) Append(ctx context.Context, _ *millracev1.Stream, w Write, seen ids.Tick) (ids.Tick, error) {
+	res, err := p.Commit(ctx, seen, []Write{w})
+	return res.Tick, err
+}
+
 func (p *modelPartitions) tryGroup(_ context.Context, _ ids.Tick, rows []Row, seal func() bool) (Result, error) {
 	if time.Sleep(modelRound); p.intN(100) < p.faults || !seal() {
 		return Result{}, errMoved
@@ -88,16 +93,48 @@ func (p *modelPartitions) apply(rows []Row) (Result, error) {
 	return Result{Tick: tick}, nil
 }
 
-// commit commits transaction n, which has read some rows at a tick.
-func (p *modelPartitions) commit(ctx context.Context, gs *Groups, n byte, since ids.Tick, keys ...byte) (ids.Tick, error) {
+// modelTransaction is transaction n, which has read some rows at a tick.
+type modelTransaction struct {
+	n      byte
+	since  ids.Tick
+	keys   []byte
+	single bool
+}
+
+func (p *modelPartitions) commit(ctx context.Context, gs *Groups, pace *Pace, x modelTransaction) (out outcome) {
 	var rows []Row
-	for _, k := range keys {
-		rows = append(rows, Row{&millracev1.Stream{Id: 1}, since, []byte{k}, []byte{n}})
+	for _, k := range x.keys {
+		rows = append(rows, Row{&millracev1.Stream{Id: 1}, x.since, []byte{k}, []byte{x.n}})
 	}
 	p.mu.Lock()
-	p.rows[ids.Tick(n)] = rows
+	p.rows[ids.Tick(x.n)] = rows
 	p.mu.Unlock()
-	return gs.Commit(ctx, since, rows, []Write{{Since: ids.Tick(n)}})
+	w := Write{Since: ids.Tick(x.n)}
+	if x.single {
+		w.Batches = []Batch{{}}
+	}
+	out.tick, out.err = gs.Commit(ctx, pace, x.since, rows, []Write{w})
+	return out
+}
+
+// conflicts reports whether one of a transaction's rows has changed since it was read.
+func (p *modelPartitions) conflicts(x modelTransaction) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return slices.ContainsFunc(x.keys, func(k byte) bool { return p.changed[string([]byte{k})] > x.since })
+}
+
+// checkIdle checks that finished transactions have left nothing behind that could delay later ones.
+func checkIdle(t *testing.T, gs *Groups) {
+	t.Helper()
+	time.Sleep(groupPatience)
+	synctest.Wait()
+	gs.mu.Lock()
+	defer gs.mu.Unlock()
+	if hold := gs.srv.holdOutcomes.Load(); gs.busy != 0 || len(gs.waiting) > 0 || gs.gathering.expected != 0 || len(gs.known.writing) > 0 || hold != 0 {
+		t.Errorf("%d busy, %d waiting and %d expected members remain; %d rows are being written; outcomes are held for %v",
+			gs.busy, len(gs.waiting), gs.gathering.expected, len(gs.known.writing), time.Duration(hold))
+	}
 }
 
 // Each transaction must get the outcome that it really had, whatever happens to the other members of its group.
@@ -108,19 +145,27 @@ func TestGroupsAgainstModel(t *testing.T) {
 			gs, p := newModel(t, seed, int(seed%4)*5)
 			results := make([]outcome, 250)
 			var all sync.WaitGroup
-			for n := range results {
-				time.Sleep(time.Duration(p.intN(1000)) * time.Microsecond)
-				since, keys, limit := p.tick(), []byte{byte(p.intN(100)), byte(100 + p.intN(100))}, time.Duration(1+p.intN(100))*time.Millisecond
-				if p.intN(10) == 0 { // a writer on another node
-					p.mu.Lock()
-					p.changed[string([]byte{byte(p.rng.IntN(200))})] = ids.Tick(p.newest.Add(1))
-					p.mu.Unlock()
-				}
+			const sessions = 25
+			for first := range sessions {
 				all.Go(func() {
-					time.Sleep(time.Duration(p.intN(5000)) * time.Microsecond)
-					ctx, cancel := context.WithTimeout(t.Context(), limit)
-					defer cancel()
-					results[n].tick, results[n].err = p.commit(ctx, gs, byte(n), since, keys...)
+					var pace Pace
+					for n := first; n < len(results); n += sessions {
+						x := modelTransaction{byte(n), p.tick(), []byte{byte(p.intN(100)), byte(100 + p.intN(100))}, p.intN(4) == 0}
+						switch p.intN(10) {
+						case 0: // a writer on another node
+							p.mu.Lock()
+							p.changed[string([]byte{byte(p.rng.IntN(200))})] = ids.Tick(p.newest.Add(1))
+							p.mu.Unlock()
+						case 1:
+							gs.Excuse(&pace)
+						}
+						time.Sleep(time.Duration(p.intN(5000)) * time.Microsecond)
+						ctx, cancel := context.WithTimeout(t.Context(), time.Duration(1+p.intN(100))*time.Millisecond)
+						results[n] = p.commit(ctx, gs, &pace, x)
+						if cancel(); IsConflict(results[n].err) && !p.conflicts(x) {
+							t.Errorf("seed %d: transaction %d was refused without a conflict", seed, n)
+						}
+					}
 				})
 			}
 			all.Wait()
@@ -135,9 +180,10 @@ func TestGroupsAgainstModel(t *testing.T) {
 					t.Errorf("seed %d: transaction %d returned %v, but its rows committed at %v", seed, n, r, ticks)
 				}
 			}
-			if groups += p.groups; len(p.lost) > 0 || gs.busy != 0 || len(gs.waiting) > 0 {
-				t.Errorf("seed %d: lost updates of %q; %d busy and %d waiting members remain", seed, p.lost, gs.busy, len(gs.waiting))
+			if groups += p.groups; len(p.lost) > 0 {
+				t.Errorf("seed %d: lost updates of %q", seed, p.lost)
 			}
+			checkIdle(t, gs)
 		})
 	}
 	if groups < 400 {
@@ -153,7 +199,7 @@ func TestGroupsWaitOnlyWhenBusy(t *testing.T) {
 		var all sync.WaitGroup
 		for n, key := range []byte{0, 1, 2, 3, 4, 0} {
 			all.Go(func() {
-				results[n].tick, results[n].err = p.commit(t.Context(), gs, byte(n), 1, key, 100+byte(n))
+				results[n] = p.commit(t.Context(), gs, new(Pace), modelTransaction{n: byte(n), since: 1, keys: []byte{key, 100 + byte(n)}})
 				took[n] = time.Since(began)
 			})
 			synctest.Wait()
@@ -168,6 +214,45 @@ func TestGroupsWaitOnlyWhenBusy(t *testing.T) {
 	})
 }
 
+// Single batches neither wait for other transactions nor make them wait, but they join a group that is being formed.
+func TestSingleBatchesOnlyJoinGroups(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		gs, p := newModel(t, 0, 0)
+		singles := []bool{true, true, false, false, true, false, true}
+		began, took, results := time.Now(), make([]time.Duration, len(singles)), make([]outcome, len(singles))
+		var all sync.WaitGroup
+		for n, single := range singles {
+			all.Go(func() {
+				results[n] = p.commit(t.Context(), gs, new(Pace), modelTransaction{byte(n), 1, []byte{byte(n)}, single})
+				took[n] = time.Since(began)
+			})
+			synctest.Wait()
+		}
+		all.Wait()
+		if slices.Max(took[:5]) != modelRound || p.groups != 1 || results[5].err != nil || results[6] != results[5] {
+			t.Errorf("%d groups, with the outcomes %v after %v", p.groups, results, took)
+		}
+	})
+}
+
+// A failed commit only suggests that another node has changed one of its rows, so it must not refuse later transactions.
+func TestKnownRowsRefuseOnlyCertainConflicts(t *testing.T) {
+	for _, c := range []struct {
+		change rowChange
+		table  uint64
+		want   bool
+	}{{rowChange{6, true}, 1, true}, {rowChange{5, true}, 1, false}, {rowChange{6, false}, 1, false}, {rowChange{6, true}, 2, false}} {
+		var known knownRows
+		written := keysOf([]Row{{Table: &millracev1.Stream{Id: 1}, Key: []byte("k")}})
+		known.begin(written)
+		known.end(written, c.change)
+		rows := []Row{{Table: &millracev1.Stream{Id: c.table}, Since: 5, Key: []byte("k")}}
+		if got := known.refuses(&member{rows: rows, keys: keysOf(rows)}); got != c.want {
+			t.Errorf("after %+v in table 1, a change of table %d is refused: %v", c.change, c.table, got)
+		}
+	}
+}
+
 func TestGroupsKeepSchemasAndOldSnapshotsApart(t *testing.T) {
 	var members []*member
 	for i, r := range []Row{{Since: 2 * maxSinceSpread}, {Since: 2*maxSinceSpread - 1}, {Since: 1}, {Since: 2 * maxSinceSpread, Table: &millracev1.Stream{Schema: 1}}} {
@@ -176,7 +261,7 @@ func TestGroupsKeepSchemasAndOldSnapshotsApart(t *testing.T) {
 		}
 		members = append(members, &member{rows: []Row{r}, keys: keysOf([]Row{r}), seen: ids.Tick(10 - i)})
 	}
-	plans := planGroups(members, maxMembers, &recentKeys{})
+	plans := planGroups(members, maxMembers, &knownRows{})
 	rows, seen := plans[0].merge()
 	if len(plans) != 3 || len(rows) != 2 || rows[0].Since != 2*maxSinceSpread-1 || seen != 10 {
 		t.Errorf("%d groups; the first has the rows %v, and has seen %d", len(plans), rows, seen)

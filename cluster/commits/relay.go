@@ -112,16 +112,34 @@ func (r *relay) submit(call *internalv1.CommitCall) chan *internalv1.CommitResul
 	call.Id = r.lastID
 	result := make(chan *internalv1.CommitResult, 1)
 	r.waiting[call.Id] = &relayedCall{result: result}
-	urgent := len(r.unanswered) == 0
-	if call.End != nil { // a client waits for an abort, but not for a commit
-		urgent = call.End.Tick == 0 || r.srv.committing.Load() <= 1
-	}
-	if urgent {
-		r.calls.add(call, 0)
-	} else {
-		r.calls.add(call, min(max(2*r.round, minPatience), maxPatience))
-	}
+	r.calls.add(call, r.patienceOf(call))
 	return result
+}
+
+// patienceOf returns how long a call may wait for others. The lock is held.
+func (r *relay) patienceOf(call *internalv1.CommitCall) time.Duration {
+	usual := min(max(2*r.round, minPatience), maxPatience)
+	hold := time.Duration(r.srv.holdOutcomes.Load())
+	switch {
+	case call.End == nil && len(r.unanswered) == 0:
+		return 0
+	case call.End == nil:
+		return usual
+	case call.End.Tick == 0: // a client waits for an abort, but not for a commit
+		return 0
+	case r.srv.committing.Load() <= 1:
+		return hold
+	}
+	return max(usual, hold)
+}
+
+// flushOutcomes sends the outcomes that wait for a batch.
+func (s *Server) flushOutcomes() {
+	s.relays.mu.Lock()
+	defer s.relays.mu.Unlock()
+	for _, r := range s.relays.to {
+		r.calls.flushIf(func(c *internalv1.CommitCall) bool { return c.End != nil })
+	}
 }
 
 // run sends batches until the stream fails or the server stops.

@@ -127,6 +127,26 @@ func TestRelayHoldsCallsBackOnlyBriefly(t *testing.T) {
 	})
 }
 
+func TestRelayHoldsOutcomesForNextGroup(t *testing.T) {
+	withRelay(t, func(t relayTest) {
+		const hold = 5 * time.Millisecond
+		t.srv.holdOutcomes.Store(int64(hold))
+		t.end(6, 0) // an abort is never held
+		t.expect(-6)
+		t.end(7, 50)
+		time.Sleep(hold - 1)
+		t.expect(-6)
+		time.Sleep(1)
+		t.expect(-6, -7)
+		t.end(8, 50)
+		t.srv.flushOutcomes()
+		t.expect(-6, -7, -8)
+		t.end(9, 50)
+		t.write(t.Context(), 1)
+		t.expect(-6, -7, -8, -9, 1)
+	})
+}
+
 func TestRelayDropsAbandonedWrite(t *testing.T) {
 	withRelay(t, func(t relayTest) {
 		t.write(t.Context(), 1)

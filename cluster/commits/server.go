@@ -54,8 +54,9 @@ type Server struct {
 	ends    endsLog
 	relays  relays
 
-	committing atomic.Int64  // the running calls of Commit
-	preferred  atomic.Uint32 // the partition that coordinated this node's last transaction
+	committing   atomic.Int64  // the running calls of Commit
+	holdOutcomes atomic.Int64  // how long the relays may wait for the next group, as a time.Duration; see Groups.depart
+	preferred    atomic.Uint32 // the partition that coordinated this node's last transaction
 }
 
 // New returns a server; Run starts it.

@@ -62,13 +62,16 @@ func (wr *Writer) apply(ctx context.Context, set *commitSet) (ids.Tick, error) {
 		}
 	}
 	wr.engine.quotas.Charge(wr.auth.Login.Role, int64(size))
-	switch {
-	case len(writes) == 0:
+	if len(writes) == 0 {
 		return 0, nil
-	case commits.IsSingleBatch(writes) && len(set.claims)+len(set.finished) == 0:
+	}
+	plain := len(set.claims)+len(set.finished) == 0
+	if plain && commits.CanGroup(set.rows, writes) {
+		return wr.engine.groups.Commit(ctx, &wr.pace, wr.reader.Seen, set.rows, writes)
+	}
+	wr.engine.groups.Excuse(&wr.pace)
+	if plain && commits.IsSingleBatch(writes) {
 		return wr.engine.producers.Append(ctx, set.Stream(0), writes[0], wr.reader.Seen)
-	case len(set.claims)+len(set.finished) == 0 && commits.CanGroup(set.rows, writes):
-		return wr.engine.groups.Commit(ctx, wr.reader.Seen, set.rows, writes)
 	}
 	res, err := wr.engine.committer.Commit(ctx, wr.reader.Seen, writes, set.claims...)
 	return res.Tick, err

@@ -193,6 +193,7 @@ func (rd *Reader) chooseTick(ctx context.Context, inputs []reading.Input, needsT
 	if len(inputs) == 0 {
 		inputs = []reading.Input{{}} // selects the tick that all partitions have closed
 	}
+	rd.engine.groups.Excuse(&rd.writer.pace) // the tick may be waiting for the outcome of the session's last group
 	l, err := find(wait, inputs, max(minTick, pinned), wanted, rd.MaxStaleness)
 	if err != nil {
 		return nil, err

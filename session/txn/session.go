@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/cluster/catalogcache"
+	"github.com/millrace/millrace/cluster/commits"
 	"github.com/millrace/millrace/cluster/reading"
 	"github.com/millrace/millrace/cluster/rowlocks"
 	"github.com/millrace/millrace/internal/ids"
@@ -93,6 +94,7 @@ type Reader struct {
 type Writer struct {
 	encoder tableEncoder
 	points  pointChanges
+	pace    commits.Pace
 
 	engine  *Engine
 	catalog *catalogcache.Applied

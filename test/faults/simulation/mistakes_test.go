@@ -60,8 +60,8 @@ var plantedMistakes = []plantedMistake{
 		workload: "race", caught: []string{"shape"},
 	},
 	{
-		name: "a group has two transactions that change the same row", file: "cluster/commits/group_plan.go",
-		from: "return false\n\t}\n\tp.members,", to: "if !MISTAKE {\nreturn false\n}\n\t}\n\tp.members,",
+		name: "a group has two transactions that change the same row", file: "cluster/commits/group.go",
+		from: "case !gs.known.isWriting(m.keys):", to: "case !gs.known.isWriting(m.keys) || MISTAKE:",
 		workload: "groups", caught: []string{"rows", "atomicity"},
 	},
 	{
