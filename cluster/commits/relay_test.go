@@ -136,7 +136,7 @@ func TestRelayHoldsOutcomesForNextGroup(t *testing.T) {
 		t.end(7, 50)
 		time.Sleep(hold - 1)
 		t.expect(-6)
-		time.Sleep(1)
+		time.Sleep(time.Nanosecond)
 		t.expect(-6, -7)
 		t.end(8, 50)
 		t.srv.flushOutcomes()
