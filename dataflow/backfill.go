@@ -3,6 +3,7 @@ package dataflow
 import (
 	"github.com/millrace/millrace/dataflow/operator"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/record"
 )
 
 // SetPhase applies to the following calls of EndTick. A new fragment is in PhaseLive.
@@ -10,6 +11,18 @@ func (f *Fragment) SetPhase(p operator.Phase) { f.phase = p }
 
 // Backlog reports whether the last EndTick, in PhaseLast, left work for another one.
 func (f *Fragment) Backlog() bool { return f.current == operator.PhasePiece }
+
+// Inject passes rows to the readers of a suspended operator, as its output in the current tick. It does not retain rows.
+func (f *Fragment) Inject(op int, rows *record.Delta) error {
+	for lo := 0; lo < rows.N && f.err == nil; lo += pushedRows {
+		f.sink.Begin()
+		f.chunk.Slice(rows, lo, min(lo+pushedRows, rows.N))
+		if f.err = f.links[op].Emit(&f.chunk); f.err == nil {
+			f.err = f.errs.Failed()
+		}
+	}
+	return f.err
+}
 
 // beginEnd prepares the end of a tick.
 func (f *Fragment) beginEnd(tick ids.Tick) error {

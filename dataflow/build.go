@@ -42,8 +42,13 @@ func New(ops []plan.Op, env operator.Env) (*Fragment, error) {
 	if !keep {
 		markCoefficients(ops, f.links)
 	}
+	for _, i := range env.Suspended {
+		f.end(i)
+	}
+	filling := env.Filling
+	env.Suspended, env.Filling = nil, nil // they do not apply to nested fragments
 	for i := range ops {
-		b := operator.Builder{Env: env, Persistent: keep, Faults: f.errs, Op: &ops[i], Index: byte(i), Out: &f.links[i], Phase: &f.current}
+		b := operator.Builder{Env: env, Persistent: keep, Faults: f.errs, Op: &ops[i], Index: byte(i), Out: &f.links[i], Phase: &f.current, Filling: filling[i]}
 		if err := f.add(&b); err != nil {
 			return nil, err
 		}
@@ -70,6 +75,9 @@ func (f *Fragment) add(b *operator.Builder) error {
 		return err
 	}
 	f.ops[b.Index] = op
+	if f.ended != nil && f.ended[b.Index] { // it is suspended
+		return nil
+	}
 	for n, in := range b.Op.Inputs {
 		var to operator.Port = op
 		if m, ok := op.(operator.MultiInput); ok {

@@ -6,6 +6,17 @@ import (
 	"github.com/millrace/millrace/plan"
 )
 
+// NeededColumns returns for each operator of a valid stage which of its output columns are read. A join stores no others.
+func NeededColumns(ops []plan.Op) [][]bool {
+	links, needed := make([]operator.Link, len(ops)), make([][]bool, len(ops))
+	for i := range ops {
+		needed[i] = make([]bool, len(ops[i].Schema))
+		links[i].Need = needed[i]
+	}
+	markNeeded(ops, links)
+	return needed
+}
+
 // markNeeded sets which columns of each operator's output somebody reads, from the last one backwards.
 func markNeeded(ops []plan.Op, links []operator.Link) {
 	all := func(need []bool) {

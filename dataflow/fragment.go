@@ -43,7 +43,7 @@ type Fragment struct {
 	gates []keyGate // for the inputs of keyed operators, with Env.Keys
 
 	spilling spill.Pool
-	ended    []bool // by operator, whether EndEarly has ended its tick; may be nil
+	ended    []bool // by operator, whether it is suspended or EndEarly has ended its tick; may be nil
 
 	clocks  []opClock      // by operator
 	retain  *ttl.Retain    // the last operator, if it is one
@@ -146,15 +146,20 @@ func (f *Fragment) EndEarly(op int, tick ids.Tick) error {
 	if f.err != nil {
 		return f.err
 	}
-	if f.ended == nil {
-		f.ended = make([]bool, len(f.ops))
-	}
 	f.sink.Begin()
-	f.ended[op] = true
+	f.end(op)
 	if f.err = f.ops[op].EndTick(tick, f.marksOf(op, tick, operator.NoMarks)); f.err == nil {
 		f.err = f.errs.Failed()
 	}
 	return f.err
+}
+
+// end makes EndTick skip an operator.
+func (f *Fragment) end(op int) {
+	if f.ended == nil {
+		f.ended = make([]bool, len(f.ops))
+	}
+	f.ended[op] = true
 }
 
 // Cutoff returns a row if the last operator is a sort that discards the rows behind it, and otherwise nil. Later rows may move it forward.

@@ -514,6 +514,11 @@ type Agg struct {
 	Runs bool `json:"runs,omitempty" upgrade:"optional"`
 	// Fold is the definition of an AggUser.
 	Fold *Fold `json:"fold,omitempty"`
+	// Cohort is above 0 for an aggregate that was added to a running view, and may therefore cover other rows than the group's other aggregates.
+	// Aggregates share state only within their cohort. Both phases have the same value.
+	Cohort int `json:"cohort,omitempty"`
+	// NullUntilRow makes the result NULL in a group that has received no row since the aggregate was added.
+	NullUntilRow bool `json:"null_until_row,omitempty"`
 }
 
 // EmitFinal holds each row back until the stage's watermark is at or above its window's end, then emits it.

@@ -76,6 +76,9 @@ func (op *Op) Gathers() bool { return kinds[op.Kind].gathers || op.HasTTL() }
 // Timed tells whether the operator may put out rows in a tick in which neither rows come nor the watermark rises.
 func (op *Op) Timed() bool { return kinds[op.Kind].timed || op.ByTick || op.HasTTL() }
 
+// DependsOnHistory reports whether the operator's output can depend on when or in which order its rows arrived.
+func (op *Op) DependsOnHistory() bool { return kinds[op.Kind].history || op.UsesMarks() || op.Timed() }
+
 // HasInputs tells whether the operator can have n inputs.
 func (op *Op) HasInputs(n int) bool {
 	k, ok := kinds[op.Kind]
@@ -133,13 +136,16 @@ func (p *Plan) appendingOps(i int, stages []bool) []bool {
 	return appends
 }
 
+// AppendingOps reports for each operator of a stage whether it retracts no rows.
+func (p *Plan) AppendingOps(stage int) []bool { return p.appendingOps(stage, p.AppendOnly()) }
+
 // ReadsOnlyAppends reports whether no input row of an operator is ever retracted.
 func (p *Plan) ReadsOnlyAppends(stage, index int) bool {
 	op := &p.Stages[stage].Ops[index]
 	if op.Aggregate != nil { // its input may be partial aggregates, which can stand for retractions
 		return op.Aggregate.AppendOnly
 	}
-	appends := p.appendingOps(stage, p.AppendOnly())
+	appends := p.AppendingOps(stage)
 	return !slices.ContainsFunc(op.Inputs, func(in int) bool { return !appends[in] })
 }
 
@@ -147,8 +153,7 @@ func (p *Plan) ReadsOnlyAppends(stage, index int) bool {
 func (p *Plan) DependsOnHistory() bool {
 	for i := range p.Stages {
 		for j := range p.Stages[i].Ops {
-			op := &p.Stages[i].Ops[j]
-			if kinds[op.Kind].history || op.UsesMarks() || op.Timed() {
+			if p.Stages[i].Ops[j].DependsOnHistory() {
 				return true
 			}
 		}

@@ -48,7 +48,7 @@ type accumulator interface {
 func newAccumulator(a *plan.Agg, appendOnly, indexed bool, rows *[]int64) (accumulator, error) {
 	switch a.Func {
 	case plan.AggCountStar:
-		if a.Filter != 0 {
+		if a.Filter != 0 || a.Cohort != 0 {
 			return &valueCount{arg: -1}, nil
 		}
 		return &rowCount{rows}, nil

@@ -34,11 +34,13 @@ type Operator struct {
 	table    *batch.GroupTable
 	rows     []int64
 	accs     []accumulator
-	of       []int // aggregate -> its accumulator
-	widths   []int // aggregate -> its partial columns
-	firsts   []int // accumulator -> its first partial column in the input of phase final
-	rowsCol  int   // phase final: the column with the number of rows
-	filters  []int // accumulator -> one more than the column that its rows must pass, or 0
+	of       []int   // aggregate -> its accumulator
+	parts    [][]int // aggregate -> all accumulators that its result depends on
+	filling  []bool  // accumulator -> whether it takes rows; nil: all do, and the rows are counted. See Env.Filling.
+	widths   []int   // aggregate -> its partial columns
+	firsts   []int   // accumulator -> its first partial column in the input of phase final
+	rowsCol  int     // phase final: the column with the number of rows
+	filters  []int   // accumulator -> one more than the column that its rows must pass, or 0
 	masked   map[int]*record.Delta
 	indexed  []*indexedExtremes
 	sets     []*multiset
@@ -126,9 +128,11 @@ func (a *Operator) Push(in *record.Delta) error {
 	}
 	n := a.table.Len()
 	a.rows = buffer.Extend(a.rows, n)
-	if a.phase == plan.AggFinal {
+	switch {
+	case a.filling != nil:
+	case a.phase == plan.AggFinal:
 		addCounts(a.rows, slots, &in.Cols[a.rowsCol], in.Weights)
-	} else {
+	default:
 		batch.AddWeights(a.rows, slots, nil, in.Weights)
 	}
 	for c, d := range a.masked { // for aggregates with FILTER: the same rows, of weight 0 where it isn't true
@@ -137,6 +141,7 @@ func (a *Operator) Push(in *record.Delta) error {
 	for i, acc := range a.accs {
 		acc.grow(n)
 		switch {
+		case a.filling != nil && !a.filling[i]:
 		case a.phase == plan.AggFinal:
 			err = acc.merge(slots, in, a.firsts[i])
 		case a.filters[i] > 0:

@@ -50,6 +50,7 @@ func New(b *operator.Builder) (*Operator, error) {
 	if err := a.makeAccumulators(b); err != nil {
 		return nil, err
 	}
+	a.fillOnly(b.Filling)
 	a.adHoc = b.Env.Mode == kernel.AdHoc
 	for i := range b.Out.Schema {
 		b.Out.Distinct = append(b.Out.Distinct, i)
@@ -82,7 +83,7 @@ func (a *Operator) makeAccumulators(b *operator.Builder) error {
 	col := len(p.Keys)
 	for i := range p.Aggs {
 		agg := &p.Aggs[i]
-		id := fmt.Sprint(kept(agg.Func), agg.Arg, agg.More, agg.Filter, agg.Const, agg.Advances)
+		id := fmt.Sprint(StateFunc(agg.Func), agg.Arg, agg.More, agg.Filter, agg.Const, agg.Advances, agg.Cohort)
 		if p.Phase == plan.AggFinal || agg.KeepsValues() {
 			id = fmt.Sprint(col) // two aggregates over one argument can't be told from their partials
 		}
@@ -93,6 +94,12 @@ func (a *Operator) makeAccumulators(b *operator.Builder) error {
 			if err := a.makeAccumulator(agg, p, sets, col); err != nil {
 				return err
 			}
+		}
+		a.parts = append(a.parts, a.partsOf(at))
+		if agg.NullUntilRow && p.Phase != plan.AggPartial {
+			a.addAccumulator(&nullUntilRow{of: a.accs[at]}, -1, 0)
+			at = len(a.accs) - 1
+			a.parts[i] = append(a.parts[i], at)
 		}
 		a.of = append(a.of, at)
 		a.widths = append(a.widths, len(agg.PartialTypes()))
@@ -105,8 +112,19 @@ func (a *Operator) makeAccumulators(b *operator.Builder) error {
 	return nil
 }
 
-// kept returns the same function for all that keep the same.
-func kept(f plan.AggFunc) plan.AggFunc {
+// partsOf returns an accumulator, and the set that it reads if there is one.
+func (a *Operator) partsOf(at int) []int {
+	switch acc := a.accs[at].(type) {
+	case *valueAgg:
+		return []int{at, int(acc.set.number)}
+	case *groupFold:
+		return []int{at, int(acc.set.number)}
+	}
+	return []int{at}
+}
+
+// StateFunc returns the same function for all functions that keep the same state, unless they keep their values.
+func StateFunc(f plan.AggFunc) plan.AggFunc {
 	switch f {
 	case plan.AggAvg:
 		return plan.AggSum
@@ -175,12 +193,23 @@ func (a *Operator) addAccumulator(acc accumulator, first, filter int) {
 	a.filters = append(a.filters, filter)
 }
 
+// fillOnly restricts the incoming rows to some aggregates, unless there are none.
+func (a *Operator) fillOnly(aggs []int) {
+	if len(aggs) == 0 {
+		return
+	}
+	a.filling = make([]bool, len(a.accs))
+	for _, i := range aggs {
+		for _, acc := range a.parts[i] {
+			a.filling[acc] = true
+		}
+	}
+}
+
 // expireBy puts the keys' columns in the order that they have in the state: first the one that a group is forgotten by.
 func (a *Operator) expireBy(b *operator.Builder) error {
 	p := b.Op.Aggregate
-	for k := range p.Keys {
-		a.keyOrder = append(a.keyOrder, k)
-	}
+	a.keyOrder = batch.AllColumns(len(p.Keys))
 	if p.Expire == nil || p.Rows || p.Phase == plan.AggPartial || !a.keep {
 		return nil
 	}
@@ -188,7 +217,7 @@ func (a *Operator) expireBy(b *operator.Builder) error {
 	if at < 0 || at >= len(p.Keys) || !b.Out.Schema[at].Type.IsInstant() || p.Expire.Delay < 0 {
 		return operator.Defect("operator %d expires groups by column %d, which is not a time column in its key", b.Index, at)
 	}
-	a.keyOrder = append([]int{at}, slices.Delete(a.keyOrder, at, at+1)...)
+	a.keyOrder = keyOrderOf(p)
 	var err error
 	a.expiry, err = timeindex.NewExpiry(a.state, []byte{a.index}, p.Expire)
 	return err

@@ -100,12 +100,7 @@ func newPaneGroups(a *Operator, b *operator.Builder) (*paneGroups, error) {
 		a: a, w: w, final: p.Panes.Final, expire: p.Expire != nil, byTime: p.Packed, nk: len(p.Keys) - 2,
 		passed: operator.NoWatermark, horizon: operator.NoWatermark,
 	}
-	n := w.Size() / w.Pane()
-	per := max(4, int64(math.Sqrt(float64(n))))
-	if p.Packed && !g.final { // a row changes windows of up to 2n-1 panes: the fewer blocks they are in the better
-		per = max(per, min(2*n-2, 16))
-	}
-	g.block, g.sums = per*w.Pane(), g.final && n > 2*per
+	g.block, g.sums = blockLayout(w, p)
 	g.one = record.NewDelta(b.Out.Schema[:g.nk], 1)
 	g.even = !slices.ContainsFunc(p.Aggs, func(a plan.Agg) bool { return !neverFails(a) })
 	v, ok, err := a.state.Get([]byte{a.index, paneMarks})
@@ -128,6 +123,16 @@ func newPaneGroups(a *Operator, b *operator.Builder) (*paneGroups, error) {
 		return g, g.findStarts()
 	}
 	return g, g.findFirst(paneDoom, &g.doom, &g.hasDoom)
+}
+
+// blockLayout returns the length of a block in microseconds, and whether it stores the sum of its panes.
+func blockLayout(w eventtime.Windows, p *plan.Aggregate) (length int64, sums bool) {
+	n := w.Size() / w.Pane()
+	per := max(4, int64(math.Sqrt(float64(n))))
+	if p.Packed && !p.Panes.Final { // a row changes windows of up to 2n-1 panes: the fewer blocks they are in the better
+		per = max(per, min(2*n-2, 16))
+	}
+	return per * w.Pane(), p.Panes.Final && n > 2*per
 }
 
 // findStarts finds the times of the blocks that are stored: some sqrt(n) of them, with any number of keys each.

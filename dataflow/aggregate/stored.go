@@ -18,8 +18,20 @@ type GroupRows struct {
 
 // NewGroupRows returns a reader for the operator with the given index in its stage.
 func NewGroupRows(index int, op *plan.Op) (*GroupRows, error) {
+	a, err := newDecoder(index, op)
+	if err != nil {
+		return nil, err
+	}
+	return &GroupRows{a: a, keys: len(a.keys)}, nil
+}
+
+// newDecoder returns an operator with one slot, which can only load and store entries and compute their results.
+func newDecoder(index int, op *plan.Op) (*Operator, error) {
 	p := op.Aggregate
-	a := &Operator{index: byte(index), phase: p.Phase, keys: p.Keys, aggs: p.Aggs, errs: kernel.NewFaults(kernel.Live), buf: record.NewDelta(op.Schema, 0)}
+	a := &Operator{
+		index: byte(index), phase: p.Phase, keys: p.Keys, aggs: p.Aggs, errs: kernel.NewFaults(kernel.Live), buf: record.NewDelta(op.Schema, 0),
+		whole: p.Panes != nil || p.Session != nil,
+	}
 	if err := a.makeAccumulators(&operator.Builder{Op: op}); err != nil {
 		return nil, err
 	}
@@ -27,7 +39,7 @@ func NewGroupRows(index int, op *plan.Op) (*GroupRows, error) {
 	for _, acc := range a.accs {
 		acc.grow(1)
 	}
-	return &GroupRows{a: a, keys: len(p.Keys)}, nil
+	return a, nil
 }
 
 // Prefix returns the prefix of the groups' state keys. The ordered encoding of the key columns follows it.

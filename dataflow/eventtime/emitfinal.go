@@ -28,10 +28,7 @@ type EmitFinal struct {
 	value  []byte
 }
 
-const (
-	emitPassed = 0
-	emitHeld   = 1
-)
+const emitPassed = 0
 
 // NewEmitFinal builds the operator for a plan.EmitFinal.
 func NewEmitFinal(b *operator.Builder) (*EmitFinal, error) {
@@ -42,7 +39,7 @@ func NewEmitFinal(b *operator.Builder) (*EmitFinal, error) {
 		return nil, err
 	}
 	e := &EmitFinal{
-		index: b.Index, state: b.Env.State, held: timeindex.NewRows(b, emitHeld), col: b.Op.EmitFinal.WindowEnd, out: b.Out, errs: b.Faults,
+		index: b.Index, state: b.Env.State, held: timeindex.NewRows(b, timeindex.SpaceHeld), col: b.Op.EmitFinal.WindowEnd, out: b.Out, errs: b.Faults,
 		merge: batch.NewConsolidator(b.In.Schema, true), passed: operator.NoWatermark,
 	}
 	e.rows = e.held.Scratch()

@@ -48,6 +48,8 @@ type Builder struct {
 	Op *plan.Op
 	// Index is the operator's position in the stage, and the first byte of its state keys.
 	Index byte
+	// Filling is the operator's entry of Env.Filling.
+	Filling []int
 	// Inputs has a link for each of Op.Inputs.
 	Inputs []*Link
 	// In is the input that the Check methods examine, initially the first one.

@@ -29,6 +29,10 @@ type Env struct {
 	AppendOnly bool
 	// Withhold lets aggregates keep large results back until the end of a backfill. Older builds cannot continue from such state.
 	Withhold bool
+	// Suspended lists operators that receive neither rows nor the end of a tick, because they already have their state; see package inherit.
+	Suspended []int
+	// Filling lists, by operator, the only aggregates that incoming rows are added to. The others have counted those rows before.
+	Filling map[int][]int
 	// Watch is called frequently, if set, with the approximate number of additional bytes that are held until the tick ends. Its
 	// error ends the fragment, so it can enforce both memory and time limits. With Spill, a negative number releases bytes.
 	Watch func(more int64) error

@@ -22,6 +22,9 @@ type Rows struct {
 	weight []byte
 }
 
+// SpaceHeld is the key space in which plan.EmitFinal and plan.Retain store their Rows.
+const SpaceHeld = 1
+
 // Scratch returns the delta in which Release decodes rows. The caller may use it between releases.
 func (h *Rows) Scratch() *record.Delta { return h.rows }
 
@@ -68,21 +71,27 @@ func (h *Rows) ReleaseChunk(now int64, emit func(*record.Delta) error) error {
 	h.rows.Reset()
 	h.rows.Weights = []int64{}
 	err := h.Pop(now, func(key, value []byte) (bool, error) {
-		weight, size := binary.Varint(value)
-		if size <= 0 {
-			return false, opstate.Corrupted("a held row of operator %d cannot be decoded", h.index)
-		}
-		if err := record.DecodeRow(key[KeyBytes:], h.rows, h.cols); err != nil {
-			return false, err
-		}
-		h.rows.Weights = append(h.rows.Weights, weight)
-		h.rows.N++
-		return h.rows.N < batch.ChunkRows, nil
+		err := DecodeRow(key, value, h.rows, h.cols)
+		return err == nil && h.rows.N < batch.ChunkRows, err
 	})
 	if err != nil {
 		return err
 	}
 	return emit(h.rows)
+}
+
+// DecodeRow appends the row of a state entry of Rows to some columns of d, with its weight.
+func DecodeRow(key, value []byte, d *record.Delta, cols []int) error {
+	weight, size := binary.Varint(value)
+	if size <= 0 || len(key) < KeyBytes {
+		return opstate.Corrupted("a held row of operator %d cannot be decoded", key[0])
+	}
+	if err := record.DecodeRow(key[KeyBytes:], d, cols); err != nil {
+		return err
+	}
+	d.Weights = append(d.Weights, weight)
+	d.N++
+	return nil
 }
 
 // Blocks stores chunks of rows that wait for the same time and are never retracted.

@@ -40,6 +40,8 @@ type Retain struct {
 	flags      record.Column
 }
 
+const spaceRetainNotes = 2
+
 // Cutoff returns the time up to which rows have expired.
 func (r *Retain) Cutoff() int64 { return r.cutoff }
 
@@ -66,7 +68,7 @@ func NewRetain(b *operator.Builder) (*Retain, error) {
 	}
 	r := &Retain{
 		index: b.Index, state: b.Env.State, delay: p.Delay, retention: p.Retention, byTick: b.Op.ByTick, out: b.Out, errs: b.Faults,
-		tick: batch.NewBuffer(b.Env.Room, b.In.Schema, batch.AllNeeded(b.In.Schema)), rows: timeindex.NewRows(b, 1), notes: timeindex.NewQueue(b, 2),
+		tick: batch.NewBuffer(b.Env.Room, b.In.Schema, batch.AllNeeded(b.In.Schema)), rows: timeindex.NewRows(b, timeindex.SpaceHeld), notes: timeindex.NewQueue(b, spaceRetainNotes),
 		closed: operator.NoWatermark, cutoff: operator.NoWatermark, flags: record.NewColumn(record.Boolean, 0),
 	}
 	if _, err := opstate.LoadInts(b.Env.State, []byte{b.Index, 0}, &r.closed, &r.cutoff, &r.resume); err != nil {

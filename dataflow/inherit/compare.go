@@ -1,0 +1,242 @@
+package inherit
+
+import (
+	"slices"
+
+	"github.com/millrace/millrace/dataflow/aggregate"
+	"github.com/millrace/millrace/plan"
+	"github.com/millrace/millrace/record"
+)
+
+// View is one side of a comparison.
+type View struct {
+	Plan *plan.Plan
+	// Start identifies the tick after which the view reads its streams. It is 0 for a view that reads them from the beginning.
+	Start uint64
+	// Inputs describes a relation that the plan scans.
+	Inputs func(object uint64) Input
+}
+
+// Input says which relation a scanned relation has the rows of. Its zero value stands for the relation itself.
+type Input struct {
+	Object uint64
+	// Columns maps names of columns to those in Object, or to "" if Object has no such column. Columns that are not listed keep their names.
+	Columns   map[string]string
+	SamePlace bool // each row is in the same partition as in Object
+}
+
+// Options control a comparison.
+type Options struct {
+	// Continue applies the new plan only to later input, instead of computing what it would have given for all input.
+	Continue bool
+	// Lifetimes lets an operator keep its state although its retention or TTL changes.
+	Lifetimes bool
+	// Diverged says that the old view differs from what its plan would compute from its input.
+	Diverged bool
+	// Incomplete reports whether a relation that the new plan scans has lost rows that the old view may have read.
+	Incomplete func(object uint64) bool
+}
+
+// Result is the outcome of a comparison.
+type Result struct {
+	// Steps is empty if nothing is kept.
+	Steps Steps
+	// Operators describes the new plan's operators with state.
+	Operators []Operator
+	// RowsKept is set if the view's rows are computed from the old rows.
+	RowsKept bool
+	// Backfilled lists the scanned relations whose earlier rows are read, and Lost those that are also incomplete, and that the view's rows
+	// depend on.
+	Backfilled, Lost []uint64
+	// Diverged is set if the new view differs from what its plan would compute from its input.
+	Diverged bool
+	// Columns describes the output columns.
+	Columns []Column
+	// SameRows is set if the new view has the rows of the old one at the tick of the transfer, and SamePlace if they are in the same partitions.
+	SameRows, SamePlace bool
+}
+
+// Operator says what becomes of an operator of the new plan.
+type Operator struct {
+	Op   *plan.Op
+	Kept bool
+}
+
+// Column describes an output column of the new plan.
+type Column struct {
+	Equals     int   // the old column with the same values, if SameRows is set, or -1
+	From       []int // the old columns that share an aggregate or another source with it
+	Added      bool  // it covers only later input
+	Backfilled bool  // it has a new aggregate in a grouping that is kept
+	Incomplete bool  // that aggregate lacks rows that the other columns cover
+}
+
+// comparison holds the decisions about the nodes of the new plan.
+type comparison struct {
+	Options
+	old, next *View
+	was       relation // the rows of the old view
+	nodes     []*node
+
+	output *Mapping // see Stage
+	byName bool     // output pairs columns by their names
+	feeds  map[*node]*Mapping
+	needed map[*node]bool // the backfill needs the node's output
+}
+
+// Compare decides what the new plan of a view can keep of the old one. Both must be valid, and run in the same partitions. It adapts the
+// operators of the new plan that are kept.
+func Compare(old, next *View, options Options) *Result {
+	m := &matcher{Options: options, old: describe(old, func(*node) {}), taken: map[*node]bool{}}
+	if m.Continue {
+		m.findNamesakes(old, next)
+	}
+	c := &comparison{Options: options, old: old, next: next, was: m.old[len(m.old)-1].relation, nodes: describe(next, m.visit)}
+	c.was.cols = c.was.cols[:len(old.Plan.Output)]
+	// Giving up an operator's state changes what is needed of its inputs, and what its readers receive.
+	for c.findSources(); c.dropUnreplayable() || c.dropUnfaithful(); c.findSources() {
+	}
+	return c.result()
+}
+
+func (c *comparison) last() *node { return c.nodes[len(c.nodes)-1] }
+
+// findSources decides from where each operator that starts without state gets its rows.
+func (c *comparison) findSources() {
+	c.feeds, c.needed = map[*node]*Mapping{}, map[*node]bool{}
+	c.findOutput()
+	c.needed[c.last()] = c.output == nil
+	intact := c.fold(func(n *node, inputs bool) bool { return inputs && (!n.hasState() || n.old != nil && n.fill == nil) })
+	allRows := c.old.Plan.Retention == 0 && (c.next.Plan.Retention == 0 || c.Lifetimes)
+	for _, n := range slices.Backward(c.nodes) {
+		if allRows && c.needed[n] && len(n.op.Inputs) > 0 && intact[n] && c.runsInTarget(n) {
+			c.feeds[n] = derive(c.was, n.relation, len(n.cols), n.need)
+		}
+		needsInput := c.needed[n] && c.feeds[n] == nil
+		if n.hasState() {
+			needsInput = n.old == nil || n.fill != nil
+		}
+		for _, in := range n.inputs {
+			c.needed[in] = c.needed[in] || needsInput
+		}
+	}
+}
+
+// runsInTarget reports whether a node's stage stores anything. The other stages run where their input is read.
+func (c *comparison) runsInTarget(n *node) bool {
+	return n.stage == c.last().stage || slices.ContainsFunc(c.nodes, func(o *node) bool { return o.stage == n.stage && o.hasState() }) ||
+		!c.next.Plan.Stages[n.stage].Relay && slices.ContainsFunc(c.nodes, func(o *node) bool { return o.stage == n.stage && o.op.Kind == plan.OpInput })
+}
+
+// findOutput looks for a way to compute the rows of the new view from the old ones.
+func (c *comparison) findOutput() {
+	last, old, next := c.last(), c.old.Plan, c.next.Plan
+	c.output, c.byName = nil, c.Continue && old.IsAppendOnly() && next.IsAppendOnly() && (next.Key == nil || c.keepsKey())
+	switch {
+	case c.byName:
+		c.output = c.mappingByName()
+	case !c.recomputes() && (old.Retention == next.Retention || c.Lifetimes):
+		c.output = derive(c.was, last.relation, len(next.Output), nil)
+	}
+	switch {
+	case c.output == nil:
+		c.byName = false
+	case next.RetainsChanges():
+		c.output.Exprs = append(c.output.Exprs, *last.cols[len(next.Output)].node)
+	case next.Stamped() && old.Appends():
+		c.output.Exprs = append(c.output.Exprs, columnExpr(len(old.Output), record.BigInt))
+	case next.Stamped():
+		c.output, c.byName = nil, false
+	}
+}
+
+// recomputes reports whether the backfill computes the state of some operator.
+func (c *comparison) recomputes() bool {
+	return slices.ContainsFunc(c.nodes, func(n *node) bool { return n.hasState() && (n.old == nil || n.fill != nil) })
+}
+
+// keepsKey reports whether the operators that make the view's key unique know the keys of the old rows.
+func (c *comparison) keepsKey() bool {
+	return !c.recomputes() && slices.EqualFunc(c.old.Plan.Key, c.next.Plan.Key, func(was, is int) bool {
+		return c.was.cols[was].id == c.last().cols[is].id && c.old.Plan.Output[was].Name == c.next.Plan.Output[is].Name
+	})
+}
+
+// mappingByName keeps the rows of an append-only view as they are. Its new columns are NULL.
+func (c *comparison) mappingByName() *Mapping {
+	if c.next.Plan.Placed != nil && c.last().place.id() != c.was.place.id() {
+		return nil
+	}
+	m := &Mapping{}
+	for _, f := range c.next.Plan.Output {
+		switch at := c.old.Plan.Output.Index(f.Name); {
+		case at < 0:
+			m.Exprs = append(m.Exprs, nullExpr(f.Type))
+		case c.old.Plan.Output[at].Type != f.Type:
+			return nil
+		default:
+			m.Exprs = append(m.Exprs, columnExpr(at, f.Type))
+		}
+	}
+	return m
+}
+
+// fold computes a property of all nodes from the node itself, and from whether all its inputs have the property.
+func (c *comparison) fold(has func(n *node, inputs bool) bool) map[*node]bool {
+	out := map[*node]bool{}
+	for _, n := range c.nodes {
+		out[n] = has(n, !slices.ContainsFunc(n.inputs, func(in *node) bool { return !out[in] }))
+	}
+	return out
+}
+
+// without returns the nodes whose backfill output does not derive from the scans that a condition selects.
+func (c *comparison) without(scans func(object uint64) bool) map[*node]bool {
+	return c.fold(func(n *node, inputs bool) bool {
+		if n.op.Kind == plan.OpScan {
+			return !scans(n.op.Scan.Object)
+		}
+		return inputs || n.old != nil || c.feeds[n] != nil
+	})
+}
+
+// faithful returns the nodes whose later changes fit the rows that the old plan has computed for the same relation.
+func (c *comparison) faithful() map[*node]bool {
+	complete := c.without(c.Incomplete)
+	return c.fold(func(n *node, inputs bool) bool {
+		if n.hasState() && n.old == nil {
+			return inputs && complete[n] && !n.op.DependsOnHistory() && !c.Diverged
+		}
+		return inputs
+	})
+}
+
+// dropUnreplayable gives up the state of the last operator whose output is needed, but cannot be computed from that state.
+func (c *comparison) dropUnreplayable() bool {
+	for _, n := range slices.Backward(c.nodes) {
+		if n.old == nil || !c.needed[n] || c.feeds[n] != nil {
+			continue
+		}
+		if was := grouping(n.old.op); was == nil || !aggregate.CanReplay(was) {
+			n.match = match{}
+			return true
+		}
+	}
+	return false
+}
+
+// dropUnfaithful gives up the state of the first operator whose input may retract rows that the operator has never seen, or miss retractions.
+func (c *comparison) dropUnfaithful() bool {
+	faithful := c.faithful()
+	for _, n := range c.nodes {
+		if n.old == nil {
+			continue
+		}
+		appends := n.op.Aggregate != nil && n.op.Aggregate.AppendOnly
+		if slices.ContainsFunc(n.inputs, func(in *node) bool { return !faithful[in] && !(c.Continue && (appends || in.appends)) }) {
+			n.match = match{}
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,135 @@
+package inherit
+
+import (
+	"slices"
+
+	"github.com/millrace/millrace/dataflow/aggregate"
+	"github.com/millrace/millrace/plan"
+)
+
+// result adapts the new plan, and describes the decisions.
+func (c *comparison) result() *Result {
+	r, last := &Result{RowsKept: c.output != nil}, c.last()
+	keeps := r.RowsKept
+	for _, n := range c.nodes {
+		keeps = keeps || n.old != nil || c.feeds[n] != nil
+		if n.hasState() {
+			r.Operators = append(r.Operators, Operator{n.op, n.old != nil})
+		}
+		if n.old != nil {
+			adapt(n)
+			r.Diverged = r.Diverged || n.changed
+		}
+		if scan := n.op.Scan; scan != nil && c.needed[n] && !slices.Contains(r.Backfilled, scan.Object) {
+			r.Backfilled = append(r.Backfilled, scan.Object)
+		}
+	}
+	for _, object := range r.Backfilled {
+		from := c.without(func(scanned uint64) bool { return scanned == object })
+		// An operator that starts without state also matters if the rows are kept, because it computes the later ones.
+		if c.Incomplete(object) && slices.ContainsFunc(c.nodes, func(n *node) bool { return !from[n] && (n.hasState() || n == last && !r.RowsKept) }) {
+			r.Lost = append(r.Lost, object)
+		}
+	}
+	if keeps {
+		r.Steps = c.steps()
+		r.Diverged = r.Diverged || c.Diverged || c.byName || c.old.Plan.Retention != c.next.Plan.Retention
+	}
+	complete := r.RowsKept || c.without(c.Incomplete)[last] && (!c.Diverged || c.without(func(uint64) bool { return true })[last])
+	r.SameRows = c.byName || complete && c.faithful()[last] && last.rows.id() == c.was.rows.id()
+	r.SamePlace = c.byName && c.old.Plan.Placed == nil && c.next.Plan.Placed == nil || last.place.id() == c.was.place.id()
+	r.Columns = c.columns()
+	return r
+}
+
+// ReadsEarlierInput reports whether the new plan would be applied to rows that the old plan has processed, other than to prepare an operator.
+func (r *Result) ReadsEarlierInput(old func(object uint64) bool) bool {
+	return !r.RowsKept && slices.ContainsFunc(r.Backfilled, old)
+}
+
+// adapt changes the plan of an operator that is kept, so that it fits the state.
+func adapt(n *node) {
+	if top := n.op.TopN; top != nil {
+		top.Rows = top.Rows && n.old.op.TopN.Rows
+	}
+	a := n.op.Aggregate
+	if a == nil {
+		return
+	}
+	was := n.old.op.Aggregate
+	a.Aggs, a.Packed, a.Rows = n.aggregates, was.Packed, a.Rows && aggregate.HasAllGroups(was)
+	// The partial phase must divide the values among the same sets, and encode them alike.
+	for _, partial := range n.partials() {
+		partial.Aggs, partial.Packed = slices.Clone(partial.Aggs), n.old.partials()[0].Packed
+		for i := range partial.Aggs {
+			partial.Aggs[i].Cohort = a.Aggs[i].Cohort
+		}
+	}
+}
+
+// partials returns the partial phases of a grouping. There are several if it reads a union.
+func (n *node) partials() (out []*plan.Aggregate) {
+	for below := slices.Clone(n.inputs); n.op.Aggregate.Phase == plan.AggFinal && len(below) > 0; below = below[1:] {
+		if partial := below[0].op.Aggregate; partial != nil {
+			out = append(out, partial)
+		} else {
+			below = append(below, below[0].inputs...)
+		}
+	}
+	return out
+}
+
+func (c *comparison) steps() Steps {
+	steps := make(Steps, len(c.next.Plan.Stages))
+	for _, n := range c.nodes {
+		s, feed := &steps[n.stage], c.feeds[n]
+		if n.old != nil {
+			s.Kept = append(s.Kept, Kept{
+				Op: n.index, FromStage: n.old.stage, FromOp: n.old.index, Aggs: n.aggs, Fill: n.fill, Held: n.held, Groups: n.groups,
+				Replay: c.needed[n] && feed == nil,
+			})
+		}
+		if feed != nil {
+			s.Feeds = append(s.Feeds, Feed{n.index, *feed})
+		}
+		if (n.op.Kind == plan.OpScan || n.op.Kind == plan.OpInput) && !c.needed[n] {
+			s.Skipped = append(s.Skipped, n.index)
+		}
+		s.Silent = !c.needed[n] && n.stage != c.last().stage // the stage's last operator decides
+	}
+	steps[c.last().stage].Output = c.output
+	return steps
+}
+
+// columns describes the output columns.
+func (c *comparison) columns() []Column {
+	complete := c.without(c.Incomplete)
+	out := make([]Column, len(c.next.Plan.Output))
+	for i, f := range c.next.Plan.Output {
+		column, t := &out[i], c.last().cols[i]
+		if column.Equals = indexOf(c.was.cols, t); c.byName {
+			column.Equals = c.old.Plan.Output.Index(f.Name)
+			if column.Added = column.Equals < 0; !column.Added {
+				column.From = []int{column.Equals}
+			}
+			continue
+		}
+		leaves := t.leaves()
+		for at, was := range c.was.cols {
+			if slices.ContainsFunc(was.leaves(), func(leaf *term) bool { return indexOf(leaves, leaf) >= 0 }) {
+				column.From = append(column.From, at)
+			}
+		}
+		for _, leaf := range leaves {
+			n := leaf.of
+			if n == nil || n.old == nil || leaf.column < len(n.cols)-len(n.aggs) {
+				continue
+			}
+			agg := leaf.column - (len(n.cols) - len(n.aggs))
+			fills := slices.Contains(n.fill, agg)
+			column.Added = column.Added || c.Continue && n.aggs[agg] < 0
+			column.Backfilled, column.Incomplete = column.Backfilled || fills, column.Incomplete || fills && !complete[n.inputs[0]]
+		}
+	}
+	return out
+}

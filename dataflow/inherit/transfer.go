@@ -1,0 +1,279 @@
+package inherit
+
+import (
+	"bytes"
+	"slices"
+
+	"github.com/millrace/millrace/dataflow"
+	"github.com/millrace/millrace/dataflow/aggregate"
+	"github.com/millrace/millrace/dataflow/batch"
+	"github.com/millrace/millrace/dataflow/operator"
+	"github.com/millrace/millrace/dataflow/opstate"
+	"github.com/millrace/millrace/dataflow/timeindex"
+	"github.com/millrace/millrace/dataflow/ttl"
+	"github.com/millrace/millrace/plan"
+	"github.com/millrace/millrace/record"
+)
+
+// stepBytes is about how much of the old state one step of a transfer reads.
+const stepBytes = 1 << 20
+
+// Predecessor is the old view in one partition, at the tick of the transfer.
+type Predecessor interface {
+	// ScanState is opstate.State.Scan for a stage of the old plan.
+	ScanState(stage int, lo, hi []byte, fn func(key, value []byte) (bool, error)) error
+	// OpenRows starts a scan of the rows.
+	OpenRows() (Rows, error)
+}
+
+// Rows is a scan of the old view's rows.
+type Rows interface {
+	// Next returns some rows, or nil at the end. For an append-only view it also returns the tick at which each row appeared.
+	Next() (rows *record.Delta, ticks []int64, err error)
+	Close() error
+}
+
+// Transfer gives one stage in one partition its state. The caller calls CopyState until it is done, builds the stage's fragment with Configure,
+// and calls Emit until it is done. It is not safe for concurrent use, and must be closed.
+type Transfer struct {
+	steps Stage
+	ops   []plan.Op
+	old   *plan.Plan
+	from  Predecessor
+
+	copied int    // operators of steps.Kept
+	next   []byte // the key of the old state at which the copy continues; nil before an operator's first step
+
+	emitted int // of the operators that Emit visits
+	replay  *aggregate.Replay
+	rows    Rows
+	mapper  *mapper
+}
+
+// NewTransfer returns the transfer for the operators of a stage.
+func NewTransfer(steps Stage, ops []plan.Op, old *plan.Plan, from Predecessor) *Transfer {
+	return &Transfer{steps: steps, ops: ops, old: old, from: from}
+}
+
+// Configure makes a fragment leave the operators alone that have their state already. It applies until the end of the backfill.
+func (s *Stage) Configure(env *operator.Env) {
+	env.Filling = map[int][]int{}
+	for _, k := range s.Kept {
+		if env.Filling[k.Op] = k.Fill; k.Fill == nil {
+			env.Suspended = append(env.Suspended, k.Op)
+		}
+	}
+	for _, f := range s.Feeds {
+		env.Suspended = append(env.Suspended, f.Op)
+	}
+}
+
+// CopyState copies a bounded part of the old state, and reports whether all of it has been copied.
+func (t *Transfer) CopyState(to opstate.State) (done bool, err error) {
+	if t.copied == len(t.steps.Kept) {
+		return true, nil
+	}
+	k := &t.steps.Kept[t.copied]
+	c, err := t.newCopier(k, to)
+	if err != nil {
+		return false, err
+	}
+	prefix := []byte{byte(k.FromOp)}
+	from, size := t.next, 0
+	if t.next = nil; from == nil {
+		from = prefix
+	}
+	err = t.from.ScanState(k.FromStage, from, opstate.PrefixEnd(prefix), func(key, value []byte) (bool, error) {
+		if size >= stepBytes {
+			t.next = bytes.Clone(key)
+			return false, nil
+		}
+		size += len(key) + len(value) + 16
+		return true, c.copy(key, value)
+	})
+	if err == nil {
+		err = c.flushHeld()
+	}
+	if t.next == nil {
+		t.copied++
+	}
+	return false, err
+}
+
+// copier writes the state entries of one operator.
+type copier struct {
+	to     opstate.State
+	op     *plan.Op
+	index  byte
+	longer int64                 // the change of the operator's lifetime
+	groups *aggregate.Conversion // nil if it is no grouping
+	wanted *mapper               // for Kept.Groups
+	key    []byte
+
+	// for an operator that holds rows
+	mapper  *mapper
+	pending *record.Delta // old rows
+	times   []int64
+	held    timeindex.Rows
+}
+
+func (t *Transfer) newCopier(k *Kept, to opstate.State) (c *copier, err error) {
+	stage := t.old.Stages[k.FromStage].Ops
+	was, is := &stage[k.FromOp], &t.ops[k.Op]
+	c = &copier{to: to, op: is, index: byte(k.Op), longer: lifetime(is) - lifetime(was)}
+	switch {
+	case grouping(is) != nil:
+		c.groups, err = aggregate.NewConversion(grouping(was), grouping(is), k.Aggs)
+		if k.Groups != nil && err == nil {
+			c.wanted, err = newMapper(was.Schema[:len(grouping(was).Aggregate.Keys)], *k.Groups)
+		}
+	case k.Held != nil:
+		schema := stage[was.Inputs[0]].Schema
+		c.pending = record.NewDelta(schema, 0)
+		c.held = timeindex.NewRows(&operator.Builder{Env: operator.Env{State: to}, Index: c.index, In: &operator.Link{Schema: t.ops[is.Inputs[0]].Schema}}, timeindex.SpaceHeld)
+		c.mapper, err = newMapper(schema, Mapping{k.Held.Filter, append(slices.Clone(k.Held.Exprs), columnExpr(len(schema), record.BigInt))})
+	}
+	return c, err
+}
+
+// copy writes the new form of an old entry.
+func (c *copier) copy(key, value []byte) error {
+	if c.mapper != nil && len(key) > 1 && key[1] == timeindex.SpaceHeld {
+		if err := timeindex.DecodeRow(key, value, c.pending, batch.AllColumns(len(c.pending.Cols))); err != nil {
+			return err
+		}
+		c.times = append(c.times, timeindex.KeyTime(key))
+		return nil
+	}
+	if key = key[1:]; c.wanted != nil {
+		group, err := c.groups.Group(key)
+		if err == nil {
+			group, err = c.wanted.apply(group, nil)
+		}
+		if err != nil || group.N == 0 {
+			return err
+		}
+	}
+	if c.groups != nil {
+		var keep bool
+		var err error
+		if key, value, keep, err = c.groups.Convert(key, value); err != nil || !keep {
+			return err
+		}
+	}
+	c.key = append(append(c.key[:0], c.index), key...)
+	if c.longer != 0 {
+		ttl.Reschedule(c.op, c.key[1:], c.longer)
+	}
+	return c.to.Set(c.key, value)
+}
+
+// flushHeld converts and stores the held rows that copy has collected.
+func (c *copier) flushHeld() error {
+	if len(c.times) == 0 {
+		return nil
+	}
+	rows, err := c.mapper.apply(c.pending, c.times)
+	for i := 0; err == nil && i < rows.N; i++ {
+		err = c.held.Add(rows, i, rows.Cols[len(rows.Cols)-1].Ints[i])
+	}
+	return err
+}
+
+// Emit passes a bounded part of the rows that come from the old view to the fragment, whose tick the caller then ends. Rows of the new view itself
+// are returned instead, and are valid until the next call.
+func (t *Transfer) Emit(f *dataflow.Fragment, state opstate.State) (output *record.Delta, done bool, err error) {
+	var rows *record.Delta
+	to := -1
+	switch kept, feeds := t.steps.Kept, t.steps.Feeds; {
+	case t.emitted < len(kept):
+		if to = kept[t.emitted].Op; kept[t.emitted].Replay {
+			rows, err = t.nextGroups(to, state)
+		}
+	case t.emitted < len(kept)+len(feeds):
+		feed := &feeds[t.emitted-len(kept)]
+		to = feed.Op
+		rows, err = t.nextRows(feed.Rows)
+	case t.emitted == len(kept)+len(feeds) && t.steps.Output != nil:
+		rows, err = t.nextRows(*t.steps.Output)
+	default:
+		return nil, true, nil
+	}
+	switch {
+	case err != nil:
+		return nil, false, err
+	case rows == nil:
+		t.emitted++
+		return nil, false, t.Close()
+	case to < 0:
+		return rows, false, nil
+	}
+	return nil, false, f.Inject(to, rows)
+}
+
+func (t *Transfer) nextGroups(op int, state opstate.State) (_ *record.Delta, err error) {
+	if t.replay == nil {
+		if t.replay, err = aggregate.NewReplay(op, grouping(&t.ops[op])); err != nil {
+			return nil, err
+		}
+	}
+	return t.replay.Next(state)
+}
+
+func (t *Transfer) nextRows(m Mapping) (_ *record.Delta, err error) {
+	if t.rows == nil {
+		if t.mapper, err = newMapper(t.old.Output, m); err != nil {
+			return nil, err
+		}
+		if t.rows, err = t.from.OpenRows(); err != nil {
+			return nil, err
+		}
+	}
+	rows, ticks, err := t.rows.Next()
+	if rows == nil || err != nil {
+		return nil, err
+	}
+	return t.mapper.apply(rows, ticks)
+}
+
+// Close ends the scan that is in progress, if any.
+func (t *Transfer) Close() (err error) {
+	if t.rows != nil {
+		err = t.rows.Close()
+	}
+	t.replay, t.rows, t.mapper = nil, nil, nil
+	return err
+}
+
+// mapper runs a Mapping.
+type mapper struct {
+	fragment *dataflow.Fragment
+	in       record.Delta
+}
+
+func newMapper(from record.Schema, m Mapping) (*mapper, error) {
+	from = append(slices.Clone(from), record.Field{Type: record.BigInt})
+	ops := []plan.Op{{Kind: plan.OpInput, Input: &plan.Input{}, Schema: from}}
+	if m.Filter != nil {
+		ops = append(ops, plan.Op{Kind: plan.OpFilter, Inputs: []int{0}, Schema: from, Filter: &plan.Filter{Pred: *m.Filter}})
+	}
+	project := plan.Op{Kind: plan.OpProject, Inputs: []int{len(ops) - 1}, Project: &plan.Project{Exprs: m.Exprs}}
+	for _, e := range m.Exprs {
+		project.Schema = append(project.Schema, record.Field{Type: e.Type})
+	}
+	f, err := dataflow.New(append(ops, project), operator.Env{Mode: dataflow.Live, AppendOnly: true})
+	return &mapper{fragment: f}, err
+}
+
+// apply returns the new rows, which are valid until the next call. extra has the values of the additional column, or is empty.
+func (m *mapper) apply(rows *record.Delta, extra []int64) (*record.Delta, error) {
+	if len(extra) == 0 {
+		extra = make([]int64, rows.N)
+	}
+	m.in.N, m.in.Weights = rows.N, rows.Weights
+	m.in.Cols = append(append(m.in.Cols[:0], rows.Cols...), record.Column{Type: record.BigInt, N: rows.N, Ints: extra})
+	if err := m.fragment.Push(0, &m.in); err != nil {
+		return nil, err
+	}
+	return m.fragment.EndTick(0, operator.NoMarks)
+}
