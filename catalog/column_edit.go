@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/record/formats"
 )
 
 // columnEdit applies the changes of one ALTER statement.
@@ -34,6 +35,20 @@ func (e *columnEdit) skip(what, name, why string) error {
 	return nil
 }
 
+// setWatermarkDelay changes the delay for the records that get the next schema.
+func (e *columnEdit) setWatermarkDelay(next *millracev1.Schema, column string, delay int64) error {
+	original := formats.OriginalDelay(e.stream)
+	switch {
+	case e.stream.WatermarkColumn == "" || e.stream.WatermarkColumn != column || e.stream.Source != nil:
+		return fault.SQL(fault.Unsupported, "0A000", "cannot add a WATERMARK to %q, move it to another column, or change that of generated records; create a new stream", e.of.name)
+	case delay < 0 || delay == 0 && original > 0: // its views were planned to drop the records that tie with the watermark
+		return fault.SQL(fault.Invalid, "22023", "the watermark delay of %q must stay above zero; use INTERVAL '1 microsecond'", e.of.name)
+	}
+	e.changed = e.changed || next.WatermarkAddedUs != delay-original
+	next.WatermarkAddedUs = delay - original
+	return nil
+}
+
 func (e *columnEdit) change(next *millracev1.Schema, ch *internalv1.ColumnChange) error {
 	if ch.GetAddCheck() != nil || ch.GetDropCheck() {
 		return e.changeCheck(next, ch)
@@ -46,6 +61,9 @@ func (e *columnEdit) change(next *millracev1.Schema, ch *internalv1.ColumnChange
 			next.MaxAheadUs, next.CreatedTick, e.changed = set.SetMaxAheadUs, e.tick, true
 		}
 		return nil
+	}
+	if set, ok := ch.What.(*internalv1.ColumnChange_SetWatermarkDelayUs); ok {
+		return e.setWatermarkDelay(next, ch.Column, set.SetWatermarkDelayUs)
 	}
 	if set, ok := ch.What.(*internalv1.ColumnChange_SetQuietAfterUs); ok {
 		e.quietAfter = &set.SetQuietAfterUs

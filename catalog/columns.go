@@ -194,7 +194,7 @@ func checkColumnsAlterable(s *millracev1.Stream, c *internalv1.AlterColumns) err
 	case s.Log == 0 && s.Format != formats.Raw || c.Reading == nil && !slices.ContainsFunc(c.Changes, about):
 		return nil
 	case s.Log != 0:
-		return fault.SQL(fault.Unsupported, "0A000", "cannot alter the columns of stream %q, which reads a topic; drop the stream and create it with other columns (the topic keeps the records)", c.Name)
+		return fault.SQL(fault.Unsupported, "0A000", "cannot alter the columns or the watermark of stream %q, which reads a topic; drop the stream and create it with other columns (the topic keeps the records)", c.Name)
 	}
 	return fault.SQL(fault.Unsupported, "0A000", "stream %q has format raw and a single column; to read its records with other columns, run CREATE STREAM ... WITH (topic = %s, format = 'json')",
 		c.Name, "'"+strings.ReplaceAll(s.Name, "'", "''")+"'")

@@ -49,6 +49,7 @@ func controlView(w *workingState, cmd header, res *internalv1.CommandResult, c *
 		if was.Pause != nil && cmd.Tick > was.CreatedTick {
 			def := reloadView(w, at)
 			def.Pause, def.Incomplete, def.AsideKeys, def.CreatedTick, def.Recomputations = nil, "", nil, cmd.Tick, was.Recomputations+1
+			restartWithGroup(w, def)
 		}
 	case *internalv1.ControlView_Release:
 		if was.Pause != nil && !was.Pause.Released {
@@ -65,6 +66,12 @@ func controlView(w *workingState, cmd header, res *internalv1.CommandResult, c *
 				w.editView(i).ResourceGroup = action.ResourceGroup
 			}
 		}
+	case *internalv1.ControlView_History:
+		if Pending(w.st, c.Id) != nil { // the replacement has its own definition
+			return beingReplaced(objectOf(was), "change its history")
+		}
+		def := w.editView(at)
+		def.HistoryUs, def.Sql = action.History.GetHistoryUs(), action.History.GetSql()
 	default:
 		return fault.New(fault.Invalid, "the command has no action")
 	}

@@ -96,7 +96,7 @@ func replaceWithDependents(w *workingState, cmd header, res *internalv1.CommandR
 // Rebuilt returns the definition of a view with a new plan.
 func Rebuilt(was *internalv1.ViewDef, r *internalv1.RebuiltView) *internalv1.ViewDef {
 	def := proto.CloneOf(was)
-	def.Plan, def.DependsOn, def.CheckedReads = r.Plan, r.DependsOn, r.CheckedReads
+	def.Plan, def.DependsOn, def.CheckedReads, def.Inheritance = r.Plan, r.DependsOn, r.CheckedReads, r.Inheritance
 	def.SwapIndex, def.FirstTick = 0, 0
 	def.Inputs, def.Widening, def.NotWidened = nil, nil, ""
 	if was.StartNow {

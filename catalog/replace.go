@@ -19,7 +19,8 @@ func replaceView(w *workingState, cmd header, res *internalv1.CommandResult, c *
 	old, ok, count := findObject(w.st, c.Def.Name)
 	kind, inputs := viewKind(c.Def), depgraph.InputsOf(c.Def)
 	switch {
-	case !ok && c.FirstId != 0, c.Rebuilds != 0 && (old.id != c.Rebuilds || Pending(w.st, old.id) != nil):
+	case !ok && c.FirstId != 0, c.Rebuilds != 0 && (old.id != c.Rebuilds || Pending(w.st, old.id) != nil),
+		c.Def.Inheritance != nil && c.Def.Inheritance.From != old.id:
 		return true, errReplan(c.Def.Name)
 	case !ok:
 		return false, nil
@@ -170,6 +171,7 @@ func swapNames(w *workingState, cmd header, pending *internalv1.ViewDef) {
 	def, old := w.editView(viewIndex(w.st, pending.Id)), w.editView(viewIndex(w.st, pending.Replaces))
 	def.Replaces, def.ReplacementGroup, def.SwapIndex = 0, 0, cmd.Index
 	old.ReplacedBy, old.SwapIndex = def.Id, cmd.Index
+	dateChanges(def)
 	if cmd.Version >= release03 {
 		old.LastTick = cmd.Tick // in case all nodes stop before RecordSwap
 	}

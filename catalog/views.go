@@ -90,6 +90,9 @@ func restartView(w *workingState, cmd header, c *internalv1.RestartView) error {
 	if at < 0 || w.st.Views[at].CreatedTick != c.CreatedTick || cmd.Tick <= c.CreatedTick {
 		return nil
 	}
+	if was := w.st.Views[at]; was.Replaces == 0 && (c.IfPending || was.Inheritance.GetIrreproducible()) { // it would lose its state
+		return nil
+	}
 	if err := checkRowsComputable(w.st, cmd, w.st.Views[at].Table); err != nil {
 		return err
 	}
@@ -98,5 +101,6 @@ func restartView(w *workingState, cmd header, c *internalv1.RestartView) error {
 	w.st.Views = slices.Clone(w.st.Views)
 	w.st.Views[at] = def
 	w.changed = true
+	restartWithGroup(w, def)
 	return nil
 }

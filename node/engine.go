@@ -241,7 +241,7 @@ func (n *Node) newRuntime(failed chan<- struct{}) (*views.Runtime, error) {
 			at, err := n.host.Committed(p)
 			return uint64(at), err
 		},
-		Restart: n.restartView, AvroSource: n.avro.Request, Valid: n.valid.Add, Readable: n.metrics.Readable,
+		Restart: n.restartView, RetryInheritance: n.retryInheritance, AvroSource: n.avro.Request, Valid: n.valid.Add, Readable: n.metrics.Readable,
 		Chores: &n.chores, OnReplicaNeeds: n.coord.NeedsChanged, Damage: n.damage,
 		NewestTick: func() ids.Tick { tick, _ := n.coord.LastTick(); return tick },
 	})
@@ -251,6 +251,14 @@ func (n *Node) newRuntime(failed chan<- struct{}) (*views.Runtime, error) {
 func (n *Node) restartView(ctx context.Context, view ids.StreamID, created ids.Tick) error {
 	_, err := n.coord.Propose(ctx, &internalv1.Command{Op: &internalv1.Command_RestartView{RestartView: &internalv1.RestartView{
 		Id: uint64(view), CreatedTick: uint64(created),
+	}}})
+	return err
+}
+
+// retryInheritance implements views.Deps.RetryInheritance.
+func (n *Node) retryInheritance(ctx context.Context, view ids.StreamID, created ids.Tick) error {
+	_, err := n.coord.Propose(ctx, &internalv1.Command{Op: &internalv1.Command_RestartView{RestartView: &internalv1.RestartView{
+		Id: uint64(view), CreatedTick: uint64(created), IfPending: true,
 	}}})
 	return err
 }

@@ -46,6 +46,9 @@ func (t *target) processHistory(w *work) (err error) {
 		if err := t.endHistory(operator.PhaseLast, marks); err != nil || t.ops.frag.Backlog() {
 			return err
 		}
+		if err := t.resumeOperators(); err != nil {
+			return err
+		}
 		t.applied = created
 		t.data.EndHistory(created)
 		t.output.last.Store(uint64(created))
@@ -62,27 +65,36 @@ func (t *target) endsPieces() bool {
 	return inMemory > t.rt.cfg.DirtyBytes || time.Since(t.timer.dirtyFrom) > t.timer.maxAge(t.backfilling())/2
 }
 
+// endHistory ends a piece of the backfill, or its last step. It only counts the rows that the operators' state has anyway.
 func (t *target) endHistory(phase operator.Phase, marks operator.Marks) error {
-	t.ops.frag.SetPhase(phase)
-	defer t.ops.frag.SetPhase(operator.PhaseLive)
 	if err := t.syncIndexes(); err != nil {
 		return err
 	}
-	if t.data.Silent() {
-		more, ok, err := t.ops.frag.EndQuietly(t.view.Created, marks)
-		if err != nil {
-			return err
-		}
-		if ok {
-			t.partial = 0
-			t.ops.handled(&record.Delta{})
-			t.rows.add(t.view, t.ops.frag.TakeCounts())
-			t.timer.touch()
-			t.rows.rowsOut += max(0, more)
-			t.data.CountHistory(more)
-			return nil
-		}
+	if !t.data.Silent() {
+		return t.endLoudly(phase, marks)
 	}
+	t.ops.frag.SetPhase(phase)
+	defer t.ops.frag.SetPhase(operator.PhaseLive)
+	more, ok, err := t.ops.frag.EndQuietly(t.view.Created, marks)
+	if err != nil {
+		return err
+	}
+	if !ok {
+		return t.endLoudly(phase, marks)
+	}
+	t.partial = 0
+	t.ops.handled(&record.Delta{})
+	t.rows.add(t.view, t.ops.frag.TakeCounts())
+	t.timer.touch()
+	t.rows.rowsOut += max(0, more)
+	t.data.CountHistory(more)
+	return nil
+}
+
+// endLoudly is endHistory for rows that the operators must produce. The indexes must be current.
+func (t *target) endLoudly(phase operator.Phase, marks operator.Marks) error {
+	t.ops.frag.SetPhase(phase)
+	defer t.ops.frag.SetPhase(operator.PhaseLive)
 	out, err := t.ops.frag.EndTick(t.view.Created, marks)
 	if err != nil {
 		return err
@@ -91,8 +103,10 @@ func (t *target) endHistory(phase operator.Phase, marks operator.Marks) error {
 	t.ops.handled(out)
 	t.rows.add(t.view, t.ops.frag.TakeCounts())
 	t.timer.touch()
-	t.rows.rowsOut += int64(out.N)
-	err = t.data.ApplyHistory(t.view.Created, out)
+	if !t.discardsBackfill() {
+		t.rows.rowsOut += int64(out.N)
+		err = t.data.ApplyHistory(t.view.Created, out)
+	}
 	t.ops.frag.Release()
 	return err
 }

@@ -191,6 +191,9 @@ type Deps struct {
 	// Restart, if not nil, lets a view begin anew, at a later tick, in the whole cluster, unless created isn't its
 	// created_tick any more: what it reads of another view isn't retained. Without it such a view fails.
 	Restart func(ctx context.Context, view ids.StreamID, created ids.Tick) error
+	// RetryInheritance is like Restart for a pending replacement that can no longer get the old view's state as of created. It has no effect once
+	// the replacement has been swapped in. Without it such a replacement fails.
+	RetryInheritance func(ctx context.Context, view ids.StreamID, created ids.Tick) error
 	// AvroSource supplies the schemas of Avro records, and must not block. It may be nil.
 	AvroSource formats.AvroSource
 	// Valid, if not nil, is notified of offsets of a stream's own log, from up to to, whose records have all been decoded. It must not block.

@@ -59,6 +59,7 @@ func (rt *Runtime) configureAll(st *internalv1.ClusterState) {
 	rt.addViews(st, rt.dropViews(st, rt.reg.streams))
 	rt.releaseSuspects()
 	rt.noteWidenings(st)
+	rt.succession.configure(st, here)
 	if first {
 		rt.dropOrphans()
 	}
@@ -405,10 +406,20 @@ func (rt *Runtime) startTargets(st *internalv1.ClusterState, v *view, ordered []
 				rt.failView(v, err)
 				break
 			}
+			origin, from := rt.succession.originOf(v, plan, p)
+			if origin == otherReplica {
+				rt.recovery.hold(&heldTarget{plan: plan, p: p, lost: []lostInput{{reason: "it has results from an earlier definition or from records that are gone"}}})
+			}
+			if origin == otherReplica || origin == notYet {
+				continue
+			}
 			t, err := loadTarget(rt, v, plan, p)
 			if err != nil {
 				rt.failView(v, err)
 				break
+			}
+			if origin == oldView {
+				t.inherit(from)
 			}
 			if !rt.recovery.admit(st, t, first, rt.repair.discarded[viewPartition{v.ID, p}]) {
 				continue

@@ -18,11 +18,12 @@ import (
 
 // diffTo returns the difference to a state, if configureDiff can apply it.
 func (rt *Runtime) diffTo(st *internalv1.ClusterState) (d catalog.Diff, ok bool) {
-	if d, ok = catalog.DiffOf(rt.reg.state, st); !ok || rt.reaped || len(rt.recovery.held) > 0 || rt.switching.Load() {
+	if d, ok = catalog.DiffOf(rt.reg.state, st); !ok || rt.reaped || len(rt.recovery.held) > 0 || rt.switching.Load() || len(rt.succession.heirs) > 0 {
 		return d, false
 	}
 	// A new reader of a view that is being widened would have to be marked as switching.
-	return d, slices.Equal(rt.reg.state.Partitions, st.Partitions) && slices.Equal(rt.reg.state.Members, st.Members) && !slices.ContainsFunc(st.Views, catalog.IsWiderCopy)
+	return d, slices.Equal(rt.reg.state.Partitions, st.Partitions) && slices.Equal(rt.reg.state.Members, st.Members) && !slices.ContainsFunc(st.Views, catalog.IsWiderCopy) &&
+		!slices.ContainsFunc(st.Views, catalog.IsHeir)
 }
 
 // configureDiff applies a state that differs from the current one by d.

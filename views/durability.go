@@ -101,6 +101,9 @@ func (d *Durability) release(groups []*group) {
 			g.setDurable(c)
 			g.durableTick.Store(uint64(c.Tick))
 		}
+		if created := g.view.Created; g.view.isHeir.Load() {
+			g.secured.Store(!slices.ContainsFunc(targets, func(t *target) bool { return !t.writer.OnQuorum(created) }))
+		}
 	}
 }
 
@@ -117,7 +120,7 @@ func (g *group) heldBack() bool {
 	erases := erasing(g.rt.latest.Load())
 	for i, f := range g.sources {
 		l := g.plan.Inputs[f.Input].Source.Log
-		if l != nil && !g.rt.inputs.MayTruncate(l) && !erases {
+		if l != nil && !g.rt.inputs.MayTruncate(l) && !erases && !g.view.Irreproducible {
 			continue
 		}
 		g.mu.Lock()

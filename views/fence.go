@@ -4,15 +4,16 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/internal/ids"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
 
 // fence is the highest tick for which this node knows all partitions of all streams. A group that passed it could miss the records of a partition that
-// it has not heard of.
+// it has not heard of, or the tick at which its replacement takes over its state.
 //
 // A partition closes a tick only after its node has applied the catalog of that tick, so the fence follows the ticks that are closed here. It stands
-// still while a state that adds partitions is on its way to Configure.
+// still while a state that adds partitions or such a replacement is on its way to Configure.
 type fence struct {
 	tick atomic.Uint64
 
@@ -23,10 +24,11 @@ type fence struct {
 	closed     ids.Tick
 }
 
-// layoutMark changes whenever the cluster or a stream gains partitions.
+// layoutMark changes whenever the cluster or a stream gains partitions, and whenever an heir gets its tick.
 type layoutMark struct {
 	partitions, extents int
 	newest              uint64
+	heirID, heirTick    uint64 // the highest
 }
 
 // Announce must be called with every new state, before any partition of this node can close a tick that depends on it. Configure may follow later,
@@ -36,6 +38,11 @@ func (rt *Runtime) Announce(st *internalv1.ClusterState) {
 	for _, s := range st.Streams {
 		for _, e := range s.Stream.Topic.GetExtents() {
 			now.extents, now.newest = now.extents+1, max(now.newest, e.AfterTick)
+		}
+	}
+	for _, v := range st.Views {
+		if catalog.IsHeir(v) {
+			now.heirID, now.heirTick = max(now.heirID, v.Id), max(now.heirTick, v.CreatedTick)
 		}
 	}
 	f := &rt.fence

@@ -109,9 +109,9 @@ func (t *target) begun() bool {
 	return t.group.state.MayBegin()
 }
 
-// commit commits a flush. An unfinished backfill from a stage's output cannot be resumed, so it is not shipped. Called with mu held.
+// commit commits a flush. An unfinished backfill is not shipped if it cannot be resumed. Called with mu held.
 func (t *target) commit(b *storage.Batch) error {
-	if t.backfilling() && t.plan.Derived {
+	if t.backfilling() && !t.plan.ResumesBackfill() {
 		return t.rt.store.Commit(b, false)
 	}
 	return t.writer.Commit(b, t.applied, t.data.FloorAfter())

@@ -41,6 +41,9 @@ type group struct {
 	restsUntil atomic.Uint64
 
 	durableTick atomic.Uint64 // no replica would resume the targets from an earlier tick; updated only while heldBack
+	secured     atomic.Bool   // of an heir: a quorum of the replicas has the state that it has taken over; updated likewise
+
+	passed atomic.Uint64 // the value of view.stopAt that the group may pass
 
 	narrowed bool // it has lost targets since its feeds were opened; guarded by registry.mu
 
@@ -72,7 +75,7 @@ func newGroup(rt *Runtime, plan *graph.Target, sources []graph.Inflow, targets [
 	g := &group{
 		rt: rt, view: v, plan: plan, sources: sources, feeds: make([]subscription, len(sources)), targets: targets, byPart: make([]*target, v.Partitions),
 	}
-	shape := progress.Shape{Created: v.Created, Derived: plan.Derived, Clock: plan.Clock(sources)}
+	shape := progress.Shape{Created: v.Created, Derived: !plan.ResumesBackfill(), Clock: plan.Clock(sources)}
 	for _, s := range sources {
 		g.parts = append(g.parts, s.Partition)
 		in := plan.Inputs[s.Input]
@@ -117,7 +120,7 @@ func (g *group) Receive(f *exchange.Feed, st *shuffle.Step, cost int64) {
 	if !counted {
 		rows = append(rows, progress.Rows[delivery]{Target: counter, Data: delivery{counts: st.Counts, feed: f}})
 	}
-	g.state.Limit(g.rt.fence.limit())
+	g.state.Limit(min(g.rt.fence.limit(), g.limit()))
 	kept, e := g.state.Receive(&progress.Step[delivery]{Source: f.Index, Tick: st.Tick, Part: st.Partial, Through: st.Through, At: st.Position, Rows: rows})
 	clear(rows)
 	g.room = rows
@@ -202,7 +205,7 @@ func (g *group) advance() progress.Effects[delivery] {
 			b.EachWithData(s.Log.StoredIn(), g.parts[at:end], func(i int, closed, last ids.Tick) { g.state.Close(at+i, closed, last) })
 		}
 	}
-	g.state.Limit(g.rt.fence.limit())
+	g.state.Limit(min(g.rt.fence.limit(), g.limit()))
 	return g.state.Advance()
 }
 

@@ -146,7 +146,7 @@ func (g *group) heldFor(t *target) *heldTarget {
 func (l *heldTarget) usable(m shipping.Mark, has *internalv1.TargetProgress) bool {
 	created := l.plan.View.Created
 	positions, fits := l.plan.RestorePositions(l.p, has)
-	if m.Tick == 0 || m.Copying || m.Created != created || !m.Live() && (l.plan.Derived || l.optional()) ||
+	if m.Tick == 0 || m.Copying || m.Created != created || !m.Live() && (!l.plan.ResumesBackfill() || l.optional()) ||
 		has.Version < progressVersion || has.Version > newestVersion || !fits {
 		return false
 	}

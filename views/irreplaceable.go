@@ -80,10 +80,10 @@ func (idleShard) TryPause() (ids.Tick, bool, sync.Locker) { return 0, false, nil
 func (idleShard) Fail(error)                              {}
 
 // retains reports whether some input of a view is retained until the view's state is durable: a log that may be truncated, or a stage's
-// output.
+// output. The input of a view that cannot be computed from it counts too.
 func retains(inputs *source.Host, v *view) bool {
 	for _, s := range v.Sources {
-		if s.Log == nil || inputs.MayTruncate(s.Log) {
+		if s.Log == nil || v.Irreproducible || inputs.MayTruncate(s.Log) {
 			return true
 		}
 	}

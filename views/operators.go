@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/dataflow"
+	"github.com/millrace/millrace/dataflow/inherit"
 	"github.com/millrace/millrace/dataflow/operator"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
@@ -26,8 +27,9 @@ type operators struct {
 	p        ids.PartitionID
 	firstNew ids.Tick // the open tick when the target was loaded
 
-	frag   *dataflow.Fragment // nil until the first work, and after dropScratch
-	opBase []uint64           // rows out by operator, of fragments that were dropped
+	frag     *dataflow.Fragment // nil until the first work, and after dropScratch
+	opBase   []uint64           // rows out by operator, of fragments that were dropped
+	inherits *inherit.Stage     // set until the end of a backfill that has begun with the state of an old view
 
 	// the tick in progress
 	tick    ids.Tick          // 0: none
@@ -47,10 +49,14 @@ func (o *operators) compile(data *store.Partition, watch func(more int64) error)
 	// Operators produce constant rows, and the row of an aggregate without input, in partition 0. They therefore count from the keyless partition.
 	width := ids.PartitionID(o.view.Partitions)
 	number := (o.p + width - o.view.Keyless) % width
-	o.frag, err = dataflow.New(o.plan.Ops, operator.Env{
+	env := operator.Env{
 		Mode: dataflow.Live, State: data.State(), Partition: number, AppendOnly: o.plan.AppendOnly, Room: o.budget.Buffers(), Watch: watch,
 		Withhold: o.reachedVersion17.Load(), Meter: o.account.Meter, PartBytes: o.view.usage.PartBytes(), SetAside: o.view.Def.Incomplete != "", Keys: &o.keys,
-	})
+	}
+	if o.inherits != nil {
+		o.inherits.Configure(&env)
+	}
+	o.frag, err = dataflow.New(o.plan.Ops, env)
 	return err
 }
 
@@ -102,7 +108,7 @@ func (o *operators) nextDue() int64 {
 func (o *operators) nextTick() ids.Tick {
 	if o.frag != nil {
 		if tick, ok := o.frag.NextTick(); ok {
-			return tick
+			return max(tick, o.view.Created+1) // inherited state can be overdue under a shorter lifetime
 		}
 	}
 	return maxTick

@@ -34,7 +34,7 @@ func (r *repairRound) prospectOf(u viewPartition) prospect {
 		return obtainable
 	}
 	replay, restart, fetch := unobtainable, obtainable, obtainable
-	if len(v.Uses) == 0 {
+	if len(v.Uses) == 0 && !v.Irreproducible {
 		replay = r.logProspect(v, true)
 	}
 	for id := range r.inv.withReaders(v.ID) {
@@ -49,9 +49,9 @@ func (r *repairRound) prospectOf(u viewPartition) prospect {
 	return either(fetch, either(replay, restart))
 }
 
-// startsLate reports whether a view that restarts would miss input although no log was trimmed.
+// startsLate reports whether a view that restarts would miss input, or apply another definition to it, although no log was trimmed.
 func startsLate(v *graph.View) bool {
-	return v.StartNow || slices.ContainsFunc(v.Sources, func(s *graph.Source) bool { return s.InputView != 0 && s.From.View.Plan.Retention > 0 })
+	return v.StartNow || v.Irreproducible || slices.ContainsFunc(v.Sources, func(s *graph.Source) bool { return s.InputView != 0 && s.From.View.Plan.Retention > 0 })
 }
 
 // restartProspect determines whether a view gets the same rows if it restarts at a new tick.
@@ -73,7 +73,7 @@ func (r *repairRound) logProspect(v *view, exact bool) (out prospect) {
 			switch start, since, err := r.rp.logs.Start(p, s.Log.StoredIn()); {
 			case err != nil && slices.Contains(r.inv.primaries, p):
 				out = undecided
-			case err != nil || start > 0 && since > v.ID:
+			case err != nil || start > 0 && since > v.Origin:
 				return unobtainable
 			}
 		}

@@ -23,11 +23,11 @@ func (o *output) history() ids.Tick {
 	case !o.plan.Last:
 		return 0
 	case o.view.Def.Alert != nil && time.Since(o.since) < alertGrace:
-		return max(ids.Tick(o.view.Def.HistoryUs), o.cfg.RetainTicks, alertHistory)
+		return max(ids.Tick(o.view.history.Load()), o.cfg.RetainTicks, alertHistory)
 	case o.view.pending.Load(): // for the readers that will switch to it
-		return max(ids.Tick(o.view.Def.HistoryUs), o.cfg.RetainTicks)
-	case o.view.Def.HistoryUs > 0:
-		return ids.Tick(o.view.Def.HistoryUs)
+		return max(ids.Tick(o.view.history.Load()), o.cfg.RetainTicks)
+	case o.view.history.Load() > 0:
+		return ids.Tick(o.view.history.Load())
 	}
 	return o.cfg.RetainTicks
 }
@@ -46,7 +46,7 @@ const leastGrace = ids.Tick(10_000_000)
 // grace is for how long expired rows of an append-only view stay in the store, for reads at earlier ticks. Without the option
 // history, a short retention shortens it: the expired rows should not outnumber the others.
 func (o *output) grace() ids.Tick {
-	if o.view.Def.HistoryUs > 0 {
+	if o.view.history.Load() > 0 {
 		return o.history()
 	}
 	return min(o.history(), max(ids.Tick(o.view.Plan.Retention), leastGrace))

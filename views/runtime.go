@@ -70,6 +70,7 @@ type Runtime struct {
 	durability *Durability
 	recovery   *Recovery
 	repair     *Repairer
+	succession *succession
 	priority   *prioritizer
 	events     loopEvents
 	fence      fence
@@ -175,6 +176,10 @@ func (rt *Runtime) createParts(d Deps) {
 	}
 	rt.recovery.needs.Store(&internalv1.ReplicaNeeds{})
 
+	rt.succession = &succession{
+		reg: reg, loader: rt, store: d.Store, log: rt.log, retry: d.RetryInheritance, wake: newWakeup(), bequests: map[viewPartition]*bequest{},
+	}
+
 	rt.repair = &Repairer{
 		published: pub, reg: reg, loader: rt, store: d.Store, ship: rt.ship, logs: d.Logs, inputs: rt.inputs, reports: d.Damage, log: rt.log, backoff: rt.backoff(),
 		wake: newWakeup(), turn: make(chan struct{}, 1), reported: map[viewPartition]bool{}, discarded: map[viewPartition]bool{},
@@ -207,6 +212,7 @@ func (rt *Runtime) Run(ctx context.Context) error {
 	rt.tasks.Go(rt.indexLoop)
 	rt.tasks.Go(func() { rt.recovery.run(rt.ctx) })
 	rt.tasks.Go(func() { rt.repair.run(rt.ctx) })
+	rt.tasks.Go(func() { rt.succession.run(rt.ctx) })
 	keeper.Go(func() { rt.keepHouse(ctx) })
 	keeper.Go(func() {
 		<-ctx.Done() // not only once loop has ended: it may wait for Configure, and that for a tick

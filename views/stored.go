@@ -86,7 +86,7 @@ func loadTarget(rt *Runtime, v *view, plan *graph.Target, p ids.PartitionID) (*t
 		err = t.wipe(sources)
 	default:
 		anew := m.Created != 0 && ids.Tick(m.Created) != v.Created // it has begun anew while this node was down
-		if anew || plan.Derived && ids.Tick(m.Done) < v.Created {
+		if anew || !plan.ResumesBackfill() && ids.Tick(m.Done) < v.Created {
 			err = t.wipe(sources) // which pieces of its history it has can't be told
 		} else {
 			err = t.restore(m, sources)

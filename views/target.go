@@ -54,12 +54,14 @@ type target struct {
 	timer     flushTimer
 	positions positionTracker
 	output    output
+	transfer  *transfer // nil unless it is taking over the state of an old view
 
 	// accessed without mu
-	bulk     atomic.Bool // it is still backfilling
-	wantsCut atomic.Bool // it will be flushed soon
-	redo     atomic.Bool // it must be computed again from its inputs
-	shown    lastFigures
+	bulk         atomic.Bool // it is still backfilling
+	wantsCut     atomic.Bool // it will be flushed soon
+	redo         atomic.Bool // it must be computed again from its inputs
+	transferring atomic.Bool // transfer is set
+	shown        lastFigures
 }
 
 // newTarget returns a target without data; see loadTarget.
@@ -87,6 +89,9 @@ func (t *target) Background() bool { return t.bulk.Load() }
 func (t *target) Run() bool {
 	if t.view.halted() {
 		return false
+	}
+	if t.transferring.Load() {
+		return t.runTransfer()
 	}
 	g := t.group
 	w, ok := g.take(t)
@@ -229,6 +234,10 @@ func (t *target) push(items []item) error {
 		it := &items[i]
 		from := t.group.sources[it.Source].Input
 		in := t.plan.Inputs[from]
+		if t.skips(in) {
+			it.Data.part.Release()
+			continue
+		}
 		d, err := it.Data.part.Decoded(in.Source.Schema, view)
 		if err == nil && d != nil {
 			t.rows.rowsIn[from] += int64(d.N)
@@ -384,6 +393,7 @@ func (t *target) letGo() {
 		return
 	}
 	t.closed = true
+	t.endTransfer()
 	t.ops.free()
 	t.usage.free()
 }

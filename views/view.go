@@ -29,7 +29,11 @@ type view struct {
 	idle map[shipping.Key]*shipping.Writer // see idleWriters; guarded by registry.mu
 
 	pending   atomic.Bool // it is the wider copy of a view that it has not replaced yet
-	switching atomic.Bool // a view that it reads is being widened
+	switching atomic.Bool // a view that it reads is being widened, or its own swap waits until its state is durable
+
+	isHeir  atomic.Bool   // see catalog.IsHeir
+	stopAt  atomic.Uint64 // the created_tick of its heir, or 0; see succession.go
+	history atomic.Int64  // ViewDef.HistoryUs, which can be altered
 
 	usage   *memory.View
 	pause   pause
@@ -110,8 +114,9 @@ func relationOwners(st *internalv1.ClusterState) map[string]uint64 {
 	return owners
 }
 
-// assign applies the name, the owner and the resource group of the view's current definition.
+// assign applies the name, the owner, the resource group and the history of the view's current definition.
 func (v *view) assign(st *internalv1.ClusterState, def *internalv1.ViewDef, owners map[string]uint64) {
 	v.usage.Assign(def.Name, owners[def.Name], def.ResourceGroup)
+	v.history.Store(def.HistoryUs)
 	v.pauses.Store(catalog.MayPause(st, def))
 }

@@ -418,7 +418,7 @@ func (s *Scanner) replay() error {
 		watermarks.Reset()
 		watermarks.Resize(s.lo)
 	}
-	return s.Decoder.Replay(s.Partition, events, s.other[ticks].Values.Ints, s.lo, s.hi, watermarks)
+	return s.Decoder.Replay(s.Partition, s.current.schema, events, s.other[ticks].Values.Ints, s.lo, s.hi, watermarks)
 }
 
 // values returns the values of the selected rows from the lo-th up to the hi-th. They may be in spare's memory.

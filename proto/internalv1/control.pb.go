@@ -260,7 +260,7 @@ func (x ChangeResourceGroup_Action) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ChangeResourceGroup_Action.Descriptor instead.
 func (ChangeResourceGroup_Action) EnumDescriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{104, 0}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{105, 0}
 }
 
 // Command is one entry of the Raft log. An entry that a node can't decode stops that node.
@@ -2888,6 +2888,7 @@ type RebuiltView struct {
 	Plan          []byte                 `protobuf:"bytes,2,opt,name=plan,proto3" json:"plan,omitempty"`
 	DependsOn     []uint64               `protobuf:"varint,3,rep,packed,name=depends_on,json=dependsOn,proto3" json:"depends_on,omitempty"`
 	CheckedReads  []*CheckedRead         `protobuf:"bytes,4,rep,name=checked_reads,json=checkedReads,proto3" json:"checked_reads,omitempty"`
+	Inheritance   *ViewInheritance       `protobuf:"bytes,5,opt,name=inheritance,proto3" json:"inheritance,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2946,6 +2947,13 @@ func (x *RebuiltView) GetDependsOn() []uint64 {
 func (x *RebuiltView) GetCheckedReads() []*CheckedRead {
 	if x != nil {
 		return x.CheckedReads
+	}
+	return nil
+}
+
+func (x *RebuiltView) GetInheritance() *ViewInheritance {
+	if x != nil {
+		return x.Inheritance
 	}
 	return nil
 }
@@ -4623,6 +4631,7 @@ type ColumnChange struct {
 	//	*ColumnChange_SetJson
 	//	*ColumnChange_SetIdentity
 	//	*ColumnChange_Become
+	//	*ColumnChange_SetWatermarkDelayUs
 	What          isColumnChange_What `protobuf_oneof:"what"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4796,6 +4805,15 @@ func (x *ColumnChange) GetBecome() string {
 	return ""
 }
 
+func (x *ColumnChange) GetSetWatermarkDelayUs() int64 {
+	if x != nil {
+		if x, ok := x.What.(*ColumnChange_SetWatermarkDelayUs); ok {
+			return x.SetWatermarkDelayUs
+		}
+	}
+	return 0
+}
+
 type isColumnChange_What interface {
 	isColumnChange_What()
 }
@@ -4852,6 +4870,10 @@ type ColumnChange_Become struct {
 	Become string `protobuf:"bytes,15,opt,name=become,proto3,oneof"` // a generated column, which takes this one's place and name, its DEFAULT and NOT NULL
 }
 
+type ColumnChange_SetWatermarkDelayUs struct {
+	SetWatermarkDelayUs int64 `protobuf:"varint,16,opt,name=set_watermark_delay_us,json=setWatermarkDelayUs,proto3,oneof"` // of the stream; column is its watermark column
+}
+
 func (*ColumnChange_Add) isColumnChange_What() {}
 
 func (*ColumnChange_Drop) isColumnChange_What() {}
@@ -4877,6 +4899,8 @@ func (*ColumnChange_SetJson) isColumnChange_What() {}
 func (*ColumnChange_SetIdentity) isColumnChange_What() {}
 
 func (*ColumnChange_Become) isColumnChange_What() {}
+
+func (*ColumnChange_SetWatermarkDelayUs) isColumnChange_What() {}
 
 // TakeNumbers gives the next numbers of a table's identity column, or of a sequence, out, to be used or not.
 type TakeNumbers struct {
@@ -6108,6 +6132,7 @@ type RestartView struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	CreatedTick   uint64                 `protobuf:"varint,2,opt,name=created_tick,json=createdTick,proto3" json:"created_tick,omitempty"`
+	IfPending     bool                   `protobuf:"varint,3,opt,name=if_pending,json=ifPending,proto3" json:"if_pending,omitempty"` // the command has no effect once the view has replaced another one
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6154,6 +6179,13 @@ func (x *RestartView) GetCreatedTick() uint64 {
 		return x.CreatedTick
 	}
 	return 0
+}
+
+func (x *RestartView) GetIfPending() bool {
+	if x != nil {
+		return x.IfPending
+	}
+	return false
 }
 
 type DropObjects struct {
@@ -8603,6 +8635,7 @@ type ControlView struct {
 	//	*ControlView_Release
 	//	*ControlView_SetAside
 	//	*ControlView_ResourceGroup
+	//	*ControlView_History
 	Action        isControlView_Action `protobuf_oneof:"action"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -8741,6 +8774,15 @@ func (x *ControlView) GetResourceGroup() string {
 	return ""
 }
 
+func (x *ControlView) GetHistory() *ViewHistory {
+	if x != nil {
+		if x, ok := x.Action.(*ControlView_History); ok {
+			return x.History
+		}
+	}
+	return nil
+}
+
 type isControlView_Action interface {
 	isControlView_Action()
 }
@@ -8769,6 +8811,10 @@ type ControlView_ResourceGroup struct {
 	ResourceGroup string `protobuf:"bytes,9,opt,name=resource_group,json=resourceGroup,proto3,oneof"`
 }
 
+type ControlView_History struct {
+	History *ViewHistory `protobuf:"bytes,13,opt,name=history,proto3,oneof"`
+}
+
 func (*ControlView_Pause) isControlView_Action() {}
 
 func (*ControlView_Resume) isControlView_Action() {}
@@ -8780,6 +8826,61 @@ func (*ControlView_Release) isControlView_Action() {}
 func (*ControlView_SetAside) isControlView_Action() {}
 
 func (*ControlView_ResourceGroup) isControlView_Action() {}
+
+func (*ControlView_History) isControlView_Action() {}
+
+// ViewHistory changes the option history of a materialized view.
+type ViewHistory struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	HistoryUs     int64                  `protobuf:"varint,1,opt,name=history_us,json=historyUs,proto3" json:"history_us,omitempty"` // see ViewDef
+	Sql           string                 `protobuf:"bytes,2,opt,name=sql,proto3" json:"sql,omitempty"`                               // the definition with the new option
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ViewHistory) Reset() {
+	*x = ViewHistory{}
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[104]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ViewHistory) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ViewHistory) ProtoMessage() {}
+
+func (x *ViewHistory) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[104]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ViewHistory.ProtoReflect.Descriptor instead.
+func (*ViewHistory) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{104}
+}
+
+func (x *ViewHistory) GetHistoryUs() int64 {
+	if x != nil {
+		return x.HistoryUs
+	}
+	return 0
+}
+
+func (x *ViewHistory) GetSql() string {
+	if x != nil {
+		return x.Sql
+	}
+	return ""
+}
 
 // ChangeResourceGroup creates, alters or drops a resource group.
 type ChangeResourceGroup struct {
@@ -8794,7 +8895,7 @@ type ChangeResourceGroup struct {
 
 func (x *ChangeResourceGroup) Reset() {
 	*x = ChangeResourceGroup{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[104]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8806,7 +8907,7 @@ func (x *ChangeResourceGroup) String() string {
 func (*ChangeResourceGroup) ProtoMessage() {}
 
 func (x *ChangeResourceGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[104]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8819,7 +8920,7 @@ func (x *ChangeResourceGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeResourceGroup.ProtoReflect.Descriptor instead.
 func (*ChangeResourceGroup) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{104}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *ChangeResourceGroup) GetAction() ChangeResourceGroup_Action {
@@ -8862,7 +8963,7 @@ type CreateQueue struct {
 
 func (x *CreateQueue) Reset() {
 	*x = CreateQueue{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[105]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8874,7 +8975,7 @@ func (x *CreateQueue) String() string {
 func (*CreateQueue) ProtoMessage() {}
 
 func (x *CreateQueue) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[105]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8887,7 +8988,7 @@ func (x *CreateQueue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateQueue.ProtoReflect.Descriptor instead.
 func (*CreateQueue) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{105}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *CreateQueue) GetDef() *QueueDef {
@@ -8930,7 +9031,7 @@ type AlterQueue struct {
 
 func (x *AlterQueue) Reset() {
 	*x = AlterQueue{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[106]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8942,7 +9043,7 @@ func (x *AlterQueue) String() string {
 func (*AlterQueue) ProtoMessage() {}
 
 func (x *AlterQueue) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[106]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8955,7 +9056,7 @@ func (x *AlterQueue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlterQueue.ProtoReflect.Descriptor instead.
 func (*AlterQueue) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{106}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *AlterQueue) GetName() string {
@@ -8997,7 +9098,7 @@ type ChangeShareGroup struct {
 
 func (x *ChangeShareGroup) Reset() {
 	*x = ChangeShareGroup{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[107]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9009,7 +9110,7 @@ func (x *ChangeShareGroup) String() string {
 func (*ChangeShareGroup) ProtoMessage() {}
 
 func (x *ChangeShareGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[107]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9022,7 +9123,7 @@ func (x *ChangeShareGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeShareGroup.ProtoReflect.Descriptor instead.
 func (*ChangeShareGroup) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{107}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *ChangeShareGroup) GetName() string {
@@ -9057,7 +9158,7 @@ type AdoptObjects struct {
 
 func (x *AdoptObjects) Reset() {
 	*x = AdoptObjects{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[108]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9069,7 +9170,7 @@ func (x *AdoptObjects) String() string {
 func (*AdoptObjects) ProtoMessage() {}
 
 func (x *AdoptObjects) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[108]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9082,7 +9183,7 @@ func (x *AdoptObjects) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptObjects.ProtoReflect.Descriptor instead.
 func (*AdoptObjects) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{108}
+	return file_millrace_internal_v1_control_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *AdoptObjects) GetAdd() map[string]uint64 {
@@ -9110,7 +9211,7 @@ type Retyping_View struct {
 
 func (x *Retyping_View) Reset() {
 	*x = Retyping_View{}
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[114]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9122,7 +9223,7 @@ func (x *Retyping_View) String() string {
 func (*Retyping_View) ProtoMessage() {}
 
 func (x *Retyping_View) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_control_proto_msgTypes[114]
+	mi := &file_millrace_internal_v1_control_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9394,13 +9495,14 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\n" +
 	"dependents\x18\x05 \x03(\v2!.millrace.internal.v1.RebuiltViewR\n" +
 	"dependents\x12\x1b\n" +
-	"\brebuilds\x18\xf0\x01 \x01(\x04R\brebuilds\"\xa4\x01\n" +
+	"\brebuilds\x18\xf0\x01 \x01(\x04R\brebuilds\"\xed\x01\n" +
 	"\vRebuiltView\x12\x1a\n" +
 	"\breplaces\x18\x01 \x01(\x04R\breplaces\x12\x12\n" +
 	"\x04plan\x18\x02 \x01(\fR\x04plan\x12\x1d\n" +
 	"\n" +
 	"depends_on\x18\x03 \x03(\x04R\tdependsOn\x12F\n" +
-	"\rchecked_reads\x18\x04 \x03(\v2!.millrace.internal.v1.CheckedReadR\fcheckedReads\"\x86\x02\n" +
+	"\rchecked_reads\x18\x04 \x03(\v2!.millrace.internal.v1.CheckedReadR\fcheckedReads\x12G\n" +
+	"\vinheritance\x18\x05 \x01(\v2%.millrace.internal.v1.ViewInheritanceR\vinheritance\"\x86\x02\n" +
 	"\n" +
 	"RecordSwap\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x1b\n" +
@@ -9545,7 +9647,7 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\x04View\x122\n" +
 	"\x04view\x18\x01 \x01(\v2\x1e.millrace.internal.v1.ViewTextR\x04view\x12\x1a\n" +
 	"\bdeclared\x18\x02 \x03(\tR\bdeclared\x12\x1a\n" +
-	"\breported\x18\x03 \x03(\tR\breported\"\xae\x04\n" +
+	"\breported\x18\x03 \x03(\tR\breported\"\xe5\x04\n" +
 	"\fColumnChange\x12\x16\n" +
 	"\x06column\x18\x01 \x01(\tR\x06column\x12\x18\n" +
 	"\alenient\x18\x02 \x01(\bR\alenient\x12'\n" +
@@ -9565,7 +9667,8 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\x12set_quiet_after_us\x18\f \x01(\x03H\x00R\x0fsetQuietAfterUs\x12\x1b\n" +
 	"\bset_json\x18\r \x01(\bH\x00R\asetJson\x12:\n" +
 	"\fset_identity\x18\x0e \x01(\x0e2\x15.millrace.v1.IdentityH\x00R\vsetIdentity\x12\x18\n" +
-	"\x06become\x18\x0f \x01(\tH\x00R\x06becomeB\x06\n" +
+	"\x06become\x18\x0f \x01(\tH\x00R\x06become\x125\n" +
+	"\x16set_watermark_delay_us\x18\x10 \x01(\x03H\x00R\x13setWatermarkDelayUsB\x06\n" +
 	"\x04what\"5\n" +
 	"\vTakeNumbers\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\x04R\x03log\x12\x14\n" +
@@ -9663,10 +9766,12 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\vCreateTable\x121\n" +
 	"\x03log\x18\x01 \x01(\v2\x1f.millrace.internal.v1.StreamDefR\x03log\x12\"\n" +
 	"\rif_not_exists\x18\x02 \x01(\bR\vifNotExists\x12?\n" +
-	"\tsequences\x18\x03 \x03(\v2!.millrace.internal.v1.SequenceDefR\tsequences\"@\n" +
+	"\tsequences\x18\x03 \x03(\v2!.millrace.internal.v1.SequenceDefR\tsequences\"_\n" +
 	"\vRestartView\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12!\n" +
-	"\fcreated_tick\x18\x02 \x01(\x04R\vcreatedTick\"\x90\x01\n" +
+	"\fcreated_tick\x18\x02 \x01(\x04R\vcreatedTick\x12\x1d\n" +
+	"\n" +
+	"if_pending\x18\x03 \x01(\bR\tifPending\"\x90\x01\n" +
 	"\vDropObjects\x12\x14\n" +
 	"\x05names\x18\x01 \x03(\tR\x05names\x124\n" +
 	"\x04kind\x18\x02 \x01(\x0e2 .millrace.internal.v1.ObjectKindR\x04kind\x12\x1b\n" +
@@ -9887,7 +9992,7 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\x05build\x18\t \x01(\tR\x05build\x12\"\n" +
 	"\tencrypted\x18\x84\x02 \x01(\bH\x00R\tencrypted\x88\x01\x01B\f\n" +
 	"\n" +
-	"_encrypted\"\x9c\x03\n" +
+	"_encrypted\"\xdb\x03\n" +
 	"\vControlView\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x15\n" +
 	"\x03run\x18\x02 \x01(\x04H\x01R\x03run\x88\x01\x01\x12!\n" +
@@ -9901,9 +10006,14 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\trecompute\x18\x06 \x01(\bH\x00R\trecompute\x12\x1a\n" +
 	"\arelease\x18\a \x01(\bH\x00R\arelease\x12\x1d\n" +
 	"\tset_aside\x18\b \x01(\tH\x00R\bsetAside\x12'\n" +
-	"\x0eresource_group\x18\t \x01(\tH\x00R\rresourceGroupB\b\n" +
+	"\x0eresource_group\x18\t \x01(\tH\x00R\rresourceGroup\x12=\n" +
+	"\ahistory\x18\r \x01(\v2!.millrace.internal.v1.ViewHistoryH\x00R\ahistoryB\b\n" +
 	"\x06actionB\x06\n" +
-	"\x04_run\"\xf1\x02\n" +
+	"\x04_run\">\n" +
+	"\vViewHistory\x12\x1d\n" +
+	"\n" +
+	"history_us\x18\x01 \x01(\x03R\thistoryUs\x12\x10\n" +
+	"\x03sql\x18\x02 \x01(\tR\x03sql\"\xf1\x02\n" +
 	"\x13ChangeResourceGroup\x12H\n" +
 	"\x06action\x18\x01 \x01(\x0e20.millrace.internal.v1.ChangeResourceGroup.ActionR\x06action\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1a\n" +
@@ -9977,7 +10087,7 @@ func file_millrace_internal_v1_control_proto_rawDescGZIP() []byte {
 }
 
 var file_millrace_internal_v1_control_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_millrace_internal_v1_control_proto_msgTypes = make([]protoimpl.MessageInfo, 121)
+var file_millrace_internal_v1_control_proto_msgTypes = make([]protoimpl.MessageInfo, 122)
 var file_millrace_internal_v1_control_proto_goTypes = []any{
 	(ObjectKind)(0),                  // 0: millrace.internal.v1.ObjectKind
 	(UpdateJob_Action)(0),            // 1: millrace.internal.v1.UpdateJob.Action
@@ -10087,77 +10197,79 @@ var file_millrace_internal_v1_control_proto_goTypes = []any{
 	(*KnownPeers)(nil),               // 105: millrace.internal.v1.KnownPeers
 	(*GossipMeta)(nil),               // 106: millrace.internal.v1.GossipMeta
 	(*ControlView)(nil),              // 107: millrace.internal.v1.ControlView
-	(*ChangeResourceGroup)(nil),      // 108: millrace.internal.v1.ChangeResourceGroup
-	(*CreateQueue)(nil),              // 109: millrace.internal.v1.CreateQueue
-	(*AlterQueue)(nil),               // 110: millrace.internal.v1.AlterQueue
-	(*ChangeShareGroup)(nil),         // 111: millrace.internal.v1.ChangeShareGroup
-	(*AdoptObjects)(nil),             // 112: millrace.internal.v1.AdoptObjects
-	nil,                              // 113: millrace.internal.v1.JobPlan.SettingsEntry
-	nil,                              // 114: millrace.internal.v1.Project.FilesEntry
-	nil,                              // 115: millrace.internal.v1.RecordSwap.ExpiredEntry
-	nil,                              // 116: millrace.internal.v1.WidenView.WatermarksEntry
-	nil,                              // 117: millrace.internal.v1.RecordEventTimes.HighestEntry
-	(*Retyping_View)(nil),            // 118: millrace.internal.v1.Retyping.View
-	nil,                              // 119: millrace.internal.v1.AlterTopic.SetEntry
-	nil,                              // 120: millrace.internal.v1.AlterConnector.SetEntry
-	nil,                              // 121: millrace.internal.v1.NodeReport.AppendedEntry
-	nil,                              // 122: millrace.internal.v1.TickNotice.AppendSharesEntry
-	nil,                              // 123: millrace.internal.v1.ChangeResourceGroup.LimitsEntry
-	nil,                              // 124: millrace.internal.v1.AdoptObjects.AddEntry
-	(*Origin)(nil),                   // 125: millrace.internal.v1.Origin
-	(*Withheld)(nil),                 // 126: millrace.internal.v1.Withheld
-	(*ChangeAccess)(nil),             // 127: millrace.internal.v1.ChangeAccess
-	(*CreateDashboard)(nil),          // 128: millrace.internal.v1.CreateDashboard
-	(*AlterDashboard)(nil),           // 129: millrace.internal.v1.AlterDashboard
-	(*DropDashboard)(nil),            // 130: millrace.internal.v1.DropDashboard
-	(*CreateRules)(nil),              // 131: millrace.internal.v1.CreateRules
-	(*DropRules)(nil),                // 132: millrace.internal.v1.DropRules
-	(*UpdateErasure)(nil),            // 133: millrace.internal.v1.UpdateErasure
-	(*Job)(nil),                      // 134: millrace.internal.v1.Job
-	(*Erasure)(nil),                  // 135: millrace.internal.v1.Erasure
-	(*JobError)(nil),                 // 136: millrace.internal.v1.JobError
-	(Job_State)(0),                   // 137: millrace.internal.v1.Job.State
-	(*PartitionConfig)(nil),          // 138: millrace.internal.v1.PartitionConfig
-	(*Member)(nil),                   // 139: millrace.internal.v1.Member
-	(*Access)(nil),                   // 140: millrace.internal.v1.Access
-	(MemberState)(0),                 // 141: millrace.internal.v1.MemberState
-	(*StreamDef)(nil),                // 142: millrace.internal.v1.StreamDef
-	(*ViewDef)(nil),                  // 143: millrace.internal.v1.ViewDef
-	(*CheckedRead)(nil),              // 144: millrace.internal.v1.CheckedRead
-	(*IndexDef)(nil),                 // 145: millrace.internal.v1.IndexDef
-	(*PlainViewDef)(nil),             // 146: millrace.internal.v1.PlainViewDef
-	(*SchemaDef)(nil),                // 147: millrace.internal.v1.SchemaDef
-	(*SequenceDef)(nil),              // 148: millrace.internal.v1.SequenceDef
-	(*TypeDef)(nil),                  // 149: millrace.internal.v1.TypeDef
-	(*UniqueDef)(nil),                // 150: millrace.internal.v1.UniqueDef
-	(*ForeignKeyDef)(nil),            // 151: millrace.internal.v1.ForeignKeyDef
-	(*FunctionDef)(nil),              // 152: millrace.internal.v1.FunctionDef
-	(*AdvisoryLock)(nil),             // 153: millrace.internal.v1.AdvisoryLock
-	(*Session)(nil),                  // 154: millrace.internal.v1.Session
-	(*v1.Reading)(nil),               // 155: millrace.v1.Reading
-	(*ViewText)(nil),                 // 156: millrace.internal.v1.ViewText
-	(*v1.Check)(nil),                 // 157: millrace.v1.Check
-	(*v1.Column)(nil),                // 158: millrace.v1.Column
-	(v1.Identity)(0),                 // 159: millrace.v1.Identity
-	(*ReceiverDef)(nil),              // 160: millrace.internal.v1.ReceiverDef
-	(*SilenceDef)(nil),               // 161: millrace.internal.v1.SilenceDef
-	(*KafkaEntity)(nil),              // 162: millrace.internal.v1.KafkaEntity
-	(*v1.AvroSchema)(nil),            // 163: millrace.v1.AvroSchema
-	(*v1.AvroGap)(nil),               // 164: millrace.v1.AvroGap
-	(*SecretDef)(nil),                // 165: millrace.internal.v1.SecretDef
-	(*ConnectionDef)(nil),            // 166: millrace.internal.v1.ConnectionDef
-	(*SinkDef)(nil),                  // 167: millrace.internal.v1.SinkDef
-	(*RaftHistory)(nil),              // 168: millrace.internal.v1.RaftHistory
-	(*AsideKey)(nil),                 // 169: millrace.internal.v1.AsideKey
-	(*ViewPause)(nil),                // 170: millrace.internal.v1.ViewPause
-	(*QueueDef)(nil),                 // 171: millrace.internal.v1.QueueDef
-	(*QueueOptions)(nil),             // 172: millrace.internal.v1.QueueOptions
-	(*ExpiredRows)(nil),              // 173: millrace.internal.v1.ExpiredRows
+	(*ViewHistory)(nil),              // 108: millrace.internal.v1.ViewHistory
+	(*ChangeResourceGroup)(nil),      // 109: millrace.internal.v1.ChangeResourceGroup
+	(*CreateQueue)(nil),              // 110: millrace.internal.v1.CreateQueue
+	(*AlterQueue)(nil),               // 111: millrace.internal.v1.AlterQueue
+	(*ChangeShareGroup)(nil),         // 112: millrace.internal.v1.ChangeShareGroup
+	(*AdoptObjects)(nil),             // 113: millrace.internal.v1.AdoptObjects
+	nil,                              // 114: millrace.internal.v1.JobPlan.SettingsEntry
+	nil,                              // 115: millrace.internal.v1.Project.FilesEntry
+	nil,                              // 116: millrace.internal.v1.RecordSwap.ExpiredEntry
+	nil,                              // 117: millrace.internal.v1.WidenView.WatermarksEntry
+	nil,                              // 118: millrace.internal.v1.RecordEventTimes.HighestEntry
+	(*Retyping_View)(nil),            // 119: millrace.internal.v1.Retyping.View
+	nil,                              // 120: millrace.internal.v1.AlterTopic.SetEntry
+	nil,                              // 121: millrace.internal.v1.AlterConnector.SetEntry
+	nil,                              // 122: millrace.internal.v1.NodeReport.AppendedEntry
+	nil,                              // 123: millrace.internal.v1.TickNotice.AppendSharesEntry
+	nil,                              // 124: millrace.internal.v1.ChangeResourceGroup.LimitsEntry
+	nil,                              // 125: millrace.internal.v1.AdoptObjects.AddEntry
+	(*Origin)(nil),                   // 126: millrace.internal.v1.Origin
+	(*Withheld)(nil),                 // 127: millrace.internal.v1.Withheld
+	(*ChangeAccess)(nil),             // 128: millrace.internal.v1.ChangeAccess
+	(*CreateDashboard)(nil),          // 129: millrace.internal.v1.CreateDashboard
+	(*AlterDashboard)(nil),           // 130: millrace.internal.v1.AlterDashboard
+	(*DropDashboard)(nil),            // 131: millrace.internal.v1.DropDashboard
+	(*CreateRules)(nil),              // 132: millrace.internal.v1.CreateRules
+	(*DropRules)(nil),                // 133: millrace.internal.v1.DropRules
+	(*UpdateErasure)(nil),            // 134: millrace.internal.v1.UpdateErasure
+	(*Job)(nil),                      // 135: millrace.internal.v1.Job
+	(*Erasure)(nil),                  // 136: millrace.internal.v1.Erasure
+	(*JobError)(nil),                 // 137: millrace.internal.v1.JobError
+	(Job_State)(0),                   // 138: millrace.internal.v1.Job.State
+	(*PartitionConfig)(nil),          // 139: millrace.internal.v1.PartitionConfig
+	(*Member)(nil),                   // 140: millrace.internal.v1.Member
+	(*Access)(nil),                   // 141: millrace.internal.v1.Access
+	(MemberState)(0),                 // 142: millrace.internal.v1.MemberState
+	(*StreamDef)(nil),                // 143: millrace.internal.v1.StreamDef
+	(*ViewDef)(nil),                  // 144: millrace.internal.v1.ViewDef
+	(*CheckedRead)(nil),              // 145: millrace.internal.v1.CheckedRead
+	(*ViewInheritance)(nil),          // 146: millrace.internal.v1.ViewInheritance
+	(*IndexDef)(nil),                 // 147: millrace.internal.v1.IndexDef
+	(*PlainViewDef)(nil),             // 148: millrace.internal.v1.PlainViewDef
+	(*SchemaDef)(nil),                // 149: millrace.internal.v1.SchemaDef
+	(*SequenceDef)(nil),              // 150: millrace.internal.v1.SequenceDef
+	(*TypeDef)(nil),                  // 151: millrace.internal.v1.TypeDef
+	(*UniqueDef)(nil),                // 152: millrace.internal.v1.UniqueDef
+	(*ForeignKeyDef)(nil),            // 153: millrace.internal.v1.ForeignKeyDef
+	(*FunctionDef)(nil),              // 154: millrace.internal.v1.FunctionDef
+	(*AdvisoryLock)(nil),             // 155: millrace.internal.v1.AdvisoryLock
+	(*Session)(nil),                  // 156: millrace.internal.v1.Session
+	(*v1.Reading)(nil),               // 157: millrace.v1.Reading
+	(*ViewText)(nil),                 // 158: millrace.internal.v1.ViewText
+	(*v1.Check)(nil),                 // 159: millrace.v1.Check
+	(*v1.Column)(nil),                // 160: millrace.v1.Column
+	(v1.Identity)(0),                 // 161: millrace.v1.Identity
+	(*ReceiverDef)(nil),              // 162: millrace.internal.v1.ReceiverDef
+	(*SilenceDef)(nil),               // 163: millrace.internal.v1.SilenceDef
+	(*KafkaEntity)(nil),              // 164: millrace.internal.v1.KafkaEntity
+	(*v1.AvroSchema)(nil),            // 165: millrace.v1.AvroSchema
+	(*v1.AvroGap)(nil),               // 166: millrace.v1.AvroGap
+	(*SecretDef)(nil),                // 167: millrace.internal.v1.SecretDef
+	(*ConnectionDef)(nil),            // 168: millrace.internal.v1.ConnectionDef
+	(*SinkDef)(nil),                  // 169: millrace.internal.v1.SinkDef
+	(*RaftHistory)(nil),              // 170: millrace.internal.v1.RaftHistory
+	(*AsideKey)(nil),                 // 171: millrace.internal.v1.AsideKey
+	(*ViewPause)(nil),                // 172: millrace.internal.v1.ViewPause
+	(*QueueDef)(nil),                 // 173: millrace.internal.v1.QueueDef
+	(*QueueOptions)(nil),             // 174: millrace.internal.v1.QueueOptions
+	(*ExpiredRows)(nil),              // 175: millrace.internal.v1.ExpiredRows
 }
 var file_millrace_internal_v1_control_proto_depIdxs = []int32{
-	125, // 0: millrace.internal.v1.Command.origin:type_name -> millrace.internal.v1.Origin
+	126, // 0: millrace.internal.v1.Command.origin:type_name -> millrace.internal.v1.Origin
 	13,  // 1: millrace.internal.v1.Command.for_job:type_name -> millrace.internal.v1.UpdateJob
-	126, // 2: millrace.internal.v1.Command.withhold:type_name -> millrace.internal.v1.Withheld
+	127, // 2: millrace.internal.v1.Command.withhold:type_name -> millrace.internal.v1.Withheld
 	18,  // 3: millrace.internal.v1.Command.bootstrap:type_name -> millrace.internal.v1.Bootstrap
 	19,  // 4: millrace.internal.v1.Command.register_member:type_name -> millrace.internal.v1.RegisterMember
 	20,  // 5: millrace.internal.v1.Command.set_member_state:type_name -> millrace.internal.v1.SetMemberState
@@ -10195,7 +10307,7 @@ var file_millrace_internal_v1_control_proto_depIdxs = []int32{
 	69,  // 37: millrace.internal.v1.Command.drop_connection:type_name -> millrace.internal.v1.DropConnection
 	70,  // 38: millrace.internal.v1.Command.create_sink:type_name -> millrace.internal.v1.CreateSink
 	71,  // 39: millrace.internal.v1.Command.alter_connector:type_name -> millrace.internal.v1.AlterConnector
-	127, // 40: millrace.internal.v1.Command.change_access:type_name -> millrace.internal.v1.ChangeAccess
+	128, // 40: millrace.internal.v1.Command.change_access:type_name -> millrace.internal.v1.ChangeAccess
 	48,  // 41: millrace.internal.v1.Command.comment_on:type_name -> millrace.internal.v1.CommentOn
 	47,  // 42: millrace.internal.v1.Command.set_numbers:type_name -> millrace.internal.v1.SetNumbers
 	36,  // 43: millrace.internal.v1.Command.create_schema:type_name -> millrace.internal.v1.CreateSchema
@@ -10214,9 +10326,9 @@ var file_millrace_internal_v1_control_proto_depIdxs = []int32{
 	16,  // 56: millrace.internal.v1.Command.raise_version:type_name -> millrace.internal.v1.RaiseVersion
 	17,  // 57: millrace.internal.v1.Command.vacuum_table:type_name -> millrace.internal.v1.VacuumTable
 	63,  // 58: millrace.internal.v1.Command.set_archive:type_name -> millrace.internal.v1.SetArchive
-	128, // 59: millrace.internal.v1.Command.create_dashboard:type_name -> millrace.internal.v1.CreateDashboard
-	129, // 60: millrace.internal.v1.Command.alter_dashboard:type_name -> millrace.internal.v1.AlterDashboard
-	130, // 61: millrace.internal.v1.Command.drop_dashboard:type_name -> millrace.internal.v1.DropDashboard
+	129, // 59: millrace.internal.v1.Command.create_dashboard:type_name -> millrace.internal.v1.CreateDashboard
+	130, // 60: millrace.internal.v1.Command.alter_dashboard:type_name -> millrace.internal.v1.AlterDashboard
+	131, // 61: millrace.internal.v1.Command.drop_dashboard:type_name -> millrace.internal.v1.DropDashboard
 	25,  // 62: millrace.internal.v1.Command.record_swap:type_name -> millrace.internal.v1.RecordSwap
 	26,  // 63: millrace.internal.v1.Command.cancel_replacement:type_name -> millrace.internal.v1.CancelReplacement
 	15,  // 64: millrace.internal.v1.Command.grow_cluster:type_name -> millrace.internal.v1.GrowCluster
@@ -10227,141 +10339,143 @@ var file_millrace_internal_v1_control_proto_depIdxs = []int32{
 	5,   // 69: millrace.internal.v1.Command.start_job:type_name -> millrace.internal.v1.StartJob
 	13,  // 70: millrace.internal.v1.Command.update_job:type_name -> millrace.internal.v1.UpdateJob
 	107, // 71: millrace.internal.v1.Command.control_view:type_name -> millrace.internal.v1.ControlView
-	108, // 72: millrace.internal.v1.Command.change_resource_group:type_name -> millrace.internal.v1.ChangeResourceGroup
-	109, // 73: millrace.internal.v1.Command.create_queue:type_name -> millrace.internal.v1.CreateQueue
-	110, // 74: millrace.internal.v1.Command.alter_queue:type_name -> millrace.internal.v1.AlterQueue
-	111, // 75: millrace.internal.v1.Command.change_share_group:type_name -> millrace.internal.v1.ChangeShareGroup
-	131, // 76: millrace.internal.v1.Command.create_rules:type_name -> millrace.internal.v1.CreateRules
-	132, // 77: millrace.internal.v1.Command.drop_rules:type_name -> millrace.internal.v1.DropRules
-	133, // 78: millrace.internal.v1.Command.update_erasure:type_name -> millrace.internal.v1.UpdateErasure
-	112, // 79: millrace.internal.v1.Command.adopt_objects:type_name -> millrace.internal.v1.AdoptObjects
-	134, // 80: millrace.internal.v1.StartJob.job:type_name -> millrace.internal.v1.Job
+	109, // 72: millrace.internal.v1.Command.change_resource_group:type_name -> millrace.internal.v1.ChangeResourceGroup
+	110, // 73: millrace.internal.v1.Command.create_queue:type_name -> millrace.internal.v1.CreateQueue
+	111, // 74: millrace.internal.v1.Command.alter_queue:type_name -> millrace.internal.v1.AlterQueue
+	112, // 75: millrace.internal.v1.Command.change_share_group:type_name -> millrace.internal.v1.ChangeShareGroup
+	132, // 76: millrace.internal.v1.Command.create_rules:type_name -> millrace.internal.v1.CreateRules
+	133, // 77: millrace.internal.v1.Command.drop_rules:type_name -> millrace.internal.v1.DropRules
+	134, // 78: millrace.internal.v1.Command.update_erasure:type_name -> millrace.internal.v1.UpdateErasure
+	113, // 79: millrace.internal.v1.Command.adopt_objects:type_name -> millrace.internal.v1.AdoptObjects
+	135, // 80: millrace.internal.v1.StartJob.job:type_name -> millrace.internal.v1.Job
 	6,   // 81: millrace.internal.v1.StartJob.plan:type_name -> millrace.internal.v1.JobPlan
-	135, // 82: millrace.internal.v1.StartJob.erasure:type_name -> millrace.internal.v1.Erasure
+	136, // 82: millrace.internal.v1.StartJob.erasure:type_name -> millrace.internal.v1.Erasure
 	9,   // 83: millrace.internal.v1.JobPlan.steps:type_name -> millrace.internal.v1.JobStep
-	113, // 84: millrace.internal.v1.JobPlan.settings:type_name -> millrace.internal.v1.JobPlan.SettingsEntry
+	114, // 84: millrace.internal.v1.JobPlan.settings:type_name -> millrace.internal.v1.JobPlan.SettingsEntry
 	7,   // 85: millrace.internal.v1.JobPlan.project:type_name -> millrace.internal.v1.Project
-	114, // 86: millrace.internal.v1.Project.files:type_name -> millrace.internal.v1.Project.FilesEntry
-	125, // 87: millrace.internal.v1.Project.changes:type_name -> millrace.internal.v1.Origin
+	115, // 86: millrace.internal.v1.Project.files:type_name -> millrace.internal.v1.Project.FilesEntry
+	126, // 87: millrace.internal.v1.Project.changes:type_name -> millrace.internal.v1.Origin
 	4,   // 88: millrace.internal.v1.Deployment.changes:type_name -> millrace.internal.v1.Command
 	10,  // 89: millrace.internal.v1.JobStep.backfills:type_name -> millrace.internal.v1.Backfill
 	11,  // 90: millrace.internal.v1.JobStep.checks:type_name -> millrace.internal.v1.RowCheck
 	12,  // 91: millrace.internal.v1.JobStep.trim:type_name -> millrace.internal.v1.Trim
 	4,   // 92: millrace.internal.v1.JobStep.changes:type_name -> millrace.internal.v1.Command
 	4,   // 93: millrace.internal.v1.JobStep.undo:type_name -> millrace.internal.v1.Command
-	136, // 94: millrace.internal.v1.RowCheck.error:type_name -> millrace.internal.v1.JobError
+	137, // 94: millrace.internal.v1.RowCheck.error:type_name -> millrace.internal.v1.JobError
 	1,   // 95: millrace.internal.v1.UpdateJob.action:type_name -> millrace.internal.v1.UpdateJob.Action
-	137, // 96: millrace.internal.v1.UpdateJob.state:type_name -> millrace.internal.v1.Job.State
+	138, // 96: millrace.internal.v1.UpdateJob.state:type_name -> millrace.internal.v1.Job.State
 	4,   // 97: millrace.internal.v1.UpdateJob.changes:type_name -> millrace.internal.v1.Command
-	136, // 98: millrace.internal.v1.UpdateJob.error:type_name -> millrace.internal.v1.JobError
+	137, // 98: millrace.internal.v1.UpdateJob.error:type_name -> millrace.internal.v1.JobError
 	8,   // 99: millrace.internal.v1.UpdateJob.deployment:type_name -> millrace.internal.v1.Deployment
 	2,   // 100: millrace.internal.v1.WidenTable.step:type_name -> millrace.internal.v1.WidenTable.Step
-	138, // 101: millrace.internal.v1.GrowCluster.configs:type_name -> millrace.internal.v1.PartitionConfig
-	139, // 102: millrace.internal.v1.Bootstrap.member:type_name -> millrace.internal.v1.Member
-	140, // 103: millrace.internal.v1.Bootstrap.access:type_name -> millrace.internal.v1.Access
-	139, // 104: millrace.internal.v1.RegisterMember.member:type_name -> millrace.internal.v1.Member
-	141, // 105: millrace.internal.v1.SetMemberState.state:type_name -> millrace.internal.v1.MemberState
-	141, // 106: millrace.internal.v1.SetMemberState.from:type_name -> millrace.internal.v1.MemberState
-	142, // 107: millrace.internal.v1.CreateStream.def:type_name -> millrace.internal.v1.StreamDef
-	143, // 108: millrace.internal.v1.CreateView.def:type_name -> millrace.internal.v1.ViewDef
+	139, // 101: millrace.internal.v1.GrowCluster.configs:type_name -> millrace.internal.v1.PartitionConfig
+	140, // 102: millrace.internal.v1.Bootstrap.member:type_name -> millrace.internal.v1.Member
+	141, // 103: millrace.internal.v1.Bootstrap.access:type_name -> millrace.internal.v1.Access
+	140, // 104: millrace.internal.v1.RegisterMember.member:type_name -> millrace.internal.v1.Member
+	142, // 105: millrace.internal.v1.SetMemberState.state:type_name -> millrace.internal.v1.MemberState
+	142, // 106: millrace.internal.v1.SetMemberState.from:type_name -> millrace.internal.v1.MemberState
+	143, // 107: millrace.internal.v1.CreateStream.def:type_name -> millrace.internal.v1.StreamDef
+	144, // 108: millrace.internal.v1.CreateView.def:type_name -> millrace.internal.v1.ViewDef
 	24,  // 109: millrace.internal.v1.CreateView.dependents:type_name -> millrace.internal.v1.RebuiltView
-	144, // 110: millrace.internal.v1.RebuiltView.checked_reads:type_name -> millrace.internal.v1.CheckedRead
-	115, // 111: millrace.internal.v1.RecordSwap.expired:type_name -> millrace.internal.v1.RecordSwap.ExpiredEntry
-	0,   // 112: millrace.internal.v1.CancelReplacement.kind:type_name -> millrace.internal.v1.ObjectKind
-	116, // 113: millrace.internal.v1.WidenView.watermarks:type_name -> millrace.internal.v1.WidenView.WatermarksEntry
-	117, // 114: millrace.internal.v1.RecordEventTimes.highest:type_name -> millrace.internal.v1.RecordEventTimes.HighestEntry
-	145, // 115: millrace.internal.v1.CreateIndex.def:type_name -> millrace.internal.v1.IndexDef
-	146, // 116: millrace.internal.v1.CreatePlainView.def:type_name -> millrace.internal.v1.PlainViewDef
-	0,   // 117: millrace.internal.v1.RenameObject.kind:type_name -> millrace.internal.v1.ObjectKind
-	147, // 118: millrace.internal.v1.CreateSchema.def:type_name -> millrace.internal.v1.SchemaDef
-	148, // 119: millrace.internal.v1.CreateSequence.def:type_name -> millrace.internal.v1.SequenceDef
-	148, // 120: millrace.internal.v1.AlterSequence.def:type_name -> millrace.internal.v1.SequenceDef
-	149, // 121: millrace.internal.v1.CreateType.def:type_name -> millrace.internal.v1.TypeDef
-	150, // 122: millrace.internal.v1.ChangeConstraints.add_uniques:type_name -> millrace.internal.v1.UniqueDef
-	151, // 123: millrace.internal.v1.ChangeConstraints.add_references:type_name -> millrace.internal.v1.ForeignKeyDef
-	152, // 124: millrace.internal.v1.CreateFunction.def:type_name -> millrace.internal.v1.FunctionDef
-	153, // 125: millrace.internal.v1.ChangeLocks.take:type_name -> millrace.internal.v1.AdvisoryLock
-	153, // 126: millrace.internal.v1.ChangeLocks.free:type_name -> millrace.internal.v1.AdvisoryLock
-	154, // 127: millrace.internal.v1.ChangeLocks.ended:type_name -> millrace.internal.v1.Session
-	0,   // 128: millrace.internal.v1.CommentOn.kind:type_name -> millrace.internal.v1.ObjectKind
-	0,   // 129: millrace.internal.v1.AlterColumns.kind:type_name -> millrace.internal.v1.ObjectKind
-	51,  // 130: millrace.internal.v1.AlterColumns.changes:type_name -> millrace.internal.v1.ColumnChange
-	155, // 131: millrace.internal.v1.AlterColumns.reading:type_name -> millrace.v1.Reading
-	148, // 132: millrace.internal.v1.AlterColumns.sequences:type_name -> millrace.internal.v1.SequenceDef
-	156, // 133: millrace.internal.v1.AlterColumns.unaffected:type_name -> millrace.internal.v1.ViewText
-	157, // 134: millrace.internal.v1.AlterColumns.conditions:type_name -> millrace.v1.Check
-	50,  // 135: millrace.internal.v1.AlterColumns.retyping:type_name -> millrace.internal.v1.Retyping
-	118, // 136: millrace.internal.v1.Retyping.views:type_name -> millrace.internal.v1.Retyping.View
-	158, // 137: millrace.internal.v1.ColumnChange.add:type_name -> millrace.v1.Column
-	157, // 138: millrace.internal.v1.ColumnChange.add_check:type_name -> millrace.v1.Check
-	159, // 139: millrace.internal.v1.ColumnChange.set_identity:type_name -> millrace.v1.Identity
-	160, // 140: millrace.internal.v1.CreateReceiver.def:type_name -> millrace.internal.v1.ReceiverDef
-	161, // 141: millrace.internal.v1.CreateSilence.def:type_name -> millrace.internal.v1.SilenceDef
-	162, // 142: millrace.internal.v1.SetKafkaEntities.entities:type_name -> millrace.internal.v1.KafkaEntity
-	119, // 143: millrace.internal.v1.AlterTopic.set:type_name -> millrace.internal.v1.AlterTopic.SetEntry
-	163, // 144: millrace.internal.v1.PinAvroSchemas.schemas:type_name -> millrace.v1.AvroSchema
-	164, // 145: millrace.internal.v1.PinAvroSchemas.gaps:type_name -> millrace.v1.AvroGap
-	165, // 146: millrace.internal.v1.CreateSecret.def:type_name -> millrace.internal.v1.SecretDef
-	166, // 147: millrace.internal.v1.CreateConnection.def:type_name -> millrace.internal.v1.ConnectionDef
-	167, // 148: millrace.internal.v1.CreateSink.def:type_name -> millrace.internal.v1.SinkDef
-	0,   // 149: millrace.internal.v1.AlterConnector.kind:type_name -> millrace.internal.v1.ObjectKind
-	120, // 150: millrace.internal.v1.AlterConnector.set:type_name -> millrace.internal.v1.AlterConnector.SetEntry
-	142, // 151: millrace.internal.v1.CreateTable.log:type_name -> millrace.internal.v1.StreamDef
-	148, // 152: millrace.internal.v1.CreateTable.sequences:type_name -> millrace.internal.v1.SequenceDef
-	0,   // 153: millrace.internal.v1.DropObjects.kind:type_name -> millrace.internal.v1.ObjectKind
-	76,  // 154: millrace.internal.v1.SetPartition.changes:type_name -> millrace.internal.v1.PartitionChange
-	138, // 155: millrace.internal.v1.PartitionChange.config:type_name -> millrace.internal.v1.PartitionConfig
-	138, // 156: millrace.internal.v1.ForcePartition.config:type_name -> millrace.internal.v1.PartitionConfig
-	138, // 157: millrace.internal.v1.CommandResult.partitions:type_name -> millrace.internal.v1.PartitionConfig
-	81,  // 158: millrace.internal.v1.CommandResult.refused:type_name -> millrace.internal.v1.PartitionRefusal
-	139, // 159: millrace.internal.v1.CommandResult.member:type_name -> millrace.internal.v1.Member
-	4,   // 160: millrace.internal.v1.ProposeRequest.command:type_name -> millrace.internal.v1.Command
-	80,  // 161: millrace.internal.v1.ProposeResponse.result:type_name -> millrace.internal.v1.CommandResult
-	89,  // 162: millrace.internal.v1.NodeReport.progress:type_name -> millrace.internal.v1.ReplicaProgress
-	90,  // 163: millrace.internal.v1.NodeReport.held:type_name -> millrace.internal.v1.HeldReplica
-	121, // 164: millrace.internal.v1.NodeReport.appended:type_name -> millrace.internal.v1.NodeReport.AppendedEntry
-	86,  // 165: millrace.internal.v1.NodeReport.needs:type_name -> millrace.internal.v1.ReplicaNeeds
-	85,  // 166: millrace.internal.v1.NodeReport.latencies:type_name -> millrace.internal.v1.FollowerLatency
-	87,  // 167: millrace.internal.v1.ReplicaNeeds.replicas:type_name -> millrace.internal.v1.NeededReplica
-	88,  // 168: millrace.internal.v1.ReplicaNeeds.lagging:type_name -> millrace.internal.v1.LaggingReplica
-	122, // 169: millrace.internal.v1.TickNotice.append_shares:type_name -> millrace.internal.v1.TickNotice.AppendSharesEntry
-	168, // 170: millrace.internal.v1.PingResponse.history:type_name -> millrace.internal.v1.RaftHistory
-	168, // 171: millrace.internal.v1.HistoryStamp.history:type_name -> millrace.internal.v1.RaftHistory
-	99,  // 172: millrace.internal.v1.ClusterOverview.members:type_name -> millrace.internal.v1.MemberStatus
-	100, // 173: millrace.internal.v1.ClusterOverview.moves:type_name -> millrace.internal.v1.PartitionMove
-	141, // 174: millrace.internal.v1.MemberStatus.state:type_name -> millrace.internal.v1.MemberState
-	84,  // 175: millrace.internal.v1.MemberStatus.report:type_name -> millrace.internal.v1.NodeReport
-	169, // 176: millrace.internal.v1.ControlView.key:type_name -> millrace.internal.v1.AsideKey
-	170, // 177: millrace.internal.v1.ControlView.pause:type_name -> millrace.internal.v1.ViewPause
-	3,   // 178: millrace.internal.v1.ChangeResourceGroup.action:type_name -> millrace.internal.v1.ChangeResourceGroup.Action
-	123, // 179: millrace.internal.v1.ChangeResourceGroup.limits:type_name -> millrace.internal.v1.ChangeResourceGroup.LimitsEntry
-	171, // 180: millrace.internal.v1.CreateQueue.def:type_name -> millrace.internal.v1.QueueDef
-	142, // 181: millrace.internal.v1.CreateQueue.dead_letters:type_name -> millrace.internal.v1.StreamDef
-	142, // 182: millrace.internal.v1.CreateQueue.changes:type_name -> millrace.internal.v1.StreamDef
-	172, // 183: millrace.internal.v1.AlterQueue.options:type_name -> millrace.internal.v1.QueueOptions
-	171, // 184: millrace.internal.v1.ChangeShareGroup.subscribe:type_name -> millrace.internal.v1.QueueDef
-	124, // 185: millrace.internal.v1.AdoptObjects.add:type_name -> millrace.internal.v1.AdoptObjects.AddEntry
-	173, // 186: millrace.internal.v1.RecordSwap.ExpiredEntry.value:type_name -> millrace.internal.v1.ExpiredRows
-	156, // 187: millrace.internal.v1.Retyping.View.view:type_name -> millrace.internal.v1.ViewText
-	82,  // 188: millrace.internal.v1.Control.Propose:input_type -> millrace.internal.v1.ProposeRequest
-	84,  // 189: millrace.internal.v1.Control.Attach:input_type -> millrace.internal.v1.NodeReport
-	92,  // 190: millrace.internal.v1.Control.Ping:input_type -> millrace.internal.v1.PingRequest
-	97,  // 191: millrace.internal.v1.Control.Overview:input_type -> millrace.internal.v1.OverviewRequest
-	95,  // 192: millrace.internal.v1.Control.Barrier:input_type -> millrace.internal.v1.BarrierRequest
-	103, // 193: millrace.internal.v1.Control.RemoveNode:input_type -> millrace.internal.v1.RemoveMemberRequest
-	101, // 194: millrace.internal.v1.Control.RecoverPartition:input_type -> millrace.internal.v1.RecoverPartitionRequest
-	83,  // 195: millrace.internal.v1.Control.Propose:output_type -> millrace.internal.v1.ProposeResponse
-	91,  // 196: millrace.internal.v1.Control.Attach:output_type -> millrace.internal.v1.TickNotice
-	93,  // 197: millrace.internal.v1.Control.Ping:output_type -> millrace.internal.v1.PingResponse
-	98,  // 198: millrace.internal.v1.Control.Overview:output_type -> millrace.internal.v1.ClusterOverview
-	96,  // 199: millrace.internal.v1.Control.Barrier:output_type -> millrace.internal.v1.BarrierResponse
-	83,  // 200: millrace.internal.v1.Control.RemoveNode:output_type -> millrace.internal.v1.ProposeResponse
-	102, // 201: millrace.internal.v1.Control.RecoverPartition:output_type -> millrace.internal.v1.RecoverPartitionResponse
-	195, // [195:202] is the sub-list for method output_type
-	188, // [188:195] is the sub-list for method input_type
-	188, // [188:188] is the sub-list for extension type_name
-	188, // [188:188] is the sub-list for extension extendee
-	0,   // [0:188] is the sub-list for field type_name
+	145, // 110: millrace.internal.v1.RebuiltView.checked_reads:type_name -> millrace.internal.v1.CheckedRead
+	146, // 111: millrace.internal.v1.RebuiltView.inheritance:type_name -> millrace.internal.v1.ViewInheritance
+	116, // 112: millrace.internal.v1.RecordSwap.expired:type_name -> millrace.internal.v1.RecordSwap.ExpiredEntry
+	0,   // 113: millrace.internal.v1.CancelReplacement.kind:type_name -> millrace.internal.v1.ObjectKind
+	117, // 114: millrace.internal.v1.WidenView.watermarks:type_name -> millrace.internal.v1.WidenView.WatermarksEntry
+	118, // 115: millrace.internal.v1.RecordEventTimes.highest:type_name -> millrace.internal.v1.RecordEventTimes.HighestEntry
+	147, // 116: millrace.internal.v1.CreateIndex.def:type_name -> millrace.internal.v1.IndexDef
+	148, // 117: millrace.internal.v1.CreatePlainView.def:type_name -> millrace.internal.v1.PlainViewDef
+	0,   // 118: millrace.internal.v1.RenameObject.kind:type_name -> millrace.internal.v1.ObjectKind
+	149, // 119: millrace.internal.v1.CreateSchema.def:type_name -> millrace.internal.v1.SchemaDef
+	150, // 120: millrace.internal.v1.CreateSequence.def:type_name -> millrace.internal.v1.SequenceDef
+	150, // 121: millrace.internal.v1.AlterSequence.def:type_name -> millrace.internal.v1.SequenceDef
+	151, // 122: millrace.internal.v1.CreateType.def:type_name -> millrace.internal.v1.TypeDef
+	152, // 123: millrace.internal.v1.ChangeConstraints.add_uniques:type_name -> millrace.internal.v1.UniqueDef
+	153, // 124: millrace.internal.v1.ChangeConstraints.add_references:type_name -> millrace.internal.v1.ForeignKeyDef
+	154, // 125: millrace.internal.v1.CreateFunction.def:type_name -> millrace.internal.v1.FunctionDef
+	155, // 126: millrace.internal.v1.ChangeLocks.take:type_name -> millrace.internal.v1.AdvisoryLock
+	155, // 127: millrace.internal.v1.ChangeLocks.free:type_name -> millrace.internal.v1.AdvisoryLock
+	156, // 128: millrace.internal.v1.ChangeLocks.ended:type_name -> millrace.internal.v1.Session
+	0,   // 129: millrace.internal.v1.CommentOn.kind:type_name -> millrace.internal.v1.ObjectKind
+	0,   // 130: millrace.internal.v1.AlterColumns.kind:type_name -> millrace.internal.v1.ObjectKind
+	51,  // 131: millrace.internal.v1.AlterColumns.changes:type_name -> millrace.internal.v1.ColumnChange
+	157, // 132: millrace.internal.v1.AlterColumns.reading:type_name -> millrace.v1.Reading
+	150, // 133: millrace.internal.v1.AlterColumns.sequences:type_name -> millrace.internal.v1.SequenceDef
+	158, // 134: millrace.internal.v1.AlterColumns.unaffected:type_name -> millrace.internal.v1.ViewText
+	159, // 135: millrace.internal.v1.AlterColumns.conditions:type_name -> millrace.v1.Check
+	50,  // 136: millrace.internal.v1.AlterColumns.retyping:type_name -> millrace.internal.v1.Retyping
+	119, // 137: millrace.internal.v1.Retyping.views:type_name -> millrace.internal.v1.Retyping.View
+	160, // 138: millrace.internal.v1.ColumnChange.add:type_name -> millrace.v1.Column
+	159, // 139: millrace.internal.v1.ColumnChange.add_check:type_name -> millrace.v1.Check
+	161, // 140: millrace.internal.v1.ColumnChange.set_identity:type_name -> millrace.v1.Identity
+	162, // 141: millrace.internal.v1.CreateReceiver.def:type_name -> millrace.internal.v1.ReceiverDef
+	163, // 142: millrace.internal.v1.CreateSilence.def:type_name -> millrace.internal.v1.SilenceDef
+	164, // 143: millrace.internal.v1.SetKafkaEntities.entities:type_name -> millrace.internal.v1.KafkaEntity
+	120, // 144: millrace.internal.v1.AlterTopic.set:type_name -> millrace.internal.v1.AlterTopic.SetEntry
+	165, // 145: millrace.internal.v1.PinAvroSchemas.schemas:type_name -> millrace.v1.AvroSchema
+	166, // 146: millrace.internal.v1.PinAvroSchemas.gaps:type_name -> millrace.v1.AvroGap
+	167, // 147: millrace.internal.v1.CreateSecret.def:type_name -> millrace.internal.v1.SecretDef
+	168, // 148: millrace.internal.v1.CreateConnection.def:type_name -> millrace.internal.v1.ConnectionDef
+	169, // 149: millrace.internal.v1.CreateSink.def:type_name -> millrace.internal.v1.SinkDef
+	0,   // 150: millrace.internal.v1.AlterConnector.kind:type_name -> millrace.internal.v1.ObjectKind
+	121, // 151: millrace.internal.v1.AlterConnector.set:type_name -> millrace.internal.v1.AlterConnector.SetEntry
+	143, // 152: millrace.internal.v1.CreateTable.log:type_name -> millrace.internal.v1.StreamDef
+	150, // 153: millrace.internal.v1.CreateTable.sequences:type_name -> millrace.internal.v1.SequenceDef
+	0,   // 154: millrace.internal.v1.DropObjects.kind:type_name -> millrace.internal.v1.ObjectKind
+	76,  // 155: millrace.internal.v1.SetPartition.changes:type_name -> millrace.internal.v1.PartitionChange
+	139, // 156: millrace.internal.v1.PartitionChange.config:type_name -> millrace.internal.v1.PartitionConfig
+	139, // 157: millrace.internal.v1.ForcePartition.config:type_name -> millrace.internal.v1.PartitionConfig
+	139, // 158: millrace.internal.v1.CommandResult.partitions:type_name -> millrace.internal.v1.PartitionConfig
+	81,  // 159: millrace.internal.v1.CommandResult.refused:type_name -> millrace.internal.v1.PartitionRefusal
+	140, // 160: millrace.internal.v1.CommandResult.member:type_name -> millrace.internal.v1.Member
+	4,   // 161: millrace.internal.v1.ProposeRequest.command:type_name -> millrace.internal.v1.Command
+	80,  // 162: millrace.internal.v1.ProposeResponse.result:type_name -> millrace.internal.v1.CommandResult
+	89,  // 163: millrace.internal.v1.NodeReport.progress:type_name -> millrace.internal.v1.ReplicaProgress
+	90,  // 164: millrace.internal.v1.NodeReport.held:type_name -> millrace.internal.v1.HeldReplica
+	122, // 165: millrace.internal.v1.NodeReport.appended:type_name -> millrace.internal.v1.NodeReport.AppendedEntry
+	86,  // 166: millrace.internal.v1.NodeReport.needs:type_name -> millrace.internal.v1.ReplicaNeeds
+	85,  // 167: millrace.internal.v1.NodeReport.latencies:type_name -> millrace.internal.v1.FollowerLatency
+	87,  // 168: millrace.internal.v1.ReplicaNeeds.replicas:type_name -> millrace.internal.v1.NeededReplica
+	88,  // 169: millrace.internal.v1.ReplicaNeeds.lagging:type_name -> millrace.internal.v1.LaggingReplica
+	123, // 170: millrace.internal.v1.TickNotice.append_shares:type_name -> millrace.internal.v1.TickNotice.AppendSharesEntry
+	170, // 171: millrace.internal.v1.PingResponse.history:type_name -> millrace.internal.v1.RaftHistory
+	170, // 172: millrace.internal.v1.HistoryStamp.history:type_name -> millrace.internal.v1.RaftHistory
+	99,  // 173: millrace.internal.v1.ClusterOverview.members:type_name -> millrace.internal.v1.MemberStatus
+	100, // 174: millrace.internal.v1.ClusterOverview.moves:type_name -> millrace.internal.v1.PartitionMove
+	142, // 175: millrace.internal.v1.MemberStatus.state:type_name -> millrace.internal.v1.MemberState
+	84,  // 176: millrace.internal.v1.MemberStatus.report:type_name -> millrace.internal.v1.NodeReport
+	171, // 177: millrace.internal.v1.ControlView.key:type_name -> millrace.internal.v1.AsideKey
+	172, // 178: millrace.internal.v1.ControlView.pause:type_name -> millrace.internal.v1.ViewPause
+	108, // 179: millrace.internal.v1.ControlView.history:type_name -> millrace.internal.v1.ViewHistory
+	3,   // 180: millrace.internal.v1.ChangeResourceGroup.action:type_name -> millrace.internal.v1.ChangeResourceGroup.Action
+	124, // 181: millrace.internal.v1.ChangeResourceGroup.limits:type_name -> millrace.internal.v1.ChangeResourceGroup.LimitsEntry
+	173, // 182: millrace.internal.v1.CreateQueue.def:type_name -> millrace.internal.v1.QueueDef
+	143, // 183: millrace.internal.v1.CreateQueue.dead_letters:type_name -> millrace.internal.v1.StreamDef
+	143, // 184: millrace.internal.v1.CreateQueue.changes:type_name -> millrace.internal.v1.StreamDef
+	174, // 185: millrace.internal.v1.AlterQueue.options:type_name -> millrace.internal.v1.QueueOptions
+	173, // 186: millrace.internal.v1.ChangeShareGroup.subscribe:type_name -> millrace.internal.v1.QueueDef
+	125, // 187: millrace.internal.v1.AdoptObjects.add:type_name -> millrace.internal.v1.AdoptObjects.AddEntry
+	175, // 188: millrace.internal.v1.RecordSwap.ExpiredEntry.value:type_name -> millrace.internal.v1.ExpiredRows
+	158, // 189: millrace.internal.v1.Retyping.View.view:type_name -> millrace.internal.v1.ViewText
+	82,  // 190: millrace.internal.v1.Control.Propose:input_type -> millrace.internal.v1.ProposeRequest
+	84,  // 191: millrace.internal.v1.Control.Attach:input_type -> millrace.internal.v1.NodeReport
+	92,  // 192: millrace.internal.v1.Control.Ping:input_type -> millrace.internal.v1.PingRequest
+	97,  // 193: millrace.internal.v1.Control.Overview:input_type -> millrace.internal.v1.OverviewRequest
+	95,  // 194: millrace.internal.v1.Control.Barrier:input_type -> millrace.internal.v1.BarrierRequest
+	103, // 195: millrace.internal.v1.Control.RemoveNode:input_type -> millrace.internal.v1.RemoveMemberRequest
+	101, // 196: millrace.internal.v1.Control.RecoverPartition:input_type -> millrace.internal.v1.RecoverPartitionRequest
+	83,  // 197: millrace.internal.v1.Control.Propose:output_type -> millrace.internal.v1.ProposeResponse
+	91,  // 198: millrace.internal.v1.Control.Attach:output_type -> millrace.internal.v1.TickNotice
+	93,  // 199: millrace.internal.v1.Control.Ping:output_type -> millrace.internal.v1.PingResponse
+	98,  // 200: millrace.internal.v1.Control.Overview:output_type -> millrace.internal.v1.ClusterOverview
+	96,  // 201: millrace.internal.v1.Control.Barrier:output_type -> millrace.internal.v1.BarrierResponse
+	83,  // 202: millrace.internal.v1.Control.RemoveNode:output_type -> millrace.internal.v1.ProposeResponse
+	102, // 203: millrace.internal.v1.Control.RecoverPartition:output_type -> millrace.internal.v1.RecoverPartitionResponse
+	197, // [197:204] is the sub-list for method output_type
+	190, // [190:197] is the sub-list for method input_type
+	190, // [190:190] is the sub-list for extension type_name
+	190, // [190:190] is the sub-list for extension extendee
+	0,   // [0:190] is the sub-list for field type_name
 }
 
 func init() { file_millrace_internal_v1_control_proto_init() }
@@ -10468,6 +10582,7 @@ func file_millrace_internal_v1_control_proto_init() {
 		(*ColumnChange_SetJson)(nil),
 		(*ColumnChange_SetIdentity)(nil),
 		(*ColumnChange_Become)(nil),
+		(*ColumnChange_SetWatermarkDelayUs)(nil),
 	}
 	file_millrace_internal_v1_control_proto_msgTypes[53].OneofWrappers = []any{}
 	file_millrace_internal_v1_control_proto_msgTypes[67].OneofWrappers = []any{}
@@ -10479,6 +10594,7 @@ func file_millrace_internal_v1_control_proto_init() {
 		(*ControlView_Release)(nil),
 		(*ControlView_SetAside)(nil),
 		(*ControlView_ResourceGroup)(nil),
+		(*ControlView_History)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -10486,7 +10602,7 @@ func file_millrace_internal_v1_control_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millrace_internal_v1_control_proto_rawDesc), len(file_millrace_internal_v1_control_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   121,
+			NumMessages:   122,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

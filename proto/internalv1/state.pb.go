@@ -3554,14 +3554,15 @@ type ViewDef struct {
 	// The privileges that planning required, if the view reads a plain view. Views from before cluster version 18 have none.
 	CheckedReads []*CheckedRead `protobuf:"bytes,170,rep,name=checked_reads,json=checkedReads,proto3" json:"checked_reads,omitempty"`
 	// Set by RecordSwap if the view, or one that it has succeeded, has a retention.
-	Expired         *ExpiredRows `protobuf:"bytes,185,opt,name=expired,proto3" json:"expired,omitempty"`
-	ResourceGroup   string       `protobuf:"bytes,200,opt,name=resource_group,json=resourceGroup,proto3" json:"resource_group,omitempty"` // empty: that of its owner
-	Pause           *ViewPause   `protobuf:"bytes,201,opt,name=pause,proto3" json:"pause,omitempty"`
-	Run             uint64       `protobuf:"varint,202,opt,name=run,proto3" json:"run,omitempty"`                                               // raised by each change after which the nodes must load the view again from its stored state
-	Incomplete      string       `protobuf:"bytes,203,opt,name=incomplete,proto3" json:"incomplete,omitempty"`                                  // if set, keys that exceed a limit are set aside, and this is the first such error
-	Recomputations  uint32       `protobuf:"varint,204,opt,name=recomputations,proto3" json:"recomputations,omitempty"`                         // consecutive attempts to compute the paused view again from corrected data
-	AsideKeys       []*AsideKey  `protobuf:"bytes,205,rep,name=aside_keys,json=asideKeys,proto3" json:"aside_keys,omitempty"`                   // in the order in which they were recorded; only with incomplete
-	RenamedPolicies []*ViewText  `protobuf:"bytes,360,rep,name=renamed_policies,json=renamedPolicies,proto3" json:"renamed_policies,omitempty"` // of a table's new rows: the policies that get other conditions at the swap
+	Expired         *ExpiredRows     `protobuf:"bytes,185,opt,name=expired,proto3" json:"expired,omitempty"`
+	ResourceGroup   string           `protobuf:"bytes,200,opt,name=resource_group,json=resourceGroup,proto3" json:"resource_group,omitempty"` // empty: that of its owner
+	Pause           *ViewPause       `protobuf:"bytes,201,opt,name=pause,proto3" json:"pause,omitempty"`
+	Run             uint64           `protobuf:"varint,202,opt,name=run,proto3" json:"run,omitempty"`                                               // raised by each change after which the nodes must load the view again from its stored state
+	Incomplete      string           `protobuf:"bytes,203,opt,name=incomplete,proto3" json:"incomplete,omitempty"`                                  // if set, keys that exceed a limit are set aside, and this is the first such error
+	Recomputations  uint32           `protobuf:"varint,204,opt,name=recomputations,proto3" json:"recomputations,omitempty"`                         // consecutive attempts to compute the paused view again from corrected data
+	AsideKeys       []*AsideKey      `protobuf:"bytes,205,rep,name=aside_keys,json=asideKeys,proto3" json:"aside_keys,omitempty"`                   // in the order in which they were recorded; only with incomplete
+	RenamedPolicies []*ViewText      `protobuf:"bytes,360,rep,name=renamed_policies,json=renamedPolicies,proto3" json:"renamed_policies,omitempty"` // of a table's new rows: the policies that get other conditions at the swap
+	Inheritance     *ViewInheritance `protobuf:"bytes,380,opt,name=inheritance,proto3" json:"inheritance,omitempty"`                                // set if the view continues from the state of the view that it has replaced
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -3862,6 +3863,176 @@ func (x *ViewDef) GetRenamedPolicies() []*ViewText {
 	return nil
 }
 
+func (x *ViewDef) GetInheritance() *ViewInheritance {
+	if x != nil {
+		return x.Inheritance
+	}
+	return nil
+}
+
+// ViewInheritance says what a replacement has taken over from the view that it replaces, as that was at the replacement's created_tick.
+type ViewInheritance struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Steps []byte                 `protobuf:"bytes,1,opt,name=steps,proto3" json:"steps,omitempty"` // inherit.Marshal; empty if the view is computed from its inputs, but its dependents rely on it having the same rows
+	// If not 0, the ID of the predecessor that first read the view's logs. A recomputation needs all records that were retained when that was created.
+	Origin         uint64                     `protobuf:"varint,2,opt,name=origin,proto3" json:"origin,omitempty"`
+	Irreproducible bool                       `protobuf:"varint,3,opt,name=irreproducible,proto3" json:"irreproducible,omitempty"`                                                              // computing the definition from the logs would give other rows
+	Validity       map[string]*ColumnValidity `protobuf:"bytes,4,rep,name=validity,proto3" json:"validity,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // by name, for the columns that do not cover all of the view's input
+	ContinuedTick  *uint64                    `protobuf:"varint,5,opt,name=continued_tick,json=continuedTick,proto3,oneof" json:"continued_tick,omitempty"`                                     // of the last CONTINUE AS; 0 stands for created_tick until the swap
+	Backfilled     []uint64                   `protobuf:"varint,6,rep,packed,name=backfilled,proto3" json:"backfilled,omitempty"`                                                               // with steps, the inputs whose earlier rows the replacement reads
+	Lost           []uint64                   `protobuf:"varint,7,rep,packed,name=lost,proto3" json:"lost,omitempty"`                                                                           // those of them that have lost rows, whose results the replacement therefore lacks
+	From           uint64                     `protobuf:"varint,8,opt,name=from,proto3" json:"from,omitempty"`                                                                                  // the ID of the view that it replaces
+	Ancestor       uint64                     `protobuf:"varint,9,opt,name=ancestor,proto3" json:"ancestor,omitempty"`                                                                          // with steps, the ID of the first view in the line of those whose state it continues
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *ViewInheritance) Reset() {
+	*x = ViewInheritance{}
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[29]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ViewInheritance) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ViewInheritance) ProtoMessage() {}
+
+func (x *ViewInheritance) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[29]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ViewInheritance.ProtoReflect.Descriptor instead.
+func (*ViewInheritance) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{29}
+}
+
+func (x *ViewInheritance) GetSteps() []byte {
+	if x != nil {
+		return x.Steps
+	}
+	return nil
+}
+
+func (x *ViewInheritance) GetOrigin() uint64 {
+	if x != nil {
+		return x.Origin
+	}
+	return 0
+}
+
+func (x *ViewInheritance) GetIrreproducible() bool {
+	if x != nil {
+		return x.Irreproducible
+	}
+	return false
+}
+
+func (x *ViewInheritance) GetValidity() map[string]*ColumnValidity {
+	if x != nil {
+		return x.Validity
+	}
+	return nil
+}
+
+func (x *ViewInheritance) GetContinuedTick() uint64 {
+	if x != nil && x.ContinuedTick != nil {
+		return *x.ContinuedTick
+	}
+	return 0
+}
+
+func (x *ViewInheritance) GetBackfilled() []uint64 {
+	if x != nil {
+		return x.Backfilled
+	}
+	return nil
+}
+
+func (x *ViewInheritance) GetLost() []uint64 {
+	if x != nil {
+		return x.Lost
+	}
+	return nil
+}
+
+func (x *ViewInheritance) GetFrom() uint64 {
+	if x != nil {
+		return x.From
+	}
+	return 0
+}
+
+func (x *ViewInheritance) GetAncestor() uint64 {
+	if x != nil {
+		return x.Ancestor
+	}
+	return 0
+}
+
+// ColumnValidity says from when a column of a view is valid.
+type ColumnValidity struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Tick          uint64                 `protobuf:"varint,1,opt,name=tick,proto3" json:"tick,omitempty"`             // the column covers the input after this tick; 0 stands for created_tick until the swap
+	Backfilled    bool                   `protobuf:"varint,2,opt,name=backfilled,proto3" json:"backfilled,omitempty"` // it also covers the input that was still retained at that tick
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ColumnValidity) Reset() {
+	*x = ColumnValidity{}
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[30]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ColumnValidity) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ColumnValidity) ProtoMessage() {}
+
+func (x *ColumnValidity) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[30]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ColumnValidity.ProtoReflect.Descriptor instead.
+func (*ColumnValidity) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{30}
+}
+
+func (x *ColumnValidity) GetTick() uint64 {
+	if x != nil {
+		return x.Tick
+	}
+	return 0
+}
+
+func (x *ColumnValidity) GetBackfilled() bool {
+	if x != nil {
+		return x.Backfilled
+	}
+	return false
+}
+
 // AsideKey is a key that needed too much memory. One operator ignores its rows in one partition.
 type AsideKey struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3877,7 +4048,7 @@ type AsideKey struct {
 
 func (x *AsideKey) Reset() {
 	*x = AsideKey{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[29]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3889,7 +4060,7 @@ func (x *AsideKey) String() string {
 func (*AsideKey) ProtoMessage() {}
 
 func (x *AsideKey) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[29]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3902,7 +4073,7 @@ func (x *AsideKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AsideKey.ProtoReflect.Descriptor instead.
 func (*AsideKey) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{29}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *AsideKey) GetStage() uint32 {
@@ -3959,7 +4130,7 @@ type ExpiredRows struct {
 
 func (x *ExpiredRows) Reset() {
 	*x = ExpiredRows{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[30]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3971,7 +4142,7 @@ func (x *ExpiredRows) String() string {
 func (*ExpiredRows) ProtoMessage() {}
 
 func (x *ExpiredRows) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[30]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3984,7 +4155,7 @@ func (x *ExpiredRows) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpiredRows.ProtoReflect.Descriptor instead.
 func (*ExpiredRows) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{30}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ExpiredRows) GetTick() uint64 {
@@ -4020,7 +4191,7 @@ type CheckedRead struct {
 
 func (x *CheckedRead) Reset() {
 	*x = CheckedRead{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[31]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4032,7 +4203,7 @@ func (x *CheckedRead) String() string {
 func (*CheckedRead) ProtoMessage() {}
 
 func (x *CheckedRead) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[31]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4045,7 +4216,7 @@ func (x *CheckedRead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckedRead.ProtoReflect.Descriptor instead.
 func (*CheckedRead) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{31}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *CheckedRead) GetObject() uint64 {
@@ -4082,7 +4253,7 @@ type ViewInput struct {
 
 func (x *ViewInput) Reset() {
 	*x = ViewInput{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[32]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4094,7 +4265,7 @@ func (x *ViewInput) String() string {
 func (*ViewInput) ProtoMessage() {}
 
 func (x *ViewInput) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[32]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4107,7 +4278,7 @@ func (x *ViewInput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ViewInput.ProtoReflect.Descriptor instead.
 func (*ViewInput) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{32}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ViewInput) GetPlanned() uint64 {
@@ -4150,7 +4321,7 @@ type ViewWidening struct {
 
 func (x *ViewWidening) Reset() {
 	*x = ViewWidening{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[33]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4162,7 +4333,7 @@ func (x *ViewWidening) String() string {
 func (*ViewWidening) ProtoMessage() {}
 
 func (x *ViewWidening) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[33]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4175,7 +4346,7 @@ func (x *ViewWidening) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ViewWidening.ProtoReflect.Descriptor instead.
 func (*ViewWidening) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{33}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ViewWidening) GetFrom() uint64 {
@@ -4217,7 +4388,7 @@ type AlertDef struct {
 
 func (x *AlertDef) Reset() {
 	*x = AlertDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[34]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4229,7 +4400,7 @@ func (x *AlertDef) String() string {
 func (*AlertDef) ProtoMessage() {}
 
 func (x *AlertDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[34]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4242,7 +4413,7 @@ func (x *AlertDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlertDef.ProtoReflect.Descriptor instead.
 func (*AlertDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{34}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *AlertDef) GetLabels() []string {
@@ -4322,7 +4493,7 @@ type ReceiverDef struct {
 
 func (x *ReceiverDef) Reset() {
 	*x = ReceiverDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[35]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4334,7 +4505,7 @@ func (x *ReceiverDef) String() string {
 func (*ReceiverDef) ProtoMessage() {}
 
 func (x *ReceiverDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[35]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4347,7 +4518,7 @@ func (x *ReceiverDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceiverDef.ProtoReflect.Descriptor instead.
 func (*ReceiverDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{35}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ReceiverDef) GetId() uint64 {
@@ -4400,7 +4571,7 @@ type SilenceDef struct {
 
 func (x *SilenceDef) Reset() {
 	*x = SilenceDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[36]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4412,7 +4583,7 @@ func (x *SilenceDef) String() string {
 func (*SilenceDef) ProtoMessage() {}
 
 func (x *SilenceDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[36]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4425,7 +4596,7 @@ func (x *SilenceDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SilenceDef.ProtoReflect.Descriptor instead.
 func (*SilenceDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{36}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *SilenceDef) GetId() uint64 {
@@ -4490,7 +4661,7 @@ type PlainViewDef struct {
 
 func (x *PlainViewDef) Reset() {
 	*x = PlainViewDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[37]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4502,7 +4673,7 @@ func (x *PlainViewDef) String() string {
 func (*PlainViewDef) ProtoMessage() {}
 
 func (x *PlainViewDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[37]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4515,7 +4686,7 @@ func (x *PlainViewDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlainViewDef.ProtoReflect.Descriptor instead.
 func (*PlainViewDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{37}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *PlainViewDef) GetId() uint64 {
@@ -4607,7 +4778,7 @@ type UsedName struct {
 
 func (x *UsedName) Reset() {
 	*x = UsedName{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[38]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4619,7 +4790,7 @@ func (x *UsedName) String() string {
 func (*UsedName) ProtoMessage() {}
 
 func (x *UsedName) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[38]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4632,7 +4803,7 @@ func (x *UsedName) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UsedName.ProtoReflect.Descriptor instead.
 func (*UsedName) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{38}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *UsedName) GetName() string {
@@ -4668,7 +4839,7 @@ type Former struct {
 
 func (x *Former) Reset() {
 	*x = Former{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[39]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4680,7 +4851,7 @@ func (x *Former) String() string {
 func (*Former) ProtoMessage() {}
 
 func (x *Former) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[39]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4693,7 +4864,7 @@ func (x *Former) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Former.ProtoReflect.Descriptor instead.
 func (*Former) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{39}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Former) GetObject() uint64 {
@@ -4730,7 +4901,7 @@ type IndexDef struct {
 
 func (x *IndexDef) Reset() {
 	*x = IndexDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[40]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4742,7 +4913,7 @@ func (x *IndexDef) String() string {
 func (*IndexDef) ProtoMessage() {}
 
 func (x *IndexDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[40]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4755,7 +4926,7 @@ func (x *IndexDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IndexDef.ProtoReflect.Descriptor instead.
 func (*IndexDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{40}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *IndexDef) GetId() uint64 {
@@ -4798,7 +4969,7 @@ type ViewText struct {
 
 func (x *ViewText) Reset() {
 	*x = ViewText{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[41]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4810,7 +4981,7 @@ func (x *ViewText) String() string {
 func (*ViewText) ProtoMessage() {}
 
 func (x *ViewText) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[41]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4823,7 +4994,7 @@ func (x *ViewText) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ViewText.ProtoReflect.Descriptor instead.
 func (*ViewText) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{41}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ViewText) GetObject() uint64 {
@@ -5262,7 +5433,7 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"deferrable\x12\x1a\n" +
 	"\bdeferred\x18\t \x01(\bR\bdeferred\x12\x1c\n" +
 	"\tunchecked\x18\n" +
-	" \x01(\bR\tunchecked\"\xd0\f\n" +
+	" \x01(\bR\tunchecked\"\x9a\r\n" +
 	"\aViewDef\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x10\n" +
@@ -5315,10 +5486,32 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"\x0erecomputations\x18\xcc\x01 \x01(\rR\x0erecomputations\x12>\n" +
 	"\n" +
 	"aside_keys\x18\xcd\x01 \x03(\v2\x1e.millrace.internal.v1.AsideKeyR\tasideKeys\x12J\n" +
-	"\x10renamed_policies\x18\xe8\x02 \x03(\v2\x1e.millrace.internal.v1.ViewTextR\x0frenamedPolicies\x1a;\n" +
+	"\x10renamed_policies\x18\xe8\x02 \x03(\v2\x1e.millrace.internal.v1.ViewTextR\x0frenamedPolicies\x12H\n" +
+	"\vinheritance\x18\xfc\x02 \x01(\v2%.millrace.internal.v1.ViewInheritanceR\vinheritance\x1a;\n" +
 	"\rCommentsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xb0\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xbe\x03\n" +
+	"\x0fViewInheritance\x12\x14\n" +
+	"\x05steps\x18\x01 \x01(\fR\x05steps\x12\x16\n" +
+	"\x06origin\x18\x02 \x01(\x04R\x06origin\x12&\n" +
+	"\x0eirreproducible\x18\x03 \x01(\bR\x0eirreproducible\x12O\n" +
+	"\bvalidity\x18\x04 \x03(\v23.millrace.internal.v1.ViewInheritance.ValidityEntryR\bvalidity\x12*\n" +
+	"\x0econtinued_tick\x18\x05 \x01(\x04H\x00R\rcontinuedTick\x88\x01\x01\x12\x1e\n" +
+	"\n" +
+	"backfilled\x18\x06 \x03(\x04R\n" +
+	"backfilled\x12\x12\n" +
+	"\x04lost\x18\a \x03(\x04R\x04lost\x12\x12\n" +
+	"\x04from\x18\b \x01(\x04R\x04from\x12\x1a\n" +
+	"\bancestor\x18\t \x01(\x04R\bancestor\x1aa\n" +
+	"\rValidityEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12:\n" +
+	"\x05value\x18\x02 \x01(\v2$.millrace.internal.v1.ColumnValidityR\x05value:\x028\x01B\x11\n" +
+	"\x0f_continued_tick\"D\n" +
+	"\x0eColumnValidity\x12\x12\n" +
+	"\x04tick\x18\x01 \x01(\x04R\x04tick\x12\x1e\n" +
+	"\n" +
+	"backfilled\x18\x02 \x01(\bR\n" +
+	"backfilled\"\xb0\x01\n" +
 	"\bAsideKey\x12\x14\n" +
 	"\x05stage\x18\x01 \x01(\rR\x05stage\x12\x1a\n" +
 	"\boperator\x18\x02 \x01(\rR\boperator\x12\x1c\n" +
@@ -5434,7 +5627,7 @@ func file_millrace_internal_v1_state_proto_rawDescGZIP() []byte {
 }
 
 var file_millrace_internal_v1_state_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_millrace_internal_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 55)
+var file_millrace_internal_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 58)
 var file_millrace_internal_v1_state_proto_goTypes = []any{
 	(MemberState)(0),         // 0: millrace.internal.v1.MemberState
 	(ViewPause_Cause)(0),     // 1: millrace.internal.v1.ViewPause.Cause
@@ -5470,133 +5663,139 @@ var file_millrace_internal_v1_state_proto_goTypes = []any{
 	(*UniqueDef)(nil),        // 31: millrace.internal.v1.UniqueDef
 	(*ForeignKeyDef)(nil),    // 32: millrace.internal.v1.ForeignKeyDef
 	(*ViewDef)(nil),          // 33: millrace.internal.v1.ViewDef
-	(*AsideKey)(nil),         // 34: millrace.internal.v1.AsideKey
-	(*ExpiredRows)(nil),      // 35: millrace.internal.v1.ExpiredRows
-	(*CheckedRead)(nil),      // 36: millrace.internal.v1.CheckedRead
-	(*ViewInput)(nil),        // 37: millrace.internal.v1.ViewInput
-	(*ViewWidening)(nil),     // 38: millrace.internal.v1.ViewWidening
-	(*AlertDef)(nil),         // 39: millrace.internal.v1.AlertDef
-	(*ReceiverDef)(nil),      // 40: millrace.internal.v1.ReceiverDef
-	(*SilenceDef)(nil),       // 41: millrace.internal.v1.SilenceDef
-	(*PlainViewDef)(nil),     // 42: millrace.internal.v1.PlainViewDef
-	(*UsedName)(nil),         // 43: millrace.internal.v1.UsedName
-	(*Former)(nil),           // 44: millrace.internal.v1.Former
-	(*IndexDef)(nil),         // 45: millrace.internal.v1.IndexDef
-	(*ViewText)(nil),         // 46: millrace.internal.v1.ViewText
-	nil,                      // 47: millrace.internal.v1.ClusterState.ProjectObjectsEntry
-	nil,                      // 48: millrace.internal.v1.ResourceGroupDef.LimitsEntry
-	nil,                      // 49: millrace.internal.v1.ConnectionDef.OptionsEntry
-	nil,                      // 50: millrace.internal.v1.ConnectionDef.SecretsEntry
-	nil,                      // 51: millrace.internal.v1.Connector.OptionsEntry
-	nil,                      // 52: millrace.internal.v1.Connector.SecretsEntry
-	nil,                      // 53: millrace.internal.v1.StreamDef.ConfigsEntry
-	nil,                      // 54: millrace.internal.v1.StreamDef.CommentsEntry
-	nil,                      // 55: millrace.internal.v1.StreamDef.ConstraintCommentsEntry
-	nil,                      // 56: millrace.internal.v1.ViewDef.CommentsEntry
-	nil,                      // 57: millrace.internal.v1.ViewWidening.WatermarksEntry
-	nil,                      // 58: millrace.internal.v1.ReceiverDef.OptionsEntry
-	nil,                      // 59: millrace.internal.v1.PlainViewDef.CommentsEntry
-	(*Access)(nil),           // 60: millrace.internal.v1.Access
-	(*Change)(nil),           // 61: millrace.internal.v1.Change
-	(*DashboardDef)(nil),     // 62: millrace.internal.v1.DashboardDef
-	(*QueueDef)(nil),         // 63: millrace.internal.v1.QueueDef
-	(*RuleFileDef)(nil),      // 64: millrace.internal.v1.RuleFileDef
-	(*ErasedRecords)(nil),    // 65: millrace.internal.v1.ErasedRecords
-	(*ErasurePlace)(nil),     // 66: millrace.internal.v1.ErasurePlace
-	(*v1.Check)(nil),         // 67: millrace.v1.Check
-	(*v1.Stream)(nil),        // 68: millrace.v1.Stream
-	(*v1.Column)(nil),        // 69: millrace.v1.Column
-	(*RowPolicy)(nil),        // 70: millrace.internal.v1.RowPolicy
-	(*ChangePolicy)(nil),     // 71: millrace.internal.v1.ChangePolicy
+	(*ViewInheritance)(nil),  // 34: millrace.internal.v1.ViewInheritance
+	(*ColumnValidity)(nil),   // 35: millrace.internal.v1.ColumnValidity
+	(*AsideKey)(nil),         // 36: millrace.internal.v1.AsideKey
+	(*ExpiredRows)(nil),      // 37: millrace.internal.v1.ExpiredRows
+	(*CheckedRead)(nil),      // 38: millrace.internal.v1.CheckedRead
+	(*ViewInput)(nil),        // 39: millrace.internal.v1.ViewInput
+	(*ViewWidening)(nil),     // 40: millrace.internal.v1.ViewWidening
+	(*AlertDef)(nil),         // 41: millrace.internal.v1.AlertDef
+	(*ReceiverDef)(nil),      // 42: millrace.internal.v1.ReceiverDef
+	(*SilenceDef)(nil),       // 43: millrace.internal.v1.SilenceDef
+	(*PlainViewDef)(nil),     // 44: millrace.internal.v1.PlainViewDef
+	(*UsedName)(nil),         // 45: millrace.internal.v1.UsedName
+	(*Former)(nil),           // 46: millrace.internal.v1.Former
+	(*IndexDef)(nil),         // 47: millrace.internal.v1.IndexDef
+	(*ViewText)(nil),         // 48: millrace.internal.v1.ViewText
+	nil,                      // 49: millrace.internal.v1.ClusterState.ProjectObjectsEntry
+	nil,                      // 50: millrace.internal.v1.ResourceGroupDef.LimitsEntry
+	nil,                      // 51: millrace.internal.v1.ConnectionDef.OptionsEntry
+	nil,                      // 52: millrace.internal.v1.ConnectionDef.SecretsEntry
+	nil,                      // 53: millrace.internal.v1.Connector.OptionsEntry
+	nil,                      // 54: millrace.internal.v1.Connector.SecretsEntry
+	nil,                      // 55: millrace.internal.v1.StreamDef.ConfigsEntry
+	nil,                      // 56: millrace.internal.v1.StreamDef.CommentsEntry
+	nil,                      // 57: millrace.internal.v1.StreamDef.ConstraintCommentsEntry
+	nil,                      // 58: millrace.internal.v1.ViewDef.CommentsEntry
+	nil,                      // 59: millrace.internal.v1.ViewInheritance.ValidityEntry
+	nil,                      // 60: millrace.internal.v1.ViewWidening.WatermarksEntry
+	nil,                      // 61: millrace.internal.v1.ReceiverDef.OptionsEntry
+	nil,                      // 62: millrace.internal.v1.PlainViewDef.CommentsEntry
+	(*Access)(nil),           // 63: millrace.internal.v1.Access
+	(*Change)(nil),           // 64: millrace.internal.v1.Change
+	(*DashboardDef)(nil),     // 65: millrace.internal.v1.DashboardDef
+	(*QueueDef)(nil),         // 66: millrace.internal.v1.QueueDef
+	(*RuleFileDef)(nil),      // 67: millrace.internal.v1.RuleFileDef
+	(*ErasedRecords)(nil),    // 68: millrace.internal.v1.ErasedRecords
+	(*ErasurePlace)(nil),     // 69: millrace.internal.v1.ErasurePlace
+	(*v1.Check)(nil),         // 70: millrace.v1.Check
+	(*v1.Stream)(nil),        // 71: millrace.v1.Stream
+	(*v1.Column)(nil),        // 72: millrace.v1.Column
+	(*RowPolicy)(nil),        // 73: millrace.internal.v1.RowPolicy
+	(*ChangePolicy)(nil),     // 74: millrace.internal.v1.ChangePolicy
 }
 var file_millrace_internal_v1_state_proto_depIdxs = []int32{
 	24, // 0: millrace.internal.v1.ClusterState.members:type_name -> millrace.internal.v1.Member
 	25, // 1: millrace.internal.v1.ClusterState.partitions:type_name -> millrace.internal.v1.PartitionConfig
 	26, // 2: millrace.internal.v1.ClusterState.streams:type_name -> millrace.internal.v1.StreamDef
 	33, // 3: millrace.internal.v1.ClusterState.views:type_name -> millrace.internal.v1.ViewDef
-	42, // 4: millrace.internal.v1.ClusterState.plain_views:type_name -> millrace.internal.v1.PlainViewDef
-	40, // 5: millrace.internal.v1.ClusterState.receivers:type_name -> millrace.internal.v1.ReceiverDef
-	41, // 6: millrace.internal.v1.ClusterState.silences:type_name -> millrace.internal.v1.SilenceDef
+	44, // 4: millrace.internal.v1.ClusterState.plain_views:type_name -> millrace.internal.v1.PlainViewDef
+	42, // 5: millrace.internal.v1.ClusterState.receivers:type_name -> millrace.internal.v1.ReceiverDef
+	43, // 6: millrace.internal.v1.ClusterState.silences:type_name -> millrace.internal.v1.SilenceDef
 	23, // 7: millrace.internal.v1.ClusterState.kafka_entities:type_name -> millrace.internal.v1.KafkaEntity
 	19, // 8: millrace.internal.v1.ClusterState.secrets:type_name -> millrace.internal.v1.SecretDef
 	20, // 9: millrace.internal.v1.ClusterState.connections:type_name -> millrace.internal.v1.ConnectionDef
 	22, // 10: millrace.internal.v1.ClusterState.sinks:type_name -> millrace.internal.v1.SinkDef
-	60, // 11: millrace.internal.v1.ClusterState.access:type_name -> millrace.internal.v1.Access
-	61, // 12: millrace.internal.v1.ClusterState.changes:type_name -> millrace.internal.v1.Change
+	63, // 11: millrace.internal.v1.ClusterState.access:type_name -> millrace.internal.v1.Access
+	64, // 12: millrace.internal.v1.ClusterState.changes:type_name -> millrace.internal.v1.Change
 	16, // 13: millrace.internal.v1.ClusterState.schemas:type_name -> millrace.internal.v1.SchemaDef
 	17, // 14: millrace.internal.v1.ClusterState.sequences:type_name -> millrace.internal.v1.SequenceDef
 	18, // 15: millrace.internal.v1.ClusterState.types:type_name -> millrace.internal.v1.TypeDef
 	30, // 16: millrace.internal.v1.ClusterState.locks:type_name -> millrace.internal.v1.AdvisoryLock
 	15, // 17: millrace.internal.v1.ClusterState.functions:type_name -> millrace.internal.v1.FunctionDef
 	14, // 18: millrace.internal.v1.ClusterState.archive:type_name -> millrace.internal.v1.ArchiveDef
-	62, // 19: millrace.internal.v1.ClusterState.dashboards:type_name -> millrace.internal.v1.DashboardDef
+	65, // 19: millrace.internal.v1.ClusterState.dashboards:type_name -> millrace.internal.v1.DashboardDef
 	12, // 20: millrace.internal.v1.ClusterState.jobs:type_name -> millrace.internal.v1.Job
 	12, // 21: millrace.internal.v1.ClusterState.finished_jobs:type_name -> millrace.internal.v1.Job
 	11, // 22: millrace.internal.v1.ClusterState.lost_ticks:type_name -> millrace.internal.v1.LostTicks
 	9,  // 23: millrace.internal.v1.ClusterState.resource_groups:type_name -> millrace.internal.v1.ResourceGroupDef
-	63, // 24: millrace.internal.v1.ClusterState.queues:type_name -> millrace.internal.v1.QueueDef
-	64, // 25: millrace.internal.v1.ClusterState.rule_files:type_name -> millrace.internal.v1.RuleFileDef
-	43, // 26: millrace.internal.v1.ClusterState.used_names:type_name -> millrace.internal.v1.UsedName
+	66, // 24: millrace.internal.v1.ClusterState.queues:type_name -> millrace.internal.v1.QueueDef
+	67, // 25: millrace.internal.v1.ClusterState.rule_files:type_name -> millrace.internal.v1.RuleFileDef
+	45, // 26: millrace.internal.v1.ClusterState.used_names:type_name -> millrace.internal.v1.UsedName
 	8,  // 27: millrace.internal.v1.ClusterState.erasures:type_name -> millrace.internal.v1.Erasure
 	6,  // 28: millrace.internal.v1.ClusterState.history:type_name -> millrace.internal.v1.RaftHistory
-	47, // 29: millrace.internal.v1.ClusterState.project_objects:type_name -> millrace.internal.v1.ClusterState.ProjectObjectsEntry
+	49, // 29: millrace.internal.v1.ClusterState.project_objects:type_name -> millrace.internal.v1.ClusterState.ProjectObjectsEntry
 	7,  // 30: millrace.internal.v1.RaftHistory.runs:type_name -> millrace.internal.v1.RaftRun
-	65, // 31: millrace.internal.v1.Erasure.erased:type_name -> millrace.internal.v1.ErasedRecords
+	68, // 31: millrace.internal.v1.Erasure.erased:type_name -> millrace.internal.v1.ErasedRecords
 	11, // 32: millrace.internal.v1.Erasure.lost_ticks:type_name -> millrace.internal.v1.LostTicks
-	66, // 33: millrace.internal.v1.Erasure.places:type_name -> millrace.internal.v1.ErasurePlace
-	48, // 34: millrace.internal.v1.ResourceGroupDef.limits:type_name -> millrace.internal.v1.ResourceGroupDef.LimitsEntry
+	69, // 33: millrace.internal.v1.Erasure.places:type_name -> millrace.internal.v1.ErasurePlace
+	50, // 34: millrace.internal.v1.ResourceGroupDef.limits:type_name -> millrace.internal.v1.ResourceGroupDef.LimitsEntry
 	1,  // 35: millrace.internal.v1.ViewPause.cause:type_name -> millrace.internal.v1.ViewPause.Cause
 	2,  // 36: millrace.internal.v1.Job.kind:type_name -> millrace.internal.v1.Job.Kind
 	3,  // 37: millrace.internal.v1.Job.state:type_name -> millrace.internal.v1.Job.State
 	13, // 38: millrace.internal.v1.Job.error:type_name -> millrace.internal.v1.JobError
 	29, // 39: millrace.internal.v1.Job.session:type_name -> millrace.internal.v1.Session
-	44, // 40: millrace.internal.v1.FunctionDef.reads:type_name -> millrace.internal.v1.Former
-	67, // 41: millrace.internal.v1.TypeDef.checks:type_name -> millrace.v1.Check
-	49, // 42: millrace.internal.v1.ConnectionDef.options:type_name -> millrace.internal.v1.ConnectionDef.OptionsEntry
-	50, // 43: millrace.internal.v1.ConnectionDef.secrets:type_name -> millrace.internal.v1.ConnectionDef.SecretsEntry
-	51, // 44: millrace.internal.v1.Connector.options:type_name -> millrace.internal.v1.Connector.OptionsEntry
-	52, // 45: millrace.internal.v1.Connector.secrets:type_name -> millrace.internal.v1.Connector.SecretsEntry
+	46, // 40: millrace.internal.v1.FunctionDef.reads:type_name -> millrace.internal.v1.Former
+	70, // 41: millrace.internal.v1.TypeDef.checks:type_name -> millrace.v1.Check
+	51, // 42: millrace.internal.v1.ConnectionDef.options:type_name -> millrace.internal.v1.ConnectionDef.OptionsEntry
+	52, // 43: millrace.internal.v1.ConnectionDef.secrets:type_name -> millrace.internal.v1.ConnectionDef.SecretsEntry
+	53, // 44: millrace.internal.v1.Connector.options:type_name -> millrace.internal.v1.Connector.OptionsEntry
+	54, // 45: millrace.internal.v1.Connector.secrets:type_name -> millrace.internal.v1.Connector.SecretsEntry
 	21, // 46: millrace.internal.v1.SinkDef.connector:type_name -> millrace.internal.v1.Connector
 	0,  // 47: millrace.internal.v1.Member.state:type_name -> millrace.internal.v1.MemberState
-	68, // 48: millrace.internal.v1.StreamDef.stream:type_name -> millrace.v1.Stream
-	53, // 49: millrace.internal.v1.StreamDef.configs:type_name -> millrace.internal.v1.StreamDef.ConfigsEntry
+	71, // 48: millrace.internal.v1.StreamDef.stream:type_name -> millrace.v1.Stream
+	55, // 49: millrace.internal.v1.StreamDef.configs:type_name -> millrace.internal.v1.StreamDef.ConfigsEntry
 	21, // 50: millrace.internal.v1.StreamDef.connector:type_name -> millrace.internal.v1.Connector
-	54, // 51: millrace.internal.v1.StreamDef.comments:type_name -> millrace.internal.v1.StreamDef.CommentsEntry
+	56, // 51: millrace.internal.v1.StreamDef.comments:type_name -> millrace.internal.v1.StreamDef.CommentsEntry
 	31, // 52: millrace.internal.v1.StreamDef.uniques:type_name -> millrace.internal.v1.UniqueDef
 	32, // 53: millrace.internal.v1.StreamDef.references:type_name -> millrace.internal.v1.ForeignKeyDef
 	29, // 54: millrace.internal.v1.StreamDef.temporary:type_name -> millrace.internal.v1.Session
-	55, // 55: millrace.internal.v1.StreamDef.constraint_comments:type_name -> millrace.internal.v1.StreamDef.ConstraintCommentsEntry
+	57, // 55: millrace.internal.v1.StreamDef.constraint_comments:type_name -> millrace.internal.v1.StreamDef.ConstraintCommentsEntry
 	28, // 56: millrace.internal.v1.StreamDef.widening:type_name -> millrace.internal.v1.TableWidening
 	27, // 57: millrace.internal.v1.StreamDef.later_functions:type_name -> millrace.internal.v1.LaterFunction
 	4,  // 58: millrace.internal.v1.TableWidening.phase:type_name -> millrace.internal.v1.TableWidening.Phase
 	29, // 59: millrace.internal.v1.AdvisoryLock.session:type_name -> millrace.internal.v1.Session
-	67, // 60: millrace.internal.v1.UniqueDef.where:type_name -> millrace.v1.Check
-	69, // 61: millrace.internal.v1.ViewDef.columns:type_name -> millrace.v1.Column
-	45, // 62: millrace.internal.v1.ViewDef.indexes:type_name -> millrace.internal.v1.IndexDef
-	44, // 63: millrace.internal.v1.ViewDef.reads:type_name -> millrace.internal.v1.Former
-	39, // 64: millrace.internal.v1.ViewDef.alert:type_name -> millrace.internal.v1.AlertDef
-	56, // 65: millrace.internal.v1.ViewDef.comments:type_name -> millrace.internal.v1.ViewDef.CommentsEntry
+	70, // 60: millrace.internal.v1.UniqueDef.where:type_name -> millrace.v1.Check
+	72, // 61: millrace.internal.v1.ViewDef.columns:type_name -> millrace.v1.Column
+	47, // 62: millrace.internal.v1.ViewDef.indexes:type_name -> millrace.internal.v1.IndexDef
+	46, // 63: millrace.internal.v1.ViewDef.reads:type_name -> millrace.internal.v1.Former
+	41, // 64: millrace.internal.v1.ViewDef.alert:type_name -> millrace.internal.v1.AlertDef
+	58, // 65: millrace.internal.v1.ViewDef.comments:type_name -> millrace.internal.v1.ViewDef.CommentsEntry
 	15, // 66: millrace.internal.v1.ViewDef.calls:type_name -> millrace.internal.v1.FunctionDef
-	37, // 67: millrace.internal.v1.ViewDef.inputs:type_name -> millrace.internal.v1.ViewInput
-	38, // 68: millrace.internal.v1.ViewDef.widening:type_name -> millrace.internal.v1.ViewWidening
-	36, // 69: millrace.internal.v1.ViewDef.checked_reads:type_name -> millrace.internal.v1.CheckedRead
-	35, // 70: millrace.internal.v1.ViewDef.expired:type_name -> millrace.internal.v1.ExpiredRows
+	39, // 67: millrace.internal.v1.ViewDef.inputs:type_name -> millrace.internal.v1.ViewInput
+	40, // 68: millrace.internal.v1.ViewDef.widening:type_name -> millrace.internal.v1.ViewWidening
+	38, // 69: millrace.internal.v1.ViewDef.checked_reads:type_name -> millrace.internal.v1.CheckedRead
+	37, // 70: millrace.internal.v1.ViewDef.expired:type_name -> millrace.internal.v1.ExpiredRows
 	10, // 71: millrace.internal.v1.ViewDef.pause:type_name -> millrace.internal.v1.ViewPause
-	34, // 72: millrace.internal.v1.ViewDef.aside_keys:type_name -> millrace.internal.v1.AsideKey
-	46, // 73: millrace.internal.v1.ViewDef.renamed_policies:type_name -> millrace.internal.v1.ViewText
-	57, // 74: millrace.internal.v1.ViewWidening.watermarks:type_name -> millrace.internal.v1.ViewWidening.WatermarksEntry
-	58, // 75: millrace.internal.v1.ReceiverDef.options:type_name -> millrace.internal.v1.ReceiverDef.OptionsEntry
-	69, // 76: millrace.internal.v1.PlainViewDef.columns:type_name -> millrace.v1.Column
-	44, // 77: millrace.internal.v1.PlainViewDef.reads:type_name -> millrace.internal.v1.Former
-	59, // 78: millrace.internal.v1.PlainViewDef.comments:type_name -> millrace.internal.v1.PlainViewDef.CommentsEntry
-	29, // 79: millrace.internal.v1.PlainViewDef.temporary:type_name -> millrace.internal.v1.Session
-	70, // 80: millrace.internal.v1.PlainViewDef.policy:type_name -> millrace.internal.v1.RowPolicy
-	71, // 81: millrace.internal.v1.ViewText.renamed:type_name -> millrace.internal.v1.ChangePolicy
-	82, // [82:82] is the sub-list for method output_type
-	82, // [82:82] is the sub-list for method input_type
-	82, // [82:82] is the sub-list for extension type_name
-	82, // [82:82] is the sub-list for extension extendee
-	0,  // [0:82] is the sub-list for field type_name
+	36, // 72: millrace.internal.v1.ViewDef.aside_keys:type_name -> millrace.internal.v1.AsideKey
+	48, // 73: millrace.internal.v1.ViewDef.renamed_policies:type_name -> millrace.internal.v1.ViewText
+	34, // 74: millrace.internal.v1.ViewDef.inheritance:type_name -> millrace.internal.v1.ViewInheritance
+	59, // 75: millrace.internal.v1.ViewInheritance.validity:type_name -> millrace.internal.v1.ViewInheritance.ValidityEntry
+	60, // 76: millrace.internal.v1.ViewWidening.watermarks:type_name -> millrace.internal.v1.ViewWidening.WatermarksEntry
+	61, // 77: millrace.internal.v1.ReceiverDef.options:type_name -> millrace.internal.v1.ReceiverDef.OptionsEntry
+	72, // 78: millrace.internal.v1.PlainViewDef.columns:type_name -> millrace.v1.Column
+	46, // 79: millrace.internal.v1.PlainViewDef.reads:type_name -> millrace.internal.v1.Former
+	62, // 80: millrace.internal.v1.PlainViewDef.comments:type_name -> millrace.internal.v1.PlainViewDef.CommentsEntry
+	29, // 81: millrace.internal.v1.PlainViewDef.temporary:type_name -> millrace.internal.v1.Session
+	73, // 82: millrace.internal.v1.PlainViewDef.policy:type_name -> millrace.internal.v1.RowPolicy
+	74, // 83: millrace.internal.v1.ViewText.renamed:type_name -> millrace.internal.v1.ChangePolicy
+	35, // 84: millrace.internal.v1.ViewInheritance.ValidityEntry.value:type_name -> millrace.internal.v1.ColumnValidity
+	85, // [85:85] is the sub-list for method output_type
+	85, // [85:85] is the sub-list for method input_type
+	85, // [85:85] is the sub-list for extension type_name
+	85, // [85:85] is the sub-list for extension extendee
+	0,  // [0:85] is the sub-list for field type_name
 }
 
 func init() { file_millrace_internal_v1_state_proto_init() }
@@ -5609,13 +5808,14 @@ func file_millrace_internal_v1_state_proto_init() {
 	file_millrace_internal_v1_erasure_proto_init()
 	file_millrace_internal_v1_queues_proto_init()
 	file_millrace_internal_v1_series_proto_init()
+	file_millrace_internal_v1_state_proto_msgTypes[29].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millrace_internal_v1_state_proto_rawDesc), len(file_millrace_internal_v1_state_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   55,
+			NumMessages:   58,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

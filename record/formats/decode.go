@@ -30,7 +30,7 @@ type DeadFunc func(offset ids.Offset, key []byte, hasKey bool, value []byte, err
 // Decoder turns the records of one stream into columns. One decoder reads one partition's log in order, because it
 // carries the highest event time along; it is not for concurrent use.
 type Decoder struct {
-	// MaxEventTime is the highest event time, in microseconds since the Unix epoch, of the decodable records so far; NULLs don't count.
+	// MaxEventTime is the highest event time (but see OriginalDelay), in microseconds since the Unix epoch, of the decodable records so far; NULLs don't count.
 	// HasEventTime reports whether there was one. Both are kept for every stream with a watermark, whichever columns are
 	// asked for, and may be set to resume in the middle of a log.
 	MaxEventTime int64
@@ -149,7 +149,7 @@ func newDecoder(s *millracev1.Stream, columns []string, others schemas) (*Decode
 	if err != nil {
 		return nil, err
 	}
-	d := &Decoder{others: others, event: -1, key: -1, delay: s.WatermarkDelayUs, ahead: aheadOf(s), values: make([]record.Value, len(cols))}
+	d := &Decoder{others: others, event: -1, key: -1, delay: OriginalDelay(s), ahead: aheadOf(s), values: make([]record.Value, len(cols))}
 	for i := range cols {
 		cols[i].need = needCheck
 		d.values[i].Type = cols[i].Type

@@ -19,7 +19,8 @@ func (d *Decoder) readMarker(raw []byte) bool {
 		return false
 	}
 	rest, ok := bytes.CutPrefix(it.value, []byte(markerPrefix))
-	if at, _ := binary.Varint(rest); ok && (!d.HasEventTime || at > d.MaxEventTime) {
+	at, _ := binary.Varint(rest)
+	if at = d.ahead.shifted(at); ok && (!d.HasEventTime || at > d.MaxEventTime) {
 		d.MaxEventTime, d.HasEventTime = at, true
 	}
 	return ok

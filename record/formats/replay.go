@@ -46,11 +46,15 @@ func (d *Decoder) Sources(schema uint32) ([]Source, error) {
 	return sources, nil
 }
 
-// Replay advances the highest event time over the rows from lo up to hi, given their event times and their _tick. events is nil if the
+// Replay advances the highest event time over the rows from lo up to hi, given their schema, event times and _tick. events is nil if the
 // stream has no watermark. Unless watermarks is nil, Replay appends each row's _watermark to it. Errors as Decode.
-func (d *Decoder) Replay(p ids.PartitionID, events *record.Column, ticks []int64, lo, hi int, watermarks *record.Column) error {
+func (d *Decoder) Replay(p ids.PartitionID, schema uint32, events *record.Column, ticks []int64, lo, hi int, watermarks *record.Column) error {
 	if err := d.inherit(p); err != nil {
 		return err
+	}
+	if schemas := d.others.stream.Schemas; int(schema) < len(schemas) {
+		defer func(own int64) { d.ahead.added = own }(d.ahead.added)
+		d.ahead.added = schemas[schema].WatermarkAddedUs
 	}
 	for i := lo; i < hi; i++ {
 		if watermarks != nil {

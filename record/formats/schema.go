@@ -22,7 +22,7 @@ func NewSchema(s *millracev1.Stream, edit func(*millracev1.Schema) error) (*mill
 		}
 		out.Schemas = []*millracev1.Schema{{Columns: out.Columns, Checks: out.Checks, Reading: out.Reading, MaxAheadUs: out.MaxAheadUs}}
 	}
-	next := proto.CloneOf(&millracev1.Schema{Columns: out.Columns, Checks: out.Checks, Reading: out.Reading, MaxAheadUs: out.MaxAheadUs})
+	next := proto.CloneOf(&millracev1.Schema{Columns: out.Columns, Checks: out.Checks, Reading: out.Reading, MaxAheadUs: out.MaxAheadUs, WatermarkAddedUs: out.WatermarkAddedUs})
 	if err := edit(next); err != nil {
 		return nil, err
 	}
@@ -39,7 +39,7 @@ func NewSchema(s *millracev1.Stream, edit func(*millracev1.Schema) error) (*mill
 		}
 	}
 	out.Columns, out.Checks, out.Reading, out.Schema = next.Columns, next.Checks, next.Reading, uint32(len(out.Schemas))
-	out.MaxAheadUs = next.MaxAheadUs
+	setEventTimeRules(out, next)
 	out.Schemas = append(out.Schemas, next)
 	return out, nil
 }
@@ -52,8 +52,12 @@ func SchemaAt(s *millracev1.Stream, schema uint32) *millracev1.Stream {
 	out := proto.CloneOf(s)
 	then := out.Schemas[schema]
 	out.Columns, out.Checks, out.Reading, out.Schema = then.Columns, then.Checks, then.Reading, schema
-	out.MaxAheadUs = then.MaxAheadUs
+	setEventTimeRules(out, then)
 	return out
+}
+
+func setEventTimeRules(s *millracev1.Stream, schema *millracev1.Schema) {
+	s.MaxAheadUs, s.WatermarkDelayUs, s.WatermarkAddedUs = schema.MaxAheadUs, OriginalDelay(s)+schema.WatermarkAddedUs, schema.WatermarkAddedUs
 }
 
 // SchemaAsOf returns s as a view that began at a tick reads it, whatever ALTER has changed since.

@@ -188,6 +188,10 @@ func checkUndisturbed(before, st *internalv1.ClusterState, logs []*internalv1.Ar
 		if earlier.Node(v.Id).ID != 0 && !slices.Equal(earlier.Inputs(v.Id), depgraph.InputsOf(v)) {
 			return fault.New(fault.Unavailable, "an input of %q was widened while the backup began; retry", v.Name)
 		}
+		// The snapshots may precede the transfer of its state, which only a pending replacement can repeat.
+		if was := earlier.Node(v.Id); len(v.Inheritance.GetSteps()) > 0 && v.Replaces == 0 && (was.ID == 0 || was.Replaces != 0) {
+			return fault.New(fault.Unavailable, "%q was replaced while the backup began; retry", v.Name)
+		}
 	}
 	return nil
 }

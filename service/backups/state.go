@@ -3,6 +3,7 @@ package backups
 import (
 	"cmp"
 
+	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/catalog/depgraph"
 	"github.com/millrace/millrace/plan"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
@@ -25,7 +26,7 @@ func viewsWithState(st *internalv1.ClusterState, logs []*internalv1.ArchivedLog)
 			if from != nil {
 				groups.join(v.Id, input)
 			}
-			if trimmed[input] > v.Id || from != nil && !recomputableFrom(v, from) {
+			if trimmed[input] > catalog.Origin(v) || v.Inheritance.GetIrreproducible() || from != nil && !recomputableFrom(v, from) {
 				needed = append(needed, v.Id)
 			}
 		}

@@ -1,6 +1,7 @@
 package erasure
 
 import (
+	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/catalog/depgraph"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/ids"
@@ -44,7 +45,7 @@ func scopeOf(c *catalogcache.Snapshot, e *internalv1.Erasure) *scope {
 			first, dirty = max(first, s.firstClean[input]), dirty || s.dirty[input]
 		}
 		if first > 0 {
-			s.firstClean[id], s.dirty[id], s.views = first, dirty || id < first, append(s.views, c.Views[ids.StreamID(id)])
+			s.firstClean[id], s.dirty[id], s.views = first, dirty || catalog.Ancestor(c.Views[ids.StreamID(id)]) < first, append(s.views, c.Views[ids.StreamID(id)])
 		}
 	}
 	return s

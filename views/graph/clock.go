@@ -6,6 +6,7 @@ import (
 
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/plan"
+	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/views/progress"
 )
 
@@ -41,7 +42,7 @@ func (t *Target) Clock(in []Inflow) *progress.ClockPlan {
 			at = len(c.Streams)
 			streams[r] = at
 			c.Streams = append(c.Streams, progress.StreamTime{
-				ID: r.stream, Delay: def.WatermarkDelayUs, Idle: ids.Tick(def.IdleUs), Born: m.stream.born, Behind: def.MaxBehindUs,
+				ID: r.stream, Delay: formats.OriginalDelay(def), Idle: ids.Tick(def.IdleUs), Born: m.stream.born, Behind: def.MaxBehindUs,
 				Restarts: def.IdleUs >= minRestartedIdle, Awaited: m.versions,
 			})
 			w := &c.Streams[at].Initial

@@ -436,6 +436,9 @@ func levelsOf(ops []plan.Op) []int {
 	return levels
 }
 
+// ResumesBackfill reports whether an interrupted backfill can continue from its stored positions.
+func (t *Target) ResumesBackfill() bool { return !t.Derived && t.View.Inherits == nil }
+
 // ReadsViews reports whether an input of the stage is the output of another view.
 func (t *Target) ReadsViews() bool {
 	return slices.ContainsFunc(t.Inputs, func(in *Input) bool { return in.Source.InputView != 0 })

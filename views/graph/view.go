@@ -5,6 +5,7 @@ import (
 	"cmp"
 
 	"github.com/millrace/millrace/catalog"
+	"github.com/millrace/millrace/dataflow/inherit"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/plan"
@@ -22,6 +23,12 @@ type View struct {
 	Created  ids.Tick // the backfill covers all input up to this tick
 	StartNow bool     // records up to Created count only for the watermark
 	Start    ids.Tick // the backfill ignores records up to this tick; set when a view with start = 'now' has been rebuilt
+
+	// The following describe what the view has taken over from one that it has replaced; see ViewDef.inheritance.
+	Predecessor    ids.StreamID
+	Inherits       inherit.Steps // nil: nothing
+	Origin         ids.StreamID  // see catalog.Origin
+	Irreproducible bool
 
 	Sources    []*Source
 	Targets    []*Target      // in the order of the plan; the last is the view's
@@ -45,12 +52,16 @@ func Compile(def *internalv1.ViewDef, streams map[ids.StreamID]*internalv1.Strea
 	v := &View{
 		ID: ids.StreamID(def.Id), Name: def.Name, Def: def, Created: ids.Tick(def.CreatedTick), StartNow: def.StartNow && def.StartTick == 0,
 		Start: ids.Tick(def.StartTick), Partitions: catalog.ViewWidth(st, def), Keyless: ids.PartitionID(def.KeylessPartition), Plan: &plan.Plan{},
+		Predecessor: ids.StreamID(def.Inheritance.GetFrom()), Origin: ids.StreamID(catalog.Origin(def)), Irreproducible: def.Inheritance.GetIrreproducible(),
 	}
 	p, err := PlanOf(def, streams)
 	if err != nil {
 		return v, err
 	}
 	v.Plan = p
+	if v.Inherits, err = inherit.Unmarshal(def.Inheritance.GetSteps()); err != nil || v.Inherits != nil && len(v.Inherits) != len(p.Stages) {
+		return v, fault.New(fault.Corrupted, "the steps by which view %q takes over its state do not fit its plan", def.Name)
+	}
 	v.Uses = scannedViews(p)
 	for _, id := range v.Uses {
 		if up, _ := views(id); up != nil {

@@ -58,6 +58,24 @@ func (w *Writer) Replicated() (progress.Cut, bool) {
 	return l.freed, l.free
 }
 
+// OnQuorum reports whether the state as of a tick, or a later one, is durable on this node and on a quorum of the replicas. Unlike Replicated, it
+// does not wait for the others. It must not run concurrently with Replicated or Synced.
+func (w *Writer) OnQuorum(tick ids.Tick) bool {
+	of := w.shard()
+	if of == nil || ids.Tick(of.released.Load()) < tick && (len(of.held) == 0 || of.held[len(of.held)-1].Tick < tick) {
+		return false
+	}
+	copies := int32(1)
+	for _, l := range w.shipper.allLinks() {
+		l.note(of.key, func(r *shipped) {
+			if max(r.durable, r.synced) >= tick {
+				copies++
+			}
+		})
+	}
+	return copies >= of.quorum.Load()
+}
+
 // replicasHave tells whether all other replicas have made durable what a target had stored, leaving out those that make
 // no progress: a dead one doesn't hold logs for ever. Truncation makes the state of those useless, so an irreplaceable view also needs a quorum.
 func (s *Shipper) replicasHave(of *shard, h *heldCut) bool {

@@ -358,7 +358,7 @@ func (s *Source) checkReaders() error {
 		switch {
 		case start <= r.pos.Low():
 		// A target that found the log empty may have passed the view's creation without a step of this source, and so without an offset.
-		case r.pos.Offset == 0 && since <= s.view.ID, fresh && s.startDoes(r):
+		case r.pos.Offset == 0 && since <= s.view.Origin, fresh && s.startDoes(r):
 			r.pos.Offset = start
 		case s.plan.Log.Compacted() && r.lastResort:
 			// What was removed is told by later records: the view's rows would be right now, but not its changes since it was made.

@@ -404,9 +404,10 @@ type Stream struct {
 	Reading *Reading  `protobuf:"bytes,18,opt,name=reading,proto3" json:"reading,omitempty"`
 	// How far the event time of a record may be ahead of the tick that it is stamped with, microseconds: one that is further ahead
 	// doesn't decode. 0: no bound.
-	MaxAheadUs   int64  `protobuf:"varint,19,opt,name=max_ahead_us,json=maxAheadUs,proto3" json:"max_ahead_us,omitempty"`
-	QuietAfterUs int64  `protobuf:"varint,20,opt,name=quiet_after_us,json=quietAfterUs,proto3" json:"quiet_after_us,omitempty"` // without a record for so long, microseconds, the stream is a problem; 0: never
-	Topic        *Topic `protobuf:"bytes,21,opt,name=topic,proto3" json:"topic,omitempty"`                                      // absent: the stream has the cluster's original partition count, and partition i is in cluster partition i
+	MaxAheadUs       int64  `protobuf:"varint,19,opt,name=max_ahead_us,json=maxAheadUs,proto3" json:"max_ahead_us,omitempty"`
+	WatermarkAddedUs int64  `protobuf:"varint,190,opt,name=watermark_added_us,json=watermarkAddedUs,proto3" json:"watermark_added_us,omitempty"` // by how much ALTER has lengthened watermark_delay_us since the creation; negative if it has shortened it
+	QuietAfterUs     int64  `protobuf:"varint,20,opt,name=quiet_after_us,json=quietAfterUs,proto3" json:"quiet_after_us,omitempty"`              // without a record for so long, microseconds, the stream is a problem; 0: never
+	Topic            *Topic `protobuf:"bytes,21,opt,name=topic,proto3" json:"topic,omitempty"`                                                   // absent: the stream has the cluster's original partition count, and partition i is in cluster partition i
 	// The id of the stream whose records these columns are read from; 0: the stream has records of its own.
 	Log       uint64 `protobuf:"varint,22,opt,name=log,proto3" json:"log,omitempty"`
 	Avro      *Avro  `protobuf:"bytes,23,opt,name=avro,proto3" json:"avro,omitempty"`            // set for format avro
@@ -583,6 +584,13 @@ func (x *Stream) GetReading() *Reading {
 func (x *Stream) GetMaxAheadUs() int64 {
 	if x != nil {
 		return x.MaxAheadUs
+	}
+	return 0
+}
+
+func (x *Stream) GetWatermarkAddedUs() int64 {
+	if x != nil {
+		return x.WatermarkAddedUs
 	}
 	return 0
 }
@@ -1119,14 +1127,15 @@ func (x *Reading) GetAltitudes() bool {
 
 // Schema is the columns of a stream or table, and how records are read, as they were from one ALTER to the next.
 type Schema struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Columns       []*Column              `protobuf:"bytes,1,rep,name=columns,proto3" json:"columns,omitempty"`
-	Checks        []*Check               `protobuf:"bytes,2,rep,name=checks,proto3" json:"checks,omitempty"`
-	Reading       *Reading               `protobuf:"bytes,3,opt,name=reading,proto3" json:"reading,omitempty"`
-	MaxAheadUs    int64                  `protobuf:"varint,4,opt,name=max_ahead_us,json=maxAheadUs,proto3" json:"max_ahead_us,omitempty"`
-	CreatedTick   uint64                 `protobuf:"varint,5,opt,name=created_tick,json=createdTick,proto3" json:"created_tick,omitempty"` // where max_ahead_us changed
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	Columns          []*Column              `protobuf:"bytes,1,rep,name=columns,proto3" json:"columns,omitempty"`
+	Checks           []*Check               `protobuf:"bytes,2,rep,name=checks,proto3" json:"checks,omitempty"`
+	Reading          *Reading               `protobuf:"bytes,3,opt,name=reading,proto3" json:"reading,omitempty"`
+	MaxAheadUs       int64                  `protobuf:"varint,4,opt,name=max_ahead_us,json=maxAheadUs,proto3" json:"max_ahead_us,omitempty"`
+	CreatedTick      uint64                 `protobuf:"varint,5,opt,name=created_tick,json=createdTick,proto3" json:"created_tick,omitempty"` // where max_ahead_us changed
+	WatermarkAddedUs int64                  `protobuf:"varint,6,opt,name=watermark_added_us,json=watermarkAddedUs,proto3" json:"watermark_added_us,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *Schema) Reset() {
@@ -1190,6 +1199,13 @@ func (x *Schema) GetMaxAheadUs() int64 {
 func (x *Schema) GetCreatedTick() uint64 {
 	if x != nil {
 		return x.CreatedTick
+	}
+	return 0
+}
+
+func (x *Schema) GetWatermarkAddedUs() int64 {
+	if x != nil {
+		return x.WatermarkAddedUs
 	}
 	return 0
 }
@@ -2022,7 +2038,7 @@ const file_millrace_v1_ingest_proto_rawDesc = "" +
 	"\x16DescribeStreamResponse\x12+\n" +
 	"\x06stream\x18\x01 \x01(\v2\x13.millrace.v1.StreamR\x06stream\x12*\n" +
 	"\x06routes\x18\x02 \x03(\v2\x12.millrace.v1.RouteR\x06routes\x12(\n" +
-	"\x10max_record_bytes\x18\x03 \x01(\rR\x0emaxRecordBytes\"\x8e\t\n" +
+	"\x10max_record_bytes\x18\x03 \x01(\rR\x0emaxRecordBytes\"\xbd\t\n" +
 	"\x06Stream\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12-\n" +
@@ -2045,7 +2061,8 @@ const file_millrace_v1_ingest_proto_rawDesc = "" +
 	"\x06checks\x18\x11 \x03(\v2\x12.millrace.v1.CheckR\x06checks\x12.\n" +
 	"\areading\x18\x12 \x01(\v2\x14.millrace.v1.ReadingR\areading\x12 \n" +
 	"\fmax_ahead_us\x18\x13 \x01(\x03R\n" +
-	"maxAheadUs\x12$\n" +
+	"maxAheadUs\x12-\n" +
+	"\x12watermark_added_us\x18\xbe\x01 \x01(\x03R\x10watermarkAddedUs\x12$\n" +
 	"\x0equiet_after_us\x18\x14 \x01(\x03R\fquietAfterUs\x12(\n" +
 	"\x05topic\x18\x15 \x01(\v2\x12.millrace.v1.TopicR\x05topic\x12\x10\n" +
 	"\x03log\x18\x16 \x01(\x04R\x03log\x12%\n" +
@@ -2104,14 +2121,15 @@ const file_millrace_v1_ingest_proto_rawDesc = "" +
 	"avroReader\x12\x1f\n" +
 	"\vavro_writer\x18\x06 \x01(\rR\n" +
 	"avroWriter\x12\x1c\n" +
-	"\taltitudes\x18\a \x01(\bR\taltitudes\"\xd8\x01\n" +
+	"\taltitudes\x18\a \x01(\bR\taltitudes\"\x86\x02\n" +
 	"\x06Schema\x12-\n" +
 	"\acolumns\x18\x01 \x03(\v2\x13.millrace.v1.ColumnR\acolumns\x12*\n" +
 	"\x06checks\x18\x02 \x03(\v2\x12.millrace.v1.CheckR\x06checks\x12.\n" +
 	"\areading\x18\x03 \x01(\v2\x14.millrace.v1.ReadingR\areading\x12 \n" +
 	"\fmax_ahead_us\x18\x04 \x01(\x03R\n" +
 	"maxAheadUs\x12!\n" +
-	"\fcreated_tick\x18\x05 \x01(\x04R\vcreatedTick\"s\n" +
+	"\fcreated_tick\x18\x05 \x01(\x04R\vcreatedTick\x12,\n" +
+	"\x12watermark_added_us\x18\x06 \x01(\x03R\x10watermarkAddedUs\"s\n" +
 	"\x05Check\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1e\n" +
 	"\n" +

@@ -1,0 +1,173 @@
+package views
+
+import (
+	"errors"
+	"sync/atomic"
+
+	"github.com/millrace/millrace/dataflow/inherit"
+	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/storage"
+	"github.com/millrace/millrace/views/graph"
+	"github.com/millrace/millrace/views/progress"
+	"github.com/millrace/millrace/views/store"
+)
+
+// bequest is the state of all stages of an old view in one partition, at the created_tick of its heir. It implements inherit.Predecessor, and is
+// immutable once it is complete.
+type bequest struct {
+	old    *graph.View
+	tick   ids.Tick
+	p      ids.PartitionID
+	shards map[int]*oldShard // by stage
+	users  atomic.Int32
+}
+
+// oldShard is the stored state of one target.
+type oldShard struct {
+	plan    *graph.Target
+	snap    *storage.Snapshot
+	options store.Options
+	cut     progress.Cut
+}
+
+func (s *oldShard) close() {
+	_ = s.snap.Close() // fails only if the store is closed, which has released it
+}
+
+// newBequest returns an empty bequest, which the caller must release.
+func newBequest(old *graph.View, tick ids.Tick, p ids.PartitionID) *bequest {
+	b := &bequest{old: old, tick: tick, p: p, shards: map[int]*oldShard{}}
+	b.users.Store(1)
+	return b
+}
+
+func (b *bequest) complete() bool { return len(b.shards) == len(b.old.Targets) }
+
+// release closes the snapshots after their last user.
+func (b *bequest) release() {
+	if b.users.Add(-1) == 0 {
+		for _, s := range b.shards {
+			s.close()
+		}
+	}
+}
+
+// errTickPassed means that a target no longer has its state as of a tick.
+var errTickPassed = errors.New("the view has passed the tick")
+
+// bequeath returns the target's state as of a tick, or nil if the target has yet to reach it.
+func (t *target) bequeath(tick ids.Tick) (*oldShard, error) {
+	switch done := t.done(); {
+	case done > tick:
+		return nil, errTickPassed
+	case done < tick || !t.mu.TryLock():
+		return nil, nil
+	}
+	defer t.mu.Unlock()
+	if t.closed {
+		return nil, nil
+	}
+	if err := t.flush(); err != nil {
+		return nil, err
+	}
+	if t.applied > tick || t.positions.cut.Tick > tick {
+		return nil, errTickPassed
+	}
+	options := shardOptions(&t.rt.cfg, t.rt.store, t.plan, t.p, true)
+	return &oldShard{plan: t.plan, snap: t.rt.store.Snapshot(), options: options, cut: t.positions.cut}, nil
+}
+
+// ScanState implements inherit.Predecessor.
+func (b *bequest) ScanState(stage int, lo, hi []byte, fn func(key, value []byte) (bool, error)) error {
+	s := b.shards[stage]
+	prefix := len(s.options.Prefix(storage.SpaceState))
+	_, end := storage.PrefixRange(s.options.Prefix(storage.SpaceState))
+	if hi != nil {
+		end = append(s.options.Prefix(storage.SpaceState), hi...)
+	}
+	it, err := s.snap.Iter(append(s.options.Prefix(storage.SpaceState), lo...), end)
+	if err != nil {
+		return err
+	}
+	for more := it.First(); more; more = more && it.Next() {
+		value := it.Value()
+		if it.Error() != nil { // an unreadable value looks empty
+			break
+		}
+		if more, err = fn(it.Key()[prefix:], value); err != nil {
+			break
+		}
+	}
+	return errors.Join(err, it.Error(), it.Close())
+}
+
+// OpenRows implements inherit.Predecessor.
+func (b *bequest) OpenRows() (inherit.Rows, error) {
+	s := b.shards[b.old.Last().Index]
+	at, err := store.ShippedAsOf(s.options, s.snap, b.tick, b.tick)
+	if err != nil {
+		return nil, err
+	}
+	scan, err := at.Scan(store.Keys{})
+	if err != nil {
+		return nil, err
+	}
+	scan.Stamped = s.plan.Codec.Appended()
+	return oldRows{scan}, nil
+}
+
+// transferRows is about how many rows of the old view one step of a transfer reads.
+const transferRows = 4096
+
+type oldRows struct{ *store.Scan }
+
+func (r oldRows) Next() (*record.Delta, []int64, error) {
+	rows, err := r.Scan.Next(transferRows)
+	return rows, r.Ticks, err
+}
+
+// cutFor returns the positions from which a target of the heir begins its backfill. The inputs whose rows it does not need begin where the old
+// view has stopped, so that their logs are not read, and need not be retained.
+func (b *bequest) cutFor(heir *graph.Target, skips func(*graph.Input) bool) progress.Cut {
+	type place struct {
+		stream ids.StreamID
+		p      ids.PartitionID
+	}
+	positions, watermarks := map[place]progress.Position{}, map[uint64]progress.WatermarkValue{}
+	for _, s := range b.shards {
+		inflows := s.plan.Inflows(b.p)
+		for i, in := range inflows {
+			if l := s.plan.Inputs[in.Input].Source.Log; l != nil {
+				k, at := place{l.ID, in.Partition}, s.cut.Positions[i]
+				if at.Through = 0; positions[k].Offset <= at.Offset {
+					positions[k] = at
+				}
+			}
+		}
+		if clock := s.plan.Clock(inflows); clock != nil {
+			for i, w := range s.cut.Watermarks {
+				if have := watermarks[clock.WatermarkID(i)]; !have.Set || w.Set && w.Value > have.Value {
+					watermarks[clock.WatermarkID(i)] = w
+				}
+			}
+		}
+	}
+	inflows := heir.Inflows(b.p)
+	cut := progress.Cut{Positions: make([]progress.Position, len(inflows))}
+	for i, f := range inflows {
+		switch in := heir.Inputs[f.Input]; {
+		case !skips(in):
+		case in.Source.Log == nil:
+			cut.Positions[i] = progress.DeltaPosition(b.tick, b.tick)
+		default:
+			cut.Positions[i] = positions[place{in.Source.Log.ID, f.Partition}]
+		}
+	}
+	if clock := heir.Clock(inflows); clock != nil {
+		for i := range len(clock.Streams) + 1 {
+			cut.Watermarks = append(cut.Watermarks, watermarks[clock.WatermarkID(i)])
+		}
+	}
+	return cut
+}

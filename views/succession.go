@@ -1,0 +1,292 @@
+package views
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"slices"
+	"time"
+
+	"github.com/millrace/millrace/catalog"
+	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/ids"
+	internalv1 "github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/views/graph"
+	"github.com/millrace/millrace/views/shipping"
+)
+
+// An heir is a pending replacement that starts from the state of the view that it replaces, as of the heir's created_tick. The old view's groups
+// stop at that tick until their targets have been flushed and a snapshot has been taken. DESIGN.md has the rules.
+
+const (
+	successionPoll = 5 * time.Millisecond   // interval between checks while an old view waits at an heir's tick
+	successionRest = 100 * time.Millisecond // the same while heirs only wait for their swap, and between requests for a later tick
+	requestTimeout = 5 * time.Second
+)
+
+// succession owns the snapshots from which heirs start, and decides when their targets may be loaded.
+type succession struct {
+	reg    *registry
+	loader successionLoader
+	store  Store
+	log    *slog.Logger
+	retry  func(ctx context.Context, view ids.StreamID, created ids.Tick) error // Deps.RetryInheritance
+	wake   wakeup
+
+	// guarded by registry.mu
+	heirs    []*view
+	bequests map[viewPartition]*bequest // by heir
+}
+
+// successionLoader is the runtime. reloadTargets is called with registry.mu held.
+type successionLoader interface {
+	targetLoader
+	failView(v *view, err error)
+}
+
+// configure applies a state whose views have been compiled. Called with registry.mu held, before any group can pass the tick of a new heir.
+func (s *succession) configure(st *internalv1.ClusterState, here map[ids.PartitionID]ids.Epoch) {
+	stops := map[ids.StreamID]ids.Tick{}
+	s.heirs = nil
+	for _, def := range st.Views {
+		v := s.reg.views[ids.StreamID(def.Id)]
+		if v.isHeir.Store(catalog.IsHeir(def)); v.isHeir.Load() {
+			s.heirs, stops[v.Predecessor] = append(s.heirs, v), v.Created
+		}
+	}
+	for id, v := range s.reg.views {
+		v.stopAt.Store(uint64(stops[id]))
+	}
+	for k, b := range s.bequests {
+		_, primary := here[k.p]
+		if v := s.reg.views[k.view]; !primary || v == nil || !v.isHeir.Load() || v.Created != b.tick {
+			s.forget(k)
+		}
+	}
+	if len(s.heirs) > 0 {
+		s.wake.notify()
+	}
+}
+
+func (s *succession) forget(k viewPartition) {
+	if b := s.bequests[k]; b != nil {
+		b.release()
+		delete(s.bequests, k)
+	}
+}
+
+// origin says from where a target that is about to be loaded gets its state.
+type origin int
+
+const (
+	ownState     origin = iota // from the store, or else from its inputs
+	oldView                    // from a bequest
+	notYet                     // from a bequest that is incomplete
+	otherReplica               // it has none, and cannot be computed from its inputs
+)
+
+// originOf decides from where a target gets its state. Called with registry.mu held.
+func (s *succession) originOf(v *view, plan *graph.Target, p ids.PartitionID) (origin, *bequest) {
+	if !v.isHeir.Load() && !v.Irreproducible {
+		return ownState, nil
+	}
+	m, err := storedProgress(s.store, shipping.KeyOf(plan, p))
+	if err != nil || m != nil && ids.Tick(m.Created) == v.Created && ids.Tick(m.Done) >= v.Created { // loading reports the error
+		return ownState, nil
+	}
+	if !v.isHeir.Load() {
+		return otherReplica, nil
+	}
+	if b := s.bequests[viewPartition{v.ID, p}]; b != nil && b.complete() {
+		return oldView, b
+	}
+	s.wake.notify()
+	return notYet, nil
+}
+
+// run serves the heirs until ctx ends.
+func (s *succession) run(ctx context.Context) {
+	var again <-chan time.Time
+	var requested time.Time
+	for {
+		select {
+		case <-ctx.Done():
+			s.reg.mu.Lock()
+			defer s.reg.mu.Unlock()
+			for k := range s.bequests {
+				s.forget(k)
+			}
+			return
+		case <-s.wake:
+		case <-again:
+		}
+		r := s.survey()
+		s.takeSnapshots(r)
+		s.finish(r)
+		if len(r.missed) > 0 && time.Since(requested) > successionRest {
+			s.requestLaterTick(ctx, r.missed)
+			requested = time.Now()
+		}
+		switch again = nil; {
+		case len(r.waiting) > 0:
+			again = time.After(successionPoll)
+		case r.heirs > 0:
+			again = time.After(successionRest)
+		}
+	}
+}
+
+// successionRound is one pass over the heirs.
+type successionRound struct {
+	heirs   int
+	wanted  []wantedShard
+	stopped map[*group]ids.Tick // of old views, with their heir's tick
+	waiting map[*group]bool     // those of them that must not pass it yet
+	missed  []*view             // heirs whose tick an old target has passed
+}
+
+// wantedShard is a target of an old view whose state an heir needs.
+type wantedShard struct {
+	heir  *view
+	old   *target
+	shard *oldShard // nil until it has been taken
+}
+
+// survey finds the old targets whose state is still needed, and frees the snapshots that are not.
+func (s *succession) survey() *successionRound {
+	s.reg.mu.Lock()
+	defer s.reg.mu.Unlock()
+	r := &successionRound{heirs: len(s.heirs), stopped: map[*group]ids.Tick{}, waiting: map[*group]bool{}}
+	if s.reg.stopped || len(s.heirs) == 0 {
+		return r
+	}
+	here := s.reg.primaryEpochs(s.reg.state)
+	for _, v := range s.heirs {
+		for p := range here {
+			if v.Occupies(p) {
+				s.surveyPartition(r, v, p)
+			}
+		}
+	}
+	for _, g := range s.reg.groups {
+		if stop := g.limit(); stop != maxTick {
+			r.stopped[g] = stop
+		}
+	}
+	return r
+}
+
+func (s *succession) surveyPartition(r *successionRound, v *view, p ids.PartitionID) {
+	k, unloaded, unfinished := viewPartition{v.ID, p}, false, false
+	for _, plan := range v.Targets {
+		t := s.reg.targets[targetKey{v.ID, plan.Index, p}]
+		if t != nil && t.transferring.Load() {
+			t.rt.sched.Wake(t) // it may have waited for its sources or for disk space
+		}
+		// A target that has not finished its backfill may have to be loaded again.
+		unloaded, unfinished = unloaded || t == nil, unfinished || t == nil || t.bulk.Load()
+	}
+	if !unfinished || !v.runs() {
+		s.forget(k)
+	}
+	b, old := s.bequests[k], s.reg.views[v.Predecessor]
+	switch {
+	case !unloaded || !v.runs() || old == nil || b != nil && b.complete():
+		return
+	case old.halted():
+		s.loader.failView(v, fault.New(fault.Conflict, "view %q has failed or was paused before its replacement could take over its state; replace it again", v.Name))
+		return
+	case old.Created > v.Created:
+		r.missed = append(r.missed, v)
+		return
+	case b == nil:
+		b = newBequest(old.View, v.Created, p)
+		s.bequests[k] = b
+	}
+	for _, plan := range old.Targets {
+		if t := s.reg.targets[targetKey{old.ID, plan.Index, p}]; t != nil && t.group != nil && b.shards[plan.Index] == nil {
+			r.wanted = append(r.wanted, wantedShard{heir: v, old: t})
+		}
+	}
+}
+
+// takeSnapshots flushes the old targets that have reached their heir's tick. It holds no lock of the runtime meanwhile.
+func (s *succession) takeSnapshots(r *successionRound) {
+	for i := range r.wanted {
+		w := &r.wanted[i]
+		var err error
+		switch w.shard, err = w.old.bequeath(w.heir.Created); {
+		case errors.Is(err, errTickPassed):
+			r.missed = append(r.missed, w.heir)
+		case err != nil && !errors.Is(err, fault.Of(fault.Exhausted)):
+			s.loader.failView(w.old.view, err)
+		case w.shard == nil:
+			r.waiting[w.old.group] = true
+		}
+	}
+}
+
+// finish files the snapshots, lets the old groups continue, and loads the targets whose bequests are complete.
+func (s *succession) finish(r *successionRound) {
+	s.reg.mu.Lock()
+	defer s.reg.mu.Unlock()
+	completed := false
+	for _, w := range r.wanted {
+		switch b := s.bequests[viewPartition{w.heir.ID, w.old.p}]; {
+		case w.shard == nil:
+		case b == nil || b.tick != w.heir.Created: // the catalog has changed meanwhile
+			w.shard.close()
+		default:
+			b.shards[w.old.plan.Index] = w.shard
+			completed = completed || b.complete()
+		}
+	}
+	if s.reg.stopped {
+		return
+	}
+	for g, stop := range r.stopped {
+		if !r.waiting[g] {
+			g.passed.Store(uint64(stop))
+			g.refresh()
+		}
+	}
+	if completed {
+		s.loader.reloadTargets()
+	}
+}
+
+// requestLaterTick asks the cluster to let heirs start again. That is needed after a crash or a failover has destroyed their snapshots.
+func (s *succession) requestLaterTick(ctx context.Context, heirs []*view) {
+	for _, v := range slices.Compact(heirs) {
+		if s.retry == nil {
+			s.loader.failView(v, fault.New(fault.Conflict, "the replacement of view %q was interrupted; replace it again", v.Name))
+			continue
+		}
+		wait, cancel := context.WithTimeout(ctx, requestTimeout)
+		err := s.retry(wait, v.ID, v.Created)
+		if cancel(); err != nil && ctx.Err() == nil {
+			s.log.Info("could not restart the replacement of a view; retrying", "view", v.Name, "error", err)
+		}
+	}
+}
+
+// limit returns the tick at which the group must wait for a snapshot of its targets, or maxTick.
+func (g *group) limit() ids.Tick {
+	if stop := g.view.stopAt.Load(); stop != 0 && stop != g.passed.Load() {
+		return ids.Tick(stop)
+	}
+	return maxTick
+}
+
+// addSuccession reports an heir as backfilling while some of its targets wait for the state of the old view. If that state cannot be computed
+// again, the heir also backfills until the state would survive a crash, because the swap makes it the only copy.
+func (v *view) addSuccession(st *internalv1.ViewStats, targets []*target, primaries []ids.PartitionID) {
+	if !v.isHeir.Load() || st.State != StateLive {
+		return
+	}
+	if len(targets) < len(v.Targets)*len(below(primaries, v.Partitions)) {
+		st.State, st.Progress = StateBackfilling, 0
+	} else if v.Irreproducible && slices.ContainsFunc(targets, func(t *target) bool { return t.group == nil || !t.group.secured.Load() }) {
+		st.State = StateBackfilling
+	}
+}

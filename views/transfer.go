@@ -1,0 +1,113 @@
+package views
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/millrace/millrace/dataflow/inherit"
+	"github.com/millrace/millrace/dataflow/operator"
+	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/views/graph"
+	"github.com/millrace/millrace/views/scheduler"
+)
+
+// A target of an heir first takes over the old view's state, and then runs an ordinary backfill of whatever input it still needs.
+
+// transfer is a target's progress in taking over the old view's state.
+type transfer struct {
+	*inherit.Transfer
+	from   *bequest
+	copied bool
+}
+
+// inherit makes a target that has just been loaded without state start from a bequest.
+func (t *target) inherit(from *bequest) {
+	from.users.Add(1)
+	steps := &t.view.Inherits[t.plan.Index]
+	t.transfer, t.ops.inherits = &transfer{Transfer: inherit.NewTransfer(*steps, t.plan.Ops, from.old.Plan, from), from: from}, steps
+	t.positions.cut = from.cutFor(t.plan, t.skips)
+	t.loaded = t.positions.cut
+	t.output.base = t.output.base && !steps.Silent // a reader that needs the backfill's rows must not get some of them
+	t.transferring.Store(true)
+}
+
+// skips reports whether the backfill ignores the rows of an input. Called with mu held.
+func (t *target) skips(in *graph.Input) bool {
+	return t.ops.inherits != nil && (in.Leaf < 0 || slices.Contains(t.ops.inherits.Skipped, in.Leaf))
+}
+
+// discardsBackfill reports whether the output of the backfill is not wanted. Called with mu held.
+func (t *target) discardsBackfill() bool {
+	return t.ops.inherits != nil && (t.ops.inherits.Output != nil || t.ops.inherits.Silent)
+}
+
+// runTransfer does one step of the transfer, and reports whether the target has more to do. succession wakes a target that has to wait.
+func (t *target) runTransfer() bool {
+	if !t.mayBegin() { // nothing could be flushed
+		return false
+	}
+	t.mu.Lock()
+	err := t.settle(nil)
+	full := errors.Is(err, fault.Of(fault.Exhausted))
+	if err == nil && !t.closed {
+		err = errors.Join(scheduler.Guard(t.rt.log, t.transferStep), t.data.Release())
+	}
+	t.ops.account.EndTurn()
+	closed := t.closed
+	t.mu.Unlock()
+	if err != nil && !full {
+		t.rt.failView(t.view, err)
+	}
+	return err == nil && !closed
+}
+
+// transferStep copies some state, or passes on some rows. Called with mu held.
+func (t *target) transferStep() (err error) {
+	t.ops.beginWork(t.view.Created)
+	defer func() { t.endWork(err) }()
+	t.timer.touch()
+	x := t.transfer
+	if !x.copied { // the operators read their state when they are built
+		x.copied, err = x.CopyState(t.data.State())
+		return err
+	}
+	if t.ops.frag == nil {
+		if err := t.ops.compile(t.data, t.watchOps); err != nil {
+			return err
+		}
+	}
+	if err := t.syncIndexes(); err != nil {
+		return err
+	}
+	rows, done, err := x.Emit(t.ops.frag, t.data.State())
+	switch {
+	case err != nil:
+		return err
+	case done:
+		t.endTransfer()
+		return nil
+	case rows == nil:
+		return t.endLoudly(operator.PhasePiece, operator.NoMarks)
+	}
+	t.rows.rowsOut += int64(rows.N)
+	return t.data.ApplyHistory(t.view.Created, rows)
+}
+
+// endTransfer releases the old view's state. Called with mu held.
+func (t *target) endTransfer() {
+	if x := t.transfer; x != nil {
+		_ = x.Close() // the scan has reported its errors already
+		x.from.release()
+		t.transfer = nil
+		t.transferring.Store(false)
+	}
+}
+
+// resumeOperators ends the suspension of the operators that were kept, at the end of the backfill. Called with mu held.
+func (t *target) resumeOperators() error {
+	if t.ops.inherits == nil {
+		return nil
+	}
+	t.ops.inherits, t.ops.opBase = nil, t.ops.opRows()
+	return t.ops.compile(t.data, t.watchOps)
+}
