@@ -204,7 +204,11 @@ func (s *Session) dispatch(ctx context.Context, st syntax.Statement, out result.
 	case *syntax.Describe:
 		return s.show.Describe(ctx, st, out)
 	case *syntax.ExplainStatement:
-		return s.show.Explain(ctx, st, out)
+		effects, err := s.ddl.ExplainChange(ctx, st.Statement)
+		if err != nil {
+			return "", err
+		}
+		return s.show.Explain(ctx, st, effects, out)
 	case *syntax.Update, *syntax.Delete:
 		return s.writer.Change(ctx, st, out)
 	case *syntax.InsertCall:
@@ -296,6 +300,8 @@ func (s *Session) dispatchDDL(ctx context.Context, st syntax.Statement, out resu
 		return s.ddl.SetBarrier(ctx, st, out)
 	case *syntax.RebuildView:
 		return s.ddl.RebuildView(ctx, st, out)
+	case *syntax.ChangeView:
+		return s.ddl.ChangeView(ctx, st, out)
 	case *syntax.ControlView:
 		return s.ddl.ControlView(ctx, st, out)
 	case *syntax.Drop:

@@ -85,6 +85,7 @@ var rules = map[reflect.Type]rule{
 	reflect.TypeFor[*syntax.AlterSequence]():    statementRule(func(pr *Principal, st *syntax.AlterSequence) error { return pr.Owns(st.Name) }),
 	reflect.TypeFor[*syntax.AlterReplacement](): statementRule(func(pr *Principal, st *syntax.AlterReplacement) error { return pr.Owns(st.Name) }),
 	reflect.TypeFor[*syntax.RebuildView]():      statementRule(func(pr *Principal, st *syntax.RebuildView) error { return pr.Owns(st.Name) }),
+	reflect.TypeFor[*syntax.ChangeView]():       statementRule(func(pr *Principal, st *syntax.ChangeView) error { return pr.Owns(st.Name) }),
 	reflect.TypeFor[*syntax.ControlView]():      statementRule((*Principal).mayControlView),
 	reflect.TypeFor[*syntax.SetBarrier]():       statementRule(func(pr *Principal, st *syntax.SetBarrier) error { return pr.Owns(st.Name) }),
 	reflect.TypeFor[*syntax.AlterPartitions]():  statementRule(func(pr *Principal, st *syntax.AlterPartitions) error { return pr.Owns(st.Name) }),

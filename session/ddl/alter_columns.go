@@ -198,6 +198,8 @@ func (al *Alterer) columnChange(ctx context.Context, def *millracev1.Stream, ch 
 		out.What = &internalv1.ColumnChange_SetNotNull{SetNotNull: *ch.NotNull}
 	case ch.MaxAhead != nil:
 		out.What = &internalv1.ColumnChange_SetMaxAheadUs{SetMaxAheadUs: *ch.MaxAhead}
+	case ch.WatermarkDelay != nil:
+		out.What = &internalv1.ColumnChange_SetWatermarkDelayUs{SetWatermarkDelayUs: *ch.WatermarkDelay}
 	case ch.QuietAfter != nil:
 		out.What = &internalv1.ColumnChange_SetQuietAfterUs{SetQuietAfterUs: *ch.QuietAfter}
 	case ch.Declared != nil:

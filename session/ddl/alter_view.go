@@ -47,7 +47,7 @@ func (ex *Executor) alterView(ctx context.Context, tag string, kind syntax.Objec
 // RebuildView replaces a materialized view with a new plan of its stored text.
 func (ex *Executor) RebuildView(ctx context.Context, st *syntax.RebuildView, out result.Output) (string, error) {
 	return ex.alterView(ctx, "ALTER MATERIALIZED VIEW", syntax.ObjectView, st.Name, st.IfExists, out, func(c *catalogcache.Snapshot, view *sql.Object) error {
-		create, err := ex.planRebuild(ctx, c, view)
+		create, _, err := ex.planRebuild(ctx, c, view)
 		if err != nil {
 			return err
 		}
@@ -63,16 +63,17 @@ func (ex *Executor) RebuildView(ctx context.Context, st *syntax.RebuildView, out
 }
 
 // planRebuild plans the replacement of a materialized view or alert with a new plan of its stored text.
-func (ex *Executor) planRebuild(ctx context.Context, c *catalogcache.Snapshot, view *sql.Object) (*internalv1.CreateView, error) {
-	if catalog.Pending(c.State, view.ID) != nil { // the rebuild would cancel the replacement
-		return nil, fault.SQL(fault.Conflict, "55006", "materialized view %q is being replaced; wait for the replacement, or cancel it", view.Name).WithReason(catalog.ReasonBeingReplaced)
+func (ex *Executor) planRebuild(ctx context.Context, c *catalogcache.Snapshot, view *sql.Object) (*internalv1.CreateView, *succession, error) {
+	if err := checkNotBeingReplaced(c, view); err != nil {
+		return nil, nil, err
 	}
 	rebuilt, err := ex.replan(c, view)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	create := &internalv1.CreateView{Def: catalog.Rebuilt(c.Views[ids.StreamID(view.ID)], rebuilt), Replace: true, Rebuilds: view.ID}
-	return create, ex.planReplacement(ctx, create)
+	s, err := ex.planReplacement(ctx, create, rebuildQuery)
+	return create, s, err
 }
 
 // SetBarrier changes the option security_barrier of a plain view. The names in its text keep their meaning.

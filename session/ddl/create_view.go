@@ -9,10 +9,12 @@ import (
 	"unicode"
 
 	"github.com/millrace/millrace/catalog"
+	"github.com/millrace/millrace/catalog/depgraph"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/dataflow"
 	"github.com/millrace/millrace/dataflow/operator"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/proto/internalv1"
@@ -56,14 +58,7 @@ func (ex *Executor) CreateView(ctx context.Context, st *syntax.CreateView, out r
 	}
 	var planned viewPlan
 	res, err := ex.proposeView(ctx, st, nil, out, func(c sql.Catalog) (_ viewPlan, err error) {
-		view := *st
-		old, replaces := c.Lookup(st.Name)
-		replaces = replaces && st.Replace && old.Kind == syntax.ObjectView
-		if view.Stamps = replaces && needsStamps(ex.catalog.Snapshot(), old); replaces && (old.Changelog != "" || len(ex.catalog.Snapshot().ReadersOf(old)) > 0) {
-			planned.plan, planned.depends, err = compile.PlanReplacement(&view, old, c)
-		} else {
-			planned.plan, planned.depends, err = compile.PlanView(&view, c)
-		}
+		planned, err = ex.viewPlanner(st)(c)
 		return planned, err
 	})
 	if err != nil {
@@ -80,7 +75,7 @@ func (ex *Executor) CreateView(ctx context.Context, st *syntax.CreateView, out r
 				return "", err
 			}
 		}
-		if !st.StartNow && !ex.dry {
+		if !st.StartNow && !ex.dry && Backfills(ex.catalog.Snapshot().Views[ids.StreamID(res.ObjectId)]) {
 			if err := ex.warnOfTemporalBackfill(ctx, st.Name, planned.plan, out); err != nil {
 				return "", err
 			}
@@ -97,6 +92,21 @@ func (ex *Executor) CreateView(ctx context.Context, st *syntax.CreateView, out r
 		}
 	}
 	return "CREATE MATERIALIZED VIEW", ex.tx.EndCreate(res, "CREATE MATERIALIZED VIEW", st.Name, out)
+}
+
+// viewPlanner returns the function that plans a materialized view.
+func (ex *Executor) viewPlanner(st *syntax.CreateView) func(sql.Catalog) (viewPlan, error) {
+	return func(c sql.Catalog) (planned viewPlan, err error) {
+		view := *st
+		old, replaces := c.Lookup(st.Name)
+		replaces = replaces && st.Replace && old.Kind == syntax.ObjectView
+		if view.Stamps = replaces && needsStamps(ex.catalog.Snapshot(), old); replaces && (old.Changelog != "" || len(ex.catalog.Snapshot().ReadersOf(old)) > 0) {
+			planned.plan, planned.depends, err = compile.PlanReplacement(&view, old, c)
+		} else {
+			planned.plan, planned.depends, err = compile.PlanView(&view, c)
+		}
+		return planned, err
+	}
 }
 
 func hasTTL(p *plan.Plan) bool {
@@ -188,7 +198,8 @@ func (ex *Executor) warnOfLocale(ctx context.Context, st *syntax.CreateView, war
 	return out.Notice("01000", text)
 }
 
-func (ex *Executor) proposePlanned(ctx context.Context, st *syntax.CreateView, v viewPlan, alert *internalv1.AlertDef) (*internalv1.CommandResult, error) {
+// definition returns the command that creates a view, and stores text as its statement.
+func (ex *Executor) definition(ctx context.Context, st *syntax.CreateView, text string, v viewPlan, alert *internalv1.AlertDef) (*internalv1.CreateView, error) {
 	if err := runnable(st.Name, v.plan); err != nil {
 		return nil, err
 	}
@@ -200,28 +211,41 @@ func (ex *Executor) proposePlanned(ctx context.Context, st *syntax.CreateView, v
 	if err != nil {
 		return nil, err
 	}
-	create := &internalv1.CreateView{
+	return &internalv1.CreateView{
 		Def: &internalv1.ViewDef{
-			Name: st.Name, Sql: st.Text(), Plan: encoded, Columns: catalogcache.ColumnsOf(v.plan.Output), DependsOn: v.depends,
+			Name: st.Name, Sql: text, Plan: encoded, Columns: catalogcache.ColumnsOf(v.plan.Output), DependsOn: v.depends,
 			EmitFinal: st.EmitFinal, StartNow: st.StartNow, HistoryUs: st.History, Alert: alert,
 			Calls: callsOf(ex.catalog.Snapshot(), v.depends), Partitions: width,
 		},
 		IfNotExists: st.IfNotExists, Replace: st.Replace,
+	}, nil
+}
+
+// addCheckedReads records the privileges that the planning of a new view has required.
+func (ex *Executor) addCheckedReads(def *internalv1.ViewDef) (err error) {
+	def.CheckedReads, err = ex.names.CheckedReads(ex.catalog.Snapshot(), &sql.Object{Name: def.Name, Text: def.Sql, DependsOn: depgraph.InputsOf(def)})
+	return err
+}
+
+func (ex *Executor) proposePlanned(ctx context.Context, st *syntax.CreateView, v viewPlan, alert *internalv1.AlertDef) (*internalv1.CommandResult, error) {
+	create, err := ex.definition(ctx, st, st.Text(), v, alert)
+	if err != nil {
+		return nil, err
 	}
 	if err := ex.tx.CommitBeforeCreate(ctx, st.Name, st.Replace); err != nil {
 		return nil, err
 	}
-	if create.Def.CheckedReads, err = ex.names.CheckedReads(ex.catalog.Snapshot(), &sql.Object{Name: st.Name, Text: st.Text(), DependsOn: v.depends}); err != nil {
+	if err := ex.addCheckedReads(create.Def); err != nil {
 		return nil, err
 	}
-	if ex.drafting {
+	if ex.draft != nil {
 		return ex.draftView(ctx, create.Def)
 	}
 	if st.Replace { // after the commit, which may drop dependents
 		if res, err := ex.keepUnchanged(ctx, create.Def); res != nil || err != nil {
 			return res, err
 		}
-		if err := ex.planReplacement(ctx, create); err != nil {
+		if _, err := ex.planReplacement(ctx, create, replaceQuery); err != nil {
 			return nil, err
 		}
 	}

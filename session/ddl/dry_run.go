@@ -17,8 +17,19 @@ import (
 // DryRun declares that the session changes only a private catalog, whose new objects have no rows. constants evaluates the defaults of new columns.
 func (ex *Executor) DryRun(constants *txn.Reader) { ex.dry, ex.alter.reader = true, constants }
 
-// SetDrafting selects whether the views of a dry run become part of a deployment. The caller then rebuilds their dependents.
-func (ex *Executor) SetDrafting(on bool) { ex.drafting = on }
+// BeginDraft makes the views of a dry run part of a deployment. The caller then rebuilds their dependents. census is called if a view is replaced.
+func (ex *Executor) BeginDraft(census func(context.Context) (Census, error)) {
+	ex.draft = &draft{census: census}
+}
+
+// EndDraft ends BeginDraft.
+func (ex *Executor) EndDraft() { ex.draft = nil }
+
+// draft is what the replacements of one deployment share.
+type draft struct {
+	census     func(context.Context) (Census, error)
+	succession *succession // nil until the first replacement
+}
 
 // draftView proposes a materialized view or alert, unless the existing one computes the same rows.
 func (ex *Executor) draftView(ctx context.Context, def *internalv1.ViewDef) (*internalv1.CommandResult, error) {
@@ -28,11 +39,11 @@ func (ex *Executor) draftView(ctx context.Context, def *internalv1.ViewDef) (*in
 		return ex.tx.Propose(ctx, createViewCommand(&internalv1.CreateView{Def: def}))
 	}
 	old := c.Views[ids.StreamID(o.ID)]
-	if ReplacedInput(c, o.ID) != "" || !ex.sameView(c, old, def) {
+	if same := ex.sameView(c, old, def); !same || ReplacedInput(c, o.ID) != "" {
 		if keepComments(old, def); old.StartNow && def.StartNow {
 			def.StartTick = cmp.Or(old.StartTick, old.CreatedTick)
 		}
-		return ex.draftReplacement(ctx, def)
+		return ex.draftReplacement(ctx, old, def, same)
 	}
 	if a := def.Alert; a != nil && !slices.Equal(o.Alert.Options(), (&syntax.AlertSettings{NotifyAll: a.NotifyAll, Notify: a.Notify, Severity: a.Severity, Summary: a.Summary}).Options()) {
 		return ex.tx.Propose(ctx, &internalv1.Command{Op: &internalv1.Command_AlterAlert{AlterAlert: &internalv1.AlterAlert{
@@ -49,12 +60,23 @@ func (ex *Executor) DraftRebuild(ctx context.Context, view *sql.Object) error {
 	if err != nil {
 		return errBreaksDependent(ReplacedInput(c, view.ID), view, err)
 	}
-	_, err = ex.draftReplacement(ctx, catalog.Rebuilt(c.Views[ids.StreamID(view.ID)], rebuilt))
+	old := c.Views[ids.StreamID(view.ID)]
+	_, err = ex.draftReplacement(ctx, old, catalog.Rebuilt(old, rebuilt), true)
 	return err
 }
 
-func (ex *Executor) draftReplacement(ctx context.Context, def *internalv1.ViewDef) (*internalv1.CommandResult, error) {
-	before := ex.catalog.Snapshot()
+func (ex *Executor) draftReplacement(ctx context.Context, old, def *internalv1.ViewDef, dependent bool) (*internalv1.CommandResult, error) {
+	before, d := ex.catalog.Snapshot(), ex.draft
+	if d.succession == nil {
+		census, err := d.census(ctx)
+		if err != nil {
+			return nil, err
+		}
+		d.succession = newSuccession(replaceQuery, census)
+	}
+	if err := d.succession.decide(before, old, def, before.State.NextObjectId, dependent); err != nil {
+		return nil, err
+	}
 	res, err := ex.tx.Propose(ctx, createViewCommand(&internalv1.CreateView{Def: def}))
 	if err != nil {
 		return nil, err

@@ -117,7 +117,7 @@ func (ex *Executor) SelectCurrent(ctx context.Context, q *syntax.Select, id uint
 
 // RebuildUnchanged implements erasure.SQL.Rebuild. It fails if the view or one of its dependents could give another result for the same input.
 func (ex *Executor) RebuildUnchanged(ctx context.Context, c *catalogcache.Snapshot, view *sql.Object) error {
-	create, err := ex.planRebuild(ctx, c, view)
+	create, _, err := ex.planRebuild(ctx, c, view)
 	if err != nil {
 		return err
 	}
@@ -138,9 +138,12 @@ func (ex *Executor) checkSameResult(id uint64) error {
 	if old == nil {
 		return nil // the catalog rejects the command
 	}
+	if old.Inheritance.GetIrreproducible() {
+		return fault.New(fault.Conflict, "%q has results that its current definition would not compute again", old.Name)
+	}
 	inputs := depgraph.InputsOf(old)
 	for _, input := range inputs {
-		if c.Streams[ids.StreamID(input)].GetMaxAheadSince() > id && c.Objects[ids.StreamID(id)].Plan.DependsOnHistory() {
+		if c.Streams[ids.StreamID(input)].GetMaxAheadSince() > catalog.Ancestor(old) && c.Objects[ids.StreamID(id)].Plan.DependsOnHistory() {
 			return fault.New(fault.Conflict, "max_ahead of %q has changed since %q was planned", c.NameOf(input), old.Name)
 		}
 	}

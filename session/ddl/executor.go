@@ -78,7 +78,8 @@ type Config struct {
 
 // Executor runs CREATE, DROP, RENAME and COMMENT for one session.
 type Executor struct {
-	dry, drafting bool // see DryRun and SetDrafting
+	dry   bool   // see DryRun
+	draft *draft // see BeginDraft
 
 	catalog    *catalogcache.Applied
 	cluster    Cluster

@@ -11,7 +11,6 @@ import (
 	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/catalog/depgraph"
 	"github.com/millrace/millrace/cluster/catalogcache"
-	"github.com/millrace/millrace/cluster/stats"
 	"github.com/millrace/millrace/cluster/subscribe"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/proto/internalv1"
@@ -31,16 +30,18 @@ func (ex *Executor) describeReplacement(ctx context.Context, id uint64, out resu
 		return nil
 	}
 	var warnings, names []string
-	removed := ex.trimmedStreams(ctx, c)
+	removed := ex.census(ctx, c).Trimmed
 	for i, def := range group {
 		if i > 0 {
 			names = append(names, fmt.Sprintf("%q", def.Name))
+		}
+		if i > 0 && Backfills(def) {
 			if err := ex.warnOfTemporalBackfill(ctx, def.Name, c.Objects[ids.StreamID(def.Id)].Plan, out); err != nil {
 				return err
 			}
 		}
 		lost := lostInputWarnings(c, def, removed)
-		warnings = slices.Concat(warnings, lost, queueWarnings(c, def, len(lost) > 0), keylessWarnings(c, def), undatedWarnings(c, def))
+		warnings = slices.Concat(warnings, lost, PartialColumnWarnings(def), queueWarnings(c, def, len(lost) > 0), keylessWarnings(c, def), undatedWarnings(c, def))
 	}
 	if len(names) > 0 {
 		if err := out.Notice("00000", fmt.Sprintf("the replacement of %q also rebuilds %s; all switch at one tick when they have caught up",
@@ -68,10 +69,37 @@ func replacedWith(c *catalogcache.Snapshot, id uint64) []*internalv1.ViewDef {
 	return slices.DeleteFunc(slices.Clone(c.State.Views), func(v *internalv1.ViewDef) bool { return v.SwapIndex != def.SwapIndex || v.ReplacedBy != 0 })
 }
 
-// trimmedStreams returns the IDs of the streams from which records have been removed.
-func (ex *Executor) trimmedStreams(ctx context.Context, c *catalogcache.Snapshot) map[uint64]bool {
-	nodes, _ := ex.stats.All(ctx, &internalv1.StatsRequest{}, removedTimeout)
-	return stats.TrimmedStreams(c, nodes)
+// Backfills reports whether a new view reads the earlier rows of some input. def may be nil.
+func Backfills(def *internalv1.ViewDef) bool {
+	return len(def.GetInheritance().GetSteps()) == 0 || len(def.Inheritance.Backfilled) > 0
+}
+
+// partialColumns returns the columns of a new view whose aggregates lack rows that its other columns cover.
+func partialColumns(def *internalv1.ViewDef) (names []string) {
+	for _, column := range def.GetColumns() {
+		if v := def.Inheritance.GetValidity()[column.Name]; v.GetBackfilled() && (v.Tick == 0 || v.Tick == def.CreatedTick) {
+			names = append(names, column.Name)
+		}
+	}
+	return names
+}
+
+// ColumnLosses describes the columns of an old view that its replacement computes from fewer rows. def may be nil.
+func ColumnLosses(old, def *internalv1.ViewDef) (losses []string) {
+	for _, name := range partialColumns(def) {
+		if catalogcache.SchemaOf(old.Columns).Index(name) >= 0 {
+			losses = append(losses, fmt.Sprintf("the values of column %q that come from removed rows", name))
+		}
+	}
+	return losses
+}
+
+// PartialColumnWarnings has a warning for each of partialColumns.
+func PartialColumnWarnings(def *internalv1.ViewDef) (out []string) {
+	for _, name := range partialColumns(def) {
+		out = append(out, fmt.Sprintf("column %q of %q is computed from the retained rows only, while its other aggregates also cover removed rows", name, def.Name))
+	}
+	return out
 }
 
 // lostInputWarnings names the inputs of a new view that no longer have all the rows that the old view may have read.
@@ -83,10 +111,19 @@ func lostInputWarnings(c *catalogcache.Snapshot, def *internalv1.ViewDef, trimme
 		}
 	}
 	for _, id := range LostInputs(c, def, trimmed, def.CreatedTick) {
+		if !Loses(c, def, id) {
+			continue
+		}
 		out = append(out, fmt.Sprintf("retention or TRUNCATE has removed rows of %q; %q is rebuilt from the remaining rows, and loses what it had computed from the others",
 			c.NameOf(id), def.Name))
 	}
 	return out
+}
+
+// Loses reports whether a replacement lacks the results of the rows that an incomplete input has lost.
+func Loses(c *catalogcache.Snapshot, def *internalv1.ViewDef, input uint64) bool {
+	h := def.GetInheritance()
+	return len(h.GetSteps()) == 0 || slices.ContainsFunc(h.Lost, func(id uint64) bool { return c.Whole(id) == c.Whole(input) })
 }
 
 // LostInputs returns the inputs of a view that have lost rows by a tick. trimmed has the streams that have.

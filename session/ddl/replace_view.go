@@ -20,16 +20,20 @@ import (
 	"github.com/millrace/millrace/sql/syntax"
 )
 
-// planReplacement completes the command of a CREATE OR REPLACE with the old view's comments and the new plans of its dependents. It rejects a
-// replacement that a reader could not follow.
-func (ex *Executor) planReplacement(ctx context.Context, create *internalv1.CreateView) error {
-	if err := ex.catalog.Sync(ctx); err != nil { // the plans contain the next free IDs
-		return err
+// planReplacement completes the command of a replacement with the old view's comments, the new plans of its dependents, and the state that each
+// keeps. It rejects a replacement that a reader could not follow, and returns nil if there is no view to replace.
+func (ex *Executor) planReplacement(ctx context.Context, create *internalv1.CreateView, kind changeKind) (*succession, error) {
+	if err := ex.catalog.Sync(ctx); err != nil {
+		return nil, err
 	}
-	before := ex.catalog.Snapshot()
+	if ex.catalog.Snapshot().ByName[create.Def.Name] == nil {
+		return nil, nil
+	}
+	s := newSuccession(kind, ex.census(ctx, ex.catalog.Snapshot()))
+	before := ex.catalog.Snapshot() // as late as possible, because the plans contain the next free IDs
 	o := before.ByName[create.Def.Name]
 	if o == nil || o.Kind != syntax.ObjectView && o.Kind != syntax.ObjectAlert {
-		return nil
+		return nil, nil
 	}
 	old := before.Views[ids.StreamID(o.ID)]
 	keepComments(old, create.Def)
@@ -41,17 +45,20 @@ func (ex *Executor) planReplacement(ctx context.Context, create *internalv1.Crea
 	if fault.HasReason(err, catalog.ReasonDependents) {
 		create.FirstId, err = before.State.NextObjectId, catalog.CheckReplacementColumns(before.State, old, create.Def)
 	}
+	if err == nil {
+		err = s.decide(before, old, create.Def, before.State.NextObjectId, false)
+	}
 	if err != nil {
-		return err
+		return nil, err
 	}
 	after, err := preview(before, create.Def, old.Id, before.State.NextObjectId)
 	if err == nil && create.FirstId != 0 {
-		after, err = ex.replanDependents(ctx, create, catalog.Dependents(before.State, old.Id), after)
+		after, err = ex.replanDependents(ctx, create, catalog.Dependents(before.State, old.Id), after, s)
 	}
 	if err == nil {
 		err = ex.checkReaders(create.Def.Name, before, after)
 	}
-	return err
+	return s, err
 }
 
 // keepComments gives a replacement the comments on the old view and on its remaining columns.
@@ -68,7 +75,7 @@ func preview(c *catalogcache.Snapshot, def *internalv1.ViewDef, old, group uint6
 }
 
 // replanDependents adds a new plan for each dependent to the command. c must have the new view, and the result also has the rebuilt dependents.
-func (ex *Executor) replanDependents(ctx context.Context, create *internalv1.CreateView, dependents []*internalv1.ViewDef, c *catalogcache.Snapshot) (*catalogcache.Snapshot, error) {
+func (ex *Executor) replanDependents(ctx context.Context, create *internalv1.CreateView, dependents []*internalv1.ViewDef, c *catalogcache.Snapshot, s *succession) (*catalogcache.Snapshot, error) {
 	for _, def := range dependents {
 		if err := ctx.Err(); err != nil {
 			return nil, fault.Wrap(fault.KindOfContext(ctx), err, "planning the views that depend on %q", create.Def.Name)
@@ -78,8 +85,13 @@ func (ex *Executor) replanDependents(ctx context.Context, create *internalv1.Cre
 		if err != nil {
 			return nil, errBreaksDependent(create.Def.Name, view, err)
 		}
+		next := catalog.Rebuilt(def, rebuilt)
+		if err := s.decide(c, def, next, c.State.NextObjectId, true); err != nil {
+			return nil, err
+		}
+		rebuilt.Plan, rebuilt.Inheritance = next.Plan, next.Inheritance
 		create.Dependents = append(create.Dependents, rebuilt)
-		if c, err = preview(c, catalog.Rebuilt(def, rebuilt), def.Id, create.FirstId); err != nil {
+		if c, err = preview(c, next, def.Id, create.FirstId); err != nil {
 			return nil, err
 		}
 	}
@@ -116,6 +128,14 @@ func errBreaksDependent(name string, dependent *sql.Object, err error) error {
 		state = f.GetSQLState()
 	}
 	return fault.SQL(fault.KindOf(err), state, "cannot replace %q because %s %q depends on it and could not be rebuilt: %v", name, dependent.Kind, dependent.Name, err)
+}
+
+// withoutPosition removes from an error its position, which is in a stored text.
+func withoutPosition(err error) error {
+	if f, ok := errors.AsType[*fault.Error](err); ok {
+		return fault.SQL(f.Kind, f.GetSQLState(), "%v", err)
+	}
+	return err
 }
 
 // checkReaders rejects a replacement that would break a plain view, a sink or the Kafka topic of a view.

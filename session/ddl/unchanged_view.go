@@ -81,7 +81,7 @@ func (ex *Executor) sameView(c *catalogcache.Snapshot, old, def *internalv1.View
 		!slices.EqualFunc(depgraph.InputsOf(old), inputs, func(was, is uint64) bool { return c.Newest(was) == is }),
 		!slices.EqualFunc(old.Columns, def.Columns, func(a, b *millracev1.Column) bool { return a.Name == b.Name }):
 		return false
-	case !ex.drafting && slices.ContainsFunc(inputs, func(id uint64) bool { return c.Streams[ids.StreamID(id)].GetMaxAheadSince() > old.Id }):
+	case ex.draft == nil && slices.ContainsFunc(inputs, func(id uint64) bool { return c.Streams[ids.StreamID(id)].GetMaxAheadSince() > catalog.Ancestor(old) }):
 		return false // the new bound also applies to the watermark of earlier records
 	case samePlan(old.Plan, def.Plan):
 		return true

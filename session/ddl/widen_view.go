@@ -22,7 +22,7 @@ func (ex *Executor) widenView(ctx context.Context, o *sql.Object, width int, out
 	c := ex.catalog.Snapshot()
 	// A repeated statement only waits. The copy has begun before any records were removed that are missing now.
 	if !catalog.IsWiderCopy(catalog.Pending(c.State, o.ID)) {
-		if why := inexactRebuild(c, o, ex.trimmedStreams(ctx, c)); why != "" {
+		if why := inexactRebuild(c, o, ex.census(ctx, c).Trimmed); why != "" {
 			return catalog.CannotWiden(o.Name, fmt.Sprintf("%s, so computing it again could change its rows; to accept that, "+
 				"use CREATE OR REPLACE MATERIALIZED VIEW with the option partitions = %d", why, width))
 		}

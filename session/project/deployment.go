@@ -46,12 +46,12 @@ func (m *migration) planDeployment(ctx context.Context) error {
 	}
 	err := m.box.set(st)
 	m.box.draft = deployment
-	m.box.ddl().SetDrafting(true)
+	m.box.ddl().BeginDraft(m.census)
 	for i := 0; i < len(names) && err == nil; i++ {
 		err = d.visit(ctx, names[i])
 	}
 	m.box.draft = nil
-	m.box.ddl().SetDrafting(false)
+	m.box.ddl().EndDraft()
 	if m.box.restore(d.before.Snapshot); err == nil && len(deployment.Changes)+len(deployment.Removed) > 0 {
 		if st, err = catalog.EndDraft(d.before.State, deployment, uint64(m.box.tick), m.box.by); err == nil {
 			m.deployment, err = deployment, m.box.set(st)

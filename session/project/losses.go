@@ -8,7 +8,6 @@ import (
 
 	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/peers"
-	"github.com/millrace/millrace/cluster/stats"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/retry"
@@ -25,8 +24,15 @@ func (s *size) add(more size) { s.rows, s.bytes = s.rows+more.rows, s.bytes+more
 
 // sizes has the statistics of the cluster's relations.
 type sizes struct {
-	of      map[uint64]size // by ID
-	trimmed map[uint64]bool // the streams that have lost records
+	of map[uint64]size // by ID
+	ddl.Census
+}
+
+func (x *comparison) census(ctx context.Context) (ddl.Census, error) {
+	if err := x.measure(ctx); err != nil {
+		return ddl.Census{}, err
+	}
+	return x.sizes.Census, nil
 }
 
 // measure collects the statistics once. It needs all partitions, because a missing one could hide a loss.
@@ -38,23 +44,21 @@ func (x *comparison) measure(ctx context.Context) error {
 	defer cancel()
 	return retry.Do(ctx, retry.Promptly, func(int) (bool, error) {
 		nodes, _ := x.Stats.All(ctx, &internalv1.StatsRequest{}, peers.AskTimeout)
-		found, views, missing := map[uint64]size{}, map[uint64]*stats.ViewTotals{}, x.current.Partitions()
+		found, census := map[uint64]size{}, ddl.CensusOf(x.current.Snapshot, nodes)
 		for _, node := range nodes {
-			missing -= len(node.Partitions)
-			stats.AddViews(views, node)
 			for _, s := range node.Streams {
 				sum := found[x.current.Whole(s.Stream)]
 				sum.add(size{s.Records, s.Bytes})
 				found[x.current.Whole(s.Stream)] = sum
 			}
 		}
-		if missing > 0 {
-			return true, fault.New(fault.Unavailable, "%d partitions are unavailable, so it is not known what would be lost; retry, or check millrace cluster status", missing)
+		if census.Missing > 0 {
+			return true, fault.New(fault.Unavailable, "%d partitions are unavailable, so it is not known what would be lost; retry, or check millrace cluster status", census.Missing)
 		}
-		for id, v := range views {
+		for id, v := range census.Views {
 			found[id] = size{v.Rows, v.StateSize}
 		}
-		x.sizes = &sizes{found, stats.TrimmedStreams(x.current.Snapshot, nodes)}
+		x.sizes = &sizes{found, census}
 		return false, nil
 	})
 }
@@ -67,7 +71,14 @@ func (m *migration) assess(ctx context.Context) error {
 			return err
 		}
 		if c.isMaterialized() && c.action != actionDrop && c.action != actionAlter {
-			c.input = m.inputOf(m.box.catalog().ByName[c.name])
+			next := m.box.catalog().ByName[c.name]
+			def := m.box.catalog().Views[ids.StreamID(next.ID)]
+			m.warnings = append(m.warnings, ddl.PartialColumnWarnings(def)...)
+			if ddl.Backfills(def) {
+				c.input = m.inputOf(next)
+			} else {
+				c.details = append(c.details, "it is built from its state")
+			}
 		}
 		old, existed := m.current.byKey[c.key()]
 		if existed && c.action != actionAlter {
@@ -158,7 +169,11 @@ func (m *migration) lostWith(o object, action string) (losses []string) {
 	case syntax.ObjectReceiver:
 		losses = []string{"its credentials, which a dump does not have"}
 	case syntax.ObjectView, syntax.ObjectAlert:
-		losses = m.notRecomputable(c.ByName[o.name])
+		var heir *internalv1.ViewDef
+		if next := m.box.catalog().ByName[o.name]; next != nil && action == actionRebuild {
+			heir = m.box.catalog().Views[ids.StreamID(next.ID)]
+		}
+		losses = append(m.notRecomputable(c.ByName[o.name], heir), ddl.ColumnLosses(c.Views[ids.StreamID(o.id)], heir)...)
 		was := c.Views[ids.StreamID(o.id)]
 		if next := m.box.catalog().ByName[o.name]; next != nil && next.Plan != nil {
 			if is := m.box.catalog().Views[ids.StreamID(next.ID)]; is.StartNow && is.StartTick == 0 {
@@ -177,10 +192,17 @@ func (m *migration) lostWith(o object, action string) (losses []string) {
 	return losses
 }
 
-// notRecomputable describes the results of an existing view that its inputs no longer yield.
-func (m *migration) notRecomputable(view *sql.Object) (losses []string) {
+// notRecomputable describes the results of an existing view that its inputs no longer yield, unless its replacement keeps them. next
+// may be nil.
+func (m *migration) notRecomputable(view *sql.Object, next *internalv1.ViewDef) (losses []string) {
 	c := m.current
-	for _, id := range ddl.LostInputs(c.Snapshot, c.Views[ids.StreamID(view.ID)], m.sizes.trimmed, uint64(m.box.tick)) {
+	if !ddl.Backfills(next) {
+		return nil
+	}
+	for _, id := range ddl.LostInputs(c.Snapshot, c.Views[ids.StreamID(view.ID)], m.sizes.Trimmed, uint64(m.box.tick)) {
+		if !ddl.Loses(c.Snapshot, next, id) {
+			continue
+		}
 		why := "retention or TRUNCATE"
 		if retention := c.Streams[ids.StreamID(id)].GetStream().GetRetentionUs(); retention > 0 {
 			why = "a retention of " + periodText(retention)

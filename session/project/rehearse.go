@@ -135,7 +135,7 @@ func (r *rehearsal) comparesStoredRows() bool {
 // trimmedBelow returns the streams below a view that have lost records.
 func (r *rehearsal) trimmedBelow(c *catalogcache.Snapshot, view *sql.Object) (names []string) {
 	for _, n := range c.Graph.Required(depgraph.Query|depgraph.Topic, view.ID) {
-		if r.sizes.trimmed[n.ID] {
+		if r.sizes.Trimmed[n.ID] {
 			names = append(names, n.Name)
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/deparse"
 	"github.com/millrace/millrace/sql/syntax"
@@ -42,7 +43,8 @@ func (m *migration) alterRelation(ctx context.Context, o object) error {
 		return m.dropFirst(o, a.fixedDifference()+" cannot be altered", a.have.ID)
 	}
 	for _, step := range []func(*alteration, context.Context) error{
-		(*alteration).dropColumns, (*alteration).changeColumns, (*alteration).changeConstraints, (*alteration).setOptions, (*alteration).setRetention,
+		(*alteration).dropColumns, (*alteration).changeColumns, (*alteration).changeConstraints, (*alteration).setOptions, (*alteration).setDelay,
+		(*alteration).setRetention,
 	} {
 		if err := step(m.alteration(o), ctx); err != nil {
 			return err
@@ -97,7 +99,7 @@ func (a *alteration) fixedDifference() string {
 		}
 	}
 	was, is := a.have.Stream, a.want.Stream
-	if was.WatermarkColumn != is.WatermarkColumn || was.WatermarkDelayUs != is.WatermarkDelayUs {
+	if was.WatermarkColumn != is.WatermarkColumn || was.WatermarkDelayUs != is.WatermarkDelayUs && !a.canChangeDelay() {
 		return "its watermark"
 	}
 	if key := primaryKey(a.have); len(key) > 0 && !a.have.HasAddedKey() && !slices.Equal(key, primaryKey(a.want)) {
@@ -291,6 +293,20 @@ func (m *migration) addForeignKeys(ctx context.Context, o object) error {
 	}
 	a := m.alteration(o)
 	return a.alter(ctx, a.constraintActions(true))
+}
+
+// canChangeDelay reports whether ALTER can give the stream the watermark delay of the project.
+func (a *alteration) canChangeDelay() bool {
+	s := a.have.Stream
+	return catalog.Upgraded(a.current.State) && s.Log == 0 && s.Source == nil && (a.want.Stream.WatermarkDelayUs > 0 || formats.OriginalDelay(s) == 0)
+}
+
+func (a *alteration) setDelay(ctx context.Context) error {
+	s := a.want.Stream
+	if a.have.Stream.WatermarkDelayUs == s.WatermarkDelayUs {
+		return nil
+	}
+	return a.alter(ctx, []string{"SET " + deparse.WatermarkText(s)})
 }
 
 func (a *alteration) setOptions(ctx context.Context) error {

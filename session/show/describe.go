@@ -11,6 +11,8 @@ import (
 
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/session/result"
@@ -60,6 +62,12 @@ func (ex *Executor) Describe(ctx context.Context, st *syntax.Describe, out resul
 			return "", err
 		}
 	}
+	history := ex.catalog.Snapshot().Views[ids.StreamID(o.ID)].GetInheritance()
+	if tick := history.GetContinuedTick(); tick != 0 {
+		if err := out.Notice("00000", fmt.Sprintf("the query of %q applies to the input after %s; earlier results come from its previous query", o.Name, tickText(tick))); err != nil {
+			return "", err
+		}
+	}
 	t := result.NewTable(describeFields...)
 	for i, f := range o.Columns {
 		if !o.Hides(i) {
@@ -67,14 +75,18 @@ func (ex *Executor) Describe(ctx context.Context, st *syntax.Describe, out resul
 			if o.Stream != nil {
 				c = o.Stream.Columns[i]
 			}
-			t.Add(f.Name, deparse.TypeText(c, f), columnNote(o, i))
+			t.Add(f.Name, deparse.TypeText(c, f), columnNote(o, i, history.GetValidity()[f.Name]))
 		}
 	}
 	return "DESCRIBE", t.Write(out)
 }
 
-// columnNote returns the note about a column in DESCRIBE, or nil.
-func columnNote(o *sql.Object, i int) any {
+func tickText(tick uint64) string {
+	return fmt.Sprintf("tick %d (%s)", tick, time.UnixMicro(int64(tick)).UTC().Format("2006-01-02 15:04:05 MST"))
+}
+
+// columnNote returns the note about a column in DESCRIBE, or nil. valid is nil for a column that covers all input.
+func columnNote(o *sql.Object, i int, valid *internalv1.ColumnValidity) any {
 	var notes []string
 	name, keys := o.Columns[i].Name, o.Key
 	if o.Kind == syntax.ObjectTable {
@@ -102,6 +114,11 @@ func columnNote(o *sql.Object, i int) any {
 	}
 	if o.Stream != nil && o.Stream.Columns[i].Default != "" {
 		notes = append(notes, "default "+syntax.ShownDefault(o.Stream.Columns[i].Default))
+	}
+	if valid.GetBackfilled() {
+		notes = append(notes, "covers the input that was retained at "+tickText(valid.Tick)+", and later input")
+	} else if valid != nil {
+		notes = append(notes, "covers the input after "+tickText(valid.Tick))
 	}
 	if len(notes) == 0 {
 		return nil

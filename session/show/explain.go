@@ -18,11 +18,12 @@ import (
 	"github.com/millrace/millrace/sql/syntax"
 )
 
-func (ex *Executor) Explain(ctx context.Context, st *syntax.ExplainStatement, out result.Output) (string, error) {
+func (ex *Executor) Explain(ctx context.Context, st *syntax.ExplainStatement, effects []string, out result.Output) (string, error) {
 	lines, err := ex.explained(ctx, st)
 	if err != nil {
 		return "", err
 	}
+	lines = append(lines, effects...)
 	if st.JSON {
 		return ex.explainJSON(ctx, st, lines, out)
 	}
@@ -70,6 +71,8 @@ func (ex *Executor) explained(ctx context.Context, st *syntax.ExplainStatement) 
 	switch inner := st.Statement.(type) {
 	case *syntax.Merge:
 		return ex.explainMerge(ctx, inner)
+	case *syntax.ChangeView, *syntax.RebuildView: // they have only effects
+		return nil, nil
 	case *syntax.ExecutePrepared:
 		return nil, result.ErrNeedsConnection
 	}

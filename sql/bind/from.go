@@ -249,7 +249,8 @@ func (a *Analyzer) streamTime(obj *sql.Object, s *tree.ScanRel) {
 			s.Event, s.Mark = s.Cols[i], a.NewColumn(plan.ColWatermark, record.TimestampTZ)
 			info := a.Cols.Of(s.Event)
 			info.Event, info.Mark, info.Timed = true, s.Mark, true
-			info.Ties = obj.Stream.WatermarkDelayUs == 0 && !a.Unrevised
+			// The records from before an ALTER keep the delay of 0 with which the stream was created.
+			info.Ties = obj.Stream.WatermarkDelayUs == obj.Stream.WatermarkAddedUs && !a.Unrevised
 			return // a column of the stream's own hides the hidden one
 		}
 	}

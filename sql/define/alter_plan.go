@@ -1,6 +1,7 @@
 package define
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -44,6 +45,8 @@ type ColumnChange struct {
 	Sequence *ColumnSequence      `json:",omitempty"`
 	// MaxAhead is of the stream, in microseconds; 0: no bound.
 	MaxAhead *int64
+	// WatermarkDelay is of the stream, in microseconds.
+	WatermarkDelay *int64
 	// QuietAfter is of the stream, in microseconds; 0: never.
 	QuietAfter *int64
 }
@@ -114,7 +117,7 @@ func columnChanges(s *syntax.AlterColumns, obj *sql.Object, c sql.Catalog) ([]Co
 	if err := x.addChecks(); err != nil { // last: they may name any column that this ALTER adds
 		return nil, err
 	}
-	if err := x.options(); err != nil {
+	if err := cmp.Or(x.options(), x.watermark()); err != nil {
 		return nil, err
 	}
 	if len(x.columns) > syntax.MaxColumns {
@@ -361,6 +364,21 @@ func (x *alteration) options() error {
 		}
 	}
 	return nil
+}
+
+// watermark plans SET WATERMARK. The catalog checks the column.
+func (x *alteration) watermark() (err error) {
+	w, delay := x.s.Watermark, int64(0)
+	switch {
+	case w == nil:
+		return nil
+	case w.Again != w.Column:
+		return errWatermarkExpression(x.s.Src, w)
+	case w.Delay != "":
+		delay, err = x.s.Src.Duration(w.DelayAt, w.Delay)
+	}
+	x.out = append(x.out, ColumnChange{Column: w.Column, WatermarkDelay: &delay})
+	return err
 }
 
 // ChangedReading returns the decoding rules of obj after the statement, or nil if they do not change.

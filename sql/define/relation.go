@@ -141,7 +141,7 @@ func setWatermark(s *syntax.CreateStream, out *millracev1.Stream) error {
 	case err == nil && !col.Type.IsInstant():
 		return s.Src.Fail(w.At, syntax.StateMismatch, "it must be TIMESTAMPTZ or TIMESTAMP", "WATERMARK column %q is of type %s", w.Column, col.Type)
 	case w.Again != w.Column:
-		return s.Src.Fail(w.AgainAt, syntax.StateUnsupported, "write AS "+w.Column+" - INTERVAL '...'", "the WATERMARK expression must use the watermark column, not %q", w.Again)
+		return errWatermarkExpression(s.Src, w)
 	}
 	out.WatermarkColumn = w.Column
 	if s.Made == nil {
@@ -365,4 +365,8 @@ func unresolved(src *syntax.Source, columns []syntax.ColumnDef) error {
 		}
 	}
 	return nil
+}
+
+func errWatermarkExpression(src *syntax.Source, w *syntax.WatermarkDef) error {
+	return src.Fail(w.AgainAt, syntax.StateUnsupported, "write AS "+w.Column+" - INTERVAL '...'", "the WATERMARK expression must use the watermark column, not %q", w.Again)
 }

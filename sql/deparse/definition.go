@@ -46,8 +46,8 @@ func Definition(o *sql.Object) (string, error) {
 	for _, c := range s.Checks {
 		items = append(items, "CONSTRAINT "+syntax.NameText(c.Name)+" CHECK ("+c.Expression+")")
 	}
-	if w := s.WatermarkColumn; w != "" {
-		items = append(items, "WATERMARK FOR "+syntax.NameText(w)+" AS "+syntax.NameText(w)+" - INTERVAL "+syntax.LiteralText(syntax.DurationText(s.WatermarkDelayUs)))
+	if s.WatermarkColumn != "" {
+		items = append(items, WatermarkText(s))
 	}
 	text := what + qualifiedName(o) + " (\n  " + strings.Join(items, ",\n  ") + "\n)"
 	if options := Options(o); len(options) > 0 {
@@ -301,4 +301,10 @@ func ReferenceText(o *sql.Object, r *sql.Reference) string {
 		text += " NOT VALID"
 	}
 	return text
+}
+
+// WatermarkText returns the WATERMARK clause of a stream that has one.
+func WatermarkText(s *millracev1.Stream) string {
+	w := s.WatermarkColumn
+	return "WATERMARK FOR " + syntax.NameText(w) + " AS " + syntax.NameText(w) + " - INTERVAL " + syntax.LiteralText(syntax.DurationText(s.WatermarkDelayUs))
 }

@@ -38,14 +38,14 @@ func (sc *script) explain(c *cursor.Cursor) (*syntax.ExplainStatement, error) {
 	case *syntax.Select, *syntax.ExecutePrepared:
 		e.Statement = inner
 		return e, nil
-	case *syntax.CreateView, *syntax.CreateAlert, *syntax.Insert, *syntax.Update, *syntax.Delete, *syntax.Merge:
+	case *syntax.CreateView, *syntax.ChangeView, *syntax.RebuildView, *syntax.CreateAlert, *syntax.Insert, *syntax.Update, *syntax.Delete, *syntax.Merge:
 		if e.Analyze {
 			return nil, c.Src.Unsupported(pos, "EXPLAIN ANALYZE accepts a SELECT or the name of a view", "EXPLAIN ANALYZE of this statement is not supported")
 		}
 		e.Statement = inner
 		return e, nil
 	}
-	return nil, c.Src.Unsupported(pos, "EXPLAIN accepts SELECT, CREATE MATERIALIZED VIEW, CREATE ALERT, INSERT, UPDATE, DELETE, MERGE or the name of a view", "EXPLAIN of this statement is not supported")
+	return nil, c.Src.Unsupported(pos, "EXPLAIN accepts SELECT, CREATE or ALTER MATERIALIZED VIEW, CREATE ALERT, INSERT, UPDATE, DELETE, MERGE or the name of a view", "EXPLAIN of this statement is not supported")
 }
 
 // explainDetails are options of PostgreSQL's that say how much is told. EXPLAIN tells all that there is.

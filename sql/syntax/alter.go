@@ -19,11 +19,12 @@ type Rename struct {
 // ChangedReading what SET does.
 type AlterColumns struct {
 	Base
-	Kind     ObjectKind // empty: any, as ALTER TABLE has it
-	Name     string
-	IfExists bool
-	Actions  []ColumnAction
-	Options  []Option // of SET (...)
+	Kind      ObjectKind // empty: any, as ALTER TABLE has it
+	Name      string
+	IfExists  bool
+	Actions   []ColumnAction
+	Options   []Option      // of SET (...)
+	Watermark *WatermarkDef // of SET WATERMARK
 }
 
 // RenameConstraint is ALTER TABLE [IF EXISTS] table RENAME CONSTRAINT name TO name.
@@ -118,6 +119,16 @@ type RebuildView struct {
 	Base
 	Name     string
 	IfExists bool
+}
+
+// ChangeView is ALTER MATERIALIZED VIEW [IF EXISTS] name CONTINUE AS query, SET (option = value, ...), or RESET (option, ...).
+type ChangeView struct {
+	Base
+	Name     string
+	IfExists bool
+	Query    *CreateView // of CONTINUE AS, without a name and options; nil for the other forms
+	Options  []Option
+	Reset    bool
 }
 
 // Drop is DROP STREAM|TABLE|[MATERIALIZED] VIEW|INDEX|ALERT|RECEIVER|SINK|CONNECTION|SECRET|DASHBOARD [IF EXISTS] name, ... [CASCADE|RESTRICT], or DROP SILENCE number, ....

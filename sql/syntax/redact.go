@@ -13,7 +13,7 @@ import (
 func Redacted(st Statement, constants bool) string {
 	text := writtenText(st)
 	switch st.(type) {
-	case *Select, *Insert, *Update, *Delete, *Merge, *WithChanges, *Subscribe, *ExplainStatement, *Show, *CreateView, *CreateTableAs:
+	case *Select, *Insert, *Update, *Delete, *Merge, *WithChanges, *Subscribe, *ExplainStatement, *Show, *CreateView, *ChangeView, *CreateTableAs:
 		if constants {
 			return text
 		}

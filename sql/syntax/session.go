@@ -53,7 +53,7 @@ type DoBlock struct {
 // [ANALYZE] of a view or table by its name.
 type ExplainStatement struct {
 	Base
-	Statement Statement // *Select, *CreateView, *CreateAlert, *Insert, *Update, *Delete, *Merge or *ExecutePrepared; nil: see View
+	Statement Statement // *Select, *CreateView, *ChangeView, *RebuildView, *CreateAlert, *Insert, *Update, *Delete, *Merge or *ExecutePrepared; nil: see View
 	View      string    // the name of a view or table, when Statement is nil
 	Analyze   bool      // run the query, or say how the view is doing
 	JSON      bool      // FORMAT JSON

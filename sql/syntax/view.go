@@ -24,6 +24,10 @@ type CreateView struct {
 	StateTTLAt  int
 	// PartitionsAt and PartitionsEnd delimit the value of the option partitions.
 	PartitionsAt, PartitionsEnd int
+	// Options is the list after WITH of a materialized view. The clause begins at OptionsFrom, and the token after it at OptionsTo.
+	Options                []Option
+	OptionsFrom, OptionsTo int
+	QueryAt                int // after AS
 
 	NoData  bool        // WITH NO DATA: a table is empty then; a view has its rows all the same
 	Columns []ColumnRef // names given to the query's columns; none: the query's own

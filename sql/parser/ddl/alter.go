@@ -119,6 +119,9 @@ func (p alterParser) alterRelation() (syntax.Statement, error) {
 	if p.controlsView() {
 		return p.controlView()
 	}
+	if p.changesView() {
+		return p.changeView()
+	}
 	if p.target.Kind == syntax.ObjectView && p.Accept("rebuild") {
 		return &syntax.RebuildView{Base: p.target.Base, Name: p.target.Name, IfExists: p.target.IfExists}, p.Finish()
 	}
@@ -138,6 +141,9 @@ func (p alterParser) alterRelation() (syntax.Statement, error) {
 		if st := p.storageAlter(); st != nil {
 			return st, nil
 		}
+	}
+	if p.Peek() == "set" && p.Word(p.Index+1) == "watermark" && p.Word(p.Index+2) == "for" && hasColumns(p.target) {
+		return p.setWatermark()
 	}
 	if st, ok, err := p.columnActions(); ok {
 		return st, err

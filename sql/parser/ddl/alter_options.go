@@ -29,3 +29,13 @@ func (p alterParser) setOptions() (syntax.Statement, error) {
 	}
 	return st, p.Finish()
 }
+
+// setWatermark parses SET WATERMARK FOR column AS column - INTERVAL '...'.
+func (p alterParser) setWatermark() (syntax.Statement, error) {
+	p.Index++
+	var stream syntax.CreateStream
+	if err := (streamParser{p.Cursor, &stream}).watermark(); err != nil {
+		return nil, err
+	}
+	return &syntax.AlterColumns{Base: p.target.Base, Kind: p.target.Kind, Name: p.target.Name, IfExists: p.target.IfExists, Watermark: stream.Watermark}, p.Finish()
+}

@@ -41,11 +41,13 @@ func createView(c *cursor.Cursor) (*syntax.CreateView, error) {
 	if err := p.viewName(syntax.ObjectPlainView); err != nil {
 		return nil, err
 	}
-	options, err := clause.Options(c, viewOptions)
-	if err != nil {
+	var err error
+	v.OptionsFrom = c.Pos()
+	if v.Options, err = clause.Options(c, viewOptions); err != nil {
 		return nil, err
 	}
-	for _, o := range options {
+	v.OptionsTo = c.Pos()
+	for _, o := range v.Options {
 		if err := setViewOption(v, o); err != nil {
 			return nil, err
 		}
@@ -106,6 +108,7 @@ func (p viewParser) viewQuery() (err error) {
 		return p.Src.Unsupported(p.Tokens[i].From, "use the option start = 'now' to process only new records", "WITH [NO] DATA is not supported")
 	}
 	end := p.End()
+	p.view.QueryAt = p.Pos()
 	for _, words := range [][]string{{"emit", "changes"}, {"emit", "on", "window", "close"}} { // ksqlDB's and RisingWave's
 		if first := len(p.Tokens) - len(words); first > p.Index && p.HasWords(first, words) {
 			if end = p.Tokens[first-1].To; len(words) == 4 {

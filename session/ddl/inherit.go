@@ -1,0 +1,286 @@
+package ddl
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/millrace/millrace/catalog"
+	"github.com/millrace/millrace/catalog/depgraph"
+	"github.com/millrace/millrace/cluster/catalogcache"
+	"github.com/millrace/millrace/cluster/stats"
+	"github.com/millrace/millrace/dataflow/inherit"
+	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/plan"
+	"github.com/millrace/millrace/proto/internalv1"
+)
+
+// changeKind says what a statement wants of the view that it replaces.
+type changeKind int
+
+const (
+	replaceQuery  changeKind = iota // the result of the new query over all input
+	rebuildQuery                    // the same, computed from the retained input alone
+	continueQuery                   // the old results, and the new query for later input
+	changeOptions                   // the old results, and other lifetimes from now on
+)
+
+// Census is what the nodes report about the streams and views that a replacement depends on.
+type Census struct {
+	Trimmed map[uint64]bool // the streams from which records have been removed
+	Views   map[uint64]*stats.ViewTotals
+	Missing int // the number of partitions for which no node has answered
+}
+
+// CensusOf evaluates the statistics of all nodes.
+func CensusOf(c *catalogcache.Snapshot, nodes []*internalv1.StatsResponse) Census {
+	census := Census{Trimmed: stats.TrimmedStreams(c, nodes), Views: map[uint64]*stats.ViewTotals{}, Missing: c.Partitions()}
+	for _, node := range nodes {
+		census.Missing -= len(node.Partitions)
+		stats.AddViews(census.Views, node)
+	}
+	return census
+}
+
+// mayBeTrimmed is Trimmed, with every stream that the missing partitions could add to it.
+func (census Census) mayBeTrimmed(c *catalogcache.Snapshot) map[uint64]bool {
+	if census.Missing <= 0 {
+		return census.Trimmed
+	}
+	trimmed := map[uint64]bool{}
+	for id, def := range c.Streams {
+		s := def.Stream
+		trimmed[uint64(id)] = census.Trimmed[uint64(id)] || s.Truncated || s.RetentionUs > 0 || s.RetentionBytes > 0
+	}
+	return trimmed
+}
+
+func (ex *Executor) census(ctx context.Context, c *catalogcache.Snapshot) Census {
+	nodes, _ := ex.stats.All(ctx, &internalv1.StatsRequest{}, removedTimeout)
+	return CensusOf(c, nodes)
+}
+
+// succession decides what the views of one replacement group keep of the views that they replace.
+type succession struct {
+	Census
+	kind changeKind
+	// equal has the new views that have the rows of their predecessors, and lossy those that lack results. Both are by ID.
+	equal map[uint64]inherit.Input
+	lossy map[uint64]bool
+	// outcomes has an entry for each view, in the order of the calls of decide.
+	outcomes []outcome
+}
+
+// outcome is what becomes of one view.
+type outcome struct {
+	old, def *internalv1.ViewDef
+	plan     *plan.Plan
+	result   *inherit.Result // nil if the view is computed again for the reason why
+	why      string
+	lost     []string // the names of the inputs whose removed rows it no longer covers
+	read     []string // the names of the inputs that are backfilled
+}
+
+func newSuccession(kind changeKind, census Census) *succession {
+	return &succession{Census: census, kind: kind, equal: map[uint64]inherit.Input{}, lossy: map[uint64]bool{}}
+}
+
+// decide sets the inheritance of def, which replaces old and will get an ID, and adapts its plan. c has the new views that def reads. A dependent
+// has an unchanged text.
+func (s *succession) decide(c *catalogcache.Snapshot, old, def *internalv1.ViewDef, id uint64, dependent bool) (err error) {
+	o := outcome{old: old, def: def}
+	if o.plan, err = plan.Unmarshal(def.Plan); err != nil {
+		return err
+	}
+	lost := LostInputs(c, def, s.mayBeTrimmed(c), uint64(time.Now().UnixMicro()))
+	for _, input := range depgraph.InputsOf(def) {
+		if s.lossy[input] && !slices.Contains(lost, input) {
+			lost = append(lost, input)
+		}
+	}
+	read := slices.DeleteFunc(slices.Clone(depgraph.InputsOf(def)), func(id uint64) bool { return c.Objects[ids.StreamID(id)] == nil && c.Streams[ids.StreamID(id)] == nil })
+	def.Inheritance = nil
+	if o.why = s.obstacle(c, old, def, dependent, len(lost) > 0); o.why == "" {
+		o.result = s.compare(c, old, def, o.plan, dependent, lost)
+		if err := s.record(old, def, &o, len(lost) > 0); err != nil {
+			return err
+		}
+		if lost, read = o.result.Lost, o.result.Backfilled; o.result.SameRows {
+			s.equal[id] = equivalent(old, o)
+		}
+	}
+	s.lossy[id], o.lost, o.read = len(lost) > 0, namesOf(c, lost), namesOf(c, read)
+	s.outcomes = append(s.outcomes, o)
+	if dependent {
+		return nil
+	}
+	return s.check(c, def, &o)
+}
+
+// obstacle returns why a view is computed again without regard to its old state, or "". With lossy, that may lose results.
+func (s *succession) obstacle(c *catalogcache.Snapshot, old, def *internalv1.ViewDef, dependent, lossy bool) string {
+	totals, exact := s.Views[old.Id], s.kind == replaceQuery || dependent
+	switch {
+	case s.kind == rebuildQuery:
+		return "REBUILD keeps no state"
+	case !catalog.Upgraded(c.State):
+		return "not all nodes have been upgraded"
+	case def.Alert != nil && !dependent:
+		return "a new definition of an alert starts without instances"
+	case catalog.ViewWidth(c.State, old) != catalog.ViewWidth(c.State, def):
+		return "its number of partitions changes"
+	case old.Pause != nil || totals != nil && totals.State == "paused":
+		return "it is paused"
+	case totals != nil && totals.State == "failed":
+		return "it has failed"
+	case old.Incomplete != "":
+		return "it has set keys aside"
+	case startOf(old) != startOf(def):
+		return "its option start changes"
+	case exact && slices.ContainsFunc(depgraph.InputsOf(def), func(id uint64) bool { return c.Streams[ids.StreamID(id)].GetMaxAheadSince() > catalog.Ancestor(old) }):
+		return "max_ahead of its input has changed"
+	case lossy || !exact:
+		return ""
+	case totals != nil && totals.State != "live":
+		return "it is " + totals.State + ", and its input is complete"
+	case old.Inheritance.GetIrreproducible() && !dependent:
+		return "it has results of an earlier definition, and its input is complete"
+	}
+	return ""
+}
+
+// startOf returns the tick after which a view reads its streams: 0 for the beginning, and 1 for the creation of a view that has no ID yet.
+func startOf(def *internalv1.ViewDef) uint64 {
+	if !def.StartNow {
+		return 0
+	}
+	return cmp.Or(def.StartTick, def.CreatedTick, 1)
+}
+
+func (s *succession) compare(c *catalogcache.Snapshot, old, def *internalv1.ViewDef, p *plan.Plan, dependent bool, lost []uint64) *inherit.Result {
+	inputs := func(object uint64) inherit.Input {
+		if table := c.Views[ids.StreamID(object)].GetTable(); table != 0 { // ALTER TABLE replaces its rows with equal ones
+			return inherit.Input{Object: table, SamePlace: true}
+		}
+		return s.equal[object]
+	}
+	oldInputs := func(object uint64) inherit.Input {
+		// The old view routes the rows of such an input by the width that the input once had.
+		widened := slices.ContainsFunc(old.Inputs, func(in *internalv1.ViewInput) bool { return in.View == object })
+		if input := c.Objects[ids.StreamID(object)]; widened && input != nil && input.Plan.Placed == nil {
+			return inherit.Input{Object: old.Id, SamePlace: true}
+		}
+		return inputs(object)
+	}
+	return inherit.Compare(
+		&inherit.View{Plan: c.Objects[ids.StreamID(old.Id)].Plan, Start: startOf(old), Inputs: oldInputs},
+		&inherit.View{Plan: p, Start: startOf(def), Inputs: inputs},
+		inherit.Options{
+			Continue: s.kind == continueQuery && !dependent,
+			// With complete input, a recomputation applies the new lifetimes to all of it.
+			Lifetimes:  len(lost) > 0 || s.kind != replaceQuery,
+			Diverged:   old.Inheritance.GetIrreproducible(),
+			Incomplete: func(object uint64) bool { return slices.Contains(lost, c.Whole(object)) },
+		})
+}
+
+// record stores a comparison in the new definition.
+func (s *succession) record(old, def *internalv1.ViewDef, o *outcome, lossy bool) (err error) {
+	r := o.result
+	if len(r.Steps) == 0 && (!r.SameRows || lossy) {
+		return nil
+	}
+	h := &internalv1.ViewInheritance{From: old.Id}
+	if def.Inheritance = h; !lossy { // the logs must then still be complete when the new view reads them
+		h.Origin = catalog.Origin(old)
+	}
+	if len(r.Steps) == 0 {
+		return nil
+	}
+	h.Ancestor, h.Irreproducible, h.Backfilled, h.Lost = catalog.Ancestor(old), r.Diverged || lossy, r.Backfilled, r.Lost
+	if s.kind == continueQuery && len(s.outcomes) == 0 {
+		h.ContinuedTick = new(uint64)
+	} else if old.Inheritance != nil {
+		h.ContinuedTick = old.Inheritance.ContinuedTick
+	}
+	for i, column := range r.Columns {
+		if v := validityOf(old, column); v != nil {
+			if h.Validity == nil {
+				h.Validity = map[string]*internalv1.ColumnValidity{}
+			}
+			h.Validity[o.plan.Output[i].Name] = v
+		}
+	}
+	if h.Steps, err = inherit.Marshal(r.Steps); err == nil {
+		def.Plan, err = plan.Marshal(o.plan)
+	}
+	return err
+}
+
+// validityOf returns from when a new column is valid, or nil if it covers all input.
+func validityOf(old *internalv1.ViewDef, column inherit.Column) (latest *internalv1.ColumnValidity) {
+	if column.Added || column.Incomplete {
+		return &internalv1.ColumnValidity{Backfilled: !column.Added}
+	}
+	from := column.From
+	if column.Equals >= 0 {
+		from = []int{column.Equals}
+	}
+	for _, at := range from {
+		if v := old.Inheritance.GetValidity()[old.Columns[at].Name]; v.GetTick() > latest.GetTick() {
+			latest = v
+		}
+	}
+	return latest
+}
+
+// equivalent describes a new view to the comparison of its dependents.
+func equivalent(old *internalv1.ViewDef, o outcome) inherit.Input {
+	in := inherit.Input{Object: old.Id, SamePlace: o.result.SamePlace, Columns: map[string]string{}}
+	for i, column := range o.result.Columns {
+		name := o.plan.Output[i].Name
+		if in.Columns[name] = ""; column.Equals >= 0 {
+			in.Columns[name] = old.Columns[column.Equals].Name
+		}
+	}
+	return in
+}
+
+func namesOf(c *catalogcache.Snapshot, objects []uint64) (names []string) {
+	for _, id := range objects {
+		if name := c.NameOf(c.Whole(id)); !slices.Contains(names, name) {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// check rejects a change that promises to keep a view's results, but cannot.
+func (s *succession) check(c *catalogcache.Snapshot, def *internalv1.ViewDef, o *outcome) error {
+	const advice = "; CREATE OR REPLACE MATERIALIZED VIEW computes it from the retained input instead"
+	switch {
+	case s.kind == changeOptions && len(o.lost) > 0:
+		return fault.SQL(fault.Unsupported, "0A000", "cannot change these options of %q without losing what it has computed from removed rows of %q: %s"+advice,
+			def.Name, o.lost[0], cmp.Or(o.why, "its operators would store other state"))
+	case s.kind != continueQuery:
+		return nil
+	case o.result == nil:
+		return fault.SQL(fault.Conflict, "55000", "cannot continue %q because %s"+advice, def.Name, o.why)
+	}
+	wasInput := func(object uint64) bool {
+		return slices.ContainsFunc(depgraph.InputsOf(o.old), func(id uint64) bool { return c.Newest(id) == c.Whole(object) })
+	}
+	if len(o.result.Steps) == 0 || o.result.ReadsEarlierInput(wasInput) {
+		return fault.SQL(fault.Unsupported, "0A000", "cannot continue %q because the new query cannot extend the old results; "+
+			"keep the number, types and order of the grouping keys, the windows and the types of the columns, and change nothing below an operator whose input is updated or deleted"+advice, def.Name)
+	}
+	for i, column := range o.result.Columns {
+		if name := o.plan.Output[i].Name; column.Added && catalogcache.SchemaOf(o.old.Columns).Index(name) >= 0 {
+			return fault.SQL(fault.Unsupported, "0A000", "cannot continue %q because column %q would get another aggregate function, which cannot extend its old values; "+
+				"give the new column another name", def.Name, name)
+		}
+	}
+	return nil
+}
