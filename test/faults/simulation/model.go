@@ -108,9 +108,10 @@ type object struct {
 	// Views and alerts.
 	inputs    []string
 	function  string
-	parameter int64 // of a view's template, or the number that a function adds
-	plan      *plan // what a materialized view computes
-	expiring  bool  // it has or had a retention
+	condition string // for {true} in its template
+	parameter int64  // of a view's template, or the number that a function adds
+	plan      *plan  // what a materialized view computes
+	expiring  bool   // it has or had a retention
 
 	// Sinks and changelogs.
 	since  int64 // rows up to this id may have been removed before it began

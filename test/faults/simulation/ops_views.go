@@ -89,14 +89,23 @@ func (w *world) definition(o *object) string {
 	if len(options) > 0 {
 		with = " WITH (" + strings.Join(options, ", ") + ")"
 	}
-	pairs := []string{"{p}", strconv.FormatInt(o.parameter, 10), "{true}", fmt.Sprintf("a.id <> -%d", 1+w.position.Load())}
+	return fmt.Sprintf("%s %s%s AS %s", keyword(o), w.qualified(o), with, w.queryOf(o))
+}
+
+// newCondition makes the next definition of a view differ from the earlier ones below all its operators.
+func (w *world) newCondition(o *object) {
+	o.condition = fmt.Sprintf("a.id <> -%d", 1+w.position.Load())
+}
+
+func (w *world) queryOf(o *object) string {
+	pairs := []string{"{p}", strconv.FormatInt(o.parameter, 10), "{true}", o.condition}
 	for i, h := range o.inputs {
 		pairs = append(pairs, []string{"{a}", "{b}"}[i], w.qualified(w.find(h)))
 	}
 	if o.function != "" {
 		pairs = append(pairs, "{f}", w.find(o.function).name)
 	}
-	return fmt.Sprintf("%s %s%s AS %s", keyword(o), w.qualified(o), with, strings.NewReplacer(pairs...).Replace(templates[o.how].sql))
+	return strings.NewReplacer(pairs...).Replace(templates[o.how].sql)
 }
 
 func createView(w *world, s Step) {
@@ -109,6 +118,7 @@ func createView(w *world, s Step) {
 		o.function = w.arg("f").handle
 		o.uses = append(o.uses, o.function)
 	}
+	w.newCondition(o)
 	w.do("CREATE %s", w.definition(o))
 	w.add(o)
 	w.replan(o)
@@ -124,6 +134,11 @@ func replace(w *world, s Step) {
 	o := w.arg("of")
 	// After TRUNCATE, a replacement retracts those of the removed rows that have not expired, which depends on timing.
 	w.skipIf(o.kind == recent && o.plan.inputs[0].truncated != w.find(o.inputs[0]).truncated)
+	w.skipIf(o.kind != plain && w.mayKeepSomeHistory(o))
+	if w.keepHistory(o, int64(s.number("p"))) {
+		return
+	}
+	w.newCondition(o)
 	o.parameter = int64(s.number("p"))
 	o.expiring = o.expiring || s.duration("retention") > 0
 	w.syncSubscribers()
@@ -133,6 +148,44 @@ func replace(w *world, s Step) {
 	}
 	w.swap(o, "CREATE OR REPLACE "+w.definition(o))
 	w.replan(o) // the new query calls the current definition of its function
+}
+
+// mayKeepSomeHistory reports whether a replacement of a view could keep the results of truncated records in some operators, of the view or of
+// those above it, and lose them in others. The model does not have operators.
+func (w *world) mayKeepSomeHistory(o *object) bool {
+	return slices.ContainsFunc(append(w.dependents(o), o), func(d *object) bool {
+		nested := d.how == "join" || d.how == "union" || slices.ContainsFunc(d.inputs, func(h string) bool { return w.find(h).kind == plain })
+		return d.plan != nil && nested && w.hasTruncatedRows(d.plan)
+	})
+}
+
+// hasTruncatedRows reports whether a plan covers records that have been truncated since it was made.
+func (w *world) hasTruncatedRows(p *plan) bool {
+	if p.template == nil {
+		return p.truncated != w.find(p.leaf).truncated
+	}
+	return slices.ContainsFunc(p.inputs, w.hasTruncatedRows)
+}
+
+// keepHistory changes a total in a way that keeps its state, and reports whether it has. An odd parameter selects such a change: a new select
+// list, or CONTINUE AS with another condition that always holds.
+func (w *world) keepHistory(o *object, parameter int64) bool {
+	if o.kind != total || parameter%2 == 0 || parameter == o.parameter || w.find(o.inputs[0]).kind == plain {
+		return false
+	}
+	// A cluster of the previous release would compute the view again, but is upgraded when this statement fails.
+	w.do("ALTER MATERIALIZED VIEW %s SET (history = '%d seconds')", w.qualified(o), 60+parameter)
+	inputs := o.plan.inputs
+	o.parameter = parameter
+	w.syncSubscribers()
+	if parameter == 5 && w.hasTruncatedRows(o.plan) {
+		w.newCondition(o)
+		w.swap(o, "ALTER MATERIALIZED VIEW "+w.qualified(o)+" CONTINUE AS "+w.queryOf(o))
+	} else {
+		w.swap(o, "CREATE OR REPLACE "+w.definition(o))
+	}
+	o.plan.inputs = inputs
+	return true
 }
 
 func rebuild(w *world, _ Step) {

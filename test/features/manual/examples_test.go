@@ -138,7 +138,7 @@ func (p *page) serve(code string) error {
 }
 
 func TestExamples(t *testing.T) {
-	for _, path := range []string{"README.md", "docs/tutorial.md", "docs/loading.md", "docs/recipes/deduplication.md", "docs/recipes/top-n.md", "docs/recipes/sessions.md", "docs/recipes/background-jobs.md",
+	for _, path := range []string{"README.md", "docs/tutorial.md", "docs/loading.md", "docs/recipes/deduplication.md", "docs/recipes/top-n.md", "docs/recipes/sessions.md", "docs/recipes/changing-views.md", "docs/recipes/background-jobs.md",
 		"docs/sql/geospatial.md", "docs/sql/word_search.md", "docs/dashboards.md", "docs/prometheus.md", "docs/projects.md"} {
 		t.Run(path, func(t *testing.T) {
 			t.Parallel()

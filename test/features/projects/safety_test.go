@@ -112,3 +112,25 @@ func TestChangesOfTables(t *testing.T) {
 	u.write("a.test", "query\nSELECT 1\n----\n")
 	u.expect(false, "not set.*KEEP_FOR", "test")
 }
+
+func TestChangesKeepHistory(t *testing.T) {
+	t.Parallel()
+	n := process.Start(t, "--partitions", "2")
+	u := newUser(t, n)
+	u.write("a.sql", `CREATE STREAM s (k BIGINT, v BIGINT, at TIMESTAMPTZ, WATERMARK FOR at AS at - INTERVAL '5 seconds');
+		CREATE MATERIALIZED VIEW sums AS SELECT k, count(*) AS n, sum(v) AS total FROM s GROUP BY k;
+		CREATE MATERIALIZED VIEW above AS SELECT sum(total) AS total FROM sums;`)
+	u.run("apply")
+	n.SQL("INSERT INTO s VALUES (1, 10, '2026-01-01Z'); SELECT * FROM above")
+	n.SQL("TRUNCATE s")
+	n.SQL("INSERT INTO s VALUES (1, 20, '2026-01-01Z')")
+
+	u.edit("a.sql", "5 seconds", "30 seconds")
+	u.edit("a.sql", "sum(v) AS total", "sum(v) AS total, 2 * sum(v) AS twice")
+	u.expect(true, "SET WATERMARK.*rebuild +materialized view sums", "apply")
+	n.Expect("SELECT * FROM sums, above, (SELECT count(*) FROM s) s", "[[1 2 30 60 30 1]]")
+	u.expect(true, "No changes", "plan")
+
+	u.edit("a.sql", "sum(v) AS total", "sum(v + 1) AS total")
+	u.expect(false, `LOSES the values of column "total"`, "apply")
+}
