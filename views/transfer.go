@@ -47,18 +47,23 @@ func (t *target) runTransfer() bool {
 		return false
 	}
 	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.closed {
+		return false
+	}
+	// The previous step is stored first, so that a full disk stops the transfer instead of filling the memory.
 	err := t.settle(nil)
-	full := errors.Is(err, fault.Of(fault.Exhausted))
-	if err == nil && !t.closed {
+	if errors.Is(err, fault.Of(fault.Exhausted)) {
+		return false
+	}
+	if err == nil {
 		err = errors.Join(scheduler.Guard(t.rt.log, t.transferStep), t.data.Release())
 	}
 	t.ops.account.EndTurn()
-	closed := t.closed
-	t.mu.Unlock()
-	if err != nil && !full {
+	if err != nil {
 		t.rt.failView(t.view, err)
 	}
-	return err == nil && !closed
+	return err == nil
 }
 
 // transferStep copies some state, or passes on some rows. Called with mu held.

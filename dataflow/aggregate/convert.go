@@ -129,7 +129,7 @@ func hasIndex(acc accumulator) bool {
 func (c *Conversion) Convert(key, value []byte) (newKey, newValue []byte, keep bool, err error) {
 	ok := true
 	switch c.value = c.value[:0]; {
-	case c.verbatim, len(key) > 0 && key[0] >= spaceWithheld: // a TTL stores its entries there
+	case c.verbatim, isOutsideGroups(key):
 		return key, value, true, nil
 	case c.shape.Session != nil && key[0] == sessionKeys:
 		ok = len(value) > 0 && c.sessions(c.copyNumbers(c.copyByte(value), 3))
@@ -250,6 +250,15 @@ func (c *Conversion) block(src []byte) bool {
 	}
 	return src != nil
 }
+
+// isOutsideGroups reports whether a key without the operator's index is that of a withheld result or of a TTL. Their spaces lie between the keys
+// that begin with a value and those that begin with NULL.
+func isOutsideGroups(key []byte) bool {
+	return len(key) > 0 && key[0] >= spaceWithheld && key[0] < nullKeys
+}
+
+// nullKeys is the ordered encoding of NULL.
+var nullKeys = record.AppendOrderedValue(nil, record.Value{Type: record.BigInt, Null: true})[0]
 
 // groupKeys decodes the state keys of a grouping without panes and sessions.
 type groupKeys struct {

@@ -60,15 +60,18 @@ func (r *Replay) Next(state opstate.State) (*record.Delta, error) {
 func (r *Replay) findGroups(state opstate.State) error {
 	from, size := r.next, 0
 	r.groups, r.next = r.groups[:0], nil
-	return state.Scan(from, []byte{r.a.index, spaceWithheld}, func(key, value []byte) (bool, error) {
+	return state.Scan(from, opstate.PrefixEnd([]byte{r.a.index}), func(key, value []byte) (bool, error) {
+		if isOutsideGroups(key[1:]) {
+			r.next = []byte{r.a.index, nullKeys}
+			return false, nil
+		}
 		rest, err := r.keys.split(key[1:])
 		switch {
 		case err != nil:
 			return false, err
 		case len(rest) > 0:
-			r.next = opstate.PrefixEnd(key[:len(key)-len(rest)])
-			if len(r.keys.order) == 0 {
-				r.next = nil
+			if end := opstate.PrefixEnd(key[1 : len(key)-len(rest)]); end != nil { // otherwise it is the last group
+				r.next = append([]byte{r.a.index}, end...)
 			}
 			return false, nil
 		case len(r.groups) == batch.ChunkRows || size > releaseBytes:

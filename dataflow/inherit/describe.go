@@ -108,6 +108,8 @@ func (n *node) describe(v *View) {
 		n.group()
 	case plan.OpUnnest:
 		n.unnest()
+	case plan.OpExpand:
+		n.expand()
 	case plan.OpJoin, plan.OpTemporalJoin:
 		n.join()
 	case plan.OpUnion:
@@ -199,6 +201,16 @@ func (n *node) unnest() {
 	u.Args = nil
 	n.newRows(digest(u, args))
 	n.appendColumns(digest(u, args, n.depth))
+}
+
+func (n *node) expand() {
+	e := n.op.Expand
+	sets := digest(n.op.Kind, pick(n.cols, e.Keys...), e.Sets)
+	n.newRows(sets)
+	n.appendColumns(digest(sets, n.depth))
+	for i, c := range e.Keys { // they are NULL in some sets
+		n.cols[c] = opaque(n.cols[c].typ, sets, n.depth, "key", i)
+	}
 }
 
 // group describes a phase of a grouping. Both phases together have the same description as a single one.

@@ -142,7 +142,7 @@ func (v *changingView) appendRecords(count int) {
 		if v.random.IntN(10) == 0 {
 			value = "NULL"
 		}
-		row := fmt.Sprintf("(%d, 'k%d', %s, TIMESTAMPTZ '2026-01-01Z' + %[1]d * INTERVAL '1 second'", v.lastID, v.random.IntN(4), value)
+		row := fmt.Sprintf("(%d, nullif('k%d', 'k3'), %s, TIMESTAMPTZ '2026-01-01Z' + %[1]d * INTERVAL '1 second'", v.lastID, v.random.IntN(4), value)
 		rows, numbered = append(rows, row+")"), append(numbered, fmt.Sprintf("%s, %d)", row, len(v.filters)-1))
 	}
 	v.sql("INSERT INTO %s VALUES %s", v.stream, strings.Join(rows, ", "))

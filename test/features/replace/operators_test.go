@@ -62,11 +62,11 @@ func TestIndexedValuesMove(t *testing.T) {
 	n.SQL(`CREATE STREAM ev (k BIGINT, v BIGINT); CREATE TABLE t (id BIGINT PRIMARY KEY, v BIGINT);
 		CREATE MATERIALIZED VIEW of_stream AS SELECT k, count(DISTINCT v * 1000) AS dropped, %s FROM ev GROUP BY k HAVING count(*) > 1e6;
 		CREATE MATERIALIZED VIEW of_table AS SELECT min(v) AS dropped, max(v) AS most FROM t;
-		INSERT INTO ev SELECT g %% 2, g FROM generate_series(1, 20000) g; INSERT INTO t SELECT g, g FROM generate_series(1, 100) g;
+		INSERT INTO ev SELECT nullif(g %% 2, 1), g FROM generate_series(1, 20000) g; INSERT INTO t SELECT g, g FROM generate_series(1, 100) g;
 		SELECT * FROM of_stream, of_table`, kept)
 	n.SQL("TRUNCATE ev")
 	replaceView(n, "of_stream", "AS SELECT k, "+kept+" FROM ev GROUP BY k")
-	n.Expect("SELECT * FROM of_stream ORDER BY k", "[[0 10000 10000] [1 10000 9999]]")
+	n.Expect("SELECT * FROM of_stream ORDER BY k", "[[0 10000 10000] [<NULL> 10000 9999]]")
 	n.Expect("INSERT INTO ev VALUES (0, 2), (0, 1), (0, 3); SELECT * FROM of_stream WHERE k = 0", "[[0 10002 9998]]")
 
 	const withLeast = "AS SELECT max(v) AS most, min(-v) AS least FROM t"

@@ -1,0 +1,46 @@
+package queries
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/millrace/millrace/test/kit/process"
+)
+
+// TestInheritedState replaces a view of each query of the corpus after half of its input, which is truncated by then. The view must then have
+// the query's result over all input. A grouping loses its first aggregate on the way, so that its state has to be converted.
+func TestInheritedState(t *testing.T) {
+	t.Parallel()
+	n := process.StartWithShortIntervals(t, "--partitions", "2")
+	n.SQL("%s; %s; INSERT INTO events %s", relations, userAggregate, rows)
+	for i, q := range corpus() {
+		if q.traits&timed != 0 {
+			continue
+		}
+		t.Run(q.name, func(t *testing.T) {
+			t.Parallel()
+			s, stream, view := connect(t, n), fmt.Sprint("events", i), fmt.Sprint("view", i)
+			q.text = "SELECT *, 1 AS added FROM (" + q.text + ") original"
+			after := strings.ReplaceAll(q.text, "$t", stream)
+			before := strings.Replace(after, ", 1 AS added", "", 1)
+			if i < 2*len(groupings) {
+				first := selectList([][]string{summing, retaining}[i%2][:1], "")
+				before = strings.Replace(before, first, "count(DISTINCT id) AS dropped, "+first, 1)
+			}
+			s.run(fmt.Sprintf("CREATE STREAM %s (%s); CREATE MATERIALIZED VIEW %s AS %s", stream, streamColumns, view, before))
+			s.run(fmt.Sprintf("INSERT INTO %s %s WHERE i %% 2 = 0", stream, rows))
+			s.run("TRUNCATE " + stream)
+			if s.run(fmt.Sprintf("CREATE OR REPLACE MATERIALIZED VIEW %s AS %s", view, after)); strings.Contains(fmt.Sprint(s.warnings), "removed rows") {
+				t.Fatal(s.warnings)
+			}
+			s.run(fmt.Sprintf("ALTER MATERIALIZED VIEW %s WAIT FOR REPLACEMENT; INSERT INTO %s %s WHERE i %% 2 = 1", view, stream, rows))
+			s.run("SELECT count(*) FROM " + view) // only this session waits for its rows
+			reference := strategy{node: n, relation: "events"}
+			if diff := difference(reference.result(t, query{text: "TABLE " + view}, "UTC"), reference.result(t, q, "UTC")); diff != "" {
+				t.Error(diff)
+			}
+			s.run(fmt.Sprintf("DROP STREAM %s CASCADE", stream))
+		})
+	}
+}
