@@ -100,7 +100,7 @@ func (v healthyView) Restart()                   { v.t.Error("the view was resta
 // newTestSource returns a source of the column n. Its scheduler has no workers, so it runs only in readTo.
 func newTestSource(t *testing.T, logs LogReader, created ids.Tick) *Source {
 	schema := record.Schema{{Name: "n", Type: record.BigInt}}
-	v := &graph.View{ID: 100, Name: "v", Created: created, Partitions: 1}
+	v := &graph.View{ID: 100, Origin: 100, Name: "v", Created: created, Partitions: 1}
 	v.Sources = []*graph.Source{{
 		View: v, Log: &graph.Log{Stream: streamDef(), ID: testStream, Columns: []string{"n"}}, Schema: schema, Consumers: []*graph.Input{{Span: 1}},
 		Ops: []plan.Op{
