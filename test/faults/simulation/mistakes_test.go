@@ -36,7 +36,7 @@ var plantedMistakes = []plantedMistake{
 	},
 	{
 		name: "a backup omits the state of views over truncated streams", file: "service/backups/state.go",
-		from: "if trimmed[input] > v.Id ||", to: "if trimmed[input] > v.Id && !MISTAKE ||",
+		from: "if trimmed[input] > catalog.Origin(v) ||", to: "if trimmed[input] > catalog.Origin(v) && !MISTAKE ||",
 		needs: []string{`^create-view a=(stream\d+).*new=(?:view|total)`, `^insert .*into=$1 `, `^truncate .*of=$1 `, `^backup`, `^restore`}, caught: []string{"restore", "error"},
 	},
 	{
