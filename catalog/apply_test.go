@@ -65,6 +65,7 @@ func TestEditedStream(t *testing.T) {
 		Comments: map[string]string{"": "c"}, NumbersSet: 3, Uniques: []*internalv1.UniqueDef{{Id: 1}}, References: []*internalv1.ForeignKeyDef{{Id: 2}}, Temporary: &internalv1.Session{Node: "n"},
 		ConstraintComments: map[string]string{"": "k"}, KeyName: "p", ChangelogOf: 4, Widening: &internalv1.TableWidening{},
 		LaterFunctions: []*internalv1.LaterFunction{{Function: 5}}, VacuumTick: 6, JsonbColumns: []uint32{1}, UncorrectedColumns: []uint32{2}, MaxAheadSince: 7, Renames: 8, FormerNames: []string{"f"}, TruncatedTick: 9, ForQueue: true,
+		Truncated: &internalv1.TruncatedRecords{Records: 10},
 	}
 	fields := def.ProtoReflect().Descriptor().Fields()
 	for i := range fields.Len() {

@@ -11,41 +11,26 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
-	"github.com/millrace/millrace/record/formats"
 )
 
 // columnEdit applies the changes of one ALTER statement.
 type columnEdit struct {
 	st      *internalv1.ClusterState // only read
 	tick    uint64
+	version uint32
 	of      object
 	stream  *millracev1.Stream
 	key     []string // a primary key that was added later
 	notices []string
 	changed bool
 	rebuild bool // the table's rows must be rebuilt
+	pins    bool // the plans of existing views do not fit the new columns
 
 	unaffected map[uint64]bool // views that read the relation, but none of the dropped or renamed columns
-
-	quietAfter *int64 // microseconds; nil if unchanged
 }
 
 func (e *columnEdit) skip(what, name, why string) error {
 	e.notices = append(e.notices, what+" "+quote(name)+" of relation "+quote(e.of.name)+" "+why+", skipping")
-	return nil
-}
-
-// setWatermarkDelay changes the delay for the records that get the next schema.
-func (e *columnEdit) setWatermarkDelay(next *millracev1.Schema, column string, delay int64) error {
-	original := formats.OriginalDelay(e.stream)
-	switch {
-	case e.stream.WatermarkColumn == "" || e.stream.WatermarkColumn != column || e.stream.Source != nil:
-		return fault.SQL(fault.Unsupported, "0A000", "cannot add a WATERMARK to %q, move it to another column, or change that of generated records; create a new stream", e.of.name)
-	case delay < 0 || delay == 0 && original > 0: // its views were planned to drop the records that tie with the watermark
-		return fault.SQL(fault.Invalid, "22023", "the watermark delay of %q must stay above zero; use INTERVAL '1 microsecond'", e.of.name)
-	}
-	e.changed = e.changed || next.WatermarkAddedUs != delay-original
-	next.WatermarkAddedUs = delay - original
 	return nil
 }
 
@@ -62,11 +47,7 @@ func (e *columnEdit) change(next *millracev1.Schema, ch *internalv1.ColumnChange
 		}
 		return nil
 	}
-	if set, ok := ch.What.(*internalv1.ColumnChange_SetWatermarkDelayUs); ok {
-		return e.setWatermarkDelay(next, ch.Column, set.SetWatermarkDelayUs)
-	}
-	if set, ok := ch.What.(*internalv1.ColumnChange_SetQuietAfterUs); ok {
-		e.quietAfter = &set.SetQuietAfterUs
+	if isOption(ch) {
 		return nil
 	}
 	at := slices.IndexFunc(next.Columns, func(c *millracev1.Column) bool { return c.Name == ch.Column })
@@ -115,8 +96,10 @@ func (e *columnEdit) changeColumn(next *millracev1.Schema, at int, ch *internalv
 		case slices.ContainsFunc(next.Checks, checked):
 			return fault.SQL(fault.Unsupported, "0A000", "column %q of %q is used in a CHECK constraint; drop the constraint, rename the column, and add the constraint again", ch.Column, e.of.name)
 		}
-		next.Columns[at].Name = what.Rename
+		next.Columns[at].Name, e.pins = what.Rename, true
 		return e.checkUnused(ch.Column)
+	case *internalv1.ColumnChange_Convert:
+		return e.convertColumn(next.Columns[at], what.Convert)
 	case *internalv1.ColumnChange_SetDefault:
 		next.Columns[at].Default = what.SetDefault
 	case *internalv1.ColumnChange_SetNotNull:
@@ -135,6 +118,16 @@ func (e *columnEdit) changeColumn(next *millracev1.Schema, at int, ch *internalv
 	default:
 		return fault.New(fault.Internal, "unknown kind of change for column %q", ch.Column)
 	}
+	return nil
+}
+
+// convertColumn gives a column a type that holds all its values. Readers convert the existing records.
+func (e *columnEdit) convertColumn(column, to *millracev1.Column) error {
+	if err := cmp.Or(e.checkNotKey(column.Name), checkNotInForeignKey(e.st, e.of.log, column, to)); err != nil {
+		return err
+	}
+	e.rebuild, e.pins = true, true
+	column.Type, column.Declared, column.UserType = to.Type, to.Declared, ""
 	return nil
 }
 
@@ -203,16 +196,26 @@ func (e *columnEdit) changeCheck(next *millracev1.Schema, ch *internalv1.ColumnC
 	return nil
 }
 
+func (e *columnEdit) checkNotKey(column string) error {
+	if s := e.stream; column == s.Key || column == s.WatermarkColumn || slices.Contains(s.PrimaryKey, column) {
+		return fault.SQL(fault.Unsupported, "0A000", "column %q is the key or the event time of %q and cannot be changed; create a new object and copy the rows", column, e.of.name)
+	}
+	return nil
+}
+
 // checkUnused rejects dropping or renaming a column that another object may refer to by name.
 func (e *columnEdit) checkUnused(column string) error {
-	s := e.stream
-	if column == s.Key || column == s.WatermarkColumn || slices.Contains(s.PrimaryKey, column) {
-		return fault.SQL(fault.Unsupported, "0A000", "column %q is the key or the event time of %q and cannot be changed; create a new object and copy the rows", column, e.of.name)
+	if err := e.checkNotKey(column); err != nil {
+		return err
 	}
 	g := depgraph.Of(e.st)
 	users := describe(slices.DeleteFunc(g.Readers(e.of.id), func(n depgraph.Node) bool {
 		if n.Class == depgraph.ChangeStream {
 			return !slices.Contains(g.From(n.ID, depgraph.Changes)[0].Columns, column)
+		}
+		if n.ReplacedBy != 0 && e.version > release04 { // nothing reads its later ticks
+			e.pins = true
+			return true
 		}
 		return n.Class == depgraph.Stream || n.Class == depgraph.Queue || e.unaffected[n.ID] // a stream over a topic has its own columns, and a queue follows them
 	}))

@@ -49,7 +49,7 @@ func alterColumns(w *workingState, cmd header, res *internalv1.CommandResult, c 
 	if err := cmp.Or(checkColumnsAlterable(old, c), checkRowsComputable(w.st, cmd, log)); err != nil {
 		return err
 	}
-	e := &columnEdit{st: w.st, tick: cmd.Tick, of: o, stream: old, key: addedKey(w.st.Streams[at]).GetColumns(), unaffected: unchangedViews(w.st, c.Unaffected)}
+	e := &columnEdit{st: w.st, tick: cmd.Tick, version: cmd.Version, of: o, stream: old, key: addedKey(w.st.Streams[at]).GetColumns(), unaffected: unchangedViews(w.st, c.Unaffected)}
 	next, err := formats.NewSchema(old, func(next *millracev1.Schema) error {
 		for _, ch := range c.Changes {
 			if err := e.change(next, ch); err != nil {
@@ -63,18 +63,22 @@ func alterColumns(w *workingState, cmd header, res *internalv1.CommandResult, c 
 			}
 		}
 		allowAltitudes(cmd, next.Reading, next.Columns)
+		if e.pins && o.kind == kindStream && cmd.Version > release04 {
+			next.CreatedTick = cmd.Tick
+			return pinPlans(w, cmd, old)
+		}
 		return nil
 	})
-	if e.quietAfter != nil && err == nil { // this option does not affect decoding, so it needs no new schema
-		if !e.changed {
-			next = proto.CloneOf(old)
-		}
-		next.QuietAfterUs = *e.quietAfter
+	if !e.changed {
+		next = old
+	}
+	if err == nil {
+		next, err = withOptions(next, cmd.Tick, c.Changes)
 	}
 	switch {
 	case err != nil:
 		return err
-	case !e.changed && next.QuietAfterUs == old.QuietAfterUs:
+	case next == old:
 		setNotices(res, e.notices)
 		return nil
 	case len(next.Schemas) > maxSchemas || proto.Size(next) > maxDefinition:
@@ -119,7 +123,7 @@ func alterColumns(w *workingState, cmd header, res *internalv1.CommandResult, c 
 	res.ObjectId, w.changed = o.id, true
 	if o.kind == kindStream {
 		pinReferences(w, o, old.Columns, next.Columns)
-		renameInPolicies(w, c.Unaffected)
+		renameInTexts(w, c.Unaffected)
 		return nil
 	}
 	if !e.rebuild {
@@ -132,7 +136,7 @@ func alterColumns(w *workingState, cmd header, res *internalv1.CommandResult, c 
 		Id:         w.ids.take(), Name: o.name, Sql: def.Sql, Columns: next.Columns, CreatedTick: cmd.Tick, Table: log, Replaces: o.id, Schema: next.Schema,
 	}
 	for _, r := range c.Unaffected { // the current rows keep the old names until the swap
-		if r.Renamed != nil {
+		if r.Renamed != nil || r.Sql != "" {
 			rows.RenamedPolicies = append(rows.RenamedPolicies, proto.CloneOf(r))
 		}
 	}
@@ -143,6 +147,37 @@ func alterColumns(w *workingState, cmd header, res *internalv1.CommandResult, c 
 	w.st.Views = append(slices.Clip(w.st.Views), rows)
 	res.ObjectId = rows.Id
 	return nil
+}
+
+// pinPlans makes the views that read a stream keep its current columns, even if they restart. See formats.SchemaAsOf.
+func pinPlans(w *workingState, cmd header, s *millracev1.Stream) error {
+	for i, v := range w.st.Views {
+		if !slices.Contains(depgraph.InputsOf(v), s.Id) {
+			continue
+		}
+		tick := min(PlannedTick(v), cmd.Tick-1)
+		if formats.SchemaAsOf(s, tick).Schema != formats.SchemaAsOf(s, PlannedTick(v)).Schema { // no tick has passed since the previous change
+			return errReplanTypes(s.Name)
+		}
+		inheritanceOf(w.editView(i)).PlannedTick = tick
+	}
+	return nil
+}
+
+// renameInTexts gives the views and policies that use a renamed column their new texts.
+func renameInTexts(w *workingState, readers []*internalv1.ViewText) {
+	for _, r := range readers {
+		switch plain := plainViewIndex(w.st, r.Object); {
+		case r.Renamed == nil && r.Sql == "" || DigestOf(viewText(w.st, r.Object)) != r.Digest:
+		case r.Renamed != nil:
+			def := w.editPlainView(plain)
+			def.Sql, def.Policy.Using, def.Policy.Check = r.Renamed.Sql, r.Renamed.Policy.GetUsing(), r.Renamed.Policy.GetCheck()
+		case plain >= 0:
+			w.editPlainView(plain).Sql = r.Sql
+		default:
+			w.editView(viewIndex(w.st, r.Object)).Sql = r.Sql
+		}
+	}
 }
 
 // amendColumns adds a schema to a stream or table that differs only in defaults and declarations, so that a table keeps its rows.
@@ -186,15 +221,12 @@ func withConditions(uniques []*internalv1.UniqueDef, conditions []*millracev1.Ch
 
 // checkColumnsAlterable rejects a change to the columns of a raw stream or of a stream over a topic. Neither has schemas.
 func checkColumnsAlterable(s *millracev1.Stream, c *internalv1.AlterColumns) error {
-	about := func(ch *internalv1.ColumnChange) bool {
-		_, quiet := ch.What.(*internalv1.ColumnChange_SetQuietAfterUs)
-		return !quiet
-	}
+	about := func(ch *internalv1.ColumnChange) bool { return !isOption(ch) }
 	switch {
 	case s.Log == 0 && s.Format != formats.Raw || c.Reading == nil && !slices.ContainsFunc(c.Changes, about):
 		return nil
 	case s.Log != 0:
-		return fault.SQL(fault.Unsupported, "0A000", "cannot alter the columns or the watermark of stream %q, which reads a topic; drop the stream and create it with other columns (the topic keeps the records)", c.Name)
+		return fault.SQL(fault.Unsupported, "0A000", "cannot alter the columns of stream %q, which reads a topic; drop the stream and create it with other columns (the topic keeps the records)", c.Name)
 	}
 	return fault.SQL(fault.Unsupported, "0A000", "stream %q has format raw and a single column; to read its records with other columns, run CREATE STREAM ... WITH (topic = %s, format = 'json')",
 		c.Name, "'"+strings.ReplaceAll(s.Name, "'", "''")+"'")
@@ -220,7 +252,7 @@ func unchangedViews(st *internalv1.ClusterState, views []*internalv1.ViewText) m
 // the old ones.
 func moveReaders(w *workingState, old object, to *internalv1.ViewDef) {
 	pinReferences(w, old, w.st.Views[viewIndex(w.st, old.id)].Columns, to.Columns)
-	renameInPolicies(w, to.RenamedPolicies)
+	renameInTexts(w, to.RenamedPolicies)
 	moved := func(reads []*internalv1.Former) []*internalv1.Former {
 		out := slices.Clone(reads)
 		for i, f := range out {

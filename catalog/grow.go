@@ -36,7 +36,8 @@ func PartitionCounts(st *internalv1.ClusterState) []int {
 // SeparatesTicks reports whether a command takes effect exactly after its tick. The leader issues no tick between stamping such a command and
 // applying it, so every later tick carries an index that includes the command.
 func SeparatesTicks(cmd *internalv1.Command) bool {
-	return cmd.GetAlterTopic().GetPartitions() != 0 || cmd.GetWidenTable().GetStep() == internalv1.WidenTable_STEP_SWITCH || startsHeirs(cmd)
+	return cmd.GetAlterTopic().GetPartitions() != 0 || cmd.GetWidenTable().GetStep() == internalv1.WidenTable_STEP_SWITCH || startsHeirs(cmd) ||
+		cmd.GetSwapView().GetPatch() || changesTimeRules(cmd) || slices.ContainsFunc(cmd.GetUpdateJob().GetChanges(), changesTimeRules)
 }
 
 // growCluster adds empty partitions. All replicas of an empty partition are equal, so they start in sync.

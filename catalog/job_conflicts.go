@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"cmp"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
@@ -67,7 +68,7 @@ func checkJobConflicts(st *internalv1.ClusterState, old *internalv1.ClusterState
 func renamedPolicies(old, st *internalv1.ClusterState, log uint64) (out []*internalv1.ViewText) {
 	if rows := RowsOf(st, log); rows.GetId() != RowsOf(old, log).GetId() {
 		for _, p := range rows.GetRenamedPolicies() {
-			out = append(out, &internalv1.ViewText{Object: p.Object, Digest: DigestOf(p.Renamed.Sql)})
+			out = append(out, &internalv1.ViewText{Object: p.Object, Digest: DigestOf(cmp.Or(p.Sql, p.Renamed.GetSql()))})
 		}
 	}
 	return out

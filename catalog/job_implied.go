@@ -112,3 +112,14 @@ func dropBuilt(w *workingState, res *internalv1.CommandResult, job *internalv1.J
 	}
 	return nil
 }
+
+// CancelReplacing returns the command that cancels the job of a pending replacement, or nil if there is no such job.
+func CancelReplacing(st *internalv1.ClusterState, id uint64) *internalv1.Command {
+	at := slices.IndexFunc(st.Jobs, func(job *internalv1.Job) bool {
+		return job.Kind == internalv1.Job_KIND_REPLACE_VIEW && job.Object == id
+	})
+	if at < 0 {
+		return nil
+	}
+	return &internalv1.Command{Op: &internalv1.Command_UpdateJob{UpdateJob: &internalv1.UpdateJob{Id: st.Jobs[at].Id, Action: internalv1.UpdateJob_ACTION_CANCEL}}}
+}

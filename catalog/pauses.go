@@ -46,7 +46,7 @@ func controlView(w *workingState, cmd header, res *internalv1.CommandResult, c *
 		def := reloadView(w, at)
 		def.Pause, def.Recomputations = nil, 0
 	case *internalv1.ControlView_Recompute:
-		if was.Pause != nil && cmd.Tick > was.CreatedTick {
+		if was.Pause != nil && cmd.Tick > was.CreatedTick && !IsPatch(was) {
 			def := reloadView(w, at)
 			def.Pause, def.Incomplete, def.AsideKeys, def.CreatedTick, def.Recomputations = nil, "", nil, cmd.Tick, was.Recomputations+1
 			restartWithGroup(w, def)
@@ -87,8 +87,11 @@ func pauseView(w *workingState, cmd header, res *internalv1.CommandResult, at in
 	case was.Pause != nil && (!byUser || PausedByStatement(was.Pause)):
 		res.Notice = quote(was.Name) + " is already paused, skipping"
 		return nil
-	case byUser && Pending(w.st, was.Id) != nil:
+	case byUser && HasUsersReplacement(w.st, was.Id):
 		return beingReplaced(viewObject(w.st, was.Id), "pause it")
+	case byUser:
+		dropPending(w, was.Id)
+		at = viewIndex(w.st, was.Id)
 	}
 	def := reloadView(w, at)
 	def.Pause = proto.CloneOf(pause)

@@ -119,13 +119,3 @@ func setProtection(st *internalv1.ClusterState, priv *privileges, cmd header, c 
 	}
 	return nil
 }
-
-// renameInPolicies gives policies the conditions that the session has written for renamed columns.
-func renameInPolicies(w *workingState, readers []*internalv1.ViewText) {
-	for _, r := range readers {
-		if at := plainViewIndex(w.st, r.Object); r.Renamed != nil && at >= 0 && DigestOf(w.st.PlainViews[at].Sql) == r.Digest {
-			def := w.editPlainView(at)
-			def.Sql, def.Policy.Using, def.Policy.Check = r.Renamed.Sql, r.Renamed.Policy.GetUsing(), r.Renamed.Policy.GetCheck()
-		}
-	}
-}

@@ -50,15 +50,20 @@ func errReplan(name string) error {
 		WithReason(ReasonBeingReplaced)
 }
 
-// CheckReplacementColumns enforces PostgreSQL's rule for the columns of a view that other objects read.
-func CheckReplacementColumns(st *internalv1.ClusterState, old, def *internalv1.ViewDef) error {
+// CheckReplacementColumns enforces PostgreSQL's rule for the columns of a view that other objects read. With changes, it does not apply to views.
+func CheckReplacementColumns(st *internalv1.ClusterState, old, def *internalv1.ViewDef, changes bool) error {
+	if changes && changelogIndex(st, old.Id) < 0 && !slices.ContainsFunc(depgraph.Of(st).Readers(old.Id), func(n depgraph.Node) bool {
+		return !n.IsMaterialized() && n.Class != depgraph.PlainView
+	}) {
+		return nil
+	}
 	return checkAppendsColumns(def.Name, old.Columns, def.Columns, quote(def.Name)+" is read by "+describeReaders(depgraph.Of(st), old.Id)+
 		", so keep the names, types and order of its columns and add new ones at the end, or drop those objects first")
 }
 
 // replaceWithDependents adds the replacement group of a command.
 func replaceWithDependents(w *workingState, cmd header, res *internalv1.CommandResult, c *internalv1.CreateView, old object) error {
-	if err := CheckReplacementColumns(w.st, w.st.Views[viewIndex(w.st, old.id)], c.Def); err != nil {
+	if err := CheckReplacementColumns(w.st, w.st.Views[viewIndex(w.st, old.id)], c.Def, c.ChangesColumns); err != nil {
 		return err
 	}
 	dependents := Dependents(w.st, old.id)
@@ -85,10 +90,12 @@ func replaceWithDependents(w *workingState, cmd header, res *internalv1.CommandR
 		if slices.ContainsFunc(outside, func(id uint64) bool { return replaced[id] }) {
 			return fault.New(fault.Internal, "the new plan of %q reads a view that is being replaced", was.Name)
 		}
-		if err := checkReads(w.st, viewKind(was), was.Name, nil, outside); err != nil {
+		def := Rebuilt(was, r)
+		if err := cmp.Or(checkReads(w.st, viewKind(was), was.Name, nil, outside), checkInheritance(w.st, cmd, was, r.Inheritance),
+			CheckReplacementColumns(w.st, was, def, true)); err != nil {
 			return err
 		}
-		addReplacement(w, cmd, Rebuilt(was, r), was.Id, c.FirstId)
+		addReplacement(w, cmd, def, was.Id, c.FirstId)
 	}
 	return nil
 }
@@ -97,10 +104,23 @@ func replaceWithDependents(w *workingState, cmd header, res *internalv1.CommandR
 func Rebuilt(was *internalv1.ViewDef, r *internalv1.RebuiltView) *internalv1.ViewDef {
 	def := proto.CloneOf(was)
 	def.Plan, def.DependsOn, def.CheckedReads, def.Inheritance = r.Plan, r.DependsOn, r.CheckedReads, r.Inheritance
-	def.SwapIndex, def.FirstTick = 0, 0
+	def.SwapIndex, def.FirstTick, def.PatchedTick, def.RevertsTo = 0, 0, 0, r.RevertsTo
+	if len(r.Columns) > 0 {
+		def.Columns = r.Columns
+	}
 	def.Inputs, def.Widening, def.NotWidened = nil, nil, ""
 	if was.StartNow {
 		def.StartTick = cmp.Or(was.StartTick, was.CreatedTick)
+	}
+	return def
+}
+
+// WithSamePlan returns the definition of a replacement that has the plan and the inputs of a view, and says of its columns what the view does.
+func WithSamePlan(was *internalv1.ViewDef) *internalv1.ViewDef {
+	h := proto.CloneOf(cmp.Or(was.Inheritance, &internalv1.ViewInheritance{}))
+	def := Rebuilt(was, &internalv1.RebuiltView{Plan: was.Plan, DependsOn: was.DependsOn, CheckedReads: was.CheckedReads, RevertsTo: was.RevertsTo})
+	def.Inputs, def.Inheritance = was.Inputs, &internalv1.ViewInheritance{
+		From: was.Id, Ancestor: Ancestor(was), PlannedTick: PlannedTick(was), Irreproducible: h.Irreproducible, Validity: h.Validity, ContinuedTick: h.ContinuedTick,
 	}
 	return def
 }

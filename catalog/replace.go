@@ -19,8 +19,7 @@ func replaceView(w *workingState, cmd header, res *internalv1.CommandResult, c *
 	old, ok, count := findObject(w.st, c.Def.Name)
 	kind, inputs := viewKind(c.Def), depgraph.InputsOf(c.Def)
 	switch {
-	case !ok && c.FirstId != 0, c.Rebuilds != 0 && (old.id != c.Rebuilds || Pending(w.st, old.id) != nil),
-		c.Def.Inheritance != nil && c.Def.Inheritance.From != old.id:
+	case !ok && c.FirstId != 0, c.Rebuilds != 0 && (old.id != c.Rebuilds || HasUsersReplacement(w.st, old.id)), !ok && c.Def.Inheritance != nil:
 		return true, errReplan(c.Def.Name)
 	case !ok:
 		return false, nil
@@ -39,6 +38,16 @@ func replaceView(w *workingState, cmd header, res *internalv1.CommandResult, c *
 	case count+len(c.Dependents) >= objectLimit(w.st):
 		return true, fault.New(fault.Exhausted, "the limit of %d streams, tables and views has been reached; drop some first", objectLimit(w.st))
 	}
+	was := w.st.Views[viewIndex(w.st, old.id)]
+	if err := checkInheritance(w.st, cmd, was, c.Def.Inheritance); err != nil {
+		return true, err
+	}
+	if len(c.Def.Inheritance.GetSelection()) > 0 { // it has the view's plan, which may read a table's rows from before ALTER
+		inputs = slices.DeleteFunc(slices.Clone(inputs), func(id uint64) bool {
+			at := viewIndex(w.st, id)
+			return at >= 0 && w.st.Views[at].Table != 0 && w.st.Views[at].ReplacedBy != 0
+		})
+	}
 	dropPending(w, old.id)
 	if reaches(depgraph.Of(w.st), inputs, old.id) {
 		return true, fault.SQL(fault.Invalid, "42P17", "%s %q cannot read a view that depends on it", kindWord(kind), c.Def.Name)
@@ -49,7 +58,7 @@ func replaceView(w *workingState, cmd header, res *internalv1.CommandResult, c *
 	if c.FirstId != 0 {
 		return true, replaceWithDependents(w, cmd, res, c, old)
 	}
-	if err := checkNoReaders(w.st, old); err != nil {
+	if err := checkNoReaders(w.st, old); err != nil && !IsPatch(c.Def) {
 		return true, err
 	}
 	res.ObjectId = addReplacement(w, cmd, c.Def, old.id, 0).Id
@@ -63,6 +72,13 @@ func addReplacement(w *workingState, cmd header, def *internalv1.ViewDef, old, g
 	was := w.st.Views[viewIndex(w.st, old)]
 	def.Indexes, def.ResourceGroup = keptIndexes(was, def), was.ResourceGroup
 	def.Pause, def.Run, def.Recomputations, def.Incomplete, def.AsideKeys = nil, 0, 0, "", nil
+	def.Patch, def.PatchedTick, def.Revertible, def.ReplacedBy = 0, 0, false, 0
+	if IsPatch(def) {
+		def.Indexes = nil
+	}
+	if from := viewIndex(w.st, def.Inheritance.GetFrom()); from >= 0 {
+		was = w.st.Views[from]
+	}
 	def.KeylessPartition = was.KeylessPartition % uint32(ViewWidth(w.st, def))
 	w.st.Views = append(slices.Clip(w.st.Views), def)
 	w.changed = true
@@ -75,6 +91,12 @@ func Pending(st *internalv1.ClusterState, id uint64) *internalv1.ViewDef {
 		return st.Views[at]
 	}
 	return nil
+}
+
+// HasUsersReplacement reports whether a view has a pending replacement other than an automatic recomputation, which gives way to statements.
+func HasUsersReplacement(st *internalv1.ClusterState, id uint64) bool {
+	def := Pending(st, id)
+	return def != nil && !def.Inheritance.GetAutomatic()
 }
 
 // Group returns the pending replacements that are swapped in together with def. The first is the view that the statement defined.
@@ -145,6 +167,9 @@ func swapView(w *workingState, cmd header, c *internalv1.SwapView) error {
 	switch {
 	case was < 0:
 		return fault.New(fault.Internal, "view %d replaces a view that does not exist", c.Id)
+	case IsPatch(def):
+		swapPatch(w, cmd, def)
+		return nil
 	case IsWiderCopy(def):
 		return swapWidened(w, cmd, def, c.EqualTick)
 	case def.ReplacementGroup != 0:
@@ -170,8 +195,8 @@ func swapView(w *workingState, cmd header, c *internalv1.SwapView) error {
 func swapNames(w *workingState, cmd header, pending *internalv1.ViewDef) {
 	def, old := w.editView(viewIndex(w.st, pending.Id)), w.editView(viewIndex(w.st, pending.Replaces))
 	def.Replaces, def.ReplacementGroup, def.SwapIndex = 0, 0, cmd.Index
-	old.ReplacedBy, old.SwapIndex = def.Id, cmd.Index
-	dateChanges(def)
+	old.ReplacedBy, old.SwapIndex, old.Revertible = def.Id, cmd.Index, def.RevertsTo == old.Id && old.Pause == nil
+	finishInheritance(def)
 	if cmd.Version >= release03 {
 		old.LastTick = cmd.Tick // in case all nodes stop before RecordSwap
 	}

@@ -82,6 +82,9 @@ func retypeReaders(w *workingState, cmd header, o object, columns []*millracev1.
 			if def.Reported = slices.Clone(v.Reported); WiderColumns(def.Columns, v.Declared) != nil {
 				def.Columns = WiderColumns(def.Columns, v.Declared)
 			}
+			if len(v.Columns) > 0 {
+				def.Columns = v.Columns
+			}
 		} else if at := viewIndex(w.st, v.View.GetObject()); at >= 0 {
 			if wider := WiderColumns(w.st.Views[at].Columns, v.Declared); wider != nil {
 				w.editView(at).Columns = wider

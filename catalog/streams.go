@@ -103,7 +103,8 @@ func editStream(s *internalv1.StreamDef) *internalv1.StreamDef {
 		Uniques: slices.Clone(s.Uniques), References: slices.Clone(s.References), Temporary: s.Temporary, ConstraintComments: maps.Clone(s.ConstraintComments),
 		JsonbColumns: s.JsonbColumns, UncorrectedColumns: s.UncorrectedColumns,
 		KeyName: s.KeyName, ChangelogOf: s.ChangelogOf, Widening: s.Widening, LaterFunctions: slices.Clone(s.LaterFunctions), VacuumTick: s.VacuumTick,
-		MaxAheadSince: s.MaxAheadSince, Renames: s.Renames, FormerNames: s.FormerNames, TruncatedTick: s.TruncatedTick, ForQueue: s.ForQueue}
+		MaxAheadSince: s.MaxAheadSince, Renames: s.Renames, FormerNames: s.FormerNames, TruncatedTick: s.TruncatedTick, ForQueue: s.ForQueue,
+		Truncated: s.Truncated}
 }
 
 // setStream stores a changed definition at an index, and updates the stream's lanes.
@@ -125,6 +126,7 @@ func truncateStream(w *workingState, res *internalv1.CommandResult, c *internalv
 	if at := streamIndex(w.st, o.id); !w.st.Streams[at].Stream.Truncated || c.LastTick > w.st.Streams[at].TruncatedTick {
 		def := editStream(w.st.Streams[at])
 		def.Stream.Truncated, def.TruncatedTick = true, max(def.TruncatedTick, c.LastTick)
+		def.Truncated = cmp.Or(proto.CloneOf(c.Truncated), def.Truncated)
 		setStream(w, at, def)
 	}
 	return nil

@@ -90,7 +90,7 @@ func restartView(w *workingState, cmd header, c *internalv1.RestartView) error {
 	if at < 0 || w.st.Views[at].CreatedTick != c.CreatedTick || cmd.Tick <= c.CreatedTick {
 		return nil
 	}
-	if was := w.st.Views[at]; was.Replaces == 0 && (c.IfPending || was.Inheritance.GetIrreproducible()) { // it would lose its state
+	if was := w.st.Views[at]; was.Replaces == 0 && (c.IfPending || was.Inheritance.GetIrreproducible() || IsPatch(was)) { // it would lose its state
 		return nil
 	}
 	if err := checkRowsComputable(w.st, cmd, w.st.Views[at].Table); err != nil {

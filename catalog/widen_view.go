@@ -38,7 +38,7 @@ func IsWiderCopy(def *internalv1.ViewDef) bool {
 
 // PlannedTick returns the tick whose stream columns a view's plan refers to.
 func PlannedTick(def *internalv1.ViewDef) uint64 {
-	return cmp.Or(def.Widening.GetPlannedTick(), def.CreatedTick)
+	return cmp.Or(def.Inheritance.GetPlannedTick(), def.Widening.GetPlannedTick(), def.CreatedTick)
 }
 
 func widenView(w *workingState, cmd header, res *internalv1.CommandResult, c *internalv1.WidenView) error {
@@ -64,7 +64,7 @@ func widenView(w *workingState, cmd header, res *internalv1.CommandResult, c *in
 	case len(objs) >= maxObjects:
 		return fault.New(fault.Exhausted, "the limit of %d streams, tables and views has been reached; drop some first", maxObjects)
 	}
-	if err := CheckWidth(w.st, old.Name, width); err != nil {
+	if err := cmp.Or(CheckWidth(w.st, old.Name, width), checkInheritance(w.st, cmd, old, c.Inheritance)); err != nil {
 		return err
 	}
 	// The replacement of an input has already provided for its readers, and does not know of the copy.
@@ -82,7 +82,7 @@ func widenView(w *workingState, cmd header, res *internalv1.CommandResult, c *in
 func widerCopy(st *internalv1.ClusterState, old *internalv1.ViewDef, c *internalv1.WidenView) *internalv1.ViewDef {
 	def := proto.CloneOf(old)
 	def.Partitions, def.SwapIndex, def.FirstTick, def.NotWidened = StoredWidth(st, int(c.Partitions)), 0, 0, ""
-	def.Inheritance = nil
+	def.Inheritance = c.Inheritance
 	def.Widening = &internalv1.ViewWidening{From: old.Id, PlannedTick: PlannedTick(old), Watermarks: c.Watermarks}
 	if old.StartNow {
 		def.StartTick = cmp.Or(old.StartTick, old.CreatedTick)

@@ -64,8 +64,9 @@ type scan struct {
 	kept     bool // the batches come from memory
 
 	masks    logformat.Masks
-	start    ids.Offset // of the log
-	outcomes *outcomes  // for InOffsetOrder; nil before the first transaction
+	later    logformat.Masks // those that do not apply to View
+	start    ids.Offset      // of the log
+	outcomes *outcomes       // for InOffsetOrder; nil before the first transaction
 
 	recent []replica.RecentBatch // whose leases the scan holds
 	lease  *buffer.Lease         // of the one that is being delivered
@@ -91,6 +92,7 @@ func (s *scan) run() error {
 		}
 		if s.masks = x.Masks; s.View != 0 {
 			s.masks = x.Masks.For(s.View)
+			s.later = x.Masks[len(s.masks):]
 		}
 		if first {
 			stop = x.End
@@ -167,6 +169,10 @@ func (s *scan) give(h *logformat.Header, payload []byte) error {
 		s.finished, s.reached = true, s.To // retention has removed what preceded this batch
 		return nil
 	}
+	if s.OnlyErased && !h.Flags.Has(logformat.FlagControl) && s.later.Of(h) == nil {
+		s.Next, s.reached = h.End(), h.End()
+		return nil
+	}
 	h.FillBatch(&s.batch, payload)
 	s.batch.Visible = h.Base
 	if h.Form == logformat.Sealed {
@@ -176,6 +182,11 @@ func (s *scan) give(h *logformat.Header, payload []byte) error {
 	}
 	if masks := s.masks.Of(h); masks != nil {
 		if err := masks.Hide(&s.batch); err != nil {
+			return err
+		}
+	}
+	if s.OnlyErased && !s.batch.Control {
+		if err := s.later.Of(h).HideOthers(&s.batch); err != nil {
 			return err
 		}
 	}

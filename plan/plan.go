@@ -308,6 +308,8 @@ type Scan struct {
 	Arrivals bool `json:"arrivals,omitempty"`
 	// Aborted makes a scan of a log read the records of aborted transactions instead of the others (ad-hoc only).
 	Aborted bool `json:"aborted,omitempty"`
+	// ErasedSince, if not 0, makes a scan of a log read only the records that are being erased, and that a view with this ID has read (ad-hoc only).
+	ErasedSince uint64 `json:"erased_since,omitempty"`
 	// Table says that Object is a table's: its rows, or its log. For EXPLAIN.
 	Table bool `json:"table,omitempty"`
 	// Growth describes the rows of a view that another view reads. For EXPLAIN.

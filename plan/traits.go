@@ -161,6 +161,13 @@ func (p *Plan) DependsOnHistory() bool {
 	return p.Retention > 0
 }
 
+// ReadsVersions reports whether the output can depend on the rows that an input view or table had at an earlier time.
+func (p *Plan) ReadsVersions() bool {
+	return slices.ContainsFunc(p.Stages, func(s Stage) bool {
+		return slices.ContainsFunc(s.Ops, func(op Op) bool { return op.Kind == OpTemporalJoin || op.Kind == OpAlert })
+	})
+}
+
 // ReadsSystem tells whether an ad-hoc query reads PostgreSQL's catalog, or calls functions of it.
 func (p *Plan) ReadsSystem() bool {
 	exprs := make([]*Expr, 0, 16)

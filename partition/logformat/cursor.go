@@ -23,6 +23,8 @@ type Cursor struct {
 
 	// View is the reader, if that is a view. It still receives the records that were erased after its creation, and does not wait for repairs.
 	View ids.StreamID
+	// OnlyErased delivers only the erased records that View still receives.
+	OnlyErased bool
 	// Context, if not nil, cancels the read.
 	Context context.Context
 	// Wake, if not nil, keeps the read from waiting for the archive or a repair. At a block that is not in memory, the read requests it and

@@ -59,6 +59,11 @@ func (ms Masks) hides(o ids.Offset) bool {
 // Hide gives a batch a new payload without the hidden records. ms must be the result of Of. Errors: those of Batch.Raw.
 func (ms Masks) Hide(b *Batch) error { return b.hide(ms.hides) }
 
+// HideOthers is Hide for the records that ms does not hide.
+func (ms Masks) HideOthers(b *Batch) error {
+	return b.hide(func(o ids.Offset) bool { return !ms.hides(o) })
+}
+
 // HideBelow is Masks.Hide for the records below the start of the log. Kafka's DeleteRecords can move that into a batch, which stays whole on disk.
 func (b *Batch) HideBelow(start ids.Offset) error {
 	if b.BaseOffset >= start {

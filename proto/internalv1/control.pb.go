@@ -2802,11 +2802,12 @@ type CreateView struct {
 	Replace     bool                   `protobuf:"varint,3,opt,name=replace,proto3" json:"replace,omitempty"` // a view of the name, if there is one; see SwapView
 	// Set to replace a view that other objects read. It is the ID that the new view must get, and the dependents get the following IDs in order. Their
 	// plans contain these IDs, so the command is rejected if another object has been created since they were planned.
-	FirstId       uint64         `protobuf:"varint,4,opt,name=first_id,json=firstId,proto3" json:"first_id,omitempty"`
-	Dependents    []*RebuiltView `protobuf:"bytes,5,rep,name=dependents,proto3" json:"dependents,omitempty"` // each after the views that it reads
-	Rebuilds      uint64         `protobuf:"varint,240,opt,name=rebuilds,proto3" json:"rebuilds,omitempty"`  // if set, the view with this ID must have the name and no pending replacement, and is computed again even if it is an unchanged alert
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	FirstId        uint64         `protobuf:"varint,4,opt,name=first_id,json=firstId,proto3" json:"first_id,omitempty"`
+	Dependents     []*RebuiltView `protobuf:"bytes,5,rep,name=dependents,proto3" json:"dependents,omitempty"`                                  // each after the views that it reads
+	Rebuilds       uint64         `protobuf:"varint,240,opt,name=rebuilds,proto3" json:"rebuilds,omitempty"`                                   // if set, the view with this ID must have the name and no pending replacement, and is computed again even if it is an unchanged alert
+	ChangesColumns bool           `protobuf:"varint,241,opt,name=changes_columns,json=changesColumns,proto3" json:"changes_columns,omitempty"` // columns may be removed or converted although other views read them
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *CreateView) Reset() {
@@ -2881,6 +2882,13 @@ func (x *CreateView) GetRebuilds() uint64 {
 	return 0
 }
 
+func (x *CreateView) GetChangesColumns() bool {
+	if x != nil {
+		return x.ChangesColumns
+	}
+	return false
+}
+
 // RebuiltView is the new plan of a materialized view or alert whose input is replaced. The rest of its definition does not change.
 type RebuiltView struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2889,6 +2897,8 @@ type RebuiltView struct {
 	DependsOn     []uint64               `protobuf:"varint,3,rep,packed,name=depends_on,json=dependsOn,proto3" json:"depends_on,omitempty"`
 	CheckedReads  []*CheckedRead         `protobuf:"bytes,4,rep,name=checked_reads,json=checkedReads,proto3" json:"checked_reads,omitempty"`
 	Inheritance   *ViewInheritance       `protobuf:"bytes,5,opt,name=inheritance,proto3" json:"inheritance,omitempty"`
+	RevertsTo     uint64                 `protobuf:"varint,6,opt,name=reverts_to,json=revertsTo,proto3" json:"reverts_to,omitempty"`
+	Columns       []*v1.Column           `protobuf:"bytes,7,rep,name=columns,proto3" json:"columns,omitempty"` // empty: unchanged
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2954,6 +2964,20 @@ func (x *RebuiltView) GetCheckedReads() []*CheckedRead {
 func (x *RebuiltView) GetInheritance() *ViewInheritance {
 	if x != nil {
 		return x.Inheritance
+	}
+	return nil
+}
+
+func (x *RebuiltView) GetRevertsTo() uint64 {
+	if x != nil {
+		return x.RevertsTo
+	}
+	return 0
+}
+
+func (x *RebuiltView) GetColumns() []*v1.Column {
+	if x != nil {
+		return x.Columns
 	}
 	return nil
 }
@@ -3094,6 +3118,7 @@ type SwapView struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`                                  // of the new one
 	EqualTick     uint64                 `protobuf:"varint,150,opt,name=equal_tick,json=equalTick,proto3" json:"equal_tick,omitempty"` // for a widened view: a tick at which it had the same rows as the view that it replaces
+	Patch         bool                   `protobuf:"varint,151,opt,name=patch,proto3" json:"patch,omitempty"`                          // the new view is a patch, so the command separates ticks
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3142,12 +3167,20 @@ func (x *SwapView) GetEqualTick() uint64 {
 	return 0
 }
 
+func (x *SwapView) GetPatch() bool {
+	if x != nil {
+		return x.Patch
+	}
+	return false
+}
+
 // WidenView adds a copy of a materialized view, with more partitions, as its pending replacement.
 type WidenView struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	Partitions    uint32                 `protobuf:"varint,2,opt,name=partitions,proto3" json:"partitions,omitempty"`
 	Watermarks    map[uint64]int64       `protobuf:"bytes,3,rep,name=watermarks,proto3" json:"watermarks,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // see ViewWidening
+	Inheritance   *ViewInheritance       `protobuf:"bytes,4,opt,name=inheritance,proto3" json:"inheritance,omitempty"`                                                                           // absent: the copy is computed from its inputs
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3199,6 +3232,13 @@ func (x *WidenView) GetPartitions() uint32 {
 func (x *WidenView) GetWatermarks() map[uint64]int64 {
 	if x != nil {
 		return x.Watermarks
+	}
+	return nil
+}
+
+func (x *WidenView) GetInheritance() *ViewInheritance {
+	if x != nil {
+		return x.Inheritance
 	}
 	return nil
 }
@@ -4632,6 +4672,9 @@ type ColumnChange struct {
 	//	*ColumnChange_SetIdentity
 	//	*ColumnChange_Become
 	//	*ColumnChange_SetWatermarkDelayUs
+	//	*ColumnChange_SetIdleUs
+	//	*ColumnChange_SetMaxBehindUs
+	//	*ColumnChange_Convert
 	What          isColumnChange_What `protobuf_oneof:"what"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4814,6 +4857,33 @@ func (x *ColumnChange) GetSetWatermarkDelayUs() int64 {
 	return 0
 }
 
+func (x *ColumnChange) GetSetIdleUs() int64 {
+	if x != nil {
+		if x, ok := x.What.(*ColumnChange_SetIdleUs); ok {
+			return x.SetIdleUs
+		}
+	}
+	return 0
+}
+
+func (x *ColumnChange) GetSetMaxBehindUs() int64 {
+	if x != nil {
+		if x, ok := x.What.(*ColumnChange_SetMaxBehindUs); ok {
+			return x.SetMaxBehindUs
+		}
+	}
+	return 0
+}
+
+func (x *ColumnChange) GetConvert() *v1.Column {
+	if x != nil {
+		if x, ok := x.What.(*ColumnChange_Convert); ok {
+			return x.Convert
+		}
+	}
+	return nil
+}
+
 type isColumnChange_What interface {
 	isColumnChange_What()
 }
@@ -4874,6 +4944,18 @@ type ColumnChange_SetWatermarkDelayUs struct {
 	SetWatermarkDelayUs int64 `protobuf:"varint,16,opt,name=set_watermark_delay_us,json=setWatermarkDelayUs,proto3,oneof"` // of the stream; column is its watermark column
 }
 
+type ColumnChange_SetIdleUs struct {
+	SetIdleUs int64 `protobuf:"varint,17,opt,name=set_idle_us,json=setIdleUs,proto3,oneof"` // of the stream; column is empty
+}
+
+type ColumnChange_SetMaxBehindUs struct {
+	SetMaxBehindUs int64 `protobuf:"varint,18,opt,name=set_max_behind_us,json=setMaxBehindUs,proto3,oneof"` // likewise
+}
+
+type ColumnChange_Convert struct {
+	Convert *v1.Column `protobuf:"bytes,19,opt,name=convert,proto3,oneof"` // has a type that holds all values of the column, to which readers convert the existing records
+}
+
 func (*ColumnChange_Add) isColumnChange_What() {}
 
 func (*ColumnChange_Drop) isColumnChange_What() {}
@@ -4901,6 +4983,12 @@ func (*ColumnChange_SetIdentity) isColumnChange_What() {}
 func (*ColumnChange_Become) isColumnChange_What() {}
 
 func (*ColumnChange_SetWatermarkDelayUs) isColumnChange_What() {}
+
+func (*ColumnChange_SetIdleUs) isColumnChange_What() {}
+
+func (*ColumnChange_SetMaxBehindUs) isColumnChange_What() {}
+
+func (*ColumnChange_Convert) isColumnChange_What() {}
 
 // TakeNumbers gives the next numbers of a table's identity column, or of a sequence, out, to be used or not.
 type TakeNumbers struct {
@@ -5604,6 +5692,7 @@ type TruncateStream struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	LastTick      uint64                 `protobuf:"varint,2,opt,name=last_tick,json=lastTick,proto3" json:"last_tick,omitempty"` // of the newest batch that is removed; 0 before cluster version 18
+	Truncated     *TruncatedRecords      `protobuf:"bytes,3,opt,name=truncated,proto3" json:"truncated,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5650,6 +5739,13 @@ func (x *TruncateStream) GetLastTick() uint64 {
 		return x.LastTick
 	}
 	return 0
+}
+
+func (x *TruncateStream) GetTruncated() *TruncatedRecords {
+	if x != nil {
+		return x.Truncated
+	}
+	return nil
 }
 
 // KeepChanges gives a view a log of how its rows change, which Kafka's clients read as a topic of the view's name; or takes it away.
@@ -9205,6 +9301,7 @@ type Retyping_View struct {
 	View          *ViewText              `protobuf:"bytes,1,opt,name=view,proto3" json:"view,omitempty"`
 	Declared      []string               `protobuf:"bytes,2,rep,name=declared,proto3" json:"declared,omitempty"` // by column, as Column.declared
 	Reported      []string               `protobuf:"bytes,3,rep,name=reported,proto3" json:"reported,omitempty"` // of a plain view, as PlainViewDef.reported
+	Columns       []*v1.Column           `protobuf:"bytes,4,rep,name=columns,proto3" json:"columns,omitempty"`   // of a plain view whose columns get other types
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -9256,6 +9353,13 @@ func (x *Retyping_View) GetDeclared() []string {
 func (x *Retyping_View) GetReported() []string {
 	if x != nil {
 		return x.Reported
+	}
+	return nil
+}
+
+func (x *Retyping_View) GetColumns() []*v1.Column {
+	if x != nil {
+		return x.Columns
 	}
 	return nil
 }
@@ -9485,7 +9589,7 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\x05force\x18\x02 \x01(\bR\x05force\"e\n" +
 	"\fCreateStream\x121\n" +
 	"\x03def\x18\x01 \x01(\v2\x1f.millrace.internal.v1.StreamDefR\x03def\x12\"\n" +
-	"\rif_not_exists\x18\x02 \x01(\bR\vifNotExists\"\xf6\x01\n" +
+	"\rif_not_exists\x18\x02 \x01(\bR\vifNotExists\"\xa0\x02\n" +
 	"\n" +
 	"CreateView\x12/\n" +
 	"\x03def\x18\x01 \x01(\v2\x1d.millrace.internal.v1.ViewDefR\x03def\x12\"\n" +
@@ -9495,14 +9599,18 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\n" +
 	"dependents\x18\x05 \x03(\v2!.millrace.internal.v1.RebuiltViewR\n" +
 	"dependents\x12\x1b\n" +
-	"\brebuilds\x18\xf0\x01 \x01(\x04R\brebuilds\"\xed\x01\n" +
+	"\brebuilds\x18\xf0\x01 \x01(\x04R\brebuilds\x12(\n" +
+	"\x0fchanges_columns\x18\xf1\x01 \x01(\bR\x0echangesColumns\"\xbb\x02\n" +
 	"\vRebuiltView\x12\x1a\n" +
 	"\breplaces\x18\x01 \x01(\x04R\breplaces\x12\x12\n" +
 	"\x04plan\x18\x02 \x01(\fR\x04plan\x12\x1d\n" +
 	"\n" +
 	"depends_on\x18\x03 \x03(\x04R\tdependsOn\x12F\n" +
 	"\rchecked_reads\x18\x04 \x03(\v2!.millrace.internal.v1.CheckedReadR\fcheckedReads\x12G\n" +
-	"\vinheritance\x18\x05 \x01(\v2%.millrace.internal.v1.ViewInheritanceR\vinheritance\"\x86\x02\n" +
+	"\vinheritance\x18\x05 \x01(\v2%.millrace.internal.v1.ViewInheritanceR\vinheritance\x12\x1d\n" +
+	"\n" +
+	"reverts_to\x18\x06 \x01(\x04R\trevertsTo\x12-\n" +
+	"\acolumns\x18\a \x03(\v2\x13.millrace.v1.ColumnR\acolumns\"\x86\x02\n" +
 	"\n" +
 	"RecordSwap\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x1b\n" +
@@ -9516,11 +9624,12 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\x11CancelReplacement\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x124\n" +
 	"\x04kind\x18\x02 \x01(\x0e2 .millrace.internal.v1.ObjectKindR\x04kind\x12\x1b\n" +
-	"\tif_exists\x18\x03 \x01(\bR\bifExists\":\n" +
+	"\tif_exists\x18\x03 \x01(\bR\bifExists\"Q\n" +
 	"\bSwapView\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1e\n" +
 	"\n" +
-	"equal_tick\x18\x96\x01 \x01(\x04R\tequalTick\"\xcb\x01\n" +
+	"equal_tick\x18\x96\x01 \x01(\x04R\tequalTick\x12\x15\n" +
+	"\x05patch\x18\x97\x01 \x01(\bR\x05patch\"\x94\x02\n" +
 	"\tWidenView\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1e\n" +
 	"\n" +
@@ -9528,7 +9637,8 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"partitions\x12O\n" +
 	"\n" +
 	"watermarks\x18\x03 \x03(\v2/.millrace.internal.v1.WidenView.WatermarksEntryR\n" +
-	"watermarks\x1a=\n" +
+	"watermarks\x12G\n" +
+	"\vinheritance\x18\x04 \x01(\v2%.millrace.internal.v1.ViewInheritanceR\vinheritance\x1a=\n" +
 	"\x0fWatermarksEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"8\n" +
@@ -9639,15 +9749,16 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\n" +
 	"conditions\x18\b \x03(\v2\x12.millrace.v1.CheckR\n" +
 	"conditions\x12;\n" +
-	"\bretyping\x18\xc3\x01 \x01(\v2\x1e.millrace.internal.v1.RetypingR\bretyping\"\xda\x01\n" +
+	"\bretyping\x18\xc3\x01 \x01(\v2\x1e.millrace.internal.v1.RetypingR\bretyping\"\x8a\x02\n" +
 	"\bRetyping\x129\n" +
 	"\x05views\x18\x01 \x03(\v2#.millrace.internal.v1.Retyping.ViewR\x05views\x12\x1f\n" +
 	"\vnext_object\x18\x02 \x01(\x04R\n" +
-	"nextObject\x1ar\n" +
+	"nextObject\x1a\xa1\x01\n" +
 	"\x04View\x122\n" +
 	"\x04view\x18\x01 \x01(\v2\x1e.millrace.internal.v1.ViewTextR\x04view\x12\x1a\n" +
 	"\bdeclared\x18\x02 \x03(\tR\bdeclared\x12\x1a\n" +
-	"\breported\x18\x03 \x03(\tR\breported\"\xe5\x04\n" +
+	"\breported\x18\x03 \x03(\tR\breported\x12-\n" +
+	"\acolumns\x18\x04 \x03(\v2\x13.millrace.v1.ColumnR\acolumns\"\xe5\x05\n" +
 	"\fColumnChange\x12\x16\n" +
 	"\x06column\x18\x01 \x01(\tR\x06column\x12\x18\n" +
 	"\alenient\x18\x02 \x01(\bR\alenient\x12'\n" +
@@ -9668,7 +9779,10 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\bset_json\x18\r \x01(\bH\x00R\asetJson\x12:\n" +
 	"\fset_identity\x18\x0e \x01(\x0e2\x15.millrace.v1.IdentityH\x00R\vsetIdentity\x12\x18\n" +
 	"\x06become\x18\x0f \x01(\tH\x00R\x06become\x125\n" +
-	"\x16set_watermark_delay_us\x18\x10 \x01(\x03H\x00R\x13setWatermarkDelayUsB\x06\n" +
+	"\x16set_watermark_delay_us\x18\x10 \x01(\x03H\x00R\x13setWatermarkDelayUs\x12 \n" +
+	"\vset_idle_us\x18\x11 \x01(\x03H\x00R\tsetIdleUs\x12+\n" +
+	"\x11set_max_behind_us\x18\x12 \x01(\x03H\x00R\x0esetMaxBehindUs\x12/\n" +
+	"\aconvert\x18\x13 \x01(\v2\x13.millrace.v1.ColumnH\x00R\aconvertB\x06\n" +
 	"\x04what\"5\n" +
 	"\vTakeNumbers\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\x04R\x03log\x12\x14\n" +
@@ -9726,10 +9840,11 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\asubject\x18\x04 \x01(\tR\asubject\"\x1e\n" +
 	"\n" +
 	"SetArchive\x12\x10\n" +
-	"\x03url\x18\x01 \x01(\tR\x03url\"A\n" +
+	"\x03url\x18\x01 \x01(\tR\x03url\"\x87\x01\n" +
 	"\x0eTruncateStream\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1b\n" +
-	"\tlast_tick\x18\x02 \x01(\x04R\blastTick\"5\n" +
+	"\tlast_tick\x18\x02 \x01(\x04R\blastTick\x12D\n" +
+	"\ttruncated\x18\x03 \x01(\v2&.millrace.internal.v1.TruncatedRecordsR\ttruncated\"5\n" +
 	"\vKeepChanges\x12\x12\n" +
 	"\x04view\x18\x01 \x01(\x04R\x04view\x12\x12\n" +
 	"\x04drop\x18\x02 \x01(\bR\x04drop\"\x7f\n" +
@@ -10236,35 +10351,36 @@ var file_millrace_internal_v1_control_proto_goTypes = []any{
 	(*ViewDef)(nil),                  // 144: millrace.internal.v1.ViewDef
 	(*CheckedRead)(nil),              // 145: millrace.internal.v1.CheckedRead
 	(*ViewInheritance)(nil),          // 146: millrace.internal.v1.ViewInheritance
-	(*IndexDef)(nil),                 // 147: millrace.internal.v1.IndexDef
-	(*PlainViewDef)(nil),             // 148: millrace.internal.v1.PlainViewDef
-	(*SchemaDef)(nil),                // 149: millrace.internal.v1.SchemaDef
-	(*SequenceDef)(nil),              // 150: millrace.internal.v1.SequenceDef
-	(*TypeDef)(nil),                  // 151: millrace.internal.v1.TypeDef
-	(*UniqueDef)(nil),                // 152: millrace.internal.v1.UniqueDef
-	(*ForeignKeyDef)(nil),            // 153: millrace.internal.v1.ForeignKeyDef
-	(*FunctionDef)(nil),              // 154: millrace.internal.v1.FunctionDef
-	(*AdvisoryLock)(nil),             // 155: millrace.internal.v1.AdvisoryLock
-	(*Session)(nil),                  // 156: millrace.internal.v1.Session
-	(*v1.Reading)(nil),               // 157: millrace.v1.Reading
-	(*ViewText)(nil),                 // 158: millrace.internal.v1.ViewText
-	(*v1.Check)(nil),                 // 159: millrace.v1.Check
-	(*v1.Column)(nil),                // 160: millrace.v1.Column
+	(*v1.Column)(nil),                // 147: millrace.v1.Column
+	(*IndexDef)(nil),                 // 148: millrace.internal.v1.IndexDef
+	(*PlainViewDef)(nil),             // 149: millrace.internal.v1.PlainViewDef
+	(*SchemaDef)(nil),                // 150: millrace.internal.v1.SchemaDef
+	(*SequenceDef)(nil),              // 151: millrace.internal.v1.SequenceDef
+	(*TypeDef)(nil),                  // 152: millrace.internal.v1.TypeDef
+	(*UniqueDef)(nil),                // 153: millrace.internal.v1.UniqueDef
+	(*ForeignKeyDef)(nil),            // 154: millrace.internal.v1.ForeignKeyDef
+	(*FunctionDef)(nil),              // 155: millrace.internal.v1.FunctionDef
+	(*AdvisoryLock)(nil),             // 156: millrace.internal.v1.AdvisoryLock
+	(*Session)(nil),                  // 157: millrace.internal.v1.Session
+	(*v1.Reading)(nil),               // 158: millrace.v1.Reading
+	(*ViewText)(nil),                 // 159: millrace.internal.v1.ViewText
+	(*v1.Check)(nil),                 // 160: millrace.v1.Check
 	(v1.Identity)(0),                 // 161: millrace.v1.Identity
 	(*ReceiverDef)(nil),              // 162: millrace.internal.v1.ReceiverDef
 	(*SilenceDef)(nil),               // 163: millrace.internal.v1.SilenceDef
 	(*KafkaEntity)(nil),              // 164: millrace.internal.v1.KafkaEntity
 	(*v1.AvroSchema)(nil),            // 165: millrace.v1.AvroSchema
 	(*v1.AvroGap)(nil),               // 166: millrace.v1.AvroGap
-	(*SecretDef)(nil),                // 167: millrace.internal.v1.SecretDef
-	(*ConnectionDef)(nil),            // 168: millrace.internal.v1.ConnectionDef
-	(*SinkDef)(nil),                  // 169: millrace.internal.v1.SinkDef
-	(*RaftHistory)(nil),              // 170: millrace.internal.v1.RaftHistory
-	(*AsideKey)(nil),                 // 171: millrace.internal.v1.AsideKey
-	(*ViewPause)(nil),                // 172: millrace.internal.v1.ViewPause
-	(*QueueDef)(nil),                 // 173: millrace.internal.v1.QueueDef
-	(*QueueOptions)(nil),             // 174: millrace.internal.v1.QueueOptions
-	(*ExpiredRows)(nil),              // 175: millrace.internal.v1.ExpiredRows
+	(*TruncatedRecords)(nil),         // 167: millrace.internal.v1.TruncatedRecords
+	(*SecretDef)(nil),                // 168: millrace.internal.v1.SecretDef
+	(*ConnectionDef)(nil),            // 169: millrace.internal.v1.ConnectionDef
+	(*SinkDef)(nil),                  // 170: millrace.internal.v1.SinkDef
+	(*RaftHistory)(nil),              // 171: millrace.internal.v1.RaftHistory
+	(*AsideKey)(nil),                 // 172: millrace.internal.v1.AsideKey
+	(*ViewPause)(nil),                // 173: millrace.internal.v1.ViewPause
+	(*QueueDef)(nil),                 // 174: millrace.internal.v1.QueueDef
+	(*QueueOptions)(nil),             // 175: millrace.internal.v1.QueueOptions
+	(*ExpiredRows)(nil),              // 176: millrace.internal.v1.ExpiredRows
 }
 var file_millrace_internal_v1_control_proto_depIdxs = []int32{
 	126, // 0: millrace.internal.v1.Command.origin:type_name -> millrace.internal.v1.Origin
@@ -10379,103 +10495,108 @@ var file_millrace_internal_v1_control_proto_depIdxs = []int32{
 	24,  // 109: millrace.internal.v1.CreateView.dependents:type_name -> millrace.internal.v1.RebuiltView
 	145, // 110: millrace.internal.v1.RebuiltView.checked_reads:type_name -> millrace.internal.v1.CheckedRead
 	146, // 111: millrace.internal.v1.RebuiltView.inheritance:type_name -> millrace.internal.v1.ViewInheritance
-	116, // 112: millrace.internal.v1.RecordSwap.expired:type_name -> millrace.internal.v1.RecordSwap.ExpiredEntry
-	0,   // 113: millrace.internal.v1.CancelReplacement.kind:type_name -> millrace.internal.v1.ObjectKind
-	117, // 114: millrace.internal.v1.WidenView.watermarks:type_name -> millrace.internal.v1.WidenView.WatermarksEntry
-	118, // 115: millrace.internal.v1.RecordEventTimes.highest:type_name -> millrace.internal.v1.RecordEventTimes.HighestEntry
-	147, // 116: millrace.internal.v1.CreateIndex.def:type_name -> millrace.internal.v1.IndexDef
-	148, // 117: millrace.internal.v1.CreatePlainView.def:type_name -> millrace.internal.v1.PlainViewDef
-	0,   // 118: millrace.internal.v1.RenameObject.kind:type_name -> millrace.internal.v1.ObjectKind
-	149, // 119: millrace.internal.v1.CreateSchema.def:type_name -> millrace.internal.v1.SchemaDef
-	150, // 120: millrace.internal.v1.CreateSequence.def:type_name -> millrace.internal.v1.SequenceDef
-	150, // 121: millrace.internal.v1.AlterSequence.def:type_name -> millrace.internal.v1.SequenceDef
-	151, // 122: millrace.internal.v1.CreateType.def:type_name -> millrace.internal.v1.TypeDef
-	152, // 123: millrace.internal.v1.ChangeConstraints.add_uniques:type_name -> millrace.internal.v1.UniqueDef
-	153, // 124: millrace.internal.v1.ChangeConstraints.add_references:type_name -> millrace.internal.v1.ForeignKeyDef
-	154, // 125: millrace.internal.v1.CreateFunction.def:type_name -> millrace.internal.v1.FunctionDef
-	155, // 126: millrace.internal.v1.ChangeLocks.take:type_name -> millrace.internal.v1.AdvisoryLock
-	155, // 127: millrace.internal.v1.ChangeLocks.free:type_name -> millrace.internal.v1.AdvisoryLock
-	156, // 128: millrace.internal.v1.ChangeLocks.ended:type_name -> millrace.internal.v1.Session
-	0,   // 129: millrace.internal.v1.CommentOn.kind:type_name -> millrace.internal.v1.ObjectKind
-	0,   // 130: millrace.internal.v1.AlterColumns.kind:type_name -> millrace.internal.v1.ObjectKind
-	51,  // 131: millrace.internal.v1.AlterColumns.changes:type_name -> millrace.internal.v1.ColumnChange
-	157, // 132: millrace.internal.v1.AlterColumns.reading:type_name -> millrace.v1.Reading
-	150, // 133: millrace.internal.v1.AlterColumns.sequences:type_name -> millrace.internal.v1.SequenceDef
-	158, // 134: millrace.internal.v1.AlterColumns.unaffected:type_name -> millrace.internal.v1.ViewText
-	159, // 135: millrace.internal.v1.AlterColumns.conditions:type_name -> millrace.v1.Check
-	50,  // 136: millrace.internal.v1.AlterColumns.retyping:type_name -> millrace.internal.v1.Retyping
-	119, // 137: millrace.internal.v1.Retyping.views:type_name -> millrace.internal.v1.Retyping.View
-	160, // 138: millrace.internal.v1.ColumnChange.add:type_name -> millrace.v1.Column
-	159, // 139: millrace.internal.v1.ColumnChange.add_check:type_name -> millrace.v1.Check
-	161, // 140: millrace.internal.v1.ColumnChange.set_identity:type_name -> millrace.v1.Identity
-	162, // 141: millrace.internal.v1.CreateReceiver.def:type_name -> millrace.internal.v1.ReceiverDef
-	163, // 142: millrace.internal.v1.CreateSilence.def:type_name -> millrace.internal.v1.SilenceDef
-	164, // 143: millrace.internal.v1.SetKafkaEntities.entities:type_name -> millrace.internal.v1.KafkaEntity
-	120, // 144: millrace.internal.v1.AlterTopic.set:type_name -> millrace.internal.v1.AlterTopic.SetEntry
-	165, // 145: millrace.internal.v1.PinAvroSchemas.schemas:type_name -> millrace.v1.AvroSchema
-	166, // 146: millrace.internal.v1.PinAvroSchemas.gaps:type_name -> millrace.v1.AvroGap
-	167, // 147: millrace.internal.v1.CreateSecret.def:type_name -> millrace.internal.v1.SecretDef
-	168, // 148: millrace.internal.v1.CreateConnection.def:type_name -> millrace.internal.v1.ConnectionDef
-	169, // 149: millrace.internal.v1.CreateSink.def:type_name -> millrace.internal.v1.SinkDef
-	0,   // 150: millrace.internal.v1.AlterConnector.kind:type_name -> millrace.internal.v1.ObjectKind
-	121, // 151: millrace.internal.v1.AlterConnector.set:type_name -> millrace.internal.v1.AlterConnector.SetEntry
-	143, // 152: millrace.internal.v1.CreateTable.log:type_name -> millrace.internal.v1.StreamDef
-	150, // 153: millrace.internal.v1.CreateTable.sequences:type_name -> millrace.internal.v1.SequenceDef
-	0,   // 154: millrace.internal.v1.DropObjects.kind:type_name -> millrace.internal.v1.ObjectKind
-	76,  // 155: millrace.internal.v1.SetPartition.changes:type_name -> millrace.internal.v1.PartitionChange
-	139, // 156: millrace.internal.v1.PartitionChange.config:type_name -> millrace.internal.v1.PartitionConfig
-	139, // 157: millrace.internal.v1.ForcePartition.config:type_name -> millrace.internal.v1.PartitionConfig
-	139, // 158: millrace.internal.v1.CommandResult.partitions:type_name -> millrace.internal.v1.PartitionConfig
-	81,  // 159: millrace.internal.v1.CommandResult.refused:type_name -> millrace.internal.v1.PartitionRefusal
-	140, // 160: millrace.internal.v1.CommandResult.member:type_name -> millrace.internal.v1.Member
-	4,   // 161: millrace.internal.v1.ProposeRequest.command:type_name -> millrace.internal.v1.Command
-	80,  // 162: millrace.internal.v1.ProposeResponse.result:type_name -> millrace.internal.v1.CommandResult
-	89,  // 163: millrace.internal.v1.NodeReport.progress:type_name -> millrace.internal.v1.ReplicaProgress
-	90,  // 164: millrace.internal.v1.NodeReport.held:type_name -> millrace.internal.v1.HeldReplica
-	122, // 165: millrace.internal.v1.NodeReport.appended:type_name -> millrace.internal.v1.NodeReport.AppendedEntry
-	86,  // 166: millrace.internal.v1.NodeReport.needs:type_name -> millrace.internal.v1.ReplicaNeeds
-	85,  // 167: millrace.internal.v1.NodeReport.latencies:type_name -> millrace.internal.v1.FollowerLatency
-	87,  // 168: millrace.internal.v1.ReplicaNeeds.replicas:type_name -> millrace.internal.v1.NeededReplica
-	88,  // 169: millrace.internal.v1.ReplicaNeeds.lagging:type_name -> millrace.internal.v1.LaggingReplica
-	123, // 170: millrace.internal.v1.TickNotice.append_shares:type_name -> millrace.internal.v1.TickNotice.AppendSharesEntry
-	170, // 171: millrace.internal.v1.PingResponse.history:type_name -> millrace.internal.v1.RaftHistory
-	170, // 172: millrace.internal.v1.HistoryStamp.history:type_name -> millrace.internal.v1.RaftHistory
-	99,  // 173: millrace.internal.v1.ClusterOverview.members:type_name -> millrace.internal.v1.MemberStatus
-	100, // 174: millrace.internal.v1.ClusterOverview.moves:type_name -> millrace.internal.v1.PartitionMove
-	142, // 175: millrace.internal.v1.MemberStatus.state:type_name -> millrace.internal.v1.MemberState
-	84,  // 176: millrace.internal.v1.MemberStatus.report:type_name -> millrace.internal.v1.NodeReport
-	171, // 177: millrace.internal.v1.ControlView.key:type_name -> millrace.internal.v1.AsideKey
-	172, // 178: millrace.internal.v1.ControlView.pause:type_name -> millrace.internal.v1.ViewPause
-	108, // 179: millrace.internal.v1.ControlView.history:type_name -> millrace.internal.v1.ViewHistory
-	3,   // 180: millrace.internal.v1.ChangeResourceGroup.action:type_name -> millrace.internal.v1.ChangeResourceGroup.Action
-	124, // 181: millrace.internal.v1.ChangeResourceGroup.limits:type_name -> millrace.internal.v1.ChangeResourceGroup.LimitsEntry
-	173, // 182: millrace.internal.v1.CreateQueue.def:type_name -> millrace.internal.v1.QueueDef
-	143, // 183: millrace.internal.v1.CreateQueue.dead_letters:type_name -> millrace.internal.v1.StreamDef
-	143, // 184: millrace.internal.v1.CreateQueue.changes:type_name -> millrace.internal.v1.StreamDef
-	174, // 185: millrace.internal.v1.AlterQueue.options:type_name -> millrace.internal.v1.QueueOptions
-	173, // 186: millrace.internal.v1.ChangeShareGroup.subscribe:type_name -> millrace.internal.v1.QueueDef
-	125, // 187: millrace.internal.v1.AdoptObjects.add:type_name -> millrace.internal.v1.AdoptObjects.AddEntry
-	175, // 188: millrace.internal.v1.RecordSwap.ExpiredEntry.value:type_name -> millrace.internal.v1.ExpiredRows
-	158, // 189: millrace.internal.v1.Retyping.View.view:type_name -> millrace.internal.v1.ViewText
-	82,  // 190: millrace.internal.v1.Control.Propose:input_type -> millrace.internal.v1.ProposeRequest
-	84,  // 191: millrace.internal.v1.Control.Attach:input_type -> millrace.internal.v1.NodeReport
-	92,  // 192: millrace.internal.v1.Control.Ping:input_type -> millrace.internal.v1.PingRequest
-	97,  // 193: millrace.internal.v1.Control.Overview:input_type -> millrace.internal.v1.OverviewRequest
-	95,  // 194: millrace.internal.v1.Control.Barrier:input_type -> millrace.internal.v1.BarrierRequest
-	103, // 195: millrace.internal.v1.Control.RemoveNode:input_type -> millrace.internal.v1.RemoveMemberRequest
-	101, // 196: millrace.internal.v1.Control.RecoverPartition:input_type -> millrace.internal.v1.RecoverPartitionRequest
-	83,  // 197: millrace.internal.v1.Control.Propose:output_type -> millrace.internal.v1.ProposeResponse
-	91,  // 198: millrace.internal.v1.Control.Attach:output_type -> millrace.internal.v1.TickNotice
-	93,  // 199: millrace.internal.v1.Control.Ping:output_type -> millrace.internal.v1.PingResponse
-	98,  // 200: millrace.internal.v1.Control.Overview:output_type -> millrace.internal.v1.ClusterOverview
-	96,  // 201: millrace.internal.v1.Control.Barrier:output_type -> millrace.internal.v1.BarrierResponse
-	83,  // 202: millrace.internal.v1.Control.RemoveNode:output_type -> millrace.internal.v1.ProposeResponse
-	102, // 203: millrace.internal.v1.Control.RecoverPartition:output_type -> millrace.internal.v1.RecoverPartitionResponse
-	197, // [197:204] is the sub-list for method output_type
-	190, // [190:197] is the sub-list for method input_type
-	190, // [190:190] is the sub-list for extension type_name
-	190, // [190:190] is the sub-list for extension extendee
-	0,   // [0:190] is the sub-list for field type_name
+	147, // 112: millrace.internal.v1.RebuiltView.columns:type_name -> millrace.v1.Column
+	116, // 113: millrace.internal.v1.RecordSwap.expired:type_name -> millrace.internal.v1.RecordSwap.ExpiredEntry
+	0,   // 114: millrace.internal.v1.CancelReplacement.kind:type_name -> millrace.internal.v1.ObjectKind
+	117, // 115: millrace.internal.v1.WidenView.watermarks:type_name -> millrace.internal.v1.WidenView.WatermarksEntry
+	146, // 116: millrace.internal.v1.WidenView.inheritance:type_name -> millrace.internal.v1.ViewInheritance
+	118, // 117: millrace.internal.v1.RecordEventTimes.highest:type_name -> millrace.internal.v1.RecordEventTimes.HighestEntry
+	148, // 118: millrace.internal.v1.CreateIndex.def:type_name -> millrace.internal.v1.IndexDef
+	149, // 119: millrace.internal.v1.CreatePlainView.def:type_name -> millrace.internal.v1.PlainViewDef
+	0,   // 120: millrace.internal.v1.RenameObject.kind:type_name -> millrace.internal.v1.ObjectKind
+	150, // 121: millrace.internal.v1.CreateSchema.def:type_name -> millrace.internal.v1.SchemaDef
+	151, // 122: millrace.internal.v1.CreateSequence.def:type_name -> millrace.internal.v1.SequenceDef
+	151, // 123: millrace.internal.v1.AlterSequence.def:type_name -> millrace.internal.v1.SequenceDef
+	152, // 124: millrace.internal.v1.CreateType.def:type_name -> millrace.internal.v1.TypeDef
+	153, // 125: millrace.internal.v1.ChangeConstraints.add_uniques:type_name -> millrace.internal.v1.UniqueDef
+	154, // 126: millrace.internal.v1.ChangeConstraints.add_references:type_name -> millrace.internal.v1.ForeignKeyDef
+	155, // 127: millrace.internal.v1.CreateFunction.def:type_name -> millrace.internal.v1.FunctionDef
+	156, // 128: millrace.internal.v1.ChangeLocks.take:type_name -> millrace.internal.v1.AdvisoryLock
+	156, // 129: millrace.internal.v1.ChangeLocks.free:type_name -> millrace.internal.v1.AdvisoryLock
+	157, // 130: millrace.internal.v1.ChangeLocks.ended:type_name -> millrace.internal.v1.Session
+	0,   // 131: millrace.internal.v1.CommentOn.kind:type_name -> millrace.internal.v1.ObjectKind
+	0,   // 132: millrace.internal.v1.AlterColumns.kind:type_name -> millrace.internal.v1.ObjectKind
+	51,  // 133: millrace.internal.v1.AlterColumns.changes:type_name -> millrace.internal.v1.ColumnChange
+	158, // 134: millrace.internal.v1.AlterColumns.reading:type_name -> millrace.v1.Reading
+	151, // 135: millrace.internal.v1.AlterColumns.sequences:type_name -> millrace.internal.v1.SequenceDef
+	159, // 136: millrace.internal.v1.AlterColumns.unaffected:type_name -> millrace.internal.v1.ViewText
+	160, // 137: millrace.internal.v1.AlterColumns.conditions:type_name -> millrace.v1.Check
+	50,  // 138: millrace.internal.v1.AlterColumns.retyping:type_name -> millrace.internal.v1.Retyping
+	119, // 139: millrace.internal.v1.Retyping.views:type_name -> millrace.internal.v1.Retyping.View
+	147, // 140: millrace.internal.v1.ColumnChange.add:type_name -> millrace.v1.Column
+	160, // 141: millrace.internal.v1.ColumnChange.add_check:type_name -> millrace.v1.Check
+	161, // 142: millrace.internal.v1.ColumnChange.set_identity:type_name -> millrace.v1.Identity
+	147, // 143: millrace.internal.v1.ColumnChange.convert:type_name -> millrace.v1.Column
+	162, // 144: millrace.internal.v1.CreateReceiver.def:type_name -> millrace.internal.v1.ReceiverDef
+	163, // 145: millrace.internal.v1.CreateSilence.def:type_name -> millrace.internal.v1.SilenceDef
+	164, // 146: millrace.internal.v1.SetKafkaEntities.entities:type_name -> millrace.internal.v1.KafkaEntity
+	120, // 147: millrace.internal.v1.AlterTopic.set:type_name -> millrace.internal.v1.AlterTopic.SetEntry
+	165, // 148: millrace.internal.v1.PinAvroSchemas.schemas:type_name -> millrace.v1.AvroSchema
+	166, // 149: millrace.internal.v1.PinAvroSchemas.gaps:type_name -> millrace.v1.AvroGap
+	167, // 150: millrace.internal.v1.TruncateStream.truncated:type_name -> millrace.internal.v1.TruncatedRecords
+	168, // 151: millrace.internal.v1.CreateSecret.def:type_name -> millrace.internal.v1.SecretDef
+	169, // 152: millrace.internal.v1.CreateConnection.def:type_name -> millrace.internal.v1.ConnectionDef
+	170, // 153: millrace.internal.v1.CreateSink.def:type_name -> millrace.internal.v1.SinkDef
+	0,   // 154: millrace.internal.v1.AlterConnector.kind:type_name -> millrace.internal.v1.ObjectKind
+	121, // 155: millrace.internal.v1.AlterConnector.set:type_name -> millrace.internal.v1.AlterConnector.SetEntry
+	143, // 156: millrace.internal.v1.CreateTable.log:type_name -> millrace.internal.v1.StreamDef
+	151, // 157: millrace.internal.v1.CreateTable.sequences:type_name -> millrace.internal.v1.SequenceDef
+	0,   // 158: millrace.internal.v1.DropObjects.kind:type_name -> millrace.internal.v1.ObjectKind
+	76,  // 159: millrace.internal.v1.SetPartition.changes:type_name -> millrace.internal.v1.PartitionChange
+	139, // 160: millrace.internal.v1.PartitionChange.config:type_name -> millrace.internal.v1.PartitionConfig
+	139, // 161: millrace.internal.v1.ForcePartition.config:type_name -> millrace.internal.v1.PartitionConfig
+	139, // 162: millrace.internal.v1.CommandResult.partitions:type_name -> millrace.internal.v1.PartitionConfig
+	81,  // 163: millrace.internal.v1.CommandResult.refused:type_name -> millrace.internal.v1.PartitionRefusal
+	140, // 164: millrace.internal.v1.CommandResult.member:type_name -> millrace.internal.v1.Member
+	4,   // 165: millrace.internal.v1.ProposeRequest.command:type_name -> millrace.internal.v1.Command
+	80,  // 166: millrace.internal.v1.ProposeResponse.result:type_name -> millrace.internal.v1.CommandResult
+	89,  // 167: millrace.internal.v1.NodeReport.progress:type_name -> millrace.internal.v1.ReplicaProgress
+	90,  // 168: millrace.internal.v1.NodeReport.held:type_name -> millrace.internal.v1.HeldReplica
+	122, // 169: millrace.internal.v1.NodeReport.appended:type_name -> millrace.internal.v1.NodeReport.AppendedEntry
+	86,  // 170: millrace.internal.v1.NodeReport.needs:type_name -> millrace.internal.v1.ReplicaNeeds
+	85,  // 171: millrace.internal.v1.NodeReport.latencies:type_name -> millrace.internal.v1.FollowerLatency
+	87,  // 172: millrace.internal.v1.ReplicaNeeds.replicas:type_name -> millrace.internal.v1.NeededReplica
+	88,  // 173: millrace.internal.v1.ReplicaNeeds.lagging:type_name -> millrace.internal.v1.LaggingReplica
+	123, // 174: millrace.internal.v1.TickNotice.append_shares:type_name -> millrace.internal.v1.TickNotice.AppendSharesEntry
+	171, // 175: millrace.internal.v1.PingResponse.history:type_name -> millrace.internal.v1.RaftHistory
+	171, // 176: millrace.internal.v1.HistoryStamp.history:type_name -> millrace.internal.v1.RaftHistory
+	99,  // 177: millrace.internal.v1.ClusterOverview.members:type_name -> millrace.internal.v1.MemberStatus
+	100, // 178: millrace.internal.v1.ClusterOverview.moves:type_name -> millrace.internal.v1.PartitionMove
+	142, // 179: millrace.internal.v1.MemberStatus.state:type_name -> millrace.internal.v1.MemberState
+	84,  // 180: millrace.internal.v1.MemberStatus.report:type_name -> millrace.internal.v1.NodeReport
+	172, // 181: millrace.internal.v1.ControlView.key:type_name -> millrace.internal.v1.AsideKey
+	173, // 182: millrace.internal.v1.ControlView.pause:type_name -> millrace.internal.v1.ViewPause
+	108, // 183: millrace.internal.v1.ControlView.history:type_name -> millrace.internal.v1.ViewHistory
+	3,   // 184: millrace.internal.v1.ChangeResourceGroup.action:type_name -> millrace.internal.v1.ChangeResourceGroup.Action
+	124, // 185: millrace.internal.v1.ChangeResourceGroup.limits:type_name -> millrace.internal.v1.ChangeResourceGroup.LimitsEntry
+	174, // 186: millrace.internal.v1.CreateQueue.def:type_name -> millrace.internal.v1.QueueDef
+	143, // 187: millrace.internal.v1.CreateQueue.dead_letters:type_name -> millrace.internal.v1.StreamDef
+	143, // 188: millrace.internal.v1.CreateQueue.changes:type_name -> millrace.internal.v1.StreamDef
+	175, // 189: millrace.internal.v1.AlterQueue.options:type_name -> millrace.internal.v1.QueueOptions
+	174, // 190: millrace.internal.v1.ChangeShareGroup.subscribe:type_name -> millrace.internal.v1.QueueDef
+	125, // 191: millrace.internal.v1.AdoptObjects.add:type_name -> millrace.internal.v1.AdoptObjects.AddEntry
+	176, // 192: millrace.internal.v1.RecordSwap.ExpiredEntry.value:type_name -> millrace.internal.v1.ExpiredRows
+	159, // 193: millrace.internal.v1.Retyping.View.view:type_name -> millrace.internal.v1.ViewText
+	147, // 194: millrace.internal.v1.Retyping.View.columns:type_name -> millrace.v1.Column
+	82,  // 195: millrace.internal.v1.Control.Propose:input_type -> millrace.internal.v1.ProposeRequest
+	84,  // 196: millrace.internal.v1.Control.Attach:input_type -> millrace.internal.v1.NodeReport
+	92,  // 197: millrace.internal.v1.Control.Ping:input_type -> millrace.internal.v1.PingRequest
+	97,  // 198: millrace.internal.v1.Control.Overview:input_type -> millrace.internal.v1.OverviewRequest
+	95,  // 199: millrace.internal.v1.Control.Barrier:input_type -> millrace.internal.v1.BarrierRequest
+	103, // 200: millrace.internal.v1.Control.RemoveNode:input_type -> millrace.internal.v1.RemoveMemberRequest
+	101, // 201: millrace.internal.v1.Control.RecoverPartition:input_type -> millrace.internal.v1.RecoverPartitionRequest
+	83,  // 202: millrace.internal.v1.Control.Propose:output_type -> millrace.internal.v1.ProposeResponse
+	91,  // 203: millrace.internal.v1.Control.Attach:output_type -> millrace.internal.v1.TickNotice
+	93,  // 204: millrace.internal.v1.Control.Ping:output_type -> millrace.internal.v1.PingResponse
+	98,  // 205: millrace.internal.v1.Control.Overview:output_type -> millrace.internal.v1.ClusterOverview
+	96,  // 206: millrace.internal.v1.Control.Barrier:output_type -> millrace.internal.v1.BarrierResponse
+	83,  // 207: millrace.internal.v1.Control.RemoveNode:output_type -> millrace.internal.v1.ProposeResponse
+	102, // 208: millrace.internal.v1.Control.RecoverPartition:output_type -> millrace.internal.v1.RecoverPartitionResponse
+	202, // [202:209] is the sub-list for method output_type
+	195, // [195:202] is the sub-list for method input_type
+	195, // [195:195] is the sub-list for extension type_name
+	195, // [195:195] is the sub-list for extension extendee
+	0,   // [0:195] is the sub-list for field type_name
 }
 
 func init() { file_millrace_internal_v1_control_proto_init() }
@@ -10583,6 +10704,9 @@ func file_millrace_internal_v1_control_proto_init() {
 		(*ColumnChange_SetIdentity)(nil),
 		(*ColumnChange_Become)(nil),
 		(*ColumnChange_SetWatermarkDelayUs)(nil),
+		(*ColumnChange_SetIdleUs)(nil),
+		(*ColumnChange_SetMaxBehindUs)(nil),
+		(*ColumnChange_Convert)(nil),
 	}
 	file_millrace_internal_v1_control_proto_msgTypes[53].OneofWrappers = []any{}
 	file_millrace_internal_v1_control_proto_msgTypes[67].OneofWrappers = []any{}

@@ -1985,10 +1985,11 @@ func (x *RecordsResponse) GetKafka() bool {
 
 type StatsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Dead          bool                   `protobuf:"varint,1,opt,name=dead,proto3" json:"dead,omitempty"` // count dead letters too, which reads every record
-	View          uint64                 `protobuf:"varint,2,opt,name=view,proto3" json:"view,omitempty"` // tell of this view what each operator keeps, which reads some of its state
-	Only          uint64                 `protobuf:"varint,3,opt,name=only,proto3" json:"only,omitempty"` // tell of this view, and of nothing else
-	Disk          bool                   `protobuf:"varint,4,opt,name=disk,proto3" json:"disk,omitempty"` // measure StreamStats.disk_bytes, which reads one key for each column file
+	Dead          bool                   `protobuf:"varint,1,opt,name=dead,proto3" json:"dead,omitempty"`                         // count dead letters too, which reads every record
+	View          uint64                 `protobuf:"varint,2,opt,name=view,proto3" json:"view,omitempty"`                         // tell of this view what each operator keeps, which reads some of its state
+	Only          uint64                 `protobuf:"varint,3,opt,name=only,proto3" json:"only,omitempty"`                         // tell of this view, and of nothing else
+	Disk          bool                   `protobuf:"varint,4,opt,name=disk,proto3" json:"disk,omitempty"`                         // measure StreamStats.disk_bytes, which reads one key for each column file
+	InputsOf      uint64                 `protobuf:"varint,5,opt,name=inputs_of,json=inputsOf,proto3" json:"inputs_of,omitempty"` // report StreamStats.removed_tick for the inputs of this view
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2049,6 +2050,13 @@ func (x *StatsRequest) GetDisk() bool {
 		return x.Disk
 	}
 	return false
+}
+
+func (x *StatsRequest) GetInputsOf() uint64 {
+	if x != nil {
+		return x.InputsOf
+	}
+	return 0
 }
 
 type StatsResponse struct {
@@ -2271,6 +2279,7 @@ type StreamStats struct {
 	ArchivedBytes uint64                 `protobuf:"varint,11,opt,name=archived_bytes,json=archivedBytes,proto3" json:"archived_bytes,omitempty"` // of `bytes`, those in the archive
 	Removed       uint64                 `protobuf:"varint,12,opt,name=removed,proto3" json:"removed,omitempty"`                                  // records before the start of the log
 	DiskBytes     uint64                 `protobuf:"varint,13,opt,name=disk_bytes,json=diskBytes,proto3" json:"disk_bytes,omitempty"`             // of the primaries' batches and column files, if the request asks for them
+	RemovedTick   uint64                 `protobuf:"varint,14,opt,name=removed_tick,json=removedTick,proto3" json:"removed_tick,omitempty"`       // no removed record is later; see StatsRequest.inputs_of
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2364,6 +2373,13 @@ func (x *StreamStats) GetRemoved() uint64 {
 func (x *StreamStats) GetDiskBytes() uint64 {
 	if x != nil {
 		return x.DiskBytes
+	}
+	return 0
+}
+
+func (x *StreamStats) GetRemovedTick() uint64 {
+	if x != nil {
+		return x.RemovedTick
 	}
 	return 0
 }
@@ -5096,12 +5112,13 @@ const file_millrace_internal_v1_query_proto_rawDesc = "" +
 	"\x06schema\x18\b \x01(\rR\x06schema\x12\x12\n" +
 	"\x04more\x18\t \x01(\bR\x04more\x12\x14\n" +
 	"\x05kafka\x18\n" +
-	" \x01(\bR\x05kafka\"^\n" +
+	" \x01(\bR\x05kafka\"{\n" +
 	"\fStatsRequest\x12\x12\n" +
 	"\x04dead\x18\x01 \x01(\bR\x04dead\x12\x12\n" +
 	"\x04view\x18\x02 \x01(\x04R\x04view\x12\x12\n" +
 	"\x04only\x18\x03 \x01(\x04R\x04only\x12\x12\n" +
-	"\x04disk\x18\x04 \x01(\bR\x04disk\"\x90\x02\n" +
+	"\x04disk\x18\x04 \x01(\bR\x04disk\x12\x1b\n" +
+	"\tinputs_of\x18\x05 \x01(\x04R\binputsOf\"\x90\x02\n" +
 	"\rStatsResponse\x12;\n" +
 	"\astreams\x18\x01 \x03(\v2!.millrace.internal.v1.StreamStatsR\astreams\x125\n" +
 	"\x05views\x18\x02 \x03(\v2\x1f.millrace.internal.v1.ViewStatsR\x05views\x12D\n" +
@@ -5126,7 +5143,7 @@ const file_millrace_internal_v1_query_proto_rawDesc = "" +
 	"\aretries\x18\v \x01(\x04R\aretries\x12\x1d\n" +
 	"\n" +
 	"held_bytes\x18\f \x01(\x04R\theldBytes\x12!\n" +
-	"\fdead_letters\x18\x14 \x01(\x04R\vdeadLetters\"\x8f\x02\n" +
+	"\fdead_letters\x18\x14 \x01(\x04R\vdeadLetters\"\xb2\x02\n" +
 	"\vStreamStats\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\x04R\x06stream\x12\x18\n" +
 	"\arecords\x18\x02 \x01(\x04R\arecords\x12\x14\n" +
@@ -5139,7 +5156,8 @@ const file_millrace_internal_v1_query_proto_rawDesc = "" +
 	"\x0earchived_bytes\x18\v \x01(\x04R\rarchivedBytes\x12\x18\n" +
 	"\aremoved\x18\f \x01(\x04R\aremoved\x12\x1d\n" +
 	"\n" +
-	"disk_bytes\x18\r \x01(\x04R\tdiskBytes\"\x83\x05\n" +
+	"disk_bytes\x18\r \x01(\x04R\tdiskBytes\x12!\n" +
+	"\fremoved_tick\x18\x0e \x01(\x04R\vremovedTick\"\x83\x05\n" +
 	"\tViewStats\x12\x12\n" +
 	"\x04view\x18\x01 \x01(\x04R\x04view\x12\x14\n" +
 	"\x05state\x18\x02 \x01(\tR\x05state\x12\x1a\n" +

@@ -22,16 +22,19 @@ const (
 )
 
 type FetchRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	ClusterId     string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	To            string                 `protobuf:"bytes,2,opt,name=to,proto3" json:"to,omitempty"` // member id that is meant; another one refuses
-	View          uint64                 `protobuf:"varint,3,opt,name=view,proto3" json:"view,omitempty"`
-	Partition     uint32                 `protobuf:"varint,4,opt,name=partition,proto3" json:"partition,omitempty"`
-	Stage         uint32                 `protobuf:"varint,5,opt,name=stage,proto3" json:"stage,omitempty"`                    // as in ShipOpen
-	Born          uint64                 `protobuf:"varint,6,opt,name=born,proto3" json:"born,omitempty"`                      // ShipMark.born
-	Look          bool                   `protobuf:"varint,7,opt,name=look,proto3" json:"look,omitempty"`                      // only the first response is wanted
-	AnyRole       bool                   `protobuf:"varint,8,opt,name=any_role,json=anyRole,proto3" json:"any_role,omitempty"` // the partition's primary answers too; without look, the state is verified, and the chunks have no changes
-	Key           []byte                 `protobuf:"bytes,9,opt,name=key,proto3" json:"key,omitempty"`                         // with look: the response is this key's value instead, in changes, even if other state is damaged
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	ClusterId string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	To        string                 `protobuf:"bytes,2,opt,name=to,proto3" json:"to,omitempty"` // member id that is meant; another one refuses
+	View      uint64                 `protobuf:"varint,3,opt,name=view,proto3" json:"view,omitempty"`
+	Partition uint32                 `protobuf:"varint,4,opt,name=partition,proto3" json:"partition,omitempty"`
+	Stage     uint32                 `protobuf:"varint,5,opt,name=stage,proto3" json:"stage,omitempty"`                    // as in ShipOpen
+	Born      uint64                 `protobuf:"varint,6,opt,name=born,proto3" json:"born,omitempty"`                      // ShipMark.born
+	Look      bool                   `protobuf:"varint,7,opt,name=look,proto3" json:"look,omitempty"`                      // only the first response is wanted
+	AnyRole   bool                   `protobuf:"varint,8,opt,name=any_role,json=anyRole,proto3" json:"any_role,omitempty"` // the partition's primary answers too; without look, the state is verified, and the chunks have no changes
+	Key       []byte                 `protobuf:"bytes,9,opt,name=key,proto3" json:"key,omitempty"`                         // with look: the response is this key's value instead, in changes, even if other state is damaged
+	// If set, the state is that of the partition's primary at the tick born, which this replacement is to take over. Its keys have heir_partition.
+	Heir          uint64 `protobuf:"varint,10,opt,name=heir,proto3" json:"heir,omitempty"`
+	HeirPartition uint32 `protobuf:"varint,11,opt,name=heir_partition,json=heirPartition,proto3" json:"heir_partition,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -127,6 +130,20 @@ func (x *FetchRequest) GetKey() []byte {
 		return x.Key
 	}
 	return nil
+}
+
+func (x *FetchRequest) GetHeir() uint64 {
+	if x != nil {
+		return x.Heir
+	}
+	return 0
+}
+
+func (x *FetchRequest) GetHeirPartition() uint32 {
+	if x != nil {
+		return x.HeirPartition
+	}
+	return 0
 }
 
 // FetchResponse is first what there is, then all of it, as of one moment.
@@ -1070,7 +1087,7 @@ var File_millrace_internal_v1_shipping_proto protoreflect.FileDescriptor
 
 const file_millrace_internal_v1_shipping_proto_rawDesc = "" +
 	"\n" +
-	"#millrace/internal/v1/shipping.proto\x12\x14millrace.internal.v1\"\xda\x01\n" +
+	"#millrace/internal/v1/shipping.proto\x12\x14millrace.internal.v1\"\x95\x02\n" +
 	"\fFetchRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x0e\n" +
@@ -1081,7 +1098,10 @@ const file_millrace_internal_v1_shipping_proto_rawDesc = "" +
 	"\x04born\x18\x06 \x01(\x04R\x04born\x12\x12\n" +
 	"\x04look\x18\a \x01(\bR\x04look\x12\x19\n" +
 	"\bany_role\x18\b \x01(\bR\aanyRole\x12\x10\n" +
-	"\x03key\x18\t \x01(\fR\x03key\"\xa9\x01\n" +
+	"\x03key\x18\t \x01(\fR\x03key\x12\x12\n" +
+	"\x04heir\x18\n" +
+	" \x01(\x04R\x04heir\x12%\n" +
+	"\x0eheir_partition\x18\v \x01(\rR\rheirPartition\"\xa9\x01\n" +
 	"\rFetchResponse\x122\n" +
 	"\x04mark\x18\x01 \x01(\v2\x1e.millrace.internal.v1.ShipMarkR\x04mark\x12\x1a\n" +
 	"\bprogress\x18\x02 \x01(\fR\bprogress\x12\x18\n" +

@@ -345,7 +345,7 @@ func (x TableWidening_Phase) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use TableWidening_Phase.Descriptor instead.
 func (TableWidening_Phase) EnumDescriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{23, 0}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{24, 0}
 }
 
 // ClusterState is the Raft state machine's state: who is a member, what exists, and who holds which partition.
@@ -2812,6 +2812,7 @@ type StreamDef struct {
 	FormerNames        []string               `protobuf:"bytes,196,rep,name=former_names,json=formerNames,proto3" json:"former_names,omitempty"`                              // the most recent ones, oldest first
 	TruncatedTick      uint64                 `protobuf:"varint,197,opt,name=truncated_tick,json=truncatedTick,proto3" json:"truncated_tick,omitempty"`                       // of the newest batch that TRUNCATE has removed since cluster version 18
 	ForQueue           bool                   `protobuf:"varint,210,opt,name=for_queue,json=forQueue,proto3" json:"for_queue,omitempty"`                                      // the change stream belongs to a queue, and CHANGELOG FROM does not use it
+	Truncated          *TruncatedRecords      `protobuf:"bytes,198,opt,name=truncated,proto3" json:"truncated,omitempty"`                                                     // absent if their event times are not known
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -3021,6 +3022,66 @@ func (x *StreamDef) GetForQueue() bool {
 	return false
 }
 
+func (x *StreamDef) GetTruncated() *TruncatedRecords {
+	if x != nil {
+		return x.Truncated
+	}
+	return nil
+}
+
+// TruncatedRecords describes the first records of a stream, up to its last TRUNCATE.
+type TruncatedRecords struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Records       uint64                 `protobuf:"varint,1,opt,name=records,proto3" json:"records,omitempty"`                      // in all partitions
+	EventTime     int64                  `protobuf:"varint,2,opt,name=event_time,json=eventTime,proto3" json:"event_time,omitempty"` // the highest
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TruncatedRecords) Reset() {
+	*x = TruncatedRecords{}
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TruncatedRecords) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TruncatedRecords) ProtoMessage() {}
+
+func (x *TruncatedRecords) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TruncatedRecords.ProtoReflect.Descriptor instead.
+func (*TruncatedRecords) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *TruncatedRecords) GetRecords() uint64 {
+	if x != nil {
+		return x.Records
+	}
+	return 0
+}
+
+func (x *TruncatedRecords) GetEventTime() int64 {
+	if x != nil {
+		return x.EventTime
+	}
+	return 0
+}
+
 // LaterFunction is a function that a stored expression must not call, because it got its name after the expression was defined.
 type LaterFunction struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3032,7 +3093,7 @@ type LaterFunction struct {
 
 func (x *LaterFunction) Reset() {
 	*x = LaterFunction{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[22]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3044,7 +3105,7 @@ func (x *LaterFunction) String() string {
 func (*LaterFunction) ProtoMessage() {}
 
 func (x *LaterFunction) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[22]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3057,7 +3118,7 @@ func (x *LaterFunction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LaterFunction.ProtoReflect.Descriptor instead.
 func (*LaterFunction) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{22}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *LaterFunction) GetExpression() string {
@@ -3089,7 +3150,7 @@ type TableWidening struct {
 
 func (x *TableWidening) Reset() {
 	*x = TableWidening{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[23]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3101,7 +3162,7 @@ func (x *TableWidening) String() string {
 func (*TableWidening) ProtoMessage() {}
 
 func (x *TableWidening) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[23]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3114,7 +3175,7 @@ func (x *TableWidening) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableWidening.ProtoReflect.Descriptor instead.
 func (*TableWidening) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{23}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *TableWidening) GetPhase() TableWidening_Phase {
@@ -3171,7 +3232,7 @@ type Session struct {
 
 func (x *Session) Reset() {
 	*x = Session{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[24]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3183,7 +3244,7 @@ func (x *Session) String() string {
 func (*Session) ProtoMessage() {}
 
 func (x *Session) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[24]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3196,7 +3257,7 @@ func (x *Session) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Session.ProtoReflect.Descriptor instead.
 func (*Session) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{24}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Session) GetNode() string {
@@ -3233,7 +3294,7 @@ type AdvisoryLock struct {
 
 func (x *AdvisoryLock) Reset() {
 	*x = AdvisoryLock{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[25]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3245,7 +3306,7 @@ func (x *AdvisoryLock) String() string {
 func (*AdvisoryLock) ProtoMessage() {}
 
 func (x *AdvisoryLock) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[25]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3258,7 +3319,7 @@ func (x *AdvisoryLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvisoryLock.ProtoReflect.Descriptor instead.
 func (*AdvisoryLock) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{25}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *AdvisoryLock) GetKey() int64 {
@@ -3307,7 +3368,7 @@ type UniqueDef struct {
 
 func (x *UniqueDef) Reset() {
 	*x = UniqueDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[26]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3319,7 +3380,7 @@ func (x *UniqueDef) String() string {
 func (*UniqueDef) ProtoMessage() {}
 
 func (x *UniqueDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[26]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3332,7 +3393,7 @@ func (x *UniqueDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UniqueDef.ProtoReflect.Descriptor instead.
 func (*UniqueDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{26}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *UniqueDef) GetId() uint64 {
@@ -3417,7 +3478,7 @@ type ForeignKeyDef struct {
 
 func (x *ForeignKeyDef) Reset() {
 	*x = ForeignKeyDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[27]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3429,7 +3490,7 @@ func (x *ForeignKeyDef) String() string {
 func (*ForeignKeyDef) ProtoMessage() {}
 
 func (x *ForeignKeyDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[27]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3442,7 +3503,7 @@ func (x *ForeignKeyDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForeignKeyDef.ProtoReflect.Descriptor instead.
 func (*ForeignKeyDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{27}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ForeignKeyDef) GetId() uint64 {
@@ -3563,13 +3624,17 @@ type ViewDef struct {
 	AsideKeys       []*AsideKey      `protobuf:"bytes,205,rep,name=aside_keys,json=asideKeys,proto3" json:"aside_keys,omitempty"`                   // in the order in which they were recorded; only with incomplete
 	RenamedPolicies []*ViewText      `protobuf:"bytes,360,rep,name=renamed_policies,json=renamedPolicies,proto3" json:"renamed_policies,omitempty"` // of a table's new rows: the policies that get other conditions at the swap
 	Inheritance     *ViewInheritance `protobuf:"bytes,380,opt,name=inheritance,proto3" json:"inheritance,omitempty"`                                // set if the view continues from the state of the view that it has replaced
+	RevertsTo       uint64           `protobuf:"varint,381,opt,name=reverts_to,json=revertsTo,proto3" json:"reverts_to,omitempty"`                  // the ID of the replaced view that REVERT would bring back, if that still exists
+	Revertible      bool             `protobuf:"varint,382,opt,name=revertible,proto3" json:"revertible,omitempty"`                                 // of a replaced view: it is kept for REVERT
+	PatchedTick     uint64           `protobuf:"varint,383,opt,name=patched_tick,json=patchedTick,proto3" json:"patched_tick,omitempty"`            // the last tick at which the view has taken over the state of a patch; on a patch, that tick
+	Patch           uint64           `protobuf:"varint,384,opt,name=patch,proto3" json:"patch,omitempty"`                                           // the ID of that patch
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
 
 func (x *ViewDef) Reset() {
 	*x = ViewDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[28]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3581,7 +3646,7 @@ func (x *ViewDef) String() string {
 func (*ViewDef) ProtoMessage() {}
 
 func (x *ViewDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[28]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3594,7 +3659,7 @@ func (x *ViewDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ViewDef.ProtoReflect.Descriptor instead.
 func (*ViewDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{28}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ViewDef) GetId() uint64 {
@@ -3870,6 +3935,34 @@ func (x *ViewDef) GetInheritance() *ViewInheritance {
 	return nil
 }
 
+func (x *ViewDef) GetRevertsTo() uint64 {
+	if x != nil {
+		return x.RevertsTo
+	}
+	return 0
+}
+
+func (x *ViewDef) GetRevertible() bool {
+	if x != nil {
+		return x.Revertible
+	}
+	return false
+}
+
+func (x *ViewDef) GetPatchedTick() uint64 {
+	if x != nil {
+		return x.PatchedTick
+	}
+	return 0
+}
+
+func (x *ViewDef) GetPatch() uint64 {
+	if x != nil {
+		return x.Patch
+	}
+	return 0
+}
+
 // ViewInheritance says what a replacement has taken over from the view that it replaces, as that was at the replacement's created_tick.
 type ViewInheritance struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3883,13 +3976,18 @@ type ViewInheritance struct {
 	Lost           []uint64                   `protobuf:"varint,7,rep,packed,name=lost,proto3" json:"lost,omitempty"`                                                                           // those of them that have lost rows, whose results the replacement therefore lacks
 	From           uint64                     `protobuf:"varint,8,opt,name=from,proto3" json:"from,omitempty"`                                                                                  // the ID of the view that it replaces
 	Ancestor       uint64                     `protobuf:"varint,9,opt,name=ancestor,proto3" json:"ancestor,omitempty"`                                                                          // with steps, the ID of the first view in the line of those whose state it continues
+	PlannedTick    uint64                     `protobuf:"varint,10,opt,name=planned_tick,json=plannedTick,proto3" json:"planned_tick,omitempty"`                                                // as in ViewWidening, if the plan predates created_tick or a change of its stream's columns
+	Selection      []byte                     `protobuf:"bytes,11,opt,name=selection,proto3" json:"selection,omitempty"`                                                                        // inherit.Selection of a recomputation; removed at the swap, because it may contain users' values
+	Patch          bool                       `protobuf:"varint,12,opt,name=patch,proto3" json:"patch,omitempty"`                                                                               // the view has only the selected keys, and the old view takes over its state instead of being replaced
+	Automatic      bool                       `protobuf:"varint,13,opt,name=automatic,proto3" json:"automatic,omitempty"`                                                                       // no statement waits for the recomputation, so it is canceled if it fails
+	TruncatedTick  uint64                     `protobuf:"varint,14,opt,name=truncated_tick,json=truncatedTick,proto3" json:"truncated_tick,omitempty"`                                          // the highest StreamDef.truncated_tick of the inputs when the recomputation was planned
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ViewInheritance) Reset() {
 	*x = ViewInheritance{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[29]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3901,7 +3999,7 @@ func (x *ViewInheritance) String() string {
 func (*ViewInheritance) ProtoMessage() {}
 
 func (x *ViewInheritance) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[29]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3914,7 +4012,7 @@ func (x *ViewInheritance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ViewInheritance.ProtoReflect.Descriptor instead.
 func (*ViewInheritance) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{29}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ViewInheritance) GetSteps() []byte {
@@ -3980,6 +4078,41 @@ func (x *ViewInheritance) GetAncestor() uint64 {
 	return 0
 }
 
+func (x *ViewInheritance) GetPlannedTick() uint64 {
+	if x != nil {
+		return x.PlannedTick
+	}
+	return 0
+}
+
+func (x *ViewInheritance) GetSelection() []byte {
+	if x != nil {
+		return x.Selection
+	}
+	return nil
+}
+
+func (x *ViewInheritance) GetPatch() bool {
+	if x != nil {
+		return x.Patch
+	}
+	return false
+}
+
+func (x *ViewInheritance) GetAutomatic() bool {
+	if x != nil {
+		return x.Automatic
+	}
+	return false
+}
+
+func (x *ViewInheritance) GetTruncatedTick() uint64 {
+	if x != nil {
+		return x.TruncatedTick
+	}
+	return 0
+}
+
 // ColumnValidity says from when a column of a view is valid.
 type ColumnValidity struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3991,7 +4124,7 @@ type ColumnValidity struct {
 
 func (x *ColumnValidity) Reset() {
 	*x = ColumnValidity{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[30]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4003,7 +4136,7 @@ func (x *ColumnValidity) String() string {
 func (*ColumnValidity) ProtoMessage() {}
 
 func (x *ColumnValidity) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[30]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4016,7 +4149,7 @@ func (x *ColumnValidity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ColumnValidity.ProtoReflect.Descriptor instead.
 func (*ColumnValidity) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{30}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ColumnValidity) GetTick() uint64 {
@@ -4042,13 +4175,14 @@ type AsideKey struct {
 	Hash          uint64                 `protobuf:"fixed64,4,opt,name=hash,proto3" json:"hash,omitempty"`
 	FromTick      uint64                 `protobuf:"varint,5,opt,name=from_tick,json=fromTick,proto3" json:"from_tick,omitempty"`             // the first tick without the key
 	RecordedTick  uint64                 `protobuf:"varint,6,opt,name=recorded_tick,json=recordedTick,proto3" json:"recorded_tick,omitempty"` // set by the catalog
+	LimitBytes    int64                  `protobuf:"varint,7,opt,name=limit_bytes,json=limitBytes,proto3" json:"limit_bytes,omitempty"`       // the view's memory limit that the key has exceeded
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *AsideKey) Reset() {
 	*x = AsideKey{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[31]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4060,7 +4194,7 @@ func (x *AsideKey) String() string {
 func (*AsideKey) ProtoMessage() {}
 
 func (x *AsideKey) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[31]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4073,7 +4207,7 @@ func (x *AsideKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AsideKey.ProtoReflect.Descriptor instead.
 func (*AsideKey) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{31}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *AsideKey) GetStage() uint32 {
@@ -4118,6 +4252,13 @@ func (x *AsideKey) GetRecordedTick() uint64 {
 	return 0
 }
 
+func (x *AsideKey) GetLimitBytes() int64 {
+	if x != nil {
+		return x.LimitBytes
+	}
+	return 0
+}
+
 // ExpiredRows describes the rows that had expired when a view replaced another one. Its readers keep the versions that they have seen.
 type ExpiredRows struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -4130,7 +4271,7 @@ type ExpiredRows struct {
 
 func (x *ExpiredRows) Reset() {
 	*x = ExpiredRows{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[32]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4142,7 +4283,7 @@ func (x *ExpiredRows) String() string {
 func (*ExpiredRows) ProtoMessage() {}
 
 func (x *ExpiredRows) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[32]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4155,7 +4296,7 @@ func (x *ExpiredRows) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpiredRows.ProtoReflect.Descriptor instead.
 func (*ExpiredRows) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{32}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ExpiredRows) GetTick() uint64 {
@@ -4191,7 +4332,7 @@ type CheckedRead struct {
 
 func (x *CheckedRead) Reset() {
 	*x = CheckedRead{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[33]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4203,7 +4344,7 @@ func (x *CheckedRead) String() string {
 func (*CheckedRead) ProtoMessage() {}
 
 func (x *CheckedRead) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[33]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4216,7 +4357,7 @@ func (x *CheckedRead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckedRead.ProtoReflect.Descriptor instead.
 func (*CheckedRead) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{33}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *CheckedRead) GetObject() uint64 {
@@ -4253,7 +4394,7 @@ type ViewInput struct {
 
 func (x *ViewInput) Reset() {
 	*x = ViewInput{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[34]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4265,7 +4406,7 @@ func (x *ViewInput) String() string {
 func (*ViewInput) ProtoMessage() {}
 
 func (x *ViewInput) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[34]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4278,7 +4419,7 @@ func (x *ViewInput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ViewInput.ProtoReflect.Descriptor instead.
 func (*ViewInput) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{34}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ViewInput) GetPlanned() uint64 {
@@ -4321,7 +4462,7 @@ type ViewWidening struct {
 
 func (x *ViewWidening) Reset() {
 	*x = ViewWidening{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[35]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4333,7 +4474,7 @@ func (x *ViewWidening) String() string {
 func (*ViewWidening) ProtoMessage() {}
 
 func (x *ViewWidening) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[35]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4346,7 +4487,7 @@ func (x *ViewWidening) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ViewWidening.ProtoReflect.Descriptor instead.
 func (*ViewWidening) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{35}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ViewWidening) GetFrom() uint64 {
@@ -4388,7 +4529,7 @@ type AlertDef struct {
 
 func (x *AlertDef) Reset() {
 	*x = AlertDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[36]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4400,7 +4541,7 @@ func (x *AlertDef) String() string {
 func (*AlertDef) ProtoMessage() {}
 
 func (x *AlertDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[36]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4413,7 +4554,7 @@ func (x *AlertDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlertDef.ProtoReflect.Descriptor instead.
 func (*AlertDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{36}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *AlertDef) GetLabels() []string {
@@ -4493,7 +4634,7 @@ type ReceiverDef struct {
 
 func (x *ReceiverDef) Reset() {
 	*x = ReceiverDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[37]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4505,7 +4646,7 @@ func (x *ReceiverDef) String() string {
 func (*ReceiverDef) ProtoMessage() {}
 
 func (x *ReceiverDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[37]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4518,7 +4659,7 @@ func (x *ReceiverDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceiverDef.ProtoReflect.Descriptor instead.
 func (*ReceiverDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{37}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ReceiverDef) GetId() uint64 {
@@ -4571,7 +4712,7 @@ type SilenceDef struct {
 
 func (x *SilenceDef) Reset() {
 	*x = SilenceDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[38]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4583,7 +4724,7 @@ func (x *SilenceDef) String() string {
 func (*SilenceDef) ProtoMessage() {}
 
 func (x *SilenceDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[38]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4596,7 +4737,7 @@ func (x *SilenceDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SilenceDef.ProtoReflect.Descriptor instead.
 func (*SilenceDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{38}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *SilenceDef) GetId() uint64 {
@@ -4661,7 +4802,7 @@ type PlainViewDef struct {
 
 func (x *PlainViewDef) Reset() {
 	*x = PlainViewDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[39]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4673,7 +4814,7 @@ func (x *PlainViewDef) String() string {
 func (*PlainViewDef) ProtoMessage() {}
 
 func (x *PlainViewDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[39]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4686,7 +4827,7 @@ func (x *PlainViewDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlainViewDef.ProtoReflect.Descriptor instead.
 func (*PlainViewDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{39}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *PlainViewDef) GetId() uint64 {
@@ -4778,7 +4919,7 @@ type UsedName struct {
 
 func (x *UsedName) Reset() {
 	*x = UsedName{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[40]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4790,7 +4931,7 @@ func (x *UsedName) String() string {
 func (*UsedName) ProtoMessage() {}
 
 func (x *UsedName) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[40]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4803,7 +4944,7 @@ func (x *UsedName) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UsedName.ProtoReflect.Descriptor instead.
 func (*UsedName) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{40}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *UsedName) GetName() string {
@@ -4839,7 +4980,7 @@ type Former struct {
 
 func (x *Former) Reset() {
 	*x = Former{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[41]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4851,7 +4992,7 @@ func (x *Former) String() string {
 func (*Former) ProtoMessage() {}
 
 func (x *Former) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[41]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4864,7 +5005,7 @@ func (x *Former) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Former.ProtoReflect.Descriptor instead.
 func (*Former) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{41}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Former) GetObject() uint64 {
@@ -4901,7 +5042,7 @@ type IndexDef struct {
 
 func (x *IndexDef) Reset() {
 	*x = IndexDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[42]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4913,7 +5054,7 @@ func (x *IndexDef) String() string {
 func (*IndexDef) ProtoMessage() {}
 
 func (x *IndexDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[42]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4926,7 +5067,7 @@ func (x *IndexDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IndexDef.ProtoReflect.Descriptor instead.
 func (*IndexDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{42}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *IndexDef) GetId() uint64 {
@@ -4963,13 +5104,14 @@ type ViewText struct {
 	Object        uint64                 `protobuf:"varint,1,opt,name=object,proto3" json:"object,omitempty"`
 	Digest        uint64                 `protobuf:"fixed64,2,opt,name=digest,proto3" json:"digest,omitempty"` // of the text: see catalog.DigestOf
 	Renamed       *ChangePolicy          `protobuf:"bytes,3,opt,name=renamed,proto3" json:"renamed,omitempty"` // of a policy that uses a renamed column: its new text and conditions
+	Sql           string                 `protobuf:"bytes,4,opt,name=sql,proto3" json:"sql,omitempty"`         // of a view that uses a renamed column: its new text
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ViewText) Reset() {
 	*x = ViewText{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[43]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4981,7 +5123,7 @@ func (x *ViewText) String() string {
 func (*ViewText) ProtoMessage() {}
 
 func (x *ViewText) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[43]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4994,7 +5136,7 @@ func (x *ViewText) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ViewText.ProtoReflect.Descriptor instead.
 func (*ViewText) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{43}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ViewText) GetObject() uint64 {
@@ -5016,6 +5158,13 @@ func (x *ViewText) GetRenamed() *ChangePolicy {
 		return x.Renamed
 	}
 	return nil
+}
+
+func (x *ViewText) GetSql() string {
+	if x != nil {
+		return x.Sql
+	}
+	return ""
 }
 
 var File_millrace_internal_v1_state_proto protoreflect.FileDescriptor
@@ -5340,8 +5489,7 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"epochIndex\x12\x1f\n" +
 	"\vhandover_to\x18\a \x01(\tR\n" +
 	"handoverTo\x12!\n" +
-	"\fforced_epoch\x18\b \x01(\x04R\vforcedEpoch\"\xfb\n" +
-	"\n" +
+	"\fforced_epoch\x18\b \x01(\x04R\vforcedEpoch\"\xc2\v\n" +
 	"\tStreamDef\x12+\n" +
 	"\x06stream\x18\x01 \x01(\v2\x13.millrace.v1.StreamR\x06stream\x12!\n" +
 	"\fcreated_tick\x18\x02 \x01(\x04R\vcreatedTick\x12\x10\n" +
@@ -5373,7 +5521,8 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"\arenames\x18\xc3\x01 \x01(\rR\arenames\x12\"\n" +
 	"\fformer_names\x18\xc4\x01 \x03(\tR\vformerNames\x12&\n" +
 	"\x0etruncated_tick\x18\xc5\x01 \x01(\x04R\rtruncatedTick\x12\x1c\n" +
-	"\tfor_queue\x18\xd2\x01 \x01(\bR\bforQueue\x1a:\n" +
+	"\tfor_queue\x18\xd2\x01 \x01(\bR\bforQueue\x12E\n" +
+	"\ttruncated\x18\xc6\x01 \x01(\v2&.millrace.internal.v1.TruncatedRecordsR\ttruncated\x1a:\n" +
 	"\fConfigsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a;\n" +
@@ -5383,6 +5532,10 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"\x17ConstraintCommentsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"K\n" +
+	"\x10TruncatedRecords\x12\x18\n" +
+	"\arecords\x18\x01 \x01(\x04R\arecords\x12\x1d\n" +
+	"\n" +
+	"event_time\x18\x02 \x01(\x03R\teventTime\"K\n" +
 	"\rLaterFunction\x12\x1e\n" +
 	"\n" +
 	"expression\x18\x01 \x01(\tR\n" +
@@ -5433,7 +5586,7 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"deferrable\x12\x1a\n" +
 	"\bdeferred\x18\t \x01(\bR\bdeferred\x12\x1c\n" +
 	"\tunchecked\x18\n" +
-	" \x01(\bR\tunchecked\"\x9a\r\n" +
+	" \x01(\bR\tunchecked\"\x96\x0e\n" +
 	"\aViewDef\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x10\n" +
@@ -5487,10 +5640,17 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"\n" +
 	"aside_keys\x18\xcd\x01 \x03(\v2\x1e.millrace.internal.v1.AsideKeyR\tasideKeys\x12J\n" +
 	"\x10renamed_policies\x18\xe8\x02 \x03(\v2\x1e.millrace.internal.v1.ViewTextR\x0frenamedPolicies\x12H\n" +
-	"\vinheritance\x18\xfc\x02 \x01(\v2%.millrace.internal.v1.ViewInheritanceR\vinheritance\x1a;\n" +
+	"\vinheritance\x18\xfc\x02 \x01(\v2%.millrace.internal.v1.ViewInheritanceR\vinheritance\x12\x1e\n" +
+	"\n" +
+	"reverts_to\x18\xfd\x02 \x01(\x04R\trevertsTo\x12\x1f\n" +
+	"\n" +
+	"revertible\x18\xfe\x02 \x01(\bR\n" +
+	"revertible\x12\"\n" +
+	"\fpatched_tick\x18\xff\x02 \x01(\x04R\vpatchedTick\x12\x15\n" +
+	"\x05patch\x18\x80\x03 \x01(\x04R\x05patch\x1a;\n" +
 	"\rCommentsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xbe\x03\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xda\x04\n" +
 	"\x0fViewInheritance\x12\x14\n" +
 	"\x05steps\x18\x01 \x01(\fR\x05steps\x12\x16\n" +
 	"\x06origin\x18\x02 \x01(\x04R\x06origin\x12&\n" +
@@ -5502,7 +5662,13 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"backfilled\x12\x12\n" +
 	"\x04lost\x18\a \x03(\x04R\x04lost\x12\x12\n" +
 	"\x04from\x18\b \x01(\x04R\x04from\x12\x1a\n" +
-	"\bancestor\x18\t \x01(\x04R\bancestor\x1aa\n" +
+	"\bancestor\x18\t \x01(\x04R\bancestor\x12!\n" +
+	"\fplanned_tick\x18\n" +
+	" \x01(\x04R\vplannedTick\x12\x1c\n" +
+	"\tselection\x18\v \x01(\fR\tselection\x12\x14\n" +
+	"\x05patch\x18\f \x01(\bR\x05patch\x12\x1c\n" +
+	"\tautomatic\x18\r \x01(\bR\tautomatic\x12%\n" +
+	"\x0etruncated_tick\x18\x0e \x01(\x04R\rtruncatedTick\x1aa\n" +
 	"\rValidityEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12:\n" +
 	"\x05value\x18\x02 \x01(\v2$.millrace.internal.v1.ColumnValidityR\x05value:\x028\x01B\x11\n" +
@@ -5511,14 +5677,16 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"\x04tick\x18\x01 \x01(\x04R\x04tick\x12\x1e\n" +
 	"\n" +
 	"backfilled\x18\x02 \x01(\bR\n" +
-	"backfilled\"\xb0\x01\n" +
+	"backfilled\"\xd1\x01\n" +
 	"\bAsideKey\x12\x14\n" +
 	"\x05stage\x18\x01 \x01(\rR\x05stage\x12\x1a\n" +
 	"\boperator\x18\x02 \x01(\rR\boperator\x12\x1c\n" +
 	"\tpartition\x18\x03 \x01(\rR\tpartition\x12\x12\n" +
 	"\x04hash\x18\x04 \x01(\x06R\x04hash\x12\x1b\n" +
 	"\tfrom_tick\x18\x05 \x01(\x04R\bfromTick\x12#\n" +
-	"\rrecorded_tick\x18\x06 \x01(\x04R\frecordedTick\"M\n" +
+	"\rrecorded_tick\x18\x06 \x01(\x04R\frecordedTick\x12\x1f\n" +
+	"\vlimit_bytes\x18\a \x01(\x03R\n" +
+	"limitBytes\"M\n" +
 	"\vExpiredRows\x12\x12\n" +
 	"\x04tick\x18\x01 \x01(\x04R\x04tick\x12\x16\n" +
 	"\x06column\x18\x02 \x01(\tR\x06column\x12\x12\n" +
@@ -5599,11 +5767,12 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
 	"\acolumns\x18\x03 \x03(\tR\acolumns\x12\x14\n" +
-	"\x05order\x18\x04 \x03(\rR\x05order\"x\n" +
+	"\x05order\x18\x04 \x03(\rR\x05order\"\x8a\x01\n" +
 	"\bViewText\x12\x16\n" +
 	"\x06object\x18\x01 \x01(\x04R\x06object\x12\x16\n" +
 	"\x06digest\x18\x02 \x01(\x06R\x06digest\x12<\n" +
-	"\arenamed\x18\x03 \x01(\v2\".millrace.internal.v1.ChangePolicyR\arenamed*\xdd\x01\n" +
+	"\arenamed\x18\x03 \x01(\v2\".millrace.internal.v1.ChangePolicyR\arenamed\x12\x10\n" +
+	"\x03sql\x18\x04 \x01(\tR\x03sql*\xdd\x01\n" +
 	"\vMemberState\x12\x1c\n" +
 	"\x18MEMBER_STATE_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14MEMBER_STATE_JOINING\x10\x01\x12\x16\n" +
@@ -5627,7 +5796,7 @@ func file_millrace_internal_v1_state_proto_rawDescGZIP() []byte {
 }
 
 var file_millrace_internal_v1_state_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_millrace_internal_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 58)
+var file_millrace_internal_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 59)
 var file_millrace_internal_v1_state_proto_goTypes = []any{
 	(MemberState)(0),         // 0: millrace.internal.v1.MemberState
 	(ViewPause_Cause)(0),     // 1: millrace.internal.v1.ViewPause.Cause
@@ -5656,146 +5825,148 @@ var file_millrace_internal_v1_state_proto_goTypes = []any{
 	(*Member)(nil),           // 24: millrace.internal.v1.Member
 	(*PartitionConfig)(nil),  // 25: millrace.internal.v1.PartitionConfig
 	(*StreamDef)(nil),        // 26: millrace.internal.v1.StreamDef
-	(*LaterFunction)(nil),    // 27: millrace.internal.v1.LaterFunction
-	(*TableWidening)(nil),    // 28: millrace.internal.v1.TableWidening
-	(*Session)(nil),          // 29: millrace.internal.v1.Session
-	(*AdvisoryLock)(nil),     // 30: millrace.internal.v1.AdvisoryLock
-	(*UniqueDef)(nil),        // 31: millrace.internal.v1.UniqueDef
-	(*ForeignKeyDef)(nil),    // 32: millrace.internal.v1.ForeignKeyDef
-	(*ViewDef)(nil),          // 33: millrace.internal.v1.ViewDef
-	(*ViewInheritance)(nil),  // 34: millrace.internal.v1.ViewInheritance
-	(*ColumnValidity)(nil),   // 35: millrace.internal.v1.ColumnValidity
-	(*AsideKey)(nil),         // 36: millrace.internal.v1.AsideKey
-	(*ExpiredRows)(nil),      // 37: millrace.internal.v1.ExpiredRows
-	(*CheckedRead)(nil),      // 38: millrace.internal.v1.CheckedRead
-	(*ViewInput)(nil),        // 39: millrace.internal.v1.ViewInput
-	(*ViewWidening)(nil),     // 40: millrace.internal.v1.ViewWidening
-	(*AlertDef)(nil),         // 41: millrace.internal.v1.AlertDef
-	(*ReceiverDef)(nil),      // 42: millrace.internal.v1.ReceiverDef
-	(*SilenceDef)(nil),       // 43: millrace.internal.v1.SilenceDef
-	(*PlainViewDef)(nil),     // 44: millrace.internal.v1.PlainViewDef
-	(*UsedName)(nil),         // 45: millrace.internal.v1.UsedName
-	(*Former)(nil),           // 46: millrace.internal.v1.Former
-	(*IndexDef)(nil),         // 47: millrace.internal.v1.IndexDef
-	(*ViewText)(nil),         // 48: millrace.internal.v1.ViewText
-	nil,                      // 49: millrace.internal.v1.ClusterState.ProjectObjectsEntry
-	nil,                      // 50: millrace.internal.v1.ResourceGroupDef.LimitsEntry
-	nil,                      // 51: millrace.internal.v1.ConnectionDef.OptionsEntry
-	nil,                      // 52: millrace.internal.v1.ConnectionDef.SecretsEntry
-	nil,                      // 53: millrace.internal.v1.Connector.OptionsEntry
-	nil,                      // 54: millrace.internal.v1.Connector.SecretsEntry
-	nil,                      // 55: millrace.internal.v1.StreamDef.ConfigsEntry
-	nil,                      // 56: millrace.internal.v1.StreamDef.CommentsEntry
-	nil,                      // 57: millrace.internal.v1.StreamDef.ConstraintCommentsEntry
-	nil,                      // 58: millrace.internal.v1.ViewDef.CommentsEntry
-	nil,                      // 59: millrace.internal.v1.ViewInheritance.ValidityEntry
-	nil,                      // 60: millrace.internal.v1.ViewWidening.WatermarksEntry
-	nil,                      // 61: millrace.internal.v1.ReceiverDef.OptionsEntry
-	nil,                      // 62: millrace.internal.v1.PlainViewDef.CommentsEntry
-	(*Access)(nil),           // 63: millrace.internal.v1.Access
-	(*Change)(nil),           // 64: millrace.internal.v1.Change
-	(*DashboardDef)(nil),     // 65: millrace.internal.v1.DashboardDef
-	(*QueueDef)(nil),         // 66: millrace.internal.v1.QueueDef
-	(*RuleFileDef)(nil),      // 67: millrace.internal.v1.RuleFileDef
-	(*ErasedRecords)(nil),    // 68: millrace.internal.v1.ErasedRecords
-	(*ErasurePlace)(nil),     // 69: millrace.internal.v1.ErasurePlace
-	(*v1.Check)(nil),         // 70: millrace.v1.Check
-	(*v1.Stream)(nil),        // 71: millrace.v1.Stream
-	(*v1.Column)(nil),        // 72: millrace.v1.Column
-	(*RowPolicy)(nil),        // 73: millrace.internal.v1.RowPolicy
-	(*ChangePolicy)(nil),     // 74: millrace.internal.v1.ChangePolicy
+	(*TruncatedRecords)(nil), // 27: millrace.internal.v1.TruncatedRecords
+	(*LaterFunction)(nil),    // 28: millrace.internal.v1.LaterFunction
+	(*TableWidening)(nil),    // 29: millrace.internal.v1.TableWidening
+	(*Session)(nil),          // 30: millrace.internal.v1.Session
+	(*AdvisoryLock)(nil),     // 31: millrace.internal.v1.AdvisoryLock
+	(*UniqueDef)(nil),        // 32: millrace.internal.v1.UniqueDef
+	(*ForeignKeyDef)(nil),    // 33: millrace.internal.v1.ForeignKeyDef
+	(*ViewDef)(nil),          // 34: millrace.internal.v1.ViewDef
+	(*ViewInheritance)(nil),  // 35: millrace.internal.v1.ViewInheritance
+	(*ColumnValidity)(nil),   // 36: millrace.internal.v1.ColumnValidity
+	(*AsideKey)(nil),         // 37: millrace.internal.v1.AsideKey
+	(*ExpiredRows)(nil),      // 38: millrace.internal.v1.ExpiredRows
+	(*CheckedRead)(nil),      // 39: millrace.internal.v1.CheckedRead
+	(*ViewInput)(nil),        // 40: millrace.internal.v1.ViewInput
+	(*ViewWidening)(nil),     // 41: millrace.internal.v1.ViewWidening
+	(*AlertDef)(nil),         // 42: millrace.internal.v1.AlertDef
+	(*ReceiverDef)(nil),      // 43: millrace.internal.v1.ReceiverDef
+	(*SilenceDef)(nil),       // 44: millrace.internal.v1.SilenceDef
+	(*PlainViewDef)(nil),     // 45: millrace.internal.v1.PlainViewDef
+	(*UsedName)(nil),         // 46: millrace.internal.v1.UsedName
+	(*Former)(nil),           // 47: millrace.internal.v1.Former
+	(*IndexDef)(nil),         // 48: millrace.internal.v1.IndexDef
+	(*ViewText)(nil),         // 49: millrace.internal.v1.ViewText
+	nil,                      // 50: millrace.internal.v1.ClusterState.ProjectObjectsEntry
+	nil,                      // 51: millrace.internal.v1.ResourceGroupDef.LimitsEntry
+	nil,                      // 52: millrace.internal.v1.ConnectionDef.OptionsEntry
+	nil,                      // 53: millrace.internal.v1.ConnectionDef.SecretsEntry
+	nil,                      // 54: millrace.internal.v1.Connector.OptionsEntry
+	nil,                      // 55: millrace.internal.v1.Connector.SecretsEntry
+	nil,                      // 56: millrace.internal.v1.StreamDef.ConfigsEntry
+	nil,                      // 57: millrace.internal.v1.StreamDef.CommentsEntry
+	nil,                      // 58: millrace.internal.v1.StreamDef.ConstraintCommentsEntry
+	nil,                      // 59: millrace.internal.v1.ViewDef.CommentsEntry
+	nil,                      // 60: millrace.internal.v1.ViewInheritance.ValidityEntry
+	nil,                      // 61: millrace.internal.v1.ViewWidening.WatermarksEntry
+	nil,                      // 62: millrace.internal.v1.ReceiverDef.OptionsEntry
+	nil,                      // 63: millrace.internal.v1.PlainViewDef.CommentsEntry
+	(*Access)(nil),           // 64: millrace.internal.v1.Access
+	(*Change)(nil),           // 65: millrace.internal.v1.Change
+	(*DashboardDef)(nil),     // 66: millrace.internal.v1.DashboardDef
+	(*QueueDef)(nil),         // 67: millrace.internal.v1.QueueDef
+	(*RuleFileDef)(nil),      // 68: millrace.internal.v1.RuleFileDef
+	(*ErasedRecords)(nil),    // 69: millrace.internal.v1.ErasedRecords
+	(*ErasurePlace)(nil),     // 70: millrace.internal.v1.ErasurePlace
+	(*v1.Check)(nil),         // 71: millrace.v1.Check
+	(*v1.Stream)(nil),        // 72: millrace.v1.Stream
+	(*v1.Column)(nil),        // 73: millrace.v1.Column
+	(*RowPolicy)(nil),        // 74: millrace.internal.v1.RowPolicy
+	(*ChangePolicy)(nil),     // 75: millrace.internal.v1.ChangePolicy
 }
 var file_millrace_internal_v1_state_proto_depIdxs = []int32{
 	24, // 0: millrace.internal.v1.ClusterState.members:type_name -> millrace.internal.v1.Member
 	25, // 1: millrace.internal.v1.ClusterState.partitions:type_name -> millrace.internal.v1.PartitionConfig
 	26, // 2: millrace.internal.v1.ClusterState.streams:type_name -> millrace.internal.v1.StreamDef
-	33, // 3: millrace.internal.v1.ClusterState.views:type_name -> millrace.internal.v1.ViewDef
-	44, // 4: millrace.internal.v1.ClusterState.plain_views:type_name -> millrace.internal.v1.PlainViewDef
-	42, // 5: millrace.internal.v1.ClusterState.receivers:type_name -> millrace.internal.v1.ReceiverDef
-	43, // 6: millrace.internal.v1.ClusterState.silences:type_name -> millrace.internal.v1.SilenceDef
+	34, // 3: millrace.internal.v1.ClusterState.views:type_name -> millrace.internal.v1.ViewDef
+	45, // 4: millrace.internal.v1.ClusterState.plain_views:type_name -> millrace.internal.v1.PlainViewDef
+	43, // 5: millrace.internal.v1.ClusterState.receivers:type_name -> millrace.internal.v1.ReceiverDef
+	44, // 6: millrace.internal.v1.ClusterState.silences:type_name -> millrace.internal.v1.SilenceDef
 	23, // 7: millrace.internal.v1.ClusterState.kafka_entities:type_name -> millrace.internal.v1.KafkaEntity
 	19, // 8: millrace.internal.v1.ClusterState.secrets:type_name -> millrace.internal.v1.SecretDef
 	20, // 9: millrace.internal.v1.ClusterState.connections:type_name -> millrace.internal.v1.ConnectionDef
 	22, // 10: millrace.internal.v1.ClusterState.sinks:type_name -> millrace.internal.v1.SinkDef
-	63, // 11: millrace.internal.v1.ClusterState.access:type_name -> millrace.internal.v1.Access
-	64, // 12: millrace.internal.v1.ClusterState.changes:type_name -> millrace.internal.v1.Change
+	64, // 11: millrace.internal.v1.ClusterState.access:type_name -> millrace.internal.v1.Access
+	65, // 12: millrace.internal.v1.ClusterState.changes:type_name -> millrace.internal.v1.Change
 	16, // 13: millrace.internal.v1.ClusterState.schemas:type_name -> millrace.internal.v1.SchemaDef
 	17, // 14: millrace.internal.v1.ClusterState.sequences:type_name -> millrace.internal.v1.SequenceDef
 	18, // 15: millrace.internal.v1.ClusterState.types:type_name -> millrace.internal.v1.TypeDef
-	30, // 16: millrace.internal.v1.ClusterState.locks:type_name -> millrace.internal.v1.AdvisoryLock
+	31, // 16: millrace.internal.v1.ClusterState.locks:type_name -> millrace.internal.v1.AdvisoryLock
 	15, // 17: millrace.internal.v1.ClusterState.functions:type_name -> millrace.internal.v1.FunctionDef
 	14, // 18: millrace.internal.v1.ClusterState.archive:type_name -> millrace.internal.v1.ArchiveDef
-	65, // 19: millrace.internal.v1.ClusterState.dashboards:type_name -> millrace.internal.v1.DashboardDef
+	66, // 19: millrace.internal.v1.ClusterState.dashboards:type_name -> millrace.internal.v1.DashboardDef
 	12, // 20: millrace.internal.v1.ClusterState.jobs:type_name -> millrace.internal.v1.Job
 	12, // 21: millrace.internal.v1.ClusterState.finished_jobs:type_name -> millrace.internal.v1.Job
 	11, // 22: millrace.internal.v1.ClusterState.lost_ticks:type_name -> millrace.internal.v1.LostTicks
 	9,  // 23: millrace.internal.v1.ClusterState.resource_groups:type_name -> millrace.internal.v1.ResourceGroupDef
-	66, // 24: millrace.internal.v1.ClusterState.queues:type_name -> millrace.internal.v1.QueueDef
-	67, // 25: millrace.internal.v1.ClusterState.rule_files:type_name -> millrace.internal.v1.RuleFileDef
-	45, // 26: millrace.internal.v1.ClusterState.used_names:type_name -> millrace.internal.v1.UsedName
+	67, // 24: millrace.internal.v1.ClusterState.queues:type_name -> millrace.internal.v1.QueueDef
+	68, // 25: millrace.internal.v1.ClusterState.rule_files:type_name -> millrace.internal.v1.RuleFileDef
+	46, // 26: millrace.internal.v1.ClusterState.used_names:type_name -> millrace.internal.v1.UsedName
 	8,  // 27: millrace.internal.v1.ClusterState.erasures:type_name -> millrace.internal.v1.Erasure
 	6,  // 28: millrace.internal.v1.ClusterState.history:type_name -> millrace.internal.v1.RaftHistory
-	49, // 29: millrace.internal.v1.ClusterState.project_objects:type_name -> millrace.internal.v1.ClusterState.ProjectObjectsEntry
+	50, // 29: millrace.internal.v1.ClusterState.project_objects:type_name -> millrace.internal.v1.ClusterState.ProjectObjectsEntry
 	7,  // 30: millrace.internal.v1.RaftHistory.runs:type_name -> millrace.internal.v1.RaftRun
-	68, // 31: millrace.internal.v1.Erasure.erased:type_name -> millrace.internal.v1.ErasedRecords
+	69, // 31: millrace.internal.v1.Erasure.erased:type_name -> millrace.internal.v1.ErasedRecords
 	11, // 32: millrace.internal.v1.Erasure.lost_ticks:type_name -> millrace.internal.v1.LostTicks
-	69, // 33: millrace.internal.v1.Erasure.places:type_name -> millrace.internal.v1.ErasurePlace
-	50, // 34: millrace.internal.v1.ResourceGroupDef.limits:type_name -> millrace.internal.v1.ResourceGroupDef.LimitsEntry
+	70, // 33: millrace.internal.v1.Erasure.places:type_name -> millrace.internal.v1.ErasurePlace
+	51, // 34: millrace.internal.v1.ResourceGroupDef.limits:type_name -> millrace.internal.v1.ResourceGroupDef.LimitsEntry
 	1,  // 35: millrace.internal.v1.ViewPause.cause:type_name -> millrace.internal.v1.ViewPause.Cause
 	2,  // 36: millrace.internal.v1.Job.kind:type_name -> millrace.internal.v1.Job.Kind
 	3,  // 37: millrace.internal.v1.Job.state:type_name -> millrace.internal.v1.Job.State
 	13, // 38: millrace.internal.v1.Job.error:type_name -> millrace.internal.v1.JobError
-	29, // 39: millrace.internal.v1.Job.session:type_name -> millrace.internal.v1.Session
-	46, // 40: millrace.internal.v1.FunctionDef.reads:type_name -> millrace.internal.v1.Former
-	70, // 41: millrace.internal.v1.TypeDef.checks:type_name -> millrace.v1.Check
-	51, // 42: millrace.internal.v1.ConnectionDef.options:type_name -> millrace.internal.v1.ConnectionDef.OptionsEntry
-	52, // 43: millrace.internal.v1.ConnectionDef.secrets:type_name -> millrace.internal.v1.ConnectionDef.SecretsEntry
-	53, // 44: millrace.internal.v1.Connector.options:type_name -> millrace.internal.v1.Connector.OptionsEntry
-	54, // 45: millrace.internal.v1.Connector.secrets:type_name -> millrace.internal.v1.Connector.SecretsEntry
+	30, // 39: millrace.internal.v1.Job.session:type_name -> millrace.internal.v1.Session
+	47, // 40: millrace.internal.v1.FunctionDef.reads:type_name -> millrace.internal.v1.Former
+	71, // 41: millrace.internal.v1.TypeDef.checks:type_name -> millrace.v1.Check
+	52, // 42: millrace.internal.v1.ConnectionDef.options:type_name -> millrace.internal.v1.ConnectionDef.OptionsEntry
+	53, // 43: millrace.internal.v1.ConnectionDef.secrets:type_name -> millrace.internal.v1.ConnectionDef.SecretsEntry
+	54, // 44: millrace.internal.v1.Connector.options:type_name -> millrace.internal.v1.Connector.OptionsEntry
+	55, // 45: millrace.internal.v1.Connector.secrets:type_name -> millrace.internal.v1.Connector.SecretsEntry
 	21, // 46: millrace.internal.v1.SinkDef.connector:type_name -> millrace.internal.v1.Connector
 	0,  // 47: millrace.internal.v1.Member.state:type_name -> millrace.internal.v1.MemberState
-	71, // 48: millrace.internal.v1.StreamDef.stream:type_name -> millrace.v1.Stream
-	55, // 49: millrace.internal.v1.StreamDef.configs:type_name -> millrace.internal.v1.StreamDef.ConfigsEntry
+	72, // 48: millrace.internal.v1.StreamDef.stream:type_name -> millrace.v1.Stream
+	56, // 49: millrace.internal.v1.StreamDef.configs:type_name -> millrace.internal.v1.StreamDef.ConfigsEntry
 	21, // 50: millrace.internal.v1.StreamDef.connector:type_name -> millrace.internal.v1.Connector
-	56, // 51: millrace.internal.v1.StreamDef.comments:type_name -> millrace.internal.v1.StreamDef.CommentsEntry
-	31, // 52: millrace.internal.v1.StreamDef.uniques:type_name -> millrace.internal.v1.UniqueDef
-	32, // 53: millrace.internal.v1.StreamDef.references:type_name -> millrace.internal.v1.ForeignKeyDef
-	29, // 54: millrace.internal.v1.StreamDef.temporary:type_name -> millrace.internal.v1.Session
-	57, // 55: millrace.internal.v1.StreamDef.constraint_comments:type_name -> millrace.internal.v1.StreamDef.ConstraintCommentsEntry
-	28, // 56: millrace.internal.v1.StreamDef.widening:type_name -> millrace.internal.v1.TableWidening
-	27, // 57: millrace.internal.v1.StreamDef.later_functions:type_name -> millrace.internal.v1.LaterFunction
-	4,  // 58: millrace.internal.v1.TableWidening.phase:type_name -> millrace.internal.v1.TableWidening.Phase
-	29, // 59: millrace.internal.v1.AdvisoryLock.session:type_name -> millrace.internal.v1.Session
-	70, // 60: millrace.internal.v1.UniqueDef.where:type_name -> millrace.v1.Check
-	72, // 61: millrace.internal.v1.ViewDef.columns:type_name -> millrace.v1.Column
-	47, // 62: millrace.internal.v1.ViewDef.indexes:type_name -> millrace.internal.v1.IndexDef
-	46, // 63: millrace.internal.v1.ViewDef.reads:type_name -> millrace.internal.v1.Former
-	41, // 64: millrace.internal.v1.ViewDef.alert:type_name -> millrace.internal.v1.AlertDef
-	58, // 65: millrace.internal.v1.ViewDef.comments:type_name -> millrace.internal.v1.ViewDef.CommentsEntry
-	15, // 66: millrace.internal.v1.ViewDef.calls:type_name -> millrace.internal.v1.FunctionDef
-	39, // 67: millrace.internal.v1.ViewDef.inputs:type_name -> millrace.internal.v1.ViewInput
-	40, // 68: millrace.internal.v1.ViewDef.widening:type_name -> millrace.internal.v1.ViewWidening
-	38, // 69: millrace.internal.v1.ViewDef.checked_reads:type_name -> millrace.internal.v1.CheckedRead
-	37, // 70: millrace.internal.v1.ViewDef.expired:type_name -> millrace.internal.v1.ExpiredRows
-	10, // 71: millrace.internal.v1.ViewDef.pause:type_name -> millrace.internal.v1.ViewPause
-	36, // 72: millrace.internal.v1.ViewDef.aside_keys:type_name -> millrace.internal.v1.AsideKey
-	48, // 73: millrace.internal.v1.ViewDef.renamed_policies:type_name -> millrace.internal.v1.ViewText
-	34, // 74: millrace.internal.v1.ViewDef.inheritance:type_name -> millrace.internal.v1.ViewInheritance
-	59, // 75: millrace.internal.v1.ViewInheritance.validity:type_name -> millrace.internal.v1.ViewInheritance.ValidityEntry
-	60, // 76: millrace.internal.v1.ViewWidening.watermarks:type_name -> millrace.internal.v1.ViewWidening.WatermarksEntry
-	61, // 77: millrace.internal.v1.ReceiverDef.options:type_name -> millrace.internal.v1.ReceiverDef.OptionsEntry
-	72, // 78: millrace.internal.v1.PlainViewDef.columns:type_name -> millrace.v1.Column
-	46, // 79: millrace.internal.v1.PlainViewDef.reads:type_name -> millrace.internal.v1.Former
-	62, // 80: millrace.internal.v1.PlainViewDef.comments:type_name -> millrace.internal.v1.PlainViewDef.CommentsEntry
-	29, // 81: millrace.internal.v1.PlainViewDef.temporary:type_name -> millrace.internal.v1.Session
-	73, // 82: millrace.internal.v1.PlainViewDef.policy:type_name -> millrace.internal.v1.RowPolicy
-	74, // 83: millrace.internal.v1.ViewText.renamed:type_name -> millrace.internal.v1.ChangePolicy
-	35, // 84: millrace.internal.v1.ViewInheritance.ValidityEntry.value:type_name -> millrace.internal.v1.ColumnValidity
-	85, // [85:85] is the sub-list for method output_type
-	85, // [85:85] is the sub-list for method input_type
-	85, // [85:85] is the sub-list for extension type_name
-	85, // [85:85] is the sub-list for extension extendee
-	0,  // [0:85] is the sub-list for field type_name
+	57, // 51: millrace.internal.v1.StreamDef.comments:type_name -> millrace.internal.v1.StreamDef.CommentsEntry
+	32, // 52: millrace.internal.v1.StreamDef.uniques:type_name -> millrace.internal.v1.UniqueDef
+	33, // 53: millrace.internal.v1.StreamDef.references:type_name -> millrace.internal.v1.ForeignKeyDef
+	30, // 54: millrace.internal.v1.StreamDef.temporary:type_name -> millrace.internal.v1.Session
+	58, // 55: millrace.internal.v1.StreamDef.constraint_comments:type_name -> millrace.internal.v1.StreamDef.ConstraintCommentsEntry
+	29, // 56: millrace.internal.v1.StreamDef.widening:type_name -> millrace.internal.v1.TableWidening
+	28, // 57: millrace.internal.v1.StreamDef.later_functions:type_name -> millrace.internal.v1.LaterFunction
+	27, // 58: millrace.internal.v1.StreamDef.truncated:type_name -> millrace.internal.v1.TruncatedRecords
+	4,  // 59: millrace.internal.v1.TableWidening.phase:type_name -> millrace.internal.v1.TableWidening.Phase
+	30, // 60: millrace.internal.v1.AdvisoryLock.session:type_name -> millrace.internal.v1.Session
+	71, // 61: millrace.internal.v1.UniqueDef.where:type_name -> millrace.v1.Check
+	73, // 62: millrace.internal.v1.ViewDef.columns:type_name -> millrace.v1.Column
+	48, // 63: millrace.internal.v1.ViewDef.indexes:type_name -> millrace.internal.v1.IndexDef
+	47, // 64: millrace.internal.v1.ViewDef.reads:type_name -> millrace.internal.v1.Former
+	42, // 65: millrace.internal.v1.ViewDef.alert:type_name -> millrace.internal.v1.AlertDef
+	59, // 66: millrace.internal.v1.ViewDef.comments:type_name -> millrace.internal.v1.ViewDef.CommentsEntry
+	15, // 67: millrace.internal.v1.ViewDef.calls:type_name -> millrace.internal.v1.FunctionDef
+	40, // 68: millrace.internal.v1.ViewDef.inputs:type_name -> millrace.internal.v1.ViewInput
+	41, // 69: millrace.internal.v1.ViewDef.widening:type_name -> millrace.internal.v1.ViewWidening
+	39, // 70: millrace.internal.v1.ViewDef.checked_reads:type_name -> millrace.internal.v1.CheckedRead
+	38, // 71: millrace.internal.v1.ViewDef.expired:type_name -> millrace.internal.v1.ExpiredRows
+	10, // 72: millrace.internal.v1.ViewDef.pause:type_name -> millrace.internal.v1.ViewPause
+	37, // 73: millrace.internal.v1.ViewDef.aside_keys:type_name -> millrace.internal.v1.AsideKey
+	49, // 74: millrace.internal.v1.ViewDef.renamed_policies:type_name -> millrace.internal.v1.ViewText
+	35, // 75: millrace.internal.v1.ViewDef.inheritance:type_name -> millrace.internal.v1.ViewInheritance
+	60, // 76: millrace.internal.v1.ViewInheritance.validity:type_name -> millrace.internal.v1.ViewInheritance.ValidityEntry
+	61, // 77: millrace.internal.v1.ViewWidening.watermarks:type_name -> millrace.internal.v1.ViewWidening.WatermarksEntry
+	62, // 78: millrace.internal.v1.ReceiverDef.options:type_name -> millrace.internal.v1.ReceiverDef.OptionsEntry
+	73, // 79: millrace.internal.v1.PlainViewDef.columns:type_name -> millrace.v1.Column
+	47, // 80: millrace.internal.v1.PlainViewDef.reads:type_name -> millrace.internal.v1.Former
+	63, // 81: millrace.internal.v1.PlainViewDef.comments:type_name -> millrace.internal.v1.PlainViewDef.CommentsEntry
+	30, // 82: millrace.internal.v1.PlainViewDef.temporary:type_name -> millrace.internal.v1.Session
+	74, // 83: millrace.internal.v1.PlainViewDef.policy:type_name -> millrace.internal.v1.RowPolicy
+	75, // 84: millrace.internal.v1.ViewText.renamed:type_name -> millrace.internal.v1.ChangePolicy
+	36, // 85: millrace.internal.v1.ViewInheritance.ValidityEntry.value:type_name -> millrace.internal.v1.ColumnValidity
+	86, // [86:86] is the sub-list for method output_type
+	86, // [86:86] is the sub-list for method input_type
+	86, // [86:86] is the sub-list for extension type_name
+	86, // [86:86] is the sub-list for extension extendee
+	0,  // [0:86] is the sub-list for field type_name
 }
 
 func init() { file_millrace_internal_v1_state_proto_init() }
@@ -5808,14 +5979,14 @@ func file_millrace_internal_v1_state_proto_init() {
 	file_millrace_internal_v1_erasure_proto_init()
 	file_millrace_internal_v1_queues_proto_init()
 	file_millrace_internal_v1_series_proto_init()
-	file_millrace_internal_v1_state_proto_msgTypes[29].OneofWrappers = []any{}
+	file_millrace_internal_v1_state_proto_msgTypes[30].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millrace_internal_v1_state_proto_rawDesc), len(file_millrace_internal_v1_state_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   58,
+			NumMessages:   59,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

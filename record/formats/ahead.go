@@ -1,7 +1,6 @@
 package formats
 
 import (
-	"math"
 	"strconv"
 	"time"
 
@@ -20,35 +19,22 @@ import (
 type ahead struct {
 	dead  int64 // beyond it a record doesn't decode: the schema's that the record was appended with
 	marks int64 // beyond it a record doesn't move the watermark: the schema's that the reader has, which ALTER may have made since
-	added int64 // see OriginalDelay; the schema's that the record was appended with
-}
-
-// OriginalDelay returns the watermark delay with which a stream was created, in microseconds. A partition's watermark is always its highest event
-// time less this delay. A record that was appended under another delay counts as earlier or later by the difference, so that the watermark
-// never goes back, and remains a function of the log.
-func OriginalDelay(s *millracev1.Stream) int64 { return s.WatermarkDelayUs - s.WatermarkAddedUs }
-
-// shifted returns the event time that gives the same watermark under the original delay.
-func (a *ahead) shifted(event int64) int64 {
-	if a.added > 0 {
-		return max(event, math.MinInt64+1+a.added) - a.added
-	}
-	return min(event, math.MaxInt64-1+a.added) - a.added
+	rules timeRules
 }
 
 // clockSlack is how far the watermark may be ahead of an arrival, in microseconds: ticks are a little behind the clocks.
 const clockSlack = record.MicrosPerSecond
 
 func aheadOf(s *millracev1.Stream) ahead {
-	return ahead{dead: s.MaxAheadUs, marks: s.MaxAheadUs, added: s.WatermarkAddedUs}
+	return ahead{dead: s.MaxAheadUs, marks: s.MaxAheadUs, rules: timeRulesOf(s)}
 }
 
 // mark returns what an event time is for the watermark; not ok: it is nothing.
 func (a *ahead) mark(event int64, tick ids.Tick) (at int64, ok bool) {
 	if a.marks == 0 || tick == 0 {
-		return a.shifted(event), true
+		return a.rules.shifted(event, tick), true
 	}
-	return a.shifted(min(event, int64(tick)+clockSlack)), !beyond(event, tick, a.marks)
+	return a.rules.shifted(min(event, int64(tick)+clockSlack), tick), !beyond(event, tick, a.marks)
 }
 
 // beyond tells whether an event time is more than bound ahead of a tick. Tick 0 is that of what isn't in a log yet.

@@ -288,7 +288,7 @@ func (d *Decoder) Decode(raw []byte, m Meta, out *record.Delta, dead DeadFunc) e
 	if d.made != nil {
 		return d.generate(raw, &m, out)
 	}
-	if d.others.stream.WatermarkMarkers && d.readMarker(raw) {
+	if d.others.stream.WatermarkMarkers && d.readMarker(raw, m.Tick) {
 		return nil
 	}
 	if m.Schema != d.others.stream.Schema && d.others.stream.Log == 0 {
@@ -485,13 +485,11 @@ func (d *Decoder) appendHidden(c *record.Column, h hiddenColumn, offset ids.Offs
 
 // appendWatermark appends the watermark that decides whether a record of the given tick is late.
 func (d *Decoder) appendWatermark(c *record.Column, tick ids.Tick) {
-	behind := d.others.stream.MaxBehindUs
 	highest, known := d.MaxEventTime, d.HasEventTime && (d.event >= 0 || d.stamped)
 	if from := &d.inherited; from.has && (!known || from.eventTime > highest) {
 		highest, known = from.eventTime, true
 	}
-	limited := behind > 0 && tick > 0
-	switch floor := int64(tick) - behind; {
+	switch floor, limited := d.ahead.rules.floor(tick); {
 	case known && limited:
 		c.AppendInt(max(d.watermark(highest), floor))
 	case known:

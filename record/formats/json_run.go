@@ -238,7 +238,7 @@ func (r *jsonRun) advance(from, to int) {
 	if d := r.d; d.event >= 0 {
 		times := &r.cols[d.event]
 		for i := to - 1; i >= from; i-- { // the last is usually the highest
-			if (times.Ints[i] > d.MaxEventTime || !d.HasEventTime || d.ahead.added < 0) && !times.Null(i) {
+			if (times.Ints[i] > d.MaxEventTime || !d.HasEventTime || d.ahead.rules.altered()) && !times.Null(i) {
 				d.noteEventTime(times.Ints[i], r.m.Tick)
 			}
 		}

@@ -3,6 +3,8 @@ package formats
 import (
 	"bytes"
 	"encoding/binary"
+
+	"github.com/millrace/millrace/internal/ids"
 )
 
 // markerPrefix begins the record of WatermarkMarker. No record of a text format can begin with it.
@@ -13,14 +15,14 @@ const markerPrefix = "\x00\xffevent time "
 func WatermarkMarker(at int64) []byte { return binary.AppendVarint([]byte(markerPrefix), at) }
 
 // readMarker reports whether a batch is a marker, and then notes its event time.
-func (d *Decoder) readMarker(raw []byte) bool {
+func (d *Decoder) readMarker(raw []byte, tick ids.Tick) bool {
 	it := NewIter(raw)
 	if !it.Next() {
 		return false
 	}
 	rest, ok := bytes.CutPrefix(it.value, []byte(markerPrefix))
 	at, _ := binary.Varint(rest)
-	if at = d.ahead.shifted(at); ok && (!d.HasEventTime || at > d.MaxEventTime) {
+	if at = d.ahead.rules.shifted(at, tick); ok && (!d.HasEventTime || at > d.MaxEventTime) {
 		d.MaxEventTime, d.HasEventTime = at, true
 	}
 	return ok

@@ -17,6 +17,8 @@ func (d *Decoder) Stream() *millracev1.Stream { return d.others.stream }
 type Source struct {
 	Name string       // of the column in that schema; empty if it lacks the column
 	Fill record.Value // the value in that case
+
+	Conversion *Conversion // nil if the column has the same type in that schema
 }
 
 // Sources returns the source of each output column in the records with a schema, which the decoder's stream must have.
@@ -32,7 +34,7 @@ func (d *Decoder) Sources(schema uint32) ([]Source, error) {
 		}
 		col := s.Columns[c.declared]
 		if at := slices.IndexFunc(then.Columns, func(t *millracev1.Column) bool { return t.Number == col.Number }); at >= 0 {
-			source.Name = then.Columns[at].Name
+			source.Name, source.Conversion = then.Columns[at].Name, conversionOf(s, then.Columns[at], col, schema > s.Schema)
 			continue
 		}
 		fill, err := fillOf(s, col, source.Fill.Type)
@@ -46,15 +48,11 @@ func (d *Decoder) Sources(schema uint32) ([]Source, error) {
 	return sources, nil
 }
 
-// Replay advances the highest event time over the rows from lo up to hi, given their schema, event times and _tick. events is nil if the
+// Replay advances the highest event time over the rows from lo up to hi, given their event times and _tick. events is nil if the
 // stream has no watermark. Unless watermarks is nil, Replay appends each row's _watermark to it. Errors as Decode.
-func (d *Decoder) Replay(p ids.PartitionID, schema uint32, events *record.Column, ticks []int64, lo, hi int, watermarks *record.Column) error {
+func (d *Decoder) Replay(p ids.PartitionID, events *record.Column, ticks []int64, lo, hi int, watermarks *record.Column) error {
 	if err := d.inherit(p); err != nil {
 		return err
-	}
-	if schemas := d.others.stream.Schemas; int(schema) < len(schemas) {
-		defer func(own int64) { d.ahead.added = own }(d.ahead.added)
-		d.ahead.added = schemas[schema].WatermarkAddedUs
 	}
 	for i := lo; i < hi; i++ {
 		if watermarks != nil {

@@ -1,6 +1,8 @@
 package formats
 
 import (
+	"cmp"
+
 	"google.golang.org/protobuf/proto"
 
 	"github.com/millrace/millrace/internal/fault"
@@ -22,7 +24,7 @@ func NewSchema(s *millracev1.Stream, edit func(*millracev1.Schema) error) (*mill
 		}
 		out.Schemas = []*millracev1.Schema{{Columns: out.Columns, Checks: out.Checks, Reading: out.Reading, MaxAheadUs: out.MaxAheadUs}}
 	}
-	next := proto.CloneOf(&millracev1.Schema{Columns: out.Columns, Checks: out.Checks, Reading: out.Reading, MaxAheadUs: out.MaxAheadUs, WatermarkAddedUs: out.WatermarkAddedUs})
+	next := proto.CloneOf(&millracev1.Schema{Columns: out.Columns, Checks: out.Checks, Reading: out.Reading, MaxAheadUs: out.MaxAheadUs})
 	if err := edit(next); err != nil {
 		return nil, err
 	}
@@ -39,7 +41,7 @@ func NewSchema(s *millracev1.Stream, edit func(*millracev1.Schema) error) (*mill
 		}
 	}
 	out.Columns, out.Checks, out.Reading, out.Schema = next.Columns, next.Checks, next.Reading, uint32(len(out.Schemas))
-	setEventTimeRules(out, next)
+	out.MaxAheadUs = next.MaxAheadUs
 	out.Schemas = append(out.Schemas, next)
 	return out, nil
 }
@@ -52,12 +54,8 @@ func SchemaAt(s *millracev1.Stream, schema uint32) *millracev1.Stream {
 	out := proto.CloneOf(s)
 	then := out.Schemas[schema]
 	out.Columns, out.Checks, out.Reading, out.Schema = then.Columns, then.Checks, then.Reading, schema
-	setEventTimeRules(out, then)
+	out.MaxAheadUs = then.MaxAheadUs
 	return out
-}
-
-func setEventTimeRules(s *millracev1.Stream, schema *millracev1.Schema) {
-	s.MaxAheadUs, s.WatermarkDelayUs, s.WatermarkAddedUs = schema.MaxAheadUs, OriginalDelay(s)+schema.WatermarkAddedUs, schema.WatermarkAddedUs
 }
 
 // SchemaAsOf returns s as a view that began at a tick reads it, whatever ALTER has changed since.
@@ -101,6 +99,7 @@ type otherSchema struct {
 	rows *record.Delta
 	at   []int          // where the wanted columns are in rows; -1: the schema lacks it
 	fill []record.Value // what they are then
+	from []*Conversion  // how they are converted; nil: they have the same type
 }
 
 // decodeOther is Decode for records that are read by another schema.
@@ -122,6 +121,10 @@ func (d *Decoder) decodeOther(raw []byte, m Meta, out *record.Delta, dead DeadFu
 	err := o.dec.Decode(raw, m, o.rows, dead)
 	d.HasEventTime, d.MaxEventTime = o.dec.HasEventTime, o.dec.MaxEventTime
 	for k, at := range o.at {
+		if o.from[k] != nil {
+			err = cmp.Or(err, o.from[k].appendAll(&out.Cols[k], &o.rows.Cols[at]))
+			continue
+		}
 		if at >= 0 {
 			out.Cols[k].AppendAll(&o.rows.Cols[at])
 			continue
@@ -151,7 +154,7 @@ func (d *Decoder) otherSchema(schema uint32) (*otherSchema, error) {
 	o := &otherSchema{}
 	var names []string
 	for _, source := range sources {
-		o.fill = append(o.fill, source.Fill)
+		o.fill, o.from = append(o.fill, source.Fill), append(o.from, source.Conversion)
 		if source.Name == "" {
 			o.at = append(o.at, -1)
 			continue

@@ -404,10 +404,10 @@ type Stream struct {
 	Reading *Reading  `protobuf:"bytes,18,opt,name=reading,proto3" json:"reading,omitempty"`
 	// How far the event time of a record may be ahead of the tick that it is stamped with, microseconds: one that is further ahead
 	// doesn't decode. 0: no bound.
-	MaxAheadUs       int64  `protobuf:"varint,19,opt,name=max_ahead_us,json=maxAheadUs,proto3" json:"max_ahead_us,omitempty"`
-	WatermarkAddedUs int64  `protobuf:"varint,190,opt,name=watermark_added_us,json=watermarkAddedUs,proto3" json:"watermark_added_us,omitempty"` // by how much ALTER has lengthened watermark_delay_us since the creation; negative if it has shortened it
-	QuietAfterUs     int64  `protobuf:"varint,20,opt,name=quiet_after_us,json=quietAfterUs,proto3" json:"quiet_after_us,omitempty"`              // without a record for so long, microseconds, the stream is a problem; 0: never
-	Topic            *Topic `protobuf:"bytes,21,opt,name=topic,proto3" json:"topic,omitempty"`                                                   // absent: the stream has the cluster's original partition count, and partition i is in cluster partition i
+	MaxAheadUs       int64        `protobuf:"varint,19,opt,name=max_ahead_us,json=maxAheadUs,proto3" json:"max_ahead_us,omitempty"`
+	EarlierTimeRules []*TimeRules `protobuf:"bytes,190,rep,name=earlier_time_rules,json=earlierTimeRules,proto3" json:"earlier_time_rules,omitempty"` // the values that ALTER has replaced, oldest first
+	QuietAfterUs     int64        `protobuf:"varint,20,opt,name=quiet_after_us,json=quietAfterUs,proto3" json:"quiet_after_us,omitempty"`             // without a record for so long, microseconds, the stream is a problem; 0: never
+	Topic            *Topic       `protobuf:"bytes,21,opt,name=topic,proto3" json:"topic,omitempty"`                                                  // absent: the stream has the cluster's original partition count, and partition i is in cluster partition i
 	// The id of the stream whose records these columns are read from; 0: the stream has records of its own.
 	Log       uint64 `protobuf:"varint,22,opt,name=log,proto3" json:"log,omitempty"`
 	Avro      *Avro  `protobuf:"bytes,23,opt,name=avro,proto3" json:"avro,omitempty"`            // set for format avro
@@ -588,11 +588,11 @@ func (x *Stream) GetMaxAheadUs() int64 {
 	return 0
 }
 
-func (x *Stream) GetWatermarkAddedUs() int64 {
+func (x *Stream) GetEarlierTimeRules() []*TimeRules {
 	if x != nil {
-		return x.WatermarkAddedUs
+		return x.EarlierTimeRules
 	}
-	return 0
+	return nil
 }
 
 func (x *Stream) GetQuietAfterUs() int64 {
@@ -665,6 +665,75 @@ func (x *Stream) GetWatermarkMarkers() bool {
 	return false
 }
 
+// TimeRules has the values that some fields of a Stream had up to a tick.
+type TimeRules struct {
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	LastTick         uint64                 `protobuf:"varint,1,opt,name=last_tick,json=lastTick,proto3" json:"last_tick,omitempty"`
+	WatermarkDelayUs int64                  `protobuf:"varint,2,opt,name=watermark_delay_us,json=watermarkDelayUs,proto3" json:"watermark_delay_us,omitempty"`
+	IdleUs           int64                  `protobuf:"varint,3,opt,name=idle_us,json=idleUs,proto3" json:"idle_us,omitempty"`
+	MaxBehindUs      int64                  `protobuf:"varint,4,opt,name=max_behind_us,json=maxBehindUs,proto3" json:"max_behind_us,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *TimeRules) Reset() {
+	*x = TimeRules{}
+	mi := &file_millrace_v1_ingest_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TimeRules) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TimeRules) ProtoMessage() {}
+
+func (x *TimeRules) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_v1_ingest_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TimeRules.ProtoReflect.Descriptor instead.
+func (*TimeRules) Descriptor() ([]byte, []int) {
+	return file_millrace_v1_ingest_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *TimeRules) GetLastTick() uint64 {
+	if x != nil {
+		return x.LastTick
+	}
+	return 0
+}
+
+func (x *TimeRules) GetWatermarkDelayUs() int64 {
+	if x != nil {
+		return x.WatermarkDelayUs
+	}
+	return 0
+}
+
+func (x *TimeRules) GetIdleUs() int64 {
+	if x != nil {
+		return x.IdleUs
+	}
+	return 0
+}
+
+func (x *TimeRules) GetMaxBehindUs() int64 {
+	if x != nil {
+		return x.MaxBehindUs
+	}
+	return 0
+}
+
 // Avro holds the registry's schemas that a stream's records are decoded with. Entries are only added, and none changes how a record that
 // has been read is decoded. A record whose schema ID is in neither list cannot be read until the server has extended one of them.
 type Avro struct {
@@ -679,7 +748,7 @@ type Avro struct {
 
 func (x *Avro) Reset() {
 	*x = Avro{}
-	mi := &file_millrace_v1_ingest_proto_msgTypes[6]
+	mi := &file_millrace_v1_ingest_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -691,7 +760,7 @@ func (x *Avro) String() string {
 func (*Avro) ProtoMessage() {}
 
 func (x *Avro) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_v1_ingest_proto_msgTypes[6]
+	mi := &file_millrace_v1_ingest_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -704,7 +773,7 @@ func (x *Avro) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Avro.ProtoReflect.Descriptor instead.
 func (*Avro) Descriptor() ([]byte, []int) {
-	return file_millrace_v1_ingest_proto_rawDescGZIP(), []int{6}
+	return file_millrace_v1_ingest_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Avro) GetSubject() string {
@@ -748,7 +817,7 @@ type AvroSchema struct {
 
 func (x *AvroSchema) Reset() {
 	*x = AvroSchema{}
-	mi := &file_millrace_v1_ingest_proto_msgTypes[7]
+	mi := &file_millrace_v1_ingest_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -760,7 +829,7 @@ func (x *AvroSchema) String() string {
 func (*AvroSchema) ProtoMessage() {}
 
 func (x *AvroSchema) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_v1_ingest_proto_msgTypes[7]
+	mi := &file_millrace_v1_ingest_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -773,7 +842,7 @@ func (x *AvroSchema) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AvroSchema.ProtoReflect.Descriptor instead.
 func (*AvroSchema) Descriptor() ([]byte, []int) {
-	return file_millrace_v1_ingest_proto_rawDescGZIP(), []int{7}
+	return file_millrace_v1_ingest_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *AvroSchema) GetId() uint32 {
@@ -816,7 +885,7 @@ type AvroGap struct {
 
 func (x *AvroGap) Reset() {
 	*x = AvroGap{}
-	mi := &file_millrace_v1_ingest_proto_msgTypes[8]
+	mi := &file_millrace_v1_ingest_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -828,7 +897,7 @@ func (x *AvroGap) String() string {
 func (*AvroGap) ProtoMessage() {}
 
 func (x *AvroGap) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_v1_ingest_proto_msgTypes[8]
+	mi := &file_millrace_v1_ingest_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -841,7 +910,7 @@ func (x *AvroGap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AvroGap.ProtoReflect.Descriptor instead.
 func (*AvroGap) Descriptor() ([]byte, []int) {
-	return file_millrace_v1_ingest_proto_rawDescGZIP(), []int{8}
+	return file_millrace_v1_ingest_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *AvroGap) GetFirstId() uint32 {
@@ -884,7 +953,7 @@ type Topic struct {
 
 func (x *Topic) Reset() {
 	*x = Topic{}
-	mi := &file_millrace_v1_ingest_proto_msgTypes[9]
+	mi := &file_millrace_v1_ingest_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -896,7 +965,7 @@ func (x *Topic) String() string {
 func (*Topic) ProtoMessage() {}
 
 func (x *Topic) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_v1_ingest_proto_msgTypes[9]
+	mi := &file_millrace_v1_ingest_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -909,7 +978,7 @@ func (x *Topic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Topic.ProtoReflect.Descriptor instead.
 func (*Topic) Descriptor() ([]byte, []int) {
-	return file_millrace_v1_ingest_proto_rawDescGZIP(), []int{9}
+	return file_millrace_v1_ingest_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Topic) GetPartitions() uint32 {
@@ -974,7 +1043,7 @@ type Extent struct {
 
 func (x *Extent) Reset() {
 	*x = Extent{}
-	mi := &file_millrace_v1_ingest_proto_msgTypes[10]
+	mi := &file_millrace_v1_ingest_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -986,7 +1055,7 @@ func (x *Extent) String() string {
 func (*Extent) ProtoMessage() {}
 
 func (x *Extent) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_v1_ingest_proto_msgTypes[10]
+	mi := &file_millrace_v1_ingest_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -999,7 +1068,7 @@ func (x *Extent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Extent.ProtoReflect.Descriptor instead.
 func (*Extent) Descriptor() ([]byte, []int) {
-	return file_millrace_v1_ingest_proto_rawDescGZIP(), []int{10}
+	return file_millrace_v1_ingest_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Extent) GetCount() uint32 {
@@ -1048,7 +1117,7 @@ type Reading struct {
 
 func (x *Reading) Reset() {
 	*x = Reading{}
-	mi := &file_millrace_v1_ingest_proto_msgTypes[11]
+	mi := &file_millrace_v1_ingest_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1060,7 +1129,7 @@ func (x *Reading) String() string {
 func (*Reading) ProtoMessage() {}
 
 func (x *Reading) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_v1_ingest_proto_msgTypes[11]
+	mi := &file_millrace_v1_ingest_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1073,7 +1142,7 @@ func (x *Reading) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reading.ProtoReflect.Descriptor instead.
 func (*Reading) Descriptor() ([]byte, []int) {
-	return file_millrace_v1_ingest_proto_rawDescGZIP(), []int{11}
+	return file_millrace_v1_ingest_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Reading) GetVersion() uint32 {
@@ -1127,20 +1196,19 @@ func (x *Reading) GetAltitudes() bool {
 
 // Schema is the columns of a stream or table, and how records are read, as they were from one ALTER to the next.
 type Schema struct {
-	state            protoimpl.MessageState `protogen:"open.v1"`
-	Columns          []*Column              `protobuf:"bytes,1,rep,name=columns,proto3" json:"columns,omitempty"`
-	Checks           []*Check               `protobuf:"bytes,2,rep,name=checks,proto3" json:"checks,omitempty"`
-	Reading          *Reading               `protobuf:"bytes,3,opt,name=reading,proto3" json:"reading,omitempty"`
-	MaxAheadUs       int64                  `protobuf:"varint,4,opt,name=max_ahead_us,json=maxAheadUs,proto3" json:"max_ahead_us,omitempty"`
-	CreatedTick      uint64                 `protobuf:"varint,5,opt,name=created_tick,json=createdTick,proto3" json:"created_tick,omitempty"` // where max_ahead_us changed
-	WatermarkAddedUs int64                  `protobuf:"varint,6,opt,name=watermark_added_us,json=watermarkAddedUs,proto3" json:"watermark_added_us,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Columns       []*Column              `protobuf:"bytes,1,rep,name=columns,proto3" json:"columns,omitempty"`
+	Checks        []*Check               `protobuf:"bytes,2,rep,name=checks,proto3" json:"checks,omitempty"`
+	Reading       *Reading               `protobuf:"bytes,3,opt,name=reading,proto3" json:"reading,omitempty"`
+	MaxAheadUs    int64                  `protobuf:"varint,4,opt,name=max_ahead_us,json=maxAheadUs,proto3" json:"max_ahead_us,omitempty"`
+	CreatedTick   uint64                 `protobuf:"varint,5,opt,name=created_tick,json=createdTick,proto3" json:"created_tick,omitempty"` // set if the views that were created before this tick keep reading the previous schema
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Schema) Reset() {
 	*x = Schema{}
-	mi := &file_millrace_v1_ingest_proto_msgTypes[12]
+	mi := &file_millrace_v1_ingest_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1152,7 +1220,7 @@ func (x *Schema) String() string {
 func (*Schema) ProtoMessage() {}
 
 func (x *Schema) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_v1_ingest_proto_msgTypes[12]
+	mi := &file_millrace_v1_ingest_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1165,7 +1233,7 @@ func (x *Schema) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Schema.ProtoReflect.Descriptor instead.
 func (*Schema) Descriptor() ([]byte, []int) {
-	return file_millrace_v1_ingest_proto_rawDescGZIP(), []int{12}
+	return file_millrace_v1_ingest_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Schema) GetColumns() []*Column {
@@ -1203,13 +1271,6 @@ func (x *Schema) GetCreatedTick() uint64 {
 	return 0
 }
 
-func (x *Schema) GetWatermarkAddedUs() int64 {
-	if x != nil {
-		return x.WatermarkAddedUs
-	}
-	return 0
-}
-
 // Check is a CHECK constraint of a table.
 type Check struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1223,7 +1284,7 @@ type Check struct {
 
 func (x *Check) Reset() {
 	*x = Check{}
-	mi := &file_millrace_v1_ingest_proto_msgTypes[13]
+	mi := &file_millrace_v1_ingest_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1235,7 +1296,7 @@ func (x *Check) String() string {
 func (*Check) ProtoMessage() {}
 
 func (x *Check) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_v1_ingest_proto_msgTypes[13]
+	mi := &file_millrace_v1_ingest_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1248,7 +1309,7 @@ func (x *Check) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Check.ProtoReflect.Descriptor instead.
 func (*Check) Descriptor() ([]byte, []int) {
-	return file_millrace_v1_ingest_proto_rawDescGZIP(), []int{13}
+	return file_millrace_v1_ingest_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Check) GetName() string {
@@ -1295,7 +1356,7 @@ type Source struct {
 
 func (x *Source) Reset() {
 	*x = Source{}
-	mi := &file_millrace_v1_ingest_proto_msgTypes[14]
+	mi := &file_millrace_v1_ingest_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1307,7 +1368,7 @@ func (x *Source) String() string {
 func (*Source) ProtoMessage() {}
 
 func (x *Source) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_v1_ingest_proto_msgTypes[14]
+	mi := &file_millrace_v1_ingest_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1320,7 +1381,7 @@ func (x *Source) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Source.ProtoReflect.Descriptor instead.
 func (*Source) Descriptor() ([]byte, []int) {
-	return file_millrace_v1_ingest_proto_rawDescGZIP(), []int{14}
+	return file_millrace_v1_ingest_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Source) GetGenerator() string {
@@ -1389,7 +1450,7 @@ type Column struct {
 
 func (x *Column) Reset() {
 	*x = Column{}
-	mi := &file_millrace_v1_ingest_proto_msgTypes[15]
+	mi := &file_millrace_v1_ingest_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1401,7 +1462,7 @@ func (x *Column) String() string {
 func (*Column) ProtoMessage() {}
 
 func (x *Column) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_v1_ingest_proto_msgTypes[15]
+	mi := &file_millrace_v1_ingest_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1414,7 +1475,7 @@ func (x *Column) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Column.ProtoReflect.Descriptor instead.
 func (*Column) Descriptor() ([]byte, []int) {
-	return file_millrace_v1_ingest_proto_rawDescGZIP(), []int{15}
+	return file_millrace_v1_ingest_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Column) GetName() string {
@@ -1512,7 +1573,7 @@ type Route struct {
 
 func (x *Route) Reset() {
 	*x = Route{}
-	mi := &file_millrace_v1_ingest_proto_msgTypes[16]
+	mi := &file_millrace_v1_ingest_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1524,7 +1585,7 @@ func (x *Route) String() string {
 func (*Route) ProtoMessage() {}
 
 func (x *Route) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_v1_ingest_proto_msgTypes[16]
+	mi := &file_millrace_v1_ingest_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1537,7 +1598,7 @@ func (x *Route) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Route.ProtoReflect.Descriptor instead.
 func (*Route) Descriptor() ([]byte, []int) {
-	return file_millrace_v1_ingest_proto_rawDescGZIP(), []int{16}
+	return file_millrace_v1_ingest_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Route) GetPartition() uint32 {
@@ -1572,7 +1633,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_millrace_v1_ingest_proto_msgTypes[17]
+	mi := &file_millrace_v1_ingest_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1584,7 +1645,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_v1_ingest_proto_msgTypes[17]
+	mi := &file_millrace_v1_ingest_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1597,7 +1658,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_millrace_v1_ingest_proto_rawDescGZIP(), []int{17}
+	return file_millrace_v1_ingest_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Record) GetKey() []byte {
@@ -1624,7 +1685,7 @@ type Records struct {
 
 func (x *Records) Reset() {
 	*x = Records{}
-	mi := &file_millrace_v1_ingest_proto_msgTypes[18]
+	mi := &file_millrace_v1_ingest_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1636,7 +1697,7 @@ func (x *Records) String() string {
 func (*Records) ProtoMessage() {}
 
 func (x *Records) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_v1_ingest_proto_msgTypes[18]
+	mi := &file_millrace_v1_ingest_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1649,7 +1710,7 @@ func (x *Records) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Records.ProtoReflect.Descriptor instead.
 func (*Records) Descriptor() ([]byte, []int) {
-	return file_millrace_v1_ingest_proto_rawDescGZIP(), []int{18}
+	return file_millrace_v1_ingest_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Records) GetRecords() []*Record {
@@ -1683,7 +1744,7 @@ type Batch struct {
 
 func (x *Batch) Reset() {
 	*x = Batch{}
-	mi := &file_millrace_v1_ingest_proto_msgTypes[19]
+	mi := &file_millrace_v1_ingest_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1695,7 +1756,7 @@ func (x *Batch) String() string {
 func (*Batch) ProtoMessage() {}
 
 func (x *Batch) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_v1_ingest_proto_msgTypes[19]
+	mi := &file_millrace_v1_ingest_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1708,7 +1769,7 @@ func (x *Batch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Batch.ProtoReflect.Descriptor instead.
 func (*Batch) Descriptor() ([]byte, []int) {
-	return file_millrace_v1_ingest_proto_rawDescGZIP(), []int{19}
+	return file_millrace_v1_ingest_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Batch) GetPartition() uint32 {
@@ -1807,7 +1868,7 @@ type AppendRequest struct {
 
 func (x *AppendRequest) Reset() {
 	*x = AppendRequest{}
-	mi := &file_millrace_v1_ingest_proto_msgTypes[20]
+	mi := &file_millrace_v1_ingest_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1819,7 +1880,7 @@ func (x *AppendRequest) String() string {
 func (*AppendRequest) ProtoMessage() {}
 
 func (x *AppendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_v1_ingest_proto_msgTypes[20]
+	mi := &file_millrace_v1_ingest_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1832,7 +1893,7 @@ func (x *AppendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendRequest.ProtoReflect.Descriptor instead.
 func (*AppendRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_v1_ingest_proto_rawDescGZIP(), []int{20}
+	return file_millrace_v1_ingest_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *AppendRequest) GetRequestId() uint64 {
@@ -1896,7 +1957,7 @@ type AppendResponse struct {
 
 func (x *AppendResponse) Reset() {
 	*x = AppendResponse{}
-	mi := &file_millrace_v1_ingest_proto_msgTypes[21]
+	mi := &file_millrace_v1_ingest_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1908,7 +1969,7 @@ func (x *AppendResponse) String() string {
 func (*AppendResponse) ProtoMessage() {}
 
 func (x *AppendResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_v1_ingest_proto_msgTypes[21]
+	mi := &file_millrace_v1_ingest_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1921,7 +1982,7 @@ func (x *AppendResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendResponse.ProtoReflect.Descriptor instead.
 func (*AppendResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_v1_ingest_proto_rawDescGZIP(), []int{21}
+	return file_millrace_v1_ingest_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *AppendResponse) GetRequestId() uint64 {
@@ -1964,7 +2025,7 @@ type Appended struct {
 
 func (x *Appended) Reset() {
 	*x = Appended{}
-	mi := &file_millrace_v1_ingest_proto_msgTypes[22]
+	mi := &file_millrace_v1_ingest_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1976,7 +2037,7 @@ func (x *Appended) String() string {
 func (*Appended) ProtoMessage() {}
 
 func (x *Appended) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_v1_ingest_proto_msgTypes[22]
+	mi := &file_millrace_v1_ingest_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1989,7 +2050,7 @@ func (x *Appended) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Appended.ProtoReflect.Descriptor instead.
 func (*Appended) Descriptor() ([]byte, []int) {
-	return file_millrace_v1_ingest_proto_rawDescGZIP(), []int{22}
+	return file_millrace_v1_ingest_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Appended) GetPartition() uint32 {
@@ -2038,7 +2099,7 @@ const file_millrace_v1_ingest_proto_rawDesc = "" +
 	"\x16DescribeStreamResponse\x12+\n" +
 	"\x06stream\x18\x01 \x01(\v2\x13.millrace.v1.StreamR\x06stream\x12*\n" +
 	"\x06routes\x18\x02 \x03(\v2\x12.millrace.v1.RouteR\x06routes\x12(\n" +
-	"\x10max_record_bytes\x18\x03 \x01(\rR\x0emaxRecordBytes\"\xbd\t\n" +
+	"\x10max_record_bytes\x18\x03 \x01(\rR\x0emaxRecordBytes\"\xd5\t\n" +
 	"\x06Stream\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12-\n" +
@@ -2061,8 +2122,8 @@ const file_millrace_v1_ingest_proto_rawDesc = "" +
 	"\x06checks\x18\x11 \x03(\v2\x12.millrace.v1.CheckR\x06checks\x12.\n" +
 	"\areading\x18\x12 \x01(\v2\x14.millrace.v1.ReadingR\areading\x12 \n" +
 	"\fmax_ahead_us\x18\x13 \x01(\x03R\n" +
-	"maxAheadUs\x12-\n" +
-	"\x12watermark_added_us\x18\xbe\x01 \x01(\x03R\x10watermarkAddedUs\x12$\n" +
+	"maxAheadUs\x12E\n" +
+	"\x12earlier_time_rules\x18\xbe\x01 \x03(\v2\x16.millrace.v1.TimeRulesR\x10earlierTimeRules\x12$\n" +
 	"\x0equiet_after_us\x18\x14 \x01(\x03R\fquietAfterUs\x12(\n" +
 	"\x05topic\x18\x15 \x01(\v2\x12.millrace.v1.TopicR\x05topic\x12\x10\n" +
 	"\x03log\x18\x16 \x01(\x04R\x03log\x12%\n" +
@@ -2075,7 +2136,12 @@ const file_millrace_v1_ingest_proto_rawDesc = "" +
 	"\x11watermark_markers\x18\xb4\x01 \x01(\bR\x10watermarkMarkers\x1aF\n" +
 	"\x18InheritedEventTimesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\rR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\x91\x01\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\x93\x01\n" +
+	"\tTimeRules\x12\x1b\n" +
+	"\tlast_tick\x18\x01 \x01(\x04R\blastTick\x12,\n" +
+	"\x12watermark_delay_us\x18\x02 \x01(\x03R\x10watermarkDelayUs\x12\x17\n" +
+	"\aidle_us\x18\x03 \x01(\x03R\x06idleUs\x12\"\n" +
+	"\rmax_behind_us\x18\x04 \x01(\x03R\vmaxBehindUs\"\x91\x01\n" +
 	"\x04Avro\x12\x18\n" +
 	"\asubject\x18\x01 \x01(\tR\asubject\x121\n" +
 	"\aschemas\x18\x02 \x03(\v2\x17.millrace.v1.AvroSchemaR\aschemas\x12(\n" +
@@ -2121,15 +2187,14 @@ const file_millrace_v1_ingest_proto_rawDesc = "" +
 	"avroReader\x12\x1f\n" +
 	"\vavro_writer\x18\x06 \x01(\rR\n" +
 	"avroWriter\x12\x1c\n" +
-	"\taltitudes\x18\a \x01(\bR\taltitudes\"\x86\x02\n" +
+	"\taltitudes\x18\a \x01(\bR\taltitudes\"\xd8\x01\n" +
 	"\x06Schema\x12-\n" +
 	"\acolumns\x18\x01 \x03(\v2\x13.millrace.v1.ColumnR\acolumns\x12*\n" +
 	"\x06checks\x18\x02 \x03(\v2\x12.millrace.v1.CheckR\x06checks\x12.\n" +
 	"\areading\x18\x03 \x01(\v2\x14.millrace.v1.ReadingR\areading\x12 \n" +
 	"\fmax_ahead_us\x18\x04 \x01(\x03R\n" +
 	"maxAheadUs\x12!\n" +
-	"\fcreated_tick\x18\x05 \x01(\x04R\vcreatedTick\x12,\n" +
-	"\x12watermark_added_us\x18\x06 \x01(\x03R\x10watermarkAddedUs\"s\n" +
+	"\fcreated_tick\x18\x05 \x01(\x04R\vcreatedTick\"s\n" +
 	"\x05Check\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1e\n" +
 	"\n" +
@@ -2236,7 +2301,7 @@ func file_millrace_v1_ingest_proto_rawDescGZIP() []byte {
 }
 
 var file_millrace_v1_ingest_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_millrace_v1_ingest_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
+var file_millrace_v1_ingest_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
 var file_millrace_v1_ingest_proto_goTypes = []any{
 	(Identity)(0),                  // 0: millrace.v1.Identity
 	(Compression)(0),               // 1: millrace.v1.Compression
@@ -2246,66 +2311,68 @@ var file_millrace_v1_ingest_proto_goTypes = []any{
 	(*DescribeStreamRequest)(nil),  // 5: millrace.v1.DescribeStreamRequest
 	(*DescribeStreamResponse)(nil), // 6: millrace.v1.DescribeStreamResponse
 	(*Stream)(nil),                 // 7: millrace.v1.Stream
-	(*Avro)(nil),                   // 8: millrace.v1.Avro
-	(*AvroSchema)(nil),             // 9: millrace.v1.AvroSchema
-	(*AvroGap)(nil),                // 10: millrace.v1.AvroGap
-	(*Topic)(nil),                  // 11: millrace.v1.Topic
-	(*Extent)(nil),                 // 12: millrace.v1.Extent
-	(*Reading)(nil),                // 13: millrace.v1.Reading
-	(*Schema)(nil),                 // 14: millrace.v1.Schema
-	(*Check)(nil),                  // 15: millrace.v1.Check
-	(*Source)(nil),                 // 16: millrace.v1.Source
-	(*Column)(nil),                 // 17: millrace.v1.Column
-	(*Route)(nil),                  // 18: millrace.v1.Route
-	(*Record)(nil),                 // 19: millrace.v1.Record
-	(*Records)(nil),                // 20: millrace.v1.Records
-	(*Batch)(nil),                  // 21: millrace.v1.Batch
-	(*AppendRequest)(nil),          // 22: millrace.v1.AppendRequest
-	(*AppendResponse)(nil),         // 23: millrace.v1.AppendResponse
-	(*Appended)(nil),               // 24: millrace.v1.Appended
-	nil,                            // 25: millrace.v1.Stream.InheritedEventTimesEntry
-	(*status.Status)(nil),          // 26: google.rpc.Status
+	(*TimeRules)(nil),              // 8: millrace.v1.TimeRules
+	(*Avro)(nil),                   // 9: millrace.v1.Avro
+	(*AvroSchema)(nil),             // 10: millrace.v1.AvroSchema
+	(*AvroGap)(nil),                // 11: millrace.v1.AvroGap
+	(*Topic)(nil),                  // 12: millrace.v1.Topic
+	(*Extent)(nil),                 // 13: millrace.v1.Extent
+	(*Reading)(nil),                // 14: millrace.v1.Reading
+	(*Schema)(nil),                 // 15: millrace.v1.Schema
+	(*Check)(nil),                  // 16: millrace.v1.Check
+	(*Source)(nil),                 // 17: millrace.v1.Source
+	(*Column)(nil),                 // 18: millrace.v1.Column
+	(*Route)(nil),                  // 19: millrace.v1.Route
+	(*Record)(nil),                 // 20: millrace.v1.Record
+	(*Records)(nil),                // 21: millrace.v1.Records
+	(*Batch)(nil),                  // 22: millrace.v1.Batch
+	(*AppendRequest)(nil),          // 23: millrace.v1.AppendRequest
+	(*AppendResponse)(nil),         // 24: millrace.v1.AppendResponse
+	(*Appended)(nil),               // 25: millrace.v1.Appended
+	nil,                            // 26: millrace.v1.Stream.InheritedEventTimesEntry
+	(*status.Status)(nil),          // 27: google.rpc.Status
 }
 var file_millrace_v1_ingest_proto_depIdxs = []int32{
 	3,  // 0: millrace.v1.AppendTogetherRequest.streams:type_name -> millrace.v1.StreamRecords
-	19, // 1: millrace.v1.StreamRecords.records:type_name -> millrace.v1.Record
+	20, // 1: millrace.v1.StreamRecords.records:type_name -> millrace.v1.Record
 	7,  // 2: millrace.v1.DescribeStreamResponse.stream:type_name -> millrace.v1.Stream
-	18, // 3: millrace.v1.DescribeStreamResponse.routes:type_name -> millrace.v1.Route
-	17, // 4: millrace.v1.Stream.columns:type_name -> millrace.v1.Column
-	16, // 5: millrace.v1.Stream.source:type_name -> millrace.v1.Source
-	14, // 6: millrace.v1.Stream.schemas:type_name -> millrace.v1.Schema
-	15, // 7: millrace.v1.Stream.checks:type_name -> millrace.v1.Check
-	13, // 8: millrace.v1.Stream.reading:type_name -> millrace.v1.Reading
-	11, // 9: millrace.v1.Stream.topic:type_name -> millrace.v1.Topic
-	8,  // 10: millrace.v1.Stream.avro:type_name -> millrace.v1.Avro
-	25, // 11: millrace.v1.Stream.inherited_event_times:type_name -> millrace.v1.Stream.InheritedEventTimesEntry
-	9,  // 12: millrace.v1.Avro.schemas:type_name -> millrace.v1.AvroSchema
-	10, // 13: millrace.v1.Avro.gaps:type_name -> millrace.v1.AvroGap
-	12, // 14: millrace.v1.Topic.extents:type_name -> millrace.v1.Extent
-	17, // 15: millrace.v1.Schema.columns:type_name -> millrace.v1.Column
-	15, // 16: millrace.v1.Schema.checks:type_name -> millrace.v1.Check
-	13, // 17: millrace.v1.Schema.reading:type_name -> millrace.v1.Reading
-	0,  // 18: millrace.v1.Column.identity:type_name -> millrace.v1.Identity
-	15, // 19: millrace.v1.Column.computed:type_name -> millrace.v1.Check
-	19, // 20: millrace.v1.Records.records:type_name -> millrace.v1.Record
-	1,  // 21: millrace.v1.Batch.compression:type_name -> millrace.v1.Compression
-	20, // 22: millrace.v1.AppendRequest.records:type_name -> millrace.v1.Records
-	21, // 23: millrace.v1.AppendRequest.batch:type_name -> millrace.v1.Batch
-	24, // 24: millrace.v1.AppendResponse.appended:type_name -> millrace.v1.Appended
-	26, // 25: millrace.v1.AppendResponse.error:type_name -> google.rpc.Status
-	5,  // 26: millrace.v1.Ingest.DescribeStream:input_type -> millrace.v1.DescribeStreamRequest
-	22, // 27: millrace.v1.Ingest.Append:input_type -> millrace.v1.AppendRequest
-	22, // 28: millrace.v1.Ingest.AppendStream:input_type -> millrace.v1.AppendRequest
-	2,  // 29: millrace.v1.Ingest.AppendTogether:input_type -> millrace.v1.AppendTogetherRequest
-	6,  // 30: millrace.v1.Ingest.DescribeStream:output_type -> millrace.v1.DescribeStreamResponse
-	23, // 31: millrace.v1.Ingest.Append:output_type -> millrace.v1.AppendResponse
-	23, // 32: millrace.v1.Ingest.AppendStream:output_type -> millrace.v1.AppendResponse
-	4,  // 33: millrace.v1.Ingest.AppendTogether:output_type -> millrace.v1.AppendTogetherResponse
-	30, // [30:34] is the sub-list for method output_type
-	26, // [26:30] is the sub-list for method input_type
-	26, // [26:26] is the sub-list for extension type_name
-	26, // [26:26] is the sub-list for extension extendee
-	0,  // [0:26] is the sub-list for field type_name
+	19, // 3: millrace.v1.DescribeStreamResponse.routes:type_name -> millrace.v1.Route
+	18, // 4: millrace.v1.Stream.columns:type_name -> millrace.v1.Column
+	17, // 5: millrace.v1.Stream.source:type_name -> millrace.v1.Source
+	15, // 6: millrace.v1.Stream.schemas:type_name -> millrace.v1.Schema
+	16, // 7: millrace.v1.Stream.checks:type_name -> millrace.v1.Check
+	14, // 8: millrace.v1.Stream.reading:type_name -> millrace.v1.Reading
+	8,  // 9: millrace.v1.Stream.earlier_time_rules:type_name -> millrace.v1.TimeRules
+	12, // 10: millrace.v1.Stream.topic:type_name -> millrace.v1.Topic
+	9,  // 11: millrace.v1.Stream.avro:type_name -> millrace.v1.Avro
+	26, // 12: millrace.v1.Stream.inherited_event_times:type_name -> millrace.v1.Stream.InheritedEventTimesEntry
+	10, // 13: millrace.v1.Avro.schemas:type_name -> millrace.v1.AvroSchema
+	11, // 14: millrace.v1.Avro.gaps:type_name -> millrace.v1.AvroGap
+	13, // 15: millrace.v1.Topic.extents:type_name -> millrace.v1.Extent
+	18, // 16: millrace.v1.Schema.columns:type_name -> millrace.v1.Column
+	16, // 17: millrace.v1.Schema.checks:type_name -> millrace.v1.Check
+	14, // 18: millrace.v1.Schema.reading:type_name -> millrace.v1.Reading
+	0,  // 19: millrace.v1.Column.identity:type_name -> millrace.v1.Identity
+	16, // 20: millrace.v1.Column.computed:type_name -> millrace.v1.Check
+	20, // 21: millrace.v1.Records.records:type_name -> millrace.v1.Record
+	1,  // 22: millrace.v1.Batch.compression:type_name -> millrace.v1.Compression
+	21, // 23: millrace.v1.AppendRequest.records:type_name -> millrace.v1.Records
+	22, // 24: millrace.v1.AppendRequest.batch:type_name -> millrace.v1.Batch
+	25, // 25: millrace.v1.AppendResponse.appended:type_name -> millrace.v1.Appended
+	27, // 26: millrace.v1.AppendResponse.error:type_name -> google.rpc.Status
+	5,  // 27: millrace.v1.Ingest.DescribeStream:input_type -> millrace.v1.DescribeStreamRequest
+	23, // 28: millrace.v1.Ingest.Append:input_type -> millrace.v1.AppendRequest
+	23, // 29: millrace.v1.Ingest.AppendStream:input_type -> millrace.v1.AppendRequest
+	2,  // 30: millrace.v1.Ingest.AppendTogether:input_type -> millrace.v1.AppendTogetherRequest
+	6,  // 31: millrace.v1.Ingest.DescribeStream:output_type -> millrace.v1.DescribeStreamResponse
+	24, // 32: millrace.v1.Ingest.Append:output_type -> millrace.v1.AppendResponse
+	24, // 33: millrace.v1.Ingest.AppendStream:output_type -> millrace.v1.AppendResponse
+	4,  // 34: millrace.v1.Ingest.AppendTogether:output_type -> millrace.v1.AppendTogetherResponse
+	31, // [31:35] is the sub-list for method output_type
+	27, // [27:31] is the sub-list for method input_type
+	27, // [27:27] is the sub-list for extension type_name
+	27, // [27:27] is the sub-list for extension extendee
+	0,  // [0:27] is the sub-list for field type_name
 }
 
 func init() { file_millrace_v1_ingest_proto_init() }
@@ -2313,16 +2380,16 @@ func file_millrace_v1_ingest_proto_init() {
 	if File_millrace_v1_ingest_proto != nil {
 		return
 	}
-	file_millrace_v1_ingest_proto_msgTypes[15].OneofWrappers = []any{}
-	file_millrace_v1_ingest_proto_msgTypes[17].OneofWrappers = []any{}
-	file_millrace_v1_ingest_proto_msgTypes[19].OneofWrappers = []any{}
+	file_millrace_v1_ingest_proto_msgTypes[16].OneofWrappers = []any{}
+	file_millrace_v1_ingest_proto_msgTypes[18].OneofWrappers = []any{}
+	file_millrace_v1_ingest_proto_msgTypes[20].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millrace_v1_ingest_proto_rawDesc), len(file_millrace_v1_ingest_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   24,
+			NumMessages:   25,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
