@@ -1,6 +1,8 @@
 package dataflow
 
 import (
+	"slices"
+
 	"github.com/millrace/millrace/dataflow/operator"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/record"
@@ -22,6 +24,26 @@ func (f *Fragment) Inject(op int, rows *record.Delta) error {
 		}
 	}
 	return f.err
+}
+
+// filtered returns the port that applies the filter of an operator's input to the rows of a link, or to if there is no such filter.
+func (f *Fragment) filtered(op, input int, from *operator.Link, to operator.Port) operator.Port {
+	at := slices.IndexFunc(f.filters, func(x operator.InputFilter) bool { return x.Op == op && x.Input == input })
+	if at < 0 {
+		return to
+	}
+	var kept record.Delta
+	return operator.PortFunc(func(in *record.Delta) error {
+		rows, err := f.filters[at].Pick(in)
+		switch {
+		case err != nil || len(rows) == 0:
+			return err
+		case len(rows) == in.N:
+			return to.Push(in)
+		}
+		kept.Gather(in, rows, from.Need)
+		return to.Push(&kept)
+	})
 }
 
 // beginEnd prepares the end of a tick.

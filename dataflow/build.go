@@ -25,6 +25,7 @@ func New(ops []plan.Op, env operator.Env) (*Fragment, error) {
 		return nil, operator.Defect("a stage must have 1 to %d operators, but has %d", maxOps, len(ops))
 	}
 	f := &Fragment{errs: kernel.NewFaults(env.Mode), ops: make([]operator.Operator, len(ops)), links: make([]operator.Link, len(ops)), clocks: make([]opClock, len(ops))}
+	f.entries = make([]operator.Port, len(ops))
 	f.host = kernel.Host{Watch: env.Watch, Meter: env.Meter, PartBytes: env.PartBytes}
 	f.errs.SetHost(&f.host)
 	keep := env.State != nil || env.Mode == kernel.Live
@@ -46,7 +47,8 @@ func New(ops []plan.Op, env operator.Env) (*Fragment, error) {
 		f.end(i)
 	}
 	filling := env.Filling
-	env.Suspended, env.Filling = nil, nil // they do not apply to nested fragments
+	f.filters = env.Filters
+	env.Suspended, env.Filling, env.Filters = nil, nil, nil // they do not apply to nested fragments
 	for i := range ops {
 		b := operator.Builder{Env: env, Persistent: keep, Faults: f.errs, Op: &ops[i], Index: byte(i), Out: &f.links[i], Phase: &f.current, Filling: filling[i]}
 		if err := f.add(&b); err != nil {
@@ -57,7 +59,7 @@ func New(ops []plan.Op, env operator.Env) (*Fragment, error) {
 	f.watchMemory(ops, &env)
 	f.setClocks(ops)
 	for i, op := range f.ops {
-		if j, ok := op.(*join.Operator); ok {
+		if j, ok := op.(*join.Operator); ok && f.filters == nil { // it would bypass them
 			j.Fuse(ops, f.links, i)
 		}
 	}
@@ -87,7 +89,10 @@ func (f *Fragment) add(b *operator.Builder) error {
 			from := &f.links[in]
 			f.gates = append(f.gates, keyGate{op: b.Index, clause: operator.Clause(b.Op.Kind), in: from, reader: len(from.Readers()), cols: k.KeyColumns(n), errs: f.errs})
 		}
-		f.links[in].Connect(to)
+		f.links[in].Connect(f.filtered(int(b.Index), n, &f.links[in], to))
+	}
+	if len(b.Op.Inputs) == 0 {
+		f.entries[b.Index] = f.filtered(int(b.Index), 0, b.Out, op)
 	}
 	if due, ok := op.(operator.WatermarkDriven); ok && b.Op.ByTick {
 		f.times = append(f.times, dueByTick{due})

@@ -42,6 +42,9 @@ type Fragment struct {
 	times []operator.ClockDriven
 	gates []keyGate // for the inputs of keyed operators, with Env.Keys
 
+	filters []operator.InputFilter
+	entries []operator.Port // by leaf: the operator behind its filter, if any
+
 	spilling spill.Pool
 	ended    []bool // by operator, whether it is suspended or EndEarly has ended its tick; may be nil
 
@@ -90,7 +93,7 @@ func (f *Fragment) push(op int, in *record.Delta) error {
 
 func (f *Fragment) pushChunk(op int, in *record.Delta) error {
 	f.sink.Begin()
-	if err := f.ops[op].Push(in); err != nil {
+	if err := f.entries[op].Push(in); err != nil {
 		return err
 	}
 	return f.errs.Failed()

@@ -18,10 +18,11 @@ var ErrIncompatible = errors.New("the aggregates store their values differently"
 // Conversion rewrites the state of one grouping for another one with the same groups and other aggregates. Its keys omit the operator's index.
 // It is not safe for concurrent use.
 type Conversion struct {
-	old      *Operator
+	old, new *Operator
 	shape    *plan.Aggregate
-	source   []int    // new accumulator -> the old one that it continues, fromNothing or fromRowCount
-	empty    [][]byte // new accumulator -> its entry without any row
+	source   []int      // new accumulator -> the old one that it continues, fromNothing or fromRowCount
+	retype   []retyping // new accumulator -> nil if it reads the old entry
+	empty    [][]byte   // new accumulator -> its entry without any row
 	verbatim bool
 	sums     bool // blocks of panes begin with their sum
 
@@ -47,14 +48,14 @@ func NewConversion(from, to *plan.Op, sources []int) (*Conversion, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &Conversion{old: old, shape: from.Aggregate, keys: newGroupKeys(from), order: keyOrderOf(to.Aggregate), entries: make([][]byte, len(old.accs))}
+	c := &Conversion{old: old, new: a, shape: from.Aggregate, keys: newGroupKeys(from), order: keyOrderOf(to.Aggregate), entries: make([][]byte, len(old.accs))}
 	if err := c.pairAccumulators(a, sources); err != nil {
 		return nil, err
 	}
 	c.verbatim = len(c.source) == len(old.accs) && slices.Equal(c.order, c.keys.order)
 	for i, acc := range a.accs {
 		c.empty = append(c.empty, acc.store(nil, 0))
-		c.verbatim = c.verbatim && c.source[i] == i
+		c.verbatim = c.verbatim && c.source[i] == i && c.retype[i] == nil
 	}
 	if p := c.shape.Panes; p != nil {
 		w, err := eventtime.NewWindows(p.Size, p.Slide, p.Offset, p.Cumulate)
@@ -66,9 +67,10 @@ func NewConversion(from, to *plan.Op, sources []int) (*Conversion, error) {
 	return c, nil
 }
 
-// pairAccumulators sets c.source.
+// pairAccumulators sets c.source and c.retype.
 func (c *Conversion) pairAccumulators(a *Operator, sources []int) error {
 	c.source = slices.Repeat([]int{fromNothing}, len(a.accs))
+	c.retype = make([]retyping, len(a.accs))
 	paired := make([]bool, len(a.accs))
 	for i, parts := range a.parts {
 		if sources[i] >= 0 && len(c.old.parts[sources[i]]) != len(parts) {
@@ -81,7 +83,9 @@ func (c *Conversion) pairAccumulators(a *Operator, sources []int) error {
 				if _, counts := c.old.accs[source].(*rowCount); counts && reflect.TypeOf(a.accs[acc]) == reflect.TypeFor[*valueCount]() {
 					source = fromRowCount
 				} else if !sameLayout(c.old.accs[source], a.accs[acc]) {
-					return ErrIncompatible
+					if c.retype[acc] = newRetyping(c.old.accs[source], a.accs[acc]); c.retype[acc] == nil {
+						return ErrIncompatible
+					}
 				}
 			}
 			// Aggregates that share an accumulator must agree on where it comes from.
@@ -100,12 +104,14 @@ func (c *Conversion) pairAccumulators(a *Operator, sources []int) error {
 	return nil
 }
 
-// sameLayout reports whether two accumulators of the same function and types read each other's entries.
+// sameLayout reports whether two accumulators of the same function read each other's entries.
 func sameLayout(was, is accumulator) bool {
 	if reflect.TypeOf(was) != reflect.TypeOf(is) {
 		return false
 	}
 	switch was := was.(type) {
+	case *extremes:
+		return was.typ == is.(*extremes).typ
 	case *valueAgg:
 		return was.filter == is.(*valueAgg).filter
 	case *groupFold:
@@ -215,11 +221,16 @@ func (c *Conversion) slot(src []byte) []byte {
 	}
 	c.value = binary.AppendVarint(c.value, rows)
 	for i, source := range c.source {
-		switch source {
-		case fromNothing:
+		switch {
+		case source == fromNothing:
 			c.value = append(c.value, c.empty[i]...)
-		case fromRowCount:
+		case source == fromRowCount:
 			c.value = binary.AppendVarint(c.value, rows)
+		case c.retype[i] != nil:
+			if c.new.accs[i].clear(0); c.retype[i]() != nil {
+				return nil
+			}
+			c.value = c.new.accs[i].store(c.value, 0)
 		default:
 			c.value = append(c.value, c.entries[source]...)
 		}

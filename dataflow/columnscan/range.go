@@ -99,6 +99,7 @@ func signature(def *millracev1.Stream, schema uint32) uint64 {
 	then.Name, then.RetentionUs, then.RetentionBytes, then.IdleUs, then.QuietAfterUs, then.Truncated = "", 0, 0, 0, 0, false
 	// These affect only _watermark and _partition, which are not stored.
 	then.WatermarkDelayUs, then.MaxBehindUs, then.InheritedEventTimes, then.EventTimesTick, then.Topic = 0, 0, nil, 0, nil
+	then.EarlierTimeRules = nil
 	then.Avro = nil // its schemas are pinned before a record is decoded, and never change
 	if then.Schemas = nil; then.Schema == 0 {
 		for _, c := range then.Columns {

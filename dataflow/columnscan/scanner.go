@@ -200,7 +200,8 @@ func (s *Scanner) Open(file io.ReaderAt, size int64) (r Range, current bool, err
 		s.schemas[r.schema] = info
 	}
 	s.current, s.sources = r, info.sources
-	return r, r.signature == info.signature, nil
+	converts := slices.ContainsFunc(info.sources, func(s formats.Source) bool { return s.Conversion != nil }) // only a decoder does that
+	return r, r.signature == info.signature && !converts, nil
 }
 
 // BytesRead returns how much of the open file has been read.
@@ -418,7 +419,7 @@ func (s *Scanner) replay() error {
 		watermarks.Reset()
 		watermarks.Resize(s.lo)
 	}
-	return s.Decoder.Replay(s.Partition, s.current.schema, events, s.other[ticks].Values.Ints, s.lo, s.hi, watermarks)
+	return s.Decoder.Replay(s.Partition, events, s.other[ticks].Values.Ints, s.lo, s.hi, watermarks)
 }
 
 // values returns the values of the selected rows from the lo-th up to the hi-th. They may be in spare's memory.

@@ -62,7 +62,7 @@ func variesBySample(column string) bool { return column == "time" || column == "
 func (s *Scanner) decodeEntries(f *series.File) (*seriesRows, error) {
 	sources, err := s.Decoder.Sources(f.Schema)
 	for c, source := range sources {
-		if name := s.schema[c].Name; source.Name != name && (variesBySample(name) || variesBySample(source.Name)) {
+		if name := s.schema[c].Name; source.Conversion != nil || source.Name != name && (variesBySample(name) || variesBySample(source.Name)) {
 			return nil, nil
 		}
 	}

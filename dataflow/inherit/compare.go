@@ -29,6 +29,9 @@ type Input struct {
 type Options struct {
 	// Continue applies the new plan only to later input, instead of computing what it would have given for all input.
 	Continue bool
+	// Retyped, with Continue, says that both plans have the same text, and that columns of the input have got wider types. Results are cast, and
+	// no aggregate starts empty.
+	Retyped bool
 	// Lifetimes lets an operator keep its state although its retention or TTL changes.
 	Lifetimes bool
 	// Diverged says that the old view differs from what its plan would compute from its input.
@@ -172,13 +175,26 @@ func (c *comparison) mappingByName() *Mapping {
 		switch at := c.old.Plan.Output.Index(f.Name); {
 		case at < 0:
 			m.Exprs = append(m.Exprs, nullExpr(f.Type))
-		case c.old.Plan.Output[at].Type != f.Type:
-			return nil
-		default:
+		case c.old.Plan.Output[at].Type == f.Type:
 			m.Exprs = append(m.Exprs, columnExpr(at, f.Type))
+		case c.Retyped && castNeverFails(c.old.Plan.Output[at].Type, f.Type):
+			m.Exprs = append(m.Exprs, plan.Expr{Kind: plan.ExprCast, Type: f.Type, Args: []plan.Expr{columnExpr(at, c.old.Plan.Output[at].Type)}})
+		default:
+			return nil
 		}
 	}
 	return m
+}
+
+// castNeverFails covers the types that a converted column gives to the results of a view. The numerics that become doubles come from integers.
+func castNeverFails(from, to record.Type) bool {
+	switch to {
+	case record.Numeric, record.Double:
+		return from == record.BigInt || from == record.Numeric
+	case record.Timestamp:
+		return from == record.Date
+	}
+	return to == record.Text && slices.Contains([]record.Type{record.BigInt, record.Numeric, record.Date, record.UUID}, from)
 }
 
 // fold computes a property of all nodes from the node itself, and from whether all its inputs have the property.

@@ -48,7 +48,7 @@ func (m *matcher) findNamesakes(old, next *View) {
 			continue
 		}
 		for k, t := range now {
-			if t.of != nil && before[k].of != nil && t.typ == before[k].typ && indexOf(before, t) < 0 {
+			if t.of != nil && before[k].of != nil && (t.typ == before[k].typ || m.Retyped) && indexOf(before, t) < 0 {
 				m.namesakes[position{t.of.stage, t.of.index, t.column}] = before[k]
 			}
 		}
@@ -154,7 +154,11 @@ func (m *matcher) tryGrouping(n *node, found *match) bool {
 		case found.aggs[c-keys] < 0:
 			t.isNull = m.Continue && isWindowed(&a)
 		case was.Aggregate.Aggs[found.aggs[c-keys]].Func == a.Aggs[c-keys].Func:
-			t.id = old.cols[keys+found.aggs[c-keys]].id
+			if from := old.cols[keys+found.aggs[c-keys]]; from.typ == t.typ {
+				t.id = from.id
+			} else if aggregate.ResultIsCast(a.Aggs[c-keys]) {
+				*t = *termOf(&plan.Expr{Kind: plan.ExprCast, Type: t.typ, Args: []plan.Expr{columnExpr(0, from.typ)}}, []*term{from}, nil)
+			}
 		}
 	}
 	n.place = place
@@ -180,7 +184,7 @@ func (m *matcher) pairKeys(n *node, found *match) (placement, bool) {
 			continue
 		}
 		// Windows of another size would be merged with the old ones that happen to begin at the same time.
-		if !a.AppendOnly || key.typ.IsInstant() || m.namesake(n, k, old) != k {
+		if !a.AppendOnly || key.typ.IsInstant() || key.typ != old.cols[k].typ || m.namesake(n, k, old) != k {
 			return place, false
 		}
 		if at := indexOf(place.keys, key); at >= 0 {
@@ -208,7 +212,7 @@ func (m *matcher) pairAggregates(n *node, found *match) bool {
 			g.Cohort, g.NullUntilRow = was[from].Cohort, was[from].NullUntilRow
 			found.changed = found.changed || n.states[i] != found.old.states[from]
 		case m.Continue:
-			if !a.AppendOnly {
+			if !a.AppendOnly || m.Retyped {
 				return false
 			}
 			g.Cohort, g.NullUntilRow, found.changed = cohort, isWindowed(a) && hasResultWithoutRows(g.Func), true
@@ -229,7 +233,7 @@ func (m *matcher) pairAggregates(n *node, found *match) bool {
 func (m *matcher) sourceOf(n *node, i int, old *node) int {
 	a, was := grouping(n.op).Aggregate, grouping(old.op).Aggregate.Aggs
 	g, keys := a.Aggs[i], len(a.Keys)
-	if at := m.namesake(n, keys+i, old) - keys; at >= 0 && a.AppendOnly && digest(shapeOf(was[at])) == digest(shapeOf(g)) {
+	if at := m.namesake(n, keys+i, old) - keys; at >= 0 && a.AppendOnly && m.sameFunction(was[at], g) {
 		return at
 	}
 	related := -1 // such as sum for avg
@@ -243,6 +247,14 @@ func (m *matcher) sourceOf(n *node, i int, old *node) int {
 		}
 	}
 	return related
+}
+
+// sameFunction reports whether two aggregates differ only in their input. aggregate.NewConversion rejects the types that it cannot convert.
+func (m *matcher) sameFunction(was, is plan.Agg) bool {
+	if m.Retyped && !is.KeepsValues() && slices.Contains([]plan.AggFunc{plan.AggCount, plan.AggSum, plan.AggAvg, plan.AggMin, plan.AggMax}, is.Func) {
+		was.Type, was.ArgType = is.Type, is.ArgType
+	}
+	return digest(shapeOf(was)) == digest(shapeOf(is))
 }
 
 // hasResultWithoutRows reports whether a function may return another value than NULL for no rows.

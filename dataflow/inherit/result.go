@@ -112,6 +112,9 @@ func (c *comparison) columns() []Column {
 			if column.Added = column.Equals < 0; !column.Added {
 				column.From = []int{column.Equals}
 			}
+			if !column.Added && c.old.Plan.Output[column.Equals].Type != f.Type {
+				column.Equals = -1
+			}
 			continue
 		}
 		leaves := t.leaves()

@@ -20,6 +20,10 @@ type Stage struct {
 	Skipped []int `json:"skipped,omitempty"`
 	// Silent is set for an intermediate stage whose backfill output is incomplete, because no reader needs it.
 	Silent bool `json:"silent,omitempty"`
+	// Recomputes says that Kept and Output omit the keys of a Selection, and that the backfill computes these. Its output is not discarded.
+	Recomputes bool `json:"recomputes,omitempty"`
+	// Share, in a wider copy, selects the rows for Output.
+	Share *Share `json:"share,omitempty"`
 }
 
 // Kept is an operator that continues from the state of an old one.
@@ -37,6 +41,8 @@ type Kept struct {
 	Groups *Mapping `json:"groups,omitempty"`
 	// Held converts the rows that an EmitFinal or a Retain holds.
 	Held *Mapping `json:"held,omitempty"`
+	// Share is set in a wider copy.
+	Share *Share `json:"share,omitempty"`
 }
 
 // Feed is an operator whose output at the tick of the transfer is computed from the rows of the old view.

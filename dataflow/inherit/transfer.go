@@ -1,7 +1,6 @@
 package inherit
 
 import (
-	"bytes"
 	"slices"
 
 	"github.com/millrace/millrace/dataflow"
@@ -36,6 +35,10 @@ type Rows interface {
 // Transfer gives one stage in one partition its state. The caller calls CopyState until it is done, builds the stage's fragment with Configure,
 // and calls Emit until it is done. It is not safe for concurrent use, and must be closed.
 type Transfer struct {
+	Selection *Selection // must be set with Stage.Recomputes
+	At        Position   // must be set for a wider copy
+	Expected  Expected   // is complete when the state has been copied
+
 	steps Stage
 	ops   []plan.Op
 	old   *plan.Plan
@@ -48,15 +51,19 @@ type Transfer struct {
 	replay  *aggregate.Replay
 	rows    Rows
 	mapper  *mapper
+	wanted  picker // of the old rows; nil: all
 }
 
 // NewTransfer returns the transfer for the operators of a stage.
 func NewTransfer(steps Stage, ops []plan.Op, old *plan.Plan, from Predecessor) *Transfer {
-	return &Transfer{steps: steps, ops: ops, old: old, from: from}
+	return &Transfer{Expected: Expected{}, steps: steps, ops: ops, old: old, from: from}
 }
 
 // Configure makes a fragment leave the operators alone that have their state already. It applies until the end of the backfill.
 func (s *Stage) Configure(env *operator.Env) {
+	if s.Recomputes {
+		return
+	}
 	env.Filling = map[int][]int{}
 	for _, k := range s.Kept {
 		if env.Filling[k.Op] = k.Fill; k.Fill == nil {
@@ -79,20 +86,16 @@ func (t *Transfer) CopyState(to opstate.State) (done bool, err error) {
 		return false, err
 	}
 	prefix := []byte{byte(k.FromOp)}
-	from, size := t.next, 0
-	if t.next = nil; from == nil {
-		from = prefix
+	if t.next == nil {
+		t.next = prefix
 	}
-	err = t.from.ScanState(k.FromStage, from, opstate.PrefixEnd(prefix), func(key, value []byte) (bool, error) {
-		if size >= stepBytes {
-			t.next = bytes.Clone(key)
-			return false, nil
-		}
-		size += len(key) + len(value) + 16
-		return true, c.copy(key, value)
-	})
-	if err == nil {
-		err = c.flushHeld()
+	scan := func(lo, hi []byte, fn func(key, value []byte) (bool, error)) error {
+		return t.from.ScanState(k.FromStage, lo, hi, fn)
+	}
+	if c == nil {
+		t.next = nil
+	} else if t.next, err = scanStep(scan, t.next, opstate.PrefixEnd(prefix), c.copy); err == nil {
+		err = c.flush()
 	}
 	if t.next == nil {
 		t.copied++
@@ -100,8 +103,19 @@ func (t *Transfer) CopyState(to opstate.State) (done bool, err error) {
 	return false, err
 }
 
-// copier writes the state entries of one operator.
-type copier struct {
+// newCopier returns nil if nothing of an operator's state is needed.
+func (t *Transfer) newCopier(k *Kept, to opstate.State) (entryCopier, error) {
+	switch {
+	case t.steps.Recomputes:
+		return t.newOthersCopier(k, to)
+	case k.Share != nil:
+		return t.newShareCopier(k, to)
+	}
+	return t.newConverter(k, to)
+}
+
+// converter implements entryCopier for an operator of another plan.
+type converter struct {
 	to     opstate.State
 	op     *plan.Op
 	index  byte
@@ -117,10 +131,10 @@ type copier struct {
 	held    timeindex.Rows
 }
 
-func (t *Transfer) newCopier(k *Kept, to opstate.State) (c *copier, err error) {
+func (t *Transfer) newConverter(k *Kept, to opstate.State) (c *converter, err error) {
 	stage := t.old.Stages[k.FromStage].Ops
 	was, is := &stage[k.FromOp], &t.ops[k.Op]
-	c = &copier{to: to, op: is, index: byte(k.Op), longer: lifetime(is) - lifetime(was)}
+	c = &converter{to: to, op: is, index: byte(k.Op), longer: lifetime(is) - lifetime(was)}
 	switch {
 	case grouping(is) != nil:
 		c.groups, err = aggregate.NewConversion(grouping(was), grouping(is), k.Aggs)
@@ -137,7 +151,7 @@ func (t *Transfer) newCopier(k *Kept, to opstate.State) (c *copier, err error) {
 }
 
 // copy writes the new form of an old entry.
-func (c *copier) copy(key, value []byte) error {
+func (c *converter) copy(key, value []byte) error {
 	if c.mapper != nil && len(key) > 1 && key[1] == timeindex.SpaceHeld {
 		if err := timeindex.DecodeRow(key, value, c.pending, batch.AllColumns(len(c.pending.Cols))); err != nil {
 			return err
@@ -168,8 +182,8 @@ func (c *copier) copy(key, value []byte) error {
 	return c.to.Set(c.key, value)
 }
 
-// flushHeld converts and stores the held rows that copy has collected.
-func (c *copier) flushHeld() error {
+// flush converts and stores the held rows that copy has collected.
+func (c *converter) flush() error {
 	if len(c.times) == 0 {
 		return nil
 	}
@@ -225,6 +239,9 @@ func (t *Transfer) nextRows(m Mapping) (_ *record.Delta, err error) {
 		if t.mapper, err = newMapper(t.old.Output, m); err != nil {
 			return nil, err
 		}
+		if t.wanted, err = t.pickRows(); err != nil {
+			return nil, err
+		}
 		if t.rows, err = t.from.OpenRows(); err != nil {
 			return nil, err
 		}
@@ -233,7 +250,30 @@ func (t *Transfer) nextRows(m Mapping) (_ *record.Delta, err error) {
 	if rows == nil || err != nil {
 		return nil, err
 	}
-	return t.mapper.apply(rows, ticks)
+	if t.wanted == nil || rows.N == 0 {
+		return t.mapper.apply(rows, ticks)
+	}
+	picked, err := t.wanted(rows)
+	if err != nil {
+		return nil, err
+	}
+	indexes, kept := indexesOf(picked), []int64(nil)
+	for i := 0; i < len(indexes) && len(ticks) > 0; i++ {
+		kept = append(kept, ticks[indexes[i]])
+	}
+	return t.mapper.apply(rows.Gathered(indexes), kept)
+}
+
+// pickRows returns the picker for the old rows, or nil if all are wanted.
+func (t *Transfer) pickRows() (picker, error) {
+	switch {
+	case t.steps.Recomputes:
+		c, err := t.Selection.newChooser(t.Selection.Rows)
+		return c.others, err
+	case t.steps.Share != nil:
+		return t.At.picker(t.steps.Share), nil
+	}
+	return nil, nil
 }
 
 // Close ends the scan that is in progress, if any.
@@ -257,11 +297,7 @@ func newMapper(from record.Schema, m Mapping) (*mapper, error) {
 	if m.Filter != nil {
 		ops = append(ops, plan.Op{Kind: plan.OpFilter, Inputs: []int{0}, Schema: from, Filter: &plan.Filter{Pred: *m.Filter}})
 	}
-	project := plan.Op{Kind: plan.OpProject, Inputs: []int{len(ops) - 1}, Project: &plan.Project{Exprs: m.Exprs}}
-	for _, e := range m.Exprs {
-		project.Schema = append(project.Schema, record.Field{Type: e.Type})
-	}
-	f, err := dataflow.New(append(ops, project), operator.Env{Mode: dataflow.Live, AppendOnly: true})
+	f, err := dataflow.New(append(ops, projection(len(ops)-1, m.Exprs)), operator.Env{Mode: dataflow.Live, AppendOnly: true})
 	return &mapper{fragment: f}, err
 }
 

@@ -33,6 +33,8 @@ type Env struct {
 	Suspended []int
 	// Filling lists, by operator, the only aggregates that incoming rows are added to. The others have counted those rows before.
 	Filling map[int][]int
+	// Filters restrict the rows that some operators receive; see package inherit.
+	Filters []InputFilter
 	// Watch is called frequently, if set, with the approximate number of additional bytes that are held until the tick ends. Its
 	// error ends the fragment, so it can enforce both memory and time limits. With Spill, a negative number releases bytes.
 	Watch func(more int64) error
@@ -61,6 +63,14 @@ type Env struct {
 	// CombineBytes, if not 0, makes the last operator emit its result and restart whenever it holds that many bytes. All other operators must be
 	// linear, and the fragment has a single tick.
 	CombineBytes int64
+}
+
+// InputFilter removes rows from one input of an operator.
+type InputFilter struct {
+	Op    int
+	Input int // ignored for a leaf
+	// Pick returns the indexes of the rows to keep, which are valid until the next call.
+	Pick func(*record.Delta) ([]int32, error)
 }
 
 // Statement returns the context for compiling expressions.

@@ -80,6 +80,14 @@ const (
 	matchAside
 )
 
+// Layout describes the state of a MATCH_RECOGNIZE.
+func Layout(p *plan.Match) opstate.Layout {
+	return opstate.Layout{Keys: [][]int{p.Keys}, Spaces: map[byte]opstate.Space{
+		matchPassed: {}, matchWaiting: {Content: opstate.HeldBlocks}, matchTimers: opstate.AfterTime, matchCleanups: opstate.AfterTime,
+		matchKeys: {Content: opstate.Keyed}, matchSegments: {Content: opstate.Keyed}, matchAside: {Content: opstate.AsideKey},
+	}}
+}
+
 const (
 	noDeadline = math.MaxInt64
 	// matchBlockRows is the size of a block of waiting rows. The block that contains the watermark is rewritten in each tick.

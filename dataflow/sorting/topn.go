@@ -64,6 +64,15 @@ const (
 	rankDue   = 3
 )
 
+// Layout describes the state of a top-N.
+func Layout(p *plan.TopN) opstate.Layout {
+	l := opstate.Layout{Keys: [][]int{p.Keys}, Spaces: map[byte]opstate.Space{rankHeads: {Content: opstate.Keyed}, rankMore: {Content: opstate.Keyed}}}
+	if p.Expire != nil {
+		l.Spaces[rankDue] = opstate.Space{Content: opstate.KeyLists}
+	}
+	return l
+}
+
 // maxBeyond is the bytes of rows that a head keeps behind the last visible one, so that it rarely has to be filled up when
 // visible rows are taken back. Beyond twice of it they move to entries of their own.
 const maxBeyond = 2 << 10

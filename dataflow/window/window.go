@@ -95,11 +95,10 @@ func New(b *operator.Builder) (operator.Operator, error) {
 	if p.Expire == nil {
 		return w, nil
 	}
-	at := slices.Index(p.Keys, p.Expire.Col)
-	if at < 0 || !b.In.Schema[p.Expire.Col].Type.IsInstant() || p.Expire.Delay < 0 {
+	if !slices.Contains(p.Keys, p.Expire.Col) || !b.In.Schema[p.Expire.Col].Type.IsInstant() || p.Expire.Delay < 0 {
 		return nil, operator.Defect("operator %d expires rows by column %d, which is not a time column in its key", b.Index, p.Expire.Col)
 	}
-	w.keyOrder = append([]int{p.Expire.Col}, slices.Delete(w.keyOrder, at, at+1)...)
+	w.keyOrder = keyOrderOf(p)
 	var err error
 	w.expiry, err = timeindex.NewExpiry(b.Env.State, []byte{b.Index}, p.Expire)
 	return w, err
