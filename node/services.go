@@ -60,7 +60,8 @@ func (n *Node) composeServices() {
 		Steps: n.jobSteps(), Applied: &n.applied, Coord: n.coord, Views: n.replacer, Logs: n.widener, Stats: n.stats, Snapshots: n.sources, Log: n.log.With("part", "jobs"),
 		Erasures: n.erasures, Projects: n.sessions, StatementTimeout: n.cfg.StatementTimeout,
 	})
-	n.loops = append(n.loops, n.archive.Run, n.sinks.Run, n.generator.Run, n.alerts.Run, runner.Run, n.eventTimes.Run)
+	n.loops = append(n.loops, n.archive.Run, n.sinks.Run, n.generator.Run, n.alerts.Run, runner.Run, n.eventTimes.Run,
+		func(ctx context.Context) error { return n.governor.RestoreKeys(ctx, n.sessions) })
 }
 
 func (n *Node) jobSteps() jobs.Steps {

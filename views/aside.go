@@ -56,7 +56,7 @@ func (o *operators) blameKey(err error) {
 		return
 	}
 	o.view.largeKey.CompareAndSwap(nil, &LargeKey{
-		Key:   &internalv1.AsideKey{Stage: uint32(o.plan.Index), Operator: uint32(key.Operator), Partition: uint32(o.p), Hash: key.Hash, FromTick: uint64(o.tick)},
+		Key:   &internalv1.AsideKey{Stage: uint32(o.plan.Index), Operator: uint32(key.Operator), Partition: uint32(o.p), Hash: key.Hash, FromTick: uint64(o.tick), LimitBytes: limit},
 		Epoch: ids.Epoch(o.latest.Load().Partitions[o.p].Epoch),
 	})
 }

@@ -68,6 +68,7 @@ func (t *target) bequeath(tick ids.Tick) (*oldShard, error) {
 	if t.closed {
 		return nil, nil
 	}
+	t.rt.durability.requests.Add(1) // so that the flush stores the positions, which another node may need
 	if err := t.flush(); err != nil {
 		return nil, err
 	}
@@ -104,6 +105,14 @@ func (b *bequest) ScanState(stage int, lo, hi []byte, fn func(key, value []byte)
 
 // OpenRows implements inherit.Predecessor.
 func (b *bequest) OpenRows() (inherit.Rows, error) {
+	scan, err := b.scanRows()
+	if err != nil {
+		return nil, err
+	}
+	return oldRows{scan}, nil
+}
+
+func (b *bequest) scanRows() (*store.Scan, error) {
 	s := b.shards[b.old.Last().Index]
 	at, err := store.ShippedAsOf(s.options, s.snap, b.tick, b.tick)
 	if err != nil {
@@ -114,7 +123,7 @@ func (b *bequest) OpenRows() (inherit.Rows, error) {
 		return nil, err
 	}
 	scan.Stamped = s.plan.Codec.Appended()
-	return oldRows{scan}, nil
+	return scan, nil
 }
 
 // transferRows is about how many rows of the old view one step of a transfer reads.
@@ -129,7 +138,7 @@ func (r oldRows) Next() (*record.Delta, []int64, error) {
 
 // cutFor returns the positions from which a target of the heir begins its backfill. The inputs whose rows it does not need begin where the old
 // view has stopped, so that their logs are not read, and need not be retained.
-func (b *bequest) cutFor(heir *graph.Target, skips func(*graph.Input) bool) progress.Cut {
+func (b *bequest) cutFor(heir *graph.Target, p ids.PartitionID, skips func(*graph.Input) bool) progress.Cut {
 	type place struct {
 		stream ids.StreamID
 		p      ids.PartitionID
@@ -153,10 +162,14 @@ func (b *bequest) cutFor(heir *graph.Target, skips func(*graph.Input) bool) prog
 			}
 		}
 	}
-	inflows := heir.Inflows(b.p)
+	inflows := heir.Inflows(p)
 	cut := progress.Cut{Positions: make([]progress.Position, len(inflows))}
 	for i, f := range inflows {
 		switch in := heir.Inputs[f.Input]; {
+		case !skips(in) && in.Source.Log != nil && heir.View.Selection != nil:
+			// Later records must stay late for the windows that the kept state has forgotten, even if those that closed them are gone.
+			at := positions[place{in.Source.Log.ID, f.Partition}]
+			cut.Positions[i] = progress.Position{HasEvent: at.HasEvent, MaxEvent: at.MaxEvent}
 		case !skips(in):
 		case in.Source.Log == nil:
 			cut.Positions[i] = progress.DeltaPosition(b.tick, b.tick)

@@ -58,8 +58,8 @@ func (rt *Runtime) configureAll(st *internalv1.ClusterState) {
 	rt.reg.streams = graph.StreamsByID(st)
 	rt.addViews(st, rt.dropViews(st, rt.reg.streams))
 	rt.releaseSuspects()
-	rt.noteWidenings(st)
 	rt.succession.configure(st, here)
+	rt.noteWidenings(st)
 	if first {
 		rt.dropOrphans()
 	}
@@ -166,7 +166,7 @@ func movedPrimaries(before, now *internalv1.ClusterState) []ids.PartitionID {
 }
 
 // dropViews ends the views that were dropped or restarted, and deletes their state. It also ends the views above them, and those that have
-// been paused, resumed or damaged, or whose inputs have been widened. These keep their state and are returned, and addViews compiles them again.
+// been paused, resumed or damaged, or whose inputs have changed. These keep their state and are returned, and addViews compiles them again.
 func (rt *Runtime) dropViews(st *internalv1.ClusterState, streams map[ids.StreamID]*internalv1.StreamDef) (kept map[ids.StreamID]*view) {
 	keep := map[ids.StreamID]*internalv1.ViewDef{}
 	for _, v := range st.Views {
@@ -177,7 +177,8 @@ func (rt *Runtime) dropViews(st *internalv1.ClusterState, streams map[ids.Stream
 	for _, v := range ordered {
 		def := keep[v.ID]
 		same := def != nil && v.CompiledFrom(def)
-		if same && !v.reload && v.Def.Run == def.Run && !v.InputsWidened(st, def, streams) && !slices.ContainsFunc(v.Uses, func(id ids.StreamID) bool { return gone[id] }) {
+		if same && !v.reload && v.Def.Run == def.Run && !v.InputsChanged(st, def, streams) && !rt.lostPatch(v, keep) &&
+			!slices.ContainsFunc(v.Uses, func(id ids.StreamID) bool { return gone[id] }) {
 			continue
 		}
 		gone[v.ID] = true
@@ -292,7 +293,7 @@ func (rt *Runtime) dropOrphans() {
 		if !good {
 			break
 		}
-		if rt.reg.views[id] == nil || !rt.reg.replicaHere(p) {
+		if v := rt.reg.views[id]; v == nil || !v.Occupies(p) || !rt.reg.replicaHere(p) {
 			lost = append(lost, viewPartition{id, p})
 		}
 		_, hi := storage.StatePartitionRange(id, p)
@@ -408,7 +409,7 @@ func (rt *Runtime) startTargets(st *internalv1.ClusterState, v *view, ordered []
 			}
 			origin, from := rt.succession.originOf(v, plan, p)
 			if origin == otherReplica {
-				rt.recovery.hold(&heldTarget{plan: plan, p: p, lost: []lostInput{{reason: "it has results from an earlier definition or from records that are gone"}}})
+				rt.recovery.hold(&heldTarget{plan: plan, p: p, oldest: v.oldestUsable(), lost: []lostInput{{reason: "it has results from an earlier definition or from records that are gone"}}})
 			}
 			if origin == otherReplica || origin == notYet {
 				continue
@@ -420,6 +421,10 @@ func (rt *Runtime) startTargets(st *internalv1.ClusterState, v *view, ordered []
 			}
 			if origin == oldView {
 				t.inherit(from)
+			}
+			if v.patch != nil && max(t.applied, v.Created) < v.Patched {
+				t.needsPatch.Store(true)
+				rt.succession.wake.notify()
 			}
 			if !rt.recovery.admit(st, t, first, rt.repair.discarded[viewPartition{v.ID, p}]) {
 				continue

@@ -101,7 +101,7 @@ func (d *Durability) release(groups []*group) {
 			g.setDurable(c)
 			g.durableTick.Store(uint64(c.Tick))
 		}
-		if created := g.view.Created; g.view.isHeir.Load() {
+		if created := g.view.Created; g.view.swapsWhenSecured() {
 			g.secured.Store(!slices.ContainsFunc(targets, func(t *target) bool { return !t.writer.OnQuorum(created) }))
 		}
 	}

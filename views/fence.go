@@ -10,10 +10,10 @@ import (
 )
 
 // fence is the highest tick for which this node knows all partitions of all streams. A group that passed it could miss the records of a partition that
-// it has not heard of, or the tick at which its replacement takes over its state.
+// it has not heard of, or the tick at which its time rules change, its replacement takes over its state, or it takes over that of a patch.
 //
 // A partition closes a tick only after its node has applied the catalog of that tick, so the fence follows the ticks that are closed here. It stands
-// still while a state that adds partitions or such a replacement is on its way to Configure.
+// still while a state with such a change is on its way to Configure.
 type fence struct {
 	tick atomic.Uint64
 
@@ -24,24 +24,30 @@ type fence struct {
 	closed     ids.Tick
 }
 
-// layoutMark changes whenever the cluster or a stream gains partitions, and whenever an heir gets its tick.
+// layoutMark changes whenever the cluster or a stream gains partitions, a stream gets other time rules, or an heir or a patch gets its tick.
 type layoutMark struct {
 	partitions, extents int
 	newest              uint64
+	rules               int
 	heirID, heirTick    uint64 // the highest
+	changed             uint64 // the highest tick of a patch or of earlier time rules
 }
 
 // Announce must be called with every new state, before any partition of this node can close a tick that depends on it. Configure may follow later,
 // and may skip states. Announce does not block.
 func (rt *Runtime) Announce(st *internalv1.ClusterState) {
+	rt.inputs.Announce(st)
 	now := layoutMark{partitions: int(st.PartitionCount)}
 	for _, s := range st.Streams {
+		for _, r := range s.Stream.EarlierTimeRules {
+			now.rules, now.changed = now.rules+1, max(now.changed, r.LastTick)
+		}
 		for _, e := range s.Stream.Topic.GetExtents() {
 			now.extents, now.newest = now.extents+1, max(now.newest, e.AfterTick)
 		}
 	}
 	for _, v := range st.Views {
-		if catalog.IsHeir(v) {
+		if now.changed = max(now.changed, v.PatchedTick); catalog.IsHeir(v) {
 			now.heirID, now.heirTick = max(now.heirID, v.Id), max(now.heirTick, v.CreatedTick)
 		}
 	}

@@ -45,6 +45,8 @@ type group struct {
 
 	passed atomic.Uint64 // the value of view.stopAt that the group may pass
 
+	awaitsPatch atomic.Bool // some target lacks the snapshot of the view's patch
+
 	narrowed bool // it has lost targets since its feeds were opened; guarded by registry.mu
 
 	unread atomic.Uint64 // of a last stage: the oldest tick with new rows that can't be read in all targets yet; 0: none
@@ -88,6 +90,7 @@ func newGroup(rt *Runtime, plan *graph.Target, sources []graph.Inflow, targets [
 		t.at, t.group, g.byPart[t.p] = at[i], g, t
 	}
 	g.state = progress.NewGroup(shape, at)
+	g.awaitsPatch.Store(slices.ContainsFunc(targets, (*target).awaitsPatch))
 	for i := range g.feeds {
 		if durable {
 			g.feeds[i].durable = g.state.Received(i).Low()

@@ -41,9 +41,10 @@ type heldTarget struct {
 	plan       *graph.Target
 	p          ids.PartitionID
 	lost       []lostInput
-	lastResort bool // all replicas have been asked, and the recomputable input has been recomputed
-	recomputed bool // the local state was deleted for a recomputation, so another replica's is no better
-	resume     bool // it is to be loaded again; guarded by registry.mu
+	oldest     ids.Tick // see view.oldestUsable; may be 0
+	lastResort bool     // all replicas have been asked, and the recomputable input has been recomputed
+	recomputed bool     // the local state was deleted for a recomputation, so another replica's is no better
+	resume     bool     // it is to be loaded again; guarded by registry.mu
 
 	damage *damagedRange // if set, its stored state is damaged, and it waits for the Repairer instead of Recovery
 
@@ -147,7 +148,7 @@ func (l *heldTarget) usable(m shipping.Mark, has *internalv1.TargetProgress) boo
 	created := l.plan.View.Created
 	positions, fits := l.plan.RestorePositions(l.p, has)
 	if m.Tick == 0 || m.Copying || m.Created != created || !m.Live() && (!l.plan.ResumesBackfill() || l.optional()) ||
-		has.Version < progressVersion || has.Version > newestVersion || !fits {
+		has.Version < progressVersion || has.Version > newestVersion || !fits || ids.Tick(has.Done) < l.oldest {
 		return false
 	}
 	for _, x := range l.lost {

@@ -30,6 +30,7 @@ type operators struct {
 	frag     *dataflow.Fragment // nil until the first work, and after dropScratch
 	opBase   []uint64           // rows out by operator, of fragments that were dropped
 	inherits *inherit.Stage     // set until the end of a backfill that has begun with the state of an old view
+	expected inherit.Expected   // what that backfill must find
 
 	// the tick in progress
 	tick    ids.Tick          // 0: none
@@ -55,6 +56,11 @@ func (o *operators) compile(data *store.Partition, watch func(more int64) error)
 	}
 	if o.inherits != nil {
 		o.inherits.Configure(&env)
+	}
+	if o.view.Patch || o.inherits != nil && o.inherits.Recomputes {
+		if err := o.view.Selection.Restrict(o.plan.Index, &env); err != nil {
+			return err
+		}
 	}
 	o.frag, err = dataflow.New(o.plan.Ops, env)
 	return err

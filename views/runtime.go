@@ -177,7 +177,8 @@ func (rt *Runtime) createParts(d Deps) {
 	rt.recovery.needs.Store(&internalv1.ReplicaNeeds{})
 
 	rt.succession = &succession{
-		reg: reg, loader: rt, store: d.Store, log: rt.log, retry: d.RetryInheritance, wake: newWakeup(), bequests: map[viewPartition]*bequest{},
+		reg: reg, loader: rt, cfg: &rt.cfg, store: d.Store, ship: rt.ship, log: rt.log, retry: d.RetryInheritance, wake: newWakeup(),
+		fetches: make(chan []bequestFetch), bequests: map[viewPartition]*bequest{},
 	}
 
 	rt.repair = &Repairer{
@@ -213,6 +214,7 @@ func (rt *Runtime) Run(ctx context.Context) error {
 	rt.tasks.Go(func() { rt.recovery.run(rt.ctx) })
 	rt.tasks.Go(func() { rt.repair.run(rt.ctx) })
 	rt.tasks.Go(func() { rt.succession.run(rt.ctx) })
+	rt.tasks.Go(func() { rt.succession.runFetches(rt.ctx) })
 	keeper.Go(func() { rt.keepHouse(ctx) })
 	keeper.Go(func() {
 		<-ctx.Done() // not only once loop has ended: it may wait for Configure, and that for a tick

@@ -59,7 +59,7 @@ func (t *target) describe() *internalv1.TargetProgress {
 	rows := t.rows.toStore(t.partial != 0)
 	m := &internalv1.TargetProgress{
 		Version: t.storedVersion(), Done: uint64(t.applied),
-		Created: uint64(t.view.Created), Base: t.output.base, RowsIn: rows.rowsIn, RowsOut: t.rows.rowsOut,
+		Created: uint64(t.view.Created), Base: t.output.base && !t.output.partial, RowsIn: rows.rowsIn, RowsOut: t.rows.rowsOut,
 		Late: rows.counts.Late, Errors: rows.counts.Errors, LastError: rows.counts.LastError,
 	}
 	t.data.Describe(m)
@@ -128,7 +128,7 @@ func (t *target) standing() progress.Standing {
 	if !t.plan.UsesMarks() {
 		s.NextDue = progress.DueNever
 	}
-	if slices.ContainsFunc(t.plan.Ops, func(op plan.Op) bool { return op.Timed() }) || t.plan.MarksRiseByTime() {
+	if slices.ContainsFunc(t.plan.Ops, func(op plan.Op) bool { return op.Timed() }) || t.plan.MarksRiseByTime() || t.needsPatch.Load() {
 		s.NextTick = 0
 	}
 	return s
@@ -166,26 +166,33 @@ func (t *target) restore(m *internalv1.TargetProgress, sources int) error {
 		return fault.New(fault.Unsupported, "view %q, partition %d: its state has format %d, which predates the first release; rebuild the view with CREATE OR REPLACE",
 			t.view.Name, t.p, m.Version)
 	}
-	positions, ok := t.plan.RestorePositions(t.p, m)
+	cut, ok := storedCutOf(t.plan, t.p, m)
 	if !ok {
 		return fault.New(fault.Corrupted, "view %q, partition %d: stored positions of %d sources instead of %d",
 			t.view.Name, t.p, len(m.Positions), sources)
 	}
-	t.applied = ids.Tick(m.Done)
-	t.positions.cut.Tick = ids.Tick(m.CutTick)
-	if m.HasWatermark {
-		t.positions.cut.Watermarks = []progress.WatermarkValue{{Set: true, Value: m.Watermark}}
-	}
-	for _, w := range m.Watermarks {
-		t.positions.cut.Watermarks = append(t.positions.cut.Watermarks, progress.WatermarkValue{Set: w.Has, Value: w.Value, Resumed: ids.Tick(w.Resumed)})
-	}
-	t.positions.cut.Positions = positions
+	t.applied, t.positions.cut = ids.Tick(m.Done), cut
 	copy(t.rows.rowsIn, m.RowsIn)
 	t.output.base, t.rows.rowsOut = m.Base, m.RowsOut
 	t.rows.counts.Late, t.rows.counts.Errors, t.rows.counts.LastError = m.Late, m.Errors, m.LastError
 	last, err := t.data.Restore(m, t.view.Created)
 	t.output.last.Store(uint64(last))
 	return err
+}
+
+// storedCutOf returns the positions and watermarks of a target's progress. ok is false if they do not belong to the stage.
+func storedCutOf(plan *graph.Target, p ids.PartitionID, m *internalv1.TargetProgress) (cut progress.Cut, ok bool) {
+	if m == nil {
+		return cut, false
+	}
+	if cut.Tick = ids.Tick(m.CutTick); m.HasWatermark {
+		cut.Watermarks = []progress.WatermarkValue{{Set: true, Value: m.Watermark}}
+	}
+	for _, w := range m.Watermarks {
+		cut.Watermarks = append(cut.Watermarks, progress.WatermarkValue{Set: w.Has, Value: w.Value, Resumed: ids.Tick(w.Resumed)})
+	}
+	cut.Positions, ok = plan.RestorePositions(p, m)
+	return cut, ok
 }
 
 // shardPrefix returns the prefix of a shard's keys in one space.

@@ -28,13 +28,18 @@ const (
 type succession struct {
 	reg    *registry
 	loader successionLoader
+	cfg    *Config
 	store  Store
+	ship   *shipping.Shipper
 	log    *slog.Logger
 	retry  func(ctx context.Context, view ids.StreamID, created ids.Tick) error // Deps.RetryInheritance
 	wake   wakeup
 
+	fetches chan []bequestFetch // for runFetches; unbuffered
+
 	// guarded by registry.mu
 	heirs    []*view
+	patched  []*view                    // those whose patch exists
 	bequests map[viewPartition]*bequest // by heir
 }
 
@@ -42,6 +47,7 @@ type succession struct {
 type successionLoader interface {
 	targetLoader
 	failView(v *view, err error)
+	deleteRange(lo, hi []byte)
 }
 
 // configure applies a state whose views have been compiled. Called with registry.mu held, before any group can pass the tick of a new heir.
@@ -63,7 +69,7 @@ func (s *succession) configure(st *internalv1.ClusterState, here map[ids.Partiti
 			s.forget(k)
 		}
 	}
-	if len(s.heirs) > 0 {
+	if s.configurePatches(st); len(s.heirs)+len(s.patched) > 0 {
 		s.wake.notify()
 	}
 }
@@ -91,7 +97,7 @@ func (s *succession) originOf(v *view, plan *graph.Target, p ids.PartitionID) (o
 		return ownState, nil
 	}
 	m, err := storedProgress(s.store, shipping.KeyOf(plan, p))
-	if err != nil || m != nil && ids.Tick(m.Created) == v.Created && ids.Tick(m.Done) >= v.Created { // loading reports the error
+	if err != nil || m != nil && ids.Tick(m.Created) == v.Created && ids.Tick(m.Done) >= v.oldestUsable() { // loading reports the error
 		return ownState, nil
 	}
 	if !v.isHeir.Load() {
@@ -123,12 +129,19 @@ func (s *succession) run(ctx context.Context) {
 		r := s.survey()
 		s.takeSnapshots(r)
 		s.finish(r)
+		s.deliverPatches(r)
+		if len(r.fetches) > 0 {
+			select {
+			case s.fetches <- r.fetches:
+			default: // a later survey finds what is still missing
+			}
+		}
 		if len(r.missed) > 0 && time.Since(requested) > successionRest {
 			s.requestLaterTick(ctx, r.missed)
 			requested = time.Now()
 		}
 		switch again = nil; {
-		case len(r.waiting) > 0:
+		case len(r.waiting)+len(r.unpatched) > 0:
 			again = time.After(successionPoll)
 		case r.heirs > 0:
 			again = time.After(successionRest)
@@ -143,6 +156,11 @@ type successionRound struct {
 	stopped map[*group]ids.Tick // of old views, with their heir's tick
 	waiting map[*group]bool     // those of them that must not pass it yet
 	missed  []*view             // heirs whose tick an old target has passed
+
+	completed bool // some bequest has become complete
+	fetches   []bequestFetch
+	patches   []wantedPatch
+	unpatched []*group
 }
 
 // wantedShard is a target of an old view whose state an heir needs.
@@ -157,9 +175,10 @@ func (s *succession) survey() *successionRound {
 	s.reg.mu.Lock()
 	defer s.reg.mu.Unlock()
 	r := &successionRound{heirs: len(s.heirs), stopped: map[*group]ids.Tick{}, waiting: map[*group]bool{}}
-	if s.reg.stopped || len(s.heirs) == 0 {
+	if s.reg.stopped || len(s.heirs)+len(s.patched) == 0 {
 		return r
 	}
+	s.surveyPatches(r)
 	here := s.reg.primaryEpochs(s.reg.state)
 	for _, v := range s.heirs {
 		for p := range here {
@@ -169,7 +188,7 @@ func (s *succession) survey() *successionRound {
 		}
 	}
 	for _, g := range s.reg.groups {
-		if stop := g.limit(); stop != maxTick {
+		if stop := g.heirsTick(); stop != maxTick {
 			r.stopped[g] = stop
 		}
 	}
@@ -186,10 +205,12 @@ func (s *succession) surveyPartition(r *successionRound, v *view, p ids.Partitio
 		// A target that has not finished its backfill may have to be loaded again.
 		unloaded, unfinished = unloaded || t == nil, unfinished || t == nil || t.bulk.Load()
 	}
-	if !unfinished || !v.runs() {
+	old := s.reg.views[v.Predecessor]
+	shares := old != nil && v.Partitions > old.Partitions && old.Occupies(p)
+	if !unfinished && !shares || !v.runs() {
 		s.forget(k)
 	}
-	b, old := s.bequests[k], s.reg.views[v.Predecessor]
+	b := s.bequests[k]
 	switch {
 	case !unloaded || !v.runs() || old == nil || b != nil && b.complete():
 		return
@@ -198,6 +219,9 @@ func (s *succession) surveyPartition(r *successionRound, v *view, p ids.Partitio
 		return
 	case old.Created > v.Created:
 		r.missed = append(r.missed, v)
+		return
+	case !old.Occupies(p):
+		s.surveyNewPartition(r, v, old, p)
 		return
 	case b == nil:
 		b = newBequest(old.View, v.Created, p)
@@ -230,7 +254,7 @@ func (s *succession) takeSnapshots(r *successionRound) {
 func (s *succession) finish(r *successionRound) {
 	s.reg.mu.Lock()
 	defer s.reg.mu.Unlock()
-	completed := false
+	completed := r.completed
 	for _, w := range r.wanted {
 		switch b := s.bequests[viewPartition{w.heir.ID, w.old.p}]; {
 		case w.shard == nil:
@@ -270,23 +294,42 @@ func (s *succession) requestLaterTick(ctx context.Context, heirs []*view) {
 	}
 }
 
-// limit returns the tick at which the group must wait for a snapshot of its targets, or maxTick.
+// limit returns the tick that the group must not pass yet, or maxTick.
 func (g *group) limit() ids.Tick {
+	limit := g.heirsTick()
+	if end := g.view.endsAt.Load(); end != 0 {
+		limit = min(limit, ids.Tick(end))
+	}
+	if g.awaitsPatch.Load() {
+		limit = min(limit, g.view.Patched-1)
+	}
+	return limit
+}
+
+// heirsTick returns the tick at which the group must wait for a snapshot of its targets, or maxTick.
+func (g *group) heirsTick() ids.Tick {
 	if stop := g.view.stopAt.Load(); stop != 0 && stop != g.passed.Load() {
 		return ids.Tick(stop)
 	}
 	return maxTick
 }
 
-// addSuccession reports an heir as backfilling while some of its targets wait for the state of the old view. If that state cannot be computed
-// again, the heir also backfills until the state would survive a crash, because the swap makes it the only copy.
-func (v *view) addSuccession(st *internalv1.ViewStats, targets []*target, primaries []ids.PartitionID) {
-	if !v.isHeir.Load() || st.State != StateLive {
-		return
+// swapsWhenSecured reports whether a pending replacement could not get its state again after the swap. That state must survive a crash first.
+func (v *view) swapsWhenSecured() bool {
+	if v.Patch { // the rows of a view are not retained for it, unlike the records of a log
+		return len(v.Uses) > 0 && v.endsAt.Load() == 0
 	}
-	if len(targets) < len(v.Targets)*len(below(primaries, v.Partitions)) {
+	return v.isHeir.Load() && (v.Irreproducible || v.Selection != nil)
+}
+
+// addSuccession reports a pending replacement as backfilling while some of its targets wait for the state of the old view, or while its swap
+// waits for its state to be secured.
+func (v *view) addSuccession(st *internalv1.ViewStats, targets []*target, primaries []ids.PartitionID) {
+	switch {
+	case st.State != StateLive:
+	case v.isHeir.Load() && len(targets) < len(v.Targets)*len(below(primaries, v.Partitions)):
 		st.State, st.Progress = StateBackfilling, 0
-	} else if v.Irreproducible && slices.ContainsFunc(targets, func(t *target) bool { return t.group == nil || !t.group.secured.Load() }) {
+	case v.swapsWhenSecured() && slices.ContainsFunc(targets, func(t *target) bool { return t.group == nil || !t.group.secured.Load() }):
 		st.State = StateBackfilling
 	}
 }

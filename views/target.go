@@ -62,6 +62,9 @@ type target struct {
 	redo         atomic.Bool // it must be computed again from its inputs
 	transferring atomic.Bool // transfer is set
 	shown        lastFigures
+
+	needsPatch atomic.Bool             // it has yet to end the view's tick Patched
+	patch      atomic.Pointer[bequest] // for that tick; set and released under mu
 }
 
 // newTarget returns a target without data; see loadTarget.
@@ -103,7 +106,7 @@ func (t *target) Run() bool {
 	if e := t.data.Release(); err == nil {
 		err = e
 	}
-	now := progress.Standing{Done: t.applied, Building: t.partial, NextDue: t.ops.nextDue(), NextTick: t.ops.nextTick()}
+	now := progress.Standing{Done: t.applied, Building: t.partial, NextDue: t.ops.nextDue(), NextTick: t.nextTick()}
 	if err == nil && !t.closed {
 		err = t.settle(w.Cut)
 		if now.Blocked = errors.Is(err, fault.Of(fault.Exhausted)); now.Blocked {
@@ -145,7 +148,7 @@ func (t *target) process(w *work) error {
 		if t.partial != 0 {
 			tick = min(tick, t.partial)
 		}
-		timed := t.ops.nextTick()
+		timed := t.nextTick()
 		if marks.Streams != nil {
 			timed = min(timed, marks.Reaches(t.ops.nextDue(), t.applied))
 		}
@@ -295,12 +298,18 @@ func (t *target) endTick(tick ids.Tick, marks operator.Marks, items []item) (ope
 	if err := t.push(items); err != nil {
 		return true, err
 	}
-	out, err := t.ops.frag.EndTick(tick, marks)
+	var out *record.Delta
+	patches := tick == t.view.Patched && t.needsPatch.Load()
+	if patches {
+		out, err = t.endPatchedTick(marks)
+	} else {
+		out, err = t.ops.frag.EndTick(tick, marks)
+	}
 	if err != nil {
 		return true, err
 	}
 	t.ops.handled(out)
-	if err := t.keepOutput(tick, out); err != nil {
+	if err := t.keepOutput(tick, out, patches); err != nil {
 		return true, err
 	}
 	t.ops.frag.Release()
@@ -313,10 +322,10 @@ func (t *target) endTick(tick ids.Tick, marks operator.Marks, items []item) (ope
 	return true, nil
 }
 
-// keepOutput takes the stage's output of a tick.
-func (t *target) keepOutput(tick ids.Tick, out *record.Delta) error {
+// keepOutput takes the stage's output of a tick, which belongs to the operators unless it is detached.
+func (t *target) keepOutput(tick ids.Tick, out *record.Delta, detached bool) error {
 	own := len(*t.output.readers.Load()) > 0 || t.data.Keeps(out) // the delta stays in memory as it is
-	if own && out.N > 0 {
+	if own && out.N > 0 && !detached {
 		out = t.ops.frag.Detach()
 	}
 	// Before the rows: an index's entries are written with the rows that they lead to.
@@ -394,6 +403,7 @@ func (t *target) letGo() {
 	}
 	t.closed = true
 	t.endTransfer()
+	t.dropPatch()
 	t.ops.free()
 	t.usage.free()
 }

@@ -25,7 +25,9 @@ func (t *target) inherit(from *bequest) {
 	from.users.Add(1)
 	steps := &t.view.Inherits[t.plan.Index]
 	t.transfer, t.ops.inherits = &transfer{Transfer: inherit.NewTransfer(*steps, t.plan.Ops, from.old.Plan, from), from: from}, steps
-	t.positions.cut = from.cutFor(t.plan, t.skips)
+	t.transfer.Selection, t.ops.expected, t.output.partial = t.view.Selection, t.transfer.Expected, steps.Recomputes
+	t.transfer.At = inherit.Position{Partition: int(t.p), Width: t.view.Partitions, OldWidth: from.old.Partitions}
+	t.positions.cut = from.cutFor(t.plan, t.p, t.skips)
 	t.loaded = t.positions.cut
 	t.output.base = t.output.base && !steps.Silent // a reader that needs the backfill's rows must not get some of them
 	t.transferring.Store(true)
@@ -38,7 +40,7 @@ func (t *target) skips(in *graph.Input) bool {
 
 // discardsBackfill reports whether the output of the backfill is not wanted. Called with mu held.
 func (t *target) discardsBackfill() bool {
-	return t.ops.inherits != nil && (t.ops.inherits.Output != nil || t.ops.inherits.Silent)
+	return t.ops.inherits != nil && !t.ops.inherits.Recomputes && (t.ops.inherits.Output != nil || t.ops.inherits.Silent)
 }
 
 // runTransfer does one step of the transfer, and reports whether the target has more to do. succession wakes a target that has to wait.
@@ -113,6 +115,9 @@ func (t *target) resumeOperators() error {
 	if t.ops.inherits == nil {
 		return nil
 	}
-	t.ops.inherits, t.ops.opBase = nil, t.ops.opRows()
+	if err := t.ops.expected.Check(t.data.State()); err != nil {
+		return err
+	}
+	t.ops.inherits, t.ops.expected, t.ops.opBase = nil, nil, t.ops.opRows()
 	return t.ops.compile(t.data, t.watchOps)
 }

@@ -12,7 +12,8 @@ import (
 func (t *target) Retained() source.Retained {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return source.Retained{Backfilling: t.backfilling(), Floor: t.data.ChangesFloor(), Oldest: t.data.Floor(), Last: t.plan.Last, HasBackfill: t.output.base}
+	whole := !t.output.partial || t.view.isHeir.Load()
+	return source.Retained{Backfilling: t.backfilling(), Floor: t.data.ChangesFloor(), Oldest: t.data.Floor(), Last: t.plan.Last, HasBackfill: t.output.base && whole}
 }
 
 // LastOutput implements source.Upstream.

@@ -24,15 +24,17 @@ type view struct {
 	addedAt uint64 // the index of the cluster state with which this node learned of the view
 	wasHeld bool   // a target was held when the view was last taken down; guarded by registry.mu
 	reload  bool   // configureAll is to load it again; guarded by registry.mu
+	patch   *view  // the patch for the tick Patched, while it exists; guarded by registry.mu
 	inputs  *source.Set
 
 	idle map[shipping.Key]*shipping.Writer // see idleWriters; guarded by registry.mu
 
 	pending   atomic.Bool // it is the wider copy of a view that it has not replaced yet
-	switching atomic.Bool // a view that it reads is being widened, or its own swap waits until its state is durable
+	switching atomic.Bool // a view that it reads is being widened, or its own swap or the end of its patch waits until its state is durable
 
 	isHeir  atomic.Bool   // see catalog.IsHeir
 	stopAt  atomic.Uint64 // the created_tick of its heir, or 0; see succession.go
+	endsAt  atomic.Uint64 // of a patch: the last tick that it computes, or 0; see patch.go
 	history atomic.Int64  // ViewDef.HistoryUs, which can be altered
 
 	usage   *memory.View

@@ -30,8 +30,9 @@ func (rt *Runtime) noteWidenings(st *internalv1.ClusterState) {
 	some := false
 	for _, def := range st.Views {
 		switches := slices.ContainsFunc(depgraph.InputsOf(def), func(id uint64) bool { return widened[ids.StreamID(id)] })
-		switches = switches || catalog.IsHeir(def) && def.Inheritance.Irreproducible
-		rt.reg.views[ids.StreamID(def.Id)].switching.Store(switches)
+		v := rt.reg.views[ids.StreamID(def.Id)]
+		switches = switches || v.swapsWhenSecured() || v.patch != nil
+		v.switching.Store(switches)
 		some = some || switches
 	}
 	rt.switching.Store(some)

@@ -88,6 +88,11 @@ func (c *Snapshot) Hold(def *internalv1.ViewDef) time.Duration {
 	return time.Duration(catalog.ResourceGroup(c.State, c.GroupOfView(def)).GetLimits()[resource.OptionHold]) * time.Microsecond
 }
 
+// RevertPeriod returns how long a replaced view is kept for REVERT.
+func (c *Snapshot) RevertPeriod(def *internalv1.ViewDef) time.Duration {
+	return cmp.Or(c.Hold(def), resource.DefaultHold)
+}
+
 // IncompleteCause returns the view whose excluded keys affect a relation, alert, sink or queue, or nil. The catalog records that a view is incomplete
 // before the first key is set aside.
 func (c *Snapshot) IncompleteCause(id uint64) *internalv1.ViewDef {

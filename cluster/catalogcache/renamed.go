@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/catalog/depgraph"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/record"
@@ -27,6 +28,17 @@ func (c *Snapshot) WithNames(of *sql.Object, names map[string]string) *Snapshot 
 func (c *Snapshot) WithColumns(of *sql.Object, columns record.Schema) *Snapshot {
 	then := *of
 	then.Columns = columns
+	return c.with(of, then)
+}
+
+// WithText is like WithNames, but replaces the definition of a plain view.
+func (c *Snapshot) WithText(of *sql.Object, text string) *Snapshot {
+	then := *of
+	then.Text = text
+	return c.with(of, then)
+}
+
+func (c *Snapshot) with(of *sql.Object, then sql.Object) *Snapshot {
 	out := *c
 	out.ByName, out.Objects = maps.Clone(c.ByName), maps.Clone(c.Objects)
 	if named := c.ByName[of.Name]; named != nil && named.ID == of.ID {
@@ -79,13 +91,15 @@ func (r Reader) What() string {
 	return string(r.View.Kind)
 }
 
-// ReadersOf returns the views and sinks that name a stream or table, those too that have no name themselves by now.
+// ReadersOf returns the views and sinks that name a stream or table, including pending replacements.
 func (c *Snapshot) ReadersOf(of *sql.Object) []Reader {
 	var materialized, plain, sinks []Reader
 	for _, n := range c.Graph.Readers(of.ID) {
 		switch n.Class {
 		case depgraph.View, depgraph.Alert:
-			materialized = append(materialized, Reader{n.ID, n.Name, c.Objects[ids.StreamID(n.ID)]})
+			if n.ReplacedBy == 0 || !catalog.Upgraded(c.State) {
+				materialized = append(materialized, Reader{n.ID, n.Name, c.Objects[ids.StreamID(n.ID)]})
+			}
 		case depgraph.PlainView:
 			plain = append(plain, Reader{n.ID, n.Name, c.ByName[n.Name]})
 		case depgraph.Policy:

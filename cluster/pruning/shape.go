@@ -72,7 +72,7 @@ func (h *Shape) signature(n uint32) uint64 {
 	}
 	def := proto.CloneOf(h.def)
 	def.Name, def.RetentionUs, def.RetentionBytes, def.IdleUs, def.QuietAfterUs, def.WatermarkDelayUs = "", 0, 0, 0, 0, 0
-	def.MaxBehindUs, def.WatermarkAddedUs = 0, 0
+	def.MaxBehindUs, def.EarlierTimeRules = 0, nil
 	def.Truncated, def.Topic, def.Avro = false, nil, nil // Avro schemas are pinned before a record is decoded, and never change
 	if len(def.Schemas) == 0 {
 		def.Schemas = []*millracev1.Schema{{Columns: def.Columns, Checks: def.Checks, Reading: def.Reading, MaxAheadUs: def.MaxAheadUs}}

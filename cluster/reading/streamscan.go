@@ -69,6 +69,9 @@ func (pr *Partitions) scanStream(ctx context.Context, out *PartitionScan, stage 
 	if scan.Aborted {
 		return s.counts, s.readAborted(ctx)
 	}
+	if scan.ErasedSince != 0 {
+		return s.counts, s.readErased(ctx)
+	}
 	if s.counted || s.dead || s.inOrder || s.bounds.NeedSummaries() || s.top != nil && s.top.NeedsSummaries() {
 		// A builder resets the decoder's watermark, and dead letters are decoded without the columns that it needs.
 		s.useSummaries(s.decide, !s.inOrder && !s.dead)
@@ -135,12 +138,32 @@ func (s *streamScan) run(ctx context.Context, def *millracev1.Stream) error {
 func (s *streamScan) readAborted(ctx context.Context) error {
 	cursor := logformat.NewCursor(s.p, catalogcache.RecordsOf(s.def), 0)
 	cursor.Isolation, cursor.Context = logformat.Invisible, ctx
-	return s.host.Read(cursor, func(b *logformat.Batch) (bool, error) {
-		if _, err := s.plain.add(b); err != nil {
-			return false, err
+	return s.host.Read(cursor, s.addBatch)
+}
+
+// readErased reads the committed records that plan.Scan.ErasedSince selects.
+func (s *streamScan) readErased(ctx context.Context) error {
+	from := func(offset ids.Offset) *logformat.Cursor {
+		c := logformat.NewCursor(s.p, catalogcache.RecordsOf(s.def), offset)
+		c.Context, c.View, c.OnlyErased, c.HideTrimmed = ctx, ids.StreamID(s.scan.ErasedSince), true, true
+		return c
+	}
+	return s.host.Read(from(0), func(b *logformat.Batch) (bool, error) {
+		switch {
+		case b.Committed:
+			return true, logformat.ReadTransaction(s.host, from(b.First), b, s.addBatch)
+		case b.Control, b.Transactional:
+			return true, nil
 		}
-		return true, s.flush()
+		return s.addBatch(b)
 	})
+}
+
+func (s *streamScan) addBatch(b *logformat.Batch) (more bool, err error) {
+	if _, err := s.plain.add(b); err != nil {
+		return false, err
+	}
+	return true, s.flush()
 }
 
 func (s *streamScan) locate() (partition.Location, error) {

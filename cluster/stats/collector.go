@@ -10,6 +10,8 @@ import (
 	"github.com/millrace/millrace/cluster/peers"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/partition"
+	"github.com/millrace/millrace/partition/logformat"
+	"github.com/millrace/millrace/partition/replica"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/views"
 )
@@ -63,7 +65,9 @@ func (co *Collector) Local(ctx context.Context, req *internalv1.StatsRequest) (*
 				return nil, err
 			}
 			st.Records += uint64(end.End - end.Start)
-			st.Removed += uint64(end.Start)
+			if st.Removed += uint64(end.Start); end.Start > 0 && req.InputsOf != 0 && slices.Contains(c.Graph.Inputs(req.InputsOf), c.Whole(uint64(id))) {
+				st.RemovedTick = max(st.RemovedTick, uint64(co.firstTick(ids.PartitionID(p.Id), catalogcache.RecordsOf(c.Streams[id].Stream), end)))
+			}
 			usage, err := co.Logs.Tiering().Usage(ids.PartitionID(p.Id), catalogcache.RecordsOf(c.Streams[id].Stream))
 			if err != nil {
 				return nil, err
@@ -117,4 +121,15 @@ func (co *Collector) ask(ctx context.Context, c *catalogcache.Snapshot, req *int
 		}
 		return client.Stats(ctx, req)
 	})
+}
+
+// firstTick returns the tick of a log's first retained batch, or else that of the last batch that it has had.
+func (co *Collector) firstTick(p ids.PartitionID, log ids.StreamID, end replica.LogEnd) ids.Tick {
+	tick, cursor := end.LastTick, logformat.NewCursor(p, log, end.Start)
+	cursor.MaxTick, cursor.Lazy = end.LastTick, true
+	_ = co.Logs.Read(cursor, func(b *logformat.Batch) (bool, error) { // after an error, the last tick is a safe bound
+		tick = b.Tick
+		return false, nil
+	})
+	return tick
 }

@@ -2,10 +2,12 @@ package graph
 
 import (
 	"cmp"
+	"math"
 	"slices"
 
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/plan"
+	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/views/progress"
 )
@@ -16,7 +18,21 @@ const minRestartedIdle = 100_000
 
 // MarksRiseByTime reports whether the stage's marks can rise although no partition gets a record or becomes idle.
 func (t *Target) MarksRiseByTime() bool {
-	return slices.ContainsFunc(t.marks, func(m markPlan) bool { return m.stream.Stream.MaxBehindUs > 0 })
+	return slices.ContainsFunc(t.marks, func(m markPlan) bool {
+		return slices.ContainsFunc(formats.TimeRules(m.stream.Stream), func(r *millracev1.TimeRules) bool { return r.MaxBehindUs > 0 })
+	})
+}
+
+// periodsOf returns the rules that a stream has had for its marks.
+func periodsOf(def *millracev1.Stream) (periods []progress.Period) {
+	rules := formats.TimeRules(def)
+	for i, floor := range formats.ReachedFloors(rules) {
+		r := rules[i]
+		periods = append(periods, progress.Period{
+			Through: ids.Tick(r.LastTick), Idle: ids.Tick(r.IdleUs), Restarts: r.IdleUs >= minRestartedIdle, Behind: r.MaxBehindUs, HasFloor: floor != math.MinInt64, Floor: floor,
+		})
+	}
+	return periods
 }
 
 // Clock returns how the stage's marks follow from the event times of its inflows, or nil if it uses no marks.
@@ -41,10 +57,7 @@ func (t *Target) Clock(in []Inflow) *progress.ClockPlan {
 		if !ok {
 			at = len(c.Streams)
 			streams[r] = at
-			c.Streams = append(c.Streams, progress.StreamTime{
-				ID: r.stream, Delay: formats.OriginalDelay(def), Idle: ids.Tick(def.IdleUs), Born: m.stream.born, Behind: def.MaxBehindUs,
-				Restarts: def.IdleUs >= minRestartedIdle, Awaited: m.versions,
-			})
+			c.Streams = append(c.Streams, progress.StreamTime{ID: r.stream, Delay: formats.OriginalDelay(def), Periods: periodsOf(def), Born: m.stream.born, Awaited: m.versions})
 			w := &c.Streams[at].Initial
 			w.Value, w.Set = t.View.Def.Widening.GetWatermarks()[r.stream]
 		}

@@ -15,14 +15,14 @@ import (
 // causes is all that can make a stage, or one before it, put out rows. It is immutable.
 type causes struct {
 	logs    []ids.StreamID
-	created ids.Tick // of the youngest of their views, or of the partitions whose event times they use
+	created ids.Tick // of the youngest of their views or patches, or of the partitions and rules by which they use event times
 	idle    ids.Tick // so long after the last record a watermark may still rise, as partitions become idle
 	timed   bool     // the time alone changes rows
 }
 
 // causesOf returns those of a stage whose inputs and marks are known.
 func causesOf(t *Target) causes {
-	c := causes{created: t.View.Created, timed: slices.ContainsFunc(t.Ops, func(op plan.Op) bool { return op.Timed() })}
+	c := causes{created: max(t.View.Created, t.View.Patched), timed: slices.ContainsFunc(t.Ops, func(op plan.Op) bool { return op.Timed() })}
 	for _, in := range t.Inputs {
 		if l := in.Source.Log; l != nil {
 			c.logs = append(c.logs, l.StoredIn())
@@ -34,6 +34,9 @@ func causesOf(t *Target) causes {
 	}
 	for _, m := range t.marks {
 		c.idle = max(c.idle, ids.Tick(m.stream.Stream.IdleUs))
+		for _, r := range m.stream.Stream.EarlierTimeRules {
+			c.idle, c.created = max(c.idle, ids.Tick(r.IdleUs)), max(c.created, ids.Tick(r.LastTick+1))
+		}
 		c.created = max(c.created, m.stream.layout.WidenedAfter()) // a new partition's idle time begins then
 	}
 	c.timed = c.timed || t.MarksRiseByTime()

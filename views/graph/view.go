@@ -28,7 +28,12 @@ type View struct {
 	Predecessor    ids.StreamID
 	Inherits       inherit.Steps // nil: nothing
 	Origin         ids.StreamID  // see catalog.Origin
+	Ancestor       ids.StreamID  // see catalog.Ancestor
 	Irreproducible bool
+
+	Selection *inherit.Selection // the keys that a pending replacement or a patch computes again; nil otherwise
+	Patch     bool               // see catalog.IsPatch
+	Patched   ids.Tick           // the last tick at which the view takes over the state of a patch; 0: none
 
 	Sources    []*Source
 	Targets    []*Target      // in the order of the plan; the last is the view's
@@ -52,7 +57,10 @@ func Compile(def *internalv1.ViewDef, streams map[ids.StreamID]*internalv1.Strea
 	v := &View{
 		ID: ids.StreamID(def.Id), Name: def.Name, Def: def, Created: ids.Tick(def.CreatedTick), StartNow: def.StartNow && def.StartTick == 0,
 		Start: ids.Tick(def.StartTick), Partitions: catalog.ViewWidth(st, def), Keyless: ids.PartitionID(def.KeylessPartition), Plan: &plan.Plan{},
-		Predecessor: ids.StreamID(def.Inheritance.GetFrom()), Origin: ids.StreamID(catalog.Origin(def)), Irreproducible: def.Inheritance.GetIrreproducible(),
+		Predecessor: ids.StreamID(def.Inheritance.GetFrom()), Origin: ids.StreamID(catalog.Origin(def)), Ancestor: ids.StreamID(catalog.Ancestor(def)),
+	}
+	if v.Patch = catalog.IsPatch(def); !v.Patch { // these fields of a patch describe its view
+		v.Irreproducible, v.Patched = def.Inheritance.GetIrreproducible(), ids.Tick(def.PatchedTick)
 	}
 	p, err := PlanOf(def, streams)
 	if err != nil {
@@ -61,6 +69,9 @@ func Compile(def *internalv1.ViewDef, streams map[ids.StreamID]*internalv1.Strea
 	v.Plan = p
 	if v.Inherits, err = inherit.Unmarshal(def.Inheritance.GetSteps()); err != nil || v.Inherits != nil && len(v.Inherits) != len(p.Stages) {
 		return v, fault.New(fault.Corrupted, "the steps by which view %q takes over its state do not fit its plan", def.Name)
+	}
+	if v.Selection, err = inherit.UnmarshalSelection(def.Inheritance.GetSelection()); err != nil {
+		return v, fault.Wrap(fault.Corrupted, err, "the keys that view %q computes again", def.Name)
 	}
 	v.Uses = scannedViews(p)
 	for _, id := range v.Uses {

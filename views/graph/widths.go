@@ -196,14 +196,15 @@ func (t *Target) RestorePositions(p ids.PartitionID, m *internalv1.TargetProgres
 	return out, len(stored) == 0
 }
 
-// InputsWidened reports whether the view must be compiled again, because a stream or a view that it reads has more partitions now.
-func (v *View) InputsWidened(st *internalv1.ClusterState, def *internalv1.ViewDef, streams map[ids.StreamID]*internalv1.StreamDef) bool {
-	if !slices.EqualFunc(v.Def.Inputs, def.Inputs, func(a, b *internalv1.ViewInput) bool { return a.View == b.View }) {
+// InputsChanged reports whether the view must be compiled again, because an input has more partitions or other time rules now, or because it gets
+// a patch.
+func (v *View) InputsChanged(st *internalv1.ClusterState, def *internalv1.ViewDef, streams map[ids.StreamID]*internalv1.StreamDef) bool {
+	if !slices.EqualFunc(v.Def.Inputs, def.Inputs, func(a, b *internalv1.ViewInput) bool { return a.View == b.View }) || !v.Patch && v.Patched != ids.Tick(def.PatchedTick) {
 		return true
 	}
 	return slices.ContainsFunc(v.Streams, func(l *Log) bool {
 		now := streams[l.ID]
-		return now != nil && catalog.StreamWidth(st, now.Stream) != l.layout.Partitions
+		return now != nil && (catalog.StreamWidth(st, now.Stream) != l.layout.Partitions || len(now.Stream.EarlierTimeRules) != len(l.Stream.EarlierTimeRules))
 	})
 }
 

@@ -5,6 +5,7 @@ import (
 	"hash/fnv"
 	"math"
 	"slices"
+	"sort"
 
 	"github.com/millrace/millrace/dataflow/operator"
 	"github.com/millrace/millrace/internal/ids"
@@ -26,7 +27,7 @@ var NoStep = MarkStep{Marks: operator.NoMarks}
 // StreamMarks is one stream's marks as its records give them.
 type StreamMarks struct {
 	Marks  operator.Marks
-	Behind int64 // see StreamTime
+	Behind int64 // see Period
 	Idle   bool  // it does not hold back the watermark of the other streams
 }
 
@@ -99,8 +100,7 @@ type Clock struct {
 	streams []*watermark
 	now     ids.Tick
 	Current operator.Marks
-	byTime  bool          // some stream has StreamTime.Behind
-	each    []StreamMarks // of the last step, if byTime; immutable
+	each    []StreamMarks // of the last step, if some stream has Period.Behind; immutable
 	scratch []StreamMarks
 }
 
@@ -112,14 +112,10 @@ type ClockPlace struct {
 
 // StreamTime is how a stream's watermark follows from its records.
 type StreamTime struct {
-	ID    uint64
-	Delay int64    // microseconds
-	Idle  ids.Tick // 0: partitions are never idle
-	Born  ids.Tick
-	// Behind is how far the watermark and the horizon lag behind the tick at most, in microseconds; 0: there is no limit.
-	Behind int64
-	// Restarts says that the idle time of its partitions starts again after a pause, with ClockPlan.Idleness.
-	Restarts bool
+	ID      uint64
+	Delay   int64    // microseconds
+	Periods []Period // at least one
+	Born    ids.Tick
 	// Awaited says that the stream holds back the others until its first record, even while it is idle.
 	Awaited bool
 	// Absent tells, by source, which partitions never get a record: a topic needn't have all of them.
@@ -128,6 +124,28 @@ type StreamTime struct {
 	AddedAfter []ids.Tick
 	// Initial is a watermark that the stream had reached before the view was created.
 	Initial WatermarkValue
+}
+
+// Period has the options of a stream for the ticks after the previous period.
+type Period struct {
+	Through ids.Tick // ignored for the last period
+	Idle    ids.Tick // 0: partitions are never idle
+	// Restarts says that the idle time of its partitions starts again after a pause, with ClockPlan.Idleness.
+	Restarts bool
+	// Behind is how far the watermark and the horizon lag behind the tick at most, in microseconds; 0: there is no limit.
+	Behind int64
+	// Floor, with HasFloor, is the watermark that Behind has enforced in the earlier periods.
+	Floor    int64
+	HasFloor bool
+}
+
+// periodAt returns the period of a tick, and the first tick of the next one or MaxTick.
+func (s *StreamTime) periodAt(tick ids.Tick) (_ *Period, next ids.Tick) {
+	last := len(s.Periods) - 1
+	if i := sort.Search(last, func(i int) bool { return s.Periods[i].Through >= tick }); i < last {
+		return &s.Periods[i], s.Periods[i].Through + 1
+	}
+	return &s.Periods[last], MaxTick
 }
 
 // ClockPlan says which streams a stage's marks depend on, and which of the group's sources tell their event times. It is immutable.
@@ -157,7 +175,7 @@ func NewClock(p *ClockPlan) *Clock {
 	c := &Clock{plan: p, Current: operator.Marks{Watermark: p.Initial.orNone(), Horizon: operator.NoWatermark}}
 	for i := range p.Streams {
 		s := &p.Streams[i]
-		w := newWatermark(len(s.Absent), s.Delay, s.Idle, s.Born)
+		w := newWatermark(len(s.Absent), s.Delay, s.Periods[0].Idle, s.Born)
 		for n, absent := range s.Absent {
 			w.sources[n].absent = absent
 		}
@@ -165,7 +183,7 @@ func NewClock(p *ClockPlan) *Clock {
 			w.sources[n].addedAfter, w.sources[n].last = after, max(s.Born, after)
 		}
 		w.current = s.Initial
-		c.streams, c.byTime = append(c.streams, w), c.byTime || s.Behind > 0
+		c.streams = append(c.streams, w)
 	}
 	return c
 }
@@ -175,9 +193,8 @@ func (c *Clock) Start(at Cut) {
 	for i, p := range at.Positions {
 		c.Observe(i, p)
 	}
-	c.now = at.Tick
+	c.setNow(at.Tick)
 	for i, w := range c.streams {
-		w.now = at.Tick
 		if i < len(at.Watermarks) && at.Watermarks[i] != (WatermarkValue{}) {
 			w.current = at.Watermarks[i]
 		}
@@ -189,23 +206,37 @@ func (c *Clock) Start(at Cut) {
 	c.update()
 }
 
+// setNow moves the streams to a tick, and gives them the idle time of its period.
+func (c *Clock) setNow(tick ids.Tick) {
+	c.now = tick
+	for i, w := range c.streams {
+		period, _ := c.plan.Streams[i].periodAt(tick)
+		w.now, w.idle = tick, period.Idle
+	}
+}
+
 // update recomputes the marks, and reports whether that needs a new step.
 func (c *Clock) update() bool {
 	var slowest combined
+	byTime := false
 	c.scratch = c.scratch[:0]
 	for i, w := range c.streams {
 		s := &c.plan.Streams[i]
 		idle := c.plan.Idleness && w.allIdle && (w.current.Set || !s.Awaited)
-		c.scratch = append(c.scratch, StreamMarks{operator.Marks{Watermark: w.current.orNone(), Horizon: w.horizon.orNone()}, s.Behind, idle})
-		slowest.add(w.slowest, idle)
+		period, _ := s.periodAt(c.now)
+		floor := WatermarkValue{Set: period.HasFloor, Value: period.Floor}.orNone()
+		marks := operator.Marks{Watermark: max(w.current.orNone(), floor), Horizon: max(w.horizon.orNone(), floor)}
+		c.scratch, byTime = append(c.scratch, StreamMarks{marks, period.Behind, idle}), byTime || period.Behind > 0
+		slowest.add(max(w.slowest, floor), idle)
 	}
 	last := c.CurrentStep()
 	next := MarkStep{Marks: last.At(c.now - 1), Streams: c.scratch}
-	if c.Current = next.At(c.now); !c.byTime {
+	if c.Current = next.At(c.now); !byTime {
 		if c.plan.Idleness && slowest.value < c.Current.Watermark {
 			c.Current.Lagging, c.Current.Slowest = true, slowest.value
 		}
-		return c.Current != last.Marks
+		c.each = nil
+		return c.Current != last.Marks || last.Streams != nil
 	}
 	if slices.Equal(c.scratch, c.each) {
 		return false
@@ -235,7 +266,7 @@ func (c *Clock) Observe(source int, p Position) {
 func (c *Clock) resume(first *watermark, tick ids.Tick) {
 	all := !slices.ContainsFunc(c.streams, func(w *watermark) bool { return !w.allIdle })
 	for i, w := range c.streams {
-		if (all || w == first) && c.plan.Streams[i].Restarts {
+		if period, _ := c.plan.Streams[i].periodAt(tick); (all || w == first) && period.Restarts {
 			w.current.Resumed = max(w.current.Resumed, tick)
 		}
 	}
@@ -245,9 +276,8 @@ func (c *Clock) resume(first *watermark, tick ids.Tick) {
 func (c *Clock) Step(tick ids.Tick, out []MarkStep) []MarkStep {
 	for c.now < tick {
 		at := c.nextIdle(tick)
-		c.now = at
+		c.setNow(at)
 		for _, w := range c.streams {
-			w.now = at
 			w.raise(at)
 		}
 		if c.update() {
@@ -257,9 +287,11 @@ func (c *Clock) Step(tick ids.Tick, out []MarkStep) []MarkStep {
 	return out
 }
 
-// nextIdle returns the next tick at which a partition is added or becomes idle, or limit if that comes first.
+// nextIdle returns the next tick at which a partition is added or becomes idle or a period begins, or limit if that comes first.
 func (c *Clock) nextIdle(limit ids.Tick) ids.Tick {
-	for _, w := range c.streams {
+	for i, w := range c.streams {
+		_, next := c.plan.Streams[i].periodAt(c.now)
+		limit = min(limit, next)
 		if t, ok := w.nextIdle(limit); ok {
 			limit = t
 		}

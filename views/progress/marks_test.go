@@ -10,8 +10,10 @@ import (
 
 // twoStreams has the sources 0 and 1 in one stream, and 2 and 3 in another.
 func twoStreams(idleness bool) *ClockPlan {
-	stream := StreamTime{Idle: 100, Restarts: true, Born: 1000, Absent: make([]bool, 2)}
-	return &ClockPlan{Streams: []StreamTime{stream, stream}, Places: []ClockPlace{{0, 0}, {0, 1}, {1, 0}, {1, 1}}, Idleness: idleness}
+	stream := func() StreamTime {
+		return StreamTime{Periods: []Period{{Idle: 100, Restarts: true}}, Born: 1000, Absent: make([]bool, 2)}
+	}
+	return &ClockPlan{Streams: []StreamTime{stream(), stream()}, Places: []ClockPlace{{0, 0}, {0, 1}, {1, 0}, {1, 1}}, Idleness: idleness}
 }
 
 func startClock(p *ClockPlan, at Cut) *Clock {
@@ -54,7 +56,7 @@ func TestClockIsDeterministic(t *testing.T) {
 	for seed := range uint64(100) {
 		rng := rand.New(rand.NewPCG(seed, 1))
 		p := twoStreams(true)
-		p.Streams[0].Behind, p.Streams[1].Behind, p.Streams[1].Awaited = 150*rng.Int64N(2), 400*rng.Int64N(2), rng.IntN(2) == 0
+		p.Streams[0].Periods[0].Behind, p.Streams[1].Periods[0].Behind, p.Streams[1].Awaited = 150*rng.Int64N(2), 400*rng.Int64N(2), rng.IntN(2) == 0
 		cut := Cut{Tick: 1000, Positions: make([]Position, 4)}
 		sparse := startClock(p, cut)
 		steps, want := []MarkStep{sparse.CurrentStep()}, map[ids.Tick]operator.Marks{1000: operator.NoMarks}

@@ -79,7 +79,7 @@ func newSim(t *testing.T, seed uint64) *sim {
 	s := &sim{t: t, seed: seed, rng: rand.New(rand.NewPCG(seed, 0)), window: int64(1000) << (seed % 4), widens: seed%7 < 2, known: MaxTick}
 	s.shape.Created = ids.Tick(5 + s.rng.IntN(20))
 	outputs, levels := s.rng.IntN(3) == 0, s.rng.IntN(3) == 0
-	clock := &ClockPlan{Streams: []StreamTime{{Delay: simDelay, Idle: simIdle, Born: simBorn}}}
+	clock := &ClockPlan{Streams: []StreamTime{{Delay: simDelay, Periods: []Period{{Idle: simIdle}}, Born: simBorn}}}
 	level := 0
 	for range 1 + s.rng.IntN(4) {
 		if levels {

@@ -26,6 +26,8 @@ func (x server) Fetch(req *internalv1.FetchRequest, stream internalv1.Shipping_F
 		return fault.New(fault.Unavailable, "state replication: this node has not received the cluster state yet, or is stopping")
 	case req.ClusterId != cluster || req.To != string(s.deps.Self):
 		return fault.New(fault.Invalid, "state replication: the request is for node %s of cluster %q, but this is node %s of cluster %q", req.To, req.ClusterId, s.deps.Self, cluster)
+	case req.Heir != 0:
+		return s.sendBequest(stream, k, req)
 	case v == nil || uint64(v.Created) < req.Born:
 		return fault.New(fault.Conflict, "state replication: view %d is not known on this node yet", k.View)
 	case len(req.Key) > 0:
@@ -56,15 +58,16 @@ func (x server) Fetch(req *internalv1.FetchRequest, stream internalv1.Shipping_F
 	if err := stream.Send(first); err != nil || req.Look || m.Tick == 0 {
 		return err
 	}
-	return s.sendShard(stream, k, snap, req.AnyRole)
+	return s.sendShard(stream, k, snap, req.AnyRole, k.Partition)
 }
 
-// sendShard sends all of a shard, at the rate at which state is shipped. With onlyVerify, it reads the shard and sends empty chunks.
-func (s *Shipper) sendShard(stream internalv1.Shipping_FetchServer, k Key, snap *storage.Snapshot, onlyVerify bool) error {
+// sendShard sends all of a shard with the keys of a partition, at the rate at which state is shipped. With onlyVerify, it reads the shard and sends
+// empty chunks.
+func (s *Shipper) sendShard(stream internalv1.Shipping_FetchServer, k Key, snap *storage.Snapshot, onlyVerify bool, as ids.PartitionID) error {
 	lo, hi := k.Range()
 	for done := false; !done; {
 		b := s.deps.Store.NewBatch()
-		cursor, err := fillChunk(b, snap, lo, hi, s.cfg.ChunkBytes)
+		cursor, err := fillChunk(b, snap, lo, hi, s.cfg.ChunkBytes, as)
 		if done = cursor == nil; done {
 			cursor = hi
 		}

@@ -400,7 +400,7 @@ func (o *session) copyChunk(out *outShard, head Mark, snap *storage.Snapshot) er
 	}
 	b := o.s.deps.Store.NewBatch()
 	defer b.Close()
-	cursor, err := fillChunk(b, snap, lo, hi, min(o.s.cfg.ChunkBytes, o.s.cfg.BatchBytes/2))
+	cursor, err := fillChunk(b, snap, lo, hi, min(o.s.cfg.ChunkBytes, o.s.cfg.BatchBytes/2), out.key.Partition)
 	if e := snap.Close(); err == nil {
 		err = e
 	}
@@ -445,17 +445,19 @@ func (o *session) tooLarge(out *outShard, size int) {
 }
 
 // fillChunk takes the pairs of [lo, hi) up to about so many bytes, and returns the first key that was left; nil: none.
-func fillChunk(b *storage.Batch, r storage.Reader, lo, hi []byte, most int) (cursor []byte, err error) {
+func fillChunk(b *storage.Batch, r storage.Reader, lo, hi []byte, most int, as ids.PartitionID) (cursor []byte, err error) {
 	it, err := r.Iter(lo, hi)
 	if err != nil {
 		return nil, err
 	}
+	var key []byte
 	for ok := it.First(); ok; ok = it.Next() {
 		if b.Len() >= most {
 			cursor = bytes.Clone(it.Key())
 			break
 		}
-		b.Set(it.Key(), it.Value())
+		key = movedKey(key, it.Key(), as)
+		b.Set(key, it.Value())
 	}
 	return cursor, it.Close()
 }

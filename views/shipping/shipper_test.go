@@ -58,6 +58,10 @@ func (p *pair) Fail(err error)          { p.t.Error(err) }
 
 func (p *pair) Irreplaceable(ids.StreamID) bool { return false }
 
+func (p *pair) Bequest(Key, ids.StreamID, ids.Tick) (*storage.Snapshot, func(), error) {
+	return nil, nil, fault.Of(fault.Stale)
+}
+
 func (p *pair) Damage(Key) error { return nil }
 
 func (p *pair) Lookup(Key) (v *graph.View, primary, ready bool) { return p.view, false, true }

@@ -36,7 +36,7 @@ func (c *chunk) backfillLog() error {
 	c.tick = s.view.Created
 	switch {
 	case !s.view.StartNow || s.plan.Log.NeedsPastTimes: // what is skipped tells the highest event time
-		if c.openColumnFiles() {
+		if c.skipUnselected(limit); c.openColumnFiles() {
 			defer c.reader.CloseFiles()
 			if !s.view.StartNow {
 				defer c.noteScanned(c.scan.pos.Offset)
@@ -136,6 +136,20 @@ func (c *chunk) dropMovedRows() {
 		}
 	}
 	*in = *in.Gathered(kept)
+}
+
+// admitLateRows removes the watermark from the decoded rows of a recomputation's backfill, so that none is late.
+func (c *chunk) admitLateRows() {
+	s, in := c.source, c.scan.in
+	if s.view.Selection == nil || c.live || in == nil || in.N == 0 {
+		return
+	}
+	if at := slices.Index(s.plan.Log.Columns, plan.ColWatermark); at >= 0 {
+		in.Cols[at].Reset()
+		for range in.N {
+			in.Cols[at].AppendNull()
+		}
+	}
 }
 
 // backfillOutput makes steps of the rows with which the view begins.

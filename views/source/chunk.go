@@ -255,6 +255,7 @@ func (c *chunk) share(batch *decodedBatch) error {
 
 func (c *chunk) push() error {
 	c.pushed = true
+	c.admitLateRows()
 	err := c.source.workspace.push(c.scan.in)
 	c.scan.in.Reset()
 	return err
@@ -268,6 +269,7 @@ func (c *chunk) finish(part bool, through ids.Tick) error {
 		sc.pos.Through = 0
 	}
 	c.dropMovedRows()
+	c.admitLateRows()
 	st := &shuffle.Step{Tick: c.tick, Partial: part, Through: sc.pos.Through, Position: sc.pos}
 	switch {
 	case s.workspace.frag == nil:

@@ -1,6 +1,9 @@
 package source
 
 import (
+	"maps"
+	"slices"
+
 	"github.com/millrace/millrace/dataflow/columnscan"
 	"github.com/millrace/millrace/internal/ids"
 )
@@ -27,4 +30,24 @@ func (c *chunk) openColumnFiles() bool {
 	}
 	files := s.host.deps.Sealed.ColumnFiles(s.p, s.plan.Log.ID)
 	return files != nil && c.reader.OpenFiles(files, 0)
+}
+
+// skipUnselected moves the backfill of a patch past the sealed records that belong to none of its keys, up to a tick.
+func (c *chunk) skipUnselected(limit ids.Tick) {
+	s, sc := c.source, c.scan
+	if !s.view.Patch || s.host.deps.Sealed == nil || s.plan.Log.Table || s.plan.Ops == nil || sc.skipping {
+		return
+	}
+	// A jump could pass the end of an open transaction, or an offset at which the chunk must stop.
+	if len(sc.open) > 0 || c.until != 0 || slices.ContainsFunc(slices.Collect(maps.Keys(c.stops)), func(o ids.Offset) bool { return o > sc.pos.Offset }) {
+		return
+	}
+	filter, files := s.view.Selection.ScanFilter(s.plan.Stage, s.plan.Ops), s.host.deps.Sealed.ColumnFiles(s.p, s.plan.Log.ID)
+	if filter == nil || files == nil {
+		return
+	}
+	if to := columnscan.Seek(files, s.p, sc.dec, filter, sc.pos.Offset, limit); to > sc.pos.Offset {
+		sc.pos.Offset, sc.pos.HasEvent, sc.pos.MaxEvent = to, sc.dec.HasEventTime, sc.dec.MaxEventTime
+		c.bytes++ // the readers must learn of the new position
+	}
 }

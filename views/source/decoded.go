@@ -74,6 +74,11 @@ type logKey struct {
 	p      ids.PartitionID
 	stream ids.StreamID
 	schema uint32
+	rules  int // the number of earlier time rules, which determine the watermark
+}
+
+func logKeyOf(p ids.PartitionID, l *graph.Log) logKey {
+	return logKey{p, l.ID, l.Stream.Schema, len(l.Stream.EarlierTimeRules)}
 }
 
 type batchKey struct {
@@ -131,7 +136,7 @@ func (d *decodedBatches) add(p ids.PartitionID, l *graph.Log) {
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	k := logKey{p, l.ID, l.Stream.Schema}
+	k := logKeyOf(p, l)
 	log := d.logs[k]
 	if log == nil {
 		log = &sharedLog{wanted: map[string]int{}}
@@ -152,7 +157,7 @@ func (d *decodedBatches) remove(p ids.PartitionID, l *graph.Log) {
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	k := logKey{p, l.ID, l.Stream.Schema}
+	k := logKeyOf(p, l)
 	log := d.logs[k]
 	for _, c := range l.Columns {
 		if log.wanted[c]--; log.wanted[c] == 0 {
@@ -176,7 +181,7 @@ func (d *decodedBatches) get(p ids.PartitionID, l *graph.Log, before eventTime, 
 	if !shareable(l) {
 		return nil
 	}
-	k := batchKey{logKey{p, l.ID, l.Stream.Schema}, b.BaseOffset}
+	k := batchKey{logKeyOf(p, l), b.BaseOffset}
 	d.mu.Lock()
 	log := d.logs[k.logKey]
 	if log == nil || log.readers < 2 {

@@ -15,6 +15,7 @@ import (
 	"github.com/millrace/millrace/views/closedticks"
 	"github.com/millrace/millrace/views/graph"
 	"github.com/millrace/millrace/views/memory"
+	"github.com/millrace/millrace/views/progress"
 	"github.com/millrace/millrace/views/scheduler"
 	"github.com/millrace/millrace/views/shuffle"
 )
@@ -57,6 +58,8 @@ type Host struct {
 	waiting  atomic.Bool // see TakeWaiting
 
 	metDamage atomic.Bool
+
+	altered atomic.Pointer[map[ids.StreamID]*millracev1.Stream] // the announced streams whose time rules have changed; may be nil
 }
 
 // NewHost returns a host without sources.
@@ -69,6 +72,29 @@ func NewHost(cfg Config, deps Deps) *Host {
 
 // Configure applies the stream definitions of a new cluster state.
 func (h *Host) Configure(st *internalv1.ClusterState) { h.decoded.learn(st) }
+
+// Announce must be called with every new state before the node closes a tick that depends on it. It does not block.
+func (h *Host) Announce(st *internalv1.ClusterState) {
+	altered := map[ids.StreamID]*millracev1.Stream{}
+	for _, s := range st.Streams {
+		if len(s.Stream.EarlierTimeRules) > 0 {
+			altered[ids.StreamID(s.Stream.Id)] = s.Stream
+		}
+	}
+	if len(altered) > 0 {
+		h.altered.Store(&altered)
+	}
+}
+
+// knownUntil returns the last tick for which a compiled log has its stream's time rules. Its view is then about to be compiled again.
+func (h *Host) knownUntil(l *graph.Log) ids.Tick {
+	if altered := h.altered.Load(); altered != nil {
+		if rules, known := (*altered)[l.ID].GetEarlierTimeRules(), len(l.Stream.EarlierTimeRules); len(rules) > known {
+			return ids.Tick(rules[known].LastTick)
+		}
+	}
+	return progress.MaxTick
+}
 
 // DecodedBytes returns the size of the cache of decoded batches.
 func (h *Host) DecodedBytes() int64 { return h.decoded.size() }

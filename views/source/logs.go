@@ -38,6 +38,6 @@ func (s *Source) readTransaction(marker *logformat.Batch, from ids.Offset, fn fu
 
 func (s *Source) newCursor(from ids.Offset, maxTick ids.Tick) *logformat.Cursor {
 	cursor := logformat.NewCursor(s.p, s.plan.Log.StoredIn(), from)
-	cursor.MaxTick, cursor.View, cursor.HideTrimmed, cursor.Lazy = maxTick, s.view.Origin, true, true
+	cursor.MaxTick, cursor.View, cursor.HideTrimmed, cursor.Lazy = maxTick, s.view.Ancestor, true, true
 	return cursor
 }

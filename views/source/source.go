@@ -300,7 +300,8 @@ func (s *Source) measure(c *chunk) {
 // closed is the tick up to which what the source reads is final and here.
 func (s *Source) closed() ids.Tick {
 	if s.up == nil {
-		return s.host.deps.Closed.Local(s.p, s.epoch)
+		closed := s.host.deps.Closed.Local(s.p, s.epoch) // first, because the node learns of a change before it closes a later tick
+		return min(closed, s.host.knownUntil(s.plan.Log))
 	}
 	done, _ := s.up.Progress()
 	return done
