@@ -35,6 +35,24 @@ func (srv *Server) Rebuild(ctx context.Context, view uint64) error {
 	return Own(srv).ddl.RebuildUnchanged(ctx, c, o)
 }
 
+// RecomputeErased implements erasure.SQL.
+func (srv *Server) RecomputeErased(ctx context.Context, view uint64, streams []uint64, firstClean uint64) error {
+	c := srv.catalog.Snapshot()
+	if o := c.Objects[ids.StreamID(view)]; o != nil {
+		return Own(srv).ddl.RecomputeErased(ctx, c, o, streams, firstClean)
+	}
+	return nil
+}
+
+// RestoreKeys implements governor.Recomputer.
+func (srv *Server) RestoreKeys(ctx context.Context, view uint64) error {
+	c := srv.catalog.Snapshot()
+	if o := c.Objects[ids.StreamID(view)]; o != nil {
+		return Own(srv).ddl.RestoreKeys(ctx, c, o)
+	}
+	return nil
+}
+
 // awaitErasures delays a client's statement until a restored cluster has deleted the rows that were erased after its backup.
 func (s *Session) awaitErasures(ctx context.Context, st syntax.Statement) error {
 	if !catalog.DeletesRestoredRows(s.srv.catalog.State()) || systable.IsCluster(ctx) {

@@ -70,7 +70,8 @@ func planState(st *internalv1.ClusterState, logs []*internalv1.ArchivedLog, now 
 	return statePlan{millracev1.BackupState_BACKUP_STATE_REFRESHED, refreshed, next}
 }
 
-// snapshotLayer describes the state that the nodes hold. It omits the views that began during the backup, so the next backup reads them again.
+// snapshotLayer describes the state that the nodes hold. It omits the views that began or were patched during the backup, so the next backup
+// reads them again.
 func snapshotLayer(st *internalv1.ClusterState, logs []*internalv1.ArchivedLog, taken []*internalv1.HoldResponse) *internalv1.StateLayer {
 	layer, starts := &internalv1.StateLayer{Views: map[uint64]uint64{}}, logStarts(logs)
 	nextObject, oldest := uint64(math.MaxUint64), uint64(math.MaxUint64)
@@ -83,7 +84,7 @@ func snapshotLayer(st *internalv1.ClusterState, logs []*internalv1.ArchivedLog, 
 		}
 	}
 	for _, v := range st.Views {
-		if v.Id < nextObject && v.CreatedTick <= oldest {
+		if v.Id < nextObject && max(v.CreatedTick, v.PatchedTick) <= oldest {
 			layer.Views[v.Id] = fingerprint(v)
 		}
 	}

@@ -34,6 +34,9 @@ type SQL interface {
 	DeleteKeys(ctx context.Context, log *millracev1.Stream, keys [][]record.Value) (ids.Tick, error)
 	// Rebuild starts the replacement of a materialized view or alert, and of its dependents.
 	Rebuild(ctx context.Context, view uint64) error
+	// RecomputeErased is Rebuild for only those keys of the view that the erased records of some streams belong to. The result counts as computed
+	// by a view with the ID firstClean.
+	RecomputeErased(ctx context.Context, view uint64, streams []uint64, firstClean uint64) error
 }
 
 // Changelogs reports the progress of changelogs. See sources.Runner.

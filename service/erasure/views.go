@@ -24,18 +24,20 @@ const (
 	checkEvery = 200 * time.Millisecond
 	// readerPatience is how long after a swap the job waits for sinks and changelogs. A replaced view would otherwise stay for as long as they lag.
 	readerPatience = time.Minute
+	// revertPatience replaces it for a view that is kept only for REVERT. Subscriptions need the time to switch.
+	revertPatience = 20 * time.Second
 )
 
 // derivation is the step that removes what was derived from the erased records. Its progress is the catalog itself.
 type derivation struct {
 	*job
 	*scope
-	rebuilt map[uint64]bool // the views whose replacement this attempt has started
+	rebuilt map[uint64]string // the views whose replacement this attempt has started, with the reason to report if they stay
 }
 
 // removeDerived repeats its phases until none has work, because a log that loses derived records may have views of its own.
 func (j *job) removeDerived(ctx context.Context) error {
-	for d := (&derivation{job: j, rebuilt: map[uint64]bool{}}); ; {
+	for d := (&derivation{job: j, rebuilt: map[uint64]string{}}); ; {
 		d.scope = scopeOf(j.c, j.e)
 		busy, err := d.advance(ctx)
 		if err != nil && !fault.HasReason(err, catalog.ReasonBeingReplaced) {
@@ -112,7 +114,7 @@ func (d *derivation) checkPending(ctx context.Context, v, pending *internalv1.Vi
 	if v.Table != 0 {
 		return fault.New(fault.Unavailable, "the new rows of table %q have failed; see SHOW PROBLEMS", v.Name)
 	}
-	if catalog.DeployingJob(d.c.State, pending) != nil { // that job fails, and drops the replacement
+	if catalog.DeployingJob(d.c.State, pending) != nil || pending.Inheritance.GetAutomatic() { // its job ends, and drops the replacement
 		return nil
 	}
 	root := catalog.Group(d.c.State, pending)[0]
@@ -123,23 +125,55 @@ func (d *derivation) checkPending(ctx context.Context, v, pending *internalv1.Vi
 }
 
 func (d *derivation) rebuild(ctx context.Context, v *internalv1.ViewDef) error {
-	if d.rebuilt[v.Id] {
-		return d.keep(ctx, v, "its replacement was canceled")
+	if why := d.rebuilt[v.Id]; why != "" {
+		return d.keep(ctx, v, why)
 	}
 	trimmed, err := d.trimmedStreams(ctx)
 	if err != nil {
 		return err
 	}
-	for _, member := range append([]*internalv1.ViewDef{v}, catalog.Dependents(d.c.State, v.Id)...) {
+	own := d.obstacle(ctx, v, trimmed)
+	if own != "" {
+		own = fmt.Sprintf("%q %s", v.Name, own)
+	}
+	for _, member := range catalog.Dependents(d.c.State, v.Id) {
 		if why := d.obstacle(ctx, member, trimmed); why != "" {
-			return d.keep(ctx, v, fmt.Sprintf("%q %s", member.Name, why))
+			return d.keep(ctx, v, cmp.Or(own, fmt.Sprintf("%q %s", member.Name, why)))
 		}
 	}
-	err = d.SQL.Rebuild(ctx, v.Id)
-	if d.rebuilt[v.Id] = err == nil; err == nil || ctx.Err() != nil || jobs.Transient(err) || fault.HasReason(err, catalog.ReasonDependents) {
+	switch streams := d.onlyErasedStreams(v); {
+	case own == "" && (!v.Inheritance.GetIrreproducible() || streams == nil):
+		err = d.SQL.Rebuild(ctx, v.Id)
+	case streams == nil:
+		return d.keep(ctx, v, own)
+	default:
+		err = d.SQL.RecomputeErased(ctx, v.Id, streams, d.firstClean[v.Id])
+	}
+	if err == nil {
+		d.rebuilt[v.Id] = cmp.Or(own, "its replacement was canceled")
+	}
+	if err == nil || ctx.Err() != nil || jobs.Transient(err) || fault.HasReason(err, catalog.ReasonDependents) {
 		return err
 	}
-	return d.keep(ctx, v, "it cannot be replaced: "+err.Error())
+	return d.keep(ctx, v, cmp.Or(own, "it cannot be replaced: "+err.Error()))
+}
+
+// onlyErasedStreams returns the streams with erased records that a view reads. It returns nil if the view has erased data from elsewhere, or from
+// an earlier erasure, whose records can no longer be read.
+func (d *derivation) onlyErasedStreams(v *internalv1.ViewDef) (streams []uint64) {
+	if v.Alert != nil || !catalog.Upgraded(d.c.State) ||
+		slices.ContainsFunc(d.c.State.Erasures, func(e *internalv1.Erasure) bool { return e.Job < d.e.Job && scopeOf(d.c, e).dirty[v.Id] }) {
+		return nil
+	}
+	for _, id := range inputsOf(v) {
+		if d.firstClean[id] <= catalog.Ancestor(v) {
+			continue
+		}
+		if streams = append(streams, id); d.c.Streams[ids.StreamID(id)] == nil {
+			return nil
+		}
+	}
+	return streams
 }
 
 // obstacle returns why rebuilding a view could change more than the erasure does, or "".
@@ -188,7 +222,11 @@ func (d *derivation) retireViews(ctx context.Context) (busy bool, err error) {
 		if !d.dirty[v.Id] || v.ReplacedBy == 0 || d.stillRead(v) {
 			continue
 		}
-		if busy = true; d.Applied.TickAge(ids.Tick(v.LastTick)) > readerPatience {
+		patience := readerPatience
+		if v.Revertible && !slices.ContainsFunc(d.c.Graph.Readers(d.c.Newest(v.Id)), func(n depgraph.Node) bool { return !n.IsMaterialized() && n.Class != depgraph.PlainView }) {
+			patience = revertPatience
+		}
+		if busy = true; d.Applied.TickAge(ids.Tick(max(v.LastTick, v.PatchedTick))) > patience {
 			err = cmp.Or(err, d.propose(ctx, &internalv1.Command{Op: &internalv1.Command_DropReplaced{DropReplaced: &internalv1.DropReplaced{Id: v.Id}}}))
 		}
 	}

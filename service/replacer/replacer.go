@@ -68,9 +68,11 @@ func (r *Replacer) Swap(ctx context.Context, id uint64) {
 		if d.GetReplaces() == 0 {
 			return
 		}
-		totals := r.totals(ctx)
-		if !slices.ContainsFunc(catalog.Group(c.State, d), func(v *internalv1.ViewDef) bool { return !r.caughtUp(c, v, totals) }) {
-			r.propose(ctx, d.Name, &internalv1.Command{Op: &internalv1.Command_SwapView{SwapView: &internalv1.SwapView{Id: d.Id}}})
+		totals, group := r.totals(ctx), catalog.Group(c.State, d)
+		if d.Inheritance.GetAutomatic() && slices.ContainsFunc(group, func(v *internalv1.ViewDef) bool { return hasFailed(totals[v.Id]) }) {
+			r.abandon(ctx, c, d, totals)
+		} else if !slices.ContainsFunc(group, func(v *internalv1.ViewDef) bool { return !r.caughtUp(c, v, totals) }) && !awaitsEarlierPatch(c, d) {
+			r.propose(ctx, d.Name, &internalv1.Command{Op: &internalv1.Command_SwapView{SwapView: &internalv1.SwapView{Id: d.Id, Patch: catalog.IsPatch(d)}}})
 			if r.Applied.Snapshot().Views[ids.StreamID(id)].GetReplaces() == 0 {
 				return // without a pause, because a job may have further steps
 			}
@@ -91,13 +93,14 @@ func (r *Replacer) HasReplaced(c *catalogcache.Snapshot) bool {
 
 // Retire records the ticks of swaps and drops the replaced views, until none is left or ctx ends.
 func (r *Replacer) Retire(ctx context.Context) {
-	since := map[uint64]time.Time{} // when a view was first seen to have been replaced
+	since := map[uint64]time.Time{}   // when a view was first seen to have been replaced
+	checked := map[uint64]time.Time{} // see awaitsRevert
 	for ctx.Err() == nil {
 		next, c := r.Applied.NextState(), r.Applied.Snapshot()
 		if !r.HasReplaced(c) {
 			return
 		}
-		r.retireViews(ctx, c, since)
+		r.retireViews(ctx, c, since, checked)
 		select {
 		case <-next:
 		case <-time.After(replaceEvery):
@@ -114,7 +117,8 @@ func unrecorded(c *catalogcache.Snapshot, d *internalv1.ViewDef) bool {
 	return d.GetSwapIndex() != 0 && d.FirstTick == 0
 }
 
-func (r *Replacer) retireViews(ctx context.Context, c *catalogcache.Snapshot, since map[uint64]time.Time) {
+func (r *Replacer) retireViews(ctx context.Context, c *catalogcache.Snapshot, since, checked map[uint64]time.Time) {
+	maps.DeleteFunc(checked, func(_ uint64, at time.Time) bool { return time.Since(at) > replaceGrace })
 	maps.DeleteFunc(since, func(id uint64, _ time.Time) bool { return c.Views[ids.StreamID(id)] == nil })
 	recorded := map[uint64]bool{}                      // by Raft index
 	read := map[uint64]bool{}                          // inputs of the views that stay, such as a table's rows from before ALTER
@@ -126,18 +130,26 @@ func (r *Replacer) retireViews(ctx context.Context, c *catalogcache.Snapshot, si
 				recorded[d.SwapIndex] = true
 				r.recordSwap(ctx, d)
 			}
+		case d.ReplacedBy != 0 && catalog.IsPatch(d):
+			if dropped = r.isPatchSpent(ctx, c, d); dropped {
+				r.drop(ctx, d)
+			}
 		case d.ReplacedBy != 0:
 			if since[d.Id].IsZero() {
 				since[d.Id] = time.Now()
 			}
-			if dropped = time.Since(since[d.Id]) > replaceGrace && !read[d.Id] && !r.sinkNeeds(c, d) && !r.hasHistory(c, d); dropped {
-				r.propose(ctx, d.Name, &internalv1.Command{Op: &internalv1.Command_DropReplaced{DropReplaced: &internalv1.DropReplaced{Id: d.Id}}})
+			if dropped = time.Since(since[d.Id]) > replaceGrace && !read[d.Id] && !r.sinkNeeds(c, d) && !r.hasHistory(c, d) && !r.awaitsRevert(ctx, c, d, checked); dropped {
+				r.drop(ctx, d)
 			}
 		}
 		for _, id := range c.Graph.Inputs(d.Id) {
 			read[id] = read[id] || !dropped
 		}
 	}
+}
+
+func (r *Replacer) drop(ctx context.Context, d *internalv1.ViewDef) {
+	r.propose(ctx, d.Name, &internalv1.Command{Op: &internalv1.Command_DropReplaced{DropReplaced: &internalv1.DropReplaced{Id: d.Id}}})
 }
 
 // recordSwap stores the ticks between which the swap of a view took effect.

@@ -34,12 +34,19 @@ func (al *Alterer) alterColumns(ctx context.Context, st *syntax.AlterColumns, ou
 		return "", err
 	}
 	var warnings []string
+	var outdated []*sql.Object
 	before := al.catalog.Snapshot()
-	res, err := al.changeDefinition(ctx, st.Name, func() (*internalv1.StartJob, error) {
-		job, err := al.planAlter(ctx, st)
+	res, err := al.changeDefinition(ctx, st.Name, func() (job *internalv1.StartJob, err error) {
+		job, outdated, err = al.planAlter(ctx, st)
 		warnings = al.retypingWarnings(job)
 		return job, err
 	})
+	if err == nil && len(outdated) == 0 && slices.ContainsFunc(st.Actions, func(a syntax.ColumnAction) bool { return a.What == syntax.ActionType }) {
+		outdated = unconvertedViews(al.catalog.Snapshot(), st)
+	}
+	if err == nil {
+		err = al.views.replaceConverted(ctx, outdated, out)
+	}
 	if err != nil {
 		return "", err
 	}
@@ -66,8 +73,8 @@ func (al *Alterer) alterColumns(ctx context.Context, st *syntax.AlterColumns, ou
 	return tag, al.tx.EndDDL(tag, out)
 }
 
-// planAlter validates an ALTER against the current catalog, and returns its job.
-func (al *Alterer) planAlter(ctx context.Context, st *syntax.AlterColumns) (*internalv1.StartJob, error) {
+// planAlter validates an ALTER against the current catalog, and returns its job and the views to replace afterwards.
+func (al *Alterer) planAlter(ctx context.Context, st *syntax.AlterColumns) (_ *internalv1.StartJob, outdated []*sql.Object, _ error) {
 	a := &alteration{cmd: &internalv1.AlterColumns{Name: st.Name, IfExists: st.IfExists}}
 	if st.Kind == syntax.ObjectStream {
 		a.cmd.Kind = internalv1.ObjectKind_OBJECT_KIND_STREAM
@@ -77,45 +84,47 @@ func (al *Alterer) planAlter(ctx context.Context, st *syntax.AlterColumns) (*int
 		if rest, a.keys, err = define.SplitKeys(st, al.catalog.Snapshot().ShortName(st.Name), c); err != nil {
 			return nil, err
 		}
+		rest.ConvertsOnRead = al.retypesReadColumn(st)
 		if a.table, changes, err = define.PlanAlter(rest, c); err == nil {
 			a.cmd.Reading, err = define.ChangedReading(rest, a.table)
 		}
 		return changes, err
 	})
 	if a.keys != nil && a.table == nil && st.IfExists && fault.KindOf(err) == fault.NotFound { // the catalog words the notice
-		return singleStep(internalv1.Job_KIND_ALTER_TABLE, nil, "alter table", alterCommand(a.cmd)), nil
+		return singleStep(internalv1.Job_KIND_ALTER_TABLE, nil, "alter table", alterCommand(a.cmd)), nil, nil
 	}
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	if at := slices.IndexFunc(st.Options, func(o syntax.Option) bool { return o.Name == syntax.OptionSubject }); at >= 0 {
 		if err := al.subjects.refreshAvro(ctx, a.cmd, st.Options[at].Value); err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 	}
 	if err := al.names.QualifyDefaults(ctx, changes); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	c := al.catalog.Snapshot()
 	if a.readers, err = al.readersOfColumns(c, st.Name, changes); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	for _, ch := range changes {
 		change, err := al.columnChange(ctx, a.table.Stream, ch)
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 		a.actions = append(a.actions, action{ch, change})
 	}
 	if err := a.stageColumns(); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	if a.keys.Adds() {
 		if a.added, err = al.addedKeys(c, a); err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 	}
-	return a.plan(c), nil
+	outdated, err = al.checkConversion(ctx, c, a)
+	return a.plan(c), outdated, err
 }
 
 // addedKeys validates the UNIQUE constraints and foreign keys of an ALTER against the table as its other actions will leave it.
@@ -200,6 +209,15 @@ func (al *Alterer) columnChange(ctx context.Context, def *millracev1.Stream, ch 
 		out.What = &internalv1.ColumnChange_SetMaxAheadUs{SetMaxAheadUs: *ch.MaxAhead}
 	case ch.WatermarkDelay != nil:
 		out.What = &internalv1.ColumnChange_SetWatermarkDelayUs{SetWatermarkDelayUs: *ch.WatermarkDelay}
+	case ch.Idle != nil:
+		out.What = &internalv1.ColumnChange_SetIdleUs{SetIdleUs: *ch.Idle}
+	case ch.MaxBehind != nil:
+		out.What = &internalv1.ColumnChange_SetMaxBehindUs{SetMaxBehindUs: *ch.MaxBehind}
+	case ch.Convert != nil:
+		if err := checkEncodable(def, ch.Convert); err != nil {
+			return nil, err
+		}
+		out.What = &internalv1.ColumnChange_Convert{Convert: ch.Convert}
 	case ch.QuietAfter != nil:
 		out.What = &internalv1.ColumnChange_SetQuietAfterUs{SetQuietAfterUs: *ch.QuietAfter}
 	case ch.Declared != nil:

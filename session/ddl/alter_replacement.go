@@ -1,10 +1,12 @@
 package ddl
 
 import (
+	"cmp"
 	"context"
 	"time"
 
 	"github.com/millrace/millrace/catalog"
+	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/retry"
@@ -56,27 +58,59 @@ func (ex *Executor) awaitReplacement(ctx context.Context, st *syntax.AlterReplac
 	if def := catalog.Pending(c.State, id); def != nil {
 		id = def.Id
 	}
+	return ex.awaitSwap(ctx, st.Name, id)
+}
+
+// awaitSwap waits until the view with an ID is in use. A recomputation that fails is canceled.
+func (ex *Executor) awaitSwap(ctx context.Context, name string, id uint64) error {
 	for backoff := (retry.Backoff{Min: retry.Soon, Max: time.Second}); ; {
-		c = ex.catalog.Snapshot()
+		next, c := ex.catalog.NextState(), ex.catalog.Snapshot()
 		def := c.Views[ids.StreamID(id)]
-		if def == nil {
-			return fault.SQL(fault.Conflict, "55000", "the replacement of %q was canceled by another statement", st.Name)
+		if def == nil || catalog.IsPatch(def) && def.Replaces == 0 {
+			return ex.seePatch(c, name, id)
 		}
 		if def.Replaces == 0 {
 			break
 		}
-		totals, group := ex.stats.ViewTotals(ctx, 0), catalog.Group(c.State, def)
-		for _, member := range group {
-			if v := totals[member.Id]; v != nil && v.State == "failed" {
-				return fault.SQL(fault.Conflict, "55000", "the replacement of %q cannot finish because the new %q has failed: %s; the old views remain in use; replace %[1]q again, or cancel the replacement",
-					group[0].Name, member.Name, ex.auth.RedactViewError(c, member, v.LastError))
-			}
+		if err := ex.checkGroupRuns(ctx, c, def); err != nil {
+			return err
 		}
-		if err := retry.Pause(ctx, backoff.Next()); err != nil {
-			return fault.Wrap(fault.KindOfContext(ctx), err, "the replacement of %q continues in the background (see SHOW VIEWS)", st.Name)
+		select {
+		case <-next:
+		case <-time.After(backoff.Next()):
+		case <-ctx.Done():
+			return fault.Wrap(fault.KindOfContext(ctx), ctx.Err(), "the replacement of %q continues in the background (see SHOW VIEWS)", name)
 		}
 	}
 	first, err := ex.catalog.SwapTick(ctx, id)
 	ex.alter.reader.Seen = max(ex.alter.reader.Seen, first)
 	return err
+}
+
+// seePatch makes the session's later reads of a view include the patch with an ID. It fails if the view has not taken that over.
+func (ex *Executor) seePatch(c *catalogcache.Snapshot, name string, id uint64) error {
+	if o := c.ByName[name]; o != nil && c.Views[ids.StreamID(o.ID)].GetPatch() >= id {
+		ex.alter.reader.Seen = max(ex.alter.reader.Seen, ids.Tick(c.Views[ids.StreamID(o.ID)].PatchedTick))
+		return nil
+	}
+	return fault.SQL(fault.Conflict, "55000", "the replacement of %q was canceled by another statement", name)
+}
+
+// checkGroupRuns returns an error if a pending replacement, or a view that is swapped in with it, has failed.
+func (ex *Executor) checkGroupRuns(ctx context.Context, c *catalogcache.Snapshot, def *internalv1.ViewDef) error {
+	totals, group := ex.stats.ViewTotals(ctx, 0), catalog.Group(c.State, def)
+	for _, member := range group {
+		v := totals[member.Id]
+		if v == nil || v.State != "failed" {
+			continue
+		}
+		why := ex.auth.RedactViewError(c, member, v.LastError)
+		if cancel := catalog.CancelReplacing(c.State, group[0].Id); cancel != nil && len(group[0].Inheritance.GetSelection()) > 0 {
+			_, err := ex.tx.Propose(ctx, cancel)
+			return cmp.Or(err, errCannotRecompute(group[0].Name, "%s; the view is unchanged", why))
+		}
+		return fault.SQL(fault.Conflict, "55000", "the replacement of %q cannot finish because the new %q has failed: %s; the old views remain in use; replace %[1]q again, or cancel the replacement",
+			group[0].Name, member.Name, why)
+	}
+	return nil
 }

@@ -47,7 +47,7 @@ func (ex *Executor) alterView(ctx context.Context, tag string, kind syntax.Objec
 // RebuildView replaces a materialized view with a new plan of its stored text.
 func (ex *Executor) RebuildView(ctx context.Context, st *syntax.RebuildView, out result.Output) (string, error) {
 	return ex.alterView(ctx, "ALTER MATERIALIZED VIEW", syntax.ObjectView, st.Name, st.IfExists, out, func(c *catalogcache.Snapshot, view *sql.Object) error {
-		create, _, err := ex.planRebuild(ctx, c, view)
+		create, _, err := ex.planRebuild(ctx, c, view, rebuildQuery)
 		if err != nil {
 			return err
 		}
@@ -63,17 +63,27 @@ func (ex *Executor) RebuildView(ctx context.Context, st *syntax.RebuildView, out
 }
 
 // planRebuild plans the replacement of a materialized view or alert with a new plan of its stored text.
-func (ex *Executor) planRebuild(ctx context.Context, c *catalogcache.Snapshot, view *sql.Object) (*internalv1.CreateView, *succession, error) {
-	if err := checkNotBeingReplaced(c, view); err != nil {
-		return nil, nil, err
-	}
-	rebuilt, err := ex.replan(c, view)
+func (ex *Executor) planRebuild(ctx context.Context, c *catalogcache.Snapshot, view *sql.Object, kind changeKind) (*internalv1.CreateView, *succession, error) {
+	create, err := ex.rebuildCommand(c, view)
 	if err != nil {
 		return nil, nil, err
 	}
-	create := &internalv1.CreateView{Def: catalog.Rebuilt(c.Views[ids.StreamID(view.ID)], rebuilt), Replace: true, Rebuilds: view.ID}
-	s, err := ex.planReplacement(ctx, create, rebuildQuery)
+	s, err := ex.planReplacement(ctx, create, kind)
 	return create, s, err
+}
+
+// rebuildCommand returns the command that planReplacement completes.
+func (ex *Executor) rebuildCommand(c *catalogcache.Snapshot, view *sql.Object) (*internalv1.CreateView, error) {
+	if err := checkNotBeingReplaced(c, view); err != nil {
+		return nil, err
+	}
+	old := c.Views[ids.StreamID(view.ID)]
+	retype := hasConvertedInput(c, old)
+	rebuilt, err := ex.replanWith(c, view, retype)
+	if err != nil {
+		return nil, err
+	}
+	return &internalv1.CreateView{Def: catalog.Rebuilt(old, rebuilt), Replace: true, Rebuilds: view.ID, ChangesColumns: retype}, nil
 }
 
 // SetBarrier changes the option security_barrier of a plain view. The names in its text keep their meaning.

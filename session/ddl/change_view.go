@@ -15,15 +15,15 @@ import (
 	"github.com/millrace/millrace/sql/syntax"
 )
 
-// ChangeView runs CONTINUE AS, or changes the options of a materialized view. It returns when the change is visible.
+// ChangeView runs CONTINUE AS, RECOMPUTE and REVERT, or changes the options of a materialized view. It returns when the change is visible.
 func (ex *Executor) ChangeView(ctx context.Context, st *syntax.ChangeView, out result.Output) (string, error) {
 	const tag = "ALTER MATERIALIZED VIEW"
 	if err := ex.cluster.RequireUpgrade("changing a materialized view in place"); err != nil {
 		return "", err
 	}
 	replaced := false
+	var res *internalv1.CommandResult
 	_, err := ex.alterView(ctx, tag, syntax.ObjectView, st.Name, st.IfExists, out, func(*catalogcache.Snapshot, *sql.Object) error {
-		var res *internalv1.CommandResult
 		err := ex.createReader(ctx, st.Text(), out, func(ctx context.Context) error {
 			cmd, _, err := ex.planChange(ctx, st)
 			if replaced = cmd.GetCreateView() != nil; cmd != nil {
@@ -31,13 +31,13 @@ func (ex *Executor) ChangeView(ctx context.Context, st *syntax.ChangeView, out r
 			}
 			return err
 		})
-		if err != nil || !replaced {
+		if err != nil || !replaced || st.Where != (syntax.Span{}) {
 			return err
 		}
 		return ex.describeReplacement(ctx, res.ObjectId, out)
 	})
 	if err == nil && replaced {
-		err = ex.awaitReplacement(ctx, &syntax.AlterReplacement{Kind: syntax.ObjectView, Name: st.Name}, out)
+		err = ex.awaitSwap(ctx, st.Name, res.ObjectId)
 	}
 	return tag, err
 }
@@ -55,15 +55,20 @@ func (ex *Executor) planChange(ctx context.Context, st *syntax.ChangeView) (*int
 	if err := checkNotBeingReplaced(c, view); err != nil {
 		return nil, nil, err
 	}
-	if st.Query != nil {
+	switch {
+	case st.Query != nil:
 		return ex.planContinuation(ctx, c, view, st)
+	case st.Where != (syntax.Span{}):
+		return ex.planWhere(ctx, view, st)
+	case st.Revert:
+		return ex.planRevert(ctx, c, view)
 	}
 	return ex.planOptions(ctx, c, view, st)
 }
 
 // checkNotBeingReplaced rejects a change that would cancel a pending replacement.
 func checkNotBeingReplaced(c *catalogcache.Snapshot, view *sql.Object) error {
-	if catalog.Pending(c.State, view.ID) != nil {
+	if catalog.HasUsersReplacement(c.State, view.ID) {
 		return fault.SQL(fault.Conflict, "55006", "materialized view %q is being replaced; wait for the replacement, or cancel it", view.Name).WithReason(catalog.ReasonBeingReplaced)
 	}
 	return nil
@@ -190,6 +195,6 @@ func (ex *Executor) planExplainedRebuild(ctx context.Context, name string) (*suc
 	if err := resolve.Exists(c, syntax.ObjectView, name); err != nil {
 		return nil, err
 	}
-	_, s, err := ex.planRebuild(ctx, c, c.ByName[name])
+	_, s, err := ex.planRebuild(ctx, c, c.ByName[name], rebuildQuery)
 	return s, err
 }

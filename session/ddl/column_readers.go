@@ -80,8 +80,16 @@ func (al *Alterer) unaffected(c *catalogcache.Snapshot, relation string, changes
 		return nil
 	}
 	var out []*internalv1.ViewText
+	var texts map[uint64]string
+	if at := slices.IndexFunc(changes, func(ch *internalv1.ColumnChange) bool { return ch.GetRename() != "" }); at >= 0 && len(names) == 1 {
+		texts = al.renamedViews(c, of, changes[at].Column, changes[at].GetRename())
+	}
 	for _, r := range c.ReadersOf(of) {
-		if renamed := al.renamedPolicy(c, r, of, changes[0].Column, changes[0].GetRename()); renamed != nil && len(changes) == 1 {
+		if text, follows := texts[r.ID]; follows {
+			if out = append(out, &internalv1.ViewText{Object: r.ID, Digest: catalog.DigestOf(r.View.Text)}); text != r.View.Text {
+				out[len(out)-1].Sql = text
+			}
+		} else if renamed := al.renamedPolicy(c, r, of, changes[0].Column, changes[0].GetRename()); renamed != nil && len(changes) == 1 {
 			out = append(out, &internalv1.ViewText{Object: r.ID, Digest: catalog.DigestOf(r.View.Text), Renamed: renamed})
 		} else if al.unaffectedBy(c, r, of, names) {
 			text := ""
@@ -112,8 +120,9 @@ func (al *Alterer) readersOfColumns(c *catalogcache.Snapshot, relation string, c
 			continue
 		}
 		var users []string
+		texts := al.renamedViews(c, of, ch.Column, ch.Rename)
 		for _, r := range c.ReadersOf(of) {
-			if al.unaffectedBy(c, r, of, map[string]string{ch.Column: name}) || len(changes) == 1 && al.renamedPolicy(c, r, of, ch.Column, ch.Rename) != nil {
+			if texts[r.ID] != "" || al.unaffectedBy(c, r, of, map[string]string{ch.Column: name}) || len(changes) == 1 && al.renamedPolicy(c, r, of, ch.Column, ch.Rename) != nil {
 				continue
 			}
 			users = append(users, fmt.Sprintf("%s %q", r.What(), c.ShortName(r.Name)))

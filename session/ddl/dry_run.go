@@ -17,17 +17,17 @@ import (
 // DryRun declares that the session changes only a private catalog, whose new objects have no rows. constants evaluates the defaults of new columns.
 func (ex *Executor) DryRun(constants *txn.Reader) { ex.dry, ex.alter.reader = true, constants }
 
-// BeginDraft makes the views of a dry run part of a deployment. The caller then rebuilds their dependents. census is called if a view is replaced.
-func (ex *Executor) BeginDraft(census func(context.Context) (Census, error)) {
-	ex.draft = &draft{census: census}
-}
+// UseCensus lets a dry run replace views. census is called only then.
+func (ex *Executor) UseCensus(census func(context.Context) (Census, error)) { ex.dryCensus = census }
+
+// BeginDraft makes the views of a dry run part of a deployment. The caller then rebuilds their dependents.
+func (ex *Executor) BeginDraft() { ex.draft = &draft{} }
 
 // EndDraft ends BeginDraft.
 func (ex *Executor) EndDraft() { ex.draft = nil }
 
 // draft is what the replacements of one deployment share.
 type draft struct {
-	census     func(context.Context) (Census, error)
 	succession *succession // nil until the first replacement
 }
 
@@ -68,7 +68,7 @@ func (ex *Executor) DraftRebuild(ctx context.Context, view *sql.Object) error {
 func (ex *Executor) draftReplacement(ctx context.Context, old, def *internalv1.ViewDef, dependent bool) (*internalv1.CommandResult, error) {
 	before, d := ex.catalog.Snapshot(), ex.draft
 	if d.succession == nil {
-		census, err := d.census(ctx)
+		census, err := ex.dryCensus(ctx)
 		if err != nil {
 			return nil, err
 		}
@@ -77,6 +77,7 @@ func (ex *Executor) draftReplacement(ctx context.Context, old, def *internalv1.V
 	if err := d.succession.decide(before, old, def, before.State.NextObjectId, dependent); err != nil {
 		return nil, err
 	}
+	d.succession.keepForRevert()
 	res, err := ex.tx.Propose(ctx, createViewCommand(&internalv1.CreateView{Def: def}))
 	if err != nil {
 		return nil, err

@@ -117,11 +117,18 @@ func (ex *Executor) SelectCurrent(ctx context.Context, q *syntax.Select, id uint
 
 // RebuildUnchanged implements erasure.SQL.Rebuild. It fails if the view or one of its dependents could give another result for the same input.
 func (ex *Executor) RebuildUnchanged(ctx context.Context, c *catalogcache.Snapshot, view *sql.Object) error {
-	create, _, err := ex.planRebuild(ctx, c, view)
+	create, _, err := ex.planRebuild(ctx, c, view, rebuildQuery)
+	if err == nil {
+		err = ex.checkSameResult(view.ID)
+	}
 	if err != nil {
 		return err
 	}
-	err = ex.checkSameResult(view.ID)
+	return ex.proposeUnchanged(ctx, create)
+}
+
+// proposeUnchanged proposes a replacement that no user has asked for, unless a dependent could give another result for the same input.
+func (ex *Executor) proposeUnchanged(ctx context.Context, create *internalv1.CreateView) (err error) {
 	for _, d := range create.Dependents {
 		err = cmp.Or(err, ex.checkSameResult(d.Replaces))
 	}

@@ -81,6 +81,8 @@ type Executor struct {
 	dry   bool   // see DryRun
 	draft *draft // see BeginDraft
 
+	dryCensus func(context.Context) (Census, error) // see UseCensus
+
 	catalog    *catalogcache.Applied
 	cluster    Cluster
 	stats      Stats
@@ -108,6 +110,7 @@ type Alterer struct {
 	reader   *txn.Reader
 	subjects *subjects
 	temp     *Temporaries
+	views    *Executor // replaces the views that read a converted column
 }
 
 // New returns the parts of a new session.
@@ -118,10 +121,11 @@ func New(c Config) (*Executor, *Alterer, *Temporaries) {
 		catalog: c.Catalog, cluster: c.Cluster, node: c.Node, session: c.Session, auth: c.Auth, names: c.Names, tx: c.Tx, reader: c.Reader,
 		subjects: subjects, temp: temp,
 	}
-	return &Executor{
+	alter.views = &Executor{
 		catalog: c.Catalog, cluster: c.Cluster, stats: c.Stats, session: c.Session, auth: c.Auth, names: c.Names, tx: c.Tx, writer: c.Writer, connectors: c.Connectors, roles: c.Roles,
 		subjects: subjects, alter: alter, temp: temp,
-	}, alter, temp
+	}
+	return alter.views, alter, temp
 }
 
 // runText runs a generated statement, whose names are stored names.

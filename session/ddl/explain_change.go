@@ -41,7 +41,12 @@ func (o *outcome) explain() []string {
 // parts sorts the view's operators, rows and new columns by what becomes of them.
 func (o *outcome) parts() (kept, computed, partial []string) {
 	r := o.result
-	if r == nil {
+	switch h := o.def.Inheritance; {
+	case h.GetPatch():
+		return []string{"all other keys", "the views that read it"}, []string{"the selected keys"}, nil
+	case len(h.GetSelection()) > 0:
+		return []string{"all other keys (copied)"}, []string{"the selected keys"}, nil
+	case r == nil:
 		return nil, []string{"everything, because " + o.why}, nil
 	}
 	for _, op := range r.Operators {

@@ -25,21 +25,35 @@ const (
 	rebuildQuery                    // the same, computed from the retained input alone
 	continueQuery                   // the old results, and the new query for later input
 	changeOptions                   // the old results, and other lifetimes from now on
+	revertQuery                     // the results of an earlier version of the view
+	convertQuery                    // the same results, for an input whose columns have got wider types
 )
 
 // Census is what the nodes report about the streams and views that a replacement depends on.
 type Census struct {
 	Trimmed map[uint64]bool // the streams from which records have been removed
+	Removed map[uint64]Removed
 	Views   map[uint64]*stats.ViewTotals
 	Missing int // the number of partitions for which no node has answered
 }
 
+// Removed describes the records that a stream has lost.
+type Removed struct {
+	Records uint64
+	Tick    uint64 // see internalv1.StreamStats.RemovedTick
+}
+
 // CensusOf evaluates the statistics of all nodes.
 func CensusOf(c *catalogcache.Snapshot, nodes []*internalv1.StatsResponse) Census {
-	census := Census{Trimmed: stats.TrimmedStreams(c, nodes), Views: map[uint64]*stats.ViewTotals{}, Missing: c.Partitions()}
+	census := Census{Trimmed: stats.TrimmedStreams(c, nodes), Removed: map[uint64]Removed{}, Views: map[uint64]*stats.ViewTotals{}, Missing: c.Partitions()}
 	for _, node := range nodes {
 		census.Missing -= len(node.Partitions)
 		stats.AddViews(census.Views, node)
+		for _, s := range node.Streams {
+			if sum := census.Removed[c.Whole(s.Stream)]; s.Removed > 0 {
+				census.Removed[c.Whole(s.Stream)] = Removed{sum.Records + s.Removed, max(sum.Tick, s.RemovedTick)}
+			}
+		}
 	}
 	return census
 }
@@ -65,7 +79,8 @@ func (ex *Executor) census(ctx context.Context, c *catalogcache.Snapshot) Census
 // succession decides what the views of one replacement group keep of the views that they replace.
 type succession struct {
 	Census
-	kind changeKind
+	kind     changeKind
+	reverted uint64 // of revertQuery: the Raft index of the swap that is undone
 	// equal has the new views that have the rows of their predecessors, and lossy those that lack results. Both are by ID.
 	equal map[uint64]inherit.Input
 	lossy map[uint64]bool
@@ -81,6 +96,9 @@ type outcome struct {
 	why      string
 	lost     []string // the names of the inputs whose removed rows it no longer covers
 	read     []string // the names of the inputs that are backfilled
+
+	irreplaceable bool   // the old view could not be computed again
+	inexact       string // for convertQuery: why the view must continue from its old state, or ""
 }
 
 func newSuccession(kind changeKind, census Census) *succession {
@@ -90,7 +108,20 @@ func newSuccession(kind changeKind, census Census) *succession {
 // decide sets the inheritance of def, which replaces old and will get an ID, and adapts its plan. c has the new views that def reads. A dependent
 // has an unchanged text.
 func (s *succession) decide(c *catalogcache.Snapshot, old, def *internalv1.ViewDef, id uint64, dependent bool) (err error) {
+	def.RevertsTo = old.RevertsTo
+	if !dependent && len(def.Inheritance.GetSelection()) > 0 { // see planRecomputation
+		s.outcomes = append(s.outcomes, outcome{old: old, def: def, read: inputNames(c, def)})
+		return nil
+	}
+	if kept := s.predecessor(c, old); kept != old {
+		old, def.RevertsTo = kept, 0
+	}
 	o := outcome{old: old, def: def}
+	o.irreplaceable = old.Inheritance.GetIrreproducible() || old.StartNow && startOf(old) != startOf(def) ||
+		len(LostInputs(c, old, s.Trimmed, uint64(time.Now().UnixMicro()))) > 0
+	if s.kind == convertQuery {
+		o.inexact = mustContinue(c, old, s.mayBeTrimmed(c))
+	}
 	if o.plan, err = plan.Unmarshal(def.Plan); err != nil {
 		return err
 	}
@@ -103,7 +134,7 @@ func (s *succession) decide(c *catalogcache.Snapshot, old, def *internalv1.ViewD
 	read := slices.DeleteFunc(slices.Clone(depgraph.InputsOf(def)), func(id uint64) bool { return c.Objects[ids.StreamID(id)] == nil && c.Streams[ids.StreamID(id)] == nil })
 	def.Inheritance = nil
 	if o.why = s.obstacle(c, old, def, dependent, len(lost) > 0); o.why == "" {
-		o.result = s.compare(c, old, def, o.plan, dependent, lost)
+		o.result = s.compare(c, &o, dependent, lost)
 		if err := s.record(old, def, &o, len(lost) > 0); err != nil {
 			return err
 		}
@@ -113,6 +144,9 @@ func (s *succession) decide(c *catalogcache.Snapshot, old, def *internalv1.ViewD
 	}
 	s.lossy[id], o.lost, o.read = len(lost) > 0, namesOf(c, lost), namesOf(c, read)
 	s.outcomes = append(s.outcomes, o)
+	if s.kind == convertQuery {
+		return o.checkConverted(c)
+	}
 	if dependent {
 		return nil
 	}
@@ -121,13 +155,13 @@ func (s *succession) decide(c *catalogcache.Snapshot, old, def *internalv1.ViewD
 
 // obstacle returns why a view is computed again without regard to its old state, or "". With lossy, that may lose results.
 func (s *succession) obstacle(c *catalogcache.Snapshot, old, def *internalv1.ViewDef, dependent, lossy bool) string {
-	totals, exact := s.Views[old.Id], s.kind == replaceQuery || dependent
+	totals, exact := s.Views[old.Id], s.kind == replaceQuery || dependent && s.kind != revertQuery
 	switch {
 	case s.kind == rebuildQuery:
 		return "REBUILD keeps no state"
 	case !catalog.Upgraded(c.State):
 		return "not all nodes have been upgraded"
-	case def.Alert != nil && !dependent:
+	case def.Alert != nil && !dependent && s.kind != convertQuery:
 		return "a new definition of an alert starts without instances"
 	case catalog.ViewWidth(c.State, old) != catalog.ViewWidth(c.State, def):
 		return "its number of partitions changes"
@@ -159,10 +193,14 @@ func startOf(def *internalv1.ViewDef) uint64 {
 	return cmp.Or(def.StartTick, def.CreatedTick, 1)
 }
 
-func (s *succession) compare(c *catalogcache.Snapshot, old, def *internalv1.ViewDef, p *plan.Plan, dependent bool, lost []uint64) *inherit.Result {
+func (s *succession) compare(c *catalogcache.Snapshot, o *outcome, dependent bool, lost []uint64) *inherit.Result {
+	old, def := o.old, o.def
 	inputs := func(object uint64) inherit.Input {
 		if table := c.Views[ids.StreamID(object)].GetTable(); table != 0 { // ALTER TABLE replaces its rows with equal ones
-			return inherit.Input{Object: table, SamePlace: true}
+			return inherit.Input{Object: table, SamePlace: true, Columns: columnIdentities(plannedColumns(c, object, 0))}
+		}
+		if c.Streams[ids.StreamID(object)] != nil {
+			return inherit.Input{Object: object, SamePlace: true, Columns: columnIdentities(plannedColumns(c, object, 0))}
 		}
 		return s.equal[object]
 	}
@@ -172,13 +210,18 @@ func (s *succession) compare(c *catalogcache.Snapshot, old, def *internalv1.View
 		if input := c.Objects[ids.StreamID(object)]; widened && input != nil && input.Plan.Placed == nil {
 			return inherit.Input{Object: old.Id, SamePlace: true}
 		}
-		return inputs(object)
+		in := inputs(object)
+		if c.Streams[ids.StreamID(object)] != nil {
+			in.Columns = columnIdentities(plannedColumns(c, object, catalog.PlannedTick(old)))
+		}
+		return in
 	}
 	return inherit.Compare(
 		&inherit.View{Plan: c.Objects[ids.StreamID(old.Id)].Plan, Start: startOf(old), Inputs: oldInputs},
-		&inherit.View{Plan: p, Start: startOf(def), Inputs: inputs},
+		&inherit.View{Plan: o.plan, Start: startOf(def), Inputs: inputs},
 		inherit.Options{
-			Continue: s.kind == continueQuery && !dependent,
+			Continue: s.kind == continueQuery && !dependent || o.inexact != "",
+			Retyped:  o.inexact != "",
 			// With complete input, a recomputation applies the new lifetimes to all of it.
 			Lifetimes:  len(lost) > 0 || s.kind != replaceQuery,
 			Diverged:   old.Inheritance.GetIrreproducible(),
@@ -257,6 +300,13 @@ func namesOf(c *catalogcache.Snapshot, objects []uint64) (names []string) {
 	return names
 }
 
+// extendsResults reports whether the new view starts with the old results, without applying its plan to input that the old one has processed.
+func (o *outcome) extendsResults(c *catalogcache.Snapshot) bool {
+	return o.result != nil && len(o.result.Steps) > 0 && !o.result.ReadsEarlierInput(func(object uint64) bool {
+		return slices.ContainsFunc(depgraph.InputsOf(o.old), func(id uint64) bool { return c.Newest(id) == c.Whole(object) })
+	})
+}
+
 // check rejects a change that promises to keep a view's results, but cannot.
 func (s *succession) check(c *catalogcache.Snapshot, def *internalv1.ViewDef, o *outcome) error {
 	const advice = "; CREATE OR REPLACE MATERIALIZED VIEW computes it from the retained input instead"
@@ -264,15 +314,14 @@ func (s *succession) check(c *catalogcache.Snapshot, def *internalv1.ViewDef, o 
 	case s.kind == changeOptions && len(o.lost) > 0:
 		return fault.SQL(fault.Unsupported, "0A000", "cannot change these options of %q without losing what it has computed from removed rows of %q: %s"+advice,
 			def.Name, o.lost[0], cmp.Or(o.why, "its operators would store other state"))
+	case s.kind == revertQuery && o.losesResults():
+		return fault.SQL(fault.Conflict, "55000", "cannot revert %q because the state of its earlier version cannot be continued: %s", def.Name, cmp.Or(o.why, "its inputs have changed"))
 	case s.kind != continueQuery:
 		return nil
 	case o.result == nil:
 		return fault.SQL(fault.Conflict, "55000", "cannot continue %q because %s"+advice, def.Name, o.why)
 	}
-	wasInput := func(object uint64) bool {
-		return slices.ContainsFunc(depgraph.InputsOf(o.old), func(id uint64) bool { return c.Newest(id) == c.Whole(object) })
-	}
-	if len(o.result.Steps) == 0 || o.result.ReadsEarlierInput(wasInput) {
+	if !o.extendsResults(c) {
 		return fault.SQL(fault.Unsupported, "0A000", "cannot continue %q because the new query cannot extend the old results; "+
 			"keep the number, types and order of the grouping keys, the windows and the types of the columns, and change nothing below an operator whose input is updated or deleted"+advice, def.Name)
 	}

@@ -114,7 +114,7 @@ func rebuildsRows(c *catalogcache.Snapshot, cmd *internalv1.Command) bool {
 }
 
 func changesLayout(ch *internalv1.ColumnChange) bool {
-	return ch.GetAdd() != nil || ch.GetDrop() || ch.GetRename() != "" || ch.GetBecome() != ""
+	return ch.GetAdd() != nil || ch.GetDrop() || ch.GetRename() != "" || ch.GetBecome() != "" || ch.GetConvert() != nil
 }
 
 // listUnaffected completes the changes of a plan, so that the catalog can rehearse them.

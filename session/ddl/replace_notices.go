@@ -17,6 +17,7 @@ import (
 	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/parser"
+	"github.com/millrace/millrace/sql/syntax"
 )
 
 // removedTimeout bounds the wait for the nodes to report which streams have lost records.
@@ -46,6 +47,12 @@ func (ex *Executor) describeReplacement(ctx context.Context, id uint64, out resu
 	if len(names) > 0 {
 		if err := out.Notice("00000", fmt.Sprintf("the replacement of %q also rebuilds %s; all switch at one tick when they have caught up",
 			group[0].Name, strings.Join(names, ", "))); err != nil {
+			return err
+		}
+	}
+	if def := group[0]; def.RevertsTo != 0 && def.RevertsTo == cmp.Or(def.Replaces, c.Predecessor(def.Id).GetId()) {
+		if err := out.Notice("00000", fmt.Sprintf("the old %q keeps running for %s, during which ALTER MATERIALIZED VIEW ... REVERT brings it back",
+			def.Name, syntax.DurationText(c.RevertPeriod(def).Microseconds()))); err != nil {
 			return err
 		}
 	}

@@ -29,27 +29,37 @@ func (ex *Executor) planReplacement(ctx context.Context, create *internalv1.Crea
 	if ex.catalog.Snapshot().ByName[create.Def.Name] == nil {
 		return nil, nil
 	}
-	s := newSuccession(kind, ex.census(ctx, ex.catalog.Snapshot()))
-	before := ex.catalog.Snapshot() // as late as possible, because the plans contain the next free IDs
+	return ex.planGroup(ctx, create, newSuccession(kind, ex.census(ctx, ex.catalog.Snapshot())))
+}
+
+// planGroup is planReplacement with a new succession.
+func (ex *Executor) planGroup(ctx context.Context, create *internalv1.CreateView, s *succession) (*succession, error) {
+	return ex.planGroupIn(ctx, ex.catalog.Snapshot(), create, s) // as late as possible, because the plans contain the next free IDs
+}
+
+func (ex *Executor) planGroupIn(ctx context.Context, before *catalogcache.Snapshot, create *internalv1.CreateView, s *succession) (*succession, error) {
 	o := before.ByName[create.Def.Name]
 	if o == nil || o.Kind != syntax.ObjectView && o.Kind != syntax.ObjectAlert {
+		if create.Rebuilds != 0 {
+			return nil, fault.SQL(fault.NotFound, "42P01", "%q was dropped or renamed concurrently", create.Def.Name)
+		}
 		return nil, nil
 	}
 	old := before.Views[ids.StreamID(o.ID)]
 	keepComments(old, create.Def)
 	// A failed view whose definition is unchanged would fail again on the same records.
-	if old.StartNow && create.Def.StartNow && !(ex.sameView(before, old, create.Def) && ex.hasFailed(ctx, old)) {
+	if old.StartNow && create.Def.StartNow && s.kind != revertQuery && !(ex.sameView(before, old, create.Def) && ex.hasFailed(ctx, old)) {
 		create.Def.StartTick = cmp.Or(old.StartTick, old.CreatedTick)
 	}
 	_, _, err := catalog.Try(before.State, createViewCommand(create))
 	if fault.HasReason(err, catalog.ReasonDependents) {
-		create.FirstId, err = before.State.NextObjectId, catalog.CheckReplacementColumns(before.State, old, create.Def)
+		create.FirstId, err = before.State.NextObjectId, catalog.CheckReplacementColumns(before.State, old, create.Def, create.ChangesColumns)
 	}
 	if err == nil {
 		err = s.decide(before, old, create.Def, before.State.NextObjectId, false)
 	}
-	if err != nil {
-		return nil, err
+	if err != nil || catalog.IsPatch(create.Def) {
+		return s, err
 	}
 	after, err := preview(before, create.Def, old.Id, before.State.NextObjectId)
 	if err == nil && create.FirstId != 0 {
@@ -57,6 +67,11 @@ func (ex *Executor) planReplacement(ctx context.Context, create *internalv1.Crea
 	}
 	if err == nil {
 		err = ex.checkReaders(create.Def.Name, before, after)
+	}
+	if s.keepForRevert(); err == nil {
+		for i, r := range create.Dependents {
+			r.RevertsTo = s.outcomes[i+1].def.RevertsTo
+		}
 	}
 	return s, err
 }
@@ -81,7 +96,7 @@ func (ex *Executor) replanDependents(ctx context.Context, create *internalv1.Cre
 			return nil, fault.Wrap(fault.KindOfContext(ctx), err, "planning the views that depend on %q", create.Def.Name)
 		}
 		view := c.Objects[ids.StreamID(def.Id)]
-		rebuilt, err := ex.replan(c, view)
+		rebuilt, err := ex.replanWith(c, view, create.ChangesColumns)
 		if err != nil {
 			return nil, errBreaksDependent(create.Def.Name, view, err)
 		}
@@ -100,11 +115,16 @@ func (ex *Executor) replanDependents(ctx context.Context, create *internalv1.Cre
 
 // replan plans a materialized view or alert again, with its owner's privileges.
 func (ex *Executor) replan(c *catalogcache.Snapshot, view *sql.Object) (*internalv1.RebuiltView, error) {
+	return ex.replanWith(c, view, false)
+}
+
+// replanWith is replan for a view whose columns may get other types, if retype is set.
+func (ex *Executor) replanWith(c *catalogcache.Snapshot, view *sql.Object, retype bool) (*internalv1.RebuiltView, error) {
 	p, depends, err := compile.Replan(view, ex.names.AsOwner(c, view))
 	if err != nil {
 		return nil, err
 	}
-	if !slices.EqualFunc(p.Output, view.Columns, func(a, b record.Field) bool { return a.Name == b.Name && a.Type == b.Type }) {
+	if !slices.EqualFunc(p.Output, view.Columns, func(a, b record.Field) bool { return a.Name == b.Name && (retype || a.Type == b.Type) }) {
 		return nil, fault.SQL(fault.Invalid, "42P16", "its columns would change; replace or drop it first")
 	}
 	if view.Kind == syntax.ObjectAlert && !slices.Equal(p.Key, view.Key) {
@@ -117,8 +137,12 @@ func (ex *Executor) replan(c *catalogcache.Snapshot, view *sql.Object) (*interna
 	if err != nil {
 		return nil, err
 	}
-	encoded, err := plan.Marshal(p)
-	return &internalv1.RebuiltView{Replaces: view.ID, Plan: encoded, DependsOn: depends, CheckedReads: reads}, err
+	rebuilt := &internalv1.RebuiltView{Replaces: view.ID, DependsOn: depends, CheckedReads: reads}
+	if !sameTypes(p.Output, view.Columns) {
+		rebuilt.Columns = catalogcache.ColumnsOf(p.Output)
+	}
+	rebuilt.Plan, err = plan.Marshal(p)
+	return rebuilt, err
 }
 
 // errBreaksDependent keeps the SQLSTATE of err, but not its position, which is in the dependent's text.

@@ -38,12 +38,13 @@ func (al *Alterer) retyping(c *catalogcache.Snapshot, relation string, changes [
 			}
 		}
 	}
-	if changed == "" {
-		return nil, nil, nil
+	converted, err := al.conversionOf(c, of, changes)
+	if _, column := convertedColumns(of, changes); err != nil || changed == "" && column == "" {
+		return nil, nil, err
 	}
 	out, after := &internalv1.Retyping{NextObject: c.State.NextObjectId}, withWiderColumns(c, of, columns)
 	for _, n := range catalog.Downstream(c.Graph, of.ID) {
-		if n.Class == depgraph.ChangeStream {
+		if n.Class == depgraph.ChangeStream || changed == "" {
 			continue
 		}
 		view := viewIn(c, n)
@@ -69,6 +70,7 @@ func (al *Alterer) retyping(c *catalogcache.Snapshot, relation string, changes [
 			out.Views = append(out.Views, &internalv1.Retyping_View{View: text, Declared: declared, Reported: reported})
 		}
 	}
+	out.Views = append(out.Views, converted.plain...)
 	return out, warnings, nil
 }
 

@@ -83,7 +83,9 @@ func (ex *Executor) sameView(c *catalogcache.Snapshot, old, def *internalv1.View
 		return false
 	case ex.draft == nil && slices.ContainsFunc(inputs, func(id uint64) bool { return c.Streams[ids.StreamID(id)].GetMaxAheadSince() > catalog.Ancestor(old) }):
 		return false // the new bound also applies to the watermark of earlier records
-	case samePlan(old.Plan, def.Plan):
+	case hasConvertedInput(c, old) && !sameTypes(catalogcache.SchemaOf(old.Columns), catalogcache.SchemaOf(def.Columns)):
+		return false
+	case samePlan(old.Plan, def.Plan) && !hasOldColumns(c, old):
 		return true
 	case !samePlainViews(c, old, def):
 		return false

@@ -8,6 +8,7 @@ import (
 
 	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/catalogcache"
+	"github.com/millrace/millrace/dataflow/inherit"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/plan"
@@ -21,13 +22,15 @@ import (
 func (ex *Executor) widenView(ctx context.Context, o *sql.Object, width int, out result.Output) error {
 	c := ex.catalog.Snapshot()
 	// A repeated statement only waits. The copy has begun before any records were removed that are missing now.
+	widen := &internalv1.WidenView{Id: o.ID, Partitions: uint32(width)}
 	if !catalog.IsWiderCopy(catalog.Pending(c.State, o.ID)) {
-		if why := inexactRebuild(c, o, ex.census(ctx, c).Trimmed); why != "" {
-			return catalog.CannotWiden(o.Name, fmt.Sprintf("%s, so computing it again could change its rows; to accept that, "+
+		census := ex.census(ctx, c)
+		why := inexactRebuild(c, o, census.mayBeTrimmed(c))
+		if widen.Inheritance = dividedState(c, o, census, why != ""); widen.Inheritance == nil && inexactRebuild(c, o, census.Trimmed) != "" {
+			return catalog.CannotWiden(o.Name, fmt.Sprintf("its state cannot be divided, and %s, so computing it again could change its rows; to accept that, "+
 				"use CREATE OR REPLACE MATERIALIZED VIEW with the option partitions = %d", why, width))
 		}
 	}
-	widen := &internalv1.WidenView{Id: o.ID, Partitions: uint32(width)}
 	if totals := ex.stats.ViewTotals(ctx, o.ID)[o.ID]; totals != nil {
 		widen.Watermarks = totals.Watermarks
 	}
@@ -46,6 +49,29 @@ func (ex *Executor) widenView(ctx context.Context, o *sql.Object, width int, out
 		}
 	}
 	return ex.awaitWidening(ctx, o, res.ObjectId)
+}
+
+// dividedState returns the inheritance by which a wider copy takes over the state of a view, or nil if it must be computed from its inputs. With
+// inexact, that could give other rows.
+func dividedState(c *catalogcache.Snapshot, o *sql.Object, census Census, inexact bool) *internalv1.ViewInheritance {
+	old := c.Views[ids.StreamID(o.ID)]
+	if totals := census.Views[o.ID]; !catalog.Upgraded(c.State) || old.Incomplete != "" || totals != nil && totals.Stalled() {
+		return nil
+	}
+	steps, err := inherit.Marshal(inherit.Widen(o.Plan, func(object uint64) *plan.Plan {
+		if at := slices.IndexFunc(old.Inputs, func(in *internalv1.ViewInput) bool { return in.Planned == object }); at >= 0 {
+			object = old.Inputs[at].View
+		}
+		return c.Objects[ids.StreamID(object)].Plan
+	}))
+	if err != nil || len(steps) == 0 {
+		return nil
+	}
+	h := catalog.WithSamePlan(old).Inheritance
+	if h.Steps, h.Irreproducible = steps, h.Irreproducible || inexact; !inexact {
+		h.Origin = catalog.Origin(old)
+	}
+	return h
 }
 
 // awaitWidening waits until the copy of a view has its name, or has been abandoned.

@@ -46,7 +46,7 @@ func (m *migration) planDeployment(ctx context.Context) error {
 	}
 	err := m.box.set(st)
 	m.box.draft = deployment
-	m.box.ddl().BeginDraft(m.census)
+	m.box.ddl().BeginDraft()
 	for i := 0; i < len(names) && err == nil; i++ {
 		err = d.visit(ctx, names[i])
 	}

@@ -78,6 +78,7 @@ func (ex *Executor) plan(ctx context.Context, project *internalv1.Project) (*mig
 	}
 	for known := (&obstacles{dropFirst: map[key]string{}, earlyColumns: map[string]bool{}}); ; {
 		m := &migration{comparison: x, obstacles: known, box: ex.newSandbox(x.current.Snapshot), changed: map[key]*change{}}
+		m.box.ddl().UseCensus(m.census)
 		err := m.plan(ctx)
 		if _, again := errors.AsType[*obstacle](err); !again {
 			return m, err

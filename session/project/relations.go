@@ -71,6 +71,7 @@ func (a *alteration) alter(ctx context.Context, actions []string, losses ...stri
 // value stays as it is if the project does not state it.
 var alterableOptions = map[string]string{
 	syntax.OptionMaxAhead: syntax.LiteralText(syntax.MaxAheadText(syntax.DefaultMaxAhead)), syntax.OptionQuietAfter: "'none'",
+	syntax.OptionIdle: syntax.LiteralText(syntax.DurationText(syntax.DefaultIdle)), syntax.OptionMaxBehind: "'none'",
 	syntax.OptionPartitions: "", syntax.OptionSubject: "", syntax.OptionLocalRetention: "", syntax.OptionArchive: "", syntax.OptionSealAfter: "",
 	"reading": "", "time_unit": "", "date_order": "",
 }
@@ -94,7 +95,11 @@ func primaryKey(o *sql.Object) []string {
 func (a *alteration) fixedDifference() string {
 	have, want := optionsOf(a.have), optionsOf(a.want)
 	for _, name := range append(slices.Sorted(maps.Keys(want)), slices.Sorted(maps.Keys(have))...) {
-		if _, alterable := alterableOptions[name]; !alterable && have[name] != want[name] {
+		_, alterable := alterableOptions[name]
+		if name == syntax.OptionIdle || name == syntax.OptionMaxBehind {
+			alterable = a.canChangeTimeRules()
+		}
+		if !alterable && have[name] != want[name] {
 			return "its option " + name
 		}
 	}
@@ -129,7 +134,7 @@ func (a *alteration) dropColumns(ctx context.Context) error {
 		switch {
 		case was == nil, is == nil && (a.project.Keep || !a.late && !a.obstacles.earlyColumns[a.name]):
 			continue
-		case is != nil && sameSQL(was.Generated, is.Generated) && (a.kind == syntax.ObjectTable || was.Type == is.Type):
+		case is != nil && sameSQL(was.Generated, is.Generated) && (a.kind == syntax.ObjectTable || was.Type == is.Type || a.holdsAll(f.Name)):
 			continue
 		}
 		switch readers := a.box.ddl().ColumnReaders(a.have, f.Name); {
@@ -162,13 +167,14 @@ func (a *alteration) changeColumns(ctx context.Context) error {
 		}
 		changes := columnChanges(was, is, slices.Contains(primaryKey(a.want), f.Name))
 		if to := columnType(a.desired.Snapshot, is, f); to != columnType(a.desired.Snapshot, was, a.have.Columns[a.have.Columns.Index(f.Name)]) {
-			if was.Type != is.Type {
+			rewrites := was.Type != is.Type && !a.holdsAll(f.Name)
+			if rewrites {
 				to += " USING " + syntax.NameText(f.Name) + "::" + to
 			}
 			changes = slices.Insert(changes, 0, "TYPE "+to)
 			readers, a.dropsFrom = append(readers, a.box.ddl().ColumnReaders(a.have, f.Name)...), append(a.dropsFrom, a.have.ID)
 			// A narrower integer or text type is validated. Other types round.
-			if was.Type != is.Type || is.Declared != "" && f.Type != record.BigInt && f.Type != record.Text && !keepsDigits(a.have.Columns[a.have.Columns.Index(f.Name)], f) {
+			if rewrites || was.Type == is.Type && is.Declared != "" && f.Type != record.BigInt && f.Type != record.Text && !keepsDigits(a.have.Columns[a.have.Columns.Index(f.Name)], f) {
 				losses = append(losses, fmt.Sprintf("the precision of column %q, if its new type rounds values", f.Name))
 			}
 		}
@@ -181,6 +187,13 @@ func (a *alteration) changeColumns(ctx context.Context) error {
 		return a.dropFirst(a.object, "a column changes its type", readers...)
 	}
 	return err
+}
+
+// holdsAll reports whether the desired type of a stream's column holds all values of its current one, so that ALTER can keep the records.
+func (a *alteration) holdsAll(name string) bool {
+	s := a.have.Stream
+	return catalog.Upgraded(a.current.State) && a.kind == syntax.ObjectStream && s.Log == 0 && s.Source == nil && column(a.have, name).Generated == "" &&
+		formats.HoldsAll(a.have.Columns[a.have.Columns.Index(name)], a.want.Columns[a.want.Columns.Index(name)])
 }
 
 // keepsDigits reports whether a new declaration of a column's type has at least the fractional digits of the old one.
@@ -298,7 +311,11 @@ func (m *migration) addForeignKeys(ctx context.Context, o object) error {
 // canChangeDelay reports whether ALTER can give the stream the watermark delay of the project.
 func (a *alteration) canChangeDelay() bool {
 	s := a.have.Stream
-	return catalog.Upgraded(a.current.State) && s.Log == 0 && s.Source == nil && (a.want.Stream.WatermarkDelayUs > 0 || formats.OriginalDelay(s) == 0)
+	return a.canChangeTimeRules() && (a.want.Stream.WatermarkDelayUs > 0 || formats.OriginalDelay(s) == 0)
+}
+
+func (a *alteration) canChangeTimeRules() bool {
+	return catalog.Upgraded(a.current.State) && a.have.Stream.Source == nil
 }
 
 func (a *alteration) setDelay(ctx context.Context) error {

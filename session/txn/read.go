@@ -178,7 +178,9 @@ func (rd *Reader) chooseTick(ctx context.Context, inputs []reading.Input, needsT
 			if err := rd.tc.tx.changes.checkSameRows(v); err != nil && in.AsOf == 0 {
 				return nil, err
 			}
-			minTick = max(minTick, ids.Tick(v.CreatedTick), first)
+			if minTick = max(minTick, ids.Tick(v.CreatedTick), first); pinned == 0 && !past {
+				minTick = max(minTick, ids.Tick(v.PatchedTick)) // a RECOMPUTE of another session may have returned before that tick was issued
+			}
 		}
 	}
 	if pinned > 0 && minTick > pinned {

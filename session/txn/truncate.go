@@ -4,10 +4,13 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
+	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/catalog/depgraph"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/access"
@@ -15,10 +18,12 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/service/jobs"
 	"github.com/millrace/millrace/session/resolve"
 	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/compile"
 	"github.com/millrace/millrace/sql/dml"
 	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
@@ -167,7 +172,7 @@ func (wr *Writer) truncateStream(ctx context.Context, o *sql.Object, out result.
 		return err
 	}
 	trim := &internalv1.Trim{Ends: ends}
-	mark := &internalv1.Command{Op: &internalv1.Command_TruncateStream{TruncateStream: &internalv1.TruncateStream{Name: o.Name, LastTick: uint64(last)}}}
+	mark := &internalv1.Command{Op: &internalv1.Command_TruncateStream{TruncateStream: &internalv1.TruncateStream{Name: o.Name, LastTick: uint64(last), Truncated: wr.describeTruncated(ctx, o, ends)}}}
 	_, err = wr.tc.RunJob(ctx, jobs.Request{Start: &internalv1.StartJob{
 		Job: &internalv1.Job{Kind: internalv1.Job_KIND_TRUNCATE_STREAM, Object: o.ID},
 		Plan: &internalv1.JobPlan{Steps: []*internalv1.JobStep{
@@ -182,6 +187,48 @@ func (wr *Writer) truncateStream(ctx context.Context, o *sql.Object, out result.
 		return out.Notice("00000", "materialized views over stream "+strconv.Quote(o.Name)+" keep the results that they have computed")
 	}
 	return nil
+}
+
+// truncatedScanTimeout bounds the time that TRUNCATE spends on finding the highest event time.
+const truncatedScanTimeout = 2 * time.Second
+
+// describeTruncated returns the highest event time of all records up to ends, after which views can still be recomputed. It returns nil if no view
+// needs it, or if it cannot be found quickly.
+func (wr *Writer) describeTruncated(ctx context.Context, o *sql.Object, ends []uint64) *internalv1.TruncatedRecords {
+	c := wr.catalog.Snapshot()
+	if o.Stream.WatermarkColumn == "" || !catalog.Upgraded(c.State) || !slices.ContainsFunc(c.Graph.Readers(o.ID), depgraph.Node.IsMaterialized) {
+		return nil
+	}
+	all := &internalv1.TruncatedRecords{EventTime: math.MinInt64}
+	if earlier := c.Streams[ids.StreamID(o.ID)].GetTruncated(); earlier != nil {
+		all.Records, all.EventTime = earlier.Records, earlier.EventTime
+	}
+	ctx, cancel := context.WithTimeout(ctx, truncatedScanTimeout)
+	defer cancel()
+	query, err := parser.Parse("SELECT count(*), max(" + resolve.Quote(o.Stream.WatermarkColumn) + ") FROM " + resolve.Quote(o.Name))
+	if err != nil || wr.reader.CatchUp(ctx) != nil {
+		return nil
+	}
+	err = wr.auth.AsNode(func() error {
+		p, l, err := wr.reader.PlanRead(ctx, false, func(c sql.Catalog) (*plan.Plan, error) { return compile.PlanSelect(query[0].(*syntax.Select), c) })
+		if err != nil {
+			return err
+		}
+		return wr.reader.Run(ctx, p, l, func(d *record.Delta) error {
+			if d.N > 0 && !d.Cols[1].Null(0) {
+				all.Records, all.EventTime = all.Records+uint64(d.Cols[0].Value(0).Int), max(all.EventTime, d.Cols[1].Value(0).Int)
+			}
+			return nil
+		})
+	})
+	total := uint64(0)
+	for _, end := range ends {
+		total += end
+	}
+	if err != nil || all.Records != total { // the query has not seen exactly these records
+		return nil
+	}
+	return all
 }
 
 // warnOfWithdrawnJobs names the queues on a truncated table and on the views over it. They cannot tell TRUNCATE from DELETE, so they count nothing.

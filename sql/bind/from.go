@@ -6,6 +6,7 @@ import (
 
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/syntax"
 	"github.com/millrace/millrace/sql/tree"
@@ -250,7 +251,7 @@ func (a *Analyzer) streamTime(obj *sql.Object, s *tree.ScanRel) {
 			info := a.Cols.Of(s.Event)
 			info.Event, info.Mark, info.Timed = true, s.Mark, true
 			// The records from before an ALTER keep the delay of 0 with which the stream was created.
-			info.Ties = obj.Stream.WatermarkDelayUs == obj.Stream.WatermarkAddedUs && !a.Unrevised
+			info.Ties = formats.OriginalDelay(obj.Stream) == 0 && !a.Unrevised
 			return // a column of the stream's own hides the hidden one
 		}
 	}

@@ -33,7 +33,7 @@ func (a *Analyzer) restrictedScan(f *syntax.FromItem, obj *sql.Object) (r *tree.
 		commands |= access.Update
 	}
 	if r, cols, err = a.scan(f, obj); err != nil || limits == nil {
-		a.references.noteScan(obj, cols)
+		a.references.noteScan(a.Src, f, obj, cols)
 		return r, cols, err
 	}
 	if limits.RowSecurity {

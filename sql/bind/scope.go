@@ -11,11 +11,12 @@ import (
 
 // scopeColumn is a column that the expressions of one query may name.
 type scopeColumn struct {
-	table  string // alias or name of the relation
-	name   string
-	typ    record.Type
-	id     int
-	hidden bool // usable when named, not in *
+	scanned bool   // it comes directly from a relation; set only for columnReferences
+	table   string // alias or name of the relation
+	name    string
+	typ     record.Type
+	id      int
+	hidden  bool // usable when named, not in *
 	// qualified: usable with its table's name alone, because USING made another column of it.
 	qualified bool
 	denied    error // set if the role may not read the column

@@ -45,8 +45,11 @@ type ColumnChange struct {
 	Sequence *ColumnSequence      `json:",omitempty"`
 	// MaxAhead is of the stream, in microseconds; 0: no bound.
 	MaxAhead *int64
-	// WatermarkDelay is of the stream, in microseconds.
-	WatermarkDelay *int64
+	// WatermarkDelay, Idle and MaxBehind are of the stream, in microseconds.
+	WatermarkDelay  *int64
+	Idle, MaxBehind *int64 `json:",omitempty"`
+	// Convert has a type that holds all values of the column, whose existing records stay as they are.
+	Convert *millracev1.Column `json:",omitempty"`
 	// QuietAfter is of the stream, in microseconds; 0: never.
 	QuietAfter *int64
 }
@@ -178,6 +181,11 @@ func (x *alteration) action(a syntax.ColumnAction) error {
 	case syntax.ActionDropNotNull:
 		ch.NotNull = &no
 	case syntax.ActionType:
+		if x.convertsOnRead(&a, at) {
+			x.typed, x.columns[at] = append(x.typed, a.Name), record.Field{Name: a.Name, Type: a.Type, Declared: a.Limit}
+			ch.Convert, err = declaredColumn(&a.ColumnDef), x.checkDefault(&a)
+			break
+		}
 		if x.converts(&a, at) {
 			return x.convert(a, at)
 		}
@@ -308,7 +316,8 @@ func (x *alteration) retype(a syntax.ColumnAction, at int) (*string, *Narrower, 
 	if a.Type == f.Type && !a.Limit.Holds(f.Declared) && x.obj.Kind == syntax.ObjectTable {
 		less = narrower(f, a.Limit)
 	}
-	follows := x.obj.Connector != nil && a.Limit.Widens(f.Declared) // the rows of a captured table cannot be rewritten, and need not be
+	// The records of a stream and the rows of a captured table cannot be rewritten, and need not be.
+	follows := (x.obj.Connector != nil || x.obj.Kind == syntax.ObjectStream) && a.Limit.Widens(f.Declared)
 	if a.Type != f.Type || less == nil && !a.Limit.Holds(f.Declared) && !follows {
 		to := record.Field{Type: a.Type, Declared: a.Limit}
 		return nil, nil, x.s.Src.Unsupported(a.At, "add a new column and fill it with UPDATE", "changing column %q from %s to %s is not supported, because the new type may not hold all values",
@@ -352,15 +361,23 @@ func (x *alteration) options() error {
 				return err
 			}
 			x.out = append(x.out, ColumnChange{QuietAfter: &us})
-		case syntax.OptionMaxAhead:
+		case syntax.OptionMaxAhead, syntax.OptionMaxBehind, syntax.OptionIdle:
 			if x.obj.Stream.WatermarkColumn == "" {
 				return x.s.Src.Fail(o.At, syntax.StateParameter, "", "%s %q has no WATERMARK, which option %s requires", x.obj.Kind, x.obj.Name, o.Name)
 			}
-			most, err := x.s.Src.MaxAhead(o)
+			var ch ColumnChange
+			field, parse := &ch.MaxAhead, x.s.Src.MaxAhead
+			if o.Name == syntax.OptionMaxBehind {
+				field = &ch.MaxBehind
+			} else if o.Name == syntax.OptionIdle {
+				field, parse = &ch.Idle, x.s.Src.Idle
+			}
+			us, err := parse(o)
 			if err != nil {
 				return err
 			}
-			x.out = append(x.out, ColumnChange{MaxAhead: &most})
+			*field = &us
+			x.out = append(x.out, ch)
 		}
 	}
 	return nil

@@ -5,7 +5,9 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/internal/fault"
+	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/bind"
 	"github.com/millrace/millrace/sql/syntax"
@@ -27,7 +29,7 @@ func (x *alteration) converts(a *syntax.ColumnAction, at int) bool {
 // convert makes the column that takes the place of another one, and says what becomes of the CHECK constraints that are about it.
 func (x *alteration) convert(a syntax.ColumnAction, at int) error {
 	x.typed = append(x.typed, a.Name)
-	f, was := x.columns[at], x.obj.Stream.Columns[x.obj.Columns.Index(a.Name)]
+	f := x.columns[at]
 	to := record.Field{Name: a.Name, Type: a.Type, Declared: a.Limit}
 	// The new column is generated from the old one, by the expression that was given or a cast.
 	made := a
@@ -54,11 +56,8 @@ func (x *alteration) convert(a syntax.ColumnAction, at int) error {
 		}
 		return err
 	}
-	if was.Default != "" && !slices.ContainsFunc(x.s.Actions, func(o syntax.ColumnAction) bool { return o.What == syntax.ActionDropDefault && o.Name == a.Name }) {
-		src := x.obj.ExpressionSource(was.Default)
-		if _, err := bind.Default(src, syntax.Span{To: len(src.Text)}, syntax.ColumnDef{Name: a.Name, Type: a.Type, Limit: a.Limit}); err != nil {
-			return x.s.Src.Fail(a.At, syntax.StateMismatch, "DROP DEFAULT first, and SET it afterwards", "default for column %q cannot be cast automatically to type %s", a.Name, to.TypeName())
-		}
+	if err := x.checkDefault(&a); err != nil {
+		return err
 	}
 	// What is about the column has to hold with its new type, and is checked with it from the moment of the change on.
 	x.columns[at] = to
@@ -89,6 +88,36 @@ func (x *alteration) convert(a syntax.ColumnAction, at int) error {
 	}
 	x.out = slices.Concat(x.out, drop, []ColumnChange{become}, add)
 	return nil
+}
+
+// checkDefault rejects a new type that a column's default does not have.
+func (x *alteration) checkDefault(a *syntax.ColumnAction) error {
+	was, to := x.obj.Stream.Columns[x.obj.Columns.Index(a.Name)], record.Field{Type: a.Type, Declared: a.Limit}
+	if was.Default != "" && !slices.ContainsFunc(x.s.Actions, func(o syntax.ColumnAction) bool { return o.What == syntax.ActionDropDefault && o.Name == a.Name }) {
+		src := x.obj.ExpressionSource(was.Default)
+		if _, err := bind.Default(src, syntax.Span{To: len(src.Text)}, syntax.ColumnDef{Name: a.Name, Type: a.Type, Limit: a.Limit}); err != nil {
+			return x.s.Src.Fail(a.At, syntax.StateMismatch, "DROP DEFAULT first, and SET it afterwards", "default for column %q cannot be cast automatically to type %s", a.Name, to.TypeName())
+		}
+	}
+	return nil
+}
+
+// convertsOnRead reports whether a column gets another type while its records stay as they are. A table does so only for the sake of its views,
+// and only if no rule of the table uses the column.
+func (x *alteration) convertsOnRead(a *syntax.ColumnAction, at int) bool {
+	s, i := x.obj.Stream, x.obj.Columns.Index(a.Name)
+	if i < 0 || slices.Contains(x.typed, a.Name) || a.Expr != (syntax.Span{}) || a.User != nil || a.JSON ||
+		!formats.HoldsAll(x.columns[at], record.Field{Type: a.Type, Declared: a.Limit}) {
+		return false
+	}
+	if users, err := generatedFrom(x.obj, a.Name); err != nil || len(users) > 0 || s.Columns[i].Generated != "" {
+		return false
+	}
+	return x.obj.Kind == syntax.ObjectStream || x.s.ConvertsOnRead && x.converts(a, at) &&
+		!slices.ContainsFunc(x.checks, func(c *millracev1.Check) bool { return slices.Contains(c.Columns, a.Name) }) &&
+		!slices.ContainsFunc(x.obj.Uniques, func(u sql.Unique) bool {
+			return slices.Contains(u.Columns, i) || slices.Contains(u.Where.GetColumns(), a.Name)
+		})
 }
 
 // inZone names the session's time zone, which a cast between times with and without one goes by.

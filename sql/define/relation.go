@@ -179,10 +179,8 @@ func setStreamOption(s *syntax.CreateStream, out *millracev1.Stream, o syntax.Op
 		if o.Value != "0" {
 			out.RetentionUs, err = src.Duration(o.ValueAt, o.Value)
 		}
-	case "idle":
-		if out.IdleUs, err = src.Duration(o.ValueAt, o.Value); err == nil && out.IdleUs == 0 {
-			err = src.Fail(o.ValueAt, syntax.StateParameter, "", "option idle must be greater than zero")
-		}
+	case syntax.OptionIdle:
+		out.IdleUs, err = src.Idle(o)
 	case syntax.OptionMaxAhead, syntax.OptionMaxBehind:
 		switch {
 		case s.Made != nil:

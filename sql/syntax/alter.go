@@ -18,6 +18,9 @@ type Rename struct {
 // AlterColumns is ALTER TABLE|STREAM [IF EXISTS] name ADD|DROP|ALTER [COLUMN] ..., .... or SET (option = value, ...). PlanAlter checks it, and
 // ChangedReading what SET does.
 type AlterColumns struct {
+	// ConvertsOnRead is not part of the text. It says that views read a column whose type changes.
+	ConvertsOnRead bool `json:",omitempty"`
+
 	Base
 	Kind      ObjectKind // empty: any, as ALTER TABLE has it
 	Name      string
@@ -121,12 +124,15 @@ type RebuildView struct {
 	IfExists bool
 }
 
-// ChangeView is ALTER MATERIALIZED VIEW [IF EXISTS] name CONTINUE AS query, SET (option = value, ...), or RESET (option, ...).
+// ChangeView is ALTER MATERIALIZED VIEW [IF EXISTS] name CONTINUE AS query, RECOMPUTE WHERE condition, REVERT, SET (option = value, ...), or
+// RESET (option, ...).
 type ChangeView struct {
 	Base
 	Name     string
 	IfExists bool
 	Query    *CreateView // of CONTINUE AS, without a name and options; nil for the other forms
+	Where    Span        // of RECOMPUTE; empty for the other forms
+	Revert   bool
 	Options  []Option
 	Reset    bool
 }

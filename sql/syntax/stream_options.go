@@ -12,6 +12,9 @@ import (
 // OptionMaxAhead is how far the event time of a stream's records may be ahead of their arrival.
 const OptionMaxAhead = "max_ahead"
 
+// OptionIdle is how long a partition without records holds back the watermark of a stream.
+const OptionIdle = "idle"
+
 // OptionMaxBehind is how far the watermark of a stream may lag behind the present. Its values are read by MaxAhead.
 const OptionMaxBehind = "max_behind"
 
@@ -197,4 +200,13 @@ func TieringText(configs map[string]string) (options []string) {
 		options = append(options, OptionArchive+" = "+strings.ToLower(value))
 	}
 	return options
+}
+
+// Idle returns the value of the option idle, in microseconds.
+func (s *Source) Idle(o Option) (int64, error) {
+	us, err := s.Duration(o.ValueAt, o.Value)
+	if err == nil && us == 0 {
+		err = s.Fail(o.ValueAt, StateParameter, "", "option idle must be greater than zero")
+	}
+	return us, err
 }

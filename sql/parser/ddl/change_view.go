@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/sql/parser/clause"
+	"github.com/millrace/millrace/sql/parser/convert"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -13,7 +14,7 @@ var changeableViewOptions = []string{"history", syntax.OptionRetention, syntax.O
 // changesView reports whether the action of an ALTER is that of a syntax.ChangeView.
 func (p alterParser) changesView() bool {
 	w := p.Peek()
-	return p.target.Kind == syntax.ObjectView && (w == "continue" || (w == "set" || w == "reset") && slices.Contains(changeableViewOptions, p.Word(p.Index+2)))
+	return p.target.Kind == syntax.ObjectView && (w == "continue" || w == "recompute" || w == "revert" || (w == "set" || w == "reset") && slices.Contains(changeableViewOptions, p.Word(p.Index+2)))
 }
 
 func (p alterParser) changeView() (_ syntax.Statement, err error) {
@@ -23,6 +24,15 @@ func (p alterParser) changeView() (_ syntax.Statement, err error) {
 	case p.Accept("continue"):
 		s.Query = view
 		return s, viewParser{p.Cursor, view}.viewQuery()
+	case p.Accept("recompute"):
+		if !p.Accept("where") || p.Done() {
+			return nil, p.Expected("WHERE and a condition on the view's keys or windows")
+		}
+		s.Where = syntax.Span{From: p.Pos(), To: p.End()}
+		_, err = convert.Expression(p.Src, s.Where, "condition")
+		return s, err
+	case p.Accept("revert"):
+		s.Revert = true
 	case p.Accept("reset"):
 		s.Reset = true
 		s.Options, err = optionNames(p.Cursor, changeableViewOptions)
