@@ -78,6 +78,8 @@ var benchmarks = []benchmark{
 		dir: "connect/postgres", presets: "-bench Snapshot|Lag|Sink -benchtime 1x -count 3"},
 	{name: "partitions", summary: "six loaded nodes grow from 8 to 64 partitions",
 		dir: "test/features/grow", presets: "-bench Growth -benchtime 1x"},
+	{name: "replace", summary: "a new select list for a large view, the p99 of another view meanwhile, and RECOMPUTE of one key; five minutes; -groups",
+		dir: "test/features/replace", presets: "-bench LargeView -benchtime 1x -groups 10000000"},
 	{name: "objects", summary: "a catalog with many streams, tables and views; -objects",
 		dir: "test/bench/objects", presets: "-bench Catalog -benchtime 1x -objects 10000"},
 	{name: "encryption", summary: "appends and scans with and without encryption",

@@ -63,6 +63,11 @@ var viewOperations = []operation{
 	},
 	{name: "rebuild", weight: 1, concurrent: true, run: rebuild, draw: func(g *generator) string { return "of=" + g.pick(view, total) }},
 	{
+		name: "recompute", weight: 2, concurrent: true, run: recompute,
+		draw: func(g *generator) string { return fmt.Sprintf("of=%s p=%d", g.pick(view, total, total), 1+g.IntN(3)) },
+	},
+	{name: "revert", weight: 2, concurrent: true, run: revert, draw: func(g *generator) string { return "of=" + g.pick(total) }},
+	{
 		name: "set-option", weight: 1, run: setOption,
 		draw: func(g *generator) string { return "of=" + g.pick(plain, alert, stream) },
 	},
@@ -191,6 +196,44 @@ func (w *world) keepHistory(o *object, parameter int64) bool {
 func rebuild(w *world, _ Step) {
 	o := w.arg("of")
 	w.swap(o, "ALTER MATERIALIZED VIEW "+w.qualified(o)+" REBUILD")
+}
+
+// recompute computes some keys of a view again, which changes no row. A dependent may be planned again with it.
+func recompute(w *world, s Step) {
+	o := w.arg("of")
+	w.skipIf(o.plan == nil || w.hasOutdatedDependent(o))
+	w.syncSubscribers()
+	sql := fmt.Sprintf("ALTER MATERIALIZED VIEW %s RECOMPUTE WHERE id %% %d = 0", w.qualified(o), s.number("p"))
+	w.apply(change{sql: sql, refusals: []string{"0A000", "55000"}})
+}
+
+// hasOutdatedDependent reports whether the rows of a view's dependents could change if they were planned and computed again.
+func (w *world) hasOutdatedDependent(o *object) bool {
+	return slices.ContainsFunc(w.dependents(o), func(d *object) bool {
+		return d.kind == opaque || d.kind == alert || d.kind == plain || d.function != "" || d.how == "keyless" ||
+			slices.ContainsFunc(d.inputs, func(h string) bool { return w.find(h).kind == plain })
+	})
+}
+
+// revert rebuilds a total whose input has been truncated, and brings the old one back.
+func revert(w *world, _ Step) {
+	o := w.arg("of")
+	w.skipIf(o.plan == nil || w.find(o.inputs[0]).kind != stream || !w.hasTruncatedRows(o.plan) || w.hasOutdatedDependent(o) ||
+		slices.ContainsFunc(w.dependents(o), func(d *object) bool { return d.how == "join" || d.how == "union" }))
+	name := "ALTER MATERIALIZED VIEW " + w.qualified(o)
+	w.disturbed = true
+	w.do("%s SET (history = '61 seconds')", name) // completes an upgrade
+	w.syncSubscribers()
+	w.do("%s REBUILD; %[1]s WAIT FOR REPLACEMENT", name)
+	w.syncSubscribers()
+	w.disturbed = false
+	reverted := func() bool {
+		w.query(name + " WAIT FOR REPLACEMENT")
+		return w.rejects("EXPLAIN "+name+" REVERT", "55000")
+	}
+	if !w.apply(change{sql: name + " REVERT", refusals: []string{"55000"}, happened: reverted}) { // nothing was lost, or a replica of the old view was
+		w.swap(o, name+" REBUILD")
+	}
 }
 
 // swap runs a statement that replaces a materialized view, and with it the views above.

@@ -124,7 +124,7 @@ func TestViewsThatWouldChangeAreReported(t *testing.T) {
 		CREATE ALERT timed WITH (for = '1 hour') AS SELECT who FROM s GROUP BY who;
 		CREATE ALERT quiet AS SELECT who FROM s GROUP BY who HAVING count(*) > 5;
 		CREATE OR REPLACE VIEW plain AS SELECT who FROM s WHERE false`)
-	n.SQL("INSERT INTO other VALUES ('old'); INSERT INTO s VALUES ('%s'), ('%s'); TRUNCATE other", marker, control)
+	n.SQL("INSERT INTO other VALUES ('old'), ('%s'); INSERT INTO s VALUES ('%[1]s'), ('%s'); TRUNCATE other", marker, control)
 	n.SQL("ERASE FROM s WHERE who = '%s'", marker)
 	expectPlaces(t, awaitReport(t, n), "view total", `t.*expired rows of "other"`, "view above", "t.*its input", "view stale", "t.*plain view", "view timed", "t.*instances", "view quiet", "f")
 	n.Expect("SELECT (SELECT count(*) FROM total), (SELECT count(*) FROM stale)", "[[3 2]]")

@@ -82,13 +82,16 @@ func TestWidenViews(t *testing.T) {
 func TestViewThatCannotBeWidened(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 1, 8)
-	c.SQL("CREATE STREAM clicks (n BIGINT)")
-	c.SQL("CREATE MATERIALIZED VIEW recent WITH (retention = '1 day', partitions = 2) AS SELECT n FROM clicks")
-	if _, err := c.Try("ALTER MATERIALIZED VIEW recent SET (partitions = 4)"); !strings.Contains(fmt.Sprint(err), "it has a retention") {
-		t.Fatalf("got %v, want a refusal that names the retention", err)
+	c.SQL("CREATE STREAM clicks (usr BIGINT, at TIMESTAMPTZ, WATERMARK FOR at AS at - INTERVAL '1 second')")
+	// The rows of closed windows do not show the key by which they are partitioned.
+	c.SQL("CREATE MATERIALIZED VIEW recent WITH (partitions = 2) AS SELECT count(*) AS n FROM TUMBLE(clicks, at, INTERVAL '1 hour') GROUP BY usr, window_start")
+	c.SQL("INSERT INTO clicks VALUES (1, '2026-01-01Z'); SELECT * FROM recent")
+	c.SQL("TRUNCATE clicks")
+	if _, err := c.Try("ALTER MATERIALIZED VIEW recent SET (partitions = 4)"); !strings.Contains(fmt.Sprint(err), "has removed records") {
+		t.Fatalf("got %v, want a refusal that names the removed records", err)
 	}
-	c.SQL("INSERT INTO clicks VALUES (1)")
-	c.awaitEqual("SELECT n FROM recent", "SELECT 1")
+	c.SQL("INSERT INTO clicks VALUES (1, '2026-01-01Z')")
+	c.awaitEqual("SELECT n FROM recent", "SELECT 2")
 	if got := c.width("VIEWS", "recent"); got != 2 {
 		t.Errorf("the view has %d partitions", got)
 	}

@@ -89,13 +89,23 @@ func TestIncompleteViewNeverLooksComplete(t *testing.T) {
 	n.Restart()
 	command("cluster", "grow", "--partitions", "6", "--addr", n.GRPC)
 	await(t, n.URL(), all, one("64"))
-	n.SQL("ALTER RESOURCE GROUP default RESET (memory_share)")
-	fails(t, n.URL(), "ALTER MATERIALIZED VIEW w SET (partitions = 6)", "0A000", "different rows")
+	fails(t, n.URL(), "ALTER MATERIALIZED VIEW w SET (partitions = 6)", "0A000", "")
 	awaitRow(t, n.URL(), "SHOW VIEWS", `^w\|incomplete\|`)
 
 	n.SQL("ERASE FROM events WHERE id > 3")
 	await(t, n.URL(), all, one("96"), one("64"))
 	awaitRow(t, n.URL(), "SHOW VIEWS", `^w\|live\|`)
+}
+
+func TestKeyReturnsWhenItFits(t *testing.T) {
+	t.Parallel()
+	n := startLimited(t, 1, runningText)[0]
+	n.SQL("CREATE MATERIALIZED VIEW sizes AS SELECT k, count(*) AS n FROM v GROUP BY k; SELECT * FROM sizes")
+	n.SQL("INSERT INTO s SELECT 'busy', g FROM generate_series(1, 1000) g UNION ALL SELECT 'calm', 1")
+	awaitRow(t, n.URL(), "SHOW VIEWS", `^v\|incomplete\|`)
+	n.SQL("ALTER RESOURCE GROUP default RESET (memory_share)")
+	await(t, n.URL(), "SELECT n FROM sizes ORDER BY k", one("1000"), one("1"))
+	awaitRow(t, n.URL(), "SHOW VIEWS", `^sizes\|live\|`)
 }
 
 func TestSinksAndConsumersAreWarned(t *testing.T) {

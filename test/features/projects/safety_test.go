@@ -131,6 +131,12 @@ func TestChangesKeepHistory(t *testing.T) {
 	n.Expect("SELECT * FROM sums, above, (SELECT count(*) FROM s) s", "[[1 2 30 60 30 1]]")
 	u.expect(true, "No changes", "plan")
 
+	u.edit("a.sql", "v BIGINT", "v NUMERIC")
+	u.expect(true, "ALTER COLUMN v TYPE", "apply")
+	n.SQL("INSERT INTO s VALUES (1, 0.5, '2026-01-01Z')")
+	n.Expect("SELECT * FROM sums, above", "[[1 3 30.5 61.0 30.5]]")
+	u.expect(true, "No changes", "plan")
+
 	u.edit("a.sql", "sum(v) AS total", "sum(v + 1) AS total")
 	u.expect(false, `LOSES the values of column "total"`, "apply")
 }

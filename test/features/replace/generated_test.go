@@ -1,6 +1,7 @@
 package replace
 
 import (
+	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -199,7 +200,7 @@ func (v *changingView) changeAboveGroups() {
 
 func (v *changingView) run(changes int) {
 	v.sql(`CREATE STREAM %s (id BIGINT, k TEXT, v BIGINT, at TIMESTAMPTZ, WATERMARK FOR at AS at - INTERVAL '5 seconds') WITH (partitions = 1);
-		CREATE MATERIALIZED VIEW %s %s AS %s`, v.stream, v.view, v.options, v.query(false))
+		CREATE MATERIALIZED VIEW %s %s AS %s`, v.stream, v.view, strings.Replace(cmp.Or(strings.Replace(v.options, ")", ", )", 1), "WITH ()"), ")", "partitions = 1)", 1), v.query(false))
 	v.ask(fmt.Sprintf("CREATE TABLE %s_all (id BIGINT PRIMARY KEY, k TEXT, v BIGINT, at TIMESTAMPTZ, generation INT)", v.stream))
 	v.appendRecords(60)
 	v.check("its creation")
@@ -215,6 +216,10 @@ func (v *changingView) run(changes int) {
 		v.check(statement + ", and more records")
 		if i%3 == 2 {
 			v.sql("TRUNCATE %s", v.stream)
+		}
+		if i == changes/2 {
+			v.sql("ALTER STREAM %s RENAME v TO other; ALTER STREAM %[1]s RENAME other TO v; ALTER MATERIALIZED VIEW %s SET (partitions = 3)", v.stream, v.view)
+			v.check("a rename and a widening")
 		}
 	}
 }

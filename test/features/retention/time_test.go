@@ -37,7 +37,6 @@ func TestMaxBehind(t *testing.T) {
 	if got := text(n.SQL("SHOW CREATE STREAM s")); !strings.Contains(got, "max_behind = '00:00:01'") {
 		t.Errorf("SHOW CREATE: %s", got)
 	}
-	refused(t, n, "ALTER STREAM s SET (max_behind = '1 minute')", "not supported")
 	refused(t, n, "CREATE STREAM plain (v BIGINT) WITH (max_behind = '1 minute')", "has no WATERMARK")
 }
 

@@ -3,6 +3,7 @@ package queries
 import (
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/millrace/millrace/test/kit/process"
@@ -36,6 +37,50 @@ func TestInheritedState(t *testing.T) {
 			}
 			s.run(fmt.Sprintf("ALTER MATERIALIZED VIEW %s WAIT FOR REPLACEMENT; INSERT INTO %s %s WHERE i %% 2 = 1", view, stream, rows))
 			s.run("SELECT count(*) FROM " + view) // only this session waits for its rows
+			reference := strategy{node: n, relation: "events"}
+			if diff := difference(reference.result(t, query{text: "TABLE " + view}, "UTC"), reference.result(t, q, "UTC")); diff != "" {
+				t.Error(diff)
+			}
+			s.run(fmt.Sprintf("DROP STREAM %s CASCADE", stream))
+		})
+	}
+}
+
+// TestChangedState gives a view of each query of the corpus half of its input, changes the view, and then gives it the other half.
+func TestChangedState(t *testing.T) {
+	t.Parallel()
+	n := process.StartWithShortIntervals(t, "--partitions", "4")
+	n.SQL("%s; %s; INSERT INTO events %s", relations, userAggregate, rows)
+	var recomputed, widened atomic.Int64
+	t.Cleanup(func() {
+		if t.Logf("%d recomputations, %d widenings", recomputed.Load(), widened.Load()); recomputed.Load() == 0 || widened.Load() == 0 {
+			t.Error("all statements of one kind were refused")
+		}
+	})
+	for i, q := range corpus() {
+		if q.traits&timed != 0 {
+			continue
+		}
+		t.Run(q.name, func(t *testing.T) {
+			t.Parallel()
+			s, stream, view := connect(t, n), fmt.Sprint("changed", i), fmt.Sprint("changed_view", i)
+			try := func(done *atomic.Int64, statement string) {
+				if _, err := process.Query(n.URL(), "ALTER MATERIALIZED VIEW "+view+" "+statement); err == nil {
+					done.Add(1)
+				} else if !strings.Contains(err.Error(), "REBUILD computes all") && !strings.Contains(err.Error(), "cannot be divided") {
+					t.Fatalf("%s: %v", statement, err)
+				} else {
+					t.Log(err)
+				}
+			}
+			s.run(fmt.Sprintf("CREATE STREAM %s (%s); CREATE MATERIALIZED VIEW %s WITH (partitions = 2) AS %s", stream, streamColumns, view, strings.ReplaceAll(q.text, "$t", stream)))
+			s.run(fmt.Sprintf("INSERT INTO %s %s WHERE i %% 2 = 0; SELECT count(*) FROM %s", stream, rows, view))
+			if first := n.SQL("DESCRIBE " + view)[0]; first[1] == "text" || first[1] == "bigint" || first[1] == "integer" {
+				try(&recomputed, fmt.Sprintf("RECOMPUTE WHERE md5(coalesce(%q::text, '')) < '8'", first[0]))
+			}
+			s.run("TRUNCATE " + stream)
+			try(&widened, "SET (partitions = 4)")
+			s.run(fmt.Sprintf("INSERT INTO %s %s WHERE i %% 2 = 1; SELECT count(*) FROM %s", stream, rows, view))
 			reference := strategy{node: n, relation: "events"}
 			if diff := difference(reference.result(t, query{text: "TABLE " + view}, "UTC"), reference.result(t, q, "UTC")); diff != "" {
 				t.Error(diff)
