@@ -26,8 +26,10 @@ func BenchmarkLargeView(b *testing.B) {
 		for from := 0; from < *benchGroups; from += step {
 			n.SQL("INSERT INTO ev SELECT g, 2 FROM generate_series(%d, %d) g; SELECT n FROM large WHERE k = 0", from, min(from+step, *benchGroups)-1)
 		}
-		b.ReportMetric(medianMillis(n, "SELECT k, count(*), sum(v) FROM ev WHERE k = %d GROUP BY k"), "query-ms")
-		b.ReportMetric(medianMillis(n, "ALTER MATERIALIZED VIEW large RECOMPUTE WHERE k = %d"), "recompute-ms")
+		const query, recompute = "SELECT k, count(*), sum(v) FROM ev WHERE k = %d GROUP BY k", "ALTER MATERIALIZED VIEW large RECOMPUTE WHERE k = %d"
+		b.ReportMetric(medianMillis(n, recompute, 0), "recompute-in-series-ms") // each waits until the one before is durable
+		b.ReportMetric(medianMillis(n, query, 0), "query-ms")
+		b.ReportMetric(medianMillis(n, recompute, 4*time.Second), "recompute-ms")
 		n.SQL("TRUNCATE ev")
 
 		atRest := func() float64 { return p99During(b, n, func() { time.Sleep(20 * time.Second) }) } // the length of the measurement
@@ -46,10 +48,11 @@ func BenchmarkLargeView(b *testing.B) {
 	}
 }
 
-// medianMillis runs a statement for several keys.
-func medianMillis(n *process.Node, statement string) float64 {
+// medianMillis runs a statement for several keys, each after a pause.
+func medianMillis(n *process.Node, statement string, pause time.Duration) float64 {
 	var took []float64
 	for i := range 9 {
+		time.Sleep(pause)
 		began := time.Now()
 		n.SQL(statement, *benchGroups/10*i+7)
 		took = append(took, time.Since(began).Seconds()*1000)
