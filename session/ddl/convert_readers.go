@@ -48,6 +48,7 @@ func (al *Alterer) conversionOf(c *catalogcache.Snapshot, of *sql.Object, change
 	if converted == "" {
 		return out, nil
 	}
+	// Downstream lists inputs first, so after has the new types of all that a view reads when it is planned.
 	after, retyped := c.WithColumns(of, columns), []uint64{of.ID}
 	for _, n := range catalog.Downstream(c.Graph, of.ID) {
 		view := viewIn(c, n)

@@ -17,7 +17,7 @@ import (
 	"github.com/millrace/millrace/sql/syntax"
 )
 
-// When a column is renamed, the views that read it get new texts, and keep their plans and their state. A plan goes on using the old name, because
+// When a column is renamed, the views that read it get new texts, and keep their plans and their state. A plan still uses the old name, because
 // a view reads a stream with the columns that it was planned with, and a table's rows from before the ALTER.
 
 // renamedViews returns the texts, by ID, with which views and alerts mean the same after the rename of a column.
