@@ -223,11 +223,19 @@ func TestHungNode(t *testing.T) {
 
 func TestAllRestart(t *testing.T) {
 	t.Parallel()
+	var crashing atomic.Bool
 	nodes := startThree(t, func(cfg *Config) { // a node that a busy machine is slow to start is no reason to fail over
 		cfg.Detection.StartGrace, cfg.Detection.DownAfter, cfg.Detection.NoReportAfter, cfg.Detection.NoAnswerAfter = time.Minute, time.Minute, time.Minute, time.Minute
 		cfg.Detection.QuickDownAfter = time.Minute
-		// Nor is that the leader finds the others gone before its own end: it would write that to its log, which counts after the restart.
-		cfg.Detection.Refusals = 1 << 20
+		// The nodes cannot all crash at the same instant. A refused connection would let the survivors write a failover to their Raft logs, which
+		// would be committed after the restart.
+		knock := cfg.Knock
+		cfg.Knock = func(ctx context.Context, addr string) error {
+			if err := knock(ctx, addr); !crashing.Load() {
+				return err
+			}
+			return context.DeadlineExceeded
+		}
 	})
 	leader, _ := leaderOf(t, nodes)
 	if _, err := leader.Propose(context.Background(), createStream("s")); err != nil {
@@ -235,6 +243,7 @@ func TestAllRestart(t *testing.T) {
 	}
 	epochs := map[uint32]uint64{}
 	var highest ids.Tick
+	crashing.Store(true)
 	for _, n := range nodes {
 		n.mux.stop() // all of them at once: none may take over another's partitions
 	}
@@ -246,6 +255,7 @@ func TestAllRestart(t *testing.T) {
 			epochs[p.Id] = max(epochs[p.Id], p.Epoch)
 		}
 	}
+	crashing.Store(false)
 	// At other ports, all of them: only gossip can tell, through the one address that is given.
 	nodes[0].start()
 	nodes[1].start(nodes[0])
