@@ -13,6 +13,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/go-sql-driver/mysql"
 	"github.com/jackc/pgx/v5/pgconn"
@@ -235,7 +236,7 @@ func place(file, offset string) uint64 {
 	return sequence<<32 + bytes
 }
 
-// catchUp waits until a table is running and has read the log up to its present end.
+// catchUp waits until a table is running and has applied the log up to its present end.
 func (c cluster) catchUp(u *upstream, table string) {
 	c.t.Helper()
 	files := u.query("SHOW BINARY LOGS")
@@ -244,7 +245,9 @@ func (c cluster) catchUp(u *upstream, table string) {
 		status := c.status(table)
 		coordinates, _, _ := strings.Cut(status["position"], "@")
 		if file, offset, _ := strings.Cut(coordinates, ":"); status["state"] == "running" && place(file, offset) >= end {
-			return nil
+			// The changes are committed, but a query does not wait for a table that lags.
+			_, err := c.Try(fmt.Sprintf("SET min_tick = %d; SELECT count(*) FROM %s", time.Now().UnixMicro(), table))
+			return err
 		}
 		if status["state"] == "away" {
 			c.run("ALTER TABLE " + table + " RESUME") // ends the backoff
