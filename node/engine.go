@@ -233,7 +233,7 @@ func (n *Node) newRuntime(failed chan<- struct{}) (*views.Runtime, error) {
 		default:
 		}
 	}
-	logs := logReader{n.host, &n.demand}
+	logs := logReader{n.host, &n.demand, &n.applied}
 	return views.New(cfg, views.Deps{
 		Resources: n.resources, Quarantine: suspects, OnFailure: onFailure,
 		Tracer: tracer, Store: n.stores.state, Logs: logs, Sealed: logs, Tiered: logs, Peers: n.peers, Logger: n.log.With("part", "views"),

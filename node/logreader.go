@@ -1,18 +1,22 @@
 package node
 
 import (
+	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/derived"
+	"github.com/millrace/millrace/cluster/reading"
 	"github.com/millrace/millrace/dataflow/columnscan"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/partition"
 	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/partition/tiering"
+	"github.com/millrace/millrace/plan"
 )
 
 // logReader adapts the partitions' logs to source.LogReader.
 type logReader struct {
-	host   *partition.Host
-	demand *derived.Demand
+	host    *partition.Host
+	demand  *derived.Demand
+	applied *catalogcache.Applied
 }
 
 // Read implements source.LogReader.
@@ -48,6 +52,11 @@ func (r logReader) ColumnFiles(p ids.PartitionID, stream ids.StreamID) columnsca
 // Scanned implements source.SealedLogs.
 func (r logReader) Scanned(p ids.PartitionID, stream ids.StreamID, from, to ids.Offset) {
 	r.demand.Scanned(p, stream, from, to)
+}
+
+// SkipBlocks implements source.SealedLogs.
+func (r logReader) SkipBlocks(p ids.PartitionID, stream ids.StreamID, filter *plan.Stage, from ids.Offset, last ids.Tick) (ids.Offset, int64, bool) {
+	return reading.SkipBlocks(r.host, r.applied.Snapshot(), p, stream, filter, from, last)
 }
 
 // LocalStart implements source.TieredLogs.

@@ -2,18 +2,23 @@ package source
 
 import (
 	"maps"
+	"math"
 	"slices"
 
 	"github.com/millrace/millrace/dataflow/columnscan"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/plan"
 )
 
-// SealedLogs provides the column files of streams.
+// SealedLogs provides the column files and the block summaries of streams.
 type SealedLogs interface {
 	// ColumnFiles returns those of a stream in a partition, or nil.
 	ColumnFiles(p ids.PartitionID, stream ids.StreamID) columnscan.Files
 	// Scanned reports a range that a backfill has read, and that is therefore worth sealing.
 	Scanned(p ids.PartitionID, stream ids.StreamID, from, to ids.Offset)
+	// SkipBlocks returns the offset of a batch after from before which no row passes a filter or has a tick above last. mark is the highest
+	// event time in between, or math.MinInt64. ok is false if the summaries show no such batch.
+	SkipBlocks(p ids.PartitionID, stream ids.StreamID, filter *plan.Stage, from ids.Offset, last ids.Tick) (to ids.Offset, mark int64, ok bool)
 }
 
 // noteScanned reports the batches that the chunk has read from an offset on.
@@ -32,7 +37,7 @@ func (c *chunk) openColumnFiles() bool {
 	return files != nil && c.reader.OpenFiles(files, 0)
 }
 
-// skipUnselected moves the backfill of a patch past the sealed records that belong to none of its keys, up to a tick.
+// skipUnselected moves the backfill of a patch past the records that belong to none of its keys, up to a tick.
 func (c *chunk) skipUnselected(limit ids.Tick) {
 	s, sc := c.source, c.scan
 	if !s.view.Patch || s.host.deps.Sealed == nil || s.plan.Log.Table || s.plan.Ops == nil || sc.skipping {
@@ -42,11 +47,19 @@ func (c *chunk) skipUnselected(limit ids.Tick) {
 	if len(sc.open) > 0 || c.until != 0 || slices.ContainsFunc(slices.Collect(maps.Keys(c.stops)), func(o ids.Offset) bool { return o > sc.pos.Offset }) {
 		return
 	}
-	filter, files := s.view.Selection.ScanFilter(s.plan.Stage, s.plan.Ops), s.host.deps.Sealed.ColumnFiles(s.p, s.plan.Log.ID)
-	if filter == nil || files == nil {
+	filter, to := s.view.Selection.ScanFilter(s.plan.Stage, s.plan.Ops), sc.pos.Offset
+	if filter == nil {
 		return
 	}
-	if to := columnscan.Seek(files, s.p, sc.dec, filter, sc.pos.Offset, limit); to > sc.pos.Offset {
+	if next, mark, ok := s.host.deps.Sealed.SkipBlocks(s.p, s.plan.Log.ID, filter, to, limit); ok {
+		if to = next; mark != math.MinInt64 && (!sc.dec.HasEventTime || mark > sc.dec.MaxEventTime) {
+			sc.dec.HasEventTime, sc.dec.MaxEventTime = true, mark
+		}
+	}
+	if files := s.host.deps.Sealed.ColumnFiles(s.p, s.plan.Log.ID); files != nil {
+		to = columnscan.Seek(files, s.p, sc.dec, filter, to, limit)
+	}
+	if to > sc.pos.Offset {
 		sc.pos.Offset, sc.pos.HasEvent, sc.pos.MaxEvent = to, sc.dec.HasEventTime, sc.dec.MaxEventTime
 		c.bytes++ // the readers must learn of the new position
 	}

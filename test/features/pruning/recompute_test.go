@@ -36,3 +36,25 @@ func TestRecomputeOverColumnFiles(t *testing.T) {
 		sameRows(t, node, "SELECT * FROM totals", "SELECT k, sum(n) FROM s GROUP BY k")
 	}
 }
+
+// A recomputation skips the blocks whose summaries exclude its keys or times, also across transactions.
+func TestRecomputeOverSummaries(t *testing.T) {
+	t.Parallel()
+	node := process.StartWithShortIntervals(t, "--partitions", "3")
+	node.SQL(`CREATE STREAM s (k BIGINT, n BIGINT, at TIMESTAMPTZ, WATERMARK FOR at AS at - INTERVAL '1 second') WITH (key = 'k');
+		CREATE MATERIALIZED VIEW hourly AS SELECT k, window_start, sum(n) AS total FROM TUMBLE(s, at, INTERVAL '1 hour') GROUP BY k, window_start;
+		CREATE MATERIALIZED VIEW closed WITH (emit = 'final') AS SELECT k, window_start, sum(n) AS total FROM TUMBLE(s, at, INTERVAL '1 hour') GROUP BY k, window_start`)
+	for hour := 2; hour < 12; hour++ {
+		node.SQL("INSERT INTO s SELECT g %% 30, g, TIMESTAMPTZ '2026-01-01Z' + %d * INTERVAL '1 hour' FROM generate_series(1, 5000) g", hour)
+		if hour%4 == 0 {
+			node.SQL("INSERT INTO s VALUES (7, 1000000, '2026-01-01 02:30Z')") // late
+		}
+	}
+	const all = "SELECT k, date_trunc('hour', at), sum(n) FROM s GROUP BY 1, 2"
+	for _, condition := range []string{"window_start = '2026-01-01 02:00Z'", "k = 7", "k IN (1, 2)", "window_start >= '2026-01-01 09:00Z'", "k = -1"} {
+		node.SQL("SELECT count(*) FROM s WHERE k = 7") // builds the summaries
+		node.SQL("ALTER MATERIALIZED VIEW hourly RECOMPUTE WHERE %s; ALTER MATERIALIZED VIEW closed RECOMPUTE WHERE %[1]s", condition)
+		sameRows(t, node, "SELECT * FROM hourly", all)
+		sameRows(t, node, "SELECT * FROM closed", all+" HAVING max(at) < '2026-01-01 10:00Z'")
+	}
+}
