@@ -24,6 +24,7 @@ type Durability struct {
 
 	syncDue    wakeup                                    // the store is to be made durable now
 	releaseDue wakeup                                    // a replica has made state durable, or a backup has ended
+	patchDue   wakeup                                    // some view has begun patching
 	requests   atomic.Uint64                             // calls of ReleaseLogs
 	backups    atomic.Int64                              // in progress; see HoldBack
 	sinks      atomic.Pointer[map[ids.StreamID]ids.Tick] // see KeepChanges

@@ -155,6 +155,7 @@ func (t *target) house(now time.Time, refresh bool) error {
 	}
 	due = due || t.timer.clean() && t.positions.last.outdated && t.positions.expired(now)
 	due = due || t.view.switching.Load() && t.timer.clean() && !t.backfilling() // the wider input lacks older changes
+	due = due || t.view.patching.Load() && !t.backfilling()
 	if !due && !blocked && !(t.timer.clean() && t.hasExpired(now)) {
 		return nil
 	}

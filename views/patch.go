@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"time"
 
 	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/dataflow/inherit"
@@ -33,6 +34,29 @@ func (s *succession) configurePatches(st *internalv1.ClusterState) {
 			v.patch, s.patched = patch, append(s.patched, v)
 		}
 	}
+}
+
+// firstPatchPause is the time after which a patch has usually been applied.
+const firstPatchPause = 10 * time.Millisecond
+
+// securePatches makes the state of the patching views durable ahead of the usual interval. Only keepHouse calls it.
+func (rt *Runtime) securePatches() {
+	inv, some := rt.all.Load(), false
+	for _, v := range inv.views { // a follower has no targets
+		some = some || v.patching.Load()
+	}
+	if !some {
+		return
+	}
+	for _, t := range inv.targets {
+		if !t.view.patching.Load() {
+			continue
+		}
+		if err := t.house(time.Now(), false); err != nil {
+			rt.failView(t.view, err)
+		}
+	}
+	rt.durability.makeDurable()
 }
 
 // lostPatch reports whether a view waits for a patch that is not among some definitions. Called with registry.mu held.

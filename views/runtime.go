@@ -166,7 +166,7 @@ func (rt *Runtime) createParts(d Deps) {
 	}
 	rt.status = &Status{published: pub, reg: reg, closed: rt.closed, ship: rt.ship}
 
-	rt.durability = &Durability{published: pub, store: d.Store, ship: rt.ship, inputs: rt.inputs, log: rt.log, syncDue: newWakeup(), releaseDue: newWakeup()}
+	rt.durability = &Durability{published: pub, store: d.Store, ship: rt.ship, inputs: rt.inputs, log: rt.log, syncDue: newWakeup(), releaseDue: newWakeup(), patchDue: newWakeup()}
 	rt.durability.KeepChanges(nil)
 
 	rt.recovery = &Recovery{
@@ -284,6 +284,8 @@ func (rt *Runtime) keepHouse(ctx context.Context) {
 	durable := rt.chores.Every(rt.cfg.DurableInterval)
 	defer durable.Stop()
 	last, served := time.Now(), uint64(0) // served counts calls of ReleaseLogs
+	var patches <-chan time.Time
+	var patchPause time.Duration
 	for turn := 1; ; {
 		select {
 		case <-ctx.Done():
@@ -309,6 +311,14 @@ func (rt *Runtime) keepHouse(ctx context.Context) {
 			}
 			rt.ship.ReleaseFallbacks(rt.wantsFallback)
 			turn++
+		case <-rt.durability.patchDue:
+			patchPause, patches = firstPatchPause, time.After(firstPatchPause)
+		case <-patches:
+			rt.securePatches()
+			// The pauses grow until the periodic work takes over, because each attempt writes a table of the store.
+			if patches, patchPause = nil, 2*patchPause; patchPause < rt.cfg.FlushInterval {
+				patches = time.After(patchPause)
+			}
 		case <-durable.C:
 			rt.durability.makeDurable()
 		case <-rt.durability.syncDue:

@@ -31,6 +31,7 @@ type view struct {
 
 	pending   atomic.Bool // it is the wider copy of a view that it has not replaced yet
 	switching atomic.Bool // a view that it reads is being widened, or its own swap or the end of its patch waits until its state is durable
+	patching  atomic.Bool // it is switching for the sake of a patch, for which a statement may wait
 
 	isHeir  atomic.Bool   // see catalog.IsHeir
 	stopAt  atomic.Uint64 // the created_tick of its heir, or 0; see succession.go

@@ -34,6 +34,9 @@ func (rt *Runtime) noteWidenings(st *internalv1.ClusterState) {
 		switches = switches || v.swapsWhenSecured() || v.patch != nil
 		v.switching.Store(switches)
 		some = some || switches
+		if patching := v.patch != nil || v.Patch && switches; !v.patching.Swap(patching) && patching {
+			rt.durability.patchDue.notify()
+		}
 	}
 	rt.switching.Store(some)
 }

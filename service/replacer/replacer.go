@@ -101,9 +101,13 @@ func (r *Replacer) Retire(ctx context.Context) {
 			return
 		}
 		r.retireViews(ctx, c, since, checked)
+		pause := replaceEvery
+		if slices.ContainsFunc(c.State.Views, func(d *internalv1.ViewDef) bool { return d.Replaces != 0 && awaitsEarlierPatch(c, d) }) {
+			pause = replaceSoon
+		}
 		select {
 		case <-next:
-		case <-time.After(replaceEvery):
+		case <-time.After(pause):
 		case <-ctx.Done():
 		}
 	}
