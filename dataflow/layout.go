@@ -6,6 +6,7 @@ import (
 	"github.com/millrace/millrace/dataflow/aggregate"
 	"github.com/millrace/millrace/dataflow/batch"
 	"github.com/millrace/millrace/dataflow/join"
+	"github.com/millrace/millrace/dataflow/operator"
 	"github.com/millrace/millrace/dataflow/opstate"
 	"github.com/millrace/millrace/dataflow/pattern"
 	"github.com/millrace/millrace/dataflow/sorting"
@@ -50,6 +51,18 @@ func LayoutOf(op *plan.Op, in record.Schema) (l opstate.Layout, ok bool) {
 		l = ttl.Layout(l, seen)
 	}
 	return l, true
+}
+
+// StoredInput returns a reader for the rows that an operator of a view's stage has stored of an input, or nil; see operator.InputStorer.
+func StoredInput(ops []plan.Op, op, input int) (*operator.StoredInput, error) {
+	f, err := New(ops, operator.Env{Mode: Live}) // the operators after it decide which columns it stores
+	if err != nil {
+		return nil, err
+	}
+	if storer, ok := f.ops[op].(operator.InputStorer); ok {
+		return storer.StoredInput(input), nil
+	}
+	return nil, nil
 }
 
 // SeenColumns returns the columns of its first input to which an operator's plan refers by their position in the result. A grouping or a top-N

@@ -36,6 +36,12 @@ func (t *target) processHistory(w *work) (err error) {
 	}
 	if w.Finish {
 		t.ops.account.Free() // the pieces have ended
+		if t.transfer != nil {
+			if done, err := t.emitInherited(); !done { // the target is run again
+				return err
+			}
+			t.endTransfer()
+		}
 		marks := operator.NoMarks
 		for _, s := range w.Steps {
 			if s.Tick <= created {

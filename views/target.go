@@ -60,7 +60,7 @@ type target struct {
 	bulk         atomic.Bool // it is still backfilling
 	wantsCut     atomic.Bool // it will be flushed soon
 	redo         atomic.Bool // it must be computed again from its inputs
-	transferring atomic.Bool // transfer is set
+	transferring atomic.Bool // transfer has work to do before the backfill
 	shown        lastFigures
 
 	needsPatch atomic.Bool             // it has yet to end the view's tick Patched

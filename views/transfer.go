@@ -40,7 +40,7 @@ func (t *target) skips(in *graph.Input) bool {
 
 // discardsBackfill reports whether the output of the backfill is not wanted. Called with mu held.
 func (t *target) discardsBackfill() bool {
-	return t.ops.inherits != nil && !t.ops.inherits.Recomputes && (t.ops.inherits.Output != nil || t.ops.inherits.Silent)
+	return t.ops.inherits != nil && t.ops.inherits.DiscardsOutput()
 }
 
 // runTransfer does one step of the transfer, and reports whether the target has more to do. succession wakes a target that has to wait.
@@ -83,21 +83,25 @@ func (t *target) transferStep() (err error) {
 			return err
 		}
 	}
+	done, err := t.emitInherited()
+	t.transferring.Store(!done)
+	return err
+}
+
+// emitInherited passes on some rows of the old view; see inherit.Transfer.Emit. Called with mu held.
+func (t *target) emitInherited() (done bool, _ error) {
 	if err := t.syncIndexes(); err != nil {
-		return err
+		return false, err
 	}
-	rows, done, err := x.Emit(t.ops.frag, t.data.State())
+	rows, done, err := t.transfer.Emit(t.ops.frag, t.data.State())
 	switch {
-	case err != nil:
-		return err
-	case done:
-		t.endTransfer()
-		return nil
+	case err != nil || done:
+		return done, err
 	case rows == nil:
-		return t.endLoudly(operator.PhasePiece, operator.NoMarks)
+		return false, t.endLoudly(operator.PhasePiece, operator.NoMarks)
 	}
 	t.rows.rowsOut += int64(rows.N)
-	return t.data.ApplyHistory(t.view.Created, rows)
+	return false, t.data.ApplyHistory(t.view.Created, rows)
 }
 
 // endTransfer releases the old view's state. Called with mu held.

@@ -26,10 +26,11 @@ type Conversion struct {
 	verbatim bool
 	sums     bool // blocks of panes begin with their sum
 
-	keys       *groupKeys
-	order      []int    // of the columns in the new keys
-	entries    [][]byte // old accumulator -> its part of the entry that is being converted
-	key, value []byte
+	keys        *groupKeys
+	retypedKeys map[int]record.Type // by column
+	order       []int               // of the columns in the new keys
+	entries     [][]byte            // old accumulator -> its part of the entry that is being converted
+	key, value  []byte
 }
 
 const (
@@ -52,7 +53,10 @@ func NewConversion(from, to *plan.Op, sources []int) (*Conversion, error) {
 	if err := c.pairAccumulators(a, sources); err != nil {
 		return nil, err
 	}
-	c.verbatim = len(c.source) == len(old.accs) && slices.Equal(c.order, c.keys.order)
+	if err := c.pairKeys(from, to); err != nil {
+		return nil, err
+	}
+	c.verbatim = len(c.retypedKeys) == 0 && len(c.source) == len(old.accs) && slices.Equal(c.order, c.keys.order)
 	for i, acc := range a.accs {
 		c.empty = append(c.empty, acc.store(nil, 0))
 		c.verbatim = c.verbatim && c.source[i] == i && c.retype[i] == nil
@@ -168,6 +172,9 @@ func errUnconvertible() error {
 func (c *Conversion) group(key, value []byte) (newKey, newValue []byte, keep bool, err error) {
 	rest, err := c.keys.split(key)
 	if err != nil {
+		return nil, nil, false, err
+	}
+	if err := c.retypeKeys(); err != nil {
 		return nil, nil, false, err
 	}
 	c.key = c.key[:0]

@@ -15,9 +15,9 @@ func HasAllGroups(p *plan.Aggregate) bool {
 	return p.Panes == nil && p.Session == nil && (p.Expire == nil || p.Rows)
 }
 
-// CanReplay reports whether Replay gives the whole output of a grouping. The state does not record how a key such as 1.50 was written.
+// CanReplay reports whether Replay gives the whole output of a grouping.
 func CanReplay(op *plan.Op) bool {
-	return HasAllGroups(op.Aggregate) && !slices.ContainsFunc(op.Schema[:len(op.Aggregate.Keys)], func(f record.Field) bool { return f.Type.HasForms() })
+	return HasAllGroups(op.Aggregate) && !slices.ContainsFunc(op.Schema[:len(op.Aggregate.Keys)], func(f record.Field) bool { return f.Type.Elem() == record.Row })
 }
 
 // Replay computes the current output of a grouping from its state, in chunks. It is not safe for concurrent use.
@@ -26,12 +26,14 @@ type Replay struct {
 	keys   *groupKeys
 	next   []byte // the lowest key that has not been read; nil at the end
 	groups [][2][]byte
+
+	canonical []record.Column // scratch for each key
 }
 
 // NewReplay returns a Replay for the operator with the given index in its stage.
 func NewReplay(index int, op *plan.Op) (*Replay, error) {
 	a, err := newDecoder(index, op)
-	return &Replay{a: a, keys: newGroupKeys(op), next: []byte{byte(index)}}, err
+	return &Replay{a: a, keys: newGroupKeys(op), next: []byte{byte(index)}, canonical: make([]record.Column, len(op.Aggregate.Keys))}, err
 }
 
 // Next returns the next rows, which are valid until the next call, or nil at the end. The operator must not change its state in between.
@@ -92,7 +94,7 @@ func (r *Replay) appendGroup(state opstate.State, key, value []byte) error {
 		return err
 	}
 	for k := range r.keys.cols {
-		a.buf.Cols[k].AppendFrom(&r.keys.cols[k], 0)
+		a.buf.Cols[k].AppendFrom(batch.Canonical(&r.keys.cols[k], &r.canonical[k]), 0) // as the operator emits it
 	}
 	for _, m := range a.sets {
 		m.bind(state, key)

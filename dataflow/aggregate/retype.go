@@ -50,8 +50,7 @@ func (e *extremes) takeCast(from *extremes) error {
 	if !from.seen[0] {
 		return nil
 	}
-	old := plan.Expr{Kind: plan.ExprConst, Type: from.typ, Const: &record.Value{Type: from.typ, Int: from.ints[0]}}
-	v, err := expr.Evaluate(&plan.Expr{Kind: plan.ExprCast, Type: e.typ, Args: []plan.Expr{old}})
+	v, err := castValue(record.Value{Type: from.typ, Int: from.ints[0]}, e.typ)
 	if err != nil {
 		return err
 	}
@@ -59,6 +58,37 @@ func (e *extremes) takeCast(from *extremes) error {
 	c.Reset()
 	c.AppendValue(v)
 	e.offer(0, c, 0)
+	return nil
+}
+
+func castValue(v record.Value, to record.Type) (record.Value, error) {
+	return expr.Evaluate(&plan.Expr{Kind: plan.ExprCast, Type: to, Args: []plan.Expr{{Kind: plan.ExprConst, Type: v.Type, Const: &v}}})
+}
+
+// pairKeys sets c.retypedKeys. Panes, sessions and TTLs also store keys outside their groups, and cannot be converted.
+func (c *Conversion) pairKeys(from, to *plan.Op) error {
+	c.retypedKeys = map[int]record.Type{}
+	for k, f := range to.Schema[:len(to.Aggregate.Keys)] {
+		if f.Type == from.Schema[k].Type {
+			continue
+		}
+		if c.old.whole || from.HasTTL() {
+			return ErrIncompatible
+		}
+		c.retypedKeys[k] = f.Type
+	}
+	return nil
+}
+
+// retypeKeys encodes the key that was split last with its new types.
+func (c *Conversion) retypeKeys() error {
+	for k, typ := range c.retypedKeys {
+		v, err := castValue(c.keys.cols[k].Value(0), typ)
+		if err != nil {
+			return err
+		}
+		c.keys.encoded[k] = record.AppendOrderedValue(nil, v)
+	}
 	return nil
 }
 

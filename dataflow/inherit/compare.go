@@ -23,6 +23,9 @@ type Input struct {
 	// Columns maps names of columns to those in Object, or to "" if Object has no such column. Columns that are not listed keep their names.
 	Columns   map[string]string
 	SamePlace bool // each row is in the same partition as in Object
+	// Converted has the columns of a stream whose types have changed since the old plan, by name. The value has the old type, and the column's
+	// entry in Columns for the old plan.
+	Converted map[string]record.Field
 }
 
 // Options control a comparison.
@@ -36,6 +39,8 @@ type Options struct {
 	Lifetimes bool
 	// Diverged says that the old view differs from what its plan would compute from its input.
 	Diverged bool
+	// Continued says that the old view has results of an earlier query, whose input its operators may lack.
+	Continued bool
 	// Incomplete reports whether a relation that the new plan scans has lost rows that the old view may have read.
 	Incomplete func(object uint64) bool
 }
@@ -57,12 +62,18 @@ type Result struct {
 	Columns []Column
 	// SameRows is set if the new view has the rows of the old one at the tick of the transfer, and SamePlace if they are in the same partitions.
 	SameRows, SamePlace bool
+	// OnlyAddsColumns is set if the new query defines the same rows as the old one, and the same values for each old name.
+	OnlyAddsColumns bool
 }
 
 // Operator says what becomes of an operator of the new plan.
 type Operator struct {
 	Op   *plan.Op
 	Kept bool
+	// Restored is set if it is computed again from the rows that an old operator has stored.
+	Restored bool
+	// LacksNullKeys says that these do not include the removed rows with a NULL key.
+	LacksNullKeys bool
 }
 
 // Column describes an output column of the new plan.
@@ -80,21 +91,25 @@ type comparison struct {
 	old, next *View
 	was       relation // the rows of the old view
 	nodes     []*node
+	oldNodes  []*node
 
 	output *Mapping // see Stage
 	byName bool     // output pairs columns by their names
-	feeds  map[*node]*Mapping
+	feeds  map[*node]*Feed
 	needed map[*node]bool // the backfill needs the node's output
+
+	partialFeeds map[*node]*Feed // those with NullKeys
+	open         *node           // the grouping of Stage.Open, or nil
 }
 
 // Compare decides what the new plan of a view can keep of the old one. Both must be valid, and run in the same partitions. It adapts the
 // operators of the new plan that are kept.
 func Compare(old, next *View, options Options) *Result {
-	m := &matcher{Options: options, old: describe(old, func(*node) {}), taken: map[*node]bool{}}
+	m := &matcher{Options: options, oldPlan: old.Plan, old: describe(old, func(*node) {}), taken: map[*node]bool{}}
 	if m.Continue {
 		m.findNamesakes(old, next)
 	}
-	c := &comparison{Options: options, old: old, next: next, was: m.old[len(m.old)-1].relation, nodes: describe(next, m.visit)}
+	c := &comparison{Options: options, old: old, next: next, was: m.old[len(m.old)-1].relation, nodes: describe(next, m.visit), oldNodes: m.old}
 	c.was.cols = c.was.cols[:len(old.Plan.Output)]
 	// Giving up an operator's state changes what is needed of its inputs, and what its readers receive.
 	for c.findSources(); c.dropUnreplayable() || c.dropUnfaithful(); c.findSources() {
@@ -106,23 +121,42 @@ func (c *comparison) last() *node { return c.nodes[len(c.nodes)-1] }
 
 // findSources decides from where each operator that starts without state gets its rows.
 func (c *comparison) findSources() {
-	c.feeds, c.needed = map[*node]*Mapping{}, map[*node]bool{}
+	c.feeds, c.partialFeeds, c.needed, c.open = map[*node]*Feed{}, map[*node]*Feed{}, map[*node]bool{}, nil
 	c.findOutput()
-	c.needed[c.last()] = c.output == nil
+	if c.needed[c.last()] = c.output == nil; c.output == nil && c.Continue && !c.Retyped {
+		c.open, c.output = c.splitWindows()
+	}
 	intact := c.fold(func(n *node, inputs bool) bool { return inputs && (!n.hasState() || n.old != nil && n.fill == nil) })
-	allRows := c.old.Plan.Retention == 0 && (c.next.Plan.Retention == 0 || c.Lifetimes)
+	allRows := c.open == nil && c.old.Plan.Retention == 0 && (c.next.Plan.Retention == 0 || c.Lifetimes)
+	complete := c.fold(func(n *node, inputs bool) bool {
+		return inputs && (n.op.Scan == nil || !c.Incomplete(n.op.Scan.Object))
+	})
+	restores := allRows && !c.Continued && (!c.Continue || c.Retyped)
 	for _, n := range slices.Backward(c.nodes) {
-		if allRows && c.needed[n] && len(n.op.Inputs) > 0 && intact[n] && c.runsInTarget(n) {
-			c.feeds[n] = derive(c.was, n.relation, len(n.cols), n.need)
+		if allRows && c.needed[n] && c.feeds[n] == nil && n.reload == nil && len(n.op.Inputs) > 0 && intact[n] && c.runsInTarget(n) && !c.probes(n) {
+			if m := derive(c.was, n.relation, len(n.cols), n.need); m != nil {
+				c.feeds[n] = &Feed{Op: n.index, Rows: *m}
+			}
 		}
 		needsInput := c.needed[n] && c.feeds[n] == nil
 		if n.hasState() {
 			needsInput = n.old == nil || n.fill != nil
 		}
-		for _, in := range n.inputs {
+		for i, in := range n.inputs {
 			c.needed[in] = c.needed[in] || needsInput
+			if restores && needsInput && intact[in] && !complete[in] && in.reload == nil {
+				c.restore(n, i)
+			}
 		}
 	}
+}
+
+// probes reports whether a node's rows reach the left side of a temporal join in its stage. A feed would precede the backfill of the right side.
+func (c *comparison) probes(of *node) bool {
+	independent := c.fold(func(n *node, inputs bool) bool { return inputs && n != of })
+	return slices.ContainsFunc(c.nodes, func(n *node) bool {
+		return n.op.Kind == plan.OpTemporalJoin && n.stage == of.stage && !independent[n.inputs[0]]
+	})
 }
 
 // runsInTarget reports whether a node's stage stores anything. The other stages run where their input is read.
@@ -172,18 +206,25 @@ func (c *comparison) mappingByName() *Mapping {
 	}
 	m := &Mapping{}
 	for _, f := range c.next.Plan.Output {
-		switch at := c.old.Plan.Output.Index(f.Name); {
-		case at < 0:
-			m.Exprs = append(m.Exprs, nullExpr(f.Type))
-		case c.old.Plan.Output[at].Type == f.Type:
-			m.Exprs = append(m.Exprs, columnExpr(at, f.Type))
-		case c.Retyped && castNeverFails(c.old.Plan.Output[at].Type, f.Type):
-			m.Exprs = append(m.Exprs, plan.Expr{Kind: plan.ExprCast, Type: f.Type, Args: []plan.Expr{columnExpr(at, c.old.Plan.Output[at].Type)}})
-		default:
+		e, ok := columnByName(c.old.Plan.Output, f, c.Retyped)
+		if m.Exprs = append(m.Exprs, e); !ok {
 			return nil
 		}
 	}
 	return m
+}
+
+// columnByName returns the old column with the name of a new one, or NULL. ok is false if it has another type, unless that may be cast.
+func columnByName(old record.Schema, f record.Field, cast bool) (_ plan.Expr, ok bool) {
+	switch at := old.Index(f.Name); {
+	case at < 0:
+		return nullExpr(f.Type), true
+	case old[at].Type == f.Type:
+		return columnExpr(at, f.Type), true
+	case cast && castNeverFails(old[at].Type, f.Type):
+		return plan.Expr{Kind: plan.ExprCast, Type: f.Type, Args: []plan.Expr{columnExpr(at, old[at].Type)}}, true
+	}
+	return nullExpr(f.Type), false
 }
 
 // castNeverFails covers the types that a converted column gives to the results of a view. The numerics that become doubles come from integers.
@@ -210,7 +251,7 @@ func (c *comparison) fold(has func(n *node, inputs bool) bool) map[*node]bool {
 func (c *comparison) without(scans func(object uint64) bool) map[*node]bool {
 	return c.fold(func(n *node, inputs bool) bool {
 		if n.op.Kind == plan.OpScan {
-			return !scans(n.op.Scan.Object)
+			return !scans(n.op.Scan.Object) || c.feeds[n] != nil
 		}
 		return inputs || n.old != nil || c.feeds[n] != nil
 	})
@@ -221,7 +262,7 @@ func (c *comparison) faithful() map[*node]bool {
 	complete := c.without(c.Incomplete)
 	return c.fold(func(n *node, inputs bool) bool {
 		if n.hasState() && n.old == nil {
-			return inputs && complete[n] && !n.op.DependsOnHistory() && !c.Diverged
+			return inputs && complete[n] && !n.op.DependsOnHistory() && !c.Diverged && !n.borrowed
 		}
 		return inputs
 	})
@@ -230,7 +271,7 @@ func (c *comparison) faithful() map[*node]bool {
 // dropUnreplayable gives up the state of the last operator whose output is needed, but cannot be computed from that state.
 func (c *comparison) dropUnreplayable() bool {
 	for _, n := range slices.Backward(c.nodes) {
-		if n.old == nil || !c.needed[n] || c.feeds[n] != nil {
+		if n.old == nil || !c.needed[n] || c.feeds[n] != nil || n == c.open {
 			continue
 		}
 		if was := grouping(n.old.op); was == nil || !aggregate.CanReplay(was) {

@@ -24,13 +24,16 @@ type node struct {
 	inputs       []*node
 	need         []bool // the output columns that are read
 	appends      bool   // it retracts no rows
+	readOnce     bool   // only one input of its stage reads it
 	// depth counts the operators up to this one that make new rows. It keeps the columns of equal operators at different levels apart.
 	depth int
 
 	layout string   // of an operator with state: equal for operators that can continue each other's state
 	states []string // of a grouping: what each aggregate keeps
+	empty  []bool   // of a grouping: the aggregate ignores all rows that exist at the tick of the transfer
 
-	match // only in the new plan
+	match         // only in the new plan
+	borrowed bool // its description relies on its match
 }
 
 // hasState reports whether the operator stores anything.
@@ -61,8 +64,14 @@ func describe(v *View, visit func(*node)) (nodes []*node) {
 	for s := range v.Plan.Stages {
 		ops, first := v.Plan.Stages[s].Ops, len(nodes)
 		need, appends := dataflow.NeededColumns(ops), v.Plan.AppendingOps(s)
+		readers := make([]int, len(ops))
+		for _, op := range ops {
+			for _, in := range op.Inputs {
+				readers[in]++
+			}
+		}
 		for i := range ops {
-			n := &node{stage: s, index: i, op: &ops[i], need: need[i], appends: appends[i]}
+			n := &node{stage: s, index: i, op: &ops[i], need: need[i], appends: appends[i], readOnce: readers[i] == 1}
 			for _, in := range n.op.Inputs {
 				n.inputs = append(n.inputs, nodes[first+in])
 			}
@@ -140,6 +149,9 @@ func (n *node) scan(v *View) {
 			name = was
 		}
 		n.cols = append(n.cols, opaque(n.op.Schema[i].Type, object, name))
+		if was, ok := in.Converted[scan.Columns[i]]; ok {
+			n.cols[i].convertedFrom(opaque(was.Type, object, was.Name))
+		}
 	}
 }
 
@@ -242,23 +254,23 @@ func (n *node) group() {
 	}
 	n.cols = nil
 	for k, key := range keys {
-		n.cols = append(n.cols, &term{id: key.id, typ: key.typ, of: n, column: k})
+		n.cols = append(n.cols, &term{id: key.id, typ: key.typ, of: n, column: k, was: key.was})
 	}
 	partial := len(keys) // the first column of the aggregate in the input of the final phase
 	for _, g := range a.Aggs {
-		state := ""
+		state, empty := "", false
 		if a.Phase == plan.AggFinal {
-			state = in[partial].id
+			state, empty = in[partial].id, in[partial].isNull
 			partial += len(g.PartialTypes())
 		} else {
-			state = stateOf(g, in, n.depth)
+			state, empty = stateOf(g, in, n.depth), isBasic(g.Func) && in[g.Arg].isNull
 		}
-		if n.states = append(n.states, state); a.Phase != plan.AggPartial {
+		if n.states, n.empty = append(n.states, state), append(n.empty, empty); a.Phase != plan.AggPartial {
 			n.cols = append(n.cols, &term{id: digest(g.Func, g.Type, state), typ: g.Type, of: n, column: len(n.cols)})
 			continue
 		}
 		for _, typ := range g.PartialTypes() {
-			n.cols = append(n.cols, &term{id: state, typ: typ})
+			n.cols = append(n.cols, &term{id: state, typ: typ, isNull: empty})
 		}
 	}
 	if a.Phase == plan.AggPartial {
@@ -266,7 +278,8 @@ func (n *node) group() {
 		return
 	}
 	n.rows.base = digest(n.rows.base, a.Panes, a.Session)
-	n.layout = digest(op.Kind, op.ByTick, a.Phase, a.AppendOnly, a.Panes, a.Session, len(keys), stamps)
+	// With retractions, min and max rule out a partial phase, so the phase may change with the aggregates.
+	n.layout = digest(op.Kind, op.ByTick, a.AppendOnly && a.Phase == plan.AggFinal, a.AppendOnly, a.Panes, a.Session, len(keys), stamps)
 }
 
 // stateOf identifies what an aggregate keeps of its input.

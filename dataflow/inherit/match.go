@@ -15,7 +15,8 @@ type match struct {
 	fill    []int
 	held    *Mapping
 	groups  *Mapping
-	changed bool // the operator will differ from one that had run from the beginning
+	reload  []Feed // if set, the state is built from these instead of being copied
+	changed bool   // the operator will differ from one that had run from the beginning
 
 	// aggregates replaces those of the plan if the operator is kept.
 	aggregates []plan.Agg
@@ -27,8 +28,9 @@ type position struct{ stage, index, column int }
 // matcher pairs the operators of a new plan with those of the old one.
 type matcher struct {
 	Options
-	old   []*node
-	taken map[*node]bool
+	oldPlan *plan.Plan
+	old     []*node
+	taken   map[*node]bool
 	// namesakes has, for the keys and aggregates of the new plan, the old ones that are shown under the same name. It is used only with Continue.
 	namesakes map[position]*term
 }
@@ -65,6 +67,9 @@ func (m *matcher) visit(n *node) {
 			}
 		}
 	}
+	if at := slices.IndexFunc(m.old, func(old *node) bool { return m.tryReload(n, old) }); at >= 0 {
+		m.taken[m.old[at]] = true
+	}
 }
 
 // try sets n.match if the operator can continue from the state of an old one with the same layout.
@@ -90,7 +95,7 @@ func (m *matcher) try(n, old *node, sameInput bool) bool {
 		return false
 	}
 	if n.match = found; !sameInput && !n.holdsRows() {
-		n.rows = old.rows // its readers see the old rows, and the changes to them
+		n.rows, n.borrowed = old.rows, true // its readers see the old rows, and the changes to them
 	}
 	return true
 }
@@ -149,6 +154,9 @@ func (m *matcher) tryGrouping(n *node, found *match) bool {
 	keys := len(a.Keys)
 	for c, t := range n.cols {
 		switch {
+		case c < keys && t.typ != old.cols[c].typ:
+			*t = *castOf(old.cols[c], t.typ)
+			t.was = old.cols[c]
 		case c < keys:
 			t.id = old.cols[c].id
 		case found.aggs[c-keys] < 0:
@@ -157,7 +165,7 @@ func (m *matcher) tryGrouping(n *node, found *match) bool {
 			if from := old.cols[keys+found.aggs[c-keys]]; from.typ == t.typ {
 				t.id = from.id
 			} else if aggregate.ResultIsCast(a.Aggs[c-keys]) {
-				*t = *termOf(&plan.Expr{Kind: plan.ExprCast, Type: t.typ, Args: []plan.Expr{columnExpr(0, from.typ)}}, []*term{from}, nil)
+				*t = *castOf(from, t.typ)
 			}
 		}
 	}
@@ -181,6 +189,10 @@ func (m *matcher) pairKeys(n *node, found *match) (placement, bool) {
 	place := placement{n.place.kind, slices.Clone(n.place.keys)}
 	for k, key := range n.cols[:len(a.Keys)] {
 		if key.id == old.cols[k].id {
+			continue
+		}
+		if a.AppendOnly && key.wasKey(old.cols[k]) { // the placement decides whether its groups stay in their partitions
+			found.changed = true
 			continue
 		}
 		// Windows of another size would be merged with the old ones that happen to begin at the same time.
@@ -212,7 +224,7 @@ func (m *matcher) pairAggregates(n *node, found *match) bool {
 			g.Cohort, g.NullUntilRow = was[from].Cohort, was[from].NullUntilRow
 			found.changed = found.changed || n.states[i] != found.old.states[from]
 		case m.Continue:
-			if !a.AppendOnly || m.Retyped {
+			if !a.AppendOnly && (!n.empty[i] || isWindowed(a)) || m.Retyped { // it would get retractions of rows that it has never seen
 				return false
 			}
 			g.Cohort, g.NullUntilRow, found.changed = cohort, isWindowed(a) && hasResultWithoutRows(g.Func), true
@@ -251,10 +263,15 @@ func (m *matcher) sourceOf(n *node, i int, old *node) int {
 
 // sameFunction reports whether two aggregates differ only in their input. aggregate.NewConversion rejects the types that it cannot convert.
 func (m *matcher) sameFunction(was, is plan.Agg) bool {
-	if m.Retyped && !is.KeepsValues() && slices.Contains([]plan.AggFunc{plan.AggCount, plan.AggSum, plan.AggAvg, plan.AggMin, plan.AggMax}, is.Func) {
+	if m.Retyped && !is.KeepsValues() && isBasic(is.Func) {
 		was.Type, was.ArgType = is.Type, is.ArgType
 	}
 	return digest(shapeOf(was)) == digest(shapeOf(is))
+}
+
+// isBasic reports whether a function is count, sum, avg, min or max of one argument. These ignore NULL.
+func isBasic(f plan.AggFunc) bool {
+	return slices.Contains([]plan.AggFunc{plan.AggCount, plan.AggSum, plan.AggAvg, plan.AggMin, plan.AggMax}, f)
 }
 
 // hasResultWithoutRows reports whether a function may return another value than NULL for no rows.

@@ -1,6 +1,7 @@
 package inherit
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/millrace/millrace/dataflow/aggregate"
@@ -10,17 +11,19 @@ import (
 // result adapts the new plan, and describes the decisions.
 func (c *comparison) result() *Result {
 	r, last := &Result{RowsKept: c.output != nil}, c.last()
-	keeps := r.RowsKept
+	keeps := r.RowsKept || len(c.partialFeeds) > 0
 	for _, n := range c.nodes {
 		keeps = keeps || n.old != nil || c.feeds[n] != nil
 		if n.hasState() {
-			r.Operators = append(r.Operators, Operator{n.op, n.old != nil})
+			partly := slices.ContainsFunc(n.inputs, func(in *node) bool { return c.partialFeeds[in] != nil })
+			restored := partly || slices.ContainsFunc(n.inputs, func(in *node) bool { return c.feeds[in] != nil && c.feeds[in].Stored != nil })
+			r.Operators = append(r.Operators, Operator{n.op, n.old != nil, restored, partly})
 		}
 		if n.old != nil {
 			adapt(n)
 			r.Diverged = r.Diverged || n.changed
 		}
-		if scan := n.op.Scan; scan != nil && c.needed[n] && !slices.Contains(r.Backfilled, scan.Object) {
+		if scan := n.op.Scan; scan != nil && c.needed[n] && c.feeds[n] == nil && !slices.Contains(r.Backfilled, scan.Object) {
 			r.Backfilled = append(r.Backfilled, scan.Object)
 		}
 	}
@@ -33,13 +36,22 @@ func (c *comparison) result() *Result {
 	}
 	if keeps {
 		r.Steps = c.steps()
-		r.Diverged = r.Diverged || c.Diverged || c.byName || c.old.Plan.Retention != c.next.Plan.Retention
+		r.Diverged = r.Diverged || c.Diverged || c.byName || c.open != nil || c.old.Plan.Retention != c.next.Plan.Retention
 	}
 	complete := r.RowsKept || c.without(c.Incomplete)[last] && (!c.Diverged || c.without(func(uint64) bool { return true })[last])
 	r.SameRows = c.byName || complete && c.faithful()[last] && last.rows.id() == c.was.rows.id()
 	r.SamePlace = c.byName && c.old.Plan.Placed == nil && c.next.Plan.Placed == nil || last.place.id() == c.was.place.id()
-	r.Columns = c.columns()
+	r.Columns, r.OnlyAddsColumns = c.columns(), c.onlyAddsColumns()
 	return r
+}
+
+func (c *comparison) onlyAddsColumns() bool {
+	for i, f := range c.old.Plan.Output {
+		if at := c.next.Plan.Output.Index(f.Name); at < 0 || c.last().cols[at].id != c.was.cols[i].id {
+			return false
+		}
+	}
+	return c.last().rows.id() == c.was.rows.id()
 }
 
 // ReadsEarlierInput reports whether the new plan would be applied to rows that the old plan has processed, other than to prepare an operator.
@@ -60,7 +72,7 @@ func adapt(n *node) {
 	a.Aggs, a.Packed, a.Rows = n.aggregates, was.Packed, a.Rows && aggregate.HasAllGroups(was)
 	// The partial phase must divide the values among the same sets, and encode them alike.
 	for _, partial := range n.partials() {
-		partial.Aggs, partial.Packed = slices.Clone(partial.Aggs), n.old.partials()[0].Packed
+		partial.Aggs, partial.Packed = slices.Clone(partial.Aggs), append(n.old.partials(), was)[0].Packed
 		for i := range partial.Aggs {
 			partial.Aggs[i].Cohort = a.Aggs[i].Cohort
 		}
@@ -83,16 +95,19 @@ func (c *comparison) steps() Steps {
 	steps := make(Steps, len(c.next.Plan.Stages))
 	for _, n := range c.nodes {
 		s, feed := &steps[n.stage], c.feeds[n]
-		if n.old != nil {
+		if s.Feeds = append(s.Feeds, n.reload...); n.old != nil && n.reload == nil {
 			s.Kept = append(s.Kept, Kept{
 				Op: n.index, FromStage: n.old.stage, FromOp: n.old.index, Aggs: n.aggs, Fill: n.fill, Held: n.held, Groups: n.groups,
 				Replay: c.needed[n] && feed == nil,
 			})
 		}
-		if feed != nil {
-			s.Feeds = append(s.Feeds, Feed{n.index, *feed})
+		if n == c.open {
+			s.Open = &OpenWindows{n.index, c.windowColumn(n)}
 		}
-		if (n.op.Kind == plan.OpScan || n.op.Kind == plan.OpInput) && !c.needed[n] {
+		if some := cmp.Or(feed, c.partialFeeds[n]); some != nil {
+			s.Feeds = append(s.Feeds, *some)
+		}
+		if (n.op.Kind == plan.OpScan || n.op.Kind == plan.OpInput) && (!c.needed[n] || feed != nil) {
 			s.Skipped = append(s.Skipped, n.index)
 		}
 		s.Silent = !c.needed[n] && n.stage != c.last().stage // the stage's last operator decides
@@ -117,6 +132,7 @@ func (c *comparison) columns() []Column {
 			}
 			continue
 		}
+		column.Added = c.open != nil && c.output.Exprs[i].Const != nil && c.output.Exprs[i].Const.Null
 		leaves := t.leaves()
 		for at, was := range c.was.cols {
 			if slices.ContainsFunc(was.leaves(), func(leaf *term) bool { return indexOf(leaves, leaf) >= 0 }) {
@@ -125,6 +141,7 @@ func (c *comparison) columns() []Column {
 		}
 		for _, leaf := range leaves {
 			n := leaf.of
+			column.Added = column.Added || leaf.isNull
 			if n == nil || n.old == nil || leaf.column < len(n.cols)-len(n.aggs) {
 				continue
 			}

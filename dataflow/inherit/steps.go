@@ -16,6 +16,8 @@ type Stage struct {
 	Feeds []Feed `json:"feeds,omitempty"`
 	// Output, if set, computes the rows of the new view from those of the old one. The output of the stage's backfill is then discarded.
 	Output *Mapping `json:"output,omitempty"`
+	// Open, if set, restricts Output to the windows that a grouping has forgotten. It replays the others, and its output is not discarded.
+	Open *OpenWindows `json:"open,omitempty"`
 	// Skipped lists the scans and inputs whose rows up to the tick of the transfer are not needed.
 	Skipped []int `json:"skipped,omitempty"`
 	// Silent is set for an intermediate stage whose backfill output is incomplete, because no reader needs it.
@@ -24,6 +26,17 @@ type Stage struct {
 	Recomputes bool `json:"recomputes,omitempty"`
 	// Share, in a wider copy, selects the rows for Output.
 	Share *Share `json:"share,omitempty"`
+}
+
+// DiscardsOutput reports whether the output of the stage's backfill is not wanted.
+func (s *Stage) DiscardsOutput() bool {
+	return !s.Recomputes && s.Open == nil && (s.Output != nil || s.Silent)
+}
+
+// OpenWindows is a grouping whose groups expire, and the column of the old view that has their time.
+type OpenWindows struct {
+	Op     int `json:"op"`
+	Column int `json:"column"`
 }
 
 // Kept is an operator that continues from the state of an old one.
@@ -49,6 +62,19 @@ type Kept struct {
 type Feed struct {
 	Op   int     `json:"op"`
 	Rows Mapping `json:"rows"`
+	// Stored, if set, provides the old rows instead. They have the columns that are stored.
+	Stored *StoredInput `json:"stored,omitempty"`
+	// Late makes the rows follow the backfill's input. A join would otherwise emit all pairs at once, when the few rows of a table arrive.
+	Late bool `json:"late,omitempty"`
+	// NullKeys, if set, says that the old rows lack those with NULL in one of these columns. The backfill reads only those from the leaf Op.
+	NullKeys []int `json:"null_keys,omitempty"`
+}
+
+// StoredInput is an input of an old operator that has stored its rows; see operator.InputStorer.
+type StoredInput struct {
+	Stage int `json:"stage"`
+	Op    int `json:"op"`
+	Input int `json:"input"`
 }
 
 // Mapping computes new rows from old ones. The old rows have one more column, a BIGINT: the tick at which a row of an append-only view appeared, or

@@ -26,6 +26,24 @@ type term struct {
 	of     *node
 	column int
 	isNull bool // it is NULL in all rows that exist at the tick of the transfer
+
+	was *term // of a converted column of a stream: the column with its old type
+}
+
+// castOf returns the term for the cast of another one.
+func castOf(from *term, to record.Type) *term {
+	return termOf(&plan.Expr{Kind: plan.ExprCast, Type: to, Args: []plan.Expr{columnExpr(0, from.typ)}}, []*term{from}, nil)
+}
+
+// convertedFrom lets a column be computed from its old values. It keeps its ID, because a cast may give another scale than the stream does.
+func (t *term) convertedFrom(was *term) {
+	cast := castOf(was, t.typ)
+	t.node, t.args, t.was = cast.node, cast.args, was
+}
+
+// wasKey reports whether t is the converted form of old, with the same equal values and the same text. A single key is partitioned by that text.
+func (t *term) wasKey(old *term) bool {
+	return t.was != nil && t.was.id == old.id && old.typ != record.Numeric && t.typ != record.Timestamp
 }
 
 // MarshalJSON makes digest identify a term by its ID.
@@ -99,6 +117,30 @@ func (t *term) leaves() (out []*term) {
 	return out
 }
 
+// followsFrom reports whether a condition is true whenever another one is. It recognizes stricter comparisons with constants.
+func (t *term) followsFrom(other *term) bool {
+	if t.id == other.id {
+		return true
+	}
+	value, side, limit := t.bound()
+	otherValue, otherSide, otherLimit := other.bound()
+	if side == 0 || side != otherSide || value.id != otherValue.id {
+		return false
+	}
+	order := side * record.Compare(otherLimit, limit)
+	return order > 0 || order == 0 && (t.node.Func == "ge" || t.node.Func == "le")
+}
+
+// bound returns the number that a condition compares with a constant. side is 1 for a lower limit, -1 for an upper one, and otherwise 0.
+func (t *term) bound() (value *term, side int, limit record.Value) {
+	if len(t.args) != 2 || !slices.Contains([]record.Type{record.BigInt, record.Numeric, record.Double}, t.args[0].typ) {
+		return nil, 0, limit
+	}
+	e, _ := (&rewriter{columns: t.args[:1]}).rewrite(t, nil) // the zero expression is no comparison
+	op, limit, _ := compared(&e, 0)
+	return t.args[0], map[string]int{"gt": 1, "ge": 1, "lt": -1, "le": -1}[op], limit
+}
+
 // rowSet describes which rows an operator has: those of base that satisfy all conditions.
 type rowSet struct {
 	base       string
@@ -141,7 +183,12 @@ type placement struct {
 	keys []*term
 }
 
-func (p placement) id() string { return digest(p.kind, p.keys) }
+func (p placement) id() string {
+	if len(p.keys) == 1 && p.keys[0].wasKey(p.keys[0].was) {
+		return digest(p.kind, []*term{p.keys[0].was})
+	}
+	return digest(p.kind, p.keys)
+}
 
 // maxMappingNodes bounds the expressions of a Mapping. Terms share their arguments, so a small term can stand for a huge expression.
 const maxMappingNodes = 10_000
@@ -190,7 +237,7 @@ func nullExpr(typ record.Type) plan.Expr {
 // NULL that need does not mark. need may be nil.
 func derive(from, to relation, columns int, need []bool) *Mapping {
 	if from.rows.base != to.rows.base || from.place.id() != to.place.id() ||
-		slices.ContainsFunc(from.rows.conditions, func(c *term) bool { return indexOf(to.rows.conditions, c) < 0 }) {
+		slices.ContainsFunc(from.rows.conditions, func(c *term) bool { return !slices.ContainsFunc(to.rows.conditions, c.followsFrom) }) {
 		return nil
 	}
 	r, m := rewriter{columns: from.cols}, &Mapping{}

@@ -33,7 +33,8 @@ type Rows interface {
 }
 
 // Transfer gives one stage in one partition its state. The caller calls CopyState until it is done, builds the stage's fragment with Configure,
-// and calls Emit until it is done. It is not safe for concurrent use, and must be closed.
+// and calls Emit until it is done. After the input of the backfill, it calls Emit until it is done again. A Transfer is not safe for
+// concurrent use, and must be closed.
 type Transfer struct {
 	Selection *Selection // must be set with Stage.Recomputes
 	At        Position   // must be set for a wider copy
@@ -47,7 +48,8 @@ type Transfer struct {
 	copied int    // operators of steps.Kept
 	next   []byte // the key of the old state at which the copy continues; nil before an operator's first step
 
-	emitted int // of the operators that Emit visits
+	emitted int  // of the operators that Emit visits
+	late    bool // Emit has been done once
 	replay  *aggregate.Replay
 	rows    Rows
 	mapper  *mapper
@@ -71,7 +73,11 @@ func (s *Stage) Configure(env *operator.Env) {
 		}
 	}
 	for _, f := range s.Feeds {
-		env.Suspended = append(env.Suspended, f.Op)
+		if len(f.NullKeys) > 0 {
+			env.Filters = append(env.Filters, operator.InputFilter{Op: f.Op, Pick: withNullKey(f.NullKeys)})
+		} else {
+			env.Suspended = append(env.Suspended, f.Op)
+		}
 	}
 }
 
@@ -206,11 +212,13 @@ func (t *Transfer) Emit(f *dataflow.Fragment, state opstate.State) (output *reco
 		}
 	case t.emitted < len(kept)+len(feeds):
 		feed := &feeds[t.emitted-len(kept)]
-		to = feed.Op
-		rows, err = t.nextRows(feed.Rows)
-	case t.emitted == len(kept)+len(feeds) && t.steps.Output != nil:
-		rows, err = t.nextRows(*t.steps.Output)
+		if to = feed.Op; feed.Late == t.late {
+			rows, err = t.nextRows(feed.Rows, feed.Stored, state)
+		}
+	case t.emitted == len(kept)+len(feeds) && t.steps.Output != nil && !t.late:
+		rows, err = t.nextRows(*t.steps.Output, nil, state)
 	default:
+		t.emitted, t.late = len(kept), true
 		return nil, true, nil
 	}
 	switch {
@@ -234,15 +242,23 @@ func (t *Transfer) nextGroups(op int, state opstate.State) (_ *record.Delta, err
 	return t.replay.Next(state)
 }
 
-func (t *Transfer) nextRows(m Mapping) (_ *record.Delta, err error) {
+// openRows starts a scan of the old view's rows, or of a stored input if that is not nil.
+func (t *Transfer) openRows(m Mapping, stored *StoredInput, state opstate.State) (err error) {
+	schema := t.old.Output
+	if stored != nil {
+		t.rows, schema, err = t.openStored(stored)
+	} else if t.wanted, err = t.pickRows(state); err == nil {
+		t.rows, err = t.from.OpenRows()
+	}
+	if err == nil {
+		t.mapper, err = newMapper(schema, m)
+	}
+	return err
+}
+
+func (t *Transfer) nextRows(m Mapping, stored *StoredInput, state opstate.State) (*record.Delta, error) {
 	if t.rows == nil {
-		if t.mapper, err = newMapper(t.old.Output, m); err != nil {
-			return nil, err
-		}
-		if t.wanted, err = t.pickRows(); err != nil {
-			return nil, err
-		}
-		if t.rows, err = t.from.OpenRows(); err != nil {
+		if err := t.openRows(m, stored, state); err != nil {
 			return nil, err
 		}
 	}
@@ -265,8 +281,10 @@ func (t *Transfer) nextRows(m Mapping) (_ *record.Delta, err error) {
 }
 
 // pickRows returns the picker for the old rows, or nil if all are wanted.
-func (t *Transfer) pickRows() (picker, error) {
+func (t *Transfer) pickRows(state opstate.State) (picker, error) {
 	switch {
+	case t.steps.Open != nil:
+		return t.steps.Open.pickForgotten(t.ops, state)
 	case t.steps.Recomputes:
 		c, err := t.Selection.newChooser(t.Selection.Rows)
 		return c.others, err
@@ -281,7 +299,7 @@ func (t *Transfer) Close() (err error) {
 	if t.rows != nil {
 		err = t.rows.Close()
 	}
-	t.replay, t.rows, t.mapper = nil, nil, nil
+	t.replay, t.rows, t.mapper, t.wanted = nil, nil, nil, nil
 	return err
 }
 

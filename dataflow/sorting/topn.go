@@ -24,6 +24,7 @@ import (
 // where its tie begins (varints). (op, 3) is lists of groups to forget.
 type topN struct {
 	rankLayout
+	op         *plan.Op
 	index      byte
 	keep       bool
 	state      opstate.State
@@ -112,7 +113,7 @@ func NewTopN(b *operator.Builder) (operator.Operator, error) {
 	}
 	l := newRankLayout(p, b.In.Schema)
 	t := &topN{
-		rankLayout: l, index: b.Index, keep: b.Persistent, state: b.Env.State, keys: p.Keys,
+		rankLayout: l, op: b.Op, index: b.Index, keep: b.Persistent, state: b.Env.State, keys: p.Keys,
 		appendOnly: p.AppendOnly, expire: p.Expire, passed: timeindex.LastExpiredBucket(operator.NoWatermark), limit: maxBeyond,
 		table: batch.NewGroupTable(l.group, false), keyCols: record.NewDelta(l.group, 0), delta: batch.NewBuffer(b.Env.Room, b.In.Schema, batch.AllNeeded(b.In.Schema)),
 		emitter: operator.NewEmitter(b.Out), due: timeindex.NewBuckets(b, rankDue),
@@ -653,6 +654,7 @@ func (t *topN) emitCopies(slot int, r *sortkey.Row, place, weight int64) error {
 
 // The fragment and other operators find these abilities by type assertions, which would fail silently.
 var (
-	_ operator.Prefilter = (*topN)(nil)
-	_ operator.Forgetter = (*topN)(nil)
+	_ operator.Prefilter   = (*topN)(nil)
+	_ operator.Forgetter   = (*topN)(nil)
+	_ operator.InputStorer = (*topN)(nil)
 )

@@ -4,6 +4,8 @@ import (
 	"math"
 	"slices"
 
+	"github.com/millrace/millrace/dataflow/batch"
+	"github.com/millrace/millrace/dataflow/operator"
 	"github.com/millrace/millrace/dataflow/sortkey"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
@@ -135,4 +137,16 @@ func (r *TopNRows) Rows(group, stored []byte) (*record.Delta, error) {
 		}
 	}
 	return r.out, nil
+}
+
+// StoredInput implements operator.InputStorer. If no row is retracted, only the visible rows can ever matter again.
+func (t *topN) StoredInput(int) *operator.StoredInput {
+	if !t.appendOnly || t.expire != nil || t.offset > 0 {
+		return nil
+	}
+	r := NewTopNRows(int(t.index), t.op)
+	return &operator.StoredInput{
+		Prefix: r.prefix, Columns: batch.AllColumns(len(t.delta.Rows.Cols)),
+		Decode: func(key, value []byte) (*record.Delta, error) { return r.Rows(key[len(r.prefix):], value) },
+	}
 }

@@ -45,6 +45,9 @@ func (e *Expiry) Advance(horizon int64) error {
 	return FirstTime(e.st, e.prefix, &e.first.At, &e.first.Valid)
 }
 
+// Forgot reports whether a time precedes all entries.
+func (e *Expiry) Forgot(at int64) bool { return !e.first.Reached(at) }
+
 // Note must be called with the time of each key that the operator stores.
 func (e *Expiry) Note(at int64) { e.first.Note(at) }
 
