@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"slices"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/millrace/millrace/catalog/depgraph"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
@@ -52,9 +54,27 @@ func finishInheritance(def *internalv1.ViewDef) {
 	for _, v := range h.Validity {
 		v.Tick = cmp.Or(v.Tick, def.CreatedTick)
 	}
+	for _, e := range h.Earlier {
+		e.LastTick = cmp.Or(e.LastTick, def.CreatedTick)
+	}
 	if h.ContinuedTick != nil {
 		*h.ContinuedTick = cmp.Or(*h.ContinuedTick, def.CreatedTick)
 	}
+}
+
+// EarlierDefinitions returns copies of the definitions whose results a view has continued. They read the current copies of its widened inputs.
+func EarlierDefinitions(def *internalv1.ViewDef) (out []*internalv1.EarlierDefinition) {
+	for _, e := range def.Inheritance.GetEarlier() {
+		e = proto.CloneOf(e)
+		e.LastTick = cmp.Or(e.LastTick, def.CreatedTick)
+		for _, in := range e.Def.Inputs {
+			if at := slices.IndexFunc(def.Inputs, func(now *internalv1.ViewInput) bool { return now.Planned == in.View }); at >= 0 {
+				in.View = def.Inputs[at].View
+			}
+		}
+		out = append(out, e)
+	}
+	return out
 }
 
 // checkInheritance rejects a replacement whose inheritance was planned against an outdated catalog.

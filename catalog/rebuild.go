@@ -121,18 +121,23 @@ func WithSamePlan(was *internalv1.ViewDef) *internalv1.ViewDef {
 	def := Rebuilt(was, &internalv1.RebuiltView{Plan: was.Plan, DependsOn: was.DependsOn, CheckedReads: was.CheckedReads, RevertsTo: was.RevertsTo})
 	def.Inputs, def.Inheritance = was.Inputs, &internalv1.ViewInheritance{
 		From: was.Id, Ancestor: Ancestor(was), PlannedTick: PlannedTick(was), Irreproducible: h.Irreproducible, Validity: h.Validity, ContinuedTick: h.ContinuedTick,
+		Earlier: h.Earlier,
 	}
 	return def
 }
 
 // swapGroup gives all views of a replacement group their names.
 func swapGroup(w *workingState, cmd header, group []*internalv1.ViewDef) {
+	renames := group[0].RenamedColumn != nil
 	for _, def := range group {
 		redirectReaders(w, w.st.Views[viewIndex(w.st, def.Replaces)], def)
 	}
 	for _, def := range group {
-		if IsRebuilt(def) { // it has the same text, whose names were just pinned in the old view
-			w.editView(viewIndex(w.st, def.Id)).Reads = w.st.Views[viewIndex(w.st, def.Replaces)].Reads
+		if IsRebuilt(def) { // it has the same text, whose names were just pinned or renamed in the old view
+			rebuilt, old := w.editView(viewIndex(w.st, def.Id)), w.st.Views[viewIndex(w.st, def.Replaces)]
+			if rebuilt.Reads = old.Reads; renames {
+				rebuilt.Sql = old.Sql
+			}
 		}
 		swapNames(w, cmd, def)
 	}

@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"maps"
 	"slices"
 	"strings"
 
@@ -70,7 +71,7 @@ func addReplacement(w *workingState, cmd header, def *internalv1.ViewDef, old, g
 	def = proto.CloneOf(def)
 	def.Id, def.CreatedTick, def.Replaces, def.ReplacementGroup = w.ids.take(), cmd.Tick, old, group
 	was := w.st.Views[viewIndex(w.st, old)]
-	def.Indexes, def.ResourceGroup = keptIndexes(was, def), was.ResourceGroup
+	def.Indexes, def.ResourceGroup = indexesAfter(was, def, RenamesOf(def)), was.ResourceGroup
 	def.Pause, def.Run, def.Recomputations, def.Incomplete, def.AsideKeys = nil, 0, 0, "", nil
 	def.Patch, def.PatchedTick, def.Revertible, def.ReplacedBy = 0, 0, false, 0
 	if IsPatch(def) {
@@ -83,6 +84,14 @@ func addReplacement(w *workingState, cmd header, def *internalv1.ViewDef, old, g
 	w.st.Views = append(slices.Clip(w.st.Views), def)
 	w.changed = true
 	return def
+}
+
+// RenamesOf returns the rename of a column for which a replacement exists, if any.
+func RenamesOf(def *internalv1.ViewDef) []*internalv1.ColumnChange {
+	if r := def.RenamedColumn; r != nil {
+		return []*internalv1.ColumnChange{{Column: r.From, What: &internalv1.ColumnChange_Rename{Rename: r.To}}}
+	}
+	return nil
 }
 
 // Pending returns the view that is being built to replace the view with an ID, or nil.
@@ -197,6 +206,12 @@ func swapNames(w *workingState, cmd header, pending *internalv1.ViewDef) {
 	def.Replaces, def.ReplacementGroup, def.SwapIndex = 0, 0, cmd.Index
 	old.ReplacedBy, old.SwapIndex, old.Revertible = def.Id, cmd.Index, def.RevertsTo == old.Id && old.Pause == nil
 	finishInheritance(def)
+	if r := def.RenamedColumn; r != nil {
+		moveColumnGrants(w.st, w.privileges, def.Name, r.From, r.To)
+		def.Comments = maps.Clone(old.Comments)
+		moveComments(def.Comments, RenamesOf(def))
+		def.RenamedColumn, def.RenamedPolicies = nil, nil
+	}
 	if cmd.Version >= release03 {
 		old.LastTick = cmd.Tick // in case all nodes stop before RecordSwap
 	}

@@ -3622,12 +3622,13 @@ type ViewDef struct {
 	Incomplete      string           `protobuf:"bytes,203,opt,name=incomplete,proto3" json:"incomplete,omitempty"`                                  // if set, keys that exceed a limit are set aside, and this is the first such error
 	Recomputations  uint32           `protobuf:"varint,204,opt,name=recomputations,proto3" json:"recomputations,omitempty"`                         // consecutive attempts to compute the paused view again from corrected data
 	AsideKeys       []*AsideKey      `protobuf:"bytes,205,rep,name=aside_keys,json=asideKeys,proto3" json:"aside_keys,omitempty"`                   // in the order in which they were recorded; only with incomplete
-	RenamedPolicies []*ViewText      `protobuf:"bytes,360,rep,name=renamed_policies,json=renamedPolicies,proto3" json:"renamed_policies,omitempty"` // of a table's new rows: the policies that get other conditions at the swap
+	RenamedPolicies []*ViewText      `protobuf:"bytes,360,rep,name=renamed_policies,json=renamedPolicies,proto3" json:"renamed_policies,omitempty"` // after a column was renamed: the policies and views that get other texts at the swap
 	Inheritance     *ViewInheritance `protobuf:"bytes,380,opt,name=inheritance,proto3" json:"inheritance,omitempty"`                                // set if the view continues from the state of the view that it has replaced
 	RevertsTo       uint64           `protobuf:"varint,381,opt,name=reverts_to,json=revertsTo,proto3" json:"reverts_to,omitempty"`                  // the ID of the replaced view that REVERT would bring back, if that still exists
 	Revertible      bool             `protobuf:"varint,382,opt,name=revertible,proto3" json:"revertible,omitempty"`                                 // of a replaced view: it is kept for REVERT
 	PatchedTick     uint64           `protobuf:"varint,383,opt,name=patched_tick,json=patchedTick,proto3" json:"patched_tick,omitempty"`            // the last tick at which the view has taken over the state of a patch; on a patch, that tick
 	Patch           uint64           `protobuf:"varint,384,opt,name=patch,proto3" json:"patch,omitempty"`                                           // the ID of that patch
+	RenamedColumn   *RenamedColumn   `protobuf:"bytes,385,opt,name=renamed_column,json=renamedColumn,proto3" json:"renamed_column,omitempty"`       // of the pending replacement by which a materialized view renames a column
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -3963,6 +3964,65 @@ func (x *ViewDef) GetPatch() uint64 {
 	return 0
 }
 
+func (x *ViewDef) GetRenamedColumn() *RenamedColumn {
+	if x != nil {
+		return x.RenamedColumn
+	}
+	return nil
+}
+
+type RenamedColumn struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	From          string                 `protobuf:"bytes,1,opt,name=from,proto3" json:"from,omitempty"`
+	To            string                 `protobuf:"bytes,2,opt,name=to,proto3" json:"to,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RenamedColumn) Reset() {
+	*x = RenamedColumn{}
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[30]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RenamedColumn) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RenamedColumn) ProtoMessage() {}
+
+func (x *RenamedColumn) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[30]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RenamedColumn.ProtoReflect.Descriptor instead.
+func (*RenamedColumn) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{30}
+}
+
+func (x *RenamedColumn) GetFrom() string {
+	if x != nil {
+		return x.From
+	}
+	return ""
+}
+
+func (x *RenamedColumn) GetTo() string {
+	if x != nil {
+		return x.To
+	}
+	return ""
+}
+
 // ViewInheritance says what a replacement has taken over from the view that it replaces, as that was at the replacement's created_tick.
 type ViewInheritance struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3981,13 +4041,14 @@ type ViewInheritance struct {
 	Patch          bool                       `protobuf:"varint,12,opt,name=patch,proto3" json:"patch,omitempty"`                                                                               // the view has only the selected keys, and the old view takes over its state instead of being replaced
 	Automatic      bool                       `protobuf:"varint,13,opt,name=automatic,proto3" json:"automatic,omitempty"`                                                                       // no statement waits for the recomputation, so it is canceled if it fails
 	TruncatedTick  uint64                     `protobuf:"varint,14,opt,name=truncated_tick,json=truncatedTick,proto3" json:"truncated_tick,omitempty"`                                          // the highest StreamDef.truncated_tick of the inputs when the recomputation was planned
+	Earlier        []*EarlierDefinition       `protobuf:"bytes,15,rep,name=earlier,proto3" json:"earlier,omitempty"`                                                                            // with continued_tick: the most recent ones, oldest first; only rehearsals read them
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ViewInheritance) Reset() {
 	*x = ViewInheritance{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[30]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3999,7 +4060,7 @@ func (x *ViewInheritance) String() string {
 func (*ViewInheritance) ProtoMessage() {}
 
 func (x *ViewInheritance) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[30]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4012,7 +4073,7 @@ func (x *ViewInheritance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ViewInheritance.ProtoReflect.Descriptor instead.
 func (*ViewInheritance) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{30}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ViewInheritance) GetSteps() []byte {
@@ -4113,6 +4174,74 @@ func (x *ViewInheritance) GetTruncatedTick() uint64 {
 	return 0
 }
 
+func (x *ViewInheritance) GetEarlier() []*EarlierDefinition {
+	if x != nil {
+		return x.Earlier
+	}
+	return nil
+}
+
+// EarlierDefinition is a definition whose results a view has continued.
+type EarlierDefinition struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Def           *ViewDef               `protobuf:"bytes,1,opt,name=def,proto3" json:"def,omitempty"`                            // only what is needed to compile it
+	LastTick      uint64                 `protobuf:"varint,2,opt,name=last_tick,json=lastTick,proto3" json:"last_tick,omitempty"` // it was applied to the input up to this tick; 0 stands for the view's created_tick until the swap
+	Steps         []byte                 `protobuf:"bytes,3,opt,name=steps,proto3" json:"steps,omitempty"`                        // inherit.Marshal: how the next definition took over its state
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EarlierDefinition) Reset() {
+	*x = EarlierDefinition{}
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[32]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EarlierDefinition) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EarlierDefinition) ProtoMessage() {}
+
+func (x *EarlierDefinition) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[32]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EarlierDefinition.ProtoReflect.Descriptor instead.
+func (*EarlierDefinition) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{32}
+}
+
+func (x *EarlierDefinition) GetDef() *ViewDef {
+	if x != nil {
+		return x.Def
+	}
+	return nil
+}
+
+func (x *EarlierDefinition) GetLastTick() uint64 {
+	if x != nil {
+		return x.LastTick
+	}
+	return 0
+}
+
+func (x *EarlierDefinition) GetSteps() []byte {
+	if x != nil {
+		return x.Steps
+	}
+	return nil
+}
+
 // ColumnValidity says from when a column of a view is valid.
 type ColumnValidity struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -4124,7 +4253,7 @@ type ColumnValidity struct {
 
 func (x *ColumnValidity) Reset() {
 	*x = ColumnValidity{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[31]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4136,7 +4265,7 @@ func (x *ColumnValidity) String() string {
 func (*ColumnValidity) ProtoMessage() {}
 
 func (x *ColumnValidity) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[31]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4149,7 +4278,7 @@ func (x *ColumnValidity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ColumnValidity.ProtoReflect.Descriptor instead.
 func (*ColumnValidity) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{31}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ColumnValidity) GetTick() uint64 {
@@ -4182,7 +4311,7 @@ type AsideKey struct {
 
 func (x *AsideKey) Reset() {
 	*x = AsideKey{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[32]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4194,7 +4323,7 @@ func (x *AsideKey) String() string {
 func (*AsideKey) ProtoMessage() {}
 
 func (x *AsideKey) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[32]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4207,7 +4336,7 @@ func (x *AsideKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AsideKey.ProtoReflect.Descriptor instead.
 func (*AsideKey) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{32}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *AsideKey) GetStage() uint32 {
@@ -4271,7 +4400,7 @@ type ExpiredRows struct {
 
 func (x *ExpiredRows) Reset() {
 	*x = ExpiredRows{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[33]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4283,7 +4412,7 @@ func (x *ExpiredRows) String() string {
 func (*ExpiredRows) ProtoMessage() {}
 
 func (x *ExpiredRows) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[33]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4296,7 +4425,7 @@ func (x *ExpiredRows) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpiredRows.ProtoReflect.Descriptor instead.
 func (*ExpiredRows) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{33}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ExpiredRows) GetTick() uint64 {
@@ -4332,7 +4461,7 @@ type CheckedRead struct {
 
 func (x *CheckedRead) Reset() {
 	*x = CheckedRead{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[34]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4344,7 +4473,7 @@ func (x *CheckedRead) String() string {
 func (*CheckedRead) ProtoMessage() {}
 
 func (x *CheckedRead) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[34]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4357,7 +4486,7 @@ func (x *CheckedRead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckedRead.ProtoReflect.Descriptor instead.
 func (*CheckedRead) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{34}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *CheckedRead) GetObject() uint64 {
@@ -4394,7 +4523,7 @@ type ViewInput struct {
 
 func (x *ViewInput) Reset() {
 	*x = ViewInput{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[35]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4406,7 +4535,7 @@ func (x *ViewInput) String() string {
 func (*ViewInput) ProtoMessage() {}
 
 func (x *ViewInput) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[35]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4419,7 +4548,7 @@ func (x *ViewInput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ViewInput.ProtoReflect.Descriptor instead.
 func (*ViewInput) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{35}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ViewInput) GetPlanned() uint64 {
@@ -4462,7 +4591,7 @@ type ViewWidening struct {
 
 func (x *ViewWidening) Reset() {
 	*x = ViewWidening{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[36]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4474,7 +4603,7 @@ func (x *ViewWidening) String() string {
 func (*ViewWidening) ProtoMessage() {}
 
 func (x *ViewWidening) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[36]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4487,7 +4616,7 @@ func (x *ViewWidening) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ViewWidening.ProtoReflect.Descriptor instead.
 func (*ViewWidening) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{36}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ViewWidening) GetFrom() uint64 {
@@ -4529,7 +4658,7 @@ type AlertDef struct {
 
 func (x *AlertDef) Reset() {
 	*x = AlertDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[37]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4541,7 +4670,7 @@ func (x *AlertDef) String() string {
 func (*AlertDef) ProtoMessage() {}
 
 func (x *AlertDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[37]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4554,7 +4683,7 @@ func (x *AlertDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlertDef.ProtoReflect.Descriptor instead.
 func (*AlertDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{37}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *AlertDef) GetLabels() []string {
@@ -4634,7 +4763,7 @@ type ReceiverDef struct {
 
 func (x *ReceiverDef) Reset() {
 	*x = ReceiverDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[38]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4646,7 +4775,7 @@ func (x *ReceiverDef) String() string {
 func (*ReceiverDef) ProtoMessage() {}
 
 func (x *ReceiverDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[38]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4659,7 +4788,7 @@ func (x *ReceiverDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceiverDef.ProtoReflect.Descriptor instead.
 func (*ReceiverDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{38}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ReceiverDef) GetId() uint64 {
@@ -4712,7 +4841,7 @@ type SilenceDef struct {
 
 func (x *SilenceDef) Reset() {
 	*x = SilenceDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[39]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4724,7 +4853,7 @@ func (x *SilenceDef) String() string {
 func (*SilenceDef) ProtoMessage() {}
 
 func (x *SilenceDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[39]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4737,7 +4866,7 @@ func (x *SilenceDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SilenceDef.ProtoReflect.Descriptor instead.
 func (*SilenceDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{39}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *SilenceDef) GetId() uint64 {
@@ -4802,7 +4931,7 @@ type PlainViewDef struct {
 
 func (x *PlainViewDef) Reset() {
 	*x = PlainViewDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[40]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4814,7 +4943,7 @@ func (x *PlainViewDef) String() string {
 func (*PlainViewDef) ProtoMessage() {}
 
 func (x *PlainViewDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[40]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4827,7 +4956,7 @@ func (x *PlainViewDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlainViewDef.ProtoReflect.Descriptor instead.
 func (*PlainViewDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{40}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *PlainViewDef) GetId() uint64 {
@@ -4919,7 +5048,7 @@ type UsedName struct {
 
 func (x *UsedName) Reset() {
 	*x = UsedName{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[41]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4931,7 +5060,7 @@ func (x *UsedName) String() string {
 func (*UsedName) ProtoMessage() {}
 
 func (x *UsedName) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[41]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4944,7 +5073,7 @@ func (x *UsedName) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UsedName.ProtoReflect.Descriptor instead.
 func (*UsedName) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{41}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *UsedName) GetName() string {
@@ -4980,7 +5109,7 @@ type Former struct {
 
 func (x *Former) Reset() {
 	*x = Former{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[42]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4992,7 +5121,7 @@ func (x *Former) String() string {
 func (*Former) ProtoMessage() {}
 
 func (x *Former) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[42]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5005,7 +5134,7 @@ func (x *Former) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Former.ProtoReflect.Descriptor instead.
 func (*Former) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{42}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Former) GetObject() uint64 {
@@ -5042,7 +5171,7 @@ type IndexDef struct {
 
 func (x *IndexDef) Reset() {
 	*x = IndexDef{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[43]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5054,7 +5183,7 @@ func (x *IndexDef) String() string {
 func (*IndexDef) ProtoMessage() {}
 
 func (x *IndexDef) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[43]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5067,7 +5196,7 @@ func (x *IndexDef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IndexDef.ProtoReflect.Descriptor instead.
 func (*IndexDef) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{43}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *IndexDef) GetId() uint64 {
@@ -5111,7 +5240,7 @@ type ViewText struct {
 
 func (x *ViewText) Reset() {
 	*x = ViewText{}
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[44]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5123,7 +5252,7 @@ func (x *ViewText) String() string {
 func (*ViewText) ProtoMessage() {}
 
 func (x *ViewText) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_state_proto_msgTypes[44]
+	mi := &file_millrace_internal_v1_state_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5136,7 +5265,7 @@ func (x *ViewText) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ViewText.ProtoReflect.Descriptor instead.
 func (*ViewText) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{44}
+	return file_millrace_internal_v1_state_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ViewText) GetObject() uint64 {
@@ -5586,7 +5715,7 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"deferrable\x12\x1a\n" +
 	"\bdeferred\x18\t \x01(\bR\bdeferred\x12\x1c\n" +
 	"\tunchecked\x18\n" +
-	" \x01(\bR\tunchecked\"\x96\x0e\n" +
+	" \x01(\bR\tunchecked\"\xe3\x0e\n" +
 	"\aViewDef\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x10\n" +
@@ -5647,10 +5776,14 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"revertible\x18\xfe\x02 \x01(\bR\n" +
 	"revertible\x12\"\n" +
 	"\fpatched_tick\x18\xff\x02 \x01(\x04R\vpatchedTick\x12\x15\n" +
-	"\x05patch\x18\x80\x03 \x01(\x04R\x05patch\x1a;\n" +
+	"\x05patch\x18\x80\x03 \x01(\x04R\x05patch\x12K\n" +
+	"\x0erenamed_column\x18\x81\x03 \x01(\v2#.millrace.internal.v1.RenamedColumnR\rrenamedColumn\x1a;\n" +
 	"\rCommentsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xda\x04\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"3\n" +
+	"\rRenamedColumn\x12\x12\n" +
+	"\x04from\x18\x01 \x01(\tR\x04from\x12\x0e\n" +
+	"\x02to\x18\x02 \x01(\tR\x02to\"\x9d\x05\n" +
 	"\x0fViewInheritance\x12\x14\n" +
 	"\x05steps\x18\x01 \x01(\fR\x05steps\x12\x16\n" +
 	"\x06origin\x18\x02 \x01(\x04R\x06origin\x12&\n" +
@@ -5668,11 +5801,16 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"\tselection\x18\v \x01(\fR\tselection\x12\x14\n" +
 	"\x05patch\x18\f \x01(\bR\x05patch\x12\x1c\n" +
 	"\tautomatic\x18\r \x01(\bR\tautomatic\x12%\n" +
-	"\x0etruncated_tick\x18\x0e \x01(\x04R\rtruncatedTick\x1aa\n" +
+	"\x0etruncated_tick\x18\x0e \x01(\x04R\rtruncatedTick\x12A\n" +
+	"\aearlier\x18\x0f \x03(\v2'.millrace.internal.v1.EarlierDefinitionR\aearlier\x1aa\n" +
 	"\rValidityEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12:\n" +
 	"\x05value\x18\x02 \x01(\v2$.millrace.internal.v1.ColumnValidityR\x05value:\x028\x01B\x11\n" +
-	"\x0f_continued_tick\"D\n" +
+	"\x0f_continued_tick\"w\n" +
+	"\x11EarlierDefinition\x12/\n" +
+	"\x03def\x18\x01 \x01(\v2\x1d.millrace.internal.v1.ViewDefR\x03def\x12\x1b\n" +
+	"\tlast_tick\x18\x02 \x01(\x04R\blastTick\x12\x14\n" +
+	"\x05steps\x18\x03 \x01(\fR\x05steps\"D\n" +
 	"\x0eColumnValidity\x12\x12\n" +
 	"\x04tick\x18\x01 \x01(\x04R\x04tick\x12\x1e\n" +
 	"\n" +
@@ -5796,177 +5934,182 @@ func file_millrace_internal_v1_state_proto_rawDescGZIP() []byte {
 }
 
 var file_millrace_internal_v1_state_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_millrace_internal_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 59)
+var file_millrace_internal_v1_state_proto_msgTypes = make([]protoimpl.MessageInfo, 61)
 var file_millrace_internal_v1_state_proto_goTypes = []any{
-	(MemberState)(0),         // 0: millrace.internal.v1.MemberState
-	(ViewPause_Cause)(0),     // 1: millrace.internal.v1.ViewPause.Cause
-	(Job_Kind)(0),            // 2: millrace.internal.v1.Job.Kind
-	(Job_State)(0),           // 3: millrace.internal.v1.Job.State
-	(TableWidening_Phase)(0), // 4: millrace.internal.v1.TableWidening.Phase
-	(*ClusterState)(nil),     // 5: millrace.internal.v1.ClusterState
-	(*RaftHistory)(nil),      // 6: millrace.internal.v1.RaftHistory
-	(*RaftRun)(nil),          // 7: millrace.internal.v1.RaftRun
-	(*Erasure)(nil),          // 8: millrace.internal.v1.Erasure
-	(*ResourceGroupDef)(nil), // 9: millrace.internal.v1.ResourceGroupDef
-	(*ViewPause)(nil),        // 10: millrace.internal.v1.ViewPause
-	(*LostTicks)(nil),        // 11: millrace.internal.v1.LostTicks
-	(*Job)(nil),              // 12: millrace.internal.v1.Job
-	(*JobError)(nil),         // 13: millrace.internal.v1.JobError
-	(*ArchiveDef)(nil),       // 14: millrace.internal.v1.ArchiveDef
-	(*FunctionDef)(nil),      // 15: millrace.internal.v1.FunctionDef
-	(*SchemaDef)(nil),        // 16: millrace.internal.v1.SchemaDef
-	(*SequenceDef)(nil),      // 17: millrace.internal.v1.SequenceDef
-	(*TypeDef)(nil),          // 18: millrace.internal.v1.TypeDef
-	(*SecretDef)(nil),        // 19: millrace.internal.v1.SecretDef
-	(*ConnectionDef)(nil),    // 20: millrace.internal.v1.ConnectionDef
-	(*Connector)(nil),        // 21: millrace.internal.v1.Connector
-	(*SinkDef)(nil),          // 22: millrace.internal.v1.SinkDef
-	(*KafkaEntity)(nil),      // 23: millrace.internal.v1.KafkaEntity
-	(*Member)(nil),           // 24: millrace.internal.v1.Member
-	(*PartitionConfig)(nil),  // 25: millrace.internal.v1.PartitionConfig
-	(*StreamDef)(nil),        // 26: millrace.internal.v1.StreamDef
-	(*TruncatedRecords)(nil), // 27: millrace.internal.v1.TruncatedRecords
-	(*LaterFunction)(nil),    // 28: millrace.internal.v1.LaterFunction
-	(*TableWidening)(nil),    // 29: millrace.internal.v1.TableWidening
-	(*Session)(nil),          // 30: millrace.internal.v1.Session
-	(*AdvisoryLock)(nil),     // 31: millrace.internal.v1.AdvisoryLock
-	(*UniqueDef)(nil),        // 32: millrace.internal.v1.UniqueDef
-	(*ForeignKeyDef)(nil),    // 33: millrace.internal.v1.ForeignKeyDef
-	(*ViewDef)(nil),          // 34: millrace.internal.v1.ViewDef
-	(*ViewInheritance)(nil),  // 35: millrace.internal.v1.ViewInheritance
-	(*ColumnValidity)(nil),   // 36: millrace.internal.v1.ColumnValidity
-	(*AsideKey)(nil),         // 37: millrace.internal.v1.AsideKey
-	(*ExpiredRows)(nil),      // 38: millrace.internal.v1.ExpiredRows
-	(*CheckedRead)(nil),      // 39: millrace.internal.v1.CheckedRead
-	(*ViewInput)(nil),        // 40: millrace.internal.v1.ViewInput
-	(*ViewWidening)(nil),     // 41: millrace.internal.v1.ViewWidening
-	(*AlertDef)(nil),         // 42: millrace.internal.v1.AlertDef
-	(*ReceiverDef)(nil),      // 43: millrace.internal.v1.ReceiverDef
-	(*SilenceDef)(nil),       // 44: millrace.internal.v1.SilenceDef
-	(*PlainViewDef)(nil),     // 45: millrace.internal.v1.PlainViewDef
-	(*UsedName)(nil),         // 46: millrace.internal.v1.UsedName
-	(*Former)(nil),           // 47: millrace.internal.v1.Former
-	(*IndexDef)(nil),         // 48: millrace.internal.v1.IndexDef
-	(*ViewText)(nil),         // 49: millrace.internal.v1.ViewText
-	nil,                      // 50: millrace.internal.v1.ClusterState.ProjectObjectsEntry
-	nil,                      // 51: millrace.internal.v1.ResourceGroupDef.LimitsEntry
-	nil,                      // 52: millrace.internal.v1.ConnectionDef.OptionsEntry
-	nil,                      // 53: millrace.internal.v1.ConnectionDef.SecretsEntry
-	nil,                      // 54: millrace.internal.v1.Connector.OptionsEntry
-	nil,                      // 55: millrace.internal.v1.Connector.SecretsEntry
-	nil,                      // 56: millrace.internal.v1.StreamDef.ConfigsEntry
-	nil,                      // 57: millrace.internal.v1.StreamDef.CommentsEntry
-	nil,                      // 58: millrace.internal.v1.StreamDef.ConstraintCommentsEntry
-	nil,                      // 59: millrace.internal.v1.ViewDef.CommentsEntry
-	nil,                      // 60: millrace.internal.v1.ViewInheritance.ValidityEntry
-	nil,                      // 61: millrace.internal.v1.ViewWidening.WatermarksEntry
-	nil,                      // 62: millrace.internal.v1.ReceiverDef.OptionsEntry
-	nil,                      // 63: millrace.internal.v1.PlainViewDef.CommentsEntry
-	(*Access)(nil),           // 64: millrace.internal.v1.Access
-	(*Change)(nil),           // 65: millrace.internal.v1.Change
-	(*DashboardDef)(nil),     // 66: millrace.internal.v1.DashboardDef
-	(*QueueDef)(nil),         // 67: millrace.internal.v1.QueueDef
-	(*RuleFileDef)(nil),      // 68: millrace.internal.v1.RuleFileDef
-	(*ErasedRecords)(nil),    // 69: millrace.internal.v1.ErasedRecords
-	(*ErasurePlace)(nil),     // 70: millrace.internal.v1.ErasurePlace
-	(*v1.Check)(nil),         // 71: millrace.v1.Check
-	(*v1.Stream)(nil),        // 72: millrace.v1.Stream
-	(*v1.Column)(nil),        // 73: millrace.v1.Column
-	(*RowPolicy)(nil),        // 74: millrace.internal.v1.RowPolicy
-	(*ChangePolicy)(nil),     // 75: millrace.internal.v1.ChangePolicy
+	(MemberState)(0),          // 0: millrace.internal.v1.MemberState
+	(ViewPause_Cause)(0),      // 1: millrace.internal.v1.ViewPause.Cause
+	(Job_Kind)(0),             // 2: millrace.internal.v1.Job.Kind
+	(Job_State)(0),            // 3: millrace.internal.v1.Job.State
+	(TableWidening_Phase)(0),  // 4: millrace.internal.v1.TableWidening.Phase
+	(*ClusterState)(nil),      // 5: millrace.internal.v1.ClusterState
+	(*RaftHistory)(nil),       // 6: millrace.internal.v1.RaftHistory
+	(*RaftRun)(nil),           // 7: millrace.internal.v1.RaftRun
+	(*Erasure)(nil),           // 8: millrace.internal.v1.Erasure
+	(*ResourceGroupDef)(nil),  // 9: millrace.internal.v1.ResourceGroupDef
+	(*ViewPause)(nil),         // 10: millrace.internal.v1.ViewPause
+	(*LostTicks)(nil),         // 11: millrace.internal.v1.LostTicks
+	(*Job)(nil),               // 12: millrace.internal.v1.Job
+	(*JobError)(nil),          // 13: millrace.internal.v1.JobError
+	(*ArchiveDef)(nil),        // 14: millrace.internal.v1.ArchiveDef
+	(*FunctionDef)(nil),       // 15: millrace.internal.v1.FunctionDef
+	(*SchemaDef)(nil),         // 16: millrace.internal.v1.SchemaDef
+	(*SequenceDef)(nil),       // 17: millrace.internal.v1.SequenceDef
+	(*TypeDef)(nil),           // 18: millrace.internal.v1.TypeDef
+	(*SecretDef)(nil),         // 19: millrace.internal.v1.SecretDef
+	(*ConnectionDef)(nil),     // 20: millrace.internal.v1.ConnectionDef
+	(*Connector)(nil),         // 21: millrace.internal.v1.Connector
+	(*SinkDef)(nil),           // 22: millrace.internal.v1.SinkDef
+	(*KafkaEntity)(nil),       // 23: millrace.internal.v1.KafkaEntity
+	(*Member)(nil),            // 24: millrace.internal.v1.Member
+	(*PartitionConfig)(nil),   // 25: millrace.internal.v1.PartitionConfig
+	(*StreamDef)(nil),         // 26: millrace.internal.v1.StreamDef
+	(*TruncatedRecords)(nil),  // 27: millrace.internal.v1.TruncatedRecords
+	(*LaterFunction)(nil),     // 28: millrace.internal.v1.LaterFunction
+	(*TableWidening)(nil),     // 29: millrace.internal.v1.TableWidening
+	(*Session)(nil),           // 30: millrace.internal.v1.Session
+	(*AdvisoryLock)(nil),      // 31: millrace.internal.v1.AdvisoryLock
+	(*UniqueDef)(nil),         // 32: millrace.internal.v1.UniqueDef
+	(*ForeignKeyDef)(nil),     // 33: millrace.internal.v1.ForeignKeyDef
+	(*ViewDef)(nil),           // 34: millrace.internal.v1.ViewDef
+	(*RenamedColumn)(nil),     // 35: millrace.internal.v1.RenamedColumn
+	(*ViewInheritance)(nil),   // 36: millrace.internal.v1.ViewInheritance
+	(*EarlierDefinition)(nil), // 37: millrace.internal.v1.EarlierDefinition
+	(*ColumnValidity)(nil),    // 38: millrace.internal.v1.ColumnValidity
+	(*AsideKey)(nil),          // 39: millrace.internal.v1.AsideKey
+	(*ExpiredRows)(nil),       // 40: millrace.internal.v1.ExpiredRows
+	(*CheckedRead)(nil),       // 41: millrace.internal.v1.CheckedRead
+	(*ViewInput)(nil),         // 42: millrace.internal.v1.ViewInput
+	(*ViewWidening)(nil),      // 43: millrace.internal.v1.ViewWidening
+	(*AlertDef)(nil),          // 44: millrace.internal.v1.AlertDef
+	(*ReceiverDef)(nil),       // 45: millrace.internal.v1.ReceiverDef
+	(*SilenceDef)(nil),        // 46: millrace.internal.v1.SilenceDef
+	(*PlainViewDef)(nil),      // 47: millrace.internal.v1.PlainViewDef
+	(*UsedName)(nil),          // 48: millrace.internal.v1.UsedName
+	(*Former)(nil),            // 49: millrace.internal.v1.Former
+	(*IndexDef)(nil),          // 50: millrace.internal.v1.IndexDef
+	(*ViewText)(nil),          // 51: millrace.internal.v1.ViewText
+	nil,                       // 52: millrace.internal.v1.ClusterState.ProjectObjectsEntry
+	nil,                       // 53: millrace.internal.v1.ResourceGroupDef.LimitsEntry
+	nil,                       // 54: millrace.internal.v1.ConnectionDef.OptionsEntry
+	nil,                       // 55: millrace.internal.v1.ConnectionDef.SecretsEntry
+	nil,                       // 56: millrace.internal.v1.Connector.OptionsEntry
+	nil,                       // 57: millrace.internal.v1.Connector.SecretsEntry
+	nil,                       // 58: millrace.internal.v1.StreamDef.ConfigsEntry
+	nil,                       // 59: millrace.internal.v1.StreamDef.CommentsEntry
+	nil,                       // 60: millrace.internal.v1.StreamDef.ConstraintCommentsEntry
+	nil,                       // 61: millrace.internal.v1.ViewDef.CommentsEntry
+	nil,                       // 62: millrace.internal.v1.ViewInheritance.ValidityEntry
+	nil,                       // 63: millrace.internal.v1.ViewWidening.WatermarksEntry
+	nil,                       // 64: millrace.internal.v1.ReceiverDef.OptionsEntry
+	nil,                       // 65: millrace.internal.v1.PlainViewDef.CommentsEntry
+	(*Access)(nil),            // 66: millrace.internal.v1.Access
+	(*Change)(nil),            // 67: millrace.internal.v1.Change
+	(*DashboardDef)(nil),      // 68: millrace.internal.v1.DashboardDef
+	(*QueueDef)(nil),          // 69: millrace.internal.v1.QueueDef
+	(*RuleFileDef)(nil),       // 70: millrace.internal.v1.RuleFileDef
+	(*ErasedRecords)(nil),     // 71: millrace.internal.v1.ErasedRecords
+	(*ErasurePlace)(nil),      // 72: millrace.internal.v1.ErasurePlace
+	(*v1.Check)(nil),          // 73: millrace.v1.Check
+	(*v1.Stream)(nil),         // 74: millrace.v1.Stream
+	(*v1.Column)(nil),         // 75: millrace.v1.Column
+	(*RowPolicy)(nil),         // 76: millrace.internal.v1.RowPolicy
+	(*ChangePolicy)(nil),      // 77: millrace.internal.v1.ChangePolicy
 }
 var file_millrace_internal_v1_state_proto_depIdxs = []int32{
 	24, // 0: millrace.internal.v1.ClusterState.members:type_name -> millrace.internal.v1.Member
 	25, // 1: millrace.internal.v1.ClusterState.partitions:type_name -> millrace.internal.v1.PartitionConfig
 	26, // 2: millrace.internal.v1.ClusterState.streams:type_name -> millrace.internal.v1.StreamDef
 	34, // 3: millrace.internal.v1.ClusterState.views:type_name -> millrace.internal.v1.ViewDef
-	45, // 4: millrace.internal.v1.ClusterState.plain_views:type_name -> millrace.internal.v1.PlainViewDef
-	43, // 5: millrace.internal.v1.ClusterState.receivers:type_name -> millrace.internal.v1.ReceiverDef
-	44, // 6: millrace.internal.v1.ClusterState.silences:type_name -> millrace.internal.v1.SilenceDef
+	47, // 4: millrace.internal.v1.ClusterState.plain_views:type_name -> millrace.internal.v1.PlainViewDef
+	45, // 5: millrace.internal.v1.ClusterState.receivers:type_name -> millrace.internal.v1.ReceiverDef
+	46, // 6: millrace.internal.v1.ClusterState.silences:type_name -> millrace.internal.v1.SilenceDef
 	23, // 7: millrace.internal.v1.ClusterState.kafka_entities:type_name -> millrace.internal.v1.KafkaEntity
 	19, // 8: millrace.internal.v1.ClusterState.secrets:type_name -> millrace.internal.v1.SecretDef
 	20, // 9: millrace.internal.v1.ClusterState.connections:type_name -> millrace.internal.v1.ConnectionDef
 	22, // 10: millrace.internal.v1.ClusterState.sinks:type_name -> millrace.internal.v1.SinkDef
-	64, // 11: millrace.internal.v1.ClusterState.access:type_name -> millrace.internal.v1.Access
-	65, // 12: millrace.internal.v1.ClusterState.changes:type_name -> millrace.internal.v1.Change
+	66, // 11: millrace.internal.v1.ClusterState.access:type_name -> millrace.internal.v1.Access
+	67, // 12: millrace.internal.v1.ClusterState.changes:type_name -> millrace.internal.v1.Change
 	16, // 13: millrace.internal.v1.ClusterState.schemas:type_name -> millrace.internal.v1.SchemaDef
 	17, // 14: millrace.internal.v1.ClusterState.sequences:type_name -> millrace.internal.v1.SequenceDef
 	18, // 15: millrace.internal.v1.ClusterState.types:type_name -> millrace.internal.v1.TypeDef
 	31, // 16: millrace.internal.v1.ClusterState.locks:type_name -> millrace.internal.v1.AdvisoryLock
 	15, // 17: millrace.internal.v1.ClusterState.functions:type_name -> millrace.internal.v1.FunctionDef
 	14, // 18: millrace.internal.v1.ClusterState.archive:type_name -> millrace.internal.v1.ArchiveDef
-	66, // 19: millrace.internal.v1.ClusterState.dashboards:type_name -> millrace.internal.v1.DashboardDef
+	68, // 19: millrace.internal.v1.ClusterState.dashboards:type_name -> millrace.internal.v1.DashboardDef
 	12, // 20: millrace.internal.v1.ClusterState.jobs:type_name -> millrace.internal.v1.Job
 	12, // 21: millrace.internal.v1.ClusterState.finished_jobs:type_name -> millrace.internal.v1.Job
 	11, // 22: millrace.internal.v1.ClusterState.lost_ticks:type_name -> millrace.internal.v1.LostTicks
 	9,  // 23: millrace.internal.v1.ClusterState.resource_groups:type_name -> millrace.internal.v1.ResourceGroupDef
-	67, // 24: millrace.internal.v1.ClusterState.queues:type_name -> millrace.internal.v1.QueueDef
-	68, // 25: millrace.internal.v1.ClusterState.rule_files:type_name -> millrace.internal.v1.RuleFileDef
-	46, // 26: millrace.internal.v1.ClusterState.used_names:type_name -> millrace.internal.v1.UsedName
+	69, // 24: millrace.internal.v1.ClusterState.queues:type_name -> millrace.internal.v1.QueueDef
+	70, // 25: millrace.internal.v1.ClusterState.rule_files:type_name -> millrace.internal.v1.RuleFileDef
+	48, // 26: millrace.internal.v1.ClusterState.used_names:type_name -> millrace.internal.v1.UsedName
 	8,  // 27: millrace.internal.v1.ClusterState.erasures:type_name -> millrace.internal.v1.Erasure
 	6,  // 28: millrace.internal.v1.ClusterState.history:type_name -> millrace.internal.v1.RaftHistory
-	50, // 29: millrace.internal.v1.ClusterState.project_objects:type_name -> millrace.internal.v1.ClusterState.ProjectObjectsEntry
+	52, // 29: millrace.internal.v1.ClusterState.project_objects:type_name -> millrace.internal.v1.ClusterState.ProjectObjectsEntry
 	7,  // 30: millrace.internal.v1.RaftHistory.runs:type_name -> millrace.internal.v1.RaftRun
-	69, // 31: millrace.internal.v1.Erasure.erased:type_name -> millrace.internal.v1.ErasedRecords
+	71, // 31: millrace.internal.v1.Erasure.erased:type_name -> millrace.internal.v1.ErasedRecords
 	11, // 32: millrace.internal.v1.Erasure.lost_ticks:type_name -> millrace.internal.v1.LostTicks
-	70, // 33: millrace.internal.v1.Erasure.places:type_name -> millrace.internal.v1.ErasurePlace
-	51, // 34: millrace.internal.v1.ResourceGroupDef.limits:type_name -> millrace.internal.v1.ResourceGroupDef.LimitsEntry
+	72, // 33: millrace.internal.v1.Erasure.places:type_name -> millrace.internal.v1.ErasurePlace
+	53, // 34: millrace.internal.v1.ResourceGroupDef.limits:type_name -> millrace.internal.v1.ResourceGroupDef.LimitsEntry
 	1,  // 35: millrace.internal.v1.ViewPause.cause:type_name -> millrace.internal.v1.ViewPause.Cause
 	2,  // 36: millrace.internal.v1.Job.kind:type_name -> millrace.internal.v1.Job.Kind
 	3,  // 37: millrace.internal.v1.Job.state:type_name -> millrace.internal.v1.Job.State
 	13, // 38: millrace.internal.v1.Job.error:type_name -> millrace.internal.v1.JobError
 	30, // 39: millrace.internal.v1.Job.session:type_name -> millrace.internal.v1.Session
-	47, // 40: millrace.internal.v1.FunctionDef.reads:type_name -> millrace.internal.v1.Former
-	71, // 41: millrace.internal.v1.TypeDef.checks:type_name -> millrace.v1.Check
-	52, // 42: millrace.internal.v1.ConnectionDef.options:type_name -> millrace.internal.v1.ConnectionDef.OptionsEntry
-	53, // 43: millrace.internal.v1.ConnectionDef.secrets:type_name -> millrace.internal.v1.ConnectionDef.SecretsEntry
-	54, // 44: millrace.internal.v1.Connector.options:type_name -> millrace.internal.v1.Connector.OptionsEntry
-	55, // 45: millrace.internal.v1.Connector.secrets:type_name -> millrace.internal.v1.Connector.SecretsEntry
+	49, // 40: millrace.internal.v1.FunctionDef.reads:type_name -> millrace.internal.v1.Former
+	73, // 41: millrace.internal.v1.TypeDef.checks:type_name -> millrace.v1.Check
+	54, // 42: millrace.internal.v1.ConnectionDef.options:type_name -> millrace.internal.v1.ConnectionDef.OptionsEntry
+	55, // 43: millrace.internal.v1.ConnectionDef.secrets:type_name -> millrace.internal.v1.ConnectionDef.SecretsEntry
+	56, // 44: millrace.internal.v1.Connector.options:type_name -> millrace.internal.v1.Connector.OptionsEntry
+	57, // 45: millrace.internal.v1.Connector.secrets:type_name -> millrace.internal.v1.Connector.SecretsEntry
 	21, // 46: millrace.internal.v1.SinkDef.connector:type_name -> millrace.internal.v1.Connector
 	0,  // 47: millrace.internal.v1.Member.state:type_name -> millrace.internal.v1.MemberState
-	72, // 48: millrace.internal.v1.StreamDef.stream:type_name -> millrace.v1.Stream
-	56, // 49: millrace.internal.v1.StreamDef.configs:type_name -> millrace.internal.v1.StreamDef.ConfigsEntry
+	74, // 48: millrace.internal.v1.StreamDef.stream:type_name -> millrace.v1.Stream
+	58, // 49: millrace.internal.v1.StreamDef.configs:type_name -> millrace.internal.v1.StreamDef.ConfigsEntry
 	21, // 50: millrace.internal.v1.StreamDef.connector:type_name -> millrace.internal.v1.Connector
-	57, // 51: millrace.internal.v1.StreamDef.comments:type_name -> millrace.internal.v1.StreamDef.CommentsEntry
+	59, // 51: millrace.internal.v1.StreamDef.comments:type_name -> millrace.internal.v1.StreamDef.CommentsEntry
 	32, // 52: millrace.internal.v1.StreamDef.uniques:type_name -> millrace.internal.v1.UniqueDef
 	33, // 53: millrace.internal.v1.StreamDef.references:type_name -> millrace.internal.v1.ForeignKeyDef
 	30, // 54: millrace.internal.v1.StreamDef.temporary:type_name -> millrace.internal.v1.Session
-	58, // 55: millrace.internal.v1.StreamDef.constraint_comments:type_name -> millrace.internal.v1.StreamDef.ConstraintCommentsEntry
+	60, // 55: millrace.internal.v1.StreamDef.constraint_comments:type_name -> millrace.internal.v1.StreamDef.ConstraintCommentsEntry
 	29, // 56: millrace.internal.v1.StreamDef.widening:type_name -> millrace.internal.v1.TableWidening
 	28, // 57: millrace.internal.v1.StreamDef.later_functions:type_name -> millrace.internal.v1.LaterFunction
 	27, // 58: millrace.internal.v1.StreamDef.truncated:type_name -> millrace.internal.v1.TruncatedRecords
 	4,  // 59: millrace.internal.v1.TableWidening.phase:type_name -> millrace.internal.v1.TableWidening.Phase
 	30, // 60: millrace.internal.v1.AdvisoryLock.session:type_name -> millrace.internal.v1.Session
-	71, // 61: millrace.internal.v1.UniqueDef.where:type_name -> millrace.v1.Check
-	73, // 62: millrace.internal.v1.ViewDef.columns:type_name -> millrace.v1.Column
-	48, // 63: millrace.internal.v1.ViewDef.indexes:type_name -> millrace.internal.v1.IndexDef
-	47, // 64: millrace.internal.v1.ViewDef.reads:type_name -> millrace.internal.v1.Former
-	42, // 65: millrace.internal.v1.ViewDef.alert:type_name -> millrace.internal.v1.AlertDef
-	59, // 66: millrace.internal.v1.ViewDef.comments:type_name -> millrace.internal.v1.ViewDef.CommentsEntry
+	73, // 61: millrace.internal.v1.UniqueDef.where:type_name -> millrace.v1.Check
+	75, // 62: millrace.internal.v1.ViewDef.columns:type_name -> millrace.v1.Column
+	50, // 63: millrace.internal.v1.ViewDef.indexes:type_name -> millrace.internal.v1.IndexDef
+	49, // 64: millrace.internal.v1.ViewDef.reads:type_name -> millrace.internal.v1.Former
+	44, // 65: millrace.internal.v1.ViewDef.alert:type_name -> millrace.internal.v1.AlertDef
+	61, // 66: millrace.internal.v1.ViewDef.comments:type_name -> millrace.internal.v1.ViewDef.CommentsEntry
 	15, // 67: millrace.internal.v1.ViewDef.calls:type_name -> millrace.internal.v1.FunctionDef
-	40, // 68: millrace.internal.v1.ViewDef.inputs:type_name -> millrace.internal.v1.ViewInput
-	41, // 69: millrace.internal.v1.ViewDef.widening:type_name -> millrace.internal.v1.ViewWidening
-	39, // 70: millrace.internal.v1.ViewDef.checked_reads:type_name -> millrace.internal.v1.CheckedRead
-	38, // 71: millrace.internal.v1.ViewDef.expired:type_name -> millrace.internal.v1.ExpiredRows
+	42, // 68: millrace.internal.v1.ViewDef.inputs:type_name -> millrace.internal.v1.ViewInput
+	43, // 69: millrace.internal.v1.ViewDef.widening:type_name -> millrace.internal.v1.ViewWidening
+	41, // 70: millrace.internal.v1.ViewDef.checked_reads:type_name -> millrace.internal.v1.CheckedRead
+	40, // 71: millrace.internal.v1.ViewDef.expired:type_name -> millrace.internal.v1.ExpiredRows
 	10, // 72: millrace.internal.v1.ViewDef.pause:type_name -> millrace.internal.v1.ViewPause
-	37, // 73: millrace.internal.v1.ViewDef.aside_keys:type_name -> millrace.internal.v1.AsideKey
-	49, // 74: millrace.internal.v1.ViewDef.renamed_policies:type_name -> millrace.internal.v1.ViewText
-	35, // 75: millrace.internal.v1.ViewDef.inheritance:type_name -> millrace.internal.v1.ViewInheritance
-	60, // 76: millrace.internal.v1.ViewInheritance.validity:type_name -> millrace.internal.v1.ViewInheritance.ValidityEntry
-	61, // 77: millrace.internal.v1.ViewWidening.watermarks:type_name -> millrace.internal.v1.ViewWidening.WatermarksEntry
-	62, // 78: millrace.internal.v1.ReceiverDef.options:type_name -> millrace.internal.v1.ReceiverDef.OptionsEntry
-	73, // 79: millrace.internal.v1.PlainViewDef.columns:type_name -> millrace.v1.Column
-	47, // 80: millrace.internal.v1.PlainViewDef.reads:type_name -> millrace.internal.v1.Former
-	63, // 81: millrace.internal.v1.PlainViewDef.comments:type_name -> millrace.internal.v1.PlainViewDef.CommentsEntry
-	30, // 82: millrace.internal.v1.PlainViewDef.temporary:type_name -> millrace.internal.v1.Session
-	74, // 83: millrace.internal.v1.PlainViewDef.policy:type_name -> millrace.internal.v1.RowPolicy
-	75, // 84: millrace.internal.v1.ViewText.renamed:type_name -> millrace.internal.v1.ChangePolicy
-	36, // 85: millrace.internal.v1.ViewInheritance.ValidityEntry.value:type_name -> millrace.internal.v1.ColumnValidity
-	86, // [86:86] is the sub-list for method output_type
-	86, // [86:86] is the sub-list for method input_type
-	86, // [86:86] is the sub-list for extension type_name
-	86, // [86:86] is the sub-list for extension extendee
-	0,  // [0:86] is the sub-list for field type_name
+	39, // 73: millrace.internal.v1.ViewDef.aside_keys:type_name -> millrace.internal.v1.AsideKey
+	51, // 74: millrace.internal.v1.ViewDef.renamed_policies:type_name -> millrace.internal.v1.ViewText
+	36, // 75: millrace.internal.v1.ViewDef.inheritance:type_name -> millrace.internal.v1.ViewInheritance
+	35, // 76: millrace.internal.v1.ViewDef.renamed_column:type_name -> millrace.internal.v1.RenamedColumn
+	62, // 77: millrace.internal.v1.ViewInheritance.validity:type_name -> millrace.internal.v1.ViewInheritance.ValidityEntry
+	37, // 78: millrace.internal.v1.ViewInheritance.earlier:type_name -> millrace.internal.v1.EarlierDefinition
+	34, // 79: millrace.internal.v1.EarlierDefinition.def:type_name -> millrace.internal.v1.ViewDef
+	63, // 80: millrace.internal.v1.ViewWidening.watermarks:type_name -> millrace.internal.v1.ViewWidening.WatermarksEntry
+	64, // 81: millrace.internal.v1.ReceiverDef.options:type_name -> millrace.internal.v1.ReceiverDef.OptionsEntry
+	75, // 82: millrace.internal.v1.PlainViewDef.columns:type_name -> millrace.v1.Column
+	49, // 83: millrace.internal.v1.PlainViewDef.reads:type_name -> millrace.internal.v1.Former
+	65, // 84: millrace.internal.v1.PlainViewDef.comments:type_name -> millrace.internal.v1.PlainViewDef.CommentsEntry
+	30, // 85: millrace.internal.v1.PlainViewDef.temporary:type_name -> millrace.internal.v1.Session
+	76, // 86: millrace.internal.v1.PlainViewDef.policy:type_name -> millrace.internal.v1.RowPolicy
+	77, // 87: millrace.internal.v1.ViewText.renamed:type_name -> millrace.internal.v1.ChangePolicy
+	38, // 88: millrace.internal.v1.ViewInheritance.ValidityEntry.value:type_name -> millrace.internal.v1.ColumnValidity
+	89, // [89:89] is the sub-list for method output_type
+	89, // [89:89] is the sub-list for method input_type
+	89, // [89:89] is the sub-list for extension type_name
+	89, // [89:89] is the sub-list for extension extendee
+	0,  // [0:89] is the sub-list for field type_name
 }
 
 func init() { file_millrace_internal_v1_state_proto_init() }
@@ -5979,14 +6122,14 @@ func file_millrace_internal_v1_state_proto_init() {
 	file_millrace_internal_v1_erasure_proto_init()
 	file_millrace_internal_v1_queues_proto_init()
 	file_millrace_internal_v1_series_proto_init()
-	file_millrace_internal_v1_state_proto_msgTypes[30].OneofWrappers = []any{}
+	file_millrace_internal_v1_state_proto_msgTypes[31].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millrace_internal_v1_state_proto_rawDesc), len(file_millrace_internal_v1_state_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   59,
+			NumMessages:   61,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -15,7 +15,7 @@ import (
 	"github.com/millrace/millrace/sql/syntax"
 )
 
-// ChangeView runs CONTINUE AS, RECOMPUTE and REVERT, or changes the options of a materialized view. It returns when the change is visible.
+// ChangeView runs CONTINUE AS, RECOMPUTE, REVERT and RENAME COLUMN, or changes the options of a materialized view. It returns when the change is visible.
 func (ex *Executor) ChangeView(ctx context.Context, st *syntax.ChangeView, out result.Output) (string, error) {
 	const tag = "ALTER MATERIALIZED VIEW"
 	if err := ex.cluster.RequireUpgrade("changing a materialized view in place"); err != nil {
@@ -60,6 +60,8 @@ func (ex *Executor) planChange(ctx context.Context, st *syntax.ChangeView) (*int
 		return ex.planContinuation(ctx, c, view, st)
 	case st.Where != (syntax.Span{}):
 		return ex.planWhere(ctx, view, st)
+	case st.Rename != nil:
+		return ex.planRename(ctx, c, view, st.Rename.Name, st.Rename.To)
 	case st.Revert:
 		return ex.planRevert(ctx, c, view)
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"strings"
 
 	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/catalog/depgraph"
@@ -29,14 +30,14 @@ type conversion struct {
 	outdated []*sql.Object               // the materialized views and alerts that get other plans, each after its inputs
 }
 
-// convertedColumns returns the columns of a relation after changes, and the name of a converted one, or "".
-func convertedColumns(of *sql.Object, changes []*internalv1.ColumnChange) (columns record.Schema, converted string) {
+// convertedColumns returns the columns of a relation after changes, and the names of the converted ones.
+func convertedColumns(of *sql.Object, changes []*internalv1.ColumnChange) (columns record.Schema, converted []string) {
 	columns = slices.Clone(of.Columns)
 	for _, ch := range changes {
 		if at := columns.Index(ch.Column); at >= 0 && ch.GetConvert() != nil {
 			columns[at].Type, _ = record.ParseType(ch.GetConvert().Type)
 			columns[at].Declared, _ = record.ParseDeclared(ch.GetConvert().Declared)
-			converted = ch.Column
+			converted = append(converted, ch.Column)
 		}
 	}
 	return columns, converted
@@ -45,7 +46,7 @@ func convertedColumns(of *sql.Object, changes []*internalv1.ColumnChange) (colum
 // conversionOf plans the views above a relation with its converted columns. It fails if an object could not follow.
 func (al *Alterer) conversionOf(c *catalogcache.Snapshot, of *sql.Object, changes []*internalv1.ColumnChange) (out conversion, _ error) {
 	columns, converted := convertedColumns(of, changes)
-	if converted == "" {
+	if len(converted) == 0 {
 		return out, nil
 	}
 	// Downstream lists inputs first, so after has the new types of all that a view reads when it is planned.
@@ -77,9 +78,13 @@ func (al *Alterer) conversionOf(c *catalogcache.Snapshot, of *sql.Object, change
 			out.plain = append(out.plain, &internalv1.Retyping_View{View: text, Reported: reported, Columns: catalogcache.ColumnsOf(columns)})
 		}
 	}
+	hidden := map[string]string{}
+	for _, name := range converted {
+		hidden[name] = noName + name
+	}
 	for _, id := range retyped {
 		for _, n := range c.Graph.Readers(id) {
-			if n.Class == depgraph.Policy && al.unaffectedBy(c, catalogcache.Reader{ID: n.ID, Name: n.Name, View: c.PolicyView(n.ID)}, of, map[string]string{converted: noName}) {
+			if n.Class == depgraph.Policy && al.unaffectedBy(c, catalogcache.Reader{ID: n.ID, Name: n.Name, View: c.PolicyView(n.ID)}, of, hidden) {
 				continue
 			}
 			if !n.IsMaterialized() && n.Class != depgraph.PlainView && n.Class != depgraph.Stream {
@@ -112,9 +117,13 @@ func readsRetyped(c *catalogcache.Snapshot, view, of *sql.Object, changes []*int
 	return false
 }
 
-func errCannotConvert(c *catalogcache.Snapshot, of *sql.Object, column string, n depgraph.Node, why string) error {
-	return fault.SQL(fault.Conflict, "2BP01", "cannot change the type of column %q of %q because %s %q %s; replace or drop it first",
-		column, c.ShortName(of.Name), n.Class, c.ShortName(n.Name), why).WithReason(catalog.ReasonDependents)
+func errCannotConvert(c *catalogcache.Snapshot, of *sql.Object, columns []string, n depgraph.Node, why string) error {
+	return fault.SQL(fault.Conflict, "2BP01", "cannot change the type of %s of %q because %s %q %s; replace or drop it first",
+		nameColumns(columns), c.ShortName(of.Name), n.Class, c.ShortName(n.Name), why).WithReason(catalog.ReasonDependents)
+}
+
+func nameColumns(names []string) string {
+	return "column " + strings.Join(formatEach("%q", names), " or ")
 }
 
 // checkConversion returns the views that an ALTER must replace afterwards. It fails if one of them would lose results.
@@ -128,9 +137,9 @@ func (al *Alterer) checkConversion(ctx context.Context, c *catalogcache.Snapshot
 	if err != nil || len(needs.outdated) == 0 {
 		return nil, err
 	}
-	_, column := convertedColumns(of, changes)
+	_, columns := convertedColumns(of, changes)
 	if al.views.dry && al.views.dryCensus == nil {
-		return nil, errCannotConvert(c, of, column, c.Graph.Node(needs.outdated[0].ID), "reads it")
+		return nil, errCannotConvert(c, of, columns, c.Graph.Node(needs.outdated[0].ID), "reads it")
 	}
 	job := a.plan(c).Plan
 	al.listUnaffected(c, job)
@@ -142,8 +151,8 @@ func (al *Alterer) checkConversion(ctx context.Context, c *catalogcache.Snapshot
 		err = al.views.rehearseConverted(ctx, c, needs.outdated)
 	}
 	if fault.HasReason(err, catalog.ReasonDependents) {
-		err = fault.SQL(fault.Conflict, "2BP01", "cannot change the type of column %q of %q because %v; replace or drop it first",
-			column, c.ShortName(of.Name), err).WithReason(catalog.ReasonDependents)
+		err = fault.SQL(fault.Conflict, "2BP01", "cannot change the type of %s of %q because %v; replace or drop it first",
+			nameColumns(columns), c.ShortName(of.Name), err).WithReason(catalog.ReasonDependents)
 	}
 	return needs.outdated, err
 }
@@ -214,13 +223,14 @@ func mustContinue(c *catalogcache.Snapshot, def *internalv1.ViewDef, trimmed map
 
 // checkConverted fails if the rows of a view could change in more than their types.
 func (o *outcome) checkConverted(c *catalogcache.Snapshot) error {
-	if o.inexact == "" || o.extendsResults(c) && len(o.lost) == 0 && !slices.ContainsFunc(o.result.Operators, func(op inherit.Operator) bool {
+	restored := o.result != nil && slices.ContainsFunc(o.result.Operators, func(op inherit.Operator) bool { return op.Restored })
+	if o.inexact == "" || (restored || o.extendsResults(c)) && len(o.lost) == 0 && !slices.ContainsFunc(o.result.Operators, func(op inherit.Operator) bool {
 		return !op.Kept && op.Op.DependsOnHistory()
 	}) {
 		return nil
 	}
 	return fault.SQL(fault.Conflict, "2BP01", "%s %q cannot keep its state (%s), and computing it again could change its rows: %s", c.Graph.Node(o.old.Id).Class,
-		c.ShortName(o.old.Name), cmp.Or(o.why, "it stores the column other than in count, sum, avg, min or max"), o.inexact).WithReason(catalog.ReasonDependents)
+		c.ShortName(o.old.Name), cmp.Or(o.why, "it stores the column in a form that cannot be converted"), o.inexact).WithReason(catalog.ReasonDependents)
 }
 
 // replaceConverted replaces views with new plans of their texts, unless that has happened together with an input.
@@ -254,17 +264,21 @@ func (ex *Executor) replaceConverted(ctx context.Context, views []*sql.Object, o
 
 // hasConvertedInput reports whether a column of a view's input has got another type since the view was planned.
 func hasConvertedInput(c *catalogcache.Snapshot, def *internalv1.ViewDef) bool {
-	for _, id := range depgraph.InputsOf(def) {
-		now := plannedColumns(c, c.Newest(id), 0)
-		for _, was := range plannedColumns(c, id, catalog.PlannedTick(def)) {
-			for _, is := range now {
-				if was.Number != 0 && was.Number == is.Number && was.Type != is.Type {
-					return true
-				}
+	return slices.ContainsFunc(depgraph.InputsOf(def), func(id uint64) bool { return len(convertedSince(c, id, catalog.PlannedTick(def))) > 0 })
+}
+
+// convertedSince returns the columns of an input that have got another type since a tick, as inherit.Input.Converted.
+func convertedSince(c *catalogcache.Snapshot, input, tick uint64) map[string]record.Field {
+	before, converted := plannedColumns(c, input, tick), map[string]record.Field{}
+	for _, is := range plannedColumns(c, c.Newest(input), 0) {
+		for _, was := range before {
+			if was.Number != 0 && was.Number == is.Number && was.Type != is.Type {
+				typ, _ := record.ParseType(was.Type) // the catalog has checked it
+				converted[is.Name] = record.Field{Name: columnIdentities(before)[was.Name], Type: typ}
 			}
 		}
 	}
-	return false
+	return converted
 }
 
 // retypesReadColumn reports whether a statement changes the type of a column that another object reads.

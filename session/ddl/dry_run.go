@@ -3,7 +3,10 @@ package ddl
 import (
 	"cmp"
 	"context"
+	"maps"
 	"slices"
+
+	"google.golang.org/protobuf/proto"
 
 	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/catalogcache"
@@ -74,7 +77,8 @@ func (ex *Executor) draftReplacement(ctx context.Context, old, def *internalv1.V
 		}
 		d.succession = newSuccession(replaceQuery, census)
 	}
-	if err := d.succession.decide(before, old, def, before.State.NextObjectId, dependent); err != nil {
+	def, err := d.decide(before, old, def, dependent)
+	if err != nil {
 		return nil, err
 	}
 	d.succession.keepForRevert()
@@ -83,6 +87,23 @@ func (ex *Executor) draftReplacement(ctx context.Context, old, def *internalv1.V
 		return nil, err
 	}
 	return res, checkKeys(def.Name, before, ex.catalog.Snapshot())
+}
+
+// decide returns def with its inheritance. A view that would lose results only for the sake of new columns is continued instead.
+func (d *draft) decide(c *catalogcache.Snapshot, old, def *internalv1.ViewDef, dependent bool) (*internalv1.ViewDef, error) {
+	s, id, continued := d.succession, c.State.NextObjectId, proto.CloneOf(def)
+	other := &succession{Census: s.Census, kind: continueQuery, equal: maps.Clone(s.equal), lossy: maps.Clone(s.lossy), outcomes: slices.Clone(s.outcomes)}
+	if err := s.decide(c, old, def, id, dependent); err != nil {
+		return nil, err
+	}
+	// A view that only selects records is computed again, because its new columns are expected in the retained ones.
+	o := s.outcomes[len(s.outcomes)-1]
+	if dependent || len(o.lost) == 0 || o.result == nil || !o.result.OnlyAddsColumns || len(o.result.Operators) == 0 ||
+		other.decide(c, old, continued, id, false) != nil || other.lossy[id] {
+		return def, nil
+	}
+	d.succession, other.kind = other, s.kind
+	return continued, nil
 }
 
 // ReplacedInput returns the name of a replaced materialized view or alert that an object reads, or "".

@@ -54,6 +54,11 @@ func (o *outcome) parts() (kept, computed, partial []string) {
 		if name == "" {
 			name = string(op.Op.Kind)
 		}
+		if op.LacksNullKeys {
+			kept = append(kept, "input of the "+name+" (without the removed rows whose key is NULL)")
+		} else if op.Restored {
+			kept = append(kept, "input of the "+name)
+		}
 		if op.Kept {
 			kept = append(kept, name)
 		} else {

@@ -27,6 +27,7 @@ const (
 	changeOptions                   // the old results, and other lifetimes from now on
 	revertQuery                     // the results of an earlier version of the view
 	convertQuery                    // the same results, for an input whose columns have got wider types
+	renameOutput                    // the same results under another name
 )
 
 // Census is what the nodes report about the streams and views that a replacement depends on.
@@ -135,8 +136,11 @@ func (s *succession) decide(c *catalogcache.Snapshot, old, def *internalv1.ViewD
 	def.Inheritance = nil
 	if o.why = s.obstacle(c, old, def, dependent, len(lost) > 0); o.why == "" {
 		o.result = s.compare(c, &o, dependent, lost)
-		if err := s.record(old, def, &o, len(lost) > 0); err != nil {
+		if err := s.record(old, def, &o, dependent, len(lost) > 0); err != nil {
 			return err
+		}
+		if h := def.Inheritance; h != nil && h.ContinuedTick != nil {
+			h.Earlier = earlierDefinitions(c, old, h.Steps)
 		}
 		if lost, read = o.result.Lost, o.result.Backfilled; o.result.SameRows {
 			s.equal[id] = equivalent(old, o)
@@ -200,7 +204,11 @@ func (s *succession) compare(c *catalogcache.Snapshot, o *outcome, dependent boo
 			return inherit.Input{Object: table, SamePlace: true, Columns: columnIdentities(plannedColumns(c, object, 0))}
 		}
 		if c.Streams[ids.StreamID(object)] != nil {
-			return inherit.Input{Object: object, SamePlace: true, Columns: columnIdentities(plannedColumns(c, object, 0))}
+			in := inherit.Input{Object: object, SamePlace: true, Columns: columnIdentities(plannedColumns(c, object, 0))}
+			if o.inexact != "" {
+				in.Converted = convertedSince(c, object, catalog.PlannedTick(old))
+			}
+			return in
 		}
 		return s.equal[object]
 	}
@@ -212,7 +220,7 @@ func (s *succession) compare(c *catalogcache.Snapshot, o *outcome, dependent boo
 		}
 		in := inputs(object)
 		if c.Streams[ids.StreamID(object)] != nil {
-			in.Columns = columnIdentities(plannedColumns(c, object, catalog.PlannedTick(old)))
+			in.Columns, in.Converted = columnIdentities(plannedColumns(c, object, catalog.PlannedTick(old))), nil
 		}
 		return in
 	}
@@ -225,12 +233,13 @@ func (s *succession) compare(c *catalogcache.Snapshot, o *outcome, dependent boo
 			// With complete input, a recomputation applies the new lifetimes to all of it.
 			Lifetimes:  len(lost) > 0 || s.kind != replaceQuery,
 			Diverged:   old.Inheritance.GetIrreproducible(),
+			Continued:  old.Inheritance.GetContinuedTick() != 0,
 			Incomplete: func(object uint64) bool { return slices.Contains(lost, c.Whole(object)) },
 		})
 }
 
 // record stores a comparison in the new definition.
-func (s *succession) record(old, def *internalv1.ViewDef, o *outcome, lossy bool) (err error) {
+func (s *succession) record(old, def *internalv1.ViewDef, o *outcome, dependent, lossy bool) (err error) {
 	r := o.result
 	if len(r.Steps) == 0 && (!r.SameRows || lossy) {
 		return nil
@@ -243,7 +252,7 @@ func (s *succession) record(old, def *internalv1.ViewDef, o *outcome, lossy bool
 		return nil
 	}
 	h.Ancestor, h.Irreproducible, h.Backfilled, h.Lost = catalog.Ancestor(old), r.Diverged || lossy, r.Backfilled, r.Lost
-	if s.kind == continueQuery && len(s.outcomes) == 0 {
+	if s.kind == continueQuery && !dependent {
 		h.ContinuedTick = new(uint64)
 	} else if old.Inheritance != nil {
 		h.ContinuedTick = old.Inheritance.ContinuedTick
@@ -327,7 +336,7 @@ func (s *succession) check(c *catalogcache.Snapshot, def *internalv1.ViewDef, o 
 	}
 	for i, column := range o.result.Columns {
 		if name := o.plan.Output[i].Name; column.Added && catalogcache.SchemaOf(o.old.Columns).Index(name) >= 0 {
-			return fault.SQL(fault.Unsupported, "0A000", "cannot continue %q because column %q would get another aggregate function, which cannot extend its old values; "+
+			return fault.SQL(fault.Unsupported, "0A000", "cannot continue %q because column %q would get another aggregate function or input, which cannot extend its old values; "+
 				"give the new column another name", def.Name, name)
 		}
 	}

@@ -65,7 +65,7 @@ func (al *Alterer) meansTheSame(c *catalogcache.Snapshot, view *sql.Object, was 
 	}
 	for _, stage := range is.Stages {
 		for _, op := range stage.Ops {
-			if s := op.Scan; s != nil && (s.Object == of.ID || s.Object == of.Stream.Id) && slices.Contains(s.Columns, to) {
+			if s := op.Scan; s != nil && (s.Object == of.ID || s.Object == of.Stream.GetId()) && slices.Contains(s.Columns, to) {
 				s.Columns = slices.Clone(s.Columns)
 				s.Columns[slices.Index(s.Columns, to)] = from
 			}
@@ -74,23 +74,37 @@ func (al *Alterer) meansTheSame(c *catalogcache.Snapshot, view *sql.Object, was 
 	return sameOperators(withoutAliases(was), withoutAliases(is)) && slices.Equal(names, syntax.NamesOf(view.Columns))
 }
 
-// withoutAliases returns a plan without a last operator that only names the output columns.
+// withoutAliases returns a plan without the operators that only name columns.
 func withoutAliases(p *plan.Plan) *plan.Plan {
 	out := *p
 	out.Stages = slices.Clone(p.Stages)
-	stage := &out.Stages[len(out.Stages)-1]
-	last := len(stage.Ops) - 1
-	project := stage.Ops[last].Project
-	if project == nil || len(project.Exprs) != len(stage.Ops[last-1].Schema) {
-		return p
+	for s, stage := range p.Stages {
+		var ops []plan.Op
+		moved := make([]int, len(stage.Ops))
+		for i, op := range stage.Ops {
+			if op.Project != nil && isIdentity(op.Project.Exprs, len(stage.Ops[op.Inputs[0]].Schema)) {
+				moved[i] = moved[op.Inputs[0]]
+				continue
+			}
+			op.Inputs = slices.Clone(op.Inputs)
+			for k, in := range op.Inputs {
+				op.Inputs[k] = moved[in]
+			}
+			moved[i], ops = len(ops), append(ops, op)
+		}
+		out.Stages[s].Ops = ops
 	}
-	for i, e := range project.Exprs {
+	return &out
+}
+
+// isIdentity reports whether expressions are all columns of their input, in order.
+func isIdentity(exprs []plan.Expr, columns int) bool {
+	for i, e := range exprs {
 		if e.Kind != plan.ExprCol || e.Col != i {
-			return p
+			return false
 		}
 	}
-	stage.Ops = stage.Ops[:last]
-	return &out
+	return len(exprs) == columns
 }
 
 // plannedColumns returns the columns of a stream or table as a view's plan names them, or nil for another input. A new view has no tick.

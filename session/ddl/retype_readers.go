@@ -39,7 +39,7 @@ func (al *Alterer) retyping(c *catalogcache.Snapshot, relation string, changes [
 		}
 	}
 	converted, err := al.conversionOf(c, of, changes)
-	if _, column := convertedColumns(of, changes); err != nil || changed == "" && column == "" {
+	if _, converted := convertedColumns(of, changes); err != nil || changed == "" && len(converted) == 0 {
 		return nil, nil, err
 	}
 	out, after := &internalv1.Retyping{NextObject: c.State.NextObjectId}, withWiderColumns(c, of, columns)

@@ -1,6 +1,7 @@
 package project
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -78,6 +79,9 @@ func (m *migration) assess(ctx context.Context) error {
 				c.input = m.inputOf(next)
 			} else {
 				c.details = append(c.details, "it is built from its state")
+			}
+			if h := def.Inheritance; h != nil && h.ContinuedTick != nil && cmp.Or(*h.ContinuedTick, def.CreatedTick) == def.CreatedTick {
+				c.details = append(c.details, "its new columns cover only later input, as with CONTINUE AS")
 			}
 		}
 		old, existed := m.current.byKey[c.key()]

@@ -126,10 +126,16 @@ func (r *rehearsal) authorize(c *catalogcache.Snapshot, view *sql.Object) error 
 // comparesStoredRows reports whether the current rows are read from the view, because a replay could not reproduce them.
 func (r *rehearsal) comparesStoredRows() bool {
 	return r.old != nil && r.old.Alert == nil && r.statement.Last == 0 && r.old.Plan.Retention+r.view.Plan.Retention == 0 && len(r.trimmedBelow(r.current.Snapshot, r.old)) > 0 &&
-		!slices.ContainsFunc(r.box.catalog().Graph.Required(depgraph.Query, r.view.ID), func(n depgraph.Node) bool {
-			// An unchanged view keeps what it has computed from removed records, which the replay would lack.
-			return n.IsMaterialized() && n.ID < r.current.State.NextObjectId && len(r.trimmedBelow(r.current.Snapshot, r.current.Objects[ids.StreamID(n.ID)])) > 0
-		})
+		!r.keepsHistory(r.view.ID) && !slices.ContainsFunc(r.box.catalog().Graph.Required(depgraph.Query, r.view.ID), func(n depgraph.Node) bool {
+		// An unchanged view keeps what it has computed from removed records, which the replay would lack.
+		return r.keepsHistory(n.ID) || n.IsMaterialized() && n.ID < r.current.State.NextObjectId && len(r.trimmedBelow(r.current.Snapshot, r.current.Objects[ids.StreamID(n.ID)])) > 0
+	})
+}
+
+// keepsHistory reports whether an object is a planned replacement that keeps what the old view has computed from removed records.
+func (r *rehearsal) keepsHistory(id uint64) bool {
+	h := r.box.catalog().Views[ids.StreamID(id)].GetInheritance()
+	return id >= r.current.State.NextObjectId && h.GetIrreproducible() && len(h.Lost) == 0
 }
 
 // trimmedBelow returns the streams below a view that have lost records.
@@ -265,9 +271,13 @@ func (r *rehearsal) summarize(v *replay.View, until ids.Tick, stored bool) (err 
 	for _, name := range r.trimmedBelow(r.box.catalog(), r.view) {
 		notice(r.statement.Last == 0, "retention or TRUNCATE has removed the earlier records of %q", name)
 	}
+	notice(r.keepsHistory(r.view.ID), "the new version keeps the earlier results, but only those of the replayed records are compared")
 	notice(stored, "the new rows are compared with the stored ones, so the difference includes what a rebuild loses")
 	for _, name := range slices.Sorted(maps.Keys(r.replay.Compacted)) {
 		notice(true, "compaction has removed earlier versions of rows of table %q", name)
+	}
+	for _, name := range slices.Sorted(maps.Keys(r.replay.Forgotten)) {
+		notice(true, "the definition that %q had until %s UTC is no longer available, so a later one was applied instead", name, at(r.replay.Forgotten[name]))
 	}
 	notice(v.Counts.Late > 0, "%d rows were late", v.Counts.Late)
 	notice(v.Counts.Errors > 0, "%d rows failed; the last error is: %s", v.Counts.Errors, v.Counts.LastError)

@@ -55,6 +55,32 @@ func RenamedTexts(view, of *sql.Object, from, to string, c sql.Catalog) (texts [
 	}
 }
 
+// TextsWithOutput returns definitions of a materialized view in which the column at an index may have another name. The most readable come
+// first. The caller must verify them.
+func TextsWithOutput(view *sql.Object, at int, name string) (texts []string, err error) {
+	v, err := parser.StoredView(view.Text)
+	tokens, invalid := token.Scan(view.Text)
+	if err != nil || invalid != nil {
+		return nil, err
+	}
+	names := syntax.NamesOf(view.Columns)[:max(at+1, len(v.Columns))]
+	const most = 8 // each is planned
+	for i := 0; i < len(tokens) && len(texts) < most; i++ {
+		t := &tokenText{view.Text, tokens, map[int]string{}}
+		switch {
+		case t.word(i) != syntax.LowerASCII(syntax.NameText(names[at])) || t.word(i+1) != "," && t.word(i+1) != "from":
+			continue
+		case t.word(i-1) == "as":
+			t.edits[i] = syntax.NameText(name)
+		default:
+			t.appendTo(i, " AS "+syntax.NameText(name))
+		}
+		texts = append(texts, t.String())
+	}
+	names[at] = name
+	return append(texts, view.Text[:v.NameEnd]+" ("+syntax.NameList(names)+") "+view.Text[v.OptionsFrom:]), nil
+}
+
 // tokenText is a text in which some tokens are replaced.
 type tokenText struct {
 	text   string

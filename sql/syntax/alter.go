@@ -124,8 +124,8 @@ type RebuildView struct {
 	IfExists bool
 }
 
-// ChangeView is ALTER MATERIALIZED VIEW [IF EXISTS] name CONTINUE AS query, RECOMPUTE WHERE condition, REVERT, SET (option = value, ...), or
-// RESET (option, ...).
+// ChangeView is ALTER MATERIALIZED VIEW [IF EXISTS] name CONTINUE AS query, RECOMPUTE WHERE condition, REVERT, RENAME COLUMN,
+// SET (option = value, ...), or RESET (option, ...).
 type ChangeView struct {
 	Base
 	Name     string
@@ -133,6 +133,7 @@ type ChangeView struct {
 	Query    *CreateView // of CONTINUE AS, without a name and options; nil for the other forms
 	Where    Span        // of RECOMPUTE; empty for the other forms
 	Revert   bool
+	Rename   *ColumnAction
 	Options  []Option
 	Reset    bool
 }

@@ -120,6 +120,9 @@ func (r *Replay) feed(l *log, tick ids.Tick) (err error) {
 }
 
 func (r *Replay) decode(s *scan, p ids.PartitionID, b *internalv1.RecordsResponse, tick ids.Tick) error {
+	if s.view.endedBefore(tick) {
+		return nil
+	}
 	s.rows.Reset()
 	meta, dead := formats.Meta{Partition: p, BaseOffset: ids.Offset(b.BaseOffset), Tick: ids.Tick(b.Tick), TimeMicros: b.TimeUs, Schema: b.Schema, Kafka: b.Kafka}, 0
 	if err := s.decoder.Decode(b.Raw, meta, s.rows, func(ids.Offset, []byte, bool, []byte, error) { dead++ }); err != nil {

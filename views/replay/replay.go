@@ -12,9 +12,9 @@ import (
 	"github.com/millrace/millrace/catalog/depgraph"
 	"github.com/millrace/millrace/dataflow"
 	"github.com/millrace/millrace/dataflow/operator"
+	"github.com/millrace/millrace/dataflow/opstate"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/resource"
-	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
@@ -51,6 +51,8 @@ type Replay struct {
 	Records int64
 	// Compacted has the tables whose logs lack some of their earlier versions of rows.
 	Compacted map[string]bool
+	// Forgotten has the continued views whose definition up to a tick is no longer available. A later one is applied instead.
+	Forgotten map[string]ids.Tick
 }
 
 // View is one view of a replay.
@@ -60,11 +62,14 @@ type View struct {
 	OnChange func(ids.Tick, *record.Delta) error
 	// Counts has the rows that were late or have failed.
 	Counts dataflow.Counts
+
+	stages []*stage
+	version
 }
 
 // New returns a replay without views.
 func New(cfg Config) *Replay {
-	return &Replay{cfg: cfg, views: map[ids.StreamID]*View{}, Compacted: map[string]bool{}}
+	return &Replay{cfg: cfg, views: map[ids.StreamID]*View{}, Compacted: map[string]bool{}, Forgotten: map[string]ids.Tick{}}
 }
 
 // Add adds a view of a state, and all that it reads. Equal IDs in the states of several calls must denote the same view.
@@ -80,8 +85,13 @@ func (r *Replay) Add(st *internalv1.ClusterState, id ids.StreamID) (*View, error
 			def.Widening.Watermarks = nil // they belong to the time of the widening
 		}
 		compiled, err := graph.Compile(def, streams, r.lookup, st)
-		if err == nil {
-			err = r.addView(&View{View: compiled}, streams)
+		if err != nil {
+			return nil, err
+		}
+		r.views[compiled.ID] = &View{View: compiled}
+		versions, err := r.versionsOf(r.views[compiled.ID], streams, st)
+		for i := 0; i < len(versions) && err == nil; i++ {
+			err = r.addView(versions[i], streams)
 		}
 		if err != nil {
 			return nil, err
@@ -98,7 +108,6 @@ func (r *Replay) lookup(id ids.StreamID) (*graph.View, *string) {
 }
 
 func (r *Replay) addView(v *View, streams map[ids.StreamID]*internalv1.StreamDef) error {
-	r.views[v.ID] = v
 	sources := make([]*source, len(v.Sources))
 	for i, p := range v.Sources {
 		var err error
@@ -129,6 +138,7 @@ func (r *Replay) Run() error {
 	if err := r.openLogs(); err != nil {
 		return err
 	}
+	r.startVersions()
 	for tick := r.Start; tick <= r.cfg.Until; tick = r.nextBatchTick() {
 		if err := r.passTime(tick - 1); err != nil {
 			return err
@@ -184,8 +194,6 @@ func (r *Replay) watch(more int64) error {
 	return r.cfg.Hold(r.stateBytes + r.tickBytes)
 }
 
-func (r *Replay) newFragment(ops []plan.Op, appendOnly bool) (*dataflow.Fragment, error) {
-	return dataflow.New(ops, operator.Env{
-		Mode: dataflow.Live, State: &countedState{replay: r}, AppendOnly: appendOnly, Watch: r.watch, Meter: func() *resource.Meter { return r.cfg.Meter },
-	})
+func (r *Replay) env(state opstate.State, appendOnly bool) operator.Env {
+	return operator.Env{Mode: dataflow.Live, State: state, AppendOnly: appendOnly, Watch: r.watch, Meter: func() *resource.Meter { return r.cfg.Meter }}
 }

@@ -2,6 +2,7 @@ package replay
 
 import (
 	"cmp"
+	"slices"
 
 	"github.com/millrace/millrace/dataflow"
 	"github.com/millrace/millrace/dataflow/operator"
@@ -30,7 +31,10 @@ type port struct {
 // stage is a stage with state.
 type stage struct {
 	*graph.Target
+	replay   *Replay
 	view     *View
+	state    *countedState
+	held     map[int]*rowSet // by leaf; see hold
 	fragment *dataflow.Fragment
 	sources  []*source // by input
 	readers  []*source
@@ -48,13 +52,13 @@ func (r *Replay) newSource(v *View, p *graph.Source) (s *source, err error) {
 		s.columns, err = p.ColumnsOf(p.From.Schema)
 	}
 	if err == nil && p.Ops != nil {
-		s.fragment, err = r.newFragment(p.Ops, p.AppendOnly)
+		s.fragment, err = dataflow.New(p.Ops, r.env(nil, p.AppendOnly))
 	}
 	return s, err
 }
 
 func (r *Replay) addStage(v *View, p *graph.Target, sources []*source) (err error) {
-	t := &stage{Target: p, view: v, inflows: p.Inflows(0), marks: progress.NoStep, pushed: true}
+	t := &stage{Target: p, replay: r, view: v, state: &countedState{replay: r}, held: map[int]*rowSet{}, inflows: p.Inflows(0), marks: progress.NoStep, pushed: true}
 	for _, in := range p.Inputs {
 		s := sources[in.Source.Index]
 		if t.sources = append(t.sources, s); in.Leaf >= 0 {
@@ -64,14 +68,14 @@ func (r *Replay) addStage(v *View, p *graph.Target, sources []*source) (err erro
 	if clock := p.Clock(t.inflows); clock != nil {
 		t.clock = progress.NewClock(clock)
 	}
-	r.stages = append(r.stages, t)
-	t.fragment, err = r.newFragment(p.Ops, p.AppendOnly)
+	r.stages, v.stages = append(r.stages, t), append(v.stages, t)
+	t.fragment, err = dataflow.New(p.Ops, r.env(t.state, p.AppendOnly))
 	return err
 }
 
 // send passes rows of the current tick through the source.
 func (s *source) send(tick ids.Tick, rows *record.Delta) (err error) {
-	if rows.N == 0 || len(s.ports) == 0 {
+	if rows.N == 0 || s.view.endedBefore(tick) || !slices.ContainsFunc(s.ports, func(to port) bool { return to.stage.wants(to.leaf) }) {
 		return nil
 	}
 	if s.InputView != 0 {
@@ -88,7 +92,11 @@ func (s *source) send(tick ids.Tick, rows *record.Delta) (err error) {
 		s.view.count(s.fragment)
 	}
 	for _, to := range s.ports {
-		if rows.N > 0 && err == nil {
+		switch {
+		case rows.N == 0 || err != nil || !to.stage.wants(to.leaf):
+		case s.view.previous != nil:
+			err = to.stage.hold(to.leaf, rows)
+		default:
 			to.stage.pushed, err = true, to.stage.fragment.Push(to.leaf, rows)
 		}
 	}
@@ -96,6 +104,9 @@ func (s *source) send(tick ids.Tick, rows *record.Delta) (err error) {
 }
 
 func (v *View) count(f *dataflow.Fragment) {
+	for v.next != nil {
+		v = v.next
+	}
 	c := f.TakeCounts()
 	v.Counts.Late, v.Counts.Errors, v.Counts.LastError = v.Counts.Late+c.Late, v.Counts.Errors+c.Errors, cmp.Or(c.LastError, v.Counts.LastError)
 }
@@ -125,6 +136,12 @@ func (t *stage) due() int64 {
 
 // timer returns the next tick at which time alone changes the stage's output.
 func (t *stage) timer(done ids.Tick) ids.Tick {
+	switch v := t.view; {
+	case v.endedBefore(done + 1):
+		return progress.MaxTick
+	case v.previous != nil:
+		return v.previous.lastTick
+	}
 	at, ok := t.fragment.NextTick()
 	if !ok {
 		at = progress.MaxTick
@@ -142,7 +159,12 @@ func (t *stage) endTick(tick, done ids.Tick) error {
 		t.marks = t.steps[0]
 		works = works || t.marks.At(tick).Watermark >= t.due()
 	}
-	if t.pushed = false; !works {
+	switch t.pushed = false; {
+	case t.view.endedBefore(tick):
+		return nil
+	case t.view.previous != nil && t.view.previous.lastTick == tick:
+		return t.takeOver(tick)
+	case t.view.previous != nil || !works:
 		return nil
 	}
 	rows, err := t.fragment.EndTick(tick, t.marks.At(tick))
@@ -153,11 +175,15 @@ func (t *stage) endTick(tick, done ids.Tick) error {
 	if t.view.count(t.fragment); rows.N == 0 {
 		return nil
 	}
-	if t.Last {
-		if rows = t.changes(rows); t.view.OnChange != nil {
-			err = t.view.OnChange(tick, rows)
-		}
+	if !t.Last {
+		return t.send(tick, rows)
 	}
+	rows = t.changes(rows)
+	return cmp.Or(t.view.remember(rows), t.view.publish(tick, rows))
+}
+
+// send passes output of the current tick to the stage's readers.
+func (t *stage) send(tick ids.Tick, rows *record.Delta) (err error) {
 	for i := 0; i < len(t.readers) && err == nil; i++ {
 		err = t.readers[i].send(tick, rows)
 	}

@@ -20,8 +20,17 @@ func (p alterParser) renameColumn() (syntax.Statement, error) {
 	if p.Peek() == "constraint" && p.Word(p.Index+1) != "to" {
 		return p.renameConstraint()
 	}
+	a, err := p.renamedColumn()
+	if err != nil {
+		return nil, err
+	}
+	return &syntax.AlterColumns{Base: p.target.Base, Kind: p.target.Kind, Name: p.target.Name, IfExists: p.target.IfExists, Actions: []syntax.ColumnAction{*a}}, p.Finish()
+}
+
+// renamedColumn parses [COLUMN] name TO name.
+func (p alterParser) renamedColumn() (*syntax.ColumnAction, error) {
 	p.Accept("column")
-	a := syntax.ColumnAction{What: syntax.ActionRename}
+	a := &syntax.ColumnAction{What: syntax.ActionRename}
 	var err error
 	if a.Name, a.At, err = p.Name("a column"); err != nil {
 		return nil, err
@@ -37,7 +46,7 @@ func (p alterParser) renameColumn() (syntax.Statement, error) {
 		return nil, err
 	}
 	a.To = to.Name
-	return &syntax.AlterColumns{Base: p.target.Base, Kind: p.target.Kind, Name: p.target.Name, IfExists: p.target.IfExists, Actions: []syntax.ColumnAction{a}}, p.Finish()
+	return a, nil
 }
 
 // renameConstraint parses CONSTRAINT name TO name.

@@ -14,7 +14,8 @@ var changeableViewOptions = []string{"history", syntax.OptionRetention, syntax.O
 // changesView reports whether the action of an ALTER is that of a syntax.ChangeView.
 func (p alterParser) changesView() bool {
 	w := p.Peek()
-	return p.target.Kind == syntax.ObjectView && (w == "continue" || w == "recompute" || w == "revert" || (w == "set" || w == "reset") && slices.Contains(changeableViewOptions, p.Word(p.Index+2)))
+	return p.target.Kind == syntax.ObjectView && (w == "continue" || w == "recompute" || w == "revert" ||
+		w == "rename" && !slices.Contains([]string{"to", "constraint", ""}, p.Word(p.Index+1)) || (w == "set" || w == "reset") && slices.Contains(changeableViewOptions, p.Word(p.Index+2)))
 }
 
 func (p alterParser) changeView() (_ syntax.Statement, err error) {
@@ -31,6 +32,8 @@ func (p alterParser) changeView() (_ syntax.Statement, err error) {
 		s.Where = syntax.Span{From: p.Pos(), To: p.End()}
 		_, err = convert.Expression(p.Src, s.Where, "condition")
 		return s, err
+	case p.Accept("rename"):
+		s.Rename, err = p.renamedColumn()
 	case p.Accept("revert"):
 		s.Revert = true
 	case p.Accept("reset"):
