@@ -16,6 +16,7 @@ func (w *world) checkAll() {
 		w.checkSubscriber(s)
 	}
 	w.checkMetrics()
+	w.checkConversions()
 	w.checkProject()
 }
 

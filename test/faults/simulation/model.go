@@ -133,14 +133,15 @@ type object struct {
 
 // model is what the cluster should contain. A restore replaces it with the copy that the backup took.
 type model struct {
-	objects    []*object // in the order of their creation, so an object follows those that it reads
-	partitions int
-	metrics    metricsModel
-	project    int // the seed of the applied project; 0: none
+	objects     []*object // in the order of their creation, so an object follows those that it reads
+	partitions  int
+	metrics     metricsModel
+	conversions conversionModel
+	project     int // the seed of the applied project; 0: none
 }
 
 func (m *model) clone() *model {
-	c := &model{partitions: m.partitions, metrics: m.metrics, project: m.project}
+	c := &model{partitions: m.partitions, metrics: m.metrics, conversions: m.conversions, project: m.project}
 	for _, o := range m.objects {
 		copied := *o
 		c.objects = append(c.objects, &copied)

@@ -46,6 +46,40 @@ func TestRenameColumnThatViewsRead(t *testing.T) {
 	n.Expect("SELECT * FROM sums", "[[x 20]]")
 }
 
+func TestRenameColumnOfView(t *testing.T) {
+	t.Parallel()
+	n := process.StartWithShortIntervals(t, "--partitions", "2")
+	n.SQL(`CREATE STREAM ev (k TEXT, v BIGINT);
+		CREATE MATERIALIZED VIEW sums AS SELECT k, sum(v) AS total, count(*) FROM ev GROUP BY k;
+		CREATE MATERIALIZED VIEW recent WITH (retention = '1 day') AS SELECT * FROM ev;
+		CREATE MATERIALIZED VIEW everything AS SELECT * FROM sums;
+		CREATE MATERIALIZED VIEW shares AS SELECT v, total FROM ev LEFT JOIN sums USING (k);
+		CREATE VIEW plain AS SELECT k, total FROM sums; CREATE MATERIALIZED VIEW indirect AS SELECT max(total) AS most FROM plain;
+		CREATE ALERT large AS SELECT k, total FROM sums WHERE total > 1;
+		CREATE INDEX by_total ON sums (total); COMMENT ON COLUMN sums.total IS 'in cents'; CREATE ROLE reader; GRANT SELECT (total) ON sums TO reader;
+		INSERT INTO ev VALUES ('x', 2); SELECT * FROM recent, everything, shares, indirect, large`)
+	n.SQL("TRUNCATE ev")
+	firing := fmt.Sprint(n.SQL("SELECT * FROM large"))
+	n.SQL("ALTER MATERIALIZED VIEW sums RENAME COLUMN total TO amount; ALTER MATERIALIZED VIEW sums RENAME k TO key")
+	expectLines(t, n, "SHOW CREATE MATERIALIZED VIEW sums", "SELECT k AS ", "sum(v) AS amount")
+	n.SQL(`ALTER MATERIALIZED VIEW sums RENAME count TO total; ALTER MATERIALIZED VIEW recent RENAME v TO "The Value"`)
+	n.Expect("SELECT * FROM large", firing)
+	n.Kill()
+	n.Restart()
+	n.SQL("INSERT INTO ev VALUES ('x', 5); ALTER MATERIALIZED VIEW everything REBUILD; ALTER MATERIALIZED VIEW everything WAIT FOR REPLACEMENT")
+	n.Await("SELECT key, amount, total FROM sums WHERE amount = 7", "[[x 7 2]]")
+	n.Await("SELECT e.total, e.count, p.total, most FROM everything e, plain p, indirect", "[[7 2 7 7]]")
+	n.Await("SELECT v, total FROM shares ORDER BY v", "[[2 7] [5 7]]")
+	n.Await(`SELECT sum("The Value") FROM recent`, "[[7]]")
+	expectLines(t, n, "SHOW INDEXES", "by_total", "amount")
+	n.Expect("SELECT col_description('sums'::regclass, 2)", "[[in cents]]")
+	n.Expect("SET ROLE reader; SELECT amount FROM sums", "[[7]]")
+	expectError(t, n, "SET ROLE reader; SELECT total FROM sums", "42501", "")
+	expectError(t, n, "SET ROLE reader; ALTER MATERIALIZED VIEW sums RENAME amount TO mine", "42501", "")
+	expectError(t, n, "RESET ROLE; ALTER MATERIALIZED VIEW sums RENAME amount TO total", "42701", "already exists")
+	expectError(t, n, "ALTER MATERIALIZED VIEW sums RENAME missing TO other", "42703", "does not exist")
+}
+
 func TestConvertColumnThatViewsRead(t *testing.T) {
 	t.Parallel()
 	n := process.StartWithShortIntervals(t, "--partitions", "2")
@@ -113,7 +147,7 @@ func TestConvertColumnOfExpiredRecords(t *testing.T) {
 	n.Restart()
 	insertAndCompare(301, 500, "0.5")
 
-	n.SQL(`CREATE STREAM ev (k BIGINT, v BIGINT, w BIGINT); CREATE MATERIALIZED VIEW by_key AS SELECT k, count(DISTINCT v) AS n, max(w) AS most FROM ev GROUP BY k;
+	n.SQL(`CREATE STREAM ev (k BIGINT, v BIGINT, w BIGINT); CREATE MATERIALIZED VIEW by_key AS SELECT k, count(DISTINCT v) AS n, max(w) AS most FROM ev GROUP BY k, k > 0;
 		INSERT INTO ev VALUES (1, 2, 3); SELECT * FROM by_key`)
 	n.SQL("TRUNCATE ev")
 	for _, change := range []string{"k TYPE NUMERIC", "v TYPE NUMERIC", "w TYPE TEXT"} {

@@ -171,7 +171,7 @@ func (v *changingView) change() string {
 	filter, factor := v.filters[generation-1], v.factors[generation-1]
 	switch draw := v.random.IntN(8); {
 	case draw < 3 && len(v.unused) > 0:
-		v.columns, v.unused = append(v.columns, column{fmt.Sprint("c", generation), v.unused[0], generation}), v.unused[1:]
+		v.addAggregate(generation)
 	case draw == 3:
 		filter++
 	case draw == 4:
@@ -182,6 +182,10 @@ func (v *changingView) change() string {
 	}
 	v.filters, v.factors = append(v.filters, filter), append(v.factors, factor)
 	return fmt.Sprintf("ALTER MATERIALIZED VIEW %s CONTINUE AS %s", v.view, v.query(false))
+}
+
+func (v *changingView) addAggregate(generation int) {
+	v.columns, v.unused = append(v.columns, column{fmt.Sprint("c", generation), v.unused[0], generation}), v.unused[1:]
 }
 
 func (v *changingView) changeAboveGroups() {
@@ -198,12 +202,22 @@ func (v *changingView) changeAboveGroups() {
 	}
 }
 
-func (v *changingView) run(changes int) {
+// newChangingView creates a view and its stream, with some records.
+func newChangingView(t *testing.T, n *process.Node, oracle string, g grouping, name string, random *rand.Rand) *changingView {
+	v := &changingView{
+		grouping: g, t: t, n: n, oracle: oracle, random: random, stream: "ev_" + name, view: "v_" + name,
+		filters: []int{7}, factors: []int{2}, unused: slices.Clone(addedAggregates),
+	}
+	v.random.Shuffle(len(v.unused), func(a, b int) { v.unused[a], v.unused[b] = v.unused[b], v.unused[a] })
 	v.sql(`CREATE STREAM %s (id BIGINT, k TEXT, v BIGINT, at TIMESTAMPTZ, WATERMARK FOR at AS at - INTERVAL '5 seconds') WITH (partitions = 1);
 		CREATE MATERIALIZED VIEW %s %s AS %s`, v.stream, v.view, strings.Replace(cmp.Or(strings.Replace(v.options, ")", ", )", 1), "WITH ()"), ")", "partitions = 1)", 1), v.query(false))
 	v.ask(fmt.Sprintf("CREATE TABLE %s_all (id BIGINT PRIMARY KEY, k TEXT, v BIGINT, at TIMESTAMPTZ, generation INT)", v.stream))
 	v.appendRecords(60)
 	v.check("its creation")
+	return v
+}
+
+func (v *changingView) run(changes int) {
 	v.sql("TRUNCATE %s", v.stream)
 	for i := range changes {
 		statement := v.change()
@@ -230,12 +244,7 @@ func generatedChanges(t *testing.T, n *process.Node, oracle string, seeds, chang
 			name := fmt.Sprintf("%s_%d", g.name, seed)
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
-				v := &changingView{
-					grouping: g, t: t, n: n, oracle: oracle, random: rand.New(rand.NewPCG(seed, uint64(i))), stream: "ev_" + name, view: "v_" + name,
-					filters: []int{7}, factors: []int{2}, unused: slices.Clone(addedAggregates),
-				}
-				v.random.Shuffle(len(v.unused), func(a, b int) { v.unused[a], v.unused[b] = v.unused[b], v.unused[a] })
-				v.run(changes)
+				newChangingView(t, n, oracle, g, name, rand.New(rand.NewPCG(seed, uint64(i)))).run(changes)
 			})
 		}
 	}

@@ -66,7 +66,7 @@ func TestReplacementKeepsState(t *testing.T) {
 	n.Expect("INSERT INTO orders VALUES (2, 0); SELECT * FROM totals", "[[1 47]]")
 
 	// Another filter needs the records, so the statement reports the loss.
-	expectLines(t, n, "EXPLAIN CREATE OR REPLACE MATERIALIZED VIEW dim "+wider+" WHERE k > 1", `lost: the results of the removed rows of "orders"`)
+	expectLines(t, n, "EXPLAIN CREATE OR REPLACE MATERIALIZED VIEW totals AS SELECT k, sum(v) AS total FROM orders WHERE v > 1 GROUP BY k", `lost: the results of the removed rows of "orders"`)
 	expectLines(t, n, "EXPLAIN ALTER MATERIALIZED VIEW totals REBUILD", "everything, because REBUILD", `lost: the results of the removed rows of "orders"`)
 
 	n.Kill()
@@ -87,6 +87,45 @@ func TestJoinAboveClosedWindows(t *testing.T) {
 	replaceView(n, "visits", "AS SELECT name, window_start, n FROM ("+sessions+") s JOIN names USING (k)")
 	n.Expect(`INSERT INTO ev VALUES (0, TIMESTAMPTZ '2026-01-01Z' + INTERVAL '100 hours 1 second');
 		SELECT name, count(*), sum(n) FROM visits GROUP BY 1 ORDER BY 1`, "[[a 50 51] [b 50 50]]")
+}
+
+func TestHavingOfClosedWindows(t *testing.T) {
+	t.Parallel()
+	n := process.StartWithShortIntervals(t, "--partitions", "1")
+	const windows = "AS SELECT k, window_start, sum(v) AS total%s FROM TUMBLE(ev, at, INTERVAL '1 hour') GROUP BY k, window_start HAVING sum(v) %s"
+	n.SQL(`CREATE STREAM ev (k BIGINT, v NUMERIC, at TIMESTAMPTZ, WATERMARK FOR at AS at - INTERVAL '1 second');
+		CREATE MATERIALIZED VIEW hourly `+windows+`;
+		INSERT INTO ev SELECT k, k, TIMESTAMPTZ '2026-01-01 00:30Z' + h * INTERVAL '1 hour' FROM generate_series(0, 1) h, generate_series(1, 4) k ORDER BY h;
+		SELECT * FROM hourly`, "", ">= 2")
+	n.SQL("TRUNCATE ev")
+	replaceView(n, "hourly", fmt.Sprintf(windows, "", "> 2"))
+	replaceView(n, "hourly", fmt.Sprintf(windows, "", "> 3.5"))
+	n.Expect("SELECT total FROM hourly", "[[4] [4]]")
+	for _, looser := range []string{">= 3.5", "> 3", "< 4"} {
+		expectLines(t, n, "EXPLAIN CREATE OR REPLACE MATERIALIZED VIEW hourly "+fmt.Sprintf(windows, "", looser), "lost: the results")
+	}
+	// The first window is closed, and keeps its rows. The second one gets the new condition.
+	n.SQL("ALTER MATERIALIZED VIEW hourly CONTINUE "+windows, ", max(v) AS most", "< 4")
+	n.Expect(`INSERT INTO ev VALUES (1, 0.5, '2026-01-01 01:40Z'), (3, 1, '2026-01-01 01:40Z');
+		SELECT k, total, most FROM hourly ORDER BY window_start, k`, "[[4 4 <NULL>] [1 1.5 0.5] [2 2 <NULL>]]")
+}
+
+func TestProjectContinuesView(t *testing.T) {
+	t.Parallel()
+	n := process.StartWithShortIntervals(t, "--partitions", "2")
+	const project = ` PROJECT (FILE 'a.sql' AS $$
+		CREATE STREAM ev (k BIGINT, v BIGINT, at TIMESTAMPTZ, WATERMARK FOR at AS at - INTERVAL '1 second') WITH (partitions = 1);
+		CREATE MATERIALIZED VIEW visits AS SELECT k, window_start, %s FROM SESSION(ev, at, INTERVAL '1 minute') GROUP BY k, window_start;
+		CREATE MATERIALIZED VIEW counted AS SELECT sum(total) AS total FROM visits $$)`
+	n.SQL("APPLY"+project, "sum(v) AS total")
+	n.SQL("INSERT INTO ev SELECT 1, 1, TIMESTAMPTZ '2026-01-01Z' + g * INTERVAL '1 hour' FROM generate_series(1, 156) g; SELECT * FROM counted")
+	n.SQL("TRUNCATE ev")
+	expectLines(t, n, fmt.Sprintf("PLAN"+project, "sum(-v) AS total"), "has removed")
+	const wider = "sum(v) AS total, max(v) AS most"
+	expectLines(t, n, fmt.Sprintf("PLAN"+project, wider), "cover only later input")
+	n.SQL("APPLY"+project, wider)
+	n.Expect("INSERT INTO ev VALUES (1, 7, '2026-02-01Z'); SELECT count(*), sum(most), (SELECT total FROM counted) FROM visits", "[[157 7 163]]")
+	n.Expect(fmt.Sprintf("PLAN"+project, wider), "[]")
 }
 
 func TestContinue(t *testing.T) {
