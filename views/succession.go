@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/millrace/millrace/catalog"
@@ -35,7 +36,8 @@ type succession struct {
 	retry  func(ctx context.Context, view ids.StreamID, created ids.Tick) error // Deps.RetryInheritance
 	wake   wakeup
 
-	fetches chan []bequestFetch // for runFetches; unbuffered
+	fetches   chan []bequestFetch // for runFetches; unbuffered
+	transfers atomic.Int32        // the targets that are in runTransfer
 
 	// guarded by registry.mu
 	heirs    []*view
@@ -200,7 +202,7 @@ func (s *succession) surveyPartition(r *successionRound, v *view, p ids.Partitio
 	for _, plan := range v.Targets {
 		t := s.reg.targets[targetKey{v.ID, plan.Index, p}]
 		if t != nil && t.transferring.Load() {
-			t.rt.sched.Wake(t) // it may have waited for its sources or for disk space
+			t.rt.sched.Wake(t) // it may have waited for its sources, a worker or disk space
 		}
 		// A target that has not finished its backfill may have to be loaded again.
 		unloaded, unfinished = unloaded || t == nil, unfinished || t == nil || t.bulk.Load()

@@ -48,6 +48,12 @@ func (t *target) runTransfer() bool {
 	if !t.mayBegin() { // nothing could be flushed
 		return false
 	}
+	// Beside steady light work, transfers leave half of the workers free. That work would otherwise wait for their steps.
+	running := t.rt.succession.transfers.Add(1)
+	defer t.rt.succession.transfers.Add(-1)
+	if int(running) > max(t.rt.cfg.Workers/2, 1) && t.view.usage.Shared() {
+		return false
+	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.closed {
@@ -70,6 +76,7 @@ func (t *target) runTransfer() bool {
 
 // transferStep copies some state, or passes on some rows. Called with mu held.
 func (t *target) transferStep() (err error) {
+	t.view.usage.BePatient() // the old view is in use meanwhile
 	t.ops.beginWork(t.view.Created)
 	defer func() { t.endWork(err) }()
 	t.timer.touch()

@@ -15,7 +15,7 @@ import (
 )
 
 // stepBytes is about how much of the old state one step of a transfer reads.
-const stepBytes = 1 << 20
+const stepBytes = 128 << 10
 
 // Predecessor is the old view in one partition, at the tick of the transfer.
 type Predecessor interface {

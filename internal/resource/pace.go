@@ -85,6 +85,8 @@ const (
 	probeInterval = 4 * time.Millisecond
 	// toleratedDelay is the lateness from which busy consumers get less time. A replicated append meets that delay several times.
 	toleratedDelay = 3 * time.Millisecond
+	// patientDelay replaces it during work for which nothing waits; see BePatient.
+	patientDelay = 1200 * time.Microsecond
 	// idleReserve is how many of the idle processors heavy work does not get at first.
 	idleReserve = 0.75
 	// maxRest bounds the wait that one long step causes.
@@ -109,6 +111,9 @@ const catchUpTime = 20 * time.Second
 // CatchUp exempts a view from the pace for a while. A light view is busy while it replays the input since its last checkpoint, and its readers wait.
 func (c *Consumer) CatchUp() { c.catchesUp.Store(c.gov.now() + int64(catchUpTime)) }
 
+// BePatient makes the pace tolerate less delay of light work for the next second.
+func (c *Consumer) BePatient() { c.gov.cpu.pace.patient.Store(c.gov.now() + int64(time.Second)) }
+
 // pace limits the CPU time that busy consumers use together on a shared node. It follows the delay that light work sees: it rises slowly
 // and falls quickly. That delay includes what the CPU queue cannot see: garbage collection, page faults and other processes.
 type pace struct {
@@ -117,6 +122,7 @@ type pace struct {
 	usual, raised rest
 	slowed        slowdown
 	first         atomic.Uint64 // bits of the limit with which heavy work starts; 0: firstPace
+	patient       atomic.Int64  // until when patientDelay applies
 	probed        int64         // when observe last ran; guarded by the CPU queue's lock
 }
 
@@ -132,7 +138,7 @@ func (p *pace) part() float64 { return math.Float64frombits(p.limit.Load()) }
 func (p *pace) observe(now int64, late time.Duration) {
 	part, elapsed := max(p.part(), leastPace), time.Duration(min(now-p.probed, int64(maxRest))).Seconds()
 	switch {
-	case late > toleratedDelay:
+	case late > toleratedDelay, late > patientDelay && now < p.patient.Load():
 		part = max(part*paceDecrease, leastPace)
 	default:
 		part = min(part*(1+paceIncrease*elapsed), 1)

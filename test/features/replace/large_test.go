@@ -27,8 +27,10 @@ func BenchmarkLargeView(b *testing.B) {
 			n.SQL("INSERT INTO ev SELECT g, 2 FROM generate_series(%d, %d) g; SELECT n FROM large WHERE k = 0", from, min(from+step, *benchGroups)-1)
 		}
 		const query, recompute = "SELECT k, count(*), sum(v) FROM ev WHERE k = %d GROUP BY k", "ALTER MATERIALIZED VIEW large RECOMPUTE WHERE k = %d"
-		b.ReportMetric(medianMillis(n, recompute, 0), "recompute-in-series-ms") // each waits until the one before is durable
+		b.ReportMetric(millis(n, recompute, 1), "first-recompute-ms")
+		b.ReportMetric(millis(n, query, 1), "first-query-ms") // it builds the summaries of the blocks
 		b.ReportMetric(medianMillis(n, query, 0), "query-ms")
+		b.ReportMetric(medianMillis(n, recompute, 0), "recompute-in-series-ms") // each waits until the one before is durable
 		b.ReportMetric(medianMillis(n, recompute, 4*time.Second), "recompute-ms")
 		n.SQL("TRUNCATE ev")
 
@@ -48,14 +50,18 @@ func BenchmarkLargeView(b *testing.B) {
 	}
 }
 
+func millis(n *process.Node, statement string, key int) float64 {
+	began := time.Now()
+	n.SQL(statement, key)
+	return time.Since(began).Seconds() * 1000
+}
+
 // medianMillis runs a statement for several keys, each after a pause.
 func medianMillis(n *process.Node, statement string, pause time.Duration) float64 {
 	var took []float64
 	for i := range 9 {
 		time.Sleep(pause)
-		began := time.Now()
-		n.SQL(statement, *benchGroups/10*i+7)
-		took = append(took, time.Since(began).Seconds()*1000)
+		took = append(took, millis(n, statement, *benchGroups/10*i+7))
 	}
 	return slices.Sorted(slices.Values(took))[len(took)/2]
 }
