@@ -78,11 +78,12 @@ type Operator struct {
 
 // Column describes an output column of the new plan.
 type Column struct {
-	Equals     int   // the old column with the same values, if SameRows is set, or -1
-	From       []int // the old columns that share an aggregate or another source with it
-	Added      bool  // it covers only later input
-	Backfilled bool  // it has a new aggregate in a grouping that is kept
-	Incomplete bool  // that aggregate lacks rows that the other columns cover
+	Equals      int   // the old column with the same values, if SameRows is set, or -1
+	From        []int // the old columns that share an aggregate or another source with it
+	SharesState []int // the old columns that depend on one of its kept aggregates, through any operators
+	Added       bool  // it covers only later input
+	Backfilled  bool  // it has a new aggregate in a grouping that is kept
+	Incomplete  bool  // such an aggregate lacks rows, and affects its values or the rows of the view
 }
 
 // comparison holds the decisions about the nodes of the new plan.

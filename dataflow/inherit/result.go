@@ -118,7 +118,6 @@ func (c *comparison) steps() Steps {
 
 // columns describes the output columns.
 func (c *comparison) columns() []Column {
-	complete := c.without(c.Incomplete)
 	out := make([]Column, len(c.next.Plan.Output))
 	for i, f := range c.next.Plan.Output {
 		column, t := &out[i], c.last().cols[i]
@@ -139,17 +138,9 @@ func (c *comparison) columns() []Column {
 				column.From = append(column.From, at)
 			}
 		}
-		for _, leaf := range leaves {
-			n := leaf.of
-			column.Added = column.Added || leaf.isNull
-			if n == nil || n.old == nil || leaf.column < len(n.cols)-len(n.aggs) {
-				continue
-			}
-			agg := leaf.column - (len(n.cols) - len(n.aggs))
-			fills := slices.Contains(n.fill, agg)
-			column.Added = column.Added || c.Continue && n.aggs[agg] < 0
-			column.Backfilled, column.Incomplete = column.Backfilled || fills, column.Incomplete || fills && !complete[n.inputs[0]]
-		}
+	}
+	if !c.byName {
+		c.markPartial(out)
 	}
 	return out
 }

@@ -276,7 +276,7 @@ func validityOf(old *internalv1.ViewDef, column inherit.Column) (latest *interna
 	if column.Added || column.Incomplete {
 		return &internalv1.ColumnValidity{Backfilled: !column.Added}
 	}
-	from := column.From
+	from := slices.Concat(column.From, column.SharesState)
 	if column.Equals >= 0 {
 		from = []int{column.Equals}
 	}

@@ -75,6 +75,30 @@ func TestReplacementKeepsState(t *testing.T) {
 	n.Await("SELECT * FROM by_name ORDER BY 1", "[[b 6] [c 47]]")
 }
 
+// An aggregate that lacks the removed records must be reported wherever it has an effect.
+func TestPartialAggregateIsReported(t *testing.T) {
+	t.Parallel()
+	n := process.StartWithShortIntervals(t, "--partitions", "2")
+	n.SQL(`CREATE STREAM ev (k BIGINT, v BIGINT); CREATE TABLE dim (k BIGINT PRIMARY KEY);
+		CREATE MATERIALIZED VIEW sums AS SELECT k, sum(v) AS total FROM ev GROUP BY k; INSERT INTO ev VALUES (1, 1); SELECT * FROM sums`)
+	n.SQL("TRUNCATE ev")
+	const groups, partial = " FROM (SELECT k, sum(v) AS total, max(v) AS most FROM ev GROUP BY k) g", `valid only in part: column "most" (retained and later input)]`
+	for query, want := range map[string]string{
+		"SELECT k, total, most" + groups + " JOIN dim USING (k)":        partial,
+		"SELECT k, total, most" + groups + " ORDER BY total LIMIT 3":    partial,
+		"SELECT sum(total) AS total, avg(most) AS most" + groups:        partial,
+		"SELECT k, total, sum(most) OVER (ORDER BY k) AS most" + groups: partial,
+		"SELECT k, total" + groups + " WHERE most > 0":                  `lost: the values of column "k"`,
+		"SELECT k, total" + groups + " ORDER BY most LIMIT 3":           `lost: the values of column "k"`,
+		"SELECT g.k, total" + groups + " JOIN dim ON dim.k = most":      `lost: the values of column "k"`,
+	} {
+		expectLines(t, n, "EXPLAIN CREATE OR REPLACE MATERIALIZED VIEW sums AS "+query, want)
+	}
+	replaceView(n, "sums", "AS SELECT k, total, most"+groups)
+	replaceView(n, "sums", "AS SELECT sum(most) AS most"+groups+" JOIN dim USING (k)")
+	expectLines(t, n, "DESCRIBE sums", "covers the input that was retained at tick")
+}
+
 func TestJoinAboveClosedWindows(t *testing.T) {
 	t.Parallel()
 	n := process.StartWithShortIntervals(t, "--partitions", "3")
