@@ -63,7 +63,7 @@ func (al *Alterer) retyping(c *catalogcache.Snapshot, relation string, changes [
 		}
 		wider := catalog.WiderColumns(catalogcache.ColumnsOf(view.Columns), declared)
 		if wider != nil {
-			after = withWiderColumns(after, view, catalogcache.SchemaOf(wider))
+			after = withWiderColumns(after, viewIn(after, n), catalogcache.SchemaOf(wider)) // view may pin its inputs as they were
 		}
 		if wider != nil || reported != nil {
 			text := &internalv1.ViewText{Object: n.ID, Digest: catalog.DigestOf(view.Text)}
