@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/sql/syntax"
 )
@@ -54,7 +55,7 @@ func (ex *Executor) compare(ctx context.Context, project *internalv1.Project, c 
 	}
 	x.desired = inventoryOf(box.catalog())
 	for _, o := range x.desired.objects {
-		if o.id >= c.State.NextObjectId || o.kind == objectRules && x.sources[o.key()] != nil {
+		if o.id >= c.State.NextObjectId && !x.hasRenamedChangelog(o) || o.kind == objectRules && x.sources[o.key()] != nil {
 			x.wanted = append(x.wanted, o)
 		}
 	}
@@ -64,6 +65,15 @@ func (ex *Executor) compare(ctx context.Context, project *internalv1.Project, c 
 		}
 	}
 	return x, nil
+}
+
+// hasRenamedChangelog reports whether a desired changelog exists under another name, as it does after its relation has been renamed.
+func (x *comparison) hasRenamedChangelog(o object) bool {
+	if !o.implicit || x.sources[o.key()] != nil {
+		return false
+	}
+	of := x.current.ByName[x.desired.NameOf(x.desired.Streams[ids.StreamID(o.id)].GetChangelogOf())]
+	return of != nil && of.Changelog != "" && of.Changelog != o.name
 }
 
 // withoutManaged finds the objects that the project is responsible for, and returns a sandbox without them.
