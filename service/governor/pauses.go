@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/ids"
@@ -69,7 +71,10 @@ func (s *Service) forFailures(c *catalogcache.Snapshot, failures []views.Failure
 			out = append(out, setAside(def, p.Reason))
 		case f.LargeKey != nil && s.maySetAside(c, def, f.LargeKey):
 			cmd := setAside(def, p.Reason)
-			cmd.Key, cmd.Epoch = f.LargeKey.Key, uint64(f.LargeKey.Epoch)
+			cmd.Key, cmd.Epoch = proto.CloneOf(f.LargeKey.Key), uint64(f.LargeKey.Epoch)
+			if !catalog.Upgraded(c.State) { // the leader would reject a field that older nodes lack
+				cmd.Key.LimitBytes = 0
+			}
 			out = append(out, cmd)
 		case p.Cause != 0 && catalog.MayPause(c.State, def):
 			out = append(out, s.pause(def, p))

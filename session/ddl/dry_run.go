@@ -81,7 +81,7 @@ func (ex *Executor) draftReplacement(ctx context.Context, old, def *internalv1.V
 	if err != nil {
 		return nil, err
 	}
-	d.succession.keepForRevert()
+	d.succession.keepForRevert(before)
 	res, err := ex.tx.Propose(ctx, createViewCommand(&internalv1.CreateView{Def: def}))
 	if err != nil {
 		return nil, err
