@@ -12,7 +12,6 @@ import (
 	"github.com/millrace/millrace/dataflow/inherit"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
-	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/session/result"
@@ -181,19 +180,32 @@ func unconvertedViews(c *catalogcache.Snapshot, st *syntax.AlterColumns) (views 
 	if of == nil {
 		return nil
 	}
-	scansOldType := func(op plan.Op) bool {
-		return op.Scan != nil && c.Newest(c.Whole(op.Scan.Object)) == of.ID && slices.ContainsFunc(st.Actions, func(a syntax.ColumnAction) bool {
-			was, is := slices.Index(op.Scan.Columns, a.Name), of.Columns.Index(a.Name)
-			return a.What == syntax.ActionType && was >= 0 && is >= 0 && op.Schema[was].Type != of.Columns[is].Type
-		})
-	}
 	for _, n := range catalog.Downstream(c.Graph, of.ID) {
-		if view := viewIn(c, n); n.IsMaterialized() && view != nil && hasConvertedInput(c, c.Views[ids.StreamID(n.ID)]) &&
-			slices.ContainsFunc(view.Plan.Stages, func(s plan.Stage) bool { return slices.ContainsFunc(s.Ops, scansOldType) }) {
+		if view := viewIn(c, n); n.IsMaterialized() && view != nil && scansOldType(c, view, of) {
 			views = append(views, view)
 		}
 	}
 	return views
+}
+
+// scansOldType reports whether the plan of a view needs a column of a relation with an earlier type. It may know the column by an earlier name.
+func scansOldType(c *catalogcache.Snapshot, view, of *sql.Object) bool {
+	tick := catalog.PlannedTick(c.Views[ids.StreamID(view.ID)])
+	for _, stage := range view.Plan.Stages {
+		for _, op := range stage.Ops {
+			if op.Scan == nil || c.Newest(c.Whole(op.Scan.Object)) != of.ID {
+				continue
+			}
+			identities := columnIdentities(plannedColumns(c, op.Scan.Object, tick))
+			for _, was := range convertedSince(c, op.Scan.Object, tick) {
+				// A table's old rows have all columns.
+				if of.Kind == syntax.ObjectTable || slices.ContainsFunc(op.Scan.Columns, func(name string) bool { return identities[name] == was.Name }) {
+					return true
+				}
+			}
+		}
+	}
+	return false
 }
 
 // planConverted plans the replacement of a view whose input has been converted in c.
