@@ -46,6 +46,7 @@ func TestCaptureIsAtomicAndExact(t *testing.T) {
 	for range 2 {
 		nodes = append(nodes, startHere(t, func(cfg *Config) { cfg.Connectors, cfg.Join = all, []string{nodes[0].at.Gossip} }))
 	}
+	awaitRedundancy(t, nodes)
 	const accounts = 20
 	for id := 1; id <= accounts; id++ {
 		row := upstreamRow{"n": 0, "doc": fmt.Sprint("doc \"", id)}

@@ -157,6 +157,21 @@ func startHere(t *testing.T, change func(*Config)) *inProcess {
 	return n
 }
 
+// awaitRedundancy waits until all nodes are voters and have all partitions. Before that, the cluster may not survive the stop of one of them.
+func awaitRedundancy(t *testing.T, nodes []*inProcess) {
+	t.Helper()
+	for _, n := range nodes {
+		eventually(t, func() string {
+			status, err := millracev1.NewClusterClient(n.conn).Describe(t.Context(), &millracev1.DescribeRequest{})
+			if err != nil || len(status.Moves) > 0 || slices.ContainsFunc(status.Nodes, func(m *millracev1.Node) bool { return !m.Voter }) ||
+				slices.ContainsFunc(status.Partitions, func(p *millracev1.Partition) bool { return len(p.InSync) < len(nodes) }) {
+				return fmt.Sprintf("the cluster is not redundant yet: %v (%v)", status, err)
+			}
+			return ""
+		})
+	}
+}
+
 // rows returns the result of a statement, one string per row.
 func (n *inProcess) rows(t *testing.T, text string) []string {
 	t.Helper()
@@ -214,6 +229,7 @@ func TestSources(t *testing.T) {
 			cfg.Connectors, cfg.Join = all, []string{nodes[0].at.Gossip}
 		}))
 	}
+	awaitRedundancy(t, nodes)
 	t.Run("a table", func(t *testing.T) { clearTable(t, nodes[1]) })
 	t.Run("odd records", func(t *testing.T) { oddRecords(t, nodes[1]) })
 	nodes[0].rows(t, "CREATE STREAM numbers (split TEXT, n BIGINT) WITH (connector = 'counter')")
