@@ -1,11 +1,11 @@
 package push
 
 import (
+	"encoding/json"
 	"fmt"
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/millrace/millrace/test/kit/process"
 )
@@ -14,26 +14,39 @@ func TestIdempotencyKey(t *testing.T) {
 	n := start(t)
 	n.SQL("CREATE STREAM s (id BIGINT) WITH (key = 'id', partitions = 1)")
 	const records = `{"id":1} {"id":2} {"id":3}`
+	// A query is certain to see another client's records only at their tick. The clock is no substitute: ticks are ahead of it after a restart.
+	var written uint64
+	acknowledge := func(a answer) {
+		var reply struct{ Tick uint64 }
+		if err := json.Unmarshal([]byte(a.body), &reply); err != nil {
+			t.Fatal(err, a.body)
+		}
+		written = max(written, reply.Tick)
+	}
 	post := func(as *process.Node, to, key, body string, repeated bool, headers ...string) {
 		t.Helper()
-		if a := ask(t, as, "POST", "/ingest/"+to, body, append(headers, "Idempotency-Key", key)...); a.status != 200 || strings.Contains(a.body, `"repeated":true`) != repeated {
+		a := ask(t, as, "POST", "/ingest/"+to, body, append(headers, "Idempotency-Key", key)...)
+		if a.status != 200 || strings.Contains(a.body, `"repeated":true`) != repeated {
 			t.Errorf("%s with key %s: %d %s", to, key, a.status, a.body)
 		}
+		acknowledge(a)
 	}
 	expectCount := func(want string) {
 		t.Helper()
-		// Without min_tick, a query need not see what another client has just appended.
-		if got := n.SQL("SET min_tick = %d; SELECT count(*) FROM s", time.Now().UnixMicro())[0][0]; got != want {
+		if got := n.SQL("SET min_tick = %d; SELECT count(*) FROM s", written)[0][0]; got != want {
 			t.Errorf("the stream has %s records, want %s", got, want)
 		}
 	}
 	var senders sync.WaitGroup
-	for i := range 24 {
-		senders.Go(func() {
-			ask(t, n, "POST", "/ingest/s", records, "Idempotency-Key", fmt.Sprint(i%4)).expect(t, "a concurrent request", 200, `"records":3`)
-		})
+	answers := make([]answer, 24)
+	for i := range answers {
+		senders.Go(func() { answers[i] = ask(t, n, "POST", "/ingest/s", records, "Idempotency-Key", fmt.Sprint(i%4)) })
 	}
 	senders.Wait()
+	for _, a := range answers {
+		a.expect(t, "a concurrent request", 200, `"records":3`)
+		acknowledge(a)
+	}
 	expectCount("12")
 
 	n.SQL("ALTER STREAM s SET (partitions = 4)")
