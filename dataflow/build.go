@@ -5,6 +5,7 @@ import (
 	"github.com/millrace/millrace/dataflow/eventtime"
 	"github.com/millrace/millrace/dataflow/expr/kernel"
 	"github.com/millrace/millrace/dataflow/join"
+	"github.com/millrace/millrace/dataflow/multijoin"
 	"github.com/millrace/millrace/dataflow/operator"
 	"github.com/millrace/millrace/dataflow/opstate"
 	"github.com/millrace/millrace/dataflow/pattern"
@@ -25,7 +26,7 @@ func New(ops []plan.Op, env operator.Env) (*Fragment, error) {
 		return nil, operator.Defect("a stage must have 1 to %d operators, but has %d", maxOps, len(ops))
 	}
 	f := &Fragment{errs: kernel.NewFaults(env.Mode), ops: make([]operator.Operator, len(ops)), links: make([]operator.Link, len(ops)), clocks: make([]opClock, len(ops))}
-	f.entries = make([]operator.Port, len(ops))
+	f.entries, f.stopwatch = make([]operator.Port, len(ops)), operator.NewStopwatch(env.Clock, len(ops))
 	f.host = kernel.Host{Watch: env.Watch, Meter: env.Meter, PartBytes: env.PartBytes}
 	f.errs.SetHost(&f.host)
 	keep := env.State != nil || env.Mode == kernel.Live
@@ -76,7 +77,7 @@ func (f *Fragment) add(b *operator.Builder) error {
 	if err != nil {
 		return err
 	}
-	f.ops[b.Index] = op
+	f.ops[b.Index], f.linear = op, append(f.linear, b.Op.Linear())
 	if f.ended != nil && f.ended[b.Index] { // it is suspended
 		return nil
 	}
@@ -89,7 +90,7 @@ func (f *Fragment) add(b *operator.Builder) error {
 			from := &f.links[in]
 			f.gates = append(f.gates, keyGate{op: b.Index, clause: operator.Clause(b.Op.Kind), in: from, reader: len(from.Readers()), cols: k.KeyColumns(n), errs: f.errs})
 		}
-		f.links[in].Connect(f.filtered(int(b.Index), n, &f.links[in], to))
+		f.links[in].ConnectOperator(f.filtered(int(b.Index), n, &f.links[in], to), int(b.Index), f.stopwatch)
 	}
 	if len(b.Op.Inputs) == 0 {
 		f.entries[b.Index] = f.filtered(int(b.Index), 0, b.Out, op)
@@ -187,6 +188,8 @@ func newOperator(b *operator.Builder) (operator.Operator, error) {
 		return newUpsert(b)
 	case op.Kind == plan.OpJoin && op.Join != nil:
 		return join.New(b)
+	case op.Kind == plan.OpMultiJoin && op.MultiJoin != nil:
+		return multijoin.New(b)
 	case op.Kind == plan.OpUnnest && op.Unnest != nil:
 		return newUnnest(b)
 	case op.Kind == plan.OpTemporalJoin && op.TemporalJoin != nil:

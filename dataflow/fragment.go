@@ -45,6 +45,9 @@ type Fragment struct {
 	filters []operator.InputFilter
 	entries []operator.Port // by leaf: the operator behind its filter, if any
 
+	stopwatch *operator.Stopwatch
+	linear    []bool // by operator: ending its tick takes less time than measuring that
+
 	spilling spill.Pool
 	ended    []bool // by operator, whether it is suspended or EndEarly has ended its tick; may be nil
 
@@ -127,9 +130,13 @@ func (f *Fragment) EndTick(tick ids.Tick, marks operator.Marks) (*record.Delta, 
 	if f.err = f.beginEnd(tick); f.err != nil {
 		return nil, f.err
 	}
+	defer f.stopwatch.Switch(operator.NoOperator)
 	for i, op := range f.ops {
 		if f.ended != nil && f.ended[i] {
 			continue
+		}
+		if !f.linear[i] {
+			f.stopwatch.Switch(i)
 		}
 		if err := op.EndTick(tick, f.marksOf(i, tick, marks)); err != nil {
 			f.err = err
@@ -192,6 +199,9 @@ func (f *Fragment) OpRows(dst []uint64) []uint64 {
 	return dst
 }
 
+// AddOpTimes is operator.Stopwatch.AddTo. It needs Env.Clock.
+func (f *Fragment) AddOpTimes(sums []uint64) []uint64 { return f.stopwatch.AddTo(sums) }
+
 // Counts returns what was counted since New or the last TakeCounts.
 func (f *Fragment) Counts() kernel.Counts { return f.errs.Counts() }
 
@@ -202,7 +212,7 @@ func (f *Fragment) TakeCounts() kernel.Counts {
 	return c
 }
 
-// Operator returns the operator with an index in the stage. Tests use it to inspect an operator or to lower its size limits.
+// Operator returns the operator with an index in the stage.
 func (f *Fragment) Operator(i int) operator.Operator { return f.ops[i] }
 
 // EndQuietly is like EndTick for a stage whose rows are read from its aggregate's state. It emits nothing, and returns the

@@ -6,6 +6,7 @@ import (
 	"github.com/millrace/millrace/dataflow/aggregate"
 	"github.com/millrace/millrace/dataflow/batch"
 	"github.com/millrace/millrace/dataflow/join"
+	"github.com/millrace/millrace/dataflow/multijoin"
 	"github.com/millrace/millrace/dataflow/operator"
 	"github.com/millrace/millrace/dataflow/opstate"
 	"github.com/millrace/millrace/dataflow/pattern"
@@ -32,6 +33,8 @@ func LayoutOf(op *plan.Op, in record.Schema) (l opstate.Layout, ok bool) {
 		l = opstate.Layout{Keys: [][]int{op.Deduplicate.Keys}}
 	case plan.OpJoin, plan.OpTemporalJoin, plan.OpAsOfJoin:
 		l = join.Layout(op)
+	case plan.OpMultiJoin:
+		return multijoin.Layout(op.MultiJoin)
 	case plan.OpTopN:
 		l = sorting.Layout(op.TopN)
 	case plan.OpWindow, plan.OpSession:

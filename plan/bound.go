@@ -128,7 +128,8 @@ func (op *Op) bound(in []Growth, windowed bool) Bound {
 	case op.Kind == OpWindow && in[0] == GrowthStamped && op.couldBeFinal():
 		return Bound{Remedy: RemedyFinal}
 	case op.Kind == OpJoin && slices.Contains(in, GrowthBounded) && slices.Contains(in, GrowthStamped) &&
-		(op.Join.Kind == JoinInner || op.Join.Kind == JoinLeft && in[0] == GrowthStamped) && len(op.Join.LeftKeys) > 0:
+		(op.Join.Kind == JoinInner || op.Join.Kind == JoinLeft && in[0] == GrowthStamped) && len(op.Join.LeftKeys) > 0,
+		op.Kind == OpMultiJoin && in[0] == GrowthStamped && allAmong(in[1:], GrowthBounded):
 		return Bound{Remedy: RemedyTemporalJoin}
 	}
 	return Bound{}
@@ -215,7 +216,7 @@ func (op *Op) takesTTL() bool {
 	case OpJoin:
 		return op.Join.Kind != JoinNotIn
 	}
-	return op.Kind == OpDistinct || op.Kind == OpDeduplicate
+	return op.Kind == OpDistinct || op.Kind == OpDeduplicate || op.Kind == OpMultiJoin && isInnerJoin(op)
 }
 
 // couldBeFinal reports whether emit = 'final' would bound the state of window functions, if they are ordered by event time.
@@ -244,13 +245,13 @@ func (op *Op) growth(ops []Op, in []Growth) Growth {
 		return in[0]
 	case allAmong(in, GrowthBounded), op.Kind == OpFilter && op.dropsReached(ops), op.hasFewRows():
 		return GrowthBounded
-	case op.Stateless(), op.Kind == OpInput, op.Kind == OpDeduplicate, op.Kind == OpJoin && op.Join.Kind == JoinInner:
+	case op.Stateless(), op.Kind == OpInput, op.Kind == OpDeduplicate, isInnerJoin(op):
 		if allAmong(in, GrowthStamped) {
 			return GrowthStamped
 		}
 	case op.HasTTL() && op.Kind != OpJoin:
 		return GrowthBounded
-	case op.Kind != OpJoin && in[0] == GrowthStamped && op.takesTTL():
+	case op.Kind != OpJoin && op.Kind != OpMultiJoin && in[0] == GrowthStamped && op.takesTTL():
 		return growthExpirable
 	}
 	if allAmong(in, GrowthBounded, growthExpirable) {

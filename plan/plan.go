@@ -21,6 +21,9 @@ import (
 // cluster version covers those; see Plan.NewFeature. Stored plans of earlier releases have versions from 1 up.
 const Version = 15
 
+// MaxViewStages bounds the stages of a view. The keys of their state have one byte for the stage.
+const MaxViewStages = 200
+
 // AdHocVersion takes the place of Version in the plans of ad-hoc queries and of conditions.
 const AdHocVersion = 2
 
@@ -97,6 +100,10 @@ type Plan struct {
 	// Retention is how long a view keeps a row after it became final, in microseconds; 0: permanently. Unless the plan ends
 	// with a Retain, it promises that the output is append-only, and it has no Key.
 	Retention int64 `json:"retention,omitempty"`
+	// Joins is empty if the joins of a view were planned without costs, as in all releases up to 0.4.0.
+	Joins []JoinChoice `json:"joins,omitempty"`
+	// JoinCost estimates the work of those joins, in stored rows. It is known only right after planning.
+	JoinCost float64 `json:"-"`
 	// Notes is what the planner did to the query and why, for EXPLAIN.
 	Notes []string `json:"notes,omitempty"`
 	// Order is by which columns of the last stage the node that was asked puts a small result of an ad-hoc query in order that has no ORDER BY, as
@@ -197,6 +204,7 @@ const (
 	OpLate         OpKind = "late"          // the rows that a windowed operator drops as late
 	OpSession      OpKind = "session"       // input columns, then window_start and window_end of the row's session
 	OpJoin         OpKind = "join"          // of two inputs
+	OpMultiJoin    OpKind = "multi_join"    // of several inputs, without intermediate results
 	OpTemporalJoin OpKind = "temporal_join" // each left row with the right row as it is at the left row's tick
 	OpUnion        OpKind = "union"         // all rows of all inputs
 	OpSetOp        OpKind = "set_op"        // INTERSECT, EXCEPT [ALL] of two inputs
@@ -224,6 +232,9 @@ type Op struct {
 	ByTick bool `json:"by_tick,omitempty"`
 	// Auxiliary marks a DISTINCT or join that only finds the pairs of a spatial join. Its state is reported as part of that join's.
 	Auxiliary bool `json:"auxiliary,omitempty" upgrade:"optional"`
+	// Probe lets a Join or a TemporalJoin look up its right rows instead of storing them. Both inputs are of kind OpInput, and the right one only
+	// filters and projects a table or view. Probe has the left columns that equal the Key of that relation.
+	Probe []int `json:"probe,omitempty"`
 
 	Deduplicate *Deduplicate `json:"deduplicate,omitempty"`
 	Retain      *Retain      `json:"retain,omitempty"`
@@ -255,6 +266,7 @@ type Op struct {
 	Alert        *Alert        `json:"alert,omitempty"`
 	Recursive    *Recursive    `json:"recursive,omitempty"`
 	Match        *Match        `json:"match,omitempty"`
+	MultiJoin    *MultiJoin    `json:"multi_join,omitempty"`
 	AsOfJoin     *AsOfJoin     `json:"asof_join,omitempty"`
 }
 

@@ -46,6 +46,7 @@ var kinds = map[OpKind]kind{
 	OpSession:      {least: 1, most: 1, marks: always, gathers: true},
 	OpJoin:         {least: 2, most: 2, appends: joinAppends, marks: func(op *Op) bool { return op.Join.LeftExpire != nil || op.Join.RightExpire != nil }, gathers: true},
 	OpTemporalJoin: {least: 2, most: 2, appends: always, marks: func(op *Op) bool { return op.TemporalJoin.Expire != nil || op.TemporalJoin.LeftTime >= 0 }, gathers: true, history: true},
+	OpMultiJoin:    {least: 2, most: MaxJoinInputs, appends: isInnerJoin, gathers: true},
 	OpAsOfJoin:     {least: 2, most: 2, gathers: true},
 	OpMatch:        {least: 1, most: 1, appends: always, marks: always, gathers: true},
 	OpSetOp:        {least: 2, most: 2, gathers: true},

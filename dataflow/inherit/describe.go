@@ -119,6 +119,8 @@ func (n *node) describe(v *View) {
 		n.unnest()
 	case plan.OpExpand:
 		n.expand()
+	case plan.OpMultiJoin:
+		n.multiJoin()
 	case plan.OpJoin, plan.OpTemporalJoin:
 		n.join()
 	case plan.OpUnion:
@@ -306,12 +308,7 @@ func shapeOf(g plan.Agg) plan.Agg {
 // join describes a join by its condition, so that its rows stay the same when its inputs gain or lose columns.
 func (n *node) join() {
 	left, right := n.inputs[0].cols, n.inputs[1].cols
-	var both []*term
-	for side, columns := range [][]*term{left, right} {
-		for _, t := range columns {
-			both = append(both, opaque(t.typ, side, t))
-		}
-	}
+	both := n.joinedColumns()
 	if j := n.op.Join; j != nil {
 		n.newRows(digest(j.Kind, j.NullsEqual, pick(left, j.LeftKeys...), pick(right, j.RightKeys...), termOf(j.Residual, both, nil)))
 	} else {
@@ -325,6 +322,26 @@ func (n *node) join() {
 	if j := n.op.TemporalJoin; j != nil && j.LeftTime < 0 { // it stores only the right rows
 		n.layout = digest(n.op.Kind, j.RightKeys, j.RightTime, j.Expire, right, n.inputs[1].need, n.need[len(left):], termOf(j.Residual, both, nil))
 	}
+}
+
+// joinedColumns returns the columns of all inputs. Those of a self-join differ by their input.
+func (n *node) joinedColumns() (all []*term) {
+	for side, in := range n.inputs {
+		for _, t := range in.cols {
+			all = append(all, opaque(t.typ, side, t))
+		}
+	}
+	return all
+}
+
+func (n *node) multiJoin() {
+	parts := []any{n.op.Kind}
+	for i, e := range n.op.MultiJoin.Edges {
+		parts = append(parts, e.Parent, e.Outer, pick(n.inputs[e.Parent].cols, e.ParentKeys...), pick(n.inputs[i+1].cols, e.Keys...))
+	}
+	n.newRows(digest(parts...))
+	n.cols, n.layout = n.joinedColumns(), n.parameters()
+	n.combinePlaces()
 }
 
 func (n *node) union() {
@@ -373,7 +390,7 @@ func (n *node) other() {
 // parameters identifies the operator together with the columns of its inputs, but without its lifetime.
 func (n *node) parameters() string {
 	op := *n.op
-	op.Inputs, op.Schema, op.TTL.Duration, op.Auxiliary = nil, nil, 0, false
+	op.Inputs, op.Schema, op.TTL.Duration, op.Auxiliary, op.Probe = nil, nil, 0, false, nil
 	if op.TopN != nil {
 		top := *op.TopN
 		top.Rows, op.TopN = false, &top

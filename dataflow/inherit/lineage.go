@@ -66,7 +66,7 @@ func (n *node) columnsBehind(c, width int) (columns []int) {
 	switch op := n.op; {
 	case width == 0:
 		return nil
-	case op.Kind == plan.OpInput, op.Join != nil, op.TemporalJoin != nil, op.AsOfJoin != nil:
+	case op.Kind == plan.OpInput, isHashJoin(op), op.TemporalJoin != nil, op.AsOfJoin != nil:
 		return []int{c}
 	case op.Project != nil:
 		return ColumnsOf(&op.Project.Exprs[c])
@@ -134,6 +134,13 @@ func (n *node) decidingColumns(width int) (columns []int) {
 			columns = append(columns, len(n.inputs[0].cols)+c)
 		}
 		return append(columns, op.Join.LeftKeys...)
+	case op.MultiJoin != nil:
+		for c := range width {
+			if input, column, _ := n.origin(c); isJoinKey(n, input, column) {
+				columns = append(columns, c)
+			}
+		}
+		return columns
 	default:
 		return batch.AllColumns(width)
 	}

@@ -91,7 +91,7 @@ func (m *matcher) try(n, old *node, sameInput bool) bool {
 		if !m.groupsFit(n, &found, sameInput) || !m.tryGrouping(n, &found) {
 			return false
 		}
-	case !inputsFit(n, old, sameInput) || old.place.id() != n.place.id():
+	case !inputsFit(n, old, sameInput) || !probesAlike(n, old) || old.place.id() != n.place.id():
 		return false
 	}
 	if n.match = found; !sameInput && !n.holdsRows() {

@@ -30,6 +30,11 @@ func (n *node) origin(col int) (input, column int, ok bool) {
 			return 1, col - width, !extendsWithNulls(op, 1)
 		}
 		return 0, col, !extendsWithNulls(op, 0)
+	case plan.OpMultiJoin:
+		for ; col >= len(n.inputs[input].op.Schema); input++ {
+			col -= len(n.inputs[input].op.Schema)
+		}
+		return input, col, !op.MultiJoin.IsOuter(input)
 	case plan.OpAggregate:
 		keys := op.Aggregate.Keys
 		if op.Aggregate.Panes != nil || op.Aggregate.Session != nil {

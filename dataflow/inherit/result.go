@@ -19,6 +19,9 @@ func (c *comparison) result() *Result {
 			restored := partly || slices.ContainsFunc(n.inputs, func(in *node) bool { return c.feeds[in] != nil && c.feeds[in].Stored != nil })
 			r.Operators = append(r.Operators, Operator{n.op, n.old != nil, restored, partly})
 		}
+		if n.op.Probe != nil && !c.mayProbe(n) {
+			n.op.Probe = nil
+		}
 		if n.old != nil {
 			adapt(n)
 			r.Diverged = r.Diverged || n.changed

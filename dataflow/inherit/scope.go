@@ -214,7 +214,7 @@ func (s *Scope) selectKeys(n *node, values []plan.Expr) (below [][]plan.Expr) {
 
 // stop filters the output of a node for one of its readers.
 func (s *Scope) stop(n, reader *node, input int, values []plan.Expr) {
-	isJoin := n.op.Join != nil || n.op.TemporalJoin != nil || n.op.AsOfJoin != nil
+	isJoin := isHashJoin(n.op) || n.op.TemporalJoin != nil || n.op.AsOfJoin != nil
 	switch {
 	case reader == nil, len(s.Operators) == 0 && n.hasState() && !isJoin && len(n.inputs) > 0: // nothing would be spared
 		s.err = ErrNotKeys

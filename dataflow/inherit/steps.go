@@ -75,6 +75,8 @@ type StoredInput struct {
 	Stage int `json:"stage"`
 	Op    int `json:"op"`
 	Input int `json:"input"`
+	// Share, in a wider copy, selects the rows. Without it, all are wanted.
+	Share *Share `json:"share,omitempty"`
 }
 
 // Mapping computes new rows from old ones. The old rows have one more column, a BIGINT: the tick at which a row of an append-only view appeared, or

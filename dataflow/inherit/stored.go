@@ -13,7 +13,7 @@ import (
 
 // storedRelation describes the rows that an operator of the old plan has stored of an input. ok is false if they do not suffice for an input of n.
 func storedRelation(p *plan.Plan, old *node, side int, n *node, input int) (_ relation, ok bool) {
-	if old.op.Kind != n.op.Kind || n.op.HasTTL() || !n.inputs[input].readOnce || !selectsAlike(old, side, n, input) {
+	if old.op.Kind != n.op.Kind && !(isHashJoin(old.op) && isHashJoin(n.op)) || n.op.HasTTL() || !n.inputs[input].readOnce || !selectsAlike(old, side, n, input) {
 		return relation{}, false
 	}
 	stored, _ := dataflow.StoredInput(p.Stages[old.stage].Ops, old.index, side) // an invalid plan has no state
@@ -26,11 +26,12 @@ func storedRelation(p *plan.Plan, old *node, side int, n *node, input int) (_ re
 
 // selectsAlike reports whether a new operator would store no row of an input that an old one of its kind has left out.
 func selectsAlike(old *node, side int, n *node, input int) bool {
-	was, is := old.inputs[side].cols, n.inputs[input].cols
-	same := func(a, b int) bool { return was[a].id == is[b].id || is[b].wasKey(was[a]) }
-	if before, j := old.op.Join, n.op.Join; j != nil {
-		return !before.NullsEqual && !j.NullsEqual && slices.EqualFunc(joinKeys(before, side), joinKeys(j, input), same)
+	if isHashJoin(n.op) {
+		_, ok := missingNullKeys(old, side, n, input)
+		return ok
 	}
+	was, is := old.inputs[side].cols, n.inputs[input].cols
+	same := sameKey(was, is)
 	before, top := old.op.TopN, n.op.TopN
 	return top != nil && top.Func == before.Func && top.Offset <= 0 && top.Limit >= 0 && top.Limit <= before.Limit &&
 		slices.EqualFunc(before.Keys, top.Keys, same) && slices.EqualFunc(before.Order, top.Order, func(a, b plan.SortKey) bool {
@@ -41,21 +42,24 @@ func selectsAlike(old *node, side int, n *node, input int) bool {
 	})
 }
 
-func joinKeys(j *plan.Join, side int) []int { return [][]int{j.LeftKeys, j.RightKeys}[side] }
+// sameKey returns a function that compares an old column with a new one.
+func sameKey(was, is []*term) func(a, b int) bool {
+	return func(a, b int) bool { return was[a].id == is[b].id || is[b].wasKey(was[a]) }
+}
 
 func storedFeed(old *node, side int, to *node, m *Mapping) *Feed {
-	return &Feed{Op: to.index, Rows: *m, Stored: &StoredInput{old.stage, old.index, side}, Late: to.appends}
+	return &Feed{Op: to.index, Rows: *m, Stored: &StoredInput{Stage: old.stage, Op: old.index, Input: side}, Late: to.appends}
 }
 
 // restore gives an input of an operator without state the rows that an old operator has stored, if there is one.
 func (c *comparison) restore(n *node, input int) {
-	in, j := n.inputs[input], n.op.Join
+	in := n.inputs[input]
 	switch feed := c.restoringFeed(n, input); {
 	case feed == nil:
-	case j == nil || len(j.LeftKeys) == 0 || j.Kind == plan.JoinInner || j.Kind == []plan.JoinKind{plan.JoinRight, plan.JoinLeft}[input]:
+	case len(feed.NullKeys) == 0:
 		c.feeds[in] = feed
 	case len(in.op.Inputs) == 0 && in.appends: // the rows with a NULL key matter, and only the input has them
-		feed.NullKeys, c.partialFeeds[in] = joinKeys(j, input), feed
+		c.partialFeeds[in] = feed
 	}
 }
 
@@ -68,15 +72,17 @@ func (c *comparison) restoringFeed(n *node, input int) *Feed {
 	for _, old := range c.oldNodes {
 		for side, was := range old.inputs {
 			from, ok := storedRelation(c.old.Plan, old, side, n, input)
-			if !ok {
+			if !ok || side == 1 && old.op.Probe != nil {
 				continue
 			}
 			if c.Retyped && was.appends && old.stage == n.stage && old.index == n.index && side == input {
 				from.rows.conditions = in.rows.conditions // they have the same text, and the old rows have passed them
 			}
 			// A top-N no longer has the rows that would follow those that a filter removes.
-			if m := derive(from, in.relation, len(in.cols), in.need); m != nil && (m.Filter == nil || n.op.Kind == plan.OpJoin) {
-				return storedFeed(old, side, in, m)
+			if m := derive(from, in.relation, len(in.cols), in.need); m != nil && (m.Filter == nil || isHashJoin(n.op)) {
+				feed := storedFeed(old, side, in, m)
+				feed.NullKeys, _ = missingNullKeys(old, side, n, input)
+				return feed
 			}
 		}
 	}
@@ -85,7 +91,7 @@ func (c *comparison) restoringFeed(n *node, input int) *Feed {
 
 // tryReload sets n.match if the operator has the rows of an old one, with other columns.
 func (m *matcher) tryReload(n, old *node) bool {
-	if m.Retyped || !hasSameRows(n, old) {
+	if m.Retyped || !hasSameRows(n, old) || !probesAlike(n, old) {
 		return false
 	}
 	found, missing := match{old: old}, []bool(nil)
@@ -105,7 +111,7 @@ func (m *matcher) tryReload(n, old *node) bool {
 		if mapping == nil {
 			return false
 		}
-		found.reload = append(found.reload, *storedFeed(old, side, in, mapping))
+		found.reload = slices.Insert(found.reload, 0, *storedFeed(old, side, in, mapping)) // the first input is the largest
 	}
 	for c, null := range missing {
 		n.cols[c].isNull, found.changed = null, found.changed || null
@@ -118,7 +124,7 @@ func (m *matcher) tryReload(n, old *node) bool {
 
 // isJoinKey reports whether a column of an input is a key of a join. A join stores the other columns of its condition in any case.
 func isJoinKey(n *node, side, column int) bool {
-	return n.op.Join != nil && slices.Contains(joinKeys(n.op.Join, side), column)
+	return slices.ContainsFunc(keysOf(n.op, side), func(k joinKey) bool { return slices.Contains(k.columns, column) })
 }
 
 // hasSameRows reports whether a join or a top-N has the rows of an old one, provided that it selectsAlike.
@@ -127,7 +133,7 @@ func hasSameRows(n, old *node) bool {
 		numbered := top.Place && top.Func == plan.RankRowNumber && top.Limit > 1 // the columns decide the numbers of rows that tie
 		return top.Limit == was.Limit && top.Expire == nil && !numbered && inputsFit(n, old, true)
 	}
-	return old.op.Join != nil && n.op.Join != nil && n.rows.id() == old.rows.id()
+	return isHashJoin(old.op) && isHashJoin(n.op) && n.rows.id() == old.rows.id()
 }
 
 // borrowTopRows describes the output of a top-N by that of an old one, whose description includes all its columns.

@@ -246,7 +246,9 @@ func (t *Transfer) nextGroups(op int, state opstate.State) (_ *record.Delta, err
 func (t *Transfer) openRows(m Mapping, stored *StoredInput, state opstate.State) (err error) {
 	schema := t.old.Output
 	if stored != nil {
-		t.rows, schema, err = t.openStored(stored)
+		if t.rows, schema, err = t.openStored(stored); stored.Share != nil {
+			t.wanted = t.At.picker(stored.Share)
+		}
 	} else if t.wanted, err = t.pickRows(state); err == nil {
 		t.rows, err = t.from.OpenRows()
 	}

@@ -73,6 +73,12 @@ func Widen(p *plan.Plan, inputs func(object uint64) *plan.Plan) Steps {
 			s.Skipped, spreads[n] = append(s.Skipped, n.index), spreadOfExchange(p.Stages[n.op.Input.Stage].Exchange, from[0])
 		case !n.hasState():
 			spreads[n] = n.spreadFrom(from)
+		case n.op.MultiJoin != nil:
+			feeds, out := n.reloadShares(from)
+			if feeds == nil {
+				return nil
+			}
+			s.Feeds, spreads[n] = append(s.Feeds, feeds...), out
 		default:
 			share, out := n.shareOf(p.Stages[n.stage].Ops, from)
 			if share == nil {

@@ -21,6 +21,11 @@ func New(b *operator.Builder) (*Operator, error) {
 		limit: maxSegment, hashed: maxHashed, pairs: true, matched: p.Kind == plan.JoinSemi,
 	}
 	j.appender, _ = b.Env.State.(opstate.Appender)
+	j.warmer, _ = b.Env.State.(opstate.Warmer)
+	if b.Op.Probe != nil && b.Env.Probing {
+		j.probed = &probedState{State: j.state}
+		j.state = j.probed
+	}
 	residual := p.Residual
 	leftKeys, rightKeys, nullsEqual := p.LeftKeys, p.RightKeys, p.NullsEqual
 	switch p.Kind {

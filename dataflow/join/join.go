@@ -26,6 +26,8 @@ type Operator struct {
 	keep     bool
 	state    opstate.State
 	appender opstate.Appender // state, if it is one
+	warmer   opstate.Warmer   // likewise
+	probed   *probedState     // state, if the right rows are only cached
 	out      *operator.Link
 	usage    *operator.KeyUsage
 	sides    [2]joinSide
@@ -240,6 +242,11 @@ func (j *Operator) EndTick(tick ids.Tick, marks operator.Marks) error {
 
 // join handles the rows of the tick.
 func (j *Operator) join() error {
+	if j.probed != nil {
+		if err := j.cacheRetracted(); err != nil {
+			return err
+		}
+	}
 	for s := range j.sides {
 		if err := j.sides[s].assign(j.table); err != nil {
 			return err

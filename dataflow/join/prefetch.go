@@ -3,7 +3,6 @@ package join
 import (
 	"slices"
 
-	"github.com/millrace/millrace/dataflow/opstate"
 	"github.com/millrace/millrace/internal/buffer"
 )
 
@@ -16,8 +15,7 @@ const (
 
 // prefetch loads the stored groups of the next slots into the CPU cache, so that their cache misses overlap.
 func (j *Operator) prefetch(first int) {
-	w, ok := j.state.(opstate.Warmer)
-	if !ok || !j.keep || !w.NeedsWarming() {
+	if j.warmer == nil || !j.keep || !j.warmer.NeedsWarming() {
 		return
 	}
 	j.ahead, j.aheadBytes = j.ahead[:0], buffer.Resize(j.aheadBytes, prefetchBytes)[:0]
@@ -33,5 +31,5 @@ func (j *Operator) prefetch(first int) {
 			}
 		}
 	}
-	w.Warm(j.ahead)
+	j.warmer.Warm(j.ahead)
 }

@@ -40,6 +40,10 @@ type Env struct {
 	Watch func(more int64) error
 	// Meter, if set, returns the meter of the calling task. JavaScript calls wait for a worker in its name, and end with it.
 	Meter func() *resource.Meter
+	// Clock, if set, returns the CPU time of the calling task in nanoseconds, by which the operators are measured.
+	Clock func() int64
+	// Probing promises that the caller supplies the right rows of each join with plan.Op.Probe; see Prober. Otherwise such a join stores them.
+	Probing bool
 	// PartBytes, if not 0, lowers the size of the function results at which a filter or projection takes fewer rows at a time.
 	PartBytes int
 	// SetAside lets MATCH_RECOGNIZE continue without a key that exceeds one of its limits. Otherwise it fails with ReasonKeyLimit.
@@ -79,6 +83,7 @@ func (e *Env) Statement() expr.Statement { return expr.Statement{Now: e.NowTick,
 // NestedEnv returns the environment of a fragment that an operator runs as a part of itself.
 func NestedEnv(env Env, state opstate.State) Env {
 	env.State, env.AppendOnly, env.Spill, env.Pass, env.PassAfter, env.Keys = state, false, nil, nil, 0, nil
+	env.Clock = nil
 	return env
 }
 

@@ -27,6 +27,9 @@ type Link struct {
 	kept   bool                   // an operator that reads them keeps all rows
 	sink   *Sink                  // if nobody else reads them, and it takes them as they are
 	rows   uint64
+
+	stopwatch *Stopwatch
+	toOps     []int // the operators of the first ports; the sender is charged for any others
 }
 
 // AcceptsCoefficients reports whether Coefficients marks a column.
@@ -54,12 +57,22 @@ func (l *Link) Emit(d *record.Delta) error {
 	if err := l.Reserve(held); err != nil {
 		return BlameClause(l.keeper, err)
 	}
-	for _, to := range l.to {
-		if err := to.Push(d); err != nil {
+	for reader := range l.to {
+		if err := l.push(reader, d); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+func (l *Link) push(reader int, d *record.Delta) error {
+	if reader >= len(l.toOps) {
+		return l.to[reader].Push(d)
+	}
+	sender := l.stopwatch.Switch(l.toOps[reader])
+	err := l.to[reader].Push(d)
+	l.stopwatch.Switch(sender)
+	return err
 }
 
 // Reserve reports additional bytes to Env.Watch. An operator that works for long without emitting calls it with 0, so that
@@ -90,11 +103,18 @@ func BlameClause(clause string, err error) error {
 var keepers = map[plan.OpKind]string{
 	plan.OpAggregate: "GROUP BY or DISTINCT", plan.OpDistinct: "DISTINCT", plan.OpSort: "ORDER BY", plan.OpJoin: "JOIN", plan.OpTemporalJoin: "JOIN",
 	plan.OpSetOp: "INTERSECT or EXCEPT", plan.OpTopN: "top-N", plan.OpWindow: "OVER", plan.OpSession: "SESSION", plan.OpRecursive: "WITH RECURSIVE",
-	plan.OpAsOfJoin: "ASOF JOIN", plan.OpMatch: "MATCH_RECOGNIZE",
+	plan.OpMultiJoin: "JOIN", plan.OpAsOfJoin: "ASOF JOIN", plan.OpMatch: "MATCH_RECOGNIZE",
 }
 
 // Connect adds a reader.
 func (l *Link) Connect(to Port) { l.to = append(l.to, to) }
+
+// ConnectOperator is Connect for a port of an operator, whose time the stopwatch measures. It must precede any Connect.
+func (l *Link) ConnectOperator(to Port, op int, s *Stopwatch) {
+	if l.Connect(to); s != nil {
+		l.stopwatch, l.toOps = s, append(l.toOps, op)
+	}
+}
 
 // Intercept replaces the reader at a position in Readers, and returns the previous one.
 func (l *Link) Intercept(reader int, by Port) Port {

@@ -84,3 +84,14 @@ type Forgetter interface {
 	// Forget retracts the rows of the given keys and deletes their state. It is called when no pushed rows are pending.
 	Forget(keys *record.Delta) error
 }
+
+// Prober is a join that only caches its right rows. Before the caller pushes a left row, it must have supplied the right row of that key if there
+// is one. It pushes all changes of the right input, which keep the cache current, but not the rows of the backfill.
+type Prober interface {
+	// Supply adds right rows as they were before the current tick, or at the tick of the backfill.
+	Supply(rows *record.Delta) error
+	// CachedBytes returns the approximate size of the cache.
+	CachedBytes() int64
+	// ClearCache forgets all right rows. It must be called between two ticks.
+	ClearCache()
+}

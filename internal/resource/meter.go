@@ -31,6 +31,7 @@ type Meter struct {
 
 	last      int64 // up to when the time has been charged; 0 outside Begin and End
 	spent     int64 // in this piece of work, at least
+	charged   int64 // in all pieces of work
 	turnEnds  int64
 	heapCheck int64 // when the next one is due
 	baseline  int64 // see checkHeap
@@ -53,6 +54,14 @@ func (m *Meter) Context() context.Context { return m.ctx }
 // Claim returns the consumer, and the class of the current piece of work.
 func (m *Meter) Claim() Claim { return m.claim }
 
+// Elapsed returns the task's CPU time so far, in nanoseconds.
+func (m *Meter) Elapsed() int64 {
+	if m.last == 0 {
+		return m.charged
+	}
+	return m.charged + m.claim.Consumer.gov.now() - m.last
+}
+
 // Begin starts a piece of work.
 func (m *Meter) Begin(class Class) {
 	m.claim.Class, m.baseline, m.spent = class, 0, 0
@@ -67,6 +76,7 @@ func (m *Meter) End() (running bool) {
 	}
 	c := m.claim.Consumer
 	now := c.gov.now()
+	m.charged += now - m.last
 	if c.charge(m.claim.Class, now-m.last, now); m.hasTurn.Load() {
 		c.gov.cpu.release(m, now)
 	}
@@ -121,6 +131,7 @@ func (m *Meter) Check() error {
 		m.skip = 0
 	}
 	c.charge(m.claim.Class, now-m.last, now)
+	m.charged += now - m.last
 	m.spent += min(now-m.last, int64(turnLength)) // a longer gap may have been a stall of the whole process
 	if m.seen.Store(now); m.spent >= int64(longWork) {
 		g.contendedAt.Store(now)
