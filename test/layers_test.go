@@ -77,10 +77,11 @@ var siblings = map[string]map[string][]string{
 		"tiering":    {"logformat", "replica", "sealing"},
 	},
 	"views": {
-		".":           {"closedticks", "exchange", "graph", "memory", "progress", "scheduler", "shipping", "shuffle", "source", "store"},
+		".":           {"closedticks", "exchange", "graph", "memory", "probe", "progress", "scheduler", "shipping", "shuffle", "source", "store"},
 		"closedticks": {"progress"},
 		"exchange":    {"closedticks", "graph", "progress", "shuffle", "source"},
 		"graph":       {"closedticks", "progress", "store"},
+		"probe":       {"graph"},
 		"quarantine":  {"memory"},
 		"replay":      {"graph", "progress"},
 		"shipping":    {"closedticks", "graph", "progress"},

@@ -104,7 +104,7 @@ func (rt *Runtime) redo() {
 		g.mu.Unlock()
 		for _, t := range targets {
 			lost := t.redo.Load()
-			if !lost && !broken || g.view.failed.Load() != nil {
+			if !lost && !broken && !t.reload.Load() || g.view.failed.Load() != nil {
 				continue
 			}
 			again = true

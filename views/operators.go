@@ -12,6 +12,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/views/graph"
 	"github.com/millrace/millrace/views/memory"
+	"github.com/millrace/millrace/views/probe"
 	"github.com/millrace/millrace/views/progress"
 	"github.com/millrace/millrace/views/store"
 )
@@ -29,8 +30,12 @@ type operators struct {
 
 	frag     *dataflow.Fragment // nil until the first work, and after dropScratch
 	opBase   []uint64           // rows out by operator, of fragments that were dropped
+	opTimes  []uint64           // nanoseconds of CPU time by operator
 	inherits *inherit.Stage     // set until the end of a backfill that has begun with the state of an old view
 	expected inherit.Expected   // what that backfill must find
+
+	probes        []*probe.Join // of frag
+	probedThrough ids.Tick      // they have the right rows for the current work up to this tick
 
 	// the tick in progress
 	tick    ids.Tick          // 0: none
@@ -53,6 +58,7 @@ func (o *operators) compile(data *store.Partition, watch func(more int64) error)
 	env := operator.Env{
 		Mode: dataflow.Live, State: data.State(), Partition: number, AppendOnly: o.plan.AppendOnly, Room: o.budget.Buffers(), Watch: watch,
 		Withhold: o.reachedVersion17.Load(), Meter: o.account.Meter, PartBytes: o.view.usage.PartBytes(), SetAside: o.view.Def.Incomplete != "", Keys: &o.keys,
+		Clock: func() int64 { return o.account.Meter().Elapsed() }, Probing: true,
 	}
 	if o.inherits != nil {
 		o.inherits.Configure(&env)
@@ -62,8 +68,30 @@ func (o *operators) compile(data *store.Partition, watch func(more int64) error)
 			return err
 		}
 	}
-	o.frag, err = dataflow.New(o.plan.Ops, env)
-	return err
+	if o.frag, err = dataflow.New(o.plan.Ops, env); err != nil {
+		return err
+	}
+	o.probes, o.probedThrough = nil, 0
+	for _, p := range o.plan.Probes {
+		op, ok := o.frag.Operator(p.Op).(operator.Prober)
+		if !ok {
+			return operator.Defect("operator %d cannot look up its right rows", p.Op)
+		}
+		j, err := probe.NewJoin(p, op)
+		if err != nil {
+			return err
+		}
+		o.probes = append(o.probes, j)
+	}
+	return nil
+}
+
+// probedBytes returns the memory of the rows that joins have looked up.
+func (o *operators) probedBytes() (sum int64) {
+	for _, j := range o.probes {
+		sum += j.Bytes()
+	}
+	return sum
 }
 
 // beginWork starts the work on a tick. target.mu is held from here until endWork.
@@ -74,7 +102,9 @@ func (o *operators) beginWork(tick ids.Tick) {
 
 // endWork ends the work on a tick, and records which tick and key have caused an error.
 func (o *operators) endWork(err error) {
-	o.account.End()
+	if o.account.End(); o.frag != nil {
+		o.frag.AddOpTimes(o.opTimes)
+	}
 	if err != nil && !errors.Is(err, fault.Of(fault.Canceled)) {
 		o.view.failedTick.CompareAndSwap(0, uint64(o.tick))
 		o.blameKey(err)

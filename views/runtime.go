@@ -19,6 +19,7 @@ import (
 	"github.com/millrace/millrace/views/closedticks"
 	"github.com/millrace/millrace/views/exchange"
 	"github.com/millrace/millrace/views/memory"
+	"github.com/millrace/millrace/views/probe"
 	"github.com/millrace/millrace/views/scheduler"
 	"github.com/millrace/millrace/views/shipping"
 	"github.com/millrace/millrace/views/source"
@@ -38,6 +39,7 @@ type Runtime struct {
 	// immutable; see Deps
 	cfg        Config
 	store      Store
+	peers      Peers
 	log        *slog.Logger
 	tracer     Tracer
 	newestTick func() ids.Tick
@@ -117,7 +119,7 @@ func New(cfg Config, d Deps) (*Runtime, error) {
 	}
 	rt := &Runtime{
 		onFailure: d.OnFailure, quarantine: d.Quarantine,
-		cfg: cfg, store: d.Store, log: d.Logger.With("part", "stage"), tracer: d.Tracer, readable: d.Readable, newestTick: d.NewestTick, chores: d.Chores,
+		cfg: cfg, peers: d.Peers, store: d.Store, log: d.Logger.With("part", "stage"), tracer: d.Tracer, readable: d.Readable, newestTick: d.NewestTick, chores: d.Chores,
 		stored: map[ids.PartitionID]bool{},
 
 		closed:   closedticks.NewTracker(),
@@ -394,8 +396,9 @@ func (rt *Runtime) window() int64 {
 // Reads tells whether a view reads a stream's log in a partition here.
 func (rt *Runtime) Reads(stream ids.StreamID) bool { return rt.all.Load().byStream[stream] != nil }
 
-// Register adds the services of the exchange and of state shipping to a gRPC server.
+// Register adds the services of the exchange, of state shipping and of lookups to a gRPC server.
 func (rt *Runtime) Register(s grpc.ServiceRegistrar) {
 	rt.exchange.Register(s)
 	rt.ship.Register(s)
+	internalv1.RegisterProbesServer(s, &probe.Server{Node: probedNode{rt}})
 }

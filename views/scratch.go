@@ -48,7 +48,7 @@ func (o *operators) handled(out *record.Delta) {
 // node is over the limit.
 func (o *operators) keepScratch(now time.Time, betweenTicks bool) {
 	o.worked = now
-	size := 3 * o.largest // about: the operators fill such columns too, and groups have keys and values
+	size := 3*o.largest + o.probedBytes() // about: the operators fill such columns too, and groups have keys and values
 	if !betweenTicks || o.frag == nil || size < min(smallScratch, o.budget.ScratchLimit()) {
 		return
 	}
@@ -61,7 +61,7 @@ func (o *operators) keepScratch(now time.Time, betweenTicks bool) {
 // dropScratch frees the operators and their scratch memory. It is called between two ticks.
 func (o *operators) dropScratch() {
 	o.opBase = o.opRows()
-	o.frag, o.largest = nil, 0
+	o.frag, o.probes, o.largest = nil, nil, 0
 	o.budget.AddScratch(-o.scratch)
 	o.scratch = 0
 }

@@ -101,6 +101,9 @@ func (v *view) stats(targets []*target, sources []*source.Source, detailed bool)
 	parts := map[[2]int]*internalv1.StagePartition{} // by stage and partition; empty unless detailed
 	for i := range v.Plan.Stages {
 		g := &internalv1.StageStats{Stage: uint32(i), Tick: math.MaxUint64, Source: true, OpRows: make([]uint64, len(v.Plan.Stages[i].Ops))}
+		if detailed {
+			g.OpNs = make([]uint64, len(g.OpRows))
+		}
 		if t := v.TargetOf(i); t != nil {
 			g.Source = false
 			for _, in := range t.Inputs {
@@ -155,6 +158,7 @@ type figures struct {
 	rowsOut uint64
 	rowsIn  []int64  // by input
 	opRows  []uint64 // by operator
+	opTimes []uint64
 	counts  dataflow.Counts
 	applied ids.Tick
 }
@@ -224,7 +228,7 @@ func (t *target) figures(patience time.Duration) figures {
 // figuresNow is figures with mu held.
 func (t *target) figuresNow() figures {
 	return figures{
-		Figures: t.data.Figures(), rowsOut: uint64(t.rows.rowsOut),
+		Figures: t.data.Figures(), rowsOut: uint64(t.rows.rowsOut), opTimes: slices.Clone(t.ops.opTimes),
 		rowsIn: slices.Clone(t.rows.rowsIn), opRows: slices.Clone(t.ops.opRows()), counts: t.rows.counts, applied: t.applied,
 	}
 }
@@ -256,6 +260,9 @@ func (t *target) addTo(st *internalv1.ViewStats, stage *internalv1.StageStats, p
 	}
 	for i, rows := range f.opRows {
 		stage.OpRows[i] += rows
+	}
+	for i := range min(len(stage.OpNs), len(f.opTimes)) {
+		stage.OpNs[i] += f.opTimes[i]
 	}
 	done, queued := f.applied, uint64(0)
 	if t.group != nil { // else the view has failed

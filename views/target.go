@@ -56,10 +56,13 @@ type target struct {
 	output    output
 	transfer  *transfer // nil unless it is taking over the state of an old view
 
+	probing probing
+
 	// accessed without mu
 	bulk         atomic.Bool // it is still backfilling
 	wantsCut     atomic.Bool // it will be flushed soon
 	redo         atomic.Bool // it must be computed again from its inputs
+	reload       atomic.Bool // it must be loaded again from its stored state
 	transferring atomic.Bool // transfer has work to do before the backfill
 	shown        lastFigures
 
@@ -77,6 +80,9 @@ func newTarget(rt *Runtime, v *view, plan *graph.Target, p ids.PartitionID) *tar
 		timer:     flushTimer{pacer: &rt.pacer},
 		positions: positionTracker{published: pub, view: v, plan: plan, p: p, interval: rt.cfg.FlushInterval, releases: &rt.durability.requests},
 		output:    output{published: pub, cfg: &rt.cfg, durability: rt.durability, advanced: rt.events.output, view: v, plan: plan, p: p, since: time.Now()},
+	}
+	if t.ops.opTimes = make([]uint64, len(plan.Ops)); len(plan.Probes) > 0 {
+		t.probing.account = v.usage.NewAccount()
 	}
 	t.output.readers.Store(&[]*source.Source{})
 	return t
@@ -97,14 +103,20 @@ func (t *target) Run() bool {
 		return t.runTransfer()
 	}
 	g := t.group
-	w, ok := g.take(t)
+	w, ok := t.nextWork()
 	if !ok {
 		return false
 	}
 	err := scheduler.Guard(t.rt.log, func() error { return t.process(&w) })
+	t.probing.account.Free()
 	t.mu.Lock()
-	if e := t.data.Release(); err == nil {
+	if e := t.data.Release(); err == nil || e != nil && errors.Is(err, errPostponed) {
 		err = e
+	}
+	if t.trimProbeCache(); errors.Is(err, errPostponed) {
+		t.mu.Unlock()
+		t.postpone(w)
+		return false
 	}
 	now := progress.Standing{Done: t.applied, Building: t.partial, NextDue: t.ops.nextDue(), NextTick: t.nextTick()}
 	if err == nil && !t.closed {
@@ -134,8 +146,12 @@ func (t *target) process(w *work) error {
 		return err
 	}
 	if w.History {
+		if err := t.lookUp(w.Items); err != nil {
+			return err
+		}
 		return t.processHistory(w)
 	}
+	t.ops.probedThrough = 0
 	items, steps, marks := w.Items, w.Steps, &progress.NoStep
 	for len(steps) > 0 && steps[0].Tick <= t.applied {
 		marks, steps = &steps[0], steps[1:]
@@ -169,6 +185,12 @@ func (t *target) process(w *work) error {
 		}
 		if n == 0 && t.partial != tick && timed != tick && (!rise || marks.At(tick).Watermark < t.ops.nextDue()) {
 			continue // the watermark rose, and nothing is due
+		}
+		if n > 0 {
+			if err := t.lookUpAhead(items, w.Through); err != nil {
+				w.Items = items
+				return err
+			}
 		}
 		if tick > w.Through {
 			if !w.Early || t.partial == tick && n == 0 {

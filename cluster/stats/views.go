@@ -99,6 +99,7 @@ func addStage(sum, g *internalv1.StageStats) {
 	}
 	sum.Parts = append(sum.Parts, g.Parts...)
 	sum.OpRows = reading.AddUp(sum.OpRows, g.OpRows)
+	sum.OpNs = reading.AddUp(sum.OpNs, g.OpNs)
 	sum.OpBytes = reading.AddUp(sum.OpBytes, g.OpBytes)
 }
 

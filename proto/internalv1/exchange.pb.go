@@ -1469,6 +1469,142 @@ func (x *StreamWatermark) GetResumed() uint64 {
 	return 0
 }
 
+type ProbeRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	ClusterId     string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	View          uint64                 `protobuf:"varint,2,opt,name=view,proto3" json:"view,omitempty"`
+	CreatedTick   uint64                 `protobuf:"varint,3,opt,name=created_tick,json=createdTick,proto3" json:"created_tick,omitempty"` // of that view; another incarnation refuses
+	Partition     uint32                 `protobuf:"varint,4,opt,name=partition,proto3" json:"partition,omitempty"`
+	Tick          uint64                 `protobuf:"varint,5,opt,name=tick,proto3" json:"tick,omitempty"`              // may be a sub-tick
+	Keys          [][]byte               `protobuf:"bytes,6,rep,name=keys,proto3" json:"keys,omitempty"`               // distinct, in their ordered encoding
+	Columns       []uint32               `protobuf:"varint,7,rep,packed,name=columns,proto3" json:"columns,omitempty"` // of the view that are wanted
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ProbeRequest) Reset() {
+	*x = ProbeRequest{}
+	mi := &file_millrace_internal_v1_exchange_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ProbeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ProbeRequest) ProtoMessage() {}
+
+func (x *ProbeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_exchange_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ProbeRequest.ProtoReflect.Descriptor instead.
+func (*ProbeRequest) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_exchange_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *ProbeRequest) GetClusterId() string {
+	if x != nil {
+		return x.ClusterId
+	}
+	return ""
+}
+
+func (x *ProbeRequest) GetView() uint64 {
+	if x != nil {
+		return x.View
+	}
+	return 0
+}
+
+func (x *ProbeRequest) GetCreatedTick() uint64 {
+	if x != nil {
+		return x.CreatedTick
+	}
+	return 0
+}
+
+func (x *ProbeRequest) GetPartition() uint32 {
+	if x != nil {
+		return x.Partition
+	}
+	return 0
+}
+
+func (x *ProbeRequest) GetTick() uint64 {
+	if x != nil {
+		return x.Tick
+	}
+	return 0
+}
+
+func (x *ProbeRequest) GetKeys() [][]byte {
+	if x != nil {
+		return x.Keys
+	}
+	return nil
+}
+
+func (x *ProbeRequest) GetColumns() []uint32 {
+	if x != nil {
+		return x.Columns
+	}
+	return nil
+}
+
+type ProbeResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Rows          []byte                 `protobuf:"bytes,1,opt,name=rows,proto3" json:"rows,omitempty"` // record.MarshalDelta
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ProbeResponse) Reset() {
+	*x = ProbeResponse{}
+	mi := &file_millrace_internal_v1_exchange_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ProbeResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ProbeResponse) ProtoMessage() {}
+
+func (x *ProbeResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_exchange_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ProbeResponse.ProtoReflect.Descriptor instead.
+func (*ProbeResponse) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_exchange_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *ProbeResponse) GetRows() []byte {
+	if x != nil {
+		return x.Rows
+	}
+	return nil
+}
+
 var File_millrace_internal_v1_exchange_proto protoreflect.FileDescriptor
 
 const file_millrace_internal_v1_exchange_proto_rawDesc = "" +
@@ -1604,14 +1740,27 @@ const file_millrace_internal_v1_exchange_proto_rawDesc = "" +
 	"\x0fStreamWatermark\x12\x10\n" +
 	"\x03has\x18\x01 \x01(\bR\x03has\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x03R\x05value\x12\x18\n" +
-	"\aresumed\x18\x03 \x01(\x04R\aresumed*\x84\x01\n" +
+	"\aresumed\x18\x03 \x01(\x04R\aresumed\"\xc4\x01\n" +
+	"\fProbeRequest\x12\x1d\n" +
+	"\n" +
+	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x12\n" +
+	"\x04view\x18\x02 \x01(\x04R\x04view\x12!\n" +
+	"\fcreated_tick\x18\x03 \x01(\x04R\vcreatedTick\x12\x1c\n" +
+	"\tpartition\x18\x04 \x01(\rR\tpartition\x12\x12\n" +
+	"\x04tick\x18\x05 \x01(\x04R\x04tick\x12\x12\n" +
+	"\x04keys\x18\x06 \x03(\fR\x04keys\x12\x18\n" +
+	"\acolumns\x18\a \x03(\rR\acolumns\"#\n" +
+	"\rProbeResponse\x12\x12\n" +
+	"\x04rows\x18\x01 \x01(\fR\x04rows*\x84\x01\n" +
 	"\rClosedReports\x12\x1e\n" +
 	"\x1aCLOSED_REPORTS_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15CLOSED_REPORTS_DIRECT\x10\x01\x12\x1c\n" +
 	"\x18CLOSED_REPORTS_WITH_DATA\x10\x02\x12\x1a\n" +
 	"\x16CLOSED_REPORTS_RELAYED\x10\x032]\n" +
 	"\bExchange\x12Q\n" +
-	"\x04Pull\x12!.millrace.internal.v1.PullRequest\x1a\".millrace.internal.v1.PullResponse(\x010\x01B/Z-github.com/millrace/millrace/proto/internalv1b\x06proto3"
+	"\x04Pull\x12!.millrace.internal.v1.PullRequest\x1a\".millrace.internal.v1.PullResponse(\x010\x012\\\n" +
+	"\x06Probes\x12R\n" +
+	"\x05Probe\x12\".millrace.internal.v1.ProbeRequest\x1a#.millrace.internal.v1.ProbeResponse0\x01B/Z-github.com/millrace/millrace/proto/internalv1b\x06proto3"
 
 var (
 	file_millrace_internal_v1_exchange_proto_rawDescOnce sync.Once
@@ -1626,7 +1775,7 @@ func file_millrace_internal_v1_exchange_proto_rawDescGZIP() []byte {
 }
 
 var file_millrace_internal_v1_exchange_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_millrace_internal_v1_exchange_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
+var file_millrace_internal_v1_exchange_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
 var file_millrace_internal_v1_exchange_proto_goTypes = []any{
 	(ClosedReports)(0),      // 0: millrace.internal.v1.ClosedReports
 	(*PullRequest)(nil),     // 1: millrace.internal.v1.PullRequest
@@ -1646,6 +1795,8 @@ var file_millrace_internal_v1_exchange_proto_goTypes = []any{
 	(*TargetProgress)(nil),  // 15: millrace.internal.v1.TargetProgress
 	(*InputExtent)(nil),     // 16: millrace.internal.v1.InputExtent
 	(*StreamWatermark)(nil), // 17: millrace.internal.v1.StreamWatermark
+	(*ProbeRequest)(nil),    // 18: millrace.internal.v1.ProbeRequest
+	(*ProbeResponse)(nil),   // 19: millrace.internal.v1.ProbeResponse
 }
 var file_millrace_internal_v1_exchange_proto_depIdxs = []int32{
 	2,  // 0: millrace.internal.v1.PullRequest.hello:type_name -> millrace.internal.v1.Hello
@@ -1666,9 +1817,11 @@ var file_millrace_internal_v1_exchange_proto_depIdxs = []int32{
 	17, // 15: millrace.internal.v1.TargetProgress.watermarks:type_name -> millrace.internal.v1.StreamWatermark
 	16, // 16: millrace.internal.v1.TargetProgress.inputs:type_name -> millrace.internal.v1.InputExtent
 	1,  // 17: millrace.internal.v1.Exchange.Pull:input_type -> millrace.internal.v1.PullRequest
-	6,  // 18: millrace.internal.v1.Exchange.Pull:output_type -> millrace.internal.v1.PullResponse
-	18, // [18:19] is the sub-list for method output_type
-	17, // [17:18] is the sub-list for method input_type
+	18, // 18: millrace.internal.v1.Probes.Probe:input_type -> millrace.internal.v1.ProbeRequest
+	6,  // 19: millrace.internal.v1.Exchange.Pull:output_type -> millrace.internal.v1.PullResponse
+	19, // 20: millrace.internal.v1.Probes.Probe:output_type -> millrace.internal.v1.ProbeResponse
+	19, // [19:21] is the sub-list for method output_type
+	17, // [17:19] is the sub-list for method input_type
 	17, // [17:17] is the sub-list for extension type_name
 	17, // [17:17] is the sub-list for extension extendee
 	0,  // [0:17] is the sub-list for field type_name
@@ -1685,9 +1838,9 @@ func file_millrace_internal_v1_exchange_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millrace_internal_v1_exchange_proto_rawDesc), len(file_millrace_internal_v1_exchange_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   17,
+			NumMessages:   19,
 			NumExtensions: 0,
-			NumServices:   1,
+			NumServices:   2,
 		},
 		GoTypes:           file_millrace_internal_v1_exchange_proto_goTypes,
 		DependencyIndexes: file_millrace_internal_v1_exchange_proto_depIdxs,

@@ -123,3 +123,112 @@ var Exchange_ServiceDesc = grpc.ServiceDesc{
 	},
 	Metadata: "millrace/internal/v1/exchange.proto",
 }
+
+const (
+	Probes_Probe_FullMethodName = "/millrace.internal.v1.Probes/Probe"
+)
+
+// ProbesClient is the client API for Probes service.
+//
+// For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
+//
+// Probes lets the join of a view look up rows in a partition whose primary is another node.
+type ProbesClient interface {
+	Probe(ctx context.Context, in *ProbeRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ProbeResponse], error)
+}
+
+type probesClient struct {
+	cc grpc.ClientConnInterface
+}
+
+func NewProbesClient(cc grpc.ClientConnInterface) ProbesClient {
+	return &probesClient{cc}
+}
+
+func (c *probesClient) Probe(ctx context.Context, in *ProbeRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ProbeResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Probes_ServiceDesc.Streams[0], Probes_Probe_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[ProbeRequest, ProbeResponse]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Probes_ProbeClient = grpc.ServerStreamingClient[ProbeResponse]
+
+// ProbesServer is the server API for Probes service.
+// All implementations must embed UnimplementedProbesServer
+// for forward compatibility.
+//
+// Probes lets the join of a view look up rows in a partition whose primary is another node.
+type ProbesServer interface {
+	Probe(*ProbeRequest, grpc.ServerStreamingServer[ProbeResponse]) error
+	mustEmbedUnimplementedProbesServer()
+}
+
+// UnimplementedProbesServer must be embedded to have
+// forward compatible implementations.
+//
+// NOTE: this should be embedded by value instead of pointer to avoid a nil
+// pointer dereference when methods are called.
+type UnimplementedProbesServer struct{}
+
+func (UnimplementedProbesServer) Probe(*ProbeRequest, grpc.ServerStreamingServer[ProbeResponse]) error {
+	return status.Error(codes.Unimplemented, "method Probe not implemented")
+}
+func (UnimplementedProbesServer) mustEmbedUnimplementedProbesServer() {}
+func (UnimplementedProbesServer) testEmbeddedByValue()                {}
+
+// UnsafeProbesServer may be embedded to opt out of forward compatibility for this service.
+// Use of this interface is not recommended, as added methods to ProbesServer will
+// result in compilation errors.
+type UnsafeProbesServer interface {
+	mustEmbedUnimplementedProbesServer()
+}
+
+func RegisterProbesServer(s grpc.ServiceRegistrar, srv ProbesServer) {
+	// If the following call panics, it indicates UnimplementedProbesServer was
+	// embedded by pointer and is nil.  This will cause panics if an
+	// unimplemented method is ever invoked, so we test this at initialization
+	// time to prevent it from happening at runtime later due to I/O.
+	if t, ok := srv.(interface{ testEmbeddedByValue() }); ok {
+		t.testEmbeddedByValue()
+	}
+	s.RegisterService(&Probes_ServiceDesc, srv)
+}
+
+func _Probes_Probe_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(ProbeRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(ProbesServer).Probe(m, &grpc.GenericServerStream[ProbeRequest, ProbeResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Probes_ProbeServer = grpc.ServerStreamingServer[ProbeResponse]
+
+// Probes_ServiceDesc is the grpc.ServiceDesc for Probes service.
+// It's only intended for direct use with grpc.RegisterService,
+// and not to be introspected or modified (even as a copy)
+var Probes_ServiceDesc = grpc.ServiceDesc{
+	ServiceName: "millrace.internal.v1.Probes",
+	HandlerType: (*ProbesServer)(nil),
+	Methods:     []grpc.MethodDesc{},
+	Streams: []grpc.StreamDesc{
+		{
+			StreamName:    "Probe",
+			Handler:       _Probes_Probe_Handler,
+			ServerStreams: true,
+		},
+	},
+	Metadata: "millrace/internal/v1/exchange.proto",
+}

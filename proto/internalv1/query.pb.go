@@ -2631,8 +2631,9 @@ type StageStats struct {
 	Waiting          float64                `protobuf:"fixed64,17,opt,name=waiting,proto3" json:"waiting,omitempty"`                           // partitions that were ready then, and waited for a worker, on average
 	Busiest          float64                `protobuf:"fixed64,18,opt,name=busiest,proto3" json:"busiest,omitempty"`                           // the largest share of these seconds that a partition had something to do, 0 to 1
 	BusiestPartition uint32                 `protobuf:"varint,19,opt,name=busiest_partition,json=busiestPartition,proto3" json:"busiest_partition,omitempty"`
-	Parts            []*StagePartition      `protobuf:"bytes,20,rep,name=parts,proto3" json:"parts,omitempty"`     // only when asked for, in no order
-	Absent           bool                   `protobuf:"varint,150,opt,name=absent,proto3" json:"absent,omitempty"` // the stage has no partition on this node, so tick means nothing
+	Parts            []*StagePartition      `protobuf:"bytes,20,rep,name=parts,proto3" json:"parts,omitempty"`                   // only when asked for, in no order
+	OpNs             []uint64               `protobuf:"varint,21,rep,packed,name=op_ns,json=opNs,proto3" json:"op_ns,omitempty"` // by operator: its CPU time since this node began to run it
+	Absent           bool                   `protobuf:"varint,150,opt,name=absent,proto3" json:"absent,omitempty"`               // the stage has no partition on this node, so tick means nothing
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -2803,6 +2804,13 @@ func (x *StageStats) GetBusiestPartition() uint32 {
 func (x *StageStats) GetParts() []*StagePartition {
 	if x != nil {
 		return x.Parts
+	}
+	return nil
+}
+
+func (x *StageStats) GetOpNs() []uint64 {
+	if x != nil {
+		return x.OpNs
 	}
 	return nil
 }
@@ -5190,7 +5198,7 @@ const file_millrace_internal_v1_query_proto_rawDesc = "" +
 	"IndexStats\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x14\n" +
 	"\x05built\x18\x02 \x01(\rR\x05built\x12\x14\n" +
-	"\x05bytes\x18\x03 \x01(\x04R\x05bytes\"\x84\x05\n" +
+	"\x05bytes\x18\x03 \x01(\x04R\x05bytes\"\x99\x05\n" +
 	"\n" +
 	"StageStats\x12\x14\n" +
 	"\x05stage\x18\x01 \x01(\rR\x05stage\x12\x12\n" +
@@ -5215,7 +5223,8 @@ const file_millrace_internal_v1_query_proto_rawDesc = "" +
 	"\awaiting\x18\x11 \x01(\x01R\awaiting\x12\x18\n" +
 	"\abusiest\x18\x12 \x01(\x01R\abusiest\x12+\n" +
 	"\x11busiest_partition\x18\x13 \x01(\rR\x10busiestPartition\x12:\n" +
-	"\x05parts\x18\x14 \x03(\v2$.millrace.internal.v1.StagePartitionR\x05parts\x12\x17\n" +
+	"\x05parts\x18\x14 \x03(\v2$.millrace.internal.v1.StagePartitionR\x05parts\x12\x13\n" +
+	"\x05op_ns\x18\x15 \x03(\x04R\x04opNs\x12\x17\n" +
 	"\x06absent\x18\x96\x01 \x01(\bR\x06absent\"\x84\x02\n" +
 	"\x0eStagePartition\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\rR\tpartition\x12\x12\n" +

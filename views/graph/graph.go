@@ -39,7 +39,7 @@ type Source struct {
 	route      route
 	Span       int      // it runs in the partitions below this number
 	Consumers  []*Input // the inputs that read it
-
+	Probed     bool     // its only reader looks up the rows, and needs only their changes
 }
 
 // StoredIn returns the stream whose log holds the records. It differs from ID if the stream only declares columns over another one.
@@ -67,6 +67,7 @@ type Target struct {
 	Last          bool // its output is the view
 	Ops           []plan.Op
 	Inputs        []*Input // in the order in which a backfill consumes them
+	Probes        []*Probe
 	Schema        record.Schema
 	AppendOnly    bool // its output has no retractions
 	Upserts       bool // it turns a table's log into rows
@@ -106,8 +107,8 @@ type grapher struct {
 
 func (g *grapher) compile() error {
 	v, n := g.v, len(g.v.Plan.Stages)
-	if n == 0 || n > maxStages {
-		return fault.New(fault.Unsupported, "view %q has %d stages, but the limit is %d", v.Name, n, maxStages)
+	if n == 0 || n > plan.MaxViewStages {
+		return fault.New(fault.Unsupported, "view %q has %d stages, but the limit is %d", v.Name, n, plan.MaxViewStages)
 	}
 	g.appends = v.Plan.AppendOnly()
 	for i := range v.Plan.Stages {
@@ -138,9 +139,6 @@ func (g *grapher) compile() error {
 	}
 	return nil
 }
-
-// maxStages bounds a view's stages: their state's keys have one byte for it.
-const maxStages = 200
 
 // onlyScan returns the scan of a stage that a source can run, or -1.
 func onlyScan(s *plan.Stage) int {
@@ -292,7 +290,7 @@ func (g *grapher) target(index int, s *plan.Stage, last bool) error {
 		t.Codec, t.Schema = v.Codec, t.Schema[:min(len(t.Schema), len(v.Plan.Output))] // readers do not get the column for a retention
 	}
 	t.Upserts = slices.ContainsFunc(s.Ops, func(op plan.Op) bool { return op.Kind == plan.OpUpsert })
-	levels := levelsOf(s.Ops)
+	levels := levelsOf(v.Plan, s.Ops)
 	marks := false
 	for i := range s.Ops {
 		op := &s.Ops[i]
@@ -334,6 +332,9 @@ func (g *grapher) target(index int, s *plan.Stage, last bool) error {
 		in.Source.Consumers = append(in.Source.Consumers, in)
 		t.HasLocalInput = t.HasLocalInput || in.Local
 		in.setSpan()
+	}
+	if err := t.findProbes(); err != nil {
+		return err
 	}
 	t.causes = causesOf(t)
 	v.Targets = append(v.Targets, t)
@@ -400,40 +401,6 @@ func (g *grapher) clock(stage int) *Source {
 	s := &Source{View: g.v, Stage: -1, Owner: stage, Log: &Log{Stream: &millracev1.Stream{Format: "json"}, TimesOnly: true}}
 	g.add(s)
 	return s
-}
-
-// levelsOf says which leaves of a stage must be complete in the history before others are taken: the right side of a
-// temporal join before its left side, which would miss what comes later.
-func levelsOf(ops []plan.Op) []int {
-	levels := make([]int, len(ops))
-	under := make([][]int, len(ops)) // leaves
-	for i := range ops {
-		if len(ops[i].Inputs) == 0 {
-			under[i] = []int{i}
-		}
-		for _, in := range ops[i].Inputs {
-			if in >= 0 && in < i {
-				under[i] = append(under[i], under[in]...)
-			}
-		}
-	}
-	for range ops { // a longest path has no more edges than that
-		for i := range ops {
-			if ops[i].Kind != plan.OpTemporalJoin || len(ops[i].Inputs) != 2 {
-				continue
-			}
-			above := 0
-			for _, leaf := range under[ops[i].Inputs[1]] {
-				above = max(above, levels[leaf]+1)
-			}
-			for _, leaf := range under[ops[i].Inputs[0]] {
-				if !slices.Contains(under[ops[i].Inputs[1]], leaf) {
-					levels[leaf] = max(levels[leaf], above)
-				}
-			}
-		}
-	}
-	return levels
 }
 
 // ResumesBackfill reports whether an interrupted backfill can continue from its stored positions.

@@ -156,6 +156,15 @@ func (c *chunk) admitLateRows() {
 func (c *chunk) backfillOutput() error {
 	s, sc := c.source, c.scan
 	created := s.view.Created
+	finish := func() error {
+		sc.out.close()
+		sc.pos = progress.DeltaPosition(created, created)
+		c.steps = append(c.steps, &shuffle.Step{Tick: created, Through: created, Position: sc.pos})
+		return nil
+	}
+	if s.plan.Probed {
+		return finish()
+	}
 	var err error
 	if sc.out.rows == nil {
 		var rows int64
@@ -173,10 +182,7 @@ func (c *chunk) backfillOutput() error {
 			return err
 		}
 		if d == nil {
-			sc.out.close()
-			sc.pos = progress.DeltaPosition(created, created)
-			c.steps = append(c.steps, &shuffle.Step{Tick: created, Through: created, Position: sc.pos})
-			return nil
+			return finish()
 		}
 		if d, err = s.pick(d, sc.out.rows.Ticks, created); err != nil {
 			return err

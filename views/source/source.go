@@ -50,6 +50,8 @@ type Source struct {
 	// durable is how far each target partition of each consumer will never ask again; 0 until it says so.
 	durable  [][]ids.Offset
 	opRows   []uint64  // by operator, as of the last chunk
+	opTimes  []uint64  // likewise, in nanoseconds
+	cpuTime  uint64    // of the operators, and of reading and sending the rows
 	rowsIn   uint64    // read
 	seekers  []*Reader // without a scan, for which retained was asked
 	retained Retained  // by up
@@ -293,8 +295,9 @@ func (s *Source) endTick(tick ids.Tick) (*record.Delta, error) {
 func (s *Source) measure(c *chunk) {
 	s.rowsIn += c.rows
 	if s.workspace != nil && s.workspace.frag != nil {
-		s.opRows = s.workspace.addRows(s.opRows)
+		s.opRows, s.opTimes = s.workspace.addRows(s.opRows), s.workspace.frag.AddOpTimes(s.opTimes)
 	}
+	s.cpuTime = uint64(s.account.Meter().Elapsed())
 }
 
 // closed is the tick up to which what the source reads is final and here.

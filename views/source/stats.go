@@ -37,6 +37,13 @@ func (s *Source) AddStats(stage *internalv1.StageStats, part *internalv1.StagePa
 		stage.RowsOut += s.rowsIn
 		stage.OpRows[0] += s.rowsIn
 	}
+	if stage.OpNs != nil {
+		reading := s.cpuTime
+		for i, spent := range s.opTimes {
+			stage.OpNs[i], reading = stage.OpNs[i]+spent, reading-min(reading, spent)
+		}
+		stage.OpNs[s.plan.Leaf] += reading
+	}
 	low := progress.MaxTick
 	for _, r := range s.readers {
 		low = min(low, r.pos.Through)

@@ -62,6 +62,7 @@ func (d *workspacePool) take(s *Source) (*workspace, error) {
 	env := operator.Env{Mode: dataflow.Live, AppendOnly: s.plan.AppendOnly, Room: s.host.deps.Memory.Buffers(), PartBytes: s.set.mode.Usage.PartBytes()}
 	env.Watch = func(more int64) error { return w.user.watch(more) }
 	env.Meter = func() *resource.Meter { return w.user.account.Meter() }
+	env.Clock = func() int64 { return w.user.account.Meter().Elapsed() }
 	// A patch never needs other rows. A replacement filters in its targets, because only they know whether they have inherited the other keys.
 	if s.view.Patch {
 		if err := s.view.Selection.Restrict(s.plan.Stage, &env); err != nil {
