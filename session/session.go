@@ -70,7 +70,7 @@ func New(srv *Server, who access.Identity) *Session {
 	}
 	s.auth.Auditor = c.Auditor
 	s.names = resolve.New(c.Catalog, s.auth, &systemSource{s})
-	s.names.Rows = c.Engine.EstimateRows
+	s.names.Rows, s.names.Counter = c.Engine.EstimateRows, c.Stats
 	s.tx, s.reader, s.writer = txn.New(c.Engine, s.auth, s.names, s, s)
 	s.connectors = connectorddl.New(c.Connectors, c.Catalog, s.auth, s.names, s.tx, s.reader)
 	s.roles = roles.New(c.Catalog, s.auth, s.tx, s.connectors, srv, c.HasTLS)

@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/millrace/millrace/cluster/stats"
 	"github.com/millrace/millrace/internal/ids"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/record"
@@ -206,6 +207,11 @@ func (p *viewPage) draw(before, now sample) {
 		st := &internalv1.StageStats{}
 		if b.Stage < len(now.stages) {
 			st = now.stages[b.Stage]
+		}
+		for op := range texts[b.Stage] {
+			if text, cpu := &texts[b.Stage][op], stats.CPUText(st, op); cpu != "" {
+				text.More = append(text.More, cpu)
+			}
 		}
 		lines, spread := spreadOf(st, before, now)
 		b.Busy = min(1, st.Busiest)

@@ -14,8 +14,10 @@ import (
 	"github.com/millrace/millrace/session/resolve"
 	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/compile"
 	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
+	"github.com/millrace/millrace/sql/tree"
 )
 
 // alterView runs change with a view and the leader's catalog, as the DDL statement with a tag.
@@ -64,7 +66,11 @@ func (ex *Executor) RebuildView(ctx context.Context, st *syntax.RebuildView, out
 
 // planRebuild plans the replacement of a materialized view or alert with a new plan of its stored text.
 func (ex *Executor) planRebuild(ctx context.Context, c *catalogcache.Snapshot, view *sql.Object, kind changeKind) (*internalv1.CreateView, *succession, error) {
-	create, err := ex.rebuildCommand(c, view)
+	joins := compile.SameJoins(view)
+	if kind == rebuildQuery { // it keeps no state anyway
+		joins = ex.names.NewJoins(ctx, c.ViewWidth(view.ID))
+	}
+	create, err := ex.rebuildCommand(c, view, joins)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -73,13 +79,13 @@ func (ex *Executor) planRebuild(ctx context.Context, c *catalogcache.Snapshot, v
 }
 
 // rebuildCommand returns the command that planReplacement completes.
-func (ex *Executor) rebuildCommand(c *catalogcache.Snapshot, view *sql.Object) (*internalv1.CreateView, error) {
+func (ex *Executor) rebuildCommand(c *catalogcache.Snapshot, view *sql.Object, joins *tree.JoinOptions) (*internalv1.CreateView, error) {
 	if err := checkNotBeingReplaced(c, view); err != nil {
 		return nil, err
 	}
 	old := c.Views[ids.StreamID(view.ID)]
 	retype := hasConvertedInput(c, old)
-	rebuilt, err := ex.replanWith(c, view, retype)
+	rebuilt, err := ex.replanWith(c, view, retype, joins)
 	if err != nil {
 		return nil, err
 	}

@@ -85,7 +85,7 @@ func (ex *Executor) planContinuation(ctx context.Context, c *catalogcache.Snapsh
 		return nil, nil, err
 	}
 	next.Name, next.Replace = view.Name, true
-	planned, err := resolve.Plan(ctx, ex.names, ex.viewPlanner(next))
+	planned, err := resolve.Plan(ctx, ex.names, ex.viewPlanner(ctx, next))
 	if err != nil {
 		return nil, nil, err
 	}
@@ -172,7 +172,7 @@ func (ex *Executor) ExplainChange(ctx context.Context, statement syntax.Statemen
 
 // planReplace plans a CREATE OR REPLACE of an existing view without running it. It returns nil if the definition is unchanged.
 func (ex *Executor) planReplace(ctx context.Context, st *syntax.CreateView) (*succession, error) {
-	planned, err := resolve.Plan(ctx, ex.names, ex.viewPlanner(st))
+	planned, err := resolve.Plan(ctx, ex.names, ex.viewPlanner(ctx, st))
 	if err != nil {
 		return nil, err
 	}

@@ -58,7 +58,7 @@ func (ex *Executor) CreateView(ctx context.Context, st *syntax.CreateView, out r
 	}
 	var planned viewPlan
 	res, err := ex.proposeView(ctx, st, nil, out, func(c sql.Catalog) (_ viewPlan, err error) {
-		planned, err = ex.viewPlanner(st)(c)
+		planned, err = ex.viewPlanner(ctx, st)(c)
 		return planned, err
 	})
 	if err != nil {
@@ -95,15 +95,15 @@ func (ex *Executor) CreateView(ctx context.Context, st *syntax.CreateView, out r
 }
 
 // viewPlanner returns the function that plans a materialized view.
-func (ex *Executor) viewPlanner(st *syntax.CreateView) func(sql.Catalog) (viewPlan, error) {
+func (ex *Executor) viewPlanner(ctx context.Context, st *syntax.CreateView) func(sql.Catalog) (viewPlan, error) {
 	return func(c sql.Catalog) (planned viewPlan, err error) {
-		view := *st
+		view, joins := *st, ex.names.JoinsFor(ctx, st)
 		old, replaces := c.Lookup(st.Name)
 		replaces = replaces && st.Replace && old.Kind == syntax.ObjectView
 		if view.Stamps = replaces && needsStamps(ex.catalog.Snapshot(), old); replaces && (old.Changelog != "" || len(ex.catalog.Snapshot().ReadersOf(old)) > 0) {
-			planned.plan, planned.depends, err = compile.PlanReplacement(&view, old, c)
+			planned.plan, planned.depends, err = compile.PlanReplacement(&view, old, c, joins)
 		} else {
-			planned.plan, planned.depends, err = compile.PlanView(&view, c)
+			planned.plan, planned.depends, err = compile.PlanCosted(&view, c, joins)
 		}
 		return planned, err
 	}

@@ -14,7 +14,7 @@ var operatorNames = map[plan.OpKind]string{
 	plan.OpAggregate: "grouping", plan.OpEmitFinal: "open windows", plan.OpDeduplicate: "deduplication", plan.OpRetain: "retention",
 	plan.OpTopN: "top-N", plan.OpWindow: "window functions", plan.OpSession: "sessions", plan.OpSetOp: "set operation", plan.OpMatch: "pattern matching",
 	plan.OpAsOfJoin: "ASOF join", plan.OpTemporalJoin: "temporal join", plan.OpReached: "comparison with now()", plan.OpRecursive: "recursion",
-	plan.OpAlert: "alert instances", plan.OpValues: "constant rows", plan.OpDistinct: "DISTINCT",
+	plan.OpMultiJoin: "join", plan.OpAlert: "alert instances", plan.OpValues: "constant rows", plan.OpDistinct: "DISTINCT",
 }
 
 // explain returns the lines of EXPLAIN for one view.

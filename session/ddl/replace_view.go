@@ -18,6 +18,7 @@ import (
 	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/compile"
 	"github.com/millrace/millrace/sql/syntax"
+	"github.com/millrace/millrace/sql/tree"
 )
 
 // planReplacement completes the command of a replacement with the old view's comments, the new plans of its dependents, and the state that each
@@ -96,7 +97,7 @@ func (ex *Executor) replanDependents(ctx context.Context, create *internalv1.Cre
 			return nil, fault.Wrap(fault.KindOfContext(ctx), err, "planning the views that depend on %q", create.Def.Name)
 		}
 		view := c.Objects[ids.StreamID(def.Id)]
-		rebuilt, err := ex.replanWith(c, view, create.ChangesColumns)
+		rebuilt, err := ex.replanWith(c, view, create.ChangesColumns, compile.SameJoins(view))
 		if err != nil {
 			return nil, errBreaksDependent(create.Def.Name, view, err)
 		}
@@ -115,12 +116,12 @@ func (ex *Executor) replanDependents(ctx context.Context, create *internalv1.Cre
 
 // replan plans a materialized view or alert again, with its owner's privileges.
 func (ex *Executor) replan(c *catalogcache.Snapshot, view *sql.Object) (*internalv1.RebuiltView, error) {
-	return ex.replanWith(c, view, false)
+	return ex.replanWith(c, view, false, compile.SameJoins(view))
 }
 
 // replanWith is replan for a view whose columns may get other types, if retype is set.
-func (ex *Executor) replanWith(c *catalogcache.Snapshot, view *sql.Object, retype bool) (*internalv1.RebuiltView, error) {
-	p, depends, err := compile.Replan(view, ex.names.AsOwner(c, view))
+func (ex *Executor) replanWith(c *catalogcache.Snapshot, view *sql.Object, retype bool, joins *tree.JoinOptions) (*internalv1.RebuiltView, error) {
+	p, depends, err := compile.ReplanWith(view, ex.names.AsOwner(c, view), joins)
 	if err != nil {
 		return nil, err
 	}

@@ -20,6 +20,8 @@ type Resolver struct {
 	AllRows bool             // row_security is off: a statement fails rather than have its rows filtered
 	// Rows, if not nil, estimates the rows of a relation.
 	Rows func(ids.StreamID) int64
+	// Counter may be nil. It asks all nodes, so it is used only for views.
+	Counter RowCounter
 
 	catalog *catalogcache.Applied
 	auth    *authz.Principal

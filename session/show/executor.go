@@ -43,6 +43,7 @@ type Lists struct {
 
 // Stats gathers the statistics of all nodes. See stats.Collector.
 type Stats interface {
+	resolve.RowCounter
 	connectors.Members
 	All(ctx context.Context, req *internalv1.StatsRequest, limit time.Duration) (reports []*internalv1.StatsResponse, silent []string)
 	ViewTotals(ctx context.Context, view uint64) map[uint64]*stats.ViewTotals

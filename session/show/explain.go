@@ -61,12 +61,20 @@ func (ex *Executor) explainJSON(ctx context.Context, st *syntax.ExplainStatement
 }
 
 func (ex *Executor) explained(ctx context.Context, st *syntax.ExplainStatement) ([]string, error) {
-	if st.Analyze && st.Statement == nil {
+	if st.Statement == nil {
 		o, err := resolve.Plan(ctx, ex.names, func(c sql.Catalog) (*sql.Object, error) { return compile.ExplainedObject(st, c) })
 		if err != nil {
 			return nil, err
 		}
-		return ex.explainView(ctx, o)
+		lines := explain.Plan(o.Plan)
+		if st.Analyze {
+			lines, err = ex.explainView(ctx, o)
+		}
+		c := ex.catalog.Snapshot()
+		if advice := compile.RebuildAdvice(o, ex.names.AsOwner(c, o), ex.names.NewJoins(ctx, c.ViewWidth(o.ID))); advice != "" {
+			lines = append(lines, advice)
+		}
+		return lines, err
 	}
 	switch inner := st.Statement.(type) {
 	case *syntax.Merge:
@@ -76,7 +84,13 @@ func (ex *Executor) explained(ctx context.Context, st *syntax.ExplainStatement) 
 	case *syntax.ExecutePrepared:
 		return nil, result.ErrNeedsConnection
 	}
-	p, uses, err := resolve.PlanUses(ctx, ex.names, func(c sql.Catalog) (*plan.Plan, error) { return compile.PlanExplain(st, c) })
+	p, uses, err := resolve.PlanUses(ctx, ex.names, func(c sql.Catalog) (*plan.Plan, error) {
+		if view, ok := st.Statement.(*syntax.CreateView); ok {
+			p, _, err := compile.PlanCosted(view, c, ex.names.JoinsFor(ctx, view))
+			return p, err
+		}
+		return compile.PlanExplain(st, c)
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -147,5 +161,5 @@ func (ex *Executor) explainRun(ctx context.Context, p *plan.Plan, filtered bool)
 		}
 		return ""
 	}
-	return append([]string{head}, explain.With(p, op, nil)...), nil
+	return append([]string{head}, explain.With(p, explain.Measured{Counts: op})...), nil
 }

@@ -74,23 +74,30 @@ func (ex *Executor) explainView(ctx context.Context, o *sql.Object) ([]string, e
 		}
 		return text
 	}
+	cpu := func(stage, op int) string {
+		if stage >= len(v.Stages) {
+			return ""
+		}
+		return stats.CPUText(v.Stages[stage], op)
+	}
 	stage := func(i int) []string {
 		if i >= len(v.Stages) {
 			return nil
 		}
 		g := v.Stages[i]
 		out := fmt.Sprintf("tick %d, %s; %d rows in, %d out; busy with %.2f cores", g.Tick, behind(g.Tick), g.RowsIn, g.RowsOut, g.Busy)
-		if g.Source {
-			if g.Backlog > 0 {
-				out += fmt.Sprintf("; %d records to read", g.Backlog)
-			}
-			return []string{out}
+		if !g.Source {
+			out += fmt.Sprintf("; state %s, rows and changes %s", stats.SizeText(g.StateBytes), stats.SizeText(g.KeptBytes))
+		} else if g.Backlog > 0 {
+			out += fmt.Sprintf("; %d records to read", g.Backlog)
 		}
-		out += fmt.Sprintf("; state %s, rows and changes %s", stats.SizeText(g.StateBytes), stats.SizeText(g.KeptBytes))
 		if g.QueuedBytes > 0 {
 			out += fmt.Sprintf("; %s queued", stats.SizeText(g.QueuedBytes))
 		}
+		if skew := stats.SkewText(g); skew != "" {
+			return []string{out, skew}
+		}
 		return []string{out}
 	}
-	return append(lines, explain.With(o.Plan, op, stage)...), nil
+	return append(lines, explain.With(o.Plan, explain.Measured{Counts: op, Time: cpu, Stage: stage})...), nil
 }

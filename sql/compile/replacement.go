@@ -13,9 +13,9 @@ import (
 // A view stores the result of INTEGER arithmetic as BIGINT (see package typing). Replacing a by a + 1, or the reverse, would therefore change a column's
 // type, although it does not in PostgreSQL. Such a column keeps its stored type instead.
 
-// PlanReplacement is PlanView for a view that replaces old, whose readers rely on the types of its columns.
-func PlanReplacement(v *syntax.CreateView, old *sql.Object, c sql.Catalog) (*plan.Plan, []uint64, error) {
-	p, dependsOn, err := planView(v, c, old.Columns)
+// PlanReplacement is PlanCosted for a view that replaces old, whose readers rely on the types of its columns.
+func PlanReplacement(v *syntax.CreateView, old *sql.Object, c sql.Catalog, joins *tree.JoinOptions) (*plan.Plan, []uint64, error) {
+	p, dependsOn, err := planCosted(v, c, old.Columns, joins)
 	if err != nil {
 		return nil, nil, err
 	}

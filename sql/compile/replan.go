@@ -9,6 +9,7 @@ import (
 	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/planner"
 	"github.com/millrace/millrace/sql/syntax"
+	"github.com/millrace/millrace/sql/tree"
 )
 
 // Fingerprint returns the encoded plan of a view's stored text in a catalog. If a change to a column leaves it the same, the view does not read that
@@ -24,8 +25,21 @@ func Fingerprint(view *sql.Object, c sql.Catalog) ([]byte, error) {
 }
 
 // Replan plans the stored text of a view or alert again, and returns the IDs of the objects that it uses. Names keep the meaning that they had
-// when the view was created.
+// when the view was created, and joins keep their order and their methods.
 func Replan(view *sql.Object, c sql.Catalog) (p *plan.Plan, dependsOn []uint64, err error) {
+	return ReplanWith(view, c, SameJoins(view))
+}
+
+// SameJoins returns the options with which Replan plans the joins of a view.
+func SameJoins(view *sql.Object) *tree.JoinOptions {
+	if view.Plan == nil || len(view.Plan.Joins) == 0 {
+		return nil
+	}
+	return &tree.JoinOptions{Earlier: view.Plan.Joins}
+}
+
+// ReplanWith is Replan with other options for the joins of a materialized view.
+func ReplanWith(view *sql.Object, c sql.Catalog, joins *tree.JoinOptions) (p *plan.Plan, dependsOn []uint64, err error) {
 	statements, err := parser.Parse(view.Text)
 	if err != nil {
 		return nil, nil, err
@@ -35,7 +49,7 @@ func Replan(view *sql.Object, c sql.Catalog) (p *plan.Plan, dependsOn []uint64, 
 	case *syntax.CreateView:
 		view.PinSource(st.Src)
 		st.Stamps = view.Plan != nil && view.Plan.Stamped()
-		return planView(st, c, view.Columns)
+		return planCosted(st, c, view.Columns, joins)
 	case *syntax.CreateAlert:
 		view.PinSource(st.Src)
 		return PlanAlert(st, c)

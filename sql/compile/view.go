@@ -15,18 +15,18 @@ import (
 // PlanView plans a materialized view, and returns the IDs of the objects that it uses. Errors are those of PlanSelect, 42701 (a duplicate column) and
 // 22023 (an option that does not apply to the query).
 func PlanView(v *syntax.CreateView, c sql.Catalog) (p *plan.Plan, dependsOn []uint64, err error) {
-	return planView(v, c, nil)
+	return planView(v, c, nil, nil)
 }
 
 // planView is PlanView for a view that must keep the integer types of some existing columns.
-func planView(v *syntax.CreateView, c sql.Catalog, kept record.Schema) (p *plan.Plan, dependsOn []uint64, err error) {
-	a := bind.NewAnalyzer(v.Src, c, nil)
-	p, unordered, err := planWith(a, v, viewOptions(v), kept)
+func planView(v *syntax.CreateView, c sql.Catalog, kept record.Schema, joins *tree.JoinOptions) (p *plan.Plan, dependsOn []uint64, err error) {
+	a, options := bind.NewAnalyzer(v.Src, c, nil), viewOptions(v)
+	options.Joins = joins
+	p, unordered, err := planWith(a, v, options, kept)
 	if err != nil || !v.Stamps && !unordered || p.Retention > 0 || !p.Appends() {
 		return p, a.DependsOn(), err
 	}
 	// Only the plan shows whether the view is append-only, so the stamps need a second pass.
-	options := viewOptions(v)
 	options.Stamps = true
 	stamped, _, err := planWith(bind.NewAnalyzer(v.Src, c, nil), v, options, kept)
 	if err == nil && stamped.Stamped() && stamped.Appends() {

@@ -21,7 +21,7 @@ var remedies = map[plan.Remedy]string{
 var subjects = map[plan.OpKind]string{
 	plan.OpAggregate: "GROUP BY", plan.OpDistinct: "DISTINCT", plan.OpTopN: "top-N or deduplication", plan.OpDeduplicate: "deduplication",
 	plan.OpJoin: "JOIN", plan.OpTemporalJoin: "JOIN", plan.OpWindow: "window functions", plan.OpSession: "SESSION", plan.OpSetOp: "INTERSECT or EXCEPT",
-	plan.OpAsOfJoin: "ASOF JOIN", plan.OpMatch: "MATCH_RECOGNIZE", plan.OpRecursive: "WITH RECURSIVE",
+	plan.OpMultiJoin: "JOIN", plan.OpAsOfJoin: "ASOF JOIN", plan.OpMatch: "MATCH_RECOGNIZE", plan.OpRecursive: "WITH RECURSIVE",
 }
 
 // Unbounded returns a notice for each kind of state that nothing bounds in a view with this plan.

@@ -10,20 +10,25 @@ import (
 )
 
 // Plan describes p in lines: stage by stage what each operator does, what moves between stages and how, and why.
-func Plan(p *plan.Plan) []string { return With(p, nil, nil) }
+func Plan(p *plan.Plan) []string { return With(p, Measured{}) }
 
-// With is Explain with what was measured: op says what to put behind an operator's line, stage gives lines to put
-// at a stage's end. Both may be nil.
-func With(p *plan.Plan, op func(stage, op int) string, stage func(stage int) []string) []string {
-	x := &explainer{measured: op}
+// Measured has the statistics of a plan that has run. Each function may be nil, or return nothing.
+type Measured struct {
+	Counts, Time func(stage, op int) string // follow an operator's line
+	Stage        func(stage int) []string   // follows a stage
+}
+
+// With is Plan with statistics.
+func With(p *plan.Plan, m Measured) []string {
+	x := &explainer{measured: m}
 	if !gathered(p) {
 		x.bounds = p.StateBounds()
 	}
 	for i := range p.Stages {
 		x.number = i
 		x.stage(p, i)
-		if stage != nil {
-			for _, line := range stage(i) {
+		if m.Stage != nil {
+			for _, line := range m.Stage(i) {
 				x.line(2, "%s", line)
 			}
 		}
@@ -43,9 +48,9 @@ type explainer struct {
 	lines []string
 	label string // of the next operator, in a stage that is no chain
 
-	measured func(stage, op int) string // nil: nothing was
-	number   int                        // of the stage
-	bounds   [][]*plan.Bound            // of a view's operators, by stage
+	measured Measured
+	number   int             // of the stage
+	bounds   [][]*plan.Bound // of a view's operators, by stage
 }
 
 func (x *explainer) line(depth int, format string, args ...any) {
@@ -93,8 +98,11 @@ func (x *explainer) stage(p *plan.Plan, i int) {
 		if x.bounds != nil {
 			x.bound(&s.Ops[j], x.bounds[i][j])
 		}
-		if x.measured != nil && first < len(x.lines) {
-			if m := x.measured(i, j); m != "" {
+		for _, measure := range []func(stage, op int) string{x.measured.Counts, x.measured.Time} {
+			if measure == nil || first == len(x.lines) {
+				continue
+			}
+			if m := measure(i, j); m != "" {
 				x.lines[first] += " (" + m + ")"
 			}
 		}

@@ -105,6 +105,8 @@ func (x *explainer) statefulOp(op *plan.Op, ins []record.Schema) {
 		x.expire(op.Session.Expire, in, "a row")
 	case plan.OpJoin:
 		x.join(op, ins)
+	case plan.OpMultiJoin:
+		x.multiJoin(op, ins)
 	case plan.OpTemporalJoin:
 		x.temporalJoin(op, ins)
 	case plan.OpAsOfJoin:
@@ -203,6 +205,10 @@ func (x *explainer) join(op *plan.Op, ins []record.Schema) {
 		x.expire(e, s, "one")
 	}
 	side("the left", j.LeftAppendOnly, j.LeftUnique, j.LeftExpire, j.LeftWhile, left)
+	if op.Probe != nil {
+		x.line(2, probedRows)
+		return
+	}
 	side("the right", j.RightAppendOnly, j.RightUnique, j.RightExpire, j.RightWhile, right)
 }
 
@@ -224,6 +230,9 @@ func (x *explainer) temporalJoin(op *plan.Op, ins []record.Schema) {
 		x.line(2, "with the version that was valid at %s, once the watermark has passed it", syntax.QuoteName(ins[0][t.LeftTime].Name))
 	} else {
 		x.line(2, "with the row that is current when the left row arrives; no left row is kept")
+	}
+	if op.Probe != nil {
+		x.line(2, probedRows)
 	}
 }
 

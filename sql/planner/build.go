@@ -395,6 +395,9 @@ func (p *planner) build(r *tree.Rel, need tree.IDSet) *stream {
 		if s := p.spatial(r, need); s != nil {
 			return s
 		}
+		if s := p.multiJoin(r, need); s != nil {
+			return s
+		}
 		return p.join(r, need).auxiliary(r)
 	case tree.RelTemporal:
 		if s := p.spatial(r, need); s != nil {

@@ -19,12 +19,14 @@ type joinPlan struct {
 	while       [2]*tree.Node // see plan.Join's LeftWhile; nil: there is none
 	need        [2]tree.IDSet
 	stamps      []tree.Stamp // by side, if the join has a TTL
+	method      plan.JoinMethod
+	temporal    bool
 }
 
 // joinKeys splits a join's conditions into equalities between the sides and the rest. Sides of equalities that are no
 // columns become some, of the side's relation.
 func (p *planner) joinKeys(r *tree.Rel, preds []*tree.Node) (*joinPlan, [2]*tree.Rel) {
-	j := &joinPlan{kind: r.Join}
+	j := &joinPlan{kind: r.Join, method: r.Method, temporal: r.Kind == tree.RelTemporal}
 	sides := [2]*tree.Rel{r.In[0], r.In[1]}
 	have := [2]tree.IDSet{tree.SetOf(sides[0].Outs()), tree.SetOf(sides[1].Outs())}
 	for _, n := range preds {
@@ -106,16 +108,16 @@ func (p *planner) join(r *tree.Rel, need tree.IDSet) *stream {
 		j.need[0], j.need[1] = j.need[1], j.need[0]
 		j.keys[0], j.keys[1] = j.keys[1], j.keys[0]
 		j.while[0], j.while[1] = j.while[1], j.while[0]
-		leftExpire, rightExpire = rightExpire, leftExpire
+		leftExpire, rightExpire, j.method = rightExpire, leftExpire, plan.JoinMethod{}
 	}
 	for i, side := range sides {
-		if i > 0 || !p.broadcast(j, sides) {
+		if i > 0 || !p.broadcast(j, sides) && !j.method.Broadcast {
 			p.prefer(side, j.keys[i])
 		}
 	}
 	j.left, j.right = p.build(sides[0], j.need[0]), p.build(sides[1], j.need[1])
 	p.place(j, sides)
-	return p.joined(j, leftExpire, rightExpire)
+	return p.joined(j, leftExpire, rightExpire).probing(j, sides[1])
 }
 
 // meetNulls makes x IS NOT DISTINCT FROM y the keys of a join without others, and returns its sides.
@@ -231,14 +233,17 @@ func (p *planner) place(j *joinPlan, sides [2]*tree.Rel) {
 		p.stateful(j.right, j.need[1])
 	case j.kind == plan.JoinNotIn, p.broadcast(j, sides):
 		p.stateful(j.left, j.need[0])
-		p.narrow(j.right, j.need[1])
-		p.move(j.right, plan.Exchange{Key: []int{}, Broadcast: true})
-		j.right.dist = distribution{}
+		p.toAll(j.right, j.need[1])
+	case j.method.Broadcast && (j.left.dist.kind != distHash || j.temporal || !p.a.joins.losesInput):
+		p.asInput(j.left, j.need[0])
+		p.toAll(j.right, j.need[1])
 	case len(j.keys[0]) == 0:
 		p.together(j.left, j.need[0], nil)
 		p.together(j.right, j.need[1], nil)
 	default:
-		p.meet(j)
+		if p.meet(j); j.method.Probe {
+			p.asInput(j.left, j.need[0])
+		}
 	}
 	p.merge(j.left, j.right)
 }
@@ -472,5 +477,5 @@ func (p *planner) temporal(r *tree.Rel, need tree.IDSet) *stream {
 		out.keys = l.keys
 	}
 	p.add(out, plan.Op{Kind: plan.OpTemporalJoin, Schema: schema, TemporalJoin: op}, m.op)
-	return out
+	return out.probing(j, sides[1])
 }

@@ -236,6 +236,9 @@ func View(a *tree.Analysis, q *tree.Query) (*plan.Plan, error) {
 		out = p.plan(st, q)
 		out.Key, out.Placed, out.Times = p.a.keyOf(st, q), st.placed(q), p.a.timesOf(q)
 		out.Retention = a.View.Retention
+		if v := p.a.joins; v != nil {
+			out.Joins, out.JoinCost = v.choices, v.cost
+		}
 		p.clockByTick(q, out)
 		out.ReadGroups()
 		p.checkTTL(out)

@@ -8,7 +8,7 @@ import (
 )
 
 // This file orders the inner joins of an ad hoc query by the row counts of its relations. Everything else is a guess, so the order
-// of FROM stays unless another one seems much better. A view's plan would outlive the counts.
+// of FROM stays unless another one seems much better. For views, see join_search.go.
 
 const (
 	// maxCostedParts bounds the relations of a join whose order is searched.
@@ -81,10 +81,10 @@ type joinEdge struct {
 
 // newJoinGraph assumes that equal columns have as many values as the smallest relation among them has rows. That holds for a key and
 // the columns that refer to it.
-func (a *rewriter) newJoinGraph(parts []*tree.Rel, preds []*tree.Node) *joinGraph {
-	g, outs := &joinGraph{}, make([]tree.IDSet, len(parts))
+func newJoinGraph(parts []*tree.Rel, sizes []size, preds []*tree.Node) *joinGraph {
+	g, outs := &joinGraph{sizes: sizes}, make([]tree.IDSet, len(parts))
 	for i, p := range parts {
-		g.sizes, outs[i] = append(g.sizes, a.sizeOf(p)), tree.SetOf(p.Outs())
+		outs[i] = tree.SetOf(p.Outs())
 	}
 	var columns [][2]int // of each edge; 0 for an expression
 	for _, p := range preds {
@@ -161,7 +161,11 @@ func (a *rewriter) byRowCounts(parts []*tree.Rel, preds []*tree.Node) []*tree.Re
 	if a.Live || a.RowsOf == nil || len(parts) < 3 || len(parts) > maxCostedParts || len(preds) > maxCostedParts*maxCostedParts {
 		return nil
 	}
-	g := a.newJoinGraph(parts, preds)
+	var sizes []size
+	for _, p := range parts {
+		sizes = append(sizes, a.sizeOf(p))
+	}
+	g := newJoinGraph(parts, sizes, preds)
 	var best []int
 	for first := range parts {
 		order := g.greedy(first)

@@ -71,7 +71,7 @@ func (a *rewriter) flatten(r *tree.Rel, preds []*tree.Node) *innerJoins {
 
 // pushInner takes a tree of inner joins apart and puts it together again so that each join has a key where that can be:
 // in the order of FROM, but a relation with one row at most for each row that is there goes first, and one without an
-// equality to those before it waits. What no equality joins is put together at the end. Row counts may override this; see byRowCounts.
+// equality to those before it waits. What no equality joins is put together at the end. Row counts may override this; see byCosts and byRowCounts.
 func (a *rewriter) pushInner(r *tree.Rel, preds []*tree.Node) *tree.Rel {
 	j := a.flatten(r, preds)
 	// Conditions on one relation go down first: that they fix a key may be why there is one row at most.
@@ -79,6 +79,9 @@ func (a *rewriter) pushInner(r *tree.Rel, preds []*tree.Node) *tree.Rel {
 	for i, p := range parts {
 		down, rest := tree.Split(all, tree.SetOf(p.Outs()).Within)
 		all, parts[i] = rest, a.push(p, append(down, a.restrictions(rest, p)...))
+	}
+	if joined := a.byCosts(parts, all); joined != nil {
+		return joined
 	}
 	choose := nextJoin
 	if ordered := a.byRowCounts(parts, all); ordered != nil {

@@ -224,3 +224,18 @@ func identity(n int) []int {
 	}
 	return out
 }
+
+// toAll sends the columns of need to every partition.
+func (p *planner) toAll(s *stream, need tree.IDSet) {
+	p.narrow(s, need)
+	p.move(s, plan.Exchange{Key: []int{}, Broadcast: true})
+	s.dist = distribution{}
+}
+
+// asInput makes the columns of need an input of a stage, without moving rows. The runtime sees such rows before the stage does, and a
+// replacement can substitute stored rows for them.
+func (p *planner) asInput(s *stream, need tree.IDSet) {
+	if p.narrow(s, need); s.st.ops[s.op].Kind != plan.OpInput {
+		p.stay(s)
+	}
+}

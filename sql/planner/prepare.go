@@ -9,6 +9,7 @@ type rewriter struct {
 	stamp   tree.Stamp // of the query's rows; see applyTTL
 	expires bool       // state_ttl applies to some operator
 	spared  bool       // keepExistence has exempted a subquery from state_ttl
+	joins   *viewJoins // nil unless they are planned by their costs
 }
 
 func newRewriter(a *tree.Analysis) *rewriter { return &rewriter{Analysis: a, simple: a.Simplifier()} }
@@ -25,6 +26,7 @@ func (a *rewriter) prepare(q *tree.Query, extra ...int) (err error) {
 	if err := a.finalizeOver(q); err != nil {
 		return err
 	}
+	a.beginJoins(q)
 	for _, d := range a.Shared {
 		if d.Rel, err = a.prepared(d.Rel); err != nil {
 			return err

@@ -30,6 +30,7 @@ func (a *rewriter) push(r *tree.Rel, preds []*tree.Node) *tree.Rel {
 		// A left row that time takes back below the join would take back what the right side is then, not what it was joined with.
 		down, stay := tree.Split(preds, func(n *tree.Node) bool { return left.Within(n) && !(a.Live && tree.UsesNow(n)) })
 		r.In[0], r.In[1] = a.push(r.In[0], down), a.push(r.In[1], nil)
+		a.chooseMethod(r)
 		return tree.Filter(r, stay...)
 	case tree.RelAsOf:
 		// A condition on the right side stays above: below the join it would change which row is the nearest.
@@ -280,6 +281,7 @@ func (a *rewriter) pushJoin(r *tree.Rel, preds []*tree.Node) *tree.Rel {
 	downLeft, downRight = a.impliedOutside(r, downLeft, downRight)
 	r.Preds = on
 	r.In[0], r.In[1] = a.push(r.In[0], downLeft), a.push(r.In[1], downRight)
+	a.chooseMethod(r)
 	return tree.Filter(r, stay...)
 }
 

@@ -56,6 +56,7 @@ type Rel struct {
 	Agg       *AggregateRel
 	Expand    *ExpandRel
 	Join      plan.JoinKind
+	Method    plan.JoinMethod // of a join and a temporal join in a view
 	Temporal  *TemporalRel
 	AsOf      *AsOfRel     // with Join, which is inner or left
 	Branches  *BranchesRel // of union and set operations

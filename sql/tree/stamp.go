@@ -10,6 +10,8 @@ type ViewOptions struct {
 	FinalOver bool
 	// Stamps asks for a plan.Plan.Stamped plan without a retention. The view must be append-only and have no key.
 	Stamps bool
+	// Joins is nil to plan the joins without costs, as 0.4.0 does.
+	Joins *JoinOptions
 	// The positions of the options in the statement.
 	StateTTLAt, RetentionAt, FinalAt int
 }

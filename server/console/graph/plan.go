@@ -167,7 +167,7 @@ func word(w string) string {
 
 // weights say which operator a stage is named after: the one that costs most.
 var weights = map[plan.OpKind]int{
-	plan.OpAlert: 14, plan.OpRecursive: 14, plan.OpMatch: 14, plan.OpJoin: 13, plan.OpAsOfJoin: 13, plan.OpTemporalJoin: 12, plan.OpSetOp: 11, plan.OpWindow: 10, plan.OpTopN: 9, plan.OpSession: 8, plan.OpAggregate: 7,
+	plan.OpAlert: 14, plan.OpRecursive: 14, plan.OpMatch: 14, plan.OpJoin: 13, plan.OpMultiJoin: 13, plan.OpAsOfJoin: 13, plan.OpTemporalJoin: 12, plan.OpSetOp: 11, plan.OpWindow: 10, plan.OpTopN: 9, plan.OpSession: 8, plan.OpAggregate: 7,
 	plan.OpDistinct: 6, plan.OpUpsert: 5, plan.OpUnion: 4, plan.OpUnnest: 3, plan.OpSeries: 3, plan.OpExpand: 3, plan.OpSort: 2, plan.OpFilter: 1,
 }
 
@@ -186,6 +186,12 @@ func title(ops []plan.Op, texts []explain.OpText, sources [][]string) string {
 		return "Alert"
 	case plan.OpJoin, plan.OpAsOfJoin:
 		return "Join " + of(0) + " with " + of(1)
+	case plan.OpMultiJoin:
+		var others []string
+		for _, in := range op.Inputs[1:] {
+			others = append(others, sources[in]...)
+		}
+		return "Join " + of(0) + " with " + several(others)
 	case plan.OpTemporalJoin:
 		return "Temporal join of " + of(0) + " with " + of(1)
 	case plan.OpSetOp:

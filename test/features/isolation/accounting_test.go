@@ -20,6 +20,7 @@ import (
 	"github.com/millrace/millrace/sql/define"
 	"github.com/millrace/millrace/sql/sqltest"
 	"github.com/millrace/millrace/sql/syntax"
+	"github.com/millrace/millrace/sql/tree"
 )
 
 // unmeasured lists the kinds of operators that no recipe needs, with the reason.
@@ -126,7 +127,7 @@ func (r recipe) plan(t *testing.T, c sql.Catalog) (p *plan.Plan, err error) {
 	case r.alert:
 		p, _, err = compile.PlanAlert(sqltest.Parse[*syntax.CreateAlert](t, text), c)
 	default:
-		p, _, err = compile.PlanView(sqltest.Parse[*syntax.CreateView](t, text), c)
+		p, _, err = compile.PlanCosted(sqltest.Parse[*syntax.CreateView](t, text), c, &tree.JoinOptions{})
 	}
 	return p, err
 }

@@ -33,6 +33,7 @@ func TestLargeKeyIsSetAside(t *testing.T) {
 	}{
 		{"OVER", runningText, 1, func(rows int) int { return 16 * rows * (rows + 1) }},
 		{"JOIN", "SELECT k, a.id, b.id AS other, 1 AS n FROM s a JOIN s b USING (k)", 3, func(rows int) int { return rows * rows }},
+		{"JOIN", "SELECT k, a.id, b.id AS second, c.id AS third, 1 AS n FROM s a JOIN s b USING (k) JOIN s c USING (k)", 1, func(rows int) int { return rows * rows * rows }},
 		{"GROUP BY", "SELECT k, length(doubled(id ORDER BY id)) AS n FROM s GROUP BY k", 1, func(rows int) int { return 1 << rows }},
 	} {
 		t.Run(c.clause, func(t *testing.T) {
