@@ -196,6 +196,11 @@ bench-serving: build # without FLAGS, the first runs of TPC-H follow
 	$(BENCH) serving $(FLAGS)
 	$(if $(FLAGS),,$(BENCH) firstscan)
 
+.PHONY: bench-joins
+bench-joins: build # without FLAGS, TPC-H's views follow
+	$(BENCH) joins $(FLAGS)
+	$(if $(FLAGS),,$(BENCH) tpchviews -scale 0.05 -queries 3$(comma)5$(comma)7$(comma)8$(comma)9$(comma)10$(comma)21 && $(BENCH) tpchviews)
+
 .PHONY: bench-history
 bench-history: build # without FLAGS, TPC-H follows
 	$(BENCH) history $(FLAGS)

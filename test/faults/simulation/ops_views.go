@@ -12,13 +12,15 @@ var viewOperations = []operation{
 	{
 		name: "create-view", weight: 8, essential: true, concurrent: true, run: createView,
 		draw: func(g *generator) string {
-			how, k, more := oneOf(g, "filter", "filter", "call", "union", "sum", "sum", "join", "top", "hop", "session"), view, ""
+			how, k, more := oneOf(g, "filter", "filter", "call", "union", "sum", "sum", "join", "lookup", "star", "top", "hop", "session"), view, ""
 			inputs := inputKinds
 			switch how {
 			case "call":
 				more = " f=" + g.pick(function)
 			case "union", "join":
 				more = " b=" + g.pick(inputKinds...)
+			case "lookup", "star":
+				more = " b=" + g.pick(table, total)
 			case "sum":
 				k = total
 			case "hop":
@@ -159,7 +161,7 @@ func replace(w *world, s Step) {
 // those above it, and lose them in others. The model does not have operators.
 func (w *world) mayKeepSomeHistory(o *object) bool {
 	return slices.ContainsFunc(append(w.dependents(o), o), func(d *object) bool {
-		nested := d.how == "join" || d.how == "union" || slices.ContainsFunc(d.inputs, func(h string) bool { return w.find(h).kind == plain })
+		nested := len(d.inputs) > 1 || slices.ContainsFunc(d.inputs, func(h string) bool { return w.find(h).kind == plain })
 		return d.plan != nil && nested && w.hasTruncatedRows(d.plan)
 	})
 }
@@ -219,7 +221,7 @@ func (w *world) hasOutdatedDependent(o *object) bool {
 func revert(w *world, _ Step) {
 	o := w.arg("of")
 	w.skipIf(o.plan == nil || w.find(o.inputs[0]).kind != stream || !w.hasTruncatedRows(o.plan) || w.hasOutdatedDependent(o) ||
-		slices.ContainsFunc(w.dependents(o), func(d *object) bool { return d.how == "join" || d.how == "union" }))
+		slices.ContainsFunc(w.dependents(o), func(d *object) bool { return len(d.inputs) > 1 }))
 	name := "ALTER MATERIALIZED VIEW " + w.qualified(o)
 	w.disturbed = true
 	w.do("%s SET (history = '61 seconds')", name) // completes an upgrade

@@ -81,6 +81,25 @@ var templates = map[string]*template{
 			return out
 		},
 	},
+	"lookup": {
+		sql: "SELECT a.id, a.k, a.v + coalesce(b.v, {p}) AS v FROM {a} a LEFT JOIN {b} b ON b.id = a.k + a.id % 2 * 20 AND b.v % 5 <> 0 WHERE {true}",
+		evaluate: func(in [][]row, p *plan) (out []row) {
+			for _, r := range in[0] {
+				b, ok := withID(in[1], r.k+r.id%2*20)
+				if !ok || b.v%5 == 0 {
+					b.v = p.parameter
+				}
+				out = append(out, row{r.id, r.k, r.v + b.v})
+			}
+			return out
+		},
+	},
+	"star": { // six inputs, of which several change in the same tick
+		sql: "SELECT a.id, a.k, same.v + {p} + coalesce(b.v, 0) + 2 * coalesce(c.v, 0) + 3 * coalesce(d.k, 0) + coalesce(e.k, 7) AS v " +
+			"FROM {a} a JOIN {a} same ON same.id = a.id LEFT JOIN {b} b ON b.id = a.k LEFT JOIN {b} c ON c.id = nullif(a.id % 30, 2) " +
+			"LEFT JOIN {b} d ON d.id = c.k LEFT JOIN {b} e ON e.id = a.id WHERE {true}",
+		evaluate: star,
+	},
 	"top": {
 		sql:      "SELECT id, k, v FROM (SELECT id, k, v, row_number() OVER (PARTITION BY k ORDER BY id DESC) AS n FROM {a} a WHERE {true}) x WHERE n <= {p}",
 		evaluate: func(in [][]row, p *plan) []row { return newest(in[0], int(p.parameter)) },
@@ -93,6 +112,30 @@ var templates = map[string]*template{
 	"hysteresis": {sql: "SELECT id, k, v FROM {a} a WHERE v > 15 * {p} AND {true}"},
 	"temporal":   {sql: "SELECT a.id, a.k, coalesce(b.v, 0) AS v FROM {a} a LEFT JOIN {b} FOR SYSTEM_TIME AS OF a._time b ON b.id = a.k WHERE {true}"},
 	"since":      {sql: "SELECT a.k AS id, min(a.k) AS k, count(*) AS v FROM {a} a WHERE {true} GROUP BY a.k"},
+}
+
+// withID returns the row with an ID, or the zero row.
+func withID(rows []row, id int64) (row, bool) {
+	if at := slices.IndexFunc(rows, func(r row) bool { return r.id == id }); at >= 0 {
+		return rows[at], true
+	}
+	return row{}, false
+}
+
+func star(in [][]row, p *plan) (out []row) {
+	for _, r := range in[0] {
+		b, _ := withID(in[1], r.k)
+		v := r.v + p.parameter + b.v + 7
+		if c, ok := withID(in[1], r.id%30); ok && c.id != 2 {
+			d, _ := withID(in[1], c.k)
+			v += 2*c.v + 3*d.k
+		}
+		if e, ok := withID(in[1], r.id); ok {
+			v += e.k - 7
+		}
+		out = append(out, row{r.id, r.k, v})
+	}
+	return out
 }
 
 func sumByK(in [][]row, p *plan) (out []row) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strconv"
 
 	"github.com/jackc/pgx/v5/pgconn"
 )
@@ -116,4 +117,16 @@ func texts(result *pgconn.Result) [][]string {
 		}
 	}
 	return rows
+}
+
+// ViewBytes returns the stored size of a materialized view, as SHOW VIEWS reports it.
+func (n *Node) ViewBytes(name string) float64 {
+	n.t.Helper()
+	for _, view := range n.Show("SHOW VIEWS") {
+		if size, err := strconv.ParseFloat(view["state_bytes"], 64); view["name"] == name && err == nil {
+			return size
+		}
+	}
+	n.t.Fatalf("SHOW VIEWS has no size for %s", name)
+	return 0
 }

@@ -21,7 +21,7 @@ type coverage struct {
 var operatorKinds = []plan.OpKind{
 	plan.OpScan, plan.OpInput, plan.OpFilter, plan.OpProject, plan.OpTumble, plan.OpAggregate, plan.OpEmitFinal, plan.OpDistinct, plan.OpSort,
 	plan.OpValues, plan.OpHop, plan.OpDropLate, plan.OpSession, plan.OpJoin, plan.OpTemporalJoin, plan.OpUnion, plan.OpSetOp, plan.OpTopN,
-	plan.OpWindow, plan.OpUnnest, plan.OpExpand, plan.OpUpsert, plan.OpLate, plan.OpAsOfJoin, plan.OpRecursive,
+	plan.OpWindow, plan.OpUnnest, plan.OpExpand, plan.OpUpsert, plan.OpLate, plan.OpAsOfJoin, plan.OpRecursive, plan.OpMultiJoin,
 }
 
 // signatureOf is the signature of the function that an expression calls.
@@ -112,7 +112,12 @@ func variant(o *plan.Op) []string {
 			out = append(out, what)
 		}
 	}
+	add(o.Probe != nil, "right side looked up")
 	switch o.Kind {
+	case plan.OpMultiJoin:
+		add(true, fmt.Sprint(len(o.Inputs), " inputs"))
+		add(len(o.MultiJoin.KeysOf(0)) > 1, "several keys")
+		add(o.MultiJoin.IsOuter(len(o.Inputs)-1), "outer")
 	case plan.OpScan:
 		add(true, string(o.Scan.Kind))
 	case plan.OpJoin:

@@ -8,7 +8,7 @@ import (
 // view draws a view over the relations that there are.
 func (g *gen) view(name string, steps int) (View, *relation) {
 	q, options := query{}, ""
-	kind := g.d.weighted(40, 12, 8, 6, 5, 14, 8, 5, 7, 6, 7, 12, 6, 9)
+	kind := g.d.weighted(40, 12, 8, 6, 5, 14, 8, 5, 7, 6, 7, 12, 6, 9, 20)
 	ok := false
 	switch kind {
 	case 1:
@@ -29,6 +29,8 @@ func (g *gen) view(name string, steps int) (View, *relation) {
 		q, options, ok = g.finalFunctionsView()
 	case 13:
 		q, ok = g.recursiveView()
+	case 14:
+		q, ok = g.joinTree()
 	case 10:
 		q, ok = g.asOfJoin()
 	case 9:

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
-	gopsutil "github.com/shirou/gopsutil/v4/process"
 
 	"github.com/millrace/millrace/test/kit/process"
 )
@@ -27,8 +26,8 @@ func TestSystemTPCHAfterLoad(t *testing.T) {
 	s := generate(t, "tpch", *scale)
 	n := process.Start(t)
 	s.load(t, n)
-	awaitIdle(t, n)
-	fmt.Printf("The load and its background work took %.0f CPU seconds.\n\n", cpuSeconds(t, n))
+	n.AwaitIdle(3 * time.Second)
+	fmt.Printf("The load and its background work took %.0f CPU seconds.\n\n", n.CPUSeconds())
 	s.measure(t, n, "no earlier scan")
 }
 
@@ -47,21 +46,6 @@ func TestSystemTPCHBesideDuckDB(t *testing.T) {
 	s.measure(t, n, *memory)
 }
 
-func cpuSeconds(t *testing.T, n *process.Node) float64 {
-	times, err := (&gopsutil.Process{Pid: int32(n.PID())}).Times()
-	if err != nil {
-		t.Fatal(err)
-	}
-	return times.User + times.System
-}
-
-// awaitIdle waits until a node uses less than a tenth of a core for 3 seconds.
-func awaitIdle(t *testing.T, n *process.Node) {
-	for before := math.Inf(-1); cpuSeconds(t, n)-before > 0.3; time.Sleep(3 * time.Second) {
-		before = cpuSeconds(t, n)
-	}
-}
-
 func connectPatiently(t *testing.T, n *process.Node) *pgconn.PgConn {
 	conn := connect(t, n)
 	run(t, conn, "SET statement_timeout = '"+*queryTimeout+"'")
@@ -71,13 +55,13 @@ func connectPatiently(t *testing.T, n *process.Node) *pgconn.PgConn {
 // scan reads each table once, and waits for the background work that follows.
 func (s *suite) scan(t *testing.T, n *process.Node) {
 	conn := connectPatiently(t, n)
-	awaitIdle(t, n)
-	begin := cpuSeconds(t, n)
+	n.AwaitIdle(3 * time.Second)
+	begin := n.CPUSeconds()
 	for _, table := range s.Tables {
 		run(t, conn, "SELECT sum("+strings.Fields(table.Columns[0])[0]+") FROM "+table.Name)
 	}
-	awaitIdle(t, n)
-	fmt.Printf("The first scans and the column copies took %.0f CPU seconds.\n\n", cpuSeconds(t, n)-begin)
+	n.AwaitIdle(3 * time.Second)
+	fmt.Printf("The first scans and the column copies took %.0f CPU seconds.\n\n", n.CPUSeconds()-begin)
 }
 
 func (s *suite) measure(t *testing.T, n *process.Node, title string) {
@@ -87,9 +71,9 @@ func (s *suite) measure(t *testing.T, n *process.Node, title string) {
 	for _, q := range s.Queries {
 		t.Run(fmt.Sprintf("%s/query%02d", title, q.Number), func(t *testing.T) {
 			once := func() float64 {
-				begin := cpuSeconds(t, n)
+				begin := n.CPUSeconds()
 				rows := run(t, conn, q.Text)
-				seconds := max(cpuSeconds(t, n)-begin, 0.01) // the clock's resolution
+				seconds := max(n.CPUSeconds()-begin, 0.01) // the clock's resolution
 				q.check(t, rows)
 				return seconds
 			}

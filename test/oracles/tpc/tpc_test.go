@@ -68,16 +68,20 @@ func compareWithDuckDB(t *testing.T, name string, queries int) {
 	for _, q := range s.Queries {
 		t.Run(fmt.Sprintf("query%02d", q.Number), func(t *testing.T) { q.check(t, run(t, conn, q.Text)) })
 		t.Run(fmt.Sprintf("view%02d", q.Number), func(t *testing.T) {
-			// Some queries return several columns of one name, which a view cannot have.
-			columns := make([]string, len(q.Floats))
-			for i := range columns {
-				columns[i] = fmt.Sprint("c", i)
-			}
-			run(t, conn, "CREATE MATERIALIZED VIEW result ("+strings.Join(columns, ", ")+") AS "+q.Text)
+			run(t, conn, q.view())
 			defer run(t, conn, "DROP MATERIALIZED VIEW result")
 			q.check(t, run(t, conn, "SELECT * FROM result"))
 		})
 	}
+}
+
+// view returns the statement that creates the view "result". Some queries return several columns of one name, which a view cannot have.
+func (q *query) view() string {
+	columns := make([]string, len(q.Floats))
+	for i := range columns {
+		columns[i] = fmt.Sprint("c", i)
+	}
+	return "CREATE MATERIALIZED VIEW result (" + strings.Join(columns, ", ") + ") AS " + q.Text
 }
 
 // copyRows is the number of rows per COPY, which is one transaction.

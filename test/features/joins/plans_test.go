@@ -1,0 +1,157 @@
+package joins
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/millrace/millrace/test/kit/process"
+)
+
+const (
+	multiWay  = "join (multi-way)"
+	broadcast = "all rows to every partition"
+	lookedUp  = "looked up by their key"
+)
+
+// expectPlan fails unless the output of an EXPLAIN has some texts, and lacks those that begin with "!".
+func expectPlan(t *testing.T, n *process.Node, explained string, texts ...string) string {
+	t.Helper()
+	var plan string
+	for _, line := range n.SQL("EXPLAIN " + explained) {
+		plan += line[0] + "\n"
+	}
+	for _, text := range texts {
+		if bare, lacks := strings.CutPrefix(text, "!"); strings.Contains(plan, bare) == lacks {
+			t.Fatalf("EXPLAIN %s does not match %q:\n%s", explained, text, plan)
+		}
+	}
+	return plan
+}
+
+// expectRows compares a view with an ad hoc query, which uses none of the view's join methods. Both are read at one tick.
+func expectRows(t *testing.T, n *process.Node, view, query string) {
+	t.Helper()
+	var got [][]string
+	process.Eventually(t, func() (err error) {
+		got, err = n.Try(fmt.Sprintf("SELECT (SELECT count(*) > 0 FROM %s), count(*) FROM ((SELECT * FROM %[1]s EXCEPT ALL (%s)) UNION ALL ((%[2]s) EXCEPT ALL SELECT * FROM %[1]s)) d", view, query))
+		return err
+	})
+	if fmt.Sprint(got) != "[[t 0]]" {
+		t.Fatalf("whether %s has rows, and how many differ: %v", view, got)
+	}
+}
+
+const changeDimensions = "UPDATE customers SET name = name || '+' WHERE id % 3 = 0; UPDATE stores SET region = region + 1; " +
+	"DELETE FROM days WHERE id = (SELECT min(id) FROM days); UPDATE products SET name = name || '+'"
+
+func TestStar(t *testing.T) {
+	n := process.Start(t, "--partitions", "4")
+	createStar(n, "TABLE", 12_000)
+	n.SQL("CREATE MATERIALIZED VIEW star AS " + starQuery)
+	expectPlan(t, n, "star", multiWay, broadcast, "key id", "!join (inner)")
+
+	firstJoin := regexp.MustCompile(`join \(.*`)
+	for i, from := range []string{"facts, stores, customers, products, days", "customers, facts, products, days, stores"} {
+		n.SQL("CREATE MATERIALIZED VIEW filtered%d AS %s", i, filteredStar(from))
+		if join := firstJoin.FindString(expectPlan(t, n, fmt.Sprint("filtered", i))); !strings.HasSuffix(join, "on s = id") {
+			t.Errorf("FROM %s begins with the %s", from, join)
+		}
+	}
+	for range 2 {
+		n.SQL(changeDimensions + "; UPDATE facts SET c = nullif(p, 1), s = (s + 1) % 100 WHERE id % 5 = 0; DELETE FROM facts WHERE id % 11 = s")
+		expectRows(t, n, "star", starQuery)
+		expectRows(t, n, "filtered1", filteredStar("facts, stores, customers, products, days"))
+		if plan := expectPlan(t, n, "ANALYZE star", "skew: partition"); !strings.Contains(firstJoin.FindString(plan), "CPU ") {
+			t.Errorf("the join has no CPU time:\n%s", plan)
+		}
+		n.Kill()
+		n.Restart()
+	}
+}
+
+func TestAdviceAfterATableHasGrown(t *testing.T) {
+	n := process.Start(t, "--partitions", "8")
+	createLookup(n, 1000)
+	n.SQL("CREATE MATERIALIZED VIEW v AS " + lookupQuery)
+	expectPlan(t, n, "v", broadcast, "!advice")
+	n.SQL("INSERT INTO accounts SELECT i, '' FROM generate_series(1001, 70000) i")
+	n.Await("SELECT count(*) FROM accounts", "[[70000]]")
+	expectPlan(t, n, "v", broadcast, "advice")
+	expectPlan(t, n, "CREATE OR REPLACE MATERIALIZED VIEW v AS "+lookupQuery+" WHERE e.id > 1", broadcast)
+	replace(t, n, "ALTER MATERIALIZED VIEW v REBUILD")
+	expectPlan(t, n, "v", lookedUp, "!advice")
+	expectRows(t, n, "v", lookupQuery)
+}
+
+// replace runs a statement, and waits until no view is being replaced.
+func replace(t *testing.T, n *process.Node, statement string) {
+	t.Helper()
+	n.SQL(statement)
+	process.Eventually(t, func() error {
+		for _, view := range n.Show("SHOW VIEWS") {
+			if view["state"] != "live" {
+				return fmt.Errorf("%v", view)
+			}
+		}
+		return nil
+	})
+}
+
+// The table twin keeps the records that the stream loses.
+func TestChangesAfterTheInputHasExpired(t *testing.T) {
+	const from = " FROM facts JOIN customers ON customers.id = c LEFT JOIN stores ON stores.id = s"
+	for name, c := range map[string]struct {
+		method  string
+		queries []string
+	}{
+		"grouped star": {multiWay, []string{
+			"SELECT stores.name, sum(amount), max(d) AS last, count(*)" + from + " GROUP BY 1",
+			"SELECT stores.name, sum(amount), max(d) AS last" + from + " WHERE customers.region < 9 GROUP BY 1",
+			"SELECT days.name, sum(amount)" + from + " JOIN days ON days.id = d GROUP BY 1",
+			"SELECT days.name, count(*)" + from + " JOIN days ON days.id = d GROUP BY 1",
+		}},
+		"joins added and removed": {broadcast, []string{
+			"SELECT facts.id, s, name FROM facts JOIN customers ON customers.id = c",
+			"SELECT facts.id, s, stores.name" + from,
+			"SELECT facts.id, s, name FROM facts JOIN stores ON stores.id = s",
+		}},
+		"partitioned star": {multiWay, []string{
+			"SELECT facts.id, b.amount, name FROM facts JOIN facts b USING (id) JOIN stores ON stores.id = b.s",
+			"SELECT facts.id, name FROM facts JOIN facts b USING (id) JOIN stores ON stores.id = b.s",
+		}},
+		"lookup": {lookedUp, []string{
+			"SELECT name, sum(amount), max(d) FROM facts JOIN later ON later.id = c GROUP BY 1",
+			"SELECT name, sum(amount) FROM facts JOIN later ON later.id = c GROUP BY 1",
+			"SELECT region, sum(amount) FROM facts JOIN later ON later.id = c GROUP BY 1",
+			"SELECT region, sum(amount) + 1 AS more FROM facts JOIN later ON later.id = c GROUP BY 1",
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			n := process.Start(t, "--partitions", "4")
+			createStar(n, "STREAM", 3000)
+			n.SQL("CREATE TABLE later (id BIGINT PRIMARY KEY, name TEXT, region BIGINT); CREATE TABLE twin AS SELECT * FROM facts")
+			n.SQL("CREATE MATERIALIZED VIEW v WITH (partitions = 2) AS " + c.queries[0])
+			expectPlan(t, n, "v", c.method)
+			n.SQL("INSERT INTO later SELECT * FROM customers")
+			check := func(query string) {
+				t.Helper()
+				const more = " SELECT id + (SELECT max(id) FROM twin), c, p, nullif(s, 4), d, amount FROM twin WHERE id <= 200"
+				n.SQL("INSERT INTO facts" + more + "; INSERT INTO twin" + more + "; UPDATE later SET name = name || '+', region = region + 1 WHERE id % 2 = 0; " + changeDimensions)
+				expectRows(t, n, "v", strings.ReplaceAll(query, "facts", "twin"))
+				n.SQL("TRUNCATE facts")
+			}
+			check(c.queries[0])
+			n.SQL("ALTER MATERIALIZED VIEW v SET (partitions = 4)")
+			check(c.queries[0])
+			for _, query := range c.queries[1:] {
+				statement := "CREATE OR REPLACE MATERIALIZED VIEW v AS " + query
+				expectPlan(t, n, statement, "lost: nothing")
+				replace(t, n, statement)
+				check(query)
+			}
+		})
+	}
+}
