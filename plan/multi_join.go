@@ -18,6 +18,9 @@ type JoinEdge struct {
 	Keys       []int `json:"keys"`
 	// Outer keeps the parent's rows without a match. It must be set if it is set for the parent.
 	Outer bool `json:"outer,omitempty"`
+	// LacksNulls says, for ParentKeys and for Keys, that stored rows with a NULL there may be missing. They do not affect this join, which has taken
+	// its rows over from one that did not store them. A later replacement must not rely on them.
+	LacksNulls [2]bool `json:"lacks_nulls,omitzero"`
 }
 
 // KeysOf returns the distinct lists of columns by which an input is joined.

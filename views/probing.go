@@ -51,7 +51,7 @@ func (t *target) lookUp(items []item) error {
 	t.mu.Unlock()
 	t.probing.account.Free()
 	for _, j := range joins {
-		if err := t.lookUpFor(j, items); err != nil {
+		if err := t.lookUpFor(j, items[0].Tick, items); err != nil {
 			return err
 		}
 	}
@@ -75,8 +75,33 @@ func (t *target) lookUpAhead(items []item, through ids.Tick) error {
 	return err
 }
 
-func (t *target) lookUpFor(j *probe.Join, items []item) error {
-	account, tick := &t.probing.account, items[0].Tick
+// lookedUp implements inherit.Transfer.LookedUp. Called with mu held.
+func (t *target) lookedUp(leaf int, rows *record.Delta) bool {
+	for _, j := range t.ops.probes {
+		if j.Left.Leaf == leaf {
+			j.Want(rows)
+		}
+	}
+	t.ops.worked = time.Now() // an idle target would drop its caches
+	return !slices.ContainsFunc(t.ops.probes, (*probe.Join).Waits)
+}
+
+// lookUpInherited supplies the right rows that lookedUp has found missing.
+func (t *target) lookUpInherited() error {
+	t.mu.Lock()
+	joins := slices.DeleteFunc(slices.Clone(t.ops.probes), func(j *probe.Join) bool { return t.closed || !j.Waits() })
+	t.mu.Unlock()
+	for _, j := range joins {
+		if err := t.lookUpFor(j, t.view.Created, nil); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// lookUpFor supplies the right rows that one join needs in a tick: those for items, and those that it has requested before.
+func (t *target) lookUpFor(j *probe.Join, tick ids.Tick, items []item) error {
+	account := &t.probing.account
 	began, held := account.Meter().Elapsed(), account.Held()
 	account.Begin(tick <= t.view.Created)
 	defer func() {

@@ -8,6 +8,7 @@ import (
 	"github.com/millrace/millrace/dataflow/operator"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/views/graph"
+	"github.com/millrace/millrace/views/probe"
 	"github.com/millrace/millrace/views/scheduler"
 )
 
@@ -26,6 +27,7 @@ func (t *target) inherit(from *bequest) {
 	steps := &t.view.Inherits[t.plan.Index]
 	t.transfer, t.ops.inherits = &transfer{Transfer: inherit.NewTransfer(*steps, t.plan.Ops, from.old.Plan, from), from: from}, steps
 	t.transfer.Selection, t.ops.expected, t.output.partial = t.view.Selection, t.transfer.Expected, steps.Recomputes
+	t.transfer.LookedUp = t.lookedUp
 	t.transfer.At = inherit.Position{Partition: int(t.p), Width: t.view.Partitions, OldWidth: from.old.Partitions}
 	t.positions.cut = from.cutFor(t.plan, t.p, t.skips)
 	t.loaded = t.positions.cut
@@ -52,6 +54,13 @@ func (t *target) runTransfer() bool {
 	running := t.rt.succession.transfers.Add(1)
 	defer t.rt.succession.transfers.Add(-1)
 	if int(running) > max(t.rt.cfg.Workers/2, 1) && t.view.usage.Shared() {
+		return false
+	}
+	defer t.probing.account.Free()
+	if err := scheduler.Guard(t.rt.log, t.lookUpInherited); err != nil {
+		if !errors.Is(err, errPostponed) {
+			t.rt.failView(t.view, err)
+		}
 		return false
 	}
 	t.mu.Lock()
@@ -91,7 +100,9 @@ func (t *target) transferStep() (err error) {
 		}
 	}
 	done, err := t.emitInherited()
-	t.transferring.Store(!done)
+	if t.transferring.Store(!done); !slices.ContainsFunc(t.ops.probes, (*probe.Join).Waits) {
+		t.trimProbeCache()
+	}
 	return err
 }
 

@@ -391,6 +391,12 @@ func (n *node) other() {
 func (n *node) parameters() string {
 	op := *n.op
 	op.Inputs, op.Schema, op.TTL.Duration, op.Auxiliary, op.Probe = nil, nil, 0, false, nil
+	if op.MultiJoin != nil {
+		op.MultiJoin = &plan.MultiJoin{Edges: slices.Clone(op.MultiJoin.Edges)}
+		for i := range op.MultiJoin.Edges {
+			op.MultiJoin.Edges[i].LacksNulls = [2]bool{}
+		}
+	}
 	if op.TopN != nil {
 		top := *op.TopN
 		top.Rows, op.TopN = false, &top

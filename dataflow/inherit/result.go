@@ -22,6 +22,9 @@ func (c *comparison) result() *Result {
 		if n.op.Probe != nil && !c.mayProbe(n) {
 			n.op.Probe = nil
 		}
+		if n.op.MultiJoin != nil {
+			c.markLackingNulls(n)
+		}
 		if n.old != nil {
 			adapt(n)
 			r.Diverged = r.Diverged || n.changed

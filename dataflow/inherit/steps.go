@@ -68,6 +68,8 @@ type Feed struct {
 	Late bool `json:"late,omitempty"`
 	// NullKeys, if set, says that the old rows lack those with NULL in one of these columns. The backfill reads only those from the leaf Op.
 	NullKeys []int `json:"null_keys,omitempty"`
+	// LooksUp says that the rows are the left side of a join with plan.Op.Probe, whose output is needed. They are never Late.
+	LooksUp bool `json:"looks_up,omitempty"`
 }
 
 // StoredInput is an input of an old operator that has stored its rows; see operator.InputStorer.

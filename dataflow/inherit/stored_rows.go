@@ -67,10 +67,23 @@ func withNullKey(keys []int) func(*record.Delta) ([]int32, error) {
 	return func(rows *record.Delta) ([]int32, error) {
 		picked = picked[:0]
 		for i := range rows.N {
-			if slices.ContainsFunc(keys, func(c int) bool { return rows.Cols[c].Null(i) }) {
+			if hasNull(rows, keys, i) {
 				picked = append(picked, int32(i))
 			}
 		}
 		return picked, nil
 	}
+}
+
+// withoutNullKey removes the rows that the backfill reads for Feed.NullKeys. A multi-way join has stored some of them.
+func withoutNullKey(rows *record.Delta, keys []int) *record.Delta {
+	others := make([]bool, rows.N)
+	for i := range others {
+		others[i] = !hasNull(rows, keys, i)
+	}
+	return rows.Gathered(indexesOf(others))
+}
+
+func hasNull(rows *record.Delta, columns []int, row int) bool {
+	return slices.ContainsFunc(columns, func(c int) bool { return rows.Cols[c].Null(row) })
 }

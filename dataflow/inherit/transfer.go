@@ -39,6 +39,8 @@ type Transfer struct {
 	Selection *Selection // must be set with Stage.Recomputes
 	At        Position   // must be set for a wider copy
 	Expected  Expected   // is complete when the state has been copied
+	// LookedUp must be set with Feed.LooksUp. It reports whether the join has the matches of some rows. If not, the next Emit offers them again.
+	LookedUp func(leaf int, rows *record.Delta) bool
 
 	steps Stage
 	ops   []plan.Op
@@ -53,7 +55,8 @@ type Transfer struct {
 	replay  *aggregate.Replay
 	rows    Rows
 	mapper  *mapper
-	wanted  picker // of the old rows; nil: all
+	wanted  picker        // of the old rows; nil: all
+	waiting *record.Delta // for LookedUp
 }
 
 // NewTransfer returns the transfer for the operators of a stage.
@@ -212,8 +215,15 @@ func (t *Transfer) Emit(f *dataflow.Fragment, state opstate.State) (output *reco
 		}
 	case t.emitted < len(kept)+len(feeds):
 		feed := &feeds[t.emitted-len(kept)]
-		if to = feed.Op; feed.Late == t.late {
+		if to, rows, t.waiting = feed.Op, t.waiting, nil; rows == nil && feed.Late == t.late {
 			rows, err = t.nextRows(feed.Rows, feed.Stored, state)
+		}
+		if err == nil && rows != nil && len(feed.NullKeys) > 0 {
+			rows = withoutNullKey(rows, feed.NullKeys)
+		}
+		if err == nil && rows != nil && feed.LooksUp && !t.LookedUp(to, rows) {
+			t.waiting = rows
+			return nil, false, nil
 		}
 	case t.emitted == len(kept)+len(feeds) && t.steps.Output != nil && !t.late:
 		rows, err = t.nextRows(*t.steps.Output, nil, state)

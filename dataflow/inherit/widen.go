@@ -58,14 +58,12 @@ const (
 )
 
 // Widen returns the steps by which a wider copy of a view takes over all its state, or nil if some of that cannot be divided. inputs returns the
-// plan of a view or table that the plan scans.
-func Widen(p *plan.Plan, inputs func(object uint64) *plan.Plan) Steps {
+// plan of a view or table that the plan scans. With lostInput, the steps may give other rows, which the caller must detect: an outer join has not
+// stored those with a NULL key.
+func Widen(p *plan.Plan, inputs func(object uint64) *plan.Plan, lostInput bool) Steps {
 	steps, nodes, spreads := make(Steps, len(p.Stages)), nodesOf(p), map[*node]spread{}
 	for _, n := range nodes {
-		s, from := &steps[n.stage], make([]spread, len(n.inputs))
-		for i, in := range n.inputs {
-			from[i] = spreads[in]
-		}
+		s, from := &steps[n.stage], spreadsOf(n.inputs, spreads)
 		switch s.Silent = n.stage != len(steps)-1; {
 		case n.op.Kind == plan.OpScan:
 			s.Skipped, spreads[n] = append(s.Skipped, n.index), spreadOfScan(n.op.Scan, inputs)
@@ -73,8 +71,8 @@ func Widen(p *plan.Plan, inputs func(object uint64) *plan.Plan) Steps {
 			s.Skipped, spreads[n] = append(s.Skipped, n.index), spreadOfExchange(p.Stages[n.op.Input.Stage].Exchange, from[0])
 		case !n.hasState():
 			spreads[n] = n.spreadFrom(from)
-		case n.op.MultiJoin != nil:
-			feeds, out := n.reloadShares(from)
+		case n.op.MultiJoin != nil: // an entry can have rows of several partitions
+			feeds, out := n.reloadShares(p.Stages[n.stage].Ops, from)
 			if feeds == nil {
 				return nil
 			}
@@ -92,15 +90,33 @@ func Widen(p *plan.Plan, inputs func(object uint64) *plan.Plan) Steps {
 		last.Output = sameRows(p)
 		return steps
 	}
-	// The rows do not show where they belong, so they are computed from the groups.
+	// The rows do not show where they belong, so they are computed from the last operator with state.
 	for !top.hasState() && top.op.Kind != plan.OpInput && len(top.inputs) == 1 {
 		top = top.inputs[0]
 	}
-	if g := grouping(top.op); g == nil || !aggregate.CanReplay(g) || p.Retention > 0 {
+	kept := slices.IndexFunc(last.Kept, func(k Kept) bool { return k.Op == top.index })
+	switch g := grouping(top.op); {
+	case p.Retention > 0:
 		return nil
+	case g != nil && aggregate.CanReplay(g):
+		last.Kept[kept].Replay = true
+	case !lostInput || !isHashJoin(top.op) || top.op.HasTTL() || p.IsAppendOnly():
+		return nil
+	case top.op.Join != nil:
+		feeds, _ := top.reloadShares(p.Stages[top.stage].Ops, spreadsOf(top.inputs, spreads))
+		if feeds == nil {
+			return nil
+		}
+		last.Kept, last.Feeds = slices.Delete(last.Kept, kept, kept+1), append(last.Feeds, feeds...)
 	}
-	last.Kept[slices.IndexFunc(last.Kept, func(k Kept) bool { return k.Op == top.index })].Replay = true
 	return steps
+}
+
+func spreadsOf(nodes []*node, all map[*node]spread) (out []spread) {
+	for _, n := range nodes {
+		out = append(out, all[n])
+	}
+	return out
 }
 
 func spreadOfScan(scan *plan.Scan, inputs func(object uint64) *plan.Plan) spread {

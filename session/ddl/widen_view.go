@@ -63,7 +63,7 @@ func dividedState(c *catalogcache.Snapshot, o *sql.Object, census Census, inexac
 			object = old.Inputs[at].View
 		}
 		return c.Objects[ids.StreamID(object)].Plan
-	}))
+	}, inexactRebuild(c, o, census.Trimmed) != ""))
 	if err != nil || len(steps) == 0 {
 		return nil
 	}

@@ -60,6 +60,9 @@ func (j *Join) Want(rows *record.Delta) {
 	}
 }
 
+// Waits reports whether there are requests.
+func (j *Join) Waits() bool { return len(j.requests) > 0 }
+
 // Fetch passes each request to read, which must pass the rows to Supply. After an error it can be called again for the same tick.
 func (j *Join) Fetch(tick ids.Tick, read func(*Request) error) error {
 	for ; len(j.requests) > 0; j.requests = j.requests[1:] {

@@ -115,8 +115,12 @@ func TestChangesAfterTheInputHasExpired(t *testing.T) {
 		"joins added and removed": {broadcast, []string{
 			"SELECT facts.id, s, name FROM facts JOIN customers ON customers.id = c",
 			"SELECT facts.id, s, stores.name" + from,
-			"SELECT facts.id, s, name FROM facts JOIN stores ON stores.id = s",
+			"SELECT facts.id, s, region FROM facts JOIN customers ON customers.id = c",
 		}},
+		"rows of a lookup without their key":         {lookedUp, []string{"SELECT facts.id, name FROM facts JOIN later ON later.id = s AND region < 40"}},
+		"rows of an outer join without their key":    {lookedUp, []string{"SELECT facts.id, name FROM facts LEFT JOIN later ON later.id = p + 90"}},
+		"rows of a hash join without their key":      {"rows of the right are kept", []string{"SELECT amount, name FROM facts JOIN later ON later.region = s"}},
+		"rows of a multi-way join without their key": {multiWay, []string{"SELECT facts.amount, name FROM facts JOIN facts b USING (id) LEFT JOIN stores ON stores.id = b.s"}},
 		"partitioned star": {multiWay, []string{
 			"SELECT facts.id, b.amount, name FROM facts JOIN facts b USING (id) JOIN stores ON stores.id = b.s",
 			"SELECT facts.id, name FROM facts JOIN facts b USING (id) JOIN stores ON stores.id = b.s",
@@ -154,4 +158,35 @@ func TestChangesAfterTheInputHasExpired(t *testing.T) {
 			}
 		})
 	}
+}
+
+// The first plan has not stored the record with a NULL key, so the multi-way join that takes over its rows lacks it too.
+func TestLossOfNullKeysIsRemembered(t *testing.T) {
+	const replacement = "CREATE OR REPLACE MATERIALIZED VIEW v AS SELECT facts.id, c, s FROM facts "
+	n := process.Start(t, "--partitions", "2")
+	createStar(n, "STREAM", 300)
+	n.SQL(replacement + "JOIN customers ON customers.id = c")
+	n.SQL("INSERT INTO facts (id, s) VALUES (-1, 1); SELECT count(*) FROM v; TRUNCATE facts")
+	for _, joins := range []string{"JOIN stores ON stores.id = s", "JOIN stores ON stores.id = s WHERE facts.id <> 7"} {
+		expectPlan(t, n, replacement+"JOIN customers ON customers.id = c "+joins, multiWay, "lost: nothing")
+		replace(t, n, replacement+"JOIN customers ON customers.id = c "+joins)
+		expectPlan(t, n, replacement+joins, "!lost: nothing")
+		expectPlan(t, n, replacement+"LEFT JOIN customers ON customers.id = c "+joins, "!lost: nothing")
+	}
+
+	// This record is both stored and retained.
+	n.SQL("INSERT INTO facts (id, s) VALUES (-2, 1); SELECT count(*) FROM v")
+	replace(t, n, replacement+"LEFT JOIN customers ON customers.id = c JOIN stores ON stores.id = s WHERE facts.id <> 7")
+	n.Expect("SELECT count(*), count(*) FILTER (WHERE c IS NULL) FROM v", "[[300 1]]")
+}
+
+func TestWideningRefusesToLoseNullKeys(t *testing.T) {
+	n := process.Start(t, "--partitions", "2")
+	n.SQL("CREATE STREAM events (id BIGINT, account BIGINT); CREATE TABLE accounts (id BIGINT PRIMARY KEY, name TEXT)")
+	n.SQL("CREATE MATERIALIZED VIEW v WITH (partitions = 1) AS SELECT e.id, name FROM events e LEFT JOIN accounts a ON a.id = account")
+	n.SQL("INSERT INTO events VALUES (1, 1), (2, NULL); SELECT count(*) FROM v; TRUNCATE events")
+	if _, err := n.Try("ALTER MATERIALIZED VIEW v SET (partitions = 2)"); err == nil || !strings.Contains(err.Error(), "different rows") {
+		t.Errorf("the widening ended with %v", err)
+	}
+	n.Expect("SELECT count(*) FROM v", "[[2]]")
 }
