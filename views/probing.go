@@ -76,14 +76,14 @@ func (t *target) lookUpAhead(items []item, through ids.Tick) error {
 }
 
 // lookedUp implements inherit.Transfer.LookedUp. Called with mu held.
-func (t *target) lookedUp(leaf int, rows *record.Delta) bool {
+func (t *target) lookedUp(leaf int, rows *record.Delta) (ok bool, err error) {
 	for _, j := range t.ops.probes {
-		if j.Left.Leaf == leaf {
-			j.Want(rows)
+		if j.Left.Leaf == leaf && err == nil {
+			err = j.Want(rows)
 		}
 	}
 	t.ops.worked = time.Now() // an idle target would drop its caches
-	return !slices.ContainsFunc(t.ops.probes, (*probe.Join).Waits)
+	return err == nil && !slices.ContainsFunc(t.ops.probes, (*probe.Join).Waits), err
 }
 
 // lookUpInherited supplies the right rows that lookedUp has found missing.
@@ -135,11 +135,11 @@ func (t *target) collectKeys(j *probe.Join, items []item) error {
 			continue
 		}
 		rows, err := items[i].Data.part.Decoded(j.Left.Source.Schema, &view)
+		if err == nil && rows != nil {
+			err = j.Want(rows)
+		}
 		if err != nil {
 			return err
-		}
-		if rows != nil {
-			j.Want(rows)
 		}
 	}
 	return nil

@@ -40,7 +40,7 @@ type Transfer struct {
 	At        Position   // must be set for a wider copy
 	Expected  Expected   // is complete when the state has been copied
 	// LookedUp must be set with Feed.LooksUp. It reports whether the join has the matches of some rows. If not, the next Emit offers them again.
-	LookedUp func(leaf int, rows *record.Delta) bool
+	LookedUp func(leaf int, rows *record.Delta) (bool, error)
 
 	steps Stage
 	ops   []plan.Op
@@ -221,9 +221,11 @@ func (t *Transfer) Emit(f *dataflow.Fragment, state opstate.State) (output *reco
 		if err == nil && rows != nil && len(feed.NullKeys) > 0 {
 			rows = withoutNullKey(rows, feed.NullKeys)
 		}
-		if err == nil && rows != nil && feed.LooksUp && !t.LookedUp(to, rows) {
-			t.waiting = rows
-			return nil, false, nil
+		if err == nil && rows != nil && feed.LooksUp {
+			if ok, err := t.LookedUp(to, rows); !ok {
+				t.waiting = rows
+				return nil, false, err
+			}
 		}
 	case t.emitted == len(kept)+len(feeds) && t.steps.Output != nil && !t.late:
 		rows, err = t.nextRows(*t.steps.Output, nil, state)

@@ -19,6 +19,9 @@ const (
 	assumedKeys = 10_000
 	// maxBroadcastRows bounds a broadcast side before its conditions, whose selectivity is only a guess.
 	maxBroadcastRows = 250_000
+	// maxTemporalBroadcastRows replaces it for a temporal join. That stores no left row, so most of its work is for each key of a tick, which every
+	// partition would repeat.
+	maxTemporalBroadcastRows = 2000
 )
 
 // joinSide is an estimate of a relation, or of the joins of several.
@@ -54,7 +57,11 @@ func (v *viewJoins) methods(s *joinStep) []plan.JoinMethod {
 	if tree.LeftOnly(s.kind) {
 		return out
 	}
-	fits := func(side joinSide) bool { return side.small && max(side.all, side.rows) <= maxBroadcastRows }
+	most := float64(maxBroadcastRows)
+	if s.temporal {
+		most = maxTemporalBroadcastRows
+	}
+	fits := func(side joinSide) bool { return side.small && max(side.all, side.rows) <= most }
 	merges := s.left.root > 0 && !s.temporal
 	if merges {
 		out = append(out, plan.JoinMethod{Merged: true})

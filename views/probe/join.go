@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/dataflow"
+	"github.com/millrace/millrace/dataflow/batch"
 	"github.com/millrace/millrace/dataflow/operator"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/record"
@@ -11,8 +12,8 @@ import (
 	"github.com/millrace/millrace/views/graph"
 )
 
-// knownKeyBytes is the memory of a known key besides its encoding.
-const knownKeyBytes = 64
+// sliceBytes is the memory of a requested key besides its encoding.
+const sliceBytes = 24
 
 // Join tracks which right rows one probing join needs. It lives as long as the operator, and is not safe for concurrent use.
 type Join struct {
@@ -20,20 +21,20 @@ type Join struct {
 	op      operator.Prober
 	filter  *dataflow.Fragment // the operators of the right source; nil if it has none
 	columns []int              // that the source reads of the relation
-	placed  []int              // the left columns whose hash selects the relation's partition
+	schema  record.Schema      // of the key
 
-	known    map[string]struct{} // the keys that have been looked up, or are in requests
-	bytes    int64               // of known
-	requests []*Request
-	key      []byte
+	known     *batch.GroupTable // the keys that have been looked up, or are in requests
+	requests  []*Request
+	requested int64 // bytes of the keys in requests
 }
 
 // NewJoin returns the tracker for an operator.
 func NewJoin(p *graph.Probe, op operator.Prober) (j *Join, err error) {
-	j = &Join{Probe: p, op: op, known: map[string]struct{}{}}
-	for _, at := range p.Right.From.View.Plan.PlacementInKey() {
-		j.placed = append(j.placed, p.Key[at])
+	j = &Join{Probe: p, op: op}
+	for _, c := range p.Key {
+		j.schema = append(j.schema, p.Left.Source.Schema[c])
 	}
+	j.known = batch.NewGroupTable(j.schema, false)
 	if j.columns, err = p.Right.ColumnsOf(p.Right.From.Schema); p.Right.Ops != nil && err == nil {
 		j.filter, err = dataflow.New(p.Right.Ops, operator.Env{Mode: dataflow.Live, AppendOnly: true})
 	}
@@ -41,22 +42,38 @@ func NewJoin(p *graph.Probe, op operator.Prober) (j *Join, err error) {
 }
 
 // Want adds the unknown keys of left rows to the requests.
-func (j *Join) Want(rows *record.Delta) {
-	view := j.Right.From.View
-	for i := range rows.N {
-		j.key = appendKey(j.key[:0], rows, j.Key, i)
-		if _, ok := j.known[string(j.key)]; ok {
-			continue
+func (j *Join) Want(rows *record.Delta) error {
+	var chunk record.Delta
+	before := j.known.Len()
+	for lo := 0; lo < rows.N; lo += batch.ChunkRows {
+		chunk.Slice(rows, lo, min(lo+batch.ChunkRows, rows.N))
+		if _, err := j.known.Assign(&chunk, j.Key); err != nil {
+			return err
 		}
-		key := slices.Clone(j.key)
-		j.known[string(key)], j.bytes = struct{}{}, j.bytes+int64(len(key))+knownKeyBytes
-		j.key = record.AppendPartitionKey(j.key[:0], rows, j.placed, i)
-		p := ids.PartitionID(ring.Partition(j.key, view.Partitions))
+	}
+	if n := j.known.Len() - before; n > 0 {
+		keys := record.NewDelta(j.schema, n)
+		j.known.AppendKeys(keys.Cols, before, j.known.Len())
+		keys.N = n
+		j.request(keys)
+	}
+	return nil
+}
+
+// request adds each key to the request for its partition.
+func (j *Join) request(keys *record.Delta) {
+	view := j.Right.From.View
+	all, placed := batch.AllColumns(len(j.schema)), view.Plan.PlacementInKey()
+	var hashed []byte
+	for i := range keys.N {
+		hashed = record.AppendPartitionKey(hashed[:0], keys, placed, i)
+		p := ids.PartitionID(ring.Partition(hashed, view.Partitions))
 		at := slices.IndexFunc(j.requests, func(r *Request) bool { return r.Partition == p })
 		if at < 0 {
 			at, j.requests = len(j.requests), append(j.requests, &Request{View: view, Partition: p, Columns: j.columns})
 		}
-		j.requests[at].Keys = append(j.requests[at].Keys, key)
+		key := appendKey(nil, keys, all, i)
+		j.requests[at].Keys, j.requested = append(j.requests[at].Keys, key), j.requested+int64(cap(key))+sliceBytes
 	}
 }
 
@@ -71,7 +88,7 @@ func (j *Join) Fetch(tick ids.Tick, read func(*Request) error) error {
 			return err
 		}
 	}
-	j.requests = nil
+	j.requests, j.requested = nil, 0
 	return nil
 }
 
@@ -89,10 +106,10 @@ func (j *Join) Supply(rows *record.Delta) (err error) {
 }
 
 // Bytes returns the approximate memory of the known keys and their rows.
-func (j *Join) Bytes() int64 { return j.bytes + j.op.CachedBytes() }
+func (j *Join) Bytes() int64 { return j.known.Memory() + j.requested + j.op.CachedBytes() }
 
 // Clear forgets all keys and rows. It must be called between two ticks.
 func (j *Join) Clear() {
-	j.known, j.bytes, j.requests = map[string]struct{}{}, 0, nil
+	j.known, j.requests, j.requested = batch.NewGroupTable(j.schema, false), nil, 0
 	j.op.ClearCache()
 }
