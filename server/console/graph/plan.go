@@ -162,7 +162,7 @@ func word(w string) string {
 	case "join (inner)":
 		return "join"
 	}
-	return strings.ReplaceAll(w, "(", "") // join (left): left join
+	return w
 }
 
 // weights say which operator a stage is named after: the one that costs most.
