@@ -22,6 +22,7 @@ type Operator struct {
 
 	keys  [][]int            // by input, if all have the same key
 	usage *operator.KeyUsage // nil without keys
+	inKey bool               // a step has begun to measure it
 }
 
 // New builds the operator for a plan.MultiJoin.

@@ -87,7 +87,9 @@ func (j *Operator) extend(t *tuples, keys selection, path []step) error {
 	f.gatherKeys(keys, s.columns)
 	f.found.Reset()
 	err := s.index.eachKey(&f.keys, batch.AllColumns(len(s.columns)), func(same []int32, null bool) (err error) {
-		if len(path) == len(j.plan.Edges) && j.usage != nil {
+		// A later step may run after the first one has left the key, and then multiply its rows.
+		if j.usage != nil && !j.inKey {
+			j.inKey = true
 			j.usage.Begin()
 			defer j.endKey(s.index)
 		}
@@ -107,9 +109,9 @@ func (j *Operator) extend(t *tuples, keys selection, path []step) error {
 	return j.flush(t, path)
 }
 
-// endKey reports the memory that was needed for the selected key of a first step.
+// endKey reports the memory that was needed for the selected key of a step.
 func (j *Operator) endKey(x *index) {
-	if j.usage.End() {
+	if j.inKey = false; j.usage.End() {
 		j.usage.Name(x.prefix[0], x.key[len(x.prefix):])
 	}
 }

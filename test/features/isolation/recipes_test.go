@@ -32,6 +32,7 @@ var recipes = []recipe{
 	{query: "SELECT id, pad FROM {in} e UNION ALL SELECT id, pad FROM dim"},
 	{query: "SELECT id, pad FROM {in} e EXCEPT ALL SELECT id, pad FROM dim"},
 	{query: "SELECT e.id, e.pad, d.pad AS other FROM {in} e JOIN dim d ON d.id = e.id"},
+	{query: "SELECT e.id, e.pad, b.id AS second, c.id AS third FROM {in} e JOIN dim b USING (pad) JOIN dim c USING (pad)"},
 	{query: "SELECT a.id, b.pad FROM {in} a FULL JOIN ev b ON a.id = b.id AND a.pad <= b.pad"},
 	{query: "SELECT id, pad FROM {in} e WHERE pad NOT IN (SELECT pad FROM dim)"},
 	{query: "SELECT e.id, e.pad, d.pad AS other FROM ev e JOIN dim FOR SYSTEM_TIME AS OF e._time AS d ON d.id = e.id"},

@@ -35,11 +35,12 @@ func TestReplacementReadsStoredInput(t *testing.T) {
 		{"chain", "SELECT id, e.name" + joined + " JOIN dim e ON e.k = v", "SELECT id, e.city, dim.name" + joined + " JOIN dim e ON e.k = v", false},
 		{"streams", "SELECT max(a.k + b.k) AS most FROM $ev a JOIN $ev b ON a.v = b.id", "SELECT a.k, b.k AS other FROM $ev a JOIN $ev b ON a.v = b.id", false},
 		{"retracting", "SELECT name, sum(id + v) AS total" + byID + " GROUP BY name", "SELECT id, v, city" + byID, false},
-		{"preserved", sums, "SELECT name, v FROM dim LEFT JOIN $ev USING (k)", false},
+		{"preserved", "SELECT name, sum(v) AS total FROM $ev FULL JOIN dim USING (k) GROUP BY name", "SELECT name, v FROM dim LEFT JOIN $ev USING (k)", false},
 		{"hidden", "SELECT k, sum(v) AS total FROM " + ranked + " WHERE n <= 3 GROUP BY k", "SELECT id, v FROM " + ranked + " WHERE n <= 2", false},
 
 		{"unstored", sums, "SELECT id, name" + joined, true},
 		{"null_keys", sums, "SELECT v, name FROM $ev LEFT JOIN dim USING (k)", true},
+		{"broadcast", sums, "SELECT name, v FROM dim LEFT JOIN $ev USING (k)", true}, // the stored records are not partitioned by k
 		{"other_key", sums, "SELECT name, v FROM $ev JOIN dim ON dim.k = v", true},
 		{"unfiltered", "SELECT v, name" + joined + " WHERE v > 5", "SELECT v, name" + joined, true},
 		{"longer", "SELECT id FROM " + ranked + " WHERE n <= 2", "SELECT id FROM " + ranked + " WHERE n <= 3", true},

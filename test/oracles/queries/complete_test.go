@@ -18,7 +18,7 @@ import (
 )
 
 // viewsOnly lists the operators that cannot be compared with a query, because they exist only for views and tables.
-var viewsOnly = []plan.OpKind{plan.OpAlert, plan.OpDeduplicate, plan.OpEmitFinal, plan.OpLate, plan.OpReached, plan.OpRetain, plan.OpSeries, plan.OpUpsert}
+var viewsOnly = []plan.OpKind{plan.OpAlert, plan.OpDeduplicate, plan.OpEmitFinal, plan.OpLate, plan.OpMultiJoin, plan.OpReached, plan.OpRetain, plan.OpSeries, plan.OpUpsert}
 
 // matches returns the submatches of a pattern in some of the repository's files.
 func matches(t *testing.T, files, pattern string) (all [][]string) {

@@ -2,6 +2,7 @@ package queries
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -64,10 +65,14 @@ func TestChangedState(t *testing.T) {
 		t.Run(q.name, func(t *testing.T) {
 			t.Parallel()
 			s, stream, view := connect(t, n), fmt.Sprint("changed", i), fmt.Sprint("changed_view", i)
+			refusal := "cannot be divided"
+			if slices.Contains([]string{"left join", "skewed join", "lateral join", "scalar subquery"}, q.name) {
+				refusal = "gives different rows" // an outer join has not stored the records with a NULL key
+			}
 			try := func(done *atomic.Int64, statement string) {
 				if _, err := process.Query(n.URL(), "ALTER MATERIALIZED VIEW "+view+" "+statement); err == nil {
 					done.Add(1)
-				} else if !strings.Contains(err.Error(), "REBUILD computes all") && !strings.Contains(err.Error(), "cannot be divided") {
+				} else if !strings.Contains(err.Error(), "REBUILD computes all") && !strings.Contains(err.Error(), refusal) {
 					t.Fatalf("%s: %v", statement, err)
 				} else {
 					t.Log(err)
