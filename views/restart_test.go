@@ -77,3 +77,31 @@ func TestTooManyChangesSinceBeginning(t *testing.T) {
 		return begun.Load() == 101
 	})
 }
+
+// A node that has not applied a restart still has the view's old sources. Their rows would be counted in addition to the new backfill.
+func TestRestartAppliedLate(t *testing.T) {
+	c := newTestCluster(t, 2, 2, nil)
+	rng, over := rand.New(rand.NewPCG(1, 1)), overCounts(100)
+	m := c.createView(100, perKey(), false)
+	c.createView(101, over, false)
+	c.fill(rng, 3, 10)
+	c.check(101, over, m, c.tick)
+
+	c.unconfigured = c.nodes[1]
+	c.change(func(st *internalv1.ClusterState) {
+		st.Views[1] = proto.CloneOf(st.Views[1])
+		st.Views[1].CreatedTick = uint64(c.tick + 1000)
+	})
+	const remote = 1 // the source in partition 1
+	g := c.nodes[0].rt.all.Load().target(targetKey{101, len(over.plan.Stages) - 1, 0}).group
+	first := g.feedOf(remote)
+	poll.Until(t, "the other node has served or refused the feed", func() bool {
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		return g.state.Complete(remote) > 0 || g.feeds[remote].feed != first
+	})
+	c.unconfigured = nil
+	c.nodes[1].rt.Configure(c.state)
+	c.fill(rng, 3, 10)
+	c.check(101, over, m, c.tick)
+}

@@ -292,7 +292,7 @@ func attachOf(f *Feed) *internalv1.Attach {
 		Feed: f.id, View: uint64(f.Input.Source.View.ID), Source: uint32(f.Partition), Epoch: uint64(f.From.epoch), Position: f.Request.Position.Proto(),
 		Window: uint64(f.Request.Window), Durable: uint64(f.Request.Durable),
 		SourceIndex: uint32(f.Input.Source.Index), Consumer: uint32(f.Request.Consumer), MarksOnly: f.Request.TimesOnly,
-		LastResort: f.Request.LastResort, InputView: f.Input.Source.SwitchedInput(),
+		LastResort: f.Request.LastResort, InputView: f.Input.Source.SwitchedInput(), CreatedTick: uint64(f.Input.Source.View.Created),
 	}
 	for _, t := range f.Request.Targets {
 		a.Targets = append(a.Targets, uint32(t))
@@ -330,9 +330,13 @@ func (l *receiver) receive(stream internalv1.Exchange_PullClient) error {
 			if f == nil {
 				continue
 			}
-			st, err := stepOf(s, f.Input.Source.View.Partitions)
+			view := f.Input.Source.View
+			st, err := stepOf(s, view.Partitions)
 			if err != nil {
 				return err
+			}
+			if st.Tick != 0 && max(st.Tick, f.Request.Position.Through) < view.Created { // release 0.4.0 does not check Attach.created_tick
+				return errRestarted(view)
 			}
 			f.consumer.Receive(f, st, s.Bytes)
 		}

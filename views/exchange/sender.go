@@ -10,6 +10,7 @@ import (
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/views/closedticks"
+	"github.com/millrace/millrace/views/graph"
 	"github.com/millrace/millrace/views/progress"
 	"github.com/millrace/millrace/views/shuffle"
 	"github.com/millrace/millrace/views/source"
@@ -229,10 +230,18 @@ func (o *sender) refuse(id uint64, why source.Refusal) {
 // back only once half of it is used, and would wait for ever for a source that stops before.
 const maxWindow = 1 << 30
 
+// errRestarted rejects a feed between two incarnations of a view. Its reader would count the rows of both backfills.
+func errRestarted(v *graph.View) error {
+	return fault.New(fault.Stale, "exchange: view %q has been restarted, and one of the nodes has not applied that yet", v.Name)
+}
+
 func (o *sender) attach(a *internalv1.Attach) error {
 	s, err := o.x.deps.Node.Source(ids.StreamID(a.View), int(a.SourceIndex), ids.PartitionID(a.Source), ids.Epoch(a.Epoch))
 	if err != nil {
 		return err
+	}
+	if a.CreatedTick != 0 && ids.Tick(a.CreatedTick) != s.Plan().View.Created {
+		return errRestarted(s.Plan().View)
 	}
 	if int(a.Consumer) >= len(s.Plan().Consumers) {
 		return fault.New(fault.Invalid, "exchange: invalid reader %d for a source of view %q, which has %d readers", a.Consumer, s.Plan().View.Name, len(s.Plan().Consumers))
