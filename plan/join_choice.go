@@ -25,6 +25,8 @@ type JoinMethod struct {
 	Broadcast bool `json:"broadcast,omitempty"`
 	// Probe reads the right side where it is stored; see Op.Probe.
 	Probe bool `json:"probe,omitempty"`
+	// Indexed makes Probe use an index instead of the key.
+	Indexed bool `json:"indexed,omitempty"`
 	// Merged makes the join one MultiJoin with the join on its left.
 	Merged bool `json:"merged,omitempty"`
 }
@@ -36,10 +38,14 @@ func (p *Plan) HasJoin() bool {
 	})
 }
 
-// PlacementInKey returns the positions in Key of the columns by whose hash a view's rows are partitioned. It returns nil if a join cannot probe the
-// view. Rows that expire are not retracted, so a join must keep its own copy of them.
+// CanBeProbed reports whether a join can look up a view's rows in an index. Rows that expire are not retracted, so a join must keep its own copy
+// of them.
+func (p *Plan) CanBeProbed() bool { return len(p.Key) > 0 && p.Retention == 0 && !p.IsAppendOnly() }
+
+// PlacementInKey returns the positions in Key of the columns by whose hash a view's rows are partitioned. It returns nil if a join cannot look up
+// the rows by their key.
 func (p *Plan) PlacementInKey() (positions []int) {
-	if p.Placed == nil || p.Retention > 0 || p.IsAppendOnly() {
+	if p.Placed == nil || !p.CanBeProbed() {
 		return nil
 	}
 	for _, same := range p.Placed.Cols {

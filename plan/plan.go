@@ -235,6 +235,8 @@ type Op struct {
 	// Probe lets a Join or a TemporalJoin look up its right rows instead of storing them. Both inputs are of kind OpInput, and the right one only
 	// filters and projects a table or view. Probe has the left columns that equal the Key of that relation.
 	Probe []int `json:"probe,omitempty"`
+	// ProbeIndex makes Probe refer to the leading columns of an index instead. It has their positions in the Columns of the right scan.
+	ProbeIndex []int `json:"probe_index,omitempty"`
 
 	Deduplicate *Deduplicate `json:"deduplicate,omitempty"`
 	Retain      *Retain      `json:"retain,omitempty"`

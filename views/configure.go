@@ -243,13 +243,11 @@ func (rt *Runtime) addViews(st *internalv1.ClusterState, before map[ids.StreamID
 	for _, def := range graph.InputsFirst(st) {
 		if v := rt.reg.views[ids.StreamID(def.Id)]; v != nil {
 			v.assign(st, def, owners)
-			if v.setIndexes(def) {
-				rt.indexer.notify()
-			}
 			continue
 		}
 		rt.addView(st, def, owners, before[ids.StreamID(def.Id)])
 	}
+	rt.configureIndexes(st)
 }
 
 // addView compiles a view. old is its earlier compilation, or nil.

@@ -43,7 +43,12 @@ func (rt *Runtime) configureDiff(st *internalv1.ClusterState, d catalog.Diff) {
 		rt.publish(st, new(*rt.all.Load()))
 	} else {
 		inv := rt.all.Load().successor()
+		probes := func(def *internalv1.ViewDef) bool { return rt.reg.views[ids.StreamID(def.Id)].indexProbes() != nil }
+		dropsProbes := slices.ContainsFunc(d.DroppedViews, probes)
 		rt.startCreated(st, inv, d.CreatedViews, rt.stopDropped(inv, d.DroppedViews))
+		if dropsProbes || slices.ContainsFunc(d.CreatedViews, probes) {
+			rt.configureIndexes(st)
+		}
 	}
 	if was.Access != st.Access || !slices.Equal(was.ResourceGroups, st.ResourceGroups) {
 		owners := relationOwners(st)

@@ -3,16 +3,69 @@ package views
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
+	"github.com/cespare/xxhash/v2"
+
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/ids"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/views/graph"
 	"github.com/millrace/millrace/views/store"
 )
 
-// setIndexes takes the indexes of a view's definition and tells whether they are others than before.
-func (v *view) setIndexes(def *internalv1.ViewDef) bool {
+// retainedIndex marks the ID of an index that has no definition in the catalog.
+const retainedIndex = 1 << 63
+
+// configureIndexes sets the indexes of all views. A join's plan is fixed, so its relation retains an index that DROP INDEX has removed from the
+// catalog. Called with registry.mu held.
+func (rt *Runtime) configureIndexes(st *internalv1.ClusterState) {
+	probed := map[ids.StreamID][][]int{}
+	for _, def := range st.Views {
+		for _, p := range rt.reg.views[ids.StreamID(def.Id)].indexProbes() {
+			probed[p.Right.InputView] = append(probed[p.Right.InputView], p.Index)
+		}
+	}
+	for _, def := range st.Views {
+		if id := ids.StreamID(def.Id); rt.reg.views[id].setIndexes(def, probed[id]) {
+			rt.indexer.notify()
+		}
+	}
+}
+
+// indexProbes returns the view's joins that use an index.
+func (v *view) indexProbes() (probes []*graph.Probe) {
+	for _, t := range v.Targets {
+		for _, p := range t.Probes {
+			if p.Index != nil {
+				probes = append(probes, p)
+			}
+		}
+	}
+	return probes
+}
+
+// indexOn returns the first index that begins with some columns.
+func (v *view) indexOn(columns []int) (id uint64, ok bool) {
+	if defs := v.indexes.Load(); defs != nil {
+		return firstIndexOn(*defs, columns)
+	}
+	return 0, false
+}
+
+func firstIndexOn(defs []store.Index, columns []int) (id uint64, ok bool) {
+	for _, x := range defs {
+		if len(x.Columns) >= len(columns) && slices.Equal(x.Columns[:len(columns)], columns) {
+			return x.ID, true
+		}
+	}
+	return 0, false
+}
+
+// setIndexes takes the indexes of a view's definition, and one on each probed list of columns that those lack. It reports whether they have changed.
+func (v *view) setIndexes(def *internalv1.ViewDef, probed [][]int) bool {
 	if v.Codec == nil {
 		return false
 	}
@@ -26,6 +79,11 @@ func (v *view) setIndexes(def *internalv1.ViewDef) bool {
 		}
 		if len(x.Columns) == len(d.Columns) {
 			defs = append(defs, x)
+		}
+	}
+	for _, columns := range probed {
+		if _, ok := firstIndexOn(defs, columns); !ok {
+			defs = append(defs, store.Index{ID: retainedIndex | xxhash.Sum64String(fmt.Sprint(columns)), Columns: columns})
 		}
 	}
 	old := v.indexes.Load()

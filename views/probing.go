@@ -9,6 +9,7 @@ import (
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/views/graph"
 	"github.com/millrace/millrace/views/memory"
@@ -27,6 +28,8 @@ const (
 	probeRetry = 50 * time.Millisecond
 	// probeWarnAfter is the number of failed attempts after which the cause is logged.
 	probeWarnAfter = 200
+	// indexRowsAtOnce is the number of rows that a lookup in an index passes on together.
+	indexRowsAtOnce = 1024
 )
 
 // errPostponed interrupts a piece of work whose lookups have failed. The target continues it later.
@@ -114,14 +117,20 @@ func (t *target) lookUpFor(j *probe.Join, tick ids.Tick, items []item) error {
 		return err
 	}
 	var failure error // of this view, and not of the lookup
-	supply := func(rows *record.Delta) error {
+	grow := func(fn func() error) error {
 		var size int64
-		if size, failure = t.supply(j, rows); failure == nil {
+		if size, failure = t.withJoin(j, fn); failure == nil {
 			failure = account.Grow(held + size - account.Held())
 		}
 		return failure
 	}
-	err := j.Fetch(max(tick-1, t.view.Created), func(req *probe.Request) error { return t.readProbed(req, supply) })
+	supply := func(rows *record.Delta) error { return grow(func() error { return j.Supply(rows) }) }
+	err := j.Fetch(max(tick-1, t.view.Created), func(req *probe.Request) error {
+		if err := t.readProbed(req, supply); err != nil {
+			return err
+		}
+		return grow(j.Complete)
+	})
 	if err == nil || failure != nil {
 		return failure
 	}
@@ -131,12 +140,15 @@ func (t *target) lookUpFor(j *probe.Join, tick ids.Tick, items []item) error {
 func (t *target) collectKeys(j *probe.Join, items []item) error {
 	var view record.Delta
 	for i := range items {
-		if t.plan.Inputs[t.group.sources[items[i].Source].Input] != j.Left {
+		in, want := t.plan.Inputs[t.group.sources[items[i].Source].Input], j.Want
+		if j.Index != nil && in.Source == j.Right {
+			want = j.WantChanged
+		} else if in != j.Left {
 			continue
 		}
-		rows, err := items[i].Data.part.Decoded(j.Left.Source.Schema, &view)
+		rows, err := items[i].Data.part.Decoded(in.Source.Schema, &view)
 		if err == nil && rows != nil {
-			err = j.Want(rows)
+			_, err = t.withJoin(j, func() error { return want(rows) })
 		}
 		if err != nil {
 			return err
@@ -145,11 +157,13 @@ func (t *target) collectKeys(j *probe.Join, items []item) error {
 	return nil
 }
 
-// supply passes rows to a join, and returns the size of its cache. A flush may use the operator meanwhile, to end a piece of the backfill.
-func (t *target) supply(j *probe.Join, rows *record.Delta) (int64, error) {
+// withJoin calls fn under the lock, and returns the size of the join's cache. A flush may use the operator too, to end a piece of the backfill.
+func (t *target) withJoin(j *probe.Join, fn func() error) (size int64, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	err := j.Supply(rows)
+	if !t.closed {
+		err = fn()
+	}
 	return j.Bytes(), err
 }
 
@@ -253,4 +267,16 @@ func (p probedTarget) ChangesAfter(ctx context.Context, tick ids.Tick, fn func(i
 
 func (p probedTarget) Points(ctx context.Context, tick ids.Tick, keys [][]byte) (*record.Delta, error) {
 	return p.t.points(ctx, tick, keys)
+}
+
+func (p probedTarget) Among(ctx context.Context, tick ids.Tick, columns []int, values [][]byte, fn func(*record.Delta) error) error {
+	var at *store.AsOf
+	var err error
+	if id, ok := p.t.view.indexOn(columns); ok {
+		at, err = p.t.asOf(ctx, tick, &plan.IndexRead{ID: id})
+	}
+	if at == nil {
+		return cmp.Or[error](err, fault.New(fault.Unavailable, "an index of %q is being built in partition %d", p.t.view.Name, p.t.p))
+	}
+	return at.Among(values, len(columns), indexRowsAtOnce, fn)
 }

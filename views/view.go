@@ -79,7 +79,7 @@ func (rt *Runtime) compileView(def *internalv1.ViewDef, streams map[ids.StreamID
 	v.usage = rt.memory.NewView(rt.work, spec, onLarge)
 	v.tasks.Consumer = v.usage.Consumer
 	v.inputs = rt.inputs.NewSet(g, v, source.Mode{Tasks: &v.tasks, Usage: v.usage, Paused: v.pause.def != nil, Released: v.pause.def.GetReleased()})
-	v.setIndexes(def)
+	v.setIndexes(def, nil)
 	return v, err
 }
 

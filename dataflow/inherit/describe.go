@@ -390,7 +390,7 @@ func (n *node) other() {
 // parameters identifies the operator together with the columns of its inputs, but without its lifetime.
 func (n *node) parameters() string {
 	op := *n.op
-	op.Inputs, op.Schema, op.TTL.Duration, op.Auxiliary, op.Probe = nil, nil, 0, false, nil
+	op.Inputs, op.Schema, op.TTL.Duration, op.Auxiliary, op.Probe, op.ProbeIndex = nil, nil, 0, false, nil, nil
 	if op.MultiJoin != nil {
 		op.MultiJoin = &plan.MultiJoin{Edges: slices.Clone(op.MultiJoin.Edges)}
 		for i := range op.MultiJoin.Edges {

@@ -20,7 +20,7 @@ func (c *comparison) result() *Result {
 			r.Operators = append(r.Operators, Operator{n.op, n.old != nil, restored, partly})
 		}
 		if n.op.Probe != nil && !c.mayProbe(n) {
-			n.op.Probe = nil
+			n.op.Probe, n.op.ProbeIndex = nil, nil
 		}
 		if n.op.MultiJoin != nil {
 			c.markLackingNulls(n)

@@ -23,7 +23,7 @@ func New(b *operator.Builder) (*Operator, error) {
 	j.appender, _ = b.Env.State.(opstate.Appender)
 	j.warmer, _ = b.Env.State.(opstate.Warmer)
 	if b.Op.Probe != nil && b.Env.Probing {
-		j.probed = &probedState{State: j.state}
+		j.probed = &probedState{State: j.state, cache: &cachedGroups{}}
 		j.state = j.probed
 	}
 	residual := p.Residual
@@ -74,6 +74,9 @@ func New(b *operator.Builder) (*Operator, error) {
 	j.lists[1].from = [2]*joinSource{&j.sides[0].now, &j.sides[1].old}
 	j.lists[2].from = [2]*joinSource{&j.sides[0].old, &j.sides[1].now}
 	j.rows.Cols = make([]record.Column, len(b.Out.Schema))
+	if j.probed != nil && b.Op.ProbeIndex != nil {
+		return j, j.probeByIndex(*b)
+	}
 	return j, nil
 }
 

@@ -28,6 +28,7 @@ type Operator struct {
 	appender opstate.Appender // state, if it is one
 	warmer   opstate.Warmer   // likewise
 	probed   *probedState     // state, if the right rows are only cached
+	indexed  *indexedRows     // set if they come from an index
 	out      *operator.Link
 	usage    *operator.KeyUsage
 	sides    [2]joinSide
@@ -242,7 +243,7 @@ func (j *Operator) EndTick(tick ids.Tick, marks operator.Marks) error {
 
 // join handles the rows of the tick.
 func (j *Operator) join() error {
-	if j.probed != nil {
+	if j.probed != nil && j.indexed == nil {
 		if err := j.cacheRetracted(); err != nil {
 			return err
 		}

@@ -11,15 +11,25 @@ const cachedEntryBytes = 96
 // probedState is the state of a join with plan.Op.Probe. It diverts the groups of the right side to memory.
 type probedState struct {
 	opstate.State
-	cache opstate.MemState
-	bytes int64 // that were written to the cache
+	cache *cachedGroups
+}
+
+// cachedGroups has the groups of the right side.
+type cachedGroups struct {
+	opstate.MemState
+	bytes int64 // that were written
+}
+
+func (c *cachedGroups) Set(key, value []byte) error {
+	c.bytes += int64(len(key) + len(value) + cachedEntryBytes)
+	return c.MemState.Set(key, value)
 }
 
 func isRightGroup(key []byte) bool { return key[1] == 2 }
 
 func (s *probedState) of(key []byte) opstate.State {
 	if isRightGroup(key) {
-		return &s.cache
+		return s.cache
 	}
 	return s.State
 }
@@ -28,15 +38,13 @@ func (s *probedState) Get(key []byte) ([]byte, bool, error) { return s.of(key).G
 
 func (s *probedState) Delete(key []byte) error { return s.of(key).Delete(key) }
 
-func (s *probedState) Set(key, value []byte) error {
-	if isRightGroup(key) {
-		s.bytes += int64(len(key) + len(value) + cachedEntryBytes)
-	}
-	return s.of(key).Set(key, value)
-}
+func (s *probedState) Set(key, value []byte) error { return s.of(key).Set(key, value) }
 
 // Supply implements operator.Prober.
 func (j *Operator) Supply(rows *record.Delta) (err error) {
+	if j.indexed != nil {
+		return j.indexed.load(rows)
+	}
 	for i := 0; i < rows.N && err == nil; i++ {
 		err = j.cacheRow(rows, i)
 	}
@@ -44,10 +52,14 @@ func (j *Operator) Supply(rows *record.Delta) (err error) {
 }
 
 // CachedBytes implements operator.Prober.
-func (j *Operator) CachedBytes() int64 { return j.probed.bytes }
+func (j *Operator) CachedBytes() int64 { return j.probed.cache.bytes }
 
 // ClearCache implements operator.Prober.
-func (j *Operator) ClearCache() { *j.probed = probedState{State: j.probed.State} }
+func (j *Operator) ClearCache() {
+	if *j.probed.cache = (cachedGroups{}); j.indexed != nil {
+		j.indexed.expected = map[string]bool{}
+	}
+}
 
 // cacheRetracted caches the right rows that the tick retracts. A key has one row at most, so a change reveals what its group was.
 func (j *Operator) cacheRetracted() (err error) {
@@ -63,10 +75,7 @@ func (j *Operator) cacheRetracted() (err error) {
 // cacheRow makes a right row the whole group of its key.
 func (j *Operator) cacheRow(rows *record.Delta, i int) error {
 	side := &j.sides[1]
-	j.key = append(j.key[:0], j.index, 2)
-	for _, c := range side.keys {
-		j.key = record.AppendOrdered(j.key, &rows.Cols[c], i)
-	}
+	j.key = appendKey(append(j.key[:0], j.index, 2), rows, side.keys, i)
 	j.head = side.codec.appendHead(j.head[:0], &groupHead{total: 1})
 	if !side.totalOnly {
 		j.entry = record.AppendRow(j.entry[:0], rows, side.early, i)

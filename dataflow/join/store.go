@@ -17,6 +17,9 @@ import (
 // numbers of matches.
 func (j *Operator) store(w *joinWork, s int, dirty bool) error {
 	side, h, rows := &j.sides[s], &w.head[s], w.delta[s]
+	if s == 1 && j.indexed != nil && !j.indexed.expects(&side.delta.Rows, rows) {
+		return j.checkUnneeded(w)
+	}
 	if side.codec.total {
 		sum := side.weightOf(rows)
 		if side.totalOnly {

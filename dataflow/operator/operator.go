@@ -95,3 +95,13 @@ type Prober interface {
 	// ClearCache forgets all right rows. It must be called between two ticks.
 	ClearCache()
 }
+
+// IndexProber is a Prober with plan.Op.ProbeIndex, whose keys can have many right rows. It caches changes only for the keys that it expects. Each
+// call of Supply adds its rows with their weights, which must not add up to a negative one.
+type IndexProber interface {
+	Prober
+	// Expect announces that all right rows of a key will be supplied before the tick ends. The key is in its ordered encoding.
+	Expect(key []byte)
+	// KeysNeeded returns the keys that must be expected before changes of the right input are pushed. It may return nil.
+	KeysNeeded(changes *record.Delta) (*record.Delta, error)
+}

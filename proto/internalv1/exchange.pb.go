@@ -1486,6 +1486,7 @@ type ProbeRequest struct {
 	Tick          uint64                 `protobuf:"varint,5,opt,name=tick,proto3" json:"tick,omitempty"`              // may be a sub-tick
 	Keys          [][]byte               `protobuf:"bytes,6,rep,name=keys,proto3" json:"keys,omitempty"`               // distinct, in their ordered encoding
 	Columns       []uint32               `protobuf:"varint,7,rep,packed,name=columns,proto3" json:"columns,omitempty"` // of the view that are wanted
+	Indexed       []uint32               `protobuf:"varint,8,rep,packed,name=indexed,proto3" json:"indexed,omitempty"` // the columns of the keys, if they are those of an index
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1565,6 +1566,13 @@ func (x *ProbeRequest) GetKeys() [][]byte {
 func (x *ProbeRequest) GetColumns() []uint32 {
 	if x != nil {
 		return x.Columns
+	}
+	return nil
+}
+
+func (x *ProbeRequest) GetIndexed() []uint32 {
+	if x != nil {
+		return x.Indexed
 	}
 	return nil
 }
@@ -1749,7 +1757,7 @@ const file_millrace_internal_v1_exchange_proto_rawDesc = "" +
 	"\x0fStreamWatermark\x12\x10\n" +
 	"\x03has\x18\x01 \x01(\bR\x03has\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x03R\x05value\x12\x18\n" +
-	"\aresumed\x18\x03 \x01(\x04R\aresumed\"\xc4\x01\n" +
+	"\aresumed\x18\x03 \x01(\x04R\aresumed\"\xde\x01\n" +
 	"\fProbeRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x12\n" +
@@ -1758,7 +1766,8 @@ const file_millrace_internal_v1_exchange_proto_rawDesc = "" +
 	"\tpartition\x18\x04 \x01(\rR\tpartition\x12\x12\n" +
 	"\x04tick\x18\x05 \x01(\x04R\x04tick\x12\x12\n" +
 	"\x04keys\x18\x06 \x03(\fR\x04keys\x12\x18\n" +
-	"\acolumns\x18\a \x03(\rR\acolumns\"#\n" +
+	"\acolumns\x18\a \x03(\rR\acolumns\x12\x18\n" +
+	"\aindexed\x18\b \x03(\rR\aindexed\"#\n" +
 	"\rProbeResponse\x12\x12\n" +
 	"\x04rows\x18\x01 \x01(\fR\x04rows*\x84\x01\n" +
 	"\rClosedReports\x12\x1e\n" +

@@ -9,7 +9,12 @@ import (
 )
 
 // probedRows describes the right side of a join with plan.Op.Probe.
-const probedRows = "rows of the right are looked up by their key, and not kept"
+func probedRows(op *plan.Op) string {
+	if op.ProbeIndex != nil {
+		return "rows of the right are looked up in an index of every partition, and not kept"
+	}
+	return "rows of the right are looked up by their key, and not kept"
+}
 
 func (x *explainer) multiJoin(op *plan.Op, ins []record.Schema) {
 	x.line(1, "join (multi-way): %s, without intermediate results", inputList(op.Inputs))

@@ -206,7 +206,7 @@ func (x *explainer) join(op *plan.Op, ins []record.Schema) {
 	}
 	side("the left", j.LeftAppendOnly, j.LeftUnique, j.LeftExpire, j.LeftWhile, left)
 	if op.Probe != nil {
-		x.line(2, probedRows)
+		x.line(2, "%s", probedRows(op))
 		return
 	}
 	side("the right", j.RightAppendOnly, j.RightUnique, j.RightExpire, j.RightWhile, right)
@@ -232,7 +232,7 @@ func (x *explainer) temporalJoin(op *plan.Op, ins []record.Schema) {
 		x.line(2, "with the row that is current when the left row arrives; no left row is kept")
 	}
 	if op.Probe != nil {
-		x.line(2, probedRows)
+		x.line(2, "%s", probedRows(op))
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/plan"
+	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql/tree"
 )
 
@@ -14,21 +15,62 @@ func (s *stream) probing(j *joinPlan, right *tree.Rel) *stream {
 		j.kind == plan.JoinRight || j.kind == plan.JoinFull || s.st.reads[op.Inputs[0]] == nil || !s.st.reads[op.Inputs[1]].onlyFilters() {
 		return s
 	}
-	var key []int
-	for _, id := range probedKey(right) {
-		at := slices.Index(j.keys[1], id)
-		if at < 0 {
+	from, columns := s.st.reads[op.Inputs[1]], probedKey(right)
+	scan := probedScan(right)
+	switch {
+	case scan == nil, !j.method.Indexed && !from.exchange.Local:
+		return s
+	case j.method.Indexed:
+		if columns = probedIndex(right, tree.SetOf(j.keys[1])); columns == nil {
+			columns = j.keys[1] // the replaced view's index has been dropped, so the runtime provides one
+		}
+	}
+	var key, scanned []int
+	for _, id := range columns {
+		at, column := slices.Index(j.keys[1], id), slices.Index(scan.Cols, id)
+		if at < 0 || column < 0 {
 			return s
 		}
-		key = append(key, j.left.at(j.keys[0][at]))
+		key, scanned = append(key, j.left.at(j.keys[0][at])), append(scanned, slices.Index(from.ops[0].Scan.Columns, scan.Names[column]))
 	}
-	op.Probe = key
+	if op.Probe = key; j.method.Indexed {
+		op.ProbeIndex = scanned
+	}
 	return s
 }
 
-// onlyFilters reports whether a stage only filters and projects a scan, in place, and is cheap enough to run again for each lookup.
+// probedScan returns the scan of a relation that only filters a table or view that can be probed, and otherwise nil.
+func probedScan(r *tree.Rel) *tree.ScanRel {
+	if scan := shown(r); scan != nil && scan.Kind == plan.ScanView && scan.Object.Plan != nil && scan.Object.Plan.CanBeProbed() {
+		return scan
+	}
+	return nil
+}
+
+// probedIndex returns the longest run of an index's leading columns that are all in equal, or nil.
+func probedIndex(r *tree.Rel, equal tree.IDSet) (longest []int) {
+	scan := probedScan(r)
+	if scan == nil {
+		return nil
+	}
+	for _, ix := range scan.Object.Indexes {
+		var run []int
+		for _, c := range ix.Columns {
+			if !equal[scan.Cols[c]] || record.IsComputed(scan.Names[c]) || slices.Contains(run, scan.Cols[c]) {
+				break
+			}
+			run = append(run, scan.Cols[c])
+		}
+		if len(run) > len(longest) {
+			longest = run
+		}
+	}
+	return longest
+}
+
+// onlyFilters reports whether a stage only filters and projects a scan, and is cheap enough to run again for each lookup.
 func (st *stageBuild) onlyFilters() bool {
-	if st == nil || !st.scan || !st.exchange.Local {
+	if st == nil || !st.scan {
 		return false
 	}
 	alone := plan.Plan{Stages: []plan.Stage{{Ops: st.ops}}}

@@ -12,6 +12,8 @@ import (
 const (
 	indexCost  = 0.25 // of one more index entry for a row of a multi-way join
 	lookupCost = 0.02 // of passing a row through a join that does not store it
+	// indexReadCost is that of seeking a key in one partition of an index, and of fetching a row from it.
+	indexReadCost = 0.05
 
 	// A view usually begins before its data. A stream, and a table that is still empty, are therefore assumed to get this many rows.
 	assumedRows = 200_000
@@ -42,6 +44,7 @@ type joinStep struct {
 	kind        plan.JoinKind
 	temporal    bool
 	keyed       bool // the right side is a stored relation that is joined by its key
+	indexed     bool // or by the leading columns of an index
 	swaps       bool // the sides may be swapped
 }
 
@@ -51,8 +54,8 @@ func (v *viewJoins) methods(s *joinStep) []plan.JoinMethod {
 	if v.AsWritten {
 		return out
 	}
-	if s.keyed {
-		out = append(out, plan.JoinMethod{Probe: true})
+	if s.keyed || s.indexed {
+		out = append(out, plan.JoinMethod{Probe: true, Indexed: !s.keyed})
 	}
 	if tree.LeftOnly(s.kind) {
 		return out
@@ -100,6 +103,8 @@ func (v *viewJoins) joined(s *joinStep, m plan.JoinMethod) joinSide {
 	switch out.cost += stored; {
 	case m.Broadcast:
 		out.cost += right.rows * float64(max(v.Partitions, 2))
+	case m.Indexed: // every partition has its own index
+		out.cost += left.shuffleCost()*moved + indexReadCost*(min(left.rows, right.all)*float64(v.Partitions)+s.rows)
 	case m.Probe:
 		out.cost += left.shuffleCost()*moved + lookupCost*min(left.rows, right.all)
 	default:
@@ -180,7 +185,7 @@ func (a *rewriter) chooseMethod(r *tree.Rel) {
 	if len(equal) == 0 {
 		return
 	}
-	s := &joinStep{left: a.sideOf(r.In[0], tree.IDSet{}), right: a.sideOf(r.In[1], equal), kind: r.Join, temporal: temporal, keyed: isKeyed(r.In[1], equal)}
+	s := &joinStep{left: a.sideOf(r.In[0], tree.IDSet{}), right: a.sideOf(r.In[1], equal), kind: r.Join, temporal: temporal, keyed: isKeyed(r.In[1], equal), indexed: probedIndex(r.In[1], equal) != nil}
 	s.rows = s.left.rows
 	if s.kind == plan.JoinLeft && !r.In[1].AtMostOne(equal) {
 		s.rows = max(s.rows, s.right.rows)

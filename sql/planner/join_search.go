@@ -134,6 +134,7 @@ func (s *joinSearch) appendJoined(out []joinOrder, from *joinOrder, next int) []
 		rows = min(rows, max(from.rows*right.rows/right.all, 1))
 	}
 	step := &joinStep{left: from.joinSide, right: right, rows: rows, kind: plan.JoinInner, keyed: isKeyed(s.parts[next], equal), swaps: len(parts) > 2}
+	step.indexed = probedIndex(s.parts[next], equal) != nil
 	for _, m := range s.methodsFor(s.ids[next], step) {
 		out = append(out, joinOrder{s.joined(step, m), parts, append(slices.Clip(from.methods), m)})
 	}

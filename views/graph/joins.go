@@ -10,7 +10,8 @@ import (
 // Probe is a join that looks up its right rows; see plan.Op.Probe.
 type Probe struct {
 	Op    int
-	Key   []int // the left columns that equal the relation's key
+	Key   []int // the left columns that equal the relation's key, or Index
+	Index []int // the relation's columns that lead an index; nil for a lookup by its key
 	Left  *Input
 	Right *Source
 }
@@ -28,17 +29,26 @@ func (t *Target) findProbes() error {
 				sides = append(sides, t.Inputs[at])
 			}
 		}
-		if len(sides) != 2 || !sides[1].Source.canBeProbed(len(op.Probe)) {
+		if len(sides) != 2 || !sides[1].Source.canBeProbed(op) {
 			return fault.New(fault.Corrupted, "the stored plan of view %q is invalid: operator %d of stage %d cannot look up its right rows", t.View.Name, i, t.Index)
 		}
-		sides[1].Source.Probed = true
-		t.Probes = append(t.Probes, &Probe{i, op.Probe, sides[0], sides[1].Source})
+		p := &Probe{Op: i, Key: op.Probe, Left: sides[0], Right: sides[1].Source}
+		for _, c := range op.ProbeIndex {
+			p.Index = append(p.Index, p.Right.From.Schema.Index(p.Right.Columns[c]))
+		}
+		p.Right.Probed, t.Probes = true, append(t.Probes, p)
 	}
 	return nil
 }
 
-func (s *Source) canBeProbed(keyColumns int) bool {
-	return s.InputView != 0 && len(s.Consumers) == 1 && len(s.From.View.Plan.Key) == keyColumns && s.From.View.Plan.PlacementInKey() != nil
+func (s *Source) canBeProbed(op *plan.Op) bool {
+	if s.InputView == 0 || len(s.Consumers) != 1 || !s.From.View.Plan.CanBeProbed() {
+		return false
+	}
+	if op.ProbeIndex == nil {
+		return len(op.Probe) == len(s.From.View.Plan.Key) && s.From.View.Plan.PlacementInKey() != nil
+	}
+	return len(op.Probe) == len(op.ProbeIndex) && !slices.ContainsFunc(op.ProbeIndex, func(c int) bool { return c < 0 || c >= len(s.Columns) })
 }
 
 // readsLeftLast reports whether a backfill must complete an operator's other inputs before its first one. A temporal join would miss later right

@@ -19,6 +19,7 @@ type Request struct {
 	Partition ids.PartitionID
 	Tick      ids.Tick
 	Keys      [][]byte // distinct, in their ordered encoding
+	Index     []int    // the columns of Keys, if those are not the relation's key
 	Columns   []int
 }
 
@@ -28,11 +29,16 @@ type Partition interface {
 	ChangesAfter(ctx context.Context, tick ids.Tick, fn func(ids.Tick, *record.Delta) error) (all bool, err error)
 	// Points returns the rows with some keys as of a recent tick.
 	Points(ctx context.Context, tick ids.Tick, keys [][]byte) (*record.Delta, error)
+	// Among passes the rows as of a recent tick to fn whose columns, which lead an index, have one of some values.
+	Among(ctx context.Context, tick ids.Tick, columns []int, values [][]byte, fn func(*record.Delta) error) error
 }
 
 // Read passes the requested rows to fn, which must not keep them. The partition must have reached the tick, and may advance meanwhile. However far
 // ahead it is, each later delta is read once and no more than a part of them is in memory.
 func Read(ctx context.Context, p Partition, req *Request, fn func(*record.Delta) error) error {
+	if req.Index != nil {
+		return readIndex(ctx, p, req, fn)
+	}
 	r := &reading{Request: req, through: req.Tick, fn: fn}
 	slices.SortFunc(req.Keys, bytes.Compare) // neighbors share the blocks of the store
 	for first := 0; first < len(req.Keys); first += keysAtOnce {
@@ -55,6 +61,37 @@ func Read(ctx context.Context, p Partition, req *Request, fn func(*record.Delta)
 		}
 	}
 	return nil
+}
+
+// readIndex passes the inverse of the later changes to fn, and then the rows after those changes. Their sum is the requested rows.
+func readIndex(ctx context.Context, p Partition, req *Request, fn func(*record.Delta) error) (err error) {
+	wanted := make(map[string]bool, len(req.Keys))
+	for _, key := range req.Keys {
+		wanted[string(key)] = true
+	}
+	var key []byte
+	through := req.Tick
+	for all := false; !all; {
+		all, err = p.ChangesAfter(ctx, through, func(tick ids.Tick, d *record.Delta) error {
+			var rows []int32
+			var weights []int64
+			for i := range d.N {
+				if key = appendKey(key[:0], d, req.Index, i); wanted[string(key)] {
+					rows, weights = append(rows, int32(i)), append(weights, -d.Weight(i))
+				}
+			}
+			if through = tick; rows == nil {
+				return nil
+			}
+			inverse := d.Only(req.Columns).Gathered(rows)
+			inverse.Weights = weights
+			return fn(inverse)
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return p.Among(ctx, through, req.Index, req.Keys, func(rows *record.Delta) error { return fn(rows.Only(req.Columns)) })
 }
 
 // reading is a Read in progress.

@@ -1,9 +1,11 @@
 package probe
 
 import (
+	"bytes"
 	"context"
 	"maps"
 	"math/rand/v2"
+	"slices"
 	"testing"
 
 	"github.com/millrace/millrace/internal/ids"
@@ -75,6 +77,43 @@ func (b *busyTable) Points(_ context.Context, tick ids.Tick, keys [][]byte) (*re
 		}
 	}
 	return d, nil
+}
+
+// Among reads an index on v.
+func (b *busyTable) Among(_ context.Context, tick ids.Tick, _ []int, values [][]byte, fn func(*record.Delta) error) error {
+	if int(tick) < len(b.deltas) {
+		b.t.Errorf("a lookup at tick %d would undo %d deltas again", tick, len(b.deltas)-int(tick))
+	}
+	d := record.NewDelta(schema, 0)
+	for k, v := range b.versions[tick] {
+		if slices.ContainsFunc(values, func(value []byte) bool { return bytes.Equal(value, encode(v)) }) {
+			appendRow(d, k, v, 1)
+		}
+	}
+	return fn(d)
+}
+
+func TestReadIndexWhileTheTableAdvances(t *testing.T) {
+	table := &busyTable{t: t, rng: rand.New(rand.NewPCG(1, 0)), versions: []map[int64]int64{{}}}
+	for round := range 60 {
+		req := &Request{Tick: ids.Tick(max(len(table.deltas)-round%3*10, 0)), Index: []int{1}, Columns: []int{1, 0}}
+		for v := int64(0); v < 1000; v += 2 {
+			req.Keys = append(req.Keys, encode(v))
+		}
+		excess := map[[2]int64]int64{}
+		for k, v := range table.versions[req.Tick] {
+			excess[[2]int64{k, v}] = v%2 - 1
+		}
+		err := Read(t.Context(), table, req, func(d *record.Delta) error {
+			for i := range d.N {
+				excess[[2]int64{d.Cols[1].Ints[i], d.Cols[0].Ints[i]}] += d.Weight(i)
+			}
+			return nil
+		})
+		if maps.DeleteFunc(excess, func(_ [2]int64, n int64) bool { return n == 0 }); err != nil || len(excess) > 0 {
+			t.Fatalf("tick %d has the wrong weights %v (%v)", req.Tick, excess, err)
+		}
+	}
 }
 
 func TestReadWhileTheTableAdvances(t *testing.T) {

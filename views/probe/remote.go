@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"slices"
 
 	"google.golang.org/grpc"
 
@@ -14,7 +15,8 @@ import (
 	"github.com/millrace/millrace/views/graph"
 )
 
-// A join and its relation have their rows in the same partitions if they are equally wide. Otherwise some lookups go to other nodes.
+// A join and its relation have their rows in the same partitions if they are equally wide. Otherwise some lookups go to other nodes, as
+// those in an index always do.
 
 // messageBytes is about the size of a request or a response.
 const messageBytes = 256 << 10
@@ -43,11 +45,12 @@ func (s *Server) Probe(m *internalv1.ProbeRequest, stream internalv1.Probes_Prob
 		return err
 	}
 	req.View = view
-	for _, c := range m.Columns {
-		if req.Columns = append(req.Columns, int(c)); int(c) >= len(view.Last().Schema) {
+	for _, c := range slices.Concat(m.Columns, m.Indexed) {
+		if int(c) >= len(view.Last().Schema) {
 			return fault.New(fault.Invalid, "view %q has no column %d", view.Name, c)
 		}
 	}
+	req.Columns, req.Index = converted[int](m.Columns), converted[int](m.Indexed)
 	return Read(stream.Context(), p, req, func(rows *record.Delta) error {
 		return rows.Pieces(messageBytes, func(piece *record.Delta) error {
 			return stream.Send(&internalv1.ProbeResponse{Rows: record.MarshalDelta(nil, piece)})
@@ -57,10 +60,9 @@ func (s *Server) Probe(m *internalv1.ProbeRequest, stream internalv1.Probes_Prob
 
 // ReadRemote is Read on another node.
 func ReadRemote(ctx context.Context, conn grpc.ClientConnInterface, cluster string, req *Request, fn func(*record.Delta) error) (err error) {
-	var columns []uint32
 	var schema record.Schema
 	for _, c := range req.Columns {
-		columns, schema = append(columns, uint32(c)), append(schema, req.View.Last().Schema[c])
+		schema = append(schema, req.View.Last().Schema[c])
 	}
 	for keys := req.Keys; len(keys) > 0 && err == nil; {
 		n := 0
@@ -69,11 +71,18 @@ func ReadRemote(ctx context.Context, conn grpc.ClientConnInterface, cluster stri
 		}
 		err = call(ctx, conn, schema, fn, &internalv1.ProbeRequest{
 			ClusterId: cluster, View: uint64(req.View.ID), CreatedTick: uint64(req.View.Created), Partition: uint32(req.Partition), Tick: uint64(req.Tick),
-			Keys: keys[:n], Columns: columns,
+			Keys: keys[:n], Columns: converted[uint32](req.Columns), Indexed: converted[uint32](req.Index),
 		})
 		keys = keys[n:]
 	}
 	return err
+}
+
+func converted[To, From int | uint32](columns []From) (out []To) {
+	for _, c := range columns {
+		out = append(out, To(c))
+	}
+	return out
 }
 
 func call(ctx context.Context, conn grpc.ClientConnInterface, schema record.Schema, fn func(*record.Delta) error, m *internalv1.ProbeRequest) error {

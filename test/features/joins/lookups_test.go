@@ -21,6 +21,26 @@ func TestLookupStoresNoCopy(t *testing.T) {
 	}
 }
 
+func TestIndexLookupStoresNoCopy(t *testing.T) {
+	const query = "SELECT e.id, a.id AS account FROM events e JOIN accounts a ON a.name = md5(e.account::text)"
+	n := process.Start(t, "--partitions", "4")
+	createLookup(n, 60_000)
+	n.SQL("CREATE INDEX by_name ON accounts (name, id)")
+	n.SQL("CREATE MATERIALIZED VIEW v AS " + query)
+	for i, change := range []string{
+		"SELECT 1", "ALTER TABLE accounts ADD COLUMN a INT; ALTER TABLE accounts RENAME name TO other; ALTER TABLE accounts RENAME other TO name",
+		"DROP INDEX by_name", "ALTER TABLE accounts DROP COLUMN a", "ALTER TABLE accounts SET (partitions = 4)",
+	} {
+		n.SQL(change)
+		n.SQL("UPDATE accounts SET name = md5((id - %d)::text) WHERE id %% 600 = %[1]d; INSERT INTO events VALUES (0, %[1]d + 7), (0, NULL)", i+1)
+		expectRows(t, n, "v", query)
+		expectPlan(t, n, "v", indexed)
+	}
+	if size := n.ViewBytes("v"); size == 0 || size > 400_000 {
+		t.Errorf("the view stores %.0f bytes", size)
+	}
+}
+
 // Each record has the version that its account has in the same tick. A temporal join shows which version the lookup has found.
 func TestLookupsOfLaggingViewsOnOtherNodes(t *testing.T) {
 	nodes := process.StartCluster(t, 3, "--partitions", "6")
@@ -41,6 +61,20 @@ func TestLookupsOfLaggingViewsOnOtherNodes(t *testing.T) {
 		expectPlan(t, n, name, lookedUp)
 	}
 	views["found"] = "SELECT * FROM events"
+	n.SQL("CREATE MATERIALIZED VIEW sizes AS SELECT id %% %d AS k, count(*), max(version) AS version FROM accounts GROUP BY 1", 40)
+	n.SQL("CREATE MATERIALIZED VIEW newest AS SELECT * FROM (SELECT id %% %d AS k, id, version, "+
+		"row_number() OVER (PARTITION BY id %% %[1]d ORDER BY version DESC, id) AS place FROM accounts) r WHERE place <= 2", 7)
+	n.SQL("CREATE INDEX ON accounts (version); CREATE INDEX ON sizes (version); CREATE INDEX ON newest (version)")
+	for name, query := range map[string]string{
+		"peers":   "SELECT e.version, count(*), sum(a.id) FROM events e JOIN accounts a USING (version) WHERE a.id % 7 > 0 GROUP BY 1",
+		"stale":   "SELECT * FROM events e WHERE NOT EXISTS (SELECT FROM accounts a WHERE a.version = e.version)",
+		"grouped": "SELECT e.*, s.k FROM events e LEFT JOIN sizes s ON s.version = e.version AND s.k < e.account",
+		"ranked":  "SELECT e.*, n.id FROM events e LEFT JOIN newest n USING (version)",
+	} {
+		n.SQL("CREATE MATERIALIZED VIEW %s WITH (partitions = 2) AS %s", name, query)
+		expectPlan(t, n, name, indexed)
+		views[name] = query
+	}
 	n.SQL("INSERT INTO accounts SELECT i, 0 FROM generate_series(1, 600) i")
 	round := 0
 	write := func() {

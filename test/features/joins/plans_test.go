@@ -13,6 +13,7 @@ const (
 	multiWay  = "join (multi-way)"
 	broadcast = "all rows to every partition"
 	lookedUp  = "looked up by their key"
+	indexed   = "looked up in an index"
 )
 
 // expectPlan fails unless the output of an EXPLAIN has some texts, and lacks those that begin with "!".
@@ -125,6 +126,12 @@ func TestChangesAfterTheInputHasExpired(t *testing.T) {
 			"SELECT facts.id, b.amount, name FROM facts JOIN facts b USING (id) JOIN stores ON stores.id = b.s",
 			"SELECT facts.id, name FROM facts JOIN facts b USING (id) JOIN stores ON stores.id = b.s",
 		}},
+		"rows of an index lookup without their key": {indexed, []string{"SELECT facts.id, name FROM facts LEFT JOIN regions ON regions.region = p + 45"}},
+		"index lookup": {indexed, []string{
+			"SELECT name, sum(amount), max(d) FROM facts JOIN regions ON regions.region = s GROUP BY 1",
+			"SELECT name, sum(amount) FROM facts JOIN regions ON regions.region = s GROUP BY 1",
+			"SELECT regions.id, sum(amount) FROM facts JOIN regions ON regions.region = s GROUP BY 1",
+		}},
 		"lookup": {lookedUp, []string{
 			"SELECT name, sum(amount), max(d) FROM facts JOIN later ON later.id = c GROUP BY 1",
 			"SELECT name, sum(amount) FROM facts JOIN later ON later.id = c GROUP BY 1",
@@ -137,13 +144,15 @@ func TestChangesAfterTheInputHasExpired(t *testing.T) {
 			n := process.Start(t, "--partitions", "4")
 			createStar(n, "STREAM", 3000)
 			n.SQL("CREATE TABLE later (id BIGINT PRIMARY KEY, name TEXT, region BIGINT); CREATE TABLE twin AS SELECT * FROM facts")
+			n.SQL("CREATE TABLE regions (LIKE later INCLUDING ALL); CREATE INDEX by_region ON regions (region)")
 			n.SQL("CREATE MATERIALIZED VIEW v WITH (partitions = 2) AS " + c.queries[0])
 			expectPlan(t, n, "v", c.method)
-			n.SQL("INSERT INTO later SELECT * FROM customers")
+			n.SQL("INSERT INTO later SELECT * FROM customers; INSERT INTO regions SELECT * FROM customers; DROP INDEX by_region")
 			check := func(query string) {
 				t.Helper()
 				const more = " SELECT id + (SELECT max(id) FROM twin), c, p, nullif(s, 4), d, amount FROM twin WHERE id <= 200"
 				n.SQL("INSERT INTO facts" + more + "; INSERT INTO twin" + more + "; UPDATE later SET name = name || '+', region = region + 1 WHERE id % 2 = 0; " + changeDimensions)
+				n.SQL("UPDATE regions SET region = region + 1 WHERE id > 40")
 				expectRows(t, n, "v", strings.ReplaceAll(query, "facts", "twin"))
 				n.SQL("TRUNCATE facts")
 			}
