@@ -12,14 +12,14 @@ var viewOperations = []operation{
 	{
 		name: "create-view", weight: 8, essential: true, concurrent: true, run: createView,
 		draw: func(g *generator) string {
-			how, k, more := oneOf(g, "filter", "filter", "call", "union", "sum", "sum", "join", "lookup", "star", "top", "hop", "session"), view, ""
+			how, k, more := oneOf(g, "filter", "filter", "call", "union", "sum", "sum", "join", "lookup", "indexed", "star", "top", "hop", "session"), view, ""
 			inputs := inputKinds
 			switch how {
 			case "call":
 				more = " f=" + g.pick(function)
 			case "union", "join":
 				more = " b=" + g.pick(inputKinds...)
-			case "lookup", "star":
+			case "lookup", "indexed", "star":
 				more = " b=" + g.pick(table, total)
 			case "sum":
 				k = total
@@ -126,9 +126,21 @@ func createView(w *world, s Step) {
 		o.uses = append(o.uses, o.function)
 	}
 	w.newCondition(o)
+	if o.how == "indexed" {
+		defer w.indexMeanwhile(w.arg("b"))()
+	}
 	w.do("CREATE %s", w.definition(o))
 	w.add(o)
 	w.replan(o)
+}
+
+// indexMeanwhile creates an index on k that the model does not know, and returns the function that drops it. The step's fault is left for later.
+func (w *world) indexMeanwhile(o *object) (drop func()) {
+	was := w.disturbed
+	w.disturbed = true
+	w.do("CREATE INDEX %s_meanwhile ON %s (k)", o.name, w.qualified(o))
+	w.disturbed = was
+	return func() { w.do("DROP INDEX %s_meanwhile", w.qualified(o)) }
 }
 
 func (w *world) replan(o *object) {

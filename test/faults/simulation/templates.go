@@ -94,6 +94,22 @@ var templates = map[string]*template{
 			return out
 		},
 	},
+	"indexed": { // createView gives b an index on k
+		sql: "SELECT a.id, a.k, (a.v + coalesce(sum(b.v), {p}))::bigint AS v FROM {a} a LEFT JOIN {b} b ON b.k = a.k AND b.v % 5 = 0 WHERE {true} GROUP BY a.id, a.k, a.v",
+		evaluate: func(in [][]row, p *plan) (out []row) {
+			for _, r := range in[0] {
+				matches := where(in[1], func(b row) bool { return b.k == r.k && b.v%5 == 0 })
+				if len(matches) == 0 {
+					r.v += p.parameter
+				}
+				for _, b := range matches {
+					r.v += b.v
+				}
+				out = append(out, r)
+			}
+			return out
+		},
+	},
 	"star": { // six inputs, of which several change in the same tick
 		sql: "SELECT a.id, a.k, same.v + {p} + coalesce(b.v, 0) + 2 * coalesce(c.v, 0) + 3 * coalesce(d.k, 0) + coalesce(e.k, 7) AS v " +
 			"FROM {a} a JOIN {a} same ON same.id = a.id LEFT JOIN {b} b ON b.id = a.k LEFT JOIN {b} c ON c.id = nullif(a.id % 30, 2) " +

@@ -113,6 +113,7 @@ func variant(o *plan.Op) []string {
 		}
 	}
 	add(o.Probe != nil, "right side looked up")
+	add(o.ProbeIndex != nil, "right side looked up in an index")
 	switch o.Kind {
 	case plan.OpMultiJoin:
 		add(true, fmt.Sprint(len(o.Inputs), " inputs"))

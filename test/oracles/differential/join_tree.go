@@ -16,6 +16,21 @@ func inventedCounts(text string) *tree.JoinOptions {
 	}}
 }
 
+// inventedIndexes gives the tables and views indexes that depend only on a view's text. The runtime builds those that a plan uses.
+func inventedIndexes(names catalog, text string) catalog {
+	out := catalog{}
+	for name, o := range names {
+		r, indexed := rand.New(rand.NewPCG(uint64(crc32.ChecksumIEEE([]byte(text))), o.ID)), *o
+		for c := range o.Columns {
+			if o.Plan != nil && r.IntN(2) == 0 {
+				indexed.Indexes = append(indexed.Indexes, tree.Index{Columns: []int{c, r.IntN(len(o.Columns))}})
+			}
+		}
+		out[name] = &indexed
+	}
+	return out
+}
+
 // joinTree joins up to six relations, each with the first or another earlier one, and mostly by its key if it has one.
 func (g *gen) joinTree() (query, bool) {
 	sides := []source{g.base(g.relation(nil))}

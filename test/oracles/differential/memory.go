@@ -176,7 +176,7 @@ func (m *memory) createView(v *View, step int) (*shape, error) {
 	if !ok {
 		return nil, fmt.Errorf("not a view")
 	}
-	p, depends, err := compile.PlanCosted(create, folding{m.names, m.cover}, inventedCounts(v.SQL))
+	p, depends, err := compile.PlanCosted(create, folding{inventedIndexes(m.names, v.SQL), m.cover}, inventedCounts(v.SQL))
 	if err != nil {
 		return nil, err
 	}
