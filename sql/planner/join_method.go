@@ -12,8 +12,8 @@ import (
 const (
 	indexCost  = 0.25 // of one more index entry for a row of a multi-way join
 	lookupCost = 0.02 // of passing a row through a join that does not store it
-	// indexReadCost is that of seeking a key in one partition of an index, and of fetching a row from it.
-	indexReadCost = 0.05
+	// indexReadCost is that of seeking a key in one partition of an index, and of fetching a row from it. It is low because a read uses no space.
+	indexReadCost = 0.1
 
 	// A view usually begins before its data. A stream, and a table that is still empty, are therefore assumed to get this many rows.
 	assumedRows = 200_000
@@ -104,7 +104,7 @@ func (v *viewJoins) joined(s *joinStep, m plan.JoinMethod) joinSide {
 	case m.Broadcast:
 		out.cost += right.rows * float64(max(v.Partitions, 2))
 	case m.Indexed: // every partition has its own index
-		out.cost += left.shuffleCost()*moved + indexReadCost*(min(left.rows, right.all)*float64(v.Partitions)+s.rows)
+		out.cost += left.shuffleCost()*moved + indexReadCost*(left.rows*float64(v.Partitions)+s.rows)
 	case m.Probe:
 		out.cost += left.shuffleCost()*moved + lookupCost*min(left.rows, right.all)
 	default:

@@ -1,6 +1,7 @@
 package probe
 
 import (
+	"bytes"
 	"slices"
 
 	"github.com/millrace/millrace/dataflow"
@@ -108,6 +109,7 @@ func (j *Join) requestEverywhere(keys *record.Delta) {
 		encoded, j.requested = append(encoded, key), j.requested+int64(cap(key))
 		j.indexed.Expect(key)
 	}
+	slices.SortFunc(encoded, bytes.Compare) // once, instead of in each partition
 	for p := 0; p < j.Right.From.View.Partitions && encoded != nil; p++ {
 		j.add(ids.PartitionID(p), encoded...)
 	}

@@ -36,11 +36,11 @@ type Partition interface {
 // Read passes the requested rows to fn, which must not keep them. The partition must have reached the tick, and may advance meanwhile. However far
 // ahead it is, each later delta is read once and no more than a part of them is in memory.
 func Read(ctx context.Context, p Partition, req *Request, fn func(*record.Delta) error) error {
+	slices.SortFunc(req.Keys, bytes.Compare) // neighbors share the blocks of the store
 	if req.Index != nil {
 		return readIndex(ctx, p, req, fn)
 	}
 	r := &reading{Request: req, through: req.Tick, fn: fn}
-	slices.SortFunc(req.Keys, bytes.Compare) // neighbors share the blocks of the store
 	for first := 0; first < len(req.Keys); first += keysAtOnce {
 		if err := r.catchUp(ctx, p, req.Keys[first:]); err != nil {
 			return err
@@ -65,10 +65,6 @@ func Read(ctx context.Context, p Partition, req *Request, fn func(*record.Delta)
 
 // readIndex passes the inverse of the later changes to fn, and then the rows after those changes. Their sum is the requested rows.
 func readIndex(ctx context.Context, p Partition, req *Request, fn func(*record.Delta) error) (err error) {
-	wanted := make(map[string]bool, len(req.Keys))
-	for _, key := range req.Keys {
-		wanted[string(key)] = true
-	}
 	var key []byte
 	through := req.Tick
 	for all := false; !all; {
@@ -76,7 +72,8 @@ func readIndex(ctx context.Context, p Partition, req *Request, fn func(*record.D
 			var rows []int32
 			var weights []int64
 			for i := range d.N {
-				if key = appendKey(key[:0], d, req.Index, i); wanted[string(key)] {
+				key = appendKey(key[:0], d, req.Index, i)
+				if _, wanted := slices.BinarySearchFunc(req.Keys, key, bytes.Compare); wanted {
 					rows, weights = append(rows, int32(i)), append(weights, -d.Weight(i))
 				}
 			}

@@ -3,6 +3,7 @@ package store
 import (
 	"bytes"
 	"cmp"
+	"slices"
 
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/storage"
@@ -15,17 +16,17 @@ func (a *AsOf) Among(values [][]byte, columns, atOnce int, fn func(*record.Delta
 		defer a.done()
 	}
 	x, c := a.index.x, a.o.Codec
-	wanted := make(map[string]bool, len(values))
-	for _, v := range values {
-		wanted[string(v)] = true
-	}
+	wanted := slices.Clone(values)
+	slices.SortFunc(wanted, bytes.Compare)
+	wanted = slices.CompactFunc(wanted, bytes.Equal)
 	var key []byte
 	undo, err := c.undo(a.later, func(_ []byte, d *record.Delta, i int) bool {
 		key = key[:0]
 		for _, col := range x.Columns[:columns] {
 			key = record.AppendOrdered(key, &d.Cols[col], i)
 		}
-		return wanted[string(key)]
+		_, found := slices.BinarySearchFunc(wanted, key, bytes.Compare)
+		return found
 	})
 	if err != nil {
 		return err
@@ -60,7 +61,8 @@ func (a *AsOf) Among(values [][]byte, columns, atOnce int, fn func(*record.Delta
 	return hand()
 }
 
-func (a *AsOf) eachAmong(it *storage.Iter, wanted map[string]bool, undo *undo, out *record.Delta, atOnce int, hand func() error) error {
+// eachAmong seeks only if the iterator is before the next value. Most values of a join are in other partitions, and cost no seek then.
+func (a *AsOf) eachAmong(it *storage.Iter, wanted [][]byte, undo *undo, out *record.Delta, atOnce int, hand func() error) error {
 	inState, err := a.o.Codec.reader()
 	if err != nil {
 		return err
@@ -71,9 +73,13 @@ func (a *AsOf) eachAmong(it *storage.Iter, wanted map[string]bool, undo *undo, o
 	}
 	skip := len(a.index.x.table.prefix)
 	from := bytes.Clone(a.index.x.table.prefix)
-	for v := range wanted {
+	for i, v := range wanted {
 		from = append(from[:skip], v...)
-		for ok := it.SeekGE(from); ok && bytes.HasPrefix(it.Key(), from); ok = it.Next() {
+		ok := i > 0 && it.Valid()
+		if i == 0 || ok && bytes.Compare(it.Key(), from) < 0 {
+			ok = it.SeekGE(from)
+		}
+		for ; ok && bytes.HasPrefix(it.Key(), from); ok = it.Next() {
 			key, value, err := by.row(it.Key()[skip:], it.Value())
 			if err := cmp.Or(it.Error(), err); err != nil {
 				return err

@@ -24,7 +24,7 @@ func TestLookupStoresNoCopy(t *testing.T) {
 func TestIndexLookupStoresNoCopy(t *testing.T) {
 	const query = "SELECT e.id, a.id AS account FROM events e JOIN accounts a ON a.name = md5(e.account::text)"
 	n := process.Start(t, "--partitions", "4")
-	createLookup(n, 60_000)
+	createLookup(n, 120_000)
 	n.SQL("CREATE INDEX by_name ON accounts (name, id)")
 	n.SQL("CREATE MATERIALIZED VIEW v AS " + query)
 	for i, change := range []string{
