@@ -3,6 +3,7 @@
 package tpc
 
 import (
+	"bytes"
 	"cmp"
 	"flag"
 	"fmt"
@@ -31,7 +32,7 @@ var primaryKeys = map[string]string{
 }
 
 // TestSystemTPCHViews creates each query as a view of the loaded tables, and prints its size and its rate of changes. The changes restore the
-// tables, so the view must end with DuckDB's result.
+// tables, so the view must end with DuckDB's result. With -peers, Flink then maintains the same queries.
 func TestSystemTPCHViews(t *testing.T) {
 	s, csvBytes, stateBytes := generate(t, "tpch", *scale), 0.0, 0.0
 	for i, table := range s.Tables {
@@ -54,18 +55,48 @@ func TestSystemTPCHViews(t *testing.T) {
 	measure(func() { changes.apply(t, conn) })
 	fmt.Printf("The tables alone apply %.0f changes in a CPU second.\n\n", changes.count/measure(func() { changes.apply(t, conn) }))
 	fmt.Printf("| TPC-H at scale factor %g | backfill, CPU seconds | state, MB | changes in a CPU second, with the tables |\n|---|---|---|---|\n", *scale)
+	var views []measuredView
 	for _, q := range s.Queries {
 		if *onlyQueries != "" && !slices.Contains(strings.Split(*onlyQueries, ","), fmt.Sprint(q.Number)) {
 			continue
 		}
-		check := func() { q.check(t, run(t, conn, "SELECT * FROM result")) }
-		backfill := measure(func() { run(t, conn, q.view()); check() })
+		v := measuredView{query: q}
+		read := func() [][][]byte { return run(t, conn, "SELECT * FROM result") }
+		backfill := measure(func() { run(t, conn, q.view()); q.checkSorted(t, read()) })
 		size := n.ViewBytes("result")
-		fmt.Printf("| %d | %.2f | %.1f | %.0f |\n", q.Number, backfill, size/1e6, changes.count/measure(func() { changes.apply(t, conn); check() }))
+		v.rate = changes.count / measure(func() {
+			changes.delete(t, conn)
+			v.afterDeletes = read()
+			changes.insert(t, conn)
+			v.afterInserts = read()
+		})
+		q.checkSorted(t, slices.Clone(v.afterInserts))
+		fmt.Printf("| %d | %.2f | %.1f | %.0f |\n", q.Number, backfill, size/1e6, v.rate)
 		measure(func() { run(t, conn, "DROP MATERIALIZED VIEW result") })
-		stateBytes += size
+		views, stateBytes = append(views, v), stateBytes+size
 	}
 	fmt.Printf("\nThe views' state is %.2f times the size of the tables as CSV.\n", stateBytes/csvBytes)
+	if *peers {
+		n.Kill()
+		s.besideFlink(t, changes, views)
+	}
+}
+
+type measuredView struct {
+	query
+	rate         float64 // changes in a CPU second
+	afterDeletes [][][]byte
+	afterInserts [][][]byte
+}
+
+// checkSorted sorts both sides before check, which takes quadratic time if their orders differ.
+func (q query) checkSorted(t *testing.T, got [][][]byte) {
+	t.Helper()
+	slices.SortFunc(got, func(a, b [][]byte) int { return slices.CompareFunc(a, b, bytes.Compare) })
+	q.Rows = slices.SortedFunc(slices.Values(q.Rows), func(a, b []*string) int {
+		return slices.CompareFunc(a, b, func(x, y *string) int { return cmp.Compare(*cmp.Or(x, new(string)), *cmp.Or(y, new(string))) })
+	})
+	q.check(t, got)
 }
 
 // refresh deletes the first orders and their items, and then inserts them again.
@@ -109,9 +140,17 @@ func (s *suite) refresh(t *testing.T) (r refresh) {
 }
 
 func (r refresh) apply(t *testing.T, conn *pgconn.PgConn) {
+	r.delete(t, conn)
+	r.insert(t, conn)
+}
+
+func (r refresh) delete(t *testing.T, conn *pgconn.PgConn) {
 	for _, b := range r.batches {
 		run(t, conn, fmt.Sprintf("DELETE FROM %s WHERE %c_orderkey BETWEEN %s AND %s", b.table, b.table[0], b.first, b.last))
 	}
+}
+
+func (r refresh) insert(t *testing.T, conn *pgconn.PgConn) {
 	for _, b := range r.batches {
 		if _, err := conn.CopyFrom(t.Context(), strings.NewReader(b.csv), "COPY "+b.table+" FROM STDIN (FORMAT csv)"); err != nil {
 			t.Fatal(err)
