@@ -197,9 +197,9 @@ bench-serving: build # without FLAGS, the first runs of TPC-H follow
 	$(if $(FLAGS),,$(BENCH) firstscan)
 
 .PHONY: bench-joins
-bench-joins: build # without FLAGS, TPC-H's views follow
+bench-joins: build # without FLAGS, TPC-H's views follow; they also do with FLAGS=-peers, which adds DBSP and Flink
 	$(BENCH) joins $(FLAGS)
-	$(if $(FLAGS),,$(BENCH) tpchviews -scale 0.05 -queries 3$(comma)5$(comma)7$(comma)8$(comma)9$(comma)10$(comma)21 && $(BENCH) tpchviews)
+	$(if $(filter-out -peers,$(FLAGS)),,$(BENCH) tpchviews $(FLAGS) -scale 0.05 -queries 3$(comma)5$(comma)7$(comma)8$(comma)9$(comma)10$(comma)21 && $(BENCH) tpchviews)
 
 .PHONY: bench-history
 bench-history: build # without FLAGS, TPC-H follows

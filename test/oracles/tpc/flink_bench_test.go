@@ -56,12 +56,14 @@ func (s *suite) besideFlink(t *testing.T, changes refresh, views []measuredView)
 	}
 	t.Cleanup(func() { _ = cmd.Wait() }) // the context has killed the process; an earlier failure shows as a missing run
 
-	fmt.Printf("\n| changes in a CPU second | Millrace | Flink | ratio | inputs of each MultiJoin in Flink's plan | its other joins |\n|---|---|---|---|---|---|\n")
 	runs, logRatios := json.NewDecoder(stdout), 0.0
-	for _, v := range views {
+	for i, v := range views {
 		var run flinkRun
 		if err := runs.Decode(&run); err != nil {
 			t.Fatalf("reading Flink's run of query %d: %v", v.Number, err)
+		}
+		if i == 0 { // the JVM has printed its startup messages by now
+			fmt.Printf("\n| changes in a CPU second | Millrace | Flink | ratio | inputs of each MultiJoin in Flink's plan | its other joins |\n|---|---|---|---|---|---|\n")
 		}
 		_, plan, _ := strings.Cut(run.Plan, "== Optimized Execution Plan ==")
 		t.Logf("Flink's plan of query %d:%s", v.Number, plan)
