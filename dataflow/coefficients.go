@@ -41,7 +41,7 @@ func acceptsCoefficients(op *plan.Op, out *operator.Link, col int) bool {
 
 // onlySums reports whether an aggregate does nothing with a column but sum or count its values.
 func onlySums(a *plan.Aggregate, col int) bool {
-	if a.Phase == plan.AggFinal || a.Panes != nil || a.Session != nil || slices.Contains(a.Keys, col) {
+	if a.Phase.ReadsPartials() || a.Panes != nil || a.Session != nil || slices.Contains(a.Keys, col) {
 		return false
 	}
 	only := true

@@ -73,7 +73,7 @@ func needOfOne(op *plan.Op, need, out []bool) bool {
 		copyNeed(need, out)
 		mark(op.Tumble.Time)
 		mark(op.Tumble.Watermark)
-	case op.Kind == plan.OpAggregate && op.Aggregate != nil && op.Aggregate.Phase != plan.AggFinal:
+	case op.Kind == plan.OpAggregate && op.Aggregate != nil && !op.Aggregate.Phase.ReadsPartials():
 		for _, c := range op.Aggregate.Keys {
 			mark(c)
 		}

@@ -1,9 +1,16 @@
 package plan
 
-import "github.com/millrace/millrace/record"
+import (
+	"strconv"
+
+	"github.com/millrace/millrace/record"
+)
 
 // PartialSuffix ends the name of the first of the columns in which phase partial hands an aggregate on.
 const PartialSuffix = "#0"
+
+// PartialName returns the name of one of those columns.
+func PartialName(aggregate string, column int) string { return aggregate + "#" + strconv.Itoa(column) }
 
 // PartialTypes returns the types of the columns in which phase partial hands a to phase final.
 //
@@ -44,6 +51,50 @@ func (a Agg) PartialTypes() []record.Type {
 		return []record.Type{record.Bytea, record.Bytea, record.Bytea, record.Bytea, record.Bytea, record.BigInt}
 	}
 	return []record.Type{record.Bytea}
+}
+
+// WritesPartials reports whether the output has partial columns instead of results.
+func (a *Aggregate) WritesPartials() bool { return a.Phase == AggPartial || a.Phase == AggDedup }
+
+// FirstAggColumn returns the output column at which the aggregates begin.
+func (a *Aggregate) FirstAggColumn() int {
+	if a.Phase == AggPartial && a.Buckets > 0 {
+		return len(a.Keys) + 1
+	}
+	return len(a.Keys)
+}
+
+// OutputTypes returns the types of the output columns of one of the aggregates.
+func (a *Aggregate) OutputTypes(g Agg) []record.Type {
+	switch a.Phase {
+	case AggPartial:
+		return g.PartialTypes()
+	case AggDedup:
+		return g.Deduplicated().PartialTypes()
+	}
+	return []record.Type{g.Type}
+}
+
+// CombinesRetractions reports whether phase partial can combine the rows of an aggregate although they may be retracted.
+func (a Agg) CombinesRetractions() bool {
+	switch a.Func {
+	case AggMin, AggMax:
+		return a.Advances
+	case AggApproxCountDistinct, AggApproxPercentile:
+		return false
+	}
+	return !a.KeepsValues()
+}
+
+// CanSplit reports whether a DISTINCT aggregate can be added up from disjoint sets of its values.
+func (a Agg) CanSplit() bool {
+	return a.Distinct && (a.Func == AggCount || a.Func == AggSum || a.Func == AggAvg)
+}
+
+// Deduplicated returns the aggregate that phase final computes from the output of phase dedup.
+func (a Agg) Deduplicated() Agg {
+	a.Distinct = a.Distinct && !a.Split
+	return a
 }
 
 func sumTypes(t record.Type) []record.Type {

@@ -210,7 +210,7 @@ func (a *Aggregate) keepsValues(g Agg) bool {
 func (op *Op) takesTTL() bool {
 	switch op.Kind {
 	case OpAggregate:
-		return len(op.Aggregate.Keys) > 0
+		return len(op.Aggregate.Keys) > 1 || len(op.Aggregate.Keys) == 1 && op.Aggregate.Phase != AggDedup // whose last key is the bucket
 	case OpTopN:
 		return len(op.TopN.Keys) > 0
 	case OpJoin:
@@ -245,7 +245,7 @@ func (op *Op) growth(ops []Op, in []Growth) Growth {
 		return in[0]
 	case allAmong(in, GrowthBounded), op.Kind == OpFilter && op.dropsReached(ops), op.hasFewRows():
 		return GrowthBounded
-	case op.Stateless(), op.Kind == OpInput, op.Kind == OpDeduplicate, isInnerJoin(op):
+	case op.Stateless(), op.Kind == OpInput, op.Kind == OpDeduplicate, isInnerJoin(op), op.Aggregate != nil && op.Aggregate.WritesPartials():
 		if allAmong(in, GrowthStamped) {
 			return GrowthStamped
 		}

@@ -63,7 +63,7 @@ func (op *Op) appendExprs(out []*Expr) []*Expr {
 		all(op.Unnest.Args)
 	case op.Match != nil:
 		out = append(out, op.Match.exprs()...)
-	case op.Aggregate != nil && op.Aggregate.Phase != AggPartial: // which shares the final phase's folds, and does not evaluate them
+	case op.Aggregate != nil && !op.Aggregate.WritesPartials(): // those phases share the final phase's folds, and do not evaluate them
 		for _, a := range op.Aggregate.Aggs {
 			out = append(out, a.Fold.exprs()...)
 		}
@@ -420,7 +420,14 @@ const (
 	AggPartial AggPhase = "partial"
 	// AggFinal reads keys and partial columns, keeps state, writes keys and results.
 	AggFinal AggPhase = "final"
+	// AggDedup runs between the other two phases of a split grouping; see Aggregate.Buckets. It reads keys, of which the last is the bucket, and
+	// partial columns. It stores only the values of the aggregates with Split. It writes the keys and the partial columns of Agg.Deduplicated,
+	// which cover the values that have appeared or disappeared. The partials of other aggregates pass through.
+	AggDedup AggPhase = "dedup"
 )
+
+// ReadsPartials reports whether the input of a phase has partial columns instead of rows.
+func (p AggPhase) ReadsPartials() bool { return p == AggFinal || p == AggDedup }
 
 // Aggregate groups by Keys. Single and Final emit, at the end of a tick, -1 for a changed group's old row and +1 for
 // its new one; a group whose number of rows falls to zero disappears. Without Keys there is one group that always
@@ -445,6 +452,9 @@ type Aggregate struct {
 	// Packed says that both phases have few distinct integers of a group as a packed list; and with Panes and Expire, that the state has panes by their time.
 	// Plans of older builds lack it.
 	Packed bool `json:"packed,omitempty"`
+	// Buckets is set in the phases partial and dedup of a split grouping. Phase partial then divides the values of the aggregates with Split among
+	// this many buckets, and writes a group as one row for each. The bucket is a BIGINT column after the keys.
+	Buckets int `json:"buckets,omitempty"`
 }
 
 // AggFunc is an aggregate function.
@@ -512,6 +522,8 @@ type Agg struct {
 	// Distinct counts each value of the argument (or arguments) once. Aggregates over one argument with DISTINCT share
 	// what is kept, whatever their Filter.
 	Distinct bool `json:"distinct,omitempty"`
+	// Split says that phase dedup removes the duplicates of a DISTINCT aggregate. All phases have it, but phase final lacks Distinct.
+	Split bool `json:"split,omitempty"`
 	// Filter, if not 0, is one more than the input column (Boolean) that is true for the rows that count.
 	Filter int `json:"filter,omitempty"`
 	// Order is the order of the rows for jsonb_agg, jsonb_object_agg, array_agg, string_agg, first and last; then (or without

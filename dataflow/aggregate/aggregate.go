@@ -44,7 +44,8 @@ type Operator struct {
 	masked   map[int]*record.Delta
 	indexed  []*indexedExtremes
 	sets     []*multiset
-	session  bool // phase partial: the last two keys are times of sessions
+	buckets  *buckets // phase partial of a split grouping; otherwise nil
+	session  bool     // phase partial: the last two keys are times of sessions
 	runs     keyRuns
 	merged   []bool // slots that another one has taken up, or that have no session
 	whole    bool   // what the accumulators keep is all in their entries
@@ -130,7 +131,7 @@ func (a *Operator) Push(in *record.Delta) error {
 	a.rows = buffer.Extend(a.rows, n)
 	switch {
 	case a.filling != nil:
-	case a.phase == plan.AggFinal:
+	case a.phase.ReadsPartials():
 		addCounts(a.rows, slots, &in.Cols[a.rowsCol], in.Weights)
 	default:
 		batch.AddWeights(a.rows, slots, nil, in.Weights)
@@ -142,7 +143,7 @@ func (a *Operator) Push(in *record.Delta) error {
 		acc.grow(n)
 		switch {
 		case a.filling != nil && !a.filling[i]:
-		case a.phase == plan.AggFinal:
+		case a.phase.ReadsPartials():
 			err = acc.merge(slots, in, a.firsts[i])
 		case a.filters[i] > 0:
 			err = acc.update(slots, a.masked[a.filters[i]-1])
@@ -406,6 +407,9 @@ func (a *Operator) mergeSessions(n int) error {
 // flushPartials emits the tick's groups.
 func (a *Operator) flushPartials(n int) error {
 	a.buf.Weights = nil
+	if a.buckets != nil {
+		return a.flushBuckets(n)
+	}
 	for lo := 0; lo < n; {
 		if a.leftOut(lo) {
 			lo++
@@ -571,6 +575,9 @@ func (a *Operator) encodeKeys(lo, hi int) {
 func (a *Operator) flushGroup(s, stored int) error {
 	if a.expiry != nil && !a.keyCols.Cols[a.keyOrder[0]].Null(s-a.first) {
 		a.expiry.Note(a.keyCols.Cols[a.keyOrder[0]].Ints[s-a.first])
+	}
+	if a.phase == plan.AggDedup {
+		return a.dedupGroup(s, stored)
 	}
 	had, err := a.load(stored)
 	if err != nil {

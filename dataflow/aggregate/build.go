@@ -34,7 +34,7 @@ func New(b *operator.Builder) (*Operator, error) {
 	a.apart, a.sorted = newRowGroups(p, b.In.Schema), newSortedKeys(b)
 	a.masked = make(map[int]*record.Delta)
 	for i := range p.Aggs {
-		if f := p.Aggs[i].Filter; f > 0 && p.Phase != plan.AggFinal {
+		if f := p.Aggs[i].Filter; f > 0 && !p.Phase.ReadsPartials() {
 			a.masked[f-1] = &record.Delta{}
 		}
 	}
@@ -51,6 +51,12 @@ func New(b *operator.Builder) (*Operator, error) {
 		return nil, err
 	}
 	a.fillOnly(b.Filling)
+	if p.Phase == plan.AggPartial && p.Buckets > 0 {
+		a.buckets = newBuckets(a, p.Buckets)
+	}
+	if p.Phase == plan.AggDedup {
+		a.usage = nil // a key that is set aside must be a whole group, and not one of its buckets
+	}
 	a.adHoc = b.Env.Mode == kernel.AdHoc
 	for i := range b.Out.Schema {
 		b.Out.Distinct = append(b.Out.Distinct, i)
@@ -84,7 +90,7 @@ func (a *Operator) makeAccumulators(b *operator.Builder) error {
 	for i := range p.Aggs {
 		agg := &p.Aggs[i]
 		id := fmt.Sprint(StateFunc(agg.Func), agg.Arg, agg.More, agg.Filter, agg.Const, agg.Advances, agg.Cohort)
-		if p.Phase == plan.AggFinal || agg.KeepsValues() {
+		if p.Phase.ReadsPartials() || agg.KeepsValues() {
 			id = fmt.Sprint(col) // two aggregates over one argument can't be told from their partials
 		}
 		at, ok := made[id]
@@ -104,11 +110,16 @@ func (a *Operator) makeAccumulators(b *operator.Builder) error {
 		a.of = append(a.of, at)
 		a.widths = append(a.widths, len(agg.PartialTypes()))
 		col += a.widths[i]
+		if p.Phase == plan.AggDedup {
+			a.widths[i] = len(p.OutputTypes(*agg))
+		}
 	}
 	for _, m := range a.sets {
 		m.start()
 	}
-	a.rowsCol = col
+	if a.rowsCol = col; p.Phase == plan.AggDedup {
+		a.storeOnlySplitValues()
+	}
 	return nil
 }
 
@@ -187,7 +198,7 @@ func (a *Operator) makeAccumulator(agg *plan.Agg, p *plan.Aggregate, sets map[st
 func (a *Operator) addAccumulator(acc accumulator, first, filter int) {
 	a.accs = append(a.accs, acc)
 	a.firsts = append(a.firsts, first)
-	if a.phase == plan.AggFinal {
+	if a.phase.ReadsPartials() {
 		filter = 0 // the partials' rows have passed it
 	}
 	a.filters = append(a.filters, filter)
@@ -257,10 +268,16 @@ func (a *Operator) checkPlan(b *operator.Builder) error {
 	}
 	var out []record.Type
 	for i, k := range p.Keys {
-		if p.Phase == plan.AggFinal && k != i {
+		if p.Phase.ReadsPartials() && k != i {
 			return operator.Defect("operator %d (final) has key column %d at %d", b.Index, i, k)
 		}
 		out = append(out, b.In.Schema[k].Type)
+	}
+	if err := checkSplit(b); err != nil {
+		return err
+	}
+	if p.FirstAggColumn() > len(p.Keys) {
+		out = append(out, record.BigInt)
 	}
 	// `in` follows the partials, which only the final phase reads as columns: they lie behind the keys, in the aggregates' order, and the rows' count behind them.
 	in := len(p.Keys)
@@ -270,25 +287,22 @@ func (a *Operator) checkPlan(b *operator.Builder) error {
 		if err != nil {
 			return err
 		}
-		if p.Phase == plan.AggFinal {
+		if p.Phase.ReadsPartials() {
 			in += len(partials)
 		}
-		if p.Phase == plan.AggPartial {
-			out = append(out, partials...)
-		} else {
-			out = append(out, agg.Type)
-		}
+		out = append(out, p.OutputTypes(*agg)...)
 	}
 	switch p.Phase {
-	case plan.AggFinal:
+	case plan.AggFinal, plan.AggDedup:
 		if err := b.CheckColumn(in, record.BigInt); err != nil {
 			return err
 		}
-	case plan.AggPartial:
-		out = append(out, record.BigInt)
-	case plan.AggSingle:
+	case plan.AggPartial, plan.AggSingle:
 	default:
 		return operator.Defect("operator %d has invalid phase %q", b.Index, p.Phase)
+	}
+	if p.WritesPartials() {
+		out = append(out, record.BigInt)
 	}
 	if len(out) != len(b.Out.Schema) {
 		return operator.Defect("operator %d writes %d columns, not %d", b.Index, len(out), len(b.Out.Schema))
@@ -321,7 +335,7 @@ func (a *Operator) checkAgg(b *operator.Builder, agg *plan.Agg, at int) ([]recor
 			b.Index, p.Phase, agg.Func)
 	}
 	partials := agg.PartialTypes()
-	if p.Phase == plan.AggFinal {
+	if p.Phase.ReadsPartials() {
 		for i, t := range partials {
 			if err := b.CheckColumn(at+i, t); err != nil {
 				return nil, err

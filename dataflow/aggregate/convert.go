@@ -118,6 +118,8 @@ func sameLayout(was, is accumulator) bool {
 		return was.typ == is.(*extremes).typ
 	case *valueAgg:
 		return was.filter == is.(*valueAgg).filter
+	case *valueChanges:
+		return was.filter == is.(*valueChanges).filter
 	case *groupFold:
 		return was.filter == is.(*groupFold).filter
 	case *multiset:

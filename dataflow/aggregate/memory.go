@@ -5,7 +5,6 @@ import (
 
 	"github.com/millrace/millrace/dataflow/batch"
 	"github.com/millrace/millrace/dataflow/operator"
-	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
 )
 
@@ -92,7 +91,7 @@ func (a *Operator) accountAhead(in *record.Delta) error {
 	}
 	size := in.Bytes()
 	for _, m := range a.sets {
-		if m.packed && a.phase == plan.AggFinal { // a long list of small values
+		if m.packed && a.phase.ReadsPartials() { // a long list of small values
 			c := &in.Cols[a.firsts[m.number]]
 			size -= int64(c.Offsets[in.N] - c.Offsets[0])
 		}

@@ -28,7 +28,7 @@ type valueAgg struct {
 
 // setIdentity tells aggregates that can share a set from others.
 func setIdentity(a *plan.Agg, s *multiset) string {
-	return fmt.Sprint(a.Arg, a.ArgType, a.More, a.MoreTypes, s.cols, s.order, s.skipNulls, s.distinct, s.counted, a.Cohort)
+	return fmt.Sprint(a.Arg, a.ArgType, a.More, a.MoreTypes, s.cols, s.order, s.skipNulls, s.distinct, s.counted, a.Cohort, a.Split)
 }
 
 // newMultiset returns the set that a needs.

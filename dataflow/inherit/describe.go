@@ -36,8 +36,8 @@ type node struct {
 	borrowed bool // its description relies on its match
 }
 
-// hasState reports whether the operator stores anything.
-func (n *node) hasState() bool { return n.op.Kind != plan.OpInput && !n.op.Stateless() }
+// hasState reports whether the operator stores anything. The state of phase dedup counts as a part of that of its final phase; see split.go.
+func (n *node) hasState() bool { return n.op.Kind != plan.OpInput && !n.op.Stateless() && !n.isDedup() }
 
 // holdsRows reports whether the operator passes on the rows of its input, and stores some of them by time.
 func (n *node) holdsRows() bool { return n.op.Kind == plan.OpEmitFinal || n.op.Kind == plan.OpRetain }
@@ -227,7 +227,7 @@ func (n *node) expand() {
 	}
 }
 
-// group describes a phase of a grouping. Both phases together have the same description as a single one.
+// group describes a phase of a grouping. All phases together have the same description as a single one.
 func (n *node) group() {
 	op := n.op
 	if op.Kind == plan.OpDistinct {
@@ -245,7 +245,7 @@ func (n *node) group() {
 		}
 	}
 	keys := pick(in, a.Keys...)
-	if a.Phase != plan.AggFinal {
+	if !a.Phase.ReadsPartials() {
 		// The planner moves conditions on the keys below the grouping. They are described as if they were above it.
 		onKeys, others := n.rows.splitBy(keys)
 		if a.Session != nil { // its last keys are the times of single rows
@@ -258,24 +258,27 @@ func (n *node) group() {
 	for k, key := range keys {
 		n.cols = append(n.cols, &term{id: key.id, typ: key.typ, of: n, column: k, was: key.was})
 	}
+	if a.FirstAggColumn() > len(keys) {
+		n.cols = append(n.cols, opaque(record.BigInt, "bucket", n.depth))
+	}
 	partial := len(keys) // the first column of the aggregate in the input of the final phase
 	for _, g := range a.Aggs {
 		state, empty := "", false
-		if a.Phase == plan.AggFinal {
+		if a.Phase.ReadsPartials() {
 			state, empty = in[partial].id, in[partial].isNull
 			partial += len(g.PartialTypes())
 		} else {
 			state, empty = stateOf(g, in, n.depth), isBasic(g.Func) && in[g.Arg].isNull
 		}
-		if n.states, n.empty = append(n.states, state), append(n.empty, empty); a.Phase != plan.AggPartial {
+		if n.states, n.empty = append(n.states, state), append(n.empty, empty); !a.WritesPartials() {
 			n.cols = append(n.cols, &term{id: digest(g.Func, g.Type, state), typ: g.Type, of: n, column: len(n.cols)})
 			continue
 		}
-		for _, typ := range g.PartialTypes() {
+		for _, typ := range a.OutputTypes(g) {
 			n.cols = append(n.cols, &term{id: state, typ: typ, isNull: empty})
 		}
 	}
-	if a.Phase == plan.AggPartial {
+	if a.WritesPartials() {
 		n.cols = append(n.cols, opaque(record.BigInt, "rows", n.depth))
 		return
 	}

@@ -99,16 +99,17 @@ func eachBehindGrouping(a *plan.Aggregate, c int, visit func(int)) {
 		visit(a.Keys[c])
 		return
 	}
-	partial := len(a.Keys)
-	for i := range a.Aggs {
-		end := partial + len(a.Aggs[i].PartialTypes())
+	partial, first := len(a.Keys), a.FirstAggColumn() // of the aggregate, in the input and in the output
+	for i, g := range a.Aggs {
+		end := first + len(a.OutputTypes(g))
 		switch {
-		case a.Phase == plan.AggFinal && c == len(a.Keys)+i:
+		case c < first || c >= end:
+		case a.Phase.ReadsPartials():
 			visit(partial)
-		case a.Phase == plan.AggSingle && c == len(a.Keys)+i, a.Phase == plan.AggPartial && partial <= c && c < end:
+		default:
 			operator.EachAggColumn(&a.Aggs[i], visit)
 		}
-		partial = end
+		partial, first = partial+len(g.PartialTypes()), end
 	}
 }
 

@@ -148,7 +148,7 @@ func (m *matcher) tryGrouping(n *node, found *match) bool {
 	}
 	converted, a := *is, *is.Aggregate
 	converted.Aggregate, a.Aggs, a.Packed = &a, found.aggregates, was.Aggregate.Packed
-	if _, err := aggregate.NewConversion(was, &converted, found.aggs); err != nil {
+	if _, err := aggregate.NewConversion(was, &converted, found.aggs); err != nil || !valuesFit(n, found) {
 		return false
 	}
 	keys := len(a.Keys)
@@ -232,7 +232,7 @@ func (m *matcher) pairAggregates(n *node, found *match) bool {
 		case !aggregate.CanReplay(grouping(found.old.op)) || op.HasTTL():
 			return false
 		default:
-			if found.fill = append(found.fill, i); g.KeepsValues() {
+			if found.fill = append(found.fill, i); g.KeepsValues() || g.Split {
 				g.Cohort = cohort // its values are not those of another aggregate over the same argument
 			}
 		}
@@ -263,7 +263,7 @@ func (m *matcher) sourceOf(n *node, i int, old *node) int {
 
 // sameFunction reports whether two aggregates differ only in their input. aggregate.NewConversion rejects the types that it cannot convert.
 func (m *matcher) sameFunction(was, is plan.Agg) bool {
-	if m.Retyped && !is.KeepsValues() && isBasic(is.Func) {
+	if m.Retyped && !is.KeepsValues() && !is.Split && isBasic(is.Func) {
 		was.Type, was.ArgType = is.Type, is.ArgType
 	}
 	return digest(shapeOf(was)) == digest(shapeOf(is))

@@ -76,21 +76,29 @@ func adapt(n *node) {
 	}
 	was := n.old.op.Aggregate
 	a.Aggs, a.Packed, a.Rows = n.aggregates, was.Packed, a.Rows && aggregate.HasAllGroups(was)
-	// The partial phase must divide the values among the same sets, and encode them alike.
+	// The earlier phases must divide the values among the same sets, and encode them alike.
 	for _, partial := range n.partials() {
-		partial.Aggs, partial.Packed = slices.Clone(partial.Aggs), append(n.old.partials(), was)[0].Packed
-		for i := range partial.Aggs {
-			partial.Aggs[i].Cohort = a.Aggs[i].Cohort
-		}
+		partial.Aggs, partial.Packed = withCohorts(partial.Aggs, a.Aggs), append(n.old.partials(), was)[0].Packed
 	}
 }
 
-// partials returns the partial phases of a grouping. There are several if it reads a union.
+// withCohorts returns a copy of the aggregates of an earlier phase that has the cohorts of the final phase.
+func withCohorts(aggs, final []plan.Agg) []plan.Agg {
+	aggs = slices.Clone(aggs)
+	for i := range aggs {
+		aggs[i].Cohort = final[i].Cohort
+	}
+	return aggs
+}
+
+// partials returns the earlier phases of a grouping. There are several if it is split, or reads a union.
 func (n *node) partials() (out []*plan.Aggregate) {
 	for below := slices.Clone(n.inputs); n.op.Aggregate.Phase == plan.AggFinal && len(below) > 0; below = below[1:] {
-		if partial := below[0].op.Aggregate; partial != nil {
+		partial := below[0].op.Aggregate
+		if partial != nil {
 			out = append(out, partial)
-		} else {
+		}
+		if partial == nil || partial.Phase == plan.AggDedup {
 			below = append(below, below[0].inputs...)
 		}
 	}
@@ -106,6 +114,7 @@ func (c *comparison) steps() Steps {
 				Op: n.index, FromStage: n.old.stage, FromOp: n.old.index, Aggs: n.aggs, Fill: n.fill, Held: n.held, Groups: n.groups,
 				Replay: c.needed[n] && feed == nil,
 			})
+			keepValues(steps, n)
 		}
 		if n == c.open {
 			s.Open = &OpenWindows{n.index, c.windowColumn(n)}

@@ -178,7 +178,7 @@ func (s *Scope) pass(n *node, values []plan.Expr) (below [][]plan.Expr, selected
 	case n.op.Kind == plan.OpUnion:
 	case n.op.Kind == plan.OpProject:
 		values, ok = inline(values, n.op.Project.Exprs)
-	case !n.hasState():
+	case !n.hasState() && !n.isDedup():
 		values, ok = renumber(values, first)
 	default:
 		if below = s.selectKeys(n, values); below != nil {
@@ -226,6 +226,8 @@ func (s *Scope) stop(n, reader *node, input int, values []plan.Expr) {
 // note adds a node to the walk.
 func (s *Scope) note(n *node, w *walk, selected bool) {
 	switch a := n.op.Aggregate; {
+	case n.isDedup(): // only its final phase counts the rows
+		w.chain = nil
 	case selected:
 		if w.chain, w.Counter = nil, -1; a != nil && a.AppendOnly && aggregate.HasAllGroups(a) && !n.op.HasTTL() {
 			w.Counter = len(s.Operators) - 1

@@ -69,7 +69,7 @@ func Widen(p *plan.Plan, inputs func(object uint64) *plan.Plan, lostInput bool) 
 			s.Skipped, spreads[n] = append(s.Skipped, n.index), spreadOfScan(n.op.Scan, inputs)
 		case n.op.Kind == plan.OpInput:
 			s.Skipped, spreads[n] = append(s.Skipped, n.index), spreadOfExchange(p.Stages[n.op.Input.Stage].Exchange, from[0])
-		case !n.hasState():
+		case !n.hasState() && !n.isDedup():
 			spreads[n] = n.spreadFrom(from)
 		case n.op.MultiJoin != nil: // an entry can have rows of several partitions
 			feeds, out := n.reloadShares(p.Stages[n.stage].Ops, from)

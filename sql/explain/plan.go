@@ -267,12 +267,10 @@ func (x *explainer) tumble(t *plan.Tumble, in record.Schema) {
 func (x *explainer) aggregate(op *plan.Op) {
 	a := op.Aggregate
 	var aggs []string
-	next := len(a.Keys)
+	next := a.FirstAggColumn()
 	for _, g := range a.Aggs {
 		aggs = append(aggs, strings.TrimSuffix(op.Schema[next].Name, plan.PartialSuffix))
-		if next++; a.Phase == plan.AggPartial {
-			next += len(g.PartialTypes()) - 1
-		}
+		next += len(a.OutputTypes(g))
 	}
 	list := strings.Join(aggs, ", ")
 	if list == "" {
@@ -293,6 +291,10 @@ func (x *explainer) aggregate(op *plan.Op) {
 		x.line(2, "emit final: rows wait until the watermark reaches window_end")
 	}
 	switch extreme := extremeOf(a); {
+	case a.Phase == plan.AggDedup:
+		x.line(2, "split: each partition keeps the DISTINCT values of its buckets, so that a hot key is spread over all partitions")
+	case a.Buckets > 0:
+		x.line(2, "combined before the exchange: DISTINCT values are divided among %d buckets by their hash", a.Buckets)
 	case a.Phase == plan.AggPartial:
 		x.line(2, "combined before the exchange: one row for each group, tick and partition")
 	case extreme != nil && a.AppendOnly:

@@ -1,7 +1,6 @@
 package planner
 
 import (
-	"fmt"
 	"maps"
 	"slices"
 
@@ -238,13 +237,7 @@ func (p *planner) phases(s *stream, g *groupPlan, bounds []bound, by []int, shap
 // combines tells whether rows that may be taken back can be combined: no aggregate has to know of each value whether it is still there.
 func (g *groupPlan) combines() bool {
 	return !slices.ContainsFunc(g.aggs, func(a *tree.Aggregate) bool {
-		switch a.Func {
-		case plan.AggMin, plan.AggMax:
-			return !g.advances[a.ID]
-		case plan.AggApproxCountDistinct, plan.AggApproxPercentile:
-			return true
-		}
-		return plan.Agg{Func: a.Func, Distinct: a.Distinct}.KeepsValues()
+		return !plan.Agg{Func: a.Func, Distinct: a.Distinct, Advances: g.advances[a.ID]}.CombinesRetractions()
 	})
 }
 
@@ -263,13 +256,6 @@ func (p *planner) relabel(s *stream, keys []int) {
 	for i, k := range keys {
 		s.pos[k] = i
 	}
-}
-
-func partialName(i int) string {
-	if i == 0 {
-		return plan.PartialSuffix
-	}
-	return fmt.Sprintf("#%d", i)
 }
 
 func (p *planner) phase(s *stream, g *groupPlan, phase plan.AggPhase, keys []int, bounds []bound, shape func(*plan.Aggregate)) {
@@ -300,7 +286,7 @@ func (p *planner) phase(s *stream, g *groupPlan, phase plan.AggPhase, keys []int
 			continue
 		}
 		for j, t := range out.PartialTypes() {
-			schema = append(schema, record.Field{Name: a.Name + partialName(j), Type: t})
+			schema = append(schema, record.Field{Name: plan.PartialName(a.Name, j), Type: t})
 		}
 	}
 	op.Packed = (p.live || len(keys) == 0) && op.AppendOnly && !g.shaped && slices.ContainsFunc(op.Aggs, plan.Agg.Packs)

@@ -243,6 +243,9 @@ func grouping(op *plan.Op) string {
 	if len(keys) == 0 {
 		text = "Aggregate all rows"
 	}
+	if a.Phase == plan.AggDedup {
+		return "Distinct values by " + strings.Join(keys, ", ")
+	}
 	if a.Phase == plan.AggPartial {
 		text = "Pre-" + strings.ToLower(text[:1]) + text[1:]
 	}
