@@ -72,6 +72,7 @@ func New(srv *Server, who access.Identity) *Session {
 	s.names = resolve.New(c.Catalog, s.auth, &systemSource{s})
 	s.names.Rows, s.names.Counter = c.Engine.EstimateRows, c.Stats
 	s.tx, s.reader, s.writer = txn.New(c.Engine, s.auth, s.names, s, s)
+	s.names.Samples = s.reader
 	s.connectors = connectorddl.New(c.Connectors, c.Catalog, s.auth, s.names, s.tx, s.reader)
 	s.roles = roles.New(c.Catalog, s.auth, s.tx, s.connectors, srv, c.HasTLS)
 	s.ddl, s.alter, s.temp = ddl.New(ddl.Config{

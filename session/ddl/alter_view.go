@@ -10,14 +10,13 @@ import (
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/plan"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/session/resolve"
 	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/sql"
-	"github.com/millrace/millrace/sql/compile"
 	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
-	"github.com/millrace/millrace/sql/tree"
 )
 
 // alterView runs change with a view and the leader's catalog, as the DDL statement with a tag.
@@ -66,11 +65,14 @@ func (ex *Executor) RebuildView(ctx context.Context, st *syntax.RebuildView, out
 
 // planRebuild plans the replacement of a materialized view or alert with a new plan of its stored text.
 func (ex *Executor) planRebuild(ctx context.Context, c *catalogcache.Snapshot, view *sql.Object, kind changeKind) (*internalv1.CreateView, *succession, error) {
-	joins := compile.SameJoins(view)
+	choices := sameChoices(view)
 	if kind == rebuildQuery { // it keeps no state anyway
-		joins = ex.names.NewJoins(ctx, c.ViewWidth(view.ID))
+		width := c.ViewWidth(view.ID)
+		if choices.joins = ex.names.NewJoins(ctx, width); view.Kind == syntax.ObjectView {
+			choices.split = func(p *plan.Plan) { ex.names.SplitHotKeys(ctx, p, width, nil) }
+		}
 	}
-	create, err := ex.rebuildCommand(c, view, joins)
+	create, err := ex.rebuildCommand(c, view, choices)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -79,13 +81,13 @@ func (ex *Executor) planRebuild(ctx context.Context, c *catalogcache.Snapshot, v
 }
 
 // rebuildCommand returns the command that planReplacement completes.
-func (ex *Executor) rebuildCommand(c *catalogcache.Snapshot, view *sql.Object, joins *tree.JoinOptions) (*internalv1.CreateView, error) {
+func (ex *Executor) rebuildCommand(c *catalogcache.Snapshot, view *sql.Object, choices planChoices) (*internalv1.CreateView, error) {
 	if err := checkNotBeingReplaced(c, view); err != nil {
 		return nil, err
 	}
 	old := c.Views[ids.StreamID(view.ID)]
 	retype := hasConvertedInput(c, old)
-	rebuilt, err := ex.replanWith(c, view, retype, joins)
+	rebuilt, err := ex.replanWith(c, view, retype, choices)
 	if err != nil {
 		return nil, err
 	}

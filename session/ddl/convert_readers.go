@@ -210,7 +210,7 @@ func scansOldType(c *catalogcache.Snapshot, view, of *sql.Object) bool {
 
 // planConverted plans the replacement of a view whose input has been converted in c.
 func (ex *Executor) planConverted(ctx context.Context, c *catalogcache.Snapshot, view *sql.Object) (*internalv1.CreateView, *succession, error) {
-	create, err := ex.rebuildCommand(c, view, compile.SameJoins(view))
+	create, err := ex.rebuildCommand(c, view, sameChoices(view))
 	if err != nil {
 		return nil, nil, err
 	}

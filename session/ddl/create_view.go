@@ -105,6 +105,9 @@ func (ex *Executor) viewPlanner(ctx context.Context, st *syntax.CreateView) func
 		} else {
 			planned.plan, planned.depends, err = compile.PlanCosted(&view, c, joins)
 		}
+		if err == nil {
+			ex.names.SplitHotKeysFor(ctx, planned.plan, st)
+		}
 		return planned, err
 	}
 }

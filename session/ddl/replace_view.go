@@ -17,6 +17,7 @@ import (
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/compile"
+	"github.com/millrace/millrace/sql/skew"
 	"github.com/millrace/millrace/sql/syntax"
 	"github.com/millrace/millrace/sql/tree"
 )
@@ -97,7 +98,7 @@ func (ex *Executor) replanDependents(ctx context.Context, create *internalv1.Cre
 			return nil, fault.Wrap(fault.KindOfContext(ctx), err, "planning the views that depend on %q", create.Def.Name)
 		}
 		view := c.Objects[ids.StreamID(def.Id)]
-		rebuilt, err := ex.replanWith(c, view, create.ChangesColumns, compile.SameJoins(view))
+		rebuilt, err := ex.replanWith(c, view, create.ChangesColumns, sameChoices(view))
 		if err != nil {
 			return nil, errBreaksDependent(create.Def.Name, view, err)
 		}
@@ -116,15 +117,27 @@ func (ex *Executor) replanDependents(ctx context.Context, create *internalv1.Cre
 
 // replan plans a materialized view or alert again, with its owner's privileges.
 func (ex *Executor) replan(c *catalogcache.Snapshot, view *sql.Object) (*internalv1.RebuiltView, error) {
-	return ex.replanWith(c, view, false, compile.SameJoins(view))
+	return ex.replanWith(c, view, false, sameChoices(view))
+}
+
+// planChoices has what the plan of a view depends on besides its text.
+type planChoices struct {
+	joins *tree.JoinOptions
+	split func(*plan.Plan) // splits its groupings
+}
+
+// sameChoices returns the choices with which a new plan can take over the state of a view.
+func sameChoices(view *sql.Object) planChoices {
+	return planChoices{compile.SameJoins(view), skew.SplitsOf(view.Plan).Apply}
 }
 
 // replanWith is replan for a view whose columns may get other types, if retype is set.
-func (ex *Executor) replanWith(c *catalogcache.Snapshot, view *sql.Object, retype bool, joins *tree.JoinOptions) (*internalv1.RebuiltView, error) {
-	p, depends, err := compile.ReplanWith(view, ex.names.AsOwner(c, view), joins)
+func (ex *Executor) replanWith(c *catalogcache.Snapshot, view *sql.Object, retype bool, choices planChoices) (*internalv1.RebuiltView, error) {
+	p, depends, err := compile.ReplanWith(view, ex.names.AsOwner(c, view), choices.joins)
 	if err != nil {
 		return nil, err
 	}
+	choices.split(p)
 	if !slices.EqualFunc(p.Output, view.Columns, func(a, b record.Field) bool { return a.Name == b.Name && (retype || a.Type == b.Type) }) {
 		return nil, fault.SQL(fault.Invalid, "42P16", "its columns would change; replace or drop it first")
 	}

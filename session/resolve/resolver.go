@@ -22,6 +22,8 @@ type Resolver struct {
 	Rows func(ids.StreamID) int64
 	// Counter may be nil. It asks all nodes, so it is used only for views.
 	Counter RowCounter
+	// Samples may be nil. It reads the input of a view to find hot keys.
+	Samples SampleReader
 
 	catalog *catalogcache.Applied
 	auth    *authz.Principal

@@ -74,6 +74,9 @@ func (ex *Executor) explained(ctx context.Context, st *syntax.ExplainStatement) 
 		if advice := compile.RebuildAdvice(o, ex.names.AsOwner(c, o), ex.names.NewJoins(ctx, c.ViewWidth(o.ID))); advice != "" {
 			lines = append(lines, advice)
 		}
+		if advice := ex.names.HotKeyAdvice(ctx, o); advice != "" {
+			lines = append(lines, advice)
+		}
 		return lines, err
 	}
 	switch inner := st.Statement.(type) {
@@ -87,6 +90,9 @@ func (ex *Executor) explained(ctx context.Context, st *syntax.ExplainStatement) 
 	p, uses, err := resolve.PlanUses(ctx, ex.names, func(c sql.Catalog) (*plan.Plan, error) {
 		if view, ok := st.Statement.(*syntax.CreateView); ok {
 			p, _, err := compile.PlanCosted(view, c, ex.names.JoinsFor(ctx, view))
+			if err == nil {
+				ex.names.SplitHotKeysFor(ctx, p, view)
+			}
 			return p, err
 		}
 		return compile.PlanExplain(st, c)

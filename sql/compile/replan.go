@@ -8,6 +8,7 @@ import (
 	"github.com/millrace/millrace/sql/bind"
 	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/planner"
+	"github.com/millrace/millrace/sql/skew"
 	"github.com/millrace/millrace/sql/syntax"
 	"github.com/millrace/millrace/sql/tree"
 )
@@ -25,9 +26,12 @@ func Fingerprint(view *sql.Object, c sql.Catalog) ([]byte, error) {
 }
 
 // Replan plans the stored text of a view or alert again, and returns the IDs of the objects that it uses. Names keep the meaning that they had
-// when the view was created, and joins keep their order and their methods.
+// when the view was created, joins keep their order and their methods, and groupings stay split.
 func Replan(view *sql.Object, c sql.Catalog) (p *plan.Plan, dependsOn []uint64, err error) {
-	return ReplanWith(view, c, SameJoins(view))
+	if p, dependsOn, err = ReplanWith(view, c, SameJoins(view)); err == nil {
+		skew.SplitsOf(view.Plan).Apply(p)
+	}
+	return p, dependsOn, err
 }
 
 // SameJoins returns the options with which Replan plans the joins of a view.
@@ -38,7 +42,7 @@ func SameJoins(view *sql.Object) *tree.JoinOptions {
 	return &tree.JoinOptions{Earlier: view.Plan.Joins}
 }
 
-// ReplanWith is Replan with other options for the joins of a materialized view.
+// ReplanWith is Replan with other options for the joins of a materialized view. It splits no grouping.
 func ReplanWith(view *sql.Object, c sql.Catalog, joins *tree.JoinOptions) (p *plan.Plan, dependsOn []uint64, err error) {
 	statements, err := parser.Parse(view.Text)
 	if err != nil {
