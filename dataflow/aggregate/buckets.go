@@ -1,10 +1,13 @@
 package aggregate
 
 import (
+	"strconv"
+
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/millrace/millrace/dataflow/batch"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/ring"
 )
 
 // keptListBytes bounds the buffer that a bucket keeps for the next group.
@@ -16,6 +19,7 @@ const keptListBytes = 1024
 // on which rows arrive together: a partition that reads its input again gets other chunks, and would then repeat or miss what another one has.
 type buckets struct {
 	lists  []*bucketLists // by aggregate; nil unless it writes the values of a split set
+	labels []int64        // by bucket: its value in the output
 	used   []int          // the buckets of the current group
 	isUsed []bool
 	key    []byte
@@ -29,7 +33,7 @@ type bucketLists struct {
 }
 
 func newBuckets(a *Operator, count int) *buckets {
-	b := &buckets{lists: make([]*bucketLists, len(a.aggs)), isUsed: make([]bool, count)}
+	b := &buckets{lists: make([]*bucketLists, len(a.aggs)), labels: bucketLabels(count), isUsed: make([]bool, count)}
 	for i, g := range a.aggs {
 		if v, ok := a.accs[a.of[i]].(*valueAgg); ok && g.Split && v.first {
 			b.lists[i] = &bucketLists{set: v.set, lists: make([][]byte, count), last: make([]int64, count)}
@@ -38,7 +42,22 @@ func newBuckets(a *Operator, count int) *buckets {
 	return b
 }
 
-// The results of ofBytes and ofInt determine where values are stored, so they must not change.
+// The results of bucketLabels, ofBytes and ofInt determine where values are stored, so they must not change.
+
+// bucketLabels returns, for each of count partitions, the lowest positive number that an exchange would send there. Any number of partitions that
+// divides count thus gets equally many buckets. With consecutive numbers, one partition would get twice as many as another.
+func bucketLabels(count int) []int64 {
+	labels := make([]int64, count)
+	var text []byte
+	for n, missing := int64(1), count; missing > 0; n++ {
+		text = strconv.AppendInt(text[:0], n, 10)
+		if p := ring.Partition(text, count); labels[p] == 0 {
+			labels[p] = n
+			missing--
+		}
+	}
+	return labels
+}
 
 func (b *buckets) ofBytes(encoded []byte) int {
 	return int(xxhash.Sum64(encoded) % uint64(len(b.isUsed)))
@@ -144,7 +163,7 @@ func (a *Operator) appendBuckets(s int) {
 
 // appendBucket is appendRound for a row with the values of a bucket.
 func (a *Operator) appendBucket(s, bucket, round int) (more bool) {
-	a.buf.Cols[len(a.keys)].AppendInt(int64(bucket))
+	a.buf.Cols[len(a.keys)].AppendInt(a.buckets.labels[bucket])
 	cols := a.buf.Cols[len(a.keys)+1:]
 	for i, width := range a.widths {
 		if a.aggs[i].Split {

@@ -8,8 +8,8 @@ import (
 )
 
 const (
-	// Buckets is the number of buckets of a new split. They are placed by their hash, so an even load needs many more of them than nodes.
-	Buckets = 256
+	// Buckets is the number of buckets of a new split. The usual numbers of partitions divide it, and then get equal shares.
+	Buckets = 192
 	// maxStageOps is the planner's bound for the operators of a stage.
 	maxStageOps = 250
 )
