@@ -7,6 +7,7 @@ import (
 	"github.com/millrace/millrace/dataflow/aggregate"
 	"github.com/millrace/millrace/dataflow/opstate"
 	"github.com/millrace/millrace/plan"
+	"github.com/millrace/millrace/record"
 )
 
 // The reasons for which a view cannot be computed again by some of its columns.
@@ -94,6 +95,24 @@ func (s *Scope) SetWhere(condition plan.Expr) bool {
 		s.Where = &exprs[0]
 	}
 	return ok && respectsEquality(s.Where)
+}
+
+// OmitsKeylessGroup reports whether the condition rejects the row of a selected grouping without keys. Such a recomputation must not run: the
+// grouping would emit its row for empty input, in addition to the one that is kept.
+func (s *Scope) OmitsKeylessGroup() (bool, error) {
+	for _, o := range s.Operators {
+		if a := s.plan.Stages[o.Stage].Ops[o.Op].Aggregate; a == nil || len(a.Keys) > 0 {
+			continue
+		}
+		c, err := s.newChooser(o.Values)
+		if err != nil {
+			return false, err
+		}
+		if picked, err := c.selected(&record.Delta{N: 1}); err != nil || !picked[0] {
+			return err == nil, err
+		}
+	}
+	return false, nil
 }
 
 // KeyColumns returns the output columns that are columns of an operator's key.

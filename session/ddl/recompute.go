@@ -115,6 +115,11 @@ func selectWhere(c *catalogcache.Snapshot, view *sql.Object, query *plan.Plan) (
 	if !r.SetWhere(condition) {
 		return nil, fault.SQL(fault.Unsupported, "0A000", "the condition of RECOMPUTE could tell equal keys apart, such as 1.5 and 1.50; compare such columns directly")
 	}
+	if omits, err := r.OmitsKeylessGroup(); err != nil {
+		return nil, err
+	} else if omits {
+		return nil, fault.SQL(fault.Unsupported, "0A000", "the condition of RECOMPUTE must select the row of every aggregate without GROUP BY; use WHERE true")
+	}
 	for i := 0; i < len(r.Columns) && len(r.Hashes) == 0; i++ {
 		r.lowest[i] = inherit.Lowest(&condition, r.Columns[i])
 	}

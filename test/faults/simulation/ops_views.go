@@ -12,7 +12,7 @@ var viewOperations = []operation{
 	{
 		name: "create-view", weight: 8, essential: true, concurrent: true, run: createView,
 		draw: func(g *generator) string {
-			how, k, more := oneOf(g, "filter", "filter", "call", "union", "sum", "sum", "join", "lookup", "indexed", "star", "top", "hop", "session"), view, ""
+			how, k, more := oneOf(g, "filter", "filter", "call", "union", "sum", "sum", "join", "lookup", "indexed", "star", "top", "hop", "session", "distinct"), view, ""
 			inputs := inputKinds
 			switch how {
 			case "call":

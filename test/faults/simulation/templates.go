@@ -49,6 +49,19 @@ var templates = map[string]*template{
 		sql:      "SELECT a.k AS id, min(a.k) AS k, (sum(v) + {p})::bigint AS v FROM {a} a WHERE {true} GROUP BY a.k",
 		evaluate: sumByK,
 	},
+	"distinct": { // without keys, it is split however few rows there are
+		sql: "SELECT 1::bigint AS id, count(DISTINCT a.k) AS k, (coalesce(sum(DISTINCT v) FILTER (WHERE a.k > 1), 0) + count(*) + {p})::bigint AS v FROM {a} a WHERE {true}",
+		evaluate: func(in [][]row, p *plan) []row {
+			values := map[int64]bool{}
+			sum := p.parameter + int64(len(in[0]))
+			for _, r := range in[0] {
+				if r.k > 1 && !values[r.v] {
+					values[r.v], sum = true, sum+r.v
+				}
+			}
+			return []row{{1, int64(len(byK(in[0]))), sum}}
+		},
+	},
 	"hop": { // each record is in two windows
 		sql: "SELECT w.k AS id, min(w.k) AS k, (sum(v) / 2 + {p})::bigint AS v FROM (SELECT k, sum(v) AS v " +
 			"FROM HOP({a}, _time, INTERVAL '1 second', INTERVAL '2 seconds') a WHERE {true} GROUP BY k, window_start, window_end) w GROUP BY w.k",

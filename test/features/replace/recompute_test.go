@@ -156,3 +156,17 @@ func TestWidenWithoutInput(t *testing.T) {
 	n.Await("SELECT * FROM above", "[[5000 10000 5000]]")
 	n.Expect("SELECT total FROM sums WHERE k = 77", "[[2]]")
 }
+
+// An aggregate without GROUP BY would emit a second row if the condition rejected all its input.
+func TestRecomputeMustSelectTheRowWithoutKeys(t *testing.T) {
+	t.Parallel()
+	n := process.StartWithShortIntervals(t, "--partitions", "2")
+	n.SQL("CREATE STREAM s (v BIGINT); INSERT INTO s VALUES (1), (2); CREATE MATERIALIZED VIEW v AS SELECT 1 AS id, count(*) FROM s")
+	n.Expect("SELECT * FROM v", "[[1 2]]")
+	expectError(t, n, "ALTER MATERIALIZED VIEW v RECOMPUTE WHERE id = 2", "0A000", "without GROUP BY")
+	for _, condition := range []string{"id = 1", "true"} {
+		n.SQL("ALTER MATERIALIZED VIEW v RECOMPUTE WHERE " + condition)
+	}
+	n.SQL("INSERT INTO s VALUES (3)")
+	n.Expect("SELECT * FROM v", "[[1 3]]")
+}

@@ -180,6 +180,7 @@ func (m *memory) createView(v *View, step int) (*shape, error) {
 	if err != nil {
 		return nil, err
 	}
+	inventedSplits(v.SQL, p).Apply(p)
 	raw, err := plan.Marshal(p)
 	if err != nil {
 		return nil, err
