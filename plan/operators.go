@@ -168,6 +168,8 @@ type Join struct {
 	// side is unique then, and its rows are only ever taken back in a tick that brings the next one of their key.
 	LeftWhile  *Expr `json:"left_while,omitempty"`
 	RightWhile *Expr `json:"right_while,omitempty"`
+	// Dense stores keys and rows in the encodings of package dense. It must not be set for JoinNotIn.
+	Dense bool `json:"dense,omitempty"`
 }
 
 // TemporalJoin gives each row of the append-only left input with the right rows that match it then, and never changes it

@@ -394,6 +394,10 @@ func (n *node) other() {
 func (n *node) parameters() string {
 	op := *n.op
 	op.Inputs, op.Schema, op.TTL.Duration, op.Auxiliary, op.Probe, op.ProbeIndex = nil, nil, 0, false, nil, nil
+	if op.Join != nil {
+		j := *op.Join
+		j.Dense, op.Join = false, &j
+	}
 	if op.MultiJoin != nil {
 		op.MultiJoin = &plan.MultiJoin{Edges: slices.Clone(op.MultiJoin.Edges)}
 		for i := range op.MultiJoin.Edges {

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/dataflow/batch"
+	"github.com/millrace/millrace/dataflow/dense"
 	"github.com/millrace/millrace/dataflow/opstate"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
@@ -47,18 +48,21 @@ func (s *Selection) deleteSelected(o Selected, entries *sieve, state opstate.Sta
 		return err
 	}
 	var prefixes [][]byte
-	var known []byte
+	var known, knownDense []byte
 	for _, v := range s.fixedValues(o.Values, batch.AllColumns(len(entries.keys.Cols))) {
-		known = record.AppendOrderedValue(known, v)
+		known, knownDense = record.AppendOrderedValue(known, v), dense.AppendKeyValue(knownDense, v)
 	}
 	if entries.layout.Direct {
 		prefixes = [][]byte{append([]byte{byte(o.Op)}, known...)}
 	}
 	for first, space := range entries.layout.Spaces {
-		if prefix := []byte{byte(o.Op), first}; space.Content == opstate.Keyed && space.Skip == 0 {
-			prefixes = append(prefixes, append(prefix, known...))
-		} else {
+		switch prefix := []byte{byte(o.Op), first}; {
+		case space.Content != opstate.Keyed || space.Skip > 0:
 			prefixes = append(prefixes, prefix)
+		case space.Dense:
+			prefixes = append(prefixes, append(prefix, knownDense...))
+		default:
+			prefixes = append(prefixes, append(prefix, known...))
 		}
 	}
 	remove := func(e *entry, selected bool) error {

@@ -70,6 +70,9 @@ func adapt(n *node) {
 	if top := n.op.TopN; top != nil {
 		top.Rows = top.Rows && n.old.op.TopN.Rows
 	}
+	if j := n.op.Join; j != nil && n.reload == nil {
+		j.Dense = n.old.op.Join.Dense
+	}
 	a := n.op.Aggregate
 	if a == nil {
 		return

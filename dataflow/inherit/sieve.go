@@ -4,6 +4,7 @@ import (
 	"bytes"
 
 	"github.com/millrace/millrace/dataflow/batch"
+	"github.com/millrace/millrace/dataflow/dense"
 	"github.com/millrace/millrace/dataflow/operator"
 	"github.com/millrace/millrace/dataflow/opstate"
 	"github.com/millrace/millrace/dataflow/timeindex"
@@ -53,13 +54,13 @@ func (s *sieve) add(key, value []byte) (err error) {
 	switch {
 	case !known && s.layout.Direct:
 		e.Content = opstate.Keyed
-		e.bare, err = s.addKey(key[1:])
+		e.bare, err = s.addKey(key[1:], e.Space)
 	case !known || len(key) < 2+e.Skip:
 		err = opstate.Corrupted("operator %d has an entry of an unknown kind", key[0])
 	case e.Content == opstate.Keyed, e.Content == opstate.AsideKey:
-		e.bare, err = s.addKey(key[2+e.Skip:])
+		e.bare, err = s.addKey(key[2+e.Skip:], e.Space)
 	case e.Content == opstate.KeyLists, e.Content == opstate.RowKeyLists:
-		err = s.addList(value, e.Content)
+		err = s.addList(value, e.Space)
 	case e.Content == opstate.HeldRows:
 		s.row.Reset()
 		if err = timeindex.DecodeRow(key, value, s.row, batch.AllColumns(len(s.in))); err == nil {
@@ -75,22 +76,26 @@ func (s *sieve) add(key, value []byte) (err error) {
 	return err
 }
 
-func (s *sieve) addKey(encoded []byte) (bare bool, err error) {
+func (s *sieve) addKey(encoded []byte, space opstate.Space) (bare bool, err error) {
+	decode := record.DecodeOrdered
+	if space.Dense {
+		decode = dense.DecodeKey
+	}
 	for c := 0; c < len(s.keys.Cols) && err == nil; c++ {
-		encoded, err = record.DecodeOrdered(encoded, &s.keys.Cols[c])
+		encoded, err = decode(encoded, &s.keys.Cols[c])
 	}
 	s.keys.N++
 	return len(encoded) == 0, err
 }
 
-func (s *sieve) addList(list []byte, content opstate.Content) (err error) {
+func (s *sieve) addList(list []byte, space opstate.Space) (err error) {
 	for len(list) > 0 && err == nil {
 		key, rest, ok := opstate.ReadBytes(list)
 		switch list = rest; {
 		case !ok:
 			return opstate.Corrupted("a list of keys cannot be decoded")
-		case content == opstate.KeyLists:
-			_, err = s.addKey(key)
+		case space.Content == opstate.KeyLists:
+			_, err = s.addKey(key, space)
 		default:
 			err = record.DecodeRow(key, s.keys, batch.AllColumns(len(s.keys.Cols)))
 			s.keys.N++

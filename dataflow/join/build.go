@@ -37,6 +37,9 @@ func New(b *operator.Builder) (*Operator, error) {
 		if len(leftKeys) != 1 || len(rightKeys) != 1 {
 			return nil, operator.Defect("operator %d is a NOT IN over %d keys", b.Index, len(leftKeys))
 		}
+		if p.Dense {
+			return nil, operator.Defect("operator %d is a NOT IN with dense keys", b.Index)
+		}
 		if residual != nil { // which rows are compared depends on both: no key and no sum tells, every pair is looked at
 			residual = notInResidual(p, b.Inputs[0].Schema, b.Inputs[1].Schema)
 			leftKeys, rightKeys = nil, nil
@@ -153,6 +156,7 @@ func (j *Operator) prepareSide(b *operator.Builder, s int, unique [2]bool) {
 	side.tallied = side.counted || side.bounded
 	side.codec.total = other.watched && !otherCounted
 	side.totalOnly = side.codec.total && !j.pairs && !side.watched
+	side.codec.dense = p.Dense
 	side.codec.matches = side.counted
 	side.codec.expires = side.expire != nil
 	side.dropped = unique[1-s] && other.appendOnly && !other.watched && !side.codec.total ||

@@ -250,7 +250,7 @@ func (j *Operator) gatherSide(side *joinSide, src *joinSource, rows []int32, nee
 		if at < 0 {
 			at = int32(src.late.N)
 			r := &side.stored[src.of[row]]
-			if err := record.DecodeRow(j.arena[r.late:r.to], src.late, side.late); err != nil {
+			if err := side.codec.decodeColumns(j.arena[r.late:r.to], src.late, side.late); err != nil {
 				return err
 			}
 			src.late.N++

@@ -6,8 +6,10 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"github.com/millrace/millrace/dataflow/dense"
 	"github.com/millrace/millrace/dataflow/opstate"
 	"github.com/millrace/millrace/dataflow/timeindex"
+	"github.com/millrace/millrace/record"
 )
 
 // The rows of one side of a join that have one key are a group. Its head is the entry at the group's key:
@@ -27,6 +29,9 @@ import (
 // A row is its length without itself (uvarint), its weight (varint), the number of its matches (varint) if that is
 // kept, the bucket of time in which it expires (varint) if it does, the bytes of its early columns (uvarint) if there are
 // early and late ones, and the columns, early ones first, each in record's row encoding.
+//
+// With plan.Join.Dense, keys and columns have the encodings of package dense, and a head has no version. A row begins with twice its length, plus 1
+// if its weight follows. The weight is otherwise 1.
 const (
 	joinVersion = 1
 	groupPacked = 0
@@ -81,18 +86,60 @@ type groupCodec struct {
 	expires bool
 	parted  bool // there are early and late columns
 	allLate bool // there are no early ones
+	dense   bool // see plan.Join.Dense
+}
+
+// appendKey appends one column of a group's key.
+func (g *groupCodec) appendKey(dst []byte, c *record.Column, i int) []byte {
+	if g.dense {
+		return dense.AppendKey(dst, c, i)
+	}
+	return record.AppendOrdered(dst, c, i)
+}
+
+func (g *groupCodec) decodeKey(src []byte, c *record.Column) (rest []byte, err error) {
+	if g.dense {
+		return dense.DecodeKey(src, c)
+	}
+	return record.DecodeOrdered(src, c)
+}
+
+// appendColumns appends the early or the late columns of a row.
+func (g *groupCodec) appendColumns(dst []byte, d *record.Delta, cols []int, i int) []byte {
+	if g.dense {
+		return dense.AppendRow(dst, d, cols, i)
+	}
+	return record.AppendRow(dst, d, cols, i)
+}
+
+func (g *groupCodec) decodeColumns(src []byte, d *record.Delta, cols []int) error {
+	if g.dense {
+		return dense.DecodeRow(src, d, cols)
+	}
+	return record.DecodeRow(src, d, cols)
+}
+
+// rowLength decodes the first field of a row. n is the size of that field, as for binary.Uvarint.
+func (g *groupCodec) rowLength(row []byte) (length uint64, n int, hasWeight bool) {
+	if length, n = binary.Uvarint(row); g.dense {
+		return length >> 1, n, length&1 != 0
+	}
+	return length, n, true
 }
 
 // head decodes the head of a group, which is arena[at:].
 func (g *groupCodec) head(arena []byte, at int) (groupHead, error) {
 	v := arena[at:]
 	h := groupHead{there: true, due: timeindex.Never, to: len(arena)}
-	if len(v) < headBytes || v[0] != joinVersion {
+	if len(v) == 0 || !g.dense && (len(v) < headBytes || v[0] != joinVersion) {
 		return h, opstate.Corrupted("a join group is stored in an unknown format version")
 	}
-	h.layout = v[1]
+	if !g.dense {
+		v = v[1:]
+	}
+	h.layout = v[0]
 	// After the first field that doesn't decode the others are left alone, and `ok` says so once at the end.
-	rest, ok := v[headBytes:], true
+	rest, ok := v[1:], true
 	if g.total {
 		h.total, rest, ok = opstate.ReadInt(rest)
 	}
@@ -122,7 +169,10 @@ func (g *groupCodec) head(arena []byte, at int) (groupHead, error) {
 
 // appendHead appends h without its rows.
 func (g *groupCodec) appendHead(dst []byte, h *groupHead) []byte {
-	dst = append(dst, joinVersion, h.layout)
+	if !g.dense {
+		dst = append(dst, joinVersion)
+	}
+	dst = append(dst, h.layout)
 	if g.total {
 		dst = binary.AppendVarint(dst, h.total)
 	}
@@ -144,15 +194,17 @@ func (g *groupCodec) appendHead(dst []byte, h *groupHead) []byte {
 func (g *groupCodec) rows(dst []groupRow, arena []byte, at, to int) ([]groupRow, error) {
 	v := arena[:to]
 	for at < to {
-		size, n := binary.Uvarint(v[at:])
+		size, n, hasWeight := g.rowLength(v[at:])
 		if n <= 0 || size > uint64(to-at-n) {
 			return dst, badGroup()
 		}
 		at += n
 		end := at + int(size)
-		r := groupRow{due: timeindex.Never, to: int32(end)}
+		r := groupRow{weight: 1, due: timeindex.Never, to: int32(end)}
 		rest, ok := v[at:end], true
-		r.weight, rest, ok = opstate.ReadInt(rest)
+		if hasWeight {
+			r.weight, rest, ok = opstate.ReadInt(rest)
+		}
 		if ok && g.matches {
 			r.matches, rest, ok = opstate.ReadInt(rest)
 		}
@@ -181,7 +233,10 @@ func (g *groupCodec) rows(dst []groupRow, arena []byte, at, to int) ([]groupRow,
 // appendRow appends r, whose columns are in arena.
 func (g *groupCodec) appendRow(dst []byte, r *groupRow, arena []byte) []byte {
 	var head [4 * binary.MaxVarintLen64]byte
-	h := binary.AppendVarint(head[:0], r.weight)
+	h, hasWeight := head[:0], uint64(0)
+	if !g.dense || r.weight != 1 {
+		h, hasWeight = binary.AppendVarint(h, r.weight), 1
+	}
 	if g.matches {
 		h = binary.AppendVarint(h, r.matches)
 	}
@@ -191,7 +246,11 @@ func (g *groupCodec) appendRow(dst []byte, r *groupRow, arena []byte) []byte {
 	if g.parted {
 		h = binary.AppendUvarint(h, uint64(r.late-r.at))
 	}
-	dst = binary.AppendUvarint(dst, uint64(len(h)+int(r.to-r.at)))
+	length := uint64(len(h) + int(r.to-r.at))
+	if g.dense {
+		length = length<<1 | hasWeight
+	}
+	dst = binary.AppendUvarint(dst, length)
 	dst = append(dst, h...)
 	return append(dst, arena[r.at:r.to]...)
 }

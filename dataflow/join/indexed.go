@@ -76,7 +76,7 @@ func (j *Operator) KeysNeeded(changes *record.Delta) (*record.Delta, error) {
 		if j.indexed.expects(changes, []int32{i}) {
 			continue
 		}
-		j.key = appendKey(append(j.key[:0], j.index, 1), changes, j.sides[1].keys, int(i))
+		j.keyOfRow(0, changes, int(i))
 		_, stored, err := j.state.Get(j.key)
 		if err != nil {
 			return nil, err

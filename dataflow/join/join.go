@@ -296,14 +296,22 @@ func (j *Operator) probeAll() error {
 		j.usage.Begin()
 		err := j.probe(slot)
 		if j.usage.End() {
-			j.keyOf(slot, 0)
-			j.usage.Name(j.index, j.key[2:])
+			j.nameKey(slot)
 		}
 		if err != nil {
 			return err
 		}
 	}
 	return j.finishBatch()
+}
+
+// nameKey reports the key of a slot to usage, in the encoding by which keys are set aside.
+func (j *Operator) nameKey(slot int) {
+	j.key = j.key[:0]
+	for c := range j.keyCols.Cols {
+		j.key = record.AppendOrdered(j.key, &j.keyCols.Cols[c], slot)
+	}
+	j.usage.Name(j.index, j.key)
 }
 
 func (j *Operator) reset() {
@@ -437,7 +445,7 @@ func (j *Operator) sequence(from, n int32) []int32 {
 func (j *Operator) keyOf(slot, s int) {
 	j.key = append(j.key[:0], j.index, byte(1+s))
 	for c := range j.keyCols.Cols {
-		j.key = record.AppendOrdered(j.key, &j.keyCols.Cols[c], slot)
+		j.key = j.sides[s].codec.appendKey(j.key, &j.keyCols.Cols[c], slot)
 	}
 }
 
@@ -513,7 +521,7 @@ func (j *Operator) decode(side *joinSide, slot int, lo, hi int32) (int32, error)
 		r := &side.stored[i]
 		// Only what conditions and keys read is decoded here. Most rows that are found pair with few, or none, and the late columns are fetched for those alone.
 		if len(side.early) > 0 {
-			if err := record.DecodeRow(j.arena[r.at:r.late], src.rows, side.early); err != nil {
+			if err := side.codec.decodeColumns(j.arena[r.at:r.late], src.rows, side.early); err != nil {
 				return 0, err
 			}
 		}

@@ -7,7 +7,8 @@ import (
 
 // Layout describes the state of a join of any kind.
 func Layout(op *plan.Op) opstate.Layout {
-	left, right := opstate.Space{Content: opstate.Keyed}, opstate.Space{Content: opstate.Keyed, Right: true}
+	dense := op.Join != nil && op.Join.Dense
+	left, right := opstate.Space{Content: opstate.Keyed, Dense: dense}, opstate.Space{Content: opstate.Keyed, Right: true, Dense: dense}
 	if j := op.AsOfJoin; j != nil {
 		return opstate.Layout{Keys: [][]int{j.LeftKeys, j.RightKeys}, Spaces: map[byte]opstate.Space{0: left, 1: right}}
 	}
@@ -26,7 +27,7 @@ func Layout(op *plan.Op) opstate.Layout {
 		}
 	}
 	if j.LeftExpire != nil || j.RightExpire != nil {
-		l.Spaces[3], l.Spaces[4] = opstate.Space{Content: opstate.KeyLists}, opstate.Space{Content: opstate.KeyLists, Right: true}
+		l.Spaces[3], l.Spaces[4] = opstate.Space{Content: opstate.KeyLists, Dense: dense}, opstate.Space{Content: opstate.KeyLists, Right: true, Dense: dense}
 	}
 	return l
 }

@@ -72,15 +72,23 @@ func (j *Operator) cacheRetracted() (err error) {
 	return err
 }
 
+// keyOfRow sets j.key to the key of the group on side s that a right row belongs to or matches.
+func (j *Operator) keyOfRow(s int, rows *record.Delta, i int) {
+	j.key = append(j.key[:0], j.index, byte(1+s))
+	for _, c := range j.sides[1].keys {
+		j.key = j.sides[s].codec.appendKey(j.key, &rows.Cols[c], i)
+	}
+}
+
 // cacheRow makes a right row the whole group of its key.
 func (j *Operator) cacheRow(rows *record.Delta, i int) error {
 	side := &j.sides[1]
-	j.key = appendKey(append(j.key[:0], j.index, 2), rows, side.keys, i)
+	j.keyOfRow(1, rows, i)
 	j.head = side.codec.appendHead(j.head[:0], &groupHead{total: 1})
 	if !side.totalOnly {
-		j.entry = record.AppendRow(j.entry[:0], rows, side.early, i)
+		j.entry = side.codec.appendColumns(j.entry[:0], rows, side.early, i)
 		late := len(j.entry)
-		j.entry = record.AppendRow(j.entry, rows, side.late, i)
+		j.entry = side.codec.appendColumns(j.entry, rows, side.late, i)
 		j.head = side.codec.appendRow(j.head, &groupRow{weight: 1, late: int32(late), to: int32(len(j.entry))}, j.entry)
 	}
 	return j.probed.Set(j.key, j.head)

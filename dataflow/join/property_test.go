@@ -103,6 +103,7 @@ func newJoinWorld(t *testing.T, rng *rand.Rand) *joinWorld {
 	}
 	w.op = plan.Op{Kind: plan.OpJoin, Inputs: []int{0, 1}, Schema: out, Join: j}
 	w.history()
+	j.Dense = j.Kind != plan.JoinNotIn && rng.IntN(2) == 0
 	return w
 }
 

@@ -137,11 +137,11 @@ func (j *Operator) encode(side *joinSide, i int32) groupRow {
 	r.past = side.bounded && !side.alone && side.now.added[i] <= 0
 	r.due = side.dueOf(i)
 	if len(side.early) > 0 {
-		j.arena = record.AppendRow(j.arena, in, side.early, int(i))
+		j.arena = side.codec.appendColumns(j.arena, in, side.early, int(i))
 	}
 	r.late = int32(len(j.arena))
 	if len(side.late) > 0 {
-		j.arena = record.AppendRow(j.arena, in, side.late, int(i))
+		j.arena = side.codec.appendColumns(j.arena, in, side.late, int(i))
 	}
 	r.to = int32(len(j.arena))
 	return r
@@ -177,7 +177,7 @@ func (j *Operator) extend(side *joinSide, h *groupHead, slot int) error {
 	for len(kept)+len(added) > j.limit {
 		full := 0 // of added, up to the row with which there are more bytes than a head has
 		for len(kept)+full <= j.limit {
-			n, size := binary.Uvarint(added[full:])
+			n, size, _ := side.codec.rowLength(added[full:])
 			full += size + int(n)
 		}
 		if err := j.writeNext(h, kept, added[:full]); err != nil {
@@ -195,6 +195,11 @@ func (j *Operator) appendNew(dst []byte, side *joinSide, i int32) ([]byte, int64
 	r := groupRow{weight: in.Weights[i], due: side.dueOf(i)}
 	if !side.keeps(j, &r) {
 		return dst, timeindex.Never
+	}
+	if side.codec.dense {
+		r = j.encode(side, i)
+		dst, j.arena = side.codec.appendRow(dst, &r, j.arena), j.arena[:r.at]
+		return dst, r.due
 	}
 	at := len(dst)
 	dst = binary.AppendVarint(append(dst, 0, 0), r.weight)

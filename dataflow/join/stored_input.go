@@ -35,7 +35,7 @@ func (r *sideReader) decode(key, value []byte) (_ *record.Delta, err error) {
 	side, segment := r.side, key[headBytes:]
 	r.key.Reset()
 	for c := range r.key.Cols {
-		if segment, err = record.DecodeOrdered(segment, &r.key.Cols[c]); err != nil {
+		if segment, err = side.codec.decodeKey(segment, &r.key.Cols[c]); err != nil {
 			return nil, err
 		}
 	}
@@ -57,10 +57,10 @@ func (r *sideReader) decode(key, value []byte) (_ *record.Delta, err error) {
 
 func (r *sideReader) appendRow(row *groupRow, entry []byte) (err error) {
 	if len(r.side.early) > 0 {
-		err = record.DecodeRow(entry[row.at:row.late], r.rows, r.side.early)
+		err = r.side.codec.decodeColumns(entry[row.at:row.late], r.rows, r.side.early)
 	}
 	if len(r.side.late) > 0 && err == nil {
-		err = record.DecodeRow(entry[row.late:row.to], r.rows, r.side.late)
+		err = r.side.codec.decodeColumns(entry[row.late:row.to], r.rows, r.side.late)
 	}
 	for _, k := range r.ofKey {
 		r.rows.Cols[r.side.keys[k]].AppendFrom(&r.key.Cols[k], 0)

@@ -7,5 +7,7 @@
 //	0, i                            the size of that heap
 //	128+i, number, key [, segment]  the addresses in the heap of the rows with a key; see lists
 //
+// Keys and rows have the encodings of package dense.
+//
 // Which rows an entry has must never depend on the order of the rows within a tick, because replicas combine entries of different primaries.
 package multijoin

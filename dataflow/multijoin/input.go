@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/dataflow/batch"
+	"github.com/millrace/millrace/dataflow/dense"
 	"github.com/millrace/millrace/dataflow/operator"
 	"github.com/millrace/millrace/record"
 )
@@ -104,7 +105,7 @@ func (in *input) store(changes *record.Delta, emptied func(row int32, weight int
 	items, encoded := make([]item, changes.N), make([]byte, 0, size)
 	for i := range items {
 		at := len(encoded)
-		encoded = record.AppendRow(encoded, changes, in.columns, i)
+		encoded = dense.AppendRow(encoded, changes, in.columns, i)
 		items[i] = item{encoded[at:], changes.Weight(i)}
 	}
 	var err error
@@ -134,7 +135,7 @@ func (in *input) store(changes *record.Delta, emptied func(row int32, weight int
 // find appends each row of the selected key of an index to rows, and then calls fn with its weight. It reports whether the key has rows.
 func (in *input) find(x *index, rows *record.Delta, fn func(weight int64) error) (found bool, err error) {
 	decode := func(it item) error {
-		if err := record.DecodeRow(it.data, rows, in.columns); err != nil {
+		if err := dense.DecodeRow(it.data, rows, in.columns); err != nil {
 			return err
 		}
 		if in.heap != nil { // a row with another key may have the same address

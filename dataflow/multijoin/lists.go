@@ -3,6 +3,7 @@ package multijoin
 import (
 	"encoding/binary"
 
+	"github.com/millrace/millrace/dataflow/dense"
 	"github.com/millrace/millrace/dataflow/opstate"
 	"github.com/millrace/millrace/record"
 )
@@ -51,7 +52,7 @@ func (l *lists) selectKey(rows *record.Delta, columns []int, row int) {
 
 func appendKey(dst []byte, rows *record.Delta, columns []int, row int) []byte {
 	for _, c := range columns {
-		dst = record.AppendOrdered(dst, &rows.Cols[c], row)
+		dst = dense.AppendKey(dst, &rows.Cols[c], row)
 	}
 	return dst
 }

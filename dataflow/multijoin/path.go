@@ -91,7 +91,7 @@ func (j *Operator) extend(t *tuples, keys selection, path []step) error {
 		if j.usage != nil && !j.inKey {
 			j.inKey = true
 			j.usage.Begin()
-			defer j.endKey(s.index)
+			defer j.endKey(s.index, &f.keys, int(same[0]))
 		}
 		found := false
 		if !null {
@@ -109,11 +109,16 @@ func (j *Operator) extend(t *tuples, keys selection, path []step) error {
 	return j.flush(t, path)
 }
 
-// endKey reports the memory that was needed for the selected key of a step.
-func (j *Operator) endKey(x *index) {
-	if j.inKey = false; j.usage.End() {
-		j.usage.Name(x.prefix[0], x.key[len(x.prefix):])
+// endKey reports the memory that was needed for one of the keys of a step.
+func (j *Operator) endKey(x *index, keys *record.Delta, row int) {
+	if j.inKey = false; !j.usage.End() {
+		return
 	}
+	var key []byte
+	for c := range keys.Cols {
+		key = record.AppendOrdered(key, &keys.Cols[c], row) // keys are set aside by this encoding
+	}
+	j.usage.Name(x.prefix[0], key)
 }
 
 // pair extends some tuples with the row that the first step of a path has just found.

@@ -1,6 +1,7 @@
 package multijoin
 
 import (
+	"github.com/millrace/millrace/dataflow/dense"
 	"github.com/millrace/millrace/dataflow/operator"
 	"github.com/millrace/millrace/dataflow/opstate"
 	"github.com/millrace/millrace/plan"
@@ -15,7 +16,7 @@ func Layout(p *plan.MultiJoin) (l opstate.Layout, ok bool) {
 		if len(keys) != 1 {
 			return opstate.Layout{}, false
 		}
-		l.Keys, l.Spaces[byte(1+input)] = append(l.Keys, keys[0]), opstate.Space{Content: opstate.Keyed}
+		l.Keys, l.Spaces[byte(1+input)] = append(l.Keys, keys[0]), opstate.Space{Content: opstate.Keyed, Dense: true}
 	}
 	return l, true
 }
@@ -60,6 +61,6 @@ func (r *storedReader) decodeItems(_, value []byte) (*record.Delta, error) {
 	r.rows.Reset()
 	return r.rows, eachOf(consolidate(items), func(it item) error {
 		r.rows.N, r.rows.Weights = r.rows.N+1, append(r.rows.Weights, it.weight)
-		return record.DecodeRow(it.data, r.rows, r.in.columns)
+		return dense.DecodeRow(it.data, r.rows, r.in.columns)
 	})
 }

@@ -16,6 +16,7 @@ type Space struct {
 	Content Content
 	Skip    int  // for Keyed: the number of bytes between that byte and the key
 	Right   bool // the entries belong to the second input
+	Dense   bool // for Keyed and KeyLists: the keys have the encoding of package dense instead of the ordered one
 }
 
 // Content is the form of an entry.

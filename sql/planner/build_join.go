@@ -309,6 +309,7 @@ func (p *planner) joined(j *joinPlan, leftExpire, rightExpire *expiry) *stream {
 	op := &plan.Join{
 		Kind: j.kind, LeftKeys: l.positions(j.keys[0]), RightKeys: r.positions(j.keys[1]),
 		NullsEqual: j.nulls, LeftAppendOnly: l.appendOnly, RightAppendOnly: r.appendOnly, LeftUnique: l.unique(p.a.told(j.keys[0])), RightUnique: r.unique(p.a.told(j.keys[1])),
+		Dense: p.a.joins != nil && j.kind != plan.JoinNotIn, // joins are planned by their costs only if all nodes know this encoding
 	}
 	if p.live && leftExpire != nil {
 		op.LeftExpire = &plan.Expire{Col: l.pos[leftExpire.col], Delay: leftExpire.delay}
