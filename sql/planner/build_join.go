@@ -261,7 +261,7 @@ func (p *planner) broadcast(j *joinPlan, sides [2]*tree.Rel) bool {
 func (p *planner) meet(j *joinPlan) {
 	sides := [2]*stream{j.left, j.right}
 	order := [2]int{0, 1}
-	if sides[0].dist.kind != distHash && sides[1].dist.kind == distHash {
+	if (sides[0].dist.kind != distHash || j.method.Probe) && sides[1].dist.kind == distHash { // rows can be looked up only if they stay
 		order = [2]int{1, 0}
 	}
 	// A side that is hashed by some of its keys stays, and the other one moves to it.
