@@ -76,6 +76,7 @@ type joinGraph struct {
 
 type joinEdge struct {
 	parts    [2]int
+	columns  [2]int  // 0 for an expression
 	distinct float64 // values of the compared columns
 }
 
@@ -86,28 +87,26 @@ func newJoinGraph(parts []*tree.Rel, sizes []size, preds []*tree.Node) *joinGrap
 	for i, p := range parts {
 		outs[i] = tree.SetOf(p.Outs())
 	}
-	var columns [][2]int // of each edge; 0 for an expression
 	for _, p := range preds {
 		if p.Kind != plan.ExprCall || p.Func != "eq" {
 			continue
 		}
 		var e joinEdge
-		var cols [2]int
 		for side, arg := range p.Args {
 			if e.parts[side] = slices.IndexFunc(outs, func(o tree.IDSet) bool { return o.Touches(arg) && o.Within(arg) }); arg.Kind == plan.ExprCol {
-				cols[side] = arg.Col
+				e.columns[side] = arg.Col
 			}
 		}
 		if min(e.parts[0], e.parts[1]) >= 0 && e.parts[0] != e.parts[1] {
 			e.distinct = min(g.sizes[e.parts[0]].all, g.sizes[e.parts[1]].all)
-			g.edges, columns = append(g.edges, e), append(columns, cols)
+			g.edges = append(g.edges, e)
 		}
 	}
 	for changed := true; changed; {
 		changed = false
 		for i := range g.edges {
 			for k := range g.edges {
-				if shared := slices.ContainsFunc(columns[i][:], func(c int) bool { return c != 0 && slices.Contains(columns[k][:], c) }); shared && g.edges[k].distinct < g.edges[i].distinct {
+				if shared := slices.ContainsFunc(g.edges[i].columns[:], func(c int) bool { return c != 0 && slices.Contains(g.edges[k].columns[:], c) }); shared && g.edges[k].distinct < g.edges[i].distinct {
 					g.edges[i].distinct, changed = g.edges[k].distinct, true
 				}
 			}
@@ -116,16 +115,30 @@ func newJoinGraph(parts []*tree.Rel, sizes []size, preds []*tree.Node) *joinGrap
 	return g
 }
 
+// side returns the end of the edge that is at next, if the other one is at one of have, and otherwise -1.
+func (e *joinEdge) side(have []int, next int) int {
+	if side := slices.Index(e.parts[:], next); side >= 0 && slices.Contains(have, e.parts[1-side]) {
+		return side
+	}
+	return -1
+}
+
 // join returns the rows of the join of some relations with another one, or false if no equality connects them.
 func (g *joinGraph) join(have []int, rows float64, next int) (float64, bool) {
-	product, greatest, connected := 1.0, 1.0, false
-	for _, e := range g.edges {
-		if e.parts[0] == next && slices.Contains(have, e.parts[1]) || e.parts[1] == next && slices.Contains(have, e.parts[0]) {
+	keys, connected := g.keys(g.edges, have, next)
+	return max(rows*g.sizes[next].rows/keys, 1), connected
+}
+
+// keys returns how many values the key of that join can have, if it consists of those of some edges that connect its sides.
+func (g *joinGraph) keys(edges []joinEdge, have []int, next int) (_ float64, connected bool) {
+	product, greatest := 1.0, 1.0
+	for i := range edges {
+		if e := &edges[i]; e.side(have, next) >= 0 {
 			product, greatest, connected = product*e.distinct, max(greatest, e.distinct), true
 		}
 	}
 	// The columns of a composite key are not independent: it has no more values than the relation has rows.
-	return max(rows*g.sizes[next].rows/min(product, max(greatest, g.sizes[next].all)), 1), connected
+	return min(product, max(greatest, g.sizes[next].all)), connected
 }
 
 // cost returns the intermediate rows of an order.

@@ -11,6 +11,7 @@ import (
 
 const (
 	indexCost  = 0.25 // of one more index entry for a row of a multi-way join
+	entryCost  = 0.3  // of a state entry, apart from its rows
 	lookupCost = 0.02 // of passing a row through a join that does not store it
 	// indexReadCost is that of seeking a key in one partition of an index, and of fetching a row from it. It is low because a read uses no space.
 	indexReadCost = 0.1
@@ -41,6 +42,7 @@ type joinSide struct {
 type joinStep struct {
 	left, right joinSide
 	rows        float64 // of the result
+	keys        float64 // the number of values that the key can have
 	kind        plan.JoinKind
 	temporal    bool
 	keyed       bool // the right side is a stored relation that is joined by its key
@@ -110,11 +112,28 @@ func (v *viewJoins) joined(s *joinStep, m plan.JoinMethod) joinSide {
 	default:
 		out.cost += left.shuffleCost()*moved + (1+right.shuffleCost())*right.rows
 	}
+	out.cost += entryCost * v.entries(s, m, left, right)
 	// A backfill reads the first input of a multi-way join last. A few rows there would emit much of the result at once.
 	if m.Probe || s.temporal || tree.LeftOnly(s.kind) || right.rows > 2*out.root {
 		out.root = 0
 	}
 	return out
+}
+
+// entries estimates the state entries of a join. Each stored side has one for each of its keys, in every partition that has rows of the key.
+func (v *viewJoins) entries(s *joinStep, m plan.JoinMethod, left, right joinSide) (n float64) {
+	copies := 1.0
+	if m.Broadcast {
+		copies = float64(v.Partitions)
+	}
+	if !m.Probe {
+		n = min(right.rows, s.keys) * copies
+	}
+	// A stream grows without a limit, so its keys matter little beside its rows.
+	if s.temporal || left.unmoved {
+		return n
+	}
+	return n + min(left.rows, s.keys*copies)
 }
 
 // shuffleCost is the cost of sending a row to another partition. A stream may grow without a limit, and a hot key would limit its rate.
@@ -186,7 +205,7 @@ func (a *rewriter) chooseMethod(r *tree.Rel) {
 		return
 	}
 	s := &joinStep{left: a.sideOf(r.In[0], tree.IDSet{}), right: a.sideOf(r.In[1], equal), kind: r.Join, temporal: temporal, keyed: isKeyed(r.In[1], equal), indexed: probedIndex(r.In[1], equal) != nil}
-	s.rows = s.left.rows
+	s.rows, s.keys = s.left.rows, min(s.left.all, s.right.all)
 	if s.kind == plan.JoinLeft && !r.In[1].AtMostOne(equal) {
 		s.rows = max(s.rows, s.right.rows)
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/plan"
+	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql/tree"
 )
 
@@ -15,7 +16,7 @@ const (
 	// beamWidth is the number of partial orders that the search continues.
 	beamWidth = 128
 	// writtenOrderSlack is how much more than the best order that of FROM may cost, and still be kept.
-	writtenOrderSlack = 1.05
+	writtenOrderSlack = 1.02
 )
 
 // joinOrder is some relations in the order in which they are joined.
@@ -33,6 +34,8 @@ type joinSearch struct {
 	ids   []plan.JoinedRelation
 	sides []joinSide
 	equal [][]tree.IDSet // [i][k] has the columns of part i that equal expressions over part k
+
+	implied []joinEdge // see impliedEdges
 }
 
 // byCosts joins relations in the cheapest order, or returns nil to leave that to the rules of pushInner.
@@ -41,14 +44,15 @@ func (a *rewriter) byCosts(parts []*tree.Rel, preds []*tree.Node) *tree.Rel {
 		return nil
 	}
 	written := orderOfFrom(parts, preds)
-	best := a.newJoinSearch(parts, preds).choose(written)
+	search := a.newJoinSearch(parts, preds)
+	best := search.choose(written)
 	if best == nil {
 		return nil
 	}
 	if len(parts) > 2 && !slices.Equal(best.parts, written) {
 		a.Note("inner joins are reordered by the row counts of their relations")
 	}
-	out := parts[best.parts[0]]
+	out, equal := parts[best.parts[0]], columnClasses{}
 	a.joins.record(out, plan.JoinMethod{})
 	for i := 1; i < len(parts); i++ {
 		next, m := parts[best.parts[i]], best.methods[i]
@@ -57,7 +61,10 @@ func (a *rewriter) byCosts(parts []*tree.Rel, preds []*tree.Node) *tree.Rel {
 		}
 		var on []*tree.Node
 		on, preds = tree.Split(preds, tree.SetOf(slices.Concat(out.Outs(), next.Outs())).Within)
-		out = tree.Join(plan.JoinInner, out, next, on...)
+		for _, e := range search.impliedKey(best.parts[:i], best.parts[i]) {
+			on = append(on, tree.Call("eq", record.Boolean, 0, a.ColumnNode(e.columns[0], 0), a.ColumnNode(e.columns[1], 0)))
+		}
+		out = tree.Join(plan.JoinInner, out, next, equal.withoutRedundant(on)...)
 		out.Method = m
 	}
 	a.joins.finish(out, best.joinSide)
@@ -76,6 +83,7 @@ func (a *rewriter) newJoinSearch(parts []*tree.Rel, preds []*tree.Node) *joinSea
 		}
 	}
 	s.graph = newJoinGraph(parts, sizes, preds)
+	s.implied = s.graph.impliedEdges(equalColumns(preds))
 	return s
 }
 
@@ -122,18 +130,25 @@ func (s *joinSearch) appendJoined(out []joinOrder, from *joinOrder, next int) []
 	if len(parts) == 1 {
 		return append(out, joinOrder{s.sides[next], parts, []plan.JoinMethod{{}}})
 	}
-	rows, connected := s.graph.join(from.parts, from.rows, next)
-	if !connected {
-		return out
-	}
 	equal, right := tree.IDSet{}, s.sides[next]
+	keys, connected := s.graph.keys(s.graph.edges, from.parts, next)
+	if !connected {
+		implied := s.impliedKey(from.parts, next)
+		if keys, connected = s.graph.keys(implied, from.parts, next); !connected {
+			return out
+		}
+		for _, e := range implied {
+			equal[e.columns[e.side(from.parts, next)]] = true
+		}
+	}
+	rows := max(from.rows*right.rows/keys, 1)
 	for _, have := range from.parts {
 		maps.Copy(equal, s.equal[next][have])
 	}
 	if s.parts[next].AtMostOne(equal) {
 		rows = min(rows, max(from.rows*right.rows/right.all, 1))
 	}
-	step := &joinStep{left: from.joinSide, right: right, rows: rows, kind: plan.JoinInner, keyed: isKeyed(s.parts[next], equal), swaps: len(parts) > 2}
+	step := &joinStep{left: from.joinSide, right: right, rows: rows, keys: keys, kind: plan.JoinInner, keyed: isKeyed(s.parts[next], equal), swaps: len(parts) > 2}
 	step.indexed = probedIndex(s.parts[next], equal) != nil
 	for _, m := range s.methodsFor(s.ids[next], step) {
 		out = append(out, joinOrder{s.joined(step, m), parts, append(slices.Clip(from.methods), m)})
