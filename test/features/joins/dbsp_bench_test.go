@@ -26,6 +26,7 @@ type starPhase struct {
 	facts   int
 	changes string   // in the format of the DBSP program
 	seconds float64  // of Millrace's CPU time
+	alone   float64  // the same without the table's part
 	result  []string // Millrace's, after the phase
 }
 
@@ -49,7 +50,7 @@ func TestBenchStarBesideDBSP(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	fmt.Println("| the star, in facts per CPU second | Millrace | DBSP | ratio |\n|---|---|---|---|")
+	fmt.Println("| the star, in facts per CPU second | Millrace | DBSP | ratio | of the view alone |\n|---|---|---|---|---|")
 	for i, p := range phases {
 		seconds, err := strconv.ParseFloat(strings.Fields(string(out))[i], 64)
 		if err != nil {
@@ -62,7 +63,7 @@ func TestBenchStarBesideDBSP(t *testing.T) {
 		if got := slices.Collect(strings.Lines(string(result))); !slices.Equal(got, p.result) {
 			t.Fatalf("%s: the results differ; DBSP has %d rows, and Millrace has %d", p.title, len(got), len(p.result))
 		}
-		fmt.Printf("| %s | %.0f | %.0f | %.2f |\n", p.title, float64(p.facts)/p.seconds, float64(p.facts)/seconds, seconds/p.seconds)
+		fmt.Printf("| %s | %.0f | %.0f | %.2f | %.2f |\n", p.title, float64(p.facts)/p.seconds, float64(p.facts)/seconds, seconds/p.seconds, seconds/p.alone)
 	}
 }
 
@@ -77,11 +78,15 @@ func measureStar(t *testing.T) (phases []starPhase) {
 		t.Fatal(err)
 	}
 	defer conn.Close(t.Context())
-	measure := func(title string, facts int, changes string, work func()) {
+	cpuTime := func(work func()) float64 {
 		n.AwaitIdle(settled)
 		// The query waits for the view, and cpuOf for the background work.
-		seconds := cpuOf([]*process.Node{n}, func() { work(); n.SQL("SELECT * FROM star LIMIT 1") })[0]
-		phases = append(phases, starPhase{title, facts, changes, seconds, csvLines(n, "SELECT 1, * FROM star ORDER BY id")})
+		return cpuOf([]*process.Node{n}, func() { work(); n.SQL("SELECT * FROM star LIMIT 1") })[0]
+	}
+	var works []func()
+	measure := func(title string, facts int, changes string, work func()) {
+		seconds := cpuTime(work)
+		phases, works = append(phases, starPhase{title, facts, changes, seconds, seconds, csvLines(n, "SELECT 1, * FROM star ORDER BY id")}), append(works, work)
 	}
 
 	var dimensions string
@@ -107,6 +112,14 @@ func measureStar(t *testing.T) (phases []starPhase) {
 			}
 		}
 	})
+	for i := 1; i < len(phases); i++ { // the backfill changes no table
+		n.SQL("ALTER MATERIALIZED VIEW star PAUSE")
+		works[i]()
+		phases[i].alone = cpuTime(func() { n.SQL("ALTER MATERIALIZED VIEW star RESUME") })
+		if !slices.Equal(csvLines(n, "SELECT 1, * FROM star ORDER BY id"), phases[i].result) {
+			t.Fatalf("%s: the view has other rows after a pause", phases[i].title)
+		}
+	}
 	return phases
 }
 

@@ -54,7 +54,7 @@ func TestSystemTPCHViews(t *testing.T) {
 	}
 	measure(func() { changes.apply(t, conn) })
 	fmt.Printf("The tables alone apply %.0f changes in a CPU second.\n\n", changes.count/measure(func() { changes.apply(t, conn) }))
-	fmt.Printf("| TPC-H at scale factor %g | backfill, CPU seconds | state, MB | changes in a CPU second, with the tables |\n|---|---|---|---|\n", *scale)
+	fmt.Printf("| TPC-H at scale factor %g | backfill, CPU seconds | state, MB | changes in a CPU second, with the tables | the view alone |\n|---|---|---|---|---|\n", *scale)
 	var views []measuredView
 	for _, q := range s.Queries {
 		if *onlyQueries != "" && !slices.Contains(strings.Split(*onlyQueries, ","), fmt.Sprint(q.Number)) {
@@ -71,7 +71,13 @@ func TestSystemTPCHViews(t *testing.T) {
 			v.afterInserts = read()
 		})
 		q.checkSorted(t, slices.Clone(v.afterInserts))
-		fmt.Printf("| %d | %.2f | %.1f | %.0f |\n", q.Number, backfill, size/1e6, v.rate)
+		catchUp := func(change func(*testing.T, *pgconn.PgConn)) float64 {
+			measure(func() { run(t, conn, "ALTER MATERIALIZED VIEW result PAUSE"); change(t, conn) })
+			return measure(func() { run(t, conn, "ALTER MATERIALIZED VIEW result RESUME"); read() })
+		}
+		v.rateAlone = changes.count / (catchUp(changes.delete) + catchUp(changes.insert))
+		q.checkSorted(t, read())
+		fmt.Printf("| %d | %.2f | %.1f | %.0f | %.0f |\n", q.Number, backfill, size/1e6, v.rate, v.rateAlone)
 		measure(func() { run(t, conn, "DROP MATERIALIZED VIEW result") })
 		views, stateBytes = append(views, v), stateBytes+size
 	}
@@ -85,6 +91,7 @@ func TestSystemTPCHViews(t *testing.T) {
 type measuredView struct {
 	query
 	rate         float64 // changes in a CPU second
+	rateAlone    float64 // the same for changes that the tables have applied while the view was paused
 	afterDeletes [][][]byte
 	afterInserts [][][]byte
 }
