@@ -341,6 +341,7 @@ func (p *Partition) KeepDeltas(after func() ids.Tick) { p.deltas.keptAfter = aft
 // DropRows adds to a batch the deletion of all rows: those of an earlier stage's history, which nobody needs any more.
 func (p *Partition) DropRows(b *storage.Batch) {
 	b.DeleteRange(storage.PrefixRange(p.o.Prefix(storage.SpaceRows)))
+	p.rows.bytes, p.rows.table.bytes = 0, 0
 }
 
 // Written notes that the batch was committed. tight: there is no room in memory for more than the limit.
