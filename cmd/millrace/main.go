@@ -1,5 +1,6 @@
 // Package main is the millrace command: the node (serve) and the command-line client. Results go to stdout, messages to
-// stderr, each error in one line. It exits with 0 when done, 1 when the cluster said no, 2 on wrong usage.
+// stderr, each error in one line. It exits with 0 when done, 1 when the cluster said no, 2 on wrong usage,
+// and 3 when plan --fail-on-loss finds a loss.
 package main
 
 import (
@@ -25,6 +26,7 @@ const (
 	exitDone    = 0
 	exitRefused = 1 // the cluster said no
 	exitUsage   = 2
+	exitLoss    = 3
 )
 
 func main() {
@@ -61,6 +63,9 @@ func run(args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 	var usage *usageError
 	if errors.As(err, &usage) {
 		return exitUsage
+	}
+	if _, ok := errors.AsType[lossError](err); ok {
+		return exitLoss
 	}
 	return exitRefused
 }

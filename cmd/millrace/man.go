@@ -86,7 +86,7 @@ func manual(name string, c *cobra.Command) string {
 	}
 	if name == "millrace" {
 		section("EXIT STATUS")
-		b.WriteString("0 on success, 1 if the operation failed, 2 on a usage error.\n")
+		b.WriteString("0 on success, 1 if the operation failed, 2 on a usage error, 3 if the plan command was asked to fail on a loss of data and found one.\n")
 	}
 	section("SEE ALSO")
 	above := "millrace"

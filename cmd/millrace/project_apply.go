@@ -17,6 +17,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/session/project"
+	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -31,19 +32,45 @@ rebuilt or dropped, how much input each view reads, and what would be lost. It c
 	}
 	o := addProjectFlags(c)
 	check := c.Flags().Bool("check", false, "fail unless the plan is empty")
+	failOnLoss := c.Flags().Bool("fail-on-loss", false, "exit with status 3 if apply would refuse the plan because it loses data")
+	allowed := allowDataLossFlag(c, "with --fail-on-loss, allow")
 	c.RunE = func(c *cobra.Command, args []string) error {
+		if *allowed != "" && !*failOnLoss {
+			return usagef("--allow-data-loss requires --fail-on-loss")
+		}
 		return a.withProject(c.Context(), directoryIn(args), o, func(p *openProject) error {
 			changes, err := p.do(c.Context(), syntax.PlanProject, nil)
 			if err != nil {
 				return err
 			}
-			if *check && len(changes.rows) > 0 {
+			if *failOnLoss && losesMoreThan(changes.rows, *allowed) {
+				err = lossError(lossAdvice(changes.rows))
+			} else if *check && len(changes.rows) > 0 {
 				err = errors.New("the cluster differs from the project")
 			}
 			return cmp.Or(p.print(changes, printPlan), err)
 		})
 	}
 	return c
+}
+
+func allowDataLossFlag(c *cobra.Command, usagePrefix string) *string {
+	allowed := c.Flags().String("allow-data-loss", "", usagePrefix+" changes that lose data: all, or with =NAME,... those of some objects")
+	c.Flags().Lookup("allow-data-loss").NoOptDefVal = syntax.AllObjects
+	return allowed
+}
+
+// lossError ends the command with exitLoss.
+type lossError string
+
+func (e lossError) Error() string { return string(e) }
+
+// losesMoreThan reports whether a plan has a loss that a value of --allow-data-loss does not cover.
+func losesMoreThan(changes []map[string]string, allowed string) bool {
+	names := parser.SplitObjectNames(allowed)
+	return !slices.Contains(names, syntax.AllObjects) && slices.ContainsFunc(changes, func(c map[string]string) bool {
+		return c["loss"] != "" && !slices.Contains(names, c["name"])
+	})
 }
 
 func printPlan(out io.Writer, changes []map[string]string) {
@@ -82,8 +109,7 @@ switch at one tick. The job continues if this command or a node stops; CANCEL JO
 		Args:    cobra.MaximumNArgs(1),
 	}
 	o := addProjectFlags(c)
-	allowed := c.Flags().String("allow-data-loss", "", "allow changes that lose data: all, or with =NAME,... those of some objects")
-	c.Flags().Lookup("allow-data-loss").NoOptDefVal = syntax.AllObjects
+	allowed := allowDataLossFlag(c, "allow")
 	detach := c.Flags().Bool("detach", false, "return when the job has started")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		return a.withProject(c.Context(), directoryIn(args), o, func(p *openProject) error { return p.apply(c.Context(), *allowed, *detach) })
@@ -97,7 +123,7 @@ func (p *openProject) apply(ctx context.Context, allowed string, detach bool) er
 		if changes, err = p.do(ctx, syntax.PlanProject, nil); err != nil {
 			return err
 		}
-		return cmp.Or(p.print(changes, printPlan), errLosesData(changes.rows))
+		return cmp.Or(p.print(changes, printPlan), errors.New("nothing was changed, because "+lossAdvice(changes.rows)))
 	}
 	if err == nil {
 		err = p.print(changes, printPlan)
@@ -113,8 +139,8 @@ func (p *openProject) apply(ctx context.Context, allowed string, detach bool) er
 	return p.awaitJob(ctx, id)
 }
 
-// errLosesData explains how to accept exactly the losses of a plan.
-func errLosesData(changes []map[string]string) error {
+// lossAdvice explains how to accept exactly the losses of a plan.
+func lossAdvice(changes []map[string]string) string {
 	var names []string
 	keep := ", or --keep to leave the objects that the project lacks"
 	for _, c := range changes {
@@ -128,7 +154,7 @@ func errLosesData(changes []map[string]string) error {
 	if strings.ContainsAny(list, " ()[]<>$*?&|;'\"`\\") {
 		list = "'" + strings.ReplaceAll(list, "'", `'\''`) + "'"
 	}
-	return fmt.Errorf("nothing was changed, because the plan loses data; use --allow-data-loss=%s to accept that%s", list, keep)
+	return fmt.Sprintf("the plan loses data; use --allow-data-loss=%s to accept that%s", list, keep)
 }
 
 // jobPatience is how long the cluster may be unreachable while a command waits for a job.

@@ -86,6 +86,21 @@ func projectFiles(c *cursor.Cursor, s *syntax.Project) error {
 	return c.Require(token.Close, `"," or ")"`)
 }
 
+// SplitObjectNames returns the names in an option of a project, such as allow_data_loss.
+func SplitObjectNames(list string) (names []string) {
+	for part := range strings.SplitSeq(list, ",") {
+		if last := len(names) - 1; last >= 0 && strings.Count(names[last], "(") > strings.Count(names[last], ")") { // the arguments of a function
+			names[last] += "," + part
+		} else {
+			names = append(names, part)
+		}
+	}
+	for i := range names {
+		names[i] = strings.TrimSpace(names[i])
+	}
+	return names
+}
+
 func setProjectOptions(c *cursor.Cursor, s *syntax.Project, known []string) error {
 	options, err := clause.Options(c, known)
 	for i := 0; i < len(options) && err == nil; i++ {
@@ -95,17 +110,7 @@ func setProjectOptions(c *cursor.Cursor, s *syntax.Project, known []string) erro
 			v, err = syntax.ParseLiteral(c.Src, o.ValueAt, record.Boolean, o.Value)
 			return v.Int != 0
 		}
-		var names []string
-		for part := range strings.SplitSeq(o.Value, ",") {
-			if last := len(names) - 1; last >= 0 && strings.Count(names[last], "(") > strings.Count(names[last], ")") { // the arguments of a function
-				names[last] += "," + part
-			} else {
-				names = append(names, part)
-			}
-		}
-		for i := range names {
-			names[i] = strings.TrimSpace(names[i])
-		}
+		names := SplitObjectNames(o.Value)
 		switch o.Name {
 		case "schemas":
 			s.Schemas = names

@@ -1,7 +1,11 @@
 package projects
 
 import (
+	"errors"
+	"os"
+	"os/exec"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -14,6 +18,40 @@ func (u *user) expect(succeeds bool, pattern string, args ...string) {
 	if out, err := u.try(args...); (err == nil) != succeeds || !regexp.MustCompile("(?s)"+pattern).MatchString(out) {
 		u.t.Errorf("millrace %q: %v, want %q in:\n%s", args, err, pattern, out)
 	}
+}
+
+func exitStatus(t *testing.T, err error) int {
+	t.Helper()
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
+		return exit.ExitCode()
+	}
+	must(t, err)
+	return 0
+}
+
+// The script of the generated workflow runs as GitHub would run it.
+func TestWorkflowStopsALoss(t *testing.T) {
+	t.Parallel()
+	u := newUser(t, process.Start(t, "--partitions", "1"))
+	u.run("init")
+	_, script, _ := strings.Cut(u.read(".github/workflows/millrace.yml"), `ca.crt"`+"\n")
+	expect := func(event, allowed string, want int) {
+		t.Helper()
+		cmd := exec.CommandContext(t.Context(), "sh", "-ec", `millrace() { "$BINARY" "$@"; }; `+script)
+		cmd.Dir, cmd.Env = u.dir, slices.Concat(os.Environ(), u.env, []string{"BINARY=" + process.Binary(t), "GITHUB_EVENT_NAME=" + event, "ALLOW_DATA_LOSS=" + allowed})
+		if out, err := cmd.CombinedOutput(); exitStatus(t, err) != want {
+			t.Fatalf("%s, allowing %q: %v, want status %d:\n%s", event, allowed, err, want, out)
+		}
+	}
+	u.write("extra.sql", "CREATE STREAM extra (v BIGINT);")
+	expect("pull_request", "", 0)
+	expect("push", "", 0)
+	u.write("extra.sql", "")
+	expect("pull_request", "", 3)
+	expect("push", "", 1)
+	expect("pull_request", "extra", 0)
+	expect("push", "extra", 0)
+	u.run("plan", "--check")
 }
 
 func TestDropsNeedConsent(t *testing.T) {
@@ -34,6 +72,16 @@ func TestDropsNeedConsent(t *testing.T) {
 	if consent == nil {
 		t.Fatal(out)
 	}
+	for flags, want := range map[string]int{
+		"": 0, "--check": 1, "--fail-on-loss": 3, "--fail-on-loss --check --format=json": 3, "--fail-on-loss --keep": 0, "--allow-data-loss": 2,
+		"--fail-on-loss --allow-data-loss": 0, "--fail-on-loss --allow-data-loss=adopted": 3,
+	} {
+		out, err := u.try(append([]string{"plan"}, strings.Fields(flags)...)...)
+		if got := exitStatus(t, err); got != want {
+			t.Errorf("plan %s exits with %d, want %d:\n%s", flags, got, want, out)
+		}
+	}
+	u.run("plan", "--fail-on-loss", "--allow-data-loss="+consent[1])
 	u.run("apply", "--allow-data-loss="+consent[1])
 
 	n.SQL("ALTER TABLE mine ENABLE ROW LEVEL SECURITY; CREATE POLICY own ON mine USING (who = current_user)")

@@ -1,5 +1,5 @@
 # Tests each change. To deploy as well, set the repository variable MILLRACE_ADDR, and the secrets MILLRACE_TOKEN and MILLRACE_CA (the
-# content of ca.crt). A pull request then shows its plan, and a push to main applies it.
+# content of ca.crt). A pull request then shows its plan, and a push to main applies it. Both fail if the plan loses data.
 name: millrace
 on:
   pull_request:
@@ -31,6 +31,11 @@ jobs:
           MILLRACE_TOKEN: ${{ secrets.MILLRACE_TOKEN }}
           MILLRACE_CERTS: ${{ runner.temp }}
           CA: ${{ secrets.MILLRACE_CA }}
+          ALLOW_DATA_LOSS: '' # the objects that may lose data, such as 'old_orders,yearly'; empty it again after the merge
         run: |
           printf '%s\n' "$CA" > "$MILLRACE_CERTS/ca.crt"
-          if [ "$GITHUB_EVENT_NAME" = push ]; then millrace apply .; else millrace plan .; fi
+          if [ "$GITHUB_EVENT_NAME" = push ]; then
+            millrace apply . --allow-data-loss="$ALLOW_DATA_LOSS"
+          else
+            millrace plan . --fail-on-loss --allow-data-loss="$ALLOW_DATA_LOSS"
+          fi
