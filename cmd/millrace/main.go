@@ -84,7 +84,7 @@ client (the other commands).`,
   millrace sql -c "SELECT item, max(price) FROM bids GROUP BY item"`,
 	}
 	root.AddCommand(
-		a.withKeys(a.serveCommand()), a.sqlCommand(), a.sendCommand(), a.readCommand(), a.agentCommand(), a.rulesCommand(), a.typesCommand(), a.clusterCommand(),
+		a.withKeys(a.serveCommand()), a.sqlCommand(), a.sendCommand(), a.readCommand(), a.agentCommand(), a.rulesCommand(), a.metricsCommand(), a.typesCommand(), a.clusterCommand(),
 		a.initCommand(), a.dumpCommand(), a.planCommand(), a.applyCommand(), a.testCommand(), a.rehearseCommand(),
 		a.loginCommand(), a.logoutCommand(), a.tokenCommand(),
 		a.certsCommand(), a.withKeys(a.backupCommand()), a.withKeys(a.restoreCommand()), a.withKeys(a.encryptCommand()),

@@ -45,7 +45,8 @@ func dashboardQueries() (all []string) {
 	return append(all, `{job="node"}`, "time() - node_boot_time_seconds", "scalar(count(up))", "1 - node_memory_MemAvailable_bytes / node_memory_MemTotal_bytes")
 }
 
-// TestSystemSameResultsAsPrometheus lets Prometheus scrape a node exporter and itself, and write to a cluster with both versions of the protocol.
+// TestSystemSameResultsAsPrometheus lets Prometheus scrape a node exporter and itself, and write to a cluster with both versions of the protocol. A third
+// stream gets the same history by an import.
 func TestSystemSameResultsAsPrometheus(t *testing.T) {
 	programs := systems.Install(t, "prometheus3")
 	nodes, exporter, dir := process.StartCluster(t, 3), freeAddress(t), t.TempDir()
@@ -79,10 +80,11 @@ remote_write:
 	end, own := strconv.FormatInt(time.Now().Unix(), 10), api(nodes[1].HTTP)
 	own.await(t, `count(timestamp(up) > 3 + `+end+`) + count(timestamp(up{__stream__="v2"}) > 3 + `+end+`)`, "4")
 	nodes[0].AwaitInSync(3)
+	expectImport(t, importCommand(t, nodes[1], reference, t.TempDir(), "--stream", "imported", "--end", time.Now().Format(time.RFC3339Nano)), "the history is complete")
 	nodes[2].Kill()
 
 	queries := dashboardQueries()
-	for _, stream := range []string{"metrics", "v2"} {
+	for _, stream := range []string{"metrics", "v2", "imported"} {
 		same := func(path string, params ...string) {
 			if size, err := compare(own, reference, path, append(params, "stream", stream, "start", start, "end", end)...); err != nil {
 				t.Error(err)
