@@ -71,6 +71,9 @@ func Check(ctx context.Context, cfg Config, out io.Writer) error {
 		for _, warning := range in.loaded.Warnings {
 			say("scrape", nil, "WARNING: %s", warning)
 		}
+		for _, failed := range in.loaded.Failed {
+			say("scrape", failed.Err, "")
+		}
 		for _, job := range in.loaded.Jobs {
 			targets, err := job.Targets()
 			say("scrape", err, "job %s: %d targets now, every %v, to stream %s", job.Name, targets, job.Interval, in.Stream)

@@ -1,7 +1,7 @@
 // Package scrape scrapes the targets of a Prometheus configuration, with static and file discovery, relabeling, staleness markers and the series up.
 //
 // It uses Prometheus's parsers, relabeling and HTTP client, but not its packages config and scrape, which link the SDKs of three clouds. It never ignores
-// a setting of a job: one that it does not support is an error.
+// a setting of a job: one that it does not support is an error of that job, and the other jobs run.
 package scrape
 
 import (
@@ -32,7 +32,14 @@ import (
 // Config is the part of a prometheus.yml that concerns scraping.
 type Config struct {
 	Jobs     []*Job
+	Failed   []FailedJob
 	Warnings []string // about the settings that do not have the effect that they have in Prometheus
+}
+
+// FailedJob is a job that cannot run. Its error names the file and the job.
+type FailedJob struct {
+	Name string
+	Err  error
 }
 
 // shared has the settings that a job inherits from the section global.
@@ -171,7 +178,7 @@ func explainYAML(err error) error {
 	}
 }
 
-// Load reads and validates a configuration file.
+// Load reads and validates a configuration file. It fails if a file is invalid outside its jobs, or if no job can run.
 func Load(path string) (*Config, error) {
 	var doc document
 	if err := readYAML(path, &doc); err != nil {
@@ -188,18 +195,22 @@ func Load(path string) (*Config, error) {
 		})
 	}
 	c := &Config{Warnings: doc.warnings()}
-	err := c.addJobs(path, doc.Jobs, &doc.Global)
+	c.addJobs(path, doc.Jobs, &doc.Global)
+	var err error
 	for _, pattern := range doc.Includes {
 		paths, patternErr := filepath.Glob(config.JoinDir(filepath.Dir(path), pattern))
 		for err = cmp.Or(err, patternErr); len(paths) > 0 && err == nil; paths = paths[1:] {
 			var included document
 			if err = readYAML(paths[0], &included); err == nil {
-				err = c.addJobs(paths[0], included.Jobs, &doc.Global)
+				c.addJobs(paths[0], included.Jobs, &doc.Global)
 			}
 		}
 	}
 	if err == nil && len(c.Jobs) == 0 {
-		err = fmt.Errorf("%s has no scrape_configs", path)
+		for _, failed := range c.Failed {
+			err = errors.Join(err, failed.Err)
+		}
+		err = cmp.Or(err, fmt.Errorf("%s has no scrape_configs", path))
 	}
 	return c, err
 }
@@ -228,19 +239,13 @@ func (doc *document) warnings() (out []string) {
 	return out
 }
 
-func (c *Config) addJobs(path string, jobs []undecoded, g *global) error {
+func (c *Config) addJobs(path string, jobs []undecoded, g *global) {
 	for _, decode := range jobs {
 		if decode == nil {
-			return fmt.Errorf("%s: scrape_configs has an empty element", path)
+			c.Failed = append(c.Failed, FailedJob{Err: fmt.Errorf("%s: scrape_configs has an empty element", path)})
+			continue
 		}
-		j := &Job{
-			shared: g.shared, Scheme: "http", Path: "/metrics", HonorTimestamps: true, Compression: true, Fallback: "PrometheusText0.0.4",
-			HTTP: httpSettings(config.DefaultHTTPClientConfig), external: g.External,
-		}
-		j.Timeout = 0
-		err := decode(j)
-		j.Interval = cmp.Or(j.Interval, model.Duration(time.Minute))
-		j.Timeout = cmp.Or(j.Timeout, min(cmp.Or(g.Timeout, defaultTimeout), j.Interval))
+		j, err := decodeJob(decode, g)
 		if err == nil && (j.Name == "" || slices.ContainsFunc(c.Jobs, func(other *Job) bool { return other.Name == j.Name })) {
 			err = errors.New("each job needs a job_name of its own")
 		}
@@ -248,11 +253,29 @@ func (c *Config) addJobs(path string, jobs []undecoded, g *global) error {
 			err = cmp.Or(j.validate(), j.resolveFiles(filepath.Dir(path)))
 		}
 		if err != nil {
-			return fmt.Errorf("%s: job %q: %w", path, j.Name, explainYAML(err))
+			c.Failed = append(c.Failed, FailedJob{j.Name, fmt.Errorf("%s: job %q: %w", path, j.Name, explainYAML(err))})
+		} else {
+			c.Jobs = append(c.Jobs, j)
 		}
-		c.Jobs = append(c.Jobs, j)
 	}
-	return nil
+}
+
+// decodeJob returns a job with its name also after an error.
+func decodeJob(decode undecoded, g *global) (*Job, error) {
+	var named struct {
+		Name  string               `yaml:"job_name"`
+		Other map[string]yaml.Node `yaml:",inline"`
+	}
+	_ = decode(&named) // the next call reports any error, but may stop before the name
+	j := &Job{
+		shared: g.shared, Name: named.Name, Scheme: "http", Path: "/metrics", HonorTimestamps: true, Compression: true, Fallback: "PrometheusText0.0.4",
+		HTTP: httpSettings(config.DefaultHTTPClientConfig), external: g.External,
+	}
+	j.Timeout = 0
+	err := decode(j)
+	j.Interval = cmp.Or(j.Interval, model.Duration(time.Minute))
+	j.Timeout = cmp.Or(j.Timeout, min(cmp.Or(g.Timeout, defaultTimeout), j.Interval))
+	return j, err
 }
 
 // validate also fills in the defaults that depend on other settings.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -34,11 +35,7 @@ func (p *Pool) Run(ctx context.Context, c *Config, reloaded func() *Config) {
 	var jobs []*discovery
 	for ; ctx.Err() == nil; c = reloaded() {
 		if c != nil {
-			p.stop(jobs)
-			jobs = nil
-			for _, j := range c.Jobs {
-				jobs = append(jobs, &discovery{job: j})
-			}
+			jobs = p.configure(c, jobs)
 		}
 		if p.discover(jobs) {
 			p.reconcile(ctx, jobs)
@@ -48,14 +45,32 @@ func (p *Pool) Run(ctx context.Context, c *Config, reloaded func() *Config) {
 		}
 		_ = retry.Pause(ctx, discoverEvery)
 	}
-	p.stop(jobs)
-	p.save()
-}
-
-func (p *Pool) stop(jobs []*discovery) {
 	for _, s := range p.scrapers {
 		s.stop()
 	}
+	closeIdle(jobs)
+	p.save()
+}
+
+// configure returns the jobs of a new configuration. A running job that has become invalid continues with its previous settings.
+func (p *Pool) configure(c *Config, running []*discovery) (jobs []*discovery) {
+	for _, j := range c.Jobs {
+		jobs = append(jobs, &discovery{job: j})
+	}
+	for _, failed := range c.Failed {
+		named := func(d *discovery) bool { return d.job.Name == failed.Name }
+		if i := slices.IndexFunc(running, named); i >= 0 && !slices.ContainsFunc(jobs, named) {
+			p.Log.Error("a job is invalid, and continues with its previous settings", "error", failed.Err)
+			jobs = append(jobs, &discovery{job: running[i].job})
+		} else {
+			p.Log.Error("a job cannot run; the other jobs are not affected", "error", failed.Err)
+		}
+	}
+	closeIdle(running)
+	return jobs
+}
+
+func closeIdle(jobs []*discovery) {
 	for _, d := range jobs {
 		d.job.client.CloseIdleConnections()
 	}

@@ -7,6 +7,7 @@ import (
 	"os"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"testing"
 
 	"github.com/millrace/millrace/cmd/agent/scrape"
@@ -92,7 +93,7 @@ func TestAgentScrapes(t *testing.T) {
 func TestScrapeConfigMistakes(t *testing.T) {
 	t.Parallel()
 	for job, want := range map[string]string{
-		"kubernetes_sd_configs: [{role: pod}]":          `job "j": line 3: kubernetes_sd_configs is not supported`,
+		"consul_sd_configs: [{}]":                       `job "j": line 3: consul_sd_configs is not supported`,
 		"scrape_intervall: 1s":                          "the key scrape_intervall is unknown",
 		"tls_config: {ca: x, insecure: true}":           "the key insecure is unknown",
 		"scrape_timeout: 2m":                            "scrape_timeout is longer",
@@ -102,9 +103,40 @@ func TestScrapeConfigMistakes(t *testing.T) {
 		"tls_config: {ca_file: missing.pem}":            "missing.pem",
 		"static_configs: []\n- job_name: j":             "job_name of its own",
 	} {
-		_, err := scrape.Load(writeFile(t, t.TempDir(), "prometheus.yml", "scrape_configs:\n- job_name: j\n  "+job))
-		if !strings.Contains(fmt.Sprint(err), want) {
-			t.Errorf("%s: %v", job, err)
+		c, err := scrape.Load(writeFile(t, t.TempDir(), "prometheus.yml", "scrape_configs:\n- job_name: j\n  "+job+"\n- job_name: valid"))
+		must(t, err)
+		if len(c.Failed) != 1 || !strings.Contains(c.Failed[0].Err.Error(), want) || c.Jobs[len(c.Jobs)-1].Name != "valid" {
+			t.Errorf("%s: %v", job, c.Failed)
 		}
 	}
+	_, err := scrape.Load(writeFile(t, t.TempDir(), "prometheus.yml", "scrape_configs: [{job_name: j, scrape_timeout: 2m}]"))
+	if !strings.Contains(fmt.Sprint(err), "scrape_timeout is longer") {
+		t.Errorf("without a valid job: %v", err)
+	}
+}
+
+func TestAgentIsolatesJobs(t *testing.T) {
+	t.Parallel()
+	n, dir := process.Start(t), t.TempDir()
+	a := api(n.HTTP)
+	address, set := exporter(t, "m 1\n")
+	configure := func(first, second string) string {
+		return writeFile(t, dir, "prometheus.yml", fmt.Sprintf(`global: {scrape_interval: 200ms}
+scrape_configs:
+- {%s job_name: first, static_configs: [{targets: ['%s']}]}
+- {%s job_name: second, static_configs: [{targets: ['%[2]s']}]}`, first, address, second))
+	}
+	args := []string{"agent", "--addr", n.GRPC, "--data", dir, "--scrape", configure("consul_sd_configs: [],", "")}
+	if got := run(process.Binary(t), append(args, "check")...); !strings.Contains(got, `job "first": line 3: consul_sd_configs is not supported`) ||
+		!strings.Contains(got, "job second: 1 targets") || !strings.HasSuffix(got, "1 problems") {
+		t.Error(got)
+	}
+	pid, _ := launch(t, process.Binary(t), args...)
+	a.await(t, "sum by (job) (m)", `{job="second"} 1`)
+
+	configure("", "relabel_configs: [{regex: '('}],")
+	must(t, syscall.Kill(pid, syscall.SIGHUP))
+	a.await(t, "sum by (job) (m)", `{job="first"} 1; {job="second"} 1`)
+	set("m 2\n")
+	a.await(t, "sum by (job) (m)", `{job="first"} 2; {job="second"} 2`)
 }
