@@ -75,7 +75,7 @@ func Check(ctx context.Context, cfg Config, out io.Writer) error {
 			say("scrape", failed.Err, "")
 		}
 		for _, job := range in.loaded.Jobs {
-			targets, err := job.Targets()
+			targets, err := job.Targets(ctx)
 			say("scrape", err, "job %s: %d targets now, every %v, to stream %s", job.Name, targets, job.Interval, in.Stream)
 		}
 	}

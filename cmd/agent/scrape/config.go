@@ -1,4 +1,4 @@
-// Package scrape scrapes the targets of a Prometheus configuration, with static and file discovery, relabeling, staleness markers and the series up.
+// Package scrape scrapes the targets of a Prometheus configuration, with discovery, relabeling, staleness markers and the series up.
 //
 // It uses Prometheus's parsers, relabeling and HTTP client, but not its packages config and scrape, which link the SDKs of three clouds. It never ignores
 // a setting of a job: one that it does not support is an error of that job, and the other jobs run.
@@ -26,6 +26,7 @@ import (
 	"github.com/prometheus/prometheus/model/relabel"
 	"go.yaml.in/yaml/v3"
 
+	"github.com/millrace/millrace/cmd/agent/discovery"
 	"github.com/millrace/millrace/connect"
 )
 
@@ -94,15 +95,18 @@ type Job struct {
 	Compression     bool       `yaml:"enable_compression"`
 	Fallback        string     `yaml:"fallback_scrape_protocol"`
 
-	Static []targetGroup `yaml:"static_configs"`
+	Static []discovery.Group `yaml:"static_configs"`
 	Files  []struct {
 		Patterns []string       `yaml:"files"`
 		Refresh  model.Duration `yaml:"refresh_interval"` // files are checked more often than any useful value
 	} `yaml:"file_sd_configs"`
+	DNS  []*discovery.DNS  `yaml:"dns_sd_configs"`
+	URLs []*discovery.HTTP `yaml:"http_sd_configs"`
+
 	Relabel       []*relabel.Config `yaml:"relabel_configs"`
 	MetricRelabel []*relabel.Config `yaml:"metric_relabel_configs"`
 
-	HTTP httpSettings `yaml:",inline"`
+	HTTP discovery.HTTPSettings `yaml:",inline"`
 
 	external map[string]string
 	maxBody  int64
@@ -110,8 +114,16 @@ type Job struct {
 	targets  atomic.Int64 // how many are being scraped
 }
 
-// httpSettings lacks the library's method UnmarshalYAML, which would refuse the job's other keys.
-type httpSettings config.HTTPClientConfig
+// discoveries returns the kinds of discovery that use the network.
+func (j *Job) discoveries() (all []discovery.Config) {
+	for _, c := range j.DNS {
+		all = append(all, c)
+	}
+	for _, c := range j.URLs {
+		all = append(all, c)
+	}
+	return all
+}
 
 const (
 	defaultTimeout = model.Duration(10 * time.Second)
@@ -172,7 +184,7 @@ func explainYAML(err error) error {
 	case m == nil:
 		return err
 	case strings.HasSuffix(m[2], "_sd_configs"):
-		return fmt.Errorf("%s: %s is not supported; use static_configs or file_sd_configs, or run Prometheus in agent mode with remote_write", m[1], m[2])
+		return fmt.Errorf("%s: %s is not supported; use http_sd_configs or file_sd_configs, or run Prometheus in agent mode with remote_write", m[1], m[2])
 	default:
 		return fmt.Errorf("%s: the key %s is unknown or not supported", m[1], m[2])
 	}
@@ -269,7 +281,7 @@ func decodeJob(decode undecoded, g *global) (*Job, error) {
 	_ = decode(&named) // the next call reports any error, but may stop before the name
 	j := &Job{
 		shared: g.shared, Name: named.Name, Scheme: "http", Path: "/metrics", HonorTimestamps: true, Compression: true, Fallback: "PrometheusText0.0.4",
-		HTTP: httpSettings(config.DefaultHTTPClientConfig), external: g.External,
+		HTTP: discovery.HTTPSettings(config.DefaultHTTPClientConfig), external: g.External,
 	}
 	j.Timeout = 0
 	err := decode(j)
@@ -303,7 +315,7 @@ func (j *Job) validate() (err error) {
 		j.maxBody, err = connect.ParseSize(strings.NewReplacer("KB", "KiB", "MB", "MiB", "GB", "GiB").Replace(j.BodySizeLimit))
 	}
 	j.maxBody = cmp.Or(j.maxBody, defaultMaxBody)
-	_, targetErr := j.targetsOf(j.Static, "")
+	_, targetErr := j.targetsOf(j.static())
 	return cmp.Or(err, targetErr)
 }
 
@@ -317,12 +329,12 @@ func (j *Job) resolveFiles(dir string) (err error) {
 			f.Patterns[i] = config.JoinDir(dir, pattern)
 		}
 	}
-	settings := config.HTTPClientConfig(j.HTTP)
-	settings.SetDirectory(dir)
-	if err := settings.Validate(); err != nil {
+	for _, c := range j.discoveries() {
+		err = cmp.Or(err, c.Validate(dir))
+	}
+	if err := cmp.Or(err, j.HTTP.Validate(dir)); err != nil {
 		return err
 	}
-	j.HTTP = httpSettings(settings)
-	j.client, err = config.NewClientFromConfig(settings, j.Name)
+	j.client, err = config.NewClientFromConfig(config.HTTPClientConfig(j.HTTP), j.Name)
 	return err
 }

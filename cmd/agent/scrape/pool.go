@@ -5,13 +5,16 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"reflect"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
 	"github.com/prometheus/common/model"
 
+	"github.com/millrace/millrace/cmd/agent/discovery"
 	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/record/sample"
 )
@@ -23,6 +26,7 @@ type Pool struct {
 	Log  *slog.Logger
 
 	scrapers map[string]*scraper // by job and target
+	sources  []*discovery.Source
 	unsaved  bool
 	nextSave time.Time
 }
@@ -32,10 +36,11 @@ func (p *Pool) Run(ctx context.Context, c *Config, reloaded func() *Config) {
 	if err := p.load(); err != nil {
 		p.Log.Warn("cannot read the series of the previous run; those of removed targets get no staleness markers", "error", err)
 	}
-	var jobs []*discovery
+	var jobs []*follower
 	for ; ctx.Err() == nil; c = reloaded() {
 		if c != nil {
 			jobs = p.configure(c, jobs)
+			p.connect(ctx, jobs)
 		}
 		if p.discover(jobs) {
 			p.reconcile(ctx, jobs)
@@ -49,19 +54,20 @@ func (p *Pool) Run(ctx context.Context, c *Config, reloaded func() *Config) {
 		s.stop()
 	}
 	closeIdle(jobs)
+	p.connect(ctx, nil)
 	p.save()
 }
 
 // configure returns the jobs of a new configuration. A running job that has become invalid continues with its previous settings.
-func (p *Pool) configure(c *Config, running []*discovery) (jobs []*discovery) {
+func (p *Pool) configure(c *Config, running []*follower) (jobs []*follower) {
 	for _, j := range c.Jobs {
-		jobs = append(jobs, &discovery{job: j})
+		jobs = append(jobs, &follower{job: j})
 	}
 	for _, failed := range c.Failed {
-		named := func(d *discovery) bool { return d.job.Name == failed.Name }
+		named := func(d *follower) bool { return d.job.Name == failed.Name }
 		if i := slices.IndexFunc(running, named); i >= 0 && !slices.ContainsFunc(jobs, named) {
 			p.Log.Error("a job is invalid, and continues with its previous settings", "error", failed.Err)
-			jobs = append(jobs, &discovery{job: running[i].job})
+			jobs = append(jobs, &follower{job: running[i].job})
 		} else {
 			p.Log.Error("a job cannot run; the other jobs are not affected", "error", failed.Err)
 		}
@@ -70,13 +76,34 @@ func (p *Pool) configure(c *Config, running []*discovery) (jobs []*discovery) {
 	return jobs
 }
 
-func closeIdle(jobs []*discovery) {
+// connect gives the jobs their sources, and stops all others. Equal settings share a source, which also keeps its targets across a reload.
+func (p *Pool) connect(ctx context.Context, jobs []*follower) {
+	var used []*discovery.Source
+	for _, d := range jobs {
+		for _, c := range d.job.discoveries() {
+			i := slices.IndexFunc(p.sources, func(s *discovery.Source) bool { return reflect.DeepEqual(s.Config, c) })
+			if i < 0 {
+				i, p.sources = len(p.sources), append(p.sources, discovery.Start(ctx, c, p.Log.With("job", d.job.Name)))
+			}
+			d.sources, used = append(d.sources, followedSource{Source: p.sources[i]}), append(used, p.sources[i])
+		}
+	}
+	p.sources = slices.DeleteFunc(p.sources, func(s *discovery.Source) bool {
+		unused := !slices.Contains(used, s)
+		if unused {
+			s.Stop()
+		}
+		return unused
+	})
+}
+
+func closeIdle(jobs []*follower) {
 	for _, d := range jobs {
 		d.job.client.CloseIdleConnections()
 	}
 }
 
-func (p *Pool) discover(jobs []*discovery) (changed bool) {
+func (p *Pool) discover(jobs []*follower) (changed bool) {
 	for _, d := range jobs {
 		targets, err := d.refresh()
 		if err != nil {
@@ -91,7 +118,8 @@ func (p *Pool) discover(jobs []*discovery) (changed bool) {
 }
 
 // reconcile starts and stops scrapers. A new one inherits the series of a removed one with the same labels, so that they have no gap.
-func (p *Pool) reconcile(ctx context.Context, jobs []*discovery) {
+// For the same reason, a target is not removed while the discovery of its job is incomplete.
+func (p *Pool) reconcile(ctx context.Context, jobs []*follower) {
 	removed, added := p.scrapers, map[string][]*scraper{}
 	p.scrapers, p.unsaved = map[string]*scraper{}, true
 	for _, d := range jobs {
@@ -109,6 +137,13 @@ func (p *Pool) reconcile(ctx context.Context, jobs []*discovery) {
 		}
 	}
 	for key, old := range removed {
+		mayExist := func(d *follower) bool {
+			return d.incomplete() && d.job.Name == key[:max(strings.LastIndexByte(key, ' '), 0)]
+		}
+		if p.scrapers[key] == nil && added[old.labels.String()] == nil && slices.ContainsFunc(jobs, mayExist) {
+			p.scrapers[key] = old
+			continue
+		}
 		old.stop()
 		if same := p.scrapers[key]; same != nil {
 			maps.Copy(same.previous, old.previous)

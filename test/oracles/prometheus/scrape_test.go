@@ -94,6 +94,10 @@ func TestScrapeConfigMistakes(t *testing.T) {
 	t.Parallel()
 	for job, want := range map[string]string{
 		"consul_sd_configs: [{}]":                       `job "j": line 3: consul_sd_configs is not supported`,
+		"dns_sd_configs: [{names: [a], type: A}]":       "the type A needs a port",
+		"dns_sd_configs: [null]":                        "names must have a name",
+		"http_sd_configs: [{url: a}]":                   "url must begin with",
+		"http_sd_configs: [{uri: a}]":                   "the key uri is unknown",
 		"scrape_intervall: 1s":                          "the key scrape_intervall is unknown",
 		"tls_config: {ca: x, insecure: true}":           "the key insecure is unknown",
 		"scrape_timeout: 2m":                            "scrape_timeout is longer",
