@@ -100,8 +100,9 @@ type Job struct {
 		Patterns []string       `yaml:"files"`
 		Refresh  model.Duration `yaml:"refresh_interval"` // files are checked more often than any useful value
 	} `yaml:"file_sd_configs"`
-	DNS  []*discovery.DNS  `yaml:"dns_sd_configs"`
-	URLs []*discovery.HTTP `yaml:"http_sd_configs"`
+	DNS        []*discovery.DNS        `yaml:"dns_sd_configs"`
+	URLs       []*discovery.HTTP       `yaml:"http_sd_configs"`
+	Kubernetes []*discovery.Kubernetes `yaml:"kubernetes_sd_configs"`
 
 	Relabel       []*relabel.Config `yaml:"relabel_configs"`
 	MetricRelabel []*relabel.Config `yaml:"metric_relabel_configs"`
@@ -120,6 +121,9 @@ func (j *Job) discoveries() (all []discovery.Config) {
 		all = append(all, c)
 	}
 	for _, c := range j.URLs {
+		all = append(all, c)
+	}
+	for _, c := range j.Kubernetes {
 		all = append(all, c)
 	}
 	return all

@@ -93,19 +93,22 @@ func TestAgentScrapes(t *testing.T) {
 func TestScrapeConfigMistakes(t *testing.T) {
 	t.Parallel()
 	for job, want := range map[string]string{
-		"consul_sd_configs: [{}]":                       `job "j": line 3: consul_sd_configs is not supported`,
-		"dns_sd_configs: [{names: [a], type: A}]":       "the type A needs a port",
-		"dns_sd_configs: [null]":                        "names must have a name",
-		"http_sd_configs: [{url: a}]":                   "url must begin with",
-		"http_sd_configs: [{uri: a}]":                   "the key uri is unknown",
-		"scrape_intervall: 1s":                          "the key scrape_intervall is unknown",
-		"tls_config: {ca: x, insecure: true}":           "the key insecure is unknown",
-		"scrape_timeout: 2m":                            "scrape_timeout is longer",
-		"static_configs: [{targets: ['http://a/b']}]":   "must be HOST:PORT",
-		"relabel_configs: [{regex: '(', action: keep}]": "missing closing )",
-		"relabel_configs: [{action: hashmod}]":          "modulus",
-		"tls_config: {ca_file: missing.pem}":            "missing.pem",
-		"static_configs: []\n- job_name: j":             "job_name of its own",
+		"consul_sd_configs: [{}]":                                         `job "j": line 3: consul_sd_configs is not supported`,
+		"dns_sd_configs: [{names: [a], type: A}]":                         "the type A needs a port",
+		"dns_sd_configs: [null]":                                          "names must have a name",
+		"http_sd_configs: [{url: a}]":                                     "url must begin with",
+		"http_sd_configs: [{uri: a}]":                                     "the key uri is unknown",
+		"kubernetes_sd_configs: [{role: pods}]":                           "role must be pod, service",
+		"kubernetes_sd_configs: [{role: node, selectors: [{role: pod}]}]": "has no effect",
+		"kubernetes_sd_configs: [{role: pod, bearer_token: t}]":           "require api_server",
+		"scrape_intervall: 1s":                                            "the key scrape_intervall is unknown",
+		"tls_config: {ca: x, insecure: true}":                             "the key insecure is unknown",
+		"scrape_timeout: 2m":                                              "scrape_timeout is longer",
+		"static_configs: [{targets: ['http://a/b']}]":                     "must be HOST:PORT",
+		"relabel_configs: [{regex: '(', action: keep}]":                   "missing closing )",
+		"relabel_configs: [{action: hashmod}]":                            "modulus",
+		"tls_config: {ca_file: missing.pem}":                              "missing.pem",
+		"static_configs: []\n- job_name: j":                               "job_name of its own",
 	} {
 		c, err := scrape.Load(writeFile(t, t.TempDir(), "prometheus.yml", "scrape_configs:\n- job_name: j\n  "+job+"\n- job_name: valid"))
 		must(t, err)
