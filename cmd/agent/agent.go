@@ -157,7 +157,7 @@ func (a *Agent) inputs() ([]func(context.Context) error, error) {
 	for i, in := range a.cfg.Scrape {
 		file := filepath.Join(a.cfg.Data, fmt.Sprint(url.PathEscape(in.Stream), ",series-", i)) // no escaped name has a comma
 		to := a.output(queueOf(in.Stream, autoschema.CreateMetrics(in.Stream)), "scrape")
-		out = append(out, func(ctx context.Context) error { return in.run(ctx, to, file, a.cfg.Reloads) })
+		out = append(out, func(ctx context.Context) error { return in.run(ctx, to, a.cfg.Host, file, a.cfg.Reloads) })
 	}
 	return out, errors.Join(errs...)
 }

@@ -27,28 +27,27 @@ func (in *ScrapeInput) validate() (err error) {
 	return err
 }
 
-// run scrapes, and reads the configuration again whenever the count of reloads changes. file is for scrape.Pool.
-func (in ScrapeInput) run(ctx context.Context, out *output, file string, reloads *atomic.Int64) error {
+// run scrapes, and reads the configuration again whenever the count of reloads changes. host and file are for scrape.Pool.
+func (in ScrapeInput) run(ctx context.Context, out *output, host, file string, reloads *atomic.Int64) error {
 	warn := func(c *scrape.Config) *scrape.Config {
 		for _, warning := range c.Warnings {
 			out.log.Warn(warning, "file", in.Config)
 		}
 		return c
 	}
-	pool := scrape.Pool{File: file, Emit: func(samples *sample.Batch) { out.putSamples(ctx, samples) }, Log: out.log}
+	pool := scrape.Pool{Agent: orElse(host, "unknown"), File: file, Emit: func(samples *sample.Batch) { out.putSamples(ctx, samples) }, Log: out.log}
 	done := int64(0)
-	pool.Run(ctx, warn(in.loaded), func() *scrape.Config {
+	pool.Run(ctx, warn(in.loaded), func() (*scrape.Config, error) {
 		if reloads == nil || reloads.Load() == done {
-			return nil
+			return nil, nil
 		}
 		done = reloads.Load()
 		c, err := scrape.Load(in.Config)
 		if err != nil {
-			out.log.Error("cannot reload the scrape configuration; the previous one stays in effect", "error", err)
-			return nil
+			return nil, err
 		}
 		out.log.Info("reloaded the scrape configuration", "file", in.Config)
-		return warn(c)
+		return warn(c), nil
 	})
 	return nil
 }
@@ -84,7 +83,7 @@ func seriesPlacement(record []byte) (key []byte, ok bool) {
 	if bytes.HasPrefix(record, []byte(`{"time":`)) && bytes.Contains(record, []byte(`,"value":`)) {
 		return nil, false
 	}
-	for _, member := range []string{`"instance":"`, `"host":"`} {
+	for _, member := range []string{`"instance":"`, `"host":"`, sample.AgentLabel + `":"`} {
 		if _, rest, found := bytes.Cut(record, []byte(member)); found {
 			key, _, ok = bytes.Cut(rest, []byte{'"'})
 			break

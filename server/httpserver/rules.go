@@ -78,6 +78,7 @@ var routeRules = map[string]routeRule{
 	"GET /api/v1/status/buildinfo":    forPrometheus,
 	"GET /api/v1/rules":               forPrometheus,
 	"GET /api/v1/alerts":              forPrometheus,
+	"GET /api/v1/targets":             forPrometheus,
 	"GET /api/v1/":                    forPrometheus,
 	"GET /federate":                   forPrometheus,
 	"POST /api/v1/read":               forPrometheus,

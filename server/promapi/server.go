@@ -1,4 +1,4 @@
-// Package promapi serves Prometheus's HTTP API for queries, rules and remote read.
+// Package promapi serves Prometheus's HTTP API for queries, rules, targets and remote read.
 //
 // Each request runs as a statement of its client's role. The package only parses requests and formats results: service/promquery evaluates them and
 // checks the privileges.
@@ -68,6 +68,7 @@ func (s *Server) Register(mux interface{ Handle(string, http.Handler) }, wrap fu
 		"GET /api/v1/status/buildinfo":    buildInfo,
 		"GET /api/v1/rules":               s.listRules,
 		"GET /api/v1/alerts":              s.listAlerts,
+		"GET /api/v1/targets":             s.listTargets,
 		"POST " + readPath:                remoteRead,
 	} {
 		mux.Handle(pattern, wrap(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -49,7 +49,7 @@ func (q *querier) Select(ctx context.Context, _ bool, hints *storage.SelectHints
 	if hints.Func == "series" {
 		query.Want, set.limit = timeseries.Series, hints.Limit
 	}
-	set.counters = slices.Contains(counterFunctions, hints.Func)
+	set.counters, set.hidesReports = slices.Contains(counterFunctions, hints.Func), metricName(matchers) == ""
 	set.mergesReplicas = !q.KeepReplicas && !slices.ContainsFunc(matchers, func(m *labels.Matcher) bool { return slices.Contains(replicaLabels, m.Name) })
 	err := q.read(ctx, query, set)
 	if q.series += len(set.all); err == nil {
@@ -66,7 +66,7 @@ func (q *querier) Select(ctx context.Context, _ bool, hints *storage.SelectHints
 func (q *querier) LabelNames(ctx context.Context, hints *storage.LabelHints, matchers ...*labels.Matcher) ([]string, annotations.Annotations, error) {
 	names, _, err := q.LabelValues(ctx, "", hints, matchers...)
 	return slices.DeleteFunc(names, func(name string) bool {
-		return name == sample.MetadataLabel || !q.KeepReplicas && slices.Contains(replicaLabels, name)
+		return name == sample.MetadataLabel || sample.IsReportLabel(name) && metricName(matchers) == "" || !q.KeepReplicas && slices.Contains(replicaLabels, name)
 	}), nil, err
 }
 

@@ -30,6 +30,7 @@ type seriesSet struct {
 	reader           *Reader
 	minTime, maxTime int64 // milliseconds
 	mergesReplicas   bool
+	hidesReports     bool   // the agent's series about its scraping are left out, so that {job="a"} selects what it does in Prometheus
 	counters         bool   // the function is among the counterFunctions
 	limit            int    // if not 0, only so many of the first series or labels are needed, without samples
 	metric           string // the view whose rows are being added
@@ -91,7 +92,7 @@ func (s *seriesSet) AddChunk(of labels.Labels, c timeseries.Chunk) error {
 	}
 	bytes := int64(chunkBytes + c.Bytes())
 	if found == nil {
-		if of.Has(sample.MetadataLabel) {
+		if of.Has(sample.MetadataLabel) || s.hidesReports && of.Has(sample.AgentLabel) {
 			return nil
 		}
 		if s.reader.series+len(s.all) >= MaxSeries {

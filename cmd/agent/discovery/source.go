@@ -98,6 +98,11 @@ func (s *Source) Wait(ctx context.Context) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	}
+	return s.Err()
+}
+
+// Err returns the error of the last attempt.
+func (s *Source) Err() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.err

@@ -319,8 +319,7 @@ func (j *Job) validate() (err error) {
 		j.maxBody, err = connect.ParseSize(strings.NewReplacer("KB", "KiB", "MB", "MiB", "GB", "GiB").Replace(j.BodySizeLimit))
 	}
 	j.maxBody = cmp.Or(j.maxBody, defaultMaxBody)
-	_, targetErr := j.targetsOf(j.static())
-	return cmp.Or(err, targetErr)
+	return cmp.Or(err, j.targetsOf(j.static()).err)
 }
 
 // resolveFiles makes paths relative to the configuration's directory, and the client, which reads its certificates.

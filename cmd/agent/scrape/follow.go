@@ -2,11 +2,13 @@ package scrape
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -28,17 +30,18 @@ type follower struct {
 	files   map[string]discoveredFile
 	sources []followedSource
 	targets map[string]target
+	dropped int // by relabeling
 }
 
 type discoveredFile struct {
-	hash    uint64
-	targets []target
+	hash uint64
+	relabeled
 }
 
 type followedSource struct {
 	*discovery.Source
 	version uint64
-	targets []target
+	relabeled
 }
 
 func (j *Job) static() []labels.Labels {
@@ -50,6 +53,17 @@ const fileLabel = "__meta_filepath"
 // incomplete reports whether a source has not made its first attempt, so that a missing target may still exist.
 func (d *follower) incomplete() bool {
 	return slices.ContainsFunc(d.sources, func(s followedSource) bool { return s.version == 0 })
+}
+
+// failure returns a current reason why the job may lack targets.
+func (d *follower) failure() (err error) {
+	for _, s := range d.sources {
+		err = cmp.Or(err, s.Err(), s.err)
+	}
+	for _, path := range slices.Sorted(maps.Keys(d.files)) {
+		err = cmp.Or(err, d.files[path].err)
+	}
+	return err
 }
 
 // refresh returns all targets by their keys, or nil if nothing has changed. A file that has become unreadable keeps its targets: it may be half written.
@@ -67,23 +81,26 @@ func (d *follower) refresh() (targets map[string]target, err error) {
 	}
 	for i, s := range d.sources {
 		if discovered, version := s.Targets(); version != s.version {
-			now, failure := d.job.targetsOf(discovered)
-			d.sources[i], changed, err = followedSource{s.Source, version, now}, true, errors.Join(err, failure)
+			now := d.job.targetsOf(discovered)
+			d.sources[i], changed, err = followedSource{s.Source, version, now}, true, errors.Join(err, now.err)
 		}
 	}
 	if !changed && len(before) == len(d.files) {
 		return nil, err
 	}
-	all, _ := d.job.targetsOf(d.job.static()) // Load has checked them
+	all := []relabeled{d.job.targetsOf(d.job.static())}
 	for _, f := range d.files {
-		all = append(all, f.targets...)
+		all = append(all, f.relabeled)
 	}
 	for _, s := range d.sources {
-		all = append(all, s.targets...)
+		all = append(all, s.relabeled)
 	}
-	targets = map[string]target{}
-	for _, t := range all {
-		targets[t.key()] = t
+	targets, d.dropped = map[string]target{}, 0
+	for _, some := range all {
+		for _, t := range some.targets {
+			targets[t.key()] = t
+		}
+		d.dropped += some.dropped
 	}
 	return targets, err
 }
@@ -102,12 +119,13 @@ func (d *follower) read(path string, f discoveredFile) (discoveredFile, error) {
 		err = decodeYAML(text, &groups)
 	}
 	if err == nil {
-		f.targets, err = d.job.targetsOf(discovery.Flatten(groups, labels.Label{Name: fileLabel, Value: path}))
+		f.relabeled = d.job.targetsOf(discovery.Flatten(groups, labels.Label{Name: fileLabel, Value: path}))
+		err = f.err
 	}
 	if err != nil {
-		return f, fmt.Errorf("%s: %w", path, err)
+		f.err = fmt.Errorf("%s: %w", path, err)
 	}
-	return f, nil
+	return f, f.err
 }
 
 // Targets runs the job's discovery once, and returns the number of its targets.

@@ -1,6 +1,7 @@
 package scrape
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -21,30 +22,38 @@ import (
 
 // Pool scrapes the targets of one configuration after another, and ends the series that a change leaves behind.
 type Pool struct {
-	File string              // keeps the series of the targets across restarts
-	Emit func(*sample.Batch) // is called concurrently with the samples of each scrape
-	Log  *slog.Logger
+	Agent string              // the host name under which the targets and jobs are reported
+	File  string              // keeps the series of the targets across restarts
+	Emit  func(*sample.Batch) // is called concurrently with the samples of each scrape
+	Log   *slog.Logger
 
-	scrapers map[string]*scraper // by job and target
+	scrapers map[string]*scraper // by job and target, and that of the reporter
+	reporter reporter
 	sources  []*discovery.Source
 	unsaved  bool
 	nextSave time.Time
 }
 
-// Run scrapes until ctx ends. It calls reloaded every second, which returns a new configuration or nil.
-func (p *Pool) Run(ctx context.Context, c *Config, reloaded func() *Config) {
+// Run scrapes until ctx ends. It calls reloaded every second, which returns a new configuration, the reason that there is none, or neither.
+func (p *Pool) Run(ctx context.Context, c *Config, reloaded func() (*Config, error)) {
 	if err := p.load(); err != nil {
 		p.Log.Warn("cannot read the series of the previous run; those of removed targets get no staleness markers", "error", err)
 	}
+	p.reporter.scraper = cmp.Or(p.scrapers[reporterKey], &scraper{emit: p.Emit, stop: func() {}})
+	p.reporter.agent, p.scrapers[reporterKey] = p.Agent, p.reporter.scraper
 	var jobs []*follower
-	for ; ctx.Err() == nil; c = reloaded() {
-		if c != nil {
+	for err := error(nil); ctx.Err() == nil; c, err = reloaded() {
+		if err != nil {
+			p.Log.Error("cannot reload the scrape configuration; the previous one stays in effect", "error", err)
+			p.reporter.invalid[""] = fmt.Errorf("cannot reload the configuration, so the previous one stays in effect: %w", err)
+		} else if c != nil {
 			jobs = p.configure(c, jobs)
 			p.connect(ctx, jobs)
 		}
 		if p.discover(jobs) {
 			p.reconcile(ctx, jobs)
 		}
+		p.reporter.report(jobs)
 		if time.Now().After(p.nextSave) {
 			p.save()
 		}
@@ -60,6 +69,7 @@ func (p *Pool) Run(ctx context.Context, c *Config, reloaded func() *Config) {
 
 // configure returns the jobs of a new configuration. A running job that has become invalid continues with its previous settings.
 func (p *Pool) configure(c *Config, running []*follower) (jobs []*follower) {
+	p.reporter.job, p.reporter.invalid = &Job{external: c.Jobs[0].external}, map[string]error{}
 	for _, j := range c.Jobs {
 		jobs = append(jobs, &follower{job: j})
 	}
@@ -68,9 +78,11 @@ func (p *Pool) configure(c *Config, running []*follower) (jobs []*follower) {
 		if i := slices.IndexFunc(running, named); i >= 0 && !slices.ContainsFunc(jobs, named) {
 			p.Log.Error("a job is invalid, and continues with its previous settings", "error", failed.Err)
 			jobs = append(jobs, &follower{job: running[i].job})
+			failed.Err = fmt.Errorf("the job continues with its previous settings: %w", failed.Err)
 		} else {
 			p.Log.Error("a job cannot run; the other jobs are not affected", "error", failed.Err)
 		}
+		p.reporter.invalid[failed.Name] = failed.Err
 	}
 	closeIdle(running)
 	return jobs
@@ -121,7 +133,8 @@ func (p *Pool) discover(jobs []*follower) (changed bool) {
 // For the same reason, a target is not removed while the discovery of its job is incomplete.
 func (p *Pool) reconcile(ctx context.Context, jobs []*follower) {
 	removed, added := p.scrapers, map[string][]*scraper{}
-	p.scrapers, p.unsaved = map[string]*scraper{}, true
+	p.scrapers, p.unsaved = map[string]*scraper{reporterKey: p.reporter.scraper}, true
+	delete(removed, reporterKey)
 	for _, d := range jobs {
 		for key, t := range d.targets {
 			key = fmt.Sprint(d.job.Name, " ", xxhash.Sum64String(key)) // it is saved, and a URL may have a secret
@@ -130,7 +143,7 @@ func (p *Pool) reconcile(ctx context.Context, jobs []*follower) {
 				delete(removed, key)
 			} else {
 				log := p.Log.With("job", d.job.Name, "instance", t.labels.Get(model.InstanceLabel))
-				s = &scraper{job: d.job, target: t, emit: p.Emit, log: log, previous: map[uint64]scraped{}}
+				s = &scraper{job: d.job, target: t, agent: p.Agent, emit: p.Emit, log: log, previous: map[uint64]scraped{}}
 				added[t.labels.String()] = append(added[t.labels.String()], s)
 			}
 			p.scrapers[key] = s

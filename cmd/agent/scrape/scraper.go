@@ -30,11 +30,13 @@ import (
 type scraper struct {
 	job *Job
 	target
-	emit func(*sample.Batch)
-	log  *slog.Logger
+	agent string // its host name
+	emit  func(*sample.Batch)
+	log   *slog.Logger
 
 	client            *http.Client // for the target's socket
 	failing, dropping bool
+	lastError         errorLabel
 	stop              func() // waits for run
 
 	mu       sync.Mutex         // is held to change the fields below, and by other goroutines to read them
@@ -90,12 +92,14 @@ func (s *scraper) scrape(ctx context.Context, millis int64) {
 		s.log.Warn("a target has invalid samples, which are dropped", "error", r.dropped)
 	}
 	s.failing, s.dropping = err != nil, r.dropped != nil
-	values := []float64{up, time.Since(began).Seconds(), float64(r.parsed), float64(r.kept), float64(r.added)}
+	seconds := time.Since(began).Seconds()
+	values := []float64{up, seconds, float64(r.parsed), float64(r.kept), float64(r.added)}
 	for i, name := range []string{"up", "scrape_duration_seconds", "scrape_samples_scraped", "scrape_samples_post_metric_relabeling", "scrape_series_added"} {
 		r.builder.Reset(s.labels)
 		r.builder.Set(model.MetricNameLabel, name)
 		r.store(sample.Key{}, nil, values[i], nil)
 	}
+	r.reportTarget(seconds, err)
 	s.finish(r)
 }
 

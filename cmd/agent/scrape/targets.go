@@ -30,8 +30,14 @@ func (t target) key() string { return fmt.Sprint(t.schedule(), t.socket, t.histo
 // schedule determines when a target is scraped within its interval.
 func (t target) schedule() string { return fmt.Sprint(t.url, t.labels, t.interval, t.timeout) }
 
-// targetsOf relabels discovered targets. It returns the valid ones also with an error.
-func (j *Job) targetsOf(discovered []labels.Labels) (targets []target, err error) {
+// relabeled is the result of relabeling discovered targets.
+type relabeled struct {
+	targets []target
+	dropped int
+	err     error // about the first invalid target
+}
+
+func (j *Job) targetsOf(discovered []labels.Labels) (r relabeled) {
 	defaults := labels.NewBuilder(labels.FromStrings(
 		model.JobLabel, j.Name, model.SchemeLabel, j.Scheme, model.MetricsPathLabel, j.Path,
 		model.ScrapeIntervalLabel, j.Interval.String(), model.ScrapeTimeoutLabel, j.Timeout.String(),
@@ -47,15 +53,16 @@ func (j *Job) targetsOf(discovered []labels.Labels) (targets []target, err error
 		b := labels.NewBuilder(own)
 		base.Range(func(l labels.Label) { b.Set(l.Name, cmp.Or(own.Get(l.Name), l.Value)) })
 		if !relabel.ProcessBuilder(b, j.Relabel...) {
+			r.dropped++
 			continue
 		}
 		if t, failure := j.targetOf(b); failure != nil {
-			err = cmp.Or(err, fmt.Errorf("target %q: %w", own.Get(model.AddressLabel), failure))
+			r.err = cmp.Or(r.err, fmt.Errorf("target %q: %w", own.Get(model.AddressLabel), failure))
 		} else {
-			targets = append(targets, t)
+			r.targets = append(r.targets, t)
 		}
 	}
-	return targets, err
+	return r
 }
 
 // targetOf makes a target of its labels after relabeling.

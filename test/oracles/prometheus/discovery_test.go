@@ -59,6 +59,7 @@ scrape_configs:
 	failures.Store(0)
 	instance.Store("fail")
 	process.Eventually(t, func() error { return matches("failed", fmt.Sprint(failures.Load() > 1), "true") })
+	a.awaitList(t, "jobs", "health targets lastError", "down 2 http_sd_configs: "+server.Listener.Addr().String()+": status 502 Bad Gateway")
 	configure("s2")
 	must(t, syscall.Kill(pid, syscall.SIGHUP))
 	a.await(t, `count(m{instance="s2"})`, "1")
@@ -78,5 +79,5 @@ scrape_configs:
 	a.await(t, all, `{instance="b"} 2; {instance="s2"} 3`)
 	instance.Store("b")
 	a.await(t, all, `{instance="b"} 3; {instance="s2"} 3`)
-	awaitRows(t, n, "SELECT DISTINCT labels->>'instance' FROM metrics WHERE value IS NULL ORDER BY 1", "a; s1")
+	awaitRows(t, n, "SELECT DISTINCT labels->>'instance' FROM metrics WHERE value IS NULL AND name NOT LIKE 'millrace%' ORDER BY 1", "a; s1")
 }

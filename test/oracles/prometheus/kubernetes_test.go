@@ -119,6 +119,7 @@ clusters: [{name: k, cluster: {server: %q, certificate-authority-data: %s}}], us
 	same(`count(up{job="j6"})`, "8")
 
 	must(t, k.Kill())
+	api(n.HTTP).awaitList(t, "jobs", "health targets", "down 2", "scrapePool", "j4")
 	must(t, k.Restart())
 	k.request(t, http.MethodDelete, "/api/v1/namespaces/shop/pods/pending", struct{}{})
 	same(`count(up{job="j6"})`, "6")

@@ -143,6 +143,13 @@ func TestSystemScrapesAndRulesAsInPrometheus(t *testing.T) {
 	const all = `{__name__=~".+",__name__!~"scrape_duration_seconds|ALERTS_FOR_STATE"} unless on (__name__, job) {__name__=~"scrape_.*",job="limited"}`
 	api(n.HTTP).await(t, all, reference.query(all))
 
+	const members = "scrapePool labels health scrapeInterval scrapeTimeout"
+	api(n.HTTP).awaitList(t, "activeTargets", members, reference.targetList("activeTargets", members))
+	check(t, "URL", api(n.HTTP).targetList("activeTargets", "scrapeUrl", "scrapePool", "files"), reference.targetList("activeTargets", "scrapeUrl", "scrapePool", "files"))
+	for _, a := range []api{api(n.HTTP), reference} {
+		a.expectBody(t, "/api/v1/targets", `"droppedTargetCounts":{"files":0,"limited":0,"static":1}`)
+	}
+
 	varying := regexp.MustCompile(`"(activeAt|lastEvaluation|evaluationTime|file)":[^,}]+`)
 	got, gotErr := api(n.HTTP).get("rules")
 	want, wantErr := reference.get("rules")

@@ -148,7 +148,7 @@ func TestListsAndOtherRoutes(t *testing.T) {
 
 	n.SQL("CREATE TABLE runs AS SELECT 'a' AS job, 0 AS total; CREATE METRIC share AS SELECT job, 1 / total AS value FROM runs")
 	for path, want := range map[string]string{
-		"/api/v1/label/job/values": `metric \"share\": division by zero`, "/-/healthy": "ok\n", "/-/ready": "ok\n", "/federate": "not_found", "/api/v1/targets": "not_found",
+		"/api/v1/label/job/values": `metric \"share\": division by zero`, "/-/healthy": "ok\n", "/-/ready": "ok\n", "/federate": "not_found", "/api/v1/status/tsdb": "not_found",
 	} {
 		a.expectBody(t, path, want)
 	}
