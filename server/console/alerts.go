@@ -198,12 +198,6 @@ func (h *alertHandler) silences(ctx context.Context, p *alertsPage) error {
 	return nil
 }
 
-// timeOf reads a TIMESTAMPTZ as results have it; zero for NULL.
-func timeOf(text string) time.Time {
-	t, _ := time.Parse("2006-01-02 15:04:05.999999999-07", text)
-	return t
-}
-
 // silencePage is the form that silences an alert.
 type silencePage struct {
 	Alert     string

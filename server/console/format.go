@@ -19,7 +19,8 @@ import (
 var functions = template.FuncMap{
 	"static": func(name string) string { return "/static/" + fingerprint + "/" + name },
 	"number": number, "amount": amount, "whole": whole, "bytes": bytesText, "span": span, "plural": plural,
-	"rate": rateText, "percent": percent, "sentence": sentence, "moment": moment, "numeric": numeric, "cellclass": cellClass, "order": order, "nodemark": nodeMark, "left": moveLeft,
+	"rate": rateText, "percent": percent, "sentence": sentence, "numeric": numeric, "cellclass": cellClass, "order": order, "nodemark": nodeMark, "left": moveLeft,
+	"moment": moment, "exactmoment": exactMoment, "instant": instant, "zoned": zoned,
 	"json": chartJSON, "path": graph.PathOf, "join": strings.Join,
 }
 
@@ -100,12 +101,6 @@ func span(d time.Duration) string {
 	return fmt.Sprintf("%.0f days", d.Hours()/24)
 }
 
-// moment writes a point in time, which the script shows in the browser's time zone.
-func moment(t time.Time) template.HTML {
-	u := t.UTC()
-	return template.HTML(`<time datetime="` + u.Format("2006-01-02T15:04:05.000Z") + `">` + u.Format("2006-01-02 15:04:05") + ` UTC</time>`)
-}
-
 // rateText writes records a second; nil: not known.
 func rateText(v *float64) string {
 	if v == nil {
@@ -118,6 +113,9 @@ func rateText(v *float64) string {
 func numeric(t record.Type) bool {
 	return t == record.BigInt || t == record.Double || t == record.Numeric
 }
+
+// zoned reports whether a column's values are shown in the browser's time zone.
+func zoned(t record.Type) bool { return t == record.TimestampTZ }
 
 // longCell is from how many bytes on a value takes several lines.
 const longCell = 60

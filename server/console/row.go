@@ -28,6 +28,7 @@ type Cell struct {
 	Cut  int // bytes that Text lacks
 	// Brief is what pages show instead of Text, if that is a number with many decimals.
 	Brief string
+	Zoned bool // Text is a TIMESTAMPTZ
 }
 
 // briefNumber shortens a number with more than eight decimals. It removes trailing zeros, and if that is not enough, replaces the decimals after the
@@ -79,6 +80,7 @@ func Cells(d *record.Delta, i, from int) []Cell {
 		if out[c] = TextCell(string(buf)); numeric(col.Type) && out[c].Cut == 0 {
 			out[c].Brief = briefNumber(out[c].Text)
 		}
+		out[c].Zoned = zoned(col.Type)
 	}
 	return out
 }

@@ -2,6 +2,7 @@ package console
 
 import (
 	"cmp"
+	"html/template"
 	"slices"
 	"strings"
 	"time"
@@ -35,7 +36,12 @@ type lane struct {
 // laneBar is a part of a lane, in slots.
 type laneBar struct {
 	X, Width int
-	Title    string
+	from, to time.Time
+}
+
+// Title returns the bar's tooltip. A template would escape the times, because it treats every title element as that of a document.
+func (b laneBar) Title() template.HTML {
+	return "<title>" + moment(b.from) + " to " + moment(b.to) + "</title>"
 }
 
 // add takes rows of REHEARSE, whose columns are name, version, time, event, count, key and row.
@@ -82,15 +88,13 @@ func (t *timeline) layOut(end ids.Tick) {
 	}
 	t.From, t.To = time.UnixMicro(from), time.UnixMicro(to)
 	slot := func(at int64) int { return int(float64(at-from) / float64(to-from) * (timelineSlots - 1)) }
-	text := func(at int64) string { return time.UnixMicro(at).UTC().Format(time.DateTime) }
 	for _, l := range t.Lanes {
-		var began int64
 		for _, p := range l.periods {
 			if n := len(l.Bars); n == 0 || l.Bars[n-1].X+l.Bars[n-1].Width <= slot(p[0]) {
-				l.Bars, began = append(l.Bars, laneBar{X: slot(p[0])}), p[0]
+				l.Bars = append(l.Bars, laneBar{X: slot(p[0]), from: time.UnixMicro(p[0])})
 			}
 			b, ended := &l.Bars[len(l.Bars)-1], cmp.Or(p[1], to)
-			b.Width, b.Title = slot(ended)-b.X+1, text(began)+" to "+text(ended)+" UTC"
+			b.Width, b.to = slot(ended)-b.X+1, time.UnixMicro(ended)
 		}
 		l.Count, l.periods = len(l.periods), nil
 	}

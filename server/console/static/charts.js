@@ -69,29 +69,26 @@
 
   const isTime = (kind) => kind === "instant" || kind === "local" || kind === "date";
 
+  const { time } = window.millrace;
+
   // Only an instant is converted to the browser's time zone.
-  const timeFormats = new Map();
-  function timeText(seconds, kind, parts) {
-    const key = kind + JSON.stringify(parts), at = new Date(seconds * 1000);
-    if (!timeFormats.has(key)) timeFormats.set(key, new Intl.DateTimeFormat([], { hourCycle: "h23", timeZone: kind === "instant" ? undefined : "UTC", ...parts }));
-    return Number.isNaN(+at) ? String(seconds) : timeFormats.get(key).format(at);
-  }
-
   function positionText(x, { kind }) {
-    if (isTime(kind)) return timeText(x, kind, kind === "date" ? { dateStyle: "medium" } : { dateStyle: "medium", timeStyle: "medium" });
-    return formatter(kind === "identifier" ? { format: "plain" } : {})(x);
+    if (!isTime(kind)) return formatter(kind === "identifier" ? { format: "plain" } : {})(x);
+    const at = new Date(Math.round(x * 1000));
+    return (kind === "date" ? time.parts(at, false)?.date : time.text(at, { zoned: kind === "instant", exact: true })) ?? String(x);
   }
 
-  // timeLabels writes the ticks of a time axis. A second line has the date, or the year, wherever that changes.
+  // timeLabels writes the ticks of a time axis. Below the time of day, a second line has the date wherever that changes.
   function timeLabels(ticks, step, kind) {
-    const day = 86400, clock = { hour: "2-digit", minute: "2-digit" }, date = { month: "short", day: "numeric" }, year = { year: "numeric" };
-    const [fine, coarse] = step >= 365 * day ? [year] : step >= 28 * day ? [{ month: "short" }, year] : step >= day ? [date, year]
-      : [{ ...clock, ...(step < 60 && { second: "2-digit" }), ...(step < 1 && { fractionalSecondDigits: 3 }) }, date];
+    const day = 86400;
     let last;
     return ticks.map((t) => {
-      const below = coarse && timeText(t, kind, coarse), changed = below !== last;
-      last = below;
-      return timeText(t, kind, fine) + (changed ? "\n" + below : "");
+      const p = time.parts(new Date(Math.round(t * 1000)), kind === "instant");
+      if (!p) return String(t);
+      if (step >= day) return p.date;
+      const below = p.date === last ? "" : "\n" + p.date;
+      last = p.date;
+      return p.clock + (step < 1 ? p.fraction : "") + below;
     });
   }
 
@@ -101,8 +98,7 @@
     if (column.kind === "number") return format(value);
     if (column.kind === "coordinate") return formatter({ decimals: 5 })(value);
     if (typeof value === "number") return positionText(value, column);
-    const at = column.kind === "instant" ? Date.parse(value.replace(" ", "T").replace(/\+00$/, "Z")) : NaN;
-    return Number.isNaN(at) ? value : positionText(at / 1000, column);
+    return column.kind === "instant" ? time.local(value) : value;
   }
 
   // --- Parts that several types share
@@ -220,7 +216,7 @@
     const axis = { stroke: color("soft"), font: "11px " + getComputedStyle(document.body).fontFamily, ticks: { show: false }, gap: 7 };
     const zooms = Boolean(options.zoom) && kind === "instant";
     return {
-      width: view.stage.clientWidth, height: view.stage.clientHeight, padding: [8, 24, 0, 0], legend: { show: false },
+      width: view.stage.clientWidth, height: view.stage.clientHeight, padding: [8, 36, 0, 0], legend: { show: false },
       cursor: { y: false, drag: { x: zooms, y: false, setScale: false, dist: 8 }, points: { show: !bars && undefined, size: 7 } },
       ...(kind !== "instant" && { tzDate: (t) => uPlot.tzDate(new Date(t * 1000), "UTC") }),
       scales: {
@@ -228,7 +224,7 @@
         y: { range: (_, low, high) => valueRange(low, high, bars || options.fromZero) },
       },
       axes: [{
-        ...axis, grid: { show: false }, space: 76, size: isTime(kind) ? 38 : 26, lineGap: 1.3, ...(kind === "date" && { incrs: wholeDays }),
+        ...axis, grid: { show: false }, space: 84, size: isTime(kind) ? 38 : 26, lineGap: 1.3, ...(kind === "date" && { incrs: wholeDays }),
         values: (_, ticks, _axis, _space, step) => (isTime(kind) ? timeLabels(ticks, step, kind) : ticks.map((t) => positionText(t, chart.axis))),
       }, {
         ...axis, grid: { stroke: color("line", 0.7), width: 1 }, space: 30, ...(options.format === "bytes" && { incrs: powersOfTwo }), ...(options.binWidth && { incrs: wholeNumbers }),

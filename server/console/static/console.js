@@ -37,18 +37,10 @@ function showPart({ part, html }) {
   const at = document.querySelector(`[data-part="${CSS.escape(part)}"]`);
   if (!at) return;
   // A parsed document runs no scripts; and what users wrote in it was escaped by the node.
-  renew(at, new DOMParser().parseFromString(html, "text/html").body);
-  localTimes(at);
+  const next = new DOMParser().parseFromString(html, "text/html").body;
+  console_.time.localize(next); // first, so that an unchanged time keeps its text node, and a selection in it
+  renew(at, next);
   console_.charts.drawFigures();
-}
-
-function localTimes(within) {
-  for (const t of within.querySelectorAll("time[datetime]")) {
-    const at = new Date(t.dateTime), today = at.toDateString() === new Date().toDateString();
-    const text = today ? at.toLocaleTimeString() : at.toLocaleString();
-    if (t.textContent !== text) t.textContent = text;
-    t.title = t.dateTime;
-  }
 }
 
 // --- The stream of changes
@@ -92,7 +84,7 @@ function tell(text) {
 function lost(gone) {
   clearTimeout(silence);
   silence = undefined;
-  if (gone) return tell(`This node is not responding. The data shown is from ${since.toLocaleTimeString()}; the page resumes automatically when the node is back.`);
+  if (gone) return tell(`This node is not responding. The data shown is from ${console_.time.text(since)}; the page resumes automatically when the node is back.`);
   since = undefined;
   tell("");
 }
@@ -160,6 +152,5 @@ document.addEventListener("keydown", (e) => {
 
 document.addEventListener("visibilitychange", listen);
 settings();
-localTimes(document);
 // The page's own deferred scripts have registered their event handlers by then.
 document.addEventListener("DOMContentLoaded", listen);

@@ -132,9 +132,8 @@
     const known = frame && frame.tick !== "0" && !failure;
     tick.dataset.tick = known ? frame.tick : "";
     if (!known) return write(tick, "");
-    const at = new Date(frame.tick / 1000), today = at.toDateString() === new Date().toDateString();
     const every = frame.interval > 1000 ? ` · every ${duration(frame.interval)}` : "";
-    write(tick, `All panels at ${today ? at.toLocaleTimeString([], { hourCycle: "h23" }) : at.toLocaleString()}${every} · tick\u00a0${frame.tick}`);
+    write(tick, `All panels at ${window.millrace.time.text(new Date(frame.tick / 1000))}${every} · tick\u00a0${frame.tick}`);
     tick.title = tick.textContent;
   }
   setInterval(showStatus, 500);
