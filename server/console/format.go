@@ -20,7 +20,7 @@ var functions = template.FuncMap{
 	"static": func(name string) string { return "/static/" + fingerprint + "/" + name },
 	"number": number, "amount": amount, "whole": whole, "bytes": bytesText, "span": span, "plural": plural,
 	"rate": rateText, "percent": percent, "sentence": sentence, "numeric": numeric, "cellclass": cellClass, "order": order, "nodemark": nodeMark, "left": moveLeft,
-	"moment": moment, "exactmoment": exactMoment, "instant": instant, "zoned": zoned,
+	"moment": moment, "exactmoment": exactMoment, "instant": instant, "zoned": zoned, "highlight": highlight,
 	"json": chartJSON, "path": graph.PathOf, "join": strings.Join,
 }
 

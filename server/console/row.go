@@ -1,6 +1,7 @@
 package console
 
 import (
+	"html/template"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -29,7 +30,13 @@ type Cell struct {
 	// Brief is what pages show instead of Text, if that is a number with many decimals.
 	Brief string
 	Zoned bool // Text is a TIMESTAMPTZ
+
+	Excerpt bool     // Text lacks the start of the value
+	matches []extent // of a search, in Text
 }
+
+// Marked returns the text with its matches highlighted.
+func (c Cell) Marked() template.HTML { return marked(c.Text, c.matches) }
 
 // briefNumber shortens a number with more than eight decimals. It removes trailing zeros, and if that is not enough, replaces the decimals after the
 // first four significant ones with an ellipsis. It returns "" for any other text.

@@ -131,6 +131,13 @@ func (p *searchPage) windowLink(w panels.Window) string {
 	return p.link(url.Values{"from": {utcMicros(w.From).Format(time.RFC3339Nano)}, "to": {utcMicros(w.To).Format(time.RFC3339Nano)}})
 }
 
+func (p *searchPage) searchedColumns() []string {
+	if p.Column == "" {
+		return p.TextColumns
+	}
+	return []string{p.Column}
+}
+
 // matches returns the FROM and WHERE clauses for the matching records in a window.
 func (p *searchPage) matches(w panels.Window) string {
 	text := fmt.Sprintf("FROM %s WHERE %s >= %s AND %[2]s < %[4]s", sqlName(p.Stream.Name), sqlName(p.TimeColumn), sqlTime(utcMicros(w.From)), sqlTime(utcMicros(w.To)))
@@ -138,11 +145,9 @@ func (p *searchPage) matches(w panels.Window) string {
 		return text
 	}
 	var conditions []string
-	for _, name := range p.TextColumns {
+	for _, name := range p.searchedColumns() {
 		// The word index applies only to a search directly on a column, so the columns are not concatenated.
-		if p.Column == "" || p.Column == name {
-			conditions = append(conditions, fmt.Sprintf("to_tsvector('simple', %s) @@ websearch_to_tsquery('simple', %s)", sqlName(name), sqlText(p.Words)))
-		}
+		conditions = append(conditions, fmt.Sprintf("to_tsvector('simple', %s) @@ websearch_to_tsquery('simple', %s)", sqlName(name), sqlText(p.Words)))
 	}
 	return text + " AND (" + strings.Join(conditions, " OR ") + ")"
 }
@@ -179,11 +184,36 @@ func (h *streamHandler) search(ctx context.Context, p *searchPage, selected pane
 	// The histogram shows where the newest matches are, so this statement need not read the whole range again.
 	p.Newest = &listing{Statement: fmt.Sprintf("SELECT %s, * %s ORDER BY %s DESC, _partition, _offset DESC LIMIT %d",
 		recordPosition, p.matches(p.Histogram.newest(searchRows)), column, searchRows)}
-	got, err := h.sql.query(ctx, p.Newest.Statement, searchRows)
+	marker, err := newWordMarker(p.Words)
 	if err != nil {
 		return err
 	}
+	got := &rows{}
+	if err := h.sql.execute(ctx, p.Newest.Statement, matchesOutput{rowsOutput{got}, marker, p.searchedColumns()}); err != nil {
+		return err
+	}
 	p.recordTable = recordsOf(p.Stream.Name, "Records, newest first", got)
+	return nil
+}
+
+// matchesOutput collects records, and highlights the matches in the searched columns. The statement's LIMIT bounds it.
+type matchesOutput struct {
+	rowsOutput
+	marker   *wordMarker
+	searched []string
+}
+
+// Rows implements pgwire.Output.
+func (o matchesOutput) Rows(d *record.Delta) error {
+	for i := range d.N {
+		cells := Cells(d, i, 0)
+		for c, column := range o.Columns {
+			if !cells[c].Null && slices.Contains(o.searched, column.Name) {
+				cells[c] = o.marker.cell(d.Cols[c].At(i))
+			}
+		}
+		o.rows.Rows = append(o.rows.Rows, cells)
+	}
 	return nil
 }
 

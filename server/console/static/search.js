@@ -11,3 +11,9 @@ for (const figure of document.querySelectorAll("[data-histogram]")) {
   }
   window.millrace.charts.draw(figure.querySelector(".visual"), chart, { title: "Histogram", binWidth, zoom, pick: (bar) => location.assign(links[bar]) });
 }
+
+// In a stream with many columns, the matches may be beyond the right edge of the table.
+for (const records of document.querySelectorAll(".scroll:has(mark)")) {
+  const cell = records.querySelector("mark").closest("td").getBoundingClientRect(), frame = records.getBoundingClientRect();
+  records.scrollLeft = Math.min(cell.left - frame.left, cell.right - frame.right);
+}
