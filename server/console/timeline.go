@@ -1,7 +1,10 @@
 package console
 
 import (
+	"bytes"
 	"cmp"
+	"encoding/json"
+	"fmt"
 	"html/template"
 	"slices"
 	"strings"
@@ -28,6 +31,7 @@ type timeline struct {
 // lane is an instance in one version of an alert, or the added or removed rows of a view.
 type lane struct {
 	Label, Version string
+	key            string     // of an instance, as JSON; different keys can have the same label
 	periods        [][2]int64 // microseconds since the epoch; an instance that still fires has the end 0
 	Bars           []laneBar
 	Count          int
@@ -51,11 +55,11 @@ func (t *timeline) add(d *record.Delta) {
 			continue
 		}
 		text := func(column int) string { return string(d.Cols[column].At(i)) }
-		at, event, label := d.Cols[2].Ints[i], text(3), text(0)+": rows "+text(3)
+		at, event, label, key := d.Cols[2].Ints[i], text(3), text(0)+": rows "+text(3), ""
 		if event == plan.AlertFiring || event == plan.AlertResolved {
-			label = strings.TrimSuffix(text(0)+" "+text(5), " {}")
+			label, key = instanceLabel(text(0), text(5)), text(5)
 		}
-		switch l := t.lane(label, text(1)); {
+		switch l := t.lane(label, key, text(1)); {
 		case l == nil:
 			t.Omitted++
 		case event == plan.AlertFiring:
@@ -68,14 +72,48 @@ func (t *timeline) add(d *record.Delta) {
 	}
 }
 
-func (t *timeline) lane(label, version string) *lane {
-	if at := slices.IndexFunc(t.Lanes, func(l *lane) bool { return l.Label == label && l.Version == version }); at >= 0 {
+// instanceLabel names an instance of an alert by the fields of its key, which is a JSON object: "overflow: tank = north".
+func instanceLabel(alert, key string) string {
+	if fields := fieldsOf([]byte(key)); len(fields) > 0 {
+		return alert + ": " + strings.Join(fields, ", ")
+	}
+	return alert
+}
+
+// fieldsOf returns "name = value" for each field of a JSON object, in their order. A nested object, such as the labels of a Prometheus
+// rule, contributes its own fields.
+func fieldsOf(object []byte) (fields []string) {
+	in := json.NewDecoder(bytes.NewReader(object))
+	if start, _ := in.Token(); start != json.Delim('{') {
+		return nil
+	}
+	for in.More() {
+		var value json.RawMessage
+		name, err := in.Token()
+		if err != nil || in.Decode(&value) != nil {
+			break
+		}
+		if nested := fieldsOf(value); len(nested) > 0 {
+			fields = append(fields, nested...)
+			continue
+		}
+		text := "NULL"
+		if json.Unmarshal(value, &text) != nil { // neither a string nor null
+			text = string(value)
+		}
+		fields = append(fields, fmt.Sprintf("%s = %s", name, text))
+	}
+	return fields
+}
+
+func (t *timeline) lane(label, key, version string) *lane {
+	if at := slices.IndexFunc(t.Lanes, func(l *lane) bool { return l.Label == label && l.key == key && l.Version == version }); at >= 0 {
 		return t.Lanes[at]
 	}
 	if len(t.Lanes) == maxLanes {
 		return nil
 	}
-	t.Lanes = append(t.Lanes, &lane{Label: label, Version: version})
+	t.Lanes = append(t.Lanes, &lane{Label: label, key: key, Version: version})
 	return t.Lanes[len(t.Lanes)-1]
 }
 
@@ -98,7 +136,9 @@ func (t *timeline) layOut(end ids.Tick) {
 		}
 		l.Count, l.periods = len(l.periods), nil
 	}
-	slices.SortFunc(t.Lanes, func(a, b *lane) int { return cmp.Or(cmp.Compare(a.Label, b.Label), cmp.Compare(a.Version, b.Version)) })
+	slices.SortFunc(t.Lanes, func(a, b *lane) int {
+		return cmp.Or(cmp.Compare(a.Label, b.Label), cmp.Compare(a.key, b.key), cmp.Compare(a.Version, b.Version))
+	})
 }
 
 // Slots returns the width of a lane.

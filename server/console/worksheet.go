@@ -154,6 +154,9 @@ func (w *worksheet) Rowed() bool {
 	return slices.ContainsFunc(w.Results, func(r *result) bool { return len(r.Rows) > 0 && !r.Plan })
 }
 
+// Charted reports whether a result can be shown as a chart.
+func (w *worksheet) Charted() bool { return slices.ContainsFunc(w.Results, (*result).Charted) }
+
 // sheetOf reads a request for the page, and runs nothing.
 func (h *worksheetHandler) sheetOf(r *http.Request) (*worksheet, []syntax.Statement) {
 	// An external link may contain unescaped semicolons, and ParseQuery would drop such a parameter.
