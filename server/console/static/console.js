@@ -122,6 +122,11 @@ document.addEventListener("click", (e) => {
   if (button) doing[button.dataset.do]?.(button);
 });
 
+// The menu of a narrow window would cover the element that receives the focus after it.
+document.addEventListener("focusin", (e) => {
+  if (!e.target.closest("#sections, [popovertarget]")) document.querySelector("#sections:popover-open")?.hidePopover();
+});
+
 function settings() {
   for (const input of document.querySelectorAll("[data-setting]")) {
     const name = input.dataset.setting, value = remembered.get(name) ?? "";
