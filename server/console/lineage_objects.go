@@ -3,6 +3,7 @@ package console
 import (
 	"cmp"
 	"context"
+	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -22,11 +23,11 @@ type flow struct {
 	missing int // partitions that did not respond
 }
 
-// flowObject is a relation, or the source that feeds a stream or table.
+// flowObject is a relation, a queue, or the source that feeds a stream or table.
 type flowObject struct {
 	ID    string // "source:" or "object:", and the name; a source has the name of its stream
 	Name  string
-	Kind  string // source, stream, table, view, alert or sink
+	Kind  string // source, stream, table, view, alert, queue or sink
 	Label string // the kind, with any detail
 	Path  string // of its own page
 	Query string // the address of a query of its rows; empty if it has none
@@ -55,7 +56,7 @@ func (f *flow) addSource(of int, connector, path string, live flowMetrics) {
 	f.inputs[of] = append(f.inputs[of], source)
 }
 
-// readFlow combines the catalog with the metrics of streams, views and connectors.
+// readFlow combines the catalog with the metrics of streams, views, connectors and queues.
 func (h *lineageHandler) readFlow(ctx context.Context) (*flow, error) {
 	objects, err := h.backend.Objects(ctx)
 	if err != nil {
@@ -85,6 +86,9 @@ func (h *lineageHandler) readFlow(ctx context.Context) (*flow, error) {
 		return nil, err
 	}
 	if err := h.addConnectors(ctx, f); err != nil {
+		return nil, err
+	}
+	if err := h.addQueues(ctx, f); err != nil {
 		return nil, err
 	}
 	f.readers = f.inputs.Reversed()
@@ -182,6 +186,34 @@ func (h *lineageHandler) addConnectors(ctx context.Context, f *flow) error {
 			} else {
 				f.objects[n].Label, f.objects[n].Live = got.at(i, "connector")+" sink", live
 			}
+		}
+	}
+	return nil
+}
+
+// addQueues adds each queue between its source and its dead-letter stream. Like consumer groups, share groups are not drawn.
+func (h *lineageHandler) addQueues(ctx context.Context, f *flow) error {
+	queues, err := h.sql.collect(ctx, "SHOW QUEUES")
+	if err != nil {
+		return err
+	}
+	for _, q := range queues.Rows {
+		if q["kind"] != "queue" {
+			continue
+		}
+		live := flowMetrics{Mark: "ok"}
+		if q.Has("backlog") { // NULL while a partition is unavailable
+			live.Text = "backlog " + q.Count("backlog")
+		}
+		if q.Has("error") {
+			live.Mark, live.State = "warning", "impaired"
+		}
+		n := f.add(flowObject{ID: objectID(q["name"]), Name: q["name"], Kind: "queue", Label: "queue", Path: "/queues?q=" + url.QueryEscape(q["name"]), Live: live})
+		if source, ok := f.byID[objectID(q["source"])]; ok {
+			f.inputs[n] = append(f.inputs[n], source)
+		}
+		if letters, ok := f.byID[objectID(q["dead_letters"])]; ok {
+			f.inputs[letters], f.objects[letters].Label = append(f.inputs[letters], n), "dead-letter stream"
 		}
 	}
 	return nil
