@@ -57,7 +57,8 @@ func (p *viewPage) Charts() []Chart { return p.charts }
 type stageLine struct {
 	Number     int
 	Title      string
-	Ops        []explain.OpText
+	Ops        []operatorLine
+	Skew       string // between all rows that the partitions have received; empty if there is nothing to compare
 	Facts      []graph.Fact
 	Holds      bool
 	Partitions []partitionLine
@@ -65,6 +66,7 @@ type stageLine struct {
 
 type partitionLine struct {
 	Partition uint32
+	Received  uint64
 	Rate      string
 	Busy      string
 	Queued    uint64
@@ -178,7 +180,7 @@ func (p *viewPage) draw(before, now sample) {
 		note = "alert"
 	}
 	g := graph.Of(p.Plan, graph.View{Name: p.Name, Note: note, Readers: p.Readers})
-	texts := explain.Operators(p.Plan)
+	texts, cpu := explain.Operators(p.Plan), cpuTime(now.stages)
 	rate := func(stage int, of func(*internalv1.StageStats) uint64) *float64 {
 		if before.at.IsZero() || stage >= len(now.stages) || stage >= len(before.stages) {
 			return nil
@@ -208,11 +210,6 @@ func (p *viewPage) draw(before, now sample) {
 		if b.Stage < len(now.stages) {
 			st = now.stages[b.Stage]
 		}
-		for op := range texts[b.Stage] {
-			if text, cpu := &texts[b.Stage][op], stats.CPUText(st, op); cpu != "" {
-				text.More = append(text.More, cpu)
-			}
-		}
 		lines, spread := spreadOf(st, before, now)
 		b.Busy = min(1, st.Busiest)
 		behind := graph.Fact{Name: "Lag", Value: behindText(st.Tick, p.ViewDetail.Newest)}
@@ -223,7 +220,9 @@ func (p *viewPage) draw(before, now sample) {
 			{Name: "In", Value: rateText(in)}, {Name: "Out", Value: rateText(out)}, behind, {Name: "State", Value: bytesText(st.StateBytes + st.KeptBytes)},
 			{Name: "Busy", Value: percent(b.Busy)}, {Name: "Skew", Value: spread},
 		}
-		p.Table = append(p.Table, stageLine{Number: b.Stage, Title: b.Title, Ops: texts[b.Stage], Facts: b.Facts, Holds: b.Holds, Partitions: lines})
+		p.Table = append(p.Table, stageLine{
+			Number: b.Stage, Title: b.Title, Ops: operatorLines(texts[b.Stage], st, cpu), Skew: stats.SkewText(st), Facts: b.Facts, Holds: b.Holds, Partitions: lines,
+		})
 		for _, part := range st.Parts {
 			if part.Errors > 0 {
 				p.Trouble = append(p.Trouble, trouble{b.Stage, part.Partition, part.Errors, part.LastError})
@@ -294,20 +293,20 @@ func spreadOf(st *internalv1.StageStats, before, now sample) ([]partitionLine, s
 	}
 	load := func(p *internalv1.StagePartition) float64 { return rate(p) + 1e-6*float64(p.Busy+p.Waiting) }
 	slices.SortFunc(parts, func(a, b *internalv1.StagePartition) int {
-		return cmp.Or(cmp.Compare(load(b), load(a)), cmp.Compare(a.Partition, b.Partition))
+		return cmp.Or(cmp.Compare(load(b), load(a)), cmp.Compare(b.RowsIn, a.RowsIn), cmp.Compare(a.Partition, b.Partition))
 	})
 	var lines []partitionLine
 	for _, p := range parts[:min(len(parts), shownPartitions)] {
 		v := rate(p)
-		lines = append(lines, partitionLine{p.Partition, rateText(&v), percent(min(1, p.Busy+p.Waiting)), p.QueuedBytes, p.StateBytes})
+		lines = append(lines, partitionLine{p.Partition, p.RowsIn, rateText(&v), percent(min(1, p.Busy+p.Waiting)), p.QueuedBytes, p.StateBytes})
 	}
 	if len(parts) < 2 {
 		return lines, "-"
 	}
 	top, median := rate(parts[0]), rate(parts[len(parts)/2])
 	switch {
-	case top < skewedRows:
-		return lines, "none"
+	case top < skewedRows: // too few rows arrive to compare the partitions
+		return lines, "-"
 	case median*100 < top && rate(parts[1])*100 < top:
 		return lines, fmt.Sprintf("partition %d only", parts[0].Partition)
 	case median == 0:
