@@ -9,5 +9,7 @@
 // navigation.go. The template defines "title" and "content". It may also define "head", which links the page's own style sheets and
 // scripts, and "width" as "wide" to use the whole window. DESIGN.md lists the handlers and the parts that they share.
 //
+// A page writes a time with the functions of times.go, and a script with those of static/time.js, so that all times have one format.
+//
 // A page that lists the result of a statement uses a listing (listing.go). A form that runs a statement is an operation (operation.go).
 package console

@@ -10,6 +10,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/millrace/millrace/server/console/lineage"
 	"github.com/millrace/millrace/sql/syntax"
 )
@@ -82,15 +84,16 @@ func (h *lineageHandler) readFlow(ctx context.Context) (*flow, error) {
 			}
 		}
 	}
-	if err := h.addRelationMetrics(ctx, f); err != nil {
+	var queues *listing
+	var g errgroup.Group // the waits for an unreachable node overlap
+	g.Go(func() (err error) { queues, err = h.sql.collect(ctx, "SHOW QUEUES"); return err })
+	if err = h.addRelationMetrics(ctx, f); err == nil {
+		err = h.addConnectors(ctx, f)
+	}
+	if err := cmp.Or(err, g.Wait()); err != nil {
 		return nil, err
 	}
-	if err := h.addConnectors(ctx, f); err != nil {
-		return nil, err
-	}
-	if err := h.addQueues(ctx, f); err != nil {
-		return nil, err
-	}
+	f.addQueues(queues.Rows)
 	f.readers = f.inputs.Reversed()
 	return f, nil
 }
@@ -192,12 +195,8 @@ func (h *lineageHandler) addConnectors(ctx context.Context, f *flow) error {
 }
 
 // addQueues adds each queue between its source and its dead-letter stream. Like consumer groups, share groups are not drawn.
-func (h *lineageHandler) addQueues(ctx context.Context, f *flow) error {
-	queues, err := h.sql.collect(ctx, "SHOW QUEUES")
-	if err != nil {
-		return err
-	}
-	for _, q := range queues.Rows {
+func (f *flow) addQueues(queues []entry) {
+	for _, q := range queues {
 		if q["kind"] != "queue" {
 			continue
 		}
@@ -216,7 +215,6 @@ func (h *lineageHandler) addQueues(ctx context.Context, f *flow) error {
 			f.inputs[letters], f.objects[letters].Label = append(f.inputs[letters], n), "dead-letter stream"
 		}
 	}
-	return nil
 }
 
 // metricsText leaves out a rate or lag that is not known.

@@ -13,6 +13,7 @@ const recordPosition = "_partition, _offset, _time"
 type recordTable struct {
 	StreamName string
 	Label      string // for screen readers
+	Positions  bool   // the partition and the offset have columns
 	Columns    record.Schema
 	Rows       []Row
 }

@@ -66,6 +66,7 @@ func (h *streamHandler) loadSeek(r *http.Request) (any, error) {
 			return p, nil
 		}
 		p.Query, p.recordTable = &listing{Statement: text}, recordsOf(heading.Name, "Records, oldest first", got)
+		p.Positions = true
 		if got.More {
 			p.Next = p.after(p.Rows[len(p.Rows)-1])
 			break

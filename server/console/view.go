@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"html/template"
+	"math"
 	"net/http"
 	"reflect"
 	"slices"
@@ -291,7 +292,8 @@ func spreadOf(st *internalv1.StageStats, before, now sample) ([]partitionLine, s
 		}
 		return max(0, float64(p.RowsIn)-float64(old[p.Partition])) / now.at.Sub(before.at).Seconds()
 	}
-	load := func(p *internalv1.StagePartition) float64 { return rate(p) + 1e-6*float64(p.Busy+p.Waiting) }
+	// The busy time is rounded as on the page, so that the partitions of an idle stage are ordered by all the rows that they have received.
+	load := func(p *internalv1.StagePartition) float64 { return rate(p) + 1e-6*math.Round(100*(p.Busy+p.Waiting)) }
 	slices.SortFunc(parts, func(a, b *internalv1.StagePartition) int {
 		return cmp.Or(cmp.Compare(load(b), load(a)), cmp.Compare(b.RowsIn, a.RowsIn), cmp.Compare(a.Partition, b.Partition))
 	})

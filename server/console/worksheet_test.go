@@ -200,7 +200,7 @@ func TestOnlyPostChanges(t *testing.T) {
 func TestResults(t *testing.T) {
 	get, _ := console(t, &fakeNode{})
 	_, page := get("/sql?q=SELECT+1")
-	has(t, page, "9223372036854775807", `<span class="null">NULL</span>`, "<td></td>", "=1&#43;&lt;b&gt;&#34;x&#34;&lt;/b&gt;", "updated on every change", "tick 1000000", "1 row")
+	has(t, page, "9223372036854775807", `<span class="null">NULL</span>`, "<td></td>", "=1+&lt;b&gt;&#34;x&#34;&lt;/b&gt;", "updated on every change", "tick 1000000", "1 row")
 	_, page = get("/sql?q=SELECT+3;SELECT+4")
 	has(t, page, "SELECT 3;SELECT 4", "3 rows", "4 rows")
 	_, page = get("/sql?q=SELECT+1234")

@@ -150,7 +150,7 @@ document.addEventListener("keydown", (e) => {
   else if (e.key === "g") return void (after = Date.now());
   else if (e.key === "?") doing.keys();
   else if (e.key === "p" && "live" in document.body.dataset) pause();
-  else if (e.key === "/") (document.querySelector("main input[type=search]") ?? document.querySelector(".find input")).focus();
+  else if (e.key === "/") ([...document.querySelectorAll("main input[type=search]")].find((field) => field.offsetWidth) ?? document.querySelector(".find input")).focus();
   else return;
   e.preventDefault();
 });

@@ -116,7 +116,7 @@ func (s *site) panelTypes(t *testing.T, browser context.Context, axe string) {
 	js[any](b, `window.painted = []; const fill = CanvasRenderingContext2D.prototype.fillText;
 		CanvasRenderingContext2D.prototype.fillText = function (text, ...at) { painted.push(text); fill.call(this, text, ...at) };
 		document.documentElement.dataset.theme = "dark"; null`)
-	b.await(`painted.includes("Mar 2")`)
+	b.await(`painted.includes("2025-03-02")`)
 
 	b.do(chromedp.Click(`[data-do="fullscreen"]`))
 	b.await(`!document.querySelector("header.frame").checkVisibility() && location.search.includes("full")`)

@@ -73,11 +73,19 @@ func TestLineage(t *testing.T) {
 	b.open("/lineage?focus=edits")
 	b.await(edges + `.includes("owners > owners_changelog") && ` + edges + `.includes("owners_changelog > edits")`)
 
+	s.exec(t, "CREATE STREAM emails (address TEXT)", "CREATE QUEUE outgoing ON emails", "INSERT INTO emails VALUES ('a'), ('b')",
+		"CREATE VIEW reasons AS SELECT reason FROM outgoing_dead")
+	b.open("/lineage?focus=outgoing")
+	b.awaitEdges("emails > outgoing", "outgoing > outgoing_dead", "outgoing_dead > reasons")
+	b.await(`document.querySelector('[data-object="object:outgoing"] .metrics').textContent == "backlog 2"`)
+	b.follow("Details")
+	b.awaitRow("outgoing\nqueue on emails", "2")
+
 	s.exec(t, "DROP SINK export", `BEGIN; CREATE ROLE ana LOGIN PASSWORD 'ana-secret'; GRANT SELECT ON bids, channels, "<b>teams" TO ana; COMMIT`)
 	b.open("/login")
 	b.login("ana", "ana-secret", "/lineage")
 	b.awaitEdges("source:bids > bids", "channels > <b>teams")
-	for _, hidden := range []string{"dear", "owners", "busy"} {
+	for _, hidden := range []string{"dear", "owners", "busy", "outgoing"} {
 		if strings.Contains(js[string](b, "document.documentElement.outerHTML"), hidden) {
 			t.Errorf("the page names %s, which the role may not see", hidden)
 		}

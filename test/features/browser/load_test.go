@@ -80,7 +80,7 @@ func TestLoad(t *testing.T) {
 		b.click(`[data-add-panel]`)
 		b.await(`location.pathname.startsWith("/dashboards/") && document.querySelector(".panel canvas")`)
 		js[any](b, `document.querySelectorAll('.panel [data-do="tabulate"]').forEach((button) => button.click())`)
-		b.await(`[...document.querySelectorAll(".panel tr")].some((row) => /^(2025-03-01|Mar 1, 2025)10$/.test(row.textContent))`)
+		b.await(`[...document.querySelectorAll(".panel tr")].some((row) => row.textContent == "2025-03-0110")`)
 	})
 	t.Run("hostile files", s.hostileFiles)
 

@@ -40,7 +40,6 @@ func TestPictures(t *testing.T) {
 	b.picture("load", ".review")
 
 	b.open("/streams/flights?where=" + url.QueryEscape("delay > 15"))
-	b.scrollTo("Latest records")
 	b.picture("tail", ".rows tbody tr:nth-child(12)")
 
 	b.open("/")
