@@ -1,15 +1,19 @@
 """The Python client for Millrace: queries, sending without duplicates, subscriptions that resume, and queue workers."""
 
-from ._client import Client, Sent, Statement
-from ._iteration import Subscription
-from ._producer import Producer
+from ._client import AsyncClient, Client, Sent, Statement
+from ._iteration import AsyncSubscription, Subscription
+from ._producer import AsyncProducer, Producer
 from ._result import Result
 from ._subscription import Change, Snapshot, Update, View
-from ._transport import Error
+from ._transport import Error, UntrustedCertificate
 from ._values import Row
-from ._worker import Job, Reject, Worker
+from ._worker import AsyncWorker, Job, Reject, Worker
 
 __all__ = [
+    "AsyncClient",
+    "AsyncProducer",
+    "AsyncSubscription",
+    "AsyncWorker",
     "Change",
     "Client",
     "Error",
@@ -22,6 +26,7 @@ __all__ = [
     "Snapshot",
     "Statement",
     "Subscription",
+    "UntrustedCertificate",
     "Update",
     "View",
     "Worker",

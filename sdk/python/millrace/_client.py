@@ -1,25 +1,35 @@
 """Statements and appends."""
 
+import asyncio
 import base64
+import inspect
+import os
 import ssl
 import threading
 import uuid
 import weakref
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, Self
+from typing import Any, Self, TypeVar
 from urllib.parse import quote
 
 from ._fork import ProcessLocal
-from ._iteration import Subscription
+from ._frames import Frame, batches_of
+from ._io import IO, Asyncio, Blocking, Stoppable, complete
+from ._iteration import AsyncSubscription, Subscription
 from ._result import Result
-from ._subscription import Snapshot, Update, View, snapshots, updates
-from ._transport import Stop, Transport, log
-from ._values import Frame, decoder, encode, encode_record, records_of
+from ._subscription import Snapshot, Snapshots, Update, Updates, View
+from ._transport import Transport, log
+from ._values import decoder, encode, encode_record
 
 Statement = tuple[str, Sequence[object]]
 """A statement, and the values of $1, $2 and so on."""
 
+Records = Iterable[Mapping[str, object] | bytes] | Frame
+
+_Closable = TypeVar("_Closable", bound=Stoppable | AsyncSubscription[Any])
+
+_MAX_REQUESTS = 100  # that an AsyncClient runs at a time
 _MAX_RETRY_SECONDS = 1800  # the cluster keeps an idempotency key for twice as long
 _MAX_UNDECLARED = 1000  # fields about which a client remembers having warned
 
@@ -32,12 +42,10 @@ class Sent:
     dead_letters: int
 
 
-class Client(ProcessLocal):
-    """A connection to a cluster, which threads can share. It reads its own writes, also after moving to another node.
+class BaseClient(ProcessLocal):
+    """The logic of Client and AsyncClient, which differ only in how they wait."""
 
-    urls are the HTTP addresses of nodes. token may be a function, which is called for each request. timeout bounds the silence of one request,
-    and retry_for the time in which it is repeated, both in seconds.
-    """
+    _io: IO
 
     def __init__(
         self,
@@ -45,60 +53,77 @@ class Client(ProcessLocal):
         *,
         user: str = "",
         password: str = "",
-        token: str | Callable[[], str] = "",
+        token: str | Callable[[], str | Awaitable[str]] = "",
+        ca_file: str | os.PathLike[str] | None = None,
         tls: ssl.SSLContext | None = None,
         timeout: float = 60,
         retry_for: float = 120,
     ) -> None:
-        def authorization() -> str:
+        """urls are the HTTP addresses of nodes. token may be a function, which is called for each request. ca_file has the PEM certificates
+        to trust instead of the system's. timeout bounds the silence of one request, and retry_for the time in which it is repeated, in seconds.
+        """
+
+        async def authorization() -> str:
             if token:
-                return "Bearer " + (token() if callable(token) else token)
+                current = token() if callable(token) else token
+                return "Bearer " + (await current if inspect.isawaitable(current) else current)
             return user and "Basic " + base64.b64encode(f"{user}:{password}".encode()).decode()
 
         if retry_for > _MAX_RETRY_SECONDS:
             raise ValueError(f"retry_for cannot exceed {_MAX_RETRY_SECONDS} seconds")
-        self._transport = Transport([urls] if isinstance(urls, str) else urls, authorization, tls, timeout, retry_for)
+        self._transport = Transport(self._io, [urls] if isinstance(urls, str) else urls, authorization, tls, ca_file, timeout, retry_for)
         self._tick = 0
-        self._stops: weakref.WeakSet[Stop] = weakref.WeakSet()
+        self._subscriptions: weakref.WeakSet[Stoppable | AsyncSubscription[Any]] = weakref.WeakSet()
         self._undeclared: set[tuple[str, str]] = set()
         super().__init__()
 
     def _reset(self) -> None:
         self._lock = threading.RLock()  # a signal handler may call close
 
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self.close()
-
     def close(self) -> None:
-        """Ends the subscriptions, and closes the idle connections."""
+        """Ends the subscriptions, and closes the idle connections. It does not wait, and any thread or signal handler can call it."""
         with self._lock:
-            for stop in self._stops:
-                stop.request()
+            for subscription in self._subscriptions:
+                subscription.close()
         self._transport.close()
 
-    def query(self, sql: str, *params: object) -> Result:
-        """Runs a read-only statement, which is repeated after any temporary error."""
-        return _result(self._sql({"query": sql, "params": params, "read_only": True}, True))
+    def _track(self, subscription: _Closable) -> _Closable:
+        with self._lock:
+            self._subscriptions.add(subscription)
+        return subscription
 
-    def execute(self, sql: str, *params: object, idempotent: bool = False) -> Result:
-        """Runs any statement. Unless it is idempotent, it is repeated only if it has certainly had no effect."""
-        return _result(self._sql({"query": sql, "params": params}, idempotent))
+    async def _query(self, sql: str, *params: object) -> Result:
+        return _result(await self._sql({"query": sql, "params": params, "read_only": True}, True))
 
-    def transaction(self, statements: Iterable[Statement], *, idempotent: bool = False) -> list[Result]:
-        """Is execute for statements that commit together."""
-        response = self._sql({"transaction": [{"query": sql, "params": params} for sql, params in statements]}, idempotent)
+    async def _execute(self, sql: str, *params: object, idempotent: bool) -> Result:
+        return _result(await self._sql({"query": sql, "params": params}, idempotent))
+
+    async def _transaction(self, statements: Iterable[Statement], idempotent: bool) -> list[Result]:
+        response = await self._sql({"transaction": [{"query": sql, "params": params} for sql, params in statements]}, idempotent)
         return [_result(result) for result in response["results"]]
 
-    def send(self, stream: str, records: Iterable[Mapping[str, object] | bytes] | Frame, *, key: str = "") -> Sent:
-        """Appends records, lines of JSON or a data frame, exactly once. With a key, a later call with the same records stores nothing."""
-        body = b"\n".join(record if isinstance(record, bytes) else encode_record(record) for record in records_of(records))
-        if not body:
-            return Sent(0, 0)
-        headers = {"Content-Type": "application/x-ndjson", "Idempotency-Key": quote(key, safe="") or uuid.uuid4().hex}
-        response = self._post("/ingest/" + quote(stream, safe="") + "?nan=missing&report=created", body, headers, True)
+    async def _send(self, stream: str, records: Any, key: str) -> Sent:
+        key = quote(key, safe="") or uuid.uuid4().hex
+        if (batches := batches_of(records)) is None:
+            rows = records.to_pylist() if hasattr(records, "to_pylist") else records  # such as Arrow's array of structs
+            body = b"\n".join(row if isinstance(row, bytes) else encode_record(row) for row in rows)
+            return await self._ingest(stream, body, key) if body else Sent(0, 0)
+        total, divided = Sent(0, 0), False
+        try:
+            while batch := await self._io.compute(lambda: next(batches, None)):
+                divided = divided or not batch.last
+                # Under one key, a batch that equals an earlier one would count as its repetition.
+                sent = await self._ingest(stream, batch.body, f"{key}/{total.records}" if total.records else key)
+                total = Sent(total.records + sent.records, total.dead_letters + sent.dead_letters)
+        except BaseException as error:
+            if divided:
+                error.add_note(f"The first {total.records} rows of the data frame were stored before the batch that failed. Later batches were not sent.")
+            raise
+        return total
+
+    async def _ingest(self, stream: str, body: bytes, key: str) -> Sent:
+        headers = {"Content-Type": "application/x-ndjson", "Idempotency-Key": key}
+        response = await self._post("/ingest/" + quote(stream, safe="") + "?nan=missing&report=created", body, headers, True)
         sent = Sent(response["records"], response.get("unread_records", 0))
         if sent.dead_letters:
             log.warning("%s: %d record(s) became dead letters: %s", stream, sent.dead_letters, response["unread"][0]["error"])
@@ -113,30 +138,101 @@ class Client(ProcessLocal):
                 self._undeclared.add((stream, field))
         return sent
 
-    def subscribe(self, views: Mapping[str, str | View], *, after: int = 0) -> Subscription[Update]:
-        """Yields a snapshot of some views, and then the changes of each tick, once. With after, it resumes after that tick."""
-        stop = self._new_stop()
-        return Subscription(updates(self._transport, views, after, stop), stop)
-
-    def live(self, views: Mapping[str, str | View]) -> Subscription[Snapshot]:
-        """Yields all rows of some views, at one tick, whenever they have changed."""
-        stop = self._new_stop()
-        return Subscription(snapshots(updates(self._transport, views, 0, stop)), stop)
-
-    def _new_stop(self) -> Stop:
-        with self._lock:
-            self._stops.add(stop := Stop())
-        return stop
-
-    def _sql(self, request: dict[str, object], idempotent: bool) -> Any:
+    async def _sql(self, request: dict[str, object], idempotent: bool) -> Any:
         body = encode(request | {"numbers": "string", "min_tick": self._tick})
-        return self._post("/sql?params=spread", body, {"Content-Type": "application/json"}, idempotent)
+        return await self._post("/sql?params=spread", body, {"Content-Type": "application/json"}, idempotent)
 
-    def _post(self, path: str, body: bytes, headers: Mapping[str, str], idempotent: bool) -> Any:
-        response = self._transport.post(path, body, headers, idempotent)
+    async def _post(self, path: str, body: bytes, headers: Mapping[str, str], idempotent: bool) -> Any:
+        response = await self._transport.post(path, body, headers, idempotent)
         with self._lock:
             self._tick = max(self._tick, response.get("tick", 0))
         return response
+
+
+class Client(BaseClient):
+    """A connection to a cluster, which threads can share. It reads its own writes, also after moving to another node."""
+
+    _io = Blocking()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def query(self, sql: str, *params: object) -> Result:
+        """Runs a read-only statement, which is repeated after any temporary error."""
+        return complete(self._query(sql, *params))
+
+    def execute(self, sql: str, *params: object, idempotent: bool = False) -> Result:
+        """Runs any statement. Unless it is idempotent, it is repeated only if it has certainly had no effect."""
+        return complete(self._execute(sql, *params, idempotent=idempotent))
+
+    def transaction(self, statements: Iterable[Statement], *, idempotent: bool = False) -> list[Result]:
+        """Is execute for statements that commit together."""
+        return complete(self._transaction(statements, idempotent))
+
+    def send(self, stream: str, records: Records, *, key: str = "") -> Sent:
+        """Appends records, lines of JSON or a data frame, exactly once. With a key, a later call with the same records stores nothing."""
+        return complete(self._send(stream, records, key))
+
+    def subscribe(self, views: Mapping[str, str | View], *, after: int = 0) -> Subscription[Update]:
+        """Yields a snapshot of some views, and then the changes of each tick, once. With after, it resumes after that tick."""
+        io = self._track(Stoppable())
+        return Subscription(Updates(self._transport, io, views, after), io)
+
+    def live(self, views: Mapping[str, str | View]) -> Subscription[Snapshot]:
+        """Yields all rows of some views, at one tick, whenever they have changed."""
+        io = self._track(Stoppable())
+        return Subscription(Snapshots(Updates(self._transport, io, views, 0)), io)
+
+
+class AsyncClient(BaseClient):
+    """Is Client for asyncio, which tasks can share. A change whose call is canceled may still take effect."""
+
+    _io = Asyncio()
+    _limit: tuple[asyncio.AbstractEventLoop, asyncio.Semaphore] | None = None
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        self.close()
+
+    async def query(self, sql: str, *params: object) -> Result:
+        """Runs a read-only statement, which is repeated after any temporary error."""
+        async with self._turn():
+            return await self._query(sql, *params)
+
+    async def execute(self, sql: str, *params: object, idempotent: bool = False) -> Result:
+        """Runs any statement. Unless it is idempotent, it is repeated only if it has certainly had no effect."""
+        async with self._turn():
+            return await self._execute(sql, *params, idempotent=idempotent)
+
+    async def transaction(self, statements: Iterable[Statement], *, idempotent: bool = False) -> list[Result]:
+        """Is execute for statements that commit together."""
+        async with self._turn():
+            return await self._transaction(statements, idempotent)
+
+    async def send(self, stream: str, records: Records, *, key: str = "") -> Sent:
+        """Appends records, lines of JSON or a data frame, exactly once. With a key, a later call with the same records stores nothing."""
+        async with self._turn():
+            return await self._send(stream, records, key)
+
+    def subscribe(self, views: Mapping[str, str | View], *, after: int = 0) -> AsyncSubscription[Update]:
+        """Yields a snapshot of some views, and then the changes of each tick, once. With after, it resumes after that tick."""
+        return self._track(AsyncSubscription(Updates(self._transport, self._io, views, after)))
+
+    def live(self, views: Mapping[str, str | View]) -> AsyncSubscription[Snapshot]:
+        """Yields all rows of some views, at one tick, whenever they have changed."""
+        return self._track(AsyncSubscription(Snapshots(Updates(self._transport, self._io, views, 0))))
+
+    def _turn(self) -> asyncio.Semaphore:
+        """A semaphore belongs to one loop, but a global client may be used by several calls of asyncio.run."""
+        loop, limit = asyncio.get_running_loop(), self._limit
+        if not limit or limit[0] is not loop:
+            limit = self._limit = loop, asyncio.Semaphore(_MAX_REQUESTS)
+        return limit[1]
 
 
 def _result(response: Any) -> Result:

@@ -41,11 +41,14 @@ class Result:
     def __iter__(self) -> Iterator[Row]:
         return iter(self.rows)
 
-    def to_pandas(self) -> pandas.DataFrame:
-        """Returns the rows as a data frame. It needs the package pandas."""
+    def to_pandas(self, *, coerce_float: bool = False) -> pandas.DataFrame:
+        """Returns the rows as a data frame. With coerce_float, NUMERIC becomes float64 instead of Decimal. It needs the package pandas."""
         import pandas
 
-        return pandas.DataFrame({c["name"]: pandas.Series(self._values(c), dtype=_PANDAS.get(c["type"])) for c in self.columns})
+        def dtype(c: Column) -> str | None:
+            return "float64" if coerce_float and element_type(c) == "numeric" and not c["type"].endswith("[]") else _PANDAS.get(c["type"])
+
+        return pandas.DataFrame({c["name"]: pandas.Series(self._values(c), dtype=dtype(c)) for c in self.columns})
 
     def to_arrow(self) -> pyarrow.Table:
         """Returns the rows as an Arrow table, in which JSON is text. It needs the package pyarrow."""

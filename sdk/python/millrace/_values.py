@@ -6,9 +6,9 @@ import math
 import re
 import sys
 import uuid
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Mapping
 from decimal import Decimal
-from typing import Any, Protocol, TypedDict
+from typing import Any, TypedDict
 
 Row = dict[str, Any]
 
@@ -18,13 +18,7 @@ class Column(TypedDict):
     type: str
 
 
-class Frame(Protocol):
-    """A data frame of pandas, or a table of Arrow."""
-
-    @property
-    def columns(self) -> Any: ...
-
-
+_ENCODER = json.JSONEncoder(ensure_ascii=False, separators=(",", ":"))
 _PARSERS: dict[str, Callable[[Any], object]] = {
     "bigint": int,
     "numeric": Decimal,
@@ -100,22 +94,10 @@ def _from_numpy(value: Any) -> object:
     raise TypeError(f"cannot send a value of type {type(value).__name__}")
 
 
-def records_of(records: Any) -> Iterable[object]:
-    """Returns the rows of a data frame with its named indexes, and with None for missing values. It returns other records unchanged."""
-    if (pandas := sys.modules.get("pandas")) and isinstance(records, pandas.DataFrame):
-        if not records.columns.is_unique:
-            raise ValueError("the data frame has several columns with the same name")
-        if named := [name for name in records.index.names if name is not None and name not in records.columns]:
-            records = records.reset_index(named)
-        return (plain(row, None) for row in records.to_dict("records"))
-    rows: Iterable[object] = records.to_pylist() if hasattr(records, "to_pylist") else records
-    return rows
-
-
 def encode_record(record: object) -> bytes:
     """Leaves NaN unquoted, because the column's type decides whether it is a missing value."""
     return encode(record, math.nan)
 
 
 def encode(value: object, nan: object = "NaN") -> bytes:
-    return json.dumps(plain(value, nan), ensure_ascii=False, separators=(",", ":")).encode()
+    return _ENCODER.encode(plain(value, nan)).encode()

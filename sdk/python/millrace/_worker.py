@@ -1,13 +1,19 @@
 """Workers of queues."""
 
+import asyncio
+import inspect
 import re
 import threading
 import time
-from collections.abc import Callable, Iterable
+from abc import ABC, abstractmethod
+from collections.abc import Awaitable, Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 from dataclasses import dataclass
 
-from ._client import Client, Statement
+from ._client import AsyncClient, Client, Statement
+from ._io import complete
+from ._result import Result
 from ._transport import Error, log
 from ._values import Row
 
@@ -29,45 +35,52 @@ class Job:
     attempt: int
 
 
-class Worker:
-    """Processes a queue's jobs on some threads, and extends their locks meanwhile.
+class _BaseWorker(ABC):
+    """The logic of Worker and AsyncWorker."""
 
-    If handle returns, the job is acknowledged. Statements that it returns commit with that, and so take effect exactly once. If it raises an
-    exception, the job is released for another attempt.
-    """
-
-    def __init__(self, client: Client, queue: str, handle: Callable[[Job], Iterable[Statement] | None], *, concurrency: int = 1) -> None:
-        self._client, self._handle, self._concurrency = client, handle, concurrency
+    def __init__(self, queue: str, concurrency: int) -> None:
+        self._concurrency = concurrency
         self._queue = '"' + queue.replace('"', '""') + '"'
         self._stopped = threading.Event()
         self._lock_seconds = 0.0  # as last read
 
-    def run(self) -> None:
-        """Works until stop is called, and finishes the running jobs. It raises only permanent errors, such as a missing privilege."""
-        self._read_lock_timeout()
-        with ThreadPoolExecutor(self._concurrency, "millrace-worker") as threads:
-            try:
-                list(threads.map(lambda _: self._loop(), range(self._concurrency)))
-            finally:
-                self.stop()
+    @abstractmethod
+    async def _query(self, sql: str) -> Result:
+        """Runs a read-only statement."""
+
+    @abstractmethod
+    async def _execute(self, sql: str, *params: object) -> Result:
+        """Runs an idempotent statement."""
+
+    @abstractmethod
+    async def _commit(self, statements: list[Statement]) -> None:
+        """Runs an idempotent transaction."""
+
+    @abstractmethod
+    async def _call(self, job: Job) -> Iterable[Statement] | None:
+        """Runs the handler."""
+
+    @abstractmethod
+    def _extending(self, receipt: str, lock_seconds: float) -> ExitStack:
+        """Runs _extend concurrently, until the returned stack is closed."""
 
     def stop(self) -> None:
         """Makes run return. It does not wait."""
         self._stopped.set()
 
-    def _read_lock_timeout(self) -> float:
-        definition = self._client.query(f"SHOW CREATE QUEUE {self._queue}").rows[0]["create_sql"]
+    async def _read_lock_timeout(self) -> float:
+        definition = (await self._query(f"SHOW CREATE QUEUE {self._queue}")).rows[0]["create_sql"]
         hours, minutes, seconds = map(float, _LOCK_TIMEOUT.findall(definition)[0])
         self._lock_seconds = total = hours * 3600 + minutes * 60 + seconds
         return total
 
-    def _loop(self) -> None:
+    async def _loop(self) -> None:
         try:
             while not self._stopped.is_set():
                 lock_seconds = self._lock_seconds
                 try:
-                    for row in self._client.execute(f"RECEIVE FROM {self._queue} WAIT '1 second'", idempotent=True):
-                        self._process(row, lock_seconds)
+                    for row in await self._execute(f"RECEIVE FROM {self._queue} WAIT '1 second'"):
+                        await self._process(row, lock_seconds)
                 except Error as error:
                     if not (error.temporary or error.repeatable or error.code == _TIMED_OUT or error.reason == "STALE_RECEIPT"):
                         raise
@@ -75,41 +88,127 @@ class Worker:
         finally:
             self.stop()
 
-    def _process(self, row: Row, lock_seconds: float) -> None:
-        receipt, attempt, done = row.pop("_receipt"), row.pop("_attempt"), threading.Event()
-        extender = threading.Thread(target=self._extend, args=(receipt, lock_seconds, done))
-        extender.start()
-        try:
-            statements = self._handle(Job(row, attempt)) or []
-            # After a commit, the receipt is stale, so a repetition changes nothing.
-            self._client.transaction([("ACKNOWLEDGE $1", [receipt]), *statements], idempotent=True)
-        except Reject as error:
-            self._client.execute("REJECT $1 REASON $2", receipt, _reason(error), idempotent=True)
-        except Exception as error:
-            if isinstance(error, Error) and error.reason == "STALE_RECEIPT":
-                raise
-            log.exception("attempt %d of a job of queue %s has failed", attempt, self._queue)
-            self._client.execute("RELEASE $1 REASON $2", receipt, _reason(error), idempotent=True)
-        finally:
-            done.set()
-            extender.join()
+    async def _process(self, row: Row, lock_seconds: float) -> None:
+        receipt, attempt = row.pop("_receipt"), row.pop("_attempt")
+        with self._extending(receipt, lock_seconds):
+            try:
+                statements = await self._call(Job(row, attempt)) or []
+                # After a commit, the receipt is stale, so a repetition changes nothing.
+                await self._commit([("ACKNOWLEDGE $1", [receipt]), *statements])
+            except Reject as error:
+                await self._execute("REJECT $1 REASON $2", receipt, _reason(error))
+            except Exception as error:
+                if isinstance(error, Error) and error.reason == "STALE_RECEIPT":
+                    raise
+                log.exception("attempt %d of a job of queue %s has failed", attempt, self._queue)
+                await self._execute("RELEASE $1 REASON $2", receipt, _reason(error))
 
-    def _extend(self, receipt: str, lock_seconds: float, done: threading.Event) -> None:
+    async def _extend(self, receipt: str, lock_seconds: float, done_within: Callable[[float], Awaitable[bool]]) -> None:
         received = time.monotonic()
-        if done.wait(_RECHECK_SECONDS):
+        if await done_within(_RECHECK_SECONDS):
             return
         # ALTER QUEUE may have changed the timeout before or after the delivery. If so, or if that is unknown, the lock is extended at once.
         try:
-            known, lock_seconds = lock_seconds, self._read_lock_timeout()
+            known, lock_seconds = lock_seconds, await self._read_lock_timeout()
             pause = received + lock_seconds / 3 - time.monotonic() if lock_seconds == known else 0
         except Error:
             pause = 0
         try:
-            while not done.wait(pause):
-                self._client.execute("EXTEND $1 FOR $2", receipt, f"{lock_seconds:f} seconds", idempotent=True)
+            while not await done_within(pause):
+                await self._execute("EXTEND $1 FOR $2", receipt, f"{lock_seconds:f} seconds")
                 pause = lock_seconds / 3
         except Error as error:
             log.info("could not extend the lock of a job of queue %s: %s", self._queue, error)  # the acknowledgment reports a lost lock
+
+
+class Worker(_BaseWorker):
+    """Processes a queue's jobs on some threads, and extends their locks meanwhile.
+
+    If handle returns, the job is acknowledged. Statements that it returns commit with that, and so take effect exactly once. If it raises an
+    exception, the job is released for another attempt.
+    """
+
+    def __init__(self, client: Client, queue: str, handle: Callable[[Job], Iterable[Statement] | None], *, concurrency: int = 1) -> None:
+        if isinstance(client, AsyncClient):
+            raise TypeError("Worker needs a Client; use AsyncWorker with an AsyncClient")
+        if inspect.iscoroutinefunction(handle):  # it would never run, and every job would become a dead letter
+            raise TypeError("Worker cannot wait for an asynchronous handler; use AsyncWorker")
+        super().__init__(queue, concurrency)
+        self._client, self._handle = client, handle
+
+    def run(self) -> None:
+        """Works until stop is called, and finishes the running jobs. It raises only permanent errors, such as a missing privilege."""
+        complete(self._read_lock_timeout())
+        with ThreadPoolExecutor(self._concurrency, "millrace-worker") as threads:
+            try:
+                list(threads.map(lambda _: complete(self._loop()), range(self._concurrency)))
+            finally:
+                self.stop()
+
+    async def _query(self, sql: str) -> Result:
+        return self._client.query(sql)
+
+    async def _execute(self, sql: str, *params: object) -> Result:
+        return self._client.execute(sql, *params, idempotent=True)
+
+    async def _commit(self, statements: list[Statement]) -> None:
+        self._client.transaction(statements, idempotent=True)
+
+    async def _call(self, job: Job) -> Iterable[Statement] | None:
+        return self._handle(job)
+
+    def _extending(self, receipt: str, lock_seconds: float) -> ExitStack:
+        done, stack = threading.Event(), ExitStack()
+
+        async def done_within(seconds: float) -> bool:
+            return done.wait(seconds)
+
+        extender = threading.Thread(target=lambda: complete(self._extend(receipt, lock_seconds, done_within)))
+        extender.start()
+        stack.callback(extender.join)
+        stack.callback(done.set)
+        return stack
+
+
+class AsyncWorker(_BaseWorker):
+    """Is Worker for asyncio. It runs an asynchronous handler in some tasks."""
+
+    def __init__(
+        self, client: AsyncClient, queue: str, handle: Callable[[Job], Awaitable[Iterable[Statement] | None]], *, concurrency: int = 1
+    ) -> None:
+        if isinstance(client, Client):
+            raise TypeError("AsyncWorker needs an AsyncClient; use Worker with a Client")
+        if concurrency < 1:
+            raise ValueError("concurrency must be at least 1")
+        super().__init__(queue, concurrency)
+        self._client, self._handle = client, handle
+
+    async def run(self) -> None:
+        """Is Worker.run. Canceling it cancels the running handlers, whose jobs are delivered again when their locks expire."""
+        await self._read_lock_timeout()
+        for outcome in await asyncio.gather(*(self._loop() for _ in range(self._concurrency)), return_exceptions=True):
+            if outcome:
+                raise outcome
+
+    # These bypass the client's limit of concurrent requests, so that no lock expires while they wait for their turn.
+    async def _query(self, sql: str) -> Result:
+        return await self._client._query(sql)
+
+    async def _execute(self, sql: str, *params: object) -> Result:
+        return await self._client._execute(sql, *params, idempotent=True)
+
+    async def _commit(self, statements: list[Statement]) -> None:
+        await self._client._transaction(statements, idempotent=True)
+
+    async def _call(self, job: Job) -> Iterable[Statement] | None:
+        outcome = self._handle(job)  # a plain function has done its work by now, and failing would repeat the job
+        return await outcome if inspect.isawaitable(outcome) else outcome
+
+    def _extending(self, receipt: str, lock_seconds: float) -> ExitStack:
+        stack = ExitStack()
+        extender = asyncio.create_task(self._extend(receipt, lock_seconds, lambda seconds: asyncio.sleep(seconds, False)))
+        stack.callback(extender.cancel)
+        return stack
 
 
 def _reason(error: Exception) -> str:

@@ -1,10 +1,14 @@
 // HTTP requests to the nodes, with failover and retries.
 
+import { trusting, type Fetch, type Init } from "./tls.js";
+
 export interface Options {
   user?: string;
   password?: string;
   /** A token, or a function that returns one for each request. */
   token?: string | (() => string | Promise<string>);
+  /** A file with the PEM certificates to trust instead of the system's. It is only for Node.js. */
+  caFile?: string | URL;
   /** The limit for one request, in milliseconds. The default is a minute. */
   timeout?: number;
   /** How long a request is repeated, in milliseconds. The default is two minutes, and the maximum is 30. */
@@ -15,6 +19,9 @@ export interface Options {
 
 const notConnected = "08001";
 const connectionLost = "08006";
+const untrusted = "UNTRUSTED_CERTIFICATE";
+// The codes with which Node.js reports a failed verification.
+const certificateCodes = /CERT|^UNABLE_TO_VERIFY_LEAF_SIGNATURE$|^INVALID_(CA|PURPOSE)$|^PATH_LENGTH_EXCEEDED$|^HOSTNAME_MISMATCH$/;
 const maxRetryFor = 1_800_000; // the cluster keeps an idempotency key for twice as long
 
 /** A failed request. code is the SQLSTATE, and response is the node's JSON. After a temporary error, a change may have taken effect. */
@@ -33,7 +40,7 @@ export class MillraceError extends Error {
 
   /** Whether the request has certainly had no effect, and may succeed if it is repeated. */
   get repeatable(): boolean {
-    return [notConnected, "40001", "40P01"].includes(this.code);
+    return [notConnected, "40001", "40P01"].includes(this.code) && this.reason !== untrusted;
   }
 }
 
@@ -57,6 +64,8 @@ export function backoff(attempt: number): Promise<void> {
 export class Transport {
   node = 0;
   readonly warn: (message: string) => void;
+  readonly #fetch: Fetch;
+  readonly #untrusted = new Set<number>(); // the nodes whose certificates were refused since the last response
 
   constructor(
     private readonly urls: string[],
@@ -66,6 +75,8 @@ export class Transport {
       throw new TypeError("each URL must have the form http://HOST:PORT or https://HOST:PORT");
     }
     if ((options.retryFor ?? 0) > maxRetryFor) throw new RangeError("retryFor cannot exceed 30 minutes");
+    if (options.caFile && urls.some((url) => url.startsWith("http:"))) throw new TypeError("caFile needs URLs that begin with https://");
+    this.#fetch = options.caFile ? trusting(options.caFile) : (url, init) => fetch(url, init);
     this.warn = options.onWarning ?? ((message) => console.warn("millrace:", message));
   }
 
@@ -91,8 +102,9 @@ export class Transport {
     return headers;
   }
 
-  async request(node: number, path: string, init: RequestInit): Promise<Response> {
-    const response = await fetch(this.urls[node].replace(/\/$/, "") + path, init);
+  async request(node: number, path: string, init: Init): Promise<Response> {
+    const response = await this.#fetch(this.urls[node].replace(/\/$/, "") + path, init);
+    this.#untrusted.clear();
     if (!response.ok) throw parseError(response.status, await response.text());
     return response;
   }
@@ -100,13 +112,19 @@ export class Transport {
   /** Classifies the failure of a request, and leaves its node if another one may succeed. */
   failed(node: number, thrown: unknown): MillraceError {
     const error = thrown instanceof MillraceError ? thrown : networkError(this.urls[node], thrown);
-    if (error.temporary && node === this.node) this.node = (node + 1) % this.urls.length;
-    return error;
+    if ((error.temporary || error.reason === untrusted) && node === this.node) this.node = (node + 1) % this.urls.length;
+    if (error.reason !== untrusted || this.#untrusted.add(node).size === this.urls.length) return error;
+    // One node's expired certificate must not stop a producer or subscription.
+    this.warn(`trying another node: ${error.message}`);
+    return new MillraceError(error.message, notConnected, "", true);
   }
 }
 
 function networkError(url: string, thrown: unknown): MillraceError {
-  const cause = (thrown as { cause?: { code?: string } } | undefined)?.cause; // browsers do not reveal it
+  const cause = (thrown as { cause?: { code?: string; message?: string } } | undefined)?.cause; // browsers do not reveal it
+  if (certificateCodes.test(cause?.code ?? "") && !cause?.code?.startsWith("ERR_SSL_")) { // those are the server's alerts
+    return new MillraceError(`the certificate of ${url} is not trusted: ${cause?.message}; check caFile and the host name`, notConnected, untrusted);
+  }
   const unsent = ["ECONNREFUSED", "ENOTFOUND", "UND_ERR_CONNECT_TIMEOUT"].includes(cause?.code ?? "");
   return new MillraceError(`the connection to ${url} failed: ${cause ?? thrown}`, unsent ? notConnected : connectionLost, "", true);
 }

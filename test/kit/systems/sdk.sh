@@ -12,9 +12,9 @@ install() {
     [[ $(command -v npm && node --version) =~ v[2-9][0-9]\. ]] || conda nodejs-22 nodejs=22 # Debian's is too old
     [ -e "$environment/.done" ] && return
     python3 -m venv "$environment"
-    "$environment/bin/pip" install -q ruff==0.17.8 mypy==2.5.0 'flit_core==4.*' 'pandas==3.*' 'pyarrow==27.*'
+    "$environment/bin/pip" install -q ruff==0.17.8 mypy==2.5.0 'flit_core==4.*' 'pandas==3.*' 'pyarrow==27.*' 'polars==2.*' 'fastapi==0.170.*' 'uvicorn==0.58.*'
     cp "$manifest" "$environment"
-    npm install --prefix "$environment" --save-dev --ignore-scripts --no-audit --no-fund --no-update-notifier esbuild@0.28.2 react@19.3.1 react-dom@19.3.1
+    npm install --prefix "$environment" --cache "$environment/npm-cache" --save-dev --ignore-scripts --no-audit --no-fund --no-update-notifier esbuild@0.28.2 react@19.3.1 react-dom@19.3.1
     touch "$environment/.done"
 }
 
