@@ -81,6 +81,7 @@ func New(srv *Server, who access.Identity) *Session {
 	})
 	s.show = show.New(show.Config{
 		Catalog: c.Catalog, Stats: c.Stats, Ticks: c.Member, Monitor: c.Monitor, Lists: &c.Lists, Node: srv, Settings: s, Auth: s.auth, Names: s.names, Tx: s.tx, Reader: s.reader,
+		Metrics: promClient{s: s}.read,
 	})
 	s.admin = admin.New(&c.Admin, s.auth, s.tx)
 	s.queues = queuesql.Executor{Config: &c.Queues, Auth: s.auth, Tx: s.tx, Reader: s.reader, Writer: s.writer}

@@ -29,6 +29,7 @@ type handlers struct {
 	statements     *statementHandler
 	streams        *streamHandler
 	subjects       *subjectHandler
+	targets        *targetHandler
 	uploads        *uploadHandler
 	usage          *usageHandler
 	views          *viewHandler
@@ -58,6 +59,7 @@ func newHandlers(cfg Config, backend Backend, render *renderer, outcomes *outcom
 		statements: &statementHandler{sql: sql},
 		streams:    &streamHandler{sql: sql, status: status, history: history, reader: backend, authorizer: backend},
 		subjects:   &subjectHandler{sql: sql},
+		targets:    &targetHandler{sql: sql},
 		usage:      &usageHandler{sql: sql},
 		views:      &viewHandler{sql: sql, status: status, history: history, backend: backend, watched: watched{scope: backend}},
 		dashboards: &dashboardHandler{

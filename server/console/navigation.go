@@ -33,6 +33,7 @@ var sectionGroups = []sectionGroup{
 	{"Operations", []section{
 		{"cluster", "Cluster", "/cluster", "c"},
 		{"alerts", "Alerts", "/alerts", "a"},
+		{"targets", "Targets", "/targets", "n"},
 		{"statements", "Statements", "/statements", "r"},
 		{"usage", "Usage", "/usage", "e"},
 		{"backups", "Backups", "/backups", "b"},

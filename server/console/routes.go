@@ -70,6 +70,7 @@ func (h *handlers) pages() []page {
 		{path: "/registry/{name}", section: "schemas", template: "subject", load: h.subjects.loadSubject},
 		{path: "/statements", section: "statements", template: "statements", load: h.statements.loadStatements, parts: []string{"list"}},
 		{path: "/queues", section: "queues", template: "queues", load: h.queues.loadQueues, parts: []string{"list"}, every: listRefresh},
+		{path: "/targets", section: "targets", template: "targets", load: h.targets.loadTargets, parts: []string{"list"}, every: targetsRefresh},
 		{path: "/usage", section: "usage", template: "usage", load: h.usage.loadUsage, parts: []string{"list"}, every: listRefresh},
 		{path: "/backups", section: "backups", template: "backups", load: h.backups.loadBackups, parts: []string{"list"}, every: listRefresh},
 		{path: "/access", section: "access", template: "roles", load: h.access.loadRoles},

@@ -93,6 +93,7 @@ type Config struct {
 	Names    *resolve.Resolver
 	Tx       *txn.Controller
 	Reader   *txn.Reader
+	Metrics  MetricsReader
 }
 
 // Executor runs the statements of one session.
@@ -108,9 +109,10 @@ type Executor struct {
 	names    *resolve.Resolver
 	tx       *txn.Controller
 	reader   *txn.Reader
+	metrics  MetricsReader
 }
 
 // New returns the executor of a session.
 func New(c Config) *Executor {
-	return &Executor{catalog: c.Catalog, stats: c.Stats, ticks: c.Ticks, monitor: c.Monitor, lists: c.Lists, node: c.Node, settings: c.Settings, auth: c.Auth, names: c.Names, tx: c.Tx, reader: c.Reader}
+	return &Executor{catalog: c.Catalog, stats: c.Stats, ticks: c.Ticks, monitor: c.Monitor, lists: c.Lists, node: c.Node, settings: c.Settings, auth: c.Auth, names: c.Names, tx: c.Tx, reader: c.Reader, metrics: c.Metrics}
 }

@@ -45,6 +45,8 @@ func (ex *Executor) Show(ctx context.Context, st *syntax.Show, out result.Output
 		t = ex.showQueues(ctx)
 	case "rules":
 		t, err = ex.showRules(ctx)
+	case "targets":
+		t, err = ex.showTargets(ctx, st.Name)
 	case "metrics":
 		t = ex.showMetrics()
 	case "erasures":
@@ -150,6 +152,8 @@ func showFields(what string) record.Schema {
 		return queuesFields
 	case "rules":
 		return rulesFields
+	case "targets":
+		return targetsFields
 	case "metrics":
 		return metricsFields
 	case "erasures":

@@ -74,7 +74,7 @@ func showGrants(c *cursor.Cursor, s *syntax.Show) (err error) {
 	return cmp.Or(err, c.Finish())
 }
 
-// showNamed parses SHOW GROUP, SUBJECT, PARTITIONS and READERS, which are followed by a name. It reports whether the statement is one of them.
+// showNamed parses SHOW GROUP, SUBJECT, PARTITIONS, READERS and TARGETS FROM, which are followed by a name. It reports whether the statement is one of them.
 func showNamed(c *cursor.Cursor, s *syntax.Show) (named bool, err error) {
 	switch s.What = c.Peek(); s.What {
 	case "group", "subject":
@@ -83,6 +83,11 @@ func showNamed(c *cursor.Cursor, s *syntax.Show) (named bool, err error) {
 	case "partitions", "readers":
 		c.Index++
 		s.Name, _, err = clause.Relation(c, "the name of a relation")
+	case "targets":
+		if !c.Accept("targets", "from") {
+			return false, nil
+		}
+		s.Name, _, err = clause.Relation(c, "the name of a stream")
 	default:
 		return false, nil
 	}

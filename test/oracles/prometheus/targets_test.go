@@ -39,6 +39,18 @@ func (a api) awaitList(t *testing.T, list, members, want string, params ...strin
 	process.Eventually(t, func() error { return matches(list, a.targetList(list, members, params...), want) })
 }
 
+// awaitTargets waits for the first four columns of SHOW TARGETS.
+func awaitTargets(t *testing.T, n *process.Node, statement, want string) {
+	t.Helper()
+	process.Eventually(t, func() error {
+		var lines []string
+		for _, row := range n.SQL("%s", statement) {
+			lines = append(lines, strings.Join(row[:4], " "))
+		}
+		return matches(statement, strings.Join(lines, "; "), want)
+	})
+}
+
 func TestTargets(t *testing.T) {
 	t.Parallel()
 	n, dir := process.Start(t), t.TempDir()
@@ -66,6 +78,7 @@ scrape_configs:
 	check(t, "dropped", a.targetList("activeTargets", "health", "state", "dropped"), "")
 	awaitRows(t, n, "SELECT labels->>'__scrape_pool__' FROM promql('millrace_scrape_job_up == 0')", "cloud")
 	awaitRows(t, n, "SELECT count(*) FROM metrics WHERE name LIKE 'millrace%' AND labels::text LIKE '%secret%'", "0")
+	awaitTargets(t, n, "SHOW TARGETS", "job cloud h down; job files h up; job web h up; target web h up")
 
 	// Only a selector with their name sees the reports.
 	a.await(t, `count({__name__=~"up|millrace.*"})`, "1")
@@ -125,5 +138,8 @@ func TestTargetsOfStoppedAgents(t *testing.T) {
 	n.SQL(`CREATE ROLE admin SUPERUSER LOGIN PASSWORD 'p'; CREATE ROLE nobody LOGIN PASSWORD 'p'; CREATE ROLE team LOGIN PASSWORD 'p'; GRANT SELECT ON metrics TO team;
 		ALTER STREAM metrics ENABLE ROW LEVEL SECURITY; CREATE POLICY own ON metrics TO team USING (labels->>'instance' = 'slow')`)
 	("nobody:p@" + a).expectData(t, "403 forbidden...", "targets")
+	if _, err := process.Query("postgres://nobody:p@"+n.PG+"/millrace?sslmode=disable", "SHOW TARGETS FROM metrics"); !strings.Contains(fmt.Sprint(err), "42501") {
+		t.Errorf("SHOW TARGETS without a privilege: %v", err)
+	}
 	check(t, "under a policy", ("team:p@"+a).targetList("activeTargets", "labels"), "map[instance:slow]")
 }
