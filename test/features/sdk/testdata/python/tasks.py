@@ -7,7 +7,16 @@ import multiprocessing
 import os
 import sys
 
-from millrace import AsyncClient, AsyncProducer, AsyncWorker, Client, Error, Producer, Reject, Worker
+from millrace import (
+    AsyncClient,
+    AsyncProducer,
+    AsyncWorker,
+    Client,
+    Error,
+    Producer,
+    Reject,
+    Worker,
+)
 
 db, errors = AsyncClient(sys.argv[1]), []
 for name in ("millrace", "asyncio"):
