@@ -117,7 +117,7 @@ class BaseClient(ProcessLocal):
                 total = Sent(total.records + sent.records, total.dead_letters + sent.dead_letters)
         except BaseException as error:
             if divided:
-                error.add_note(f"The first {total.records} rows of the data frame were stored before the batch that failed. Later batches were not sent.")
+                error.add_note(f"The first {total.records} rows were stored before the batch that failed. Later batches were not sent.")
             raise
         return total
 
