@@ -43,7 +43,7 @@ func TestSystemTPCHViews(t *testing.T) {
 		}
 		csvBytes += float64(info.Size())
 	}
-	n := process.Start(t)
+	n := process.Start(t, "--statement-timeout", "10m") // a read waits for the backfill, which can exceed the default of 30 seconds
 	s.load(t, n)
 	conn, changes := connectPatiently(t, n), s.refresh(t)
 	measure := func(work func()) float64 {
