@@ -97,6 +97,7 @@ func (fo *Follower) Follow(ctx context.Context, view *sql.Object, after, asOf, m
 func (fo *Follower) follow(ctx context.Context, view *sql.Object, name string, after, asOf, minTick ids.Tick, to subscriber) error {
 	_, widens := to.(widening)
 	_, narrows := to.(narrowing)
+	_, replays := to.(replaying)
 	narrows = narrows || !widens && view.Kind != syntax.ObjectTable
 	var gap ids.Tick
 	if p, ok := to.(patient); ok {
@@ -153,7 +154,7 @@ func (fo *Follower) follow(ctx context.Context, view *sql.Object, name string, a
 			view = wider // it has the same changes, so there is no difference to send
 			continue
 		} else if wider == nil && fo.replaced(view, err) {
-			next, serr := fo.successor(ctx, view)
+			next, serr := fo.successor(ctx, view, replays)
 			if serr == nil && next != nil {
 				if err = fo.moveOn(ctx, view, next, out, err); err == nil {
 					view = next

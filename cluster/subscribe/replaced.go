@@ -25,15 +25,16 @@ func (fo *Follower) replaced(view *sql.Object, err error) bool {
 	return reading.IsReplaced(err) || d == nil || d.ReplacedBy != 0
 }
 
-// successor returns the view with which a reader of a replaced view continues, or nil if the view was not replaced.
-func (fo *Follower) successor(ctx context.Context, view *sql.Object) (*sql.Object, error) {
+// successor returns the view with which a reader of a replaced view continues, or nil if the view was not replaced. Unless everyVersion is
+// set, it skips the versions that the reader does not need.
+func (fo *Follower) successor(ctx context.Context, view *sql.Object, everyVersion bool) (*sql.Object, error) {
 	find := func(c *catalogcache.Snapshot) *sql.Object {
 		newest := c.Newest(view.ID)
 		// A reader must pass through every version whose rows expire, because no later version has them. The same applies to an append-only
 		// version, because the target of a sink recognizes a repeated row only by its tick.
 		for d := c.Views[ids.StreamID(view.ID)]; d.GetReplacedBy() != 0; {
 			next := c.Objects[ids.StreamID(d.ReplacedBy)]
-			if d = c.Views[ids.StreamID(d.ReplacedBy)]; next != nil && (next.Plan.Retention > 0 || d.GetExpired() != nil || next.Plan.IsAppendOnly()) {
+			if d = c.Views[ids.StreamID(d.ReplacedBy)]; next != nil && (everyVersion || next.Plan.Retention > 0 || d.GetExpired() != nil || next.Plan.IsAppendOnly()) {
 				return next
 			}
 		}

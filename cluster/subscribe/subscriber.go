@@ -26,6 +26,10 @@ type narrowing interface{ Narrows() }
 // selective is a widening subscriber that uses only the first columns of a table, and continues whatever happens to the others.
 type selective interface{ UsedColumns() int }
 
+// replaying is a subscriber that may resume behind what it has already passed on. It must follow every version of a view: its target may have rows of
+// an intermediate version, which a difference between the first and the last would not correct.
+type replaying interface{ Replays() }
+
 // eager is a subscriber that receives all progress, instead of one report in each SubscribeProgress.
 type eager interface{ Eager() }
 

@@ -145,6 +145,8 @@ func (f followed) Widens() {}
 
 func (f followed) KeepsOffsets() {}
 
+func (f followed) Replays() {}
+
 func (f followed) Progress(tick ids.Tick) error { return f.to.Progress(tick) }
 
 // sameColumns holds back the change that adds columns until the Runner restarts the sink with them. Otherwise the existing rows would never get
