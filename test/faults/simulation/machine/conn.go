@@ -125,7 +125,7 @@ func (c *conn) Write(b []byte) (int, error) {
 	switch {
 	case c.closed:
 		return 0, opError("write", net.ErrClosed)
-	case c.reset || c.owner.dead || reaches && (c.peer.closed || c.peer.owner.dead):
+	case c.reset || c.owner.dead || reaches && c.endHasArrived():
 		return 0, opError("write", syscall.EPIPE)
 	case !c.writeBy.IsZero() && !time.Now().Before(c.writeBy):
 		return 0, opError("write", os.ErrDeadlineExceeded)
@@ -141,6 +141,13 @@ func (c *conn) Write(b []byte) (int, error) {
 		ring(c.peer.wake)
 	}
 	return len(b), nil
+}
+
+// endHasArrived reports whether the peer is gone, and this end can know that. A write must not fail while a read still waits for the peer's last
+// data: gRPC retries without a pause until its reader has failed too, which would stop the bubble's clock.
+func (c *conn) endHasArrived() bool {
+	inTransit := len(c.segments) > 0 && c.segments[len(c.segments)-1].arrives.After(time.Now())
+	return (c.peer.closed || c.peer.owner.dead) && !inTransit && c.owner.net.reaches(c.peer.owner.ip, c.owner.ip)
 }
 
 func (c *conn) Close() error {
