@@ -1,6 +1,7 @@
 package sinks
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -32,13 +33,17 @@ type viewFeed struct {
 
 // current returns the view that the sink reads now. A replacement with the same columns does not restart the sink, which might repeat messages.
 func (f *viewFeed) current() *sql.Object {
-	c := f.runner.Applied.Snapshot()
+	return cmp.Or(f.unchangedIn(f.runner.Applied.Snapshot()), f.view)
+}
+
+// unchangedIn returns the view that the sink reads in a catalog, or nil if that has other columns than when the writer started.
+func (f *viewFeed) unchangedIn(c *catalogcache.Snapshot) *sql.Object {
 	if def := sinkByID(c, f.sink); def != nil {
 		if now := c.SinkReads(def); now != nil && slices.Equal(catalogcache.ColumnNames(now.Columns), catalogcache.ColumnNames(f.view.Columns)) {
 			return now
 		}
 	}
-	return f.view
+	return nil
 }
 
 // layout finds a tick at which all partitions can be read, and their nodes. It never falls back to local replicas, because this node may be
@@ -122,7 +127,7 @@ func sortKeys(columns []int) []plan.SortKey {
 // Follow implements Feed.
 func (f *viewFeed) Follow(ctx context.Context, after ids.Tick, to Changes) error {
 	view := f.current()
-	err := f.runner.Follower.Follow(ctx, view, after, 0, 0, sameColumns{followed{to}, ctx, len(view.Columns)})
+	err := f.runner.Follower.Follow(ctx, view, after, 0, 0, sameColumns{followed{to}, ctx, f, len(view.Columns)})
 	var known *fault.Error
 	switch {
 	case !errors.As(err, &known):
@@ -154,13 +159,15 @@ func (f followed) Progress(tick ids.Tick) error { return f.to.Progress(tick) }
 type sameColumns struct {
 	followed
 	ctx     context.Context
+	feed    *viewFeed
 	columns int
 }
 
 func (s sameColumns) Change(tick ids.Tick, rows *record.Delta, last bool) error {
 	if rows != nil && len(rows.Cols) > s.columns {
-		<-s.ctx.Done()
-		return s.ctx.Err()
+		// There is no restart to wait for if the column has been removed again, as that of an index on an expression can be.
+		err := s.feed.runner.Applied.AwaitState(s.ctx, func(c *catalogcache.Snapshot) bool { return s.feed.unchangedIn(c) != nil })
+		return cmp.Or(s.ctx.Err(), err, ErrNotKept)
 	}
 	return s.followed.Change(tick, rows, last)
 }
