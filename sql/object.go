@@ -106,6 +106,21 @@ func (o *Object) Hides(i int) bool {
 	return o.Kind == syntax.ObjectTable && syntax.IsHidden(o.Columns[i].Name)
 }
 
+// WithoutComputed returns a table without its computed columns, such as those of indexes on expressions. Only the result's Columns and Key
+// follow the new positions.
+func (o *Object) WithoutComputed() *Object {
+	columns, positions := o.Columns.Shown()
+	if o.Kind != syntax.ObjectTable || len(columns) == len(o.Columns) {
+		return o
+	}
+	out := *o
+	out.Columns, out.Key = columns, nil
+	for _, column := range o.Key {
+		out.Key = append(out.Key, slices.Index(positions, column))
+	}
+	return &out
+}
+
 // At returns the object that has o's rows as of a tick. The tick 0 means the present.
 func (o *Object) At(tick uint64) *Object {
 	for o.Narrower != nil && tick != 0 && tick < o.WidenedAt {

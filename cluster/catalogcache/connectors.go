@@ -172,11 +172,11 @@ func (c *Snapshot) SinkReads(def *internalv1.SinkDef) *sql.Object {
 	return &queried
 }
 
-// ColumnsRead lists the columns of what a sink reads, with their types. The sink restarts when they change.
+// ColumnsRead lists the columns of what a sink reads, with their types, but no computed ones. The sink restarts when they change.
 func (c *Snapshot) ColumnsRead(def *internalv1.SinkDef) proto.Message {
 	var columns []string
 	if reads := c.SinkReads(def); reads != nil {
-		for _, f := range reads.Columns {
+		for _, f := range reads.WithoutComputed().Columns {
 			columns = append(columns, f.Name, f.TypeName())
 		}
 	}

@@ -98,12 +98,13 @@ func (fo *Follower) follow(ctx context.Context, view *sql.Object, name string, a
 	_, widens := to.(widening)
 	_, narrows := to.(narrowing)
 	_, replays := to.(replaying)
+	_, omits := to.(omitting)
 	narrows = narrows || !widens && view.Kind != syntax.ObjectTable
 	var gap ids.Tick
 	if p, ok := to.(patient); ok {
 		gap = ids.Tick(p.Patience().Microseconds())
 	}
-	columns, every := view.Columns, fo.progressInterval(to)
+	columns, every := asReceived(view, omits).Columns, fo.progressInterval(to)
 	some, selects := to.(selective)
 	if selects = selects && view.Kind == syntax.ObjectTable; selects {
 		columns = columns[:some.UsedColumns()]
@@ -128,7 +129,7 @@ func (fo *Follower) follow(ctx context.Context, view *sql.Object, name string, a
 			return reading.NotRetained(reading.Input{Name: view.Name, AsOf: asOf}, first)
 		}
 		minTick = max(minTick, first)
-		tick, err := fo.subscribeSnapshot(ctx, view, asOf, minTick, to)
+		tick, err := fo.subscribeSnapshot(ctx, asReceived(view, omits), asOf, minTick, to)
 		if err != nil && ctx.Err() != nil {
 			return fo.ended(ctx, view)
 		} else if err != nil {
@@ -138,12 +139,12 @@ func (fo *Follower) follow(ctx context.Context, view *sql.Object, name string, a
 	} else if old, err := fo.NamedAt(ctx, view, after); err != nil {
 		return err
 	} else {
-		if !extends(columns, old.Columns) && !(selects && extends(old.Columns, columns)) {
+		if was := asReceived(old, omits).Columns; !extends(columns, was) && !(selects && extends(was, columns)) {
 			return columnsChanged(old.Name)
 		}
 		view = old
 	}
-	out := &wholeTicks{to: to, columns: columns, widens: widens || narrows, selects: selects, name: name, done: after, every: every, told: told}
+	out := &wholeTicks{to: to, columns: columns, widens: widens || narrows, selects: selects, omits: omits, name: name, done: after, every: every, told: told}
 	for {
 		err := fo.subscribeOnce(ctx, view, gap, out)
 		if ctx.Err() != nil {
@@ -226,6 +227,9 @@ func (fo *Follower) subscribeOnce(ctx context.Context, view *sql.Object, gap ids
 			if err := CheckNameNotTaken(fo.catalog(), out.name, view.ID); err != nil {
 				return err
 			}
+		}
+		if out.omits && c.rows != nil {
+			c.rows = withoutComputed(view, c.rows)
 		}
 		if err := out.take(c); err != nil || c.rows != nil || view.Kind == syntax.ObjectStream {
 			return err

@@ -75,6 +75,7 @@ func (fo *Follower) NamedAt(ctx context.Context, view *sql.Object, tick ids.Tick
 // moveOn moves a subscriber from a replaced view to its successor. It sends the difference between their rows as one change, at the tick of the swap.
 // ended is the error that ended the subscription to the replaced view. moveOn returns it if the subscriber must first resume that subscription.
 func (fo *Follower) moveOn(ctx context.Context, from, to *sql.Object, out *wholeTicks, ended error) error {
+	from, to = asReceived(from, out.omits), asReceived(to, out.omits)
 	if out.selects && extends(from.Columns, out.columns) && extends(to.Columns, out.columns) {
 		from, to = new(*from), new(*to)
 		from.Columns, to.Columns = out.columns, out.columns

@@ -26,6 +26,9 @@ type narrowing interface{ Narrows() }
 // selective is a widening subscriber that uses only the first columns of a table, and continues whatever happens to the others.
 type selective interface{ UsedColumns() int }
 
+// omitting is a subscriber that does not receive the computed columns of a table, and continues when they are added or dropped.
+type omitting interface{ OmitsComputed() }
+
 // replaying is a subscriber that may resume behind what it has already passed on. It must follow every version of a view: its target may have rows of
 // an intermediate version, which a difference between the first and the last would not correct.
 type replaying interface{ Replays() }

@@ -11,6 +11,7 @@ import (
 type wholeTicks struct {
 	name    string // by which the subscriber would resume; empty if it knows the ID
 	selects bool   // see selective
+	omits   bool   // see omitting
 	to      subscriber
 	// columns are those that it was told. widens: it takes rows with more behind them, once the view has these.
 	columns record.Schema

@@ -23,12 +23,13 @@ import (
 
 // viewFeed is a view or table that a sink reads.
 type viewFeed struct {
-	runner *Runner
-	sink   uint64
-	view   *sql.Object // when the writer started; see current
-	least  ids.Tick    // when the sink was created
-	order  []int       // the columns by which Rows sorts, if any
-	key    []int       // the columns of the sink's key
+	runner  *Runner
+	sink    uint64
+	view    *sql.Object   // when the writer started; see current
+	columns record.Schema // of view, without computed ones
+	least   ids.Tick      // when the sink was created
+	order   []int         // the columns by which Rows sorts, if any
+	key     []int         // the columns of the sink's key
 }
 
 // current returns the view that the sink reads now. A replacement with the same columns does not restart the sink, which might repeat messages.
@@ -39,7 +40,7 @@ func (f *viewFeed) current() *sql.Object {
 // unchangedIn returns the view that the sink reads in a catalog, or nil if that has other columns than when the writer started.
 func (f *viewFeed) unchangedIn(c *catalogcache.Snapshot) *sql.Object {
 	if def := sinkByID(c, f.sink); def != nil {
-		if now := c.SinkReads(def); now != nil && slices.Equal(catalogcache.ColumnNames(now.Columns), catalogcache.ColumnNames(f.view.Columns)) {
+		if now := c.SinkReads(def); now != nil && slices.Equal(catalogcache.ColumnNames(now.WithoutComputed().Columns), catalogcache.ColumnNames(f.columns)) {
 			return now
 		}
 	}
@@ -80,12 +81,12 @@ func (f *viewFeed) Rows(ctx context.Context, tick ids.Tick, fn func(*record.Delt
 	if err != nil {
 		return err
 	}
-	if len(view.Columns) != len(f.view.Columns) {
+	if view = view.WithoutComputed(); len(view.Columns) != len(f.columns) {
 		return fault.New(fault.Conflict, "the columns of %q have changed since tick %d", view.Name, tick)
 	}
 	p := reading.ScanAll(view)
 	p.Stages[0].Ops[0].Scan.AsOf = uint64(tick)
-	emit := func(d *record.Delta) error { return fn(reading.Scaled(f.view.Columns, d)) }
+	emit := func(d *record.Delta) error { return fn(reading.Scaled(f.columns, d)) }
 	if len(f.order) > 0 {
 		sortBy(p, sortKeys(f.order))
 	} else if appendOnly(view) && !uniqueIn(view, f.key) {
@@ -127,7 +128,7 @@ func sortKeys(columns []int) []plan.SortKey {
 // Follow implements Feed.
 func (f *viewFeed) Follow(ctx context.Context, after ids.Tick, to Changes) error {
 	view := f.current()
-	err := f.runner.Follower.Follow(ctx, view, after, 0, 0, sameColumns{followed{to}, ctx, f, len(view.Columns)})
+	err := f.runner.Follower.Follow(ctx, view, after, 0, 0, sameColumns{followed{to}, ctx, f})
 	var known *fault.Error
 	switch {
 	case !errors.As(err, &known):
@@ -158,14 +159,15 @@ func (f followed) Progress(tick ids.Tick) error { return f.to.Progress(tick) }
 // their values for the new columns.
 type sameColumns struct {
 	followed
-	ctx     context.Context
-	feed    *viewFeed
-	columns int
+	ctx  context.Context
+	feed *viewFeed
 }
 
+func (s sameColumns) OmitsComputed() {}
+
 func (s sameColumns) Change(tick ids.Tick, rows *record.Delta, last bool) error {
-	if rows != nil && len(rows.Cols) > s.columns {
-		// There is no restart to wait for if the column has been removed again, as that of an index on an expression can be.
+	if rows != nil && len(rows.Cols) > len(s.feed.columns) {
+		// There is no restart to wait for if the column has been dropped again.
 		err := s.feed.runner.Applied.AwaitState(s.ctx, func(c *catalogcache.Snapshot) bool { return s.feed.unchangedIn(c) != nil })
 		return cmp.Or(s.ctx.Err(), err, ErrNotKept)
 	}

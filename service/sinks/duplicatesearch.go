@@ -24,7 +24,7 @@ func (r *Runner) duplicateSearch(feed *viewFeed, w *Work) func(context.Context) 
 		return nil
 	}
 	return func(ctx context.Context) (keys [][]record.Value, err error) {
-		reads := feed.current()
+		reads := feed.current().WithoutComputed()
 		if uniqueIn(reads, feed.key) || appendOnly(reads) {
 			return nil, nil
 		}

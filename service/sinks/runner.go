@@ -252,10 +252,10 @@ func (r *Runner) sinkWork(ctx context.Context, def *internalv1.SinkDef) (*Work, 
 		}
 		return w, nil
 	}
+	feed := &viewFeed{runner: r, sink: def.Id, view: reads, columns: reads.WithoutComputed().Columns, least: w.Created}
 	for _, f := range w.Sink.Columns {
-		w.Pick = append(w.Pick, reads.Columns.Index(f.Name))
+		w.Pick = append(w.Pick, feed.columns.Index(f.Name))
 	}
-	feed := &viewFeed{runner: r, sink: def.Id, view: reads, least: w.Created}
 	if len(w.Sink.Key) == 0 {
 		feed.order = w.Pick
 	}
