@@ -396,3 +396,20 @@ func (d *Delta) AppendRow(src *Delta, i int, w int64) {
 	}
 	d.N++
 }
+
+// AppendAll is AppendRow for all rows of src, with their weights.
+func (d *Delta) AppendAll(src *Delta) {
+	for c := range d.Cols {
+		if from := &src.Cols[c]; from.N == src.N {
+			d.Cols[c].AppendAll(from)
+			continue
+		}
+		for i := range src.N {
+			d.Cols[c].AppendFrom(&src.Cols[c], i)
+		}
+	}
+	for i := 0; d.Weights != nil && i < src.N; i++ {
+		d.Weights = append(d.Weights, src.Weight(i))
+	}
+	d.N += src.N
+}

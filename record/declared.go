@@ -292,6 +292,9 @@ func (d Declared) Fit(buf []byte, v *Value) ([]byte, error) {
 	case DeclaredVarchar, DeclaredChar:
 		return buf, d.fitText(v)
 	case DeclaredNumeric:
+		if isRounded(v.Bytes, int(d.Size), int(d.Scale)) {
+			return buf, nil
+		}
 		start := len(buf)
 		out, err := AppendRounded(buf, v.Bytes, int(d.Size), int(d.Scale))
 		if err != nil {
@@ -478,4 +481,13 @@ func AppendRounded(dst, t []byte, precision, scale int) ([]byte, error) {
 	copy(dst[first+whole+1:], dst[first+whole:])
 	dst[first+whole] = '.'
 	return dst, nil
+}
+
+// isRounded reports whether AppendRounded would return a number unchanged. It may be false for such a number.
+func isRounded(t []byte, precision, scale int) bool {
+	point := len(t) - scale - 1
+	if scale <= 0 || point < 1 || t[point] != '.' || point > precision-scale {
+		return false
+	}
+	return t[0] >= '1' && t[0] <= '9' || t[0] == '0' && point == 1
 }

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"math"
 	"math/bits"
+	"strconv"
 
 	"github.com/millrace/millrace/internal/buffer"
 	"github.com/millrace/millrace/internal/fault"
@@ -284,6 +285,10 @@ func AppendKey(dst []byte, key []Value) []byte {
 	for i, v := range key {
 		if i > 0 {
 			dst = append(dst, ',')
+		}
+		if v.Type == BigInt {
+			dst = append(strconv.AppendInt(append(dst, '"'), v.Int, 10), '"')
+			continue
 		}
 		text = AppendKeyText(text[:0], v)
 		dst = AppendJSONString(dst, text)

@@ -59,9 +59,7 @@ func (f *firstRows) take(d *record.Delta) error {
 		f.held.Weights = []int64{}
 		f.timer = time.AfterFunc(firstRowsTime, func() { _ = f.pass() }) // the next rows, or the end, meet its error
 	}
-	for i := range d.N {
-		f.held.AppendRow(d, i, d.Weight(i))
-	}
+	f.held.AppendAll(d)
 	if f.held.Bytes() < firstRowsBytes {
 		return nil
 	}

@@ -2,6 +2,7 @@ package formats
 
 import (
 	"slices"
+	"unicode/utf8"
 
 	"github.com/millrace/millrace/internal/excerpt"
 	"github.com/millrace/millrace/internal/fault"
@@ -136,15 +137,43 @@ func (t *tableKey) readKey(it *Iter, values []record.Value) error {
 
 // split returns the texts of which key is a JSON array.
 func (t *tableKey) split(key []byte) ([][]byte, error) {
-	malformed := fault.SQL(fault.Invalid, "22P02", "the key of a record without a value must be a JSON array of %d strings, one for each column of the primary key: %s",
-		len(t.key), excerpt.Quote(string(key[:min(len(key), 256)])))
+	parts := splitPlain(t.parts[:0], key)
+	if parts == nil {
+		parts = t.splitJSON(key)
+	}
+	if len(parts) != len(t.key) {
+		return nil, fault.SQL(fault.Invalid, "22P02", "the key of a record without a value must be a JSON array of %d strings, one for each column of the primary key: %s",
+			len(t.key), excerpt.Quote(string(key[:min(len(key), 256)])))
+	}
+	return parts, nil
+}
+
+// splitPlain appends the strings of a JSON array that has no white space, and only ASCII without escapes. It returns nil for any other key.
+func splitPlain(parts [][]byte, key []byte) [][]byte {
+	for before := byte('['); len(key) >= 2 && key[0] == before && key[1] == '"'; before = ',' {
+		end := 2
+		for end < len(key) && key[end] != '"' && key[end] != '\\' && key[end] >= ' ' && key[end] < utf8.RuneSelf {
+			end++
+		}
+		if end == len(key) || key[end] != '"' {
+			return nil
+		}
+		if parts, key = append(parts, key[2:end:end]), key[end+1:]; string(key) == "]" {
+			return parts
+		}
+	}
+	return nil
+}
+
+// splitJSON returns the strings of a JSON array, or nil if key is something else or has too many.
+func (t *tableKey) splitJSON(key []byte) [][]byte {
 	if _, err := t.json.Document(key); err != nil {
-		return nil, malformed
+		return nil
 	}
 	t.json.Reset(key)
 	dec := t.json.Decoder
 	if dec.PeekKind() != '[' {
-		return nil, malformed
+		return nil
 	}
 	_, _ = dec.ReadToken() // the bracket: the document is well formed
 	parts := t.parts[:0]
@@ -152,14 +181,14 @@ func (t *tableKey) split(key []byte) ([][]byte, error) {
 	for dec.PeekKind() == '"' && len(parts) < len(t.key) {
 		raw, err := dec.ReadValue()
 		if err != nil {
-			return nil, malformed
+			return nil
 		}
 		start := len(t.scratch)
 		t.scratch = jsonscan.AppendUnescaped(t.scratch, raw[1:len(raw)-1])
 		parts = append(parts, t.scratch[start:len(t.scratch):len(t.scratch)])
 	}
-	if dec.PeekKind() != ']' || len(parts) != len(t.key) {
-		return nil, malformed
+	if dec.PeekKind() != ']' {
+		return nil
 	}
-	return parts, nil
+	return parts
 }

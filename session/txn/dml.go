@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/commits"
@@ -340,6 +341,10 @@ func (c *changer) evaluate(ctx context.Context, l *reading.Layout) (map[ids.Part
 		if err := memory.Add(d.Bytes()); err != nil {
 			return err
 		}
+		if !slices.ContainsFunc(d.Weights, func(w int64) bool { return w != 1 }) {
+			rows.AppendAll(&record.Delta{N: d.N, Cols: d.Cols})
+			return nil
+		}
 		for i := range d.N {
 			for range d.Weight(i) {
 				rows.AppendRow(d, i, 1)
@@ -361,7 +366,7 @@ func (c *changer) evaluate(ctx context.Context, l *reading.Layout) (map[ids.Part
 func (c *changer) changes(ctx context.Context, l *reading.Layout, rows *record.Delta) (map[ids.PartitionID]*write, error) {
 	out := map[ids.PartitionID]*write{}
 	var moves []rowMove
-	seen := map[string]bool{}
+	seen := make(map[string]bool, rows.N)
 	n := len(c.ch.Table.Columns)
 	if err := c.wr.checkPolicies(ctx, c.ch.Existing, l, rows, nil); err != nil {
 		return nil, err
@@ -369,6 +374,7 @@ func (c *changer) changes(ctx context.Context, l *reading.Layout, rows *record.D
 	if err := c.wr.checkPolicies(ctx, c.ch.Updated, l, &record.Delta{N: rows.N, Cols: rows.Cols[n:]}, nil); err != nil {
 		return nil, err
 	}
+	was := &record.Delta{N: rows.N, Cols: rows.Cols[:n]}
 	returning := rows.Cols[len(rows.Cols)-len(c.ch.Returned):]
 	for i := range rows.N {
 		key := c.keyOf(rows, i)
@@ -388,7 +394,6 @@ func (c *changer) changes(ctx context.Context, l *reading.Layout, rows *record.D
 			}
 			appendOrdered(w.returned, int64(i), &returning, i)
 		}
-		was := &record.Delta{N: rows.N, Cols: rows.Cols[:n]}
 		if c.ch.Kind == dml.ChangeDelete {
 			c.own.note(was, i, nil, 0)
 			c.put(w, key, nil, was, i, nil, 0)
