@@ -2,6 +2,7 @@ package multijoin
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"math/bits"
 	"slices"
@@ -31,9 +32,12 @@ type heap struct {
 
 	key, value, data []byte
 	items            []item
+	warmer           warmer
 }
 
 func addressOf(row []byte) uint32 { return uint32(xxhash.Sum64(row) % addresses) }
+
+func readAddress(b []byte) uint32 { return uint32(b[0])<<16 | uint32(b[1])<<8 | uint32(b[2]) }
 
 func (h *heap) load() error {
 	if h.buckets > 0 {
@@ -66,30 +70,35 @@ func (h *heap) keyOf(bucket uint32) []byte {
 	return h.key
 }
 
-// read sets items to the rows of a bucket.
+// read sets data to the encoded rows of a bucket.
 func (h *heap) read(bucket uint32) error {
 	value, _, err := h.state.Get(h.keyOf(bucket))
 	if err != nil {
 		return err
 	}
 	h.data = append(h.data[:0], value...)
-	if h.items, err = parseItems(h.items[:0], h.data); err != nil {
-		return err
-	}
 	return h.reserve(int64(len(h.data)))
+}
+
+// parse sets items to the rows of data.
+func (h *heap) parse() (err error) {
+	h.items, err = parseItems(h.items[:0], h.data)
+	return err
 }
 
 func (h *heap) write(bucket uint32, rows []item) error {
 	h.value = h.value[:0]
 	for _, it := range rows {
-		if it.weight != 0 {
-			h.value = appendItem(h.value, it)
-		}
+		h.value = appendItem(h.value, it)
 	}
-	if len(h.value) == 0 {
+	return h.set(bucket, h.value)
+}
+
+func (h *heap) set(bucket uint32, value []byte) error {
+	if len(value) == 0 {
 		return h.state.Delete(h.keyOf(bucket))
 	}
-	return h.state.Set(h.keyOf(bucket), h.value)
+	return h.state.Set(h.keyOf(bucket), value)
 }
 
 // split adds a bucket, which takes half of the rows of an older one.
@@ -99,7 +108,7 @@ func (h *heap) split() error {
 	if h.buckets++; h.bytes == 0 {
 		return nil
 	}
-	if err := h.read(from); err != nil {
+	if err := cmp.Or(h.read(from), h.parse()); err != nil {
 		return err
 	}
 	moved := 0
@@ -144,12 +153,18 @@ func (h *heap) apply(changes []item) error {
 		order[i], encoded = uint64(h.bucketOf(a))<<32|uint64(i), append(encoded, byte(a>>16), byte(a>>8), byte(a))
 	}
 	err := h.eachBucket(order, func(bucket uint32, run []uint64) error {
-		stored := len(h.items)
+		h.value = h.value[:0]
 		for _, at := range run {
 			i := int(uint32(at))
-			changes[i] = item{encoded[i*addressBytes:][:addressBytes], h.merge(changes[i], stored)}
+			more, err := h.merge(changes[i])
+			if err != nil {
+				return err
+			}
+			h.bytes += more * int64(len(changes[i].data))
+			changes[i] = item{encoded[i*addressBytes:][:addressBytes], more}
 		}
-		return h.write(bucket, h.items)
+		h.data = append(h.data, h.value...)
+		return h.set(bucket, h.data)
 	})
 	switch {
 	case err != nil:
@@ -161,21 +176,39 @@ func (h *heap) apply(changes []item) error {
 	return h.state.Set(h.sizeKey, binary.AppendVarint(binary.AppendVarint(h.value[:0], h.buckets), h.bytes))
 }
 
-// merge adds a change to items, of which the first are stored, and returns the change in the number of distinct rows.
-func (h *heap) merge(change item, stored int) (more int64) {
-	at := slices.IndexFunc(h.items[:stored], func(it item) bool { return bytes.Equal(it.data, change.data) })
-	if at < 0 {
-		h.items, more = append(h.items, change), 1
-	} else if h.items[at].weight += change.weight; h.items[at].weight == 0 {
-		more = -1
+// merge removes the row of a change from data, appends it with its new weight to value, and returns the change in the number of distinct rows.
+func (h *heap) merge(change item) (more int64, _ error) {
+	rest := h.data
+	if change.weight > 0 && !bytes.Contains(rest, change.data) { // most inserted rows are new
+		rest = nil
 	}
-	h.bytes += more * int64(len(change.data))
-	return more
+	for len(rest) > 0 {
+		it, next, ok := cutItem(rest)
+		if !ok {
+			return 0, errUndecodable()
+		}
+		if bytes.Equal(it.data, change.data) {
+			h.data = append(h.data[:len(h.data)-len(rest)], next...)
+			change.weight += it.weight
+			more--
+			break
+		}
+		rest = next
+	}
+	if change.weight != 0 {
+		h.value = appendItem(h.value, change)
+		more++
+	}
+	return more, nil
 }
 
 // eachBucket sorts numbers whose upper half is a bucket, reads each of these buckets, and calls fn with its numbers.
 func (h *heap) eachBucket(order []uint64, fn func(bucket uint32, run []uint64) error) (err error) {
-	for slices.Sort(order); len(order) > 0 && err == nil; {
+	slices.Sort(order)
+	for warm := 0; len(order) > 0 && err == nil; {
+		if warm <= 0 {
+			warm = h.warmer.warm(h.state, len(order), func(dst []byte, i int) []byte { return append(dst, h.keyOf(uint32(order[i]>>32))...) })
+		}
 		bucket, n := uint32(order[0]>>32), 1
 		for n < len(order) && uint32(order[n]>>32) == bucket {
 			n++
@@ -183,7 +216,7 @@ func (h *heap) eachBucket(order []uint64, fn func(bucket uint32, run []uint64) e
 		if err = h.read(bucket); err == nil {
 			err = fn(bucket, order[:n])
 		}
-		order = order[n:]
+		order, warm = order[n:], warm-n
 	}
 	return err
 }
@@ -202,7 +235,7 @@ func (h *heap) each(index *lists, fn func(item) error) (int64, error) {
 			slices.Sort(order)
 			order = slices.Compact(order)
 		}
-		a := uint32(it.data[0])<<16 | uint32(it.data[1])<<8 | uint32(it.data[2])
+		a := readAddress(it.data)
 		order = append(order, uint64(h.bucketOf(a))<<32|uint64(a))
 		return h.reserve(8 * int64(cap(order)))
 	})
@@ -210,6 +243,9 @@ func (h *heap) each(index *lists, fn func(item) error) (int64, error) {
 		return 0, err
 	}
 	return total, h.eachBucket(order, func(bucket uint32, run []uint64) error {
+		if err := h.parse(); err != nil {
+			return err
+		}
 		return eachOf(h.items, func(it item) error {
 			if _, listed := slices.BinarySearch(run, uint64(bucket)<<32|uint64(addressOf(it.data))); !listed {
 				return nil

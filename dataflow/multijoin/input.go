@@ -30,6 +30,7 @@ type index struct {
 	columns []int
 	table   *batch.GroupTable
 	slots   batch.SlotOrder
+	warmer  warmer
 }
 
 func newInput(b *operator.Builder, number int) *input {
@@ -72,6 +73,14 @@ func (x *index) eachKey(rows *record.Delta, columns []int, fn func(rows []int32,
 	}
 	x.slots.Sort(x.table.Len())
 	for slot := range x.table.Len() {
+		if slot%warmKeys == 0 {
+			x.warmer.warm(x.state, x.table.Len()-slot, func(dst []byte, i int) []byte {
+				if dst = append(dst, x.prefix...); len(x.slots.Rows(slot+i)) == 0 {
+					return dst
+				}
+				return appendKey(dst, rows, columns, int(x.slots.Rows(slot + i)[0]))
+			})
+		}
 		same := x.slots.Rows(slot)
 		if len(same) == 0 {
 			continue
