@@ -75,6 +75,9 @@ func (g *group) await(ctx context.Context, targets []*target, tick ids.Tick) (id
 		case <-ctx.Done():
 			g.leave(w)
 			t := targets[late]
+			if t.done() < t.view.Created {
+				return 0, fault.Wrap(kindOfContext(ctx), ctx.Err(), "view %q is still being backfilled; see its progress in SHOW VIEWS", t.view.Name)
+			}
 			return 0, fault.Wrap(kindOfContext(ctx), ctx.Err(), "view %q has reached tick %d in partition %d, but not yet tick %d", t.view.Name, t.done(), t.p, tick)
 		}
 	}
