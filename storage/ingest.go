@@ -22,12 +22,17 @@ type Run struct {
 	Prefix []byte // precedes each key
 	Len    int    // the number of writes
 	Bytes  int    // of their keys and values, without the prefix
+	// Paced is set if Entry limits the rate of the work. Ingestion, which leaves none to the background, is then also used for a smaller run.
+	Paced bool
 	// Entry returns a write. It is called repeatedly, until the batch has been committed, reset or closed.
 	Entry func(i int) (key, value []byte, deleted bool)
 }
 
 // runEntryBytes bounds what a write needs in a batch besides its key and its value.
 const runEntryBytes = 8
+
+// pacedShare is the part of IngestBytes, as 1/pacedShare, from which a paced run is ingested.
+const pacedShare = 8
 
 // size returns the bytes that the run needs in a batch.
 func (r *Run) size() int { return r.Bytes + r.Len*(len(r.Prefix)+runEntryBytes) }
@@ -82,7 +87,7 @@ func (b *Batch) SetRun(r Run) {
 	if r.Len == 0 || !b.fits(r.size()) {
 		return
 	}
-	if least := b.s.IngestBytes(); least > 0 && r.Bytes >= least && b.run == nil {
+	if least := b.s.IngestBytes(); least > 0 && (r.Bytes >= least || r.Paced && r.Bytes >= least/pacedShare) && b.run == nil {
 		if b.run = b.s.stageRun(r); b.run != nil {
 			return
 		}

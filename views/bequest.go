@@ -127,7 +127,7 @@ func (b *bequest) scanRows() (*store.Scan, error) {
 }
 
 // transferRows is about how many rows of the old view one step of a transfer reads.
-const transferRows = 4096
+const transferRows = 512
 
 type oldRows struct{ *store.Scan }
 

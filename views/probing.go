@@ -273,7 +273,7 @@ func (p probedTarget) Among(ctx context.Context, tick ids.Tick, columns []int, v
 	var at *store.AsOf
 	var err error
 	if id, ok := p.t.view.indexOn(columns); ok {
-		at, err = p.t.asOf(ctx, tick, &plan.IndexRead{ID: id})
+		at, err = p.t.asOf(ctx, tick, nil, &plan.IndexRead{ID: id})
 	}
 	if at == nil {
 		return cmp.Or[error](err, fault.New(fault.Unavailable, "an index of %q is being built in partition %d", p.t.view.Name, p.t.p))

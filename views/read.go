@@ -68,7 +68,7 @@ func (r *Reader) ReadScan(ctx context.Context, view ids.StreamID, p ids.Partitio
 			return err
 		}
 		if len(scan.Index.Among) > 0 && t.view.Keyed() {
-			at, err := t.asOf(ctx, tick, scan.Index)
+			at, err := t.asOf(ctx, tick, nil, scan.Index)
 			if err != nil {
 				return err
 			}
@@ -144,11 +144,10 @@ func (r *Reader) read(ctx context.Context, view ids.StreamID, p ids.PartitionID,
 		}
 		return fn(found)
 	}
-	s, err := t.open(ctx, tick, key, nil)
-	if err != nil {
-		return err
+	if key.All() {
+		return t.readAll(ctx, tick, key, fn)
 	}
-	return drain(ctx, s, fn)
+	return t.scan(ctx, tick, key, fn)
 }
 
 // drain hands all rows of a scan to fn and closes it.

@@ -138,16 +138,72 @@ func (t *target) rowAndUnlock(tick ids.Tick, key []byte, buffer *record.Delta) (
 	return Row{values, current}, err
 }
 
+// scan passes the rows with some keys, as of a tick, to fn.
+func (t *target) scan(ctx context.Context, tick ids.Tick, keys store.Keys, fn func(*record.Delta) error) error {
+	s, err := t.open(ctx, tick, keys, nil)
+	if err != nil {
+		return err
+	}
+	return drain(ctx, s, fn)
+}
+
+// readAll is scan for all keys. A partition with few rows keeps them in memory for the next call; see store.SmallRows.
+func (t *target) readAll(ctx context.Context, tick ids.Tick, keys store.Keys, fn func(*record.Delta) error) error {
+	rows, small, err := t.smallRows(ctx, tick)
+	switch {
+	case err != nil || rows != nil && rows.N == 0:
+		return err
+	case rows != nil:
+		rows = rows.Clone()
+		if !slices.ContainsFunc(rows.Weights, func(w int64) bool { return w != 1 }) {
+			rows.Weights = nil
+		}
+		return fn(rows)
+	case small == nil:
+		return t.scan(ctx, tick, keys, fn)
+	}
+	err = t.scan(ctx, tick, store.Keys{}, func(d *record.Delta) error {
+		small.Add(d)
+		return fn(d)
+	})
+	if err != nil || !t.mu.TryLock() { // the result is complete, and must not wait for a tick
+		return err
+	}
+	defer t.mu.Unlock()
+	if !t.closed {
+		t.data.KeepSmallRows(small)
+		t.measureCache()
+	}
+	return nil
+}
+
+// smallRows returns the rows that the partition keeps in memory. Without those, it returns a collection for them if they may be kept.
+func (t *target) smallRows(ctx context.Context, tick ids.Tick) (*record.Delta, *store.SmallRows, error) {
+	if err := t.lockToRead(ctx); err != nil {
+		return nil, nil, err
+	}
+	defer t.mu.Unlock()
+	if err := t.gone(); err != nil {
+		return nil, nil, err
+	}
+	rows := t.data.SmallAsOf(tick, t.lastChange())
+	if t.measureCache(); rows != nil || !t.readsMayCache() {
+		return rows, nil, nil
+	}
+	return nil, t.data.NewSmallRows(tick), nil
+}
+
 // open starts a scan of the rows as of a tick, or of an index range if read is not nil. It returns nil if that index is not complete here.
 func (t *target) open(ctx context.Context, tick ids.Tick, keys store.Keys, read *plan.IndexRead) (*store.Scan, error) {
-	at, err := t.asOf(ctx, tick, read)
+	at, err := t.asOf(ctx, tick, &keys, read)
 	if at == nil || err != nil {
 		return nil, err
 	}
 	return at.Scan(keys) // without mu: it may have many changes to undo
 }
 
-func (t *target) asOf(ctx context.Context, tick ids.Tick, read *plan.IndexRead) (*store.AsOf, error) {
+// asOf prepares a read at a tick. keys, if not nil, are all that the caller will scan.
+func (t *target) asOf(ctx context.Context, tick ids.Tick, keys *store.Keys, read *plan.IndexRead) (*store.AsOf, error) {
 	if err := t.lockToRead(ctx); err != nil {
 		return nil, err
 	}
@@ -157,6 +213,11 @@ func (t *target) asOf(ctx context.Context, tick ids.Tick, read *plan.IndexRead) 
 	}
 	if err := t.gone(); err != nil {
 		return nil, err
+	}
+	if keys != nil && read == nil && t.data.RowsDirty() {
+		if at, err := t.data.UnstoredAsOf(tick, *keys); at != nil || err != nil {
+			return at, err
+		}
 	}
 	if err := t.storeRows(); err != nil {
 		return nil, err

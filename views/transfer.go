@@ -32,6 +32,7 @@ func (t *target) inherit(from *bequest) {
 	t.positions.cut = from.cutFor(t.plan, t.p, t.skips)
 	t.loaded = t.positions.cut
 	t.output.base = t.output.base && !steps.Silent // a reader that needs the backfill's rows must not get some of them
+	t.data.BeginTransfer(t.ops.account.Meter().Trickle)
 	t.transferring.Store(true)
 }
 
@@ -73,14 +74,29 @@ func (t *target) runTransfer() bool {
 	if errors.Is(err, fault.Of(fault.Exhausted)) {
 		return false
 	}
+	copied := t.transfer.copied
 	if err == nil {
 		err = errors.Join(scheduler.Guard(t.rt.log, t.transferStep), t.data.Release())
+	}
+	if err == nil && (t.transfer.copied != copied || !t.transferring.Load()) {
+		err = t.storeTransfer()
 	}
 	t.ops.account.EndTurn()
 	if err != nil {
 		t.rt.failView(t.view, err)
 	}
 	return err == nil
+}
+
+// storeTransfer flushes the end of the state or of the rows. A batch can ingest only one of them, and only during the backfill. A full disk
+// postpones the flush. Called with mu held.
+func (t *target) storeTransfer() error {
+	t.ops.account.Begin(true)
+	defer t.ops.account.End()
+	if err := t.flush(); !errors.Is(err, fault.Of(fault.Exhausted)) {
+		return err
+	}
+	return nil
 }
 
 // transferStep copies some state, or passes on some rows. Called with mu held.

@@ -36,6 +36,9 @@ type Meter struct {
 	heapCheck int64 // when the next one is due
 	baseline  int64 // see checkHeap
 
+	burstBegan int64 // in terms of Elapsed; see Trickle
+	burstSteps uint8
+
 	// These are shared with the cpuQueue.
 	granted chan struct{}
 	queued  int64
@@ -153,6 +156,27 @@ func (m *Meter) Check() error {
 		return g.checkHeap(c, 0, 0)
 	}
 	return g.checkHeap(c, 0, m.baseline)
+}
+
+// A thread that wakes may have to wait until one that computes has used up its time slice, which is about 3 ms on Linux. Work that sleeps after
+// each burstLength delays it by no more than that.
+const (
+	burstLength = 300 * time.Microsecond
+	burstRest   = 600 * time.Microsecond
+)
+
+// Trickle is called every microsecond or so by work for which nothing waits. Beside light work, it divides that work into short bursts.
+func (m *Meter) Trickle() {
+	if m.burstSteps++; m.burstSteps%32 != 0 || m.last == 0 || m.Elapsed() < m.burstBegan+int64(burstLength) {
+		return
+	}
+	if c := m.claim.Consumer; c.Shared() {
+		began := c.gov.now()
+		c.gov.cpu.pace.slowed.note(leastBackgroundPart, began) // for the flushes and compactions that the work causes
+		time.Sleep(burstRest)
+		m.Exclude(time.Duration(c.gov.now() - began))
+	}
+	m.burstBegan = m.Elapsed()
 }
 
 // AwaitTurn comes right after Begin or Resume, before a step of a statement that may take milliseconds. Beside light work, it waits if the

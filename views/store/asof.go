@@ -3,7 +3,6 @@ package store
 import (
 	"encoding/binary"
 	"math"
-	"slices"
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
@@ -16,17 +15,18 @@ import (
 type snapshot struct {
 	snap    *storage.Snapshot
 	changed uint64 // rowStore.changed when it was taken
+	stored  uint64 // the same for rowStore.stored
 	refs    int
 }
 
 func (p *Partition) acquire() *snapshot {
 	p.snapMu.Lock()
 	defer p.snapMu.Unlock()
-	if s := p.snap; s != nil && s.refs > 0 && s.changed == p.rows.changed {
+	if s := p.snap; s != nil && s.refs > 0 && s.changed == p.rows.changed && s.stored == p.rows.stored {
 		s.refs++
 		return s
 	}
-	p.snap = &snapshot{snap: p.o.Store.Snapshot(), changed: p.rows.changed, refs: 1}
+	p.snap = &snapshot{snap: p.o.Store.Snapshot(), changed: p.rows.changed, stored: p.rows.stored, refs: 1}
 	return p.snap
 }
 
@@ -49,6 +49,8 @@ type AsOf struct {
 	later []TickDelta // changes since, which are taken back
 	index *indexRange // nil: by the rows themselves
 	done  func()      // releases the snapshot; nil: the caller does
+
+	unstored *unstoredRows // see UnstoredAsOf; may be nil
 }
 
 // AsOf returns the rows as of a tick from the view's created_tick on, by an index if read isn't nil. All rows must be stored: the snapshot and the
@@ -126,20 +128,16 @@ func (a *AsOf) Scan(keys Keys) (*Scan, error) {
 
 // openRows begins with the rows themselves.
 func (s *Scan) openRows(a *AsOf) error {
-	rows, from, to := a.o.rowsPrefix(), s.keys.from, s.keys.to
+	rows, keys := a.o.rowsPrefix(), s.keys
 	s.skip = len(rows)
 	if s.codec.ranked != nil {
 		var err error
-		if from, err = s.inState.group(s.keys.Prefix); err != nil {
+		if keys.from, err = s.inState.group(keys.Prefix); err != nil {
 			return err
 		}
-		to = from
+		keys.to = keys.from
 	}
-	lo := slices.Concat(rows, from)
-	_, hi := storage.PrefixRange(slices.Concat(rows, to))
-	if s.keys.below != nil {
-		hi = slices.Concat(rows, s.keys.below)
-	}
+	lo, hi := keys.bounds(rows)
 	if s.codec.layout == appended {
 		lo = binary.BigEndian.AppendUint64(a.o.Prefix(storage.SpaceRows), uint64(s.codec.firstVisible(a.tick)))
 		hi = binary.BigEndian.AppendUint64(a.o.Prefix(storage.SpaceRows), uint64(min(a.tick, math.MaxUint64-1))+1)
@@ -148,6 +146,7 @@ func (s *Scan) openRows(a *AsOf) error {
 	if s.undo, err = s.codec.undo(a.later, func(k []byte, _ *record.Delta, _ int) bool { return s.keys.have(k) }); err != nil {
 		return err
 	}
+	a.unstored.addTo(s.undo)
 	if s.codec.Order() != nil && s.undo.old.N > 0 {
 		s.undo.inOrder(s.keys.Backwards)
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/storage"
 )
 
 // rowLayout is how a view's rows are stored in its partitions.
@@ -194,6 +195,17 @@ type Keys struct {
 
 // have reports whether a stored key may be wanted.
 func (k *Keys) have(key []byte) bool { return bytes.HasPrefix(key, k.Prefix) }
+
+// All reports whether the keys are all keys, in ascending order.
+func (k *Keys) All() bool { return len(k.from)+len(k.to) == 0 && k.below == nil && !k.Backwards }
+
+// bounds returns the range of the stored keys, which begin with prefix.
+func (k *Keys) bounds(prefix []byte) (lo, hi []byte) {
+	if _, hi = storage.PrefixRange(slices.Concat(prefix, k.to)); k.below != nil {
+		hi = slices.Concat(prefix, k.below)
+	}
+	return slices.Concat(prefix, k.from), hi
+}
 
 // Keys returns the keys of the rows whose first key columns have these values, and of which the next one is within bounds, if any.
 func (c *Codec) Keys(first []record.Value, low, high *record.Value) (Keys, error) {

@@ -445,7 +445,7 @@ func (l *deltaLog) readRows(r storage.Reader, after, below ids.Tick, take func(T
 			}
 			d = TickDelta{Tick: tick, rows: withWeights(first)}
 		}
-		appendDelta(d.rows, block)
+		d.rows.AppendAll(block)
 	}
 	if it.Error() != nil || d.Tick != 0 && !take(d) { // after an error, the tick may lack blocks
 		return false, it.Close()

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"math"
@@ -60,6 +61,7 @@ type Partition struct {
 	rows   *rowStore
 	deltas deltaLog
 	texts  texts
+	small  SmallRows
 
 	// retracted is the last tick whose output may have removed a row. It is maintained only for layout keyed.
 	retracted ids.Tick
@@ -78,7 +80,7 @@ func New(o Options) *Partition {
 }
 
 func (p *Partition) clear() {
-	p.expiry = expiry{}
+	p.expiry, p.small = expiry{}, SmallRows{}
 	p.state = newStateTable(p.o.Store, p.o.Prefix(storage.SpaceState))
 	if p.o.Codec.upserted != nil {
 		p.state.tail = &tail{}
@@ -216,7 +218,23 @@ func (p *Partition) CountHistory(more int64) {
 }
 
 // EndHistory tells that the history is complete: output deltas are kept from there on.
-func (p *Partition) EndHistory(created ids.Tick) { p.deltas.floor = created }
+func (p *Partition) EndHistory(created ids.Tick) {
+	p.deltas.floor = created
+	for _, s := range [...]*stateTable{p.state, p.rows.table} {
+		if s.tail != nil && (s != p.state || p.o.Codec.upserted == nil) {
+			s.dropTail()
+		}
+		s.pace = nil
+	}
+}
+
+// BeginTransfer prepares an empty partition for the state and the rows of another view, which mostly arrive in the order of their keys. Until
+// EndHistory, it calls pace for each entry that it sets or writes.
+func (p *Partition) BeginTransfer(pace func()) {
+	for _, s := range [...]*stateTable{p.state, p.rows.table} {
+		s.tail, s.pace = cmp.Or(s.tail, &tail{}), pace
+	}
+}
 
 // Between returns up to maxBytes of the output deltas of ticks in (after, upto], in order, and whether that is all of them.
 func (p *Partition) Between(after, upto ids.Tick, maxBytes int) (out []TickDelta, all bool, err error) {
@@ -245,7 +263,7 @@ func (p *Partition) SetLimit(bytes int) {
 func (p *Partition) limits() int { return 2 * (p.state.limit + p.rows.table.limit) }
 
 // Memory is what state and rows take in memory, in bytes, about.
-func (p *Partition) Memory() int { return p.state.memory() + p.rows.table.memory() }
+func (p *Partition) Memory() int { return p.state.memory() + p.rows.table.memory() + p.small.memory() }
 
 // ForgetSpent gives up the older half of the clean state where keys seldom come again, and tells whether that holds for much that isn't stored: then
 // little is gained by storing it later.
@@ -256,7 +274,7 @@ func (p *Partition) ForgetSpent() (spent bool) {
 			spent = true
 		}
 	}
-	return spent || p.state.tail.size() > leastGeneration
+	return spent || p.state.tail.size()+p.rows.table.tail.size() > leastGeneration
 }
 
 // Loading reports whether many rows above a table's stored keys wait for a flush. The store ingests them more cheaply the more there are.
@@ -264,7 +282,7 @@ func (p *Partition) Loading() bool { return p.state.tail.size() > cachedTail/2 }
 
 // Overfull tells whether more is in memory than the limit allows besides what isn't stored, so that it should be.
 func (p *Partition) Overfull() bool {
-	return p.state.changing()+p.rows.table.young.bytes > p.limits()+p.DirtyBytes()
+	return p.state.changing()+p.rows.table.changing() > p.limits()+p.DirtyBytes()
 }
 
 // ForgetOld gives up the older half of the clean state if there is more than the limit allows, and tells whether there was.
@@ -279,6 +297,7 @@ func (p *Partition) ForgetOld() bool {
 
 // ForgetState gives up all of the operators' state in memory, and the cached rows. Nothing may be dirty.
 func (p *Partition) ForgetState() {
+	p.small = SmallRows{}
 	if p.state.forget(); p.cachesRows {
 		p.rows.table.forget()
 	}

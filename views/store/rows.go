@@ -448,7 +448,7 @@ func (r *rowStore) dirtyBytes() int {
 // dirty tells whether rows aren't stored, or what the indexes have of them.
 func (r *rowStore) dirty() bool {
 	_, inState := r.codec.inState()
-	return inState && r.changed != r.stored || len(r.pending) > 0 || r.openDirty || len(r.table.dirty) > 0 || slices.ContainsFunc(r.indexes, func(x *rowIndex) bool { return len(x.table.dirty) > 0 })
+	return inState && r.changed != r.stored || len(r.pending) > 0 || r.openDirty || r.table.dirtyBytes > 0 || slices.ContainsFunc(r.indexes, func(x *rowIndex) bool { return len(x.table.dirty) > 0 })
 }
 
 // write adds what isn't stored yet to a batch.

@@ -23,8 +23,9 @@ type stateTable struct {
 	young  *table
 	old    *table         // only clean entries; nil: none
 	dirty  []int32        // entries of young
-	tail   *tail          // nil unless the space has a table's rows
+	tail   *tail          // nil unless the space has a table's rows, or receives a transfer
 	orders []*keyOrder    // of dirty entries, as far as they were scanned
+	spans  []keySpan      // of dirty entries, as far as unstoredIn has visited them
 	cursor *storage.Iter  // over the whole space, kept from one Scan to the next; nil: none is open
 	inScan bool           // cursor is in use
 	finder storage.Finder // for lookups, once there are many; like cursor kept until release
@@ -36,8 +37,10 @@ type stateTable struct {
 	forgotten keyFilter
 	bytes     int64                  // of keys and values of the whole space, about: exact for entries that were known when they changed
 	watch     func(more int64) error // see Options.WatchState; may be nil
+	pace      func()                 // see Partition.BeginTransfer; may be nil
 	scanned   int                    // stored entries that scans have visited
 	watched   int                    // changing() at the last call of watch
+	copyCost  int                    // since the last flush; see copyBudget
 	dirtyBytes,
 	limit int // of young, in bytes, beyond which flush turns the generations over
 }
@@ -282,7 +285,7 @@ func (s *stateTable) entryFor(key []byte) int32 {
 
 // Set implements opstate.State.
 func (s *stateTable) Set(key, value []byte) error {
-	if s.tail.above(key) {
+	if s.step(); s.tail.above(key) {
 		s.appendTail(key, value)
 		return s.grown()
 	}
@@ -294,6 +297,13 @@ func (s *stateTable) Set(key, value []byte) error {
 	s.dirtyBytes += len(value)
 	s.bytes += int64(len(key) + len(value))
 	return s.grown()
+}
+
+// step marks the work on one entry.
+func (s *stateTable) step() {
+	if s.pace != nil {
+		s.pace()
+	}
 }
 
 // Append implements opstate.Appender.
@@ -438,12 +448,12 @@ func (s *stateTable) merge(it *storage.Iter, dirty *keyOrder, lo, hi []byte, fn 
 
 // write adds the dirty entries to a batch, in the order of their keys, which spares the store's tables in memory.
 func (s *stateTable) write(b *storage.Batch) {
-	s.orders = nil // they go by the places of entries in dirty, which may have to be written again
+	s.orders, s.spans = nil, nil // they go by the places of entries in dirty, which may have to be written again
 	s.young.sortByKey(s.dirty)
 	var turn yield.Turn
 	stored := s.belowTail()
 	for n, i := range s.dirty[:stored] {
-		if n%256 == 255 {
+		if s.step(); n%256 == 255 {
 			turn.Check()
 		}
 		e := &s.young.entries[i]
@@ -466,7 +476,7 @@ func (s *stateTable) written(tight bool) {
 	for _, i := range s.dirty {
 		s.young.entries[i].dirty = false
 	}
-	s.dirty, s.dirtyBytes = s.dirty[:0], 0
+	s.dirty, s.dirtyBytes, s.copyCost = s.dirty[:0], 0, 0
 	switch {
 	case s.limit == 0:
 		s.young.reset()
@@ -496,9 +506,7 @@ func (s *stateTable) forgetOld() {
 // forget gives up all that is stored. Nothing may be dirty.
 func (s *stateTable) forget() {
 	s.old, s.young, s.orders, s.complete, s.forgotten = nil, newTable(), nil, false, keyFilter{}
-	if s.recalled = 0; s.tail != nil {
-		s.tail.entries = nil
-	}
+	s.recalled = 0
 }
 
 // memory is what the table takes, in bytes, about.

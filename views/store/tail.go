@@ -5,7 +5,6 @@ import (
 	"slices"
 	"sort"
 
-	"github.com/millrace/millrace/internal/buffer"
 	"github.com/millrace/millrace/storage"
 )
 
@@ -14,11 +13,12 @@ import (
 
 // tail is the part of a stateTable that handles ascending keys. Its entries are above all keys in the store and in both generations.
 type tail struct {
-	known   bool   // top and stored have been set
-	top     []byte // no key in memory or in the store is above it, nor was since it became known
-	stored  []byte // the same for the store alone
-	arena   table  // has the keys and values, and no entries of its own
-	entries []tailEntry
+	known  bool          // top and stored have been set
+	top    []byte        // no key in memory or in the store is above it, nor was since it became known
+	stored []byte        // the same for the store alone
+	arena  table         // has the keys and values, and no entries of its own
+	pages  [][]tailEntry // all but the last have tailPage entries; one large slice would take milliseconds to grow
+	count  int           // of entries
 
 	// The keys of former tails are from lo to hi, including both. They are not in stateTable.forgotten. hi is nil if there are none.
 	lo, hi []byte
@@ -30,13 +30,16 @@ type tailEntry struct {
 	keyLen, valueLen uint32
 }
 
-const tailEntryBytes = 16
+const (
+	tailEntryBytes = 16
+	tailPage       = 4096
+)
 
 // cachedTail is the size in bytes up to which a flush keeps the rows of a tail in the cache. A larger one is a load, whose rows are seldom read soon.
 const cachedTail = 1 << 20
 
 func (t *tail) entry(i int) (key, value []byte) {
-	e := t.entries[i]
+	e := t.pages[i/tailPage][i%tailPage]
 	return t.arena.at(e.at, e.keyLen), t.arena.at(e.at+uint64(e.keyLen), e.valueLen)
 }
 
@@ -45,7 +48,7 @@ func (t *tail) above(key []byte) bool { return t != nil && t.known && bytes.Comp
 
 // covers reports whether no part of the stateTable but the tail can have a key.
 func (t *tail) covers(key []byte) bool {
-	if t == nil || len(t.entries) == 0 {
+	if t == nil || t.count == 0 {
 		return t.above(key)
 	}
 	first, _ := t.entry(0)
@@ -70,7 +73,7 @@ func (t *tail) memory() int {
 	if t == nil {
 		return 0
 	}
-	return t.arena.bytes + cap(t.entries)*tailEntryBytes
+	return t.arena.bytes + t.count*tailEntryBytes
 }
 
 // get returns the value of a key that the tail covers.
@@ -78,7 +81,7 @@ func (t *tail) get(key []byte) (value []byte, ok bool) {
 	if t.above(key) {
 		return nil, false
 	}
-	i, ok := sort.Find(len(t.entries), func(i int) int {
+	i, ok := sort.Find(t.count, func(i int) int {
 		have, _ := t.entry(i)
 		return bytes.Compare(key, have)
 	})
@@ -90,7 +93,7 @@ func (t *tail) get(key []byte) (value []byte, ok bool) {
 
 func (t *tail) reset() {
 	t.arena.free()
-	t.entries = buffer.Shrink(t.entries, len(t.entries))
+	t.pages, t.count = nil, 0
 }
 
 // findTop reads the highest stored key. It precedes the first change, and the first entry for a missing key.
@@ -118,7 +121,12 @@ func (s *stateTable) appendTail(key, value []byte) {
 	at := t.arena.alloc(n)
 	both := t.arena.at(at, uint32(n))
 	copy(both[copy(both, key):], value)
-	t.entries, t.top = append(t.entries, tailEntry{at, uint32(len(key)), uint32(len(value))}), append(t.top[:0], key...)
+	if t.count%tailPage == 0 {
+		t.pages = append(t.pages, make([]tailEntry, 0, min(t.count, tailPage)))
+	}
+	page := &t.pages[len(t.pages)-1]
+	*page = append(*page, tailEntry{at, uint32(len(key)), uint32(len(value))})
+	t.count, t.top = t.count+1, append(t.top[:0], key...)
 	s.dirtyBytes += tailEntryBytes + n
 	s.bytes += int64(n)
 }
@@ -137,17 +145,18 @@ func (s *stateTable) leaveTail(key []byte) error {
 // spillTail moves the entries of the tail to the younger generation.
 func (s *stateTable) spillTail() {
 	t := s.tail
-	if t == nil || len(t.entries) == 0 {
+	if t == nil || t.count == 0 {
 		return
 	}
-	for n := range t.entries {
+	for n := range t.count {
+		s.step()
 		key, value := t.entry(n)
 		i := s.young.add(key)
 		s.young.put(i, value)
 		s.young.entries[i].dirty = true
 		s.dirty = append(s.dirty, i)
 	}
-	s.dirtyBytes += len(t.entries) * (entryBytes - tailEntryBytes)
+	s.dirtyBytes += t.count * (entryBytes - tailEntryBytes)
 	t.reset()
 }
 
@@ -169,8 +178,8 @@ func (s *stateTable) writeTail(b *storage.Batch, hashed []int32) {
 	for _, i := range hashed {
 		size += int(s.young.entries[i].keyLen) + int(s.young.entries[i].valueLen)
 	}
-	b.SetRun(storage.Run{Prefix: s.prefix, Len: len(hashed) + len(t.entries), Bytes: size, Entry: func(n int) (key, value []byte, deleted bool) {
-		if n >= len(hashed) {
+	b.SetRun(storage.Run{Prefix: s.prefix, Len: len(hashed) + t.count, Bytes: size, Paced: s.pace != nil, Entry: func(n int) (key, value []byte, deleted bool) {
+		if s.step(); n >= len(hashed) {
 			key, value = t.entry(n - len(hashed))
 			return key, value, false
 		}
@@ -191,7 +200,6 @@ func (s *stateTable) tailWritten() {
 	t.stored = append(t.stored[:0], t.top...)
 	if t.size() <= min(cachedTail, s.limit) {
 		s.spillTail()
-		t.entries = nil
 		return
 	}
 	if first, _ := t.entry(0); t.hi == nil {
@@ -199,4 +207,12 @@ func (s *stateTable) tailWritten() {
 	}
 	t.hi = append(t.hi[:0], t.top...)
 	t.reset()
+}
+
+// dropTail ends the special treatment of ascending keys.
+func (s *stateTable) dropTail() {
+	if s.spillTail(); s.tail.hi != nil {
+		s.complete, s.forgotten = false, keyFilter{}
+	}
+	s.tail = nil
 }

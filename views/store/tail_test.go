@@ -40,6 +40,8 @@ func TestTail(t *testing.T) {
 			s.limit = 1 + rng.IntN(4000)
 			var err error
 			switch k, op := key(), rng.IntN(100); {
+			case step == 1400: // as at the end of a transfer
+				s.dropTail()
 			case op < 15:
 				for n := rng.IntN(20); n > 0 && err == nil; n-- {
 					next += 1 + rng.IntN(2)
@@ -62,7 +64,7 @@ func TestTail(t *testing.T) {
 				b := store.NewBatch()
 				s.write(b)
 				b.Close()
-			case op < 33 && step > 700:
+			case op < 33 && step > 700 && step < 1400:
 				err = s.release()
 				s, want = load(), maps.Clone(stored)
 			default:

@@ -83,7 +83,7 @@ func (d *TickDelta) Decoded(s record.Schema) (*record.Delta, error) {
 		if err != nil {
 			return nil, err
 		}
-		appendDelta(all, next)
+		all.AppendAll(next)
 	}
 	return all, nil
 }
@@ -95,21 +95,6 @@ func withWeights(d *record.Delta) *record.Delta {
 		out.Weights = slices.Repeat([]int64{1}, d.N)
 	}
 	return out
-}
-
-// appendDelta appends the rows of d to dst, which has weights.
-func appendDelta(dst, d *record.Delta) {
-	for i := range dst.Cols {
-		dst.Cols[i].AppendAll(&d.Cols[i])
-	}
-	dst.N += d.N
-	if d.Weights != nil {
-		dst.Weights = append(dst.Weights, d.Weights...)
-		return
-	}
-	for range d.N {
-		dst.Weights = append(dst.Weights, 1)
-	}
 }
 
 // encodedBytes is the size of the delta as it is stored, in one piece.
