@@ -56,14 +56,14 @@ func (s *suite) besideFlink(t *testing.T, changes refresh, views []measuredView)
 	}
 	t.Cleanup(func() { _ = cmd.Wait() }) // the context has killed the process; an earlier failure shows as a missing run
 
-	runs, logRatios, logRatiosAlone := json.NewDecoder(stdout), 0.0, 0.0
+	runs, logRatios, logRatiosBySQL := json.NewDecoder(stdout), 0.0, 0.0
 	for i, v := range views {
 		var run flinkRun
 		if err := runs.Decode(&run); err != nil {
 			t.Fatalf("reading Flink's run of query %d: %v", v.Number, err)
 		}
 		if i == 0 { // the JVM has printed its startup messages by now
-			fmt.Printf("\n| changes in a CPU second | Millrace | Flink | ratio | of the view alone | inputs of each MultiJoin in Flink's plan | its other joins |\n|---|---|---|---|---|---|---|\n")
+			fmt.Printf("\n| changes in a CPU second | Millrace | Flink | ratio | by SQL | inputs of each MultiJoin in Flink's plan | its other joins |\n|---|---|---|---|---|---|---|\n")
 		}
 		_, plan, _ := strings.Cut(run.Plan, "== Optimized Execution Plan ==")
 		t.Logf("Flink's plan of query %d:%s", v.Number, plan)
@@ -71,11 +71,11 @@ func (s *suite) besideFlink(t *testing.T, changes refresh, views []measuredView)
 		v.checkFlink(t, deleted.Rows, v.afterDeletes)
 		v.checkFlink(t, inserted.Rows, v.afterInserts)
 		rate := changes.count / (deleted.Seconds + inserted.Seconds)
-		fmt.Printf("| %d | %.0f | %.0f | %.1f | %.1f | %s | %d |\n", v.Number, v.rate, rate, v.rate/rate, v.rateAlone/rate,
+		fmt.Printf("| %d | %.0f | %.0f | %.1f | %.1f | %s | %d |\n", v.Number, v.rate, rate, v.rate/rate, v.rateBySQL/rate,
 			multiJoinInputs(plan), strings.Count(plan, "Join(joinType="))
-		logRatios, logRatiosAlone = logRatios+math.Log(v.rate/rate), logRatiosAlone+math.Log(v.rateAlone/rate)
+		logRatios, logRatiosBySQL = logRatios+math.Log(v.rate/rate), logRatiosBySQL+math.Log(v.rateBySQL/rate)
 	}
-	fmt.Printf("| geometric mean | | | %.1f | %.1f | | |\n", math.Exp(logRatios/float64(len(views))), math.Exp(logRatiosAlone/float64(len(views))))
+	fmt.Printf("| geometric mean | | | %.1f | %.1f | | |\n", math.Exp(logRatios/float64(len(views))), math.Exp(logRatiosBySQL/float64(len(views))))
 }
 
 // multiJoinInputs lists the number of inputs of each multi-way join. Flink merges only joins that share a key.

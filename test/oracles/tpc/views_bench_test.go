@@ -16,6 +16,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/millrace/millrace/test/kit/process"
+	"github.com/millrace/millrace/test/kit/sender"
 )
 
 var (
@@ -23,7 +24,7 @@ var (
 	changedOrders = flag.Int("orders", 20_000, "how many orders TestSystemTPCHViews deletes and inserts again, with their items")
 )
 
-// ordersAtOnce is the number of orders in one transaction.
+// ordersAtOnce is the number of orders in one batch.
 const ordersAtOnce = 250
 
 var primaryKeys = map[string]string{
@@ -46,15 +47,21 @@ func TestSystemTPCHViews(t *testing.T) {
 	n := process.Start(t, "--statement-timeout", "10m") // a read waits for the backfill, which can exceed the default of 30 seconds
 	s.load(t, n)
 	conn, changes := connectPatiently(t, n), s.refresh(t)
+	asRecords, asSQL := changes.asRecords(t, n, conn), changes.asSQL(t, conn)
 	measure := func(work func()) float64 {
 		begin := n.CPUSeconds()
 		work()
 		n.AwaitIdle(time.Second)
 		return n.CPUSeconds() - begin
 	}
-	measure(func() { changes.apply(t, conn) })
-	fmt.Printf("The tables alone apply %.0f changes in a CPU second.\n\n", changes.count/measure(func() { changes.apply(t, conn) }))
-	fmt.Printf("| TPC-H at scale factor %g | backfill, CPU seconds | state, MB | changes in a CPU second, with the tables | the view alone |\n|---|---|---|---|---|\n", *scale)
+	// rate waits for the background work after each half, as Flink's checkpoints do.
+	rate := func(w changeWriter, afterDeletes, afterInserts func()) float64 {
+		return changes.count / (measure(func() { w.delete(); afterDeletes() }) + measure(func() { w.insert(); afterInserts() }))
+	}
+	nothing := func() {}
+	rate(asSQL, nothing, nothing) // warms up
+	fmt.Printf("The tables alone apply %.0f records in a CPU second, and %.0f changes by SQL.\n\n", rate(asRecords, nothing, nothing), rate(asSQL, nothing, nothing))
+	fmt.Printf("| TPC-H at scale factor %g | backfill, CPU seconds | state, MB | changes in a CPU second, as records | by SQL |\n|---|---|---|---|---|\n", *scale)
 	var views []measuredView
 	for _, q := range s.Queries {
 		if *onlyQueries != "" && !slices.Contains(strings.Split(*onlyQueries, ","), fmt.Sprint(q.Number)) {
@@ -64,20 +71,10 @@ func TestSystemTPCHViews(t *testing.T) {
 		read := func() [][][]byte { return run(t, conn, "SELECT * FROM result") }
 		backfill := measure(func() { run(t, conn, q.view()); q.checkSorted(t, read()) })
 		size := n.ViewBytes("result")
-		v.rate = changes.count / measure(func() {
-			changes.delete(t, conn)
-			v.afterDeletes = read()
-			changes.insert(t, conn)
-			v.afterInserts = read()
-		})
+		v.rateBySQL = rate(asSQL, func() { read() }, func() { q.checkSorted(t, read()) })
+		v.rate = rate(asRecords, func() { v.afterDeletes = read() }, func() { v.afterInserts = read() })
 		q.checkSorted(t, slices.Clone(v.afterInserts))
-		catchUp := func(change func(*testing.T, *pgconn.PgConn)) float64 {
-			measure(func() { run(t, conn, "ALTER MATERIALIZED VIEW result PAUSE"); change(t, conn) })
-			return measure(func() { run(t, conn, "ALTER MATERIALIZED VIEW result RESUME"); read() })
-		}
-		v.rateAlone = changes.count / (catchUp(changes.delete) + catchUp(changes.insert))
-		q.checkSorted(t, read())
-		fmt.Printf("| %d | %.2f | %.1f | %.0f | %.0f |\n", q.Number, backfill, size/1e6, v.rate, v.rateAlone)
+		fmt.Printf("| %d | %.2f | %.1f | %.0f | %.0f |\n", q.Number, backfill, size/1e6, v.rate, v.rateBySQL)
 		measure(func() { run(t, conn, "DROP MATERIALIZED VIEW result") })
 		views, stateBytes = append(views, v), stateBytes+size
 	}
@@ -90,8 +87,8 @@ func TestSystemTPCHViews(t *testing.T) {
 
 type measuredView struct {
 	query
-	rate         float64 // changes in a CPU second
-	rateAlone    float64 // the same for changes that the tables have applied while the view was paused
+	rate         float64 // changes in a CPU second, when they are sent as records
+	rateBySQL    float64
 	afterDeletes [][][]byte
 	afterInserts [][][]byte
 }
@@ -146,21 +143,49 @@ func (s *suite) refresh(t *testing.T) (r refresh) {
 	return r
 }
 
-func (r refresh) apply(t *testing.T, conn *pgconn.PgConn) {
-	r.delete(t, conn)
-	r.insert(t, conn)
+// changeWriter applies the two halves of a refresh. It waits for the acknowledgment of each batch.
+type changeWriter struct{ delete, insert func() }
+
+func (b refreshBatch) rows() string {
+	return fmt.Sprintf("FROM %s t WHERE %c_orderkey BETWEEN %s AND %s", b.table, b.table[0], b.first, b.last)
 }
 
-func (r refresh) delete(t *testing.T, conn *pgconn.PgConn) {
-	for _, b := range r.batches {
-		run(t, conn, fmt.Sprintf("DELETE FROM %s WHERE %c_orderkey BETWEEN %s AND %s", b.table, b.table[0], b.first, b.last))
+// asSQL uses a DELETE or a COPY for each batch.
+func (r refresh) asSQL(t *testing.T, conn *pgconn.PgConn) changeWriter {
+	return changeWriter{
+		delete: func() {
+			for _, b := range r.batches {
+				run(t, conn, "DELETE "+b.rows())
+			}
+		},
+		insert: func() {
+			for _, b := range r.batches {
+				if _, err := conn.CopyFrom(t.Context(), strings.NewReader(b.csv), "COPY "+b.table+" FROM STDIN (FORMAT csv)"); err != nil {
+					t.Fatal(err)
+				}
+			}
+		},
 	}
 }
 
-func (r refresh) insert(t *testing.T, conn *pgconn.PgConn) {
-	for _, b := range r.batches {
-		if _, err := conn.CopyFrom(t.Context(), strings.NewReader(b.csv), "COPY "+b.table+" FROM STDIN (FORMAT csv)"); err != nil {
-			t.Fatal(err)
+// asRecords sends JSON records to the tables, which must have all their rows now.
+func (r refresh) asRecords(t *testing.T, n *process.Node, conn *pgconn.PgConn) changeWriter {
+	send := map[string]func([]string){"orders": sender.New(t, n, "orders"), "lineitem": sender.New(t, n, "lineitem")}
+	half := func(columns func(table string) string) func() {
+		records := make([][]string, len(r.batches))
+		for i, b := range r.batches {
+			for _, row := range run(t, conn, fmt.Sprintf("SELECT to_json(r) FROM (SELECT %s %s) r", columns(b.table), b.rows())) {
+				records[i] = append(records[i], string(row[0]))
+			}
 		}
+		return func() {
+			for i, b := range r.batches {
+				send[b.table](records[i])
+			}
+		}
+	}
+	return changeWriter{
+		delete: half(func(table string) string { return primaryKeys[table] + ", true AS _deleted" }),
+		insert: half(func(string) string { return "*" }),
 	}
 }
