@@ -8,8 +8,9 @@ import (
 	"github.com/millrace/millrace/test/kit/process"
 )
 
-// New returns a function that sends JSON records to a stream or table, and waits until they are acknowledged. The test's end closes its connection.
-func New(t testing.TB, n *process.Node, stream string) func(records []string) {
+// New returns a function that sends JSON records to a stream or table, and waits until they are acknowledged. That function returns
+// the tick from which reads see them.
+func New(t testing.TB, n *process.Node, stream string) func(records []string) (tick uint64) {
 	t.Helper()
 	c, err := client.Dial(t.Context(), []string{n.GRPC})
 	if err != nil {
@@ -21,7 +22,7 @@ func New(t testing.TB, n *process.Node, stream string) func(records []string) {
 		t.Fatal(err)
 	}
 	t.Cleanup(p.Abort)
-	return func(records []string) {
+	return func(records []string) uint64 {
 		t.Helper()
 		for _, r := range records {
 			if err := p.Send(t.Context(), nil, []byte(r), nil); err != nil {
@@ -31,5 +32,6 @@ func New(t testing.TB, n *process.Node, stream string) func(records []string) {
 		if err := p.Flush(t.Context()); err != nil {
 			t.Fatal(err)
 		}
+		return c.SeenTick()
 	}
 }

@@ -170,7 +170,7 @@ func (r refresh) asSQL(t *testing.T, conn *pgconn.PgConn) changeWriter {
 
 // asRecords sends JSON records to the tables, which must have all their rows now.
 func (r refresh) asRecords(t *testing.T, n *process.Node, conn *pgconn.PgConn) changeWriter {
-	send := map[string]func([]string){"orders": sender.New(t, n, "orders"), "lineitem": sender.New(t, n, "lineitem")}
+	send := map[string]func([]string) uint64{"orders": sender.New(t, n, "orders"), "lineitem": sender.New(t, n, "lineitem")}
 	half := func(columns func(table string) string) func() {
 		records := make([][]string, len(r.batches))
 		for i, b := range r.batches {
@@ -179,9 +179,11 @@ func (r refresh) asRecords(t *testing.T, n *process.Node, conn *pgconn.PgConn) c
 			}
 		}
 		return func() {
+			tick := uint64(0)
 			for i, b := range r.batches {
-				send[b.table](records[i])
+				tick = max(tick, send[b.table](records[i]))
 			}
+			run(t, conn, fmt.Sprint("SET min_tick = ", tick))
 		}
 	}
 	return changeWriter{
