@@ -37,7 +37,7 @@ type succession struct {
 	wake   wakeup
 
 	fetches   chan []bequestFetch // for runFetches; unbuffered
-	transfers atomic.Int32        // the targets that are in runTransfer
+	transfers atomic.Int32        // the targets whose transfer is running
 
 	// guarded by registry.mu
 	heirs    []*view

@@ -64,6 +64,7 @@ type target struct {
 	redo         atomic.Bool // it must be computed again from its inputs
 	reload       atomic.Bool // it must be loaded again from its stored state
 	transferring atomic.Bool // transfer has work to do before the backfill
+	inTransfers  atomic.Bool // it counts in succession.transfers
 	shown        lastFigures
 
 	needsPatch atomic.Bool             // it has yet to end the view's tick Patched
@@ -96,11 +97,11 @@ func (t *target) Background() bool { return t.bulk.Load() }
 
 // Run implements task: everything that is complete now.
 func (t *target) Run() bool {
-	if t.view.halted() {
-		return false
-	}
 	if t.transferring.Load() {
 		return t.runTransfer()
+	}
+	if t.view.halted() {
+		return false
 	}
 	g := t.group
 	w, ok := t.nextWork()

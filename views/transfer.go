@@ -47,14 +47,22 @@ func (t *target) discardsBackfill() bool {
 }
 
 // runTransfer does one step of the transfer, and reports whether the target has more to do. succession wakes a target that has to wait.
-func (t *target) runTransfer() bool {
-	if !t.mayBegin() { // nothing could be flushed
+func (t *target) runTransfer() (more bool) {
+	defer func() {
+		if !more || !t.transferring.Load() {
+			t.leaveTransfers()
+		}
+	}()
+	if t.view.halted() || !t.mayBegin() { // nothing could be flushed
 		return false
 	}
-	// Beside steady light work, transfers leave half of the workers free. That work would otherwise wait for their steps.
-	running := t.rt.succession.transfers.Add(1)
-	defer t.rt.succession.transfers.Add(-1)
-	if int(running) > max(t.rt.cfg.Workers/2, 1) && t.view.usage.Shared() {
+	// Beside steady light work, transfers leave half of the workers free. That work would otherwise wait for their steps. A transfer keeps its
+	// place between steps, so that few share the memory, and their flushes are large and rare.
+	running := &t.rt.succession.transfers
+	if !t.inTransfers.Swap(true) {
+		running.Add(1)
+	}
+	if int(running.Load()) > max(t.rt.cfg.Workers/2, 1) && t.view.usage.Shared() {
 		return false
 	}
 	defer t.probing.account.Free()
@@ -86,6 +94,13 @@ func (t *target) runTransfer() bool {
 		t.rt.failView(t.view, err)
 	}
 	return err == nil
+}
+
+// leaveTransfers frees the target's place among the running transfers, if it has one.
+func (t *target) leaveTransfers() {
+	if t.inTransfers.Swap(false) {
+		t.rt.succession.transfers.Add(-1)
+	}
 }
 
 // storeTransfer flushes the end of the state or of the rows. A batch can ingest only one of them, and only during the backfill. A full disk
@@ -145,6 +160,7 @@ func (t *target) endTransfer() {
 		x.from.release()
 		t.transfer = nil
 		t.transferring.Store(false)
+		t.leaveTransfers()
 	}
 }
 

@@ -162,7 +162,7 @@ func (m *Meter) Check() error {
 // each burstLength delays it by no more than that.
 const (
 	burstLength = 300 * time.Microsecond
-	burstRest   = 600 * time.Microsecond
+	burstRest   = 900 * time.Microsecond
 )
 
 // Trickle is called every microsecond or so by work for which nothing waits. Beside light work, it divides that work into short bursts.
@@ -173,7 +173,8 @@ func (m *Meter) Trickle() {
 	if c := m.claim.Consumer; c.Shared() {
 		began := c.gov.now()
 		c.gov.cpu.pace.slowed.note(leastBackgroundPart, began) // for the flushes and compactions that the work causes
-		time.Sleep(burstRest)
+		c.gov.contendedAt.Store(began)
+		yield.Sleep(burstRest)
 		m.Exclude(time.Duration(c.gov.now() - began))
 	}
 	m.burstBegan = m.Elapsed()
