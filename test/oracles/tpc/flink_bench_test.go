@@ -33,6 +33,9 @@ const flinkSettings = `
 	table.exec.mini-batch.enabled=true table.exec.mini-batch.allow-latency=2s table.exec.mini-batch.size=50000
 	table.optimizer.multi-join.enabled=true`
 
+// crossProduct begins the FROM of queries 8 and 9. Flink gets these tables in an order that it can join.
+var crossProduct = regexp.MustCompile(`part,\s+supplier,\s+lineitem`)
+
 // flinkRun is the output of FlinkViews.java for one query.
 type flinkRun struct {
 	Plan   string
@@ -137,7 +140,7 @@ func (s *suite) flinkRequest(t *testing.T, changes refresh, views []measuredView
 	}
 	var queries []string
 	for _, v := range views {
-		queries = append(queries, strings.TrimRight(v.Text, "; \n"))
+		queries = append(queries, crossProduct.ReplaceAllString(strings.TrimRight(v.Text, "; \n"), "part, lineitem, supplier"))
 	}
 	request, err := json.Marshal(map[string]any{
 		"settings": settings, "tables": tables, "queries": queries, "phases": []string{load, deletes, inserts, deletes, inserts},
