@@ -188,3 +188,15 @@ func TestSmallRows(t *testing.T) {
 		}
 	}
 }
+
+func TestSmallRowsEndWithTheHistory(t *testing.T) {
+	c := newChangingRows(t, 3, NewStageCodec(idAndValue))
+	c.KeepSmallRows(c.NewSmallRows(0))
+	c.tick(0, 10)
+	if c.SmallAsOf(0, c.last) == nil {
+		t.Fatal("the rows were not kept")
+	}
+	if c.deltas.floor = 1; c.SmallAsOf(0, c.last) != nil {
+		t.Error("a tick that is no longer retained can be read")
+	}
+}

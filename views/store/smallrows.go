@@ -59,6 +59,8 @@ func (p *Partition) KeepSmallRows(s *SmallRows) {
 func (p *Partition) SmallAsOf(tick, last ids.Tick) *record.Delta {
 	s := &p.small
 	switch {
+	case tick < p.deltas.floor: // the kept rows may have been erased since
+		return nil
 	case s.rows == nil || last <= min(tick, s.tick) || tick == s.tick:
 		return s.rows
 	case tick < s.tick:
