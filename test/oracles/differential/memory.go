@@ -260,7 +260,7 @@ func (m *memory) node(p ids.PartitionID) *node { return m.nodes[int(p)%len(m.nod
 // zset is rows with their weights.
 type zset map[string]int64
 
-const cellSeparator = "\x1f"
+const cellSeparator = "\x00"
 
 func (z zset) add(d *record.Delta) {
 	for i := range d.N {
