@@ -84,6 +84,7 @@ func sortAddresses(items []item) bool {
 	}
 	buffers := sortBuffers.Get().(*addressSort)
 	from, to := buffer.Resize(buffers.from, len(items)), buffer.Resize(buffers.to, len(items))
+	// Addresses are sorted together with their indexes, one byte at a time from the lowest. The items are moved once, at the end.
 	var counts [addressBytes][256]uint32
 	for i, it := range items {
 		from[i] = uint64(readAddress(it.data))<<indexBits | uint64(i)

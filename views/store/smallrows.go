@@ -8,7 +8,7 @@ import (
 	"github.com/millrace/millrace/record"
 )
 
-// Clients poll small views. A scan of the store would flush the view each time, and pass over every row that has been deleted since the last
+// Clients poll small views. A scan of the store would flush the view each time, and skip every row that has been deleted since the last
 // compaction. A partition with few rows therefore keeps the result of a scan, and later scans apply the output deltas to it.
 
 // The bounds of that result. maxSmallBytes also bounds the deltas that one scan applies.

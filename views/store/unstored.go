@@ -94,7 +94,7 @@ func (s *stateTable) unstoredIn(lo, hi []byte) func(yield func(key, value []byte
 				}
 			}
 		}
-		t := s.tail
+		t := s.tail // its entries are sorted, and are not among the dirty ones
 		first := sort.Search(t.count, func(i int) bool {
 			key, _ := t.entry(i)
 			return bytes.Compare(key, lo) >= 0
