@@ -46,6 +46,7 @@ func (s *Store) pebbleOptions(o Options) (*pebble.Options, error) {
 	} else {
 		stateOptions(po, cmp.Or(o.rewriteAfter, rewriteAfter))
 		po.Experimental.SpanPolicyFunc, po.DisableConsistencyCheck = s.damage.tableEnd, len(o.lostTables) > 0
+		po.AddEventListener(pebble.EventListener{CompactionEnd: scheduler.noteEnd})
 		s.tolerateDamage(po.EventListener, scheduler)
 	}
 	usual := po.Experimental.ValueSeparationPolicy()

@@ -12,7 +12,7 @@ import (
 
 // compactions lets as many compactions of a store run as Pebble allows. It does what Pebble's own ConcurrencyLimitScheduler
 // does, but looks whether more may run ten times a second only while some do: an idle node would feel it always. While none
-// does, all that Pebble has to compact begins at once.
+// does, all that Pebble has to compact begins at once, unless it is deferred.
 type compactions struct {
 	db   pebble.DBForCompaction
 	wake chan struct{} // of capacity 1
@@ -20,6 +20,9 @@ type compactions struct {
 	task sync.WaitGroup
 
 	failures atomic.Int64 // consecutive compactions that have met damage
+	spent    atomic.Int64 // nanoseconds of the compactions that tombstones have caused since the last pause
+	// deferUntil is the time before which no optional compaction begins. It is nil until the first pause.
+	deferUntil atomic.Pointer[time.Time]
 
 	mu       sync.Mutex
 	idle     sync.Cond // not granting
@@ -37,6 +40,37 @@ func newCompactions() *compactions {
 // lookEvery is how often it is looked whether more compactions may run, while some do.
 const lookEvery = 100 * time.Millisecond
 
+// Pebble compacts each table with many tombstones at once, even if that rewrites 40 times its size. Under a stream of deletions, that is every
+// flushed table. Optional compactions therefore pause for deferFactor times as long as such compactions took, and at most for maxDeferral.
+const (
+	deferFactor = 100
+	maxDeferral = 5 * time.Minute
+	// The pause begins once no compaction is left, because the other optional ones come last and must not starve. It also begins after maxSpent.
+	maxSpent = 20 * time.Second
+)
+
+// noteEnd receives each compaction that has ended.
+func (c *compactions) noteEnd(i pebble.CompactionInfo) {
+	if i.Reason == "tombstone-density" {
+		c.spent.Add(int64(i.Duration))
+	}
+}
+
+// beginPause defers optional compactions if that is due. The caller holds mu.
+func (c *compactions) beginPause() {
+	if spent := time.Duration(c.spent.Load()); spent > 0 && c.running == 0 || spent >= maxSpent {
+		c.spent.Add(-int64(spent))
+		c.deferUntil.Store(new(time.Now().Add(min(deferFactor*spent, maxDeferral))))
+	}
+}
+
+// defers reports whether optional compactions must wait. A waiting one would delay the manual compactions behind it, but Pebble allows
+// more than one compaction while there are such.
+func (c *compactions) defers() bool {
+	until := c.deferUntil.Load()
+	return until != nil && time.Now().Before(*until) && c.db.GetAllowedWithoutPermission() == 1
+}
+
 // Register implements pebble.CompactionScheduler.
 func (c *compactions) Register(_ int, db pebble.DBForCompaction) {
 	c.db = db
@@ -50,7 +84,7 @@ func (c *compactions) Register(_ int, db pebble.DBForCompaction) {
 			case <-c.done:
 				return
 			}
-			if c.grant() > 0 {
+			if c.grant() {
 				look.Reset(lookEvery)
 			}
 		}
@@ -74,6 +108,10 @@ func (c *compactions) TrySchedule() (bool, pebble.CompactionGrantHandle) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.closed || c.running >= c.db.GetAllowedWithoutPermission() {
+		return false, nil
+	}
+	if c.defers() { // only grant can tell whether the compaction is optional
+		c.signal()
 		return false, nil
 	}
 	c.running++
@@ -111,34 +149,38 @@ func (c *compactions) Done() {
 	c.mu.Lock()
 	c.running--
 	c.mu.Unlock()
-	c.grant()
+	if c.grant() {
+		c.signal()
+	}
 }
 
-// grant lets compactions begin that TrySchedule refused, and returns how many run then. Called without any lock of the store.
-func (c *compactions) grant() int {
+// grant lets compactions begin that TrySchedule refused, and reports whether any are running or deferred then. Called without any lock of the store.
+func (c *compactions) grant() (busy bool) {
 	c.mu.Lock()
 	for c.granting {
 		c.idle.Wait()
 	}
 	if c.closed {
 		c.mu.Unlock()
-		return 0
+		return false
 	}
 	c.granting = true
 	for c.running < c.db.GetAllowedWithoutPermission() {
 		c.running++
 		c.mu.Unlock()
-		waits, _ := c.db.GetWaitingCompaction()
-		began := waits && c.db.Schedule(c)
+		waits, next := c.db.GetWaitingCompaction()
+		busy = waits && next.Optional && c.defers()
+		began := waits && !busy && c.db.Schedule(c)
 		c.mu.Lock()
 		if !began {
 			c.running--
 			break
 		}
 	}
+	c.beginPause()
 	c.granting = false
 	c.idle.Broadcast()
-	running := c.running
+	busy = busy || c.running > 0
 	c.mu.Unlock()
-	return running
+	return busy
 }
