@@ -22,6 +22,7 @@ import (
 var (
 	onlyQueries   = flag.String("queries", "", "comma-separated numbers of the queries in TestSystemTPCHViews; empty: all")
 	changedOrders = flag.Int("orders", 20_000, "how many orders TestSystemTPCHViews deletes and inserts again, with their items")
+	changeRounds  = flag.Int("rounds", 5, "how often TestSystemTPCHViews sends the changes as records; more rounds spread the cost of compactions")
 )
 
 // ordersAtOnce is the number of orders in one batch.
@@ -56,7 +57,11 @@ func TestSystemTPCHViews(t *testing.T) {
 	}
 	// rate waits for the background work after each half, as Flink's checkpoints do.
 	rate := func(w changeWriter, afterDeletes, afterInserts func()) float64 {
-		return changes.count / (measure(func() { w.delete(); afterDeletes() }) + measure(func() { w.insert(); afterInserts() }))
+		seconds := 0.0
+		for range w.rounds {
+			seconds += measure(func() { w.delete(); afterDeletes() }) + measure(func() { w.insert(); afterInserts() })
+		}
+		return changes.count * float64(w.rounds) / seconds
 	}
 	nothing := func() {}
 	rate(asSQL, nothing, nothing) // warms up
@@ -144,7 +149,10 @@ func (s *suite) refresh(t *testing.T) (r refresh) {
 }
 
 // changeWriter applies the two halves of a refresh. It waits for the acknowledgment of each batch.
-type changeWriter struct{ delete, insert func() }
+type changeWriter struct {
+	delete, insert func()
+	rounds         int
+}
 
 func (b refreshBatch) rows() string {
 	return fmt.Sprintf("FROM %s t WHERE %c_orderkey BETWEEN %s AND %s", b.table, b.table[0], b.first, b.last)
@@ -153,6 +161,7 @@ func (b refreshBatch) rows() string {
 // asSQL uses a DELETE or a COPY for each batch.
 func (r refresh) asSQL(t *testing.T, conn *pgconn.PgConn) changeWriter {
 	return changeWriter{
+		rounds: 1,
 		delete: func() {
 			for _, b := range r.batches {
 				run(t, conn, "DELETE "+b.rows())
@@ -187,6 +196,7 @@ func (r refresh) asRecords(t *testing.T, n *process.Node, conn *pgconn.PgConn) c
 		}
 	}
 	return changeWriter{
+		rounds: *changeRounds,
 		delete: half(func(table string) string { return primaryKeys[table] + ", true AS _deleted" }),
 		insert: half(func(string) string { return "*" }),
 	}
