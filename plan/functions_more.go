@@ -96,7 +96,8 @@ var dateFunctions = []string{
 	"json_get_path(jsonb, text[]) jsonb", "json_get_path_text(jsonb, text[]) text", // #>, #>>
 	"json_get_array(jsonb, text) text", // ->> that writes an array as one of SQL
 	"concat_op(jsonb, jsonb) jsonb", "sub(jsonb, text) jsonb", "sub(jsonb, bigint) jsonb", "sub(jsonb, text[]) jsonb",
-	"json_delete_path(jsonb, text[]) jsonb", // #-
+	"json_delete_path(jsonb, text[]) jsonb",   // #-
+	"json_assign(jsonb, text[], jsonb) jsonb", // SET doc[key] = value
 	"jsonb_set(jsonb, text[], jsonb) jsonb", "jsonb_set(jsonb, text[], jsonb, boolean) jsonb", "jsonb_strip_nulls(jsonb) jsonb", "jsonb_pretty(jsonb) text",
 	"gcd(bigint, bigint) bigint", "lcm(bigint, bigint) bigint", "to_hex(bigint) text", "bit_length(text) bigint",
 	"json_exists_any(jsonb, text[]) boolean", "json_exists_all(jsonb, text[]) boolean", // ?|, ?&

@@ -15,6 +15,7 @@ var numberFunctions = []string{
 	"scale(numeric) bigint", "min_scale(numeric) bigint", "trim_scale(numeric) numeric", "factorial(bigint) numeric",
 	"width_bucket(double precision, double precision, double precision, bigint) bigint",
 	"width_bucket(numeric, numeric, numeric, bigint) bigint",
-	"numeric_fit(numeric, bigint, bigint) numeric", // a cast to NUMERIC(precision, scale)
-	"single_row(bigint) boolean",                   // of how many rows a scalar subquery has: fails where it has several
+	"numeric_fit(numeric, bigint, bigint) numeric",                 // a cast to NUMERIC(precision, scale)
+	"in_sample(bytea, double precision, double precision) boolean", // TABLESAMPLE: a row's identity, the percentage, the seed
+	"single_row(bigint) boolean",                                   // of how many rows a scalar subquery has: fails where it has several
 }

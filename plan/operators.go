@@ -286,6 +286,8 @@ func (w *Window) Reach(f *WindowFunc) Reach {
 	switch {
 	case len(w.Order) == 0 && f.Frame.Mode != "rows": // all rows are peers
 		return ReachAll
+	case f.Frame.Exclude != "" && (start || end): // a summary of the preceding rows would include excluded ones
+		return ReachAll
 	case start && f.Name == "last_value" && !end, end && f.Name == "first_value" && !start:
 		return ReachNear
 	case end:
@@ -305,7 +307,19 @@ type FrameBound struct {
 	Unbounded bool            `json:"unbounded,omitempty"`
 	Offset    int64           `json:"offset,omitempty"`
 	Interval  record.Interval `json:"interval,omitzero"`
+	// Distance replaces Offset if the order column is a Numeric or a Double. It is the text of a value of that type, other than zero and NaN.
+	Distance string `json:"distance,omitempty"`
 }
+
+// Exclusion names the rows that EXCLUDE removes from a frame.
+type Exclusion string
+
+// The exclusions. The empty one removes nothing.
+const (
+	ExcludeRow   Exclusion = "current row"
+	ExcludeGroup Exclusion = "group" // the current row and its peers
+	ExcludeTies  Exclusion = "ties"  // the peers, but not the current row
+)
 
 // Frame is a window function's frame, PostgreSQL's. The zero value isn't the default: sql writes what holds.
 type Frame struct {
@@ -316,7 +330,8 @@ type Frame struct {
 	Zone string `json:"zone,omitempty"`
 	// Calendar says that a bound can be earlier than that of a preceding row: one month after January 30 at 23:00 is later than one month after
 	// January 31 at 01:00. As in PostgreSQL, the bound then stays where it was. Plans of 0.4.0 lack it.
-	Calendar bool `json:"calendar,omitempty"`
+	Calendar bool      `json:"calendar,omitempty"`
+	Exclude  Exclusion `json:"exclude,omitempty"`
 }
 
 // Unnest appends, for each row, the elements of a set-returning function of its columns: Func is "unnest" (one array; the element),

@@ -29,4 +29,4 @@ func (f *WindowFunc) IsRunningFold() bool {
 }
 
 // IsRunning reports whether the frame is UNBOUNDED PRECEDING AND CURRENT ROW.
-func (f Frame) IsRunning() bool { return f.Start.Unbounded && f.End == FrameBound{} }
+func (f Frame) IsRunning() bool { return f.Start.Unbounded && f.End == FrameBound{} && f.Exclude == "" }

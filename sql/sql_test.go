@@ -224,7 +224,7 @@ func (m memory) statement(out *strings.Builder, s syntax.Statement) error {
 		into := map[dml.ChangeKind]string{dml.ChangeInsert: "into "}[ch.Kind]
 		fmt.Fprintf(out, "%s %s%s\n", syntax.LowerASCII(string(ch.Kind)), into, ch.Table.Name)
 		if ch.Conflict != nil {
-			fmt.Fprintf(out, "conflict %s\n", explain.Fields(ch.Conflict.Output))
+			fmt.Fprintf(out, "conflict %s\n", explain.Fields(ch.Conflict.Exprs.Output))
 		}
 		if err := m.explain(out, ch.Plan); err != nil || ch.Returned == nil {
 			return err

@@ -233,7 +233,7 @@ var quantifier = func() map[string]string {
 }()
 
 // partsOfQueries are functions that PostgreSQL has within queries alone; scenarios show them.
-var partsOfQueries = []string{"single_row", "text_search", "array_set", "json_get_array", "json_path_found", "json_path_value", "json_path_query", "json_array_absent", "json_object_absent", "is_json", "sphere_grid"}
+var partsOfQueries = []string{"single_row", "json_assign", "in_sample", "text_search", "array_set", "json_get_array", "json_path_found", "json_path_value", "json_path_query", "json_array_absent", "json_object_absent", "is_json", "sphere_grid"}
 
 // testFunctions is the functions and, by the name of cast, the casts.
 func testFunctions() []plan.Function {

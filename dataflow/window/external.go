@@ -52,8 +52,11 @@ func (x *externalWindow) EndTick(ids.Tick, operator.Marks) (err error) {
 	if x.rows.run, err = x.env.Spill.NewRun(); err != nil {
 		return err
 	}
-	// A function has up to six cursors, each of which may hold another block.
-	err = x.rows.write(x.sorter, int(min(x.env.SpillAfter/int64(6*len(x.w.funcs)+1), maxBlockBytes)))
+	cursors := 1 // each may hold another block
+	for i := range x.w.funcs {
+		cursors += 3 + 3*x.w.funcs[i].partCount()
+	}
+	err = x.rows.write(x.sorter, int(min(x.env.SpillAfter/int64(cursors), maxBlockBytes)))
 	if err == nil && x.rows.n > 0 {
 		err = x.emit()
 	}
@@ -98,7 +101,8 @@ type externalFunc struct {
 	*windowFunc
 	current    *cursor // at the block whose results are computed
 	start, end movingBound
-	frames     []span // of the block's rows
+	excluded   *excludedBounds // nil without EXCLUDE
+	frames     []frameParts    // of the block's rows
 
 	lower, upper, found valueCounter
 	sums                *rangeSums
@@ -119,6 +123,9 @@ func newExternalFunc(f *windowFunc, current *cursor) *externalFunc {
 	for _, c := range []*valueCounter{&x.lower, &x.upper, &x.found} {
 		c.f, c.rows = f.plan, s.newCursor()
 	}
+	if frame.Exclude != "" {
+		x.excluded = newExcludedBounds(f.plan, s)
+	}
 	if f.agg != nil {
 		x.sums = &rangeSums{f: f, rows: s.newCursor()}
 	}
@@ -130,7 +137,11 @@ func (f *externalFunc) computeBlock(out *record.Column) error {
 	first := f.current.first
 	f.frames = f.frames[:0]
 	for i := first; f.current.has(i); i++ {
-		f.frames = append(f.frames, span{f.start.advance(f.current, i), f.end.advance(f.current, i)})
+		parts := frameParts{{f.start.advance(f.current, i), f.end.advance(f.current, i)}}
+		if x := f.excluded; x != nil {
+			parts = exclude(f.plan.Frame.Exclude, parts[0], span{x.firstPeer.advance(f.current, i), x.afterPeers.advance(f.current, i)}, i)
+		}
+		f.frames = append(f.frames, parts)
 	}
 	if f.sums != nil {
 		return f.sums.appendResults(f.frames, out)
@@ -143,12 +154,15 @@ func (f *externalFunc) computeBlock(out *record.Column) error {
 	return nil
 }
 
-func (f *externalFunc) computeRow(i int, frame span, out *record.Column) error {
+func (f *externalFunc) computeRow(i int, parts frameParts, out *record.Column) error {
 	if f.numbers >= 0 && (f.plan.Name != "ntile" || f.null || i == 0) {
 		f.tiledFrom = i
 		f.setNumber(f.current.value(f.numbers, i))
 	}
-	switch n := f.current.of.n; f.plan.Name {
+	if f.excluded != nil {
+		return f.computeRemaining(parts, out)
+	}
+	switch n, frame := f.current.of.n, parts[0]; f.plan.Name {
 	case "row_number", "rank":
 		out.AppendInt(int64(frame.lo) + 1)
 	case "dense_rank":
@@ -163,6 +177,25 @@ func (f *externalFunc) computeRow(i int, frame span, out *record.Column) error {
 		return f.foldFrame(frame, out)
 	default:
 		f.appendValue(i, frame, out)
+	}
+	return nil
+}
+
+// computeRemaining is computeRow for a frame with EXCLUDE.
+func (f *externalFunc) computeRemaining(parts frameParts, out *record.Column) error {
+	c := f.found.rows
+	if f.fold != nil {
+		return f.foldParts(parts, func(place int) (*record.Delta, int) {
+			if row := c.seek(place); c.of.err == nil {
+				return c.rows, row
+			}
+			return nil, 0
+		}, out, 1)
+	}
+	if place, ok := f.found.find(f.choose(f.excluded.counted(parts), 1)); ok {
+		out.AppendFrom(c.value(f.plan.Args[0], place))
+	} else {
+		out.AppendNull()
 	}
 	return nil
 }

@@ -26,7 +26,7 @@ func (b *movingBound) advance(current *cursor, i int) int {
 		return clampPlace(i, b.Offset, b.end, s.n)
 	case b.mode == "groups":
 		return b.toGroup(clampPlace(current.group(i), b.Offset, b.end, s.n))
-	case b.Offset == 0 && b.Interval == (record.Interval{}), current.null(b.order[0].Col, i):
+	case b.FrameBound == plan.FrameBound{}, current.null(b.order[0].Col, i):
 		return b.toGroup(current.group(i) + b.end)
 	}
 	k := b.order[0]

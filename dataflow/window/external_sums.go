@@ -25,7 +25,7 @@ type rangeSums struct {
 }
 
 // appendResults appends the aggregate of each frame.
-func (r *rangeSums) appendResults(frames []span, out *record.Column) error {
+func (r *rangeSums) appendResults(frames []frameParts, out *record.Column) error {
 	if err := r.cut(frames); err != nil {
 		return err
 	}
@@ -35,24 +35,28 @@ func (r *rangeSums) appendResults(frames []span, out *record.Column) error {
 	if err := r.loadSegments(); err != nil {
 		return err
 	}
-	var lo, hi int
-	return r.f.slide(0, n, len(frames), out, 1, func(i int) (int, int) {
-		for r.cuts[lo] < frames[i].lo {
-			lo++
+	var slots frameParts
+	return r.f.slide(span{0, n}, n, len(frames), out, 1, func(i int) frameParts {
+		for k, part := range frames[i] {
+			for r.cuts[slots[k].lo] < part.lo {
+				slots[k].lo++
+			}
+			for r.cuts[slots[k].hi] < part.hi {
+				slots[k].hi++
+			}
 		}
-		for r.cuts[hi] < frames[i].hi {
-			hi++
-		}
-		return lo, hi
+		return slots
 	})
 }
 
 // cut sets the segments, and computes those that are nodes.
-func (r *rangeSums) cut(frames []span) error {
+func (r *rangeSums) cut(frames []frameParts) error {
 	s := r.rows.of
 	r.bounds = r.bounds[:0]
-	for _, frame := range frames {
-		r.bounds = append(r.bounds, frame.lo, frame.hi)
+	for _, parts := range frames {
+		for _, part := range parts[:r.f.partCount()] {
+			r.bounds = append(r.bounds, part.lo, part.hi)
+		}
 	}
 	slices.Sort(r.bounds)
 	r.cached, r.used, r.nodes, r.bytes = r.used, map[span][]byte{}, map[int][]byte{}, 0

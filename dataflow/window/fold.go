@@ -2,6 +2,7 @@ package window
 
 import (
 	"bytes"
+	"cmp"
 	"slices"
 
 	"github.com/millrace/millrace/dataflow/aggregate"
@@ -43,7 +44,14 @@ func (f *windowFunc) foldFrames(p *placedRows, from, to int, out *record.Column,
 		defer func() { fold.saved = next.Checkpoints() }()
 	}
 	start, end := -1, 0 // the places that have been folded
+	row := func(place int) (*record.Delta, int) { return p.data, int(p.place[place]) }
 	for i := from; i < to; i++ {
+		if f.plan.Frame.Exclude != "" {
+			if err := cmp.Or(f.foldParts(f.parts(p, i), row, out, weight), f.account(out)); err != nil {
+				return err
+			}
+			continue
+		}
 		lo, hi := f.frame(p, i)
 		if fold.resumes {
 			lo = from // the checkpoint stands for the rows before

@@ -96,6 +96,9 @@ func newWindowFunc(b *operator.Builder, p *plan.WindowFunc, out record.Type) (f 
 
 func (f *windowFunc) checkFrame(b *operator.Builder) error {
 	frame := f.plan.Frame
+	if !slices.Contains([]plan.Exclusion{"", plan.ExcludeRow, plan.ExcludeGroup, plan.ExcludeTies}, frame.Exclude) {
+		return operator.Defect("operator %d has unknown frame exclusion %q", b.Index, frame.Exclude)
+	}
 	switch frame.Mode {
 	case "rows", "groups":
 		return nil
@@ -104,7 +107,7 @@ func (f *windowFunc) checkFrame(b *operator.Builder) error {
 		return operator.Defect("operator %d has unknown frame mode %q", b.Index, frame.Mode)
 	}
 	for _, bound := range []plan.FrameBound{frame.Start, frame.End} {
-		if bound.Unbounded || bound.Offset == 0 && bound.Interval == (record.Interval{}) {
+		if bound.Unbounded || bound == (plan.FrameBound{}) {
 			continue
 		}
 		if len(f.order) != 1 {
@@ -114,6 +117,10 @@ func (f *windowFunc) checkFrame(b *operator.Builder) error {
 		if bound.Interval != (record.Interval{}) {
 			if t != record.TimestampTZ {
 				return fault.New(fault.Unsupported, "dataflow: RANGE with an interval offset is not supported for %s", t)
+			}
+		} else if bound.Distance != "" {
+			if _, err := record.ParseText(t, bound.Distance); err != nil || t != record.Numeric && t != record.Double {
+				return operator.Defect("operator %d has the RANGE offset %q over %s", b.Index, bound.Distance, t)
 			}
 		} else if t != record.BigInt && t != record.Double {
 			return fault.New(fault.Unsupported, "dataflow: RANGE with a numeric offset is not supported for %s", t)
@@ -138,6 +145,7 @@ func (f *windowFunc) reads(p *placedRows, i int) (lo, hi int) {
 	}
 	lo, hi = f.frame(p, i)
 	switch {
+	case f.plan.Frame.Exclude != "":
 	case f.plan.Name == "last_value" && f.plan.Frame.Start.Unbounded:
 		lo = max(hi-1, 0)
 	case f.plan.Name == "first_value" && f.plan.Frame.End.Unbounded:
@@ -233,6 +241,10 @@ func (f *windowFunc) ntile(i, n int, out *record.Column, weight int64) {
 
 // value is lag, lead, first_value, last_value and nth_value.
 func (f *windowFunc) value(p *placedRows, i int, out *record.Column, weight int64) {
+	if f.plan.Frame.Exclude != "" {
+		f.remainingValue(p, i, out, weight)
+		return
+	}
 	if f.plan.IgnoreNulls {
 		f.filledValue(p, i, out, weight)
 		return
@@ -323,7 +335,7 @@ func clampPlace(i int, offset int64, more, n int) int {
 // rangeBound returns the first place at the distance of a bound, or after it.
 func (f *windowFunc) rangeBound(p *placedRows, i int, bound plan.FrameBound, after bool) int {
 	lo, hi := p.peers(i)
-	if bound.Offset == 0 && bound.Interval == (record.Interval{}) {
+	if bound == (plan.FrameBound{}) {
 		if after {
 			return hi
 		}
@@ -372,6 +384,9 @@ func beyondBound(c *record.Column, row int, bound plan.FrameBound, desc bool, zo
 	if desc {
 		sign = -1
 	}
+	if bound.Distance != "" {
+		return beyondDistance(c, row, bound.Distance, int(sign))
+	}
 	turn := func(d int) int { return d * int(sign) }
 	if c.Type == record.Double {
 		limit := c.Floats[row] + float64(sign)*float64(bound.Offset)
@@ -418,11 +433,7 @@ func shiftedTime(t int64, bound plan.FrameBound, desc bool, zone *record.Locale)
 	return math.MaxInt64
 }
 
-// mergeStep is the number of rows that enter a frame between two reports to Env.Watch. Merging a list takes time in proportion to its length.
-const mergeStep = 16
-
-// aggregate computes an aggregate over the frames, which slide: two stacks, as in sweep. Where frames have no start the sum
-// only grows, from what is before the part on.
+// aggregate computes an aggregate over the frames. Where frames have no start the sum only grows, from what is before the part on.
 func (f *windowFunc) aggregate(p *placedRows, from, to int, out *record.Column, weight int64) error {
 	if from >= to {
 		return nil
@@ -438,54 +449,7 @@ func (f *windowFunc) aggregate(p *placedRows, from, to int, out *record.Column, 
 	if err := f.begin(p, n, n+2); err != nil {
 		return err
 	}
-	return f.slide(front, n, to-from, out, weight, func(i int) (int, int) { return f.frame(p, from+i) })
-}
-
-// slide appends the results of a number of frames, which are ranges of the slots from front up to n. Slot n has the rows before those, if frames
-// have no start, and slot n+1 is scratch space.
-func (f *windowFunc) slide(front, n, frames int, out *record.Column, weight int64, frame func(i int) (lo, hi int)) error {
-	a, growing := f.agg, f.plan.Frame.Start.Unbounded
-	sum, total, top := n, n+1, n+2
-	turned, next := front, front // slots [front, turned) have the sums from themselves up to turned, sum has [turned, next)
-	for i := range frames {
-		lo, hi := frame(i)
-		for ; next < hi; next++ {
-			if a.Merge(sum, next); next%mergeStep == mergeStep-1 {
-				if err := f.out.Reserve(0); err != nil {
-					return err
-				}
-			}
-		}
-		if lo = min(lo, next); lo > turned {
-			for s := next - 2; s >= lo; s-- {
-				a.Merge(s, s+1)
-				if err := f.account(out); err != nil {
-					return err
-				}
-			}
-			turned = next
-			a.Clear(sum, top)
-		}
-		front = max(front, lo)
-		result := sum
-		if !growing {
-			result = total
-			a.Clear(total, top)
-			if lo < hi {
-				if front < turned {
-					a.Merge(total, front)
-				}
-				a.Merge(total, sum)
-			}
-		}
-		if err := a.AppendResult(out, result, weight); err != nil {
-			return err
-		}
-		if err := f.account(out); err != nil {
-			return err
-		}
-	}
-	return nil
+	return f.slide(span{front, end}, n, to-from, out, weight, func(i int) frameParts { return f.parts(p, from+i) })
 }
 
 // begin sets slot s to what is before the part, if frames have no start.

@@ -8,6 +8,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -28,7 +29,11 @@ func randomFrame(rng *rand.Rand, ranged record.Type) plan.Frame {
 		b := plan.FrameBound{Offset: int64(rng.IntN(7) - 3)}
 		if f.Mode == "range" {
 			switch ranged {
-			case record.BigInt, record.Double:
+			case record.BigInt:
+			case record.Double:
+				if b.Offset != 0 && rng.IntN(3) > 0 {
+					b.Distance, b.Offset = fmt.Sprint(float64(b.Offset)*0.75), 0
+				}
 			case record.TimestampTZ:
 				b.Interval, b.Offset = record.Interval{Micros: b.Offset * 30 * number.MicrosPerSecond}, 0
 			default:
@@ -92,6 +97,9 @@ func randomWindow(w *flowtest.History) *plan.Window {
 			}
 			f.Name, f.Agg = "agg", &a.Aggs[0]
 			f.Type = f.Agg.Type
+		}
+		if f.HasFrame() && rng.IntN(3) == 0 {
+			f.Frame.Exclude = []plan.Exclusion{plan.ExcludeRow, plan.ExcludeGroup, plan.ExcludeTies}[rng.IntN(3)]
 		}
 		p.Funcs = append(p.Funcs, f)
 	}
@@ -180,7 +188,9 @@ func modelFunc(w *flowtest.History, p *plan.Window, f *plan.WindowFunc, rows []r
 	}
 	var frame []rowtest.Row
 	for j := range rows {
-		if inFrame(w, p, f, rows, i, j, groups, true) && inFrame(w, p, f, rows, i, j, groups, false) {
+		peer := compare(rows[j], rows[i]) == 0
+		excluded := map[plan.Exclusion]bool{plan.ExcludeRow: i == j, plan.ExcludeGroup: peer, plan.ExcludeTies: peer && i != j}[f.Frame.Exclude]
+		if !excluded && inFrame(w, p, f, rows, i, j, groups, true) && inFrame(w, p, f, rows, i, j, groups, false) {
 			frame = append(frame, rows[j])
 		}
 	}
@@ -272,7 +282,7 @@ func inFrame(w *flowtest.History, p *plan.Window, f *plan.WindowFunc, rows []row
 	case "groups":
 		return side(int64(groups[j]-groups[i]) - b.Offset)
 	}
-	if b.Offset == 0 && b.Interval == (record.Interval{}) {
+	if b == (plan.FrameBound{}) {
 		return side(int64(groups[j] - groups[i]))
 	}
 	k := p.Order[0]
@@ -290,7 +300,11 @@ func inFrame(w *flowtest.History, p *plan.Window, f *plan.WindowFunc, rows []row
 	}
 	switch x.Type {
 	case record.Double:
-		limit.Float += float64(step)
+		distance, _ := strconv.ParseFloat(cmp.Or(b.Distance, "0"), 64)
+		if k.Desc {
+			distance = -distance
+		}
+		limit.Float += float64(step) + distance
 	case record.TimestampTZ:
 		micros := b.Interval.Micros
 		if k.Desc {

@@ -273,6 +273,9 @@ func (c *changer) confirms(writes map[ids.PartitionID]*write, err error) bool {
 	if p := c.ch.PolicyReads; p != nil && len(reading.InputsOf(p)) > 1 {
 		return false
 	}
+	if u := c.ch.Conflict; u != nil && u.Reads != nil {
+		return false
+	}
 	in := reading.InputsOf(c.ch.Plan)
 	if c.ch.Kind == dml.ChangeInsert {
 		return len(in) == 0 && rows == c.want
@@ -296,6 +299,9 @@ func (c *changer) fixesKey() bool {
 func (c *changer) readPlan() *plan.Plan {
 	p := *c.ch.Plan
 	p.Stages = append(p.Stages[:len(p.Stages):len(p.Stages)], c.tablePlan().Stages...)
+	if u := c.ch.Conflict; u != nil && u.Reads != nil {
+		p.Stages = append(p.Stages, u.Reads.Stages...)
+	}
 	return withPolicyReads(&p, c.ch)
 }
 

@@ -3,6 +3,7 @@ package txn
 import (
 	"bytes"
 	"context"
+	"slices"
 
 	"github.com/millrace/millrace/cluster/reading"
 	"github.com/millrace/millrace/dataflow/expr"
@@ -112,8 +113,8 @@ type updatedRows struct {
 
 // row returns the updated version of input row i, or nil if WHERE excludes it.
 func (u *updatedRows) row(i int) (*record.Delta, int) {
-	at := u.at[i]
-	if !u.update[at] {
+	at, ok := u.at[i]
+	if !ok || !u.update[at] {
 		return nil, 0
 	}
 	return u.rows, at
@@ -143,7 +144,7 @@ func (c *changer) updates(ctx context.Context, l *reading.Layout, found *conflic
 	if err := c.wr.checkPolicies(ctx, c.ch.Existing, l, &record.Delta{N: in.N, Cols: in.Cols[1:]}, nil); err != nil {
 		return nil, err
 	}
-	d, err := compute(c.ch.Conflict, in, l.Tick)
+	d, err := c.computeUpdates(ctx, l, in)
 	if err != nil || d == nil {
 		return out, err
 	}
@@ -152,6 +153,37 @@ func (c *changer) updates(ctx context.Context, l *reading.Layout, found *conflic
 		out.at[int(d.Cols[0].Ints[i])] = i
 	}
 	return out, c.wr.checkPolicies(ctx, c.ch.Updated, l, out.rows, out.update)
+}
+
+// conflictQueryBytes is about how much of the conflicting rows one query of a dml.ConflictUpdate gets, whose plan contains them.
+const conflictQueryBytes = 256 << 10
+
+// computeUpdates returns the output of the dml.ConflictUpdate for its input, or nil if that has no rows.
+func (c *changer) computeUpdates(ctx context.Context, l *reading.Layout, in *record.Delta) (*record.Delta, error) {
+	u := c.ch.Conflict
+	if u.Exprs != nil {
+		return compute(u.Exprs, in, l.Tick)
+	}
+	memory := c.wr.engine.memory.Begin(ctx)
+	defer memory.End()
+	out, rows := record.NewDelta(u.Reads.Output, 0), make([]int32, in.N)
+	for i := range rows {
+		rows[i] = int32(i)
+	}
+	for some := range slices.Chunk(rows, 1+int(conflictQueryBytes*int64(in.N)/max(in.Bytes(), 1))) {
+		p, err := u.Plan(in.Gathered(some))
+		if err != nil {
+			return nil, err
+		}
+		err = c.wr.engine.gateway.Query(ctx, p, l, func(d *record.Delta) error {
+			out.AppendAll(&record.Delta{N: d.N, Cols: d.Cols})
+			return memory.Add(d.Bytes())
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	return out, nil
 }
 
 // computeReturning computes RETURNING of the rows that are written.

@@ -5,6 +5,7 @@ import (
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/builtin"
 	"github.com/millrace/millrace/sql/syntax"
 	"github.com/millrace/millrace/sql/tree"
 	"github.com/millrace/millrace/sql/typing"
@@ -136,7 +137,7 @@ func (b *Binder) withElement(array *tree.Node, c syntax.Assignment, value *tree.
 	f := obj.Columns[obj.Columns.Index(c.Name)]
 	switch {
 	case f.Type == record.JSONB:
-		return nil, b.src.Unsupported(c.Pos(), "use jsonb_set", "assignment to a part of a JSONB column is not supported")
+		return b.withJSONElement(array, c, value)
 	case !f.Type.IsArray():
 		return nil, b.src.Fail(c.Pos(), syntax.StateMismatch, "", "cannot subscript type %s because it does not support subscripting", f.TypeName())
 	case !typing.Assignable(value.Type, f.Type.Elem()):
@@ -158,4 +159,36 @@ func (b *Binder) withElement(array *tree.Node, c syntax.Assignment, value *tree.
 		args = append(args, at)
 	}
 	return b.Typer().Call("array_set", c.Pos(), args)
+}
+
+// withJSONElement is withElement for a JSONB. A NULL document counts as an empty array or object, and a NULL value as JSON's null.
+func (b *Binder) withJSONElement(doc *tree.Node, c syntax.Assignment, value *tree.Node) (*tree.Node, error) {
+	if !typing.Assignable(value.Type, record.JSONB) {
+		return nil, b.src.Fail(value.Pos, syntax.StateMismatch, "use to_jsonb", "an element of column %q is of type jsonb but expression is of type %s", c.Name, value.Type)
+	}
+	value, err := b.Typer().Coerce(value, record.JSONB)
+	if err != nil {
+		return nil, err
+	}
+	keys, err := b.bindAll(c.Index)
+	if err != nil {
+		return nil, err
+	}
+	empty := "{}"
+	if keys[0].Type == record.BigInt {
+		empty = "[]"
+	}
+	for i := range keys {
+		if keys[i], err = builtin.JSONKey(b.Typer(), keys[i]); err != nil {
+			return nil, err
+		}
+	}
+	path, err := b.Typer().Call("array", c.Pos(), keys)
+	if err != nil {
+		return nil, err
+	}
+	or := func(n *tree.Node, text string) *tree.Node {
+		return tree.New(plan.ExprCoal, record.JSONB, c.Pos(), n, tree.Constant(record.Value{Type: record.JSONB, Bytes: []byte(text)}, c.Pos()))
+	}
+	return b.Typer().Call("json_assign", c.Pos(), []*tree.Node{or(doc, empty), path, or(value, "null")})
 }

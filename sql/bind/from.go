@@ -99,6 +99,9 @@ func (a *Analyzer) relation(f *syntax.FromItem, e *env) (*tree.Rel, []scopeColum
 			r, cols, err = a.lookup(f, e)
 		}
 	}
+	if err == nil && f.Sample != nil {
+		r, err = a.sample(f, e, r, cols)
+	}
 	if err != nil {
 		return nil, nil, err
 	}

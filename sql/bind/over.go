@@ -2,6 +2,7 @@ package bind
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
@@ -242,6 +243,9 @@ func (b *Binder) over(o *tree.OverCall, w *syntax.WindowSpec) error {
 	}
 	f := w.Frame
 	o.Frame.Mode = f.Mode
+	if (&plan.WindowFunc{Name: o.Name}).HasFrame() {
+		o.Frame.Exclude = plan.Exclusion(f.Exclude)
+	}
 	switch {
 	case f.Start.Unbounded && !f.Start.Preceding:
 		return b.src.Fail(f.Pos(), syntax.StateWindowing, "", "frame cannot start with UNBOUNDED FOLLOWING")
@@ -262,9 +266,6 @@ func (b *Binder) over(o *tree.OverCall, w *syntax.WindowSpec) error {
 		o.Frame.Zone = b.timeZone()
 	}
 	o.Frame.Calendar = s.Interval.Months|e.Interval.Months != 0 || o.Frame.Zone != ""
-	if !s.Unbounded && !e.Unbounded && (s.Offset > 0 && e.Offset <= 0 && e.Interval == (record.Interval{}) || e.Offset < 0 && s.Offset >= 0 && s.Interval == (record.Interval{})) {
-		return b.src.Fail(f.Pos(), syntax.StateWindowing, "", "frame ends before it starts")
-	}
 	return nil
 }
 
@@ -347,8 +348,11 @@ func (b *Binder) frameBound(o *tree.OverCall, f *syntax.FrameSpec, in syntax.Fra
 			}
 			out.Interval = iv
 			return out, nil
+		case t == record.Numeric || t == record.Double:
+			out.Distance, err = b.frameDistance(n, t, in.Preceding)
+			return out, err
 		case t != record.BigInt:
-			return out, b.src.Unsupported(in.Offset.Pos(), "order by a bigint, a date or a timestamp", "RANGE with an offset over %s is not supported", t)
+			return out, b.src.Unsupported(in.Offset.Pos(), "order by a number, a date or a timestamp", "RANGE with an offset over %s is not supported", t)
 		}
 	}
 	if n, err = b.coerceInteger(n, "a frame"); err != nil {
@@ -361,6 +365,29 @@ func (b *Binder) frameBound(o *tree.OverCall, f *syntax.FrameSpec, in syntax.Fra
 		out.Offset = -out.Offset
 	}
 	return out, nil
+}
+
+// frameDistance returns plan.FrameBound.Distance for an offset over a column of type t.
+func (b *Binder) frameDistance(n *tree.Node, t record.Type, preceding bool) (_ string, err error) {
+	if n.Type != record.Unknown && !tree.IsNumber(n.Type) || n.Type == record.Double && t == record.Numeric {
+		return "", b.src.Unsupported(n.Pos, "add a cast", "RANGE over %s does not support an offset of type %s", t, n.Type)
+	}
+	if n, err = b.Typer().Coerce(n, t); err != nil {
+		return "", err
+	}
+	if n = b.Typer().Fold(n, record.Value{Type: t}); n.Kind != plan.ExprConst || n.Value.Null {
+		return "", b.src.Unsupported(n.Pos, "write a number", "frame offset must be a constant")
+	}
+	text := string(record.AppendTextValue(nil, n.Value))
+	switch {
+	case strings.Trim(text, "-0.") == "":
+		return "", nil
+	case text[0] == '-' || text == "NaN":
+		return "", b.src.Fail(n.Pos, syntax.StateFrameOffset, "", "frame offset must not be negative or NaN")
+	case preceding:
+		return "-" + text, nil
+	}
+	return text, nil
 }
 
 // orderWindows gives the order of the input to the window functions that show an order and have none of their own.
@@ -382,7 +409,7 @@ func (q *selection) orderWindows() {
 		case "agg":
 			positional = o.Frame.Mode == "rows" && !whole
 		}
-		if positional {
+		if positional && o.Frame.Exclude != plan.ExcludeGroup && o.Frame.Exclude != plan.ExcludeTies {
 			o.Order = q.a.sortNodes(q.a.RowOrder(q.rel))
 		}
 	}

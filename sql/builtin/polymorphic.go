@@ -87,10 +87,7 @@ func Polymorphic(ty typing.Typer, e *syntax.Call, args []*tree.Node) (n *tree.No
 
 // jsonSubscript is j['a'] and j[0], a step of #>: 0 is the first element of an array, and of an object the field "0".
 func jsonSubscript(ty typing.Typer, e *syntax.Call, j, key *tree.Node) (*tree.Node, error) {
-	if key.Type != record.Unknown && key.Type != record.Text && key.Type != record.BigInt {
-		return nil, ty.Src.Fail(key.Pos, syntax.StateMismatch, "", "a jsonb subscript cannot be of type %s", key.Type)
-	}
-	key, err := ty.Coerce(key, record.Text)
+	key, err := JSONKey(ty, key)
 	if err != nil {
 		return nil, err
 	}
@@ -99,6 +96,14 @@ func jsonSubscript(ty typing.Typer, e *syntax.Call, j, key *tree.Node) (*tree.No
 		return nil, err
 	}
 	return ty.Call("json_get_path", e.Pos(), []*tree.Node{j, path})
+}
+
+// JSONKey converts a subscript of a JSONB to an element of a path.
+func JSONKey(ty typing.Typer, key *tree.Node) (*tree.Node, error) {
+	if key.Type != record.Unknown && key.Type != record.Text && key.Type != record.BigInt {
+		return nil, ty.Src.Fail(key.Pos, syntax.StateMismatch, "", "a jsonb subscript cannot be of type %s", key.Type)
+	}
+	return ty.Coerce(key, record.Text)
 }
 
 // countNulls is num_nulls and num_nonnulls: a sum of CASE WHEN x IS NULL THEN 1 ELSE 0 END.

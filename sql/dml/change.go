@@ -22,9 +22,7 @@ type Change struct {
 	// OnConflict is the action for an inserted row that violates one of the Arbiters.
 	OnConflict syntax.ConflictAction
 	Arbiters   Arbiters
-	// Conflict computes DO UPDATE. Its input is a BIGINT row number, the existing row and the excluded row. Its output is the row number,
-	// whether to update, and the new row.
-	Conflict *bind.RowExprs
+	Conflict   *ConflictUpdate // nil without DO UPDATE
 	// Returned has the columns of RETURNING, or is nil. For UPDATE and DELETE, they are the last columns of Plan.
 	Returned record.Schema
 	// Returning computes RETURNING for INSERT. Its input is a BIGINT row number, the written row and, for a table, a BIGINT that is not 0 if

@@ -5,12 +5,9 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/plan"
-	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/bind"
 	"github.com/millrace/millrace/sql/syntax"
-	"github.com/millrace/millrace/sql/tree"
-	"github.com/millrace/millrace/sql/typing"
 )
 
 // Arbiters are the constraints that ON CONFLICT checks: the primary key, and UNIQUE constraints by their index in sql.Object.Uniques.
@@ -88,64 +85,6 @@ func checkConflict(s *syntax.Insert, obj *sql.Object) error {
 		}
 	}
 	return nil
-}
-
-// excludedTable is what the row that was to be inserted is called in DO UPDATE.
-const excludedTable = "excluded"
-
-// nameConflict is what the table is called in the statement.
-func nameConflict(s *syntax.Insert) string {
-	if s.Alias != "" {
-		return s.Alias
-	}
-	return s.Stream
-}
-
-// planConflict plans DO UPDATE SET ... [WHERE ...].
-func planConflict(s *syntax.Insert, ps *typing.Parameters, c sql.Catalog, obj *sql.Object, limits *sql.Restriction) (*bind.RowExprs, error) {
-	places, err := assignedColumns(s.Src, s.Set, obj)
-	if err != nil {
-		return nil, err
-	}
-	r := bind.NewRow(s.Src, c, ps, "ON CONFLICT DO UPDATE")
-	ordinal := r.Add("", ordinalField)
-	rows := r.Add(nameConflict(s), obj.Columns)
-	r.Add(excludedTable, obj.Columns)
-	r.Restrict(limits)
-	b := r.Binder()
-	become := make([]*tree.Node, len(obj.Columns))
-	for i, c := range obj.Columns {
-		become[i] = tree.Column(rows+i, c.Type, s.ConflictAt)
-	}
-	for i, a := range s.Set {
-		var n *tree.Node
-		if a.ToDefault {
-			if n, err = valueOfDefault(obj, places[i], a.Pos()); err == nil && bind.IsVolatile(n) {
-				err = s.Src.Unsupported(a.Pos(), "set the column with UPDATE", "a volatile DEFAULT is not supported in ON CONFLICT DO UPDATE")
-			}
-		} else if n, err = b.Bind(s.SetTo[i]); err == nil {
-			n, err = b.AssignTarget(become[places[i]], a, n, obj) // over what it became so far: fields of a row are set one by one
-		}
-		if err != nil {
-			return nil, err
-		}
-		become[places[i]] = n
-	}
-	if err := regenerate(obj, become); err != nil {
-		return nil, err
-	}
-	update := tree.Boolean(true, s.ConflictAt)
-	if s.UpdateWhere != nil {
-		if update, err = b.Condition(s.UpdateWhere, "WHERE"); err != nil {
-			return nil, err
-		}
-		update = tree.New(plan.ExprCoal, record.Boolean, s.ConflictAt, update, tree.Boolean(false, s.ConflictAt))
-	}
-	outs := []bind.Output{{Name: "ordinal", Node: tree.Column(ordinal, record.BigInt, s.ConflictAt)}, {Name: "update", Node: update}}
-	for i, n := range become {
-		outs = append(outs, bind.Output{Name: obj.Columns[i].Name, Node: n})
-	}
-	return r.Project(outs), nil
 }
 
 // assignedColumns returns the positions of the columns that SET names. The columns of the key may be among them: whoever writes all columns back sets them

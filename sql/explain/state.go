@@ -321,10 +321,14 @@ func frameText(f plan.WindowFunc) string {
 	default:
 		return ""
 	}
-	if fr.Mode == "range" && fr.Start.Unbounded && (fr.End == plan.FrameBound{} || fr.End.Unbounded) {
+	text := fmt.Sprintf(" %s between %s and %s", fr.Mode, boundText(fr.Start, "preceding"), boundText(fr.End, "following"))
+	switch {
+	case fr.Exclude != "":
+		return text + " exclude " + string(fr.Exclude)
+	case fr.Mode == "range" && fr.Start.Unbounded && (fr.End == plan.FrameBound{} || fr.End.Unbounded):
 		return ""
 	}
-	return fmt.Sprintf(" %s between %s and %s", fr.Mode, boundText(fr.Start, "preceding"), boundText(fr.End, "following"))
+	return text
 }
 
 func boundText(b plan.FrameBound, unbounded string) string {
@@ -338,6 +342,10 @@ func boundText(b plan.FrameBound, unbounded string) string {
 			iv, side = record.Interval{Months: -iv.Months, Days: -iv.Days, Micros: -iv.Micros}, "preceding"
 		}
 		return string(record.AppendTextValue(nil, record.Value{Type: record.IntervalT, Interval: iv})) + " " + side
+	case strings.HasPrefix(b.Distance, "-"):
+		return b.Distance[1:] + " preceding"
+	case b.Distance != "":
+		return b.Distance + " following"
 	case b.Offset < 0:
 		return strconv.FormatInt(-b.Offset, 10) + " preceding"
 	case b.Offset > 0:

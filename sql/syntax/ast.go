@@ -138,6 +138,7 @@ type FrameSpec struct {
 	At
 	Mode       string // rows, range, groups
 	Start, End FrameBound
+	Exclude    string // current row, group, ties; empty without EXCLUDE
 }
 
 // FrameBound is where a frame begins or ends.
@@ -196,6 +197,8 @@ type FromItem struct {
 	AsOf Expr  // FOR SYSTEM_TIME AS OF; nil: none
 	Past *Past // AS OF TICK or TIMESTAMP; nil: the statement's tick
 
+	Sample *Sample // nil without TABLESAMPLE
+
 	Changelog bool // CHANGELOG FROM: the changes of the relation instead of its rows
 
 	// ERASE sets these, which have no syntax.
@@ -204,6 +207,13 @@ type FromItem struct {
 
 	Stream   string // of late_records; "": it isn't named
 	StreamAt int
+}
+
+// Sample is TABLESAMPLE method (percentage) [REPEATABLE (seed)].
+type Sample struct {
+	At
+	Percent Expr
+	Seed    Expr // nil without REPEATABLE
 }
 
 // Past is AS OF TICK n or AS OF TIMESTAMP '...'.

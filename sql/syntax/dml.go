@@ -70,7 +70,7 @@ type Update struct {
 type Assignment struct {
 	ColumnRef
 	Field     []string // of column.field = expression
-	Index     []Expr   // of column[i][j] = expression: constants and parameters
+	Index     []Expr   // of column[i][j] = expression
 	ToDefault bool
 }
 

@@ -17,6 +17,7 @@ var jsonEditImpls = map[string]kernel.Impl{
 	"sub(jsonb, bigint)":                       kernel.BinaryBytes(kernel.GetBytes, kernel.GetInt, jsonWithoutElement),
 	"sub(jsonb, text[])":                       {New: jsonWithoutKeys},
 	"json_delete_path(jsonb, text[])":          {New: jsonDeletePath},
+	"json_assign(jsonb, text[], jsonb)":        {New: jsonAssign},
 	"jsonb_set(jsonb, text[], jsonb)":          {New: jsonSet},
 	"jsonb_set(jsonb, text[], jsonb, boolean)": {New: jsonSet},
 	"jsonb_strip_nulls(jsonb)": kernel.UnaryBytes(kernel.GetBytes, func(dst, a []byte) ([]byte, error) {

@@ -8,7 +8,7 @@ import (
 // Functions returns the arithmetic and mathematical functions.
 func Functions() kernel.Family {
 	return kernel.Family{
-		Scalar: []map[string]kernel.Impl{intImpls, floatImpls, numericImpls, divisorImpls, degreeImpls, bucketImpls, logarithmImpls},
+		Scalar: []map[string]kernel.Impl{intImpls, sampleImpls, floatImpls, numericImpls, divisorImpls, degreeImpls, bucketImpls, logarithmImpls},
 		Sets: map[string]kernel.SetImpl{
 			"generate_series(bigint, bigint)":            kernel.StatelessSet(intSeries, record.BigInt),
 			"generate_series(bigint, bigint, bigint)":    kernel.StatelessSet(intSeries, record.BigInt),

@@ -295,7 +295,9 @@ const (
 	frameEndPreceding       = 0x01000
 	frameStartFollowing     = 0x02000
 	frameEndFollowing       = 0x04000
-	frameExclusion          = 0x08000 | 0x10000 | 0x20000
+	frameExcludeRow         = 0x08000
+	frameExcludeGroup       = 0x10000
+	frameExcludeTies        = 0x20000
 )
 
 func (c *converter) windowDef(w *pgquery.WindowDef) (*syntax.WindowSpec, error) {
@@ -308,13 +310,18 @@ func (c *converter) windowDef(w *pgquery.WindowDef) (*syntax.WindowSpec, error) 
 		return nil, err
 	}
 	o := w.FrameOptions
-	switch {
-	case o&frameNonDefault == 0:
+	if o&frameNonDefault == 0 {
 		return out, nil
-	case o&frameExclusion != 0:
-		return nil, c.src.Unsupported(out.Pos(), "", "EXCLUDE in a window frame is not supported")
 	}
 	f := &syntax.FrameSpec{At: out.At, Mode: "range"}
+	switch {
+	case o&frameExcludeRow != 0:
+		f.Exclude = "current row"
+	case o&frameExcludeGroup != 0:
+		f.Exclude = "group"
+	case o&frameExcludeTies != 0:
+		f.Exclude = "ties"
+	}
 	if o&frameRows != 0 {
 		f.Mode = "rows"
 	} else if o&frameGroups != 0 {

@@ -1,7 +1,6 @@
 package convert
 
 import (
-	"slices"
 	"strconv"
 
 	pgquery "github.com/pganalyze/pg_query_go/v6"
@@ -165,10 +164,9 @@ func (c *converter) assignedPart(t *pgquery.ResTarget) (field []string, index []
 		}
 	}
 	n := len(t.Indirection)
-	constant := !slices.ContainsFunc(index, func(e syntax.Expr) bool { return !syntax.IsBare(e) })
-	if n > 0 && (n != len(field) && n != len(index) || t.Val.GetSetToDefault() != nil || !constant) {
+	if n > 0 && (n != len(field) && n != len(index) || t.Val.GetSetToDefault() != nil) {
 		return nil, nil, c.src.Unsupported(c.at(t.Location), "set the whole column",
-			"assignment to an array slice, assignment with a non-constant subscript, and assignment of DEFAULT to part of a column are not supported")
+			"assignment to an array slice and assignment of DEFAULT to part of a column are not supported")
 	}
 	return field, index, nil
 }

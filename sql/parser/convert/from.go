@@ -45,9 +45,30 @@ func (c *converter) fromItem(n *pgquery.Node) (*syntax.FromItem, error) {
 	case *pgquery.Node_JsonTable:
 		return c.jsonTable(n.JsonTable)
 	case *pgquery.Node_RangeTableSample:
-		return nil, c.src.Unsupported(c.find("tablesample"), "write WHERE with a condition on a column, or ORDER BY and LIMIT", "TABLESAMPLE is not supported")
+		return c.sampled(n.RangeTableSample)
 	}
 	return nil, c.src.Unsupported(c.base, "", "this form of FROM is not supported in the query")
+}
+
+// sampled converts a relation with TABLESAMPLE. Both methods choose single rows.
+func (c *converter) sampled(s *pgquery.RangeTableSample) (*syntax.FromItem, error) {
+	pos, method := c.at(s.Location), s.Method[len(s.Method)-1].GetString_().GetSval()
+	switch {
+	case method != "system" && method != "bernoulli":
+		return nil, c.src.Fail(pos, syntax.StateNoObject, "use BERNOULLI or SYSTEM", "tablesample method %s does not exist", method)
+	case len(s.Args) != 1:
+		return nil, c.src.Fail(pos, "2202H", "", "tablesample method %s requires 1 argument, not %d", method, len(s.Args))
+	}
+	f, err := c.fromItem(s.Relation)
+	if err != nil {
+		return nil, err
+	}
+	f.Sample = &syntax.Sample{At: syntax.At(pos)}
+	if f.Sample.Percent, err = c.expr(s.Args[0]); err != nil {
+		return nil, err
+	}
+	f.Sample.Seed, err = c.optional(s.Repeatable)
+	return f, err
 }
 
 func (c *converter) join(j *pgquery.JoinExpr) (*syntax.FromItem, error) {

@@ -165,7 +165,11 @@ func (g *gen) frame(whole bool) string {
 	}
 	start := pick(g.d, []string{"UNBOUNDED PRECEDING", bound("PRECEDING")})
 	end := pick(g.d, []string{"CURRENT ROW", "UNBOUNDED FOLLOWING", bound("FOLLOWING")})
-	return fmt.Sprintf(" %s BETWEEN %s AND %s", mode, start, end)
+	exclude := ""
+	if g.d.chance(20) {
+		exclude = " EXCLUDE " + pick(g.d, []string{"CURRENT ROW", "GROUP", "TIES"})
+	}
+	return fmt.Sprintf(" %s BETWEEN %s AND %s%s", mode, start, end, exclude)
 }
 
 // top is the first rows: by LIMIT, by DISTINCT ON, or of each group by a condition on a place.
