@@ -5,7 +5,8 @@
 // finds foo. It still does most of the work: it says where a match begins, and for the many expressions that can match a text in
 // one way only, all else too. What remains is decided on the tree of the expression (see tree.go) with the automata of its parts.
 //
-// Back references and lookaround are not among what is understood, so time is polynomial; it is bounded by MaxSteps.
+// Package regexp has neither lookaround nor back references, so the automata alone match an expression that has them (see lookaround.go and
+// backref.go). Only back references need backtracking. All work is bounded by MaxSteps, which does not depend on the machine or on earlier texts.
 package are
 
 import (
@@ -16,7 +17,7 @@ import (
 	"unicode/utf8"
 )
 
-// MaxSteps bounds the work of one match, in states of automata visited.
+// MaxSteps bounds the work of one match, in states of automata visited. For an Extended expression it bounds all matches in one text together.
 const MaxSteps = 200_000_000
 
 // ErrForeign is returned for what Go's syntax has and PostgreSQL's doesn't, such as \pL.
@@ -33,6 +34,8 @@ type Flags struct {
 	Loose bool // white space and comments in the expression mean nothing
 	// Unicode extends the character classes and word boundaries beyond ASCII.
 	Unicode bool
+	// Extended allows lookaround and back references.
+	Extended bool
 }
 
 func (f Flags) String() string {
@@ -64,11 +67,16 @@ type Regexp struct {
 
 	assumesASCII      bool
 	unicodeBoundaries bool
+
+	extended bool
+	fold     bool
+	looks    []lookaround
+	best     []int // the best match so far; see backref.go
 }
 
 // Compile returns the expression, or an error that says what is wrong with it, or ErrForeign.
 func Compile(pattern string, flags Flags) (*Regexp, error) {
-	p := parser{rest: pattern, dot: flags.Dot, loose: flags.Loose, unicode: flags.Unicode}
+	p := parser{rest: pattern, dot: flags.Dot, loose: flags.Loose, unicode: flags.Unicode, extended: flags.Extended, closed: map[int]string{}}
 	tree, err := p.parse()
 	if err != nil {
 		return nil, err
@@ -82,6 +90,9 @@ func Compile(pattern string, flags Flags) (*Regexp, error) {
 	prog, err := syntax.Compile(parsed.Simplify())
 	if err != nil {
 		return nil, err
+	}
+	if len(p.looks) > 0 || p.references > 0 {
+		return re.asExtended(&p, flags)
 	}
 	boundaries := asserts(prog, wordBoundaries)
 	re.assumesASCII, re.unicodeBoundaries = !flags.Unicode && (p.classes || boundaries), flags.Unicode && boundaries
@@ -112,7 +123,7 @@ func asserts(prog *syntax.Prog, constraints syntax.EmptyOp) bool {
 	})
 }
 
-// String returns the expression in Go's syntax, with its groups.
+// String returns the expression in Go's syntax, with its groups. For an Extended expression, the result matches a superset of the texts.
 func (re *Regexp) String() string { return re.flags + re.tree.grouped }
 
 // Unique tells whether the expression matches a text in one way only, so that package regexp finds the same.
@@ -121,20 +132,31 @@ func (re *Regexp) Unique() bool { return re.unique }
 // Find returns the first match in s that begins at from or later: where it and its groups begin and end, -1 for a group that
 // isn't in it; nil: there is none. What it returns holds until the next call.
 func (re *Regexp) Find(s []byte, from int) ([]int, error) {
+	re.forgetText()
+	return re.FindNext(s, from)
+}
+
+// FindNext is Find for the text of the previous call.
+func (re *Regexp) FindNext(s []byte, from int) ([]int, error) {
+	if re.extended {
+		return re.findExtended(s, from, false)
+	}
 	at := re.search(s, from)
 	if at == nil || re.unique {
 		return at, nil
 	}
 	re.steps = 0
-	begin, end := at[0], at[1]
+	return re.complete(s, at[0], at[1])
+}
+
+// complete returns the match and its groups, given the bounds of the longest of the leftmost matches.
+func (re *Regexp) complete(s []byte, begin, end int) ([]int, error) {
 	if re.tree.greed&shortest != 0 {
 		if end = re.shortest(re.tree, s, begin, begin, len(s)); end < 0 {
 			return nil, ErrSteps
 		}
 	}
-	for i := range re.match {
-		re.match[i] = -1
-	}
+	unset(re.match)
 	re.match[0], re.match[1] = begin, end
 	if re.groups > 0 && !re.dissect(re.tree, s, begin, end) || re.steps > MaxSteps {
 		return nil, ErrSteps
@@ -142,11 +164,28 @@ func (re *Regexp) Find(s []byte, from int) ([]int, error) {
 	return re.match, nil
 }
 
+// Match reports whether s contains a match.
+func (re *Regexp) Match(s []byte) (bool, error) {
+	if !re.extended {
+		return re.search(s, 0) != nil, nil
+	}
+	re.forgetText()
+	at, err := re.findExtended(s, 0, true)
+	return at != nil, err
+}
+
+func unset(match []int) {
+	for i := range match {
+		match[i] = -1
+	}
+}
+
 // search returns the first match from from on as package regexp finds it. Its beginning is right, and where the expression
 // prefers the longest, its end.
 func (re *Regexp) search(s []byte, from int) []int {
 	if re.unicodeBoundaries {
-		return re.compiled(re.tree).leftmost(s, from)
+		at, _ := re.compiled(re.tree).leftmost(s, from)
+		return at
 	}
 	if from == 0 || re.behind == nil {
 		return shift(re.whole.FindSubmatchIndex(s[from:]), from)

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
-	"strconv"
 	"strings"
 	"unicode"
 	"unicode/utf8"
@@ -15,6 +14,7 @@ type atom struct {
 	node
 	constraint bool
 	inner      bool // a group with groups inside
+	bare       bool // a back reference without parentheses
 }
 
 // atom reads one; nil: the branch ends.
@@ -30,10 +30,16 @@ func (p *parser) atom() (*atom, error) {
 		return p.parentheses()
 	case strings.HasPrefix(p.rest, "[[:<:]]"), strings.HasPrefix(p.rest, "[[:>:]]"):
 		begin := p.rest[3] == '<'
-		p.rest, constraint = p.rest[len("[[:<:]]"):], true
-		text, err = p.wordEnd(begin)
+		p.rest = p.rest[len("[[:<:]]"):]
+		return p.wordEnd(begin)
+	case strings.HasPrefix(p.rest, `\m`), strings.HasPrefix(p.rest, `\M`):
+		begin := p.rest[1] == 'm'
+		p.rest = p.rest[2:]
+		return p.wordEnd(begin)
 	case c == '[':
 		text, err = p.bracket()
+	case c == '\\' && p.referenceDigits(p.rest[1:]) > 0:
+		return p.reference()
 	case c == '\\':
 		text, constraint, word, err = p.escape()
 	case c == '*', c == '+', c == '?', c == '{' && len(p.rest) > 1 && digit(p.rest[1]):
@@ -62,27 +68,27 @@ func (p *parser) parentheses() (*atom, error) {
 	if after, ok := strings.CutPrefix(p.rest, "?"); ok {
 		if after == "" || after[0] != ':' {
 			if after != "" && (after[0] == '=' || after[0] == '!' || after[0] == '<') {
-				return nil, errors.New("lookahead and lookbehind constraints are not supported")
+				return p.lookaround()
 			}
 			return nil, ErrForeign
 		}
 		p.rest = after[1:]
-	} else {
+	} else if !p.inLook {
 		p.groups++
 		number = p.groups
 	}
-	before := p.groups
-	p.word = false
-	n, err := p.alternatives()
+	before, constraints := p.groups, p.constraints
+	n, err := p.enclosed()
 	if err != nil {
 		return nil, err
 	}
-	if p.rest == "" {
-		return nil, errors.New("parentheses () not balanced")
-	}
-	p.rest = p.rest[1:]
 	if number == 0 {
-		return &atom{node: node{kind: n.kind, greed: n.greed, text: "(?:" + n.text + ")", grouped: "(?:" + n.grouped + ")", parts: n.parts, most: n.most, group: n.group}}, nil
+		a := &atom{node: *n}
+		a.text, a.grouped = "(?:"+n.text+")", "(?:"+n.grouped+")"
+		return a, nil
+	}
+	if !p.probing {
+		p.close(number, n, p.constraints > constraints)
 	}
 	if n.group > 0 { // ((a)): it can be only one group itself
 		n = &node{kind: group, greed: n.greed, text: n.text, grouped: n.grouped, parts: []*node{n}}
@@ -92,19 +98,40 @@ func (p *parser) parentheses() (*atom, error) {
 	return &atom{node: *n, inner: p.groups > before}, nil
 }
 
-// wordEnd writes the beginning or end of a word as \b, which is the same beside a character of the word.
-func (p *parser) wordEnd(begin bool) (string, error) {
-	if !begin && p.word || begin && p.wordAhead() {
-		return `\b`, nil
+// enclosed reads the contents of parentheses, and the closing one.
+func (p *parser) enclosed() (*node, error) {
+	p.word = false
+	n, err := p.alternatives()
+	if err != nil {
+		return nil, err
 	}
-	return "", errors.New("\\m and \\M are supported only next to a letter, digit, _, \\w or \\d; use \\y")
+	if p.rest == "" {
+		return nil, errors.New("parentheses () not balanced")
+	}
+	p.rest = p.rest[1:]
+	return n, nil
+}
+
+// wordEnd returns the constraint for the beginning or end of a word. Beside a word character, that is \b.
+func (p *parser) wordEnd(begin bool) (*atom, error) {
+	a := &atom{node: node{text: `\b`, grouped: `\b`}, constraint: true}
+	switch {
+	case p.probing || !begin && p.word || begin && p.wordAhead():
+	case !p.extended:
+		return nil, errors.New("\\m and \\M are supported only next to a letter, digit, _, \\w or \\d; use \\y")
+	default:
+		a.text += p.addLook(lookaround{text: "[" + p.extend(classEscapes['w']) + "]", negated: !begin})
+	}
+	return a, nil
 }
 
 // wordAhead tells whether a character of a word has to follow.
 func (p *parser) wordAhead() bool {
 	ahead := *p
+	ahead.probing = true // otherwise nested groups would be read an exponential number of times
 	ahead.skip()
-	if strings.HasPrefix(ahead.rest, "(") && !strings.HasPrefix(ahead.rest, "(?") {
+	// The test below sees only the last character of a group. Expressions that cannot use lookaround keep that approximation.
+	if strings.HasPrefix(ahead.rest, "(") && (p.extended || !strings.HasPrefix(ahead.rest, "(?")) {
 		return false
 	}
 	a, err := ahead.atom()
@@ -127,10 +154,6 @@ func (p *parser) escape() (text string, constraint, word bool, err error) {
 	case 'y', 'Y', 'Z':
 		p.rest = p.rest[2:]
 		return map[byte]string{'y': `\b`, 'Y': `\B`, 'Z': `\z`}[c], true, false, nil
-	case 'm', 'M':
-		p.rest = p.rest[2:]
-		text, err = p.wordEnd(c == 'm')
-		return text, true, false, err
 	case 'd', 'D', 's', 'S', 'w', 'W':
 		p.rest = p.rest[2:]
 		return "[" + p.extend(classEscapes[c]) + "]", false, c == 'd' || c == 'w', nil
@@ -148,7 +171,8 @@ var classEscapes = map[byte]string{'d': `\d`, 'D': `\D`, 's': `\s\v`, 'S': `\S`,
 
 // character reads an escape that means one character.
 func (p *parser) character() (rune, error) {
-	p.rest = p.rest[1:]
+	escaped := p.rest[1:]
+	p.rest = escaped
 	c := p.next()
 	if i := strings.IndexRune("aefnrtv", c); i >= 0 {
 		return rune("\a\x1b\f\n\r\t\v"[i]), nil
@@ -166,19 +190,14 @@ func (p *parser) character() (rune, error) {
 	case 'x':
 		return p.code(16, 1, 255)
 	case '0':
-		p.rest = "0" + p.rest
+		p.rest = escaped
 		return p.code(8, 1, 3)
 	}
 	switch {
 	case c >= '1' && c <= '9':
-		digits := string(c)
-		for i := 0; i < len(p.rest) && digit(p.rest[i]); i++ {
-			digits += p.rest[i : i+1]
+		if p.rest = escaped; p.referenceDigits(escaped) > 0 { // within brackets
+			return 0, errInvalidEscape
 		}
-		if n, err := strconv.Atoi(digits); len(digits) == 1 || err == nil && n <= p.groups {
-			return 0, errors.New("back references are not supported")
-		}
-		p.rest = string(c) + p.rest
 		return p.code(8, 1, 3)
 	case c < utf8.RuneSelf && unicode.IsLetter(c):
 		return 0, errInvalidEscape

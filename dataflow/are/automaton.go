@@ -12,6 +12,10 @@ type automaton struct {
 	matched   bool // now has the end of the program
 	stack     []uint32
 	unicode   bool // word boundaries follow Unicode
+
+	// The following are set only for an Extended expression.
+	looks []*lookaround // by the number of the group that marks each in prog
+	spent *int          // Regexp.steps; a run ends early if it would exceed MaxSteps
 }
 
 // states is a set of instructions that can be emptied at once.
@@ -36,7 +40,7 @@ func (s *states) add(pc uint32) bool {
 }
 
 // enter adds an instruction and all that follow it without a character.
-func (a *automaton) enter(to *states, pc uint32, around syntax.EmptyOp) {
+func (a *automaton) enter(to *states, pc uint32, around syntax.EmptyOp, at int) {
 	a.stack = append(a.stack[:0], pc)
 	for len(a.stack) > 0 {
 		pc = a.stack[len(a.stack)-1]
@@ -47,8 +51,12 @@ func (a *automaton) enter(to *states, pc uint32, around syntax.EmptyOp) {
 		switch in := &a.prog.Inst[pc]; in.Op {
 		case syntax.InstAlt, syntax.InstAltMatch:
 			a.stack = append(a.stack, in.Out, in.Arg)
-		case syntax.InstCapture, syntax.InstNop:
+		case syntax.InstNop:
 			a.stack = append(a.stack, in.Out)
+		case syntax.InstCapture:
+			if a.looks[in.Arg/2].holds(at) {
+				a.stack = append(a.stack, in.Out)
+			}
 		case syntax.InstEmptyWidth:
 			if syntax.EmptyOp(in.Arg)&^around == 0 {
 				a.stack = append(a.stack, in.Out)
@@ -78,33 +86,39 @@ func (a *automaton) around(s []byte, at int) syntax.EmptyOp {
 // returns false, and returns how many states it has visited.
 func (a *automaton) ends(s []byte, from, limit int, f func(at int) bool) (steps int) {
 	a.now.list, a.matched = a.now.list[:0], false
-	a.enter(&a.now, uint32(a.prog.Start), a.around(s, from))
+	a.enter(&a.now, uint32(a.prog.Start), a.around(s, from), from)
 	for at := from; at <= limit; {
 		steps += 1 + len(a.now.list)
-		if a.matched && !f(at) || at == len(s) || len(a.now.list) == 0 {
+		if a.matched && !f(at) || at == len(s) || len(a.now.list) == 0 || a.exhausted(steps) {
 			break
 		}
 		r, size := utf8.DecodeRune(s[at:])
 		at += size
-		context := a.around(s, at)
-		a.next.list, a.matched = a.next.list[:0], false
-		for _, pc := range a.now.list {
-			if in := &a.prog.Inst[pc]; takes(in, r) {
-				a.enter(&a.next, in.Out, context)
-			}
-		}
-		a.now, a.next = a.next, a.now
+		a.advance(r, a.around(s, at), at)
 	}
 	return steps
 }
 
+// advance moves all threads over a character, after which they are at the position at.
+func (a *automaton) advance(r rune, around syntax.EmptyOp, at int) {
+	a.next.list, a.matched = a.next.list[:0], false
+	for _, pc := range a.now.list {
+		if in := &a.prog.Inst[pc]; takes(in, r) {
+			a.enter(&a.next, in.Out, around, at)
+		}
+	}
+	a.now, a.next = a.next, a.now
+}
+
+func (a *automaton) exhausted(steps int) bool { return a.spent != nil && *a.spent+steps > MaxSteps }
+
 // leftmost returns the bounds of the longest of the first matches that begin at from or later, or nil. Threads stay in the order in which they
 // began, so the earliest one claims an instruction.
-func (a *automaton) leftmost(s []byte, from int) []int {
+func (a *automaton) leftmost(s []byte, from int) (bounds []int, steps int) {
 	begin, end, at, context := -1, -1, from, a.around(s, from)
 	enter := func(to *states, pc uint32, began int) {
 		a.matched = false
-		for a.enter(to, pc, context); len(to.begins) < len(to.list); {
+		for a.enter(to, pc, context, at); len(to.begins) < len(to.list); {
 			to.begins = append(to.begins, began)
 		}
 		if a.matched {
@@ -115,7 +129,7 @@ func (a *automaton) leftmost(s []byte, from int) []int {
 		if begin < 0 {
 			enter(&a.now, uint32(a.prog.Start), at)
 		}
-		if at == len(s) || len(a.now.list) == 0 {
+		if steps += 1 + len(a.now.list); at == len(s) || len(a.now.list) == 0 || a.exhausted(steps) {
 			break
 		}
 		r, size := utf8.DecodeRune(s[at:])
@@ -128,9 +142,9 @@ func (a *automaton) leftmost(s []byte, from int) []int {
 		}
 	}
 	if begin < 0 {
-		return nil
+		return nil, steps
 	}
-	return []int{begin, end}
+	return []int{begin, end}, steps
 }
 
 // takes tells whether an instruction goes on with a character.

@@ -22,10 +22,28 @@ type parser struct {
 	unicode    bool // see Flags
 	classes    bool // the expression has a class that Unicode extends
 	classBytes int  // the size of the extended classes
+
+	extended    bool // see Flags
+	looks       []lookaround
+	inLook      bool           // within a lookaround constraint
+	closed      map[int]string // for each complete group, an expression that matches its text anywhere
+	references  int
+	constraints int
+	probing     bool // see wordAhead
+
+	chain int // the calls of apart in progress
+	built int // the size of the texts of the nodes
 }
 
 // maxDepth bounds how deep groups nest.
 const maxDepth = 500
+
+// Each group of a branch adds a level to the tree, and a node whose text covers the rest of the branch. maxChain bounds those levels, and maxBuilt
+// the bytes of those texts.
+const (
+	maxChain = 10_000
+	maxBuilt = 256 << 20
+)
 
 // maxTimes is the highest number in {m,n}.
 const maxTimes = 255
@@ -79,13 +97,20 @@ func (p *parser) alternatives() (*node, error) {
 // the rest of the branch another one.
 func (p *parser) branch() (*node, error) {
 	front := &node{}
+	var text, grouped strings.Builder
+	add := func(n *node) {
+		text.WriteString(n.text)
+		grouped.WriteString(n.grouped)
+		front.text, front.grouped = text.String(), grouped.String()
+	}
 	for {
 		a, err := p.atom()
 		if err != nil || a == nil {
 			return front, err
 		}
 		if a.constraint {
-			front.text, front.grouped = front.text+a.text, front.grouped+a.grouped
+			p.constraints++
+			add(&a.node)
 			continue
 		}
 		q, err := p.quantifier()
@@ -98,11 +123,21 @@ func (p *parser) branch() (*node, error) {
 		}
 		g := front.greed | q.prefer | a.greed
 		if a.group == 0 && above(g).simple() {
-			again := q.on(&a.node)
-			front.greed, front.text, front.grouped = g, front.text+again.text, front.grouped+again.grouped
+			front.greed = g
+			add(q.on(&a.node))
 			continue
 		}
-		return p.apart(front, a, q)
+		if p.chain++; p.chain > maxChain {
+			return nil, ErrSteps
+		}
+		n, err := p.apart(front, a, q)
+		if p.chain--; err != nil {
+			return nil, err
+		}
+		if p.built += len(n.text); p.built > maxBuilt {
+			return nil, ErrSteps
+		}
+		return n, nil
 	}
 }
 
@@ -111,7 +146,7 @@ func (p *parser) apart(front *node, a *atom, q quantifier) (*node, error) {
 	if q.most != 1 && a.greed&captures != 0 && (a.group == 0 || a.inner) {
 		p.own = true // a later time can leave out a group that an earlier one has set
 	}
-	n, g := repeated(&a.node, q), joined(q.prefer, a.greed)
+	n, g := repeated(a, q), joined(q.prefer, a.greed)
 	rest := &node{}
 	more := p.rest != "" && p.rest[0] != '|' && p.rest[0] != ')'
 	if more {
@@ -138,8 +173,9 @@ func (p *parser) apart(front *node, a *atom, q quantifier) (*node, error) {
 	return newConcat(front.greed|joined(front.greed, g), front, behind), nil
 }
 
-// repeated returns a quantified node.
-func repeated(n *node, q quantifier) *node {
+// repeated returns the node of a quantified atom.
+func repeated(a *atom, q quantifier) *node {
+	n := &a.node
 	own := n.greed & (prefers | mixed)
 	if q.least == 1 && q.most == 1 && (q.prefer == 0 || own == 0 || q.prefer == own) {
 		return n
@@ -147,6 +183,10 @@ func repeated(n *node, q quantifier) *node {
 	all := q.on(n)
 	all.greed = joined(q.prefer, n.greed)
 	switch {
+	case a.bare:
+		all.kind, all.target, all.least, all.most = reference, n.target, q.least, q.most
+	case n.greed&refers != 0:
+		all.kind, all.parts, all.least, all.most = iterate, []*node{n}, q.least, q.most
 	case n.greed&captures == 0:
 	case q.least > 0:
 		// Groups are those of the last time: n{2,5} is n{1,4} without any, and then n.

@@ -12,6 +12,7 @@ const (
 	shortest                   // the shortest match
 	mixed                      // it has parts that prefer the one, and parts that prefer the other
 	captures                   // it has groups that are asked for
+	refers                     // it has back references
 )
 
 const prefers = longest | shortest
@@ -35,7 +36,7 @@ func joined(a, b greed) greed {
 }
 
 // simple tells whether an automaton alone can say what matches.
-func (g greed) simple() bool { return g&(mixed|captures) == 0 }
+func (g greed) simple() bool { return g&(mixed|captures|refers) == 0 }
 
 type kind uint8
 
@@ -45,6 +46,7 @@ const (
 	alternate             // one of parts
 	iterate               // parts[0], up to most times, or none
 	group                 // parts[0], where a group has another one around it
+	reference             // the text of the group target, from least to most times
 )
 
 // node is a part of an expression. Parts that needn't be told apart are one leaf: where a match is cut into parts is
@@ -55,6 +57,8 @@ type node struct {
 	text      string // in Go's syntax, without groups
 	grouped   string // the same with them
 	parts     []*node
+	least     int // times at the least, of a node with back references
+	target    int
 	most      int // times at the most; -1: any number
 	group     int // that it captures; 0: none
 	automaton *automaton
@@ -68,16 +72,38 @@ func newConcat(g greed, left, right *node) *node {
 func (re *Regexp) compiled(n *node) *automaton {
 	if n.automaton == nil {
 		// The text is part of what Compile has compiled, so there is no error.
-		tree, err := syntax.Parse(re.flags+"(?:"+n.text+")", syntax.Perl)
-		if err != nil {
+		var err error
+		if n.automaton, err = re.newAutomaton(n.text, false); err != nil {
 			panic("are: " + err.Error())
 		}
-		prog, err := syntax.Compile(tree.Simplify())
-		if err != nil {
-			panic("are: " + err.Error())
-		}
-		n.automaton = newAutomaton(prog)
-		n.automaton.unicode = re.unicodeBoundaries
 	}
 	return n.automaton
+}
+
+// newAutomaton compiles the text of a node. The automaton of a backward one reads a text from its end.
+func (re *Regexp) newAutomaton(text string, backward bool) (*automaton, error) {
+	tree, err := syntax.Parse(re.flags+"(?:"+text+")", syntax.Perl)
+	if err != nil {
+		return nil, err
+	}
+	if backward {
+		reverse(tree)
+	}
+	prog, err := syntax.Compile(tree.Simplify())
+	if err != nil {
+		return nil, err
+	}
+	a := newAutomaton(prog)
+	if a.unicode = re.unicodeBoundaries; re.extended {
+		a.looks, a.spent = re.marked(tree), &re.steps
+	}
+	return a, nil
+}
+
+// walk visits a node and its descendants.
+func (n *node) walk(visit func(*node)) {
+	visit(n)
+	for _, part := range n.parts {
+		part.walk(visit)
+	}
 }

@@ -96,9 +96,6 @@ func (re *Regexp) AssumesASCII() bool { return re.assumesASCII }
 // HasUnicodeBoundaries reports whether the expression has word boundaries that package regexp would misplace.
 func (re *Regexp) HasUnicodeBoundaries() bool { return re.unicodeBoundaries }
 
-// Match reports whether s contains a match.
-func (re *Regexp) Match(s []byte) bool { return re.search(s, 0) != nil }
-
 // IsASCII reports whether s has only ASCII characters.
 func IsASCII(s []byte) bool {
 	var bits uint64

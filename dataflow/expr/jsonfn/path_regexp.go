@@ -23,7 +23,8 @@ func (r *pathRun) matches(re *regexp.Regexp, text []byte) bool {
 	if extended == nil {
 		return re.Match(text)
 	}
-	return extended.Match(text)
+	found, _ := extended.Match(text) // it fails only with are.Flags.Extended
+	return found
 }
 
 var leadingFlags = regexp.MustCompile(`^\(\?[ims]+\)`)

@@ -2,6 +2,7 @@ package regexpfn
 
 import (
 	"errors"
+	"fmt"
 	"regexp"
 	"regexp/syntax"
 	"strings"
@@ -19,6 +20,7 @@ import (
 type regexpMemo struct {
 	former bool // always as package regexp
 	// corrected makes classes and word boundaries follow Unicode. That is slower, so ASCII texts still use the ASCII form of an ASCII pattern.
+	// It also allows lookaround and back references. In an older view they must keep failing, or it would retract rows that it never added.
 	corrected bool
 	unicode   bool        // this memo always compiles the Unicode form
 	twin      *regexpMemo // the Unicode form; nil until a text needs it
@@ -74,10 +76,12 @@ func (m *regexpMemo) of(pattern []byte, flags string) (all bool, err error) {
 func (m *regexpMemo) compile(mode regexpMode) error {
 	pattern := mode.embedded(m.pattern)
 	unicode := m.unicode || m.corrected && !are.IsASCII([]byte(pattern))
-	exact, err := are.Compile(pattern, are.Flags{Fold: mode.fold, Lines: mode.lines, Dot: mode.dot, Loose: mode.loose, Unicode: unicode})
+	exact, err := are.Compile(pattern, are.Flags{Fold: mode.fold, Lines: mode.lines, Dot: mode.dot, Loose: mode.loose, Unicode: unicode, Extended: m.corrected})
 	switch {
 	case errors.Is(err, are.ErrForeign):
 		return nil
+	case errors.Is(err, are.ErrExtended):
+		return fmt.Errorf("%w in an object that was created before all nodes ran 0.5.0; recreate or rebuild it", err)
 	case err != nil:
 		return err
 	}
@@ -91,7 +95,7 @@ func (m *regexpMemo) forText(s []byte) (*regexpMemo, error) {
 		return m, nil
 	}
 	if m.twin == nil {
-		m.twin = &regexpMemo{unicode: true}
+		m.twin = &regexpMemo{corrected: true, unicode: true}
 		_, _ = m.twin.of([]byte(m.pattern), m.flags) // it keeps the error
 	}
 	return m.twin, m.twin.err
@@ -113,7 +117,8 @@ func (m *regexpMemo) first(s []byte) ([]int, error) {
 		return nil, nil
 	}
 	if m.exact != nil && !m.exact.Unique() {
-		return m.next(s, 0)
+		at, err := m.exact.Find(s, 0)
+		return at, m.tooComplex(s, err)
 	}
 	at := re.FindSubmatchIndex(s[from:])
 	if from > 0 {
@@ -126,13 +131,12 @@ func (m *regexpMemo) first(s []byte) ([]int, error) {
 	return at, nil
 }
 
-// next returns the first match that begins at from or later.
-func (m *regexpMemo) next(s []byte, from int) ([]int, error) {
-	at, err := m.exact.Find(s, from)
-	if err != nil {
-		err = fault.SQL(fault.Exhausted, "54001", "regular expression is too complex for a text of %d bytes: %s", len(s), kernel.Abbreviate([]byte(m.pattern)))
+// tooComplex translates an error of package are.
+func (m *regexpMemo) tooComplex(s []byte, err error) error {
+	if err == nil {
+		return nil
 	}
-	return at, err
+	return fault.SQL(fault.Exhausted, "54001", "regular expression is too complex for a text of %d bytes: %s", len(s), kernel.Abbreviate([]byte(m.pattern)))
 }
 
 // each calls f for the matches from from on, which don't overlap, until it returns false. An empty match may stand right behind
@@ -146,10 +150,10 @@ func (m *regexpMemo) each(s []byte, from int, f func(at []int) bool) error {
 	if err != nil {
 		return err
 	}
-	for from <= len(s) {
-		at, err := m.next(s, from)
+	for find := m.exact.Find; from <= len(s); find = m.exact.FindNext {
+		at, err := find(s, from)
 		if err != nil || at == nil || !f(at) {
-			return err
+			return m.tooComplex(s, err)
 		}
 		if from = at[1]; at[0] == at[1] {
 			_, size := utf8.DecodeRune(s[from:])
@@ -190,17 +194,18 @@ func (m *regexpMemo) from(at int) *regexp.Regexp {
 }
 
 // matches tells whether anything in s matches.
-func (m *regexpMemo) matches(s []byte) bool {
+func (m *regexpMemo) matches(s []byte) (bool, error) {
 	if m.line != nil {
 		if at, ok := m.line.first(s); ok {
-			return at != nil
+			return at != nil, nil
 		}
 	}
 	re, from := m.find.look(s)
-	if re != nil && m.exact != nil && m.exact.HasUnicodeBoundaries() {
-		return m.exact.Match(s)
+	if re != nil && m.exact != nil && (m.exact.HasUnicodeBoundaries() || m.exact.Extended()) {
+		found, err := m.exact.Match(s)
+		return found, m.tooComplex(s, err)
 	}
-	return re != nil && re.Match(s[from:])
+	return re != nil && re.Match(s[from:]), nil
 }
 
 // regexpMode is how to match, as flags say.

@@ -2,8 +2,6 @@ package regexpfn
 
 import "github.com/millrace/millrace/dataflow/expr/kernel"
 
-// Regular expressions never take exponential time; PostgreSQL's back references and look-around aren't among them.
-
 // regexpKernels is the functions of regular expressions. Those that tell more than whether there is a match are revised (see
 // plan.Revise).
 var regexpKernels = map[string]func(m *regexpMemo) kernel.Func{
@@ -74,11 +72,12 @@ func regexpTest(flags string) func(m *regexpMemo) kernel.Func {
 				if err == nil {
 					matcher, err = m.forText(text)
 				}
+				if err == nil {
+					c.Out.Bools[i], err = matcher.matches(text)
+				}
 				if err != nil {
 					c.Fail(i, err)
-					continue
 				}
-				c.Out.Bools[i] = matcher.matches(text)
 			}
 		}
 	}
