@@ -7,7 +7,8 @@ import (
 )
 
 // HasCorrection reports whether Expr.Corrected changes a function. With it, the character classes and word boundaries of regular expressions
-// follow Unicode, and plainto_tsquery treats a term such as 10.0.3.7 as a phrase.
+// follow Unicode, and lookaround and back references are allowed. plainto_tsquery treats a term such as 10.0.3.7 as a phrase, and to_tsquery accepts
+// all operators.
 //
 // Unlike a revision (see Revise), it does not depend on the mode of evaluation, so it also protects constraints and the states of user-defined aggregates.
 func HasCorrection(function string) bool {

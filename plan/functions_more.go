@@ -9,7 +9,7 @@ import (
 // moreFunctions returns the functions of dates and times without a zone, comparisons of the types that came with them, and the functions of
 // arrays, one overload for each type of element.
 func moreFunctions() []string {
-	out := slices.Concat(dateFunctions, numberFunctions, bytesFunctions, textFunctions, timeFunctions, jsonFunctions, networkFunctions, geometryFunctions, vectorFunctions)
+	out := slices.Concat(dateFunctions, numberFunctions, bytesFunctions, textFunctions, timeFunctions, jsonFunctions, networkFunctions, geometryFunctions, vectorFunctions, searchFunctions)
 	for _, t := range record.Types() {
 		n := t.String()
 		if t > record.JSONB {
@@ -83,7 +83,6 @@ var dateFunctions = []string{
 	"timezone(interval, timestamptz) timestamp", "timezone(interval, timestamp) timestamptz",
 
 	"regexp_match_op(text, text) boolean", "regexp_imatch_op(text, text) boolean", // ~, ~*
-	TextSearch + "(text, text, text) boolean", TextSearch + "(jsonb, text, text) boolean",
 	"regexp_like(text, text) boolean", "regexp_like(text, text, text) boolean",
 	"regexp_count(text, text) bigint", "regexp_substr(text, text) text",
 	"regexp_replace(text, text, text) text", "regexp_replace(text, text, text, text) text",
@@ -102,6 +101,3 @@ var dateFunctions = []string{
 	"gcd(bigint, bigint) bigint", "lcm(bigint, bigint) bigint", "to_hex(bigint) text", "bit_length(text) bigint",
 	"json_exists_any(jsonb, text[]) boolean", "json_exists_all(jsonb, text[]) boolean", // ?|, ?&
 }
-
-// TextSearch is the function behind `to_tsvector(document) @@ syntax(query)`. Its arguments are the document, the query and the name of the syntax.
-const TextSearch = "text_search"

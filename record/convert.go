@@ -128,6 +128,11 @@ func (r *Converter) syntax(t Type, s []byte, v *Value) (err error) {
 		r.buf, err = appendMACText(r.buf, string(s))
 		v.Bytes = r.since(start)
 		return err
+	case TSVector, TSQuery:
+		start := len(r.buf)
+		r.buf, err = appendTextSearch(r.buf, t, s)
+		v.Bytes = r.since(start)
+		return err
 	case Geometry:
 		if r.reading.rejectsAltitude(s) {
 			return errAltitude

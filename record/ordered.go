@@ -41,7 +41,7 @@ func AppendOrdered(dst []byte, c *Column, i int) []byte {
 		return binary.BigEndian.AppendUint64(dst, orderedDouble(c.Floats[i]))
 	case IntervalT:
 		return appendOrderedInterval(dst, c.Intervals[i])
-	case Text, Bytea, UUID, Inet, CIDR, MACAddr, Geometry:
+	case Text, Bytea, UUID, Inet, CIDR, MACAddr, Geometry, TSVector, TSQuery:
 		return appendOrderedBytes(dst, c.At(i))
 	case Numeric:
 		return appendOrderedNumeric(dst, c.At(i))
@@ -71,7 +71,7 @@ func AppendOrderedValue(dst []byte, v Value) []byte {
 		return binary.BigEndian.AppendUint64(dst, orderedDouble(v.Float))
 	case IntervalT:
 		return appendOrderedInterval(dst, v.Interval)
-	case Text, Bytea, UUID, Inet, CIDR, MACAddr, Geometry:
+	case Text, Bytea, UUID, Inet, CIDR, MACAddr, Geometry, TSVector, TSQuery:
 		return appendOrderedBytes(dst, v.Bytes)
 	case Numeric:
 		return appendOrderedNumeric(dst, v.Bytes)
@@ -246,7 +246,7 @@ func DecodeOrdered(src []byte, c *Column) (rest []byte, err error) {
 		}
 		c.AppendInterval(v)
 		return src[16:], nil
-	case Text, Bytea, UUID, Numeric, JSONB, Row, Inet, CIDR, MACAddr, Geometry:
+	case Text, Bytea, UUID, Numeric, JSONB, Row, Inet, CIDR, MACAddr, Geometry, TSVector, TSQuery:
 		return decodeOrderedVarlen(src, c)
 	}
 	if c.Type.IsArray() {
@@ -259,7 +259,7 @@ func DecodeOrdered(src []byte, c *Column) (rest []byte, err error) {
 func decodeOrderedVarlen(src []byte, c *Column) (rest []byte, err error) {
 	out, ok := c.Bytes, false
 	switch c.Type {
-	case Text, Bytea, UUID, Inet, CIDR, MACAddr, Geometry:
+	case Text, Bytea, UUID, Inet, CIDR, MACAddr, Geometry, TSVector, TSQuery:
 		out, rest, ok = decodeOrderedBytes(out, src)
 	case Numeric:
 		out, rest, ok = decodeOrderedNumeric(out, src)

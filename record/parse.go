@@ -58,6 +58,8 @@ func ParseText(t Type, s string) (Value, error) {
 		v.Bytes, err = appendMACText(nil, s)
 	case Geometry:
 		v.Bytes, err = geometry.AppendFromText(nil, s)
+	case TSVector, TSQuery:
+		v.Bytes, err = appendTextSearch(nil, t, []byte(s))
 	case Row:
 		v.Bytes, err = parseRow(nil, s, nil)
 	default:

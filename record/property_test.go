@@ -84,6 +84,10 @@ func SomeValue(t *rapid.T, typ Type, nulls bool) Value {
 		v.Bytes = AppendNetwork(nil, p)
 	case MACAddr:
 		v.Bytes = rapid.SliceOfN(rapid.Byte(), 6, 6).Draw(t, "mac")
+	case TSVector:
+		v.Bytes = []byte(rapid.SampledFrom([]string{"", "'a'", `'a':1A,3 'b''\\"':2`}).Draw(t, "vector"))
+	case TSQuery:
+		v.Bytes = []byte(rapid.SampledFrom([]string{"", "'a':*B", `!'a' <2> ( 'b' | '"' )`}).Draw(t, "query"))
 	case Geometry:
 		v.Bytes = someGeometry(t)
 	case Boolean:

@@ -232,7 +232,7 @@ func AppendPartitionKey(dst []byte, d *Delta, cols []int, i int) []byte {
 	switch c.Type {
 	case Text:
 		return append(dst, c.At(i)...)
-	case BigInt, TimestampTZ, Boolean, Bytea, Timestamp, Date, Time, UUID, Inet, CIDR, MACAddr, Geometry:
+	case BigInt, TimestampTZ, Boolean, Bytea, Timestamp, Date, Time, UUID, Inet, CIDR, MACAddr, Geometry, TSVector, TSQuery:
 		return AppendText(dst, c, i)
 	}
 	return AppendKeyText(dst, c.Value(i))

@@ -26,7 +26,7 @@ func AppendText(dst []byte, c *Column, i int) []byte {
 		return AppendTimestamp(dst, c.Ints[i])
 	case Double:
 		return appendDouble(dst, c.Floats[i])
-	case Numeric, Text, JSONB:
+	case Numeric, Text, JSONB, TSVector, TSQuery:
 		return append(dst, c.At(i)...)
 	}
 	return AppendTextValue(dst, c.Value(i))
@@ -66,7 +66,7 @@ func AppendTextValue(dst []byte, v Value) []byte {
 		return appendMAC(dst, v.Bytes)
 	case Geometry:
 		return geometry.AppendHex(dst, v.Bytes)
-	case Numeric, Text, JSONB:
+	case Numeric, Text, JSONB, TSVector, TSQuery:
 		return append(dst, v.Bytes...)
 	case Row:
 		return appendRowText(dst, v.Bytes)
@@ -117,7 +117,7 @@ func AppendJSONValue(dst []byte, v Value) []byte {
 			return append(append(append(dst, '"'), v.Bytes...), '"')
 		}
 		return append(dst, v.Bytes...)
-	case Text:
+	case Text, TSVector, TSQuery:
 		return AppendJSONString(dst, v.Bytes)
 	case JSONB:
 		return append(dst, v.Bytes...)

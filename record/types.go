@@ -23,6 +23,8 @@ const (
 	CIDR                    // LayoutBytes, as Inet
 	MACAddr                 // LayoutBytes: 6 bytes
 	Geometry                // LayoutBytes: see geometry.Geometry
+	TSVector                // LayoutBytes: the canonical text, as PostgreSQL prints it
+	TSQuery                 // LayoutBytes, as TSVector
 
 	scalarTypes // how many there are, Unknown included
 )
@@ -80,6 +82,8 @@ var scalars = [scalarTypes]struct {
 	CIDR:        {"cidr", LayoutBytes},
 	MACAddr:     {"macaddr", LayoutBytes},
 	Geometry:    {"geometry", LayoutBytes},
+	TSVector:    {"tsvector", LayoutBytes},
+	TSQuery:     {"tsquery", LayoutBytes},
 }
 
 // layouts is Layout of every type, for speed.

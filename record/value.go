@@ -50,7 +50,7 @@ func CompareAt(a *Column, i int, b *Column, j int) int {
 		return CompareDouble(a.Floats[i], b.Floats[j])
 	case Numeric:
 		return CompareNumeric(a.At(i), b.At(j))
-	case Text, Bytea, UUID, Inet, CIDR, MACAddr, Geometry:
+	case Text, Bytea, UUID, Inet, CIDR, MACAddr, Geometry, TSVector, TSQuery:
 		return bytes.Compare(a.At(i), b.At(j))
 	case IntervalT:
 		return CompareInterval(a.Intervals[i], b.Intervals[j])
@@ -68,7 +68,7 @@ func Compare(a, b Value) int {
 		return CompareDouble(a.Float, b.Float)
 	case Numeric:
 		return CompareNumeric(a.Bytes, b.Bytes)
-	case Text, Bytea, UUID, Inet, CIDR, MACAddr, Geometry:
+	case Text, Bytea, UUID, Inet, CIDR, MACAddr, Geometry, TSVector, TSQuery:
 		return bytes.Compare(a.Bytes, b.Bytes)
 	case IntervalT:
 		return CompareInterval(a.Interval, b.Interval)

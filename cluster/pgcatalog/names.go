@@ -8,6 +8,7 @@ import (
 
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/geometry"
+	"github.com/millrace/millrace/record/textsearch"
 )
 
 // typeInfo is a row of pg_type.
@@ -66,6 +67,8 @@ var types = []typeInfo{
 	{pgtype.CIDROID, "cidr", "cidr", -1, "I", pgtype.CIDRArrayOID},
 	{pgtype.InetOID, "inet", "inet", -1, "I", pgtype.InetArrayOID},
 	{pgtype.MacaddrOID, "macaddr", "macaddr", 6, "U", pgtype.MacaddrArrayOID},
+	{textsearch.VectorOID, "tsvector", "tsvector", -1, "U", textsearch.VectorArrayOID},
+	{textsearch.QueryOID, "tsquery", "tsquery", -1, "U", textsearch.QueryArrayOID},
 	{3220, "pg_lsn", "pg_lsn", 8, "U", 3221},
 	{3361, "pg_ndistinct", "pg_ndistinct", -1, "Z", 0},
 	{3402, "pg_dependencies", "pg_dependencies", -1, "Z", 0},

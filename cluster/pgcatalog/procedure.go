@@ -8,6 +8,7 @@ import (
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/geometry"
+	"github.com/millrace/millrace/record/textsearch"
 	"github.com/millrace/millrace/sql/deparse"
 	"github.com/millrace/millrace/sql/syntax"
 	"github.com/millrace/millrace/sql/typing"
@@ -46,6 +47,7 @@ var functionsOfTypes = map[uint32]typeFunctions{
 	pgtype.JSONBOID: {"jsonb_", [4]int64{3806, 3804, 3805, 3803}}, oidRegnamespace: {"regnamespace", [4]int64{4084, 4085, 4087, 4088}},
 	oidRegrole: {"regrole", [4]int64{4098, 4092, 4094, 4095}}, pgtype.InetOID: {"inet_", [4]int64{910, 911, 2496, 2497}},
 	pgtype.CIDROID: {"cidr_", [4]int64{1267, 1427, 2498, 2499}}, pgtype.MacaddrOID: {"macaddr_", [4]int64{436, 437, 2494, 2495}},
+	textsearch.VectorOID: {"tsvector", [4]int64{3610, 3611, 3639, 3638}}, textsearch.QueryOID: {"tsquery", [4]int64{3612, 3613, 3641, 3640}},
 	geometry.OID: {"geometry_", [4]int64{16002, 16003, 16004, 16005}},
 }
 

@@ -43,7 +43,7 @@ func builtinType(name string) (record.Type, record.Declared) {
 	if d, ok := record.ParseDeclared(name); ok && d.Kind != record.DeclaredNothing && !d.Kind.OfCatalog() {
 		return d.Kind.Type(), d
 	}
-	if t, ok := record.ParseType(name); ok && t != record.Row && !t.IsNetwork() {
+	if t, ok := record.ParseType(name); ok && t != record.Row && !t.IsNetwork() && !t.IsTextSearch() {
 		return t, record.Declared{}
 	}
 	return record.Text, record.Declared{}
@@ -58,7 +58,7 @@ func reads(f, from record.Field) bool {
 	switch {
 	case f.Type == from.Type, f.Type == record.Text:
 		return true
-	case f.Type.Elem().IsNetwork(), f.Type == record.Geometry:
+	case f.Type.Elem().IsNetwork(), f.Type == record.Geometry, f.Type.IsTextSearch():
 		return from.Type.IsArray() == f.Type.IsArray() && from.Type.Elem() == record.Text
 	case f.Type == record.BigInt:
 		return false

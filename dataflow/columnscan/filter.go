@@ -99,7 +99,7 @@ func (s *Scanner) fold(e plan.Expr, locale *record.Locale) plan.Expr {
 // cheapFunctions may be evaluated outside the stage, which would account for the memory of others: no result is much larger than an argument.
 var cheapFunctions = []string{
 	"eq", "ne", "lt", "le", "gt", "ge", "any_eq", "like", "ilike", "starts_with", "strpos", "lower", "upper", "length", "mod", "within", "encloses",
-	"regexp_match_op", "regexp_imatch_op", plan.TextSearch, "json_get", "json_get_text", "json_get_path", "json_get_path_text", "json_exists", "json_contains",
+	"regexp_match_op", "regexp_imatch_op", plan.TextSearch, plan.TextMatch, "ts_match_vq", "json_get", "json_get_text", "json_get_path", "json_get_path_text", "json_exists", "json_contains",
 }
 
 // narrow makes e an expression over its only column, which it stores in column. It returns false if there are several, or e is not cheap.

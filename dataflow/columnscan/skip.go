@@ -113,6 +113,11 @@ func testOfCall(function string, subject *plan.Expr, args []plan.Expr) test {
 		if query, err := textsearch.Parse(textsearch.Syntax(args[1].Const.Bytes, false), v.Bytes); err == nil {
 			return testOfWords(subject, query.Possible)
 		}
+	case function == plan.TextMatch && isText && len(args) == 2:
+		config, unknown := textsearch.ParseConfig(args[1].Const.Bytes)
+		if query, err := textsearch.ParseQuery(v.Bytes); err == nil && unknown == nil {
+			return testOfWords(subject, func(mayContain func([]byte) bool) bool { return config.Possible(query, mayContain) })
+		}
 	}
 	return nil
 }

@@ -33,7 +33,7 @@ func compareKernel(t record.Type, rel kernel.Relation) kernel.Func {
 		return compareDoubles(rel)
 	case record.Numeric:
 		return compareNumerics(rel)
-	case record.Text, record.Bytea, record.UUID, record.Inet, record.CIDR, record.MACAddr, record.Geometry:
+	case record.Text, record.Bytea, record.UUID, record.Inet, record.CIDR, record.MACAddr, record.Geometry, record.TSVector, record.TSQuery:
 		if rel == kernel.Equal || rel == kernel.NotEqual {
 			return equalBytes(rel == kernel.Equal)
 		}

@@ -246,6 +246,9 @@ func testFunctions() []plan.Function {
 			if t.Elem() == record.Geometry {
 				return true // test/oracles/spatial compares these with PostGIS
 			}
+			if t.IsTextSearch() {
+				return true // record/textsearch compares these with PostgreSQL
+			}
 			return t.IsArray() && !slices.Contains([]record.Type{record.BigInt, record.Text, record.Numeric, record.JSONB}, t.Elem())
 		})
 	})
@@ -253,7 +256,8 @@ func testFunctions() []plan.Function {
 	for _, from := range types {
 		for _, to := range types {
 			switch {
-			case from == to, from.Elem() == record.Row, to.Elem() == record.Row, from.Elem() == record.Geometry, to.Elem() == record.Geometry:
+			case from == to, from.Elem() == record.Row, to.Elem() == record.Row, from.Elem() == record.Geometry, to.Elem() == record.Geometry,
+				from.IsTextSearch(), to.IsTextSearch():
 				continue
 			case from == record.BigInt && to == record.Boolean, from == record.Boolean && to == record.BigInt:
 				continue // PostgreSQL casts integer only

@@ -2,9 +2,7 @@ package textsearch
 
 import (
 	"bytes"
-	"slices"
 	"strconv"
-	"strings"
 	"unicode"
 	"unicode/utf8"
 
@@ -12,25 +10,27 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 )
 
-// operatorParser reads the syntax of to_tsquery. From the tightest, the operators are !, <->, & and |.
+// operatorParser reads the syntax of to_tsquery and of the type tsquery. From the tightest, the operators are !, <->, & and |.
 type operatorParser struct {
+	config     Config // empty: a term is a lexeme
+	basic      bool   // see BasicOperators
 	text, rest []byte
 	err        error
 }
 
-func parseOperators(text []byte) (*Query, error) {
+func (p operatorParser) parse(text []byte) (*Query, error) {
 	if len(bytes.TrimSpace(text)) == 0 {
 		return nil, nil
 	}
-	p := &operatorParser{text: text, rest: text}
-	q := p.alternatives()
+	p.text, p.rest = text, text
+	f := p.alternatives()
 	if len(p.rest) > 0 {
 		p.syntaxError()
 	}
 	if p.err != nil {
 		return nil, p.err
 	}
-	return q, nil
+	return f.query.compile(), nil
 }
 
 func (p *operatorParser) fail(err error) {
@@ -43,8 +43,11 @@ func (p *operatorParser) syntaxError() {
 	p.fail(fault.SQL(fault.Invalid, "42601", "syntax error in tsquery: %s; join words with & or |, or use websearch_to_tsquery", excerpt.Quote(string(p.text))))
 }
 
-func (p *operatorParser) unsupported(what string) {
-	p.fail(fault.SQL(fault.Unsupported, "0A000", "%s is not supported in a tsquery: %s", what, excerpt.Quote(string(p.text))))
+// advanced fails if the syntax is BasicOperators.
+func (p *operatorParser) advanced(what string) {
+	if p.basic {
+		p.fail(fault.SQL(fault.Unsupported, "0A000", "%s is not supported in a tsquery: %s", what, excerpt.Quote(string(p.text))))
+	}
 }
 
 // accept consumes a token if it comes next.
@@ -53,114 +56,123 @@ func (p *operatorParser) accept(token string) (ok bool) {
 	return ok
 }
 
-func (p *operatorParser) list(k kind, operator string, operand func() *Query) *Query {
-	args := []*Query{operand()}
+func (p *operatorParser) list(k kind, operator string, operand func() fragment) fragment {
+	f := operand()
 	for p.accept(operator) {
-		args = append(args, operand())
+		f = join(k, 0, f, operand())
 	}
-	return combine(k, args...)
+	return f
 }
 
-func (p *operatorParser) alternatives() *Query {
-	return p.list(either, "|", func() *Query { return p.list(all, "&", p.sequence) })
+func (p *operatorParser) alternatives() fragment {
+	return p.list(either, "|", func() fragment { return p.list(all, "&", p.sequence) })
 }
 
-func (p *operatorParser) sequence() *Query {
-	q := p.operand()
-	for p.followedBy() {
-		switch next := p.operand(); {
-		case q == nil || next == nil:
-			p.unsupported("<-> beside a term without words")
-		case q.kind != contains || next.kind != contains:
-			p.unsupported("<-> applied to !, & or |")
-		case q.piece[len(q.piece)-1] != Separator:
-			p.unsupported("a prefix before the end of a phrase")
-		default:
-			q.piece = slices.Concat(q.piece, next.piece[1:])
+func (p *operatorParser) sequence() fragment {
+	f := p.operand()
+	for p.accept("<") {
+		distance := p.distance()
+		next := p.operand()
+		switch a, b := f.query, next.query; {
+		case !p.basic:
+		case a == nil || b == nil:
+			p.advanced("<-> beside a term without words")
+		case a.kind != lexeme && a.kind != followedBy || b.kind != lexeme && b.kind != followedBy:
+			p.advanced("<-> applied to !, & or |")
+		case a.endsWithPrefix():
+			p.advanced("a prefix before the end of a phrase")
 		}
+		f = join(followedBy, distance, f, next)
 	}
-	return q
+	return f
 }
 
-// followedBy consumes the operator <-> or <1> if it comes next.
-func (p *operatorParser) followedBy() bool {
-	if !p.accept("<") {
-		return false
-	}
-	distance, rest, closed := bytes.Cut(p.rest, []byte(">"))
+func (q *Query) endsWithPrefix() bool { return q.prefix || q.right != nil && q.right.endsWithPrefix() }
+
+// distance consumes the rest of the operator <-> or <N>.
+func (p *operatorParser) distance() int {
+	text, rest, closed := bytes.Cut(p.rest, []byte(">"))
 	p.rest = rest
-	switch n, err := strconv.ParseUint(string(distance), 10, 64); {
-	case closed && (string(distance) == "-" || err == nil && n == 1):
-		return true
-	case closed && err == nil:
-		p.unsupported("a distance other than 1")
-	default:
+	n, err := strconv.ParseUint(string(text), 10, 64)
+	switch {
+	case closed && (string(text) == "-" || err == nil && n == 1):
+		return 1
+	case !closed || err != nil:
 		p.syntaxError()
 	}
-	return false
+	if p.advanced("a distance other than 1"); n > MaxDistance {
+		p.fail(errDistance)
+		return 0
+	}
+	return int(n)
 }
 
-func (p *operatorParser) operand() *Query {
+func (p *operatorParser) operand() fragment {
 	switch {
 	case p.accept("!"):
-		return combine(not, p.operand())
+		return negate(p.operand())
 	case p.accept("("):
-		q := p.alternatives()
+		f := p.alternatives()
 		if !p.accept(")") {
 			p.syntaxError()
 		}
-		return q
+		return f
 	}
-	term := p.term()
+	var term []byte
+	if !bytes.HasPrefix(p.rest, []byte(":")) {
+		term, p.rest = cutTerm(p.rest, isDelimiter)
+	}
 	if len(term) == 0 {
 		p.syntaxError()
 	}
-	q := phrase(term)
-	if p.prefixLabel() && q != nil {
-		// PostgreSQL makes each word of 'a b':* a prefix. Words that are joined by punctuation, as in 10.0.3:*, often form one
-		// token there, so only the last of them becomes a prefix.
-		if len(bytes.Fields(term)) > 1 && len(bytes.Fields(q.piece)) > 1 {
-			p.unsupported("a prefix before the end of a phrase")
-		}
-		q.piece = q.piece[:len(q.piece)-1]
+	prefix, weights := p.labels()
+	if p.config == "" {
+		return fragment{query: &Query{kind: lexeme, size: 1, word: string(term), prefix: prefix, weights: weights}}
 	}
-	return q
+	f := p.config.labeledPhrase(term, prefix, weights)
+	if prefix && f.query.Size() > 1 && len(bytes.Fields(term)) > 1 {
+		p.advanced("a prefix before the end of a phrase")
+	}
+	return f
 }
 
-// term consumes a term, which may be in single quotes, and returns it without its quotes and escapes. It returns nil for an unfinished term.
-func (p *operatorParser) term() (term []byte) {
-	quoted := p.accept("'")
-	for len(p.rest) > 0 {
-		r, size := utf8.DecodeRune(p.rest)
+// cutTerm splits text after a term, which is in single quotes or ends at a colon or delimiter. It returns the term without its quotes and escapes,
+// or nil if it is unfinished.
+func cutTerm(text []byte, delimiter func(rune) bool) (term, rest []byte) {
+	rest, quoted := bytes.CutPrefix(text, []byte("'"))
+	for len(rest) > 0 {
+		r, size := utf8.DecodeRune(rest)
 		switch {
-		case r == '\\' || quoted && bytes.HasPrefix(p.rest, []byte("''")):
-			p.rest = p.rest[1:]
-			if _, size = utf8.DecodeRune(p.rest); size == 0 {
-				return nil
+		case r == '\\' || quoted && bytes.HasPrefix(rest, []byte("''")):
+			rest = rest[1:]
+			if _, size = utf8.DecodeRune(rest); size == 0 {
+				return nil, nil
 			}
 		case quoted && r == '\'':
-			p.rest = p.rest[1:]
-			return term
-		case !quoted && (r == ':' || isDelimiter(r)):
-			return term
+			return term, rest[1:]
+		case !quoted && (r == ':' && len(term) > 0 || delimiter(r)):
+			return term, rest
 		}
-		term, p.rest = append(term, p.rest[:size]...), p.rest[size:]
+		term, rest = append(term, rest[:size]...), rest[size:]
 	}
 	if quoted {
-		return nil
+		return nil, nil
 	}
-	return term
+	return term, nil
 }
 
-// prefixLabel consumes the labels that directly follow a term, and reports whether they mark it as a prefix.
-func (p *operatorParser) prefixLabel() bool {
+// labels consumes the labels that directly follow a term.
+func (p *operatorParser) labels() (prefix bool, weights uint8) {
 	labels, ok := bytes.CutPrefix(p.rest, []byte(":"))
-	if !ok {
-		return false
+	for ; ok && len(labels) > 0 && (labels[0] == '*' || weightOf(labels[0]) >= 0); labels = labels[1:] {
+		if labels[0] == '*' {
+			prefix = true
+		} else {
+			weights |= 1 << weightOf(labels[0])
+		}
 	}
-	p.rest = bytes.TrimLeft(labels, "*")
-	if len(p.rest) > 0 && strings.IndexByte("ABCDabcd", p.rest[0]) >= 0 {
-		p.unsupported("a weight")
+	if p.rest = labels; weights != 0 {
+		p.advanced("a weight")
 	}
-	return len(p.rest) < len(labels)
+	return prefix, weights
 }

@@ -3,6 +3,8 @@ package textsearch
 import (
 	"bytes"
 	"errors"
+	"hash/fnv"
+	"math/rand/v2"
 	"strings"
 	"testing"
 	"unicode/utf8"
@@ -10,25 +12,40 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 )
 
-var syntaxes = []string{Plain, Phrase, WebSearch, Operators}
+var (
+	syntaxes = []string{Plain, Phrase, WebSearch, Operators}
+	configs  = []Config{Simple, English}
+)
 
 // describe writes a query in prefix notation, with * after a prefix.
 func describe(q *Query) string {
 	if q == nil {
 		return ""
 	}
-	if q.kind == contains {
+	if q.piece != nil {
 		words, whole := strings.CutSuffix(string(q.piece[1:]), " ")
 		if !whole {
 			words += "*"
 		}
 		return words
 	}
-	var args []string
-	for _, arg := range q.args {
-		args = append(args, describe(arg))
+	name := map[kind]string{all: "and", either: "or", not: "not"}[q.kind]
+	if name == "" {
+		return textOf(q)
 	}
-	return map[kind]string{all: "and", either: "or", not: "not"}[q.kind] + "(" + strings.Join(args, ", ") + ")"
+	args := describe(q.left)
+	if q.left.kind == q.kind && q.kind != not {
+		args = args[len(name)+1 : len(args)-1]
+	}
+	if q.right != nil {
+		args += ", " + describe(q.right)
+	}
+	return name + "(" + args + ")"
+}
+
+func textOf(q *Query) string {
+	text, _ := q.AppendText(nil)
+	return string(text)
 }
 
 func sqlState(err error) string {
@@ -70,7 +87,7 @@ func TestParse(t *testing.T) {
 		{WebSearch, "a or_b", "and(a, or b)"},
 		{WebSearch, "a:or b", "and(a, or, b)"},
 		{WebSearch, `a "or" b`, "and(a, or, b)"},
-		{WebSearch, "a - b --c", "and(a, not(b), c)"},
+		{WebSearch, "a - b --c", "and(a, not(b), not(not(c)))"},
 		{WebSearch, `a -"b c`, "and(a, not(b c))"},
 		{WebSearch, "a | !b", "and(a, b)"},
 		{WebSearch, `- ""`, ""},
@@ -89,12 +106,15 @@ func TestParse(t *testing.T) {
 		{Operators, `a\`, "42601"},
 		{Operators, "a :*", "42601"},
 		{Operators, "a <2 b", "42601"},
-		{Operators, "a <2> b", "0A000"},
-		{Operators, "a <-> , <-> b", "0A000"},
-		{Operators, "a <-> !b", "0A000"},
-		{Operators, "a:* <-> b", "0A000"},
-		{Operators, "'a b':*", "0A000"},
-		{Operators, "a:*B", "0A000"},
+		{Operators, "a <16385> b", "22023"},
+		{Operators, "a <-> , <-> !b:ca*", "'a' <2> !'b':*AC"},
+		{Operators, "'a b':*", "'a':* <-> 'b':*"},
+		{BasicOperators, "a <2> b", "0A000"},
+		{BasicOperators, "a <-> , <-> b", "0A000"},
+		{BasicOperators, "a <-> !b", "0A000"},
+		{BasicOperators, "a:* <-> b", "0A000"},
+		{BasicOperators, "'a b':*", "0A000"},
+		{BasicOperators, "a:*B", "0A000"},
 
 		{Plain, strings.Repeat(" ", MaxQueryBytes), ""},
 		{Plain, strings.Repeat(" ", MaxQueryBytes+1), "54000"},
@@ -145,6 +165,7 @@ func TestMatchAndPossible(t *testing.T) {
 func FuzzSearch(f *testing.F) {
 	f.Add("Disk full on db-1", `"disk full" or -cpu`)
 	f.Add("İstanbul Ⱥ\xff", `!(a | 'b''c') & ist:* & d <-> e\`)
+	f.Add("a:1A,3 'b c' dying", "die <2> !(the | d:*a)")
 	f.Add("", `or - " or:`)
 	f.Fuzz(func(t *testing.T, document, query string) {
 		text := Normalize(nil, []byte(document))
@@ -156,14 +177,87 @@ func FuzzSearch(f *testing.F) {
 				t.Errorf("%s(%q) must match its own text exactly if that has words", syntax, document)
 			}
 		}
-		for _, syntax := range syntaxes {
-			q, err := Parse(syntax, []byte(query))
-			if err != nil && syntax != Operators && len(query) <= MaxQueryBytes {
-				t.Errorf("%s(%q): %v", syntax, query, err)
-			}
-			if q.Match(text) && !q.Possible(func(piece []byte) bool { return bytes.Contains(text, piece) }) {
-				t.Errorf("%s(%q) matches %q, but the index would skip it", syntax, query, document)
+		for _, c := range configs {
+			v, _ := c.Vector(text)
+			for _, syntax := range syntaxes {
+				q, err := c.Parse(syntax, []byte(query))
+				if err != nil && syntax != Operators && len(query) <= MaxQueryBytes {
+					t.Errorf("%s(%q): %v", syntax, query, err)
+				}
+				checkedMatch(t, c, q, text, v)
 			}
 		}
+		if v, err := DecodeVector([]byte(document)); err == nil {
+			checkVector(t, v)
+		}
+		if v, err := ParseVector([]byte(document)); err == nil {
+			checkVector(t, v)
+		}
 	})
+}
+
+// checkedMatch returns whether a text satisfies a query, after checking that all ways to decide that agree.
+func checkedMatch(t *testing.T, c Config, q *Query, text []byte, v Vector) bool {
+	t.Helper()
+	want, _ := v.Match(q)
+	stored, err := ParseQuery([]byte(textOf(q)))
+	if err != nil || textOf(stored) != textOf(q) {
+		t.Fatalf("%s is read back as %s, %v", textOf(q), textOf(stored), err)
+	}
+	if sent, err := DecodeQuery(q.AppendBinary(nil)); err != nil || textOf(sent) != textOf(q) {
+		t.Fatalf("%s is decoded as %s, %v", textOf(q), textOf(sent), err)
+	}
+	for _, q := range []*Query{q, stored} {
+		if got, err := c.Match(q, text); got != want || err != nil {
+			t.Errorf("%s: %q @@ %s is %v, %v, but %v for its vector", c, text, textOf(q), got, err, want)
+		}
+		if want && !c.Possible(q, func(piece []byte) bool { return bytes.Contains(text, piece) }) {
+			t.Errorf("%s: %s matches %q, but the index would skip it", c, textOf(q), text)
+		}
+	}
+	return want
+}
+
+func checkVector(t *testing.T, v Vector) {
+	t.Helper()
+	text := v.AppendText(nil)
+	if stored, err := ParseVector(text); err != nil || !bytes.Equal(stored.AppendText(nil), text) {
+		t.Fatalf("%s is read back as %s, %v", text, stored.AppendText(nil), err)
+	}
+}
+
+// TestStemsArePinned fails if an upgrade of the stemmer changes lexemes, which views and tables have stored. It also checks the pieces of many stems.
+func TestStemsArePinned(t *testing.T) {
+	r, digest := rand.New(rand.NewPCG(1, 0)), fnv.New64a()
+	for range 100_000 {
+		word := randomWord(r)
+		stem := English.lexeme([]byte(word))
+		digest.Write([]byte(stem + " "))
+		for n := 1; n <= len(stem); n++ {
+			if piece := English.pieceOf(stem[:n], n < len(stem)); !bytes.HasPrefix([]byte(" "+word+" "), piece) {
+				t.Fatalf("%s has the stem %s, but lacks the piece %q of %s", word, stem, piece, stem[:n])
+			}
+		}
+	}
+	if got, want := digest.Sum64(), uint64(0x2d560c3538ef2e78); got != want {
+		t.Errorf("the stems have the digest %#x, want %#x", got, want)
+	}
+}
+
+func TestLongDocuments(t *testing.T) {
+	text := Normalize(nil, []byte(strings.Repeat("disk failures ", 20_000)+"disks filled"))
+	v, err := English.Vector(text)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if q, _ := English.Parse(Phrase, []byte("disk filling")); !checkedMatch(t, English, q, text, v) {
+		t.Error("a phrase beyond PostgreSQL's last position is not found")
+	}
+	q, _ := English.Parse(Operators, []byte(strings.Repeat("d:*<0>", 600)+"d:*"))
+	if _, err := (&evaluation{document: v, steps: maxSteps - 1e6}).result(q); !errors.Is(err, errTooComplex) {
+		t.Errorf("a match beyond the limit of steps: %v", err)
+	}
+	if _, err := Simple.Vector(bytes.Repeat([]byte("a "), maxVectorSize)); !errors.Is(err, errVectorSize) {
+		t.Errorf("a vector beyond the limit of positions: %v", err)
+	}
 }

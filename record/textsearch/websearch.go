@@ -11,27 +11,28 @@ import (
 func isDelimiter(r rune) bool { return unicode.IsSpace(r) || strings.ContainsRune("!&|()<", r) }
 
 // parseWebSearch accepts any text. Terms are joined by AND, which binds more tightly than "or".
-func parseWebSearch(text []byte) *Query {
-	var alternatives, terms []*Query
+func (c Config) parseWebSearch(text []byte) fragment {
+	var alternatives, terms fragment
+	afterTerm := false
 	for text = bytes.TrimLeftFunc(text, isDelimiter); len(text) > 0; text = bytes.TrimLeftFunc(text, isDelimiter) {
 		// Without a term before it, "or" is a word.
-		if len(terms) > 0 && startsWithOr(text) {
-			alternatives, terms, text = append(alternatives, combine(all, terms...)), nil, text[len("or"):]
+		if afterTerm && startsWithOr(text) {
+			alternatives, terms, afterTerm, text = join(either, 0, alternatives, terms), fragment{}, false, text[len("or"):]
 			continue
 		}
-		negated := false
+		negations := 0
 		for ; len(text) > 0 && text[0] == '-'; text = bytes.TrimLeftFunc(text[1:], isDelimiter) {
-			negated = !negated
+			negations++
 		}
 		var term []byte
 		term, text = cutWebTerm(text)
-		q := phrase(term)
-		if negated {
-			q = combine(not, q)
+		f := c.phrase(term)
+		for range negations {
+			f = negate(f)
 		}
-		terms = append(terms, q)
+		terms, afterTerm = join(all, 0, terms, f), true
 	}
-	return combine(either, append(alternatives, combine(all, terms...))...)
+	return join(either, 0, alternatives, terms)
 }
 
 // startsWithOr reports whether text starts with the operator "or". As in PostgreSQL, the operator needs a character after it that

@@ -1,4 +1,5 @@
-// Package textsearch implements word search: it splits text into words, parses PostgreSQL's query syntaxes, and matches them.
+// Package textsearch implements word search: it splits text into words, parses PostgreSQL's query syntaxes, and matches and ranks them.
+// It also implements the types tsvector and tsquery, whose values are stored as their canonical text.
 //
 // A word is a maximal run of letters, combining marks and digits, in lower case. Column files index the words that this package
 // produces, so a change to that definition needs a new version of their format.

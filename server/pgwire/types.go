@@ -15,6 +15,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/geometry"
+	"github.com/millrace/millrace/record/textsearch"
 )
 
 // Formats of values on the wire.
@@ -64,6 +65,10 @@ func oidOf(t record.Type) uint32 {
 		return pgtype.MacaddrOID
 	case record.Geometry:
 		return geometry.OID
+	case record.TSVector:
+		return textsearch.VectorOID
+	case record.TSQuery:
+		return textsearch.QueryOID
 	case record.Row:
 		return pgtype.RecordOID
 	}
@@ -80,7 +85,7 @@ var arrayOIDs = map[uint32]uint32{
 	pgtype.TimestamptzOID: pgtype.TimestamptzArrayOID, pgtype.IntervalOID: pgtype.IntervalArrayOID, pgtype.JSONBOID: pgtype.JSONBArrayOID,
 	pgtype.DateOID: pgtype.DateArrayOID, pgtype.TimeOID: pgtype.TimeArrayOID, pgtype.TimestampOID: pgtype.TimestampArrayOID,
 	pgtype.UUIDOID: pgtype.UUIDArrayOID, pgtype.InetOID: pgtype.InetArrayOID, pgtype.CIDROID: pgtype.CIDRArrayOID, pgtype.MacaddrOID: pgtype.MacaddrArrayOID, pgtype.RecordOID: pgtype.RecordArrayOID,
-	geometry.OID: geometry.ArrayOID,
+	geometry.OID: geometry.ArrayOID, textsearch.VectorOID: textsearch.VectorArrayOID, textsearch.QueryOID: textsearch.QueryArrayOID,
 }
 
 // sizeOf is a type's size as RowDescription has it: -1 varies.
@@ -137,6 +142,10 @@ func typeOf(oid uint32) record.Type {
 		return record.MACAddr
 	case geometry.OID:
 		return record.Geometry
+	case textsearch.VectorOID:
+		return record.TSVector
+	case textsearch.QueryOID:
+		return record.TSQuery
 	case pgtype.IntervalOID:
 		return record.IntervalT
 	case pgtype.JSONBOID, pgtype.JSONOID:
@@ -204,6 +213,8 @@ func appendBinary(dst []byte, c *record.Column, i int, oid uint32) ([]byte, erro
 		return append(dst, c.At(i)...), nil
 	case record.Text, record.Bytea, record.UUID, record.MACAddr, record.Geometry:
 		return append(dst, c.At(i)...), nil
+	case record.TSVector, record.TSQuery:
+		return appendTextSearch(dst, c.Type, c.At(i))
 	case record.Inet, record.CIDR:
 		return appendNetwork(dst, c.At(i), c.Type == record.CIDR), nil
 	case record.Row:
@@ -494,6 +505,8 @@ func decodeBinaryBytes(oid uint32, b []byte) (record.Value, error) {
 	case geometry.OID:
 		g, err := geometry.AppendFromWKB(nil, b)
 		return record.Value{Type: record.Geometry, Bytes: g}, err
+	case textsearch.VectorOID, textsearch.QueryOID:
+		return textSearchIn(typeOf(oid), b)
 	case pgtype.InetOID, pgtype.CIDROID:
 		return networkIn(b, oid == pgtype.CIDROID)
 	case pgtype.TextOID, pgtype.VarcharOID, pgtype.BPCharOID, pgtype.NameOID:

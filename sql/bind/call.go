@@ -76,6 +76,12 @@ func (b *Binder) call(e *syntax.Call) (*tree.Node, error) {
 			return b.expandedArray(e)
 		}
 	}
+	if slices.Contains(configuredFunctions, e.Name) {
+		return b.configuredCall(e)
+	}
+	if slices.Contains(rankFunctions, e.Name) {
+		return b.rankCall(e)
+	}
 	if op := functionsOfOperators[e.Name]; op != "" && len(e.Args) == 2 {
 		return b.operator(&syntax.Operator{At: e.At, Op: op, Left: bareJSON(e.Args[0]), Right: e.Args[1]})
 	}

@@ -12,13 +12,15 @@ import (
 // vectorOperators maps pgvector's operators to its functions. The operator <#> negates the result, so that it sorts like a distance.
 var vectorOperators = map[string]string{"<->": "l2_distance", "<=>": "cosine_distance", "<#>": "inner_product"}
 
-// distance binds the distance operators of pgvector between arrays, and PostGIS's <-> between geometries.
+// distance binds the distance operators of pgvector between arrays, PostGIS's <-> between geometries, and <-> between text search queries.
 func (b *Binder) distance(e *syntax.Operator) (*tree.Node, error) {
 	args, err := b.bindAll([]syntax.Expr{e.Left, e.Right})
 	if err != nil {
 		return nil, err
 	}
 	switch {
+	case searchOperator(e.Op, args) != "":
+		return b.binaryOf("", e.Op, e.Pos(), args)
 	case e.Op == "<->" && (args[0].Type == record.Geometry || args[1].Type == record.Geometry):
 		return b.Typer().Operator("st_distance", e.Op, e.Pos(), args)
 	case !slices.ContainsFunc(args, func(n *tree.Node) bool { return n.Type.IsArray() }):

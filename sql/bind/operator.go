@@ -19,7 +19,7 @@ var operatorNames = map[string]string{
 	"@?": "json_path_exists", "@@": "json_path_match",
 }
 
-var prefixNames = map[string]string{"-": "neg", "~": "bit_not", "@": "abs", "|/": "sqrt", "||/": "cbrt"}
+var prefixNames = map[string]string{"-": "neg", "~": "bit_not", "@": "abs", "|/": "sqrt", "||/": "cbrt", "!!": "tsquery_not"}
 
 // otherOperators are operators of other systems, and what they are here.
 var otherOperators = map[string]string{"==": "="}
@@ -45,9 +45,7 @@ func (b *Binder) operator(e *syntax.Operator) (*tree.Node, error) {
 	case "<@":
 		return b.binary("json_contains", "@>", e.Pos(), e.Right, e.Left)
 	case "@@":
-		if n, err := b.textSearch(e); n != nil || err != nil {
-			return n, err
-		}
+		return b.matchOperator(e)
 	case "<->", "<=>", "<#>":
 		return b.distance(e)
 	case "!~~", "!~~*", "!~", "!~*":
@@ -101,6 +99,9 @@ func (b *Binder) binary(name, op string, pos int, left, right syntax.Expr) (*tre
 
 // binaryOf is binary for operands that are bound already.
 func (b *Binder) binaryOf(name, op string, pos int, args []*tree.Node) (_ *tree.Node, err error) {
+	if search := searchOperator(op, args); search != "" {
+		return b.Typer().Operator(search, op, pos, args)
+	}
 	if name, args, err = builtin.ArrayOperands(b.Typer(), name, args); err != nil {
 		return nil, err
 	}

@@ -29,7 +29,7 @@ func DistinctRowArguments(ty typing.Typer, cols []*tree.Node) ([]*tree.Node, err
 // anyValue is some value of a type, as text.
 func anyValue(t record.Type) string {
 	switch t {
-	case record.Text:
+	case record.Text, record.TSVector, record.TSQuery:
 		return ""
 	case record.Bytea:
 		return `\x`

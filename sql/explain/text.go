@@ -14,6 +14,7 @@ var infix = map[string]string{
 	"add": "+", "sub": "-", "mul": "*", "div": "/", "mod": "%", "eq": "=", "ne": "<>", "lt": "<", "le": "<=", "gt": ">", "ge": ">=",
 	"concat_op": "||", "bit_and": "&", "bit_or": "|", "bit_xor": "#", "shift_left": "<<", "shift_right": ">>", "within": "<<=", "encloses": ">>=", "json_get": "->", "json_get_text": "->>",
 	"json_contains": "@>", "json_exists": "?", "like": "LIKE", "ilike": "ILIKE", "distinct": "IS DISTINCT FROM",
+	"ts_match_vq": "@@", "tsvector_concat": "||", "tsquery_and": "&&", "tsquery_or": "||", "tsquery_not": "!!",
 }
 
 // Expr writes e over columns with these names.
@@ -71,7 +72,7 @@ func appendExpr(dst []byte, e *plan.Expr, in record.Schema, nested bool) []byte 
 			dst = appendExpr(dst, &e.Args[0], in, true)
 			return append(append(dst, "::"...), e.Args[1].Const.Bytes...)
 		}
-		if e.Func == plan.TextSearch && e.Args[2].Kind == plan.ExprConst {
+		if e.Func == plan.TextMatch || e.Func == plan.TextSearch && e.Args[2].Kind == plan.ExprConst {
 			return appendTextSearch(dst, e, in, nested)
 		}
 		if op = infix[e.Func]; op == "" && e.Func == "neg" {
@@ -113,10 +114,14 @@ func appendList(dst []byte, args []plan.Expr, in record.Schema) []byte {
 	return append(dst, ')')
 }
 
-// appendTextSearch writes a call of plan.TextSearch in the syntax that it was bound from.
+// appendTextSearch writes a call of plan.TextSearch or plan.TextMatch in the syntax that it was bound from.
 func appendTextSearch(dst []byte, e *plan.Expr, in record.Schema, nested bool) []byte {
 	if nested {
 		return append(appendTextSearch(append(dst, '('), e, in, false), ')')
+	}
+	if e.Func == plan.TextMatch {
+		dst = appendList(append(dst, "to_tsvector"...), []plan.Expr{e.Args[2], e.Args[0]}, in)
+		return appendExpr(append(dst, " @@ "...), &e.Args[1], in, true)
 	}
 	dst = appendList(append(dst, "to_tsvector"...), e.Args[:1], in)
 	dst = append(append(dst, " @@ "...), e.Args[2].Const.Bytes...)

@@ -92,15 +92,11 @@ var OtherFunctions = map[string]string{
 	"hop_start":            "HOP(...) in FROM, and window_start", "hop_end": "HOP(...) in FROM, and window_end",
 	"session_start": "SESSION(...) in FROM, and window_start", "session_end": "SESSION(...) in FROM, and window_end",
 	"int4range": twoColumns, "int8range": twoColumns, "numrange": twoColumns, "daterange": twoColumns, "tsrange": twoColumns, "tstzrange": twoColumns,
-	"to_tsvector": wordSearch, "to_tsquery": wordSearch, "plainto_tsquery": wordSearch, "phraseto_tsquery": wordSearch, "websearch_to_tsquery": wordSearch,
 	"pg_column_size": "octet_length(x::text)",
 }
 
-// What stands for PostgreSQL's ranges, and for its search in texts.
-const (
-	twoColumns = "both ends: x >= low AND x < high, or (low, high) OVERLAPS (low2, high2)"
-	wordSearch = "to_tsvector('simple', x) @@ websearch_to_tsquery('simple', 'words'), with the calls directly beside @@"
-)
+// twoColumns is the replacement for PostgreSQL's ranges.
+const twoColumns = "both ends: x >= low AND x < high, or (low, high) OVERLAPS (low2, high2)"
 
 // editDistance counts the insertions, deletions, replacements and swaps of neighbours (Damerau-Levenshtein, optimal
 // string alignment) between a and b by bytes; at least limit when it isn't below.

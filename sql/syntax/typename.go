@@ -41,7 +41,7 @@ var TypeNames = map[string]record.Type{
 	"date": record.Date, "time": record.Time, "time without time zone": record.Time,
 	"timestamp": record.Timestamp, "timestamp without time zone": record.Timestamp, "uuid": record.UUID,
 	"inet": record.Inet, "cidr": record.CIDR, "macaddr": record.MACAddr, GeometryType: record.Geometry,
-	"record": record.Row,
+	"record": record.Row, "tsvector": record.TSVector, "tsquery": record.TSQuery,
 }
 
 // UnsupportedTypes maps the unsupported types of PostgreSQL to their suggested replacements.
@@ -51,7 +51,7 @@ var UnsupportedTypes = map[string]string{
 	"serial": "BIGINT", "bigserial": "BIGINT", "macaddr8": "MACADDR", "xml": "TEXT", "bit": "BYTEA", "varbit": "BYTEA",
 	"point": "GEOMETRY", "polygon": "GEOMETRY", "geography": "GEOMETRY with ST_DistanceSphere", "oid": "BIGINT", "regclass": "TEXT", "citext": "TEXT",
 	"int4range": "two columns", "int8range": "two columns", "numrange": "two columns", "daterange": "two columns", "tsrange": "two columns", "tstzrange": "two columns",
-	"tsvector": "TEXT", "tsquery": "TEXT", "hstore": "JSONB", "vector": "REAL[]", "halfvec": "REAL[]",
+	"hstore": "JSONB", "vector": "REAL[]", "halfvec": "REAL[]",
 }
 
 // IsUserDefined reports whether the name can only be that of a user-defined type.
@@ -59,10 +59,13 @@ func (n TypeName) IsUserDefined() bool {
 	return !n.Row && !n.IsBuiltIn() && SerialTypes[n.Name] == "" && len(n.Mods) == 0
 }
 
+// shadowedTypes are the built-in types whose names were free in earlier releases.
+var shadowedTypes = []string{GeometryType, "tsvector", "tsquery"}
+
 // Shadow returns n if a user-defined type of that name takes precedence over the built-in one, and otherwise nil. That holds for a qualified name,
-// and for GEOMETRY, which is not built into PostgreSQL.
+// and for shadowedTypes.
 func (n TypeName) Shadow() *TypeName {
-	if n.Row || len(n.Mods) > 0 || n.Schema == CatalogSchema || n.Schema == "" && n.Name != GeometryType {
+	if n.Row || len(n.Mods) > 0 || n.Schema == CatalogSchema || n.Schema == "" && !slices.Contains(shadowedTypes, n.Name) {
 		return nil
 	}
 	return &n
@@ -71,7 +74,7 @@ func (n TypeName) Shadow() *TypeName {
 // IsBuiltInType reports whether an unqualified name means a built-in type even if a user-defined type has it.
 func IsBuiltInType(name string) bool {
 	_, ofCatalog := CatalogTypes[name]
-	return name != GeometryType && (ofCatalog || !TypeName{Name: name}.IsUserDefined())
+	return !slices.Contains(shadowedTypes, name) && (ofCatalog || !TypeName{Name: name}.IsUserDefined())
 }
 
 // Resolve returns the built-in type with the name. It fails if the type is unknown or unsupported.

@@ -56,8 +56,9 @@ var otherSpatialFunctions = map[string]string{
 var internalNames = []string{
 	"add", "sub", "mul", "div_trunc", "numeric_fit", "text_fit", "real_text", "time_fit", "assign", "neg", "eq", "ne", "lt", "le", "gt", "ge", "like", "ilike", "distinct", "concat_op",
 	"bit_and", "bit_or", "bit_xor", "bit_not", "shift_left", "shift_right", "within", "encloses", "json_get", "json_get_text", "json_contains", "json_exists",
-	"regexp_match_op", "regexp_imatch_op", plan.TextSearch, "array", "array_get", "array_set", "array_slice", "array_contains", "array_overlaps",
+	"regexp_match_op", "regexp_imatch_op", "array", "array_get", "array_set", "array_slice", "array_contains", "array_overlaps",
 	"json_get_path", "json_get_path_text", "json_delete_path", "json_assign", "in_sample", "json_exists_any", "json_exists_all", "json_path_exists", "json_path_match", "json_get_array", "json_path_found", "json_path_value", "json_path_query", "json_array_absent", "json_object_absent", "is_json", "single_row", "record_to_jsonb", "record_in", "record_array_in", "record_bytes", "record_of", "record_array_of",
+	plan.TextSearch, plan.TextMatch, "ts_match_vq", "tsvector_concat", "tsquery_and", "tsquery_or", "tsquery_not",
 	"planar_grid", "planar_cover", "planar_cell", "sphere_grid", "sphere_cover", "sphere_cell", "geometry_key",
 	"any_eq", "any_ne", "any_lt", "any_le", "any_gt", "any_ge", "all_eq", "all_ne", "all_lt", "all_le", "all_gt", "all_ge",
 }

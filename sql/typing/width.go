@@ -29,7 +29,7 @@ func WidthOfType(name string) (kind record.DeclaredKind, ok bool) {
 // integers are the functions whose BIGINT is an INTEGER in PostgreSQL's catalog.
 var integers = []string{
 	"ascii", "bit_length", "octet_length", "length", "strpos", "get_bit", "get_byte", "min_scale", "scale", "jsonb_array_length", "regexp_count", "regexp_instr",
-	"width_bucket", "masklen", "family", "st_srid", "st_npoints", "array_length", "cardinality", "array_lower", "array_upper", "array_ndims", "array_position", "array_positions",
+	"width_bucket", "masklen", "family", "st_srid", "st_npoints", "numnode", "array_length", "cardinality", "array_lower", "array_upper", "array_ndims", "array_position", "array_positions",
 }
 
 // likeArguments are the functions whose result is as wide as their arguments, and of how many of these; 0: of all.
@@ -146,6 +146,8 @@ func (ty Typer) widthOfCall(n *tree.Node, sure bool) record.DeclaredKind {
 		return record.DeclaredInteger
 	}
 	switch n.Func {
+	case "ts_rank", "ts_rank_cd":
+		return record.DeclaredReal
 	case "add", "sub", "mul":
 		if !sure {
 			return ty.Widest(n.Args, false)

@@ -31,7 +31,7 @@ func (s *elementSet) of(array []byte, t record.Type) bool {
 	switch t {
 	case record.BigInt, record.TimestampTZ, record.Timestamp, record.Date, record.Time:
 		s.ints = make(map[int64]struct{}, elems.N)
-	case record.Text, record.Bytea, record.UUID, record.Inet, record.CIDR, record.MACAddr, record.Geometry:
+	case record.Text, record.Bytea, record.UUID, record.Inet, record.CIDR, record.MACAddr, record.Geometry, record.TSVector, record.TSQuery:
 		s.texts = make(map[string]struct{}, elems.N)
 	default:
 		return false
