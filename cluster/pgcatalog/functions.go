@@ -201,7 +201,8 @@ func addDescriptions(f map[string]function) {
 		n, _ := a[0].(int64)
 		return prettySize(n), nil
 	}}
-	f["age"] = constantFunction(int4OID, int64(0))
+	// There are no transaction IDs that could wrap around.
+	f["age"] = function{result: int4OID, args: []uint32{pgtype.XIDOID}, least: 1, most: 1, call: func(*execution, []Value) (Value, error) { return int64(0), nil }}
 	f["pg_relation_filenode"] = constantFunction(pgtype.OIDOID, int64(0))
 	f["pg_column_is_updatable"] = constantFunction(boolOID, false)
 	f["pg_relation_is_updatable"] = constantFunction(int4OID, int64(0))

@@ -4,9 +4,11 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/millrace/millrace/cluster/reading"
+	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/session/authz"
@@ -19,13 +21,15 @@ import (
 )
 
 func (ex *Executor) Explain(ctx context.Context, st *syntax.ExplainStatement, effects []string, out result.Output) (string, error) {
-	lines, err := ex.explained(ctx, st)
+	var doc explain.Document
+	lines, err := ex.explained(ctx, st, &doc)
 	if err != nil {
 		return "", err
 	}
 	lines = append(lines, effects...)
 	if st.JSON {
-		return ex.explainJSON(ctx, st, lines, out)
+		doc.Text = lines
+		return explainJSON(doc, out)
 	}
 	rows := record.NewDelta(explainFields, len(lines))
 	for _, line := range lines {
@@ -39,15 +43,8 @@ func (ex *Executor) Explain(ctx context.Context, st *syntax.ExplainStatement, ef
 }
 
 // explainJSON runs EXPLAIN (FORMAT JSON).
-func (ex *Executor) explainJSON(ctx context.Context, st *syntax.ExplainStatement, lines []string, out result.Output) (string, error) {
-	var p *plan.Plan
-	if _, ok := st.Statement.(*syntax.Select); ok {
-		var err error
-		if p, err = resolve.Plan(ctx, ex.names, func(c sql.Catalog) (*plan.Plan, error) { return compile.PlanExplain(st, c) }); err != nil {
-			return "", err
-		}
-	}
-	text, err := explain.JSON(p, lines)
+func explainJSON(doc explain.Document, out result.Output) (string, error) {
+	text, err := doc.JSON()
 	if err != nil {
 		return "", err
 	}
@@ -60,7 +57,8 @@ func (ex *Executor) explainJSON(ctx context.Context, st *syntax.ExplainStatement
 	return "EXPLAIN", out.Rows(rows)
 }
 
-func (ex *Executor) explained(ctx context.Context, st *syntax.ExplainStatement) ([]string, error) {
+// explained returns the text of EXPLAIN, and stores the rest of its JSON form in doc.
+func (ex *Executor) explained(ctx context.Context, st *syntax.ExplainStatement, doc *explain.Document) ([]string, error) {
 	if st.Statement == nil {
 		o, err := resolve.Plan(ctx, ex.names, func(c sql.Catalog) (*sql.Object, error) { return compile.ExplainedObject(st, c) })
 		if err != nil {
@@ -100,10 +98,36 @@ func (ex *Executor) explained(ctx context.Context, st *syntax.ExplainStatement) 
 	if err != nil {
 		return nil, err
 	}
-	if st.Analyze {
-		return ex.explainRun(ctx, p, slices.ContainsFunc(uses, func(u resolve.Use) bool { return u.Limits.FiltersRows() }))
+	filtered := slices.ContainsFunc(uses, func(u resolve.Use) bool { return u.Limits.FiltersRows() })
+	_, doc.Query = st.Statement.(*syntax.Select)
+	if doc.Plan, doc.Size = p, ex.sizes(ctx, filtered); st.Analyze {
+		doc.Run = &explain.Run{Hidden: filtered}
+		return ex.explainRun(ctx, p, doc.Run)
 	}
 	return explain.Plan(p), nil
+}
+
+// sizes returns a function that describes scanned relations. If policies filter a query's input, the row counts would include hidden rows.
+func (ex *Executor) sizes(ctx context.Context, filtered bool) func(*plan.Scan) explain.Size {
+	c := ex.catalog.Snapshot()
+	counts := sync.OnceValue(func() map[uint64]int64 {
+		if filtered || ex.names.Counter == nil {
+			return nil
+		}
+		return ex.names.Counter.RowCounts(ctx, c)
+	})
+	return func(s *plan.Scan) explain.Size {
+		size := explain.Size{Rows: -1}
+		if o := c.Objects[ids.StreamID(s.Object)]; o != nil && o.Plan != nil {
+			size.KeyColumns = len(o.Plan.Key)
+		}
+		if s.Kind == plan.ScanStream || s.Kind == plan.ScanView {
+			if rows, known := counts()[s.Object]; known {
+				size.Rows = rows
+			}
+		}
+		return size
+	}
 }
 
 // explainMerge returns the plan of each branch of MERGE.
@@ -123,8 +147,8 @@ func (ex *Executor) explainMerge(ctx context.Context, st *syntax.Merge) (lines [
 	return lines, nil
 }
 
-// explainRun runs a query for EXPLAIN ANALYZE. If policies filter its input, the counts of its operators would include hidden rows.
-func (ex *Executor) explainRun(ctx context.Context, p *plan.Plan, filtered bool) ([]string, error) {
+// explainRun runs a query for EXPLAIN ANALYZE, and fills in run. If policies filter its input, the counts of its operators would include hidden rows.
+func (ex *Executor) explainRun(ctx context.Context, p *plan.Plan, run *explain.Run) ([]string, error) {
 	began := time.Now()
 	l, err := ex.reader.QueryLayout(ctx, p)
 	if err != nil {
@@ -136,6 +160,9 @@ func (ex *Executor) explainRun(ctx context.Context, p *plan.Plan, filtered bool)
 	l.Measure = m
 	var rows int64
 	err = ex.reader.Run(ctx, p, l, func(d *record.Delta) error {
+		if rows == 0 {
+			run.FirstRow = time.Since(began)
+		}
 		for i := range d.N {
 			rows += d.Weight(i)
 		}
@@ -144,11 +171,13 @@ func (ex *Executor) explainRun(ctx context.Context, p *plan.Plan, filtered bool)
 	if err != nil {
 		return nil, err
 	}
-	if filtered {
+	if run.Rows, run.Total, run.Stages = uint64(rows), time.Since(began), m.Stages; rows == 0 {
+		run.FirstRow = run.Total
+	}
+	if run.Hidden {
 		return append([]string{fmt.Sprintf("%d rows; row-level security hides the other measurements", rows)}, explain.Plan(p)...), nil
 	}
-	ms := func(d time.Duration) float64 { return float64(d.Microseconds()) / 1000 }
-	head := fmt.Sprintf("%d rows at tick %d in %.3f ms, of which %.3f ms to find the tick", rows, l.Tick, ms(time.Since(began)), ms(waited))
+	head := fmt.Sprintf("%d rows at tick %d in %.3f ms, of which %.3f ms to find the tick", rows, l.Tick, explain.Milliseconds(run.Total), explain.Milliseconds(waited))
 	if l.Placement != "" {
 		head += "; " + l.Placement
 	}

@@ -76,7 +76,8 @@ func (a *Analyzer) scanSystem(f *syntax.FromItem, obj *sql.Object) (*tree.Rel, [
 // systemCall calls a function of PostgreSQL's catalog; done false: there is none of that name.
 func (b *Binder) systemCall(name string, pos int, args []*tree.Node) (n *tree.Node, done bool, err error) {
 	s := b.a.system()
-	if s == nil || len(plan.Overloads(name)) > 0 {
+	ofTransactionID := name == "age" && len(args) == 1 && b.Typer().WidthOf(args[0], false) == record.DeclaredXID
+	if s == nil || len(plan.Overloads(name)) > 0 && !ofTransactionID {
 		return nil, false, nil
 	}
 	f := s.SystemFunction(name)

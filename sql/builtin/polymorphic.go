@@ -45,7 +45,7 @@ func Polymorphic(ty typing.Typer, e *syntax.Call, args []*tree.Node) (n *tree.No
 		}
 		n = tree.Constant(record.Value{Type: record.Text, Bytes: []byte(typeOf(ty, args[0]))}, e.Pos())
 	case "age":
-		if len(args) != 1 {
+		if len(args) != 1 || ty.WidthOf(args[0], false) == record.DeclaredXID {
 			return nil, false, nil
 		}
 		n, err = ageOf(ty, e, args[0])

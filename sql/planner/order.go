@@ -74,6 +74,9 @@ func (a *rewriter) flatten(r *tree.Rel, preds []*tree.Node) *innerJoins {
 // equality to those before it waits. What no equality joins is put together at the end. Row counts may override this; see byCosts and byRowCounts.
 func (a *rewriter) pushInner(r *tree.Rel, preds []*tree.Node) *tree.Rel {
 	j := a.flatten(r, preds)
+	if inlined := a.inlineSearchQuery(j); inlined != nil {
+		return inlined
+	}
 	// Conditions on one relation go down first: that they fix a key may be why there is one row at most.
 	parts, all := j.parts, append(j.preds, a.implied(j)...)
 	for i, p := range parts {

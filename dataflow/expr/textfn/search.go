@@ -2,6 +2,7 @@ package textfn
 
 import (
 	"bytes"
+	"strconv"
 
 	"github.com/millrace/millrace/dataflow/expr/kernel"
 	"github.com/millrace/millrace/internal/buffer"
@@ -211,11 +212,11 @@ func rankKernel(rank ranker, k int) kernel.Func {
 			normalization = kernel.IntArg(c, k+2, i)
 		}
 		r, err := rank(v, q, weights, normalization)
-		result := record.Value{Type: record.Double, Float: float64(r)}
-		if err == nil {
-			_, err = record.Declared{Kind: record.DeclaredReal}.Fit(nil, &result)
+		if err != nil {
+			return 0, err
 		}
-		return result.Float, err
+		// A REAL literal is kept as its shortest decimal, and a rank must equal the literal of its own text.
+		return strconv.ParseFloat(strconv.FormatFloat(float64(r), 'g', -1, 32), 64)
 	}
 	return func(c *kernel.Call) {
 		for i := range c.N {

@@ -105,6 +105,7 @@ func condition(rng *rand.Rand, n int) string {
 		"message LIKE '"+choose(rng, "%rare%", "%ar_ %", `%50\%%`, "timeout %", "%café,%", "%order"+strconv.Itoa(n)+" %", "%der"+strconv.Itoa(n)+"%")+"'",
 		"message ILIKE '"+choose(rng, "%RARE%", "%istanbul%", "%A_B%")+"'", "lower(message) LIKE '%istanbul,%'",
 		"to_tsvector('simple', message) @@ websearch_to_tsquery('simple', '"+choose(rng, "rare", "-rare", "rar", fmt.Sprint("order", n, " or rare"), `"timeout café"`)+"')",
+		"to_tsvector('english', message) @@ to_tsquery('english', '"+choose(rng, "rarely", "!rares", "timeouts <-> the <-> rare", "timeouts <2> !rare", fmt.Sprint("order", n, " | cafés"), "ra:*")+"')",
 		fmt.Sprintf("attrs ->> 'user' = '%d'", n*7919%5000), fmt.Sprintf("attrs ->> 'region' = 'r%d'", n/500), "attrs ? 'region'", "attrs -> 'absent' IS NULL",
 		`attrs @> '{"region": "r0"}'`, fmt.Sprintf("attrs #>> '{k%d,a,0}' = '1'", n%300), "'a' = ANY (tags)", "headers ->> 'h' = 'v1'")
 }
@@ -190,11 +191,17 @@ func TestSkipsColumnFiles(t *testing.T) {
 		"message LIKE '%eadlock%'":          "word index",
 		"message ILIKE '%NUMBER 7008001,%'": "word index",
 		"to_tsvector('simple', message) @@ websearch_to_tsquery('simple', 'request 7008001')": "word index",
+		"to_tsvector('english', message) @@ plainto_tsquery('english', 'serving deadlocks')":  "word index",
 	} {
 		query := "SELECT n FROM logs WHERE " + where
 		if got, counts := fmt.Sprint(node.SQL("%s", query)), fileCounts(node, query); got != "[[7001]]" || counts["read"] > 3 || counts["skipped by "+index] < files/2 {
 			t.Errorf("%s returns %s, with the files %v; most should be skipped by %s", query, got, counts, index)
 		}
+	}
+
+	const joined = "SELECT n FROM logs, to_tsquery('english', 'deadlocking') q WHERE to_tsvector('english', message) @@ q"
+	if got, counts := fmt.Sprint(node.SQL(joined)), fileCounts(node, joined); got != "[[7001]]" || counts["skipped by word index"] < files/2 {
+		t.Errorf("a query in FROM returns %s, with the files %v", got, counts)
 	}
 
 	const digest = "SELECT count(*), sum(n), max(trace), max(message), max(attrs::text), max(encode(pad, 'hex')) FROM logs"
