@@ -107,6 +107,9 @@ type SystemCatalog interface {
 	SystemFunction(name string) *SystemFunction
 }
 
+// Sequences takes the place of a schema in SystemRelation to find a sequence by its stored name.
+const Sequences = "sequences"
+
 // SystemFunction is a function that runs at the node that was asked.
 type SystemFunction struct {
 	Name string

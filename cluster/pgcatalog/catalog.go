@@ -50,6 +50,9 @@ var hiddenColumns = []Column{{"tableoid", pgtype.OIDOID}, {"xmin", pgtype.XIDOID
 
 // SystemRelation implements sql.SystemCatalog.
 func (c *Catalog) SystemRelation(schema, name string) *sql.Object {
+	if schema == sql.Sequences {
+		return c.sequenceRelation(name)
+	}
 	if schema == "" {
 		schema = "pg_catalog"
 	}
@@ -77,6 +80,9 @@ func (d *definition) describe() *sql.Object {
 
 // feed gives op the rows of a relation as its scan wants them.
 func (c *Catalog) feed(op int, scan *plan.Scan, to *dataflow.Fragment) error {
+	if name, ok := strings.CutPrefix(scan.Name, sequencePrefix); ok {
+		return c.feedSequence(op, scan, name, to)
+	}
 	d := definitions()[scan.Name]
 	if d == nil {
 		return fault.New(fault.Internal, "PostgreSQL's catalog has no relation %q", scan.Name)

@@ -163,6 +163,9 @@ func (a *Analyzer) lookup(f *syntax.FromItem, e *env) (*tree.Rel, []scopeColumn,
 		}
 	}
 	if !ok {
+		if sequence := a.sequenceRelation(f); sequence != nil {
+			return a.scanSystem(f, sequence)
+		}
 		return nil, nil, a.Src.Fail(f.NameAt, syntax.StateNoRelation, syntax.Suggest(f.Name, append(a.catalog.Names(), e.cteNames()...)), "unknown stream or view %q", f.Name)
 	}
 	if f.Changelog {

@@ -49,6 +49,14 @@ func (a *Analyzer) systemRelation(f *syntax.FromItem) (*sql.Object, error) {
 	return obj, nil
 }
 
+// sequenceRelation returns the sequence that an item of FROM reads, or nil. A sequence has no history, so a materialized view cannot read it.
+func (a *Analyzer) sequenceRelation(f *syntax.FromItem) *sql.Object {
+	if s := a.system(); s != nil && !a.Live && f.Kind == syntax.FromRelation && f.Past == nil && !f.Changelog {
+		return s.SystemRelation(sql.Sequences, f.Name)
+	}
+	return nil
+}
+
 // scanSystem is lookup for a relation of PostgreSQL's catalog.
 func (a *Analyzer) scanSystem(f *syntax.FromItem, obj *sql.Object) (*tree.Rel, []scopeColumn, error) {
 	a.Systems = true
