@@ -20,7 +20,8 @@ func TestEncodeDecode(t *testing.T) {
 		message M { optional bool c0 = 1; optional sint64 c1 = 2; optional double c2 = 3; optional string c3 = 4; optional string c4 = 5;
 		optional bytes c5 = 6; google.protobuf.Timestamp c6 = 7; optional string c7 = 8; optional string c8 = 9;
 		optional string c9 = 10; optional string c10 = 11; optional string c11 = 12; optional string c12 = 13;
-		optional string c14 = 14; optional string c15 = 15; optional string c16 = 16; optional string c17 = 17; }`)
+		optional string c14 = 14; optional string c15 = 15; optional string c16 = 16; optional string c17 = 17;
+		optional string c18 = 18; optional string c19 = 19; }`)
 	for _, format := range []string{formats.JSON, formats.CSV, formats.Protobuf} {
 		t.Run(format, func(t *testing.T) {
 			s := &millracev1.Stream{Name: "s", Format: format, DescriptorSet: set, Message: "test.M", Reading: record.NewestReading()}

@@ -36,7 +36,7 @@ func (f *csvFormat) read(value []byte, out []record.Value) error {
 		rest, more = tail, !last
 		c, v := &f.cols[k], &out[k]
 		// Some programs quote every field, also one without a value.
-		v.Null = len(field) == 0 && (!quoted || f.reading != nil && c.Type != record.Text && c.Type != record.Bytea)
+		v.Null = len(field) == 0 && (!quoted || f.reading != nil && c.Type != record.Text && c.Type != record.Bytea && c.Type != record.TSVector && c.Type != record.TSQuery)
 		if v.Null || c.need == needNothing {
 			continue
 		}

@@ -53,8 +53,8 @@ func TestFinder(t *testing.T) {
 			if got, err := m.first(s); err != nil || !slices.Equal(got, alone.FindSubmatchIndex(s)) {
 				t.Fatalf("%s in %q: %v, not %v (%v)", p, s, got, alone.FindSubmatchIndex(s), err)
 			}
-			if got, want := m.matches(s), alone.Match(s); got != want {
-				t.Fatalf("%s in %q: %v, not %v", p, s, got, want)
+			if got, err := m.matches(s); got != alone.Match(s) || err != nil {
+				t.Fatalf("%s in %q: %v, %v", p, s, got, err)
 			}
 		}
 	}
@@ -107,10 +107,24 @@ func TestLinearGivesUp(t *testing.T) {
 		t.Fatal(m.line, err)
 	}
 	text := bytes.Repeat([]byte("x"), 100_000)
-	if at, ok := m.line.first(text); ok || m.line.spent > (maxWalks+1)*len(text) || m.matches(text) {
+	if at, ok := m.line.first(text); ok || m.line.spent > (maxWalks+1)*len(text) {
 		t.Errorf("%v, %v after %d characters", at, ok, m.line.spent)
+	}
+	if found, err := m.matches(text); found || err != nil {
+		t.Error(found, err)
 	}
 	if at, err := m.first(append(text, 'y')); err != nil || !slices.Equal(at, []int{0, 100_001, 1, 100_000}) {
 		t.Errorf("%v, %v", at, err)
+	}
+}
+
+// A view of 0.4.0 has dropped the rows for which a pattern failed, so it must not retract them later.
+func TestEarlierPlansRejectExtendedPatterns(t *testing.T) {
+	for _, pattern := range []string{`(a)\1`, `a(?=b)`, `\m(a)`} {
+		for _, m := range []regexpMemo{{former: true}, {}, {corrected: true}} {
+			if _, err := m.of([]byte(pattern), ""); (err == nil) != m.corrected {
+				t.Errorf("%s, corrected %v: %v", pattern, m.corrected, err)
+			}
+		}
 	}
 }
