@@ -50,8 +50,9 @@ func createFunction(w *workingState, cmd header, res *internalv1.CommandResult, 
 			}
 		}
 		def := w.editFunction(functionIndex(w.st, old.id))
-		def.LaterFunctions, def.NoBigint = nil, false
-		def.Sql, def.Body, def.DependsOn, def.Reads = c.Def.Sql, c.Def.Body, slices.Clone(inputs), nil
+		// Only ALTER FUNCTION, which keeps the body, supplies these three.
+		def.LaterFunctions, def.NoBigint, def.Reads = slices.Clone(c.Def.LaterFunctions), c.Def.NoBigint, proto.CloneOf(c.Def).Reads
+		def.Sql, def.Body, def.DependsOn = c.Def.Sql, c.Def.Body, slices.Clone(inputs)
 		res.ObjectId = old.id
 		return nil
 	}
@@ -63,6 +64,7 @@ func createFunction(w *workingState, cmd header, res *internalv1.CommandResult, 
 	def.Id = id
 	w.st.Functions = append(slices.Clip(w.st.Functions), def)
 	hideFromEarlierCalls(w, cmd, def)
+	withholdExecute(w.privileges, cmd, def.Name)
 	return nil
 }
 

@@ -71,7 +71,11 @@ func changeGrants(st *internalv1.ClusterState, priv *privileges, cmd header, c *
 			if len(c.Columns) > 0 {
 				continue
 			}
-			if c.Revoke {
+			if role == 0 && c.Privileges == uint32(access.Execute) {
+				if err := changePublicExecute(o, grantor, c); err != nil {
+					return err
+				}
+			} else if c.Revoke {
 				if err := revoke(o, role, grantor, c); err != nil {
 					return err
 				}
@@ -81,6 +85,24 @@ func changeGrants(st *internalv1.ClusterState, priv *privileges, cmd header, c *
 		}
 		if len(o.Grants) > maxGrants {
 			return fault.New(fault.Exhausted, "%q has more than %d grants; grant the privileges to a group role instead", on.Name, maxGrants)
+		}
+	}
+	return nil
+}
+
+// withoutExecute is the grant by which PUBLIC loses EXECUTE. It must not be modified.
+var withoutExecute = &internalv1.ChangeGrants{Privileges: uint32(access.NoExecute)}
+
+// changePublicExecute grants or revokes EXECUTE of PUBLIC, which is stored by its absence. Only the owner can change it.
+func changePublicExecute(o *internalv1.ObjectAccess, grantor uint64, c *internalv1.ChangeGrants) error {
+	switch {
+	case grantor != 0:
+		return fault.New(fault.Denied, "permission denied for function %s: only its owner or a superuser can change the privileges of PUBLIC", OneLine(o.Name))
+	case !c.Revoke:
+		return revoke(o, 0, 0, withoutExecute)
+	case !c.Grantable:
+		if o.Grants = granted(o.Grants, 0, 0, withoutExecute); o.Withheld != nil {
+			revokeWithheld(o.Withheld, 0, c)
 		}
 	}
 	return nil

@@ -94,12 +94,25 @@ func withholdExposing(st *internalv1.ClusterState, priv *privileges, cmd header,
 	}
 }
 
+// withholdExecute follows newObject for a function. PUBLIC gets EXECUTE when the transaction commits, unless that has revoked it.
+func withholdExecute(priv *privileges, cmd header, name string) {
+	if transaction := cmd.Withhold.GetTransaction(); transaction != 0 {
+		o := priv.entry(access.Relation, name)
+		o.Grants = granted(o.Grants, 0, 0, withoutExecute)
+		o.Withheld = &internalv1.Withheld{Transaction: transaction, Grants: []*internalv1.Grant{{Privileges: uint32(access.Execute)}}}
+	}
+}
+
 // applyWithheld grants the withheld privileges, unless they must still wait.
 func applyWithheld(o *internalv1.ObjectAccess) {
 	if o.Withheld.Transaction != 0 || o.Withheld.ProtectedOrigin {
 		return
 	}
-	for _, g := range o.Withheld.Grants {
+	for _, g := range slices.Clone(o.Withheld.Grants) {
+		if g.Privileges == uint32(access.Execute) {
+			_ = revoke(o, 0, 0, withoutExecute) // PUBLIC has no grant option, so nothing depends on it
+			continue
+		}
 		o.Grants = granted(o.Grants, g.Role, 0, &internalv1.ChangeGrants{Privileges: g.Privileges})
 		o.Grants = granted(o.Grants, g.Role, 0, &internalv1.ChangeGrants{Privileges: g.Grantable, Grantable: true})
 	}

@@ -166,7 +166,7 @@ func (n *Node) composeWrites() {
 		},
 		Self: n.id, Applied: &n.applied, Scope: n.scope, Log: n.log, Logs: n.host, Peers: n.peers, Commits: n.commits,
 		Admission: ingest.NewAdmission(n.cfg.IngestBytes, n.cfg.ConnInFlightBytes), Rates: ingest.NewRates(&n.applied, n.coord),
-		Auth: n.gate, Audit: n.audit, Keys: n.tableReader, Avro: n.avro,
+		Auth: n.gate, Audit: n.audit, Keys: n.tableReader, Policies: n.sessions, Avro: n.avro,
 		Metrics: n.metrics, Tracer: n.tracer, Refusals: &n.metrics.Refusals,
 	})
 	n.producers = commits.NewProducers(n.appender)

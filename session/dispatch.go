@@ -296,8 +296,8 @@ func (s *Session) dispatchDDL(ctx context.Context, st syntax.Statement, out resu
 		return s.ddl.AlterPartitions(ctx, st, out)
 	case *syntax.AlterReplacement:
 		return s.ddl.AlterReplacement(ctx, st, out)
-	case *syntax.SetBarrier:
-		return s.ddl.SetBarrier(ctx, st, out)
+	case *syntax.SetViewOptions:
+		return s.ddl.SetViewOptions(ctx, st, out)
 	case *syntax.RebuildView:
 		return s.ddl.RebuildView(ctx, st, out)
 	case *syntax.ChangeView:

@@ -9,6 +9,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/sql/compile"
 	"github.com/millrace/millrace/sql/parser"
@@ -52,6 +53,15 @@ func (srv *Server) QueryAsNode(ctx context.Context, seen ids.Tick, query string,
 // AppendRecords appends records to a stream or table, in order. The caller has checked the privileges.
 func (s *Session) AppendRecords(ctx context.Context, stream string, records []*millracev1.Record) error {
 	return s.writer.AppendRecords(ctx, stream, records)
+}
+
+// CheckBatch is txn.Writer.CheckBatch for a producer, which has the settings of its role. Subqueries read at the tick seen or later.
+func (srv *Server) CheckBatch(ctx context.Context, who access.Identity, seen ids.Tick, stream *millracev1.Stream, raw []byte, m formats.Meta) error {
+	s, err := Resume(srv, who, seen, nil)
+	if err != nil {
+		return err
+	}
+	return s.writer.CheckBatch(LimitMemory(ctx, srv, who), stream, raw, m)
 }
 
 // CreateAlert creates an alert without authorizing the statement.

@@ -91,7 +91,9 @@ func (sub *Subscription) Warning() (text string) {
 
 func planSubscription(ctx context.Context, s *Session, st *syntax.Subscribe) (*Subscription, error) {
 	var assumed resolve.Assumptions
+	var planning sql.Catalog
 	planned, uses, err := resolve.PlanUses(ctx, s.names, func(c sql.Catalog) (*compile.Subscription, error) {
+		planning = c
 		return compile.PlanSubscribe(st, assumed.Record(c))
 	})
 	if err != nil {
@@ -118,8 +120,11 @@ func planSubscription(ctx context.Context, s *Session, st *syntax.Subscribe) (*S
 	if sub.Columns = planned.Snapshot.Output; sub.snapshot {
 		sub.start.Snapshot = planned.Snapshot
 	}
-	if sub.query, err = fanout.Compile(s.catalog.Snapshot(), planned.Changes); err != nil {
-		return nil, cmp.Or(s.blamePolicies(ctx, st, uses), err)
+	if sub.query, err = fanout.Compile(s.catalog.Snapshot(), planned.Changes); err != nil && slices.ContainsFunc(uses, filtersRows) {
+		sub.query, err = s.compileGuarded(st, planning, planned, uses)
+	}
+	if err != nil {
+		return nil, err
 	}
 	return sub, nil
 }
@@ -188,7 +193,7 @@ func (sub *Subscription) allowed() error {
 				return err
 			}
 		}
-		if sub.uses[i].Object = now; use.Through != nil {
+		if sub.uses[i].Object = now; use.Through != nil && use.Through.Kind != syntax.ObjectFunction {
 			sub.uses[i].Through = cmp.Or(currentObject(c, use.Through), use.Through)
 		}
 		if err := sub.reauthorize(c, &sub.uses[i]); err != nil {

@@ -1,7 +1,7 @@
 package session
 
 import (
-	"context"
+	"cmp"
 	"slices"
 	"strconv"
 	"strings"
@@ -21,36 +21,51 @@ func filtersRows(use resolve.Use) bool { return use.Limits.FiltersRows() }
 
 // checkAssumptions returns an error if a new plan would admit other rows, although the policies themselves are the same.
 func (sub *Subscription) checkAssumptions(c *catalogcache.Snapshot) error {
+	if err := sub.assumed.CheckCalls(&sub.auth); err != nil {
+		return err
+	}
 	same := sub.assumed.SamePrivileges(func() pgcatalog.Source {
 		s := New(sub.srv, sub.auth.Login)
 		*s.auth, s.names.Path = sub.auth, sub.path
 		return s.names.System
 	})
-	if same && (!slices.ContainsFunc(sub.uses, filtersRows) || sub.assumed.SameFunctions(c)) {
+	if same && (!slices.ContainsFunc(sub.uses, filtersRows) && !sub.assumed.CallsDefiner() || sub.assumed.SameFunctions(c)) {
 		return nil
 	}
 	return fault.New(fault.Denied, "a membership, privilege or function that selects the subscription's rows has changed; subscribe again").WithReason(access.ReasonRowSecurity)
 }
 
-// blamePolicies returns the error for a subscription that is unsupported only because of its policies, and otherwise nil.
-func (s *Session) blamePolicies(ctx context.Context, st *syntax.Subscribe, uses []resolve.Use) error {
-	at := slices.IndexFunc(uses, filtersRows)
-	if at < 0 {
-		return nil
+// compileGuarded compiles a subscription that is more than a filter and projection, if its policies are the only reason. c is the catalog in which
+// it was planned.
+func (s *Session) compileGuarded(st *syntax.Subscribe, c sql.Catalog, planned *compile.Subscription, uses []resolve.Use) (*fanout.Query, error) {
+	without, err := compile.PlanSubscribe(st, resolve.AdmittingRows(c))
+	if err == nil {
+		_, err = fanout.Compile(s.catalog.Snapshot(), without.Changes)
 	}
-	without, err := resolve.Plan(ctx, s.names, func(c sql.Catalog) (*compile.Subscription, error) {
-		return compile.PlanSubscribe(st, resolve.DenyingRows(c))
-	})
-	if err != nil || without.Changes == nil {
-		return nil
+	if err != nil {
+		return nil, err
 	}
-	if _, err := fanout.Compile(s.catalog.Snapshot(), without.Changes); err != nil {
-		return nil
+	if !fanout.CanFollow(planned.Snapshot) {
+		return nil, blamePolicies(uses)
 	}
+	split, err := planned.SplitPolicies()
+	if split == nil {
+		return nil, cmp.Or(err, blamePolicies(uses))
+	}
+	q, err := fanout.CompileGuarded(s.catalog.Snapshot(), fanout.Guarded{Unguarded: without.Changes, Whole: planned.Snapshot, Local: split.Local, Parts: split.Parts})
+	if fault.KindOf(err) == fault.Unsupported {
+		return nil, blamePolicies(uses)
+	}
+	return q, err
+}
+
+// blamePolicies returns the error for a subscription that is unsupported only because of its policies.
+func blamePolicies(uses []resolve.Use) error {
+	use := uses[slices.IndexFunc(uses, filtersRows)]
 	var names []string
-	for _, p := range slices.Concat(uses[at].Limits.Groups(access.Select, false)...) {
+	for _, p := range slices.Concat(use.Limits.Groups(access.Select, false)...) {
 		names = append(names, strconv.Quote(p.Def.Name))
 	}
-	return fault.SQL(fault.Unsupported, "0A000", "a subscription cannot apply row-level security policy %s of %q, which reads a relation or calls a function whose result changes, "+
-		"such as now(); use SELECT, or a policy that compares only the row with constants, current_user, jwt_claim or current_setting", strings.Join(names, " or "), uses[at].Object.Name)
+	return fault.SQL(fault.Unsupported, "0A000", "a subscription cannot apply row-level security policy %s of %q, which reads a stream or the system catalog, or calls a function "+
+		"whose result changes, such as now(); use SELECT, or move that part of the condition into a materialized view that the policy reads", strings.Join(names, " or "), use.Object.Name)
 }

@@ -26,8 +26,8 @@ type SizeCatalog interface {
 
 // Guard is a Catalog that checks the privileges of the session's role.
 type Guard interface {
-	// Allow returns an error unless the role has all the privileges on a relation. through is the plain view that names the relation, and
-	// whose owner's privileges count. It is nil if the statement itself names the relation.
+	// Allow returns an error unless the role has all the privileges on a relation, or access.Execute on a function. through is the plain view or
+	// SECURITY DEFINER function whose owner's privileges count instead. It is nil if those of the session's role do.
 	Allow(o *Object, want access.Privilege, through *Object) error
 }
 
@@ -40,6 +40,18 @@ func Allow(c Catalog, o *Object, want access.Privilege, through *Object) error {
 		return g.Allow(o, want, through)
 	}
 	return nil
+}
+
+// DefinerCatalog is a Catalog that knows the owners of functions.
+type DefinerCatalog interface {
+	// DefinerName returns current_user within a SECURITY DEFINER function, or "" if that is the session's.
+	DefinerName(function *Object) string
+}
+
+// VersionedCatalog is a Catalog of a cluster that may have nodes of the previous release.
+type VersionedCatalog interface {
+	// RequireUpgrade returns an error that names a feature, unless all nodes are upgraded.
+	RequireUpgrade(feature string) error
 }
 
 // Localized is a Catalog with the session's time zone and date style. Stored texts, such as views, defaults and constraints, always use the standard

@@ -51,8 +51,10 @@ type Object struct {
 	Empty  bool
 	// Text is the statement that made a view, for late_records and plain views; From is the tick up to which records count for nothing
 	// (start = 'now'), 0: all count.
-	Text string
-	From uint64
+	Text    string
+	From    uint64
+	Invoker bool // a plain view with security_invoker
+	Definer bool // a function with SECURITY DEFINER
 	// Alert is set for an alert, whose Kind is ObjectAlert and which is read as a view is.
 	Alert *syntax.AlertSettings
 	// Reads is what names in Text mean that mean something else by now, as what they named was renamed or got more columns; nil: none.

@@ -18,6 +18,7 @@ import (
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 	"github.com/millrace/millrace/sql/tree"
 	"github.com/millrace/millrace/views/graph"
@@ -114,7 +115,8 @@ func derive(st *internalv1.ClusterState, prev *Snapshot, clock func() time.Time)
 			c.addPolicy(v)
 			continue
 		}
-		c.ByName[v.Name] = &sql.Object{Kind: syntax.ObjectPlainView, ID: v.Id, Name: v.Name, Schema: c.schema(v.Name), Columns: SchemaOf(v.Columns), Text: v.Sql, DependsOn: v.DependsOn}
+		c.ByName[v.Name] = &sql.Object{Kind: syntax.ObjectPlainView, ID: v.Id, Name: v.Name, Schema: c.schema(v.Name), Columns: SchemaOf(v.Columns), Text: v.Sql, DependsOn: v.DependsOn,
+			Invoker: parser.ViewOptionsOf(v.Sql).Invoker}
 	}
 	c.remember()
 	c.rememberCalls()

@@ -21,6 +21,9 @@ type ReadRecorder struct{ Reads []*internalv1.CheckedRead }
 
 // Allow implements sql.Guard.
 func (r *ReadRecorder) Allow(o *sql.Object, _ access.Privilege, through *sql.Object) error {
+	if o.Kind == syntax.ObjectFunction && !o.Definer { // it gives access to nothing
+		return nil
+	}
 	read := &internalv1.CheckedRead{Object: o.ID}
 	if o.Kind == syntax.ObjectPlainView {
 		read.Digest = catalog.DigestOf(o.Text)
@@ -37,6 +40,14 @@ func (r *ReadRecorder) Allow(o *sql.Object, _ access.Privilege, through *sql.Obj
 // ReadsPlainView reports whether a list of dependencies contains a plain view.
 func (c *Snapshot) ReadsPlainView(dependsOn []uint64) bool {
 	return slices.ContainsFunc(dependsOn, func(id uint64) bool { return c.Graph.Node(id).Class == depgraph.PlainView })
+}
+
+// ReadsAsOthers reports whether a list of dependencies contains a plain view or a SECURITY DEFINER function.
+func (c *Snapshot) ReadsAsOthers(dependsOn []uint64) bool {
+	return c.ReadsPlainView(dependsOn) || slices.ContainsFunc(dependsOn, func(id uint64) bool {
+		_, ok := c.Definer(id)
+		return ok
+	})
 }
 
 // deriveReads plans the text of a materialized view or alert, and returns the privileges that this requires.
@@ -60,7 +71,7 @@ func (c *Snapshot) deriveReads(v *internalv1.ViewDef) []*internalv1.CheckedRead 
 // setCheckedReads derives the checked reads of the views whose definitions lack them, because an earlier release created them.
 func (c *Snapshot) setCheckedReads(prev *Snapshot) {
 	c.checkedReads = map[*internalv1.ViewDef][]*internalv1.CheckedRead{}
-	if len(c.State.PlainViews) == 0 {
+	if len(c.State.PlainViews)+len(c.State.Functions) == 0 {
 		return
 	}
 	for _, v := range c.State.Views {

@@ -1,9 +1,12 @@
 package catalogcache
 
 import (
+	"slices"
+
 	"github.com/millrace/millrace/catalog/depgraph"
 	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/sql"
 )
 
@@ -24,21 +27,35 @@ func (c *Snapshot) derived() map[string]access.Derived {
 			out[q.Name], out[c.Streams[ids.StreamID(q.DeadLetters)].Stream.Name] = jobs, jobs
 		}
 	}
-	plain := make(map[uint64]string, len(c.State.PlainViews))
+	readers := make(map[uint64]string, len(c.State.PlainViews)) // by CheckedRead.Through; the name is empty if the object reads as its caller
 	for _, v := range c.State.PlainViews {
-		if v.Policy == nil {
-			out[v.Name], plain[v.Id] = access.Derived{Sources: sources(depgraph.InputsOf(v)), Inlined: true}, v.Name
+		if readers[v.Id] = ""; v.Policy == nil && !c.ByName[v.Name].Invoker {
+			out[v.Name], readers[v.Id] = access.Derived{Sources: sources(depgraph.InputsOf(v)), Inlined: true}, v.Name
+		}
+	}
+	definers := map[uint64]access.Object{}
+	for _, def := range c.State.Functions {
+		if readers[def.Id] = ""; c.functions.parsed[def].Definer {
+			readers[def.Id], definers[def.Id] = def.Name, access.Function(def.Name)
 		}
 	}
 	for _, v := range c.State.Views {
 		if v.Table != 0 || Hidden(v) {
 			continue
 		}
-		all := sources(depgraph.InputsOf(v))
-		for _, read := range c.checkedReads[v] {
-			for _, source := range sources([]uint64{read.Object}) {
-				// A sink's dead letters are read through a view that is not in the catalog, with the privileges on the sink.
-				if source.Through = plain[read.Through]; source.Through != "" || read.Through == 0 {
+		reads := c.checkedReads[v]
+		all := sources(slices.DeleteFunc(slices.Clone(depgraph.InputsOf(v)), func(id uint64) bool { // the checked reads cover these
+			return slices.ContainsFunc(reads, func(r *internalv1.CheckedRead) bool { return r.Object == id && definers[r.Through].Name != "" })
+		}))
+		for _, read := range reads {
+			used := sources([]uint64{read.Object})
+			if function, ok := definers[read.Object]; ok {
+				used = []access.Source{{Object: function}}
+			}
+			// A sink's dead letters are read through a view that is not in the catalog, with the privileges on the sink.
+			through, known := readers[read.Through]
+			for _, source := range used {
+				if source.Through = through; known || read.Through == 0 {
 					all = append(all, source)
 				}
 			}
@@ -127,7 +144,13 @@ func (c *Snapshot) Unauthorized() (out []Unauthorized) {
 	sources := c.sourceFinder()
 	for _, s := range c.State.Sinks {
 		on := relation(s.Name, "sink")
-		if err := c.ownerMayRun(on, s.Connector.GetConnection(), sources(depgraph.InputsOf(s))); err != nil {
+		reads := sources(depgraph.InputsOf(s))
+		for _, id := range depgraph.InputsOf(s) {
+			if view := c.ByName[c.Graph.Node(id).Name]; view != nil && view.Invoker {
+				reads = append(reads, sources(c.Graph.Inputs(id))...)
+			}
+		}
+		if err := c.ownerMayRun(on, s.Connector.GetConnection(), reads); err != nil {
 			out = append(out, Unauthorized{on, !s.Connector.GetPaused(), err})
 		}
 	}

@@ -5,7 +5,9 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/catalog/depgraph"
+	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/internal/ids"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/sql"
@@ -109,6 +111,17 @@ func (c *Snapshot) SignatureOf(id uint64) string {
 		}
 	}
 	return ""
+}
+
+// Definer returns the SECURITY DEFINER function with an ID as the object of privileges. ok is false if there is no such function.
+func (c *Snapshot) Definer(id uint64) (_ access.Object, ok bool) {
+	def, f := c.Function(c.SignatureOf(id))
+	return access.Function(def.GetName()), f != nil && f.Definer
+}
+
+// RequireUpgrade implements sql.VersionedCatalog.
+func (c *Snapshot) RequireUpgrade(feature string) error {
+	return catalog.RequireUpgrade(c.State, feature)
 }
 
 // rememberCalls tells views which functions their texts mean whose names mean others by now: a materialized view goes on with those that it was planned with.

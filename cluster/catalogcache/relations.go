@@ -110,7 +110,7 @@ func (c *Snapshot) Describe(of *pgcatalog.Schema) []pgcatalog.Relation {
 		if v.Policy != nil {
 			continue
 		}
-		add(pgcatalog.Relation{ID: v.Id, Name: v.Name, View: true, Plain: true, Barrier: parser.IsBarrier(v.Sql), Columns: reportedColumns(v), Definition: c.queryOf(v.Name, v.Sql), Reads: reads(depgraph.InputsOf(v)), Comments: v.Comments})
+		add(pgcatalog.Relation{ID: v.Id, Name: v.Name, View: true, Plain: true, Options: parser.ViewOptionsOf(v.Sql).List(), Columns: reportedColumns(v), Definition: c.queryOf(v.Name, v.Sql), Reads: reads(depgraph.InputsOf(v)), Comments: v.Comments})
 	}
 	return out
 }

@@ -7,5 +7,7 @@
 // A feed never waits for a member. It empties the queue of a member that falls behind. That member, like one that resumes at an earlier tick, reads the
 // ticks that it lacks with a reader of its own, and then returns to the feed. Either way a subscriber receives each tick whole, once and in order.
 //
+// Under row-level security policies with subqueries, a subscription also watches the relations that they read; see memberships.
+//
 // Together merges several subscriptions by tick.
 package fanout

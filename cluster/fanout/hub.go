@@ -138,14 +138,36 @@ func (h *Hub) read(ctx context.Context, source *sql.Object, after ids.Tick, to S
 
 // Newest returns the newest tick at which a view, table or stream can be read. It waits until that is at least minTick.
 func (h *Hub) Newest(ctx context.Context, o *sql.Object, minTick ids.Tick) (*reading.Layout, error) {
+	return h.newestOfAll(ctx, []*sql.Object{o}, minTick)
+}
+
+// newestOfAll is Newest for several relations.
+func (h *Hub) newestOfAll(ctx context.Context, all []*sql.Object, minTick ids.Tick) (*reading.Layout, error) {
 	ctx, cancel := retry.WithinDeadline(ctx, h.cfg.StatementTimeout)
 	defer cancel()
-	first, err := h.firstTick(ctx, o)
-	if err != nil {
-		return nil, err
+	inputs := make([]reading.Input, len(all))
+	for i, o := range all {
+		first, err := h.firstTick(ctx, o)
+		if err != nil {
+			return nil, err
+		}
+		inputs[i], minTick = reading.Input{Object: o.ID, Name: o.Name, View: o.Kind != syntax.ObjectStream}, max(minTick, first)
 	}
-	in := reading.Input{Object: o.ID, Name: o.Name, View: o.Kind != syntax.ObjectStream}
-	return h.cfg.Gateway.Readable(ctx, []reading.Input{in}, max(minTick, first), h.cfg.Written(), h.cfg.MaxStaleness)
+	return h.cfg.Gateway.Readable(ctx, inputs, minTick, h.cfg.Written(), h.cfg.MaxStaleness)
+}
+
+// checkSince returns an error if a tick is before the firstTick of one of some relations.
+func (h *Hub) checkSince(ctx context.Context, all []*sql.Object, tick ids.Tick) error {
+	for _, o := range all {
+		first, err := h.firstTick(ctx, o)
+		if err != nil {
+			return err
+		}
+		if tick < first {
+			return reading.NotRetained(reading.Input{Name: o.Name, AsOf: tick}, first)
+		}
+	}
+	return nil
 }
 
 // firstTick returns the first tick at which a view has its name, or after which TRUNCATE has removed no record of a stream.

@@ -23,6 +23,8 @@ type Query struct {
 	// The query's rows are the routed rows with the columns pick, passed through ops if there are any.
 	pick []int
 	ops  []plan.Op
+
+	guard *guard // replaces pick and ops if the policies have subqueries
 }
 
 var errTooComplex = fault.SQL(fault.Unsupported, "0A000",
@@ -39,14 +41,22 @@ func Compile(c *catalogcache.Snapshot, p *plan.Plan) (*Query, error) {
 	if q.source, err = followed(c, scan, ops[0].Schema); err != nil {
 		return nil, err
 	}
-	for _, name := range scan.Columns {
-		q.pick = append(q.pick, q.source.Columns.Index(name))
-	}
-	if slices.Contains(q.pick, -1) {
-		return nil, errTooComplex
+	if q.pick, err = positions(q.source, scan.Columns); err != nil {
+		return nil, err
 	}
 	q.findRoute()
 	return q, nil
+}
+
+// positions finds columns in the rows of a feed.
+func positions(source *sql.Object, names []string) (at []int, _ error) {
+	for _, name := range names {
+		at = append(at, source.Columns.Index(name))
+	}
+	if slices.Contains(at, -1) {
+		return nil, errTooComplex
+	}
+	return at, nil
 }
 
 // chain returns the operators of all stages as one list: a scan, and then filters and projections.

@@ -1,6 +1,7 @@
 package fanout
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -51,6 +52,7 @@ type subscription struct {
 	ops     *dataflow.Fragment
 	memory  *reading.Holding
 	picked  record.Delta // see pick
+	members *memberships // nil unless the query has a guard
 }
 
 // Subscribe sends the rows and then the changes of a query, until ctx ends or an error occurs. It calls allowed before it sends rows, after each
@@ -73,11 +75,26 @@ func (h *Hub) Subscribe(ctx context.Context, q *Query, start Start, allowed func
 	}
 	m, joined := f.add(q, wake)
 	defer f.remove(q, m)
+	if q.guard != nil {
+		s.allowed = func() error { return cmp.Or(allowed(), q.checkCurrent(h.cfg.Catalog.Snapshot())) }
+		s.members = &memberships{s: s, guard: q.guard, wake: make(chan struct{}, 1)}
+		defer s.members.close()
+		watched, err := s.members.watch(ctx)
+		if err != nil {
+			return err
+		}
+		start.MinTick = max(start.MinTick, watched)
+	}
 
 	if start.After == 0 {
 		// A snapshot that is no older than the feed leaves no gap to catch up on.
 		start.MinTick = max(start.MinTick, joined)
 		if err := s.begin(ctx, start); err != nil {
+			return err
+		}
+	}
+	if s.members != nil {
+		if err := s.members.start(ctx); err != nil {
 			return err
 		}
 	}
@@ -89,23 +106,19 @@ func (h *Hub) Subscribe(ctx context.Context, q *Query, start Start, allowed func
 
 // begin chooses the starting tick and sends the snapshot.
 func (s *subscription) begin(ctx context.Context, start Start) error {
-	source := s.query.source
-	l, err := s.hub.Newest(ctx, source, max(start.MinTick, start.AsOf))
+	relations := s.query.relations()
+	l, err := s.hub.newestOfAll(ctx, relations, max(start.MinTick, start.AsOf))
 	if err == nil && s.group != nil {
 		if start.AsOf, err = s.group.agree(ctx, l.Tick); err == nil {
-			l, err = s.hub.Newest(ctx, source, start.AsOf)
+			l, err = s.hub.newestOfAll(ctx, relations, start.AsOf)
 		}
 	}
 	if err != nil {
 		return err
 	}
 	if start.AsOf > 0 {
-		first, err := s.hub.firstTick(ctx, source)
-		if err != nil {
+		if err := s.hub.checkSince(ctx, relations, start.AsOf); err != nil {
 			return err
-		}
-		if start.AsOf < first {
-			return reading.NotRetained(reading.Input{Name: source.Name, AsOf: start.AsOf}, first)
 		}
 		l.Tick = start.AsOf
 	}
@@ -136,7 +149,14 @@ func (s *subscription) follow(ctx context.Context, f *feed, m *member) error {
 		if err := s.drain(ctx, f, m); err != nil {
 			return err
 		}
-		if s.group != nil && uint64(s.sent) < s.group.wanted.Load() {
+		var watched <-chan struct{}
+		if s.members != nil {
+			if err := s.members.await(ctx, 0); err != nil {
+				return err
+			}
+			watched = s.members.wake
+		}
+		if s.group != nil && uint64(s.sent) < s.group.wanted.Load() || s.members != nil && len(s.members.suspects) > 0 {
 			f.wakeAfter(m, s.sent)
 		}
 		if report || s.group != nil {
@@ -147,13 +167,18 @@ func (s *subscription) follow(ctx context.Context, f *feed, m *member) error {
 		report = false
 		select {
 		case <-m.wake:
+		case <-watched:
 		case <-changed:
 		case <-ticker.C:
 			report = true
 		case <-ctx.Done():
-			return fault.Wrap(fault.KindOfContext(ctx), ctx.Err(), "subscription to %q ended", s.query.source.Name)
+			return s.ended(ctx)
 		}
 	}
+}
+
+func (s *subscription) ended(ctx context.Context) error {
+	return fault.Wrap(fault.KindOfContext(ctx), ctx.Err(), "subscription to %q ended", s.query.source.Name)
 }
 
 // drain sends all changes that the feed has routed so far, and returns the feed's error if it has ended.
@@ -165,16 +190,20 @@ func (s *subscription) drain(ctx context.Context, f *feed, m *member) error {
 		}
 	}
 	for _, t := range queue {
-		if err := s.send(t.tick, t.rows); err != nil {
+		if err := s.send(ctx, t.tick, t.rows); err != nil {
 			return err
 		}
 	}
-	s.sent = max(s.sent, done)
-	return ended
+	return cmp.Or(s.send(ctx, done, nil), ended)
 }
 
 // send applies the query to the routed rows of a tick and sends the result, unless the subscriber already has that tick. rows may be nil.
-func (s *subscription) send(tick ids.Tick, rows *record.Delta) error {
+func (s *subscription) send(ctx context.Context, tick ids.Tick, rows *record.Delta) (err error) {
+	if s.members != nil && tick > s.sent {
+		if err := s.members.advance(ctx, tick); err != nil {
+			return err
+		}
+	}
 	if tick <= s.sent {
 		return nil
 	}
@@ -186,7 +215,11 @@ func (s *subscription) send(tick ids.Tick, rows *record.Delta) error {
 	if err := s.allowed(); err != nil {
 		return err
 	}
-	rows, err := s.evaluate(tick, s.pick(rows))
+	if s.members != nil {
+		rows, err = s.members.evaluate(tick, rows)
+	} else {
+		rows, err = s.evaluate(tick, s.pick(rows))
+	}
 	if err != nil || rows.N == 0 {
 		return err
 	}
@@ -262,7 +295,7 @@ func (s *subscription) catchUp(ctx context.Context, through ids.Tick) error {
 		return err
 	}
 	defer leave()
-	r := &backlog{s: s, through: through}
+	r := &backlog{ctx: ctx, s: s, through: through}
 	if err := s.hub.read(ctx, source, s.sent, r); !r.ended {
 		return err
 	}
@@ -288,6 +321,7 @@ func (s *subscription) currentSource(ctx context.Context) (*sql.Object, error) {
 
 // backlog receives the ticks that a subscription reads itself.
 type backlog struct {
+	ctx     context.Context
 	s       *subscription
 	through ids.Tick
 	parts   tickParts
@@ -300,6 +334,9 @@ var errBacklogEnded = errors.New("the subscription no longer needs this reader")
 // Narrows is as for a feed.
 func (b *backlog) Narrows() {}
 
+// Eager ends the backlog as soon as it has reached its tick, which a subscription with memberships waits for.
+func (b *backlog) Eager() {}
+
 // Change implements Subscriber.
 func (b *backlog) Change(tick ids.Tick, rows *record.Delta, last bool) error {
 	if b.ended {
@@ -311,7 +348,7 @@ func (b *backlog) Change(tick ids.Tick, rows *record.Delta, last bool) error {
 	if !last {
 		return nil
 	}
-	b.err = b.s.send(tick, b.parts.take())
+	b.err = b.s.send(b.ctx, tick, b.parts.take())
 	if b.ended = b.err != nil || b.s.sent >= b.through; b.ended {
 		return errBacklogEnded
 	}

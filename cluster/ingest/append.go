@@ -6,7 +6,6 @@ import (
 
 	"google.golang.org/grpc/status"
 
-	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/internal/buffer"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
@@ -90,8 +89,9 @@ func (ap *Appender) start(ctx context.Context, req *millracev1.AppendRequest, po
 		answer(refusalOf(req, err))
 	}
 	def, err := ap.Applied.Stream(ctx, req.Stream)
+	underPolicies := false
 	if err == nil && !forwarded {
-		err = ap.Auth.Allow(ctx, access.Insert, ap.Auth.Relation(def.Name))
+		underPolicies, err = ap.Auth.AllowAppend(ctx, ap.Auth.Relation(def.Name))
 	}
 	if err != nil {
 		refuse(err)
@@ -119,13 +119,17 @@ func (ap *Appender) start(ctx context.Context, req *millracev1.AppendRequest, po
 			ap.Metrics.Appended(received)
 			answer(&millracev1.AppendResponse{RequestId: req.RequestId, Appended: []*millracev1.Appended{a}, Tick: a.Tick})
 		}
-		if err := ap.startBatch(ctx, job, pool); err != nil {
+		if err := ap.startBatch(ctx, job, pool, underPolicies); err != nil {
 			refuse(err)
 		}
 	case len(req.Records.GetRecords()) == 0:
 		answer(&millracev1.AppendResponse{RequestId: req.RequestId})
 	default:
-		if err := ap.checkRecords(req.Records.Records); err != nil {
+		err := ap.checkRecords(req.Records.Records)
+		if err == nil && underPolicies {
+			err = ap.CheckRecordPolicies(ctx, seen, def, req.Records.Records)
+		}
+		if err != nil {
 			refuse(err)
 			return
 		}
@@ -145,7 +149,7 @@ func (ap *Appender) start(ctx context.Context, req *millracev1.AppendRequest, po
 }
 
 // startBatch validates and compresses a client's batch, and starts its append. job.done is called unless it returns an error.
-func (ap *Appender) startBatch(ctx context.Context, job appendJob, pool *buffer.Pool) error {
+func (ap *Appender) startBatch(ctx context.Context, job appendJob, pool *buffer.Pool, underPolicies bool) error {
 	if job.forwarded { // the node that the client reached has done all this
 		ap.router.append(ctx, job.leasedFrom(pool))
 		return nil
@@ -158,6 +162,11 @@ func (ap *Appender) startBatch(ctx context.Context, job appendJob, pool *buffer.
 	}
 	if err := ap.checkBatch(job.stream, job.batch); err != nil {
 		return err
+	}
+	if underPolicies {
+		if err := ap.checkBatchPolicies(ctx, job); err != nil {
+			return err
+		}
 	}
 	who, writer, err := ap.tableWriter(ctx, job.stream, int(job.batch.Width))
 	if err != nil {

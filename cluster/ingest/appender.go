@@ -30,7 +30,7 @@ type Limits struct {
 // Authorizer identifies the client of a context and checks its privileges.
 type Authorizer interface {
 	Who(context.Context) (access.Identity, error)
-	Allow(context.Context, access.Privilege, access.Object) error
+	AllowAppend(context.Context, access.Object) (underPolicies bool, err error)
 	Relation(name string) access.Object
 }
 
@@ -79,10 +79,11 @@ type Deps struct {
 	Admission *Admission
 	Rates     *Rates
 
-	Auth  Authorizer
-	Audit Auditor
-	Keys  KeyFinder
-	Avro  AvroSchemas
+	Auth     Authorizer
+	Audit    Auditor
+	Keys     KeyFinder
+	Policies PolicyChecker
+	Avro     AvroSchemas
 
 	Metrics  Observer
 	Tracer   Tracer

@@ -41,14 +41,18 @@ func (ap *Appender) appendTogether(ctx context.Context, req *millracev1.AppendTo
 	writers := map[ids.StreamID]*rowguard.Writer{} // by the table's log
 	for _, part := range req.Streams {
 		def, err := ap.Applied.Stream(ctx, part.Stream)
+		underPolicies := false
 		if err == nil {
-			err = ap.Auth.Allow(ctx, access.Insert, ap.Auth.Relation(def.Name))
+			underPolicies, err = ap.Auth.AllowAppend(ctx, ap.Auth.Relation(def.Name))
 		}
 		if err == nil {
 			err = ap.checkWritable(ctx, def, false)
 		}
 		if err == nil {
 			err = ap.checkRecords(part.Records)
+		}
+		if err == nil && underPolicies {
+			err = ap.CheckRecordPolicies(ctx, seen, def, part.Records)
 		}
 		if err == nil {
 			err = set.AddRecords(def, part.Records)

@@ -1,13 +1,18 @@
 package pgcatalog
 
 import (
+	"cmp"
+	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/jackc/pgx/v5/pgtype"
 
+	"github.com/millrace/millrace/internal/access"
+	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql/deparse"
+	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -33,6 +38,62 @@ type Function struct {
 // relation is the function as something that is in a schema and has an owner.
 func (f *Function) relation() *Relation {
 	return &Relation{ID: f.ID, Name: f.Signature, Schema: f.Schema}
+}
+
+func (f *Function) object() access.Object { return access.Function(f.relation().Stored()) }
+
+// config returns pg_proc.proconfig.
+func (f *Function) config() Value {
+	if f.Is.SearchPath == nil {
+		return nil
+	}
+	schemas := make([]string, len(f.Is.SearchPath))
+	for i, name := range f.Is.SearchPath {
+		schemas[i] = cmp.Or(quoteIdent(name), `""`)
+	}
+	return []Value{"search_path=" + strings.Join(schemas, ", ")}
+}
+
+// functionACL returns pg_proc.proacl, which is NULL while a function has its initial privileges.
+func (r *rights) functionACL(on access.Object) Value {
+	owner := r.roleName(r.policy.Owner(on))
+	var grants []*internalv1.Grant
+	for _, g := range r.policy.Grants(on) {
+		if execute := uint32(access.Execute); g.Privileges&execute != 0 {
+			grants = append(grants, &internalv1.Grant{Role: g.Role, Grantor: g.Grantor, Privileges: execute, Grantable: g.Grantable})
+		}
+	}
+	items := append([]Value{aclItem(owner, owner, access.Execute, 0)}, r.aclItems(owner, grants)...)
+	switch {
+	case !access.PublicExecutes(r.policy.Grants(on)):
+		return items
+	case grants == nil:
+		return nil
+	}
+	return append(r.aclItems(owner, []*internalv1.Grant{{Privileges: uint32(access.Execute)}}), items...)
+}
+
+// functionNamed finds a user-defined function by its OID or its signature, or returns nil.
+func (x *execution) functionNamed(v Value) *Function {
+	text, ok := v.(string)
+	if !ok {
+		return x.madeFunction(v)
+	}
+	statements, err := parser.Parse("DROP FUNCTION " + text)
+	if err != nil || len(statements) != 1 {
+		return nil
+	}
+	drop, ok := statements[0].(*syntax.DropFunction)
+	if !ok {
+		return nil
+	}
+	signature, all := drop.Functions[0].Signature(), x.madeFunctions()
+	for _, schema := range append(slices.Clone(x.src.SearchPath()), syntax.PublicSchema) {
+		if i := slices.IndexFunc(all, func(f Function) bool { return f.object().Name == syntax.StoredName(schema, signature) }); i >= 0 {
+			return &all[i]
+		}
+	}
+	return nil
 }
 
 func (x *execution) madeFunctions() []Function {
@@ -85,7 +146,7 @@ func fillMadeFunctions(x *execution, add func(row)) {
 			"oid": OID(f.ID), "proname": f.Name, "pronamespace": f.relation().namespace(), "proowner": x.rights.ownerOf(f.relation()), "prolang": int64(14),
 			"procost": f.cost(), "prokind": "f", "proisstrict": f.Is.Strict, "proretset": f.Is.Rows != nil, "provolatile": f.Is.Volatility[:1], "proparallel": f.Is.Parallel[:1],
 			"proleakproof": f.Is.Leakproof, "pronargs": int64(len(args)), "pronargdefaults": int64(defaults), "prorettype": typeOfArgument(&f.Is.Result), "proargtypes": args,
-			"prosrc": f.Is.Written,
+			"prosrc": f.Is.Written, "prosecdef": f.Is.Definer, "proconfig": f.config(), "proacl": x.rights.functionACL(f.object()),
 		}
 		if len(f.Is.Rows) > 0 && f.Is.Rows[0].Name != "" { // which are arguments to PostgreSQL
 			all, modes := append([]Value{}, args...), []Value{}
@@ -133,6 +194,9 @@ func fillRoutines(x *execution, add func(row)) {
 			"type_udt_name": udtName(uint32(oid)), "routine_body": "SQL", "routine_definition": f.Is.Written, "external_language": "SQL", "parameter_style": "GENERAL",
 			"is_deterministic": yesNo(f.Is.Volatility == "immutable"), "sql_data_access": "MODIFIES", "is_null_call": yesNo(f.Is.Strict), "schema_level_routine": "YES",
 			"max_dynamic_result_sets": int64(0), "security_type": "INVOKER", "as_locator": "NO", "is_udt_dependent": "NO", "dtd_identifier": "0",
+		}
+		if f.Is.Definer {
+			r["security_type"] = "DEFINER"
 		}
 		if f.Is.JavaScript {
 			r["routine_body"], r["external_language"] = "EXTERNAL", "JAVASCRIPT"

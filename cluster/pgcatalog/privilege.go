@@ -191,7 +191,14 @@ func (t privilegeTest) has(x *execution, role uint64, self bool, a []Value) bool
 			}
 		}
 	default:
-		return true
+		if t.allowed != "EXECUTE" {
+			return true
+		}
+		f := x.functionNamed(a[0])
+		if f == nil { // a built-in function
+			return true
+		}
+		on = f.object()
 	}
 	has, grantable := p.Privileges(role, on)
 	for want := range strings.SplitSeq(text(a[len(a)-1]), ",") {

@@ -111,7 +111,7 @@ var aclLetters = []struct {
 	letter string
 }{
 	{access.Insert, "a"}, {access.Select, "r"}, {access.Update, "w"}, {access.Delete, "d"}, {access.Truncate, "D"}, {access.References, "x"}, {access.Trigger, "t"},
-	{access.Usage, "U"}, {access.Create, "C"},
+	{access.Execute, "X"}, {access.Usage, "U"}, {access.Create, "C"},
 }
 
 func aclItem(grantee, grantor string, has, grantable access.Privilege) string {

@@ -33,9 +33,9 @@ type Relation struct {
 	Name       string
 	Schema     *Schema // nil: public
 	View       bool
-	Plain      bool // of a view: it isn't materialized
-	Barrier    bool // a plain view with security_barrier
-	System     bool // it is the server's own: lists of what users have made leave it out
+	Plain      bool     // of a view: it isn't materialized
+	Options    []string // of a plain view, as reloptions has them
+	System     bool     // it is the server's own: lists of what users have made leave it out
 	Columns    record.Schema
 	Key        []int      // columns that identify a row; nil: none do, or a primary key does that is among Uniques
 	KeyName    string     // of a table's Key

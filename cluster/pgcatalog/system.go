@@ -78,10 +78,14 @@ func (r *Relation) persistence() string {
 }
 
 func (r *Relation) options() Value {
-	if r.Barrier {
-		return []Value{"security_barrier=true"}
+	if r.Options == nil {
+		return nil
 	}
-	return nil
+	out := make([]Value, len(r.Options))
+	for i, option := range r.Options {
+		out[i] = option
+	}
+	return out
 }
 
 func fillClasses(x *execution, add func(row)) {

@@ -88,6 +88,7 @@ func (onlySystem) UserType(string) *syntax.UserType                       { retu
 func (onlySystem) MadeFunctions(string) []*syntax.Function                { return nil }
 func (onlySystem) NamesOf(uint64) map[string]sql.Former                   { return nil }
 func (onlySystem) Allow(*sql.Object, access.Privilege, *sql.Object) error { return nil }
+func (onlySystem) DefinerName(*sql.Object) string                         { return "" }
 func (onlySystem) Locale() *record.Locale                                 { return nil }
 func (onlySystem) Fold(e *plan.Expr) (record.Value, error) {
 	return expr.Evaluate(e)

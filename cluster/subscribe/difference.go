@@ -5,6 +5,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"github.com/millrace/millrace/cluster/reading"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/views"
@@ -15,9 +16,27 @@ const maxShares = 64
 
 var errShareTooLarge = errors.New("the rows of one share do not fit in memory")
 
+// Difference is difference within the memory of a statement. If the result does not fit, the error has the reason views.ReasonTickNotRetained.
+func Difference(schema record.Schema, memory *reading.Holding, scan func(add func(rows *record.Delta, sign int64) error) error) (*record.Delta, error) {
+	limit, held := memory.Limit()/2, int64(0) // the scan needs memory too
+	return differenceWithin(schema, limit, scan, func(bytes int64) error {
+		more := max(bytes-held, 0)
+		held += more
+		return memory.Add(more)
+	}, func() error {
+		return fault.SQL(fault.Exhausted, "53200", "the rows that change at one tick exceed %d MiB, which is half of the query memory; subscribe again without AFTER TICK", limit>>20).
+			WithReason(views.ReasonTickNotRetained)
+	})
+}
+
 // difference sums the weighted rows that scan passes to add, within limit bytes of memory. Only the result must fit: if the input does not, it is
 // scanned several times, for one share of the rows each time.
 func difference(schema record.Schema, limit int64, scan func(add func(rows *record.Delta, sign int64) error) error) (*record.Delta, error) {
+	return differenceWithin(schema, limit, scan, func(int64) error { return nil }, func() error { return differenceTooLarge(limit) })
+}
+
+// differenceWithin reports the memory in use to holds, and fails with the result of tooLarge.
+func differenceWithin(schema record.Schema, limit int64, scan func(func(*record.Delta, int64) error) error, holds func(bytes int64) error, tooLarge func() error) (*record.Delta, error) {
 	result := newNetChange(schema)
 	for share, shares := uint64(0), uint64(1); share < shares; {
 		part := newNetChange(schema)
@@ -30,7 +49,7 @@ func difference(schema record.Schema, limit int64, scan func(add func(rows *reco
 			if result.bytes+part.bytes > limit {
 				return errShareTooLarge
 			}
-			return nil
+			return holds(result.bytes + part.bytes)
 		})
 		switch {
 		case result.bytes+part.bytes <= limit && err != nil:
@@ -43,7 +62,7 @@ func difference(schema record.Schema, limit int64, scan func(add func(rows *reco
 		case shares < maxShares && result.bytes < limit-limit/8:
 			result, share, shares = newNetChange(schema), 0, 4*shares
 		default:
-			return nil, differenceTooLarge(limit)
+			return nil, tooLarge()
 		}
 	}
 	return result.delta(), nil

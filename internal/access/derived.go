@@ -19,7 +19,7 @@ type Derived struct {
 type Source struct {
 	Object
 	Internal bool   // one of the cluster's own tables, which members of pg_monitor may read
-	Through  string // the plain view whose owner reads it; empty: the owner of the derived relation
+	Through  string // the plain view or SECURITY DEFINER function whose owner reads it; empty: the owner of the derived relation
 }
 
 // gap is a privilege that the owner of a derived relation lacks on a source.
@@ -74,7 +74,7 @@ func (p *Policy) findGaps(all map[string]Derived, name string, filtered bool) []
 			continue
 		}
 		has, _ := p.Privileges(owner, source.Object)
-		if source.Internal && p.holds[owner][monitor] {
+		if source.Internal && p.holds[owner][monitor] || has&Execute != 0 {
 			has |= Select
 		}
 		checkRows := p.CheckAllRows
@@ -118,6 +118,8 @@ func (p *Policy) refuseGaps(gaps map[string][]gap, want Privilege, on Object) er
 		}
 		if g.on.Class == Schema {
 			lacks = Usage
+		} else if g.on.isFunction() {
+			lacks = Execute
 		}
 		e := fault.New(fault.Denied, "permission denied for %s: %s uses it with the privileges of its owner, which lacks them; GRANT %s ON %s TO %s",
 			g.on, Quoted(g.via), lacks, g.on.target(), Quoted(p.byID[g.owner].GetName()))

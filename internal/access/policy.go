@@ -46,19 +46,20 @@ const PublicRole = "public"
 
 // Policy is who may do what, by one state of the catalog. It never changes.
 type Policy struct {
-	def          *internalv1.Access
-	byID         map[uint64]*internalv1.RoleDef
-	byName       map[string]*internalv1.RoleDef
-	holds        map[uint64]map[uint64]bool // of each role: itself, and all that it is a member of, directly or not
-	objects      map[objectKey]*internalv1.ObjectAccess
-	schemas      map[string]bool // those that somebody has made
-	tokens       map[[sha256.Size]byte]tokenOf
-	gaps         map[string][]gap  // by derived relation
-	filteredGaps map[string][]gap  // the same, for a reader whose plan enforces restrictions
-	exposes      map[string]string // see Derived.Exposes
-	auditsReads  bool
-	secret       []byte
-	clock        func() time.Time
+	def            *internalv1.Access
+	byID           map[uint64]*internalv1.RoleDef
+	byName         map[string]*internalv1.RoleDef
+	holds          map[uint64]map[uint64]bool // of each role: itself, and all that it is a member of, directly or not
+	objects        map[objectKey]*internalv1.ObjectAccess
+	schemas        map[string]bool // those that somebody has made
+	tokens         map[[sha256.Size]byte]tokenOf
+	gaps           map[string][]gap  // by derived relation
+	filteredGaps   map[string][]gap  // the same, for a reader whose plan enforces restrictions
+	exposes        map[string]string // see Derived.Exposes
+	auditsReads    bool
+	restrictsCalls bool
+	secret         []byte
+	clock          func() time.Time
 }
 
 type objectKey struct {
@@ -114,6 +115,7 @@ func NewPolicy(def *internalv1.Access, schemas ...*internalv1.SchemaDef) *Policy
 	for _, o := range def.GetObjects() {
 		p.objects[objectKey{o.Class, o.Name}] = o
 		p.auditsReads = p.auditsReads || o.AuditReads
+		p.restrictsCalls = p.restrictsCalls || !PublicExecutes(o.Grants)
 	}
 	return p
 }
@@ -332,6 +334,9 @@ func (p *Policy) CreateJavaScript(who Identity) error {
 
 // Privileges returns what a role may do with an object, and what of it it may grant to others.
 func (p *Policy) Privileges(role uint64, on Object) (has, grantable Privilege) {
+	if on.isFunction() {
+		return p.onFunction(role, on)
+	}
 	all := All(on.Class)
 	if r := p.byID[role]; r.GetSuperuser() || p.owns(role, on) {
 		return all, all

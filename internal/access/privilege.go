@@ -20,9 +20,12 @@ const (
 	Trigger                          // likewise
 	Create                           // objects in a schema
 	Usage                            // of a schema, or of a connection for a source or sink
+	Execute                          // of a function
+	// NoExecute, in a grant to PUBLIC, records that PUBLIC has lost EXECUTE. PUBLIC has it on a function without such a grant.
+	NoExecute
 )
 
-var privilegeNames = []string{"SELECT", "INSERT", "UPDATE", "DELETE", "TRUNCATE", "REFERENCES", "TRIGGER", "CREATE", "USAGE"}
+var privilegeNames = []string{"SELECT", "INSERT", "UPDATE", "DELETE", "TRUNCATE", "REFERENCES", "TRIGGER", "CREATE", "USAGE", "EXECUTE"}
 
 // String lists the privileges as GRANT has them.
 func (p Privilege) String() string {
@@ -122,6 +125,9 @@ func (o Object) target() string {
 		return "FOREIGN SERVER " + Quoted(o.Name)
 	case Dashboard:
 		return "DASHBOARD " + Quoted(o.Name)
+	}
+	if o.isFunction() {
+		return "FUNCTION " + printableName(o.Name)
 	}
 	return Quoted(o.Name)
 }

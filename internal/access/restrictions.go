@@ -47,6 +47,16 @@ func (p *Policy) CheckAllRows(who Identity, want Privilege, on Object) error {
 	return nil
 }
 
+// CheckAppend is Check of INSERT for a request that appends records, and that can test them against the policies of a stream. It reports whether
+// the request must do so.
+func (p *Policy) CheckAppend(who Identity, on Object) (underPolicies bool, err error) {
+	if on.Kind != "stream" || !p.RowSecurity(who, on.Name) {
+		return false, p.Check(who, Insert, on)
+	}
+	err = cmp.Or(p.Granted(who, Insert, on), p.CheckFilterable(who, Insert, on), p.Sources(Insert, on))
+	return err == nil, err
+}
+
 // CheckRestricted is like Check, but accepts a restricted client.
 func (p *Policy) CheckRestricted(who Identity, want Privilege, on Object) error {
 	if err := p.Granted(who, want&^p.OnAnyColumn(who.Role, on), on); err != nil || p.IsSuperuser(who) {

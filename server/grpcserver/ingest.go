@@ -32,7 +32,8 @@ func (s *Ingest) DescribeStream(ctx context.Context, req *millracev1.DescribeStr
 		if slices.Contains(metadata.ValueFromIncomingContext(ctx, access.PurposeHeader), access.PurposeRead) {
 			other, wanted = wanted, other
 		}
-		if on := s.Auth.Relation(def.Name); s.Auth.Check(ctx, other, on) != nil {
+		on := s.Auth.Relation(def.Name)
+		if underPolicies, _ := s.Auth.CheckAppend(ctx, on); !underPolicies && s.Auth.Check(ctx, other, on) != nil {
 			err = s.Auth.Allow(ctx, wanted, on)
 		}
 	}

@@ -7,7 +7,6 @@ import (
 
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/ingest"
-	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/internal/internaltable"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record/sample"
@@ -83,7 +82,8 @@ func (b *ingestBackend) Execute(ctx context.Context, statement string) error {
 
 // Append implements httpingest.Backend.
 func (b *ingestBackend) Append(ctx context.Context, stream string, records []*millracev1.Record) (uint64, error) {
-	return b.appendWith(ctx, stream, func(ctx context.Context, s *session.Session) error { return s.AppendRecords(ctx, stream, records) })
+	all := func() []*millracev1.Record { return records }
+	return b.appendWith(ctx, stream, all, func(ctx context.Context, s *session.Session) error { return s.AppendRecords(ctx, stream, records) })
 }
 
 // AppendOnce implements httpingest.Backend. Where keys cannot be stored it appends anyway, because earlier releases accepted such requests.
@@ -93,7 +93,7 @@ func (b *ingestBackend) AppendOnce(ctx context.Context, stream string, records [
 	case keys != nil && !c.Internal(keys):
 		out.Ignored = "the cluster needs the name " + keys.Name + " for an internal table; rename that relation"
 	default:
-		_, err = b.appendWith(ctx, stream, func(ctx context.Context, _ *session.Session) error {
+		_, err = b.appendWith(ctx, stream, nil, func(ctx context.Context, _ *session.Session) error {
 			tick, repeated, err := b.Dedup.AppendOnce(ctx, stream, records, key)
 			out.Tick, out.Repeated = uint64(tick), repeated
 			return err
@@ -106,7 +106,15 @@ func (b *ingestBackend) AppendOnce(ctx context.Context, stream string, records [
 
 // AppendSamples implements httpingest.Backend.
 func (b *ingestBackend) AppendSamples(ctx context.Context, stream string, samples *sample.Batch, metrics []sample.Metadata) (uint64, error) {
-	return b.appendWith(ctx, stream, func(ctx context.Context, s *session.Session) error {
+	all := func() []*millracev1.Record {
+		records := make([]*millracev1.Record, samples.Len())
+		for i := range records {
+			value, _ := samples.Record(i)
+			records[i] = &millracev1.Record{Value: value}
+		}
+		return records
+	}
+	return b.appendWith(ctx, stream, all, func(ctx context.Context, s *session.Session) error {
 		if err := b.Metadata.Store(ctx, stream, metrics); err != nil || samples.Len() == 0 { // first, so that a retry duplicates no sample
 			return err
 		}
@@ -114,11 +122,19 @@ func (b *ingestBackend) AppendSamples(ctx context.Context, stream string, sample
 	})
 }
 
-// appendWith calls write if the client may append to a stream, and returns the tick of the append.
-func (b *ingestBackend) appendWith(ctx context.Context, stream string, write func(context.Context, *session.Session) error) (uint64, error) {
+// appendWith calls write if the client may append to a stream, and returns the tick of the append. Under row-level security, it first tests the
+// result of records, which is nil if write does so itself.
+func (b *ingestBackend) appendWith(ctx context.Context, stream string, records func() []*millracev1.Record, write func(context.Context, *session.Session) error) (uint64, error) {
 	ctx, cancel := context.WithTimeout(ctx, b.StatementTimeout)
 	defer cancel()
-	if err := b.Auth.Allow(ctx, access.Insert, b.Auth.Relation(stream)); err != nil {
+	underPolicies, err := b.Auth.AllowAppend(ctx, b.Auth.Relation(stream))
+	if underPolicies && records != nil {
+		var def *millracev1.Stream
+		if def, err = b.Applied.Stream(ctx, stream); err == nil {
+			err = b.Appender.CheckRecordPolicies(ctx, 0, def, records())
+		}
+	}
+	if err != nil {
 		return 0, err
 	}
 	s, err := b.session(ctx)

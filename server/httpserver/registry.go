@@ -46,6 +46,9 @@ func (s *Server) authorizeRegistry(r *http.Request) error {
 		if has(all, access.Insert) || unmade {
 			return p.Standing(who)
 		}
+		if underPolicies, _ := s.Auth.CheckAppend(ctx, s.Auth.Relation(topic.Name)); underPolicies {
+			return nil
+		}
 		return s.Auth.Check(ctx, access.Insert, topic)
 	}
 	return p.Owns(who, topic)

@@ -16,6 +16,7 @@ import (
 	"github.com/millrace/millrace/partition"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/record/formats"
 )
 
 // Deps is what the server needs of its node.
@@ -73,6 +74,8 @@ type Appender interface {
 	AdmitAvro(context.Context, *millracev1.Stream, iter.Seq[[]byte]) (*millracev1.Stream, error)
 	// KeyExtractor lends a function that returns the key of a table's record as text, or false if the record is not a row.
 	KeyExtractor(*millracev1.Stream) (keyOf func(value []byte) (key []byte, ok bool), release func(), err error)
+	// CheckPolicies tests a batch of the client of ctx against the INSERT policies of a stream.
+	CheckPolicies(ctx context.Context, seen ids.Tick, def *millracev1.Stream, raw []byte, m formats.Meta) error
 	// RowGuard appends to tables for clients that lack UPDATE.
 	RowGuard() rowguard.Guard
 }

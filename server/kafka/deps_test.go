@@ -67,3 +67,7 @@ type fixedCatalog struct {
 }
 
 func (c fixedCatalog) State() *internalv1.ClusterState { return c.state }
+
+func (k *kit) CheckPolicies(context.Context, ids.Tick, *millracev1.Stream, []byte, formats.Meta) error {
+	return errors.New("the test's node has no policies")
+}

@@ -242,6 +242,9 @@ func (p *produced) append(ctx context.Context, part *producedPart) (err error) {
 	at, stream := t.place(int(part.index))
 	batch := partition.RecordBatch{Partition: at, Stream: stream, Body: body, Lease: part.lease, CRC: crc, Unpacked: head.Unpacked, Width: uint32(width), Renames: t.def.Renames, Wait: p.wait, Gone: ctx.Done()}
 	// Authorization is the last check. All checks precede the transaction, which a refused batch must not join or count against.
+	if err := p.checkPolicies(ctx, part, batch); err != nil {
+		return err
+	}
 	rows, err := p.inspectRows(part, &batch)
 	if err != nil {
 		return err

@@ -36,6 +36,22 @@ func (p *produced) inspectRows(part *producedPart, batch *partition.RecordBatch)
 	return rows, nil
 }
 
+// isStream reports whether a topic is the log of a stream, and not that of a table or view.
+func (t *topic) isStream() bool { return t.view == 0 && len(t.def.GetStream().GetPrimaryKey()) == 0 }
+
+// checkPolicies tests the records of a client under row-level security against the INSERT policies of a stream.
+func (p *produced) checkPolicies(ctx context.Context, part *producedPart, batch partition.RecordBatch) error {
+	t := part.topic
+	if p.who.inside || !p.s.view.Policy().RowSecurity(p.who.is.Identity, t.name) {
+		return nil
+	}
+	err := p.s.appender.CheckPolicies(ctx, 0, t.def.Stream, batch.Body, formats.Meta{Partition: ids.PartitionID(part.index), Schema: t.def.Stream.Schema, Kafka: true})
+	if fault.Retryable(err) { // the client may send the batch again, so its later batches must not overtake it
+		p.s.logs.Missed(batch)
+	}
+	return err
+}
+
 // insertRows appends the batch of a client that lacks UPDATE, and waits for the result: a batch that must be sent again must not be overtaken.
 func (p *produced) insertRows(ctx context.Context, t *topic, rows *rowguard.Batch, batch partition.RecordBatch, idempotent bool) (res replica.AppendResult, err error) {
 	err = p.s.appender.RowGuard().Append(ctx, []*rowguard.Batch{rows}, idempotent, func([]*rowguard.Batch) {

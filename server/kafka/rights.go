@@ -65,6 +65,8 @@ func (c *client) checkTopic(t *topic, name string) error {
 	switch {
 	case c.rule.owner:
 		err = p.Owns(c.is.Identity, relation(name))
+	case c.rule.topics == access.Insert && t != nil && t.isStream() && p.RowSecurity(c.is.Identity, name): // Produce tests the records
+		_, err = p.CheckAppend(c.is.Identity, access.Object{Class: access.Relation, Name: name, Kind: "stream"})
 	case !c.rule.any:
 		err = p.Check(c.is.Identity, c.rule.topics, relation(name))
 	case !c.has(anyRight, name):

@@ -82,6 +82,12 @@ func (c *caller) recheck(ctx context.Context) error {
 		if by == p {
 			continue
 		}
+		if is.want == access.Insert {
+			if underPolicies, _ := p.CheckAppend(who, is.on); underPolicies { // each append is then authorized by itself
+				delete(c.allowed, is)
+				continue
+			}
+		}
 		if err := p.Check(who, is.want, is.on); err != nil {
 			return err
 		}

@@ -86,6 +86,27 @@ func (g *Gate) Allow(ctx context.Context, want access.Privilege, on access.Objec
 	return err
 }
 
+// AllowAppend is Allow of INSERT for a request that appends records. It reports whether they must be tested against the policies of a stream.
+func (g *Gate) AllowAppend(ctx context.Context, on access.Object) (underPolicies bool, err error) {
+	if underPolicies, err = g.CheckAppend(ctx, on); fault.KindOf(err) == fault.Denied {
+		who, _ := g.Who(ctx)
+		g.Audit.Refused(who, "APPEND", on.Name, err)
+	}
+	return underPolicies, err
+}
+
+// CheckAppend is AllowAppend without the audit log.
+func (g *Gate) CheckAppend(ctx context.Context, on access.Object) (underPolicies bool, err error) {
+	if err := g.Check(ctx, access.Insert, on); err == nil || !fault.HasReason(err, access.ReasonRowSecurity) {
+		return false, err
+	}
+	who, err := g.Who(ctx)
+	if err != nil {
+		return false, err
+	}
+	return g.Applied.Policy().CheckAppend(who, on)
+}
+
 // Check is Allow without the audit log, for probing a privilege.
 func (g *Gate) Check(ctx context.Context, want access.Privilege, on access.Object) error {
 	if c, ok := ctx.Value(callerKey{}).(*caller); ok {

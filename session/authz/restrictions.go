@@ -19,15 +19,45 @@ func objectOf(o *sql.Object) access.Object {
 
 // Allow implements sql.Guard.
 func (pr *Principal) Allow(o *sql.Object, want access.Privilege, through *sql.Object) error {
-	if through == nil {
-		return pr.Check(want, objectOf(o))
-	}
 	c := pr.catalog.Snapshot()
+	if user := pr.within(c, through); user != nil {
+		if o.Kind != syntax.ObjectFunction {
+			return user.Check(want, objectOf(o))
+		}
+		if !c.Policy.RestrictsCalls() {
+			return nil
+		}
+		return c.Policy.CheckCall(user.Current(), access.Function(c.SignatureOf(o.ID)))
+	}
 	if c.Sink(through.Name) != nil { // a sink's dead letters are governed by the privileges on the sink
 		return nil
 	}
 	owner := c.Policy.OwnerOf(objectOf(through))
 	return cmp.Or(ownerHas(c.Policy, owner, want, o, through), c.Policy.CheckAllRows(owner, want, objectOf(o)))
+}
+
+// within returns the current user within a function, or pr if through is nil. It returns nil for a plain view. A function that is no longer a
+// SECURITY DEFINER has the privileges of the session.
+func (pr *Principal) within(c *catalogcache.Snapshot, through *sql.Object) *Principal {
+	if through == nil {
+		return pr
+	}
+	if through.Kind != syntax.ObjectFunction {
+		return nil
+	}
+	if function, ok := c.Definer(through.ID); ok {
+		return New(pr.catalog, c.Policy.OwnerOf(function))
+	}
+	return pr
+}
+
+// DefinerName is sql.DefinerCatalog.DefinerName in a catalog. The functions of the superusers run as admin, if that role exists.
+func DefinerName(c *catalogcache.Snapshot, function *sql.Object) string {
+	on, ok := c.Definer(function.ID)
+	if !ok {
+		return ""
+	}
+	return cmp.Or(c.Policy.RoleByID(c.Policy.Owner(on)), c.Policy.Role(access.Admin)).GetName()
 }
 
 // ownerHas requires privileges of a plain view's owner. As in PostgreSQL, it needs no USAGE on the schema.
@@ -39,10 +69,11 @@ func ownerHas(p *access.Policy, owner access.Identity, want access.Privilege, o,
 		want, syntax.Quoted(o.Name), syntax.Quoted(RoleName(p, owner.Role)))
 }
 
-// Restrict is sql.RestrictingGuard.Restrict in a catalog. Behind a plain view, the policies of the view's owner apply.
+// Restrict is sql.RestrictingGuard.Restrict in a catalog. Behind a plain view or a SECURITY DEFINER function, the policies of its owner apply.
 func (pr *Principal) Restrict(c *catalogcache.Snapshot, o *sql.Object, want access.Privilege, through *sql.Object) (_ *sql.Restriction, err error) {
 	p, who, on := c.Policy, pr.Current(), objectOf(o)
-	if through == nil {
+	if user := pr.within(c, through); user != nil {
+		who = user.Current()
 		err = p.CheckRestricted(who, want, on)
 	} else {
 		who = p.OwnerOf(objectOf(through))

@@ -87,7 +87,7 @@ var rules = map[reflect.Type]rule{
 	reflect.TypeFor[*syntax.RebuildView]():      statementRule(func(pr *Principal, st *syntax.RebuildView) error { return pr.Owns(st.Name) }),
 	reflect.TypeFor[*syntax.ChangeView]():       statementRule(func(pr *Principal, st *syntax.ChangeView) error { return pr.Owns(st.Name) }),
 	reflect.TypeFor[*syntax.ControlView]():      statementRule((*Principal).mayControlView),
-	reflect.TypeFor[*syntax.SetBarrier]():       statementRule(func(pr *Principal, st *syntax.SetBarrier) error { return pr.Owns(st.Name) }),
+	reflect.TypeFor[*syntax.SetViewOptions]():   statementRule(func(pr *Principal, st *syntax.SetViewOptions) error { return pr.Owns(st.Name) }),
 	reflect.TypeFor[*syntax.AlterPartitions]():  statementRule(func(pr *Principal, st *syntax.AlterPartitions) error { return pr.Owns(st.Name) }),
 	reflect.TypeFor[*syntax.Rename]():           statementRule((*Principal).MayRename),
 	reflect.TypeFor[*syntax.Comment]():          statementRule((*Principal).mayComment),

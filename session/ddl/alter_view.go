@@ -94,11 +94,14 @@ func (ex *Executor) rebuildCommand(c *catalogcache.Snapshot, view *sql.Object, c
 	return &internalv1.CreateView{Def: catalog.Rebuilt(old, rebuilt), Replace: true, Rebuilds: view.ID, ChangesColumns: retype}, nil
 }
 
-// SetBarrier changes the option security_barrier of a plain view. The names in its text keep their meaning.
-func (ex *Executor) SetBarrier(ctx context.Context, st *syntax.SetBarrier, out result.Output) (string, error) {
+// SetViewOptions changes the options of a plain view. The names in its text keep their meaning.
+func (ex *Executor) SetViewOptions(ctx context.Context, st *syntax.SetViewOptions, out result.Output) (string, error) {
+	if err := ex.requireSyntax(st.Src); err != nil {
+		return "", err
+	}
 	return ex.alterView(ctx, "ALTER VIEW", syntax.ObjectPlainView, st.Name, st.IfExists, out, func(c *catalogcache.Snapshot, view *sql.Object) (err error) {
 		def := proto.CloneOf(c.State.PlainViews[slices.IndexFunc(c.State.PlainViews, func(v *internalv1.PlainViewDef) bool { return v.Id == view.ID })])
-		if def.Sql, err = parser.WithBarrier(def.Sql, st.Barrier); err == nil {
+		if def.Sql, err = parser.WithPlainViewOptions(def.Sql, st.Apply(parser.ViewOptionsOf(def.Sql))); err == nil {
 			_, err = ex.tx.Propose(ctx, &internalv1.Command{Op: &internalv1.Command_CreatePlainView{CreatePlainView: &internalv1.CreatePlainView{Def: def, Replace: true}}})
 		}
 		return err

@@ -277,7 +277,7 @@ func (ex *Executor) CreatePlainView(ctx context.Context, st *syntax.CreatePlainV
 	if err := ex.tx.BeginDDL(tag); err != nil {
 		return "", err
 	}
-	hadBarrier := false
+	var had syntax.ViewOptions
 	err := ex.createReader(ctx, st.Text(), out, func(ctx context.Context) error {
 		v, err := resolve.Plan(ctx, ex.names, func(c sql.Catalog) (checkedView, error) {
 			columns, depends, err := compile.CheckPlainView(st, c)
@@ -294,7 +294,7 @@ func (ex *Executor) CreatePlainView(ctx context.Context, st *syntax.CreatePlainV
 		}
 		def := &internalv1.PlainViewDef{Name: st.Name, Sql: st.Text(), Columns: catalogcache.ColumnsOf(v.columns), DependsOn: v.depends, Metric: st.Metric}
 		if old := ex.catalog.Snapshot().ByName[def.Name]; old != nil && old.Kind == syntax.ObjectPlainView {
-			hadBarrier = parser.IsBarrier(old.Text)
+			had = parser.ViewOptionsOf(old.Text)
 		}
 		ex.keepDeclared(def)
 		def.Reported = v.reported
@@ -307,7 +307,11 @@ func (ex *Executor) CreatePlainView(ctx context.Context, st *syntax.CreatePlainV
 	if err == nil {
 		err = ex.warnOfLocale(ctx, &st.CreateView, compile.LiteralWarning, out)
 	}
-	if err == nil && hadBarrier && !st.Barrier {
+	if err == nil && had.Invoker && !st.Invoker {
+		err = out.Notice("01000", fmt.Sprintf("view %q has lost the option security_invoker, so it now reads with the privileges and policies of its owner; "+
+			"to keep the option, use ALTER VIEW ... SET (security_invoker)", st.Name))
+	}
+	if err == nil && had.Barrier && !st.Barrier {
 		err = out.Notice("01000", fmt.Sprintf("view %q has lost the option security_barrier, so its readers may learn of the rows that it hides; "+
 			"to keep the option, use ALTER VIEW ... SET (security_barrier)", st.Name))
 	}

@@ -21,6 +21,13 @@ import (
 )
 
 func (ex *Executor) CreateFunction(ctx context.Context, st *syntax.CreateFunction, out result.Output) (string, error) {
+	st, err := ex.withOwnPath(st)
+	if err == nil {
+		err = ex.requireSyntax(st.Src)
+	}
+	if err != nil {
+		return "", err
+	}
 	if st.Body != nil {
 		if err := ex.requireSyntax(st.Body.Src); err != nil {
 			return "", err
@@ -158,6 +165,9 @@ func (ex *Executor) AlterFunction(ctx context.Context, st *syntax.AlterFunction,
 	name, err := ex.names.FunctionSignature(ctx, &st.Function)
 	if err != nil {
 		return "", err
+	}
+	if st.SetsDefiner || st.SetsPath {
+		return ex.alterFunctionSecurity(ctx, st, name, out)
 	}
 	if st.Owner != nil {
 		return ex.roles.ChangeOwner(ctx, &syntax.ChangeOwner{Base: st.Base, Kind: syntax.ObjectFunction, Name: name, Owner: *st.Owner}, out)

@@ -7,8 +7,10 @@ import (
 
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/pgcatalog"
+	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/session/authz"
 	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/syntax"
 )
@@ -17,7 +19,12 @@ import (
 type Assumptions struct {
 	calls     []assumedCall
 	functions map[uint64]string // the definitions, by ID
+	entered   []enteredFunction
+	definers  map[uint64]string // the values of current_user, by the function's ID
 }
+
+// enteredFunction is a check of EXECUTE.
+type enteredFunction struct{ function, through *sql.Object }
 
 type assumedCall struct {
 	name   string
@@ -61,6 +68,38 @@ func (c assumingCatalog) SystemFunction(name string) *sql.SystemFunction {
 	return &recording
 }
 
+// Allow implements sql.Guard.
+func (c assumingCatalog) Allow(o *sql.Object, want access.Privilege, through *sql.Object) error {
+	if o.Kind == syntax.ObjectFunction {
+		c.to.entered = append(c.to.entered, enteredFunction{o, through})
+	}
+	return c.guardedCatalog.Allow(o, want, through)
+}
+
+// DefinerName implements sql.DefinerCatalog.
+func (c assumingCatalog) DefinerName(function *sql.Object) string {
+	if c.to.definers == nil {
+		c.to.definers = map[uint64]string{}
+	}
+	c.to.definers[function.ID] = c.guardedCatalog.DefinerName(function)
+	return c.to.definers[function.ID]
+}
+
+// CallsDefiner reports whether the plan contains a SECURITY DEFINER function.
+func (a *Assumptions) CallsDefiner() bool {
+	return slices.ContainsFunc(a.entered, func(e enteredFunction) bool { return e.function.Definer })
+}
+
+// CheckCalls returns an error if a role may no longer call the plan's functions.
+func (a *Assumptions) CheckCalls(role *authz.Principal) error {
+	for _, e := range a.entered {
+		if err := role.Allow(e.function, access.Execute, e.through); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // MadeFunctions implements sql.FunctionCatalog.
 func (c assumingCatalog) MadeFunctions(name string) []*syntax.Function {
 	found := c.guardedCatalog.MadeFunctions(name)
@@ -80,8 +119,13 @@ func functionText(c *catalogcache.Snapshot, id uint64) string {
 	return ""
 }
 
-// SameFunctions reports whether the functions still have their definitions.
+// SameFunctions reports whether the functions still have their definitions, and their values of current_user.
 func (a *Assumptions) SameFunctions(c *catalogcache.Snapshot) bool {
+	for id, name := range a.definers {
+		if authz.DefinerName(c, &sql.Object{ID: id}) != name {
+			return false
+		}
+	}
 	for id, text := range a.functions {
 		if functionText(c, id) != text {
 			return false

@@ -39,6 +39,13 @@ func (nr *Resolver) SearchPath(c *catalogcache.Snapshot) []string {
 	return out
 }
 
+// ForFunction returns the names of the body of a function with SET search_path. They never denote temporary objects.
+func (nr *Resolver) ForFunction(path []string) syntax.Names {
+	own, role := *nr, *nr.auth
+	own.Path, own.auth, role.TempSchema = path, &role, ""
+	return &own
+}
+
 // HasSchema implements syntax.Names.
 func (nr *Resolver) HasSchema(name string) bool {
 	c := nr.catalog.Snapshot()

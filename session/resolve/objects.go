@@ -19,8 +19,9 @@ func Table(c sql.Catalog, name string) (*sql.Object, error) {
 	return o, nil
 }
 
-// findFunction returns the signature of the function that a statement names.
-func findFunction(c sql.Catalog, f *syntax.FunctionName) (string, error) {
+// FindFunction returns the signature of the function that a statement names.
+// FindFunction returns the signature of an existing function. c is a catalogcache.Snapshot.
+func FindFunction(c sql.Catalog, f *syntax.FunctionName) (string, error) {
 	known := c.(*catalogcache.Snapshot)
 	if !f.All {
 		signature := f.Signature()
@@ -39,7 +40,7 @@ func findFunction(c sql.Catalog, f *syntax.FunctionName) (string, error) {
 }
 
 func (nr *Resolver) FunctionSignature(ctx context.Context, f *syntax.FunctionName) (string, error) {
-	return WithCatalog(ctx, nr.catalog, func(c sql.Catalog) (string, error) { return findFunction(c, f) })
+	return WithCatalog(ctx, nr.catalog, func(c sql.Catalog) (string, error) { return FindFunction(c, f) })
 }
 
 // AllExist checks that all objects of a DROP exist, so that the statement drops all of them or none.

@@ -27,14 +27,27 @@ type guardedCatalog struct {
 // Use is a relation that a statement reads.
 type Use struct {
 	Object  *sql.Object
-	Through *sql.Object // the plain view that names it; nil if the statement does
+	Through *sql.Object // the plain view or SECURITY DEFINER function whose owner reads it; nil if the session's role does
 	Want    access.Privilege
 	Limits  *sql.Restriction
 }
 
+// HidesRows reports whether the statement may read rows of the relation that its role must not learn of.
+func (u Use) HidesRows() bool {
+	return u.Limits.FiltersRows() || u.Through != nil && u.Through.Kind == syntax.ObjectFunction
+}
+
 // Allow implements sql.Guard.
 func (g guardedCatalog) Allow(o *sql.Object, want access.Privilege, through *sql.Object) error {
+	if o.Kind == syntax.ObjectFunction {
+		return g.nr.auth.Allow(o, want, through)
+	}
 	return g.note(Use{o, through, want, nil}, g.nr.auth.Allow(o, want, through))
+}
+
+// DefinerName implements sql.DefinerCatalog.
+func (g guardedCatalog) DefinerName(function *sql.Object) string {
+	return authz.DefinerName(g.Snapshot, function)
 }
 
 // Restrict implements sql.RestrictingGuard.
@@ -133,7 +146,7 @@ func (r recordingCatalog) Allow(o *sql.Object, want access.Privilege, through *s
 
 // CheckedReads returns the value of ViewDef.CheckedReads.
 func (nr *Resolver) CheckedReads(c *catalogcache.Snapshot, view *sql.Object) ([]*internalv1.CheckedRead, error) {
-	if !c.ReadsPlainView(view.DependsOn) {
+	if !c.ReadsAsOthers(view.DependsOn) {
 		return nil, nil
 	}
 	var r catalogcache.ReadRecorder
@@ -146,6 +159,9 @@ type unfilteredCatalog struct{ guardedCatalog }
 
 // Allow implements sql.Guard.
 func (u unfilteredCatalog) Allow(o *sql.Object, want access.Privilege, through *sql.Object) error {
+	if o.Kind == syntax.ObjectFunction { // as in PostgreSQL, EXECUTE is checked when the policy is applied
+		return nil
+	}
 	_, err := u.nr.auth.Restrict(u.Snapshot, o, want, through)
 	return err
 }
@@ -165,6 +181,25 @@ func (d denyingCatalog) Restrict(o *sql.Object, want access.Privilege, through *
 		limits.Policies = nil
 	}
 	return limits, err
+}
+
+// admittingCatalog checks privileges, and applies column privileges but no row-level security.
+type admittingCatalog struct{ guardedCatalog }
+
+// Restrict implements sql.RestrictingGuard.
+func (a admittingCatalog) Restrict(o *sql.Object, want access.Privilege, through *sql.Object) (*sql.Restriction, error) {
+	limits, err := a.guardedCatalog.Restrict(o, want, through)
+	if limits != nil {
+		limits.RowSecurity = false
+	}
+	return limits, err
+}
+
+// AdmittingRows converts the catalog of Plan to one for a plan that is never run, and that has the shape of the query without its policies.
+func AdmittingRows(c sql.Catalog) sql.Catalog {
+	g := c.(guardedCatalog)
+	g.uses = nil
+	return admittingCatalog{g}
 }
 
 // DenyingRows converts the catalog of Plan to one for a plan that is never run, and that does not depend on the conditions of policies.

@@ -49,7 +49,15 @@ func (ex *Executor) Grant(ctx context.Context, st *syntax.Grant, out result.Outp
 	} else if st.Revoke {
 		tag = "REVOKE"
 	}
+	if st.Kind == syntax.GrantOnFunction { // an unknown function is no error, so this node's catalog must not lag
+		if err := ex.catalog.Sync(ctx); err != nil {
+			return "", err
+		}
+	}
 	return ex.changeAccess(ctx, tag, out, func(c *request) error {
+		if st.Kind == syntax.GrantOnFunction {
+			return c.functionGrants(st)
+		}
 		class := grantClasses[st.Kind]
 		privileges, err := privilegesOf(st.Privileges, class)
 		if st.Kind == syntax.GrantOnSequence {
@@ -160,6 +168,9 @@ func (c *request) grants(change *internalv1.ChangeGrants, names []string, all bo
 	var first error
 	for _, name := range names {
 		on := access.Object{Class: change.Class, Name: name}
+		if change.Privileges == uint32(access.Execute) {
+			on = access.Function(name)
+		}
 		object := &internalv1.ObjectName{Class: change.Class, Name: name}
 		if c.policy.Owns(c.who, on) == nil {
 			asOwner.Objects = append(asOwner.Objects, object)

@@ -98,7 +98,7 @@ func (ex *Executor) explained(ctx context.Context, st *syntax.ExplainStatement, 
 	if err != nil {
 		return nil, err
 	}
-	filtered := slices.ContainsFunc(uses, func(u resolve.Use) bool { return u.Limits.FiltersRows() })
+	filtered := slices.ContainsFunc(uses, resolve.Use.HidesRows)
 	_, doc.Query = st.Statement.(*syntax.Select)
 	if doc.Plan, doc.Size = p, ex.sizes(ctx, filtered); st.Analyze {
 		doc.Run = &explain.Run{Hidden: filtered}

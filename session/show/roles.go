@@ -114,7 +114,7 @@ func (ex *Executor) showGrants(st *syntax.Show) (*result.Table, error) {
 		for _, list := range append([]*internalv1.ColumnGrants{{Grants: o.Grants}}, o.Columns...) {
 			for _, g := range list.Grants {
 				concerns := g.Role == 0 || ex.auth.SeesRole(g.Role) || g.Grantor != 0 && p.Member(who.Role, g.Grantor) || p.Owns(who, on) == nil
-				if concerns && (role == nil || role[g.Role]) {
+				if concerns && access.Privilege(g.Privileges) != access.NoExecute && (role == nil || role[g.Role]) {
 					t.Add(o.Name, kind, authz.RoleName(p, g.Role), access.Privilege(g.Privileges).OnColumns(list.Name), access.Privilege(g.Grantable).String(), grantorName(p, o, g))
 				}
 			}

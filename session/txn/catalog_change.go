@@ -34,7 +34,7 @@ func (tc *Controller) Propose(ctx context.Context, c *internalv1.Command) (*inte
 
 // attribute records for whom a command is proposed.
 func (tc *Controller) attribute(c *internalv1.Command) error {
-	c.Withhold = tc.withholding()
+	c.Withhold = tc.withholding(c)
 	if c.ForJob = tc.ForJob; c.ForJob != nil {
 		c.By = tc.auth.Current().Role
 	}

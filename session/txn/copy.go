@@ -31,6 +31,8 @@ type CopyTarget struct {
 	at       []int         // their positions in all
 	defaults *record.Delta // one row with the defaults of the other columns
 
+	underPolicies bool // set by permitted
+
 	seen [copyAhead]ids.Tick // the session's tick before each of the last batches, oldest first
 }
 
@@ -49,8 +51,9 @@ func copyObject(def *millracev1.Stream) access.Object {
 }
 
 // permitted checks INSERT. It is called for each batch, because COPY may run for hours.
-func (t *CopyTarget) permitted() error {
-	return t.wr.catalog.Policy().Check(t.wr.auth.Current(), access.Insert, copyObject(t.stream))
+func (t *CopyTarget) permitted() (err error) {
+	t.underPolicies, err = t.wr.catalog.Policy().CheckAppend(t.wr.auth.Current(), copyObject(t.stream))
+	return err
 }
 
 // bind adopts the relation's current columns, and evaluates their defaults. It fails if a column that COPY lists has been dropped or replaced.
@@ -175,6 +178,15 @@ func (t *CopyTarget) appendBound(ctx context.Context, rows *record.Delta) error 
 		}
 		records[i] = &millracev1.Record{Value: value}
 	}
+	if t.underPolicies {
+		var batch formats.BatchBuilder
+		for _, r := range records {
+			batch.Add(nil, false, r.Value)
+		}
+		if err := t.wr.CheckBatch(ctx, t.stream, batch.Payload(), formats.Meta{Schema: t.stream.Schema}); err != nil {
+			return err
+		}
+	}
 	return t.wr.write(ctx, t.stream, records)
 }
 
@@ -185,7 +197,7 @@ func (wr *Writer) CopyInto(ctx context.Context, relation string, columns []strin
 	}
 	def, err := wr.catalog.Stream(ctx, relation)
 	if err == nil {
-		err = wr.auth.Check(access.Insert, copyObject(def))
+		_, err = wr.catalog.Policy().CheckAppend(wr.auth.Current(), copyObject(def))
 	}
 	if err != nil {
 		return nil, err

@@ -7,13 +7,17 @@ import (
 	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/session/result"
+	"github.com/millrace/millrace/sql/parser"
 )
 
-// CREATE takes effect at once, but row-level security waits for COMMIT. The catalog therefore withholds the default privileges of a new relation;
-// see catalog/withheld.go.
+// CREATE takes effect at once, but row-level security waits for COMMIT. The catalog therefore withholds the default privileges of a new relation,
+// and EXECUTE on a new SECURITY DEFINER function; see catalog/withheld.go.
 
 // withholding returns the value of Command.Withhold.
-func (tc *Controller) withholding() *internalv1.Withheld {
+func (tc *Controller) withholding(c *internalv1.Command) *internalv1.Withheld {
+	if f := c.GetCreateFunction(); f != nil && !parser.IsDefiner(f.Def.Sql) { // it gives access to nothing
+		return nil
+	}
 	if st := tc.catalog.State(); tc.block == 0 && !tc.ProtectedOrigin || st.Access == nil || !catalog.Upgraded(st) {
 		return nil
 	}

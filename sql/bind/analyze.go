@@ -28,7 +28,7 @@ type Analyzer struct {
 	change      *Change                           // of a statement that changes rows; else nil
 	asOf        uint64                            // within a plain view that is read AS OF a tick: that; else 0
 	calling     *calling                          // the function whose query is being checked; nil: none
-	through     *sql.Object                       // the plain view whose text is being checked, which reads with its owner's rights; nil: none
+	through     *sql.Object                       // the plain view whose text is being checked; nil: none
 	recursions  int                               // recursive queries around the one that is being checked
 	windowed    map[*tree.WindowRel][]scopeColumn // the columns that windows are over
 	matched     map[*tree.MatchRel][]scopeColumn  // the same for MATCH_RECOGNIZE
@@ -36,6 +36,12 @@ type Analyzer struct {
 	// sessionsFirst binds the text of a view that an earlier release planned; see noteFilteredSessions.
 	sessionsFirst bool
 
+	// OmitsDefinerReads leaves out of DependsOn what SECURITY DEFINER functions use, on which the owner of a plain view needs no privileges.
+	OmitsDefinerReads bool
+	// PolicyTick is the tick as of which the subqueries of policies read; 0 is the statement's.
+	PolicyTick uint64
+
+	rights     rights
 	policy     policyBinding
 	setsConfig bool              // set_config has been bound, so settings may change while the statement runs
 	references *columnReferences // nil unless they are wanted
@@ -112,6 +118,9 @@ func (a *Analyzer) query(s *syntax.Select, env *env) (*tree.Query, error) {
 		return a.setOperation(s, env)
 	case s.Values != nil:
 		return a.valuesQuery(s, env)
+	}
+	if q, err := a.selectedRows(s, env); q != nil || err != nil {
+		return q, err
 	}
 	return a.selectQuery(s, env)
 }

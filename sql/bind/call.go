@@ -103,6 +103,10 @@ func (b *Binder) callWith(e *syntax.Call, args []*tree.Node) (_ *tree.Node, err 
 	if n, done, err := builtin.Polymorphic(b.Typer(), e, args); done {
 		return n, err
 	}
+	owner, args, err := b.asDefiner(e, args)
+	if owner != nil || err != nil {
+		return owner, err
+	}
 	if n, done, err := b.systemCall(e.Name, e.Pos(), args); done {
 		return n, err
 	}

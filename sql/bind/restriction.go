@@ -16,9 +16,9 @@ import (
 // allowRead authorizes reading a relation. A view or sink outlives the session whose values a policy may use, so it needs the whole relation.
 func (a *Analyzer) allowRead(f *syntax.FromItem, obj *sql.Object) (*sql.Restriction, error) {
 	if a.Live || f.Kind == syntax.FromDead {
-		return nil, sql.Allow(a.catalog, obj, access.Select, a.through)
+		return nil, sql.Allow(a.catalog, obj, access.Select, a.rights.reader)
 	}
-	return sql.AllowPart(a.catalog, obj, access.Select, a.through)
+	return sql.AllowPart(a.catalog, obj, access.Select, a.rights.reader)
 }
 
 // restrictedScan reads the rows and columns of a stream, table or materialized view that the role may use.
@@ -116,8 +116,7 @@ type policyBinding struct {
 // inlineSubquery binds a policy's (SELECT expression) as the expression, which subscriptions and indexes can use. It returns nil for any other
 // subquery, including one with an aggregate or a volatile function.
 func (b *Binder) inlineSubquery(s *syntax.Select) *tree.Node {
-	if b.a == nil || len(b.a.policies) == 0 || len(s.Items) != 1 || len(s.From)+len(s.With)+len(s.GroupBy)+len(s.OrderBy) > 0 || s.Set != nil ||
-		s.Where != nil || s.Having != nil || s.Limit != nil || s.Offset != nil {
+	if b.a == nil || len(b.a.policies) == 0 || !isBareSelect(s) {
 		return nil
 	}
 	plain := *b
@@ -130,6 +129,11 @@ func (b *Binder) inlineSubquery(s *syntax.Select) *tree.Node {
 		return nil
 	}
 	return n
+}
+
+// isBareSelect reports whether a query selects one expression from nothing.
+func isBareSelect(s *syntax.Select) bool {
+	return len(s.Items) == 1 && len(s.From)+len(s.With)+len(s.GroupBy)+len(s.OrderBy) == 0 && s.Set == nil && s.Where == nil && s.Having == nil && s.Limit == nil && s.Offset == nil
 }
 
 // withinPolicy calls bind with a selection of r whose WHERE is a policy's condition. The condition sees nothing of the statement, and its
@@ -152,7 +156,7 @@ func (a *Analyzer) withinPolicy(p *sql.RowPolicy, newRows bool, r *tree.Rel, col
 		a.policy = outer.policy
 	}()
 	a.policy = policyBinding{locale, a.through}
-	a.Src, a.catalog, a.params, a.asOf, a.calling, a.policies = query.Src, p.View.PinCatalog(a.catalog), nil, 0, nil, append(a.policies, condition)
+	a.Src, a.catalog, a.params, a.asOf, a.calling, a.policies = query.Src, p.View.PinCatalog(a.catalog), nil, a.PolicyTick, nil, append(a.policies, condition)
 	cols = slices.Clone(cols)
 	for i := range cols {
 		cols[i].table = table

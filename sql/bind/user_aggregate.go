@@ -44,7 +44,11 @@ func (b *Binder) userAggregateArgs(e *syntax.Call, agg *tree.Aggregate) error {
 	if err != nil {
 		return err
 	}
-	b.useMade(fn)
+	leave, err := b.enterFunction(fn)
+	if err != nil {
+		return err
+	}
+	defer leave()
 	if agg.Fold, err = b.fold(fn); err != nil {
 		return syntax.InFunction(fn.Name, err)
 	}

@@ -191,7 +191,11 @@ func (b *Binder) callMade(e *syntax.Call, fn *syntax.Function, given []typing.Ar
 	if err != nil {
 		return nil, err
 	}
-	b.useMade(fn)
+	leave, err := b.enterFunction(fn)
+	if err != nil {
+		return nil, err
+	}
+	defer leave()
 	if fn.JavaScript {
 		return b.callJavaScript(fn, args, e.Pos())
 	}
@@ -280,7 +284,7 @@ func (b *Binder) bodyQuery(fn *syntax.Function, c *calling) (*tree.Node, error) 
 	}
 	order := q.Sort
 	a.ApplyCut(q)
-	p := &tree.Subquery{Rel: q.Rel, Kind: plan.JoinInner, Order: order, What: string(syntax.SubScalar), Out: q.Outs[0].ID, Row: q.IDs()}
+	p := &tree.Subquery{Rel: a.shielded(q.Rel), Kind: plan.JoinInner, Order: order, What: string(syntax.SubScalar), Out: q.Outs[0].ID, Row: q.IDs()}
 	return in.madeValue(in.scalar(p), &fn.Result)
 }
 

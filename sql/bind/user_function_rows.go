@@ -1,9 +1,11 @@
 package bind
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
+	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/syntax"
@@ -47,6 +49,42 @@ func (a *Analyzer) madeRows(f *syntax.FromItem, e *env) (r *tree.Rel, cols []sco
 	return q.Rel, cols, true, nil
 }
 
+// selectedRows binds SELECT f(...) without other clauses, where f is a user-defined function that returns one column of rows. It returns nil for any
+// other query.
+func (a *Analyzer) selectedRows(s *syntax.Select, e *env) (*tree.Query, error) {
+	if !isBareSelect(s) || s.Distinct || s.Lock != nil {
+		return nil, nil
+	}
+	call, ok := s.Items[0].Expr.(*syntax.Call)
+	if !ok || call.Made == "" || !call.Own && IsReservedFunction(call.Name) || call.Star || call.Distinct || call.Filter != nil || call.Over != nil || len(call.Order) > 0 {
+		return nil, nil
+	}
+	b := a.binder(newScope(nil), "the arguments of a set-returning function")
+	b.scope.parent, b.env = e.scope, e
+	all := b.candidates(call)
+	if len(all) == 0 || !call.Own && len(plan.Overloads(call.Name)) > 0 || slices.ContainsFunc(all, func(fn *syntax.Function) bool { return len(fn.Rows) != 1 || fn.RowOf != "" }) {
+		return nil, nil
+	}
+	if c, ok := a.catalog.(sql.VersionedCatalog); ok {
+		if err := c.RequireUpgrade("a user-defined set-returning function in a select list"); err != nil {
+			return nil, err
+		}
+	}
+	given, err := b.givenArgs(call)
+	if err != nil {
+		return nil, err
+	}
+	fn, _, err := b.Typer().ChooseOverload(call, all, given)
+	if err != nil {
+		return nil, err
+	}
+	q, err := b.rowsOfMade(call, fn, given)
+	if err == nil {
+		q.At, q.Outs[0].Name = s.At, cmp.Or(s.Items[0].Alias, call.Name)
+	}
+	return q, err
+}
+
 // rowsOfMade is the query of a function with its arguments in place.
 func (b *Binder) rowsOfMade(e *syntax.Call, fn *syntax.Function, given []typing.Argument) (*tree.Query, error) {
 	if err := b.notWithin(e, fn); err != nil {
@@ -56,7 +94,11 @@ func (b *Binder) rowsOfMade(e *syntax.Call, fn *syntax.Function, given []typing.
 	if err != nil {
 		return nil, err
 	}
-	b.useMade(fn)
+	leaveFunction, err := b.enterFunction(fn)
+	if err != nil {
+		return nil, err
+	}
+	defer leaveFunction()
 	a := b.a
 	q, in, leave, err := b.enterQuery(fn, &calling{fn: fn, args: args, around: b.calling, made: b.madeFunctions(), direct: true})
 	defer leave()
@@ -88,6 +130,7 @@ func (b *Binder) rowsOfMade(e *syntax.Call, fn *syntax.Function, given []typing.
 			q.Rel = tree.Filter(q.Rel, tree.Not(tree.IsNull(arg)))
 		}
 	}
+	q.Rel = a.shielded(q.Rel)
 	a.Remember(q.Rel, order)
 	return q, nil
 }
@@ -138,7 +181,7 @@ func (b *Binder) enterQuery(fn *syntax.Function, c *calling) (q *tree.Query, in 
 	leave = func() {
 		a.Src, a.catalog, a.through, a.calling = outer.Src, outer.catalog, outer.through, outer.calling
 	}
-	a.Src, a.through, a.calling = fn.Body.Src, nil, c // who calls it reads what it reads
+	a.Src, a.through, a.calling = fn.Body.Src, nil, c
 	if then, ok := a.catalog.(sql.PinnedCatalog); ok {
 		a.catalog = then.Catalog
 	}

@@ -215,6 +215,7 @@ func finalAt(a *bind.Analyzer, v *syntax.CreateView, in **tree.Rel) ([]int, erro
 // 42701 (a duplicate column).
 func CheckPlainView(v *syntax.CreatePlainView, c sql.Catalog) (columns record.Schema, dependsOn []uint64, err error) {
 	a := bind.NewAnalyzer(v.Src, c, nil)
+	a.OmitsDefinerReads = true
 	q, err := a.Query(v.Query)
 	if err != nil {
 		return nil, nil, err

@@ -79,6 +79,9 @@ func FunctionDefinition(schema, name string, f *syntax.Function) string {
 	if f.Strict {
 		options = append(options, "STRICT")
 	}
+	if f.Definer {
+		options = append(options, "SECURITY DEFINER")
+	}
 	if f.Leakproof {
 		options = append(options, "LEAKPROOF")
 	}
@@ -87,6 +90,9 @@ func FunctionDefinition(schema, name string, f *syntax.Function) string {
 	}
 	if len(options) > 0 {
 		out.WriteString(" " + strings.Join(options, " ") + "\n")
+	}
+	if f.SearchPath != nil {
+		out.WriteString(" SET search_path TO " + f.PathText() + "\n")
 	}
 	if f.Atomic {
 		return out.String() + f.Written + "\n"

@@ -1,6 +1,7 @@
 package dml
 
 import (
+	"slices"
 	"strconv"
 
 	"github.com/millrace/millrace/internal/access"
@@ -62,6 +63,29 @@ func (ch *Change) addPolicyChecks(c sql.Catalog, want access.Privilege) error {
 	var err error
 	ch.PolicyReads, err = (&PolicyCheck{table: ch.Table, catalog: c, groups: all}).Plan(nil)
 	return err
+}
+
+// PlanAppend returns the test of the records that a client appends to a stream, or nil if no policies apply. It also returns the stream's columns
+// that the test reads.
+func PlanAppend(c sql.Catalog, stream *sql.Object) (*PolicyCheck, []string, error) {
+	limits, err := sql.AllowPart(c, stream, access.Insert, nil)
+	if err != nil || !limits.FiltersRows() {
+		return nil, nil, err
+	}
+	ch := &Change{Table: stream, Kind: ChangeInsert, limits: limits}
+	if err := ch.addPolicyChecks(c, access.Insert); err != nil {
+		return nil, nil, err
+	}
+	var columns []string
+	for _, stage := range ch.PolicyReads.Stages {
+		for _, op := range stage.Ops {
+			if op.Scan != nil && op.Scan.Object == stream.ID {
+				columns = append(columns, op.Scan.Columns...)
+			}
+		}
+	}
+	slices.Sort(columns)
+	return ch.Inserted, slices.DeleteFunc(slices.Compact(columns), func(name string) bool { return stream.Columns.Index(name) < 0 }), nil
 }
 
 // Plan returns the query for some rows, which begin with the table's columns.

@@ -54,8 +54,8 @@ func (storedNames) Function(name string) string { return name }
 
 func (storedNames) Functions() *syntax.Functions { return nil }
 
-// WithBarrier returns the stored definition of a plain view with security_barrier set or removed.
-func WithBarrier(text string, on bool) (string, error) {
+// WithPlainViewOptions returns the stored definition of a plain view with other options.
+func WithPlainViewOptions(text string, o syntax.ViewOptions) (string, error) {
 	statements, err := Parse(text)
 	if err != nil {
 		return "", err
@@ -65,23 +65,61 @@ func WithBarrier(text string, on bool) (string, error) {
 		return "", fault.New(fault.Corrupted, "the stored definition of the view is not a CREATE VIEW statement")
 	}
 	options := ""
-	if on {
-		options = "WITH (security_barrier) "
+	if list := o.List(); list != nil {
+		options = "WITH (" + strings.ReplaceAll(strings.Join(list, ", "), "=true", "") + ") "
 	}
 	return text[:v.OptionsAt.From] + options + text[v.OptionsAt.To:], nil
 }
 
-// IsBarrier reports whether the stored definition of a plain view has the option security_barrier.
-func IsBarrier(text string) bool {
-	if !strings.Contains(syntax.LowerASCII(text), "security_barrier") { // most views need no parsing
+// ViewOptionsOf returns the options in the stored definition of a plain view.
+func ViewOptionsOf(text string) (none syntax.ViewOptions) {
+	if !strings.Contains(syntax.LowerASCII(text), "security_") { // most views need no parsing
+		return none
+	}
+	if statements, err := Parse(text); err == nil {
+		if v, ok := statements[0].(*syntax.CreatePlainView); ok {
+			return v.ViewOptions
+		}
+	}
+	return none
+}
+
+// IsDefiner reports whether the stored definition of a function has SECURITY DEFINER.
+func IsDefiner(text string) bool {
+	statements, err := Parse(text)
+	if err != nil || len(statements) == 0 {
 		return false
 	}
+	f, ok := statements[0].(*syntax.CreateFunction)
+	return ok && f.Definer
+}
+
+// WithFunctionSecurity returns the stored definition of a function with other options.
+func WithFunctionSecurity(text string, s syntax.FunctionSecurity) (string, error) {
 	statements, err := Parse(text)
 	if err != nil {
-		return false
+		return "", err
 	}
-	v, ok := statements[0].(*syntax.CreatePlainView)
-	return ok && v.Barrier
+	f, ok := statements[0].(*syntax.CreateFunction)
+	if !ok {
+		return "", fault.New(fault.Corrupted, "the stored definition of the function is not a CREATE FUNCTION statement")
+	}
+	for _, option := range slices.Backward(f.SecurityAt) {
+		text = text[:option.From] + text[option.To:]
+	}
+	options := ""
+	if s.Definer {
+		options = "SECURITY DEFINER "
+	}
+	if s.SearchPath != nil {
+		options += "SET search_path TO " + s.PathText() + " "
+	}
+	return strings.TrimSpace(text[:f.OptionsAt] + options + text[f.OptionsAt:]), nil
+}
+
+// ResolveFunctionBody parses the quoted body of a function again, with other names.
+func (p *Parser) ResolveFunctionBody(s *syntax.CreateFunction) error {
+	return ddl.ParseFunctionBody(s, p.Parse, s.Written)
 }
 
 // SequenceName is a call of nextval: the name of the sequence, and the span of the whole call.

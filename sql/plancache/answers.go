@@ -20,6 +20,7 @@ type sessionCatalog interface {
 	sql.TypeCatalog
 	sql.FunctionCatalog
 	sql.Guard
+	sql.DefinerCatalog
 	sql.Localized
 	sql.SizeCatalog
 	tree.Folder // computes the same for everybody
@@ -170,6 +171,12 @@ func (a asking) NamesOf(function uint64) map[string]sql.Former {
 func (a asking) Allow(o *sql.Object, want access.Privilege, through *sql.Object) error {
 	a.said.allowed = append(a.said.allowed, allowed{o, through, want})
 	return a.sessionCatalog.Allow(o, want, through)
+}
+
+// DefinerName implements DefinerCatalog.
+func (a asking) DefinerName(function *sql.Object) string {
+	a.said.others = true
+	return a.sessionCatalog.DefinerName(function)
 }
 
 // Restrict implements RestrictingGuard. A restricted plan usually contains values of its session, so it is not kept.

@@ -37,6 +37,8 @@ func (s *testSession) RowsOf(uint64) int64                     { return 0 }
 
 func (s *testSession) Locale() *record.Locale { return s.locale }
 
+func (s *testSession) DefinerName(*sql.Object) string { return "" }
+
 func (s *testSession) RefusedBy(string) *sql.Object { return nil }
 
 func (s *testSession) UserType(name string) *syntax.UserType { return s.types[name] }

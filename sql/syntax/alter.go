@@ -147,10 +147,16 @@ type Drop struct {
 	Cascade  bool
 }
 
-// SetBarrier is ALTER VIEW [IF EXISTS] name SET (security_barrier [= boolean]), or RESET (security_barrier).
-type SetBarrier struct {
+// SetViewOptions is ALTER VIEW [IF EXISTS] name SET (option [= boolean], ...), or RESET (option, ...).
+type SetViewOptions struct {
 	Base
 	Name     string
 	IfExists bool
-	Barrier  bool
+	Named    ViewOptions // the options that the statement changes
+	Values   ViewOptions
+}
+
+// Apply returns the options of a view after the statement.
+func (s *SetViewOptions) Apply(o ViewOptions) ViewOptions {
+	return ViewOptions{Barrier: s.Values.Barrier || o.Barrier && !s.Named.Barrier, Invoker: s.Values.Invoker || o.Invoker && !s.Named.Invoker}
 }

@@ -22,9 +22,10 @@ type Function struct {
 	Strict bool // NULL for a NULL, whatever the expression says
 	// Volatility is immutable, stable or volatile; it is what the statement says, and changes nothing.
 	Volatility string
-	Parallel   string     // safe, restricted or unsafe; likewise
-	Cost       string     // empty: 100; likewise
-	Leakproof  bool       // likewise
+	Parallel   string // safe, restricted or unsafe; likewise
+	Cost       string // empty: 100; likewise
+	Leakproof  bool   // likewise
+	FunctionSecurity
 	JavaScript bool       // the language is JavaScript: Written is the body, and Body is nil
 	NoBigInt   bool       // see javascript.Signature
 	Aggregate  *Aggregate // set for CREATE AGGREGATE
@@ -38,6 +39,21 @@ type Function struct {
 	// Renamed says that something that it reads has another name by now.
 	Renamed bool
 	Calls   []string // the stored names of the functions that the body may call
+}
+
+// FunctionSecurity has the options of a function that ALTER FUNCTION can change.
+type FunctionSecurity struct {
+	Definer    bool     // SECURITY DEFINER: the body runs with the privileges of the owner
+	SearchPath []string // SET search_path, by which the names in a quoted body are resolved; nil if there is none
+}
+
+// PathText returns the value of SET search_path, with each schema as a string literal.
+func (s FunctionSecurity) PathText() string {
+	quoted := make([]string, len(s.SearchPath))
+	for i, schema := range s.SearchPath {
+		quoted[i] = "'" + strings.ReplaceAll(schema, "'", "''") + "'"
+	}
+	return strings.Join(quoted, ", ")
 }
 
 // FunctionArg is an argument of a function.
@@ -186,13 +202,16 @@ type DropFunction struct {
 	Cascade   bool
 }
 
-// AlterFunction is ALTER FUNCTION name [(types)] RENAME TO name, SET SCHEMA schema or OWNER TO role.
+// AlterFunction is ALTER FUNCTION name [(types)] RENAME TO name, SET SCHEMA schema or OWNER TO role, or a change of FunctionSecurity.
 type AlterFunction struct {
 	Base
 	Function FunctionName
 	To       string // the name that it gets, as it is stored, without its arguments
 	Schema   string // of SET SCHEMA
 	Owner    *RoleRef
+
+	Security              FunctionSecurity
+	SetsDefiner, SetsPath bool // the fields of Security that the statement changes
 }
 
 // CommentFunction is COMMENT ON FUNCTION name [(types)] IS 'text' | NULL.
@@ -218,6 +237,9 @@ type CreateFunction struct {
 	Function
 	NameAt  int
 	Replace bool
+
+	OptionsAt  int    // a position at which an option can be inserted
+	SecurityAt []Span // the options of FunctionSecurity
 }
 
 // StoredBody returns the body as the catalog stores it, with the schemas of the objects that it names.

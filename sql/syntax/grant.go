@@ -8,6 +8,7 @@ const (
 	GrantOnSchema     GrantKind = "schema"
 	GrantOnConnection GrantKind = "connection"
 	GrantOnSequence   GrantKind = "sequence"
+	GrantOnFunction   GrantKind = "function"
 	GrantOnDashboard  GrantKind = "dashboard"
 )
 
@@ -18,10 +19,11 @@ type Grant struct {
 	Privileges []string // in lower case; empty: all, unless there are OnColumns
 	OnColumns  []ColumnPrivilege
 	Kind       GrantKind
-	Names      []string  // empty: all relations, those of
-	Schemas    []string  // or, of default privileges, the schemas that they are for; none: all
-	Defaults   bool      // for relations to come
-	By         []RoleRef // that will make them; empty: who runs the statement
+	Functions  []FunctionName // instead of Names, for GrantOnFunction
+	Names      []string       // empty: all relations, those of
+	Schemas    []string       // or, of default privileges, the schemas that they are for; none: all
+	Defaults   bool           // for relations to come
+	By         []RoleRef      // that will make them; empty: who runs the statement
 	To         []RoleRef
 	Option     bool // WITH GRANT OPTION; REVOKE GRANT OPTION FOR
 	Cascade    bool

@@ -41,11 +41,28 @@ type CreateView struct {
 // OptionStateTTL is how long a view keeps the state of a key for which no record arrives.
 const OptionStateTTL = "state_ttl"
 
+// ViewOptions are the options of a plain view.
+type ViewOptions struct {
+	Barrier bool // security_barrier
+	Invoker bool // security_invoker
+}
+
+// List returns the options that are set, as pg_class.reloptions has them.
+func (o ViewOptions) List() (out []string) {
+	if o.Barrier {
+		out = append(out, "security_barrier=true")
+	}
+	if o.Invoker {
+		out = append(out, "security_invoker=true")
+	}
+	return out
+}
+
 // CreatePlainView is CREATE [OR REPLACE] VIEW name [(columns)] AS SELECT ...: a name for a query, which becomes a part of each
 // statement that reads it.
 type CreatePlainView struct {
 	CreateView
-	Barrier bool // the option security_barrier
+	ViewOptions
 
 	OptionsAt Span // of WITH (...); empty before AS if there is none
 }

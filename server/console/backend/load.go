@@ -34,7 +34,7 @@ func (b *Backend) MayLoad(ctx context.Context) error {
 		}
 	}
 	for name, o := range c.ByName {
-		if o.Kind == syntax.ObjectStream && c.Policy.Check(who, access.Insert, access.Object{Class: access.Relation, Name: name}) == nil {
+		if _, err := c.Policy.CheckAppend(who, access.Object{Class: access.Relation, Name: name, Kind: "stream"}); o.Kind == syntax.ObjectStream && err == nil {
 			return nil
 		}
 	}
@@ -64,7 +64,8 @@ func (b *Backend) Destination(ctx context.Context, name string) (upload.Destinat
 		return to, fault.New(fault.Exists, "%q exists and is not a stream; choose another name", name)
 	default:
 		to.Def = o.Stream
-		return to, c.Policy.Check(who, access.Insert, access.Object{Class: access.Relation, Name: name, Kind: "stream"})
+		_, err := c.Policy.CheckAppend(who, access.Object{Class: access.Relation, Name: name, Kind: "stream"})
+		return to, err
 	}
 }
 

@@ -22,7 +22,8 @@ func (b *Backend) Can(ctx context.Context, a console.Ability, object string) boo
 	case console.Select:
 		return p.Check(who, access.Select, on) == nil
 	case console.Insert:
-		return p.Check(who, access.Insert, on) == nil
+		_, err := b.Auth.CheckAppend(ctx, b.Auth.Relation(object))
+		return err == nil
 	}
 	return p.IsSuperuser(who)
 }

@@ -126,7 +126,7 @@ func (p alterParser) alterRelation() (syntax.Statement, error) {
 		return &syntax.RebuildView{Base: p.target.Base, Name: p.target.Name, IfExists: p.target.IfExists}, p.Finish()
 	}
 	if w := p.Peek(); p.target.Kind == syntax.ObjectPlainView && (w == "reset" || w == "set" && p.Word(p.Index+1) != "schema") {
-		return p.setBarrier()
+		return p.setViewOptions()
 	}
 	if p.target.Kind == syntax.ObjectAlert && p.Peek() != "rename" {
 		return p.alterAlert()

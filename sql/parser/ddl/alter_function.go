@@ -91,9 +91,32 @@ func alterFunction(c *cursor.Cursor) (syntax.Statement, error) {
 		}
 		s.To = syntax.StoredName(s.Schema, n.Name)
 	default:
-		return nil, c.Src.Unsupported(c.Pos(), "use CREATE OR REPLACE FUNCTION", "ALTER FUNCTION can change only the name, schema or owner")
+		return s, alterFunctionSecurity(c, s)
 	}
 	return s, c.Finish()
+}
+
+// alterFunctionSecurity parses the options that end ALTER FUNCTION.
+func alterFunctionSecurity(c *cursor.Cursor, s *syntax.AlterFunction) error {
+	refusal := c.Src.Unsupported(c.Pos(), "use CREATE OR REPLACE FUNCTION", "ALTER FUNCTION can change only the name, schema, owner, SECURITY and search_path")
+	if c.Done() || c.Word(1) == "aggregate" {
+		return refusal
+	}
+	tree, err := pgparser.Parse("ALTER FUNCTION f() " + c.Src.Text[c.Pos():c.End()])
+	if err != nil || tree.Stmts[0].Stmt.GetAlterFunctionStmt() == nil {
+		return refusal
+	}
+	for _, action := range tree.Stmts[0].Stmt.GetAlterFunctionStmt().Actions {
+		d := action.GetDefElem()
+		if d.Defname != "security" && d.Defname != "set" {
+			return refusal
+		}
+		if err := securityOption(c.Src, d, c.Pos(), &s.Security); err != nil {
+			return err
+		}
+		s.SetsDefiner, s.SetsPath = s.SetsDefiner || d.Defname == "security", s.SetsPath || d.Defname == "set"
+	}
+	return nil
 }
 
 // FunctionEnd returns the index of the token after CREATE FUNCTION ... BEGIN ATOMIC ... END, whose semicolons do not end the statement. It returns 0 if

@@ -138,9 +138,11 @@ func (p functionParser) functionLanguage(n *pgquery.CreateFunctionStmt) error {
 // functionOptions parses what stands between the result and the body.
 func (p functionParser) functionOptions(n *pgquery.CreateFunctionStmt) error {
 	p.function.Volatility, p.function.Parallel = "volatile", "unsafe"
-	for _, o := range n.Options {
+	p.function.OptionsAt = p.optionsEnd(n)
+	for i, o := range n.Options {
 		d := o.GetDefElem()
 		at := p.function.From + int(d.Location)
+		p.function.OptionsAt = min(p.function.OptionsAt, at)
 		if slices.Contains([]string{"rows", "cost", "parallel", "leakproof"}, d.Defname) {
 			p.Src.NoteIgnored(at, syntax.StateNotice, strings.ToUpper(d.Defname), "the planner examines the function's body instead")
 		}
@@ -163,15 +165,50 @@ func (p functionParser) functionOptions(n *pgquery.CreateFunctionStmt) error {
 			}
 		case "leakproof":
 			p.function.Leakproof = d.Arg.GetBoolean().GetBoolval()
-		case "security":
-			if d.Arg.GetBoolean().GetBoolval() {
-				return p.Src.Unsupported(at, "create a VIEW, which reads with its owner's privileges", "SECURITY DEFINER is not supported")
+		case "security", "set":
+			if err := securityOption(p.Src, d, at, &p.function.FunctionSecurity); err != nil {
+				return err
 			}
-		case "set":
-			return p.Src.Unsupported(at, "omit it; names in the body are resolved when the function is created", "the SET clause of a function is not supported")
+			to := p.optionsEnd(n)
+			if i+1 < len(n.Options) {
+				to = p.function.From + int(n.Options[i+1].GetDefElem().Location)
+			}
+			p.function.SecurityAt = append(p.function.SecurityAt, syntax.Span{From: at, To: to})
 		default:
 			return p.Src.Unsupported(at, "omit it", "the function option %s is not supported", strings.ToUpper(d.Defname))
 		}
+	}
+	return nil
+}
+
+// optionsEnd returns the position of RETURN or BEGIN ATOMIC, or else the end of the statement.
+func (p functionParser) optionsEnd(n *pgquery.CreateFunctionStmt) int {
+	for i := p.Index; n.SqlBody != nil && i < len(p.Tokens); i++ {
+		if p.Word(i) == "return" || p.Word(i) == "begin" && p.Word(i+1) == "atomic" {
+			return p.Tokens[i].From
+		}
+	}
+	return p.End()
+}
+
+// securityOption applies an option SECURITY, SET or RESET at a position.
+func securityOption(src *syntax.Source, d *pgquery.DefElem, at int, to *syntax.FunctionSecurity) error {
+	if d.Defname == "security" {
+		if to.Definer = d.Arg.GetBoolean().GetBoolval(); to.Definer {
+			src.NewSyntax = "SECURITY DEFINER"
+		}
+		return nil
+	}
+	set := d.Arg.GetVariableSetStmt()
+	switch {
+	case set.GetKind() == pgquery.VariableSetKind_VAR_SET_CURRENT:
+		return src.Unsupported(at, "list the schemas", "SET ... FROM CURRENT is not supported for a function")
+	case set.GetKind() != pgquery.VariableSetKind_VAR_RESET_ALL && syntax.LowerASCII(set.GetName()) != "search_path":
+		return src.Unsupported(at, "omit it; a function can set only search_path", "SET %s is not supported for a function", set.GetName())
+	}
+	to.SearchPath, src.NewSyntax = nil, "the SET clause of a function"
+	for _, schema := range set.GetArgs() {
+		to.SearchPath = append(to.SearchPath, schema.GetAConst().GetSval().GetSval())
 	}
 	return nil
 }

@@ -175,7 +175,7 @@ func createPlainView(c *cursor.Cursor, replace bool) (*syntax.CreatePlainView, e
 	}
 	if v.OptionsAt.From = c.Pos(); c.Accept("with") {
 		var err error
-		if v.Barrier, err = barrierOption(c); err != nil {
+		if _, v.ViewOptions, err = plainViewOptions(c); err != nil {
 			return nil, err
 		}
 	}

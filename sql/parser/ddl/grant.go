@@ -47,6 +47,9 @@ func Grant(c *cursor.Cursor) (syntax.Statement, error) {
 	if n == nil {
 		return nil, c.Src.Fail(c.Start(), syntax.StateSyntax, "", "syntax error")
 	}
+	if s := grantOnFunctions(c, n); s != nil {
+		return s, nil
+	}
 	if nothing := grantOfNothing(c, n); nothing != nil {
 		return nothing, nil
 	}
@@ -64,6 +67,33 @@ func Grant(c *cursor.Cursor) (syntax.Statement, error) {
 		s.Kind = syntax.GrantOnSequence
 	}
 	return s, grantObjects(c, s, n)
+}
+
+// grantOnFunctions parses GRANT and REVOKE on functions. It returns nil for other objects, and for signatures that no user-defined function can have.
+func grantOnFunctions(c *cursor.Cursor, n *pgquery.GrantStmt) *syntax.Grant {
+	if n.Objtype != pgquery.ObjectType_OBJECT_FUNCTION && n.Objtype != pgquery.ObjectType_OBJECT_ROUTINE {
+		return nil
+	}
+	s, err := grantOf(c, n)
+	if err != nil {
+		return nil
+	}
+	if s.Kind = syntax.GrantOnFunction; n.Targtype == pgquery.GrantTargetType_ACL_TARGET_ALL_IN_SCHEMA {
+		for _, schema := range n.Objects {
+			s.Schemas = append(s.Schemas, schema.GetString_().GetSval())
+		}
+		return s
+	}
+	for c.Index = 1; !c.Done() && !c.Accept("on", "function") && !c.Accept("on", "routine"); c.Index++ {
+	}
+	for more := true; more; more = c.AcceptToken(token.Comma) {
+		f, _, err := FunctionName(c, syntax.NameCalledIfExists)
+		if err != nil {
+			return nil
+		}
+		s.Functions = append(s.Functions, f)
+	}
+	return s
 }
 
 // grantObjects parses what the privileges are on.
@@ -135,9 +165,9 @@ func grantOfNothing(c *cursor.Cursor, n *pgquery.GrantStmt) *syntax.Provided {
 		}
 	default:
 		if !n.IsGrant {
-			p.AddNotice("01006", "no privileges could be revoked: every role can use functions and types")
+			p.AddNotice("01006", "no privileges could be revoked: every role can use types, built-in functions and new functions")
 		} else {
-			p.AddNotice(syntax.StateNotice, "GRANT has no effect: every role can use functions and types")
+			p.AddNotice(syntax.StateNotice, "GRANT has no effect: every role can use types, built-in functions and new functions")
 		}
 	}
 	return p

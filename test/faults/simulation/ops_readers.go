@@ -78,7 +78,8 @@ func (w *world) readerComplaint(reader string, counts map[row]int64, o *object, 
 // again with a snapshot only if the cluster refuses that. It keeps running across a restore.
 type subscriber struct {
 	handle, relation string
-	query            bool // it subscribes to a query instead of the relation
+	query            bool   // it subscribes to a query instead of the relation
+	role             string // as which it subscribes; empty for a superuser
 	stop             context.CancelFunc
 
 	mu        sync.Mutex
@@ -91,20 +92,26 @@ type subscriber struct {
 
 func subscribe(w *world, s Step) {
 	o := w.arg("of")
-	ctx, stop := context.WithCancel(context.Background())
-	sub := &subscriber{handle: s.text("new"), relation: o.handle, query: s.text("how") == "query", stop: stop}
+	sub := &subscriber{handle: s.text("new"), relation: o.handle, query: s.text("how") == "query"}
 	w.subscribers[sub.handle] = sub
 	w.syncSubscribers()
+	sub.start(w, s.number("via"))
+	w.checkSubscriber(sub)
+}
+
+// start subscribes on a node, and after each failure on the next one, until stop is called.
+func (s *subscriber) start(w *world, node int) {
+	ctx, stop := context.WithCancel(context.Background())
+	s.stop = stop
 	go func() {
-		for node := s.number("via"); ctx.Err() == nil; node++ {
-			if c, err := w.connect(node, sub.handle); err == nil {
-				sub.follow(ctx, c)
+		for ; ctx.Err() == nil; node++ {
+			if c, err := w.connect(node, s.handle); err == nil {
+				s.follow(ctx, c)
 				c.close()
 			}
 			time.Sleep(300 * time.Millisecond)
 		}
 	}()
-	w.checkSubscriber(sub)
 }
 
 func (w *world) unsubscribe(s *subscriber) {
@@ -138,6 +145,9 @@ func (s *subscriber) follow(ctx context.Context, c *session) {
 		what = "(SELECT id, k, v FROM " + what + ")"
 	}
 	sql := "SUBSCRIBE TO " + what + " WITH (progress = true)" + resume
+	if s.role != "" {
+		sql = "SET ROLE " + s.role + "; " + sql
+	}
 	results := c.conn.Exec(ctx, sql)
 	first := true
 	for pending := map[row]int64{}; results.NextResult(); {

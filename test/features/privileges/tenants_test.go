@@ -90,7 +90,6 @@ func TestPolicyConditions(t *testing.T) {
 	}
 
 	c.admin.do("ALTER POLICY p ON t USING (who IN (SELECT who FROM staff WHERE who = t.who AND id > 0)) WITH CHECK (who <> 'who')")
-	ann.refused("0A000", `policy "p"`, "SUBSCRIBE TO t")
 	c.admin.do(`ALTER TABLE t RENAME who TO "Owner"; ALTER TABLE staff RENAME who TO login`)
 	c.admin.expect("SELECT qual ~ 'Owner.*login.*login.*Owner', with_check ~ 'Owner.*who' FROM pg_policies", "t|t")
 	c.admin.refused("2BP01", "policy", "ALTER TABLE t RENAME id TO name") // the subquery has such a column
