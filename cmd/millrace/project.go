@@ -140,8 +140,9 @@ func (a *app) dumpCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "dump DIR",
 		Short: "Write the definitions of a cluster as a project",
-		Long: `Write one SQL file for each stream, table, view, alert and other object. The files have no rows, no
-secret values, and no roles or privileges. millrace backup saves data.`,
+		Long: `Write one SQL file for each stream, table, view, alert and other object. The directory access has the
+roles, privileges, policies and resource groups. The files have no rows, passwords or secret values.
+millrace backup saves data.`,
 		Example: "  millrace dump shop",
 		Args:    cobra.ExactArgs(1),
 	}

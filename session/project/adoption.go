@@ -31,21 +31,38 @@ func (a adoption) seeds() uint32 { return uint32(a) }
 // recordedAs returns the object's key in ClusterState.ProjectObjects.
 func (o object) recordedAs() string { return string(o.key().space) + ":" + o.name }
 
+// accessRecord returns the key in ClusterState.ProjectObjects which says that a project manages the object's privileges and policies.
+func (o object) accessRecord() string { return "access:" + o.recordedAs() }
+
 func (x *comparison) adoptionOf(o object) (adoption, bool) {
-	a, ok := x.current.State.ProjectObjects[o.recordedAs()]
+	a, ok := x.records[o.recordedAs()]
 	return adoption(a), ok
 }
 
-// earlierMarks returns the marks of the project's objects. Unrelated projects often define the same schemas, secrets, connections and receivers, so
-// those count only in a project that has nothing else.
-func (x *comparison) earlierMarks() map[uint32]bool {
+// mark returns the mark of this version of the project.
+func (x *comparison) mark() (mark uint32) {
+	for _, o := range x.wanted {
+		mark += uint32(catalog.DigestOf(o.recordedAs()))
+	}
+	return mark
+}
+
+// isMarked reports whether this version of the project or an earlier one has written a record.
+func (x *comparison) isMarked(record string) bool {
+	a, ok := x.records[record]
+	return ok && (x.marks[adoption(a).project()] || adoption(a).project() == x.mark())
+}
+
+// earlierMarks returns the marks of some of the project's objects. Unrelated projects often define the same schemas, secrets, connections and
+// receivers, so those count only in a project that has nothing else.
+func (x *comparison) earlierMarks(counts func(object) bool) map[uint32]bool {
 	marks, shared, objects := map[uint32]bool{}, map[uint32]bool{}, x.wanted
 	if len(objects) == 0 { // an empty project is the end of another, if there is only one
 		objects = x.obsolete
 	}
 	for _, o := range objects {
 		switch a, ok := x.adoptionOf(o); {
-		case !ok:
+		case !ok || !counts(o):
 		case o.isShared():
 			shared[a.project()] = true
 		default:
@@ -62,10 +79,10 @@ func (o object) isShared() bool {
 	return slices.Contains([]syntax.ObjectKind{syntax.ObjectSchema, syntax.ObjectSecret, syntax.ObjectConnection, syntax.ObjectReceiver}, o.kind)
 }
 
-// foreignness says why an object that the plan drops is not known to belong to the project, or returns "". marks is the result of earlierMarks.
-func (x *comparison) foreignness(o object, marks map[uint32]bool) string {
+// foreignness says why an object that the plan drops is not known to belong to the project, or returns "".
+func (x *comparison) foreignness(o object) string {
 	switch a, adopted := x.adoptionOf(o); {
-	case x.sources[o.key()] != nil, adopted && len(marks) == 1 && marks[a.project()], x.builtByEarlierRelease(o):
+	case x.sources[o.key()] != nil, adopted && len(x.marks) == 1 && x.marks[a.project()], x.builtByEarlierRelease(o):
 		return ""
 	case adopted:
 		return "may belong to another project"
@@ -93,20 +110,48 @@ func (x *comparison) seedDigest(o object) (digest uint32) {
 }
 
 // adopt records the project's objects, and forgets those that no longer exist. It includes those that the plan drops, so that a failed apply can
-// be repeated.
-func (x *comparison) adopt(ctx context.Context) error {
+// be repeated. For the same reason, it forgets only when the apply is done that the project has managed access.
+func (x *comparison) adopt(ctx context.Context, done bool) error {
 	c, recorded, stays := &internalv1.AdoptObjects{Add: map[string]uint64{}}, x.current.State.ProjectObjects, map[string]bool{}
-	mark := uint32(0)
-	for _, o := range x.wanted {
-		mark += uint32(catalog.DigestOf(o.recordedAs()))
+	mark := x.mark()
+	record := func(name string, seeds uint32) {
+		if was, ok := recorded[name]; !ok || adoption(was) != newAdoption(mark, seeds) {
+			c.Add[name] = uint64(newAdoption(mark, seeds))
+		}
+		stays[name] = true
 	}
-	for _, o := range slices.Concat(x.wanted, x.obsolete) {
-		if was, ok := x.adoptionOf(o); !ok || was != newAdoption(mark, x.seedDigest(o)) {
-			c.Add[o.recordedAs()] = uint64(newAdoption(mark, x.seedDigest(o)))
+	for _, in := range []*inventory{x.current, inventoryOf(x.actual)} {
+		for _, o := range slices.Concat(in.objects, in.securables(in.objects)) {
+			stays[o.recordedAs()], stays[o.accessRecord()] = true, true
 		}
 	}
-	for _, o := range slices.Concat(x.wanted, x.current.objects) {
-		stays[o.recordedAs()] = true
+	for _, o := range slices.Concat(x.wanted, x.obsolete) {
+		record(o.recordedAs(), x.seedDigest(o))
+	}
+	for _, r := range x.renamed { // the job finds the records under the old name
+		for _, name := range []string{object{name: r.from}.recordedAs(), object{name: r.from}.accessRecord()} {
+			if r.relation == "" && x.isMarked(name) {
+				record(name, adoption(x.records[name]).seeds())
+			}
+		}
+	}
+	for _, o := range x.access.objects {
+		switch marked := x.isMarked(o.accessRecord()); {
+		case x.access.statesRules && !x.project.Keep, marked && (x.project.Keep || !done):
+			record(o.accessRecord(), 0)
+		case marked:
+			stays[o.accessRecord()] = false
+		}
+	}
+	for g := range sharedGrants(x.current.Snapshot) {
+		if stays[g.recordedAs()] = true; x.isMarked(g.recordedAs()) {
+			record(g.recordedAs(), 0)
+		}
+	}
+	for g, level := range x.access.shared {
+		if level != notGranted {
+			record(g.recordedAs(), 0)
+		}
 	}
 	c.Remove = slices.DeleteFunc(slices.Sorted(maps.Keys(recorded)), func(name string) bool { return stays[name] })
 	if len(c.Add)+len(c.Remove) == 0 || !catalog.Upgraded(x.current.State) {

@@ -15,7 +15,7 @@ func TestViewsThatAnEarlierReleaseApplied(t *testing.T) {
 	}}
 	x := &comparison{current: &inventory{Snapshot: &catalogcache.Snapshot{State: st, Views: map[ids.StreamID]*internalv1.ViewDef{1: {CreatedTick: 15}, 2: {CreatedTick: 30}}}}}
 	isOwn := func(id uint64) bool {
-		return x.foreignness(object{kind: syntax.ObjectView, name: "v", id: id}, nil) == ""
+		return x.foreignness(object{kind: syntax.ObjectView, name: "v", id: id}) == ""
 	}
 	if !isOwn(1) || isOwn(2) {
 		t.Errorf("a view of an apply is the project's: %v; a later one: %v", isOwn(1), isOwn(2))

@@ -32,7 +32,7 @@ func (ex *Executor) apply(ctx context.Context, st *syntax.Project, m *migration,
 	if err := cmp.Or(ex.Tx.BeginDDL(st.Tag()), m.checkLosses(st.AllowLoss)); err != nil {
 		return "", err
 	}
-	if err := m.adopt(ctx); err != nil {
+	if err := m.adopt(ctx, len(m.changes) == 0); err != nil {
 		return "", err
 	}
 	m.project.DropsProtected = m.dropsProtected && catalog.Upgraded(m.current.State)
@@ -45,6 +45,10 @@ func (ex *Executor) apply(ctx context.Context, st *syntax.Project, m *migration,
 		if slices.Contains(st.AllowLoss, c.name) || slices.Contains(st.AllowLoss, syntax.AllObjects) && (len(c.losses) > 0 || c.isMaterialized()) {
 			m.project.Losses = append(m.project.Losses, c.name)
 		}
+	}
+	const maxAudited = 100 // the entries for the objects are complete
+	for _, text := range m.audited[:min(len(m.audited), maxAudited)] {
+		m.project.Changes = append(m.project.Changes, auditedAs(text))
 	}
 	if err := ex.Tx.CommitAllBeforeDDL(ctx); err != nil {
 		return "", err
@@ -102,21 +106,30 @@ func (ex *Executor) step(ctx context.Context, s Session, job *internalv1.Job, pr
 		done.Irreversible = true
 		return ex.Views.AwaitStaged(ctx, catalog.DeploymentOf(job))
 	}
-	// The first pass runs the statements, and the second confirms that none is left. More are needed only after concurrent changes.
-	const maxPasses = 4
+	// The first pass runs the statements, and the second confirms that none is left. Renames have a pass of their own. More are needed
+	// only after concurrent changes.
+	const maxPasses = 5
 	ex.Tx.ProtectedOrigin = project.DropsProtected
 	for range maxPasses {
 		m, err := ex.planAgain(ctx, project)
 		if err != nil {
 			return err
 		}
-		statements := m.prepare
+		for _, r := range m.renamed {
+			if err := ex.run(ctx, s, statement{text: r.text, from: r.source}); err != nil {
+				return err
+			}
+		}
+		if len(m.renamed) > 0 {
+			continue
+		}
+		statements := slices.Concat(m.prepare, m.protect)
 		if job.Step == stepFinish {
 			statements = slices.Concat(m.prepare, m.deployed, m.finish)
 		}
 		if len(statements) == 0 {
 			if job.Step == stepFinish {
-				return m.adopt(ctx)
+				return m.adopt(ctx, true)
 			}
 			done.Deployment = m.deployment
 			for _, change := range m.deployment.GetChanges() {

@@ -35,6 +35,10 @@ func (m *migration) planDeployment(ctx context.Context) error {
 			d.wanted[o.name], names = o, append(names, o.name)
 		}
 	}
+	m.prepared = d.before
+	if err := m.suspendPoliciesOver(d.before, append(d.conflicting(), d.reshaped()...)); err != nil {
+		return err
+	}
 	deployment, st := catalog.BeginDraft(d.before.State, d.conflicting())
 	for _, o := range m.obsolete {
 		if deployment.Leaving = append(deployment.Leaving, o.id); o.isQuery() {
@@ -78,6 +82,16 @@ func (d *draft) conflicting() (removed []uint64) {
 	return removed
 }
 
+// reshaped returns the views that lose or change a column.
+func (d *draft) reshaped() (views []uint64) {
+	for name := range d.wanted {
+		if was, is := d.before.ByName[name], d.desired.ByName[name]; was != nil && is != nil && !keepsColumns(was, is) {
+			views = append(views, was.ID)
+		}
+	}
+	return views
+}
+
 // visit plans an object after its inputs. A view outside the project is rebuilt if it reads one that is replaced.
 func (d *draft) visit(ctx context.Context, name string) error {
 	if d.visited[name] {
@@ -111,7 +125,7 @@ func (d *draft) define(ctx context.Context, o object) error {
 	old, existed := d.before.byKey[o.key()]
 	s, was := d.sources[o.key()], d.box.catalog()
 	err := d.box.attempt(func() error {
-		if err := d.run(ctx, d.box.session, statement{s.text, s}); err != nil {
+		if err := d.run(ctx, d.box.session, statement{text: s.text, from: s}); err != nil {
 			return err
 		}
 		return d.describe(old, o, was)
@@ -119,7 +133,7 @@ func (d *draft) define(ctx context.Context, o object) error {
 	if errors.Is(err, errUnchanged) || !existed && fault.KindOf(err) == fault.NotFound { // what reads a new changelog or queue is created afterwards
 		return nil
 	}
-	d.deployed = append(d.deployed, statement{s.text, s})
+	d.deployed = append(d.deployed, statement{text: s.text, from: s})
 	var outputs []uint64 // the sinks and queues of the old view
 	for _, n := range d.before.Graph.Readers(old.id) {
 		if n.Class == depgraph.Sink || d.before.Streams[ids.StreamID(n.ID)].GetForQueue() {

@@ -20,7 +20,8 @@ import (
 type comparison struct {
 	*Executor
 	project *internalv1.Project
-	current *inventory
+	actual  *catalogcache.Snapshot
+	current *inventory // the actual catalog after the renames
 	desired *inventory // the current catalog with the project in place of the objects that it is responsible for
 
 	sources  map[key]*source
@@ -29,6 +30,11 @@ type comparison struct {
 	wanted   []object             // those that it defines, each after its inputs
 	obsolete []object             // the managed ones that it lacks
 	sizes    *sizes               // nil until they are needed
+	access   *desiredAccess
+
+	renames, renamed []rename          // all, and those that the actual catalog needs, in their order
+	records          map[string]uint64 // ClusterState.ProjectObjects after the renames
+	marks            map[uint32]bool   // see earlierMarks
 }
 
 // compare runs the statements of a project in a sandbox.
@@ -37,7 +43,8 @@ func (ex *Executor) compare(ctx context.Context, project *internalv1.Project, c 
 	if err != nil {
 		return nil, err
 	}
-	x := &comparison{Executor: ex, project: project, current: inventoryOf(c), sources: map[key]*source{}, seeds: map[string][]*source{}, managed: map[key]bool{}}
+	x := &comparison{Executor: ex, project: project, actual: c, sources: map[key]*source{}, seeds: map[string][]*source{}, managed: map[key]bool{}}
+	var definitions, access []*source
 	for _, s := range all {
 		if first := x.sources[s.defines.key()]; first != nil {
 			return nil, s.blame(fault.SQL(fault.Exists, "42P07", "%q is already defined at %s", s.defines.name, first.place()))
@@ -45,17 +52,29 @@ func (ex *Executor) compare(ctx context.Context, project *internalv1.Project, c 
 		if s.defines.kind != "" {
 			x.sources[s.defines.key()] = s
 		}
+		r, renames := renameOf(s)
+		if renames {
+			x.renames = append(x.renames, r)
+		}
+		if accessRank(s.parsed) > 0 {
+			access = append(access, s)
+		} else if !renames || r.relation != "" { // the rename of a column may also complete a definition
+			definitions = append(definitions, s)
+		}
+	}
+	if err := x.applyRenames(ctx, c); err != nil {
+		return nil, err
 	}
 	box, err := x.withoutManaged()
 	if err == nil {
-		err = x.define(ctx, box, all)
+		err = x.define(ctx, box, definitions)
 	}
 	if err != nil {
 		return nil, err
 	}
 	x.desired = inventoryOf(box.catalog())
 	for _, o := range x.desired.objects {
-		if o.id >= c.State.NextObjectId && !x.hasRenamedChangelog(o) || o.kind == objectRules && x.sources[o.key()] != nil {
+		if o.id >= x.current.State.NextObjectId && !x.hasRenamedChangelog(o) || o.kind == objectRules && x.sources[o.key()] != nil {
 			x.wanted = append(x.wanted, o)
 		}
 	}
@@ -64,7 +83,8 @@ func (ex *Executor) compare(ctx context.Context, project *internalv1.Project, c 
 			x.obsolete = append(x.obsolete, o)
 		}
 	}
-	return x, nil
+	x.marks = x.earlierMarks(func(object) bool { return true })
+	return x, x.defineAccess(ctx, box, access)
 }
 
 // hasRenamedChangelog reports whether a desired changelog exists under another name, as it does after its relation has been renamed.
@@ -120,10 +140,13 @@ func (x *comparison) define(ctx context.Context, box *Sandbox, all []*source) er
 		if err := x.checkTarget(box.catalog(), s); err != nil {
 			return s.blame(err)
 		}
+		if x.skipsRename(box, s) {
+			return nil
+		}
 		if insert, ok := s.parsed.(*syntax.Insert); ok {
 			return s.locate(x.addSeed(ctx, box, s, insert.Stream))
 		}
-		return box.attempt(func() error { return x.run(ctx, box.session, statement{s.text, s}) })
+		return box.attempt(func() error { return x.run(ctx, box.session, statement{text: s.text, from: s}) })
 	})
 	if len(failed) > 0 {
 		return rootCause(failed, errs)

@@ -13,7 +13,7 @@ import (
 
 // dropFirst makes the next attempt at the plan begin by dropping some objects of the sandbox, with their dependents, so that o can change.
 func (m *migration) dropFirst(o object, why string, objects ...uint64) error {
-	in, known := m.inventory(), len(m.obstacles.dropFirst)
+	in, known := m.inventory(), len(m.obstacles.dropFirst)+len(m.obstacles.suspended)
 	for _, other := range in.objects { // the graph has no indexes
 		if other.kind == syntax.ObjectIndex && slices.Contains(objects, other.id) && m.managed[other.key()] {
 			m.obstacles.dropFirst[other.key()] = why
@@ -28,6 +28,7 @@ func (m *migration) dropFirst(o object, why string, objects ...uint64) error {
 	for _, n := range in.Graph.Affected(depgraph.Input, roots...) {
 		other, listed := in.relation(n)
 		switch {
+		case n.Class == depgraph.Policy && m.suspendPolicies(in.Graph, n.ID):
 		case n.Class != depgraph.Policy && (!listed || other.implicit || n.ID >= m.current.State.NextObjectId && !m.managed[other.key()]):
 		case !listed || !m.managed[other.key()]:
 			return m.sources[o.key()].blame(fault.SQL(fault.Conflict, "2BP01", "cannot change %v (%s) because %v depends on it, which is not part of the project; drop that first", o, why, n))
@@ -37,7 +38,7 @@ func (m *migration) dropFirst(o object, why string, objects ...uint64) error {
 			m.obstacles.dropFirst[other.key()] = fmt.Sprintf("it depends on %q (%s)", o.name, why)
 		}
 	}
-	if len(m.obstacles.dropFirst) == known {
+	if len(m.obstacles.dropFirst)+len(m.obstacles.suspended) == known {
 		return m.sources[o.key()].blame(fault.SQL(fault.Unsupported, "0A000", "cannot change %v (%s); make this change with millrace sql", o, why))
 	}
 	return &obstacle{}

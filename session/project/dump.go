@@ -8,7 +8,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/catalog/depgraph"
+	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/proto/internalv1"
@@ -24,27 +26,35 @@ import (
 func (ex *Executor) dump(project *internalv1.Project, out result.Output) error {
 	in, files := inventoryOf(ex.Catalog.Snapshot()), map[string]string{}
 	slices.SortFunc(in.objects, func(a, b object) int { return cmp.Or(cmp.Compare(a.on, b.on), cmp.Compare(a.name, b.name)) })
-	for _, o := range in.objects {
-		if !ex.covers(project, in.Snapshot, o) {
-			continue
+	add := func(file string, statements []string) {
+		for _, text := range statements {
+			files[file] += "\n" + text + ";\n"
 		}
+	}
+	covered := slices.DeleteFunc(slices.Clone(in.objects), func(o object) bool { return !ex.covers(project, in.Snapshot, o) })
+	for _, o := range covered {
 		statements, err := in.dumped(o)
 		if err != nil {
 			return fmt.Errorf("%v: %w", o, err)
 		}
-		for _, text := range statements {
-			files[in.pathOf(o)] += "\n" + text + ";\n"
-		}
+		add(in.pathOf(o), statements)
 	}
 	for _, schema := range project.Schemas {
 		if !in.HasSchema(schema) {
 			return fault.SQL(fault.NotFound, "3F000", "schema %q does not exist", schema)
 		}
 	}
-	if len(in.State.Access.GetRoles()) > 0 {
-		if err := out.Notice("01000", "a project has no roles, privileges or row policies; existing objects keep theirs when it is applied"); err != nil {
-			return err
+	accessFiles, warnings := ex.dumpAccess(project, in, covered)
+	if !catalog.Upgraded(in.State) {
+		if accessFiles, warnings = nil, nil; len(in.State.Access.GetRoles()) > 0 {
+			warnings = []string{"until all nodes are upgraded, a project has no roles, privileges or row policies; existing objects keep theirs when it is applied"}
 		}
+	}
+	for file, statements := range accessFiles {
+		add(file, statements)
+	}
+	if err := result.Warn(out, warnings); err != nil {
+		return err
 	}
 	t := result.NewTable(dumpFields...)
 	for _, name := range slices.Sorted(maps.Keys(files)) {
@@ -57,7 +67,7 @@ var unsafeInPath = regexp.MustCompile(`^[.-]|[^\pL\pN_.-]`)
 
 // pathOf returns the file of an object. Objects whose names differ only in case or in special characters share one.
 func (in *inventory) pathOf(o object) string {
-	if o.kind == syntax.ObjectIndex {
+	if o.on != "" {
 		o = in.byKey[key{name: o.on}]
 	}
 	directory, name := strings.TrimSuffix(string(o.kind), "s")+"s", o.name
@@ -77,7 +87,7 @@ func (in *inventory) dumped(o object) (statements []string, err error) {
 	text := ""
 	switch relation := in.ByName[o.name]; {
 	case o.implicit:
-		if in.Graph.Node(o.id).Class == depgraph.ChangeStream && len(in.Graph.Readers(o.id)) == 0 { // no statement of the project would create it
+		if in.isUnreadChangelog(o) { // no statement of the project would create it
 			return nil, nil
 		}
 		if options := slices.DeleteFunc(deparse.Options(relation), func(option string) bool { return !strings.HasPrefix(option, syntax.OptionRetention) }); len(options) > 0 {
@@ -117,24 +127,29 @@ func (in *inventory) withoutCyclicKeys(table *sql.Object) (_ *sql.Object, added 
 // viewDefinition returns a statement that gives a view its present meaning, which its stored text may no longer have.
 func (in *inventory) viewDefinition(view *sql.Object) (string, error) {
 	text, err := deparse.Definition(withColumnsNamed(view))
-	formerly := in.Views[ids.StreamID(view.ID)].GetReads()
-	for _, def := range in.State.PlainViews {
-		if def.Id == view.ID {
-			formerly = def.Reads
-		}
-	}
 	stored := text
-	for _, former := range formerly {
-		if n := in.Graph.Node(former.Object); n.Class == depgraph.Function && n.Name != former.Name {
-			text = renameCalls(text, syntax.FunctionOf(former.Name), qualified(in.Snapshot, syntax.FunctionOf(n.Name)))
-		}
-	}
-	if text != stored { // a column may be named after its function
+	if text = withCurrentCalls(in.Snapshot, view.ID, text); text != stored { // a column may be named after its function
 		if v, err := parser.StoredView(text); err == nil && len(v.Columns) == 0 {
 			text = text[:v.NameEnd] + " (" + syntax.NameList(sql.ColumnNames(view.Columns, ownColumns(view))) + ")" + text[v.NameEnd:]
 		}
 	}
 	return text, err
+}
+
+// withCurrentCalls returns a text of a view or policy with the current names of its functions.
+func withCurrentCalls(c *catalogcache.Snapshot, id uint64, text string) string {
+	formerly := c.Views[ids.StreamID(id)].GetReads()
+	for _, def := range c.State.PlainViews {
+		if def.Id == id {
+			formerly = def.Reads
+		}
+	}
+	for _, former := range formerly {
+		if n := c.Graph.Node(former.Object); n.Class == depgraph.Function && n.Name != former.Name {
+			text = renameCalls(text, syntax.FunctionOf(former.Name), qualified(c, syntax.FunctionOf(n.Name)))
+		}
+	}
+	return text
 }
 
 // renameCalls replaces the calls of the function with a stored name in a valid text.

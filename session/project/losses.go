@@ -45,7 +45,7 @@ func (x *comparison) measure(ctx context.Context) error {
 	defer cancel()
 	return retry.Do(ctx, retry.Promptly, func(int) (bool, error) {
 		nodes, _ := x.Stats.All(ctx, &internalv1.StatsRequest{}, peers.AskTimeout)
-		found, census := map[uint64]size{}, ddl.CensusOf(x.current.Snapshot, nodes)
+		found, census := map[uint64]size{}, ddl.CensusOf(x.actual, nodes)
 		for _, node := range nodes {
 			for _, s := range node.Streams {
 				sum := found[x.current.Whole(s.Stream)]
@@ -59,6 +59,11 @@ func (x *comparison) measure(ctx context.Context) error {
 		for id, v := range census.Views {
 			found[id] = size{v.Rows, v.StateSize}
 		}
+		for _, r := range x.renamed { // a table gets new rows when a column is renamed
+			if was, is := x.actual.ByName[r.relation], x.current.ByName[r.relation]; was != nil && is != nil {
+				found[is.ID] = found[was.ID]
+			}
+		}
 		x.sizes = &sizes{found, census}
 		return false, nil
 	})
@@ -66,7 +71,6 @@ func (x *comparison) measure(ctx context.Context) error {
 
 // assess adds to the changes how much input they read, and what they lose.
 func (m *migration) assess(ctx context.Context) error {
-	marks := m.earlierMarks()
 	for _, c := range m.changes {
 		if err := m.measure(ctx); err != nil {
 			return err
@@ -92,16 +96,20 @@ func (m *migration) assess(ctx context.Context) error {
 			m.warnings = append(m.warnings, m.current.AddedColumnWarnings(m.current.ByName[old.name], m.box.catalog().ByName[c.name])...)
 		}
 		if c.action == actionRecreate && (old.isQuery() || old.hasLog()) {
-			c.losses = append(c.losses, "its subscribers and the privileges on it")
+			loss := "its subscribers"
+			if !m.statesAllRules(old) {
+				loss += " and the privileges on it"
+			}
+			c.losses = append(c.losses, loss)
 		}
-		if existed && old.key().space == "" && (c.action == actionDrop || c.action == actionRecreate) {
-			c.losses = append(c.losses, m.accessRules(old)...)
+		if existed && old.key().space == "" && (c.action == actionDrop || c.action == actionRecreate && !m.statesAllRules(old)) {
+			c.losses = append(c.losses, m.lostRules(old)...)
 		}
 		// A job drops only what its first plan has listed, which may be from before the upgrade.
 		if c.action != actionDrop || len(c.losses) > 0 || m.project.Changes != nil {
 			continue
 		}
-		switch why := m.foreignness(c.object, marks); {
+		switch why := m.foreignness(c.object); {
 		case why == "":
 		case catalog.Upgraded(m.current.State):
 			c.losses = []string{"its definition, which " + why}
@@ -115,8 +123,13 @@ func (m *migration) assess(ctx context.Context) error {
 	return nil
 }
 
-// accessRules describes the restrictions that are dropped with a relation. A relation that takes its place does not have them.
-func (m *migration) accessRules(o object) (rules []string) {
+// statesAllRules reports whether the project decides on all the rules that a relation has after it is recreated.
+func (m *migration) statesAllRules(o object) bool {
+	return m.access.exact[o.key()] && !m.project.Keep && (m.current.Policy.IsSuperuser(m.Auth.Current()) || !m.current.Policy.Protection(o.name).GetAuditReads())
+}
+
+// lostRules describes the restrictions that are dropped with a relation. A relation that takes its place does not have them.
+func (m *migration) lostRules(o object) (rules []string) {
 	entry := m.current.Policy.Protection(o.name)
 	m.dropsProtected = m.dropsProtected || entry.GetRowSecurity() || len(entry.GetColumns()) > 0
 	if entry.GetRowSecurity() {

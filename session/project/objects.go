@@ -15,7 +15,11 @@ import (
 	"github.com/millrace/millrace/sql/syntax"
 )
 
-const objectRules syntax.ObjectKind = "rules"
+const (
+	objectRules syntax.ObjectKind = "rules"
+	objectRole  syntax.ObjectKind = "role"
+	objectGroup syntax.ObjectKind = "resource group"
+)
 
 // kinds lists the kinds of objects that a project can define, in the order in which they usually depend on each other.
 var kinds = []syntax.ObjectKind{
@@ -35,14 +39,15 @@ type object struct {
 	kind syntax.ObjectKind
 	name string
 	id   uint64 // 0 for rules
-	on   string // the relation of an index
-	// implicit marks a stream that is created and dropped with another object: a changelog, or the dead letters of a queue.
+	on   string // the relation of an index, or of the sequence of an identity column
+	// implicit marks a stream that is created and dropped with another object: a changelog, or the dead letters of a queue. It also marks
+	// the sequence of an identity column, which only securables returns.
 	implicit bool
 }
 
 func (o object) key() key {
 	switch o.kind {
-	case syntax.ObjectSchema, syntax.ObjectSecret, syntax.ObjectConnection, syntax.ObjectReceiver, syntax.ObjectDashboard, objectRules:
+	case syntax.ObjectSchema, syntax.ObjectSecret, syntax.ObjectConnection, syntax.ObjectReceiver, syntax.ObjectDashboard, objectRules, objectRole, objectGroup:
 		return key{o.kind, o.name}
 	}
 	return key{name: o.name}

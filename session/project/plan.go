@@ -25,6 +25,7 @@ const (
 	actionRebuild  = "rebuild"  // a new version is built beside the old one
 	actionRecreate = "recreate" // the object is dropped, and then created
 	actionDrop     = "drop"
+	actionRename   = "rename"
 	ActionDiffers  = "differs" // applying the project does not remove the difference
 )
 
@@ -41,10 +42,12 @@ type migration struct {
 	*comparison
 	obstacles *obstacles
 	box       *Sandbox
+	prepared  *inventory             // the sandbox before the deployment
 	switched  *catalogcache.Snapshot // the sandbox after the deployment; nil before
 	listed    *inventory             // see the method inventory
 
 	prepare    []statement
+	protect    []statement            // the changes of access before the deployment; finish repeats them
 	deployment *internalv1.Deployment // nil if no view or function changes
 	deployed   []statement            // the same changes, for running them one by one
 	finish     []statement
@@ -54,6 +57,7 @@ type migration struct {
 	dropsProtected bool // see internalv1.Project
 	differences    []*change
 	warnings       []string
+	audited        []string // the access statements
 
 	changes []*change
 	changed map[key]*change
@@ -63,6 +67,7 @@ type migration struct {
 type obstacles struct {
 	dropFirst    map[key]string  // why an object must be dropped before anything else
 	earlyColumns map[string]bool // the relations whose columns cannot wait to be dropped until the new views are in use
+	suspended    map[string]bool // the relations whose policies must be dropped before anything else
 }
 
 // obstacle is an error after which planning starts again, because obstacles has grown.
@@ -76,7 +81,7 @@ func (ex *Executor) plan(ctx context.Context, project *internalv1.Project) (*mig
 	if err != nil {
 		return nil, err
 	}
-	for known := (&obstacles{dropFirst: map[key]string{}, earlyColumns: map[string]bool{}}); ; {
+	for known := (&obstacles{dropFirst: map[key]string{}, earlyColumns: map[string]bool{}, suspended: map[string]bool{}}); ; {
 		m := &migration{comparison: x, obstacles: known, box: ex.newSandbox(x.current.Snapshot), changed: map[key]*change{}}
 		m.box.ddl().UseCensus(m.census)
 		err := m.plan(ctx)
@@ -117,7 +122,10 @@ func (x *comparison) interferingJob() *internalv1.Job {
 }
 
 func (m *migration) plan(ctx context.Context) error {
-	for _, phase := range []func(context.Context) error{m.forgetReplaced, m.dropObstacles, m.planPreparation, m.planDeployment, m.forgetReplaced, m.planFinish, m.assess, m.compareOrder} {
+	for _, phase := range []func(context.Context) error{
+		m.forgetReplaced, m.planRoles, m.dropSuspendedPolicies, m.dropObstacles, m.planPreparation, m.planDeployment, m.planEarlyAccess, m.forgetReplaced,
+		m.planSwitchedAccess, m.planFinish, m.planLastAccess, m.assess, m.noteAccess, m.noteRenames, m.compareOrder,
+	} {
 		if err := phase(ctx); err != nil {
 			return err
 		}
@@ -152,7 +160,7 @@ func (m *migration) add(ctx context.Context, o object, texts ...string) error {
 	var added []statement
 	err := m.box.attempt(func() (err error) {
 		for i := 0; i < len(texts) && err == nil; i++ {
-			added = append(added, statement{texts[i], m.sources[o.key()]})
+			added = append(added, statement{text: texts[i], from: m.sources[o.key()]})
 			err = m.run(ctx, m.box.session, added[i])
 		}
 		return err
@@ -261,7 +269,7 @@ func (m *migration) planSeeds(ctx context.Context) error {
 			if order := m.otherOrder(o); order != "" && s.parsed.(*syntax.Insert).Columns == nil {
 				return s.blame(fault.SQL(fault.Invalid, "42P16", "the columns of %v have another order in the cluster (%s); list the columns in INSERT", o, order))
 			}
-			inserts = append(inserts, statement{s.text, s})
+			inserts = append(inserts, statement{text: s.text, from: s})
 		}
 		m.note(o, actionAlter, "insert the initial rows")
 	}

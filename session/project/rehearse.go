@@ -34,6 +34,9 @@ const (
 
 // rehearse replays the history through the views and alerts of a migration, one after another.
 func (ex *Executor) rehearse(ctx context.Context, st *syntax.Project, m *migration, out result.Output) error {
+	if len(m.renamed) > 0 {
+		return m.renamed[0].blame(fault.SQL(fault.Unsupported, "0A000", "a project with a pending rename cannot be rehearsed; apply the rename first"))
+	}
 	names := st.Only
 	for _, c := range m.changes {
 		if len(st.Only) == 0 && c.input != nil && m.sources[c.key()] != nil {

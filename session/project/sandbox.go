@@ -21,9 +21,10 @@ type Sandbox struct {
 
 	session Session
 	tick    ids.Tick
-	draft   *internalv1.Deployment // if not nil, it receives the commands
-	by      uint64                 // the role of the last command
-	checks  []*internalv1.RowCheck // that its jobs have skipped
+	draft   *internalv1.Deployment     // if not nil, it receives the commands
+	by      uint64                     // the role of the last command
+	checks  []*internalv1.RowCheck     // that its jobs have skipped
+	access  []*internalv1.AccessChange // that it has applied
 }
 
 func (ex *Executor) newSandbox(c *catalogcache.Snapshot) *Sandbox {
@@ -90,6 +91,7 @@ func (box *Sandbox) Propose(ctx context.Context, cmd *internalv1.Command) (res *
 	if err != nil {
 		return nil, err
 	}
+	box.access = append(box.access, cmd.GetChangeAccess().GetChanges()...)
 	return res, box.set(st)
 }
 

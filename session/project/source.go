@@ -25,7 +25,7 @@ type source struct {
 	before  string // the text of the file before the statement
 	text    string
 	parsed  syntax.Statement
-	defines object // without an ID; the zero value for ALTER, COMMENT and INSERT
+	defines object // without an ID; the zero value for a statement that creates nothing
 }
 
 // place returns the file and the line of the statement. s may be nil.
@@ -111,8 +111,16 @@ func (s *source) parse() error {
 	if s.defines.kind, s.defines.name, _ = describe(s.parsed); s.defines.kind != "" {
 		return nil
 	}
+	if accessRank(s.parsed) > 0 {
+		if st, ok := s.parsed.(*syntax.CreateRole); ok {
+			s.defines = object{kind: objectRole, name: st.Name}
+		} else if st, ok := s.parsed.(*syntax.ChangeResourceGroup); ok && st.Verb == "CREATE" {
+			s.defines = object{kind: objectGroup, name: st.Name}
+		}
+		return checkAccessStatement(s.parsed)
+	}
 	switch st := s.parsed.(type) {
-	case *syntax.Comment, *syntax.CommentFunction, *syntax.AlterColumns, *syntax.Provided:
+	case *syntax.Comment, *syntax.CommentFunction, *syntax.AlterColumns, *syntax.Provided, *syntax.Rename:
 		return nil
 	case *syntax.AlterSequence:
 		if !st.Restart {
@@ -123,7 +131,7 @@ func (s *source) parse() error {
 			return nil
 		}
 	}
-	return fault.SQL(fault.Unsupported, "0A000", "a project cannot contain this %s statement; it has definitions, comments and INSERT ... VALUES, so run it with millrace sql",
+	return fault.SQL(fault.Unsupported, "0A000", "a project cannot contain this %s statement; it describes objects and the access to them, so run it with millrace sql",
 		authz.StatementTag(s.parsed))
 }
 
@@ -176,10 +184,15 @@ func describe(st syntax.Statement) (kind syntax.ObjectKind, name string, replace
 type statement struct {
 	text string
 	from *source // the statement itself, or the one that it was generated for; may be nil
+	// batch is set instead of text for access statements that take effect together.
+	batch []statement
 }
 
 // run runs a statement. A definition replaces an existing object if its kind allows that.
 func (ex *Executor) run(ctx context.Context, s Session, st statement) error {
+	if st.batch != nil {
+		return ex.runBatch(ctx, st.batch)
+	}
 	parsed, err := s.Parse(st.text)
 	if err == nil {
 		err = ex.adapt(parsed[0])
