@@ -13,8 +13,9 @@ import (
 
 // ScrapeInput scrapes the targets of a Prometheus configuration.
 type ScrapeInput struct {
-	Config string // the path of a prometheus.yml
-	Stream string
+	Config        string // the path of a prometheus.yml
+	Stream        string
+	ReportTargets bool `toml:"report_targets"` // see scrape.Pool
 
 	loaded *scrape.Config
 }
@@ -35,7 +36,10 @@ func (in ScrapeInput) run(ctx context.Context, out *output, host, file string, r
 		}
 		return c
 	}
-	pool := scrape.Pool{Agent: orElse(host, "unknown"), File: file, Emit: func(samples *sample.Batch) { out.putSamples(ctx, samples) }, Log: out.log}
+	pool := scrape.Pool{
+		Agent: orElse(host, "unknown"), File: file, ReportTargets: in.ReportTargets,
+		Emit: func(samples *sample.Batch) { out.putSamples(ctx, samples) }, Log: out.log,
+	}
 	done := int64(0)
 	pool.Run(ctx, warn(in.loaded), func() (*scrape.Config, error) {
 		if reloads == nil || reloads.Load() == done {

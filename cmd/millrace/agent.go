@@ -13,22 +13,23 @@ import (
 
 // agentOptions is what the flags of agent say besides its own settings.
 type agentOptions struct {
-	config    string
-	files     []string
-	stream    string
-	format    string
-	syslog    []string
-	fluentd   []string
-	gelf      []string
-	socket    []string
-	statsd    []string
-	mqtt      []string
-	commands  []string
-	scrape    []string
-	journal   bool
-	metrics   bool
-	logFormat string
-	logLevel  string
+	config        string
+	files         []string
+	stream        string
+	format        string
+	syslog        []string
+	fluentd       []string
+	gelf          []string
+	socket        []string
+	statsd        []string
+	mqtt          []string
+	commands      []string
+	scrape        []string
+	reportTargets bool
+	journal       bool
+	metrics       bool
+	logFormat     string
+	logLevel      string
 }
 
 func (a *app) agentCommand() *cobra.Command {
@@ -88,7 +89,7 @@ with flags. The comments in this example list the other keys of each section:
   [[metrics]]                       # also: stream
   every = "10s"
 
-  [[scrape]]                        # also: stream
+  [[scrape]]                        # also: stream, report_targets
   config = "/etc/prometheus/prometheus.yml"
 
   [[command]]                       # also: stream, format
@@ -157,6 +158,7 @@ func (a *app) agentFlags(c *cobra.Command) func() (agent.Config, agentOptions, e
 	f.StringArrayVar(&o.mqtt, "mqtt", nil, "MQTT broker and topic to subscribe to, as mqtt://HOST:PORT/TOPIC; may be repeated")
 	f.BoolVar(&o.metrics, "metrics", false, "send this machine's host metrics to the metrics stream")
 	f.StringArrayVar(&o.scrape, "scrape", nil, "prometheus.yml whose scrape_configs are scraped into the metrics stream; may be repeated")
+	f.BoolVar(&o.reportTargets, "report-targets", false, "also write the series millrace_scrape_*, from which SHOW TARGETS, the console and /api/v1/targets list the scraped targets")
 	f.StringArrayVar(&o.commands, "command", nil, "command to run; its output lines are collected while it runs; may be repeated")
 	f.StringVar(&data, "data", data, "directory for read positions and buffered records")
 	addr := addrFlag(c)
@@ -247,6 +249,9 @@ func (o *agentOptions) inputs(cfg *agent.Config) error {
 	}
 	for _, path := range o.scrape {
 		cfg.Scrape = append(cfg.Scrape, agent.ScrapeInput{Config: path})
+	}
+	for i := range cfg.Scrape {
+		cfg.Scrape[i].ReportTargets = cfg.Scrape[i].ReportTargets || o.reportTargets
 	}
 	if o.journal {
 		cfg.Journal = append(cfg.Journal, agent.JournaldInput{Stream: o.stream, Format: o.format})

@@ -26,6 +26,9 @@ type Pool struct {
 	File  string              // keeps the series of the targets across restarts
 	Emit  func(*sample.Batch) // is called concurrently with the samples of each scrape
 	Log   *slog.Logger
+	// ReportTargets adds series about all targets and jobs, which changes the results of SQL over all samples. Without it, only the jobs with
+	// invalid settings are reported.
+	ReportTargets bool
 
 	scrapers map[string]*scraper // by job and target, and that of the reporter
 	reporter reporter
@@ -40,7 +43,7 @@ func (p *Pool) Run(ctx context.Context, c *Config, reloaded func() (*Config, err
 		p.Log.Warn("cannot read the series of the previous run; those of removed targets get no staleness markers", "error", err)
 	}
 	p.reporter.scraper = cmp.Or(p.scrapers[reporterKey], &scraper{emit: p.Emit, stop: func() {}})
-	p.reporter.agent, p.scrapers[reporterKey] = p.Agent, p.reporter.scraper
+	p.reporter.agent, p.reporter.reports, p.scrapers[reporterKey] = p.Agent, p.ReportTargets, p.reporter.scraper
 	var jobs []*follower
 	for err := error(nil); ctx.Err() == nil; c, err = reloaded() {
 		if err != nil {
@@ -143,7 +146,7 @@ func (p *Pool) reconcile(ctx context.Context, jobs []*follower) {
 				delete(removed, key)
 			} else {
 				log := p.Log.With("job", d.job.Name, "instance", t.labels.Get(model.InstanceLabel))
-				s = &scraper{job: d.job, target: t, agent: p.Agent, emit: p.Emit, log: log, previous: map[uint64]scraped{}}
+				s = &scraper{job: d.job, target: t, agent: p.Agent, reports: p.ReportTargets, emit: p.Emit, log: log, previous: map[uint64]scraped{}}
 				added[t.labels.String()] = append(added[t.labels.String()], s)
 			}
 			p.scrapers[key] = s

@@ -75,7 +75,7 @@ type reporter struct {
 	reportedAt time.Time
 }
 
-// states returns the state of each job, including those that do not run.
+// states returns the state of each reported job, including those that do not run.
 func (o *reporter) states(jobs []*follower) map[string]jobState {
 	states, previous := map[string]jobState{}, o.errors
 	o.errors = map[string]*errorLabel{}
@@ -87,7 +87,9 @@ func (o *reporter) states(jobs []*follower) map[string]jobState {
 		add(name, 0, 0, nil)
 	}
 	for _, d := range jobs {
-		add(d.job.Name, len(d.targets), d.dropped, d.failure())
+		if o.reports || o.invalid[d.job.Name] != nil {
+			add(d.job.Name, len(d.targets), d.dropped, d.failure())
+		}
 	}
 	return states
 }

@@ -30,9 +30,10 @@ import (
 type scraper struct {
 	job *Job
 	target
-	agent string // its host name
-	emit  func(*sample.Batch)
-	log   *slog.Logger
+	agent   string // its host name
+	reports bool   // see Pool.ReportTargets
+	emit    func(*sample.Batch)
+	log     *slog.Logger
 
 	client            *http.Client // for the target's socket
 	failing, dropping bool
@@ -99,7 +100,9 @@ func (s *scraper) scrape(ctx context.Context, millis int64) {
 		r.builder.Set(model.MetricNameLabel, name)
 		r.store(sample.Key{}, nil, values[i], nil)
 	}
-	r.reportTarget(seconds, err)
+	if s.reports {
+		r.reportTarget(seconds, err)
+	}
 	s.finish(r)
 }
 

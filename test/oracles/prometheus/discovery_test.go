@@ -79,5 +79,5 @@ scrape_configs:
 	a.await(t, all, `{instance="b"} 2; {instance="s2"} 3`)
 	instance.Store("b")
 	a.await(t, all, `{instance="b"} 3; {instance="s2"} 3`)
-	awaitRows(t, n, "SELECT DISTINCT labels->>'instance' FROM metrics WHERE value IS NULL AND name NOT LIKE 'millrace%' ORDER BY 1", "a; s1")
+	awaitRows(t, n, "SELECT DISTINCT labels->>'instance' FROM metrics WHERE value IS NULL ORDER BY 1", "a; s1")
 }
