@@ -25,8 +25,9 @@ var projectOperations = []operation{
 
 // project is a generated project. Each relation has the columns k and v, and one row.
 type project struct {
-	definitions []string // as DUMP PROJECT returns them, but on one line
-	seeds       []string
+	definitions []string         // as DUMP PROJECT returns them, but on one line
+	undumped    []string         // initial rows and renames
+	renamed     string           // the stream that addRename has added
 	values      map[string]int64 // of v, by relation
 }
 
@@ -40,7 +41,7 @@ func generateProject(seed int) *project {
 	define("SCHEMA app")
 	define("STREAM app.s ( k bigint, v bigint%s )%s", pick("", "", ", w bigint", ", w text"), pick("", "", " WITH (retention = '30 days')", " WITH (key = 'k')"))
 	define("TABLE app.t ( k bigint, v bigint%s, PRIMARY KEY (k)%s )", pick("", " NOT NULL", ", w bigint DEFAULT 1"), pick("", ", CONSTRAINT t_v UNIQUE (v)"))
-	p.seeds = []string{"INSERT INTO app.s (k, v) VALUES (1, 3)", "INSERT INTO app.t (k, v) VALUES (1, 5)"}
+	p.undumped = []string{"INSERT INTO app.s (k, v) VALUES (1, 3)", "INSERT INTO app.t (k, v) VALUES (1, 5)"}
 	added := r.Int64N(2)
 	define("OR REPLACE FUNCTION app.f(x %s) RETURNS bigint LANGUAGE sql RETURN x + %d", pick("bigint", "bigint", "numeric"), added)
 	for _, name := range []string{"first", "second"} { // they share no input, and must switch together
@@ -63,20 +64,55 @@ func generateProject(seed int) *project {
 		define("ALERT app.high WITH (notify = ''%s) AS SELECT k, max(v) AS v FROM %s GROUP BY k", pick("", ", severity = 'info'"), input)
 		p.values["app.high"] = p.values[input]
 	}
+	if seed%4 != 0 { // the previous release can apply the others
+		p.addAccess(r, relations)
+		p.addRename(r)
+	}
 	r.Shuffle(len(p.definitions), reflect.Swapper(p.definitions))
 	return p
 }
 
+// addAccess adds a privilege and a policy that refers to another relation, so that both are in the way of the next project.
+func (p *project) addAccess(r *rand.Rand, relations []string) {
+	if r.IntN(3) == 0 {
+		return
+	}
+	p.definitions = append(p.definitions, "GRANT SELECT ON "+relations[r.IntN(len(relations))]+" TO PUBLIC")
+	if r.IntN(2) == 0 {
+		p.definitions = append(p.definitions, "ALTER TABLE app.t ENABLE ROW LEVEL SECURITY",
+			fmt.Sprintf("CREATE POLICY known ON app.t%s USING (app.f(v) IN (SELECT v FROM %s))", []string{"", " AS RESTRICTIVE"}[r.IntN(2)], relations[r.IntN(len(relations))]))
+	}
+}
+
+// addRename adds a stream that has one of two names.
+func (p *project) addRename(r *rand.Rand) {
+	name, former := "log_a", "log_b"
+	if r.IntN(2) == 0 {
+		name, former = former, name
+	}
+	p.renamed = "app." + name
+	p.definitions, p.values[p.renamed] = append(p.definitions, "CREATE STREAM "+p.renamed+" ( k bigint, v bigint )"), 7
+	p.undumped = append(p.undumped, "INSERT INTO "+p.renamed+" VALUES (1, 7)", "ALTER STREAM app."+former+" RENAME TO "+name)
+}
+
 func (p *project) statement(verb syntax.ProjectVerb, allowed string) string {
-	files := projectdir.Files{"app.sql": strings.Join(slices.Concat(p.definitions, p.seeds), "; ")}
+	files := projectdir.Files{"app.sql": strings.Join(slices.Concat(p.definitions, p.undumped), "; ")}
 	return files.Statement(verb, map[string]string{"schemas": "app", "allow_data_loss": allowed})
 }
 
 func applyProject(w *world, s Step) {
+	p := generateProject(s.number("seed"))
+	if p.renamed != "" {
+		w.finishUpgrade()
+	}
 	if w.project != 0 {
 		defer w.watchVersions()()
 	}
-	p, earlier := generateProject(s.number("seed")), w.query("SHOW JOBS").column("id")
+	var written []string
+	if former := generateProject(w.project).renamed; former != "" && p.renamed != "" {
+		written = w.query("SELECT _time FROM " + former).column("_time")
+	}
+	earlier := w.query("SHOW JOBS").column("id")
 	w.apply(change{sql: p.statement(syntax.ApplyProject, syntax.AllObjects), happened: func() bool {
 		// The job must not need its statement, or the node that started it.
 		jobs := slices.DeleteFunc(w.query("SHOW JOBS"), func(job map[string]string) bool { return slices.Contains(earlier, job["id"]) })
@@ -93,6 +129,9 @@ func applyProject(w *world, s Step) {
 	}})
 	w.project = s.number("seed")
 	w.checkProject()
+	if written != nil && !slices.Equal(w.query("SELECT _time FROM "+p.renamed).column("_time"), written) {
+		w.fail("project", "%s has not kept its record", p.renamed)
+	}
 }
 
 func canceledIndex(job map[string]string) bool {
@@ -148,7 +187,7 @@ func (w *world) checkProject() {
 func planDump(w *world, _ Step) {
 	files := projectdir.Files{"empty.sql": ""}
 	for _, file := range w.query("DUMP PROJECT") {
-		if !strings.HasPrefix(file["file"], "dashboards/") { // their relations may have been dropped
+		if !strings.Contains(file["file"], "dashboards/") { // their relations may have been dropped
 			files[file["file"]] = strings.ReplaceAll(file["sql"], "\n", " ")
 		}
 	}

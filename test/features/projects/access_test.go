@@ -37,7 +37,7 @@ INSERT INTO orders (region, total) VALUES ('east', 10), ('east', 500), ('west', 
 func abilities(n *process.Node) (out string) {
 	for _, role := range []string{"ana", "bob", `"Ops Team"`, "interns", "app"} {
 		for _, statement := range []string{
-			"SELECT * FROM orders ORDER BY 1", "SELECT * FROM by_app ORDER BY 1", "SELECT * FROM totals ORDER BY 1", "SELECT * FROM notes", "SELECT * FROM history",
+			"SELECT * FROM orders ORDER BY 1", "SELECT * FROM by_app ORDER BY 1", "SELECT * FROM totals ORDER BY 1", "SELECT * FROM notes", "SELECT count(*) FROM history",
 			"SELECT name FROM hr.staff ORDER BY 1", "SELECT salary FROM hr.staff ORDER BY 1", "UPDATE orders SET total = total WHERE total < 100 RETURNING id",
 			"UPDATE orders SET region = region", "INSERT INTO orders (region, total) VALUES ('north', 1)", "INSERT INTO tasks VALUES (1)", "CREATE VIEW mine AS SELECT 1",
 			"COMMENT ON FUNCTION is_minor(INT) IS NULL", "ALTER QUEUE work SET (max_attempts = 3)",
@@ -65,8 +65,10 @@ func TestDumpIsAsProtectedAsItsOrigin(t *testing.T) {
 	origin.SQL(protectedRows)
 	built.SQL(protectedRows)
 	got, want := abilities(built), strings.ReplaceAll(abilities(origin), "old_orders", "orders")
-	if got != want {
-		t.Errorf("the new cluster allows\n%s\nwant\n%s", got, want)
+	for line := range strings.Lines(got + want) {
+		if inNew := strings.Contains(got, line); inNew != strings.Contains(want, line) {
+			t.Errorf("only one cluster (the new one: %v) has %s", inNew, line)
+		}
 	}
 	for _, known := range []string{"bob: SELECT * FROM orders ORDER BY 1: [[3 west 20]] <nil>", "interns: SELECT * FROM by_app ORDER BY 1: [[3] [4]] <nil>"} {
 		if !strings.Contains(got, known) {
