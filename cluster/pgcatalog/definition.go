@@ -207,6 +207,8 @@ func define(head, columns string) *definition {
 		d.at[col] = len(d.cols)
 		d.cols = append(d.cols, Column{col, t})
 		counts := strings.HasPrefix(d.relname, "pg_stat") && (t == pgtype.Int8OID || t == pgtype.Float8OID) // nothing counts, so it is 0
+		// Tools advise dropping an index that has 0 scans.
+		counts = counts && !(col == "idx_scan" && strings.HasSuffix(d.relname, "_indexes"))
 		d.standard = append(d.standard, standardValue(t, !some && !counts))
 	}
 	return d

@@ -19,7 +19,8 @@ func writable(f *plan.Function) bool {
 var functions, functionNames = func() (map[record.Type]map[string][]plan.Function, map[record.Type][]string) {
 	out, names := map[record.Type]map[string][]plan.Function{}, map[record.Type][]string{}
 	for _, f := range plan.Functions() {
-		if !writable(&f) {
+		// Package textsearch generates valid vectors and queries, and compares their functions.
+		if !writable(&f) || f.Result.IsTextSearch() || slices.ContainsFunc(f.Args, record.Type.IsTextSearch) {
 			continue
 		}
 		if out[f.Result] == nil {
