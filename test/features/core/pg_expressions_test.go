@@ -25,7 +25,7 @@ const expressionFile = "testdata/expressions.tsv"
 
 // maxDifferences is how many expressions may differ from PostgreSQL: it only ever falls, but for three casts from bytea to jsonb, which PostgreSQL doesn't
 // have and the records of topics need.
-const maxDifferences = 177
+const maxDifferences = 175
 
 // answerOf evaluates one expression: its type and value, or its SQLSTATE.
 func answerOf(ctx context.Context, c *pgconn.PgConn, expression string) (string, error) {
