@@ -18,6 +18,8 @@ var (
 	// configuredFunctions have a text search configuration as their optional first argument.
 	configuredFunctions = append([]string{toVector}, querySyntaxes...)
 	rankFunctions       = []string{"ts_rank", "ts_rank_cd"}
+	// searchFunctions were free names in 0.4.0, so a user-defined function that accepts the arguments takes precedence.
+	searchFunctions = slices.Concat(configuredFunctions, rankFunctions, []string{"setweight", "numnode", "tsquery_phrase"})
 )
 
 // searchOperators maps the type of an operand and an operator to its function.
@@ -120,9 +122,17 @@ func (b *Binder) rankCall(e *syntax.Call) (*tree.Node, error) {
 
 // matchOperator binds @@, which is word search with its operands in either order, or else the test of a JSON path.
 func (b *Binder) matchOperator(e *syntax.Operator) (*tree.Node, error) {
-	args, err := b.bindAll(shareConfiguration([]syntax.Expr{e.Left, e.Right}))
-	if err != nil {
-		return nil, err
+	args := make([]*tree.Node, 2)
+	for i, operand := range shareConfiguration([]syntax.Expr{e.Left, e.Right}) {
+		var err error
+		if c := callOf(operand, configuredFunctions...); c != nil { // even if a user-defined function has the name
+			args[i], err = b.configuredCall(c)
+		} else {
+			args[i], err = b.Bind(operand)
+		}
+		if err != nil {
+			return nil, err
+		}
 	}
 	document, query := args[0], args[1]
 	if document.Type == record.TSQuery || query.Type == record.TSVector {

@@ -124,6 +124,7 @@ func (b *Binder) made(e *syntax.Call) (n *tree.Node, done bool, err error) {
 		return nil, true, err
 	}
 	fn, exact, err := b.Typer().ChooseOverload(e, all, given)
+	exact = exact || err == nil && slices.Contains(searchFunctions, e.Name)
 	later := b.src.Ignores != nil && b.src.Ignores(all[0].ID) // see candidates
 	if !e.Own && (later || !exact && len(plan.Overloads(e.Name)) > 0) && typing.Callable(e.Name) {
 		if n, builtInErr := b.callWith(e, nodesOf(given)); builtInErr == nil {
