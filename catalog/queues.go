@@ -105,6 +105,9 @@ func alterQueue(w *workingState, res *internalv1.CommandResult, c *internalv1.Al
 	def := editQueue(w, o.id)
 	proto.Merge(def, &internalv1.QueueDef{Options: c.Options})
 	def.RedriveTick = max(def.RedriveTick, c.RedriveTick)
+	if c.Paused != nil {
+		def.Paused = *c.Paused
+	}
 	res.ObjectId = o.id
 	return nil
 }

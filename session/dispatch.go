@@ -120,7 +120,7 @@ func (s *Session) prepare(ctx context.Context, st syntax.Statement, given []reco
 		return nil, err
 	}
 	switch st.(type) {
-	case *syntax.Receive, *syntax.ReportJobs:
+	case *syntax.Receive, *syntax.ReportJobs, *syntax.ChangeJobs:
 		return s.queues.Describe(ctx, st, given)
 	}
 	// Drivers prepare a statement before they set what its policies read.
@@ -221,6 +221,8 @@ func (s *Session) dispatch(ctx context.Context, st syntax.Statement, out result.
 		return s.setStatement(st, out)
 	case *syntax.Receive:
 		return s.queues.Receive(ctx, st, out)
+	case *syntax.ChangeJobs:
+		return s.queues.Change(ctx, st, out)
 	case *syntax.ReportJobs:
 		return s.queues.Report(ctx, st)
 	case *syntax.Notify:

@@ -84,7 +84,7 @@ func New(srv *Server, who access.Identity) *Session {
 		Metrics: promClient{s: s}.read,
 	})
 	s.admin = admin.New(&c.Admin, s.auth, s.tx)
-	s.queues = queuesql.Executor{Config: &c.Queues, Auth: s.auth, Tx: s.tx, Reader: s.reader, Writer: s.writer}
+	s.queues = queuesql.Executor{Config: &c.Queues, Names: s.names, Auth: s.auth, Tx: s.tx, Reader: s.reader, Writer: s.writer}
 	s.locks = locks.New(c.Catalog, c.Member, c.Lifetime, c.Log, s.tx, s.reader)
 	s.listener = srv.notify.NewClient(s.tx, s.reader)
 	return s

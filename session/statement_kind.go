@@ -39,7 +39,7 @@ func statementKind(st syntax.Statement) string {
 	case *syntax.Set, *syntax.SetConstraints, *syntax.Provided, *syntax.VacuumFull, *syntax.DoBlock, *syntax.PrepareStatement, *syntax.ExecutePrepared, *syntax.Deallocate, *syntax.Discard,
 		*syntax.Listen, *syntax.Unlisten, *syntax.Notify:
 		return "session"
-	case *syntax.Receive, *syntax.ReportJobs:
+	case *syntax.Receive, *syntax.ReportJobs, *syntax.ChangeJobs:
 		return "queue"
 	case *syntax.Subscribe:
 		return "subscribe"

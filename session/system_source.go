@@ -1,6 +1,7 @@
 package session
 
 import (
+	"context"
 	"crypto/tls"
 	"maps"
 	"slices"
@@ -11,7 +12,9 @@ import (
 	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/retry"
+	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/session/resolve"
 )
 
@@ -31,6 +34,7 @@ var _ interface {
 	pgcatalog.Notifier
 	pgcatalog.Sleeper
 	pgcatalog.Backends
+	pgcatalog.Queues
 } = (*systemSource)(nil)
 
 // catalogReader rejects set_config and the functions that end connections, because the console runs statements from links.
@@ -225,4 +229,14 @@ func (p *systemSource) Backends() []*internalv1.Backend {
 // SignalBackend implements pgcatalog.Backends.
 func (p *systemSource) SignalBackend(pid uint32, terminate bool) (bool, error) {
 	return p.s.admin.SignalBackend(p.s.reader.CallContext(), pid, terminate)
+}
+
+// ScanJobs implements pgcatalog.Queues.
+func (p *systemSource) ScanJobs(ctx context.Context, scan *plan.Op, emit func(*record.Delta) error) error {
+	return p.s.srv.cfg.Queues.ScanJobs(ctx, scan, emit)
+}
+
+// AwaitJobs implements pgcatalog.Queues.
+func (p *systemSource) AwaitJobs(ctx context.Context, queue uint64) error {
+	return p.s.queues.AwaitJobs(ctx, queue)
 }

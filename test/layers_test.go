@@ -106,7 +106,7 @@ var siblings = map[string]map[string][]string{
 		"notify":       {"txn"},
 		"panels":       {"authz", "resolve", "txn"},
 		"project":      {"authz", "ddl", "queuesql", "resolve", "result", "txn"},
-		"queuesql":     {"authz", "result", "txn"},
+		"queuesql":     {"authz", "resolve", "result", "txn"},
 		"resolve":      {"authz"},
 		"roles":        {"authz", "resolve", "result", "txn"},
 		"show":         {"authz", "queuesql", "resolve", "result", "txn"},

@@ -36,7 +36,7 @@ func (c *Catalog) execution() *execution {
 // Feed gives a stage's fragment the rows of the catalog that it reads.
 func (c *Catalog) Feed(s *plan.Stage, to *dataflow.Fragment) error {
 	for i := range s.Ops {
-		if scan := s.Ops[i].Scan; scan != nil && scan.Kind == plan.ScanSystem {
+		if scan := s.Ops[i].Scan; scan != nil && scan.Kind == plan.ScanSystem && !scansJobs(&s.Ops[i]) {
 			if err := c.feed(i, scan, to); err != nil {
 				return err
 			}

@@ -80,11 +80,18 @@ func (r *reader) nextChangeStep(ctx context.Context, l *ledger.Ledger, want int)
 
 // follow passes some changes of the view to the ledger of a redriven shard.
 func (r *reader) follow(ctx context.Context, from ids.Offset) error {
+	records, next, end, err := r.describeChanges(ctx, from)
+	r.followed = r.followed || err == nil
+	return r.apply(err, func(l *ledger.Ledger, _ int64) { l.Follow(records, next, end) })
+}
+
+// describeChanges is describe for the changes of the view in a redriven shard. It also returns their end.
+func (r *reader) describeChanges(ctx context.Context, from ids.Offset) (records []ledger.Record, next, end ids.Offset, err error) {
 	resp, err := r.fetchChanges(ctx, from, stepRecords)
 	if err != nil {
-		return err
+		return nil, 0, 0, err
 	}
-	records := make([]ledger.Record, len(resp.Records))
+	records = make([]ledger.Record, len(resp.Records))
 	for i, m := range resp.Records {
 		c := &records[i]
 		c.Offset, c.Arrival, c.Bytes = ids.Offset(m.Offset), m.ArrivalUs, uint32(len(m.Key)+len(m.Value))
@@ -92,12 +99,10 @@ func (r *reader) follow(ctx context.Context, from ids.Offset) error {
 			c.Op, err = r.effectOf(c.Op, m.Value)
 		}
 		if err != nil {
-			return err
+			return nil, 0, 0, err
 		}
 	}
-	r.followed = true
-	r.update(func(l *ledger.Ledger, _ int64) { l.Follow(records, ids.Offset(resp.Next), ids.Offset(resp.End)) })
-	return nil
+	return records, ids.Offset(resp.Next), ids.Offset(resp.End), nil
 }
 
 // withUpdates replaces the records of redriven jobs whose rows have changed. It drops a job if that change has been deleted.
@@ -113,7 +118,9 @@ func (r *reader) withUpdates(ctx context.Context, jobs []Job) ([]Job, error) {
 				r.update(func(l *ledger.Ledger, now int64) { l.Drop(now, j.Offset) })
 				continue
 			}
+			first := j.Record.Offset - j.Record.updates
 			j.Record = recordOf(resp.Records[0])
+			j.Record.updates = j.Record.Offset - first
 		}
 		out = append(out, j)
 	}

@@ -37,14 +37,14 @@ const (
 	maxReason = 1000
 )
 
-// unwrapping passes the original records of dead letters to a visitor, with the time of their failure as their arrival. It skips the records that
+// unwrapping passes the original records of dead letters to a visitor, with the time of their failure. It skips the records that
 // clients have added to the dead-letter stream.
 func unwrapping(visit visitor) visitor {
 	return func(offset ids.Offset, letter *Record) (bool, error) {
 		for name, value := range letter.Headers.All() {
 			if m := (&internalv1.QueueRecord{}); string(name) == recordHeader && proto.Unmarshal(value, m) == nil {
 				original := recordOf(m)
-				original.Arrival = letter.Arrival
+				original.failedAt = letter.Arrival
 				return visit(offset, &original)
 			}
 		}

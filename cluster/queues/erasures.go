@@ -89,8 +89,9 @@ func (r *reader) auditStep(l *ledger.Ledger) func() error {
 		return nil
 	}
 	to := l.Position().Indexed
+	needsRecords := l.HasExcluded(from, to)
 	return func() error {
-		records, plain, end, err := r.survey(from, to, false)
+		records, plain, end, err := r.survey(from, to, needsRecords)
 		return r.apply(err, func(l *ledger.Ledger, now int64) { l.Recount(now, records, plain, end) })
 	}
 }

@@ -122,8 +122,9 @@ func (r *reader) indexStep(l *ledger.Ledger) func() error {
 	if pos.Indexed >= r.limit || l.Blocks() == ledger.MaxBlocks {
 		return nil
 	}
+	needsRecords := r.claims && r.topic.Partitions > 1 && !pos.Scattered || l.HasExcluded(pos.Indexed, r.limit)
 	return func() error {
-		records, plain, end, err := r.survey(pos.Indexed, r.limit, r.claims && r.topic.Partitions > 1 && !pos.Scattered)
+		records, plain, end, err := r.survey(pos.Indexed, r.limit, needsRecords)
 		if err != nil {
 			return err
 		}
@@ -137,9 +138,9 @@ func (r *reader) indexStep(l *ledger.Ledger) func() error {
 }
 
 // survey describes the first records of a range, or only counts them as plain if that tells the ledger enough. It returns where to continue.
-func (r *reader) survey(from, to ids.Offset, needsKeys bool) (records []ledger.Record, plain int64, end ids.Offset, err error) {
+func (r *reader) survey(from, to ids.Offset, needsRecords bool) (records []ledger.Record, plain int64, end ids.Offset, err error) {
 	q, counted := r.queue, min(to, from+countOffsets)
-	if needsKeys || q.options.Delays || q.stream.ForQueue || q.compacted || r.id.Redriven || r.erasures.touch(from, counted) {
+	if needsRecords || q.options.Delays || q.stream.ForQueue || q.compacted || r.id.Redriven || r.erasures.touch(from, counted) {
 		records, end, err = r.describe(from, to, stepRecords)
 		return records, 0, end, err
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+	"google.golang.org/grpc"
 
 	"github.com/millrace/millrace/cluster/peers"
 	"github.com/millrace/millrace/cluster/queues/ledger"
@@ -35,9 +36,13 @@ func (s *Service) Receive(ctx context.Context, queue uint64, count int) ([]Job, 
 		if len(jobs) == 0 {
 			return nil, transient(err), err
 		}
-		slices.SortStableFunc(jobs, func(a, b Job) int { return cmp.Compare(a.Record.Arrival, b.Record.Arrival) })
+		sortByArrival(jobs)
 		return jobs, false, nil
 	})
+}
+
+func sortByArrival(jobs []Job) {
+	slices.SortStableFunc(jobs, func(a, b Job) int { return cmp.Compare(a.Record.Arrival, b.Record.Arrival) })
 }
 
 func transient(err error) bool { return fault.Retryable(err) || fault.KindOf(err) == fault.Deadline }
@@ -54,16 +59,11 @@ func (s *Service) receiveOnce(ctx context.Context, queue uint64, count int) (job
 		req := &internalv1.QueueReceiveRequest{
 			Queue: queue, Index: l.catalog.State.Index, Lease: lease, MaxJobs: uint32(count - len(jobs)), MaxBytes: uint32(max(bytes, 0)), HasJobs: len(jobs) > 0,
 		}
-		limit := nodeTimeout
-		if req.HasJobs { // their leases are running
-			limit = min(limit, time.Duration(q.options.LockTimeout)*time.Microsecond/4)
-		}
-		ctx, cancel := context.WithTimeout(ctx, limit)
+		ctx, cancel := context.WithTimeout(ctx, q.receiveTimeout(req.HasJobs))
 		resp, err := peers.Call(ctx, s.Peers, q.nodes[(first+i)%uint64(len(q.nodes))], req, server{svc: s}.Receive, internalv1.NewQueuesClient, internalv1.QueuesClient.Receive)
 		cancel()
 		failure, jobs = cmp.Or(failure, err), slices.Grow(jobs, len(resp.GetJobs()))
-		for _, d := range resp.GetJobs() {
-			j := Job{Receipt: Receipt{shardIDOf(d.Shard), ids.Offset(d.Offset), lease}, Attempt: d.Attempt, Record: recordOf(d.Record), Tick: ids.Tick(resp.Tick)}
+		for _, j := range jobsOf(resp.GetJobs(), lease, resp.GetTick()) {
 			jobs, bytes = append(jobs, j), bytes-j.Record.size()
 		}
 		if resp.GetComplete() && len(jobs) > 0 {
@@ -135,4 +135,22 @@ func (s *Service) reportToPrimary(ctx context.Context, id ShardID, req *internal
 		}
 		return resp, transient(err), err
 	})
+}
+
+// callPrimary repeats a request to the primary of a shard until it has an answer, for at most a timeout. repeated reports that an attempt has failed.
+func callPrimary[Req, Resp any](ctx context.Context, s *Service, id ShardID, timeout time.Duration, req Req, local func(context.Context, Req) (Resp, error),
+	remote func(internalv1.QueuesClient, context.Context, Req, ...grpc.CallOption) (Resp, error),
+) (resp Resp, repeated bool, err error) {
+	ctx, cancel := retry.WithinDeadline(ctx, timeout)
+	defer cancel()
+	resp, err = retry.Call(ctx, retry.Promptly, func(int) (resp Resp, _ bool, _ error) {
+		l := s.layout()
+		at, err := l.place(id)
+		if err == nil {
+			resp, err = peers.Call(ctx, s.Peers, primaryOf(l.catalog, at.partition), req, local, internalv1.NewQueuesClient, remote)
+			repeated = repeated || err != nil
+		}
+		return resp, transient(err), err
+	})
+	return resp, repeated, err
 }

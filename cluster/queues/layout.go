@@ -28,6 +28,17 @@ func (id ShardID) message() *internalv1.QueueShard {
 	return &internalv1.QueueShard{Queue: id.Queue, Partition: id.Partition, Redriven: id.Redriven}
 }
 
+// Number identifies a shard among those of its queue.
+func (id ShardID) Number() uint64 {
+	if id.Redriven {
+		return uint64(id.Partition)<<1 | 1
+	}
+	return uint64(id.Partition) << 1
+}
+
+// ShardOf is the inverse of ShardID.Number.
+func ShardOf(queue, number uint64) ShardID { return ShardID{queue, uint32(number >> 1), number&1 != 0} }
+
 // place is a log in a partition of the cluster.
 type place struct {
 	partition ids.PartitionID
@@ -82,6 +93,7 @@ func (s *Service) layout() *layout {
 		q := &queue{def: def, settings: o, stream: c.Streams[ids.StreamID(def.Stream)], byNode: map[ids.NodeID][]ShardID{}, options: ledger.Options{
 			LockTimeout: o.GetLockTimeoutUs(), Backoff: o.GetBackoffUs(), MaxBackoff: o.GetMaxBackoffUs(), MaxAttempts: o.GetMaxAttempts(),
 			MaxInFlight: int(o.GetMaxInFlight()), Ordered: o.GetOrdered(), Delays: o.GetDeliverAt() != "" || o.GetDelayUs() > 0, DeadLetters: def.DeadLetters != 0,
+			Paused: def.Paused,
 		}}
 		q.upgraded = catalog.Upgraded(c.State)
 		q.compacted = len(q.stream.Stream.PrimaryKey) > 0 || catalog.IsCompactedTopic(c.Streams[ids.StreamID(c.LogOf(q.stream.Stream).Id)])

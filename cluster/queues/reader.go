@@ -129,7 +129,7 @@ func (r *reader) each(from, to ids.Offset, visit visitor) (next ids.Offset, err 
 func (r *reader) describe(from, to ids.Offset, limit int) (out []ledger.Record, next ids.Offset, err error) {
 	out, follows := make([]ledger.Record, 0, min(limit, int(to-from))), r.followsChanges()
 	next, err = r.each(from, to, func(offset ids.Offset, rec *Record) (_ bool, err error) {
-		d := ledger.Record{Offset: offset, Arrival: rec.Arrival, Bytes: uint32(rec.size()), Op: ledger.Insert}
+		d := ledger.Record{Offset: offset, Arrival: cmp.Or(rec.failedAt, rec.Arrival), Bytes: uint32(rec.size()), Op: ledger.Insert}
 		if r.readsChanges() {
 			d.Op, d.Row, err = parseChange(rec.Value)
 		} else if follows {
@@ -217,7 +217,11 @@ func (r *reader) load(ctx context.Context, deliveries []ledger.Delivery) ([]Job,
 		if rec.Key == nil {
 			rec.Key, err = r.columnKey(rec)
 		}
-		jobs = append(jobs, Job{Receipt: Receipt{r.id, d.Offset, d.Lease}, Attempt: d.Attempts, Record: rec.detached(&memory), reason: d.Reason, update: d.Update})
+		rec.updates += d.Version - d.Offset
+		jobs = append(jobs, Job{
+			Receipt: Receipt{r.id, d.Offset, d.Lease}, Attempt: d.Attempts, Record: rec.detached(&memory), reason: d.Reason, update: d.Update,
+			State: d.State, Since: d.Since, Deadline: d.Deadline, revision: d.Revision(),
+		})
 		return err
 	})
 	if err != nil || !r.id.Redriven {

@@ -37,12 +37,8 @@ type Receipt struct {
 
 // String returns the text that workers see. It ends with a checksum, so that a damaged receipt is not mistaken for a stale one.
 func (r Receipt) String() string {
-	partition := uint64(r.Shard.Partition) << 1
-	if r.Shard.Redriven {
-		partition++
-	}
 	b := make([]byte, 0, 48)
-	for _, n := range [...]uint64{r.Shard.Queue, partition, uint64(r.Offset), r.Lease} {
+	for _, n := range [...]uint64{r.Shard.Queue, r.Shard.Number(), uint64(r.Offset), r.Lease} {
 		b = binary.AppendUvarint(b, n)
 	}
 	return hex.EncodeToString(binary.BigEndian.AppendUint32(b, crc32.ChecksumIEEE(b)))
@@ -65,7 +61,7 @@ func ParseReceipt(text string) (Receipt, ids.Tick, error) {
 		n, size := binary.Uvarint(b)
 		fields[i], b = n, b[max(size, 0):]
 	}
-	r := Receipt{ShardID{fields[0], uint32(fields[1] >> 1), fields[1]&1 != 0}, ids.Offset(fields[2]), fields[3]}
+	r := Receipt{ShardOf(fields[0], fields[1]), ids.Offset(fields[2]), fields[3]}
 	tick, _ := binary.Uvarint(b[min(crc32.Size, len(b)):])
 	if r.Stamped(ids.Tick(tick)) != text || r.Lease&sessionLease != 0 {
 		return r, 0, fault.SQL(fault.Invalid, "22P02", "malformed receipt %.80q; pass the column _receipt of RECEIVE unchanged", text)
@@ -75,7 +71,7 @@ func ParseReceipt(text string) (Receipt, ids.Tick, error) {
 
 // Stale returns the error for a receipt that is no longer valid.
 func (r Receipt) Stale() error {
-	return fault.SQL(fault.Conflict, "55000", "receipt '%s' is stale: its lock has expired, or the job was already acknowledged, released, rejected or deleted", r).
+	return fault.SQL(fault.Conflict, "55000", "receipt '%s' is stale: its lock has expired, or the job was already acknowledged, released, rejected, canceled or deleted", r).
 		WithReason(ReasonStaleReceipt)
 }
 

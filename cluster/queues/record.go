@@ -1,8 +1,10 @@
 package queues
 
 import (
+	"fmt"
 	"slices"
 
+	"github.com/millrace/millrace/cluster/queues/ledger"
 	"github.com/millrace/millrace/dataflow"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/recordbatch"
@@ -21,6 +23,50 @@ type Job struct {
 	Tick    ids.Tick   // includes the transactions that have added or unblocked the job
 	reason  string     // of a dead job
 	update  ids.Offset // see ledger.Delivery
+
+	State           ledger.State
+	Since, Deadline int64  // see ledger.Job; 0 from a node of release 0.4.0
+	revision        uint64 // see ledger.Selection
+}
+
+const jobIDFormat = "%d-%d-%d"
+
+// ID is the same for all attempts of a job, also after a REDRIVE. It names the queue, and the record with which the job has begun.
+func (j *Job) ID() string {
+	offset := j.Offset
+	if j.Shard.Redriven {
+		offset = j.Record.Offset - j.Record.updates
+	}
+	return fmt.Sprintf(jobIDFormat, j.Shard.Queue, j.Record.Partition, offset)
+}
+
+func parseJobID(queue uint64, id string) (partition uint32, offset ids.Offset, ok bool) {
+	var of uint64
+	_, err := fmt.Sscanf(id, jobIDFormat, &of, &partition, &offset)
+	return partition, offset, err == nil && of == queue
+}
+
+func deliveriesOf(jobs []Job) []*internalv1.QueueDelivery {
+	out := make([]*internalv1.QueueDelivery, len(jobs))
+	for i := range jobs {
+		j := &jobs[i]
+		out[i] = &internalv1.QueueDelivery{
+			Shard: j.Shard.message(), Offset: uint64(j.Offset), Attempt: j.Attempt, Record: j.Record.message(),
+			State: uint32(j.State), SinceUs: j.Since, DeadlineUs: j.Deadline, Revision: j.revision,
+		}
+	}
+	return out
+}
+
+func jobsOf(deliveries []*internalv1.QueueDelivery, lease, tick uint64) []Job {
+	out := make([]Job, len(deliveries))
+	for i, d := range deliveries {
+		out[i] = Job{
+			Receipt: Receipt{shardIDOf(d.Shard), ids.Offset(d.Offset), lease}, Attempt: d.Attempt, Record: recordOf(d.Record), Tick: ids.Tick(tick),
+			State: ledger.State(d.State), Since: d.SinceUs, Deadline: d.DeadlineUs, revision: d.Revision,
+		}
+	}
+	return out
 }
 
 // Record is a record of a queue's stream. A redriven job has its original record.
@@ -32,6 +78,9 @@ type Record struct {
 	Tick      ids.Tick
 	Arrival   int64 // Unix microseconds
 	Kafka     bool  // it arrived in a Kafka batch
+
+	failedAt int64      // when a redriven job has arrived in the dead-letter stream; it is not sent to other nodes
+	updates  ids.Offset // in a change stream, how far it is after the record that began its job
 }
 
 func (r *Record) size() int {
@@ -66,7 +115,7 @@ func (r *Record) detached(memory *[]byte) Record {
 func (r *Record) message() *internalv1.QueueRecord {
 	m := &internalv1.QueueRecord{
 		Key: r.Key, Value: r.Value, TimestampMs: r.Timestamp, Schema: r.Schema, Tick: uint64(r.Tick), ArrivalUs: r.Arrival, Kafka: r.Kafka,
-		Partition: r.Partition, Offset: uint64(r.Offset),
+		Partition: r.Partition, Offset: uint64(r.Offset), Updates: uint64(r.updates),
 	}
 	for name, value := range r.Headers.All() {
 		m.Headers = append(m.Headers, &internalv1.QueueRecord_Header{Name: name, Value: value})
@@ -78,6 +127,7 @@ func recordOf(m *internalv1.QueueRecord) Record {
 	r := Record{
 		Record:    recordbatch.Record{Key: m.Key, Value: m.Value, Timestamp: m.TimestampMs},
 		Partition: m.Partition, Schema: m.Schema, Offset: ids.Offset(m.Offset), Tick: ids.Tick(m.Tick), Arrival: m.ArrivalUs, Kafka: m.Kafka,
+		updates: ids.Offset(m.Updates),
 	}
 	for _, h := range m.Headers {
 		r.Headers.Add(string(h.Name), h.Value)

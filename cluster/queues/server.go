@@ -41,17 +41,22 @@ func (v server) Receive(ctx context.Context, req *internalv1.QueueReceiveRequest
 	if q.options.Ordered { // the worker's last commit may unblock a key
 		v.svc.awaitCommits(ctx, shards)
 	}
-	jobs, failed := v.svc.Acquire(ctx, shards, d)
-	for _, err := range failed {
-		if len(jobs) == 0 {
-			return nil, err
+	var jobs []Job
+	if req.Shard != nil {
+		jobs, err = v.svc.leaseSelected(ctx, shardIDOf(req.Shard), selectionsOf(req.Selected), d)
+	} else {
+		var failed map[ShardID]error
+		jobs, failed = v.svc.Acquire(ctx, shards, d)
+		for _, failure := range failed {
+			err = failure
 		}
 	}
-	resp := &internalv1.QueueReceiveResponse{Complete: d.Jobs == 0, Jobs: make([]*internalv1.QueueDelivery, len(jobs))}
+	if err != nil && (len(jobs) == 0 || req.Shard != nil) {
+		return nil, err
+	}
+	resp := &internalv1.QueueReceiveResponse{Complete: d.Jobs == 0, Jobs: deliveriesOf(jobs)}
 	for i := range jobs {
-		j := &jobs[i]
-		resp.Tick = max(resp.Tick, uint64(j.Tick))
-		resp.Jobs[i] = &internalv1.QueueDelivery{Shard: j.Shard.message(), Offset: uint64(j.Offset), Attempt: j.Attempt, Record: j.Record.message()}
+		resp.Tick = max(resp.Tick, uint64(jobs[i].Tick))
 	}
 	return resp, nil
 }
@@ -115,4 +120,29 @@ func (v server) ReadChanges(ctx context.Context, req *internalv1.QueueChangesReq
 		return err
 	})
 	return resp, err
+}
+
+func (v server) List(ctx context.Context, req *internalv1.QueueListRequest) (*internalv1.QueueListResponse, error) {
+	sh, err := v.settledShard(ctx, req.Index, shardIDOf(req.Shard))
+	if err != nil {
+		return nil, err
+	}
+	return sh.list(ctx, req)
+}
+
+func (v server) Operate(ctx context.Context, req *internalv1.QueueOperateRequest) (*internalv1.QueueOperateResponse, error) {
+	sh, err := v.settledShard(ctx, req.Index, shardIDOf(req.Shard))
+	if err != nil {
+		return nil, err
+	}
+	return sh.operate(ctx, ledger.Operation(req.Operation), selectionsOf(req.Jobs))
+}
+
+// settledShard returns a local shard when it reflects the caller's catalog and its last commit.
+func (v server) settledShard(ctx context.Context, index uint64, id ShardID) (*shard, error) {
+	if err := v.reach(ctx, index); err != nil {
+		return nil, err
+	}
+	v.svc.awaitCommits(ctx, []ShardID{id})
+	return v.svc.shard(id)
 }

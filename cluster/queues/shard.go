@@ -169,7 +169,7 @@ func (sh *shard) checkpoint() error {
 		r.dropIdleBatch()
 		stored = sh.update(func(l *ledger.Ledger, now int64) {
 			first, redrive, sh.active = l.Stats(now).First, r.redriveTick, r.cached != nil
-			if sh.id.Redriven && first >= sh.end { // the later dead letters are not jobs
+			if sh.id.Redriven && first >= sh.end && l.Len() == 0 { // the later dead letters are not jobs
 				first = noOffset
 			}
 		})

@@ -29,6 +29,7 @@ type Status struct {
 	Unavailable int // the number of the other shards
 
 	Backlog, InFlight, Delayed int64
+	Canceled                   int64
 	Oldest                     time.Duration
 	DiscardedAt                time.Time
 	Error                      string
@@ -40,6 +41,7 @@ func (t *Status) add(s *internalv1.QueueShardStatus) {
 	t.Shards, t.Unavailable, t.Error = append(t.Shards, s), t.Unavailable-1, cmp.Or(t.Error, s.Error)
 	t.Backlog, t.InFlight, t.Delayed = t.Backlog+s.Backlog, t.InFlight+s.InFlight, t.Delayed+s.Delayed
 	t.Acknowledged, t.Failures, t.Dead, t.Discarded = t.Acknowledged+p.Acknowledged, t.Failures+p.Failures, t.Dead+p.Dead, t.Discarded+p.Discarded
+	t.Canceled += p.Canceled
 	t.Oldest, t.DiscardedAt = max(t.Oldest, time.Duration(s.OldestUs)*time.Microsecond), time.UnixMicro(max(t.DiscardedAt.UnixMicro(), p.DiscardedAtUs))
 }
 

@@ -430,6 +430,9 @@ func (gw *Gateway) queryHere(ctx context.Context, p *plan.Plan, l *Layout, maySp
 	if err == nil && l.System != nil {
 		err = l.System.Feed(g.stage, g.frag)
 	}
+	if err == nil && l.System != nil {
+		err = g.takeJobs(ctx, l.System)
+	}
 	if err != nil {
 		return err
 	}

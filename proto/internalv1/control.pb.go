@@ -9121,6 +9121,7 @@ type AlterQueue struct {
 	IfExists      bool                   `protobuf:"varint,2,opt,name=if_exists,json=ifExists,proto3" json:"if_exists,omitempty"`
 	Options       *QueueOptions          `protobuf:"bytes,3,opt,name=options,proto3" json:"options,omitempty"` // only those that change
 	RedriveTick   uint64                 `protobuf:"varint,4,opt,name=redrive_tick,json=redriveTick,proto3" json:"redrive_tick,omitempty"`
+	Paused        *bool                  `protobuf:"varint,5,opt,name=paused,proto3,oneof" json:"paused,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -9181,6 +9182,13 @@ func (x *AlterQueue) GetRedriveTick() uint64 {
 		return x.RedriveTick
 	}
 	return 0
+}
+
+func (x *AlterQueue) GetPaused() bool {
+	if x != nil && x.Paused != nil {
+		return *x.Paused
+	}
+	return false
 }
 
 type ChangeShareGroup struct {
@@ -10146,13 +10154,15 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\x03def\x18\x01 \x01(\v2\x1e.millrace.internal.v1.QueueDefR\x03def\x12\"\n" +
 	"\rif_not_exists\x18\x02 \x01(\bR\vifNotExists\x12B\n" +
 	"\fdead_letters\x18\x03 \x01(\v2\x1f.millrace.internal.v1.StreamDefR\vdeadLetters\x129\n" +
-	"\achanges\x18\x04 \x01(\v2\x1f.millrace.internal.v1.StreamDefR\achanges\"\x9e\x01\n" +
+	"\achanges\x18\x04 \x01(\v2\x1f.millrace.internal.v1.StreamDefR\achanges\"\xc6\x01\n" +
 	"\n" +
 	"AlterQueue\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1b\n" +
 	"\tif_exists\x18\x02 \x01(\bR\bifExists\x12<\n" +
 	"\aoptions\x18\x03 \x01(\v2\".millrace.internal.v1.QueueOptionsR\aoptions\x12!\n" +
-	"\fredrive_tick\x18\x04 \x01(\x04R\vredriveTick\"\x86\x01\n" +
+	"\fredrive_tick\x18\x04 \x01(\x04R\vredriveTick\x12\x1b\n" +
+	"\x06paused\x18\x05 \x01(\bH\x00R\x06paused\x88\x01\x01B\t\n" +
+	"\a_paused\"\x86\x01\n" +
 	"\x10ChangeShareGroup\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12<\n" +
 	"\tsubscribe\x18\x02 \x03(\v2\x1e.millrace.internal.v1.QueueDefR\tsubscribe\x12 \n" +
@@ -10720,6 +10730,7 @@ func file_millrace_internal_v1_control_proto_init() {
 		(*ControlView_ResourceGroup)(nil),
 		(*ControlView_History)(nil),
 	}
+	file_millrace_internal_v1_control_proto_msgTypes[107].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

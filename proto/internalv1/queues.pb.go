@@ -29,6 +29,7 @@ const (
 	QueueReport_ACTION_RELEASE     QueueReport_Action = 2
 	QueueReport_ACTION_REJECT      QueueReport_Action = 3
 	QueueReport_ACTION_EXTEND      QueueReport_Action = 4
+	QueueReport_ACTION_RETURN      QueueReport_Action = 5 // releases without using an attempt
 )
 
 // Enum value maps for QueueReport_Action.
@@ -39,6 +40,7 @@ var (
 		2: "ACTION_RELEASE",
 		3: "ACTION_REJECT",
 		4: "ACTION_EXTEND",
+		5: "ACTION_RETURN",
 	}
 	QueueReport_Action_value = map[string]int32{
 		"ACTION_CHECK":       0,
@@ -46,6 +48,7 @@ var (
 		"ACTION_RELEASE":     2,
 		"ACTION_REJECT":      3,
 		"ACTION_EXTEND":      4,
+		"ACTION_RETURN":      5,
 	}
 )
 
@@ -73,7 +76,7 @@ func (x QueueReport_Action) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use QueueReport_Action.Descriptor instead.
 func (QueueReport_Action) EnumDescriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_queues_proto_rawDescGZIP(), []int{16, 0}
+	return file_millrace_internal_v1_queues_proto_rawDescGZIP(), []int{21, 0}
 }
 
 // QueueDef is a queue of CREATE QUEUE, or the subscription of a Kafka share group to one topic.
@@ -88,6 +91,7 @@ type QueueDef struct {
 	StartNow      bool                   `protobuf:"varint,7,opt,name=start_now,json=startNow,proto3" json:"start_now,omitempty"`            // the records up to created_tick are not jobs
 	StartTimeMs   int64                  `protobuf:"varint,8,opt,name=start_time_ms,json=startTimeMs,proto3" json:"start_time_ms,omitempty"` // if not 0, the jobs start at the first record with this timestamp or a later one
 	RedriveTick   uint64                 `protobuf:"varint,9,opt,name=redrive_tick,json=redriveTick,proto3" json:"redrive_tick,omitempty"`   // the dead letters up to this tick are jobs again
+	Paused        bool                   `protobuf:"varint,14,opt,name=paused,proto3" json:"paused,omitempty"`                               // it delivers no jobs
 	ShareGroup    string                 `protobuf:"bytes,10,opt,name=share_group,json=shareGroup,proto3" json:"share_group,omitempty"`
 	ShareOwner    uint64                 `protobuf:"varint,11,opt,name=share_owner,json=shareOwner,proto3" json:"share_owner,omitempty"`                                                 // the role that owns the group
 	Resets        map[uint32]*QueueReset `protobuf:"bytes,12,rep,name=resets,proto3" json:"resets,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // by partition
@@ -187,6 +191,13 @@ func (x *QueueDef) GetRedriveTick() uint64 {
 		return x.RedriveTick
 	}
 	return 0
+}
+
+func (x *QueueDef) GetPaused() bool {
+	if x != nil {
+		return x.Paused
+	}
+	return false
 }
 
 func (x *QueueDef) GetShareGroup() string {
@@ -450,6 +461,7 @@ type QueueEntry struct {
 	Blocks        []*QueueBlock          `protobuf:"bytes,5,rep,name=blocks,proto3" json:"blocks,omitempty"`
 	Finished      []*QueueLease          `protobuf:"bytes,6,rep,name=finished,proto3" json:"finished,omitempty"`
 	DeadLettered  bool                   `protobuf:"varint,7,opt,name=dead_lettered,json=deadLettered,proto3" json:"dead_lettered,omitempty"` // the finished jobs were moved to the dead-letter stream
+	Excluded      []byte                 `protobuf:"bytes,8,opt,name=excluded,proto3,oneof" json:"excluded,omitempty"`                        // an offsets.Set that replaces the ledger's
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -533,6 +545,13 @@ func (x *QueueEntry) GetDeadLettered() bool {
 	return false
 }
 
+func (x *QueueEntry) GetExcluded() []byte {
+	if x != nil {
+		return x.Excluded
+	}
+	return nil
+}
+
 // QueuePosition is ledger.Position.
 type QueuePosition struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -548,6 +567,7 @@ type QueuePosition struct {
 	Discarded     int64                  `protobuf:"varint,10,opt,name=discarded,proto3" json:"discarded,omitempty"`
 	DiscardedAtUs int64                  `protobuf:"varint,11,opt,name=discarded_at_us,json=discardedAtUs,proto3" json:"discarded_at_us,omitempty"`
 	Scattered     bool                   `protobuf:"varint,12,opt,name=scattered,proto3" json:"scattered,omitempty"`
+	Canceled      int64                  `protobuf:"varint,13,opt,name=canceled,proto3" json:"canceled,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -664,6 +684,13 @@ func (x *QueuePosition) GetScattered() bool {
 		return x.Scattered
 	}
 	return false
+}
+
+func (x *QueuePosition) GetCanceled() int64 {
+	if x != nil {
+		return x.Canceled
+	}
+	return 0
 }
 
 // QueueJobs is a run of jobs with consecutive offsets, and otherwise equal fields of ledger.Job.
@@ -1034,6 +1061,7 @@ type QueueRecord struct {
 	Kafka         bool                   `protobuf:"varint,8,opt,name=kafka,proto3" json:"kafka,omitempty"`
 	Partition     uint32                 `protobuf:"varint,9,opt,name=partition,proto3" json:"partition,omitempty"` // of the queue's stream
 	Offset        uint64                 `protobuf:"varint,10,opt,name=offset,proto3" json:"offset,omitempty"`
+	Updates       uint64                 `protobuf:"varint,11,opt,name=updates,proto3" json:"updates,omitempty"` // in a dead letter of a view, how far the record is after the one that began its job
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1138,12 +1166,23 @@ func (x *QueueRecord) GetOffset() uint64 {
 	return 0
 }
 
+func (x *QueueRecord) GetUpdates() uint64 {
+	if x != nil {
+		return x.Updates
+	}
+	return 0
+}
+
 type QueueDelivery struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Shard         *QueueShard            `protobuf:"bytes,1,opt,name=shard,proto3" json:"shard,omitempty"`
 	Offset        uint64                 `protobuf:"varint,2,opt,name=offset,proto3" json:"offset,omitempty"`
 	Attempt       uint32                 `protobuf:"varint,3,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	Record        *QueueRecord           `protobuf:"bytes,4,opt,name=record,proto3" json:"record,omitempty"`
+	DeadlineUs    int64                  `protobuf:"varint,5,opt,name=deadline_us,json=deadlineUs,proto3" json:"deadline_us,omitempty"` // these three are fields of ledger.Job
+	SinceUs       int64                  `protobuf:"varint,6,opt,name=since_us,json=sinceUs,proto3" json:"since_us,omitempty"`
+	State         uint32                 `protobuf:"varint,7,opt,name=state,proto3" json:"state,omitempty"`
+	Revision      uint64                 `protobuf:"varint,8,opt,name=revision,proto3" json:"revision,omitempty"` // see ledger.Selection
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1206,6 +1245,375 @@ func (x *QueueDelivery) GetRecord() *QueueRecord {
 	return nil
 }
 
+func (x *QueueDelivery) GetDeadlineUs() int64 {
+	if x != nil {
+		return x.DeadlineUs
+	}
+	return 0
+}
+
+func (x *QueueDelivery) GetSinceUs() int64 {
+	if x != nil {
+		return x.SinceUs
+	}
+	return 0
+}
+
+func (x *QueueDelivery) GetState() uint32 {
+	if x != nil {
+		return x.State
+	}
+	return 0
+}
+
+func (x *QueueDelivery) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+// QueueSelection is ledger.Selection.
+type QueueSelection struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Offset        uint64                 `protobuf:"varint,1,opt,name=offset,proto3" json:"offset,omitempty"`
+	Attempts      uint32                 `protobuf:"varint,2,opt,name=attempts,proto3" json:"attempts,omitempty"`
+	Revision      uint64                 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
+	DueUs         int64                  `protobuf:"varint,4,opt,name=due_us,json=dueUs,proto3" json:"due_us,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueueSelection) Reset() {
+	*x = QueueSelection{}
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueueSelection) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueueSelection) ProtoMessage() {}
+
+func (x *QueueSelection) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueueSelection.ProtoReflect.Descriptor instead.
+func (*QueueSelection) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_queues_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *QueueSelection) GetOffset() uint64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+func (x *QueueSelection) GetAttempts() uint32 {
+	if x != nil {
+		return x.Attempts
+	}
+	return 0
+}
+
+func (x *QueueSelection) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *QueueSelection) GetDueUs() int64 {
+	if x != nil {
+		return x.DueUs
+	}
+	return 0
+}
+
+type QueueListRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Shard         *QueueShard            `protobuf:"bytes,1,opt,name=shard,proto3" json:"shard,omitempty"`
+	Index         uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"` // of the caller's catalog
+	From          uint64                 `protobuf:"varint,3,opt,name=from,proto3" json:"from,omitempty"`   // the lowest offset
+	MaxJobs       uint32                 `protobuf:"varint,4,opt,name=max_jobs,json=maxJobs,proto3" json:"max_jobs,omitempty"`
+	Available     bool                   `protobuf:"varint,5,opt,name=available,proto3" json:"available,omitempty"` // only the jobs that a worker could lease now
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueueListRequest) Reset() {
+	*x = QueueListRequest{}
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueueListRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueueListRequest) ProtoMessage() {}
+
+func (x *QueueListRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueueListRequest.ProtoReflect.Descriptor instead.
+func (*QueueListRequest) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_queues_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *QueueListRequest) GetShard() *QueueShard {
+	if x != nil {
+		return x.Shard
+	}
+	return nil
+}
+
+func (x *QueueListRequest) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *QueueListRequest) GetFrom() uint64 {
+	if x != nil {
+		return x.From
+	}
+	return 0
+}
+
+func (x *QueueListRequest) GetMaxJobs() uint32 {
+	if x != nil {
+		return x.MaxJobs
+	}
+	return 0
+}
+
+func (x *QueueListRequest) GetAvailable() bool {
+	if x != nil {
+		return x.Available
+	}
+	return false
+}
+
+type QueueListResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Jobs          []*QueueDelivery       `protobuf:"bytes,1,rep,name=jobs,proto3" json:"jobs,omitempty"`
+	Next          uint64                 `protobuf:"varint,2,opt,name=next,proto3" json:"next,omitempty"` // where to continue, or 0 after the last page
+	NowUs         int64                  `protobuf:"varint,3,opt,name=now_us,json=nowUs,proto3" json:"now_us,omitempty"`
+	Admitted      bool                   `protobuf:"varint,4,opt,name=admitted,proto3" json:"admitted,omitempty"` // with available: more jobs have become available, perhaps below from
+	Full          bool                   `protobuf:"varint,5,opt,name=full,proto3" json:"full,omitempty"`         // with available: later jobs wait, because the window is full
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueueListResponse) Reset() {
+	*x = QueueListResponse{}
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueueListResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueueListResponse) ProtoMessage() {}
+
+func (x *QueueListResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueueListResponse.ProtoReflect.Descriptor instead.
+func (*QueueListResponse) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_queues_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *QueueListResponse) GetJobs() []*QueueDelivery {
+	if x != nil {
+		return x.Jobs
+	}
+	return nil
+}
+
+func (x *QueueListResponse) GetNext() uint64 {
+	if x != nil {
+		return x.Next
+	}
+	return 0
+}
+
+func (x *QueueListResponse) GetNowUs() int64 {
+	if x != nil {
+		return x.NowUs
+	}
+	return 0
+}
+
+func (x *QueueListResponse) GetAdmitted() bool {
+	if x != nil {
+		return x.Admitted
+	}
+	return false
+}
+
+func (x *QueueListResponse) GetFull() bool {
+	if x != nil {
+		return x.Full
+	}
+	return false
+}
+
+type QueueOperateRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Shard         *QueueShard            `protobuf:"bytes,1,opt,name=shard,proto3" json:"shard,omitempty"`
+	Index         uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`         // of the caller's catalog
+	Operation     uint32                 `protobuf:"varint,3,opt,name=operation,proto3" json:"operation,omitempty"` // a ledger.Operation
+	Jobs          []*QueueSelection      `protobuf:"bytes,4,rep,name=jobs,proto3" json:"jobs,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueueOperateRequest) Reset() {
+	*x = QueueOperateRequest{}
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueueOperateRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueueOperateRequest) ProtoMessage() {}
+
+func (x *QueueOperateRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueueOperateRequest.ProtoReflect.Descriptor instead.
+func (*QueueOperateRequest) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_queues_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *QueueOperateRequest) GetShard() *QueueShard {
+	if x != nil {
+		return x.Shard
+	}
+	return nil
+}
+
+func (x *QueueOperateRequest) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *QueueOperateRequest) GetOperation() uint32 {
+	if x != nil {
+		return x.Operation
+	}
+	return 0
+}
+
+func (x *QueueOperateRequest) GetJobs() []*QueueSelection {
+	if x != nil {
+		return x.Jobs
+	}
+	return nil
+}
+
+type QueueOperateResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Changed       uint32                 `protobuf:"varint,1,opt,name=changed,proto3" json:"changed,omitempty"`
+	Full          bool                   `protobuf:"varint,2,opt,name=full,proto3" json:"full,omitempty"` // it has stopped at a limit of the ledger
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QueueOperateResponse) Reset() {
+	*x = QueueOperateResponse{}
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QueueOperateResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QueueOperateResponse) ProtoMessage() {}
+
+func (x *QueueOperateResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QueueOperateResponse.ProtoReflect.Descriptor instead.
+func (*QueueOperateResponse) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_queues_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *QueueOperateResponse) GetChanged() uint32 {
+	if x != nil {
+		return x.Changed
+	}
+	return 0
+}
+
+func (x *QueueOperateResponse) GetFull() bool {
+	if x != nil {
+		return x.Full
+	}
+	return false
+}
+
 type QueueReceiveRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Queue         uint64                 `protobuf:"varint,1,opt,name=queue,proto3" json:"queue,omitempty"`
@@ -1214,13 +1622,15 @@ type QueueReceiveRequest struct {
 	MaxJobs       uint32                 `protobuf:"varint,4,opt,name=max_jobs,json=maxJobs,proto3" json:"max_jobs,omitempty"`
 	MaxBytes      uint32                 `protobuf:"varint,5,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`
 	HasJobs       bool                   `protobuf:"varint,6,opt,name=has_jobs,json=hasJobs,proto3" json:"has_jobs,omitempty"` // the caller has jobs from another node
+	Shard         *QueueShard            `protobuf:"bytes,7,opt,name=shard,proto3" json:"shard,omitempty"`                     // if set, only the selected jobs of this shard are leased
+	Selected      []*QueueSelection      `protobuf:"bytes,8,rep,name=selected,proto3" json:"selected,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *QueueReceiveRequest) Reset() {
 	*x = QueueReceiveRequest{}
-	mi := &file_millrace_internal_v1_queues_proto_msgTypes[12]
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1232,7 +1642,7 @@ func (x *QueueReceiveRequest) String() string {
 func (*QueueReceiveRequest) ProtoMessage() {}
 
 func (x *QueueReceiveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_queues_proto_msgTypes[12]
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1245,7 +1655,7 @@ func (x *QueueReceiveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueReceiveRequest.ProtoReflect.Descriptor instead.
 func (*QueueReceiveRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_queues_proto_rawDescGZIP(), []int{12}
+	return file_millrace_internal_v1_queues_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *QueueReceiveRequest) GetQueue() uint64 {
@@ -1290,6 +1700,20 @@ func (x *QueueReceiveRequest) GetHasJobs() bool {
 	return false
 }
 
+func (x *QueueReceiveRequest) GetShard() *QueueShard {
+	if x != nil {
+		return x.Shard
+	}
+	return nil
+}
+
+func (x *QueueReceiveRequest) GetSelected() []*QueueSelection {
+	if x != nil {
+		return x.Selected
+	}
+	return nil
+}
+
 type QueueReceiveResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Jobs          []*QueueDelivery       `protobuf:"bytes,1,rep,name=jobs,proto3" json:"jobs,omitempty"`
@@ -1301,7 +1725,7 @@ type QueueReceiveResponse struct {
 
 func (x *QueueReceiveResponse) Reset() {
 	*x = QueueReceiveResponse{}
-	mi := &file_millrace_internal_v1_queues_proto_msgTypes[13]
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1313,7 +1737,7 @@ func (x *QueueReceiveResponse) String() string {
 func (*QueueReceiveResponse) ProtoMessage() {}
 
 func (x *QueueReceiveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_queues_proto_msgTypes[13]
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1326,7 +1750,7 @@ func (x *QueueReceiveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueReceiveResponse.ProtoReflect.Descriptor instead.
 func (*QueueReceiveResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_queues_proto_rawDescGZIP(), []int{13}
+	return file_millrace_internal_v1_queues_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *QueueReceiveResponse) GetJobs() []*QueueDelivery {
@@ -1359,7 +1783,7 @@ type QueueAwaitRequest struct {
 
 func (x *QueueAwaitRequest) Reset() {
 	*x = QueueAwaitRequest{}
-	mi := &file_millrace_internal_v1_queues_proto_msgTypes[14]
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1371,7 +1795,7 @@ func (x *QueueAwaitRequest) String() string {
 func (*QueueAwaitRequest) ProtoMessage() {}
 
 func (x *QueueAwaitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_queues_proto_msgTypes[14]
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1384,7 +1808,7 @@ func (x *QueueAwaitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueAwaitRequest.ProtoReflect.Descriptor instead.
 func (*QueueAwaitRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_queues_proto_rawDescGZIP(), []int{14}
+	return file_millrace_internal_v1_queues_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *QueueAwaitRequest) GetQueue() uint64 {
@@ -1402,7 +1826,7 @@ type QueueAwaitResponse struct {
 
 func (x *QueueAwaitResponse) Reset() {
 	*x = QueueAwaitResponse{}
-	mi := &file_millrace_internal_v1_queues_proto_msgTypes[15]
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1414,7 +1838,7 @@ func (x *QueueAwaitResponse) String() string {
 func (*QueueAwaitResponse) ProtoMessage() {}
 
 func (x *QueueAwaitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_queues_proto_msgTypes[15]
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1427,7 +1851,7 @@ func (x *QueueAwaitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueAwaitResponse.ProtoReflect.Descriptor instead.
 func (*QueueAwaitResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_queues_proto_rawDescGZIP(), []int{15}
+	return file_millrace_internal_v1_queues_proto_rawDescGZIP(), []int{20}
 }
 
 type QueueReport struct {
@@ -1443,7 +1867,7 @@ type QueueReport struct {
 
 func (x *QueueReport) Reset() {
 	*x = QueueReport{}
-	mi := &file_millrace_internal_v1_queues_proto_msgTypes[16]
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1455,7 +1879,7 @@ func (x *QueueReport) String() string {
 func (*QueueReport) ProtoMessage() {}
 
 func (x *QueueReport) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_queues_proto_msgTypes[16]
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1468,7 +1892,7 @@ func (x *QueueReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueReport.ProtoReflect.Descriptor instead.
 func (*QueueReport) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_queues_proto_rawDescGZIP(), []int{16}
+	return file_millrace_internal_v1_queues_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *QueueReport) GetShard() *QueueShard {
@@ -1515,7 +1939,7 @@ type QueueReportResponse struct {
 
 func (x *QueueReportResponse) Reset() {
 	*x = QueueReportResponse{}
-	mi := &file_millrace_internal_v1_queues_proto_msgTypes[17]
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1527,7 +1951,7 @@ func (x *QueueReportResponse) String() string {
 func (*QueueReportResponse) ProtoMessage() {}
 
 func (x *QueueReportResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_queues_proto_msgTypes[17]
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1540,7 +1964,7 @@ func (x *QueueReportResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueReportResponse.ProtoReflect.Descriptor instead.
 func (*QueueReportResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_queues_proto_rawDescGZIP(), []int{17}
+	return file_millrace_internal_v1_queues_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *QueueReportResponse) GetTick() uint64 {
@@ -1560,7 +1984,7 @@ type QueueStatusRequest struct {
 
 func (x *QueueStatusRequest) Reset() {
 	*x = QueueStatusRequest{}
-	mi := &file_millrace_internal_v1_queues_proto_msgTypes[18]
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1572,7 +1996,7 @@ func (x *QueueStatusRequest) String() string {
 func (*QueueStatusRequest) ProtoMessage() {}
 
 func (x *QueueStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_queues_proto_msgTypes[18]
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1585,7 +2009,7 @@ func (x *QueueStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueStatusRequest.ProtoReflect.Descriptor instead.
 func (*QueueStatusRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_queues_proto_rawDescGZIP(), []int{18}
+	return file_millrace_internal_v1_queues_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *QueueStatusRequest) GetQueues() []uint64 {
@@ -1612,7 +2036,7 @@ type QueueStatusResponse struct {
 
 func (x *QueueStatusResponse) Reset() {
 	*x = QueueStatusResponse{}
-	mi := &file_millrace_internal_v1_queues_proto_msgTypes[19]
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1624,7 +2048,7 @@ func (x *QueueStatusResponse) String() string {
 func (*QueueStatusResponse) ProtoMessage() {}
 
 func (x *QueueStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_queues_proto_msgTypes[19]
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1637,7 +2061,7 @@ func (x *QueueStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueStatusResponse.ProtoReflect.Descriptor instead.
 func (*QueueStatusResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_queues_proto_rawDescGZIP(), []int{19}
+	return file_millrace_internal_v1_queues_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *QueueStatusResponse) GetShards() []*QueueShardStatus {
@@ -1672,7 +2096,7 @@ type QueueShardStatus struct {
 
 func (x *QueueShardStatus) Reset() {
 	*x = QueueShardStatus{}
-	mi := &file_millrace_internal_v1_queues_proto_msgTypes[20]
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1684,7 +2108,7 @@ func (x *QueueShardStatus) String() string {
 func (*QueueShardStatus) ProtoMessage() {}
 
 func (x *QueueShardStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_queues_proto_msgTypes[20]
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1697,7 +2121,7 @@ func (x *QueueShardStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueShardStatus.ProtoReflect.Descriptor instead.
 func (*QueueShardStatus) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_queues_proto_rawDescGZIP(), []int{20}
+	return file_millrace_internal_v1_queues_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *QueueShardStatus) GetShard() *QueueShard {
@@ -1783,7 +2207,7 @@ type QueueClaimRequest struct {
 
 func (x *QueueClaimRequest) Reset() {
 	*x = QueueClaimRequest{}
-	mi := &file_millrace_internal_v1_queues_proto_msgTypes[21]
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1795,7 +2219,7 @@ func (x *QueueClaimRequest) String() string {
 func (*QueueClaimRequest) ProtoMessage() {}
 
 func (x *QueueClaimRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_queues_proto_msgTypes[21]
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1808,7 +2232,7 @@ func (x *QueueClaimRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueClaimRequest.ProtoReflect.Descriptor instead.
 func (*QueueClaimRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_queues_proto_rawDescGZIP(), []int{21}
+	return file_millrace_internal_v1_queues_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *QueueClaimRequest) GetQueue() uint64 {
@@ -1856,7 +2280,7 @@ type QueueClaimResponse struct {
 
 func (x *QueueClaimResponse) Reset() {
 	*x = QueueClaimResponse{}
-	mi := &file_millrace_internal_v1_queues_proto_msgTypes[22]
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1868,7 +2292,7 @@ func (x *QueueClaimResponse) String() string {
 func (*QueueClaimResponse) ProtoMessage() {}
 
 func (x *QueueClaimResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_queues_proto_msgTypes[22]
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1881,7 +2305,7 @@ func (x *QueueClaimResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueClaimResponse.ProtoReflect.Descriptor instead.
 func (*QueueClaimResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_queues_proto_rawDescGZIP(), []int{22}
+	return file_millrace_internal_v1_queues_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *QueueClaimResponse) GetVerdicts() []byte {
@@ -1909,7 +2333,7 @@ type QueueChangesRequest struct {
 
 func (x *QueueChangesRequest) Reset() {
 	*x = QueueChangesRequest{}
-	mi := &file_millrace_internal_v1_queues_proto_msgTypes[23]
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1921,7 +2345,7 @@ func (x *QueueChangesRequest) String() string {
 func (*QueueChangesRequest) ProtoMessage() {}
 
 func (x *QueueChangesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_queues_proto_msgTypes[23]
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1934,7 +2358,7 @@ func (x *QueueChangesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueChangesRequest.ProtoReflect.Descriptor instead.
 func (*QueueChangesRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_queues_proto_rawDescGZIP(), []int{23}
+	return file_millrace_internal_v1_queues_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *QueueChangesRequest) GetQueue() uint64 {
@@ -1969,7 +2393,7 @@ type QueueChangesResponse struct {
 
 func (x *QueueChangesResponse) Reset() {
 	*x = QueueChangesResponse{}
-	mi := &file_millrace_internal_v1_queues_proto_msgTypes[24]
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1981,7 +2405,7 @@ func (x *QueueChangesResponse) String() string {
 func (*QueueChangesResponse) ProtoMessage() {}
 
 func (x *QueueChangesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_queues_proto_msgTypes[24]
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1994,7 +2418,7 @@ func (x *QueueChangesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueChangesResponse.ProtoReflect.Descriptor instead.
 func (*QueueChangesResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_queues_proto_rawDescGZIP(), []int{24}
+	return file_millrace_internal_v1_queues_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *QueueChangesResponse) GetRecords() []*QueueRecord {
@@ -2028,7 +2452,7 @@ type QueueRecord_Header struct {
 
 func (x *QueueRecord_Header) Reset() {
 	*x = QueueRecord_Header{}
-	mi := &file_millrace_internal_v1_queues_proto_msgTypes[26]
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2040,7 +2464,7 @@ func (x *QueueRecord_Header) String() string {
 func (*QueueRecord_Header) ProtoMessage() {}
 
 func (x *QueueRecord_Header) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_queues_proto_msgTypes[26]
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2081,7 +2505,7 @@ type QueueClaimRequest_Claim struct {
 
 func (x *QueueClaimRequest_Claim) Reset() {
 	*x = QueueClaimRequest_Claim{}
-	mi := &file_millrace_internal_v1_queues_proto_msgTypes[27]
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2093,7 +2517,7 @@ func (x *QueueClaimRequest_Claim) String() string {
 func (*QueueClaimRequest_Claim) ProtoMessage() {}
 
 func (x *QueueClaimRequest_Claim) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_queues_proto_msgTypes[27]
+	mi := &file_millrace_internal_v1_queues_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2106,7 +2530,7 @@ func (x *QueueClaimRequest_Claim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueueClaimRequest_Claim.ProtoReflect.Descriptor instead.
 func (*QueueClaimRequest_Claim) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_queues_proto_rawDescGZIP(), []int{21, 0}
+	return file_millrace_internal_v1_queues_proto_rawDescGZIP(), []int{26, 0}
 }
 
 func (x *QueueClaimRequest_Claim) GetPartition() uint32 {
@@ -2134,7 +2558,7 @@ var File_millrace_internal_v1_queues_proto protoreflect.FileDescriptor
 
 const file_millrace_internal_v1_queues_proto_rawDesc = "" +
 	"\n" +
-	"!millrace/internal/v1/queues.proto\x12\x14millrace.internal.v1\"\xb4\x04\n" +
+	"!millrace/internal/v1/queues.proto\x12\x14millrace.internal.v1\"\xcc\x04\n" +
 	"\bQueueDef\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
@@ -2144,7 +2568,8 @@ const file_millrace_internal_v1_queues_proto_rawDesc = "" +
 	"\fcreated_tick\x18\x06 \x01(\x04R\vcreatedTick\x12\x1b\n" +
 	"\tstart_now\x18\a \x01(\bR\bstartNow\x12\"\n" +
 	"\rstart_time_ms\x18\b \x01(\x03R\vstartTimeMs\x12!\n" +
-	"\fredrive_tick\x18\t \x01(\x04R\vredriveTick\x12\x1f\n" +
+	"\fredrive_tick\x18\t \x01(\x04R\vredriveTick\x12\x16\n" +
+	"\x06paused\x18\x0e \x01(\bR\x06paused\x12\x1f\n" +
 	"\vshare_group\x18\n" +
 	" \x01(\tR\n" +
 	"shareGroup\x12\x1f\n" +
@@ -2179,7 +2604,7 @@ const file_millrace_internal_v1_queues_proto_rawDesc = "" +
 	"QueueShard\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\x04R\x05queue\x12\x1c\n" +
 	"\tpartition\x18\x02 \x01(\rR\tpartition\x12\x1a\n" +
-	"\bredriven\x18\x03 \x01(\bR\bredriven\"\xef\x02\n" +
+	"\bredriven\x18\x03 \x01(\bR\bredriven\"\x9d\x03\n" +
 	"\n" +
 	"QueueEntry\x126\n" +
 	"\x05shard\x18\x01 \x01(\v2 .millrace.internal.v1.QueueShardR\x05shard\x12\x16\n" +
@@ -2188,7 +2613,9 @@ const file_millrace_internal_v1_queues_proto_rawDesc = "" +
 	"\x04jobs\x18\x04 \x03(\v2\x1f.millrace.internal.v1.QueueJobsR\x04jobs\x128\n" +
 	"\x06blocks\x18\x05 \x03(\v2 .millrace.internal.v1.QueueBlockR\x06blocks\x12<\n" +
 	"\bfinished\x18\x06 \x03(\v2 .millrace.internal.v1.QueueLeaseR\bfinished\x12#\n" +
-	"\rdead_lettered\x18\a \x01(\bR\fdeadLettered\"\xe9\x02\n" +
+	"\rdead_lettered\x18\a \x01(\bR\fdeadLettered\x12\x1f\n" +
+	"\bexcluded\x18\b \x01(\fH\x00R\bexcluded\x88\x01\x01B\v\n" +
+	"\t_excluded\"\x85\x03\n" +
 	"\rQueuePosition\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x01 \x01(\x04R\n" +
@@ -2204,7 +2631,8 @@ const file_millrace_internal_v1_queues_proto_rawDesc = "" +
 	"\tdiscarded\x18\n" +
 	" \x01(\x03R\tdiscarded\x12&\n" +
 	"\x0fdiscarded_at_us\x18\v \x01(\x03R\rdiscardedAtUs\x12\x1c\n" +
-	"\tscattered\x18\f \x01(\bR\tscattered\"\x87\x03\n" +
+	"\tscattered\x18\f \x01(\bR\tscattered\x12\x1a\n" +
+	"\bcanceled\x18\r \x01(\x03R\bcanceled\"\x87\x03\n" +
 	"\tQueueJobs\x12\x16\n" +
 	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\rR\x05count\x12\x14\n" +
@@ -2239,7 +2667,7 @@ const file_millrace_internal_v1_queues_proto_rawDesc = "" +
 	"\n" +
 	"QueueLease\x12\x16\n" +
 	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12\x14\n" +
-	"\x05lease\x18\x02 \x01(\x06R\x05lease\"\x92\x03\n" +
+	"\x05lease\x18\x02 \x01(\x06R\x05lease\"\xac\x03\n" +
 	"\vQueueRecord\x12\x15\n" +
 	"\x03key\x18\x01 \x01(\fH\x00R\x03key\x88\x01\x01\x12\x19\n" +
 	"\x05value\x18\x02 \x01(\fH\x01R\x05value\x88\x01\x01\x12B\n" +
@@ -2252,45 +2680,79 @@ const file_millrace_internal_v1_queues_proto_rawDesc = "" +
 	"\x05kafka\x18\b \x01(\bR\x05kafka\x12\x1c\n" +
 	"\tpartition\x18\t \x01(\rR\tpartition\x12\x16\n" +
 	"\x06offset\x18\n" +
-	" \x01(\x04R\x06offset\x1aA\n" +
+	" \x01(\x04R\x06offset\x12\x18\n" +
+	"\aupdates\x18\v \x01(\x04R\aupdates\x1aA\n" +
 	"\x06Header\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x12\x19\n" +
 	"\x05value\x18\x02 \x01(\fH\x00R\x05value\x88\x01\x01B\b\n" +
 	"\x06_valueB\x06\n" +
 	"\x04_keyB\b\n" +
-	"\x06_value\"\xb4\x01\n" +
+	"\x06_value\"\xa2\x02\n" +
 	"\rQueueDelivery\x126\n" +
 	"\x05shard\x18\x01 \x01(\v2 .millrace.internal.v1.QueueShardR\x05shard\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12\x18\n" +
 	"\aattempt\x18\x03 \x01(\rR\aattempt\x129\n" +
-	"\x06record\x18\x04 \x01(\v2!.millrace.internal.v1.QueueRecordR\x06record\"\xaa\x01\n" +
+	"\x06record\x18\x04 \x01(\v2!.millrace.internal.v1.QueueRecordR\x06record\x12\x1f\n" +
+	"\vdeadline_us\x18\x05 \x01(\x03R\n" +
+	"deadlineUs\x12\x19\n" +
+	"\bsince_us\x18\x06 \x01(\x03R\asinceUs\x12\x14\n" +
+	"\x05state\x18\a \x01(\rR\x05state\x12\x1a\n" +
+	"\brevision\x18\b \x01(\x04R\brevision\"w\n" +
+	"\x0eQueueSelection\x12\x16\n" +
+	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12\x1a\n" +
+	"\battempts\x18\x02 \x01(\rR\battempts\x12\x1a\n" +
+	"\brevision\x18\x03 \x01(\x04R\brevision\x12\x15\n" +
+	"\x06due_us\x18\x04 \x01(\x03R\x05dueUs\"\xad\x01\n" +
+	"\x10QueueListRequest\x126\n" +
+	"\x05shard\x18\x01 \x01(\v2 .millrace.internal.v1.QueueShardR\x05shard\x12\x14\n" +
+	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x12\n" +
+	"\x04from\x18\x03 \x01(\x04R\x04from\x12\x19\n" +
+	"\bmax_jobs\x18\x04 \x01(\rR\amaxJobs\x12\x1c\n" +
+	"\tavailable\x18\x05 \x01(\bR\tavailable\"\xa7\x01\n" +
+	"\x11QueueListResponse\x127\n" +
+	"\x04jobs\x18\x01 \x03(\v2#.millrace.internal.v1.QueueDeliveryR\x04jobs\x12\x12\n" +
+	"\x04next\x18\x02 \x01(\x04R\x04next\x12\x15\n" +
+	"\x06now_us\x18\x03 \x01(\x03R\x05nowUs\x12\x1a\n" +
+	"\badmitted\x18\x04 \x01(\bR\badmitted\x12\x12\n" +
+	"\x04full\x18\x05 \x01(\bR\x04full\"\xbb\x01\n" +
+	"\x13QueueOperateRequest\x126\n" +
+	"\x05shard\x18\x01 \x01(\v2 .millrace.internal.v1.QueueShardR\x05shard\x12\x14\n" +
+	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x1c\n" +
+	"\toperation\x18\x03 \x01(\rR\toperation\x128\n" +
+	"\x04jobs\x18\x04 \x03(\v2$.millrace.internal.v1.QueueSelectionR\x04jobs\"D\n" +
+	"\x14QueueOperateResponse\x12\x18\n" +
+	"\achanged\x18\x01 \x01(\rR\achanged\x12\x12\n" +
+	"\x04full\x18\x02 \x01(\bR\x04full\"\xa4\x02\n" +
 	"\x13QueueReceiveRequest\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\x04R\x05queue\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x14\n" +
 	"\x05lease\x18\x03 \x01(\x06R\x05lease\x12\x19\n" +
 	"\bmax_jobs\x18\x04 \x01(\rR\amaxJobs\x12\x1b\n" +
 	"\tmax_bytes\x18\x05 \x01(\rR\bmaxBytes\x12\x19\n" +
-	"\bhas_jobs\x18\x06 \x01(\bR\ahasJobs\"\x7f\n" +
+	"\bhas_jobs\x18\x06 \x01(\bR\ahasJobs\x126\n" +
+	"\x05shard\x18\a \x01(\v2 .millrace.internal.v1.QueueShardR\x05shard\x12@\n" +
+	"\bselected\x18\b \x03(\v2$.millrace.internal.v1.QueueSelectionR\bselected\"\x7f\n" +
 	"\x14QueueReceiveResponse\x127\n" +
 	"\x04jobs\x18\x01 \x03(\v2#.millrace.internal.v1.QueueDeliveryR\x04jobs\x12\x1a\n" +
 	"\bcomplete\x18\x02 \x01(\bR\bcomplete\x12\x12\n" +
 	"\x04tick\x18\x03 \x01(\x04R\x04tick\")\n" +
 	"\x11QueueAwaitRequest\x12\x14\n" +
 	"\x05queue\x18\x01 \x01(\x04R\x05queue\"\x14\n" +
-	"\x12QueueAwaitResponse\"\xf9\x02\n" +
+	"\x12QueueAwaitResponse\"\x8c\x03\n" +
 	"\vQueueReport\x126\n" +
 	"\x05shard\x18\x01 \x01(\v2 .millrace.internal.v1.QueueShardR\x05shard\x12@\n" +
 	"\x06action\x18\x02 \x01(\x0e2(.millrace.internal.v1.QueueReport.ActionR\x06action\x124\n" +
 	"\x04jobs\x18\x03 \x03(\v2 .millrace.internal.v1.QueueLeaseR\x04jobs\x12$\n" +
 	"\vduration_us\x18\x04 \x01(\x03H\x00R\n" +
 	"durationUs\x88\x01\x01\x12\x16\n" +
-	"\x06reason\x18\x05 \x01(\tR\x06reason\"l\n" +
+	"\x06reason\x18\x05 \x01(\tR\x06reason\"\x7f\n" +
 	"\x06Action\x12\x10\n" +
 	"\fACTION_CHECK\x10\x00\x12\x16\n" +
 	"\x12ACTION_ACKNOWLEDGE\x10\x01\x12\x12\n" +
 	"\x0eACTION_RELEASE\x10\x02\x12\x11\n" +
 	"\rACTION_REJECT\x10\x03\x12\x11\n" +
-	"\rACTION_EXTEND\x10\x04B\x0e\n" +
+	"\rACTION_EXTEND\x10\x04\x12\x11\n" +
+	"\rACTION_RETURN\x10\x05B\x0e\n" +
 	"\f_duration_us\")\n" +
 	"\x13QueueReportResponse\x12\x12\n" +
 	"\x04tick\x18\x01 \x01(\x04R\x04tick\"B\n" +
@@ -2335,14 +2797,16 @@ const file_millrace_internal_v1_queues_proto_rawDesc = "" +
 	"\x14QueueChangesResponse\x12;\n" +
 	"\arecords\x18\x01 \x03(\v2!.millrace.internal.v1.QueueRecordR\arecords\x12\x12\n" +
 	"\x04next\x18\x02 \x01(\x04R\x04next\x12\x10\n" +
-	"\x03end\x18\x03 \x01(\x04R\x03end2\xbf\x04\n" +
+	"\x03end\x18\x03 \x01(\x04R\x03end2\xfa\x05\n" +
 	"\x06Queues\x12`\n" +
 	"\aReceive\x12).millrace.internal.v1.QueueReceiveRequest\x1a*.millrace.internal.v1.QueueReceiveResponse\x12Z\n" +
 	"\x05Await\x12'.millrace.internal.v1.QueueAwaitRequest\x1a(.millrace.internal.v1.QueueAwaitResponse\x12V\n" +
 	"\x06Report\x12!.millrace.internal.v1.QueueReport\x1a).millrace.internal.v1.QueueReportResponse\x12]\n" +
 	"\x06Status\x12(.millrace.internal.v1.QueueStatusRequest\x1a).millrace.internal.v1.QueueStatusResponse\x12Z\n" +
 	"\x05Claim\x12'.millrace.internal.v1.QueueClaimRequest\x1a(.millrace.internal.v1.QueueClaimResponse\x12d\n" +
-	"\vReadChanges\x12).millrace.internal.v1.QueueChangesRequest\x1a*.millrace.internal.v1.QueueChangesResponseB/Z-github.com/millrace/millrace/proto/internalv1b\x06proto3"
+	"\vReadChanges\x12).millrace.internal.v1.QueueChangesRequest\x1a*.millrace.internal.v1.QueueChangesResponse\x12W\n" +
+	"\x04List\x12&.millrace.internal.v1.QueueListRequest\x1a'.millrace.internal.v1.QueueListResponse\x12`\n" +
+	"\aOperate\x12).millrace.internal.v1.QueueOperateRequest\x1a*.millrace.internal.v1.QueueOperateResponseB/Z-github.com/millrace/millrace/proto/internalv1b\x06proto3"
 
 var (
 	file_millrace_internal_v1_queues_proto_rawDescOnce sync.Once
@@ -2357,7 +2821,7 @@ func file_millrace_internal_v1_queues_proto_rawDescGZIP() []byte {
 }
 
 var file_millrace_internal_v1_queues_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_millrace_internal_v1_queues_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
+var file_millrace_internal_v1_queues_proto_msgTypes = make([]protoimpl.MessageInfo, 33)
 var file_millrace_internal_v1_queues_proto_goTypes = []any{
 	(QueueReport_Action)(0),         // 0: millrace.internal.v1.QueueReport.Action
 	(*QueueDef)(nil),                // 1: millrace.internal.v1.QueueDef
@@ -2372,63 +2836,78 @@ var file_millrace_internal_v1_queues_proto_goTypes = []any{
 	(*QueueLease)(nil),              // 10: millrace.internal.v1.QueueLease
 	(*QueueRecord)(nil),             // 11: millrace.internal.v1.QueueRecord
 	(*QueueDelivery)(nil),           // 12: millrace.internal.v1.QueueDelivery
-	(*QueueReceiveRequest)(nil),     // 13: millrace.internal.v1.QueueReceiveRequest
-	(*QueueReceiveResponse)(nil),    // 14: millrace.internal.v1.QueueReceiveResponse
-	(*QueueAwaitRequest)(nil),       // 15: millrace.internal.v1.QueueAwaitRequest
-	(*QueueAwaitResponse)(nil),      // 16: millrace.internal.v1.QueueAwaitResponse
-	(*QueueReport)(nil),             // 17: millrace.internal.v1.QueueReport
-	(*QueueReportResponse)(nil),     // 18: millrace.internal.v1.QueueReportResponse
-	(*QueueStatusRequest)(nil),      // 19: millrace.internal.v1.QueueStatusRequest
-	(*QueueStatusResponse)(nil),     // 20: millrace.internal.v1.QueueStatusResponse
-	(*QueueShardStatus)(nil),        // 21: millrace.internal.v1.QueueShardStatus
-	(*QueueClaimRequest)(nil),       // 22: millrace.internal.v1.QueueClaimRequest
-	(*QueueClaimResponse)(nil),      // 23: millrace.internal.v1.QueueClaimResponse
-	(*QueueChangesRequest)(nil),     // 24: millrace.internal.v1.QueueChangesRequest
-	(*QueueChangesResponse)(nil),    // 25: millrace.internal.v1.QueueChangesResponse
-	nil,                             // 26: millrace.internal.v1.QueueDef.ResetsEntry
-	(*QueueRecord_Header)(nil),      // 27: millrace.internal.v1.QueueRecord.Header
-	(*QueueClaimRequest_Claim)(nil), // 28: millrace.internal.v1.QueueClaimRequest.Claim
+	(*QueueSelection)(nil),          // 13: millrace.internal.v1.QueueSelection
+	(*QueueListRequest)(nil),        // 14: millrace.internal.v1.QueueListRequest
+	(*QueueListResponse)(nil),       // 15: millrace.internal.v1.QueueListResponse
+	(*QueueOperateRequest)(nil),     // 16: millrace.internal.v1.QueueOperateRequest
+	(*QueueOperateResponse)(nil),    // 17: millrace.internal.v1.QueueOperateResponse
+	(*QueueReceiveRequest)(nil),     // 18: millrace.internal.v1.QueueReceiveRequest
+	(*QueueReceiveResponse)(nil),    // 19: millrace.internal.v1.QueueReceiveResponse
+	(*QueueAwaitRequest)(nil),       // 20: millrace.internal.v1.QueueAwaitRequest
+	(*QueueAwaitResponse)(nil),      // 21: millrace.internal.v1.QueueAwaitResponse
+	(*QueueReport)(nil),             // 22: millrace.internal.v1.QueueReport
+	(*QueueReportResponse)(nil),     // 23: millrace.internal.v1.QueueReportResponse
+	(*QueueStatusRequest)(nil),      // 24: millrace.internal.v1.QueueStatusRequest
+	(*QueueStatusResponse)(nil),     // 25: millrace.internal.v1.QueueStatusResponse
+	(*QueueShardStatus)(nil),        // 26: millrace.internal.v1.QueueShardStatus
+	(*QueueClaimRequest)(nil),       // 27: millrace.internal.v1.QueueClaimRequest
+	(*QueueClaimResponse)(nil),      // 28: millrace.internal.v1.QueueClaimResponse
+	(*QueueChangesRequest)(nil),     // 29: millrace.internal.v1.QueueChangesRequest
+	(*QueueChangesResponse)(nil),    // 30: millrace.internal.v1.QueueChangesResponse
+	nil,                             // 31: millrace.internal.v1.QueueDef.ResetsEntry
+	(*QueueRecord_Header)(nil),      // 32: millrace.internal.v1.QueueRecord.Header
+	(*QueueClaimRequest_Claim)(nil), // 33: millrace.internal.v1.QueueClaimRequest.Claim
 }
 var file_millrace_internal_v1_queues_proto_depIdxs = []int32{
 	2,  // 0: millrace.internal.v1.QueueDef.options:type_name -> millrace.internal.v1.QueueOptions
-	26, // 1: millrace.internal.v1.QueueDef.resets:type_name -> millrace.internal.v1.QueueDef.ResetsEntry
+	31, // 1: millrace.internal.v1.QueueDef.resets:type_name -> millrace.internal.v1.QueueDef.ResetsEntry
 	4,  // 2: millrace.internal.v1.QueueEntry.shard:type_name -> millrace.internal.v1.QueueShard
 	6,  // 3: millrace.internal.v1.QueueEntry.position:type_name -> millrace.internal.v1.QueuePosition
 	7,  // 4: millrace.internal.v1.QueueEntry.jobs:type_name -> millrace.internal.v1.QueueJobs
 	9,  // 5: millrace.internal.v1.QueueEntry.blocks:type_name -> millrace.internal.v1.QueueBlock
 	10, // 6: millrace.internal.v1.QueueEntry.finished:type_name -> millrace.internal.v1.QueueLease
 	8,  // 7: millrace.internal.v1.QueueJobs.followers:type_name -> millrace.internal.v1.QueueFollowers
-	27, // 8: millrace.internal.v1.QueueRecord.headers:type_name -> millrace.internal.v1.QueueRecord.Header
+	32, // 8: millrace.internal.v1.QueueRecord.headers:type_name -> millrace.internal.v1.QueueRecord.Header
 	4,  // 9: millrace.internal.v1.QueueDelivery.shard:type_name -> millrace.internal.v1.QueueShard
 	11, // 10: millrace.internal.v1.QueueDelivery.record:type_name -> millrace.internal.v1.QueueRecord
-	12, // 11: millrace.internal.v1.QueueReceiveResponse.jobs:type_name -> millrace.internal.v1.QueueDelivery
-	4,  // 12: millrace.internal.v1.QueueReport.shard:type_name -> millrace.internal.v1.QueueShard
-	0,  // 13: millrace.internal.v1.QueueReport.action:type_name -> millrace.internal.v1.QueueReport.Action
-	10, // 14: millrace.internal.v1.QueueReport.jobs:type_name -> millrace.internal.v1.QueueLease
-	21, // 15: millrace.internal.v1.QueueStatusResponse.shards:type_name -> millrace.internal.v1.QueueShardStatus
-	21, // 16: millrace.internal.v1.QueueStatusResponse.failed:type_name -> millrace.internal.v1.QueueShardStatus
-	4,  // 17: millrace.internal.v1.QueueShardStatus.shard:type_name -> millrace.internal.v1.QueueShard
-	6,  // 18: millrace.internal.v1.QueueShardStatus.position:type_name -> millrace.internal.v1.QueuePosition
-	28, // 19: millrace.internal.v1.QueueClaimRequest.claims:type_name -> millrace.internal.v1.QueueClaimRequest.Claim
-	11, // 20: millrace.internal.v1.QueueChangesResponse.records:type_name -> millrace.internal.v1.QueueRecord
-	3,  // 21: millrace.internal.v1.QueueDef.ResetsEntry.value:type_name -> millrace.internal.v1.QueueReset
-	13, // 22: millrace.internal.v1.Queues.Receive:input_type -> millrace.internal.v1.QueueReceiveRequest
-	15, // 23: millrace.internal.v1.Queues.Await:input_type -> millrace.internal.v1.QueueAwaitRequest
-	17, // 24: millrace.internal.v1.Queues.Report:input_type -> millrace.internal.v1.QueueReport
-	19, // 25: millrace.internal.v1.Queues.Status:input_type -> millrace.internal.v1.QueueStatusRequest
-	22, // 26: millrace.internal.v1.Queues.Claim:input_type -> millrace.internal.v1.QueueClaimRequest
-	24, // 27: millrace.internal.v1.Queues.ReadChanges:input_type -> millrace.internal.v1.QueueChangesRequest
-	14, // 28: millrace.internal.v1.Queues.Receive:output_type -> millrace.internal.v1.QueueReceiveResponse
-	16, // 29: millrace.internal.v1.Queues.Await:output_type -> millrace.internal.v1.QueueAwaitResponse
-	18, // 30: millrace.internal.v1.Queues.Report:output_type -> millrace.internal.v1.QueueReportResponse
-	20, // 31: millrace.internal.v1.Queues.Status:output_type -> millrace.internal.v1.QueueStatusResponse
-	23, // 32: millrace.internal.v1.Queues.Claim:output_type -> millrace.internal.v1.QueueClaimResponse
-	25, // 33: millrace.internal.v1.Queues.ReadChanges:output_type -> millrace.internal.v1.QueueChangesResponse
-	28, // [28:34] is the sub-list for method output_type
-	22, // [22:28] is the sub-list for method input_type
-	22, // [22:22] is the sub-list for extension type_name
-	22, // [22:22] is the sub-list for extension extendee
-	0,  // [0:22] is the sub-list for field type_name
+	4,  // 11: millrace.internal.v1.QueueListRequest.shard:type_name -> millrace.internal.v1.QueueShard
+	12, // 12: millrace.internal.v1.QueueListResponse.jobs:type_name -> millrace.internal.v1.QueueDelivery
+	4,  // 13: millrace.internal.v1.QueueOperateRequest.shard:type_name -> millrace.internal.v1.QueueShard
+	13, // 14: millrace.internal.v1.QueueOperateRequest.jobs:type_name -> millrace.internal.v1.QueueSelection
+	4,  // 15: millrace.internal.v1.QueueReceiveRequest.shard:type_name -> millrace.internal.v1.QueueShard
+	13, // 16: millrace.internal.v1.QueueReceiveRequest.selected:type_name -> millrace.internal.v1.QueueSelection
+	12, // 17: millrace.internal.v1.QueueReceiveResponse.jobs:type_name -> millrace.internal.v1.QueueDelivery
+	4,  // 18: millrace.internal.v1.QueueReport.shard:type_name -> millrace.internal.v1.QueueShard
+	0,  // 19: millrace.internal.v1.QueueReport.action:type_name -> millrace.internal.v1.QueueReport.Action
+	10, // 20: millrace.internal.v1.QueueReport.jobs:type_name -> millrace.internal.v1.QueueLease
+	26, // 21: millrace.internal.v1.QueueStatusResponse.shards:type_name -> millrace.internal.v1.QueueShardStatus
+	26, // 22: millrace.internal.v1.QueueStatusResponse.failed:type_name -> millrace.internal.v1.QueueShardStatus
+	4,  // 23: millrace.internal.v1.QueueShardStatus.shard:type_name -> millrace.internal.v1.QueueShard
+	6,  // 24: millrace.internal.v1.QueueShardStatus.position:type_name -> millrace.internal.v1.QueuePosition
+	33, // 25: millrace.internal.v1.QueueClaimRequest.claims:type_name -> millrace.internal.v1.QueueClaimRequest.Claim
+	11, // 26: millrace.internal.v1.QueueChangesResponse.records:type_name -> millrace.internal.v1.QueueRecord
+	3,  // 27: millrace.internal.v1.QueueDef.ResetsEntry.value:type_name -> millrace.internal.v1.QueueReset
+	18, // 28: millrace.internal.v1.Queues.Receive:input_type -> millrace.internal.v1.QueueReceiveRequest
+	20, // 29: millrace.internal.v1.Queues.Await:input_type -> millrace.internal.v1.QueueAwaitRequest
+	22, // 30: millrace.internal.v1.Queues.Report:input_type -> millrace.internal.v1.QueueReport
+	24, // 31: millrace.internal.v1.Queues.Status:input_type -> millrace.internal.v1.QueueStatusRequest
+	27, // 32: millrace.internal.v1.Queues.Claim:input_type -> millrace.internal.v1.QueueClaimRequest
+	29, // 33: millrace.internal.v1.Queues.ReadChanges:input_type -> millrace.internal.v1.QueueChangesRequest
+	14, // 34: millrace.internal.v1.Queues.List:input_type -> millrace.internal.v1.QueueListRequest
+	16, // 35: millrace.internal.v1.Queues.Operate:input_type -> millrace.internal.v1.QueueOperateRequest
+	19, // 36: millrace.internal.v1.Queues.Receive:output_type -> millrace.internal.v1.QueueReceiveResponse
+	21, // 37: millrace.internal.v1.Queues.Await:output_type -> millrace.internal.v1.QueueAwaitResponse
+	23, // 38: millrace.internal.v1.Queues.Report:output_type -> millrace.internal.v1.QueueReportResponse
+	25, // 39: millrace.internal.v1.Queues.Status:output_type -> millrace.internal.v1.QueueStatusResponse
+	28, // 40: millrace.internal.v1.Queues.Claim:output_type -> millrace.internal.v1.QueueClaimResponse
+	30, // 41: millrace.internal.v1.Queues.ReadChanges:output_type -> millrace.internal.v1.QueueChangesResponse
+	15, // 42: millrace.internal.v1.Queues.List:output_type -> millrace.internal.v1.QueueListResponse
+	17, // 43: millrace.internal.v1.Queues.Operate:output_type -> millrace.internal.v1.QueueOperateResponse
+	36, // [36:44] is the sub-list for method output_type
+	28, // [28:36] is the sub-list for method input_type
+	28, // [28:28] is the sub-list for extension type_name
+	28, // [28:28] is the sub-list for extension extendee
+	0,  // [0:28] is the sub-list for field type_name
 }
 
 func init() { file_millrace_internal_v1_queues_proto_init() }
@@ -2437,16 +2916,17 @@ func file_millrace_internal_v1_queues_proto_init() {
 		return
 	}
 	file_millrace_internal_v1_queues_proto_msgTypes[1].OneofWrappers = []any{}
+	file_millrace_internal_v1_queues_proto_msgTypes[4].OneofWrappers = []any{}
 	file_millrace_internal_v1_queues_proto_msgTypes[10].OneofWrappers = []any{}
-	file_millrace_internal_v1_queues_proto_msgTypes[16].OneofWrappers = []any{}
-	file_millrace_internal_v1_queues_proto_msgTypes[26].OneofWrappers = []any{}
+	file_millrace_internal_v1_queues_proto_msgTypes[21].OneofWrappers = []any{}
+	file_millrace_internal_v1_queues_proto_msgTypes[31].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millrace_internal_v1_queues_proto_rawDesc), len(file_millrace_internal_v1_queues_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   28,
+			NumMessages:   33,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

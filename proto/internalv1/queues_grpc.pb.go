@@ -25,6 +25,8 @@ const (
 	Queues_Status_FullMethodName      = "/millrace.internal.v1.Queues/Status"
 	Queues_Claim_FullMethodName       = "/millrace.internal.v1.Queues/Claim"
 	Queues_ReadChanges_FullMethodName = "/millrace.internal.v1.Queues/ReadChanges"
+	Queues_List_FullMethodName        = "/millrace.internal.v1.Queues/List"
+	Queues_Operate_FullMethodName     = "/millrace.internal.v1.Queues/Operate"
 )
 
 // QueuesClient is the client API for Queues service.
@@ -44,6 +46,10 @@ type QueuesClient interface {
 	Claim(ctx context.Context, in *QueueClaimRequest, opts ...grpc.CallOption) (*QueueClaimResponse, error)
 	// ReadChanges returns records of the change stream of a queue on a view.
 	ReadChanges(ctx context.Context, in *QueueChangesRequest, opts ...grpc.CallOption) (*QueueChangesResponse, error)
+	// List returns a page of the unfinished jobs of one shard.
+	List(ctx context.Context, in *QueueListRequest, opts ...grpc.CallOption) (*QueueListResponse, error)
+	// Operate cancels, reschedules or redrives selected jobs of one shard.
+	Operate(ctx context.Context, in *QueueOperateRequest, opts ...grpc.CallOption) (*QueueOperateResponse, error)
 }
 
 type queuesClient struct {
@@ -114,6 +120,26 @@ func (c *queuesClient) ReadChanges(ctx context.Context, in *QueueChangesRequest,
 	return out, nil
 }
 
+func (c *queuesClient) List(ctx context.Context, in *QueueListRequest, opts ...grpc.CallOption) (*QueueListResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(QueueListResponse)
+	err := c.cc.Invoke(ctx, Queues_List_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *queuesClient) Operate(ctx context.Context, in *QueueOperateRequest, opts ...grpc.CallOption) (*QueueOperateResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(QueueOperateResponse)
+	err := c.cc.Invoke(ctx, Queues_Operate_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // QueuesServer is the server API for Queues service.
 // All implementations must embed UnimplementedQueuesServer
 // for forward compatibility.
@@ -131,6 +157,10 @@ type QueuesServer interface {
 	Claim(context.Context, *QueueClaimRequest) (*QueueClaimResponse, error)
 	// ReadChanges returns records of the change stream of a queue on a view.
 	ReadChanges(context.Context, *QueueChangesRequest) (*QueueChangesResponse, error)
+	// List returns a page of the unfinished jobs of one shard.
+	List(context.Context, *QueueListRequest) (*QueueListResponse, error)
+	// Operate cancels, reschedules or redrives selected jobs of one shard.
+	Operate(context.Context, *QueueOperateRequest) (*QueueOperateResponse, error)
 	mustEmbedUnimplementedQueuesServer()
 }
 
@@ -158,6 +188,12 @@ func (UnimplementedQueuesServer) Claim(context.Context, *QueueClaimRequest) (*Qu
 }
 func (UnimplementedQueuesServer) ReadChanges(context.Context, *QueueChangesRequest) (*QueueChangesResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ReadChanges not implemented")
+}
+func (UnimplementedQueuesServer) List(context.Context, *QueueListRequest) (*QueueListResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method List not implemented")
+}
+func (UnimplementedQueuesServer) Operate(context.Context, *QueueOperateRequest) (*QueueOperateResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Operate not implemented")
 }
 func (UnimplementedQueuesServer) mustEmbedUnimplementedQueuesServer() {}
 func (UnimplementedQueuesServer) testEmbeddedByValue()                {}
@@ -288,6 +324,42 @@ func _Queues_ReadChanges_Handler(srv interface{}, ctx context.Context, dec func(
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Queues_List_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(QueueListRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(QueuesServer).List(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Queues_List_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(QueuesServer).List(ctx, req.(*QueueListRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Queues_Operate_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(QueueOperateRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(QueuesServer).Operate(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Queues_Operate_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(QueuesServer).Operate(ctx, req.(*QueueOperateRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Queues_ServiceDesc is the grpc.ServiceDesc for Queues service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -318,6 +390,14 @@ var Queues_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ReadChanges",
 			Handler:    _Queues_ReadChanges_Handler,
+		},
+		{
+			MethodName: "List",
+			Handler:    _Queues_List_Handler,
+		},
+		{
+			MethodName: "Operate",
+			Handler:    _Queues_Operate_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

@@ -256,7 +256,7 @@ func bind(ctx context.Context, sess *session.Session, st syntax.Statement, given
 		if values[i], err = parameter(raw, d.Params[i], sess.Locale()); err != nil {
 			return nil, fmt.Errorf("parameter $%d: %w", i+1, err)
 		}
-		if (raw[0] == '[' || raw[0] == '{') && d.Params[i].Type == record.Text {
+		if _, receipts := st.(*syntax.ReportJobs); !receipts && (raw[0] == '[' || raw[0] == '{') && d.Params[i].Type == record.Text {
 			_ = out.Notice("01000", fmt.Sprintf("parameter $%d is an array or object, but is used as text; use = ANY($%[1]d) for a list, or $%[1]d::jsonb", i+1)) // it cannot fail
 		}
 	}

@@ -66,8 +66,13 @@ func originOf(cmd *internalv1.Command) *internalv1.Origin {
 		action := strings.TrimPrefix(op.ChangeResourceGroup.Action.String(), "ACTION_")
 		return &internalv1.Origin{Action: action + " RESOURCE GROUP", Object: op.ChangeResourceGroup.Name}
 	case *internalv1.Command_AlterQueue:
-		if op.AlterQueue.RedriveTick != 0 {
-			return &internalv1.Origin{Action: "ALTER QUEUE", Object: syntax.Quoted(op.AlterQueue.Name) + " REDRIVE"}
+		switch c := op.AlterQueue; {
+		case c.RedriveTick != 0:
+			return &internalv1.Origin{Action: "ALTER QUEUE", Object: syntax.Quoted(c.Name) + " REDRIVE"}
+		case c.GetPaused():
+			return &internalv1.Origin{Action: "ALTER QUEUE", Object: syntax.Quoted(c.Name) + " PAUSE"}
+		case c.Paused != nil:
+			return &internalv1.Origin{Action: "ALTER QUEUE", Object: syntax.Quoted(c.Name) + " RESUME"}
 		}
 	case *internalv1.Command_AlterDashboard:
 		return &internalv1.Origin{Action: "ALTER DASHBOARD", Object: syntax.Quoted(op.AlterDashboard.Name) + dashboardChange(op.AlterDashboard)}

@@ -28,7 +28,7 @@ func queueProblems(queues []Queue) (out []Problem) {
 		add(q.Error != "", QueueStalled, fmt.Sprintf("queue %s does not deliver all its jobs: %s", q.Name, q.Error),
 			"check that its workers acknowledge their jobs; SHOW QUEUES has the jobs in flight and the failures")
 		add(q.Holds != "", QueueHolding, fmt.Sprintf("stream %s keeps records beyond its retention, because retention and compaction stop at the first unfinished job of queue %s", q.Holds, q.Name),
-			"start or add workers, or drop the queue; if the job is not due yet, raise the retention, or cancel the job with ERASE and keep such jobs in a stream of their own")
+			"start or add workers, or drop the queue; if the job is not due yet, raise the retention, or remove the job with CANCEL FROM and keep such jobs in a stream of their own")
 		add(q.Discarded, QueueDiscarded, fmt.Sprintf("records of %s were deleted in the last hour before %s had finished them", q.Source, q.Name),
 			"SHOW QUEUES counts them as discarded; unless they were deleted on purpose, add workers or raise the retention")
 	}

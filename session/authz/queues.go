@@ -1,6 +1,7 @@
 package authz
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/millrace/millrace/catalog"
@@ -9,6 +10,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -16,21 +18,81 @@ func queueObject(name string) access.Object {
 	return access.Object{Class: access.Relation, Name: name, Kind: string(syntax.ObjectQueue)}
 }
 
-// MayReceive requires SELECT and UPDATE on a queue. A role that may only read must not take jobs from the workers.
-func (pr *Principal) MayReceive(queue string) error {
-	return pr.Check(access.Select|access.Update, queueObject(queue))
+// mayUseJobs requires privileges on a queue, and returns the role's policies on the queue's source. They are nil if it sees all jobs.
+func (pr *Principal) mayUseJobs(c *catalogcache.Snapshot, q *internalv1.QueueDef, want access.Privilege) (*sql.Restriction, error) {
+	p, who, on := c.Policy, pr.Current(), queueObject(q.Name)
+	refusal := p.Check(who, want, on)
+	if refusal == nil || !fault.HasReason(refusal, access.ReasonRowSecurity) || !catalog.Upgraded(c.State) {
+		return nil, refusal
+	}
+	source := c.ByName[c.QueueSource(q)]
+	if source == nil || !p.RowSecurity(who, source.Name) || p.RowSecurity(who, q.Name) {
+		return nil, refusal
+	}
+	if err := cmp.Or(p.Granted(who, want, on), p.Sources(want, on), p.CheckFilterable(who, access.Select, objectOf(source))); err != nil {
+		return nil, err
+	}
+	return &sql.Restriction{RowSecurity: true, Policies: policiesOf(c, who, source.Name)}, nil
 }
 
-// MayReport requires UPDATE on a queue.
-func (pr *Principal) MayReport(queue string) error {
-	return pr.Check(access.Update, queueObject(queue))
+// MayReceive requires SELECT and UPDATE on a queue. A role that may only read must not take jobs from the workers. With filtered, the caller must
+// apply the role's policies.
+func (pr *Principal) MayReceive(c *catalogcache.Snapshot, q *internalv1.QueueDef) (filtered bool, err error) {
+	limits, err := pr.mayUseJobs(c, q, access.Select|access.Update)
+	return limits.FiltersRows(), err
+}
+
+// MayReport requires UPDATE on a queue. No policy applies, because the receipt shows that the job was delivered.
+func (pr *Principal) MayReport(c *catalogcache.Snapshot, q *internalv1.QueueDef) error {
+	_, err := pr.mayUseJobs(c, q, access.Update)
+	return err
+}
+
+// MayListJobs returns the policies that queue_jobs must apply. SELECT on a queue reveals only its counts, so the role must also be able to change
+// its jobs, or to read its source.
+func (pr *Principal) MayListJobs(c *catalogcache.Snapshot, q *internalv1.QueueDef) (*sql.Restriction, error) {
+	limits, err := pr.mayUseJobs(c, q, access.Select)
+	if err != nil {
+		return nil, err
+	}
+	p, who, on := c.Policy, pr.Current(), queueObject(q.Name)
+	if source := c.ByName[c.QueueSource(q)]; p.Granted(who, access.Delete, on) == nil || source != nil && p.Granted(who, access.Select, objectOf(source)) == nil {
+		return limits, nil
+	}
+	if p.Granted(who, access.Update, on) != nil {
+		return nil, fault.New(fault.Denied, "permission denied for queue %s: listing its jobs also requires UPDATE or DELETE on it, or SELECT on its source", q.Name)
+	}
+	return limits, nil
+}
+
+// MayChangeJobs requires DELETE for CANCEL, UPDATE for RESCHEDULE, and ownership for REDRIVE. The statement's query needs further privileges.
+func (pr *Principal) MayChangeJobs(c *catalogcache.Snapshot, q *internalv1.QueueDef, verb syntax.JobVerb) (err error) {
+	switch verb {
+	case syntax.CancelJobs:
+		_, err = pr.mayUseJobs(c, q, access.Select|access.Delete)
+	case syntax.RescheduleJobs:
+		_, err = pr.mayUseJobs(c, q, access.Select|access.Update)
+	default:
+		err = pr.Owns(q.Name)
+	}
+	return err
 }
 
 func (pr *Principal) mayRunReceive(st *syntax.Receive) error {
-	if pr.catalog.Snapshot().Queue(st.Queue) == nil {
+	c := pr.catalog.Snapshot()
+	if c.Queue(st.Queue) == nil {
 		return errUnknownObject{}
 	}
-	return pr.MayReceive(st.Queue)
+	_, err := pr.MayReceive(c, c.Queue(st.Queue))
+	return err
+}
+
+func (pr *Principal) mayRunChangeJobs(st *syntax.ChangeJobs) error {
+	c := pr.catalog.Snapshot()
+	if c.Queue(st.Queue) == nil {
+		return errUnknownObject{}
+	}
+	return pr.MayChangeJobs(c, c.Queue(st.Queue), st.Verb)
 }
 
 // MayTakeOver allows a new or renamed queue to supersede only the share groups of the current role. It returns a warning if it supersedes any.

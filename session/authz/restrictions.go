@@ -83,12 +83,20 @@ func (pr *Principal) Restrict(c *catalogcache.Snapshot, o *sql.Object, want acce
 		return nil, err
 	}
 	limits := &sql.Restriction{RowSecurity: p.RowSecurity(who, o.Name), Column: func(name string, want access.Privilege) error { return p.CheckColumn(who, want, on, name) }}
-	for _, policy := range c.Policies(o.Name) {
-		if limits.RowSecurity && slices.ContainsFunc(policy.Def.Roles, func(role uint64) bool { return role == 0 || p.Member(who.Role, role) }) {
-			limits.Policies = append(limits.Policies, policy)
-		}
+	if limits.RowSecurity {
+		limits.Policies = policiesOf(c, who, o.Name)
 	}
 	return limits, nil
+}
+
+// policiesOf returns the policies of a relation that are for a role.
+func policiesOf(c *catalogcache.Snapshot, who access.Identity, relation string) (out []*sql.RowPolicy) {
+	for _, policy := range c.Policies(relation) {
+		if slices.ContainsFunc(policy.Def.Roles, func(role uint64) bool { return role == 0 || c.Policy.Member(who.Role, role) }) {
+			out = append(out, policy)
+		}
+	}
+	return out
 }
 
 // CheckRestricted is Check for a request that returns and changes no rows, or that enforces restrictions.

@@ -102,6 +102,7 @@ var rules = map[reflect.Type]rule{
 	}),
 	reflect.TypeFor[*syntax.AlterQueue](): statementRule(func(pr *Principal, st *syntax.AlterQueue) error { return pr.Owns(st.Name) }),
 	reflect.TypeFor[*syntax.Receive]():    statementRule((*Principal).mayRunReceive),
+	reflect.TypeFor[*syntax.ChangeJobs](): statementRule((*Principal).mayRunChangeJobs),
 	reflect.TypeFor[*syntax.ReportJobs](): free, // it authorizes itself, because its receipts name the queues
 
 	reflect.TypeFor[*syntax.CreateReceiver]():   superusers,
@@ -167,6 +168,9 @@ func superusers(pr *Principal, st syntax.Statement) error {
 func StatementTag(st syntax.Statement) string {
 	if report, ok := st.(*syntax.ReportJobs); ok {
 		return string(report.Verb)
+	}
+	if change, ok := st.(*syntax.ChangeJobs); ok {
+		return string(change.Verb)
 	}
 	if project, ok := st.(*syntax.Project); ok {
 		return project.Tag()

@@ -144,18 +144,21 @@ func checkOption(c *catalogcache.Snapshot, st *syntax.CreateQueue, source *sql.O
 	return nil
 }
 
-// Alter runs ALTER QUEUE ... SET and REDRIVE.
+// Alter runs ALTER QUEUE ... SET, PAUSE, RESUME, and REDRIVE without WHERE.
 func (ex *Executor) Alter(ctx context.Context, st *syntax.AlterQueue, out result.Output) (string, error) {
 	const tag = "ALTER QUEUE"
-	cmd := &internalv1.AlterQueue{Name: st.Name, IfExists: st.IfExists, Options: &internalv1.QueueOptions{}}
+	cmd := &internalv1.AlterQueue{Name: st.Name, IfExists: st.IfExists, Options: &internalv1.QueueOptions{}, Paused: st.Paused}
 	err := ex.Tx.BeginDDL(tag)
+	if err == nil && st.Paused != nil {
+		err = catalog.RequireUpgrade(ex.Catalog.State(), "pausing a queue")
+	}
 	for _, o := range st.Options {
 		err = cmp.Or(err, setOption(&st.Base, &internalv1.QueueDef{Options: cmd.Options}, o))
 	}
 	if err == nil {
 		err = ex.Tx.CommitBeforeDDL(ctx)
 	}
-	if err == nil && st.Options == nil {
+	if err == nil && st.Options == nil && st.Paused == nil {
 		wait, cancel := retry.WithinDeadline(ctx, ex.Tx.Timeout())
 		defer cancel()
 		var tick ids.Tick
@@ -170,6 +173,9 @@ func (ex *Executor) Alter(ctx context.Context, st *syntax.AlterQueue, out result
 	if err != nil {
 		return "", err
 	}
+	if cmd.GetPaused() && res.ObjectId != 0 {
+		ex.Queues.Status(ctx, res.ObjectId) // a node answers when it has this catalog, and then delivers no more jobs
+	}
 	return tag, cmp.Or(result.SendNotices(res, out), result.Warn(out, warnings), ex.Tx.EndDDL(tag, out))
 }
 
@@ -179,14 +185,20 @@ func redriveWarnings(c *catalogcache.Snapshot, cmd *internalv1.AlterQueue) (warn
 	if q == nil || cmd.RedriveTick == 0 {
 		return nil
 	}
-	mayHaveExpired := func(s *millracev1.Stream, since uint64) bool {
-		return s.RetentionBytes > 0 || s.RetentionUs > 0 && int64(cmd.RedriveTick)-int64(since) > s.RetentionUs
-	}
-	if letters := c.Streams[ids.StreamID(q.DeadLetters)].Stream; mayHaveExpired(letters, max(q.RedriveTick, q.CreatedTick)) {
+	if letters := c.Streams[ids.StreamID(q.DeadLetters)].Stream; mayHaveExpired(letters, max(q.RedriveTick, q.CreatedTick), cmd.RedriveTick) {
 		warnings = append(warnings, fmt.Sprintf("the retention of %q may have removed dead letters, which are not redriven", letters.Name))
 	}
-	if changes := c.Streams[ids.StreamID(q.Stream)]; changes.ForQueue && mayHaveExpired(changes.Stream, q.CreatedTick) {
-		warnings = append(warnings, fmt.Sprintf("the retention of %q may have removed changes, so a redriven job's row may have left or changed", changes.Stream.Name))
+	return append(warnings, expiredChangesWarning(c, q, cmd.RedriveTick)...)
+}
+
+func expiredChangesWarning(c *catalogcache.Snapshot, q *internalv1.QueueDef, now uint64) []string {
+	if changes := c.Streams[ids.StreamID(q.Stream)]; changes.GetForQueue() && mayHaveExpired(changes.Stream, q.CreatedTick, now) {
+		return []string{fmt.Sprintf("the retention of %q may have removed changes, so a redriven job's row may have left or changed", changes.Stream.Name)}
 	}
-	return warnings
+	return nil
+}
+
+// mayHaveExpired reports whether retention may have removed a record of a stream between two ticks.
+func mayHaveExpired(s *millracev1.Stream, since, now uint64) bool {
+	return s.RetentionBytes > 0 || s.RetentionUs > 0 && int64(now)-int64(since) > s.RetentionUs
 }

@@ -1,5 +1,5 @@
-// Package queuesql executes the statements about queues: CREATE QUEUE, ALTER QUEUE, RECEIVE, and the reports of workers. Only ACKNOWLEDGE is part of
-// a transaction; the others take effect at once.
+// Package queuesql executes the statements about queues: CREATE QUEUE, ALTER QUEUE, RECEIVE, the reports of workers, and the changes of
+// selected jobs. It also supplies the rows of queue_jobs. Only ACKNOWLEDGE is part of a transaction; the others take effect at once.
 package queuesql
 
 import (
@@ -10,6 +10,7 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/session/authz"
+	"github.com/millrace/millrace/session/resolve"
 	"github.com/millrace/millrace/session/txn"
 )
 
@@ -31,6 +32,7 @@ type Config struct {
 type Executor struct {
 	*Config
 	Auth   *authz.Principal
+	Names  *resolve.Resolver
 	Tx     *txn.Controller
 	Reader *txn.Reader
 	Writer *txn.Writer

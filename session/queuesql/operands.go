@@ -7,11 +7,13 @@ import (
 
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/session/resolve"
+	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/compile"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
-// Describe returns the parameters and the columns of RECEIVE or of a report. given has the types that the client has declared.
+// Describe returns the parameters and the columns of RECEIVE, a report or a change of jobs. given has the types that the client has declared.
 func (ex *Executor) Describe(ctx context.Context, st syntax.Statement, given []record.Type) (*compile.Description, error) {
 	d := &compile.Description{}
 	expect := func(t record.Type, operands ...*syntax.Operand) {
@@ -22,7 +24,10 @@ func (ex *Executor) Describe(ctx context.Context, st syntax.Statement, given []r
 			for len(d.Params) < o.Parameter {
 				d.Params = append(d.Params, record.Field{Type: record.Text})
 			}
-			if d.Params[o.Parameter-1].Type = t; o.Parameter <= len(given) && given[o.Parameter-1] != record.Unknown {
+			if d.Params[o.Parameter-1].Type = t; o.Array && t == record.Text {
+				d.Params[o.Parameter-1].Type = record.ArrayOf(t)
+			}
+			if o.Parameter <= len(given) && given[o.Parameter-1] != record.Unknown {
 				d.Params[o.Parameter-1].Type = given[o.Parameter-1]
 			}
 		}
@@ -35,7 +40,21 @@ func (ex *Executor) Describe(ctx context.Context, st syntax.Statement, given []r
 		}
 		expect(record.BigInt, st.Count)
 		expect(record.IntervalT, st.Wait)
-		d.Output = receivedColumns(c.Streams[ids.StreamID(q.Stream)])
+		columns, err := receivedColumnsOf(st, c.Streams[ids.StreamID(q.Stream)])
+		d.Output = columns.output
+		return d, err
+	case *syntax.ChangeJobs:
+		_, c, err := ex.find(ctx, st.Queue)
+		if err != nil {
+			return nil, err
+		}
+		rows, err := resolve.Plan(ctx, ex.Names, func(names sql.Catalog) (*compile.Description, error) {
+			return compile.Prepare(selection(c, st), given, resolve.DenyingRows(names))
+		})
+		if err != nil {
+			return nil, err
+		}
+		d.Params = rows.Params
 	case *syntax.ReportJobs:
 		expect(record.Text, st.Receipts...)
 		expect(record.Text, st.Reason)

@@ -1,9 +1,12 @@
 package queuesql
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -19,14 +22,53 @@ import (
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/session/txn"
+	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
 // deliveryColumns follow the columns of a job.
-var deliveryColumns = record.Schema{result.BigInt("_attempt"), result.Text("_receipt")}
+var deliveryColumns = record.Schema{result.BigInt(sql.JobAttempt), result.Text(colReceipt)}
 
-func receivedColumns(stream *internalv1.StreamDef) record.Schema {
-	return append(catalogcache.SchemaOf(queues.Columns(stream)), deliveryColumns...)
+// receivedColumns describes the result of RECEIVE.
+type receivedColumns struct {
+	declared record.Schema
+	decoded  record.Schema // the declared ones, the others of RETURNING, and deliveryColumns
+	output   record.Schema
+	places   []int // of the output among the decoded columns
+}
+
+func receivedColumnsOf(st *syntax.Receive, stream *internalv1.StreamDef) (c receivedColumns, err error) {
+	const maxColumns = 1664 // as in a select list of PostgreSQL
+	c.declared = catalogcache.SchemaOf(queues.Columns(stream))
+	listed, hidden := sql.JobColumns(c.declared)
+	optional := slices.DeleteFunc(slices.Concat(listed, hidden), func(f record.Field) bool {
+		return f.Name == sql.JobState || f.Name == sql.JobDueAt || f.Name == sql.JobAttempt
+	})
+	asked := slices.DeleteFunc(slices.Clone(optional), func(f record.Field) bool {
+		return !slices.ContainsFunc(st.Returning, func(r syntax.ReturnedColumn) bool { return r.Name == f.Name })
+	})
+	c.decoded = slices.Concat(c.declared, asked, deliveryColumns)
+	returning := st.Returning
+	if returning == nil {
+		returning = []syntax.ReturnedColumn{{}}
+	}
+	for _, r := range returning {
+		if len(c.output) > maxColumns {
+			return c, st.Src.Fail(r.Pos(), "54011", "", "RETURNING can have at most %d columns", maxColumns)
+		}
+		at := c.decoded.Index(r.Name)
+		if r.Name != "" && at < 0 {
+			return c, st.Src.Fail(r.Pos(), "42703", "RECEIVE also has "+strings.Join(catalogcache.ColumnNames(slices.Concat(deliveryColumns, optional)), ", "),
+				"the jobs of queue %q have no column %q", st.Queue, r.Name)
+		}
+		for i, f := range c.decoded {
+			if r.Name == "" && (i < len(c.declared) || i >= len(c.declared)+len(asked)) || r.Name != "" && i == at {
+				f.Name = cmp.Or(r.Alias, f.Name)
+				c.output, c.places = append(c.output, f), append(c.places, i)
+			}
+		}
+	}
+	return c, nil
 }
 
 // Receive runs RECEIVE.
@@ -45,41 +87,52 @@ func (ex *Executor) Receive(ctx context.Context, st *syntax.Receive, out result.
 	if err != nil {
 		return "", err
 	}
-	columns := receivedColumns(c.Streams[ids.StreamID(q.Stream)])
-	rows, err := ex.awaitRows(ctx, q.Id, columns, count, time.Now().Add(time.Duration(wait)*time.Microsecond))
+	columns, err := receivedColumnsOf(st, c.Streams[ids.StreamID(q.Stream)])
+	if err != nil {
+		return "", err
+	}
+	rows, err := ex.awaitRows(ctx, q.Id, columns, count, time.Now().Add(time.Duration(wait)*time.Microsecond), out)
 	if err == nil && rows.N > 0 {
 		err = new(txn.IncompleteWarning).CheckRelation(ex.Catalog.Snapshot(), q.Id, out)
 	}
 	if err == nil {
-		err = out.Schema(columns)
+		err = out.Schema(columns.output)
 	}
 	if err != nil {
 		return "", err
 	}
-	return "RECEIVE " + strconv.Itoa(rows.N), out.Rows(reading.Scaled(columns, rows))
+	return "RECEIVE " + strconv.Itoa(rows.N), out.Rows(reading.Scaled(columns.output, rows))
 }
 
 // awaitRows leases jobs as soon as there are any, or returns no rows at the deadline.
-func (ex *Executor) awaitRows(ctx context.Context, queue uint64, columns record.Schema, count int, deadline time.Time) (*record.Delta, error) {
+func (ex *Executor) awaitRows(ctx context.Context, queue uint64, columns receivedColumns, count int, deadline time.Time, out result.Output) (*record.Delta, error) {
 	for {
 		c := ex.Catalog.Snapshot()
 		q := catalog.QueueByID(c.State, queue)
 		switch {
 		case q == nil:
-			return nil, fault.SQL(fault.NotFound, "42P01", "the queue has been dropped")
+			return nil, errDropped()
 		case ctx.Err() != nil:
 			return nil, fault.Wrap(fault.KindOfContext(ctx), ctx.Err(), "stopped waiting for a job")
 		case ex.Serving.Err() != nil:
 			return nil, reading.Stopping()
 		}
 		ex.Auth.NoteRead(q.Name)
-		if err := ex.Auth.MayReceive(q.Name); err != nil { // the role may lose its privileges while it waits
+		filtered, err := ex.Auth.MayReceive(c, q) // the role may lose its privileges while it waits
+		if err != nil {
 			return nil, err
 		}
 		if err := ex.awaitChanges(ctx, c, c.Streams[ids.StreamID(q.Stream)]); err != nil {
 			return nil, err
 		}
-		jobs, err := ex.Queues.Receive(ctx, queue, count)
+		var jobs []queues.Job
+		var lost, full bool
+		began := time.Now()
+		if filtered {
+			jobs, lost, full, err = ex.receiveVisible(ctx, q, columns.declared, count)
+		} else {
+			jobs, err = ex.Queues.Receive(ctx, queue, count)
+		}
 		if err != nil {
 			return nil, err
 		}
@@ -92,11 +145,21 @@ func (ex *Executor) awaitRows(ctx context.Context, queue uint64, columns record.
 			}
 			continue
 		}
+		if lost {
+			continue
+		}
 		if !time.Now().Before(deadline) {
-			return record.NewDelta(columns, 0), nil
+			if full {
+				err = out.Notice("01000", fmt.Sprintf("queue %q may have jobs for this role behind too many that its policies hide; other workers must finish those first", q.Name))
+			}
+			return record.NewDelta(columns.output, 0), err
 		}
 		waiting, cancel := context.WithDeadline(ctx, deadline)
-		ex.Queues.AwaitJobs(waiting, queue)
+		if filtered { // it must not take the notification of another worker for a job that it cannot see
+			_ = retry.Pause(waiting, min(max(policyPoll, 4*time.Since(began)), maxPolicyPoll)) // the loop checks ctx
+		} else {
+			ex.Queues.AwaitJobs(waiting, queue)
+		}
 		cancel()
 	}
 }
@@ -124,8 +187,8 @@ func (ex *Executor) awaitChanges(ctx context.Context, c *catalogcache.Snapshot, 
 }
 
 // rowsOf decodes jobs, and rejects those whose records are invalid. After an error, it returns all of them to the queue.
-func (ex *Executor) rowsOf(ctx context.Context, q *internalv1.QueueDef, columns record.Schema, jobs []queues.Job) (*record.Delta, error) {
-	rows, invalid, err := ex.decode(ctx, q, columns[:len(columns)-len(deliveryColumns)], jobs)
+func (ex *Executor) rowsOf(ctx context.Context, q *internalv1.QueueDef, columns receivedColumns, jobs []queues.Job) (*record.Delta, error) {
+	rows, reasons, err := ex.decode(ctx, q, columns.decoded, len(deliveryColumns), jobs, 0)
 	if err != nil {
 		receipts := make([]queues.Receipt, len(jobs))
 		for i := range jobs {
@@ -133,6 +196,18 @@ func (ex *Executor) rowsOf(ctx context.Context, q *internalv1.QueueDef, columns 
 		}
 		_, _ = ex.Queues.Report(ctx, receipts, ledger.Outcome{Action: ledger.Release}) // otherwise their locks expire
 		return nil, err
+	}
+	var valid []int32
+	invalid := map[string][]queues.Receipt{}
+	for i := range jobs {
+		if reason := reasons[i]; reason != "" {
+			invalid[reason] = append(invalid[reason], jobs[i].Receipt)
+		} else {
+			valid = append(valid, int32(i))
+		}
+	}
+	if len(invalid) > 0 {
+		rows = rows.Gathered(valid)
 	}
 	// Each reason costs a round trip, during which the locks of the valid jobs are running.
 	var reports sync.WaitGroup
@@ -146,43 +221,5 @@ func (ex *Executor) rowsOf(ctx context.Context, q *internalv1.QueueDef, columns 
 		})
 	}
 	reports.Wait()
-	return rows, nil
-}
-
-// decode returns the rows of the valid jobs, and the receipts of the others by reason.
-func (ex *Executor) decode(ctx context.Context, q *internalv1.QueueDef, columns record.Schema, jobs []queues.Job) (*record.Delta, map[string][]queues.Receipt, error) {
-	stream := ex.Catalog.Snapshot().Streams[ids.StreamID(q.Stream)].GetStream()
-	if slices.ContainsFunc(jobs, func(j queues.Job) bool { return j.Record.Schema > stream.GetSchema() }) {
-		if err := ex.Catalog.Sync(ctx); err != nil {
-			return nil, nil, err
-		}
-		stream = ex.Catalog.Snapshot().Streams[ids.StreamID(q.Stream)].GetStream()
-	}
-	errAltered := fault.SQL(fault.Conflict, "40001", "the stream of queue %q was altered or dropped during RECEIVE; retry", q.Name)
-	if stream == nil {
-		return nil, nil, errAltered
-	}
-	d, err := queues.NewDecoder(stream, catalogcache.ColumnNames(columns))
-	if err != nil || !slices.EqualFunc(columns, d.Rows.Cols, func(f record.Field, c record.Column) bool { return f.Type == c.Type }) {
-		return nil, nil, errAltered
-	}
-	d.Avro = ex.Queues.Avro(ctx)
-	deliveries, invalid := record.NewDelta(deliveryColumns, len(jobs)), map[string][]queues.Receipt{}
-	stamps := catalog.Upgraded(ex.Catalog.State()) // the previous release rejects a receipt with a tick
-	for i := range jobs {
-		var tick ids.Tick
-		if stamps {
-			tick = jobs[i].Tick
-		}
-		switch reason, err := d.Add(&jobs[i].Record); {
-		case err != nil:
-			return nil, nil, err
-		case reason != "":
-			invalid[reason] = append(invalid[reason], jobs[i].Receipt)
-		default:
-			deliveries.Cols[0].AppendInt(int64(jobs[i].Attempt))
-			deliveries.Cols[1].AppendString(jobs[i].Receipt.Stamped(tick))
-		}
-	}
-	return &record.Delta{N: d.Rows.N, Cols: append(d.Rows.Cols, deliveries.Cols...)}, invalid, nil
+	return rows.Only(columns.places), nil
 }

@@ -3,6 +3,7 @@ package queuesql
 import (
 	"context"
 	"strconv"
+	"strings"
 
 	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/catalogcache"
@@ -28,6 +29,9 @@ func (ex *Executor) Report(ctx context.Context, st *syntax.ReportJobs) (tag stri
 	if err = ex.Tx.Writable(string(st.Verb)); err == nil && st.Duration != nil {
 		o.Duration, err = durationOf(&st.Base, st.Duration)
 	}
+	if err == nil && st.WithoutAttempt {
+		o.Action, err = ledger.Return, catalog.RequireUpgrade(ex.Catalog.State(), "RELEASE ... WITHOUT ATTEMPT")
+	}
 	if err == nil && st.Reason != nil {
 		o.Reason, err = textOf(&st.Base, st.Reason)
 	}
@@ -35,6 +39,9 @@ func (ex *Executor) Report(ctx context.Context, st *syntax.ReportJobs) (tag stri
 		return "", err
 	}
 	receipts, delivered, err := ex.receiptsOf(ctx, st)
+	if err == nil && len(receipts) == 0 { // an empty array
+		return string(st.Verb) + " 0", nil
+	}
 	if err == nil && (st.Verb != syntax.AcknowledgeJobs || ex.Tx.IsOpen()) {
 		var tick ids.Tick
 		tick, err = ex.Queues.Report(ctx, receipts, o)
@@ -69,15 +76,18 @@ func (ex *Executor) acknowledge(ctx context.Context, receipts []queues.Receipt, 
 
 // receiptsOf returns the distinct receipts of a statement and the tick of their last delivery, and checks the privileges on their queues.
 func (ex *Executor) receiptsOf(ctx context.Context, st *syntax.ReportJobs) (_ []queues.Receipt, delivered ids.Tick, _ error) {
-	if len(st.Receipts) > queues.MaxReceive {
-		return nil, 0, fault.SQL(fault.TooLarge, "54000", "%s accepts at most %d receipts", st.Verb, queues.MaxReceive)
-	}
-	out, seen := make([]queues.Receipt, 0, len(st.Receipts)), make(map[queues.Receipt]bool, len(st.Receipts))
+	var texts []string
 	for _, operand := range st.Receipts {
 		text, err := textOf(&st.Base, operand)
 		if err != nil {
 			return nil, 0, err
 		}
+		if texts = append(texts, elementsOf(text, queues.MaxReceive+1)...); len(texts) > queues.MaxReceive {
+			return nil, 0, fault.SQL(fault.TooLarge, "54000", "%s accepts at most %d receipts", st.Verb, queues.MaxReceive)
+		}
+	}
+	out, seen := make([]queues.Receipt, 0, len(texts)), make(map[queues.Receipt]bool, len(texts))
+	for _, text := range texts {
 		r, tick, err := queues.ParseReceipt(text)
 		if err == nil && (len(out) == 0 || out[len(out)-1].Shard != r.Shard) {
 			err = ex.authorize(ctx, r)
@@ -94,8 +104,9 @@ func (ex *Executor) receiptsOf(ctx context.Context, st *syntax.ReportJobs) (_ []
 
 func (ex *Executor) authorize(ctx context.Context, r queues.Receipt) error {
 	var q *internalv1.QueueDef
-	found, err := ex.Catalog.Lookup(ctx, func(c *catalogcache.Snapshot) bool {
-		q = catalog.QueueByID(c.State, r.Shard.Queue)
+	var c *catalogcache.Snapshot
+	found, err := ex.Catalog.Lookup(ctx, func(now *catalogcache.Snapshot) bool {
+		c, q = now, catalog.QueueByID(now.State, r.Shard.Queue)
 		return q.GetName() != "" && ex.Queues.Exists(r.Shard)
 	})
 	if err != nil {
@@ -104,5 +115,22 @@ func (ex *Executor) authorize(ctx context.Context, r queues.Receipt) error {
 	if !found {
 		return r.Stale()
 	}
-	return ex.Auth.MayReport(q.Name)
+	return ex.Auth.MayReport(c, q)
+}
+
+// elementsOf splits an array of receipts, in the syntax of PostgreSQL or JSON, into at most limit elements. Any other text is one element. A receipt
+// has only hexadecimal digits, so there are no escapes to handle.
+func elementsOf(text string, limit int) []string {
+	if len(text) < 2 || text[:1]+text[len(text)-1:] != "{}" && text[:1]+text[len(text)-1:] != "[]" {
+		return []string{text}
+	}
+	list := strings.TrimSpace(text[1 : len(text)-1])
+	if list == "" {
+		return nil
+	}
+	elements := strings.SplitN(list, ",", limit)
+	for i, e := range elements {
+		elements[i] = strings.Trim(strings.TrimSpace(e), `"`)
+	}
+	return elements
 }

@@ -54,9 +54,13 @@ func (g guardedCatalog) DefinerName(function *sql.Object) string {
 func (g guardedCatalog) Restrict(o *sql.Object, want access.Privilege, through *sql.Object) (*sql.Restriction, error) {
 	limits, err := g.nr.auth.Restrict(g.Snapshot, o, want, through)
 	if limits.FiltersRows() && g.nr.AllRows {
-		return nil, fault.New(fault.Denied, "query would be affected by row-level security policy for table %q; SET row_security = on, or use a role with BYPASSRLS", o.Name)
+		return nil, errFiltered(o)
 	}
 	return limits, g.note(Use{o, through, want, limits}, err)
+}
+
+func errFiltered(o *sql.Object) error {
+	return fault.New(fault.Denied, "query would be affected by row-level security policy for table %q; SET row_security = on, or use a role with BYPASSRLS", o.Name)
 }
 
 // note records a use unless it was refused, and returns the refusal.

@@ -14,7 +14,7 @@ import (
 // session's state.
 func (nr *Resolver) SystemCatalog(p *plan.Plan) *pgcatalog.Catalog {
 	src := nr.System
-	if len(reading.InputsOf(p)) > 0 {
+	if len(reading.InputsOf(p)) > 0 || pgcatalog.QueuesOf(p) != nil {
 		src = freeze(src)
 	}
 	return pgcatalog.New(src)

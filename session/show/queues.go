@@ -30,7 +30,7 @@ type Queues interface {
 var queuesFields = record.Schema{
 	result.Text("name"), result.Text("kind"), result.Text("source"), result.BigInt("backlog"), result.BigInt("in_flight"), result.BigInt("delayed"),
 	{Name: "oldest_seconds", Type: record.Double}, result.BigInt("acknowledged"), result.BigInt("failures"), result.BigInt("dead"), result.BigInt("discarded"),
-	result.Text("dead_letters"), result.Text("error"),
+	result.Text("dead_letters"), result.Text("error"), result.Boolean("paused"), result.BigInt("canceled"),
 }
 
 func (ex *Executor) showQueues(ctx context.Context) *result.Table {
@@ -47,8 +47,10 @@ func (ex *Executor) showQueues(ctx context.Context) *result.Table {
 			continue
 		}
 		numbers := []any{q.Backlog, q.InFlight, q.Delayed, float64(q.Oldest.Milliseconds()) / 1000, q.Acknowledged, q.Failures, q.Dead, q.Discarded}
+		var canceled any = q.Canceled
 		if q.Unavailable > 0 { // a partial sum would look like progress
 			clear(numbers)
+			canceled = nil
 			q.Error = fmt.Sprintf("%d of %d partitions are unavailable", q.Unavailable, q.Unavailable+len(q.Shards))
 		}
 		if changes := c.Streams[ids.StreamID(q.Def.Stream)]; changes.GetForQueue() {
@@ -58,7 +60,7 @@ func (ex *Executor) showQueues(ctx context.Context) *result.Table {
 			q.Error = err.Error()
 		}
 		letters := c.Streams[ids.StreamID(q.Def.DeadLetters)].GetStream().GetName()
-		t.Add(slices.Concat([]any{q.Name, kind, q.Source}, numbers, []any{result.OrNull(letters), result.OrNull(q.Error)})...)
+		t.Add(slices.Concat([]any{q.Name, kind, q.Source}, numbers, []any{result.OrNull(letters), result.OrNull(q.Error), q.Def.Paused, canceled})...)
 	}
 	return t
 }

@@ -5,6 +5,7 @@ import (
 	"strconv"
 
 	"github.com/millrace/millrace/cluster/catalogcache"
+	"github.com/millrace/millrace/cluster/pgcatalog"
 	"github.com/millrace/millrace/cluster/reading"
 	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/plan"
@@ -99,7 +100,7 @@ func (rd *Reader) openQuery(ctx context.Context, st *syntax.Select, later, now, 
 		}
 		l.Own, l.Reads = writtenBy(l).copied(), nil
 	}
-	if l.System != nil && len(reading.InputsOf(p)) == 0 {
+	if l.System != nil && len(reading.InputsOf(p)) == 0 && pgcatalog.QueuesOf(p) == nil {
 		return rd.querySystem(ctx, p, l, 0)
 	}
 	if l.System != nil && locksRows(p) {

@@ -57,6 +57,9 @@ func (rd *Reader) planRead(ctx context.Context, now, zone bool, f func(sql.Catal
 		if err == nil {
 			err = rd.tc.commitBeforeView(ctx, p)
 		}
+		if err == nil {
+			err = rd.names.AwaitJobs(ctx, p)
+		}
 		if err == nil && rd.tc.tx.tick == 0 && locksRows(p) { // an older snapshot could lack the last commit of a lock's previous holder
 			err = rd.CatchUp(ctx)
 		}

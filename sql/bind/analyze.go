@@ -17,6 +17,9 @@ import (
 // Analyzer binds the queries of one statement. The caller sets the options in Analysis before it calls Query, and then passes Analysis to the planner.
 type Analyzer struct {
 	tree.Analysis
+	// Stored is set for the definition of a plain view or a policy.
+	Stored bool
+
 	catalog     sql.Catalog
 	locks       *syntax.Select     // the query whose rows are locked; nil: none
 	locked      []string           // the tables that it locks

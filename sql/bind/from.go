@@ -87,6 +87,8 @@ func (a *Analyzer) relation(f *syntax.FromItem, e *env) (*tree.Rel, []scopeColum
 		r, cols, err = a.fromFunction(f, e)
 	case syntax.FromMatch:
 		r, cols, err = a.matchRecognize(f, e)
+	case syntax.FromQueue:
+		r, cols, err = a.queueJobs(f, e)
 	case syntax.FromLate:
 		r, cols, err = a.lateRecords(f)
 	default:
@@ -116,11 +118,18 @@ func (a *Analyzer) scopeOf(outs []tree.Output, table string) []scopeColumn {
 	return cols
 }
 
+// callsUserDefined reports whether the function of FromItem.UserDefined exists.
+func (a *Analyzer) callsUserDefined(f *syntax.FromItem) bool {
+	if f.UserDefined == nil {
+		return false
+	}
+	call, ok := f.UserDefined.Sub.Items[0].Expr.(*syntax.Call)
+	return ok && len(a.binder(newScope(nil), "a function in FROM").candidates(call)) > 0
+}
+
 func (a *Analyzer) fromSubquery(f *syntax.FromItem, e *env) (*tree.Rel, []scopeColumn, error) {
-	if own := f.UserDefined; own != nil {
-		if call, ok := own.Sub.Items[0].Expr.(*syntax.Call); ok && len(a.binder(newScope(nil), "a function in FROM").candidates(call)) > 0 {
-			f = own
-		}
+	if a.callsUserDefined(f) {
+		f = f.UserDefined
 	}
 	if r, cols, done, err := a.madeRows(f, e); done {
 		return r, cols, err

@@ -176,6 +176,7 @@ func policyError(obj *sql.Object, err error) error {
 
 // CheckPolicy binds the query of a new policy; see sql.RowPolicy.
 func (a *Analyzer) CheckPolicy(query *syntax.Select) error {
+	a.Stored = true
 	q := &selection{a: a, s: query, env: &env{}}
 	err := q.from()
 	if err == nil { // a new record has no offset or tick yet

@@ -112,6 +112,10 @@ func WithValues(s syntax.Statement, values []record.Value) syntax.Statement {
 		bound := *s
 		bound.Params = values
 		return &bound
+	case *syntax.ChangeJobs:
+		bound := *s
+		bound.Params = values
+		return &bound
 	case *syntax.ReportJobs:
 		bound := *s
 		bound.Params = values

@@ -216,6 +216,7 @@ func finalAt(a *bind.Analyzer, v *syntax.CreateView, in **tree.Rel) ([]int, erro
 func CheckPlainView(v *syntax.CreatePlainView, c sql.Catalog) (columns record.Schema, dependsOn []uint64, err error) {
 	a := bind.NewAnalyzer(v.Src, c, nil)
 	a.OmitsDefinerReads = true
+	a.Stored = true
 	q, err := a.Query(v.Query)
 	if err != nil {
 		return nil, nil, err

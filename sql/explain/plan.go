@@ -187,6 +187,8 @@ func (x *explainer) scan(op *plan.Op) {
 	s := op.Scan
 	what := string(s.Kind) + " " + syntax.QuoteName(s.Name)
 	switch {
+	case s.Kind == plan.ScanSystem && s.Object != 0:
+		what = "jobs of queue " + syntax.QuoteName(s.Name)
 	case s.Kind == plan.ScanSystem:
 		what = s.Name
 	case s.Kind == plan.ScanDead:

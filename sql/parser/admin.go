@@ -14,7 +14,7 @@ func cancelStatement(c *cursor.Cursor) (syntax.Statement, error) {
 		return cancelJob(c)
 	}
 	if !c.Accept("statement") {
-		return nil, c.Expected("STATEMENT or JOB")
+		return nil, c.Expected("STATEMENT, JOB or FROM")
 	}
 	var err error
 	if s.ID, err = clause.QuotedString(c, "the statement's id in single quotes, from SHOW STATEMENTS"); err != nil {

@@ -8,6 +8,7 @@ import (
 	pgquery "github.com/pganalyze/pg_query_go/v6"
 
 	"github.com/millrace/millrace/sql/parser/clause"
+	"github.com/millrace/millrace/sql/parser/convert"
 	"github.com/millrace/millrace/sql/parser/cursor"
 	"github.com/millrace/millrace/sql/syntax"
 	"github.com/millrace/millrace/sql/token"
@@ -26,17 +27,45 @@ func receive(c *cursor.Cursor) (_ syntax.Statement, err error) {
 	if s.Queue, _, err = clause.Relation(c, "the name of a queue"); err == nil && c.Accept("wait") {
 		s.Wait, err = operand(c, "an interval, such as '5 seconds'")
 	}
+	for more := err == nil && c.Accept("returning"); more; more = err == nil && c.AcceptToken(token.Comma) {
+		column := syntax.ReturnedColumn{At: syntax.At(c.Pos())}
+		if !c.AcceptToken(pgquery.Token_ASCII_42) {
+			if column.Name, _, err = c.Identifier("a column or *"); err == nil && c.Accept("as") {
+				column.Alias, _, err = c.Identifier("a name")
+			}
+		}
+		s.Returning = append(s.Returning, column)
+	}
 	return s, cmp.Or(err, c.Finish())
+}
+
+// changeJobs parses CANCEL FROM and RESCHEDULE FROM.
+func changeJobs(c *cursor.Cursor) (_ syntax.Statement, err error) {
+	s := &syntax.ChangeJobs{Base: c.Base(), Verb: syntax.JobVerb(strings.ToUpper(c.Word(0)))}
+	if c.Index = 1; !c.Accept("from") {
+		return nil, c.Expected("FROM")
+	}
+	switch s.Queue, s.QueueAt, err = clause.Relation(c, "the name of a queue"); {
+	case err != nil:
+	case s.Verb == syntax.CancelJobs:
+		s.Rows, err = convert.JobSelection(c, 0, "CANCEL FROM, a queue, WHERE and a condition")
+	case !c.Accept("at"):
+		err = c.Expected("AT and a time")
+	default:
+		s.Rows, err = convert.JobSelection(c, 1, "RESCHEDULE FROM, a queue, AT, a time, WHERE and a condition")
+	}
+	return s, err
 }
 
 // releasesJobs distinguishes RELEASE of a receipt from RELEASE of a savepoint, which is followed by a name.
 func releasesJobs(c *cursor.Cursor) bool {
-	return c.Word(0) == "release" && len(c.Tokens) > 1 && !c.Tokens[1].IsName() && !c.Tokens[1].IsKeyword()
+	return c.Word(0) == "release" && len(c.Tokens) > 1 && (!c.Tokens[1].IsName() && !c.Tokens[1].IsKeyword() || c.Tokens[1].Kind == pgquery.Token_ARRAY)
 }
 
 func reportJobs(c *cursor.Cursor) (_ syntax.Statement, err error) {
 	s := &syntax.ReportJobs{Base: c.Base(), Verb: syntax.JobVerb(strings.ToUpper(c.Word(0)))}
 	c.Index = 1
+	listed := c.Accept("array") && c.AcceptToken(pgquery.Token_ASCII_91) // some drivers substitute a list in this form
 	for more := true; more; more = c.AcceptToken(token.Comma) {
 		receipt, err := operand(c, "a receipt in single quotes")
 		if err != nil {
@@ -44,10 +73,14 @@ func reportJobs(c *cursor.Cursor) (_ syntax.Statement, err error) {
 		}
 		s.Receipts = append(s.Receipts, receipt)
 	}
+	if listed && !c.AcceptToken(pgquery.Token_ASCII_93) {
+		return nil, c.Expected(`"]"`)
+	}
 	if s.Verb == syntax.ReleaseJobs && c.Accept("delay") || s.Verb == syntax.ExtendJobs && c.Accept("for") {
 		s.Duration, err = operand(c, "an interval, such as '30 seconds'")
 	}
-	if err == nil && (s.Verb == syntax.ReleaseJobs || s.Verb == syntax.RejectJobs) && c.Accept("reason") {
+	s.WithoutAttempt = err == nil && s.Verb == syntax.ReleaseJobs && c.Accept("without", "attempt")
+	if err == nil && (s.Verb == syntax.ReleaseJobs && !s.WithoutAttempt || s.Verb == syntax.RejectJobs) && c.Accept("reason") {
 		s.Reason, err = operand(c, "a text in single quotes")
 	}
 	return s, cmp.Or(err, c.Finish())
@@ -71,6 +104,9 @@ func operand(c *cursor.Cursor, what string) (o *syntax.Operand, err error) {
 	}
 	if err == nil && c.AcceptToken(pgquery.Token_TYPECAST) {
 		_, _, err = c.Identifier("a type")
+		if o.Array = err == nil && c.AcceptToken(pgquery.Token_ASCII_91); o.Array {
+			err = c.Require(pgquery.Token_ASCII_93, `"]"`)
+		}
 	}
 	if err == nil && enclosed {
 		err = c.Require(token.Close, `")"`)

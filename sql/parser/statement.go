@@ -39,7 +39,12 @@ func (sc *script) statement(c *cursor.Cursor) (syntax.Statement, error) {
 	case "describe", "desc":
 		return describe(c)
 	case "cancel":
+		if c.Word(1) == "from" {
+			return changeJobs(c)
+		}
 		return cancelStatement(c)
+	case "reschedule":
+		return changeJobs(c)
 	case "test":
 		return testReceiver(c)
 	case "receive":

@@ -147,6 +147,12 @@ func (a asking) RefusedBy(sink string) *sql.Object {
 	return a.sessionCatalog.RefusedBy(sink)
 }
 
+// QueueJobs implements QueueCatalog.
+func (a asking) QueueJobs(name string) (*sql.Queue, error) {
+	a.said.others = true
+	return sql.FindQueue(a.sessionCatalog, name)
+}
+
 // UserType implements TypeCatalog.
 func (a asking) UserType(name string) *syntax.UserType {
 	t := a.sessionCatalog.UserType(name)

@@ -15,7 +15,7 @@ import (
 func (p *planner) scan(r *tree.Rel, need tree.IDSet, where []*tree.Node) *stream {
 	sc := r.Scan
 	if sc.Kind == plan.ScanSystem {
-		return p.scanHere(r, need)
+		return p.scanHere(r, need, where)
 	}
 	op := &plan.Scan{Kind: sc.Kind, Object: sc.Object.ID, Name: sc.Object.Name, Columns: []string{}, AsOf: sc.AsOf, Aborted: sc.Aborted, Table: sc.Object.Table}
 	if p.live && sc.Kind == plan.ScanView && !op.Table && sc.Object.Plan != nil {

@@ -6,18 +6,22 @@ import (
 
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/tree"
 )
 
-// scanHere reads a relation of PostgreSQL's catalog, in the stage at the node that was asked.
-func (p *planner) scanHere(r *tree.Rel, need tree.IDSet) *stream {
+// scanHere reads a relation of PostgreSQL's catalog or queue_jobs, in the stage at the node that was asked.
+func (p *planner) scanHere(r *tree.Rel, need tree.IDSet, where []*tree.Node) *stream {
 	st := p.gate
 	if st == nil {
 		st = p.newStage()
 		p.gate = st
 	}
 	s := &stream{st: st, pos: map[int]int{}, virt: map[int]*tree.Node{}, appendOnly: true, dist: distribution{kind: distSingle}}
-	op := &plan.Scan{Kind: plan.ScanSystem, Name: r.Scan.Object.Name, Columns: []string{}}
+	op := &plan.Scan{Kind: plan.ScanSystem, Object: r.Scan.Object.ID, Name: r.Scan.Object.Name, Columns: []string{}}
+	if at := slices.Index(r.Scan.Names, sql.JobID); op.Object != 0 && at >= 0 && r.Scan.Object.Columns.Index(sql.JobID) < 0 {
+		op.KeyPrefix = keyPrefix(where, &tree.ScanRel{Object: &tree.Scanned{Key: []int{at}}, Cols: r.Scan.Cols})
+	}
 	schema := record.Schema{}
 	for i, id := range r.Scan.Cols {
 		if need[id] {

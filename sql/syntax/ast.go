@@ -159,6 +159,7 @@ const (
 	FromJoin
 	FromFunction // unnest, generate_series, ...
 	FromMatch    // Input with MATCH_RECOGNIZE
+	FromQueue    // queue_jobs('queue'). With Log, it has the columns that identify a job. If Sub is set, its Given has the jobs, and their numbers.
 )
 
 // FromItem is one of FROM, or a join of two.

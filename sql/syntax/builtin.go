@@ -30,7 +30,7 @@ var TableFunctions = []string{
 
 // UnknownTableFunction is the error for a function in FROM that isn't there.
 func UnknownTableFunction(src *Source, pos int, name string) error {
-	names := append(slices.Clone(TableFunctions), "tumble", "hop", "cumulate", "session", "dead_letters", "late_records")
+	names := append(slices.Clone(TableFunctions), "tumble", "hop", "cumulate", "session", "dead_letters", "late_records", "queue_jobs")
 	return src.Fail(pos, StateNoFunction, Suggest(name, names), "unknown table function %q", name)
 }
 

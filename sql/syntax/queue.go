@@ -23,29 +23,38 @@ type CreateQueue struct {
 	Options     []Option
 }
 
-// AlterQueue is ALTER QUEUE [IF EXISTS] name {SET (...) | REDRIVE}.
+// AlterQueue is ALTER QUEUE [IF EXISTS] name {SET (...) | REDRIVE | PAUSE | RESUME}.
 type AlterQueue struct {
 	Base
 	Name     string
 	IfExists bool
-	Options  []Option // none for REDRIVE
+	Options  []Option // only for SET
+	Paused   *bool    // only for PAUSE and RESUME
 }
 
 // Operand is a literal or a parameter in a statement without expressions.
 type Operand struct {
 	At
 	Text      string
-	Parameter int // 0 for a literal
+	Parameter int  // 0 for a literal
+	Array     bool // it is cast to an array type
 }
 
-// Receive is RECEIVE [count] FROM queue [WAIT interval].
+// Receive is RECEIVE [count] FROM queue [WAIT interval] [RETURNING column, ...].
 type Receive struct {
 	Base
 	Queue       string
 	Count, Wait *Operand // nil if omitted
+	Returning   []ReturnedColumn
 }
 
-// JobVerb is the first word of a ReportJobs.
+// ReturnedColumn is an element of the RETURNING clause of RECEIVE.
+type ReturnedColumn struct {
+	At
+	Name, Alias string // both are empty for *
+}
+
+// JobVerb is the name of a ReportJobs or a ChangeJobs.
 type JobVerb string
 
 // The verbs of ReportJobs.
@@ -56,10 +65,30 @@ const (
 	ExtendJobs      JobVerb = "EXTEND"
 )
 
+// The verbs of ChangeJobs.
+const (
+	CancelJobs     JobVerb = "CANCEL"
+	RescheduleJobs JobVerb = "RESCHEDULE"
+	RedriveJobs    JobVerb = "REDRIVE"
+)
+
+// ChangeJobs is one of:
+//
+//	CANCEL FROM queue WHERE condition
+//	RESCHEDULE FROM queue AT time WHERE condition
+//	ALTER QUEUE queue REDRIVE WHERE condition
+type ChangeJobs struct {
+	Base
+	Verb    JobVerb
+	Queue   string
+	QueueAt int
+	Rows    *Select // has only the condition and, as its select list, the time
+}
+
 // ReportJobs is one of:
 //
 //	ACKNOWLEDGE receipt, ...
-//	RELEASE receipt, ... [DELAY interval] [REASON text]
+//	RELEASE receipt, ... [DELAY interval] [REASON text | WITHOUT ATTEMPT]
 //	REJECT receipt, ... [REASON text]
 //	EXTEND receipt, ... [FOR interval]
 type ReportJobs struct {
@@ -67,4 +96,5 @@ type ReportJobs struct {
 	Verb             JobVerb
 	Receipts         []*Operand
 	Duration, Reason *Operand // nil if omitted
+	WithoutAttempt   bool
 }

@@ -88,7 +88,7 @@ func (l *Ledger) Recount(now int64, records []Record, plain int64, end ids.Offse
 		c.found = 0
 	}
 	for i := range records {
-		if r := &records[i]; r.Op == Insert && !r.delayed() {
+		if r := &records[i]; r.Op == Insert && !r.delayed() && !l.excluded.Has(r.Offset) {
 			plain++
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/offsets"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
 
@@ -17,7 +18,9 @@ type finish struct {
 }
 
 // HasChanges reports whether anything has changed since the last call of Changes.
-func (l *Ledger) HasChanges() bool { return len(l.dirty)+len(l.parked.dirty) > 0 || l.pos != l.stored }
+func (l *Ledger) HasChanges() bool {
+	return len(l.dirty)+len(l.parked.dirty) > 0 || l.pos != l.stored || l.excludedDirty
+}
 
 // Unstored returns the number of jobs that have changed since the last call of Changes. They use memory even if they have left the window.
 func (l *Ledger) Unstored() int { return len(l.dirty) }
@@ -34,6 +37,9 @@ func (l *Ledger) Changes(all bool) *internalv1.QueueEntry {
 		}
 	}
 	e := &internalv1.QueueEntry{Position: l.pos.Message()}
+	if l.excludedDirty || all && len(l.excluded) > 0 {
+		e.Excluded, l.excludedDirty = append([]byte{}, l.excluded.Encode()...), false
+	}
 	// After a Reset or a Fold, the removal of a job must precede a new job at its offset.
 	slices.SortFunc(l.dirty, func(a, b *job) int { return cmp.Or(cmp.Compare(a.Offset, b.Offset), cmp.Compare(a.State, b.State)) })
 	var run *internalv1.QueueJobs
@@ -65,6 +71,7 @@ func (p Position) Message() *internalv1.QueuePosition {
 	return &internalv1.QueuePosition{
 		Generation: p.Generation, Indexed: uint64(p.Indexed), Admitted: uint64(p.Admitted), Unread: p.Unread, Changed: uint64(p.Changed), Barrier: uint64(p.Barrier),
 		Acknowledged: p.Acknowledged, Failures: p.Failures, Dead: p.Dead, Discarded: p.Discarded, DiscardedAtUs: p.DiscardedAt, Scattered: p.Scattered,
+		Canceled: p.Canceled,
 	}
 }
 
@@ -74,8 +81,11 @@ func (l *Ledger) Replay(e *internalv1.QueueEntry) {
 		l.pos = Position{
 			Generation: p.Generation, Indexed: ids.Offset(p.Indexed), Admitted: ids.Offset(p.Admitted), Unread: p.Unread, Changed: ids.Offset(p.Changed),
 			Barrier: ids.Tick(p.Barrier), Acknowledged: p.Acknowledged, Failures: p.Failures, Dead: p.Dead, Discarded: p.Discarded, DiscardedAt: p.DiscardedAtUs,
-			Scattered: p.Scattered,
+			Scattered: p.Scattered, Canceled: p.Canceled,
 		}
+	}
+	if e.Excluded != nil {
+		l.excluded, _ = offsets.Decode(e.Excluded) // Changes has encoded it
 	}
 	for _, run := range e.Jobs {
 		f := run.Followers

@@ -108,7 +108,7 @@ func (l *Ledger) Unfold(now int64, from ids.Offset, records []Record, end ids.Of
 			j, leaders[r.Key] = last, last
 		}
 		switch {
-		case j == nil || !j.leads(r):
+		case j == nil || !j.leads(r) || l.excluded.Has(r.Offset):
 		case j.State == placeholder:
 			leaders[r.Key] = l.promote(now, j, r)
 		case room > 0:

@@ -40,6 +40,7 @@ func (l *Ledger) Index(now int64, records []Record, plain int64, end ids.Offset,
 		switch {
 		case r.Op != Insert:
 			l.pos.Changed = r.Offset + 1
+		case l.excluded.Has(r.Offset):
 		case !r.delayed():
 			l.pos.Unread++
 		case room > 0 && !l.Options.Ordered && l.parked.hasPassed(r): // parking it would start a new block
@@ -61,7 +62,7 @@ func (l *Ledger) Admit(now int64, records []Record, end ids.Offset) {
 	missed := false
 	for i := range records {
 		r := &records[i]
-		if r.Op != Insert || r.delayed() {
+		if r.Op != Insert || r.delayed() || l.excluded.Has(r.Offset) {
 			continue
 		}
 		if l.lastArrival = r.Arrival; l.Options.Ordered && l.parked.nextDue() <= min(r.Arrival, now) {

@@ -59,7 +59,7 @@ func (l *Ledger) Ready() int { return l.ready.Len() }
 
 // Next returns when the job that Acquire would deliver first was due, or Never if there is none.
 func (l *Ledger) Next() int64 {
-	if l.ready.Len() == 0 || l.rows.next < l.pos.Changed || l.Options.MaxInFlight > 0 && l.leased >= l.Options.MaxInFlight {
+	if l.ready.Len() == 0 || l.Options.Paused || l.rows.next < l.pos.Changed || l.Options.MaxInFlight > 0 && l.leased >= l.Options.MaxInFlight {
 		return Never
 	}
 	return l.ready.first().Since
@@ -68,22 +68,26 @@ func (l *Ledger) Next() int64 {
 // Acquire leases the available jobs that were first due at until or before, oldest first, and appends them to out.
 func (l *Ledger) Acquire(now int64, d *Demand, until int64, out []Delivery) []Delivery {
 	for d.Jobs > 0 && l.Next() != Never && l.Next() <= until {
-		j := l.ready.first()
-		if d.HasJobs && (j.Alone || int(j.Bytes) > d.Bytes) {
-			d.Jobs = 0
-			break
-		}
-		j.Lease, j.Deadline, j.Attempts = d.Lease, now+l.Options.LockTimeout, j.Attempts+1
-		l.setState(j, Leased, now)
-		out = append(out, j.delivery())
-		if d.Jobs, d.Bytes, d.HasJobs = d.Jobs-1, d.Bytes-int(j.Bytes), true; j.Alone {
-			d.Jobs = 0
-		}
+		out = l.lease(now, d, l.ready.first(), out)
 	}
 	return out
 }
 
-// Action is what happens to a leased job. The values up to Extend are those of the RPC.
+// lease appends an available job to out, or ends the demand if the job does not fit.
+func (l *Ledger) lease(now int64, d *Demand, j *job, out []Delivery) []Delivery {
+	if d.HasJobs && (j.Alone || int(j.Bytes) > d.Bytes) {
+		d.Jobs = 0
+		return out
+	}
+	j.Lease, j.Deadline, j.Attempts = d.Lease, now+l.Options.LockTimeout, j.Attempts+1
+	l.setState(j, Leased, now)
+	if d.Jobs, d.Bytes, d.HasJobs = d.Jobs-1, d.Bytes-int(j.Bytes), true; j.Alone {
+		d.Jobs = 0
+	}
+	return append(out, j.delivery())
+}
+
+// Action is what happens to a leased job. The values up to Return are those of the RPC.
 type Action uint8
 
 // The actions.
@@ -93,7 +97,7 @@ const (
 	Release
 	Reject
 	Extend
-	Return // the worker has not received the job, so the attempt does not count
+	Return // the worker has not received or not tried the job, so the attempt does not count
 	Leave  // the worker has stopped in an orderly way; the attempt counts unless it is the last
 	Vanish // the worker has not reported anything
 )
@@ -103,7 +107,7 @@ type Outcome struct {
 	Offset   ids.Offset
 	Lease    uint64
 	Action   Action
-	Duration int64  // of Release and Extend; negative for the queue's default
+	Duration int64  // of Release, Return and Extend; negative for the queue's default
 	Reason   string // of Release and Reject
 }
 
@@ -149,6 +153,9 @@ func (l *Ledger) apply(now int64, j *job, o Outcome) {
 	case Return, Leave:
 		if j.Deadline = 0; o.Action == Return || j.Attempts >= l.Options.MaxAttempts {
 			j.Attempts--
+		}
+		if o.Duration > 0 {
+			j.Deadline = now + o.Duration
 		}
 		j.Alone = j.Alone || j.Attempts > 0 && j.Attempts == l.Options.MaxAttempts-1
 		if l.setState(j, Waiting, now); j.withdrawn {

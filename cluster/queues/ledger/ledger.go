@@ -8,6 +8,7 @@ import (
 	"math"
 
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/offsets"
 )
 
 // Never is later than any time.
@@ -25,6 +26,7 @@ type Options struct {
 	Ordered             bool // the jobs of a key are delivered one at a time
 	Delays              bool // records may be due after their arrival
 	DeadLetters         bool // otherwise a job that has failed permanently is dropped
+	Paused              bool // no job is delivered
 	Folds               bool // the jobs that wait behind their key may leave the window; see Followers
 	Follows             bool // the jobs are dead letters of a view, and Track gets the view's changes instead of the ledger's own log
 }
@@ -44,6 +46,7 @@ type Position struct {
 	Dead         int64
 	Discarded    int64 // unfinished jobs whose records were deleted
 	DiscardedAt  int64
+	Canceled     int64
 }
 
 // State is the state of a job. Its values are stored.
@@ -116,6 +119,9 @@ type Ledger struct {
 	rows        rowTracker
 	dirty       []*job
 	finished    []finish // only until Start
+
+	excluded      offsets.Set // the records that are not jobs unless they have an entry; see operations.go
+	excludedDirty bool
 }
 
 // New returns an empty ledger. The driver passes the stored entries to Replay, and then calls Start.
@@ -137,6 +143,7 @@ func (l *Ledger) Reset(generation uint64, at ids.Offset) {
 	}
 	l.parked.removeBelow(math.MaxUint64)
 	l.recount, l.lastArrival = recount{}, 0
+	l.excluded, l.excludedDirty = nil, l.excludedDirty || len(l.excluded) > 0
 	l.pos.Generation, l.pos.Indexed, l.pos.Admitted, l.pos.Unread, l.pos.Changed = generation, at, at, 0, at
 	l.retrack()
 }

@@ -3,6 +3,7 @@ package ledger
 import (
 	"cmp"
 	"slices"
+	"sort"
 
 	"github.com/millrace/millrace/internal/ids"
 )
@@ -78,6 +79,14 @@ func (p *parking) find(from ids.Offset) (int, bool) {
 	return slices.BinarySearchFunc(p.blocks, from, func(b *Block, from ids.Offset) int { return cmp.Compare(b.From, from) })
 }
 
+// after returns the first block that ends after an offset, or nil.
+func (p *parking) after(offset ids.Offset) *Block {
+	if at := sort.Search(len(p.blocks), func(i int) bool { return p.blocks[i].To > offset }); at < len(p.blocks) {
+		return p.blocks[at]
+	}
+	return nil
+}
+
 // removeEmpty deletes the blocks whose count has dropped to zero.
 func (p *parking) removeEmpty() {
 	p.blocks = slices.DeleteFunc(p.blocks, func(b *Block) bool { return b.Count == 0 })
@@ -141,7 +150,9 @@ func (l *Ledger) DueBlock(now int64) (Block, bool) {
 func (l *Ledger) Wake(now int64, from ids.Offset, records []Record, room int) {
 	at, _ := l.parked.find(from)
 	b := l.parked.blocks[at]
-	records = slices.DeleteFunc(records, func(r Record) bool { return !r.delayed() || r.dueKey().compare(b.through) <= 0 })
+	records = slices.DeleteFunc(records, func(r Record) bool {
+		return !r.delayed() || r.dueKey().compare(b.through) <= 0 || l.excluded.Has(r.Offset)
+	})
 	slices.SortFunc(records, func(a, b Record) int { return a.dueKey().compare(b.dueKey()) })
 	l.NoteDiscarded(now, b.Count-int64(len(records)))
 	until, prefetch := now, prefetchJobs

@@ -63,6 +63,9 @@ func TestSimulation(t *testing.T) {
 			w.options.Folds, w.lags, w.deletes = w.options.Ordered && !w.view && r.IntN(4) > 0, r.IntN(3) == 0, !w.view && r.IntN(3) == 0
 			w.crash()
 			steps := []func(){w.produce, w.produce, w.receive, w.receive, w.report, w.report, w.report, w.transact, w.wait, w.bury, w.crash, w.shorten, w.delete}
+			if seed%2 == 1 {
+				steps = append(steps, w.operate, w.produce)
+			}
 			for range 400 {
 				steps[w.IntN(len(steps))]()
 			}
@@ -238,7 +241,13 @@ func (w *world) receive() {
 	w.fill()
 	w.ledger.Advance(w.now)
 	lease := w.Uint64()
-	got := w.ledger.Acquire(w.now, &Demand{Lease: lease, Jobs: 1 + w.IntN(4), Bytes: 100}, Never, nil)
+	demand := &Demand{Lease: lease, Jobs: 1 + w.IntN(4), Bytes: 100}
+	var got []Delivery
+	if w.IntN(4) > 0 {
+		got = w.ledger.Acquire(w.now, demand, Never, nil)
+	} else {
+		got = w.ledger.Lease(w.now, demand, w.selections(w.ledger.Available(0)), nil)
+	}
 	for _, d := range got {
 		j := w.jobs[d.Offset]
 		if j == nil || j.dead || j.expires != 0 || j.notBefore > w.now || d.Attempts != j.attempts+1 || d.Version != j.version {
@@ -267,6 +276,57 @@ func (w *world) receive() {
 			w.Fatalf("at %d, %+v was not delivered", w.now, j)
 		}
 	}
+}
+
+// selections returns some jobs in a random order.
+func (w *world) selections(jobs []Delivery) (out []Selection) {
+	SortByOffset(jobs)
+	for _, i := range w.Perm(len(jobs)) {
+		out = append(out, Selection{Offset: jobs[i].Offset, Attempts: jobs[i].Attempts, Revision: jobs[i].Revision(), Due: w.now + w.Int64N(200) - 50})
+	}
+	return out
+}
+
+// list compares a listing with the model.
+func (w *world) list() []Delivery {
+	w.fill()
+	records, _ := w.read(w.ledger.NextOutside(0), w.end, -1)
+	preview := Preview(w.now, w.ledger.Outside(records), false)
+	preview.Track(w.read(min(preview.Tracked(), w.end), w.end, -1))
+	jobs := append(w.ledger.Window(0, w.end), preview.Window(0, w.end)...)
+	for _, d := range jobs {
+		if j := w.jobs[d.Offset]; j == nil || d.Version != j.version || d.Attempts != j.attempts {
+			w.Fatalf("listed %+v, but the job is %+v", d, j)
+		}
+	}
+	if len(jobs) != len(w.jobs) {
+		w.Fatalf("listed %d of %d jobs", len(jobs), len(w.jobs))
+	}
+	return jobs
+}
+
+// operate cancels or reschedules some jobs, wherever they are.
+func (w *world) operate() {
+	selected := w.selections(w.list())
+	selected = selected[:min(len(selected), 1+w.IntN(3))]
+	op, records, want := Cancel+Operation(w.IntN(2)), map[ids.Offset]*Record{}, 0
+	for _, s := range selected {
+		j := w.jobs[s.Offset]
+		records[s.Offset] = &j.Record
+		switch {
+		case j.pinned || j.dead:
+		case op == Cancel:
+			want, w.totals.Canceled = want+1, w.totals.Canceled+1
+			delete(w.jobs, s.Offset)
+		case j.expires == 0 && (!w.options.Ordered || j.attempts > 0):
+			want, j.notBefore = want+1, s.Due
+		}
+	}
+	if got, full := w.ledger.Operate(w.now, op, selected, records, MaxJobs); got != want || full {
+		w.Fatalf("operation %d changed %d of %+v, want %d", op, got, selected, want)
+	}
+	w.store()
+	w.list()
 }
 
 // delivered returns a job that has had a lease, or nil.
@@ -356,7 +416,7 @@ func (w *world) drain() {
 	}
 	w.crash()
 	pos := w.ledger.Position()
-	if got := (Position{Acknowledged: pos.Acknowledged, Failures: pos.Failures, Dead: pos.Dead, Discarded: pos.Discarded}); got != w.totals || w.ledger.Stats(w.now).Backlog != 0 {
+	if got := (Position{Acknowledged: pos.Acknowledged, Failures: pos.Failures, Dead: pos.Dead, Discarded: pos.Discarded, Canceled: pos.Canceled}); got != w.totals || w.ledger.Stats(w.now).Backlog != 0 {
 		w.Errorf("the totals are %+v, want %+v; %+v", got, w.totals, w.ledger.Stats(w.now))
 	}
 }

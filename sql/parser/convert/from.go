@@ -191,6 +191,8 @@ func (c *converter) tableFunction(r *pgquery.RangeFunction) (*syntax.FromItem, e
 		return f, c.deadLetters(f, args)
 	case name == "promql" && !r.Ordinality:
 		return c.promQL(f, fn, args)
+	case name == "queue_jobs" && !r.Ordinality:
+		return c.queueJobs(f, fn, args)
 	case name == "late_records":
 		return f, c.lateRecords(f, args)
 	case slices.Contains(syntax.TableFunctions, name):

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/millrace/millrace/sql/parser/clause"
+	"github.com/millrace/millrace/sql/parser/convert"
 	"github.com/millrace/millrace/sql/parser/cursor"
 	"github.com/millrace/millrace/sql/syntax"
 )
@@ -37,11 +38,23 @@ func createQueue(c *cursor.Cursor) (syntax.Statement, error) {
 // alterQueue parses the actions that only queues have.
 func (p alterParser) alterQueue() (_ syntax.Statement, err error) {
 	s := &syntax.AlterQueue{Base: p.Base(), Name: p.target.Name, IfExists: p.target.IfExists}
-	if p.Accept("redrive") {
+	if p.Peek() == "redrive" && p.Word(p.Index+1) == "where" {
+		if s.IfExists {
+			return nil, p.Src.Unsupported(p.Pos(), "omit IF EXISTS", "IF EXISTS is not supported for REDRIVE with WHERE")
+		}
+		redrive := &syntax.ChangeJobs{Base: s.Base, Verb: syntax.RedriveJobs, Queue: s.Name, QueueAt: p.Pos()}
+		p.Index++
+		redrive.Rows, err = convert.JobSelection(p.Cursor, 0, "REDRIVE, WHERE and a condition")
+		return redrive, err
+	}
+	if w := p.Peek(); w == "pause" || w == "resume" {
+		s.Paused = new(w == "pause")
+	}
+	if p.Accept("redrive") || p.Accept("pause") || p.Accept("resume") {
 		return s, p.Finish()
 	}
 	if !p.Accept("set") {
-		return nil, p.Expected("SET, REDRIVE, OWNER TO or RENAME TO")
+		return nil, p.Expected("SET, REDRIVE, PAUSE, RESUME, OWNER TO or RENAME TO")
 	}
 	s.Options, err = clause.OptionList(p.Cursor, queueOptions)
 	for _, o := range s.Options {

@@ -120,8 +120,9 @@ type object struct {
 	doomed bool // TRUNCATE has removed records that it had not written
 
 	// Queues.
-	erased  bool  // ERASE may have removed unfinished jobs
-	skipped []row // with start = 'now', the rows from before its creation
+	erased   bool  // ERASE may have removed unfinished jobs
+	skipped  []row // with start = 'now', the rows from before its creation
+	canceled []row // the jobs that CANCEL has removed
 
 	// Columns.
 	sqlType string

@@ -25,6 +25,12 @@ var queueOperations = []operation{
 		},
 	},
 	{
+		name: "operate-queue", weight: 4, run: operateQueue,
+		draw: func(g *generator) string {
+			return fmt.Sprintf("of=%s how=%s rows=%d", g.pick(queue), oneOf(g, "cancel", "cancel", "reschedule", "redrive", "pause"), 1+g.IntN(g.rows))
+		},
+	},
+	{
 		name: "redrive", weight: 1, draw: func(g *generator) string { return "of=" + g.pick(queue) },
 		run: func(w *world, _ Step) { w.do("ALTER QUEUE %s REDRIVE", w.qualified(w.arg("of"))) },
 	},
@@ -54,16 +60,63 @@ func createQueue(w *world, _ Step) {
 // work adds jobs and processes some of them, so that later steps find jobs in every state. The step's fault strikes the workers.
 func work(w *world, s Step) {
 	q := w.arg("of")
-	if o := w.find(q.inputs[0]); o.kind == stream {
-		rows := w.newRows(o, s.number("rows"))
-		w.disturbed = true
-		w.write(effect{"BEGIN; " + insertStatement(w.qualified(o), rows) + "; COMMIT", map[*object][]row{o: slices.Concat(o.rows, rows)}})
-		w.disturbed = false
-	}
+	w.addJobs(q, s.number("rows"))
 	crew := w.newCrew(q)
 	finish := w.disturb(nil)
 	crew.run(s.number("rounds"))
 	finish()
+}
+
+func (w *world) addJobs(q *object, count int) {
+	if o := w.find(q.inputs[0]); o.kind == stream {
+		rows := w.newRows(o, count)
+		w.disturbed = true
+		w.write(effect{"BEGIN; " + insertStatement(w.qualified(o), rows) + "; COMMIT", map[*object][]row{o: slices.Concat(o.rows, rows)}})
+		w.disturbed = false
+	}
+}
+
+// operateQueue adds jobs and changes some of them. The step's fault strikes the statement, which is then repeated.
+func operateQueue(w *world, s Step) {
+	q := w.arg("of")
+	w.addJobs(q, s.number("rows"))
+	c, name, how := w.newCrew(q), w.qualified(q), s.text("how")
+	listing := fmt.Sprintf("SELECT id, k, v FROM queue_jobs('%s')", name)
+	var canceled []row
+	statement := fmt.Sprintf("RESCHEDULE FROM %s AT _due_at + INTERVAL '300 ms' WHERE id %% 3 = 0", name)
+	switch {
+	case how == "pause":
+		statement = fmt.Sprintf("ALTER QUEUE %s PAUSE", name)
+	case how == "redrive":
+		statement = fmt.Sprintf("ALTER QUEUE %s REDRIVE WHERE (job->>'id')::bigint %% 2 = 0", name)
+	case how == "cancel" && c.ofStream:
+		const condition = " WHERE id % 3 = 1 AND id % 7 <> 3" // a poisonous job may become a dead letter meanwhile
+		canceled, statement = w.query(listing+condition).rows(), "CANCEL FROM "+name+condition
+	}
+	finish := w.disturb(nil)
+	if session, err := w.connect(0, "operator"); err == nil {
+		_, err = session.exec(statement)
+		w.tolerate(err)
+		session.close()
+	}
+	finish()
+	w.settle()
+	w.query(statement)
+	q.canceled = slices.Concat(q.canceled, canceled)
+	if how == "pause" {
+		if jobs := w.query("RECEIVE FROM " + name); len(jobs) > 0 {
+			w.fail("queue", "%s delivered %v while it was paused", q.handle, jobs)
+		}
+		w.query(fmt.Sprintf("ALTER QUEUE %s RESUME", name))
+	}
+	if !c.ofStream {
+		return
+	}
+	w.eventually("queue", func() string {
+		unfinished := w.query(listing).rows()
+		w.catchUp()
+		return c.compareEffects(where(unfinished, func(r row) bool { return !c.poisonous(r) }), where(unfinished, c.poisonous))
+	})
 }
 
 // crew is the workers of one queue, one on each node.
@@ -74,7 +127,8 @@ type crew struct {
 	present  []row           // the rows that may be jobs
 	arrivals map[int64]int64 // by id, in Unix microseconds; only for a delayed queue
 
-	mu sync.Mutex // guards queue.rows
+	mu       sync.Mutex // guards queue.rows
+	returned sync.Map   // the IDs of the jobs that were released without an attempt
 }
 
 func (w *world) newCrew(q *object) *crew {
@@ -90,6 +144,11 @@ func (w *world) newCrew(q *object) *crew {
 
 // poisonous reports whether workers reject a job.
 func (c *crew) poisonous(r row) bool { return c.ofStream && r.id%7 == 3 }
+
+func (c *crew) returnsOnce(id string) bool {
+	_, again := c.returned.LoadOrStore(id, true)
+	return !again
+}
 
 func (c *crew) run(rounds int) {
 	var workers sync.WaitGroup
@@ -122,7 +181,7 @@ func (c *crew) round(s *session) (bool, error) {
 	c.mu.Lock()
 	acknowledged := c.queue.rows
 	c.mu.Unlock()
-	jobs, err := s.exec(fmt.Sprintf("RECEIVE 4 FROM %s WAIT '50 ms'", c.w.qualified(c.queue)))
+	jobs, err := s.exec(fmt.Sprintf("RECEIVE 4 FROM %s WAIT '50 ms' RETURNING *, _job_id", c.w.qualified(c.queue)))
 	for i := 0; i < len(jobs) && err == nil; i++ {
 		r, receipt, first := rowOf(jobs[i]), jobs[i]["_receipt"], jobs[i]["_attempt"] == "1"
 		c.checkDelivery(r, acknowledged)
@@ -131,6 +190,8 @@ func (c *crew) round(s *session) (bool, error) {
 			_, err = s.exec(fmt.Sprintf("REJECT '%s'", receipt))
 		case first && r.id%5 == 0:
 			_, err = s.exec(fmt.Sprintf("RELEASE '%s'", receipt))
+		case first && r.id%13 == 0 && c.returnsOnce(jobs[i]["_job_id"]):
+			_, err = s.exec(fmt.Sprintf("RELEASE '%s' WITHOUT ATTEMPT", receipt))
 		case first && r.id%11 == 0: // the worker forgets the job
 			_, err = s.exec(fmt.Sprintf("EXTEND '%s' FOR '100 ms'", receipt))
 		default:
@@ -152,6 +213,8 @@ func (c *crew) checkDelivery(r row, acknowledged []row) {
 		c.w.fail("queue", "%s delivered %v, which is not a row of its relation", c.queue.handle, r)
 	case slices.Contains(c.queue.skipped, r):
 		c.w.fail("queue", "%s delivered %v, which preceded its start", c.queue.handle, r)
+	case slices.Contains(c.queue.canceled, r):
+		c.w.fail("queue", "%s delivered %v, which was canceled", c.queue.handle, r)
 	case c.ofStream && slices.Contains(acknowledged, r):
 		c.w.fail("queue", "%s delivered %v after its acknowledgment", c.queue.handle, r)
 	case time.Until(due) > clockError:
@@ -173,14 +236,15 @@ func (w *world) checkQueue(q *object) {
 			}
 		}
 		w.catchUp()
-		if text := c.compareEffects(); text != "" {
+		if text := c.compareEffects(nil, nil); text != "" {
 			return q.handle + ": " + text
 		}
 		return ""
 	})
 }
 
-func (c *crew) compareEffects() string {
+// compareEffects accounts for each job. A poisonous one may be both unfinished and a dead letter, because it has been redriven.
+func (c *crew) compareEffects(unfinished, poisonous []row) string {
 	done := c.w.query(fmt.Sprintf("SELECT id, k, v FROM %s_done", c.queue.handle)).rows()
 	jobs := after(c.present, c.queue.since)
 	if !c.ofStream {
@@ -191,6 +255,8 @@ func (c *crew) compareEffects() string {
 		return compare(nil, missed, nil)
 	}
 	dead := c.w.query(fmt.Sprintf("SELECT DISTINCT job->>'id' AS id, job->>'k' AS k, job->>'v' AS v FROM %s_dead", c.queue.handle)).rows()
+	canceled := where(c.queue.canceled, func(r row) bool { return slices.Contains(c.present, r) })
+	done = slices.Concat(done, canceled, unfinished, where(poisonous, func(r row) bool { return !slices.Contains(dead, r) }))
 	if c.queue.how == "now" {
 		return compare(slices.Concat(done, dead), jobs, c.present)
 	}

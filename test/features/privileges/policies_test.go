@@ -101,7 +101,7 @@ func TestHiddenRowsAppearNowhere(t *testing.T) {
 		c.admin.do("CREATE DASHBOARD d_%s (PANEL p AS (SELECT note FROM %[1]s)); GRANT SELECT ON DASHBOARD d_%[1]s TO ann", name)
 		c.admin.watch("d_" + name)
 		judge("dashboard over "+name, ann.watch("d_"+name), true)
-		for _, page := range []string{"/", "/streams/@", "/streams/@/search?q=kum", "/streams/@/columns", "/streams/@/partitions", "/streams/@/dead", "/views/@", "/metrics/views/@", "/queues"} {
+		for _, page := range []string{"/", "/streams/@", "/streams/@/search?q=kum", "/streams/@/columns", "/streams/@/partitions", "/streams/@/dead", "/views/@", "/metrics/views/@", "/queues", "/queues/q"} {
 			judge(page, fmt.Sprint(ann.http(strings.ReplaceAll(page, "@", name), "")), false)
 		}
 		probe := func(id string) string {
@@ -117,8 +117,10 @@ func TestHiddenRowsAppearNowhere(t *testing.T) {
 		judge(name, fmt.Sprint(ann.try("TABLE %s", name)), false)
 	}
 	ann.expect("SELECT note FROM earlier", visible)
+	ann.expect("SELECT note FROM queue_jobs('q')", visible)
+	ann.expect("RECEIVE 9 FROM q RETURNING note", visible)
 	ann.expect("SELECT count(*) FROM TUMBLE(s, at, INTERVAL '1 day') GROUP BY window_start, window_end", "1")
-	for _, sql := range []string{"TABLE earlier_copy", "RECEIVE 9 FROM q", "SELECT * FROM dead_letters('s')", "WITH c AS CHANGELOG FROM t TABLE c", "CREATE SINK k FROM earlier WITH (connection = x)",
+	for _, sql := range []string{"TABLE earlier_copy", "TABLE q_dead", "SELECT * FROM dead_letters('s')", "WITH c AS CHANGELOG FROM t TABLE c", "CREATE SINK k FROM earlier WITH (connection = x)",
 		"CREATE ALERT a AS TABLE t", "INSERT INTO s VALUES (9, 'bob')", "INSERT INTO t VALUES (2, 'ann') ON CONFLICT (id) DO UPDATE SET who = 'ann' WHERE t.note::int > 0", "SET row_security = off; TABLE t",
 	} {
 		ann.refused("42501", "row-level security", sql)

@@ -84,3 +84,39 @@ func TestGrantOnAllInSchema(t *testing.T) {
 		c.admin.do("GRANT EXECUTE ON ALL %s IN SCHEMA app TO worker; REVOKE EXECUTE ON ALL %[1]s IN SCHEMA app FROM worker", kind)
 	}
 }
+
+func TestWorkersUnderRowSecurity(t *testing.T) {
+	t.Parallel()
+	c := start(t)
+	ada, bob, watcher := c.role("ada"), c.role("bob"), c.role("watcher")
+	c.admin.do("CREATE TABLE staff (name TEXT PRIMARY KEY, tenant TEXT); INSERT INTO staff VALUES ('ada', 'a'), ('bob', 'b'); GRANT SELECT ON staff TO ada, bob")
+	for source, options := range map[string]string{"STREAM s (id INT, tenant TEXT)": "", "TABLE s (id INT PRIMARY KEY, tenant TEXT)": "", "STREAM s (id INT, tenant TEXT) WITH (key = 'id')": ", ordered = true"} {
+		c.admin.do(`CREATE %s; CREATE QUEUE q ON s WITH (max_attempts = 1, lock_timeout = '1 hour'%s); ALTER %s s ENABLE ROW LEVEL SECURITY;
+			CREATE POLICY own ON s USING (tenant IN (SELECT tenant FROM staff WHERE name = current_user));
+			GRANT SELECT, UPDATE ON q TO ada, bob; GRANT DELETE ON q TO ada; GRANT SELECT ON q TO watcher`, source, options, strings.Fields(source)[0])
+		c.admin.do("INSERT INTO s SELECT n, CASE WHEN n > 2997 THEN 'a' ELSE 'b' END FROM generate_series(1, 3000) n")
+		ada.awaits("SELECT count(*), min(id) FROM queue_jobs('q') WHERE 1 / (id / 2998) = 1", "3|2998", true)
+		watcher.refused("42501", "requires UPDATE or DELETE", "SELECT * FROM queue_jobs('q')")
+		bob.refused("42501", "", "CANCEL FROM q WHERE true")
+		ada.refused("42501", "must be owner", "ALTER QUEUE q REDRIVE WHERE true")
+		ada.refused("42501", "must be owner", "ALTER QUEUE q PAUSE")
+		ada.do("CANCEL FROM q WHERE id IN (1, 3000); RESCHEDULE FROM q AT 'infinity' WHERE id = 2")
+		for range 2 {
+			tenant, receipt, _ := strings.Cut(ada.do("RECEIVE FROM q RETURNING tenant, _receipt"), "|")
+			if tenant != "a" {
+				t.Fatalf("%s: received a job of tenant %q", source, tenant)
+			}
+			ada.do("EXTEND '%s'; ACKNOWLEDGE '%[1]s'", receipt)
+		}
+		if got := ada.do("RECEIVE 100 FROM q WAIT '200 ms'"); got != "" {
+			t.Fatalf("%s: received %s", source, got)
+		}
+		c.admin.awaits("SELECT _state, count(*), max(_attempt) FROM queue_jobs('q') GROUP BY 1", "waiting|2997|0", true)
+		if got := bob.do("RECEIVE 500 FROM q RETURNING tenant"); strings.Count(got, "b") != 500 {
+			t.Fatalf("%s: received %s", source, got)
+		}
+		bob.refused("42501", "row-level security", "SET row_security = off; RECEIVE FROM q")
+		bob.do("RESET row_security")
+		c.admin.do("DROP QUEUE q; DROP %s s", strings.Fields(source)[0])
+	}
+}
