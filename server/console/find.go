@@ -38,6 +38,7 @@ type searchedList struct {
 var searchedLists = []searchedList{
 	{kind: "consumer group", statement: "SHOW GROUPS", column: "name", path: "/groups/", monitor: true},
 	{kind: "schema", statement: "SHOW SUBJECTS", column: "subject", path: "/registry/"},
+	{kind: "queue", statement: "SHOW QUEUES", column: "name", path: "/queues/"},
 	{kind: "sink", statement: "SHOW SINKS", column: "name", path: "/connectors?q="},
 	{kind: "connection", statement: "SHOW CONNECTIONS", column: "name", path: "/connectors?q="},
 	{kind: "receiver", statement: "SHOW RECEIVERS", column: "name", path: "/alerts/receivers?q=", superuser: true},

@@ -55,7 +55,7 @@ func newHandlers(cfg Config, backend Backend, render *renderer, outcomes *outcom
 		groups:     &groupHandler{sql: sql},
 		lineage:    &lineageHandler{sql: sql, history: history, alerts: firing, backend: backend, flows: newRoleCache[*flow](backend)},
 		login:      &loginHandler{door: backend, render: render},
-		queues:     &queueHandler{sql: sql},
+		queues:     &queueHandler{sql: sql, history: history, authorizer: backend},
 		statements: &statementHandler{sql: sql},
 		streams:    &streamHandler{sql: sql, status: status, history: history, reader: backend, authorizer: backend},
 		subjects:   &subjectHandler{sql: sql},

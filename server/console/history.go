@@ -13,6 +13,10 @@ const (
 	figureBytes   = "bytes"   // likewise
 	figureLag     = "lag"     // of a view, seconds
 	figureErrors  = "errors"  // of a node, a second
+
+	figureBacklog      = "backlog"      // of a queue, jobs
+	figureAcknowledged = "acknowledged" // of a queue, jobs per second
+	figureFailures     = "failures"     // of a queue, attempts per second
 )
 
 const (

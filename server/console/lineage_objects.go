@@ -3,7 +3,6 @@ package console
 import (
 	"cmp"
 	"context"
-	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -204,10 +203,13 @@ func (f *flow) addQueues(queues []entry) {
 		if q.Has("backlog") { // NULL while a partition is unavailable
 			live.Text = "backlog " + q.Count("backlog")
 		}
+		if q.Is("paused") {
+			live.Text = strings.TrimSuffix("paused, "+live.Text, ", ")
+		}
 		if q.Has("error") {
 			live.Mark, live.State = "warning", "impaired"
 		}
-		n := f.add(flowObject{ID: objectID(q["name"]), Name: q["name"], Kind: "queue", Label: "queue", Path: "/queues?q=" + url.QueryEscape(q["name"]), Live: live})
+		n := f.add(flowObject{ID: objectID(q["name"]), Name: q["name"], Kind: "queue", Label: "queue", Path: queuePath(q["name"]), Live: live})
 		if source, ok := f.byID[objectID(q["source"])]; ok {
 			f.inputs[n] = append(f.inputs[n], source)
 		}

@@ -45,6 +45,7 @@ type listing struct {
 	pageParam   string
 
 	bytes int
+	tag   string
 }
 
 // entry is a row of a listing: the text of each value by the name of its column. NULL has no entry.
@@ -92,7 +93,8 @@ func (o listingOutput) Notice(_, text string) error {
 // collect runs a statement as the logged-in role. The listing is never nil, and has no rows after an error.
 func (q *sqlRunner) collect(ctx context.Context, statement string) (*listing, error) {
 	l := &listing{Statement: statement}
-	if err := q.execute(ctx, statement, listingOutput{l}); err != nil && !errors.Is(err, errMost) {
+	var err error
+	if l.tag, err = q.executeForTag(ctx, statement, listingOutput{l}); err != nil && !errors.Is(err, errMost) {
 		return &listing{Statement: statement, Error: errorText(err)}, err
 	}
 	return l, nil

@@ -22,6 +22,7 @@ type operation struct {
 	Button  string
 	Back    string // the page that shows the effect
 	Done    string // the message after success
+	Missed  string // the error if the statement reports that it has changed nothing
 	// Destructive operations run only after the user has seen the exact statement.
 	Destructive bool
 	Fields      []formField
@@ -130,6 +131,9 @@ func (h *operationHandler) submit(r *http.Request, p *operationPage) (done strin
 	result.Statement = p.Statement
 	for _, c := range h.caches {
 		c.invalidate()
+	}
+	if p.Missed != "" && strings.HasSuffix(result.tag, " 0") {
+		return "", fault.New(fault.Conflict, "%s", p.Missed)
 	}
 	return h.outcomes.report(r.Context(), p.Back, p.Done, result), nil
 }

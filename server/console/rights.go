@@ -5,13 +5,14 @@ import "context"
 // Ability is something that a role may be allowed to do.
 type Ability int
 
-// The abilities. The last three apply to a relation or sink.
+// The abilities. From Own on, they apply to a relation, sink or queue.
 const (
 	ActAsSuperuser Ability = iota
 	ManageRoles
 	Own
 	Select
 	Insert
+	ChangeJobs // UPDATE or DELETE on a queue, with SELECT
 )
 
 // Authorizer reports what the logged-in role may do. Pages use it only to omit links and statements that would be denied, because each denial

@@ -109,20 +109,25 @@ func (q *sqlRunner) executeAll(ctx context.Context, text string, out pgwire.Outp
 
 // execute runs one statement that the console has written, as the logged-in role.
 func (q *sqlRunner) execute(ctx context.Context, text string, out pgwire.Output) error {
+	_, err := q.executeForTag(ctx, text, out)
+	return err
+}
+
+// executeForTag is execute, and returns the statement's command tag.
+func (q *sqlRunner) executeForTag(ctx context.Context, text string, out pgwire.Output) (string, error) {
 	session, err := q.Begin(ctx)
 	if err != nil {
-		return err
+		return "", err
 	}
 	defer session.Close()
 	all, err := q.parse(text)
 	if err != nil {
-		return err
+		return "", err
 	}
 	if len(all) != 1 {
-		return fault.New(fault.Invalid, "the input must result in one statement, not %d; remove the semicolon", len(all))
+		return "", fault.New(fault.Invalid, "the input must result in one statement, not %d; remove the semicolon", len(all))
 	}
-	_, err = session.Execute(ctx, all[0], out)
-	return err
+	return session.Execute(ctx, all[0], out)
 }
 
 // query runs one statement, and returns at most the given number of its rows.

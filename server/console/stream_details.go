@@ -92,6 +92,8 @@ func readerPath(kind, name string) string {
 		return "/groups/" + graph.PathOf(name)
 	case "sink":
 		return "/connectors?q=" + url.QueryEscape(name)
+	case "queue":
+		return queuePath(name)
 	case "stream":
 		return streamPath(name)
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/peers"
+	"github.com/millrace/millrace/cluster/queues"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/resource"
 	"github.com/millrace/millrace/partition"
@@ -20,19 +21,25 @@ import (
 
 // The names of the series in a node's history.
 const (
-	historyRecords    = "records"    // per stream: appended records per second
-	historyBytes      = "bytes"      // per stream: appended bytes per second
-	historyDead       = "dead"       // per stream: dead letters per second
-	historyLag        = "lag"        // per view: lag in seconds
-	historyMemory     = "memory"     // resident bytes of the process
-	historyDiskFree   = "disk_free"  // bytes
-	historyStatements = "statements" // per second
-	historyErrors     = "errors"     // per second: failed statements, rejected appends, dead letters and failed expressions in views
+	historyRecords      = "records"      // per stream: appended records per second
+	historyBytes        = "bytes"        // per stream: appended bytes per second
+	historyDead         = "dead"         // per stream: dead letters per second
+	historyLag          = "lag"          // per view: lag in seconds
+	historyBacklog      = "backlog"      // per queue: unfinished jobs
+	historyAcknowledged = "acknowledged" // per queue: jobs per second
+	historyFailures     = "failures"     // per queue: failed attempts per second
+	historyMemory       = "memory"       // resident bytes of the process
+	historyDiskFree     = "disk_free"    // bytes
+	historyStatements   = "statements"   // per second
+	historyErrors       = "errors"       // per second: failed statements, rejected appends, dead letters and failed expressions in views
 )
+
+// maxSampledQueues bounds the queues that have a history. They are the oldest ones.
+const maxSampledQueues = 256
 
 // Series is one metric of one node over time, oldest value first.
 type Series struct {
-	Node, Name, Object string  // Object is a stream or view, or empty for the node itself
+	Node, Name, Object string  // Object is a stream, view or queue, or empty for the node itself
 	At                 []int64 // milliseconds since 1970
 	Values             []float64
 }
@@ -75,11 +82,18 @@ type totals struct {
 	taken              map[ids.StreamID]partition.Taken
 	dead               map[ids.StreamID]uint64
 	views              []views.Brief
+	queues             map[uint64]queues.Status // without their shards
 	statements, errors uint64
 }
 
 func (mon *Monitor) totals() totals {
 	t := totals{at: time.Now(), taken: mon.Logs.Taken(), dead: mon.DeadLetters.Arrived(), views: mon.Views.Briefs()}
+	t.queues = map[uint64]queues.Status{}
+	for _, q := range mon.Queues.LocalStatus() {
+		if q.Shards = nil; q.Def.Name != "" && len(t.queues) < maxSampledQueues {
+			t.queues[q.Def.Id] = q
+		}
+	}
 	t.statements, t.errors = mon.Metrics.statementCounts()
 	t.errors += mon.Logs.Load().Refused
 	for _, dead := range t.dead {
@@ -133,6 +147,11 @@ func (mon *Monitor) sample(c *catalogcache.Snapshot, last, now totals) map[serie
 			f := seriesKey{historyLag, mon.Metrics.views.of(v.View)}
 			out[f] = max(out[f], mon.Applied.Clock.Lag(v.Tick).Seconds())
 		}
+	}
+	for id, q := range now.queues {
+		out[seriesKey{historyBacklog, q.Name}] = float64(q.Backlog)
+		out[seriesKey{historyAcknowledged, q.Name}] = rate(uint64(last.queues[id].Acknowledged), uint64(q.Acknowledged))
+		out[seriesKey{historyFailures, q.Name}] = rate(uint64(last.queues[id].Failures), uint64(q.Failures))
 	}
 	out[seriesKey{historyMemory, ""}] = float64(residentBytes())
 	out[seriesKey{historyDiskFree, ""}] = float64(mon.LogStore.Metrics().DiskFreeBytes)

@@ -79,7 +79,8 @@ func TestLineage(t *testing.T) {
 	b.awaitEdges("emails > outgoing", "outgoing > outgoing_dead", "outgoing_dead > reasons")
 	b.await(`document.querySelector('[data-object="object:outgoing"] .metrics').textContent == "backlog 2"`)
 	b.follow("Details")
-	b.awaitRow("outgoing\nqueue on emails", "2")
+	b.shows("address: a")
+	b.awaitRow("*", "waiting", "0")
 
 	s.exec(t, "DROP SINK export", `BEGIN; CREATE ROLE ana LOGIN PASSWORD 'ana-secret'; GRANT SELECT ON bids, channels, "<b>teams" TO ana; COMMIT`)
 	b.open("/login")

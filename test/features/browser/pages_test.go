@@ -42,7 +42,7 @@ func TestPages(t *testing.T) {
 		run  func(*testing.T, *tab)
 	}{
 		{"groups", p.groups}, {"schemas", p.schemas}, {"stream", p.stream}, {"many groups", p.manyGroups}, {"seek", p.seek}, {"dead letters", p.deadLetters},
-		{"connectors", p.connectors}, {"receivers", p.receivers}, {"statements", p.statements}, {"backups", p.backups}, {"guards", p.guards},
+		{"queues", p.queues}, {"connectors", p.connectors}, {"receivers", p.receivers}, {"statements", p.statements}, {"backups", p.backups}, {"guards", p.guards},
 		{"access", p.access},
 	} {
 		t.Run(part.name, func(t *testing.T) { part.run(t, siteOf(p.node).tab(t, browser)) })

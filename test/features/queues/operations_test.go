@@ -55,7 +55,7 @@ func TestHTTPAndMonitoring(t *testing.T) {
 	s.await(`t|"not�JSON"`, `SELECT starts_with(reason, 'invalid record'), job FROM "<q>_dead"`)
 	s.awaitCounts("<q>", "1|0|0 1|1|1|0")
 	request(t, n, "GET", "/metrics", "", `millrace_queue_backlog_jobs{queue="<q>",source="s"} 1`, `millrace_queue_dead_total{queue="<q>",source="s"} 1`)
-	request(t, n, "GET", "/queues", "", "&lt;q&gt;<small>queue on s")
+	request(t, n, "GET", "/queues", "", "&lt;q&gt;</a><small>queue on s")
 }
 
 func TestRetentionWaitsForJobs(t *testing.T) {
