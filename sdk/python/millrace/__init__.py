@@ -7,7 +7,7 @@ from ._result import Result
 from ._subscription import Change, Snapshot, Update, View
 from ._transport import Error, UntrustedCertificate
 from ._values import Row
-from ._worker import AsyncWorker, Job, Reject, Worker
+from ._worker import AsyncWorker, Job, Postpone, Reject, Worker
 
 __all__ = [
     "AsyncClient",
@@ -18,6 +18,7 @@ __all__ = [
     "Client",
     "Error",
     "Job",
+    "Postpone",
     "Producer",
     "Reject",
     "Result",

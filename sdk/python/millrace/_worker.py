@@ -8,8 +8,9 @@ import time
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
-from dataclasses import dataclass
+from contextlib import ExitStack, suppress
+from dataclasses import dataclass, field
+from datetime import datetime
 
 from ._client import AsyncClient, Client, Statement
 from ._io import complete
@@ -21,18 +22,44 @@ _TIMED_OUT = "57014"
 _LOCK_TIMEOUT = re.compile(r"\(max_attempts = \d+, lock_timeout = '(\d+):(\d+):([\d.]+)'")
 # How long a handler runs before the worker reads lock_timeout again: a quarter of the lowest possible value.
 _RECHECK_SECONDS = 0.025
+# The columns of RECEIVE for the fields of Job. Their aliases cannot be confused with the columns of a stream.
+_DETAILS = {"id": "_job_id", "arrived_at": "_time", "key": "_key", "headers": "_headers", "locked_until": "_locked_until"}
+_RETURNING = " RETURNING *, " + ", ".join(f'{column} AS "millrace.{name}"' for name, column in _DETAILS.items())
+# The errors of a cluster that has nodes of release 0.4.0, and how long the worker then does without RETURNING.
+_UNSUPPORTED, _UNSUPPORTED_SECONDS = ("42601", "0A000"), 60
+# How long a canceled worker tries to release a job.
+_RELEASE_SECONDS = 2
 
 
 class Reject(Exception):
     """Raised by a handler to make its job a dead letter at once."""
 
 
+class Postpone(Exception):
+    """Raised by a handler to have its job delivered again after some seconds, without using an attempt."""
+
+    def __init__(self, seconds: float = 0) -> None:
+        if not 0 <= seconds <= 3650 * 86400:
+            raise ValueError("seconds must be between 0 and ten years")
+        super().__init__(seconds)
+        self.seconds = seconds
+
+
 @dataclass(frozen=True)
 class Job:
-    """One delivery of a job. The first attempt is 1."""
+    """One delivery of a job. The first attempt is 1.
+
+    id is the same for all attempts, so it can be the idempotency key for another system. locked_until is the deadline at the delivery, which the
+    worker extends. A node of release 0.4.0 supplies only row and attempt.
+    """
 
     row: Row
     attempt: int
+    id: str | None = None
+    arrived_at: datetime | None = None
+    key: str | None = None
+    headers: dict[str, str | None] = field(default_factory=dict)
+    locked_until: datetime | None = None
 
 
 class _BaseWorker(ABC):
@@ -43,6 +70,7 @@ class _BaseWorker(ABC):
         self._queue = '"' + queue.replace('"', '""') + '"'
         self._stopped = threading.Event()
         self._lock_seconds = 0.0  # as last read
+        self._plain_until = 0.0  # until then, RECEIVE has no RETURNING
 
     @abstractmethod
     async def _query(self, sql: str) -> Result:
@@ -79,8 +107,9 @@ class _BaseWorker(ABC):
             while not self._stopped.is_set():
                 lock_seconds = self._lock_seconds
                 try:
-                    for row in await self._execute(f"RECEIVE FROM {self._queue} WAIT '1 second'"):
-                        await self._process(row, lock_seconds)
+                    for row in await self._receive():
+                        if not (self._stopped.is_set() and await self._give_back(row["_receipt"])):
+                            await self._process(row, lock_seconds)
                 except Error as error:
                     if not (error.temporary or error.repeatable or error.code == _TIMED_OUT or error.reason == "STALE_RECEIPT"):
                         raise
@@ -88,13 +117,43 @@ class _BaseWorker(ABC):
         finally:
             self.stop()
 
+    async def _receive(self) -> Result:
+        statement = f"RECEIVE FROM {self._queue} WAIT '1 second'"
+        if time.monotonic() >= self._plain_until:
+            try:
+                return await self._execute(statement + _RETURNING)
+            except Error as error:
+                if error.code not in _UNSUPPORTED:
+                    raise
+                self._plain_until = time.monotonic() + _UNSUPPORTED_SECONDS
+        return await self._execute(statement)
+
+    async def _give_back(self, receipt: str, seconds: float = 0) -> bool:
+        """Releases a job without using an attempt, and returns False if the cluster cannot do that."""
+        try:
+            await self._execute("RELEASE $1 DELAY $2 WITHOUT ATTEMPT", receipt, f"{seconds:f} seconds")
+        except Error as error:
+            if error.code not in _UNSUPPORTED:
+                raise
+            return False
+        return True
+
     async def _process(self, row: Row, lock_seconds: float) -> None:
         receipt, attempt = row.pop("_receipt"), row.pop("_attempt")
+        details = {name: value for name in _DETAILS if (value := row.pop(f"millrace.{name}", None)) is not None}
         with self._extending(receipt, lock_seconds):
             try:
-                statements = await self._call(Job(row, attempt)) or []
+                statements = await self._call(Job(row, attempt, **details)) or []
                 # After a commit, the receipt is stale, so a repetition changes nothing.
                 await self._commit([("ACKNOWLEDGE $1", [receipt]), *statements])
+            except asyncio.CancelledError:
+                with suppress(Error, TimeoutError):  # the job is then delivered again when its lock expires
+                    async with asyncio.timeout(_RELEASE_SECONDS):
+                        await self._give_back(receipt)
+                raise
+            except Postpone as request:
+                if not await self._give_back(receipt, request.seconds):
+                    await self._execute("RELEASE $1 DELAY $2", receipt, f"{request.seconds:f} seconds")
             except Reject as error:
                 await self._execute("REJECT $1 REASON $2", receipt, _reason(error))
             except Exception as error:
@@ -184,7 +243,7 @@ class AsyncWorker(_BaseWorker):
         self._client, self._handle = client, handle
 
     async def run(self) -> None:
-        """Is Worker.run. Canceling it cancels the running handlers, whose jobs are delivered again when their locks expire."""
+        """Is Worker.run. Canceling it cancels the running handlers, and releases their jobs without using an attempt."""
         await self._read_lock_timeout()
         for outcome in await asyncio.gather(*(self._loop() for _ in range(self._concurrency)), return_exceptions=True):
             if outcome:

@@ -3,4 +3,4 @@ export { Producer } from "./producer.js";
 export type { Change, Snapshot, SubscribeOptions, Update, View, Views } from "./subscription.js";
 export { MillraceError, type Options } from "./transport.js";
 export type { Column, Input, Row } from "./values.js";
-export { Reject, work, type Handler, type Job } from "./worker.js";
+export { Postpone, Reject, work, type Handler, type Job } from "./worker.js";

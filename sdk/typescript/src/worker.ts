@@ -7,10 +7,29 @@ import type { Row } from "./values.js";
 /** Thrown by a handler to make its job a dead letter at once. */
 export class Reject extends Error {}
 
-/** One delivery of a job. The first attempt is 1. */
+/** Thrown by a handler to have its job delivered again after some seconds, without using an attempt. */
+export class Postpone extends Error {
+  readonly seconds: number;
+
+  constructor(seconds = 0) {
+    if (!(seconds >= 0 && seconds <= 3650 * 86400)) throw new RangeError("seconds must be between 0 and ten years");
+    super(`postponed for ${seconds} seconds`);
+    this.seconds = seconds;
+  }
+}
+
+/** One delivery of a job. The first attempt is 1. A node of release 0.4.0 supplies only row and attempt. */
 export interface Job<T = Row> {
   row: T;
   attempt: number;
+  /** The same for all attempts, so it can be the idempotency key for another system. */
+  id?: string;
+  /** A time in ISO 8601. */
+  arrivedAt?: string;
+  key?: string;
+  headers?: Record<string, string | null>;
+  /** The lock's deadline at the delivery, in ISO 8601. The worker extends it. */
+  lockedUntil?: string;
 }
 
 /** Returning acknowledges the job, and throwing releases it. Returned statements commit with the acknowledgment, and so take effect exactly once. */
@@ -24,6 +43,11 @@ const recheckSeconds = 0.025;
 const timedOut = "57014";
 // A receipt is stale once it has been used, so a repetition changes nothing.
 const repeat = { idempotent: true };
+// The columns of RECEIVE for the fields of Job. Their aliases cannot be confused with the columns of a stream.
+const details = Object.entries({ id: "_job_id", arrivedAt: "_time", key: "_key", headers: "_headers", lockedUntil: "_locked_until" });
+const returning = ` RETURNING *, ${details.map(([field, column]) => `${column} AS "millrace.${field}"`).join(", ")}`;
+// How long the worker does without RETURNING after a node of release 0.4.0 has refused it.
+const unsupportedMs = 60_000;
 
 /**
  * Processes a queue's jobs, and extends their locks meanwhile. It finishes the running ones and resolves when the signal aborts.
@@ -40,12 +64,24 @@ export async function work<T = Row>(
   let lockSeconds = await readLockTimeout(client, name);
   const recheck = async (): Promise<number> => (lockSeconds = await readLockTimeout(client, name));
   let failure: unknown;
+  let plainUntil = 0;
+  const receive = async (): Promise<Row | undefined> => {
+    const statement = `RECEIVE FROM ${name} WAIT '1 second'`;
+    try {
+      if (performance.now() >= plainUntil) return (await client.execute(statement + returning, [], repeat)).rows[0];
+    } catch (error) {
+      if (!isUnsupported(error)) throw error;
+      plainUntil = performance.now() + unsupportedMs;
+    }
+    return (await client.execute(statement, [], repeat)).rows[0];
+  };
   const loop = async (): Promise<void> => {
     while (!signal?.aborted && !failure) {
       const known = lockSeconds;
       try {
-        const [row] = (await client.execute(`RECEIVE FROM ${name} WAIT '1 second'`, [], repeat)).rows;
-        if (row) await processJob(client, handle, row, keepLocked(client, row._receipt, known, recheck));
+        const row = await receive();
+        if (!row || (signal?.aborted && (await giveBack(client, row._receipt, 0)))) continue;
+        await processJob(client, handle, row, keepLocked(client, row._receipt, known, recheck));
       } catch (error) {
         const passing = error instanceof MillraceError && (error.temporary || error.repeatable || error.code === timedOut);
         if (passing || isStale(error)) client.warn(`queue ${name}: ${error}`);
@@ -59,6 +95,27 @@ export async function work<T = Row>(
 
 function isStale(error: unknown): boolean {
   return error instanceof MillraceError && error.reason === "STALE_RECEIPT";
+}
+
+function isUnsupported(error: unknown): boolean {
+  return error instanceof MillraceError && (error.code === "42601" || error.code === "0A000");
+}
+
+/** Releases a job without using an attempt, and returns false if the cluster cannot do that. */
+async function giveBack(client: Connection, receipt: unknown, seconds: number): Promise<boolean> {
+  try {
+    await client.execute("RELEASE $1 DELAY $2 WITHOUT ATTEMPT", [receipt, `${seconds.toFixed(6)} seconds`], repeat);
+    return true;
+  } catch (error) {
+    if (isUnsupported(error)) return false;
+    throw error;
+  }
+}
+
+function jobOf<T>(columns: Row, attempt: number): Job<T> {
+  const row = Object.fromEntries(Object.entries(columns).filter(([name]) => !details.some(([field]) => name === `millrace.${field}`)));
+  const known = details.map(([field]) => [field, columns[`millrace.${field}`] ?? undefined]);
+  return { ...Object.fromEntries(known), row: row as T, attempt };
 }
 
 async function readLockTimeout(client: Connection, name: string): Promise<number> {
@@ -96,10 +153,14 @@ function keepLocked(client: Connection, receipt: unknown, known: number, recheck
 
 async function processJob<T>(client: Connection, handle: Handler<T>, { _receipt, _attempt, ...row }: Row, stopExtending: () => void): Promise<void> {
   try {
-    const statements = await handle({ row: row as T, attempt: Number(_attempt) });
+    const statements = await handle(jobOf<T>(row, Number(_attempt)));
     await client.transaction([["ACKNOWLEDGE $1", [_receipt]], ...(Array.isArray(statements) ? statements : [])], repeat);
   } catch (error) {
     if (isStale(error)) throw error;
+    if (error instanceof Postpone) {
+      if (!(await giveBack(client, _receipt, error.seconds))) await client.execute("RELEASE $1 DELAY $2", [_receipt, `${error.seconds.toFixed(6)} seconds`], repeat);
+      return;
+    }
     const reason = String(error).replaceAll("\0", "").slice(0, 500);
     if (!(error instanceof Reject)) client.warn(`attempt ${_attempt} of a job has failed: ${reason}`);
     await client.execute(`${error instanceof Reject ? "REJECT" : "RELEASE"} $1 REASON $2`, [_receipt, reason], repeat);

@@ -6,7 +6,7 @@ import time
 import typing
 from decimal import Decimal
 
-from millrace import Client, Error, Producer, Reject, View, Worker
+from millrace import Client, Error, Postpone, Producer, Reject, View, Worker
 from rows import ShopItemsRow
 
 db = Client(sys.argv[1])
@@ -94,3 +94,25 @@ db.send("errands", [{"kind": "lower"}])
 worker = Worker(db, "urgent", handle_slowly)
 worker.run()
 assert db.query("SELECT n FROM numbers WHERE n = -10").rows == [{"n": -10}]
+
+# A postponed job keeps its ID and its attempt. So does one that arrives while the worker stops.
+deliveries = []
+
+
+def postpone_once(job):
+    deliveries.append(job)
+    if len(deliveries) == 1:
+        raise Postpone(0.05)
+    worker.stop()
+    db.send("calls", [{"kind": "late"}])
+
+
+db.execute("CREATE STREAM calls (kind TEXT) WITH (key = 'kind')")
+db.execute("CREATE QUEUE limited ON calls WITH (max_attempts = 1)")
+db.send("calls", [{"kind": "first"}])
+worker = Worker(db, "limited", postpone_once, concurrency=3)
+worker.run()
+first, second = deliveries
+assert (second.row, second.attempt, second.key, second.headers) == ({"kind": "first"}, 1, "first", {}), second
+assert first.id and first.id == second.id and first.arrived_at == second.arrived_at < first.locked_until < second.locked_until, deliveries
+assert db.query("SELECT kind, _state, _attempt FROM queue_jobs('limited')").rows == [{"kind": "late", "_state": "waiting", "_attempt": 0}]

@@ -158,9 +158,11 @@ async def workers():
         await asyncio.Event().wait()
 
     await db.send("requests", [{"kind": "canceled"}])
-    running = asyncio.create_task(AsyncWorker(db, "replies", cancel, concurrency=2).run())
+    running = asyncio.create_task(AsyncWorker(db, "replies", cancel).run())
     await failure(running, asyncio.CancelledError)
     await until(lambda: len(asyncio.all_tasks()) == 1)
+    assert handled[0].id and handled[0].arrived_at < handled[0].locked_until
+    assert (await db.query("SELECT _state, _attempt FROM queue_jobs('replies')")).rows == [{"_state": "waiting", "_attempt": 0}]
 
 
 def in_child(n):

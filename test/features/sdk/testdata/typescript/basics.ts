@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { setTimeout } from "node:timers/promises";
 
-import { Client, Producer, Reject, work } from "millrace";
+import { Client, Producer, Postpone, Reject, work } from "millrace";
 
 const db = new Client(process.argv[2]);
 const first = async (source) => {
@@ -76,3 +76,20 @@ await db.execute("CREATE QUEUE urgent ON errands WITH (lock_timeout = '25 hours'
 await db.send("errands", [{ kind: "lower" }]);
 await work(db, "urgent", handleSlowly, { signal: finish.signal });
 assert.deepEqual((await db.query("SELECT n FROM numbers WHERE n = -10")).rows, [{ n: -10 }]);
+
+// A postponed job keeps its ID and its attempt. So does one that arrives while the worker stops.
+const limit = new AbortController();
+const deliveries = [];
+async function postponeOnce(job) {
+  if (deliveries.push(job) === 1) throw new Postpone(0.05);
+  limit.abort();
+  await db.send("calls", [{ kind: "late" }]);
+}
+await db.execute("CREATE STREAM calls (kind TEXT) WITH (key = 'kind')");
+await db.execute("CREATE QUEUE limited ON calls WITH (max_attempts = 1)");
+await db.send("calls", [{ kind: "first" }]);
+await work(db, "limited", postponeOnce, { concurrency: 3, signal: limit.signal });
+const [postponed, repeated] = deliveries;
+assert.deepEqual(repeated, { ...postponed, row: { kind: "first" }, attempt: 1, key: "first", lockedUntil: repeated.lockedUntil });
+assert.ok(deliveries.length === 2 && postponed.id && Date.parse(postponed.arrivedAt) < Date.parse(postponed.lockedUntil));
+assert.deepEqual((await db.query("SELECT kind, _state, _attempt FROM queue_jobs('limited')")).rows, [{ kind: "late", _state: "waiting", _attempt: 0n }]);
