@@ -16,14 +16,14 @@ func (a *Analyzer) queueJobs(f *syntax.FromItem, e *env) (r *tree.Rel, cols []sc
 		return a.fromSubquery(f.UserDefined, e)
 	}
 	var q *sql.Queue
-	// The catalog does not record what depends on a queue, so a stored query could outlive its columns.
-	if !a.Live && !a.Stored && a.through == nil && len(a.policies) == 0 {
+	// The catalog does not record what depends on a queue, so a stored query could outlive its columns. The privileges are always the session's.
+	if !a.Live && !a.Stored && a.through == nil && a.rights.definer == nil && len(a.policies) == 0 {
 		if q, err = sql.FindQueue(a.catalog, f.Name); err != nil {
 			return nil, nil, err
 		}
 	}
 	if q == nil {
-		return nil, nil, a.Src.Unsupported(f.Pos(), "use it in an ad hoc query", "queue_jobs is not supported in the definition of a view, alert, sink or policy")
+		return nil, nil, a.Src.Unsupported(f.Pos(), "use it in an ad hoc query", "queue_jobs is not supported in the definition of a view, alert, sink, policy or SECURITY DEFINER function")
 	}
 	declared := len(q.Columns)
 	if f.Sub != nil {

@@ -83,6 +83,7 @@ func listing(a, b *session) {
 	for _, stored := range []string{"CREATE VIEW v AS", "CREATE MATERIALIZED VIEW v AS", "SUBSCRIBE TO"} {
 		b.fails("0A000", "%s (SELECT id FROM queue_jobs('q'))", stored)
 	}
+	b.fails("0A000", "CREATE FUNCTION f() RETURNS BIGINT LANGUAGE sql SECURITY DEFINER RETURN (SELECT count(*) FROM queue_jobs('q')); SELECT f()")
 	b.fails("0A000", "CREATE POLICY p ON s USING (id IN (SELECT id FROM queue_jobs('q')))")
 }
 
