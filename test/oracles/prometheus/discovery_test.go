@@ -41,7 +41,7 @@ scrape_configs:
   static_configs: [{targets: [%q], labels: {__meta_name: %s}}]
   relabel_configs: [{source_labels: [__meta_name], target_label: instance}]`, server.URL, address, static))
 	}
-	args := []string{"agent", "--addr", n.GRPC, "--data", dir, "--scrape", configure("s1")}
+	args := []string{"agent", "--addr", n.GRPC, "--data", dir, "--scrape", configure("s1"), "--report-targets"}
 	for name, want := range map[string]string{"fail": "status 502", "a": "job j: 2 targets"} {
 		instance.Store(name)
 		if got := run(process.Binary(t), append(args, "check")...); !strings.Contains(got, want) {
@@ -79,5 +79,5 @@ scrape_configs:
 	a.await(t, all, `{instance="b"} 2; {instance="s2"} 3`)
 	instance.Store("b")
 	a.await(t, all, `{instance="b"} 3; {instance="s2"} 3`)
-	awaitRows(t, n, "SELECT DISTINCT labels->>'instance' FROM metrics WHERE value IS NULL ORDER BY 1", "a; s1")
+	awaitRows(t, n, "SELECT DISTINCT labels->>'instance' FROM metrics WHERE value IS NULL AND name NOT LIKE 'millrace%' ORDER BY 1", "a; s1")
 }
