@@ -23,12 +23,24 @@ type desiredAccess struct {
 
 	objects     []object     // the desired ones that have an owner and privileges
 	exact       map[key]bool // those of them whose privileges and policies the project manages
-	statesRules bool         // it has a statement about the privileges or the protection of one of them
+	statesRules bool         // it has a statement about the privileges or the protection of one that is not a function
+	statesCalls bool         // it has one about who may call a function, or as whom a function runs
 	owned       map[key]bool // it states the owner
 
 	roles, groups []string              // that it creates or alters
 	members       map[object]string     // the resource groups that it states for roles and views; the objects have no IDs
 	shared        map[sharedGrant]level // including those that it has stated before, and now lacks
+}
+
+// states reports whether the project has a statement that makes it responsible for the rules of an object. GRANT EXECUTE covers only functions,
+// because earlier releases ignored it.
+func (a *desiredAccess) states(o object) bool {
+	return a.statesRules || a.statesCalls && o.kind == syntax.ObjectFunction
+}
+
+func isFunctionGrant(s *source) bool {
+	g, ok := s.parsed.(*syntax.Grant)
+	return ok && g.Kind == syntax.GrantOnFunction
 }
 
 // accessRank orders the access statements. It is 0 for a statement that is not one, or that a project cannot contain.
@@ -103,7 +115,9 @@ func (x *comparison) defineAccess(ctx context.Context, box *Sandbox, all []*sour
 		Snapshot: x.desired.Snapshot, objects: x.desired.securables(defined), exact: map[key]bool{}, owned: map[key]bool{},
 		members: map[object]string{}, shared: map[sharedGrant]level{},
 	}
-	x.access = a
+	if x.access = a; !catalog.Upgraded(x.current.State) {
+		all = slices.DeleteFunc(all, isFunctionGrant) // it has no effect yet
+	}
 	if len(all) > 0 {
 		if err := catalog.RequireUpgrade(x.current.State, "a project with roles, privileges, policies or resource groups"); err != nil {
 			return all[0].blame(err)
@@ -123,7 +137,7 @@ func (x *comparison) defineAccess(ctx context.Context, box *Sandbox, all []*sour
 		a.Snapshot = box.catalog()
 	}
 	for _, o := range a.objects {
-		if a.statesRules || marked(o) {
+		if a.states(o) || marked(o) {
 			a.exact[o.key()] = true
 		}
 	}
@@ -159,6 +173,9 @@ func (x *comparison) withoutRules(desired *internalv1.ClusterState) *internalv1.
 			was := current[access.Object{Class: on.Class, Name: old.name}]
 			if entry.Owner = was.GetOwner(); was != nil && x.project.Keep {
 				entry = proto.CloneOf(was)
+			}
+			if w := entry.Withheld; w.GetTransaction() == applyTransaction && len(w.Grants) > 0 { // only the apply has closed the function
+				entry.Grants = slices.DeleteFunc(entry.Grants, func(g *internalv1.Grant) bool { return access.Privilege(g.Privileges) == access.NoExecute })
 			}
 		}
 		entry.Class, entry.Name, entry.Withheld, entries[on] = on.Class, on.Name, nil, entry
@@ -242,7 +259,7 @@ func (x *comparison) noteAccessChange(s *source, change *internalv1.AccessChange
 	case *internalv1.AccessChange_SetOwner:
 		var o object
 		o, err = x.defined(c.SetOwner.Object.Class, c.SetOwner.Object.Name)
-		a.owned[o.key()] = true
+		a.owned[o.key()], a.statesCalls = true, a.statesCalls || isDefiner(x.desired.Snapshot, o)
 	case *internalv1.AccessChange_SetProtection:
 		_, err = x.defined(access.Relation, c.SetProtection.Relation)
 	case *internalv1.AccessChange_ChangePolicy:
@@ -263,8 +280,9 @@ func (x *comparison) noteAccessChange(s *source, change *internalv1.AccessChange
 				}
 				continue
 			}
+			a.statesCalls, a.statesRules = a.statesCalls || isFunctionGrant(s), a.statesRules || !isFunctionGrant(s)
 			// ON ALL TABLES IN SCHEMA means those of the project.
-			if a.statesRules = true; len(s.parsed.(*syntax.Grant).Names) > 0 && err == nil {
+			if len(s.parsed.(*syntax.Grant).Schemas) == 0 && err == nil {
 				_, err = x.defined(on.Class, on.Name)
 			}
 		}

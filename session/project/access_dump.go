@@ -41,8 +41,10 @@ func (ex *Executor) dumpAccess(project *internalv1.Project, in *inventory, dumpe
 		files: map[string][]string{}, roles: map[string]bool{}, groups: map[string]bool{},
 	}
 	objects := slices.DeleteFunc(in.securables(dumped), in.isUnreadChangelog)
-	// Without any privileges, it does not matter to others who owns an object, and the dump suits any role.
-	statesOwners := d.superuser || slices.ContainsFunc(objects, func(o object) bool { return len(rulesOf(in.Snapshot, o).grants) > 0 })
+	// If others can use nothing that reads with the privileges of its owner, the owners do not matter, and the dump suits any role.
+	statesOwners := d.superuser || slices.ContainsFunc(objects, func(o object) bool {
+		return len(rulesOf(in.Snapshot, o).grants) > 0 && (o.kind != syntax.ObjectFunction || isDefiner(in.Snapshot, o))
+	})
 	for _, o := range objects {
 		d.addObject(o, statesOwners)
 	}
@@ -68,7 +70,7 @@ func (in *inventory) isUnreadChangelog(o object) bool {
 var timeLiteral = regexp.MustCompile(`'[^']*\d[-/:.]\d`)
 
 func (d *accessDump) addObject(o object, statesOwner bool) {
-	change := ruleChange{c: d.Snapshot, o: o, want: rulesOf(d.Snapshot, o)}
+	change := ruleChange{c: d.Snapshot, o: o, have: rulesOf(d.Snapshot, object{kind: o.kind}), want: rulesOf(d.Snapshot, o)}
 	want, file := &change.want, accessDirectory+d.pathOf(o)
 	if owner := d.Policy.Role(want.owner); !statesOwner || owner.GetSuperuser() || o.implicit && o.kind != syntax.ObjectSequence {
 		want.owner = ""

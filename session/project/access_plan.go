@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/catalog/depgraph"
+	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/sql/syntax"
 )
@@ -91,7 +91,7 @@ func (p *accessPhase) plan(ctx context.Context, phase *[]statement) error {
 	var changes []ruleChange
 	for _, o := range p.access.objects {
 		if existing, ok := p.counterpart(in, o); ok {
-			changes = append(changes, ruleChange{o: existing, want: p.rulesFor(o, existing, settled)})
+			changes = append(changes, ruleChange{o: existing, want: p.rulesFor(o, existing, settled), isFinal: p.access.exact[o.key()] && !p.mustWait(o)})
 		}
 	}
 	for _, step := range ruleSteps {
@@ -237,6 +237,29 @@ func (m *migration) dropSuspendedPolicies(ctx context.Context) error {
 	return nil
 }
 
+// applyTransaction is the Withheld.Transaction of a new SECURITY DEFINER function. Real transactions have odd IDs, so no COMMIT releases it.
+const applyTransaction = 2
+
+// withholdPrivileges keeps the new objects of the deployment from getting privileges before the project's rules apply to them.
+func (m *migration) withholdPrivileges() {
+	for _, change := range m.deployment.GetChanges() {
+		function := object{kind: syntax.ObjectFunction, name: change.GetCreateFunction().GetDef().GetName()}
+		if m.access.exact[function.key()] && isDefiner(m.desired.Snapshot, function) {
+			change.Withhold = &internalv1.Withheld{Transaction: applyTransaction}
+		} else if m.project.DropsProtected {
+			change.Withhold = &internalv1.Withheld{ProtectedOrigin: true}
+		}
+	}
+}
+
+// restrictCalls returns the statement that must directly follow the creation of a function outside a deployment, if any.
+func (m *migration) restrictCalls(o object) []string {
+	if !m.access.exact[o.key()] || !isDefiner(m.desired.Snapshot, o) || rulesOf(m.access.Snapshot, o).grants[everybody].held != 0 {
+		return nil
+	}
+	return grants{everybody: {held: access.Execute}}.statements(m.desired.Snapshot, o, true)
+}
+
 // runBatch runs access statements in a sandbox, and proposes their changes as one command.
 func (ex *Executor) runBatch(ctx context.Context, batch []statement) error {
 	box := ex.newSandbox(ex.Catalog.Snapshot())
@@ -261,17 +284,19 @@ func (m *migration) noteAccess(context.Context) error {
 	for _, o := range m.access.objects {
 		old, existed := m.counterpart(m.current, o)
 		if !existed {
-			old = object{}
+			old = object{kind: o.kind}
 		}
 		change := ruleChange{c: m.desired.Snapshot, o: o, have: rulesOf(m.current.Snapshot, old)}
-		change.want, change.have.withheld = m.desiredRules(o, change.have), nil
-		if creates = creates || !existed && m.access.exact[o.key()]; old.implicit {
+		change.want = m.desiredRules(o, change.have)
+		losses := change.losses(m.project.Keep || m.isMarked(o.accessRecord()))
+		change.have.withheld = nil // they are not in effect
+		if creates = creates || !existed && m.access.exact[o.key()] && o.kind != syntax.ObjectFunction; old.implicit {
 			change.o = old
 		}
 		for _, text := range change.statements() {
 			all = append(all, statementFor{change.o, text})
 		}
-		if losses := change.losses(m.project.Keep || m.isMarked(o.accessRecord())); losses != nil {
+		if losses != nil {
 			c := m.note(change.o, actionAlter)
 			c.losses = append(c.losses, losses...)
 		}
@@ -290,8 +315,9 @@ func (m *migration) noteAccess(context.Context) error {
 	if creates && len(m.current.State.Access.GetDefaults()) > 0 && !m.dropsProtected {
 		m.warnings = append(m.warnings, "default privileges do not apply to the relations that this plan creates, because the project states their privileges")
 	}
-	// That withholds the default privileges.
-	m.dropsProtected = m.dropsProtected || len(m.access.exact) > 0 && catalog.Upgraded(m.current.State)
+	for _, o := range m.access.objects { // that withholds the default privileges
+		m.dropsProtected = m.dropsProtected || m.access.exact[o.key()] && o.kind != syntax.ObjectFunction
+	}
 	return nil
 }
 
@@ -305,13 +331,15 @@ func (r ruleChange) losses(managed bool) (out []string) {
 	add(r.have.rowSecurity && !r.want.rowSecurity, "its row-level security")
 	add(r.have.force && !r.want.force, "the row-level security of its owner")
 	add(r.have.audit && !r.want.audit, "the audit of its reads")
+	isOpened := r.o.kind == syntax.ObjectFunction && r.want.grants[everybody].held&^(r.have.grants[everybody].held|r.have.withheld[everybody].held) != 0
+	add(isOpened, "the restriction of its callers")
 	for _, name := range otherPolicies(r.have, r.want) {
 		_, stays := r.want.policies[name]
 		add(r.have.policies[name].restrictive && !r.want.policies[name].restrictive || !stays && !managed, fmt.Sprintf("its policy %q", name))
 	}
 	var roles []string
 	for who := range r.have.grants.without(r.want.grants) {
-		if !managed && who.role != r.want.owner {
+		if !managed && who.role != r.want.owner && (who != everybody || r.o.kind != syntax.ObjectFunction) { // that is revoked only by a statement
 			roles = append(roles, roleText(who.role))
 		}
 	}

@@ -27,6 +27,8 @@ type accessRules struct {
 // grantee is a role on a whole object, or on one column.
 type grantee struct{ role, column string }
 
+var everybody = grantee{role: access.PublicRole}
+
 // privileges are those of a grantee, from all grantors.
 type privileges struct{ held, grantable access.Privilege }
 
@@ -72,19 +74,25 @@ func (in *inventory) securables(objects []object) (out []object) {
 	return out
 }
 
-// rulesOf returns the rules of an object. The zero object has none.
+// rulesOf returns the rules of an object. For an object without a name, they are those of a new one.
 func rulesOf(c *catalogcache.Snapshot, o object) accessRules {
 	on, r := o.accessObject(), accessRules{grants: grants{}, withheld: grants{}, policies: map[string]policy{}}
 	if id := c.Policy.Owner(on); id != 0 {
 		r.owner = authz.RoleName(c.Policy, id)
 	}
-	if o.name == "" || o.kind == syntax.ObjectFunction || o.kind == syntax.ObjectType || o.kind == syntax.ObjectDomain { // every role may use these
+	if o.kind == syntax.ObjectType || o.kind == syntax.ObjectDomain { // every role may use these
 		return r
+	}
+	valid := access.All(on.Class)
+	if o.kind == syntax.ObjectFunction {
+		if valid = access.Execute; access.PublicExecutes(c.Policy.Grants(on)) {
+			r.grants[everybody] = privileges{held: access.Execute}
+		}
 	}
 	add := func(to grants, column string, list []*internalv1.Grant) {
 		for _, g := range list {
-			if who := (grantee{authz.RoleName(c.Policy, g.Role), column}); who.role != r.owner {
-				to[who] = privileges{to[who].held | access.Privilege(g.Privileges), to[who].grantable | access.Privilege(g.Grantable)}
+			if who := (grantee{authz.RoleName(c.Policy, g.Role), column}); who.role != r.owner && access.Privilege(g.Privileges)&valid != 0 {
+				to[who] = privileges{to[who].held | access.Privilege(g.Privileges)&valid, to[who].grantable | access.Privilege(g.Grantable)&valid}
 			}
 		}
 	}
@@ -92,7 +100,9 @@ func rulesOf(c *catalogcache.Snapshot, o object) accessRules {
 		return r
 	}
 	entry := c.Policy.Protection(o.name)
-	add(r.withheld, "", entry.GetWithheld().GetGrants())
+	if o.kind != syntax.ObjectFunction || entry.GetWithheld().GetTransaction() == applyTransaction {
+		add(r.withheld, "", entry.GetWithheld().GetGrants())
+	}
 	for _, column := range entry.GetColumns() {
 		add(r.grants, column.Name, column.Grants)
 	}
@@ -101,6 +111,12 @@ func rulesOf(c *catalogcache.Snapshot, o object) accessRules {
 		r.policies[p.Def.Name] = policy{p.View.ID, p.Def.Restrictive, policyClauses(c, c.ByName[o.name], p)}
 	}
 	return r
+}
+
+// isDefiner reports whether an object is a function with SECURITY DEFINER.
+func isDefiner(c *catalogcache.Snapshot, o object) bool {
+	def, f := c.Function(o.name)
+	return o.kind == syntax.ObjectFunction && def != nil && f.Definer
 }
 
 func roleText(name string) string {
@@ -222,7 +238,7 @@ func privilegesOn(c *catalogcache.Snapshot, o object, p access.Privilege, column
 	case columns[0] != "":
 		list := " (" + syntax.NameList(columns) + ")"
 		return strings.ReplaceAll(p.String(), ",", list+",") + list + " ON " + qualified(c, o.name)
-	case o.key().space != "":
+	case o.key().space != "" || o.kind == syntax.ObjectFunction:
 		return p.String() + " ON " + reference(c, o)
 	case o.kind == syntax.ObjectSequence && p&^(access.Select|access.Insert|access.Update) == 0:
 		return strings.Replace(p.String(), "INSERT", "USAGE", 1) + " ON " + reference(c, o)
@@ -238,6 +254,7 @@ type ruleChange struct {
 	c          *catalogcache.Snapshot
 	o          object
 	have, want accessRules
+	isFinal    bool // want is what the project states, and not a step towards it
 }
 
 var ruleSteps = []func(ruleChange) []string{ruleChange.setOwner, ruleChange.revoke, ruleChange.protect, ruleChange.grant}
@@ -261,6 +278,8 @@ func (r ruleChange) revoke() []string {
 	out := r.have.grants.without(r.want.grants).statements(r.c, r.o, true)
 	if r.want.rowSecurity != r.have.rowSecurity { // that releases the withheld default privileges
 		out = append(out, r.have.withheld.statements(r.c, r.o, true)...)
+	} else if r.o.kind == syntax.ObjectFunction && r.isFinal { // it no longer counts as new
+		out = append(out, r.have.withheld.without(r.want.grants).statements(r.c, r.o, true)...)
 	}
 	return out
 }

@@ -137,7 +137,7 @@ func (x *comparison) adopt(ctx context.Context, done bool) error {
 	}
 	for _, o := range x.access.objects {
 		switch marked := x.isMarked(o.accessRecord()); {
-		case x.access.statesRules && !x.project.Keep, marked && (x.project.Keep || !done):
+		case x.access.states(o) && !x.project.Keep, marked && (x.project.Keep || !done):
 			record(o.accessRecord(), 0)
 		case marked:
 			stays[o.accessRecord()] = false

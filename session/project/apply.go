@@ -131,12 +131,8 @@ func (ex *Executor) step(ctx context.Context, s Session, job *internalv1.Job, pr
 			if job.Step == stepFinish {
 				return m.adopt(ctx, true)
 			}
+			m.withholdPrivileges()
 			done.Deployment = m.deployment
-			for _, change := range m.deployment.GetChanges() {
-				if project.DropsProtected {
-					change.Withhold = &internalv1.Withheld{ProtectedOrigin: true}
-				}
-			}
 			return nil
 		}
 		if job.Step == stepPrepare && m.dropsEarly {

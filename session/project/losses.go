@@ -8,13 +8,16 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/catalog"
+	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/peers"
+	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/session/ddl"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -95,6 +98,9 @@ func (m *migration) assess(ctx context.Context) error {
 		if existed && old.key().space == "" && c.action != actionRecreate {
 			m.warnings = append(m.warnings, m.current.AddedColumnWarnings(m.current.ByName[old.name], m.box.catalog().ByName[c.name])...)
 		}
+		if old.kind == syntax.ObjectPlainView && c.action != actionDrop && isInvoker(m.current.Snapshot, c.name) && !isInvoker(m.desired.Snapshot, c.name) {
+			c.losses = append(c.losses, "its option security_invoker, which applies the privileges and policies of its readers")
+		}
 		if c.action == actionRecreate && (old.isQuery() || old.hasLog()) {
 			loss := "its subscribers"
 			if !m.statesAllRules(old) {
@@ -123,6 +129,11 @@ func (m *migration) assess(ctx context.Context) error {
 	return nil
 }
 
+func isInvoker(c *catalogcache.Snapshot, name string) bool {
+	view := c.ByName[name]
+	return view != nil && view.Kind == syntax.ObjectPlainView && parser.ViewOptionsOf(view.Text).Invoker
+}
+
 // statesAllRules reports whether the project decides on all the rules that a relation has after it is recreated.
 func (m *migration) statesAllRules(o object) bool {
 	return m.access.exact[o.key()] && !m.project.Keep && (m.current.Policy.IsSuperuser(m.Auth.Current()) || !m.current.Policy.Protection(o.name).GetAuditReads())
@@ -140,6 +151,9 @@ func (m *migration) lostRules(o object) (rules []string) {
 	}
 	if len(entry.GetColumns()) > 0 {
 		rules = append(rules, "its column privileges")
+	}
+	if !access.PublicExecutes(entry.GetGrants()) && !m.access.states(o) {
+		rules = append(rules, "the restriction of its callers")
 	}
 	if entry.GetAuditReads() {
 		rules = append(rules, "the audit of its reads")

@@ -43,7 +43,7 @@ func (m *migration) reconcile(ctx context.Context, o object, have *inventory) er
 	case !exists && o.implicit:
 		return fault.New(fault.NotFound, "%v has not been created", o)
 	case !exists:
-		if err = m.add(ctx, o, text); err == nil {
+		if err = m.add(ctx, o, append([]string{text}, m.restrictCalls(o)...)...); err == nil {
 			m.note(o, actionCreate)
 		}
 	case !o.hasLog():

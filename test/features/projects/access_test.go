@@ -28,6 +28,10 @@ GRANT SELECT ON totals TO sales; ALTER TABLE totals ENABLE ROW LEVEL SECURITY; C
 CREATE MATERIALIZED VIEW history AS WITH c AS CHANGELOG FROM orders SELECT count(*) > 0 AS changed FROM c; GRANT SELECT ON orders_changelog TO app;
 CREATE TABLE notes (text TEXT); ALTER TABLE notes OWNER TO app; ALTER TABLE notes ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY;
 CREATE STREAM tasks (n INT); CREATE QUEUE work ON tasks; GRANT INSERT ON tasks TO app; ALTER QUEUE work OWNER TO app; GRANT SELECT, UPDATE ON work TO bob;
+CREATE FUNCTION visible() RETURNS BIGINT LANGUAGE sql SECURITY DEFINER SET search_path = '' AS 'SELECT count(*) FROM public.orders';
+ALTER FUNCTION visible() OWNER TO app; REVOKE EXECUTE ON FUNCTION visible() FROM PUBLIC; GRANT EXECUTE ON FUNCTION visible() TO interns;
+CREATE FUNCTION payroll() RETURNS BIGINT LANGUAGE sql AS 'SELECT sum(salary) FROM hr.staff'; ALTER FUNCTION payroll() SECURITY DEFINER;
+CREATE VIEW as_reader AS SELECT id FROM orders; ALTER VIEW as_reader SET (security_invoker); GRANT SELECT ON as_reader TO PUBLIC;
 CREATE DOMAIN positive AS INT CHECK (VALUE > 0); ALTER DOMAIN positive OWNER TO app`
 
 const protectedRows = `INSERT INTO hr.staff VALUES ('ana', 'east', 1), ('bob', 'west', 2); INSERT INTO notes VALUES ('secret');
@@ -40,7 +44,7 @@ func abilities(n *process.Node) (out string) {
 			"SELECT * FROM orders ORDER BY 1", "SELECT * FROM by_app ORDER BY 1", "SELECT * FROM totals ORDER BY 1", "SELECT * FROM notes", "SELECT count(*) FROM history",
 			"SELECT name FROM hr.staff ORDER BY 1", "SELECT salary FROM hr.staff ORDER BY 1", "UPDATE orders SET total = total WHERE total < 100 RETURNING id",
 			"UPDATE orders SET region = region", "INSERT INTO orders (region, total) VALUES ('north', 1)", "INSERT INTO tasks VALUES (1)", "CREATE VIEW mine AS SELECT 1",
-			"COMMENT ON FUNCTION is_minor(INT) IS NULL", "ALTER QUEUE work SET (max_attempts = 3)",
+			"SELECT visible()", "SELECT payroll()", "SELECT * FROM as_reader ORDER BY 1", "COMMENT ON FUNCTION is_minor(INT) IS NULL", "ALTER QUEUE work SET (max_attempts = 3)",
 		} {
 			rows, err := n.Try("SET ROLE " + role + "; " + statement)
 			out += fmt.Sprintf("%s: %s: %v %v\n", role, statement, rows, err)
@@ -70,7 +74,10 @@ func TestDumpIsAsProtectedAsItsOrigin(t *testing.T) {
 			t.Errorf("only one cluster (the new one: %v) has %s", inNew, line)
 		}
 	}
-	for _, known := range []string{"bob: SELECT * FROM orders ORDER BY 1: [[3 west 20]] <nil>", "interns: SELECT * FROM by_app ORDER BY 1: [[3] [4]] <nil>"} {
+	for _, known := range []string{
+		"bob: SELECT * FROM orders ORDER BY 1: [[3 west 20]] <nil>", "interns: SELECT * FROM by_app ORDER BY 1: [[3] [4]] <nil>",
+		"interns: SELECT visible(): [[2]] <nil>", "ana: SELECT visible(): [] ERROR: permission denied", "ana: SELECT * FROM as_reader ORDER BY 1: [[1] [2]] <nil>",
+	} {
 		if !strings.Contains(got, known) {
 			t.Errorf("%s\nlacks %s", got, known)
 		}
