@@ -2,6 +2,7 @@ package pgcatalog
 
 import (
 	"maps"
+	"slices"
 	"strings"
 
 	"github.com/millrace/millrace/internal/access"
@@ -163,6 +164,7 @@ func (t privilegeTest) has(x *execution, role uint64, self bool, a []Value) bool
 	}
 	var on access.Object
 	var onColumns access.Privilege
+	wanted := strings.ToUpper(text(a[len(a)-1]))
 	switch t.reg {
 	case oidRegrole:
 		of, _ := x.rights.roleNamed(a[0])
@@ -175,12 +177,16 @@ func (t privilegeTest) has(x *execution, role uint64, self bool, a []Value) bool
 			}
 		})
 		if on.Name == "pg_catalog" || on.Name == "information_schema" {
-			return !strings.Contains(strings.ToUpper(text(a[len(a)-1])), "CREATE")
+			return !strings.Contains(wanted, "CREATE")
 		}
 	case oidRegclass:
 		oid, _ := x.toReg(a[0], t.reg)
 		r := x.relation(oid)
-		if r == nil { // a system's table, or a sequence, which INSERT uses by itself
+		if i := slices.IndexFunc(x.sequences(), func(q *sequence) bool { return q.oid == oid }); i >= 0 {
+			on, wanted = x.sequences()[i].relation().object(), strings.ReplaceAll(wanted, "USAGE", "INSERT")
+			break
+		}
+		if r == nil { // a system's table
 			return true
 		}
 		on = r.object()
@@ -201,8 +207,8 @@ func (t privilegeTest) has(x *execution, role uint64, self bool, a []Value) bool
 		on = f.object()
 	}
 	has, grantable := p.Privileges(role, on)
-	for want := range strings.SplitSeq(text(a[len(a)-1]), ",") {
-		want, option := strings.CutSuffix(strings.ToUpper(strings.TrimSpace(want)), " WITH GRANT OPTION")
+	for want := range strings.SplitSeq(wanted, ",") {
+		want, option := strings.CutSuffix(strings.TrimSpace(want), " WITH GRANT OPTION")
 		if is := access.ParsePrivilege(want); (has|onColumns)&is != 0 && (!option || grantable&is != 0) {
 			return true
 		}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgtype"
 
+	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql/syntax"
 )
@@ -144,13 +145,20 @@ func fillSequences(x *execution, add func(row)) {
 	}
 }
 
+// showsLastValue reports whether a sequence has been used, and the role has SELECT or USAGE on it. USAGE is stored as INSERT.
+func (x *execution) showsLastValue(q *sequence) bool {
+	r := x.rights
+	has, _ := r.policy.Privileges(r.who.Role, q.relation().object())
+	return q.Taken && (r.policy.IsSuperuser(r.who) || has&(access.Select|access.Insert) != 0)
+}
+
 func fillSequenceList(x *execution, add func(row)) {
 	for _, q := range x.sequences() {
 		r := row{
 			"schemaname": q.relation().schema(), "sequencename": q.Name, "sequenceowner": x.rights.ownerName(q.relation()), "data_type": int64(q.typ()), "start_value": q.Start, "min_value": q.Min,
 			"max_value": q.Max, "increment_by": q.Increment, "cycle": q.Cycle, "cache_size": int64(1),
 		}
-		if q.Taken {
+		if x.showsLastValue(q) {
 			r["last_value"] = q.Last
 		}
 		add(r)
@@ -239,7 +247,7 @@ func serialSequence(x *execution, a []Value) (Value, error) {
 func addNumbered(f map[string]function) {
 	f["pg_sequence_last_value"] = function{result: pgtype.Int8OID, args: []uint32{oidRegclass}, least: 1, most: 1, call: func(x *execution, a []Value) (Value, error) {
 		for _, q := range x.sequences() {
-			if q.oid == a[0] && q.Taken {
+			if q.oid == a[0] && x.showsLastValue(q) {
 				return q.Last, nil
 			}
 		}

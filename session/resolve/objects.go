@@ -19,7 +19,6 @@ func Table(c sql.Catalog, name string) (*sql.Object, error) {
 	return o, nil
 }
 
-// FindFunction returns the signature of the function that a statement names.
 // FindFunction returns the signature of an existing function. c is a catalogcache.Snapshot.
 func FindFunction(c sql.Catalog, f *syntax.FunctionName) (string, error) {
 	known := c.(*catalogcache.Snapshot)
