@@ -15,7 +15,7 @@ import (
 
 const (
 	// shownJobs and shownLetters are the rows of the lists on a queue's page.
-	shownJobs, shownLetters = "50", "20"
+	shownJobs, shownLetters = "20", "20"
 	// shownValue is the number of characters of a value in those lists.
 	shownValue = 200
 )
@@ -96,7 +96,7 @@ func (h *queueHandler) addLists(r *http.Request, p *queuePage, state string) {
 	var reading sync.WaitGroup
 	if h.authorizer.Can(ctx, ChangeJobs, p.Name) || h.authorizer.Can(ctx, Select, p.Name) && h.authorizer.Can(ctx, Select, p.Queue["source"]) {
 		reading.Go(func() {
-			p.Jobs, _ = h.sql.list(ctx, "SELECT * FROM queue_jobs("+sqlText(sqlName(p.Name))+")"+where+" LIMIT "+shownJobs)
+			p.Jobs, _ = h.sql.list(ctx, "SELECT * FROM queue_jobs("+sqlText(p.Name)+")"+where+" LIMIT "+shownJobs)
 			slices.SortStableFunc(p.Jobs.Rows, func(a, b entry) int {
 				return cmp.Or(timeOf(a[sql.JobDueAt]).Compare(timeOf(b[sql.JobDueAt])), cmp.Compare(len(a[sql.JobID]), len(b[sql.JobID])), cmp.Compare(a[sql.JobID], b[sql.JobID]))
 			})

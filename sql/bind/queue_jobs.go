@@ -15,6 +15,9 @@ func (a *Analyzer) queueJobs(f *syntax.FromItem, e *env) (r *tree.Rel, cols []sc
 	if a.callsUserDefined(f) {
 		return a.fromSubquery(f.UserDefined, e)
 	}
+	if f.Name == "" {
+		return nil, nil, a.Src.Fail(f.Pos(), syntax.StateNoFunction, "write queue_jobs('queue')", "the argument of queue_jobs must be the name of a queue in single quotes")
+	}
 	var q *sql.Queue
 	// The catalog does not record what depends on a queue, so a stored query could outlive its columns. The privileges are always the session's.
 	if !a.Live && !a.Stored && a.through == nil && a.rights.definer == nil && len(a.policies) == 0 {

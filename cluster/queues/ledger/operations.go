@@ -59,7 +59,7 @@ func (l *Ledger) Operate(now int64, op Operation, selected []Selection, records 
 	l.pruneExcluded()
 	// Rescheduled jobs may stay in the window for long, so they must leave room for those that are due.
 	room = min(room, MaxJobs/2-l.timers.Len())
-	c, had := locator{Ledger: l}, len(l.jobs)
+	c, had, ranges := locator{Ledger: l}, len(l.jobs), len(l.excluded)
 	var added []ids.Offset
 	for _, s := range selected {
 		j, r := l.jobs[s.Offset], records[s.Offset]
@@ -78,7 +78,12 @@ func (l *Ledger) Operate(now int64, op Operation, selected []Selection, records 
 		}
 		// In an ordered queue, Fold may later extend a range of followers over a canceled job.
 		if j == nil || op == Cancel && l.Options.Ordered {
-			if full = len(l.excluded)+len(added) >= MaxExcluded || op != Cancel && len(l.jobs)-had >= room; full {
+			// An offset that extends a range is always accepted, so that all jobs can be canceled even at the limit.
+			extends := l.excluded.Intersects(max(s.Offset, 1)-1, s.Offset+2) || len(added) > 0 && added[len(added)-1] == s.Offset-1
+			if !extends {
+				ranges++
+			}
+			if full = !extends && ranges > MaxExcluded || op != Cancel && len(l.jobs)-had >= room; full {
 				break
 			}
 			added = append(added, s.Offset)

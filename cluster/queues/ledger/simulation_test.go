@@ -451,3 +451,22 @@ func TestOneKeyTakesNoPlaceFromOthers(t *testing.T) {
 		t.Errorf("the window has %d jobs, and %d are unstored: %+v", l.Len(), l.Unstored(), stats)
 	}
 }
+
+func TestAllJobsCanBeCanceledAtTheLimit(t *testing.T) {
+	const jobs = 3 * MaxExcluded
+	l := New()
+	l.Index(1, nil, jobs, jobs, 0)
+	cancel := func(step ids.Offset) (int, bool) {
+		selected, records := []Selection{}, map[ids.Offset]*Record{}
+		for o := ids.Offset(0); o < jobs; o += step {
+			selected, records[o] = append(selected, Selection{Offset: o}), &Record{Offset: o, Op: Insert, Arrival: 1}
+		}
+		return l.Operate(1, Cancel, selected, records, 0)
+	}
+	if changed, full := cancel(2); changed != MaxExcluded || !full {
+		t.Fatalf("canceled %d scattered jobs; full: %v", changed, full)
+	}
+	if _, full := cancel(1); full || l.Stats(1).Backlog != 0 || len(l.excluded) != 1 {
+		t.Errorf("%d jobs and %d ranges remain; full: %v", l.Stats(1).Backlog, len(l.excluded), full)
+	}
+}

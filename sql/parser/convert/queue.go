@@ -11,21 +11,23 @@ import (
 	"github.com/millrace/millrace/sql/syntax"
 )
 
-// queueJobs converts queue_jobs('queue').
+// queueJobs converts queue_jobs('queue'). After other arguments, which may be for a user-defined function, the item has no name.
 func (c *converter) queueJobs(f *syntax.FromItem, fn *pgquery.FuncCall, args []syntax.Expr) (_ *syntax.FromItem, err error) {
 	stored, qualified := c.functionAt(fn, f.NameAt)
-	var name *syntax.Constant
-	if len(args) == 1 {
-		name, _ = args[0].(*syntax.Constant)
-	}
-	if qualified || name == nil || name.Kind != syntax.LitString {
+	if qualified {
 		return c.oneRow(f, fn)
 	}
 	if stored != "" {
 		f.UserDefined, err = c.oneRow(new(*f), fn)
 	}
-	f.Kind, f.NameAt, f.Alias = syntax.FromQueue, name.Pos(), cmp.Or(f.Alias, f.Name)
-	f.Name, _ = c.nameArgument(name)
+	f.Kind, f.Name, f.Alias = syntax.FromQueue, "", cmp.Or(f.Alias, f.Name)
+	if len(args) != 1 {
+		return f, err
+	}
+	if name, ok := args[0].(*syntax.Constant); ok && name.Kind == syntax.LitString {
+		f.Name, _ = c.nameArgument(name)
+		f.NameAt = name.Pos()
+	}
 	return f, err
 }
 

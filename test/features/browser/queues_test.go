@@ -43,7 +43,7 @@ func (p *pagesTest) queues(t *testing.T, b *tab) {
 	b.follow("Redrive dead letter 0")
 	b.follow("Redrive")
 	b.shows("already been redriven")
-	b.expected("409")
+	b.expected("400")
 	b.follow("Back")
 	b.follow("Cancel job " + letter)
 	b.follow("Cancel the job")

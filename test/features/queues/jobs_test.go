@@ -79,12 +79,14 @@ func listing(a, b *session) {
 	b.expect("9000", "SELECT count(*) FROM (SELECT id FROM queue_jobs('q') WHERE id %% 2 = 0 LIMIT 9000 OFFSET 5000) AS some_jobs")
 	b.expect("29999", "WITH j AS MATERIALIZED (SELECT id FROM queue_jobs('q')) SELECT count(*) FROM j, (SELECT id FROM j LIMIT 1) AS one")
 	b.fails("42P01", "SELECT * FROM queue_jobs('missing')")
+	b.fails("42883", "SELECT * FROM queue_jobs(1)")
 	b.fails("42809", "SELECT * FROM queue_jobs('s')")
 	for _, stored := range []string{"CREATE VIEW v AS", "CREATE MATERIALIZED VIEW v AS", "SUBSCRIBE TO"} {
 		b.fails("0A000", "%s (SELECT id FROM queue_jobs('q'))", stored)
 	}
 	b.fails("0A000", "CREATE FUNCTION f() RETURNS BIGINT LANGUAGE sql SECURITY DEFINER RETURN (SELECT count(*) FROM queue_jobs('q')); SELECT f()")
 	b.fails("0A000", "CREATE POLICY p ON s USING (id IN (SELECT id FROM queue_jobs('q')))")
+	b.expect("1 2", "CREATE FUNCTION queue_jobs(name TEXT) RETURNS INT LANGUAGE sql RETURN length(name); SELECT * FROM queue_jobs('q') UNION ALL SELECT * FROM queue_jobs('q' || 'q') ORDER BY 1")
 }
 
 // drain acknowledges all available jobs, and returns their number and the sum of their first columns.
