@@ -2,6 +2,7 @@ package bind
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
@@ -56,6 +57,10 @@ func (b *Binder) shadowed(e *syntax.CastTo) *syntax.CastTo {
 	t := b.userType(e.Shadow.Name)
 	// A stored text keeps the built-in type if it was defined without this one. Views of earlier releases do not list types, so their age decides.
 	if t == nil || b.src.Ignores != nil && b.src.Ignores(t.ID) && (b.a == nil || b.a.through == nil || b.a.through.ID < t.ID) {
+		return e
+	}
+	// Another role must not get the values of a SECURITY DEFINER function by creating a domain with a check.
+	if b.withinDefiner() && b.calling != nil && b.calling.fn.ID != 0 && b.calling.fn.ID < t.ID && !strings.Contains(t.Name, ".") {
 		return e
 	}
 	if b.a != nil && !slices.Contains(b.a.used, t.ID) {

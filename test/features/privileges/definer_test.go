@@ -61,3 +61,14 @@ func TestNewDefinerWaitsForCommit(t *testing.T) {
 		ann.expect(call, "admin")
 	}
 }
+
+func TestDefinerIgnoresOtherRolesObjects(t *testing.T) {
+	t.Parallel()
+	c := start(t)
+	ann := c.role("ann", "CREATE ON SCHEMA public")
+	ann.do("CREATE FUNCTION lower(t TEXT) RETURNS TEXT RETURN 'redirected'")
+	c.admin.do(`CREATE TABLE t (note TEXT); INSERT INTO t VALUES ('Ab');
+		CREATE FUNCTION f() RETURNS TEXT LANGUAGE sql SECURITY DEFINER SET search_path = '' AS 'SELECT lower(note) || upper(note) || note::tsvector::text FROM public.t'`)
+	ann.do("CREATE FUNCTION upper(t TEXT) RETURNS TEXT RETURN 'redirected'; CREATE DOMAIN tsvector AS TEXT CHECK (VALUE::int > 0); CREATE TEMP TABLE t (note TEXT)")
+	ann.expect("SELECT f()", "abAB'Ab'")
+}
