@@ -193,6 +193,9 @@ func (m *migration) lostWith(o object, action string) (losses []string) {
 		losses = []string{fmt.Sprintf("all its rows (%d now)", m.sizes.of[o.id].rows)}
 	case syntax.ObjectQueue:
 		losses = []string{"the state of its jobs, and its dead letters"}
+		if c.Queue(o.name).GetPaused() && action == actionRecreate {
+			losses = append(losses, "its pause, so that workers receive jobs again")
+		}
 	case syntax.ObjectSink:
 		losses = []string{"its position"}
 	case syntax.ObjectSequence:

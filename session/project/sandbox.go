@@ -1,6 +1,7 @@
 package project
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -20,6 +21,7 @@ type Sandbox struct {
 	txn.Leader
 
 	session Session
+	role    uint64 // of the session; that of a job does not attribute its commands
 	tick    ids.Tick
 	draft   *internalv1.Deployment     // if not nil, it receives the commands
 	by      uint64                     // the role of the last command
@@ -28,7 +30,7 @@ type Sandbox struct {
 }
 
 func (ex *Executor) newSandbox(c *catalogcache.Snapshot) *Sandbox {
-	box := &Sandbox{Leader: ex.Leader}
+	box := &Sandbox{Leader: ex.Leader, role: ex.Auth.Current().Role}
 	box.tick, _ = ex.Leader.LastTick()
 	box.Applied.Follow(box, time.Now())
 	box.restore(c)
@@ -82,6 +84,7 @@ func (box *Sandbox) Propose(ctx context.Context, cmd *internalv1.Command) (res *
 		return nil, fault.Wrap(fault.KindOfContext(ctx), err, "planning the project")
 	}
 	st := box.Applied.State()
+	cmd.By = cmp.Or(cmd.By, box.role)
 	cmd.Version, cmd.Tick, cmd.TimeUs, box.by = st.Version, uint64(box.tick), uint64(box.tick), cmd.By
 	if box.draft == nil {
 		st, res, err = catalog.Try(st, cmd)
@@ -103,7 +106,7 @@ func (box *Sandbox) Run(ctx context.Context, cmd *internalv1.Command, req jobs.R
 			return nil, err
 		}
 		box.checks = append(box.checks, step.Checks...)
-		st, err := catalog.DraftStep(box.Applied.State(), step, uint64(box.tick), cmd.By)
+		st, err := catalog.DraftStep(box.Applied.State(), step, uint64(box.tick), cmp.Or(cmd.By, box.role))
 		if err == nil {
 			err = box.set(st)
 		}
