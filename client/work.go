@@ -23,6 +23,8 @@ var ErrReject = errors.New("rejected")
 type Job struct {
 	Attempt int64 // the first is 1
 	Receipt string
+	// ID is the same for all attempts, so it can be the idempotency key for another system. A node of release 0.4.0 leaves it empty.
+	ID string
 
 	row        Rows
 	statements []string
@@ -65,6 +67,8 @@ const (
 	commitAttempts = 20
 	// recheckAfter is how long a handler runs before the worker reads lock_timeout again. It is a quarter of the lowest possible value.
 	recheckAfter = 25 * time.Millisecond
+	// plainFor is how long the worker does without RETURNING after a node of release 0.4.0 has refused it.
+	plainFor = time.Minute
 )
 
 // workLoop is a running Worker.
@@ -76,10 +80,12 @@ type workLoop struct {
 	mu     sync.Mutex // guards the following fields
 	lock   time.Duration
 	readAt time.Time // when the request for lock was sent
+
+	plainUntil time.Time // until then, receive does without RETURNING
 }
 
-// Work runs a worker until ctx ends, waits for its running handlers, and returns nil. It continues through failures of nodes, and returns only
-// permanent errors, such as a missing queue or privilege.
+// Work runs a worker until ctx ends, waits for its running handlers, and returns nil. Jobs that arrive meanwhile are released without using an
+// attempt. It continues through failures of nodes, and returns only permanent errors, such as a missing queue or privilege.
 func (c *Client) Work(ctx context.Context, w Worker) (err error) {
 	loop := &workLoop{Worker: w, client: c, name: `"` + strings.ReplaceAll(w.Queue, `"`, `""`) + `"`}
 	var handlers sync.WaitGroup
@@ -94,6 +100,9 @@ func (c *Client) Work(ctx context.Context, w Worker) (err error) {
 			return nil
 		}
 		jobs, err := loop.receive(lasting, min(cap(busy)-len(busy), maxReceive))
+		if ctx.Err() != nil && loop.giveBack(lasting, jobs) {
+			return nil
+		}
 		for _, j := range jobs {
 			busy <- struct{}{}
 			handlers.Go(func() {
@@ -117,9 +126,28 @@ func (w *workLoop) report(err error) {
 	}
 }
 
-func isSerializationFailure(err error) bool {
+func isSerializationFailure(err error) bool { return hasSQLState(err, "40001") }
+
+func hasSQLState(err error, states ...string) bool {
 	f, ok := errors.AsType[*fault.Error](err)
-	return ok && f.GetSQLState() == "40001"
+	return ok && slices.Contains(states, f.GetSQLState())
+}
+
+// giveBack releases jobs without using an attempt, and reports whether it has. Release 0.4.0 cannot, so the caller then handles them.
+func (w *workLoop) giveBack(ctx context.Context, jobs []*Job) bool {
+	if len(jobs) == 0 {
+		return false
+	}
+	receipts := make([]string, len(jobs))
+	for i, j := range jobs {
+		receipts[i] = j.Receipt
+	}
+	_, err := w.client.Exec(ctx, "RELEASE $1 WITHOUT ATTEMPT", "{"+strings.Join(receipts, ",")+"}")
+	if hasSQLState(err, "42601", "0A000") {
+		return false
+	}
+	w.report(err) // the release may have taken effect, and otherwise the locks expire
+	return true
 }
 
 var lockOption = regexp.MustCompile(`\(max_attempts = \d+, lock_timeout = '([^']+)'`)
@@ -154,15 +182,26 @@ func (w *workLoop) receive(ctx context.Context, count int) (jobs []*Job, err err
 	if err != nil {
 		return nil, err
 	}
-	rows, err := w.client.Query(ctx, "RECEIVE $1 FROM "+w.name+" WAIT $2", count, receiveWait)
+	statement, plain := "RECEIVE $1 FROM "+w.name+" WAIT $2", time.Now().Before(w.plainUntil)
+	if !plain {
+		statement += " RETURNING *, _job_id"
+	}
+	rows, err := w.client.Query(ctx, statement, count, receiveWait)
+	if !plain && hasSQLState(err, "42601") {
+		w.plainUntil = time.Now().Add(plainFor)
+		return w.receive(ctx, count)
+	}
 	if err != nil {
 		return nil, err
 	}
 	defer rows.Close()
 	for rows.Next() {
-		own := len(rows.values) - 2 // _attempt and _receipt are last
+		own, id := len(rows.values)-2, "" // _attempt and _receipt follow the stream's columns
+		if !plain {
+			own, id = own-1, string(rows.values[own+1].Bytes)
+		}
 		jobs = append(jobs, &Job{
-			Attempt: rows.values[own].Int, Receipt: string(rows.values[own+1].Bytes), row: Rows{columns: rows.columns[:own], values: slices.Clone(rows.values[:own])},
+			ID: id, Attempt: rows.values[own].Int, Receipt: string(rows.values[own+1].Bytes), row: Rows{columns: rows.columns[:own], values: slices.Clone(rows.values[:own])},
 			received: time.Now(), lock: lock,
 		})
 	}

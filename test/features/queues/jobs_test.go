@@ -1,9 +1,14 @@
 package queues
 
 import (
+	"context"
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/millrace/millrace/client"
 )
 
 func TestSelectedJobs(t *testing.T) {
@@ -246,4 +251,41 @@ func canceledFollowers(a, b *session) {
 		a.do("ACKNOWLEDGE %s", a.receive(want, "10 FROM q")[0])
 	}
 	a.awaitCounts("q", "0|0|0 3|1|0|0")
+}
+
+func TestDetailsOfKafkaRecords(t *testing.T) {
+	t.Parallel()
+	n := startCluster(t, 1)[0]
+	s, b := connect(t, n.URL()), newBroker(t, n.Kafka)
+	s.do("CREATE STREAM s (id INT) WITH (partitions = 1); CREATE QUEUE q ON s")
+	check(t, b.client.ProduceSync(t.Context(),
+		&kgo.Record{Topic: "s", Key: []byte("k"), Value: []byte(`{"id": 1}`), Headers: []kgo.RecordHeader{{Key: "trace", Value: []byte("abc")}}},
+		&kgo.Record{Topic: "s", Value: []byte("invalid")},
+	).FirstErr())
+	s.expect("1|abc |", "SELECT id, _headers->>'trace' FROM queue_jobs('q') ORDER BY 1")
+	const want = `k|{"trace": "abc"}`
+	s.expect(want, "RECEIVE 2 FROM q RETURNING _key, _headers")
+	s.await(want, "SELECT _key, _headers FROM queue_jobs('q')")
+}
+
+// A job that arrives while the worker stops keeps its attempt.
+func TestGoWorkerStops(t *testing.T) {
+	t.Parallel()
+	n := startCluster(t, 1)[0]
+	s := connect(t, n.URL())
+	s.do("CREATE STREAM s (id INT); CREATE QUEUE q ON s WITH (max_attempts = 1); INSERT INTO s VALUES (1)")
+	c, err := client.Dial(t.Context(), []string{n.GRPC})
+	check(t, err)
+	defer c.Close()
+	ctx, stop := context.WithCancel(t.Context())
+	want := s.do("SELECT _job_id FROM queue_jobs('q')").String()
+	check(t, c.Work(ctx, client.Worker{Queue: "q", Concurrency: 2, Handle: func(ctx context.Context, j *client.Job) error {
+		if stop(); j.ID != want {
+			t.Errorf("the worker handles job %q, want only %q", j.ID, want)
+			return nil
+		}
+		_, err := c.Exec(ctx, "INSERT INTO s VALUES (2)")
+		return err
+	}}))
+	s.await("2|waiting|0", "SELECT id, _state, _attempt FROM queue_jobs('q')")
 }
