@@ -15,7 +15,7 @@ import (
 type ScrapeInput struct {
 	Config        string // the path of a prometheus.yml
 	Stream        string
-	ReportTargets bool `toml:"report_targets"` // see scrape.Pool
+	ReportTargets *bool `toml:"report_targets"` // see scrape.Pool; nil means true
 
 	loaded *scrape.Config
 }
@@ -37,7 +37,7 @@ func (in ScrapeInput) run(ctx context.Context, out *output, host, file string, r
 		return c
 	}
 	pool := scrape.Pool{
-		Agent: orElse(host, "unknown"), File: file, ReportTargets: in.ReportTargets,
+		Agent: orElse(host, "unknown"), File: file, ReportTargets: in.ReportTargets == nil || *in.ReportTargets,
 		Emit: func(samples *sample.Batch) { out.putSamples(ctx, samples) }, Log: out.log,
 	}
 	done := int64(0)

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"net/url"
 	"strings"
 	"sync/atomic"
@@ -158,7 +159,7 @@ func (a *app) agentFlags(c *cobra.Command) func() (agent.Config, agentOptions, e
 	f.StringArrayVar(&o.mqtt, "mqtt", nil, "MQTT broker and topic to subscribe to, as mqtt://HOST:PORT/TOPIC; may be repeated")
 	f.BoolVar(&o.metrics, "metrics", false, "send this machine's host metrics to the metrics stream")
 	f.StringArrayVar(&o.scrape, "scrape", nil, "prometheus.yml whose scrape_configs are scraped into the metrics stream; may be repeated")
-	f.BoolVar(&o.reportTargets, "report-targets", false, "also write the series millrace_scrape_*, from which SHOW TARGETS, the console and /api/v1/targets list the scraped targets")
+	f.BoolVar(&o.reportTargets, "report-targets", true, "write the series millrace_scrape_*, from which SHOW TARGETS, the console and /api/v1/targets list the scraped targets")
 	f.StringArrayVar(&o.commands, "command", nil, "command to run; its output lines are collected while it runs; may be repeated")
 	f.StringVar(&data, "data", data, "directory for read positions and buffered records")
 	addr := addrFlag(c)
@@ -251,7 +252,7 @@ func (o *agentOptions) inputs(cfg *agent.Config) error {
 		cfg.Scrape = append(cfg.Scrape, agent.ScrapeInput{Config: path})
 	}
 	for i := range cfg.Scrape {
-		cfg.Scrape[i].ReportTargets = cfg.Scrape[i].ReportTargets || o.reportTargets
+		cfg.Scrape[i].ReportTargets = cmp.Or(cfg.Scrape[i].ReportTargets, &o.reportTargets)
 	}
 	if o.journal {
 		cfg.Journal = append(cfg.Journal, agent.JournaldInput{Stream: o.stream, Format: o.format})

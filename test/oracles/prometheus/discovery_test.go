@@ -41,7 +41,7 @@ scrape_configs:
   static_configs: [{targets: [%q], labels: {__meta_name: %s}}]
   relabel_configs: [{source_labels: [__meta_name], target_label: instance}]`, server.URL, address, static))
 	}
-	args := []string{"agent", "--addr", n.GRPC, "--data", dir, "--scrape", configure("s1"), "--report-targets"}
+	args := []string{"agent", "--addr", n.GRPC, "--data", dir, "--scrape", configure("s1")}
 	for name, want := range map[string]string{"fail": "status 502", "a": "job j: 2 targets"} {
 		instance.Store(name)
 		if got := run(process.Binary(t), append(args, "check")...); !strings.Contains(got, want) {

@@ -64,7 +64,7 @@ scrape_configs:
 `
 
 func startAgent(t *testing.T, n *process.Node, config string) {
-	launch(t, process.Binary(t), "agent", "--addr", n.GRPC, "--data", t.TempDir(), "--report-targets", "--scrape", writeFile(t, t.TempDir(), "prometheus.yml", config))
+	launch(t, process.Binary(t), "agent", "--addr", n.GRPC, "--data", t.TempDir(), "--scrape", writeFile(t, t.TempDir(), "prometheus.yml", config))
 }
 
 func TestAgentScrapes(t *testing.T) {

@@ -68,7 +68,7 @@ scrape_configs:
 %s`, address, more))
 	}
 	path := configure("- {job_name: files, file_sd_configs: [{files: [a.json]}]}\n- {job_name: cloud, ec2_sd_configs: []}")
-	args := []string{"agent", "--addr", n.GRPC, "--data", dir, "--host", "h", "--scrape", path, "--report-targets"}
+	args := []string{"agent", "--addr", n.GRPC, "--data", dir, "--host", "h", "--scrape", path}
 	pid, kill := launch(t, process.Binary(t), args...)
 	a.awaitList(t, "activeTargets", "agent scrapePool labels scrapeUrl scrapeInterval scrapeTimeout health lastError",
 		"h web map[instance:i job:renamed] http://"+address+"/metrics 200ms 200ms up")
@@ -118,13 +118,13 @@ scrape_configs:
 	a.awaitList(t, "activeTargets", "scrapePool health", "web up")
 }
 
-// By default, the stream has only the samples that Prometheus would have, as long as all jobs can run.
+// Without reports, the stream has only the samples that Prometheus would have, as long as all jobs can run.
 func TestTargetsAreOptional(t *testing.T) {
 	t.Parallel()
 	n, dir := process.Start(t), t.TempDir()
 	address, _ := exporter(t, "m 1\n")
 	config := fmt.Sprintf("global: {scrape_interval: 200ms}\nscrape_configs:\n- {job_name: web, static_configs: [{targets: [%q]}]}\n", address)
-	pid, _ := launch(t, process.Binary(t), "agent", "--addr", n.GRPC, "--data", dir, "--host", "h", "--scrape", writeFile(t, dir, "prometheus.yml", config))
+	pid, _ := launch(t, process.Binary(t), "agent", "--addr", n.GRPC, "--data", dir, "--host", "h", "--report-targets=false", "--scrape", writeFile(t, dir, "prometheus.yml", config))
 	api(n.HTTP).await(t, "count(count_over_time(up[1m]) > 10)", "1")
 	awaitRows(t, n, "SELECT count(DISTINCT name), count(*) FILTER (WHERE name LIKE 'millrace%') FROM metrics", "7|0")
 
