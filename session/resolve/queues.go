@@ -7,6 +7,7 @@ import (
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/pgcatalog"
 	"github.com/millrace/millrace/cluster/queues"
+	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
@@ -20,6 +21,9 @@ func (g guardedCatalog) QueueJobs(name string) (*sql.Queue, error) {
 	}
 	def := g.Queue(name)
 	q := &sql.Queue{ID: def.Id, Columns: catalogcache.SchemaOf(queues.Columns(g.Streams[ids.StreamID(def.Stream)])), Source: g.ByName[g.QueueSource(def)]}
+	if q.Source == nil {
+		return nil, fault.SQL(fault.Conflict, "40001", "the source of queue %q is being changed; retry", name)
+	}
 	var err error
 	if q.Limits, err = g.nr.auth.MayListJobs(g.Snapshot, def); err != nil {
 		return nil, err
@@ -28,7 +32,8 @@ func (g guardedCatalog) QueueJobs(name string) (*sql.Queue, error) {
 		return nil, errFiltered(q.Source)
 	}
 	g.nr.auth.NoteRead(name)
-	return q, catalog.RequireUpgrade(g.State, "queue_jobs")
+	// EXPLAIN ANALYZE and CREATE TABLE AS must treat the jobs as rows of the source, although the role needs no privilege on that.
+	return q, g.note(Use{Object: q.Source, Limits: q.Limits}, catalog.RequireUpgrade(g.State, "queue_jobs"))
 }
 
 // QueueJobs implements sql.QueueCatalog.

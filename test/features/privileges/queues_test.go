@@ -96,6 +96,9 @@ func TestWorkersUnderRowSecurity(t *testing.T) {
 			GRANT SELECT, UPDATE ON q TO ada, bob; GRANT DELETE ON q TO ada; GRANT SELECT ON q TO watcher`, source, options, strings.Fields(source)[0])
 		c.admin.do("INSERT INTO s SELECT n, CASE WHEN n > 2997 THEN 'a' ELSE 'b' END FROM generate_series(1, 3000) n")
 		ada.awaits("SELECT count(*), min(id) FROM queue_jobs('q') WHERE 1 / (id / 2998) = 1", "3|2998", true)
+		if got := ada.do("EXPLAIN ANALYZE SELECT id FROM queue_jobs('q') WHERE id <= 1234"); strings.Contains(strings.ReplaceAll(got, ",", ""), "1234 rows") || !strings.HasPrefix(got, "0 rows") {
+			t.Errorf("%s: EXPLAIN ANALYZE counts hidden jobs:\n%s", source, got)
+		}
 		watcher.refused("42501", "requires UPDATE or DELETE", "SELECT * FROM queue_jobs('q')")
 		bob.refused("42501", "", "CANCEL FROM q WHERE true")
 		ada.refused("42501", "must be owner", "ALTER QUEUE q REDRIVE WHERE true")
