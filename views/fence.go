@@ -1,6 +1,7 @@
 package views
 
 import (
+	"hash/maphash"
 	"sync"
 	"sync/atomic"
 
@@ -18,40 +19,47 @@ type fence struct {
 	tick atomic.Uint64
 
 	mu         sync.Mutex
-	layout     layoutMark // of the newest state
-	needed     uint64     // Raft index at which that last changed
-	configured uint64     // Raft index
+	layout     uint64 // the layoutMark of the newest state
+	needed     uint64 // Raft index at which that last changed
+	configured uint64 // Raft index
 	closed     ids.Tick
 }
 
-// layoutMark changes whenever the cluster or a stream gains partitions, a stream gets other time rules, or an heir or a patch gets its tick.
-type layoutMark struct {
-	partitions, extents int
-	newest              uint64
-	rules               int
-	heirID, heirTick    uint64 // the highest
-	changed             uint64 // the highest tick of a patch or of earlier time rules
+// layoutMark returns a hash that changes whenever the cluster or a stream gains partitions, a stream gets other time rules, or an heir or a patch gets
+// its tick. Several commands can have the same tick, so the hash covers each object.
+func layoutMark(st *internalv1.ClusterState) uint64 {
+	mark := uint64(st.PartitionCount)
+	add := func(object, tick uint64) { mark = maphash.Comparable(markSeed, [...]uint64{mark, object, tick}) }
+	for _, s := range st.Streams {
+		for _, r := range s.Stream.EarlierTimeRules {
+			add(s.Stream.Id, r.LastTick)
+		}
+		for _, e := range s.Stream.Topic.GetExtents() {
+			add(s.Stream.Id, e.AfterTick)
+		}
+	}
+	for _, v := range st.Views {
+		if v.PatchedTick != 0 {
+			add(v.Id, v.PatchedTick)
+		}
+		if catalog.IsHeir(v) {
+			add(v.Id, v.CreatedTick)
+		}
+	}
+	return mark
 }
+
+var markSeed = maphash.MakeSeed()
 
 // Announce must be called with every new state, before any partition of this node can close a tick that depends on it. Configure may follow later,
 // and may skip states. Announce does not block.
 func (rt *Runtime) Announce(st *internalv1.ClusterState) {
 	rt.inputs.Announce(st)
-	now := layoutMark{partitions: int(st.PartitionCount)}
-	for _, s := range st.Streams {
-		for _, r := range s.Stream.EarlierTimeRules {
-			now.rules, now.changed = now.rules+1, max(now.changed, r.LastTick)
-		}
-		for _, e := range s.Stream.Topic.GetExtents() {
-			now.extents, now.newest = now.extents+1, max(now.newest, e.AfterTick)
-		}
-	}
-	for _, v := range st.Views {
-		if now.changed = max(now.changed, v.PatchedTick); catalog.IsHeir(v) {
-			now.heirID, now.heirTick = max(now.heirID, v.Id), max(now.heirTick, v.CreatedTick)
-		}
-	}
-	f := &rt.fence
+	rt.fence.announce(st)
+}
+
+func (f *fence) announce(st *internalv1.ClusterState) {
+	now := layoutMark(st)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if now != f.layout {
