@@ -71,7 +71,8 @@ func ownerHas(p *access.Policy, owner access.Identity, want access.Privilege, o,
 
 // Restrict is sql.RestrictingGuard.Restrict in a catalog. Behind a plain view or a SECURITY DEFINER function, the policies of its owner apply.
 func (pr *Principal) Restrict(c *catalogcache.Snapshot, o *sql.Object, want access.Privilege, through *sql.Object) (_ *sql.Restriction, err error) {
-	p, who, on := c.Policy, pr.Current(), objectOf(o)
+	p, on := c.Policy, objectOf(o)
+	var who access.Identity
 	if user := pr.within(c, through); user != nil {
 		who = user.Current()
 		err = p.CheckRestricted(who, want, on)
