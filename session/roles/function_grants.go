@@ -2,6 +2,7 @@ package roles
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -28,11 +29,28 @@ func (c *request) functionGrants(st *syntax.Grant) error {
 		return nil
 	}
 	names, err := c.functionsOf(st)
+	// Releases up to 0.4.0 ignored these statements, so scripts may name roles that do not exist, or functions of other owners.
+	names = slices.DeleteFunc(names, func(name string) bool {
+		on := access.Function(name)
+		has, grantable := c.policy.Privileges(c.who.Role, on)
+		if has == 0 || grantable != 0 || c.policy.Owns(c.who, on) == nil {
+			return false
+		}
+		c.noEffect(st, "the current role has no grant option on function "+name)
+		return true
+	})
 	if err != nil || len(names) == 0 {
 		return err
 	}
 	to, err := c.refs(st.To)
-	if to = slices.DeleteFunc(to, c.isNoRole); err != nil || len(to) == 0 {
+	to = slices.DeleteFunc(to, func(name string) bool {
+		unknown := name != access.PublicRole && c.policy.Role(name) == nil
+		if unknown {
+			c.noEffect(st, fmt.Sprintf("role %q does not exist", name))
+		}
+		return unknown
+	})
+	if err != nil || len(to) == 0 {
 		return err
 	}
 	if st.GrantedBy != nil {
