@@ -44,7 +44,7 @@ type Analyzer struct {
 	// PolicyTick is the tick as of which the subqueries of policies read; 0 is the statement's.
 	PolicyTick uint64
 
-	rights     rights
+	runAs      runAs
 	policy     policyBinding
 	setsConfig bool              // set_config has been bound, so settings may change while the statement runs
 	references *columnReferences // nil unless they are wanted

@@ -22,7 +22,7 @@ func (a *Analyzer) changelog(f *syntax.FromItem, of *sql.Object) (*tree.Rel, []s
 	if of.Plan == nil {
 		return nil, nil, a.Src.Fail(f.NameAt, syntax.StateWrongObject, "", "%q is %s, but CHANGELOG requires a materialized view or table", f.Name, of.Kind.One())
 	}
-	if err := sql.Allow(a.catalog, of, access.Select, a.rights.reader); err != nil {
+	if err := sql.Allow(a.catalog, of, access.Select, a.runAs.reader); err != nil {
 		return nil, nil, err
 	}
 	stream, ok := a.catalog.Lookup(of.Changelog)

@@ -11,8 +11,8 @@ import (
 	"github.com/millrace/millrace/sql/tree"
 )
 
-// rights says whose privileges apply to the text that is being bound. In both fields, nil stands for the session's role.
-type rights struct {
+// runAs says whose privileges apply to the text that is being bound. In both fields, nil stands for the session's role.
+type runAs struct {
 	definer *sql.Object // the innermost SECURITY DEFINER function, whose owner is the current user
 	reader  *sql.Object // the plain view or function whose owner reads the relations
 }
@@ -25,16 +25,16 @@ func (b *Binder) enterFunction(fn *syntax.Function) (leave func(), err error) {
 		return func() {}, nil
 	}
 	called := &sql.Object{Kind: syntax.ObjectFunction, ID: fn.ID, Name: fn.Name, Definer: fn.Definer}
-	if err := sql.Allow(a.catalog, called, access.Execute, a.rights.definer); err != nil {
+	if err := sql.Allow(a.catalog, called, access.Execute, a.runAs.definer); err != nil {
 		return nil, err
 	}
-	outer, used := a.rights, len(a.used)
+	outer, used := a.runAs, len(a.used)
 	if fn.Definer {
-		a.rights.definer = called
+		a.runAs.definer = called
 	}
-	a.rights.reader = a.rights.definer
+	a.runAs.reader = a.runAs.definer
 	return func() {
-		if a.rights = outer; fn.Definer && a.OmitsDefinerReads {
+		if a.runAs = outer; fn.Definer && a.OmitsDefinerReads {
 			a.used = a.used[:used]
 		}
 	}, nil
@@ -43,7 +43,7 @@ func (b *Binder) enterFunction(fn *syntax.Function) (leave func(), err error) {
 // shielded keeps the caller's conditions out of a body that reads with other privileges, where their errors could reveal rows that the function does
 // not return. A barrier cannot be decorrelated, so the body is computed only for the arguments that occur.
 func (a *Analyzer) shielded(body *tree.Rel) *tree.Rel {
-	if a.rights.definer == nil {
+	if a.runAs.definer == nil {
 		return body
 	}
 	return &tree.Rel{Kind: tree.RelBarrier, In: []*tree.Rel{body}}
@@ -56,7 +56,7 @@ func (b *Binder) withinDefiner() bool {
 			return true
 		}
 	}
-	return b.a != nil && b.a.rights.definer != nil
+	return b.a != nil && b.a.runAs.definer != nil
 }
 
 // asDefiner adapts a call that depends on the current user to the owner of the SECURITY DEFINER function around it. It returns either the value of
@@ -72,10 +72,10 @@ func (b *Binder) asDefiner(e *syntax.Call, args []*tree.Node) (*tree.Node, []*tr
 	switch {
 	case system == nil || e.Name == "row_security_active":
 		return nil, nil, b.src.Unsupported(e.Pos(), "call it outside the SECURITY DEFINER function", "%s cannot refer to the function's owner here", e.Name)
-	case !ok || b.a.rights.definer == nil:
+	case !ok || b.a.runAs.definer == nil:
 		return nil, args, nil
 	}
-	owner := owners.DefinerName(b.a.rights.definer)
+	owner := owners.DefinerName(b.a.runAs.definer)
 	switch f := system.SystemFunction(e.Name); {
 	case owner == "" || f == nil:
 	case isUser && len(args) == 0:

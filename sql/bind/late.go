@@ -36,7 +36,7 @@ func (a *Analyzer) lateRecords(f *syntax.FromItem) (*tree.Rel, []scopeColumn, er
 	case obj.Kind != syntax.ObjectView:
 		return nil, nil, a.Src.Fail(f.NameAt, syntax.StateWrongObject, "", "%q is %s, but late_records requires a materialized view", f.Name, obj.Kind.One())
 	}
-	if err := sql.Allow(a.catalog, obj, access.Select, a.rights.reader); err != nil {
+	if err := sql.Allow(a.catalog, obj, access.Select, a.runAs.reader); err != nil {
 		return nil, nil, err
 	}
 	asOf := a.asOf
@@ -127,7 +127,7 @@ func (a *Analyzer) lateInputs(obj *sql.Object) ([]*lateInput, error) {
 	}
 	// Its columns are numbered after this statement's, since its tree becomes a part of this one.
 	sub := NewAnalyzer(obj.PinSource(v.Src), obj.PinCatalog(a.catalog), nil)
-	sub.Live, sub.Cols, sub.rels, sub.through, sub.rights = true, a.Cols, a.rels, a.through, a.rights
+	sub.Live, sub.Cols, sub.rels, sub.through, sub.runAs = true, a.Cols, a.rels, a.through, a.runAs
 	sub.Unrevised = obj.Plan != nil && obj.Plan.Revision < plan.RevisionIdleness
 	sub.sessionsFirst = obj.Plan != nil && !slices.Contains(obj.Plan.Notes, noteFilteredSessions)
 	q, err := sub.query(v.Query, &env{})

@@ -20,7 +20,7 @@ func (a *Analyzer) plainView(f *syntax.FromItem, obj *sql.Object) (*tree.Rel, []
 	outer := *a
 	restore := func() {
 		a.Src, a.catalog, a.params, a.asOf, a.through, a.calling = outer.Src, outer.catalog, outer.params, outer.asOf, outer.through, outer.calling
-		a.rights = outer.rights
+		a.runAs = outer.runAs
 	}
 	defer restore()
 	if f.Past != nil {
@@ -55,8 +55,8 @@ func (a *Analyzer) viewQuery(obj *sql.Object) (*tree.Query, error) {
 		return nil, fault.New(fault.Corrupted, "the stored definition of view %q is not a CREATE VIEW statement", obj.Name)
 	}
 	a.Src, a.catalog, a.params, a.through = obj.PinSource(v.Src), obj.PinCatalog(a.catalog), nil, obj
-	if a.rights.reader = obj; v.Invoker { // as in PostgreSQL, even behind a view that reads as its owner
-		a.rights.reader = a.rights.definer
+	if a.runAs.reader = obj; v.Invoker { // as in PostgreSQL, even behind a view that reads as its owner
+		a.runAs.reader = a.runAs.definer
 	}
 	if a.calling != nil { // the view sees nothing of the function that reads it, which it may call all the same
 		a.calling = &calling{fn: &syntax.Function{}, around: a.calling}

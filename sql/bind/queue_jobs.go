@@ -20,7 +20,7 @@ func (a *Analyzer) queueJobs(f *syntax.FromItem, e *env) (r *tree.Rel, cols []sc
 	}
 	var q *sql.Queue
 	// The catalog does not record what depends on a queue, so a stored query could outlive its columns. The privileges are always the session's.
-	if !a.Live && !a.Stored && a.through == nil && a.rights.definer == nil && len(a.policies) == 0 {
+	if !a.Live && !a.Stored && a.through == nil && a.runAs.definer == nil && len(a.policies) == 0 {
 		if q, err = sql.FindQueue(a.catalog, f.Name); err != nil {
 			return nil, nil, err
 		}

@@ -16,9 +16,9 @@ import (
 // allowRead authorizes reading a relation. A view or sink outlives the session whose values a policy may use, so it needs the whole relation.
 func (a *Analyzer) allowRead(f *syntax.FromItem, obj *sql.Object) (*sql.Restriction, error) {
 	if a.Live || f.Kind == syntax.FromDead {
-		return nil, sql.Allow(a.catalog, obj, access.Select, a.rights.reader)
+		return nil, sql.Allow(a.catalog, obj, access.Select, a.runAs.reader)
 	}
-	return sql.AllowPart(a.catalog, obj, access.Select, a.rights.reader)
+	return sql.AllowPart(a.catalog, obj, access.Select, a.runAs.reader)
 }
 
 // restrictedScan reads the rows and columns of a stream, table or materialized view that the role may use.
