@@ -5277,6 +5277,7 @@ type AlterAlert struct {
 	NotifyAll     bool                   `protobuf:"varint,5,opt,name=notify_all,json=notifyAll,proto3" json:"notify_all,omitempty"`
 	Severity      *string                `protobuf:"bytes,6,opt,name=severity,proto3,oneof" json:"severity,omitempty"`
 	Summary       *string                `protobuf:"bytes,7,opt,name=summary,proto3,oneof" json:"summary,omitempty"`
+	Records       *uint32                `protobuf:"varint,8,opt,name=records,proto3,oneof" json:"records,omitempty"` // set only once the cluster is upgraded
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5358,6 +5359,13 @@ func (x *AlterAlert) GetSummary() string {
 		return *x.Summary
 	}
 	return ""
+}
+
+func (x *AlterAlert) GetRecords() uint32 {
+	if x != nil && x.Records != nil {
+		return *x.Records
+	}
+	return 0
 }
 
 // RegisterBroker gives a member a number for Kafka's clients, unless it has one, and tells where they reach it. A node asks for it when the first
@@ -9808,7 +9816,7 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\x06for_us\x18\x02 \x01(\x03R\x05forUs\":\n" +
 	"\vDropSilence\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1b\n" +
-	"\tif_exists\x18\x02 \x01(\bR\bifExists\"\xec\x01\n" +
+	"\tif_exists\x18\x02 \x01(\bR\bifExists\"\x97\x02\n" +
 	"\n" +
 	"AlterAlert\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1b\n" +
@@ -9819,10 +9827,13 @@ const file_millrace_internal_v1_control_proto_rawDesc = "" +
 	"\n" +
 	"notify_all\x18\x05 \x01(\bR\tnotifyAll\x12\x1f\n" +
 	"\bseverity\x18\x06 \x01(\tH\x00R\bseverity\x88\x01\x01\x12\x1d\n" +
-	"\asummary\x18\a \x01(\tH\x01R\asummary\x88\x01\x01B\v\n" +
+	"\asummary\x18\a \x01(\tH\x01R\asummary\x88\x01\x01\x12\x1d\n" +
+	"\arecords\x18\b \x01(\rH\x02R\arecords\x88\x01\x01B\v\n" +
 	"\t_severityB\n" +
 	"\n" +
-	"\b_summary\"6\n" +
+	"\b_summaryB\n" +
+	"\n" +
+	"\b_records\"6\n" +
 	"\x0eRegisterBroker\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05kafka\x18\x02 \x01(\tR\x05kafka\"'\n" +

@@ -4651,6 +4651,7 @@ type AlertDef struct {
 	ForUs         int64                  `protobuf:"varint,6,opt,name=for_us,json=forUs,proto3" json:"for_us,omitempty"`             // how long the condition must hold before it fires, microseconds
 	KeepUs        int64                  `protobuf:"varint,7,opt,name=keep_us,json=keepUs,proto3" json:"keep_us,omitempty"`          // how long it fires on after that, microseconds
 	BuiltIn       bool                   `protobuf:"varint,8,opt,name=built_in,json=builtIn,proto3" json:"built_in,omitempty"`       // about the cluster itself, made by it
+	Records       uint32                 `protobuf:"varint,9,opt,name=records,proto3" json:"records,omitempty"`                      // how many traced input records a firing notification contains for each instance; 0: none
 	Prometheus    bool                   `protobuf:"varint,220,opt,name=prometheus,proto3" json:"prometheus,omitempty"`              // its rows are the instances of Prometheus rules, which have their own state, labels and annotations
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4740,6 +4741,13 @@ func (x *AlertDef) GetBuiltIn() bool {
 		return x.BuiltIn
 	}
 	return false
+}
+
+func (x *AlertDef) GetRecords() uint32 {
+	if x != nil {
+		return x.Records
+	}
+	return 0
 }
 
 func (x *AlertDef) GetPrometheus() bool {
@@ -5846,7 +5854,7 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"watermarks\x1a=\n" +
 	"\x0fWatermarksEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\xfb\x01\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\x95\x02\n" +
 	"\bAlertDef\x12\x16\n" +
 	"\x06labels\x18\x01 \x03(\tR\x06labels\x12\x16\n" +
 	"\x06notify\x18\x02 \x03(\tR\x06notify\x12\x1d\n" +
@@ -5856,7 +5864,8 @@ const file_millrace_internal_v1_state_proto_rawDesc = "" +
 	"\asummary\x18\x05 \x01(\tR\asummary\x12\x15\n" +
 	"\x06for_us\x18\x06 \x01(\x03R\x05forUs\x12\x17\n" +
 	"\akeep_us\x18\a \x01(\x03R\x06keepUs\x12\x19\n" +
-	"\bbuilt_in\x18\b \x01(\bR\abuiltIn\x12\x1f\n" +
+	"\bbuilt_in\x18\b \x01(\bR\abuiltIn\x12\x18\n" +
+	"\arecords\x18\t \x01(\rR\arecords\x12\x1f\n" +
 	"\n" +
 	"prometheus\x18\xdc\x01 \x01(\bR\n" +
 	"prometheus\"\xdf\x01\n" +
