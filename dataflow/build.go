@@ -1,6 +1,8 @@
 package dataflow
 
 import (
+	"slices"
+
 	"github.com/millrace/millrace/dataflow/aggregate"
 	"github.com/millrace/millrace/dataflow/eventtime"
 	"github.com/millrace/millrace/dataflow/expr/kernel"
@@ -29,6 +31,9 @@ func New(ops []plan.Op, env operator.Env) (*Fragment, error) {
 	f.entries, f.stopwatch = make([]operator.Port, len(ops)), operator.NewStopwatch(env.Clock, len(ops))
 	f.host = kernel.Host{Watch: env.Watch, Meter: env.Meter, PartBytes: env.PartBytes}
 	f.errs.SetHost(&f.host)
+	if slices.ContainsFunc(ops, func(op plan.Op) bool { return op.Lenient }) {
+		f.errs.SetLenient()
+	}
 	keep := env.State != nil || env.Mode == kernel.Live
 	if env.State == nil {
 		env.State = &opstate.MemState{}

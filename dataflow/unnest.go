@@ -36,7 +36,7 @@ var errElements = fault.SQL(fault.TooLarge, "54000", "a set-returning function r
 func newUnnest(b *operator.Builder) (operator.Operator, error) {
 	p := b.Op.Unnest
 	u := &unnest{outer: p.Outer, out: b.Out, errs: b.Faults, width: len(b.In.Schema), most: expr.MaxElements}
-	if b.Env.Mode == kernel.AdHoc && p.Func != plan.RowsFrom {
+	if b.Env.Mode == kernel.AdHoc && !b.Op.Lenient && p.Func != plan.RowsFrom {
 		u.most = math.MaxInt64 // the statement's time and memory are bounded
 	}
 	var err error

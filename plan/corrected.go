@@ -69,6 +69,9 @@ func (e *Expr) downgrade() {
 	}
 }
 
+// SetLenient sets Op.Lenient in all operators of an ad hoc plan, so that it holds however the plan is divided among nodes.
+func (p *Plan) SetLenient() { p.eachOp(func(op *Op) { op.Lenient = true }) }
+
 // eachOp visits all operators, including nested ones.
 func (p *Plan) eachOp(visit func(*Op)) {
 	var all func(ops []Op)

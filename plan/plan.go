@@ -232,6 +232,8 @@ type Op struct {
 	ByTick bool `json:"by_tick,omitempty"`
 	// Auxiliary marks a DISTINCT or join that only finds the pairs of a spatial join. Its state is reported as part of that join's.
 	Auxiliary bool `json:"auxiliary,omitempty" upgrade:"optional"`
+	// Lenient makes the failed calls of an ad hoc stage evaluate to NULL, as in a view. It applies to the whole stage if any operator has it.
+	Lenient bool `json:"lenient,omitempty"`
 	// Probe lets a Join or a TemporalJoin look up its right rows instead of storing them. Both inputs are of kind OpInput, and the right one only
 	// filters and projects a table or view. Probe has the left columns that equal the Key of that relation.
 	Probe []int `json:"probe,omitempty"`

@@ -23,7 +23,7 @@ var errNoLookup = errors.New("the row cannot be looked up")
 
 // lookUp runs p if it is a lookup. If done is false, nothing has been emitted, and err is nil unless the node did not respond in time.
 func (gw *Gateway) lookUp(ctx context.Context, p *plan.Plan, l *Layout, emit func(*record.Delta) error) (done bool, err error) {
-	if !isLookup(p) {
+	if !isLookup(p) || p.Stages[0].Ops[0].Lenient {
 		return false, nil
 	}
 	c, leaf := gw.catalog(), &p.Stages[0].Ops[0]

@@ -135,5 +135,10 @@ func (b *Binder) clock(e *syntax.Call, kind plan.ExprKind, t record.Type) (*tree
 	if b.live && kind == plan.ExprTick {
 		return nil, b.src.Unsupported(e.Pos(), "use the hidden columns _time and _tick, or now()", "%s in a materialized view is not supported", e.Name+"()")
 	}
-	return tree.New(kind, t, e.Pos()), nil
+	n := tree.New(kind, t, e.Pos())
+	if kind == plan.ExprNow && b.a != nil && b.a.AsView {
+		step := tree.Constant(record.Value{Type: record.IntervalT, Interval: record.Interval{Micros: plan.NowStep}}, n.Pos)
+		return tree.Call("date_bin", t, n.Pos, step, n, tree.Constant(record.Value{Type: t}, n.Pos)), nil
+	}
+	return n, nil
 }

@@ -18,7 +18,7 @@ type computedExpr struct {
 
 // findComputed notes the expressions over a table that indexes are of, so that conditions with them can be looked up there.
 func (a *Analyzer) findComputed(obj *sql.Object, s *tree.ScanRel) error {
-	if a.Live || s.AsOf != 0 || obj.Kind != syntax.ObjectTable || len(obj.Columns) < len(obj.Stream.Columns) { // the last: in a view from before the index
+	if a.Live || a.AsView || s.AsOf != 0 || obj.Kind != syntax.ObjectTable || len(obj.Columns) < len(obj.Stream.Columns) { // the last: in a view from before the index
 		return nil
 	}
 	for i, c := range obj.Stream.Columns {

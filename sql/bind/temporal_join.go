@@ -28,7 +28,7 @@ func (a *Analyzer) temporal(f *syntax.FromItem, e *env, left, right *tree.Rel, l
 
 func (a *Analyzer) temporalTime(f *syntax.FromItem, e *env, t *tree.TemporalRel, right *tree.Rel, lcols []scopeColumn) error {
 	now := func() error {
-		if !a.Live {
+		if !a.Live && !a.AsView {
 			return a.Src.Unsupported(f.Right.AsOf.Pos(), "use a materialized view; an ad-hoc query sees only the current rows", "a temporal join by arrival time (_time or now()) is not supported in an ad-hoc query")
 		}
 		return nil

@@ -20,15 +20,11 @@ func PlanReplacement(v *syntax.CreateView, old *sql.Object, c sql.Catalog, joins
 		return nil, nil, err
 	}
 	for i, kind := range postgresWidths(old, c) {
-		if i < min(len(p.Output), len(old.Columns)) && old.Columns[i].Declared.Kind == record.DeclaredNothing && isNarrowInteger(kind) && p.Output[i].Declared.Kind == kind {
+		if i < min(len(p.Output), len(old.Columns)) && old.Columns[i].Declared.Kind == record.DeclaredNothing && bind.IsNarrowInteger(kind) && p.Output[i].Declared.Kind == kind {
 			p.Output[i].Declared = record.Declared{}
 		}
 	}
 	return p, dependsOn, nil
-}
-
-func isNarrowInteger(kind record.DeclaredKind) bool {
-	return kind == record.DeclaredInteger || kind == record.DeclaredSmallint
 }
 
 // postgresWidths returns the widths that PostgreSQL would give the columns of a materialized view, or nil if its query is no longer valid.
@@ -47,22 +43,4 @@ func postgresWidths(view *sql.Object, c sql.Catalog) (kinds []record.DeclaredKin
 		kinds = append(kinds, a.Cols.Of(o.ID).Shown)
 	}
 	return kinds
-}
-
-// keepWidths casts the outputs that would be stored as BIGINT to the narrower type that they have both in PostgreSQL and in kept.
-func keepWidths(a *bind.Analyzer, q *tree.Query, kept record.Schema) error {
-	for i := range min(len(kept), len(q.Outs)) {
-		out, want := &q.Outs[i], kept[i].Declared.Kind
-		if info := a.Cols.Of(out.ID); !isNarrowInteger(want) || info.Type != record.BigInt || info.Limit.Kind != record.DeclaredNothing || info.Shown != want {
-			continue
-		}
-		n, err := a.Over(nil, "SELECT").Typer().ToWidth(a.ColumnNode(out.ID, out.Pos), want)
-		if err != nil {
-			return err
-		}
-		out.ID = a.NewColumn(out.Name, record.BigInt)
-		a.Cols.Of(out.ID).Limit = record.Declared{Kind: want}
-		q.Rel = tree.Extend(q.Rel, tree.Item{ID: out.ID, Node: n})
-	}
-	return nil
 }

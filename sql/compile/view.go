@@ -49,7 +49,7 @@ func planWith(a *bind.Analyzer, v *syntax.CreateView, options tree.ViewOptions, 
 		unordered = unordered || r.Kind == tree.RelScan && r.Scan.Kind == plan.ScanStream && r.Scan.Object.Widened
 	})
 	a.ApplyCut(q)
-	if err := keepWidths(a, q, kept); err != nil {
+	if err := a.KeepWidths(q, kept); err != nil {
 		return nil, false, err
 	}
 	if a.View.FinalOver = a.FinalOver(q); v.EmitFinal && !a.View.FinalOver {

@@ -246,6 +246,9 @@ func (a *rewriter) joinExpiry(r *tree.Rel, leftFinal, rightFinal bool) (left, ri
 
 // markDrops decides, before stages are cut, which streams drop their late rows for the sake of interval joins.
 func (a *rewriter) markDrops(r *tree.Rel) {
+	if a.DropsMarked {
+		return
+	}
 	live := a.Live
 	a.Live = true // an ad-hoc query drops what a view drops
 	defer func() { a.Live = live }()

@@ -298,6 +298,9 @@ func (p *planner) plan(s *stream, q *tree.Query) *plan.Plan {
 	}
 	plan.Localize(out.Stages, p.a.Locale())
 	p.fillLanes(out.Stages)
+	if p.a.AsView {
+		out.SetLenient()
+	}
 	for _, o := range q.Outs {
 		out.Output = append(out.Output, p.a.Field(o.Name, o.ID))
 	}

@@ -11,7 +11,7 @@ import (
 // finalizeOver applies emit = 'final' to a view's window functions. It runs before push, which would otherwise turn a
 // limited row_number() into a top-N.
 func (a *rewriter) finalizeOver(q *tree.Query) (err error) {
-	if !a.View.FinalOver {
+	if !a.View.FinalOver || a.DropsMarked {
 		return nil
 	}
 	a.WalkAll(q.Rel, func(r *tree.Rel) {

@@ -10,12 +10,20 @@ type rewriter struct {
 	expires bool       // state_ttl applies to some operator
 	spared  bool       // keepExistence has exempted a subquery from state_ttl
 	joins   *viewJoins // nil unless they are planned by their costs
+
+	unshared bool // equal parts stay separate
 }
 
 func newRewriter(a *tree.Analysis) *rewriter { return &rewriter{Analysis: a, simple: a.Simplifier()} }
 
 // Rewrite rewrites a checked query, for who needs the tree and no plan of it.
-func Rewrite(a *tree.Analysis, q *tree.Query) error { return newRewriter(a).prepare(q) }
+func Rewrite(a *tree.Analysis, q *tree.Query) error {
+	w := newRewriter(a)
+	w.unshared = a.AsView // no condition that the caller adds could move into a shared part
+	err := w.prepare(q)
+	a.DropsMarked = a.AsView
+	return err
+}
 
 // prepare simplifies expressions, moves predicates down, leaves out what has no rows and decides which rows are late, in
 // the query and in the shared ones that it uses. extra is the columns that the caller needs besides the query's result.
@@ -38,7 +46,9 @@ func (a *rewriter) prepare(q *tree.Query, extra ...int) (err error) {
 	}
 	a.markDrops(q.Rel)
 	a.keepExistence(q)
-	a.share(q) // parts are equal only if the same conditions have moved into them
+	if !a.unshared {
+		a.share(q) // parts are equal only if the same conditions have moved into them
+	}
 	// A shared query must have the columns of all its uses, whichever is planned first. share adds uses.
 	a.narrow(q, extra)
 	return a.applyTTL(q)

@@ -14,6 +14,10 @@ import (
 type Analysis struct {
 	Src  *syntax.Source
 	Live bool // for a view
+	// AsView is set for an ad hoc query whose expressions behave as in a view: a failed call is NULL, and now() advances in steps of plan.NowStep.
+	AsView bool
+	// DropsMarked says that planner.Rewrite has decided which scans of an AsView query drop late rows. Conditions that are added later do not change that.
+	DropsMarked bool
 	// Unrevised plans without the rules of plan.RevisionIdleness, for late_records of an older view.
 	Unrevised bool
 	View      ViewOptions

@@ -20,15 +20,16 @@ type Counts struct {
 
 // Faults collects the errors and late rows of one fragment, and limits the total size of its calls' results.
 type Faults struct {
-	mode   Mode
-	sum    Counts
-	last   error // its text is only made when somebody asks
-	err    error // ends the fragment: the first failed call in AdHoc mode, or the cause of Abort
-	abort  bool  // err is from Abort
-	held   int   // bytes of the varlen values that the fragment's calls have given last
-	most   int   // what held may be; 0: MaxResultBytes
-	parted bool  // rows can go in smaller parts
-	full   bool  // and they must, as held came to most
+	mode    Mode
+	lenient bool // see SetLenient
+	sum     Counts
+	last    error // its text is only made when somebody asks
+	err     error // ends the fragment: the first failed call in AdHoc mode, or the cause of Abort
+	abort   bool  // err is from Abort
+	held    int   // bytes of the varlen values that the fragment's calls have given last
+	most    int   // what held may be; 0: MaxResultBytes
+	parted  bool  // rows can go in smaller parts
+	full    bool  // and they must, as held came to most
 
 	host    *Host // may be nil
 	work    int   // since the last report; see Work
@@ -46,6 +47,9 @@ func (f *Faults) Overflowed() bool { return f.full }
 
 // NewFaults returns the Faults for a new fragment.
 func NewFaults(mode Mode) *Faults { return &Faults{mode: mode} }
+
+// SetLenient makes failed calls evaluate to NULL in AdHoc mode too.
+func (f *Faults) SetLenient() { f.lenient = true }
 
 // Failed returns the error that ends the fragment.
 func (f *Faults) Failed() error { return f.err }
@@ -73,7 +77,7 @@ func (f *Faults) Transfer(fragment *Faults) error {
 
 // Fail reports n failed calls with the same error. n is zero for retracted rows.
 func (f *Faults) Fail(err error, n int64) {
-	if f.mode == AdHoc {
+	if f.mode == AdHoc && !f.lenient {
 		if f.err == nil {
 			f.err = err
 		}
