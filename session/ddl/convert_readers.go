@@ -9,6 +9,7 @@ import (
 	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/catalog/depgraph"
 	"github.com/millrace/millrace/cluster/catalogcache"
+	"github.com/millrace/millrace/cluster/stats"
 	"github.com/millrace/millrace/dataflow/inherit"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
@@ -214,7 +215,7 @@ func (ex *Executor) planConverted(ctx context.Context, c *catalogcache.Snapshot,
 	if err != nil {
 		return nil, nil, err
 	}
-	var census Census
+	var census stats.Census
 	if !ex.dry {
 		census = ex.census(ctx, c)
 	} else if census, err = ex.dryCensus(ctx); err != nil {

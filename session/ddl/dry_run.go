@@ -10,6 +10,7 @@ import (
 
 	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/catalogcache"
+	"github.com/millrace/millrace/cluster/stats"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/session/txn"
@@ -21,7 +22,9 @@ import (
 func (ex *Executor) DryRun(constants *txn.Reader) { ex.dry, ex.alter.reader = true, constants }
 
 // UseCensus lets a dry run replace views. census is called only then.
-func (ex *Executor) UseCensus(census func(context.Context) (Census, error)) { ex.dryCensus = census }
+func (ex *Executor) UseCensus(census func(context.Context) (stats.Census, error)) {
+	ex.dryCensus = census
+}
 
 // BeginDraft makes the views of a dry run part of a deployment. The caller then rebuilds their dependents.
 func (ex *Executor) BeginDraft() { ex.draft = &draft{} }

@@ -81,7 +81,7 @@ type Executor struct {
 	dry   bool   // see DryRun
 	draft *draft // see BeginDraft
 
-	dryCensus func(context.Context) (Census, error) // see UseCensus
+	dryCensus func(context.Context) (stats.Census, error) // see UseCensus
 
 	catalog    *catalogcache.Applied
 	cluster    Cluster

@@ -30,56 +30,14 @@ const (
 	renameOutput                    // the same results under another name
 )
 
-// Census is what the nodes report about the streams and views that a replacement depends on.
-type Census struct {
-	Trimmed map[uint64]bool // the streams from which records have been removed
-	Removed map[uint64]Removed
-	Views   map[uint64]*stats.ViewTotals
-	Missing int // the number of partitions for which no node has answered
-}
-
-// Removed describes the records that a stream has lost.
-type Removed struct {
-	Records uint64
-	Tick    uint64 // see internalv1.StreamStats.RemovedTick
-}
-
-// CensusOf evaluates the statistics of all nodes.
-func CensusOf(c *catalogcache.Snapshot, nodes []*internalv1.StatsResponse) Census {
-	census := Census{Trimmed: stats.TrimmedStreams(c, nodes), Removed: map[uint64]Removed{}, Views: map[uint64]*stats.ViewTotals{}, Missing: c.Partitions()}
-	for _, node := range nodes {
-		census.Missing -= len(node.Partitions)
-		stats.AddViews(census.Views, node)
-		for _, s := range node.Streams {
-			if sum := census.Removed[c.Whole(s.Stream)]; s.Removed > 0 {
-				census.Removed[c.Whole(s.Stream)] = Removed{sum.Records + s.Removed, max(sum.Tick, s.RemovedTick)}
-			}
-		}
-	}
-	return census
-}
-
-// mayBeTrimmed is Trimmed, with every stream that the missing partitions could add to it.
-func (census Census) mayBeTrimmed(c *catalogcache.Snapshot) map[uint64]bool {
-	if census.Missing <= 0 {
-		return census.Trimmed
-	}
-	trimmed := map[uint64]bool{}
-	for id, def := range c.Streams {
-		s := def.Stream
-		trimmed[uint64(id)] = census.Trimmed[uint64(id)] || s.Truncated || s.RetentionUs > 0 || s.RetentionBytes > 0
-	}
-	return trimmed
-}
-
-func (ex *Executor) census(ctx context.Context, c *catalogcache.Snapshot) Census {
+func (ex *Executor) census(ctx context.Context, c *catalogcache.Snapshot) stats.Census {
 	nodes, _ := ex.stats.All(ctx, &internalv1.StatsRequest{}, removedTimeout)
-	return CensusOf(c, nodes)
+	return stats.CensusOf(c, nodes)
 }
 
 // succession decides what the views of one replacement group keep of the views that they replace.
 type succession struct {
-	Census
+	stats.Census
 	kind     changeKind
 	reverted uint64 // of revertQuery: the Raft index of the swap that is undone
 	// equal has the new views that have the rows of their predecessors, and lossy those that lack results. Both are by ID.
@@ -102,7 +60,7 @@ type outcome struct {
 	inexact       string // for convertQuery: why the view must continue from its old state, or ""
 }
 
-func newSuccession(kind changeKind, census Census) *succession {
+func newSuccession(kind changeKind, census stats.Census) *succession {
 	return &succession{Census: census, kind: kind, equal: map[uint64]inherit.Input{}, lossy: map[uint64]bool{}}
 }
 
@@ -119,14 +77,14 @@ func (s *succession) decide(c *catalogcache.Snapshot, old, def *internalv1.ViewD
 	}
 	o := outcome{old: old, def: def}
 	o.irreplaceable = old.Inheritance.GetIrreproducible() || old.StartNow && startOf(old) != startOf(def) ||
-		len(LostInputs(c, old, s.Trimmed, uint64(time.Now().UnixMicro()))) > 0
+		len(stats.LostInputs(c, old, s.Trimmed, uint64(time.Now().UnixMicro()))) > 0
 	if s.kind == convertQuery {
-		o.inexact = mustContinue(c, old, s.mayBeTrimmed(c))
+		o.inexact = mustContinue(c, old, s.MayBeTrimmed(c))
 	}
 	if o.plan, err = plan.Unmarshal(def.Plan); err != nil {
 		return err
 	}
-	lost := LostInputs(c, def, s.mayBeTrimmed(c), uint64(time.Now().UnixMicro()))
+	lost := stats.LostInputs(c, def, s.MayBeTrimmed(c), uint64(time.Now().UnixMicro()))
 	for _, input := range depgraph.InputsOf(def) {
 		if s.lossy[input] && !slices.Contains(lost, input) {
 			lost = append(lost, input)

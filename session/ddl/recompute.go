@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/catalog/depgraph"
 	"github.com/millrace/millrace/cluster/catalogcache"
+	"github.com/millrace/millrace/cluster/stats"
 	"github.com/millrace/millrace/dataflow/inherit"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
@@ -144,7 +145,7 @@ func (ex *Executor) count(ctx context.Context, p *plan.Plan) (n int64, err error
 // planRecomputation returns the command that adds a patch, or else a replacement that keeps the other keys.
 func (ex *Executor) planRecomputation(ctx context.Context, r *recomputation) (*internalv1.CreateView, *succession, error) {
 	nodes, _ := ex.stats.All(ctx, &internalv1.StatsRequest{InputsOf: r.view.ID}, removedTimeout)
-	census := CensusOf(r.c, nodes)
+	census := stats.CensusOf(r.c, nodes)
 	complete, err := r.checkInputs(census)
 	if err != nil {
 		return nil, nil, err

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/catalog"
+	"github.com/millrace/millrace/cluster/stats"
 	"github.com/millrace/millrace/dataflow/inherit"
 	"github.com/millrace/millrace/internal/ids"
-	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/proto/internalv1"
 )
 
@@ -20,7 +20,7 @@ import (
 const expiryMargin = time.Minute
 
 // checkInputs fails if the selected keys may depend on rows that are gone. complete reports that no input has lost any.
-func (r *recomputation) checkInputs(census Census) (complete bool, err error) {
+func (r *recomputation) checkInputs(census stats.Census) (complete bool, err error) {
 	switch totals := census.Views[r.view.ID]; {
 	case census.Missing > 0:
 		return false, errCannotRecompute(r.view.Name, "some partitions do not respond; see SHOW PROBLEMS")
@@ -28,7 +28,7 @@ func (r *recomputation) checkInputs(census Census) (complete bool, err error) {
 		return false, errCannotRecompute(r.view.Name, "it is %s; see SHOW VIEWS", totals.State)
 	}
 	complete = true
-	lost := LostInputs(r.c, r.old, census.Trimmed, uint64(time.Now().UnixMicro()))
+	lost := stats.LostInputs(r.c, r.old, census.Trimmed, uint64(time.Now().UnixMicro()))
 	for _, scan := range r.Scans {
 		id := r.c.Whole(scan.Object)
 		if at := slices.IndexFunc(r.old.Inputs, func(in *internalv1.ViewInput) bool { return in.Planned == id }); at >= 0 {
@@ -47,9 +47,9 @@ func (r *recomputation) checkInputs(census Census) (complete bool, err error) {
 		case stream != nil && r.isAfterRemoved(scan, stream, log, census.Removed[id]):
 		case scan.Counter >= 0 && len(r.old.AsideKeys) == 0: // the count of a key that was set aside is incomplete
 			r.Operators[scan.Counter].Counted = true
-		case stream != nil && len(scan.Times) > 0 && newestRemoved(stream, log, stream.Stream.WatermarkColumn, census.Removed[id]) != math.MaxInt64:
+		case stream != nil && len(scan.Times) > 0 && stats.NewestRemoved(stream, log, stream.Stream.WatermarkColumn, census.Removed[id], expiryMargin) != math.MaxInt64:
 			return false, errCannotRecompute(r.view.Name, "records of %q with event times up to %s may have expired; select only later windows", r.c.NameOf(id),
-				time.UnixMicro(newestRemoved(stream, log, stream.Stream.WatermarkColumn, census.Removed[id])).UTC().Format("2006-01-02 15:04:05.999999 MST"))
+				time.UnixMicro(stats.NewestRemoved(stream, log, stream.Stream.WatermarkColumn, census.Removed[id], expiryMargin)).UTC().Format("2006-01-02 15:04:05.999999 MST"))
 		default:
 			return false, errCannotRecompute(r.view.Name, "rows of %q have expired, and the selected keys may have had some of them", r.c.NameOf(id))
 		}
@@ -58,42 +58,9 @@ func (r *recomputation) checkInputs(census Census) (complete bool, err error) {
 }
 
 // isAfterRemoved reports whether the selected keys need only records that are later than all removed ones.
-func (r *recomputation) isAfterRemoved(scan inherit.Scan, stream, log *internalv1.StreamDef, removed Removed) bool {
+func (r *recomputation) isAfterRemoved(scan inherit.Scan, stream, log *internalv1.StreamDef, removed stats.Removed) bool {
 	return slices.ContainsFunc(scan.Times, func(t inherit.TimeBound) bool {
 		lowest := r.lowest[t.Value]
-		return lowest >= math.MinInt64+t.Slack && lowest-t.Slack > newestRemoved(stream, log, t.Column, removed)
+		return lowest >= math.MinInt64+t.Slack && lowest-t.Slack > stats.NewestRemoved(stream, log, t.Column, removed, expiryMargin)
 	})
-}
-
-// newestRemoved returns a time that a column of the removed records does not exceed, or math.MaxInt64. log has the records of the stream.
-func newestRemoved(stream, log *internalv1.StreamDef, column string, removed Removed) int64 {
-	s, expires := stream.Stream, log.Stream.RetentionUs > 0 || log.Stream.RetentionBytes > 0
-	arrival := int64(removed.Tick)
-	if expires {
-		arrival += expiryMargin.Microseconds()
-	}
-	switch t := log.Truncated; {
-	case catalog.IsCompactedTopic(log):
-		return math.MaxInt64
-	case column == plan.ColArrival || column == plan.ColTick:
-		return arrival
-	case column != s.WatermarkColumn:
-		return math.MaxInt64
-	case stream == log && t != nil && removed.Records <= t.Records && !mayExpireSoon(log):
-		return t.EventTime
-	}
-	ahead := []int64{s.MaxAheadUs}
-	for _, schema := range s.Schemas {
-		ahead = append(ahead, schema.MaxAheadUs)
-	}
-	if slices.Contains(ahead, 0) {
-		return math.MaxInt64
-	}
-	return arrival + slices.Max(ahead)
-}
-
-// mayExpireSoon reports whether retention could remove a record that was appended after the last TRUNCATE within expiryMargin.
-func mayExpireSoon(log *internalv1.StreamDef) bool {
-	s := log.Stream
-	return s.RetentionBytes > 0 || s.RetentionUs > 0 && int64(log.TruncatedTick)+s.RetentionUs < time.Now().Add(expiryMargin).UnixMicro()
 }

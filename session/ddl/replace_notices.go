@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/catalog/depgraph"
 	"github.com/millrace/millrace/cluster/catalogcache"
+	"github.com/millrace/millrace/cluster/stats"
 	"github.com/millrace/millrace/cluster/subscribe"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/proto/internalv1"
@@ -117,7 +118,7 @@ func lostInputWarnings(c *catalogcache.Snapshot, def *internalv1.ViewDef, trimme
 			out = append(out, fmt.Sprintf("%q starts again from now because of start = 'now', and loses what it had computed from earlier records", def.Name))
 		}
 	}
-	for _, id := range LostInputs(c, def, trimmed, def.CreatedTick) {
+	for _, id := range stats.LostInputs(c, def, trimmed, def.CreatedTick) {
 		if !Loses(c, def, id) {
 			continue
 		}
@@ -131,30 +132,6 @@ func lostInputWarnings(c *catalogcache.Snapshot, def *internalv1.ViewDef, trimme
 func Loses(c *catalogcache.Snapshot, def *internalv1.ViewDef, input uint64) bool {
 	h := def.GetInheritance()
 	return len(h.GetSteps()) == 0 || slices.ContainsFunc(h.Lost, func(id uint64) bool { return c.Whole(id) == c.Whole(input) })
-}
-
-// LostInputs returns the inputs of a view that have lost rows by a tick. trimmed has the streams that have.
-func LostInputs(c *catalogcache.Snapshot, def *internalv1.ViewDef, trimmed map[uint64]bool, tick uint64) (out []uint64) {
-	for _, id := range depgraph.InputsOf(def) {
-		lost := trimmed[id] || trimmed[c.Streams[ids.StreamID(id)].GetStream().GetLog()]
-		if input := c.Objects[ids.StreamID(id)]; input != nil {
-			retention := uint64(input.Plan.Retention)
-			lost = retention > 0 && oldestInput(c, id)+retention < tick
-		}
-		if lost {
-			out = append(out, id)
-		}
-	}
-	return out
-}
-
-// oldestInput returns the earliest tick at which a relation or any of its inputs was created. None of its rows is older.
-func oldestInput(c *catalogcache.Snapshot, id uint64) uint64 {
-	oldest := c.Views[ids.StreamID(id)].GetCreatedTick()
-	for _, n := range c.Graph.Required(depgraph.Query, id) {
-		oldest = min(oldest, cmp.Or(c.Views[ids.StreamID(n.ID)].GetCreatedTick(), c.Streams[ids.StreamID(n.ID)].GetCreatedTick(), oldest))
-	}
-	return oldest
 }
 
 // queueWarnings describes what the replacement of a view means for its queues. With losesRows, the new view lacks rows that still match its query.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/catalogcache"
+	"github.com/millrace/millrace/cluster/stats"
 	"github.com/millrace/millrace/dataflow/inherit"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
@@ -25,7 +26,7 @@ func (ex *Executor) widenView(ctx context.Context, o *sql.Object, width int, out
 	widen := &internalv1.WidenView{Id: o.ID, Partitions: uint32(width)}
 	if !catalog.IsWiderCopy(catalog.Pending(c.State, o.ID)) {
 		census := ex.census(ctx, c)
-		why := inexactRebuild(c, o, census.mayBeTrimmed(c))
+		why := inexactRebuild(c, o, census.MayBeTrimmed(c))
 		if widen.Inheritance = dividedState(c, o, census, why != ""); widen.Inheritance == nil && inexactRebuild(c, o, census.Trimmed) != "" {
 			return catalog.CannotWiden(o.Name, fmt.Sprintf("its state cannot be divided, and %s, so computing it again could change its rows; to accept that, "+
 				"use CREATE OR REPLACE MATERIALIZED VIEW with the option partitions = %d", why, width))
@@ -53,7 +54,7 @@ func (ex *Executor) widenView(ctx context.Context, o *sql.Object, width int, out
 
 // dividedState returns the inheritance by which a wider copy takes over the state of a view, or nil if it must be computed from its inputs. With
 // inexact, that could give other rows.
-func dividedState(c *catalogcache.Snapshot, o *sql.Object, census Census, inexact bool) *internalv1.ViewInheritance {
+func dividedState(c *catalogcache.Snapshot, o *sql.Object, census stats.Census, inexact bool) *internalv1.ViewInheritance {
 	old := c.Views[ids.StreamID(o.ID)]
 	if totals := census.Views[o.ID]; !catalog.Upgraded(c.State) || old.Incomplete != "" || totals != nil && totals.Stalled() {
 		return nil

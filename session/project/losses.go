@@ -10,6 +10,7 @@ import (
 	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/peers"
+	"github.com/millrace/millrace/cluster/stats"
 	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
@@ -29,12 +30,12 @@ func (s *size) add(more size) { s.rows, s.bytes = s.rows+more.rows, s.bytes+more
 // sizes has the statistics of the cluster's relations.
 type sizes struct {
 	of map[uint64]size // by ID
-	ddl.Census
+	stats.Census
 }
 
-func (x *comparison) census(ctx context.Context) (ddl.Census, error) {
+func (x *comparison) census(ctx context.Context) (stats.Census, error) {
 	if err := x.measure(ctx); err != nil {
-		return ddl.Census{}, err
+		return stats.Census{}, err
 	}
 	return x.sizes.Census, nil
 }
@@ -48,7 +49,7 @@ func (x *comparison) measure(ctx context.Context) error {
 	defer cancel()
 	return retry.Do(ctx, retry.Promptly, func(int) (bool, error) {
 		nodes, _ := x.Stats.All(ctx, &internalv1.StatsRequest{}, peers.AskTimeout)
-		found, census := map[uint64]size{}, ddl.CensusOf(x.actual, nodes)
+		found, census := map[uint64]size{}, stats.CensusOf(x.actual, nodes)
 		for _, node := range nodes {
 			for _, s := range node.Streams {
 				sum := found[x.current.Whole(s.Stream)]
@@ -233,7 +234,7 @@ func (m *migration) notRecomputable(view *sql.Object, next *internalv1.ViewDef) 
 	if !ddl.Backfills(next) {
 		return nil
 	}
-	for _, id := range ddl.LostInputs(c.Snapshot, c.Views[ids.StreamID(view.ID)], m.sizes.Trimmed, uint64(m.box.tick)) {
+	for _, id := range stats.LostInputs(c.Snapshot, c.Views[ids.StreamID(view.ID)], m.sizes.Trimmed, uint64(m.box.tick)) {
 		if !ddl.Loses(c.Snapshot, next, id) {
 			continue
 		}
