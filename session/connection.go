@@ -227,6 +227,10 @@ func (s *Session) Open(ctx context.Context, st syntax.Statement) (Run, error) {
 		}
 		run, err = s.reader.OpenQuery(ctx, st, true)
 		s.tx.PreventReplay()
+	case *syntax.Trace:
+		if err = s.commitImplicit(ctx); err == nil {
+			run, err = s.tracer().Open(ctx, st)
+		}
 	case *syntax.Subscribe:
 		if err = s.commitImplicit(ctx); err == nil {
 			run, err = s.openSubscription(ctx, st)

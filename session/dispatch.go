@@ -16,9 +16,11 @@ import (
 	"github.com/millrace/millrace/session/resolve"
 	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/session/show"
+	"github.com/millrace/millrace/session/tracing"
 	"github.com/millrace/millrace/session/txn"
 	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/compile"
+	"github.com/millrace/millrace/sql/lineage"
 	"github.com/millrace/millrace/sql/syntax"
 	"github.com/millrace/millrace/views"
 )
@@ -135,6 +137,8 @@ func (s *Session) prepare(ctx context.Context, st syntax.Statement, given []reco
 		d.Output = show.Columns(st)
 	case *syntax.Verify:
 		d.Output = connectorddl.VerifyFields
+	case *syntax.Trace:
+		d.Output = lineage.Columns(st)
 	case *syntax.Project:
 		d.Output = project.Columns(st)
 	case *syntax.ResetOffsets:
@@ -185,6 +189,8 @@ func (s *Session) dispatch(ctx context.Context, st syntax.Statement, out result.
 	switch st := st.(type) {
 	case *syntax.Select:
 		return s.reader.Query(ctx, st, out)
+	case *syntax.Trace:
+		return s.tracer().Trace(ctx, st, out)
 	case *syntax.Insert:
 		return s.writer.Insert(ctx, st, out)
 	case *syntax.Truncate:
@@ -239,6 +245,10 @@ func (s *Session) dispatch(ctx context.Context, st syntax.Statement, out result.
 		err = result.Warn(out, compile.DefinitionWarnings(st, s.catalog.Snapshot(), s.names.Locale))
 	}
 	return tag, err
+}
+
+func (s *Session) tracer() *tracing.Executor {
+	return &tracing.Executor{Catalog: s.catalog, Stats: s.srv.cfg.Census, Names: s.names, Reader: s.reader}
 }
 
 // dispatchDDL runs the statements about relations, schemas, types, functions and alerts, and passes all others to dispatchAdmin.

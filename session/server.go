@@ -25,6 +25,7 @@ import (
 	"github.com/millrace/millrace/session/project"
 	"github.com/millrace/millrace/session/queuesql"
 	"github.com/millrace/millrace/session/show"
+	"github.com/millrace/millrace/session/tracing"
 	"github.com/millrace/millrace/session/txn"
 	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/plancache"
@@ -93,6 +94,7 @@ type Config struct {
 	Registry   ddl.Registry
 	Erasures   ddl.Erasures
 	Stats      show.Stats
+	Census     tracing.Stats
 	Monitor    show.Monitor
 	Lists      show.Lists
 	Admin      admin.Config

@@ -24,7 +24,7 @@ func statementKind(st syntax.Statement) string {
 		return "copy"
 	case *syntax.DeclareCursor, *syntax.Fetch, *syntax.CloseCursor:
 		return "cursor"
-	case *syntax.Select:
+	case *syntax.Select, *syntax.Trace:
 		return "select"
 	case *syntax.Insert, *syntax.InsertCall:
 		return "insert"

@@ -98,7 +98,8 @@ var siblings = map[string]map[string][]string{
 		"rules":      {"notify", "promquery"},
 	},
 	"session": {
-		".":            {"admin", "authz", "connectorddl", "ddl", "locks", "notify", "panels", "project", "queuesql", "resolve", "result", "roles", "show", "txn"},
+		".":            {"admin", "authz", "connectorddl", "ddl", "locks", "notify", "panels", "project", "queuesql", "resolve", "result", "roles", "show", "tracing", "txn"},
+		"tracing":      {"resolve", "result", "txn"},
 		"admin":        {"authz", "result", "txn"},
 		"connectorddl": {"authz", "resolve", "result", "txn"},
 		"ddl":          {"authz", "connectorddl", "panels", "resolve", "result", "roles", "txn"},

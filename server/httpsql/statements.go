@@ -208,7 +208,8 @@ func (s *Server) execute(ctx context.Context, sess *session.Session, st statemen
 		return err
 	}
 	_, reads := bound.(*syntax.Select)
-	out.begin(reads || inTransaction)
+	_, traces := bound.(*syntax.Trace)
+	out.begin(reads || traces || inTransaction)
 	tag, err := sess.Execute(ctx, bound, out)
 	if err == nil {
 		out.end(tag)
@@ -226,7 +227,7 @@ func checkStatement(st syntax.Statement, inTransaction bool) error {
 	case *syntax.Transaction:
 		return fault.SQL(fault.Unsupported, "0A000", `transaction control statements are not supported in POST /sql; send the transaction's statements in "transaction"`)
 	case *syntax.Select, *syntax.Insert, *syntax.Update, *syntax.Delete, *syntax.Merge, *syntax.WithChanges, *syntax.Set, *syntax.SetConstraints,
-		*syntax.Show, *syntax.Notify, *syntax.LockTable, *syntax.ReportJobs:
+		*syntax.Show, *syntax.Notify, *syntax.LockTable, *syntax.ReportJobs, *syntax.Trace:
 	default:
 		if inTransaction {
 			return fault.SQL(fault.Unsupported, "0A000", `"transaction" can only query and change rows; send this statement in a request of its own`)

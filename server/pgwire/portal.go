@@ -64,7 +64,7 @@ func (c *conn) open(ctx context.Context, p *portal) error {
 	}
 	var err error
 	switch st := p.bound().(type) {
-	case *syntax.Select, *syntax.Subscribe:
+	case *syntax.Select, *syntax.Subscribe, *syntax.Trace:
 		p.run, err = c.sess.Open(ctx, st)
 	default: // few rows, which are there at once
 		p.pump = newPump(p.formats, 1<<40, new(atomic.Int64))

@@ -355,7 +355,7 @@ func (c *conn) settle(ctx context.Context) {
 // mayChange tells whether a query may give other rows after a statement, in the same transaction.
 func mayChange(st syntax.Statement) bool {
 	switch st := st.(type) {
-	case *syntax.Select, *syntax.Show, *syntax.Set:
+	case *syntax.Select, *syntax.Show, *syntax.Set, *syntax.Trace:
 		return false
 	case *syntax.Transaction:
 		return st.Action != syntax.Savepoint && st.Action != syntax.Release

@@ -86,7 +86,7 @@ func sessionKind(st syntax.Statement, cursor bool) (kind resource.SessionKind, l
 	case *syntax.Subscribe:
 		return resource.Subscriptions, true
 	case *syntax.Select, *syntax.Insert, *syntax.Update, *syntax.Delete, *syntax.Erase, *syntax.Merge, *syntax.WithChanges, *syntax.CreateTableAs, *syntax.ExplainStatement,
-		*syntax.Project, *syntax.ChangeJobs:
+		*syntax.Project, *syntax.ChangeJobs, *syntax.Trace:
 		if cursor {
 			return resource.Cursors, true
 		}

@@ -43,6 +43,7 @@ var rules = map[reflect.Type]rule{
 	reflect.TypeFor[*syntax.WithChanges]():      byPlan,
 	reflect.TypeFor[*syntax.ExplainStatement](): byPlan,
 	reflect.TypeFor[*syntax.Subscribe]():        byPlan,
+	reflect.TypeFor[*syntax.Trace]():            byPlan,
 
 	reflect.TypeFor[*syntax.CreateStream](): statementRule(func(pr *Principal, st *syntax.CreateStream) error {
 		return cmp.Or(pr.mayCreate(st.Name, false), pr.mayConnect(st.Connector))

@@ -47,6 +47,7 @@ type Analyzer struct {
 	runAs      runAs
 	policy     policyBinding
 	setsConfig bool              // set_config has been bound, so settings may change while the statement runs
+	traced     Inputs            // nil unless the query is bound for TRACE
 	references *columnReferences // nil unless they are wanted
 }
 

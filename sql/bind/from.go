@@ -156,6 +156,10 @@ func (a *Analyzer) fromCTE(f *syntax.FromItem, c *cteScope) (*tree.Rel, []scopeC
 
 // lookup finds a stream, view or table.
 func (a *Analyzer) lookup(f *syntax.FromItem, e *env) (*tree.Rel, []scopeColumn, error) {
+	if a.tracing() {
+		defer func(outer runAs) { a.runAs = outer }(a.runAs)
+		a.runAs = runAs{}
+	}
 	if obj, err := a.systemRelation(f); obj != nil || err != nil {
 		if err != nil {
 			return nil, nil, err
@@ -191,7 +195,7 @@ func (a *Analyzer) scan(f *syntax.FromItem, obj *sql.Object) (*tree.Rel, []scope
 	s := &tree.ScanRel{Kind: plan.ScanStream, AsOf: a.asOf, Aborted: f.Aborted}
 	if f.Past != nil {
 		var err error
-		if s.AsOf, err = a.tickOf(f.Past); err != nil {
+		if s.AsOf, err = a.TickOf(f.Past); err != nil {
 			return nil, nil, err
 		}
 	}
@@ -234,7 +238,7 @@ func (a *Analyzer) scan(f *syntax.FromItem, obj *sql.Object) (*tree.Rel, []scope
 	case f.Log && obj.Kind == syntax.ObjectTable:
 		s.Object = &tree.Scanned{ID: obj.Stream.Id, Name: obj.Name}
 		add(obj.Columns, false)
-		add(append(hiddenBeside(obj.Columns), record.Field{Name: plan.ColDeleted, Type: record.Boolean}), true)
+		add(append(HiddenColumns(obj.Columns), record.Field{Name: plan.ColDeleted, Type: record.Boolean}), true)
 	case obj.Kind != syntax.ObjectStream:
 		s.Kind = plan.ScanView
 		add(obj.Columns, false)
@@ -245,12 +249,15 @@ func (a *Analyzer) scan(f *syntax.FromItem, obj *sql.Object) (*tree.Rel, []scope
 		}
 	default:
 		add(obj.Columns, false)
-		add(hiddenBeside(obj.Columns), true)
+		add(HiddenColumns(obj.Columns), true)
 		a.streamTime(obj, s)
 		a.streamArrival(s)
 	}
 	if !slices.Contains(a.used, obj.ID) {
 		a.used = append(a.used, obj.ID)
+	}
+	if a.tracing() && s.Kind != plan.ScanDead {
+		a.traced[s.Cols[0]] = &Input{Object: obj}
 	}
 	return &tree.Rel{Kind: tree.RelScan, Scan: s}, cols, nil
 }
@@ -572,8 +579,8 @@ var hiddenColumns = record.Schema{
 	{Name: plan.ColHeaders, Type: record.JSONB},
 }
 
-// hiddenBeside returns the hidden columns of a stream with these columns: one of its own hides one of the same name.
-func hiddenBeside(columns record.Schema) record.Schema {
+// HiddenColumns returns the hidden columns of a stream with these columns: one of its own hides one of the same name.
+func HiddenColumns(columns record.Schema) record.Schema {
 	return slices.DeleteFunc(slices.Clone(hiddenColumns), func(f record.Field) bool { return columns.Index(f.Name) >= 0 })
 }
 

@@ -42,7 +42,7 @@ func (a *Analyzer) lateRecords(f *syntax.FromItem) (*tree.Rel, []scopeColumn, er
 	asOf := a.asOf
 	if f.Past != nil {
 		var err error
-		if asOf, err = a.tickOf(f.Past); err != nil {
+		if asOf, err = a.TickOf(f.Past); err != nil {
 			return nil, nil, err
 		}
 	}
@@ -128,6 +128,7 @@ func (a *Analyzer) lateInputs(obj *sql.Object) ([]*lateInput, error) {
 	// Its columns are numbered after this statement's, since its tree becomes a part of this one.
 	sub := NewAnalyzer(obj.PinSource(v.Src), obj.PinCatalog(a.catalog), nil)
 	sub.Live, sub.Cols, sub.rels, sub.through, sub.runAs = true, a.Cols, a.rels, a.through, a.runAs
+	sub.traced = a.traced
 	sub.Unrevised = obj.Plan != nil && obj.Plan.Revision < plan.RevisionIdleness
 	sub.sessionsFirst = obj.Plan != nil && !slices.Contains(obj.Plan.Notes, noteFilteredSessions)
 	q, err := sub.query(v.Query, &env{})

@@ -8,8 +8,8 @@ import (
 	"github.com/millrace/millrace/sql/typing"
 )
 
-// tickOf returns the tick that AS OF means.
-func (a *Analyzer) tickOf(p *syntax.Past) (uint64, error) {
+// TickOf returns the tick that AS OF means.
+func (a *Analyzer) TickOf(p *syntax.Past) (uint64, error) {
 	if a.Live {
 		return 0, a.Src.Unsupported(p.Pos(), "use AS OF when you query the view", "AS OF in a materialized view is not supported")
 	}

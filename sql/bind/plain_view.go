@@ -24,7 +24,7 @@ func (a *Analyzer) plainView(f *syntax.FromItem, obj *sql.Object) (*tree.Rel, []
 	}
 	defer restore()
 	if f.Past != nil {
-		if a.asOf, err = a.tickOf(f.Past); err != nil {
+		if a.asOf, err = a.TickOf(f.Past); err != nil {
 			return nil, nil, err
 		}
 	}

@@ -36,6 +36,9 @@ func (a *Analyzer) restrictedScan(f *syntax.FromItem, obj *sql.Object) (r *tree.
 		a.references.noteScan(a.Src, f, obj, cols)
 		return r, cols, err
 	}
+	if in := a.traced.Of(r); in != nil {
+		in.Limits = limits
+	}
 	if limits.RowSecurity {
 		if r, err = a.filterByPolicies(r, cols, limits, commands); err != nil {
 			return nil, nil, policyError(obj, err)

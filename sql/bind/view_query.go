@@ -18,7 +18,7 @@ import (
 // The tree is not rewritten, so its conditions are where the text has them. Two calls with the same catalog return trees of the same shape.
 // ViewQuery sets AsView. A temporal join by arrival time is accepted, but joins the current rows, and so may differ from the view's.
 func (a *Analyzer) ViewQuery(obj *sql.Object) (*tree.Query, *syntax.CreateView, error) {
-	v, err := storedView(obj, obj.PinCatalog(a.catalog))
+	v, err := a.storedView(obj)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -27,7 +27,7 @@ func (a *Analyzer) ViewQuery(obj *sql.Object) (*tree.Query, *syntax.CreateView, 
 	a.Src, a.catalog, a.params, a.Client, a.AsView = obj.PinSource(v.Src), obj.PinCatalog(a.catalog), nil, nil, true
 	a.Unrevised = obj.Plan != nil && obj.Plan.Revision < plan.RevisionIdleness
 	a.sessionsFirst = obj.Plan != nil && !slices.Contains(obj.Plan.Notes, noteFilteredSessions)
-	a.View = tree.ViewOptions{Final: v.EmitFinal, Retention: v.Retention} // these put a transaction's records into the window of its commit
+	a.View = tree.ViewOptions{Final: v.EmitFinal, Retention: v.Retention, StateTTL: v.StateTTL} // these put a transaction's records into the window of its commit
 	q, err := a.query(v.Query, &env{})
 	if err != nil {
 		return nil, nil, err
@@ -62,7 +62,7 @@ func (a *Analyzer) ViewQuery(obj *sql.Object) (*tree.Query, *syntax.CreateView, 
 }
 
 // storedView parses the definition of a materialized view or alert.
-func storedView(obj *sql.Object, c sql.Catalog) (*syntax.CreateView, error) {
+func (a *Analyzer) storedView(obj *sql.Object) (*syntax.CreateView, error) {
 	statements, err := parser.Parse(obj.Text)
 	if err != nil {
 		return nil, err
@@ -72,8 +72,9 @@ func storedView(obj *sql.Object, c sql.Catalog) (*syntax.CreateView, error) {
 		case *syntax.CreateView:
 			return st, nil
 		case *syntax.CreateAlert:
-			if st.Query != nil && obj.Plan != nil && slices.Contains(obj.Plan.Notes, NoteNewestWindow) {
-				st = OverNewest(st, c)
+			// A trace also explains a resolved instance, whose window is no longer the newest.
+			if st.Query != nil && obj.Plan != nil && slices.Contains(obj.Plan.Notes, NoteNewestWindow) && !a.tracing() {
+				st = OverNewest(st, obj.PinCatalog(a.catalog))
 			}
 			if st != nil && st.Query != nil {
 				return &st.CreateView, nil

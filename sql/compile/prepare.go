@@ -54,6 +54,8 @@ func (d *Description) describe(s syntax.Statement, ps *typing.Parameters, c sql.
 		}
 	case *syntax.Erase:
 		_, _, err = describeSelect(s.Rows, ps, c)
+	case *syntax.Trace:
+		_, _, err = describeSelect(s.Rows, ps, c)
 	case *syntax.Insert, *syntax.Update, *syntax.Delete:
 		var ch *dml.Change
 		if ch, err = dml.PlanWithParameters(s, ps, c); err == nil {
@@ -105,6 +107,10 @@ func WithValues(s syntax.Statement, values []record.Value) syntax.Statement {
 		bound.Params = values
 		return &bound
 	case *syntax.Erase:
+		bound := *s
+		bound.Params = values
+		return &bound
+	case *syntax.Trace:
 		bound := *s
 		bound.Params = values
 		return &bound

@@ -55,6 +55,8 @@ func (sc *script) statement(c *cursor.Cursor) (syntax.Statement, error) {
 		return sc.project(c)
 	case "verify":
 		return verify(c)
+	case "trace":
+		return convert.Trace(c)
 	case "subscribe":
 		return sc.subscribe(c)
 	case "explain":

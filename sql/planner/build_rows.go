@@ -448,6 +448,9 @@ func (p *planner) topN(r *tree.Rel, need tree.IDSet) *stream {
 		return p.topNWithTTL(r, need, below)
 	}
 	s := p.build(r.In[0], below)
+	if p.a.AsView {
+		t.Row = s.columnsOf(below)
+	}
 	plain := t.Func == plan.RankRowNumber && len(t.Keys) == 0 && !need[t.Place]
 	if !p.live && plain {
 		p.sorted(s, t.Order, t.Limit, t.Offset, below)

@@ -172,6 +172,8 @@ type TopRel struct {
 	Limit  int64
 	Offset int64
 	Place  int // 0: nobody asked for it
+	// Row has the input columns by which the operator breaks ties, in their order. The planner sets it in a query with Analysis.AsView.
+	Row []int
 }
 
 // UnnestRel calls a function that gives rows, for each row of its input.

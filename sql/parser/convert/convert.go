@@ -2,6 +2,7 @@ package convert
 
 import (
 	"slices"
+	"strings"
 
 	pgquery "github.com/pganalyze/pg_query_go/v6"
 
@@ -49,12 +50,23 @@ func (c *converter) at(location int32) int {
 
 // parsePart lets PostgreSQL's parser read bytes from..to of the source, which are to be one statement.
 func parsePart(src *syntax.Source, from, to int) (*converter, *pgquery.Node, error) {
+	return parseAfter("", src, from, to, syntax.Span{})
+}
+
+// parseAfter is parsePart for bytes that are a statement if they follow a prefix, and if a span of them is omitted.
+func parseAfter(prefix string, src *syntax.Source, from, to int, omitted syntax.Span) (*converter, *pgquery.Node, error) {
 	x, err := takeExtras(src, from, to)
 	if err != nil {
 		return nil, nil, err
 	}
-	c := &converter{src: src, base: from, to: to, past: x.past, asof: x.asof, rows: x.rows, full: x.full, matches: x.matches, changelogs: x.changelogs}
-	tree, err := pgparser.Parse(x.text)
+	if omitted.To > 0 {
+		x.text = x.text[:omitted.From-from] + strings.Repeat(" ", omitted.To-omitted.From) + x.text[omitted.To-from:]
+	}
+	c := &converter{src: src, base: from - len(prefix), to: to, past: x.past, asof: x.asof, rows: x.rows, full: x.full, matches: x.matches, changelogs: x.changelogs}
+	tree, err := pgparser.Parse(prefix + x.text)
+	if err != nil && prefix != "" {
+		return nil, nil, src.Fail(from, syntax.StateSyntax, "", "%v", err)
+	}
 	if err != nil {
 		return nil, nil, src.GrammarError(err, from, to)
 	}

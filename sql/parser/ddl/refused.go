@@ -45,7 +45,7 @@ var statementAdvice = map[string]string{
 }
 
 // StatementWords are the first words of the common statements, for spelling suggestions.
-var StatementWords = []string{"select", "create", "drop", "alter", "show", "describe", "explain", "subscribe", "insert", "update", "delete", "merge", "truncate", "set", "reset"}
+var StatementWords = []string{"select", "create", "drop", "alter", "show", "describe", "explain", "subscribe", "trace", "insert", "update", "delete", "merge", "truncate", "set", "reset"}
 
 // UnsupportedStatement returns the error for an unknown statement with the given first word: 0A000 if it is valid in PostgreSQL, and otherwise a syntax
 // error.

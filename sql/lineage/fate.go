@@ -1,0 +1,133 @@
+package lineage
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/millrace/millrace/plan"
+	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/sql/syntax"
+)
+
+// The values of the column outcome.
+const (
+	outcomeIncluded = "included"
+	outcomeDropped  = "dropped"
+	outcomePending  = "pending"
+	outcomeUnknown  = "unknown"
+)
+
+// fate is what has become of a record on one of its ways through the views.
+type fate struct{ outcome, view, step, detail string }
+
+// fates collects the result of TRACE ... TO.
+type fates struct {
+	// records has the values of origin.names for each followed record, and then its number.
+	records []row
+	of      [][]fate // by number
+	reached map[*view][]row
+}
+
+func (f *fates) add(number int, x fate) {
+	if !slices.Contains(f.of[number], x) {
+		f.of[number] = append(f.of[number], x)
+	}
+}
+
+// followRecords runs TRACE ... TO.
+func (s *Statement) followRecords(emit func(*record.Delta) error) error {
+	const described = 4 // the columns of the result that describe a record
+	rows, _, err := s.collect(s.selected, described+len(s.origin.names))
+	var undecoded []row
+	if err == nil && s.origin.undecoded != nil {
+		undecoded, _, err = s.collect(s.origin.undecoded, described)
+	}
+	if err != nil {
+		return err
+	}
+	if len(rows)+len(undecoded) > int(s.limit) {
+		s.warn("the result is incomplete: the condition selects more than %d records", s.limit)
+		undecoded = undecoded[:min(len(undecoded), int(s.limit))]
+		rows = rows[:min(len(rows), int(s.limit)-len(undecoded))]
+	}
+	f := &fates{of: make([][]fate, len(rows)), reached: map[*view][]row{}}
+	for n, r := range rows {
+		f.records = append(f.records, append(slices.Clip(r[described:]), numberValue(n)))
+	}
+	included, err := f.stored(s.target)
+	if err != nil {
+		return err
+	}
+	for _, r := range included {
+		f.of[numberOf(r)] = []fate{{outcome: outcomeIncluded, view: s.target.obj.Name}}
+	}
+	out := record.NewDelta(Columns(s.st), 0)
+	for n, r := range rows {
+		s.warnOfLosses(f.of[n])
+		for _, x := range f.of[n] {
+			appendFate(out, r[:described], x)
+		}
+	}
+	name := record.Value{Type: record.Text, Bytes: []byte(s.origin.obj.Name)}
+	for _, r := range undecoded {
+		appendFate(out, row{name, r[0], r[1], asJSON(r[2].Bytes)}, fate{outcomeDropped, "", stepDecoding, string(r[3].Bytes)})
+	}
+	if out.N == 0 && s.limit > 0 {
+		s.warnOfNoRecords()
+	}
+	return emit(out)
+}
+
+// warnOfLosses warns if a step depends on other rows, some of which are gone.
+func (s *Statement) warnOfLosses(of []fate) {
+	for _, x := range of {
+		for _, v := range s.views {
+			if v.obj.Name != x.view || slices.Contains([]string{stepFilter, stepLateness, stepWindow, stepStart}, x.step) || x.outcome == outcomeIncluded {
+				continue
+			}
+			if losses := s.cluster.Losses(v.obj); len(losses) > 0 {
+				s.warn("the steps in %q may be wrong: %s", v.obj.Name, strings.Join(losses, ", and "))
+			}
+		}
+	}
+}
+
+func (s *Statement) warnOfNoRecords() {
+	obj := s.origin.obj
+	if obj.Kind != syntax.ObjectStream {
+		s.warn("no row of %q satisfies the condition", obj.Name)
+		return
+	}
+	s.warn("no record of %q satisfies the condition: it has not arrived, it has expired, or it is too damaged to be recognized; see dead_letters(%s)", obj.Name, syntax.Literal(obj.Name))
+}
+
+// age returns the microseconds since a followed record arrived, or -1 if it is not a stream's.
+func (a ascent) age(number int) int64 {
+	at := slices.Index(a.s.origin.names, plan.ColTick)
+	if at < 0 || !hasPositions(a.s.origin.obj) {
+		return -1
+	}
+	return int64(a.s.cluster.Tick()) - a.fates.records[number][at].Int
+}
+
+func appendFate(out *record.Delta, described row, x fate) {
+	for i, value := range described {
+		out.Cols[i].AppendValue(value)
+	}
+	for i, text := range []string{x.outcome, x.view, x.step, x.detail} {
+		if col := &out.Cols[len(described)+i]; text == "" {
+			col.AppendNull()
+		} else {
+			col.AppendString(text)
+		}
+	}
+	out.N++
+}
+
+// asJSON returns the value of a dead letter as it is if it is JSON, and otherwise as a string.
+func asJSON(raw []byte) record.Value {
+	if v, err := record.ParseText(record.JSONB, string(raw)); err == nil {
+		return v
+	}
+	return record.Value{Type: record.JSONB, Bytes: record.AppendJSONString(nil, raw)}
+}
