@@ -114,7 +114,7 @@ func (t *target) commit(b *storage.Batch) error {
 	if t.backfilling() && !t.plan.ResumesBackfill() {
 		return t.rt.store.Commit(b, false)
 	}
-	return t.writer.Commit(b, t.applied, t.data.FloorAfter())
+	return t.writer.Commit(b, t.applied, t.data.FloorAfter(), !t.timer.clean())
 }
 
 // catchCut advances applied and the positions to the group's frontier, unless the target has input waiting. Called with mu held.

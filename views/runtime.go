@@ -138,7 +138,7 @@ func New(cfg Config, d Deps) (*Runtime, error) {
 	})
 	rt.ship = shipping.New(rt.ctx, cfg.Ship, shipping.Deps{
 		Self: cfg.NodeID, Node: shippingNode{rt}, Store: d.Store, Closed: rt.closed, Conn: d.Peers.Conn, Go: rt.tasks.Go,
-		Backoff: rt.backoff(), Chores: d.Chores, Logger: rt.log, Committed: d.Committed,
+		Backoff: rt.backoff(), Chores: d.Chores, Logger: rt.log, Committed: d.Committed, Digest: rt.digest,
 	})
 	inputs := source.Deps{Logs: d.Logs, Sealed: d.Sealed, Tiered: d.Tiered, Scheduler: rt.sched, Closed: rt.closed, Memory: rt.memory, Logger: rt.log, Avro: d.AvroSource, Valid: d.Valid}
 	if d.Tracer != nil {

@@ -842,10 +842,11 @@ type ScanRequest struct {
 	// Not 0: the stage looks for one row of a table by its key, and may only answer if nobody has changed that since tick. The node must have heard of a tick as
 	// new as this. It says as_now then; one of an older version doesn't, and its answer isn't taken.
 	AsNow         uint64 `protobuf:"varint,8,opt,name=as_now,json=asNow,proto3" json:"as_now,omitempty"`
-	Followers     bool   `protobuf:"varint,180,opt,name=followers,proto3" json:"followers,omitempty"` // the node may be a follower of the partitions, and must check that its replicas have reached the tick
-	Role          uint64 `protobuf:"varint,200,opt,name=role,proto3" json:"role,omitempty"`           // whose resources the scan uses
-	Statement     uint64 `protobuf:"varint,201,opt,name=statement,proto3" json:"statement,omitempty"` // its ID on the node that runs it
-	Work          uint64 `protobuf:"varint,202,opt,name=work,proto3" json:"work,omitempty"`           // if this node has a Work call with this ID, the rows go to it and not into the response
+	Followers     bool   `protobuf:"varint,180,opt,name=followers,proto3" json:"followers,omitempty"`   // the node may be a follower of the partitions, and must check that its replicas have reached the tick
+	Role          uint64 `protobuf:"varint,200,opt,name=role,proto3" json:"role,omitempty"`             // whose resources the scan uses
+	Statement     uint64 `protobuf:"varint,201,opt,name=statement,proto3" json:"statement,omitempty"`   // its ID on the node that runs it
+	Work          uint64 `protobuf:"varint,202,opt,name=work,proto3" json:"work,omitempty"`             // if this node has a Work call with this ID, the rows go to it and not into the response
+	Background    bool   `protobuf:"varint,270,opt,name=background,proto3" json:"background,omitempty"` // see resource.Spec.Background
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -962,6 +963,13 @@ func (x *ScanRequest) GetWork() uint64 {
 		return x.Work
 	}
 	return 0
+}
+
+func (x *ScanRequest) GetBackground() bool {
+	if x != nil {
+		return x.Background
+	}
+	return false
 }
 
 type WorkRequest struct {
@@ -1403,6 +1411,7 @@ type ScanResponse struct {
 	AsNow         bool                   `protobuf:"varint,5,opt,name=as_now,json=asNow,proto3" json:"as_now,omitempty"`           // in the first message: the row is as it was at the request's tick
 	Counts        *ScanCounts            `protobuf:"bytes,6,opt,name=counts,proto3" json:"counts,omitempty"`                       // with op_rows, if the stage reads a stream
 	Late          int64                  `protobuf:"varint,7,opt,name=late,proto3" json:"late,omitempty"`                          // rows that the stage has dropped as late; at the end
+	CpuNs         int64                  `protobuf:"varint,270,opt,name=cpu_ns,json=cpuNs,proto3" json:"cpu_ns,omitempty"`         // the CPU time of a background scan; at the end
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1482,6 +1491,13 @@ func (x *ScanResponse) GetCounts() *ScanCounts {
 func (x *ScanResponse) GetLate() int64 {
 	if x != nil {
 		return x.Late
+	}
+	return 0
+}
+
+func (x *ScanResponse) GetCpuNs() int64 {
+	if x != nil {
+		return x.CpuNs
 	}
 	return 0
 }
@@ -4995,7 +5011,7 @@ const file_millrace_internal_v1_query_proto_rawDesc = "" +
 	"\x04tick\x18\x03 \x01(\x04R\x04tick\"8\n" +
 	"\x10ChecksumResponse\x12\x12\n" +
 	"\x04rows\x18\x01 \x01(\x03R\x04rows\x12\x10\n" +
-	"\x03sum\x18\x02 \x01(\x06R\x03sum\"\xe9\x02\n" +
+	"\x03sum\x18\x02 \x01(\x06R\x03sum\"\x8a\x03\n" +
 	"\vScanRequest\x12\x12\n" +
 	"\x04plan\x18\x01 \x01(\fR\x04plan\x12\x1e\n" +
 	"\n" +
@@ -5013,7 +5029,10 @@ const file_millrace_internal_v1_query_proto_rawDesc = "" +
 	"\tfollowers\x18\xb4\x01 \x01(\bR\tfollowers\x12\x13\n" +
 	"\x04role\x18\xc8\x01 \x01(\x04R\x04role\x12\x1d\n" +
 	"\tstatement\x18\xc9\x01 \x01(\x04R\tstatement\x12\x13\n" +
-	"\x04work\x18\xca\x01 \x01(\x04R\x04work\"\xa3\x02\n" +
+	"\x04work\x18\xca\x01 \x01(\x04R\x04work\x12\x1f\n" +
+	"\n" +
+	"background\x18\x8e\x02 \x01(\bR\n" +
+	"background\"\xa3\x02\n" +
 	"\vWorkRequest\x12=\n" +
 	"\x05start\x18\x01 \x01(\v2'.millrace.internal.v1.WorkRequest.StartR\x05start\x12\x16\n" +
 	"\x06finish\x18\x02 \x03(\rR\x06finish\x12\x12\n" +
@@ -5056,7 +5075,7 @@ const file_millrace_internal_v1_query_proto_rawDesc = "" +
 	"\x0eSupersededRows\x12\x1f\n" +
 	"\vkey_columns\x18\x01 \x03(\tR\n" +
 	"keyColumns\x12\x12\n" +
-	"\x04keys\x18\x02 \x03(\fR\x04keys\"\xcc\x01\n" +
+	"\x04keys\x18\x02 \x03(\fR\x04keys\"\xe4\x01\n" +
 	"\fScanResponse\x12\x14\n" +
 	"\x05delta\x18\x01 \x01(\fR\x05delta\x12\x17\n" +
 	"\aop_rows\x18\x02 \x03(\x04R\x06opRows\x12\x12\n" +
@@ -5064,7 +5083,8 @@ const file_millrace_internal_v1_query_proto_rawDesc = "" +
 	"\x05moved\x18\x04 \x03(\rR\x05moved\x12\x15\n" +
 	"\x06as_now\x18\x05 \x01(\bR\x05asNow\x128\n" +
 	"\x06counts\x18\x06 \x01(\v2 .millrace.internal.v1.ScanCountsR\x06counts\x12\x12\n" +
-	"\x04late\x18\a \x01(\x03R\x04late\"\xb8\x02\n" +
+	"\x04late\x18\a \x01(\x03R\x04late\x12\x16\n" +
+	"\x06cpu_ns\x18\x8e\x02 \x01(\x03R\x05cpuNs\"\xb8\x02\n" +
 	"\n" +
 	"ScanCounts\x12'\n" +
 	"\x0fpartitions_read\x18\x01 \x01(\x04R\x0epartitionsRead\x12-\n" +

@@ -21,6 +21,314 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+type DigestRequest_Level int32
+
+const (
+	DigestRequest_LEVEL_UNSPECIFIED DigestRequest_Level = 0
+	DigestRequest_LEVEL_BYTES       DigestRequest_Level = 1 // one sum over the stored entries of operator state and rows
+	DigestRequest_LEVEL_ROWS        DigestRequest_Level = 2 // a sum over the decoded rows for each bucket of keys
+	DigestRequest_LEVEL_KEYS        DigestRequest_Level = 3 // a sum for each key of some buckets
+)
+
+// Enum value maps for DigestRequest_Level.
+var (
+	DigestRequest_Level_name = map[int32]string{
+		0: "LEVEL_UNSPECIFIED",
+		1: "LEVEL_BYTES",
+		2: "LEVEL_ROWS",
+		3: "LEVEL_KEYS",
+	}
+	DigestRequest_Level_value = map[string]int32{
+		"LEVEL_UNSPECIFIED": 0,
+		"LEVEL_BYTES":       1,
+		"LEVEL_ROWS":        2,
+		"LEVEL_KEYS":        3,
+	}
+)
+
+func (x DigestRequest_Level) Enum() *DigestRequest_Level {
+	p := new(DigestRequest_Level)
+	*p = x
+	return p
+}
+
+func (x DigestRequest_Level) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (DigestRequest_Level) Descriptor() protoreflect.EnumDescriptor {
+	return file_millrace_internal_v1_shipping_proto_enumTypes[0].Descriptor()
+}
+
+func (DigestRequest_Level) Type() protoreflect.EnumType {
+	return &file_millrace_internal_v1_shipping_proto_enumTypes[0]
+}
+
+func (x DigestRequest_Level) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use DigestRequest_Level.Descriptor instead.
+func (DigestRequest_Level) EnumDescriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_shipping_proto_rawDescGZIP(), []int{2, 0}
+}
+
+type CompareRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Hello         *ShipHello             `protobuf:"bytes,1,opt,name=hello,proto3" json:"hello,omitempty"`                  // in the first request
+	Open          *ShipOpen              `protobuf:"bytes,2,opt,name=open,proto3" json:"open,omitempty"`                    // in the first request
+	Mark          *ShipMark              `protobuf:"bytes,3,opt,name=mark,proto3" json:"mark,omitempty"`                    // of the primary's snapshot
+	WaitUs        int64                  `protobuf:"varint,4,opt,name=wait_us,json=waitUs,proto3" json:"wait_us,omitempty"` // how long the follower waits for that state
+	Digest        *DigestRequest         `protobuf:"bytes,5,opt,name=digest,proto3" json:"digest,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CompareRequest) Reset() {
+	*x = CompareRequest{}
+	mi := &file_millrace_internal_v1_shipping_proto_msgTypes[0]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CompareRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CompareRequest) ProtoMessage() {}
+
+func (x *CompareRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_shipping_proto_msgTypes[0]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CompareRequest.ProtoReflect.Descriptor instead.
+func (*CompareRequest) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_shipping_proto_rawDescGZIP(), []int{0}
+}
+
+func (x *CompareRequest) GetHello() *ShipHello {
+	if x != nil {
+		return x.Hello
+	}
+	return nil
+}
+
+func (x *CompareRequest) GetOpen() *ShipOpen {
+	if x != nil {
+		return x.Open
+	}
+	return nil
+}
+
+func (x *CompareRequest) GetMark() *ShipMark {
+	if x != nil {
+		return x.Mark
+	}
+	return nil
+}
+
+func (x *CompareRequest) GetWaitUs() int64 {
+	if x != nil {
+		return x.WaitUs
+	}
+	return 0
+}
+
+func (x *CompareRequest) GetDigest() *DigestRequest {
+	if x != nil {
+		return x.Digest
+	}
+	return nil
+}
+
+type CompareResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	StateId       uint64                 `protobuf:"varint,1,opt,name=state_id,json=stateId,proto3" json:"state_id,omitempty"` // see ShipMark
+	Digest        *StateDigest           `protobuf:"bytes,2,opt,name=digest,proto3" json:"digest,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CompareResponse) Reset() {
+	*x = CompareResponse{}
+	mi := &file_millrace_internal_v1_shipping_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CompareResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CompareResponse) ProtoMessage() {}
+
+func (x *CompareResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_shipping_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CompareResponse.ProtoReflect.Descriptor instead.
+func (*CompareResponse) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_shipping_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *CompareResponse) GetStateId() uint64 {
+	if x != nil {
+		return x.StateId
+	}
+	return 0
+}
+
+func (x *CompareResponse) GetDigest() *StateDigest {
+	if x != nil {
+		return x.Digest
+	}
+	return nil
+}
+
+type DigestRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Level         DigestRequest_Level    `protobuf:"varint,1,opt,name=level,proto3,enum=millrace.internal.v1.DigestRequest_Level" json:"level,omitempty"`
+	Tick          uint64                 `protobuf:"varint,2,opt,name=tick,proto3" json:"tick,omitempty"`              // the state has not changed up to this tick, at which it is read
+	Buckets       []uint32               `protobuf:"varint,3,rep,packed,name=buckets,proto3" json:"buckets,omitempty"` // for LEVEL_KEYS
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DigestRequest) Reset() {
+	*x = DigestRequest{}
+	mi := &file_millrace_internal_v1_shipping_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DigestRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DigestRequest) ProtoMessage() {}
+
+func (x *DigestRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_shipping_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DigestRequest.ProtoReflect.Descriptor instead.
+func (*DigestRequest) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_shipping_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *DigestRequest) GetLevel() DigestRequest_Level {
+	if x != nil {
+		return x.Level
+	}
+	return DigestRequest_LEVEL_UNSPECIFIED
+}
+
+func (x *DigestRequest) GetTick() uint64 {
+	if x != nil {
+		return x.Tick
+	}
+	return 0
+}
+
+func (x *DigestRequest) GetBuckets() []uint32 {
+	if x != nil {
+		return x.Buckets
+	}
+	return nil
+}
+
+type StateDigest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Sums          []uint64               `protobuf:"fixed64,1,rep,packed,name=sums,proto3" json:"sums,omitempty"`
+	Keys          []string               `protobuf:"bytes,2,rep,name=keys,proto3" json:"keys,omitempty"`                    // for LEVEL_KEYS: the key of each sum, as text
+	Truncated     bool                   `protobuf:"varint,3,opt,name=truncated,proto3" json:"truncated,omitempty"`         // for LEVEL_KEYS: the buckets have too many keys, and none is listed
+	CostUs        int64                  `protobuf:"varint,4,opt,name=cost_us,json=costUs,proto3" json:"cost_us,omitempty"` // the time that it took to compute
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StateDigest) Reset() {
+	*x = StateDigest{}
+	mi := &file_millrace_internal_v1_shipping_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StateDigest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StateDigest) ProtoMessage() {}
+
+func (x *StateDigest) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_shipping_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StateDigest.ProtoReflect.Descriptor instead.
+func (*StateDigest) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_shipping_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *StateDigest) GetSums() []uint64 {
+	if x != nil {
+		return x.Sums
+	}
+	return nil
+}
+
+func (x *StateDigest) GetKeys() []string {
+	if x != nil {
+		return x.Keys
+	}
+	return nil
+}
+
+func (x *StateDigest) GetTruncated() bool {
+	if x != nil {
+		return x.Truncated
+	}
+	return false
+}
+
+func (x *StateDigest) GetCostUs() int64 {
+	if x != nil {
+		return x.CostUs
+	}
+	return 0
+}
+
 type FetchRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
@@ -41,7 +349,7 @@ type FetchRequest struct {
 
 func (x *FetchRequest) Reset() {
 	*x = FetchRequest{}
-	mi := &file_millrace_internal_v1_shipping_proto_msgTypes[0]
+	mi := &file_millrace_internal_v1_shipping_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -53,7 +361,7 @@ func (x *FetchRequest) String() string {
 func (*FetchRequest) ProtoMessage() {}
 
 func (x *FetchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_shipping_proto_msgTypes[0]
+	mi := &file_millrace_internal_v1_shipping_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -66,7 +374,7 @@ func (x *FetchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchRequest.ProtoReflect.Descriptor instead.
 func (*FetchRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_shipping_proto_rawDescGZIP(), []int{0}
+	return file_millrace_internal_v1_shipping_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *FetchRequest) GetClusterId() string {
@@ -160,7 +468,7 @@ type FetchResponse struct {
 
 func (x *FetchResponse) Reset() {
 	*x = FetchResponse{}
-	mi := &file_millrace_internal_v1_shipping_proto_msgTypes[1]
+	mi := &file_millrace_internal_v1_shipping_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -172,7 +480,7 @@ func (x *FetchResponse) String() string {
 func (*FetchResponse) ProtoMessage() {}
 
 func (x *FetchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_shipping_proto_msgTypes[1]
+	mi := &file_millrace_internal_v1_shipping_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -185,7 +493,7 @@ func (x *FetchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchResponse.ProtoReflect.Descriptor instead.
 func (*FetchResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_shipping_proto_rawDescGZIP(), []int{1}
+	return file_millrace_internal_v1_shipping_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *FetchResponse) GetMark() *ShipMark {
@@ -235,7 +543,7 @@ type ShipRequest struct {
 
 func (x *ShipRequest) Reset() {
 	*x = ShipRequest{}
-	mi := &file_millrace_internal_v1_shipping_proto_msgTypes[2]
+	mi := &file_millrace_internal_v1_shipping_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -247,7 +555,7 @@ func (x *ShipRequest) String() string {
 func (*ShipRequest) ProtoMessage() {}
 
 func (x *ShipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_shipping_proto_msgTypes[2]
+	mi := &file_millrace_internal_v1_shipping_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -260,7 +568,7 @@ func (x *ShipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShipRequest.ProtoReflect.Descriptor instead.
 func (*ShipRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_shipping_proto_rawDescGZIP(), []int{2}
+	return file_millrace_internal_v1_shipping_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ShipRequest) GetHello() *ShipHello {
@@ -303,7 +611,7 @@ type ShipHello struct {
 
 func (x *ShipHello) Reset() {
 	*x = ShipHello{}
-	mi := &file_millrace_internal_v1_shipping_proto_msgTypes[3]
+	mi := &file_millrace_internal_v1_shipping_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -315,7 +623,7 @@ func (x *ShipHello) String() string {
 func (*ShipHello) ProtoMessage() {}
 
 func (x *ShipHello) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_shipping_proto_msgTypes[3]
+	mi := &file_millrace_internal_v1_shipping_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -328,7 +636,7 @@ func (x *ShipHello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShipHello.ProtoReflect.Descriptor instead.
 func (*ShipHello) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_shipping_proto_rawDescGZIP(), []int{3}
+	return file_millrace_internal_v1_shipping_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ShipHello) GetVersion() uint32 {
@@ -373,7 +681,7 @@ type ShipOpen struct {
 
 func (x *ShipOpen) Reset() {
 	*x = ShipOpen{}
-	mi := &file_millrace_internal_v1_shipping_proto_msgTypes[4]
+	mi := &file_millrace_internal_v1_shipping_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -385,7 +693,7 @@ func (x *ShipOpen) String() string {
 func (*ShipOpen) ProtoMessage() {}
 
 func (x *ShipOpen) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_shipping_proto_msgTypes[4]
+	mi := &file_millrace_internal_v1_shipping_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -398,7 +706,7 @@ func (x *ShipOpen) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShipOpen.ProtoReflect.Descriptor instead.
 func (*ShipOpen) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_shipping_proto_rawDescGZIP(), []int{4}
+	return file_millrace_internal_v1_shipping_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ShipOpen) GetLane() uint64 {
@@ -446,7 +754,7 @@ type ShipBase struct {
 
 func (x *ShipBase) Reset() {
 	*x = ShipBase{}
-	mi := &file_millrace_internal_v1_shipping_proto_msgTypes[5]
+	mi := &file_millrace_internal_v1_shipping_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -458,7 +766,7 @@ func (x *ShipBase) String() string {
 func (*ShipBase) ProtoMessage() {}
 
 func (x *ShipBase) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_shipping_proto_msgTypes[5]
+	mi := &file_millrace_internal_v1_shipping_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -471,7 +779,7 @@ func (x *ShipBase) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShipBase.ProtoReflect.Descriptor instead.
 func (*ShipBase) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_shipping_proto_rawDescGZIP(), []int{5}
+	return file_millrace_internal_v1_shipping_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ShipBase) GetLane() uint64 {
@@ -494,19 +802,21 @@ type ShipMark struct {
 	Version uint32                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"` // of this format
 	// The state is that of this tick; 0: none that could be gone on from. Below born it is one in the view's history, which
 	// has no ticks, and this counts its flushes.
-	Tick          uint64 `protobuf:"varint,2,opt,name=tick,proto3" json:"tick,omitempty"`
-	Floor         uint64 `protobuf:"varint,3,opt,name=floor,proto3" json:"floor,omitempty"`     // what is retained of the past is complete above this tick
-	Copying       bool   `protobuf:"varint,4,opt,name=copying,proto3" json:"copying,omitempty"` // only what lies below cursor is there; the rest is to come
-	Cursor        []byte `protobuf:"bytes,5,opt,name=cursor,proto3" json:"cursor,omitempty"`
-	Born          uint64 `protobuf:"varint,6,opt,name=born,proto3" json:"born,omitempty"`     // the view's created_tick; another one, another view
-	Origin        uint64 `protobuf:"varint,7,opt,name=origin,proto3" json:"origin,omitempty"` // in the history: who has counted; the same number of another origin is another state
+	Tick    uint64 `protobuf:"varint,2,opt,name=tick,proto3" json:"tick,omitempty"`
+	Floor   uint64 `protobuf:"varint,3,opt,name=floor,proto3" json:"floor,omitempty"`     // what is retained of the past is complete above this tick
+	Copying bool   `protobuf:"varint,4,opt,name=copying,proto3" json:"copying,omitempty"` // only what lies below cursor is there; the rest is to come
+	Cursor  []byte `protobuf:"bytes,5,opt,name=cursor,proto3" json:"cursor,omitempty"`
+	Born    uint64 `protobuf:"varint,6,opt,name=born,proto3" json:"born,omitempty"`     // the view's created_tick; another one, another view
+	Origin  uint64 `protobuf:"varint,7,opt,name=origin,proto3" json:"origin,omitempty"` // in the history: who has counted; the same number of another origin is another state
+	// Copies with the same ID have the same bytes of operator state and rows. It is 0 if the copy combines the writes of different primaries.
+	StateId       uint64 `protobuf:"varint,8,opt,name=state_id,json=stateId,proto3" json:"state_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ShipMark) Reset() {
 	*x = ShipMark{}
-	mi := &file_millrace_internal_v1_shipping_proto_msgTypes[6]
+	mi := &file_millrace_internal_v1_shipping_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -518,7 +828,7 @@ func (x *ShipMark) String() string {
 func (*ShipMark) ProtoMessage() {}
 
 func (x *ShipMark) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_shipping_proto_msgTypes[6]
+	mi := &file_millrace_internal_v1_shipping_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -531,7 +841,7 @@ func (x *ShipMark) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShipMark.ProtoReflect.Descriptor instead.
 func (*ShipMark) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_shipping_proto_rawDescGZIP(), []int{6}
+	return file_millrace_internal_v1_shipping_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ShipMark) GetVersion() uint32 {
@@ -583,6 +893,13 @@ func (x *ShipMark) GetOrigin() uint64 {
 	return 0
 }
 
+func (x *ShipMark) GetStateId() uint64 {
+	if x != nil {
+		return x.StateId
+	}
+	return 0
+}
+
 // ShipPiece is (a part of) a batch, or of a copy of all that the primary has stored of a lane.
 type ShipPiece struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
@@ -597,15 +914,18 @@ type ShipPiece struct {
 	Copied  bool                   `protobuf:"varint,9,opt,name=copied,proto3" json:"copied,omitempty"`   // the copy is complete
 	Born    uint64                 `protobuf:"varint,10,opt,name=born,proto3" json:"born,omitempty"`      // ShipMark.born
 	// Of the states at from and to, if they are in the history. From such a state alone it goes on, and from no later one.
-	FromOrigin    uint64 `protobuf:"varint,11,opt,name=from_origin,json=fromOrigin,proto3" json:"from_origin,omitempty"`
-	Origin        uint64 `protobuf:"varint,12,opt,name=origin,proto3" json:"origin,omitempty"`
+	FromOrigin uint64 `protobuf:"varint,11,opt,name=from_origin,json=fromOrigin,proto3" json:"from_origin,omitempty"`
+	Origin     uint64 `protobuf:"varint,12,opt,name=origin,proto3" json:"origin,omitempty"`
+	// ShipMark.state_id before and after.
+	FromStateId   uint64 `protobuf:"varint,13,opt,name=from_state_id,json=fromStateId,proto3" json:"from_state_id,omitempty"`
+	StateId       uint64 `protobuf:"varint,14,opt,name=state_id,json=stateId,proto3" json:"state_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ShipPiece) Reset() {
 	*x = ShipPiece{}
-	mi := &file_millrace_internal_v1_shipping_proto_msgTypes[7]
+	mi := &file_millrace_internal_v1_shipping_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -617,7 +937,7 @@ func (x *ShipPiece) String() string {
 func (*ShipPiece) ProtoMessage() {}
 
 func (x *ShipPiece) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_shipping_proto_msgTypes[7]
+	mi := &file_millrace_internal_v1_shipping_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -630,7 +950,7 @@ func (x *ShipPiece) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShipPiece.ProtoReflect.Descriptor instead.
 func (*ShipPiece) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_shipping_proto_rawDescGZIP(), []int{7}
+	return file_millrace_internal_v1_shipping_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ShipPiece) GetLane() uint64 {
@@ -717,6 +1037,20 @@ func (x *ShipPiece) GetOrigin() uint64 {
 	return 0
 }
 
+func (x *ShipPiece) GetFromStateId() uint64 {
+	if x != nil {
+		return x.FromStateId
+	}
+	return 0
+}
+
+func (x *ShipPiece) GetStateId() uint64 {
+	if x != nil {
+		return x.StateId
+	}
+	return 0
+}
+
 // ShipNotice comes now and then, after all pieces that were sent before.
 type ShipNotice struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -728,7 +1062,7 @@ type ShipNotice struct {
 
 func (x *ShipNotice) Reset() {
 	*x = ShipNotice{}
-	mi := &file_millrace_internal_v1_shipping_proto_msgTypes[8]
+	mi := &file_millrace_internal_v1_shipping_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -740,7 +1074,7 @@ func (x *ShipNotice) String() string {
 func (*ShipNotice) ProtoMessage() {}
 
 func (x *ShipNotice) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_shipping_proto_msgTypes[8]
+	mi := &file_millrace_internal_v1_shipping_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -753,7 +1087,7 @@ func (x *ShipNotice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShipNotice.ProtoReflect.Descriptor instead.
 func (*ShipNotice) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_shipping_proto_rawDescGZIP(), []int{8}
+	return file_millrace_internal_v1_shipping_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ShipNotice) GetClosed() []*ShipClosed {
@@ -783,7 +1117,7 @@ type ShipClosed struct {
 
 func (x *ShipClosed) Reset() {
 	*x = ShipClosed{}
-	mi := &file_millrace_internal_v1_shipping_proto_msgTypes[9]
+	mi := &file_millrace_internal_v1_shipping_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -795,7 +1129,7 @@ func (x *ShipClosed) String() string {
 func (*ShipClosed) ProtoMessage() {}
 
 func (x *ShipClosed) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_shipping_proto_msgTypes[9]
+	mi := &file_millrace_internal_v1_shipping_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -808,7 +1142,7 @@ func (x *ShipClosed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShipClosed.ProtoReflect.Descriptor instead.
 func (*ShipClosed) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_shipping_proto_rawDescGZIP(), []int{9}
+	return file_millrace_internal_v1_shipping_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ShipClosed) GetPartition() uint32 {
@@ -846,7 +1180,7 @@ type ShipCovered struct {
 
 func (x *ShipCovered) Reset() {
 	*x = ShipCovered{}
-	mi := &file_millrace_internal_v1_shipping_proto_msgTypes[10]
+	mi := &file_millrace_internal_v1_shipping_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -858,7 +1192,7 @@ func (x *ShipCovered) String() string {
 func (*ShipCovered) ProtoMessage() {}
 
 func (x *ShipCovered) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_shipping_proto_msgTypes[10]
+	mi := &file_millrace_internal_v1_shipping_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -871,7 +1205,7 @@ func (x *ShipCovered) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShipCovered.ProtoReflect.Descriptor instead.
 func (*ShipCovered) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_shipping_proto_rawDescGZIP(), []int{10}
+	return file_millrace_internal_v1_shipping_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ShipCovered) GetView() uint64 {
@@ -913,7 +1247,7 @@ type ShipResponse struct {
 
 func (x *ShipResponse) Reset() {
 	*x = ShipResponse{}
-	mi := &file_millrace_internal_v1_shipping_proto_msgTypes[11]
+	mi := &file_millrace_internal_v1_shipping_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -925,7 +1259,7 @@ func (x *ShipResponse) String() string {
 func (*ShipResponse) ProtoMessage() {}
 
 func (x *ShipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_shipping_proto_msgTypes[11]
+	mi := &file_millrace_internal_v1_shipping_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -938,7 +1272,7 @@ func (x *ShipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShipResponse.ProtoReflect.Descriptor instead.
 func (*ShipResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_shipping_proto_rawDescGZIP(), []int{11}
+	return file_millrace_internal_v1_shipping_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ShipResponse) GetBases() []*ShipBase {
@@ -975,7 +1309,7 @@ type ShipDone struct {
 
 func (x *ShipDone) Reset() {
 	*x = ShipDone{}
-	mi := &file_millrace_internal_v1_shipping_proto_msgTypes[12]
+	mi := &file_millrace_internal_v1_shipping_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -987,7 +1321,7 @@ func (x *ShipDone) String() string {
 func (*ShipDone) ProtoMessage() {}
 
 func (x *ShipDone) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_shipping_proto_msgTypes[12]
+	mi := &file_millrace_internal_v1_shipping_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1000,7 +1334,7 @@ func (x *ShipDone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShipDone.ProtoReflect.Descriptor instead.
 func (*ShipDone) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_shipping_proto_rawDescGZIP(), []int{12}
+	return file_millrace_internal_v1_shipping_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ShipDone) GetLane() uint64 {
@@ -1041,7 +1375,7 @@ type ShipRefused struct {
 
 func (x *ShipRefused) Reset() {
 	*x = ShipRefused{}
-	mi := &file_millrace_internal_v1_shipping_proto_msgTypes[13]
+	mi := &file_millrace_internal_v1_shipping_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1053,7 +1387,7 @@ func (x *ShipRefused) String() string {
 func (*ShipRefused) ProtoMessage() {}
 
 func (x *ShipRefused) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_shipping_proto_msgTypes[13]
+	mi := &file_millrace_internal_v1_shipping_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1066,7 +1400,7 @@ func (x *ShipRefused) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShipRefused.ProtoReflect.Descriptor instead.
 func (*ShipRefused) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_shipping_proto_rawDescGZIP(), []int{13}
+	return file_millrace_internal_v1_shipping_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ShipRefused) GetLane() uint64 {
@@ -1087,7 +1421,32 @@ var File_millrace_internal_v1_shipping_proto protoreflect.FileDescriptor
 
 const file_millrace_internal_v1_shipping_proto_rawDesc = "" +
 	"\n" +
-	"#millrace/internal/v1/shipping.proto\x12\x14millrace.internal.v1\"\x95\x02\n" +
+	"#millrace/internal/v1/shipping.proto\x12\x14millrace.internal.v1\"\x85\x02\n" +
+	"\x0eCompareRequest\x125\n" +
+	"\x05hello\x18\x01 \x01(\v2\x1f.millrace.internal.v1.ShipHelloR\x05hello\x122\n" +
+	"\x04open\x18\x02 \x01(\v2\x1e.millrace.internal.v1.ShipOpenR\x04open\x122\n" +
+	"\x04mark\x18\x03 \x01(\v2\x1e.millrace.internal.v1.ShipMarkR\x04mark\x12\x17\n" +
+	"\await_us\x18\x04 \x01(\x03R\x06waitUs\x12;\n" +
+	"\x06digest\x18\x05 \x01(\v2#.millrace.internal.v1.DigestRequestR\x06digest\"g\n" +
+	"\x0fCompareResponse\x12\x19\n" +
+	"\bstate_id\x18\x01 \x01(\x04R\astateId\x129\n" +
+	"\x06digest\x18\x02 \x01(\v2!.millrace.internal.v1.StateDigestR\x06digest\"\xcf\x01\n" +
+	"\rDigestRequest\x12?\n" +
+	"\x05level\x18\x01 \x01(\x0e2).millrace.internal.v1.DigestRequest.LevelR\x05level\x12\x12\n" +
+	"\x04tick\x18\x02 \x01(\x04R\x04tick\x12\x18\n" +
+	"\abuckets\x18\x03 \x03(\rR\abuckets\"O\n" +
+	"\x05Level\x12\x15\n" +
+	"\x11LEVEL_UNSPECIFIED\x10\x00\x12\x0f\n" +
+	"\vLEVEL_BYTES\x10\x01\x12\x0e\n" +
+	"\n" +
+	"LEVEL_ROWS\x10\x02\x12\x0e\n" +
+	"\n" +
+	"LEVEL_KEYS\x10\x03\"l\n" +
+	"\vStateDigest\x12\x12\n" +
+	"\x04sums\x18\x01 \x03(\x06R\x04sums\x12\x12\n" +
+	"\x04keys\x18\x02 \x03(\tR\x04keys\x12\x1c\n" +
+	"\ttruncated\x18\x03 \x01(\bR\ttruncated\x12\x17\n" +
+	"\acost_us\x18\x04 \x01(\x03R\x06costUs\"\x95\x02\n" +
 	"\fFetchRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x0e\n" +
@@ -1127,7 +1486,7 @@ const file_millrace_internal_v1_shipping_proto_rawDesc = "" +
 	"\x05stage\x18\x05 \x01(\rR\x05stage\"R\n" +
 	"\bShipBase\x12\x12\n" +
 	"\x04lane\x18\x01 \x01(\x04R\x04lane\x122\n" +
-	"\x04mark\x18\x02 \x01(\v2\x1e.millrace.internal.v1.ShipMarkR\x04mark\"\xac\x01\n" +
+	"\x04mark\x18\x02 \x01(\v2\x1e.millrace.internal.v1.ShipMarkR\x04mark\"\xc7\x01\n" +
 	"\bShipMark\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x12\n" +
 	"\x04tick\x18\x02 \x01(\x04R\x04tick\x12\x14\n" +
@@ -1135,7 +1494,8 @@ const file_millrace_internal_v1_shipping_proto_rawDesc = "" +
 	"\acopying\x18\x04 \x01(\bR\acopying\x12\x16\n" +
 	"\x06cursor\x18\x05 \x01(\fR\x06cursor\x12\x12\n" +
 	"\x04born\x18\x06 \x01(\x04R\x04born\x12\x16\n" +
-	"\x06origin\x18\a \x01(\x04R\x06origin\"\x9e\x02\n" +
+	"\x06origin\x18\a \x01(\x04R\x06origin\x12\x19\n" +
+	"\bstate_id\x18\b \x01(\x04R\astateId\"\xdd\x02\n" +
 	"\tShipPiece\x12\x12\n" +
 	"\x04lane\x18\x01 \x01(\x04R\x04lane\x12\x18\n" +
 	"\achanges\x18\x02 \x01(\fR\achanges\x12\x12\n" +
@@ -1150,7 +1510,9 @@ const file_millrace_internal_v1_shipping_proto_rawDesc = "" +
 	" \x01(\x04R\x04born\x12\x1f\n" +
 	"\vfrom_origin\x18\v \x01(\x04R\n" +
 	"fromOrigin\x12\x16\n" +
-	"\x06origin\x18\f \x01(\x04R\x06origin\"\x83\x01\n" +
+	"\x06origin\x18\f \x01(\x04R\x06origin\x12\"\n" +
+	"\rfrom_state_id\x18\r \x01(\x04R\vfromStateId\x12\x19\n" +
+	"\bstate_id\x18\x0e \x01(\x04R\astateId\"\x83\x01\n" +
 	"\n" +
 	"ShipNotice\x128\n" +
 	"\x06closed\x18\x01 \x03(\v2 .millrace.internal.v1.ShipClosedR\x06closed\x12;\n" +
@@ -1176,10 +1538,11 @@ const file_millrace_internal_v1_shipping_proto_rawDesc = "" +
 	"\adurable\x18\x04 \x01(\x04R\adurable\"9\n" +
 	"\vShipRefused\x12\x12\n" +
 	"\x04lane\x18\x01 \x01(\x04R\x04lane\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason2\xb1\x01\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason2\x8d\x02\n" +
 	"\bShipping\x12Q\n" +
 	"\x04Ship\x12!.millrace.internal.v1.ShipRequest\x1a\".millrace.internal.v1.ShipResponse(\x010\x01\x12R\n" +
-	"\x05Fetch\x12\".millrace.internal.v1.FetchRequest\x1a#.millrace.internal.v1.FetchResponse0\x01B/Z-github.com/millrace/millrace/proto/internalv1b\x06proto3"
+	"\x05Fetch\x12\".millrace.internal.v1.FetchRequest\x1a#.millrace.internal.v1.FetchResponse0\x01\x12Z\n" +
+	"\aCompare\x12$.millrace.internal.v1.CompareRequest\x1a%.millrace.internal.v1.CompareResponse(\x010\x01B/Z-github.com/millrace/millrace/proto/internalv1b\x06proto3"
 
 var (
 	file_millrace_internal_v1_shipping_proto_rawDescOnce sync.Once
@@ -1193,44 +1556,58 @@ func file_millrace_internal_v1_shipping_proto_rawDescGZIP() []byte {
 	return file_millrace_internal_v1_shipping_proto_rawDescData
 }
 
-var file_millrace_internal_v1_shipping_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
+var file_millrace_internal_v1_shipping_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
+var file_millrace_internal_v1_shipping_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
 var file_millrace_internal_v1_shipping_proto_goTypes = []any{
-	(*FetchRequest)(nil),  // 0: millrace.internal.v1.FetchRequest
-	(*FetchResponse)(nil), // 1: millrace.internal.v1.FetchResponse
-	(*ShipRequest)(nil),   // 2: millrace.internal.v1.ShipRequest
-	(*ShipHello)(nil),     // 3: millrace.internal.v1.ShipHello
-	(*ShipOpen)(nil),      // 4: millrace.internal.v1.ShipOpen
-	(*ShipBase)(nil),      // 5: millrace.internal.v1.ShipBase
-	(*ShipMark)(nil),      // 6: millrace.internal.v1.ShipMark
-	(*ShipPiece)(nil),     // 7: millrace.internal.v1.ShipPiece
-	(*ShipNotice)(nil),    // 8: millrace.internal.v1.ShipNotice
-	(*ShipClosed)(nil),    // 9: millrace.internal.v1.ShipClosed
-	(*ShipCovered)(nil),   // 10: millrace.internal.v1.ShipCovered
-	(*ShipResponse)(nil),  // 11: millrace.internal.v1.ShipResponse
-	(*ShipDone)(nil),      // 12: millrace.internal.v1.ShipDone
-	(*ShipRefused)(nil),   // 13: millrace.internal.v1.ShipRefused
+	(DigestRequest_Level)(0), // 0: millrace.internal.v1.DigestRequest.Level
+	(*CompareRequest)(nil),   // 1: millrace.internal.v1.CompareRequest
+	(*CompareResponse)(nil),  // 2: millrace.internal.v1.CompareResponse
+	(*DigestRequest)(nil),    // 3: millrace.internal.v1.DigestRequest
+	(*StateDigest)(nil),      // 4: millrace.internal.v1.StateDigest
+	(*FetchRequest)(nil),     // 5: millrace.internal.v1.FetchRequest
+	(*FetchResponse)(nil),    // 6: millrace.internal.v1.FetchResponse
+	(*ShipRequest)(nil),      // 7: millrace.internal.v1.ShipRequest
+	(*ShipHello)(nil),        // 8: millrace.internal.v1.ShipHello
+	(*ShipOpen)(nil),         // 9: millrace.internal.v1.ShipOpen
+	(*ShipBase)(nil),         // 10: millrace.internal.v1.ShipBase
+	(*ShipMark)(nil),         // 11: millrace.internal.v1.ShipMark
+	(*ShipPiece)(nil),        // 12: millrace.internal.v1.ShipPiece
+	(*ShipNotice)(nil),       // 13: millrace.internal.v1.ShipNotice
+	(*ShipClosed)(nil),       // 14: millrace.internal.v1.ShipClosed
+	(*ShipCovered)(nil),      // 15: millrace.internal.v1.ShipCovered
+	(*ShipResponse)(nil),     // 16: millrace.internal.v1.ShipResponse
+	(*ShipDone)(nil),         // 17: millrace.internal.v1.ShipDone
+	(*ShipRefused)(nil),      // 18: millrace.internal.v1.ShipRefused
 }
 var file_millrace_internal_v1_shipping_proto_depIdxs = []int32{
-	6,  // 0: millrace.internal.v1.FetchResponse.mark:type_name -> millrace.internal.v1.ShipMark
-	3,  // 1: millrace.internal.v1.ShipRequest.hello:type_name -> millrace.internal.v1.ShipHello
-	4,  // 2: millrace.internal.v1.ShipRequest.open:type_name -> millrace.internal.v1.ShipOpen
-	7,  // 3: millrace.internal.v1.ShipRequest.piece:type_name -> millrace.internal.v1.ShipPiece
-	8,  // 4: millrace.internal.v1.ShipRequest.notice:type_name -> millrace.internal.v1.ShipNotice
-	6,  // 5: millrace.internal.v1.ShipBase.mark:type_name -> millrace.internal.v1.ShipMark
-	9,  // 6: millrace.internal.v1.ShipNotice.closed:type_name -> millrace.internal.v1.ShipClosed
-	10, // 7: millrace.internal.v1.ShipNotice.covered:type_name -> millrace.internal.v1.ShipCovered
-	5,  // 8: millrace.internal.v1.ShipResponse.bases:type_name -> millrace.internal.v1.ShipBase
-	12, // 9: millrace.internal.v1.ShipResponse.done:type_name -> millrace.internal.v1.ShipDone
-	13, // 10: millrace.internal.v1.ShipResponse.refused:type_name -> millrace.internal.v1.ShipRefused
-	2,  // 11: millrace.internal.v1.Shipping.Ship:input_type -> millrace.internal.v1.ShipRequest
-	0,  // 12: millrace.internal.v1.Shipping.Fetch:input_type -> millrace.internal.v1.FetchRequest
-	11, // 13: millrace.internal.v1.Shipping.Ship:output_type -> millrace.internal.v1.ShipResponse
-	1,  // 14: millrace.internal.v1.Shipping.Fetch:output_type -> millrace.internal.v1.FetchResponse
-	13, // [13:15] is the sub-list for method output_type
-	11, // [11:13] is the sub-list for method input_type
-	11, // [11:11] is the sub-list for extension type_name
-	11, // [11:11] is the sub-list for extension extendee
-	0,  // [0:11] is the sub-list for field type_name
+	8,  // 0: millrace.internal.v1.CompareRequest.hello:type_name -> millrace.internal.v1.ShipHello
+	9,  // 1: millrace.internal.v1.CompareRequest.open:type_name -> millrace.internal.v1.ShipOpen
+	11, // 2: millrace.internal.v1.CompareRequest.mark:type_name -> millrace.internal.v1.ShipMark
+	3,  // 3: millrace.internal.v1.CompareRequest.digest:type_name -> millrace.internal.v1.DigestRequest
+	4,  // 4: millrace.internal.v1.CompareResponse.digest:type_name -> millrace.internal.v1.StateDigest
+	0,  // 5: millrace.internal.v1.DigestRequest.level:type_name -> millrace.internal.v1.DigestRequest.Level
+	11, // 6: millrace.internal.v1.FetchResponse.mark:type_name -> millrace.internal.v1.ShipMark
+	8,  // 7: millrace.internal.v1.ShipRequest.hello:type_name -> millrace.internal.v1.ShipHello
+	9,  // 8: millrace.internal.v1.ShipRequest.open:type_name -> millrace.internal.v1.ShipOpen
+	12, // 9: millrace.internal.v1.ShipRequest.piece:type_name -> millrace.internal.v1.ShipPiece
+	13, // 10: millrace.internal.v1.ShipRequest.notice:type_name -> millrace.internal.v1.ShipNotice
+	11, // 11: millrace.internal.v1.ShipBase.mark:type_name -> millrace.internal.v1.ShipMark
+	14, // 12: millrace.internal.v1.ShipNotice.closed:type_name -> millrace.internal.v1.ShipClosed
+	15, // 13: millrace.internal.v1.ShipNotice.covered:type_name -> millrace.internal.v1.ShipCovered
+	10, // 14: millrace.internal.v1.ShipResponse.bases:type_name -> millrace.internal.v1.ShipBase
+	17, // 15: millrace.internal.v1.ShipResponse.done:type_name -> millrace.internal.v1.ShipDone
+	18, // 16: millrace.internal.v1.ShipResponse.refused:type_name -> millrace.internal.v1.ShipRefused
+	7,  // 17: millrace.internal.v1.Shipping.Ship:input_type -> millrace.internal.v1.ShipRequest
+	5,  // 18: millrace.internal.v1.Shipping.Fetch:input_type -> millrace.internal.v1.FetchRequest
+	1,  // 19: millrace.internal.v1.Shipping.Compare:input_type -> millrace.internal.v1.CompareRequest
+	16, // 20: millrace.internal.v1.Shipping.Ship:output_type -> millrace.internal.v1.ShipResponse
+	6,  // 21: millrace.internal.v1.Shipping.Fetch:output_type -> millrace.internal.v1.FetchResponse
+	2,  // 22: millrace.internal.v1.Shipping.Compare:output_type -> millrace.internal.v1.CompareResponse
+	20, // [20:23] is the sub-list for method output_type
+	17, // [17:20] is the sub-list for method input_type
+	17, // [17:17] is the sub-list for extension type_name
+	17, // [17:17] is the sub-list for extension extendee
+	0,  // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_millrace_internal_v1_shipping_proto_init() }
@@ -1243,13 +1620,14 @@ func file_millrace_internal_v1_shipping_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millrace_internal_v1_shipping_proto_rawDesc), len(file_millrace_internal_v1_shipping_proto_rawDesc)),
-			NumEnums:      0,
-			NumMessages:   14,
+			NumEnums:      1,
+			NumMessages:   18,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
 		GoTypes:           file_millrace_internal_v1_shipping_proto_goTypes,
 		DependencyIndexes: file_millrace_internal_v1_shipping_proto_depIdxs,
+		EnumInfos:         file_millrace_internal_v1_shipping_proto_enumTypes,
 		MessageInfos:      file_millrace_internal_v1_shipping_proto_msgTypes,
 	}.Build()
 	File_millrace_internal_v1_shipping_proto = out.File

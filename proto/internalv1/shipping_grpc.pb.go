@@ -19,8 +19,9 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Shipping_Ship_FullMethodName  = "/millrace.internal.v1.Shipping/Ship"
-	Shipping_Fetch_FullMethodName = "/millrace.internal.v1.Shipping/Fetch"
+	Shipping_Ship_FullMethodName    = "/millrace.internal.v1.Shipping/Ship"
+	Shipping_Fetch_FullMethodName   = "/millrace.internal.v1.Shipping/Fetch"
+	Shipping_Compare_FullMethodName = "/millrace.internal.v1.Shipping/Compare"
 )
 
 // ShippingClient is the client API for Shipping service.
@@ -35,6 +36,9 @@ type ShippingClient interface {
 	Ship(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ShipRequest, ShipResponse], error)
 	// Fetch is for a primary that lacks state which it can't compute any more: it takes over what another replica has of a lane.
 	Fetch(ctx context.Context, in *FetchRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[FetchResponse], error)
+	// Compare returns digests of a follower's state to the primary. The first request names the lane, and is answered once the follower keeps
+	// snapshots of it. All later requests read the snapshot that the second one has selected.
+	Compare(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[CompareRequest, CompareResponse], error)
 }
 
 type shippingClient struct {
@@ -77,6 +81,19 @@ func (c *shippingClient) Fetch(ctx context.Context, in *FetchRequest, opts ...gr
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Shipping_FetchClient = grpc.ServerStreamingClient[FetchResponse]
 
+func (c *shippingClient) Compare(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[CompareRequest, CompareResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Shipping_ServiceDesc.Streams[2], Shipping_Compare_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[CompareRequest, CompareResponse]{ClientStream: stream}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Shipping_CompareClient = grpc.BidiStreamingClient[CompareRequest, CompareResponse]
+
 // ShippingServer is the server API for Shipping service.
 // All implementations must embed UnimplementedShippingServer
 // for forward compatibility.
@@ -89,6 +106,9 @@ type ShippingServer interface {
 	Ship(grpc.BidiStreamingServer[ShipRequest, ShipResponse]) error
 	// Fetch is for a primary that lacks state which it can't compute any more: it takes over what another replica has of a lane.
 	Fetch(*FetchRequest, grpc.ServerStreamingServer[FetchResponse]) error
+	// Compare returns digests of a follower's state to the primary. The first request names the lane, and is answered once the follower keeps
+	// snapshots of it. All later requests read the snapshot that the second one has selected.
+	Compare(grpc.BidiStreamingServer[CompareRequest, CompareResponse]) error
 	mustEmbedUnimplementedShippingServer()
 }
 
@@ -104,6 +124,9 @@ func (UnimplementedShippingServer) Ship(grpc.BidiStreamingServer[ShipRequest, Sh
 }
 func (UnimplementedShippingServer) Fetch(*FetchRequest, grpc.ServerStreamingServer[FetchResponse]) error {
 	return status.Error(codes.Unimplemented, "method Fetch not implemented")
+}
+func (UnimplementedShippingServer) Compare(grpc.BidiStreamingServer[CompareRequest, CompareResponse]) error {
+	return status.Error(codes.Unimplemented, "method Compare not implemented")
 }
 func (UnimplementedShippingServer) mustEmbedUnimplementedShippingServer() {}
 func (UnimplementedShippingServer) testEmbeddedByValue()                  {}
@@ -144,6 +167,13 @@ func _Shipping_Fetch_Handler(srv interface{}, stream grpc.ServerStream) error {
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Shipping_FetchServer = grpc.ServerStreamingServer[FetchResponse]
 
+func _Shipping_Compare_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(ShippingServer).Compare(&grpc.GenericServerStream[CompareRequest, CompareResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Shipping_CompareServer = grpc.BidiStreamingServer[CompareRequest, CompareResponse]
+
 // Shipping_ServiceDesc is the grpc.ServiceDesc for Shipping service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -162,6 +192,12 @@ var Shipping_ServiceDesc = grpc.ServiceDesc{
 			StreamName:    "Fetch",
 			Handler:       _Shipping_Fetch_Handler,
 			ServerStreams: true,
+		},
+		{
+			StreamName:    "Compare",
+			Handler:       _Shipping_Compare_Handler,
+			ServerStreams: true,
+			ClientStreams: true,
 		},
 	},
 	Metadata: "millrace/internal/v1/shipping.proto",

@@ -1,6 +1,7 @@
 package shipping
 
 import (
+	"context"
 	"log/slog"
 	"time"
 
@@ -116,6 +117,9 @@ type Deps struct {
 	Backoff retry.Backoff
 	Chores  *chores.Clock // may be nil
 	Logger  *slog.Logger
+
+	// Digest computes a digest of a shard, for the comparison of replicas.
+	Digest func(context.Context, *storage.Snapshot, Key, *internalv1.DigestRequest) (*internalv1.StateDigest, error)
 
 	// Committed returns how far this node's log of a partition is known to be committed. If it is nil, Follower.LogTick returns no tick.
 	Committed func(ids.PartitionID) (uint64, error)

@@ -36,6 +36,8 @@ type inPart struct {
 	mu     sync.Mutex
 	shards map[Key]*inShard
 	closed []shippedClose // the newest few, in order
+
+	captures []*capture // one for each running comparison
 }
 
 // shippedClose says that the partition's log up to end holds all records up to tick.
@@ -253,6 +255,11 @@ func (in *Follower) apply(from ids.NodeID, k Key, epoch ids.Epoch, p *internalv1
 		l.covered, l.durable = 0, 0
 	}
 	l.mark = after
+	for _, c := range part.captures {
+		if c.key == k {
+			c.offer(in.s.deps.Store, after)
+		}
+	}
 	in.requestSync(k, l)
 	in.s.counts.received.Add(int64(len(p.Changes)))
 	return after, nil
@@ -350,13 +357,7 @@ func (s *inStream) signal() {
 	}
 }
 
-// Ship implements internalv1.ShippingServer.
-func (x server) Ship(stream internalv1.Shipping_ShipServer) error {
-	first, err := stream.Recv()
-	if err != nil {
-		return err
-	}
-	h, in := first.Hello, &x.s.in
+func (x server) checkHello(h *internalv1.ShipHello) error {
 	switch {
 	case h == nil || h.Version != protocolVersion:
 		return fault.New(fault.Unsupported, "state replication: protocol version %d is not supported; this node uses version %d", h.GetVersion(), protocolVersion)
@@ -364,6 +365,19 @@ func (x server) Ship(stream internalv1.Shipping_ShipServer) error {
 		return fault.New(fault.Unavailable, "state replication: this node has not received the cluster state yet")
 	case h.ClusterId != x.s.deps.Node.ClusterID() || h.To != string(x.s.deps.Self):
 		return fault.New(fault.Conflict, "state replication: the request is for node %s of cluster %q, but this is node %s of cluster %q", h.To, h.ClusterId, x.s.deps.Self, x.s.deps.Node.ClusterID())
+	}
+	return nil
+}
+
+// Ship implements internalv1.ShippingServer.
+func (x server) Ship(stream internalv1.Shipping_ShipServer) error {
+	first, err := stream.Recv()
+	if err != nil {
+		return err
+	}
+	h, in := first.Hello, &x.s.in
+	if err := x.checkHello(h); err != nil {
+		return err
 	}
 	ctx, cancel := context.WithCancelCause(stream.Context())
 	defer cancel(nil)

@@ -26,6 +26,7 @@ type link struct {
 	wanted  map[Key]wantedShard
 	renewed bool                       // wanted is new
 	news    map[Key]struct{}           // of wanted
+	recopy  map[Key]struct{}           // of wanted: the replica's state is wrong
 	inbox   []*internalv1.ShipResponse // bounded by what was sent and not yet answered
 	replica map[Key]*shipped
 }
@@ -128,6 +129,10 @@ func (l *link) run(ctx context.Context) {
 	}
 }
 
+func (l *link) hello() *internalv1.ShipHello {
+	return &internalv1.ShipHello{Version: protocolVersion, From: string(l.s.deps.Self), To: string(l.node), ClusterId: l.s.deps.Node.ClusterID()}
+}
+
 // session opens a stream and sends on it until it breaks.
 func (l *link) session(ctx context.Context) error {
 	conn, err := l.s.deps.Conn(l.node)
@@ -140,10 +145,7 @@ func (l *link) session(ctx context.Context) error {
 	if err != nil {
 		return fault.FromGRPC(err)
 	}
-	hello := &internalv1.ShipHello{
-		Version: protocolVersion, From: string(l.s.deps.Self), To: string(l.node), ClusterId: l.s.deps.Node.ClusterID(),
-	}
-	if err := stream.Send(&internalv1.ShipRequest{Hello: hello}); err != nil {
+	if err := stream.Send(&internalv1.ShipRequest{Hello: l.hello()}); err != nil {
 		return fault.FromGRPC(err)
 	}
 	received := make(chan error, 1)

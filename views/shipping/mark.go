@@ -75,6 +75,9 @@ type Mark struct {
 	Origin  uint64   // identifies the Writer of a backfill; 0 afterwards
 	Copying bool     // the shard is a partial copy
 	cursor  []byte   // the first key that a partial copy does not have
+	// stateID is equal in copies that must have the same bytes of operator state and rows. It is 0 if the copy combines the writes of
+	// different primaries, whose encodings can depend on the order in which rows arrived.
+	stateID uint64
 }
 
 // Live reports whether the state is that of a tick after the backfill.
@@ -91,11 +94,12 @@ func (m Mark) continues(from Mark) bool {
 func (m Mark) proto() *internalv1.ShipMark {
 	return &internalv1.ShipMark{
 		Version: markVersion, Born: uint64(m.Created), Tick: uint64(m.Tick), Floor: uint64(m.Floor), Origin: m.Origin, Copying: m.Copying, Cursor: m.cursor,
+		StateId: m.stateID,
 	}
 }
 
 func markOf(m *internalv1.ShipMark) Mark {
-	return Mark{ids.Tick(m.GetBorn()), ids.Tick(m.GetTick()), ids.Tick(m.GetFloor()), m.GetOrigin(), m.GetCopying(), m.GetCursor()}
+	return Mark{ids.Tick(m.GetBorn()), ids.Tick(m.GetTick()), ids.Tick(m.GetFloor()), m.GetOrigin(), m.GetCopying(), m.GetCursor(), m.GetStateId()}
 }
 
 // writeMark adds a shard's mark to a batch.
@@ -157,6 +161,9 @@ func (m Mark) after(k Key, p *internalv1.ShipPiece) (Mark, error) {
 		return Mark{}, fault.New(fault.Conflict, "view %d, partition %d: the state copy arrived out of order", k.View, k.Partition)
 	}
 	out := Mark{Created: ids.Tick(p.Born), Tick: to, Floor: floor, Origin: p.Origin, Copying: m.Copying, cursor: m.cursor}
+	if p.Restart || m.stateID != 0 && m.stateID == p.FromStateId {
+		out.stateID = p.StateId
+	}
 	if chunk {
 		out.Copying, out.cursor = !p.Copied, p.Cursor
 	}

@@ -115,8 +115,8 @@ func (o *session) attend(now time.Time) error {
 	if l.renewed {
 		wanted, l.renewed = l.wanted, false
 	}
-	inbox, news := l.inbox, l.news
-	l.inbox, l.news = nil, nil
+	inbox, news, recopy := l.inbox, l.news, l.recopy
+	l.inbox, l.news, l.recopy = nil, nil, nil
 	l.mu.Unlock()
 	if wanted != nil {
 		o.renew(wanted)
@@ -127,6 +127,11 @@ func (o *session) attend(now time.Time) error {
 	for k := range news {
 		if out := o.outs[k]; out != nil {
 			o.ask(out)
+		}
+	}
+	for k := range recopy {
+		if out := o.outs[k]; out != nil && out.phase == outFollows {
+			o.lost(out, now)
 		}
 	}
 	for _, resp := range inbox {
@@ -538,6 +543,7 @@ func (o *session) send(out *outShard, from, to Mark, p *internalv1.ShipPiece, ch
 	out.begun = true
 	p.Born, p.From, p.FromOrigin = uint64(to.Created), uint64(from.Tick), from.Origin
 	p.To, p.Origin, p.Floor = uint64(to.Tick), to.Origin, uint64(to.Floor)
+	p.FromStateId, p.StateId = from.stateID, to.stateID
 	out.there.Created, out.there.Tick, out.there.Origin, out.there.Floor = to.Created, to.Tick, to.Origin, max(out.there.Floor, to.Floor)
 	now := time.Now()
 	o.s.pay(now, len(changes), out.shard.writer.target.BackgroundPart())

@@ -127,7 +127,7 @@ func (p *pair) flush(tick ids.Tick, row []byte) {
 	b := p.primary.deps.Store.NewBatch()
 	defer b.Close()
 	b.Set(rowKey(), row)
-	must(p.t, p.writer.Commit(b, tick, testCreated))
+	must(p.t, p.writer.Commit(b, tick, testCreated, true))
 	p.done = tick
 }
 

@@ -54,9 +54,12 @@ func (w *Writer) Followed() bool {
 }
 
 // Commit commits a batch with its mark, and queues it for the replicas. The resulting state is that of tick, and retains the changes
-// above floor. The caller holds the target's lock.
-func (w *Writer) Commit(b *storage.Batch, tick, floor ids.Tick) error {
-	s, k, head := w.shipper, w.key, Mark{Created: w.view.Created, Tick: tick, Floor: floor}
+// above floor. changesState is false if the batch has no operator state and no new rows. The caller holds the target's lock.
+func (w *Writer) Commit(b *storage.Batch, tick, floor ids.Tick, changesState bool) error {
+	s, k, head := w.shipper, w.key, Mark{Created: w.view.Created, Tick: tick, Floor: floor, stateID: w.mark.stateID}
+	if changesState || head.stateID == 0 || !w.mark.Live() {
+		head.stateID = rand.Uint64()
+	}
 	if tick < head.Created {
 		head.Tick, head.Origin = w.mark.Tick+1, w.origin
 	}
