@@ -125,6 +125,9 @@ const unseenPatience = 100 * time.Millisecond
 // What the primaries answer is also no older than wanted, unless that takes as long; what this node reads alone may be. Where ticks came slowly as nobody
 // read, it looks for one that has what was appended until now.
 func (gw *Gateway) Readable(ctx context.Context, inputs []Input, minTick, wanted ids.Tick, maxStaleness time.Duration) (*Layout, error) {
+	if resource.InBackground(ctx) { // ticks stay slow
+		return gw.readable(ctx, inputs, minTick, wanted, 0, maxStaleness)
+	}
 	return gw.readable(ctx, inputs, minTick, wanted, gw.awaits(), maxStaleness)
 }
 
@@ -138,7 +141,7 @@ func (gw *Gateway) readable(ctx context.Context, inputs []Input, minTick, wanted
 	if past {
 		unseen = 0
 	}
-	for waited := past; ; {
+	for waited := past || resource.InBackground(ctx); ; {
 		if time.Since(begun) >= catalogcache.StaleGrace || gw.applied.Fresh(catalogcache.StaleGrace) != nil {
 			var l *Layout
 			if l, alone = gw.readableHere(inputs, minTick, maxStaleness); alone == nil {
@@ -343,7 +346,7 @@ func (gw *Gateway) Query(ctx context.Context, p *plan.Plan, l *Layout, emit func
 	}
 	out := &firstRows{schema: p.Output, emit: emit}
 	out.inOrder(p)
-	maySpread := true
+	maySpread := !resource.InBackground(ctx) // the workers do not report their CPU time
 	once := func(ctx context.Context) error { return gw.queryOnce(ctx, p, l, &maySpread, out.take) }
 	if err == nil {
 		err = gw.firstTry(ctx, l, once)
@@ -575,7 +578,7 @@ func (gw *Gateway) scanThere(ctx context.Context, node ids.NodeID, parts []ids.P
 	role, statement := statementOf(ctx)
 	err = gw.askToScan(ctx, node, &internalv1.ScanRequest{
 		Plan: encoded, Partitions: PartitionNumbers(parts), Tick: uint64(l.Tick), Stage: uint32(s.stage), Analyze: l.Measure != nil, Superseded: s.left, TellMoved: l.moved != nil,
-		AsNow: uint64(l.asNow), Followers: l.followers, Role: role, Statement: statement, Work: l.work,
+		AsNow: uint64(l.asNow), Followers: l.followers, Role: role, Statement: statement, Work: l.work, Background: resource.InBackground(ctx),
 	}, l, s.schema, func(d *record.Delta) error {
 		began = true
 		return s.take(d)
@@ -614,6 +617,9 @@ func (gw *Gateway) askToScan(ctx context.Context, node ids.NodeID, req *internal
 			l.Measure.addScan(int(req.Stage), resp.Counts)
 		}
 		l.countLate(resp.Late)
+		if req.Background {
+			resource.From(ctx).AddRemoteCPU(time.Duration(resp.CpuNs))
+		}
 		for _, p := range resp.Moved {
 			l.moved.take(fault.New(fault.NotPrimary, "partition %d has moved; retry", p), ids.PartitionID(p))
 		}

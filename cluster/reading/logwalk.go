@@ -23,6 +23,9 @@ import (
 // or times out still makes the next one faster.
 const maxBuildOffsets = 256 * pruning.BlockOffsets
 
+// ReasonArchived is the reason of the error of a background statement that would have to fetch records from the archive.
+const ReasonArchived = "ONLY_IN_ARCHIVE"
+
 // logWalk decodes ranges of one stream's log in one partition. It skips what the summaries allow, and builds the missing summaries
 // of what it reads.
 type logWalk struct {
@@ -41,6 +44,8 @@ type logWalk struct {
 	walk      pruning.Walk
 	summaries *partition.Summaries // nil: every range is read
 	readFrom  ids.Offset           // pieces that end at or below it are not read
+
+	archivedBelow ids.Offset // if not 0, reading a lower offset fails with ReasonArchived
 
 	files    *partition.ColumnFiles // nil: every batch is decoded
 	scanning columnscan.Config

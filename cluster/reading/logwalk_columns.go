@@ -38,6 +38,9 @@ func (w *logWalk) close() {
 
 // read emits the rows of a piece, from column files where there are any, and from the batches in between.
 func (w *logWalk) read(ctx context.Context, piece pruning.Piece) error {
+	if piece.From < w.archivedBelow && piece.From < piece.To {
+		return fault.New(fault.Conflict, "records of %q are only in the archive", w.def.Name).WithReason(ReasonArchived)
+	}
 	if w.files == nil || w.scanning.Stage == nil || piece.Builder != nil {
 		return w.readBatches(ctx, piece)
 	}

@@ -186,7 +186,7 @@ func (pr *Partitions) Serve(req *internalv1.ScanRequest, stream internalv1.Query
 			return err
 		}
 	}
-	statement := pr.queries.Governor.Start(stream.Context(), resource.Spec{Kind: resource.Statement, ID: req.Statement, Role: req.Role})
+	statement := pr.queries.Start(stream.Context(), resource.Spec{Kind: resource.Statement, ID: req.Statement, Role: req.Role, Background: req.Background})
 	defer statement.Close()
 	w := pr.workers.find(req.Work)
 	err = statement.Explain(pr.scan(statement, p, int(req.Stage), parts, l, func(d *record.Delta) error {
@@ -202,6 +202,9 @@ func (pr *Partitions) Serve(req *internalv1.ScanRequest, stream internalv1.Query
 	}
 	if late := l.Late.Load(); err == nil && late > 0 {
 		err = stream.Send(&internalv1.ScanResponse{Late: late})
+	}
+	if err == nil && req.Background {
+		err = stream.Send(&internalv1.ScanResponse{CpuNs: int64(statement.Usage().CPU)})
 	}
 	if err == nil && req.TellMoved && len(l.moved.parts) > 0 {
 		err = stream.Send(&internalv1.ScanResponse{Moved: PartitionNumbers(l.moved.parts)})
@@ -485,7 +488,7 @@ func (pr *Partitions) scanView(ctx context.Context, s *PartitionScan, stage *pla
 			return NotServedYet(err)
 		}
 	}
-	if sc := op.Scan; readsAll(sc) && sc.KeyLow == nil && sc.KeyHigh == nil && !sc.Arrivals && !backwards && s.left == nil {
+	if sc := op.Scan; readsAll(sc) && sc.KeyLow == nil && sc.KeyHigh == nil && !sc.Arrivals && !backwards && s.left == nil && !resource.InBackground(ctx) {
 		if done, err := pr.scanCopied(ctx, id, &copyReader{scan: s, stage: stage, pick: pick, counts: files, byRow: push}, skipped); done || err != nil {
 			return NotServedYet(err)
 		}

@@ -42,6 +42,17 @@ func WithMemory(ctx context.Context, most int64) context.Context {
 	return context.WithValue(ctx, roleMemoryKey{}, most)
 }
 
+// backgroundShare is the part of a statement's memory limit, one in so many, that a background statement may use.
+const backgroundShare = 4
+
+// Start returns the consumer of a statement. The caller closes it.
+func (q *Memory) Start(ctx context.Context, spec resource.Spec) *resource.Consumer {
+	if spec.Background {
+		ctx = WithMemory(ctx, q.Each/backgroundShare)
+	}
+	return q.Governor.Start(ctx, spec)
+}
+
 // Begin counts what a statement holds, whose role may have a limit of its own; see WithMemory. The memory belongs to the consumer of ctx, if it has one.
 func (q *Memory) Begin(ctx context.Context) *Holding {
 	most, _ := ctx.Value(roleMemoryKey{}).(int64)

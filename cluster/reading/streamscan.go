@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/dataflow/operator"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/offsets"
+	"github.com/millrace/millrace/internal/resource"
 	"github.com/millrace/millrace/partition"
 	"github.com/millrace/millrace/partition/logformat"
 	"github.com/millrace/millrace/plan"
@@ -79,7 +80,7 @@ func (pr *Partitions) scanStream(ctx context.Context, out *PartitionScan, stage 
 	s.useColumnFiles(columnscan.Config{Stage: stage, Now: out.Tick, Cutoff: out.cutoff, Step: out.task.Check})
 	defer s.close()
 	// Files do not help a count, which summaries answer, or a search for the first or the last records.
-	if !s.dead && columnscan.Applies(def.Stream) && !s.counted && (s.top == nil || s.top.NeedsSummaries()) {
+	if !s.dead && columnscan.Applies(def.Stream) && !s.counted && (s.top == nil || s.top.NeedsSummaries()) && !resource.InBackground(ctx) {
 		s.decoded = s.noteDecoded
 		defer s.reportDecoded()
 	}
@@ -114,6 +115,9 @@ func (s *streamScan) run(ctx context.Context, def *millracev1.Stream) error {
 		return err
 	}
 	s.begin(loc, s.out.Tick, quietForQuery)
+	if resource.InBackground(ctx) && loc.Local > loc.Start {
+		s.archivedBelow = loc.Local
+	}
 	bounds := s.bounds.OfHeaders()
 	s.reachesEnd = loc.To == loc.End || bounds.MaxOffset == math.MaxInt64 && bounds.MaxTime == math.MaxInt64
 	switch {

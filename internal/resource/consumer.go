@@ -26,6 +26,8 @@ type Spec struct {
 	Role uint64
 	// Protected exempts the consumer from being stopped for memory. It is for tables, whose ticks the log bounds.
 	Protected bool
+	// Background marks a statement that no client waits for. It works in short bursts beside light work, and its reads cause no further work.
+	Background bool
 	// OnStop, if not nil, is called when this package stops the consumer. It must not block.
 	OnStop func(error)
 }
@@ -147,6 +149,15 @@ func (c *Consumer) Kind() Kind { return c.spec.Kind }
 
 // ID returns Spec.ID.
 func (c *Consumer) ID() uint64 { return c.spec.ID }
+
+// InBackground reports whether a context derives from a consumer with Spec.Background.
+func InBackground(ctx context.Context) bool {
+	c := From(ctx)
+	return c != nil && c.spec.Background
+}
+
+// AddRemoteCPU adds CPU time that another node has spent on the consumer to its Usage.
+func (c *Consumer) AddRemoteCPU(d time.Duration) { c.cpu.Add(int64(d)) }
 
 // Role returns the ID of the consumer's role.
 func (c *Consumer) Role() uint64 { return c.tenant.Load().role }

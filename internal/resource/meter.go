@@ -143,6 +143,9 @@ func (m *Meter) Check() error {
 		m.takeTurn(now)
 		m.heavy = m.heavy || c.sharedAt(now)
 	}
+	if c.spec.Background && c.sharedAt(now) {
+		yield.Sleep(burstRest)
+	}
 	m.yield.Check()
 	m.last = g.now()
 	m.seen.Store(m.last)
