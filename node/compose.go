@@ -23,6 +23,7 @@ import (
 	"github.com/millrace/millrace/cluster/subscribe"
 	"github.com/millrace/millrace/cluster/systable"
 	"github.com/millrace/millrace/cluster/truncate"
+	"github.com/millrace/millrace/cluster/viewcheck"
 	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
@@ -133,6 +134,7 @@ func (n *Node) composeReads() error {
 	n.stats = &stats.Collector{
 		Self: n.id, Applied: &n.applied, Peers: n.peers, Coord: n.coord, Logs: n.host, Views: n.runtime.Status(), DeadLetters: n.deadLetters, Connectors: n.connectors,
 	}
+	n.viewCheck = &viewcheck.Checker{Applied: &n.applied, Gateway: n.gateway, Stats: n.stats, Leader: n.coord, MaxStaleness: n.cfg.MaxStaleness}
 	n.loops = append(n.loops, func(ctx context.Context) error { return n.deadLetters.Run(ctx, &n.chores) })
 	return nil
 }

@@ -30,6 +30,7 @@ import (
 	"github.com/millrace/millrace/cluster/systable"
 	"github.com/millrace/millrace/cluster/timeseries"
 	"github.com/millrace/millrace/cluster/truncate"
+	"github.com/millrace/millrace/cluster/viewcheck"
 	"github.com/millrace/millrace/coordinator"
 	"github.com/millrace/millrace/internal/chores"
 	"github.com/millrace/millrace/internal/damage"
@@ -123,6 +124,7 @@ type Node struct {
 	sealer      *derived.Sealer
 	tableReader *reading.TableReader
 	stats       *stats.Collector
+	viewCheck   *viewcheck.Checker
 	commits     *commits.Server
 	queues      *queues.Service
 	rowLocks    *rowlocks.Service

@@ -139,6 +139,8 @@ func (s *Session) prepare(ctx context.Context, st syntax.Statement, given []reco
 		d.Output = connectorddl.VerifyFields
 	case *syntax.Trace:
 		d.Output = lineage.Columns(st)
+	case *syntax.VerifyView:
+		d.Output = verifyViewFields
 	case *syntax.Project:
 		d.Output = project.Columns(st)
 	case *syntax.ResetOffsets:
@@ -347,6 +349,8 @@ func (s *Session) dispatchAdmin(ctx context.Context, st syntax.Statement, out re
 		return s.connectors.AlterConnector(ctx, st, out)
 	case *syntax.Verify:
 		return s.connectors.Verify(ctx, st, out)
+	case *syntax.VerifyView:
+		return s.verifyView(ctx, st, out)
 	case *syntax.Resync:
 		return s.connectors.Resync(ctx, st, out)
 	case *syntax.CreateQueue:

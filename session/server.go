@@ -12,6 +12,7 @@ import (
 	"github.com/millrace/millrace/cluster/reading"
 	"github.com/millrace/millrace/cluster/subscribe"
 	"github.com/millrace/millrace/cluster/systable"
+	"github.com/millrace/millrace/cluster/viewcheck"
 	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/proto/internalv1"
@@ -101,6 +102,7 @@ type Config struct {
 	Queues     queuesql.Config
 	Activity   *activity.Tracker
 	PromQL     *promquery.Service
+	ViewCheck  *viewcheck.Checker
 	Projects   project.Config
 }
 

@@ -32,7 +32,7 @@ func statementKind(st syntax.Statement) string {
 		return "update"
 	case *syntax.Delete, *syntax.Truncate, *syntax.Erase:
 		return "delete"
-	case *syntax.Show, *syntax.Describe, *syntax.ExplainStatement, *syntax.Verify:
+	case *syntax.Show, *syntax.Describe, *syntax.ExplainStatement, *syntax.Verify, *syntax.VerifyView:
 		return "show"
 	case *syntax.Transaction: // COMMIT writes
 		return "transaction"

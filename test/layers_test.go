@@ -67,6 +67,7 @@ var siblings = map[string]map[string][]string{
 		"systable":       {"catalogcache", "commits", "reading"},
 		"timeseries":     {"catalogcache", "derived", "peers", "pruning", "reading"},
 		"truncate":       {"catalogcache", "peers"},
+		"viewcheck":      {"catalogcache", "reading", "stats"},
 	},
 	"partition": {
 		".":          {"compaction", "logformat", "replica", "salvage", "sealing", "tiering"},

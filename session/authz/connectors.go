@@ -75,6 +75,11 @@ func (pr *Principal) mayVerify(st *syntax.Verify) error {
 	return cmp.Or(pr.Owns(st.Name), pr.mayReadInput(st.Name), pr.mayRun(st.Name))
 }
 
+// mayVerifyView requires ownership, and SELECT on all rows and columns. The statement itself checks the privileges on the view's inputs.
+func (pr *Principal) mayVerifyView(st *syntax.VerifyView) error {
+	return cmp.Or(pr.Owns(st.Name), pr.MayRead(st.Name))
+}
+
 // mayResync is mayVerify for RESYNC, whose errors can contain rows.
 func (pr *Principal) mayResync(st *syntax.Resync) error {
 	return cmp.Or(pr.Owns(st.Name), pr.mayReadInput(st.Name), pr.mayRun(st.Name))

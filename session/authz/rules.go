@@ -129,8 +129,9 @@ var rules = map[reflect.Type]rule{
 	reflect.TypeFor[*syntax.SetProtection]():  free,
 	reflect.TypeFor[*syntax.ChangeProvider](): free,
 
-	reflect.TypeFor[*syntax.Verify](): statementRule((*Principal).mayVerify),
-	reflect.TypeFor[*syntax.Resync](): statementRule((*Principal).mayResync),
+	reflect.TypeFor[*syntax.VerifyView](): statementRule((*Principal).mayVerifyView),
+	reflect.TypeFor[*syntax.Verify]():     statementRule((*Principal).mayVerify),
+	reflect.TypeFor[*syntax.Resync]():     statementRule((*Principal).mayResync),
 
 	reflect.TypeFor[*syntax.TestReceiver]():    superusers,
 	reflect.TypeFor[*syntax.CancelJob]():       statementRule((*Principal).mayCancelJob),

@@ -67,14 +67,16 @@ func (a *rewriter) bounds(r *tree.Rel) []bound {
 
 // forwardOrder returns the window bound by which window functions are ordered, if a change affects no row before it in that order.
 func (a *rewriter) forwardOrder(o *tree.OverRel) []int {
-	looksAhead := func(f *tree.OverCall) bool {
-		fn := windowFuncOf(f)
-		return !fn.CanBeFinal() || fn.RowsAhead() > 0 || fn.RangeAhead()
-	}
-	if a.Unrevised || len(o.Order) == 0 || o.Order[0].Desc || a.Cols.Of(o.Order[0].ID).Window == nil || slices.ContainsFunc(o.Funcs, looksAhead) {
+	if a.Unrevised || len(o.Order) == 0 || o.Order[0].Desc || a.Cols.Of(o.Order[0].ID).Window == nil || slices.ContainsFunc(o.Funcs, LooksAhead) {
 		return nil
 	}
 	return []int{o.Order[0].ID}
+}
+
+// LooksAhead reports whether a window function reads rows that follow the current one.
+func LooksAhead(f *tree.OverCall) bool {
+	fn := windowFuncOf(f)
+	return !fn.CanBeFinal() || fn.RowsAhead() > 0 || fn.RangeAhead()
 }
 
 func keepBounds(in []bound, ids []int) []bound {

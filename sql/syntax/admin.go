@@ -76,6 +76,15 @@ type Verify struct {
 	Name string
 }
 
+// VerifyView is VERIFY [MATERIALIZED] VIEW|ALERT name [WHERE condition], which compares the stored rows with the result of the query.
+type VerifyView struct {
+	Base
+	Name      string
+	NameAt    int
+	Condition Expr // nil: all rows
+	Where     Span // the text of Condition
+}
+
 // Resync is ALTER TABLE|SINK [IF EXISTS] name RESYNC, which repairs the differences that Verify reports.
 type Resync struct {
 	Base

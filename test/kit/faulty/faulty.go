@@ -41,6 +41,11 @@ const Grace = "MILLRACE_CHAOS_GRACE"
 // Mistake is the environment variable that turns on a planted mistake. Its value is the fault that reveals the mistake.
 const Mistake = "MILLRACE_CHAOS_MISTAKE"
 
+// ViewMistakes is the value of Mistake that plants mistakes in five operators. They affect only views, and only after their backfill:
+// an integer sum ignores retracted values, a join inserts the pairs that it should retract, a top-N does not replace a retracted row, EXCEPT forgets its stored
+// right rows, and a row does not change when now() reaches it.
+const ViewMistakes = "views"
+
 // Set turns a switch; the process sees it within some 20 ms.
 func Set(control, name, value string) error {
 	tmp := filepath.Join(control, name+".new")
@@ -87,6 +92,13 @@ var changes = []change{
 	{"partition/replica/follow.go", "if t != r.log.hard.Term && termStart-1 < r.log.commit", `if switches.Mistake == "old-disk" && t != r.log.hard.Term { r.log.commit = min(r.log.commit, termStart-1) }
 		if t != r.log.hard.Term && termStart-1 < r.log.commit`},
 	{"partition/replica/messages.go", "m.Entries = entries", `m.Entries = entries; for _, e := range entries { e.Gone = e.Gone || switches.Mistake == "replace" && !p.inSync }`},
+
+	// See ViewMistakes.
+	{"dataflow/aggregate/acc_int.go", "w = in.Weights[i]", `if w = in.Weights[i]; w < 0 && switches.Mistake == "views" { v = 0 }`},
+	{"dataflow/join/emit.go", "p.weights[i] = left[l] * right[p.right[i]]", `if p.weights[i] = left[l] * right[p.right[i]]; p.weights[i] < 0 && switches.Mistake == "views" { p.weights[i] *= -1 }`},
+	{"dataflow/sorting/topn.go", "refill(head *rankHead) error {", `refill(head *rankHead) error { if switches.Mistake == "views" { return nil }`},
+	{"dataflow/setop.go", "left, right = left+l, right+r", `if switches.Mistake == "views" { r = 0 }; left, right = left+l, right+r`},
+	{"dataflow/reached.go", "turn(in *record.Delta) error {", `turn(in *record.Delta) error { if switches.Mistake == "views" { return nil }`},
 }
 
 const (
