@@ -473,6 +473,17 @@ func (h *Host) Unclosed(p ids.PartitionID, ago time.Duration) ids.Tick {
 	return hd.r.Sequencer().UnclosedTick(h.clock.uptime(), ago)
 }
 
+// Horizon is replica.Sequencer.Horizon. unclosed runs under the replica's lock.
+func (h *Host) Horizon(p ids.PartitionID, unclosed func(ids.StreamID, ids.Tick)) (replica.Horizon, bool) {
+	hd := h.replicas.slot(p)
+	if hd == nil {
+		return replica.Horizon{}, false
+	}
+	hd.mu.Lock()
+	defer hd.mu.Unlock()
+	return hd.r.Sequencer().Horizon(unclosed)
+}
+
 // Committed returns how far this node's log of a partition is known to be committed. It may be read up to there.
 // Errors as Read.
 func (h *Host) Committed(p ids.PartitionID) (logformat.LSN, error) {

@@ -57,6 +57,7 @@ var siblings = map[string]map[string][]string{
 		"derived":        {"catalogcache"},
 		"fanout":         {"catalogcache", "logreader", "reading", "subscribe"},
 		"ingest":         {"catalogcache", "commits", "peers", "rowguard", "systable"},
+		"horizon":        {"catalogcache"},
 		"logreader":      {"catalogcache", "peers", "reading"},
 		"peers":          {"catalogcache"},
 		"queues":         {"catalogcache", "commits", "peers", "queues/ledger"},

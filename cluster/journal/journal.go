@@ -193,7 +193,29 @@ func (j *Journal) Lead(key string) (*Lead, error) {
 	if len(st.GetPartitions()) == 0 {
 		return nil, moved()
 	}
-	p := st.Partitions[partitionOf(st, key)]
+	return j.current(st.Partitions[partitionOf(st, key)])
+}
+
+// LeadsOf returns this node's leads of all the given partitions, or none if the journal's stream does not exist. Its errors are those of Lead.
+func (j *Journal) LeadsOf(parts []ids.PartitionID) (leads []*Lead, _ error) {
+	st := j.cfg.State()
+	if j.streamOf(st) == 0 {
+		return nil, nil
+	}
+	for _, p := range parts {
+		if int(p) >= len(st.Partitions) {
+			return nil, moved()
+		}
+		l, err := j.current(st.Partitions[p])
+		if err != nil {
+			return nil, err
+		}
+		leads = append(leads, l)
+	}
+	return leads, nil
+}
+
+func (j *Journal) current(p *internalv1.PartitionConfig) (*Lead, error) {
 	l, err := j.At(ids.PartitionID(p.Id))
 	if err == nil && l.outdated(p) { // follow has not seen this state yet
 		return nil, moved()

@@ -135,6 +135,9 @@ func (r *Replica) commitThrough(now time.Duration, to logformat.LSN) {
 		r.fx.free(e)
 		if r.member.role == RolePrimary && !logformat.IsSegmentLog(e.Stream) {
 			r.seq.ticks.noteData(now, e.Stream, e.Tick)
+			if e.Flags.Has(logformat.FlagTransactional) && !logformat.IsClusterTxn(e.Producer) {
+				r.seq.noKafkaTxns = false
+			}
 		}
 	}
 	r.log.commit = to

@@ -32,6 +32,7 @@ type Sequencer struct {
 	unconfirmed []unconfirmedRejection // for the in-sync replicas; see rejectConfirmed
 
 	markersWait bool          // a decided transaction waits for a commit; see hasRoomForMarkers
+	noKafkaTxns bool          // Horizon has found no open Kafka transaction, and no batch of one has been committed since
 	paused      ids.StreamID  // see PauseAppends; 0: none
 	pausedUntil time.Duration // at the latest
 }

@@ -68,7 +68,7 @@ func (x LookupResponse_Outcome) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use LookupResponse_Outcome.Descriptor instead.
 func (LookupResponse_Outcome) EnumDescriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{19, 0}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{21, 0}
 }
 
 type SinkRequest struct {
@@ -613,6 +613,142 @@ func (x *ProgressResponse) GetPartitionCount() uint32 {
 	return 0
 }
 
+type HorizonRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	AwaitKafka    bool                   `protobuf:"varint,1,opt,name=await_kafka,json=awaitKafka,proto3" json:"await_kafka,omitempty"` // first wait for the markers of the Kafka transactions that this node has committed as their coordinator
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HorizonRequest) Reset() {
+	*x = HorizonRequest{}
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HorizonRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HorizonRequest) ProtoMessage() {}
+
+func (x *HorizonRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HorizonRequest.ProtoReflect.Descriptor instead.
+func (*HorizonRequest) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *HorizonRequest) GetAwaitKafka() bool {
+	if x != nil {
+		return x.AwaitKafka
+	}
+	return false
+}
+
+type HorizonResponse struct {
+	state         protoimpl.MessageState      `protogen:"open.v1"`
+	Term          uint64                      `protobuf:"varint,1,opt,name=term,proto3" json:"term,omitempty"`   // of Raft; 0: the node may have forgotten a later one
+	Index         uint64                      `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"` // of the newest cluster state that the node has
+	Leadership    *HorizonResponse_Leadership `protobuf:"bytes,3,opt,name=leadership,proto3" json:"leadership,omitempty"`
+	Epochs        []uint64                    `protobuf:"varint,4,rep,packed,name=epochs,proto3" json:"epochs,omitempty"`                    // by partition; 0 unless the node is its primary and has closed a tick
+	ClosedTick    uint64                      `protobuf:"varint,5,opt,name=closed_tick,json=closedTick,proto3" json:"closed_tick,omitempty"` // the highest of those partitions
+	Writes        []*HorizonResponse_Write    `protobuf:"bytes,6,rep,name=writes,proto3" json:"writes,omitempty"`
+	KafkaOpen     bool                        `protobuf:"varint,7,opt,name=kafka_open,json=kafkaOpen,proto3" json:"kafka_open,omitempty"` // one of those partitions has an open Kafka transaction
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HorizonResponse) Reset() {
+	*x = HorizonResponse{}
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HorizonResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HorizonResponse) ProtoMessage() {}
+
+func (x *HorizonResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HorizonResponse.ProtoReflect.Descriptor instead.
+func (*HorizonResponse) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *HorizonResponse) GetTerm() uint64 {
+	if x != nil {
+		return x.Term
+	}
+	return 0
+}
+
+func (x *HorizonResponse) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *HorizonResponse) GetLeadership() *HorizonResponse_Leadership {
+	if x != nil {
+		return x.Leadership
+	}
+	return nil
+}
+
+func (x *HorizonResponse) GetEpochs() []uint64 {
+	if x != nil {
+		return x.Epochs
+	}
+	return nil
+}
+
+func (x *HorizonResponse) GetClosedTick() uint64 {
+	if x != nil {
+		return x.ClosedTick
+	}
+	return 0
+}
+
+func (x *HorizonResponse) GetWrites() []*HorizonResponse_Write {
+	if x != nil {
+		return x.Writes
+	}
+	return nil
+}
+
+func (x *HorizonResponse) GetKafkaOpen() bool {
+	if x != nil {
+		return x.KafkaOpen
+	}
+	return false
+}
+
 type EventTimesRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Stream        uint64                 `protobuf:"varint,1,opt,name=stream,proto3" json:"stream,omitempty"`
@@ -624,7 +760,7 @@ type EventTimesRequest struct {
 
 func (x *EventTimesRequest) Reset() {
 	*x = EventTimesRequest{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[9]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -636,7 +772,7 @@ func (x *EventTimesRequest) String() string {
 func (*EventTimesRequest) ProtoMessage() {}
 
 func (x *EventTimesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[9]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -649,7 +785,7 @@ func (x *EventTimesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventTimesRequest.ProtoReflect.Descriptor instead.
 func (*EventTimesRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{9}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *EventTimesRequest) GetStream() uint64 {
@@ -682,7 +818,7 @@ type EventTimesResponse struct {
 
 func (x *EventTimesResponse) Reset() {
 	*x = EventTimesResponse{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[10]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -694,7 +830,7 @@ func (x *EventTimesResponse) String() string {
 func (*EventTimesResponse) ProtoMessage() {}
 
 func (x *EventTimesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[10]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -707,7 +843,7 @@ func (x *EventTimesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventTimesResponse.ProtoReflect.Descriptor instead.
 func (*EventTimesResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{10}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *EventTimesResponse) GetHighest() map[uint32]int64 {
@@ -728,7 +864,7 @@ type ChecksumRequest struct {
 
 func (x *ChecksumRequest) Reset() {
 	*x = ChecksumRequest{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[11]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -740,7 +876,7 @@ func (x *ChecksumRequest) String() string {
 func (*ChecksumRequest) ProtoMessage() {}
 
 func (x *ChecksumRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[11]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -753,7 +889,7 @@ func (x *ChecksumRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChecksumRequest.ProtoReflect.Descriptor instead.
 func (*ChecksumRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{11}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ChecksumRequest) GetView() uint64 {
@@ -787,7 +923,7 @@ type ChecksumResponse struct {
 
 func (x *ChecksumResponse) Reset() {
 	*x = ChecksumResponse{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[12]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -799,7 +935,7 @@ func (x *ChecksumResponse) String() string {
 func (*ChecksumResponse) ProtoMessage() {}
 
 func (x *ChecksumResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[12]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -812,7 +948,7 @@ func (x *ChecksumResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChecksumResponse.ProtoReflect.Descriptor instead.
 func (*ChecksumResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{12}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ChecksumResponse) GetRows() int64 {
@@ -853,7 +989,7 @@ type ScanRequest struct {
 
 func (x *ScanRequest) Reset() {
 	*x = ScanRequest{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[13]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -865,7 +1001,7 @@ func (x *ScanRequest) String() string {
 func (*ScanRequest) ProtoMessage() {}
 
 func (x *ScanRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[13]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -878,7 +1014,7 @@ func (x *ScanRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanRequest.ProtoReflect.Descriptor instead.
 func (*ScanRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{13}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ScanRequest) GetPlan() []byte {
@@ -983,7 +1119,7 @@ type WorkRequest struct {
 
 func (x *WorkRequest) Reset() {
 	*x = WorkRequest{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[14]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -995,7 +1131,7 @@ func (x *WorkRequest) String() string {
 func (*WorkRequest) ProtoMessage() {}
 
 func (x *WorkRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[14]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1008,7 +1144,7 @@ func (x *WorkRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkRequest.ProtoReflect.Descriptor instead.
 func (*WorkRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{14}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *WorkRequest) GetStart() *WorkRequest_Start {
@@ -1042,7 +1178,7 @@ type WorkResponse struct {
 
 func (x *WorkResponse) Reset() {
 	*x = WorkResponse{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[15]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1054,7 +1190,7 @@ func (x *WorkResponse) String() string {
 func (*WorkResponse) ProtoMessage() {}
 
 func (x *WorkResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[15]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1067,7 +1203,7 @@ func (x *WorkResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkResponse.ProtoReflect.Descriptor instead.
 func (*WorkResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{15}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *WorkResponse) GetOpRows() []uint64 {
@@ -1097,7 +1233,7 @@ type FeedRequest struct {
 
 func (x *FeedRequest) Reset() {
 	*x = FeedRequest{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[16]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1109,7 +1245,7 @@ func (x *FeedRequest) String() string {
 func (*FeedRequest) ProtoMessage() {}
 
 func (x *FeedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[16]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1122,7 +1258,7 @@ func (x *FeedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedRequest.ProtoReflect.Descriptor instead.
 func (*FeedRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{16}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *FeedRequest) GetWork() uint64 {
@@ -1168,7 +1304,7 @@ type FeedResponse struct {
 
 func (x *FeedResponse) Reset() {
 	*x = FeedResponse{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[17]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1180,7 +1316,7 @@ func (x *FeedResponse) String() string {
 func (*FeedResponse) ProtoMessage() {}
 
 func (x *FeedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[17]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1193,7 +1329,7 @@ func (x *FeedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedResponse.ProtoReflect.Descriptor instead.
 func (*FeedResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{17}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{19}
 }
 
 type LookupRequest struct {
@@ -1212,7 +1348,7 @@ type LookupRequest struct {
 
 func (x *LookupRequest) Reset() {
 	*x = LookupRequest{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[18]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1224,7 +1360,7 @@ func (x *LookupRequest) String() string {
 func (*LookupRequest) ProtoMessage() {}
 
 func (x *LookupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[18]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1237,7 +1373,7 @@ func (x *LookupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LookupRequest.ProtoReflect.Descriptor instead.
 func (*LookupRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{18}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *LookupRequest) GetView() uint64 {
@@ -1300,7 +1436,7 @@ type LookupResponse struct {
 
 func (x *LookupResponse) Reset() {
 	*x = LookupResponse{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[19]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1312,7 +1448,7 @@ func (x *LookupResponse) String() string {
 func (*LookupResponse) ProtoMessage() {}
 
 func (x *LookupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[19]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1325,7 +1461,7 @@ func (x *LookupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LookupResponse.ProtoReflect.Descriptor instead.
 func (*LookupResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{19}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *LookupResponse) GetOutcome() LookupResponse_Outcome {
@@ -1360,7 +1496,7 @@ type SupersededRows struct {
 
 func (x *SupersededRows) Reset() {
 	*x = SupersededRows{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[20]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1372,7 +1508,7 @@ func (x *SupersededRows) String() string {
 func (*SupersededRows) ProtoMessage() {}
 
 func (x *SupersededRows) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[20]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1385,7 +1521,7 @@ func (x *SupersededRows) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SupersededRows.ProtoReflect.Descriptor instead.
 func (*SupersededRows) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{20}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *SupersededRows) GetKeyColumns() []string {
@@ -1418,7 +1554,7 @@ type ScanResponse struct {
 
 func (x *ScanResponse) Reset() {
 	*x = ScanResponse{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[21]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1430,7 +1566,7 @@ func (x *ScanResponse) String() string {
 func (*ScanResponse) ProtoMessage() {}
 
 func (x *ScanResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[21]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1443,7 +1579,7 @@ func (x *ScanResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanResponse.ProtoReflect.Descriptor instead.
 func (*ScanResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{21}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ScanResponse) GetDelta() []byte {
@@ -1520,7 +1656,7 @@ type ScanCounts struct {
 
 func (x *ScanCounts) Reset() {
 	*x = ScanCounts{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[22]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1532,7 +1668,7 @@ func (x *ScanCounts) String() string {
 func (*ScanCounts) ProtoMessage() {}
 
 func (x *ScanCounts) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[22]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1545,7 +1681,7 @@ func (x *ScanCounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanCounts.ProtoReflect.Descriptor instead.
 func (*ScanCounts) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{22}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ScanCounts) GetPartitionsRead() uint64 {
@@ -1620,7 +1756,7 @@ type ChangesRequest struct {
 
 func (x *ChangesRequest) Reset() {
 	*x = ChangesRequest{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[23]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1632,7 +1768,7 @@ func (x *ChangesRequest) String() string {
 func (*ChangesRequest) ProtoMessage() {}
 
 func (x *ChangesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[23]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1645,7 +1781,7 @@ func (x *ChangesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangesRequest.ProtoReflect.Descriptor instead.
 func (*ChangesRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{23}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ChangesRequest) GetView() uint64 {
@@ -1709,7 +1845,7 @@ type ChangesResponse struct {
 
 func (x *ChangesResponse) Reset() {
 	*x = ChangesResponse{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[24]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1721,7 +1857,7 @@ func (x *ChangesResponse) String() string {
 func (*ChangesResponse) ProtoMessage() {}
 
 func (x *ChangesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[24]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1734,7 +1870,7 @@ func (x *ChangesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangesResponse.ProtoReflect.Descriptor instead.
 func (*ChangesResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{24}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ChangesResponse) GetPartition() uint32 {
@@ -1785,7 +1921,7 @@ type RecordsRequest struct {
 
 func (x *RecordsRequest) Reset() {
 	*x = RecordsRequest{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[25]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1797,7 +1933,7 @@ func (x *RecordsRequest) String() string {
 func (*RecordsRequest) ProtoMessage() {}
 
 func (x *RecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[25]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1810,7 +1946,7 @@ func (x *RecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordsRequest.ProtoReflect.Descriptor instead.
 func (*RecordsRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{25}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *RecordsRequest) GetStream() uint64 {
@@ -1901,7 +2037,7 @@ type RecordsResponse struct {
 
 func (x *RecordsResponse) Reset() {
 	*x = RecordsResponse{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[26]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1913,7 +2049,7 @@ func (x *RecordsResponse) String() string {
 func (*RecordsResponse) ProtoMessage() {}
 
 func (x *RecordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[26]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1926,7 +2062,7 @@ func (x *RecordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordsResponse.ProtoReflect.Descriptor instead.
 func (*RecordsResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{26}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *RecordsResponse) GetBaseOffset() uint64 {
@@ -2012,7 +2148,7 @@ type StatsRequest struct {
 
 func (x *StatsRequest) Reset() {
 	*x = StatsRequest{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[27]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2024,7 +2160,7 @@ func (x *StatsRequest) String() string {
 func (*StatsRequest) ProtoMessage() {}
 
 func (x *StatsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[27]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2037,7 +2173,7 @@ func (x *StatsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatsRequest.ProtoReflect.Descriptor instead.
 func (*StatsRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{27}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *StatsRequest) GetDead() bool {
@@ -2087,7 +2223,7 @@ type StatsResponse struct {
 
 func (x *StatsResponse) Reset() {
 	*x = StatsResponse{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[28]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2099,7 +2235,7 @@ func (x *StatsResponse) String() string {
 func (*StatsResponse) ProtoMessage() {}
 
 func (x *StatsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[28]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2112,7 +2248,7 @@ func (x *StatsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatsResponse.ProtoReflect.Descriptor instead.
 func (*StatsResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{28}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *StatsResponse) GetStreams() []*StreamStats {
@@ -2165,7 +2301,7 @@ type ConnectorStatus struct {
 
 func (x *ConnectorStatus) Reset() {
 	*x = ConnectorStatus{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[29]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2177,7 +2313,7 @@ func (x *ConnectorStatus) String() string {
 func (*ConnectorStatus) ProtoMessage() {}
 
 func (x *ConnectorStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[29]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2190,7 +2326,7 @@ func (x *ConnectorStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConnectorStatus.ProtoReflect.Descriptor instead.
 func (*ConnectorStatus) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{29}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ConnectorStatus) GetObject() uint64 {
@@ -2302,7 +2438,7 @@ type StreamStats struct {
 
 func (x *StreamStats) Reset() {
 	*x = StreamStats{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[30]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2314,7 +2450,7 @@ func (x *StreamStats) String() string {
 func (*StreamStats) ProtoMessage() {}
 
 func (x *StreamStats) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[30]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2327,7 +2463,7 @@ func (x *StreamStats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamStats.ProtoReflect.Descriptor instead.
 func (*StreamStats) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{30}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *StreamStats) GetStream() uint64 {
@@ -2424,7 +2560,7 @@ type ViewStats struct {
 
 func (x *ViewStats) Reset() {
 	*x = ViewStats{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[31]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2436,7 +2572,7 @@ func (x *ViewStats) String() string {
 func (*ViewStats) ProtoMessage() {}
 
 func (x *ViewStats) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[31]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2449,7 +2585,7 @@ func (x *ViewStats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ViewStats.ProtoReflect.Descriptor instead.
 func (*ViewStats) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{31}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ViewStats) GetView() uint64 {
@@ -2576,7 +2712,7 @@ type IndexStats struct {
 
 func (x *IndexStats) Reset() {
 	*x = IndexStats{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[32]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2588,7 +2724,7 @@ func (x *IndexStats) String() string {
 func (*IndexStats) ProtoMessage() {}
 
 func (x *IndexStats) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[32]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2601,7 +2737,7 @@ func (x *IndexStats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IndexStats.ProtoReflect.Descriptor instead.
 func (*IndexStats) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{32}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *IndexStats) GetIndex() uint64 {
@@ -2656,7 +2792,7 @@ type StageStats struct {
 
 func (x *StageStats) Reset() {
 	*x = StageStats{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[33]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2668,7 +2804,7 @@ func (x *StageStats) String() string {
 func (*StageStats) ProtoMessage() {}
 
 func (x *StageStats) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[33]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2681,7 +2817,7 @@ func (x *StageStats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StageStats.ProtoReflect.Descriptor instead.
 func (*StageStats) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{33}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *StageStats) GetStage() uint32 {
@@ -2856,7 +2992,7 @@ type StagePartition struct {
 
 func (x *StagePartition) Reset() {
 	*x = StagePartition{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[34]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2868,7 +3004,7 @@ func (x *StagePartition) String() string {
 func (*StagePartition) ProtoMessage() {}
 
 func (x *StagePartition) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[34]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2881,7 +3017,7 @@ func (x *StagePartition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StagePartition.ProtoReflect.Descriptor instead.
 func (*StagePartition) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{34}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *StagePartition) GetPartition() uint32 {
@@ -2958,7 +3094,7 @@ type InputStats struct {
 
 func (x *InputStats) Reset() {
 	*x = InputStats{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[35]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2970,7 +3106,7 @@ func (x *InputStats) String() string {
 func (*InputStats) ProtoMessage() {}
 
 func (x *InputStats) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[35]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2983,7 +3119,7 @@ func (x *InputStats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InputStats.ProtoReflect.Descriptor instead.
 func (*InputStats) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{35}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *InputStats) GetOp() uint32 {
@@ -3012,7 +3148,7 @@ type PartitionStats struct {
 
 func (x *PartitionStats) Reset() {
 	*x = PartitionStats{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[36]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3024,7 +3160,7 @@ func (x *PartitionStats) String() string {
 func (*PartitionStats) ProtoMessage() {}
 
 func (x *PartitionStats) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[36]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3037,7 +3173,7 @@ func (x *PartitionStats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionStats.ProtoReflect.Descriptor instead.
 func (*PartitionStats) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{36}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *PartitionStats) GetPartition() uint32 {
@@ -3077,7 +3213,7 @@ type HealthRequest struct {
 
 func (x *HealthRequest) Reset() {
 	*x = HealthRequest{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[37]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3089,7 +3225,7 @@ func (x *HealthRequest) String() string {
 func (*HealthRequest) ProtoMessage() {}
 
 func (x *HealthRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[37]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3102,7 +3238,7 @@ func (x *HealthRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealthRequest.ProtoReflect.Descriptor instead.
 func (*HealthRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{37}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *HealthRequest) GetBehindUs() uint64 {
@@ -3134,7 +3270,7 @@ type HealthResponse struct {
 
 func (x *HealthResponse) Reset() {
 	*x = HealthResponse{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[38]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3146,7 +3282,7 @@ func (x *HealthResponse) String() string {
 func (*HealthResponse) ProtoMessage() {}
 
 func (x *HealthResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[38]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3159,7 +3295,7 @@ func (x *HealthResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HealthResponse.ProtoReflect.Descriptor instead.
 func (*HealthResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{38}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *HealthResponse) GetDiskFreeBytes() uint64 {
@@ -3276,7 +3412,7 @@ type KeyLoad struct {
 
 func (x *KeyLoad) Reset() {
 	*x = KeyLoad{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[39]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3288,7 +3424,7 @@ func (x *KeyLoad) String() string {
 func (*KeyLoad) ProtoMessage() {}
 
 func (x *KeyLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[39]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3301,7 +3437,7 @@ func (x *KeyLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyLoad.ProtoReflect.Descriptor instead.
 func (*KeyLoad) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{39}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *KeyLoad) GetObject() uint64 {
@@ -3365,7 +3501,7 @@ type HotKey struct {
 
 func (x *HotKey) Reset() {
 	*x = HotKey{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[40]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3377,7 +3513,7 @@ func (x *HotKey) String() string {
 func (*HotKey) ProtoMessage() {}
 
 func (x *HotKey) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[40]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3390,7 +3526,7 @@ func (x *HotKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HotKey.ProtoReflect.Descriptor instead.
 func (*HotKey) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{40}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *HotKey) GetHash() uint64 {
@@ -3433,7 +3569,7 @@ type DeliveryFailure struct {
 
 func (x *DeliveryFailure) Reset() {
 	*x = DeliveryFailure{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[41]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3445,7 +3581,7 @@ func (x *DeliveryFailure) String() string {
 func (*DeliveryFailure) ProtoMessage() {}
 
 func (x *DeliveryFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[41]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3458,7 +3594,7 @@ func (x *DeliveryFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeliveryFailure.ProtoReflect.Descriptor instead.
 func (*DeliveryFailure) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{41}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *DeliveryFailure) GetReceiver() string {
@@ -3495,7 +3631,7 @@ type TLSHealth struct {
 
 func (x *TLSHealth) Reset() {
 	*x = TLSHealth{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[42]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3507,7 +3643,7 @@ func (x *TLSHealth) String() string {
 func (*TLSHealth) ProtoMessage() {}
 
 func (x *TLSHealth) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[42]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3520,7 +3656,7 @@ func (x *TLSHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TLSHealth.ProtoReflect.Descriptor instead.
 func (*TLSHealth) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{42}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *TLSHealth) GetRequired() bool {
@@ -3565,7 +3701,7 @@ type StreamHealth struct {
 
 func (x *StreamHealth) Reset() {
 	*x = StreamHealth{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[43]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3577,7 +3713,7 @@ func (x *StreamHealth) String() string {
 func (*StreamHealth) ProtoMessage() {}
 
 func (x *StreamHealth) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[43]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3590,7 +3726,7 @@ func (x *StreamHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamHealth.ProtoReflect.Descriptor instead.
 func (*StreamHealth) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{43}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *StreamHealth) GetStream() uint64 {
@@ -3637,7 +3773,7 @@ type HistoryRequest struct {
 
 func (x *HistoryRequest) Reset() {
 	*x = HistoryRequest{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[44]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3649,7 +3785,7 @@ func (x *HistoryRequest) String() string {
 func (*HistoryRequest) ProtoMessage() {}
 
 func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[44]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3662,7 +3798,7 @@ func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryRequest.ProtoReflect.Descriptor instead.
 func (*HistoryRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{44}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *HistoryRequest) GetSinceMs() int64 {
@@ -3682,7 +3818,7 @@ type HistoryResponse struct {
 
 func (x *HistoryResponse) Reset() {
 	*x = HistoryResponse{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[45]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3694,7 +3830,7 @@ func (x *HistoryResponse) String() string {
 func (*HistoryResponse) ProtoMessage() {}
 
 func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[45]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3707,7 +3843,7 @@ func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryResponse.ProtoReflect.Descriptor instead.
 func (*HistoryResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{45}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *HistoryResponse) GetAtMs() []int64 {
@@ -3736,7 +3872,7 @@ type FigureHistory struct {
 
 func (x *FigureHistory) Reset() {
 	*x = FigureHistory{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[46]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3748,7 +3884,7 @@ func (x *FigureHistory) String() string {
 func (*FigureHistory) ProtoMessage() {}
 
 func (x *FigureHistory) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[46]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3761,7 +3897,7 @@ func (x *FigureHistory) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FigureHistory.ProtoReflect.Descriptor instead.
 func (*FigureHistory) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{46}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *FigureHistory) GetName() string {
@@ -3793,7 +3929,7 @@ type ResourcesRequest struct {
 
 func (x *ResourcesRequest) Reset() {
 	*x = ResourcesRequest{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[47]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3805,7 +3941,7 @@ func (x *ResourcesRequest) String() string {
 func (*ResourcesRequest) ProtoMessage() {}
 
 func (x *ResourcesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[47]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3818,7 +3954,7 @@ func (x *ResourcesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResourcesRequest.ProtoReflect.Descriptor instead.
 func (*ResourcesRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{47}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{49}
 }
 
 type ResourcesResponse struct {
@@ -3837,7 +3973,7 @@ type ResourcesResponse struct {
 
 func (x *ResourcesResponse) Reset() {
 	*x = ResourcesResponse{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[48]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3849,7 +3985,7 @@ func (x *ResourcesResponse) String() string {
 func (*ResourcesResponse) ProtoMessage() {}
 
 func (x *ResourcesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[48]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3862,7 +3998,7 @@ func (x *ResourcesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResourcesResponse.ProtoReflect.Descriptor instead.
 func (*ResourcesResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{48}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ResourcesResponse) GetCpu() float64 {
@@ -3929,7 +4065,7 @@ type BackupsRequest struct {
 
 func (x *BackupsRequest) Reset() {
 	*x = BackupsRequest{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[49]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3941,7 +4077,7 @@ func (x *BackupsRequest) String() string {
 func (*BackupsRequest) ProtoMessage() {}
 
 func (x *BackupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[49]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3954,7 +4090,7 @@ func (x *BackupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupsRequest.ProtoReflect.Descriptor instead.
 func (*BackupsRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{49}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{51}
 }
 
 // BackupHistory is also stored by each node, so fields are only ever added.
@@ -3967,7 +4103,7 @@ type BackupHistory struct {
 
 func (x *BackupHistory) Reset() {
 	*x = BackupHistory{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[50]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3979,7 +4115,7 @@ func (x *BackupHistory) String() string {
 func (*BackupHistory) ProtoMessage() {}
 
 func (x *BackupHistory) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[50]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3992,7 +4128,7 @@ func (x *BackupHistory) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupHistory.ProtoReflect.Descriptor instead.
 func (*BackupHistory) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{50}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *BackupHistory) GetBackups() []*BackupRecord {
@@ -4021,7 +4157,7 @@ type BackupRecord struct {
 
 func (x *BackupRecord) Reset() {
 	*x = BackupRecord{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[51]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4033,7 +4169,7 @@ func (x *BackupRecord) String() string {
 func (*BackupRecord) ProtoMessage() {}
 
 func (x *BackupRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[51]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4046,7 +4182,7 @@ func (x *BackupRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupRecord.ProtoReflect.Descriptor instead.
 func (*BackupRecord) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{51}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *BackupRecord) GetId() string {
@@ -4133,7 +4269,7 @@ type StatementsRequest struct {
 
 func (x *StatementsRequest) Reset() {
 	*x = StatementsRequest{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[52]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4145,7 +4281,7 @@ func (x *StatementsRequest) String() string {
 func (*StatementsRequest) ProtoMessage() {}
 
 func (x *StatementsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[52]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4158,7 +4294,7 @@ func (x *StatementsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatementsRequest.ProtoReflect.Descriptor instead.
 func (*StatementsRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{52}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *StatementsRequest) GetRoles() []uint64 {
@@ -4214,7 +4350,7 @@ type StatementsResponse struct {
 
 func (x *StatementsResponse) Reset() {
 	*x = StatementsResponse{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[53]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4226,7 +4362,7 @@ func (x *StatementsResponse) String() string {
 func (*StatementsResponse) ProtoMessage() {}
 
 func (x *StatementsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[53]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4239,7 +4375,7 @@ func (x *StatementsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatementsResponse.ProtoReflect.Descriptor instead.
 func (*StatementsResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{53}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *StatementsResponse) GetStatements() []*RunningStatement {
@@ -4285,7 +4421,7 @@ type Backend struct {
 
 func (x *Backend) Reset() {
 	*x = Backend{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[54]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4297,7 +4433,7 @@ func (x *Backend) String() string {
 func (*Backend) ProtoMessage() {}
 
 func (x *Backend) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[54]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4310,7 +4446,7 @@ func (x *Backend) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Backend.ProtoReflect.Descriptor instead.
 func (*Backend) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{54}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Backend) GetPid() uint32 {
@@ -4405,7 +4541,7 @@ type UsageRequest struct {
 
 func (x *UsageRequest) Reset() {
 	*x = UsageRequest{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[55]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4417,7 +4553,7 @@ func (x *UsageRequest) String() string {
 func (*UsageRequest) ProtoMessage() {}
 
 func (x *UsageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[55]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4430,7 +4566,7 @@ func (x *UsageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UsageRequest.ProtoReflect.Descriptor instead.
 func (*UsageRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{55}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{57}
 }
 
 type UsageResponse struct {
@@ -4444,7 +4580,7 @@ type UsageResponse struct {
 
 func (x *UsageResponse) Reset() {
 	*x = UsageResponse{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[56]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4456,7 +4592,7 @@ func (x *UsageResponse) String() string {
 func (*UsageResponse) ProtoMessage() {}
 
 func (x *UsageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[56]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4469,7 +4605,7 @@ func (x *UsageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UsageResponse.ProtoReflect.Descriptor instead.
 func (*UsageResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{56}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *UsageResponse) GetViews() []*Usage {
@@ -4509,7 +4645,7 @@ type Usage struct {
 
 func (x *Usage) Reset() {
 	*x = Usage{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[57]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4521,7 +4657,7 @@ func (x *Usage) String() string {
 func (*Usage) ProtoMessage() {}
 
 func (x *Usage) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[57]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4534,7 +4670,7 @@ func (x *Usage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Usage.ProtoReflect.Descriptor instead.
 func (*Usage) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{57}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *Usage) GetId() uint64 {
@@ -4603,7 +4739,7 @@ type RunningStatement struct {
 
 func (x *RunningStatement) Reset() {
 	*x = RunningStatement{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[58]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4615,7 +4751,7 @@ func (x *RunningStatement) String() string {
 func (*RunningStatement) ProtoMessage() {}
 
 func (x *RunningStatement) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[58]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4628,7 +4764,7 @@ func (x *RunningStatement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunningStatement.ProtoReflect.Descriptor instead.
 func (*RunningStatement) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{58}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *RunningStatement) GetId() string {
@@ -4705,7 +4841,7 @@ type CancelRequest struct {
 
 func (x *CancelRequest) Reset() {
 	*x = CancelRequest{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[59]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4717,7 +4853,7 @@ func (x *CancelRequest) String() string {
 func (*CancelRequest) ProtoMessage() {}
 
 func (x *CancelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[59]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4730,7 +4866,7 @@ func (x *CancelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelRequest.ProtoReflect.Descriptor instead.
 func (*CancelRequest) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{59}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *CancelRequest) GetId() string {
@@ -4763,7 +4899,7 @@ type CancelResponse struct {
 
 func (x *CancelResponse) Reset() {
 	*x = CancelResponse{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[60]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4775,7 +4911,7 @@ func (x *CancelResponse) String() string {
 func (*CancelResponse) ProtoMessage() {}
 
 func (x *CancelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[60]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4788,7 +4924,7 @@ func (x *CancelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelResponse.ProtoReflect.Descriptor instead.
 func (*CancelResponse) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{60}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *CancelResponse) GetFound() bool {
@@ -4808,7 +4944,7 @@ type VerifySinkResponse_Difference struct {
 
 func (x *VerifySinkResponse_Difference) Reset() {
 	*x = VerifySinkResponse_Difference{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[61]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4820,7 +4956,7 @@ func (x *VerifySinkResponse_Difference) String() string {
 func (*VerifySinkResponse_Difference) ProtoMessage() {}
 
 func (x *VerifySinkResponse_Difference) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[61]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4850,6 +4986,112 @@ func (x *VerifySinkResponse_Difference) GetKeys() []string {
 	return nil
 }
 
+// Leadership is what a node knows that considers itself the cluster's leader.
+type HorizonResponse_Leadership struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Tick          uint64                 `protobuf:"varint,1,opt,name=tick,proto3" json:"tick,omitempty"` // no higher one has been issued
+	Voters        []string               `protobuf:"bytes,2,rep,name=voters,proto3" json:"voters,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HorizonResponse_Leadership) Reset() {
+	*x = HorizonResponse_Leadership{}
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[64]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HorizonResponse_Leadership) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HorizonResponse_Leadership) ProtoMessage() {}
+
+func (x *HorizonResponse_Leadership) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[64]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HorizonResponse_Leadership.ProtoReflect.Descriptor instead.
+func (*HorizonResponse_Leadership) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{10, 0}
+}
+
+func (x *HorizonResponse_Leadership) GetTick() uint64 {
+	if x != nil {
+		return x.Tick
+	}
+	return 0
+}
+
+func (x *HorizonResponse_Leadership) GetVoters() []string {
+	if x != nil {
+		return x.Voters
+	}
+	return nil
+}
+
+// Write says that a log may have an acknowledged write in a tick that has not closed.
+type HorizonResponse_Write struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Log           uint64                 `protobuf:"varint,1,opt,name=log,proto3" json:"log,omitempty"`   // 0: any log
+	Tick          uint64                 `protobuf:"varint,2,opt,name=tick,proto3" json:"tick,omitempty"` // 0: the commit tick of a prepared transaction, which is not known here
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HorizonResponse_Write) Reset() {
+	*x = HorizonResponse_Write{}
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[65]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HorizonResponse_Write) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HorizonResponse_Write) ProtoMessage() {}
+
+func (x *HorizonResponse_Write) ProtoReflect() protoreflect.Message {
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[65]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HorizonResponse_Write.ProtoReflect.Descriptor instead.
+func (*HorizonResponse_Write) Descriptor() ([]byte, []int) {
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{10, 1}
+}
+
+func (x *HorizonResponse_Write) GetLog() uint64 {
+	if x != nil {
+		return x.Log
+	}
+	return 0
+}
+
+func (x *HorizonResponse_Write) GetTick() uint64 {
+	if x != nil {
+		return x.Tick
+	}
+	return 0
+}
+
 type WorkRequest_Start struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -4865,7 +5107,7 @@ type WorkRequest_Start struct {
 
 func (x *WorkRequest_Start) Reset() {
 	*x = WorkRequest_Start{}
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[63]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4877,7 +5119,7 @@ func (x *WorkRequest_Start) String() string {
 func (*WorkRequest_Start) ProtoMessage() {}
 
 func (x *WorkRequest_Start) ProtoReflect() protoreflect.Message {
-	mi := &file_millrace_internal_v1_query_proto_msgTypes[63]
+	mi := &file_millrace_internal_v1_query_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4890,7 +5132,7 @@ func (x *WorkRequest_Start) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkRequest_Start.ProtoReflect.Descriptor instead.
 func (*WorkRequest_Start) Descriptor() ([]byte, []int) {
-	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{14, 0}
+	return file_millrace_internal_v1_query_proto_rawDescGZIP(), []int{16, 0}
 }
 
 func (x *WorkRequest_Start) GetId() uint64 {
@@ -4991,7 +5233,29 @@ const file_millrace_internal_v1_query_proto_rawDesc = "" +
 	"oldestTick\x12#\n" +
 	"\runclosed_tick\x18\x04 \x01(\x04R\funclosedTick\x12\x1c\n" +
 	"\tunchanged\x18\x05 \x01(\bR\tunchanged\x12(\n" +
-	"\x0fpartition_count\x18\x96\x01 \x01(\rR\x0epartitionCount\"_\n" +
+	"\x0fpartition_count\x18\x96\x01 \x01(\rR\x0epartitionCount\"1\n" +
+	"\x0eHorizonRequest\x12\x1f\n" +
+	"\vawait_kafka\x18\x01 \x01(\bR\n" +
+	"awaitKafka\"\x93\x03\n" +
+	"\x0fHorizonResponse\x12\x12\n" +
+	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x14\n" +
+	"\x05index\x18\x02 \x01(\x04R\x05index\x12P\n" +
+	"\n" +
+	"leadership\x18\x03 \x01(\v20.millrace.internal.v1.HorizonResponse.LeadershipR\n" +
+	"leadership\x12\x16\n" +
+	"\x06epochs\x18\x04 \x03(\x04R\x06epochs\x12\x1f\n" +
+	"\vclosed_tick\x18\x05 \x01(\x04R\n" +
+	"closedTick\x12C\n" +
+	"\x06writes\x18\x06 \x03(\v2+.millrace.internal.v1.HorizonResponse.WriteR\x06writes\x12\x1d\n" +
+	"\n" +
+	"kafka_open\x18\a \x01(\bR\tkafkaOpen\x1a8\n" +
+	"\n" +
+	"Leadership\x12\x12\n" +
+	"\x04tick\x18\x01 \x01(\x04R\x04tick\x12\x16\n" +
+	"\x06voters\x18\x02 \x03(\tR\x06voters\x1a-\n" +
+	"\x05Write\x12\x10\n" +
+	"\x03log\x18\x01 \x01(\x04R\x03log\x12\x12\n" +
+	"\x04tick\x18\x02 \x01(\x04R\x04tick\"_\n" +
 	"\x11EventTimesRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\x04R\x06stream\x12\x1e\n" +
 	"\n" +
@@ -5421,9 +5685,10 @@ const file_millrace_internal_v1_query_proto_rawDesc = "" +
 	"\x03pid\x18\xc8\x01 \x01(\rR\x03pid\x12\x1d\n" +
 	"\tterminate\x18\xc9\x01 \x01(\bR\tterminate\"&\n" +
 	"\x0eCancelResponse\x12\x14\n" +
-	"\x05found\x18\x01 \x01(\bR\x05found2\x90\x0f\n" +
+	"\x05found\x18\x01 \x01(\bR\x05found2\xe8\x0f\n" +
 	"\x05Query\x12Y\n" +
-	"\bProgress\x12%.millrace.internal.v1.ProgressRequest\x1a&.millrace.internal.v1.ProgressResponse\x12O\n" +
+	"\bProgress\x12%.millrace.internal.v1.ProgressRequest\x1a&.millrace.internal.v1.ProgressResponse\x12V\n" +
+	"\aHorizon\x12$.millrace.internal.v1.HorizonRequest\x1a%.millrace.internal.v1.HorizonResponse\x12O\n" +
 	"\x04Scan\x12!.millrace.internal.v1.ScanRequest\x1a\".millrace.internal.v1.ScanResponse0\x01\x12Q\n" +
 	"\x04Work\x12!.millrace.internal.v1.WorkRequest\x1a\".millrace.internal.v1.WorkResponse(\x010\x01\x12O\n" +
 	"\x04Feed\x12!.millrace.internal.v1.FeedRequest\x1a\".millrace.internal.v1.FeedResponse(\x01\x12W\n" +
@@ -5463,7 +5728,7 @@ func file_millrace_internal_v1_query_proto_rawDescGZIP() []byte {
 }
 
 var file_millrace_internal_v1_query_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_millrace_internal_v1_query_proto_msgTypes = make([]protoimpl.MessageInfo, 66)
+var file_millrace_internal_v1_query_proto_msgTypes = make([]protoimpl.MessageInfo, 70)
 var file_millrace_internal_v1_query_proto_goTypes = []any{
 	(LookupResponse_Outcome)(0),           // 0: millrace.internal.v1.LookupResponse.Outcome
 	(*SinkRequest)(nil),                   // 1: millrace.internal.v1.SinkRequest
@@ -5475,154 +5740,162 @@ var file_millrace_internal_v1_query_proto_goTypes = []any{
 	(*RetryResponse)(nil),                 // 7: millrace.internal.v1.RetryResponse
 	(*ProgressRequest)(nil),               // 8: millrace.internal.v1.ProgressRequest
 	(*ProgressResponse)(nil),              // 9: millrace.internal.v1.ProgressResponse
-	(*EventTimesRequest)(nil),             // 10: millrace.internal.v1.EventTimesRequest
-	(*EventTimesResponse)(nil),            // 11: millrace.internal.v1.EventTimesResponse
-	(*ChecksumRequest)(nil),               // 12: millrace.internal.v1.ChecksumRequest
-	(*ChecksumResponse)(nil),              // 13: millrace.internal.v1.ChecksumResponse
-	(*ScanRequest)(nil),                   // 14: millrace.internal.v1.ScanRequest
-	(*WorkRequest)(nil),                   // 15: millrace.internal.v1.WorkRequest
-	(*WorkResponse)(nil),                  // 16: millrace.internal.v1.WorkResponse
-	(*FeedRequest)(nil),                   // 17: millrace.internal.v1.FeedRequest
-	(*FeedResponse)(nil),                  // 18: millrace.internal.v1.FeedResponse
-	(*LookupRequest)(nil),                 // 19: millrace.internal.v1.LookupRequest
-	(*LookupResponse)(nil),                // 20: millrace.internal.v1.LookupResponse
-	(*SupersededRows)(nil),                // 21: millrace.internal.v1.SupersededRows
-	(*ScanResponse)(nil),                  // 22: millrace.internal.v1.ScanResponse
-	(*ScanCounts)(nil),                    // 23: millrace.internal.v1.ScanCounts
-	(*ChangesRequest)(nil),                // 24: millrace.internal.v1.ChangesRequest
-	(*ChangesResponse)(nil),               // 25: millrace.internal.v1.ChangesResponse
-	(*RecordsRequest)(nil),                // 26: millrace.internal.v1.RecordsRequest
-	(*RecordsResponse)(nil),               // 27: millrace.internal.v1.RecordsResponse
-	(*StatsRequest)(nil),                  // 28: millrace.internal.v1.StatsRequest
-	(*StatsResponse)(nil),                 // 29: millrace.internal.v1.StatsResponse
-	(*ConnectorStatus)(nil),               // 30: millrace.internal.v1.ConnectorStatus
-	(*StreamStats)(nil),                   // 31: millrace.internal.v1.StreamStats
-	(*ViewStats)(nil),                     // 32: millrace.internal.v1.ViewStats
-	(*IndexStats)(nil),                    // 33: millrace.internal.v1.IndexStats
-	(*StageStats)(nil),                    // 34: millrace.internal.v1.StageStats
-	(*StagePartition)(nil),                // 35: millrace.internal.v1.StagePartition
-	(*InputStats)(nil),                    // 36: millrace.internal.v1.InputStats
-	(*PartitionStats)(nil),                // 37: millrace.internal.v1.PartitionStats
-	(*HealthRequest)(nil),                 // 38: millrace.internal.v1.HealthRequest
-	(*HealthResponse)(nil),                // 39: millrace.internal.v1.HealthResponse
-	(*KeyLoad)(nil),                       // 40: millrace.internal.v1.KeyLoad
-	(*HotKey)(nil),                        // 41: millrace.internal.v1.HotKey
-	(*DeliveryFailure)(nil),               // 42: millrace.internal.v1.DeliveryFailure
-	(*TLSHealth)(nil),                     // 43: millrace.internal.v1.TLSHealth
-	(*StreamHealth)(nil),                  // 44: millrace.internal.v1.StreamHealth
-	(*HistoryRequest)(nil),                // 45: millrace.internal.v1.HistoryRequest
-	(*HistoryResponse)(nil),               // 46: millrace.internal.v1.HistoryResponse
-	(*FigureHistory)(nil),                 // 47: millrace.internal.v1.FigureHistory
-	(*ResourcesRequest)(nil),              // 48: millrace.internal.v1.ResourcesRequest
-	(*ResourcesResponse)(nil),             // 49: millrace.internal.v1.ResourcesResponse
-	(*BackupsRequest)(nil),                // 50: millrace.internal.v1.BackupsRequest
-	(*BackupHistory)(nil),                 // 51: millrace.internal.v1.BackupHistory
-	(*BackupRecord)(nil),                  // 52: millrace.internal.v1.BackupRecord
-	(*StatementsRequest)(nil),             // 53: millrace.internal.v1.StatementsRequest
-	(*StatementsResponse)(nil),            // 54: millrace.internal.v1.StatementsResponse
-	(*Backend)(nil),                       // 55: millrace.internal.v1.Backend
-	(*UsageRequest)(nil),                  // 56: millrace.internal.v1.UsageRequest
-	(*UsageResponse)(nil),                 // 57: millrace.internal.v1.UsageResponse
-	(*Usage)(nil),                         // 58: millrace.internal.v1.Usage
-	(*RunningStatement)(nil),              // 59: millrace.internal.v1.RunningStatement
-	(*CancelRequest)(nil),                 // 60: millrace.internal.v1.CancelRequest
-	(*CancelResponse)(nil),                // 61: millrace.internal.v1.CancelResponse
-	(*VerifySinkResponse_Difference)(nil), // 62: millrace.internal.v1.VerifySinkResponse.Difference
-	nil,                                   // 63: millrace.internal.v1.EventTimesResponse.HighestEntry
-	(*WorkRequest_Start)(nil),             // 64: millrace.internal.v1.WorkRequest.Start
-	nil,                                   // 65: millrace.internal.v1.ViewStats.WatermarksEntry
-	nil,                                   // 66: millrace.internal.v1.KeyLoad.RowsEntry
-	(*v1.NodeScrub)(nil),                  // 67: millrace.v1.NodeScrub
-	(*TieringStatus)(nil),                 // 68: millrace.internal.v1.TieringStatus
-	(*EraseRequest)(nil),                  // 69: millrace.internal.v1.EraseRequest
-	(*EraseResponse)(nil),                 // 70: millrace.internal.v1.EraseResponse
+	(*HorizonRequest)(nil),                // 10: millrace.internal.v1.HorizonRequest
+	(*HorizonResponse)(nil),               // 11: millrace.internal.v1.HorizonResponse
+	(*EventTimesRequest)(nil),             // 12: millrace.internal.v1.EventTimesRequest
+	(*EventTimesResponse)(nil),            // 13: millrace.internal.v1.EventTimesResponse
+	(*ChecksumRequest)(nil),               // 14: millrace.internal.v1.ChecksumRequest
+	(*ChecksumResponse)(nil),              // 15: millrace.internal.v1.ChecksumResponse
+	(*ScanRequest)(nil),                   // 16: millrace.internal.v1.ScanRequest
+	(*WorkRequest)(nil),                   // 17: millrace.internal.v1.WorkRequest
+	(*WorkResponse)(nil),                  // 18: millrace.internal.v1.WorkResponse
+	(*FeedRequest)(nil),                   // 19: millrace.internal.v1.FeedRequest
+	(*FeedResponse)(nil),                  // 20: millrace.internal.v1.FeedResponse
+	(*LookupRequest)(nil),                 // 21: millrace.internal.v1.LookupRequest
+	(*LookupResponse)(nil),                // 22: millrace.internal.v1.LookupResponse
+	(*SupersededRows)(nil),                // 23: millrace.internal.v1.SupersededRows
+	(*ScanResponse)(nil),                  // 24: millrace.internal.v1.ScanResponse
+	(*ScanCounts)(nil),                    // 25: millrace.internal.v1.ScanCounts
+	(*ChangesRequest)(nil),                // 26: millrace.internal.v1.ChangesRequest
+	(*ChangesResponse)(nil),               // 27: millrace.internal.v1.ChangesResponse
+	(*RecordsRequest)(nil),                // 28: millrace.internal.v1.RecordsRequest
+	(*RecordsResponse)(nil),               // 29: millrace.internal.v1.RecordsResponse
+	(*StatsRequest)(nil),                  // 30: millrace.internal.v1.StatsRequest
+	(*StatsResponse)(nil),                 // 31: millrace.internal.v1.StatsResponse
+	(*ConnectorStatus)(nil),               // 32: millrace.internal.v1.ConnectorStatus
+	(*StreamStats)(nil),                   // 33: millrace.internal.v1.StreamStats
+	(*ViewStats)(nil),                     // 34: millrace.internal.v1.ViewStats
+	(*IndexStats)(nil),                    // 35: millrace.internal.v1.IndexStats
+	(*StageStats)(nil),                    // 36: millrace.internal.v1.StageStats
+	(*StagePartition)(nil),                // 37: millrace.internal.v1.StagePartition
+	(*InputStats)(nil),                    // 38: millrace.internal.v1.InputStats
+	(*PartitionStats)(nil),                // 39: millrace.internal.v1.PartitionStats
+	(*HealthRequest)(nil),                 // 40: millrace.internal.v1.HealthRequest
+	(*HealthResponse)(nil),                // 41: millrace.internal.v1.HealthResponse
+	(*KeyLoad)(nil),                       // 42: millrace.internal.v1.KeyLoad
+	(*HotKey)(nil),                        // 43: millrace.internal.v1.HotKey
+	(*DeliveryFailure)(nil),               // 44: millrace.internal.v1.DeliveryFailure
+	(*TLSHealth)(nil),                     // 45: millrace.internal.v1.TLSHealth
+	(*StreamHealth)(nil),                  // 46: millrace.internal.v1.StreamHealth
+	(*HistoryRequest)(nil),                // 47: millrace.internal.v1.HistoryRequest
+	(*HistoryResponse)(nil),               // 48: millrace.internal.v1.HistoryResponse
+	(*FigureHistory)(nil),                 // 49: millrace.internal.v1.FigureHistory
+	(*ResourcesRequest)(nil),              // 50: millrace.internal.v1.ResourcesRequest
+	(*ResourcesResponse)(nil),             // 51: millrace.internal.v1.ResourcesResponse
+	(*BackupsRequest)(nil),                // 52: millrace.internal.v1.BackupsRequest
+	(*BackupHistory)(nil),                 // 53: millrace.internal.v1.BackupHistory
+	(*BackupRecord)(nil),                  // 54: millrace.internal.v1.BackupRecord
+	(*StatementsRequest)(nil),             // 55: millrace.internal.v1.StatementsRequest
+	(*StatementsResponse)(nil),            // 56: millrace.internal.v1.StatementsResponse
+	(*Backend)(nil),                       // 57: millrace.internal.v1.Backend
+	(*UsageRequest)(nil),                  // 58: millrace.internal.v1.UsageRequest
+	(*UsageResponse)(nil),                 // 59: millrace.internal.v1.UsageResponse
+	(*Usage)(nil),                         // 60: millrace.internal.v1.Usage
+	(*RunningStatement)(nil),              // 61: millrace.internal.v1.RunningStatement
+	(*CancelRequest)(nil),                 // 62: millrace.internal.v1.CancelRequest
+	(*CancelResponse)(nil),                // 63: millrace.internal.v1.CancelResponse
+	(*VerifySinkResponse_Difference)(nil), // 64: millrace.internal.v1.VerifySinkResponse.Difference
+	(*HorizonResponse_Leadership)(nil),    // 65: millrace.internal.v1.HorizonResponse.Leadership
+	(*HorizonResponse_Write)(nil),         // 66: millrace.internal.v1.HorizonResponse.Write
+	nil,                                   // 67: millrace.internal.v1.EventTimesResponse.HighestEntry
+	(*WorkRequest_Start)(nil),             // 68: millrace.internal.v1.WorkRequest.Start
+	nil,                                   // 69: millrace.internal.v1.ViewStats.WatermarksEntry
+	nil,                                   // 70: millrace.internal.v1.KeyLoad.RowsEntry
+	(*v1.NodeScrub)(nil),                  // 71: millrace.v1.NodeScrub
+	(*TieringStatus)(nil),                 // 72: millrace.internal.v1.TieringStatus
+	(*EraseRequest)(nil),                  // 73: millrace.internal.v1.EraseRequest
+	(*EraseResponse)(nil),                 // 74: millrace.internal.v1.EraseResponse
 }
 var file_millrace_internal_v1_query_proto_depIdxs = []int32{
-	62, // 0: millrace.internal.v1.VerifySinkResponse.missing:type_name -> millrace.internal.v1.VerifySinkResponse.Difference
-	62, // 1: millrace.internal.v1.VerifySinkResponse.extra:type_name -> millrace.internal.v1.VerifySinkResponse.Difference
-	62, // 2: millrace.internal.v1.VerifySinkResponse.different:type_name -> millrace.internal.v1.VerifySinkResponse.Difference
-	63, // 3: millrace.internal.v1.EventTimesResponse.highest:type_name -> millrace.internal.v1.EventTimesResponse.HighestEntry
-	21, // 4: millrace.internal.v1.ScanRequest.superseded:type_name -> millrace.internal.v1.SupersededRows
-	64, // 5: millrace.internal.v1.WorkRequest.start:type_name -> millrace.internal.v1.WorkRequest.Start
-	19, // 6: millrace.internal.v1.LookupRequest.batch:type_name -> millrace.internal.v1.LookupRequest
-	0,  // 7: millrace.internal.v1.LookupResponse.outcome:type_name -> millrace.internal.v1.LookupResponse.Outcome
-	20, // 8: millrace.internal.v1.LookupResponse.batch:type_name -> millrace.internal.v1.LookupResponse
-	23, // 9: millrace.internal.v1.ScanResponse.counts:type_name -> millrace.internal.v1.ScanCounts
-	31, // 10: millrace.internal.v1.StatsResponse.streams:type_name -> millrace.internal.v1.StreamStats
-	32, // 11: millrace.internal.v1.StatsResponse.views:type_name -> millrace.internal.v1.ViewStats
-	37, // 12: millrace.internal.v1.StatsResponse.partitions:type_name -> millrace.internal.v1.PartitionStats
-	30, // 13: millrace.internal.v1.StatsResponse.connectors:type_name -> millrace.internal.v1.ConnectorStatus
-	34, // 14: millrace.internal.v1.ViewStats.stages:type_name -> millrace.internal.v1.StageStats
-	33, // 15: millrace.internal.v1.ViewStats.indexes:type_name -> millrace.internal.v1.IndexStats
-	65, // 16: millrace.internal.v1.ViewStats.watermarks:type_name -> millrace.internal.v1.ViewStats.WatermarksEntry
-	36, // 17: millrace.internal.v1.StageStats.inputs:type_name -> millrace.internal.v1.InputStats
-	35, // 18: millrace.internal.v1.StageStats.parts:type_name -> millrace.internal.v1.StagePartition
-	32, // 19: millrace.internal.v1.HealthResponse.views:type_name -> millrace.internal.v1.ViewStats
-	44, // 20: millrace.internal.v1.HealthResponse.streams:type_name -> millrace.internal.v1.StreamHealth
-	30, // 21: millrace.internal.v1.HealthResponse.connectors:type_name -> millrace.internal.v1.ConnectorStatus
-	67, // 22: millrace.internal.v1.HealthResponse.scrub:type_name -> millrace.v1.NodeScrub
-	43, // 23: millrace.internal.v1.HealthResponse.tls:type_name -> millrace.internal.v1.TLSHealth
-	42, // 24: millrace.internal.v1.HealthResponse.delivery_failures:type_name -> millrace.internal.v1.DeliveryFailure
-	68, // 25: millrace.internal.v1.HealthResponse.tiering:type_name -> millrace.internal.v1.TieringStatus
-	40, // 26: millrace.internal.v1.HealthResponse.loads:type_name -> millrace.internal.v1.KeyLoad
-	66, // 27: millrace.internal.v1.KeyLoad.rows:type_name -> millrace.internal.v1.KeyLoad.RowsEntry
-	41, // 28: millrace.internal.v1.KeyLoad.keys:type_name -> millrace.internal.v1.HotKey
-	47, // 29: millrace.internal.v1.HistoryResponse.figures:type_name -> millrace.internal.v1.FigureHistory
-	52, // 30: millrace.internal.v1.BackupHistory.backups:type_name -> millrace.internal.v1.BackupRecord
-	59, // 31: millrace.internal.v1.StatementsResponse.statements:type_name -> millrace.internal.v1.RunningStatement
-	55, // 32: millrace.internal.v1.StatementsResponse.backends:type_name -> millrace.internal.v1.Backend
-	58, // 33: millrace.internal.v1.UsageResponse.views:type_name -> millrace.internal.v1.Usage
-	58, // 34: millrace.internal.v1.UsageResponse.roles:type_name -> millrace.internal.v1.Usage
-	58, // 35: millrace.internal.v1.UsageResponse.statements:type_name -> millrace.internal.v1.Usage
-	8,  // 36: millrace.internal.v1.Query.Progress:input_type -> millrace.internal.v1.ProgressRequest
-	14, // 37: millrace.internal.v1.Query.Scan:input_type -> millrace.internal.v1.ScanRequest
-	15, // 38: millrace.internal.v1.Query.Work:input_type -> millrace.internal.v1.WorkRequest
-	17, // 39: millrace.internal.v1.Query.Feed:input_type -> millrace.internal.v1.FeedRequest
-	19, // 40: millrace.internal.v1.Query.Lookup:input_type -> millrace.internal.v1.LookupRequest
-	24, // 41: millrace.internal.v1.Query.Changes:input_type -> millrace.internal.v1.ChangesRequest
-	26, // 42: millrace.internal.v1.Query.Records:input_type -> millrace.internal.v1.RecordsRequest
-	10, // 43: millrace.internal.v1.Query.EventTimes:input_type -> millrace.internal.v1.EventTimesRequest
-	12, // 44: millrace.internal.v1.Query.Checksum:input_type -> millrace.internal.v1.ChecksumRequest
-	28, // 45: millrace.internal.v1.Query.Stats:input_type -> millrace.internal.v1.StatsRequest
-	38, // 46: millrace.internal.v1.Query.Health:input_type -> millrace.internal.v1.HealthRequest
-	45, // 47: millrace.internal.v1.Query.History:input_type -> millrace.internal.v1.HistoryRequest
-	6,  // 48: millrace.internal.v1.Query.Retry:input_type -> millrace.internal.v1.RetryRequest
-	4,  // 49: millrace.internal.v1.Query.Truncate:input_type -> millrace.internal.v1.TruncateRequest
-	69, // 50: millrace.internal.v1.Query.Erase:input_type -> millrace.internal.v1.EraseRequest
-	1,  // 51: millrace.internal.v1.Query.VerifySink:input_type -> millrace.internal.v1.SinkRequest
-	1,  // 52: millrace.internal.v1.Query.ResyncSink:input_type -> millrace.internal.v1.SinkRequest
-	48, // 53: millrace.internal.v1.Query.Resources:input_type -> millrace.internal.v1.ResourcesRequest
-	50, // 54: millrace.internal.v1.Query.Backups:input_type -> millrace.internal.v1.BackupsRequest
-	53, // 55: millrace.internal.v1.Query.Statements:input_type -> millrace.internal.v1.StatementsRequest
-	60, // 56: millrace.internal.v1.Query.Cancel:input_type -> millrace.internal.v1.CancelRequest
-	56, // 57: millrace.internal.v1.Query.Usage:input_type -> millrace.internal.v1.UsageRequest
-	9,  // 58: millrace.internal.v1.Query.Progress:output_type -> millrace.internal.v1.ProgressResponse
-	22, // 59: millrace.internal.v1.Query.Scan:output_type -> millrace.internal.v1.ScanResponse
-	16, // 60: millrace.internal.v1.Query.Work:output_type -> millrace.internal.v1.WorkResponse
-	18, // 61: millrace.internal.v1.Query.Feed:output_type -> millrace.internal.v1.FeedResponse
-	20, // 62: millrace.internal.v1.Query.Lookup:output_type -> millrace.internal.v1.LookupResponse
-	25, // 63: millrace.internal.v1.Query.Changes:output_type -> millrace.internal.v1.ChangesResponse
-	27, // 64: millrace.internal.v1.Query.Records:output_type -> millrace.internal.v1.RecordsResponse
-	11, // 65: millrace.internal.v1.Query.EventTimes:output_type -> millrace.internal.v1.EventTimesResponse
-	13, // 66: millrace.internal.v1.Query.Checksum:output_type -> millrace.internal.v1.ChecksumResponse
-	29, // 67: millrace.internal.v1.Query.Stats:output_type -> millrace.internal.v1.StatsResponse
-	39, // 68: millrace.internal.v1.Query.Health:output_type -> millrace.internal.v1.HealthResponse
-	46, // 69: millrace.internal.v1.Query.History:output_type -> millrace.internal.v1.HistoryResponse
-	7,  // 70: millrace.internal.v1.Query.Retry:output_type -> millrace.internal.v1.RetryResponse
-	5,  // 71: millrace.internal.v1.Query.Truncate:output_type -> millrace.internal.v1.TruncateResponse
-	70, // 72: millrace.internal.v1.Query.Erase:output_type -> millrace.internal.v1.EraseResponse
-	2,  // 73: millrace.internal.v1.Query.VerifySink:output_type -> millrace.internal.v1.VerifySinkResponse
-	3,  // 74: millrace.internal.v1.Query.ResyncSink:output_type -> millrace.internal.v1.ResyncSinkResponse
-	49, // 75: millrace.internal.v1.Query.Resources:output_type -> millrace.internal.v1.ResourcesResponse
-	51, // 76: millrace.internal.v1.Query.Backups:output_type -> millrace.internal.v1.BackupHistory
-	54, // 77: millrace.internal.v1.Query.Statements:output_type -> millrace.internal.v1.StatementsResponse
-	61, // 78: millrace.internal.v1.Query.Cancel:output_type -> millrace.internal.v1.CancelResponse
-	57, // 79: millrace.internal.v1.Query.Usage:output_type -> millrace.internal.v1.UsageResponse
-	58, // [58:80] is the sub-list for method output_type
-	36, // [36:58] is the sub-list for method input_type
-	36, // [36:36] is the sub-list for extension type_name
-	36, // [36:36] is the sub-list for extension extendee
-	0,  // [0:36] is the sub-list for field type_name
+	64, // 0: millrace.internal.v1.VerifySinkResponse.missing:type_name -> millrace.internal.v1.VerifySinkResponse.Difference
+	64, // 1: millrace.internal.v1.VerifySinkResponse.extra:type_name -> millrace.internal.v1.VerifySinkResponse.Difference
+	64, // 2: millrace.internal.v1.VerifySinkResponse.different:type_name -> millrace.internal.v1.VerifySinkResponse.Difference
+	65, // 3: millrace.internal.v1.HorizonResponse.leadership:type_name -> millrace.internal.v1.HorizonResponse.Leadership
+	66, // 4: millrace.internal.v1.HorizonResponse.writes:type_name -> millrace.internal.v1.HorizonResponse.Write
+	67, // 5: millrace.internal.v1.EventTimesResponse.highest:type_name -> millrace.internal.v1.EventTimesResponse.HighestEntry
+	23, // 6: millrace.internal.v1.ScanRequest.superseded:type_name -> millrace.internal.v1.SupersededRows
+	68, // 7: millrace.internal.v1.WorkRequest.start:type_name -> millrace.internal.v1.WorkRequest.Start
+	21, // 8: millrace.internal.v1.LookupRequest.batch:type_name -> millrace.internal.v1.LookupRequest
+	0,  // 9: millrace.internal.v1.LookupResponse.outcome:type_name -> millrace.internal.v1.LookupResponse.Outcome
+	22, // 10: millrace.internal.v1.LookupResponse.batch:type_name -> millrace.internal.v1.LookupResponse
+	25, // 11: millrace.internal.v1.ScanResponse.counts:type_name -> millrace.internal.v1.ScanCounts
+	33, // 12: millrace.internal.v1.StatsResponse.streams:type_name -> millrace.internal.v1.StreamStats
+	34, // 13: millrace.internal.v1.StatsResponse.views:type_name -> millrace.internal.v1.ViewStats
+	39, // 14: millrace.internal.v1.StatsResponse.partitions:type_name -> millrace.internal.v1.PartitionStats
+	32, // 15: millrace.internal.v1.StatsResponse.connectors:type_name -> millrace.internal.v1.ConnectorStatus
+	36, // 16: millrace.internal.v1.ViewStats.stages:type_name -> millrace.internal.v1.StageStats
+	35, // 17: millrace.internal.v1.ViewStats.indexes:type_name -> millrace.internal.v1.IndexStats
+	69, // 18: millrace.internal.v1.ViewStats.watermarks:type_name -> millrace.internal.v1.ViewStats.WatermarksEntry
+	38, // 19: millrace.internal.v1.StageStats.inputs:type_name -> millrace.internal.v1.InputStats
+	37, // 20: millrace.internal.v1.StageStats.parts:type_name -> millrace.internal.v1.StagePartition
+	34, // 21: millrace.internal.v1.HealthResponse.views:type_name -> millrace.internal.v1.ViewStats
+	46, // 22: millrace.internal.v1.HealthResponse.streams:type_name -> millrace.internal.v1.StreamHealth
+	32, // 23: millrace.internal.v1.HealthResponse.connectors:type_name -> millrace.internal.v1.ConnectorStatus
+	71, // 24: millrace.internal.v1.HealthResponse.scrub:type_name -> millrace.v1.NodeScrub
+	45, // 25: millrace.internal.v1.HealthResponse.tls:type_name -> millrace.internal.v1.TLSHealth
+	44, // 26: millrace.internal.v1.HealthResponse.delivery_failures:type_name -> millrace.internal.v1.DeliveryFailure
+	72, // 27: millrace.internal.v1.HealthResponse.tiering:type_name -> millrace.internal.v1.TieringStatus
+	42, // 28: millrace.internal.v1.HealthResponse.loads:type_name -> millrace.internal.v1.KeyLoad
+	70, // 29: millrace.internal.v1.KeyLoad.rows:type_name -> millrace.internal.v1.KeyLoad.RowsEntry
+	43, // 30: millrace.internal.v1.KeyLoad.keys:type_name -> millrace.internal.v1.HotKey
+	49, // 31: millrace.internal.v1.HistoryResponse.figures:type_name -> millrace.internal.v1.FigureHistory
+	54, // 32: millrace.internal.v1.BackupHistory.backups:type_name -> millrace.internal.v1.BackupRecord
+	61, // 33: millrace.internal.v1.StatementsResponse.statements:type_name -> millrace.internal.v1.RunningStatement
+	57, // 34: millrace.internal.v1.StatementsResponse.backends:type_name -> millrace.internal.v1.Backend
+	60, // 35: millrace.internal.v1.UsageResponse.views:type_name -> millrace.internal.v1.Usage
+	60, // 36: millrace.internal.v1.UsageResponse.roles:type_name -> millrace.internal.v1.Usage
+	60, // 37: millrace.internal.v1.UsageResponse.statements:type_name -> millrace.internal.v1.Usage
+	8,  // 38: millrace.internal.v1.Query.Progress:input_type -> millrace.internal.v1.ProgressRequest
+	10, // 39: millrace.internal.v1.Query.Horizon:input_type -> millrace.internal.v1.HorizonRequest
+	16, // 40: millrace.internal.v1.Query.Scan:input_type -> millrace.internal.v1.ScanRequest
+	17, // 41: millrace.internal.v1.Query.Work:input_type -> millrace.internal.v1.WorkRequest
+	19, // 42: millrace.internal.v1.Query.Feed:input_type -> millrace.internal.v1.FeedRequest
+	21, // 43: millrace.internal.v1.Query.Lookup:input_type -> millrace.internal.v1.LookupRequest
+	26, // 44: millrace.internal.v1.Query.Changes:input_type -> millrace.internal.v1.ChangesRequest
+	28, // 45: millrace.internal.v1.Query.Records:input_type -> millrace.internal.v1.RecordsRequest
+	12, // 46: millrace.internal.v1.Query.EventTimes:input_type -> millrace.internal.v1.EventTimesRequest
+	14, // 47: millrace.internal.v1.Query.Checksum:input_type -> millrace.internal.v1.ChecksumRequest
+	30, // 48: millrace.internal.v1.Query.Stats:input_type -> millrace.internal.v1.StatsRequest
+	40, // 49: millrace.internal.v1.Query.Health:input_type -> millrace.internal.v1.HealthRequest
+	47, // 50: millrace.internal.v1.Query.History:input_type -> millrace.internal.v1.HistoryRequest
+	6,  // 51: millrace.internal.v1.Query.Retry:input_type -> millrace.internal.v1.RetryRequest
+	4,  // 52: millrace.internal.v1.Query.Truncate:input_type -> millrace.internal.v1.TruncateRequest
+	73, // 53: millrace.internal.v1.Query.Erase:input_type -> millrace.internal.v1.EraseRequest
+	1,  // 54: millrace.internal.v1.Query.VerifySink:input_type -> millrace.internal.v1.SinkRequest
+	1,  // 55: millrace.internal.v1.Query.ResyncSink:input_type -> millrace.internal.v1.SinkRequest
+	50, // 56: millrace.internal.v1.Query.Resources:input_type -> millrace.internal.v1.ResourcesRequest
+	52, // 57: millrace.internal.v1.Query.Backups:input_type -> millrace.internal.v1.BackupsRequest
+	55, // 58: millrace.internal.v1.Query.Statements:input_type -> millrace.internal.v1.StatementsRequest
+	62, // 59: millrace.internal.v1.Query.Cancel:input_type -> millrace.internal.v1.CancelRequest
+	58, // 60: millrace.internal.v1.Query.Usage:input_type -> millrace.internal.v1.UsageRequest
+	9,  // 61: millrace.internal.v1.Query.Progress:output_type -> millrace.internal.v1.ProgressResponse
+	11, // 62: millrace.internal.v1.Query.Horizon:output_type -> millrace.internal.v1.HorizonResponse
+	24, // 63: millrace.internal.v1.Query.Scan:output_type -> millrace.internal.v1.ScanResponse
+	18, // 64: millrace.internal.v1.Query.Work:output_type -> millrace.internal.v1.WorkResponse
+	20, // 65: millrace.internal.v1.Query.Feed:output_type -> millrace.internal.v1.FeedResponse
+	22, // 66: millrace.internal.v1.Query.Lookup:output_type -> millrace.internal.v1.LookupResponse
+	27, // 67: millrace.internal.v1.Query.Changes:output_type -> millrace.internal.v1.ChangesResponse
+	29, // 68: millrace.internal.v1.Query.Records:output_type -> millrace.internal.v1.RecordsResponse
+	13, // 69: millrace.internal.v1.Query.EventTimes:output_type -> millrace.internal.v1.EventTimesResponse
+	15, // 70: millrace.internal.v1.Query.Checksum:output_type -> millrace.internal.v1.ChecksumResponse
+	31, // 71: millrace.internal.v1.Query.Stats:output_type -> millrace.internal.v1.StatsResponse
+	41, // 72: millrace.internal.v1.Query.Health:output_type -> millrace.internal.v1.HealthResponse
+	48, // 73: millrace.internal.v1.Query.History:output_type -> millrace.internal.v1.HistoryResponse
+	7,  // 74: millrace.internal.v1.Query.Retry:output_type -> millrace.internal.v1.RetryResponse
+	5,  // 75: millrace.internal.v1.Query.Truncate:output_type -> millrace.internal.v1.TruncateResponse
+	74, // 76: millrace.internal.v1.Query.Erase:output_type -> millrace.internal.v1.EraseResponse
+	2,  // 77: millrace.internal.v1.Query.VerifySink:output_type -> millrace.internal.v1.VerifySinkResponse
+	3,  // 78: millrace.internal.v1.Query.ResyncSink:output_type -> millrace.internal.v1.ResyncSinkResponse
+	51, // 79: millrace.internal.v1.Query.Resources:output_type -> millrace.internal.v1.ResourcesResponse
+	53, // 80: millrace.internal.v1.Query.Backups:output_type -> millrace.internal.v1.BackupHistory
+	56, // 81: millrace.internal.v1.Query.Statements:output_type -> millrace.internal.v1.StatementsResponse
+	63, // 82: millrace.internal.v1.Query.Cancel:output_type -> millrace.internal.v1.CancelResponse
+	59, // 83: millrace.internal.v1.Query.Usage:output_type -> millrace.internal.v1.UsageResponse
+	61, // [61:84] is the sub-list for method output_type
+	38, // [38:61] is the sub-list for method input_type
+	38, // [38:38] is the sub-list for extension type_name
+	38, // [38:38] is the sub-list for extension extendee
+	0,  // [0:38] is the sub-list for field type_name
 }
 
 func init() { file_millrace_internal_v1_query_proto_init() }
@@ -5632,15 +5905,15 @@ func file_millrace_internal_v1_query_proto_init() {
 	}
 	file_millrace_internal_v1_erasure_proto_init()
 	file_millrace_internal_v1_segment_proto_init()
-	file_millrace_internal_v1_query_proto_msgTypes[31].OneofWrappers = []any{}
-	file_millrace_internal_v1_query_proto_msgTypes[48].OneofWrappers = []any{}
+	file_millrace_internal_v1_query_proto_msgTypes[33].OneofWrappers = []any{}
+	file_millrace_internal_v1_query_proto_msgTypes[50].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_millrace_internal_v1_query_proto_rawDesc), len(file_millrace_internal_v1_query_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   66,
+			NumMessages:   70,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -20,6 +20,7 @@ const _ = grpc.SupportPackageIsVersion9
 
 const (
 	Query_Progress_FullMethodName   = "/millrace.internal.v1.Query/Progress"
+	Query_Horizon_FullMethodName    = "/millrace.internal.v1.Query/Horizon"
 	Query_Scan_FullMethodName       = "/millrace.internal.v1.Query/Scan"
 	Query_Work_FullMethodName       = "/millrace.internal.v1.Query/Work"
 	Query_Feed_FullMethodName       = "/millrace.internal.v1.Query/Feed"
@@ -51,6 +52,8 @@ const (
 type QueryClient interface {
 	// Progress waits until the asked-for object can be read at min_tick or later in all of this node's partitions.
 	Progress(ctx context.Context, in *ProgressRequest, opts ...grpc.CallOption) (*ProgressResponse, error)
+	// Horizon reports what a strict read must see, as far as this node knows. It requires cluster version 19.
+	Horizon(ctx context.Context, in *HorizonRequest, opts ...grpc.CallOption) (*HorizonResponse, error)
 	// Scan runs the first stage of an ad-hoc plan over some of this node's partitions, at one tick.
 	Scan(ctx context.Context, in *ScanRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ScanResponse], error)
 	// Work runs this node's part of the joins and groupings of a large query, until the call ends. Each request has one response.
@@ -107,6 +110,16 @@ func (c *queryClient) Progress(ctx context.Context, in *ProgressRequest, opts ..
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ProgressResponse)
 	err := c.cc.Invoke(ctx, Query_Progress_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *queryClient) Horizon(ctx context.Context, in *HorizonRequest, opts ...grpc.CallOption) (*HorizonResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(HorizonResponse)
+	err := c.cc.Invoke(ctx, Query_Horizon_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -367,6 +380,8 @@ func (c *queryClient) Usage(ctx context.Context, in *UsageRequest, opts ...grpc.
 type QueryServer interface {
 	// Progress waits until the asked-for object can be read at min_tick or later in all of this node's partitions.
 	Progress(context.Context, *ProgressRequest) (*ProgressResponse, error)
+	// Horizon reports what a strict read must see, as far as this node knows. It requires cluster version 19.
+	Horizon(context.Context, *HorizonRequest) (*HorizonResponse, error)
 	// Scan runs the first stage of an ad-hoc plan over some of this node's partitions, at one tick.
 	Scan(*ScanRequest, grpc.ServerStreamingServer[ScanResponse]) error
 	// Work runs this node's part of the joins and groupings of a large query, until the call ends. Each request has one response.
@@ -421,6 +436,9 @@ type UnimplementedQueryServer struct{}
 
 func (UnimplementedQueryServer) Progress(context.Context, *ProgressRequest) (*ProgressResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Progress not implemented")
+}
+func (UnimplementedQueryServer) Horizon(context.Context, *HorizonRequest) (*HorizonResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Horizon not implemented")
 }
 func (UnimplementedQueryServer) Scan(*ScanRequest, grpc.ServerStreamingServer[ScanResponse]) error {
 	return status.Error(codes.Unimplemented, "method Scan not implemented")
@@ -520,6 +538,24 @@ func _Query_Progress_Handler(srv interface{}, ctx context.Context, dec func(inte
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(QueryServer).Progress(ctx, req.(*ProgressRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Query_Horizon_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(HorizonRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(QueryServer).Horizon(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Query_Horizon_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(QueryServer).Horizon(ctx, req.(*HorizonRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -858,6 +894,10 @@ var Query_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Progress",
 			Handler:    _Query_Progress_Handler,
+		},
+		{
+			MethodName: "Horizon",
+			Handler:    _Query_Horizon_Handler,
 		},
 		{
 			MethodName: "EventTimes",

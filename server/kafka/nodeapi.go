@@ -44,5 +44,17 @@ func (s *Server) PauseTransactions(ctx context.Context) (resume func() error, er
 	return s.parts.transactions.pause(ctx)
 }
 
+// AwaitMarkers waits until the transactions that the coordinators of some partitions have committed so far have their markers in all logs. EndTxn
+// is acknowledged before that. It returns a retryable error unless this node is the coordinator of all those partitions.
+func (s *Server) AwaitMarkers(ctx context.Context, parts []ids.PartitionID) error {
+	leads, err := s.parts.transactions.journal.LeadsOf(parts)
+	for _, l := range leads {
+		if err := l.State(transactionPrefix).(*transactionLead).awaitMarkers(ctx); err != nil {
+			return err
+		}
+	}
+	return err
+}
+
 // Unresolved resolves an in-doubt transaction for which a partition was prepared. It does not block.
 func (s *Server) Unresolved(p ids.PartitionID, id uint64) { s.parts.participant.resolveInDoubt(p, id) }

@@ -68,6 +68,7 @@ type transactionLead struct {
 	ids     *txn.Coordinator
 	conns   map[string]transactionConns // by id
 	ends    map[uint64]*txn.Transaction // by what prepares their logs; nil: not decided. See transactionsends.go
+	commits map[string]uint64           // by ID, the number of a committed transaction that may lack markers
 	changed chan struct{}               // closed when something was written
 	lost    bool
 }
@@ -75,7 +76,10 @@ type transactionLead struct {
 // journalKind returns the kind with which the journal opens a transactionLead.
 func (tc *transactionCoordinator) journalKind() journal.Kind {
 	return journal.Kind{Prefix: transactionPrefix, Open: func(l *journal.Lead) journal.State {
-		return &transactionLead{coord: tc, lead: l, ids: txn.New(), firstTurn: tc.turns.Load(), conns: map[string]transactionConns{}, ends: map[uint64]*txn.Transaction{}, changed: make(chan struct{})}
+		return &transactionLead{
+			coord: tc, lead: l, ids: txn.New(), firstTurn: tc.turns.Load(), changed: make(chan struct{}),
+			conns: map[string]transactionConns{}, ends: map[uint64]*txn.Transaction{}, commits: map[string]uint64{},
+		}
 	}}
 }
 
@@ -119,7 +123,7 @@ func (l *transactionLead) Loaded() {
 	defer l.mu.Unlock()
 	l.ids.All(func(id string, t *txn.Transaction) {
 		if txn.Decided(t) {
-			l.noteEnd(t)
+			l.noteEnd(id, t)
 			l.coord.tasks.Go(func() { l.tell(id, t) })
 		}
 	})
@@ -225,7 +229,7 @@ func (l *transactionLead) append(id string, t *txn.Transaction, done func(error)
 		// Whether it is there is for the next coordinator to see: this one's state no longer counts.
 		l.lost = l.lost || fault.KindOf(err) == fault.NotPrimary && err != nil
 		if err == nil {
-			l.noteEnd(t)
+			l.noteEnd(id, t)
 		} else {
 			delete(l.ends, t.GetAt().GetPrepared()) // nothing comes of it: the partitions ask
 		}

@@ -105,8 +105,13 @@ func (l *transactionLead) schedule(id string, t *txn.Transaction) bool {
 	}
 }
 
-// noteEnd remembers how what was prepared ends. The lock is held.
-func (l *transactionLead) noteEnd(t *txn.Transaction) {
+// noteEnd remembers a durable decision until the participants have it. The lock is held.
+func (l *transactionLead) noteEnd(id string, t *txn.Transaction) {
+	if txn.Decided(t) && txn.Commits(t) {
+		l.commits[id] = t.Number
+	} else {
+		delete(l.commits, id)
+	}
 	if txn.Decided(t) && t.At != nil {
 		l.ends[t.At.Prepared] = t
 	}

@@ -2,9 +2,11 @@ package kafka
 
 import (
 	"context"
+	"maps"
 	"sync"
 	"time"
 
+	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/server/kafka/txn"
@@ -33,8 +35,38 @@ func (l *transactionLead) tell(id string, t *txn.Transaction) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	delete(l.ends, t.At.GetPrepared())
+	if l.commits[id] == t.Number {
+		delete(l.commits, id)
+	}
 	l.ids.Told(l.coord.now(), id, t.Number)
 	l.bell()
+}
+
+// awaitMarkers waits until the transactions that have been committed before the call have all their markers.
+func (l *transactionLead) awaitMarkers(ctx context.Context) error {
+	l.mu.Lock()
+	pending := maps.Clone(l.commits)
+	l.mu.Unlock()
+	for {
+		l.mu.Lock()
+		maps.DeleteFunc(pending, func(id string, number uint64) bool {
+			now, ok := l.commits[id]
+			return !ok || now != number
+		})
+		lost, changed := l.lost, l.changed
+		l.mu.Unlock()
+		switch {
+		case lost:
+			return fault.New(fault.NotPrimary, "a Kafka transaction coordinator has moved")
+		case len(pending) == 0:
+			return nil
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return fault.New(fault.Unavailable, "a committed Kafka transaction has not reached all its partitions")
+		}
+	}
 }
 
 // pause waits for d, and returns false if this node has stopped leading the partition.
