@@ -14,6 +14,7 @@ import (
 	"github.com/millrace/millrace/cluster/deadletters"
 	"github.com/millrace/millrace/cluster/derived"
 	"github.com/millrace/millrace/cluster/fanout"
+	"github.com/millrace/millrace/cluster/horizon"
 	"github.com/millrace/millrace/cluster/ingest"
 	"github.com/millrace/millrace/cluster/logreader"
 	"github.com/millrace/millrace/cluster/queues"
@@ -49,6 +50,7 @@ func (n *Node) compose() error {
 	if err := n.composeKafka(); err != nil { // before the sources, which migrate their positions from it
 		return err
 	}
+	n.horizons = horizon.New(horizon.Deps{Self: n.id, Catalog: &n.applied, Consensus: n.coord, Logs: n.host, Kafka: n.servers.kafka, Peers: n.peers})
 	n.composeServices()
 	n.composeTimeSeries()
 	if err := n.composeScrub(); err != nil {

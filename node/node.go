@@ -19,6 +19,7 @@ import (
 	"github.com/millrace/millrace/cluster/deadletters"
 	"github.com/millrace/millrace/cluster/derived"
 	"github.com/millrace/millrace/cluster/fanout"
+	"github.com/millrace/millrace/cluster/horizon"
 	"github.com/millrace/millrace/cluster/ingest"
 	"github.com/millrace/millrace/cluster/logreader"
 	"github.com/millrace/millrace/cluster/peers"
@@ -111,6 +112,7 @@ type Node struct {
 	avroStreams *registrystore.Streams
 	queries     *reading.Memory
 	gateway     *reading.Gateway
+	horizons    *horizon.Finder
 	reads       *reading.Partitions
 	series      *timeseries.Service
 	promQL      *promquery.Service

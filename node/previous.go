@@ -23,7 +23,8 @@ type previousGate struct{}
 // AdmitCall implements grpcserver.NodeGate.
 func (previousGate) AdmitCall(stream grpc.ServerStream, info *grpc.StreamServerInfo) (grpc.ServerStream, error) {
 	switch info.FullMethod {
-	case internalv1.Replication_FetchBatches_FullMethodName, internalv1.Replication_FetchColumnFile_FullMethodName, internalv1.Replication_VerifyLog_FullMethodName:
+	case internalv1.Replication_FetchBatches_FullMethodName, internalv1.Replication_FetchColumnFile_FullMethodName, internalv1.Replication_VerifyLog_FullMethodName,
+		internalv1.Query_Horizon_FullMethodName:
 		return nil, fault.New(fault.Unsupported, "unknown method %s", info.FullMethod)
 	}
 	return stream, nil

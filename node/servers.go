@@ -75,7 +75,7 @@ func (n *Node) composeServers() {
 	internalv1.RegisterAppendsServer(s, &grpcserver.Forwarded{Appender: n.appender})
 	internalv1.RegisterLinksServer(s, n.servers.links)
 	internalv1.RegisterQueryServer(s, &grpcserver.Query{
-		Applied: &n.applied, Writers: n.sessions, Reads: n.reads, Follower: n.follower, Reader: n.records, Truncator: n.truncator, Erasures: n.erasures,
+		Applied: &n.applied, Writers: n.sessions, Reads: n.reads, Horizons: n.horizons, Follower: n.follower, Reader: n.records, Truncator: n.truncator, Erasures: n.erasures,
 		Statistics: n.stats, Monitor: n.monitor, Connectors: n.connectors, Sinks: n.sinks, Backup: n.backups, Activity: n.activity.Tracker, Governor: n.governor,
 	})
 	n.backups.Register(s)

@@ -41,7 +41,7 @@ func (n *Node) sessionConfig() session.Config {
 			MaxRecordBytes: n.cfg.MaxRecordBytes, MaxStaleness: n.cfg.MaxStaleness, StatementTimeout: n.cfg.StatementTimeout,
 			TransactionBytes: n.budget.Transaction, BulkBytes: 8 * n.budget.Total,
 		},
-		Catalog: &n.applied, Statements: statements, Gateway: n.gateway, Memory: n.queries, Written: &n.written, Queues: n.queues, RowLocks: n.rowLocks,
+		Catalog: &n.applied, Statements: statements, Gateway: n.gateway, Horizons: n.horizons, Memory: n.queries, Written: &n.written, Queues: n.queues, RowLocks: n.rowLocks,
 		Leader: n.coord, Committer: n.commits, Producers: n.producers, Groups: commits.NewGroups(n.commits, n.producers, &n.applied, n.appender),
 		Appender: sessionAppender{trustedAppender{n.appender}, n.truncator}, Quotas: n.appender.Rates, Auditor: n.audit,
 		Jobs: &jobs.Client{

@@ -59,8 +59,8 @@ func Connect(srv *Server, startup Startup) (s *Session, warnings []string, err e
 	maps.Copy(given, srv.catalog.Policy().RoleByID(startup.Who.Role).GetSettings())
 	maps.Copy(given, startup.Settings)
 	for _, name := range inOrder(given) {
-		if err := s.set(name, given[name]); err != nil && (name == "search_path" || name == settingRole && startup.Settings[name] != "" && !srv.catalog.Policy().Open()) {
-			return nil, nil, err // with only a warning, tenants would share their tables or their privileges
+		if err := s.set(name, given[name]); err != nil && (name == "search_path" || name == settingConsistency || name == settingRole && startup.Settings[name] != "" && !srv.catalog.Policy().Open()) {
+			return nil, nil, err // with only a warning, tenants would share their tables or their privileges, or reads would not be strict
 		} else if err != nil {
 			warnings = append(warnings, err.Error())
 		} else if v := s.values[name]; v.isSet {
@@ -212,7 +212,8 @@ func (s *Session) Began(st syntax.Statement) func(error) {
 // Open begins a query or subscription for a cursor. The result may be run once, while the session executes other statements.
 func (s *Session) Open(ctx context.Context, st syntax.Statement) (Run, error) {
 	var run func(context.Context, result.Output) (string, error)
-	err := cmp.Or(s.reader.CatchUpCatalog(ctx), s.awaitErasures(ctx, st))
+	s.beginStatement(st)
+	err := cmp.Or(s.catchUp(ctx, st), s.awaitErasures(ctx, st))
 	if err != nil {
 		return nil, err
 	}

@@ -36,6 +36,7 @@ func (s *Session) Do(ctx context.Context, st syntax.Statement, out result.Output
 		}
 	}
 	began := time.Now()
+	s.beginStatement(st)
 	if !s.timed {
 		s.backend.Began(st, began)
 		defer s.noteIdle()
@@ -111,7 +112,8 @@ func statementTimeout(cause error) error {
 
 // prepare returns a statement's parameters and columns. The columns are nil if it returns no rows.
 func (s *Session) prepare(ctx context.Context, st syntax.Statement, given []record.Type) (*compile.Description, error) {
-	if err := s.reader.CatchUpCatalog(ctx); err != nil {
+	s.beginStatement(st)
+	if err := s.catchUp(ctx, st); err != nil {
 		return nil, err
 	}
 	st, err := s.names.Rebind(ctx, st)
@@ -160,7 +162,7 @@ func (s *Session) prepare(ctx context.Context, st syntax.Statement, given []reco
 
 // RunNested authorizes and runs a statement, without the timeout, metrics and error handling of Do.
 func (s *Session) RunNested(ctx context.Context, st syntax.Statement, out result.Output) (string, error) {
-	if err := cmp.Or(s.reader.CatchUpCatalog(ctx), s.awaitErasures(ctx, st)); err != nil {
+	if err := cmp.Or(s.catchUp(ctx, st), s.awaitErasures(ctx, st)); err != nil {
 		return "", err
 	}
 	st, err := s.names.Rebind(ctx, st)

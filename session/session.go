@@ -102,6 +102,9 @@ func Resume(srv *Server, who access.Identity, seen ids.Tick, settings map[string
 			s.defaults[name] = v
 		}
 	}
+	if srv.ReadsStrictly(who) {
+		s.defaults[settingConsistency], s.reader.Strict = consistencyStrict, true
+	}
 	for _, name := range inOrder(settings) {
 		if err := s.set(name, settings[name]); err != nil {
 			return nil, err

@@ -39,6 +39,7 @@ var settings = map[string]setting{
 	"encryption_key":                      {show: func(s *Session) string { return s.srv.cfg.Encryption() }},
 	"cluster_encryption":                  {show: func(s *Session) string { return onOff(s.srv.cfg.ClusterEncrypted()) }},
 	"max_staleness":                       {apply: setMaxStaleness, show: func(s *Session) string { return s.reader.MaxStaleness.String() }},
+	settingConsistency:                    {initial: consistencySession, apply: setConsistency},
 	"read_from":                           {initial: "primary", apply: setReadFrom},
 	"statement_timeout":                   {initial: "0", apply: timeoutSetter(func(s *Session, d time.Duration) { s.timeout = d })},
 	"idle_in_transaction_session_timeout": {initial: "0", apply: timeoutSetter(func(s *Session, d time.Duration) { s.idleTimeout = d })},

@@ -50,7 +50,8 @@ type Subscription struct {
 
 // Subscribe authorizes and plans a subscription for a protocol that has a format of its own for changes.
 func Subscribe(ctx context.Context, s *Session, st *syntax.Subscribe) (*Subscription, error) {
-	err := cmp.Or(s.catalog.CatchUp(ctx, ids.Tick(st.AfterTick)), s.awaitErasures(ctx, st))
+	s.beginStatement(st)
+	err := cmp.Or(s.reader.Confirm(ctx), s.catalog.CatchUp(ctx, ids.Tick(st.AfterTick)), s.awaitErasures(ctx, st))
 	if err == nil {
 		err = s.auth.Authorize(ctx, st)
 	}
@@ -104,7 +105,7 @@ func planSubscription(ctx context.Context, s *Session, st *syntax.Subscribe) (*S
 	}
 	sub := &Subscription{
 		srv: s.srv, auth: *s.auth, whole: planned.Whole, uses: uses, snapshot: !st.NoSnapshot, assumed: assumed, path: s.names.Path,
-		start: fanout.Start{After: ids.Tick(st.AfterTick), AsOf: ids.Tick(st.AsOf), MinTick: max(s.reader.Seen, s.reader.MinTick)},
+		start: fanout.Start{After: ids.Tick(st.AfterTick), AsOf: ids.Tick(st.AsOf), MinTick: max(s.reader.Seen, s.reader.MinTick, s.reader.StrictTick())},
 	}
 	for _, use := range uses {
 		name := "" // a stored text refers to a relation by its ID

@@ -204,6 +204,15 @@ func (gw *Gateway) readable(ctx context.Context, inputs []Input, minTick, wanted
 	}
 }
 
+// Reached returns the newest tick at which the primaries can read an input now. Unlike Readable, it does not retry.
+func (gw *Gateway) Reached(ctx context.Context, in Input) (ids.Tick, error) {
+	l, err := gw.tryReadable(ctx, []Input{in}, 0)
+	if err != nil {
+		return 0, err
+	}
+	return l.Tick, nil
+}
+
 // readsReplaced reports whether the only input is a replaced view as of a tick.
 func (gw *Gateway) readsReplaced(inputs []Input) bool {
 	return len(inputs) == 1 && inputs[0].AsOf != 0 && gw.catalog().Views[ids.StreamID(inputs[0].Object)].GetReplacedBy() != 0

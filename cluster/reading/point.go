@@ -75,6 +75,9 @@ func NewPointRead(c *catalogcache.Snapshot, p *plan.Plan) *PointRead {
 	return r
 }
 
+// Relation returns the ID of the table or view that is read.
+func (r *PointRead) Relation() uint64 { return r.table.ID }
+
 // ReadPoint reads the current row with a key, and calls emit once with its tick and the row, which is nil if there is none. heard is as in AsNow.
 // It does not call emit if the row has just changed, or cannot be read at once. Query must then run the plan.
 func (gw *Gateway) ReadPoint(ctx context.Context, r *PointRead, key []record.Value, heard ids.Tick, emit func(ids.Tick, *record.Delta) error) error {

@@ -126,6 +126,8 @@ var Metrics = []Metric{
 	{Name: "kafka_received_bytes_total", Kind: Counter, Help: "Bytes of requests received from Kafka clients."},
 	{Name: "kafka_sent_bytes_total", Kind: Counter, Help: "Bytes of responses sent to Kafka clients."},
 	{Name: "kafka_fetched_bytes_total", Kind: Counter, Labels: []string{"locality"}, Help: "Bytes of records sent to Kafka consumers. The locality is same_zone, other_zone, or unknown if the consumer has no client.rack or the node has no zone."},
+	{Name: "strict_reads_total", Kind: Counter, Help: "Statements that have run with consistency set to strict."},
+	{Name: "strict_rounds_total", Kind: Counter, Help: "Rounds of messages that this node has begun for strict reads. Concurrent reads share a round."},
 	{Name: "zone_queries_total", Kind: Counter, Labels: []string{"locality"}, Help: "Queries with read_from set to zone. The locality is same_zone if all partitions were assigned to replicas in the node's zone, and otherwise other_zone."},
 	{Name: "kafka_connections_closed_total", Kind: Counter, Labels: []string{"reason"}, Help: "Kafka connections that the node closed. The reason is limit (too many connections) or malformed (an invalid request)."},
 	{Name: "kafka_group_lag_records", Kind: Gauge, Labels: []string{"group", "topic", "partition"}, Help: "Records that a consumer group has not read yet, reported by the group's coordinator. Above 1000 partitions on one node, lag is reported per topic with the partition all. If there are still too many series, the 999 with the most lag are reported and the rest are combined as other."},

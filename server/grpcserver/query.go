@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/millrace/millrace/cluster/catalogcache"
+	"github.com/millrace/millrace/cluster/horizon"
 	"github.com/millrace/millrace/cluster/logreader"
 	"github.com/millrace/millrace/cluster/reading"
 	"github.com/millrace/millrace/cluster/stats"
@@ -31,6 +32,7 @@ type Query struct {
 	Applied    *catalogcache.Applied
 	Writers    Writers
 	Reads      *reading.Partitions
+	Horizons   *horizon.Finder
 	Follower   *subscribe.Follower
 	Reader     *logreader.Reader
 	Truncator  *truncate.Truncator
@@ -53,6 +55,11 @@ func (s *Query) Progress(ctx context.Context, req *internalv1.ProgressRequest) (
 		return &internalv1.ProgressResponse{}, s.Writers.SettleWriters(ctx, req.Settled)
 	}
 	return s.Reads.Progress(ctx, req)
+}
+
+// Horizon implements internalv1.QueryServer.
+func (s *Query) Horizon(ctx context.Context, req *internalv1.HorizonRequest) (*internalv1.HorizonResponse, error) {
+	return s.Horizons.Local(ctx, req)
 }
 
 // Scan implements internalv1.QueryServer.

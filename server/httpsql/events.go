@@ -92,6 +92,9 @@ func (s *Server) plan(r *http.Request, req *subscribeRequest) (subs []*session.S
 		return nil, err
 	}
 	defer sess.Close()
+	if err := setConsistency(r.Context(), sess, req.consistency); err != nil {
+		return nil, err
+	}
 	for _, view := range req.views {
 		parsed, err := sess.Parse(req.statement(view, sess.Meaning().HasSchema), false, nil)
 		if err != nil {

@@ -43,6 +43,7 @@ type request struct {
 	Transaction []statement `json:"transaction"`
 	Numbers     string      `json:"numbers"`
 	MinTick     json.Number `json:"min_tick"`
+	Consistency string      `json:"consistency"`
 	ReadOnly    bool        `json:"read_only"`
 }
 
@@ -140,6 +141,9 @@ func (s *Server) run(ctx context.Context, sess *session.Session, req *request, o
 			return withoutPlace(err)
 		}
 	}
+	if err := setConsistency(ctx, sess, req.Consistency); err != nil {
+		return err
+	}
 	if req.ReadOnly {
 		if err := command(ctx, sess, "SET default_transaction_read_only = on"); err != nil {
 			return err
@@ -157,6 +161,17 @@ func (s *Server) run(ctx context.Context, sess *session.Session, req *request, o
 	}
 	out.buf = fmt.Appendf(out.buf, `,"tick":%d}`, sess.Seen())
 	return err
+}
+
+// setConsistency applies a request's consistency. If that is empty, the role's setting applies.
+func setConsistency(ctx context.Context, sess *session.Session, level string) error {
+	switch level {
+	case "":
+		return nil
+	case "session", "strict":
+		return command(ctx, sess, "SET consistency = '"+level+"'")
+	}
+	return result.BadSetting("consistency", level, "'session' or 'strict'")
 }
 
 func (s *Server) transaction(ctx context.Context, sess *session.Session, all []statement, out *response) error {

@@ -16,10 +16,11 @@ import (
 
 // subscribeRequest is the content of GET /subscribe/NAME or GET /subscribe.
 type subscribeRequest struct {
-	views      []*selection
-	after      uint64
-	noSnapshot bool
-	quoted     bool
+	views       []*selection
+	after       uint64
+	noSnapshot  bool
+	quoted      bool
+	consistency string
 }
 
 // selection is the rows of one relation that a request follows.
@@ -62,6 +63,8 @@ func parseSubscribe(name, rawQuery, lastEventID string, byJWT bool) (*subscribeR
 			if req.noSnapshot = value == "false"; value != "true" && value != "false" {
 				err = fault.New(fault.Invalid, "_snapshot must be true or false")
 			}
+		case key == "_consistency":
+			req.consistency = value
 		case key == "_numbers":
 			req.quoted, err = parseNumbers(value)
 		case name != "":

@@ -157,8 +157,8 @@ func (s *Service) Subscribe(req *millracev1.SubscribeRequest, stream millracev1.
 		return err
 	}
 	view, err := s.Catalog.View(ctx, req.View)
-	if who, _ := s.Gate.Who(ctx); err == nil && s.Catalog.Policy().RowSecurity(who, view.Name) {
-		return s.subscribeFiltered(who, view.Name, after, seen, stream)
+	if who, _ := s.Gate.Who(ctx); err == nil && (s.Catalog.Policy().RowSecurity(who, view.Name) || s.Sessions.ReadsStrictly(who)) {
+		return s.subscribeInSession(who, view.Name, after, seen, stream)
 	}
 	if err == nil {
 		err = s.Gate.Allow(ctx, access.Select, s.Gate.Relation(view.Name))
@@ -178,8 +178,8 @@ func (s *Service) Subscribe(req *millracev1.SubscribeRequest, stream millracev1.
 	return s.Follower.Subscribe(ctx, view, after, 0, max(seen, named, s.Catalog.CreatedTick(view)), out)
 }
 
-// subscribeFiltered is Subscribe for a client to which row-level security applies.
-func (s *Service) subscribeFiltered(who access.Identity, view string, after, seen ids.Tick, stream millracev1.Sql_SubscribeServer) error {
+// subscribeInSession is Subscribe for a client to which row-level security applies, or whose role reads strictly.
+func (s *Service) subscribeInSession(who access.Identity, view string, after, seen ids.Tick, stream millracev1.Sql_SubscribeServer) error {
 	parsed, err := parser.Parse("SUBSCRIBE TO " + syntax.NameText(view))
 	if err != nil {
 		return err

@@ -95,8 +95,9 @@ func (v *Viewer) Board() (*Board, error) {
 // Current returns the dashboard and its newest frame, which it evaluates if that is due. It returns the same pointers until they are outdated. An
 // error concerns the whole dashboard, and a later call may succeed.
 func (v *Viewer) Current(ctx context.Context) (*Board, *Frame, error) {
+	v.Reader.BeginStatement(true)
 	for retried := false; ; retried = true {
-		if err := cmp.Or(v.Catalog.Policy().Standing(v.Auth.Login), v.replan(ctx)); err != nil {
+		if err := cmp.Or(v.Reader.Confirm(ctx), v.Catalog.Policy().Standing(v.Auth.Login), v.replan(ctx)); err != nil {
 			v.Close()
 			v.plans, v.last = nil, nil
 			return nil, nil, err
@@ -136,6 +137,9 @@ func (v *Viewer) replan(ctx context.Context) error {
 	}
 	h := sha256.New()
 	fmt.Fprintln(h, board.ID, next.window, next.refresh)
+	if v.Reader.Strict { // another viewer's frame may be older than this viewer
+		fmt.Fprintf(h, "%p", v)
+	}
 	if current {
 		next.board, next.at = old.board, old.at
 	}

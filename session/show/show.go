@@ -9,7 +9,7 @@ import (
 )
 
 func (ex *Executor) Show(ctx context.Context, st *syntax.Show, out result.Output) (string, error) {
-	if ex.showsObjects(st.What) {
+	if ex.ShowsObjects(st.What) {
 		if err := ex.reader.RequireMinTick(ctx); err != nil {
 			return "", err
 		}
@@ -106,8 +106,8 @@ func (ex *Executor) Show(ctx context.Context, st *syntax.Show, out result.Output
 	return "SHOW", t.Write(out)
 }
 
-// showsObjects is false for settings, and for the statements that diagnose a node that has lost its leader.
-func (ex *Executor) showsObjects(what string) bool {
+// ShowsObjects is false for settings, and for the statements that diagnose a node that has lost its leader.
+func (ex *Executor) ShowsObjects(what string) bool {
 	switch what {
 	case "all", "nodes", "problems", "statements", "usage":
 		return false

@@ -192,7 +192,8 @@ func (t *CopyTarget) appendBound(ctx context.Context, rows *record.Delta) error 
 
 // CopyInto authorizes COPY FROM and returns its target.
 func (wr *Writer) CopyInto(ctx context.Context, relation string, columns []string) (*CopyTarget, error) {
-	if err := wr.reader.CatchUpCatalog(ctx); err != nil {
+	wr.reader.BeginStatement(false)
+	if err := cmp.Or(wr.reader.Confirm(ctx), wr.reader.CatchUpCatalog(ctx)); err != nil {
 		return nil, err
 	}
 	def, err := wr.catalog.Stream(ctx, relation)

@@ -33,7 +33,7 @@ func (c *changer) run(ctx context.Context) error {
 	leave := func() {}
 	defer func() { leave() }()
 	defer c.wr.reader.changed.endStatement()
-	for a := (changeAttempt{singleRow: true}); ; {
+	for a := (changeAttempt{singleRow: true, current: c.wr.reader.strict.horizon != nil && c.wr.copyFrom == 0}); ; {
 		outcome, err := c.attempt(ctx, &a)
 		if a.singleRow && (outcome == changeNeedsSnapshot || outcome == changeConflict) {
 			c.wr.reader.changed.found = true

@@ -6,6 +6,7 @@ import (
 
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/commits"
+	"github.com/millrace/millrace/cluster/horizon"
 	"github.com/millrace/millrace/cluster/queues"
 	"github.com/millrace/millrace/cluster/reading"
 	"github.com/millrace/millrace/cluster/rowlocks"
@@ -80,6 +81,7 @@ type Config struct {
 	Catalog    *catalogcache.Applied
 	Statements *plancache.Cache // caches plans
 	Gateway    *reading.Gateway
+	Horizons   *horizon.Finder
 	Memory     *reading.Memory
 	Written    *reading.Written
 	Leader     Leader
@@ -100,6 +102,7 @@ type Engine struct {
 	catalog    *catalogcache.Applied
 	statements *plancache.Cache
 	gateway    *reading.Gateway
+	horizons   *horizon.Finder
 	memory     *reading.Memory
 	written    *reading.Written
 	leader     Leader
@@ -120,7 +123,7 @@ type Engine struct {
 // NewEngine returns an engine without any state.
 func NewEngine(c Config) *Engine {
 	return &Engine{
-		limits: c.Limits, catalog: c.Catalog, statements: c.Statements, gateway: c.Gateway, memory: c.Memory, written: c.Written,
+		limits: c.Limits, catalog: c.Catalog, statements: c.Statements, gateway: c.Gateway, horizons: c.Horizons, memory: c.Memory, written: c.Written,
 		leader: c.Leader, committer: c.Committer, producers: c.Producers, groups: c.Groups, appender: c.Appender,
 		quotas: c.Quotas, auditor: c.Auditor, jobs: c.Jobs, queues: c.Queues, rowLocks: c.RowLocks,
 	}
@@ -128,7 +131,7 @@ func NewEngine(c Config) *Engine {
 
 // ForCatalog returns an engine that can only change a private catalog.
 func (en *Engine) ForCatalog(catalog *catalogcache.Applied, leader Leader, jobs Jobs) *Engine {
-	return &Engine{limits: en.limits, catalog: catalog, gateway: en.gateway, memory: en.memory, written: en.written, leader: leader, auditor: en.auditor, jobs: jobs}
+	return &Engine{limits: en.limits, catalog: catalog, gateway: en.gateway, horizons: en.horizons, memory: en.memory, written: en.written, leader: leader, auditor: en.auditor, jobs: jobs}
 }
 
 // Limits returns the limits that the engine was configured with.

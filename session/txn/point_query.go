@@ -39,7 +39,7 @@ func (rd *Reader) queryPoint(ctx context.Context, st *syntax.Select, out result.
 	if read == nil {
 		return "", nil
 	}
-	err = rd.engine.gateway.ReadPoint(ctx, read, t.FirstKey(st.Params), rd.newestSeen(), func(tick ids.Tick, row *record.Delta) error {
+	err = rd.engine.gateway.ReadPoint(ctx, read, t.FirstKey(st.Params), rd.newestSeen(read.Relation()), func(tick ids.Tick, row *record.Delta) error {
 		rd.Seen, tag = max(rd.Seen, tick), "SELECT 0"
 		result.SendOrigins(out, p.Origins)
 		if err := out.Schema(p.Output); err != nil || row == nil {

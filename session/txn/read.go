@@ -195,13 +195,17 @@ func (rd *Reader) chooseTick(ctx context.Context, inputs []reading.Input, needsT
 		// After a crash, tables and views replay their logs from a checkpoint. Reading them meanwhile would lose acknowledged writes from sight.
 		minTick = max(minTick, rd.engine.written.Started())
 	}
+	var strict ids.Tick
+	if !past && pinned == 0 {
+		strict = rd.awaiting(rd.strictTickOf(inputs...))
+	}
 	if len(inputs) == 0 {
 		inputs = []reading.Input{{}} // selects the tick that all partitions have closed
 	}
 	rd.engine.groups.Excuse(&rd.writer.pace) // the tick may be waiting for the outcome of the session's last group
-	l, err := find(wait, inputs, max(minTick, pinned), wanted, rd.MaxStaleness)
+	l, err := find(wait, inputs, max(minTick, pinned, strict), wanted, rd.MaxStaleness)
 	if err != nil {
-		return nil, err
+		return nil, rd.explainLag(ctx, inputs, strict, err)
 	}
 	switch {
 	case past:

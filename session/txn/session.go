@@ -74,9 +74,11 @@ type Reader struct {
 	MinTick      ids.Tick        // the setting min_tick
 	MaxStaleness time.Duration   // the setting max_staleness
 	FromZone     bool            // the setting read_from is 'zone'
+	Strict       bool            // the setting consistency is 'strict'
 	calling      context.Context // of the running query over pg_catalog, whose functions may wait; nil if there is none
 
 	changed changedRows
+	strict  strictState
 
 	warning *reading.Layout // of the running statement's query, if that can have warnings
 

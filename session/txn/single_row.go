@@ -15,9 +15,9 @@ import (
 // the row is unchanged since (reading.Gateway.AsNow). A transaction that begins this way has a tick that may be older than writes that it must see.
 // Its first read of another kind advances the tick, if the rows that it has changed are still the same there (checkAdvance).
 
-// newestSeen returns the newest tick whose writes the session must see.
-func (rd *Reader) newestSeen() ids.Tick {
-	return max(rd.Seen, rd.MinTick, rd.engine.written.Newest(), 1)
+// newestSeen returns the newest tick whose writes the session must see in a relation.
+func (rd *Reader) newestSeen(relation uint64) ids.Tick {
+	return max(rd.Seen, rd.MinTick, rd.engine.written.Newest(), rd.strictTickOf(reading.Input{Object: relation}), 1)
 }
 
 // mayReadAsNow reports whether the session's settings let a query outside a transaction read an already closed tick.
@@ -44,7 +44,7 @@ func (rd *Reader) unchangedLayout(ctx context.Context, table *sql.Object) *readi
 	case tx.isolation == Serializable || tx.compound != nil || tx.changes.undoing:
 		return nil
 	case tx.tick == 0:
-		return rd.withOwnWrites(table, rd.engine.gateway.AsNow(ctx, table, 0, rd.newestSeen()))
+		return rd.withOwnWrites(table, rd.engine.gateway.AsNow(ctx, table, 0, rd.newestSeen(table.ID)))
 	default:
 		return rd.withOwnWrites(table, rd.engine.gateway.AsNow(ctx, table, tx.tick, tx.mustSee))
 	}
@@ -95,9 +95,9 @@ func (rd *Reader) singleRowLayout(ctx context.Context, p *plan.Plan, now bool) *
 	case !now || !rd.mayReadAsNow() || readsTick(p):
 		return nil
 	case table.Kind != syntax.ObjectTable:
-		return rd.engine.gateway.ViewAsNow(p, rd.newestSeen())
+		return rd.engine.gateway.ViewAsNow(p, rd.newestSeen(table.ID))
 	}
-	return rd.engine.gateway.AsNow(ctx, table, 0, rd.newestSeen())
+	return rd.engine.gateway.AsNow(ctx, table, 0, rd.newestSeen(table.ID))
 }
 
 // isSingleRow reports whether the statement reads only one row, by primary key.
@@ -114,7 +114,7 @@ func (c *changer) autocommitLayout(ctx context.Context) *reading.Layout {
 	if c.wr.tc.DefaultIsolation == Serializable || !c.isSingleRow() {
 		return nil
 	}
-	return c.wr.engine.gateway.AsNow(ctx, c.ch.Table, 0, c.wr.reader.newestSeen())
+	return c.wr.engine.gateway.AsNow(ctx, c.ch.Table, 0, c.wr.reader.newestSeen(c.ch.Table.ID))
 }
 
 // transactionLayout returns the layout of a single-row statement in a transaction, or of key lookups at its final tick. Otherwise it returns nil.

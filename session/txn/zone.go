@@ -10,8 +10,9 @@ import (
 	"github.com/millrace/millrace/plan"
 )
 
-// readsZone reports whether a query may read followers. A transaction may not, because it could write what it has read.
-func (rd *Reader) readsZone() bool { return rd.FromZone && rd.tc.tx.status == txIdle }
+// readsZone reports whether a query may read followers. A transaction may not, because it could write what it has read. A strict read may not,
+// because followers lag.
+func (rd *Reader) readsZone() bool { return rd.FromZone && !rd.Strict && rd.tc.tx.status == txIdle }
 
 // QueryLayout is Layout for a statement that only returns rows to the client. It obeys the setting read_from.
 func (rd *Reader) QueryLayout(ctx context.Context, p *plan.Plan) (*reading.Layout, error) {

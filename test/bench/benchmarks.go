@@ -76,6 +76,8 @@ var benchmarks = []benchmark{
 		dir: "test/features/tiering", presets: "-bench Tiered -benchtime 1x -tiering.mib 2000"},
 	{name: "subscribers", summary: "the latency and memory of server-sent events; -subscribers, -rate, -seconds, -policy",
 		dir: "test/features/push", presets: "-bench Subscribers -benchtime 1x -subscribers 10000 -rate 10000 -seconds 60"},
+	{name: "strict", summary: "reads with and without consistency = 'strict', in pairs of runs on one node and three; three minutes; -period, -pairs",
+		dir: "test/features/strict", presets: "-bench Cost -benchtime 1x -period 800ms -pairs 5"},
 	{name: "dashboards", summary: "the CPU time of twenty open dashboards; -period",
 		dir: "test/features/dashboards", presets: "-bench Cost/different -benchtime 1x -period 12s"},
 	{name: "postgres", summary: "the snapshot and lag of a PostgreSQL source, and the rate of a sink; needs PostgreSQL",

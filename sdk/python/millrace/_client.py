@@ -10,7 +10,7 @@ import uuid
 import weakref
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, Self, TypeVar
+from typing import Any, Literal, Self, TypeVar
 from urllib.parse import quote
 
 from ._fork import ProcessLocal
@@ -58,9 +58,11 @@ class BaseClient(ProcessLocal):
         tls: ssl.SSLContext | None = None,
         timeout: float = 60,
         retry_for: float = 120,
+        consistency: Literal["session", "strict"] | None = None,
     ) -> None:
         """urls are the HTTP addresses of nodes. token may be a function, which is called for each request. ca_file has the PEM certificates
         to trust instead of the system's. timeout bounds the silence of one request, and retry_for the time in which it is repeated, in seconds.
+        With consistency="strict", statements and snapshots see every write that was acknowledged before. The default is the role's setting.
         """
 
         async def authorization() -> str:
@@ -73,6 +75,7 @@ class BaseClient(ProcessLocal):
             raise ValueError(f"retry_for cannot exceed {_MAX_RETRY_SECONDS} seconds")
         self._transport = Transport(self._io, [urls] if isinstance(urls, str) else urls, authorization, tls, ca_file, timeout, retry_for)
         self._tick = 0
+        self._consistency = consistency
         self._subscriptions: weakref.WeakSet[Stoppable | AsyncSubscription[Any]] = weakref.WeakSet()
         self._undeclared: set[tuple[str, str]] = set()
         super().__init__()
@@ -139,6 +142,8 @@ class BaseClient(ProcessLocal):
         return sent
 
     async def _sql(self, request: dict[str, object], idempotent: bool) -> Any:
+        if self._consistency:  # earlier releases reject the field
+            request = request | {"consistency": self._consistency}
         body = encode(request | {"numbers": "string", "min_tick": self._tick})
         return await self._post("/sql?params=spread", body, {"Content-Type": "application/json"}, idempotent)
 
@@ -179,12 +184,12 @@ class Client(BaseClient):
     def subscribe(self, views: Mapping[str, str | View], *, after: int = 0) -> Subscription[Update]:
         """Yields a snapshot of some views, and then the changes of each tick, once. With after, it resumes after that tick."""
         io = self._track(Stoppable())
-        return Subscription(Updates(self._transport, io, views, after), io)
+        return Subscription(Updates(self._transport, io, views, after, self._consistency), io)
 
     def live(self, views: Mapping[str, str | View]) -> Subscription[Snapshot]:
         """Yields all rows of some views, at one tick, whenever they have changed."""
         io = self._track(Stoppable())
-        return Subscription(Snapshots(Updates(self._transport, io, views, 0)), io)
+        return Subscription(Snapshots(Updates(self._transport, io, views, 0, self._consistency)), io)
 
 
 class AsyncClient(BaseClient):
@@ -221,11 +226,11 @@ class AsyncClient(BaseClient):
 
     def subscribe(self, views: Mapping[str, str | View], *, after: int = 0) -> AsyncSubscription[Update]:
         """Yields a snapshot of some views, and then the changes of each tick, once. With after, it resumes after that tick."""
-        return self._track(AsyncSubscription(Updates(self._transport, self._io, views, after)))
+        return self._track(AsyncSubscription(Updates(self._transport, self._io, views, after, self._consistency)))
 
     def live(self, views: Mapping[str, str | View]) -> AsyncSubscription[Snapshot]:
         """Yields all rows of some views, at one tick, whenever they have changed."""
-        return self._track(AsyncSubscription(Snapshots(Updates(self._transport, self._io, views, 0))))
+        return self._track(AsyncSubscription(Snapshots(Updates(self._transport, self._io, views, 0, self._consistency))))
 
     def _turn(self) -> asyncio.Semaphore:
         """A semaphore belongs to one loop, but a global client may be used by several calls of asyncio.run."""

@@ -59,8 +59,10 @@ class Source(Protocol[T_co]):
     def close(self) -> None: ...
 
 
-def _path(views: Mapping[str, str | View]) -> str:
+def _path(views: Mapping[str, str | View], consistency: str | None) -> str:
     query = {"_numbers": "string"}
+    if consistency:
+        query["_consistency"] = consistency
     for label, given in views.items():
         view = View(given) if isinstance(given, str) else given
         if "." in label or label.startswith("_") or None in view.where.values():
@@ -100,8 +102,8 @@ class _Events:
 class Updates:
     """The Source of each tick's changes."""
 
-    def __init__(self, transport: Transport, io: IO, views: Mapping[str, str | View], after: int) -> None:
-        self._transport, self._io, self._labels, self._path, self._after = transport, io, list(views), _path(views), after
+    def __init__(self, transport: Transport, io: IO, views: Mapping[str, str | View], after: int, consistency: str | None = None) -> None:
+        self._transport, self._io, self._labels, self._path, self._after = transport, io, list(views), _path(views, consistency), after
         self._columns: dict[str, list[Column]] = {}
         self._events: _Events | None = None
         self._established = False  # the current connection has delivered an event

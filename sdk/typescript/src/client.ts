@@ -99,7 +99,9 @@ export class Client<R = Record<string, Row>> {
   }
 
   #sql(request: object, idempotent: boolean): Promise<SQLResponse> {
-    return this.#post("/sql", encode({ ...request, numbers: "string", min_tick: this.#tick }), { "Content-Type": "application/json" }, idempotent);
+    const { consistency } = this.#transport.options;
+    const body = encode({ ...request, numbers: "string", min_tick: this.#tick, ...(consistency && { consistency }) });
+    return this.#post("/sql", body, { "Content-Type": "application/json" }, idempotent);
   }
 
   async #post<T>(path: string, body: string, headers: Record<string, string>, idempotent: boolean): Promise<T> {

@@ -50,8 +50,9 @@ interface EventData {
 
 const silence = 35_000; // a node sends something about every 10 seconds
 
-function pathOf(views: AnyViews): string {
+function pathOf(views: AnyViews, consistency?: string): string {
   const query = new URLSearchParams({ _numbers: "string" });
+  if (consistency) query.set("_consistency", consistency);
   for (const [label, view] of Object.entries(views)) {
     const { name, where = {} } = typeof view === "string" ? { name: view } : view;
     if (/^_|\./.test(label) || Object.values(where).some((value) => value === null || value === undefined)) {
@@ -106,7 +107,7 @@ function changesOf(data: EventData, columns: Record<string, Column[]>): Update["
 }
 
 export async function* updates(transport: Transport, views: AnyViews, after: number, options: SubscribeOptions): AsyncGenerator<Update, void> {
-  const path = pathOf(views);
+  const path = pathOf(views, transport.options.consistency);
   let columns: EventData["columns"];
   for (let attempt = 0; ; await backoff(attempt++)) {
     const [headers, node] = [await transport.headers(), transport.node];

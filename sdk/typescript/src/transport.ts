@@ -13,6 +13,8 @@ export interface Options {
   timeout?: number;
   /** How long a request is repeated, in milliseconds. The default is two minutes, and the maximum is 30. */
   retryFor?: number;
+  /** With "strict", statements and snapshots see every write that was acknowledged before. The default is the role's setting. */
+  consistency?: "session" | "strict";
   /** Receives warnings, and the errors after which the client continues. The default is console.warn. */
   onWarning?: (message: string) => void;
 }
@@ -69,7 +71,7 @@ export class Transport {
 
   constructor(
     private readonly urls: string[],
-    private readonly options: Options,
+    readonly options: Options,
   ) {
     if (!urls.length || !urls.every((url) => /^https?:\/\/[^@]+$/.test(url))) {
       throw new TypeError("each URL must have the form http://HOST:PORT or https://HOST:PORT");

@@ -116,3 +116,9 @@ first, second = deliveries
 assert (second.row, second.attempt, second.key, second.headers) == ({"kind": "first"}, 1, "first", {}), second
 assert first.id and first.id == second.id and first.arrived_at == second.arrived_at < first.locked_until < second.locked_until, deliveries
 assert db.query("SELECT kind, _state, _attempt FROM queue_jobs('limited')").rows == [{"kind": "late", "_state": "waiting", "_attempt": 0}]
+
+# The option consistency applies to statements and to subscriptions.
+strict = Client(sys.argv[1], consistency="strict")
+assert strict.query("SELECT current_setting('consistency') AS level").rows == [{"level": "strict"}]
+misspelled = Client(sys.argv[1], consistency="strikt")
+assert "'session' or 'strict'" in str(failure(next, misspelled.subscribe({"items": "shop.items"})))

@@ -93,3 +93,8 @@ const [postponed, repeated] = deliveries;
 assert.deepEqual(repeated, { ...postponed, row: { kind: "first" }, attempt: 1, key: "first", lockedUntil: repeated.lockedUntil });
 assert.ok(deliveries.length === 2 && postponed.id && Date.parse(postponed.arrivedAt) < Date.parse(postponed.lockedUntil));
 assert.deepEqual((await db.query("SELECT kind, _state, _attempt FROM queue_jobs('limited')")).rows, [{ kind: "late", _state: "waiting", _attempt: 0n }]);
+
+// The option consistency applies to statements and to subscriptions.
+const strict = new Client(process.argv[2], { consistency: "strict" });
+assert.deepEqual((await strict.query("SELECT current_setting('consistency') AS level")).rows, [{ level: "strict" }]);
+await assert.rejects(first(new Client(process.argv[2], { consistency: "strikt" }).subscribe({ items: "shop.items" })), /'session' or 'strict'/);

@@ -1,0 +1,58 @@
+package session
+
+import (
+	"context"
+	"strings"
+
+	"github.com/millrace/millrace/internal/access"
+	"github.com/millrace/millrace/session/result"
+	"github.com/millrace/millrace/sql/syntax"
+)
+
+// The setting consistency, and its values.
+const (
+	settingConsistency = "consistency"
+	consistencySession = "session"
+	consistencyStrict  = "strict"
+)
+
+// setConsistency accepts 'strict' even before all nodes are upgraded, so that the statements fail instead of being less strict than requested.
+func setConsistency(s *Session, v string) (string, error) {
+	level := strings.ToLower(v)
+	if level != consistencySession && level != consistencyStrict {
+		return "", result.BadSetting(settingConsistency, v, "'session' or 'strict'")
+	}
+	s.reader.Strict = level == consistencyStrict
+	return level, nil
+}
+
+// ReadsStrictly reports whether ALTER ROLE has set consistency to 'strict' for a client's role.
+func (srv *Server) ReadsStrictly(who access.Identity) bool {
+	return strings.EqualFold(srv.catalog.Policy().RoleByID(who.Role).GetSettings()[settingConsistency], consistencyStrict)
+}
+
+// beginStatement must be called whenever a protocol passes a statement to the session.
+func (s *Session) beginStatement(st syntax.Statement) {
+	q, ok := st.(*syntax.Select)
+	s.reader.BeginStatement(ok && q.Lock == nil)
+}
+
+// catchUp waits until this node has the catalog that a statement must see. Even a strict session can change its settings, end its transaction and
+// diagnose its node while that node is isolated.
+func (s *Session) catchUp(ctx context.Context, st syntax.Statement) error {
+	confirm := true
+	switch st := st.(type) {
+	case *syntax.Transaction, *syntax.CancelStatement:
+		confirm = false
+	case *syntax.Set:
+		confirm = !st.Default && s.selectedRole(st.Name) != nil // a membership may have been revoked
+	case *syntax.Show:
+		confirm = s.show.ShowsObjects(st.What)
+	}
+	if confirm {
+		if err := s.reader.Confirm(ctx); err != nil {
+			return err
+		}
+	}
+	return s.reader.CatchUpCatalog(ctx)
+}

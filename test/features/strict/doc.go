@@ -1,0 +1,2 @@
+// Package strict tests SET consistency = 'strict' on real processes, and measures what it costs.
+package strict
