@@ -49,7 +49,7 @@ func TestChaos(t *testing.T) {
 	if r.violations > 0 {
 		t.Fatalf("%d violations", r.violations)
 	}
-	if r.acked == 0 || r.answers == 0 || r.polled == 0 {
+	if r.acked == 0 || r.answers == 0 || r.polled == 0 || r.registerReads == 0 {
 		t.Fatal("nothing was checked")
 	}
 }

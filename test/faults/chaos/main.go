@@ -46,6 +46,7 @@ func command() int {
 	flag.IntVar(&s.load.Producers, "producers", s.load.Producers, "producers")
 	flag.IntVar(&s.load.Views, "views", s.load.Views, "views besides the bank's, chosen by the seed; 0: all")
 	flag.IntVar(&s.load.Rate, "rate", s.load.Rate, "records per second of each")
+	flag.StringVar(&s.load.Consistency, "consistency", s.load.Consistency, "of the reads that are checked for linearizability; with session, the check must fail")
 	flag.Parse()
 	if build != "" {
 		if err := faulty.Build(s.root, build); err != nil {

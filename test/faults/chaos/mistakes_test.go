@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"slices"
 	"testing"
 	"time"
 
@@ -28,6 +29,7 @@ func (w firstViolation) Write(p []byte) (int, error) {
 
 // TestDeliberateFaults checks that each fault reveals the mistake that package faulty plants for it.
 func TestDeliberateFaults(t *testing.T) {
+	t.Run("consistency", withoutStrictReads)
 	for _, fault := range []string{"damage", "old-disk", "replace"} {
 		t.Run(fault, func(t *testing.T) {
 			ctx, cancel := context.WithCancelCause(t.Context())
@@ -40,5 +42,21 @@ func TestDeliberateFaults(t *testing.T) {
 				t.Fatalf("the fault has not revealed the mistake: %v", err)
 			}
 		})
+	}
+}
+
+// withoutStrictReads checks that the history of the registers is rejected if its reads have the default consistency.
+func withoutStrictReads(t *testing.T) {
+	s := settings{
+		binary: process.FaultyBinary(t), switches: true, dir: t.TempDir(), duration: 20 * time.Second, nodes: 3, replicas: 3, seed: *seed,
+		kinds: []string{"pause"}, load: load.DefaultConfig(),
+	}
+	s.load.Consistency = "session"
+	r, err := run(t.Context(), s, testWriter{t})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if !slices.Equal(r.checks, []string{"linearizability"}) {
+		t.Fatalf("the checks that have failed are %q", r.checks)
 	}
 }

@@ -42,20 +42,20 @@ type settings struct {
 
 // report is what a run has to say in the end.
 type report struct {
-	seed                             uint64
-	took                             time.Duration
-	faults                           map[string]int
-	acked, polled, answers, catalogs int
-	kafkaAcked, kafkaPolled          int
-	inLog, late, statements, told    int
-	transactions, jobs               int
-	relations                        []string
-	gap, slowest                     time.Duration
-	missing                          []string // relations that the dialect doesn't have
-	failures                         map[string]int
-	violations                       int
-	checks                           []string // that found them
-	dir                              string   // kept
+	seed                              uint64
+	took                              time.Duration
+	faults                            map[string]int
+	acked, polled, answers, catalogs  int
+	kafkaAcked, kafkaPolled           int
+	inLog, late, statements, told     int
+	transactions, jobs, registerReads int
+	relations                         []string
+	gap, slowest                      time.Duration
+	missing                           []string // relations that the dialect doesn't have
+	failures                          map[string]int
+	violations                        int
+	checks                            []string // that found them
+	dir                               string   // kept
 }
 
 func (r *report) print(w io.Writer) {
@@ -67,6 +67,7 @@ func (r *report) print(w io.Writer) {
 		r.answers, r.catalogs, r.statements, r.told)
 	fmt.Fprintf(w, "transactions on lists that were committed: %d\n", r.transactions)
 	fmt.Fprintf(w, "jobs that were acknowledged: %d\n", r.jobs)
+	fmt.Fprintf(w, "reads checked for linearizability: %d\n", r.registerReads)
 	fmt.Fprintf(w, "relations: %s\n", strings.Join(r.relations, " "))
 	fmt.Fprintf(w, "longest time without an acknowledgement %v, longest query %v\n", r.gap.Round(time.Millisecond), r.slowest.Round(time.Millisecond))
 	if len(r.missing) > 0 {
@@ -325,6 +326,8 @@ func (s settings) finish(ctx context.Context, c *cluster.Cluster, l *load.Load, 
 	r.answers, r.told, r.transactions, r.jobs = l.Answers.Count(), l.Told(), l.Lists.Count(), l.Paid()
 	r.late = l.Answers.Judge(log, table, l.Widenings...)
 	l.Catalog.Judge(time.Minute)
+	l.Registers.Judge(time.Minute)
+	r.registerReads = l.Registers.Reads()
 	lap("the restart and the judges")
 	return log, table
 }

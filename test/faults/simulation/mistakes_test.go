@@ -25,6 +25,16 @@ type plantedMistake struct {
 
 var plantedMistakes = []plantedMistake{
 	{
+		name: "a strict read ignores prepared transactions", file: "partition/replica/horizon.go",
+		from: "if x.bound != 0 {", to: "if x.bound != 0 && !MISTAKE {",
+		workload: "strict", caught: []string{"rows"},
+	},
+	{
+		name: "a strict read does not wait for the markers of Kafka transactions", file: "cluster/horizon/finder.go",
+		from: "!kafkaOpen || awaited {", to: "!kafkaOpen || awaited || MISTAKE {",
+		workload: "strict", caught: []string{"rows"},
+	},
+	{
 		name: "a backup has the sequences as of the last DDL", file: "service/backups/coordinate.go",
 		from: "catalog.WithReservations(b.state, latest)", to: "catalog.WithReservations(b.state, map[bool]*internalv1.ClusterState{false: latest, true: b.state}[MISTAKE])",
 		workload: "sequences", caught: []string{"sequence", "shape", "error"},

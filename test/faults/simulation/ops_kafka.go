@@ -102,6 +102,8 @@ func kafkaTransaction(w *world, s Step) {
 	}
 
 	p := k.newProducer(&id)
+	readers := w.strictReaders()
+	defer closeAll(readers)
 	finish := w.disturb(nil)
 	var err error
 	for i := 0; i < len(batches) && err == nil; i++ {
@@ -128,6 +130,11 @@ func kafkaTransaction(w *world, s Step) {
 			changed[o] = slices.Concat(o.rows, rows)
 		}
 		commit = commit && w.resolveAtomic(changed)
+	} else if o := w.arg("into"); commit && len(written) == 1 { // the markers may not be written yet
+		before := o.rows
+		o.rows = slices.Concat(before, written[o])
+		w.checkStrictly(readers, o)
+		o.rows = before
 	}
 	for o, rows := range written {
 		if !commit {

@@ -50,7 +50,7 @@ const nobodyListens = "127.0.0.1:9"
 // Ready asks the node whether it is ready, and returns what it lacks; "": nothing.
 func (n *Node) Ready() string {
 	c := http.Client{Timeout: time.Second}
-	resp, err := c.Get("http://" + net.JoinHostPort(n.c.net.host(n.index), fmt.Sprint(n.ports[2])) + "/readyz")
+	resp, err := c.Get("http://" + n.HTTP() + "/readyz")
 	if err != nil {
 		return err.Error()
 	}
@@ -64,6 +64,9 @@ func (n *Node) Ready() string {
 
 // Addr is the node's gRPC address.
 func (n *Node) Addr() string { return net.JoinHostPort(n.c.net.host(n.index), fmt.Sprint(n.ports[0])) }
+
+// HTTP is the node's HTTP address.
+func (n *Node) HTTP() string { return net.JoinHostPort(n.c.net.host(n.index), fmt.Sprint(n.ports[2])) }
 
 // Zone is one of three zones.
 func (n *Node) Zone() string { return fmt.Sprint("z", n.index%3) }

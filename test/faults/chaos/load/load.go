@@ -30,11 +30,13 @@ type Config struct {
 	Seed      uint64 // of the choice of views
 	Views     int    // besides the core, 0: all
 	Names     int    // of things that are created and dropped
+
+	Consistency string // of the reads of registers; only "strict" is expected to pass
 }
 
 // DefaultConfig is what a run has unless told otherwise.
 func DefaultConfig() Config {
-	return Config{Producers: 4, Pollers: 3, Rate: 150, AskEvery: 60 * time.Millisecond, Names: 4, Views: 5}
+	return Config{Producers: 4, Pollers: 3, Rate: 150, AskEvery: 60 * time.Millisecond, Names: 4, Views: 5, Consistency: "strict"}
 }
 
 // Load is a running workload.
@@ -50,6 +52,7 @@ type Load struct {
 	Kafka     *check.Ledger // of the topic that clients of Kafka's protocol write to
 	Copied    *check.Copied // of that into which they copy it
 	Lists     *check.Lists
+	Registers *check.Registers
 	Widenings []check.Widening // of the stream of events; read when the faults have ended
 	relations []check.Relation // that exist here
 
@@ -101,7 +104,7 @@ func (l *Load) Failures() map[string]int {
 // New returns a workload for a cluster.
 func New(cfg Config, c *cluster.Cluster, f *check.Findings) *Load {
 	return &Load{cfg: cfg, c: c, f: f, Ledger: check.NewLedger(f), Answers: check.NewAnswers(f), Catalog: check.NewCatalog(f), Table: check.NewStatements(f),
-		Kafka: check.NewLedger(f), Copied: check.NewCopied(f), Lists: check.NewLists(f),
+		Kafka: check.NewLedger(f), Copied: check.NewCopied(f), Lists: check.NewLists(f), Registers: check.NewRegisters(f),
 		subs: map[subscriber]*check.Subscription{}}
 }
 
@@ -149,7 +152,7 @@ func (l *Load) Setup(ctx context.Context) (missing []string, err error) {
 	if err := l.setupTransactions(ctx); err != nil {
 		return nil, err
 	}
-	for _, sql := range queueSchema {
+	for _, sql := range slices.Concat(queueSchema, registerSchema) {
 		if err := l.insist(ctx, sql); err != nil {
 			return nil, fmt.Errorf("%s: %w", sql, err)
 		}
@@ -210,6 +213,10 @@ func (l *Load) Start(ctx context.Context) {
 	for i := range nodes {
 		l.rest.Go(func() { l.ask(rest, i, "") })
 		l.rest.Go(func() { l.ask(rest, i, inZone) })
+		l.rest.Go(func() { l.readRegisters(rest, i) })
+	}
+	for i := range registerWriters {
+		l.producing.Go(func() { l.writeRegisters(producing, i) })
 	}
 	for k, r := range l.relations {
 		switch {
