@@ -56,6 +56,9 @@ func (n *Node) compose() error {
 	if err := n.composeScrub(); err != nil {
 		return err
 	}
+	if err := n.composeVerifier(); err != nil {
+		return err
+	}
 	n.composeMonitor()
 	n.sessions.Init(n.sessionConfig())
 	n.composeServers()

@@ -101,6 +101,8 @@ type Config struct {
 	ColumnFileRows    int           // records in a full column file; tests lower it
 	ShipRate          int64         // bytes per second for shipping view state to other replicas
 	ScrubRate         int64         // bytes per second for verifying stored data, at most
+	VerifyCPU         float64       // percent of one core for verifying views in the background; 0: none
+	VerifyInterval    time.Duration // the shortest time between two such checks of a view
 	InFlightBytes     int64         // appends that wait for the disk or for replicas; 0: from Budget
 	IngestBytes       int64         // clients' appends in this node's memory, whatever their primary; 0: from Budget
 	ConnInFlightBytes int64         // the same for one connection; 0: 16 MiB, or IngestBytes if that is less
@@ -138,7 +140,7 @@ func DefaultConfig() Config {
 		ShipRate:       shipping.DefaultConfig().BytesPerSecond,
 		MaxStaleness:   10 * time.Second, StatementTimeout: 30 * time.Second, EvaluationInterval: time.Minute,
 		OpenArchive: objstore.Open, ArchiveGrace: time.Minute,
-		CopyRate: 64 << 20, ScrubRate: 64 << 20, CopiesPerNode: 1,
+		CopyRate: 64 << 20, ScrubRate: 64 << 20, CopiesPerNode: 1, VerifyCPU: 1, VerifyInterval: 10 * time.Minute,
 		MaxReaders: 1000, MaxSubscribers: 20_000, DiskReserve: 512 << 20, MaxStatementBytes: syntax.MaxTextBytes,
 		DrainTimeout: 3 * time.Second, ShutdownTimeout: 3 * time.Second, SubscribeProgress: 500 * time.Millisecond,
 	}
@@ -217,6 +219,12 @@ func (c Config) Validate() error {
 	}
 	if c.ScrubRate <= 0 {
 		return fault.New(fault.Invalid, "--scrub-rate %d: use a positive number of bytes per second", c.ScrubRate)
+	}
+	if !(c.VerifyCPU == 0 || c.VerifyCPU >= 0.01 && c.VerifyCPU <= 100) {
+		return fault.New(fault.Invalid, "--verify-cpu %v: use a percentage of one core from 0.01 to 100, or 0 to disable verification in the background", c.VerifyCPU)
+	}
+	if c.VerifyInterval < 100*time.Millisecond {
+		return fault.New(fault.Invalid, "--verify-interval %v: use at least 100ms", c.VerifyInterval)
 	}
 	if c.ShipRate <= 0 {
 		return fault.New(fault.Invalid, "--ship-rate %d: use a positive number of bytes per second", c.ShipRate)

@@ -63,6 +63,7 @@ import (
 	"github.com/millrace/millrace/service/sinks"
 	"github.com/millrace/millrace/service/sources"
 	"github.com/millrace/millrace/service/trace"
+	"github.com/millrace/millrace/service/verifier"
 	"github.com/millrace/millrace/service/widener"
 	"github.com/millrace/millrace/session"
 	"github.com/millrace/millrace/session/connectorddl"
@@ -151,6 +152,7 @@ type Node struct {
 	activity   *activity.Cluster
 	archive    *archive.Service
 	scrubs     *scrub.Service
+	verifier   *verifier.Service
 	erasures   *erasure.Service
 	location   archive.Location
 	monitor    *monitor.Monitor

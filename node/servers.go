@@ -81,6 +81,7 @@ func (n *Node) composeServers() {
 	n.backups.Register(s)
 	n.archive.Register(s)
 	n.scrubs.Register(s)
+	n.verifier.Register(s)
 	n.coord.Register(s)
 	n.host.Register(s)
 	n.runtime.Register(s)

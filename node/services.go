@@ -77,7 +77,7 @@ func (n *Node) composeMonitor() {
 		Metrics: n.metrics, Readiness: n.readiness, Coord: n.coord, Versions: n.coord, Peers: n.peers, Stats: n.stats, Tables: &n.tables, SQL: n.sessions,
 		Security: monitor.Security{Certs: p.certs, TLS: p.mode, Dialer: p.dialer, Gossip: p.gossip, Exposed: p.addresses().exposed(), Key: n.keys.Status},
 		Logs:     n.host, Views: n.runtime.Status(), LogStore: n.stores.log, StateStore: n.stores.state, DeadLetters: n.deadLetters,
-		Connectors: n.connectors, Alerts: n.alerts, Backups: n.backups, Archive: n.archive, Governor: n.governor, Queues: n.queues, Rules: n.rules, Scrubs: n.scrubs,
+		Connectors: n.connectors, Alerts: n.alerts, Backups: n.backups, Archive: n.archive, Governor: n.governor, Queues: n.queues, Rules: n.rules, Scrubs: n.scrubs, Verifier: n.verifier,
 	})
 	n.metrics.Add(monitor.Memory{Ledger: n.memoryLedger, Admission: n.appender.Admission, Queries: n.queries, Readers: n.records.Readers}.Report)
 	n.metrics.Add(func(s *monitor.Scrape) {

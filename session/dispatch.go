@@ -354,6 +354,9 @@ func (s *Session) dispatchAdmin(ctx context.Context, st syntax.Statement, out re
 	case *syntax.VerifyView:
 		return s.verifyView(ctx, st, out)
 	case *syntax.Resync:
+		if st.Kind == syntax.ObjectView {
+			return s.resyncView(ctx, st, out)
+		}
 		return s.connectors.Resync(ctx, st, out)
 	case *syntax.CreateQueue:
 		return s.queues.Create(ctx, st, out)

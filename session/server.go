@@ -18,6 +18,7 @@ import (
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/service/activity"
 	"github.com/millrace/millrace/service/promquery"
+	"github.com/millrace/millrace/service/verifier"
 	"github.com/millrace/millrace/session/admin"
 	"github.com/millrace/millrace/session/authz"
 	"github.com/millrace/millrace/session/connectorddl"
@@ -103,6 +104,7 @@ type Config struct {
 	Activity   *activity.Tracker
 	PromQL     *promquery.Service
 	ViewCheck  *viewcheck.Checker
+	Verifier   *verifier.Service
 	Projects   project.Config
 }
 

@@ -1,6 +1,7 @@
 package session
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -21,7 +22,8 @@ import (
 )
 
 var verifyViewFields = slices.Concat(connectorddl.VerifyFields,
-	record.Schema{result.BigInt("unchecked"), result.Text("unchecked_reason"), result.BigInt("tick"), result.Text("repair")})
+	record.Schema{result.BigInt("unchecked"), result.Text("unchecked_reason"), result.BigInt("tick"), result.Text("repair")},
+	record.Schema{result.BigInt("replicas_equal"), result.BigInt("replicas_different"), result.Text("replica_details")})
 
 // verifyView runs VERIFY VIEW. It begins again if the view is replaced or a partition moves meanwhile.
 func (s *Session) verifyView(ctx context.Context, st *syntax.VerifyView, out result.Output) (string, error) {
@@ -39,6 +41,10 @@ func (s *Session) verifyView(ctx context.Context, st *syntax.VerifyView, out res
 	if err != nil {
 		return "", err
 	}
+	replicas, err := s.srv.cfg.Verifier.Complete(ctx, req, r)
+	if err != nil {
+		return "", err
+	}
 	keys := func(d viewcheck.Difference) any { return result.OrNull(strings.Join(d.Keys, ", ")) }
 	var tick any
 	if r.Tick != 0 {
@@ -46,7 +52,8 @@ func (s *Session) verifyView(ctx context.Context, st *syntax.VerifyView, out res
 	}
 	t := result.NewTable(verifyViewFields...)
 	t.Add(r.Rows, r.Missing.Count, r.Extra.Count, r.Different.Count, keys(r.Missing), keys(r.Extra), keys(r.Different),
-		r.UncheckedRows(), result.OrNull(r.UncheckedReasons()), tick, result.OrNull(r.Repair))
+		r.UncheckedRows(), result.OrNull(r.UncheckedReasons()), tick, result.OrNull(cmp.Or(r.Repair, replicas.Repair)),
+		int64(replicas.Equal()), int64(len(replicas.Differing())), result.OrNull(replicas.Details()))
 	return "VERIFY", t.Write(out)
 }
 

@@ -96,8 +96,9 @@ var siblings = map[string]map[string][]string{
 		"audit":      {"auth", "sources"},
 		"connectors": {"sources"},
 		"erasure":    {"jobs"},
-		"monitor":    {"connectors", "erasure", "health", "rules"},
+		"monitor":    {"connectors", "erasure", "health", "rules", "verifier"},
 		"rules":      {"notify", "promquery"},
+		"verifier":   {"health"},
 	},
 	"session": {
 		".":            {"admin", "authz", "connectorddl", "ddl", "locks", "notify", "panels", "project", "queuesql", "resolve", "result", "roles", "show", "tracing", "txn"},

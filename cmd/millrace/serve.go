@@ -144,6 +144,8 @@ func serveFlags(f *pflag.FlagSet, cfg *node.Config, o *serveOptions) {
 	f.Var((*byteSize64)(&cfg.CompactBytes), "compact", "size at which the log of a table or of a coordinator's journal is compacted in one partition; 0 disables the compaction of tables")
 	f.Var((*byteSize64)(&cfg.ShipRate), "ship-rate", "maximum bytes per second of view state that the node sends to other replicas")
 	f.Var((*byteSize64)(&cfg.ScrubRate), "scrub-rate", "maximum bytes per second that the node reads to verify its data; background scrubs are usually slower")
+	f.Float64Var(&cfg.VerifyCPU, "verify-cpu", cfg.VerifyCPU, "percent of one core that the node may use on average to verify views in the background; 0 disables that")
+	f.DurationVar(&cfg.VerifyInterval, "verify-interval", cfg.VerifyInterval, "minimum time between two background verifications of a view, and before the first one")
 	f.IntVar(&cfg.CopiesPerNode, "copies", cfg.CopiesPerNode, "number of partitions that each node copies concurrently when partitions move")
 	f.Var((*byteSize64)(&cfg.Memory), "memory", "total memory budget of the process; 0 means 1/4 of the machine's or cgroup's memory, but at least the smaller of 1 GiB and 3/4 of that memory")
 	f.Var((*byteSize64)(&cfg.DiskReserve), "disk-reserve", "free disk space below which the node rejects appends; 0 disables the reserve")

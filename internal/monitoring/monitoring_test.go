@@ -151,6 +151,7 @@ var broken = []struct {
 	{`up{job="millrace",instance="b"} 1x2 0x20`, "4m", "MillraceNodeGone", map[string]string{"instance": "b", "job": "millrace"}, "Node b is unreachable"},
 	{`millrace_cluster_partitions{state="refusing"} 2x20`, "1m", "MillraceAppendsRefused", nil, "Partitions that reject appends because too few replicas are reachable: 2"},
 	{`millrace_cluster_partitions{state="under_replicated"} 8x20`, "10m", "MillraceReplicasMissing", nil, "Partitions with fewer in-sync replicas than the target: 8"},
+	{`millrace_views_differing{instance="a"} 1x20`, "1m", "MillraceViewDiffers", nil, "A view differs from its query, or between its replicas"},
 	{`millrace_damaged_ranges{instance="a"} 1x20`, "1m", "MillraceDataDamaged", map[string]string{"instance": "a"}, "Node a has damaged data that is not repaired"},
 	{`millrace_disk_failing{instance="a"} 1x20`, "1m", "MillraceDiskFailing", map[string]string{"instance": "a"}, "Node a has found damaged data repeatedly"},
 	{`millrace_replicas_held{instance="a"} 1x20`, "1m", "MillraceReplicaHeld", map[string]string{"instance": "a"}, "Node a holds acknowledged records that the partition's primary does not have"},

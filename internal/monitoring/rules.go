@@ -44,6 +44,11 @@ var Rules = []Rule{
 		Advice:  `Run "millrace cluster scrub --status" to see the data and the remedy`,
 	},
 	{
+		Name: "MillraceViewDiffers", Expr: `max(millrace_views_differing) > 0`, For: "1m", Severity: "critical",
+		Summary: "A view differs from its query, or between its replicas",
+		Advice:  `Run SHOW PROBLEMS to see the view and the statement that repairs it`,
+	},
+	{
 		Name: "MillraceDiskFailing", Expr: `millrace_disk_failing > 0`, For: "1m", Severity: "warning",
 		Summary: "Node {{ $labels.instance }} has found damaged data repeatedly",
 		Advice:  `Add a node with a new disk, then run "millrace cluster drain NODE --remove"`,

@@ -61,6 +61,9 @@ type ViewDetail struct {
 	Holds        int                      // the stage that holds the others up; -1: none
 	Tick, Newest ids.Tick                 // of the view, and of the cluster
 	Readers      []string                 // views over it
+	Verified     time.Time                // zero: never
+	Verification string                   // as in SHOW VIEWS
+	Differs      bool                     // from its query, or between its replicas
 }
 
 // Plain tells whether the view is only a name for a query, which keeps nothing.

@@ -21,6 +21,7 @@ type Facts struct {
 	Partitions   []Partition
 	Views        []View
 	ViewCopies   []ViewCopies
+	Differences  []Difference
 	Streams      []Stream
 	Loads        []Load
 	Suspended    []Suspended

@@ -91,6 +91,7 @@ func Find(f Facts) []Problem {
 	out = append(out, suspendedRetention(f.Suspended)...)
 	out = append(out, pauseProblems(f)...)
 	out = append(out, viewCopyProblems(f)...)
+	out = append(out, differenceProblems(f.Differences)...)
 	out = append(out, queueProblems(f.Queues)...)
 	out = append(out, ruleProblems(f.FailingRules)...)
 	for _, c := range f.Connectors {
@@ -108,7 +109,7 @@ func Find(f Facts) []Problem {
 }
 
 // order is that of the names among problems of one severity.
-var order = []string{NodeDiverged, SecondCluster, NoLeader, AppendsRefused, NodeSilent, ReplicaHeld, DataDamaged, DiskFailing, RedundancyReduced, DataRepaired, ScrubOverdue, ArchiveDamaged, ArchiveCold, DiskLow, ArchiveBehind, ArchiveUndeleted, NodeApart, NodeSlow, CertificateExpires, CertificateUnusable, ViewFailed, ViewIncomplete, InputIncomplete, ViewPaused, RetentionHeld, ReceiverFailed, ReplicasMissing, ViewCopiesMissing, ConnectorFailed, ConnectorAway, DeadLetters, SourceQuiet, ViewBehind, Skew, RecordsDead, RetentionSuspended, FewPartitions, PrivilegeMissing, AuthenticationOff, TLSMissing}
+var order = []string{NodeDiverged, SecondCluster, NoLeader, AppendsRefused, NodeSilent, ReplicaHeld, ViewDiffers, ViewReplicaDiffers, DataDamaged, DiskFailing, RedundancyReduced, DataRepaired, ScrubOverdue, ArchiveDamaged, ArchiveCold, DiskLow, ArchiveBehind, ArchiveUndeleted, NodeApart, NodeSlow, CertificateExpires, CertificateUnusable, ViewFailed, ViewIncomplete, InputIncomplete, ViewPaused, RetentionHeld, ReceiverFailed, ReplicasMissing, ViewCopiesMissing, ConnectorFailed, ConnectorAway, DeadLetters, SourceQuiet, ViewBehind, Skew, RecordsDead, RetentionSuspended, FewPartitions, PrivilegeMissing, AuthenticationOff, TLSMissing}
 
 func rank(p Problem) int {
 	n := slices.Index(order, p.Name)

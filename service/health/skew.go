@@ -39,14 +39,18 @@ type Load struct {
 	KeySources   []string // the relations whose data it may be
 }
 
-// Reveal returns the problem with its hot key, if the reader may read all relations whose data that is.
+// Reveal returns the problem with its hot key, or the keys of its repair, if the reader may read all relations whose data that is.
 func (p Problem) Reveal(mayRead func(relation string) bool) Problem {
 	if p.key == nil {
 		return p
 	}
-	if slices.ContainsFunc(p.key.sources, func(name string) bool { return !mayRead(name) }) {
+	switch hidden := slices.ContainsFunc(p.key.sources, func(name string) bool { return !mayRead(name) }); {
+	case p.Name == ViewDiffers && hidden:
+	case p.Name == ViewDiffers:
+		p.Advice = "run " + p.key.text
+	case hidden:
 		p.Text += "; the hot key is shown only to roles with SELECT on " + list(p.key.sources)
-	} else {
+	default:
 		p.Text += "; the hot key is " + p.key.text
 	}
 	return p

@@ -98,6 +98,7 @@ type Deps struct {
 	Scrubs      Scrubs
 	Queues      *queues.Service
 	Rules       *rules.Service
+	Verifier    Verifier
 }
 
 // Monitor reports the state of a node and its cluster. It does not check privileges.
@@ -114,7 +115,7 @@ type Monitor struct {
 func New(d Deps) *Monitor {
 	mon := &Monitor{Deps: d}
 	d.Metrics.Add(mon.reportLogs, mon.reportShipping, d.Security.report)
-	for _, report := range []func(*Scrape){mon.reportCluster, mon.reportObjects, mon.reportConnectors, mon.reportDamage} {
+	for _, report := range []func(*Scrape){mon.reportCluster, mon.reportObjects, mon.reportConnectors, mon.reportDamage, mon.reportVerification} {
 		d.Metrics.Add(func(s *Scrape) {
 			if s.catalog = mon.Applied.Snapshot(); s.catalog != nil {
 				report(s)

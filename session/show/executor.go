@@ -39,6 +39,8 @@ type Lists struct {
 	Subjects   Subjects
 	Queues     Queues
 	Rules      Rules
+
+	Verifications Verifications
 }
 
 // Stats gathers the statistics of all nodes. See stats.Collector.

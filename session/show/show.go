@@ -135,7 +135,8 @@ func showFields(what string) record.Schema {
 			{Name: "last_commit", Type: record.TimestampTZ}}
 	case "views":
 		return record.Schema{result.Text("name"), result.Text("state"), {Name: "progress", Type: record.Double}, result.BigInt("tick"), result.BigInt("lag_ms"),
-			result.BigInt("rows"), result.BigInt("errors"), result.Text("last_error"), result.BigInt("late"), result.BigInt("state_bytes"), result.Text("waits_for"), result.BigInt("partitions")}
+			result.BigInt("rows"), result.BigInt("errors"), result.Text("last_error"), result.BigInt("late"), result.BigInt("state_bytes"), result.Text("waits_for"), result.BigInt("partitions"),
+			{Name: "verified_at", Type: record.TimestampTZ}, result.Text("verification")}
 	case "indexes":
 		return record.Schema{result.Text("name"), result.Text("relation"), result.Text("columns"), result.Text("state"), result.BigInt("bytes")}
 	case "nodes":

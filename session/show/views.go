@@ -7,10 +7,17 @@ import (
 	"github.com/millrace/millrace/cluster/stats"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/service/verifier"
 	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/explain"
 )
+
+// Verifications reports what is known of the views' verifications. See verifier.Service.
+type Verifications interface {
+	Statuses(context.Context) func(*internalv1.ViewDef) verifier.Status
+}
 
 func (ex *Executor) showViews(ctx context.Context) (*result.Table, error) {
 	if err := ex.catalog.Sync(ctx); err != nil {
@@ -18,6 +25,7 @@ func (ex *Executor) showViews(ctx context.Context) (*result.Table, error) {
 	}
 	c := ex.catalog.Snapshot()
 	totals := ex.stats.ViewTotals(ctx, 0)
+	verification := ex.lists.Verifications.Statuses(ctx)
 	t := result.NewTable(showFields("views")...)
 	for _, d := range c.State.Views {
 		if d.Table != 0 || d.ReplacedBy != 0 || d.Alert != nil {
@@ -27,14 +35,19 @@ func (ex *Executor) showViews(ctx context.Context) (*result.Table, error) {
 		if d.Replaces != 0 && !v.Stalled() {
 			v.State = "replacing"
 		}
+		checked := verification(d)
+		var verifiedAt any
+		if !checked.Verified.IsZero() {
+			verifiedAt = checked.Verified.UnixMicro()
+		}
 		t.Add(d.Name, v.State, v.Progress, int64(v.Tick), v.Lag, int64(v.Rows), int64(v.Errors), result.OrNull(ex.auth.RedactViewError(c, d, v.LastError)), int64(v.Late),
-			int64(v.StateSize), v.WaitsFor, int64(c.ViewWidth(d.Id)))
+			int64(v.StateSize), v.WaitsFor, int64(c.ViewWidth(d.Id)), verifiedAt, result.OrNull(checked.Text))
 	}
 	for _, d := range c.State.PlainViews { // these have no state
 		if d.Temporary != nil || d.Policy != nil {
 			continue
 		}
-		t.Add(d.Name, "plain", nil, nil, nil, nil, nil, nil, nil, nil, nil, nil)
+		t.Add(d.Name, "plain", nil, nil, nil, nil, nil, nil, nil, nil, nil, nil, nil, nil)
 	}
 	return t, nil
 }

@@ -85,10 +85,11 @@ type VerifyView struct {
 	Where     Span // the text of Condition
 }
 
-// Resync is ALTER TABLE|SINK [IF EXISTS] name RESYNC, which repairs the differences that Verify reports.
+// Resync is ALTER TABLE|SINK|MATERIALIZED VIEW [IF EXISTS] name RESYNC, which repairs the differences that Verify reports, or those between a
+// view's replicas.
 type Resync struct {
 	Base
-	Kind     ObjectKind // ObjectTable or ObjectSink
+	Kind     ObjectKind // ObjectTable, ObjectSink or ObjectView
 	Name     string
 	IfExists bool
 }

@@ -27,6 +27,9 @@ const (
 	compareStep = time.Second
 )
 
+// Unresponsive is the reason for which a follower that cannot be reached is not compared.
+const Unresponsive = "it does not respond"
+
 // Compare compares a shard whose primary is this node with each follower that req does not skip, and adds the results to out.
 func (s *Shipper) Compare(ctx context.Context, k Key, req *internalv1.CompareReplicasRequest, out *internalv1.CompareReplicasResponse) error {
 	var all []*comparedFollower
@@ -131,7 +134,7 @@ func (f *comparedFollower) skip(err error) {
 	f.result.Reason, f.again = err.Error(), kind == fault.Stale || kind == fault.NotFound
 	switch kind {
 	case fault.Unavailable, fault.Canceled, fault.Deadline:
-		f.result.Reason = "it does not respond"
+		f.result.Reason = Unresponsive
 	case fault.NotFound:
 		f.result.Reason = "it does not follow the view yet"
 	case fault.Corrupted:

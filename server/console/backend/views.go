@@ -71,6 +71,8 @@ func (b *Backend) View(ctx context.Context, name string) (*console.ViewDetail, e
 	last, _ := b.Coord.LastTick()
 	d := c.Views[ids.StreamID(o.ID)]
 	out := &console.ViewDetail{View: v, Statement: d.Sql, Columns: o.Columns, Key: o.Key, Plan: o.Plan, Stages: st.Stages, Holds: st.Culprit, Tick: ids.Tick(st.Tick), Newest: last}
+	checked := b.Monitor.Verifier.Statuses(ctx)(d)
+	out.Verified, out.Verification, out.Differs = checked.Verified, checked.Text, checked.Differs
 	for _, other := range c.ByName {
 		if (other.Kind == syntax.ObjectView || other.Kind == syntax.ObjectAlert) && scans(other.Plan, o.ID) && b.Sees(ctx, other.Name) {
 			out.Readers = append(out.Readers, other.Name)

@@ -29,9 +29,9 @@ func (p alterParser) resync() (syntax.Statement, error) {
 	switch p.target.Kind {
 	case "":
 		s.Kind = syntax.ObjectTable
-	case syntax.ObjectSink:
+	case syntax.ObjectSink, syntax.ObjectView:
 	default:
-		return nil, p.Src.Unsupported(p.Pos(), "RESYNC applies to captured tables and to sinks", "RESYNC of a %s is not supported", p.target.Kind)
+		return nil, p.Src.Unsupported(p.Pos(), "RESYNC applies to captured tables, sinks and materialized views", "RESYNC of a %s is not supported", p.target.Kind)
 	}
 	p.Accept("resync")
 	return s, p.Finish()

@@ -71,7 +71,8 @@ func TestSQLCommand(t *testing.T) {
 	t.Run("objects", func(t *testing.T) { objects(t, at) })
 	t.Run("show", func(t *testing.T) {
 		views := answer(t, at, "json", "SHOW VIEWS")
-		keysAre(t, strings.SplitN(views, "\n", 2)[0], "name", "state", "progress", "tick", "lag_ms", "rows", "errors", "last_error", "late", "state_bytes", "waits_for", "partitions")
+		keysAre(t, strings.SplitN(views, "\n", 2)[0], "name", "state", "progress", "tick", "lag_ms", "rows", "errors", "last_error", "late", "state_bytes", "waits_for", "partitions",
+			"verified_at", "verification")
 		keysAre(t, strings.SplitN(answer(t, at, "json", "SHOW STREAMS"), "\n", 2)[0], "name", "format", "key", "records", "bytes", "dead", "local_bytes", "archived_bytes", "partitions", "disk_bytes")
 		keysAre(t, answer(t, at, "json", "SHOW NODES"), "name", "grpc", "gossip", "http", "zone", "state", "voter", "replicas", "primaries", "pg", "version",
 			"cpu", "cpus", "memory_bytes", "memory_limit_bytes", "disk_free_bytes", "disk_bytes", "started", "certificate_expires")

@@ -149,7 +149,7 @@ func (x *trial) describe(n *testNode) (string, error) {
 		case query == "SHOW VIEWS": // their number and partitions
 			rows = slices.DeleteFunc(rows, func(row string) bool { return !strings.HasPrefix(row, x.table) })
 			for i, row := range rows {
-				rows[i] = row[strings.LastIndex(row, "|"):]
+				rows[i] = strings.Split(row, "|")[11]
 			}
 		}
 		parts = append(parts, query+": "+strings.Join(rows, ", "))

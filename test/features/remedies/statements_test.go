@@ -62,4 +62,6 @@ func TestSuggestedStatementsWork(t *testing.T) {
 	}
 	// SHOW PROBLEMS and the alerting rules suggest these.
 	run("ALTER STREAM s SET (quiet_after = '1 hour'); EXPLAIN ANALYZE v; SELECT * FROM dead_letters('s'); SELECT * FROM dead_letters('t'); SELECT * FROM dead_letters('out'); ALTER SINK out RESUME")
+	// test/features/viewstate follows these on views that differ.
+	run("VERIFY VIEW v; ALTER MATERIALIZED VIEW v RESYNC; ALTER MATERIALIZED VIEW v RECOMPUTE WHERE true; ALTER MATERIALIZED VIEW derived REBUILD")
 }
