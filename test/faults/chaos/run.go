@@ -49,6 +49,7 @@ type report struct {
 	kafkaAcked, kafkaPolled           int
 	inLog, late, statements, told     int
 	transactions, jobs, registerReads int
+	verifiedRows, verifiedReplicas    int
 	relations                         []string
 	gap, slowest                      time.Duration
 	missing                           []string // relations that the dialect doesn't have
@@ -68,6 +69,7 @@ func (r *report) print(w io.Writer) {
 	fmt.Fprintf(w, "transactions on lists that were committed: %d\n", r.transactions)
 	fmt.Fprintf(w, "jobs that were acknowledged: %d\n", r.jobs)
 	fmt.Fprintf(w, "reads checked for linearizability: %d\n", r.registerReads)
+	fmt.Fprintf(w, "views were verified at least %d times against their queries, and %d times between replicas\n", r.verifiedRows, r.verifiedReplicas)
 	fmt.Fprintf(w, "relations: %s\n", strings.Join(r.relations, " "))
 	fmt.Fprintf(w, "longest time without an acknowledgement %v, longest query %v\n", r.gap.Round(time.Millisecond), r.slowest.Round(time.Millisecond))
 	if len(r.missing) > 0 {
@@ -211,6 +213,7 @@ func (s settings) through(ctx context.Context, c *cluster.Cluster, found *check.
 			found.Add("archive-unused", "nothing was read from the archive")
 		}
 	}
+	r.verifiedRows, r.verifiedReplicas = l.JudgeVerifications()
 	r.acked, r.polled = l.Ledger.Counts()
 	r.kafkaAcked, r.kafkaPolled = l.Kafka.Counts()
 	r.catalogs, r.statements, r.failures, r.gap = l.Catalog.Count(), l.Table.Count(), l.Failures(), time.Duration(l.Gap.Load())

@@ -167,7 +167,7 @@ func (w *world) start(m *member) *process {
 	if rows := w.settings.number("seal"); rows > 0 {
 		cfg.ColumnFileRows, cfg.JoinFilterRows, cfg.SpreadRows = rows, 0, 2
 	}
-	cfg.Join = m.joins
+	cfg.Join, cfg.VerifyCPU, cfg.VerifyInterval = m.joins, 100, verifyInterval
 	if m.number == 1 { // the product tolerates one wrong clock
 		cfg.Env.WallOffset = w.settings.duration("skew")
 	}
@@ -232,6 +232,9 @@ func (l nodeLog) Write(line []byte) (int, error) {
 		l.w.logf("    %s %s", l.name, text)
 		if strings.HasPrefix(text, "level=ERROR") && strings.Contains(text, "panic") {
 			l.w.fail("node", "%s recovered from a panic", l.name)
+		}
+		if reportsDifference(text) {
+			l.w.fail("verification", "%s logs %s", l.name, text)
 		}
 		if strings.Contains(text, "raised the cluster version") {
 			l.w.checkRaisedVersion()

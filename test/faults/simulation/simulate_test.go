@@ -46,6 +46,7 @@ func TestSimulate(t *testing.T) {
 		failed      = map[uint64]run{}
 		runs, steps int
 		simulated   time.Duration
+		verified    Verifications
 	)
 	began := time.Now()
 	for range *workers {
@@ -60,6 +61,7 @@ func TestSimulate(t *testing.T) {
 				r := runIn(t.Context(), os.Args[0], generate(mine))
 				mu.Lock()
 				runs, steps, simulated = runs+1, steps+r.Steps, simulated+r.Simulated
+				verified.Rows, verified.Replicas = verified.Rows+r.Verified.Rows, verified.Replicas+r.Verified.Replicas
 				fmt.Printf("seed %d: %d steps, %v simulated in %v\n", mine, r.Steps, r.Simulated.Round(time.Second), time.Since(start).Round(100*time.Millisecond))
 				if r.Check != "" {
 					failed[mine] = r
@@ -71,6 +73,7 @@ func TestSimulate(t *testing.T) {
 	running.Wait()
 	fmt.Printf("%d workloads with %d steps, %d failed; %.1f simulated minutes, %.1f per minute\n",
 		runs, steps, len(failed), simulated.Minutes(), simulated.Minutes()/time.Since(began).Minutes())
+	fmt.Printf("views were verified at least %d times against their queries, and %d times between replicas\n", verified.Rows, verified.Replicas)
 
 	ctx, cancel := context.WithTimeout(t.Context(), *shrinkFor)
 	defer cancel()

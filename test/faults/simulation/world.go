@@ -37,6 +37,7 @@ type world struct {
 	earlierJobs []string     // the IDs of the jobs that existed when the fault was scheduled
 	disturbed   bool         // the step's fault was scheduled
 
+	verified    Verifications // set by the last check
 	subscribers map[string]*subscriber
 	kafka       kafkaClient
 	backups     map[string]*snapshot
@@ -49,6 +50,7 @@ type Outcome struct {
 	Detail    string
 	Steps     int // that were started
 	Simulated time.Duration
+	Verified  Verifications
 }
 
 // Run runs a workload and writes its trace. It must be called in a testing/synctest bubble. The nodes are still running when it returns, and
@@ -74,6 +76,7 @@ func Run(workload Workload, dir string, trace io.Writer) Outcome {
 		w.checkAll()
 		w.checkHealth()
 		w.awaitRedundancy()
+		w.verifyAll()
 		w.end("", "")
 	}()
 	return <-ended
@@ -151,7 +154,7 @@ func (w *world) fail(check, format string, args ...any) {
 }
 
 func (w *world) end(check, detail string) {
-	w.ended <- Outcome{Check: check, Detail: detail, Steps: int(w.position.Load()), Simulated: time.Since(w.began)}
+	w.ended <- Outcome{Check: check, Detail: detail, Steps: int(w.position.Load()), Simulated: time.Since(w.began), Verified: w.verified}
 	select {}
 }
 

@@ -62,6 +62,18 @@ func (n *Node) Ready() string {
 	return fmt.Sprintf("%s %s", resp.Status, why)
 }
 
+// Metrics returns the node's metrics in Prometheus's text format.
+func (n *Node) Metrics() (string, error) {
+	c := http.Client{Timeout: time.Second}
+	resp, err := c.Get("http://" + net.JoinHostPort(n.c.net.host(n.index), fmt.Sprint(n.ports[2])) + "/metrics")
+	if err != nil {
+		return "", err
+	}
+	defer resp.Body.Close()
+	text, err := io.ReadAll(resp.Body)
+	return string(text), err
+}
+
 // Addr is the node's gRPC address.
 func (n *Node) Addr() string { return net.JoinHostPort(n.c.net.host(n.index), fmt.Sprint(n.ports[0])) }
 
@@ -132,6 +144,8 @@ func (n *Node) Launch() error {
 	binary := n.c.cfg.Binary
 	if n.Previous() {
 		binary = n.c.cfg.Previous
+	} else {
+		args = append(args, "--verify-cpu", "10", "--verify-interval", "1s")
 	}
 	cmd := n.c.net.command(n.index, binary, args...)
 	cmd.Env = append(os.Environ(), "MILLRACE_CHAOS_CONTROL="+n.Control(), faulty.Interval+"=500ms", faulty.Patience+"=3s")

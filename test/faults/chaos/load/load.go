@@ -65,6 +65,7 @@ type Load struct {
 	kept     tally     // of the stream that forgets its records
 	hook     *receiver // of alerts
 	payments payments
+	verified verifications
 
 	failures counts // of queries, by reason
 
@@ -197,6 +198,7 @@ func (l *Load) Start(ctx context.Context) {
 	}
 	l.producing.Go(func() { l.produceBrief(producing) })
 	l.rest.Go(func() { l.askBrief(rest) })
+	l.rest.Go(func() { l.verifyViews(rest) })
 	l.producing.Go(func() { l.alarm(producing) })
 	l.producing.Go(func() { l.disturbReceiver(producing) })
 	for i := range kafkaProducers {
