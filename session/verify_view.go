@@ -78,7 +78,7 @@ func (s *Session) viewToVerify(ctx context.Context, st *syntax.VerifyView) (uint
 		}
 		_, err := bind.NewAnalyzer(st.Src, c, nil).Query(&syntax.Select{
 			Base: st.Base, Items: []syntax.SelectItem{{Expr: &syntax.Star{}}}, Where: st.Condition,
-			From: []*syntax.FromItem{{Kind: syntax.FromRelation, Name: st.Name, NameAt: st.NameAt}},
+			From: []*syntax.FromItem{{Kind: syntax.FromRelation, Name: st.Name, NameAt: st.NameAt, Alias: view.Bare()}},
 		})
 		return view.ID, err
 	})

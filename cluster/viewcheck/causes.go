@@ -13,7 +13,6 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/proto/internalv1"
-	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/planner"
 	"github.com/millrace/millrace/sql/syntax"
@@ -25,6 +24,7 @@ import (
 const (
 	reasonPending   = "the view waits for the watermark"
 	reasonExpired   = "the view's retention may have removed the rows"
+	reasonTTL       = "state_ttl may have discarded the state of keys"
 	reasonDisturbed = "rows may have arrived behind the view's watermark, so its result depends on their order"
 	reasonInherited = "the view keeps results of an earlier definition, of removed records or of late records"
 )
@@ -75,6 +75,8 @@ func (x *analysis) ownCaveats(r *tree.Rel) (out []caveat) {
 		if x.readsChanges(r.In[1]) {
 			out = append(out, unsure("a temporal join may have used versions that have since changed"))
 		}
+	case keepsFirst(r) && hasOp(x.view.Plan, func(op plan.Op) bool { return op.Deduplicate != nil && x.hasExpired(op) }):
+		out = []caveat{{reason: reasonTTL, more: true, partial: true}} // a key's first row stays, and later ones may join it
 	case r.Kind == tree.RelMatch:
 		out, ordered = []caveat{{reason: reasonPending, fewer: true}}, true
 	case r.Kind == tree.RelOver && r.Over.Final:
@@ -89,7 +91,7 @@ func (x *analysis) ownCaveats(r *tree.Rel) (out []caveat) {
 	if values, ok := x.tied[slices.Index(x.tieable, r)]; ok {
 		out = append(out, tieCaveat(r, values))
 	}
-	if slices.ContainsFunc(r.Nodes(), x.mayLagClock) {
+	if slices.ContainsFunc(r.Nodes(), func(n *tree.Node) bool { return mayHaveMovedBack(n, time.UnixMicro(x.tick).UTC()) }) {
 		out = append(out, unsure("a time that is computed from now() has moved backward, which it does not in a view"))
 	}
 	return out
@@ -99,42 +101,6 @@ func (x *analysis) readsChanges(r *tree.Rel) bool {
 	x.q.Live = true // an ad hoc query has no retractions
 	defer func() { x.q.Live = false }()
 	return !x.q.AppendOnly(r)
-}
-
-// mayLagClock reports whether an expression computes a time from now() that may be lower than it was before. That happens at the end of a
-// month, and where the offset of a time zone changes.
-func (x *analysis) mayLagClock(n *tree.Node) bool {
-	now := time.UnixMicro(x.tick).UTC()
-	return tree.Contains(n, func(n *tree.Node) bool {
-		if n.Kind != plan.ExprCall || !tree.UsesNow(n) {
-			return false
-		}
-		if n.Func == "timezone" || n.Func == "date_trunc" && len(n.Args) == 3 {
-			return slices.ContainsFunc(n.Args, func(zone *tree.Node) bool {
-				return zone.Type == record.Text && changesOffset(zone, now) && zone != n.Args[0]
-			}) ||
-				n.Func == "timezone" && changesOffset(n.Args[0], now)
-		}
-		return slices.ContainsFunc(n.Args, func(arg *tree.Node) bool {
-			months := arg.Type == record.IntervalT && arg.Kind == plan.ExprConst && arg.Value.Interval.Months != 0
-			// The day of the month is known only for now() itself.
-			return months && (now.Day() >= 28 || !slices.ContainsFunc(n.Args, isNow)) || arg.Type == record.IntervalT && arg.Kind != plan.ExprConst && !tree.UsesNow(arg)
-		})
-	})
-}
-
-// isNow recognizes now() in a query with AsView.
-func isNow(n *tree.Node) bool { return n.Func == "date_bin" && n.Args[1].Kind == plan.ExprNow }
-
-// changesOffset reports whether a time zone may have different offsets within a day of a time.
-func changesOffset(name *tree.Node, at time.Time) bool {
-	zone, err := time.LoadLocation(string(name.Value.Bytes))
-	if name.Kind != plan.ExprConst || name.Type != record.Text || err != nil {
-		return true
-	}
-	_, earlier := at.Add(-24 * time.Hour).In(zone).Zone()
-	_, later := at.Add(24 * time.Hour).In(zone).Zone()
-	return earlier != later
 }
 
 // ofStream returns the caveats of a stream's records.
@@ -251,7 +217,7 @@ func (x *analysis) ofRetention() []caveat {
 		switch info := x.q.Cols.Of(id); {
 		case p.RetainsByTick() && info.ByTick && info.Window != nil:
 			c = c.exactAfter(id, arrival)
-		case !p.RetainsChanges() && x.isTick(id): // no row appears before its records
+		case !p.RetainsChanges() && x.q.hiddenColumn(id, plan.ColTick) == id: // no row appears before its records
 			c = c.exactAfter(id, max(arrival, int64(x.def.Expired.GetTick())))
 		}
 	}
@@ -262,17 +228,6 @@ func (x *analysis) ofRetention() []caveat {
 		return []caveat{c, unsure(reasonDisturbed)}
 	}
 	return []caveat{c}
-}
-
-// isTick reports whether a column is the hidden column _tick of a stream.
-func (x *analysis) isTick(id int) (found bool) {
-	x.q.WalkAll(x.q.computed.Rel, func(r *tree.Rel) {
-		if r.Kind == tree.RelScan && r.Scan.Kind == plan.ScanStream {
-			at := slices.Index(r.Scan.Cols, id)
-			found = found || at >= len(r.Scan.Object.Columns) && r.Scan.Names[at] == plan.ColTick
-		}
-	})
-	return found
 }
 
 // pending returns the caveat of rows that the view holds back until its watermark has passed a column.
@@ -293,7 +248,7 @@ func (x *analysis) pendingOver(o *tree.OverRel) caveat {
 
 // ofFinal returns the caveats of emit = 'final' for windows. A row has appeared if the watermark has passed all of its times.
 func (x *analysis) ofFinal() (out []caveat) {
-	if !hasOp(x.view.Plan, func(op plan.Op) bool { return op.EmitFinal != nil }) {
+	if !x.q.definition.EmitFinal || x.q.View.FinalOver {
 		return nil
 	}
 	for _, id := range x.q.computed.Rel.Outs() {
@@ -307,23 +262,25 @@ func (x *analysis) ofFinal() (out []caveat) {
 	return out
 }
 
-// ofTTL returns the caveats of state_ttl.
+// ofTTL returns the caveats of state_ttl, apart from that of a deduplication.
 func (x *analysis) ofTTL() (out []caveat) {
-	p, reason := x.view.Plan, "state_ttl may have discarded the state of keys"
-	if hasOp(p, func(op plan.Op) bool { return op.Deduplicate != nil }) {
-		out = append(out, unsure("the view deduplicates in the order of arrival, and state_ttl lets keys appear again"))
+	p := x.view.Plan
+	if x.q.unordered {
+		out = append(out, unsure("the view deduplicates in an order of arrival that a query cannot see"))
 	}
-	oldest := int64(stats.OldestInput(x.c, x.view.ID))
-	expires := func(op plan.Op) bool {
-		return op.TTL.Duration > 0 && op.Deduplicate == nil && oldest+op.TTL.Duration < x.tick+2*plan.NowStep
-	}
+	expires := func(op plan.Op) bool { return op.Deduplicate == nil && x.hasExpired(op) }
 	switch {
 	case !hasOp(p, expires):
 		return out
 	case p.IsAppendOnly() && !hasOp(p, func(op plan.Op) bool { return expires(op) && op.Join == nil }):
-		return append(out, caveat{reason: reason, fewer: true})
+		return append(out, caveat{reason: reasonTTL, fewer: true})
 	}
-	return append(out, unknown(reason))
+	return append(out, unknown(reasonTTL))
+}
+
+// hasExpired reports whether an operator has a TTL that some of its input may have outlived.
+func (x *analysis) hasExpired(op plan.Op) bool {
+	return op.TTL.Duration > 0 && int64(stats.OldestInput(x.c, x.view.ID))+op.TTL.Duration < x.tick+2*plan.NowStep
 }
 
 // ofAlert returns the caveats under which the pending and firing instances of an alert are not the rows of its query.

@@ -77,10 +77,10 @@ func (ch *Checker) Verify(ctx context.Context, req Request) (*Result, error) {
 		}
 		switch holds := v.facts.covers(after, v.layout.Tick); {
 		case holds && !suspect:
-			if err := v.investigate(ctx); err != nil {
+			// A long comparison can outlast the history of an input. The next attempt then investigates first.
+			if err := v.investigate(ctx); err != nil && !fault.HasReason(err, views.ReasonTickNotRetained) {
 				return nil, err
-			}
-			if len(v.tied) == 0 && !v.replanned {
+			} else if err == nil && len(v.tied) == 0 && !v.replanned {
 				return result, nil
 			}
 		case holds:

@@ -58,7 +58,7 @@ func (v *verification) compare(ctx context.Context) (*Result, error) {
 	if result.Differs() {
 		result.Repair = repair.statement()
 	}
-	if q.computed == nil && len(result.Unchecked) == 0 {
+	if q.computed == nil && len(result.Unchecked) == 0 { // the view may lack rows
 		result.Unchecked = []Unchecked{{Reason: caveats[0].reason}}
 	}
 	return result, nil

@@ -57,7 +57,7 @@ func (ch *Checker) gather(ctx context.Context, view uint64, margin time.Duration
 			continue
 		}
 		closes := o.Plan.RetainsChanges() && !o.Plan.RetainsByTick()
-		if !closes && (id != view || !hasOp(o.Plan, waits)) {
+		if !closes && (id != view || !f.waits()) {
 			continue
 		}
 		details := totalsOf(ch.Stats.ViewTotals(ctx, o.ID), o.ID)
@@ -140,9 +140,9 @@ func (f *facts) watermark() int64 {
 	return slices.Min(slices.Collect(maps.Values(f.watermarks)))
 }
 
-// waits reports whether an operator holds rows back until the watermark reaches them.
-func waits(op plan.Op) bool {
-	return op.EmitFinal != nil || op.Window != nil && op.Window.Final || op.TemporalJoin != nil
+// waits reports whether the view may hold rows back until the watermark reaches them.
+func (f *facts) waits() bool {
+	return f.def.EmitFinal || hasOp(f.view.Plan, func(op plan.Op) bool { return op.TemporalJoin != nil })
 }
 
 func hasOp(p *plan.Plan, is func(plan.Op) bool) bool {

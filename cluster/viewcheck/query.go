@@ -21,6 +21,7 @@ type query struct {
 	computed   *tree.Query // nil if the view's text cannot be bound
 	unbound    error       // the reason for that
 	stored     *tree.Query
+	unordered  bool // see orderByArrival
 }
 
 func (v *verification) bind() (*query, error) {
@@ -33,6 +34,8 @@ func (v *verification) bind() (*query, error) {
 	}
 	if q.unbound != nil {
 		q.Analyzer, q.computed = bind.NewAnalyzer(&syntax.Source{}, v.c, nil), nil
+	} else {
+		q.orderByArrival(v.view.Plan)
 	}
 	var err error
 	q.stored, err = q.Query(&syntax.Select{
@@ -55,6 +58,59 @@ func (v *verification) bind() (*query, error) {
 		q.computed, q.unbound = nil, errors.New("its columns now have other types")
 	}
 	return q, nil
+}
+
+// orderByArrival makes the query's deduplications prefer the earlier tick, as the view's do whatever _time says. It sets q.unordered instead
+// if it cannot tell which top-N operators those are.
+func (q *query) orderByArrival(view *plan.Plan) {
+	wanted, ticks := 0, map[*tree.TopRel]int{}
+	for _, s := range view.Stages {
+		for _, op := range s.Ops {
+			if op.Deduplicate != nil && !op.Deduplicate.Replaces {
+				wanted++
+			}
+		}
+	}
+	if wanted == 0 {
+		return
+	}
+	candidates := 0
+	q.WalkAll(q.computed.Rel, func(r *tree.Rel) {
+		if !keepsFirst(r) {
+			return
+		}
+		candidates++
+		at := slices.IndexFunc(r.Top.Order, func(k tree.SortColumn) bool { return !slices.Contains(r.Top.Keys, k.ID) })
+		if at < 0 {
+			return
+		}
+		if tick := q.hiddenColumn(r.Top.Order[at].ID, plan.ColTick); tick != 0 && slices.Contains(r.In[0].Outs(), tick) {
+			ticks[r.Top] = tick
+		}
+	})
+	if q.unordered = candidates != wanted || len(ticks) != wanted; q.unordered {
+		return
+	}
+	for top, tick := range ticks {
+		top.Order = slices.Concat([]tree.SortColumn{{ID: tick}}, top.Order)
+	}
+}
+
+// keepsFirst reports whether an operator keeps the first row of each key.
+func keepsFirst(r *tree.Rel) bool {
+	return r.Kind == tree.RelTopN && r.Top.Func == plan.RankRowNumber && r.Top.Limit == 1 && r.Top.Offset == 0
+}
+
+// hiddenColumn returns a hidden column of the stream's scan that has another column, or 0.
+func (q *query) hiddenColumn(beside int, name string) (id int) {
+	q.WalkAll(q.computed.Rel, func(r *tree.Rel) {
+		if r.Kind == tree.RelScan && r.Scan.Kind == plan.ScanStream && slices.Contains(r.Scan.Cols, beside) {
+			if at := slices.Index(r.Scan.Names, name); at >= len(r.Scan.Object.Columns) {
+				id = r.Scan.Cols[at]
+			}
+		}
+	})
+	return id
 }
 
 // restrict applies a condition to both trees.

@@ -41,9 +41,9 @@ const Grace = "MILLRACE_CHAOS_GRACE"
 // Mistake is the environment variable that turns on a planted mistake. Its value is the fault that reveals the mistake.
 const Mistake = "MILLRACE_CHAOS_MISTAKE"
 
-// ViewMistakes is the value of Mistake that plants mistakes in five operators. They affect only views, and only after their backfill:
-// an integer sum ignores retracted values, a join inserts the pairs that it should retract, a top-N does not replace a retracted row, EXCEPT forgets its stored
-// right rows, and a row does not change when now() reaches it.
+// ViewMistakes is the value of Mistake that plants mistakes in five operators, none of which affects the rows of a query or of a backfill. An integer
+// sum ignores retracted values, a join inserts the pairs that it should retract, a top-N forgets the rows that it does not show, EXCEPT forgets its
+// stored right rows, and a row does not change when now() reaches it.
 const ViewMistakes = "views"
 
 // Set turns a switch; the process sees it within some 20 ms.
@@ -96,7 +96,7 @@ var changes = []change{
 	// See ViewMistakes.
 	{"dataflow/aggregate/acc_int.go", "w = in.Weights[i]", `if w = in.Weights[i]; w < 0 && switches.Mistake == "views" { v = 0 }`},
 	{"dataflow/join/emit.go", "p.weights[i] = left[l] * right[p.right[i]]", `if p.weights[i] = left[l] * right[p.right[i]]; p.weights[i] < 0 && switches.Mistake == "views" { p.weights[i] *= -1 }`},
-	{"dataflow/sorting/topn.go", "refill(head *rankHead) error {", `refill(head *rankHead) error { if switches.Mistake == "views" { return nil }`},
+	{"dataflow/sorting/topn.go", "if t.appendOnly {\n\t\tkept = n", `if t.appendOnly || switches.Mistake == "views" { kept = n`},
 	{"dataflow/setop.go", "left, right = left+l, right+r", `if switches.Mistake == "views" { r = 0 }; left, right = left+l, right+r`},
 	{"dataflow/reached.go", "turn(in *record.Delta) error {", `turn(in *record.Delta) error { if switches.Mistake == "views" { return nil }`},
 }
