@@ -60,6 +60,8 @@ func (a ascent) follow(r *tree.Rel) (out []flow, err error) {
 		return a.scan(r)
 	case r.Kind == tree.RelShared:
 		return a.use(r)
+	case r.Kind == tree.RelRecursive:
+		return nil, a.abandon(r)
 	}
 	for i, in := range r.In {
 		flows, err := a.follow(in)
@@ -107,6 +109,20 @@ func (a ascent) scan(r *tree.Rel) (_ []flow, err error) {
 	return []flow{f}, nil
 }
 
+// abandon ends the flows at the scans of a recursive query, whose parts cannot run by themselves.
+func (a ascent) abandon(recursion *tree.Rel) (err error) {
+	a.each(recursion, func(r *tree.Rel) {
+		var flows []flow
+		if a.inputs.Of(r) != nil && err == nil {
+			flows, err = a.scan(r)
+		}
+		for _, f := range flows {
+			a.dropAll(f, fate{outcomeUnknown, a.obj.Name, stepRecursion, "it reaches a recursive query, through which records cannot be followed"})
+		}
+	})
+	return err
+}
+
 // use continues the flows of a shared query at one of its uses.
 func (a ascent) use(r *tree.Rel) (out []flow, err error) {
 	def := r.Shared.Def
@@ -136,7 +152,7 @@ func (a ascent) step(e edge, f flow) (flow, error) {
 		return a.restart(f, keysOf(r), r, keysOf(r))
 	case tree.RelSetOp:
 		if e.input == 1 && r.Branches.Kind != syntax.SetIntersect {
-			return a.dropAll(f, a.dropped(stepSetOperation, "rows on the right side of EXCEPT only remove other rows"))
+			return a.dropAll(f, a.dropped(stepSetOperation, "rows on the right side of EXCEPT only remove other rows")), nil
 		}
 		f, err := a.restart(f, r.Branches.From[e.input], r, r.Branches.Cols)
 		if err != nil {
@@ -145,8 +161,6 @@ func (a ascent) step(e edge, f flow) (flow, error) {
 		return a.survivors(f, nil, a.setOperationFate(r))
 	case tree.RelMatch:
 		return a.matches(r, f)
-	case tree.RelRecursive:
-		return a.dropAll(f, fate{outcomeUnknown, a.obj.Name, stepRecursion, "it reaches a recursive query, through which records cannot be followed"})
 	case tree.RelJoin:
 		if e.input == 1 && tree.LeftOnly(r.Join) {
 			return a.subquery(r, f)
@@ -172,7 +186,7 @@ func (a ascent) step(e edge, f flow) (flow, error) {
 // subquery continues a flow from the right side of a semi or anti join.
 func (a ascent) subquery(r *tree.Rel, f flow) (flow, error) {
 	if r.Join != plan.JoinSemi {
-		return a.dropAll(f, a.dropped(stepJoin, "rows of a NOT EXISTS or NOT IN subquery only exclude other rows"))
+		return a.dropAll(f, a.dropped(stepJoin, "rows of a NOT EXISTS or NOT IN subquery only exclude other rows")), nil
 	}
 	pairs, ids := f, namedColumns(r.Preds, r.In[0])
 	pairs.rel = tree.Join(plan.JoinInner, r.In[0], f.rel, r.Preds...)
@@ -248,11 +262,11 @@ func (a ascent) survivors(f flow, explain func(numbers []int) (map[int]fate, err
 	return f.of(missing(alive, nil)), err
 }
 
-func (a ascent) dropAll(f flow, reason fate) (flow, error) {
+func (a ascent) dropAll(f flow, reason fate) flow {
 	for _, n := range missing(f.rows, nil) {
 		a.fates.add(n, reason)
 	}
-	return flow{}, nil
+	return flow{}
 }
 
 // of returns the part of a flow that comes from some records, whose numbers are sorted.

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/plan"
+	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql/tree"
 )
 
@@ -47,15 +48,29 @@ func (d descent) partners(p path, r *tree.Rel, s selection) error {
 	if !d.hasInput(r.In[1]) {
 		return nil
 	}
-	left, err := d.evaluate(p, r, namedColumns(r.Preds, r.In[0]), s)
+	// A condition can tell 1.50 from 1.5, and a selection cannot, so such values pass as text.
+	named := namedColumns(r.Preds, r.In[0])
+	ids := slices.Clone(named)
+	var texts []tree.Item
+	for i, id := range named {
+		if t := d.a.Cols.Of(id).Type; t.HasForms() && t.Elem() != record.Row {
+			ids[i] = d.a.NewColumn("text", record.Text)
+			texts = append(texts, tree.Item{ID: ids[i], Node: tree.New(plan.ExprCast, record.Text, 0, d.column(id))})
+		}
+	}
+	left, err := d.evaluate(p, tree.Extend(r, texts...), ids, s)
 	if err != nil || len(left.rows) == 0 {
 		return err
 	}
 	*d.merges = true
 	values, _ := d.values(left)
 	var renamed []tree.Item
-	for i, id := range left.cols {
-		renamed = append(renamed, tree.Item{ID: id, Node: d.column(values.Values.Cols[i])})
+	for i, id := range named {
+		value := d.column(values.Values.Cols[i])
+		if ids[i] != id {
+			value = tree.New(plan.ExprCast, d.a.Cols.Of(id).Type, 0, value)
+		}
+		renamed = append(renamed, tree.Item{ID: id, Node: value})
 	}
 	preds := make([]*tree.Node, len(r.Preds))
 	for i, n := range r.Preds {

@@ -115,10 +115,11 @@ func (r *records) plan(limit int64) (*plan.Plan, error) {
 	v, in := r.view, r.input()
 	shown, identity := readable(in), v.scanIdentity(r.scan)
 	rel, ids := v.through(r.path, r.scan, slices.Concat(pick(r.scan.Scan.Cols, shown), identity), r.selection)
-	if slices.ContainsFunc(r.path, edge.repeats) {
-		rel = &tree.Rel{Kind: tree.RelDistinct, In: []*tree.Rel{rel}, Cols: tree.Unique(ids)}
+	if identity = ids[len(shown):]; slices.ContainsFunc(r.path, edge.repeats) {
+		// DISTINCT would turn 1.50 into 1.5.
+		once := &tree.TopRel{Func: plan.RankRowNumber, Keys: identity, Order: []tree.SortColumn{{ID: identity[0]}}, Limit: 1}
+		rel = &tree.Rel{Kind: tree.RelTopN, In: []*tree.Rel{rel}, Top: once}
 	}
-	identity = ids[len(shown):]
 	rel, outs, err := describeRecords(v.a, rel, in, ids[:len(shown)], identity)
 	if err != nil {
 		return nil, err

@@ -129,6 +129,8 @@ func (a ascent) notStored(number int) fate {
 		return a.dropped(stepFilter, "its row is not that of an instance of the alert")
 	case a.withholds():
 		return fate{outcomePending, a.obj.Name, stepWatermark, "its row appears when the watermark has passed it"}
+	case a.current:
+		return fate{outcomeUnknown, a.obj.Name, stepJoin, "it was joined with a row that has changed since"}
 	case a.surplus != "":
 		return fate{outcomeUnknown, a.obj.Name, stepTTL, "its row is missing, probably because of the state_ttl"}
 	}

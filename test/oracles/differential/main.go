@@ -35,6 +35,7 @@ type options struct {
 	binary   string
 	archive  bool
 	grow     bool
+	trace    bool
 }
 
 // opener makes a case's streams and tables in a system, and returns what is known of its logs.
@@ -57,6 +58,7 @@ func main() {
 	flag.StringVar(&o.binary, "binary", "bin/millrace", "of these processes")
 	flag.BoolVar(&o.archive, "archive", false, "with -nodes: build a binary that moves records to an archive at once, and disturb the archive")
 	flag.BoolVar(&o.grow, "grow", false, "with -nodes: grow the cluster, give views random widths, and widen streams, tables and views between steps")
+	flag.BoolVar(&o.trace, "trace", false, "with -nodes: check TRACE for rows of each view, and for all records")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
@@ -75,7 +77,7 @@ func start(ctx context.Context, o *options) error {
 		return err
 	}
 	defer func() { _ = conn.Close(context.Background()) }()
-	s := &session{options: o, conn: conn, cover: newCoverage(), here: map[string]int{}, pg: map[string]int{}}
+	s := &session{options: o, conn: conn, cover: newCoverage(), here: map[string]int{}, pg: map[string]int{}, traces: map[string]int{}}
 	s.open = inMemory(s.cover)
 	if o.nodes > 0 {
 		p, err := startProcesses(ctx, o.binary, o.nodes, o.archive)
@@ -86,7 +88,7 @@ func start(ctx context.Context, o *options) error {
 		if o.grow {
 			p.growth = &growth{partitions: processPartitions, outcomes: map[string]int{}}
 		}
-		s.open = p.open
+		s.open, p.traces = p.open, o.trace
 	}
 	if o.replay != "" {
 		return s.again(ctx, o.replay)
@@ -158,6 +160,7 @@ type session struct {
 	answers     int
 	differences int
 	here, pg    map[string]int // refusals by their reason
+	traces      map[string]int // see outcome
 }
 
 // caseLimit is how long a case may take, besides making what differs smaller. A statement that hangs is a finding too, and needs its seed.
@@ -186,6 +189,9 @@ func (s *session) run(ctx context.Context) error {
 	s.progress(begun)
 	if s.nodes == 0 {
 		s.cover.print(os.Stdout, s.long)
+	}
+	if s.trace {
+		fmt.Println("traces:", s.traces)
 	}
 	s.refusals("refused by Millrace", s.here)
 	s.refusals("refused by PostgreSQL", s.pg)
@@ -223,6 +229,9 @@ func (s *session) one(ctx context.Context, seed uint64) error {
 		return err
 	}
 	s.cases++
+	for what, n := range out.traces {
+		s.traces[what] += n
+	}
 	s.queries += out.queries
 	s.answers += out.answers
 	s.refused += len(out.refusedHere) + len(out.refusedPG)

@@ -34,6 +34,7 @@ type processes struct {
 	clients map[*cluster.Node]*client.Client
 	any     *client.Client // goes on elsewhere when a node is lost
 	archive *fakes3.Server // nil: no tiered storage
+	traces  bool           // each case ends with a check of TRACE
 	growth  *growth        // nil: all objects have processPartitions
 }
 
@@ -70,7 +71,7 @@ func startProcesses(ctx context.Context, binary string, nodes int, archive bool)
 		}
 		addrs = append(addrs, n.Addr())
 	}
-	if why := p.AwaitHealthy(ctx, processReplicas, patience); why != "" {
+	if why := p.AwaitHealthy(ctx, min(nodes, processReplicas), patience); why != "" {
 		return nil, errors.Join(errors.New(why), p.stop())
 	}
 	if p.any, err = client.Dial(ctx, addrs, client.WithPatience(patience)); err != nil {

@@ -30,6 +30,7 @@ type outcome struct {
 	answers     int // compared
 	refusedHere map[string]string
 	refusedPG   map[string]string
+	traces      map[string]int // how many rows were traced, and how many records had each fate
 }
 
 // system runs a case's streams, tables and views.
@@ -72,7 +73,7 @@ type runner struct {
 
 // run runs a case in a system against PostgreSQL; with record, the answers go into the case. An error is of the run itself.
 func run(ctx context.Context, conn *pgconn.PgConn, c *Case, open opener, record bool) (*outcome, error) {
-	r := &runner{c: c, out: &outcome{refusedHere: map[string]string{}, refusedPG: map[string]string{}},
+	r := &runner{c: c, out: &outcome{refusedHere: map[string]string{}, refusedPG: map[string]string{}, traces: map[string]int{}},
 		gone: map[string]bool{}, shapes: map[string]*shape{}, answers: map[string]map[int][][]string{}}
 	r.o = &oracle{conn: conn, ctx: ctx}
 	var err error
@@ -84,6 +85,9 @@ func run(ctx context.Context, conn *pgconn.PgConn, c *Case, open opener, record 
 	}
 	if err == nil {
 		r.histories()
+	}
+	if d, ok := r.s.(*deployed); ok && err == nil && d.p.traces {
+		err = r.traces(d)
 	}
 	if err == nil && record {
 		c.expect(r)
