@@ -7,6 +7,7 @@ import (
 
 	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/internaltable"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
 
@@ -209,6 +210,9 @@ func newObject(w *workingState, cmd header, res *internalv1.CommandResult, kind 
 	res.ObjectId = id
 	w.changed = true
 	w.privileges.own(cmd.By, access.Relation, name)
+	if internaltable.IsReserved(name) {
+		withoutDefaults(w, cmd, name)
+	}
 	claimName(w, cmd, name, id)
 	return id, false, nil
 }

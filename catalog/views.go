@@ -70,6 +70,9 @@ func createView(w *workingState, cmd header, res *internalv1.CommandResult, c *i
 	if done {
 		return err
 	}
+	if c.Def.Alert.GetBuiltIn() {
+		withoutDefaults(w, cmd, c.Def.Name)
+	}
 	withholdDefaults(w.st, w.privileges, cmd, c.Def.Name, depgraph.InputsOf(c.Def)...)
 	if err := checkReads(w.st, viewKind(c.Def), c.Def.Name, nil, depgraph.InputsOf(c.Def)); err != nil {
 		return err

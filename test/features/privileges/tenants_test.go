@@ -111,6 +111,19 @@ func TestPolicyConditions(t *testing.T) {
 	ann.expect("DELETE FROM t WHERE 1 = 1 RETURNING 7", "7\n7")
 }
 
+// The cluster creates its own tables when it needs them, which can be after ALTER DEFAULT PRIVILEGES.
+func TestDefaultPrivilegesOmitInternalTables(t *testing.T) {
+	t.Parallel()
+	c := start(t)
+	ann := c.role("ann")
+	c.admin.do(`ALTER DEFAULT PRIVILEGES GRANT SELECT ON TABLES TO ann; CREATE TABLE open (a INT PRIMARY KEY, b INT UNIQUE); INSERT INTO open VALUES (1, 2);
+		CREATE STREAM jobs (a INT); CREATE QUEUE q ON jobs`)
+	ann.expect("SELECT b FROM open", "2")
+	if grants := c.admin.do("SHOW GRANTS"); strings.Contains("\n"+grants, "\n_") {
+		t.Errorf("an internal table has got default privileges:\n%s", grants)
+	}
+}
+
 func TestProtectionPrecedesDefaultPrivileges(t *testing.T) {
 	t.Parallel()
 	c := start(t)
