@@ -192,6 +192,13 @@ func (a *Analyzer) lookup(f *syntax.FromItem, e *env) (*tree.Rel, []scopeColumn,
 
 // scan reads an object that who asks may read.
 func (a *Analyzer) scan(f *syntax.FromItem, obj *sql.Object) (*tree.Rel, []scopeColumn, error) {
+	if whole := a.withAddedColumns(obj); whole != nil {
+		r, cols, err := a.scan(f, whole)
+		if err != nil {
+			return nil, nil, err
+		}
+		return r, slices.Delete(cols, len(obj.Columns), len(whole.Columns)), nil
+	}
 	s := &tree.ScanRel{Kind: plan.ScanStream, AsOf: a.asOf, Aborted: f.Aborted}
 	if f.Past != nil {
 		var err error

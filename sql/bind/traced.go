@@ -34,6 +34,17 @@ func (a *Analyzer) Trace(asOf uint64) Inputs {
 // tracing reports whether a scan that is bound now is one of Inputs.
 func (a *Analyzer) tracing() bool { return a.traced != nil && len(a.policies) == 0 }
 
+// withAddedColumns returns a traced stream or table with the columns that it has gained since a view's text was stored, or nil if there are none.
+// The text cannot name them, but a trace returns whole records.
+func (a *Analyzer) withAddedColumns(obj *sql.Object) *sql.Object {
+	if pinned, ok := a.catalog.(sql.PinnedCatalog); ok && a.tracing() && obj.Stream != nil {
+		if whole, ok := pinned.Catalog.Lookup(obj.Name); ok && whole.ID == obj.ID && len(whole.Columns) > len(obj.Columns) {
+			return whole
+		}
+	}
+	return nil
+}
+
 // ScanAll reads the stored rows of a view, and returns its columns. The role must be allowed to read all of them.
 func (a *Analyzer) ScanAll(obj *sql.Object) (*tree.Rel, []int, error) {
 	limits, err := sql.AllowPart(a.catalog, obj, access.Select, nil)

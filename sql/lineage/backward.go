@@ -36,15 +36,16 @@ func (s *Statement) traceRows(emit func(*record.Delta) error) error {
 		return err
 	}
 	found := &findings{}
-	if err := v.descend(selection{cols: pick(v.outs, v.identity()), rows: rows, exact: true}, found, ""); err != nil {
+	selected := selection{cols: pick(v.outs, v.identity()), rows: rows, exact: true}
+	if err := v.descend(selected, found, ""); err != nil {
 		return err
 	}
 	count, err := s.emitRecords(found.scans, emit)
 	for i := 0; i < len(found.checks) && err == nil; i++ {
 		err = found.checks[i]()
 	}
-	if count == 0 && s.limit != 0 && len(s.warnings) == 0 && v.obj.Kind == syntax.ObjectAlert {
-		s.warn("no records are behind the selected instances now; trace them AS OF the time in _fired_at")
+	if err == nil && count == 0 && len(s.warnings) == 0 {
+		err = v.warnOfNothing(selected)
 	}
 	return err
 }

@@ -26,6 +26,19 @@ func (v *view) warnOfGaps(s selection, merges bool) error {
 	return err
 }
 
+// warnOfNothing explains an empty trace, unless the selected rows need no records, like a count of 0.
+func (v *view) warnOfNothing(s selection) error {
+	if v.obj.Kind == syntax.ObjectAlert {
+		v.s.warn("no records are behind the selected instances now; trace them AS OF the time in _fired_at")
+		return nil
+	}
+	missing, _, err := v.unexplained(s)
+	if missing > 0 {
+		v.s.warn("the result is incomplete: the query of %q does not produce %d of the selected rows; run VERIFY VIEW %s", v.obj.Name, missing, syntax.NameText(v.obj.Name))
+	}
+	return err
+}
+
 // warnOfHiddenRows names the rows that the view has read, and that the statement cannot read.
 func (v *view) warnOfHiddenRows() {
 	v.each(v.root, func(r *tree.Rel) {

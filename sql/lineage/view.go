@@ -69,6 +69,7 @@ func (v *view) prepare(q *tree.Query) error {
 		v.asInstances(q)
 	}
 	a.View = tree.ViewOptions{StateTTL: v.def.StateTTL, Retention: v.def.Retention, Final: v.def.EmitFinal}
+	a.View.FinalOver = a.FinalOver(q)
 	if err := planner.Rewrite(&a.Analysis, q); err != nil {
 		return err
 	}
@@ -82,6 +83,10 @@ func (v *view) prepare(q *tree.Query) error {
 			if r.Kind, r.Join = tree.RelJoin, plan.JoinInner; r.Temporal.Outer {
 				r.Join = plan.JoinLeft
 			}
+		case r.Kind == tree.RelExtend:
+			v.nameColumns(r.Items)
+		case r.Kind == tree.RelOver:
+			r.Over.Final = false
 		case r.Kind == tree.RelMatch:
 			v.addBounds(r.Match)
 		}
@@ -120,6 +125,15 @@ func (v *view) asInstances(q *tree.Query) {
 			top := &tree.TopRel{Func: plan.RankRowNumber, Keys: tree.Unique(q.IDs()), Order: []tree.SortColumn{{ID: outs[i], Desc: true}}, Limit: 1}
 			q.Rel = &tree.Rel{Kind: tree.RelTopN, In: []*tree.Rel{q.Rel}, Top: top}
 			return
+		}
+	}
+}
+
+// nameColumns names the computed columns without a name after their expressions, for the details of TRACE ... TO.
+func (v *view) nameColumns(items []tree.Item) {
+	for _, it := range items {
+		if name := v.a.Cols.Of(it.ID).Name; name == "" || name == "?column?" {
+			v.a.Cols.Of(it.ID).Name = v.a.Text(it.Node)
 		}
 	}
 }

@@ -48,7 +48,7 @@ func (a *rewriter) push(r *tree.Rel, preds []*tree.Node) *tree.Rel {
 			have = tree.SetOf(r.Window.Keys)
 		}
 		down, stay := tree.Split(preds, have.Within)
-		r.In[0] = a.push(r.In[0], down)
+		r.In[0] = a.push(r.In[0], append(down, a.timesWithin(r.Window, stay)...))
 		return tree.Filter(r, stay...)
 	case tree.RelLate, tree.RelVolatile:
 		down, stay := tree.Split(preds, tree.SetOf(r.In[0].Outs()).Within)
