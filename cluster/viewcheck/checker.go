@@ -153,7 +153,7 @@ func (v *verification) unreadable() *Result {
 
 // investigate looks for the caveats that are too expensive to establish unless rows differ.
 func (v *verification) investigate(ctx context.Context) (err error) {
-	v.replanned = !hasCurrentPlan(v.c, v.view)
+	v.replanned = !HasCurrentPlan(v.c, v.view)
 	v.tied, err = v.findTies(ctx)
 	return err
 }

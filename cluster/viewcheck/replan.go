@@ -9,8 +9,8 @@ import (
 	"github.com/millrace/millrace/sql/compile"
 )
 
-// hasCurrentPlan reports whether a view's text would get its stored plan again. Otherwise the text may no longer mean what the view computes.
-func hasCurrentPlan(c *catalogcache.Snapshot, view *sql.Object) bool {
+// HasCurrentPlan reports whether a view's text would get its stored plan again. Otherwise the text may no longer mean what the view computes.
+func HasCurrentPlan(c *catalogcache.Snapshot, view *sql.Object) bool {
 	p, _, err := compile.Replan(view, c)
 	if err != nil {
 		return false

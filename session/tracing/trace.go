@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/reading"
 	"github.com/millrace/millrace/cluster/stats"
+	"github.com/millrace/millrace/cluster/viewcheck"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
@@ -127,6 +128,10 @@ func (s *snapshot) Query(p *plan.Plan, emit func(*record.Delta) error) error {
 		l.Late = new(atomic.Int64)
 	}
 	return s.Reader.Run(s.ctx, p, &l, emit)
+}
+
+func (s *snapshot) HasCurrentPlan(view *sql.Object) bool {
+	return viewcheck.HasCurrentPlan(s.Catalog.Snapshot(), view)
 }
 
 func (s *snapshot) Losses(view *sql.Object) []string {

@@ -54,6 +54,13 @@ func (s *Statement) traceRows(emit func(*record.Delta) error) error {
 func (v *view) descend(s selection, found *findings, surplus string) error {
 	d := descent{view: v, findings: found, surplus: cmp.Or(surplus, v.surplus), merges: new(bool)}
 	found.checks = append(found.checks, func() error { return v.warnOfGaps(s, *d.merges) })
+	tied, err := v.otherChoices(s)
+	if err == nil && len(tied.rows) > 0 {
+		err = d.because("it has all rows among which %q has broken a tie").cover(v.root, tied)
+	}
+	if err != nil {
+		return err
+	}
 	return d.trace(v.root, s)
 }
 

@@ -1,6 +1,7 @@
 package lineage
 
 import (
+	"maps"
 	"slices"
 	"strings"
 
@@ -61,9 +62,11 @@ func (s *Statement) followRecords(emit func(*record.Delta) error) error {
 	for _, r := range included {
 		f.of[numberOf(r)] = []fate{{outcome: outcomeIncluded, view: s.target.obj.Name}}
 	}
+	if err := s.warnOfDoubts(f); err != nil {
+		return err
+	}
 	out := record.NewDelta(Columns(s.st), 0)
 	for n, r := range rows {
-		s.warnOfLosses(f.of[n])
 		for _, x := range f.of[n] {
 			appendFate(out, r[:described], x)
 		}
@@ -78,18 +81,27 @@ func (s *Statement) followRecords(emit func(*record.Delta) error) error {
 	return emit(out)
 }
 
-// warnOfLosses warns if a step depends on other rows, some of which are gone.
-func (s *Statement) warnOfLosses(of []fate) {
-	for _, x := range of {
-		for _, v := range s.views {
-			if v.obj.Name != x.view || slices.Contains([]string{stepFilter, stepLateness, stepWindow, stepStart}, x.step) || x.outcome == outcomeIncluded {
-				continue
-			}
-			if losses := s.cluster.Losses(v.obj); len(losses) > 0 {
-				s.warn("the steps in %q may be wrong: %s", v.obj.Name, strings.Join(losses, ", and "))
+// warnOfDoubts warns of the views whose query may treat the records otherwise than the view has.
+func (s *Statement) warnOfDoubts(f *fates) error {
+	for _, id := range slices.Sorted(maps.Keys(s.views)) {
+		v := s.views[id]
+		if slices.ContainsFunc(slices.Concat(f.of...), func(x fate) bool { return x.view == v.obj.Name && x.outcome != outcomeIncluded }) {
+			if causes := v.doubts(); len(causes) > 0 {
+				s.warn("the steps in %q are those of its query over the present input: %s", v.obj.Name, strings.Join(causes, ", and "))
 			}
 		}
+		if len(f.reached[v]) == 0 && !slices.ContainsFunc(slices.Concat(f.of...), func(x fate) bool { return x.view == v.obj.Name }) {
+			continue
+		}
+		tied, err := v.otherChoices(everything)
+		if err != nil {
+			return err
+		}
+		if len(tied.rows) > 0 {
+			s.warn("the outcome may be wrong for records that tie with others: %q has broken %d ties otherwise than its query does", v.obj.Name, len(tied.rows))
+		}
 	}
+	return nil
 }
 
 func (s *Statement) warnOfNoRecords() {

@@ -183,7 +183,11 @@ func (d descent) cover(r *tree.Rel, s selection) error {
 			} else if len(below.cols) == 0 && !(edge{r, 1 - i}).optional() {
 				below = d.across(r, other)
 			}
-		case tree.RelRecursive, tree.RelTemporal, tree.RelAsOf:
+		case tree.RelAsOf:
+			if i == 1 {
+				below = s.below(r, 0).mapped(r.AsOf.Keys[0], r.AsOf.Keys[1])
+			}
+		case tree.RelRecursive, tree.RelTemporal:
 			if i > 0 || r.Kind == tree.RelRecursive {
 				below = everything
 			}

@@ -43,7 +43,11 @@ func (a ascent) fateAt(e edge) (_ fate, drops bool) {
 		if a.added[r] == stepTTL {
 			return a.dropped(stepTTL, "the state of its key has expired, because no record arrived for it within the state_ttl"), true
 		}
-		return a.dropped(a.filterStep(r), "%s is not true", a.conditions(r.Preds)), true
+		step := stepFilter
+		if groupingOf(r) != nil {
+			step = stepHaving
+		}
+		return a.dropped(step, "%s is not true", a.conditions(r.Preds)), true
 	case tree.RelWindow:
 		return a.dropped(stepLateness, "its window had closed when it arrived"), a.added[r] == ""
 	case tree.RelLate:
@@ -51,6 +55,9 @@ func (a ascent) fateAt(e edge) (_ fate, drops bool) {
 	case tree.RelUnnest:
 		return a.dropped(stepUnnest, "%s returns no rows for it", r.Unnest.Func), !r.Unnest.Outer
 	case tree.RelTopN:
+		if a.added[r] == stepJoin {
+			return a.dropped(stepJoin, "ASOF JOIN prefers another row with the same keys and time"), true
+		}
 		return a.outranked(r.Top), true
 	case tree.RelJoin, tree.RelTemporal, tree.RelAsOf:
 		if r.Kind == tree.RelJoin && (r.Join == plan.JoinAnti || r.Join == plan.JoinNotIn) {
@@ -59,17 +66,6 @@ func (a ascent) fateAt(e edge) (_ fate, drops bool) {
 		return a.noPartner(e), !edge{r, 1 - e.input}.optional()
 	}
 	return fate{}, false
-}
-
-func (a ascent) filterStep(r *tree.Rel) string {
-	in := r.In[0]
-	for in.Kind == tree.RelExtend || in.Kind == tree.RelFilter {
-		in = in.In[0]
-	}
-	if in.Kind == tree.RelAggregate {
-		return stepHaving
-	}
-	return stepFilter
 }
 
 func (a ascent) outranked(top *tree.TopRel) fate {
@@ -131,6 +127,8 @@ func (a ascent) notStored(number int) fate {
 		return fate{outcomePending, a.obj.Name, stepWatermark, "its row appears when the watermark has passed it"}
 	case a.current:
 		return fate{outcomeUnknown, a.obj.Name, stepJoin, "it was joined with a row that has changed since"}
+	case len(a.doubts())+len(a.filtered()) > 0:
+		return fate{outcomeUnknown, a.obj.Name, "", "the view has no row like the one that it produces with the input that can be read now"}
 	case a.surplus != "":
 		return fate{outcomeUnknown, a.obj.Name, stepTTL, "its row is missing, probably because of the state_ttl"}
 	}

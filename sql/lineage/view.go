@@ -3,6 +3,7 @@ package lineage
 import (
 	"slices"
 
+	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql"
@@ -31,6 +32,7 @@ type view struct {
 	ttl     map[*tree.Node]bool // the conditions that state_ttl adds to joins
 	bounds  map[*tree.MatchRel][2]int
 	surplus string // why every trace of the view is a superset; empty if it is not
+	chooses bool   // it may break ties otherwise than the view; see fixTies
 	current bool   // a temporal join reads the current rows instead of those at each record's arrival
 }
 
@@ -49,6 +51,9 @@ func (s *Statement) bindView(obj *sql.Object) (*view, error) {
 	if err == nil {
 		v.def = def
 		err = v.prepare(q)
+	}
+	if fault.KindOf(err) == fault.Denied {
+		return nil, err
 	}
 	if err != nil {
 		return nil, bind.ViewError(s.st.Src, s.st.Relation().NameAt, obj.Name, err)
@@ -150,27 +155,6 @@ func (v *view) addBounds(m *tree.MatchRel) {
 	v.bounds[m] = ids
 }
 
-// fixTies makes the order of each top-N total. The operator breaks ties by the columns that pass through it, and the plans of a trace pass others than
-// the view's. Without this they could choose another row than the view, and than each other.
-func (v *view) fixTies() {
-	identifies := tree.IDSet{}
-	v.each(v.root, func(r *tree.Rel) {
-		if v.inputs.Of(r) != nil {
-			identifies.AddAll(v.scanIdentity(r))
-		}
-	})
-	v.each(v.root, func(r *tree.Rel) {
-		if r.Kind != tree.RelTopN || r.Top.Func != plan.RankRowNumber {
-			return
-		}
-		top := *r.Top
-		for _, id := range tree.Unique(slices.Concat(top.Row, slices.DeleteFunc(slices.Clone(r.In[0].Outs()), func(id int) bool { return !identifies[id] }))) {
-			top.Order = tree.ThenBy(top.Order, []tree.SortColumn{{ID: id}})
-		}
-		r.Top = &top
-	})
-}
-
 // withholds reports whether the view's query can have rows that the view does not have yet.
 func (v *view) withholds() bool {
 	waits := v.def.EmitFinal || v.obj.Kind == syntax.ObjectAlert
@@ -184,11 +168,22 @@ func (v *view) identity() []int {
 	if len(v.obj.Key) > 0 && v.obj.Kind != syntax.ObjectAlert {
 		return v.obj.Key
 	}
+	if g := groupingOf(v.root); g != nil && g.Global {
+		return nil
+	}
 	out := make([]int, len(v.outs))
 	for i := range out {
 		out[i] = i
 	}
 	return out
+}
+
+// groupingOf returns the grouping whose rows r filters and extends, or nil.
+func groupingOf(r *tree.Rel) *tree.AggregateRel {
+	for r.Kind == tree.RelExtend || r.Kind == tree.RelFilter {
+		r = r.In[0]
+	}
+	return r.Agg
 }
 
 // scanIdentity returns the columns that tell the rows of an input apart.

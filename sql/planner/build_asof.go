@@ -21,7 +21,9 @@ func (p *planner) asOfJoin(r *tree.Rel, need tree.IDSet) *stream {
 	p.place(j, sides)
 	l, m := j.left, j.right
 	p.narrow(l, j.need[0])
-	p.narrow(m, j.need[1])
+	if p.narrow(m, j.need[1]); p.a.AsView {
+		a.Row = m.columnsOf(j.need[1])
+	}
 	op := &plan.AsOfJoin{
 		LeftKeys: l.positions(a.Keys[0]), RightKeys: m.positions(a.Keys[1]), LeftTime: l.at(a.Time[0]), RightTime: m.at(a.Time[1]),
 		Forward: a.Forward, Strict: a.Strict, Outer: r.Join == plan.JoinLeft,

@@ -154,6 +154,7 @@ type AsOfRel struct {
 	Keys            [2][]int
 	Time            [2]int
 	Forward, Strict bool
+	Row             []int // the right columns, as in TopRel
 }
 
 // BranchesRel is UNION, INTERSECT or EXCEPT: Cols[i] is column From[b][i] of branch b.

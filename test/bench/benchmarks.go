@@ -72,6 +72,8 @@ var benchmarks = []benchmark{
 		dir: "test/oracles/spatial", presets: "-bench Geofence -benchtime 3x"},
 	{name: "pruning", summary: "queries for the same rows, before and after a stream grows tenfold; -records",
 		dir: "test/features/pruning", presets: "-bench Pruning -benchtime 5x -records 500000"},
+	{name: "trace", summary: "TRACE of one group among 20 million sealed records, beside the ad hoc queries for it; three minutes; -records",
+		dir: "test/features/trace", presets: "-bench Trace -benchtime 1x -records 20000000"},
 	{name: "tiering", summary: "2 GB through three nodes with a slow archive; -tiering.mib",
 		dir: "test/features/tiering", presets: "-bench Tiered -benchtime 1x -tiering.mib 2000"},
 	{name: "subscribers", summary: "the latency and memory of server-sent events; -subscribers, -rate, -seconds, -policy",

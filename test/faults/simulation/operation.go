@@ -21,7 +21,7 @@ type operation struct {
 var operations = slices.Concat(
 	relationOperations, rowOperations, columnOperations, conversionOperations, constraintOperations, viewOperations, pauseOperations, policyOperations, objectOperations,
 	sinkOperations, queueOperations, metricOperations, sourceOperations, readerOperations, kafkaOperations, backupOperations, erasureOperations, httpOperations,
-	projectOperations, clusterOperations, membershipOperations, diskOperations, upgradeOperations, strictOperations, verifyOperations,
+	projectOperations, clusterOperations, membershipOperations, diskOperations, upgradeOperations, strictOperations, verifyOperations, traceOperations,
 )
 
 func findOperation(name string) *operation {
