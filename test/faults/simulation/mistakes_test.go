@@ -25,13 +25,13 @@ type plantedMistake struct {
 
 var plantedMistakes = []plantedMistake{
 	{
-		name: "a strict read ignores prepared transactions", file: "partition/replica/horizon.go",
-		from: "if x.bound != 0 {", to: "if x.bound != 0 && !MISTAKE {",
+		name: "a strict read skips its round", file: "session/txn/strict.go",
+		from: "case !rd.Strict ||", to: "case !rd.Strict || MISTAKE ||",
 		workload: "strict", caught: []string{"rows"},
 	},
 	{
-		name: "a strict read does not wait for the markers of Kafka transactions", file: "cluster/horizon/finder.go",
-		from: "!kafkaOpen || awaited {", to: "!kafkaOpen || awaited || MISTAKE {",
+		name: "a strict read continues after a failed round", file: "cluster/horizon/finder.go",
+		from: "if h != nil {", to: "if h != nil || MISTAKE {",
 		workload: "strict", caught: []string{"rows"},
 	},
 	{

@@ -11,7 +11,7 @@ var strictOperations = []operation{
 	{
 		name: "read-strictly", weight: 5, run: readStrictly,
 		draw: func(g *generator) string {
-			return fmt.Sprintf("into=%s how=%s", g.pick(table, stream), oneOf(g, "insert", "transaction"))
+			return fmt.Sprintf("into=%s rows=%d", g.pick(table, stream), 1+g.IntN(4))
 		},
 	},
 }
@@ -90,15 +90,15 @@ func readStrictly(w *world, s Step) {
 	readers := w.strictReaders()
 	defer closeAll(readers)
 	defer w.disturb(nil)()
-	for i, r := range w.newRows(o, 5) {
-		c := w.open()
-		err := c.writeRow(s.text("how"), w.qualified(o), r)
+	for i := range 5 {
+		c, rows := w.open(), w.newRows(o, s.number("rows"))
+		_, err := c.exec("BEGIN; " + insertStatement(w.qualified(o), rows) + "; COMMIT")
 		if w.tolerate(err); err != nil {
 			c.close()
-			w.resolveRows(o, []row{r})
+			w.resolveRows(o, rows)
 			continue
 		}
-		o.rows = append(slices.Clone(o.rows), r)
+		o.rows = slices.Concat(o.rows, rows)
 		w.checkStrictly(readers, o)
 		if c.noteTick() != nil {
 			w.settle()

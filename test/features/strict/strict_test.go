@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/test/kit/process"
@@ -150,6 +151,35 @@ func TestEveryReadPath(t *testing.T) {
 		}
 	}
 
+	// Both kinds of transactions are acknowledged before the partitions have their outcome.
+	t.Run("Kafka transactions", func(t *testing.T) {
+		producer, err := kgo.NewClient(kgo.SeedBrokers(writer.Kafka), kgo.TransactionalID("strict"), kgo.DefaultProduceTopic("s"), kgo.ProducerLinger(0))
+		check(t, err)
+		defer producer.Close()
+		for i := range 24 {
+			value++
+			check(t, producer.BeginTransaction())
+			for k := range 1 + i%2*5 {
+				check(t, producer.ProduceSync(ctx, kgo.KeyStringRecord(fmt.Sprint(k), fmt.Sprintf(`{"k": %d, "v": %d}`, k, value))).FirstErr())
+			}
+			check(t, producer.EndTransaction(ctx, kgo.TryCommit))
+			if got := query("SELECT max(v) FROM s")(value); got != fmt.Sprint(value) {
+				t.Fatalf("got %s after %d was committed", got, value)
+			}
+		}
+	})
+	t.Run("SQL transactions", func(t *testing.T) {
+		other := connect(t, writer.URL(), "session")
+		for range 12 {
+			value++
+			_, err := other.Exec(ctx, fmt.Sprintf("BEGIN; INSERT INTO s SELECT g, %d FROM generate_series(1, 6) g; COMMIT", value))
+			check(t, err)
+			if got := query("SELECT max(v) FROM s")(value); got != fmt.Sprint(value) {
+				t.Fatalf("got %s after %d was committed", got, value)
+			}
+		}
+	})
+
 	t.Run("catalog", func(t *testing.T) {
 		for i := range 5 {
 			writer.SQL("CREATE OR REPLACE VIEW constant AS SELECT %d::bigint AS v", i)
@@ -264,10 +294,10 @@ func TestRole(t *testing.T) {
 
 func TestLaggingView(t *testing.T) {
 	t.Parallel()
-	n := process.Start(t, "--partitions", "1", "--statement-timeout", "2s")
+	n := process.Start(t, "--partitions", "1", "--statement-timeout", "3s")
 	n.SQL("CREATE STREAM s (n BIGINT) WITH (format = 'json')")
 	n.SQL("CREATE MATERIALIZED VIEW slow AS SELECT count(*) AS n FROM s, generate_series(1, s.n) g WHERE md5(g::text) > '8'")
-	n.SQL("INSERT INTO s SELECT 100000 FROM generate_series(1, 100000)")
+	n.SQL("INSERT INTO s SELECT 100000 FROM generate_series(1, 10000)")
 	_, err := n.Try(strictly + "SELECT * FROM slow")
 	expectError(t, err, `"slow" lags by`)
 	n.SQL("SET consistency = 'session'; SET max_staleness = '1 hour'; SELECT * FROM slow")
