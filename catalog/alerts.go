@@ -59,6 +59,9 @@ func checkNotify(st *internalv1.ClusterState, alert string, def *internalv1.Aler
 	if proto.Size(def) > maxAlertText {
 		return fault.New(fault.TooLarge, "the options of alert %q have %d bytes, but the limit is %d", alert, proto.Size(def), maxAlertText)
 	}
+	if def.Prometheus && def.Records > 0 {
+		return fault.SQL(fault.Unsupported, "0A000", "alert %q comes from Prometheus rules, whose instances cannot be traced; omit the option records", alert)
+	}
 	for _, name := range def.Notify {
 		if receiverIndex(st.Receivers, name) < 0 {
 			return fault.SQL(fault.NotFound, sqlNoObject, "receiver %q does not exist; create it with CREATE RECEIVER, or list the receivers with SHOW RECEIVERS", OneLine(name))
@@ -97,6 +100,9 @@ func alterAlert(w *workingState, res *internalv1.CommandResult, c *internalv1.Al
 	}
 	if c.Summary != nil {
 		def.Summary = *c.Summary
+	}
+	if c.Records != nil {
+		def.Records = *c.Records
 	}
 	if err := checkNotify(w.st, c.Name, def); err != nil {
 		return err

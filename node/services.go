@@ -40,6 +40,7 @@ func (n *Node) composeServices() {
 	n.alerts = alerts.New(alerts.Deps{
 		Self: n.id, Started: n.started, Applied: &n.applied, Startup: n.views, Tables: &n.tables, Follower: n.follower, Clock: n.host, Now: n.now,
 		Network: n.cfg.Env.network(), Chores: &n.chores, Metrics: n.metrics, Tracer: n.tracer, Log: n.log, ExternalLabels: n.cfg.externalLabels(),
+		SQL: n.sessions, Scope: n.scope,
 	})
 	n.replacer = replacer.New(replacer.Deps{Applied: &n.applied, Coord: n.coord, Stats: n.stats, Sinks: n.sinks, Rows: n.gateway, Log: n.log, StatementTimeout: n.cfg.StatementTimeout})
 	n.eventTimes = eventtimes.New(eventtimes.Deps{Applied: &n.applied, Coord: n.coord, Logs: n.gateway, Log: n.log})

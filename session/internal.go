@@ -50,6 +50,37 @@ func (srv *Server) QueryAsNode(ctx context.Context, seen ids.Tick, query string,
 	return err
 }
 
+// QueryAs runs a statement in the background, with the privileges and policies of a role, at a tick no older than seen.
+func (srv *Server) QueryAs(ctx context.Context, who access.Identity, seen ids.Tick, text string, rows func(*record.Delta), notice func(string)) error {
+	s, err := Resume(srv, who, seen, nil)
+	if err != nil {
+		return err
+	}
+	defer s.Abandon()
+	s.names.Path = []string{syntax.PublicSchema} // a schema with the role's name must not hide a relation
+	parsed, err := s.ParseRequest(text)
+	if err != nil {
+		return err
+	}
+	if len(parsed) != 1 {
+		return fault.New(fault.Internal, "expected one statement, got %d", len(parsed))
+	}
+	_, err = s.Do(ctx, parsed[0], noticeOutput{result.Rows(rows), notice})
+	return err
+}
+
+// noticeOutput passes the notices of a statement to a function.
+type noticeOutput struct {
+	result.Output
+	notice func(string)
+}
+
+// Notice implements result.Output.
+func (o noticeOutput) Notice(_, message string) error {
+	o.notice(message)
+	return nil
+}
+
 // AppendRecords appends records to a stream or table, in order. The caller has checked the privileges.
 func (s *Session) AppendRecords(ctx context.Context, stream string, records []*millracev1.Record) error {
 	return s.writer.AppendRecords(ctx, stream, records)

@@ -272,7 +272,7 @@ func (c *Snapshot) object(v *internalv1.ViewDef, prev *Snapshot) (*sql.Object, e
 	o.Columns, o.DependsOn = SchemaOf(v.Columns), v.DependsOn
 	if v.Alert != nil {
 		o.Kind = syntax.ObjectAlert
-		o.Alert = &syntax.AlertSettings{NotifyAll: v.Alert.NotifyAll, Notify: v.Alert.Notify, Severity: v.Alert.Severity, Summary: v.Alert.Summary}
+		o.Alert = AlertSettings(v.Alert)
 	}
 	if v.Table != 0 {
 		o.Kind, o.Columns = syntax.ObjectTable, SchemaOf(v.Columns)
@@ -391,3 +391,8 @@ func (c *Snapshot) IsTemporary(o *sql.Object) bool {
 
 // UserType implements sql.TypeCatalog for stored texts, which have the full names.
 func (c *Snapshot) UserType(name string) *syntax.UserType { return c.Types[name] }
+
+// AlertSettings returns the options of an alert that ALTER ALERT can change.
+func AlertSettings(a *internalv1.AlertDef) *syntax.AlertSettings {
+	return &syntax.AlertSettings{NotifyAll: a.NotifyAll, Notify: a.Notify, Severity: a.Severity, Summary: a.Summary, Records: int(a.Records)}
+}

@@ -19,6 +19,7 @@ import (
 	"github.com/millrace/millrace/service/notify"
 	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/define"
+	"github.com/millrace/millrace/sql/deparse"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -133,7 +134,8 @@ type alertFollower struct {
 	values   []int
 	summary  []syntax.TemplatePart
 	silences []alertSilence
-	state    int // index of the column _state, which the timestamps follow
+	selector *deparse.RowSelector // nil unless notifications contain records
+	state    int                  // index of the column _state, which the timestamps follow
 
 	all     map[string]*notify.Instance
 	count   int64           // all rows, including those beyond notify.MaxRows
@@ -158,6 +160,9 @@ func newAlertFollower(r *alertRows, def alertDefinition, keep alertKeeper, rest 
 	f.state = columns.Index(plan.ColState)
 	if f.state < 0 || f.state+len(plan.AlertColumns) > len(columns) {
 		return nil, fault.New(fault.Internal, "alert %q has no state", def.view.Name)
+	}
+	if def.view.Alert.Records > 0 {
+		f.selector = deparse.SelectorOf(def.object)
 	}
 	label := map[int]bool{}
 	for _, name := range def.view.Alert.Labels {
@@ -257,7 +262,7 @@ func (f *alertFollower) wait(tick ids.Tick) error {
 func (f *alertFollower) alert() *notify.Alert {
 	alert := &notify.Alert{
 		Name: f.def.view.Name, Severity: f.def.view.Alert.Severity, URL: f.def.url, Home: f.def.home, Prometheus: f.def.view.Alert.Prometheus,
-		Instances: maps.Clone(f.all), More: int(f.count) - len(f.all),
+		Instances: maps.Clone(f.all), More: int(f.count) - len(f.all), Records: int(f.def.view.Alert.Records),
 	}
 	if f.incomplete != nil {
 		alert.Incomplete, alert.Instances[f.incomplete.Key] = true, f.incomplete
@@ -287,6 +292,7 @@ func (f *alertFollower) instance(d *record.Delta, i int) *notify.Instance {
 	out.Key = notify.MakeKey(out.Labels)
 	out.State = notify.State(record.AppendText(nil, &d.Cols[f.state], i))
 	out.Fired, out.Resolved = at(f.state+2), at(f.state+3)
+	out.Condition, out.Traceable = f.selector.Condition(d.Cols, i)
 	var summary strings.Builder
 	for _, p := range f.summary {
 		if c := f.def.object.Columns.Index(p.Column); p.Column != "" && c >= 0 {

@@ -19,6 +19,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/internaltable"
+	"github.com/millrace/millrace/internal/lifetime"
 	"github.com/millrace/millrace/internal/network"
 	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/internal/version"
@@ -58,6 +59,8 @@ type Deps struct {
 	Startup  Startup
 	Tables   *systable.Store
 	Follower *subscribe.Follower
+	SQL      Querier // traces the records that notifications contain
+	Scope    *lifetime.Scope
 	Clock    Clock
 	Now      func() time.Time // the time by which silences expire
 	Network  network.Network  // reaches the receivers
@@ -75,6 +78,8 @@ type Service struct {
 	wake   chan struct{} // buffered: there is a new catalog
 	lanes  atomic.Int64  // lanes started so far, for unique owner names
 
+	tracing chan struct{} // buffered: one element for each running TRACE
+
 	historySwept atomic.Int64 // when old episodes were last deleted, in microseconds since the Unix epoch
 
 	alerts  map[string]*alertTask // by name; used only by Run
@@ -85,6 +90,7 @@ type Service struct {
 type alertTask struct {
 	rows    *alertRows
 	history *alertHistory
+	records *alertRecords
 	def     alertDefinition
 	ended   bool
 	all     sync.WaitGroup
@@ -104,7 +110,10 @@ type laneTask struct {
 
 // New returns a Service that delivers nothing until Run is called.
 func New(d Deps) *Service {
-	return &Service{Deps: d, client: notify.NewClient(d.Network, "Millrace/"+version.Number), wake: make(chan struct{}, 1), alerts: map[string]*alertTask{}}
+	return &Service{
+		Deps: d, client: notify.NewClient(d.Network, "Millrace/"+version.Number), wake: make(chan struct{}, 1), tracing: make(chan struct{}, tracesAtOnce),
+		alerts: map[string]*alertTask{},
+	}
 }
 
 // Configure signals a new catalog. It does not block.
@@ -172,6 +181,7 @@ func (t *Service) reconcile(ctx context.Context, c *catalogcache.Snapshot) {
 		}
 		there[v.Name] = true
 		a := t.task(ctx, v.Name)
+		a.records.expire()
 		t.follow(a, t.definition(c, v))
 		t.runLanes(a, c, func(r *internalv1.ReceiverDef) bool {
 			return v.Alert.NotifyAll || slices.Contains(v.Alert.Notify, r.Name)
@@ -200,6 +210,7 @@ func (t *Service) task(ctx context.Context, name string) *alertTask {
 	a := t.alerts[name]
 	if a == nil {
 		a = &alertTask{rows: newAlertRows(t, name), history: newAlertHistory(t, name), lanes: map[string]*laneTask{}}
+		a.records = newAlertRecords(t.traceAsOwner(&a.all), func() uint64 { return t.Applied.Snapshot().State.Index })
 		a.ctx, a.stop = context.WithCancel(ctx)
 		a.all.Go(func() { a.history.run(a.ctx) })
 		t.alerts[name] = a
@@ -305,7 +316,7 @@ func (t *Service) lane(a *alertTask, c *catalogcache.Snapshot, r *internalv1.Rec
 	lane := &notify.Lane{
 		Name:     c.State.ClusterId + "/" + name + "/" + e.ID,
 		Owner:    fmt.Sprintf("%s/%d/%d", t.Self, t.Started.UnixNano(), t.lanes.Add(1)),
-		Endpoint: e, Rows: a.rows, Poster: t.client, Report: t.report, Time: t.Now,
+		Endpoint: e, Rows: a.rows, Attacher: a.records, Poster: t.client, Report: t.report, Time: t.Now,
 		Store: &tableStore{svc: t, alert: name, receiver: r.Name, endpoint: e.ID},
 	}
 	task := &laneTask{receiver: r, done: make(chan struct{})}

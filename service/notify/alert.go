@@ -47,6 +47,9 @@ type Instance struct {
 	Tick     uint64    // that the row has changed in; 0: that isn't known
 
 	ValueRunes int // if not 0, the length at which its Values are cut
+
+	Condition string // selects the instance in a TRACE, if Traceable is set
+	Traceable bool
 }
 
 // Alert is an alert with its rows as of a tick.
@@ -55,6 +58,7 @@ type Alert struct {
 	Severity  string // info, warning or critical
 	URL       string // page that shows the alert; empty: none
 	Home      string // page that shows the cluster; empty: none
+	Records   int    // how many input records to attach to each instance that begins to fire
 	Instances map[string]*Instance
 	More      int       // rows besides, beyond MaxRows
 	At        time.Time // the tick

@@ -40,6 +40,9 @@ func alertmanagerRequests(e *Endpoint, n *Notice) []Request {
 		if i.State == Firing {
 			a.EndsAt = n.At.Add(firingLasts).UTC()
 		}
+		if i.Attachment != nil {
+			a.Annotations[attachmentField] = i.Attachment.text()
+		}
 		a.StartsAt = earlier(a.StartsAt, a.EndsAt) // else it is refused
 		if batch = append(batch, a); len(batch) == batchAtMost {
 			flush()

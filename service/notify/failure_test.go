@@ -34,7 +34,7 @@ func rejecting(t *testing.T, kind string, rejects func(body string) bool, do fun
 			bodies += string(r.Body)
 			return Answer{Status: 200}
 		}
-		lane := &Lane{Name: "test", Owner: "one", Endpoint: Endpoint{Receiver: Receiver{Name: "ops", Type: kind}}, Rows: s, Store: remembering{sure{s.world}}, Poster: s}
+		lane := &Lane{Name: "test", Owner: "one", Endpoint: Endpoint{Receiver: Receiver{Name: "ops", Type: kind}}, Rows: s, Attacher: secretRecords{}, Store: remembering{sure{s.world}}, Poster: s}
 		ctx, stop := context.WithCancel(t.Context())
 		var running sync.WaitGroup
 		running.Go(func() { lane.Run(ctx) })

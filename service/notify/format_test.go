@@ -15,10 +15,10 @@ import (
 
 // TestFormats shows what each receiver is sent, in testdata/formats; -rewrite writes it anew.
 //
-//	requests type=T [url=U] [secret=S] [routing_key=K] [severity=S] [many=N]
+//	requests type=T [url=U] [secret=S] [routing_key=K] [severity=S] [many=N] [records]
 //	firing|resolved|still LABELS VALUES SUMMARY
 //
-// many adds N more instances that fire.
+// many adds N more instances that fire. records attaches two records to the first change.
 func TestFormats(t *testing.T) {
 	datadriven.RunTest(t, "testdata/formats", func(t *testing.T, d *datadriven.TestData) string {
 		r := Receiver{Name: "ops", Type: Webhook, Options: map[string]string{}}
@@ -33,11 +33,15 @@ func TestFormats(t *testing.T) {
 				severity = arg.Vals[0]
 			case "many":
 				d.ScanArgs(t, "many", &many)
+			case "records":
 			default:
 				r.Options[arg.Key] = arg.Vals[0]
 			}
 		}
 		n := noticeOf(t, d.Input, severity, many)
+		if d.HasArg("records") {
+			n.Changes[0].Attachment = attachmentOf(`{"host": "a"}`, `{"ms": 9007199254740993, "page": "<!channel>\n*x*"}`)
+		}
 		endpoint := r.Endpoints()[0]
 		return shown(t, endpoint.Requests(n))
 	})

@@ -3,9 +3,11 @@ package notify
 import (
 	"context"
 	"errors"
+	"fmt"
 	"hash/fnv"
 	"maps"
 	"math/rand/v2"
+	"net/http"
 	"slices"
 	"time"
 
@@ -61,6 +63,7 @@ type Lane struct {
 	Owner    string // a name that no other lane ever has
 	Endpoint Endpoint
 	Rows     Rows
+	Attacher Attacher // may be nil if no alert asks for records
 	Store    Store
 	Poster   Poster
 	Report   func(Result)     // called after each request; may be nil
@@ -223,8 +226,6 @@ func (l *Lane) forget(ctx context.Context) (next time.Time, done bool) {
 
 // send claims the message, posts what of it is still true, and notes it as done.
 func (l *Lane) send(ctx context.Context, a *Alert) {
-	ctx, finish := lingering(ctx)
-	defer finish()
 	l.told.At = max(l.told.At, a.At.UnixMicro())
 	l.told.Severity, l.told.Prometheus = a.Severity, a.Prometheus
 	if l.told.prune(a); l.told.Sending == nil {
@@ -233,6 +234,11 @@ func (l *Lane) send(ctx context.Context, a *Alert) {
 	}
 	m, claimed := l.told.Sending, time.Time{}
 	notice := l.told.notice(l.Name, m, a, time.Now())
+	if l.attach(ctx, notice); a.Records > 0 && ctx.Err() != nil { // the next lane sends the message, with its records
+		return
+	}
+	ctx, finish := lingering(ctx)
+	defer finish()
 	refused := map[string]Answer{} // by Endpoint.scope
 	for _, r := range l.Endpoint.Requests(notice) {
 		if l.taken[r.Key] {
@@ -247,7 +253,7 @@ func (l *Lane) send(ctx context.Context, a *Alert) {
 				return
 			}
 		}
-		switch answer := l.post(ctx, r, claimed.Add(claimLasts), notice.ticks()); answer.Outcome {
+		switch answer := l.post(ctx, r, claimed.Add(claimLasts), notice); answer.Outcome {
 		case Refused:
 			refused[l.Endpoint.scope(r)] = answer
 		case Away, Unknown:
@@ -285,8 +291,8 @@ func lingering(ctx context.Context) (out context.Context, finish func()) {
 }
 
 // post sends a request of a claimed message. After Away or Unknown the rest of the message must wait.
-func (l *Lane) post(ctx context.Context, r Request, end time.Time, ticks []uint64) Answer {
-	answer := l.try(ctx, r, end, ticks)
+func (l *Lane) post(ctx context.Context, r Request, end time.Time, n *Notice) Answer {
+	answer := l.try(ctx, r, end, n.ticks(), n.hasRecords())
 	if l.doubt && answer.Status == httpUnprocessable {
 		answer.Outcome = Taken // it knows the key, from when the message had more in it
 		l.failed("")
@@ -314,11 +320,14 @@ func (l *Lane) post(ctx context.Context, r Request, end time.Time, ticks []uint6
 // httpUnprocessable is how receivers answer a key that they know when the rest isn't what it was.
 const httpUnprocessable = 422
 
-func (l *Lane) try(ctx context.Context, r Request, end time.Time, ticks []uint64) Answer {
+func (l *Lane) try(ctx context.Context, r Request, end time.Time, ticks []uint64, hasRecords bool) Answer {
 	begun := time.Now()
 	ctx, cancel := context.WithDeadline(ctx, end)
 	defer cancel()
 	answer := l.Poster.Post(ctx, r)
+	if hasRecords && answer.Status >= http.StatusBadRequest { // the text is stored and logged
+		answer.Text = fmt.Sprintf("HTTP %d (the response is not shown, because it could quote the attached records)", answer.Status)
+	}
 	l.told.Tried = time.Now().UnixMicro()
 	l.failed(answer.Text)
 	if l.Report != nil {
@@ -368,9 +377,14 @@ func (l *Lane) repeatWhenDue(ctx context.Context, a *Alert, now time.Time) time.
 		l.repeat = time.Time{}
 		return time.Time{}
 	}
-	end := now.Add(claimLasts)
-	for _, r := range l.Endpoint.Requests(notice) {
-		answer := l.try(ctx, r, end, nil)
+	l.attach(ctx, notice) // a repetition replaces the annotations
+	end := time.Now().Add(claimLasts)
+	for requests := l.Endpoint.Requests(notice); len(requests) > 0; {
+		answer := l.try(ctx, requests[0], end, nil, notice.hasRecords())
+		if requests = requests[1:]; answer.Outcome == Refused && notice.hasRecords() { // otherwise the instances would expire
+			notice.dropRecords()
+			requests = l.Endpoint.Requests(notice)
+		}
 		if answer.Outcome == Away || answer.Outcome == Unknown {
 			l.backOff(answer.After)
 			return l.after

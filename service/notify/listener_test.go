@@ -152,7 +152,7 @@ func (p *pager) hear(r Request) {
 	if p.open[ev.DedupKey] != "" {
 		return // it knows
 	}
-	host := ev.Payload.Details["host"]
+	host := ev.Payload.Details["host"].(string)
 	if !p.turn(host, true) {
 		p.wrong("a second incident for %s", host)
 	}

@@ -16,12 +16,12 @@ type pagerDutyEvent struct {
 }
 
 type pagerDutyPayload struct {
-	Summary   string            `json:"summary"` // 1024 characters at most
-	Source    string            `json:"source"`
-	Severity  string            `json:"severity"` // critical, error, warning or info
-	Timestamp time.Time         `json:"timestamp"`
-	Class     string            `json:"class,omitempty"`
-	Details   map[string]string `json:"custom_details,omitempty"`
+	Summary   string         `json:"summary"` // 1024 characters at most
+	Source    string         `json:"source"`
+	Severity  string         `json:"severity"` // critical, error, warning or info
+	Timestamp time.Time      `json:"timestamp"`
+	Class     string         `json:"class,omitempty"`
+	Details   map[string]any `json:"custom_details,omitempty"`
 }
 
 // pagerDutyRequests open and close an incident for each instance by name, and one for all that are only counted.
@@ -47,10 +47,16 @@ func pagerDutyRequests(e *Endpoint, n *Notice) []Request {
 			continue
 		}
 		p := n.pagerDutyPayload(n.Alert.line(i.Instance), n.Alert.labels(i.Instance)["severity"])
-		p.Timestamp, p.Details = i.Fired.UTC(), i.annotations()
+		p.Timestamp, p.Details = i.Fired.UTC(), map[string]any{}
+		for name, value := range i.annotations() {
+			p.Details[name] = value
+		}
 		delete(p.Details, "summary")
 		for name, value := range n.Alert.labels(i.Instance) {
 			p.Details[name] = value
+		}
+		if i.Attachment != nil {
+			p.Details[attachmentField] = i.Attachment
 		}
 		event(i.Incident, p)
 	}

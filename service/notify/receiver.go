@@ -81,6 +81,8 @@ type Change struct {
 	*Instance
 	Incident string // the name that it is told under
 	Counted  bool   // it shares that with others, as there were too many for each to have its own
+
+	Attachment *Attachment // nil unless it fires and the alert asks for records
 }
 
 // ticks are those in which the changes have come, each once.

@@ -17,6 +17,9 @@ var slackEscape = strings.NewReplacer("&", "&amp;", "<", "&lt;", ">", "&gt;")
 // slackRunes bounds a line; Slack cuts messages of more than 40,000 characters.
 const slackRunes = 600
 
+// slackAttachmentBytes bounds the attached records of a message, so that it stays below that limit with maxNamed lines.
+const slackAttachmentBytes = 7000
+
 // slackRequest is a line for each change, what begins first.
 func slackRequest(e *Endpoint, n *Notice) Request {
 	var text strings.Builder
@@ -26,6 +29,16 @@ func slackRequest(e *Endpoint, n *Notice) Request {
 		}
 		text.WriteString(slackEscape.Replace(cut(fmt.Sprintf(format, args...), slackRunes)))
 	}
+	room, omitted := slackAttachmentBytes, 0
+	attach := func(a *Attachment) {
+		for _, s := range a.lines() {
+			if room -= len(slackEscape.Replace(cut(s, slackRunes))); room < 0 {
+				omitted++
+				return
+			}
+			line("    %s", s)
+		}
+	}
 	more := map[State]int{}
 	for at, i := range n.Changes {
 		switch {
@@ -33,6 +46,9 @@ func slackRequest(e *Endpoint, n *Notice) Request {
 			more[i.State]++
 		case i.State == Firing:
 			line("FIRING (%s) %s", n.Alert.labels(i.Instance)["severity"], n.Alert.line(i.Instance))
+			if i.Attachment != nil {
+				attach(i.Attachment)
+			}
 		default:
 			line("RESOLVED %s", n.Alert.line(i.Instance))
 		}
@@ -42,6 +58,9 @@ func slackRequest(e *Endpoint, n *Notice) Request {
 	}
 	if more[Resolved] > 0 {
 		line("RESOLVED %s: %d more", n.Alert.Name, more[Resolved])
+	}
+	if omitted > 0 {
+		line("instances whose records did not fit into this message: %d", omitted)
 	}
 	if len(n.Firing) > 0 {
 		line("still firing: %d", len(n.Firing))

@@ -40,6 +40,7 @@ type webhookAlert struct {
 	EndsAt       time.Time         `json:"endsAt"` // the year 1 while it fires
 	GeneratorURL string            `json:"generatorURL"`
 	Fingerprint  string            `json:"fingerprint"`
+	Trace        *Attachment       `json:"trace,omitempty"` // not in Alertmanager's format
 }
 
 // webhookRequest has what has changed, and what fires besides: receivers take a message without anything that fires for the end of
@@ -67,6 +68,9 @@ func webhookRequest(e *Endpoint, n *Notice) Request {
 		}
 		if a.Fingerprint = fingerprint(a.Labels); i.State != Firing {
 			a.EndsAt = i.Resolved.UTC()
+		}
+		if at < len(n.Changes) {
+			a.Trace = n.Changes[at].Attachment
 		}
 		body.Alerts = append(body.Alerts, a)
 	}

@@ -27,7 +27,7 @@ func (ex *Executor) CreateAlert(ctx context.Context, st *syntax.CreateAlert, out
 	}
 	def := &internalv1.AlertDef{
 		Notify: st.Notify, NotifyAll: st.NotifyAll, Severity: st.Severity, Summary: st.Summary, ForUs: st.For, KeepUs: st.Keep,
-		BuiltIn: systable.IsCluster(ctx), Prometheus: st.Prometheus,
+		BuiltIn: systable.IsCluster(ctx), Prometheus: st.Prometheus, Records: uint32(st.Records),
 	}
 	old := ex.catalog.Snapshot().ByName[st.Name]
 	res, err := ex.proposeView(ctx, &st.CreateView, def, out, func(c sql.Catalog) (viewPlan, error) {
@@ -47,7 +47,7 @@ func (ex *Executor) CreateAlert(ctx context.Context, st *syntax.CreateAlert, out
 	return what, ex.tx.EndCreate(res, what, st.Name, out)
 }
 
-// AlterAlert changes the receivers, severity or summary of an alert.
+// AlterAlert changes the receivers, severity, summary or attached records of an alert.
 func (ex *Executor) AlterAlert(ctx context.Context, st *syntax.AlterAlert, out result.Output) (string, error) {
 	const what = "ALTER ALERT"
 	if err := ex.tx.BeginDDL(what); err != nil {
@@ -68,6 +68,9 @@ func (ex *Executor) AlterAlert(ctx context.Context, st *syntax.AlterAlert, out r
 		}
 		if now.Summary != o.Alert.Summary {
 			cmd.Summary = &now.Summary
+		}
+		if err == nil && now.Records != o.Alert.Records {
+			cmd.Records, err = new(uint32(now.Records)), ex.cluster.RequireUpgrade(ddlparser.AlertRecordsFeature)
 		}
 		return struct{}{}, err
 	})

@@ -15,7 +15,6 @@ import (
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/session/txn"
 	"github.com/millrace/millrace/sql"
-	"github.com/millrace/millrace/sql/syntax"
 )
 
 // DryRun declares that the session changes only a private catalog, whose new objects have no rows. constants evaluates the defaults of new columns.
@@ -51,10 +50,12 @@ func (ex *Executor) draftView(ctx context.Context, def *internalv1.ViewDef) (*in
 		}
 		return ex.draftReplacement(ctx, old, def, same)
 	}
-	if a := def.Alert; a != nil && !slices.Equal(o.Alert.Options(), (&syntax.AlertSettings{NotifyAll: a.NotifyAll, Notify: a.Notify, Severity: a.Severity, Summary: a.Summary}).Options()) {
-		return ex.tx.Propose(ctx, &internalv1.Command{Op: &internalv1.Command_AlterAlert{AlterAlert: &internalv1.AlterAlert{
-			Name: def.Name, SetNotify: true, Notify: a.Notify, NotifyAll: a.NotifyAll, Severity: &a.Severity, Summary: &a.Summary,
-		}}})
+	if a := def.Alert; a != nil && !slices.Equal(o.Alert.Options(), catalogcache.AlertSettings(a).Options()) {
+		alter := &internalv1.AlterAlert{Name: def.Name, SetNotify: true, Notify: a.Notify, NotifyAll: a.NotifyAll, Severity: &a.Severity, Summary: &a.Summary}
+		if a.Records != old.Alert.Records { // the previous release does not know the field
+			alter.Records = &a.Records
+		}
+		return ex.tx.Propose(ctx, &internalv1.Command{Op: &internalv1.Command_AlterAlert{AlterAlert: alter}})
 	}
 	return &internalv1.CommandResult{}, nil
 }

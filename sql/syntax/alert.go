@@ -1,6 +1,9 @@
 package syntax
 
-import "strings"
+import (
+	"strconv"
+	"strings"
+)
 
 // CreateAlert is CREATE [OR REPLACE] ALERT [IF NOT EXISTS] name [(columns)] [WITH (option = value, ...)] AS SELECT ...: a materialized view of
 // which each row, while it is there, is something that someone wants to be told of. PlanAlert plans it.
@@ -26,6 +29,7 @@ type AlertSettings struct {
 	Notify    []string // else these do; none: nobody
 	Severity  string   // of Severities
 	Summary   string   // a template over the alert's columns (ParseTemplate); empty: the labels and values say enough
+	Records   int      // how many traced input records a firing notification has for each instance
 }
 
 // Severities of an alert, the worst last.
@@ -36,6 +40,9 @@ const DefaultSeverity = "warning"
 
 // MaxSummaryBytes bounds the summary of an alert, and the comment of a silence.
 const MaxSummaryBytes = 2000
+
+// MaxAlertRecords bounds the option records.
+const MaxAlertRecords = 10
 
 // AlterAlert is ALTER ALERT [IF EXISTS] name SET (option = value, ...) or RESET (option, ...), of what needs no new view.
 type AlterAlert struct {
@@ -56,6 +63,9 @@ func (a *AlertSettings) Options() (out []string) {
 	}
 	if a.Summary != "" {
 		out = append(out, "summary = "+LiteralText(a.Summary))
+	}
+	if a.Records > 0 {
+		out = append(out, "records = "+strconv.Itoa(a.Records))
 	}
 	return out
 }

@@ -1,7 +1,9 @@
 package ddl
 
 import (
+	"fmt"
 	"slices"
+	"strconv"
 
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql/parser/clause"
@@ -11,9 +13,12 @@ import (
 )
 
 var (
-	alertSettings = []string{"notify", "severity", "summary"}
+	alertSettings = []string{"notify", "severity", "summary", "records"}
 	alertOptions  = append([]string{"for", "keep", "until", "labels", "prometheus"}, alertSettings...)
 )
+
+// AlertRecordsFeature names the option records, which requires an upgraded cluster.
+const AlertRecordsFeature = "the alert option records"
 
 // maxAlertWait bounds for and keep, in microseconds: 30 days.
 const maxAlertWait = 30 * 24 * 3600 * 1_000_000
@@ -66,6 +71,9 @@ func setAlertOption(s *syntax.CreateAlert, o *syntax.Option) (err error) {
 		if o.Name == "summary" {
 			s.Summarized = o
 		}
+		if o.Name == "records" {
+			s.Src.NewSyntax = AlertRecordsFeature
+		}
 		err = setAlertSetting(&s.AlertSettings, s.Src, *o)
 	}
 	return err
@@ -85,6 +93,10 @@ func setAlertSetting(a *syntax.AlertSettings, src *syntax.Source, o syntax.Optio
 			return src.Fail(o.ValueAt, syntax.StateTooLong, "", "summary of %d bytes is over the limit of %d bytes", len(o.Value), syntax.MaxSummaryBytes)
 		}
 		_, err = src.Template(o)
+	case "records":
+		if a.Records, err = strconv.Atoi(o.Value); err != nil || a.Records < 0 || a.Records > syntax.MaxAlertRecords {
+			return src.Fail(o.ValueAt, syntax.StateParameter, fmt.Sprintf("use an integer from 0 to %d", syntax.MaxAlertRecords), "invalid value %q for records", o.Value)
+		}
 	}
 	return err
 }
@@ -165,6 +177,8 @@ func AlterAlertSettings(s *syntax.AlterAlert, old syntax.AlertSettings, columns 
 				old.Severity = syntax.DefaultSeverity
 			case "summary":
 				old.Summary = ""
+			case "records":
+				old.Records = 0
 			}
 			continue
 		}

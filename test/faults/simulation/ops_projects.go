@@ -61,7 +61,7 @@ func generateProject(seed int) *project {
 		relations = append(relations, name)
 	}
 	if input := pick(relations...); r.IntN(2) == 0 {
-		define("ALERT app.high WITH (notify = ''%s) AS SELECT k, max(v) AS v FROM %s GROUP BY k", pick("", ", severity = 'info'"), input)
+		define("ALERT app.high WITH (notify = ''%s) AS SELECT k, max(v) AS v FROM %s GROUP BY k", pick("", ", severity = 'info', records = 2"), input)
 		p.values["app.high"] = p.values[input]
 	}
 	if seed%4 != 0 { // the previous release can apply the others

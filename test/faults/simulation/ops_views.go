@@ -269,6 +269,6 @@ func (w *world) swap(o *object, sql string) {
 // setOption changes an option that must not affect any rows.
 func setOption(w *world, _ Step) {
 	o := w.arg("of")
-	option := map[kind]string{plain: "security_barrier", alert: "severity = 'critical'", stream: "retention = '30 days'"}[o.kind]
+	option := map[kind]string{plain: "security_barrier", alert: "severity = 'critical', records = 3", stream: "retention = '30 days'"}[o.kind]
 	w.do("ALTER %s %s SET (%s)", keyword(o), w.qualified(o), option)
 }
