@@ -226,4 +226,4 @@ package-test: # whether Kubernetes takes the Helm chart
 
 .PHONY: pictures
 pictures: build # docs/pictures, from the demo's console; needs Chromium
-	MILLRACE_BINARY=$(CURDIR)/bin/millrace $(GO) test -v -count=1 -tags pictures,pebblegozstd -run '^TestPictures$$' ./test/features/browser
+	MILLRACE_BINARY=$(CURDIR)/bin/millrace $(GO) test -v -count=1 -tags pictures,pebblegozstd -run '^TestPictures' ./test/features/browser

@@ -81,6 +81,7 @@ func (a *alertLine) Mark() string {
 type instance struct {
 	State, Text string
 	Since       time.Time
+	Trace       *rowTrace
 }
 
 type silence struct {
@@ -171,7 +172,7 @@ func (h *alertHandler) instances(ctx context.Context, a *alertLine, summary stri
 				}
 			}
 		}
-		a.Instances = append(a.Instances, instance{State: got.at(i, "_state"), Text: strings.TrimSpace(text.String()), Since: timeOf(got.at(i, "_since"))})
+		a.Instances = append(a.Instances, instance{State: got.at(i, "_state"), Text: strings.TrimSpace(text.String()), Since: timeOf(got.at(i, "_since")), Trace: got.TraceAt(i)})
 	}
 	return nil
 }

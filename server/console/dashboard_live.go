@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/server/console/chart"
 	"github.com/millrace/millrace/session/panels"
+	"github.com/millrace/millrace/sql/deparse"
 )
 
 // dashboardPoll is how soon an open dashboard notices an edit or a revoked privilege, however long its refresh interval is.
@@ -27,9 +28,12 @@ func (panelDisplay) TimeAxis(options map[string]string, columns record.Schema) (
 }
 
 // Begin implements panels.Display.
-func (panelDisplay) Begin(options map[string]string, columns record.Schema) panels.Renderer {
+func (panelDisplay) Begin(options map[string]string, columns record.Schema, rows *deparse.RowSelector) panels.Renderer {
 	b := chart.NewBuilder(options["type"], columns)
 	b.NewestFirst = chart.TimeAxis(options["type"], columns) >= 0
+	if rows != nil {
+		b.Link = func(columns []record.Column, row int) string { return traceOf(rows, columns, row).Link() }
+	}
 	return b
 }
 

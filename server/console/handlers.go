@@ -30,6 +30,7 @@ type handlers struct {
 	streams        *streamHandler
 	subjects       *subjectHandler
 	targets        *targetHandler
+	traces         *traceHandler
 	uploads        *uploadHandler
 	usage          *usageHandler
 	views          *viewHandler
@@ -60,6 +61,7 @@ func newHandlers(cfg Config, backend Backend, render *renderer, outcomes *outcom
 		streams:    &streamHandler{sql: sql, status: status, history: history, reader: backend, authorizer: backend},
 		subjects:   &subjectHandler{sql: sql},
 		targets:    &targetHandler{sql: sql},
+		traces:     &traceHandler{sql: sql, catalog: backend},
 		usage:      &usageHandler{sql: sql},
 		views:      &viewHandler{sql: sql, status: status, history: history, backend: backend, watched: watched{scope: backend}},
 		dashboards: &dashboardHandler{

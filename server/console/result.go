@@ -21,10 +21,13 @@ const (
 	windowRows = 500
 	// countedRows is how many are counted before the query is ended.
 	countedRows = 200_000
+	// maxNotices bounds the notices of a statement that are shown.
+	maxNotices = 20
 )
 
 // result is what came of one statement.
 type result struct {
+	rowTraces
 	Statement string // without its end, if it is long
 	Tag       string
 	Columns   record.Schema
@@ -36,6 +39,7 @@ type result struct {
 	Took      time.Duration
 	Tick      ids.Tick  // that it was read at, or written
 	Plan      bool      // lines of EXPLAIN
+	Wraps     bool      // long values take several lines, as suits the records of TRACE and the details of VERIFY VIEW
 	Unrun     int       // statements behind one that failed
 	Query     string    // the whole text of a SELECT, which can become a panel
 	Timeline  *timeline // of a rehearsal
@@ -63,6 +67,7 @@ func (r *result) take(d *record.Delta) error {
 		for range d.Weight(i) {
 			if len(r.Rows) < windowRows {
 				r.Rows = append(r.Rows, Cells(d, i, 0))
+				r.addTrace(d, i)
 			}
 			if r.Total++; r.Total == countedRows {
 				r.More = true
@@ -84,7 +89,7 @@ func (o resultOutput) Progress(ids.Tick) error { return nil }
 
 // Notice implements pgwire.Output.
 func (o resultOutput) Notice(_, message string) error {
-	if len(o.Notices) < 20 {
+	if len(o.Notices) < maxNotices {
 		o.Notices = append(o.Notices, message)
 	}
 	return nil
@@ -108,15 +113,19 @@ func (h *worksheetHandler) runAll(ctx context.Context, text string, all []syntax
 	for i, st := range all {
 		r := &result{Statement: TextCell(st.Text()).Text}
 		_, r.Plan = st.(*syntax.ExplainStatement)
-		if _, ok := st.(*syntax.Select); ok {
+		switch st.(type) {
+		case *syntax.Trace, *syntax.VerifyView:
+			r.Wraps = true
+		case *syntax.Select:
 			r.Query = st.Text()
 		}
 		if p, ok := st.(*syntax.Project); ok && p.Verb == syntax.RehearseProject {
 			r.Timeline = &timeline{}
 		}
 		began := time.Now()
-		r.Tag, err = session.Execute(ctx, st, resultOutput{r})
+		r.Tag, err = session.Execute(ctx, st, r.observe(st, h.sql.sqlBackend, resultOutput{r}))
 		r.Took, r.Tick = time.Since(began), session.Seen()
+		r.readBy(session)
 		if r.Timeline != nil {
 			r.Timeline.layOut(r.Tick)
 		}
@@ -167,15 +176,22 @@ func (h *worksheetHandler) firstChange(ctx context.Context, view string, after i
 // subscription collects the changes of a SUBSCRIBE between two looks of its page.
 type subscription struct {
 	*result
-	turned chan struct{}
-	fresh  chan [][]Cell // a buffer of one: what has come since it was taken
+	changes changeSelector
+	turned  chan struct{}
+	fresh   chan []Row // a buffer of one: what has come since it was taken
+}
+
+// Schema implements pgwire.Output.
+func (t *subscription) Schema(s record.Schema) error {
+	t.changes.check(s)
+	return t.result.Schema(s)
 }
 
 // Rows implements pgwire.Output.
 func (t *subscription) Rows(d *record.Delta) error {
-	var more [][]Cell
+	var more []Row
 	for i := max(0, d.N-windowRows); i < d.N; i++ {
-		more = append(more, Cells(d, i, 0))
+		more = append(more, Row{Cells: Cells(d, i, 0), Trace: traceOfChange(t.changes.selector, d, i)})
 	}
 	select {
 	case old := <-t.fresh:
@@ -205,7 +221,8 @@ func (h *worksheetHandler) tailSheet(ctx context.Context, w *worksheet, all []sy
 		return err
 	}
 	at := slices.IndexFunc(all, func(st syntax.Statement) bool { _, is := st.(*syntax.Subscribe); return is })
-	t := &subscription{result: &result{}, turned: make(chan struct{}, 1), fresh: make(chan [][]Cell, 1)}
+	t := &subscription{result: &result{}, turned: make(chan struct{}, 1), fresh: make(chan []Row, 1)}
+	t.changes = h.sql.changeSelector(ctx, session, all[at].(*syntax.Subscribe))
 	ended := make(chan error, 1)
 	// The statement runs concurrently, so that a slow browser does not block it. It is canceled when the event stream ends.
 	go func() {
@@ -219,14 +236,20 @@ func (h *worksheetHandler) tailSheet(ctx context.Context, w *worksheet, all []sy
 	}()
 	view := &result{Statement: TextCell(all[at].Text()).Text, Tag: "SUBSCRIBE"}
 	w.Results = []*result{view}
+	var newest []Row
 	err = shown.e.whenever(ctx, t.turned, func() error {
 		select {
 		case more := <-t.fresh:
 			view.Total += len(more)
 			slices.Reverse(more)
-			view.Rows = append(more, view.Rows...)
-			view.Rows = view.Rows[:min(len(view.Rows), windowRows)]
-			view.Columns = t.Columns
+			newest = append(more, newest...)
+			newest = newest[:min(len(newest), windowRows)]
+			view.Columns, view.Rows, view.Traces = t.Columns, nil, nil
+			for _, row := range newest {
+				if view.Rows = append(view.Rows, row.Cells); t.changes.selector != nil {
+					view.Traces = append(view.Traces, row.Trace)
+				}
+			}
 		default:
 		}
 		select {

@@ -82,6 +82,7 @@ func (h *handlers) pages() []page {
 		{path: "/find", section: "find", template: "find", load: h.find.loadFind},
 		{path: "/views", section: "views", template: "views", load: h.views.loadViews, parts: []string{"list"}},
 		{path: "/views/{name}", section: "views", template: "view", load: h.views.loadView, parts: []string{"state", "graph", "rows", "trouble", "stages"}},
+		{path: "/views/{name}/trace", section: "views", template: "trace", load: h.traces.loadTrace},
 		{path: uploadPath, section: "load", template: "load", load: loadUploadForm},
 		{path: uploadPath + "/{id}", section: "load", template: "review", load: h.uploads.loadReview},
 		{path: "/lineage", section: "lineage", template: "lineage", load: h.lineage.loadLineage, stream: h.lineage.followLineage},

@@ -18,8 +18,9 @@ type Row struct {
 	Offset    uint64
 	Time      time.Time // when it was appended
 	Cells     []Cell
-	Deleted   bool   // it deletes the row of a table that has its key
-	Error     string // why it doesn't decode; the only cell is then the record as it came
+	Deleted   bool      // it deletes the row of a table that has its key
+	Error     string    // why it doesn't decode; the only cell is then the record as it came
+	Trace     *rowTrace // of a view's row; nil if it cannot be traced
 }
 
 // Cell is a value as text.

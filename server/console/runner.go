@@ -9,14 +9,16 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/server/pgwire"
+	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
-// sqlBackend opens sessions, and resolves names for the parser.
+// sqlBackend opens sessions, resolves names for the parser, and finds the views that rows come from.
 type sqlBackend interface {
 	Begin(context.Context) (Session, error)
 	Known(name string) bool
+	ViewByID(id uint64) *sql.Object
 }
 
 // sqlRunner runs statements as the logged-in role, so they are authorized and audited like those of any other client. It has no state.
@@ -24,6 +26,7 @@ type sqlRunner struct{ sqlBackend }
 
 // rows is a statement's result for a page.
 type rows struct {
+	rowTraces
 	Columns record.Schema
 	Rows    [][]Cell
 	More    bool // that were left out
@@ -48,6 +51,7 @@ func (r *rows) take(d *record.Delta) error {
 				return errMost
 			}
 			r.Rows = append(r.Rows, Cells(d, i, 0))
+			r.addTrace(d, i)
 		}
 	}
 	return nil
@@ -126,6 +130,10 @@ func (q *sqlRunner) executeForTag(ctx context.Context, text string, out pgwire.O
 	}
 	if len(all) != 1 {
 		return "", fault.New(fault.Invalid, "the input must result in one statement, not %d; remove the semicolon", len(all))
+	}
+	if r, ok := out.(rowsOutput); ok {
+		out = r.observe(all[0], q.sqlBackend, out)
+		defer r.readBy(session)
 	}
 	return session.Execute(ctx, all[0], out)
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/millrace/millrace/server/console/graph"
 	"github.com/millrace/millrace/sql/explain"
 	"github.com/millrace/millrace/sql/parser"
+	"github.com/millrace/millrace/sql/syntax"
 )
 
 const (
@@ -327,15 +328,17 @@ var errProgress = errors.New("all changes were delivered")
 
 // arrivals takes the rows that a subscription brings.
 type arrivals struct {
-	heads  record.Schema
-	rows   []Row // the newest last
-	looked int
-	tick   ids.Tick
+	changes changeSelector
+	heads   record.Schema
+	rows    []Row // the newest last
+	looked  int
+	tick    ids.Tick
 }
 
 // Schema implements pgwire.Output.
 func (a *arrivals) Schema(s record.Schema) error {
 	a.heads = s[min(2, len(s)):] // behind _tick and _weight
+	a.changes.check(s)
 	return nil
 }
 
@@ -344,7 +347,7 @@ func (a *arrivals) Rows(d *record.Delta) error {
 	for i := max(0, d.N-newestRows); i < d.N; i++ {
 		tick, weight := d.Cols[0].Ints[i], d.Cols[1].Ints[i]
 		if weight > 0 {
-			a.rows = append(a.rows, Row{Time: time.UnixMicro(tick), Cells: Cells(d, i, 2)})
+			a.rows = append(a.rows, Row{Time: time.UnixMicro(tick), Cells: Cells(d, i, 2), Trace: traceOfChange(a.changes.selector, d, i)})
 		}
 	}
 	if d.N > 0 {
@@ -401,8 +404,8 @@ func (h *viewHandler) newest(ctx context.Context, v *watchedView, p *viewPage) e
 		return err
 	}
 	p.Heads = some.Columns
-	for _, cells := range some.Rows {
-		p.Rows = append(p.Rows, Row{Cells: cells})
+	for i, cells := range some.Rows {
+		p.Rows = append(p.Rows, Row{Cells: cells, Trace: some.TraceAt(i)})
 	}
 	return nil
 }
@@ -420,7 +423,7 @@ func (h *viewHandler) arrived(ctx context.Context, view string, after ids.Tick) 
 	defer session.Close()
 	within, cancel := context.WithTimeout(ctx, newestWithin)
 	defer cancel()
-	out := &arrivals{}
+	out := &arrivals{changes: h.sql.changeSelector(ctx, session, all[0].(*syntax.Subscribe))}
 	if _, err := session.Execute(within, all[0], out); err != nil && !errors.Is(err, errProgress) && within.Err() == nil {
 		return nil, err
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/millrace/millrace/plan"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -21,6 +22,9 @@ type Viewer interface {
 	View(ctx context.Context, name string) (*ViewDetail, error)
 	// Reads tells which views and tables a query reads, and whether it reads streams. Errors are those of the query.
 	Reads(st *syntax.Select) (views []string, streams bool, err error)
+	// ViewByID and RelationByName return a definition, or nil. They check no privilege, and are for objects that a statement has just read.
+	ViewByID(id uint64) *sql.Object
+	RelationByName(name string) *sql.Object
 }
 
 // viewHandler serves the list of views and the page of one view. It owns the samples and newest rows of recently opened views; see watched

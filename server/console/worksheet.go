@@ -190,7 +190,7 @@ func (h *worksheetHandler) sheetOf(r *http.Request) (*worksheet, []syntax.Statem
 // reads tells whether a statement changes nothing: only those run when a page is opened.
 func reads(st syntax.Statement) bool {
 	switch st.(type) {
-	case *syntax.Select, *syntax.Show, *syntax.Describe, *syntax.ExplainStatement, *syntax.Subscribe:
+	case *syntax.Select, *syntax.Show, *syntax.Describe, *syntax.ExplainStatement, *syntax.Subscribe, *syntax.Trace, *syntax.VerifyView:
 		return true
 	}
 	return false

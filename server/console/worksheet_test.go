@@ -21,6 +21,8 @@ import (
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/server/pgwire"
+	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/compile"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -39,6 +41,7 @@ type fakeNode struct {
 
 func (f *fakeNode) Begin(context.Context) (Session, error)               { return &fakeSession{node: f}, nil }
 func (f *fakeNode) Known(string) bool                                    { return false }
+func (f *fakeNode) ViewByID(uint64) *sql.Object                          { return nil }
 func (f *fakeNode) CatalogIndex() uint64                                 { return f.catalog }
 func (f *fakeNode) History(context.Context, time.Time) ([]Series, error) { return nil, nil }
 func (f *fakeNode) Reads(st *syntax.Select) ([]string, bool, error) {
@@ -85,6 +88,10 @@ type fakeSession struct {
 func (s *fakeSession) Close()                             {}
 func (s *fakeSession) Seen() ids.Tick                     { return 1_000_000 }
 func (s *fakeSession) Began(syntax.Statement) func(error) { return func(error) {} }
+
+func (s *fakeSession) Describe(context.Context, syntax.Statement, []record.Type) (*compile.Description, error) {
+	return &compile.Description{}, nil
+}
 
 // Execute answers a SELECT with as many rows as its text has a number for, of values that are easily lost on the way.
 func (s *fakeSession) Execute(ctx context.Context, st syntax.Statement, out pgwire.Output) (string, error) {

@@ -196,7 +196,7 @@ func (v *Viewer) run(ctx context.Context, p *planned, l reading.Layout) ([]byte,
 	if reading.DropsLate(p.plan) {
 		l.Late = new(atomic.Int64)
 	}
-	out := v.Hub.Display.Begin(p.Options, p.columns)
+	out := v.Hub.Display.Begin(p.Options, p.columns, p.rows)
 	err := v.Reader.Run(ctx, p.plan, &l, func(d *record.Delta) error {
 		if !out.Add(reading.Scaled(p.columns, d)) {
 			return errEnough

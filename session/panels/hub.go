@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/sql/deparse"
 )
 
 const (
@@ -21,8 +22,8 @@ const (
 type Display interface {
 	// TimeAxis returns the column along which a panel is drawn over time, or -1, and how many of the newest rows to fetch.
 	TimeAxis(options map[string]string, columns record.Schema) (column, limit int)
-	// Begin returns the destination of a panel's rows.
-	Begin(options map[string]string, columns record.Schema) Renderer
+	// Begin returns the destination of a panel's rows. The selector is nil unless they are rows of one materialized view.
+	Begin(options map[string]string, columns record.Schema, rows *deparse.RowSelector) Renderer
 }
 
 // Renderer collects the rows of one evaluation.

@@ -9,10 +9,12 @@ import (
 
 	"github.com/millrace/millrace/cluster/reading"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/session/resolve"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/deparse"
 	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 )
@@ -27,6 +29,7 @@ type planned struct {
 	query   *syntax.Select // with the filter of the time range
 	plan    *plan.Plan
 	columns record.Schema
+	rows    *deparse.RowSelector // nil unless the result has rows of one materialized view
 	inputs  []reading.Input
 	ranged  bool // the time range applies to it
 	pure    bool // its result depends only on the rows of its inputs
@@ -83,6 +86,7 @@ func (v *Viewer) planInto(ctx context.Context, p *planned, w Window) error {
 		return err
 	}
 	p.columns = p.plan.Output
+	p.rows = deparse.SelectorOfQuery(query, p.plan.Origins, func(id uint64) *sql.Object { return v.Catalog.Snapshot().Objects[ids.StreamID(id)] })
 	filtered, err := timeColumn(p.Name, p.Options, p.columns)
 	if err != nil {
 		return err

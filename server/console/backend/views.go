@@ -82,6 +82,14 @@ func (b *Backend) View(ctx context.Context, name string) (*console.ViewDetail, e
 	return out, nil
 }
 
+// ViewByID implements console.Viewer.
+func (b *Backend) ViewByID(id uint64) *sql.Object {
+	return b.Applied.Snapshot().Objects[ids.StreamID(id)]
+}
+
+// RelationByName implements console.Viewer.
+func (b *Backend) RelationByName(name string) *sql.Object { return b.Applied.Snapshot().ByName[name] }
+
 // scans reports whether a plan reads an object.
 func scans(p *plan.Plan, id uint64) bool {
 	return p != nil && slices.ContainsFunc(p.Stages, func(s plan.Stage) bool {

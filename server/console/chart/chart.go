@@ -51,6 +51,7 @@ type Chart struct {
 
 	Columns []Column    `json:"columns,omitempty"` // table, number
 	Rows    [][]*string `json:"rows,omitempty"`    // as text, so that no digit is lost; nil is NULL
+	Links   []string    `json:"links,omitempty"`   // table: for each row, the address of its records, or empty
 
 	Longitudes Values   `json:"lon,omitempty"`
 	Latitudes  Values   `json:"lat,omitempty"`
@@ -95,6 +96,8 @@ func (v Values) MarshalJSON() ([]byte, error) {
 type Builder struct {
 	// NewestFirst says that the rows of a line chart arrive in descending order of time, so that a limit removes the oldest.
 	NewestFirst bool
+	// Link, unless it is nil, returns the address of the records behind a row of a table.
+	Link func(columns []record.Column, row int) string
 
 	kind    string // empty: chosen from the result
 	columns record.Schema

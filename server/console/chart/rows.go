@@ -41,7 +41,12 @@ func (b *Builder) bars(c *Chart) {
 
 func (b *Builder) number(c *Chart) { b.cells(c, 1, maxNumbers) }
 
-func (b *Builder) table(c *Chart) { b.cells(c, maxTableRows, maxColumns) }
+func (b *Builder) table(c *Chart) {
+	b.cells(c, maxTableRows, maxColumns)
+	for row := 0; b.Link != nil && row < len(c.Rows); row++ {
+		c.Links = append(c.Links, b.Link(b.rows.Cols, row))
+	}
+}
 
 // cells copies the first rows and columns as text.
 func (b *Builder) cells(c *Chart, rows, columns int) {

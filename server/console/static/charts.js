@@ -292,17 +292,24 @@
 
   // The number format of a table applies to its last numeric column, unless the table shows the values of a chart.
   function drawTable(view) {
-    const { chart: { columns, rows, ofChart }, options } = view, last = columns.findLastIndex((c) => c.kind === "number");
+    const { chart: { columns, rows, links, ofChart }, options } = view, last = columns.findLastIndex((c) => c.kind === "number");
     const formats = columns.map((_, i) => formatter(i === last || (ofChart && i > 0) ? options : {}));
     const align = (c) => (["number", "identifier", "coordinate"].includes(c.kind) ? "n" : "");
     scrollable(view);
     replace(view, element("table", "",
-      element("thead", "", element("tr", "", ...columns.map((c) => element("th", align(c), c.name)))),
-      element("tbody", "", ...rows.map((row) => element("tr", "", ...columns.map((c, i) => {
+      element("thead", "", element("tr", "", ...columns.map((c) => element("th", align(c), c.name)),
+        ...(links ? [element("th", "traces", element("span", "unseen", "Records"))] : []))),
+      element("tbody", "", ...rows.map((row, at) => element("tr", "", ...columns.map((c, i) => {
         const cell = element("td", align(c) + (row[i] === null ? " null" : ""), cellText(row[i], c, formats[i]));
         if (typeof row[i] === "string" && (row[i] !== cell.textContent || row[i].length > 40)) cell.title = row[i];
         return cell;
-      }))))));
+      }), ...(links ? [traceCell(links[at])] : []))))));
+  }
+
+  // traceCell returns a cell like the template tracecell.
+  function traceCell(href) {
+    const title = "Show the records behind this row";
+    return element("td", "traces", href && Object.assign(element("a", "trace-link"), { href, title, ariaLabel: title }));
   }
 
   // asTable returns the values of a chart as a table, the newest first.

@@ -79,6 +79,7 @@
   on.frame = (next) => {
     if (next.layout) layOut(next.layout);
     frame = next;
+    grid.dataset.traceTick = frame.tick;
     received = Date.now();
     disconnected = false;
     failure = "";

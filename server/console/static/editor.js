@@ -12,7 +12,7 @@
     SET, DELETE FROM, MERGE INTO, TRUNCATE, BEGIN, COMMIT, ROLLBACK, CREATE, ALTER, DROP, OR REPLACE, IF EXISTS, IF NOT EXISTS, CASCADE, STREAM,
     TABLE, VIEW, MATERIALIZED VIEW, INDEX, SCHEMA, SEQUENCE, FUNCTION, RETURNS, SINK, CONNECTION, SECRET, ALERT, RECEIVER, SILENCE, DASHBOARD, ROLE,
     GRANT, REVOKE, ADD COLUMN, RENAME TO, PRIMARY KEY, UNIQUE, REFERENCES, CHECK, DEFAULT, SUBSCRIBE TO, EXPLAIN, REHEARSE, DESCRIBE, VERIFY, PAUSE, RESUME,
-    SHOW, STREAMS, TABLES, VIEWS, SOURCES, SINKS, CONNECTIONS, ALERTS, RECEIVERS, NODES, PROBLEMS, GROUPS, TOPICS, ROLES, GRANTS`.split(/,\s+/);
+    TRACE, VERIFY VIEW, AS OF TICK, SHOW, STREAMS, TABLES, VIEWS, SOURCES, SINKS, CONNECTIONS, ALERTS, RECEIVERS, NODES, PROBLEMS, GROUPS, TOPICS, ROLES, GRANTS`.split(/,\s+/);
   const types = `BIGINT, INTEGER, INT, SMALLINT, NUMERIC, DOUBLE PRECISION, REAL, BOOLEAN, TEXT, VARCHAR, BYTEA, DATE, TIME, TIMESTAMP, TIMESTAMPTZ,
     JSONB, UUID, INET, GEOMETRY`.split(/,\s+/);
 
@@ -47,7 +47,7 @@
 
   // --- Completion
 
-  const beforeRelation = new Set(["from", "join", "into", "update", "to", "describe", "truncate", "table", "stream", "view", "alert"]);
+  const beforeRelation = new Set(["from", "join", "into", "update", "to", "describe", "truncate", "table", "stream", "view", "alert", "trace"]);
   const keywords = [
     ...phrases.map((label) => ({ label, type: "keyword", boost: label === "SELECT" || label === "FROM" || label === "WHERE" ? 1 : -1 })),
     ...types.map((label) => ({ label, type: "type", detail: "type", boost: -2 })),

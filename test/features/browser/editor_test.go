@@ -79,6 +79,7 @@ func (s *site) completion(t *testing.T, browser context.Context, axe string) {
 	b.open("/sql")
 	for _, c := range []struct{ before, key, offered, after string }{
 		{"SE", "L", "SELECT", "SELECT"},
+		{"TRACE sample_tr", "a", "sample_traffic", "TRACE sample_traffic"},
 		{"SELECT * FROM sample_tr", "a", "sample_traffic", "SELECT * FROM sample_traffic"},
 		{"SELECT * FROM shop", ".", "orders", "SELECT * FROM shop.orders"},
 		{"SELECT * FROM shop.orders o WHERE o.", "U", "Unit Price", `SELECT * FROM shop.orders o WHERE o."Unit Price"`},

@@ -63,6 +63,15 @@ func TestPictures(t *testing.T) {
 	b.picture("dashboard", "main canvas")
 }
 
+// TestPicturesOfFraud rewrites the picture that comes from the fraud example.
+func TestPicturesOfFraud(t *testing.T) {
+	b := startExample(t, browse(t), "fraud")
+	b.resize(1280, 520)
+	b.open("/alerts")
+	b.click(".instances .trace-link")
+	b.picture("trace", "#trace tbody")
+}
+
 // startFlights runs the flights demo with a table, a sink and an alert added, so that the lineage has each kind of object. The replay is
 // slow enough for the pictures to be taken before the fourth node joins.
 func startFlights(t *testing.T) *site {
