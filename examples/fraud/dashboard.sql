@@ -12,5 +12,5 @@ CREATE DASHBOARD fraud WITH (title = 'Fraud detection', time_range = '5 minutes'
   PANEL rules WITH (type = 'bar', title = 'Cases by rule', width = 4) AS (
     SELECT rule, count(*) AS cases FROM fraud_cases WHERE at >= $1 GROUP BY rule ORDER BY rule),
   PANEL latest WITH (type = 'table', title = 'Latest cases', width = 12, height = 3, prefix = '$', decimals = 2) AS (
-    SELECT at, card, rule, detail, amount FROM fraud_cases ORDER BY at DESC, card LIMIT 10)
+    SELECT at, payment, card, rule, detail, amount FROM fraud_cases ORDER BY at DESC, card LIMIT 10)
 );

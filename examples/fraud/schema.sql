@@ -38,3 +38,8 @@ CREATE MATERIALIZED VIEW volume WITH (retention = '1 day') AS
 
 -- block_cards.py fills this table.
 CREATE TABLE blocked_cards (card TEXT PRIMARY KEY, rule TEXT NOT NULL, blocked_at TIMESTAMPTZ NOT NULL DEFAULT now());
+
+-- A card fires for 10 minutes after a case, or until it is blocked. Its notification contains up to 10 of the payments behind it.
+CREATE ALERT unblocked_card WITH (severity = 'critical', records = 10, summary = '{card} is not blocked, with {at_risk} at risk') AS
+  SELECT card, count(*) AS cases, sum(amount) AS at_risk FROM fraud_cases c
+  WHERE at > now() - INTERVAL '10 minutes' AND NOT EXISTS (SELECT FROM blocked_cards b WHERE b.card = c.card) GROUP BY card;

@@ -38,6 +38,7 @@ func newPage(t *testing.T) *page {
 	n := process.New(t)
 	return &page{t: t, node: n, replace: []string{
 		"bin/millrace", n.Program, "/tmp/", t.TempDir() + "/", "127.0.0.1:7071", n.Gossip, "127.0.0.1:7080", n.HTTP,
+		"-f examples/", "-f " + filepath.Join(root, "examples") + "/",
 	}}
 }
 
@@ -139,7 +140,7 @@ func (p *page) serve(code string) error {
 
 func TestExamples(t *testing.T) {
 	for _, path := range []string{"README.md", "docs/tutorial.md", "docs/loading.md", "docs/recipes/deduplication.md", "docs/recipes/top-n.md", "docs/recipes/sessions.md", "docs/recipes/changing-views.md", "docs/recipes/background-jobs.md",
-		"docs/sql/geospatial.md", "docs/sql/word_search.md", "docs/dashboards.md", "docs/prometheus.md", "docs/projects.md"} {
+		"docs/recipes/fraud-alert.md", "docs/sql/geospatial.md", "docs/sql/word_search.md", "docs/dashboards.md", "docs/prometheus.md", "docs/projects.md"} {
 		t.Run(path, func(t *testing.T) {
 			t.Parallel()
 			newPage(t).run(path)
