@@ -56,9 +56,7 @@ func (n *Node) compose() error {
 	if err := n.composeScrub(); err != nil {
 		return err
 	}
-	if err := n.composeVerifier(); err != nil {
-		return err
-	}
+	n.composeVerifier()
 	n.composeMonitor()
 	n.sessions.Init(n.sessionConfig())
 	n.composeServers()

@@ -66,14 +66,12 @@ func (mon *Monitor) facts(ctx context.Context) health.Facts {
 	var silent []string
 	var queues []health.Queue
 	var failing map[string][]string
-	var differences []health.Difference
-	g.Go(func() error { differences = mon.Verifier.Differences(ctx); return nil })
 	g.Go(func() error { failing = mon.failingRules(ctx); return nil })
 	g.Go(func() error { queues = mon.queueFacts(ctx, c); return nil })
 	g.Go(func() error { overview, _ = mon.overviewOf(ctx); return nil })
 	g.Go(func() error { answers, silent = mon.allHealth(ctx, c); return nil })
 	_ = g.Wait() // the goroutines return no errors
-	f := health.Facts{Leader: overview != nil, Replicas: int(c.State.Replicas), Logins: !mon.Applied.Policy().Open(), Queues: queues, FailingRules: failing, Differences: differences}
+	f := health.Facts{Leader: overview != nil, Replicas: int(c.State.Replicas), Logins: !mon.Applied.Policy().Open(), Queues: queues, FailingRules: failing}
 	for _, m := range c.State.Members {
 		f.Shrunk = f.Shrunk || m.State == internalv1.MemberState_MEMBER_STATE_DRAINED || m.State == internalv1.MemberState_MEMBER_STATE_REMOVED
 	}
@@ -117,7 +115,7 @@ func (mon *Monitor) facts(ctx context.Context) health.Facts {
 	recently := mon.Logs.Time().Add(-health.ReportedFor)
 	f.Unerased, f.Recovery = erasure.Incomplete(c, recently), recoveryFacts(c.State, recently)
 	f.Views = mon.viewFacts(ctx, c, answers)
-	f.ViewCopies = viewCopyFacts(c, overview)
+	f.ViewCopies, f.Differences = viewCopyFacts(c, overview), mon.Verifier.Differences()
 	addPauseFacts(&f, c)
 	f.Loads = loadFacts(c, answers, f.Views)
 	f.Connectors = connectorFacts(c, answers, mon.Logs.Time())

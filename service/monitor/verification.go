@@ -10,7 +10,7 @@ import (
 
 // Verifier reports what the verifications of views have found.
 type Verifier interface {
-	Differences(context.Context) []health.Difference
+	Differences() []health.Difference
 	Statuses(context.Context) func(*internalv1.ViewDef) verifier.Status
 	Metrics() verifier.Metrics
 }

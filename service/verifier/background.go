@@ -31,8 +31,13 @@ const (
 	// recheckInterval replaces a longer Interval for a view that differs, and repairPoll is how often its repair is looked for.
 	recheckInterval = time.Minute
 	repairPoll      = 2 * time.Second
-	// leastCost stands for the work of a check that nothing measures, such as planning and messages.
+	// gossipInterval is how often a node with an open finding exchanges findings, for the nodes that have missed it or its end.
+	gossipInterval = 10 * time.Second
+	// leastCost stands for the work of a check, and of comparing one replica, that nothing measures, such as planning and messages.
 	leastCost = time.Millisecond
+	// Slices are halved at most maxFiner times for checks that exceed a limit, and doubled again every coarserAfter checks.
+	maxFiner     = 8
+	coarserAfter = 16
 	// replicaCost is the time after which a check compares no further partitions.
 	replicaCost = time.Second
 )
@@ -54,6 +59,7 @@ type loop struct {
 	started   time.Time
 	restUntil time.Time // when the work so far is paid for
 	exchanged time.Time // when all records were last exchanged
+	gossiped  time.Time // when the findings were
 	progress  map[uint64]*viewProgress
 }
 
@@ -80,8 +86,11 @@ func (s *Service) Run(ctx context.Context) error {
 func (l *loop) step(ctx context.Context) time.Duration {
 	c, wait := l.Applied.Snapshot(), l.Interval
 	l.forgetDropped(c)
-	if len(l.openFindings()) > 0 { // another node may have verified the repair
-		l.exchange(ctx, false)
+	if len(l.openFindings()) > 0 {
+		if time.Since(l.gossiped) >= gossipInterval {
+			l.exchange(ctx, false)
+			l.gossiped = time.Now()
+		}
 		wait = min(wait, repairPoll)
 	}
 	if l.Share == 0 || !catalog.Upgraded(c.State) {
@@ -215,6 +224,9 @@ func (l *loop) checkSomeRows(ctx context.Context, c *catalogcache.Snapshot, def 
 		}
 	}
 	if err == nil {
+		if p.finer > 0 && p.slice%coarserAfter == 0 {
+			p.finer--
+		}
 		l.recordRows(ctx, def, condition, result)
 		if attempt.Obstacle = obstacleOf(result); condition != "" && known.GetVerifiedUs() > 0 { // other slices can be verified
 			attempt.Obstacle = ""
@@ -228,12 +240,13 @@ func (l *loop) checkSomeRows(ctx context.Context, c *catalogcache.Snapshot, def 
 		attempt.Obstacle, p.finer = "its input is in the archive; run VERIFY VIEW", p.finer+1
 	case errors.Is(err, errTooSlow):
 		attempt.Obstacle, p.finer = "its query takes too long for the background; run VERIFY VIEW", p.finer+2
+	case fault.HasReason(err, reading.ReasonQueryMemory): // other statements have the memory
 	case kind == fault.Exhausted:
 		attempt.Obstacle, p.finer = "its query needs too much memory for the background; run VERIFY VIEW", p.finer+2
 	case !fault.Retryable(err) && kind != fault.Canceled && kind != fault.Deadline:
 		attempt.Obstacle = "the last attempt failed; VERIFY VIEW reports the error"
 	}
-	p.finer = min(p.finer, 8)
+	p.finer = min(p.finer, maxFiner)
 	return cost
 }
 

@@ -97,10 +97,9 @@ func (s *Service) openFindings() (out []*internalv1.ViewDef) {
 	return out
 }
 
-// Differences returns the open findings of the cluster. A view that differs from its query is repaired first, which often makes its
+// Differences returns the open findings that this node knows of. A view that differs from its query is repaired first, which often makes its
 // replicas equal too, so these are not reported meanwhile.
-func (s *Service) Differences(ctx context.Context) (out []health.Difference) {
-	s.exchange(ctx, false)
+func (s *Service) Differences() (out []health.Difference) {
 	c := s.Applied.Snapshot()
 	for _, def := range s.openFindings() {
 		v := s.records.get(catalog.Ancestor(def))

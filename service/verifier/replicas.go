@@ -155,7 +155,7 @@ func (cm *comparer) partition(ctx context.Context, p ids.PartitionID) (out []*Re
 	if err := ctx.Err(); err != nil {
 		return nil, fault.Wrap(fault.KindOfContext(ctx), err, "the comparison of replicas was interrupted")
 	}
-	cm.cost += time.Duration(resp.GetCostUs()) * time.Microsecond
+	cm.cost += time.Duration(resp.GetCostUs())*time.Microsecond + time.Duration(len(resp.GetReplicas()))*leastCost
 	for _, node := range slices.Sorted(slices.Values(cfg.Replicas)) {
 		if node == cfg.Primary {
 			continue

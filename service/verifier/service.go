@@ -59,9 +59,12 @@ type Service struct {
 }
 
 // New loads the node's records.
-func New(d Deps) (*Service, error) {
+func New(d Deps) *Service {
 	r, err := loadRecords(d.Store)
-	return &Service{Deps: d, records: r}, err
+	if err != nil { // the other nodes have the findings too, and later checks repeat them
+		d.Log.Warn("could not load the results of verifying views", "error", err)
+	}
+	return &Service{Deps: d, records: r}
 }
 
 // server is the part of a Service that other nodes call.
