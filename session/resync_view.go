@@ -14,6 +14,9 @@ import (
 // resyncView runs ALTER MATERIALIZED VIEW ... RESYNC.
 func (s *Session) resyncView(ctx context.Context, st *syntax.Resync, out result.Output) (string, error) {
 	const tag = "ALTER MATERIALIZED VIEW"
+	if err := s.tx.BeginDDL(tag); err != nil {
+		return "", err
+	}
 	if err := s.catalog.Sync(ctx); err != nil {
 		return "", err
 	}

@@ -297,6 +297,14 @@ func (s *Service) Resync(ctx context.Context, def *internalv1.ViewDef) (*Compari
 		return fault.SQL(fault.Conflict, "55000", "cannot resync %q because %s", def.Name, withName(fmt.Sprintf(format, args...), def))
 	}
 	s.exchange(ctx, false)
+	// Without a second follower, only the query can tell that the primary is wrong.
+	if slices.ContainsFunc(s.Applied.State().Partitions, func(p *internalv1.PartitionConfig) bool { return len(p.Replicas) == 2 }) {
+		r, err := s.Checker.Verify(ctx, viewcheck.Request{View: def.Id, Wait: tickPatience})
+		if err != nil {
+			return nil, err
+		}
+		s.recordRows(ctx, def, "", r)
+	}
 	if rows := s.records.get(catalog.Ancestor(def)).GetRows(); rows.GetOpen() {
 		return nil, refuse("the primaries' rows differ from its query; %s", rows.Advice)
 	}

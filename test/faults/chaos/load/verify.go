@@ -27,12 +27,12 @@ type verifications struct {
 }
 
 func (v *verifications) scrape(n *cluster.Node) {
+	if v.last[n] == nil {
+		v.last[n] = map[string]int{}
+	}
 	text, err := n.Metrics()
 	if err != nil {
 		return
-	}
-	if v.last[n] == nil {
-		v.last[n] = map[string]int{}
 	}
 	for _, match := range equalVerifications.FindAllStringSubmatch(text, -1) {
 		of := match[1]
@@ -62,7 +62,9 @@ func (l *Load) verifyViews(ctx context.Context) {
 		if _, _, err := execute(ctx, n, nil, sql, l.made); err != nil && ctx.Err() == nil {
 			l.failures.add("verify: " + status.Code(err).String())
 		}
-		l.verified.scrape(n)
+		for _, n := range nodes {
+			l.verified.scrape(n)
+		}
 	}
 }
 
