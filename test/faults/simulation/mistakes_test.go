@@ -167,7 +167,8 @@ const maxTries, maxSeeds = 40, 200_000
 func allMistakes() (all []mistakes.Mistake) {
 	for _, m := range plantedMistakes {
 		edits := mistakes.In("../../../"+m.file, m.from, strings.ReplaceAll(m.to, "MISTAKE", fmt.Sprintf("mistake(%q)", m.name)))
-		all = append(all, mistakes.Mistake{Name: m.name, Edits: edits, Caught: m.caught})
+		// Verification in the background may notice wrong rows before the model does.
+		all = append(all, mistakes.Mistake{Name: m.name, Edits: edits, Caught: append(m.caught, "verification")})
 	}
 	return all
 }

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/millrace/millrace/storage"
 	"github.com/millrace/millrace/test/kit/process"
@@ -145,7 +146,7 @@ func TestProblemOfAlteredRowsLastsUntilTheRepairIsVerified(t *testing.T) {
 func TestSamplesFindMissingRows(t *testing.T) {
 	t.Parallel()
 	n := process.Start(t, append([]string{"--partitions", "2"}, verifyNever...)...)
-	n.SQL("CREATE STREAM s (id BIGINT, name TEXT, tag TEXT, at TIMESTAMPTZ); CREATE STREAM gone (k TEXT)")
+	n.SQL("CREATE STREAM s (id BIGINT, name TEXT, tag TEXT, at TIMESTAMPTZ)")
 	n.SQL(`INSERT INTO s SELECT g, g::text, CASE g WHEN 101000 THEN 'lost' ELSE 'x' END, TIMESTAMPTZ '2026-01-01' + g * INTERVAL '1 minute' FROM generate_series(1, 101000) g`)
 	keys := map[string]string{"by_id": "id", "by_name": "name", "by_time": "date_trunc('minute', at)"}
 	for view, key := range keys {
@@ -158,11 +159,64 @@ func TestSamplesFindMissingRows(t *testing.T) {
 		n.Expect("SELECT count(*) FROM "+view+" WHERE tag = 'lost'", "[[1]]")
 	}
 	awaitVerified(t, n)
+}
 
-	n.SQL("CREATE MATERIALIZED VIEW blind AS SELECT k, max(k) AS last FROM gone GROUP BY k; INSERT INTO gone VALUES ('a')")
+func TestViewsThatCannotBeVerifiedSaySo(t *testing.T) {
+	t.Parallel()
+	n := process.Start(t, append([]string{"--partitions", "1"}, verifyOften...)...)
+	n.MustCommand("cluster", "archive", t.TempDir())
+	n.SQL(`CREATE STREAM gone (k TEXT); CREATE STREAM old (k TEXT) WITH (local_retention = '0', seal_after = 'never');
+		CREATE MATERIALIZED VIEW blind AS SELECT k, max(k) AS last FROM gone GROUP BY k`)
+	n.SQL("INSERT INTO gone VALUES ('a'); INSERT INTO old SELECT md5(g::text) || md5(g || 'x') FROM generate_series(1, 60000) g")
 	n.Await("SELECT count(*) FROM blind", "[[1]]")
 	n.SQL("TRUNCATE gone")
 	await(t, n, "SHOW VIEWS", `not verified: records of "gone" have been`)
+	process.Eventually(t, func() error {
+		for _, s := range n.Show("SHOW STREAMS") {
+			if s["name"] == "old" && s["local_bytes"] == s["bytes"] {
+				return fmt.Errorf("nothing is evicted: %v", s)
+			}
+		}
+		return nil
+	})
+	n.SQL("CREATE MATERIALIZED VIEW cold AS SELECT max(k) AS last FROM old")
+	await(t, n, "SHOW VIEWS", "not verified: its input is in the archive")
+	if found := n.Show("VERIFY VIEW cold")[0]; found["rows"] != "1" || found["unchecked"] != "0" {
+		t.Errorf("VERIFY VIEW reports %v", found)
+	}
+}
+
+func TestChecksStayWithinTheirBudget(t *testing.T) {
+	t.Parallel()
+	const percent, checks = 10, `millrace_view_verifications_total{of="rows",result="equal"}`
+	began := time.Now()
+	n := process.Start(t, "--partitions", "1", "--verify-cpu", fmt.Sprint(percent), "--verify-interval", "100ms")
+	n.SQL("CREATE STREAM s (k BIGINT); INSERT INTO s SELECT generate_series(1, 10000); CREATE MATERIALIZED VIEW v AS SELECT k, count(*) AS n FROM s GROUP BY k")
+	awaitChecks := func(count float64) {
+		process.Eventually(t, func() error {
+			if got := n.Metric(checks); got < count {
+				return fmt.Errorf("%v checks of %v", got, count)
+			}
+			return nil
+		})
+	}
+	awaitChecks(3)
+	cost := n.Metric("millrace_view_verification_seconds_total")
+	awaitChecks(n.Metric(checks) + 1) // it starts when the earlier ones are paid for
+	if elapsed := time.Since(began).Seconds(); cost == 0 || cost > elapsed*percent/100 {
+		t.Errorf("checks have cost %v s within %v s", cost, elapsed)
+	}
+}
+
+func TestResyncKeepsTheOnlyGoodCopy(t *testing.T) {
+	t.Parallel()
+	nodes := startCluster(t, 2, 2)
+	nodes[0].SQL(createTags)
+	await(t, nodes[0], "VERIFY VIEW v", " 1 0 <NULL>]]")
+	primary, _ := placement(t, nodes[0])
+	alter(t, named(nodes, primary))
+	await(t, nodes[0], allTags, "wrong")
+	await(t, nodes[0], "ALTER MATERIALIZED VIEW v RESYNC", "rows differ from its query")
 }
 
 func TestAlteredReplicasAreFoundAndRepaired(t *testing.T) {
