@@ -105,6 +105,7 @@ func (p *pagesTest) traceTicks(t *testing.T, b *tab) {
 		CREATE MATERIALIZED VIEW totals AS SELECT item, sum(price) AS total FROM sales GROUP BY item`)
 	p.node.Await("SELECT total FROM totals", "[[1]]")
 	b.open("/sql?q=" + url.QueryEscape("SELECT total * 2, item AS name FROM totals"))
+	b.await(`document.querySelector(".result .trace-link")`)
 	b.click(`footer [data-do="pause"]`)
 	p.node.SQL("INSERT INTO sales VALUES ('green tea', 2)")
 	p.node.Await("SELECT total FROM totals", "[[3]]")
