@@ -71,7 +71,7 @@ func (s *site) dataflow(t *testing.T, browser context.Context) {
 	b.await(`[...document.querySelectorAll(".graph .fact")].some((f) => /^[\d,]{5,}\/s$/.test(f.textContent))`)
 	b.shows("The most recently inserted")
 	b.do(chromedp.Click(`.graph a[href="/views/top_channels"]`)) // views over views lead to each other
-	b.await(`location.pathname == "/views/top_channels"`)
+	b.await(`location.pathname == "/views/top_channels" && document.readyState == "complete"`)
 	b.do(chromedp.Click(`.graph a[href="/views/per_channel"]`))
 	b.await(`location.pathname == "/views/per_channel"`)
 }
