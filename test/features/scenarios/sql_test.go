@@ -4,6 +4,8 @@ import (
 	"flag"
 	"os"
 	"path/filepath"
+	"regexp"
+	"strings"
 	"testing"
 
 	"github.com/millrace/millrace/cmd/scenario"
@@ -25,7 +27,7 @@ func TestScenarios(t *testing.T) {
 			}
 			script, err := scenario.Parse(file, string(text))
 			if err == nil {
-				err = script.Run(t.Context(), nil)
+				err = runAndVerify(t, script, string(text))
 			}
 			if err == nil && flag.Lookup("rewrite").Value.String() == "true" {
 				err = os.WriteFile(file, []byte(script.Rewritten()), 0o666)
@@ -37,4 +39,28 @@ func TestScenarios(t *testing.T) {
 			}
 		})
 	}
+}
+
+var (
+	createdView = regexp.MustCompile(`CREATE (?:OR REPLACE )?(?:MATERIALIZED VIEW|ALERT) (?:IF NOT EXISTS )?([\w.]+)`)
+	// harmless matches a report without differences, and the errors for a view that is gone or whose text can no longer be planned.
+	harmless = regexp.MustCompile(`^\d+ \| 0 \| 0 \| 0 \||unknown view|but VERIFY VIEW requires|cannot be read at .* in function`)
+)
+
+// runAndVerify runs a script, and then VERIFY VIEW for each of its views. They are all correct, so a difference is a false report.
+func runAndVerify(t *testing.T, script *scenario.Script, text string) error {
+	own := len(script.Commands)
+	for _, match := range createdView.FindAllStringSubmatch(text, -1) {
+		script.Commands = append(script.Commands, &scenario.Command{Name: "sql", Arguments: "VERIFY VIEW " + match[1]})
+	}
+	err := script.Run(t.Context(), nil)
+	for _, c := range script.Commands[own:] {
+		if report := strings.Join(c.Actual, "\n"); err == nil && !harmless.MatchString(report) {
+			t.Errorf("%s: %s", c.Arguments, report)
+		} else {
+			t.Logf("%s: %s", c.Arguments, report)
+		}
+	}
+	script.Commands = script.Commands[:own]
+	return err
 }

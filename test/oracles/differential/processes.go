@@ -293,6 +293,11 @@ func (d *deployed) read(v *View, step int) []answer {
 		c.See(d.p.any.SeenTick())
 		_, rows, err := ask(c, "SELECT * FROM "+v.Name)
 		out = append(out, answer{"read through " + n.Name, step, rows, err})
+		if i == adHoc {
+			if _, err := verifyView(c, v.Name); err != nil && !isArchiveError(err) {
+				out = append(out, answer{"VERIFY VIEW", step, nil, err})
+			}
+		}
 		before, query, _ := strings.Cut(v.SQL, " AS ")
 		if i != adHoc || strings.Contains(before, "WITH") {
 			continue
@@ -305,6 +310,22 @@ func (d *deployed) read(v *View, step int) []answer {
 		out = append(out, d.alone(v, step)...)
 	}
 	return out
+}
+
+// verifyView runs VERIFY VIEW, and returns its row. A difference is an error.
+func verifyView(c *client.Client, view string) (report map[string]string, err error) {
+	schema, rows, err := ask(c, "VERIFY VIEW "+view)
+	if err != nil {
+		return nil, err
+	}
+	report = map[string]string{}
+	for i, f := range schema {
+		report[f.Name] = rows[0][i]
+	}
+	if report["repair"] != null {
+		return report, fmt.Errorf("VERIFY VIEW %s reports differences: %v", view, report)
+	}
+	return report, nil
 }
 
 // How many views are read until one is read from a node that is alone, which takes a second and more, and how long that may take.
