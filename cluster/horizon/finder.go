@@ -76,8 +76,13 @@ func (f *Finder) Counts() (reads, rounds uint64) { return f.reads.Load(), f.roun
 //
 // Errors: Unavailable; Unsupported before all nodes are upgraded.
 func (f *Finder) Find(ctx context.Context, maxSilence time.Duration) (*Horizon, error) {
-	if err := catalog.RequireUpgrade(f.Catalog.State(), "consistency = 'strict'"); err != nil {
-		return nil, err
+	if !catalog.Upgraded(f.Catalog.State()) { // a node that is starting may only lack the state
+		if err := f.Catalog.Sync(ctx); err != nil {
+			return nil, refusal(err)
+		}
+		if err := catalog.RequireUpgrade(f.Catalog.State(), "consistency = 'strict'"); err != nil {
+			return nil, err
+		}
 	}
 	var cause error = fault.New(fault.Unavailable, "other nodes have not responded in time").WithReason(views.ReasonNotReadable)
 	for failures := 0; ; {
