@@ -145,7 +145,7 @@ func (n *Node) Launch() error {
 	if n.Previous() {
 		binary = n.c.cfg.Previous
 	} else {
-		args = append(args, "--verify-cpu", "100", "--verify-interval", "1s")
+		args = append(args, "--verify-cpu", "50", "--verify-interval", "1s")
 	}
 	cmd := n.c.net.command(n.index, binary, args...)
 	cmd.Env = append(os.Environ(), "MILLRACE_CHAOS_CONTROL="+n.Control(), faulty.Interval+"=500ms", faulty.Patience+"=3s")
