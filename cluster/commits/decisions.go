@@ -20,7 +20,13 @@ const (
 // Decisions are those of the transactions that one partition's primary coordinates. The methods may not be called at once.
 type Decisions struct {
 	of map[uint64]*entry
+	// The ticks of the last commits that were forgotten. A deposed primary may still ask about one. An abort in response would also be the answer
+	// to the committing node, if that has missed the first one.
+	young, old map[uint64]ids.Tick
 }
+
+// maxForgotten bounds each of Decisions.young and Decisions.old.
+const maxForgotten = 2048
 
 type entry struct {
 	now     *Decision // durable; nil: none yet
@@ -33,6 +39,12 @@ func NewDecisions() *Decisions { return &Decisions{of: map[uint64]*entry{}} }
 // Load takes a decision from the journal; nil: it was forgotten.
 func (d *Decisions) Load(id uint64, now *Decision) {
 	if now == nil {
+		if e := d.of[id]; e != nil && e.now.GetTick() != 0 {
+			if d.young == nil || len(d.young) >= maxForgotten {
+				d.old, d.young = d.young, map[uint64]ids.Tick{}
+			}
+			d.young[id] = ids.Tick(e.now.Tick)
+		}
 		delete(d.of, id)
 		return
 	}
@@ -49,6 +61,9 @@ func (d *Decisions) Decide(id uint64, want *Decision, begun, now ids.Tick) (out 
 		return nil, false, true
 	default:
 		return e.now, false, false
+	}
+	if tick := max(d.young[id], d.old[id]); tick != 0 {
+		return &Decision{Tick: uint64(tick)}, false, false
 	}
 	if want.Tick != 0 && now > begun+longest {
 		return &Decision{}, false, false // it may have been aborted, and that been forgotten

@@ -70,3 +70,16 @@ func runDecisions(seed uint64) error {
 	}
 	return nil
 }
+
+// A deposed primary asks about a commit that all current primaries know, and then the committing node repeats its request.
+func TestForgottenCommitIsNotAborted(t *testing.T) {
+	d := NewDecisions()
+	d.Load(1, &Decision{Tick: 100})
+	d.Load(1, nil)
+	if out, write, _ := d.Decide(1, &Decision{}, 0, 110); write {
+		d.Load(1, out)
+	}
+	if out, _, _ := d.Decide(1, &Decision{Tick: 100}, 90, 120); out.Tick != 100 {
+		t.Errorf("the committing node is told %v", out)
+	}
+}
