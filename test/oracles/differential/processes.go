@@ -394,14 +394,21 @@ func (d *deployed) close() error {
 	}
 	d.cancel()
 	d.followers.Wait()
-	var errs []error
+	var objects []string
 	for _, o := range d.c.Objects {
-		kind := "STREAM"
+		kind := "STREAM "
 		if o.Table {
-			kind = "TABLE"
+			kind = "TABLE "
 		}
+		objects = append(objects, kind+"IF EXISTS "+o.Name)
+	}
+	for name := range d.views { // a view over VALUES depends on none of those
+		objects = append(objects, "MATERIALIZED VIEW IF EXISTS "+name)
+	}
+	var errs []error
+	for _, object := range objects {
 		for {
-			_, err := d.p.any.Exec(ctx, fmt.Sprintf("DROP %s IF EXISTS %s CASCADE", kind, o.Name))
+			_, err := d.p.any.Exec(ctx, "DROP "+object+" CASCADE")
 			if !fault.Retryable(err) || ctx.Err() != nil {
 				errs = append(errs, err)
 				break

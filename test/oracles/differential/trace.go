@@ -179,7 +179,7 @@ func (r *runner) followRecords(d *deployed, v *View) (difference string) {
 			case all.approximate() || t.approximate():
 			case outcome == "unknown" && step != "recursion", outcome == "included" && !behind[id]:
 				return fmt.Sprintf("%s\n  returns %v, but %s does not return that record", t.statement, row, all.statement)
-			case outcome == "dropped" && behind[id] && all.warnings == "" && step != "set operation":
+			case outcome == "dropped" && behind[id] && all.warnings == "" && step != "set operation" && !r.hasSessions(v):
 				return fmt.Sprintf("%s\n  returns %v, but %s returns that record", t.statement, row, all.statement)
 			}
 		}
@@ -188,4 +188,9 @@ func (r *runner) followRecords(d *deployed, v *View) (difference string) {
 		}
 	}
 	return ""
+}
+
+// hasSessions reports whether a view depends on session windows, whose bounds also depend on the records that a later step drops.
+func (r *runner) hasSessions(v *View) bool {
+	return strings.Contains(v.SQL, "SESSION(") || slices.ContainsFunc(v.uses, func(name string) bool { return name != v.Name && r.hasSessions(r.c.view(name)) })
 }
