@@ -623,7 +623,9 @@ func (a *Analyzer) Query(s *syntax.Select) (*tree.Query, error) { return a.query
 func (a *Analyzer) DependsOn() []uint64 { return a.used }
 
 // Over returns a binder for expressions over the outputs of a query. It rejects aggregates, and names clause in that error.
-func (a *Analyzer) Over(outs []tree.Output, clause string) *Binder { return a.OverRelation("", outs, clause) }
+func (a *Analyzer) Over(outs []tree.Output, clause string) *Binder {
+	return a.OverRelation("", outs, clause)
+}
 
 // OverRelation is Over for outputs that can be qualified with the name of a relation.
 func (a *Analyzer) OverRelation(name string, outs []tree.Output, clause string) *Binder {

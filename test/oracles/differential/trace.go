@@ -192,5 +192,8 @@ func (r *runner) followRecords(d *deployed, v *View) (difference string) {
 
 // hasSessions reports whether a view depends on session windows, whose bounds also depend on the records that a later step drops.
 func (r *runner) hasSessions(v *View) bool {
-	return strings.Contains(v.SQL, "SESSION(") || slices.ContainsFunc(v.uses, func(name string) bool { return name != v.Name && r.hasSessions(r.c.view(name)) })
+	return strings.Contains(v.SQL, "SESSION(") || slices.ContainsFunc(v.uses, func(name string) bool {
+		u := r.c.view(name)
+		return u != nil && u != v && r.hasSessions(u)
+	})
 }
