@@ -49,7 +49,7 @@ func ToJSONB(t record.Type) kernel.Impl {
 		if again {
 			return AppendCanonical(dst, record.AppendJSONValue(nil, v))
 		}
-		return append(dst, record.AppendJSONValue(nil, v)...), nil
+		return record.AppendJSONValue(dst, v), nil
 	})
 	return kernel.Impl{New: func() kernel.Func { return k }}
 }
@@ -74,7 +74,8 @@ func timeJSON(t record.Type) kernel.Func {
 
 // appendTimeJSON appends a timestamp as to_jsonb has it.
 func appendTimeJSON(dst []byte, v record.Value, l *record.Locale) []byte {
-	text := record.TextStyle{Locale: l.InJSON()}.Append(nil, v)
+	var buffer [48]byte
+	text := record.TextStyle{Locale: l.InJSON()}.Append(buffer[:0], v)
 	day, clock, ok := bytes.Cut(text, []byte(" "))
 	if !ok { // infinity
 		return append(append(append(dst, '"'), text...), '"')
@@ -138,7 +139,9 @@ func jsonObjectOf(c *kernel.Call, dst []byte, i int, absent bool) ([]byte, error
 	if len(c.Args)%2 != 0 {
 		return dst, errOddArguments
 	}
-	w := openJSON(nil, '{')
+	w := openJSON(dst, '{')
+	var previous []byte
+	canonical := true // the keys are in order, and the nesting needs no check
 	for k := 0; k < len(c.Args); k += 2 {
 		if c.Args[k].Null(i) {
 			return dst, fault.SQL(fault.Invalid, "22023", "argument %d: key must not be null", k+1)
@@ -152,10 +155,16 @@ func jsonObjectOf(c *kernel.Call, dst []byte, i int, absent bool) ([]byte, error
 			key = append(append([]byte{'"'}, key...), '"')
 		}
 		if !absent || !c.Args[k+1].Null(i) {
-			w.member(key, jsonArg(c, k+1, i))
+			value := jsonArg(c, k+1, i)
+			w.member(key, value)
+			follows := len(previous) < len(key) || len(previous) == len(key) && bytes.Compare(previous, key) < 0
+			canonical, previous = canonical && follows && bytes.IndexByte(key, '\\') < 0 && value[0] != '{' && value[0] != '[', key
 		}
 	}
-	return AppendCanonical(dst, w.end('}'))
+	if canonical {
+		return w.end('}'), nil
+	}
+	return AppendCanonical(dst, w.end('}')[len(dst):])
 }
 
 // isJSON tells whether a text is JSON of one of plan.IsJSONKinds.
