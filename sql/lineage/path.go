@@ -105,7 +105,8 @@ func (v *view) through(p path, bottom *tree.Rel, ids []int, s selection) (*tree.
 // identity. It avoids a query where it can, because that would compute the bottom, which is usually most of the view.
 func (v *view) reaching(p path, bottom *tree.Rel, identity []int, s selection) (selection, error) {
 	known, passed := p.passes(s, identity)
-	if passed && bottom.Kind != tree.RelScan || s.exact && !slices.ContainsFunc(p, edge.optional) && v.determine(known.cols, identity) {
+	keeps := bottom.Kind != tree.RelScan && bottom.Kind != tree.RelSetOp // it has a row for whatever the selection selects below it
+	if passed && keeps || s.exact && !slices.ContainsFunc(p, edge.optional) && v.determine(known.cols, identity) {
 		return known, nil
 	}
 	return v.evaluate(p, bottom, identity, s)

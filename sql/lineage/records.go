@@ -145,9 +145,12 @@ func describeRecords(a *bind.Analyzer, r *tree.Rel, in *bind.Input, shown, ident
 	object := &syntax.Call{Name: "jsonb_build_object"}
 	var scope []tree.Output
 	for i, at := range readable(in) {
-		name := in.Object.Columns[at].Name
-		scope = append(scope, tree.Output{Name: name, ID: shown[i]})
-		object.Args = append(object.Args, &syntax.Constant{Kind: syntax.LitString, Text: name}, &syntax.ColumnRef{Name: name})
+		scope = append(scope, tree.Output{Name: in.Object.Columns[at].Name, ID: shown[i]})
+	}
+	// In the order of JSONB, the object need not be sorted for each record.
+	slices.SortFunc(scope, func(x, y tree.Output) int { return cmp.Or(cmp.Compare(len(x.Name), len(y.Name)), cmp.Compare(x.Name, y.Name)) })
+	for _, c := range scope {
+		object.Args = append(object.Args, &syntax.Constant{Kind: syntax.LitString, Text: c.Name}, &syntax.ColumnRef{Name: c.Name})
 	}
 	json, err := a.Over(scope, "TRACE").Bind(object)
 	if err != nil {

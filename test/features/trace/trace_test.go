@@ -91,6 +91,7 @@ func TestWarnings(t *testing.T) {
 		CREATE MATERIALIZED VIEW steps AS SELECT id, v - lag(v) OVER (PARTITION BY k ORDER BY id) AS step FROM s;
 		CREATE MATERIALIZED VIEW named AS SELECT s.id FROM s JOIN names FOR SYSTEM_TIME AS OF s._time n ON n.k = s.k;
 		CREATE MATERIALIZED VIEW nothing AS SELECT count(*) FROM s WHERE v < 0;
+		CREATE MATERIALIZED VIEW common AS SELECT count(*) FROM (SELECT k FROM s INTERSECT SELECT k FROM names) q;
 		CREATE ALERT many AS SELECT k, count(*) FROM names GROUP BY k`)
 	c.run("INSERT INTO s VALUES (1, 1, 10), (2, 1, 20), (3, 2, 30)")
 	expect(t, c, "TRACE counts WHERE k = 1", "1 2", "")
@@ -98,6 +99,7 @@ func TestWarnings(t *testing.T) {
 	expect(t, c, "TRACE counts WHERE k = 2 LIMIT 0", "", "01000 the result is incomplete: LIMIT 0")
 	expect(t, c, "TRACE counts WHERE k = 7", "", "")
 	expect(t, c, "TRACE nothing", "", "")
+	expect(t, c, "TRACE common", "1 2 100", "")
 	expect(t, c, "TRACE steps WHERE id = 1", "1 2", "01000 the result is a superset")
 	expect(t, c, "TRACE named WHERE id = 1", "1 100", "TRACE joins those of now")
 	expect(t, c, "TRACE s WHERE id = 9 TO counts", "", "no record of \"s\" satisfies the condition")
