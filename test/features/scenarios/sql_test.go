@@ -44,18 +44,20 @@ func TestScenarios(t *testing.T) {
 var (
 	createdView = regexp.MustCompile(`CREATE (?:OR REPLACE )?(?:MATERIALIZED VIEW|ALERT) (?:IF NOT EXISTS )?([\w.]+)`)
 	// harmless matches a report without differences, and the errors for a view that is gone or whose text can no longer be planned.
-	harmless = regexp.MustCompile(`^\d+ \| 0 \| 0 \| 0 \||unknown view|but VERIFY VIEW requires|cannot be read at .* in function`)
+	harmless = regexp.MustCompile(`^\d+ \| 0 \| 0 \| 0 \||unknown (stream or )?view|but (VERIFY VIEW|TRACE) requires|cannot be read at .* in function`)
 )
 
-// runAndVerify runs a script, and then VERIFY VIEW for each of its views. They are all correct, so a difference is a false report.
+// runAndVerify runs a script, and then VERIFY VIEW and TRACE for each of its views. They are all correct, so a difference is a false report.
 func runAndVerify(t *testing.T, script *scenario.Script, text string) error {
 	own := len(script.Commands)
 	for _, match := range createdView.FindAllStringSubmatch(text, -1) {
-		script.Commands = append(script.Commands, &scenario.Command{Name: "sql", Arguments: "VERIFY VIEW " + match[1]})
+		script.Commands = append(script.Commands, &scenario.Command{Name: "sql", Arguments: "VERIFY VIEW " + match[1]},
+			&scenario.Command{Name: "sql", Arguments: "TRACE " + match[1] + " LIMIT 20"})
 	}
 	err := script.Run(t.Context(), nil)
 	for _, c := range script.Commands[own:] {
-		if report := strings.Join(c.Actual, "\n"); err == nil && !harmless.MatchString(report) {
+		report := strings.Join(c.Actual, "\n")
+		if traced := strings.HasPrefix(c.Arguments, "TRACE") && !strings.HasPrefix(report, "error"); err == nil && !traced && !harmless.MatchString(report) {
 			t.Errorf("%s: %s", c.Arguments, report)
 		} else {
 			t.Logf("%s: %s", c.Arguments, report)
