@@ -56,17 +56,36 @@ func (l *leadership) paceRaft(at time.Time, rests bool) {
 	}
 }
 
-// SetHeartbeatHandler implements raft.Transport.
-func (t *raftTransport) SetHeartbeatHandler(take func(raft.RPC)) {
+// SetHeartbeatHandler implements raft.Transport. It never calls the library's handler, which changes the term and the role outside Raft's main
+// loop. A deposed leader could then append an entry with its successor's term, and a voter could return to an earlier term (hashicorp/raft#695).
+func (t *raftTransport) SetHeartbeatHandler(func(raft.RPC)) {
 	t.NetworkTransport.SetHeartbeatHandler(func(rpc raft.RPC) {
 		if !t.passes(rpc) {
 			return
 		}
-		take(rpc)
+		t.forwardHeartbeat(rpc)
 		if t.heard != nil {
 			t.heard()
 		}
 	})
+}
+
+// forwardHeartbeat passes a heartbeat to Raft's main loop. A follower in the same term answers at once, so that a slow disk does not delay that.
+func (t *raftTransport) forwardHeartbeat(rpc raft.RPC) {
+	term := rpc.Command.(*raft.AppendEntriesRequest).Term
+	if r := t.member.Load(); r != nil && r.State() == raft.Follower && r.CurrentTerm() == term {
+		rpc.Respond(&raft.AppendEntriesResponse{Term: term, LastLog: r.LastIndex(), Success: true}, nil)
+		select {
+		case t.heartbeats <- raft.RPC{Command: rpc.Command, RespChan: make(chan raft.RPCResponse, 1)}:
+		default: // the one that is waiting will note the contact
+		}
+		return
+	}
+	select {
+	case t.heartbeats <- rpc:
+	case <-t.ended:
+		rpc.Respond(nil, raft.ErrTransportShutdown)
+	}
 }
 
 // heardBy notes that a member has answered Raft's leader.

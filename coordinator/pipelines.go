@@ -21,6 +21,8 @@ type raftTransport struct {
 	ended  chan struct{}
 	end    sync.Once
 
+	heartbeats chan raft.RPC // that have passed the gate, and wait for Raft's main loop; at most one
+
 	// Set before Raft starts, or nil: the leader's heartbeat has come; a member has answered this node's.
 	heard    func()
 	answered func(ids.NodeID)
@@ -32,7 +34,8 @@ type raftTransport struct {
 }
 
 func trackPipelines(t *raft.NetworkTransport, gate raftGate) *raftTransport {
-	return &raftTransport{NetworkTransport: t, gate: gate, ended: make(chan struct{}), open: map[*pipeline]struct{}{}, contacts: map[raft.ServerID]chan struct{}{}}
+	return &raftTransport{NetworkTransport: t, gate: gate, ended: make(chan struct{}), heartbeats: make(chan raft.RPC, 1),
+		open: map[*pipeline]struct{}{}, contacts: map[raft.ServerID]chan struct{}{}}
 }
 
 // pipeline takes itself out of its transport's list when it is closed.

@@ -19,17 +19,19 @@ func (t *raftTransport) Consumer() <-chan raft.RPC {
 	in, out := t.NetworkTransport.Consumer(), make(chan raft.RPC)
 	go func() {
 		for {
+			var rpc raft.RPC
 			select {
-			case rpc := <-in:
+			case rpc = <-in:
 				if !t.passes(rpc) {
 					continue
 				}
 				t.admit(rpc.Command)
-				select {
-				case out <- rpc:
-				case <-t.ended:
-					return
-				}
+			case rpc = <-t.heartbeats:
+			case <-t.ended:
+				return
+			}
+			select {
+			case out <- rpc:
 			case <-t.ended:
 				return
 			}
