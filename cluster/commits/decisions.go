@@ -23,6 +23,7 @@ type Decisions struct {
 	// The ticks of the last commits that were forgotten. A deposed primary may still ask about one. An abort in response would also be the answer
 	// to the committing node, if that has missed the first one.
 	young, old map[uint64]ids.Tick
+	lost       ids.Tick // the highest tick of the commits that are in neither
 }
 
 // maxForgotten bounds each of Decisions.young and Decisions.old.
@@ -41,6 +42,9 @@ func (d *Decisions) Load(id uint64, now *Decision) {
 	if now == nil {
 		if e := d.of[id]; e != nil && e.now.GetTick() != 0 {
 			if d.young == nil || len(d.young) >= maxForgotten {
+				for _, tick := range d.old {
+					d.lost = max(d.lost, tick)
+				}
 				d.old, d.young = d.young, map[uint64]ids.Tick{}
 			}
 			d.young[id] = ids.Tick(e.now.Tick)
@@ -74,6 +78,10 @@ func (d *Decisions) Decide(id uint64, want *Decision, begun, now ids.Tick) (out 
 	d.of[id] = &entry{writing: true}
 	return want, true, false
 }
+
+// MayHaveCommitted reports whether a transaction with a commit tick could have committed although Decide returns an abort, because that commit
+// is no longer remembered.
+func (d *Decisions) MayHaveCommitted(tick ids.Tick) bool { return tick != 0 && tick <= d.lost }
 
 // Refused says that a decision wasn't made durable, and won't be.
 func (d *Decisions) Refused(id uint64) { delete(d.of, id) }

@@ -83,3 +83,17 @@ func TestForgottenCommitIsNotAborted(t *testing.T) {
 		t.Errorf("the committing node is told %v", out)
 	}
 }
+
+func TestAbortAfterManyCommitsIsDoubtful(t *testing.T) {
+	d := NewDecisions()
+	const commits = 3 * maxForgotten
+	for id := uint64(1); id <= commits; id++ {
+		d.Load(id, &Decision{Tick: id})
+		d.Load(id, nil)
+	}
+	for id := uint64(1); id <= commits; id++ {
+		if out, _, _ := d.Decide(id, &Decision{}, 0, commits); (out.Tick == 0) != d.MayHaveCommitted(ids.Tick(id)) {
+			t.Fatalf("transaction %d: the answer is %v, and MayHaveCommitted is %v", id, out, d.MayHaveCommitted(ids.Tick(id)))
+		}
+	}
+}

@@ -63,6 +63,9 @@ func (l *lead) bell() {
 	l.changed = make(chan struct{})
 }
 
+// reasonForgotten takes the place of an abort that may conceal an earlier commit of the same transaction.
+const reasonForgotten = "COMMIT_FORGOTTEN"
+
 // Decide implements internalv1.CommitsServer.
 func (s *Server) Decide(ctx context.Context, req *internalv1.CommitDecideRequest) (*Decision, error) {
 	at, err := s.journal.Lead(string(keyOf(req.Transaction)))
@@ -79,6 +82,7 @@ func (s *Server) Decide(ctx context.Context, req *internalv1.CommitDecideRequest
 		}
 		d, write, busy := l.ids.Decide(req.Transaction, want, ids.Tick(req.BegunTick), s.Newest())
 		changed, written := l.changed, make(chan error, 1)
+		doubtful := d != nil && d.Tick == 0 && l.ids.MayHaveCommitted(ids.Tick(req.Tick))
 		if write {
 			l.write(req.Transaction, d, func(err error) { written <- err })
 		}
@@ -86,6 +90,8 @@ func (s *Server) Decide(ctx context.Context, req *internalv1.CommitDecideRequest
 		switch {
 		case write:
 			return d, awaitWritten(ctx, written)
+		case doubtful:
+			return nil, fault.New(fault.Unavailable, "its coordinator no longer remembers the commits of that time").WithReason(reasonForgotten)
 		case !busy:
 			return d, nil
 		}

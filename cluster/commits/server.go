@@ -167,11 +167,17 @@ func (s *Server) Unresolved(p ids.PartitionID, id uint64) {
 
 // decide asks the transaction's coordinator, wherever it is, until it answers or ctx ends.
 func (s *Server) decide(ctx context.Context, req *internalv1.CommitDecideRequest) (*Decision, error) {
+	repeated := false
 	return retry.Call(ctx, retry.Every(5*time.Millisecond), func(int) (*Decision, bool, error) {
 		d, err := s.decideOnce(ctx, req)
-		if err == nil || fault.KindOf(err) == fault.Unsupported {
+		forgotten := fault.HasReason(err, reasonForgotten)
+		switch {
+		case forgotten && !repeated: // no earlier request can have committed it
+			return &Decision{}, false, nil
+		case err == nil || forgotten || fault.KindOf(err) == fault.Unsupported:
 			return d, false, err
 		}
+		repeated = true
 		return nil, true, err
 	})
 }
