@@ -148,7 +148,9 @@ func describeRecords(a *bind.Analyzer, r *tree.Rel, in *bind.Input, shown, ident
 		scope = append(scope, tree.Output{Name: in.Object.Columns[at].Name, ID: shown[i]})
 	}
 	// In the order of JSONB, the object need not be sorted for each record.
-	slices.SortFunc(scope, func(x, y tree.Output) int { return cmp.Or(cmp.Compare(len(x.Name), len(y.Name)), cmp.Compare(x.Name, y.Name)) })
+	slices.SortFunc(scope, func(x, y tree.Output) int {
+		return cmp.Or(cmp.Compare(len(x.Name), len(y.Name)), cmp.Compare(x.Name, y.Name))
+	})
 	for _, c := range scope {
 		object.Args = append(object.Args, &syntax.Constant{Kind: syntax.LitString, Text: c.Name}, &syntax.ColumnRef{Name: c.Name})
 	}
