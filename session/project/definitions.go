@@ -133,7 +133,11 @@ func columnText(c *catalogcache.Snapshot, o *sql.Object, f record.Field) string 
 func columnType(c *catalogcache.Snapshot, def *millracev1.Column, f record.Field) string {
 	switch t := c.Types[def.UserType]; {
 	case t == nil:
-		return deparse.TypeText(def, f)
+		text := deparse.TypeText(def, f)
+		if name := strings.TrimSuffix(text, "[]"); c.Types[name] != nil && !syntax.IsBuiltInType(name) { // a user-defined type would take precedence
+			return syntax.CatalogSchema + "." + text
+		}
+		return text
 	case t.Base.Type != f.Type:
 		return qualified(c, t.Name) + "[]"
 	}
