@@ -34,7 +34,7 @@ func TestDumpOfScenarios(t *testing.T) {
 			n := process.Start(t, "--partitions", "3")
 			u := newUser(t, n)
 			for _, c := range script.Commands {
-				if text := strings.Join(c.Input, "\n"); c.Name == "sql" && !strings.HasPrefix(text, "S") && !strings.Contains(text, "LOGIN") && !strings.Contains(text, "RECEIVER") {
+				if text := strings.Join(c.Input, "\n"); c.Name == "sql" && !notReplayed.MatchString(text) {
 					_, _ = n.Try(text) // scenarios include errors
 				} else if c.Name == "send" {
 					u.write("records", text)
@@ -61,7 +61,9 @@ func TestDumpOfScenarios(t *testing.T) {
 }
 
 var (
-	viewName = regexp.MustCompile(`^CREATE MATERIALIZED VIEW (\w+)\b`)
+	// notReplayed includes TRUNCATE, after which a view has results that a rehearsal cannot compute.
+	notReplayed = regexp.MustCompile(`^S|^TRUNCATE|LOGIN|RECEIVER`)
+	viewName    = regexp.MustCompile(`^CREATE MATERIALIZED VIEW (\w+)\b`)
 	// dependsOnCreation matches what gives a view other rows than one that has existed all along.
 	dependsOnCreation = regexp.MustCompile(`(?i)start = |now\(|SYSTEM_TIME|retention|_state\b`)
 )
