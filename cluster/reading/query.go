@@ -445,7 +445,7 @@ func (pr *Partitions) Gone(what string, scan *plan.Scan) error {
 	if scan.Object >= pr.catalog().State.NextObjectId {
 		return fault.New(fault.Unavailable, "%s %q is not known yet on one of the nodes; retry", what, scan.Name).WithRetryAfter(retry.Soon)
 	}
-	return fault.New(fault.NotFound, "%s %q no longer exists", what, scan.Name)
+	return fault.SQL(fault.NotFound, "42P01", "%s %q no longer exists", what, scan.Name)
 }
 
 func (pr *Partitions) scanView(ctx context.Context, s *PartitionScan, stage *plan.Stage, p ids.PartitionID, backwards bool, files *scanCounts) error {
