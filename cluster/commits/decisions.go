@@ -43,7 +43,7 @@ func (d *Decisions) Load(id uint64, now *Decision) {
 		if e := d.of[id]; e != nil && e.now.GetTick() != 0 {
 			if d.young == nil || len(d.young) >= maxForgotten {
 				for _, tick := range d.old {
-					d.lost = max(d.lost, tick)
+					d.LostUpTo(tick)
 				}
 				d.old, d.young = d.young, map[uint64]ids.Tick{}
 			}
@@ -78,6 +78,9 @@ func (d *Decisions) Decide(id uint64, want *Decision, begun, now ids.Tick) (out 
 	d.of[id] = &entry{writing: true}
 	return want, true, false
 }
+
+// LostUpTo notes that commits up to a tick may no longer be remembered.
+func (d *Decisions) LostUpTo(tick ids.Tick) { d.lost = max(d.lost, tick) }
 
 // MayHaveCommitted reports whether a transaction with a commit tick could have committed although Decide returns an abort, because that commit
 // is no longer remembered.

@@ -42,10 +42,16 @@ func (l *lead) Apply(e journal.Entry) {
 	l.ids.Load(id, d)
 }
 
+// tickLead is how far the tick of a finished commit is assumed to be ahead of its coordinator's at most.
+const tickLead ids.Tick = 1_000_000
+
 // Loaded implements journal.State: it goes on with what the coordinator before has decided.
 func (l *lead) Loaded() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	if tick := l.journal.TruncatedAt(); tick != 0 {
+		l.ids.LostUpTo(min(tick, l.srv.Newest()) + tickLead)
+	}
 	l.ids.Committed(l.tellAll)
 }
 

@@ -89,7 +89,7 @@ func (f fakeNode) Append(req partition.AppendRequest, done func(replica.AppendRe
 		go done(replica.AppendResult{}, fault.New(fault.Unavailable, "not now"))
 		return
 	}
-	b := logformat.Batch{BaseOffset: f.end, Count: req.Batch.Count, Payload: req.Batch.Payload, UncompressedBytes: req.Batch.UncompressedBytes}
+	b := logformat.Batch{BaseOffset: f.end, Tick: 100 + ids.Tick(f.end), Count: req.Batch.Count, Payload: req.Batch.Payload, UncompressedBytes: req.Batch.UncompressedBytes}
 	f.log, f.end, f.bytes = append(f.log, b), f.end+ids.Offset(b.Count), f.bytes+int64(len(b.Payload))
 	if fate == 2 {
 		go done(replica.AppendResult{}, fault.New(fault.Unavailable, "who knows").WithReason("OUTCOME_UNKNOWN"))
@@ -328,6 +328,35 @@ func TestEmptyLog(t *testing.T) {
 	f.lead("b")
 	if err := write(await(t, b), "x2", "new"); err != nil {
 		t.Fatal(err)
+	}
+}
+
+func TestTruncatedAt(t *testing.T) {
+	for _, c := range []struct {
+		name          string
+		snapshotBytes int64
+		values        []string
+		least, most   ids.Tick // the batches have ticks from 100 on
+	}{
+		{"no snapshot", 1 << 20, []string{"first", "second"}, 0, 0},
+		{"a snapshot", 1, []string{"first", "second"}, 101, 110},
+		{"an empty snapshot", 1, []string{"first", ""}, logformat.NoTickBound, logformat.NoTickBound},
+	} {
+		f := newFake(5)
+		a, b := f.journal(t, "a", c.snapshotBytes), f.journal(t, "b", c.snapshotBytes)
+		if _, _, err := a.Partition(t.Context(), "k"); err != nil {
+			t.Fatal(err)
+		}
+		for _, value := range c.values {
+			if err := write(await(t, a), "x1", value); err != nil {
+				t.Fatal(err)
+			}
+		}
+		poll.Until(t, "the snapshot", func() bool { f.mu.Lock(); defer f.mu.Unlock(); return f.trims > 0 || c.most == 0 })
+		f.lead("b")
+		if got := await(t, b).TruncatedAt(); got < c.least || got > c.most {
+			t.Errorf("%s: got tick %d, want %d to %d", c.name, got, c.least, c.most)
+		}
 	}
 }
 

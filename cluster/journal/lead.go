@@ -29,7 +29,8 @@ type Lead struct {
 	states map[byte]State
 	alive  atomic.Int64 // bytes of log.alive
 
-	followed atomic.Uint64 // the partition's epoch in the last cluster state that the journal has seen
+	truncated ids.Tick      // see TruncatedAt
+	followed  atomic.Uint64 // the partition's epoch in the last cluster state that the journal has seen
 
 	mu     sync.Mutex
 	queue  []*request
@@ -70,6 +71,10 @@ func (l *Lead) Partition() ids.PartitionID { return l.id }
 // Epoch is the partition's as its log was read, and known from State.Loaded on: no earlier lead had a higher one. The state of the cluster by which the lead
 // began won't do, as a node that starts goes through old ones.
 func (l *Lead) Epoch() ids.Epoch { return l.epoch }
+
+// TruncatedAt returns a tick that is not below that of any entry that a snapshot had removed when the log was read, or 0 if there was none.
+// It is known from State.Loaded on.
+func (l *Lead) TruncatedAt() ids.Tick { return l.truncated }
 
 // outdated reports whether another node leads the partition, or may have led it in an epoch that the journal has not seen. The lead would lack
 // that node's entries, and partitions would reject its markers.

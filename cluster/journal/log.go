@@ -2,6 +2,7 @@ package journal
 
 import (
 	"bytes"
+	"cmp"
 	"time"
 
 	"github.com/millrace/millrace/internal/fault"
@@ -18,6 +19,7 @@ type log struct {
 	alive map[string][]byte
 	next  ids.Offset // where the log goes on; nobody else appends
 	bytes int64      // of the log
+	first ids.Tick   // of the first batch that load has read
 
 	snapshot snapshot
 }
@@ -33,6 +35,9 @@ func (g *log) load() bool {
 			g.next = max(g.next, end.Start) // a snapshot without entries leaves no batch to learn the offset from
 			if g.next == end.End {
 				g.bytes, l.epoch = end.Bytes, end.Epoch
+				if end.Start > 0 {
+					l.truncated = cmp.Or(g.first, logformat.NoTickBound)
+				}
 				return true
 			}
 			err = l.j.cfg.Logs.Read(logformat.NewCursor(l.id, l.stream, g.next), g.read)
@@ -62,7 +67,7 @@ func (g *log) read(b *logformat.Batch) (more bool, err error) {
 		}
 		g.keep(e) // also what this version doesn't know: a later one may
 	}
-	g.next = b.BaseOffset + ids.Offset(b.Count)
+	g.next, g.first = b.BaseOffset+ids.Offset(b.Count), cmp.Or(g.first, b.Tick)
 	return g.lead.ctx.Err() == nil, nil
 }
 
