@@ -152,7 +152,8 @@ func stateOptions(po *pebble.Options, rewriteAfter time.Duration) {
 		po.TargetFileSizes[i] = min(2*po.TargetFileSizes[i-1], 256<<20)
 	}
 	po.FlushSplitBytes = po.TargetFileSizes[0]
-	po.LBaseMaxBytes = max(64<<20, 8*int64(po.MemTableSize)) // as much as comes from level 0 at a time
+	// Each compaction of level 0 rewrites the base level, so that is no larger than the tables of a few flushes.
+	po.LBaseMaxBytes = max(64<<20, 2*int64(po.MemTableSize))
 	// Keys come in no order, so what is flushed lies over all that is there, and is merged with all of the base level each time.
 	// A read looks into twice as many filters in exchange.
 	po.L0CompactionThreshold = 8
