@@ -255,10 +255,13 @@ func (a *Applied) lastTickHeard() (ids.Tick, time.Time) {
 }
 
 // TickAge is how long ago a tick was the newest: ticks are the cluster's microseconds, so that no two machines' clocks
-// are compared.
+// are compared. Only a node that has received no tick since its start uses its own clock, because it may have been down for any time.
 func (a *Applied) TickAge(tick ids.Tick) time.Duration {
 	last, at := a.lastTickHeard()
 	age := time.Since(at)
+	if last == 0 {
+		return max(age, time.Since(time.UnixMicro(int64(tick))))
+	}
 	if tick < last {
 		age += time.Duration(last-tick) * time.Microsecond
 	}
