@@ -103,14 +103,16 @@ func addLargeKey(w *world, s Step) {
 	w.do("ALTER RESOURCE GROUP tight RESET (memory_share)")
 	want := w.query(totals + "(" + query + ") q GROUP BY k ORDER BY k")
 	w.eventually("pause", func() string {
+		exactFrom := 0
+		if hasState("incomplete") { // before the rows are read, because the key can return at any moment
+			exactFrom = 1
+		} else if !hasState("live") {
+			return "the view is neither live nor incomplete"
+		}
 		got, err := w.tryQuery("SELECT * FROM skewed_totals ORDER BY k")
 		stored, storedErr := w.tryQuery(totals + "skewed_rows GROUP BY k ORDER BY k")
 		if err != nil || storedErr != nil || len(got) != len(want) || fmt.Sprint(got) != fmt.Sprint(stored) {
 			return fmt.Sprintf("the totals are %v (%v), and those of the rows %v (%v)", got, err, stored, storedErr)
-		}
-		exactFrom := 0
-		if hasState("incomplete") {
-			exactFrom = 1
 		}
 		if fmt.Sprint(got[exactFrom:]) != fmt.Sprint(want[exactFrom:]) {
 			w.fail("pause", "the totals are %v, want %v", got, want)
