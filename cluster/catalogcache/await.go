@@ -163,6 +163,9 @@ func (a *Applied) CatchUp(ctx context.Context, seen ids.Tick) error {
 	return err
 }
 
+// Covers reports whether the current catalog is at least as new as a tick.
+func (a *Applied) Covers(tick ids.Tick) bool { return a.covers(a.Current.Load(), tick) }
+
 // covers reports whether a catalog is at least as new as a tick.
 func (a *Applied) covers(c *Snapshot, tick ids.Tick) bool {
 	if tick == 0 {

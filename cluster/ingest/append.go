@@ -9,6 +9,8 @@ import (
 	"github.com/millrace/millrace/internal/buffer"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/retry"
+	"github.com/millrace/millrace/partition/replica"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 )
 
@@ -73,6 +75,26 @@ func recordBytes(req *millracev1.AppendRequest) int64 {
 	return n
 }
 
+// tickPatience is how long a tick that another node has received may take to arrive here. A later one may not have been issued yet.
+const tickPatience = 2 * time.Millisecond
+
+// awaitSeen waits until names mean here what they meant at the writer's tick. A node that lags would otherwise append to a stream that the writer has
+// renamed or dropped, and not to the one that now has its name. The partition would wait as long for that tick.
+func (ap *Appender) awaitSeen(ctx context.Context, seen ids.Tick) error {
+	if ap.Applied.Covers(seen) {
+		return nil
+	}
+	if err := ap.Applied.CheckSeenTick(seen); err != nil {
+		return err
+	}
+	defer time.AfterFunc(tickPatience, ap.Applied.WantTick).Stop()
+	if err := ap.Applied.CatchUp(ctx, seen); err != nil || ap.Applied.Covers(seen) {
+		return err
+	}
+	return fault.New(fault.Unavailable, "the append requires tick %d, which this node has not reached; retry", seen).
+		WithReason(replica.ReasonNotOpen).WithRetryAfter(retry.Soon)
+}
+
 // start validates a request and starts its appends. answer is called once, from any goroutine. received is when a client's request arrived,
 // and is zero for a forwarded request. If pool is not nil, the caller gives up the memory of the batch's payload for reuse there.
 func (ap *Appender) start(ctx context.Context, req *millracev1.AppendRequest, pool *buffer.Pool, received time.Time, answer func(*millracev1.AppendResponse)) {
@@ -88,6 +110,11 @@ func (ap *Appender) start(ctx context.Context, req *millracev1.AppendRequest, po
 		ap.Refusals.Add(err)
 		answer(refusalOf(req, err))
 	}
+	seen := ids.Tick(req.SeenTick)
+	if err := ap.awaitSeen(ctx, seen); err != nil {
+		refuse(err)
+		return
+	}
 	def, err := ap.Applied.Stream(ctx, req.Stream)
 	underPolicies := false
 	if err == nil && !forwarded {
@@ -98,11 +125,6 @@ func (ap *Appender) start(ctx context.Context, req *millracev1.AppendRequest, po
 		return
 	}
 	if err := ap.checkWritable(ctx, def, forwarded); err != nil {
-		refuse(err)
-		return
-	}
-	seen := ids.Tick(req.SeenTick)
-	if err := ap.Applied.CheckSeenTick(seen); err != nil {
 		refuse(err)
 		return
 	}

@@ -33,7 +33,7 @@ func (ap *Appender) commitRequest(ctx context.Context, req *millracev1.AppendTog
 
 func (ap *Appender) appendTogether(ctx context.Context, req *millracev1.AppendTogetherRequest, own ownWrites) (*millracev1.AppendTogetherResponse, error) {
 	seen, size := ids.Tick(req.SeenTick), int64(0)
-	if err := ap.Applied.CheckSeenTick(seen); err != nil {
+	if err := ap.awaitSeen(ctx, seen); err != nil {
 		return nil, err
 	}
 	set := commits.NewSet(ap.Applied, ap)
