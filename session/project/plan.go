@@ -298,6 +298,13 @@ func (m *migration) planFinish(ctx context.Context) error {
 	if err == nil {
 		err = m.all(ctx, m.wanted, m.setAttributes)
 	}
+	if err == nil { // a relation that loses a column keeps its old policies until the end
+		var remaining []uint64
+		for _, o := range obsolete {
+			remaining = append(remaining, o.id)
+		}
+		err = m.suspendPoliciesOver(m.inventory(), remaining)
+	}
 	if err == nil {
 		err = m.all(ctx, obsolete, m.drop)
 	}
