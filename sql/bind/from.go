@@ -251,9 +251,7 @@ func (a *Analyzer) scan(f *syntax.FromItem, obj *sql.Object) (*tree.Rel, []scope
 		add(obj.Columns, false)
 		cols = cols[:len(cols)-obj.AddedColumns()]
 		a.viewTimes(s)
-		if err := a.findComputed(obj, s); err != nil {
-			return nil, nil, err
-		}
+		a.findComputed(obj, s)
 	default:
 		add(obj.Columns, false)
 		add(HiddenColumns(obj.Columns), true)

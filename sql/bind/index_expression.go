@@ -17,9 +17,9 @@ type computedExpr struct {
 }
 
 // findComputed notes the expressions over a table that indexes are of, so that conditions with them can be looked up there.
-func (a *Analyzer) findComputed(obj *sql.Object, s *tree.ScanRel) error {
+func (a *Analyzer) findComputed(obj *sql.Object, s *tree.ScanRel) {
 	if a.Live || a.AsView || s.AsOf != 0 || obj.Kind != syntax.ObjectTable || len(obj.Columns) < len(obj.Stream.Columns) { // the last: in a view from before the index
-		return nil
+		return
 	}
 	for i, c := range obj.Stream.Columns {
 		if !record.IsComputed(c.Name) || !slices.ContainsFunc(obj.Indexes, func(ix tree.Index) bool { return slices.Contains(ix.Columns, i) }) {
@@ -36,12 +36,10 @@ func (a *Analyzer) findComputed(obj *sql.Object, s *tree.ScanRel) error {
 				return nil, nil
 			})
 		}
-		if err != nil {
-			return err
+		if err == nil { // it fails in the catalog with which DROP COLUMN tests whether a query reads that column
+			a.computed = append(a.computed, computedExpr{n, s.Cols[i]})
 		}
-		a.computed = append(a.computed, computedExpr{n, s.Cols[i]})
 	}
-	return nil
 }
 
 // useComputed puts columns in the place of the expressions that they have the values of.
