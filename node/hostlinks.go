@@ -29,6 +29,7 @@ func (n *Node) linkHost() {
 		Transactions: transactionResolver{n.commits, n.servers.kafka},
 		Files:        derivedFiles{n.reads, &n.demand},
 		Callers:      n.coord,
+		Tables:       n.runtime.Reader(),
 	}
 }
 

@@ -188,6 +188,29 @@ func TestCompactionLeavesRows(t *testing.T) {
 	}
 }
 
+// The keys of a large table do not fit in one pass, and the first of them may never change.
+func TestCompactionReachesRecordsBehindUnchangedRows(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, 1, 1, func(cfg *Config) {
+		cfg.RetentionInterval, cfg.CompactBytes, cfg.CompactDelay, cfg.CompactMemory = time.Millisecond, 1<<10, 1, 4<<10
+	}).startAll()
+	c.setStreams(tableLog)
+	const rows, updates = 200, 1000
+	for i := range rows + updates {
+		c.must(0, 1, batchtest.Native(1, uint64(i+1), fmt.Sprintf(`{"k":"%d","v":"%d"}`, min(i, rows-1), i)))
+	}
+	n := c.primary(0)
+	poll.Until(t, "the first update is removed", func() bool {
+		end, err := n.host.End(0, 1)
+		return err == nil && end.Start > rows
+	})
+	poll.Until(t, "all rows are read", func() bool { // a read fails if the front is removed meanwhile
+		rs, err := n.readAll(0, 1, 0)
+		got := tableOf(t, rs)
+		return err == nil && len(got) == rows && got["0"] == "0" && got[fmt.Sprint(rows-1)] == fmt.Sprint(rows+updates-1)
+	})
+}
+
 // A row that a Kafka client sent with a serializer's prefix is still a row after compaction has copied it.
 func TestCompactionOpensEnvelopes(t *testing.T) {
 	t.Parallel()

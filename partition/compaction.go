@@ -17,7 +17,17 @@ type compactionCluster struct {
 }
 
 // compactionReader implements compaction.Reader.
-type compactionReader struct{ *Reader }
+type compactionReader struct {
+	*Reader
+	links *Links
+}
+
+func (r compactionReader) TableRows(p ids.PartitionID, s ids.StreamID) int64 {
+	if r.links.Tables == nil {
+		return 0
+	}
+	return r.links.Tables.TableRows(p, s)
+}
 
 func (r compactionReader) ReadTransaction(p ids.PartitionID, s ids.StreamID, marker *logformat.Batch, fn func(*logformat.Batch) (bool, error)) (bool, error) {
 	return r.readTransaction(p, s, marker, false, fn)

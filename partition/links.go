@@ -16,6 +16,7 @@ type Links struct {
 	Transactions TransactionResolver
 	Files        DerivedFiles
 	Callers      CallerCheck
+	Tables       TableSizes
 }
 
 // RetentionHolds reports the first offsets of a log that its readers still need. The highest possible offset means that they need none.
@@ -64,6 +65,12 @@ type DerivedFiles interface {
 type CallerCheck interface {
 	// CheckCaller returns an error if such a node makes the call.
 	CheckCaller(context.Context) error
+}
+
+// TableSizes lets compaction skip the logs that have few obsolete records.
+type TableSizes interface {
+	// TableRows returns how many rows the log of a table recently had in a partition, or 0 if that is unknown.
+	TableRows(p ids.PartitionID, stream ids.StreamID) int64
 }
 
 // Viewed reports whether views read a log.

@@ -76,7 +76,7 @@ func (h *Host) createParts() {
 		flight: h.flight, appendWait: cfg.AppendWait, pending: &h.counts.pending, clock: clock, links: cfg.Links, files: h.files, retainer: h.retainer,
 	}
 	limits := compaction.Config{Interval: cfg.RetentionInterval, MinBytes: cfg.CompactBytes, MemoryBytes: cfg.CompactMemory, Delay: cfg.CompactDelay}
-	h.compactor = compaction.New(limits, driver{replicas, clock}, compactionReader{h.reader}, writer, compactionCluster{cluster, h.widening}, store, log)
+	h.compactor = compaction.New(limits, driver{replicas, clock}, compactionReader{h.reader, cfg.Links}, writer, compactionCluster{cluster, h.widening}, store, log)
 	h.widening.local.compactor = h.compactor
 }
 

@@ -223,3 +223,17 @@ func (r *Reader) RowsNow(view ids.StreamID, p ids.PartitionID) int64 {
 	}
 	return int64(t.figures(0).Rows)
 }
+
+// TableRows is RowsNow for the table that has a log. While the table's rows are stored more than once, it returns the lowest count.
+func (r *Reader) TableRows(p ids.PartitionID, log ids.StreamID) int64 {
+	var counts []int64
+	for _, v := range r.all.Load().views {
+		if v.Def.Table == uint64(log) && v.Occupies(p) {
+			counts = append(counts, r.RowsNow(v.ID, p))
+		}
+	}
+	if len(counts) == 0 {
+		return 0
+	}
+	return slices.Min(counts)
+}

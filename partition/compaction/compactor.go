@@ -27,7 +27,7 @@ type Config struct {
 	Delay ids.Tick
 }
 
-// Reader reads the committed batches of local logs. Each method calls fn in log order until it returns false or an error.
+// Reader reads the committed batches of local logs. The methods call fn in log order until it returns false or an error.
 type Reader interface {
 	// Read passes the batches that a cursor selects.
 	Read(*logformat.Cursor, func(*logformat.Batch) (more bool, err error)) error
@@ -35,6 +35,8 @@ type Reader interface {
 	ReadTransaction(p ids.PartitionID, stream ids.StreamID, marker *logformat.Batch, fn func(*logformat.Batch) (bool, error)) (more bool, err error)
 	// EndedTransactions passes the transactions whose markers are at or after an offset.
 	EndedTransactions(p ids.PartitionID, stream ids.StreamID, from ids.Offset, fn func(marker ids.Offset, t *logformat.EndedTransaction) bool) error
+	// TableRows returns how many rows the log of a table recently had in a partition, or 0 if that is unknown. It reads no batch.
+	TableRows(p ids.PartitionID, stream ids.StreamID) int64
 }
 
 // Writer changes logs within the limits that the node enforces for all writers.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/partition/logformat"
+	"github.com/millrace/millrace/partition/replica"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
 
@@ -26,6 +27,35 @@ func TestPrefixEndsBeforeSpanningTransactions(t *testing.T) {
 		p := compactionPass{front: 50, limit: c.limit, spans: c.spans, live: map[string]ids.Offset{"copied": c.want - 1, "stays": c.want}}
 		if p.spareTransactions(); p.front != c.want || len(p.live) != 1 || p.live["copied"] == 0 {
 			t.Errorf("%s: the prefix ends at %d, want %d; to copy: %v", c.name, p.front, c.want, p.live)
+		}
+	}
+}
+
+func TestRowSample(t *testing.T) {
+	for _, keys := range []int{100, 1_000_000} {
+		var s rowSample
+		for i := range 2 * keys { // each key is written twice, and a quarter of them end deleted
+			s.add(fmt.Append(nil, i%keys), i >= keys && i%4 == 0)
+		}
+		if want := float64(keys) * 3 / 4; math.Abs(float64(s.rows())-want) > want/20 || len(s.live) > maxSampledKeys {
+			t.Errorf("%d keys estimate %d rows, want %g", len(s.live), s.rows(), want)
+		}
+	}
+}
+
+// countedTable is a Reader that only knows a table's row count.
+type countedTable struct {
+	Reader
+	rows int64
+}
+
+func (c countedTable) TableRows(ids.PartitionID, ids.StreamID) int64 { return c.rows }
+
+func TestRowCountSparesPass(t *testing.T) {
+	l := &compacted{LogState: replica.LogState{Local: 500, Committed: 1500}}
+	for rows, want := range map[int64]bool{0: false, 400: false, 500: true, 1000: true} {
+		if c := (&Compactor{reader: countedTable{rows: rows}}); c.mostlyLive(l) != want {
+			t.Errorf("%d rows in 1,000 records: mostly live is %v", rows, !want)
 		}
 	}
 }

@@ -134,6 +134,12 @@ func (c *Compactor) mustCompact(p ids.PartitionID, l *compacted) (old bool) {
 	return old
 }
 
+// mostlyLive reports whether the table's row count shows that a pass would find too few obsolete records. It leaves a margin below one half,
+// because a pass that finds too few is not repeated until the log has doubled.
+func (c *Compactor) mostlyLive(l *compacted) bool {
+	return 9*c.reader.TableRows(l.Partition, l.Stream) > 4*int64(l.Committed-l.Local)
+}
+
 // compactLog takes the next step with one table's log.
 func (c *Compactor) compactLog(ctx context.Context, hd replica.Handle, l *compacted, known map[ids.StreamID]*tableProgress) error {
 	state := known[l.Stream]
@@ -145,7 +151,7 @@ func (c *Compactor) compactLog(ctx context.Context, hd replica.Handle, l *compac
 		return c.trimCompacted(hd, l, state)
 	}
 	forced := c.mustCompact(hd.ID(), l)
-	if (l.bytes() < state.again || c.cfg.MinBytes == 0) && !forced || l.Stable < state.repeatAt {
+	if !forced && (l.bytes() < state.again || c.cfg.MinBytes == 0 || c.mostlyLive(l)) || l.Stable < state.repeatAt {
 		return nil
 	}
 	pass := &compactionPass{compactor: c, hd: hd, l: l, front: l.Committed, limit: min(l.Stable, cmp.Or(state.repeatFront, l.Stable)), forced: forced}

@@ -43,8 +43,11 @@ type compactionPass struct {
 	tick      ids.Tick   // the highest of what was looked at or copied
 	live      map[string]ids.Offset
 	keyBytes  int64
-	records   int64 // of the front
 	liveBytes int64 // of the copies
+
+	// These describe the whole log, which may be mostly obsolete although its front is not.
+	records int64
+	sample  rowSample
 
 	forced bool                  // the pass runs even if most records are live
 	moved  func(key []byte) bool // see catalog.MovedKeys; may be nil
@@ -87,7 +90,7 @@ type liveRecord struct {
 	}
 }
 
-// run says whether the front may be removed; it isn't worth it where most of its records are rows still.
+// run reports whether the front may be removed. It copies nothing if most records of the log are live.
 func (p *compactionPass) run(ctx context.Context) (worth bool, err error) {
 	if err := p.prepare(); err != nil {
 		return false, err
@@ -100,7 +103,7 @@ func (p *compactionPass) run(ctx context.Context) (worth bool, err error) {
 	if err := p.findLive(ctx); err != nil {
 		return false, err
 	}
-	if !p.forced && (p.records == 0 || int64(len(p.live)) > p.records/2) {
+	if !p.forced && (p.records == 0 || p.sample.rows() > p.records/2) {
 		return false, nil
 	}
 	return true, p.copyLive(ctx)
@@ -121,18 +124,17 @@ func (p *compactionPass) prepare() (err error) {
 func (p *compactionPass) findLive(ctx context.Context) error {
 	end, full := p.front, false
 	err := p.read(ctx, p.l.Local, end, func(b *logformat.Batch, key []byte, gone bool, offset ids.Offset) {
-		switch {
-		case full, gone, p.moved != nil && p.moved(key):
+		gone = gone || p.moved != nil && p.moved(key)
+		p.records++
+		p.sample.add(key, gone)
+		if full || gone {
 			delete(p.live, string(key))
-		default:
-			if _, ok := p.live[string(key)]; !ok {
-				p.keyBytes += int64(len(key)) + keyCost
-			}
-			p.live[string(key)] = offset
+			return
 		}
-		if !full {
-			p.records++
+		if _, ok := p.live[string(key)]; !ok {
+			p.keyBytes += int64(len(key)) + keyCost
 		}
+		p.live[string(key)] = offset
 	}, func(b *logformat.Batch) error {
 		if !full && p.keyBytes >= p.compactor.cfg.MemoryBytes {
 			p.front, full = b.BaseOffset+ids.Offset(b.Count), true
