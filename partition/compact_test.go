@@ -16,6 +16,7 @@ import (
 	"github.com/millrace/millrace/internal/recordbatch"
 	"github.com/millrace/millrace/internal/testsize"
 	"github.com/millrace/millrace/partition/internal/batchtest"
+	"github.com/millrace/millrace/partition/logformat"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/test/kit/poll"
 )
@@ -209,6 +210,37 @@ func TestCompactionReachesRecordsBehindUnchangedRows(t *testing.T) {
 		got := tableOf(t, rs)
 		return err == nil && len(got) == rows && got["0"] == "0" && got[fmt.Sprint(rows-1)] == fmt.Sprint(rows+updates-1)
 	})
+}
+
+// A reader that begins after the front has been removed needs the copies.
+func TestCopiesAreRedundantWhileOriginalsRemain(t *testing.T) {
+	t.Parallel()
+	var needed atomic.Uint64
+	c := newCluster(t, 1, 1, func(cfg *Config) {
+		cfg.RetentionInterval, cfg.CompactBytes, cfg.CompactDelay = time.Millisecond, 4<<10, 1
+		linksOf(cfg).lowWater = func(ids.PartitionID, ids.StreamID) (ids.Offset, ids.StreamID) { return ids.Offset(needed.Load()), 1 }
+	}).startAll()
+	c.setStreams(tableLog)
+	var values []string
+	for i := range 500 {
+		values = append(values, fmt.Sprintf(`{"k":"%d","v":"%d"}`, i%10, i))
+	}
+	c.must(0, 1, batchtest.Native(1, 1, values...))
+	n := c.primary(0)
+	expect := func(want string) {
+		t.Helper()
+		poll.Until(t, want, func() bool {
+			got := ""
+			err := n.host.Read(logformat.NewCursor(0, 1, 0), func(b *logformat.Batch) (bool, error) {
+				got += fmt.Sprintf("%d records, redundant %v; ", b.Count, b.Redundant)
+				return true, nil
+			})
+			return err == nil && got == want
+		})
+	}
+	expect("500 records, redundant false; 10 records, redundant true; ")
+	needed.Store(510)
+	expect("10 records, redundant false; ")
 }
 
 // A row that a Kafka client sent with a serializer's prefix is still a row after compaction has copied it.

@@ -65,7 +65,7 @@ type scan struct {
 
 	masks    logformat.Masks
 	later    logformat.Masks // those that do not apply to View
-	start    ids.Offset      // of the log
+	extent   replica.Extent  // of the log, at the last look
 	outcomes *outcomes       // for InOffsetOrder; nil before the first transaction
 
 	recent []replica.RecentBatch // whose leases the scan holds
@@ -100,7 +100,7 @@ func (s *scan) run() error {
 		if s.FailIfRemoved && s.Next < x.Start {
 			return fault.New(fault.NotFound, "partition %d: retention has removed records %d to %d", p, s.Next, x.Start-1).WithReason(ReasonRemoved)
 		}
-		s.Next, s.start = max(s.Next, x.Start), x.Start
+		s.Next, s.extent = max(s.Next, x.Start), x
 		if first {
 			s.first = s.Next
 		}
@@ -174,7 +174,7 @@ func (s *scan) give(h *logformat.Header, payload []byte) error {
 		return nil
 	}
 	h.FillBatch(&s.batch, payload)
-	s.batch.Visible = h.Base
+	s.batch.Visible, s.batch.Redundant = h.Base, s.extent.Redundant(h.Base)
 	if h.Form == logformat.Sealed {
 		if err := s.rebuild(h); err != nil {
 			return err
@@ -191,7 +191,7 @@ func (s *scan) give(h *logformat.Header, payload []byte) error {
 		}
 	}
 	if s.HideTrimmed {
-		if err := s.batch.HideBelow(s.start); err != nil {
+		if err := s.batch.HideBelow(s.extent.Start); err != nil {
 			return err
 		}
 	}

@@ -155,6 +155,7 @@ func (c *Compactor) compactLog(ctx context.Context, hd replica.Handle, l *compac
 		return nil
 	}
 	pass := &compactionPass{compactor: c, hd: hd, l: l, front: l.Committed, limit: min(l.Stable, cmp.Or(state.repeatFront, l.Stable)), forced: forced}
+	pass.verbatim = !forced // a forced pass may encode the records again
 	// The copies in the new partitions supersede the records of moved keys.
 	pass.moved, pass.tick = catalog.MovedKeys(l.def, hd.ID(), math.MaxInt64), ids.Tick(l.widening.GetCopiedTick())
 	worth, err := pass.run(ctx)

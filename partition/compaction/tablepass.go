@@ -49,8 +49,9 @@ type compactionPass struct {
 	records int64
 	sample  rowSample
 
-	forced bool                  // the pass runs even if most records are live
-	moved  func(key []byte) bool // see catalog.MovedKeys; may be nil
+	forced   bool                  // the pass runs even if most records are live
+	verbatim bool                  // each copy equals a record of the same log
+	moved    func(key []byte) bool // see catalog.MovedKeys; may be nil
 
 	// uncommitted has the live keys that a transaction has written since. A copy would follow that record, and a Kafka consumer, which
 	// reads in the order of offsets, would end with the old row.
@@ -385,6 +386,9 @@ func (p *compactionPass) append(ctx context.Context, size int64) (done bool, err
 		err error
 	}
 	answers := make(chan answer, 1)
+	if p.verbatim {
+		q.OriginalsFrom = new(p.l.Local)
+	}
 	q.Done = func(res replica.AppendResult, err error) { answers <- answer{res, err} }
 	c.writer.AppendCopies(p.hd, q)
 	unhush()

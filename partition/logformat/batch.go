@@ -29,6 +29,10 @@ type Batch struct {
 	Schema            uint32        // the index of the stream's schema that decodes the records
 	Trimmed           ids.Offset    // the number of leading records that HideBelow has hidden; a column file still has them
 
+	// Redundant reports that the batch has compaction's copies of rows, and that the log still has their originals. It changes no row for a reader
+	// that has read the log without a gap. Other replicas, and later reads, can return the same batch without this flag.
+	Redundant bool
+
 	// Kafka reports that the payload is the body of a Kafka record batch. Compression and UncompressedBytes are then unset, and ProducerID is the
 	// client's.
 	Kafka bool

@@ -35,6 +35,7 @@ type Request struct {
 	Width          uint32                    // the number of partitions by which the keys were placed
 	IsCopy         bool                      // see Sequencer.AppendCopies
 	ExpectedEnd    ids.Offset                // see Sequencer.AppendCopies
+	OriginalsFrom  *ids.Offset               // if not nil, the copies equal records of this log at or after that offset
 }
 
 // maxHeld bounds the appends that wait for their partition to open; their bytes are bounded with all that is in flight.
@@ -210,6 +211,9 @@ func (sq *Sequencer) admit(now time.Duration, q *Request) {
 	}
 	e.wait(waiter{done: q.Done})
 	sq.enter(now, e, q.ArrivalMicros)
+	if q.OriginalsFrom != nil && st != nil {
+		st.copies.add(&e.Header, *q.OriginalsFrom)
+	}
 	sq.conflicts.notePending(q, e)
 	sq.conflicts.noteChange(q, e.Tick)
 }

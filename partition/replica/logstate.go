@@ -31,6 +31,8 @@ type Extent struct {
 	Start, End ids.Offset
 	Local      ids.Offset // the batches below it are only in the archive
 	Masks      logformat.Masks
+
+	redundant []ids.Offset
 }
 
 // RecentBatch is a committed batch in memory. It stays valid without the replica's lock until its lease is released, and must not be changed.
@@ -92,6 +94,7 @@ func (r *Replica) Log(s ids.StreamID) LogState {
 func (r *Replica) Extent(s ids.StreamID) (x Extent) {
 	if st := r.log.streams[s]; st != nil {
 		x.Start, x.Local, x.End, x.Masks = r.LogStart(s), st.start, st.committed, r.log.cat.Masks(r.log.id, s)
+		x.redundant = st.copies.in(r.log.hard.Term, x.Start)
 	}
 	return x
 }

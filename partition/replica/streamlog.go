@@ -22,6 +22,7 @@ type streamLog struct {
 	clean                                 Cleaning   // of a compacted topic, as the primary says
 	deletedTo                             ids.Offset // this process has deleted the batches below; see deleteBelow
 	rewrites                              rewriteState
+	copies                                redundantCopies
 	firstLSN                              logformat.LSN      // of the first stored batch; 0: there is none
 	since                                 ids.StreamID       // objects from this id on were created after start last moved; 0: unknown
 	floor                                 logformat.LogFloor // of a segment log

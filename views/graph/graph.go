@@ -57,6 +57,7 @@ type Log struct {
 	Columns        []string
 	TimesOnly      bool // only event times are read
 	NeedsPastTimes bool // event times from before the view's creation matter
+	OwnTable       bool // the view stores the rows of this log's table
 	Table          bool // the last column is the offset, which orders the records of a table's row
 }
 

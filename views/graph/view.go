@@ -87,7 +87,7 @@ func Compile(def *internalv1.ViewDef, streams map[ids.StreamID]*internalv1.Strea
 		}
 		l := &Log{Stream: formats.SchemaAsOf(s.Stream, catalog.PlannedTick(def)), ID: id, born: ids.Tick(s.CreatedTick), layout: catalog.Layout(st, s.Stream)}
 		if def.Table == uint64(id) {
-			l.Stream = formats.SchemaAt(s.Stream, def.Schema)
+			l.Stream, l.OwnTable = formats.SchemaAt(s.Stream, def.Schema), true
 		}
 		return l, nil
 	}}

@@ -156,6 +156,8 @@ func (c *chunk) decode(b *logformat.Batch) error {
 	case b.Committed:
 		cost, err = c.committed(b)
 	case b.Control, b.Transactional: // its records count at the marker, or never
+	case b.Redundant && c.source.plan.Log.OwnTable: // each row would be looked up, and found unchanged
+		cost = len(b.Payload)
 	default:
 		cost, err = c.records(b)
 	}

@@ -153,3 +153,17 @@ func TestDecodedBound(t *testing.T) {
 		}
 	}
 }
+
+// Only the table itself is known to have read the originals of compaction's copies.
+func TestTableSkipsRedundantCopies(t *testing.T) {
+	l := newMemLog()
+	l.fill(1, 10)
+	l.fill(2, 5).Redundant = true
+	l.fill(3, 1)
+	for own, want := range map[bool]int{true: 11, false: 16} {
+		log := &graph.Log{Stream: streamDef(), ID: testStream, Columns: []string{"n"}, OwnTable: own}
+		if rows, _ := decodedRows(t, newDecodedBatches(1<<20), l, log, 0); rows.N != want {
+			t.Errorf("OwnTable is %v: %d rows, want %d", own, rows.N, want)
+		}
+	}
+}
