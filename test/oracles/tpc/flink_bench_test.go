@@ -20,6 +20,7 @@ import (
 var (
 	peers         = flag.Bool("peers", false, "TestSystemTPCHViews measures Flink too; needs a JDK and Maven")
 	flinkOverride = flag.String("flink", "", "comma-separated NAME=VALUE that override Flink's settings")
+	flinkUpserts  = flag.Bool("upserts", false, "Flink's deletions have only the key, as Millrace's do, and not the whole row")
 )
 
 // flinkSettings has the state backend and the mini-batches of the pipeline benchmark. The driver triggers the checkpoints. Joins keep the
@@ -144,6 +145,7 @@ func (s *suite) flinkRequest(t *testing.T, changes refresh, views []measuredView
 	}
 	request, err := json.Marshal(map[string]any{
 		"settings": settings, "tables": tables, "queries": queries, "phases": []string{load, deletes, inserts, deletes, inserts},
+		"upserts": *flinkUpserts,
 	})
 	if err != nil {
 		t.Fatal(err)

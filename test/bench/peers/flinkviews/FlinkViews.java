@@ -31,7 +31,9 @@ import org.apache.flink.table.api.DataTypes;
 import org.apache.flink.table.api.Schema;
 import org.apache.flink.table.api.Table;
 import org.apache.flink.table.api.bridge.java.StreamTableEnvironment;
+import org.apache.flink.table.connector.ChangelogMode;
 import org.apache.flink.table.runtime.typeutils.ExternalTypeInfo;
+import org.apache.flink.table.types.DataType;
 import org.apache.flink.types.Row;
 import org.apache.flink.types.RowKind;
 
@@ -40,8 +42,10 @@ import org.apache.flink.types.RowKind;
  * standard input, and prints a {@link Run} for each query.
  */
 public final class FlinkViews {
-    /** Each phase is a file whose lines are a table's name, "+" or "-", and a row as CSV. */
-    record Request(Map<String, String> settings, List<Input> tables, List<String> queries, List<String> phases) {}
+    /**
+     * Each phase is a file whose lines are a table's name, "+" or "-", and a row as CSV. With upserts, a deletion passes only the row's key to Flink.
+     */
+    record Request(Map<String, String> settings, List<Input> tables, List<String> queries, List<String> phases, boolean upserts) {}
 
     /** A column is a name and a type, separated by a space. */
     record Input(String name, List<String> columns, List<String> key) {}
@@ -82,7 +86,8 @@ public final class FlinkViews {
         for (Input input : request.tables) {
             if (Pattern.compile("\\b" + input.name + "\\b").matcher(query).find()) {
                 Schema schema = Schema.newBuilder().primaryKey(input.key).build();
-                tables.createTemporaryView(input.name, tables.fromChangelogStream(changes(lines, input), schema));
+                ChangelogMode mode = request.upserts ? ChangelogMode.upsert() : ChangelogMode.all();
+                tables.createTemporaryView(input.name, tables.fromChangelogStream(changes(lines, input, request.upserts), schema, mode));
             }
         }
         // Flink cannot maintain an order without LIMIT. It ignores such an order in a subquery, as Millrace does in a view.
@@ -134,32 +139,36 @@ public final class FlinkViews {
     }
 
     /** Selects and parses the lines of one table. The operator is chained to the source, which preserves their order. */
-    private static DataStream<Row> changes(DataStream<String> lines, Input input) {
+    private static DataStream<Row> changes(DataStream<String> lines, Input input, boolean upserts) {
         List<DataTypes.Field> fields = new ArrayList<>();
         String[] types = new String[input.columns.size()];
+        String[] deletedTypes = new String[types.length];
         for (String column : input.columns) {
             String[] parts = column.split(" ");
+            boolean always = !upserts || input.key.contains(parts[0]);
             types[fields.size()] = parts[1];
-            fields.add(DataTypes.FIELD(parts[0], (switch (parts[1]) {
+            deletedTypes[fields.size()] = always ? parts[1] : null;
+            DataType type = switch (parts[1]) {
                 case "BIGINT" -> DataTypes.BIGINT();
                 case "INTEGER" -> DataTypes.INT();
                 case "DECIMAL(15,2)" -> DataTypes.DECIMAL(15, 2);
                 case "DATE" -> DataTypes.DATE();
                 case "VARCHAR" -> DataTypes.STRING();
                 default -> throw new IllegalArgumentException("unsupported type in " + column);
-            }).notNull()));
+            };
+            fields.add(DataTypes.FIELD(parts[0], always ? type.notNull() : type));
         }
         String inserted = input.name + "+", deleted = input.name + "-";
         return lines.<Row>flatMap((line, out) -> {
             if (line.startsWith(inserted)) {
                 out.collect(parse(RowKind.INSERT, line, inserted.length(), types));
             } else if (line.startsWith(deleted)) {
-                out.collect(parse(RowKind.DELETE, line, deleted.length(), types));
+                out.collect(parse(RowKind.DELETE, line, deleted.length(), deletedTypes));
             }
         }, ExternalTypeInfo.of(DataTypes.ROW(fields))).setParallelism(1);
     }
 
-    /** Parses CSV in which no value contains a quote. */
+    /** Parses CSV in which no value contains a quote. A column without a type stays NULL. */
     private static Row parse(RowKind kind, String line, int at, String[] types) {
         Row row = new Row(kind, types.length);
         for (int i = 0; i < types.length; i++) {
@@ -167,7 +176,7 @@ public final class FlinkViews {
             int end = line.indexOf(quote == 1 ? '"' : ',', at + quote);
             String text = line.substring(at + quote, end < 0 ? line.length() : end);
             at = end + quote + 1;
-            row.setField(i, switch (types[i]) {
+            row.setField(i, types[i] == null ? null : switch (types[i]) {
                 case "BIGINT" -> Long.valueOf(text);
                 case "INTEGER" -> Integer.valueOf(text);
                 case "DATE" -> LocalDate.of(Integer.parseInt(text, 0, 4, 10), Integer.parseInt(text, 5, 7, 10), Integer.parseInt(text, 8, 10, 10));
