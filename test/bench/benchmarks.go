@@ -58,7 +58,7 @@ var benchmarks = []benchmark{
 		dir: "test/oracles/tpc", presets: "-run ^TestSystemTPCHAfterLoad$ -scale 0.2"},
 	{name: "joins", summary: "the state and the CPU time of a star, of a lookup, and of skewed keys on three and six nodes; three minutes; -peers adds the star on DBSP, and needs Rust",
 		dir: "test/features/joins", presets: "-run ^TestBench"},
-	{name: "tpchviews", summary: "TPC-H as views, under deletions and insertions; -scale, -queries, -orders, -rounds; -peers adds Flink, and needs a JDK, Maven and a small scale, such as 0.05; -flink",
+	{name: "tpchviews", summary: "TPC-H as views, under deletions and insertions; -scale, -queries, -orders, -rounds; -peers adds Flink, and needs a JDK and Maven; -upserts, -flink",
 		dir: "test/oracles/tpc", presets: "-run ^TestSystemTPCHViews$ -scale 1"},
 	{name: "metrics", summary: "ingestion, size, dashboard queries and memory beside Prometheus; 45 minutes; needs 8 GB of memory; -series, -scrapes, -peer=false",
 		dir: "test/oracles/prometheus", presets: "-run ^TestSystemBench"},
