@@ -215,10 +215,10 @@ func (n *Node) configure(st *internalv1.ClusterState) {
 	}
 	n.peers.Configure(st)
 	n.governor.Configure(st) // before any statement or view of this state begins
+	n.runtime.Announce(st)   // before a statement of this state can trim a log, and before the host closes its ticks
 	n.applied.Current.Store(c)
 	n.tracer.Join(st.ClusterId)
 	n.location.Configure(st) // before the host, which uses the archive
-	n.runtime.Announce(st)   // before the host, which then closes the ticks of this state
 	n.host.Configure(st)
 	n.sinks.Configure(c) // before the views, which delete the changes that no sink needs
 	n.views.take(st)     // after the host, whose logs the views read

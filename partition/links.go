@@ -21,7 +21,7 @@ type Links struct {
 
 // RetentionHolds reports the first offsets of a log that its readers still need. The highest possible offset means that they need none.
 type RetentionHolds interface {
-	// LowWater returns that of the views, where retention stops. It does not cover objects whose ID is at least next, which it does not know yet.
+	// LowWater returns that of the views, where retention stops. It covers all objects whose ID is below next.
 	LowWater(p ids.PartitionID, stream ids.StreamID) (need ids.Offset, next ids.StreamID)
 	// LiveLowWater returns that of the views that keep up. Eviction stops there, so that a failover never waits for the archive.
 	LiveLowWater(p ids.PartitionID, stream ids.StreamID) ids.Offset

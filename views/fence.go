@@ -54,6 +54,7 @@ var markSeed = maphash.MakeSeed()
 // Announce must be called with every new state, before any partition of this node can close a tick that depends on it. Configure may follow later,
 // and may skip states. Announce does not block.
 func (rt *Runtime) Announce(st *internalv1.ClusterState) {
+	rt.announced.Store(st)
 	rt.inputs.Announce(st)
 	rt.fence.announce(st)
 }

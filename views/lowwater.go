@@ -1,20 +1,29 @@
 package views
 
 import (
+	"cmp"
 	"math"
+	"slices"
 	"time"
 
+	"github.com/millrace/millrace/catalog"
+	"github.com/millrace/millrace/catalog/depgraph"
 	"github.com/millrace/millrace/internal/ids"
+	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
 
 // This file reports from which offset the views still need each log.
 
-// LowWater returns the offset below which no view needs a stream's log in a partition, or the maximum if no view reads it. The result does not
-// account for objects whose ID is next or higher. It is 0 for a log that views read if another node is the partition's primary.
+// LowWater returns the offset below which no view needs a stream's log in a partition, or the maximum if no view reads it. It accounts for the
+// objects whose ID is below next, and for the views of the announced state. It is 0 for a log that views read if another node is the partition's
+// primary.
 func (d *Durability) LowWater(stream ids.StreamID, p ids.PartitionID) (low ids.Offset, next ids.StreamID) {
 	inv := d.all.Load()
 	if inv.byStream == nil {
 		return 0, 0 // not configured yet
+	}
+	if inv.lacksReader(d.announced.Load(), stream) {
+		return 0, inv.next
 	}
 	low = math.MaxUint64
 	for _, v := range inv.views {
@@ -22,6 +31,20 @@ func (d *Durability) LowWater(stream ids.StreamID, p ids.PartitionID) (low ids.O
 		low = min(low, needed)
 	}
 	return low, inv.next
+}
+
+// lacksReader reports whether a newer state has a view over a log that is not listed yet. Its CREATE may have returned already, and it must
+// then see all records that the log has had since.
+func (inv *inventory) lacksReader(st *internalv1.ClusterState, log ids.StreamID) bool {
+	if st == nil || st == inv.state {
+		return false
+	}
+	inLog := func(input uint64) bool {
+		return ids.StreamID(cmp.Or(catalog.StreamByID(st, input).GetStream().GetLog(), input)) == log
+	}
+	return slices.ContainsFunc(st.Views, func(def *internalv1.ViewDef) bool {
+		return inv.views[ids.StreamID(def.Id)] == nil && slices.ContainsFunc(depgraph.InputsOf(def), inLog)
+	})
 }
 
 // lowWater is LowWater for one view, and also reports whether the view holds the log at all.

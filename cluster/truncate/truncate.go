@@ -157,6 +157,12 @@ func (t *Truncator) Local(ctx context.Context, req *internalv1.TruncateRequest) 
 		t.Views.ReleaseLogs()
 		return &internalv1.TruncateResponse{}, nil
 	}
+	// A view that was created before the statement holds the log only once this node knows of it.
+	if !req.FindEnds {
+		if err := t.Applied.Sync(ctx); err != nil {
+			return nil, err
+		}
+	}
 	c, host := t.Applied.Snapshot(), t.Logs
 	def := c.Streams[ids.StreamID(req.Stream)].GetStream()
 	if def == nil {

@@ -329,10 +329,10 @@ func (ta *topicAdmin) tickBefore(p ids.PartitionID, log ids.StreamID, offset ids
 }
 
 // markTruncated records in the catalog, as TRUNCATE does, that records up to a tick are about to be removed. A subscription resumes by tick, and
-// could not notice the gap otherwise.
+// could not notice the gap otherwise. This node then knows of all views that were created before, so that they hold the log.
 func (ta *topicAdmin) markTruncated(ctx context.Context, t *topic, tick ids.Tick) error {
 	if t.def.Stream.Truncated && uint64(tick) <= t.def.TruncatedTick {
-		return nil
+		return ta.view.Sync(ctx)
 	}
 	_, err := ta.proposer.change(access.WithNode(ctx), 0, &internalv1.Command{Op: &internalv1.Command_TruncateStream{
 		TruncateStream: &internalv1.TruncateStream{Name: t.def.Stream.Name, LastTick: uint64(tick)},
