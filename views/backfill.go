@@ -56,6 +56,7 @@ func (t *target) processHistory(w *work) (err error) {
 			return err
 		}
 		t.applied = created
+		t.positions.arrivals = 0 // the positions of a backfill do not cover the later steps that had arrived by then
 		t.data.EndHistory(created)
 		t.output.last.Store(uint64(created))
 		t.bulk.Store(false)
