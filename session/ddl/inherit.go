@@ -77,7 +77,7 @@ func (s *succession) decide(c *catalogcache.Snapshot, old, def *internalv1.ViewD
 	}
 	o := outcome{old: old, def: def}
 	o.irreplaceable = old.Inheritance.GetIrreproducible() || old.StartNow && startOf(old) != startOf(def) ||
-		len(stats.LostInputs(c, old, s.Trimmed, uint64(time.Now().UnixMicro()))) > 0
+		len(stats.LostInputs(c, old, s.MayBeTrimmed(c), uint64(time.Now().UnixMicro()))) > 0
 	if s.kind == convertQuery {
 		o.inexact = mustContinue(c, old, s.MayBeTrimmed(c))
 	}

@@ -32,7 +32,7 @@ func (ex *Executor) describeReplacement(ctx context.Context, id uint64, out resu
 		return nil
 	}
 	var warnings, names []string
-	removed := ex.census(ctx, c).Trimmed
+	census := ex.census(ctx, c)
 	for i, def := range group {
 		if i > 0 {
 			names = append(names, fmt.Sprintf("%q", def.Name))
@@ -42,7 +42,7 @@ func (ex *Executor) describeReplacement(ctx context.Context, id uint64, out resu
 				return err
 			}
 		}
-		lost := lostInputWarnings(c, def, removed)
+		lost := lostInputWarnings(c, def, census)
 		warnings = slices.Concat(warnings, lost, PartialColumnWarnings(def), queueWarnings(c, def, len(lost) > 0), keylessWarnings(c, def), undatedWarnings(c, def))
 	}
 	if len(names) > 0 {
@@ -111,7 +111,8 @@ func PartialColumnWarnings(def *internalv1.ViewDef) (out []string) {
 }
 
 // lostInputWarnings names the inputs of a new view that no longer have all the rows that the old view may have read.
-func lostInputWarnings(c *catalogcache.Snapshot, def *internalv1.ViewDef, trimmed map[uint64]bool) (out []string) {
+func lostInputWarnings(c *catalogcache.Snapshot, def *internalv1.ViewDef, census stats.Census) (out []string) {
+	trimmed := census.MayBeTrimmed(c)
 	if def.StartNow && def.StartTick == 0 {
 		trimmed = nil
 		if slices.ContainsFunc(depgraph.InputsOf(def), func(id uint64) bool { return c.Streams[ids.StreamID(id)] != nil }) {
@@ -122,8 +123,12 @@ func lostInputWarnings(c *catalogcache.Snapshot, def *internalv1.ViewDef, trimme
 		if !Loses(c, def, id) {
 			continue
 		}
-		out = append(out, fmt.Sprintf("retention or TRUNCATE has removed rows of %q; %q is rebuilt from the remaining rows, and loses what it had computed from the others",
-			c.NameOf(id), def.Name))
+		verb := "has"
+		if !slices.Contains(stats.LostInputs(c, def, census.Trimmed, def.CreatedTick), id) { // some partitions have not answered
+			verb = "may have"
+		}
+		out = append(out, fmt.Sprintf("retention or TRUNCATE %s removed rows of %q; %q is rebuilt from the remaining rows, and loses what it had computed from the others",
+			verb, c.NameOf(id), def.Name))
 	}
 	return out
 }
