@@ -250,6 +250,9 @@ func switchView(w *workingState, cmd header, res *internalv1.CommandResult, plan
 	}
 	def := w.editView(at)
 	def.DependsOn, def.CheckedReads = slices.Clone(depgraph.InputsOf(planned)), proto.CloneOf(planned).CheckedReads
+	if Upgraded(w.st) { // the view was planned with the columns that earlier changes have added to its inputs
+		def.Reads = proto.CloneOf(planned).Reads
+	}
 	if def.Replaces == def.Id {
 		def.Replaces, def.ReplacementGroup = 0, 0
 		return nil
