@@ -176,7 +176,7 @@ bench-%: build # one benchmark of bench-list, with FLAGS
 	$(BENCH) $* $(FLAGS)
 
 # The previous release, built from git as bin/millrace is.
-RELEASE := 4eaa22e0
+RELEASE := 14ea9513
 RELEASED := bin/millrace-release-$(RELEASE)
 comma := ,
 $(RELEASED):

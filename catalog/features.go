@@ -3,8 +3,6 @@ package catalog
 import (
 	_ "embed"
 	"fmt"
-	"regexp"
-	"slices"
 	"strings"
 	"sync"
 
@@ -39,10 +37,6 @@ func newFeature(cmd *internalv1.Command, known map[protoreflect.FullName]bool) s
 		switch {
 		case !known[d.FullName()]:
 			feature = fmt.Sprintf("the feature %q", strings.ToLower(string(d.Name())))
-		case holdsType(d):
-			if name := newTypes.FindString(v.String()); name != "" {
-				feature = fmt.Sprintf("the type %q", name)
-			}
 		case isBytes && holdsPlan(d):
 			// The leader rejects a plan that cannot be decoded when it compiles it.
 			if p, err := plan.Unmarshal(encoded); err == nil {
@@ -54,13 +48,9 @@ func newFeature(cmd *internalv1.Command, known map[protoreflect.FullName]bool) s
 	return feature
 }
 
-// newTypes matches the names of the types that the previous release does not know, also as fields of a row type.
-var newTypes = regexp.MustCompile(`\bts(vector|query)\b`)
-
-// holdsType reports whether d is a field that may have the name of a data type.
-func holdsType(d protoreflect.Descriptor) bool {
-	field, ok := d.(protoreflect.FieldDescriptor)
-	return ok && field.Kind() == protoreflect.StringKind && slices.Contains([]protoreflect.Name{"type", "base", "declared", "set_declared"}, d.Name())
+// holdsPlan reports whether a field of bytes contains an encoded plan.
+func holdsPlan(field protoreflect.Descriptor) bool {
+	return field.Name() == "plan" || field.Name() == "condition"
 }
 
 // walk calls visit for every populated field of m and its nested messages, and for every enum value in them. It returns false as soon as visit does, or

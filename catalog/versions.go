@@ -19,12 +19,13 @@ const (
 	release02 = 16 // commit bf9dab99
 	release03 = 17 // commit 20086f11
 	release04 = 18 // commit 4eaa22e0
-	release05 = 19
+	release05 = 19 // commit 14ea9513
+	release06 = 20
 
 	// CurrentVersion is the cluster version of this binary.
-	CurrentVersion = release05
+	CurrentVersion = release06
 	// PreviousVersion is the floor for running nodes: a rolling upgrade is supported from this version only.
-	PreviousVersion = release04
+	PreviousVersion = release05
 )
 
 // releases names the earlier releases, in ascending order.
@@ -36,6 +37,7 @@ var releases = []struct {
 	{release02, "0.2.0"},
 	{release03, "0.3.0"},
 	{release04, "0.4.0"},
+	{release05, "0.5.0"},
 }
 
 // ReleaseName returns the name of the earliest release that understands a cluster version. It is empty for CurrentVersion and later ones.
@@ -61,6 +63,9 @@ func ReachedVersion17(st *internalv1.ClusterState) bool { return st.GetVersion()
 
 // ReachedVersion18 is ReachedVersion17 for the rules and stored formats of 0.4.0.
 func ReachedVersion18(st *internalv1.ClusterState) bool { return st.GetVersion() >= release04 }
+
+// ReachedVersion19 is ReachedVersion17 for the rules and stored formats of 0.5.0.
+func ReachedVersion19(st *internalv1.ClusterState) bool { return st.GetVersion() >= release05 }
 
 // RequireUpgrade returns an error that names the feature unless the cluster is Upgraded. The coordinator's method of the same name also names the
 // node that is not upgraded.

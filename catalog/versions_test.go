@@ -122,8 +122,6 @@ func TestNewFeature(t *testing.T) {
 	})
 	lenient, declared := createStreamCommand("s"), createStreamCommand("s")
 	lenient.GetCreateStream().Def.Stream.LenientIngest = true
-	searchable := createStreamCommand("s")
-	searchable.GetCreateStream().Def.Stream.Columns = []*millracev1.Column{{Name: "c", Type: "tsquery[]"}}
 	declared.GetCreateStream().Def.Stream.Columns = []*millracev1.Column{{Name: "c", Type: "inet", Identity: 1}}
 	declared.GetCreateStream().Def.Configs = map[string]string{"retention.ms": "1"}
 	for _, c := range []struct {
@@ -134,8 +132,6 @@ func TestNewFeature(t *testing.T) {
 		{&internalv1.Command{Op: &internalv1.Command_CreateFunction{CreateFunction: &internalv1.CreateFunction{}}}, ""},
 		{view(`{"kind": "scan"}`), ""},
 		{view(`{"kind": "future_join"}`), `the operation "future_join"`},
-		{view(`{"kind": "scan", "schema": [{"name": "c", "type": 19}]}`), `the type "tsvector"`},
-		{searchable, `the type "tsquery"`},
 		{lenient, `the feature "lenient_ingest"`},
 		{&internalv1.Command{Op: &internalv1.Command_VacuumTable{VacuumTable: &internalv1.VacuumTable{Log: 1}}}, `the feature "vacuum_table"`},
 	} {

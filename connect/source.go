@@ -114,7 +114,7 @@ type Record struct {
 
 // RowSender is a Sender that may accept binary rows, which cost less to write and to decode than JSON.
 type RowSender interface {
-	// AcceptsRows reports whether it does. Once it is true, it stays true.
+	// AcceptsRows reports whether it does.
 	AcceptsRows() bool
 }
 

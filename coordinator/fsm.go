@@ -25,8 +25,6 @@ type fsm struct {
 	state atomic.Pointer[internalv1.ClusterState]
 	// lenientBelow is the highest catalog.LenientBelow of the states since the start, including those of the log's replay.
 	lenientBelow atomic.Uint64
-	// skipped18 is set if this process has raised the cluster from a version below 18.
-	skipped18 atomic.Bool
 	// changedAt is the index of the last entry that changed the state. It is stored after the state, and a snapshot leaves it as it is.
 	changedAt atomic.Uint64
 

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/millrace/millrace/catalog"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
 
@@ -24,9 +23,6 @@ func (l *leadership) stateNotice(st *internalv1.ClusterState, o *outlook) string
 		replicas++
 		if o.viewLag(st.Partitions[key.partition], key.node).GetLacks() != 0 {
 			outcome = "some of it cannot be recomputed, so moves and drains wait for it (--ship-rate limits the speed)"
-		} else if cfg := st.Partitions[key.partition]; o.lacksViews(cfg, key.node) && !catalog.Upgraded(st) {
-			_, primary := catalog.FindMember(st, cfg.Primary)
-			outcome = fmt.Sprintf("moves and drains wait for it, and %[1]s runs 0.4.0, which may never finish the copy of a failed view; if SHOW VIEWS lists one, drop it or upgrade %[1]s", primary.GetName())
 		}
 		done, total = done+min(p.StateDoneBytes, p.StateTotalBytes), total+p.StateTotalBytes
 		rate += l.rates.of(key, o.now)

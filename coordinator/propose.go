@@ -27,7 +27,6 @@ func (c *Coordinator) Propose(ctx context.Context, cmd *internalv1.Command) (*in
 		ctx, cancel = context.WithTimeout(ctx, proposeLimit)
 		defer cancel()
 	}
-	cmd = catalog.WithPortablePlans(c.State(), cmd)
 	// A leader of the previous release cannot check this, because it does not know the new features.
 	if err := c.checkFeatures(cmd); err != nil {
 		return nil, err

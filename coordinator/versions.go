@@ -123,12 +123,8 @@ func (c *Coordinator) raiseVersionTo(ctx context.Context, to uint32) error {
 	if st.Version >= to {
 		return nil
 	}
-	cmd := &internalv1.Command{Op: &internalv1.Command_RaiseVersion{RaiseVersion: &internalv1.RaiseVersion{LenientBelow: c.fsm.lenientBelow.Load()}}}
-	cmd.Version = to
-	if !catalog.ReachedVersion18(st) {
-		c.fsm.skipped18.Store(true)
-	}
-	cmd.GetRaiseVersion().Skipped_18 = to == catalog.CurrentVersion && c.fsm.skipped18.Load()
+	raise := &internalv1.RaiseVersion{LenientBelow: c.fsm.lenientBelow.Load(), Skipped_18: !catalog.ReachedVersion18(st)}
+	cmd := &internalv1.Command{Version: to, Op: &internalv1.Command_RaiseVersion{RaiseVersion: raise}}
 	if _, err := c.commit(ctx, cmd); err != nil {
 		return err
 	}

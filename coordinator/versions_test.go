@@ -60,7 +60,7 @@ func TestClusterVersion(t *testing.T) {
 	view := &internalv1.ViewDef{Name: "v", Plan: []byte(`{"version": 15, "stages": [{"ops": [{"kind": "future_join"}]}]}`)}
 	future := &internalv1.Command{Op: &internalv1.Command_CreateView{CreateView: &internalv1.CreateView{Def: view}}}
 	_, err := leader.Propose(t.Context(), future)
-	if fault.ReasonOf(err) != catalog.ReasonOlderNode || !strings.Contains(err.Error(), `"future_join"`) || !strings.Contains(err.Error(), `"n2" runs an older version of Millrace (0.4.0)`) {
+	if fault.ReasonOf(err) != catalog.ReasonOlderNode || !strings.Contains(err.Error(), `"future_join"`) || !strings.Contains(err.Error(), `"n2" runs an older version of Millrace (0.5.0)`) {
 		t.Errorf("a new feature in a mixed cluster: %v", err)
 	}
 

@@ -2,7 +2,6 @@ package coordinator
 
 import (
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -52,16 +51,5 @@ func TestMoveWaitsForViewState(t *testing.T) {
 			}
 			expect("in the end", "b", "b")
 		})
-	}
-}
-
-func TestNoticeNamesAPreviousPrimary(t *testing.T) {
-	st := &internalv1.ClusterState{
-		Version: catalog.PreviousVersion, Members: []*internalv1.Member{{Id: "a", Name: "old"}},
-		Partitions: []*internalv1.PartitionConfig{{Primary: "a", Replicas: []string{"a", "b"}}},
-	}
-	o := &outlook{progress: map[progressKey]*internalv1.ReplicaProgress{{0, "b"}: {ViewsBehind: true}}}
-	if got := new(leadership).stateNotice(st, o); !strings.Contains(got, "drop it or upgrade old") {
-		t.Error(got)
 	}
 }

@@ -205,9 +205,9 @@ func (n *Node) configure(st *internalv1.ClusterState) {
 		n.fail(err)
 		return
 	}
-	if catalog.Upgraded(st) {
+	if catalog.ReachedVersion19(st) {
 		// A full disk must not stop the node. Until the mark is written, an earlier release stops at the Raft log instead.
-		if err := n.stores.log.MarkUpgraded(); err != nil {
+		if err := n.stores.log.MarkUpgraded(catalog.Upgraded(st)); err != nil {
 			n.log.Warn("could not record the new format in the data directory; retrying at the next catalog change", "error", err)
 		} else {
 			n.stores.state.AllowIngestion()

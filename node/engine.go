@@ -273,7 +273,6 @@ func (n *Node) load() coordinator.Load {
 	}
 	out.Latencies = n.host.FollowerLatencies()
 	out.Needs = n.runtime.Recovery().ReplicaNeeds() // before Shipped, which must be at least as new
-	n.cfg.Env.limitReport(&out)
 	type replica struct {
 		p    ids.PartitionID
 		node ids.NodeID

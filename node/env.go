@@ -16,7 +16,7 @@ type Env struct {
 	FS vfs.FS
 	// WallOffset is added to the wall clock from which the node derives ticks and the cluster's time.
 	WallOffset time.Duration
-	// PreviousRelease makes the node appear to its peers as the previous release, to simulate a rolling upgrade.
+	// PreviousRelease makes the node advertise the cluster version of the previous release, to simulate a rolling upgrade.
 	PreviousRelease bool
 	// TestClock, if not nil, replaces the wall clock of a single node that runs the tests of a project. Its ticks then advance only as far as they
 	// must to differ, views keep all their changes, and projects are applied without connectors and receivers.

@@ -44,7 +44,7 @@ func (s *stores) tryHoles(dir string, options storage.Options) error {
 	switch {
 	case !source.OnlyWALs():
 		err = errors.New("a table is damaged")
-	case !source.Store.Upgraded():
+	case !source.Store.Repairable():
 		err = errors.New("the node could be rolled back to a release that would take it for complete")
 	default:
 		err = source.Try(s.markIncomplete)
@@ -64,7 +64,7 @@ func (s *stores) dropDamagedBlocks() (dropped []damage.Loss, err error) {
 		return nil, err
 	}
 	defer func() { err = cmp.Or(err, source.Close()) }()
-	if source.OnlyWALs() || !source.Store.Upgraded() {
+	if source.OnlyWALs() || !source.Store.Repairable() {
 		return nil, errors.New("no table is damaged, or the cluster is not upgraded")
 	}
 	// markIncomplete decides, but only after the copy, which is too slow for every start of a single node.

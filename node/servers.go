@@ -58,7 +58,7 @@ func (n *Node) composeServers() {
 		PProf:      n.cfg.PProf, IngestBytes: n.cfg.IngestBytes, MaxRecordBytes: n.cfg.MaxRecordBytes, StatementTimeout: n.cfg.StatementTimeout,
 	})
 
-	s := grpcserver.New(grpcserver.Deps{Applied: &n.applied, Scope: n.scope, Auth: n.gate, Nodes: n.cfg.Env.nodeGate(n.coord), Metrics: n.metrics, MaxMessageBytes: n.cfg.MaxMessageBytes, AppendBuffers: n.host.Buffers()})
+	s := grpcserver.New(grpcserver.Deps{Applied: &n.applied, Scope: n.scope, Auth: n.gate, Nodes: n.coord, Metrics: n.metrics, MaxMessageBytes: n.cfg.MaxMessageBytes, AppendBuffers: n.host.Buffers()})
 	n.servers.grpc, n.servers.refusing = s, grpcserver.NewRefusing()
 
 	// The services for clients.

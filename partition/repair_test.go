@@ -9,9 +9,6 @@ import (
 	"time"
 
 	"golang.org/x/sync/semaphore"
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/millrace/millrace/internal/damage"
 	"github.com/millrace/millrace/internal/fault"
@@ -298,35 +295,6 @@ func TestResetNeedsTwoGoodCopies(t *testing.T) {
 		overwrite(t, store, logformat.Mutation{Key: logformat.IndexKey(0, 8), Value: []byte("invalid")})
 	})
 	c.nodes["n3"].expectDamage("replica 0-0 repaired")
-	c.nodes["n2"].expectDamage("records 4-6 repaired")
-}
-
-// previousPrimary makes n1 lack the calls that release 0.4 lacks.
-type previousPrimary struct {
-	Peers
-	grpc.ClientConnInterface
-}
-
-func (p previousPrimary) Conn(node ids.NodeID) (grpc.ClientConnInterface, error) {
-	if node == "n1" {
-		return p, nil
-	}
-	return p.Peers.Conn(node)
-}
-
-func (previousPrimary) Invoke(context.Context, string, any, any, ...grpc.CallOption) error {
-	return status.Error(codes.Unimplemented, "unknown method")
-}
-
-func TestFollowerIsVerifiedForAPreviousPrimary(t *testing.T) {
-	t.Parallel()
-	c := newUncached(t, 3).startAll()
-	c.fillForSealing(8)
-	c.nodes["n1"].destroy(4)
-	c.nodes["n2"].destroy(4)
-	leader := &Repairer{peers: previousPrimary{Peers: c.nodes["n3"]}, log: quiet()}
-	staying := &internalv1.PartitionConfig{Epoch: c.config(0).Epoch, Primary: "n1", InSync: []string{"n1", "n2"}}
-	poll.Until(t, "the verification", func() bool { return leader.VerifyLog(t.Context(), staying) == nil })
 	c.nodes["n2"].expectDamage("records 4-6 repaired")
 }
 

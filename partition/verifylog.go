@@ -4,9 +4,6 @@ import (
 	"context"
 	"slices"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	"github.com/millrace/millrace/internal/damage"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
@@ -20,26 +17,18 @@ import (
 const maxVerifications = 2
 
 // VerifyLog makes the primary of a configuration verify and repair its log, and waits. It returns nil if no other replica has a batch that the
-// primary lacks. Release 0.4 cannot do that, so another replica of cfg.InSync, which must list only those that stay, takes its place.
+// primary lacks.
 func (rp *Repairer) VerifyLog(ctx context.Context, cfg *internalv1.PartitionConfig) error {
 	return rp.verifyLogs(ctx, cfg, 1)
 }
 
-// verifyLogs has some in-sync replicas verified, as far as there are any whose release supports it.
+// verifyLogs has some in-sync replicas verified, beginning with the primary.
 func (rp *Repairer) verifyLogs(ctx context.Context, cfg *internalv1.PartitionConfig, wanted int) error {
-	verified := 0
 	followers := slices.DeleteFunc(slices.Clone(cfg.InSync), func(id string) bool { return id == cfg.Primary })
-	for _, node := range append([]string{cfg.Primary}, followers...) {
-		err := rp.verifyOn(ctx, &internalv1.VerifyLogRequest{To: node, Partition: cfg.Id, Epoch: cfg.Epoch})
-		if status.Code(err) == codes.Unimplemented {
-			continue
-		}
-		if verified++; err != nil || verified == wanted {
+	for _, node := range append([]string{cfg.Primary}, followers[:min(wanted-1, len(followers))]...) {
+		if err := rp.verifyOn(ctx, &internalv1.VerifyLogRequest{To: node, Partition: cfg.Id, Epoch: cfg.Epoch}); err != nil {
 			return fault.FromGRPC(err)
 		}
-	}
-	if verified == 0 {
-		rp.log.Warn("a replica is deleted although the remaining ones run 0.4.0 and cannot verify their logs; run millrace cluster scrub after the upgrade", "partition", cfg.Id)
 	}
 	return nil
 }

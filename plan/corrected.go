@@ -2,7 +2,6 @@ package plan
 
 import (
 	"bytes"
-	"slices"
 	"strings"
 )
 
@@ -15,15 +14,7 @@ func HasCorrection(function string) bool {
 	return strings.HasPrefix(function, "regexp_") || function == TextSearch || strings.HasPrefix(function, "jsonb_path_") || strings.HasPrefix(function, "json_path_")
 }
 
-// HasRuns reports whether an aggregate of the plan has Agg.Runs. Nodes of 0.4.0 cannot combine its partial results.
-func (p *Plan) HasRuns() (found bool) {
-	p.eachOp(func(op *Op) {
-		found = found || op.Aggregate != nil && slices.ContainsFunc(op.Aggregate.Aggs, func(a Agg) bool { return a.Runs })
-	})
-	return found
-}
-
-// Downgrade returns an encoded plan without the options that 0.4.0 would ignore, so that all nodes of a mixed cluster compute the same state.
+// Downgrade returns an encoded plan without the options that 0.4.0 lacks, so that a plan of that release can be compared with a new one.
 // It returns an invalid plan unchanged.
 func Downgrade(encoded []byte) []byte {
 	has := func(option string) bool { return bytes.Contains(encoded, []byte(`"`+option+`":`)) }

@@ -1,7 +1,6 @@
 package plan
 
 import (
-	"cmp"
 	_ "embed"
 	"fmt"
 	"reflect"
@@ -25,10 +24,10 @@ var previousTerms = sync.OnceValue(func() map[string]bool {
 	return terms
 })
 
-// NewFeature names an operator, option, function or type of the plan that the previous release does not know, for use in an error message. It returns "" if
+// NewFeature names an operator, option or function of the plan that the previous release does not know, for use in an error message. It returns "" if
 // there is none. A node of that release would ignore an unknown field and compute a wrong result, so it must not receive such a plan.
 //
-// A field with the tag upgrade:"optional" is exempt. Ignoring it must not change any result, unless Downgrade removes it.
+// A field with the tag upgrade:"optional" is exempt. Ignoring it must not change any result.
 func (p *Plan) NewFeature() string { return newFeature(reflect.ValueOf(p), previousTerms()) }
 
 func newFeature(v reflect.Value, known map[string]bool) string {
@@ -42,12 +41,6 @@ func newFeature(v reflect.Value, known map[string]bool) string {
 				return feature
 			}
 		}
-	case t == reflect.TypeFor[record.Type]():
-		if typ := record.Type(v.Uint()); typ.IsTextSearch() {
-			return fmt.Sprintf("the type %q", typ.Elem())
-		}
-	case t == reflect.TypeFor[record.Field]():
-		return cmp.Or(newFeature(v.FieldByName("Type"), known), newFeature(v.FieldByName("Declared").FieldByName("Fields"), known))
 	case t.PkgPath() != reflect.TypeFor[Plan]().PkgPath():
 	case t.Kind() == reflect.String && !known[t.Name()+" "+v.String()]:
 		return fmt.Sprintf("the operation %q", v.String())

@@ -2,7 +2,7 @@ package record
 
 import "github.com/millrace/millrace/record/textsearch"
 
-// IsTextSearch reports whether t is TSVector, TSQuery or an array of either, which 0.4.0 does not know.
+// IsTextSearch reports whether t is TSVector, TSQuery or an array of either.
 func (t Type) IsTextSearch() bool { return t.Elem() == TSVector || t.Elem() == TSQuery }
 
 // appendTextSearch appends the canonical text of a TSVector or TSQuery.

@@ -138,7 +138,7 @@ func (s *Session) SaveSettings() map[string]string {
 	for name, v := range s.values {
 		out[name] = v.shown
 	}
-	delete(out, settingConsistency) // a job begins after its statement's horizon, and may be run by a node of the previous release
+	delete(out, settingConsistency) // a job begins after its statement's horizon
 	return out
 }
 

@@ -16,7 +16,6 @@ const (
 	consistencyStrict  = "strict"
 )
 
-// setConsistency accepts 'strict' even before all nodes are upgraded, so that the statements fail instead of being less strict than requested.
 func setConsistency(s *Session, v string) (string, error) {
 	level := strings.ToLower(v)
 	if level != consistencySession && level != consistencyStrict {

@@ -48,12 +48,6 @@ type DefinerCatalog interface {
 	DefinerName(function *Object) string
 }
 
-// VersionedCatalog is a Catalog of a cluster that may have nodes of the previous release.
-type VersionedCatalog interface {
-	// RequireUpgrade returns an error that names a feature, unless all nodes are upgraded.
-	RequireUpgrade(feature string) error
-}
-
 // Localized is a Catalog with the session's time zone and date style. Stored texts, such as views, defaults and constraints, always use the standard
 // locale.
 type Localized interface {

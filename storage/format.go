@@ -25,8 +25,11 @@ const (
 	valuesVersion = 4
 	// encryptedVersion is the least that an encrypted log store has. Releases before 0.4.0 would take its files for damaged.
 	encryptedVersion = 6
+	// repairableVersion is the least that a log store with marks of missing writes has, and one whose state store ingests files. Releases before
+	// 0.5.0 would ignore both.
+	repairableVersion = 7
 	// upgradedVersion is what a log store gets once the cluster version has risen; see MarkUpgraded.
-	upgradedVersion = 7
+	upgradedVersion = 8
 )
 
 // knownVersion is the highest version that a store of a kind may have.
@@ -37,24 +40,30 @@ func knownVersion(kind string) int {
 	return upgradedVersion
 }
 
-// MarkUpgraded makes earlier releases reject this log store, and with it the node's data directory. The node calls it when the cluster has reached this
-// release's version, before it writes any new format. Repeated calls cost nothing.
-func (s *Store) MarkUpgraded() error {
+// MarkUpgraded makes earlier releases reject this log store, and with it the node's data directory. The node calls it when the cluster has reached the
+// version of the previous release, and with current when it has reached this release's, before it writes any new format. Repeated calls cost nothing.
+func (s *Store) MarkUpgraded(current bool) error {
+	to := repairableVersion
+	if current {
+		to = upgradedVersion
+	}
 	s.upgrade.Lock()
 	defer s.upgrade.Unlock()
-	if s.upgraded {
+	if s.upgradedTo >= to {
 		return nil
 	}
-	err := finishFormat(s.disk.fs, s.dir, s.kind, upgradedVersion)
-	s.upgraded = err == nil
-	return err
+	if err := finishFormat(s.disk.fs, s.dir, s.kind, to); err != nil {
+		return err
+	}
+	s.upgradedTo = to
+	return nil
 }
 
-// Upgraded reports whether MarkUpgraded has been called, by this process or an earlier one.
-func (s *Store) Upgraded() bool {
+// Repairable reports whether MarkUpgraded has been called, by this process or an earlier one.
+func (s *Store) Repairable() bool {
 	s.upgrade.Lock()
 	defer s.upgrade.Unlock()
-	return s.upgraded
+	return s.upgradedTo >= repairableVersion
 }
 
 // A folder of ours holds a file with one line that says so: "millrace log 1", the kind of store and the format version.

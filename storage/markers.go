@@ -47,10 +47,10 @@ func (r *redundantFS) repairFormat(format int) error {
 
 // assumedFormat is the version that replaces a damaged one. The node marks a log store as upgraded again when it has loaded the cluster's state.
 func (s *Store) assumedFormat() int {
-	if s.kind == kindState || s.upgraded {
+	if s.kind == kindState {
 		return knownVersion(s.kind)
 	}
-	return formatVersion
+	return max(formatVersion, s.upgradedTo)
 }
 
 // isFlippedVersion reports whether an unknown format version differs from a known one in one bit.

@@ -49,7 +49,7 @@ func (v *Salvage) writeCopy(dir string, repair func(*Store) error) error {
 		return err
 	}
 	// An earlier release would not understand how repair marks the missing writes.
-	if err = cmp.Or(dst.MarkUpgraded(), v.copyTo(dst)); err == nil {
+	if err = cmp.Or(dst.MarkUpgraded(v.Store.upgradedTo == upgradedVersion), v.copyTo(dst)); err == nil {
 		err = repair(dst)
 	}
 	return cmp.Or(err, dst.Close())

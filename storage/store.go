@@ -49,8 +49,8 @@ type Store struct {
 	// open counts the iterators, snapshots and values that somebody holds. It grows only with life held for reading.
 	open sync.WaitGroup
 
-	upgrade  sync.Mutex
-	upgraded bool // the format file has upgradedVersion
+	upgrade    sync.Mutex
+	upgradedTo int // the version in the format file, as far as MarkUpgraded has raised it
 
 	sick     atomic.Pointer[fault.Error]
 	space    spaceWatch
@@ -153,7 +153,7 @@ func openOnce(kind, dir string, o Options) (_ *Store, err error) {
 	if cause := d.failed(); cause != nil {
 		err = cause
 	}
-	if s.upgraded = format == upgradedVersion; err == nil && kind == kindLog && d.encrypts() && format < encryptedVersion {
+	if s.upgradedTo = format; err == nil && kind == kindLog && d.encrypts() && format < encryptedVersion {
 		err = finishFormat(d.fs, dir, kind, encryptedVersion)
 	} else if err == nil && format < formatVersion {
 		err = finishFormat(o.FS, dir, kind, formatVersion)

@@ -726,10 +726,10 @@ func TestMarkUpgraded(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := errors.Join(s.MarkUpgraded(), s.Close()); err != nil {
+		if err := errors.Join(s.MarkUpgraded(true), s.MarkUpgraded(false), s.Close()); err != nil {
 			t.Fatal(err)
 		}
-		if line, err := readLine(vfs.Default, filepath.Join(dir, formatFile)); err != nil || line != "millrace log 7" {
+		if line, err := readLine(vfs.Default, filepath.Join(dir, formatFile)); err != nil || line != "millrace log 8" {
 			t.Fatalf("the format file has %q: %v", line, err)
 		}
 	}

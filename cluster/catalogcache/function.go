@@ -5,7 +5,6 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/catalog/depgraph"
 	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/internal/ids"
@@ -117,11 +116,6 @@ func (c *Snapshot) SignatureOf(id uint64) string {
 func (c *Snapshot) Definer(id uint64) (_ access.Object, ok bool) {
 	def, f := c.Function(c.SignatureOf(id))
 	return access.Function(def.GetName()), f != nil && f.Definer
-}
-
-// RequireUpgrade implements sql.VersionedCatalog.
-func (c *Snapshot) RequireUpgrade(feature string) error {
-	return catalog.RequireUpgrade(c.State, feature)
 }
 
 // rememberCalls tells views which functions their texts mean whose names mean others by now: a materialized view goes on with those that it was planned with.

@@ -4,7 +4,6 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/catalog/depgraph"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/record"
@@ -97,7 +96,7 @@ func (c *Snapshot) ReadersOf(of *sql.Object) []Reader {
 	for _, n := range c.Graph.Readers(of.ID) {
 		switch n.Class {
 		case depgraph.View, depgraph.Alert:
-			if n.ReplacedBy == 0 || !catalog.Upgraded(c.State) {
+			if n.ReplacedBy == 0 {
 				materialized = append(materialized, Reader{n.ID, n.Name, c.Objects[ids.StreamID(n.ID)]})
 			}
 		case depgraph.PlainView:

@@ -8,7 +8,6 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/ids"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
@@ -23,9 +22,6 @@ const (
 
 // adoptCounts copies the counts of the logs that this node follows from their primaries.
 func (d *Counter) adoptCounts(ctx context.Context, c *catalogcache.Snapshot) {
-	if !catalog.Upgraded(c.State) {
-		return
-	}
 	behind := map[ids.NodeID][]*internalv1.DeadLetterCount{}
 	for _, part := range c.State.Partitions {
 		if ids.NodeID(part.Primary) == d.Self || !slices.Contains(part.InSync, string(d.Self)) {

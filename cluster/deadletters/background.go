@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/chores"
 	"github.com/millrace/millrace/internal/fault"
@@ -40,7 +39,7 @@ func (d *Counter) Run(ctx context.Context, clock *chores.Clock) error {
 		c := d.Applied.Snapshot()
 		for _, part := range c.State.Partitions {
 			p := ids.PartitionID(part.Id)
-			if ids.NodeID(part.Primary) == d.Self || !catalog.Upgraded(c.State) { // the previous release does not share its counts
+			if ids.NodeID(part.Primary) == d.Self {
 				led[p] = time.Now()
 			}
 			if !slices.Contains(part.Replicas, string(d.Self)) || time.Since(led[p]) > countsAfterLeading {

@@ -8,7 +8,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/dataflow/columnscan"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
@@ -108,10 +107,7 @@ func (n *peerNews) needSpace(nodes []string, now time.Time) bool {
 // announce tells the followers of new files, and the primaries that this node needs space.
 func (r *round) announce(ctx context.Context) {
 	news := &r.peers
-	if clear(news.unreachable); !catalog.Upgraded(r.catalog.State) {
-		clear(news.unsent)
-		return
-	}
+	clear(news.unreachable)
 	if r.tight && r.now.Sub(news.askedAt) >= askEvery {
 		news.askedAt = r.now
 		for _, st := range r.logs {

@@ -141,9 +141,6 @@ func (r *round) visit(ctx context.Context, part *internalv1.PartitionConfig, log
 	if files == nil {
 		return false
 	}
-	if !catalog.Upgraded(r.catalog.State) { // the previous release neither sends nor fetches files
-		source = r.Self
-	}
 	if source == r.Self && sample.IsStream(def) { // it has series files instead
 		return false
 	}
@@ -217,7 +214,7 @@ func (t *turn) plan() bool {
 func (t *turn) wantsWhole(records *internalv1.StreamDef) bool {
 	st := t.catalog.State
 	uploaded := st.Archive != nil && !st.Archive.ReadOnly && catalog.Uploaded(records)
-	return !catalog.Upgraded(st) || t.def.Log == 0 && (uploaded || t.spaceIsShort())
+	return t.def.Log == 0 && (uploaded || t.spaceIsShort())
 }
 
 // spaceIsShort reports whether a replica's node needs space.

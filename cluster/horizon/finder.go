@@ -6,7 +6,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
@@ -74,16 +73,8 @@ func (f *Finder) Counts() (reads, rounds uint64) { return f.reads.Load(), f.roun
 // Find returns the horizon of a read that has begun before the call. This node has then applied every catalog change that was acknowledged before.
 // Find retries until ctx ends, or until the node has received no tick for maxSilence.
 //
-// Errors: Unavailable; Unsupported before all nodes are upgraded.
+// Errors: Unavailable.
 func (f *Finder) Find(ctx context.Context, maxSilence time.Duration) (*Horizon, error) {
-	if !catalog.Upgraded(f.Catalog.State()) { // a node that is starting may only lack the state
-		if err := f.Catalog.Sync(ctx); err != nil {
-			return nil, refusal(err)
-		}
-		if err := catalog.RequireUpgrade(f.Catalog.State(), "consistency = 'strict'"); err != nil {
-			return nil, err
-		}
-	}
 	var cause error = fault.New(fault.Unavailable, "other nodes have not responded in time").WithReason(views.ReasonNotReadable)
 	for failures := 0; ; {
 		h, err := f.join(ctx)

@@ -193,19 +193,6 @@ func TestOpenKafkaTransactions(t *testing.T) {
 	}
 }
 
-// An old cluster version is reported only from a current catalog.
-func TestBeforeTheUpgrade(t *testing.T) {
-	for index, reason := range map[uint64]string{7: catalog.ReasonOlderNode, 6: "TIMED_OUT"} {
-		synctest.Test(t, func(t *testing.T) {
-			f := newFakeCluster(t)
-			f.Catalog.State().Version, f.Catalog.State().Index = catalog.PreviousVersion, index
-			if _, err := f.find(t.Context()); !fault.HasReason(err, reason) {
-				t.Errorf("at index %d, got the error %v, want %s", index, err, reason)
-			}
-		})
-	}
-}
-
 func TestAnswersAreBounded(t *testing.T) {
 	resp := &response{}
 	for log := range uint64(3 * maxWrites) {

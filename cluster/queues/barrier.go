@@ -10,12 +10,12 @@ import (
 )
 
 // Widening a stream moves keys to other partitions. The tick of the widening is a barrier, which the shards of an ordered queue pass when all of
-// them have finished the jobs before it. Until then, their jobs need claims (claims.go). Release 0.4.0 has no claims, so in a cluster that is not
-// upgraded the shards do not read beyond the barrier.
+// them have finished the jobs before it. Until then, their jobs need claims (claims.go).
 
 const (
-	// stoppedPoll is how often a shard that has stopped at a barrier asks the other shards, and barrierPoll how often one that continues does.
-	stoppedPoll = 250 * time.Millisecond
+	// announcePoll is how soon a shard repeats an announcement that has failed.
+	announcePoll = 250 * time.Millisecond
+	// barrierPoll is how often a shard with a barrier asks the other shards.
 	barrierPoll = 2 * time.Second
 )
 
@@ -26,7 +26,7 @@ type barrier struct {
 	final bool       // no more records can precede it
 }
 
-// locateBarriers finds the barriers that have not been passed. It may lower the reader's limit to the first.
+// locateBarriers finds the barriers that have not been passed.
 func (r *reader) locateBarriers(passed ids.Tick) error {
 	if !r.queue.options.Ordered || r.id.Redriven {
 		return nil
@@ -37,7 +37,7 @@ func (r *reader) locateBarriers(passed ids.Tick) error {
 	if err != nil {
 		return err
 	}
-	r.topic, r.passed, r.claims = catalog.Layout(l.catalog.State, l.catalog.LogOf(q.stream.Stream)), passed, catalog.Upgraded(l.catalog.State)
+	r.topic, r.passed = catalog.Layout(l.catalog.State, l.catalog.LogOf(q.stream.Stream)), passed
 	var barriers []barrier
 	for _, e := range r.topic.Extents {
 		b := barrier{tick: ids.Tick(e.AfterTick)}
@@ -58,12 +58,10 @@ func (r *reader) locateBarriers(passed ids.Tick) error {
 	r.barriers = barriers
 	r.update(func(l *ledger.Ledger, _ int64) {
 		r.scattered = l.Position().Scattered
-		if r.barrier, r.stopped = (barrier{}), len(barriers) > 0 && !r.claims; len(barriers) > 0 {
+		if r.barrier = (barrier{}); len(barriers) > 0 {
 			r.barrier = barriers[0]
 		}
-		if l.SetWidening(len(barriers) > 0 && r.claims); r.stopped {
-			r.limit = min(r.limit, r.barrier.end)
-		}
+		l.SetWidening(len(barriers) > 0)
 	})
 	return nil
 }
@@ -74,10 +72,7 @@ func (sh *shard) drained(l *ledger.Ledger, now int64) ids.Tick {
 	if !sh.barrier.final || pos.Admitted < sh.barrier.end {
 		return pos.Barrier
 	}
-	// A stopped queue does not wait for a job with a delivery time of its own, which may be months away.
-	due, _ := l.NextDue()
-	q := sh.store.svc.layout().queues[sh.id.Queue]
-	if l.Stats(now).First >= sh.barrier.end || sh.stopped && l.Len() == 0 && due > now && q != nil && q.settings.GetDeliverAt() != "" {
+	if l.Stats(now).First >= sh.barrier.end {
 		return max(pos.Barrier, sh.barrier.tick)
 	}
 	return pos.Barrier
@@ -87,15 +82,10 @@ func (sh *shard) drained(l *ledger.Ledger, now int64) ids.Tick {
 func (sh *shard) tryBarrier() (poll time.Duration) {
 	var drained, passed ids.Tick
 	sh.update(func(l *ledger.Ledger, now int64) {
-		switch {
-		case sh.barrier.tick == 0:
+		if sh.barrier.tick == 0 {
 			return
-		case sh.stopped:
-			poll = stoppedPoll
-		default:
-			poll = barrierPoll
 		}
-		if time.Since(sh.polled) >= poll {
+		if poll = barrierPoll; time.Since(sh.polled) >= poll {
 			drained, passed, sh.polled = sh.drained(l, now), l.Position().Barrier, time.Now()
 		}
 	})

@@ -32,7 +32,7 @@ const (
 
 // isMisplaced reports whether a key belongs to another partition in a way that no barrier accounts for.
 func (r *reader) isMisplaced(key []byte, tick ids.Tick) bool {
-	return r.claims && r.topic.Partitions > 1 && uint32(ring.Partition(key, r.topic.WidthAt(max(tick, r.passed+1)))) != r.id.Partition
+	return r.topic.Partitions > 1 && uint32(ring.Partition(key, r.topic.WidthAt(max(tick, r.passed+1)))) != r.id.Partition
 }
 
 // rankOfArrival orders a record among those of other shards. Their clocks differ, so it keeps each record on its side of a barrier.

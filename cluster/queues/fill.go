@@ -122,7 +122,7 @@ func (r *reader) indexStep(l *ledger.Ledger) func() error {
 	if pos.Indexed >= r.limit || l.Blocks() == ledger.MaxBlocks {
 		return nil
 	}
-	needsRecords := r.claims && r.topic.Partitions > 1 && !pos.Scattered || l.HasExcluded(pos.Indexed, r.limit)
+	needsRecords := r.topic.Partitions > 1 && !pos.Scattered || l.HasExcluded(pos.Indexed, r.limit)
 	return func() error {
 		records, plain, end, err := r.survey(pos.Indexed, r.limit, needsRecords)
 		if err != nil {

@@ -65,14 +65,13 @@ type queue struct {
 	byNode   map[ids.NodeID][]ShardID
 
 	compacted bool // its log has gaps
-	upgraded  bool // all nodes run this release
 }
 
 func (q *queue) optionsOf(id ShardID) ledger.Options {
 	o := q.options
-	o.Follows = q.upgraded && q.stream.ForQueue && id.Redriven
+	o.Follows = q.stream.ForQueue && id.Redriven
 	// Followers are found again by their keys, and the key of an Avro record is unknown until its schema has been admitted.
-	o.Folds = q.upgraded && o.Ordered && !q.stream.ForQueue && q.stream.Stream.Avro == nil
+	o.Folds = o.Ordered && !q.stream.ForQueue && q.stream.Stream.Avro == nil
 	return o
 }
 
@@ -95,7 +94,6 @@ func (s *Service) layout() *layout {
 			MaxInFlight: int(o.GetMaxInFlight()), Ordered: o.GetOrdered(), Delays: o.GetDeliverAt() != "" || o.GetDelayUs() > 0, DeadLetters: def.DeadLetters != 0,
 			Paused: def.Paused,
 		}}
-		q.upgraded = catalog.Upgraded(c.State)
 		q.compacted = len(q.stream.Stream.PrimaryKey) > 0 || catalog.IsCompactedTopic(c.Streams[ids.StreamID(c.LogOf(q.stream.Stream).Id)])
 		l.queues[def.Id] = q
 		if l.addShards(q, q.stream.Stream, false); def.RedriveTick != 0 {

@@ -28,7 +28,6 @@ type reader struct {
 
 	// These are set only for the stream of an ordered queue.
 	topic     ring.Topic
-	claims    bool // all nodes answer claims
 	scattered bool // see ledger.Position
 	passed    ids.Tick
 	barriers  []barrier // those after passed

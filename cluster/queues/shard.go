@@ -36,7 +36,6 @@ type shard struct {
 	heldAtRedrive uint64     // the RedriveTick for which held was computed
 	end           ids.Offset // of the records that are jobs, as of the last fill
 	barrier       barrier    // the first that it has not passed; the tick is 0 if there is none
-	stopped       bool       // it does not read beyond the barrier
 	polled        time.Time  // when it last tried to pass the barrier
 	first         firstBatch // see holds
 	claimedAt     ids.Tick   // includes the transactions in other shards that have unblocked its keys
@@ -152,7 +151,7 @@ func (sh *shard) maintainOnce() (poll time.Duration, err error) {
 		err = sh.withReader(sh.ctx, func(r *reader) (err error) { more, err = r.fillAndCount(sh.ctx, 1); return err })
 	}
 	if poll = sh.tryBarrier(); !sh.announce() {
-		poll = stoppedPoll
+		poll = announcePoll
 	}
 	ctx, cancel := context.WithTimeout(sh.ctx, sh.store.svc.Timeout)
 	defer cancel()

@@ -16,9 +16,6 @@ import (
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
 
-// barrierPatience is how long a queue may have stopped at a barrier before that is its error.
-const barrierPatience = 5 * time.Second
-
 // Status is the state of a queue, summed over some shards.
 type Status struct {
 	Totals
@@ -176,8 +173,6 @@ func (s *Service) ShardStatus(id ShardID) (out *internalv1.QueueShardStatus) {
 			out.Error = validText(sh.problem.Error())
 		case l.Blocks() == ledger.MaxBlocks:
 			out.Error = fmt.Sprintf("partition %d has reached the limit of delayed jobs, so later jobs wait until some are due", id.Partition)
-		case sh.stopped && sh.barrier.final && sh.end > sh.barrier.end && time.Duration(now-int64(sh.barrier.tick))*time.Microsecond > barrierPatience:
-			out.Error = "the stream has been widened, so its new jobs wait until all earlier ones are finished or all nodes are upgraded"
 		case sh.room() == 0 && l.Ready()+open == 0 && (pos.Unread > 0 || due <= now || sh.end > pos.Indexed):
 			out.Error = fmt.Sprintf("partition %d has %d jobs that are in flight, waiting for a retry or blocked by their keys, so later jobs wait", id.Partition, l.Len())
 			if l.Len() < ledger.MaxJobs {

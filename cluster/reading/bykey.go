@@ -6,7 +6,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
@@ -51,9 +50,6 @@ const oneTickPatience = 50 * time.Millisecond
 // ReadableAfterChange is Readable for a writer whose row has changed since the tick that it has tried. Such a writer needs one more tick. Readable
 // would speed up all ticks for a while, and a busy table has enough of these writers to make that permanent.
 func (gw *Gateway) ReadableAfterChange(ctx context.Context, inputs []Input, minTick, wanted ids.Tick, maxStaleness time.Duration) (*Layout, error) {
-	if !catalog.Upgraded(gw.catalog().State) {
-		return gw.Readable(ctx, inputs, minTick, wanted, maxStaleness)
-	}
 	defer time.AfterFunc(oneTickPatience, gw.applied.WantTick).Stop()
 	return gw.readable(ctx, inputs, minTick, wanted, gw.awaitsOne(), maxStaleness)
 }

@@ -6,7 +6,6 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/derived"
 	"github.com/millrace/millrace/dataflow/columnscan"
 	"github.com/millrace/millrace/internal/fault"
@@ -91,8 +90,6 @@ func (pr *Partitions) scanCopied(ctx context.Context, id logID, r *copyReader, s
 		}
 	}()
 	scan := store.CopyScan{Tick: r.scan.asOf, Skipped: skipped, Reader: r, MinRows: pr.columnFile.Shortest(), Free: pr.spill.free}
-	if catalog.Upgraded(pr.catalog().State) { // after a rollback, 0.4 would neither update nor delete the copies
-		scan.FileRows, scan.FileBytes = pr.columnFile.Rows, pr.columnFile.Bytes
-	}
+	scan.FileRows, scan.FileBytes = pr.columnFile.Rows, pr.columnFile.Bytes
 	return pr.views.ReadCopied(ctx, id.stream, id.p, scan)
 }

@@ -26,7 +26,7 @@ var errSpread = errors.New("the query is large enough to use all nodes")
 
 // untilLarge returns g.take, which fails with errSpread once the query should be spread.
 func (gw *Gateway) untilLarge(p *plan.Plan, l *Layout, g *gathering) func(stage int, d *record.Delta) error {
-	if g.stream || l.Alone || l.InOrder || len(l.nodes) < 2 || !catalog.Upgraded(gw.catalog().State) && (p.HasRuns() || p.NewFeature() != "") {
+	if g.stream || l.Alone || l.InOrder || len(l.nodes) < 2 || !catalog.Upgraded(gw.catalog().State) && p.NewFeature() != "" {
 		return g.take
 	}
 	rows, limit, large := make([]int64, len(p.Stages)), gw.cfg.SpreadRows, false

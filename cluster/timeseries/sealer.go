@@ -41,7 +41,7 @@ func (s *Service) Pass(ctx context.Context, _ *derived.Pacer) (more bool) {
 		for _, p := range c.State.Partitions {
 			if x, _ := s.index(logID{ids.PartitionID(p.Id), ids.StreamID(def.Stream.Id)}); x != nil {
 				present[x] = true
-				x.follows = ids.NodeID(p.Primary) != s.Self && catalog.Upgraded(c.State) // the previous release sends no files
+				x.follows = ids.NodeID(p.Primary) != s.Self
 				x.report(ctx, def, s.Scope.Guarded(func() error {
 					again, err := x.maintain(ctx, def)
 					more = more || again

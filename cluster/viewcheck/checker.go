@@ -44,12 +44,8 @@ const maxAttempts = 4
 // Verify compares the selected rows at a tick that includes all writes acknowledged before the call. The context's resource.Consumer, if any,
 // is charged for the queries.
 //
-// Errors: those of a query and of its condition; reading.IsReplaced if the view no longer has its name; Unavailable if a node does not respond;
-// the refusal of catalog.RequireUpgrade while a node of the previous release is in the cluster.
+// Errors: those of a query and of its condition; reading.IsReplaced if the view no longer has its name; Unavailable if a node does not respond.
 func (ch *Checker) Verify(ctx context.Context, req Request) (*Result, error) {
-	if err := ch.Applied.Snapshot().RequireUpgrade("VERIFY VIEW"); err != nil {
-		return nil, err
-	}
 	var margin time.Duration
 	var suspect bool
 	for attempt := 1; ; attempt++ {

@@ -24,7 +24,7 @@ var errMalformedRows = fault.New(fault.Corrupted, "the record batch has malforme
 // HasRows reports whether a body is a batch of rows. Such a body must not leave the cluster; see RestoreRows.
 func HasRows(body []byte) bool { return len(body) >= HeadLen && body[1]&codecBits == rowsCodec }
 
-// ResetRows is Reset(Plain(Snappy)) for a batch that accepts AddRow. Only a cluster for which catalog.Upgraded is true may store it.
+// ResetRows is Reset(Plain(Snappy)) for a batch that accepts AddRow.
 func (b *Builder) ResetRows(l *sourcerow.Layout) {
 	b.Reset(Plain(rowsCodec))
 	b.buf = appendBytes(b.buf, l.Encoded)

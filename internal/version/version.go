@@ -8,7 +8,7 @@ import (
 )
 
 // Number is the version of this source. docs/contributing.md describes how a release changes it.
-const Number = "0.5.0"
+const Number = "0.6.0"
 
 // ReasonNewerFormat is the reason of Newer's errors.
 const ReasonNewerFormat = "NEWER_FORMAT"

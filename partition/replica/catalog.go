@@ -43,7 +43,7 @@ func NewCatalog(st *internalv1.ClusterState) *Catalog {
 		c.Streams[ids.StreamID(s.Stream.Id)] = s
 		c.NextID = max(c.NextID, ids.StreamID(s.Stream.Id)+1)
 	}
-	c.reachedVersion17, c.sealing, c.ShipsFiles = catalog.ReachedVersion17(st), catalog.ReachedVersion18(st), catalog.Upgraded(st)
+	c.reachedVersion17, c.sealing, c.ShipsFiles = catalog.ReachedVersion17(st), catalog.ReachedVersion18(st), catalog.ReachedVersion19(st)
 	c.Cluster, c.Archive = st.ClusterId, st.Archive
 	c.insertOnly = insertOnlyTables(st)
 	c.definitions = definitionsOf(st, c.Streams)

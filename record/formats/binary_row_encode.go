@@ -11,7 +11,7 @@ import (
 )
 
 // EncodeRow is Encode for a statement that writes a table. If it can, it appends a binary row together with its layout. Only BatchBuilder.AddRow
-// understands the result, and only a cluster for which catalog.Upgraded is true may store it.
+// understands the result.
 //
 // A row is binary only if its JSON is certain to have at most limit bytes, so the caller can check the size of the result as it would for Encode.
 func (e *Encoder) EncodeRow(dst []byte, d *record.Delta, i, limit int) ([]byte, error) {

@@ -168,7 +168,7 @@ func (s *shareGroupService) subscribe(ctx context.Context, c *client, req *kmsg.
 				g.noteQueue()
 			case t != nil && !t.groupOffsets && c.has(access.Select, name) && (!ok || sub.def.ShareOwner != g.owner):
 				def := s.newSubscription(g.name, g.owner, t)
-				def.FormerQueue = g.usedQueue && catalog.Upgraded(topics.state)
+				def.FormerQueue = g.usedQueue
 				change.Subscribe = append(change.Subscribe, def)
 			}
 		}

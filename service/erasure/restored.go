@@ -8,7 +8,6 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/catalog/depgraph"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
@@ -38,10 +37,7 @@ func (j *job) deleteRestored(ctx context.Context) error {
 			inspect.Inspect = append(inspect.Inspect, table.ID)
 		}
 	}
-	var err error
-	if catalog.Upgraded(j.c.State) {
-		err = j.update(ctx, inspect)
-	}
+	err := j.update(ctx, inspect)
 	if err == nil {
 		err = j.hideVersions(ctx, def, keys)
 	}

@@ -161,7 +161,7 @@ func (d *derivation) rebuild(ctx context.Context, v *internalv1.ViewDef) error {
 // onlyErasedStreams returns the streams with erased records that a view reads. It returns nil if the view has erased data from elsewhere, or from
 // an earlier erasure, whose records can no longer be read.
 func (d *derivation) onlyErasedStreams(v *internalv1.ViewDef) (streams []uint64) {
-	if v.Alert != nil || !catalog.Upgraded(d.c.State) ||
+	if v.Alert != nil ||
 		slices.ContainsFunc(d.c.State.Erasures, func(e *internalv1.Erasure) bool { return e.Job < d.e.Job && scopeOf(d.c, e).dirty[v.Id] }) {
 		return nil
 	}

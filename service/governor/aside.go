@@ -29,7 +29,7 @@ func (s *Service) RestoreKeys(ctx context.Context, sql Recomputer) error {
 		case <-rounds.C:
 		}
 		c := s.Applied.Snapshot()
-		if c == nil || len(c.Incomplete) == 0 || !catalog.Upgraded(c.State) {
+		if c == nil || len(c.Incomplete) == 0 {
 			continue
 		}
 		maps.DeleteFunc(tried, func(id ids.StreamID, _ int64) bool { return c.Views[id] == nil })

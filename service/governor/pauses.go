@@ -72,9 +72,6 @@ func (s *Service) forFailures(c *catalogcache.Snapshot, failures []views.Failure
 		case f.LargeKey != nil && s.maySetAside(c, def, f.LargeKey):
 			cmd := setAside(def, p.Reason)
 			cmd.Key, cmd.Epoch = proto.CloneOf(f.LargeKey.Key), uint64(f.LargeKey.Epoch)
-			if !catalog.Upgraded(c.State) { // the leader would reject a field that older nodes lack
-				cmd.Key.LimitBytes = 0
-			}
 			out = append(out, cmd)
 		case p.Cause != 0 && catalog.MayPause(c.State, def):
 			out = append(out, s.pause(def, p))

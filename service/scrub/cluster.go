@@ -62,7 +62,7 @@ func (s *Service) ScrubNodes(ctx context.Context, only ids.NodeID, start bool) *
 			var err error
 			nodes[i], err = peers.Call(ctx, s.Peers, ids.NodeID(m.Id), &millracev1.ScrubRequest{Start: start}, s.Scrub, internalv1.NewScrubsClient, internalv1.ScrubsClient.Scrub)
 			if err != nil {
-				nodes[i] = &millracev1.NodeScrub{Node: m.Name, Error: "the node is unreachable or is not upgraded: " + err.Error()}
+				nodes[i] = &millracev1.NodeScrub{Node: m.Name, Error: "the node is unreachable: " + err.Error()}
 			}
 		})
 	}

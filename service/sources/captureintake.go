@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/record"
@@ -173,7 +172,7 @@ func (in tableIntake) Send(ctx context.Context, records ...connect.Record) error
 }
 
 // AcceptsRows implements connect.RowSender.
-func (in tableIntake) AcceptsRows() bool { return catalog.Upgraded(in.runner.Applied.Snapshot().State) }
+func (in tableIntake) AcceptsRows() bool { return true }
 
 // Truncate implements connect.TableIntake.
 func (in tableIntake) Truncate(ctx context.Context) error {

@@ -93,7 +93,7 @@ func (l *loop) step(ctx context.Context) time.Duration {
 		}
 		wait = min(wait, repairPoll)
 	}
-	if l.Share == 0 || !catalog.Upgraded(c.State) {
+	if l.Share == 0 {
 		return wait
 	}
 	def, due := l.next(c)

@@ -42,9 +42,6 @@ func (s *Service) save() {
 // exchange passes this node's findings to the nodes that respond, and adopts theirs. With all, it also adopts their other records.
 func (s *Service) exchange(ctx context.Context, all bool) {
 	st := s.Applied.State()
-	if !catalog.Upgraded(st) {
-		return
-	}
 	ctx, cancel := context.WithTimeout(ctx, peers.AskTimeout)
 	defer cancel()
 	req := &internalv1.VerificationExchange{Findings: s.records.list(false), All: all}

@@ -140,13 +140,10 @@ func (cm *comparer) partition(ctx context.Context, p ids.PartitionID) (out []*Re
 	var resp *internalv1.CompareReplicasResponse
 	req := &internalv1.CompareReplicasRequest{View: cm.view, Partition: uint32(p), Resync: cm.resync}
 	deadline := time.Now().Add(cm.wait)
-	failure := retry.Do(ctx, retry.Every(shortPatience), func(int) (again bool, err error) {
+	_ = retry.Do(ctx, retry.Every(shortPatience), func(int) (again bool, err error) { // the replicas without an answer are reported as skipped
 		c = cm.s.Applied.Snapshot()
 		if cfg = c.State.Partitions[p]; len(cfg.Replicas) < 2 {
 			return false, nil
-		}
-		if err := catalog.RequireUpgrade(c.State, "the comparison of replicas"); err != nil {
-			return false, err
 		}
 		req.WaitUs, req.Skip = max(time.Until(deadline), shortPatience).Microseconds(), downMembers(c.State)
 		resp, err = peers.Call(ctx, cm.s.Peers, ids.NodeID(cfg.Primary), req, server{s: cm.s}.CompareReplicas, internalv1.NewVerificationClient, internalv1.VerificationClient.CompareReplicas)
@@ -170,8 +167,6 @@ func (cm *comparer) partition(ctx context.Context, p ids.PartitionID) (out []*Re
 		}
 		switch {
 		case answered:
-		case fault.HasReason(failure, catalog.ReasonOlderNode):
-			r.Skipped = "not all nodes are upgraded"
 		case slices.Contains(req.Skip, node):
 			r.Skipped = skippedDown
 		default:
@@ -290,9 +285,6 @@ func outvotedAdvice(r *Replica) string {
 // Resync sends a new copy of a view's state to each follower that differs from its primary, and waits until they are equal. It returns a
 // final comparison. It refuses to overwrite state that may be the only correct one.
 func (s *Service) Resync(ctx context.Context, def *internalv1.ViewDef) (*Comparison, error) {
-	if err := catalog.RequireUpgrade(s.Applied.State(), "RESYNC of a view"); err != nil {
-		return nil, err
-	}
 	refuse := func(format string, args ...any) error {
 		return fault.SQL(fault.Conflict, "55000", "cannot resync %q because %s", def.Name, withName(fmt.Sprintf(format, args...), def))
 	}

@@ -22,7 +22,7 @@ func queueObject(name string) access.Object {
 func (pr *Principal) mayUseJobs(c *catalogcache.Snapshot, q *internalv1.QueueDef, want access.Privilege) (*sql.Restriction, error) {
 	p, who, on := c.Policy, pr.Current(), queueObject(q.Name)
 	refusal := p.Check(who, want, on)
-	if refusal == nil || !fault.HasReason(refusal, access.ReasonRowSecurity) || !catalog.Upgraded(c.State) {
+	if refusal == nil || !fault.HasReason(refusal, access.ReasonRowSecurity) {
 		return nil, refusal
 	}
 	source := c.ByName[c.QueueSource(q)]

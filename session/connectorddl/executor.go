@@ -30,8 +30,6 @@ type Cluster interface {
 	// RetryConnector restarts a source or sink that waits for its next attempt.
 	RetryConnector(ctx context.Context, object uint64)
 	QueryClient(ids.NodeID) (internalv1.QueryClient, error)
-	// RequireUpgrade rejects a feature that a node of the cluster does not support yet.
-	RequireUpgrade(feature string) error
 }
 
 // Config lists the components of the node that an Executor uses.

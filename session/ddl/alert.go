@@ -18,9 +18,6 @@ import (
 // CreateAlert creates the view of an alert. If OR REPLACE changes only the receivers or texts, the alert keeps its state. Otherwise the new alert
 // replaces the old one as a view does, and its instances are recomputed.
 func (ex *Executor) CreateAlert(ctx context.Context, st *syntax.CreateAlert, out result.Output) (string, error) {
-	if err := ex.requireSyntax(st.Src); err != nil {
-		return "", err
-	}
 	const what = "CREATE ALERT"
 	if err := ex.tx.BeginDDL(what); err != nil {
 		return "", err
@@ -70,7 +67,7 @@ func (ex *Executor) AlterAlert(ctx context.Context, st *syntax.AlterAlert, out r
 			cmd.Summary = &now.Summary
 		}
 		if err == nil && now.Records != o.Alert.Records {
-			cmd.Records, err = new(uint32(now.Records)), ex.cluster.RequireUpgrade(ddlparser.AlertRecordsFeature)
+			cmd.Records = new(uint32(now.Records))
 		}
 		return struct{}{}, err
 	})

@@ -96,9 +96,6 @@ func (ex *Executor) rebuildCommand(c *catalogcache.Snapshot, view *sql.Object, c
 
 // SetViewOptions changes the options of a plain view. The names in its text keep their meaning.
 func (ex *Executor) SetViewOptions(ctx context.Context, st *syntax.SetViewOptions, out result.Output) (string, error) {
-	if err := ex.requireSyntax(st.Src); err != nil {
-		return "", err
-	}
 	return ex.alterView(ctx, "ALTER VIEW", syntax.ObjectPlainView, st.Name, st.IfExists, out, func(c *catalogcache.Snapshot, view *sql.Object) (err error) {
 		def := proto.CloneOf(c.State.PlainViews[slices.IndexFunc(c.State.PlainViews, func(v *internalv1.PlainViewDef) bool { return v.Id == view.ID })])
 		if def.Sql, err = parser.WithPlainViewOptions(def.Sql, st.Apply(parser.ViewOptionsOf(def.Sql))); err == nil {

@@ -18,9 +18,6 @@ import (
 // ChangeView runs CONTINUE AS, RECOMPUTE, REVERT and RENAME COLUMN, or changes the options of a materialized view. It returns when the change is visible.
 func (ex *Executor) ChangeView(ctx context.Context, st *syntax.ChangeView, out result.Output) (string, error) {
 	const tag = "ALTER MATERIALIZED VIEW"
-	if err := ex.cluster.RequireUpgrade("changing a materialized view in place"); err != nil {
-		return "", err
-	}
 	replaced := false
 	var res *internalv1.CommandResult
 	_, err := ex.alterView(ctx, tag, syntax.ObjectView, st.Name, st.IfExists, out, func(*catalogcache.Snapshot, *sql.Object) error {
@@ -77,9 +74,6 @@ func checkNotBeingReplaced(c *catalogcache.Snapshot, view *sql.Object) error {
 }
 
 func (ex *Executor) planContinuation(ctx context.Context, c *catalogcache.Snapshot, view *sql.Object, st *syntax.ChangeView) (*internalv1.Command, *succession, error) {
-	if err := ex.requireSyntax(st.Src); err != nil {
-		return nil, nil, err
-	}
 	next, text, err := parser.Continued(view.Text, st.Query)
 	if err != nil {
 		return nil, nil, err

@@ -64,7 +64,7 @@ func (al *Alterer) unaffectedBy(c *catalogcache.Snapshot, r catalogcache.Reader,
 // renamedPolicy returns the new conditions of a reader, if it is a policy that can follow the rename of a column. Otherwise it returns nil.
 func (al *Alterer) renamedPolicy(c *catalogcache.Snapshot, r catalogcache.Reader, of *sql.Object, from, to string) *internalv1.ChangePolicy {
 	view := c.PolicyView(r.ID)
-	if view == nil || to == "" || !catalog.Upgraded(c.State) {
+	if view == nil || to == "" {
 		return nil
 	}
 	def := c.State.PlainViews[slices.IndexFunc(c.State.PlainViews, func(v *internalv1.PlainViewDef) bool { return v.Id == r.ID })]

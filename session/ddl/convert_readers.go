@@ -298,7 +298,7 @@ func convertedSince(c *catalogcache.Snapshot, input, tick uint64) map[string]rec
 func (al *Alterer) retypesReadColumn(st *syntax.AlterColumns) bool {
 	c := al.catalog.Snapshot()
 	of := c.ByName[st.Name]
-	return of != nil && catalog.Upgraded(c.State) && slices.ContainsFunc(st.Actions, func(a syntax.ColumnAction) bool {
+	return of != nil && slices.ContainsFunc(st.Actions, func(a syntax.ColumnAction) bool {
 		return a.What == syntax.ActionType && len(al.views.ColumnReaders(of, a.Name)) > 0
 	})
 }

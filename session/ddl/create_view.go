@@ -50,9 +50,6 @@ type viewPlan struct {
 }
 
 func (ex *Executor) CreateView(ctx context.Context, st *syntax.CreateView, out result.Output) (string, error) {
-	if err := ex.requireSyntax(st.Src); err != nil {
-		return "", err
-	}
 	if err := ex.tx.BeginDDL("CREATE MATERIALIZED VIEW"); err != nil {
 		return "", err
 	}
@@ -267,9 +264,6 @@ type checkedView struct {
 }
 
 func (ex *Executor) CreatePlainView(ctx context.Context, st *syntax.CreatePlainView, out result.Output) (string, error) {
-	if err := ex.requireSyntax(st.Src); err != nil {
-		return "", err
-	}
 	tag := "CREATE VIEW"
 	if st.Metric {
 		tag = "CREATE METRIC"

@@ -12,9 +12,6 @@ import (
 
 // CreateDashboard runs CREATE [OR REPLACE] DASHBOARD.
 func (ex *Executor) CreateDashboard(ctx context.Context, st *syntax.CreateDashboard, out result.Output) (string, error) {
-	if err := ex.requireSyntax(st.Src); err != nil {
-		return "", err
-	}
 	const tag = "CREATE DASHBOARD"
 	if err := ex.tx.BeginDDL(tag); err != nil {
 		return "", err

@@ -85,7 +85,7 @@ func (ex *Executor) draftReplacement(ctx context.Context, old, def *internalv1.V
 	if err != nil {
 		return nil, err
 	}
-	d.succession.keepForRevert(before)
+	d.succession.keepForRevert()
 	res, err := ex.tx.Propose(ctx, createViewCommand(&internalv1.CreateView{Def: def}))
 	if err != nil {
 		return nil, err

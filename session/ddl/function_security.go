@@ -35,7 +35,7 @@ func (ex *Executor) withOwnPath(st *syntax.CreateFunction) (*syntax.CreateFuncti
 // alterFunctionSecurity changes SECURITY and SET search_path of the function with a signature.
 func (ex *Executor) alterFunctionSecurity(ctx context.Context, st *syntax.AlterFunction, signature string, out result.Output) (string, error) {
 	const tag = "ALTER FUNCTION"
-	if err := cmp.Or(ex.auth.Owns(signature), ex.cluster.RequireUpgrade("ALTER FUNCTION with SECURITY or SET"), ex.tx.BeginDDL(tag)); err != nil {
+	if err := cmp.Or(ex.auth.Owns(signature), ex.tx.BeginDDL(tag)); err != nil {
 		return "", err
 	}
 	if err := ex.tx.CommitBeforeDDL(ctx); err != nil {

@@ -22,16 +22,8 @@ import (
 
 func (ex *Executor) CreateFunction(ctx context.Context, st *syntax.CreateFunction, out result.Output) (string, error) {
 	st, err := ex.withOwnPath(st)
-	if err == nil {
-		err = ex.requireSyntax(st.Src)
-	}
 	if err != nil {
 		return "", err
-	}
-	if st.Body != nil {
-		if err := ex.requireSyntax(st.Body.Src); err != nil {
-			return "", err
-		}
 	}
 	tag := st.Tag()
 	if err := ex.tx.BeginDDL(tag); err != nil {

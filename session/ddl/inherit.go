@@ -121,8 +121,6 @@ func (s *succession) obstacle(c *catalogcache.Snapshot, old, def *internalv1.Vie
 	switch {
 	case s.kind == rebuildQuery:
 		return "REBUILD keeps no state"
-	case !catalog.Upgraded(c.State):
-		return "not all nodes have been upgraded"
 	case def.Alert != nil && !dependent && s.kind != convertQuery:
 		return "a new definition of an alert starts without instances"
 	case catalog.ViewWidth(c.State, old) != catalog.ViewWidth(c.State, def):

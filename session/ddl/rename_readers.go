@@ -23,7 +23,7 @@ import (
 // renamedViews returns the texts, by ID, with which views and alerts mean the same after the rename of a column.
 func (al *Alterer) renamedViews(c *catalogcache.Snapshot, of *sql.Object, from, to string) map[uint64]string {
 	texts := map[uint64]string{}
-	if to == "" || !catalog.Upgraded(c.State) {
+	if to == "" {
 		return texts
 	}
 	after := c.WithNames(of, map[string]string{from: to})

@@ -70,7 +70,7 @@ func (ex *Executor) planGroupIn(ctx context.Context, before *catalogcache.Snapsh
 	if err == nil {
 		err = ex.checkReaders(create.Def.Name, before, after)
 	}
-	if s.keepForRevert(before); err == nil {
+	if s.keepForRevert(); err == nil {
 		for i, r := range create.Dependents {
 			r.RevertsTo = s.outcomes[i+1].def.RevertsTo
 		}

@@ -65,9 +65,9 @@ func (o *outcome) losesResults() bool {
 	return false
 }
 
-// keepForRevert makes all replaced views of a group stay, if one of them loses results. Older nodes cannot keep them.
-func (s *succession) keepForRevert(c *catalogcache.Snapshot) {
-	if catalog.Upgraded(c.State) && s.kind != revertQuery && slices.ContainsFunc(s.outcomes, func(o outcome) bool { return o.losesResults() }) {
+// keepForRevert makes all replaced views of a group stay, if one of them loses results.
+func (s *succession) keepForRevert() {
+	if s.kind != revertQuery && slices.ContainsFunc(s.outcomes, func(o outcome) bool { return o.losesResults() }) {
 		for _, o := range s.outcomes {
 			o.def.RevertsTo = o.old.Id
 		}

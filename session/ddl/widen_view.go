@@ -56,7 +56,7 @@ func (ex *Executor) widenView(ctx context.Context, o *sql.Object, width int, out
 // inexact, that could give other rows.
 func dividedState(c *catalogcache.Snapshot, o *sql.Object, census stats.Census, inexact bool) *internalv1.ViewInheritance {
 	old := c.Views[ids.StreamID(o.ID)]
-	if totals := census.Views[o.ID]; !catalog.Upgraded(c.State) || old.Incomplete != "" || totals != nil && totals.Stalled() {
+	if totals := census.Views[o.ID]; old.Incomplete != "" || totals != nil && totals.Stalled() {
 		return nil
 	}
 	steps, err := inherit.Marshal(inherit.Widen(o.Plan, func(object uint64) *plan.Plan {

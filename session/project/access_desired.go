@@ -115,14 +115,7 @@ func (x *comparison) defineAccess(ctx context.Context, box *Sandbox, all []*sour
 		Snapshot: x.desired.Snapshot, objects: x.desired.securables(defined), exact: map[key]bool{}, owned: map[key]bool{},
 		members: map[object]string{}, shared: map[sharedGrant]level{},
 	}
-	if x.access = a; !catalog.Upgraded(x.current.State) {
-		all = slices.DeleteFunc(all, isFunctionGrant) // it has no effect yet
-	}
-	if len(all) > 0 {
-		if err := catalog.RequireUpgrade(x.current.State, "a project with roles, privileges, policies or resource groups"); err != nil {
-			return all[0].blame(err)
-		}
-	}
+	x.access = a
 	marked := func(o object) bool { return !x.project.Keep && x.isMarked(o.accessRecord()) }
 	if len(all) > 0 || slices.ContainsFunc(a.objects, marked) {
 		if err := box.set(x.withoutRules(box.catalog().State)); err != nil {

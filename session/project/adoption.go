@@ -154,7 +154,7 @@ func (x *comparison) adopt(ctx context.Context, done bool) error {
 		}
 	}
 	c.Remove = slices.DeleteFunc(slices.Sorted(maps.Keys(recorded)), func(name string) bool { return stays[name] })
-	if len(c.Add)+len(c.Remove) == 0 || !catalog.Upgraded(x.current.State) {
+	if len(c.Add)+len(c.Remove) == 0 {
 		return nil
 	}
 	// It changes no object, so it is neither audited nor awaited.

@@ -35,7 +35,7 @@ func (ex *Executor) apply(ctx context.Context, st *syntax.Project, m *migration,
 	if err := m.adopt(ctx, len(m.changes) == 0); err != nil {
 		return "", err
 	}
-	m.project.DropsProtected = m.dropsProtected && catalog.Upgraded(m.current.State)
+	m.project.DropsProtected = m.dropsProtected
 	if len(m.changes) == 0 {
 		return st.Tag(), m.write(out)
 	}

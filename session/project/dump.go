@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/catalog/depgraph"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/fault"
@@ -45,11 +44,6 @@ func (ex *Executor) dump(project *internalv1.Project, out result.Output) error {
 		}
 	}
 	accessFiles, warnings := ex.dumpAccess(project, in, covered)
-	if !catalog.Upgraded(in.State) {
-		if accessFiles, warnings = nil, nil; len(in.State.Access.GetRoles()) > 0 {
-			warnings = []string{"until all nodes are upgraded, a project has no roles, privileges or row policies; existing objects keep theirs when it is applied"}
-		}
-	}
 	for file, statements := range accessFiles {
 		add(file, statements)
 	}

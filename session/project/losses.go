@@ -7,7 +7,6 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/peers"
 	"github.com/millrace/millrace/cluster/stats"
@@ -116,15 +115,11 @@ func (m *migration) assess(ctx context.Context) error {
 		if c.action != actionDrop || len(c.losses) > 0 || m.project.Changes != nil {
 			continue
 		}
-		switch why := m.foreignness(c.object); {
-		case why == "":
-		case catalog.Upgraded(m.current.State):
+		if why := m.foreignness(c.object); why != "" {
 			c.losses = []string{"its definition, which " + why}
-		default:
-			m.warnings = append(m.warnings, fmt.Sprintf("the plan drops %v, which may not belong to this project; that needs no consent until all nodes are upgraded", c.object))
 		}
 	}
-	if m.dropsProtected && len(m.current.State.Access.GetDefaults()) > 0 && catalog.Upgraded(m.current.State) {
+	if m.dropsProtected && len(m.current.State.Access.GetDefaults()) > 0 {
 		m.warnings = append(m.warnings, "default privileges do not apply to the relations that this plan creates, because it drops a protected one; use GRANT, or enable row-level security on them")
 	}
 	return nil

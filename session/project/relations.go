@@ -192,7 +192,7 @@ func (a *alteration) changeColumns(ctx context.Context) error {
 // holdsAll reports whether the desired type of a stream's column holds all values of its current one, so that ALTER can keep the records.
 func (a *alteration) holdsAll(name string) bool {
 	s := a.have.Stream
-	return catalog.Upgraded(a.current.State) && a.kind == syntax.ObjectStream && s.Log == 0 && s.Source == nil && column(a.have, name).Generated == "" &&
+	return a.kind == syntax.ObjectStream && s.Log == 0 && s.Source == nil && column(a.have, name).Generated == "" &&
 		formats.HoldsAll(a.have.Columns[a.have.Columns.Index(name)], a.want.Columns[a.want.Columns.Index(name)])
 }
 
@@ -315,7 +315,7 @@ func (a *alteration) canChangeDelay() bool {
 }
 
 func (a *alteration) canChangeTimeRules() bool {
-	return catalog.Upgraded(a.current.State) && a.have.Stream.Source == nil
+	return a.have.Stream.Source == nil
 }
 
 func (a *alteration) setDelay(ctx context.Context) error {

@@ -6,7 +6,6 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/sql/syntax"
@@ -53,10 +52,8 @@ func (x *comparison) isSuperseded(r rename) bool {
 func (x *comparison) applyRenames(ctx context.Context, c *catalogcache.Snapshot) error {
 	x.current, x.records = inventoryOf(c), maps.Clone(c.State.ProjectObjects)
 	for _, r := range x.renames {
-		switch err := catalog.RequireUpgrade(c.State, "a rename in a project"); {
+		switch {
 		case r.relation != "":
-		case err != nil:
-			return r.blame(err)
 		case x.sources[key{name: r.from}] != nil:
 			return r.blame(fault.SQL(fault.Invalid, "42P07", "%q is renamed, but the project defines it at %s; use the new name there, or remove the rename once it has been applied",
 				r.from, x.sources[key{name: r.from}].place()))
@@ -65,7 +62,7 @@ func (x *comparison) applyRenames(ctx context.Context, c *catalogcache.Snapshot)
 		}
 	}
 	var box *Sandbox
-	for rest := slices.Clone(x.renames); catalog.Upgraded(c.State); {
+	for rest := slices.Clone(x.renames); ; {
 		at := slices.IndexFunc(rest, func(r rename) bool { return r.isPending(x.current) })
 		if at < 0 {
 			break
@@ -90,7 +87,7 @@ func (x *comparison) applyRenames(ctx context.Context, c *catalogcache.Snapshot)
 // skipsRename reports whether a statement renames a column that the definition of its relation already has under a later name.
 func (x *comparison) skipsRename(box *Sandbox, s *source) bool {
 	r, ok := renameOf(s)
-	if !ok || !catalog.Upgraded(x.current.State) {
+	if !ok {
 		return false
 	}
 	in := inventoryOf(box.catalog())

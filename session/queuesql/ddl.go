@@ -119,10 +119,6 @@ func freeName(c *catalogcache.Snapshot, queue, suffix string) string {
 func checkOption(c *catalogcache.Snapshot, st *syntax.CreateQueue, source *sql.Object, def *internalv1.QueueDef, o syntax.Option) error {
 	isStream := source.Kind == syntax.ObjectStream
 	switch o.Name {
-	case syntax.OptionQueueStart:
-		if !isStream && def.StartNow {
-			return catalog.RequireUpgrade(c.State, "start = 'now' for a queue on a view or table")
-		}
 	case syntax.OptionDeliverAt, syntax.OptionDelay:
 		if !isStream {
 			return st.Src.Unsupported(o.At, "use a materialized view whose WHERE clause compares a column with now()", "option %q requires a stream", o.Name)
@@ -149,9 +145,6 @@ func (ex *Executor) Alter(ctx context.Context, st *syntax.AlterQueue, out result
 	const tag = "ALTER QUEUE"
 	cmd := &internalv1.AlterQueue{Name: st.Name, IfExists: st.IfExists, Options: &internalv1.QueueOptions{}, Paused: st.Paused}
 	err := ex.Tx.BeginDDL(tag)
-	if err == nil && st.Paused != nil {
-		err = catalog.RequireUpgrade(ex.Catalog.State(), "pausing a queue")
-	}
 	for _, o := range st.Options {
 		err = cmp.Or(err, setOption(&st.Base, &internalv1.QueueDef{Options: cmd.Options}, o))
 	}

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/queues"
 	"github.com/millrace/millrace/cluster/queues/ledger"
@@ -54,9 +53,6 @@ func (ex *Executor) Change(ctx context.Context, st *syntax.ChangeJobs, out resul
 	q, c, err := ex.find(ctx, st.Queue)
 	if err == nil {
 		err = ex.Auth.MayChangeJobs(c, q, st.Verb) // the queue may have been created since the authorization
-	}
-	if err == nil {
-		err = catalog.RequireUpgrade(c.State, verb+" of selected jobs")
 	}
 	if err == nil && st.Verb == syntax.RedriveJobs {
 		err = ex.beginRedrive(ctx, q, out)

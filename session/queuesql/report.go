@@ -30,7 +30,7 @@ func (ex *Executor) Report(ctx context.Context, st *syntax.ReportJobs) (tag stri
 		o.Duration, err = durationOf(&st.Base, st.Duration)
 	}
 	if err == nil && st.WithoutAttempt {
-		o.Action, err = ledger.Return, catalog.RequireUpgrade(ex.Catalog.State(), "RELEASE ... WITHOUT ATTEMPT")
+		o.Action = ledger.Return
 	}
 	if err == nil && st.Reason != nil {
 		o.Reason, err = textOf(&st.Base, st.Reason)

@@ -68,11 +68,10 @@ func (cfg *Config) decode(ctx context.Context, q *internalv1.QueueDef, columns r
 		return nil, nil, errAltered
 	}
 	declared, rows := catalogcache.SchemaOf(queues.Columns(stream)), &record.Delta{N: len(jobs), Cols: make([]record.Column, len(columns))}
-	stamps := catalog.Upgraded(cfg.Catalog.State()) // the previous release rejects a receipt with a tick
 	var names []string
 	var places []int
 	for i, f := range columns {
-		add := describer(f.Name, now, stamps)
+		add := describer(f.Name, now)
 		if add == nil || i < len(columns)-own && declared.Index(f.Name) >= 0 {
 			names, places = append(names, f.Name), append(places, i)
 			continue
@@ -122,7 +121,7 @@ func describedType(name string) record.Type {
 }
 
 // describer returns a function that appends the value of a column, or nil if that is in the job's record.
-func describer(name string, now int64, stamps bool) func(*record.Column, *queues.Job) {
+func describer(name string, now int64) func(*record.Column, *queues.Job) {
 	switch name {
 	case sql.JobID:
 		return func(c *record.Column, j *queues.Job) { c.AppendString(j.ID()) }
@@ -143,13 +142,7 @@ func describer(name string, now int64, stamps bool) func(*record.Column, *queues
 	case sql.JobRevision:
 		return func(c *record.Column, j *queues.Job) { c.AppendInt(int64(j.Selected().Revision)) }
 	case colReceipt:
-		return func(c *record.Column, j *queues.Job) {
-			var tick ids.Tick
-			if stamps {
-				tick = j.Tick
-			}
-			c.AppendString(j.Stamped(tick))
-		}
+		return func(c *record.Column, j *queues.Job) { c.AppendString(j.Stamped(j.Tick)) }
 	}
 	return nil
 }

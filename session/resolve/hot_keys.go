@@ -5,7 +5,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql"
@@ -33,10 +32,10 @@ func (s sampler) Run(query *plan.Plan, emit func(*record.Delta) error) error {
 	return s.reader.Sample(s.ctx, query, emit)
 }
 
-// withCluster calls fn with what the planner needs to find hot keys, unless some nodes could not run a split grouping.
+// withCluster calls fn with what the planner needs to find hot keys.
 func (nr *Resolver) withCluster(ctx context.Context, width int, fn func(skew.Cluster)) {
 	c := nr.catalog.Snapshot()
-	if nr.Samples == nil || !catalog.Upgraded(c.State) {
+	if nr.Samples == nil {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, sampleTimeout)

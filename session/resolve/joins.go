@@ -5,7 +5,6 @@ import (
 	"context"
 	"sync"
 
-	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/sql/compile"
 	"github.com/millrace/millrace/sql/syntax"
@@ -17,11 +16,10 @@ type RowCounter interface {
 	RowCounts(ctx context.Context, c *catalogcache.Snapshot) map[uint64]int64
 }
 
-// NewJoins returns the options for planning the joins of a view by the current row counts, which are gathered only if it has a join. It returns
-// nil until all nodes can run such a plan.
+// NewJoins returns the options for planning the joins of a view by the current row counts, which are gathered only if it has a join.
 func (nr *Resolver) NewJoins(ctx context.Context, width int) *tree.JoinOptions {
 	c := nr.catalog.Snapshot()
-	if nr.Counter == nil || !catalog.Upgraded(c.State) {
+	if nr.Counter == nil {
 		return nil
 	}
 	counts := sync.OnceValue(func() map[uint64]int64 { return nr.Counter.RowCounts(ctx, c) })

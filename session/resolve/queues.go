@@ -3,7 +3,6 @@ package resolve
 import (
 	"context"
 
-	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/pgcatalog"
 	"github.com/millrace/millrace/cluster/queues"
@@ -33,7 +32,7 @@ func (g guardedCatalog) QueueJobs(name string) (*sql.Queue, error) {
 	}
 	g.nr.auth.NoteRead(name)
 	// EXPLAIN ANALYZE and CREATE TABLE AS must treat the jobs as rows of the source, although the role needs no privilege on that.
-	return q, g.note(Use{Object: q.Source, Limits: q.Limits}, catalog.RequireUpgrade(g.State, "queue_jobs"))
+	return q, g.note(Use{Object: q.Source, Limits: q.Limits}, nil)
 }
 
 // QueueJobs implements sql.QueueCatalog.

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/proto/internalv1"
@@ -23,10 +22,6 @@ func (c *request) functionGrants(st *syntax.Grant) error {
 	}
 	if st.OnColumns != nil {
 		return fault.SQL(fault.Invalid, "0LP01", "column privileges are only valid for relations")
-	}
-	if !catalog.Upgraded(c.state) {
-		c.noEffect(st, "every role can call every function until all nodes are upgraded")
-		return nil
 	}
 	names, err := c.functionsOf(st)
 	// Releases up to 0.4.0 ignored these statements, so scripts may name roles that do not exist, or functions of other owners.

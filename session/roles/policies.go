@@ -132,12 +132,8 @@ func (c *request) definePolicy(change *internalv1.ChangePolicy, st *syntax.Chang
 // fixLocale records the time zone and date styles in which the literals of the statement's conditions are read from now on.
 func (c *request) fixLocale(p *internalv1.RowPolicy, st *syntax.ChangePolicy, l *record.Locale) (err error) {
 	var encoded []byte
-	switch {
-	case l == nil:
-	case catalog.Upgraded(c.state):
+	if l != nil {
 		encoded, err = json.Marshal(l)
-	default:
-		c.notice = append(c.notice, syntax.Notice{State: "01000", Message: "times in this policy are read in UTC and ISO style, because not all nodes are upgraded"})
 	}
 	if st.Using != "" {
 		p.UsingLocale = string(encoded)

@@ -3,7 +3,6 @@ package roles
 import (
 	"context"
 
-	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/service/sso"
 	"github.com/millrace/millrace/session/result"
@@ -24,9 +23,6 @@ func (ex *Executor) ChangeProvider(ctx context.Context, st *syntax.ChangeProvide
 			change.Def.Mappings, change.Roles = append(change.Def.Mappings, &internalv1.RoleMapping{Value: m.Value}), append(change.Roles, m.Role)
 		}
 		if err := sso.Validate(change.Def, c.policy.Providers()); err != nil {
-			return err
-		}
-		if err := catalog.RequireUpgrade(ex.catalog.State(), "the option cli_client_secret"); err != nil && st.Options["cli_client_secret"] != "" {
 			return err
 		}
 		if err := sso.Probe(ctx, ex.catalog, change.Def); err != nil { // a provider that is down must not stop a migration

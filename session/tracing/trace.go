@@ -8,7 +8,6 @@ import (
 	"strconv"
 	"sync/atomic"
 
-	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/reading"
 	"github.com/millrace/millrace/cluster/stats"
@@ -94,9 +93,6 @@ func write(bound *lineage.Statement, at *snapshot, columns record.Schema, out re
 
 // bind checks a statement, and chooses a tick at which all its relations can be read.
 func (ex *Executor) bind(ctx context.Context, st *syntax.Trace) (*lineage.Statement, *reading.Layout, error) {
-	if err := catalog.RequireUpgrade(ex.Catalog.State(), "TRACE"); err != nil {
-		return nil, nil, err
-	}
 	bound, err := resolve.Plan(ctx, ex.Names, func(c sql.Catalog) (*lineage.Statement, error) { return lineage.Bind(st, c) })
 	if err != nil {
 		return nil, nil, err

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/commits"
 	"github.com/millrace/millrace/cluster/reading"
 	"github.com/millrace/millrace/internal/access"
@@ -137,7 +136,6 @@ type changer struct {
 	given      *record.Delta // rows to insert instead of the plan's: copied, or counted in a retry; may be nil
 	returned   returnedRows
 	enc        *formats.Encoder
-	binaryRows bool           // the cluster is upgraded, so all nodes can read binary rows
 	generated  *dml.Generated // the table's generated columns; may be nil
 	checks     []*rowCheck
 	key        []int // the primary key's columns in the order of the record's key
@@ -182,7 +180,6 @@ func (c *changer) prepare() (err error) {
 	if c.generated, err = dml.PlanGenerated(c.ch.Table); err != nil {
 		return err
 	}
-	c.binaryRows = catalog.Upgraded(c.wr.catalog.Snapshot().State)
 	c.enc, err = c.wr.encoder.of(c.ch.Table)
 	return err
 }
@@ -446,11 +443,7 @@ func (c *changer) row(w *write, d *record.Delta, i, at int, replaced int64) ([]b
 
 // checkedRow is row for a row that has passed check.
 func (c *changer) checkedRow(w *write, d *record.Delta, i, at int, replaced int64) (_ []byte, err error) {
-	if c.binaryRows {
-		c.scratch, err = c.enc.EncodeRow(c.scratch[:0], d, i, c.wr.engine.limits.MaxRecordBytes)
-	} else {
-		c.scratch, err = c.enc.Encode(c.scratch[:0], d, i)
-	}
+	c.scratch, err = c.enc.EncodeRow(c.scratch[:0], d, i, c.wr.engine.limits.MaxRecordBytes)
 	if err != nil {
 		return nil, err
 	}

@@ -10,7 +10,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/catalog/depgraph"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/access"
@@ -196,7 +195,7 @@ const truncatedScanTimeout = 2 * time.Second
 // needs it, or if it cannot be found quickly.
 func (wr *Writer) describeTruncated(ctx context.Context, o *sql.Object, ends []uint64) *internalv1.TruncatedRecords {
 	c := wr.catalog.Snapshot()
-	if o.Stream.WatermarkColumn == "" || !catalog.Upgraded(c.State) || !slices.ContainsFunc(c.Graph.Readers(o.ID), depgraph.Node.IsMaterialized) {
+	if o.Stream.WatermarkColumn == "" || !slices.ContainsFunc(c.Graph.Readers(o.ID), depgraph.Node.IsMaterialized) {
 		return nil
 	}
 	all := &internalv1.TruncatedRecords{EventTime: math.MinInt64}

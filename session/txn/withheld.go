@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/sql/parser"
@@ -18,7 +17,7 @@ func (tc *Controller) withholding(c *internalv1.Command) *internalv1.Withheld {
 	if f := c.GetCreateFunction(); f != nil && !parser.IsDefiner(f.Def.Sql) { // it gives access to nothing
 		return nil
 	}
-	if st := tc.catalog.State(); tc.block == 0 && !tc.ProtectedOrigin || st.Access == nil || !catalog.Upgraded(st) {
+	if st := tc.catalog.State(); tc.block == 0 && !tc.ProtectedOrigin || st.Access == nil {
 		return nil
 	}
 	return &internalv1.Withheld{Transaction: tc.block, ProtectedOrigin: tc.ProtectedOrigin}
@@ -45,16 +44,10 @@ func (tc *Controller) warnStillWithheld(tx *transaction, out result.Output) erro
 	return out.Notice("01000", "default privileges do not apply to the relations that the transaction has created; to keep one, use GRANT")
 }
 
-// warnOfDefaults warns that the default privileges of a new relation wait for its protection, or that they cannot wait.
+// warnOfDefaults warns that the default privileges of a new relation wait for its protection.
 func (tc *Controller) warnOfDefaults(name string, out result.Output) error {
 	c := tc.catalog.Snapshot()
 	entry := c.Policy.Protection(name)
-	if o := c.ByName[name]; o != nil && !catalog.Upgraded(c.State) && len(entry.GetGrants()) > 0 && !entry.RowSecurity &&
-		slices.ContainsFunc(c.State.Access.Defaults, func(d *internalv1.DefaultPrivileges) bool { return d.Owner == entry.Owner && d.Class == entry.Class }) &&
-		(tc.block != 0 || tc.ProtectedOrigin || catalog.DefaultsWouldExpose(c.State, entry.Owner, o.ID)) {
-		return out.Notice("01000", fmt.Sprintf("default privileges already apply to %q, which has no row-level security, because not all nodes are upgraded; "+
-			"use REVOKE if it must not be read without policies", name))
-	}
 	if !entry.GetWithheld().GetProtectedOrigin() {
 		return nil
 	}

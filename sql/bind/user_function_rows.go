@@ -65,11 +65,6 @@ func (a *Analyzer) selectedRows(s *syntax.Select, e *env) (*tree.Query, error) {
 	if len(all) == 0 || !call.Own && len(plan.Overloads(call.Name)) > 0 || slices.ContainsFunc(all, func(fn *syntax.Function) bool { return len(fn.Rows) != 1 || fn.RowOf != "" }) {
 		return nil, nil
 	}
-	if c, ok := a.catalog.(sql.VersionedCatalog); ok {
-		if err := c.RequireUpgrade("a user-defined set-returning function in a select list"); err != nil {
-			return nil, err
-		}
-	}
 	given, err := b.givenArgs(call)
 	if err != nil {
 		return nil, err

@@ -43,9 +43,6 @@ func TestPlans(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if p.NewFeature() == "" {
-			t.Error("the previous release would accept the plan")
-		}
 		again := planOf(t, d.Input)
 		if skew.SplitsOf(p).Apply(again); len(again.Stages) != len(p.Stages) {
 			t.Errorf("a replacement has %d stages instead of %d", len(again.Stages), len(p.Stages))

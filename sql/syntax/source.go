@@ -68,9 +68,6 @@ type Source struct {
 	Names Names                  // see parser.Parser; may be nil
 	long  []longName             // those of the text, in order
 
-	// NewSyntax names syntax in the text that the previous release cannot parse. Such a text must not be stored during an upgrade.
-	NewSyntax string
-
 	// Made has the functions that a text may call which is kept with a table; nil: Names has them.
 	Made *Functions
 	// Ignores reports whether a stored text must not call the function with an ID, because its calls were resolved without it. It may be nil.

@@ -17,9 +17,6 @@ var (
 	alertOptions  = append([]string{"for", "keep", "until", "labels", "prometheus"}, alertSettings...)
 )
 
-// AlertRecordsFeature names the option records, which requires an upgraded cluster.
-const AlertRecordsFeature = "the alert option records"
-
 // maxAlertWait bounds for and keep, in microseconds: 30 days.
 const maxAlertWait = 30 * 24 * 3600 * 1_000_000
 
@@ -70,9 +67,6 @@ func setAlertOption(s *syntax.CreateAlert, o *syntax.Option) (err error) {
 	default:
 		if o.Name == "summary" {
 			s.Summarized = o
-		}
-		if o.Name == "records" {
-			s.Src.NewSyntax = AlertRecordsFeature
 		}
 		err = setAlertSetting(&s.AlertSettings, s.Src, *o)
 	}

@@ -194,9 +194,7 @@ func (p functionParser) optionsEnd(n *pgquery.CreateFunctionStmt) int {
 // securityOption applies an option SECURITY, SET or RESET at a position.
 func securityOption(src *syntax.Source, d *pgquery.DefElem, at int, to *syntax.FunctionSecurity) error {
 	if d.Defname == "security" {
-		if to.Definer = d.Arg.GetBoolean().GetBoolval(); to.Definer {
-			src.NewSyntax = "SECURITY DEFINER"
-		}
+		to.Definer = d.Arg.GetBoolean().GetBoolval()
 		return nil
 	}
 	set := d.Arg.GetVariableSetStmt()
@@ -206,7 +204,7 @@ func securityOption(src *syntax.Source, d *pgquery.DefElem, at int, to *syntax.F
 	case set.GetKind() != pgquery.VariableSetKind_VAR_RESET_ALL && syntax.LowerASCII(set.GetName()) != "search_path":
 		return src.Unsupported(at, "omit it; a function can set only search_path", "SET %s is not supported for a function", set.GetName())
 	}
-	to.SearchPath, src.NewSyntax = nil, "the SET clause of a function"
+	to.SearchPath = nil
 	for _, schema := range set.GetArgs() {
 		to.SearchPath = append(to.SearchPath, schema.GetAConst().GetSval().GetSval())
 	}

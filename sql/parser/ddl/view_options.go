@@ -32,7 +32,7 @@ func plainViewOptions(c *cursor.Cursor) (named, values syntax.ViewOptions, err e
 			named.Barrier = true
 			values.Barrier, err = booleanOption(c, name)
 		case c.Accept("security_invoker"):
-			named.Invoker, c.Src.NewSyntax = true, "the view option security_invoker"
+			named.Invoker = true
 			values.Invoker, err = booleanOption(c, name)
 		default:
 			err = c.Src.Unsupported(c.Pos(), "the options of a plain view are security_barrier and security_invoker", "the view option %q is not supported", name)

@@ -64,7 +64,7 @@ func generateProject(seed int) *project {
 		define("ALERT app.high WITH (notify = ''%s) AS SELECT k, max(v) AS v FROM %s GROUP BY k", pick("", ", severity = 'info', records = 2"), input)
 		p.values["app.high"] = p.values[input]
 	}
-	if seed%4 != 0 { // the previous release can apply the others
+	if seed%4 != 0 {
 		p.addAccess(r, relations)
 		p.addRename(r)
 	}
@@ -102,9 +102,6 @@ func (p *project) statement(verb syntax.ProjectVerb, allowed string) string {
 
 func applyProject(w *world, s Step) {
 	p := generateProject(s.number("seed"))
-	if p.renamed != "" {
-		w.finishUpgrade()
-	}
 	if w.project != 0 {
 		defer w.watchVersions()()
 	}

@@ -79,7 +79,6 @@ func (w *world) addJobs(q *object, count int) {
 // operateQueue adds jobs and changes some of them. The step's fault strikes the statement, which is then repeated.
 func operateQueue(w *world, s Step) {
 	q := w.arg("of")
-	w.finishUpgrade()
 	w.settle()
 	w.addJobs(q, s.number("rows"))
 	c, name, how := w.newCrew(q), w.qualified(q), s.text("how")
@@ -193,9 +192,7 @@ func (c *crew) round(s *session) (bool, error) {
 		case first && r.id%5 == 0:
 			_, err = s.exec(fmt.Sprintf("RELEASE '%s'", receipt))
 		case first && r.id%13 == 0 && c.returnsOnce(jobs[i]["_job_id"]):
-			if _, err = s.exec(fmt.Sprintf("RELEASE '%s' WITHOUT ATTEMPT", receipt)); is(err, "OLDER_NODE") {
-				_, err = s.exec(fmt.Sprintf("RELEASE '%s'", receipt))
-			}
+			_, err = s.exec(fmt.Sprintf("RELEASE '%s' WITHOUT ATTEMPT", receipt))
 		case first && r.id%11 == 0: // the worker forgets the job
 			_, err = s.exec(fmt.Sprintf("EXTEND '%s' FOR '100 ms'", receipt))
 		default:

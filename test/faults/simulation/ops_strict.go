@@ -64,9 +64,7 @@ func (w *world) checkStrictly(readers []*session, o *object) {
 				out, err := c.send(queries[at], 2*connectTimeout)
 				if err != nil {
 					w.logf("  n%d strict read failed: %s: %v", c.member.number, queries[at], err) // a paused or lost node need not answer
-					if !is(err, "OLDER_NODE") {
-						w.tolerate(err)
-					}
+					w.tolerate(err)
 					return
 				}
 				c.note(queries[at], nil)

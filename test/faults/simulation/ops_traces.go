@@ -21,10 +21,6 @@ func trace(w *world, s Step) {
 	w.eventually("availability", func() string {
 		var err error
 		traced, err = w.tryQuery(fmt.Sprintf("TRACE %s WHERE id = %d", w.qualified(o), want.id))
-		if is(err, "OLDER_NODE") {
-			w.finishUpgrade()
-			return complaint(err)
-		}
 		w.tolerate(err)
 		return complaint(err)
 	})

@@ -192,7 +192,6 @@ func (w *world) keepHistory(o *object, parameter int64) bool {
 	if o.kind != total || parameter%2 == 0 || parameter == o.parameter || w.find(o.inputs[0]).kind == plain {
 		return false
 	}
-	// A cluster of the previous release would compute the view again, but is upgraded when this statement fails.
 	w.do("ALTER MATERIALIZED VIEW %s SET (history = '%d seconds')", w.qualified(o), 60+parameter)
 	inputs := o.plan.inputs
 	o.parameter = parameter

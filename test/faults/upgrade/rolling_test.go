@@ -136,10 +136,6 @@ func TestPreviousFeaturesInMixedCluster(t *testing.T) {
 	expect("stored.txt")
 	must(t, compare(transcript(t, nodes[2], script(t, previous, "changes.sql")), previous, "changes.txt"))
 	expect("changed.txt")
-
-	// After the upgrade, a replacement that loses results would keep the old view for REVERT.
-	execute(t, nodes[2], "CREATE STREAM brief (v BIGINT)", "CREATE MATERIALIZED VIEW brief_total AS SELECT sum(v) AS v FROM brief", "INSERT INTO brief VALUES (1)", "TRUNCATE brief",
-		"CREATE OR REPLACE MATERIALIZED VIEW brief_total AS SELECT sum(-v) AS v FROM brief")
 }
 
 // workload is the clients of TestRollingUpgrade. The counters are the operations that were acknowledged.

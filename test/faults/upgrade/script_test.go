@@ -18,7 +18,7 @@ import (
 )
 
 // releases lists the earlier releases in ascending order.
-var releases = []string{"47d7088", "bf9dab99", "20086f11", "4eaa22e0"}
+var releases = []string{"47d7088", "bf9dab99", "20086f11", "4eaa22e0", "14ea9513"}
 
 // password is that of every role in the fixtures. A cluster without authentication ignores it.
 const password = "upgrade-test"

@@ -23,16 +23,14 @@ import (
 
 var suiteFilter = flag.String("suite", ".", "run only these tests of the previous release, as with -run")
 
-// sourceTests are the tests of the previous suite that examine its source instead of a binary.
-const sourceTests = "^(TestLayer.*|TestDependenciesComeFromTheGraph|TestCommentNames|TestGeneratedCodeIsFresh)$"
-
 // slowTests are the tests of the previous suite that only make test-all runs.
 const slowTests = "^(TestDamagedFolder|TestNexmark)$"
 
 // TestPreviousSuite runs the previous release's black-box tests, with that release's client, against the current binary. Each difference must be
 // listed with its justification in the release's differences.txt. Messages may be reworded, so their text is not compared.
 func TestPreviousSuite(t *testing.T) {
-	suite, original := filepath.Join(checkout(t), "test"), filepath.Join(checkout(t), "test")
+	features, original := filepath.Join(checkout(t), "test", "features"), filepath.Join(checkout(t), "test", "features")
+	suite, scenarios := filepath.Join(features, "core"), filepath.Join(features, "scenarios")
 	adaptSuite(t, suite)
 	run(t, "go", "-C", suite, "test", "-c", "-vet=off", testTags, "-ldflags=-s -w", "-o", "suite.test", ".")
 
@@ -42,8 +40,8 @@ func TestPreviousSuite(t *testing.T) {
 	if failed := failedTests(found); len(failed) > 0 {
 		found = runSuite(t, suite, "^("+strings.Join(failed, "|")+")$")
 	}
-	maps.Copy(found, runScenarios(t, suite))
-	maps.Copy(found, goldenDifferences(t, original, suite))
+	maps.Copy(found, runScenarios(t, scenarios))
+	maps.Copy(found, goldenDifferences(t, original, features))
 
 	expected := expectedDifferences(t)
 	for _, key := range slices.Sorted(maps.Keys(found)) {
@@ -67,18 +65,17 @@ const startProcess = `if len(configure) > 0 {
 	addresses, stop, err :=`
 
 // runScenarios is runSuite for the previous release's SQL and wire scenarios.
-func runScenarios(t *testing.T, suite string) map[string]string {
-	dir := filepath.Join(suite, "scenarios")
+func runScenarios(t *testing.T, dir string) map[string]string {
 	const nodePackage = `"github.com/millrace/millrace/node"`
 	suiteEdit{"node_test.go", "addresses, stop, err :=", startProcess}.apply(t, dir)
-	suiteEdit{"node_test.go", nodePackage, nodePackage + `; "github.com/millrace/millrace/test/process"`}.apply(t, dir)
+	suiteEdit{"node_test.go", nodePackage, nodePackage + `; "github.com/millrace/millrace/test/kit/process"`}.apply(t, dir)
 	run(t, "go", "-C", dir, "test", "-c", "-vet=off", testTags, "-ldflags=-s -w", "-o", "suite.test", ".")
 	return runSuite(t, dir, *suiteFilter)
 }
 
 // lacksText replaces !strings.Contains in the previous suite. It accepts any text in place of a phrase of the previous binary, but still compares
 // data, identifiers and codes.
-const lacksText = `package test
+const lacksText = `package core
 
 import (
 	"bytes"
@@ -150,7 +147,7 @@ func adaptSuite(t *testing.T, suite string) {
 // The positions keep an expected failure from hiding another one in the same test.
 func runSuite(t *testing.T, suite, pattern string) map[string]string {
 	cmd := exec.CommandContext(t.Context(), "go", "tool", "test2json", "./suite.test", "-test.v=test2json", "-test.timeout=1h", "-test.parallel=6",
-		"-test.run="+pattern, "-test.skip="+sourceTests+testsize.Pick("|"+slowTests, ""), "-rewrite")
+		"-test.run="+pattern, "-test.skip="+testsize.Pick(slowTests, ""), "-rewrite")
 	cmd.Dir, cmd.Env = suite, append(os.Environ(), "MILLRACE_BINARY="+process.Binary(t), "MILLRACE_FAULTY_BINARY="+process.FaultyBinary(t))
 	out, runErr := cmd.Output()
 	output, failures, passed, running := map[string]string{}, map[string]string{}, 0, 0
@@ -200,8 +197,8 @@ func failedTests(failures map[string]string) (names []string) {
 // goldenDifferences compares the golden files that the suite has rewritten with their originals. The keys are the file and line of a step.
 func goldenDifferences(t *testing.T, original, rewritten string) map[string]string {
 	differences := map[string]string{}
-	must(t, fs.WalkDir(os.DirFS(original), "testdata", func(path string, entry fs.DirEntry, err error) error {
-		if err != nil || entry.IsDir() {
+	must(t, fs.WalkDir(os.DirFS(original), ".", func(path string, entry fs.DirEntry, err error) error {
+		if err != nil || entry.IsDir() || !strings.HasPrefix(path, "core/testdata/") && !strings.HasPrefix(path, "scenarios/testdata/") {
 			return err
 		}
 		before, after := goldenSteps(t, filepath.Join(original, path)), goldenSteps(t, filepath.Join(rewritten, path))

@@ -1,0 +1,18 @@
+CREATE STREAM fares (shop TEXT, amount INT) WITH (partitions = 1);
+CREATE MATERIALIZED VIEW continued AS SELECT shop, sum(amount) AS total FROM fares WHERE amount > 0 GROUP BY shop;
+INSERT INTO fares VALUES ('a', 10), ('a', -1), ('b', 5);
+SELECT * FROM continued;
+TRUNCATE fares;
+ALTER MATERIALIZED VIEW continued CONTINUE AS SELECT shop, sum(amount) AS total FROM fares GROUP BY shop;
+ALTER MATERIALIZED VIEW continued RENAME COLUMN total TO net;
+INSERT INTO fares VALUES ('a', -2);
+CREATE TABLE stock (id INT PRIMARY KEY, kind TEXT, weight REAL, words TSVECTOR);
+INSERT INTO stock VALUES (1, 'bolt', 19.99, to_tsvector('simple', 'steel bolt')), (2, 'nut', 0.5, NULL);
+CREATE TABLE kinds (kind TEXT PRIMARY KEY, shop TEXT);
+INSERT INTO kinds VALUES ('bolt', 'a'), ('nut', 'b');
+CREATE MATERIALIZED VIEW stocked AS SELECT id, k.shop, net FROM stock JOIN kinds k USING (kind) JOIN continued c ON c.shop = k.shop;
+CREATE QUEUE later_stock ON stock WITH (start = 'now');
+ALTER QUEUE later_stock PAUSE;
+CREATE ALERT heavy WITH (notify = '', records = 5) AS SELECT id FROM stock WHERE weight > 10;
+CREATE VIEW own_stock WITH (security_invoker) AS SELECT id, kind FROM stock;
+CREATE FUNCTION stock_count() RETURNS BIGINT LANGUAGE sql SECURITY DEFINER SET search_path = public AS 'SELECT count(*) FROM stock';
