@@ -8,9 +8,6 @@ import (
 
 // Horizon returns this node's Raft term and state index for a strict read, and its leadership if it considers itself the leader. It asks no other
 // node. The reader confirms the leadership from the terms of the voters.
-//
-// Barrier is no substitute. The Raft library also counts responses to heartbeats that were sent before the call, which a paused leader may receive
-// after it was deposed.
 func (c *Coordinator) Horizon() *internalv1.HorizonResponse {
 	resp := &internalv1.HorizonResponse{}
 	if !c.running() {

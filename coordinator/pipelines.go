@@ -31,11 +31,12 @@ type raftTransport struct {
 	closed   bool
 	open     map[*pipeline]struct{}
 	contacts map[raft.ServerID]chan struct{} // closed at the next sign of a follower, see resume.go
+	accepted map[raft.ServerID]acceptance    // see confirm.go
 }
 
 func trackPipelines(t *raft.NetworkTransport, gate raftGate) *raftTransport {
 	return &raftTransport{NetworkTransport: t, gate: gate, ended: make(chan struct{}), heartbeats: make(chan raft.RPC, 1),
-		open: map[*pipeline]struct{}{}, contacts: map[raft.ServerID]chan struct{}{}}
+		open: map[*pipeline]struct{}{}, contacts: map[raft.ServerID]chan struct{}{}, accepted: map[raft.ServerID]acceptance{}}
 }
 
 // pipeline takes itself out of its transport's list when it is closed.

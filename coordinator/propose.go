@@ -330,7 +330,7 @@ func (c *Coordinator) LatestState(ctx context.Context) (*internalv1.ClusterState
 func (c *Coordinator) barrier(ctx context.Context) (*internalv1.BarrierResponse, error) {
 	if l := c.lead.Load(); l != nil {
 		resp := &internalv1.BarrierResponse{Index: c.State().Index, Tick: uint64(l.issued()), LogIndex: c.fsm.changedAt.Load()}
-		if err := c.answer(c.raft.VerifyLeader()); err != nil {
+		if err := c.confirmLeadership(); err != nil {
 			return nil, fault.Wrap(fault.NotPrimary, err, "leadership was lost").WithReason(ReasonNotLeader).WithRetryAfter(retryStep)
 		}
 		return resp, nil

@@ -19,10 +19,13 @@ const contactLook = time.Second
 func (t *raftTransport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	heartbeat := len(args.Entries) == 0 && args.PrevLogEntry == 0 && args.LeaderCommitIndex == 0
 	for {
-		back := t.contact(id)
+		back, sent := t.contact(id), time.Now()
 		err := t.NetworkTransport.AppendEntries(id, target, stamped(t, args, !heartbeat), resp)
 		switch {
 		case err == nil:
+			if resp.Term <= args.Term {
+				t.noteAcceptance(id, acceptance{args.Term, sent})
+			}
 			if t.answered != nil {
 				t.answered(ids.NodeID(id))
 			}

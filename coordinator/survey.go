@@ -166,7 +166,7 @@ func (c *Coordinator) pingResponse(r *internalv1.PingRequest) *internalv1.PingRe
 	if r.Quorum && c.running() {
 		out.ClusterId, out.Generation, out.Voters = c.gossip.Load().cluster(), c.State().Generation, uint32(len(c.voterIDs()))
 		out.Term, out.Votes = c.raft.CurrentTerm(), slices.Contains(c.voterIDs(), out.Node)
-		out.Leads = c.IsLeader() && c.answer(c.raft.VerifyLeader()) == nil
+		out.Leads = c.IsLeader() && c.confirmLeadership() == nil
 		out.LastIndex = c.raft.LastIndex()
 		out.Leads = out.Leads && c.raft.CurrentTerm() == out.Term
 		if out.Voters > 0 {
