@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/millrace/millrace/catalog/depgraph"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/internaltable"
 	"github.com/millrace/millrace/proto/internalv1"
@@ -118,8 +119,12 @@ func (j *job) relationPlaces(trimmed bool) (out []*internalv1.ErasurePlace) {
 	if def.Connector != nil && def.ChangelogOf == 0 {
 		out = append(out, remains("source", name, "the upstream system may have the data, and reading it again brings the data back"))
 	}
-	for _, by := range j.c.Referrers[ids.StreamID(j.e.Log)] {
-		out = append(out, remains("referencing table", j.c.NameOf(by.Table), "its history has the rows that referred to the erased ones; erase from it too"))
+	// A row that was deleted before the statement has cascaded at that time, to any depth.
+	for _, by := range j.c.Graph.Affected(depgraph.ForeignKey, j.e.Log) {
+		if by.ID != j.e.Log || refersToItself(j.c, by.ID) {
+			out = append(out, remains("referencing table", j.c.NameOf(by.ID),
+				"the rows that this statement has deleted are erased, but its history may have other versions that referred to erased rows; erase from it too"))
+		}
 	}
 	return out
 }

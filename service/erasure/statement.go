@@ -27,7 +27,7 @@ type Statement struct {
 	// Select has the session's privileges. Only it ever receives the condition.
 	Select Select
 	// Delete runs a DELETE with RETURNING, and returns its tick.
-	Delete func(context.Context, *syntax.Delete, func(*record.Delta)) (ids.Tick, error)
+	Delete func(context.Context, *syntax.Delete, func(*record.Delta), Cascade) (ids.Tick, error)
 }
 
 // finder finds the records of one statement.
@@ -41,23 +41,37 @@ type finder struct {
 	gone    map[keyHash]bool // of which nothing remains
 	changed map[keyHash]bool // that lose any version
 
-	lastChange ids.Tick // of the matching keys
+	lastChange ids.Tick  // of the matching keys
+	cascaded   []*finder // for the other tables from which foreign keys have deleted rows
 }
 
-// Find returns the erasure for a statement, after deleting the matching rows of a table. After an error, repeating the statement finds the
-// versions of the rows that it has already deleted.
-func (s *Service) Find(ctx context.Context, st Statement) (*internalv1.Erasure, error) {
-	f := &finder{Service: s, st: st, erasure: &internalv1.Erasure{Id: rand.Uint64()}, deleted: map[keyHash]bool{}, gone: map[keyHash]bool{}, changed: map[keyHash]bool{}}
-	if st.Relation.Kind == syntax.ObjectTable && st.Target().Kind != syntax.FromDead {
-		return f.erasure, f.findRows(ctx)
+func (s *Service) newFinder(st Statement) *finder {
+	return &finder{Service: s, st: st, erasure: &internalv1.Erasure{Id: rand.Uint64()}, deleted: map[keyHash]bool{}, gone: map[keyHash]bool{}, changed: map[keyHash]bool{}}
+}
+
+// Find returns the erasure for a statement, after deleting the matching rows of a table. It also returns an erasure, with Log set, for each other
+// table from which that deletion cascades. After an error, repeating the statement finds the versions of the rows that it has already deleted from
+// its own table.
+func (s *Service) Find(ctx context.Context, st Statement) (own *internalv1.Erasure, cascaded []*internalv1.Erasure, err error) {
+	f := s.newFinder(st)
+	if st.Relation.Kind != syntax.ObjectTable || st.Target().Kind == syntax.FromDead {
+		return f.erasure, nil, f.findRecords(ctx)
 	}
+	err = f.findRows(ctx)
+	for _, other := range f.cascaded {
+		cascaded = append(cascaded, other.erasure)
+	}
+	return f.erasure, cascaded, err
+}
+
+func (f *finder) findRecords(ctx context.Context) error {
 	var found positions
-	matching := f.matching(st.Relation.Stream)
+	matching := f.matching(f.st.Relation.Stream)
 	err := found.addAll(ctx, matching)
 	if f.erasure.Count = found.count; err == nil {
 		err = found.addAll(ctx, matching.aborted())
 	}
-	return f.erasure, cmp.Or(err, f.add(st.Relation.Stream, &found))
+	return cmp.Or(err, f.add(f.st.Relation.Stream, &found))
 }
 
 // matching returns the search for the statement's condition in its relation, or in a changelog of it.
@@ -81,30 +95,51 @@ func (f *finder) findRows(ctx context.Context) error {
 	if err == nil {
 		err = f.delete(ctx)
 	}
-	for i := 0; i < len(histories) && err == nil; i++ {
-		err = f.collect(ctx, histories[i])
+	if err == nil {
+		err = f.collectAll(ctx, histories)
+	}
+	for i := 0; i < len(f.cascaded) && err == nil; i++ {
+		err = f.cascaded[i].findDeleted(ctx)
 	}
 	if err != nil && len(f.deleted) > 0 {
 		return fault.Wrap(fault.KindOf(err), err, "the rows are deleted, but their history is not erased")
+	}
+	return err
+}
+
+// collectAll completes the erasure from the histories of its table.
+func (f *finder) collectAll(ctx context.Context, histories []*history) error {
+	for _, h := range histories {
+		if err := f.collect(ctx, h); err != nil {
+			return err
+		}
 	}
 	for _, key := range slices.SortedFunc(maps.Keys(f.gone), func(a, b keyHash) int { return bytes.Compare(a[:], b[:]) }) {
 		f.erasure.Keys = append(f.erasure.Keys, key[:]...)
 	}
 	f.erasure.Count = uint64(len(f.changed))
-	return err
+	return nil
+}
+
+// changelogs returns those of the finder's table.
+func (f *finder) changelogs() (out []*internalv1.StreamDef) {
+	c := f.Applied.Snapshot()
+	for _, def := range c.State.Streams {
+		if def.ChangelogOf == c.Newest(f.st.Relation.ID) {
+			out = append(out, def)
+		}
+	}
+	return out
 }
 
 // matchHistories searches the table's log, and then its changelogs, which may have rows that compaction has removed from the log.
 func (f *finder) matchHistories(ctx context.Context) ([]*history, error) {
-	c, table := f.Applied.Snapshot(), f.st.Relation.Stream
+	table := f.st.Relation.Stream
 	all := []*history{newHistory(&internalv1.StreamDef{Stream: table}, table.PrimaryKey, f.erasure.Id)}
 	if err := all[0].match(ctx, f.matching(table)); err != nil {
 		return nil, err
 	}
-	for _, def := range c.State.Streams {
-		if def.ChangelogOf != c.Newest(f.st.Relation.ID) {
-			continue
-		}
+	for _, def := range f.changelogs() {
 		if err := f.awaitChangelog(ctx, def, max(all[0].newest, ids.Tick(def.CreatedTick))); err != nil {
 			return nil, err
 		}
@@ -127,19 +162,32 @@ func (f *finder) delete(ctx context.Context) error {
 			return fault.SQL(fault.Conflict, "55000", "table %q follows another system, and still has matching rows; delete them there, and then run the statement again", table.Name)
 		})
 	}
-	key := make([]record.Value, len(table.Stream.PrimaryKey))
-	tick, err := f.st.Delete(ctx, f.st.AsDelete(table.Stream.PrimaryKey...), func(d *record.Delta) {
-		for i := range d.N {
-			for c := range key {
-				key[c] = d.Cols[c].Value(i)
-			}
-			f.deleted[hashKey(f.erasure.Id, key)] = true
-		}
-	})
-	if len(f.deleted) > 0 {
-		f.erasure.DeletedTick = uint64(tick)
+	others := cascade{origin: f}
+	tick, err := f.st.Delete(ctx, f.st.AsDelete(table.Stream.PrimaryKey...), f.noteDeleted, others.note)
+	if err != nil || len(f.deleted) == 0 {
+		return err
 	}
-	return err
+	f.erasure.DeletedTick = uint64(tick)
+	for _, other := range others.tables {
+		if other.st.Relation.ID == table.ID {
+			maps.Copy(f.deleted, other.deleted)
+			continue
+		}
+		other.erasure.Log, other.erasure.DeletedTick = other.st.Relation.Stream.Id, uint64(tick)
+		f.cascaded = append(f.cascaded, other)
+	}
+	return nil
+}
+
+// noteDeleted records the primary keys of deleted rows.
+func (f *finder) noteDeleted(keys *record.Delta) {
+	key := make([]record.Value, len(f.st.Relation.Stream.PrimaryKey))
+	for i := range keys.N {
+		for c := range key {
+			key[c] = keys.Cols[c].Value(i)
+		}
+		f.deleted[hashKey(f.erasure.Id, key)] = true
+	}
 }
 
 // collect adds the erasable versions of a history to the erasure.

@@ -26,7 +26,7 @@ import (
 
 // Erasures finds the records of ERASE. See erasure.Service.
 type Erasures interface {
-	Find(context.Context, erasure.Statement) (*internalv1.Erasure, error)
+	Find(context.Context, erasure.Statement) (own *internalv1.Erasure, cascaded []*internalv1.Erasure, err error)
 }
 
 // Erase hides records, and starts the job that removes them.
@@ -42,31 +42,50 @@ func (ex *Executor) Erase(ctx context.Context, st *syntax.Erase, erasures Erasur
 		return "", err
 	}
 	var found *internalv1.Erasure
+	var cascaded []*internalv1.Erasure
 	err = ex.auth.ForMaintenance(func() (err error) { // a policy must not hide a matching row
-		found, err = erasures.Find(ctx, erasure.Statement{Erase: st, Relation: relation, Select: ex.SelectCurrent, Delete: ex.deleteReturning})
+		found, cascaded, err = erasures.Find(ctx, erasure.Statement{Erase: st, Relation: relation, Select: ex.SelectCurrent, Delete: ex.deleteReturning})
 		return err
 	})
 	if err != nil {
 		return "", err
 	}
-	res, err := ex.tx.RunJob(ctx, jobs.Request{Background: true, Start: &internalv1.StartJob{
-		Job: &internalv1.Job{Kind: internalv1.Job_KIND_ERASE, Object: owner.Id, Name: owner.Name}, Plan: catalog.ErasurePlan(), Erasure: found,
-	}})
+	// These go first, because repeating the statement would not find their rows again.
+	for _, e := range cascaded {
+		if _, err := ex.startErasure(ctx, e.Log, e, out); err != nil {
+			return "", fault.Wrap(fault.KindOf(err), err, "the rows are deleted, but their history in the referencing tables is not erased")
+		}
+	}
+	job, err := ex.startErasure(ctx, owner.Id, found, out)
 	if err != nil {
 		return "", err
 	}
-	ex.cluster.AwaitWriters(ctx, res.Index) // Kafka consumers carry no tick, so every node must have the new catalog
-	if len(found.Erased) > 0 {
-		for _, text := range erasure.Warnings(ex.catalog.Snapshot(), owner.Id, ex.auth.Sees) {
-			if err := out.Notice("01000", text); err != nil {
-				return "", err
-			}
-		}
-	}
-	return fmt.Sprint("ERASE ", found.Count), out.Notice("00000", fmt.Sprintf("job %d removes the data from views and files; SHOW ERASURES has its report", res.ObjectId))
+	return fmt.Sprint("ERASE ", found.Count), out.Notice("00000", fmt.Sprintf("job %d removes the data from views and files; SHOW ERASURES has its report", job))
 }
 
-func (ex *Executor) deleteReturning(ctx context.Context, st *syntax.Delete, rows func(*record.Delta)) (ids.Tick, error) {
+// startErasure hides the records of one log on all nodes, and returns the job that removes them.
+func (ex *Executor) startErasure(ctx context.Context, log uint64, e *internalv1.Erasure, out result.Output) (job uint64, err error) {
+	res, err := ex.tx.RunJob(ctx, jobs.Request{Background: true, Start: &internalv1.StartJob{
+		Job: &internalv1.Job{Kind: internalv1.Job_KIND_ERASE, Object: log, Name: ex.catalog.Snapshot().NameOf(log)}, Plan: catalog.ErasurePlan(), Erasure: e,
+	}})
+	if err != nil {
+		return 0, err
+	}
+	ex.cluster.AwaitWriters(ctx, res.Index) // Kafka consumers carry no tick, so every node must have the new catalog
+	if len(e.Erased) > 0 {
+		err = result.Warn(out, erasure.Warnings(ex.catalog.Snapshot(), log, ex.auth.Sees))
+	}
+	return res.ObjectId, err
+}
+
+func (ex *Executor) deleteReturning(ctx context.Context, st *syntax.Delete, rows func(*record.Delta), cascade erasure.Cascade) (ids.Tick, error) {
+	ex.writer.OnCascade = func(table *sql.Object, read ids.Tick, rows *record.Delta) error {
+		if c := ex.catalog.Snapshot(); catalog.IsWidening(c.Streams[ids.StreamID(table.Stream.Id)]) { // as in erasable
+			return catalog.CheckUnchanging(c.State, table.Stream.Id)
+		}
+		return cascade(table, read, rows)
+	}
+	defer func() { ex.writer.OnCascade = nil }()
 	_, err := ex.writer.Change(ctx, st, result.Rows(rows))
 	return ex.alter.reader.Seen, err
 }

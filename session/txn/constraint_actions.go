@@ -147,6 +147,10 @@ func (k *constraintChecker) actOn(ctx context.Context, child *keyRules, p parent
 			become.Cols[c] = col
 		}
 		rows = &record.Delta{N: was.N, Cols: append(was.Cols[:n:n], become.Cols...)}
+	} else if k.wr.OnCascade != nil {
+		if err := k.wr.OnCascade(child.table, k.l.Tick, rows); err != nil {
+			return err
+		}
 	}
 	return k.change(ctx, child, ch, rows)
 }

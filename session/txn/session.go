@@ -10,9 +10,11 @@ import (
 	"github.com/millrace/millrace/cluster/rowlocks"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/session/authz"
 	"github.com/millrace/millrace/session/resolve"
 	"github.com/millrace/millrace/session/result"
+	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/plancache"
 	"github.com/millrace/millrace/sql/syntax"
 )
@@ -106,6 +108,10 @@ type Writer struct {
 	reader  *Reader
 	last    lastNumbers
 	drawn   *statementNumbers // of the running DML statement; nil if there is none
+
+	// OnCascade, if not nil, receives the rows that ON DELETE CASCADE is about to delete, and the tick at which they were read. A statement
+	// that is repeated after a conflict reads another tick. An error fails the statement.
+	OnCascade func(table *sql.Object, read ids.Tick, rows *record.Delta) error
 
 	unchecked bool     // foreign keys act, but are not checked; see DeleteKeys
 	copyFrom  ids.Tick // the oldest tick that the current batch of COPY may read; otherwise 0
