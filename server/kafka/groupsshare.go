@@ -34,7 +34,7 @@ func (gc *groupCoordinator) inShareGroup(ctx context.Context, name string, creat
 	return cmp.Or(orNil(refused), err)
 }
 
-// noteQueue records that a share group works on a queue, so that it does not become a plain group unnoticed when the queue is dropped or renamed.
+// noteQueue records that a share group works on a queue, so that it does not become a plain group when the queue is dropped or renamed.
 func (g *consumerGroup) noteQueue() {
 	if !g.usedQueue {
 		g.usedQueue = true

@@ -50,7 +50,7 @@ func (t *topics) indexSubscriptions() map[string]map[*topic]subscription {
 		if out[name] == nil {
 			out[name] = map[*topic]subscription{}
 		}
-		if _, taken := out[name][of]; of != nil && (!taken || sub.def.Name != "") { // until the upgrade, the catalog keeps a superseded subscription
+		if _, taken := out[name][of]; of != nil && (!taken || sub.def.Name != "") {
 			out[name][of] = sub
 		}
 	}
@@ -167,6 +167,11 @@ func (s *shareGroupService) subscribe(ctx context.Context, c *client, req *kmsg.
 			case ok && sub.def.Name != "":
 				g.noteQueue()
 			case t != nil && !t.groupOffsets && c.has(access.Select, name) && (!ok || sub.def.ShareOwner != g.owner):
+				if !ok && g.usedQueue && !slices.ContainsFunc(topics.state.Queues, func(q *internalv1.QueueDef) bool { return q.Name == g.name }) {
+					// A subscription of its own would deliver the queue's jobs a second time.
+					return refuse(kerr.InvalidRequest, "The queue %q of this share group was renamed or dropped. Use its new name as the group.id, "+
+						"or delete the group to read the topic without a queue.", g.name)
+				}
 				def := s.newSubscription(g.name, g.owner, t)
 				def.FormerQueue = g.usedQueue
 				change.Subscribe = append(change.Subscribe, def)

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/test/kit/process"
@@ -89,13 +90,14 @@ func orphanedMembers(n *process.Node, s *session) {
 		s.do("CREATE STREAM %s (id INT) WITH (partitions = 1); CREATE QUEUE %s ON %[1]s", topic, name)
 		b.join(group, topic)
 		s.do("%s", remove)
-		b.join(group, topic)
-		problem := `its share group now reads "` + topic + `" without`
-		s.awaitText("SHOW PROBLEMS", problem)
-		s.do("CREATE QUEUE %s ON %s", name, topic)
-		if shown := s.do("SHOW QUEUES").String(); strings.Contains(shown, problem) {
-			s.Fatalf("the remedy has no effect: %s", shown)
+		if resp := b.newMember(group, topic).heartbeat(0); resp.ErrorCode != kerr.InvalidRequest.Code || !strings.Contains(*resp.ErrorMessage, "renamed or dropped") {
+			s.Fatalf("after %s, a member gets %+v", remove, resp)
 		}
+		if shown := s.do("SHOW QUEUES").String(); strings.Contains(shown, group+"|share group") {
+			s.Fatalf("a plain group would deliver the jobs again: %s", shown)
+		}
+		s.do("CREATE QUEUE %s ON %s WITH (dead_letters = '%[1]s_again')", name, topic)
+		b.join(group, topic)
 	}
 }
 
