@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/peers"
@@ -111,6 +112,9 @@ func (m *migration) assess(ctx context.Context) error {
 		if existed && old.key().space == "" && (c.action == actionDrop || c.action == actionRecreate && !m.statesAllRules(old)) {
 			c.losses = append(c.losses, m.lostRules(old)...)
 		}
+		if c.action == actionDrop {
+			m.assessGrants(c)
+		}
 		// A job drops only what its first plan has listed, which may be from before the upgrade.
 		if c.action != actionDrop || len(c.losses) > 0 || m.project.Changes != nil {
 			continue
@@ -123,6 +127,28 @@ func (m *migration) assess(ctx context.Context) error {
 		m.warnings = append(m.warnings, "default privileges do not apply to the relations that this plan creates, because it drops a protected one; use GRANT, or enable row-level security on them")
 	}
 	return nil
+}
+
+// assessGrants reports the privileges that are dropped with an object. They are a loss if the object may only have been renamed in its file,
+// because its successor would not have them.
+func (m *migration) assessGrants(c *change) {
+	var roles []string
+	for _, g := range m.current.Policy.Protection(c.name).GetGrants() {
+		if g.Role != 0 || c.kind != syntax.ObjectFunction { // every new function has PUBLIC's EXECUTE
+			roles = append(roles, cmp.Or(m.current.Policy.RoleByID(g.Role).GetName(), "PUBLIC"))
+		}
+	}
+	if len(roles) == 0 || c.key().space != "" || m.access.states(c.object) {
+		return
+	}
+	slices.Sort(roles)
+	grants := "the privileges of " + strings.Join(slices.Compact(roles), ", ") + " on it"
+	// A job must not fail for a loss that its first plan has not listed.
+	if m.project.Changes == nil && slices.ContainsFunc(m.changes, func(other *change) bool { return other.action == actionCreate && other.kind == c.kind }) {
+		c.losses = append(c.losses, grants+"; if it is renamed, add ALTER ... RENAME TO to the project")
+	} else {
+		c.details = append(c.details, "this ends "+grants)
+	}
 }
 
 func isInvoker(c *catalogcache.Snapshot, name string) bool {
