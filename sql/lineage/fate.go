@@ -85,13 +85,12 @@ func (s *Statement) followRecords(emit func(*record.Delta) error) error {
 func (s *Statement) warnOfDoubts(f *fates) error {
 	for _, id := range slices.Sorted(maps.Keys(s.views)) {
 		v := s.views[id]
-		if slices.ContainsFunc(slices.Concat(f.of...), func(x fate) bool { return x.view == v.obj.Name && x.outcome != outcomeIncluded }) {
-			if causes := v.doubts(); len(causes) > 0 {
-				s.warn("the steps in %q are those of its query over the present input: %s", v.obj.Name, strings.Join(causes, ", and "))
-			}
-		}
 		if len(f.reached[v]) == 0 && !slices.ContainsFunc(slices.Concat(f.of...), func(x fate) bool { return x.view == v.obj.Name }) {
 			continue
+		}
+		// An included record is in doubt too: removed records or an earlier definition may have made the view drop it, and left a row with its key.
+		if causes := v.doubts(); len(causes) > 0 {
+			s.warn("the steps in %q are those of its query over the present input: %s", v.obj.Name, strings.Join(causes, ", and "))
 		}
 		tied, err := v.otherChoices(everything)
 		if err != nil {

@@ -41,6 +41,10 @@ func (s *Statement) bindView(obj *sql.Object) (*view, error) {
 	if v := s.views[obj.ID]; v != nil {
 		return v, nil
 	}
+	// The text of a reader does not see the columns that this view has gained since, but the view's own query has them.
+	if whole, ok := s.catalog.Lookup(obj.Name); ok && whole.ID == obj.ID {
+		obj = whole
+	}
 	a := bind.NewAnalyzer(s.st.Src, s.catalog, nil)
 	v := &view{s: s, obj: obj, a: a, inputs: a.Trace(s.asOf), added: map[*tree.Rel]string{}, ttl: map[*tree.Node]bool{}, bounds: map[*tree.MatchRel][2]int{}}
 	var err error
