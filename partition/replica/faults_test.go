@@ -44,10 +44,10 @@ var deliberateFaults = []mistakes.Mistake{
 		r.log.hard.Term.Boot = 1
 	}`,
 	), Caught: []string{"own-check", "in-sync", "logs-agree"}},
-	{Name: "acknowledged before the term is on disk", Seed: 40072, Edits: mistakes.In(
+	{Name: "acknowledged before the term is on disk", Edits: mistakes.In(
 		"follow.go", `r.member.leader == "" || r.log.writes.done < r.log.termOp ||`,
 		`r.member.leader == "" || r.log.writes.done < r.log.termOp && !mistake("acknowledged before the term is on disk") ||`,
-	), Caught: []string{"own-check", "one-primary", "closed-ticks", "in-sync"}},
+	), Caught: []string{"term-stored"}},
 	{Name: "no truncation where a term begins", Seed: 379, Edits: mistakes.In(
 		"follow.go", "if r.log.end >= termStart {", `if r.log.end >= termStart && !mistake("no truncation where a term begins") {`,
 	), Caught: []string{"closed-ticks"}},

@@ -302,6 +302,11 @@ func (n *simNode) sendAck() {
 	}
 	n.ack = false
 	if m := n.r.TakeAck(); m != nil {
+		// The harm needs a crash and an old primary at the right moments, which few schedules have. The rule is therefore checked by itself.
+		var stored logformat.HardState
+		if term := logformat.TermOf(m.Term); stored.Decode(n.disk[string(logformat.StateKey(0))]) != nil || stored.Term.Less(term) {
+			n.s.violated("term-stored", "%s acknowledges term %v, but its disk has %v", n.id, term, stored.Term)
+		}
 		n.s.sendTo(n, n.from, simMessage{reply: m})
 	}
 }
