@@ -193,7 +193,7 @@ func (o *authNode) calls(t *testing.T) {
 		"drain":            {out, out, out, out, out, no, no, no, codes.NotFound, codes.NotFound},
 	} {
 		for i, client := range clients {
-			o.n.gate.Logins = access.NewLogins(o.n.applied.Policy, o.n.audit.Record, admin.Token) // resets the throttling of failed logins
+			o.n.gate.Logins = access.NewLogins(o.n.readiness.Admit, o.n.applied.Policy, o.n.audit.Record, admin.Token) // resets the throttling of failed logins
 			err := makes[call](as(t.Context(), client))
 			if err == io.EOF {
 				err = nil

@@ -72,7 +72,7 @@ func (n *Node) composeAuth() error {
 	n.audit = audit.New(audit.Deps{Node: n.coord.Name(), Applied: &n.applied, Chores: &n.chores, Logger: n.log})
 	token, _ := access.NewToken()
 	n.gate = &auth.Gate{
-		Applied: &n.applied, Scope: n.scope, Logins: access.NewLogins(n.applied.Policy, n.audit.Record, token), Audit: n.audit,
+		Applied: &n.applied, Scope: n.scope, Logins: access.NewLogins(n.readiness.Admit, n.applied.Policy, n.audit.Record, token), Audit: n.audit,
 		Certs: n.ports.certs, TLS: n.ports.mode, Providers: &sso.Verifier{Applied: &n.applied}, Coord: n.coord,
 	}
 	n.gate.Logins.JWTs = n.gate.Providers
@@ -167,7 +167,7 @@ func (n *Node) composeWrites() {
 	n.appender = ingest.New(ingest.Deps{
 		Limits: ingest.Limits{
 			MaxRecordBytes: n.cfg.MaxRecordBytes, MaxMessageBytes: n.cfg.MaxMessageBytes, ConnInFlightBytes: n.cfg.ConnInFlightBytes,
-			StatementTimeout: n.cfg.StatementTimeout,
+			StatementTimeout: n.cfg.StatementTimeout, MaxStaleness: n.cfg.MaxStaleness,
 		},
 		Self: n.id, Applied: &n.applied, Scope: n.scope, Log: n.log, Logs: n.host, Peers: n.peers, Commits: n.commits,
 		Admission: ingest.NewAdmission(n.cfg.IngestBytes, n.cfg.ConnInFlightBytes), Rates: ingest.NewRates(&n.applied, n.coord),

@@ -18,7 +18,7 @@ func refuseDiverged(ctx context.Context, cfg Config, why error, log *slog.Logger
 	if socket, err := listenOrYield(cfg.Env.network(), "--pg", cfg.PG, DefaultPG, log); err == nil {
 		settings := pgwire.DefaultConfig()
 		settings.TLS = closed.ports.certs.Server(certs.ProtocolPostgreSQL)
-		nobody := &access.Logins{Policy: func() *access.Policy { return access.NewPolicy(nil) }}
+		nobody := &access.Logins{Ready: func() error { return why }, Policy: func() *access.Policy { return access.NewPolicy(nil) }}
 		pg := pgwire.New(settings, refusingBackend{why}, nobody, log)
 		closed.g.Go(func() error { return pg.Serve(socket) })
 		defer pg.Shutdown(ctx)
@@ -27,11 +27,8 @@ func refuseDiverged(ctx context.Context, cfg Config, why error, log *slog.Logger
 	<-ctx.Done()
 }
 
-// refusingBackend refuses all PostgreSQL clients before they authenticate.
+// refusingBackend begins no session.
 type refusingBackend struct{ why error }
-
-// Ready implements pgwire.Backend.
-func (b refusingBackend) Ready() error { return b.why }
 
 // Begin implements pgwire.Backend.
 func (b refusingBackend) Begin(pgwire.Greeting) (pgwire.Session, []string, error) {

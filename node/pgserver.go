@@ -15,5 +15,5 @@ func (n *Node) newPG() *pgwire.Server {
 	cfg.TLS, cfg.Role, cfg.RequireTLS = n.ports.certs.Server(certs.ProtocolPostgreSQL), n.ports.certs.Role, n.cfg.TLSMode() == certs.Require
 	cfg.FirstID = rand.Uint32N(1 << 30) // so that a pid identifies a connection in the whole cluster
 	cfg.Chores = &n.chores
-	return pgwire.New(cfg, pgsession.Backend{Readiness: n.readiness, Sessions: n.sessions, Active: &n.scope.Active}, n.gate.Logins, n.log.With("part", "pg"))
+	return pgwire.New(cfg, pgsession.Backend{Sessions: n.sessions, Active: &n.scope.Active}, n.gate.Logins, n.log.With("part", "pg"))
 }

@@ -51,7 +51,7 @@ type Subscription struct {
 // Subscribe authorizes and plans a subscription for a protocol that has a format of its own for changes.
 func Subscribe(ctx context.Context, s *Session, st *syntax.Subscribe) (*Subscription, error) {
 	s.beginStatement(st)
-	err := cmp.Or(s.reader.Confirm(ctx), s.catalog.CatchUp(ctx, ids.Tick(st.AfterTick)), s.awaitErasures(ctx, st))
+	err := cmp.Or(s.reader.Confirm(ctx), s.catalog.AwaitCurrent(ctx), s.catalog.CatchUp(ctx, ids.Tick(st.AfterTick)), s.awaitErasures(ctx, st))
 	if err == nil {
 		err = s.auth.Authorize(ctx, st)
 	}

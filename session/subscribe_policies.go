@@ -9,6 +9,7 @@ import (
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/fanout"
 	"github.com/millrace/millrace/cluster/pgcatalog"
+	"github.com/millrace/millrace/cluster/subscribe"
 	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/session/resolve"
@@ -29,8 +30,11 @@ func (sub *Subscription) checkAssumptions(c *catalogcache.Snapshot) error {
 		*s.auth, s.names.Path = sub.auth, sub.path
 		return s.names.System
 	})
-	if same && (!slices.ContainsFunc(sub.uses, filtersRows) && !sub.assumed.CallsDefiner() || sub.assumed.SameFunctions(c)) {
+	switch {
+	case same && sub.assumed.SameFunctions(c):
 		return nil
+	case same && !slices.ContainsFunc(sub.uses, filtersRows) && !sub.assumed.CallsDefiner(): // a plain view, too, may hide rows by a function
+		return fault.SQL(fault.Conflict, "0A000", "a function that the subscription calls was replaced; subscribe again").WithReason(subscribe.ReasonColumnsChanged)
 	}
 	return fault.New(fault.Denied, "a membership, privilege or function that selects the subscription's rows has changed; subscribe again").WithReason(access.ReasonRowSecurity)
 }

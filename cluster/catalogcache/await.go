@@ -60,6 +60,8 @@ type Applied struct {
 	Changed Bell                     // rings with each new state, and each tick that comes or closes
 	Clock   tickClock
 	states  stateSignal
+
+	cutOffAfter atomic.Uint64 // the last tick before the leader was found to be unreachable
 }
 
 // Leader is what is asked of the cluster's leader, and heard of it.

@@ -22,9 +22,12 @@ func (a *Applied) State() *internalv1.ClusterState {
 	return nil
 }
 
+// ReasonNotReady is the reason with which a starting node refuses requests.
+const ReasonNotReady = "NOT_READY"
+
 // NotReady returns the error for a request that arrives before the node has any catalog.
 func NotReady() error {
-	return fault.New(fault.Unavailable, "this node has not received the cluster state yet; retry").WithReason("NOT_READY").WithRetryAfter(retry.Soon)
+	return fault.New(fault.Unavailable, "this node has not received the cluster state yet; retry").WithReason(ReasonNotReady).WithRetryAfter(retry.Soon)
 }
 
 // stateSignal wakes the goroutines that wait for the next cluster state. Unlike Bell it does not count them, because states are rare.

@@ -25,6 +25,7 @@ type Limits struct {
 	MaxMessageBytes   int           // of an uncompressed batch
 	ConnInFlightBytes int64         // of one stream's unacknowledged appends
 	StatementTimeout  time.Duration // how long an append waits for a primary
+	MaxStaleness      time.Duration // how long a node without ticks still forwards appends
 }
 
 // Authorizer identifies the client of a context and checks its privileges.
@@ -103,7 +104,7 @@ type Appender struct {
 func New(d Deps) *Appender {
 	a := &Appender{Deps: d}
 	a.batcher = newBatcher(a)
-	a.router = &router{self: d.Self, host: d.Logs, peers: d.Peers, applied: d.Applied, tracer: d.Tracer, log: d.Log, refused: d.Refusals, forwards: map[ids.NodeID]*forward{}}
+	a.router = &router{self: d.Self, host: d.Logs, peers: d.Peers, applied: d.Applied, tracer: d.Tracer, log: d.Log, refused: d.Refusals, maxStaleness: d.MaxStaleness, forwards: map[ids.NodeID]*forward{}}
 	return a
 }
 

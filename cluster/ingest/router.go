@@ -67,6 +67,8 @@ type router struct {
 	log     *slog.Logger
 	refused *fault.Counts // batches that reached no primary
 
+	maxStaleness time.Duration
+
 	mu       sync.Mutex
 	closed   bool
 	forwards map[ids.NodeID]*forward
@@ -138,6 +140,10 @@ func (r *router) configure(c *catalogcache.Snapshot) {
 }
 
 func (r *router) forwardTo(node ids.NodeID) (*forward, error) {
+	// The primary trusts this node's authorization, and a node without ticks learns of no REVOKE.
+	if err := r.applied.Fresh(r.maxStaleness); err != nil {
+		return nil, err
+	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.closed {

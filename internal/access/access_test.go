@@ -111,7 +111,7 @@ func TestValidUntil(t *testing.T) {
 		at time.Time
 		ok bool
 	}{{now.Add(-time.Second), true}, {now.Add(time.Second), false}} {
-		l := NewLogins(func() *Policy { return NewPolicy(def).By(func() time.Time { return c.at }) }, func(Event) {}, "folder")
+		l := NewLogins(func() error { return nil }, func() *Policy { return NewPolicy(def).By(func() time.Time { return c.at }) }, func(Event) {}, "folder")
 		if _, err := l.Password(t.Context(), "10.0.0.1:1", "bob", "b"); (err == nil) != c.ok {
 			t.Errorf("a password at %v: %v", c.at, err)
 		}
@@ -181,7 +181,7 @@ func TestLogins(t *testing.T) {
 	def.Roles[3].Tokens = []*internalv1.TokenDef{{Id: 7, Sha256: sum}}
 	p := NewPolicy(def)
 	var noted []Event
-	l := NewLogins(func() *Policy { return p }, func(e Event) { noted = append(noted, e) }, "folder")
+	l := NewLogins(func() error { return nil }, func() *Policy { return p }, func(e Event) { noted = append(noted, e) }, "folder")
 	ctx := t.Context()
 	said := map[string]bool{}
 	for _, c := range []struct{ name, password string }{{"ann", "wrong"}, {"ann", ""}, {"nobody", "wrong"}, {"eve", "e"}, {"sales", ""}} {
@@ -219,7 +219,7 @@ func TestLogins(t *testing.T) {
 // TestConversation logs in by SCRAM with another's client.
 func TestConversation(t *testing.T) {
 	p := NewPolicy(office(t))
-	l := NewLogins(func() *Policy { return p }, func(Event) {}, "")
+	l := NewLogins(func() error { return nil }, func() *Policy { return p }, func(Event) {}, "")
 	login := func(m Mechanism, name, password string) (Identity, error) {
 		client, err := scram.HashGeneratorFcn(m.hash()).NewClient(name, password, "")
 		if err != nil {

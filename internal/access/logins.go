@@ -16,6 +16,9 @@ import (
 
 // Logins finds out who clients are, for all protocols of a node. In an open cluster it takes whatever they say.
 type Logins struct {
+	// Ready returns an error while the policy may be outdated. Every way to log in, except Operator, asks it first, so a protocol needs no check
+	// of its own.
+	Ready func() error
 	// Policy returns the newest one.
 	Policy func() *Policy
 	// Note hears of each login that was refused or succeeded, but once an hour of those that clients without a session repeat with each call. It mustn't block.
@@ -38,8 +41,8 @@ type Event struct {
 }
 
 // NewLogins makes a node's logins; folderToken is what its data folder has for who can read that.
-func NewLogins(policy func() *Policy, note func(Event), folderToken string) *Logins {
-	return &Logins{Policy: policy, Note: note, folder: sha256.Sum256([]byte(folderToken)), checked: checked{key: random()}}
+func NewLogins(ready func() error, policy func() *Policy, note func(Event), folderToken string) *Logins {
+	return &Logins{Ready: ready, Policy: policy, Note: note, folder: sha256.Sum256([]byte(folderToken)), checked: checked{key: random()}}
 }
 
 // errRefused is the same for a wrong name and a wrong password, so that nobody learns which names there are.
@@ -54,6 +57,9 @@ func unasked(from, name string) Identity { return Identity{Name: name, How: Unas
 
 // Open returns who a client is that says no more than a name, if even that. Unauthenticated: the cluster wants to know.
 func (l *Logins) Open(from, name string) (Identity, error) {
+	if err := l.Ready(); err != nil {
+		return Identity{}, err
+	}
 	if l.Policy().Open() {
 		return unasked(from, name), nil
 	}
@@ -62,6 +68,9 @@ func (l *Logins) Open(from, name string) (Identity, error) {
 
 // Password logs in with a password in clear text. What was right once is remembered, as clients that have no session send it each time.
 func (l *Logins) Password(ctx context.Context, from, name, password string) (Identity, error) {
+	if err := l.Ready(); err != nil {
+		return Identity{}, err
+	}
 	p := l.Policy()
 	if p.Open() {
 		return unasked(from, name), nil
@@ -84,10 +93,13 @@ func (l *Logins) Password(ctx context.Context, from, name, password string) (Ide
 
 // Token logs in with a token.
 func (l *Logins) Token(ctx context.Context, from, token string) (Identity, error) {
-	p, sum := l.Policy(), sha256.Sum256([]byte(token))
-	if hmac.Equal(sum[:], l.folder[:]) {
-		return l.back(Identity{Name: Admin, How: ByFolder, From: from}, "data directory"), nil
+	if err := l.Ready(); err != nil {
+		return Identity{}, err
 	}
+	if who, ok := l.Operator(from, token); ok {
+		return who, nil
+	}
+	p := l.Policy()
 	if p.Open() {
 		return unasked(from, ""), nil
 	}
@@ -96,7 +108,7 @@ func (l *Logins) Token(ctx context.Context, from, token string) (Identity, error
 		return l.JWT(from, user, role, err)
 	}
 	// A token cannot be guessed, so a valid one is never throttled.
-	t, ok := p.tokens[sum]
+	t, ok := p.tokens[sha256.Sum256([]byte(token))]
 	if !ok || !t.role.Login || !p.tokenValid(t.role.Id, t.def.Id) {
 		if !l.throttle.admit(from, "") {
 			return Identity{}, errTooMany
@@ -108,8 +120,19 @@ func (l *Logins) Token(ctx context.Context, from, token string) (Identity, error
 	return l.back(id, "token "+t.def.Name), nil
 }
 
+// Operator logs in with the token in the node's data directory. That needs no catalog, so it also works on a node that is not Ready.
+func (l *Logins) Operator(from, token string) (_ Identity, ok bool) {
+	if sum := sha256.Sum256([]byte(token)); token == "" || !hmac.Equal(sum[:], l.folder[:]) {
+		return Identity{}, false
+	}
+	return l.back(Identity{Name: Admin, How: ByFolder, From: from}, "data directory"), true
+}
+
 // Certificate logs in a client whose certificate, signed by the cluster's authority, has this name.
 func (l *Logins) Certificate(ctx context.Context, from, name string) (Identity, error) {
+	if err := l.Ready(); err != nil {
+		return Identity{}, err
+	}
 	p := l.Policy()
 	if p.Open() {
 		return unasked(from, name), nil
@@ -201,6 +224,9 @@ func (l *Logins) ConverseKafka(from string, m Mechanism) *Conversation {
 // Step takes a message of the client and returns the answer to it; done tells that the client has logged in, and Identity says who he is. An error ends
 // the login; answer may be a last message all the same, for protocols that send one.
 func (c *Conversation) Step(ctx context.Context, message string) (answer string, done bool, err error) {
+	if err := c.l.Ready(); err != nil {
+		return "", false, err
+	}
 	answer, err = c.talk.Step(message)
 	switch {
 	case err != nil && strings.HasPrefix(answer, "e=") && answer != scram.ErrInvalidProof:

@@ -14,7 +14,7 @@ import (
 
 func officeLogins(t *testing.T) *Logins {
 	p := NewPolicy(office(t))
-	return NewLogins(func() *Policy { return p }, func(Event) {}, "folder")
+	return NewLogins(func() error { return nil }, func() *Policy { return p }, func(Event) {}, "folder")
 }
 
 // A client that gives up on late answers must not learn more than one that waits, whether or not the right password is cached.

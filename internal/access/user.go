@@ -80,6 +80,9 @@ func (p *Policy) checkUser(who Identity) error {
 
 // JWT logs in with the result of verifying a JSON Web Token.
 func (l *Logins) JWT(from string, user *User, role uint64, err error) (Identity, error) {
+	if err := l.Ready(); err != nil {
+		return Identity{}, err
+	}
 	p := l.Policy()
 	who := Identity{Role: role, Name: p.byID[role].GetName(), How: ByJWT, From: from, User: user}
 	if err == nil {

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/millrace/millrace/cluster/catalogcache"
+	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
@@ -25,6 +26,7 @@ type Members interface {
 
 // Describer describes the cluster.
 type Describer interface {
+	DescribeStart() *millracev1.DescribeResponse
 	Describe(ctx context.Context, brief bool) (*millracev1.DescribeResponse, error)
 }
 
@@ -66,6 +68,9 @@ func (s *Cluster) Describe(ctx context.Context, req *millracev1.DescribeRequest)
 	who, err := s.Auth.Who(ctx)
 	if err != nil {
 		return nil, err
+	}
+	if who.How == access.Nobody {
+		return s.Monitor.DescribeStart(), nil
 	}
 	if err := s.Applied.Policy().Monitor(who, "the cluster's description"); err != nil {
 		if req.Brief && fault.KindOf(err) == fault.Denied { // every client needs the nodes' addresses

@@ -106,7 +106,14 @@ func (s *Server) authorize(ctx context.Context, method string) (context.Context,
 	if err != nil && !s.Applied.Policy().Open() {
 		return ctx, err
 	}
-	ctx, err = s.Auth.Admit(ctx, creds)
+	admit := s.Auth.Admit
+	if strings.HasPrefix(method, "/"+millracev1.Cluster_ServiceDesc.ServiceName+"/") {
+		admit = s.Auth.AdmitOperator
+	}
+	if method == millracev1.Cluster_Describe_FullMethodName && creds.Anonymous() && !s.Probes.Started() {
+		return ctx, nil // without an identity, the client learns only why the node is not ready
+	}
+	ctx, err = admit(ctx, creds)
 	if err == nil && rule == forSuperusers {
 		err = s.Auth.RequireSuperuser(ctx, cmp.Or(callActions[method], "BACKUP"), "")
 	}

@@ -148,14 +148,17 @@ func (r *routes) Handle(pattern string, next http.Handler) {
 
 // enforce wraps a handler with the checks of a rule.
 func (s *Server) enforce(rule routeRule, next http.Handler) http.Handler {
+	admit := s.Auth.AdmitRequest
 	switch rule {
+	case forMonitors:
+		admit = s.Auth.AdmitOperatorRequest
 	case forAnybody, forConsole, forApplications:
 		return next
 	case noRoute:
 		return http.NotFoundHandler()
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		in, err := s.Auth.AdmitRequest(r)
+		in, err := admit(r)
 		if err == nil && rule == forMonitors {
 			err = s.Auth.RequireMonitor(in.Context(), r.URL.Path)
 		} else if err == nil && rule == forRegistry {
@@ -192,7 +195,7 @@ func RequireTLS(mode certs.Mode, next http.Handler) http.Handler {
 
 // reasonFor returns why for an authenticated client, and instead for any other.
 func (s *Server) reasonFor(r *http.Request, why, instead string) string {
-	if s.Applied.Snapshot() == nil { // no client can authenticate yet, and the reason reveals nothing
+	if !s.Probes.Started() { // no client can authenticate yet, and the reason reveals nothing of the catalog
 		return why
 	}
 	if in, err := s.Auth.AdmitRequest(r); err != nil || access.From(in.Context()).How == access.Nobody {

@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/internal/certs"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/retry"
 )
 
 const (
@@ -33,7 +34,7 @@ func (c *conn) greet() error {
 	if c.inside {
 		return nil
 	}
-	if err := c.srv.awaitState(c.ctx); err != nil {
+	if err := c.srv.awaitReady(c.ctx); err != nil {
 		return err
 	}
 	if c.srv.tls != certs.Off || !c.srv.view.Policy().Open() {
@@ -59,22 +60,17 @@ func (c *conn) greet() error {
 	return nil
 }
 
-// awaitState waits until this node knows the cluster's roles, as one that has just started may not: a login would fail that is right.
-func (s *Server) awaitState(ctx context.Context) error {
-	over := time.NewTimer(admitWithin)
-	defer over.Stop()
+// awaitReady waits until this node can verify logins. A Kafka client treats a failed login as fatal, and a closed connection as an error to report.
+func (s *Server) awaitReady(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, admitWithin)
+	defer cancel()
 	for {
-		changed := s.view.NextState()
-		if s.view.State() != nil {
+		err := s.logins.Ready()
+		if err == nil {
 			return nil
 		}
-		select {
-		case <-changed:
-		case <-over.C:
-			_, why := s.status.Ready()
-			return fmt.Errorf("%w: %s", errNotServing, why)
-		case <-ctx.Done():
-			return errGone
+		if retry.Pause(ctx, retry.Soon) != nil {
+			return fmt.Errorf("%w: %v", errNotServing, err)
 		}
 	}
 }
@@ -107,6 +103,11 @@ func (c *greetedConn) Read(p []byte) (int, error) { return c.in.Read(p) }
 // identify finds out who a client is that says it by no request: anybody while the cluster is open, and who has shown a certificate. It does nothing for
 // who is known already and still may be here.
 func (c *conn) identify() error {
+	if !c.inside {
+		if err := c.srv.logins.Ready(); err != nil {
+			return fmt.Errorf("%w: %v", errNotServing, err)
+		}
+	}
 	is, policy := c.identity.Load(), c.srv.view.Policy()
 	if is.How != access.Nobody {
 		if err := policy.Standing(is.Identity); err == nil || is.How != access.Unasked {

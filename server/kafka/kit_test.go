@@ -96,7 +96,7 @@ func newSafeKit(t testing.TB, change func(*Config), trust *certs.Store, mode cer
 	k.srv = New(Deps{
 		Config: bounds, Self: "n1", Logs: k.host, Peers: k, Address: k.addr, Log: log, Refused: &fault.Counts{},
 		Catalog: k, Consensus: k, Appender: k, ViewTopics: k, Roles: k, Audit: k, Status: k, Metrics: k,
-		Logins: access.NewLogins(k.policy.Load, k.note, "the folder's"),
+		Logins: access.NewLogins(func() error { return nil }, k.policy.Load, k.note, "the folder's"),
 		Certs:  k.certs, TLS: k.tls,
 	})
 	ctx, cancel := context.WithCancel(context.Background())

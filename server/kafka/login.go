@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/internal/fault"
 )
@@ -80,6 +81,9 @@ func (c *conn) saslAuthenticate(ctx context.Context, req *kmsg.SASLAuthenticateR
 		c.leaves = true
 		text := err.Error()
 		resp.ErrorCode, resp.ErrorMessage = kerr.SaslAuthenticationFailed.Code, &text
+		if fault.HasReason(err, catalogcache.ReasonTooStale) { // clients do not repeat a login that has failed
+			resp.ErrorCode = kerr.BrokerNotAvailable.Code
+		}
 		return resp
 	}
 	if user := c.identity.Load().User; user != nil && c.login == nil { // the client then reauthenticates in time

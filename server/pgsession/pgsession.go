@@ -11,20 +11,11 @@ import (
 	"github.com/millrace/millrace/sql/syntax"
 )
 
-// Readiness reports whether the node knows enough of the catalog to authenticate clients.
-type Readiness interface {
-	Started() error
-}
-
 // Backend implements pgwire.Backend.
 type Backend struct {
-	Readiness Readiness
-	Sessions  *session.Server
-	Active    *atomic.Int64 // counts the running statements that a stopping node waits for
+	Sessions *session.Server
+	Active   *atomic.Int64 // counts the running statements that a stopping node waits for
 }
-
-// Ready implements pgwire.Backend.
-func (b Backend) Ready() error { return b.Readiness.Started() }
 
 // Begin implements pgwire.Backend.
 func (b Backend) Begin(g pgwire.Greeting) (pgwire.Session, []string, error) {

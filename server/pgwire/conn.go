@@ -111,7 +111,7 @@ func (c *conn) enter() (*Greeting, error) {
 		return nil, err
 	}
 	// Nobody can be let in, or turned away, by a node that doesn't know yet who there is.
-	if err := c.srv.backend.Ready(); err != nil {
+	if err := c.srv.logins.Ready(); err != nil {
 		return nil, err
 	}
 	g, unknown := greetingOf(m)

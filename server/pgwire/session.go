@@ -15,8 +15,6 @@ import (
 
 // Backend begins sessions. It may be called by any number of goroutines.
 type Backend interface {
-	// Ready tells why the node can't serve yet; nil: it can. Until then it doesn't know who may log in.
-	Ready() error
 	// Begin returns a session for a client's greeting; what can't be set is told as a warning. An error turns the client away.
 	Begin(g Greeting) (s Session, warnings []string, err error)
 }

@@ -39,7 +39,7 @@ func (b *memoryBackend) current() *access.Policy {
 
 // server returns one of the backend's sessions.
 func (b *memoryBackend) server(t *testing.T, cfg Config) *Server {
-	logins := access.NewLogins(b.current, func(access.Event) {}, "folder")
+	logins := access.NewLogins(func() error { return nil }, b.current, func(access.Event) {}, "folder")
 	if b.panics {
 		return New(cfg, b, logins, slog.New(slog.DiscardHandler))
 	}
@@ -64,8 +64,6 @@ type memoryBackend struct {
 	policy  atomic.Pointer[access.Policy] // nil: an open cluster's
 	panics  bool                          // in SET
 }
-
-func (b *memoryBackend) Ready() error { return nil }
 
 func (b *memoryBackend) Begin(g Greeting) (Session, []string, error) {
 	b.open.Add(1)

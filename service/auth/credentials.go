@@ -17,6 +17,9 @@ type Credentials struct {
 	cookie         string // from an earlier login to the console
 }
 
+// Anonymous reports whether the client has presented no credentials.
+func (s Credentials) Anonymous() bool { return s == Credentials{From: s.From} }
+
 // ParseHeader reads an Authorization header in any of the schemes that agents use.
 func (s *Credentials) ParseHeader(header string) error {
 	scheme, value, _ := strings.Cut(strings.TrimSpace(header), " ")

@@ -32,6 +32,9 @@ type Gate struct {
 
 // login verifies credentials and returns the client's identity.
 func (g *Gate) login(ctx context.Context, s Credentials) (access.Identity, error) {
+	if err := g.Logins.Ready(); err != nil { // a cookie is verified here, and the policy decides what a password is
+		return access.Identity{}, err
+	}
 	switch {
 	case s.token != "":
 		return g.Logins.Token(ctx, s.From, s.token)
@@ -53,8 +56,19 @@ func (g *Gate) Admit(ctx context.Context, s Credentials) (context.Context, error
 	if err != nil {
 		return ctx, err
 	}
-	c := &caller{gate: g, credentials: s, who: who}
-	return context.WithValue(access.With(ctx, who), callerKey{}, c), nil
+	return g.admitted(ctx, s, who), nil
+}
+
+// AdmitOperator is Admit for the calls that diagnose and recover a cluster. It accepts the data directory's token on a node that is not ready.
+func (g *Gate) AdmitOperator(ctx context.Context, s Credentials) (context.Context, error) {
+	if who, ok := g.Logins.Operator(s.From, s.token); ok {
+		return g.admitted(ctx, s, who), nil
+	}
+	return g.Admit(ctx, s)
+}
+
+func (g *Gate) admitted(ctx context.Context, s Credentials, who access.Identity) context.Context {
+	return context.WithValue(access.With(ctx, who), callerKey{}, &caller{gate: g, credentials: s, who: who})
 }
 
 // Who returns the client of ctx. If authentication was turned on after the call began, it verifies the call's credentials first.
@@ -138,6 +152,11 @@ func (g *Gate) RequireSuperuser(ctx context.Context, action, object string) erro
 	who, err := g.Who(ctx)
 	if err != nil {
 		return err
+	}
+	if who.Role != 0 { // the role may have been dropped or demoted while this node was cut off
+		if err := g.Applied.Sync(ctx); err != nil {
+			return fault.Wrap(fault.KindOf(err), err, "the role's privileges cannot be verified; run the command with --data on a node's machine")
+		}
 	}
 	err = g.Applied.Policy().Superuser(who, action)
 	g.Audit.Refused(who, action, object, err)

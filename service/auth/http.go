@@ -1,6 +1,7 @@
 package auth
 
 import (
+	"context"
 	"net/http"
 	"strings"
 
@@ -47,6 +48,15 @@ var influxRoutes = map[string]bool{"/write": true, "/query": true, "/ping": true
 
 // AdmitRequest authenticates a request and returns it with the client's identity in its context.
 func (g *Gate) AdmitRequest(r *http.Request) (*http.Request, error) {
+	return g.admitRequest(r, g.Admit)
+}
+
+// AdmitOperatorRequest is AdmitOperator for a request.
+func (g *Gate) AdmitOperatorRequest(r *http.Request) (*http.Request, error) {
+	return g.admitRequest(r, g.AdmitOperator)
+}
+
+func (g *Gate) admitRequest(r *http.Request, admit func(context.Context, Credentials) (context.Context, error)) (*http.Request, error) {
 	if _, in := r.Context().Value(callerKey{}).(*caller); in {
 		return r, nil
 	}
@@ -57,6 +67,6 @@ func (g *Gate) AdmitRequest(r *http.Request) (*http.Request, error) {
 	if err != nil && !g.Applied.Policy().Open() {
 		return r, err
 	}
-	ctx, err := g.Admit(r.Context(), s)
+	ctx, err := admit(r.Context(), s)
 	return r.WithContext(ctx), err
 }

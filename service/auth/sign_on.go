@@ -24,6 +24,9 @@ type attempt struct {
 
 // BeginSignOn returns the page of an identity provider at which a browser logs in.
 func (g *Gate) BeginSignOn(w http.ResponseWriter, r *http.Request, provider, to string) (string, error) {
+	if err := g.Logins.Ready(); err != nil {
+		return "", err
+	}
 	origin := url.URL{Scheme: "http", Host: r.Host}
 	if r.TLS != nil {
 		origin.Scheme = "https"
@@ -40,6 +43,9 @@ func (g *Gate) BeginSignOn(w http.ResponseWriter, r *http.Request, provider, to 
 
 // FinishSignOn begins the session of a browser that returns from its provider, and returns the page that it had asked for.
 func (g *Gate) FinishSignOn(w http.ResponseWriter, r *http.Request) (string, error) {
+	if err := g.Logins.Ready(); err != nil {
+		return "", err
+	}
 	var a attempt
 	if p := g.Applied.Policy(); !unseal(p, cookieOf(r, attemptCookie), &a, func() string { return attemptCookie }) || p.Time().After(a.Expires) {
 		return "", fault.New(fault.Unauthenticated, "the login has timed out, or was begun in another browser or under another host name; try again")
@@ -54,4 +60,9 @@ func (g *Gate) FinishSignOn(w http.ResponseWriter, r *http.Request) (string, err
 }
 
 // Offers lists the providers for the login page.
-func (g *Gate) Offers() []sso.Offer { return sso.Offers(g.Applied.Policy()) }
+func (g *Gate) Offers() []sso.Offer {
+	if g.Logins.Ready() != nil {
+		return nil
+	}
+	return sso.Offers(g.Applied.Policy())
+}

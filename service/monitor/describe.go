@@ -88,6 +88,13 @@ func (mon *Monitor) Describe(ctx context.Context, brief bool) (*millracev1.Descr
 	return resp, nil
 }
 
+// DescribeStart is Describe for a client that a starting node cannot authenticate yet. It returns nothing of the catalog.
+func (mon *Monitor) DescribeStart() *millracev1.DescribeResponse {
+	return &millracev1.DescribeResponse{Notices: []string{
+		mon.Readiness.noCluster(), "to see what this node last knew of its cluster, run millrace cluster status --data DIR on its machine",
+	}}
+}
+
 // DescribeForClients returns only what clients need to find the nodes.
 func DescribeForClients(c *catalogcache.Snapshot) *millracev1.DescribeResponse {
 	resp := &millracev1.DescribeResponse{Cluster: c.State.ClusterId}

@@ -1,10 +1,14 @@
 package monitor
 
 import (
+	"cmp"
+	"context"
 	"sync/atomic"
+	"time"
 
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/service/health"
 	"github.com/millrace/millrace/storage"
 )
@@ -23,7 +27,7 @@ type Startup interface {
 	CaughtUp() bool
 }
 
-// Readiness decides whether a node can serve clients.
+// Readiness decides whether a node can serve clients. All protocols ask Admit, through access.Logins, and all health checks ask Ready.
 type Readiness struct {
 	Applied  *catalogcache.Applied
 	Coord    Membership
@@ -51,7 +55,7 @@ func (r *Readiness) Ready() (bool, string) {
 		return false, p.Text + "; " + p.Advice
 	}
 	ok, why := r.Coord.Ready()
-	if ok && !r.Startup.CaughtUp() {
+	if ok && (!r.served.Load() || r.Applied.Lagging()) {
 		return false, "waiting for the cluster's newest state"
 	}
 	return ok, why
@@ -71,14 +75,24 @@ func (r *Readiness) MarkServing() { r.served.Store(true) }
 // MarkDraining records that the node is stopping.
 func (r *Readiness) MarkDraining() { r.draining.Store(true) }
 
-// Started returns an error until the node has been ready once. Before that its catalog may be outdated, so a session could miss objects that
-// exist or admit roles that were dropped.
-func (r *Readiness) Started() error {
-	if r.served.Load() {
-		return nil
+// Started reports whether the node has been ready once. Before that, its catalog is empty or comes from its last Raft snapshot.
+func (r *Readiness) Started() bool { return r.served.Load() }
+
+// startWait is how long a client waits for a starting node. It hides an ordinary restart from a client that has only one address.
+const startWait = time.Second
+
+// Admit returns an error while the node's catalog may have roles, privileges or objects that the cluster has dropped. It waits for a few seconds
+// at most.
+func (r *Readiness) Admit() error {
+	for waited := time.Duration(0); !r.Started(); waited += retry.Soon {
+		if waited >= startWait {
+			_, why := r.Ready()
+			return fault.SQL(fault.Unavailable, "57P03", "this node is not ready (%s); retry, or connect to another node", cmp.Or(why, "starting")).
+				WithReason(catalogcache.ReasonNotReady).WithRetryAfter(retry.Soon)
+		}
+		time.Sleep(retry.Soon)
 	}
-	_, why := r.Ready()
-	return fault.SQL(fault.Unavailable, "57P03", "this node is not ready (%s); retry, or connect to another node", why)
+	return r.Applied.AwaitCurrent(context.Background())
 }
 
 // noCluster explains why this node knows no cluster.

@@ -35,6 +35,14 @@ func (rd *Reader) CatchUpCatalog(ctx context.Context) error {
 	return rd.catalog.CatchUp(ctx, max(rd.Seen, rd.MinTick))
 }
 
+// RequireCatalog is CatchUpCatalog, but fails instead of continuing with an older catalog.
+func (rd *Reader) RequireCatalog(ctx context.Context) error {
+	if err := rd.catalog.CheckSeenTick(max(rd.Seen, rd.MinTick)); err != nil {
+		return err
+	}
+	return rd.catalog.RequireTick(ctx, max(rd.Seen, rd.MinTick))
+}
+
 // RequireMinTick waits until the catalog is as new as min_tick. It is for statements that return definitions without reading at a tick.
 func (rd *Reader) RequireMinTick(ctx context.Context) error {
 	wait, cancel := retry.WithinDeadline(ctx, rd.engine.limits.StatementTimeout)
@@ -53,6 +61,7 @@ func (rd *Reader) PlanRead(ctx context.Context, now bool, f func(sql.Catalog) (*
 // planRead is PlanRead. With zone, the statement only reads, and obeys the setting read_from.
 func (rd *Reader) planRead(ctx context.Context, now, zone bool, f func(sql.Catalog) (*plan.Plan, error)) (*plan.Plan, *reading.Layout, error) {
 	for try := 0; ; try++ {
+		planned := rd.catalog.Snapshot()
 		p, err := resolve.Plan(ctx, rd.names, f)
 		if err == nil {
 			err = rd.tc.commitBeforeView(ctx, p)
@@ -73,6 +82,13 @@ func (rd *Reader) planRead(ctx context.Context, now, zone bool, f func(sql.Catal
 			l, err = rd.engine.gateway.ShareViewLayout(p, func() (*reading.Layout, error) { return rd.Layout(ctx, p) })
 		} else if l == nil {
 			l, err = rd.Layout(ctx, p)
+		}
+		// The primaries may be ahead of this node's catalog. Names and privileges must be those of the tick that is read. Once is enough,
+		// because any later change is concurrent with the statement.
+		if err == nil && try == 0 && !l.Alone && rd.catalog.Predates(planned, l.Tick) && len(reading.InputsOf(p)) > 0 {
+			if err = rd.catalog.RequireTick(ctx, l.Tick); err == nil && rd.catalog.Snapshot() != planned {
+				continue
+			}
 		}
 		if err == nil {
 			rd.tc.tx.noteRead(p, l)

@@ -117,3 +117,21 @@ func TestMembershipsOfAlteredRelations(t *testing.T) {
 		}
 	}
 }
+
+func TestSubscriptionsEndWithTheirFunctions(t *testing.T) {
+	t.Parallel()
+	c := start(t)
+	const define = "CREATE OR REPLACE FUNCTION cleared() RETURNS BOOLEAN RETURN %t"
+	c.admin.do(define, true)
+	c.admin.do(`CREATE TABLE docs (id INT PRIMARY KEY); INSERT INTO docs VALUES (1); CREATE FUNCTION indirect() RETURNS BOOLEAN RETURN cleared();
+		CREATE VIEW guarded WITH (security_barrier) AS SELECT id FROM docs WHERE cleared(); CREATE VIEW plain AS SELECT id FROM docs WHERE indirect()`)
+	c.role("ann", "SELECT ON guarded, plain")
+	for i, target := range []string{"guarded", "plain", "(SELECT id + 1 FROM guarded)"} {
+		c.admin.do(define, true)
+		u := c.as("ann")
+		u.do("BEGIN; DECLARE c CURSOR FOR SUBSCRIBE TO %s; FETCH %d FROM c", target, i+1)
+		c.admin.do(define, false)
+		c.admin.do("INSERT INTO docs VALUES (%d)", i+2)
+		u.refused("0A000", "subscribe again", "FETCH 1 FROM c")
+	}
+}
