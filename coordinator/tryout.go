@@ -1,6 +1,8 @@
 package coordinator
 
 import (
+	"google.golang.org/protobuf/proto"
+
 	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/internal/fault"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
@@ -23,7 +25,15 @@ func (l *leadership) tryOut(cmd *internalv1.Command) (err error) {
 	}
 	was := l.c.State()
 	st, _, refused := catalog.Apply(was, was.Index+1, cmd)
-	if refused != nil || st == was || l.c.cfg.Check == nil {
+	if refused != nil || st == was {
+		return nil
+	}
+	if len(b) >= smallCommand {
+		if size := proto.Size(st); size > maxCatalog && size > proto.Size(was) {
+			return fault.SQL(fault.TooLarge, "54000", "the definitions of all objects would exceed %d MiB; drop large objects first", maxCatalog>>20)
+		}
+	}
+	if l.c.cfg.Check == nil {
 		return nil
 	}
 	switch cmd.Op.(type) {
@@ -36,3 +46,7 @@ func (l *leadership) tryOut(cmd *internalv1.Command) (err error) {
 	}
 	return nil // it brings no definition
 }
+
+// maxCatalog bounds the encoded state, which must fit into a snapshot and a backup's manifest. Measuring it takes time, so commands below
+// smallCommand are exempt; the limit on the number of objects keeps their sum within maxSnapshot.
+const maxCatalog, smallCommand = maxSnapshot / 2, 4 << 10

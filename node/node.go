@@ -307,7 +307,6 @@ func (n *Node) announce(ctx, gctx context.Context, ready func(Addresses) error) 
 			tick, _ := n.coord.LastTick()
 			n.written.Start(tick)
 			n.readiness.MarkServing()
-			n.servers.grpc.MarkServing()
 			n.log.Info("ready", "name", n.coord.Name(), "id", n.id, "version", version.Number, "after", time.Since(n.started).Round(time.Millisecond))
 			n.warnOfPartitions(catalog.PartitionCounts(n.applied.State()))
 			n.addresses().warnIfUnauthenticated(n.log)
@@ -339,7 +338,6 @@ func (n *Node) addresses() Addresses {
 // stop drains the node: it reports that it is not ready, hands over its primaries, and lets running calls end.
 func (n *Node) stop() {
 	n.readiness.MarkDraining()
-	n.servers.grpc.MarkDraining()
 	n.log.Info("stopping")
 	drain, cancel := context.WithTimeout(context.Background(), n.cfg.DrainTimeout)
 	if err := n.coord.PrepareStop(drain); err != nil {
@@ -348,9 +346,9 @@ func (n *Node) stop() {
 	cancel()
 	n.sources.Stop() // while this node's servers still answer its requests
 	n.scope.StopServing()
-	for end := time.Now().Add(n.cfg.ShutdownTimeout); n.scope.Active.Load() > 0 && time.Now().Before(end); {
-		time.Sleep(5 * time.Millisecond)
-	}
+	calls, cancel := context.WithTimeout(context.Background(), n.cfg.ShutdownTimeout)
+	n.servers.grpc.Drain(calls)
+	cancel()
 	n.servers.stopClients(&n.ports, n.cfg.ShutdownTimeout, n.log)
 	n.appender.Close()
 	shutdown, cancel := context.WithTimeout(context.Background(), time.Second)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/millrace/millrace/cluster/reading"
 	"github.com/millrace/millrace/internal/lifetime"
+	"github.com/millrace/millrace/internal/network"
 	"github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/server/console"
@@ -58,7 +59,7 @@ func (n *Node) composeServers() {
 		PProf:      n.cfg.PProf, IngestBytes: n.cfg.IngestBytes, MaxRecordBytes: n.cfg.MaxRecordBytes, StatementTimeout: n.cfg.StatementTimeout,
 	})
 
-	s := grpcserver.New(grpcserver.Deps{Applied: &n.applied, Scope: n.scope, Auth: n.gate, Nodes: n.coord, Metrics: n.metrics, MaxMessageBytes: n.cfg.MaxMessageBytes, AppendBuffers: n.host.Buffers()})
+	s := grpcserver.New(grpcserver.Deps{Applied: &n.applied, Scope: n.scope, Auth: n.gate, Nodes: n.coord, Probes: n.readiness, Metrics: n.metrics, MaxMessageBytes: n.cfg.MaxMessageBytes, AppendBuffers: n.host.Buffers()})
 	n.servers.grpc, n.servers.refusing = s, grpcserver.NewRefusing()
 
 	// The services for clients.
@@ -102,9 +103,11 @@ func (s *servers) loops(p *ports, scope *lifetime.Scope) []func() error {
 		p.shared.Run,
 		func() error { return unlessStopped(s.grpc.Serve(p.shared.GRPC)) },
 		func() error { return unlessStopped(s.refusing.Serve(p.shared.Refused)) },
-		func() error { return s.pg.Serve(p.pg) },
-		func() error { return s.kafka.Serve(p.kafka) },
-		func() error { return s.http.Serve(listener.Web(p.http, p.certs, scope)) },
+		func() error { return s.pg.Serve(network.Clients.Limit(p.pg, nil)) },
+		func() error { return s.kafka.Serve(network.Clients.Limit(p.kafka, nil)) },
+		func() error {
+			return s.http.Serve(listener.Web(network.Probes.Limit(p.http, s.http.MakeRoom), p.certs, scope))
+		},
 	}
 }
 

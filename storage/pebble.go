@@ -9,6 +9,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/bloom"
 	"github.com/cockroachdb/pebble/v2/sstable/block"
+
+	"github.com/millrace/millrace/internal/network"
 )
 
 // rewriteAfter is how old a blob file is before what is in use of it may be written anew, for the rest to be freed. Much of it goes before, such as views' output
@@ -25,7 +27,7 @@ func (s *Store) pebbleOptions(o Options) (*pebble.Options, error) {
 		Logger:             logger,
 		FormatMajorVersion: pebble.FormatValueSeparation,
 		MemTableSize:       uint64(o.MemTableBytes),
-		MaxOpenFiles:       2000,
+		MaxOpenFiles:       min(2000, network.Reserve()/3),
 		// Files that a compaction or range delete has made obsolete are removed at once: on a disk that is nearly full,
 		// space counts for more than a smooth latency of deletions.
 		TargetByteDeletionRate: 0,

@@ -20,6 +20,7 @@ import (
 	"github.com/millrace/millrace/internal/arrays"
 	"github.com/millrace/millrace/internal/buffer"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/network"
 	"github.com/millrace/millrace/internal/version"
 )
 
@@ -504,7 +505,7 @@ func (v *values) forget(f *valueFile) {
 
 // evict closes the file that was read longest ago, if too many are open. mu is held.
 func (v *values) evict(keep *valueFile) {
-	if v.open <= maxValueReaders {
+	if v.open <= min(maxValueReaders, network.Reserve()/12) {
 		return
 	}
 	var oldest *valueFile

@@ -31,10 +31,14 @@ var keepalive = net.KeepAliveConfig{Enable: true, Idle: 15 * time.Second, Interv
 // packetBuffer is the size of the kernel's receive buffer for a UDP port, in bytes.
 const packetBuffer = 1 << 20
 
-// Listen implements Network.
+// Listen implements Network. The listener leaves the Reserve of file descriptors free.
 func (System) Listen(addr string) (net.Listener, error) {
-	l := net.ListenConfig{KeepAliveConfig: keepalive}
-	return l.Listen(context.Background(), "tcp", addr)
+	config := net.ListenConfig{KeepAliveConfig: keepalive}
+	l, err := config.Listen(context.Background(), "tcp", addr)
+	if err != nil {
+		return nil, err
+	}
+	return Peers.Limit(l, nil), nil
 }
 
 // ListenPacket implements Network.

@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/millrace/millrace/cluster/catalogcache"
@@ -19,10 +20,13 @@ import (
 // intercept wraps every call. It authenticates the client before any message is read, converts errors to statuses, records metrics, and
 // recovers from panics.
 func (s *Server) intercept(srv any, stream grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) (err error) {
-	start := time.Now()
+	start, conn := time.Now(), connOf(stream.Context())
 	if ends := !info.IsClientStream && !info.IsServerStream; ends || info.FullMethod == millracev1.Sql_Execute_FullMethodName {
 		s.Scope.Active.Add(1)
 		defer s.Scope.Active.Add(-1)
+	} else {
+		conn.endless.Add(1)
+		defer conn.endless.Add(-1)
 	}
 	defer func() { err = s.finish(info.FullMethod, start, recover(), err) }()
 	if err := s.checkReady(info.FullMethod); err != nil {
@@ -30,6 +34,7 @@ func (s *Server) intercept(srv any, stream grpc.ServerStream, info *grpc.StreamS
 	}
 	ctx, err := s.authorize(stream.Context(), info.FullMethod)
 	if err == nil && ruleOf(info.FullMethod) == forNodes {
+		conn.unlist()
 		stream, err = s.Nodes.AdmitCall(stream, info)
 	}
 	if err != nil {
@@ -83,10 +88,29 @@ func (s *Server) finish(method string, start time.Time, panicked any, err error)
 	if err != nil {
 		st := fault.Status(err)
 		s.Metrics.Called(method, st.Code().String(), time.Since(start))
+		if ruleOf(method) != forNodes {
+			st = shortened(st)
+		}
 		return st.Err()
 	}
 	s.Metrics.Called(method, codes.OK.String(), time.Since(start))
 	return nil
+}
+
+// maxErrorBytes bounds the message of a client's error. The trailers have it twice, percent-encoded and in base64, and gRPC's libraries for
+// other languages accept only 8 KiB of them by default. A longer message would reset the stream, and the client would lose the code too.
+const maxErrorBytes = 1536
+
+// shortened removes the middle of a long message, since the remedy is at its end.
+func shortened(st *status.Status) *status.Status {
+	text := st.Message()
+	if len(text) <= maxErrorBytes {
+		return st
+	}
+	const tail = maxErrorBytes / 4
+	short := st.Proto()
+	short.Message = strings.ToValidUTF8(text[:maxErrorBytes-tail]+" ... "+text[len(text)-tail:], "")
+	return status.FromProto(short)
 }
 
 // endsAtShutdown reports whether a stopping node cancels a method's calls, which are safe to repeat.

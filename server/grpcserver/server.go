@@ -6,7 +6,6 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/experimental"
-	grpchealth "google.golang.org/grpc/health"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/reflection"
@@ -43,6 +42,7 @@ type Deps struct {
 	Scope           *lifetime.Scope
 	Auth            *auth.Gate
 	Nodes           NodeGate
+	Probes          Probes
 	Metrics         Observer
 	MaxMessageBytes int
 	AppendBuffers   *buffer.Pool // see partition.Host.Buffers; may be nil
@@ -51,16 +51,16 @@ type Deps struct {
 // Server is a node's gRPC server.
 type Server struct {
 	Deps
-	grpc   *grpc.Server
-	health *grpchealth.Server
+	grpc  *grpc.Server
+	conns connections
 }
 
-// New returns a server with the health and reflection services. It reports NOT_SERVING until MarkServing is called.
+// New returns a server with the health and reflection services.
 func New(d Deps) *Server {
-	s := &Server{Deps: d, health: grpchealth.NewServer()}
+	s := &Server{Deps: d, conns: connections{TransportCredentials: newListenerCredentials(), clients: map[*serverConn]bool{}}}
 	s.grpc = grpc.NewServer(
-		grpc.Creds(newListenerCredentials()), grpc.ForceServerCodecV2(newAppendCodec(d.AppendBuffers)), experimental.BufferPool(&frameBuffers{}),
-		grpc.MaxRecvMsgSize(d.MaxMessageBytes), grpc.MaxSendMsgSize(d.MaxMessageBytes),
+		grpc.Creds(&s.conns), grpc.ForceServerCodecV2(newAppendCodec(d.AppendBuffers)), experimental.BufferPool(&frameBuffers{}),
+		grpc.MaxRecvMsgSize(d.MaxMessageBytes), // limitedStream bounds rows and records, but the catalog of a backup is one response of any size
 		grpc.InitialWindowSize(streamWindowBytes), grpc.InitialConnWindowSize(peers.WindowBytes),
 		grpc.ReadBufferSize(peers.BufferBytes), grpc.WriteBufferSize(peers.BufferBytes),
 		grpc.MaxConcurrentStreams(10_000), grpc.WaitForHandlers(true),
@@ -68,8 +68,7 @@ func New(d Deps) *Server {
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: peers.KeepaliveTime, Timeout: clientTimeout}),
 		grpc.StreamInterceptor(s.intercept),
 	)
-	s.health.SetServingStatus("", healthpb.HealthCheckResponse_NOT_SERVING)
-	healthpb.RegisterHealthServer(s, s.health)
+	healthpb.RegisterHealthServer(s, healthService{probes: d.Probes})
 	reflection.Register(s.grpc)
 	return s
 }
@@ -97,12 +96,6 @@ func (s *Server) RegisterService(service *grpc.ServiceDesc, impl any) {
 
 // Serve serves the connections of l until Stop is called.
 func (s *Server) Serve(l net.Listener) error { return s.grpc.Serve(l) }
-
-// MarkServing makes the health service report SERVING.
-func (s *Server) MarkServing() { s.health.SetServingStatus("", healthpb.HealthCheckResponse_SERVING) }
-
-// MarkDraining makes the health service report NOT_SERVING permanently.
-func (s *Server) MarkDraining() { s.health.Shutdown() }
 
 // Stop closes all connections and waits for the calls to return.
 func (s *Server) Stop() { s.grpc.Stop() }

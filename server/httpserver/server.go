@@ -1,6 +1,7 @@
 package httpserver
 
 import (
+	"container/list"
 	"context"
 	"errors"
 	"fmt"
@@ -28,6 +29,7 @@ import (
 type Probes interface {
 	Healthy() error
 	Ready() (ready bool, reason string)
+	Started() bool
 }
 
 // Deps is what a Server needs.
@@ -60,11 +62,12 @@ type Server struct {
 	http      *http.Server
 	routes    *routes
 	endpoints *httpingest.Server
+	idle      idleConns
 }
 
 // New returns a server with all its routes.
 func New(d Deps) *Server {
-	s := &Server{Deps: d}
+	s := &Server{Deps: d, idle: idleConns{entries: map[net.Conn]*list.Element{}}}
 	s.routes = &routes{server: s, mux: http.NewServeMux()}
 	s.addMonitoring(s.routes)
 	compressed, err := gzhttp.NewWrapper()
@@ -82,7 +85,7 @@ func New(d Deps) *Server {
 	s.routes.Handle("/", s.endpoints.Elastic(pages))
 	s.http = &http.Server{
 		Handler:           RequireTLS(d.Auth.TLS, registry.TrimSlash(d.Applications.AllowSites("/ingest/", s.routes.mux))),
-		ReadHeaderTimeout: 5 * time.Second, IdleTimeout: 2 * time.Minute, MaxHeaderBytes: 64 << 10,
+		ReadHeaderTimeout: 5 * time.Second, IdleTimeout: 2 * time.Minute, MaxHeaderBytes: 64 << 10, ConnState: s.idle.track,
 	}
 	return s
 }
