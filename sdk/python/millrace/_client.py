@@ -14,7 +14,7 @@ from typing import Any, Literal, Self, TypeVar
 from urllib.parse import quote
 
 from ._fork import ProcessLocal
-from ._frames import Frame, batches_of
+from ._frames import Frame, arrow_values, batches_of
 from ._io import IO, Asyncio, Blocking, Stoppable, complete
 from ._iteration import AsyncSubscription, Subscription
 from ._result import Result
@@ -108,7 +108,7 @@ class BaseClient(ProcessLocal):
     async def _send(self, stream: str, records: Any, key: str) -> Sent:
         key = quote(key, safe="") or uuid.uuid4().hex
         if (batches := batches_of(records)) is None:
-            rows = records.to_pylist() if hasattr(records, "to_pylist") else records  # such as Arrow's array of structs
+            rows = arrow_values(records) if hasattr(records, "to_pylist") else records  # such as Arrow's array of structs
             body = b"\n".join(row if isinstance(row, bytes) else encode_record(row) for row in rows)
             return await self._ingest(stream, body, key) if body else Sent(0, 0)
         total, divided = Sent(0, 0), False
@@ -148,6 +148,7 @@ class BaseClient(ProcessLocal):
         return await self._post("/sql?params=spread", body, {"Content-Type": "application/json"}, idempotent)
 
     async def _post(self, path: str, body: bytes, headers: Mapping[str, str], idempotent: bool) -> Any:
+        self._reset_if_forked()
         response = await self._transport.post(path, body, headers, idempotent)
         with self._lock:
             self._tick = max(self._tick, response.get("tick", 0))

@@ -1,8 +1,14 @@
 """State that a forked process must not share with its parent."""
 
+import codecs
 import os
+import threading
 import weakref
 from abc import ABC, abstractmethod
+
+# The first connection would import this codec, perhaps in a producer's thread. A process that is forked meanwhile inherits half of the module, and
+# can never connect.
+codecs.lookup("idna")
 
 
 class ProcessLocal(ABC):
@@ -10,7 +16,16 @@ class ProcessLocal(ABC):
 
     def __init__(self) -> None:
         self._reset()
+        self._pid = os.getpid()
         _objects.add(self)
+
+    def _reset_if_forked(self) -> None:
+        """A server written in C, such as uWSGI, may fork without running Python's hooks, so objects also call this before they use their state."""
+        if self._pid != (pid := os.getpid()):
+            with _resetting.setdefault(pid, threading.RLock()):
+                if self._pid != pid:
+                    self._reset()
+                    self._pid = pid
 
     @abstractmethod
     def _reset(self) -> None:
@@ -18,11 +33,12 @@ class ProcessLocal(ABC):
 
 
 _objects: weakref.WeakSet[ProcessLocal] = weakref.WeakSet()
+_resetting: dict[int, threading.RLock] = {}  # for this process and its ancestors
 
 
 def _reset_all() -> None:
     for inherited in list(_objects):
-        inherited._reset()
+        inherited._reset_if_forked()
 
 
 if hasattr(os, "register_at_fork"):

@@ -34,7 +34,8 @@ def batches_of(frame: Any) -> Iterator[Batch] | None:
         if named := [name for name in frame.index.names if name is not None and name not in frame.columns]:
             frame = frame.reset_index(named)
         # Only pandas uses NaN for a missing value. The others have nulls, and their NaN is treated like that of a record.
-        return _batches(list(frame.columns), ([c.tolist() for _, c in part.items()] for part in _parts(frame.iloc, len(frame))), None)
+        slices = ([_pandas_values(c) for _, c in part.items()] for part in _parts(frame.iloc, len(frame)))
+        return _batches(list(frame.columns), slices, None)
     if _is(frame, "polars", "DataFrame"):
         return _batches(frame.columns, ([c.to_list() for c in part] for part in _parts(frame, len(frame))), math.nan)
     if _is(frame, "pyarrow", "RecordBatchReader"):
@@ -52,8 +53,32 @@ def _parts(rows: Any, count: int) -> Iterator[Any]:
     return (rows[start : start + _SLICE_ROWS] for start in range(0, count, _SLICE_ROWS))
 
 
+def arrow_values(array: Any) -> list[Any]:
+    """Returns the values of an Arrow array. A map at any depth becomes a dict, where pyarrow's default is a list of pairs."""
+    if not _has_map(getattr(array, "type", None)):
+        return list(array.to_pylist())
+    if int(sys.modules["pyarrow"].__version__.split(".")[0]) < 20:
+        raise TypeError("sending an Arrow map needs pyarrow 20 or later")
+    try:
+        return list(array.to_pylist(maps_as_pydicts="strict"))
+    except KeyError as cause:
+        raise ValueError(f"a JSON object cannot hold a map with a duplicate key: {cause}") from None
+
+
+def _has_map(kind: Any) -> bool:
+    if inner := getattr(kind, "storage_type", None) or getattr(kind, "value_type", None):
+        return _has_map(inner)
+    return _is(kind, "pyarrow", "MapType") or any(_has_map(kind.field(i).type) for i in range(getattr(kind, "num_fields", 0)))
+
+
+def _pandas_values(series: Any) -> list[Any]:
+    if _has_map(getattr(series.dtype, "pyarrow_dtype", None)):
+        return arrow_values(sys.modules["pyarrow"].array(series))
+    return list(series.tolist())
+
+
 def _arrow_slices(table: Any) -> Iterator[_Slice]:
-    return ([column.to_pylist() for column in part.columns] for part in _parts(table, len(table)))
+    return ([arrow_values(column) for column in part.columns] for part in _parts(table, len(table)))
 
 
 def _batches(names: list[object], slices: Iterator[_Slice], nan: object) -> Iterator[Batch]:

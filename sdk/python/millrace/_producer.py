@@ -10,7 +10,7 @@ from ._fork import ProcessLocal
 from ._transport import log
 from ._values import encode_record
 
-_BATCH_BYTES, _BATCH_RECORDS = 1 << 20, 10_000
+_BATCH_BYTES, _BATCH_RECORDS = 1 << 20, 10_000  # by default, nginx refuses a larger body
 
 
 class _Backlog:
@@ -30,13 +30,16 @@ class _Backlog:
 
     def add(self, line: bytes) -> None:
         self._batch.append(line)
-        self._bytes += len(line)
+        self._bytes += len(line) + 1
         self.accepted += 1
 
     def advance(self, stored: list[bytes]) -> list[bytes]:
         """Counts a batch as stored, and returns the next one."""
         self.stored += len(stored)
-        batch, self._batch, self._bytes = self._batch, [], 0
+        batch, self._batch = self._batch, []
+        if self._bytes > _BATCH_BYTES and len(batch) > 1:  # there was room before the last record
+            self._batch.append(batch.pop())
+        self._bytes = sum(len(line) + 1 for line in self._batch)
         return batch
 
     def reached(self, condition: Callable[[], bool]) -> bool:
@@ -69,6 +72,7 @@ class Producer(ProcessLocal):
     def send(self, record: Mapping[str, object]) -> None:
         """Queues a record. It waits while the next batch is full."""
         line = encode_record(record)
+        self._reset_if_forked()
         with self._changed:
             self._await(self._backlog.has_room)
             if self._backlog.idle():  # the interpreter's exit waits for this thread, and so for the queued records
@@ -77,6 +81,7 @@ class Producer(ProcessLocal):
 
     def flush(self) -> None:
         """Waits until the records that were queued so far are durable."""
+        self._reset_if_forked()
         with self._changed:
             wanted = self._backlog.accepted
             self._await(lambda: self._backlog.stored >= wanted)
@@ -123,6 +128,7 @@ class AsyncProducer(ProcessLocal):
     async def send(self, record: Mapping[str, object]) -> None:
         """Queues a record. It waits while the next batch is full. If the call is canceled, the record was not queued."""
         line = encode_record(record)
+        self._reset_if_forked()
         await self._await(self._backlog.has_room)
         if self._backlog.idle():
             self._sender = asyncio.create_task(self._run(), name="millrace-producer")  # the loop keeps only a weak reference
@@ -131,6 +137,7 @@ class AsyncProducer(ProcessLocal):
 
     async def flush(self) -> None:
         """Waits until the records that were queued so far are durable. Canceling the call does not stop their delivery."""
+        self._reset_if_forked()
         wanted = self._backlog.accepted
         await self._await(lambda: self._backlog.stored >= wanted)
 

@@ -103,7 +103,7 @@ class Transport(ProcessLocal):
         super().__init__()
 
     def _reset(self) -> None:
-        self._lock, self._pid = threading.RLock(), os.getpid()
+        self._lock = threading.RLock()
         self.close()
 
     def close(self) -> None:
@@ -189,8 +189,7 @@ class Transport(ProcessLocal):
         return connection
 
     def _acquire(self) -> tuple[int, Connection | None]:
-        if self._pid != os.getpid():  # a server written in C, such as uWSGI, may fork without running the hooks
-            self._reset()
+        self._reset_if_forked()
         with self._lock:
             return self._node, self._idle.pop() if self._idle else None
 

@@ -61,7 +61,7 @@ def plain(value: object, nan: object = "NaN") -> object:
         case None | str() | int() | float():
             return value
         case Mapping():
-            return {key: plain(member, nan) for key, member in value.items()}
+            return {key if isinstance(key, str) else plain(key): plain(member, nan) for key, member in value.items()}
         case list() | tuple():
             return [plain(element, nan) for element in value]
         case _ if (pandas := sys.modules.get("pandas")) and (value is pandas.NA or value is pandas.NaT):

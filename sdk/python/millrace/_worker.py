@@ -92,6 +92,10 @@ class _BaseWorker(ABC):
     def _extending(self, receipt: str, lock_seconds: float) -> ExitStack:
         """Runs _extend concurrently, until the returned stack is closed."""
 
+    @abstractmethod
+    def _canceled(self) -> bool:
+        """Reports whether run was canceled. A handler can also raise CancelledError by itself, for example if it awaits a canceled task."""
+
     def stop(self) -> None:
         """Makes run return. It does not wait."""
         self._stopped.set()
@@ -104,7 +108,7 @@ class _BaseWorker(ABC):
 
     async def _loop(self) -> None:
         try:
-            while not self._stopped.is_set():
+            while not (self._stopped.is_set() or self._canceled()):  # a handler may have suppressed the cancellation
                 lock_seconds = self._lock_seconds
                 try:
                     for row in await self._receive():
@@ -146,17 +150,17 @@ class _BaseWorker(ABC):
                 statements = await self._call(Job(row, attempt, **details)) or []
                 # After a commit, the receipt is stale, so a repetition changes nothing.
                 await self._commit([("ACKNOWLEDGE $1", [receipt]), *statements])
-            except asyncio.CancelledError:
-                with suppress(Error, TimeoutError):  # the job is then delivered again when its lock expires
-                    async with asyncio.timeout(_RELEASE_SECONDS):
-                        await self._give_back(receipt)
-                raise
             except Postpone as request:
                 if not await self._give_back(receipt, request.seconds):
                     await self._execute("RELEASE $1 DELAY $2", receipt, f"{request.seconds:f} seconds")
             except Reject as error:
                 await self._execute("REJECT $1 REASON $2", receipt, _reason(error))
-            except Exception as error:
+            except (Exception, asyncio.CancelledError, BaseExceptionGroup) as error:
+                if self._canceled():
+                    with suppress(Error, TimeoutError):  # the job is then delivered again when its lock expires
+                        async with asyncio.timeout(_RELEASE_SECONDS):
+                            await self._give_back(receipt)
+                    raise
                 if isinstance(error, Error) and error.reason == "STALE_RECEIPT":
                     raise
                 log.exception("attempt %d of a job of queue %s has failed", attempt, self._queue)
@@ -216,6 +220,9 @@ class Worker(_BaseWorker):
     async def _call(self, job: Job) -> Iterable[Statement] | None:
         return self._handle(job)
 
+    def _canceled(self) -> bool:
+        return False
+
     def _extending(self, receipt: str, lock_seconds: float) -> ExitStack:
         done, stack = threading.Event(), ExitStack()
 
@@ -261,7 +268,12 @@ class AsyncWorker(_BaseWorker):
 
     async def _call(self, job: Job) -> Iterable[Statement] | None:
         outcome = self._handle(job)  # a plain function has done its work by now, and failing would repeat the job
-        return await outcome if inspect.isawaitable(outcome) else outcome
+        # In a task of its own, a handler that cancels the current task does not cancel the worker.
+        return await asyncio.ensure_future(outcome) if inspect.isawaitable(outcome) else outcome
+
+    def _canceled(self) -> bool:
+        task = asyncio.current_task()
+        return bool(task and task.cancelling())
 
     def _extending(self, receipt: str, lock_seconds: float) -> ExitStack:
         stack = ExitStack()
@@ -270,5 +282,5 @@ class AsyncWorker(_BaseWorker):
         return stack
 
 
-def _reason(error: Exception) -> str:
+def _reason(error: BaseException) -> str:
     return repr(error)[:500]

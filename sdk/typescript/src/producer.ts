@@ -3,12 +3,13 @@
 import type { Client } from "./client.js";
 import { encode, type Input } from "./values.js";
 
-const batchCharacters = 1 << 20;
+const batchBytes = 1 << 20; // by default, nginx refuses a larger body
 const batchRecords = 10_000;
+const utf8 = new TextEncoder();
 
 interface Batch {
   lines: string[];
-  characters: number;
+  bytes: number;
 }
 
 /**
@@ -30,12 +31,15 @@ export class Producer<R, N extends keyof R & string> {
   async send(record: Input<R[N]>): Promise<void> {
     if (this.#failed) return this.flush();
     const line = encode(record);
-    const batch = (this.#open ??= this.#begin());
-    batch.characters += line.length;
-    if (batch.lines.push(line) >= batchRecords || batch.characters >= batchCharacters) {
+    const bytes = (/[\u0080-\uffff]/.test(line) ? utf8.encode(line) : line).length + 1;
+    const overflows = this.#open !== undefined && this.#open.bytes + bytes > batchBytes;
+    const beforeOpen = this.#previous;
+    if (!this.#open || overflows) this.#open = this.#begin();
+    this.#open.bytes += bytes;
+    if (this.#open.lines.push(line) >= batchRecords || this.#open.bytes >= batchBytes) {
       this.#open = undefined;
       await this.#previous;
-    }
+    } else if (overflows) await beforeOpen;
   }
 
   /** Waits until the records that were queued so far are durable. */
@@ -44,7 +48,7 @@ export class Producer<R, N extends keyof R & string> {
   }
 
   #begin(): Batch {
-    const batch: Batch = { lines: [], characters: 0 };
+    const batch: Batch = { lines: [], bytes: 0 };
     this.#previous = this.#last;
     this.#last = this.#previous.then(() => {
       if (this.#open === batch) this.#open = undefined;

@@ -1,6 +1,6 @@
 // HTTP requests to the nodes, with failover and retries.
 
-import { trusting, type Fetch, type Init } from "./tls.js";
+import { fetchTimeout, inNode, nodeFetch, type Fetch, type Init } from "./node.js";
 
 export interface Options {
   user?: string;
@@ -24,6 +24,7 @@ const connectionLost = "08006";
 const untrusted = "UNTRUSTED_CERTIFICATE";
 // The codes with which Node.js reports a failed verification.
 const certificateCodes = /CERT|^UNABLE_TO_VERIFY_LEAF_SIGNATURE$|^INVALID_(CA|PURPOSE)$|^PATH_LENGTH_EXCEEDED$|^HOSTNAME_MISMATCH$/;
+const maxTimeout = 2 ** 31 - 1; // a longer timer would expire at once
 const maxRetryFor = 1_800_000; // the cluster keeps an idempotency key for twice as long
 
 /** A failed request. code is the SQLSTATE, and response is the node's JSON. After a temporary error, a change may have taken effect. */
@@ -78,7 +79,8 @@ export class Transport {
     }
     if ((options.retryFor ?? 0) > maxRetryFor) throw new RangeError("retryFor cannot exceed 30 minutes");
     if (options.caFile && urls.some((url) => url.startsWith("http:"))) throw new TypeError("caFile needs URLs that begin with https://");
-    this.#fetch = options.caFile ? trusting(options.caFile) : (url, init) => fetch(url, init);
+    const outlastsFetch = inNode() && (options.timeout ?? 0) > fetchTimeout;
+    this.#fetch = options.caFile || outlastsFetch ? nodeFetch(options.caFile) : (url, init) => fetch(url, init);
     this.warn = options.onWarning ?? ((message) => console.warn("millrace:", message));
   }
 
@@ -86,8 +88,9 @@ export class Transport {
     const { timeout = 60_000, retryFor = 120_000 } = this.options;
     for (let attempt = 0, deadline = Date.now() + retryFor; ; attempt++) {
       const [headers, node] = [await this.headers(own), this.node];
+      const signal = AbortSignal.timeout(Math.min(Math.ceil(timeout), maxTimeout));
       try {
-        return await (await this.request(node, path, { method: "POST", body, headers, signal: AbortSignal.timeout(timeout) })).json();
+        return await (await this.request(node, path, { method: "POST", body, headers, signal })).json();
       } catch (cause) {
         const error = this.failed(node, cause);
         if (!(error.repeatable || (idempotent && error.temporary)) || Date.now() >= deadline) throw error;

@@ -42,6 +42,8 @@ export function encode(value: unknown): string {
     const original = this[key]; // before toJSON, which makes an object of a Buffer and null of an invalid Date
     if (original instanceof Uint8Array) return "\\x" + hex(original);
     if (original instanceof Date) return original.toISOString();
+    if (original instanceof Map) return Object.fromEntries(original); // JSON.stringify would make {} of these two
+    if (original instanceof Set) return [...original];
     if (typeof original === "bigint") return Number.isSafeInteger(Number(original)) ? Number(original) : String(original);
     return typeof original === "number" && !Number.isFinite(original) ? String(original) : converted;
   });

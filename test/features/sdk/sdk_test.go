@@ -8,6 +8,8 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -83,6 +85,21 @@ func (w workspace) runWithTLS(t *testing.T, script string) {
 	w.run(t, script, "https://"+n.HTTP, other.URL)
 }
 
+// runWithProxy runs a script with the URL of a new node, and that of a proxy which refuses a body above 1 MiB, as nginx does by default.
+func (w workspace) runWithProxy(t *testing.T, script string) {
+	node := &url.URL{Scheme: "http", Host: process.Start(t).HTTP}
+	forward := httputil.NewSingleHostReverseProxy(node)
+	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.ContentLength > 1<<20 {
+			w.WriteHeader(http.StatusRequestEntityTooLarge)
+			return
+		}
+		forward.ServeHTTP(w, r)
+	}))
+	defer proxy.Close()
+	w.run(t, script, node.String(), proxy.URL)
+}
+
 func TestSystemPython(t *testing.T) {
 	w := newWorkspace(t, "python")
 	w.run(t, `ruff check *.py; (cd library; ruff check; ruff format --check; mypy millrace)
@@ -101,6 +118,7 @@ func TestSystemPython(t *testing.T) {
 	t.Run("frames", func(t *testing.T) {
 		w.run(t, `PYTHONPATH=site timeout 300 python frames.py "$1"`, "http://"+process.Start(t).HTTP)
 	})
+	t.Run("edges", func(t *testing.T) { w.runWithProxy(t, `PYTHONPATH=site timeout 300 python edges.py "$@"`) })
 	t.Run("responses", func(t *testing.T) {
 		w.run(t, `PYTHONPATH=site timeout 300 python responses.py "$1"`, fmt.Sprint(systems.Seed(t)))
 	})
@@ -126,6 +144,7 @@ func TestSystemTypeScript(t *testing.T) {
 	t.Run("TLS", func(t *testing.T) {
 		w.runWithTLS(t, `esbuild certificates.ts --outdir=.; timeout 300 node certificates.js "$@"`)
 	})
+	t.Run("edges", func(t *testing.T) { w.runWithProxy(t, `esbuild edges.ts --outdir=.; timeout 300 node edges.js "$@"`) })
 	t.Run("Chromium", func(t *testing.T) {
 		w.run(t, `esbuild page.ts --bundle --format=esm --outfile=page.js; echo '<main></main><script type="module" src="page.js"></script>' > index.html`)
 		mux := http.NewServeMux()

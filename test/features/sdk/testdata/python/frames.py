@@ -2,6 +2,7 @@
 
 import asyncio
 import sys
+from datetime import date
 from decimal import Decimal
 
 import pandas
@@ -37,6 +38,25 @@ for i, records in enumerate(kinds):
     assert db.send(f"frame{i}", records) == Sent(3, 0), i
     assert db.query(f"SELECT * FROM frame{i} ORDER BY id").rows == db.query("SELECT * FROM literals ORDER BY id").rows, i
 assert db.send("frame0", frame[:0]) == Sent(0, 0)
+
+# Maps become objects at any depth, and lists of pairs stay arrays.
+counts = pyarrow.map_(pyarrow.string(), pyarrow.int64())
+maps = pyarrow.table({
+    "plain": pyarrow.array([[("a", 1)], [], None], counts),
+    "nested": pyarrow.array([[{"m": [("b", 2)], "pairs": [["c", "d"]]}], None, []], pyarrow.list_(pyarrow.struct({"m": counts, "pairs": pyarrow.list_(pyarrow.list_(pyarrow.string()))}))),
+    "dated": pyarrow.array([[(date(2026, 1, 2), [("e", None)])], None, None], pyarrow.map_(pyarrow.date32(), counts)),
+})
+for i, records in enumerate((maps, maps.to_reader(2), maps.to_struct_array(), maps.to_pandas(types_mapper=pandas.ArrowDtype))):
+    db.execute(f"CREATE STREAM maps{i} (plain JSONB, nested JSONB, dated JSONB) WITH (partitions = 1)")
+    db.send(f"maps{i}", records)
+    assert [list(row.values()) for row in db.query(f"SELECT * FROM maps{i} ORDER BY _offset")] == [
+        [{"a": 1}, [{"m": {"b": 2}, "pairs": [["c", "d"]]}], {"2026-01-02": {"e": None}}], [{}, None, None], [None, [], None],
+    ], i
+try:
+    db.send("maps0", pyarrow.table({"plain": pyarrow.array([[("a", 1), ("a", 2)]], counts)}))
+    raise AssertionError("a value of a duplicate key was dropped")
+except ValueError as error:
+    assert "duplicate key" in str(error), error
 
 totals = db.query("SELECT sum(id) AS total FROM literals WHERE id < 4 GROUP BY name")
 assert totals.to_pandas(coerce_float=True).describe()["total"]["mean"] == 2.5 and isinstance(totals.to_pandas()["total"][0], Decimal)

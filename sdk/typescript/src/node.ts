@@ -1,4 +1,4 @@
-// HTTPS with a private CA. The fetch of Node.js has no option for one.
+// Requests through the HTTP modules of Node.js, for what its fetch has no option: a private CA, and a long timeout.
 
 /** The part of fetch's options that the client uses. */
 export interface Init {
@@ -25,35 +25,56 @@ interface Outgoing extends Emitter {
   destroy(error: unknown): void;
 }
 
-interface Builtins {
-  fs: { readFileSync(path: string | URL, encoding: "utf8"): string };
-  https: { Agent: new (options: object) => object; request(url: string, options: object): Outgoing };
+interface Protocol {
+  Agent: new (options: object) => object;
+  request(url: string, options: object): Outgoing;
 }
 
+interface Builtins {
+  fs: { readFileSync(path: string | URL, encoding: "utf8"): string };
+  http: Protocol;
+  https: Protocol;
+}
+
+/** The fetch of Node.js waits at most so many milliseconds for a response, whatever its signal allows. */
+export const fetchTimeout = 300_000;
 const connectTimeout = 10_000; // as in fetch
 const idleTimeout = 4000; // as in fetch
 
-/** Unlike an import, this is invisible to bundlers for browsers. */
+// Unlike an import, this is invisible to bundlers for browsers.
+const runtime = globalThis as { process?: { versions?: { node?: string }; getBuiltinModule?<N extends keyof Builtins>(name: N): Builtins[N] } };
+
+export function inNode(): boolean {
+  return runtime.process?.versions?.node !== undefined;
+}
+
 function builtin<N extends keyof Builtins>(name: N): Builtins[N] {
-  const module = (globalThis as { process?: { getBuiltinModule?(name: N): Builtins[N] } }).process?.getBuiltinModule?.(name);
-  if (!module) throw new TypeError("caFile needs Node.js 20.16, 22.3 or later; a browser uses its own list of trusted CAs");
+  const module = runtime.process?.getBuiltinModule?.(name);
+  if (!module) throw new TypeError("caFile and a timeout above five minutes need Node.js 20.16, 22.3 or later; a browser uses its own list of trusted CAs");
   return module;
 }
 
-/** Returns a fetch that trusts only the certificates in a PEM file. Like fetch, it reports a failure of the network as the cause of a TypeError. */
-export function trusting(caFile: string | URL): Fetch {
-  const [https, ca] = [builtin("https"), builtin("fs").readFileSync(caFile, "utf8")];
-  if (!/-----BEGIN (TRUSTED )?CERTIFICATE-----/.test(ca)) throw new TypeError(`caFile ${caFile} has no PEM certificate`);
-  const agent = new https.Agent({ ca, keepAlive: true, maxFreeSockets: 16, timeout: idleTimeout });
+/**
+ * Returns a fetch that waits as long as its signal allows. With a PEM file, it trusts only the certificates in it.
+ * Like fetch, it reports a failure of the network as the cause of a TypeError.
+ */
+export function nodeFetch(caFile?: string | URL): Fetch {
+  const ca = caFile ? builtin("fs").readFileSync(caFile, "utf8") : undefined;
+  if (caFile && !/-----BEGIN (TRUSTED )?CERTIFICATE-----/.test(ca ?? "")) throw new TypeError(`caFile ${caFile} has no PEM certificate`);
+  const [plain, secure] = [builtin("http"), builtin("https")].map((protocol) => {
+    return { protocol, agent: new protocol.Agent({ ca, keepAlive: true, maxFreeSockets: 16, timeout: idleTimeout }) };
+  });
   return async (url, { method, body, headers, signal }) => {
+    const tls = url.startsWith("https:");
+    const { protocol, agent } = tls ? secure : plain;
     const fail = (cause: unknown): never => {
       throw signal.aborted ? signal.reason : new TypeError("fetch failed", { cause });
     };
     const response = await new Promise<Incoming>((resolve, reject) => {
       const fields: Record<string, string> = {};
       headers.forEach((value, name) => (fields[name] = value));
-      const request = https.request(url, { method, headers: fields, agent, signal });
-      limitConnecting(request);
+      const request = protocol.request(url, { method, headers: fields, agent, signal });
+      limitConnecting(request, tls ? "secureConnect" : "connect");
       request.on("response", resolve);
       request.on("error", reject);
       request.end(body);
@@ -69,11 +90,11 @@ export function trusting(caFile: string | URL): Fetch {
 }
 
 /** Fails a request whose node does not complete the handshake, with the code by which fetch reports that nothing was sent. */
-function limitConnecting(request: Outgoing): void {
+function limitConnecting(request: Outgoing, connected: string): void {
   request.on("socket", (socket: Emitter) => {
     if (request.reusedSocket) return;
     const expire = (): void => request.destroy(Object.assign(new Error("connecting has timed out"), { code: "UND_ERR_CONNECT_TIMEOUT" }));
     const timer = setTimeout(expire, connectTimeout);
-    for (const event of ["secureConnect", "close"]) socket.on(event, () => clearTimeout(timer));
+    for (const event of [connected, "close"]) socket.on(event, () => clearTimeout(timer));
   });
 }
