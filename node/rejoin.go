@@ -6,6 +6,7 @@ import (
 
 	"github.com/millrace/millrace/coordinator"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/storage"
 )
 
 // mustRejoin reports whether the node stopped because it bootstrapped a cluster although another cluster has it as a member.
@@ -21,7 +22,7 @@ func (n *Node) prepareRejoin(cfg *Config) error {
 		return nil
 	}
 	n.log.Warn("this node's data directory was empty, but an existing cluster has a member at this address; joining that cluster", "dir", cfg.DataDir, "join", join)
-	if err := errors.Join(n.stores.fs.RemoveAll(n.stores.stateDir()), n.stores.fs.RemoveAll(filepath.Join(cfg.DataDir, "log"))); err != nil {
+	if err := errors.Join(storage.Empty(n.stores.fs, n.stores.stateDir()), storage.Empty(n.stores.fs, filepath.Join(cfg.DataDir, "log"))); err != nil {
 		return fault.Wrap(fault.Unavailable, err, "cannot empty the data directory %s", cfg.DataDir)
 	}
 	cfg.Join = []string{join}

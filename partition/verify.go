@@ -30,7 +30,7 @@ func unpaced(ctx context.Context, _ int) error { return ctx.Err() }
 // the last such file.
 func (rp *Repairer) verifyBatches(hd *hosted, at *logformat.Locator, to ids.Offset, fileEnd *ids.Offset) (f *finding, read int, err error) {
 	l, _ := hd.Log(at.Stream)
-	snapshot := rp.store.Snapshot()
+	snapshot := rp.store.Snapshot().FromDisk()
 	defer snapshot.Close()
 	if at.Next = max(at.Next, l.Local); at.Next >= min(to, l.Next) {
 		at.Next = to
@@ -80,8 +80,10 @@ func verifyStub(snapshot *storage.Snapshot, head *logformat.Header, stub []byte)
 
 // verifyFile verifies the first column file of a stream that ends above an offset. It returns the file's end, or 0 if there is none.
 func (rp *Repairer) verifyFile(hd *hosted, stream ids.StreamID, after ids.Offset) (f *finding, end ids.Offset, read int, err error) {
+	snapshot := rp.store.Snapshot().FromDisk()
+	defer snapshot.Close()
 	var r columnscan.Range
-	end, err = logformat.NextColumnFile(rp.store, hd.ID(), stream, after, func(file io.ReaderAt, size int64) (err error) {
+	end, err = logformat.NextColumnFile(snapshot, hd.ID(), stream, after, func(file io.ReaderAt, size int64) (err error) {
 		read = int(size)
 		r, err = columnscan.RangeOf(file, size)
 		return cmp.Or(err, sealing.Verify(file, size))

@@ -183,7 +183,7 @@ func (d *disk) createFrozen(name string, category vfs.DiskWriteCategory) (vfs.Fi
 }
 
 func (d *disk) ReuseForWrite(oldname, newname string, category vfs.DiskWriteCategory) (vfs.File, error) {
-	if d.purging.Load() {
+	if _, damaged := d.redundant.damagedWALs.Load(oldname); damaged || d.purging.Load() {
 		if err := d.Remove(oldname); !oserror.IsNotExist(err) {
 			d.freeze(err)
 		}

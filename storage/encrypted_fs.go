@@ -159,6 +159,9 @@ func (fs *encryptedFS) saltOf(f vfs.File) (salt []byte, valid bool, err error) {
 
 func (f *encryptedFile) readHeader() error {
 	salt, valid, err := f.fs.saltOf(f.File)
+	if unreadable(err) {
+		return corrupted("the encryption header of %s is damaged: %v", f.name, err)
+	}
 	if f.cipher = f.fs.key.Cipher("file", salt); err != nil || valid {
 		return err
 	}

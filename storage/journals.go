@@ -53,10 +53,10 @@ func openJournals(fs *redundantFS, dir string) (*journals, error) {
 		j.newest = max(j.newest, walNumber(name))
 	}
 	b, err := readFile(fs, fs.PathJoin(dir, journalFile), journalLines)
-	if err != nil && !oserror.IsNotExist(err) {
+	if err != nil && !oserror.IsNotExist(err) && !unreadable(err) {
 		return nil, err
 	}
-	if !j.parse(string(b)) {
+	if unreadable(err) || !j.parse(string(b)) {
 		j.names, j.closed = present, ""
 		fs.report(journalFile, damage.Repaired, corrupted("%s is damaged", fs.path(journalFile)))
 		return j, j.write(false)

@@ -43,7 +43,7 @@ func (r *redundantFS) noteManifest(name string, size int64) error {
 
 func (r *redundantFS) readTables() (manifest string, size int64, err error) {
 	b, err := readFile(r.FS, r.path(tablesFile), maxLine)
-	if err != nil {
+	if err != nil && !unreadable(err) { // an unreadable file fails the comparison
 		return "", 0, err
 	}
 	_, _ = fmt.Sscanf(string(b), "%s %d", &manifest, &size) // the comparison detects a failure

@@ -27,7 +27,7 @@ var (
 // whose format this release knows.
 func (r *redundantFS) repairFormat(format int) error {
 	line, err := readLine(r.FS, r.path(formatFile))
-	if err != nil && !oserror.IsNotExist(err) {
+	if err != nil && !oserror.IsNotExist(err) && !unreadable(err) {
 		return err
 	}
 	if m := formatPattern.FindStringSubmatch(line); m != nil && m[1] == r.kind && !r.isFlippedVersion(m[2]) {

@@ -174,12 +174,16 @@ func (r *redundantFS) restore(name string) error {
 	r.repairs.Lock()
 	defer r.repairs.Unlock()
 	p := patch{r: r, name: name}
-	err := r.compare(name, func(f frame, same bool) error {
+	write := func(f frame, same bool) error {
 		if !same {
 			p.write(f.data, f.offset)
 		}
 		return nil
-	})
+	}
+	err := r.compare(name, write)
+	if err == nil && p.cleared { // a cleared page may have had earlier frames, which were still read from the page cache
+		err = r.compare(name, write)
+	}
 	return cmp.Or(err, p.finish())
 }
 

@@ -43,12 +43,25 @@ func (o *overlayFS) change(name string) string {
 }
 
 func (o *overlayFS) copyToMemory(name string) error {
-	if fs, _ := o.locate(name); fs != o.mem {
-		if err := vfs.CopyAcrossFS(o.FS, name, o.mem, o.PathBase(name)); !oserror.IsNotExist(err) {
-			return err
-		}
+	if fs, _ := o.locate(name); fs == o.mem {
+		return nil
 	}
-	return nil
+	f, err := o.FS.Open(name)
+	if oserror.IsNotExist(err) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	defer f.Close()
+	info, err := f.Stat()
+	if err != nil {
+		return err
+	}
+	content := make([]byte, info.Size())
+	if _, err := readAround(f, content, 0); err != nil { // the copy is made for a repair of just such pages
+		return err
+	}
+	return writeFile(o.mem, o.PathBase(name), content)
 }
 
 func (o *overlayFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {

@@ -96,9 +96,42 @@ func (v *values) trimCache(writes []largeWrite, price pagePrice) {
 	old := append(v.replicas.trim(), v.led.trim()...)
 	v.mu.Unlock()
 	for _, p := range old {
-		if r, err := v.acquire(p.file); err == nil { // else it has been removed
-			dropCached(r, p.from, p.to-p.from)
-			v.release(r)
+		v.uncache(p)
+	}
+}
+
+// evictBytes is the unit in which values are evicted for their verification. Linux caches a file in aligned pieces up to this size, and keeps a
+// piece that is only partly within the range.
+const evictBytes = 2 << 20
+
+// evictions are the pieces of value files that one snapshot has evicted.
+type evictions map[place]bool
+
+// FromDisk makes the snapshot's iterators read value files from the disk, because the caches would hide damage. It returns the snapshot, which
+// only one goroutine may then use, and only for some megabytes.
+func (n *Snapshot) FromDisk() *Snapshot {
+	n.evicted = evictions{}
+	return n
+}
+
+// evict removes a value from the caches. It does nothing if e is nil.
+func (e evictions) evict(v *values, p place) {
+	if e == nil {
+		return
+	}
+	header := v.d.headerSize() // the pieces are aligned in the file on the disk
+	for at := (p.offset+header)&^(evictBytes-1) - header; at < p.offset+int64(p.length); at += evictBytes {
+		if piece := (place{p.file, at, evictBytes}); !e[piece] {
+			e[piece] = true
+			v.decrypted.forget(p.file)
+			v.uncache(cachedPart{p.file, at, at + evictBytes})
 		}
+	}
+}
+
+func (v *values) uncache(p cachedPart) {
+	if r, err := v.acquire(p.file); err == nil { // else it has been removed, or its readers get the same error
+		dropCached(r.File, p.from, p.to-p.from)
+		v.release(r)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"io"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/cockroachdb/errors/oserror"
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -183,17 +184,20 @@ func (r *redundantFS) repairPages(name string) error {
 		return err
 	}
 	defer file.Close()
-	p, buf := patch{r: r, name: name}, make([]byte, pageBytes)
+	p, buf, lost := patch{r: r, name: name}, make([]byte, pageBytes), int64(-1)
 	for at := int64(0); at < s.size; at += pageBytes {
 		switch page, ok := s.readPage(file, buf, at); {
 		case ok:
 		case r.reconstruct(name, s, file, page, at):
 			p.write(page, at)
-		case err == nil:
-			err = r.beyondRepair(name, at)
+		case lost < 0:
+			lost = at
 		}
 	}
-	return cmp.Or(err, p.finish())
+	if err := p.finish(); lost < 0 {
+		return err
+	}
+	return r.beyondRepair(name, lost) // after finish, which reports its own pages as repaired
 }
 
 // beyondRepair reports a page that cannot be reconstructed.
@@ -242,6 +246,8 @@ type verifiedFile struct {
 	r    *redundantFS
 	name string
 	sums *pageSums
+
+	reconstructed atomic.Bool // a read has needed the parity
 }
 
 // pageBuffers hold at most verifyBytes each.
@@ -284,8 +290,10 @@ func (f *verifiedFile) readPages(pages []byte, offset int64) error {
 			return f.r.beyondRepair(f.name, at)
 		}
 	}
-	if reconstructed && f.r.d.failed() == nil {
-		_ = f.r.repairPages(f.name) // this read has its data, and the registry has the outcome
+	if reconstructed {
+		if f.reconstructed.Store(true); f.r.d.failed() == nil {
+			_ = f.r.repairPages(f.name) // this read has its data, and the registry has the outcome
+		}
 	}
 	return nil
 }

@@ -49,6 +49,8 @@ type Iter struct {
 	age uint64
 	buf *[]byte // holds a value that was read from a value file
 	err error
+
+	evicted evictions // see Snapshot.FromDisk
 }
 
 // First goes to the first key.
@@ -118,6 +120,7 @@ func (i *Iter) Value() []byte {
 		if i.buf == nil {
 			i.buf = valueBuffers.Get().(*[]byte)
 		}
+		i.evicted.evict(i.s.values, ref.place)
 		*i.buf = buffer.Resize(*i.buf, ref.size())
 		v, err = i.s.values.load(*i.buf, ref)
 	}
@@ -182,6 +185,8 @@ type Snapshot struct {
 	snap  *pebble.Snapshot
 	since *discard
 	age   uint64
+
+	evicted evictions // see FromDisk
 }
 
 // Snapshot returns the store as it is now. It waits for an ingestion in progress. On a closed store it returns one whose reads fail.
@@ -234,7 +239,11 @@ func (n *Snapshot) Iter(lo, hi []byte) (*Iter, error) {
 	}
 	n.s.values.ages.join(n.age)
 	it, err := n.newIter(&pebble.IterOptions{LowerBound: lo, UpperBound: hi})
-	return n.s.newIter(it, n.age, err)
+	i, err := n.s.newIter(it, n.age, err)
+	if err == nil {
+		i.evicted = n.evicted
+	}
+	return i, err
 }
 
 // Close releases the snapshot. Safe to call twice. The store's Close waits for it.

@@ -39,6 +39,10 @@ type redundantFS struct {
 	// repairs is held while a file or its sidecar is repaired. Removals wait for it, because a repair would recreate the file.
 	repairs sync.Mutex
 
+	// damagedWALs has the paths of the existing WALs in which a scrub has found damage. They are not reused, because a write to a part of an
+	// unreadable page would freeze the store.
+	damagedWALs sync.Map
+
 	tables struct {
 		sync.Mutex
 		line string // the content of tablesFile, if this process has written it
@@ -250,6 +254,7 @@ func (r *redundantFS) Remove(name string) error {
 	if err := r.removeSidecar(name); err != nil {
 		return err
 	}
+	r.damagedWALs.Delete(name)
 	r.damage.Update(r.location(name), damage.Removed)
 	return r.FS.Remove(name)
 }
@@ -262,44 +267,6 @@ func (r *redundantFS) Rename(oldname, newname string) error {
 		}
 	}
 	return r.FS.Rename(oldname, newname)
-}
-
-// patch overwrites the damaged parts of a file. It opens or creates the file at its first write.
-type patch struct {
-	r     *redundantFS
-	name  string
-	file  vfs.File
-	first int64 // the offset of the first write
-	bytes int
-	err   error
-}
-
-func (p *patch) write(data []byte, offset int64) {
-	p.err = cmp.Or(p.err, p.r.d.failed())
-	if p.bytes == 0 {
-		if p.first = offset; p.err == nil {
-			p.file, p.err = p.r.FS.OpenReadWrite(p.name, sidecarCategory)
-		}
-	}
-	if p.bytes += len(data); p.err == nil {
-		_, p.err = p.file.WriteAt(data, offset)
-	}
-}
-
-// finish makes the writes durable, and reports the damage.
-func (p *patch) finish() error {
-	if p.bytes == 0 {
-		return nil
-	}
-	if p.file != nil {
-		p.err = cmp.Or(p.err, p.file.Sync(), p.file.Close(), syncDir(p.r.FS, p.r.d.dir))
-	}
-	state := damage.Repaired
-	if p.err != nil {
-		state = damage.Repairing
-	}
-	p.r.report(p.name, state, corrupted("%d bytes of %s, starting at offset %d, failed verification", p.bytes, p.name, p.first))
-	return p.err
 }
 
 // replaceSidecar writes a sidecar that is missing or damaged. The caller holds repairs.

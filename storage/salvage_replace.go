@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"path/filepath"
 	"slices"
 	"strings"
 
@@ -57,6 +56,7 @@ func (v *Salvage) writeCopy(dir string, repair func(*Store) error) error {
 
 // CheckReplaced fails if a crash has interrupted Replace between its two renames, so that the log store in dir is missing.
 func CheckReplaced(fs vfs.FS, dir string) error {
+	dir = resolveLink(fs, dir)
 	_, missing := fs.Stat(dir)
 	if _, err := fs.Stat(dir + salvageCopySuffix); err == nil && oserror.IsNotExist(missing) {
 		return fault.New(fault.Conflict, "a salvage was interrupted at its last step; rename %s to %s", dir+salvageCopySuffix, dir)
@@ -88,14 +88,4 @@ func (s *Store) checkNoOriginal(context.Context) error {
 		return nil
 	}
 	return err
-}
-
-// resolveLink follows a symbolic link to a store on another disk.
-func resolveLink(fs vfs.FS, dir string) string {
-	if fs == vfs.Default {
-		if target, err := filepath.EvalSymlinks(dir); err == nil {
-			return target
-		}
-	}
-	return dir
 }

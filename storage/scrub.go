@@ -25,7 +25,7 @@ import (
 const scrubBytes = 1 << 20
 
 // Scrub reads the store's files and their sidecars from the disk, repairs them, and writes missing sidecars. It reports damage to Options.Damage,
-// and returns an error only if it could not finish. It does not read a log store's value files, whose checksums belong to the values' owners.
+// and returns an error only if it could not finish, or write a repair. It does not read a log store's value files, whose checksums belong to the values' owners.
 // In a state store, it leaves the data that it cannot repair to Examine. ctx must end before Close.
 func (s *Store) Scrub(ctx context.Context, pace damage.Pace) error {
 	return s.maintain(ctx, func(ctx context.Context) error {
@@ -41,7 +41,7 @@ func (s *Store) Scrub(ctx context.Context, pace damage.Pace) error {
 				return cmp.Or(s.Healthy(), ctx.Err(), classify(err, "scrub the %s store in %s", s.kind, s.dir))
 			}
 		}
-		return pace(ctx, c.unpaced)
+		return cmp.Or(pace(ctx, c.unpaced), c.unrepaired)
 	})
 }
 
@@ -52,6 +52,8 @@ type fileScrubber struct {
 	ctx     context.Context
 	pace    damage.Pace
 	unpaced int // bytes
+
+	unrepaired error // the first repair that the disk has refused; the other files are verified nevertheless
 }
 
 func (c *fileScrubber) count(bytes int) error {
@@ -144,6 +146,7 @@ func (c *fileScrubber) wals() error {
 		err := c.r.compare(name, func(f frame, same bool) error {
 			if !same && causes[name] == nil && c.mirrored()[name] != nil { // a closed WAL may have been reused
 				causes[name] = corrupted("the write-ahead log %s is damaged at offset %d", name, f.offset)
+				c.r.damagedWALs.Store(name, true)
 			}
 			return c.count(2 * len(f.data))
 		})
@@ -185,9 +188,15 @@ func (c *fileScrubber) table(name string) error {
 	}
 	defer f.Close()
 	want, err := c.computeSidecar(f, name) // these reads repair the file
-	if _, verified := f.(*verifiedFile); err == nil && !verified {
+	switch v, verified := f.(*verifiedFile); {
+	case err == nil && !verified:
 		err = verifyBlocks(c.s.disk.fs, name)
-	} else if fault.KindOf(err) == fault.Corrupted {
+	case err == nil && v.reconstructed.Load(): // a read also succeeds if its repair has failed
+		if err = c.r.repairPages(name); err != nil && fault.KindOf(err) != fault.Corrupted {
+			c.unrepaired = cmp.Or(c.unrepaired, err)
+			return nil
+		}
+	case fault.KindOf(err) == fault.Corrupted:
 		err = cmp.Or(c.r.repairPages(name), err) // the pages after the error
 	}
 	if err != nil {

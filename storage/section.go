@@ -17,6 +17,7 @@ func (i *Iter) Section(headLen int) (io.ReaderAt, int64, error) {
 		stored = stored[min(headLen, len(stored)):]
 		return bytes.NewReader(stored), int64(len(stored)), err
 	}
+	i.evicted.evict(i.s.values, ref.place)
 	return io.NewSectionReader(valueFileReader{i.s, ref.file}, ref.offset, int64(ref.length)), int64(ref.length), nil
 }
 

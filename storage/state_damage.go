@@ -310,6 +310,7 @@ func (c *fileScrubber) stateValues() error {
 	for _, name := range c.s.dataFiles() {
 		if number, ok := numberOf(name); ok {
 			c.uncache(c.r.path(name))
+			c.s.values.decrypted.forget(number)
 			if f, err := c.s.verifyValues(number, c.count); err != nil {
 				return err
 			} else if f.cause != nil {

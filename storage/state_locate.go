@@ -247,6 +247,7 @@ func (v *values) retireDamaged(number uint64) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if f := v.files[number]; f != nil {
+		f.damaged = true
 		v.retire(f)
 	}
 }

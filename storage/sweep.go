@@ -403,7 +403,7 @@ func (v *values) remove(f *valueFile, spare bool) error {
 	v.mu.Lock()
 	v.forget(f)
 	delete(v.files, f.number)
-	if spare = spare && f.end > v.size/2 && f.remade == 0 && len(v.spares) < v.enough && !v.d.purging.Load(); spare {
+	if spare = spare && !f.damaged && f.end > v.size/2 && f.remade == 0 && len(v.spares) < v.enough && !v.d.purging.Load(); spare {
 		v.spares = append(v.spares, f)
 	}
 	v.mu.Unlock()

@@ -158,6 +158,7 @@ type valueFile struct {
 	end     int64 // behind the last value
 	pending int   // values with a place and not yet committed or given up
 	full    bool  // takes no more
+	damaged bool  // is not reused, because a write to a part of an unreadable page would freeze the store
 	bytes   int64 // on the disk
 	live    int64 // of them in use, when that was counted last
 	first   int64 // all values before are garbage
@@ -436,6 +437,7 @@ func (v *values) read(dst []byte, p place) error {
 		return nil
 	}
 	if errors.Is(err, syscall.EIO) {
+		v.retireDamaged(p.file)
 		return corrupted("the value file %s is damaged at offset %d: %v", v.name(p.file), p.offset+int64(n), err)
 	}
 	if err == nil || errors.Is(err, io.EOF) {

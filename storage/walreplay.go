@@ -3,6 +3,7 @@ package storage
 import (
 	"bytes"
 	"cmp"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -50,25 +51,28 @@ func (w *walScan) scan(f vfs.File) error {
 	buf := make([]byte, walBlock)
 	for offset := int64(0); offset < info.Size() && !w.trailer; offset += walBlock {
 		block := buf[:min(walBlock, info.Size()-offset)]
-		if n, err := f.ReadAt(block, offset); unreadable(err) { // a crash does not make a sector unreadable, so this is a hole
-			clear(block[n:])
-			w.durable = max(w.durable, offset+walBlock)
-		} else if err != nil {
+		skipped, err := readAround(f, block, offset)
+		if err != nil {
 			return err
 		}
-		w.scanBlock(block, offset)
+		w.scanBlock(block, offset, skipped)
 	}
 	return nil
 }
 
-func (w *walScan) scanBlock(block []byte, offset int64) {
+// scanBlock scans a block, in which the pages at some positions were unreadable.
+func (w *walScan) scanBlock(block []byte, offset int64, skipped []int) {
 	for at, inStep := 0, !w.broken; at < len(block); {
 		c, ok := parseChunk(block[at:], w.number)
 		if !ok && inStep {
 			if w.trailer = !w.broken && w.partial == nil && isTrailer(block[at:], w.number); w.trailer {
 				return
 			}
-			if c, ok = correctChunk(block[at:], w.number); ok {
+			// A crash does not make a page unreadable, so one that interrupts the chunks is a hole. One after their end has no data.
+			next, _ := parseChunkHeader(block[at:], w.number)
+			if slices.ContainsFunc(skipped, func(page int) bool { return page < at+max(next.size(), shortHeader) && at < page+pageBytes }) {
+				w.durable = max(w.durable, offset+walBlock)
+			} else if c, ok = correctChunk(block[at:], w.number); ok {
 				w.corrected = append(w.corrected, offset+int64(at))
 			}
 		}
