@@ -8,7 +8,6 @@ import (
 	"maps"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -31,8 +30,8 @@ const (
 	transactionTime = 15 * time.Minute
 	// defaultBatchBytes is the limit for a topic whose max.message.bytes is unknown. batchOverhead is reserved for the headers of a batch and a record.
 	defaultBatchBytes, batchOverhead = 1_000_000, 512
-	// bufferedBytes bounds what waits to be sent.
-	bufferedBytes = 16 << 20
+	// maxBatchBytes bounds a batch, whatever the topic accepts.
+	maxBatchBytes = 16 << 20
 )
 
 // writer writes a view's changes to a topic. Each commit is one transaction, with a record in the progress topic that names its tick.
@@ -75,7 +74,13 @@ func (w *writer) startProducer(ctx context.Context) (err error) {
 	if err != nil {
 		limit = defaultBatchBytes
 	}
-	limit = min(max(limit, 2*batchOverhead), bufferedBytes)
+	limit = min(max(limit, 2*batchOverhead), maxBatchBytes)
+	w.producer, err = dial(w.Options, w.producerOptions(limit)...)
+	return err
+}
+
+// producerOptions configures the producer for batches of up to limit bytes.
+func (w *writer) producerOptions(limit int) []kgo.Opt {
 	w.recordBytes = limit - batchOverhead
 	batchBytes := func(topic string) int32 {
 		if topic == w.topic.name {
@@ -83,10 +88,11 @@ func (w *writer) startProducer(ctx context.Context) (err error) {
 		}
 		return defaultBatchBytes
 	}
-	w.producer, err = dial(w.Options, kgo.TransactionalID("millrace/"+w.ID), kgo.TransactionTimeout(transactionTime), kgo.MaxBufferedBytes(bufferedBytes),
+	return []kgo.Opt{
+		kgo.TransactionalID("millrace/" + w.ID), kgo.TransactionTimeout(transactionTime), kgo.ManualFlushing(), kgo.MaxBufferedRecords(roundRecords),
 		kgo.RecordPartitioner(partitioner{kgo.UniformBytesPartitioner(64<<10, true, true, nil), w.notes}), kgo.ProducerBatchMaxBytesFn(batchBytes),
-		kgo.ProducerLinger(5*time.Millisecond), kgo.UnknownTopicRetries(2), kgo.RecordRetries(30)) // a delivery timeout would count from the records' own time
-	return err
+		kgo.UnknownTopicRetries(2), kgo.RecordRetries(30), // a delivery timeout would count from the records' own time
+	}
 }
 
 // partitioner brings all that a progress topic has to its first partition, in case it was made with more: what a sink has noted has to be found again.
@@ -308,29 +314,13 @@ func (w *writer) commit(ctx context.Context, produce func(send func(*kgo.Record)
 	if err := w.producer.BeginTransaction(); err != nil {
 		return w.fenced(err)
 	}
-	ctx, cancel := context.WithCancelCause(ctx) // ends what waits to be sent with the first error
+	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	var mu sync.Mutex
-	var failed error
-	err := produce(func(r *kgo.Record) {
-		w.producer.Produce(ctx, r, func(_ *kgo.Record, err error) {
-			connect.Advanced(ctx)
-			mu.Lock()
-			defer mu.Unlock()
-			if err != nil && failed == nil {
-				failed = err
-				cancel(err)
-			}
-		})
-	})
-	if err == nil {
-		err = w.producer.Flush(ctx)
+	out := &rounds{ctx: ctx, fail: cancel, producer: w.producer, limit: w.recordBytes}
+	if err := produce(out.add); err != nil {
+		cancel(err)
 	}
-	mu.Lock()
-	if failed != nil {
-		err = failed
-	}
-	mu.Unlock()
+	err := out.finish()
 	if err == nil {
 		err = w.producer.EndTransaction(ctx, kgo.TryCommit)
 	} else {
