@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/miekg/dns"
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/labels"
 	"golang.org/x/sync/errgroup"
@@ -72,29 +73,37 @@ func (c *DNS) lookUp(ctx context.Context, name string) (targets []labels.Labels,
 		address := net.JoinHostPort(strings.TrimSuffix(host, "."), strconv.Itoa(int(port)))
 		targets = append(targets, labels.FromStrings(append(meta, addressLabel, address, "__meta_dns_name", name)...))
 	}
-	switch c.Type {
+	if network := map[string]string{"A": "ip4", "AAAA": "ip6"}[c.Type]; network != "" {
+		addresses, err := resolver.LookupIP(ctx, network, name)
+		for _, ip := range addresses {
+			add(ip.String(), c.Port)
+		}
+		return targets, err
+	}
+	// The resolver chooses the servers and the search domains. However, it omits a record whose target is not a host name, such as an IP address,
+	// and returns an error. The records therefore come from its last response.
+	last := &lastResponse{dial: c.Dial}
+	switch resolver.Dial = last.connect; c.Type {
 	case "SRV":
-		_, records, err := resolver.LookupSRV(ctx, "", "", name)
-		for _, r := range records {
-			add(r.Target, r.Port, "__meta_dns_srv_record_target", r.Target, "__meta_dns_srv_record_port", strconv.Itoa(int(r.Port)))
-		}
-		return targets, err
+		_, _, err = resolver.LookupSRV(ctx, "", "", name)
 	case "MX":
-		records, err := resolver.LookupMX(ctx, name)
-		for _, r := range records {
-			add(r.Host, c.Port, "__meta_dns_mx_record_target", r.Host)
-		}
-		return targets, err
+		_, err = resolver.LookupMX(ctx, name)
 	case "NS":
-		records, err := resolver.LookupNS(ctx, name)
-		for _, r := range records {
-			add(r.Host, c.Port, "__meta_dns_ns_record_target", r.Host)
+		_, err = resolver.LookupNS(ctx, name)
+	}
+	records, malformed := last.answers(dns.StringToType[c.Type])
+	for _, record := range records {
+		switch r := record.(type) {
+		case *dns.SRV:
+			add(r.Target, r.Port, "__meta_dns_srv_record_target", r.Target, "__meta_dns_srv_record_port", strconv.Itoa(int(r.Port)))
+		case *dns.MX:
+			add(r.Mx, c.Port, "__meta_dns_mx_record_target", r.Mx)
+		case *dns.NS:
+			add(r.Ns, c.Port, "__meta_dns_ns_record_target", r.Ns)
 		}
-		return targets, err
 	}
-	addresses, err := resolver.LookupIP(ctx, map[string]string{"A": "ip4", "AAAA": "ip6"}[c.Type], name)
-	for _, ip := range addresses {
-		add(ip.String(), c.Port)
+	if len(targets) > 0 {
+		return targets, nil
 	}
-	return targets, err
+	return nil, cmp.Or(err, malformed)
 }

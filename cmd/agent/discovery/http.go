@@ -109,9 +109,22 @@ func get(ctx context.Context, client *http.Client, address string, header http.H
 		return resp, nil
 	}
 	defer resp.Body.Close()
+	failure := &statusError{code: resp.StatusCode, text: "status " + resp.Status}
+	if seconds, err := strconv.ParseUint(resp.Header.Get("Retry-After"), 10, 31); err == nil {
+		failure.retryAfter = max(time.Duration(seconds)*time.Second, time.Millisecond)
+	}
 	var status struct{ Message string }
 	if json.NewDecoder(io.LimitReader(resp.Body, 4<<10)).Decode(&status) == nil && status.Message != "" {
-		return nil, fmt.Errorf("status %s: %s", resp.Status, status.Message)
+		failure.text += ": " + status.Message
 	}
-	return nil, fmt.Errorf("status %s", resp.Status)
+	return nil, failure
 }
+
+// statusError is a response whose status is not 200.
+type statusError struct {
+	code       int
+	text       string
+	retryAfter time.Duration // 0 if the response has no such header
+}
+
+func (e *statusError) Error() string { return e.text }

@@ -20,7 +20,7 @@ import (
 const (
 	// maxTargets bounds the targets of a source, before relabeling.
 	maxTargets = 500_000
-	// requestTimeout bounds a lookup or a request, other than a watch.
+	// requestTimeout is the least time that a lookup or a request gets.
 	requestTimeout = 30 * time.Second
 )
 
@@ -108,11 +108,11 @@ func (s *Source) Err() error {
 	return s.err
 }
 
-// poll calls refresh at an interval, and sooner after an error.
+// poll calls refresh at an interval, and sooner after an error. As in Prometheus, a call may take the whole interval.
 func poll(ctx context.Context, interval time.Duration, refresh func(context.Context) error) {
 	backoff := retry.Backoff{Min: min(time.Second, interval), Max: interval}
 	for pause := time.Duration(0); retry.Pause(ctx, pause) == nil && ctx.Err() == nil; {
-		request, cancel := context.WithTimeout(ctx, requestTimeout)
+		request, cancel := context.WithTimeout(ctx, max(interval, requestTimeout))
 		if pause = interval; refresh(request) != nil {
 			pause = backoff.Next()
 		} else {

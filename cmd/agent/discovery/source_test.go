@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/miekg/dns"
@@ -89,8 +90,51 @@ func TestDNS(t *testing.T) {
 	await(t, s, service, "<nil>")
 	zone.Store("")
 	await(t, s, service, "server misbehaving")
+	zone.Store("s.test. SRV 0 0 9100 a.test.\ns.test. SRV 0 0 9101 127.0.0.2.\ns.test. MX 1 127.0.0.3.")
+	await(t, s, "[{127.0.0.2:9101, dns_name=s.test., dns_srv_record_port=9101, dns_srv_record_target=127.0.0.2.} "+service[1:], "<nil>")
+	await(t, lookUp("MX"), "[{127.0.0.3:80, dns_mx_record_target=127.0.0.3., dns_name=s.test.}]", "<nil>")
 	zone.Store("other.test. A 127.0.0.2")
 	await(t, s, "[]", "<nil>")
+}
+
+func TestDNSOverTCP(t *testing.T) {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	server := &dns.Server{Listener: listener, Handler: dns.HandlerFunc(func(w dns.ResponseWriter, query *dns.Msg) {
+		reply := new(dns.Msg).SetReply(query)
+		for i := range 200 {
+			r, _ := dns.NewRR(fmt.Sprintf("s.test. SRV 0 0 80 127.0.0.%d.", i))
+			reply.Answer = append(reply.Answer, r)
+		}
+		_ = w.WriteMsg(reply) // the client reports a failure
+	})}
+	go func() { _ = server.ActivateAndServe() }()
+	defer server.Shutdown()
+	c := &DNS{Type: "SRV", Dial: func(ctx context.Context, _, _ string) (net.Conn, error) {
+		return new(net.Dialer).DialContext(ctx, "tcp", listener.Addr().String())
+	}}
+	if targets, err := c.lookUp(t.Context(), "s.test."); len(targets) != 200 || err != nil {
+		t.Errorf("%d targets: %v", len(targets), err)
+	}
+}
+
+func TestRefreshMayTakeItsInterval(t *testing.T) {
+	for interval, want := range map[time.Duration]time.Duration{5 * time.Minute: 5 * time.Minute, time.Second: requestTimeout} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, stop := context.WithCancel(t.Context())
+			began := time.Now()
+			poll(ctx, interval, func(ctx context.Context) error {
+				<-ctx.Done()
+				stop()
+				return nil
+			})
+			if took := time.Since(began); took != want {
+				t.Errorf("with an interval of %v, a refresh was canceled after %v", interval, took)
+			}
+		})
+	}
 }
 
 func TestHTTP(t *testing.T) {

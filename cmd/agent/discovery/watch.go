@@ -2,6 +2,7 @@ package discovery
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -27,6 +28,10 @@ const (
 	maxObjects = 500_000
 	// watchTime is how long the server keeps a watch open. The client ends one that outlasts it, because its connection is dead.
 	watchTime = 5 * time.Minute
+	// pageTime exceeds the minute after which the server gives up a request by default.
+	pageTime = time.Minute + requestTimeout
+	// A request is repeated up to maxRepeats times, each after at most maxRetryAfter.
+	maxRepeats, maxRetryAfter = 10, time.Minute
 )
 
 var (
@@ -85,18 +90,46 @@ func (w *watcher) follow(ctx context.Context) error {
 	}
 	objects, next := map[objectID]*object{}, listMetadata{}
 	for more := true; more; more = next.Continue != "" {
-		if next, err = readPage(ctx, request, next.Continue, objects); err != nil {
+		token := next.Continue
+		err = repeat(ctx, token != "", func() (err error) {
+			next, err = readPage(ctx, request, token, objects)
+			return err
+		})
+		if err != nil {
 			return err
 		}
 	}
 	// The error stays until the watch has begun, so that a role that may only list does not seem to recover at each attempt.
 	w.update(func() { w.objects = objects })
 	for version := next.ResourceVersion; err == nil; {
-		if version, err = w.watch(ctx, request, version); err == nil {
+		from := version
+		err = repeat(ctx, false, func() (err error) {
+			version, err = w.watch(ctx, request, from)
+			return err
+		})
+		if err == nil {
 			err = retry.Pause(ctx, time.Second) // a proxy may end each watch at once
 		}
 	}
 	return err
+}
+
+// repeat repeats a request that the server has throttled, because starting over would add to its load and might never reach the last page. In
+// the middle of a list, it also repeats after a failure of the server or the connection.
+func repeat(ctx context.Context, inList bool, request func() error) error {
+	var delay time.Duration
+	repeats := 0
+	return retry.Do(ctx, func(int) time.Duration { return delay }, func(int) (again bool, err error) {
+		delay, err = time.Second, request()
+		if status, ok := errors.AsType[*statusError](err); ok {
+			delay = min(cmp.Or(status.retryAfter, delay), maxRetryAfter)
+			again = status.code == http.StatusTooManyRequests || status.code >= http.StatusInternalServerError && (inList || status.retryAfter > 0)
+		} else {
+			again = inList && err != nil && !errors.Is(err, errTooManyObjects)
+		}
+		repeats++
+		return again && repeats <= maxRepeats, err
+	})
 }
 
 type requester func(context.Context, url.Values) (*http.Response, error)
@@ -104,7 +137,7 @@ type requester func(context.Context, url.Values) (*http.Response, error)
 type listMetadata struct{ ResourceVersion, Continue string }
 
 func readPage(ctx context.Context, request requester, token string, into map[objectID]*object) (listMetadata, error) {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, pageTime)
 	defer cancel()
 	resp, err := request(ctx, url.Values{"limit": {strconv.Itoa(pageObjects)}, "continue": {token}})
 	if err != nil {

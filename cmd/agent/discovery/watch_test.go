@@ -28,15 +28,27 @@ func TestWatchResumesAndListsAgain(t *testing.T) {
 			if got := r.FormValue("continue") + r.FormValue("resourceVersion"); got != next.request {
 				t.Errorf("got the request %s, want %q", r.URL, next.request)
 			}
-			fmt.Fprintln(w, next.response)
+			switch next.response {
+			case "throttled":
+				w.Header().Set("Retry-After", "0")
+				w.WriteHeader(http.StatusTooManyRequests)
+			case "failed":
+				w.WriteHeader(http.StatusBadGateway)
+			default:
+				fmt.Fprintln(w, next.response)
+			}
 		case <-r.Context().Done():
 		}
 	}))
 	t.Cleanup(server.Close)
 	s := start(t, &Kubernetes{Role: kindNode, Server: server.URL})
 	script <- exchange{"", `{"metadata":{"resourceVersion":"1","continue":"page2"},"items":[` + node("a", "1") + `]}`}
+	for _, failure := range []string{"throttled", "failed", `{"items":[`} {
+		script <- exchange{"page2", failure}
+	}
 	script <- exchange{"page2", `{"metadata":{"resourceVersion":"1"},"items":[` + node("b", "1") + `]}`}
 	await(t, s, targets("a", "b"), "<nil>")
+	script <- exchange{"1", "throttled"}
 	script <- exchange{"1", `{"type":"DELETED","object":` + node("a", "2") + "}\n" + `{"type":"BOOKMARK","object":{"metadata":{"resourceVersion":"3"}}}`}
 	await(t, s, targets("b"), "<nil>")
 	script <- exchange{"3", `{"type":"ERROR","object":{"status":"Failure","code":410}}`}
