@@ -7,7 +7,9 @@ import (
 	"regexp"
 	"slices"
 	"time"
+	"unicode/utf8"
 
+	"github.com/cespare/xxhash/v2"
 	"github.com/prometheus/common/model"
 	"github.com/prometheus/prometheus/model/histogram"
 	"github.com/prometheus/prometheus/model/labels"
@@ -27,6 +29,8 @@ const (
 	maxAttempts = 10
 	// maxOwnExternal bounds the external labels that series also have as their own, because each doubles the requests.
 	maxOwnExternal = 6
+	// maxConfirmed bounds the series of a response that confirmStored looks up.
+	maxConfirmed = 16
 )
 
 func retryDelay(failures int) time.Duration {
@@ -67,6 +71,7 @@ type reader struct {
 
 	all      []*labels.Matcher
 	external labels.Labels
+	hidden   bool // the server does not show its external labels
 	round    *round
 	out      chan<- *round
 }
@@ -75,6 +80,7 @@ type reader struct {
 func (r *reader) prepare(ctx context.Context, matchers []*labels.Matcher) (err error) {
 	switch r.external, err = r.source.externalLabels(ctx); {
 	case errors.Is(err, errNoRoute):
+		r.hidden = true
 		r.notice("the server does not show its configuration, so any external labels are stored in the series")
 	case err != nil:
 		return err
@@ -208,6 +214,7 @@ func (r *reader) readSelection(ctx context.Context, s selection) error {
 	var previous labels.Labels
 	var previousTime int64
 	var scratch labels.ScratchBuilder
+	confirmed := map[uint64]bool{}
 	return r.source.read(ctx, s.matchers, r.at.Start, r.at.End, func(part *prompb.ChunkedSeries) error {
 		sent := part.ToLabels(&scratch, nil)
 		own := labels.NewBuilder(sent)
@@ -223,6 +230,9 @@ func (r *reader) readSelection(ctx context.Context, s selection) error {
 		if order := labels.Compare(previous, series); order > 0 {
 			return fmt.Errorf("the response of Prometheus is not sorted: %.200s follows %.200s", series, previous)
 		} else if order < 0 {
+			if err := r.confirmStored(ctx, series, confirmed); err != nil {
+				return err
+			}
 			previous, previousTime = series, -1
 		}
 		order := labels.Compare(series, r.at.Series)
@@ -249,6 +259,29 @@ func (r *reader) readSelection(ctx context.Context, s selection) error {
 			return nil
 		})
 	})
+}
+
+// confirmStored fails if a series still has an external label, because the response comes from another server than the configuration did. Such a
+// series is not stored under these labels. A series' own label can hide an external one, so the first series with each combination of them is looked up.
+func (r *reader) confirmStored(ctx context.Context, series labels.Labels, confirmed map[uint64]bool) error {
+	var remaining uint64
+	r.external.Range(func(l labels.Label) { remaining = 31*remaining + xxhash.Sum64String(series.Get(l.Name)) })
+	if r.hidden || confirmed[remaining] || len(confirmed) == maxConfirmed {
+		return nil
+	}
+	confirmed[remaining] = true
+	var matchers []*labels.Matcher
+	series.Range(func(l labels.Label) {
+		if utf8.ValidString(l.Value) { // as a regular expression must be
+			matchers = append(matchers, ownLabel(l))
+		}
+	})
+	found, err := r.hasSamples(ctx, matchers, r.at.Start, r.at.End)
+	if !found && err == nil {
+		err = fmt.Errorf("the server has sent the series %.200s, but does not store it, so several servers answer at this URL or its external labels "+
+			"have changed; import from one server, and not through a load balancer", series)
+	}
+	return err
 }
 
 func eachSample(chunks []prompb.Chunk, each func(chunkenc.Iterator, chunkenc.ValueType) error) (err error) {

@@ -131,7 +131,7 @@ func (r *Reader) takeStream(q *timeseries.Query) (string, error) {
 		case !utf8.ValidString(m.Name):
 			return "", fault.New(fault.Invalid, "the label name %q is not valid UTF-8", m.Name)
 		case m.Name != streamLabel:
-			q.Matchers = append(q.Matchers, m)
+			q.Matchers = append(q.Matchers, matchingAllSpellings(m))
 		case m.Type == labels.MatchEqual:
 			stream = m.Value
 		default:

@@ -13,6 +13,8 @@ const lookback = int64(5 * time.Minute / time.Millisecond)
 type sender struct {
 	points []point
 	next   int // the earlier points have been merged or skipped
+
+	interval int64 // the usual time between the samples around next; see measure
 }
 
 // seenSince reports whether the sender's previous sample has a value, and is no older than a time.
@@ -29,19 +31,28 @@ func (s *sender) continuesBy(at int64) bool { return s.dueBy(at) && !s.points[s.
 // follows the first sender. It uses another from a missed sample until the first has sent two in a row again. The choice thus depends only on nearby
 // samples, and not on the range of the query.
 func mergeReplicas(replicas [][]point, end int64, isCounter bool) (out []point) {
-	senders, interval := make([]sender, len(replicas)), lookback
+	senders := make([]sender, len(replicas))
 	for i, points := range replicas {
-		if senders[i].points, interval = points, min(interval, medianInterval(points, interval)); len(points) > 0 {
+		senders[i].points = points
+		if senders[i].measure(); len(points) > 0 {
 			end = max(end, points[len(points)-1].time)
 		}
 	}
-	overdue, current, last := interval+interval/2, -1, point{}
+	current, last := -1, point{}
 	var counter counterChain
 	for i := earliest(senders); i >= 0; i = earliest(senders) {
 		s := &senders[i]
 		p, follows := s.points[s.next], i == current
+		interval := s.interval // the shortest among the senders that are active, because one that misses samples seems to have a longer one
+		for j := range senders {
+			if o := &senders[j]; o.seenSince(p.time-2*o.interval) || o.dueBy(p.time+2*o.interval) {
+				interval = min(interval, o.interval)
+			}
+		}
+		overdue := interval + interval/2
 		steady := s.seenSince(p.time - overdue)
-		switch s.next++; {
+		s.next++
+		switch s.measure(); {
 		case current >= 0 && p.time == last.time:
 			follows = false
 		case p.stale(): // the series ends when no sender sees it
@@ -67,17 +78,20 @@ func mergeReplicas(replicas [][]point, end int64, isCounter bool) (out []point) 
 	return out
 }
 
-// medianInterval returns the usual time between the first samples, or `otherwise` if there are too few.
-func medianInterval(points []point, otherwise int64) int64 {
-	var intervals []int64
-	for i := 1; i < min(len(points), 32); i++ {
-		intervals = append(intervals, points[i].time-points[i-1].time)
+// measuredIntervals is how many intervals on each side of the current one count for a sender's interval, which can change at any time.
+const measuredIntervals = 3
+
+// measure sets the interval to the median of those around the next sample. If there are only a few, long ones count as gaps.
+func (s *sender) measure() {
+	intervals := make([]int64, 0, 2*measuredIntervals+1)
+	for i := max(1, s.next-measuredIntervals); i < min(len(s.points), s.next+measuredIntervals+1); i++ {
+		intervals = append(intervals, s.points[i].time-s.points[i-1].time)
 	}
-	if len(intervals) == 0 {
-		return otherwise
+	if slices.Sort(intervals); len(intervals) == 0 {
+		s.interval = lookback
+	} else if s.interval = intervals[(len(intervals)-1)/2]; len(intervals) < measuredIntervals {
+		s.interval = min(s.interval, lookback)
 	}
-	slices.Sort(intervals)
-	return intervals[(len(intervals)-1)/2]
 }
 
 // earliest returns the sender whose next sample is the first, or -1.

@@ -51,6 +51,8 @@ type storedSeries struct {
 	chunks []chunk
 	metric string // a view that has rows of the series
 	deltas bool   // the samples are OTLP deltas
+
+	identity labels.Labels // see withNormalBounds
 }
 
 type chunk struct {
@@ -85,9 +87,13 @@ func (s *seriesSet) AddChunk(of labels.Labels, c timeseries.Chunk) error {
 			of, replica = labels.NewBuilder(of).Del(name).Labels(), replica+v
 		}
 	}
-	hash := of.Hash()
+	identity := of
+	if s.metric == "" {
+		identity = withNormalBounds(of)
+	}
+	hash := identity.Hash()
 	found := s.byHash[hash]
-	for ; found != nil && !labels.Equal(found.labels, of); found = s.byHash[hash] {
+	for ; found != nil && !labels.Equal(found.identity, identity); found = s.byHash[hash] {
 		hash++
 	}
 	bytes := int64(chunkBytes + c.Bytes())
@@ -98,11 +104,16 @@ func (s *seriesSet) AddChunk(of labels.Labels, c timeseries.Chunk) error {
 		if s.reader.series+len(s.all) >= MaxSeries {
 			return fault.SQL(fault.TooLarge, "54000", "the query selects more than %d series; add label matchers, or use a recording rule", MaxSeries)
 		}
-		found = &storedSeries{set: s, labels: of}
+		found = &storedSeries{set: s, labels: of, identity: identity}
 		s.all, s.byHash[hash] = append(s.all, found), found
 		bytes += seriesBytes + int64(of.ByteSize()) + s.reader.growth.bytes(int(of.ByteSize()))
-	} else if c.Count == 0 {
-		return nil
+	} else {
+		if !labels.Equal(found.labels, of) { // it has several spellings
+			found.labels = identity
+		}
+		if c.Count == 0 {
+			return nil
+		}
 	}
 	found.chunks, found.metric = append(found.chunks, chunk{c, replica}), s.metric
 	found.deltas = found.deltas || sample.IsDelta(c.Start)

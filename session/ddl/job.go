@@ -55,6 +55,9 @@ func (al *Alterer) changeDefinition(ctx context.Context, relation string, plan f
 		if err != nil || start == nil {
 			return &internalv1.CommandResult{}, false, err
 		}
+		if err := al.checkStaysMetricsStream(al.catalog.Snapshot(), relation, start.Plan); err != nil {
+			return nil, false, err
+		}
 		commit := al.tx.CommitBeforeDDL
 		if slices.ContainsFunc(start.Plan.Steps[0].Changes, renamesColumn) {
 			commit = al.tx.CommitBeforeRename

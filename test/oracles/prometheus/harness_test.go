@@ -245,9 +245,14 @@ func launch(t testing.TB, program string, args ...string) (pid int, stop func())
 
 // startPrometheus runs a real Prometheus that also accepts remote writes and OTLP.
 func startPrometheus(t testing.TB, config string, args ...string) (a api, pid int, data string) {
+	return startRelease(t, "prometheus3", config, append(args, "--web.enable-otlp-receiver")...)
+}
+
+// startRelease runs the Prometheus that a script of package systems installs. It accepts remote writes.
+func startRelease(t testing.TB, system, config string, args ...string) (a api, pid int, data string) {
 	dir, address := t.TempDir(), freeAddress(t)
-	pid, _ = launch(t, systems.Install(t, "prometheus3")["PROMETHEUS"], append(args, "--config.file", writeFile(t, dir, "prometheus.yml", config),
-		"--storage.tsdb.path", dir, "--web.listen-address", address, "--web.enable-remote-write-receiver", "--web.enable-otlp-receiver")...)
+	pid, _ = launch(t, systems.Install(t, system)["PROMETHEUS"], append(args, "--config.file", writeFile(t, dir, "prometheus.yml", config),
+		"--storage.tsdb.path", dir, "--web.listen-address", address, "--web.enable-remote-write-receiver")...)
 	api(address).await(t, "vector(1)", "1")
 	return api(address), pid, dir
 }

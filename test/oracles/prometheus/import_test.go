@@ -147,6 +147,33 @@ func TestSystemImportSurvivesInterruptions(t *testing.T) {
 	}
 }
 
+// A load balancer sends the request for the configuration to one server, and the reads to another.
+func TestSystemImportThroughLoadBalancer(t *testing.T) {
+	var servers []*httputil.ReverseProxy
+	for _, external := range []string{"{replica: a}", "{replica: b}"} {
+		server, _, _ := startRelease(t, "prometheus", "{global: {external_labels: "+external+"}, storage: {tsdb: {out_of_order_time_window: 10y}}}")
+		server.write(t, `a{replica="own"} 0=1`, `m 0=1 9000=2`)
+		servers = append(servers, httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: string(server)}))
+	}
+	n := process.Start(t)
+	for i, pair := range [][2]int{{0, 1}, {0, 0}} {
+		balancer := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if strings.HasSuffix(r.URL.Path, "/read") {
+				servers[pair[1]].ServeHTTP(w, r)
+			} else {
+				servers[pair[0]].ServeHTTP(w, r)
+			}
+		}))
+		defer balancer.Close()
+		stream, want := fmt.Sprint("copy", i), "several servers answer"
+		if pair[0] == pair[1] {
+			want = "imported 3 samples"
+		}
+		expectImport(t, importCommand(t, n, api(balancer.Listener.Addr().String()), t.TempDir(), "--stream", stream), want)
+		awaitRows(t, n, "SELECT count(*) FROM "+stream+" WHERE name = 'm' AND labels ? 'replica'", "0")
+	}
+}
+
 func TestSystemImportOfSpecialSeries(t *testing.T) {
 	reference, _, _ := startPrometheus(t, "{global: {external_labels: {env: prod, dc: a.b}}, storage: {tsdb: {out_of_order_time_window: 10y}}}")
 	// Prometheus's windows of two hours end 6400 seconds after the epoch.

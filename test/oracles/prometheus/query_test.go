@@ -76,6 +76,17 @@ func TestNativeHistogramBesideItsClassicSeries(t *testing.T) {
 	a.expectData(t, `{"resultType":"vector","result":[{"metric":{"__name__":"wait"},"histogram":[1700000000.500,{"count":"4","sum":"10","buckets":[[0,"1","2","2"],[0,"2","4","2"]]}]}]}`,
 		"query", "query", "wait", "time", "1700000000.5")
 	awaitRows(t, n, "SELECT labels->>'le', max(value) FROM metrics WHERE name = 'wait_bucket' GROUP BY 1 ORDER BY 2, 1", "2|4; +Inf|8; 4|8")
+
+	// An ordinary stream would show only the classic series.
+	for _, action := range []string{
+		"DROP COLUMN unit", "RENAME COLUMN host TO machine", "DROP COLUMN type CASCADE", "ADD COLUMN a INT, DROP COLUMN resource",
+	} {
+		if _, err := n.Try("ALTER STREAM metrics " + action); process.SQLState(err) != "55000" {
+			t.Errorf("%s: %v", action, err)
+		}
+	}
+	n.SQL("ALTER STREAM metrics ADD COLUMN a INT; ALTER STREAM metrics ALTER COLUMN a TYPE BIGINT; ALTER STREAM metrics RENAME COLUMN a TO b; ALTER STREAM metrics DROP COLUMN b")
+	a.expect(t, 15, "histogram_quantile(0.5, rate(wait[1m]))", "2")
 }
 
 func TestErrorsAndLimits(t *testing.T) {

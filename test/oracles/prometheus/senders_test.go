@@ -49,6 +49,54 @@ func TestRedundantSenders(t *testing.T) {
 	a.expect(t, 30, "gone", "")
 }
 
+func TestRedundantSendersChangeTheirInterval(t *testing.T) {
+	t.Parallel()
+	a := api(process.Start(t).HTTP)
+	for _, intervals := range [][2]int{{15, 60}, {60, 15}, {15, 600}} {
+		name := fmt.Sprintf("g_%d_%d", intervals[0], intervals[1])
+		for _, phase := range []int{0, 1, 5, 9} { // in tenths of an interval
+			for replica, offset := range map[string]int{"a": 0, "b": phase} {
+				line := fmt.Sprintf(`%s{phase="%d",__replica__=%q}`, name, phase, replica)
+				for part, interval := range intervals {
+					for at := offset * interval / 10; at < 3600; at += interval {
+						line += fmt.Sprintf(" %d=1", 3600*part+at)
+					}
+				}
+				a.write(t, line)
+			}
+		}
+		for part, interval := range intervals {
+			a.expect(t, 3600*part+3300, fmt.Sprintf("count(count_over_time(%s[30m]) == %d)", name, 1800/interval), "4")
+		}
+		a.expect(t, 7200, fmt.Sprintf("count(abs(count_over_time(%s[3h]) - %d) <= 2)", name, 3600/intervals[0]+3600/intervals[1]), "4")
+	}
+}
+
+// Prometheus 2 keeps the target's spelling of a bound. Prometheus 3 and the agent, which may replace it, do not.
+func TestSpellingsOfBounds(t *testing.T) {
+	t.Parallel()
+	n := process.Start(t)
+	a := api(n.HTTP)
+	a.write(t, `h_bucket{le="1"} 0=1 10=2`, `h_bucket{le="1.0"} 20=3 30=4`, `h_bucket{le="1.0E7"} 0=5 10=6`, `h_bucket{le="1e+07"} 20=7 30=8`,
+		`s{quantile="0"} 0=1`, `s{quantile="0.0"} 20=2`, `old_bucket{le="5"} 0=1`)
+	expectImport(t, importCommand(t, n, a, t.TempDir(), "--stream", "copy"), "imported 11 samples")
+	for _, stream := range []string{"metrics", "copy"} {
+		for query, want := range map[string]string{
+			`h_bucket{le="1"}[1m]`:        `h_bucket{le="1.0"} 0=1 10=2 20=3 30=4`,
+			`h_bucket{le!="1"}[1m]`:       `h_bucket{le="1e+07"} 0=5 10=6 20=7 30=8`,
+			`h_bucket{le=~"1.0|2"}[1m]`:   `h_bucket{le="1.0"} 0=1 10=2 20=3 30=4`,
+			`h_bucket{le!~"10000000|2"}`:  `h_bucket{le="1.0"} 4`,
+			`sum(h_bucket)`:               "12",
+			`sum(s)`:                      "2",
+			`old_bucket`:                  `old_bucket{le="5"} 1`,
+			`count(h_bucket{le=~"1.*"})`:  "2",
+			`count(h_bucket{le="other"})`: "",
+		} {
+			a.expect(t, 30, query, want, "stream", stream)
+		}
+	}
+}
+
 func (a api) otlp(t *testing.T, metrics string) {
 	t.Helper()
 	status, text, err := a.post("/v1/metrics", http.Header{"Content-Type": {"application/json"}}, []byte(`{"resourceMetrics":[{"scopeMetrics":[{"metrics":[`+metrics+`]}]}]}`))

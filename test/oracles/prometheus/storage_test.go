@@ -93,8 +93,8 @@ func TestSealedSamples(t *testing.T) {
 
 	n.SQL("DROP MATERIALIZED VIEW total; ALTER STREAM metrics ADD COLUMN note TEXT")
 	check(t, "with another column", fingerprint(t, n), want)
-	n.SQL("ALTER STREAM metrics DROP COLUMN unit")
-	check(t, "without a standard column", fingerprint(t, n), want)
+	n.SQL("ALTER STREAM metrics DROP COLUMN note")
+	check(t, "without that column", fingerprint(t, n), want)
 
 	restored.SQL("TRUNCATE metrics")
 	api(restored.HTTP).write(t, "after 0=1")
