@@ -10,11 +10,11 @@ import (
 
 func TestStateBehindALink(t *testing.T) {
 	t.Parallel()
-	n, disk := process.StartWithShortIntervals(t, "--partitions", "2"), t.TempDir()
+	n, disk := process.Start(t, "--partitions", "2"), t.TempDir()
 	n.SQL("CREATE STREAM notes (id INT, text TEXT)")
 	n.SQL("CREATE MATERIALIZED VIEW texts AS SELECT text, count(*) FROM notes GROUP BY text")
 	n.SQL("INSERT INTO notes VALUES (1, '%s'), (2, '%s')", marker, control)
-	n.Await("SELECT count(*) FROM texts", "2")
+	n.Await("SELECT count(*) FROM texts", "[[2]]")
 	n.Stop()
 	link, target := filepath.Join(n.Dir, "state"), filepath.Join(disk, "views")
 	must(t, os.Rename(link, target))
