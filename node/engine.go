@@ -69,7 +69,7 @@ func (n *Node) composeEngine() (err error) {
 	}
 	n.governor = governor.New(governor.Deps{
 		Self: n.id, Applied: &n.applied, Coord: n.coord, Peers: n.peers, Views: n.runtime.Status(), Resources: n.resources, Failed: failed,
-		LogStore: n.stores.log, StateStore: n.stores.state, Chores: &n.chores, Log: n.log.With("part", "governor"),
+		LogStore: n.stores.log, StateStore: n.stores.state, ProcessCPU: n.processCPU, Chores: &n.chores, Log: n.log.With("part", "governor"),
 	})
 	n.views = newViewStates(func(st *internalv1.ClusterState) {
 		n.host.Current(ids.StreamID(st.NextObjectId)) // first, because views ask where the logs start
@@ -197,6 +197,18 @@ func (n *Node) newResources() *resource.Governor {
 		cfg.WorkerBytes, cfg.IdleProcessors = javascript.WorkerBytes, n.newIdleMeter()
 	}
 	return resource.NewGovernor(cfg)
+}
+
+// processCPU returns the CPU time of the node and its JavaScript workers, or 0 if it is unknown.
+func (n *Node) processCPU() time.Duration {
+	if !n.cfg.Env.OwnsProcess {
+		return 0
+	}
+	own := resource.ProcessCPU(os.Getpid())
+	if own == 0 {
+		return 0
+	}
+	return own + javascript.WorkerCPU()
 }
 
 // crashesDir is the directory of package quarantine in the data directory.

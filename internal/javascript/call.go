@@ -144,7 +144,11 @@ func start() (*process, error) {
 	live.add(p.cmd.Process.Pid)
 	go func() { // ends with the worker, so that one that exits when idle does not remain as a zombie
 		p.cmd.Wait()
-		live.remove(p.cmd.Process.Pid)
+		var cpu time.Duration
+		if state := p.cmd.ProcessState; state != nil {
+			cpu = state.UserTime() + state.SystemTime()
+		}
+		live.remove(p.cmd.Process.Pid, cpu)
 		close(p.exited)
 	}()
 	return p, nil

@@ -18,6 +18,17 @@ var live processSet
 // WorkerBytes returns the memory of all workers, or 0 if the operating system does not report it. It is cheap.
 func WorkerBytes() int64 { return live.size() }
 
+// WorkerCPU returns the CPU time of all workers, including those that have exited.
+func WorkerCPU() time.Duration {
+	live.mu.Lock()
+	pids, total := slices.Clone(live.pids), live.exitedCPU
+	live.mu.Unlock()
+	for _, pid := range pids {
+		total += resource.ProcessCPU(pid)
+	}
+	return total
+}
+
 // processSet measures the memory of some processes. It is safe for concurrent use.
 type processSet struct {
 	count atomic.Int64 // of pids, so that a node without workers takes no lock
@@ -26,6 +37,8 @@ type processSet struct {
 	pids     []int
 	bytes    int64
 	measured time.Time
+
+	exitedCPU time.Duration
 }
 
 func (s *processSet) add(pid int) {
@@ -35,9 +48,10 @@ func (s *processSet) add(pid int) {
 	s.count.Add(1)
 }
 
-func (s *processSet) remove(pid int) {
+func (s *processSet) remove(pid int, cpu time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.exitedCPU += cpu
 	s.pids, s.measured = slices.DeleteFunc(s.pids, func(p int) bool { return p == pid }), time.Time{}
 	s.count.Add(-1)
 }

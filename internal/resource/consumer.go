@@ -170,8 +170,8 @@ func (c *Consumer) Group() (string, *Limits) {
 
 // Usage is what a consumer has used on one node.
 type Usage struct {
-	CPU          time.Duration
-	Memory, Peak int64 // working memory in bytes, now and at most
+	CPU          time.Duration // as its meters have measured it, which includes any wait for a processor
+	Memory, Peak int64         // working memory in bytes, now and at most
 }
 
 // Usage returns the current figures.

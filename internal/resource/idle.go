@@ -23,15 +23,24 @@ func (m *IdleMeter) Idle() float64 {
 	if err != nil || len(machine) == 0 {
 		return 0
 	}
-	own, err := (&process.Process{Pid: int32(os.Getpid())}).Times()
-	if err != nil {
+	own := ProcessCPU(os.Getpid())
+	if own == 0 {
 		return 0
 	}
 	before := *m
-	m.at, m.idle, m.own = time.Now(), machine[0].Idle+machine[0].Iowait, own.User+own.System
+	m.at, m.idle, m.own = time.Now(), machine[0].Idle+machine[0].Iowait, own.Seconds()
 	if before.at.IsZero() {
 		return 0
 	}
 	seconds := m.at.Sub(before.at).Seconds()
 	return max(0, min((m.idle-before.idle)/seconds, m.Processors-(m.own-before.own)/seconds))
+}
+
+// ProcessCPU returns the CPU time of a process, or 0 if the system does not report it.
+func ProcessCPU(pid int) time.Duration {
+	times, err := (&process.Process{Pid: int32(pid)}).Times()
+	if err != nil {
+		return 0
+	}
+	return time.Duration((times.User + times.System) * float64(time.Second))
 }

@@ -4639,6 +4639,7 @@ type Usage struct {
 	PeakMemoryBytes int64                  `protobuf:"varint,5,opt,name=peak_memory_bytes,json=peakMemoryBytes,proto3" json:"peak_memory_bytes,omitempty"`
 	DiskBytes       int64                  `protobuf:"varint,6,opt,name=disk_bytes,json=diskBytes,proto3" json:"disk_bytes,omitempty"`
 	GrowthBytes     int64                  `protobuf:"varint,7,opt,name=growth_bytes,json=growthBytes,proto3" json:"growth_bytes,omitempty"` // per second, in the last seconds
+	WaitingUs       int64                  `protobuf:"varint,8,opt,name=waiting_us,json=waitingUs,proto3" json:"waiting_us,omitempty"`       // in which running work had no processor
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -4718,6 +4719,13 @@ func (x *Usage) GetDiskBytes() int64 {
 func (x *Usage) GetGrowthBytes() int64 {
 	if x != nil {
 		return x.GrowthBytes
+	}
+	return 0
+}
+
+func (x *Usage) GetWaitingUs() int64 {
+	if x != nil {
+		return x.WaitingUs
 	}
 	return 0
 }
@@ -5658,7 +5666,7 @@ const file_millrace_internal_v1_query_proto_rawDesc = "" +
 	"\x05roles\x18\x02 \x03(\v2\x1b.millrace.internal.v1.UsageR\x05roles\x12;\n" +
 	"\n" +
 	"statements\x18\x03 \x03(\v2\x1b.millrace.internal.v1.UsageR\n" +
-	"statements\"\xd5\x01\n" +
+	"statements\"\xf4\x01\n" +
 	"\x05Usage\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x15\n" +
 	"\x06cpu_us\x18\x02 \x01(\x03R\x05cpuUs\x12\x14\n" +
@@ -5667,7 +5675,9 @@ const file_millrace_internal_v1_query_proto_rawDesc = "" +
 	"\x11peak_memory_bytes\x18\x05 \x01(\x03R\x0fpeakMemoryBytes\x12\x1d\n" +
 	"\n" +
 	"disk_bytes\x18\x06 \x01(\x03R\tdiskBytes\x12!\n" +
-	"\fgrowth_bytes\x18\a \x01(\x03R\vgrowthBytes\"\xf9\x01\n" +
+	"\fgrowth_bytes\x18\a \x01(\x03R\vgrowthBytes\x12\x1d\n" +
+	"\n" +
+	"waiting_us\x18\b \x01(\x03R\twaitingUs\"\xf9\x01\n" +
 	"\x10RunningStatement\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x17\n" +
 	"\arole_id\x18\x02 \x01(\x04R\x06roleId\x12\x12\n" +

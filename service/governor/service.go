@@ -57,7 +57,9 @@ type Deps struct {
 	Peers     *peers.Pool
 	Views     Views
 	Resources *resource.Governor
-	Failed    <-chan struct{} // receives when a view has failed on this node
+	// ProcessCPU returns the CPU time of the node's processes, or 0 if it is unknown.
+	ProcessCPU func() time.Duration
+	Failed     <-chan struct{} // receives when a view has failed on this node
 
 	LogStore, StateStore *storage.Store
 
@@ -72,6 +74,7 @@ type Service struct {
 
 	mu           sync.Mutex
 	older, newer sample
+	cpu          cpuHistory
 
 	configured *internalv1.ClusterState // of the last call of Configure
 }
@@ -128,6 +131,7 @@ func (s *Service) Run(ctx context.Context) error {
 
 func (s *Service) round(ctx context.Context, c *catalogcache.Snapshot) {
 	s.Resources.MeasureIdle()
+	s.cpuTimes()
 	s.LogStore.Short() // measures the free space again
 	logs := s.LogStore.Metrics()
 	d := disk{free: int64(logs.DiskFreeBytes), reserve: int64(logs.DiskReserveBytes)}

@@ -3,6 +3,7 @@ package governor
 import (
 	"cmp"
 	"context"
+	"maps"
 	"time"
 
 	"github.com/millrace/millrace/cluster/peers"
@@ -19,7 +20,7 @@ const idleSampleInterval = 4 * time.Second
 type sample struct {
 	at       time.Time
 	views    map[ids.StreamID]views.Usage
-	roles    map[uint64]time.Duration
+	cpu      cpuTimes
 	diskFree int64
 }
 
@@ -30,7 +31,7 @@ func (s *Service) takeSample(d disk, interval time.Duration) {
 	if time.Since(s.newer.at) < interval {
 		return
 	}
-	next := sample{at: time.Now(), views: map[ids.StreamID]views.Usage{}, roles: s.Resources.CPUByRole(), diskFree: d.free}
+	next := sample{at: time.Now(), views: map[ids.StreamID]views.Usage{}, cpu: s.cpuTimes(), diskFree: d.free}
 	for _, u := range s.Views.Usages() {
 		next.views[u.View] = u
 	}
@@ -52,29 +53,36 @@ func (s *Service) LocalUsage() *internalv1.UsageResponse {
 	before := s.older
 	s.mu.Unlock()
 	seconds := max(time.Since(before.at), roundInterval/2).Seconds()
-	out := &internalv1.UsageResponse{}
+	out, times := &internalv1.UsageResponse{}, s.cpuTimes()
+	cores := func(now, was cpuTime) float64 {
+		return max(0, now.cpu-was.cpu).Seconds() / max(times.at.Sub(before.cpu.at), roundInterval/2).Seconds()
+	}
 	for _, u := range s.Views.Usages() {
 		was, known := before.views[u.View]
-		one := usageOf(uint64(u.View), u.Usage)
-		one.Cores, one.DiskBytes = max(0, u.CPU-was.CPU).Seconds()/seconds, u.DiskBytes
+		one := usageOf(uint64(u.View), times.views[u.View], u.Usage)
+		one.Cores, one.DiskBytes = cores(times.views[u.View], before.cpu.views[u.View]), u.DiskBytes
 		if known || u.CPU > 0 { // else it has only been loaded
 			one.GrowthBytes = int64(float64(u.DiskBytes-was.DiskBytes) / seconds)
 		}
 		out.Views = append(out.Views, one)
 	}
-	for role, cpu := range s.Resources.CPUByRole() {
-		out.Roles = append(out.Roles, &internalv1.Usage{Id: role, CpuUs: cpu.Microseconds(), Cores: max(0, cpu-before.roles[role]).Seconds() / seconds})
+	for role, t := range times.roles {
+		one := usageOf(role, t, resource.Usage{})
+		one.Cores = cores(t, before.cpu.roles[role])
+		out.Roles = append(out.Roles, one)
 	}
+	statements := maps.Clone(times.statements)
 	for _, c := range s.Resources.Notable() {
 		if c.Kind() == resource.Statement && c.ID() != 0 {
-			out.Statements = append(out.Statements, usageOf(c.ID(), c.Usage()))
+			out.Statements = append(out.Statements, usageOf(c.ID(), statements[c.ID()], c.Usage()))
+			delete(statements, c.ID()) // its time includes all its consumers on this node
 		}
 	}
 	return out
 }
 
-func usageOf(id uint64, u resource.Usage) *internalv1.Usage {
-	return &internalv1.Usage{Id: id, CpuUs: u.CPU.Microseconds(), MemoryBytes: u.Memory, PeakMemoryBytes: u.Peak}
+func usageOf(id uint64, t cpuTime, u resource.Usage) *internalv1.Usage {
+	return &internalv1.Usage{Id: id, CpuUs: t.cpu.Microseconds(), WaitingUs: (t.elapsed - t.cpu).Microseconds(), MemoryBytes: u.Memory, PeakMemoryBytes: u.Peak}
 }
 
 // Usage returns LocalUsage of all nodes.
@@ -94,6 +102,7 @@ func Sum(byNode map[string]*internalv1.UsageResponse) (views, roles, statements 
 		for _, u := range all {
 			sum := cmp.Or(to[u.Id], &internalv1.Usage{Id: u.Id})
 			sum.CpuUs += u.CpuUs
+			sum.WaitingUs += u.WaitingUs
 			sum.Cores += u.Cores
 			sum.MemoryBytes += u.MemoryBytes
 			sum.PeakMemoryBytes = max(sum.PeakMemoryBytes, u.PeakMemoryBytes)

@@ -26,6 +26,7 @@ type Usage interface {
 var usageFields = record.Schema{
 	result.Text("kind"), result.Text("name"), result.Text("role"), result.Text("resource_group"), {Name: "cores", Type: record.Double}, {Name: "cpu_seconds", Type: record.Double},
 	result.BigInt("memory_bytes"), result.BigInt("peak_memory_bytes"), result.BigInt("disk_bytes"), result.BigInt("growth_bytes_per_second"), result.Text("statement"),
+	{Name: "waiting_seconds", Type: record.Double},
 }
 
 // usageRow is a row of SHOW USAGE.
@@ -79,7 +80,8 @@ func (ex *Executor) showUsage(ctx context.Context, out result.Output) (*result.T
 	})
 	t := result.NewTable(usageFields...)
 	for _, r := range rows {
-		t.Add(r.kind, r.name, result.OrNull(r.role), r.group, r.Cores, float64(r.CpuUs/1000)/1000, r.MemoryBytes, zeroAsNull(r.PeakMemoryBytes), r.DiskBytes, r.GrowthBytes, result.OrNull(r.text))
+		t.Add(r.kind, r.name, result.OrNull(r.role), r.group, r.Cores, float64(r.CpuUs/1000)/1000, r.MemoryBytes, zeroAsNull(r.PeakMemoryBytes), r.DiskBytes, r.GrowthBytes, result.OrNull(r.text),
+			float64(r.WaitingUs/1000)/1000)
 	}
 	return t, warnMissing("usage", answers.Missing, out)
 }
