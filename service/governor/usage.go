@@ -66,9 +66,9 @@ func (s *Service) LocalUsage() *internalv1.UsageResponse {
 		}
 		out.Views = append(out.Views, one)
 	}
-	for role, t := range times.roles {
-		one := usageOf(role, t, resource.Usage{})
-		one.Cores = cores(t, before.cpu.roles[role])
+	for role := range s.Resources.CPUByRole() { // it includes those that are newer than the times
+		one := usageOf(role, times.roles[role], resource.Usage{})
+		one.Cores = cores(times.roles[role], before.cpu.roles[role])
 		out.Roles = append(out.Roles, one)
 	}
 	statements := maps.Clone(times.statements)

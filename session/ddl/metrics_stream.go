@@ -25,8 +25,8 @@ func (al *Alterer) checkStaysMetricsStream(c *catalogcache.Snapshot, relation st
 	for _, def := range after.Streams {
 		if def.Stream.Id == o.Stream.Id && !sample.IsStream(def.Stream) {
 			return fault.SQL(fault.Conflict, "55000", "%q would no longer be a metrics stream, so PromQL would miss its native histograms and rename its "+
-				"OpenTelemetry metrics; it must keep the columns %s with their types, and cannot have a computed column or a watermark on another column; "+
-				"create a view with the columns that you need instead", c.ShortName(relation), strings.Join(sample.Columns(), ", "))
+				"OpenTelemetry metrics; it must keep the columns %s with their types, so create a view with the columns that you need instead",
+				c.ShortName(relation), strings.Join(sample.Columns(), ", "))
 		}
 	}
 	return nil
