@@ -70,12 +70,17 @@ func checkNotify(st *internalv1.ClusterState, alert string, def *internalv1.Aler
 	return nil
 }
 
+// UpdatesAlertInPlace reports whether a new definition of an alert changes only its settings, so that the alert keeps running.
+func UpdatesAlertInPlace(was, def *internalv1.ViewDef) bool {
+	return was.Alert != nil && bytes.Equal(was.Plan, def.Plan) && slices.Equal(depgraph.InputsOf(was), depgraph.InputsOf(def)) &&
+		was.StartNow == def.StartNow && was.HistoryUs == def.HistoryUs
+}
+
 // updateAlertInPlace replaces only the settings of an alert whose query is unchanged, and reports whether it did. Firing instances are then not notified
 // again.
 func updateAlertInPlace(w *workingState, res *internalv1.CommandResult, old object, def *internalv1.ViewDef) bool {
 	at := viewIndex(w.st, old.id)
-	was := w.st.Views[at]
-	if !bytes.Equal(was.Plan, def.Plan) || !slices.Equal(depgraph.InputsOf(was), depgraph.InputsOf(def)) || was.StartNow != def.StartNow || was.HistoryUs != def.HistoryUs {
+	if !UpdatesAlertInPlace(w.st.Views[at], def) {
 		return false
 	}
 	v := w.editView(at)

@@ -18,6 +18,7 @@ import (
 type Census struct {
 	Trimmed map[uint64]bool // the streams from which records have been removed
 	Removed map[uint64]Removed
+	Records map[uint64]uint64 // the number that each stream retains
 	Views   map[uint64]*ViewTotals
 	Missing int // the number of partitions for which no node has answered
 }
@@ -30,11 +31,12 @@ type Removed struct {
 
 // CensusOf evaluates the statistics of all nodes.
 func CensusOf(c *catalogcache.Snapshot, nodes []*internalv1.StatsResponse) Census {
-	census := Census{Trimmed: TrimmedStreams(c, nodes), Removed: map[uint64]Removed{}, Views: map[uint64]*ViewTotals{}, Missing: c.Partitions()}
+	census := Census{Trimmed: TrimmedStreams(c, nodes), Removed: map[uint64]Removed{}, Records: map[uint64]uint64{}, Views: map[uint64]*ViewTotals{}, Missing: c.Partitions()}
 	for _, node := range nodes {
 		census.Missing -= len(node.Partitions)
 		AddViews(census.Views, node)
 		for _, s := range node.Streams {
+			census.Records[c.Whole(s.Stream)] += s.Records
 			if sum := census.Removed[c.Whole(s.Stream)]; s.Removed > 0 {
 				census.Removed[c.Whole(s.Stream)] = Removed{sum.Records + s.Removed, max(sum.Tick, s.RemovedTick)}
 			}

@@ -16,6 +16,7 @@ import (
 	"github.com/millrace/millrace/cluster/stats"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/retry"
+	"github.com/millrace/millrace/session/ddl"
 	"github.com/millrace/millrace/session/project"
 	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
@@ -119,7 +120,7 @@ switch at one tick. The job continues if this command or a node stops; CANCEL JO
 
 func (p *openProject) apply(ctx context.Context, allowed string, detach bool) error {
 	changes, err := p.do(ctx, syntax.ApplyProject, map[string]string{"allow_data_loss": allowed, "wait": "false"})
-	if fault.HasReason(err, project.ReasonDataLoss) {
+	if fault.HasReason(err, ddl.ReasonDataLoss) {
 		if changes, err = p.do(ctx, syntax.PlanProject, nil); err != nil {
 			return err
 		}

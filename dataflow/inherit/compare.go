@@ -43,6 +43,10 @@ type Options struct {
 	Continued bool
 	// Incomplete reports whether a relation that the new plan scans has lost rows that the old view may have read.
 	Incomplete func(object uint64) bool
+	// Irreplaceable reports whether reading a relation of either plan again could give other results than the old view has.
+	Irreplaceable func(object uint64) bool
+	// Versions says that the temporal joins of the old view have used versions of rows that may be gone.
+	Versions bool
 }
 
 // Result is the outcome of a comparison.
@@ -64,6 +68,16 @@ type Result struct {
 	SameRows, SamePlace bool
 	// OnlyAddsColumns is set if the new query defines the same rows as the old one, and the same values for each old name.
 	OnlyAddsColumns bool
+	// Reproduces is set if all old rows are proven to follow from the new view's state and from the input that is not irreplaceable. Otherwise
+	// Dropped lists the old columns that are missing, if nothing else is.
+	Reproduces bool
+	Dropped    []int
+	// FiltersByAdded is set if a condition reads an aggregate that covers only later input, and therefore misjudges the old groups.
+	FiltersByAdded bool
+	// OtherInput is set if an operator continues with other input than it has had.
+	OtherInput bool
+	// Merges is set if one aggregate of the new plan stands for several old ones, and can continue only one of them.
+	Merges bool
 }
 
 // Operator says what becomes of an operator of the new plan.
@@ -81,6 +95,7 @@ type Column struct {
 	Equals      int   // the old column with the same values, if SameRows is set, or -1
 	From        []int // the old columns that share an aggregate or another source with it
 	SharesState []int // the old columns that depend on one of its kept aggregates, through any operators
+	Aggregates  bool  // it is computed from an aggregate
 	Added       bool  // it covers only later input
 	Backfilled  bool  // it has a new aggregate in a grouping that is kept
 	Incomplete  bool  // such an aggregate lacks rows, and affects its values or the rows of the view
@@ -107,7 +122,7 @@ type comparison struct {
 // operators of the new plan that are kept.
 func Compare(old, next *View, options Options) *Result {
 	m := &matcher{Options: options, oldPlan: old.Plan, old: describe(old, func(*node) {}), taken: map[*node]bool{}}
-	if m.Continue {
+	if m.Continue || slices.ContainsFunc(m.old, func(n *node) bool { return n.repeats }) {
 		m.findNamesakes(old, next)
 	}
 	c := &comparison{Options: options, old: old, next: next, was: m.old[len(m.old)-1].relation, nodes: describe(next, m.visit), oldNodes: m.old}
@@ -115,7 +130,9 @@ func Compare(old, next *View, options Options) *Result {
 	// Giving up an operator's state changes what is needed of its inputs, and what its readers receive.
 	for c.findSources(); c.dropUnreplayable() || c.dropUnfaithful(); c.findSources() {
 	}
-	return c.result()
+	r := c.result()
+	r.Merges = m.merges
+	return r
 }
 
 func (c *comparison) last() *node { return c.nodes[len(c.nodes)-1] }

@@ -28,9 +28,10 @@ type node struct {
 	// depth counts the operators up to this one that make new rows. It keeps the columns of equal operators at different levels apart.
 	depth int
 
-	layout string   // of an operator with state: equal for operators that can continue each other's state
-	states []string // of a grouping: what each aggregate keeps
-	empty  []bool   // of a grouping: the aggregate ignores all rows that exist at the tick of the transfer
+	layout  string   // of an operator with state: equal for operators that can continue each other's state
+	states  []string // of a grouping: what each aggregate keeps
+	empty   []bool   // of a grouping: the aggregate ignores all rows that exist at the tick of the transfer
+	repeats bool     // of a grouping: some of its aggregates are equal, but have different histories
 
 	match         // only in the new plan
 	borrowed bool // its description relies on its match
@@ -203,7 +204,9 @@ func (n *node) holder() {
 		n.layout = digest(op.Kind, op.ByTick, n.cols[last], op.Retain.Delay)
 		n.cols = append(slices.Clone(n.cols[:last]), constant(record.Value{Type: record.Boolean}))
 	}
-	n.rows = n.rows.where(opaque(record.Boolean, n.layout))
+	visible := opaque(record.Boolean, n.layout)
+	visible.delays = true
+	n.rows = n.rows.where(visible)
 }
 
 func (n *node) unnest() {
@@ -271,7 +274,11 @@ func (n *node) group() {
 			state, empty = stateOf(g, in, n.depth), isBasic(g.Func) && in[g.Arg].isNull
 		}
 		if n.states, n.empty = append(n.states, state), append(n.empty, empty); !a.WritesPartials() {
-			n.cols = append(n.cols, &term{id: digest(g.Func, g.Type, state), typ: g.Type, of: n, column: len(n.cols)})
+			t := &term{id: digest(g.Func, g.Type, state), typ: g.Type, of: n, column: len(n.cols), countsRows: countsRows(g) && len(keys) > 0}
+			if first := indexOf(n.cols[len(keys):], t); first >= 0 && a.Aggs[first].Cohort != g.Cohort {
+				t.id, n.repeats = digest(t.id, g.Cohort), true
+			}
+			n.cols = append(n.cols, t)
 			continue
 		}
 		for _, typ := range a.OutputTypes(g) {
@@ -285,6 +292,11 @@ func (n *node) group() {
 	n.rows.base = digest(n.rows.base, a.Panes, a.Session)
 	// With retractions, min and max rule out a partial phase, so the phase may change with the aggregates.
 	n.layout = digest(op.Kind, op.ByTick, a.AppendOnly && a.Phase == plan.AggFinal, a.AppendOnly, a.Panes, a.Session, len(keys), stamps)
+}
+
+// countsRows reports whether an aggregate is the number of rows, which every group stores.
+func countsRows(g plan.Agg) bool {
+	return g.Func == plan.AggCountStar && g.Filter == 0 && g.Cohort == 0
 }
 
 // stateOf identifies what an aggregate keeps of its input.

@@ -25,6 +25,12 @@ func (s source) aggregate() int {
 	return -1
 }
 
+// startsEmpty reports whether the source is a new aggregate that covers only later input.
+func (s source) startsEmpty() bool {
+	at := s.aggregate()
+	return at >= 0 && s.n.old != nil && s.n.aggs[at] < 0 && s.n.aggregates[at].Cohort > 0 && !slices.Contains(s.n.fill, at)
+}
+
 // sharesState reports whether two sources are aggregates that keep the same state.
 func (s source) sharesState(other source) bool {
 	return s.aggregate() >= 0 && other.aggregate() >= 0 && s.n.states[s.aggregate()] == other.n.states[other.aggregate()]
@@ -151,9 +157,7 @@ func (n *node) decidingColumns(width int) (columns []int) {
 // markPartial completes the descriptions of the output columns with what their sources cover.
 func (c *comparison) markPartial(out []Column) {
 	complete := c.without(c.Incomplete)
-	added := func(s source) bool {
-		return s.aggregate() < 0 || c.Continue && s.n.old != nil && s.n.aggs[s.aggregate()] < 0
-	}
+	added := func(s source) bool { return s.aggregate() < 0 || s.startsEmpty() }
 	fills := func(s source) bool { return slices.Contains(s.n.fill, s.aggregate()) }
 	lacks := func(s source) bool { return fills(s) && !complete[s.n.inputs[0]] }
 	columns, rows := lineage(c.nodes)
@@ -168,4 +172,13 @@ func (c *comparison) markPartial(out []Column) {
 			}
 		}
 	}
+}
+
+// filtersByAdded returns Result.FiltersByAdded.
+func (c *comparison) filtersByAdded() bool {
+	return slices.ContainsFunc(c.nodes, func(n *node) bool {
+		return n.op.Filter != nil && slices.ContainsFunc(termOf(&n.op.Filter.Pred, n.cols, nil).leaves(), func(t *term) bool {
+			return t.of != nil && source{t.of, t.column}.startsEmpty()
+		})
+	})
 }

@@ -10,13 +10,14 @@ import (
 
 // match says which old operator's state a new operator can use.
 type match struct {
-	old     *node // nil: none
-	aggs    []int // see Kept
-	fill    []int
-	held    *Mapping
-	groups  *Mapping
-	reload  []Feed // if set, the state is built from these instead of being copied
-	changed bool   // the operator will differ from one that had run from the beginning
+	old        *node // nil: none
+	aggs       []int // see Kept
+	fill       []int
+	held       *Mapping
+	groups     *Mapping
+	reload     []Feed // if set, the state is built from these instead of being copied
+	changed    bool   // the operator will differ from one that had run from the beginning
+	otherInput bool   // that is so because its input has changed
 
 	// aggregates replaces those of the plan if the operator is kept.
 	aggregates []plan.Agg
@@ -31,16 +32,22 @@ type matcher struct {
 	oldPlan *plan.Plan
 	old     []*node
 	taken   map[*node]bool
-	// namesakes has, for the keys and aggregates of the new plan, the old ones that are shown under the same name. It is used only with Continue.
+	// namesakes has, for the keys and aggregates of the new plan, the old ones that are shown under the same name.
 	namesakes map[position]*term
+	merges    bool              // see Result.Merges
+	shown     map[position]bool // the aggregates of the new plan from which an output column is computed
 }
 
 // findNamesakes compares the output columns of both plans that have the same name, and as many keys and aggregates.
 func (m *matcher) findNamesakes(old, next *View) {
 	nodes := describe(next, func(*node) {})
 	was, is := m.old[len(m.old)-1], nodes[len(nodes)-1]
-	m.namesakes = map[position]*term{}
+	m.namesakes, m.shown = map[position]*term{}, map[position]bool{}
+	sources, _ := lineage(nodes)
 	for i, f := range next.Plan.Output {
+		for _, s := range sources[i] {
+			m.shown[position{s.n.stage, s.n.index, s.column}] = true
+		}
 		at := old.Plan.Output.Index(f.Name)
 		if at < 0 {
 			continue
@@ -50,9 +57,18 @@ func (m *matcher) findNamesakes(old, next *View) {
 			continue
 		}
 		for k, t := range now {
-			if t.of != nil && before[k].of != nil && (t.typ == before[k].typ || m.Retyped) && indexOf(before, t) < 0 {
-				m.namesakes[position{t.of.stage, t.of.index, t.column}] = before[k]
+			old := before[k]
+			if same := indexOf(before, t); same >= 0 {
+				old = before[same]
 			}
+			if t.of == nil || old.of == nil || t.typ != old.typ && !m.Retyped {
+				continue
+			}
+			p := position{t.of.stage, t.of.index, t.column}
+			if other := m.namesakes[p]; other != nil && other.id != old.id && (source{t.of, t.column}).aggregate() >= 0 {
+				m.merges = true
+			}
+			m.namesakes[p] = old
 		}
 	}
 }
@@ -74,7 +90,7 @@ func (m *matcher) visit(n *node) {
 
 // try sets n.match if the operator can continue from the state of an old one with the same layout.
 func (m *matcher) try(n, old *node, sameInput bool) bool {
-	found := match{old: old, changed: !sameInput}
+	found := match{old: old, changed: !sameInput, otherInput: !sameInput}
 	if was, is := lifetime(old.op), lifetime(n.op); was != is {
 		if found.changed = true; !m.Lifetimes || was == 0 || is == 0 {
 			return false
@@ -160,10 +176,11 @@ func (m *matcher) tryGrouping(n *node, found *match) bool {
 		case c < keys:
 			t.id = old.cols[c].id
 		case found.aggs[c-keys] < 0:
-			t.isNull = m.Continue && isWindowed(&a)
+			t.countsRows = t.countsRows && countsRows(a.Aggs[c-keys])
+			t.isNull = m.Continue && isWindowed(&a) && !countsRows(a.Aggs[c-keys])
 		case was.Aggregate.Aggs[found.aggs[c-keys]].Func == a.Aggs[c-keys].Func:
 			if from := old.cols[keys+found.aggs[c-keys]]; from.typ == t.typ {
-				t.id = from.id
+				t.id, t.countsRows = from.id, from.countsRows
 			} else if aggregate.ResultIsCast(a.Aggs[c-keys]) {
 				*t = *castOf(from, t.typ)
 			}
@@ -196,7 +213,7 @@ func (m *matcher) pairKeys(n *node, found *match) (placement, bool) {
 			continue
 		}
 		// Windows of another size would be merged with the old ones that happen to begin at the same time.
-		if !a.AppendOnly || key.typ.IsInstant() || key.typ != old.cols[k].typ || m.namesake(n, k, old) != k {
+		if !m.Continue || !a.AppendOnly || key.typ.IsInstant() || key.typ != old.cols[k].typ || m.namesake(n, k, old) != k {
 			return place, false
 		}
 		if at := indexOf(place.keys, key); at >= 0 {
@@ -223,17 +240,26 @@ func (m *matcher) pairAggregates(n *node, found *match) bool {
 		case from >= 0:
 			g.Cohort, g.NullUntilRow = was[from].Cohort, was[from].NullUntilRow
 			found.changed = found.changed || n.states[i] != found.old.states[from]
+		case countsRows(*g) && !(m.Continue && m.shown[position{n.stage, n.index, len(a.Keys) + i}]): // a condition applies to the whole group
 		case m.Continue:
 			if !a.AppendOnly && (!n.empty[i] || isWindowed(a)) || m.Retyped { // it would get retractions of rows that it has never seen
 				return false
 			}
 			g.Cohort, g.NullUntilRow, found.changed = cohort, isWindowed(a) && hasResultWithoutRows(g.Func), true
-		case g.Func == plan.AggCountStar && g.Filter == 0: // every group counts its rows
 		case !aggregate.CanReplay(grouping(found.old.op)) || op.HasTTL():
 			return false
 		default:
 			if found.fill = append(found.fill, i); g.KeepsValues() || g.Split {
 				g.Cohort = cohort // its values are not those of another aggregate over the same argument
+			}
+		}
+	}
+	// Aggregates of one cohort share their state if they have the same input.
+	for i, from := range found.aggs {
+		for j, other := range found.aggs {
+			if from >= 0 && other >= 0 && n.states[i] == n.states[j] && found.aggregates[i].Cohort == found.aggregates[j].Cohort &&
+				n.states[i] != found.old.states[from] && found.old.states[from] != found.old.states[other] {
+				found.aggregates[i].Cohort = cohort + 1 + from
 			}
 		}
 	}
@@ -245,7 +271,8 @@ func (m *matcher) pairAggregates(n *node, found *match) bool {
 func (m *matcher) sourceOf(n *node, i int, old *node) int {
 	a, was := grouping(n.op).Aggregate, grouping(old.op).Aggregate.Aggs
 	g, keys := a.Aggs[i], len(a.Keys)
-	if at := m.namesake(n, keys+i, old) - keys; at >= 0 && a.AppendOnly && m.sameFunction(was[at], g) {
+	if at := m.namesake(n, keys+i, old) - keys; at >= 0 && m.sameFunction(was[at], g) &&
+		(m.Continue && a.AppendOnly || old.states[at] == n.states[i]) {
 		return at
 	}
 	related := -1 // such as sum for avg

@@ -99,7 +99,7 @@ func (x Expected) Check(state opstate.State) error {
 			return err
 		}
 		if rows < expected {
-			return fault.SQL(fault.Conflict, "55000", "some input of the selected keys has expired")
+			return fault.SQL(fault.Conflict, "55000", "some input of the selected keys has expired, so RECOMPUTE needs WITH (allow_data_loss = true) at its end")
 		}
 	}
 	return nil

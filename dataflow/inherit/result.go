@@ -27,7 +27,7 @@ func (c *comparison) result() *Result {
 		}
 		if n.old != nil {
 			adapt(n)
-			r.Diverged = r.Diverged || n.changed
+			r.Diverged, r.OtherInput = r.Diverged || n.changed, r.OtherInput || n.otherInput
 		}
 		if scan := n.op.Scan; scan != nil && c.needed[n] && c.feeds[n] == nil && !slices.Contains(r.Backfilled, scan.Object) {
 			r.Backfilled = append(r.Backfilled, scan.Object)
@@ -36,7 +36,9 @@ func (c *comparison) result() *Result {
 	for _, object := range r.Backfilled {
 		from := c.without(func(scanned uint64) bool { return scanned == object })
 		// An operator that starts without state also matters if the rows are kept, because it computes the later ones.
-		if c.Incomplete(object) && slices.ContainsFunc(c.nodes, func(n *node) bool { return !from[n] && (n.hasState() || n == last && !r.RowsKept) }) {
+		if c.Incomplete(object) && slices.ContainsFunc(c.nodes, func(n *node) bool {
+			return !from[n] && (n.hasState() && !(isLookup(n.op) && from[n.inputs[1]]) || n == last && !r.RowsKept)
+		}) {
 			r.Lost = append(r.Lost, object)
 		}
 	}
@@ -48,6 +50,8 @@ func (c *comparison) result() *Result {
 	r.SameRows = c.byName || complete && c.faithful()[last] && last.rows.id() == c.was.rows.id()
 	r.SamePlace = c.byName && c.old.Plan.Placed == nil && c.next.Plan.Placed == nil || last.place.id() == c.was.place.id()
 	r.Columns, r.OnlyAddsColumns = c.columns(), c.onlyAddsColumns()
+	r.Reproduces, r.Dropped = c.reproduces()
+	r.FiltersByAdded = c.filtersByAdded()
 	return r
 }
 
@@ -151,6 +155,7 @@ func (c *comparison) columns() []Column {
 		}
 		column.Added = c.open != nil && c.output.Exprs[i].Const != nil && c.output.Exprs[i].Const.Null
 		leaves := t.leaves()
+		column.Aggregates = slices.ContainsFunc(leaves, func(leaf *term) bool { return leaf.of != nil && source{leaf.of, leaf.column}.aggregate() >= 0 })
 		for at, was := range c.was.cols {
 			if slices.ContainsFunc(was.leaves(), func(leaf *term) bool { return indexOf(leaves, leaf) >= 0 }) {
 				column.From = append(column.From, at)

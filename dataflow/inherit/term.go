@@ -27,6 +27,9 @@ type term struct {
 	column int
 	isNull bool // it is NULL in all rows that exist at the tick of the transfer
 
+	countsRows bool // it is the number of all rows of a group, and therefore at least 1
+	delays     bool // it is the condition of an EmitFinal or a Retain, which decides only when a row is visible
+
 	was *term // of a converted column of a stream: the column with its old type
 }
 
@@ -141,6 +144,12 @@ func (t *term) bound() (value *term, side int, limit record.Value) {
 	return t.args[0], map[string]int{"gt": 1, "ge": 1, "lt": -1, "le": -1}[op], limit
 }
 
+// alwaysHolds reports whether a condition only requires that a group has a row.
+func (t *term) alwaysHolds() bool {
+	value, side, limit := t.bound()
+	return side > 0 && value.countsRows && (limit.Int < 1 || limit.Int == 1 && t.node.Func == "ge")
+}
+
 // rowSet describes which rows an operator has: those of base that satisfy all conditions.
 type rowSet struct {
 	base       string
@@ -157,7 +166,7 @@ func (r rowSet) where(condition *term) rowSet {
 		}
 		return r
 	}
-	if at, found := slices.BinarySearchFunc(r.conditions, condition, func(a, b *term) int { return strings.Compare(a.id, b.id) }); !found {
+	if at, found := slices.BinarySearchFunc(r.conditions, condition, func(a, b *term) int { return strings.Compare(a.id, b.id) }); !found && !condition.alwaysHolds() {
 		r.conditions = slices.Insert(slices.Clone(r.conditions), at, condition)
 	}
 	return r

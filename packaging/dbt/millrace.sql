@@ -50,7 +50,7 @@
 {# dbt calls this for a materialized view on --full-refresh. #}
 {% macro postgres__get_replace_sql(existing, target, sql) %}
   {% if existing.is_materialized_view and target.is_materialized_view %}
-    CREATE OR REPLACE MATERIALIZED VIEW {{ target }} AS {{ sql }}
+    CREATE OR REPLACE MATERIALIZED VIEW {{ target }} {{ 'WITH (allow_data_loss = true)' if var('allow_data_loss', false) }} AS {{ sql }}
     ;
     ALTER MATERIALIZED VIEW {{ target }} WAIT FOR REPLACEMENT
   {% else %}

@@ -87,7 +87,7 @@ func (w *widening) step(ctx context.Context, c *catalogcache.Snapshot, d *intern
 				return ""
 			}
 			return fmt.Sprintf("computing it again from its inputs gives different rows (%d rows, where it has %d); "+
-				"to accept that, use CREATE OR REPLACE MATERIALIZED VIEW with the option partitions", wider.Rows, old.Rows)
+				"to accept that, use CREATE OR REPLACE MATERIALIZED VIEW with the options partitions and allow_data_loss = true", wider.Rows, old.Rows)
 		}
 		w.equal = tick
 	}

@@ -42,7 +42,7 @@ func (al *Alterer) alterColumns(ctx context.Context, st *syntax.AlterColumns, ou
 		return job, err
 	})
 	if err == nil && len(outdated) == 0 && slices.ContainsFunc(st.Actions, func(a syntax.ColumnAction) bool { return a.What == syntax.ActionType }) {
-		outdated = unconvertedViews(al.catalog.Snapshot(), st)
+		outdated = al.unconvertedViews(al.catalog.Snapshot(), st)
 	}
 	if err == nil {
 		err = al.views.replaceConverted(ctx, outdated, out)
@@ -50,7 +50,7 @@ func (al *Alterer) alterColumns(ctx context.Context, st *syntax.AlterColumns, ou
 	if err != nil {
 		return "", err
 	}
-	for _, text := range append(warnings, before.AddedColumnWarnings(before.ByName[st.Name], al.catalog.Snapshot().ByName[st.Name])...) {
+	for _, text := range slices.Concat(warnings, al.revertWarnings(before, al.catalog.Snapshot(), st.Name), before.AddedColumnWarnings(before.ByName[st.Name], al.catalog.Snapshot().ByName[st.Name])) {
 		if err := out.Notice("01000", text); err != nil {
 			return "", err
 		}

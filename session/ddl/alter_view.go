@@ -48,29 +48,28 @@ func (ex *Executor) alterView(ctx context.Context, tag string, kind syntax.Objec
 // RebuildView replaces a materialized view with a new plan of its stored text.
 func (ex *Executor) RebuildView(ctx context.Context, st *syntax.RebuildView, out result.Output) (string, error) {
 	return ex.alterView(ctx, "ALTER MATERIALIZED VIEW", syntax.ObjectView, st.Name, st.IfExists, out, func(c *catalogcache.Snapshot, view *sql.Object) error {
-		create, _, err := ex.planRebuild(ctx, c, view, rebuildQuery)
+		create, s, err := ex.planRebuild(ctx, c, view, rebuildQuery)
 		if err != nil {
 			return err
 		}
-		res, err := ex.tx.Propose(ctx, createViewCommand(create))
+		// The results of a failed view are gone already, and this statement is the way to recover.
+		res, err := ex.proposeReplacement(ctx, createViewCommand(create), s.allowing(st.AllowLoss || ex.hasFailed(ctx, c.Views[ids.StreamID(view.ID)])))
 		if err != nil {
 			return err
 		}
 		if err := ex.warnOfTemporalBackfill(ctx, view.Name, view.Plan, out); err != nil {
 			return err
 		}
-		return ex.describeReplacement(ctx, res.ObjectId, out)
+		return ex.describeReplacement(ctx, res.ObjectId, s, out)
 	})
 }
 
 // planRebuild plans the replacement of a materialized view or alert with a new plan of its stored text.
 func (ex *Executor) planRebuild(ctx context.Context, c *catalogcache.Snapshot, view *sql.Object, kind changeKind) (*internalv1.CreateView, *succession, error) {
-	choices := sameChoices(view)
-	if kind == rebuildQuery { // it keeps no state anyway
-		width := c.ViewWidth(view.ID)
-		if choices.joins = ex.names.NewJoins(ctx, width); view.Kind == syntax.ObjectView {
-			choices.split = func(p *plan.Plan) { ex.names.SplitHotKeys(ctx, p, width, nil) }
-		}
+	// It keeps no state, so it can make all choices again.
+	choices, width := sameChoices(view), c.ViewWidth(view.ID)
+	if choices.joins = ex.names.NewJoins(ctx, width); view.Kind == syntax.ObjectView {
+		choices.split = func(p *plan.Plan) { ex.names.SplitHotKeys(ctx, p, width, nil) }
 	}
 	create, err := ex.rebuildCommand(c, view, choices)
 	if err != nil {

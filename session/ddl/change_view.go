@@ -21,17 +21,19 @@ func (ex *Executor) ChangeView(ctx context.Context, st *syntax.ChangeView, out r
 	replaced := false
 	var res *internalv1.CommandResult
 	_, err := ex.alterView(ctx, tag, syntax.ObjectView, st.Name, st.IfExists, out, func(*catalogcache.Snapshot, *sql.Object) error {
-		err := ex.createReader(ctx, st.Text(), out, func(ctx context.Context) error {
-			cmd, _, err := ex.planChange(ctx, st)
+		var s *succession
+		err := ex.createReader(ctx, st.Text(), out, func(ctx context.Context) (err error) {
+			var cmd *internalv1.Command
+			cmd, s, err = ex.planChange(ctx, st)
 			if replaced = cmd.GetCreateView() != nil; cmd != nil {
-				res, err = ex.tx.Propose(ctx, cmd)
+				res, err = ex.proposeReplacement(ctx, cmd, s.allowing(st.AllowLoss))
 			}
 			return err
 		})
-		if err != nil || !replaced || st.Where != (syntax.Span{}) {
+		if err != nil || !replaced || st.Where != (syntax.Span{}) && s.firstLoss() == nil && len(s.warnings) == 0 {
 			return err
 		}
-		return ex.describeReplacement(ctx, res.ObjectId, out)
+		return ex.describeReplacement(ctx, res.ObjectId, s, out)
 	})
 	if err == nil && replaced {
 		err = ex.awaitSwap(ctx, st.Name, res.ObjectId)
@@ -54,7 +56,7 @@ func (ex *Executor) planChange(ctx context.Context, st *syntax.ChangeView) (*int
 	}
 	switch {
 	case st.Query != nil:
-		return ex.planContinuation(ctx, c, view, st)
+		return ex.planContinuation(ctx, c, view, st.Query)
 	case st.Where != (syntax.Span{}):
 		return ex.planWhere(ctx, view, st)
 	case st.Rename != nil:
@@ -71,31 +73,6 @@ func checkNotBeingReplaced(c *catalogcache.Snapshot, view *sql.Object) error {
 		return fault.SQL(fault.Conflict, "55006", "materialized view %q is being replaced; wait for the replacement, or cancel it", view.Name).WithReason(catalog.ReasonBeingReplaced)
 	}
 	return nil
-}
-
-func (ex *Executor) planContinuation(ctx context.Context, c *catalogcache.Snapshot, view *sql.Object, st *syntax.ChangeView) (*internalv1.Command, *succession, error) {
-	next, text, err := parser.Continued(view.Text, st.Query)
-	if err != nil {
-		return nil, nil, err
-	}
-	next.Name, next.Replace = view.Name, true
-	planned, err := resolve.Plan(ctx, ex.names, ex.viewPlanner(ctx, next))
-	if err != nil {
-		return nil, nil, err
-	}
-	create, err := ex.definition(ctx, next, text, planned, nil)
-	if err == nil {
-		err = ex.addCheckedReads(create.Def)
-	}
-	if err != nil || ex.sameView(c, c.Views[ids.StreamID(view.ID)], create.Def) {
-		return nil, nil, err
-	}
-	create.Rebuilds = view.ID
-	s, err := ex.planReplacement(ctx, create, continueQuery)
-	if err != nil {
-		return nil, nil, err
-	}
-	return createViewCommand(create), s, nil
 }
 
 func (ex *Executor) planOptions(ctx context.Context, c *catalogcache.Snapshot, view *sql.Object, st *syntax.ChangeView) (_ *internalv1.Command, _ *succession, err error) {
@@ -170,7 +147,7 @@ func (ex *Executor) planReplace(ctx context.Context, st *syntax.CreateView) (*su
 	if err != nil {
 		return nil, err
 	}
-	create, err := ex.definition(ctx, st, st.Text(), planned, nil)
+	create, err := ex.definition(ctx, st, st.Definition(), planned, nil)
 	if err == nil {
 		err = ex.addCheckedReads(create.Def)
 	}

@@ -10,7 +10,6 @@ import (
 	"github.com/millrace/millrace/catalog/depgraph"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/stats"
-	"github.com/millrace/millrace/dataflow/inherit"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/proto/internalv1"
@@ -134,10 +133,20 @@ func (al *Alterer) checkConversion(ctx context.Context, c *catalogcache.Snapshot
 	}
 	of := c.ByName[a.table.Name]
 	needs, err := al.conversionOf(c, of, changes)
-	if err != nil || len(needs.outdated) == 0 {
+	if err != nil {
+		return nil, err
+	}
+	widened, err := al.retyping(c, of.Name, changes)
+	if err != nil {
 		return nil, err
 	}
 	_, columns := convertedColumns(of, changes)
+	if len(widened.unchecked) > 0 {
+		needs.outdated, columns = append(needs.outdated, widened.unchecked...), append(columns, widened.column)
+	}
+	if len(needs.outdated) == 0 {
+		return nil, nil
+	}
 	if al.views.dry && al.views.dryCensus == nil {
 		return nil, errCannotConvert(c, of, columns, c.Graph.Node(needs.outdated[0].ID), "reads it")
 	}
@@ -176,13 +185,13 @@ func (ex *Executor) rehearseConverted(ctx context.Context, c *catalogcache.Snaps
 }
 
 // unconvertedViews returns the views that an earlier attempt of a statement has left with the old type of a column.
-func unconvertedViews(c *catalogcache.Snapshot, st *syntax.AlterColumns) (views []*sql.Object) {
+func (al *Alterer) unconvertedViews(c *catalogcache.Snapshot, st *syntax.AlterColumns) (views []*sql.Object) {
 	of := c.ByName[st.Name]
 	if of == nil {
 		return nil
 	}
 	for _, n := range catalog.Downstream(c.Graph, of.ID) {
-		if view := viewIn(c, n); n.IsMaterialized() && view != nil && scansOldType(c, view, of) {
+		if view := viewIn(c, n); n.IsMaterialized() && view != nil && (scansOldType(c, view, of) || al.lacksRangeCheck(c, view)) {
 			views = append(views, view)
 		}
 	}
@@ -222,28 +231,20 @@ func (ex *Executor) planConverted(ctx context.Context, c *catalogcache.Snapshot,
 		return nil, nil, err
 	}
 	s, err := ex.planGroupIn(ctx, c, create, newSuccession(convertQuery, census))
+	if o := s.firstLoss(); err == nil && o != nil {
+		err = fault.SQL(fault.Conflict, "2BP01", "%s %q cannot keep its state (%s), and would lose %s", c.Graph.Node(o.old.Id).Class, c.ShortName(o.old.Name),
+			cmp.Or(o.why, "its new plan would store other values"), strings.Join(o.describeLosses(), ", and ")).WithReason(catalog.ReasonDependents)
+	}
 	return create, s, err
 }
 
 // mustContinue returns why computing a view again could change its rows, or "".
-func mustContinue(c *catalogcache.Snapshot, def *internalv1.ViewDef, trimmed map[uint64]bool) string {
-	why := inexactRebuild(c, c.Objects[ids.StreamID(def.Id)], trimmed)
-	if why == "" && (def.Inheritance.GetIrreproducible() || def.Pause != nil) {
-		return "it is paused, or has results that its definition would not compute again"
+func mustContinue(c *catalogcache.Snapshot, def *internalv1.ViewDef, census stats.Census) string {
+	why := inexactRebuild(c, def, census)
+	if why == "" && def.Pause != nil {
+		return "it is paused"
 	}
 	return why
-}
-
-// checkConverted fails if the rows of a view could change in more than their types.
-func (o *outcome) checkConverted(c *catalogcache.Snapshot) error {
-	restored := o.result != nil && slices.ContainsFunc(o.result.Operators, func(op inherit.Operator) bool { return op.Restored })
-	if o.inexact == "" || (restored || o.extendsResults(c)) && len(o.lost) == 0 && !slices.ContainsFunc(o.result.Operators, func(op inherit.Operator) bool {
-		return !op.Kept && op.Op.DependsOnHistory()
-	}) {
-		return nil
-	}
-	return fault.SQL(fault.Conflict, "2BP01", "%s %q cannot keep its state (%s), and computing it again could change its rows: %s", c.Graph.Node(o.old.Id).Class,
-		c.ShortName(o.old.Name), cmp.Or(o.why, "it stores the column in a form that cannot be converted"), o.inexact).WithReason(catalog.ReasonDependents)
 }
 
 // replaceConverted replaces views with new plans of their texts, unless that has happened together with an input.
@@ -257,9 +258,9 @@ func (ex *Executor) replaceConverted(ctx context.Context, views []*sql.Object, o
 			if c.Objects[ids.StreamID(view.ID)] == nil || c.Newest(view.ID) != view.ID {
 				return nil
 			}
-			create, _, err := ex.planConverted(ctx, c, c.Objects[ids.StreamID(view.ID)])
+			create, s, err := ex.planConverted(ctx, c, c.Objects[ids.StreamID(view.ID)])
 			if err == nil {
-				_, err = ex.tx.Propose(ctx, createViewCommand(create))
+				_, err = ex.proposeReplacement(ctx, createViewCommand(create), s)
 			}
 			return err
 		})

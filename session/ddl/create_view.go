@@ -97,6 +97,7 @@ func (ex *Executor) viewPlanner(ctx context.Context, st *syntax.CreateView) func
 		view, joins := *st, ex.names.JoinsFor(ctx, st)
 		old, replaces := c.Lookup(st.Name)
 		replaces = replaces && st.Replace && old.Kind == syntax.ObjectView
+		view.SeparateAggregates = view.SeparateAggregates || replaces && compile.HasSeparateAggregates(old)
 		if view.Stamps = replaces && needsStamps(ex.catalog.Snapshot(), old); replaces && (old.Changelog != "" || len(ex.catalog.Snapshot().ReadersOf(old)) > 0) {
 			planned.plan, planned.depends, err = compile.PlanReplacement(&view, old, c, joins)
 		} else {
@@ -162,6 +163,7 @@ func replacing(c *catalogcache.Snapshot, text string) bool {
 // proposeView plans and creates a view, which is an alert unless alert is nil.
 func (ex *Executor) proposeView(ctx context.Context, st *syntax.CreateView, alert *internalv1.AlertDef, out result.Output,
 	planning func(sql.Catalog) (viewPlan, error)) (res *internalv1.CommandResult, err error) {
+	var s *succession
 	firstNew := ex.catalog.Snapshot().State.NextObjectId
 	err = ex.createReader(ctx, st.Text(), out, func(ctx context.Context) error {
 		v, err := resolve.Plan(ctx, ex.names, planning)
@@ -174,11 +176,11 @@ func (ex *Executor) proposeView(ctx context.Context, st *syntax.CreateView, aler
 				alert.Labels = append(alert.Labels, v.plan.Output[k].Name)
 			}
 		}
-		res, err = ex.proposePlanned(ctx, st, v, alert)
+		res, s, err = ex.proposePlanned(ctx, st, v, alert)
 		return err
 	})
 	if err == nil && st.Replace && res.ObjectId >= firstNew && !ex.dry { // an alert may be updated in place
-		err = ex.describeReplacement(ctx, res.ObjectId, out)
+		err = ex.describeReplacement(ctx, res.ObjectId, s, out)
 	}
 	if err == nil && res.Notice == "" {
 		err = ex.warnOfLocale(ctx, st, compile.LocaleWarning, out)
@@ -227,29 +229,36 @@ func (ex *Executor) addCheckedReads(def *internalv1.ViewDef) (err error) {
 	return err
 }
 
-func (ex *Executor) proposePlanned(ctx context.Context, st *syntax.CreateView, v viewPlan, alert *internalv1.AlertDef) (*internalv1.CommandResult, error) {
-	create, err := ex.definition(ctx, st, st.Text(), v, alert)
+// proposePlanned also returns the succession, if a view is replaced.
+func (ex *Executor) proposePlanned(ctx context.Context, st *syntax.CreateView, v viewPlan, alert *internalv1.AlertDef) (res *internalv1.CommandResult, s *succession, _ error) {
+	create, err := ex.definition(ctx, st, st.Definition(), v, alert)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	if err := ex.tx.CommitBeforeCreate(ctx, st.Name, st.Replace); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	if err := ex.addCheckedReads(create.Def); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	if ex.draft != nil {
-		return ex.draftView(ctx, create.Def)
+		res, err = ex.draftView(ctx, create.Def)
+		return res, nil, err
 	}
 	if st.Replace { // after the commit, which may drop dependents
 		if res, err := ex.keepUnchanged(ctx, create.Def); res != nil || err != nil {
-			return res, err
+			return res, nil, err
 		}
-		if _, err := ex.planReplacement(ctx, create, replaceQuery); err != nil {
-			return nil, err
+		if s, err = ex.planReplacement(ctx, create, replaceQuery); err != nil {
+			return nil, nil, err
 		}
 	}
-	return ex.tx.Propose(ctx, createViewCommand(create))
+	if s.firstLoss() != nil {
+		s.allowsLoss = st.AllowLoss || alert.GetBuiltIn() || catalog.UpdatesAlertInPlace(s.outcomes[0].old, create.Def)
+		s.canContinue = !s.allowsLoss && alert == nil && ex.canContinue(ctx, st, s.outcomes[0])
+	}
+	res, err = ex.proposeReplacement(ctx, createViewCommand(create), s)
+	return res, s, err
 }
 
 func createViewCommand(c *internalv1.CreateView) *internalv1.Command {

@@ -93,6 +93,15 @@ func (ex *Executor) Drop(ctx context.Context, st *syntax.Drop, out result.Output
 		return "", err
 	}
 	ex.temp.forget(st.Names)
+	for _, name := range st.Names {
+		if o := before.ByName[name]; o != nil {
+			for _, text := range inputWarnings(before, ex.catalog.Snapshot(), o.ID) {
+				if err := out.Notice("01000", text); err != nil {
+					return "", err
+				}
+			}
+		}
+	}
 	return tag, ex.connectors.DropExternalObjects(ctx, before, out)
 }
 

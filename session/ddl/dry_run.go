@@ -28,8 +28,17 @@ func (ex *Executor) UseCensus(census func(context.Context) (stats.Census, error)
 // BeginDraft makes the views of a dry run part of a deployment. The caller then rebuilds their dependents.
 func (ex *Executor) BeginDraft() { ex.draft = &draft{} }
 
-// EndDraft ends BeginDraft.
-func (ex *Executor) EndDraft() { ex.draft = nil }
+// EndDraft ends BeginDraft, and returns what the replaced views lose, by name. The caller must ask for permission.
+func (ex *Executor) EndDraft() map[string][]Loss {
+	losses := map[string][]Loss{}
+	if s := ex.draft.succession; s != nil {
+		for _, o := range s.outcomes {
+			losses[o.def.Name] = o.losses
+		}
+	}
+	ex.draft = nil
+	return losses
+}
 
 // draft is what the replacements of one deployment share.
 type draft struct {
@@ -102,8 +111,8 @@ func (d *draft) decide(c *catalogcache.Snapshot, old, def *internalv1.ViewDef, d
 	}
 	// A view that only selects records is computed again, because its new columns are expected in the retained ones.
 	o := s.outcomes[len(s.outcomes)-1]
-	if dependent || len(o.lost) == 0 || o.result == nil || !o.result.OnlyAddsColumns || len(o.result.Operators) == 0 ||
-		other.decide(c, old, continued, id, false) != nil || other.lossy[id] {
+	if dependent || len(o.losses) == 0 || o.result == nil || !o.result.OnlyAddsColumns || len(o.result.Operators) == 0 ||
+		other.decide(c, old, continued, id, false) != nil || len(other.lossesOf(def.Name)) > 0 {
 		return def, nil
 	}
 	d.succession, other.kind = other, s.kind

@@ -4,10 +4,8 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"slices"
 
 	"github.com/millrace/millrace/catalog"
-	"github.com/millrace/millrace/catalog/depgraph"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
@@ -136,55 +134,18 @@ func (ex *Executor) SelectCurrent(ctx context.Context, q *syntax.Select, id uint
 
 // RebuildUnchanged implements erasure.SQL.Rebuild. It fails if the view or one of its dependents could give another result for the same input.
 func (ex *Executor) RebuildUnchanged(ctx context.Context, c *catalogcache.Snapshot, view *sql.Object) error {
-	create, _, err := ex.planRebuild(ctx, c, view, rebuildQuery)
-	if err == nil {
-		err = ex.checkSameResult(view.ID)
-	}
+	create, s, err := ex.planRebuild(ctx, c, view, eraseState)
 	if err != nil {
 		return err
 	}
-	return ex.proposeUnchanged(ctx, create)
+	return ex.proposeUnchanged(ctx, create, s)
 }
 
-// proposeUnchanged proposes a replacement that no user has asked for, unless a dependent could give another result for the same input.
-func (ex *Executor) proposeUnchanged(ctx context.Context, create *internalv1.CreateView) (err error) {
-	for _, d := range create.Dependents {
-		err = cmp.Or(err, ex.checkSameResult(d.Replaces))
+// proposeUnchanged proposes a replacement that no user has asked for, unless it would lose results.
+func (ex *Executor) proposeUnchanged(ctx context.Context, create *internalv1.CreateView, s *succession) error {
+	if s != nil {
+		s.automatic = true
 	}
-	if err == nil {
-		_, err = ex.tx.Propose(ctx, createViewCommand(create))
-	}
+	_, err := ex.proposeReplacement(ctx, createViewCommand(create), s)
 	return err
-}
-
-// checkSameResult returns an error unless a view's text still means what it did when the view was planned.
-func (ex *Executor) checkSameResult(id uint64) error {
-	c := ex.catalog.Snapshot()
-	old := c.Views[ids.StreamID(id)]
-	if old == nil {
-		return nil // the catalog rejects the command
-	}
-	if old.Inheritance.GetIrreproducible() {
-		return fault.New(fault.Conflict, "%q has results that its current definition would not compute again", old.Name)
-	}
-	inputs := depgraph.InputsOf(old)
-	for _, input := range inputs {
-		if c.Streams[ids.StreamID(input)].GetMaxAheadSince() > catalog.Ancestor(old) && c.Objects[ids.StreamID(id)].Plan.DependsOnHistory() {
-			return fault.New(fault.Conflict, "max_ahead of %q has changed since %q was planned", c.NameOf(input), old.Name)
-		}
-	}
-	now, err := ex.replan(c, c.Objects[ids.StreamID(id)])
-	if err != nil || samePlan(old.Plan, now.Plan) || !c.ReadsPlainView(inputs) {
-		return err
-	}
-	// An upgrade, or new rows of a table, also change a plan. The view keeps the functions of its own text, but not what a plain view contains.
-	if !sameCheckedReads(old.CheckedReads, now.CheckedReads) {
-		return fault.New(fault.Conflict, "a plain view that %q reads may have changed since it was planned", old.Name)
-	}
-	for _, was := range old.Calls {
-		if !slices.ContainsFunc(c.State.Functions, func(is *internalv1.FunctionDef) bool { return is.Id == was.Id && is.Sql == was.Sql }) {
-			return fault.New(fault.Conflict, "function %s has changed since %q was planned", was.Name, old.Name)
-		}
-	}
-	return nil
 }

@@ -30,7 +30,10 @@ func (o *outcome) explain() []string {
 	add("computed again", computed)
 	add("reads", formatEach("%q", o.read))
 	add("valid only in part", partial)
-	lost := append(formatEach("the results of the removed rows of %q", o.lost), ColumnLosses(o.old, o.def)...)
+	lost := o.describeLosses()
+	if o.lossyInput != "" {
+		lost = append(lost, fmt.Sprintf("whatever %q loses", o.lossyInput))
+	}
 	if len(lost) == 0 {
 		lost = []string{"nothing"}
 	}

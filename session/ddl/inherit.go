@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"time"
 
 	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/catalog/depgraph"
@@ -28,6 +27,8 @@ const (
 	revertQuery                     // the results of an earlier version of the view
 	convertQuery                    // the same results, for an input whose columns have got wider types
 	renameOutput                    // the same results under another name
+	recomputeKeys                   // some keys computed again, and the same results for the others
+	eraseState                      // the same results, without any state from before an erasure
 )
 
 func (ex *Executor) census(ctx context.Context, c *catalogcache.Snapshot) stats.Census {
@@ -40,9 +41,18 @@ type succession struct {
 	stats.Census
 	kind     changeKind
 	reverted uint64 // of revertQuery: the Raft index of the swap that is undone
+	converts bool   // of revertQuery: a column that the earlier version reads has got another type since
+	selected []Loss // of a recomputation: what the selected keys lose
+
+	allowsLoss  bool // the statement has the option allow_data_loss
+	canContinue bool // CONTINUE AS would make the same change without a loss
+	automatic   bool // no statement has asked for the change
+
 	// equal has the new views that have the rows of their predecessors, and lossy those that lack results. Both are by ID.
 	equal map[uint64]inherit.Input
 	lossy map[uint64]bool
+	// warnings names the kept views that lose an input.
+	warnings []string
 	// outcomes has an entry for each view, in the order of the calls of decide.
 	outcomes []outcome
 }
@@ -53,11 +63,13 @@ type outcome struct {
 	plan     *plan.Plan
 	result   *inherit.Result // nil if the view is computed again for the reason why
 	why      string
-	lost     []string // the names of the inputs whose removed rows it no longer covers
 	read     []string // the names of the inputs that are backfilled
 
-	irreplaceable bool   // the old view could not be computed again
-	inexact       string // for convertQuery: why the view must continue from its old state, or ""
+	history    history  // of the old view
+	incomplete []uint64 // the inputs that the new view is computed from, and that lack rows
+	losses     []Loss
+	lossyInput string // the name of an input that loses results in the same change, or ""
+	inexact    string // if columns are converted: why the view must continue from its old state, or ""
 }
 
 func newSuccession(kind changeKind, census stats.Census) *succession {
@@ -69,22 +81,20 @@ func newSuccession(kind changeKind, census stats.Census) *succession {
 func (s *succession) decide(c *catalogcache.Snapshot, old, def *internalv1.ViewDef, id uint64, dependent bool) (err error) {
 	def.RevertsTo = old.RevertsTo
 	if !dependent && len(def.Inheritance.GetSelection()) > 0 { // see planRecomputation
-		s.outcomes = append(s.outcomes, outcome{old: old, def: def, read: inputNames(c, def)})
+		s.outcomes = append(s.outcomes, outcome{old: old, def: def, read: inputNames(c, def), losses: s.selected})
 		return nil
 	}
 	if kept := s.predecessor(c, old); kept != old {
 		old, def.RevertsTo = kept, 0
 	}
-	o := outcome{old: old, def: def}
-	o.irreplaceable = old.Inheritance.GetIrreproducible() || old.StartNow && startOf(old) != startOf(def) ||
-		len(stats.LostInputs(c, old, s.MayBeTrimmed(c), uint64(time.Now().UnixMicro()))) > 0
-	if s.kind == convertQuery {
-		o.inexact = mustContinue(c, old, s.MayBeTrimmed(c))
+	o := outcome{old: old, def: def, history: historyOf(c, old, s.Census)}
+	if s.kind == convertQuery || s.converts {
+		o.inexact = mustContinue(c, old, s.Census)
 	}
 	if o.plan, err = plan.Unmarshal(def.Plan); err != nil {
 		return err
 	}
-	lost := stats.LostInputs(c, def, s.MayBeTrimmed(c), uint64(time.Now().UnixMicro()))
+	lost := incompleteInputs(c, def, s.MayBeTrimmed(c))
 	for _, input := range depgraph.InputsOf(def) {
 		if s.lossy[input] && !slices.Contains(lost, input) {
 			lost = append(lost, input)
@@ -92,7 +102,7 @@ func (s *succession) decide(c *catalogcache.Snapshot, old, def *internalv1.ViewD
 	}
 	read := slices.DeleteFunc(slices.Clone(depgraph.InputsOf(def)), func(id uint64) bool { return c.Objects[ids.StreamID(id)] == nil && c.Streams[ids.StreamID(id)] == nil })
 	def.Inheritance = nil
-	if o.why = s.obstacle(c, old, def, dependent, len(lost) > 0); o.why == "" {
+	if o.why = s.obstacle(c, old, def, dependent, len(lost)+len(o.history.losses) > 0); o.why == "" {
 		o.result = s.compare(c, &o, dependent, lost)
 		if err := s.record(old, def, &o, dependent, len(lost) > 0); err != nil {
 			return err
@@ -104,11 +114,14 @@ func (s *succession) decide(c *catalogcache.Snapshot, old, def *internalv1.ViewD
 			s.equal[id] = equivalent(old, o)
 		}
 	}
-	s.lossy[id], o.lost, o.read = len(lost) > 0, namesOf(c, lost), namesOf(c, read)
-	s.outcomes = append(s.outcomes, o)
-	if s.kind == convertQuery {
-		return o.checkConverted(c)
+	o.incomplete, o.read = lost, namesOf(c, read)
+	o.losses = o.findLosses(c)
+	for _, input := range s.outcomes {
+		if (len(input.losses) > 0 || input.lossyInput != "") && !o.hasSameRows() && slices.Contains(depgraph.InputsOf(def), c.Newest(input.old.Id)) {
+			o.lossyInput = input.old.Name
+		}
 	}
+	s.lossy[id], s.outcomes = len(lost) > 0, append(s.outcomes, o)
 	if dependent {
 		return nil
 	}
@@ -119,7 +132,7 @@ func (s *succession) decide(c *catalogcache.Snapshot, old, def *internalv1.ViewD
 func (s *succession) obstacle(c *catalogcache.Snapshot, old, def *internalv1.ViewDef, dependent, lossy bool) string {
 	totals, exact := s.Views[old.Id], s.kind == replaceQuery || dependent && s.kind != revertQuery
 	switch {
-	case s.kind == rebuildQuery:
+	case s.kind == rebuildQuery || s.kind == eraseState:
 		return "REBUILD keeps no state"
 	case def.Alert != nil && !dependent && s.kind != convertQuery:
 		return "a new definition of an alert starts without instances"
@@ -139,8 +152,6 @@ func (s *succession) obstacle(c *catalogcache.Snapshot, old, def *internalv1.Vie
 		return ""
 	case totals != nil && totals.State != "live":
 		return "it is " + totals.State + ", and its input is complete"
-	case old.Inheritance.GetIrreproducible() && !dependent:
-		return "it has results of an earlier definition, and its input is complete"
 	}
 	return ""
 }
@@ -187,10 +198,12 @@ func (s *succession) compare(c *catalogcache.Snapshot, o *outcome, dependent boo
 			Continue: s.kind == continueQuery && !dependent || o.inexact != "",
 			Retyped:  o.inexact != "",
 			// With complete input, a recomputation applies the new lifetimes to all of it.
-			Lifetimes:  len(lost) > 0 || s.kind != replaceQuery,
-			Diverged:   old.Inheritance.GetIrreproducible(),
-			Continued:  old.Inheritance.GetContinuedTick() != 0,
-			Incomplete: func(object uint64) bool { return slices.Contains(lost, c.Whole(object)) },
+			Lifetimes:     len(lost)+len(o.history.losses) > 0 || s.kind != replaceQuery,
+			Diverged:      old.Inheritance.GetIrreproducible(),
+			Continued:     old.Inheritance.GetContinuedTick() != 0,
+			Incomplete:    func(object uint64) bool { return slices.Contains(lost, c.Whole(object)) },
+			Irreplaceable: func(object uint64) bool { return o.history.inputs[currentInput(c, old, object)] },
+			Versions:      o.history.versions,
 		})
 }
 
@@ -274,12 +287,9 @@ func (o *outcome) extendsResults(c *catalogcache.Snapshot) bool {
 
 // check rejects a change that promises to keep a view's results, but cannot.
 func (s *succession) check(c *catalogcache.Snapshot, def *internalv1.ViewDef, o *outcome) error {
-	const advice = "; CREATE OR REPLACE MATERIALIZED VIEW computes it from the retained input instead"
+	const advice = "; CREATE OR REPLACE MATERIALIZED VIEW computes it from the retained input instead, and needs WITH (allow_data_loss = true) if that loses results"
 	switch {
-	case s.kind == changeOptions && len(o.lost) > 0:
-		return fault.SQL(fault.Unsupported, "0A000", "cannot change these options of %q without losing what it has computed from removed rows of %q: %s"+advice,
-			def.Name, o.lost[0], cmp.Or(o.why, "its operators would store other state"))
-	case s.kind == revertQuery && o.losesResults():
+	case s.kind == revertQuery && len(o.losses) > 0:
 		return fault.SQL(fault.Conflict, "55000", "cannot revert %q because the state of its earlier version cannot be continued: %s", def.Name, cmp.Or(o.why, "its inputs have changed"))
 	case s.kind != continueQuery:
 		return nil
@@ -291,7 +301,8 @@ func (s *succession) check(c *catalogcache.Snapshot, def *internalv1.ViewDef, o 
 			"keep the number, types and order of the grouping keys, the windows and the types of the columns, and change nothing below an operator whose input is updated or deleted"+advice, def.Name)
 	}
 	for i, column := range o.result.Columns {
-		if name := o.plan.Output[i].Name; column.Added && catalogcache.SchemaOf(o.old.Columns).Index(name) >= 0 {
+		name := o.plan.Output[i].Name
+		if at := catalogcache.SchemaOf(o.old.Columns).Index(name); at >= 0 && (column.Added || column.Equals >= 0 && !slices.Contains(column.From, at) && column.Aggregates) {
 			return fault.SQL(fault.Unsupported, "0A000", "cannot continue %q because column %q would get another aggregate function or input, which cannot extend its old values; "+
 				"give the new column another name", def.Name, name)
 		}

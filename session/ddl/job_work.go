@@ -165,8 +165,8 @@ func (al *Alterer) RefreshChanges(ctx context.Context, job *internalv1.Job, chan
 		} else {
 			alter.Unaffected = al.unaffected(c, alter.Name, alter.Changes)
 		}
-		var err error
-		if alter.Retyping, _, err = al.retyping(c, alter.Name, alter.Changes); err != nil && job.State != internalv1.Job_STATE_UNDOING { // an undo must not fail
+		r, err := al.retyping(c, alter.Name, alter.Changes)
+		if alter.Retyping = r.command; err != nil && job.State != internalv1.Job_STATE_UNDOING { // an undo must not fail
 			return err
 		}
 	}

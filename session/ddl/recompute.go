@@ -35,11 +35,12 @@ type recomputation struct {
 	view *sql.Object
 	old  *internalv1.ViewDef
 
-	lowest    []int64    // for each value of the scope, a time below which it is not selected, or math.MinInt64
-	rows      int64      // that are selected now; negative if the view must not be patched
-	kind      changeKind // of the dependents, if the view is replaced
-	ancestor  uint64     // if not 0, replaces the view's catalog.Ancestor
-	automatic bool       // no statement waits for it
+	lowest     []int64    // for each value of the scope, a time below which it is not selected, or math.MinInt64
+	rows       int64      // that are selected now; negative if the view must not be patched
+	kind       changeKind // of the dependents, if the view is replaced
+	ancestor   uint64     // if not 0, replaces the view's catalog.Ancestor
+	automatic  bool       // no statement waits for it
+	allowsLoss bool       // the statement has the option allow_data_loss
 }
 
 func errCannotRecompute(name, format string, args ...any) error {
@@ -48,8 +49,8 @@ func errCannotRecompute(name, format string, args ...any) error {
 
 // newRecomputation returns a recomputation by some columns of a view that selects only the keys which were set aside.
 func newRecomputation(c *catalogcache.Snapshot, view *sql.Object, columns []int) (*recomputation, error) {
-	const advice = "; ALTER MATERIALIZED VIEW ... REBUILD computes all of it again"
-	r := &recomputation{c: c, view: view, old: c.Views[ids.StreamID(view.ID)], rows: -1, kind: replaceQuery}
+	const advice = "; ALTER MATERIALIZED VIEW ... REBUILD computes all of it again, and needs WITH (allow_data_loss = true) if that loses results"
+	r := &recomputation{c: c, view: view, old: c.Views[ids.StreamID(view.ID)], rows: -1, kind: recomputeKeys}
 	for _, k := range r.old.AsideKeys {
 		columns = slices.Compact(slices.Sorted(slices.Values(slices.Concat(columns, inherit.KeyColumns(view.Plan, int(k.Stage), int(k.Operator))))))
 	}
@@ -93,6 +94,7 @@ func (ex *Executor) planWhere(ctx context.Context, view *sql.Object, st *syntax.
 	if err != nil {
 		return nil, nil, err
 	}
+	r.allowsLoss = st.AllowLoss
 	create, s, err := ex.planRecomputation(ctx, r)
 	if err != nil {
 		return nil, nil, err
@@ -146,34 +148,28 @@ func (ex *Executor) count(ctx context.Context, p *plan.Plan) (n int64, err error
 func (ex *Executor) planRecomputation(ctx context.Context, r *recomputation) (*internalv1.CreateView, *succession, error) {
 	nodes, _ := ex.stats.All(ctx, &internalv1.StatsRequest{InputsOf: r.view.ID}, removedTimeout)
 	census := stats.CensusOf(r.c, nodes)
-	complete, err := r.checkInputs(census)
+	complete, losses, err := r.checkInputs(census)
 	if err != nil {
 		return nil, nil, err
 	}
 	def := catalog.WithSamePlan(r.old)
 	h := def.Inheritance
 	h.Automatic, h.Ancestor, h.TruncatedTick = r.automatic, cmp.Or(r.ancestor, h.Ancestor), catalog.TruncatedTick(r.c.State, r.old)
-	if h.Irreproducible = h.Irreproducible || !complete || r.admitsLateRows(); complete {
+	if h.Irreproducible = h.Irreproducible || !complete || len(losses) > 0 || r.admitsLateRows(); complete {
 		h.Origin = catalog.Origin(r.old)
 	}
 	if h.Selection, err = r.Marshal(); err != nil {
 		return nil, nil, err
 	}
-	if h.Patch = r.mayPatch(); !h.Patch {
+	if h.Patch = r.mayPatch() && len(losses) == 0; !h.Patch { // a patch cannot be reverted
 		if h.Steps, err = inherit.Marshal(r.Steps()); err != nil {
 			return nil, nil, err
 		}
 	}
 	create, s := &internalv1.CreateView{Def: def, Replace: true, Rebuilds: r.view.ID}, newSuccession(r.kind, census)
-	if s, err = ex.planGroup(ctx, create, s); err != nil {
-		return nil, nil, err
-	}
-	for _, o := range s.outcomes {
-		if len(o.lost) > 0 {
-			return nil, nil, errCannotRecompute(r.view.Name, "%q would be computed again with it, and lose the results of the removed rows of %q", o.old.Name, o.lost[0])
-		}
-	}
-	return create, s, nil
+	s.selected = losses
+	s, err = ex.planGroup(ctx, create, s)
+	return create, s, err
 }
 
 func (r *recomputation) admitsLateRows() bool {
@@ -201,11 +197,11 @@ func (ex *Executor) RestoreKeys(ctx context.Context, c *catalogcache.Snapshot, v
 		return err
 	}
 	r.automatic = true
-	create, _, err := ex.planRecomputation(ctx, r)
+	create, s, err := ex.planRecomputation(ctx, r)
 	if err != nil {
 		return err
 	}
-	return ex.proposeUnchanged(ctx, create)
+	return ex.proposeUnchanged(ctx, create, s)
 }
 
 // inputNames returns the names of the streams, tables and views that a view reads.

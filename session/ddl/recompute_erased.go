@@ -30,7 +30,7 @@ func (ex *Executor) RecomputeErased(ctx context.Context, c *catalogcache.Snapsho
 	}
 	// The catalog must not reveal the erased keys. The dependents start without state, in which they may have erased values.
 	r.Salt, r.Hashed, r.Hashes = rand.Uint64()|1, batch.AllColumns(len(r.Columns)), map[uint64]int64{}
-	r.kind, r.ancestor, r.automatic, r.lowest = rebuildQuery, firstClean, true, slices.Repeat([]int64{math.MaxInt64}, len(r.Columns))
+	r.kind, r.ancestor, r.automatic, r.lowest = eraseState, firstClean, true, slices.Repeat([]int64{math.MaxInt64}, len(r.Columns))
 	if err := ex.alter.reader.CatchUp(ctx); err != nil {
 		return err
 	}
@@ -41,11 +41,11 @@ func (ex *Executor) RecomputeErased(ctx context.Context, c *catalogcache.Snapsho
 			}
 		}
 	}
-	create, _, err := ex.planRecomputation(ctx, r)
+	create, s, err := ex.planRecomputation(ctx, r)
 	if err != nil {
 		return err
 	}
-	return ex.proposeUnchanged(ctx, create)
+	return ex.proposeUnchanged(ctx, create, s)
 }
 
 // selectErased adds the keys to a recomputation that the erased records of a scan belong to.

@@ -37,12 +37,6 @@ func (ex *Executor) planRename(ctx context.Context, c *catalogcache.Snapshot, vi
 	if err != nil {
 		return nil, nil, err
 	}
-	for i := 0; s != nil && i < len(s.outcomes); i++ { // without s, the view is gone and the catalog rejects the command
-		if o := &s.outcomes[i]; o.losesResults() {
-			return nil, nil, fault.SQL(fault.Conflict, "55000", "cannot rename column %q of %q because %q would be computed again and lose results: %s",
-				from, view.Name, o.old.Name, cmp.Or(o.why, "its query now has another plan"))
-		}
-	}
 	return createViewCommand(create), s, nil
 }
 

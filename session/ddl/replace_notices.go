@@ -11,7 +11,6 @@ import (
 	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/catalog/depgraph"
 	"github.com/millrace/millrace/cluster/catalogcache"
-	"github.com/millrace/millrace/cluster/stats"
 	"github.com/millrace/millrace/cluster/subscribe"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/proto/internalv1"
@@ -25,14 +24,13 @@ import (
 const removedTimeout = 5 * time.Second
 
 // describeReplacement tells the client which views are rebuilt with a new view, and warns where the result may not be what the client expects.
-func (ex *Executor) describeReplacement(ctx context.Context, id uint64, out result.Output) error {
+func (ex *Executor) describeReplacement(ctx context.Context, id uint64, s *succession, out result.Output) error {
 	c := ex.catalog.Snapshot()
 	group := replacedWith(c, id)
-	if len(group) == 0 {
+	if len(group) == 0 || s == nil {
 		return nil
 	}
 	var warnings, names []string
-	census := ex.census(ctx, c)
 	for i, def := range group {
 		if i > 0 {
 			names = append(names, fmt.Sprintf("%q", def.Name))
@@ -42,16 +40,17 @@ func (ex *Executor) describeReplacement(ctx context.Context, id uint64, out resu
 				return err
 			}
 		}
-		lost := lostInputWarnings(c, def, census)
+		lost := s.lossWarnings(c, def)
 		warnings = slices.Concat(warnings, lost, PartialColumnWarnings(def), queueWarnings(c, def, len(lost) > 0), keylessWarnings(c, def), undatedWarnings(c, def))
 	}
+	warnings = append(warnings, s.warnings...)
 	if len(names) > 0 {
 		if err := out.Notice("00000", fmt.Sprintf("the replacement of %q also rebuilds %s; all switch at one tick when they have caught up",
 			group[0].Name, strings.Join(names, ", "))); err != nil {
 			return err
 		}
 	}
-	if def := group[0]; def.RevertsTo != 0 && def.RevertsTo == cmp.Or(def.Replaces, c.Predecessor(def.Id).GetId()) {
+	if def := group[0]; def.Alert == nil && def.RevertsTo != 0 && def.RevertsTo == cmp.Or(def.Replaces, c.Predecessor(def.Id).GetId()) {
 		if err := out.Notice("00000", fmt.Sprintf("the old %q keeps running for %s, during which ALTER MATERIALIZED VIEW ... REVERT brings it back",
 			def.Name, syntax.DurationText(c.RevertPeriod(def).Microseconds()))); err != nil {
 			return err
@@ -92,16 +91,6 @@ func partialColumns(def *internalv1.ViewDef) (names []string) {
 	return names
 }
 
-// ColumnLosses describes the columns of an old view that its replacement computes from fewer rows. def may be nil.
-func ColumnLosses(old, def *internalv1.ViewDef) (losses []string) {
-	for _, name := range partialColumns(def) {
-		if catalogcache.SchemaOf(old.Columns).Index(name) >= 0 {
-			losses = append(losses, fmt.Sprintf("the values of column %q that come from removed rows", name))
-		}
-	}
-	return losses
-}
-
 // PartialColumnWarnings has a warning for each of partialColumns.
 func PartialColumnWarnings(def *internalv1.ViewDef) (out []string) {
 	for _, name := range partialColumns(def) {
@@ -110,33 +99,24 @@ func PartialColumnWarnings(def *internalv1.ViewDef) (out []string) {
 	return out
 }
 
-// lostInputWarnings names the inputs of a new view that no longer have all the rows that the old view may have read.
-func lostInputWarnings(c *catalogcache.Snapshot, def *internalv1.ViewDef, census stats.Census) (out []string) {
-	trimmed := census.MayBeTrimmed(c)
-	if def.StartNow && def.StartTick == 0 {
-		trimmed = nil
-		if slices.ContainsFunc(depgraph.InputsOf(def), func(id uint64) bool { return c.Streams[ids.StreamID(id)] != nil }) {
-			out = append(out, fmt.Sprintf("%q starts again from now because of start = 'now', and loses what it had computed from earlier records", def.Name))
-		}
+// lossWarnings describes the results that a new view lacks.
+func (s *succession) lossWarnings(c *catalogcache.Snapshot, def *internalv1.ViewDef) (out []string) {
+	if def.StartNow && def.StartTick == 0 && slices.ContainsFunc(depgraph.InputsOf(def), func(id uint64) bool { return c.Streams[ids.StreamID(id)] != nil }) {
+		out = append(out, fmt.Sprintf("%q starts again from now because of start = 'now', and loses what it had computed from earlier records", def.Name))
 	}
-	for _, id := range stats.LostInputs(c, def, trimmed, def.CreatedTick) {
-		if !Loses(c, def, id) {
+	for _, loss := range s.lossesOf(def.Name) {
+		if loss.Removed == 0 {
+			out = append(out, fmt.Sprintf("%q loses %s", def.Name, loss.What))
 			continue
 		}
 		verb := "has"
-		if !slices.Contains(stats.LostInputs(c, def, census.Trimmed, def.CreatedTick), id) { // some partitions have not answered
+		if c.Streams[ids.StreamID(loss.Removed)] != nil && s.Missing > 0 && !s.Trimmed[loss.Removed] {
 			verb = "may have"
 		}
 		out = append(out, fmt.Sprintf("retention or TRUNCATE %s removed rows of %q; %q is rebuilt from the remaining rows, and loses what it had computed from the others",
-			verb, c.NameOf(id), def.Name))
+			verb, c.NameOf(loss.Removed), def.Name))
 	}
 	return out
-}
-
-// Loses reports whether a replacement lacks the results of the rows that an incomplete input has lost.
-func Loses(c *catalogcache.Snapshot, def *internalv1.ViewDef, input uint64) bool {
-	h := def.GetInheritance()
-	return len(h.GetSteps()) == 0 || slices.ContainsFunc(h.Lost, func(id uint64) bool { return c.Whole(id) == c.Whole(input) })
 }
 
 // queueWarnings describes what the replacement of a view means for its queues. With losesRows, the new view lacks rows that still match its query.

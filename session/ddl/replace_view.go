@@ -70,6 +70,10 @@ func (ex *Executor) planGroupIn(ctx context.Context, before *catalogcache.Snapsh
 	if err == nil {
 		err = ex.checkReaders(create.Def.Name, before, after)
 	}
+	ex.findRedefinitions(before, s)
+	for i := 0; i < len(s.outcomes) && s.kind != revertQuery; i++ {
+		s.warnings = append(s.warnings, inputWarnings(before, before, s.outcomes[i].old.Id)...)
+	}
 	if s.keepForRevert(); err == nil {
 		for i, r := range create.Dependents {
 			r.RevertsTo = s.outcomes[i+1].def.RevertsTo

@@ -21,12 +21,19 @@ import (
 // When a column gets a wider declaration, the views above it follow: each is planned again with the new columns of its inputs, and takes the
 // declarations of that plan. Operators compute with the full type, so a materialized view can nearly always keep its plan and its state.
 
-// retyping returns what the views above a relation need after changes, or nil if these change no declaration. It also returns a warning for each
-// materialized view that keeps a plan for the old type, and fails if such a plan could store values that its columns cannot hold.
-func (al *Alterer) retyping(c *catalogcache.Snapshot, relation string, changes []*internalv1.ColumnChange) (_ *internalv1.Retyping, warnings []string, _ error) {
+// retypedReaders is what becomes of the views above a relation.
+type retypedReaders struct {
+	command   *internalv1.Retyping // nil if no declaration changes
+	column    string               // one that gets a wider declaration
+	warnings  []string             // for the materialized views that keep a plan for the old type
+	unchecked []*sql.Object        // those that must be replaced, because their plans could store values that their columns cannot hold
+}
+
+// retyping returns what the views above a relation need after changes.
+func (al *Alterer) retyping(c *catalogcache.Snapshot, relation string, changes []*internalv1.ColumnChange) (r retypedReaders, _ error) {
 	of, ok := c.Lookup(relation)
 	if !ok {
-		return nil, nil, nil
+		return r, nil
 	}
 	columns, changed := slices.Clone(of.Columns), ""
 	for _, ch := range changes {
@@ -40,7 +47,7 @@ func (al *Alterer) retyping(c *catalogcache.Snapshot, relation string, changes [
 	}
 	converted, err := al.conversionOf(c, of, changes)
 	if _, converted := convertedColumns(of, changes); err != nil || changed == "" && len(converted) == 0 {
-		return nil, nil, err
+		return r, err
 	}
 	out, after := &internalv1.Retyping{NextObject: c.State.NextObjectId}, withWiderColumns(c, of, columns)
 	for _, n := range catalog.Downstream(c.Graph, of.ID) {
@@ -48,19 +55,18 @@ func (al *Alterer) retyping(c *catalogcache.Snapshot, relation string, changes [
 			continue
 		}
 		view := viewIn(c, n)
-		next, reported, outdated, err := al.replanTypes(c, after, n)
-		if outdated {
-			warnings = append(warnings, fmt.Sprintf("%s %q keeps its plan for the old type of column %q, so a result that does not fit is NULL and counts as an error; "+
+		next, reported, fit, err := al.replanTypes(c, after, n)
+		if fit == planUnchecked {
+			r.unchecked = append(r.unchecked, view)
+		} else if fit == planOutdated {
+			r.warnings = append(r.warnings, fmt.Sprintf("%s %q keeps its plan for the old type of column %q, so a result that does not fit is NULL and counts as an error; "+
 				"replace it to use the new type", n.Class, c.ShortName(n.Name), changed))
 		}
 		if err != nil {
-			return nil, nil, fault.SQL(fault.Unsupported, "0A000", "cannot change the type of column %q of %q, because %s %q relies on the current type: %v; drop it, change the type, and create it again",
+			return r, fault.SQL(fault.Unsupported, "0A000", "cannot change the type of column %q of %q, because %s %q relies on the current type: %v; drop it, change the type, and create it again",
 				changed, c.ShortName(relation), n.Class, c.ShortName(n.Name), err)
 		}
-		declared := make([]string, len(next))
-		for i, f := range next {
-			declared[i] = f.Declared.String()
-		}
+		declared := declarationsOf(next)
 		wider := catalog.WiderColumns(catalogcache.ColumnsOf(view.Columns), declared)
 		if wider != nil {
 			after = withWiderColumns(after, viewIn(after, n), catalogcache.SchemaOf(wider)) // view may pin its inputs as they were
@@ -71,7 +77,15 @@ func (al *Alterer) retyping(c *catalogcache.Snapshot, relation string, changes [
 		}
 	}
 	out.Views = append(out.Views, converted.plain...)
-	return out, warnings, nil
+	r.command, r.column = out, changed
+	return r, nil
+}
+
+func declarationsOf(columns record.Schema) (declared []string) {
+	for _, f := range columns {
+		declared = append(declared, f.Declared.String())
+	}
+	return declared
 }
 
 // retypingWarnings returns the warnings of retyping for a job, which may be nil.
@@ -79,8 +93,8 @@ func (al *Alterer) retypingWarnings(job *internalv1.StartJob) (all []string) {
 	for _, step := range job.GetPlan().GetSteps() {
 		for _, cmd := range step.Changes {
 			if alter := cmd.GetAlterColumns(); alter != nil {
-				_, warnings, _ := al.retyping(al.catalog.Snapshot(), alter.Name, alter.Changes) // the job reports the error
-				all = append(all, warnings...)
+				r, _ := al.retyping(al.catalog.Snapshot(), alter.Name, alter.Changes) // the job reports the error
+				all = append(all, r.warnings...)
 			}
 		}
 	}
@@ -104,35 +118,69 @@ func withWiderColumns(c *catalogcache.Snapshot, of *sql.Object, columns record.S
 	return c.WithColumns(of, columns)
 }
 
+// planFit says whether the stored plan of a materialized view suits the wider columns of its input.
+type planFit int
+
+const (
+	planFits      planFit = iota
+	planOutdated          // the view would get another plan
+	planUnchecked         // that plan has a range check which the old type made unnecessary
+)
+
 // replanTypes returns the columns of a view in the catalog after, and for a plain view those that queries report. It returns nothing for a view
-// whose text could not be planned before either. outdated reports that a materialized view would get another plan.
-func (al *Alterer) replanTypes(before, after *catalogcache.Snapshot, n depgraph.Node) (columns record.Schema, reported []string, outdated bool, err error) {
+// whose text could not be planned before either.
+func (al *Alterer) replanTypes(before, after *catalogcache.Snapshot, n depgraph.Node) (columns record.Schema, reported []string, _ planFit, err error) {
 	view := viewIn(before, n)
 	was, _, err := compile.Replan(view, al.node.Names(before))
 	if err != nil {
-		return nil, nil, false, nil
+		return nil, nil, planFits, nil
 	}
 	if n.Class == depgraph.PlainView {
 		columns, reported, err = compile.RecheckPlainView(viewIn(after, n), al.node.Names(after))
-		return columns, reported, false, err
+		return columns, reported, planFits, err
 	}
 	is, _, err := compile.Replan(viewIn(after, n), al.node.Names(after))
 	if err != nil {
-		return nil, nil, false, err
+		return nil, nil, planFits, err
 	}
 	if sameOperators(was, is) {
-		return is.Output, nil, false, nil
+		return is.Output, nil, planFits, nil
 	}
 	for i, f := range is.Output {
 		if f.Type != was.Output[i].Type {
-			return nil, nil, false, fmt.Errorf("its column %q would get another type", f.Name)
-		}
-		// The stored plan omits the range checks that the old type made unnecessary.
-		if f.Declared.Narrows() && is.Unchecked(i) < was.Unchecked(i) {
-			return nil, nil, false, fmt.Errorf("its column %q would receive values that it cannot hold", f.Name)
+			return nil, nil, planFits, fmt.Errorf("its column %q would get another type", f.Name)
 		}
 	}
-	return is.Output, nil, true, nil
+	if addsRangeCheck(was, is) {
+		return is.Output, nil, planUnchecked, nil
+	}
+	return is.Output, nil, planOutdated, nil
+}
+
+// addsRangeCheck reports whether a plan checks values for a narrow column that an earlier plan stores unchecked.
+func addsRangeCheck(was, is *plan.Plan) bool {
+	for i, f := range is.Output[:min(len(is.Output), len(was.Output))] {
+		if f.Declared.Narrows() && is.Unchecked(i) < was.Unchecked(i) {
+			return true
+		}
+	}
+	return false
+}
+
+// lacksRangeCheck reports whether an interrupted statement has left a materialized view with a plan that addsRangeCheck rejects.
+func (al *Alterer) lacksRangeCheck(c *catalogcache.Snapshot, view *sql.Object) bool {
+	checks := func(p *plan.Plan) (n int) {
+		p.HasExpr(func(e plan.Expr) bool {
+			if e.Kind == plan.ExprCall && e.Func == "assign" {
+				n++
+			}
+			return false
+		})
+		return n
+	}
+	// The plan of an earlier release may have other paths to its columns, but not fewer checks.
+	is, _, err := compile.Replan(view, al.node.Names(c))
+	return err == nil && checks(is) > checks(view.Plan) && addsRangeCheck(view.Plan, is)
 }
 
 // sameOperators reports whether two plans differ at most in the declarations of their columns.

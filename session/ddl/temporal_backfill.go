@@ -13,7 +13,7 @@ import (
 // warnOfTemporalBackfill warns if a new view joins existing records by their arrival time. The rows that were current when those records arrived
 // are no longer known, so the view joins them with today's rows, and differs from a view that has existed all along.
 func (ex *Executor) warnOfTemporalBackfill(ctx context.Context, view string, p *plan.Plan, out result.Output) error {
-	arriving := ArrivalJoinInputs(p)
+	arriving := temporalJoinInputs(p, func(j *plan.TemporalJoin) bool { return j.LeftTime < 0 })
 	if len(arriving) == 0 {
 		return nil
 	}
@@ -32,8 +32,8 @@ func (ex *Executor) warnOfTemporalBackfill(ctx context.Context, view string, p *
 	return nil
 }
 
-// ArrivalJoinInputs returns the IDs of the relations that feed the left side of a temporal join by arrival time.
-func ArrivalJoinInputs(p *plan.Plan) map[uint64]bool {
+// temporalJoinInputs returns the IDs of the relations that feed the left side of some temporal joins.
+func temporalJoinInputs(p *plan.Plan, selects func(*plan.TemporalJoin) bool) map[uint64]bool {
 	type position struct{ stage, op int }
 	objects, seen := map[uint64]bool{}, map[position]bool{}
 	var visit func(at position)
@@ -58,7 +58,7 @@ func ArrivalJoinInputs(p *plan.Plan) map[uint64]bool {
 	}
 	for i, stage := range p.Stages {
 		for j, op := range stage.Ops {
-			if op.TemporalJoin != nil && op.TemporalJoin.LeftTime < 0 {
+			if op.TemporalJoin != nil && selects(op.TemporalJoin) {
 				visit(position{i, j})
 			}
 		}

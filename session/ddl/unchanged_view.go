@@ -67,7 +67,7 @@ func (ex *Executor) warnIfNotReset(name string, out result.Output) error {
 	}
 	for _, id := range depgraph.InputsOf(def) {
 		if c.Streams[ids.StreamID(id)].GetTruncatedTick() > 0 {
-			return out.Notice("01000", fmt.Sprintf("%q keeps any results of the records that DeleteRecords or TRUNCATE has removed from %q; ALTER MATERIALIZED VIEW ... REBUILD discards them", name, c.NameOf(id)))
+			return out.Notice("01000", fmt.Sprintf("%q keeps any results of the records that DeleteRecords or TRUNCATE has removed from %q; ALTER MATERIALIZED VIEW ... REBUILD WITH (allow_data_loss = true) discards them", name, c.NameOf(id)))
 		}
 	}
 	return nil

@@ -26,10 +26,10 @@ func (ex *Executor) widenView(ctx context.Context, o *sql.Object, width int, out
 	widen := &internalv1.WidenView{Id: o.ID, Partitions: uint32(width)}
 	if !catalog.IsWiderCopy(catalog.Pending(c.State, o.ID)) {
 		census := ex.census(ctx, c)
-		why := inexactRebuild(c, o, census.MayBeTrimmed(c))
-		if widen.Inheritance = dividedState(c, o, census, why != ""); widen.Inheritance == nil && inexactRebuild(c, o, census.Trimmed) != "" {
+		why := inexactRebuild(c, c.Views[ids.StreamID(o.ID)], census)
+		if widen.Inheritance = dividedState(c, o, census, why != ""); widen.Inheritance == nil && isKnownInexact(c, o, census) {
 			return catalog.CannotWiden(o.Name, fmt.Sprintf("its state cannot be divided, and %s, so computing it again could change its rows; to accept that, "+
-				"use CREATE OR REPLACE MATERIALIZED VIEW with the option partitions = %d", why, width))
+				"use CREATE OR REPLACE MATERIALIZED VIEW with the options partitions = %d and allow_data_loss = true", why, width))
 		}
 	}
 	if totals := ex.stats.ViewTotals(ctx, o.ID)[o.ID]; totals != nil {
@@ -64,7 +64,7 @@ func dividedState(c *catalogcache.Snapshot, o *sql.Object, census stats.Census, 
 			object = old.Inputs[at].View
 		}
 		return c.Objects[ids.StreamID(object)].Plan
-	}, inexactRebuild(c, o, census.Trimmed) != ""))
+	}, isKnownInexact(c, o, census)))
 	if err != nil || len(steps) == 0 {
 		return nil
 	}
@@ -73,6 +73,12 @@ func dividedState(c *catalogcache.Snapshot, o *sql.Object, census stats.Census, 
 		h.Origin = catalog.Origin(old)
 	}
 	return h
+}
+
+// isKnownInexact is inexactRebuild without the partitions that have not answered. The job compares the rows of a copy that is computed again.
+func isKnownInexact(c *catalogcache.Snapshot, o *sql.Object, census stats.Census) bool {
+	census.Missing = 0
+	return inexactRebuild(c, c.Views[ids.StreamID(o.ID)], census) != ""
 }
 
 // awaitWidening waits until the copy of a view has its name, or has been abandoned.
@@ -93,36 +99,6 @@ func (ex *Executor) awaitWidening(ctx context.Context, o *sql.Object, id uint64)
 		return fault.Wrap(fault.KindOfContext(ctx), ctx.Err(), "changing the partitions of %q continues in the background (see SHOW VIEWS)", o.Name)
 	}
 	return err
-}
-
-// inexactRebuild returns why a view's rows are not a function of what its inputs still have, or "". trimmed has the streams that have lost records.
-func inexactRebuild(c *catalogcache.Snapshot, o *sql.Object, trimmed map[uint64]bool) string {
-	if o.Plan.Retention > 0 {
-		return "it has a retention, which counts from the time at which a row was computed"
-	}
-	for _, stage := range o.Plan.Stages {
-		for _, op := range stage.Ops {
-			if op.Kind == plan.OpTemporalJoin {
-				return "it has a temporal join, which used the rows that its right side had at the time"
-			}
-			if op.Scan == nil {
-				continue
-			}
-			id := ids.StreamID(op.Scan.Object)
-			stream, input := c.Streams[id].GetStream(), c.Objects[id]
-			switch {
-			case stream != nil && trimmed[c.Whole(uint64(catalogcache.RecordsOf(stream)))]:
-				return fmt.Sprintf("retention or TRUNCATE has removed records of %q", stream.Name)
-			case input != nil && input.Plan.Retention > 0:
-				return fmt.Sprintf("its input %q has a retention", input.Name)
-			case input != nil && slices.ContainsFunc(op.Scan.Columns, func(name string) bool {
-				return name == plan.ColArrival || name == plan.ColTick && input.Columns.Index(name) < 0
-			}):
-				return fmt.Sprintf("it depends on the times at which rows appeared in %q", input.Name)
-			}
-		}
-	}
-	return ""
 }
 
 // viewWidth returns the value of ViewDef.Partitions for a new view. Without the option, a replacement keeps the width of the view that it replaces.

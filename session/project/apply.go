@@ -13,12 +13,10 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/service/jobs"
+	"github.com/millrace/millrace/session/ddl"
 	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/sql/syntax"
 )
-
-// ReasonDataLoss is the reason of the error for a change that loses data without permission. Clients rely on its value.
-const ReasonDataLoss = "DATA_LOSS"
 
 // The steps of the job.
 const (
@@ -71,7 +69,7 @@ func (m *migration) checkLosses(allowed []string) error {
 	for _, c := range m.changes {
 		if len(c.losses) > 0 && !slices.Contains(allowed, c.name) && !slices.Contains(allowed, syntax.AllObjects) {
 			return fault.SQL(fault.Conflict, "55000", "%v would lose %s; review the plan, and allow this with --allow-data-loss=%s, or in SQL with allow_data_loss = %s",
-				c.object, strings.Join(c.losses, ", and "), c.name, syntax.LiteralText(c.name)).WithReason(ReasonDataLoss)
+				c.object, strings.Join(c.losses, ", and "), c.name, syntax.LiteralText(c.name)).WithReason(ddl.ReasonDataLoss)
 		}
 	}
 	return nil

@@ -55,7 +55,7 @@ func (m *migration) planDeployment(ctx context.Context) error {
 		err = d.visit(ctx, names[i])
 	}
 	m.box.draft = nil
-	m.box.ddl().EndDraft()
+	m.viewLosses = m.box.ddl().EndDraft()
 	if m.box.restore(d.before.Snapshot); err == nil && len(deployment.Changes)+len(deployment.Removed) > 0 {
 		if st, err = catalog.EndDraft(d.before.State, deployment, uint64(m.box.tick), m.box.by); err == nil {
 			m.deployment, err = deployment, m.box.set(st)

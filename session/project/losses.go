@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
@@ -225,12 +224,12 @@ func (m *migration) lostWith(o object, action string) (losses []string) {
 	case syntax.ObjectReceiver:
 		losses = []string{"its credentials, which a dump does not have"}
 	case syntax.ObjectView, syntax.ObjectAlert:
-		var heir *internalv1.ViewDef
-		if next := m.box.catalog().ByName[o.name]; next != nil && action == actionRebuild {
-			heir = m.box.catalog().Views[ids.StreamID(next.ID)]
-		}
-		losses = append(m.notRecomputable(c.ByName[o.name], heir), ddl.ColumnLosses(c.Views[ids.StreamID(o.id)], heir)...)
 		was := c.Views[ids.StreamID(o.id)]
+		if action == actionRebuild {
+			losses = m.describeLosses(m.viewLosses[o.name])
+		} else {
+			losses = m.describeLosses(ddl.Irreplaceable(c.Snapshot, was, m.sizes.Census))
+		}
 		if next := m.box.catalog().ByName[o.name]; next != nil && next.Plan != nil {
 			if is := m.box.catalog().Views[ids.StreamID(next.ID)]; is.StartNow && is.StartTick == 0 {
 				losses = append(losses, "all its rows, because the new version has start = 'now'")
@@ -248,27 +247,18 @@ func (m *migration) lostWith(o object, action string) (losses []string) {
 	return losses
 }
 
-// notRecomputable describes the results of an existing view that its inputs no longer yield, unless its replacement keeps them. next
-// may be nil.
-func (m *migration) notRecomputable(view *sql.Object, next *internalv1.ViewDef) (losses []string) {
-	c := m.current
-	if !ddl.Backfills(next) {
-		return nil
-	}
-	for _, id := range stats.LostInputs(c.Snapshot, c.Views[ids.StreamID(view.ID)], m.sizes.Trimmed, uint64(m.box.tick)) {
-		if !ddl.Loses(c.Snapshot, next, id) {
+// describeLosses names the results that a view loses, with the cause of removed rows.
+func (m *migration) describeLosses(losses []ddl.Loss) (texts []string) {
+	for _, loss := range losses {
+		if loss.Removed == 0 {
+			texts = append(texts, loss.What)
 			continue
 		}
 		why := "retention or TRUNCATE"
-		if retention := c.Streams[ids.StreamID(id)].GetStream().GetRetentionUs(); retention > 0 {
+		if retention := m.current.Streams[ids.StreamID(loss.Removed)].GetStream().GetRetentionUs(); retention > 0 {
 			why = "a retention of " + periodText(retention)
 		}
-		losses = append(losses, fmt.Sprintf("what it has computed from the rows that %s has removed from %q", why, c.NameOf(id)))
+		texts = append(texts, fmt.Sprintf("what it has computed from the rows that %s has removed from %q", why, m.current.NameOf(loss.Removed)))
 	}
-	for _, id := range slices.Sorted(maps.Keys(ddl.ArrivalJoinInputs(view.Plan))) {
-		if m.sizes.of[id].rows > 0 {
-			losses = append(losses, fmt.Sprintf("the past versions of rows that it has joined with %q", c.NameOf(id)))
-		}
-	}
-	return losses
+	return texts
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/session/ddl"
 	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/sql/syntax"
 )
@@ -50,6 +51,7 @@ type migration struct {
 	protect    []statement            // the changes of access before the deployment; finish repeats them
 	deployment *internalv1.Deployment // nil if no view or function changes
 	deployed   []statement            // the same changes, for running them one by one
+	viewLosses map[string][]ddl.Loss  // what the deployment discards, by the name of the view
 	finish     []statement
 	dropsFrom  []uint64 // the objects that are dropped, or lose or change a column
 

@@ -56,7 +56,7 @@ func (b *Binder) aggregate(e *syntax.Call, fn plan.AggFunc) (*tree.Node, error) 
 	if err != nil {
 		return nil, err
 	}
-	for _, other := range *b.aggs {
+	for _, other := range (*b.aggs)[b.firstShared:] {
 		if sameAggregate(other, agg) {
 			return b.Typer().LabelAt(tree.Column(other.ID, other.Type, e.Pos()), labels)
 		}

@@ -267,8 +267,11 @@ func (q *selection) outputs(b *Binder) error {
 				return err
 			}
 		} else {
+			if a.View.SeparateAggregates {
+				b.firstShared = len(q.aggs)
+			}
 			outs, err := b.items(item)
-			if err != nil {
+			if b.firstShared = 0; err != nil {
 				return err
 			}
 			q.outs = append(q.outs, outs...)

@@ -20,6 +20,8 @@ type Binder struct {
 	// aggs collects the aggregates of a select list, HAVING or ORDER BY. noAggs says where there may be none.
 	aggs   *[]*tree.Aggregate
 	noAggs string // "WHERE"; empty: allowed
+	// firstShared is the index of the first of aggs that an equal aggregate reuses.
+	firstShared int
 	// overs collects window functions, subs subqueries; nil: there may be none. noOver says where.
 	overs   *[]*tree.OverCall
 	noOver  string

@@ -1,6 +1,9 @@
 package compile
 
 import (
+	"reflect"
+	"slices"
+
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
@@ -34,6 +37,21 @@ func Replan(view *sql.Object, c sql.Catalog) (p *plan.Plan, dependsOn []uint64, 
 	return p, dependsOn, err
 }
 
+// HasSeparateAggregates reports whether a view has equal aggregates with different histories, which its next plan must not merge.
+func HasSeparateAggregates(view *sql.Object) bool {
+	return view.Plan != nil && slices.ContainsFunc(view.Plan.Stages, func(s plan.Stage) bool {
+		return slices.ContainsFunc(s.Ops, func(op plan.Op) bool {
+			return op.Aggregate != nil && slices.ContainsFunc(op.Aggregate.Aggs, func(a plan.Agg) bool {
+				return slices.ContainsFunc(op.Aggregate.Aggs, func(b plan.Agg) bool {
+					other := b.Cohort != a.Cohort
+					b.Cohort, b.NullUntilRow = a.Cohort, a.NullUntilRow
+					return other && reflect.DeepEqual(a, b)
+				})
+			})
+		})
+	})
+}
+
 // SameJoins returns the options with which Replan plans the joins of a view.
 func SameJoins(view *sql.Object) *tree.JoinOptions {
 	if view.Plan == nil || len(view.Plan.Joins) == 0 {
@@ -53,6 +71,7 @@ func ReplanWith(view *sql.Object, c sql.Catalog, joins *tree.JoinOptions) (p *pl
 	case *syntax.CreateView:
 		view.PinSource(st.Src)
 		st.Stamps = view.Plan != nil && view.Plan.Stamped()
+		st.SeparateAggregates = HasSeparateAggregates(view)
 		return planCosted(st, c, view.Columns, joins)
 	case *syntax.CreateAlert:
 		view.PinSource(st.Src)

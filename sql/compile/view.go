@@ -67,6 +67,7 @@ func planWith(a *bind.Analyzer, v *syntax.CreateView, options tree.ViewOptions, 
 func viewOptions(v *syntax.CreateView) tree.ViewOptions {
 	return tree.ViewOptions{
 		StateTTL: v.StateTTL, StateTTLAt: v.StateTTLAt, Retention: v.Retention, RetentionAt: v.RetentionAt, Final: v.EmitFinal, FinalAt: v.EmitAt,
+		SeparateAggregates: v.SeparateAggregates, FilterAfterGrouping: v.FilterAfterGrouping,
 	}
 }
 

@@ -107,6 +107,14 @@ func (t *tokenText) word(i int) string {
 	return syntax.LowerASCII(t.text[t.tokens[i].From:t.tokens[i].To])
 }
 
+// identifier returns the name that a token stands for.
+func (t *tokenText) identifier(i int) string {
+	if i < 0 || i >= len(t.tokens) {
+		return ""
+	}
+	return syntax.Identifier(t.text[t.tokens[i].From:t.tokens[i].To])
+}
+
 func (t *tokenText) appendTo(i int, more string) {
 	if _, ok := t.edits[i]; !ok && i >= 0 {
 		t.edits[i] = t.text[t.tokens[i].From:t.tokens[i].To]
@@ -160,15 +168,32 @@ func (t *tokenText) withAliases(items []*syntax.FromItem, columns []string, last
 	list := " (" + syntax.NameList(columns[:slices.Index(columns, last)+1]) + ")"
 	aliased := &tokenText{text: t.text, tokens: t.tokens, edits: map[int]string{}}
 	for _, f := range items {
-		switch at := t.lastOfName(f.NameAt); {
-		case at < 0 || len(f.Columns) > 0 || aliased.edits[at] != "":
-		case f.Alias == "":
-			aliased.appendTo(at, " AS "+t.text[t.tokens[at].From:t.tokens[at].To]+list)
-		case t.word(at+1) == "as":
-			aliased.edits[at+2] = syntax.NameText(f.Alias) + list
-		default:
-			aliased.edits[at+1] = syntax.NameText(f.Alias) + list
+		at := t.lastOfName(f.NameAt)
+		if at < 0 || len(f.Columns) > 0 || aliased.edits[at] != "" {
+			continue
+		}
+		alias := at + 1
+		if t.word(alias) == "as" {
+			alias++
+		}
+		// A relation outside the default schema has an implicit alias, which is not in the text.
+		if f.Alias != "" && t.identifier(alias) == f.Alias {
+			aliased.edits[alias] = syntax.NameText(f.Alias) + list
+			continue
+		}
+		aliased.appendTo(at, " AS "+t.text[t.tokens[at].From:t.tokens[at].To]+list)
+		if t.word(at-1) == "." {
+			aliased.dropSchema(t.identifier(at-2), t.identifier(at))
 		}
 	}
 	return aliased.String()
+}
+
+// dropSchema removes the schema from the references to a relation's columns, because an alias hides the qualified name.
+func (t *tokenText) dropSchema(schema, relation string) {
+	for i := range t.tokens {
+		if t.identifier(i) == schema && t.word(i+1) == "." && t.identifier(i+2) == relation && t.word(i+3) == "." {
+			t.edits[i], t.edits[i+1] = "", ""
+		}
+	}
 }

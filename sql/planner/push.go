@@ -114,8 +114,8 @@ func (a *rewriter) pushExtend(r *tree.Rel, preds []*tree.Node) *tree.Rel {
 
 func (a *rewriter) pushAggregate(r *tree.Rel, preds []*tree.Node) *tree.Rel {
 	keys := tree.SetOf(r.Agg.Keys)
-	if r.In[0].Kind == tree.RelExpand {
-		keys = tree.IDSet{} // a key is NULL where its set lacks it
+	if r.In[0].Kind == tree.RelExpand || a.View.FilterAfterGrouping {
+		keys = tree.IDSet{} // in grouping sets, a key is NULL where its set lacks it
 	}
 	down, stay := tree.Split(preds, func(p *tree.Node) bool {
 		ok := keys.Within(p) && len(r.Agg.Keys) > 0

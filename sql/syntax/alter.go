@@ -120,22 +120,24 @@ type AlterReplacement struct {
 // RebuildView is ALTER MATERIALIZED VIEW [IF EXISTS] name REBUILD.
 type RebuildView struct {
 	Base
-	Name     string
-	IfExists bool
+	Name      string
+	IfExists  bool
+	AllowLoss bool // it ends with WITH (allow_data_loss = true)
 }
 
 // ChangeView is ALTER MATERIALIZED VIEW [IF EXISTS] name CONTINUE AS query, RECOMPUTE WHERE condition, REVERT, RENAME COLUMN,
 // SET (option = value, ...), or RESET (option, ...).
 type ChangeView struct {
 	Base
-	Name     string
-	IfExists bool
-	Query    *CreateView // of CONTINUE AS, without a name and options; nil for the other forms
-	Where    Span        // of RECOMPUTE; empty for the other forms
-	Revert   bool
-	Rename   *ColumnAction
-	Options  []Option
-	Reset    bool
+	Name      string
+	IfExists  bool
+	Query     *CreateView // of CONTINUE AS, without a name and options; nil for the other forms
+	Where     Span        // of RECOMPUTE; empty for the other forms
+	Revert    bool
+	Rename    *ColumnAction
+	Options   []Option
+	Reset     bool
+	AllowLoss bool // it ends with WITH (allow_data_loss = true)
 }
 
 // Drop is DROP STREAM|TABLE|[MATERIALIZED] VIEW|INDEX|ALERT|RECEIVER|SINK|CONNECTION|SECRET|DASHBOARD [IF EXISTS] name, ... [CASCADE|RESTRICT], or DROP SILENCE number, ....

@@ -16,6 +16,11 @@ type CreateView struct {
 	Partitions  int   // 0: not given
 	// Stamps is not part of the text. It asks for a plan.Plan.Stamped plan if the view is append-only.
 	Stamps bool
+	// SeparateAggregates and FilterAfterGrouping are not part of the text either; see tree.ViewOptions.
+	SeparateAggregates, FilterAfterGrouping bool
+	// AllowLoss is the option allow_data_loss. It applies to one statement, so Definition omits the text in AllowLossAt.
+	AllowLoss   bool
+	AllowLossAt Span
 
 	NameAt      int
 	NameEnd     int
@@ -37,6 +42,17 @@ type CreateView struct {
 	// Metric says that a plain view is defined with CREATE METRIC.
 	Metric bool
 }
+
+// Definition returns the text that is stored for a materialized view or an alert.
+func (v *CreateView) Definition() string {
+	if v.AllowLossAt == (Span{}) {
+		return v.Text()
+	}
+	return v.Src.Stored(v.From, v.AllowLossAt.From) + v.Src.Stored(v.AllowLossAt.To, v.To)
+}
+
+// OptionAllowDataLoss permits a change of a view to discard results that cannot be computed again.
+const OptionAllowDataLoss = "allow_data_loss"
 
 // OptionStateTTL is how long a view keeps the state of a key for which no record arrives.
 const OptionStateTTL = "state_ttl"

@@ -10,6 +10,10 @@ type ViewOptions struct {
 	FinalOver bool
 	// Stamps asks for a plan.Plan.Stamped plan without a retention. The view must be append-only and have no key.
 	Stamps bool
+	// SeparateAggregates keeps equal aggregates of different select items apart, because each may continue another history.
+	SeparateAggregates bool
+	// FilterAfterGrouping leaves conditions on the keys above a grouping, where they also apply to the groups that a view has inherited.
+	FilterAfterGrouping bool
 	// Joins is nil to plan the joins without costs, as 0.4.0 does.
 	Joins *JoinOptions
 	// The positions of the options in the statement.

@@ -123,7 +123,7 @@ func (p alterParser) alterRelation() (syntax.Statement, error) {
 		return p.changeView()
 	}
 	if p.target.Kind == syntax.ObjectView && p.Accept("rebuild") {
-		return &syntax.RebuildView{Base: p.target.Base, Name: p.target.Name, IfExists: p.target.IfExists}, p.Finish()
+		return p.rebuildView()
 	}
 	if w := p.Peek(); p.target.Kind == syntax.ObjectPlainView && (w == "reset" || w == "set" && p.Word(p.Index+1) != "schema") {
 		return p.setViewOptions()

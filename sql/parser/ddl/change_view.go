@@ -20,7 +20,10 @@ func (p alterParser) changesView() bool {
 
 func (p alterParser) changeView() (_ syntax.Statement, err error) {
 	s := &syntax.ChangeView{Base: p.target.Base, Name: p.target.Name, IfExists: p.target.IfExists}
-	view := &syntax.CreateView{Base: p.target.Base}
+	if s.AllowLoss, err = trailingAllowLoss(p.Cursor); err != nil {
+		return nil, err
+	}
+	view := &syntax.CreateView{Base: p.Base()}
 	switch {
 	case p.Accept("continue"):
 		s.Query = view
@@ -46,6 +49,14 @@ func (p alterParser) changeView() (_ syntax.Statement, err error) {
 		}
 	}
 	if err != nil {
+		return nil, err
+	}
+	return s, p.Finish()
+}
+
+func (p alterParser) rebuildView() (_ syntax.Statement, err error) {
+	s := &syntax.RebuildView{Base: p.target.Base, Name: p.target.Name, IfExists: p.target.IfExists}
+	if s.AllowLoss, err = trailingAllowLoss(p.Cursor); err != nil {
 		return nil, err
 	}
 	return s, p.Finish()

@@ -31,7 +31,7 @@ func createAlert(c *cursor.Cursor, replace bool) (*syntax.CreateAlert, error) {
 	if err := p.viewName(syntax.ObjectAlert); err != nil {
 		return nil, err
 	}
-	options, err := clause.Options(c, alertOptions)
+	options, err := p.options(alertOptions)
 	if err != nil {
 		return nil, err
 	}

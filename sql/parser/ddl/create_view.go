@@ -42,11 +42,9 @@ func createView(c *cursor.Cursor) (*syntax.CreateView, error) {
 		return nil, err
 	}
 	var err error
-	v.OptionsFrom = c.Pos()
-	if v.Options, err = clause.Options(c, viewOptions); err != nil {
+	if v.Options, err = p.options(viewOptions); err != nil {
 		return nil, err
 	}
-	v.OptionsTo = c.Pos()
 	for _, o := range v.Options {
 		if err := setViewOption(v, o); err != nil {
 			return nil, err

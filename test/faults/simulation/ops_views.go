@@ -77,9 +77,10 @@ var viewOperations = []operation{
 
 func drawRetention(g *generator) string { return oneOf(g, "0s", "2s", "2s", "20s", "1h") }
 
+const allowLoss = "allow_data_loss = true"
+
 // definition returns the part of a view's CREATE statement that follows OR REPLACE.
-func (w *world) definition(o *object) string {
-	var options []string
+func (w *world) definition(o *object, options ...string) string {
 	if d := w.step.duration("retention"); d > 0 {
 		options = append(options, fmt.Sprintf("retention = '%d seconds'", int(d.Seconds())))
 	}
@@ -165,7 +166,7 @@ func replace(w *world, s Step) {
 		w.do("CREATE OR REPLACE %s", w.definition(o))
 		return
 	}
-	w.swap(o, "CREATE OR REPLACE "+w.definition(o))
+	w.swap(o, "CREATE OR REPLACE "+w.definition(o), "CREATE OR REPLACE "+w.definition(o, allowLoss), w.readsTruncatedStream(o))
 	w.replan(o) // the new query calls the current definition of its function
 }
 
@@ -198,9 +199,9 @@ func (w *world) keepHistory(o *object, parameter int64) bool {
 	w.syncSubscribers()
 	if parameter == 5 && w.hasTruncatedRows(o.plan) {
 		w.newCondition(o)
-		w.swap(o, "ALTER MATERIALIZED VIEW "+w.qualified(o)+" CONTINUE AS "+w.queryOf(o))
+		w.alterAndSwap(o, "CONTINUE AS "+w.queryOf(o), false)
 	} else {
-		w.swap(o, "CREATE OR REPLACE "+w.definition(o))
+		w.swap(o, "CREATE OR REPLACE "+w.definition(o), "CREATE OR REPLACE "+w.definition(o, allowLoss), false)
 	}
 	o.plan.inputs = inputs
 	return true
@@ -208,7 +209,7 @@ func (w *world) keepHistory(o *object, parameter int64) bool {
 
 func rebuild(w *world, _ Step) {
 	o := w.arg("of")
-	w.swap(o, "ALTER MATERIALIZED VIEW "+w.qualified(o)+" REBUILD")
+	w.alterAndSwap(o, "REBUILD", w.readsTruncatedStream(o))
 }
 
 // recompute computes some keys of a view again, which changes no row. A dependent may be planned again with it.
@@ -237,7 +238,7 @@ func revert(w *world, _ Step) {
 	w.disturbed = true
 	w.do("%s SET (history = '61 seconds')", name) // completes an upgrade
 	w.syncSubscribers()
-	w.do("%s REBUILD; %[1]s WAIT FOR REPLACEMENT", name)
+	w.do("%s REBUILD WITH (%s); %[1]s WAIT FOR REPLACEMENT", name, allowLoss)
 	w.syncSubscribers()
 	w.disturbed = false
 	reverted := func() bool {
@@ -245,13 +246,30 @@ func revert(w *world, _ Step) {
 		return w.rejects("EXPLAIN "+name+" REVERT", "55000")
 	}
 	if !w.apply(change{sql: name + " REVERT", refusals: []string{"55000"}, happened: reverted}) { // nothing was lost, or a replica of the old view was
-		w.swap(o, name+" REBUILD")
+		w.alterAndSwap(o, "REBUILD", false)
 	}
 }
 
-// swap runs a statement that replaces a materialized view, and with it the views above.
-func (w *world) swap(o *object, sql string) {
-	w.do("%s; ALTER %s %s WAIT FOR REPLACEMENT", sql, keyword(o), w.qualified(o))
+// readsTruncatedStream reports whether a view has results of truncated records of its first input.
+func (w *world) readsTruncatedStream(o *object) bool {
+	return o.plan != nil && w.find(o.inputs[0]).kind == stream && w.hasTruncatedRows(o.plan.inputs[0])
+}
+
+func (w *world) alterAndSwap(o *object, action string, loses bool) {
+	sql := "ALTER MATERIALIZED VIEW " + w.qualified(o) + " " + action
+	w.swap(o, sql, sql+" WITH ("+allowLoss+")", loses)
+}
+
+// swap runs a statement that replaces a materialized view, and with it the views above. If that is refused, it runs the form that permits a loss.
+// With loses, it must be refused.
+func (w *world) swap(o *object, sql, permitted string, loses bool) {
+	wait := fmt.Sprintf("; ALTER %s %s WAIT FOR REPLACEMENT", keyword(o), w.qualified(o))
+	if loses && !w.rejects(sql, "DATA_LOSS") {
+		w.fail("loss", "%s has discarded results without permission", sql)
+	}
+	if loses || !w.apply(change{sql: sql + wait, refusals: []string{"DATA_LOSS"}}) {
+		w.do("%s", permitted+wait)
+	}
 	for _, d := range append(w.dependents(o), o) {
 		if d.kind == sink {
 			d.loose = d.loose || d.how == "keyless" && o.kind != recent

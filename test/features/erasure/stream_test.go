@@ -129,7 +129,7 @@ func TestViewsThatWouldChangeAreReported(t *testing.T) {
 	expectPlaces(t, awaitReport(t, n), "view total", `t.*expired rows of "other"`, "view above", "t.*its input", "view stale", "t.*plain view", "view timed", "t.*instances", "view quiet", "f")
 	n.Expect("SELECT (SELECT count(*) FROM total), (SELECT count(*) FROM stale)", "[[3 2]]")
 
-	n.SQL("DROP ALERT timed; DROP MATERIALIZED VIEW stale; ALTER MATERIALIZED VIEW total REBUILD; ERASE FROM s WHERE false")
+	n.SQL("DROP ALERT timed; DROP MATERIALIZED VIEW stale; ALTER MATERIALIZED VIEW total REBUILD WITH (allow_data_loss = true); ERASE FROM s WHERE false")
 	expectPlaces(t, awaitReport(t, n), "view total", "f", "view above", "f")
 	expectGone(t, n.Dir)
 }

@@ -160,8 +160,8 @@ func TestChangesAfterTheInputHasExpired(t *testing.T) {
 			n.SQL("ALTER MATERIALIZED VIEW v SET (partitions = 4)")
 			check(c.queries[0])
 			for _, query := range c.queries[1:] {
-				statement := "CREATE OR REPLACE MATERIALIZED VIEW v AS " + query
-				expectPlan(t, n, statement, "lost: nothing")
+				statement := "CREATE OR REPLACE MATERIALIZED VIEW v WITH (allow_data_loss = true) AS " + query
+				expectPlan(t, n, statement, "!lost: the results")
 				replace(t, n, statement)
 				check(query)
 			}
@@ -171,16 +171,16 @@ func TestChangesAfterTheInputHasExpired(t *testing.T) {
 
 // The first plan has not stored the record with a NULL key, so the multi-way join that takes over its rows lacks it too.
 func TestLossOfNullKeysIsRemembered(t *testing.T) {
-	const replacement = "CREATE OR REPLACE MATERIALIZED VIEW v AS SELECT facts.id, c, s FROM facts "
+	const replacement = "CREATE OR REPLACE MATERIALIZED VIEW v WITH (allow_data_loss = true) AS SELECT facts.id, c, s FROM facts "
 	n := process.Start(t, "--partitions", "2")
 	createStar(n, "STREAM", 300)
 	n.SQL(replacement + "JOIN customers ON customers.id = c")
 	n.SQL("INSERT INTO facts (id, s) VALUES (-1, 1); SELECT count(*) FROM v; TRUNCATE facts")
 	for _, joins := range []string{"JOIN stores ON stores.id = s", "JOIN stores ON stores.id = s WHERE facts.id <> 7"} {
-		expectPlan(t, n, replacement+"JOIN customers ON customers.id = c "+joins, multiWay, "lost: nothing")
+		expectPlan(t, n, replacement+"JOIN customers ON customers.id = c "+joins, multiWay, "!lost: the results")
 		replace(t, n, replacement+"JOIN customers ON customers.id = c "+joins)
-		expectPlan(t, n, replacement+joins, "!lost: nothing")
-		expectPlan(t, n, replacement+"LEFT JOIN customers ON customers.id = c "+joins, "!lost: nothing")
+		expectPlan(t, n, replacement+joins, "lost: the results")
+		expectPlan(t, n, replacement+"LEFT JOIN customers ON customers.id = c "+joins, "lost: the results")
 	}
 
 	// This record is both stored and retained.

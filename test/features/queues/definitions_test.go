@@ -124,7 +124,7 @@ func replacedRoutes(_ *process.Node, s *session) {
 	r := s.receive("1|1 2|1 3|1 4|1", "4 FROM q WAIT '1 minute'")
 	s.do("ACKNOWLEDGE %s; RELEASE %s, %s", r[0], r[1], r[2])
 	s.await("", "SELECT * FROM events")
-	s.warnsOf(`queue "replacing.q" loses the unfinished jobs`, "CREATE OR REPLACE MATERIALIZED VIEW routed AS SELECT id FROM events WHERE kind IN ('a', 'b')")
+	s.warnsOf(`queue "replacing.q" loses the unfinished jobs`, "CREATE OR REPLACE MATERIALIZED VIEW routed WITH (allow_data_loss = true) AS SELECT id FROM events WHERE kind IN ('a', 'b')")
 	s.awaitCounts("q", "1|1|0 1|2|0|2")
 	s.do("RELEASE %s", r[3])
 	s.awaitCounts("q", "0|0|0 1|3|0|3")
@@ -136,7 +136,7 @@ func replacedRoutes(_ *process.Node, s *session) {
 	s.do("INSERT INTO blocked VALUES (5)")
 	s.awaitCounts("indirect", "1|0|0 0|0|0|4") // a row that leaves later is only withdrawn
 	s.await("", "SELECT * FROM events")
-	s.warnsOf(`queue "replacing.q" loses the unfinished jobs`, "ALTER MATERIALIZED VIEW routed REBUILD")
+	s.warnsOf(`queue "replacing.q" loses the unfinished jobs`, "ALTER MATERIALIZED VIEW routed REBUILD WITH (allow_data_loss = true)")
 	s.awaitCounts("q", "0|0|0 1|3|0|5")
 	s.awaitCounts("indirect", "0|0|0 0|0|0|5")
 }

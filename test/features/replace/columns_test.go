@@ -42,7 +42,7 @@ func TestRenameColumnThatViewsRead(t *testing.T) {
 	replaceView(n, "named", "AS SELECT label, sum(b) AS total, 1 AS one FROM ev JOIN names USING (k) GROUP BY label")
 	n.Expect("SELECT * FROM named", "[[second 3 1]]")
 	// The old text now means the other column.
-	replaceView(n, "sums", "AS SELECT k, sum(a) AS total FROM ev GROUP BY k")
+	replaceView(n, "sums", allowLoss+"AS SELECT k, sum(a) AS total FROM ev GROUP BY k")
 	n.Expect("SELECT * FROM sums", "[[x 20]]")
 }
 

@@ -68,8 +68,8 @@ func changeJoin(t *testing.T, n *process.Node, oracle string, seed uint64) (chan
 		was := clauses[at]
 		clauses[at] = joinClauses[at][random.IntN(len(joinClauses[at]))]
 		query, order := drawJoin(random, clauses)
-		statement := "CREATE OR REPLACE MATERIALIZED VIEW $view AS " + query
-		if plan := tested("EXPLAIN " + statement); !strings.Contains(plan, "lost: nothing") || strings.Contains(plan, "only in part") {
+		statement := "CREATE OR REPLACE MATERIALIZED VIEW $view" + allowLoss + "AS " + query
+		if plan := tested("EXPLAIN " + statement); strings.Contains(plan, "lost: the results") || strings.Contains(plan, "only in part") {
 			clauses[at] = was
 			continue
 		}

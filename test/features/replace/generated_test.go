@@ -70,8 +70,9 @@ type changingView struct {
 	filters      []int // by generation: the records whose v is a multiple of this are ignored
 	factors      []int // by generation: the argument of the column total is v times this
 	columns      []column
-	offset       int // added to the total in the column shifted
-	having       int // the least count of a group
+	offset       int  // added to the total in the column shifted
+	having       int  // the least count of a group
+	discards     bool // the last change has dropped a column, or closed windows
 	unused       []string
 }
 
@@ -168,6 +169,7 @@ func (v *changingView) check(after string) {
 // change draws a change of the definition, and returns its statement.
 func (v *changingView) change() string {
 	generation := len(v.filters)
+	v.discards = false
 	filter, factor := v.filters[generation-1], v.factors[generation-1]
 	switch draw := v.random.IntN(8); {
 	case draw < 3 && len(v.unused) > 0:
@@ -178,7 +180,11 @@ func (v *changingView) change() string {
 		factor++
 	default:
 		v.changeAboveGroups()
-		return fmt.Sprintf("CREATE OR REPLACE MATERIALIZED VIEW %s %s AS %s", v.view, v.options, v.query(false))
+		options := v.options
+		if v.discards {
+			options = cmp.Or(strings.Replace(options, ")", ", allow_data_loss = true)", 1), allowLoss)
+		}
+		return fmt.Sprintf("CREATE OR REPLACE MATERIALIZED VIEW %s %s AS %s", v.view, options, v.query(false))
 	}
 	v.filters, v.factors = append(v.filters, filter), append(v.factors, factor)
 	return fmt.Sprintf("ALTER MATERIALIZED VIEW %s CONTINUE AS %s", v.view, v.query(false))
@@ -192,11 +198,11 @@ func (v *changingView) changeAboveGroups() {
 	v.offset++
 	switch draw := v.random.IntN(4); {
 	case draw == 0 && len(v.columns) > 0:
-		v.columns = v.columns[1:]
+		v.columns, v.discards = v.columns[1:], true
 	case draw == 1:
 		slices.Reverse(v.columns)
 	case draw == 2 && v.having == 0:
-		v.having = 2
+		v.having, v.discards = 2, v.windowed()
 	case draw == 2 && !v.windowed(): // closed windows cannot come back
 		v.having = v.random.IntN(30)
 	}
@@ -221,7 +227,7 @@ func (v *changingView) run(changes int) {
 	v.sql("TRUNCATE %s", v.stream)
 	for i := range changes {
 		statement := v.change()
-		if plan := fmt.Sprint(v.sql("EXPLAIN %s", statement)); !strings.Contains(plan, "lost: nothing") || strings.Contains(plan, "reads:") {
+		if plan := fmt.Sprint(v.sql("EXPLAIN %s", statement)); strings.Contains(plan, "lost: nothing") == v.discards || strings.Contains(plan, "reads:") {
 			v.t.Fatalf("EXPLAIN %s\n%s", statement, plan)
 		}
 		v.sql("%s; ALTER MATERIALIZED VIEW %s WAIT FOR REPLACEMENT", statement, v.view)

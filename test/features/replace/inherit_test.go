@@ -59,10 +59,10 @@ func TestReplacementKeepsState(t *testing.T) {
 	n.Expect("INSERT INTO orders VALUES (1, 7), (1, 3); SELECT * FROM totals ORDER BY 1", "[[1 47 7 2] [2 5 <NULL> 0]]")
 	expectLines(t, n, "DESCRIBE totals", "covers the input that was retained at tick")
 
-	replaceView(n, "totals", "AS SELECT city, total FROM (SELECT k, sum(v) AS total FROM orders GROUP BY k) t JOIN shops USING (k)")
+	replaceView(n, "totals", allowLoss+"AS SELECT city, total FROM (SELECT k, sum(v) AS total FROM orders GROUP BY k) t JOIN shops USING (k)")
 	n.Expect("INSERT INTO orders VALUES (2, 1); SELECT * FROM totals ORDER BY 1", "[[Oslo 47] [Rome 6]]")
 
-	replaceView(n, "totals", "AS SELECT k, sum(v) AS total FROM orders GROUP BY k HAVING k < 2")
+	replaceView(n, "totals", allowLoss+"AS SELECT k, sum(v) AS total FROM orders GROUP BY k HAVING k < 2")
 	n.Expect("INSERT INTO orders VALUES (2, 0); SELECT * FROM totals", "[[1 47]]")
 
 	// Another filter needs the records, so the statement reports the loss.
@@ -95,7 +95,7 @@ func TestPartialAggregateIsReported(t *testing.T) {
 		expectLines(t, n, "EXPLAIN CREATE OR REPLACE MATERIALIZED VIEW sums AS "+query, want)
 	}
 	replaceView(n, "sums", "AS SELECT k, total, most"+groups)
-	replaceView(n, "sums", "AS SELECT sum(most) AS most"+groups+" JOIN dim USING (k)")
+	replaceView(n, "sums", allowLoss+"AS SELECT sum(most) AS most"+groups+" JOIN dim USING (k)")
 	expectLines(t, n, "DESCRIBE sums", "covers the input that was retained at tick")
 }
 
@@ -108,7 +108,7 @@ func TestJoinAboveClosedWindows(t *testing.T) {
 		CREATE MATERIALIZED VIEW visits AS %s;
 		INSERT INTO ev SELECT g %% 2, TIMESTAMPTZ '2026-01-01Z' + g * INTERVAL '1 hour' FROM generate_series(1, 100) g; SELECT * FROM visits`, sessions)
 	n.SQL("TRUNCATE ev")
-	replaceView(n, "visits", "AS SELECT name, window_start, n FROM ("+sessions+") s JOIN names USING (k)")
+	replaceView(n, "visits", allowLoss+"AS SELECT name, window_start, n FROM ("+sessions+") s JOIN names USING (k)")
 	n.Expect(`INSERT INTO ev VALUES (0, TIMESTAMPTZ '2026-01-01Z' + INTERVAL '100 hours 1 second');
 		SELECT name, count(*), sum(n) FROM visits GROUP BY 1 ORDER BY 1`, "[[a 50 51] [b 50 50]]")
 }
@@ -122,8 +122,8 @@ func TestHavingOfClosedWindows(t *testing.T) {
 		INSERT INTO ev SELECT k, k, TIMESTAMPTZ '2026-01-01 00:30Z' + h * INTERVAL '1 hour' FROM generate_series(0, 1) h, generate_series(1, 4) k ORDER BY h;
 		SELECT * FROM hourly`, "", ">= 2")
 	n.SQL("TRUNCATE ev")
-	replaceView(n, "hourly", fmt.Sprintf(windows, "", "> 2"))
-	replaceView(n, "hourly", fmt.Sprintf(windows, "", "> 3.5"))
+	replaceView(n, "hourly", allowLoss+fmt.Sprintf(windows, "", "> 2"))
+	replaceView(n, "hourly", allowLoss+fmt.Sprintf(windows, "", "> 3.5"))
 	n.Expect("SELECT total FROM hourly", "[[4] [4]]")
 	for _, looser := range []string{">= 3.5", "> 3", "< 4"} {
 		expectLines(t, n, "EXPLAIN CREATE OR REPLACE MATERIALIZED VIEW hourly "+fmt.Sprintf(windows, "", looser), "lost: the results")
@@ -187,9 +187,11 @@ func TestContinue(t *testing.T) {
 		}
 	}
 
-	// With all records, a replacement gives the result of its query.
-	replaceView(n, "sums", "AS SELECT lower(k) AS k, sum(v) AS total, count(*) AS n FROM ev GROUP BY 1")
-	n.Expect("SELECT * FROM sums ORDER BY 1", "[[a 22 2] [b 5 1]]")
+	// A replacement keeps the earlier results, although the stream has all records. REBUILD gives the result of the query.
+	replaceView(n, "sums", "AS SELECT lower(k) AS k, sum(v) AS total, count(*) AS later, sum(v) + 1 AS more FROM ev GROUP BY 1")
+	n.Expect("SELECT * FROM sums ORDER BY 1", "[[B 5 0 6] [a 22 1 23]]")
+	n.SQL("ALTER MATERIALIZED VIEW sums REBUILD" + allowLoss + "; ALTER MATERIALIZED VIEW sums WAIT FOR REPLACEMENT")
+	n.Expect("SELECT * FROM sums ORDER BY 1", "[[a 22 2 23] [b 5 1 6]]")
 }
 
 func TestChangeOptions(t *testing.T) {
@@ -218,7 +220,7 @@ func TestChangeOptions(t *testing.T) {
 	expectLines(t, n, "SHOW CREATE MATERIALIZED VIEW recent", "WITH (retention = '90 days', history = '1 hour') AS")
 	n.Expect("SELECT count(*) FROM recent AS OF TICK "+tick, "[[3]]")
 
-	if _, err := n.Try("ALTER MATERIALIZED VIEW active RESET (state_ttl)"); process.SQLState(err) != "0A000" {
+	if _, err := n.Try("ALTER MATERIALIZED VIEW active RESET (state_ttl)"); process.SQLState(err) != "55000" {
 		t.Errorf("a change that loses results: %v", err)
 	}
 	alter("1 second")

@@ -65,7 +65,7 @@ func TestIndexedValuesMove(t *testing.T) {
 		INSERT INTO ev SELECT nullif(g %% 2, 1), g FROM generate_series(1, 20000) g; INSERT INTO t SELECT g, g FROM generate_series(1, 100) g;
 		SELECT * FROM of_stream, of_table`, kept)
 	n.SQL("TRUNCATE ev")
-	replaceView(n, "of_stream", "AS SELECT k, "+kept+" FROM ev GROUP BY k")
+	replaceView(n, "of_stream", allowLoss+"AS SELECT k, "+kept+" FROM ev GROUP BY k")
 	n.Expect("SELECT * FROM of_stream ORDER BY k", "[[0 10000 10000] [<NULL> 10000 9999]]")
 	n.Expect("INSERT INTO ev VALUES (0, 2), (0, 1), (0, 3); SELECT * FROM of_stream WHERE k = 0", "[[0 10002 9998]]")
 

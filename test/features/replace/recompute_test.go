@@ -115,7 +115,7 @@ func TestRevert(t *testing.T) {
 		INSERT INTO ev VALUES ('a', 1), ('b', 2); SELECT * FROM above`)
 	expectError(t, n, "ALTER MATERIALIZED VIEW sums REVERT", "55000", "no earlier version")
 	n.SQL("TRUNCATE ev")
-	replaceView(n, "sums", "AS SELECT k, sum(v) AS total, count(*) AS n FROM ev WHERE v > 4 GROUP BY k")
+	replaceView(n, "sums", allowLoss+"AS SELECT k, sum(v) AS total, count(*) AS n FROM ev WHERE v > 4 GROUP BY k")
 	n.Expect("INSERT INTO ev VALUES ('a', 4), ('a', 8); SELECT * FROM sums, above", "[[a 8 1 8]]")
 	n.SQL("TRUNCATE ev")
 	n.Kill()
@@ -131,7 +131,7 @@ func TestRevert(t *testing.T) {
 	expectError(t, n, "ALTER MATERIALIZED VIEW sums REVERT", "55000", "no earlier version")
 
 	// The kept view does not stand in the way of other statements.
-	replaceView(n, "sums", "AS SELECT k, count(*)::numeric AS total FROM ev WHERE k <> '' GROUP BY k")
+	replaceView(n, "sums", allowLoss+"AS SELECT k, count(*)::numeric AS total FROM ev WHERE k <> '' GROUP BY k")
 	n.SQL("ALTER STREAM ev DROP COLUMN v")
 	expectError(t, n, "ALTER MATERIALIZED VIEW sums REVERT", "55000", "no longer valid")
 	n.SQL("DROP VIEW shown; DROP MATERIALIZED VIEW above; DROP MATERIALIZED VIEW sums; DROP STREAM ev")

@@ -71,7 +71,7 @@ func TestRehearsalOfGeneratedChanges(t *testing.T) {
 			v.changeAboveGroups()
 			v.filters, v.factors = append(v.filters, 5+v.random.IntN(5)), append(v.factors, 2+v.random.IntN(5))
 			v.addAggregate(len(v.filters) - 1)
-			v.sql("ALTER MATERIALIZED VIEW %s CONTINUE AS %s", v.view, v.query(false))
+			v.sql("ALTER MATERIALIZED VIEW %s CONTINUE AS %s"+allowLoss, v.view, v.query(false))
 			v.appendRecords(30)
 			v.check("a continuation")
 		}

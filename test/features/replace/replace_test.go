@@ -195,7 +195,7 @@ func TestWarningOfRemovedRecords(t *testing.T) {
 		t.Errorf("no record was removed, but: %s", got)
 	}
 	n.SQL("TRUNCATE scores")
-	if got := warnings(t, n, perWin(4)+wait); !strings.Contains(got, `removed rows of "scores"`) {
+	if got := warnings(t, n, strings.Replace(perWin(4), " AS ", allowLoss+"AS ", 1)+wait); !strings.Contains(got, `removed rows of "scores"`) {
 		t.Errorf("got %q", got)
 	}
 }

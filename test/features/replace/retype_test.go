@@ -15,10 +15,10 @@ func TestReadersFollowWiderTypes(t *testing.T) {
 		CREATE STREAM events (n SMALLINT);
 		CREATE MATERIALIZED VIEW copied AS SELECT n FROM events`)
 
-	// Its plan omits the check of the cast, which every INTEGER passes.
-	refused(t, n.URL(), "ALTER TABLE t ALTER COLUMN n TYPE BIGINT", "0A000", `materialized view "narrow" relies on the current type`)
-	n.SQL(`DROP MATERIALIZED VIEW narrow;
-		ALTER TABLE t ALTER COLUMN n TYPE BIGINT, ALTER COLUMN s TYPE VARCHAR(9), ALTER COLUMN d TYPE NUMERIC(9, 2);
+	// The plans of narrow and most_narrow omit the check of the cast, which every INTEGER passes.
+	n.SQL("CREATE MATERIALIZED VIEW most_narrow AS SELECT max(n::smallint) AS n FROM events; INSERT INTO events VALUES (7); SELECT * FROM most_narrow")
+	n.SQL("TRUNCATE events")
+	n.SQL(`ALTER TABLE t ALTER COLUMN n TYPE BIGINT, ALTER COLUMN s TYPE VARCHAR(9), ALTER COLUMN d TYPE NUMERIC(9, 2);
 		ALTER STREAM events ALTER COLUMN n TYPE BIGINT;
 		INSERT INTO t VALUES (1, 5000000000, 'longer', 1234567.5);
 		INSERT INTO events VALUES (5000000000)`)
@@ -27,7 +27,8 @@ func TestReadersFollowWiderTypes(t *testing.T) {
 		n.Await("SELECT * FROM history", "[[5000000000 longer 1234567.50]]")
 		n.Await("SELECT * FROM highest", "[[longer 5000000000 5000000000]]")
 		n.Await("SELECT * FROM above", "[[5000000000 longer]]")
-		n.Await("SELECT * FROM copied", "[[5000000000]]")
+		n.Await("SELECT * FROM copied ORDER BY 1", "[[7] [5000000000]]")
+		n.Await("SELECT * FROM narrow, most_narrow", "[[<NULL> 7]]")
 	}
 	check()
 	const types = "SELECT table_name, data_type FROM information_schema.columns WHERE column_name IN ('renamed', 'most') ORDER BY 1"

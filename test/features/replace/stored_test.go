@@ -2,6 +2,7 @@ package replace
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -65,6 +66,11 @@ func TestReplacementReadsStoredInput(t *testing.T) {
 		explain := fmt.Sprintf("EXPLAIN CREATE OR REPLACE MATERIALIZED VIEW v_%s AS %s", c.name, over("", c.after))
 		if c.loses {
 			expectLines(t, n, explain, `lost: the results of the removed rows of "ev"`)
+			continue
+		}
+		if slices.Contains([]string{"filtered", "preserved", "hidden"}, c.name) { // they store fewer rows than before
+			expectLines(t, n, explain, "input of the ", "lost: the "+leftOut+"]")
+			replaceView(n, "v_"+c.name, allowLoss+"AS "+over("", c.after))
 			continue
 		}
 		expectLines(t, n, explain, "input of the ", "lost: nothing")
@@ -166,13 +172,18 @@ func TestColumnsOfJoinsAndTopN(t *testing.T) {
 	insert(501, 600, "NULL::bigint")
 	for _, c := range cases {
 		statement := fmt.Sprintf(c.statement, "v_"+c.name) + strings.ReplaceAll(c.after, "$", "")
-		expectLines(t, n, "EXPLAIN "+statement, "lost: nothing")
+		if lost := map[string]string{"narrower": "id", "fewer": "last"}[c.name]; lost != "" {
+			expectLines(t, n, "EXPLAIN "+statement, fmt.Sprintf("lost: the values of column %q]", lost))
+			statement = strings.Replace(statement, " AS ", allowLoss+"AS ", 1)
+		} else {
+			expectLines(t, n, "EXPLAIN "+statement, "lost: nothing")
+		}
 		n.SQL("%s; ALTER MATERIALIZED VIEW v_%s WAIT FOR REPLACEMENT", statement, c.name)
 	}
 	expectLines(t, n, "DESCRIBE v_wider", "covers the input after tick")
 	expectError(t, n, "ALTER MATERIALIZED VIEW v_fewer CONTINUE AS SELECT name, sum(v) AS total, avg(-v) AS mean FROM ev LEFT JOIN dim USING (k) GROUP BY name", "0A000", "")
 	expectError(t, n, "ALTER MATERIALIZED VIEW v_narrower CONTINUE AS SELECT w AS v, name FROM ev LEFT JOIN dim USING (k)", "0A000", "")
-	replaceView(n, "restored", "AS SELECT id, city FROM ev LEFT JOIN dim USING (k)")
+	replaceView(n, "restored", allowLoss+"AS SELECT id, city FROM ev LEFT JOIN dim USING (k)")
 
 	insert(601, 615, "g")
 	n.SQL("UPDATE dim SET name = 'other' WHERE k < 2; DELETE FROM dim WHERE k = 3; INSERT INTO dim VALUES (10, 'new', 'c0'), (99, 'alone', 'c0')")

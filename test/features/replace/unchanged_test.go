@@ -11,7 +11,7 @@ import (
 func TestUnchangedDefinition(t *testing.T) {
 	t.Parallel()
 	n := process.StartWithShortIntervals(t, "--partitions", "2")
-	const define = "CREATE OR REPLACE MATERIALIZED VIEW tot AS SELECT sum(weigh(n)) AS n FROM valid"
+	const define = "CREATE OR REPLACE MATERIALIZED VIEW tot" + allowLoss + "AS SELECT sum(weigh(n)) AS n FROM valid"
 	n.SQL(`CREATE STREAM ev (n BIGINT); CREATE VIEW valid AS SELECT n FROM ev WHERE n > 0; CREATE FUNCTION weigh(n BIGINT) RETURNS BIGINT RETURN n;
 		%s; CREATE MATERIALIZED VIEW above AS SELECT n > 0 AS kept FROM tot`, define)
 	for _, c := range []struct {
@@ -22,7 +22,7 @@ func TestUnchangedDefinition(t *testing.T) {
 		{"create or replace materialized view tot as /* reformatted */ select sum( weigh(n) ) as n from valid", true},
 		{"CREATE OR REPLACE VIEW valid AS SELECT n FROM ev WHERE n > 0; CREATE OR REPLACE FUNCTION weigh(n BIGINT) RETURNS BIGINT RETURN n;" + define, true},
 		{"ALTER STREAM ev ADD COLUMN note TEXT;" + define, true},
-		{"ALTER MATERIALIZED VIEW tot REBUILD", false},
+		{"ALTER MATERIALIZED VIEW tot REBUILD" + allowLoss, false},
 		{"CREATE OR REPLACE FUNCTION weigh(n BIGINT) RETURNS BIGINT RETURN 2 * n;" + define, false},
 		{"CREATE OR REPLACE VIEW valid AS SELECT n FROM ev WHERE n > 1;" + define, false},
 		{define + " WHERE n < 9", false},

@@ -21,7 +21,7 @@ func TestTemporalBackfillWarns(t *testing.T) {
 		t.Error("a warning for an empty stream")
 	}
 	n.SQL("INSERT INTO orders VALUES (1)")
-	if !warns("CREATE OR REPLACE MATERIALIZED VIEW priced WITH (partitions = 1)") || !warns("CREATE MATERIALIZED VIEW later") {
+	if !warns("CREATE OR REPLACE MATERIALIZED VIEW priced WITH (partitions = 1, allow_data_loss = true)") || !warns("CREATE MATERIALIZED VIEW later") {
 		t.Error("no warning for a stream with records")
 	}
 	if warns("CREATE MATERIALIZED VIEW fresh WITH (start = 'now')") {

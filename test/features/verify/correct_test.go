@@ -73,7 +73,7 @@ var correctViews = []struct {
 		"ALTER MATERIALIZED VIEW $v CONTINUE AS SELECT k, sum(n * 10) AS n FROM $s GROUP BY k", later}, "", "rows=1 unchecked=2", "earlier definition"},
 	{"recomputed with late records", []string{timed, "CREATE MATERIALIZED VIEW $v AS " + minutes, records, later, "ALTER MATERIALIZED VIEW $v RECOMPUTE WHERE k = 'a'"}, "", "rows=6 unchecked=1", "late records"},
 	{"replaced and reverted", []string{timed, "CREATE MATERIALIZED VIEW $v AS SELECT k, count(*) FROM $s GROUP BY k", records, caughtUp, "TRUNCATE $s",
-		"CREATE OR REPLACE MATERIALIZED VIEW $v AS SELECT k, count(*) FROM $s WHERE n > 5 GROUP BY k", "ALTER MATERIALIZED VIEW $v WAIT FOR REPLACEMENT", later, "ALTER MATERIALIZED VIEW $v REVERT"}, "", "rows=1 unchecked=2", "TRUNCATE"},
+		"CREATE OR REPLACE MATERIALIZED VIEW $v WITH (allow_data_loss = true) AS SELECT k, count(*) FROM $s WHERE n > 5 GROUP BY k", "ALTER MATERIALIZED VIEW $v WAIT FOR REPLACEMENT", later, "ALTER MATERIALIZED VIEW $v REVERT"}, "", "rows=1 unchecked=2", "TRUNCATE"},
 	{"paused", []string{timed, "CREATE MATERIALIZED VIEW $v AS SELECT k FROM $s", records, caughtUp, "ALTER MATERIALIZED VIEW $v PAUSE"}, "", "unchecked=4", "paused"},
 	{"redefined plain view", []string{timed, "CREATE VIEW $p AS SELECT k, n FROM $s", "CREATE MATERIALIZED VIEW $v AS SELECT k, max(n) FROM $p GROUP BY k", records,
 		"CREATE OR REPLACE VIEW $p AS SELECT k, n FROM $s WHERE n < 4"}, "", "rows=1 unchecked=1", "keeps a plan"},

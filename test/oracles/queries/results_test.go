@@ -292,11 +292,11 @@ func startingPoint(s *session) {
 		s.expect("SELECT sum, count FROM totals", "30|2")
 	}
 	s.warns(fmt.Sprintf(view, now, ", count(*), max(v)"), "original starting point")
-	s.warns(fmt.Sprintf(view+wait, "", ""), "")
+	s.warns(fmt.Sprintf(view+wait, "WITH (allow_data_loss = true)", ""), "loses its starting point")
 	s.expect("SELECT * FROM totals", "35")
 	s.run("TRUNCATE orders")
 	s.warns(fmt.Sprintf(view, "", ""), "TRUNCATE has removed")
-	s.warns(fmt.Sprintf(view+wait, now, ""), "starts again")
+	s.warns(fmt.Sprintf(view+wait, "WITH (start = 'now', allow_data_loss = true)", ""), "starts again")
 }
 
 func ineffectiveTTL(s *session) {
