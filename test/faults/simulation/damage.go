@@ -57,6 +57,9 @@ func (w *world) scrub() {
 	w.operate("repair", "scrub", func(ctx context.Context, cluster administration) error {
 		status, err := cluster.Scrub(ctx, "", nil)
 		for _, n := range status.GetNodes() {
+			if w.step.flag("clean") && len(n.Damage) > 0 { // the workload has damaged nothing, so a repair would hide a defect
+				w.fail("repair", "the scrub has found %v", n.Damage)
+			}
 			if n.Error != "" || slices.ContainsFunc(n.Damage, func(d *millracev1.Damage) bool { return d.State != "repaired" && d.State != "removed" }) {
 				return fault.New(fault.Unavailable, "%v", n)
 			}

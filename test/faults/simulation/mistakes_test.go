@@ -122,7 +122,7 @@ var plantedMistakes = []plantedMistake{
 	{
 		name: "TRUNCATE skips the partitions of other nodes", file: "cluster/truncate/truncate.go",
 		from: "\tclient, err := t.Peers.QueryClient(node)\n\tif err != nil {", to: "\tclient, err := t.Peers.QueryClient(node)\n\tif err != nil || MISTAKE {",
-		needs: []string{`^insert .*into=(stream\d+)`, `^truncate .*of=$1 `}, caught: []string{"rows", "consumer", "restore", "sink"},
+		needs: []string{`^insert .*into=(stream\d+)`, `^truncate .*of=$1 `}, caught: []string{"rows", "consumer", "restore", "sink", "error"}, // a later INSERT may find its key taken
 	},
 	{
 		name: "a new primary forgets the jobs that transactions have finished", file: "cluster/queues/store.go",
