@@ -14,6 +14,7 @@ const (
 	JobAttempt     = "_attempt"
 	JobDueAt       = "_due_at"
 	JobLockedUntil = "_locked_until"
+	JobLastFailure = "_last_failure"
 )
 
 // Columns with which CANCEL and RESCHEDULE identify a job. No statement can name or declare them.
@@ -29,7 +30,10 @@ var (
 		{Name: JobID, Type: record.Text}, {Name: JobState, Type: record.Text}, {Name: JobAttempt, Type: record.BigInt}, {Name: plan.ColTime, Type: record.TimestampTZ},
 		{Name: JobDueAt, Type: record.TimestampTZ}, {Name: JobLockedUntil, Type: record.TimestampTZ},
 	}
-	hiddenJobColumns = record.Schema{{Name: plan.ColKey, Type: record.Text}, {Name: plan.ColHeaders, Type: record.JSONB}, {Name: plan.ColTimestamp, Type: record.TimestampTZ}}
+	hiddenJobColumns = record.Schema{
+		{Name: plan.ColKey, Type: record.Text}, {Name: plan.ColHeaders, Type: record.JSONB}, {Name: plan.ColTimestamp, Type: record.TimestampTZ},
+		{Name: JobLastFailure, Type: record.Text},
+	}
 )
 
 // JobColumns returns the columns that queue_jobs has beside the declared ones. * omits the hidden ones.

@@ -125,7 +125,7 @@ func (s *Service) encodeLetters(ctx context.Context, q *queue, jobs []Job) (*mil
 		}
 		letter := recordbatch.Record{OffsetDelta: int32(i), Timestamp: now.UnixMilli()}
 		letter.Value = fmt.Appendf(nil, `{"failed_at":%q,"reason":%s,"attempts":%d,"job":%s,"source_partition":%d,"source_offset":%d}`,
-			now.Format(time.RFC3339Nano), appendJSONText(nil, j.reason), j.Attempt, row, j.Record.Partition, j.Record.Offset)
+			now.Format(time.RFC3339Nano), appendJSONText(nil, j.Reason), j.Attempt, row, j.Record.Partition, j.Record.Offset)
 		letter.Headers.Add(recordHeader, original)
 		b.Add(&letter)
 	}

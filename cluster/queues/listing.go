@@ -8,6 +8,7 @@ import (
 	"github.com/millrace/millrace/cluster/queues/ledger"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/offsets"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
 
@@ -72,6 +73,46 @@ func (s *Service) ListAvailable(ctx context.Context, queue uint64, visit func([]
 		}
 	}
 	return full, failure
+}
+
+// Redriven returns the offsets of the dead letters of a queue that have been redriven, by partition of its dead-letter stream.
+func (s *Service) Redriven(ctx context.Context, queue uint64) (map[uint32]offsets.Set, error) {
+	q, err := s.layout().queue(queue)
+	if err != nil {
+		return nil, err
+	}
+	out := map[uint32]offsets.Set{}
+	for _, shard := range q.shards {
+		if !shard.Redriven {
+			continue
+		}
+		req := &internalv1.QueueListRequest{Shard: shard.message(), MaxJobs: 1, Redriven: true}
+		err := s.eachPage(ctx, req, func(_ []Job, resp *internalv1.QueueListResponse) (_ bool, err error) {
+			out[shard.Partition], err = offsets.Decode(resp.Redriven)
+			return false, err
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	return out, nil
+}
+
+// redriven answers Redriven for a local shard.
+func (sh *shard) redriven(ctx context.Context) (*internalv1.QueueListResponse, error) {
+	var all offsets.Builder
+	err := sh.withFilled(ctx, func(r *reader) error {
+		if r.redriveEnd > 0 {
+			all.Add(0, r.redriveEnd)
+		}
+		r.update(func(l *ledger.Ledger, _ int64) {
+			for _, selected := range l.Excluded() {
+				all.Add(selected.From, selected.To)
+			}
+		})
+		return nil
+	})
+	return &internalv1.QueueListResponse{Redriven: all.Set().Encode()}, err
 }
 
 func (s *Service) eachPage(ctx context.Context, req *internalv1.QueueListRequest, visit func([]Job, *internalv1.QueueListResponse) (bool, error)) error {

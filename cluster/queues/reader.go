@@ -218,7 +218,7 @@ func (r *reader) load(ctx context.Context, deliveries []ledger.Delivery) ([]Job,
 		}
 		rec.updates += d.Version - d.Offset
 		jobs = append(jobs, Job{
-			Receipt: Receipt{r.id, d.Offset, d.Lease}, Attempt: d.Attempts, Record: rec.detached(&memory), reason: d.Reason, update: d.Update,
+			Receipt: Receipt{r.id, d.Offset, d.Lease}, Attempt: d.Attempts, Record: rec.detached(&memory), Reason: d.Reason, update: d.Update,
 			State: d.State, Since: d.Since, Deadline: d.Deadline, revision: d.Revision(),
 		})
 		return err

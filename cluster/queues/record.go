@@ -21,7 +21,7 @@ type Job struct {
 	Attempt uint32 // the first is 1
 	Record  Record
 	Tick    ids.Tick   // includes the transactions that have added or unblocked the job
-	reason  string     // of a dead job
+	Reason  string     // see ledger.Job
 	update  ids.Offset // see ledger.Delivery
 
 	State           ledger.State
@@ -52,7 +52,7 @@ func deliveriesOf(jobs []Job) []*internalv1.QueueDelivery {
 		j := &jobs[i]
 		out[i] = &internalv1.QueueDelivery{
 			Shard: j.Shard.message(), Offset: uint64(j.Offset), Attempt: j.Attempt, Record: j.Record.message(),
-			State: uint32(j.State), SinceUs: j.Since, DeadlineUs: j.Deadline, Revision: j.revision,
+			State: uint32(j.State), SinceUs: j.Since, DeadlineUs: j.Deadline, Revision: j.revision, Reason: j.Reason,
 		}
 	}
 	return out
@@ -63,7 +63,7 @@ func jobsOf(deliveries []*internalv1.QueueDelivery, lease, tick uint64) []Job {
 	for i, d := range deliveries {
 		out[i] = Job{
 			Receipt: Receipt{shardIDOf(d.Shard), ids.Offset(d.Offset), lease}, Attempt: d.Attempt, Record: recordOf(d.Record), Tick: ids.Tick(tick),
-			State: ledger.State(d.State), Since: d.SinceUs, Deadline: d.DeadlineUs, revision: d.Revision,
+			State: ledger.State(d.State), Since: d.SinceUs, Deadline: d.DeadlineUs, revision: d.Revision, Reason: d.Reason,
 		}
 	}
 	return out

@@ -127,6 +127,9 @@ func (v server) List(ctx context.Context, req *internalv1.QueueListRequest) (*in
 	if err != nil {
 		return nil, err
 	}
+	if req.Redriven {
+		return sh.redriven(ctx)
+	}
 	return sh.list(ctx, req)
 }
 

@@ -1183,6 +1183,7 @@ type QueueDelivery struct {
 	SinceUs       int64                  `protobuf:"varint,6,opt,name=since_us,json=sinceUs,proto3" json:"since_us,omitempty"`
 	State         uint32                 `protobuf:"varint,7,opt,name=state,proto3" json:"state,omitempty"`
 	Revision      uint64                 `protobuf:"varint,8,opt,name=revision,proto3" json:"revision,omitempty"` // see ledger.Selection
+	Reason        string                 `protobuf:"bytes,9,opt,name=reason,proto3" json:"reason,omitempty"`      // see ledger.Job
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1273,6 +1274,13 @@ func (x *QueueDelivery) GetRevision() uint64 {
 	return 0
 }
 
+func (x *QueueDelivery) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
 // QueueSelection is ledger.Selection.
 type QueueSelection struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1349,6 +1357,7 @@ type QueueListRequest struct {
 	From          uint64                 `protobuf:"varint,3,opt,name=from,proto3" json:"from,omitempty"`   // the lowest offset
 	MaxJobs       uint32                 `protobuf:"varint,4,opt,name=max_jobs,json=maxJobs,proto3" json:"max_jobs,omitempty"`
 	Available     bool                   `protobuf:"varint,5,opt,name=available,proto3" json:"available,omitempty"` // only the jobs that a worker could lease now
+	Redriven      bool                   `protobuf:"varint,6,opt,name=redriven,proto3" json:"redriven,omitempty"`   // instead of jobs, the dead letters that have been redriven
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1418,6 +1427,13 @@ func (x *QueueListRequest) GetAvailable() bool {
 	return false
 }
 
+func (x *QueueListRequest) GetRedriven() bool {
+	if x != nil {
+		return x.Redriven
+	}
+	return false
+}
+
 type QueueListResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Jobs          []*QueueDelivery       `protobuf:"bytes,1,rep,name=jobs,proto3" json:"jobs,omitempty"`
@@ -1425,6 +1441,7 @@ type QueueListResponse struct {
 	NowUs         int64                  `protobuf:"varint,3,opt,name=now_us,json=nowUs,proto3" json:"now_us,omitempty"`
 	Admitted      bool                   `protobuf:"varint,4,opt,name=admitted,proto3" json:"admitted,omitempty"` // with available: more jobs have become available, perhaps below from
 	Full          bool                   `protobuf:"varint,5,opt,name=full,proto3" json:"full,omitempty"`         // with available: later jobs wait, because the window is full
+	Redriven      []byte                 `protobuf:"bytes,6,opt,name=redriven,proto3" json:"redriven,omitempty"`  // with redriven: the offsets, as an offsets.Set
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1492,6 +1509,13 @@ func (x *QueueListResponse) GetFull() bool {
 		return x.Full
 	}
 	return false
+}
+
+func (x *QueueListResponse) GetRedriven() []byte {
+	if x != nil {
+		return x.Redriven
+	}
+	return nil
 }
 
 type QueueOperateRequest struct {
@@ -2687,7 +2711,7 @@ const file_millrace_internal_v1_queues_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\fH\x00R\x05value\x88\x01\x01B\b\n" +
 	"\x06_valueB\x06\n" +
 	"\x04_keyB\b\n" +
-	"\x06_value\"\xa2\x02\n" +
+	"\x06_value\"\xba\x02\n" +
 	"\rQueueDelivery\x126\n" +
 	"\x05shard\x18\x01 \x01(\v2 .millrace.internal.v1.QueueShardR\x05shard\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12\x18\n" +
@@ -2697,24 +2721,27 @@ const file_millrace_internal_v1_queues_proto_rawDesc = "" +
 	"deadlineUs\x12\x19\n" +
 	"\bsince_us\x18\x06 \x01(\x03R\asinceUs\x12\x14\n" +
 	"\x05state\x18\a \x01(\rR\x05state\x12\x1a\n" +
-	"\brevision\x18\b \x01(\x04R\brevision\"w\n" +
+	"\brevision\x18\b \x01(\x04R\brevision\x12\x16\n" +
+	"\x06reason\x18\t \x01(\tR\x06reason\"w\n" +
 	"\x0eQueueSelection\x12\x16\n" +
 	"\x06offset\x18\x01 \x01(\x04R\x06offset\x12\x1a\n" +
 	"\battempts\x18\x02 \x01(\rR\battempts\x12\x1a\n" +
 	"\brevision\x18\x03 \x01(\x04R\brevision\x12\x15\n" +
-	"\x06due_us\x18\x04 \x01(\x03R\x05dueUs\"\xad\x01\n" +
+	"\x06due_us\x18\x04 \x01(\x03R\x05dueUs\"\xc9\x01\n" +
 	"\x10QueueListRequest\x126\n" +
 	"\x05shard\x18\x01 \x01(\v2 .millrace.internal.v1.QueueShardR\x05shard\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x12\n" +
 	"\x04from\x18\x03 \x01(\x04R\x04from\x12\x19\n" +
 	"\bmax_jobs\x18\x04 \x01(\rR\amaxJobs\x12\x1c\n" +
-	"\tavailable\x18\x05 \x01(\bR\tavailable\"\xa7\x01\n" +
+	"\tavailable\x18\x05 \x01(\bR\tavailable\x12\x1a\n" +
+	"\bredriven\x18\x06 \x01(\bR\bredriven\"\xc3\x01\n" +
 	"\x11QueueListResponse\x127\n" +
 	"\x04jobs\x18\x01 \x03(\v2#.millrace.internal.v1.QueueDeliveryR\x04jobs\x12\x12\n" +
 	"\x04next\x18\x02 \x01(\x04R\x04next\x12\x15\n" +
 	"\x06now_us\x18\x03 \x01(\x03R\x05nowUs\x12\x1a\n" +
 	"\badmitted\x18\x04 \x01(\bR\badmitted\x12\x12\n" +
-	"\x04full\x18\x05 \x01(\bR\x04full\"\xbb\x01\n" +
+	"\x04full\x18\x05 \x01(\bR\x04full\x12\x1a\n" +
+	"\bredriven\x18\x06 \x01(\fR\bredriven\"\xbb\x01\n" +
 	"\x13QueueOperateRequest\x126\n" +
 	"\x05shard\x18\x01 \x01(\v2 .millrace.internal.v1.QueueShardR\x05shard\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x1c\n" +

@@ -112,7 +112,7 @@ func (cfg *Config) decode(ctx context.Context, q *internalv1.QueueDef, columns r
 
 func describedType(name string) record.Type {
 	switch name {
-	case sql.JobID, sql.JobState, colReceipt:
+	case sql.JobID, sql.JobState, sql.JobLastFailure, colReceipt:
 		return record.Text
 	case sql.JobDueAt, sql.JobLockedUntil:
 		return record.TimestampTZ
@@ -135,6 +135,17 @@ func describer(name string, now int64) func(*record.Column, *queues.Job) {
 		}
 	case sql.JobLockedUntil:
 		return func(c *record.Column, j *queues.Job) { appendTime(c, j.Deadline, j.State == ledger.Leased) }
+	case sql.JobLastFailure:
+		return func(c *record.Column, j *queues.Job) {
+			switch {
+			case j.Reason == "":
+				c.AppendNull()
+			case j.Reason == queues.Released && j.State != ledger.Dead: // that default is worded for a dead letter
+				c.AppendString("released")
+			default:
+				c.AppendString(j.Reason)
+			}
+		}
 	case sql.JobShard:
 		return func(c *record.Column, j *queues.Job) { c.AppendInt(int64(j.Shard.Number())) }
 	case sql.JobOffset:

@@ -6,8 +6,12 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 )
 
-// maxReasonBytes bounds the reasons that workers have given for the dead jobs of a ledger, so that its state fits into one batch.
-const maxReasonBytes = 1 << 20
+const (
+	// maxReasonBytes bounds the reasons that workers have given for the jobs of a ledger, so that its state fits into one batch.
+	maxReasonBytes = 1 << 20
+	// maxRetryReasonBytes is the part that jobs with further attempts may use. They may wait for long, and must not make Reject wait too.
+	maxRetryReasonBytes = maxReasonBytes / 2
+)
 
 // The errors of Report and Pin.
 var (
@@ -178,15 +182,22 @@ func (l *Ledger) fail(now int64, j *job, o Outcome) {
 		if j.Deadline = now + o.Duration; o.Duration < 0 {
 			j.Deadline = now + l.backoff(j.Attempts)
 		}
+		l.setReason(j, o.Reason, maxRetryReasonBytes)
 		l.setState(j, Waiting, now)
 	case l.Options.DeadLetters:
-		if l.reasonBytes <= 2*maxReasonBytes {
-			j.Reason, l.reasonBytes = o.Reason, l.reasonBytes+len(o.Reason)
-		}
+		l.setReason(j, o.Reason, 2*maxReasonBytes)
 		l.setState(j, Dead, now)
 	default:
 		l.finish(j, true)
 	}
+}
+
+// setReason replaces a job's reason, or only removes it if the ledger's other reasons exceed a number of bytes.
+func (l *Ledger) setReason(j *job, reason string, limit int) {
+	if l.reasonBytes -= len(j.Reason); l.reasonBytes > limit {
+		reason = ""
+	}
+	j.Reason, l.reasonBytes = reason, l.reasonBytes+len(reason)
 }
 
 func (l *Ledger) backoff(attempts uint32) int64 {

@@ -72,7 +72,7 @@ type Job struct {
 	Bytes    uint32
 	State    State
 	Alone    bool   // it is delivered without other jobs
-	Reason   string // why a dead job has failed
+	Reason   string // why its last attempt has failed; empty if there was no room for it
 
 	Timing    Timing
 	Followers Followers

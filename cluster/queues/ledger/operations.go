@@ -53,6 +53,9 @@ func (l *Ledger) Lease(now int64, d *Demand, selected []Selection, out []Deliver
 // HasExcluded reports whether the number of jobs in a range can differ from the number of its records, so that Index and Recount need the records.
 func (l *Ledger) HasExcluded(from, to ids.Offset) bool { return l.excluded.Intersects(from, to) }
 
+// Excluded returns the offsets of jobs that were changed before their turn. The caller must not modify the set.
+func (l *Ledger) Excluded() offsets.Set { return l.excluded }
+
 // Operate applies an operation to jobs with distinct offsets, and returns the number that it has changed. records has those of their records that
 // still exist. The window gains at most room jobs. full reports that it has stopped at a limit.
 func (l *Ledger) Operate(now int64, op Operation, selected []Selection, records map[ids.Offset]*Record, room int) (changed int, full bool) {
