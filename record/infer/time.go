@@ -3,6 +3,7 @@ package infer
 import (
 	"bytes"
 	"regexp"
+	"time"
 
 	"github.com/millrace/millrace/record"
 )
@@ -258,6 +259,21 @@ func ParseTime(t record.Type, text []byte, order record.DateOrder) (record.Value
 		return record.Value{Type: t, Int: v.Int / day}, v.Int%day == 0
 	}
 	return record.Value{Type: t, Int: microsOf(v)}, true
+}
+
+// LacksZone reports whether a text is a date or a timestamp without a time zone.
+func LacksZone(text []byte, order record.DateOrder) bool {
+	if d, ok := scanTime(text); ok {
+		return d.typ != record.TimestampTZ
+	}
+	// The rarer spellings lack a zone if their value depends on the reader's.
+	field := record.Field{Type: record.TimestampTZ}
+	inUTC, err := (&record.Locale{Order: order}).Parse(field, string(text))
+	if err != nil {
+		return false
+	}
+	elsewhere, err := (&record.Locale{Order: order, Clocks: time.FixedZone("", 3600)}).Parse(field, string(text))
+	return err == nil && elsewhere.Int != inUTC.Int
 }
 
 // isClock accepts 23:59:59 with an optional fraction. 10:30 may be a score or a duration.

@@ -1,9 +1,11 @@
 package xlsx
 
 import (
+	"bytes"
 	"encoding/xml"
 	"errors"
 	"fmt"
+	"regexp"
 	"strconv"
 	"strings"
 )
@@ -26,6 +28,7 @@ type Cell struct {
 	Column int // from 0
 	Kind   Kind
 	Text   []byte
+	Total  bool // its formula adds up cells above it
 }
 
 // Rows reads a sheet.
@@ -125,9 +128,26 @@ func (r *Rows) readCell(column int, typ, styleIndex string) (err error) {
 		return fmt.Errorf("row %d exceeds the record size limit of %d bytes", r.number, r.w.limits.Row)
 	}
 	if len(r.text) > start {
-		r.cells = append(r.cells, Cell{column, kind, r.text[start:len(r.text):len(r.text)]})
+		r.cells = append(r.cells, Cell{column, kind, r.text[start:len(r.text):len(r.text)], r.isTotal(column, formula)})
 	}
 	return err
+}
+
+// columnSum matches a formula that adds up a range. Its groups are the range's first cell, and the column and the row of its last one.
+var columnSum = regexp.MustCompile(`^=(?:SUM\(|SUBTOTAL\(\d+,)\$?([A-Z]+)\$?\d+:\$?([A-Z]+)\$?(\d+)\)$`)
+
+// isTotal reports whether the formula of a cell in the current row adds up earlier cells of its own column.
+func (r *Rows) isTotal(column int, formula []byte) bool {
+	if !bytes.HasPrefix(formula, []byte("=SU")) {
+		return false
+	}
+	m := columnSum.FindSubmatch(formula)
+	if m == nil || !bytes.Equal(m[1], m[2]) {
+		return false
+	}
+	summed, _ := nextColumn(-1, string(m[1])) // 0 after an error
+	last, _ := strconv.ParseInt(string(m[3]), 10, 64)
+	return summed == column && last < r.number
 }
 
 func (r *Rows) appendValue(dst []byte, typ, styleIndex string) ([]byte, Kind, error) {

@@ -40,7 +40,7 @@ func isFile(r *http.Request, data []byte) bool {
 func (s *Server) fileOptions(r *http.Request, data []byte) (o fileload.Options, err error) {
 	q := r.URL.Query()
 	settings := fileload.Settings{Format: "csv", Encoding: q.Get("encoding"), Delimiter: q.Get("delimiter"), Dates: q.Get("dates"), Decimal: q.Get("decimal"),
-		TimeUnit: q.Get("time_unit"), Quote: q.Get("quote"), Sheet: q.Get("sheet"), Null: q["null"]}
+		TimeUnit: q.Get("time_unit"), Quote: q.Get("quote"), Sheet: q.Get("sheet"), Totals: q.Get("totals"), Null: q["null"]}
 	if datafile.BinaryFormat(data) != "" {
 		settings.Format = "" // an archive may contain any format
 	} else if _, params, _ := mime.ParseMediaType(r.Header.Get("Content-Type")); (datafile.Encoding{}).CheckText(data) == nil {

@@ -165,6 +165,8 @@ func hasSpellings(t record.Type) bool {
 // isPlain reports whether a text is written as every stream reads it.
 func (r *Reader) isPlain(p *part, column *target, text []byte) bool {
 	switch t := column.Type; {
+	case column.zone != nil && infer.LacksZone(text, column.reading.Order):
+		return false
 	case spelling.IsNumber(t):
 		if !spelling.IsJSONNumber(text) || t == record.BigInt && bytes.ContainsAny(text, ".eE") {
 			return false
@@ -207,6 +209,9 @@ func (r *Reader) read(p *part, column *target, text []byte) (record.Value, error
 		}
 	}
 	if v, ok := parse(column, trimmed); ok && !(p.semicolons && spelling.IsNumber(t) && undecided()) {
+		if column.zone != nil && infer.LacksZone(trimmed, column.reading.Order) {
+			v.Int = record.ZoneInstant(column.zone, v.Int)
+		}
 		return v, nil
 	}
 	switch {
@@ -217,7 +222,9 @@ func (r *Reader) read(p *part, column *target, text []byte) (record.Value, error
 	case spelling.IsNumber(t) && undecided():
 		return asText, badLine("column %q: %.100q is an ambiguous number; specify %s or %s", column.Name, trimmed, r.o.option("decimal", "comma"), r.o.option("decimal", "point"))
 	case spelling.IsTime(t):
-		if _, err := record.ParseText(t, string(trimmed)); err == nil {
+		if _, err := record.ParseText(t, string(trimmed)); err == nil && column.reading.Order != record.OrderByValue {
+			return asText, badLine("column %q: %q is not a valid date in the order %s", column.Name, trimmed, column.reading.Order)
+		} else if err == nil {
 			return asText, badLine("column %q: %q is an ambiguous date; specify %s or %s", column.Name, trimmed, r.o.option("dates", "dmy"), r.o.option("dates", "mdy"))
 		}
 	}

@@ -41,6 +41,8 @@ type Options struct {
 	IgnoreUnknown bool
 	// KeepAmbiguous leaves ambiguous values in JSON for the stream to refuse, instead of failing.
 	KeepAmbiguous bool
+	// Zone is the time zone of the values for TIMESTAMPTZ columns that name none. The default is UTC.
+	Zone *time.Location
 	// Warn receives what the user should know, once. It may be nil.
 	Warn func(text string)
 	// Progress, if not nil, counts the bytes of the files that a Reader has consumed.
@@ -51,14 +53,15 @@ type Options struct {
 	rows     datafile.RowOptions
 	sheet    string
 	null     []string
+	totals   totalsMode
 	infer    infer.Options
 }
 
 // Settings are the options that a user types. Empty ones are detected.
 type Settings struct {
-	Format, Encoding, Delimiter, Quote, Dates, Decimal, TimeUnit, Sheet string
-	Columns, Null                                                       []string
-	Skip                                                                *int
+	Format, Encoding, Delimiter, Quote, Dates, Decimal, TimeUnit, Sheet, Totals string
+	Columns, Null                                                               []string
+	Skip                                                                        *int
 }
 
 var (
@@ -97,6 +100,9 @@ func (s Settings) Options(spell func(name, value string) string) (Options, error
 	}
 	if o.rows.Skip < 0 {
 		return o, fault.New(fault.Invalid, "%s: must not be negative", o.option("skip", fmt.Sprint(o.rows.Skip)))
+	}
+	if o.totals, ok = totalsModes[s.Totals]; !ok {
+		return invalid("totals", s.Totals, "use skip or keep")
 	}
 	stated := &o.infer.Stated
 	if stated.Order, ok = record.ParseDateOrder(s.Dates); !ok {

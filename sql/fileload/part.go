@@ -43,6 +43,10 @@ type part struct {
 	cells   []cell
 	own     int  // the number of names that are not from partitions
 	changed bool // the names differ from those that were last bound
+
+	sums                    bool  // the current row has a formula that adds up its column
+	totals                  int64 // the rows so far that look like totals
+	firstTotals, lastTotals infer.Position
 }
 
 // next advances to the next record. After a *datafile.LineError, the other records can still be read. It returns io.EOF at the end.
@@ -52,7 +56,12 @@ func (p *part) next() error {
 			return err
 		}
 	}
-	err := p.read()
+	var err error
+	if p.hasHeader {
+		err = p.readRow()
+	} else {
+		err = p.read()
+	}
 	if limit := p.w.o.MaxRecords; limit > 0 && !errors.Is(err, io.EOF) {
 		if p.w.records++; p.w.records > limit {
 			return fault.New(fault.TooLarge, "the data has more than %d records; split it, or load it with millrace send", limit)

@@ -8,6 +8,7 @@ import (
 	"iter"
 	"slices"
 	"strings"
+	"time"
 
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
@@ -58,6 +59,7 @@ type Reader struct {
 type target struct {
 	record.Field
 	reading record.Reading
+	zone    *time.Location // see Options.Zone; nil for other types
 }
 
 // NewReader returns a reader of files for an existing stream. It fails before the first record if a file's header does not fit the stream, or
@@ -88,15 +90,16 @@ func newReader(ctx context.Context, files []File, def *millracev1.Stream, o *Opt
 		column := target{Field: record.Field{Name: c.Name}, reading: *stated}
 		column.Type, _ = record.ParseType(c.Type)
 		column.Declared, _ = record.ParseDeclared(c.Declared)
+		if column.Type == record.TimestampTZ && o.Zone != nil {
+			column.zone, r.explicit = o.Zone, true
+		}
 		r.names, r.index[c.Name], r.columns, r.evidence = append(r.names, c.Name), i, append(r.columns, column), append(r.evidence, &infer.Column{})
 	}
 	r.unknown.Type = record.Text
 	r.finder = datafile.NewColumnNames(r.names)
 	if t != nil {
-		for _, c := range t.Columns {
-			if i, ok := r.index[c.Name]; ok {
-				r.columns[i].reading.Order, r.columns[i].reading.Decimal = c.reading.Order, c.reading.Decimal
-			}
+		if err := r.adoptSpelling(t); err != nil {
+			return nil, err
 		}
 	}
 	r.nextPart, r.stop = iter.Pull2(r.walker(o).parts(files))

@@ -55,7 +55,7 @@ func (r *Reader) observe(p *part) (bool, error) {
 		}
 	}
 	for i, c := range p.cells {
-		if at := r.bound[i]; at >= 0 && r.table == nil && (c.kind == infer.Untyped || c.kind == infer.String && needsReading(r.columns[at].Type, c.text)) {
+		if at := r.bound[i]; at >= 0 && (r.table == nil || !r.surveyed) && (c.kind == infer.Untyped || c.kind == infer.String && needsReading(r.columns[at].Type, c.text)) {
 			r.evidence[at].Semicolons = r.evidence[at].Semicolons || p.semicolons
 			r.evidence[at].ObserveAs(r.columns[at].Type, c.text, p.at)
 		}
@@ -101,12 +101,37 @@ func (r *Reader) resolveSpelling(inDoubt bool) error {
 	return nil
 }
 
+// adoptSpelling sets the columns' readings from an inference. That has found none for a column whose type the user has changed, so such a column
+// costs another pass over the files.
+func (r *Reader) adoptSpelling(t *Table) error {
+	var changed []int
+	for _, c := range t.Columns {
+		switch i, ok := r.index[c.Name]; {
+		case !ok:
+		case r.columns[i].Type == c.inferred:
+			r.columns[i].reading.Order, r.columns[i].reading.Decimal = c.reading.Order, c.reading.Decimal
+		case hasSpellings(r.columns[i].Type):
+			changed = append(changed, i)
+		}
+	}
+	if len(changed) == 0 {
+		return nil
+	}
+	r.surveyed = false
+	err := r.survey()
+	readings, _, _ := infer.Readings(r.evidence, r.o.infer) // each value that remains ambiguous is reported with its row
+	for _, i := range changed {
+		r.columns[i].reading = readings[i]
+	}
+	return err
+}
+
 func (r *Reader) canSurvey() bool { return !r.surveyed && !r.files[0].IsPipe() }
 
 // survey adds all records to the evidence. It ends early at a file that cannot be read, which the main pass will report.
 func (r *Reader) survey() error {
-	r.surveyed = true
 	twin := r.twin()
+	r.surveyed = true
 	for p, err := range r.walker(twin.o).parts(r.files) {
 		for err == nil || isBadLine(err) {
 			if err = p.next(); err == nil {

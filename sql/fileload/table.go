@@ -34,7 +34,8 @@ type Column struct {
 	record.Field
 	Source string // its name in the first file that has it
 
-	reading record.Reading
+	inferred record.Type // to which reading applies; the caller may change Field
+	reading  record.Reading
 }
 
 // Table describes a stream that holds the records of some files.
@@ -94,7 +95,6 @@ func Infer(ctx context.Context, files []File, o Options) (*Table, error) {
 // observe adds the records of a part to the evidence.
 func (in *inference) observe(p *part) (err error) {
 	var bound []int
-	var total infer.Position // of the last record, if it looks like a row of totals
 	if p.hasHeader || p.declared != nil {
 		p.splitHeader()
 		if bound, err = in.bind(p); err != nil {
@@ -108,9 +108,6 @@ func (in *inference) observe(p *part) (err error) {
 		switch {
 		case err == nil:
 		case errors.Is(err, io.EOF):
-			if total.Line > 0 {
-				in.o.Warn(fmt.Sprintf("%s looks like a row of totals, and is loaded like the others; remove it if it is one", total))
-			}
 			return nil
 		case !isBadLine(err):
 			return err
@@ -126,21 +123,10 @@ func (in *inference) observe(p *part) (err error) {
 			}
 		}
 		in.Records++
-		if total.Line = 0; p.hasHeader && isTotal(p.cells[0].text) {
-			total = p.at
-		}
 		for i, c := range p.cells {
 			in.evidence[bound[i]].Observe(c.kind, c.text, p.at, in.o.infer.Stated.Order)
 		}
 	}
-}
-
-func isTotal(text []byte) bool {
-	switch string(text) {
-	case "Total", "TOTAL", "total", "Total:", "Totals", "Grand Total", "Sum":
-		return true
-	}
-	return false
 }
 
 // malformed counts a malformed line. It returns an error if the line shows that the whole file is misread.
@@ -222,7 +208,7 @@ func (in *inference) decide() {
 			kept[i] = -1
 			continue
 		}
-		kept[i], in.Columns = len(in.Columns), append(in.Columns, Column{d.Field, in.sources[i], d.Reading})
+		kept[i], in.Columns = len(in.Columns), append(in.Columns, Column{d.Field, in.sources[i], d.Field.Type, d.Reading})
 		if d.Note != "" && len(in.Notes) < maxWarnings {
 			in.Notes = append(in.Notes, d.Note)
 		}

@@ -35,7 +35,7 @@ func TestFiles(t *testing.T) {
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
 			var s Settings
 			var name string
-			for key, value := range map[string]any{"dates": &s.Dates, "decimal": &s.Decimal, "null": &s.Null, "columns": &s.Columns, "sheet": &s.Sheet, "quote": &s.Quote, "file": &name} {
+			for key, value := range map[string]any{"dates": &s.Dates, "decimal": &s.Decimal, "null": &s.Null, "columns": &s.Columns, "sheet": &s.Sheet, "quote": &s.Quote, "totals": &s.Totals, "file": &name} {
 				d.MaybeScanArgs(t, key, value)
 			}
 			if d.HasArg("skip") {

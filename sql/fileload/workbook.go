@@ -197,7 +197,7 @@ func (s *sheet) take(p *part, cells []xlsx.Cell, number int64) (filled bool) {
 	if width := cells[len(cells)-1].Column + 1; width > p.own {
 		p.setHeader(append(p.names[:p.own], make([]string, width-p.own)...))
 	}
-	p.at.Line, p.cells = number, append(p.cells[:0], make([]cell, p.own)...)
+	p.at.Line, p.sums, p.cells = number, false, append(p.cells[:0], make([]cell, p.own)...)
 	for _, c := range cells {
 		if c.Kind == xlsx.Formula {
 			s.w.warn(s.source, "column %.100q has formulas whose results are not stored, so they are NULL; open the workbook in a spreadsheet program and save it", p.names[c.Column])
@@ -205,7 +205,7 @@ func (s *sheet) take(p *part, cells []xlsx.Cell, number int64) (filled bool) {
 		if !s.w.isNull(c.Text) {
 			p.cells[c.Column] = cell{kind: sheetKinds[c.Kind], text: c.Text}
 		}
-		filled = filled || !isBlank(c.Text)
+		filled, p.sums = filled || !isBlank(c.Text), p.sums || c.Total
 	}
 	return filled
 }
