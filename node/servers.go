@@ -66,7 +66,7 @@ func (n *Node) composeServers() {
 	millracev1.RegisterIngestServer(s, &grpcserver.Ingest{Applied: &n.applied, Auth: n.gate, Appender: n.appender})
 	millracev1.RegisterLogServer(s, &grpcserver.Log{Applied: &n.applied, Auth: n.gate, Reader: n.records})
 	millracev1.RegisterSqlServer(s, &sqlservice.Service{
-		Sessions: n.sessions, Catalog: &n.applied, Follower: n.follower, Gate: n.gate, MaxStatementBytes: n.cfg.MaxStatementBytes,
+		Sessions: n.sessions, Catalog: &n.applied, Follower: n.follower, Gate: n.gate, Activity: n.activity.Tracker, MaxStatementBytes: n.cfg.MaxStatementBytes,
 	})
 	millracev1.RegisterClusterServer(s, cluster)
 	millracev1.RegisterBackupServer(s, &grpcserver.Backup{Backups: n.backups})

@@ -2,6 +2,7 @@
 package sqlservice
 
 import (
+	"cmp"
 	"context"
 	"strings"
 
@@ -12,7 +13,9 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/service/activity"
 	"github.com/millrace/millrace/session"
+	"github.com/millrace/millrace/session/authz"
 	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 )
@@ -37,6 +40,7 @@ type Service struct {
 	Catalog           *catalogcache.Applied
 	Follower          *subscribe.Follower
 	Gate              Gate
+	Activity          *activity.Tracker
 	MaxStatementBytes int
 }
 
@@ -157,7 +161,8 @@ func (s *Service) Subscribe(req *millracev1.SubscribeRequest, stream millracev1.
 		return err
 	}
 	view, err := s.Catalog.View(ctx, req.View)
-	if who, _ := s.Gate.Who(ctx); err == nil && (s.Catalog.Policy().RowSecurity(who, view.Name) || s.Sessions.ReadsStrictly(who)) {
+	who, _ := s.Gate.Who(ctx)
+	if err == nil && (s.Catalog.Policy().RowSecurity(who, view.Name) || s.Sessions.ReadsStrictly(who)) {
 		return s.subscribeInSession(who, view.Name, after, seen, stream)
 	}
 	if err == nil {
@@ -175,12 +180,33 @@ func (s *Service) Subscribe(req *millracev1.SubscribeRequest, stream millracev1.
 	}
 	out := &subscribeOutput{stream: stream, warning: func() string { return s.Catalog.Snapshot().IncompleteWarning(view.ID) }}
 	out.schema, out.shown = view.Columns.Shown()
-	return s.Follower.Subscribe(ctx, view, after, 0, max(seen, named, s.Catalog.CreatedTick(view)), out)
+	st, err := subscribeStatement(view.Name, after)
+	if err != nil {
+		return err
+	}
+	who.Name = cmp.Or(who.Name, authz.Anonymous) // as in a session, if authentication is off
+	running, err := s.Activity.Begin(ctx, activity.Client{Who: who, Protocol: session.ProtocolGRPC}, st, false)
+	if err != nil {
+		return err
+	}
+	defer running.End()
+	return running.Explain(s.Follower.Subscribe(running, view, after, 0, max(seen, named, s.Catalog.CreatedTick(view)), out))
+}
+
+// subscribeStatement returns the statement that is equivalent to a call of Subscribe.
+func subscribeStatement(view string, after ids.Tick) (*syntax.Subscribe, error) {
+	parsed, err := parser.Parse("SUBSCRIBE TO " + syntax.NameText(view))
+	if err != nil {
+		return nil, err
+	}
+	st := parsed[0].(*syntax.Subscribe)
+	st.AfterTick = uint64(after)
+	return st, nil
 }
 
 // subscribeInSession is Subscribe for a client to which row-level security applies, or whose role reads strictly.
 func (s *Service) subscribeInSession(who access.Identity, view string, after, seen ids.Tick, stream millracev1.Sql_SubscribeServer) error {
-	parsed, err := parser.Parse("SUBSCRIBE TO " + syntax.NameText(view))
+	st, err := subscribeStatement(view, after)
 	if err != nil {
 		return err
 	}
@@ -188,8 +214,6 @@ func (s *Service) subscribeInSession(who access.Identity, view string, after, se
 	if err != nil {
 		return err
 	}
-	st := parsed[0].(*syntax.Subscribe)
-	st.AfterTick = uint64(after)
 	sub, err := session.Subscribe(stream.Context(), sess, st)
 	if sess.Close(); err != nil {
 		return err
