@@ -13,6 +13,12 @@ import (
 // BuiltInAlert is the name of the alert that reports the cluster's own problems.
 const BuiltInAlert = "cluster"
 
+// ForMonitors reports whether members of pg_monitor may read a relation without a grant: it is an internal table, or the built-in alert.
+func (c *Snapshot) ForMonitors(name string) bool {
+	o := c.ByName[name]
+	return c.Internal(o) || o != nil && c.Views[ids.StreamID(o.ID)].GetAlert().GetBuiltIn()
+}
+
 // CheckNames refuses a client's command if it would take a name that is not the client's to take. Every protocol that creates objects passes through
 // it. displaces reports that the command replaces the built-in alert.
 func (c *Snapshot) CheckNames(who access.Identity, cmd *internalv1.Command) (displaces bool, err error) {

@@ -73,11 +73,11 @@ func (pr *Principal) MayRead(name string) error {
 	return pr.Check(access.Select, on)
 }
 
-// Check requires privileges on an object. Members of pg_monitor may read internal tables.
+// Check requires privileges on an object. Members of pg_monitor may read internal tables and the built-in alert.
 func (pr *Principal) Check(want access.Privilege, on access.Object) error {
 	p, who := pr.catalog.Policy(), pr.Current()
 	err := p.Check(who, want, on)
-	if c := pr.catalog.Snapshot(); err != nil && want == access.Select && on.Class == access.Relation && c.Internal(c.ByName[on.Name]) && p.Monitor(who, on.Name) == nil {
+	if c := pr.catalog.Snapshot(); err != nil && want == access.Select && on.Class == access.Relation && c.ForMonitors(on.Name) && p.Monitor(who, on.Name) == nil {
 		return nil
 	}
 	return err
