@@ -46,7 +46,7 @@ func (n *Node) composeServers() {
 		IdleProcessors: n.newIdleMeter(),
 	}, &consolebackend.Backend{
 		Applied: &n.applied, Scope: n.scope, Auth: n.gate, Coord: n.coord, Cluster: cluster, Monitor: n.monitor, Stats: n.stats,
-		SQL: n.sessions, Records: n.records, Readers: n.records.Readers, Avro: n.avro, Memory: n.queries,
+		SQL: n.sessions, Records: n.records, Readers: n.records.Readers, Avro: n.avro, Memory: n.queries, Queues: n.queues,
 	}, n.log.With("part", "console"))
 	n.servers.http = httpserver.New(httpserver.Deps{
 		Applied: &n.applied, Auth: n.gate, Log: n.log, Probes: n.readiness, Metrics: n.metrics.Handler(), Console: pages, Registry: n.registry,

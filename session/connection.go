@@ -13,12 +13,16 @@ import (
 	"github.com/millrace/millrace/cluster/channels"
 	"github.com/millrace/millrace/internal/access"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/service/activity"
 	"github.com/millrace/millrace/session/authz"
+	"github.com/millrace/millrace/session/panels"
+	"github.com/millrace/millrace/session/resolve"
 	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/session/txn"
+	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/compile"
 	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
@@ -262,6 +266,24 @@ func (s *Session) Setting(name string) (string, bool) {
 	v, err := s.ShowSetting(name)
 	return v, err == nil
 }
+
+// Plan returns the plan of a query as the session's role would run it, with its policies and settings, and the result of panels.Effects.
+func (s *Session) Plan(ctx context.Context, st *syntax.Select) (p *plan.Plan, effects []string, err error) {
+	p, err = resolve.Plan(ctx, s.names, func(c sql.Catalog) (*plan.Plan, error) {
+		p, err := compile.PlanSelect(st, c)
+		if err == nil {
+			effects = panels.Effects(p, c)
+		}
+		return p, err
+	})
+	return p, effects, err
+}
+
+// HasTemporaries reports whether the session has temporary tables or views.
+func (s *Session) HasTemporaries() bool { return len(s.temp.Names()) > 0 }
+
+// TransactionProgress is txn.Controller.Progress.
+func (s *Session) TransactionProgress() (earlyCommits, deferred int) { return s.tx.Progress() }
 
 // Locale returns the time zone and date styles, or nil for the defaults.
 func (s *Session) Locale() *record.Locale { return s.names.Locale }

@@ -50,7 +50,7 @@ With --remove, the drained node is then removed from the cluster, and its proces
 			return err
 		}
 		id, state := client.FindNode(d, args[0]).GetId(), "draining"
-		if warning := redundancyWarning(d, id); warning != "" && *asJSON {
+		if warning := health.DrainWarning(d, id); warning != "" && *asJSON {
 			writeJSONLine(a.stderr, drainStatus{Node: args[0], State: state, Warning: warning})
 		} else if warning != "" {
 			fmt.Fprintf(a.stderr, "millrace: warning: %s\n", warning)
@@ -74,20 +74,6 @@ With --remove, the drained node is then removed from the cluster, and its proces
 		return nil
 	}
 	return c
-}
-
-// redundancyWarning describes the loss of redundancy from draining a node, if there is one.
-func redundancyWarning(d *millracev1.DescribeResponse, id string) string {
-	left := 0
-	for _, n := range d.Nodes {
-		if n.Id != id && !slices.Contains([]string{"draining", "drained", "removed", "dead"}, n.State) {
-			left++
-		}
-	}
-	if left >= int(d.TargetReplicas) {
-		return ""
-	}
-	return "after this drain, " + health.FewerCopies(left, int(d.TargetReplicas)) + "; add nodes to restore the redundancy"
 }
 
 // removeDrained removes a node. If the request goes to that node itself, the node may exit before it responds, so another one confirms the result.

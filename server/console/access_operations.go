@@ -3,6 +3,8 @@ package console
 import (
 	"context"
 	"net/url"
+	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/millrace/millrace/internal/access"
@@ -78,10 +80,12 @@ func revokeRole(_ context.Context, params url.Values) (*operation, error) {
 
 const revocationEffects = "The role loses these privileges immediately. Its views and connectors that depend on them stop working."
 
+// unrelatedKinds are the kinds in SHOW GRANTS whose names are not in the namespace of relations.
+var unrelatedKinds = []string{"schema", "connection", "dashboard"}
+
 // grantTarget writes an object for GRANT and REVOKE. kind is as in SHOW GRANTS; any other kind is a relation.
 func grantTarget(kind, name string) string {
-	switch kind {
-	case "schema", "connection", "sequence", "dashboard":
+	if kind == "sequence" || slices.Contains(unrelatedKinds, kind) {
 		return strings.ToUpper(kind) + " " + sqlName(name)
 	}
 	return "TABLE " + sqlName(name)
@@ -130,20 +134,44 @@ func grantStatement(form url.Values) (string, error) {
 	return "GRANT " + strings.Join(privileges, ", ") + " ON " + grantTarget(form.Get("kind"), form.Get("object")) + " TO " + grantee(form.Get("role")), nil
 }
 
-func revoke(_ context.Context, params url.Values) (*operation, error) {
-	var privileges access.Privilege
-	for name := range strings.SplitSeq(params.Get("privileges"), ", ") {
-		p := access.ParsePrivilege(name)
-		if p == 0 {
-			return nil, fault.New(fault.Invalid, "privilege %q does not exist; use a Revoke link on the Grants page", name)
+// privilegeItem matches the start of the column privileges of SHOW GRANTS. Its groups are a privilege, and its column with or without quotes.
+var privilegeItem = regexp.MustCompile(`^([A-Z]+)(?: \((?:"((?:[^"]|"")+)"|(\w+))\))?(?:, |$)`)
+
+// privilegeList rewrites that column for a statement. It comes from a URL, so no part of it is copied unchecked.
+func privilegeList(shown string) (string, error) {
+	var items []string
+	for rest := shown; rest != "" || items == nil; {
+		m := privilegeItem.FindStringSubmatch(rest)
+		if m == nil || access.ParsePrivilege(m[1]) == 0 {
+			return "", fault.New(fault.Invalid, "%q is not a list of privileges; use a Revoke link on the Grants page", shown)
 		}
-		privileges |= p
+		item := m[1]
+		if column := strings.ReplaceAll(m[2], `""`, `"`) + m[3]; column != "" {
+			item += " (" + sqlName(column) + ")"
+		}
+		items, rest = append(items, item), rest[len(m[0]):]
+	}
+	return strings.Join(items, ", "), nil
+}
+
+func (h *accessHandler) revoke(_ context.Context, params url.Values) (*operation, error) {
+	privileges, err := privilegeList(params.Get("privileges"))
+	if err != nil {
+		return nil, err
 	}
 	object, role := params.Get("object"), params.Get("role")
+	target := grantTarget(params.Get("kind"), object)
+	if params.Get("kind") == "function" {
+		function, err := h.backend.FunctionSQL(object)
+		if err != nil {
+			return nil, err
+		}
+		target = "FUNCTION " + function
+	}
 	return &operation{
 		Section: "access", Title: "Revoke privileges on " + object + " from " + role + "?", Button: "Revoke", Destructive: true,
 		Back: "/access/grants", Done: "The statement was run.", About: revocationEffects,
-		statement: fixed("REVOKE " + privileges.String() + " ON " + grantTarget(params.Get("kind"), object) + " FROM " + grantee(role)),
+		statement: fixed("REVOKE " + privileges + " ON " + target + " FROM " + grantee(role)),
 	}, nil
 }
 

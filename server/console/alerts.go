@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -42,6 +43,7 @@ type alertsPage struct {
 	Silences []silence
 	History  []Episode
 	Tabs     []tab
+	Error    string // why the state of the alerts is unknown
 }
 
 // Yours tells whether there is an alert besides the cluster's own.
@@ -56,6 +58,7 @@ type alertLine struct {
 	Loud                                  int // instances that fire and aren't silenced
 	Instances                             []instance
 	More                                  bool // instances that aren't shown
+	Readable                              bool // the role may read its instances
 }
 
 // Active tells whether an alert is worth a look.
@@ -112,7 +115,18 @@ func alertLineOf(all *rows, i int) alertLine {
 }
 
 func (h *alertHandler) loadAlerts(r *http.Request) (any, error) {
-	return h.cache.get(r.Context(), h.readAlerts)
+	return h.cache.get(r.Context(), func(ctx context.Context) (*alertsPage, error) {
+		within, cancel := context.WithTimeout(ctx, listTimeout)
+		defer cancel()
+		p, err := h.readAlerts(within)
+		switch {
+		case err != nil && within.Err() != nil:
+			return &alertsPage{Tabs: h.alertTabs(ctx, "Alerts"), Error: noAnswer}, nil
+		case statusOf(err) == http.StatusServiceUnavailable:
+			return &alertsPage{Tabs: h.alertTabs(ctx, "Alerts"), Error: errorText(err)}, nil
+		}
+		return p, err
+	})
 }
 
 func (h *alertHandler) readAlerts(ctx context.Context) (*alertsPage, error) {
@@ -127,7 +141,8 @@ func (h *alertHandler) readAlerts(ctx context.Context) (*alertsPage, error) {
 		if a.Loud > 0 {
 			p.Firing++ // the overview counts in the same way
 		}
-		if (a.State == "firing" || a.State == "pending") && asked < shownAlerts {
+		// A member of pg_monitor sees all alerts, but not their rows. Each attempt to read those would be audited as a denial.
+		if a.Readable = h.backend.Can(ctx, Select, a.Name); a.Readable && (a.State == "firing" || a.State == "pending") && asked < shownAlerts {
 			asked++
 			if err := h.instances(ctx, &a, all.at(i, "summary")); err != nil {
 				a.Why = err.Error() // the other alerts are still shown
@@ -204,6 +219,8 @@ type silencePage struct {
 	Alert     string
 	Alerts    []string
 	Durations []string
+	Form      url.Values // as it was posted
+	Error     string
 }
 
 // durations are for how long the form offers to be silent.
@@ -214,7 +231,7 @@ func (h *alertHandler) loadSilence(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &silencePage{Alert: r.URL.Query().Get("alert"), Durations: durations}
+	p := &silencePage{Alert: r.FormValue("alert"), Durations: durations, Form: r.PostForm, Error: formError(r)}
 	for i := range all.Rows {
 		p.Alerts = append(p.Alerts, all.at(i, "name"))
 	}

@@ -3,8 +3,11 @@ package console
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"log/slog"
+	"net"
 	"net/http"
+	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -13,10 +16,12 @@ import (
 
 	"github.com/millrace/millrace/internal/fault"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/service/health"
 )
 
 // clusterHandler serves the cluster page, and drains and removes nodes. Its cache has its own lock.
 type clusterHandler struct {
+	node    string // this node's name
 	sql     *sqlRunner
 	status  *clusterStatus
 	backend interface {
@@ -35,12 +40,17 @@ type clusterPage struct {
 	Left    time.Duration // until the moves are done; 0: not known
 	Confirm string        // the node that is to be drained or removed, as the URL says
 	Do      string        // drain or remove
+	Warning string        // of the redundancy that the drain loses
+	Self    bool          // Confirm serves this page
+	Others  []nodeLink    // the consoles of the other nodes, if Self is set
+	Error   string        // of the form
 	Serving int           // nodes
 	Away    int           // nodes that don't answer
 	Drained int           // nodes that hold nothing, and may be stopped
 	Columns []string      // nodes, of Grid
 	Grid    []gridLine
-	Hidden  int // partitions that Grid leaves out, as they are whole
+	Hidden  int // partitions that Grid leaves out
+	Lacking int // those of them that are not fully replicated
 
 	Resources *listing // SHOW NODES
 }
@@ -72,12 +82,7 @@ func (h *clusterHandler) loadCluster(r *http.Request) (any, error) {
 		return nil, err
 	}
 	p.DescribeResponse = d
-	q := r.URL.Query()
-	for _, do := range []string{"drain", "remove"} {
-		if name := q.Get(do); slices.ContainsFunc(d.Nodes, func(n *millracev1.Node) bool { return n.Name == name }) {
-			p.Do, p.Confirm = do, name
-		}
-	}
+	h.confirm(r, p)
 	byZone := map[string][]*millracev1.Node{}
 	for _, n := range d.Nodes {
 		switch n.State {
@@ -102,6 +107,52 @@ func (h *clusterHandler) loadCluster(r *http.Request) (any, error) {
 	p.Left = timeLeft(d.Moves)
 	p.grid()
 	return p, nil
+}
+
+// confirm prepares the form that a request asks for, or has posted in vain.
+func (h *clusterHandler) confirm(r *http.Request, p *clusterPage) {
+	p.Error = formError(r)
+	for _, do := range []string{"drain", "remove"} {
+		name := r.URL.Query().Get(do)
+		if r.URL.Path == "/cluster/"+do {
+			name = r.PostForm.Get("node")
+		}
+		nodes := members(p.DescribeResponse)
+		i := slices.IndexFunc(nodes, func(n *millracev1.Node) bool { return n.Name == name })
+		if i < 0 {
+			if name != "" {
+				p.Error = fmt.Sprintf("the cluster has no node %q", name)
+			}
+			continue
+		}
+		if p.Do, p.Confirm, p.Self = do, name, name == h.node; do == "drain" {
+			p.Warning = health.DrainWarning(p.DescribeResponse, nodes[i].Id)
+		} else if p.Self {
+			p.Others = h.otherConsoles(r, p.DescribeResponse)
+		}
+	}
+}
+
+// nodeLink is the address of a node's Cluster page.
+type nodeLink struct{ Name, URL string }
+
+// otherConsoles returns links to the other nodes that are serving.
+func (h *clusterHandler) otherConsoles(r *http.Request, d *millracev1.DescribeResponse) (out []nodeLink) {
+	for _, n := range d.Nodes {
+		host, port, err := net.SplitHostPort(n.Http)
+		if n.Name == h.node || n.State != "alive" || err != nil {
+			continue
+		}
+		if host == "" || net.ParseIP(host).IsUnspecified() { // it listens on all interfaces
+			host = hostname(n.Grpc)
+		}
+		page := url.URL{Scheme: "http", Host: net.JoinHostPort(host, port), Path: "/cluster"}
+		if r.TLS != nil {
+			page.Scheme = "https"
+		}
+		out = append(out, nodeLink{n.Name, page.String()})
+	}
+	return out
 }
 
 func (p *clusterPage) grid() {
@@ -134,6 +185,11 @@ func (p *clusterPage) grid() {
 		}
 		return 1
 	})
+	for _, line := range p.Grid[gridRows:] {
+		if !line.whole {
+			p.Lacking++
+		}
+	}
 	p.Grid = p.Grid[:gridRows]
 }
 
@@ -168,9 +224,27 @@ func (h *clusterHandler) drain(r *http.Request) (string, error) {
 
 func (h *clusterHandler) remove(r *http.Request) (string, error) {
 	return h.change(r, func(ctx context.Context, node string) error {
-		_, err := h.backend.Remove(ctx, &millracev1.RemoveRequest{Node: node})
-		return err
+		if node != h.node {
+			_, err := h.backend.Remove(ctx, &millracev1.RemoveRequest{Node: node})
+			return err
+		}
+		d, err := h.status.describe(ctx)
+		if err != nil {
+			return err
+		}
+		// The node may begin to stop before it receives the answer.
+		if _, err = h.backend.Remove(ctx, &millracev1.RemoveRequest{Node: node}); err != nil && statusOf(err) != http.StatusServiceUnavailable {
+			return err
+		}
+		return &lastPage{&page{template: "removed", section: "login"}, removedPage{node, err == nil, h.otherConsoles(r, d)}}
 	})
+}
+
+// removedPage is the answer of a node that has removed itself.
+type removedPage struct {
+	Node      string
+	Confirmed bool
+	Others    []nodeLink
 }
 
 func (h *clusterHandler) change(r *http.Request, do func(ctx context.Context, node string) error) (string, error) {

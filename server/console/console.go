@@ -25,6 +25,8 @@ type Backend interface {
 	Loader
 	Door
 	Authorizer
+	QueueReader
+	FunctionNamer
 	// Begin returns a session of who asks for statements, as clients of PostgreSQL's protocol have it.
 	Begin(context.Context) (Session, error)
 	// Known tells whether a relation has a name.
@@ -42,7 +44,7 @@ type Cluster interface {
 
 // Watcher tells how the cluster is doing.
 type Watcher interface {
-	// Problems is what isn't well, worst first.
+	// Problems returns the problems that the client may know of, the worst first.
 	Problems(context.Context) ([]health.Problem, error)
 	// Figures is what streams, tables and views hold, and how fresh these are.
 	Figures(context.Context) (*Figures, error)
@@ -57,6 +59,10 @@ type Session interface {
 	pgwire.Session
 	// Seen is the newest tick that a statement of the session has read or written at.
 	Seen() ids.Tick
+	// TransactionProgress returns how often DDL has committed a transaction's earlier changes, and how many catalog changes wait for COMMIT.
+	TransactionProgress() (earlyCommits, deferred int)
+	// HasTemporaries reports whether the session has temporary tables or views.
+	HasTemporaries() bool
 }
 
 // Reader reads the logs of streams and tables.

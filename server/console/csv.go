@@ -18,7 +18,12 @@ type csvOutput struct {
 	out     *bufio.Writer
 	columns record.Schema
 	buf     []byte
+
+	delimiter byte // with a semicolon, numbers have a decimal comma
 }
+
+// byteOrderMark makes spreadsheets on Windows read a file as UTF-8.
+const byteOrderMark = "\ufeff"
 
 // Schema implements pgwire.Output.
 func (c *csvOutput) Schema(s record.Schema) error {
@@ -27,6 +32,7 @@ func (c *csvOutput) Schema(s record.Schema) error {
 	h.Set("Content-Type", "text/csv; charset=utf-8")
 	h.Set("Content-Disposition", `attachment; filename="result.csv"`)
 	h.Set("Cache-Control", "no-store")
+	c.out.WriteString(byteOrderMark) // its errors come back with the line's end
 	for i, f := range s {
 		c.field(i, f.Name, true)
 	}
@@ -61,11 +67,14 @@ func (c *csvOutput) Progress(ids.Tick) error { return nil }
 // Notice implements pgwire.Output.
 func (c *csvOutput) Notice(string, string) error { return nil }
 
-// field writes a value. An empty text has quotes, which tell it from NULL. A text that a spreadsheet would take for a formula, and run,
-// gets an apostrophe in front, which spreadsheets take for the sign of a text.
+// field writes a value. An empty text has quotes, which distinguish it from NULL.
 func (c *csvOutput) field(i int, value string, text bool) {
-	if text && value != "" && strings.ContainsRune("=+-@\t\r\n", rune(value[0])) {
-		value = "'" + value
+	switch {
+	case text:
+		value = withoutFormulas(value, c.delimiter)
+	case c.delimiter == ';':
+		c.raw(i, strings.Replace(value, ".", ",", 1))
+		return
 	}
 	if value == "" || strings.ContainsAny(value, "\",;\r\n\t") || value[0] == ' ' || value[len(value)-1] == ' ' {
 		value = `"` + strings.ReplaceAll(value, `"`, `""`) + `"`
@@ -73,9 +82,36 @@ func (c *csvOutput) field(i int, value string, text bool) {
 	c.raw(i, value)
 }
 
+// withoutFormulas puts an apostrophe, which marks text in a spreadsheet, wherever a cell could begin with a formula. A spreadsheet that expects
+// another delimiter ignores the field's quotes, so it also begins a cell after that delimiter and after a line break.
+func withoutFormulas(text string, delimiter byte) string {
+	if text != "" && strings.IndexByte("\t\r\n", text[0]) >= 0 {
+		text = "'" + text
+	}
+	if !strings.ContainsAny(text, formulaStarts) {
+		return text
+	}
+	var out strings.Builder
+	for i := range len(text) {
+		beginsCell := i == 0 || text[i-1] != delimiter && strings.IndexByte(",;\t\r\n", text[i-1]) >= 0
+		if beginsCell && isFormula(text[i:]) {
+			out.WriteByte('\'')
+		}
+		out.WriteByte(text[i])
+	}
+	return out.String()
+}
+
+const formulaStarts = "=+-@"
+
+func isFormula(cell string) bool {
+	cell = strings.TrimLeft(cell, `"`)
+	return cell != "" && strings.IndexByte(formulaStarts, cell[0]) >= 0
+}
+
 func (c *csvOutput) raw(i int, text string) {
 	if i > 0 {
-		c.out.WriteByte(',') // its errors come back with the line's end
+		c.out.WriteByte(c.delimiter) // its errors come back with the line's end
 	}
 	c.out.WriteString(text)
 }
@@ -99,8 +135,13 @@ func (h *worksheetHandler) download(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer session.Close()
-	out := &csvOutput{w: w, out: bufio.NewWriterSize(w, 64<<10)}
-	_, err = session.Execute(r.Context(), last, out)
+	out := &csvOutput{w: w, out: bufio.NewWriterSize(w, 64<<10), delimiter: ','}
+	if r.URL.Query().Get("delimiter") == "semicolon" {
+		out.delimiter = ';'
+	}
+	if last, err = asTyped(session, last); err == nil {
+		_, err = session.Execute(r.Context(), last, out)
+	}
 	switch {
 	case err != nil && out.columns == nil:
 		h.render.fail(w, r, statusOf(err), err)

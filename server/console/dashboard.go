@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -128,7 +129,7 @@ func (h *dashboardHandler) exportDashboard(w http.ResponseWriter, r *http.Reques
 // viewParameters returns the URL parameters that select a time range.
 func viewParameters(query url.Values) url.Values {
 	out := url.Values{}
-	for _, name := range []string{"range", "from", "to"} {
+	for _, name := range []string{"range", "from", "to", "zone"} {
 		if value := query.Get(name); value != "" {
 			out.Set(name, value)
 		}
@@ -136,7 +137,7 @@ func viewParameters(query url.Values) url.Values {
 	return out
 }
 
-// parseTimeRange reads range=INTERVAL, range=all, or from and to in RFC 3339.
+// parseTimeRange reads range=INTERVAL, range=all, or from and to in RFC 3339 with the zone in which they were chosen.
 func parseTimeRange(query url.Values) (panels.Range, error) {
 	switch text := query.Get("range"); {
 	case text == "all":
@@ -154,7 +155,12 @@ func parseTimeRange(query url.Values) (panels.Range, error) {
 	if fromErr != nil || toErr != nil || from.UnixMicro() >= to.UnixMicro() {
 		return panels.Range{}, fault.New(fault.Invalid, "invalid time range; give from and a later to, each like 2026-01-31T12:00:00Z")
 	}
-	return panels.Range{Fixed: panels.Window{From: from.UnixMicro(), To: to.UnixMicro()}}, nil
+	zone := query.Get("zone")
+	if _, offset := from.Zone(); zone == "" && offset != 0 {
+		zone = strconv.FormatFloat(float64(offset)/3600, 'f', -1, 64) // in hours
+	}
+	_, err := zoneNamed(zone)
+	return panels.Range{Fixed: panels.Window{From: from.UnixMicro(), To: to.UnixMicro()}, Zone: zone}, err
 }
 
 // rangeOffer is an option of the time range menu.

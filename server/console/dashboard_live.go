@@ -66,7 +66,6 @@ type boardSender struct {
 	board   *panels.Board
 	frame   *panels.Frame
 	failure string
-	sent    time.Time
 	buf     bytes.Buffer
 }
 
@@ -98,9 +97,6 @@ func (h *dashboardHandler) followDashboard(r *http.Request, shown *shown) error 
 			err = to.send(board, frame)
 			pause = min(pause, time.Until(frame.Due))
 		}
-		if err == nil && time.Since(to.sent) > beat {
-			to.sent, err = time.Now(), e.write(comment)
-		}
 		if err != nil {
 			return err
 		}
@@ -115,7 +111,7 @@ func (to *boardSender) fail(err error) error {
 	if to.failure == err.Error() {
 		return nil
 	}
-	to.board, to.frame, to.failure, to.sent = nil, nil, err.Error(), time.Now()
+	to.board, to.frame, to.failure = nil, nil, err.Error()
 	return to.e.send("unavailable", "", sentence(to.failure))
 }
 
@@ -153,7 +149,7 @@ func (to *boardSender) send(board *panels.Board, frame *panels.Frame) error {
 		}
 	}
 	to.buf.WriteString("]}\n\n")
-	to.board, to.frame, to.failure, to.sent = board, frame, "", time.Now()
+	to.board, to.frame, to.failure = board, frame, ""
 	return to.e.write(to.buf.Bytes())
 }
 

@@ -41,7 +41,7 @@ type handlers struct {
 func newHandlers(cfg Config, backend Backend, render *renderer, outcomes *outcomes, log *slog.Logger) *handlers {
 	sql, sheets := &sqlRunner{backend}, &sheets{}
 	history := &metricHistory{backend: backend}
-	firing := &firingAlerts{sql: sql, log: log, cache: newRoleCache[[]alertLine](backend)}
+	firing := &firingAlerts{sql: sql, log: log, cache: newRoleCache[firingState](backend)}
 	status := &clusterStatus{
 		backend: backend, description: newRoleCache[*millracev1.DescribeResponse](backend), relations: newRoleCache[*Figures](backend),
 	}
@@ -49,14 +49,14 @@ func newHandlers(cfg Config, backend Backend, render *renderer, outcomes *outcom
 		access:     &accessHandler{sql: sql, backend: backend},
 		alerts:     &alertHandler{sql: sql, outcomes: outcomes, backend: backend, cache: newRoleCache[*alertsPage](backend)},
 		backups:    &backupHandler{sql: sql},
-		cluster:    &clusterHandler{sql: sql, status: status, backend: backend, log: log, resources: newRoleCache[*listing](backend)},
+		cluster:    &clusterHandler{node: cfg.Node, sql: sql, status: status, backend: backend, log: log, resources: newRoleCache[*listing](backend)},
 		connectors: &connectorHandler{sql: sql, status: status, authorizer: backend, cache: newRoleCache[*connectorsPage](backend)},
 		editor:     &editorHandler{sql: sql, catalog: backend, render: render},
 		find:       &findHandler{sql: sql, status: status, privileges: backend},
 		groups:     &groupHandler{sql: sql},
 		lineage:    &lineageHandler{sql: sql, history: history, alerts: firing, backend: backend, flows: newRoleCache[*flow](backend)},
 		login:      &loginHandler{door: backend, render: render},
-		queues:     &queueHandler{sql: sql, history: history, authorizer: backend},
+		queues:     &queueHandler{sql: sql, history: history, backend: backend},
 		statements: &statementHandler{sql: sql},
 		streams:    &streamHandler{sql: sql, status: status, history: history, reader: backend, authorizer: backend},
 		subjects:   &subjectHandler{sql: sql},

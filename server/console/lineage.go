@@ -233,7 +233,7 @@ func (h *lineageHandler) followLineage(r *http.Request, shown *shown) error {
 				changed[o.ID], sent[o.ID] = o.Live, o.Live
 			}
 		}
-		if err := cmp.Or(shown.parts(p, parts...), shown.alive()); err != nil {
+		if err := shown.parts(p, parts...); err != nil {
 			return err
 		}
 		if len(changed) > 0 {

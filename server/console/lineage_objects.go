@@ -149,7 +149,7 @@ func (h *lineageHandler) addRelationMetrics(ctx context.Context, f *flow) error 
 			f.objects[n].Live = live
 		}
 	}
-	for _, a := range firing {
+	for _, a := range firing.alerts {
 		if n, ok := f.byID[objectID(a.Name)]; ok && f.objects[n].Live.Mark != "critical" {
 			f.objects[n].Live.Mark, f.objects[n].Live.State = "warning", "firing"
 			if a.Severity == "critical" {

@@ -29,6 +29,9 @@ const (
 	listTimeout = 6 * time.Second
 )
 
+// noAnswer is the error of a statement that has exceeded listTimeout.
+var noAnswer = "the cluster did not answer within " + span(listTimeout) + "; a node may be down"
+
 // listing is the result of a statement that the logged-in role has run, as a page shows it.
 type listing struct {
 	Statement string
@@ -123,7 +126,7 @@ func (q *sqlRunner) list(ctx context.Context, statement string) (*listing, error
 		return l, fault.New(fault.KindOf(err), "%s", l.Error)
 	}
 	if err != nil && within.Err() != nil {
-		l.Error = "the cluster did not answer within " + span(listTimeout) + "; a node may be down"
+		l.Error = noAnswer
 	}
 	return l, nil
 }

@@ -9,12 +9,14 @@ import (
 	"html/template"
 	"io"
 	"log/slog"
+	"math"
 	"net/http"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/retry"
 )
 
 const (
@@ -22,8 +24,8 @@ const (
 	leastPause = 100 * time.Millisecond
 	// refresh is how often a page's parts are looked at, unless it says otherwise.
 	refresh = time.Second
-	// beat is the longest silence of a stream: proxies and browsers then know that it lives, and the node that the browser does.
-	beat = 15 * time.Second
+	// beat is the interval of a stream's heartbeats, from which console.js can tell a quiet page from a node that hangs.
+	beat = 5 * time.Second
 	// writeTimeout is how long a browser may take for one sending before its stream ends.
 	writeTimeout = 10 * time.Second
 	// maxStreams bounds the streams of a node.
@@ -38,7 +40,7 @@ const (
 // isLive tells whether a request is for the changes of a page, not for the page.
 func isLive(r *http.Request) bool { return r.Method == http.MethodGet && r.URL.Query().Has("live") }
 
-// events is an open stream of server-sent events. It is used by one goroutine.
+// events is an open stream of server-sent events. Apart from write, it is used by one goroutine.
 type events struct {
 	// Last is the id of the newest event that the browser has seen, where it comes back; else empty.
 	Last string
@@ -47,6 +49,8 @@ type events struct {
 	flow *http.ResponseController
 	turn *turn
 	buf  bytes.Buffer
+
+	writing sync.Mutex
 }
 
 // send sends v as JSON under a name that the script knows: "part", "chart", or one of the page's own. With an id, a browser that lost
@@ -67,6 +71,8 @@ func (e *events) send(name, id string, v any) error {
 }
 
 func (e *events) write(text []byte) error {
+	e.writing.Lock()
+	defer e.writing.Unlock()
 	if err := e.flow.SetWriteDeadline(time.Now().Add(writeTimeout)); err != nil {
 		return err
 	}
@@ -89,23 +95,14 @@ func (e *events) whenever(ctx context.Context, changed <-chan struct{}, show fun
 		if _, err := e.wait(ctx, leastPause, nil); err != nil {
 			return err
 		}
-		for {
-			rung, err := e.wait(ctx, beat, changed)
-			if err != nil {
-				return err
-			}
-			if rung {
-				break
-			}
-			if err := e.write(comment); err != nil {
-				return err
-			}
+		if _, err := e.wait(ctx, forever, changed); err != nil {
+			return err
 		}
 	}
 }
 
-// comment is what browsers pass over.
-var comment = []byte(":\n\n")
+// forever is a duration for wait that never passes.
+const forever = time.Duration(math.MaxInt64)
 
 // wait returns after d, or as soon as changed rings; with an error when the stream has to end.
 func (e *events) wait(ctx context.Context, d time.Duration, changed <-chan struct{}) (rung bool, err error) {
@@ -134,7 +131,6 @@ type shown struct {
 	template func() *template.Template
 	e        *events
 	texts    map[string][]byte
-	at       time.Time // when something was sent last
 }
 
 // parts sends those of the named parts whose text differs from what the browser has.
@@ -170,20 +166,12 @@ func (h *shown) charts(data any) error {
 }
 
 func (h *shown) news(name string, text []byte) bool {
-	if bytes.Equal(h.texts[name], text) {
+	// The first text is sent even if it is empty, because the page may have been loaded with another one.
+	if sent, ok := h.texts[name]; ok && bytes.Equal(sent, text) {
 		return false
 	}
-	h.texts[name], h.at = bytes.Clone(text), time.Now()
+	h.texts[name] = bytes.Clone(text)
 	return true
-}
-
-// alive sends a comment when nothing else was sent for a while.
-func (h *shown) alive() error {
-	if time.Since(h.at) < beat {
-		return nil
-	}
-	h.at = time.Now()
-	return h.e.write(comment)
 }
 
 // followParts loads a page periodically, and sends the parts and charts that have changed.
@@ -197,7 +185,7 @@ func (p *page) followParts(r *http.Request, shown *shown) error {
 		if err != nil {
 			return err
 		}
-		if err := errors.Join(shown.parts(data, p.parts...), shown.charts(data), shown.alive()); err != nil {
+		if err := errors.Join(shown.parts(data, p.parts...), shown.charts(data)); err != nil {
 			return err
 		}
 		if _, err := shown.e.wait(r.Context(), every, nil); err != nil {
@@ -227,9 +215,9 @@ func (l *liveUpdates) serve(w http.ResponseWriter, r *http.Request, p *page) {
 		return
 	}
 	defer l.streams.leave(t)
-	ctx, cancel := context.WithCancel(r.Context())
-	defer cancel()
-	defer context.AfterFunc(l.serving, cancel)()
+	ctx, cancel := context.WithCancelCause(r.Context())
+	defer cancel(nil)
+	defer context.AfterFunc(l.serving, func() { cancel(nil) })()
 	r = r.WithContext(ctx)
 
 	h := w.Header()
@@ -246,12 +234,31 @@ func (l *liveUpdates) serve(w http.ResponseWriter, r *http.Request, p *page) {
 	if p.stream != nil {
 		run = p.stream
 	}
-	err := run(r, &shown{template: l.render.templates[p.template], e: e, texts: map[string][]byte{}, at: time.Now()})
-	if err == nil || err == errTurn || ctx.Err() != nil {
+	var beating sync.WaitGroup
+	defer beating.Wait()
+	defer cancel(nil)
+	beating.Go(func() { cancel(l.heartbeats(ctx, e)) })
+	err := run(r, &shown{template: l.render.templates[p.template], e: e, texts: map[string][]byte{}})
+	if cause := context.Cause(ctx); fault.KindOf(cause) == fault.Unauthenticated {
+		err = cause
+	} else if err == nil || err == errTurn || cause != nil {
 		return
 	}
 	l.log.Debug("live updates of a console page ended", "path", r.URL.Path, "err", err)
-	_ = e.send("trouble", "", map[string]string{"text": err.Error()}) // the browser may be gone
+	_ = e.send("trouble", "", map[string]any{"text": sentence(errorText(err)), "status": statusOf(err)}) // the browser may be gone
+}
+
+// heartbeats sends them until the stream or the client's login ends.
+func (l *liveUpdates) heartbeats(ctx context.Context, e *events) error {
+	for retry.Pause(ctx, beat) == nil {
+		if _, err := l.render.identity.Who(ctx); fault.KindOf(err) == fault.Unauthenticated {
+			return err
+		}
+		if err := e.write([]byte("event: beat\ndata: {}\n\n")); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func orText(s, instead string) string {

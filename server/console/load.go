@@ -58,13 +58,21 @@ func (h *uploadHandler) receiveFile(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer f.Release()
-	f.Check(r.Context(), h.backend, upload.Draft{Stream: h.unusedName(fileload.StreamName(f.Name))})
+	f.Check(r.Context(), h.backend, upload.Draft{Stream: h.unusedName(fileload.StreamName(f.Name)), Zone: knownZone(r.URL.Query().Get("zone"))})
 	if err := cmp.Or(f.Review.Err, r.Context().Err()); f.Review.Hopeless || r.Context().Err() != nil {
 		f.Discard()
 		h.render.fail(w, r, statusOf(err), err)
 		return
 	}
 	http.Redirect(w, r, uploadPath+"/"+f.ID, http.StatusSeeOther)
+}
+
+// knownZone returns the name of a browser's time zone, or "" if this node does not know it. The review shows the zone that applies.
+func knownZone(name string) string {
+	if _, err := zoneNamed(name); err != nil {
+		return ""
+	}
+	return name
 }
 
 func (h *uploadHandler) storeFile(w http.ResponseWriter, r *http.Request) (*upload.File, error) {
@@ -160,14 +168,14 @@ func (h *uploadHandler) reviewFile(r *http.Request) (string, error) {
 	if f.Outcome != nil { // the form was sent twice
 		return page, nil
 	}
-	draft, before := draftOf(form), f.Review.Settings
+	draft, before := draftOf(form), f.Review.Draft
 	f.Check(r.Context(), h.backend, draft)
 	if err := r.Context().Err(); err != nil {
 		return "", err
 	}
 	// The user must have seen everything that is surprising: new columns, an existing stream, and rows that are skipped.
 	review := f.Review
-	seen := draft.Settings == before && review.Exists == (form.Get("exists") == draft.Stream) && (review.Invalid == 0 || review.Valid > 0 && form.Has("partial"))
+	seen := draft.Settings == before.Settings && draft.Zone == before.Zone && review.Exists == (form.Get("exists") == draft.Stream) && (review.Invalid == 0 || review.Valid > 0 && form.Has("partial"))
 	if form.Get("do") != "load" || review.Err != nil || !seen {
 		return page, nil
 	}
@@ -188,9 +196,9 @@ func (h *uploadHandler) reviewFile(r *http.Request) (string, error) {
 
 // draftOf reads the form of review.html.
 func draftOf(form url.Values) upload.Draft {
-	d := upload.Draft{Stream: strings.TrimSpace(form.Get("stream")), EventTime: -1, Settings: upload.Settings{
+	d := upload.Draft{Stream: strings.TrimSpace(form.Get("stream")), EventTime: -1, Zone: strings.TrimSpace(form.Get("zone")), Settings: upload.Settings{
 		Dates: form.Get("dates"), Decimal: form.Get("decimal"), Delimiter: form.Get("delimiter"), Encoding: form.Get("encoding"),
-		Null: form.Get("null"), Sheet: form.Get("sheet"), Skip: form.Get("skip"),
+		Null: form.Get("null"), Sheet: form.Get("sheet"), Skip: form.Get("skip"), Totals: form.Get("totals"),
 	}}
 	for i := 0; form.Has(fmt.Sprint("name", i)); i++ {
 		n := strconv.Itoa(i)

@@ -3,6 +3,7 @@ package console
 import (
 	"cmp"
 	"context"
+	"maps"
 	"net/http"
 	"net/url"
 	"slices"
@@ -28,6 +29,8 @@ type operation struct {
 	Fields      []formField
 	// statement builds the statement from the form. The text of a password field is replaced when the statement is built for display.
 	statement func(form url.Values) (string, error)
+	// check, if set, returns an error instead of letting a statement run that would report success without doing anything.
+	check func(context.Context) error
 }
 
 // formField is an input of an operation's form.
@@ -36,6 +39,7 @@ type formField struct {
 	Type              string // text, number, password, checkbox, select or time
 	Options           []formOption
 	Optional          bool
+	Zoned             bool   // a time that is typed into the text field is in the browser's zone
 	ShownFor          string // if set, the field is visible only while an option with this value is selected
 	Value             string
 }
@@ -70,6 +74,7 @@ type operationPage struct {
 	Confirm   bool   // the fields are hidden, and the button runs Statement
 	Error     string
 	Zone      string // the UTC offset of the time fields
+	ZoneName  string // the browser's time zone, for times that are typed as text
 }
 
 // serveOperation shows an operation's form, or runs it.
@@ -124,6 +129,11 @@ func (h *operationHandler) submit(r *http.Request, p *operationPage) (done strin
 	if err != nil {
 		return "", err
 	}
+	if p.check != nil {
+		if err := p.check(r.Context()); err != nil {
+			return "", err
+		}
+	}
 	result, err := h.sql.collect(r.Context(), statement)
 	if err != nil {
 		return "", err
@@ -144,8 +154,9 @@ func (p *operationPage) Confirmation() string { return url.QueryEscape(p.Stateme
 // fill copies posted values into the fields, except for passwords. It returns the values of the fields, and the same with a placeholder for each
 // password.
 func (p *operationPage) fill(posted url.Values) (form, shown url.Values) {
-	p.Zone = posted.Get("zone")
-	form, shown = url.Values{"zone": {p.Zone}}, url.Values{"zone": {p.Zone}}
+	p.Zone, p.ZoneName = posted.Get("zone"), posted.Get("zone_name")
+	form = url.Values{"zone": {p.Zone}, "zone_name": {p.ZoneName}}
+	shown = maps.Clone(form)
 	for i := range p.Fields {
 		f := &p.Fields[i]
 		value := posted.Get(f.Name)
@@ -153,7 +164,8 @@ func (p *operationPage) fill(posted url.Values) (form, shown url.Values) {
 		if f.Type != "password" {
 			f.Value = value
 		} else if value != "" {
-			value = "********"
+			// If the form is shown again, submitting it without the password must not succeed.
+			value, f.Optional, f.Hint = "********", false, "Enter the password again; it is not sent back to the browser."
 		}
 		shown.Set(f.Name, value)
 	}

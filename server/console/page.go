@@ -30,6 +30,16 @@ type page struct {
 type action struct {
 	path string
 	do   func(*http.Request) (to string, err error)
+	// form, if set, is the page that is shown again after an error. Its load function reads the posted form, and the error from formError.
+	form *page
+}
+
+type formErrorKey struct{}
+
+// formError returns the message for a form that is shown again after an error, and otherwise "".
+func formError(r *http.Request) string {
+	text, _ := r.Context().Value(formErrorKey{}).(string)
+	return text
 }
 
 // router serves the pages and actions of the route table. It has no state.
@@ -67,6 +77,14 @@ type redirect string
 
 func (r redirect) Error() string { return "see " + string(r) }
 
+// lastPage is returned by an action after which this node stops, so that it could not serve the target of a redirect.
+type lastPage struct {
+	page *page
+	data any
+}
+
+func (*lastPage) Error() string { return "this node is stopping" }
+
 // act runs a form's action, and redirects to the page that shows its effect.
 func (rt *router) act(w http.ResponseWriter, r *http.Request, a action) {
 	if err := r.ParseForm(); err != nil {
@@ -74,9 +92,21 @@ func (rt *router) act(w http.ResponseWriter, r *http.Request, a action) {
 		return
 	}
 	to, err := a.do(r)
-	if err != nil {
-		rt.render.fail(w, r, statusOf(err), err)
+	if err == nil {
+		http.Redirect(w, r, to, http.StatusSeeOther)
 		return
 	}
-	http.Redirect(w, r, to, http.StatusSeeOther)
+	if last, ok := errors.AsType[*lastPage](err); ok {
+		rt.render.show(w, r, http.StatusOK, last.page, last.data)
+		return
+	}
+	if a.form != nil {
+		ctx, cancel := context.WithTimeout(context.WithValue(r.Context(), formErrorKey{}, errorText(err)), loadTimeout)
+		defer cancel()
+		if data, loadErr := a.form.load(r.WithContext(ctx)); loadErr == nil {
+			rt.render.show(w, r, statusOf(err), a.form, data)
+			return
+		}
+	}
+	rt.render.fail(w, r, statusOf(err), err)
 }

@@ -2,9 +2,15 @@ package console
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/url"
+	"slices"
 
+	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/offsets"
+	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql"
 )
 
@@ -30,11 +36,12 @@ func resumeQueue(_ context.Context, params url.Values) (*operation, error) {
 }
 
 // redrive redrives all dead letters, or the one at an offset.
-func redrive(_ context.Context, params url.Values) (*operation, error) {
+func (h *queueHandler) redrive(_ context.Context, params url.Values) (*operation, error) {
 	if !params.Has("offset") {
 		return queueOperation(params, operation{
 			Title: "Redrive the dead letters of", Button: "Redrive", Done: "The dead letters were redriven.", Destructive: true,
 			About: "Each dead letter that has not been redriven yet becomes a job again, with new attempts. The dead letters remain as history.",
+			check: func(ctx context.Context) error { return h.checkRedrivable(ctx, params.Get("name")) },
 		}, "ALTER QUEUE %s REDRIVE"), nil
 	}
 	partition, err := formNumber(params, "partition")
@@ -48,6 +55,46 @@ func redrive(_ context.Context, params url.Values) (*operation, error) {
 	}, "ALTER QUEUE %s REDRIVE WHERE _partition = %d AND _offset = %d", partition, offset), err
 }
 
+// checkRedrivable returns an error if a queue has no dead letter that has yet to be redriven.
+func (h *queueHandler) checkRedrivable(ctx context.Context, name string) error {
+	all, err := h.sql.collect(ctx, "SHOW QUEUES")
+	if err != nil {
+		return err
+	}
+	i := slices.IndexFunc(all.Rows, func(row entry) bool { return row["name"] == name && row["kind"] == "queue" })
+	if i < 0 || !h.backend.Can(ctx, Select, all.Rows[i]["dead_letters"]) {
+		return nil // the statement decides
+	}
+	redriven, err := h.backend.Redriven(ctx, name)
+	if err != nil {
+		return err
+	}
+	query := "SELECT _partition, _offset FROM " + sqlName(all.Rows[i]["dead_letters"])
+	switch err := h.sql.execute(ctx, query, redrivableOutput{rowsOutput{&rows{}}, redriven}); {
+	case errors.Is(err, errMost):
+		return nil
+	case err != nil:
+		return err
+	}
+	return fault.New(fault.Conflict, "nothing was redriven, because all dead letters have already been redriven or deleted")
+}
+
+// redrivableOutput ends a query for the partitions and offsets of dead letters at the first that has not been redriven.
+type redrivableOutput struct {
+	rowsOutput
+	redriven map[uint32]offsets.Set
+}
+
+// Rows implements pgwire.Output.
+func (o redrivableOutput) Rows(d *record.Delta) error {
+	for i := range d.N {
+		if !o.redriven[uint32(d.Cols[0].Ints[i])].Has(ids.Offset(d.Cols[1].Ints[i])) {
+			return errMost
+		}
+	}
+	return nil
+}
+
 func cancelQueueJob(_ context.Context, params url.Values) (*operation, error) {
 	return queueOperation(params, operation{
 		Title: "Cancel a job of", Button: "Cancel the job", Done: "The job was canceled.", Missed: "the job has already finished, or a worker has just received it", Destructive: true,
@@ -55,9 +102,24 @@ func cancelQueueJob(_ context.Context, params url.Values) (*operation, error) {
 	}, "CANCEL FROM %s WHERE %s = %s", sql.JobID, sqlText(params.Get("id"))), nil
 }
 
+const notRescheduled = "the job has finished or is in flight, or its queue is ordered and the job has had no attempt"
+
+func rescheduleQueueJob(_ context.Context, params url.Values) (*operation, error) {
+	name := params.Get("name")
+	return &operation{
+		Section: "queues", Title: "Reschedule a job of " + name, Button: "Reschedule", Back: queuePath(name), Done: "The job was rescheduled.", Missed: notRescheduled,
+		About:  "The job becomes due at this time, and keeps its attempts.",
+		Fields: []formField{{Name: "time", Label: "Due at", Type: "time"}},
+		statement: func(form url.Values) (string, error) {
+			at, err := formTime(form, "time")
+			return fmt.Sprintf("RESCHEDULE FROM %s AT %s WHERE %s = %s", sqlName(name), sqlTime(at), sql.JobID, sqlText(params.Get("id"))), err
+		},
+	}, nil
+}
+
 func runQueueJob(_ context.Context, params url.Values) (*operation, error) {
 	return queueOperation(params, operation{
 		Title: "Reschedule a job of", Button: "Run now", Done: "The job is due.", About: "The job becomes due now, instead of at its time or after its backoff.",
-		Missed: "the job has finished or is in flight, or its queue is ordered and the job has had no attempt",
+		Missed: notRescheduled,
 	}, "RESCHEDULE FROM %s AT now() WHERE %s = %s", sql.JobID, sqlText(params.Get("id"))), nil
 }

@@ -1,30 +1,38 @@
 package console
 
 import (
-	"cmp"
+	"context"
 	"net/http"
 	"net/url"
-	"slices"
 	"strings"
-	"sync"
 
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/internal/offsets"
 	"github.com/millrace/millrace/server/console/graph"
 	"github.com/millrace/millrace/sql"
 )
 
 const (
-	// shownJobs and shownLetters are the rows of the lists on a queue's page.
-	shownJobs, shownLetters = "20", "20"
+	// queueRows is the number of rows of each list on a queue's page.
+	queueRows = 20
 	// shownValue is the number of characters of a value in those lists.
 	shownValue = 200
 )
 
+// QueueReader reports what SQL does not show of queues.
+type QueueReader interface {
+	// Redriven returns the offsets of the dead letters that have been redriven, by partition. It requires SELECT on the dead-letter stream.
+	Redriven(ctx context.Context, queue string) (map[uint32]offsets.Set, error)
+}
+
 // queueHandler serves the list of queues and the page of each. It has no state.
 type queueHandler struct {
-	sql        *sqlRunner
-	history    *metricHistory
-	authorizer Authorizer
+	sql     *sqlRunner
+	history *metricHistory
+	backend interface {
+		Authorizer
+		QueueReader
+	}
 }
 
 func queuePath(name string) string { return "/queues/" + graph.PathOf(name) }
@@ -37,27 +45,30 @@ func (h *queueHandler) loadQueues(r *http.Request) (any, error) {
 // queuePage is a queue with some of its jobs and dead letters.
 type queuePage struct {
 	Name    string
-	Queue   entry  // its row of SHOW QUEUES; nil if there is an Error
-	Error   string // of SHOW QUEUES
-	Owned   bool
-	Tabs    []tab
-	Jobs    *listing // this and Letters are nil if the role may not read them
-	Letters *listing
-	charts  []Chart
+	Queue   entry      // its row of SHOW QUEUES; nil if there is an Error
+	Error   string     // of SHOW QUEUES
+	Jobs    *queueList // this and Letters are nil if the role may not read them
+	Letters *queueList
+
+	Owned, MayReschedule, MayCancel bool
+
+	State, Sort string // the selected ones of jobStates and jobOrders
+	Tabs        []tab
+	Orders      []formOption
+	charts      []Chart
 }
 
 // Charts implements charted.
 func (p *queuePage) Charts() []Chart { return p.charts }
 
-var jobStates = []formOption{{"", "All"}, {"in_flight", "In flight"}, {"waiting", "Waiting"}, {"delayed", "Delayed"}}
-
 func (h *queueHandler) loadQueue(r *http.Request) (any, error) {
-	ctx, name, state := r.Context(), r.PathValue("name"), r.URL.Query().Get("state")
+	ctx, name := r.Context(), r.PathValue("name")
 	all, err := h.sql.list(ctx, "SHOW QUEUES")
 	if err != nil {
 		return nil, err
 	}
-	p := &queuePage{Name: name, Error: all.Error, Owned: h.authorizer.Can(ctx, Own, name)}
+	p := &queuePage{Name: name, Error: all.Error, Owned: h.backend.Can(ctx, Own, name)}
+	p.MayReschedule, p.MayCancel = h.backend.Can(ctx, RescheduleJobs, name), h.backend.Can(ctx, CancelJobs, name)
 	for _, row := range all.Rows {
 		if row["name"] == name && row["kind"] == "queue" {
 			p.Queue = row
@@ -71,7 +82,7 @@ func (h *queueHandler) loadQueue(r *http.Request) (any, error) {
 		return nil, fault.New(fault.NotFound, "queue %q does not exist, or your role cannot see it", name)
 	}
 	if !isLive(r) && p.Queue != nil { // the lists may read the whole backlog, so they are not refreshed
-		h.addLists(r, p, state)
+		h.addLists(ctx, p, r.URL.Query())
 	}
 	series, err := h.history.lastHour(ctx)
 	times := timesOf(series)
@@ -85,35 +96,12 @@ func (h *queueHandler) loadQueue(r *http.Request) (any, error) {
 	return p, err
 }
 
-// addLists reads the jobs in a state and the latest dead letters. A listing has its own error.
-func (h *queueHandler) addLists(r *http.Request, p *queuePage, state string) {
-	ctx, where := r.Context(), ""
-	for _, s := range jobStates {
-		if p.Tabs = append(p.Tabs, tab{Title: s.Label, Path: "?state=" + s.Value + "#jobs", On: s.Value == state}); s.Value == state && state != "" {
-			where = " WHERE " + sql.JobState + " = " + sqlText(state)
-		}
-	}
-	var reading sync.WaitGroup
-	if h.authorizer.Can(ctx, ChangeJobs, p.Name) || h.authorizer.Can(ctx, Select, p.Name) && h.authorizer.Can(ctx, Select, p.Queue["source"]) {
-		reading.Go(func() {
-			p.Jobs, _ = h.sql.list(ctx, "SELECT * FROM queue_jobs("+sqlText(p.Name)+")"+where+" LIMIT "+shownJobs)
-			slices.SortStableFunc(p.Jobs.Rows, func(a, b entry) int {
-				return cmp.Or(timeOf(a[sql.JobDueAt]).Compare(timeOf(b[sql.JobDueAt])), cmp.Compare(len(a[sql.JobID]), len(b[sql.JobID])), cmp.Compare(a[sql.JobID], b[sql.JobID]))
-			})
-		})
-	}
-	if letters := p.Queue["dead_letters"]; h.authorizer.Can(ctx, Select, letters) {
-		p.Letters, _ = h.sql.list(ctx, "SELECT failed_at, reason, attempts, job, _partition, _offset FROM "+sqlName(letters)+" ORDER BY _time DESC, _offset DESC LIMIT "+shownLetters)
-	}
-	reading.Wait()
-}
-
 // Summary writes the declared columns of a job.
 func (p *queuePage) Summary(job entry) string {
-	listed, _ := sql.JobColumns(nil)
+	listed, hidden := sql.JobColumns(nil)
 	var values []string
 	for _, f := range p.Jobs.Columns {
-		if listed.Index(f.Name) < 0 && job.Has(f.Name) {
+		if listed.Index(f.Name) < 0 && hidden.Index(f.Name) < 0 && job.Has(f.Name) {
 			values = append(values, f.Name+": "+p.Brief(job[f.Name]))
 		}
 	}

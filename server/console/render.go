@@ -6,6 +6,7 @@ import (
 	"html/template"
 	"log/slog"
 	"net/http"
+	"net/url"
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/server/console/upload"
@@ -69,8 +70,8 @@ type failure struct {
 	Status int
 	Title  string
 	Text   string
-	Retry  bool // the request may succeed later
-	Back   string
+	Retry  bool   // the request may succeed later
+	Back   string // the page of the form that has failed
 }
 
 var errorPage = page{template: "error"}
@@ -85,6 +86,9 @@ func (rd *renderer) fail(w http.ResponseWriter, r *http.Request, status int, err
 		f.Title = "Temporarily unavailable"
 	case http.StatusForbidden, http.StatusMisdirectedRequest, http.StatusUnauthorized:
 		f.Title = "Permission denied"
+	}
+	if from, err := url.Parse(r.Referer()); err == nil && from.Host == r.Host && r.Method == http.MethodPost {
+		f.Back = here(from.RequestURI())
 	}
 	if f.Retry = f.Retry && r.Method == http.MethodGet; f.Retry {
 		w.Header().Set("Refresh", "5") // in seconds; works without the script

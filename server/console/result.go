@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/millrace/millrace/internal/fault"
@@ -43,7 +44,9 @@ type result struct {
 	Unrun     int       // statements behind one that failed
 	Query     string    // the whole text of a SELECT, which can become a panel
 	Timeline  *timeline // of a rehearsal
+	Undone    string    // says that the statement has no effect, or may have none, although it has succeeded
 
+	whole bool           // the statement must run to its end, however many rows it returns
 	chart *chart.Builder // nil unless the statement is a SELECT
 }
 
@@ -69,7 +72,7 @@ func (r *result) take(d *record.Delta) error {
 				r.Rows = append(r.Rows, Cells(d, i, 0))
 				r.addTrace(d, i)
 			}
-			if r.Total++; r.Total == countedRows {
+			if r.Total++; r.Total == countedRows && !r.whole {
 				r.More = true
 				return errMost
 			}
@@ -110,32 +113,45 @@ func (h *worksheetHandler) runAll(ctx context.Context, text string, all []syntax
 	}
 	defer session.Close()
 	var out []*result
+	tx := &transaction{session: session}
 	for i, st := range all {
 		r := &result{Statement: TextCell(st.Text()).Text}
-		_, r.Plan = st.(*syntax.ExplainStatement)
-		switch st.(type) {
-		case *syntax.Trace, *syntax.VerifyView:
-			r.Wraps = true
-		case *syntax.Select:
-			r.Query = st.Text()
-		}
-		if p, ok := st.(*syntax.Project); ok && p.Verb == syntax.RehearseProject {
-			r.Timeline = &timeline{}
-		}
-		began := time.Now()
-		r.Tag, err = session.Execute(ctx, st, r.observe(st, h.sql.sqlBackend, resultOutput{r}))
-		r.Took, r.Tick = time.Since(began), session.Seen()
-		r.readBy(session)
-		if r.Timeline != nil {
-			r.Timeline.layOut(r.Tick)
-		}
 		out = append(out, r)
+		if st, err = asTyped(session, st); err == nil {
+			err = h.run(ctx, tx, st, r)
+		}
 		if err != nil && !errors.Is(err, errMost) {
 			r.Error, r.Unrun = mistakeIn(text, err).orStatement(text, all[:i+1]), len(all)-1-i
 			break
 		}
 	}
-	return out
+	noteSessionEnd(session, all[len(out)-1], out[len(out)-1])
+	return append(out, tx.end(ctx)...)
+}
+
+// run runs one statement into its result.
+func (h *worksheetHandler) run(ctx context.Context, tx *transaction, st syntax.Statement, r *result) (err error) {
+	switch st := st.(type) {
+	case *syntax.ExplainStatement:
+		r.Plan = true
+	case *syntax.Trace, *syntax.VerifyView:
+		r.Wraps = true
+	case *syntax.Select:
+		r.Query = st.Text()
+	case *syntax.Project:
+		if st.Verb == syntax.RehearseProject {
+			r.Timeline = &timeline{}
+		}
+	}
+	r.whole = !reads(st) || tx.session.Status() != 'I' // ending it early would undo its changes, or make its transaction fail
+	began := time.Now()
+	r.Tag, err = tx.execute(ctx, st, r, r.observe(st, h.sql.sqlBackend, resultOutput{r}))
+	r.Took, r.Tick = time.Since(began), tx.session.Seen()
+	r.readBy(tx.session)
+	if r.Timeline != nil {
+		r.Timeline.layOut(r.Tick)
+	}
+	return err
 }
 
 func asFault(err error) *fault.Error {
@@ -173,32 +189,21 @@ func (h *worksheetHandler) firstChange(ctx context.Context, view string, after i
 	_, _ = session.Execute(ctx, all[0], alarm{}) // after an error, the query runs again and reports it
 }
 
-// subscription collects the changes of a SUBSCRIBE between two looks of its page.
+// subscription collects the changes of a SUBSCRIBE. The statement and the page use it concurrently.
 type subscription struct {
-	*result
 	changes changeSelector
-	turned  chan struct{}
-	fresh   chan []Row // a buffer of one: what has come since it was taken
+	turned  chan struct{} // rings after each change
+
+	mu     sync.Mutex
+	result result // without rows
+	newest []Row  // the newest last
 }
 
-// Schema implements pgwire.Output.
-func (t *subscription) Schema(s record.Schema) error {
-	t.changes.check(s)
-	return t.result.Schema(s)
-}
-
-// Rows implements pgwire.Output.
-func (t *subscription) Rows(d *record.Delta) error {
-	var more []Row
-	for i := max(0, d.N-windowRows); i < d.N; i++ {
-		more = append(more, Row{Cells: Cells(d, i, 0), Trace: traceOfChange(t.changes.selector, d, i)})
-	}
-	select {
-	case old := <-t.fresh:
-		more = append(old, more...)
-	default:
-	}
-	t.fresh <- more[max(0, len(more)-windowRows):]
+// update changes the subscription, and notifies the page.
+func (t *subscription) update(change func()) error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	change()
 	select {
 	case t.turned <- struct{}{}:
 	default:
@@ -206,62 +211,77 @@ func (t *subscription) Rows(d *record.Delta) error {
 	return nil
 }
 
+// Schema implements pgwire.Output.
+func (t *subscription) Schema(s record.Schema) error {
+	return t.update(func() {
+		t.changes.check(s)
+		t.result.Columns = s
+	})
+}
+
+// Rows implements pgwire.Output.
+func (t *subscription) Rows(d *record.Delta) error {
+	return t.update(func() {
+		for i := max(0, d.N-windowRows); i < d.N; i++ {
+			t.newest = append(t.newest, Row{Cells: Cells(d, i, 0), Trace: traceOfChange(t.changes.selector, d, i)})
+		}
+		t.newest, t.result.Total = t.newest[max(0, len(t.newest)-windowRows):], t.result.Total+d.N
+	})
+}
+
 // Progress implements pgwire.Output.
 func (t *subscription) Progress(ids.Tick) error { return nil }
 
 // Notice implements pgwire.Output.
-func (t *subscription) Notice(string, string) error { return nil }
+func (t *subscription) Notice(code, message string) error {
+	return t.update(func() { _ = resultOutput{&t.result}.Notice(code, message) })
+}
+
+// current returns the result with the newest changes, the newest first.
+func (t *subscription) current() *result {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	r := t.result
+	for _, row := range slices.Backward(t.newest) {
+		if r.Rows = append(r.Rows, row.Cells); t.changes.selector != nil {
+			r.Traces = append(r.Traces, row.Trace)
+		}
+	}
+	return &r
+}
 
 // tailSheet shows the newest changes of a subscription as they arrive.
 func (h *worksheetHandler) tailSheet(ctx context.Context, w *worksheet, all []syntax.Statement, shown *shown) error {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
 	session, err := h.sql.beginReadOnly(ctx)
 	if err != nil {
 		return err
 	}
 	at := slices.IndexFunc(all, func(st syntax.Statement) bool { _, is := st.(*syntax.Subscribe); return is })
-	t := &subscription{result: &result{}, turned: make(chan struct{}, 1), fresh: make(chan []Row, 1)}
-	t.changes = h.sql.changeSelector(ctx, session, all[at].(*syntax.Subscribe))
-	ended := make(chan error, 1)
-	// The statement runs concurrently, so that a slow browser does not block it. It is canceled when the event stream ends.
-	go func() {
-		_, err := session.Execute(ctx, all[at], t)
+	t := &subscription{result: result{Statement: TextCell(all[at].Text()).Text, Tag: "SUBSCRIBE"}, turned: make(chan struct{}, 1)}
+	if len(all) > 1 {
+		t.result.Notices = []string{"A subscription runs alone, so the text's other statements did not run."}
+	}
+	st, err := asTyped(session, all[at])
+	if err != nil {
 		session.Close()
-		ended <- err
-		select {
-		case t.turned <- struct{}{}:
-		default:
+		return err
+	}
+	t.changes = h.sql.changeSelector(ctx, session, st.(*syntax.Subscribe))
+	// The statement runs concurrently, so that a slow browser does not block it. It is canceled when the event stream ends.
+	var running sync.WaitGroup
+	defer running.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	running.Go(func() {
+		defer session.Close()
+		if _, err := session.Execute(ctx, st, t); err != nil && ctx.Err() == nil {
+			_ = t.update(func() { t.result.Error = mistakeIn(w.Text, err) })
 		}
-	}()
-	view := &result{Statement: TextCell(all[at].Text()).Text, Tag: "SUBSCRIBE"}
-	w.Results = []*result{view}
-	var newest []Row
-	err = shown.e.whenever(ctx, t.turned, func() error {
-		select {
-		case more := <-t.fresh:
-			view.Total += len(more)
-			slices.Reverse(more)
-			newest = append(more, newest...)
-			newest = newest[:min(len(newest), windowRows)]
-			view.Columns, view.Rows, view.Traces = t.Columns, nil, nil
-			for _, row := range newest {
-				if view.Rows = append(view.Rows, row.Cells); t.changes.selector != nil {
-					view.Traces = append(view.Traces, row.Trace)
-				}
-			}
-		default:
-		}
-		select {
-		case err := <-ended:
-			if err != nil {
-				view.Error = mistakeIn(w.Text, err)
-			}
-		default:
-		}
+	})
+	return shown.e.whenever(ctx, t.turned, func() error {
+		w.Results = []*result{t.current()}
 		return shown.parts(w, "results")
 	})
-	return err
 }
 
 // Charted reports whether the result can be shown as a chart. The changes of a subscription cannot.

@@ -12,7 +12,8 @@ const (
 	Own
 	Select
 	Insert
-	ChangeJobs // UPDATE or DELETE on a queue, with SELECT
+	RescheduleJobs
+	CancelJobs
 )
 
 // Authorizer reports what the logged-in role may do. Pages use it only to omit links and statements that would be denied, because each denial

@@ -14,7 +14,7 @@ func (h *handlers) routes(render *renderer, live *liveUpdates) *http.ServeMux {
 		render.register(p.template)
 		mux.HandleFunc("GET "+p.path, func(w http.ResponseWriter, r *http.Request) { rt.serve(w, r, &p) })
 	}
-	for _, name := range []string{"error", "login", "operation"} { // these templates belong to no page of the table
+	for _, name := range []string{"error", "login", "operation", "removed"} { // these templates belong to no page of the table
 		render.register(name)
 	}
 	for _, a := range h.actions() {
@@ -44,7 +44,7 @@ func (h *handlers) routes(render *renderer, live *liveUpdates) *http.ServeMux {
 // pages returns the screens of the console.
 func (h *handlers) pages() []page {
 	return []page{
-		{path: "/{$}", section: "start", template: "start", load: h.overview.loadStart, parts: []string{"state", "busy"}},
+		{path: "/{$}", section: "start", template: "start", load: h.overview.loadStart, parts: []string{"title", "state", "busy"}},
 		{path: "/dashboards", section: "dashboards", template: "dashboards", load: h.dashboards.loadDashboards},
 		{path: "/dashboards-new", section: "dashboards", template: "dashboard-new", load: loadNewDashboard},
 		{path: "/dashboards/{name}", section: "dashboards", template: "dashboard", load: h.dashboards.loadDashboard, stream: h.dashboards.followDashboard},
@@ -61,7 +61,7 @@ func (h *handlers) pages() []page {
 		{path: "/streams/{name}/dead", section: "streams", template: "dead", load: h.streams.loadDead},
 		{path: "/streams/{name}/{partition}/{offset}", section: "streams", template: "record", load: h.streams.loadRecord},
 		{path: "/connectors", section: "connectors", template: "connectors", load: h.connectors.loadConnectors, parts: []string{"all"}, every: 2 * time.Second},
-		{path: "/alerts", section: "alerts", template: "alerts", load: h.alerts.loadAlerts, parts: []string{"all"}, every: 2 * time.Second},
+		{path: "/alerts", section: "alerts", template: "alerts", load: h.alerts.loadAlerts, parts: []string{"title", "all"}, every: 2 * time.Second},
 		{path: "/alerts/silence", section: "alerts", template: "silence", load: h.alerts.loadSilence},
 		{path: "/alerts/receivers", section: "alerts", template: "receivers", load: h.alerts.loadReceivers, parts: []string{"list"}, every: listRefresh},
 		{path: "/groups", section: "groups", template: "groups", load: h.groups.loadGroups, parts: []string{"list"}, every: listRefresh},
@@ -91,14 +91,15 @@ func (h *handlers) pages() []page {
 	}
 }
 
-// actions returns the forms that redirect to a page, or else show the error page.
+// actions returns the forms that redirect to a page, or else show themselves or the error page.
 func (h *handlers) actions() []action {
+	cluster := &page{section: "cluster", template: "cluster", load: h.cluster.loadCluster}
 	return []action{
 		{path: uploadPath + "/{id}", do: h.uploads.reviewFile},
 		{path: "/sql", do: h.worksheet.runSheet},
-		{path: "/cluster/drain", do: h.cluster.drain},
-		{path: "/cluster/remove", do: h.cluster.remove},
-		{path: "/alerts/silence", do: h.alerts.silence},
+		{path: "/cluster/drain", do: h.cluster.drain, form: cluster},
+		{path: "/cluster/remove", do: h.cluster.remove, form: cluster},
+		{path: "/alerts/silence", do: h.alerts.silence, form: &page{section: "alerts", template: "silence", load: h.alerts.loadSilence}},
 		{path: "/alerts/silence/end", do: h.alerts.endSilence},
 	}
 }
@@ -129,9 +130,10 @@ func (h *handlers) operationConstructors() map[string]operationConstructor {
 		"resync":           resyncConnector,
 		"pause-queue":      pauseQueue,
 		"resume-queue":     resumeQueue,
-		"redrive":          redrive,
+		"redrive":          h.queues.redrive,
 		"cancel-job":       cancelQueueJob,
 		"run-job":          runQueueJob,
+		"reschedule-job":   rescheduleQueueJob,
 		"test-receiver":    testReceiver,
 		"cancel-statement": h.statements.cancelStatement,
 		"create-role":      h.access.createRole,
@@ -139,7 +141,7 @@ func (h *handlers) operationConstructors() map[string]operationConstructor {
 		"grant-role":       grantRole,
 		"revoke-role":      revokeRole,
 		"grant":            grant,
-		"revoke":           revoke,
+		"revoke":           h.access.revoke,
 		"drop-token":       dropToken,
 	}
 }

@@ -86,7 +86,12 @@ func (q *sqlRunner) beginReadOnly(ctx context.Context) (Session, error) {
 	return session, nil
 }
 
-// parse reads statements in the same way as the PostgreSQL server of the node.
+// asTyped returns a statement that a user has typed, with the meaning that its names have in a session: search_path applies, and TEMPORARY does.
+func asTyped(session Session, st syntax.Statement) (syntax.Statement, error) {
+	return parser.Copy(st, session.Meaning())
+}
+
+// parse reads statements. Their names are stored names, as the console's own statements need; see asTyped.
 func (q *sqlRunner) parse(text string) ([]syntax.Statement, error) {
 	p := parser.Parser{Known: q.Known}
 	return p.Parse(text)

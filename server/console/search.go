@@ -36,6 +36,7 @@ type searchPage struct {
 	Stream      *streamHeading
 	TextColumns []string
 	TimeColumn  string
+	Undated     bool // some matches have no usable event time, and are placed by their arrival time
 
 	Words   string
 	Column  string // empty: all text columns
@@ -138,9 +139,30 @@ func (p *searchPage) searchedColumns() []string {
 	return []string{p.Column}
 }
 
+// within returns the condition that a time is in a window.
+func within(time string, w panels.Window) string {
+	return fmt.Sprintf("%s >= %s AND %[1]s < %[3]s", time, sqlTime(utcMicros(w.From)), sqlTime(utcMicros(w.To)))
+}
+
+// undated returns the condition that a record's event time is NULL, or outside every range that can be selected.
+func (p *searchPage) undated() string {
+	return "(" + within(sqlName(p.TimeColumn), searchableTimes) + ") IS NOT TRUE"
+}
+
+// recordTime returns the expression for the time at which a record is placed. A plain column lets the query skip more of the log.
+func (p *searchPage) recordTime() string {
+	if p.Undated {
+		return fmt.Sprintf("CASE WHEN %s THEN _time ELSE %s END", p.undated(), sqlName(p.TimeColumn))
+	}
+	return sqlName(p.TimeColumn)
+}
+
 // matches returns the FROM and WHERE clauses for the matching records in a window.
-func (p *searchPage) matches(w panels.Window) string {
-	text := fmt.Sprintf("FROM %s WHERE %s >= %s AND %[2]s < %[4]s", sqlName(p.Stream.Name), sqlName(p.TimeColumn), sqlTime(utcMicros(w.From)), sqlTime(utcMicros(w.To)))
+func (p *searchPage) matches(w panels.Window) string { return p.matchesWith(within(p.recordTime(), w)) }
+
+// matchesWith returns the FROM and WHERE clauses for the records that have the words and satisfy a condition.
+func (p *searchPage) matchesWith(condition string) string {
+	text := "FROM " + sqlName(p.Stream.Name) + " WHERE " + condition
 	if p.Words == "" {
 		return text
 	}
@@ -154,13 +176,24 @@ func (p *searchPage) matches(w panels.Window) string {
 
 // search runs the page's statements. An error belongs to p.Newest if that is set, and otherwise to p.Count.
 func (h *streamHandler) search(ctx context.Context, p *searchPage, selected panels.Range) error {
-	column, w := sqlName(p.TimeColumn), selected.Fixed
-	switch {
+	w := selected.Fixed
+	switch now := time.Now(); {
 	case selected.Last > 0:
-		now := time.Now()
 		w = panels.Window{From: now.Add(-selected.Last).UnixMicro(), To: now.UnixMicro()}
 	case w == panels.AllTime:
-		p.Count = &listing{Statement: fmt.Sprintf("SELECT min(%s), max(%[1]s) %s", column, p.matches(searchableTimes))}
+		w = searchableTimes
+	}
+	if p.TimeColumn != "_time" {
+		p.Count = &listing{Statement: "SELECT _time " + p.matchesWith(within("_time", w)+" AND "+p.undated()) + " LIMIT 1"}
+		found, err := h.sql.query(ctx, p.Count.Statement, 1)
+		if err != nil {
+			return err
+		}
+		p.Undated = len(found.Rows) > 0
+	}
+	column := p.recordTime()
+	if selected.Fixed == panels.AllTime {
+		p.Count = &listing{Statement: fmt.Sprintf("SELECT min(%s), max(%[1]s) %s", column, p.matches(w))}
 		extent, err := h.integerPairs(ctx, p.Count.Statement)
 		if err != nil || len(extent) == 0 {
 			return err

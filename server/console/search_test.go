@@ -54,6 +54,9 @@ func (s searchSession) Execute(ctx context.Context, st syntax.Statement, out pgw
 	if strings.HasPrefix(st.Text(), "SELECT _partition") {
 		return (&fakeSession{node: s.node.fakeNode}).Execute(ctx, st, out)
 	}
+	if strings.HasPrefix(st.Text(), "SELECT _time") { // all records have an event time
+		return "SELECT", s.node.err
+	}
 	s.node.ran = append(s.node.ran, st.Text())
 	if s.node.err != nil {
 		return "", s.node.err

@@ -82,13 +82,13 @@ func (h *overviewHandler) loadStart(r *http.Request) (any, error) {
 	o := &overview{}
 	var rates map[string]*float64
 	var problems []health.Problem
-	var firing []alertLine
+	var firing firingState
 	g, ctx := errgroup.WithContext(r.Context())
 	o.Cluster = &millracev1.DescribeResponse{}
 	if h.backend.Sees(r.Context(), "") {
 		g.Go(func() (err error) { o.Cluster, err = h.status.describe(ctx); return err })
-		g.Go(func() (err error) { problems, err = h.backend.Problems(ctx); return err })
 	}
+	g.Go(func() (err error) { problems, err = h.backend.Problems(ctx); return err })
 	g.Go(func() (err error) { firing, err = h.alerts.list(ctx); return err })
 	g.Go(func() (err error) { o.Figures, err = h.status.figures(ctx); return err })
 	g.Go(func() (err error) { rates, err = h.history.rates(ctx); return err })
@@ -99,7 +99,10 @@ func (h *overviewHandler) loadStart(r *http.Request) (any, error) {
 		}
 		return nil, err
 	}
-	o.Things = thingsOf(problems, firing)
+	if firing.unknown && len(problems) == 0 { // otherwise those are the cause
+		problems = []health.Problem{{Severity: health.Warning, Text: "the state of the alerts is unknown, because the cluster did not answer in time"}}
+	}
+	o.Things = thingsOf(problems, firing.alerts)
 	for _, st := range o.Figures.Streams {
 		if v := rates[st.Name]; v != nil {
 			sum := orZero(o.Rate) + *v

@@ -136,7 +136,7 @@ func (h *streamHandler) followStream(r *http.Request, shown *shown) error {
 				return err
 			}
 		}
-		if err := errors.Join(shown.parts(&tail, "tail"), shown.alive()); err != nil {
+		if err := shown.parts(&tail, "tail"); err != nil {
 			return err
 		}
 		select {

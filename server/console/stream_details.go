@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/server/console/graph"
 )
@@ -186,10 +187,33 @@ func (h *streamHandler) produce(ctx context.Context, params url.Values) (*operat
 		return nil, err
 	}
 	for _, c := range columns.Rows {
-		op.Fields = append(op.Fields, formField{Name: columnField + c["column"], Label: c["column"], Hint: c["type"], Optional: true})
+		op.Fields = append(op.Fields, formField{Name: columnField + c["column"], Label: c["column"], Hint: c["type"], Optional: true, Zoned: st.zonedField(c["column"]) != nil})
 	}
 	op.statement = func(form url.Values) (string, error) { return insertStatement(st.Stream, columns.Rows, form) }
 	return op, nil
+}
+
+// zonedField returns a column of the stream if its type is TIMESTAMPTZ or an array of that, and otherwise nil.
+func (st Stream) zonedField(name string) *record.Field {
+	for _, c := range st.Def.GetColumns() {
+		if t, _ := record.ParseType(c.Type); c.Name == name && t.Elem() == record.TimestampTZ {
+			return &record.Field{Name: name, Type: t}
+		}
+	}
+	return nil
+}
+
+// inZone rewrites a value that was typed in a time zone, so that it means the same in every session. It leaves an invalid one for the statement to
+// report.
+func inZone(field record.Field, text, zoneName string) (string, error) {
+	zone, err := zoneNamed(zoneName)
+	if err != nil {
+		return "", err
+	}
+	if v, err := (&record.Locale{Clocks: zone}).Parse(field, text); err == nil {
+		text = string(record.AppendTextValue(nil, v))
+	}
+	return text, nil
 }
 
 // columnField is the prefix that separates the fields for columns from the other fields of a form.
@@ -201,6 +225,12 @@ func insertStatement(st Stream, columns []entry, form url.Values) (string, error
 		text := form.Get(columnField + c["column"])
 		if text == "" {
 			continue
+		}
+		if field := st.zonedField(c["column"]); field != nil {
+			var err error
+			if text, err = inZone(*field, text, form.Get("zone_name")); err != nil {
+				return "", err
+			}
 		}
 		value := sqlText(text)
 		if st.Def.Format == formats.Raw { // as a bytea literal, backslashes would be escapes

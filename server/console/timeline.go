@@ -13,7 +13,6 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
-	"github.com/millrace/millrace/sql/parser"
 )
 
 const (
@@ -143,15 +142,3 @@ func (t *timeline) layOut(end ids.Tick) {
 
 // Slots returns the width of a lane.
 func (*timeline) Slots() int { return timelineSlots }
-
-// withRehearsals puts REHEARSE before every statement of a text, so that none of them can change anything.
-func withRehearsals(text string) string {
-	const word = "REHEARSE"
-	statements, _ := parser.Split(text) // parsing reports the error
-	for _, s := range slices.Backward(statements) {
-		if !strings.HasPrefix(strings.ToUpper(text[s.From:s.To]), word) {
-			text = text[:s.From] + word + " " + text[s.From:]
-		}
-	}
-	return text
-}

@@ -3,6 +3,8 @@ package console
 import (
 	"html/template"
 	"time"
+
+	"github.com/millrace/millrace/dataflow/expr/timefn"
 )
 
 // timeLayout is PostgreSQL's text of a TIMESTAMPTZ. Pages write all times in it, and static/time.js converts them to the browser's time zone.
@@ -29,4 +31,13 @@ func instant(text string) template.HTML {
 		return exactMoment(t)
 	}
 	return template.HTML(template.HTMLEscapeString(text))
+}
+
+// zoneNamed returns the time zone that a browser has named. It is nil for UTC, and for the empty name.
+func zoneNamed(name string) (*time.Location, error) {
+	if name == "" {
+		return nil, nil
+	}
+	_, zone, err := timefn.SessionZone(name)
+	return zone, err
 }

@@ -3,12 +3,10 @@ package console
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"html/template"
 	"math"
 	"net/http"
-	"reflect"
 	"slices"
 	"sync"
 	"time"
@@ -19,8 +17,6 @@ import (
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/server/console/graph"
 	"github.com/millrace/millrace/sql/explain"
-	"github.com/millrace/millrace/sql/parser"
-	"github.com/millrace/millrace/sql/syntax"
 )
 
 const (
@@ -28,14 +24,6 @@ const (
 	watchedViews = 64
 	// ratesOver is over how many looks at a view its rates are taken, about a second each.
 	ratesOver = 5
-	// newestRows is how many of the rows that came last are shown.
-	newestRows = 20
-	// newestLooked bounds the changes that are looked at for them each time: of a view with more, some are shown.
-	newestLooked = 5000
-	// newestWithin is how long they may take.
-	newestWithin = 300 * time.Millisecond
-	// lookedBack is how many ticks back changes are asked for, which are microseconds.
-	lookedBack = 10_000_000
 )
 
 // viewPage is the page of one view.
@@ -45,9 +33,9 @@ type viewPage struct {
 	Table   []stageLine
 	Changes *float64      // rows a second that come out; nil: not known yet
 	Heads   record.Schema // of Rows: another view may just have taken the place of the one that Columns are of
-	Rows    []Row         // the newest first
+	Rows    []rowChange   // the newest first
 	Unread  string        // why Rows can't be read
-	Some    bool          // Rows are any: none has come while somebody looked
+	Some    bool          // Rows are arbitrary rows, because no change is known
 	Trouble []trouble
 	charts  []Chart
 }
@@ -94,10 +82,10 @@ type watched struct {
 // watchedView is the state of one view's page. The lock of its cache also guards the fields after used.
 type watchedView struct {
 	cache   *roleCache[*viewPage]
-	used    time.Time // guarded by watched.mu
-	samples []sample  // the newest last
-	after   ids.Tick  // the changes up to this tick have been read
-	newest  []Row     // the newest first
+	used    time.Time   // guarded by watched.mu
+	samples []sample    // the newest last
+	after   ids.Tick    // the changes up to this tick have been read
+	newest  []rowChange // the newest last
 	heads   record.Schema
 }
 
@@ -318,116 +306,6 @@ func spreadOf(st *internalv1.StageStats, before, now sample) ([]partitionLine, s
 		return lines, fmt.Sprintf("partition %d (%.0f×)", parts[0].Partition, top/median)
 	}
 	return lines, "none"
-}
-
-// errNoRowsYet is shown instead of a view's rows.
-var errNoRowsYet = errors.New("the view is lagging too far behind")
-
-// errProgress ends a subscription that has told all that there was.
-var errProgress = errors.New("all changes were delivered")
-
-// arrivals takes the rows that a subscription brings.
-type arrivals struct {
-	changes changeSelector
-	heads   record.Schema
-	rows    []Row // the newest last
-	looked  int
-	tick    ids.Tick
-}
-
-// Schema implements pgwire.Output.
-func (a *arrivals) Schema(s record.Schema) error {
-	a.heads = s[min(2, len(s)):] // behind _tick and _weight
-	a.changes.check(s)
-	return nil
-}
-
-// Rows implements pgwire.Output.
-func (a *arrivals) Rows(d *record.Delta) error {
-	for i := max(0, d.N-newestRows); i < d.N; i++ {
-		tick, weight := d.Cols[0].Ints[i], d.Cols[1].Ints[i]
-		if weight > 0 {
-			a.rows = append(a.rows, Row{Time: time.UnixMicro(tick), Cells: Cells(d, i, 2), Trace: traceOfChange(a.changes.selector, d, i)})
-		}
-	}
-	if d.N > 0 {
-		a.tick = max(a.tick, ids.Tick(d.Cols[0].Ints[d.N-1]))
-	}
-	a.rows = a.rows[max(0, len(a.rows)-newestRows):]
-	if a.looked += d.N; a.looked >= newestLooked {
-		return errProgress
-	}
-	return nil
-}
-
-// Progress implements pgwire.Output.
-func (a *arrivals) Progress(tick ids.Tick) error {
-	a.tick = max(a.tick, tick)
-	return errProgress
-}
-
-// Notice implements pgwire.Output.
-func (a *arrivals) Notice(string, string) error { return nil }
-
-// newest sets the page's rows to those that were added most recently. Until a row has been added, it uses arbitrary rows of the view.
-func (h *viewHandler) newest(ctx context.Context, v *watchedView, p *viewPage) error {
-	if v.after+lookedBack < p.Tick || v.after > p.Tick { // the changes since the last request may have been discarded
-		v.after, v.newest = p.Tick, nil
-	} else if p.Tick > v.after {
-		got, err := h.arrived(ctx, p.Name, v.after)
-		if err != nil {
-			v.after = 0 // the next request restarts at the view's tick
-			return err
-		}
-		if got.looked >= newestLooked {
-			got.tick = p.Tick // the rest would only be older
-		}
-		v.after = max(v.after, got.tick)
-		if !reflect.DeepEqual(v.heads, got.heads) {
-			v.heads, v.newest = got.heads, nil
-		}
-		slices.Reverse(got.rows)
-		v.newest = append(got.rows, v.newest...)
-		v.newest = v.newest[:min(len(v.newest), newestRows)]
-	}
-	if p.Heads, p.Rows = v.heads, v.newest; len(p.Rows) > 0 {
-		return nil
-	}
-	p.Some = true
-	within, cancel := context.WithTimeout(ctx, newestWithin) // the page of a lagging view must not wait for its rows
-	defer cancel()
-	some, err := h.sql.query(within, fmt.Sprintf("SELECT * FROM %s LIMIT %d", quoteName(p.Name), newestRows), newestRows)
-	if within.Err() != nil && ctx.Err() == nil {
-		return errNoRowsYet
-	}
-	if err != nil {
-		return err
-	}
-	p.Heads = some.Columns
-	for i, cells := range some.Rows {
-		p.Rows = append(p.Rows, Row{Cells: cells, Trace: some.TraceAt(i)})
-	}
-	return nil
-}
-
-// arrived reads the changes of a view after a tick, for at most newestWithin.
-func (h *viewHandler) arrived(ctx context.Context, view string, after ids.Tick) (*arrivals, error) {
-	all, err := parser.Parse(fmt.Sprintf("SUBSCRIBE TO %s AFTER TICK %d", quoteName(view), after))
-	if err != nil {
-		return nil, err
-	}
-	session, err := h.sql.Begin(ctx)
-	if err != nil {
-		return nil, err
-	}
-	defer session.Close()
-	within, cancel := context.WithTimeout(ctx, newestWithin)
-	defer cancel()
-	out := &arrivals{changes: h.sql.changeSelector(ctx, session, all[0].(*syntax.Subscribe))}
-	if _, err := session.Execute(within, all[0], out); err != nil && !errors.Is(err, errProgress) && within.Err() == nil {
-		return nil, err
-	}
-	return out, ctx.Err()
 }
 
 // viewCharts returns the charts of one view.

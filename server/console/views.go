@@ -20,11 +20,18 @@ import (
 type Viewer interface {
 	// View is all that nodes know of a view or alert; of a plain one that is Statement and Columns. NotFound when there is none of the name.
 	View(ctx context.Context, name string) (*ViewDetail, error)
-	// Reads tells which views and tables a query reads, and whether it reads streams. Errors are those of the query.
-	Reads(st *syntax.Select) (views []string, streams bool, err error)
+	// Reads describes a query as the client's role would run it. Errors are those of the query.
+	Reads(ctx context.Context, st *syntax.Select) (QueryReads, error)
 	// ViewByID and RelationByName return a definition, or nil. They check no privilege, and are for objects that a statement has just read.
 	ViewByID(id uint64) *sql.Object
 	RelationByName(name string) *sql.Object
+}
+
+// QueryReads is what a query depends on, and whether reading is all that it does.
+type QueryReads struct {
+	Views []string // and tables
+	Moves bool     // its result can change without a change of Views
+	Acts  bool     // it calls a function with an effect, such as nextval or pg_terminate_backend
 }
 
 // viewHandler serves the list of views and the page of one view. It owns the samples and newest rows of recently opened views; see watched

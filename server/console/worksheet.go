@@ -2,16 +2,19 @@ package console
 
 import (
 	"context"
+	"errors"
 	"net/http"
 	"net/url"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
 	"unicode/utf8"
 
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -24,6 +27,10 @@ const (
 	againAfter = time.Second
 	// restAfter is how many times as long as a query took it rests before it runs again.
 	restAfter = 4
+	// delayedAfter is how long a query may take to run again before the page stops calling its result live.
+	delayedAfter = 5 * time.Second
+	// maxFollowed is how soon a followed query runs again without a change, because planning evaluates constants such as 'today'::date.
+	maxFollowed = time.Minute
 )
 
 // worksheetHandler runs the statements of the SQL page, keeps their results up to date, and serves them as CSV. Its only state is in
@@ -34,7 +41,8 @@ type worksheetHandler struct {
 	render  *renderer
 	backend interface {
 		identifier
-		Reads(st *syntax.Select) (views []string, streams bool, err error)
+		CatalogIndex() uint64
+		Reads(ctx context.Context, st *syntax.Select) (QueryReads, error)
 	}
 	loads loadReporter
 }
@@ -55,10 +63,13 @@ type worksheet struct {
 	Running bool     // the event stream will bring the results
 	Lost    bool     // it ran, and what came of it isn't kept any more
 	Live    live
+	Delayed bool        // the results are being computed again, which takes long
 	Loaded  *loadReport // the file that has just been loaded
 
 	reading bool // nothing that it does changes anything
 	views   []string
+	catalog uint64          // Backend.CatalogIndex before Live and views were determined
+	pending <-chan struct{} // see keptSheet.running
 }
 
 // live is how results stay up to date.
@@ -170,7 +181,8 @@ func (h *worksheetHandler) sheetOf(r *http.Request) (*worksheet, []syntax.Statem
 			w.ID, w.Lost = "", true
 			return w, nil
 		}
-		if w.Text, w.Results = k.text, k.results; w.Results != nil {
+		if w.Text, w.Results, w.pending = k.text, k.results, k.running; w.Results != nil || w.pending != nil {
+			w.Running = w.pending != nil
 			return w, nil
 		}
 	}
@@ -179,15 +191,29 @@ func (h *worksheetHandler) sheetOf(r *http.Request) (*worksheet, []syntax.Statem
 		w.Error = mistakeIn(w.Text, err)
 		return w, nil
 	}
-	w.reading = !slices.ContainsFunc(all, func(st syntax.Statement) bool { return !reads(st) })
+	w.reading = h.onlyReads(r.Context(), all)
 	w.Asks = !w.reading
 	if w.reading {
-		w.Live, w.views = h.liveness(all)
+		h.findLiveness(r.Context(), w, all)
 	}
 	return w, all
 }
 
-// reads tells whether a statement changes nothing: only those run when a page is opened.
+// onlyReads reports whether statements change nothing. Only those run when a page is opened, and may run repeatedly.
+func (h *worksheetHandler) onlyReads(ctx context.Context, all []syntax.Statement) bool {
+	return !slices.ContainsFunc(all, func(st syntax.Statement) bool {
+		if e, ok := st.(*syntax.ExplainStatement); ok && e.Analyze && e.Statement != nil {
+			st = e.Statement
+		}
+		if query, ok := st.(*syntax.Select); ok {
+			found, _ := h.backend.Reads(ctx, query) // the query reports the error when it runs
+			return found.Acts
+		}
+		return !reads(st)
+	})
+}
+
+// reads reports whether a statement is of a kind that changes nothing by itself.
 func reads(st syntax.Statement) bool {
 	switch st.(type) {
 	case *syntax.Select, *syntax.Show, *syntax.Describe, *syntax.ExplainStatement, *syntax.Subscribe, *syntax.Trace, *syntax.VerifyView:
@@ -196,37 +222,46 @@ func reads(st syntax.Statement) bool {
 	return false
 }
 
-// moving are functions whose value changes by itself.
-var moving = regexp.MustCompile(`(?i)\b(now\s*\(|current_(timestamp|time|date|tick)|localtime|clock_timestamp|statement_timestamp|transaction_timestamp|random|gen_random_uuid)`)
+// moving matches the functions and literals whose values change by themselves. A plan does not show those that planning evaluates.
+var moving = regexp.MustCompile(`(?i)\b(now\s*\(|current_(timestamp|time|date|tick)|localtime|clock_timestamp|statement_timestamp|transaction_timestamp)|'now'`)
 
-// liveness returns how the results of statements are kept up to date, and the views whose changes affect them.
-func (h *worksheetHandler) liveness(all []syntax.Statement) (live, []string) {
+// findLiveness sets how the results of statements are kept up to date, and the views whose changes affect them.
+func (h *worksheetHandler) findLiveness(ctx context.Context, w *worksheet, all []syntax.Statement) {
 	var views []string
 	how := ranOnce
+	w.catalog = h.backend.CatalogIndex()
 	for _, st := range all {
 		switch st := st.(type) {
 		case *syntax.Subscribe:
-			return isTail, nil
+			w.Live = isTail
+			return
 		case *syntax.Select:
-			v, streams, err := h.backend.Reads(st)
+			found, err := h.backend.Reads(ctx, st)
 			switch {
 			case err != nil: // the query reports the error when it runs
-			case streams || moving.MatchString(st.Text()):
+			case found.Moves || moving.MatchString(st.Text()):
 				how = runsAgain
-			case len(v) > 0 && how == ranOnce:
+			case len(found.Views) > 0 && how == ranOnce:
 				how = isFollowed
 			}
-			views = append(views, v...)
+			views = append(views, found.Views...)
 		case *syntax.Show:
 			how = runsAgain
 		}
 	}
 	slices.Sort(views)
-	return how, slices.Compact(views)
+	w.Live, w.views = how, slices.Compact(views)
 }
 
 func (h *worksheetHandler) loadSheet(r *http.Request) (any, error) {
 	w, all := h.sheetOf(r)
+	if w.pending != nil { // a canceled run ends in a moment
+		select {
+		case <-w.pending:
+			w, all = h.sheetOf(r)
+		case <-time.After(sheetPatience):
+		}
+	}
 	if id := r.URL.Query().Get("loaded"); id != "" {
 		w.Loaded = h.loads.reportOf(r.Context(), id)
 	}
@@ -244,7 +279,7 @@ func (h *worksheetHandler) loadSheet(r *http.Request) (any, error) {
 		w.Results, w.Running = nil, true
 	} else {
 		who, _ := roleKey(r.Context(), h.backend)
-		h.sheets.keep(who, "live\x00"+w.Text, w.Results) // for the event stream, which begins in a moment
+		h.sheets.keep(who, w.liveKey(), w.Results) // for the event stream, which begins in a moment
 	}
 	return w, nil
 }
@@ -252,27 +287,42 @@ func (h *worksheetHandler) loadSheet(r *http.Request) (any, error) {
 // runSheet runs a posted text that changes something. A text that only reads runs after the redirect, when its page is opened.
 func (h *worksheetHandler) runSheet(r *http.Request) (string, error) {
 	w := &worksheet{Text: strings.ReplaceAll(r.PostForm.Get("q"), "\r\n", "\n"), As: r.PostForm.Get("as")}
-	if r.PostForm.Get("do") == "explain" {
-		w.Text = "EXPLAIN " + strings.TrimSpace(w.Text)
-	}
 	who, err := roleKey(r.Context(), h.backend)
 	if err != nil {
 		return "", err
 	}
-	if r.PostForm.Get("do") == "rehearse" {
-		w.Text = withRehearsals(w.Text)
+	do := r.PostForm.Get("do")
+	if do == "explain" || do == "rehearse" {
+		w.Text = withKeyword(strings.ToUpper(do), strings.TrimSpace(w.Text))
 	}
 	all, err := h.sql.parse(w.Text)
 	if err != nil {
 		h.noteUnparsed(r.Context(), err)
 	}
-	if err == nil && slices.ContainsFunc(all, func(st syntax.Statement) bool { return !reads(st) }) {
-		w.ID = h.sheets.keep(who, w.Text, h.runAll(r.Context(), w.Text, all, false))
+	if err == nil && do != "explain" && !h.onlyReads(r.Context(), all) {
+		var finish func([]*result)
+		var results []*result
+		w.ID, finish = h.sheets.begin(who, r.PostForm.Get("run"), w.Text)
+		defer func() { finish(results) }()
+		results = h.runAll(r.Context(), w.Text, all, false)
 	} else if len(w.Text) > urlMost {
 		w.ID = h.sheets.keep(who, w.Text, nil)
 	}
 	return w.Link(w.As), nil
 }
+
+// withKeyword puts EXPLAIN or REHEARSE before every statement of a text that lacks it, so that none of them can change anything.
+func withKeyword(word, text string) string {
+	statements, _ := parser.Split(text) // parsing reports the error
+	for _, s := range slices.Backward(statements) {
+		if !strings.EqualFold(firstWord.FindString(text[s.From:s.To]), word) {
+			text = text[:s.From] + word + " " + text[s.From:]
+		}
+	}
+	return text
+}
+
+var firstWord = regexp.MustCompile(`^[\pL\pN_$]*`)
 
 // noteUnparsed counts a text with a syntax error as a failed statement.
 func (h *worksheetHandler) noteUnparsed(ctx context.Context, err error) {
@@ -286,23 +336,28 @@ func (h *worksheetHandler) noteUnparsed(ctx context.Context, err error) {
 func (h *worksheetHandler) followSheet(r *http.Request, shown *shown) error {
 	ctx, e := r.Context(), shown.e
 	w, all := h.sheetOf(r)
+	if w.pending != nil {
+		if _, err := e.wait(ctx, forever, w.pending); err != nil {
+			return err
+		}
+		w, all = h.sheetOf(r)
+	}
 	switch {
+	case w.Results != nil: // of a posted text, which may have ended after its page was loaded
+		return e.whenever(ctx, nil, func() error { return shown.parts(w, "results") })
 	// Opening a page must not run a write, or repeat a statement that runs once. The stream then sends only heartbeats.
-	case !w.reading || len(all) == 0 || w.Live == ranOnce && h.ranBefore(ctx, w.Text) != nil:
+	case !w.reading || len(all) == 0 || w.Live == ranOnce && h.ranBefore(ctx, w) != nil:
 		return e.whenever(ctx, nil, func() error { return nil })
 	case w.Live == isTail:
 		return h.tailSheet(ctx, w, all, shown)
 	}
-	if k := h.ranBefore(ctx, w.Text); k != nil {
-		w.Results = k.results
-	}
-	for {
+	w.Results = h.ranBefore(ctx, w)
+	for first := true; ; first = false {
 		began := time.Now()
-		if w.Results == nil {
-			w.Results = h.runAll(ctx, w.Text, all, true)
-		}
-		if ctx.Err() != nil {
-			return ctx.Err()
+		if !first || w.Results == nil {
+			if err := h.rerun(ctx, w, all, shown); err != nil {
+				return err
+			}
 		}
 		if err := shown.parts(w, "results"); err != nil {
 			return err
@@ -319,22 +374,52 @@ func (h *worksheetHandler) followSheet(r *http.Request, shown *shown) error {
 				return err
 			}
 		}
-		w.Results = nil
+		if w.catalog != h.backend.CatalogIndex() { // the names may now mean other relations
+			h.findLiveness(ctx, w, all)
+		}
 	}
 }
 
-// ranBefore returns the results that loadSheet has just stored for a text, or nil.
-func (h *worksheetHandler) ranBefore(ctx context.Context, text string) *keptSheet {
-	who, err := roleKey(ctx, h.backend)
-	return h.sheets.find(func(k *keptSheet) bool {
-		return err == nil && k.who == who && k.text == "live\x00"+text && time.Since(k.at) < 5*time.Second
-	})
+// rerun replaces the results. If that takes long, the page says meanwhile that they are not live.
+func (h *worksheetHandler) rerun(ctx context.Context, w *worksheet, all []syntax.Statement, shown *shown) error {
+	delayed, sent := *w, make(chan error, 1)
+	delayed.Delayed, delayed.Running = true, w.Results == nil
+	timer := time.AfterFunc(delayedAfter, func() { sent <- shown.parts(&delayed, "results") })
+	w.Results = h.runAll(ctx, w.Text, all, true)
+	if !timer.Stop() {
+		return errors.Join(<-sent, ctx.Err())
+	}
+	return ctx.Err()
 }
 
-// changed waits for a change of one of the views that the results depend on.
+// liveKey is the text under which loadSheet stores results for the event stream.
+func (w *worksheet) liveKey() string {
+	if w.Live == ranOnce {
+		return "once\x00" + w.Text
+	}
+	return strconv.FormatUint(w.catalog, 10) + "\x00" + w.Text
+}
+
+// ranBefore returns the results that loadSheet has just stored for a text, or nil.
+func (h *worksheetHandler) ranBefore(ctx context.Context, w *worksheet) []*result {
+	who, err := roleKey(ctx, h.backend)
+	key := w.liveKey()
+	k := h.sheets.find(func(k *keptSheet) bool {
+		return err == nil && k.who == who && k.text == key && time.Since(k.at) < 5*time.Second
+	})
+	if k == nil {
+		return nil
+	}
+	return k.results
+}
+
+// changed waits for a change of the catalog, or of one of the views that the results depend on.
 func (h *worksheetHandler) changed(ctx context.Context, w *worksheet, e *events) error {
+	if len(w.views) == 0 { // for example, EXPLAIN; the results are not live
+		_, err := e.wait(ctx, forever, nil)
+		return err
+	}
 	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
 	var after ids.Tick
 	for _, r := range w.Results {
 		after = max(after, r.Tick)
@@ -352,16 +437,10 @@ func (h *worksheetHandler) changed(ctx context.Context, w *worksheet, e *events)
 			}
 		})
 	}
-	if len(w.views) == 0 { // for example, EXPLAIN; the results never change
-		bell = nil
-	}
-	for {
-		rung, err := e.wait(ctx, beat, bell)
-		if err != nil || rung {
-			return err
-		}
-		if err := e.write(comment); err != nil {
+	for began := time.Now(); w.catalog == h.backend.CatalogIndex() && time.Since(began) < maxFollowed; {
+		if rung, err := e.wait(ctx, againAfter, bell); err != nil || rung {
 			return err
 		}
 	}
+	return nil
 }

@@ -44,8 +44,8 @@ func (f *fakeNode) Known(string) bool                                    { retur
 func (f *fakeNode) ViewByID(uint64) *sql.Object                          { return nil }
 func (f *fakeNode) CatalogIndex() uint64                                 { return f.catalog }
 func (f *fakeNode) History(context.Context, time.Time) ([]Series, error) { return nil, nil }
-func (f *fakeNode) Reads(st *syntax.Select) ([]string, bool, error) {
-	return []string{"traffic"}, strings.Contains(st.Text(), "pg_catalog"), nil
+func (f *fakeNode) Reads(_ context.Context, st *syntax.Select) (QueryReads, error) {
+	return QueryReads{Views: []string{"traffic"}, Moves: strings.Contains(st.Text(), "pg_catalog")}, nil
 }
 
 func (f *fakeNode) Figures(context.Context) (*Figures, error) {
@@ -85,6 +85,10 @@ type fakeSession struct {
 	node *fakeNode
 }
 
+func (s *fakeSession) Status() byte                       { return 'I' }
+func (s *fakeSession) TransactionProgress() (int, int)    { return 0, 0 }
+func (s *fakeSession) Meaning() syntax.Names              { return nil }
+func (s *fakeSession) HasTemporaries() bool               { return false }
 func (s *fakeSession) Close()                             {}
 func (s *fakeSession) Seen() ids.Tick                     { return 1_000_000 }
 func (s *fakeSession) Began(syntax.Statement) func(error) { return func(error) {} }
@@ -238,7 +242,7 @@ func TestDownload(t *testing.T) {
 	get, _ := console(t, &fakeNode{})
 	code, text := get("/sql/csv?q=SELECT+600")
 	lines := strings.Split(strings.TrimSuffix(text, "\r\n"), "\r\n")
-	if code != http.StatusOK || len(lines) != 601 || lines[0] != "big,none,empty,text" || lines[600] != `9223372036854775807,,"","'=1+<b>""x""</b>"` {
+	if code != http.StatusOK || len(lines) != 601 || lines[0] != "\ufeffbig,none,empty,text" || lines[600] != `9223372036854775807,,"","'=1+<b>""x""</b>"` {
 		t.Errorf("%d, %d lines: %q, %q", code, len(lines), lines[0], lines[len(lines)-1])
 	}
 	for _, path := range []string{"/sql/csv?q=SELECT+wrong", "/sql/csv?q=SELEC", "/sql/csv"} {

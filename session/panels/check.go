@@ -25,20 +25,23 @@ func planQuery(query *syntax.Select, w Window, c sql.Catalog) (*plan.Plan, error
 		return nil, fault.SQL(fault.Unsupported, "0A000", "a panel cannot use AS OF, because all panels read the same tick; remove the clause")
 	}
 	// A panel runs as whoever opens the dashboard, so its author must not be able to act on that role's behalf.
-	var call string
-	hasEffect := func(e plan.Expr) bool {
-		if e.Kind != plan.ExprSystem {
-			return false
-		}
-		call = e.Func
-		_, harmless := plan.Volatile(call)
-		f := c.(sql.SystemCatalog).SystemFunction(call)
-		return !harmless && call != syntax.PromQLFunction && f != nil && f.Volatile
-	}
-	if p.HasExpr(hasEffect) {
-		return nil, fault.SQL(fault.Invalid, "25006", "a panel cannot call %s(), because the query of a panel must be read-only", call)
+	if calls := Effects(p, c); len(calls) > 0 {
+		return nil, fault.SQL(fault.Invalid, "25006", "a panel cannot call %s(), because the query of a panel must be read-only", calls[0])
 	}
 	return p, nil
+}
+
+// Effects returns the functions in a plan that do more than compute a value, such as nextval and pg_terminate_backend.
+func Effects(p *plan.Plan, c sql.Catalog) (calls []string) {
+	p.HasExpr(func(e plan.Expr) bool {
+		if _, harmless := plan.Volatile(e.Func); e.Kind == plan.ExprSystem && !harmless && e.Func != syntax.PromQLFunction {
+			if f := c.(sql.SystemCatalog).SystemFunction(e.Func); f != nil && f.Volatile {
+				calls = append(calls, e.Func)
+			}
+		}
+		return false
+	})
+	return calls
 }
 
 // Check plans a new panel with the privileges of its author, and returns the relations that it reads.

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/millrace/millrace/cluster/reading"
+	"github.com/millrace/millrace/dataflow/expr/timefn"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/plan"
@@ -52,7 +53,7 @@ func (v *Viewer) moveWindow(ctx context.Context, old *planned, w Window) *planne
 		return old
 	}
 	p := *old
-	if p.plan, p.err = v.planSelect(ctx, p.query, w); p.err == nil {
+	if p.plan, p.err = v.planInZone(ctx, p.query, w); p.err == nil {
 		p.inputs = reading.InputsOf(p.plan)
 	}
 	return v.withDigest(&p)
@@ -103,16 +104,34 @@ func (v *Viewer) planInto(ctx context.Context, p *planned, w Window) error {
 		if query, err = v.parse(restrict(p.Query, len(p.columns), filtered, axis, limit)); err != nil {
 			return err
 		}
-		if p.plan, err = v.planSelect(ctx, query, w); err != nil {
+	}
+	if filtered >= 0 || axis >= 0 || p.ranged && v.Range.Zone != "" {
+		if p.plan, err = v.planInZone(ctx, query, w); err != nil {
 			return err
 		}
 	}
-	p.query, p.inputs, p.pure = query, reading.InputsOf(p.plan), isPure(p.plan)
+	p.query, p.inputs, p.pure = query, reading.InputsOf(p.plan), IsPure(p.plan)
 	return nil
 }
 
 func (v *Viewer) planSelect(ctx context.Context, query *syntax.Select, w Window) (*plan.Plan, error) {
 	return resolve.Plan(ctx, v.Names, func(c sql.Catalog) (*plan.Plan, error) { return planQuery(query, w, c) })
+}
+
+// planInZone is planSelect for a panel to which the time range applies.
+func (v *Viewer) planInZone(ctx context.Context, query *syntax.Select, w Window) (_ *plan.Plan, err error) {
+	if v.Range.Zone != "" {
+		own, zoned := v.Names.Locale, record.Locale{}
+		if own != nil {
+			zoned = *own
+		}
+		if zoned.Zone, zoned.Clocks, err = timefn.SessionZone(v.Range.Zone); err != nil {
+			return nil, err
+		}
+		v.Names.Locale = &zoned
+		defer func() { v.Names.Locale = own }()
+	}
+	return v.planSelect(ctx, query, w)
 }
 
 func (v *Viewer) parse(text string) (*syntax.Select, error) {
@@ -145,8 +164,8 @@ func restrict(query string, columns, filtered, axis, limit int) string {
 	return text
 }
 
-// isPure reports whether a plan's result can change only if the rows of its inputs do.
-func isPure(p *plan.Plan) bool {
+// IsPure reports whether a plan's result can change only if the rows of its inputs do.
+func IsPure(p *plan.Plan) bool {
 	moves := func(e plan.Expr) bool {
 		_, volatile := plan.Volatile(e.Func)
 		return volatile || e.Kind == plan.ExprNow || e.Kind == plan.ExprTick

@@ -16,6 +16,9 @@ var AllTime = Window{record.MinusInfinity, record.Infinity}
 type Range struct {
 	Last  time.Duration // a period before now, without an end
 	Fixed Window
+	// Zone is the time zone in which the viewer has chosen Fixed, as for SET TIME ZONE. The panels to which the range applies are evaluated in it, so
+	// that a TIMESTAMP or DATE is compared with the bounds as they were typed. Empty selects the role's time zone.
+	Zone string
 }
 
 // A moving window advances in steps, because each new start needs new plans and cannot reuse any result.

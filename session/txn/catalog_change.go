@@ -105,8 +105,15 @@ func (tc *Controller) commitEarlier(ctx context.Context, holdGrants bool) error 
 		tc.holdGrants(&tx)
 	}
 	tc.noteGranted(accessChanges(tx.pending))
+	tc.earlyCommits++
 	tc.tx.flushed = tc.tx.flushed || len(tx.pending) > 0 || !tx.changes.Empty()
 	return tc.Outside(func() error { return tc.commitAll(ctx, &tx) })
+}
+
+// Progress returns how often DDL has committed the earlier changes of a transaction in this session, and the number of catalog changes that wait for
+// COMMIT. From these, a client can tell which statements a rollback undoes.
+func (tc *Controller) Progress() (earlyCommits, deferred int) {
+	return tc.earlyCommits, len(tc.tx.pending)
 }
 
 // CommitBeforeCreate is CommitBeforeDDL for CREATE. It commits nothing if the object exists and will not be dropped, because nothing will be

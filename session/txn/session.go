@@ -66,6 +66,7 @@ type Controller struct {
 	block    uint64           // identifies the transaction block in the catalog; 0 outside one
 	held     *rowlocks.Holder // nil until the transaction locks or changes a row
 
+	earlyCommits   int      // see Progress
 	warnings       []string // of the running statement
 	committedEarly bool     // a statement has committed the implicit transaction before the end of its query string or pipeline
 }

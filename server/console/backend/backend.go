@@ -3,12 +3,14 @@ package backend
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"time"
 
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/cluster/logreader"
 	"github.com/millrace/millrace/cluster/peers"
+	"github.com/millrace/millrace/cluster/queues"
 	"github.com/millrace/millrace/cluster/reading"
 	"github.com/millrace/millrace/cluster/stats"
 	"github.com/millrace/millrace/internal/access"
@@ -44,6 +46,7 @@ type Backend struct {
 	Readers *reading.Readers
 	Memory  *reading.Memory
 	Avro    logreader.AvroSchemas
+	Queues  *queues.Service
 
 	inputs directInputs
 }
@@ -103,14 +106,38 @@ func (b *Backend) Remove(ctx context.Context, req *millracev1.RemoveRequest) (*m
 
 // Problems implements console.Watcher.
 func (b *Backend) Problems(ctx context.Context) ([]health.Problem, error) {
-	if err := b.Auth.RequireMonitor(ctx, "the cluster's problems"); err != nil {
+	if _, err := b.Who(ctx); err != nil {
 		return nil, err
 	}
 	problems, err := b.Monitor.Problems(ctx)
+	if !b.Sees(ctx, "") {
+		return b.withoutDetails(ctx, problems), err
+	}
 	for i, p := range problems {
 		problems[i] = p.Reveal(func(name string) bool { return b.Auth.Check(ctx, access.Select, b.Auth.Relation(name)) == nil })
 	}
 	return problems, err
+}
+
+// withoutDetails returns what a role without pg_monitor may know of problems: that the cluster is impaired, and which of the relations that it
+// sees are affected. The texts of problems name nodes, and may quote values.
+func (b *Backend) withoutDetails(ctx context.Context, problems []health.Problem) (out []health.Problem) {
+	const advice = "a member of pg_monitor can see the details on this page"
+	impaired := false
+	for _, p := range problems {
+		switch p.Name {
+		case health.NoLeader, health.AppendsRefused, health.NodeSilent, health.ReplicasMissing:
+			if !impaired {
+				out = append(out, health.Problem{Severity: p.Severity, Text: "the cluster is impaired, so statements may fail and results may be out of date", Advice: advice})
+			}
+			impaired = true
+		case health.ViewFailed, health.ViewBehind, health.ConnectorFailed, health.ConnectorAway:
+			if p.Object != "" && b.Sees(ctx, p.Object) {
+				out = append(out, health.Problem{Severity: p.Severity, Text: fmt.Sprintf("%q is not up to date", p.Object), Advice: advice})
+			}
+		}
+	}
+	return out
 }
 
 // Figures implements console.Watcher.

@@ -51,12 +51,8 @@ func (b *Backend) Destination(ctx context.Context, name string) (upload.Destinat
 	if c == nil {
 		return upload.Destination{}, catalogcache.NotReady()
 	}
-	schema, bare := c.Split(name)
-	to := upload.Destination{SQL: syntax.NameText(bare)}
-	if schema != syntax.PublicSchema {
-		to.SQL = syntax.NameText(schema) + "." + to.SQL
-	}
-	name = syntax.StoredName(schema, bare)
+	to := upload.Destination{SQL: qualified(c, name)}
+	name = syntax.StoredName(c.Split(name))
 	switch o := c.ByName[name]; {
 	case !c.Taken(name):
 		return to, c.Policy.MayCreate(who, name)

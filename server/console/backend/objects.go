@@ -4,9 +4,11 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"strings"
 
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/access"
+	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/server/console"
 	"github.com/millrace/millrace/sql/syntax"
 )
@@ -44,4 +46,32 @@ func (b *Backend) Objects(ctx context.Context) (*console.Objects, error) {
 		out.Functions = append(out.Functions, f.Name)
 	}
 	return out, nil
+}
+
+// FunctionSQL implements console.FunctionNamer.
+func (b *Backend) FunctionSQL(signature string) (string, error) {
+	c := b.Applied.Snapshot()
+	_, f := c.Function(signature)
+	if f == nil {
+		return "", fault.New(fault.NotFound, "function %s does not exist", signature)
+	}
+	types := make([]string, len(f.Args))
+	for i, a := range f.Args {
+		if types[i] = a.TypeText(); a.Of != nil { // a name that a user has chosen
+			name, isArray := strings.CutSuffix(types[i], "[]")
+			if types[i] = qualified(c, name); isArray {
+				types[i] += "[]"
+			}
+		}
+	}
+	return qualified(c, f.Name) + "(" + strings.Join(types, ", ") + ")", nil
+}
+
+// qualified writes a stored name for a statement.
+func qualified(c *catalogcache.Snapshot, name string) string {
+	schema, bare := c.Split(name)
+	if schema == syntax.PublicSchema {
+		return syntax.NameText(bare)
+	}
+	return syntax.NameText(schema) + "." + syntax.NameText(bare)
 }

@@ -20,9 +20,11 @@ func (b *Backend) Can(ctx context.Context, a console.Ability, object string) boo
 	case console.Own:
 		return p.Owns(who, on) == nil
 	case console.Select:
-		return p.Check(who, access.Select, on) == nil
-	case console.ChangeJobs:
-		return p.Granted(who, access.Select|access.Update, on) == nil || p.Granted(who, access.Select|access.Delete, on) == nil
+		return p.Check(who, access.Select, on) == nil || b.Applied.Snapshot().ForMonitors(object) && p.Monitor(who, "") == nil
+	case console.RescheduleJobs:
+		return p.Granted(who, access.Select|access.Update, on) == nil
+	case console.CancelJobs:
+		return p.Granted(who, access.Select|access.Delete, on) == nil
 	case console.Insert:
 		_, err := b.Auth.CheckAppend(ctx, b.Auth.Relation(object))
 		return err == nil

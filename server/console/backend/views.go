@@ -3,6 +3,7 @@ package backend
 import (
 	"context"
 	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -14,8 +15,10 @@ import (
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/server/console"
+	"github.com/millrace/millrace/session"
+	"github.com/millrace/millrace/session/panels"
 	"github.com/millrace/millrace/sql"
-	"github.com/millrace/millrace/sql/compile"
+	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -57,8 +60,10 @@ func (b *Backend) View(ctx context.Context, name string) (*console.ViewDetail, e
 	if c == nil {
 		return nil, catalogcache.NotReady()
 	}
-	if err := b.Auth.Allow(ctx, access.Select, b.Auth.Relation(name)); err != nil {
-		return nil, err
+	if !c.ForMonitors(name) || !b.Sees(ctx, "") {
+		if err := b.Auth.Allow(ctx, access.Select, b.Auth.Relation(name)); err != nil {
+			return nil, err
+		}
 	}
 	o, ok := c.Lookup(name)
 	if ok && o.Kind == syntax.ObjectPlainView {
@@ -98,25 +103,38 @@ func scans(p *plan.Plan, id uint64) bool {
 }
 
 // Reads implements console.Viewer.
-func (b *Backend) Reads(st *syntax.Select) (views []string, streams bool, err error) {
-	c := b.Applied.Snapshot()
-	if c == nil {
-		return nil, false, catalogcache.NotReady()
-	}
-	p, err := compile.PlanSelect(st, b.SQL.Names(c))
+func (b *Backend) Reads(ctx context.Context, st *syntax.Select) (out console.QueryReads, err error) {
+	who, err := b.Who(ctx)
 	if err != nil {
-		return nil, false, err
+		return out, err
 	}
+	s, err := session.Console(b.SQL, who)
+	if err != nil {
+		return out, err
+	}
+	defer s.Close()
+	typed, err := parser.Copy(st, s.Meaning())
+	if err != nil {
+		return out, err
+	}
+	p, effects, err := s.Plan(ctx, typed.(*syntax.Select))
+	if err != nil {
+		return out, err
+	}
+	out.Moves = !panels.IsPure(p)
+	out.Acts = slices.ContainsFunc(effects, func(name string) bool { return !strings.HasPrefix(name, "pg_sleep") })
 	for _, s := range p.Stages {
 		for _, op := range s.Ops {
 			switch {
 			case op.Scan == nil:
 			case op.Scan.Kind != plan.ScanView:
-				streams = true
-			case !slices.Contains(views, op.Scan.Name):
-				views = append(views, op.Scan.Name)
+				out.Moves = true
+			case !slices.Contains(out.Views, op.Scan.Name):
+				out.Views = append(out.Views, op.Scan.Name)
+				o := b.ViewByID(op.Scan.Object)
+				out.Moves = out.Moves || o != nil && o.Plan != nil && o.Plan.Retention > 0 // rows expire without a change
 			}
 		}
 	}
-	return views, streams, nil
+	return out, nil
 }

@@ -34,10 +34,11 @@ function renew(at, next) {
 }
 
 function showPart({ part, html }) {
-  const at = document.querySelector(`[data-part="${CSS.escape(part)}"]`);
-  if (!at) return;
   // A parsed document runs no scripts; and what users wrote in it was escaped by the node.
   const next = new DOMParser().parseFromString(html, "text/html").body;
+  if (part === "title") title = `${next.textContent} · Millrace`;
+  const at = document.querySelector(`[data-part="${CSS.escape(part)}"]`);
+  if (!at) return;
   console_.time.localize(next); // first, so that an unchanged time keeps its text node, and a selection in it
   renew(at, next);
   console_.charts.drawFigures();
@@ -46,47 +47,110 @@ function showPart({ part, html }) {
 // --- The stream of changes
 
 // A page's script handles further events with millrace.on.NAME = (data) => ..., and buttons with millrace.doing.NAME.
-const console_ = { on: { part: showPart }, paused: false, renew, tell };
+const console_ = { on: { part: showPart }, paused: false, renew, tell, zone: Intl.DateTimeFormat().resolvedOptions().timeZone ?? "" };
 window.millrace = console_;
 
-let stream, silence, since;
 const browser = remembered.get("browser") || Math.random().toString(36).slice(2);
 remembered.set("browser", browser);
 
+// In milliseconds. A stream that ends is opened again, so only a longer gap is reported. The node sends a heartbeat every 5 seconds.
+const retryPause = 3000, maxGap = 5000, maxSilence = 16000;
+
+let stream, reopening, watchdog, gap;
+let heard = new Date(); // when the node last sent something
+let silent = false; // the node does not respond
+let trouble; // { status, text }: why the node cannot update the page. It lasts until the node sends data again.
+let title = document.title;
+
 function listen() {
   stream?.close();
-  if (!("live" in document.body.dataset) || document.hidden || console_.paused) return;
+  [reopening, watchdog].forEach(clearTimeout);
+  showState();
+  if (!("live" in document.body.dataset) || document.hidden || console_.paused) return void (gap = clearTimeout(gap));
   const url = new URL(location);
   url.searchParams.set("live", browser);
   url.hash = "";
-  stream = new EventSource(url);
-  stream.onopen = () => lost(false);
-  stream.onerror = () => {
+  const own = (stream = new EventSource(url));
+  own.onerror = async () => {
     document.dispatchEvent(new Event("disconnected"));
-    if (stream.readyState === EventSource.CLOSED) setTimeout(listen, 3000); // refused: the browser doesn't try again
-    since ??= new Date();
-    // A stream that ends is opened again; only when that fails for a while is it worth a word.
-    silence ??= setTimeout(() => lost(true), 5000);
+    gap ??= setTimeout(reportSilence, maxGap);
+    if (own.readyState !== EventSource.CLOSED) return; // the browser tries again by itself
+    const refusal = await refusalOf(url);
+    if (stream !== own) return;
+    reopening = setTimeout(listen, retryPause);
+    if (refusal) reportTrouble(refusal);
   };
-  stream.addEventListener("hello", () => lost(false));
-  stream.addEventListener("trouble", (e) => tell(JSON.parse(e.data).text));
+  own.addEventListener("hello", noteHeard);
+  own.addEventListener("beat", noteHeard);
+  own.addEventListener("trouble", (e) => reportTrouble(JSON.parse(e.data)));
   for (const [name, show] of Object.entries(console_.on)) {
-    stream.addEventListener(name, (e) => console_.paused || show(JSON.parse(e.data)));
+    own.addEventListener(name, (e) => {
+      show(JSON.parse(e.data));
+      trouble = undefined;
+      noteHeard();
+    });
   }
+  watch();
+}
+
+// refusalOf asks why the node has refused a stream, which an EventSource does not reveal.
+async function refusalOf(url) {
+  try {
+    const response = await fetch(url, { signal: AbortSignal.timeout(maxGap) });
+    if (response.ok) return void response.body.cancel();
+    const text = new DOMParser().parseFromString(await response.text(), "text/html").querySelector("main .lead")?.textContent;
+    return text ? { status: response.status, text: text[0].toUpperCase() + text.slice(1) } : undefined; // otherwise a proxy has answered
+  } catch { return undefined; }
+}
+
+function watch() {
+  clearTimeout(watchdog);
+  watchdog = setTimeout(() => { reportSilence(); listen(); }, maxSilence);
+}
+
+function noteHeard() {
+  [heard, silent, gap] = [new Date(), false, clearTimeout(gap)];
+  watch();
+  showState();
+}
+
+function reportSilence() {
+  silent = true;
+  showState();
+}
+
+function reportTrouble(next) {
+  trouble = next;
+  noteHeard();
+  if (next.status !== 401 && next.status !== 403) return;
+  // Another attempt would fail too, and add a denial to the audit log.
+  stream.close();
+  [reopening, watchdog].forEach(clearTimeout);
+  document.dispatchEvent(new Event("disconnected"));
+}
+
+// showState says whether the page is up to date. A title that reports a state, such as "All is well", is replaced while it is not.
+let told = "";
+function showState() {
+  let text = "";
+  if (silent) text = `This node is not responding. The data shown is from ${console_.time.text(heard)}; the page resumes automatically when the node is back.`;
+  else if (trouble?.status === 401) text = "Your session has ended, so this page is no longer updated. ";
+  else if (trouble) text = `The data shown is not up to date. ${trouble.text}.${trouble.status === 403 ? " Reload the page to try again." : ""}`;
+  if (text !== told) {
+    tell((told = text));
+    const login = { href: "/login?" + new URLSearchParams({ to: location.pathname + location.search }), textContent: "Log in again" };
+    if (!silent && trouble?.status === 401) document.querySelector(".lost").append(Object.assign(document.createElement("a"), login));
+  }
+  const idle = document.hidden || console_.paused, neutral = document.querySelector("[data-neutral-title]")?.dataset.neutralTitle;
+  document.body.classList.toggle("not-live", Boolean(idle || text));
+  const shown = !neutral || !(idle || text) ? title : `${text ? "Not up to date" : neutral} · Millrace`;
+  if (document.title !== shown) document.title = shown;
 }
 
 function tell(text) {
   const at = document.querySelector(".lost");
   at.textContent = text;
   at.hidden = !text;
-}
-
-function lost(gone) {
-  clearTimeout(silence);
-  silence = undefined;
-  if (gone) return tell(`This node is not responding. The data shown is from ${console_.time.text(since)}; the page resumes automatically when the node is back.`);
-  since = undefined;
-  tell("");
 }
 
 function pause() {

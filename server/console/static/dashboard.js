@@ -148,7 +148,7 @@
   }
 
   function zoom(from, to) {
-    select({ from: new Date(Math.floor(from) * 1000).toISOString(), to: new Date(Math.ceil(to) * 1000).toISOString() });
+    select({ from: new Date(Math.floor(from) * 1000).toISOString(), to: new Date(Math.ceil(to) * 1000).toISOString(), zone: window.millrace.zone });
   }
 
   rangeMenu.addEventListener("change", () => rangeMenu.value && select({ range: rangeMenu.value }));
@@ -206,7 +206,9 @@
     const panel = panelOf(target), bound = (ms, none) => `'${ms === undefined ? none : new Date(ms).toISOString()}'::timestamptz`;
     if (!panel) return;
     const values = { $1: bound(frame.from, "-infinity"), $2: bound(frame.to, "infinity") };
-    const q = panel.query.replace(/'[^']*'|"[^"]*"|--.*|(?<![\w$])\$[12]\b/g, (token) => values[token] ?? token);
+    const zone = panel.result.ranged && new URLSearchParams(board.dataset.view).get("zone");
+    const setting = zone && zone !== "UTC" ? `SET TIME ZONE '${zone.replaceAll("'", "''")}';\n` : "";
+    const q = setting + panel.query.replace(/'[^']*'|"[^"]*"|--.*|(?<![\w$])\$[12]\b/g, (token) => values[token] ?? token);
     target.querySelector("[data-query]").href = "/sql?" + new URLSearchParams({ q });
   }, true);
 

@@ -16,6 +16,7 @@
     tell("");
     input.files = files;
     show(`Reading ${files[0].name} …`);
+    overlay.action = "/load?" + new URLSearchParams({ zone: window.millrace.zone });
     overlay.submit();
   }
 

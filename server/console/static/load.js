@@ -14,6 +14,7 @@
       const response = await fetch(form.action, { method: "POST", body, signal });
       const page = new DOMParser().parseFromString(await response.text(), "text/html");
       if (!page.querySelector(".review")) return location.reload(); // it shows what is wrong
+      window.millrace.time.localize(page);
       for (const part of form.querySelectorAll("[data-part]")) renew(part, page.querySelector(`[data-part="${part.dataset.part}"]`));
       // A field that the user has edited ignores its attributes, but new columns must replace the edits.
       if (inferAgain) fields().forEach(resetField);

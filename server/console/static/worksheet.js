@@ -62,12 +62,39 @@
 
   doing.mistake = (button) => editor.select(editor.rangeOf(+button.closest("[data-char]").dataset.char));
 
-  // Closing the request, or the event stream, cancels the statement.
-  doing.cancel = () => {
-    window.stop();
+  // --- Running and canceling
+
+  let slow; // the timer after which a run's page no longer shows the previous results
+
+  function showInstead(text, running) {
     if (!window.millrace.paused) doing.pause();
-    results.querySelector("[data-running]")?.replaceWith(element("p", { className: "lead" }, "Canceled."));
-    cancel.hidden = true;
+    const note = element("p", { className: "lead" }, text);
+    note.toggleAttribute("data-running", running);
+    results.replaceChildren(note);
+  }
+
+  // The ID of a run is chosen here, because a canceled request returns nothing, although some of its statements may have made changes.
+  form.addEventListener("submit", () => {
+    form.elements.run.value = crypto.getRandomValues(new Uint32Array(4)).reduce((id, n) => id + n.toString(16).padStart(8, "0"), "");
+    clearTimeout(slow);
+    slow = setTimeout(showInstead, 400, "Running …", true);
+  });
+  addEventListener("pageshow", (e) => e.persisted && location.reload()); // the Back button must not restore "Running …"
+
+  // Closing the request, or the event stream, cancels the statement.
+  doing.cancel = async () => {
+    window.stop();
+    clearTimeout(slow);
+    const run = form.elements.run.value, outcome = "/sql?ran=" + run;
+    showInstead(run ? "Canceling …" : "Canceled.", false);
+    if (!run) return;
+    try {
+      const page = new DOMParser().parseFromString(await (await fetch(outcome)).text(), "text/html");
+      if (page.querySelector(".result, [data-running]") || !page.querySelector(".sheet")) location.assign(outcome);
+      else showInstead("Canceled.", false); // the text only reads
+    } catch {
+      showInstead("The node is not responding, so it is not known which statements ran.", false);
+    }
   };
 
   // --- History, which is stored in this browser, separately for each user

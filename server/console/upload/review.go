@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/millrace/millrace/dataflow/expr/timefn"
 	"github.com/millrace/millrace/internal/fault"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
@@ -40,7 +41,7 @@ type Destination struct {
 
 // Settings say how to read a file. Empty ones are detected. They have the values of the flags of millrace send.
 type Settings struct {
-	Dates, Decimal, Delimiter, Encoding, Null, Sheet, Skip string
+	Dates, Decimal, Delimiter, Encoding, Null, Sheet, Skip, Totals string
 }
 
 // Column is a column of the file, as the user has corrected it.
@@ -83,6 +84,7 @@ func (c Column) IsTime() bool {
 type Draft struct {
 	Stream    string
 	Settings  Settings
+	Zone      string   // of the TIMESTAMPTZ values that name none, as for SET TIME ZONE; empty is UTC
 	Columns   []Column // in the order of the inference; nil accepts the inferred ones
 	EventTime int      // an index into Columns, or -1
 }
@@ -94,6 +96,8 @@ type Review struct {
 	Notes []string
 	// Hopeless is set if the columns could not be inferred, and no file option would help.
 	Hopeless bool
+	// OptionSuggested is set if a message names a file option.
+	OptionSuggested bool
 
 	Exists         bool // the rows are appended to an existing stream, whose columns apply instead of the draft's
 	Valid, Invalid int
@@ -104,22 +108,21 @@ type Review struct {
 	Query          string      // a query that charts the rows once they are loaded
 
 	inferred *fileload.Table
-	warnings []string // of the inference
+	previous *fileload.Table // the inference that the draft corrects, if that had other settings
+	warnings []string        // of the inference
 	source   *source
-
-	optionSuggested bool // a message names a file option
 }
 
 // Check reads the file as a draft describes, and stores the result in f.Review. It infers the columns again if the settings have changed.
 func (f *File) Check(ctx context.Context, node Node, d Draft) {
 	r := &Review{Draft: d}
-	if last := f.Review; last != nil && last.Settings == d.Settings && last.inferred != nil {
+	if last := f.Review; last != nil && last.Settings == d.Settings && last.Zone == d.Zone && last.inferred != nil {
 		r.inferred, r.warnings = last.inferred, last.warnings
-	} else {
-		r.Columns = nil
+	} else if last != nil {
+		r.previous = last.inferred
 	}
 	r.Err = r.check(ctx, node, f)
-	r.Hopeless = r.inferred == nil && !r.optionSuggested
+	r.Hopeless = r.inferred == nil && !r.OptionSuggested
 	if ctx.Err() == nil || f.Review == nil { // a request that was abandoned for a newer one must not replace the result
 		f.Review = r
 	}
@@ -137,10 +140,13 @@ func (r *Review) check(ctx context.Context, node Node, f *File) error {
 	}
 	files := []fileload.File{fileload.Section(f.Name, f.data, f.Size)}
 	if r.inferred == nil {
+		corrected := r.Columns
+		r.Columns = nil
 		o.Warn = func(text string) { r.warnings = append(r.warnings, text) }
 		if r.inferred, err = fileload.Infer(ctx, files, o); err != nil {
 			return fault.Wrap(fault.KindOf(err), err, "could not read the file")
 		}
+		r.keepCorrections(corrected)
 	}
 	r.adoptInferred()
 	if err := checkName("stream", r.Stream); err != nil {
@@ -161,7 +167,7 @@ func (r *Review) check(ctx context.Context, node Node, f *File) error {
 
 func (r *Review) options(memory int64) (fileload.Options, error) {
 	s := r.Settings
-	settings := fileload.Settings{Dates: s.Dates, Decimal: s.Decimal, Delimiter: s.Delimiter, Encoding: s.Encoding, Sheet: s.Sheet}
+	settings := fileload.Settings{Dates: s.Dates, Decimal: s.Decimal, Delimiter: s.Delimiter, Encoding: s.Encoding, Sheet: s.Sheet, Totals: s.Totals}
 	if skip, err := strconv.Atoi(s.Skip); err == nil {
 		settings.Skip = &skip
 	}
@@ -169,15 +175,39 @@ func (r *Review) options(memory int64) (fileload.Options, error) {
 		settings.Null = []string{s.Null}
 	}
 	o, err := settings.Options(func(name, value string) string {
-		if slices.Contains([]string{"dates", "decimal", "delimiter", "encoding", "null", "sheet", "skip"}, name) {
-			r.optionSuggested = true
+		if slices.Contains([]string{"dates", "decimal", "delimiter", "encoding", "null", "sheet", "skip", "totals"}, name) {
+			r.OptionSuggested = true
 			return fmt.Sprintf("the file option %s%s: %s", strings.ToUpper(name[:1]), name[1:], value)
 		}
 		return strings.TrimSpace("millrace send --" + name + " " + value)
 	})
 	// A record is copied several times on its way to the log.
 	o.MaxBytes, o.Memory, o.MaxRecord = MaxBytes, memory/2, int(memory/16)
+	if err == nil && r.Zone != "" {
+		_, o.Zone, err = timefn.SessionZone(r.Zone)
+	}
 	return o, err
+}
+
+// keepCorrections carries the user's corrections over to a new inference, if that has found the same columns in the file. A message may suggest an
+// option for a corrected column, which must not undo the correction.
+func (r *Review) keepCorrections(corrected []Column) {
+	previous, sameSource := r.previous, func(a, b fileload.Column) bool { return a.Source == b.Source }
+	if r.previous = nil; previous == nil || len(corrected) != len(previous.Columns) || !slices.EqualFunc(previous.Columns, r.inferred.Columns, sameSource) {
+		return
+	}
+	named := func(t *fileload.Table) int {
+		return slices.IndexFunc(t.Columns, func(c fileload.Column) bool { return c.Name == t.EventTime })
+	}
+	if r.EventTime == named(previous) {
+		r.EventTime = named(r.inferred)
+	}
+	r.Columns = slices.Clone(corrected)
+	for i, c := range previous.Columns {
+		if r.Columns[i].Type == strings.ToUpper(c.TypeName()) {
+			r.Columns[i].Type = strings.ToUpper(r.inferred.Columns[i].TypeName())
+		}
+	}
 }
 
 // adoptInferred fills in the draft's columns, unless the user has corrected them.

@@ -52,7 +52,7 @@ func TestCorrections(t *testing.T) {
 		"duplicate name": {func(d *Draft) { d.Columns[1].Name = "id" }, `two columns are named "id"`, 0},
 		"long name":      {func(d *Draft) { d.Columns[1].Name = strings.Repeat("n", 64) }, "longer than 63 bytes", 0},
 		"no stream name": {func(d *Draft) { d.Stream = "" }, "a stream needs a name", 0},
-		"new settings":   {func(d *Draft) { d.Columns[0].Name, d.Settings.Null = "lost", "01234" }, "(id BIGINT, zip TEXT,", 0},
+		"new settings":   {func(d *Draft) { d.Columns[0].Name, d.Settings.Null = "kept", "x" }, "(kept BIGINT, zip TEXT,", 0},
 	} {
 		r := review(t, orders, c.correct)
 		if got := fmt.Sprintln(r.Err, r.Examples, strings.Join(r.Statements, "\n")); !strings.Contains(got, c.want) || r.Invalid != c.invalid {

@@ -2,6 +2,8 @@ package browser
 
 import (
 	"fmt"
+	"net/url"
+	"slices"
 	"testing"
 
 	"github.com/millrace/millrace/test/kit/process"
@@ -100,4 +102,114 @@ func (p *pagesTest) withoutPrivileges(b *tab) {
 	b.follow("Drop role")
 	b.shows("Permission denied")
 	b.expected("403")
+}
+
+func (p *pagesTest) wrongInput(t *testing.T, b *tab) {
+	p.node.SQL("CREATE TABLE heat (n int PRIMARY KEY); INSERT INTO heat VALUES (1); CREATE ALERT hot AS SELECT n FROM heat")
+	b.open("/alerts/silence?alert=hot")
+	b.fill("where", `nn = '<b>"'`, "for", "1 day", "comment", "kept")
+	b.follow("Silence alert")
+	b.shows(`column "nn"`)
+	b.await(`[...new FormData(document.querySelector("main form")).values()].join() == "hot,1 day,nn = '<b>\"',kept"`)
+	p.check(b)
+	b.open("/cluster?drain=n1")
+	b.fill("typed", "n2")
+	b.follow("Drain node")
+	b.shows("type the node's name")
+	b.await(`document.querySelector(".confirm [name=typed]")`)
+	p.check(b)
+	b.expected("40")
+}
+
+func (p *pagesTest) revoke(t *testing.T, b *tab) {
+	p.node.SQL(`CREATE ROLE clerk; CREATE SCHEMA "Back office"; CREATE TYPE "Mood" AS ENUM ('ok');
+		CREATE TABLE staff (id int PRIMARY KEY, "pay, (""net"")" int); CREATE SEQUENCE numbers; CREATE STREAM inbox (n int); CREATE QUEUE desk ON inbox;
+		CREATE FUNCTION twice(n int) RETURNS int LANGUAGE sql AS 'SELECT 2 * n';
+		CREATE FUNCTION "Back office"."Rate (x)"(m "Mood", at timestamptz[], d double precision) RETURNS int LANGUAGE sql AS 'SELECT 1';
+		GRANT SELECT (id), SELECT ("pay, (""net"")"), UPDATE ("pay, (""net"")") ON staff TO clerk; GRANT USAGE ON SEQUENCE numbers TO clerk;
+		GRANT SELECT ON desk TO clerk; GRANT USAGE ON SCHEMA "Back office" TO clerk;
+		GRANT EXECUTE ON FUNCTION twice(int), "Back office"."Rate (x)"("Mood", timestamptz[], double precision) TO clerk`)
+	for left := 7; left >= 0; left-- {
+		b.open("/access/grants?q=clerk")
+		if got := b.texts("main tbody tr"); len(got) != left {
+			t.Fatalf("want %d grants, got %q", left, got)
+		} else if left > 0 {
+			b.follow("Revoke")
+			b.follow("Revoke")
+			b.shows("The statement was run")
+		}
+	}
+}
+
+// limitedRoles turns authentication on.
+func (p *pagesTest) limitedRoles(t *testing.T, b *tab) {
+	p.node.SQL(`CREATE STREAM errands (n int); CREATE QUEUE runner ON errands WITH (delay = '1 day'); INSERT INTO errands VALUES (1);
+		CREATE TABLE pressure (n int PRIMARY KEY); INSERT INTO pressure VALUES (1); CREATE ALERT high AS SELECT n FROM pressure;
+		CREATE USER root SUPERUSER PASSWORD 'root-password'`)
+	root := "postgres://root:root-password@" + p.node.PG + "/millrace?sslmode=disable"
+	asRoot := func(text string) {
+		t.Helper()
+		if _, err := process.Query(root, text); err != nil {
+			t.Fatal(err)
+		}
+	}
+	b.login("root", "root-password", "/do/create-role")
+	b.fill("name", "root", "password", "watcher-password")
+	b.follow("Create role")
+	b.shows("Enter the password again")
+	b.expected("400")
+	p.check(b)
+	b.fill("name", "watcher")
+	b.await(`!document.querySelector("main form").checkValidity()`)
+	b.fill("password", "watcher-password")
+	b.follow("Create role")
+	asRoot("GRANT pg_monitor TO watcher; GRANT SELECT, UPDATE ON runner TO watcher")
+
+	b.login("watcher", "watcher-password", "/login?to=/alerts")
+	b.shows("Your role may not read the rows of this alert")
+	b.lacks("ermission denied")
+	p.check(b)
+	b.follow("cluster")
+	b.shows("Latest changes")
+	b.lacks("ermission denied")
+	for _, path := range []string{"/", "/lineage", "/connectors", "/views", "/streams", "/queues/runner"} {
+		b.open(path)
+		b.lacks("ermission denied")
+	}
+	b.awaitTexts(`[aria-label="Jobs"] .actions a`, "Run now", "Reschedule")
+	asRoot("GRANT DELETE ON runner TO watcher")
+	b.open("/queues/runner")
+	b.awaitTexts(`[aria-label="Jobs"] .actions a`, "Run now", "Reschedule", "Cancel")
+	b.follow("Cancel")
+	b.follow("Cancel the job")
+	b.shows("The job was canceled")
+
+	// A page whose privilege is revoked says so once. Its denial is the first in the audit log.
+	b.open("/cluster")
+	asRoot("REVOKE pg_monitor FROM watcher")
+	b.shows("Reload the page to try again")
+	b.expected("403")
+	process.Eventually(t, func() error {
+		denied, err := process.Query(root, "SELECT action, object FROM _audit WHERE role = 'watcher' AND outcome LIKE 'permission denied%'")
+		if len(denied) == 0 || slices.ContainsFunc(denied, func(row []string) bool { return row[0] == "SELECT" }) {
+			return fmt.Errorf("the denials are %q, %v", denied, err)
+		}
+		return nil
+	})
+}
+
+func (p *pagesTest) endedSession(t *testing.T, b *tab) {
+	for _, path := range []string{"/", "/sql?q=SUBSCRIBE+TO+pressure"} {
+		b.login("root", "root-password", "/login?to="+url.QueryEscape(path))
+		js[any](b, `fetch("/logout", { method: "POST", redirect: "manual" }); null`) // as another tab does
+		b.shows("Your session has ended")
+		b.await(`stream.readyState == EventSource.CLOSED && !document.title.includes("All is well")`)
+	}
+	p.check(b)
+	// A tab that comes back is refused before its stream begins.
+	js[any](b, `trouble = undefined; listen()`)
+	b.shows("Your session has ended")
+	b.click(".lost a")
+	b.await(`location.pathname == "/login" && location.search.includes("SUBSCRIBE")`)
+	b.expected("401")
 }

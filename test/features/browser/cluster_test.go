@@ -40,3 +40,69 @@ func TestNodeDown(t *testing.T) {
 		b.shows(page.text)
 	}
 }
+
+// TestOutage keeps pages open while one node of three fails, and then the quorum.
+func TestOutage(t *testing.T) {
+	t.Parallel()
+	nodes := process.StartCluster(t, 3, "--partitions", "3")
+	nodes[0].SQL("CREATE STREAM events (n int); CREATE USER guest PASSWORD 'guest-password'")
+	b, p := siteOf(nodes[0]).tab(t, browse(t)), &pagesTest{axe: axeSource(t)}
+	b.login("guest", "guest-password", "/")
+	b.await(`document.title.startsWith("All is well")`)
+	b.click(`footer [data-do="pause"]`)
+	b.await(`document.title.startsWith("Overview")`)
+	b.click(`footer [data-do="pause"]`)
+
+	nodes[2].Kill()
+	b.shows("The cluster is impaired")
+	b.await(`document.title.includes("attention")`)
+	b.lacks("n3")
+	b.open("/alerts")
+	b.shows("No alerts are firing")
+	nodes[1].Kill()
+	b.shows("The state of the alerts is unknown")
+	b.await(`document.title.startsWith("Alerts unknown") && document.querySelector(".lost").hidden`)
+	p.check(b)
+	b.open("/")
+	b.shows("The cluster is impaired")
+	b.lacks("All is well")
+	p.check(b)
+
+	nodes[0].Pause() // the connection stays open
+	b.shows("This node is not responding")
+	b.await(`document.title.startsWith("Not up to date")`)
+	nodes[0].Resume()
+	b.await(`document.querySelector(".lost").hidden`)
+}
+
+// TestRemoveOwnNode drains and removes the node that serves the page.
+func TestRemoveOwnNode(t *testing.T) {
+	t.Parallel()
+	nodes := process.StartCluster(t, 3, "--partitions", "3")
+	nodes[0].SQL("CREATE STREAM events (n int); INSERT INTO events SELECT generate_series(1, 1000)")
+	s := siteOf(nodes[2])
+	s.pages = "http://" + nodes[0].HTTP
+	b, p := s.tab(t, browse(t)), &pagesTest{axe: axeSource(t)}
+	b.open("/cluster?drain=n3")
+	b.shows("each partition has only 2 of 3 replicas")
+	b.lacks("All replicas move")
+	p.check(b)
+	b.fill("typed", "n3")
+	b.follow("Drain node")
+	b.shows("1 is drained")
+
+	// The page was loaded with a list of moves, which have finished before its stream begins.
+	js[any](b, `document.querySelector('[data-part="moves"]').textContent = "Partition moves"; listen()`)
+	b.await(`!document.body.innerText.includes("Partition moves")`)
+
+	b.follow("Remove")
+	b.shows("n3 serves this page")
+	p.check(b)
+	b.fill("typed", "n3")
+	b.follow("Remove node")
+	b.shows("Continue on another node")
+	nodes[2].AwaitExit()
+	p.check(b)
+	b.follow("Cluster page on n1")
+	b.shows("2 nodes are serving")
+}
