@@ -119,13 +119,13 @@ func (c *csvOutput) raw(i int, text string) {
 // download sends the result of a text's last query.
 func (h *worksheetHandler) download(w http.ResponseWriter, r *http.Request) {
 	sheet, all := h.sheetOf(r)
-	var last syntax.Statement
-	for _, st := range all {
+	last := -1
+	for i, st := range all {
 		if _, endless := st.(*syntax.Subscribe); !endless {
-			last = st
+			last = i
 		}
 	}
-	if !sheet.reading || last == nil {
+	if !sheet.reading || last < 0 {
 		h.render.fail(w, r, http.StatusBadRequest, errNoDownload)
 		return
 	}
@@ -139,8 +139,8 @@ func (h *worksheetHandler) download(w http.ResponseWriter, r *http.Request) {
 	if r.URL.Query().Get("delimiter") == "semicolon" {
 		out.delimiter = ';'
 	}
-	if last, err = asTyped(session, last); err == nil {
-		_, err = session.Execute(r.Context(), last, out)
+	if all, err = asTyped(session, sheet.Text); err == nil {
+		_, err = session.Execute(r.Context(), all[last], out)
 	}
 	switch {
 	case err != nil && out.columns == nil:

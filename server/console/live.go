@@ -248,13 +248,13 @@ func (l *liveUpdates) serve(w http.ResponseWriter, r *http.Request, p *page) {
 	_ = e.send("trouble", "", map[string]any{"text": sentence(errorText(err)), "status": statusOf(err)}) // the browser may be gone
 }
 
-// heartbeats sends them until the stream or the client's login ends.
+// heartbeats repeats the first event until the stream or the client's login ends.
 func (l *liveUpdates) heartbeats(ctx context.Context, e *events) error {
 	for retry.Pause(ctx, beat) == nil {
 		if _, err := l.render.identity.Who(ctx); fault.KindOf(err) == fault.Unauthenticated {
 			return err
 		}
-		if err := e.write([]byte("event: beat\ndata: {}\n\n")); err != nil {
+		if err := e.write([]byte("event: hello\ndata: {}\n\n")); err != nil {
 			return err
 		}
 	}

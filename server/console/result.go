@@ -112,15 +112,16 @@ func (h *worksheetHandler) runAll(ctx context.Context, text string, all []syntax
 		return []*result{{Error: &mistake{Text: err.Error()}}}
 	}
 	defer session.Close()
+	typed, err := asTyped(session, text)
+	if err != nil {
+		return []*result{{Error: mistakeIn(text, err)}}
+	}
 	var out []*result
 	tx := &transaction{session: session}
 	for i, st := range all {
 		r := &result{Statement: TextCell(st.Text()).Text}
 		out = append(out, r)
-		if st, err = asTyped(session, st); err == nil {
-			err = h.run(ctx, tx, st, r)
-		}
-		if err != nil && !errors.Is(err, errMost) {
+		if err := h.run(ctx, tx, typed[i], r); err != nil && !errors.Is(err, errMost) {
 			r.Error, r.Unrun = mistakeIn(text, err).orStatement(text, all[:i+1]), len(all)-1-i
 			break
 		}
@@ -138,6 +139,9 @@ func (h *worksheetHandler) run(ctx context.Context, tx *transaction, st syntax.S
 		r.Wraps = true
 	case *syntax.Select:
 		r.Query = st.Text()
+		if now, err := parser.Current(st, tx.session.Meaning()); err == nil { // an earlier statement may have set search_path
+			r.Query = now.Text()
+		}
 	case *syntax.Project:
 		if st.Verb == syntax.RehearseProject {
 			r.Timeline = &timeline{}
@@ -261,12 +265,13 @@ func (h *worksheetHandler) tailSheet(ctx context.Context, w *worksheet, all []sy
 	if len(all) > 1 {
 		t.result.Notices = []string{"A subscription runs alone, so the text's other statements did not run."}
 	}
-	st, err := asTyped(session, all[at])
+	typed, err := asTyped(session, w.Text)
 	if err != nil {
 		session.Close()
 		return err
 	}
-	t.changes = h.sql.changeSelector(ctx, session, st.(*syntax.Subscribe))
+	st := typed[at].(*syntax.Subscribe)
+	t.changes = h.sql.changeSelector(ctx, session, st)
 	// The statement runs concurrently, so that a slow browser does not block it. It is canceled when the event stream ends.
 	var running sync.WaitGroup
 	defer running.Wait()

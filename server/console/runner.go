@@ -86,9 +86,9 @@ func (q *sqlRunner) beginReadOnly(ctx context.Context) (Session, error) {
 	return session, nil
 }
 
-// asTyped returns a statement that a user has typed, with the meaning that its names have in a session: search_path applies, and TEMPORARY does.
-func asTyped(session Session, st syntax.Statement) (syntax.Statement, error) {
-	return parser.Copy(st, session.Meaning())
+// asTyped parses a user's text again in the session that runs it, so that search_path and TEMPORARY apply.
+func asTyped(session Session, text string) ([]syntax.Statement, error) {
+	return session.Parse(text, false, func(string, string) {})
 }
 
 // parse reads statements. Their names are stored names, as the console's own statements need; see asTyped.

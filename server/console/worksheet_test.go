@@ -23,6 +23,7 @@ import (
 	"github.com/millrace/millrace/server/pgwire"
 	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/compile"
+	"github.com/millrace/millrace/sql/parser"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -92,6 +93,10 @@ func (s *fakeSession) HasTemporaries() bool               { return false }
 func (s *fakeSession) Close()                             {}
 func (s *fakeSession) Seen() ids.Tick                     { return 1_000_000 }
 func (s *fakeSession) Began(syntax.Statement) func(error) { return func(error) {} }
+
+func (s *fakeSession) Parse(text string, _ bool, _ func(string, string)) ([]syntax.Statement, error) {
+	return parser.Parse(text)
+}
 
 func (s *fakeSession) Describe(context.Context, syntax.Statement, []record.Type) (*compile.Description, error) {
 	return &compile.Description{}, nil

@@ -81,7 +81,6 @@ function listen() {
     if (refusal) reportTrouble(refusal);
   };
   own.addEventListener("hello", noteHeard);
-  own.addEventListener("beat", noteHeard);
   own.addEventListener("trouble", (e) => reportTrouble(JSON.parse(e.data)));
   for (const [name, show] of Object.entries(console_.on)) {
     own.addEventListener(name, (e) => {
