@@ -87,7 +87,7 @@ func TestViewThatCannotBeWidened(t *testing.T) {
 	c.SQL("CREATE MATERIALIZED VIEW recent WITH (partitions = 2) AS SELECT count(*) AS n FROM TUMBLE(clicks, at, INTERVAL '1 hour') GROUP BY usr, window_start")
 	c.SQL("INSERT INTO clicks VALUES (1, '2026-01-01Z'); SELECT * FROM recent")
 	c.SQL("TRUNCATE clicks")
-	if _, err := c.Try("ALTER MATERIALIZED VIEW recent SET (partitions = 4)"); !strings.Contains(fmt.Sprint(err), "has removed records") {
+	if _, err := c.Try("ALTER MATERIALIZED VIEW recent SET (partitions = 4)"); !strings.Contains(fmt.Sprint(err), "removed rows") {
 		t.Fatalf("got %v, want a refusal that names the removed records", err)
 	}
 	c.SQL("INSERT INTO clicks VALUES (1, '2026-01-01Z')")
