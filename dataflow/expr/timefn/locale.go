@@ -48,7 +48,7 @@ func SessionZone(setting string) (name string, clocks *time.Location, err error)
 		return "", nil, unknown("; write a name such as Europe/Berlin, an offset such as +02, or UTC")
 	}
 	name = text
-	if posixZone(text) == nil {
+	if strings.EqualFold(clocks.String(), text) {
 		name = clocks.String()
 	}
 	if at := time.Unix(0, 0).In(clocks); name == "UTC" || strings.HasPrefix(name, "Etc/U") && at.Location() != nil {
@@ -86,7 +86,7 @@ func region(name string) (*time.Location, error) {
 		return l.(*time.Location), nil
 	}
 	l, err := formerZone(name)
-	if err == nil && posixZone(name) == nil && strings.EqualFold(l.String(), name) {
+	if err == nil && zoneFiles()[strings.ToLower(name)] != nil && strings.EqualFold(l.String(), name) {
 		regions.Store(l.String(), l)
 	}
 	return l, err

@@ -52,27 +52,6 @@ var zoneFiles = sync.OnceValue(func() map[string]*zip.File {
 	return m
 })
 
-// posixOffset is a zone that is only its distance from UTC, as POSIX writes it, with a name or without: positive is west of Greenwich.
-var posixOffset = regexp.MustCompile(`^(?:([A-Za-z]{3,})|<([^>]+)>)?([+-]?)(\d{1,3})(?::([0-5]\d)(?::([0-5]\d))?)?$`)
-
-// posixZone returns the zone that a name such as +03, -05:30, 3 or UTC+3 means; nil: it is none.
-func posixZone(name string) *time.Location {
-	m := posixOffset.FindStringSubmatch(name)
-	if m == nil {
-		return nil
-	}
-	number := func(s string) int { n, _ := strconv.Atoi(s); return n } // of digits, or nothing
-	hours := number(m[4])
-	if hours > 167 { // PostgreSQL's limit
-		return nil
-	}
-	seconds := -(hours*3600 + number(m[5])*60 + number(m[6]))
-	if m[3] == "-" {
-		seconds = -seconds
-	}
-	return time.FixedZone(m[1]+m[2], seconds)
-}
-
 // isoZone is zoneOf where an offset has ISO's sign: positive is east of Greenwich.
 func isoZone(name string) (*time.Location, error) {
 	if name == "" || name[0] != '-' && name[0] != '+' {
@@ -82,6 +61,9 @@ func isoZone(name string) (*time.Location, error) {
 		return zoneOf(name)
 	}
 	m := isoOffset.FindStringSubmatch(name)
+	if m == nil && strings.Trim(name[1:], "0123456789:") != "" {
+		return zoneOf(name)
+	}
 	if m == nil {
 		return nil, fault.SQL(fault.Invalid, "22023", "numeric time zone %q out of range", kernel.Abbreviate([]byte(name)))
 	}
@@ -110,11 +92,11 @@ func zoneOf(name string) (*time.Location, error) {
 // formerZone is zoneOf without abbreviations.
 func formerZone(name string) (*time.Location, error) {
 	unknown := fault.SQL(fault.Invalid, "22023", "time zone %q not recognized; write a name such as Europe/Zurich, or UTC", kernel.Abbreviate([]byte(name)))
-	if l := posixZone(name); l != nil {
-		return l, nil
-	}
 	f := zoneFiles()[string(bytes.ToLower([]byte(name)))]
-	if f == nil {
+	if f == nil { // a region comes first, because one such as EST5EDT has its history
+		if l := posixZone(name); l != nil {
+			return l, nil
+		}
 		return nil, unknown
 	}
 	r, err := f.Open()
