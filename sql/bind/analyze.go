@@ -46,6 +46,7 @@ type Analyzer struct {
 
 	runAs      runAs
 	policy     policyBinding
+	outermost  *syntax.Select    // the statement's own query, of which all columns are used
 	setsConfig bool              // set_config has been bound, so settings may change while the statement runs
 	traced     Inputs            // nil unless the query is bound for TRACE
 	references *columnReferences // nil unless they are wanted
@@ -501,11 +502,12 @@ func (q *selection) finish() (*tree.Query, error) {
 	ids := make([]int, len(q.outs))
 	own := tree.SetOf(q.rel.Outs())
 	var items, once []tree.Item
+	effects := q.hasPrunableEffects()
 	for i, o := range q.outs {
 		// A column of an outer query becomes one of this one, which is NULL where a join finds no row of it.
 		if o.Node.Kind == plan.ExprCol && (own[o.Node.Col] || q.env.scope == nil) {
 			ids[i] = o.Node.Col
-		} else if (q.locksRows(o.Node) || q.a.Systems && tree.Contains(o.Node, isComputedNextval)) && !q.rel.Free() && own.Within(o.Node) { // exactly one call for each row, however often the column is used
+		} else if q.callsOnce(o.Node, own, effects) { // exactly one call for each row, however often the column is used
 			ids[i] = q.a.newColumnOf(o.Name, o.Node)
 			once = append(once, tree.Item{ID: ids[i], Node: o.Node})
 		} else {
@@ -620,7 +622,10 @@ func (a *Analyzer) rowCount(e syntax.Expr, clause, state string, none int64) (in
 }
 
 // Query binds an outermost query.
-func (a *Analyzer) Query(s *syntax.Select) (*tree.Query, error) { return a.query(s, &env{}) }
+func (a *Analyzer) Query(s *syntax.Select) (*tree.Query, error) {
+	a.outermost = s
+	return a.query(s, &env{})
+}
 
 // DependsOn returns the IDs of the objects that the bound queries use.
 func (a *Analyzer) DependsOn() []uint64 { return a.used }

@@ -59,6 +59,30 @@ func (q *selection) postponeEffects(out *tree.Query, list *tree.Rel) {
 	}
 }
 
+// hasPrunableEffects reports whether the select list of a subquery or WITH query has side effects, which must happen even if nothing reads its columns.
+// All calls that depend on the session are then evaluated together, so that they keep their order.
+func (q *selection) hasPrunableEffects() bool {
+	if !q.a.Systems || q.s == q.a.outermost || q.s.Lock != nil || q.env != nil && q.env.exists {
+		return false
+	}
+	for _, o := range q.outs {
+		if tree.Contains(o.Node, q.a.hasEffect) {
+			return true
+		}
+	}
+	return false
+}
+
+// callsOnce reports whether an output is computed by an operator that no rewrite repeats or removes. own has the columns of FROM, and effects is the
+// result of hasPrunableEffects.
+func (q *selection) callsOnce(n *tree.Node, own tree.IDSet, effects bool) bool {
+	effects = effects && tree.Contains(n, tree.IsSystemCall)
+	if q.rel.Free() || !own.Within(n) { // of correlated queries, only LATERAL without FROM can be decorrelated with that operator
+		return effects && len(q.s.From) == 0 && q.env.outer == nil && !q.rel.Stateful() && q.s.Where == nil && q.s.Limit == nil
+	}
+	return effects || q.locksRows(n) || q.a.Systems && tree.Contains(n, isComputedNextval)
+}
+
 // hasEffect reports whether n calls a function that changes a sequence, a lock or the session.
 func (a *Analyzer) hasEffect(n *tree.Node) bool {
 	if n.Kind != plan.ExprSystem {

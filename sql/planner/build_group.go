@@ -30,7 +30,7 @@ func (p *planner) grouped(r *tree.Rel, need tree.IDSet, final bool) *stream {
 	g := &groupPlan{r: r, keys: r.Agg.Keys, need: tree.IDSet{}, final: final, advances: tree.IDSet{}}
 	g.need.AddAll(g.keys)
 	for _, a := range r.Agg.Aggs {
-		if need[a.ID] {
+		if need[a.ID] || mayHaveEffects(a) {
 			g.aggs = append(g.aggs, a)
 			g.advances[a.ID] = p.live && !p.a.AppendOnly(r.In[0]) && p.a.extremeAdvances(r, a)
 			a.Each(func(n **tree.Node) { g.need.AddNode(*n) })

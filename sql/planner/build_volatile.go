@@ -15,11 +15,17 @@ func (p *planner) volatile(r *tree.Rel, need tree.IDSet) *stream {
 	s := p.build(r.In[0], below)
 	var ids []int
 	for _, it := range r.Items {
-		if need[it.ID] || tree.Contains(it.Node, tree.IsLockCall) { // a lock is acquired even if nothing reads the result
+		if need[it.ID] || tree.Contains(it.Node, tree.IsSystemCall) { // its side effect happens even if nothing reads the result
 			s.virt[it.ID] = it.Node
 			ids = append(ids, it.ID)
 		}
 	}
 	p.settle(s, need, ids...)
 	return s
+}
+
+// mayHaveEffects reports whether an aggregate must be computed even if nothing reads it.
+func mayHaveEffects(a *tree.Aggregate) (found bool) {
+	a.Each(func(n **tree.Node) { found = found || tree.Contains(*n, tree.IsSystemCall) })
+	return found
 }

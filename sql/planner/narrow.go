@@ -91,7 +91,7 @@ func computing(r *tree.Rel, used tree.IDSet) *tree.Rel {
 		c.Items = slices.DeleteFunc(slices.Clone(r.Items), func(it tree.Item) bool { return !used[it.ID] })
 	case tree.RelAggregate:
 		g := *r.Agg
-		g.Aggs, c.Agg = slices.DeleteFunc(slices.Clone(g.Aggs), func(a *tree.Aggregate) bool { return !used[a.ID] }), &g
+		g.Aggs, c.Agg = slices.DeleteFunc(slices.Clone(g.Aggs), func(a *tree.Aggregate) bool { return !used[a.ID] && !mayHaveEffects(a) }), &g
 	case tree.RelOver:
 		o := *r.Over
 		o.Funcs, c.Over = slices.DeleteFunc(slices.Clone(o.Funcs), func(f *tree.OverCall) bool { return !used[f.ID] }), &o

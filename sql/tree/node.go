@@ -278,6 +278,9 @@ func NullCall(fn string) bool {
 	return slices.ContainsFunc(plan.Overloads(fn), func(f plan.Function) bool { return f.NullCall })
 }
 
+// IsSystemCall reports whether n calls a function of the session or of PostgreSQL's catalog.
+func IsSystemCall(n *Node) bool { return n.Kind == plan.ExprSystem }
+
 // IsLockCall reports whether n acquires or releases advisory locks.
 func IsLockCall(n *Node) bool { return n.Kind == plan.ExprSystem && plan.IsLockFunction(n.Func) }
 
