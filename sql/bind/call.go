@@ -133,7 +133,7 @@ func (b *Binder) clock(e *syntax.Call, kind plan.ExprKind, t record.Type) (*tree
 		return nil, b.src.Fail(e.Pos(), syntax.StateNoFunction, "", "%s takes no arguments", e.Name)
 	}
 	if b.live && kind == plan.ExprTick {
-		return nil, b.src.Unsupported(e.Pos(), "use the hidden columns _time and _tick, or now()", "%s in a materialized view is not supported", e.Name+"()")
+		return nil, b.src.Unsupported(e.Pos(), "use now(), or the hidden columns _time and _tick of a stream", "%s in a materialized view is not supported", e.Name+"()")
 	}
 	n := tree.New(kind, t, e.Pos())
 	if kind == plan.ExprNow && b.a != nil && b.a.AsView {

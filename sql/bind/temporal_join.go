@@ -42,7 +42,7 @@ func (a *Analyzer) temporalTime(f *syntax.FromItem, e *env, t *tree.TemporalRel,
 	if err != nil {
 		return err
 	}
-	const hint = "use _time or now() to join the row that is current on arrival, or use the stream's WATERMARK column"
+	const hint = "use now() to join the row that is current on arrival, or use the stream's WATERMARK column"
 	if n.Kind != plan.ExprCol {
 		return a.Src.Unsupported(n.Pos, hint, "an expression as the time of FOR SYSTEM_TIME is not supported")
 	}
@@ -59,5 +59,5 @@ func (a *Analyzer) temporalTime(f *syntax.FromItem, e *env, t *tree.TemporalRel,
 			return nil
 		}
 	}
-	return a.Src.Unsupported(n.Pos, "declare a WATERMARK on the versioned relation's time column, or use _time", "FOR SYSTEM_TIME by event time requires the right relation to have an event time")
+	return a.Src.Unsupported(n.Pos, "declare a WATERMARK on the versioned relation's time column, or use now()", "FOR SYSTEM_TIME by event time requires the right relation to have an event time")
 }

@@ -130,27 +130,43 @@ func (x *Alert) checkLeaves(p *planner, st *stream) {
 			}
 		}
 	}
-	what, column, label := "rows of a stream", plan.ColTime, x.Outs[0].Name
+	what := "rows of a stream"
 	if x.Statement.StaysByWindow = time != 0; time != 0 {
-		what, column = "the rows of closed windows", p.a.Cols.Of(time).Name
-		for _, o := range x.Outs {
-			if info := p.a.Cols.Of(o.ID); !info.Timed && info.Window == nil && slices.Contains(st.keys[0], o.ID) {
-				label = o.Name
-				break
+		what = "the rows of closed windows"
+	}
+	p.stop(x.Statement.Src.Fail(x.Statement.Query.At, syntax.StateParameter, x.leavingHint(p, st, time), "alert %q would never be resolved: %s are never removed", x.Statement.Name, what))
+}
+
+// leavingHint suggests queries whose rows leave again. It names only columns that their FROM has. time is the column of a window, or 0.
+func (x *Alert) leavingHint(p *planner, st *stream, time int) string {
+	const general = "select the newest row per key with DISTINCT ON and ORDER BY a time, or let rows expire by comparing a time with now() in WHERE"
+	from, scan := x.Statement.Query.From, shown(x.Query.Rel)
+	if scan == nil || len(from) != 1 || from[0].Kind != syntax.FromRelation || !strings.HasSuffix("."+scan.Object.Name, "."+from[0].Name) {
+		return general
+	}
+	nameOf := func(fits func(id int, info *tree.ColumnInfo) bool, ids ...int) string {
+		for _, id := range ids {
+			if at := slices.Index(scan.Cols, id); at >= 0 && at < len(scan.Object.Columns) && fits(id, p.a.Cols.Of(id)) {
+				return syntax.NameText(scan.Names[at])
 			}
 		}
+		return ""
 	}
-	if len(x.Statement.Labels) > 0 {
-		label = x.Statement.Labels[0]
+	column := plan.ColTime
+	if scan.Kind != plan.ScanStream {
+		column = nameOf(func(_ int, c *tree.ColumnInfo) bool { return c.Type.IsInstant() }, append([]int{time}, scan.Cols...)...)
 	}
-	from := "..."
-	if f := x.Statement.Query.From; len(f) == 1 && f[0].Kind == syntax.FromRelation {
-		from = syntax.NameText(f[0].Name)
+	if column == "" {
+		return fmt.Sprintf("add a time to %s, such as _time AS arrived; then %s", syntax.NameText(from[0].Name), general)
 	}
-	label, column = syntax.NameText(label), syntax.NameText(column)
-	p.stop(x.Statement.Src.Fail(x.Statement.Query.At, syntax.StateParameter,
-		fmt.Sprintf("select the newest row per key, FROM (SELECT DISTINCT ON (%s) * FROM %s ORDER BY %s, %s DESC) x, or let rows expire, WHERE %s > now() - INTERVAL '5 minutes'",
-			label, from, label, column, column), "alert %q would never be resolved: %s are never removed", x.Statement.Name, what))
+	label := nameOf(func(id int, c *tree.ColumnInfo) bool {
+		return !c.Timed && c.Window == nil && (time == 0 || slices.Contains(st.keys[0], id))
+	}, slices.Concat(x.Labels, x.Query.IDs(), scan.Cols)...)
+	expire := fmt.Sprintf("let rows expire, WHERE %s > now() - INTERVAL '5 minutes'", column)
+	if label == "" {
+		return expire
+	}
+	return fmt.Sprintf("select the newest row per key, FROM (SELECT DISTINCT ON (%s) * FROM %s ORDER BY %s, %s DESC) x, or %s", label, syntax.NameText(from[0].Name), label, column, expire)
 }
 
 // leavesByTime tells whether rows of r go as now() moves on.

@@ -24,6 +24,9 @@ func TestSuggestedStatementsWork(t *testing.T) {
 	run(`CREATE STREAM s (a BIGINT); CREATE TABLE t (id SERIAL PRIMARY KEY, a INT DEFAULT 1, b TEXT DEFAULT 'x'); INSERT INTO t (a) VALUES (1); ` +
 		`CREATE MATERIALIZED VIEW v AS SELECT count(*) AS n FROM s; CREATE VIEW plain AS SELECT a, count(*) AS n FROM s GROUP BY a; ` +
 		`CREATE FUNCTION f(x INT) RETURNS INT LANGUAGE sql AS 'SELECT x'; CREATE TABLE u (id INT PRIMARY KEY, a INT CONSTRAINT once UNIQUE)`)
+	run(`CREATE MATERIALIZED VIEW bare AS SELECT a FROM s; CREATE MATERIALIZED VIEW dated AS SELECT a, _time AS arrived FROM s; CREATE VIEW some_rows AS SELECT a, _time AS seen FROM s; ` +
+		`CREATE STREAM timed (a BIGINT, at TIMESTAMPTZ, WATERMARK FOR at AS at); CREATE MATERIALIZED VIEW copied AS SELECT * FROM timed`)
+	const newest, recent = "SELECT DISTINCT ON (a) * FROM dated ORDER BY a, arrived DESC", "WHERE arrived > now() - INTERVAL '5 minutes'"
 	const receiver = "RECEIVER r WITH (type = 'alertmanager', url = 'http://"
 	for _, c := range []struct{ fails, suggests, remedy string }{
 		{"DELETE FROM s", "TRUNCATE", "TRUNCATE s; ALTER STREAM s SET (retention = '1 day')"},
@@ -45,6 +48,18 @@ func TestSuggestedStatementsWork(t *testing.T) {
 		{"CREATE CONNECTION d WITH (type = 'webhook', url = 'http://" + n.HTTP + "', token = SECRET k)", "CREATE SECRET k FROM FILE", "CREATE SECRET k FROM FILE '/proc/sys/kernel/ostype'"},
 		{"DROP CONNECTION c", "CREATE OR REPLACE CONNECTION", "CREATE OR REPLACE CONNECTION c WITH (type = 'webhook', url = 'http://" + n.HTTP + "/ingest/hooks')"},
 		{"CREATE ALERT a WITH (notify = 'r') AS SELECT a FROM s WHERE a < 0 GROUP BY a", "CREATE RECEIVER", "CREATE " + receiver + n.HTTP + "'); CREATE ALERT a WITH (notify = 'r') AS SELECT a FROM s WHERE a < 0 GROUP BY a"},
+		{"CREATE ALERT a1 AS SELECT a FROM bare", "add a time to bare, such as _time AS arrived", "CREATE OR REPLACE MATERIALIZED VIEW bare AS SELECT a, _time AS arrived FROM s; " +
+			"ALTER MATERIALIZED VIEW bare WAIT FOR REPLACEMENT; CREATE ALERT a1 AS SELECT DISTINCT ON (a) a FROM bare ORDER BY a, arrived DESC"},
+		{"CREATE ALERT a2 AS SELECT a AS renamed FROM dated", newest, "CREATE ALERT a2 AS SELECT a AS renamed FROM (" + newest + ") x"},
+		{"CREATE ALERT a3 WITH (labels = 'a') AS SELECT a FROM dated", recent, "CREATE ALERT a3 WITH (labels = 'a') AS SELECT a FROM dated " + recent},
+		{"CREATE ALERT a4 AS SELECT a FROM dated " + recent, "WITH (labels = 'a')", "CREATE ALERT a4 WITH (labels = 'a') AS SELECT a FROM dated " + recent},
+		{"CREATE ALERT a5 AS SELECT a FROM some_rows", "with DISTINCT ON and ORDER BY a time", "CREATE ALERT a5 AS SELECT DISTINCT ON (a) a FROM some_rows ORDER BY a, seen DESC"},
+		{"CREATE ALERT a6 AS SELECT a + 1 AS next FROM s", "SELECT DISTINCT ON (a) * FROM s ORDER BY a, _time DESC",
+			"CREATE ALERT a6 AS SELECT a, a + 1 AS next FROM (SELECT DISTINCT ON (a) * FROM s ORDER BY a, _time DESC) x"},
+		{"CREATE MATERIALIZED VIEW j1 AS SELECT c.a FROM copied c JOIN t FOR SYSTEM_TIME AS OF c.at ON t.id = c.a", "use now()",
+			"CREATE MATERIALIZED VIEW j1 AS SELECT c.a FROM copied c JOIN t FOR SYSTEM_TIME AS OF now() ON t.id = c.a"},
+		{"CREATE MATERIALIZED VIEW j2 AS SELECT c.a FROM (SELECT a, at FROM timed) c JOIN t FOR SYSTEM_TIME AS OF c.at ON t.id = c.a", "use now()",
+			"CREATE MATERIALIZED VIEW j2 AS SELECT c.a FROM (SELECT a, at FROM timed) c JOIN t FOR SYSTEM_TIME AS OF now() ON t.id = c.a"},
 		{"ALTER RECEIVER r SET (url = 'x')", "CREATE OR REPLACE RECEIVER", "CREATE OR REPLACE " + receiver + n.HTTP + "/other')"},
 		{"DROP RECEIVER r", "ALTER ALERT ... SET (notify = ", "CREATE RECEIVER r2 WITH (type = 'alertmanager', url = 'http://" + n.HTTP + "'); ALTER ALERT a SET (notify = 'r2'); DROP RECEIVER r"},
 		{"CREATE ROLE old; ALTER TABLE u OWNER TO old; DROP ROLE old", "REASSIGN OWNED BY old TO", "CREATE ROLE heir; REASSIGN OWNED BY old TO heir; DROP OWNED BY old; DROP ROLE old"},
