@@ -63,6 +63,10 @@ func alterColumns(w *workingState, cmd header, res *internalv1.CommandResult, c 
 			}
 		}
 		allowAltitudes(cmd, next.Reading, next.Columns)
+		// In a table, an UPDATE of another column would change an old REAL but not the indexes over it.
+		if o.kind == kindStream || !record.HasReal(old.Columns) {
+			shortenReals(cmd, next.Reading, next.Columns)
+		}
 		if e.pins && o.kind == kindStream && cmd.Version > release04 {
 			next.CreatedTick = cmd.Tick
 			return pinPlans(w, cmd, old)
@@ -282,5 +286,12 @@ func moveReaders(w *workingState, old object, to *internalv1.ViewDef) {
 func allowAltitudes(cmd header, reading *millracev1.Reading, columns []*millracev1.Column) {
 	if cmd.Version > release03 && reading != nil && record.HasGeometry(columns) {
 		reading.Altitudes = true
+	}
+}
+
+// shortenReals gives each REAL in the records of a new schema one value, once all nodes decode them that way.
+func shortenReals(cmd header, reading *millracev1.Reading, columns []*millracev1.Column) {
+	if cmd.Version > release05 && reading != nil && record.HasReal(columns) {
+		reading.ShortestReals = true
 	}
 }

@@ -48,6 +48,7 @@ func createStream(w *workingState, cmd header, res *internalv1.CommandResult, c 
 	def := proto.CloneOf(c.Def)
 	def.Stream.Id, def.CreatedTick = id, cmd.Tick
 	allowAltitudes(cmd, def.Stream.Reading, def.Stream.Columns)
+	shortenReals(cmd, def.Stream.Reading, def.Stream.Columns)
 	if err := checkConnector(w.st, def.Stream.Name, def.Connector); err != nil {
 		return err
 	}

@@ -37,6 +37,7 @@ func createTable(w *workingState, cmd header, res *internalv1.CommandResult, c *
 	def := proto.CloneOf(c.Log)
 	def.Stream.Id, def.CreatedTick = log, cmd.Tick
 	allowAltitudes(cmd, def.Stream.Reading, def.Stream.Columns)
+	shortenReals(cmd, def.Stream.Reading, def.Stream.Columns)
 	def.Uniques, def.References = nil, nil // added below
 	width := newWidth(w.st, def)
 	if err := CheckWidth(w.st, def.Stream.Name, width); err != nil {

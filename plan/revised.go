@@ -76,6 +76,12 @@ func (e *Expr) reviseCasts() {
 	if e.Kind == ExprCast && e.MakesLater() {
 		e.Func = revision
 	}
+	// A cast to REAL; see record.Declared.FitExact. Other declarations keep the plain name, so that their plans stay the same.
+	if e.Kind == ExprCall && e.Func == "assign" && e.Args[1].Const != nil {
+		if d, _ := record.ParseDeclared(string(e.Args[1].Const.Bytes)); d.HasReal() {
+			e.Func += revision
+		}
+	}
 	for i := range e.Args {
 		e.Args[i].reviseCasts()
 	}

@@ -275,18 +275,29 @@ func (d Declared) Widens(old Declared) bool {
 	return d.Holds(old) || numeric && d.Scale >= old.Scale && d.Size-d.Scale >= old.Size-old.Scale
 }
 
+// HasReal reports whether the declaration is REAL, or a row with such a field.
+func (d Declared) HasReal() bool {
+	return d.Kind == DeclaredReal || slices.ContainsFunc(d.Fields, func(f Field) bool { return f.Declared.HasReal() })
+}
+
 // Fit makes v what the column holds, as an assignment does in PostgreSQL: blanks at the end that are too many are cut, digits that are
 // too many are rounded away. What it writes for that is appended to buf, which v.Bytes may belong to then. Errors: 22001 for a text
 // that is too long, 22003 for a number and 22008 for a time out of range.
 //
 // CHAR(n) is kept without the blanks at its end, which mean nothing in PostgreSQL either. REAL is kept as the shortest number that
 // PostgreSQL prints for it.
-func (d Declared) Fit(buf []byte, v *Value) ([]byte, error) {
+func (d Declared) Fit(buf []byte, v *Value) ([]byte, error) { return d.fit(buf, v, false) }
+
+// FitExact is Fit, except that it keeps a number that a REAL holds exactly, such as 19.989999771118164 for 19.99. Records and plans from before 0.6.0
+// need that, because views must retract the values that they have inserted.
+func (d Declared) FitExact(buf []byte, v *Value) ([]byte, error) { return d.fit(buf, v, true) }
+
+func (d Declared) fit(buf []byte, v *Value, exact bool) ([]byte, error) {
 	switch {
 	case v.Null || !d.Narrows():
 		return buf, nil
 	case v.Type.IsArray():
-		return d.fitArray(buf, v)
+		return d.fitArray(buf, v, exact)
 	}
 	switch d.Kind {
 	case DeclaredVarchar, DeclaredChar:
@@ -307,9 +318,9 @@ func (d Declared) Fit(buf []byte, v *Value) ([]byte, error) {
 	case DeclaredSmallint:
 		return buf, d.fitInteger(v, math.MinInt16, math.MaxInt16)
 	case DeclaredReal:
-		return buf, d.fitReal(v)
+		return buf, d.fitReal(v, exact)
 	case DeclaredRow:
-		return d.fitRow(buf, v)
+		return d.fitRow(buf, v, exact)
 	case DeclaredEnum:
 		return buf, d.Enum.fit(v)
 	case DeclaredGeometry:
@@ -359,28 +370,35 @@ func (d Declared) fitInteger(v *Value, least, most int64) error {
 	return nil
 }
 
-func (d Declared) fitReal(v *Value) error {
+func (d Declared) fitReal(v *Value, exact bool) error {
 	f := float32(v.Float)
 	if math.IsInf(float64(f), 0) && !math.IsInf(v.Float, 0) || f == 0 && v.Float != 0 {
 		return fault.SQL(fault.Invalid, "22003", "value %s is out of range for type %s", AppendTextValue(nil, *v), d)
 	}
-	if float64(f) == v.Float {
-		return nil
+	if !exact || float64(f) != v.Float {
+		v.Float = RealValue(f)
+	}
+	return nil
+}
+
+// RealValue returns the value that a REAL has here: the number with the fewest digits that reads back as f.
+func RealValue(f float32) float64 {
+	if n := float64(f); n == math.Trunc(n) && math.Abs(n) < 1<<24 { // a smaller integer needs all of its digits
+		return n
 	}
 	var text [32]byte
-	var err error
-	v.Float, err = strconv.ParseFloat(unsafeString(strconv.AppendFloat(text[:0], float64(f), 'g', -1, 32)), 64)
-	return err
+	n, _ := strconv.ParseFloat(unsafeString(strconv.AppendFloat(text[:0], float64(f), 'g', -1, 32)), 64) // it is valid
+	return n
 }
 
 // fitArray fits each element.
-func (d Declared) fitArray(buf []byte, v *Value) ([]byte, error) {
+func (d Declared) fitArray(buf []byte, v *Value, exact bool) ([]byte, error) {
 	from := ElementsOf(v.Type, v.Bytes)
 	to := NewColumn(from.Type, from.N)
 	for i := range from.N {
 		elem := from.Value(i)
 		var err error
-		if buf, err = d.Fit(buf, &elem); err != nil {
+		if buf, err = d.fit(buf, &elem, exact); err != nil {
 			return buf, err
 		}
 		to.AppendValue(elem)

@@ -126,7 +126,7 @@ func cutFieldType(f Field, text string, depth int) (Field, string, bool) {
 }
 
 // fitRow fits each field. A row whose fields have other types is fault.Internal: who makes the row casts them.
-func (d Declared) fitRow(buf []byte, v *Value) ([]byte, error) {
+func (d Declared) fitRow(buf []byte, v *Value, exact bool) ([]byte, error) {
 	fields, err := RowFields(nil, v.Bytes)
 	if err != nil {
 		return buf, err
@@ -135,7 +135,7 @@ func (d Declared) fitRow(buf []byte, v *Value) ([]byte, error) {
 		return buf, fault.New(fault.Internal, "a row value is not of type %s", d)
 	}
 	for i, f := range d.Fields {
-		if buf, err = f.Declared.Fit(buf, &fields[i]); err != nil {
+		if buf, err = f.Declared.fit(buf, &fields[i], exact); err != nil {
 			return buf, err
 		}
 	}

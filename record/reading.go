@@ -1,6 +1,7 @@
 package record
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/millrace/millrace/internal/fault"
@@ -169,4 +170,12 @@ func ReadingOf(s *millracev1.Stream) (*Reading, error) {
 		return nil, fault.New(fault.Invalid, "stream %q: time_unit and date_order need reading = %d", s.Name, ReadingLenient)
 	}
 	return nil, nil
+}
+
+// HasReal reports whether a column is or contains a REAL.
+func HasReal(columns []*millracev1.Column) bool {
+	return slices.ContainsFunc(columns, func(c *millracev1.Column) bool {
+		d, _ := ParseDeclared(c.Declared) // an invalid one has no REAL
+		return d.HasReal()
+	})
 }

@@ -19,7 +19,7 @@ import (
 
 // families lists all built-in functions.
 var families = []kernel.Family{
-	{Scalar: []map[string]kernel.Impl{compareImpls, extremeImpls, assignImpls, rowImpls}},
+	{Scalar: []map[string]kernel.Impl{compareImpls, extremeImpls, assignImpls, rowImpls}, Revised: []map[string]kernel.Impl{assignRevised}},
 	mathfn.Functions(), textfn.Functions(), timefn.Functions(), formatfn.Functions(),
 	jsonfn.Functions(), arrayfn.Functions(), regexpfn.Functions(), geofn.Functions(),
 }

@@ -92,6 +92,8 @@ type declared struct {
 	record.Field
 	need need
 	fill *record.Value // what it is in a record that doesn't have it; nil: what the format makes of that
+	// exactReals is set unless the records have Reading.ShortestReals.
+	exactReals bool
 }
 
 // outColumn is a column of the decoder's output: a declared one or a hidden one.
@@ -234,7 +236,7 @@ func declaredColumns(s *millracev1.Stream) ([]declared, error) {
 		if err != nil {
 			return nil, fault.Wrap(fault.Invalid, err, "stream %q: column %q", s.Name, c.Name)
 		}
-		cols = append(cols, declared{Field: record.Field{Name: c.Name, Type: t, Declared: limit}, fill: fill})
+		cols = append(cols, declared{Field: record.Field{Name: c.Name, Type: t, Declared: limit}, fill: fill, exactReals: !s.Reading.GetShortestReals()})
 	}
 	return cols, nil
 }
@@ -451,7 +453,12 @@ func (f *fitter) add(cols []declared, i int) {
 func (f *fitter) fit(values []record.Value) (err error) {
 	f.buf = f.buf[:0]
 	for _, i := range f.at {
-		if f.buf, err = f.cols[i].Declared.Fit(f.buf, &values[i]); err != nil {
+		if c := &f.cols[i]; c.exactReals {
+			f.buf, err = c.Declared.FitExact(f.buf, &values[i])
+		} else {
+			f.buf, err = c.Declared.Fit(f.buf, &values[i])
+		}
+		if err != nil {
 			return record.ColumnError(f.cols[i].Name, err)
 		}
 	}

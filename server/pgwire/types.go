@@ -366,7 +366,11 @@ func nullParameter(oid uint32) record.Value {
 // textParameter reads a parameter's text. One that is declared as a text takes the type of its place: clients send anything as such.
 func textParameter(oid uint32, text string, l *record.Locale) (record.Value, error) {
 	if t := typeOf(oid); t != record.Unknown && t != record.Text && t.Elem() != record.Row {
-		return l.Parse(record.Field{Type: t}, text)
+		v, err := l.Parse(record.Field{Type: t}, text)
+		if err == nil && (oid == pgtype.Float4OID || oid == pgtype.Float4ArrayOID) {
+			_, err = record.Declared{Kind: record.DeclaredReal}.Fit(nil, &v)
+		}
+		return v, err
 	}
 	v, err := record.ParseText(record.Text, text) // which checks the encoding
 	v.Type = record.Unknown
@@ -422,7 +426,7 @@ func decodeBinary(oid uint32, b []byte) (record.Value, error) {
 		if err := want(4); err != nil {
 			return v, err
 		}
-		v.Float = float64(math.Float32frombits(binary.BigEndian.Uint32(b)))
+		v.Float = record.RealValue(math.Float32frombits(binary.BigEndian.Uint32(b)))
 	case pgtype.Float8OID:
 		if err := want(8); err != nil {
 			return v, err

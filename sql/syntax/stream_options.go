@@ -67,7 +67,7 @@ const minQuietAfter = 1_000_000
 // older nodes know such a stream.
 func (s *Source) Reading(old *millracev1.Reading, options []Option) (*millracev1.Reading, error) {
 	r := &millracev1.Reading{TimeUnit: old.GetTimeUnit(), DateOrder: old.GetDateOrder(), AvroReader: old.GetAvroReader(), AvroWriter: old.GetAvroWriter()}
-	r.Altitudes = old.GetAltitudes()
+	r.Altitudes, r.ShortestReals = old.GetAltitudes(), old.GetShortestReals()
 	version, at := record.ReadingVersion(old), -1
 	for _, o := range options {
 		switch o.Name {

@@ -19,7 +19,7 @@ func (ty Typer) Operator(name, op string, pos int, args []*tree.Node) (*tree.Nod
 	if err != nil {
 		return nil, err
 	}
-	args = ty.charOperands(name, args)
+	args = ty.realOperands(ty.charOperands(name, args))
 	f, err := tree.Resolve(name, args)
 	if err == tree.Ambiguous {
 		return nil, ty.Src.Fail(pos, syntax.StateAmbiguousFunc, "add a cast", "operator %s is ambiguous", operatorText(op, args))

@@ -316,3 +316,20 @@ func elementKind(kind record.DeclaredKind) record.DeclaredKind {
 	}
 	return kind
 }
+
+// realOperands reads an untyped literal or parameter beside a REAL as a REAL, as PostgreSQL does.
+func (ty Typer) realOperands(args []*tree.Node) []*tree.Node {
+	for i, n := range args {
+		if len(args) != 2 || n.Kind != plan.ExprConst || n.Type != record.Unknown || n.Value.Null || args[1-i].Type != record.Double || ty.Width(args[1-i]) != record.DeclaredReal {
+			continue
+		}
+		// The usual coercion reports a literal that is no number.
+		if v, err := record.ParseText(record.Double, string(n.Value.Bytes)); err == nil {
+			if _, err = (record.Declared{Kind: record.DeclaredReal}).Fit(nil, &v); err == nil {
+				args = slices.Clone(args)
+				args[i] = tree.WithWidth(tree.Constant(v, n.Pos), record.DeclaredReal)
+			}
+		}
+	}
+	return args
+}

@@ -1105,12 +1105,13 @@ type Reading struct {
 	// Of the rules. 1: names and kinds of values must be the columns' own, and a number for a time is microseconds since 1970. 2: what is meant without
 	// doubt is taken, names in another case and "2" for a BIGINT among it.
 	Version       uint32 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
-	TimeUnit      string `protobuf:"bytes,2,opt,name=time_unit,json=timeUnit,proto3" json:"time_unit,omitempty"`        // of times that are numbers: s, ms, us, ns or days; empty: told by their size
-	DateOrder     string `protobuf:"bytes,3,opt,name=date_order,json=dateOrder,proto3" json:"date_order,omitempty"`     // of dates such as 01/02/2024: dmy, mdy or ymd; empty: only those are taken that can be one date alone
-	AllValues     bool   `protobuf:"varint,4,opt,name=all_values,json=allValues,proto3" json:"all_values,omitempty"`    // NUMERIC may be infinite, and arrays may have several dimensions; otherwise such records don't decode
-	AvroReader    uint32 `protobuf:"varint,5,opt,name=avro_reader,json=avroReader,proto3" json:"avro_reader,omitempty"` // ID of the schema in Stream.avro whose defaults and aliases apply; 0: none
-	AvroWriter    uint32 `protobuf:"varint,6,opt,name=avro_writer,json=avroWriter,proto3" json:"avro_writer,omitempty"` // ID of the schema in Stream.avro that SQL writes records with
-	Altitudes     bool   `protobuf:"varint,7,opt,name=altitudes,proto3" json:"altitudes,omitempty"`                     // GeoJSON positions may have altitudes, which are dropped; otherwise such records do not decode
+	TimeUnit      string `protobuf:"bytes,2,opt,name=time_unit,json=timeUnit,proto3" json:"time_unit,omitempty"`                 // of times that are numbers: s, ms, us, ns or days; empty: told by their size
+	DateOrder     string `protobuf:"bytes,3,opt,name=date_order,json=dateOrder,proto3" json:"date_order,omitempty"`              // of dates such as 01/02/2024: dmy, mdy or ymd; empty: only those are taken that can be one date alone
+	AllValues     bool   `protobuf:"varint,4,opt,name=all_values,json=allValues,proto3" json:"all_values,omitempty"`             // NUMERIC may be infinite, and arrays may have several dimensions; otherwise such records don't decode
+	AvroReader    uint32 `protobuf:"varint,5,opt,name=avro_reader,json=avroReader,proto3" json:"avro_reader,omitempty"`          // ID of the schema in Stream.avro whose defaults and aliases apply; 0: none
+	AvroWriter    uint32 `protobuf:"varint,6,opt,name=avro_writer,json=avroWriter,proto3" json:"avro_writer,omitempty"`          // ID of the schema in Stream.avro that SQL writes records with
+	Altitudes     bool   `protobuf:"varint,7,opt,name=altitudes,proto3" json:"altitudes,omitempty"`                              // GeoJSON positions may have altitudes, which are dropped; otherwise such records do not decode
+	ShortestReals bool   `protobuf:"varint,8,opt,name=shortest_reals,json=shortestReals,proto3" json:"shortest_reals,omitempty"` // a REAL is always the shortest number that identifies it; otherwise a number that it holds exactly keeps its digits
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1190,6 +1191,13 @@ func (x *Reading) GetAvroWriter() uint32 {
 func (x *Reading) GetAltitudes() bool {
 	if x != nil {
 		return x.Altitudes
+	}
+	return false
+}
+
+func (x *Reading) GetShortestReals() bool {
+	if x != nil {
+		return x.ShortestReals
 	}
 	return false
 }
@@ -2175,7 +2183,7 @@ const file_millrace_v1_ingest_proto_rawDesc = "" +
 	"\x05first\x18\x02 \x01(\rR\x05first\x12\x12\n" +
 	"\x04lane\x18\x03 \x01(\rR\x04lane\x12\x1d\n" +
 	"\n" +
-	"after_tick\x18\x04 \x01(\x04R\tafterTick\"\xde\x01\n" +
+	"after_tick\x18\x04 \x01(\x04R\tafterTick\"\x85\x02\n" +
 	"\aReading\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1b\n" +
 	"\ttime_unit\x18\x02 \x01(\tR\btimeUnit\x12\x1d\n" +
@@ -2187,7 +2195,8 @@ const file_millrace_v1_ingest_proto_rawDesc = "" +
 	"avroReader\x12\x1f\n" +
 	"\vavro_writer\x18\x06 \x01(\rR\n" +
 	"avroWriter\x12\x1c\n" +
-	"\taltitudes\x18\a \x01(\bR\taltitudes\"\xd8\x01\n" +
+	"\taltitudes\x18\a \x01(\bR\taltitudes\x12%\n" +
+	"\x0eshortest_reals\x18\b \x01(\bR\rshortestReals\"\xd8\x01\n" +
 	"\x06Schema\x12-\n" +
 	"\acolumns\x18\x01 \x03(\v2\x13.millrace.v1.ColumnR\acolumns\x12*\n" +
 	"\x06checks\x18\x02 \x03(\v2\x12.millrace.v1.CheckR\x06checks\x12.\n" +
