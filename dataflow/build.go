@@ -53,8 +53,8 @@ func New(ops []plan.Op, env operator.Env) (*Fragment, error) {
 		f.end(i)
 	}
 	filling := env.Filling
-	f.filters = env.Filters
-	env.Suspended, env.Filling, env.Filters = nil, nil, nil // they do not apply to nested fragments
+	f.filters, f.holds = env.Filters, env.Holds
+	env.Suspended, env.Filling, env.Filters, env.Holds = nil, nil, nil, nil // they do not apply to nested fragments
 	for i := range ops {
 		b := operator.Builder{Env: env, Persistent: keep, Faults: f.errs, Op: &ops[i], Index: byte(i), Out: &f.links[i], Phase: &f.current, Filling: filling[i]}
 		if err := f.add(&b); err != nil {
@@ -102,6 +102,8 @@ func (f *Fragment) add(b *operator.Builder) error {
 	}
 	if due, ok := op.(operator.WatermarkDriven); ok && b.Op.ByTick {
 		f.times = append(f.times, dueByTick{due})
+	} else if ok && f.holds != nil {
+		f.due = append(f.due, dueLater{due, f.holds[b.Index].Watermark})
 	} else if ok {
 		f.due = append(f.due, due)
 	}

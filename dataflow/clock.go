@@ -46,6 +46,9 @@ func (f *Fragment) setClocks(ops []plan.Op) {
 
 // marksOf returns the marks of operator i.
 func (f *Fragment) marksOf(i int, tick ids.Tick, marks operator.Marks) operator.Marks {
+	if f.holds != nil {
+		marks = marks.Held(f.holds[i])
+	}
 	switch {
 	case f.current == operator.PhasePiece:
 		return operator.NoMarks
@@ -66,6 +69,20 @@ func (f *Fragment) marksOf(i int, tick ids.Tick, marks operator.Marks) operator.
 type dueByTick struct{ operator.WatermarkDriven }
 
 func (d dueByTick) NextTick() (ids.Tick, bool) { return operator.TickOf(d.NextDue()) }
+
+// dueLater wakes an operator whose watermark is held back.
+type dueLater struct {
+	operator.WatermarkDriven
+	hold int64
+}
+
+func (d dueLater) NextDue() (int64, bool) {
+	due, ok := d.WatermarkDriven.NextDue()
+	if due == operator.NoWatermark {
+		return due, ok
+	}
+	return operator.Later(due, d.hold), ok
+}
 
 // NextDue returns the lowest watermark at which EndTick would emit rows without input: rows that are held back, or the
 // first row of an aggregate without keys (NoWatermark: at once). A caller may leave out ticks without input below it.

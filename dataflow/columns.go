@@ -120,11 +120,10 @@ func needOfJoin(j *plan.Join, left, right, out []bool) {
 			operator.EachColumn(e, mark)
 		}
 	}
-	if j.LeftExpire != nil {
-		mark(j.LeftExpire.Col)
-	}
-	if j.RightExpire != nil {
-		mark(len(left) + j.RightExpire.Col)
+	for i, e := range []*plan.Expire{j.LeftExpire, j.RightExpire, j.LeftLate, j.RightLate} {
+		if e != nil {
+			mark(i%2*len(left) + e.Col)
+		}
 	}
 }
 

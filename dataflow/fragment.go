@@ -9,6 +9,7 @@ import (
 	"github.com/millrace/millrace/dataflow/spill"
 	"github.com/millrace/millrace/dataflow/ttl"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
 )
 
@@ -52,6 +53,7 @@ type Fragment struct {
 	ended    []bool // by operator, whether it is suspended or EndEarly has ended its tick; may be nil
 
 	clocks  []opClock      // by operator
+	holds   []plan.Hold    // see operator.Env
 	retain  *ttl.Retain    // the last operator, if it is one
 	phase   operator.Phase // as the caller has set it
 	current operator.Phase // of the operator whose tick is being ended

@@ -1,6 +1,10 @@
 package plan
 
-import "github.com/millrace/millrace/record"
+import (
+	"math"
+
+	"github.com/millrace/millrace/record"
+)
 
 // Operators that keep rows until event time has passed them use two marks of a tick, both functions of the logs up to
 // it. The watermark says that windows which end at or below it are over, partitions that are idle left out. The
@@ -16,6 +20,16 @@ type Expire struct {
 	// removed rows takes the horizon's place.
 	Retained bool `json:"retained,omitempty"`
 }
+
+// Hold is subtracted from the marks that an operator receives, because its input can emit rows that far behind them. It is in microseconds. Package
+// timing derives it from the plans, and it is not stored.
+type Hold struct {
+	Watermark int64
+	Horizon   int64 // at least Watermark
+}
+
+// Forever is the hold of a mark that the operator must never act on.
+const Forever = math.MaxInt64
 
 // MaxWindowsPerRow bounds Size / Slide of hopping and growing windows: without panes a row is repeated that often.
 const MaxWindowsPerRow = 100_000
@@ -157,6 +171,11 @@ type Join struct {
 	// LeftExpire and RightExpire let a side's rows be forgotten: no later row of the other side can match them. Columns are of that side's input.
 	LeftExpire  *Expire `json:"left_expire,omitempty"`
 	RightExpire *Expire `json:"right_expire,omitempty"`
+	// LeftLate and RightLate are for append-only sides whose late rows cannot be dropped earlier, because the rows of a view have no watermark of
+	// their own. A row is dropped and counted late if it has expired in this sense when it arrives, since its matches may have been forgotten. The
+	// join then applies the horizon only in ticks in which it receives rows, and at the end of a backfill.
+	LeftLate  *Expire `json:"left_late,omitempty"`
+	RightLate *Expire `json:"right_late,omitempty"`
 	// LeftAppendOnly and RightAppendOnly promise that no row of that side has a negative weight. LeftUnique and RightUnique promise that
 	// no two rows of that side have equal keys at the end of a tick.
 	LeftAppendOnly  bool `json:"left_append_only,omitempty"`

@@ -232,7 +232,7 @@ func (x *analysis) ofRetention() []caveat {
 
 // pending returns the caveat of rows that the view holds back until its watermark has passed a column.
 func (x *analysis) pending(column int) caveat {
-	info, watermark := x.q.Cols.Of(column), x.watermark()
+	info, watermark := x.q.Cols.Of(column), plus(x.watermark(), -x.longestWait())
 	if info.ByTick {
 		watermark = plan.NowAt(x.tick)
 	}
@@ -312,6 +312,7 @@ func (x *analysis) ofHistory() (out []caveat) {
 	add(x.replanned, "the view keeps a plan from an earlier release, or from before a change to an object that it uses")
 	add(x.maxAheadChanged(), "max_ahead of an input has changed since the view was computed")
 	add(p.HasJoin() && !x.dropsTheSame(), "the view joins its inputs in another order, and so drops other late records")
+	add(x.isDisturbed() && hasOp(p, func(op plan.Op) bool { return op.Join != nil && op.Join.LeftLate != nil }), reasonDisturbed)
 	add(hasOp(p, countsExactly), "approx_count_distinct is exact in a view whose input changes, but not in a query")
 	if h := x.def.Inheritance; h != nil && h.ContinuedTick != nil && p.IsAppendOnly() { // its old rows may have any values
 		out = append(out, caveat{reason: reasonInherited, more: true})

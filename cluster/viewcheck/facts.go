@@ -18,6 +18,7 @@ import (
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/compile"
 )
 
 // facts is what the catalog and the nodes report about a view and its inputs at one moment.
@@ -138,6 +139,16 @@ func (f *facts) watermark() int64 {
 		}
 	}
 	return slices.Min(slices.Collect(maps.Values(f.watermarks)))
+}
+
+// longestWait returns how much longer than the query implies an operator of the view waits for the watermark, in microseconds.
+func (f *facts) longestWait() int64 {
+	return compile.Timing(f.view.Plan, func(scan *plan.Scan) *sql.Object {
+		if s := f.c.Streams[ids.StreamID(scan.Object)]; s != nil {
+			return &sql.Object{Stream: s.Stream}
+		}
+		return f.c.Objects[ids.StreamID(f.c.Newest(scan.Object))]
+	}).LongestWait()
 }
 
 // waits reports whether the view may hold rows back until the watermark reaches them.

@@ -68,6 +68,10 @@ func New(b *operator.Builder) (*Operator, error) {
 	if err := j.compileWhile(b); err != nil {
 		return nil, err
 	}
+	var err error
+	if j.late, err = newLateRows(b); err != nil {
+		return nil, err
+	}
 	// Last, as what is kept of a side depends on the other one and on both conditions.
 	for s := range j.sides {
 		j.sides[s].nullsEqual = nullsEqual
@@ -97,9 +101,10 @@ func (j *Operator) checkPlan(b *operator.Builder, leftKeys, rightKeys []int) err
 			return err
 		}
 	}
-	for side, e := range map[*operator.Builder]*plan.Expire{&left: b.Op.Join.LeftExpire, &right: b.Op.Join.RightExpire} {
+	p, sides := b.Op.Join, [2]*operator.Builder{&left, &right}
+	for i, e := range []*plan.Expire{p.LeftExpire, p.RightExpire, p.LeftLate, p.RightLate} {
 		if e != nil {
-			if err := side.CheckTimeColumn(e.Col); err != nil {
+			if err := sides[i%2].CheckTimeColumn(e.Col); err != nil {
 				return err
 			}
 		}

@@ -20,7 +20,7 @@ import (
 // weight of the other side's group. With one, or if the other side expires, each row stores its own count.
 //
 // State: (op, 1, key) and (op, 2, key) are the groups of the two sides; see group.go. (op, 3) and (op, 4) are their
-// timeindex.Buckets. (op, 0) has the totals for NOT IN.
+// timeindex.Buckets. (op, 0) has the totals for NOT IN, or the horizon of lateRows.
 type Operator struct {
 	index    byte
 	keep     bool
@@ -39,6 +39,7 @@ type Operator struct {
 	residual kernel.Expression
 	reads    []int // columns of both sides that residual reads
 	not      *notIn
+	late     *lateRows
 	next     operator.Prefilter // reads the output, and chooses; nil: nobody does
 	choice   []bool             // columns of the output that it chooses by
 	direct   *directSink
@@ -163,6 +164,9 @@ type joinPort struct {
 
 func (p *joinPort) Push(in *record.Delta) error {
 	j, side := p.join, p.side
+	if j.late != nil {
+		in = j.late.filter(side, in)
+	}
 	nulls := false
 	if !side.nullsEqual {
 		for _, k := range side.keys {
@@ -219,7 +223,12 @@ func (j *Operator) Evict(to func(input int, rows *record.Delta) error) error {
 }
 
 // EndTick implements operator.Operator.
-func (j *Operator) EndTick(tick ids.Tick, marks operator.Marks) error {
+func (j *Operator) EndTick(tick ids.Tick, marks operator.Marks) (err error) {
+	if j.late != nil {
+		if marks.Horizon, err = j.late.advance(marks.Horizon); err != nil {
+			return err
+		}
+	}
 	passed := timeindex.LastExpiredBucket(marks.Horizon)
 	moved := passed > j.passed
 	j.passed = max(passed, j.passed)

@@ -26,6 +26,9 @@ func Layout(op *plan.Op) opstate.Layout {
 			l.Keys = [][]int{nil, nil}
 		}
 	}
+	if j.LeftLate != nil || j.RightLate != nil {
+		l.Spaces[0] = opstate.Space{}
+	}
 	if j.LeftExpire != nil || j.RightExpire != nil {
 		l.Spaces[3], l.Spaces[4] = opstate.Space{Content: opstate.KeyLists, Dense: dense}, opstate.Space{Content: opstate.KeyLists, Right: true, Dense: dense}
 	}

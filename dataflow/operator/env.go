@@ -9,6 +9,7 @@ import (
 	"github.com/millrace/millrace/internal/buffer"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/resource"
+	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
 )
 
@@ -29,6 +30,8 @@ type Env struct {
 	AppendOnly bool
 	// Withhold lets aggregates keep large results back until the end of a backfill. Older builds cannot continue from such state.
 	Withhold bool
+	// Holds has the hold of each operator of a view's stage; see package timing. It is nil if none has one.
+	Holds []plan.Hold
 	// Suspended lists operators that receive neither rows nor the end of a tick, because they already have their state; see package inherit.
 	Suspended []int
 	// Filling lists, by operator, the only aggregates that incoming rows are added to. The others have counted those rows before.

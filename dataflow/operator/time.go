@@ -63,6 +63,18 @@ func (m Marks) ForOrdering(lag int64, perKey bool) (limit, floor int64) {
 	return Earlier(limit, lag), Earlier(floor, lag)
 }
 
+// Held returns the marks as an operator with a hold sees them.
+func (m Marks) Held(h plan.Hold) Marks {
+	less := func(at, hold int64) int64 {
+		if hold == plan.Forever {
+			return NoWatermark
+		}
+		return Earlier(at, hold)
+	}
+	m.Watermark, m.Slowest, m.Horizon = less(m.Watermark, h.Watermark), less(m.Slowest, h.Watermark), less(m.Horizon, h.Horizon)
+	return m
+}
+
 // NoMarks is the marks of a stage without event time.
 var NoMarks = Marks{Watermark: NoWatermark, Horizon: NoWatermark}
 

@@ -57,7 +57,7 @@ func planAlert(s *syntax.CreateAlert, c sql.Catalog) (p *plan.Plan, dependsOn []
 	if p, err = x.Plan(&a.Analysis); err != nil {
 		return nil, nil, err
 	}
-	if s.Summarized != nil {
+	if err = checkTiming(p, &s.CreateView, c); err == nil && s.Summarized != nil {
 		err = s.Src.CheckTemplate(*s.Summarized, p.Output)
 	}
 	return p, a.DependsOn(), err

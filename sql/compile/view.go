@@ -20,6 +20,14 @@ func PlanView(v *syntax.CreateView, c sql.Catalog) (p *plan.Plan, dependsOn []ui
 
 // planView is PlanView for a view that must keep the integer types of some existing columns.
 func planView(v *syntax.CreateView, c sql.Catalog, kept record.Schema, joins *tree.JoinOptions) (p *plan.Plan, dependsOn []uint64, err error) {
+	if p, dependsOn, err = planStamped(v, c, kept, joins); err != nil {
+		return nil, dependsOn, err
+	}
+	return p, dependsOn, checkTiming(p, v, c)
+}
+
+// planStamped plans a view, with the stamps of its rows if it needs them.
+func planStamped(v *syntax.CreateView, c sql.Catalog, kept record.Schema, joins *tree.JoinOptions) (p *plan.Plan, dependsOn []uint64, err error) {
 	a, options := bind.NewAnalyzer(v.Src, c, nil), viewOptions(v)
 	options.Joins = joins
 	p, unordered, err := planWith(a, v, options, kept)

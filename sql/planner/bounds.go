@@ -202,6 +202,8 @@ type expiry struct {
 	col   int
 	delay int64
 	drop  *tree.Rel // the stream of the other side whose late rows must be dropped for that
+	// late is set instead if the join itself drops the other side's rows that are behind this bound.
+	late *bound
 }
 
 // sideExpiry finds when rows of a side (whose columns are mine, and which is bounded by own) can no longer meet a change
@@ -242,6 +244,37 @@ func (a *rewriter) joinExpiry(r *tree.Rel, leftFinal, rightFinal bool) (left, ri
 	}
 	if okRight && (both || m.drop == nil) {
 		right = &m
+	}
+	return left, right
+}
+
+// viewExpiry is joinExpiry for an interval join that reads a view. The rows of a view have no watermark of their own, so the join drops those
+// that are behind the horizon. Both results are nil if the join is of another kind.
+func (a *rewriter) viewExpiry(r *tree.Rel) (left, right *expiry) {
+	readsView := false
+	a.WalkAll(r, func(in *tree.Rel) {
+		readsView = readsView || in.Kind == tree.RelScan && in.Scan.Kind == plan.ScanView && in.Scan.Object.Plan != nil && len(in.Scan.Object.Plan.Times) > 0
+	})
+	if !readsView || a.ByTick || r.Join == plan.JoinNotIn || !a.AppendOnly(r.In[0]) || !a.AppendOnly(r.In[1]) {
+		return nil, nil
+	}
+	expiryOf := func(side, other *tree.Rel) *expiry {
+		// A row behind the watermark can still count for a window, so what is known of such rows comes first.
+		bounds := a.bounds(other)
+		for _, id := range other.Outs() {
+			if info := a.Cols.Of(id); info.Timed {
+				bounds = append(bounds, bound{col: id, slack: info.OrderLag()})
+			}
+		}
+		for _, b := range bounds {
+			if e, ok := a.sideExpiry(r.Preds, tree.SetOf(side.Outs()), nil, []bound{b}, true); ok {
+				return &expiry{col: e.col, delay: e.delay, late: &b}
+			}
+		}
+		return nil
+	}
+	if left, right = expiryOf(r.In[0], r.In[1]), expiryOf(r.In[1], r.In[0]); left == nil || right == nil {
+		return nil, nil
 	}
 	return left, right
 }

@@ -91,17 +91,17 @@ func (p *planner) join(r *tree.Rel, need tree.IDSet) *stream {
 	if r.TTL != nil {
 		j.stamps = r.TTL.Stamps
 		leftExpire, rightExpire = p.a.ttlExpiry(r)
+	} else if p.live && (leftExpire == nil || rightExpire == nil) {
+		if left, right := p.a.viewExpiry(r); left != nil {
+			leftExpire, rightExpire = left, right
+		}
 	}
 	for i, side := range sides {
 		j.needs(i, side, need)
 		if j.stamps != nil {
 			j.need[i].AddAll(j.stamps[i].IDs())
 		}
-		for k, e := range []*expiry{leftExpire, rightExpire} {
-			if e != nil && k == i && p.live {
-				j.need[i][e.col] = true
-			}
-		}
+		j.need[i].AddAll(p.expiryColumns(i, leftExpire, rightExpire))
 	}
 	if p.swapped(r, j, sides) {
 		sides[0], sides[1] = sides[1], sides[0]
@@ -118,6 +118,18 @@ func (p *planner) join(r *tree.Rel, need tree.IDSet) *stream {
 	j.left, j.right = p.build(sides[0], j.need[0]), p.build(sides[1], j.need[1])
 	p.place(j, sides)
 	return p.joined(j, leftExpire, rightExpire).probing(j, sides[1])
+}
+
+// expiryColumns returns the columns of one side that a join reads to discard rows.
+func (p *planner) expiryColumns(side int, left, right *expiry) (ids []int) {
+	both := [2]*expiry{left, right}
+	if e := both[side]; e != nil && p.live {
+		ids = append(ids, e.col)
+	}
+	if e := both[1-side]; e != nil && e.late != nil {
+		ids = append(ids, e.late.col)
+	}
+	return ids
 }
 
 // meetNulls makes x IS NOT DISTINCT FROM y the keys of a join without others, and returns its sides.
@@ -297,13 +309,7 @@ func (p *planner) joined(j *joinPlan, leftExpire, rightExpire *expiry) *stream {
 	l, r := j.left, j.right
 	// Both sides get the columns that they need, and no others, before positions are taken: each column is stored with its row.
 	for i, s := range []*stream{l, r} {
-		ids := slices.Clone(j.keys[i])
-		for k, e := range []*expiry{leftExpire, rightExpire} {
-			if e != nil && k == i && p.live {
-				ids = append(ids, e.col)
-			}
-		}
-		p.settle(s, j.need[i], ids...)
+		p.settle(s, j.need[i], slices.Concat(j.keys[i], p.expiryColumns(i, leftExpire, rightExpire))...)
 		p.narrow(s, j.need[i])
 	}
 	op := &plan.Join{
@@ -316,6 +322,10 @@ func (p *planner) joined(j *joinPlan, leftExpire, rightExpire *expiry) *stream {
 	}
 	if p.live && rightExpire != nil {
 		op.RightExpire = &plan.Expire{Col: r.pos[rightExpire.col], Delay: rightExpire.delay}
+	}
+	if leftExpire != nil && leftExpire.late != nil {
+		op.LeftLate = &plan.Expire{Col: l.pos[rightExpire.late.col], Delay: rightExpire.late.slack}
+		op.RightLate = &plan.Expire{Col: r.pos[leftExpire.late.col], Delay: leftExpire.late.slack}
 	}
 	width := len(l.schema())
 	both := maps.Clone(l.pos)

@@ -9,9 +9,11 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/plan"
+	"github.com/millrace/millrace/plan/timing"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/datagen"
+	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/ring"
 	"github.com/millrace/millrace/views/store"
 )
@@ -67,7 +69,8 @@ type Target struct {
 	Index         int  // in the plan's stages
 	Last          bool // its output is the view
 	Ops           []plan.Op
-	Inputs        []*Input // in the order in which a backfill consumes them
+	Holds         []plan.Hold // by operator
+	Inputs        []*Input    // in the order in which a backfill consumes them
 	Probes        []*Probe
 	Schema        record.Schema
 	AppendOnly    bool // its output has no retractions
@@ -138,7 +141,21 @@ func (g *grapher) compile() error {
 			return err
 		}
 	}
+	v.timing = timing.Of(v.Plan, g.timingOf)
+	for _, t := range v.Targets {
+		t.Holds = v.timing.Holds[t.Index]
+	}
 	return nil
+}
+
+// timingOf describes the event time of a relation that the view reads, which scan has found before.
+func (g *grapher) timingOf(scan *plan.Scan) timing.Input {
+	if scan.Kind == plan.ScanView {
+		up, _ := g.views(ids.StreamID(scan.Object))
+		return timing.Input{View: up.timing}
+	}
+	l, _ := g.find(ids.StreamID(scan.Object))
+	return timing.Input{EventTime: l.Stream.WatermarkColumn, Ties: formats.OriginalDelay(l.Stream) == 0}
 }
 
 // onlyScan returns the scan of a stage that a source can run, or -1.

@@ -9,6 +9,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/plan"
+	"github.com/millrace/millrace/plan/timing"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/views/store"
@@ -40,6 +41,7 @@ type View struct {
 	Streams    []*Log         // that it reads, also through other views
 	Uses       []ids.StreamID // the views that it reads directly
 	Codec      *store.Codec
+	timing     *timing.View
 	depth      int             // above that of all views that it reads
 	Keyless    ids.PartitionID // the partition that runs the stages without a key
 	Partitions int             // its width

@@ -69,8 +69,14 @@ func (r *Replay) addStage(v *View, p *graph.Target, sources []*source) (err erro
 		t.clock = progress.NewClock(clock)
 	}
 	r.stages, v.stages = append(r.stages, t), append(v.stages, t)
-	t.fragment, err = dataflow.New(p.Ops, r.env(t.state, p.AppendOnly))
+	t.fragment, err = dataflow.New(p.Ops, t.env())
 	return err
+}
+
+func (t *stage) env() operator.Env {
+	env := t.replay.env(t.state, t.AppendOnly)
+	env.Holds = t.Holds
+	return env
 }
 
 // send passes rows of the current tick through the source.

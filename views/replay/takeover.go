@@ -44,7 +44,7 @@ func (t *stage) takeOver(tick ids.Tick) (err error) {
 			return err
 		}
 	}
-	t.fragment, err = dataflow.New(t.Ops, t.replay.env(t.state, t.AppendOnly)) // without suspended operators
+	t.fragment, err = dataflow.New(t.Ops, t.env()) // without suspended operators
 	return err
 }
 
@@ -54,7 +54,7 @@ func (x *takeover) copyState() (err error) {
 			return err
 		}
 	}
-	env := x.replay.env(x.state, x.AppendOnly)
+	env := x.env()
 	x.steps.Configure(&env)
 	x.fragment, err = dataflow.New(x.Ops, env)
 	return err

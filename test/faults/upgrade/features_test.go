@@ -1,7 +1,13 @@
 package upgrade
 
 // newFeatures has a statement for each feature that the previous release lacks. They run in order, after featureSetup.
-var newFeatures = []string{}
+var newFeatures = []string{
+	"CREATE MATERIALIZED VIEW near_readings AS SELECT a.at FROM all_readings a JOIN all_readings b ON b.at BETWEEN a.at AND a.at + INTERVAL '1 hour'",
+	"CREATE MATERIALIZED VIEW short_readings AS SELECT level::real FROM timed_readings",
+}
 
 // featureSetup creates the objects that newFeatures uses. The previous release accepts it.
-var featureSetup = []string{}
+var featureSetup = []string{
+	"CREATE STREAM timed_readings (level DOUBLE PRECISION, at TIMESTAMPTZ, WATERMARK FOR at AS at - INTERVAL '1 minute')",
+	"CREATE MATERIALIZED VIEW all_readings AS SELECT * FROM timed_readings",
+}
