@@ -57,6 +57,9 @@ var truncParts = []string{"second", "minute", "hour", "day", "month", "year", "w
 
 var regexps = []string{"a", "^a", "c$", "[a-c]+", "(a)(b)?", "b.?d?", "l+", ","}
 
+// zones has regions, and POSIX specifications with and without daylight saving time.
+var zones = []string{"UTC", "Europe/Zurich", "America/New_York", "Asia/Kolkata", "0.00", "1.5", "a1", "CET-1CEST,M3.5.0,M10.5.0/3"}
+
 // regexpFlags excludes the flag b, which is not supported.
 var regexpFlags = []string{"", "i"}
 
@@ -84,7 +87,8 @@ var fixed = map[string]map[int][]string{
 	"json_exists_any": {1: {"{a,x}", "{}"}}, "json_exists_all": {1: {"{a,b}", "{a}"}},
 	"jsonb_array_length": {0: {"[]", "[1, 2]"}},
 	"array_get":          {1: {"1", "2", "0", "5"}}, "array_slice": {1: {"1", "2"}, 2: {"1", "2", "3"}}, "array_length": {1: {"1"}}, "array_lower": {1: {"1"}}, "array_upper": {1: {"1"}},
-	"timezone": {0: {"UTC", "Europe/Zurich", "America/New_York", "Asia/Kolkata"}}, "to_timestamp": {0: {"0", "1700000000.5", "-1"}},
+	"factorial": {0: {"0", "1", "5", "21", "100"}}, // from 450 on, the result exceeds the digits of a NUMERIC
+	"timezone":  {0: zones}, "date_trunc": {2: zones}, "make_timestamptz": {6: zones}, "to_timestamp": {0: {"0", "1700000000.5", "-1"}},
 	"translate": {1: {"abc", "l"}, 2: {"xy", ""}}, "trim": {1: {"a", " ", "ab"}}, "ltrim": {1: {"a", " "}}, "rtrim": {1: {"b", " "}},
 }
 

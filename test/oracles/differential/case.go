@@ -38,6 +38,7 @@ type View struct {
 	PG      string   `json:"pg"`
 	After   int      `json:"after,omitempty"` // it is made when this many steps have been
 	Timed   bool     `json:"timed,omitempty"` // its rows change with time alone, so only simulated ticks can check it
+	Waits   bool     `json:"waits,omitempty"` // it holds rows back for the watermark without an option, unlike its query
 	Inexact []int    `json:"inexact,omitempty"`
 	Columns []string `json:"columns,omitempty"`
 	// Expected is what PostgreSQL said after each checked step, for the corpus.

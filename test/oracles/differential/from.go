@@ -22,6 +22,7 @@ type source struct {
 // gen draws queries over relations.
 type gen struct {
 	timed     bool // the view's rows change with time alone
+	waits     bool // see View
 	d         *draw
 	relations []*relation // nil: gone, while a case is made smaller
 	names     int
@@ -64,7 +65,7 @@ func (g *gen) base(r *relation) source {
 	s := source{text: same(r.name + " AS " + a), unique: r.unique, appendOnly: r.appendOnly, size: r.size}
 	for _, f := range r.columns {
 		c := column{text: same(a + "." + f.name), name: f.name, typ: f.typ, inexact: f.inexact, vague: f.vague}
-		c.event = r.watermark && f.name == "ts"
+		c.event = f.event || r.watermark && f.name == "ts"
 		s.cols = append(s.cols, c)
 	}
 	if !r.table && !r.view {

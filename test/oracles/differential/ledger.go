@@ -41,13 +41,12 @@ type ledger struct {
 	next       map[string][]int64  // offsets, by partition
 	highest    map[string][]*int64 // event times
 	inherited  map[string][]*int64 // event times of the partitions that were added
-	reached    map[string]*int64   // the watermark when partitions were last added
 	rotor      int
 }
 
 func newLedger(c *Case, partitions int) *ledger {
 	l := &ledger{c: c, partitions: partitions, objects: map[string]*Object{}, next: map[string][]int64{}, highest: map[string][]*int64{},
-		inherited: map[string][]*int64{}, reached: map[string]*int64{}}
+		inherited: map[string][]*int64{}}
 	for i := range c.Objects {
 		o := &c.Objects[i]
 		l.objects[o.Name] = o
@@ -138,11 +137,11 @@ func (l *ledger) watermark(o *Object) *int64 {
 	var least *int64
 	for _, h := range l.highest[o.Name] {
 		if h == nil {
-			return l.reached[o.Name]
+			return nil
 		}
 		if w := *h - o.DelayUs; least == nil || w < *least {
 			least = &w
 		}
 	}
-	return later(least, l.reached[o.Name])
+	return least
 }

@@ -43,11 +43,11 @@ func (o *oracle) exec(sql string) error {
 func (o *oracle) begin(c *Case) error {
 	o.c, o.rows = c, map[string]map[string]string{}
 	var b strings.Builder
-	b.WriteString("BEGIN; CREATE TEMP TABLE _wm (stream text, wm timestamptz); CREATE TEMP TABLE _now AS SELECT NULL::timestamptz AS now;")
+	b.WriteString("BEGIN; CREATE TEMP TABLE _marks (step int, stream text, wm timestamptz); CREATE TEMP TABLE _now AS SELECT NULL::timestamptz AS now;")
 	for i := range c.Objects {
 		t := &c.Objects[i]
 		if !t.Table {
-			fmt.Fprintf(&b, "CREATE TEMP TABLE %s (%s, %s); INSERT INTO _wm VALUES ('%s', NULL);", t.Name, t.PG, streamColumns, t.Name)
+			fmt.Fprintf(&b, "CREATE TEMP TABLE %s (%s, %s);", t.Name, t.PG, streamColumns)
 			continue
 		}
 		o.rows[t.Name] = map[string]string{}
@@ -69,13 +69,21 @@ func stamp(us *int64) string {
 // with adds fields to a JSON object.
 func with(object, fields string) string { return object[:len(object)-1] + "," + fields + "}" }
 
-// advance sets the time at which views are read.
-func (o *oracle) advance(micros int64) error {
-	return o.exec("UPDATE _now SET now = " + strings.ReplaceAll(stamp(&micros), `"`, `'`))
+// advance sets the time at which views are read after a step, and records the watermarks that the streams have then.
+func (o *oracle) advance(step int, l *ledger) error {
+	literal := func(us *int64) string { return strings.ReplaceAll(stamp(us), `"`, `'`) }
+	now := int64(tickAfter(step))
+	sql := "UPDATE _now SET now = " + literal(&now)
+	for i := range o.c.Objects {
+		if t := &o.c.Objects[i]; t.Watermark {
+			sql += fmt.Sprintf("; INSERT INTO _marks VALUES (%d, '%s', %s)", step, t.Name, literal(l.watermark(t)))
+		}
+	}
+	return o.exec(sql)
 }
 
 // apply adds the records of a tick.
-func (o *oracle) apply(records []placed, l *ledger) error {
+func (o *oracle) apply(records []placed) error {
 	var b strings.Builder
 	streams := map[string][]string{}
 	changed := map[string][]string{}
@@ -106,9 +114,6 @@ func (o *oracle) apply(records []placed, l *ledger) error {
 		}
 		if keys := changed[t.Name]; keys != nil {
 			o.change(&b, t, keys, int64(records[0].tick))
-		}
-		if t.Watermark {
-			fmt.Fprintf(&b, "UPDATE _wm SET wm = %s WHERE stream = '%s';", strings.ReplaceAll(strings.ReplaceAll(stamp(l.watermark(t)), `"`, `'`), "null", "NULL"), t.Name)
 		}
 	}
 	return o.exec(b.String())
@@ -151,9 +156,11 @@ func (o *oracle) try(sql string) ([]*pgconn.Result, error) {
 	return res, o.exec("RELEASE q")
 }
 
-// createView makes a view of the case's query.
+// createView makes a view of the case's query. That can read _steps, which has each stream's watermark after each step since the view's creation, and _wm,
+// which has the highest ones. A stream's watermark falls back when it gets more partitions, but that of a view that already exists does not.
 func (o *oracle) createView(v *View) error {
-	_, err := o.try("CREATE TEMP VIEW " + v.Name + " AS " + v.PG)
+	_, err := o.try(fmt.Sprintf("CREATE TEMP VIEW %s AS WITH _steps AS (SELECT * FROM _marks WHERE step >= %d), "+
+		"_wm AS (SELECT stream, max(wm) AS wm FROM _steps GROUP BY stream) SELECT * FROM (%s) AS v", v.Name, v.After-1, v.PG))
 	return err
 }
 

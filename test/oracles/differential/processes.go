@@ -299,7 +299,7 @@ func (d *deployed) read(v *View, step int) []answer {
 			}
 		}
 		before, query, _ := strings.Cut(v.SQL, " AS ")
-		if i != adHoc || strings.Contains(before, "WITH") {
+		if i != adHoc || v.Waits || strings.Contains(before, "WITH") {
 			continue
 		}
 		if _, rows, err = ask(c, query); fault.KindOf(err) != fault.Unsupported && !isArchiveError(err) {

@@ -15,6 +15,7 @@ type query struct {
 	appendOnly bool
 	size       int // about how many rows
 	windows    *windows
+	rows       *timedRows
 }
 
 // columnsOf is the columns under an alias.

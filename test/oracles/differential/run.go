@@ -106,14 +106,14 @@ func (r *runner) steps() error {
 		if err != nil {
 			return err
 		}
-		if err := r.o.advance(int64(tickAfter(i))); err != nil {
+		if err := r.o.advance(i, r.l); err != nil {
 			return err
 		}
 		for _, records := range ticks {
 			if len(records) == 0 {
 				continue
 			}
-			if err := r.o.apply(records, r.l); err != nil {
+			if err := r.o.apply(records); err != nil {
 				return err
 			}
 		}

@@ -8,7 +8,7 @@ import (
 // view draws a view over the relations that there are.
 func (g *gen) view(name string, steps int) (View, *relation) {
 	q, options := query{}, ""
-	kind := g.d.weighted(40, 12, 8, 6, 5, 14, 8, 5, 7, 6, 7, 12, 6, 9, 20)
+	kind := g.d.weighted(40, 12, 8, 6, 5, 14, 8, 5, 7, 6, 7, 12, 6, 9, 20, 45)
 	ok := false
 	switch kind {
 	case 1:
@@ -31,6 +31,8 @@ func (g *gen) view(name string, steps int) (View, *relation) {
 		q, ok = g.recursiveView()
 	case 14:
 		q, ok = g.joinTree()
+	case 15:
+		q, options, ok = g.composedView()
 	case 10:
 		q, ok = g.asOfJoin()
 	case 9:
@@ -46,7 +48,7 @@ func (g *gen) view(name string, steps int) (View, *relation) {
 	if len(g.with) > 0 {
 		q.text = format("WITH %s %s", join(g.with, ", "), q.text)
 	}
-	v := View{Name: name, SQL: "CREATE MATERIALIZED VIEW " + name + options + " AS " + q.ours, PG: q.pg, Timed: g.timed}
+	v := View{Name: name, SQL: "CREATE MATERIALIZED VIEW " + name + options + " AS " + q.ours, PG: q.pg, Timed: g.timed, Waits: g.waits}
 	if !g.atStart && g.d.chance(25) {
 		v.After = g.d.n(steps)
 	}
@@ -56,11 +58,14 @@ func (g *gen) view(name string, steps int) (View, *relation) {
 	slices.Sort(v.uses)
 	v.reached = g.reached
 	r := &relation{name: name, view: true, unique: q.unique, created: v.After, size: max(q.size, 1), windows: q.windows}
+	if r.rows = q.rows; r.rows != nil {
+		r.rows.text = same(name)
+	}
 	for i, c := range q.cols {
 		if c.inexact {
 			v.Inexact = append(v.Inexact, i)
 		}
-		r.columns = append(r.columns, field{name: c.name, typ: c.typ, inexact: c.inexact, vague: c.vague})
+		r.columns = append(r.columns, field{name: c.name, typ: c.typ, inexact: c.inexact, vague: c.vague, event: c.event})
 	}
 	for _, u := range g.relations {
 		if u != nil && u.view && g.uses[u.name] {

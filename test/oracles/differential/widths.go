@@ -101,11 +101,9 @@ func (d *deployed) widen(o *widened) error {
 
 // widen doubles the partitions of a stream or table. Each new partition judges lateness by the event times of the one that its keys come from.
 func (l *ledger) widen(name string) {
-	o := l.objects[name]
-	if o == nil {
+	if l.objects[name] == nil {
 		return
 	}
-	l.reached[name] = l.watermark(o)
 	for p, own := range l.highest[name] {
 		l.inherited[name] = append(l.inherited[name], later(own, l.inherited[name][p]))
 	}

@@ -86,7 +86,7 @@ func (g *gen) windowSized(r *relation, kind, size, slide, offset int) (source, b
 		}
 	}
 	for _, n := range []string{"window_start", "window_end"} {
-		out.cols = append(out.cols, column{text: same(a + "." + n), name: n, typ: record.TimestampTZ, event: event})
+		out.cols = append(out.cols, column{text: same(a + "." + n), name: n, typ: record.TimestampTZ, event: b.cols[at].event})
 	}
 	return out, true
 }

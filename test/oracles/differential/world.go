@@ -23,6 +23,10 @@ type relation struct {
 	delay     time.Duration
 	keyColumn string
 	twice     bool // some records come twice, id and all
+	// punctual says that its records are out of order, but never late. newest is their highest event time so far, since eventStart.
+	punctual bool
+	newest   time.Duration
+	rows     *timedRows // of a punctual stream, or of a view that composedView can read
 	// view
 	appendOnly bool
 	created    int // the step after which it was made
@@ -42,6 +46,7 @@ type field struct {
 	typ     record.Type
 	notNull bool
 	inexact bool // doubles that may differ in the last digits
+	event   bool // of a view: see column
 	vague   bool // equal values may look different
 }
 
@@ -86,7 +91,10 @@ func (w *world) stream(name string) *relation {
 		r.delay = time.Duration(w.d.n(5)) * time.Second
 	}
 	r.keyColumn = pick(w.d, []string{"", "", "k", "g", "id"})
-	if r.twice = w.d.chance(25); !r.twice {
+	if r.punctual = r.delay > 0 && w.d.chance(60); r.punctual {
+		r.rows = &timedRows{text: same(name), streams: []string{name}, appendOnly: true}
+	}
+	if r.twice = !r.punctual && w.d.chance(25); !r.twice {
 		r.unique = []int{0}
 	}
 	return r
@@ -153,7 +161,7 @@ func (w *world) record(r *relation) Record {
 				w.nextID++
 				v = fmt.Sprint(w.nextID)
 			case f.name == "ts":
-				v = w.eventTime()
+				v = w.eventTime(r)
 			default:
 				v = w.value(f)
 			}
@@ -168,13 +176,17 @@ func (w *world) record(r *relation) Record {
 	return out
 }
 
-func (w *world) eventTime() string {
+func (w *world) eventTime(r *relation) string {
 	if w.d.chance(4) {
 		return "null"
 	}
 	t := w.clock + time.Duration(w.d.n(8))*500*time.Millisecond
 	if w.d.chance(20) {
 		t -= time.Duration(w.d.n(24)) * 500 * time.Millisecond
+	}
+	if r.punctual {
+		t = max(t, r.newest-r.delay+500*time.Millisecond)
+		r.newest = max(r.newest, t)
 	}
 	return `"` + eventStart.Add(t).Format("2006-01-02T15:04:05.999999Z") + `"`
 }
