@@ -163,3 +163,15 @@ func TestIntervalJoinOfViewsDiscardsState(t *testing.T) {
 		t.Errorf("VERIFY VIEW takes the late row for damage: %v", report)
 	}
 }
+
+func TestWindowsFollowTheReplacementOfAJoin(t *testing.T) {
+	r := startRides(t)
+	r.SQL("CREATE MATERIALIZED VIEW ended AS " + strings.Replace(ended, "2 hours", "5 minutes", 1))
+	r.SQL("CREATE MATERIALIZED VIEW counts WITH (emit = 'final') AS SELECT window_start, count(*) AS n FROM TUMBLE(ended, at, INTERVAL '1 minute') GROUP BY window_start, window_end")
+	r.SQL("CREATE OR REPLACE MATERIALIZED VIEW ended AS " + ended)
+	r.SQL("ALTER MATERIALIZED VIEW ended WAIT FOR REPLACEMENT")
+	r.endLater()
+	r.Expect("SET consistency = 'strict'; SELECT n FROM counts", "[]")
+	r.pass(5, "12:02")
+	r.Await("SELECT n FROM counts", "[[2]]")
+}
