@@ -4,6 +4,7 @@ package sqlservice
 import (
 	"cmp"
 	"context"
+	"errors"
 	"strings"
 
 	"github.com/millrace/millrace/cluster/catalogcache"
@@ -152,6 +153,15 @@ func rowBytes(row *millracev1.Row) int {
 
 // Subscribe implements millracev1.SqlServer.
 func (s *Service) Subscribe(req *millracev1.SubscribeRequest, stream millracev1.Sql_SubscribeServer) error {
+	err := s.subscribe(req, stream)
+	if errors.Is(err, activity.ErrCanceled) && stream.Context().Err() == nil {
+		// Clients resume a call that ends as Canceled, because they take that for a stopping node.
+		return fault.SQL(fault.Conflict, "57014", "%v", err)
+	}
+	return err
+}
+
+func (s *Service) subscribe(req *millracev1.SubscribeRequest, stream millracev1.Sql_SubscribeServer) error {
 	ctx := stream.Context()
 	after, seen := ids.Tick(req.AfterTick), ids.Tick(max(req.AfterTick, req.SeenTick))
 	if err := s.Catalog.CheckSeenTick(seen); err != nil {

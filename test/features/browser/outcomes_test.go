@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/chromedp/cdproto/emulation"
 	"github.com/chromedp/chromedp"
@@ -218,8 +219,13 @@ func (p *pagesTest) subscriptions(t *testing.T, b *tab) {
 	b.awaitRow("SUBSCRIBE TO totals", "*", "millrace")
 	b.follow("Cancel")
 	b.follow("Cancel statement")
-	if out := <-ended; !strings.Contains(string(out), "canceling statement") {
-		t.Errorf("the client ended with %s", out)
+	select {
+	case out := <-ended:
+		if !strings.Contains(string(out), "canceling statement") {
+			t.Errorf("the client ended with %s", out)
+		}
+	case <-time.After(patience):
+		t.Error("the client has resumed the subscription")
 	}
 }
 
