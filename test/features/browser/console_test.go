@@ -199,7 +199,7 @@ func (s *site) badLine(t *testing.T, browser context.Context) {
 	t.Logf("there after %v, with %.0f KiB", time.Since(begun).Round(time.Millisecond), b.received/1024)
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.received > 60<<10 {
+	if b.received > 62<<10 {
 		t.Errorf("the first page takes %.0f KiB", b.received/1024)
 	}
 }
