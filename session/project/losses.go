@@ -144,7 +144,7 @@ func (m *migration) assessGrants(c *change) {
 	grants := "the privileges of " + strings.Join(slices.Compact(roles), ", ") + " on it"
 	// A job must not fail for a loss that its first plan has not listed.
 	if m.project.Changes == nil && slices.ContainsFunc(m.changes, func(other *change) bool { return other.action == actionCreate && other.kind == c.kind }) {
-		c.losses = append(c.losses, grants+"; if it is renamed, add ALTER ... RENAME TO to the project")
+		c.losses = append(c.losses, grants+"; ALTER ... RENAME TO would keep them")
 	} else {
 		c.details = append(c.details, "this ends "+grants)
 	}
