@@ -121,7 +121,8 @@ func (g *gen) call(t record.Type, in []column, depth int) ex {
 	}
 	overloads := functions[t][pick(g.d, names)]
 	f := &overloads[g.d.n(len(overloads))]
-	if isRounded(f) && !g.rough {
+	// ARRAY of arrays has several dimensions, and such arrays sort differently than in PostgreSQL.
+	if isRounded(f) && !g.rough || f.Name == "array" && slices.ContainsFunc(f.Args, record.Type.IsArray) {
 		return g.leaf(t, in)
 	}
 	out := ex{inexact: isRounded(f)}
