@@ -34,7 +34,7 @@ var mayBypassEnv = map[string]string{
 	"views/quarantine/quarantine.go": "receives the process's crash report; only with Env.OwnsProcess",
 	"node/private.go":                "file modes",
 	"node/majority.go":               "an offline command",
-	"storage/salvage_replace.go":     "follows a symbolic link only on the real file system",
+	"storage/links.go":               "follows a symbolic link only on the real file system",
 	"service/archive/location.go":    "checks the operator's archive directory; Config.OpenArchive supplies the store",
 	"service/sso/keys.go":            "asks the operator's identity provider, which the simulation does not have",
 	"service/trace/export.go":        "exports to the operator's collector, only with --traces",

@@ -222,7 +222,7 @@ var dependsOnUsers = []string{
 	"catalog/depgraph/", "sql/", "proto/", "test/",
 	"catalog/functions.go", "catalog/rebuild.go", "catalog/restore_relation.go", "cluster/catalogcache/catalog.go",
 	"session/connectorddl/statements.go", "session/ddl/functions.go", "session/resolve/plan.go",
-	"catalog/deployment.go", "catalog/policies.go", "session/roles/policies.go",
+	"catalog/deployment.go", "catalog/policies.go", "session/roles/policies.go", "session/ddl/revert.go",
 }
 
 // Code that walks the dependencies by hand forgets some, so it must ask the graph.

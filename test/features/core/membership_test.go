@@ -259,7 +259,7 @@ func TestWrongJoin(t *testing.T) {
 	if r := cli(t, nil, "cluster", "status", "--addr", lost.GRPC); r.code != 0 || !strings.Contains(r.out, "does not belong to a cluster yet: waiting for a peer") {
 		t.Errorf("cluster status: %+v", r)
 	}
-	if r := cli(t, nil, "sql", "--addr", lost.GRPC, "-c", "SELECT now()"); r.code != 1 || !strings.Contains(r.err, "has not received the cluster state yet") {
+	if r := cli(t, nil, "sql", "--addr", lost.GRPC, "-c", "SELECT now()"); r.code != 1 || !strings.Contains(r.err, "this node is not ready (waiting for a peer") {
 		t.Errorf("a statement: %+v", r)
 	}
 }
