@@ -79,5 +79,6 @@ scrape_configs:
 	a.await(t, all, `{instance="b"} 2; {instance="s2"} 3`)
 	instance.Store("b")
 	a.await(t, all, `{instance="b"} 3; {instance="s2"} 3`)
-	awaitRows(t, n, "SELECT DISTINCT labels->>'instance' FROM metrics WHERE value IS NULL AND name NOT LIKE 'millrace%' ORDER BY 1", "a; s1")
+	// Only the end of a target marks up as stale. A scrape that times out on a busy machine marks the other series too.
+	awaitRows(t, n, "SELECT DISTINCT labels->>'instance' FROM metrics WHERE value IS NULL AND name = 'up' ORDER BY 1", "a; s1")
 }
