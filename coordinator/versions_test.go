@@ -65,7 +65,7 @@ func TestClusterVersion(t *testing.T) {
 	}
 
 	pretendRelease(t, other, leader, 0)
-	if err := leader.lead.Load().checkJoiner(member); err == nil || !strings.Contains(err.Error(), "runs Millrace 0.1.0") || !strings.Contains(err.Error(), "upgrade all nodes to 0.4.0 first") {
+	if err := leader.lead.Load().checkJoiner(member); err == nil || !strings.Contains(err.Error(), "runs Millrace 0.1.0") || !strings.Contains(err.Error(), "upgrade all nodes to 0.5.0 first") {
 		t.Errorf("a node that is two releases behind joins: %v", err)
 	}
 
