@@ -52,8 +52,12 @@ func vocabulary(t *testing.T) map[string]bool {
 		case *ast.TypeSpec:
 			if s, ok := n.Type.(*ast.StructType); ok {
 				for _, f := range s.Fields.List {
-					for _, name := range f.Names {
-						if f.Tag != nil && !strings.Contains(f.Tag.Value, `json:"-"`) {
+					names := f.Names
+					if embedded, ok := f.Type.(*ast.Ident); ok && names == nil {
+						names = []*ast.Ident{embedded}
+					}
+					for _, name := range names {
+						if f.Tag == nil && f.Names == nil || f.Tag != nil && !strings.Contains(f.Tag.Value, `json:"-"`) {
 							terms["field "+n.Name.Name+"."+name.Name] = true
 						}
 					}
