@@ -29,7 +29,7 @@ ann: SELECT boss(r) FROM (VALUES ('board'), ('bob')) v (r)
 ann: !SELECT plain_size()
 ann: SELECT t FROM generate_series(1, 3) t WHERE code_of(t)::int > 11
 ann: SELECT code FROM codes() WHERE code::int > 0
-ann: SELECT size() FROM (SELECT set_config('search_path', 'pg_temp, public', true)) s
+ann: SELECT set_config('search_path', 'pg_temp, public', true); SELECT size()
 -: SELECT proname, prosecdef, proconfig, proacl FROM pg_proc WHERE proname IN ('teams_of', 'size', 'whoami')
 -: SELECT pg_get_functiondef(oid) FROM pg_proc WHERE proname IN ('teams_of', 'size')
 -: SELECT security_type FROM information_schema.routines WHERE routine_name IN ('size', 'whoami')
