@@ -31,54 +31,13 @@ func alterColumns(w *workingState, cmd header, res *internalv1.CommandResult, c 
 	if err != nil || o.id == 0 {
 		return err
 	}
-	if o.kind != kindStream && o.kind != kindTable {
-		return fault.SQL(fault.Invalid, sqlWrongObjectType, "cannot alter the columns of %q: it is %s, so its query defines them", c.Name, aKind(o.kind))
-	}
-	log := o.id
-	if o.kind == kindTable {
-		log = o.log
-	}
-	at := slices.IndexFunc(w.st.Streams, func(s *internalv1.StreamDef) bool { return s.Stream.Id == log })
-	old := w.st.Streams[at].Stream
-	if old.Source != nil {
-		return fault.SQL(fault.Unsupported, "0A000", "the columns of stream %q are defined by its source", c.Name)
-	}
-	if def := w.st.Streams[at]; def.ChangelogOf != 0 {
-		return errChangeStream(def, "alter")
-	}
-	if err := cmp.Or(checkColumnsAlterable(old, c), checkRowsComputable(w.st, cmd, log)); err != nil {
+	at, err := logToAlter(w.st, cmd, o, c)
+	if err != nil {
 		return err
 	}
+	old := w.st.Streams[at].Stream
 	e := &columnEdit{st: w.st, tick: cmd.Tick, version: cmd.Version, of: o, stream: old, key: addedKey(w.st.Streams[at]).GetColumns(), unaffected: unchangedViews(w.st, c.Unaffected)}
-	next, err := formats.NewSchema(old, func(next *millracev1.Schema) error {
-		for _, ch := range c.Changes {
-			if err := e.change(next, ch); err != nil {
-				return err
-			}
-		}
-		if c.Reading != nil {
-			e.changed, next.Reading = true, proto.CloneOf(c.Reading)
-			if c.Reading.Version <= record.ReadingExact {
-				next.Reading = nil
-			}
-		}
-		allowAltitudes(cmd, next.Reading, next.Columns)
-		// In a table, an UPDATE of another column would change an old REAL but not the indexes over it.
-		if o.kind == kindStream || !record.HasReal(old.Columns) {
-			shortenReals(cmd, next.Reading, next.Columns)
-		}
-		if e.pins && o.kind == kindStream && cmd.Version > release04 {
-			next.CreatedTick = cmd.Tick
-			return pinPlans(w, cmd, old)
-		}
-		return nil
-	})
-	if !e.changed {
-		next = old
-	}
-	if err == nil {
-		next, err = withOptions(next, cmd.Tick, c.Changes)
-	}
+	next, err := alteredStream(w, cmd, e, c)
 	switch {
 	case err != nil:
 		return err
@@ -97,6 +56,86 @@ func alterColumns(w *workingState, cmd header, res *internalv1.CommandResult, c 
 	if next.MaxAheadUs != old.MaxAheadUs && cmd.Version > release03 {
 		def.MaxAheadSince = w.st.NextObjectId
 	}
+	if err := followColumnChanges(w, cmd, res, def, old, c); err != nil {
+		return err
+	}
+	setStream(w, at, def)
+	if err := cmp.Or(addColumnSequences(w, cmd, old.Id, c.Sequences), checkNamesResolve(w.st, cmd, before, old.Id), retypeReaders(w, cmd, o, next.Columns, c.Retyping)); err != nil {
+		return err
+	}
+	setNotices(res, e.notices)
+	res.ObjectId, w.changed = o.id, true
+	if o.kind == kindStream {
+		pinReferences(w, o, old.Columns, next.Columns)
+		renameInTexts(w, c.Unaffected)
+		return nil
+	}
+	if !e.rebuild {
+		v := w.editView(viewIndex(w.st, o.id))
+		v.Columns, v.Schema = next.Columns, next.Schema
+		return nil
+	}
+	res.ObjectId = addReplacementRows(w, cmd, o, def, uniques, c)
+	return nil
+}
+
+// logToAlter returns the index in st.Streams of the log whose columns a command changes, or the reason why they cannot be changed.
+func logToAlter(st *internalv1.ClusterState, cmd header, o object, c *internalv1.AlterColumns) (int, error) {
+	if o.kind != kindStream && o.kind != kindTable {
+		return 0, fault.SQL(fault.Invalid, sqlWrongObjectType, "cannot alter the columns of %q: it is %s, so its query defines them", c.Name, aKind(o.kind))
+	}
+	log := o.id
+	if o.kind == kindTable {
+		log = o.log
+	}
+	at := slices.IndexFunc(st.Streams, func(s *internalv1.StreamDef) bool { return s.Stream.Id == log })
+	old := st.Streams[at].Stream
+	if old.Source != nil {
+		return 0, fault.SQL(fault.Unsupported, "0A000", "the columns of stream %q are defined by its source", c.Name)
+	}
+	if def := st.Streams[at]; def.ChangelogOf != 0 {
+		return 0, errChangeStream(def, "alter")
+	}
+	return at, cmp.Or(checkColumnsAlterable(old, c), checkRowsComputable(st, cmd, log))
+}
+
+// alteredStream returns the edited stream with the command's columns and options, or that stream itself if nothing changes.
+func alteredStream(w *workingState, cmd header, e *columnEdit, c *internalv1.AlterColumns) (*millracev1.Stream, error) {
+	old := e.stream
+	next, err := formats.NewSchema(old, func(next *millracev1.Schema) error {
+		for _, ch := range c.Changes {
+			if err := e.change(next, ch); err != nil {
+				return err
+			}
+		}
+		if c.Reading != nil {
+			e.changed, next.Reading = true, proto.CloneOf(c.Reading)
+			if c.Reading.Version <= record.ReadingExact {
+				next.Reading = nil
+			}
+		}
+		allowAltitudes(cmd, next.Reading, next.Columns)
+		// In a table, an UPDATE of another column would change an old REAL but not the indexes over it.
+		if e.of.kind == kindStream || !record.HasReal(old.Columns) {
+			shortenReals(cmd, next.Reading, next.Columns)
+		}
+		if e.pins && e.of.kind == kindStream && cmd.Version > release04 {
+			next.CreatedTick = cmd.Tick
+			return pinPlans(w, cmd, old)
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	if !e.changed {
+		next = old
+	}
+	return withOptions(next, cmd.Tick, c.Changes)
+}
+
+// followColumnChanges updates the grants, keys, comments and sequences that refer to the changed columns. def already has the new columns.
+func followColumnChanges(w *workingState, cmd header, res *internalv1.CommandResult, def *internalv1.StreamDef, old *millracev1.Stream, c *internalv1.AlterColumns) error {
 	for _, ch := range c.Changes {
 		if ch.GetRename() != "" || ch.GetDrop() {
 			moveColumnGrants(w.st, w.privileges, c.Name, ch.Column, ch.GetRename())
@@ -116,28 +155,16 @@ func alterColumns(w *workingState, cmd header, res *internalv1.CommandResult, c 
 	def.LaterFunctions = keptLaterFunctions(def, old, c.Changes)
 	def.JsonbColumns = keptJSONBColumns(def, c.Changes)
 	moveComments(def.Comments, c.Changes)
-	if err := moveSequences(w, cmd, res, log, c.Changes); err != nil {
-		return err
-	}
-	setStream(w, at, def)
-	if err := cmp.Or(addColumnSequences(w, cmd, log, c.Sequences), checkNamesResolve(w.st, cmd, before, log), retypeReaders(w, cmd, o, next.Columns, c.Retyping)); err != nil {
-		return err
-	}
-	setNotices(res, e.notices)
-	res.ObjectId, w.changed = o.id, true
-	if o.kind == kindStream {
-		pinReferences(w, o, old.Columns, next.Columns)
-		renameInTexts(w, c.Unaffected)
-		return nil
-	}
-	if !e.rebuild {
-		v := w.editView(viewIndex(w.st, o.id))
-		v.Columns, v.Schema = next.Columns, next.Schema
-		return nil
-	}
+	return moveSequences(w, cmd, res, old.Id, c.Changes)
+}
+
+// addReplacementRows adds the rows that replace those of table o once they are built, and returns their ID. uniques are the table's unique
+// indexes before the change.
+func addReplacementRows(w *workingState, cmd header, o object, def *internalv1.StreamDef, uniques []*internalv1.UniqueDef, c *internalv1.AlterColumns) uint64 {
+	next := def.Stream
 	rows := &internalv1.ViewDef{
 		Partitions: StoredWidth(w.st, StreamWidth(w.st, def.Stream)),
-		Id:         w.ids.take(), Name: o.name, Sql: def.Sql, Columns: next.Columns, CreatedTick: cmd.Tick, Table: log, Replaces: o.id, Schema: next.Schema,
+		Id:         w.ids.take(), Name: o.name, Sql: def.Sql, Columns: next.Columns, CreatedTick: cmd.Tick, Table: o.log, Replaces: o.id, Schema: next.Schema,
 	}
 	for _, r := range c.Unaffected { // the current rows keep the old names until the swap
 		if r.Renamed != nil || r.Sql != "" {
@@ -149,8 +176,7 @@ func alterColumns(w *workingState, cmd header, res *internalv1.CommandResult, c 
 		return slices.ContainsFunc(uniques, of) && !slices.ContainsFunc(def.Uniques, of) // the index's predicate used a dropped column
 	})
 	w.st.Views = append(slices.Clip(w.st.Views), rows)
-	res.ObjectId = rows.Id
-	return nil
+	return rows.Id
 }
 
 // pinPlans makes the views that read a stream keep its current columns, even if they restart. See formats.SchemaAsOf.
