@@ -21,6 +21,8 @@ import (
 	"google.golang.org/protobuf/types/descriptorpb"
 
 	"github.com/millrace/millrace/client"
+	"github.com/millrace/millrace/record/geometry"
+	"github.com/millrace/millrace/record/textsearch"
 	"github.com/millrace/millrace/test/kit/process"
 )
 
@@ -58,6 +60,10 @@ var values = []value{
 	{"CIDR", pgtype.CIDROID, "10.0.0.0/8", `"10.0.0.0/8"`},
 	{"MACADDR", pgtype.MacaddrOID, "08:00:2B:01:02:03", `"08:00:2b:01:02:03"`},
 	{"TEXT[]", pgtype.TextArrayOID, `{"a b",NULL}`, `["a b", null]`},
+	{"GEOMETRY", geometry.OID, "SRID=4326;POINT(13.4 52.5)", `{"type": "Point", "coordinates": [13.4, 52.5], "crs": {"type": "name", "properties": {"name": "EPSG:4326"}}}`},
+	{"TSVECTOR", pgtype.TSVectorOID, "'cat':1,3A 'rat':2", `"rat:2 cat:3A,1"`},
+	{"TSQUERY", textsearch.QueryOID, "cat & rat", `"('cat'&'rat')"`},
+	{"STRUCT<r REAL, n NUMERIC(6, 2), s TEXT>", pgtype.RecordOID, `(19.99,1.005,"a b")`, `{"s": "a b", "n": 1.005, "r": 19.989999771118164}`},
 }
 
 func must[T any](v T, err error) T {
@@ -67,8 +73,14 @@ func must[T any](v T, err error) T {
 	return v
 }
 
-// binaryOf encodes a value with the driver, so that the server is not its own oracle.
+// binaryOf encodes a value with the driver, or here if the driver cannot, so that the server is not its own oracle.
 func binaryOf(v value) []byte {
+	switch v.oid {
+	case geometry.OID: // big-endian EWKB of a point with an SRID
+		return must(binary.Append([]byte{0, 0x20, 0, 0, 1, 0, 0, 4326 >> 8, 4326 & 0xff}, binary.BigEndian, []float64{13.4, 52.5}))
+	case textsearch.QueryOID: // three items: AND, and its right and left operands without weights
+		return []byte("\x00\x00\x00\x03" + "\x02\x02" + "\x01\x00\x00rat\x00" + "\x01\x00\x00cat\x00")
+	}
 	m := pgtype.NewMap()
 	typ, _ := m.TypeForOID(v.oid)
 	return must(m.Encode(v.oid, pgtype.BinaryFormatCode, must(typ.Codec.DecodeValue(m, v.oid, pgtype.TextFormatCode, []byte(v.text))), nil))
@@ -139,31 +151,36 @@ func (s sender) load(table, name, content string) {
 func TestEveryTypeHasOneStoredValue(t *testing.T) {
 	s := start(t)
 	for i, v := range values {
-		table, literal, quoted := fmt.Sprint("t", i), "'"+v.text+"'", `"`+strings.ReplaceAll(v.text, `"`, `""`)+`"`
+		table, literal, quoted := fmt.Sprint("t", i), "'"+strings.ReplaceAll(v.text, "'", "''")+"'", `"`+strings.ReplaceAll(v.text, `"`, `""`)+`"`
 		s.SQL("CREATE TABLE %s (way TEXT PRIMARY KEY, v %s) WITH (partitions = 1)", table, v.declaration)
 		insert := func(way string) string { return "INSERT INTO " + table + " VALUES ('" + way + "', $1)" }
 		s.SQL("INSERT INTO %s VALUES ('literal', %s)", table, literal)
 		s.with(insert("untyped"), []byte(v.text), 0, pgtype.TextFormatCode)
 		s.with(insert("text"), []byte(v.text), v.oid, pgtype.TextFormatCode)
-		s.with(insert("binary"), binaryOf(v), v.oid, pgtype.BinaryFormatCode)
 		s.copy(table, "text", "copy text\t"+strings.ReplaceAll(v.text, `\`, `\\`)+"\n")
 		s.copy(table, "csv", "copy csv,"+quoted+"\n")
-		row := []byte("PGCOPY\n\xff\r\n\x00" + "\x00\x00\x00\x00\x00\x00\x00\x00" + "\x00\x02")
-		for _, field := range [][]byte{[]byte("copy binary"), binaryOf(v)} {
-			row = append(binary.BigEndian.AppendUint32(row, uint32(len(field))), field...)
+		ways, parameter := "11", any(json.RawMessage(v.json))
+		if v.oid == pgtype.RecordOID { // rows have no binary input, and their parameters are text
+			ways, parameter = "9", v.text
+		} else {
+			s.with(insert("binary"), binaryOf(v), v.oid, pgtype.BinaryFormatCode)
+			row := []byte("PGCOPY\n\xff\r\n\x00" + "\x00\x00\x00\x00\x00\x00\x00\x00" + "\x00\x02")
+			for _, field := range [][]byte{[]byte("copy binary"), binaryOf(v)} {
+				row = append(binary.BigEndian.AppendUint32(row, uint32(len(field))), field...)
+			}
+			s.copy(table, "binary", string(row)+"\xff\xff")
 		}
-		s.copy(table, "binary", string(row)+"\xff\xff")
-		s.post("/sql", map[string]any{"query": insert("http"), "params": []any{json.RawMessage(v.json)}})
+		s.post("/sql", map[string]any{"query": insert("http"), "params": []any{parameter}})
 		s.produce(table, []byte(`{"way": "json", "v": `+v.json+`}`))
 		s.load(table, "rows.csv", "way,v\ncsv file,"+quoted+"\n")
 		parquet, _ := s.MustCommand("sql", "--format", "parquet", "-c", "SELECT 'parquet' AS way, "+literal+"::"+v.declaration+" AS v")
 		s.load(table, "rows.parquet", parquet)
 
-		const ways = "11"
 		s.Await("SELECT count(*) FROM "+table, "[["+ways+"]]")
 		if groups := s.SQL("SELECT v, array_agg(way) FROM %s GROUP BY v, v::text", table); len(groups) != 1 {
 			t.Errorf("%s %s is stored as %v", v.declaration, v.text, groups)
 		}
+		s.compareRecords(table, v)
 		if strings.Contains(v.declaration, "(") {
 			continue // a comparison does not round its operand
 		}
