@@ -136,6 +136,10 @@ func (w *csvWriter) header(first []string, columns record.Schema) error {
 
 // field appends a field and a comma.
 func (w *csvWriter) field(text []byte) {
+	if string(text) == `\.` { // alone on a line and without quotes, it would end the data of a COPY that reads the output
+		w.buf = append(w.buf, `"\.",`...)
+		return
+	}
 	w.buf = append(formats.AppendCSVField(w.buf, text), ',')
 }
 

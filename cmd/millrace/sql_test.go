@@ -132,6 +132,19 @@ func TestSQLScripts(t *testing.T) {
 	}
 }
 
+func TestSQLWritesExactCSV(t *testing.T) {
+	n := startFake(t)
+	rows := [][]*millracev1.Value{{{}}}
+	for _, text := range []string{"", "=1+1", `\.`, "a,\"b\"\n"} {
+		rows = append(rows, []*millracev1.Value{textValue(text)})
+	}
+	n.on("SELECT v", []string{"v", "text"}, "SELECT 5", rows...)
+	const want = "v\n" + "\n" + `""` + "\n" + "=1+1\n" + `"\."` + "\n" + `"a,""b""` + "\n\"\n"
+	if code, out, errs := n.millrace(t, "SELECT v", "sql", "--format", "csv"); code != 0 || out != want {
+		t.Errorf("exit %d, stdout %q, want %q, stderr %q", code, out, want, errs)
+	}
+}
+
 func TestSQLSubscribe(t *testing.T) {
 	n := startFake(t)
 	row := func(weight int64, values ...*millracev1.Value) *millracev1.WeightedRow {
