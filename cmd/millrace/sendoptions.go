@@ -149,7 +149,7 @@ func (o *sendOptions) registerFileFlags(f *pflag.FlagSet) {
 	f.StringSliceVar(&o.file.Columns, "columns", nil, "column names, in order, for a file without a header; an empty name skips that column")
 	f.StringVar(&o.file.Sheet, "sheet", "", "name of the sheet to read from a workbook (default: the first visible sheet that has a table)")
 	f.IntVar(&o.skip, "skip", 0, "number of lines to skip at the start of the input; 0 makes the first line the header (default: titles are detected)")
-	f.StringVar(&o.file.Totals, "totals", "", "handling of rows that look like totals: skip, or keep (default: they are sent, with a warning)")
+	f.StringVar(&o.file.Totals, "totals", "", "handling of rows of totals: skip, or keep (default: a file with such a row is refused)")
 	f.StringSliceVar(&o.file.Null, "null", nil, "text to read as NULL in addition to an empty field, such as NULL or n/a; may be repeated")
 	f.StringVar(&o.file.Dates, "dates", "", "field order of dates such as 01/02/2025: dmy, mdy or ymd")
 	f.StringVar(&o.file.Decimal, "decimal", "", "decimal separator of numbers: comma or point")

@@ -44,9 +44,8 @@ type part struct {
 	own     int  // the number of names that are not from partitions
 	changed bool // the names differ from those that were last bound
 
-	sums                    bool  // the current row has a formula that adds up its column
-	totals                  int64 // the rows so far that look like totals
-	firstTotals, lastTotals infer.Position
+	sums   bool // the current row has a formula that adds up its column
+	totals totalsSearch
 }
 
 // next advances to the next record. After a *datafile.LineError, the other records can still be read. It returns io.EOF at the end.

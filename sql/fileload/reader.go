@@ -62,8 +62,9 @@ type target struct {
 	zone    *time.Location // see Options.Zone; nil for other types
 }
 
-// NewReader returns a reader of files for an existing stream. It fails before the first record if a file's header does not fit the stream, or
-// if its first records have dates or numbers that no value in any of the files disambiguates. Only a single file may be a pipe.
+// NewReader returns a reader of files for an existing stream. It fails before the first record if a file's header does not fit the stream, if
+// a file has a row of totals, or if its first records have dates or numbers that no value in any of the files disambiguates. Only a single file
+// may be a pipe.
 func NewReader(ctx context.Context, files []File, def *millracev1.Stream, o Options) (*Reader, error) {
 	return newReader(ctx, files, def, o.prepared(), nil)
 }
@@ -78,6 +79,14 @@ func (t *Table) NewReader(ctx context.Context, def *millracev1.Stream) (*Reader,
 func newReader(ctx context.Context, files []File, def *millracev1.Stream, o *Options, t *Table) (*Reader, error) {
 	def = formats.Stored(def)
 	r := &Reader{ctx: ctx, files: files, o: o, def: def, table: t, index: map[string]int{}, surveyed: t != nil}
+	unchecked := false // for rows of totals
+	switch {
+	case o.totals != refuseTotals:
+	case slices.ContainsFunc(files, File.IsPipe):
+		o.totals = rejectTotals
+	default: // Infer or checkTotals refuses them, so the other passes need not search
+		o.totals, unchecked = keepTotals, t == nil
+	}
 	stated := &o.infer.Stated
 	r.explicit = *stated != record.Reading{} || o.null != nil
 	if stated.Order == record.OrderByValue {
@@ -106,6 +115,9 @@ func newReader(ctx context.Context, files []File, def *millracev1.Stream, o *Opt
 	err := r.advance()
 	if err == nil && r.several && t == nil && !files[0].IsPipe() {
 		err = r.checkAllParts()
+	}
+	if err == nil && unchecked && (r.several || r.part.hasHeader) {
+		err = r.checkTotals()
 	}
 	if err != nil && !errors.Is(err, io.EOF) {
 		r.Close()

@@ -31,7 +31,7 @@ var existing = &millracev1.Stream{Name: "s", Format: "json", Reading: record.New
 // TestFiles runs two commands on input whose files are separated by "--". infer prints the statement and the decoded rows, and load prints the
 // records for an existing stream.
 func TestFiles(t *testing.T) {
-	for _, path := range []string{"testdata/text", "testdata/headers", "testdata/binary"} {
+	for _, path := range []string{"testdata/text", "testdata/headers", "testdata/binary", "testdata/totals"} {
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
 			var s Settings
 			var name string
@@ -45,6 +45,9 @@ func TestFiles(t *testing.T) {
 			files := textFiles(strings.Split(d.Input+"\n", "\n--\n")...)
 			if name != "" {
 				files = textFiles(string(readFile(t, name)))
+			}
+			if d.HasArg("pipe") {
+				files = []File{Pipe("stdin", strings.NewReader(d.Input+"\n"))}
 			}
 			o, err := s.Options(nil)
 			if err != nil {

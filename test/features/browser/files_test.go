@@ -58,9 +58,9 @@ func (p *pagesTest) totals(t *testing.T, b *tab) {
 	b.open("/load")
 	for i, last := range [][]string{{"Total", "", "5"}, {"", "Grand total:", "5"}, {"", "", "=SUM(C2:C3) 5"}} {
 		b.dropFile(fmt.Sprintf("sheet%d.xlsx", i), workbook(t, head, tea, jam, last))
-		b.shows("Row 4 looks like a row of totals, and is loaded like the others; to leave it out, specify the file option Totals: skip")
+		b.shows("row 4 is the total of the rows above it, so sums would count them twice; specify the file option Totals: skip")
 		b.set("totals", "skip")
-		b.shows("is left out")
+		b.shows("Rows of totals are left out: row 4")
 		if i == 0 {
 			p.check(b)
 		}
@@ -73,11 +73,15 @@ func (p *pagesTest) totals(t *testing.T, b *tab) {
 	if err := os.WriteFile(path, []byte(book), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, warnings := p.node.MustCommand("send", "sheet0", path); !strings.Contains(warnings, "row 4 looks like") || !strings.Contains(warnings, "--totals skip") {
-		t.Errorf("millrace send warns: %s", warnings)
+	for _, stream := range []string{"sheet0", "refused"} {
+		if _, message, err := p.node.Command("send", stream, path, "--create"); err == nil || !strings.Contains(message, "row 4 is the total") || !strings.Contains(message, "--totals skip") {
+			t.Errorf("millrace send %s: %v: %s", stream, err, message)
+		}
 	}
 	p.node.MustCommand("send", "sheet1", path, "--totals", "skip")
-	for _, c := range []struct{ target, note string }{{"sheet0", "?totals=skip"}, {"sheet1?totals=skip", "is left out"}} {
+	for _, c := range []struct{ target, note string }{
+		{"sheet0", "?totals=skip"}, {"refused", "?totals=skip"}, {"sheet1?totals=skip", "left out: row 4"}, {"sheet2?totals=keep", ""},
+	} {
 		resp, err := http.Post(b.site.url+"/ingest/"+c.target, "application/octet-stream", strings.NewReader(book))
 		if err != nil {
 			t.Fatal(err)
@@ -88,6 +92,8 @@ func (p *pagesTest) totals(t *testing.T, b *tab) {
 		}
 	}
 	p.node.Await("SELECT sum(amount) FROM sheet1", "[[15]]")
+	p.node.Await("SELECT sum(amount) FROM sheet2", "[[15]]")
+	p.node.Expect("SELECT sum(amount), to_regclass('refused') IS NULL FROM sheet0", "[[5 t]]")
 }
 
 func (p *pagesTest) correctedTypes(t *testing.T, b *tab) {
