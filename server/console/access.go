@@ -61,9 +61,6 @@ func (h *accessHandler) listGrants(r *http.Request, statement string) (*listing,
 	l = l.browse(r.URL.Query(), "page", "object", "role", "kind", "privileges")
 	superuser, user := h.backend.Can(ctx, ActAsSuperuser, ""), userLabel(ctx, h.backend)
 	for _, row := range l.Rows {
-		if row["kind"] == "sequence" { // its USAGE is stored as INSERT, which REVOKE does not accept
-			row["privileges"], row["grantable"] = strings.Replace(row["privileges"], "INSERT", "USAGE", 1), strings.Replace(row["grantable"], "INSERT", "USAGE", 1)
-		}
 		owner := !slices.Contains(unrelatedKinds, row["kind"]) && h.backend.Can(ctx, Own, row["object"])
 		if row["privileges"] != "OWNER" && (superuser || owner || row["granted_by"] == user) {
 			row["may_revoke"] = "t"

@@ -115,12 +115,21 @@ func (ex *Executor) showGrants(st *syntax.Show) (*result.Table, error) {
 			for _, g := range list.Grants {
 				concerns := g.Role == 0 || ex.auth.SeesRole(g.Role) || g.Grantor != 0 && p.Member(who.Role, g.Grantor) || p.Owns(who, on) == nil
 				if concerns && access.Privilege(g.Privileges) != access.NoExecute && (role == nil || role[g.Role]) {
-					t.Add(o.Name, kind, authz.RoleName(p, g.Role), access.Privilege(g.Privileges).OnColumns(list.Name), access.Privilege(g.Grantable).String(), grantorName(p, o, g))
+					t.Add(o.Name, kind, authz.RoleName(p, g.Role), shownPrivileges(kind, g.Privileges).OnColumns(list.Name), shownPrivileges(kind, g.Grantable).String(), grantorName(p, o, g))
 				}
 			}
 		}
 	}
 	return t, nil
+}
+
+// shownPrivileges returns stored privileges as GRANT names them for a kind of object. The USAGE of a sequence is stored as INSERT.
+func shownPrivileges(kind string, stored uint32) access.Privilege {
+	p := access.Privilege(stored)
+	if kind == string(syntax.ObjectSequence) && p&access.Insert != 0 {
+		return p&^access.Insert | access.Usage
+	}
+	return p
 }
 
 // grantorName returns the grantor of a privilege, which defaults to the owner.
