@@ -122,8 +122,9 @@ func (s *site) busy(t *testing.T, browser context.Context) {
 	if rows := js[int](b, "document.querySelectorAll('.rows tbody tr').length"); rows > 50 {
 		t.Errorf("%d rows are on the page", rows)
 	}
-	// It stays usable: a click is answered at once.
-	b.do(chromedp.Click(`[data-do="keys"]`))
+	// It stays usable. A click could miss the button, which moves as rows arrive.
+	js[any](b, `document.querySelector('[data-do="keys"]').focus()`)
+	b.press("Enter")
 	b.await("document.getElementById('keys').open")
 }
 
@@ -199,7 +200,7 @@ func (s *site) badLine(t *testing.T, browser context.Context) {
 	t.Logf("there after %v, with %.0f KiB", time.Since(begun).Round(time.Millisecond), b.received/1024)
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.received > 62<<10 {
+	if b.received > 60<<10 {
 		t.Errorf("the first page takes %.0f KiB", b.received/1024)
 	}
 }
