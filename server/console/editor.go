@@ -31,7 +31,8 @@ type vocabulary struct {
 type editorRelation struct {
 	Name    string         `json:"name"` // without the schema
 	Schema  string         `json:"schema"`
-	SQL     string         `json:"sql"` // with the schema and any quotes
+	SQL     string         `json:"sql"`   // with the schema and any quotes
+	Query   string         `json:"query"` // of its first rows
 	Kind    string         `json:"kind"`
 	Path    string         `json:"path"`
 	Columns []editorColumn `json:"columns"`
@@ -62,7 +63,7 @@ func (h *editorHandler) serveVocabulary(w http.ResponseWriter, r *http.Request) 
 		if rel.Kind == syntax.ObjectSink {
 			continue
 		}
-		e := editorRelation{Name: rel.bare(), Schema: rel.Schema, SQL: rel.sql(), Kind: string(rel.Kind), Path: rel.path(), Columns: []editorColumn{}}
+		e := editorRelation{Name: rel.bare(), Schema: rel.Schema, SQL: rel.sql(), Query: rel.query(), Kind: string(rel.Kind), Path: rel.path(), Columns: []editorColumn{}}
 		if room -= len(rel.Columns); room >= 0 {
 			for _, c := range rel.Columns {
 				e.Columns = append(e.Columns, editorColumn{c.Name, syntax.NameText(c.Name), strings.ToLower(c.Type.String())})

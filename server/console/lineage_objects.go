@@ -71,7 +71,7 @@ func (h *lineageHandler) readFlow(ctx context.Context) (*flow, error) {
 		o := flowObject{ID: objectID(r.Name), Name: r.Name, Kind: strings.TrimPrefix(string(r.Kind), "materialized "), Label: string(r.Kind), Path: r.path()}
 		o.Live.Mark = "waiting"
 		if r.Kind != syntax.ObjectSink {
-			o.Query = (&worksheet{Text: "SELECT * FROM " + r.sql() + " LIMIT 100"}).Link("")
+			o.Query = (&worksheet{Text: r.query()}).Link("")
 		}
 		f.add(o)
 	}

@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/millrace/millrace/record"
@@ -43,6 +44,11 @@ func (r *Relation) sql() string {
 		return syntax.NameText(r.Name)
 	}
 	return syntax.NameText(r.Schema) + "." + syntax.NameText(r.bare())
+}
+
+// query returns a query of the relation's first rows. It also names the schema public, because the worksheet follows the role's search_path.
+func (r *Relation) query() string {
+	return "SELECT * FROM " + syntax.NameText(cmp.Or(r.Schema, syntax.PublicSchema)) + "." + syntax.NameText(r.bare()) + " LIMIT 100"
 }
 
 // path returns the address of the console's page for the relation.

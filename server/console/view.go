@@ -326,6 +326,4 @@ func percent(share float64) string { return fmt.Sprintf("%.0f %%", 100*share) }
 func (p *viewPage) Keyed(column int) bool { return slices.Contains(p.Key, column) }
 
 // Query is what the worksheet begins with.
-func (p *viewPage) Query() string {
-	return fmt.Sprintf("SELECT * FROM %s LIMIT 100", quoteName(p.Name))
-}
+func (p *viewPage) Query() string { return (&Relation{Name: p.Name, Schema: p.Schema}).query() }

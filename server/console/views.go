@@ -64,6 +64,7 @@ type View struct {
 // ViewDetail is what the page of one view shows.
 type ViewDetail struct {
 	View
+	Schema       string // empty for public
 	Statement    string
 	Columns      record.Schema
 	Key          []int

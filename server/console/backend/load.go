@@ -51,8 +51,9 @@ func (b *Backend) Destination(ctx context.Context, name string) (upload.Destinat
 	if c == nil {
 		return upload.Destination{}, catalogcache.NotReady()
 	}
-	to := upload.Destination{SQL: qualified(c, name)}
-	name = syntax.StoredName(c.Split(name))
+	schema, bare := c.Split(name)
+	to := upload.Destination{SQL: syntax.NameText(schema) + "." + syntax.NameText(bare)}
+	name = syntax.StoredName(schema, bare)
 	switch o := c.ByName[name]; {
 	case !c.Taken(name):
 		return to, c.Policy.MayCreate(who, name)

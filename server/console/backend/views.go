@@ -67,7 +67,7 @@ func (b *Backend) View(ctx context.Context, name string) (*console.ViewDetail, e
 	}
 	o, ok := c.Lookup(name)
 	if ok && o.Kind == syntax.ObjectPlainView {
-		return &console.ViewDetail{View: plainView(o), Statement: o.Text, Columns: o.Columns}, nil
+		return &console.ViewDetail{View: plainView(o), Schema: o.Schema, Statement: o.Text, Columns: o.Columns}, nil
 	}
 	if !ok || o.Plan == nil || o.Kind != syntax.ObjectView && o.Kind != syntax.ObjectAlert {
 		return nil, fault.New(fault.NotFound, "view or alert %q does not exist", name)
@@ -75,7 +75,7 @@ func (b *Backend) View(ctx context.Context, name string) (*console.ViewDetail, e
 	v, st := b.viewOf(ctx, c, o, b.Stats.ViewTotals(ctx, o.ID)[o.ID])
 	last, _ := b.Coord.LastTick()
 	d := c.Views[ids.StreamID(o.ID)]
-	out := &console.ViewDetail{View: v, Statement: d.Sql, Columns: o.Columns, Key: o.Key, Plan: o.Plan, Stages: st.Stages, Holds: st.Culprit, Tick: ids.Tick(st.Tick), Newest: last}
+	out := &console.ViewDetail{View: v, Schema: o.Schema, Statement: d.Sql, Columns: o.Columns, Key: o.Key, Plan: o.Plan, Stages: st.Stages, Holds: st.Culprit, Tick: ids.Tick(st.Tick), Newest: last}
 	checked := b.Monitor.Verifier.Statuses(ctx)(d)
 	out.Verified, out.Verification, out.Differs = checked.Verified, checked.Text, checked.Differs
 	for _, other := range c.ByName {

@@ -138,7 +138,7 @@
     const details = element("details", {}, element("summary", { title: `${name} (${relation.kind})` }, element("span", {}, name), element("small", {}, kind)));
     details.addEventListener("toggle", () => details.append(
       element("p", {},
-        element("a", { href: "/sql?" + new URLSearchParams({ q: `SELECT * FROM ${relation.sql} LIMIT 100` }) }, "Query"),
+        element("a", { href: "/sql?" + new URLSearchParams({ q: relation.query }) }, "Query"),
         insert(relation.sql, "Insert name"),
         element("a", { href: relation.path }, "Details")),
       element("ul", {}, ...relation.columns.map((c) => element("li", {}, insert(c.sql, element("span", {}, c.name), element("small", {}, c.type))))),

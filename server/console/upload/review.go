@@ -35,7 +35,7 @@ type Node interface {
 
 // Destination is the stream that receives a file's rows.
 type Destination struct {
-	SQL string             // its name as a statement writes it
+	SQL string             // its name for a statement; always with the schema, because the role's search_path may lead to another relation
 	Def *millracev1.Stream // nil if it does not exist yet
 }
 

@@ -141,6 +141,32 @@ func (p *pagesTest) revoke(t *testing.T, b *tab) {
 	}
 }
 
+// queryLinks follows each link to a query while the schema named after the user, which is first on search_path, has a relation of the same name.
+func (p *pagesTest) queryLinks(t *testing.T, b *tab) {
+	p.node.SQL(`CREATE VIEW twin AS SELECT 'in public' AS place; CREATE SCHEMA "Annex"; CREATE VIEW "Annex".twin AS SELECT 'in the annex' AS place;
+		CREATE SCHEMA millrace; CREATE VIEW millrace.twin AS SELECT 'first on the path' AS place; CREATE TABLE millrace.guests (id int PRIMARY KEY)`)
+	defer p.node.SQL("DROP SCHEMA millrace CASCADE")
+	b.query("SELECT * FROM twin")
+	b.shows("first on the path")
+	for name, want := range map[string]string{"twin": "in public", "Annex.twin": "in the annex"} {
+		for _, page := range []string{"/views/" + name, "/lineage?focus=" + name} {
+			b.open(page)
+			b.follow("Query")
+			b.await(`document.querySelector(".result tbody")?.innerText.includes("` + want + `")`)
+		}
+		b.open("/sql")
+		b.await(`document.querySelector(".objects li")`)
+		b.click(`.objects summary[title^="` + name + ` ("]`)
+		b.follow("Query")
+		b.await(`document.querySelector(".result tbody")?.innerText.includes("` + want + `")`)
+	}
+	b.open("/load")
+	b.dropFile("guests.csv", "name,nights\nann,2\nbob,3\n")
+	b.follow("Load 2 rows")
+	b.await(`document.querySelector("textarea")?.value.includes("FROM public.guests") && document.querySelector(".result .chart")`)
+	p.node.Await("SELECT count(*) FROM public.guests", "[[2]]")
+}
+
 // limitedRoles turns authentication on.
 func (p *pagesTest) limitedRoles(t *testing.T, b *tab) {
 	p.node.SQL(`CREATE STREAM errands (n int); CREATE QUEUE runner ON errands WITH (delay = '1 day'); INSERT INTO errands VALUES (1);

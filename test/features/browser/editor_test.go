@@ -153,6 +153,6 @@ func (s *site) shelf(t *testing.T, browser context.Context, axe string) {
 	b.await(`document.querySelector("textarea").value == 'SELECT "<b>v"' && !document.querySelector(".shelf img, .shelf b")`)
 	b.accessible(axe)
 	b.click(`.objects li a`)
-	b.await(`document.querySelector("textarea").value == 'SELECT * FROM "<img src=x>" LIMIT 100'`)
+	b.await(`document.querySelector("textarea").value == 'SELECT * FROM public."<img src=x>" LIMIT 100'`)
 	b.shows("0 rows")
 }

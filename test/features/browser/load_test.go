@@ -123,7 +123,7 @@ func (s *site) firstDashboard(t *testing.T, browser context.Context, axe string)
 	b.shows("Drop a file here")
 
 	b.dropFile("Sales 2025.csv", file) // action 1
-	b.shows("CREATE STREAM sales_2025 (order_id BIGINT, ordered_at TIMESTAMPTZ, region TEXT, amount NUMERIC, WATERMARK FOR ordered_at")
+	b.shows("CREATE STREAM public.sales_2025 (order_id BIGINT, ordered_at TIMESTAMPTZ, region TEXT, amount NUMERIC, WATERMARK FOR ordered_at")
 	b.accessible(axe)
 
 	b.click(`[value="load"]`) // action 2
@@ -162,7 +162,7 @@ func (s *site) corrections(t *testing.T, browser context.Context, axe string) {
 	b.set("type0", "BIGINT")
 	b.shows("1 row cannot be loaded")
 	b.shows("Line 3")
-	b.shows(`CREATE STREAM "My ""prices""" (code BIGINT, day DATE, price NUMERIC)`)
+	b.shows(`CREATE STREAM public."My ""prices""" (code BIGINT, day DATE, price NUMERIC)`)
 	b.accessible(axe)
 
 	// The server refuses too, if the user has not agreed to skip the row.

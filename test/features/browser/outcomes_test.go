@@ -28,7 +28,7 @@ func TestTruthfulPages(t *testing.T) {
 		{"deletions", p.deletions}, {"undated records", p.undatedRecords}, {"download", p.download}, {"subscriptions", p.subscriptions},
 		{"dashboard dates", p.dashboardDates}, {"totals", p.totals}, {"corrected types", p.correctedTypes}, {"typed times", p.typedTimes},
 		{"failing jobs", p.failingJobs}, {"redrive", p.redrive}, {"wrong input", p.wrongInput}, {"revoke", p.revoke},
-		{"limited roles", p.limitedRoles}, {"ended session", p.endedSession},
+		{"query links", p.queryLinks}, {"limited roles", p.limitedRoles}, {"ended session", p.endedSession},
 	} {
 		t.Run(part.name, func(t *testing.T) { part.run(t, siteOf(p.node).tab(t, browser)) })
 	}
