@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/millrace/millrace/test/kit/process"
+	"github.com/millrace/millrace/test/kit/systems"
 )
 
 // bytesFromDevice returns how much a node has read that was not in the page cache.
@@ -24,15 +25,36 @@ func bytesFromDevice(t *testing.T, n *process.Node) (bytes int) {
 	return bytes
 }
 
+// directoryOnDevice returns a temporary directory that is not in memory. It is below the checkout's bin if the usual one is in memory.
+func directoryOnDevice(t *testing.T) string {
+	inMemory := func(dir string) bool {
+		var fs unix.Statfs_t
+		must(t, unix.Statfs(dir, &fs))
+		return fs.Type == unix.TMPFS_MAGIC || fs.Type == unix.RAMFS_MAGIC
+	}
+	if dir := t.TempDir(); !inMemory(dir) {
+		return dir
+	}
+	root, err := systems.Root()
+	must(t, err)
+	bin := filepath.Join(root, "bin")
+	if must(t, os.MkdirAll(bin, 0o755)); inMemory(bin) {
+		t.Fatalf("this test needs a disk, but both %s and %s are in memory; set TMPDIR to a directory on a disk", os.TempDir(), bin)
+	}
+	dir, err := os.MkdirTemp(bin, "diskfaults-")
+	must(t, err)
+	t.Cleanup(func() { must(t, os.RemoveAll(dir)) })
+	return dir
+}
+
 func TestScrubReadsRecordsFromTheDevice(t *testing.T) {
 	key := filepath.Join(t.TempDir(), "key")
 	must(t, os.WriteFile(key, []byte(strings.Repeat("7", 64)), 0o600))
-	var fs unix.Statfs_t
-	if must(t, unix.Statfs(key, &fs)); fs.Type == unix.TMPFS_MAGIC {
-		t.Skip("the temporary directory is in memory")
-	}
 	for _, flags := range [][]string{nil, {"--encryption-key-file", key}} {
-		n := process.Start(t, append(flags, "--partitions", "1")...)
+		dir := directoryOnDevice(t) // before the node, so that it is removed after the node has ended
+		n := process.New(t, append(flags, "--partitions", "1")...)
+		n.Dir = filepath.Join(dir, "data")
+		n.Restart()
 		n.SQL("CREATE STREAM noise (text TEXT)")
 		const requests, texts = 12, 30_000 // each text has 16 random bytes
 		for range requests {
