@@ -17,11 +17,13 @@ func TestUsageSeparatesWaitingFromCPUTime(t *testing.T) {
 		_, err := n.Try("CREATE MATERIALIZED VIEW v AS SELECT count(DISTINCT md5(repeat(k::text, 1000))) FROM s; SELECT * FROM v")
 		done <- err
 	}()
-	for len(done) == 0 { // this throttles the node
-		n.Pause()
-		time.Sleep(90 * time.Millisecond)
-		n.Resume()
+	// This throttles the node to a tenth of the time. Each pause follows the measured run, because a busy machine prolongs a sleep.
+	for resumed := time.Now(); len(done) == 0; {
 		time.Sleep(10 * time.Millisecond)
+		n.Pause()
+		time.Sleep(9 * time.Since(resumed))
+		resumed = time.Now()
+		n.Resume()
 	}
 	if err := <-done; err != nil {
 		t.Fatal(err)
