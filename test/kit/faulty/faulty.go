@@ -25,6 +25,11 @@ const (
 // there at the start, and written when the power fails. A process that ends in another way leaves the folder as it was.
 const Memory = "MILLRACE_CHAOS_MEMORY"
 
+// Sector is the environment variable that names a file of requests for unreadable sectors, as package sectors simulates them. A request is
+// "OFFSET PERMANENT PATH", with a quoted path. The process removes the file once the sector is unreadable. It does so for a file that exists at
+// its start before it opens its stores.
+const Sector = "MILLRACE_CHAOS_SECTOR"
+
 // Interval is the environment variable with the time between two rounds of retention, and of what it waits for, as Go writes it;
 // 10s and 30s otherwise.
 const Interval = "MILLRACE_CHAOS_INTERVAL"
