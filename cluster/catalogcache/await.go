@@ -62,6 +62,7 @@ type Applied struct {
 	states  stateSignal
 
 	cutOffAfter atomic.Uint64 // the last tick before the leader was found to be unreachable
+	checkedGaps atomic.Uint64 // the gaps between ticks after which the catalog has been compared with the leader's
 }
 
 // Leader is what is asked of the cluster's leader, and heard of it.

@@ -15,23 +15,46 @@ const suspectSilence = 1500 * time.Millisecond
 // AwaitCurrent waits until the catalog has every change that this node can know of, and fails if that takes too long. It succeeds on a node that
 // cannot reach a leader, whose reads are limited by max_staleness instead.
 func (a *Applied) AwaitCurrent(ctx context.Context) error {
-	last, at := a.lastTickHeard()
-	// The process may have been paused. Only the first requests of an outage wait for the leader.
-	if time.Since(at) > suspectSilence && a.cutOffAfter.Load() != uint64(last) {
-		try, cancel := context.WithTimeout(ctx, StaleGrace)
-		defer cancel()
-		var index uint64
-		if retry.Do(try, retry.Promptly, func(int) (again bool, err error) {
-			index, err = a.leader.Barrier(try)
-			return err != nil, err
-		}) == nil {
-			return a.awaitIndex(ctx, index)
-		} else if ctx.Err() == nil {
-			a.cutOffAfter.Store(uint64(last))
+	heard := a.Clock.reception()
+	// After a pause, the process first receives the ticks that waited in its socket, so a new tick does not prove that none is missing.
+	// Only the first requests of an outage wait for the leader.
+	if (heard.silent || heard.gaps > a.checkedGaps.Load()) && a.cutOffAfter.Load() != uint64(heard.last) {
+		return a.askLeader(ctx, heard.gaps)
+	}
+	return a.awaitIndex(ctx, heard.index)
+}
+
+// askLeader waits for the leader's catalog, which covers the given number of gaps between ticks. The node counts as cut off only if neither an
+// answer nor a tick arrives.
+func (a *Applied) askLeader(ctx context.Context, gaps uint64) error {
+	for began := time.Now(); time.Since(began) < syncTimeout; {
+		if index, ok := a.leaderIndex(ctx); ok {
+			err := a.awaitIndex(ctx, index)
+			if err == nil {
+				a.checkedGaps.Store(gaps)
+			}
+			return err
+		}
+		if ctx.Err() != nil {
+			return fault.Wrap(fault.Unavailable, ctx.Err(), "timed out waiting for the cluster's leader").WithReason("TIMED_OUT")
+		}
+		if heard := a.Clock.reception(); heard.silent {
+			a.cutOffAfter.Store(uint64(heard.last))
+			return a.awaitIndex(ctx, heard.index)
 		}
 	}
-	_, index := a.Clock.Newest()
-	return a.awaitIndex(ctx, index)
+	return errLagging()
+}
+
+// leaderIndex returns the Raft index of the leader's catalog, if a leader answers within StaleGrace.
+func (a *Applied) leaderIndex(ctx context.Context) (index uint64, ok bool) {
+	ctx, cancel := context.WithTimeout(ctx, StaleGrace)
+	defer cancel()
+	err := retry.Do(ctx, retry.Promptly, func(int) (again bool, err error) {
+		index, err = a.leader.Barrier(ctx)
+		return err != nil, err
+	})
+	return index, err == nil
 }
 
 func (a *Applied) awaitIndex(ctx context.Context, index uint64) error {

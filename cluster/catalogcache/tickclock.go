@@ -22,6 +22,7 @@ type tickClock struct {
 
 	closed, closedBefore ids.Tick  // the two ticks before last
 	arrived              time.Time // of last
+	gaps                 uint64    // how often a tick has arrived more than suspectSilence after the one before
 }
 
 // tickMark is a tick that came with another index than the one before it.
@@ -43,7 +44,11 @@ func (c *tickClock) Note(t ids.Tick, index uint64) {
 		}
 	}
 	if t > c.last {
-		c.closed, c.closedBefore, c.arrived = c.last, c.closed, time.Now()
+		now := time.Now()
+		if c.last != 0 && now.Sub(c.arrived) > suspectSilence {
+			c.gaps++
+		}
+		c.closed, c.closedBefore, c.arrived = c.last, c.closed, now
 	}
 	c.last, c.index = t, index
 }
@@ -65,6 +70,20 @@ func (c *tickClock) Newest() (ids.Tick, uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.last, c.index
+}
+
+// reception describes the ticks that a node has received.
+type reception struct {
+	last   ids.Tick
+	index  uint64 // the Raft index that came with last
+	gaps   uint64
+	silent bool // last arrived more than suspectSilence ago
+}
+
+func (c *tickClock) reception() reception {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return reception{last: c.last, index: c.index, gaps: c.gaps, silent: time.Since(c.arrived) > suspectSilence}
 }
 
 // Change returns the last tick that this node has heard of for which what was changed at index isn't in effect (0: not
