@@ -4,36 +4,20 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"hash/crc32"
-	"io"
 	"maps"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
-	"syscall"
 
 	"github.com/cockroachdb/errors/oserror"
 	"github.com/cockroachdb/pebble/v2"
-	"github.com/cockroachdb/pebble/v2/sstable/block"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/storage/diskio"
+	"github.com/millrace/millrace/storage/pebblefile"
+	"github.com/millrace/millrace/storage/sidecar"
 )
-
-// Pebble 2.1.7 panics when it finds a blob file missing, or its footer damaged. It passes on errors that are not its own, so
-// blob files are verified below Pebble.
-const (
-	blobSuffix = ".blob"
-	blobFooter = 38 // bytes, which begin with their checksum
-
-	blobRewriteCategory vfs.DiskWriteCategory = "pebble-blob-file-rewrite"
-)
-
-func isBlob(name string) bool { return strings.HasSuffix(name, blobSuffix) }
-
-// unreadable reports whether a read has failed because the data is gone: the file is too short, or the disk cannot read a sector.
-func unreadable(err error) bool { return errors.Is(err, io.EOF) || errors.Is(err, syscall.EIO) }
 
 // badBlobError marks the cause of a failed read from a blob file. Such an error concerns only the reader, and does not freeze the disk.
 type badBlobError struct{ error }
@@ -87,7 +71,7 @@ func (b *badBlobs) any() bool {
 
 // blobError notes a damaged blob file. It returns other errors unchanged.
 func (d *disk) blobError(name string, err error) error {
-	if err == nil || !unreadable(err) && !oserror.IsNotExist(err) && fault.KindOf(err) != fault.Corrupted {
+	if err == nil || !diskio.Unreadable(err) && !oserror.IsNotExist(err) && fault.KindOf(err) != fault.Corrupted {
 		return err
 	}
 	d.badBlobs.add(d.PathBase(name))
@@ -100,19 +84,19 @@ func (d *disk) openBlob(name string, opts []vfs.OpenOption) (vfs.File, error) {
 		return nil, d.blobError(name, err)
 	}
 	info, err := f.Stat()
-	if err == nil && info.Size() < blobFooter {
-		err = corrupted("the file was lost or truncated")
+	if err == nil && info.Size() < pebblefile.BlobFooterBytes {
+		err = diskio.Corrupted("the file was lost or truncated")
 	}
 	if err != nil {
 		_ = f.Close()
 		return nil, d.blobError(name, err)
 	}
 	below, _ := unencrypted(f, 0)
-	_, verified := below.(*verifiedFile)
-	return &blobFile{f, d, name, info.Size(), verified}, nil
+	return &blobFile{f, d, name, info.Size(), sidecar.IsVerified(below)}, nil
 }
 
-// blobFile verifies Pebble's reads, each of which is the footer or one block with its trailer.
+// blobFile verifies Pebble's reads. Pebble 2.1.7 panics when it finds a blob file missing or its footer damaged, but it passes on the errors of
+// the file system.
 type blobFile struct {
 	vfs.File
 	d        *disk
@@ -123,25 +107,19 @@ type blobFile struct {
 
 func (f *blobFile) ReadAt(p []byte, offset int64) (int, error) {
 	n, err := f.File.ReadAt(p, offset)
-	if err == nil && !f.verified && n >= block.TrailerLen {
-		data, sum := p[:n-4], p[n-4:]
-		if offset == f.size-blobFooter {
-			data, sum = p[4:], p[:4]
-		}
-		if crc32.Checksum(data, castagnoli) != pebbleCRC(sum) {
-			err = corrupted("checksum mismatch in the block at offset %d", offset)
-		}
+	if err == nil && !f.verified && !pebblefile.IsIntactBlobRead(p[:n], offset, f.size) {
+		err = diskio.Corrupted("checksum mismatch in the block at offset %d", offset)
 	}
 	return n, f.d.blobError(f.name, err)
 }
 
 func (d *disk) beginBlobRewrite(info pebble.BlobFileRewriteInfo) {
-	d.badBlobs.input, d.badBlobs.output = d.PathJoin(d.dir, info.Input.DiskFileNum.String()+blobSuffix), ""
+	d.badBlobs.input, d.badBlobs.output = d.PathJoin(d.dir, pebblefile.BlobName(info.Input.DiskFileNum.String())), ""
 }
 
 // checkBlobRewrite verifies the input of a rewrite before its output is created. Pebble panics if any read of a value fails after that.
 func (d *disk) checkBlobRewrite(output string) error {
-	err := d.blobError(d.badBlobs.input, verifyBlocks(d, d.badBlobs.input))
+	err := d.blobError(d.badBlobs.input, pebblefile.VerifyBlocks(d, d.badBlobs.input))
 	if err == nil {
 		d.badBlobs.output = output
 	}
@@ -170,11 +148,11 @@ func (s *Store) replaceMissingBlobs() error {
 			delete(t.files, name)
 		}
 		for name := range t.files {
-			if isBlob(name) {
-				if err := s.disk.do(func() error { return writeFile(s.disk.redundant.FS, s.disk.PathJoin(s.dir, name), nil) }); err != nil {
+			if pebblefile.IsBlob(name) {
+				if err := s.disk.do(func() error { return diskio.WriteFile(s.disk.redundant.FS, s.disk.PathJoin(s.dir, name), nil) }); err != nil {
 					return err
 				}
-				err = reopenError{corrupted("the blob file %s is missing", name)}
+				err = reopenError{diskio.Corrupted("the blob file %s is missing", name)}
 			}
 		}
 		return err

@@ -14,9 +14,6 @@ func nameless(info vfs.FileInfo) bool {
 	return ok && st.Nlink == 0
 }
 
-// shorten cuts a file off after so many bytes.
-func shorten(f vfs.File, bytes int64) error { return syscall.Ftruncate(int(f.Fd()), bytes) }
-
 // bytesOnDisk is what a file takes, which is less than its size if it has holes.
 func bytesOnDisk(info vfs.FileInfo) int64 {
 	if st, ok := info.Sys().(*syscall.Stat_t); ok {

@@ -10,6 +10,9 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/storage/diskio"
+	"github.com/millrace/millrace/storage/pebblefile"
+	"github.com/millrace/millrace/storage/sidecar"
 )
 
 // damaged makes a log store with some values in blob files, closes it, removes its sidecars and passes its directory to spoil.
@@ -89,7 +92,7 @@ func TestDamagedBlobFile(t *testing.T) {
 			blobs := 0
 			s, err := damaged(t, func(fs *vfs.MemFS, dir string, names []string) {
 				for _, n := range names {
-					if isBlob(n) {
+					if pebblefile.IsBlob(n) {
 						blobs++
 						rewrite(t, fs, dir+"/"+n, change)
 					}
@@ -159,7 +162,7 @@ func TestDamagedValue(t *testing.T) {
 			t.Run(kind.kind+"/"+name, func(t *testing.T) {
 				s, err := damagedBy(t, kind.open, func(fs *vfs.MemFS, dir string, names []string) {
 					for _, n := range names {
-						if isBlob(n) {
+						if pebblefile.IsBlob(n) {
 							rewrite(t, fs, dir+"/"+n, func(b []byte) []byte { b[0] ^= 1; return b })
 						}
 					}
@@ -196,7 +199,7 @@ func TestLostManifest(t *testing.T) {
 	lost := 0
 	s, err := damaged(t, func(fs *vfs.MemFS, dir string, names []string) {
 		for _, n := range names {
-			if isManifest(n) {
+			if pebblefile.IsManifest(n) {
 				lost++
 				if err := fs.Remove(dir + "/" + n); err != nil {
 					t.Fatal(err)
@@ -228,7 +231,7 @@ func TestMissingJournal(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s, err := damaged(t, func(fs *vfs.MemFS, dir string, names []string) {
 				for _, n := range names {
-					if isWAL(n) {
+					if pebblefile.IsWAL(n) {
 						spoil(t, fs, dir+"/"+n)
 					}
 				}
@@ -256,13 +259,13 @@ func TestJournalsComeAndGo(t *testing.T) {
 	}
 	there := 0
 	for _, n := range names {
-		if isWAL(n) {
+		if pebblefile.IsWAL(n) {
 			there++
 		}
 	}
-	s.disk.journals.mu.Lock()
-	listed := len(s.disk.journals.names)
-	s.disk.journals.mu.Unlock()
+	list, err := diskio.ReadFile(s.disk.fs, "/db/"+sidecar.WALsFile, 1<<20)
+	noError(t, err)
+	listed := strings.Count(string(list), "\n") - 1 // the first line is the checksum
 	if there == 0 || listed > there || listed == 0 {
 		t.Errorf("%d journals are there, %d listed", there, listed)
 	}
@@ -274,7 +277,7 @@ func TestDamagedManifest(t *testing.T) {
 	for at := 3; at < 100; at += 5 { // of a hundred
 		s, err := damaged(t, func(fs *vfs.MemFS, dir string, names []string) {
 			for _, n := range names {
-				if isManifest(n) {
+				if pebblefile.IsManifest(n) {
 					rewrite(t, fs, dir+"/"+n, func(b []byte) []byte { b[len(b)*at/100] ^= 4; return b })
 				}
 			}

@@ -3,9 +3,7 @@ package storage
 import (
 	"io"
 	"os"
-	"path"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -14,6 +12,9 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/millrace/millrace/internal/damage"
+	"github.com/millrace/millrace/storage/diskio"
+	"github.com/millrace/millrace/storage/pebblefile"
+	"github.com/millrace/millrace/storage/sidecar"
 )
 
 // disk stands between Pebble and the file system. At the first failed write it freezes: what is on the disk stays as it
@@ -46,14 +47,14 @@ type disk struct {
 	mu      sync.Mutex
 	names   map[string]bool // of the overlay
 
-	redundant   *redundantFS // the layer of fs that is below encryption
-	lostTables  []string     // base names; see openDespiteTables
+	redundant   *sidecar.FS // the layer of fs that is below encryption
+	lostTables  []string    // base names; see openDespiteTables
 	badBlobs    badBlobs
 	throttle    throttle
 	removals    *removals
-	journals    *journals    // nil in a state store
-	beforeTable func() error // called before a table that a flush has made is synced; nil in a log store
-	zeros       []byte       // see fillAhead
+	journals    *sidecar.WALList // nil in a state store
+	beforeTable func() error     // called before a table that a flush has made is synced; nil in a log store
+	zeros       []byte           // see fillAhead
 
 	skipHoles bool          // see Options.SkipWALHoles
 	holes     []damage.Loss // one for each WAL
@@ -108,6 +109,14 @@ func (d *disk) do(change func() error) error {
 	return err
 }
 
+// sidecarDisk implements sidecar.Disk.
+type sidecarDisk struct{ d *disk }
+
+func (s sidecarDisk) Failed() error                        { return s.d.failed() }
+func (s sidecarDisk) Change(write func() error) error      { return s.d.do(write) }
+func (s sidecarDisk) Opened() bool                         { return s.d.opened.Load() }
+func (s sidecarDisk) Release(fs vfs.FS, name string) error { return s.d.removals.remove(fs, name) }
+
 // noteSync counts an fsync that commits wait for.
 func (d *disk) noteSync(took time.Duration) {
 	d.syncs.Add(1)
@@ -126,20 +135,8 @@ func (d *disk) inOverlay(name string) bool {
 	return d.names[name]
 }
 
-// isJournal tells the files that aren't read again while the store is open from tables and blob files, which are.
-func isJournal(name string) bool {
-	base := path.Base(name)
-	return strings.HasSuffix(base, ".log") || strings.HasPrefix(base, "MANIFEST") || strings.HasPrefix(base, "marker.") ||
-		strings.HasPrefix(base, "OPTIONS") || strings.HasPrefix(base, "temporary.")
-}
-
-const (
-	compactionCategory vfs.DiskWriteCategory = "pebble-compaction"
-	flushCategory      vfs.DiskWriteCategory = "pebble-memtable-flush"
-)
-
 func (d *disk) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
-	if category == blobRewriteCategory {
+	if category == pebblefile.BlobRewriteCategory {
 		if err := d.checkBlobRewrite(name); err != nil {
 			return nil, err
 		}
@@ -147,15 +144,15 @@ func (d *disk) Create(name string, category vfs.DiskWriteCategory) (vfs.File, er
 	if d.failed() == nil {
 		f, err := d.fs.Create(name, category)
 		if err == nil {
-			if strings.HasPrefix(path.Base(name), "MANIFEST") {
+			if pebblefile.IsManifest(name) {
 				// The marker that points at it gets into the folder later, but with nothing in between that makes sure that
 				// it gets to the disk later.
-				d.freeze(syncDir(d.fs, d.fs.PathDir(name)))
+				d.freeze(diskio.SyncDir(d.fs, d.fs.PathDir(name)))
 			}
 			d.listJournal(name)
 			w := d.wrap(f, name)
 			w.category = category
-			w.flushed = category == flushCategory && strings.HasSuffix(name, ".sst")
+			w.flushed = category == pebblefile.FlushCategory && pebblefile.IsTable(name)
 			return w, nil
 		}
 		d.freeze(err)
@@ -165,9 +162,9 @@ func (d *disk) Create(name string, category vfs.DiskWriteCategory) (vfs.File, er
 
 func (d *disk) createFrozen(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	switch {
-	case isJournal(name):
+	case pebblefile.IsWriteOnly(name):
 		return d.wrap(nil, name), nil
-	case category == compactionCategory:
+	case category == pebblefile.CompactionCategory:
 		if d.opened.Load() { // until then Pebble waits for it, and doesn't begin another one
 			<-d.closed
 		}
@@ -183,7 +180,7 @@ func (d *disk) createFrozen(name string, category vfs.DiskWriteCategory) (vfs.Fi
 }
 
 func (d *disk) ReuseForWrite(oldname, newname string, category vfs.DiskWriteCategory) (vfs.File, error) {
-	if _, damaged := d.redundant.damagedWALs.Load(oldname); damaged || d.purging.Load() {
+	if d.redundant.IsDamagedWAL(oldname) || d.purging.Load() {
 		if err := d.Remove(oldname); !oserror.IsNotExist(err) {
 			d.freeze(err)
 		}
@@ -220,12 +217,12 @@ func (d *disk) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
 	}
 	switch {
 	case slices.Contains(d.lostTables, d.PathBase(name)):
-		return nil, corrupted("the table %s is missing or has the wrong size", name)
-	case isBlob(name):
+		return nil, diskio.Corrupted("the table %s is missing or has the wrong size", name)
+	case pebblefile.IsBlob(name):
 		return d.openBlob(name, opts)
-	case isWAL(name) && d.journals != nil:
+	case pebblefile.IsWAL(name) && d.journals != nil:
 		return d.replayWAL(name)
-	case isWAL(name), strings.HasPrefix(d.PathBase(name), "OPTIONS-"):
+	case pebblefile.IsWAL(name), pebblefile.IsOptions(name):
 		// Damage in these must not matter. A state store's WAL has no records, and the options that Pebble compares never change.
 		return vfs.NewMemFile(nil), nil
 	}
@@ -236,22 +233,22 @@ func (d *disk) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
 func (d *disk) List(dir string) ([]string, error) {
 	names, err := d.fs.List(dir)
 	if d.journals != nil && !d.opened.Load() {
-		names = append(names, d.journals.missing...)
+		names = append(names, d.journals.Missing()...)
 	}
 	return names, err
 }
 
 // listJournal notes a file of the write-ahead log that was made.
 func (d *disk) listJournal(name string) {
-	if d.journals != nil && isWAL(name) && d.failed() == nil {
-		d.freeze(d.journals.add(name))
+	if d.journals != nil && pebblefile.IsWAL(name) && d.failed() == nil {
+		d.freeze(d.journals.Add(name))
 	}
 }
 
 // unlistJournal notes that one is about to go.
 func (d *disk) unlistJournal(name string) {
-	if d.journals != nil && isWAL(name) && d.failed() == nil {
-		d.freeze(d.journals.remove(name))
+	if d.journals != nil && pebblefile.IsWAL(name) && d.failed() == nil {
+		d.freeze(d.journals.Remove(name))
 	}
 }
 
@@ -269,7 +266,7 @@ func (d *disk) Stat(name string) (vfs.FileInfo, error) {
 	if d.inOverlay(name) {
 		return d.overlay.Stat(d.PathBase(name))
 	}
-	if d.journals != nil && slices.Contains(d.journals.missing, d.PathBase(name)) {
+	if d.journals != nil && slices.Contains(d.journals.Missing(), d.PathBase(name)) {
 		return vfs.NewMemFile(nil).Stat()
 	}
 	return d.fs.Stat(name)
@@ -299,7 +296,7 @@ func (d *disk) RemoveAll(name string) error {
 }
 
 func (d *disk) Link(oldname, newname string) error {
-	if isStaged(oldname) {
+	if sidecar.IsStaged(oldname) {
 		return d.linkStaged(oldname, newname)
 	}
 	return d.mutate(func() error { return d.fs.Link(oldname, newname) })
@@ -329,7 +326,7 @@ func (d *disk) PathJoin(elem ...string) string      { return d.fs.PathJoin(elem.
 func (d *disk) Unwrap() vfs.FS                      { return d.fs }
 
 func (d *disk) wrap(f vfs.File, name string) *diskFile {
-	return &diskFile{d: d, f: f, name: name, journal: isJournal(name), wal: strings.HasSuffix(name, ".log"), manifest: isManifest(d.PathBase(name))}
+	return &diskFile{d: d, f: f, name: name, journal: pebblefile.IsWriteOnly(name), wal: pebblefile.IsWAL(name), manifest: pebblefile.IsManifest(name)}
 }
 
 // diskFile is a file that is written through a disk, by one goroutine at a time.
@@ -372,8 +369,8 @@ func (f *diskFile) Write(p []byte) (n int, err error) {
 		}
 		if n, err = f.f.Write(p); err == nil {
 			f.written += int64(n)
-			if f.category == flushCategory || f.category == compactionCategory {
-				f.d.throttle.rest(f.category == flushCategory)
+			if f.category == pebblefile.FlushCategory || f.category == pebblefile.CompactionCategory {
+				f.d.throttle.rest(f.category == pebblefile.FlushCategory)
 			}
 			return n, nil
 		}
@@ -420,7 +417,7 @@ func (f *diskFile) WriteAt(p []byte, off int64) (int, error) { return 0, vfs.Err
 func (f *diskFile) Sync() error {
 	err := f.timed(vfs.File.Sync)
 	if err == nil && f.manifest && f.d.failed() == nil {
-		f.d.freeze(f.d.redundant.noteManifest(f.name, f.written))
+		f.d.freeze(f.d.redundant.NoteManifest(f.name, f.written))
 	}
 	return err
 }
@@ -502,3 +499,6 @@ func (f *diskFile) Fd() uintptr {
 	}
 	return f.f.Fd()
 }
+
+// checkManifest repairs and verifies the manifest with which the store will be opened.
+func (d *disk) checkManifest() error { return d.redundant.CheckManifest(d.fs, d.headerSize()) }

@@ -15,6 +15,9 @@ import (
 
 	"github.com/millrace/millrace/internal/encryption"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/storage/diskio"
+	"github.com/millrace/millrace/storage/pebblefile"
+	"github.com/millrace/millrace/storage/sidecar"
 )
 
 const (
@@ -39,7 +42,7 @@ func newEncryptedFS(fs vfs.FS, key *encryption.Key) *encryptedFS {
 
 // holdsData reports whether a file is encrypted. The others have only names, sizes, versions and options.
 func holdsData(name string) bool {
-	return !slices.ContainsFunc([]string{"LOCK", "OPTIONS", "marker.", "temporary.", formatFile, journalFile, tablesFile, encryption.KeyFile},
+	return !pebblefile.IsBookkeeping(name) && !slices.ContainsFunc([]string{formatFile, sidecar.WALsFile, sidecar.TablesFile, encryption.KeyFile},
 		func(prefix string) bool { return strings.HasPrefix(filepath.Base(name), prefix) })
 }
 
@@ -114,10 +117,7 @@ func unencrypted(f vfs.File, offset int64) (vfs.File, int64) {
 	if e, ok := f.(*encryptedFile); ok {
 		f, offset = e.File, offset+headerBytes
 	}
-	if m, ok := f.(*mirroredFile); ok {
-		f = m.File
-	}
-	return f, offset
+	return sidecar.Unmirrored(f), offset
 }
 
 // writeHeader gives the file a new key. The header is durable before any data is written, so a wrong one in front of data is always damage.
@@ -159,8 +159,8 @@ func (fs *encryptedFS) saltOf(f vfs.File) (salt []byte, valid bool, err error) {
 
 func (f *encryptedFile) readHeader() error {
 	salt, valid, err := f.fs.saltOf(f.File)
-	if unreadable(err) {
-		return corrupted("the encryption header of %s is damaged: %v", f.name, err)
+	if diskio.Unreadable(err) {
+		return diskio.Corrupted("the encryption header of %s is damaged: %v", f.name, err)
 	}
 	if f.cipher = f.fs.key.Cipher("file", salt); err != nil || valid {
 		return err

@@ -11,12 +11,14 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/millrace/millrace/internal/encryption"
+	"github.com/millrace/millrace/storage/diskio"
+	"github.com/millrace/millrace/storage/pebblefile"
+	"github.com/millrace/millrace/storage/sidecar"
 )
 
 const (
 	// pendingKeyFile has the data key while some of the store's files may still be unencrypted.
 	pendingKeyFile = encryption.KeyFile + ".new"
-	keyTemp        = encryption.KeyFile + ".tmp"
 	// encryptedTemp is the copy of the file that is being encrypted.
 	encryptedTemp = "encrypting.tmp"
 )
@@ -54,7 +56,7 @@ func (s *Store) beginEncryption(master *encryption.Master, format int) (pending 
 	}
 	names, err := plain.List(s.dir)
 	for _, name := range names {
-		if err == nil && (isWAL(name) || isBlob(name) || isManifest(name) || isTable(name)) {
+		if err == nil && (pebblefile.IsWAL(name) || pebblefile.IsBlob(name) || pebblefile.IsManifest(name) || pebblefile.IsTable(name)) {
 			err = fs.encryptFile(plain.PathJoin(s.dir, name), func() ([]span, error) { return []span{{0, math.MaxInt64}}, nil })
 		}
 	}
@@ -65,15 +67,15 @@ func (s *Store) beginEncryption(master *encryption.Master, format int) (pending 
 func (s *Store) restoreKey(master *encryption.Master) error {
 	fs := s.disk.redundant
 	usable := func(file string) bool { _, _, err := master.Unwrap(file, s.dir); return err == nil }
-	file, _ := readLine(fs, fs.path(encryption.KeyFile))
-	if spare, ok := fs.readKeyCopy(); ok && !usable(spare) && usable(file) {
-		return fs.removeKeyCopy()
+	file, _ := readLine(fs, fs.Path(encryption.KeyFile))
+	if spare, ok := fs.ReadKeyCopy(); ok && !usable(spare) && usable(file) {
+		return fs.RemoveKeyCopy()
 	}
-	return fs.repairKey()
+	return fs.RepairKey()
 }
 
 func hasKeyFile(fs vfs.FS, dir string) bool {
-	return slices.ContainsFunc([]string{encryption.KeyFile, pendingKeyFile, keySidecar}, func(name string) bool {
+	return slices.ContainsFunc([]string{encryption.KeyFile, pendingKeyFile, sidecar.KeyCopy}, func(name string) bool {
 		_, err := fs.Stat(fs.PathJoin(dir, name))
 		return err == nil
 	})
@@ -90,7 +92,7 @@ func (s *Store) createKey(master *encryption.Master, format int) (file string, e
 		}
 	}
 	file = master.Wrap(encryption.NewKey())
-	return file, replaceFile(s.disk.fs, s.dir, keyTemp, pendingKeyFile, file)
+	return file, diskio.ReplaceFile(s.disk.fs, s.dir, sidecar.KeyTemp, pendingKeyFile, file)
 }
 
 // finishEncryption encrypts the value files. It copies only their values, so that their holes stay holes.
@@ -102,10 +104,10 @@ func (s *Store) finishEncryption() error {
 			err = fs.encryptFile(fs.PathJoin(s.dir, name), func() ([]span, error) { return valueSpans(s.db, number) })
 		}
 	}
-	if err := cmp.Or(err, syncDir(fs, s.dir)); err != nil {
+	if err := cmp.Or(err, diskio.SyncDir(fs, s.dir)); err != nil {
 		return err
 	}
-	return cmp.Or(fs.Rename(fs.PathJoin(s.dir, pendingKeyFile), fs.PathJoin(s.dir, encryption.KeyFile)), syncDir(fs, s.dir), s.Rewrap())
+	return cmp.Or(fs.Rename(fs.PathJoin(s.dir, pendingKeyFile), fs.PathJoin(s.dir, encryption.KeyFile)), diskio.SyncDir(fs, s.dir), s.Rewrap())
 }
 
 // valueSpans returns where a value file has values.
@@ -146,7 +148,7 @@ func (fs *encryptedFS) encryptFile(name string, parts func() ([]span, error)) er
 	if err := cmp.Or(err, dst.Sync(), dst.Close()); err != nil {
 		return err
 	}
-	return cmp.Or(fs.Rename(temp, name), syncDir(fs, fs.PathDir(name)))
+	return cmp.Or(fs.Rename(temp, name), diskio.SyncDir(fs, fs.PathDir(name)))
 }
 
 // Rewrap wraps the data key of an encrypted store with the current master key, unless it already is. It also repairs the key file and its copy.
@@ -154,7 +156,7 @@ func (s *Store) Rewrap() error {
 	s.rewrap.Lock()
 	defer s.rewrap.Unlock()
 	fs := s.disk.redundant
-	if err := fs.repairKey(); err != nil {
+	if err := fs.RepairKey(); err != nil {
 		return err
 	}
 	file, err := readLine(fs, fs.PathJoin(s.dir, encryption.KeyFile))
@@ -166,15 +168,15 @@ func (s *Store) Rewrap() error {
 		return err
 	}
 	if outdated {
-		if err := s.disk.do(fs.removeKeyCopy); err != nil {
+		if err := s.disk.do(fs.RemoveKeyCopy); err != nil {
 			return err
 		}
 		file = s.master.Wrap(key)
-		if err := replaceFile(fs, s.dir, keyTemp, encryption.KeyFile, file); err != nil {
+		if err := diskio.ReplaceFile(fs, s.dir, sidecar.KeyTemp, encryption.KeyFile, file); err != nil {
 			return err
 		}
 	}
-	return fs.copyKey(file)
+	return fs.CopyKey(file)
 }
 
 // headerSize is the number of bytes that precede the data in each of the disk's data files.

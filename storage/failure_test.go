@@ -14,6 +14,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/storage/pebblefile"
 )
 
 // failing runs the history on a file system where the change number `at` fails with err, and all later ones too when
@@ -250,7 +251,7 @@ type askingFS struct {
 }
 
 func (c askingFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
-	if category == compactionCategory {
+	if category == pebblefile.CompactionCategory {
 		if err := c.create(); err != nil {
 			return nil, err
 		}

@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/millrace/millrace/storage/pebblefile"
 )
 
 // TestFillAhead: small commits rarely change the size of the log's file, large ones write no zeros, and what was committed is there after a crash.
@@ -31,7 +33,7 @@ func TestFillAhead(t *testing.T) {
 					t.Fatal(err)
 				}
 				for _, name := range names {
-					if isWAL(name) {
+					if pebblefile.IsWAL(name) {
 						st, err := fs.Stat(path.Join("data", name))
 						if err != nil {
 							t.Fatal(err)

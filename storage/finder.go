@@ -1,6 +1,10 @@
 package storage
 
-import "github.com/cockroachdb/pebble/v2"
+import (
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/millrace/millrace/storage/diskio"
+)
 
 // Finder looks single keys up, many of which aren't there. Pebble's own Get never uses the filters of the lowest level, where most of a
 // store lies: it reads a block there to see that a key is missing. Not safe for concurrent use; the zero value isn't open.
@@ -25,7 +29,7 @@ func (n *Snapshot) Finder(lo, hi []byte) (Finder, error) {
 	}
 	defer n.s.leave()
 	if n.snap == nil {
-		return Finder{}, errClosed
+		return Finder{}, diskio.ErrClosed
 	}
 	n.s.values.ages.join(n.age)
 	at, err := n.newIter(finderOptions(lo, hi))

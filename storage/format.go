@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
-	"io"
 	"strconv"
 	"strings"
 
@@ -14,6 +13,9 @@ import (
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/version"
+	"github.com/millrace/millrace/storage/diskio"
+	"github.com/millrace/millrace/storage/pebblefile"
+	"github.com/millrace/millrace/storage/sidecar"
 )
 
 // Format versions of a store. They cover the keys and everything that any package stores under them. A store with an unknown version is rejected before
@@ -81,15 +83,15 @@ func formatLine(kind string, version int) string { return fmt.Sprintf("millrace 
 
 // checkFormat refuses a folder that isn't a store of this kind and of a version that this program knows. It returns the store's; below formatVersion
 // finishFormat is to be called once it is open: 0 is for one that is made here for the first time.
-func checkFormat(fs *redundantFS, dir, kind string) (has int, err error) {
+func checkFormat(fs *sidecar.FS, dir, kind string) (has int, err error) {
 	names, err := fs.FS.List(dir)
 	if err != nil {
-		return 0, classify(err, "read the directory %s", dir)
+		return 0, diskio.Classify(err, "read the directory %s", dir)
 	}
 	line, err := readLine(fs, fs.PathJoin(dir, formatFile))
 	if oserror.IsNotExist(err) {
 		for _, n := range names {
-			if n != "LOCK" && n != formatTemp {
+			if n != pebblefile.Lock && n != formatTemp {
 				return 0, fault.New(fault.Conflict,
 					"%s is not a Millrace %s store: it contains %q; specify an empty or new directory", dir, kind, n).
 					WithReason("FOREIGN_FOLDER")
@@ -98,15 +100,15 @@ func checkFormat(fs *redundantFS, dir, kind string) (has int, err error) {
 		return 0, writeLine(fs, dir, formatLine(kind, formatVersion)+formatPending)
 	}
 	if err != nil {
-		return 0, classify(err, "read %s in %s", formatFile, dir)
+		return 0, diskio.Classify(err, "read %s in %s", formatFile, dir)
 	}
 	line, fresh := strings.CutSuffix(line, formatPending)
 	has, err = checkLine(fs, line, dir, kind)
 	if err != nil || fresh {
 		return 0, err
 	}
-	if err := cmp.Or(fs.adoptSidecars(), fs.repairMarkers()); err != nil {
-		return 0, classify(err, "open the %s store in %s", kind, dir)
+	if err := cmp.Or(fs.AdoptSidecars(), fs.RepairMarkers()); err != nil {
+		return 0, diskio.Classify(err, "open the %s store in %s", kind, dir)
 	}
 	return has, checkPebble(fs, dir)
 }
@@ -133,7 +135,7 @@ func checkLine(fs vfs.FS, line, dir, kind string) (has int, err error) {
 func checkPebble(fs vfs.FS, dir string) error {
 	desc, err := pebble.Peek(dir, fs)
 	if err != nil {
-		return classify(err, "inspect %s", dir)
+		return diskio.Classify(err, "inspect %s", dir)
 	}
 	if !desc.Exists {
 		return fault.New(fault.Corrupted, "the store in %s has lost its files; restore the directory, or empty it to copy the data from other nodes", dir)
@@ -155,8 +157,8 @@ func newer(fs vfs.FS, dir, has, knows string) error {
 
 // finishFormat notes that the store is there, in a format.
 func finishFormat(fs vfs.FS, dir, kind string, format int) error {
-	if err := replaceFile(fs, dir, formatTemp, writerFile, version.Number+"\n"); err != nil {
-		return classify(err, "write %s in %s", writerFile, dir)
+	if err := diskio.ReplaceFile(fs, dir, formatTemp, writerFile, version.Number+"\n"); err != nil {
+		return diskio.Classify(err, "write %s in %s", writerFile, dir)
 	}
 	return writeLine(fs, dir, formatLine(kind, format))
 }
@@ -165,60 +167,13 @@ func finishFormat(fs vfs.FS, dir, kind string, format int) error {
 const maxLine = 256
 
 func readLine(fs vfs.FS, name string) (string, error) {
-	b, err := readFile(fs, name, maxLine)
+	b, err := diskio.ReadFile(fs, name, maxLine)
 	return string(bytes.TrimRight(b, "\n")), err
-}
-
-// readFile returns at most limit bytes of a file.
-func readFile(fs vfs.FS, name string, limit int64) ([]byte, error) {
-	f, err := fs.Open(name)
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	return io.ReadAll(io.LimitReader(f, limit))
-}
-
-// writeFile creates a file and syncs it. It may modify content.
-func writeFile(fs vfs.FS, name string, content []byte) error {
-	f, err := fs.Create(name, "millrace-format")
-	if err != nil {
-		return err
-	}
-	if _, err = f.Write(content); err == nil {
-		err = f.Sync()
-	}
-	return cmp.Or(err, f.Close())
 }
 
 // writeLine puts the format file in place so that after a crash it is there as a whole or as it was.
 func writeLine(fs vfs.FS, dir, line string) error {
-	return classify(replaceFile(fs, dir, formatTemp, formatFile, line+"\n"), "write %s in %s", formatFile, dir)
-}
-
-// replaceFile writes a small file by way of a temporary one.
-func replaceFile(fs vfs.FS, dir, temp, name, text string) error {
-	temp = fs.PathJoin(dir, temp)
-	err := writeFile(fs, temp, []byte(text))
-	if err == nil {
-		err = fs.Rename(temp, fs.PathJoin(dir, name))
-	}
-	if err != nil {
-		return err
-	}
-	return syncDir(fs, dir)
-}
-
-func syncDir(fs vfs.FS, dir string) error {
-	d, err := fs.OpenDir(dir)
-	if err != nil {
-		return err
-	}
-	err = d.Sync()
-	if cerr := d.Close(); err == nil {
-		err = cerr
-	}
-	return err
+	return diskio.Classify(diskio.ReplaceFile(fs, dir, formatTemp, formatFile, line+"\n"), "write %s in %s", formatFile, dir)
 }
 
 // makeDir makes dir and its parents and makes sure that they are still there after a crash.
@@ -238,7 +193,7 @@ func makeDir(fs vfs.FS, dir string) error {
 		return err
 	}
 	for _, p := range parents {
-		if err := syncDir(fs, p); err != nil {
+		if err := diskio.SyncDir(fs, p); err != nil {
 			return err
 		}
 	}

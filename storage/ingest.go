@@ -12,6 +12,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/sstable"
+
+	"github.com/millrace/millrace/storage/diskio"
 )
 
 // A large run of new keys is written as a finished table, which Pebble ingests. That table is durable at once, but its batch and all earlier
@@ -249,13 +251,13 @@ func (s *Store) undoIngestions() error {
 		}
 		from, to, valid := cutBytes(record)
 		if !valid || bytes.Compare(from, to) >= 0 {
-			err = corrupted("the undo record %x of an ingested table cannot be decoded", it.Key())
+			err = diskio.Corrupted("the undo record %x of an ingested table cannot be decoded", it.Key())
 			break
 		}
 		err = cmp.Or(b.DeleteRange(from, to, nil), b.Delete(it.Key(), nil))
 	}
 	if err = cmp.Or(err, it.Close()); isDamage(err) {
-		return corrupted("the undo records of the ingested tables in %s cannot be read: %v", s.dir, firstLine{err})
+		return diskio.Corrupted("the undo records of the ingested tables in %s cannot be read: %v", s.dir, diskio.FirstLine(err))
 	}
 	if err != nil || b.Empty() {
 		return err

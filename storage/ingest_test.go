@@ -18,6 +18,9 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/storage/diskio"
+	"github.com/millrace/millrace/storage/pebblefile"
+	"github.com/millrace/millrace/storage/sidecar"
 )
 
 // ingesting returns a state store's opener with which runs of a few bytes are ingested.
@@ -102,7 +105,7 @@ func TestCrashIngesting(t *testing.T) {
 		mustClose(t, s)
 		for _, c := range crashes {
 			h.check(t, o, c.fs, c.least, c.most)
-			if names, _ := c.fs.List("data"); slices.ContainsFunc(names, isStaged) {
+			if names, _ := c.fs.List("data"); slices.ContainsFunc(names, sidecar.IsStaged) {
 				t.Fatalf("staged tables remain: %v", names)
 			}
 		}
@@ -150,7 +153,7 @@ func TestRunIsAtomicInSnapshots(t *testing.T) {
 	var readers sync.WaitGroup
 	var taken atomic.Int64
 	s = mustOpen(t, ingesting(openers[1]), errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
-		if op.Kind != errorfs.OpStat || !isStaged(op.Path) { // a removal begins with Stat
+		if op.Kind != errorfs.OpStat || !sidecar.IsStaged(op.Path) { // a removal begins with Stat
 			return nil
 		}
 		readers.Go(func() {
@@ -189,7 +192,7 @@ func TestRunChanges(t *testing.T) {
 	b.Set([]byte("p"), []byte("progress"))
 	staged, changes := b.run != nil, b.Changes()
 	b.Close()
-	if names, _ := fs.List("data"); !staged || slices.ContainsFunc(names, isStaged) || contents(t, from, nil, nil) != "" {
+	if names, _ := fs.List("data"); !staged || slices.ContainsFunc(names, sidecar.IsStaged) || contents(t, from, nil, nil) != "" {
 		t.Errorf("staged: %v; the abandoned batch has left %v", staged, names)
 	}
 	b = to.NewBatch()
@@ -213,7 +216,7 @@ func filesWith(t *testing.T, fs vfs.FS, text string) []string {
 		t.Fatal(err)
 	}
 	return slices.DeleteFunc(names, func(name string) bool {
-		content, _ := readFile(fs, "data/"+name, 1<<30) // a compaction may have removed it
+		content, _ := diskio.ReadFile(fs, "data/"+name, 1<<30) // a compaction may have removed it
 		return !bytes.Contains(content, []byte(text))
 	})
 }
@@ -225,11 +228,11 @@ func TestIngestedFiles(t *testing.T) {
 	s := mustOpen(t, o, fs)
 	commitRun(t, s, runOf("r", 1, secret, "another value"))
 	mustClose(t, s)
-	tables := slices.DeleteFunc(filesWith(t, fs, secret), func(name string) bool { return !isTable(name) })
+	tables := slices.DeleteFunc(filesWith(t, fs, secret), func(name string) bool { return !pebblefile.IsTable(name) })
 	if len(tables) != 1 {
 		t.Fatalf("the run is in %v", tables)
 	}
-	if err := writeFile(fs, "data/"+tables[0], []byte("damage")); err != nil {
+	if err := diskio.WriteFile(fs, "data/"+tables[0], []byte("damage")); err != nil {
 		t.Fatal(err)
 	}
 	s = mustOpen(t, o, fs)
@@ -271,8 +274,8 @@ func TestDamagedUndoRecord(t *testing.T) {
 	undo := tree.tables[slices.IndexFunc(tree.tables, func(t table) bool { return t.first[0] == prefixUndo })].file
 	mustClose(t, s)
 	for _, fs := range []*vfs.MemFS{mem, crashed} {
-		for _, name := range []string{"data/" + undo, s.disk.redundant.sidecar(undo)} {
-			if err := writeFile(fs, name, []byte("damage")); err != nil {
+		for _, name := range []string{"data/" + undo, s.disk.redundant.SidecarOf(undo)} {
+			if err := diskio.WriteFile(fs, name, []byte("damage")); err != nil {
 				t.Fatal(err)
 			}
 		}

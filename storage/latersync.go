@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/storage/diskio"
 )
 
 // laterSync is about the value files of a state store. That has no write-ahead log, so its values needn't be on the disk when their batch is committed: only
@@ -193,7 +194,7 @@ func (v *values) syncLate() (err error) {
 		}
 	}
 	if err == nil && v.later.made.Swap(false) {
-		err = v.d.do(func() error { return syncDir(v.d.fs, v.d.dir) })
+		err = v.d.do(func() error { return diskio.SyncDir(v.d.fs, v.d.dir) })
 	}
 	v.mu.Lock()
 	defer v.mu.Unlock()

@@ -7,6 +7,8 @@ import (
 
 	"github.com/cockroachdb/errors/oserror"
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/millrace/millrace/storage/diskio"
 )
 
 // A store's directory may be a symbolic link to another disk. Renaming or removing that path would affect only the link: the old data would stay
@@ -50,5 +52,5 @@ func Empty(fs vfs.FS, dir string) error {
 	for _, name := range names {
 		err = cmp.Or(err, fs.RemoveAll(fs.PathJoin(dir, name)))
 	}
-	return cmp.Or(err, syncDir(fs, dir))
+	return cmp.Or(err, diskio.SyncDir(fs, dir))
 }

@@ -50,7 +50,7 @@ func (s *Store) Metrics() Metrics {
 	defer s.leave()
 	p := s.db.Metrics()
 	m.Flushes, m.Compactions, m.Ingestions = p.Flush.Count, p.Compact.Count, int64(p.Ingest.Count)
-	m.DiskBytes, m.WALBytes = p.DiskSpaceUsage()+uint64(s.disk.redundant.usage()), p.WAL.Size
+	m.DiskBytes, m.WALBytes = p.DiskSpaceUsage()+uint64(s.disk.redundant.Usage()), p.WAL.Size
 	m.TableBytes = p.Table.Local.LiveSize
 	m.BlobBytes, m.BlobLiveBytes = p.BlobFiles.LiveSize, p.BlobFiles.ReferencedValueSize
 	bytes, live := s.values.usage()

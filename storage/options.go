@@ -58,6 +58,8 @@ type Options struct {
 	salvage    *salvageMode // nil except in a Salvage
 	lostTables []string     // see openDespiteTables
 
+	sizeOnlyWALMirrors bool // for tests; see sidecar.Config
+
 	// 0: the constants. Tests have smaller ones.
 	reclaimAfter   time.Duration
 	rewriteAfter   time.Duration

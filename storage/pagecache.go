@@ -1,6 +1,12 @@
 package storage
 
-import "time"
+import (
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/millrace/millrace/storage/diskio"
+)
 
 // pageCache bounds what replicas take of the operating system's cache. A log is read from its partition's primary, which is another node; here it is
 // wanted when that is lost, and then from where readers were. So what was written last stays, and what came before leaves its memory to the logs
@@ -134,4 +140,10 @@ func (v *values) uncache(p cachedPart) {
 		dropCached(r.File, p.from, p.to-p.from)
 		v.release(r)
 	}
+}
+
+// dropCached is diskio.Evict for a file that may be encrypted.
+func dropCached(f vfs.File, from, length int64) {
+	f, from = unencrypted(f, from)
+	diskio.Evict(f, from, length)
 }

@@ -14,11 +14,3 @@ func makeHole(f vfs.File, from, length int64) error {
 	}
 	return unix.Fallocate(int(fd), unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, from, length)
 }
-
-// dropCached takes a part of a file out of the operating system's cache. It only helps.
-func dropCached(f vfs.File, from, length int64) {
-	f, from = unencrypted(f, from)
-	if fd := f.Fd(); fd != vfs.InvalidFd {
-		_ = unix.Fadvise(int(fd), from, length, unix.FADV_DONTNEED)
-	}
-}

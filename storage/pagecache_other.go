@@ -4,6 +4,4 @@ package storage
 
 import "github.com/cockroachdb/pebble/v2/vfs"
 
-func dropCached(vfs.File, int64, int64) {}
-
 func makeHole(vfs.File, int64, int64) error { return vfs.ErrUnsupported }

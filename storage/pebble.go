@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/sstable/block"
 
 	"github.com/millrace/millrace/internal/network"
+	"github.com/millrace/millrace/storage/pebblefile"
 )
 
 // rewriteAfter is how old a blob file is before what is in use of it may be written anew, for the rest to be freed. Much of it goes before, such as views' output
@@ -25,7 +26,7 @@ func (s *Store) pebbleOptions(o Options) (*pebble.Options, error) {
 		FS:                 s.disk,
 		Lock:               s.lock,
 		Logger:             logger,
-		FormatMajorVersion: pebble.FormatValueSeparation,
+		FormatMajorVersion: pebblefile.Format,
 		MemTableSize:       uint64(o.MemTableBytes),
 		MaxOpenFiles:       min(2000, network.Reserve()/3),
 		// Files that a compaction or range delete has made obsolete are removed at once: on a disk that is nearly full,

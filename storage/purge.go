@@ -6,8 +6,6 @@ import (
 	"crypto/rand"
 	"maps"
 	"slices"
-	"strconv"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -16,6 +14,8 @@ import (
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/retry"
+	"github.com/millrace/millrace/storage/diskio"
+	"github.com/millrace/millrace/storage/pebblefile"
 )
 
 // purgePause is the delay between two checks of something that a purge waits for.
@@ -60,10 +60,10 @@ func (s *Store) purge(ctx context.Context) error {
 		s.checkPurgeable, s.checkNoOriginal, s.awaitReaders, s.purgeTables, s.purgeBlobs, s.purgeValues, s.purgeWALs, s.purgeManifests, s.awaitObsolete,
 	} {
 		if err := step(ctx); err != nil {
-			return cmp.Or(s.Healthy(), classify(err, "purge the %s store in %s", s.kind, s.dir))
+			return cmp.Or(s.Healthy(), diskio.Classify(err, "purge the %s store in %s", s.kind, s.dir))
 		}
 	}
-	return s.disk.do(func() error { return syncDir(s.disk.fs, s.dir) })
+	return s.disk.do(func() error { return diskio.SyncDir(s.disk.fs, s.dir) })
 }
 
 // until calls done until it returns true or an error.
@@ -154,7 +154,7 @@ func (s *Store) files(match func(name string) bool) ([]string, error) {
 
 // purgeWALs starts new write-ahead logs until the present ones are gone, including those that Pebble keeps for reuse.
 func (s *Store) purgeWALs(ctx context.Context) error {
-	old, err := s.files(isWAL)
+	old, err := s.files(pebblefile.IsWAL)
 	if err != nil || s.kind != kindLog {
 		return err
 	}
@@ -179,8 +179,8 @@ func (s *Store) purgeManifests(ctx context.Context) error {
 	}
 	current := s.purger.manifest.Load()
 	old, err := s.files(func(name string) bool {
-		number, err := strconv.ParseUint(strings.TrimPrefix(name, manifestPrefix), 10, 64)
-		return isManifest(name) && err == nil && number < current
+		number := pebblefile.Number(name)
+		return pebblefile.IsManifest(name) && number > 0 && number < current
 	})
 	for _, name := range old { // Pebble keeps the previous one for debugging
 		if failed := s.disk.Remove(s.disk.PathJoin(s.dir, name)); !oserror.IsNotExist(failed) {
@@ -192,7 +192,7 @@ func (s *Store) purgeManifests(ctx context.Context) error {
 
 // awaitObsolete waits until Pebble has deleted the tables and blob files that it no longer uses.
 func (s *Store) awaitObsolete(ctx context.Context) error {
-	left, err := s.files(func(name string) bool { return isBlob(name) || isTable(name) })
+	left, err := s.files(pebblefile.IsImmutable)
 	if err != nil {
 		return err
 	}

@@ -8,6 +8,9 @@ import (
 	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/millrace/millrace/storage/diskio"
+	"github.com/millrace/millrace/storage/pebblefile"
 )
 
 // tree describes Pebble's files at one moment.
@@ -44,13 +47,13 @@ func (s *Store) withTree(use func(tree) error) error {
 	}
 	out := tree{garbage: map[uint64]int64{}, files: map[string]bool{}, blobNames: map[uint64]string{}}
 	for f := range v.BlobFiles.All() {
-		id, name := uint64(f.FileID), f.Physical.FileNum.String()+blobSuffix
+		id, name := uint64(f.FileID), pebblefile.BlobName(f.Physical.FileNum.String())
 		out.garbage[id], out.blobNames[id], out.files[name] = int64(f.Physical.ValueSize), name, true
 	}
 	for level := range v.Levels {
 		for m := range v.Levels[level].All() {
 			t := table{
-				file: m.TableBacking.DiskFileNum.String() + ".sst", bottom: level == len(v.Levels)-1, virtual: m.Virtual,
+				file: pebblefile.TableName(m.TableBacking.DiskFileNum.String()), bottom: level == len(v.Levels)-1, virtual: m.Virtual,
 				first: m.Smallest().UserKey, last: m.Largest().UserKey, oldest: m.SmallestSeqNum, newest: m.LargestSeqNum,
 				endsBefore: m.Largest().IsExclusiveSentinel(),
 			}
@@ -105,7 +108,7 @@ func (s *Store) purgeBlobs(ctx context.Context) error {
 			return err
 		}
 	}
-	return corrupted("reads from the blob files in %s keep failing", s.dir)
+	return diskio.Corrupted("reads from the blob files in %s keep failing", s.dir)
 }
 
 // compactAll compacts tables until none is wanted. One table at a time needs little free space, and lets Pebble's own compactions keep up.

@@ -8,6 +8,9 @@ import (
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/millrace/millrace/storage/diskio"
+	"github.com/millrace/millrace/storage/pebblefile"
 )
 
 // holding returns the files that contain a text.
@@ -25,9 +28,11 @@ func holding(t *testing.T, s *Store, text string) []string {
 		t.Fatal(err)
 	}
 	raw, inverted := s.disk.redundant.FS, []byte(text)
-	invert(inverted)
-	for _, name := range pathsIn(t, raw, s.dir, isSidecar) {
-		if content, _ := readFile(raw, name, 1<<30); bytes.Contains(content, inverted) {
+	for i := range inverted { // as sidecars store data
+		inverted[i] ^= 0xff
+	}
+	for _, name := range pathsIn(t, raw, s.dir, pebblefile.IsTemp) {
+		if content, _ := diskio.ReadFile(raw, name, 1<<30); bytes.Contains(content, inverted) {
 			names = append(names, name)
 		}
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/millrace/millrace/internal/buffer"
 	"github.com/millrace/millrace/internal/invariants"
+	"github.com/millrace/millrace/storage/diskio"
 )
 
 // Reader is what can be read: a Store as it is now, or a Snapshot as it was.
@@ -209,7 +210,7 @@ func (n *Snapshot) Get(key []byte) ([]byte, io.Closer, error) {
 	}
 	defer n.s.leave()
 	if n.snap == nil {
-		return nil, nil, errClosed
+		return nil, nil, diskio.ErrClosed
 	}
 	v, c, err := n.snap.Get(key)
 	return n.s.held(key, v, c, n.since.checkGet(key, err))
@@ -222,7 +223,7 @@ func (n *Snapshot) Load(dst, key []byte) ([]byte, error) {
 	}
 	defer n.s.leave()
 	if n.snap == nil {
-		return nil, errClosed
+		return nil, diskio.ErrClosed
 	}
 	v, c, err := n.snap.Get(key)
 	return n.s.loaded(dst, key, v, c, n.since.checkGet(key, err))
@@ -235,7 +236,7 @@ func (n *Snapshot) Iter(lo, hi []byte) (*Iter, error) {
 	}
 	defer n.s.leave()
 	if n.snap == nil {
-		return nil, errClosed
+		return nil, diskio.ErrClosed
 	}
 	n.s.values.ages.join(n.age)
 	it, err := n.newIter(&pebble.IterOptions{LowerBound: lo, UpperBound: hi})

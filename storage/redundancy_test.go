@@ -3,10 +3,7 @@ package storage
 import (
 	"bytes"
 	"context"
-	"crypto/subtle"
-	"encoding/binary"
 	"fmt"
-	"hash/crc32"
 	"math"
 	"math/rand/v2"
 	"slices"
@@ -19,6 +16,9 @@ import (
 	"github.com/millrace/millrace/internal/damage"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/testsize"
+	"github.com/millrace/millrace/storage/diskio"
+	"github.com/millrace/millrace/storage/pebblefile"
+	"github.com/millrace/millrace/storage/sidecar"
 )
 
 func noError(t testing.TB, err error) {
@@ -49,7 +49,7 @@ func pathsIn(t testing.TB, fs vfs.FS, dir string, match func(string) bool) (path
 }
 
 func dropSidecars(t testing.TB, fs vfs.FS, dir string) {
-	for _, name := range pathsIn(t, fs, dir, isSidecar) {
+	for _, name := range pathsIn(t, fs, dir, pebblefile.IsTemp) {
 		noError(t, fs.Remove(name))
 	}
 }
@@ -79,7 +79,7 @@ func fillModel(t testing.TB, rng *rand.Rand, s *Store, model map[string][]byte, 
 // spoilFile applies a random fault to one of the files. earlier is the same disk at an earlier time.
 func spoilFile(t *testing.T, rng *rand.Rand, fs, earlier *vfs.MemFS, paths []string) string {
 	name, kind := paths[rng.IntN(len(paths))], []string{"flip", "truncate", "zero", "misplace", "revert", "remove"}[rng.IntN(6)]
-	b, err := readFile(fs, name, math.MaxInt64)
+	b, err := diskio.ReadFile(fs, name, math.MaxInt64)
 	noError(t, err)
 	used := len(bytes.TrimRight(b, "\x00"))
 	if kind == "remove" || used == 0 {
@@ -90,8 +90,8 @@ func spoilFile(t *testing.T, rng *rand.Rand, fs, earlier *vfs.MemFS, paths []str
 	if rng.IntN(4) == 0 {
 		at = max(0, used-1-rng.IntN(40))
 	}
-	start := at &^ (pageBytes - 1)
-	page := b[start:min(start+pageBytes, len(b))]
+	start := at &^ (diskio.PageBytes - 1)
+	page := b[start:min(start+diskio.PageBytes, len(b))]
 	switch kind {
 	case "flip":
 		b[at] ^= 1 << rng.IntN(8)
@@ -100,14 +100,14 @@ func spoilFile(t *testing.T, rng *rand.Rand, fs, earlier *vfs.MemFS, paths []str
 	case "zero":
 		clear(page)
 	case "misplace":
-		other, _ := readFile(fs, paths[rng.IntN(len(paths))], math.MaxInt64)
-		copy(page, other[rng.IntN(len(other)+1)&^(pageBytes-1):])
+		other, _ := diskio.ReadFile(fs, paths[rng.IntN(len(paths))], math.MaxInt64)
+		copy(page, other[rng.IntN(len(other)+1)&^(diskio.PageBytes-1):])
 	case "revert":
-		old, _ := readFile(earlier, name, math.MaxInt64)
+		old, _ := diskio.ReadFile(earlier, name, math.MaxInt64)
 		clear(page)
 		copy(page, old[min(start, len(old)):])
 	}
-	noError(t, writeFile(fs, name, b))
+	noError(t, diskio.WriteFile(fs, name, b))
 	return fmt.Sprintf("%s %s at %d", kind, name, at)
 }
 
@@ -197,14 +197,14 @@ func TestScrubRepairsAnOpenStore(t *testing.T) {
 		}
 	}
 	fillModel(t, rng, s, model, 50)
-	flipAndScrub(slices.Max(pathsIn(t, fs, "data", isWAL)))
+	flipAndScrub(slices.Max(pathsIn(t, fs, "data", pebblefile.IsWAL)))
 	same(t, s, model) // fills the block cache
-	for _, match := range []func(string) bool{isTable, isBlob, isManifest} {
+	for _, match := range []func(string) bool{pebblefile.IsTable, pebblefile.IsBlob, pebblefile.IsManifest} {
 		name := slices.Max(pathsIn(t, fs, "data", match))
-		flipAndScrub(s.disk.redundant.sidecar(name))
+		flipAndScrub(s.disk.redundant.SidecarOf(name))
 		flipAndScrub(name)
 	}
-	for _, name := range []string{formatFile, journalFile, tablesFile, keySidecar, "ENCRYPTION"} {
+	for _, name := range []string{formatFile, sidecar.WALsFile, sidecar.TablesFile, sidecar.KeyCopy, "ENCRYPTION"} {
 		flipAndScrub("data/" + name)
 	}
 	disk := killed(fs)
@@ -214,81 +214,34 @@ func TestScrubRepairsAnOpenStore(t *testing.T) {
 	same(t, again, model)
 	noError(t, again.Scrub(t.Context(), noPace))
 	for name := range again.tree().files {
-		if again.disk.redundant.readSums(name) == nil {
-			t.Errorf("%s has no sidecar", name)
-		}
-	}
-}
-
-func TestParityOfALargeFile(t *testing.T) {
-	fs, want := vfs.NewMem(), make([]byte, 3*narrowParity+1234)
-	_, _ = rand.NewChaCha8([32]byte{}).Read(want)
-	r := newRedundantFS(newDisk(fs, ""), kindLog, nil)
-	noError(t, writeFile(r, "1.blob", bytes.Clone(want)))
-	for i, spoil := range []func([]byte) []byte{
-		func(b []byte) []byte { clear(b[5*pageBytes:][:narrowParity]); return b },
-		func(b []byte) []byte { return b[:len(b)-narrowParity+pageBytes] },
-		func(b []byte) []byte { b[7]++; b[narrowParity+9]++; return b }, // two pages of one stripe
-	} {
-		rewrite(t, fs, "1.blob", spoil)
-		f, err := r.Open("1.blob")
+		f, err := again.disk.redundant.Open("data/" + name)
 		noError(t, err)
-		got := make([]byte, len(want)-3)
-		if _, err = f.ReadAt(got, 3); i == 2 {
-			wantFault(t, err, fault.Corrupted, ReasonCorrupted)
-		} else if stored, _ := readFile(fs, "1.blob", math.MaxInt64); !bytes.Equal(got, want[3:]) || !bytes.Equal(stored, want) {
-			t.Errorf("fault %d was not repaired: %v", i, err)
+		if !sidecar.IsVerified(f) {
+			t.Errorf("%s has no sidecar", name)
 		}
 		mustClose(t, f)
 	}
+}
+
+// withoutWALData opens stores whose WALs always exceed the budget of their mirrors.
+func withoutWALData(o opener) opener {
+	open := o.open
+	o.open = func(dir string, options Options) (*Store, error) {
+		options.sizeOnlyWALMirrors = true
+		return open(dir, options)
+	}
+	return o
 }
 
 // unmirroredWAL returns the disk of a killed store whose WAL has some batches that exceeded the mirror's budget, and the WAL's path.
 func unmirroredWAL(t *testing.T, batches, size int) (*vfs.MemFS, string) {
 	fs := vfs.NewCrashableMem()
 	mustClose(t, mustOpen(t, openers[0], fs))
-	s := mustOpen(t, openers[0], fs)
+	s := mustOpen(t, withoutWALData(openers[0]), fs)
 	defer mustClose(t, s)
-	s.disk.redundant.budget = mirrorBudget{used: math.MaxInt64, at: time.Now()}
 	appendBatches(t, s, 0, batches, size)
 	disk := killed(fs)
-	return disk, slices.Max(pathsIn(t, disk, "data", isWAL))
-}
-
-func TestEveryBitOfAWALIsCorrected(t *testing.T) {
-	fs, name := unmirroredWAL(t, 3, 10)
-	b, err := readFile(fs, name, 300)
-	noError(t, err)
-	scan := func() [][]byte {
-		w := walScan{number: uint32(walNumber(fs.PathBase(name)))}
-		noError(t, w.scan(vfs.NewMemFile(b)))
-		records, _ := w.result(false)
-		return records
-	}
-	want := scan()
-	for bit := range 8 * len(b) {
-		b[bit/8] ^= 1 << (bit % 8)
-		if got := scan(); len(got) != 3 || !slices.EqualFunc(got, want, bytes.Equal) {
-			t.Fatalf("bit %d: %x", bit, got)
-		}
-		b[bit/8] ^= 1 << (bit % 8)
-	}
-}
-
-// TestWrongCorrectionIsAHole damages a chunk so that its CRC points to one wrong bit.
-func TestWrongCorrectionIsAHole(t *testing.T) {
-	fs, name := unmirroredWAL(t, 1, 100)
-	dropSidecars(t, fs, "data")
-	rewrite(t, fs, name, func(b []byte) []byte {
-		subtle.XORBytes(b[80:], b[80:], binary.LittleEndian.AppendUint64(nil, crc32.Castagnoli<<1|1))
-		if _, ok := parseChunk(b, uint32(walNumber(fs.PathBase(name)))); !ok {
-			t.Fatal("the polynomial has changed the CRC")
-		}
-		b[100] ^= 1
-		return b
-	})
-	_, err := OpenLog("data", small(fs))
-	wantFault(t, err, fault.Corrupted, ReasonCorrupted)
+	return disk, slices.Max(pathsIn(t, disk, "data", pebblefile.IsWAL))
 }
 
 func TestDamageIsNotTheEndOfAWAL(t *testing.T) {
@@ -334,9 +287,9 @@ func TestDamagedValuesConcernOnlyTheirReaders(t *testing.T) {
 		size   int
 		change func([]byte) []byte // nil removes the file
 	}{
-		"flipped blob":     {blobSuffix, 1500, func(b []byte) []byte { b[len(b)/2] ^= 1; return b }},
-		"truncated blob":   {blobSuffix, 1500, truncate},
-		"missing blob":     {blobSuffix, 1500, nil},
+		"flipped blob":     {".blob", 1500, func(b []byte) []byte { b[len(b)/2] ^= 1; return b }},
+		"truncated blob":   {".blob", 1500, truncate},
+		"missing blob":     {".blob", 1500, nil},
 		"truncated values": {valuesSuffix, 3000, truncate},
 		"missing values":   {valuesSuffix, 3000, nil},
 	} {
@@ -389,7 +342,7 @@ func TestRewriteOfADamagedBlobFile(t *testing.T) {
 	appendBatches(t, s, 0, 40, 1500)
 	mustClose(t, s)
 	dropSidecars(t, fs, "data")
-	name := pathsIn(t, fs, "data", isBlob)[0]
+	name := pathsIn(t, fs, "data", pebblefile.IsBlob)[0]
 	rewrite(t, fs, name, func(b []byte) []byte { b[99] ^= 1; return b })
 	o := small(fs)
 	o.rewriteAfter = time.Nanosecond

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/millrace/millrace/storage/diskio"
 )
 
 // removals give the blocks of removed files back to the file system piece by piece. Many file systems tell the disk which blocks are free (discard,
@@ -127,7 +129,7 @@ func (r *removals) free() {
 		began := r.now()
 		if !atOnce {
 			// The file system tells the disk once it has noted that the blocks are free; without the fsync, of many pieces at once.
-			if err := shorten(file, left); err == nil {
+			if err := diskio.Truncate(file, left); err == nil {
 				_ = file.Sync()
 			}
 		}

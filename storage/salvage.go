@@ -10,12 +10,11 @@ import (
 
 	"github.com/cockroachdb/errors/oserror"
 	"github.com/cockroachdb/pebble/v2"
-	"github.com/cockroachdb/pebble/v2/objstorage/objstorageprovider"
-	"github.com/cockroachdb/pebble/v2/sstable"
-	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/millrace/millrace/internal/damage"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/storage/diskio"
+	"github.com/millrace/millrace/storage/pebblefile"
 )
 
 const (
@@ -70,7 +69,7 @@ func (v *Salvage) open(kind, dir string, emptied []string) (*Store, error) {
 	if !hasKeyFile(o.FS, dir) {
 		o.Master = nil // it would encrypt all files into memory
 	}
-	o.FS, o.Damage, o.HighWaterBytes, o.ReserveBytes = newOverlayFS(o.FS), nil, 0, 0
+	o.FS, o.Damage, o.HighWaterBytes, o.ReserveBytes = diskio.NewOverlay(o.FS), nil, 0, 0
 	o.SkipWALHoles, o.salvage = true, &salvageMode{emptied}
 	return open(kind, dir, o)
 }
@@ -84,12 +83,7 @@ func (m *salvageMode) prepare(d *disk, po *pebble.Options) error {
 	po.DisableConsistencyCheck, po.DisableAutomaticCompactions, po.DisableTableStats = true, true, true
 	po.EventListener.DataCorruption = func(pebble.DataCorruptionInfo) {}
 	for _, name := range m.emptied {
-		f, err := d.fs.Create(d.PathJoin(d.dir, name), vfs.WriteCategoryUnspecified)
-		if err != nil {
-			return err
-		}
-		options := pebble.DefaultOptions().MakeWriterOptions(0, po.FormatMajorVersion.MaxTableFormat())
-		if err := sstable.NewWriter(objstorageprovider.NewFileWritable(f), options).Close(); err != nil {
+		if err := pebblefile.WriteEmptyTable(d.fs, d.PathJoin(d.dir, name)); err != nil {
 			return err
 		}
 	}
@@ -111,15 +105,15 @@ func (m *salvageMode) openValues(d *disk, o *Options) (*values, error) {
 func (v *Salvage) findBadTables() error {
 	d := v.Store.disk
 	for _, name := range slices.Sorted(maps.Keys(v.Store.tree().files)) {
-		if !isTable(name) {
+		if !pebblefile.IsTable(name) {
 			continue
 		}
-		err := verifyBlocks(d.fs, d.PathJoin(d.dir, name))
+		err := pebblefile.VerifyBlocks(d.fs, d.PathJoin(d.dir, name))
 		if oserror.IsNotExist(err) || fault.HasReason(err, ReasonCorrupted) {
 			v.badTables = append(v.badTables, name)
-			v.Losses = append(v.Losses, damage.Loss{Location: d.redundant.location(name), Detail: "the writes in the damaged parts of this table are lost"})
+			v.Losses = append(v.Losses, damage.Loss{Location: d.redundant.Location(name), Detail: "the writes in the damaged parts of this table are lost"})
 		} else if err != nil {
-			return classify(err, "read %s in %s", name, d.dir)
+			return diskio.Classify(err, "read %s in %s", name, d.dir)
 		}
 	}
 	return nil
@@ -243,7 +237,7 @@ func (v *Salvage) findBadMetadata() error {
 		}
 	}
 	for _, name := range v.Store.disk.badBlobs.list() {
-		v.Losses = append(v.Losses, damage.Loss{Location: v.Store.disk.redundant.location(name), Detail: "the metadata in the damaged parts of this blob file is lost"})
+		v.Losses = append(v.Losses, damage.Loss{Location: v.Store.disk.redundant.Location(name), Detail: "the metadata in the damaged parts of this blob file is lost"})
 	}
 	return nil
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/storage/diskio"
 )
 
 // Suffixes of a log store's directory: for the copy while it is written, and for the original, followed by a number.
@@ -30,7 +31,7 @@ func (v *Salvage) Replace(repair func(*Store) error, dryRun bool) (original stri
 	}
 	for _, move := range [][2]string{{dir, original}, {temp, dir}} {
 		if err == nil {
-			err = cmp.Or(fs.Rename(move[0], move[1]), syncDir(fs, parent))
+			err = cmp.Or(fs.Rename(move[0], move[1]), diskio.SyncDir(fs, parent))
 		}
 	}
 	if err != nil {
@@ -41,7 +42,7 @@ func (v *Salvage) Replace(repair func(*Store) error, dryRun bool) (original stri
 
 func (v *Salvage) writeCopy(dir string, repair func(*Store) error) error {
 	if err := v.options.FS.RemoveAll(dir); err != nil && !oserror.IsNotExist(err) {
-		return classify(err, "remove %s", dir)
+		return diskio.Classify(err, "remove %s", dir)
 	}
 	dst, err := OpenLog(dir, v.options)
 	if err != nil {

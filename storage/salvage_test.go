@@ -11,6 +11,8 @@ import (
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/testsize"
+	"github.com/millrace/millrace/storage/diskio"
+	"github.com/millrace/millrace/storage/pebblefile"
 )
 
 // TestSalvage damages a store that has no sidecars. Each table and the WAL have batches from all over the key range.
@@ -24,12 +26,11 @@ func TestSalvage(t *testing.T) {
 			o = encrypted(t, o)
 		}
 		held := make(chan struct{}) // a compaction would merge the rounds
-		s := mustOpen(t, o, askingFS{disk, func() error { <-held; return nil }})
+		s := mustOpen(t, withoutWALData(o), askingFS{disk, func() error { <-held; return nil }})
 		for round := range rounds {
 			if round > 0 {
 				noError(t, s.Flush())
 			}
-			s.disk.redundant.budget.used = math.MaxInt64
 			for i := round; i < batches; i += rounds {
 				appendBatches(t, s, i, i+1, size(i))
 			}
@@ -37,11 +38,11 @@ func TestSalvage(t *testing.T) {
 		disk = killed(disk)
 		close(held)
 		mustClose(t, s)
-		files := pathsIn(t, disk, "data", hasParity)
+		files := pathsIn(t, disk, "data", pebblefile.IsImmutable)
 		for _, name := range files {
-			noError(t, disk.RemoveAll(s.disk.redundant.sidecar(name)))
+			noError(t, disk.RemoveAll(s.disk.redundant.SidecarOf(name)))
 		}
-		files = append(files, slices.Max(pathsIn(t, disk, "data", isWAL)))
+		files = append(files, slices.Max(pathsIn(t, disk, "data", pebblefile.IsWAL)))
 		partial := 0
 		for range testsize.Pick(30, 300) {
 			fs := killed(disk)
@@ -63,7 +64,7 @@ func TestSalvage(t *testing.T) {
 					switch got, err := dst.Load(nil, batchKey(i)); {
 					case fault.KindOf(err) == fault.NotFound:
 						lost = append(lost, i)
-					case fault.HasReason(err, ReasonCorrupted) && strings.Contains(what, blobSuffix):
+					case fault.HasReason(err, ReasonCorrupted) && strings.Contains(what, ".blob"):
 					case !bytes.Equal(got, batchValue(i, size(i))):
 						t.Fatalf("batch %d is wrong: %v", i, err)
 					}
@@ -91,7 +92,7 @@ func TestSalvage(t *testing.T) {
 func directoryContent(t *testing.T, fs vfs.FS) string {
 	var all strings.Builder
 	for _, name := range pathsIn(t, fs, "data", func(string) bool { return true }) {
-		b, err := readFile(fs, name, math.MaxInt64)
+		b, err := diskio.ReadFile(fs, name, math.MaxInt64)
 		noError(t, err)
 		all.WriteString(name + string(b))
 	}

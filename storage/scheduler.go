@@ -8,6 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/millrace/millrace/internal/retry"
+	"github.com/millrace/millrace/storage/pebblefile"
 )
 
 // compactions lets as many compactions of a store run as Pebble allows. It does what Pebble's own ConcurrencyLimitScheduler
@@ -51,7 +52,7 @@ const (
 
 // noteEnd receives each compaction that has ended.
 func (c *compactions) noteEnd(i pebble.CompactionInfo) {
-	if i.Reason == "tombstone-density" {
+	if pebblefile.IsForTombstones(i) {
 		c.spent.Add(int64(i.Duration))
 	}
 }

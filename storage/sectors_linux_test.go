@@ -12,6 +12,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/storage/diskio"
+	"github.com/millrace/millrace/storage/pebblefile"
 	"github.com/millrace/millrace/test/kit/sectors"
 )
 
@@ -43,8 +45,8 @@ func TestUnreadableSector(t *testing.T) {
 				continue
 			}
 			seen[kind] = true
-			offsets := []int64{0, rng.Int64N(info.Size()) &^ (pageBytes - 1), (info.Size() - 1) &^ (pageBytes - 1)}
-			for at := int64(0); isWAL(path) && at < info.Size(); at += pageBytes {
+			offsets := []int64{0, rng.Int64N(info.Size()) &^ (diskio.PageBytes - 1), (info.Size() - 1) &^ (diskio.PageBytes - 1)}
+			for at := int64(0); pebblefile.IsWAL(path) && at < info.Size(); at += diskio.PageBytes {
 				offsets = append(offsets, at)
 			}
 			slices.Sort(offsets)
@@ -62,7 +64,7 @@ func TestUnreadableSector(t *testing.T) {
 					if _, counts := options.Damage.Items(); counts.Repaired != counts.Found {
 						t.Errorf("%+v", counts)
 					}
-					if _, err := readFile(fs, name, math.MaxInt64); unreadable(err) && (hasParity(name) || isManifest(filepath.Base(name))) {
+					if _, err := diskio.ReadFile(fs, name, math.MaxInt64); diskio.Unreadable(err) && (pebblefile.IsImmutable(name) || pebblefile.IsManifest(filepath.Base(name))) {
 						t.Error(err)
 					}
 				})
@@ -73,7 +75,7 @@ func TestUnreadableSector(t *testing.T) {
 
 func TestSalvageReadsAroundASector(t *testing.T) {
 	disks, _, model := modelDisks(t, seeded(t), openers[0])
-	for _, match := range []func(string) bool{isWAL, isManifest, isTable} {
+	for _, match := range []func(string) bool{pebblefile.IsWAL, pebblefile.IsManifest, pebblefile.IsTable} {
 		dir, fs := onRealDisk(t, disks[0]), sectors.New()
 		noError(t, fs.Break(slices.Max(pathsIn(t, fs, dir, match)), 0, false))
 		v, err := OpenSalvage(dir, small(fs))
@@ -101,18 +103,18 @@ func TestScrubOfUnreadableSectors(t *testing.T) {
 	noError(t, err)
 	defer mustClose(t, s)
 	// Later commits would fail if they went to a damaged file.
-	for _, match := range []func(string) bool{isWAL, isManifest, isTable, isBlob} {
+	for _, match := range []func(string) bool{pebblefile.IsWAL, pebblefile.IsManifest, pebblefile.IsTable, pebblefile.IsBlob} {
 		fillModel(t, rng, s, model, 50)
 		noError(t, s.Flush())
 		name := slices.Max(pathsIn(t, fs, dir, match))
-		if isWAL(name) {
+		if pebblefile.IsWAL(name) {
 			fillModel(t, rng, s, model, 20)
 			noError(t, fs.Break(name, 0, false))
 		} else {
 			noError(t, fs.Break(name, lastByte(t, name), false))
 		}
 		noError(t, s.Scrub(t.Context(), noPace))
-		if _, err := readFile(fs, name, math.MaxInt64); unreadable(err) && !isWAL(name) {
+		if _, err := diskio.ReadFile(fs, name, math.MaxInt64); diskio.Unreadable(err) && !pebblefile.IsWAL(name) {
 			t.Error(err)
 		}
 	}

@@ -5,29 +5,24 @@ import (
 	"cmp"
 	"fmt"
 	"io/fs"
-	"path/filepath"
-	"strings"
 
-	"github.com/cockroachdb/errors/oserror"
 	"github.com/cockroachdb/pebble/v2/sstable"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/millrace/millrace/internal/yield"
+	"github.com/millrace/millrace/storage/sidecar"
 )
 
 // A staged table has been written for an ingestion. It is encrypted like any table, and gets its sidecar when Pebble gives it a number.
 const (
-	stagedPrefix                         = "staged-"
 	stagedCategory vfs.DiskWriteCategory = "millrace-staged"
 	// stagedWriteBytes is how much of a staged table is written at once, and stagedSyncBytes how much is passed to the disk at once.
 	stagedWriteBytes, stagedSyncBytes = 64 << 10, 1 << 20
 )
 
-func isStaged(name string) bool { return strings.HasPrefix(filepath.Base(name), stagedPrefix) }
-
 // stageTable writes and syncs a table. It returns the path also after an error, for the caller to remove.
 func (s *Store) stageTable(fill func(*sstable.Writer) error) (path string, err error) {
-	path = s.disk.PathJoin(s.dir, fmt.Sprint(stagedPrefix, s.ingest.staged.Add(1)))
+	path = s.disk.PathJoin(s.dir, fmt.Sprint(sidecar.StagedPrefix, s.ingest.staged.Add(1)))
 	f, err := s.disk.Create(path, stagedCategory)
 	if err != nil {
 		return path, err
@@ -71,7 +66,7 @@ func (s *Store) removeStaged(paths ...string) {
 
 // removeAllStaged removes the staged tables of an earlier process.
 func (s *Store) removeAllStaged() error {
-	names, err := s.files(isStaged)
+	names, err := s.files(sidecar.IsStaged)
 	for _, name := range names {
 		err = cmp.Or(err, s.disk.Remove(s.disk.PathJoin(s.dir, name)))
 	}
@@ -81,41 +76,8 @@ func (s *Store) removeAllStaged() error {
 // linkStaged is disk.Link for a staged table. It renames the file, because not every file system has hard links. Unlike other changes, it reports
 // a frozen disk to Pebble, which would otherwise list a missing table. Pebble responds to most other errors by copying the file.
 func (d *disk) linkStaged(staged, table string) error {
-	if d.do(func() error { return d.redundant.install(staged, table) }) != nil {
+	if d.do(func() error { return d.redundant.Install(staged, table) }) != nil {
 		return fs.ErrPermission
-	}
-	return nil
-}
-
-// install gives a staged table its final name and its sidecar. Pebble syncs the directory before the manifest lists the table.
-func (r *redundantFS) install(staged, table string) error {
-	parity := r.takeParity(staged)
-	if err := r.FS.Rename(staged, table); err != nil {
-		return err
-	}
-	return r.writeParity(table, parity)
-}
-
-// keepParity keeps the parity of a staged table until the table is installed or removed.
-func (r *redundantFS) keepParity(staged string, parity *parityBuilder) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.staged[staged] = parity
-}
-
-func (r *redundantFS) takeParity(staged string) *parityBuilder {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	parity := r.staged[staged]
-	delete(r.staged, staged)
-	return parity
-}
-
-// removeStaged accepts a missing file, because Pebble removes the old name of a table that it has linked.
-func (r *redundantFS) removeStaged(name string) error {
-	r.takeParity(name)
-	if err := r.FS.Remove(name); !oserror.IsNotExist(err) {
-		return err
 	}
 	return nil
 }

@@ -12,12 +12,11 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/storage/diskio"
+	"github.com/millrace/millrace/storage/pebblefile"
 )
 
 // This file handles a state store that does not open.
-
-// inconsistentTable finds the tables that Pebble has found missing, or of the wrong size, when it opened a store.
-var inconsistentTable = regexp.MustCompile(`\bL\d: (\d{6,}): `)
 
 // openDespiteTables opens a state store. If Pebble refuses because of some tables, it opens the store with these treated as unreadable.
 func openDespiteTables(dir string, o Options) (*Store, error) {
@@ -28,16 +27,14 @@ func openDespiteTables(dir string, o Options) (*Store, error) {
 	target := resolveLink(o.FS, dir)
 	if aside, _ := listBeside(o.FS, target); len(aside) > 0 {
 		if err := makeDir(o.FS, target); err != nil {
-			return nil, classify(err, "create the directory %s", target)
+			return nil, diskio.Classify(err, "create the directory %s", target)
 		}
 	}
 	s, err := open(kindState, dir, o)
 	if err == nil {
 		return s, nil
 	}
-	for _, m := range inconsistentTable.FindAllStringSubmatch(err.Error(), -1) {
-		o.lostTables = append(o.lostTables, m[1]+".sst")
-	}
+	o.lostTables = append(o.lostTables, pebblefile.InconsistentTables(err)...)
 	if len(o.lostTables) == 0 {
 		return nil, err
 	}
@@ -73,7 +70,7 @@ func listBeside(fs vfs.FS, dir string) (out []AsideStore, err error) {
 			out = append(out, AsideStore{name, strings.Contains(suffix, "mismatched")})
 		}
 	}
-	return out, classify(err, "list the directory %s", fs.PathDir(dir))
+	return out, diskio.Classify(err, "list the directory %s", fs.PathDir(dir))
 }
 
 // listAside lists those next to a store's directory and, if that is a link, those next to its target.
@@ -98,7 +95,7 @@ func SetStateAside(fs vfs.FS, dir string, mismatched bool) (string, error) {
 		return "", err
 	}
 	if len(aside) >= maxSetAside {
-		return "", corrupted("the view state in %s cannot be used, and %d earlier directories such as %s are still set aside; check the disk, then move or delete them",
+		return "", diskio.Corrupted("the view state in %s cannot be used, and %d earlier directories such as %s are still set aside; check the disk, then move or delete them",
 			dir, len(aside), aside[0].Name)
 	}
 	why := "damaged"
@@ -111,7 +108,7 @@ func SetStateAside(fs vfs.FS, dir string, mismatched bool) (string, error) {
 		if slices.ContainsFunc(aside, func(a AsideStore) bool { return fs.PathBase(a.Name) == fs.PathBase(to) }) {
 			continue
 		}
-		if err := cmp.Or(fs.Rename(dir, to), syncDir(fs, fs.PathDir(dir))); err != nil {
+		if err := cmp.Or(fs.Rename(dir, to), diskio.SyncDir(fs, fs.PathDir(dir))); err != nil {
 			return "", fault.Wrap(fault.Unavailable, err, "the view state in %s cannot be used, and could not be renamed; move its files away, then restart the node", dir).
 				WithReason(ReasonIOError)
 		}
@@ -134,8 +131,8 @@ func (s *Store) RemoveAside(a AsideStore) error {
 	// Release 0.5.0 set the link aside instead of its target, which an operator may since have made the current store again.
 	if !sameDirectory(fs, path, s.dir) {
 		if err := Empty(fs, path); err != nil {
-			return classify(err, "remove the files of %s", path)
+			return diskio.Classify(err, "remove the files of %s", path)
 		}
 	}
-	return classify(cmp.Or(fs.RemoveAll(path), syncDir(fs, fs.PathDir(path))), "remove %s", path)
+	return diskio.Classify(cmp.Or(fs.RemoveAll(path), diskio.SyncDir(fs, fs.PathDir(path))), "remove %s", path)
 }

@@ -19,6 +19,8 @@ import (
 	"github.com/millrace/millrace/internal/damage"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/storage/diskio"
+	"github.com/millrace/millrace/storage/pebblefile"
 )
 
 // A state store stays in service when a file is damaged beyond what its parity repairs. Reads of the damaged blocks fail, Examine finds
@@ -50,7 +52,7 @@ func IsStateDamage(err error) bool { return errors.As(err, new(stateDamageError)
 
 // isDamage reports whether a read has failed because of a file's content, or its absence.
 func isDamage(err error) bool {
-	return err != nil && (pebble.IsCorruptionError(err) || fault.KindOf(err) == fault.Corrupted || unreadable(err) || oserror.IsNotExist(err))
+	return err != nil && (pebble.IsCorruptionError(err) || fault.KindOf(err) == fault.Corrupted || diskio.Unreadable(err) || oserror.IsNotExist(err))
 }
 
 // stateDamage is what a state store knows about its damaged files. Its maps have at most one entry for each file.
@@ -103,12 +105,12 @@ func (d *stateDamage) init() {
 }
 
 // namedFile finds the number of a file in the errors of this package and of Pebble, which has no field for it in most of them.
-var namedFile = regexp.MustCompile(`(\d{6,})\.(?:sst|blob|values)|(?:file|table) (\d{6,})\b`)
+var namedFile = regexp.MustCompile(`(\d{6,})\.values|` + pebblefile.FileInError)
 
 // fileNamedBy returns the number of the file that an error or a file name refers to, or anyFile.
 func fileNamedBy(text string) string {
 	if m := namedFile.FindStringSubmatch(text); m != nil {
-		return m[1] + m[2]
+		return strings.Join(m[1:], "")
 	}
 	return anyFile
 }
@@ -220,14 +222,14 @@ func (s *Store) Examine(ctx context.Context, recheck bool) ([]DamagedRange, erro
 		}
 		return cmp.Or(cmp.Or(errs...), s.restorePlaces(ctx))
 	})
-	return s.damagedRanges(), classify(err, "examine the state store in %s", s.dir)
+	return s.damagedRanges(), diskio.Classify(err, "examine the state store in %s", s.dir)
 }
 
 // dataFiles returns the base names of the tables, and then those of the blob and value files, whose keys are in the tables.
 func (s *Store) dataFiles() []string {
 	var tables, others []string
 	for _, name := range slices.Sorted(maps.Keys(s.tree().files)) {
-		if isTable(name) {
+		if pebblefile.IsTable(name) {
 			tables = append(tables, name)
 		} else {
 			others = append(others, name)
@@ -251,7 +253,7 @@ func (s *Store) examineFile(ctx context.Context, name string) (err error) {
 	if err != nil {
 		return err
 	}
-	registry, at := s.disk.redundant.damage, s.disk.redundant.location(name)
+	registry, at := s.disk.redundant.Registry(), s.disk.redundant.Location(name)
 	repeated := s.damage.known()[name].cause != nil
 	if s.damage.note(name, f); f.cause == nil {
 		registry.Update(at, damage.Repaired)
@@ -264,8 +266,8 @@ func (s *Store) examineFile(ctx context.Context, name string) (err error) {
 	}
 	switch {
 	case err == nil && !repeated:
-		s.disk.redundant.report(name, damage.Repaired, f.cause)
-	case isDamage(err) && isTable(name) && (fileNamedBy(err.Error()) == fileNamedBy(name) || !s.tableOpens(name)):
+		s.disk.redundant.Report(name, damage.Repaired, f.cause)
+	case isDamage(err) && pebblefile.IsTable(name) && (fileNamedBy(err.Error()) == fileNamedBy(name) || !pebblefile.TableOpens(s.disk, s.disk.PathJoin(s.dir, name))):
 		f.ranges = s.rangesOf(name)
 		s.damage.note(name, f)
 	case isDamage(err): // another file or an old snapshot is in the way; the next recheck tries again
@@ -281,7 +283,7 @@ func (s *Store) damagedRanges() (out []DamagedRange) {
 	var all []DamagedRange
 	for name, f := range s.damage.known() {
 		for _, r := range f.ranges {
-			all = append(all, DamagedRange{r.lo, r.hi, s.disk.redundant.location(name), f.cause, f.valuesIn(r)})
+			all = append(all, DamagedRange{r.lo, r.hi, s.disk.redundant.Location(name), f.cause, f.valuesIn(r)})
 		}
 	}
 	slices.SortFunc(all, func(a, b DamagedRange) int {
@@ -309,7 +311,7 @@ func (s *Store) damagedRanges() (out []DamagedRange) {
 func (c *fileScrubber) stateValues() error {
 	for _, name := range c.s.dataFiles() {
 		if number, ok := numberOf(name); ok {
-			c.uncache(c.r.path(name))
+			c.r.Evict(c.r.Path(name))
 			c.s.values.decrypted.forget(number)
 			if f, err := c.s.verifyValues(number, c.count); err != nil {
 				return err
@@ -328,7 +330,7 @@ func (s *Store) checkPurgeable(context.Context) error {
 	}
 	aside, err := s.SetAside()
 	if len(aside)+len(s.damagedRanges()) > 0 {
-		return corrupted(`this node keeps damaged view state, which may contain erased data; wait for its repair, or give it up with "millrace cluster salvage"`)
+		return diskio.Corrupted(`this node keeps damaged view state, which may contain erased data; wait for its repair, or give it up with "millrace cluster salvage"`)
 	}
 	return err
 }

@@ -93,7 +93,7 @@ func (f *stateFixture) read(from Reader, u stateUnit) error {
 func (f *stateFixture) spoil(name string) {
 	path := "/state/" + name
 	if _, isValues := numberOf(name); !isValues {
-		_ = f.fs.Remove(f.disk.redundant.sidecar(path))
+		_ = f.fs.Remove(f.disk.redundant.SidecarOf(path))
 	}
 	how := f.rng.IntN(6)
 	if f.t.Logf("fault %d in %s", how, name); how == 0 {
@@ -221,7 +221,7 @@ func TestDamageInLevelZero(t *testing.T) {
 	f.check(f.reopen())
 	flushThree()
 	name := "/state/" + f.tree().tables[0].file
-	f.check(errors.Join(f.Close(), f.fs.Remove(f.disk.redundant.sidecar(name))))
+	f.check(errors.Join(f.Close(), f.fs.Remove(f.disk.redundant.SidecarOf(name))))
 	rewrite(t, f.fs, name, func(b []byte) []byte { return make([]byte, len(b)) })
 	f.check(f.reopen())
 	defer f.Close()

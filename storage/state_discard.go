@@ -12,6 +12,8 @@ import (
 
 	"github.com/millrace/millrace/internal/arrays"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/storage/diskio"
+	"github.com/millrace/millrace/storage/pebblefile"
 )
 
 func (r keyRange) overlaps(lo, hi []byte) bool {
@@ -90,7 +92,7 @@ func (s *Store) Discard(ctx context.Context, r DamagedRange) (done bool, err err
 		s.reclaim.poke()
 		return nil
 	})
-	return done, classify(err, "discard damaged data of the state store in %s", s.dir)
+	return done, diskio.Classify(err, "discard damaged data of the state store in %s", s.dir)
 }
 
 // mayCut verifies the tables that extend beyond a range. Pebble takes a failed seek at the range's bounds for the end of such a table, and
@@ -119,7 +121,7 @@ func (s *Store) rewrite(ctx context.Context, name string) error {
 }
 
 func (s *Store) compactAway(ctx context.Context, name string) error {
-	if isTable(name) {
+	if pebblefile.IsTable(name) {
 		return s.compactAll(ctx, func(t table) bool { return t.file == name })
 	}
 	bad, tree := &s.disk.badBlobs, s.tree()
@@ -133,7 +135,7 @@ func (s *Store) compactAway(ctx context.Context, name string) error {
 	defer s.damage.copyValues.Store(false)
 	err := s.compactAll(ctx, func(t table) bool { return !bad.any() && t.uses(tree, name) })
 	if others := bad.list(); err == nil && len(others) > 0 && s.tree().files[name] {
-		err = corrupted("values cannot be copied while %s is damaged", others[0])
+		err = diskio.Corrupted("values cannot be copied while %s is damaged", others[0])
 	}
 	return err
 }

@@ -8,10 +8,10 @@ import (
 	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
-	"github.com/cockroachdb/pebble/v2/sstable"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/storage/pebblefile"
 )
 
 // This file attributes the damage in a file of a state store to keys.
@@ -91,14 +91,14 @@ func (s *Store) locateDamage(ctx context.Context, name string) (f damagedFile, e
 			return nil
 		}
 		var fs vfs.FS = s.disk
-		if isBlob(name) {
+		if pebblefile.IsBlob(name) {
 			fs = s.disk.fs // only Pebble's own reads are to count for badBlobs
 		}
-		if f.cause = verifyBlocks(fs, path); !isDamage(f.cause) {
+		if f.cause = pebblefile.VerifyBlocks(fs, path); !isDamage(f.cause) {
 			s.disk.badBlobs.remove(name)
 			return f.cause
 		}
-		if isBlob(name) {
+		if pebblefile.IsBlob(name) {
 			return s.findBadValues(ctx, name, &f)
 		}
 		for _, t := range tree.tables {
@@ -111,58 +111,16 @@ func (s *Store) locateDamage(ctx context.Context, name string) (f damagedFile, e
 	return f, err
 }
 
-// openTable opens a table without Pebble's caches.
-func (s *Store) openTable(name string) (*sstable.Reader, error) {
-	f, err := s.disk.Open(s.disk.PathJoin(s.dir, name))
-	if err != nil {
-		return nil, err
-	}
-	readable, err := sstable.NewSimpleReadable(f)
-	if err != nil {
-		return nil, cmp.Or(err, f.Close())
-	}
-	r, err := sstable.NewReader(context.Background(), readable, pebble.DefaultOptions().MakeReaderOptions())
-	if err != nil {
-		return nil, cmp.Or(err, f.Close())
-	}
-	return r, nil
-}
-
-func (s *Store) tableOpens(name string) bool {
-	r, err := s.openTable(name)
-	return err == nil && r.Close() == nil
-}
-
 // unreadableUnits returns the range from the last key before a table's damaged data blocks to the first key after them. It includes these
 // keys, so no seek outside the range reads such a block. It returns nothing if the damage is in another part of the file.
 func (s *Store) unreadableUnits(t table) []keyRange {
-	r, err := s.openTable(t.file)
-	if err != nil {
-		return nil
-	}
-	defer r.Close()
-	lo, hi, out := t.first, append(slices.Clone(t.last), 0), t.units()
+	hi, out := append(slices.Clone(t.last), 0), t.units()
 	if t.endsBefore {
 		hi = t.last
 	}
-	it, err := r.NewIter(sstable.NoTransforms, lo, hi, sstable.DebugHandlesBlobContext)
-	if err != nil {
+	before, after, damaged := pebblefile.KeysAroundDamage(s.disk, s.disk.PathJoin(s.dir, t.file), t.first, hi)
+	if !damaged {
 		return nil
-	}
-	var before, after []byte
-	for kv := it.SeekGE(lo, 0); kv != nil; kv = it.Next() {
-		before = append(before[:0], kv.K.UserKey...)
-	}
-	if cmp.Or(it.Error(), it.Close()) == nil {
-		return nil
-	}
-	if it, err = r.NewIter(sstable.NoTransforms, lo, hi, sstable.DebugHandlesBlobContext); err == nil {
-		for kv := it.SeekLT(hi, 0); kv != nil; kv = it.Prev() {
-			after = append(after[:0], kv.K.UserKey...)
-		}
-		if cmp.Or(it.Error(), it.Close()) == nil { // the first error was transient
-			return nil
-		}
 	}
 	if before != nil {
 		out.lo = unitOf(before).lo

@@ -8,7 +8,6 @@ import (
 	"io"
 	"io/fs"
 	"log/slog"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -20,6 +19,9 @@ import (
 	"github.com/millrace/millrace/internal/arrays"
 	"github.com/millrace/millrace/internal/encryption"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/storage/diskio"
+	"github.com/millrace/millrace/storage/pebblefile"
+	"github.com/millrace/millrace/storage/sidecar"
 )
 
 // Kinds of stores, as the format file names them.
@@ -93,13 +95,13 @@ func openOnce(kind, dir string, o Options) (_ *Store, err error) {
 		return nil, err
 	}
 	if err := makeDir(o.FS, dir); err != nil {
-		return nil, classify(err, "create the directory %s", dir)
+		return nil, diskio.Classify(err, "create the directory %s", dir)
 	}
 	if u, err := o.FS.GetDiskUsage(dir); err == nil && u.TotalBytes > 0 {
 		o.fitDisk(u.TotalBytes)
 	}
 	d := newDisk(o.FS, dir)
-	d.redundant = newRedundantFS(d, kind, o.Damage)
+	d.redundant = sidecar.New(o.FS, sidecarDisk{d}, sidecar.Config{Dir: dir, Kind: kind, Log: kind == kindLog, SizeOnlyWALMirrors: o.sizeOnlyWALMirrors, Damage: o.Damage})
 	d.fs = d.redundant
 	s := &Store{kind: kind, dir: dir, disk: d, log: o.Logger.With("store", kind), arrays: o.Arrays}
 	d.onFail, d.onSync, d.zeros = s.fail, o.OnSync, zerosFor(o.MemTableBytes)
@@ -117,8 +119,8 @@ func openOnce(kind, dir string, o Options) (_ *Store, err error) {
 			_ = s.lock.Close()
 		}
 	}()
-	if err := d.redundant.repairFormat(s.assumedFormat()); err != nil {
-		return nil, classify(err, "open the %s store in %s", kind, dir)
+	if err := s.repairFormat(); err != nil {
+		return nil, diskio.Classify(err, "open the %s store in %s", kind, dir)
 	}
 	format, err := checkFormat(d.redundant, dir, kind)
 	if err != nil {
@@ -126,14 +128,14 @@ func openOnce(kind, dir string, o Options) (_ *Store, err error) {
 	}
 	encrypting, err := s.beginEncryption(o.Master, format)
 	if err != nil {
-		return nil, classify(err, "open the %s store in %s", kind, dir)
+		return nil, diskio.Classify(err, "open the %s store in %s", kind, dir)
 	}
 	o.FS = d.fs
 	if err = d.checkManifest(); err == nil && kind == kindLog {
-		d.journals, err = openJournals(d.redundant, dir)
+		d.journals, err = d.redundant.OpenWALList()
 	}
 	if err != nil {
-		return nil, classify(err, "open the %s store in %s", kind, dir)
+		return nil, diskio.Classify(err, "open the %s store in %s", kind, dir)
 	}
 	if err := s.openPebble(o); err != nil {
 		return nil, err
@@ -161,7 +163,7 @@ func openOnce(kind, dir string, o Options) (_ *Store, err error) {
 	if err != nil {
 		close(d.closed)
 		_ = s.db.Close()
-		return nil, classify(err, "open the %s store in %s", kind, dir)
+		return nil, diskio.Classify(err, "open the %s store in %s", kind, dir)
 	}
 	s.startMaintenance(&o, format)
 	return s, nil
@@ -181,10 +183,10 @@ func (s *Store) openPebble(o Options) error {
 	if s.db, err = pebble.Open(s.dir, po); err != nil {
 		if cause := s.disk.failed(); cause != nil {
 			err = cause // the first error tells more than what followed from it
-		} else if oserror.IsNotExist(err) || strings.Contains(err.Error(), "(MANIFEST)") { // Pebble's error for a table of the wrong size has no type
+		} else if oserror.IsNotExist(err) || pebblefile.IsWrongSize(err) {
 			err = fault.Wrap(fault.Corrupted, err, "the %s store in %s has lost or truncated files", s.kind, s.dir).WithReason(ReasonCorrupted)
 		}
-		return classify(err, "open the %s store in %s", s.kind, s.dir)
+		return diskio.Classify(err, "open the %s store in %s", s.kind, s.dir)
 	}
 	po.EnsureDefaults() // Pebble has done so on a copy
 	// An ingested table may never be compacted, so it has the compression of the lower levels.
@@ -223,7 +225,7 @@ func (s *Store) startMaintenance(o *Options, format int) {
 func lockDirectory(dir string, disk vfs.FS) (*pebble.Lock, error) {
 	lock, err := pebble.LockDirectory(dir, disk)
 	if path := (*fs.PathError)(nil); err == nil || errors.As(err, &path) { // the lock file cannot be created, so the directory may be unused
-		return lock, classify(err, "write to the data directory %s", dir)
+		return lock, diskio.Classify(err, "write to the data directory %s", dir)
 	}
 	return nil, fault.Wrap(fault.Conflict, err, "the data directory %s is in use by another process", dir).WithReason(ReasonLocked)
 }
@@ -231,7 +233,7 @@ func lockDirectory(dir string, disk vfs.FS) (*pebble.Lock, error) {
 // fail makes the store refuse writes from now on. It is called once.
 func (s *Store) fail(err error) {
 	var f *fault.Error
-	if !errors.As(classify(err, "write to the %s store in %s", s.kind, s.dir), &f) {
+	if !errors.As(diskio.Classify(err, "write to the %s store in %s", s.kind, s.dir), &f) {
 		f = fault.Wrap(fault.Internal, err, "the %s store in %s failed", s.kind, s.dir)
 	}
 	s.sick.Store(f)
@@ -245,7 +247,7 @@ func (s *Store) Healthy() error {
 		return f
 	}
 	if err := s.disk.failed(); err != nil { // frozen an instant ago; fail is about to store it
-		return classify(err, "write to the %s store in %s", s.kind, s.dir)
+		return diskio.Classify(err, "write to the %s store in %s", s.kind, s.dir)
 	}
 	return nil
 }
@@ -271,7 +273,7 @@ func (s *Store) enter() error {
 	s.life.RLock()
 	if s.closed {
 		s.life.RUnlock()
-		return errClosed
+		return diskio.ErrClosed
 	}
 	return nil
 }
@@ -313,7 +315,7 @@ func (s *Store) Commit(b *Batch, sync bool) error {
 		wo = pebble.Sync
 	}
 	if s.kind == kindLog && !b.b.Empty() {
-		appendDigest(b.b)
+		pebblefile.AppendDigest(b.b)
 	}
 	var err error
 	if b.run != nil {
@@ -330,7 +332,7 @@ func (s *Store) Commit(b *Batch, sync bool) error {
 		return sick
 	}
 	if err != nil {
-		b.err = classify(err, "commit to the %s store in %s", s.kind, s.dir)
+		b.err = diskio.Classify(err, "commit to the %s store in %s", s.kind, s.dir)
 		return b.err
 	}
 	s.flushRanges(len(b.ranges))
@@ -400,7 +402,7 @@ func (s *Store) Flush() error {
 	if sick := s.Healthy(); sick != nil {
 		return sick
 	}
-	return classify(err, "flush the %s store in %s", s.kind, s.dir)
+	return diskio.Classify(err, "flush the %s store in %s", s.kind, s.dir)
 }
 
 // Close refuses what comes from now on, waits for the calls that are running and for whoever holds an iterator, a snapshot or a value,
@@ -454,7 +456,7 @@ func (s *Store) doClose() error {
 	s.disk.removals.close()
 	s.values.close() // a flush may have been syncing them
 	if err == nil && s.disk.journals != nil && s.Healthy() == nil {
-		s.disk.freeze(s.disk.journals.finish())
+		s.disk.freeze(s.disk.journals.Finish(s.disk.headerSize()))
 	}
 	if e := s.lock.Close(); err == nil {
 		err = e
@@ -462,7 +464,7 @@ func (s *Store) doClose() error {
 	if sick := s.Healthy(); sick != nil {
 		return sick
 	}
-	return classify(err, "close the %s store in %s", s.kind, s.dir)
+	return diskio.Classify(err, "close the %s store in %s", s.kind, s.dir)
 }
 
 // Get returns the value of key; it is valid until the closer is closed. NotFound when there is none.
@@ -567,7 +569,7 @@ func (s *Store) readError(err error) error {
 	if errors.Is(err, pebble.ErrNotFound) {
 		return errNotFound
 	}
-	named := classify(err, "read from the %s store in %s", s.kind, s.dir)
+	named := diskio.Classify(err, "read from the %s store in %s", s.kind, s.dir)
 	if s.kind == kindState && isDamage(err) {
 		s.damage.suspect(fileNamedBy(err.Error()))
 		return stateDamageError{named}

@@ -20,6 +20,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/leaks"
+	"github.com/millrace/millrace/storage/diskio"
 )
 
 func TestMain(m *testing.M) { leaks.Main(m) }
@@ -97,7 +98,7 @@ func TestOlderFormat(t *testing.T) {
 		}
 		mustClose(t, s)
 		write := func(line string) {
-			if err := replaceFile(fs, "data", formatTemp, formatFile, line+"\n"); err != nil {
+			if err := diskio.ReplaceFile(fs, "data", formatTemp, formatFile, line+"\n"); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -501,9 +502,9 @@ func TestClassify(t *testing.T) {
 		{pebble.ErrClosed, fault.Unavailable, ReasonClosed},
 		{fault.New(fault.TooLarge, "x"), fault.TooLarge, "TOO_LARGE"},
 	} {
-		wantFault(t, classify(c.err, "do it"), c.kind, c.reason)
+		wantFault(t, diskio.Classify(c.err, "do it"), c.kind, c.reason)
 	}
-	if classify(nil, "x") != nil {
+	if diskio.Classify(nil, "x") != nil {
 		t.Error("no error is an error")
 	}
 }

@@ -17,6 +17,7 @@ import (
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/retry"
+	"github.com/millrace/millrace/storage/diskio"
 )
 
 // Value files are freed behind the deletions: the reclaimer calls sweep after it has compacted what was deleted.
@@ -442,7 +443,7 @@ func (v *values) remake(f *sweepFile) error {
 		if err := v.d.fs.Rename(temp, v.name(f.number)); err != nil {
 			return err
 		}
-		return syncDir(v.d.fs, v.d.dir)
+		return diskio.SyncDir(v.d.fs, v.d.dir)
 	})
 	if err != nil {
 		return err
@@ -468,7 +469,7 @@ func (v *values) copySpans(name string, src io.ReaderAt, spans []span) error {
 			piece := buf[:min(int64(len(buf)), s.to-at)]
 			n, err := src.ReadAt(piece, at)
 			if err != nil && !errors.Is(err, io.EOF) {
-				return classify(err, "read %s", name)
+				return diskio.Classify(err, "read %s", name)
 			}
 			if piece = piece[:n]; n == 0 { // the file has been truncated
 				break

@@ -17,11 +17,13 @@ import (
 
 	"github.com/cockroachdb/errors/oserror"
 	"github.com/cockroachdb/pebble/v2/vfs"
+
 	"github.com/millrace/millrace/internal/arrays"
 	"github.com/millrace/millrace/internal/buffer"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/network"
 	"github.com/millrace/millrace/internal/version"
+	"github.com/millrace/millrace/storage/diskio"
 )
 
 // Pebble writes a value to its log, to a table in memory and to a blob file, and copies and checks it on each way. So the large values of logs, and the blocks of
@@ -378,7 +380,7 @@ func (v *values) create(f *valueFile) error {
 			v.later.made.Store(true)
 			return nil
 		}
-		return syncDir(v.d.fs, v.d.dir)
+		return diskio.SyncDir(v.d.fs, v.d.dir)
 	})
 }
 
@@ -438,7 +440,7 @@ func (v *values) read(dst []byte, p place) error {
 	}
 	if errors.Is(err, syscall.EIO) {
 		v.retireDamaged(p.file)
-		return corrupted("the value file %s is damaged at offset %d: %v", v.name(p.file), p.offset+int64(n), err)
+		return diskio.Corrupted("the value file %s is damaged at offset %d: %v", v.name(p.file), p.offset+int64(n), err)
 	}
 	if err == nil || errors.Is(err, io.EOF) {
 		return fault.New(fault.Corrupted, "the value file %s is damaged: it ends before offset %d", v.name(p.file), p.offset+int64(p.length)).WithReason(ReasonCorrupted)
@@ -448,7 +450,7 @@ func (v *values) read(dst []byte, p place) error {
 
 func (v *values) lost(number uint64) error {
 	if number == lostFile {
-		return corrupted("the value was in a damaged file that has since been removed")
+		return diskio.Corrupted("the value was in a damaged file that has since been removed")
 	}
 	return fault.New(fault.Corrupted, "the store is damaged: the value file %s is missing", v.name(number)).WithReason(ReasonCorrupted)
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/storage/diskio"
 )
 
 // batchKey and batchValue are of a batch in a log, with a head of 3 bytes.
@@ -332,7 +333,7 @@ func TestOlderLog(t *testing.T) {
 	if got := valueFiles(t, fs); len(got) > 0 {
 		t.Fatalf("files %v", got)
 	}
-	if err := replaceFile(fs, "data", formatTemp, formatFile, "millrace log 2\n"); err != nil {
+	if err := diskio.ReplaceFile(fs, "data", formatTemp, formatFile, "millrace log 2\n"); err != nil {
 		t.Fatal(err)
 	}
 	s = openSweeping(t, fs)

@@ -145,7 +145,7 @@ var plantedMistakes = []plantedMistake{
 		workload: "drains", caught: []string{"rows", "error", "availability"},
 	},
 	{
-		name: "a damaged page is not rebuilt from its parity", file: "storage/parity.go",
+		name: "a damaged page is not rebuilt from its parity", file: "storage/sidecar/parity.go",
 		from: "\tinvert(page)\n", to: "\tif !MISTAKE {\ninvert(page)\n}\n",
 		workload: "damage", caught: []string{"node", "repair"},
 	},

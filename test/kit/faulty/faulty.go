@@ -87,7 +87,7 @@ var changes = []change{
 	{"node/config.go", "250_000", "50"},
 
 	// Planted mistakes: a repair writes wrong bytes; a primary on an old disk truncates its followers; a new replica gets batches without records.
-	{"storage/patch.go", "_, p.err = p.file.WriteAt(", `if switches.Mistake == "damage" { invert(data) }; _, p.err = p.file.WriteAt(`},
+	{"storage/sidecar/patch.go", "_, p.err = p.file.WriteAt(", `if switches.Mistake == "damage" { invert(data) }; _, p.err = p.file.WriteAt(`},
 	{"partition/replica/olddisk.go", "if from == 0 ||", `if from == 0 || switches.Mistake == "old-disk" ||`},
 	{"partition/replica/follow.go", "if t != r.log.hard.Term && termStart-1 < r.log.commit", `if switches.Mistake == "old-disk" && t != r.log.hard.Term { r.log.commit = min(r.log.commit, termStart-1) }
 		if t != r.log.hard.Term && termStart-1 < r.log.commit`},

@@ -1,4 +1,4 @@
-package storage
+package sidecar
 
 import (
 	"bytes"
@@ -10,6 +10,9 @@ import (
 
 	"github.com/cockroachdb/errors/oserror"
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/millrace/millrace/storage/diskio"
+	"github.com/millrace/millrace/storage/pebblefile"
 )
 
 // A mirror is the sidecar of a file that is appended to. After each fsync of the file, one write appends the new data to the mirror as frames. The
@@ -41,7 +44,7 @@ func (b *mirrorBudget) take(bytes int) bool {
 // mirroredFile is a WAL or a manifest that is being written, sequentially.
 type mirroredFile struct {
 	vfs.File
-	r       *redundantFS
+	r       *FS
 	name    string
 	sidecar string
 	seed    uint32
@@ -55,9 +58,17 @@ type mirroredFile struct {
 	synced int64    // of File
 }
 
+// Unmirrored returns a file without its mirror, if it has one. Writes to the result are not mirrored.
+func Unmirrored(f vfs.File) vfs.File {
+	if m, ok := f.(*mirroredFile); ok {
+		return m.File
+	}
+	return f
+}
+
 // mirror starts the mirror of a new file. It closes f on an error.
-func (r *redundantFS) mirror(f vfs.File, name string) (vfs.File, error) {
-	m := &mirroredFile{File: f, r: r, name: name, sidecar: r.sidecar(name), seed: r.seed(name)}
+func (r *FS) mirror(f vfs.File, name string) (vfs.File, error) {
+	m := &mirroredFile{File: f, r: r, name: name, sidecar: r.SidecarOf(name), seed: r.seed(name)}
 	var err error
 	if m.mirror, err = r.FS.Create(m.sidecar, sidecarCategory); err != nil {
 		_ = f.Close()
@@ -81,7 +92,7 @@ func appendFrames(dst, data []byte, offset int64, seed uint32) []byte {
 
 func (m *mirroredFile) note(p []byte, offset int64) {
 	m.written = offset + int64(len(p))
-	if !isWAL(m.name) || len(m.pending)+len(p) <= maxMirrorPending && m.r.budget.take(len(p)) {
+	if !pebblefile.IsWAL(m.name) || len(m.pending)+len(p) <= maxMirrorPending && !m.r.config.SizeOnlyWALMirrors && m.r.budget.take(len(p)) {
 		m.pending, m.framed = appendFrames(m.pending, p, offset, m.seed), m.written
 	}
 }
@@ -126,9 +137,9 @@ func (m *mirroredFile) Close() error {
 }
 
 // frames returns the valid frames of a file's mirror. A mirror that cannot be read has none.
-func (r *redundantFS) frames(name string) iter.Seq[frame] {
+func (r *FS) frames(name string) iter.Seq[frame] {
 	return func(yield func(frame) bool) {
-		if f, err := r.FS.Open(r.sidecar(name)); err == nil {
+		if f, err := r.FS.Open(r.SidecarOf(name)); err == nil {
 			defer f.Close()
 			readFrames(f, r.seed(name))(yield)
 		}
@@ -136,7 +147,7 @@ func (r *redundantFS) frames(name string) iter.Seq[frame] {
 }
 
 // durableSize returns how many bytes of a file are known to have been synced, including any encryption header.
-func (r *redundantFS) durableSize(name string) (size int64) {
+func (r *FS) durableSize(name string) (size int64) {
 	for f := range r.frames(name) {
 		size = max(size, f.end())
 	}
@@ -144,7 +155,7 @@ func (r *redundantFS) durableSize(name string) (size int64) {
 }
 
 // compare calls visit for each frame of a file's mirror, with whether the file has the same data.
-func (r *redundantFS) compare(name string, visit func(f frame, same bool) error) error {
+func (r *FS) compare(name string, visit func(f frame, same bool) error) error {
 	file, err := openOrEmpty(r.FS, name)
 	if err != nil {
 		return err
@@ -169,8 +180,8 @@ func openOrEmpty(fs vfs.FS, name string) (vfs.File, error) {
 	return f, err
 }
 
-// restore overwrites the parts of a file that differ from its mirror.
-func (r *redundantFS) restore(name string) error {
+// Restore overwrites the parts of a file that differ from its mirror.
+func (r *FS) Restore(name string) error {
 	r.repairs.Lock()
 	defer r.repairs.Unlock()
 	p := patch{r: r, name: name}
@@ -200,11 +211,11 @@ func (m *mirroredFile) renew(verify func(size int64) error) (bool, error) {
 	if _, ok := m.r.firstFrame(m.name); m.mirror == nil || m.synced == 0 || ok && covered == m.synced {
 		return false, nil
 	}
-	data, err := readFile(m.r.FS, m.name, m.synced)
+	data, err := diskio.ReadFile(m.r.FS, m.name, m.synced)
 	if err := cmp.Or(err, verify(m.synced)); err != nil {
 		return true, err
 	}
-	return true, m.r.d.do(func() error {
+	return true, m.r.disk.Change(func() error {
 		f, err := m.r.FS.Create(m.sidecar, sidecarCategory)
 		if err != nil {
 			return err

@@ -1,4 +1,4 @@
-package storage
+package diskio
 
 import (
 	"io"
@@ -20,7 +20,8 @@ type overlayFS struct {
 	changed map[string]bool // base names whose file, if it still exists, is in mem
 }
 
-func newOverlayFS(fs vfs.FS) *overlayFS {
+// NewOverlay returns a file system that reads one directory of fs, and keeps all changes in memory.
+func NewOverlay(fs vfs.FS) vfs.FS {
 	return &overlayFS{FS: fs, mem: vfs.NewMem(), changed: map[string]bool{}}
 }
 
@@ -58,10 +59,10 @@ func (o *overlayFS) copyToMemory(name string) error {
 		return err
 	}
 	content := make([]byte, info.Size())
-	if _, err := readAround(f, content, 0); err != nil { // the copy is made for a repair of just such pages
+	if _, err := ReadAround(f, content, 0); err != nil { // the copy is made for a repair of just such pages
 		return err
 	}
-	return writeFile(o.mem, o.PathBase(name), content)
+	return WriteFile(o.mem, o.PathBase(name), content)
 }
 
 func (o *overlayFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
@@ -117,4 +118,4 @@ func (o *overlayFS) MkdirAll(string, os.FileMode) error { return nil }
 func (o *overlayFS) Unwrap() vfs.FS                     { return o.FS }
 
 // Lock does not lock the directory, which is the caller's task.
-func (o *overlayFS) Lock(string) (io.Closer, error) { return nopCloser{}, nil }
+func (o *overlayFS) Lock(string) (io.Closer, error) { return io.NopCloser(nil), nil }

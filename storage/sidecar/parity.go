@@ -1,4 +1,4 @@
-package storage
+package sidecar
 
 import (
 	"cmp"
@@ -16,6 +16,8 @@ import (
 	"github.com/millrace/millrace/internal/buffer"
 	"github.com/millrace/millrace/internal/damage"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/storage/diskio"
+	"github.com/millrace/millrace/storage/pebblefile"
 )
 
 // The sidecar of an immutable file has three parts:
@@ -26,23 +28,23 @@ import (
 //
 // Any run of damaged pages up to the width can be reconstructed. The parity of a smaller file is a complete copy.
 const (
-	pageBytes = 4096
+	pageBytes = diskio.PageBytes
 	// The tables of a log store get the wider parity, because no other node has their metadata.
 	wideParity, narrowParity = 4 << 20, 1 << 20
 	// verifyBytes bounds the pages that are read at once.
 	verifyBytes = 256 << 10
 )
 
-func (r *redundantFS) parityWidth(name string) int64 {
-	if r.holdsMetadata(name) {
+func (r *FS) parityWidth(name string) int64 {
+	if r.HoldsMetadata(name) {
 		return wideParity
 	}
 	return narrowParity
 }
 
-// holdsMetadata reports whether the store needs all of a file. The other files have values, whose owners report and replace them.
-func (r *redundantFS) holdsMetadata(name string) bool {
-	return !hasParity(name) || r.kind == kindLog && isTable(name)
+// HoldsMetadata reports whether the store needs all of a file. The other files have values, whose owners report and replace them.
+func (r *FS) HoldsMetadata(name string) bool {
+	return !pebblefile.IsImmutable(name) || r.config.Log && pebblefile.IsTable(name)
 }
 
 // parityBuilder computes a sidecar from the bytes of a file, in order.
@@ -80,7 +82,7 @@ func (b *parityBuilder) encode(seed uint32) []byte {
 // parityFile is a table or a blob file that is being written. Its sidecar is durable when Close returns, and so before the manifest lists the file.
 type parityFile struct {
 	vfs.File
-	r      *redundantFS
+	r      *FS
 	name   string
 	parity parityBuilder
 }
@@ -99,10 +101,10 @@ func (f *parityFile) WriteAt(p []byte, offset int64) (int, error) {
 }
 
 func (f *parityFile) Close() error {
-	if err := f.File.Close(); err != nil || f.r.d.failed() != nil {
+	if err := f.File.Close(); err != nil || f.r.disk.Failed() != nil {
 		return err
 	}
-	if isStaged(f.name) {
+	if IsStaged(f.name) {
 		f.r.keepParity(f.name, &f.parity)
 		return nil
 	}
@@ -110,22 +112,22 @@ func (f *parityFile) Close() error {
 }
 
 // writeParity writes and syncs the sidecar of a new file.
-func (r *redundantFS) writeParity(name string, parity *parityBuilder) error {
+func (r *FS) writeParity(name string, parity *parityBuilder) error {
 	content := parity.encode(r.seed(name))
-	r.noteSize(r.sidecar(name), int64(len(content)))
-	return writeFile(r.FS, r.sidecar(name), content)
+	r.noteSize(r.SidecarOf(name), int64(len(content)))
+	return diskio.WriteFile(r.FS, r.SidecarOf(name), content)
 }
 
 // pageSums are the checksums of a file's pages. They use a thousandth of its size in memory while it is open.
 type pageSums struct {
 	size, width int64
 	sums        []byte
-	users       int // guarded by redundantFS.mu
+	users       int // guarded by FS.mu
 }
 
 // readSums returns nil if the file has no sidecar, or if this part of it is damaged.
-func (r *redundantFS) readSums(name string) *pageSums {
-	f, err := r.FS.Open(r.sidecar(name))
+func (r *FS) readSums(name string) *pageSums {
+	f, err := r.FS.Open(r.SidecarOf(name))
 	if err != nil {
 		return nil
 	}
@@ -153,8 +155,8 @@ func (s *pageSums) readPage(file io.ReaderAt, buf []byte, offset int64) ([]byte,
 }
 
 // reconstruct computes a page from the parity and from the other pages of its stripe.
-func (r *redundantFS) reconstruct(name string, s *pageSums, file io.ReaderAt, page []byte, offset int64) bool {
-	sidecar, err := r.FS.Open(r.sidecar(name))
+func (r *FS) reconstruct(name string, s *pageSums, file io.ReaderAt, page []byte, offset int64) bool {
+	sidecar, err := r.FS.Open(r.SidecarOf(name))
 	if err != nil {
 		return false
 	}
@@ -172,7 +174,7 @@ func (r *redundantFS) reconstruct(name string, s *pageSums, file io.ReaderAt, pa
 }
 
 // repairPages rewrites all damaged pages of a file that can be reconstructed. It returns Corrupted if others remain.
-func (r *redundantFS) repairPages(name string) error {
+func (r *FS) repairPages(name string) error {
 	r.repairs.Lock()
 	defer r.repairs.Unlock()
 	s := r.readSums(name)
@@ -201,16 +203,16 @@ func (r *redundantFS) repairPages(name string) error {
 }
 
 // beyondRepair reports a page that cannot be reconstructed.
-func (r *redundantFS) beyondRepair(name string, offset int64) error {
-	err := corrupted("%s is damaged at offset %d, and its parity cannot repair it", name, offset)
-	if _, removed := r.FS.Stat(name); r.holdsMetadata(name) && removed == nil { // a scrub may read a file that has become obsolete
-		err = corrupted("%v; stop the node and run: millrace cluster salvage --data %s", err, r.PathDir(r.d.dir))
-		r.report(name, damage.Irreparable, err)
+func (r *FS) beyondRepair(name string, offset int64) error {
+	err := diskio.Corrupted("%s is damaged at offset %d, and its parity cannot repair it", name, offset)
+	if _, removed := r.FS.Stat(name); r.HoldsMetadata(name) && removed == nil { // a scrub may read a file that has become obsolete
+		err = diskio.Corrupted("%v; stop the node and run: millrace cluster salvage --data %s", err, r.PathDir(r.config.Dir))
+		r.Report(name, damage.Irreparable, err)
 	}
 	return err
 }
 
-func (r *redundantFS) openVerified(name string, opts []vfs.OpenOption) (vfs.File, error) {
+func (r *FS) openVerified(name string, opts []vfs.OpenOption) (vfs.File, error) {
 	f, err := r.FS.Open(name, opts...)
 	if oserror.IsNotExist(err) && r.repairPages(name) == nil {
 		f, err = r.FS.Open(name, opts...)
@@ -229,7 +231,7 @@ func (r *redundantFS) openVerified(name string, opts []vfs.OpenOption) (vfs.File
 }
 
 // useSums shares a file's checksums among its handles, because Pebble opens the file again for each scan. loaded may be nil.
-func (r *redundantFS) useSums(name string, loaded *pageSums) *pageSums {
+func (r *FS) useSums(name string, loaded *pageSums) *pageSums {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	s := cmp.Or(r.sums[name], loaded)
@@ -243,11 +245,17 @@ func (r *redundantFS) useSums(name string, loaded *pageSums) *pageSums {
 // verifiedFile is a table or a blob file whose ReadAt returns the bytes that were written, or an error.
 type verifiedFile struct {
 	vfs.File
-	r    *redundantFS
+	r    *FS
 	name string
 	sums *pageSums
 
 	reconstructed atomic.Bool // a read has needed the parity
+}
+
+// IsVerified reports whether the reads of a file that FS has opened are verified by its sidecar.
+func IsVerified(f vfs.File) bool {
+	_, ok := f.(*verifiedFile)
+	return ok
 }
 
 // pageBuffers hold at most verifyBytes each.
@@ -284,14 +292,14 @@ func (f *verifiedFile) readPages(pages []byte, offset int64) error {
 			continue
 		}
 		if reconstructed = f.r.reconstruct(f.name, f.sums, f.File, page, at); !reconstructed {
-			if cause != nil && !unreadable(cause) {
+			if cause != nil && !diskio.Unreadable(cause) {
 				return cause
 			}
 			return f.r.beyondRepair(f.name, at)
 		}
 	}
 	if reconstructed {
-		if f.reconstructed.Store(true); f.r.d.failed() == nil {
+		if f.reconstructed.Store(true); f.r.disk.Failed() == nil {
 			_ = f.r.repairPages(f.name) // this read has its data, and the registry has the outcome
 		}
 	}

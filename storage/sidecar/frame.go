@@ -1,4 +1,4 @@
-package storage
+package sidecar
 
 import (
 	"bufio"
@@ -11,7 +11,7 @@ import (
 	"strings"
 )
 
-// A frame is the unit of a sidecar (see redundancy.go). Integers are little-endian.
+// A frame is the unit of a sidecar (see fs.go). Integers are little-endian.
 //
 //	magic:4 CRC-32C:4 offset:8 length:4 data
 //

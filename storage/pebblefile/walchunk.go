@@ -1,4 +1,4 @@
-package storage
+package pebblefile
 
 import (
 	"encoding/binary"
@@ -26,6 +26,8 @@ const (
 	digestFrom  = 8         // after the sequence number, which Pebble assigns later
 	digestBytes = 1 + 1 + 8 // kind, length and value
 )
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 type walChunk struct {
 	header      int
@@ -104,14 +106,14 @@ func isTrailer(b []byte, wal uint32) bool {
 	return wrong <= 1
 }
 
-// appendDigest ends a batch with a checksum that is independent of its chunks' CRCs. Pebble writes it to the WAL and otherwise ignores it.
-func appendDigest(b *pebble.Batch) {
+// AppendDigest ends a batch with a checksum that is independent of its chunks' CRCs. Pebble writes it to the WAL and otherwise ignores it.
+func AppendDigest(b *pebble.Batch) {
 	var sum [8]byte
 	binary.LittleEndian.PutUint64(sum[:], xxhash.Sum64(b.Repr()[digestFrom:]))
 	_ = b.LogData(sum[:], nil) // it cannot fail
 }
 
-// hasDigest reports whether a record of a WAL ends with the checksum of appendDigest.
+// hasDigest reports whether a record of a WAL ends with the checksum of AppendDigest.
 func hasDigest(batch []byte) bool {
 	end := len(batch) - digestBytes
 	return end >= batchrepr.HeaderLen && xxhash.Sum64(batch[digestFrom:end]) == binary.LittleEndian.Uint64(batch[len(batch)-8:])

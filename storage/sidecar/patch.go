@@ -1,21 +1,21 @@
-package storage
+package sidecar
 
 import (
 	"cmp"
 	"errors"
 	"fmt"
 	"hash/crc32"
-	"io"
 	"syscall"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/millrace/millrace/internal/damage"
+	"github.com/millrace/millrace/storage/diskio"
 )
 
 // patch overwrites the damaged parts of a file. It opens or creates the file at its first write.
 type patch struct {
-	r       *redundantFS
+	r       *FS
 	name    string
 	file    vfs.File
 	parts   []patchedPart // at most one for each page or frame of the file
@@ -30,7 +30,7 @@ type patchedPart struct {
 }
 
 func (p *patch) write(data []byte, offset int64) {
-	if p.err = cmp.Or(p.err, p.r.d.failed()); p.file == nil && p.err == nil {
+	if p.err = cmp.Or(p.err, p.r.disk.Failed()); p.file == nil && p.err == nil {
 		p.file, p.err = p.r.FS.OpenReadWrite(p.name, sidecarCategory)
 	}
 	if p.err == nil {
@@ -52,9 +52,9 @@ func (p *patch) clearUnreadable(from, to int64) error {
 		}
 		info, err := p.file.Stat()
 		if p.cleared = true; err == nil && info.Size() < at+pageBytes {
-			err = shorten(p.file, at)
+			err = diskio.Truncate(p.file, at)
 		} else if err == nil {
-			_, err = p.file.WriteAt(zeros[:pageBytes], at)
+			_, err = p.file.WriteAt(make([]byte, pageBytes), at)
 		}
 		if err != nil {
 			return err
@@ -69,7 +69,7 @@ func (p *patch) finish() error {
 		return nil
 	}
 	if p.file != nil {
-		p.err = cmp.Or(p.err, p.file.Sync(), p.verify(), p.file.Close(), syncDir(p.r.FS, p.r.d.dir))
+		p.err = cmp.Or(p.err, p.file.Sync(), p.verify(), p.file.Close(), diskio.SyncDir(p.r.FS, p.r.config.Dir))
 	}
 	state, bytes := damage.Repaired, 0
 	if p.err != nil {
@@ -78,13 +78,13 @@ func (p *patch) finish() error {
 	for _, part := range p.parts {
 		bytes += part.length
 	}
-	p.r.report(p.name, state, corrupted("%d bytes of %s, starting at offset %d, failed verification", bytes, p.name, p.parts[0].offset))
-	return classify(p.err, "repair %s", p.name)
+	p.r.Report(p.name, state, diskio.Corrupted("%d bytes of %s, starting at offset %d, failed verification", bytes, p.name, p.parts[0].offset))
+	return diskio.Classify(p.err, "repair %s", p.name)
 }
 
 // verify reads the writes back from the disk, which may accept a write to a sector that stays damaged.
 func (p *patch) verify() error {
-	dropCached(p.file, 0, 0)
+	diskio.Evict(p.file, 0, 0)
 	buf := make([]byte, maxStreamedFrame)
 	for _, part := range p.parts {
 		n, err := p.file.ReadAt(buf[:part.length], part.offset)
@@ -93,21 +93,4 @@ func (p *patch) verify() error {
 		}
 	}
 	return nil
-}
-
-// readAround fills buf from an offset at which a page begins, with zeros for the pages that the disk cannot read. It returns their positions in buf.
-func readAround(f io.ReaderAt, buf []byte, offset int64) (skipped []int, err error) {
-	if _, err := f.ReadAt(buf, offset); !unreadable(err) {
-		return nil, err
-	}
-	for at := 0; at < len(buf); at += pageBytes {
-		page := buf[at:min(at+pageBytes, len(buf))]
-		if _, err := f.ReadAt(page, offset+int64(at)); unreadable(err) {
-			clear(page)
-			skipped = append(skipped, at)
-		} else if err != nil {
-			return nil, err
-		}
-	}
-	return skipped, nil
 }
