@@ -2,6 +2,14 @@
 //
 // It holds the shared strings and one row in memory, both within limits, and ignores the dimensions that a sheet declares. It evaluates no
 // formulas; it returns the results that the workbook stores.
+//
+// The row reader of github.com/xuri/excelize (2.11.1) cannot replace this package, although its 15 CPU seconds of compilation would be acceptable:
+//
+//   - It returns only strings. The number 1, the text "1" and TRUE look alike in its raw mode, as do an empty cell and a formula without a result.
+//     Type inference and the warnings about formulas and totals need the difference.
+//   - Asking for a cell's type loads the whole sheet, which needs 345 MiB for 100,000 rows of 5 numbers.
+//   - It has no limit for a row. A workbook of 290 KB with one long cell needs 266 MiB.
+//   - It extracts large sheets to unencrypted temporary files.
 package xlsx
 
 import (
