@@ -1,17 +1,23 @@
-// Package awsauth implements the AWS credential chain for the S3 client: environment variables, a web identity token, a shared profile, the container
+// Package awsauth provides the AWS credential chain for the S3 client: environment variables, a web identity token, a shared profile, the container
 // credentials endpoint, and the EC2 instance metadata service, in this order.
 //
 // The first source that is configured decides. If it fails, the error is returned, because trying the next source would silently switch to another identity.
+//
+// The AWS SDK reads the profiles and talks to all sources. It adds 83,000 lines and 17 CPU seconds to the first build, which is just below 3 %, so
+// import no further service of it. This package selects the source, and decides when to refresh: the SDK's cache fails as soon as a refresh does,
+// although the old credentials are still valid. The providers of minio-go are no alternative, because their chain skips a source that fails, and
+// their profiles support no role_arn.
 package awsauth
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
-	"net/http"
-	"os"
 	"time"
 
+	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/config"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 )
 
@@ -39,8 +45,10 @@ func Chain(machineRole bool) *credentials.Credentials {
 
 // Region returns the region that the environment or the shared profile sets, or us-east-1.
 func Region() string {
-	p, _ := loadProfile(profileName()) // the chain reports an unreadable file
-	return cmp.Or(os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION"), p["region"], "us-east-1")
+	// The chain reports the errors of both calls.
+	env, _ := config.NewEnvConfig()
+	profile, _ := loadProfile(context.Background(), env)
+	return cmp.Or(env.Region, profile.Region, defaultRegion)
 }
 
 // chain is a credentials.Provider. credentials.Credentials serializes the calls.
@@ -57,18 +65,12 @@ func (c *chain) IsExpired() bool { return !c.now().Before(c.refreshAt) }
 func (c *chain) Retrieve() (credentials.Value, error) { return c.RetrieveWithCredContext(nil) }
 
 func (c *chain) RetrieveWithCredContext(given *credentials.CredContext) (credentials.Value, error) {
-	// The S3 client's transport and endpoint are not meant for these requests.
-	cc := &credentials.CredContext{Client: newClient(http.ProxyFromEnvironment)}
-	if given != nil {
-		cc.Context = given.Context
+	ctx := context.Background()
+	if given != nil && given.Context != nil { // the S3 client's transport and endpoint are not meant for these requests
+		ctx = given.Context
 	}
-	v, configured, err := c.configured(cc)
-	instance := !configured && err == nil
-	if instance {
-		if v, err = fromInstance(cc); err != nil {
-			err = fmt.Errorf("no keys in the environment, web identity, profile or container endpoint is configured, and %w", err)
-		}
-	}
+	keys, instance, err := retrieve(ctx, c.machineRole)
+	v := toValue(keys)
 	if err == nil {
 		c.current, c.ofInstance = v, instance
 	}
@@ -90,37 +92,13 @@ func (c *chain) RetrieveWithCredContext(given *credentials.CredContext) (credent
 	return c.current, nil
 }
 
-// configured returns the credentials of the first source that is configured. ok is false if only the instance's role remains.
-func (c *chain) configured(cc *credentials.CredContext) (v credentials.Value, ok bool, err error) {
-	if v, ok := fromEnvironment(); ok {
-		return v, true, nil
+func toValue(keys aws.Credentials) credentials.Value {
+	if !keys.HasKeys() {
+		return credentials.Value{SignerType: credentials.SignatureAnonymous}
 	}
-	// A named profile precedes the web identity, but only if it configures credentials.
-	tokenFile := os.Getenv("AWS_WEB_IDENTITY_TOKEN_FILE")
-	if tokenFile == "" || !c.machineRole || os.Getenv("AWS_PROFILE") != "" {
-		if v, ok, err = fromProfile(cc, profileName(), 0); ok || err != nil {
-			return v, true, err
-		}
+	v := credentials.Value{AccessKeyID: keys.AccessKeyID, SecretAccessKey: keys.SecretAccessKey, SessionToken: keys.SessionToken, SignerType: credentials.SignatureV4}
+	if keys.CanExpire {
+		v.Expiration = keys.Expires
 	}
-	switch {
-	case !c.machineRole:
-		v = credentials.Value{SignerType: credentials.SignatureAnonymous}
-	case tokenFile != "":
-		v, err = fromWebIdentity(cc, tokenFile, os.Getenv("AWS_ROLE_ARN"), os.Getenv("AWS_ROLE_SESSION_NAME"))
-	case containerURL() != "":
-		v, err = fromContainer(cc)
-	default:
-		return v, false, nil
-	}
-	return v, true, err
-}
-
-func fromEnvironment() (credentials.Value, bool) {
-	v := keys(cmp.Or(os.Getenv("AWS_ACCESS_KEY_ID"), os.Getenv("AWS_ACCESS_KEY")), cmp.Or(os.Getenv("AWS_SECRET_ACCESS_KEY"), os.Getenv("AWS_SECRET_KEY")),
-		os.Getenv("AWS_SESSION_TOKEN"))
-	return v, v.AccessKeyID != "" && v.SecretAccessKey != ""
-}
-
-func keys(id, secret, token string) credentials.Value {
-	return credentials.Value{AccessKeyID: id, SecretAccessKey: secret, SessionToken: token, SignerType: credentials.SignatureV4}
+	return v
 }

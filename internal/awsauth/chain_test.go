@@ -1,6 +1,7 @@
 package awsauth
 
 import (
+	"cmp"
 	"crypto/sha1"
 	"encoding/json"
 	"errors"
@@ -46,7 +47,7 @@ func newMock(t *testing.T) *mock {
 func (m *mock) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	expires := time.Now().Add(time.Hour).UTC().Format(time.RFC3339)
 	asJSON := func(source string) {
-		fmt.Fprintf(w, `{"AccessKeyId":"%s-%d","SecretAccessKey":"s","Token":"t","Expiration":%q}`, source, m.served.Add(1), expires)
+		fmt.Fprintf(w, `{"Code":"Success","AccessKeyId":"%s-%d","SecretAccessKey":"s","Token":"t","Expiration":%q}`, source, m.served.Add(1), expires)
 	}
 	asXML := func(action, source string) {
 		fmt.Fprintf(w, `<%[1]sResponse xmlns="https://sts.amazonaws.com/doc/2011-06-15/"><%[1]sResult><Credentials><AccessKeyId>%s-%d</AccessKeyId>`+
@@ -59,6 +60,7 @@ func (m *mock) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case m.down.Load():
 		w.WriteHeader(http.StatusServiceUnavailable)
 	case r.Method == http.MethodPut && r.URL.Path == "/latest/api/token" && r.Header.Get("X-aws-ec2-metadata-token-ttl-seconds") != "":
+		w.Header().Set("X-aws-ec2-metadata-token-ttl-seconds", "60")
 		fmt.Fprint(w, "session")
 	case hasToken && r.URL.Path == "/latest/meta-data/iam/security-credentials/":
 		fmt.Fprint(w, "node-role\n")
@@ -66,7 +68,7 @@ func (m *mock) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		asJSON("instance")
 	case r.URL.Path == "/container" && r.Header.Get("Authorization") == "file-token":
 		asJSON("container")
-	case action == "AssumeRoleWithWebIdentity" && r.FormValue("WebIdentityToken") == "file-token" && r.FormValue("RoleArn") == "arn:role":
+	case action == "AssumeRoleWithWebIdentity" && r.FormValue("WebIdentityToken") == "file-token" && cmp.Or(r.FormValue("RoleArn"), "arn:role") == "arn:role":
 		asXML(action, "web")
 	case action == "AssumeRole" && r.FormValue("RoleArn") == "arn:role":
 		_, signer, _ := strings.Cut(r.Header.Get("Authorization"), "Credential=")
@@ -101,6 +103,10 @@ region = eu-west-1
 [profile cycle]
 role_arn = arn:role
 source_profile = cycle
+[profile no-source]
+role_arn = arn:role
+[profile half]
+aws_access_key_id = half
 [profile process]
 credential_process = cat DIR/process
 `
@@ -113,12 +119,17 @@ credential_process = cat DIR/process
 		{env: container + "AWS_PROFILE=static", key: "static"},
 		{env: web + "AWS_PROFILE=static", key: "static"},
 		{env: web + "AWS_PROFILE=region", key: "web-1"},
+		{env: "AWS_WEB_IDENTITY_TOKEN_FILE=DIR/token", key: "web-1"},
+		{env: "AWS_PROFILE=absent AWS_ACCESS_KEY_ID=env AWS_SECRET_ACCESS_KEY=s", key: "env"},
 		{env: "AWS_PROFILE=role", key: "role-of-static-1"},
 		{env: "AWS_PROFILE=instance-role", key: "role-of-instance-1-2"},
 		{env: "AWS_PROFILE=process", key: "process"},
 		{env: "AWS_EC2_METADATA_DISABLED=true", fails: "AWS_EC2_METADATA_DISABLED"},
 		// A source that fails must not yield to the instance's identity.
 		{env: "AWS_PROFILE=cycle", fails: "cycle"},
+		{env: "AWS_PROFILE=no-source", fails: "requires a source_profile"},
+		{env: "AWS_PROFILE=half", fails: "half"},
+		{env: "AWS_SHARED_CREDENTIALS_FILE=DIR/", fails: "is a directory"},
 		{env: "AWS_PROFILE=absent", fails: "does not exist"},
 		{env: "AWS_WEB_IDENTITY_TOKEN_FILE=DIR/token AWS_ROLE_ARN=arn:other", fails: "403"},
 		{env: "AWS_CONTAINER_CREDENTIALS_FULL_URI=URL/container", fails: "403"},
@@ -171,19 +182,12 @@ func TestRefresh(t *testing.T) {
 	}
 }
 
-func TestContainerURL(t *testing.T) {
-	for address, allowed := range map[string]bool{"http://127.0.0.1:80/c": true, "http://[::1]/c": true, "https://agent.example/c": true, "http://agent.example/c": false} {
-		if err := checkContainerURL(address); (err == nil) != allowed {
-			t.Errorf("%s: %v", address, err)
-		}
-	}
-}
 
 func TestSSORenewal(t *testing.T) {
 	dir := filepath.Join(newMock(t).dir, ".aws")
 	cached := filepath.Join(dir, "sso", "cache", fmt.Sprintf("%x.json", sha1.Sum([]byte("team"))))
 	login := func(refreshToken string) (credentials.Value, error) {
-		const config = "[default]\nsso_session = team\nsso_account_id = 1\nsso_role_name = reader\n[sso-session team]\nsso_region = eu-west-1\n"
+		const config = "[default]\nsso_session = team\nsso_account_id = 1\nsso_role_name = reader\n[sso-session team]\nsso_region = eu-west-1\nsso_start_url = kept\n"
 		token := `{"accessToken":"old","expiresAt":"2020-01-01T00:00:00Z","clientId":"c","clientSecret":"s","startUrl":"kept","refreshToken":"` + refreshToken + `"}`
 		if err := errors.Join(os.MkdirAll(filepath.Dir(cached), 0o700), os.WriteFile(cached, []byte(token), 0o600), os.WriteFile(filepath.Join(dir, "config"), []byte(config), 0o600)); err != nil {
 			t.Fatal(err)
@@ -196,5 +200,17 @@ func TestSSORenewal(t *testing.T) {
 	v, err := login("first")
 	if stored, _ := os.ReadFile(cached); err != nil || v.AccessKeyID != "sso" || !strings.Contains(string(stored), `"refreshToken":"second","startUrl":"kept"`) {
 		t.Errorf("got key %q and error %v; the cache has %s", v.AccessKeyID, err, stored)
+	}
+}
+
+func TestRegion(t *testing.T) {
+	config := filepath.Join(newMock(t).dir, "config")
+	if err := os.WriteFile(config, []byte("[profile other]\nregion = eu-west-1\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for _, step := range [][3]string{{"AWS_CONFIG_FILE", config, "us-east-1"}, {"AWS_PROFILE", "other", "eu-west-1"}, {"AWS_REGION", "eu-north-1", "eu-north-1"}} {
+		if t.Setenv(step[0], step[1]); Region() != step[2] {
+			t.Errorf("with %s: got %s, want %s", step[0], Region(), step[2])
+		}
 	}
 }
