@@ -357,10 +357,13 @@ func (gw *Gateway) Query(ctx context.Context, p *plan.Plan, l *Layout, emit func
 	out.inOrder(p)
 	maySpread := !resource.InBackground(ctx) // the workers do not report their CPU time
 	once := func(ctx context.Context) error { return gw.queryOnce(ctx, p, l, &maySpread, out.take) }
-	if err == nil {
+	local := len(InputsOf(p)) == 0 // no other node takes part, however long it runs
+	if local {
+		err = once(ctx)
+	} else if err == nil {
 		err = gw.firstTry(ctx, l, once)
 	}
-	if Elsewhere(err) && !l.Alone && l.Measure == nil && !errors.As(err, new(searched)) {
+	if Elsewhere(err) && !local && !l.Alone && l.Measure == nil && !errors.As(err, new(searched)) {
 		wait, cancel := retry.WithinDeadline(ctx, gw.cfg.StatementTimeout)
 		defer cancel()
 		for Elsewhere(err) && out.drop() && retry.Pause(wait, retry.Soon) == nil {

@@ -3,6 +3,7 @@ package reading
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
@@ -11,7 +12,10 @@ import (
 
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/resource"
+	"github.com/millrace/millrace/plan"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/record"
 )
 
 // latePeer ends the first call at its deadline, and answers the next one.
@@ -87,4 +91,35 @@ func TestLateTry(t *testing.T) {
 	if err != nil || l.Tick != 7 || peer.calls != 2 {
 		t.Errorf("%+v, %v after %d calls", l, err, peer.calls)
 	}
+}
+
+// The layout of a statement by key gives the other nodes a second to answer. That must not limit a plan that asks none, such as the SELECT of an INSERT.
+func TestSlowPlanWithoutInputs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const rows = 500_000 // several parts of the result
+		number := func(n int64) plan.Expr {
+			v := record.Value{Type: record.BigInt, Int: n}
+			return plan.Expr{Kind: plan.ExprConst, Type: record.BigInt, Const: &v}
+		}
+		schema := record.Schema{{Name: "n", Type: record.BigInt}}
+		p := &plan.Plan{Version: plan.AdHocVersion, Output: schema, Stages: []plan.Stage{{Ops: []plan.Op{
+			{Kind: plan.OpValues, Values: &plan.Values{Rows: [][]plan.Expr{{}}}},
+			{Kind: plan.OpUnnest, Inputs: []int{0}, Schema: schema, Unnest: &plan.Unnest{Func: "generate_series", Args: []plan.Expr{number(1), number(rows), number(1)}}},
+		}}}}
+		gw := gatewayTo(&behindPeer{})
+		gw.cfg.StatementTimeout = time.Minute
+		gw.queries = &Memory{Each: 4 << 20, Governor: resource.NewGovernor(resource.Config{QueryBytes: 1 << 30})}
+		l := &Layout{Tick: 7, nodes: map[ids.NodeID][]ids.PartitionID{"b": {0}}, unasked: true}
+		got := 0
+		err := gw.Query(t.Context(), p, l, func(d *record.Delta) error {
+			if got == 0 {
+				time.Sleep(2 * catalogcache.StaleGrace)
+			}
+			got += d.N
+			return nil
+		})
+		if err != nil || got != rows {
+			t.Errorf("%d of %d rows: %v", got, rows, err)
+		}
+	})
 }

@@ -2,6 +2,7 @@ package txn
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/millrace/millrace/cluster/reading"
@@ -33,8 +34,9 @@ func isSingleRow(p *plan.Plan, table *sql.Object) bool {
 	if len(reading.InputsOf(p)) > 0 {
 		return reading.LooksForOne(p, table)
 	}
-	values := p.Stages[0].Ops[0].Values
-	return len(p.Stages) == 1 && values != nil && len(values.Rows) == 1
+	ops := p.Stages[0].Ops
+	multiplies := func(op plan.Op) bool { return op.Kind != plan.OpProject && op.Kind != plan.OpFilter } // such as generate_series
+	return len(p.Stages) == 1 && ops[0].Values != nil && len(ops[0].Values.Rows) == 1 && !slices.ContainsFunc(ops[1:], multiplies)
 }
 
 // unchangedLayout returns the layout for changing or locking one row in a transaction whose tick is not final yet. It returns nil if the ordinary
