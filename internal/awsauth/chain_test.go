@@ -182,7 +182,6 @@ func TestRefresh(t *testing.T) {
 	}
 }
 
-
 func TestSSORenewal(t *testing.T) {
 	dir := filepath.Join(newMock(t).dir, ".aws")
 	cached := filepath.Join(dir, "sso", "cache", fmt.Sprintf("%x.json", sha1.Sum([]byte("team"))))
