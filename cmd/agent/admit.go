@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"slices"
 	"time"
+
+	"github.com/millrace/millrace/internal/charset"
 )
 
 const (
@@ -150,7 +152,7 @@ func (s *scan) place(t *tracked, c *candidate, src *content, v verdict, style ro
 	}
 	size, err := src.size()
 	if err == nil && v == skipHistory && c.selected() && style != suffixed {
-		size, err = lastLineEnd(src, t, size)
+		size, err = lastLineEnd(src, t, size, s.encoding)
 	}
 	if s.fail(c, err) {
 		return false
@@ -164,9 +166,9 @@ func (s *scan) place(t *tracked, c *candidate, src *content, v verdict, style ro
 }
 
 // lastLineEnd returns the offset after the last complete line, so that a line that is being written is not sent as a fragment.
-func lastLineEnd(src *content, t *tracked, size int64) (int64, error) {
+func lastLineEnd(src *content, t *tracked, size int64, stated charset.Encoding) (int64, error) {
 	from := max(t.Start, size-maxPartialLine)
-	if size <= from || newCutter(t.Prefix, 0, nil, "", nil).wide > 1 {
+	if e, _ := charset.Of(t.Prefix, stated); size <= from || string(e.Newline()) != "\n" {
 		return size, nil
 	}
 	tail, err := src.readAt(make([]byte, size-from), from)

@@ -145,6 +145,7 @@ func TestQueueIsBounded(t *testing.T) {
 
 // script runs an input over files, and returns the messages that came of them after each step.
 type script struct {
+	log  slog.Handler
 	t    *testing.T
 	dir  string
 	q    *queue
@@ -154,7 +155,7 @@ type script struct {
 }
 
 func newScript(t *testing.T, in FileInput) *script {
-	s := &script{t: t, dir: t.TempDir(), q: opened(t, t.TempDir())}
+	s := &script{t: t, dir: t.TempDir(), q: opened(t, t.TempDir()), log: slog.DiscardHandler}
 	for i := range in.Paths {
 		in.Paths[i] = filepath.Join(s.dir, in.Paths[i])
 	}
@@ -168,7 +169,7 @@ func newScript(t *testing.T, in FileInput) *script {
 func (s *script) start() {
 	ctx, cancel := context.WithCancel(s.t.Context())
 	s.stop, s.ends = cancel, make(chan error, 1)
-	in := newFiles(s.in, nil, "", s.q, slog.New(slog.DiscardHandler))
+	in := newFiles(s.in, nil, "", s.q, slog.New(s.log))
 	go func() { s.ends <- in.run(ctx) }()
 }
 
@@ -318,6 +319,29 @@ func TestFiles(t *testing.T) {
 		s.await("café")
 		s.end()
 	})
+}
+
+func TestStatedEncodingWithoutMark(t *testing.T) {
+	s := newScript(t, FileInput{Paths: []string{"*.log"}, Multiline: "off", Encoding: "utf-16be"})
+	s.write("a.log", "\x01\x00\x0a\x05\x00\n\x00b\x00\n") // the bytes of a line feed also span the first two characters
+	s.start()
+	s.await("\u0100\u0a05", "b")
+	s.end()
+}
+
+func TestInvalidTextIsReportedOnce(t *testing.T) {
+	s := newScript(t, FileInput{Paths: []string{"*.log"}, Multiline: "off"})
+	var logged bytes.Buffer
+	s.log = slog.NewTextHandler(&logged, nil)
+	s.start()
+	for _, line := range []string{"a", "b"} {
+		s.write("a.log", line+"\xe9\n")
+		s.await(line + "\ufffd")
+	}
+	s.end()
+	if n := strings.Count(logged.String(), "set the option encoding"); n != 1 {
+		t.Errorf("got %d warnings: %s", n, &logged)
+	}
 }
 
 func TestSyslogMessages(t *testing.T) {

@@ -8,16 +8,14 @@ import (
 	"os"
 	"regexp"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"time"
 
 	"github.com/BurntSushi/toml"
-	"golang.org/x/text/encoding"
-	"golang.org/x/text/encoding/htmlindex"
 
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/connect"
+	"github.com/millrace/millrace/internal/charset"
 )
 
 // Config is what an agent collects, and where it sends that.
@@ -56,7 +54,7 @@ type FileInput struct {
 	Stream    string
 	Format    string // text, json or container
 	From      string // where files begin that are there when the agent first runs: start or end
-	Encoding  string // empty: UTF-8, or UTF-16 where the file says so
+	Encoding  string // of the files without a byte order mark; UTF-8 if empty
 	Multiline string // auto keeps stack traces together, off nothing; else a regular expression of first lines
 }
 
@@ -284,7 +282,7 @@ func (in *FileInput) validate() error {
 		in.Multiline = "off"
 	}
 	_, err := in.begins()
-	_, encodingErr := in.encoding()
+	_, encodingErr := charset.Find(in.Encoding)
 	if in.Format != formatContainer {
 		err = errors.Join(checkFormat(&in.Format), err)
 	}
@@ -300,17 +298,6 @@ func (in *FileInput) begins() (*regexp.Regexp, error) {
 		return nil, fmt.Errorf("multiline: use auto, off, or a regular expression: %w", err)
 	}
 	return r, nil
-}
-
-func (in *FileInput) encoding() (encoding.Encoding, error) {
-	if in.Encoding == "" || strings.EqualFold(in.Encoding, "utf-8") {
-		return nil, nil
-	}
-	e, err := htmlindex.Get(in.Encoding)
-	if err != nil || strings.HasPrefix(strings.ToLower(in.Encoding), "utf-16") {
-		return nil, fmt.Errorf("unknown encoding %q; use windows-1252, shift_jis, ... (UTF-16 is detected automatically)", in.Encoding)
-	}
-	return e, nil
 }
 
 func (in *MQTTInput) validate(host string) error {

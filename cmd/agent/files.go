@@ -14,8 +14,7 @@ import (
 	"strings"
 	"time"
 
-	"golang.org/x/text/encoding"
-
+	"github.com/millrace/millrace/internal/charset"
 	"github.com/millrace/millrace/internal/retry"
 )
 
@@ -53,7 +52,7 @@ type files struct {
 	log       *slog.Logger
 	now       func() time.Time
 	hasWriter func(*os.File) (has, known bool)
-	encoding  encoding.Encoding
+	encoding  charset.Encoding
 	begins    *regexp.Regexp
 
 	tracked  map[string]*tracked // by key
@@ -72,7 +71,7 @@ func newFiles(cfg FileInput, earlier []FileInput, host string, q lineQueue, log 
 		tracked: map[string]*tracked{}, patterns: map[string]patternState{}, changed: map[string]any{}, warned: map[string]string{},
 	}
 	in.begins, _ = cfg.begins()
-	in.encoding, _ = cfg.encoding()
+	in.encoding, _ = charset.Find(cfg.Encoding)
 	for key, stored := range q.allPositions() {
 		var state patternState
 		if pattern, ok := strings.CutPrefix(key, patternKeyPrefix); ok && json.Unmarshal(stored, &state) == nil {
@@ -239,7 +238,11 @@ func (in *files) emit(ctx context.Context, t *tracked, operation func(*cutter, f
 		return
 	}
 	var texts []text
+	reported := t.cut.invalid != nil
 	operation(t.cut, func(one text) { texts = append(texts, one) })
+	if err := t.cut.invalid; err != nil && !reported {
+		in.log.Warn("a file has invalid text, which is replaced with U+FFFD; set the option encoding of its input, such as windows-1252", "path", t.Location, "error", err)
+	}
 	if t.advance() {
 		in.touch(t)
 		in.save(ctx, in.records(t, texts), nil)

@@ -6,8 +6,7 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"golang.org/x/text/encoding"
-	"golang.org/x/text/encoding/unicode"
+	"github.com/millrace/millrace/internal/charset"
 )
 
 // text is one that was cut out of a file: a line, or several that belong together.
@@ -22,9 +21,9 @@ type text struct {
 
 // cutter makes texts of a file's bytes.
 type cutter struct {
-	decoder    *encoding.Decoder // nil: it is UTF-8
-	wide       int               // bytes of a character, 1 or 2
-	big        bool              // the larger byte comes first
+	encoding   charset.Encoding
+	lineFeed   []byte // in that encoding
+	invalid    error  // of the first line that is not valid in that encoding
 	joining    joining
 	containers *containerTexts // takes the lines where they are those of a container's log; nil: they aren't
 
@@ -35,29 +34,22 @@ type cutter struct {
 }
 
 // newCutter returns one that begins at an offset of a file whose first bytes are head.
-func newCutter(head []byte, offset int64, enc encoding.Encoding, multiline string, begins *regexp.Regexp) *cutter {
-	c := &cutter{offset: offset, wide: 1, joining: joining{begins: begins, single: multiline == "off"}}
+func newCutter(head []byte, offset int64, stated charset.Encoding, multiline string, begins *regexp.Regexp) *cutter {
+	e, _ := charset.Of(head, stated)
+	c := &cutter{offset: offset, encoding: e, lineFeed: e.Newline(), joining: joining{begins: begins, single: multiline == "off"}}
 	c.group.end = offset
-	switch {
-	case bytes.HasPrefix(head, []byte{0xff, 0xfe}):
-		c.wide, enc = 2, unicode.UTF16(unicode.LittleEndian, unicode.IgnoreBOM)
-	case bytes.HasPrefix(head, []byte{0xfe, 0xff}):
-		c.wide, c.big, enc = 2, true, unicode.UTF16(unicode.BigEndian, unicode.IgnoreBOM)
-	}
-	if enc != nil {
-		c.decoder = enc.NewDecoder()
-	}
 	return c
 }
 
 // newline returns how many bytes of rest the first line has, with its end; 0: it has none yet.
 func (c *cutter) newline() int {
-	if c.wide == 1 {
-		return bytes.IndexByte(c.rest, '\n') + 1
+	width := len(c.lineFeed)
+	if width == 1 {
+		return bytes.IndexByte(c.rest, c.lineFeed[0]) + 1
 	}
-	for i := 0; i+1 < len(c.rest); i += 2 {
-		if c.big && c.rest[i] == 0 && c.rest[i+1] == '\n' || !c.big && c.rest[i] == '\n' && c.rest[i+1] == 0 {
-			return i + 2
+	for end := width; end <= len(c.rest); end += width {
+		if bytes.Equal(c.rest[end-width:end], c.lineFeed) {
+			return end
 		}
 	}
 	return 0
@@ -70,7 +62,7 @@ func (c *cutter) add(data []byte, take func(text)) {
 		n := c.newline()
 		if n == 0 && len(c.rest) > maxRecord {
 			n = maxRecord
-			for c.decoder == nil && n > maxRecord-utf8.UTFMax && !utf8.RuneStart(c.rest[n]) {
+			for c.encoding.IsUTF8() && n > maxRecord-utf8.UTFMax && !utf8.RuneStart(c.rest[n]) {
 				n--
 			}
 		}
@@ -86,11 +78,9 @@ func (c *cutter) add(data []byte, take func(text)) {
 func (c *cutter) line(raw []byte, take func(text)) {
 	begin := c.offset
 	c.offset += int64(len(raw))
-	line := raw
-	if c.decoder != nil {
-		if decoded, err := c.decoder.Bytes(raw); err == nil {
-			line = decoded
-		}
+	line := c.encoding.Decode(raw)
+	if c.invalid == nil {
+		c.invalid = c.encoding.Check(line)
 	}
 	line = bytes.TrimPrefix(bytes.TrimRight(line, "\r\n"), []byte("\ufeff"))
 	if c.containers != nil {

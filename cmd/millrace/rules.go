@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace/millrace/catalog"
+	"github.com/millrace/millrace/internal/charset"
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/record/datafile"
 	"github.com/millrace/millrace/record/sample"
@@ -87,7 +88,7 @@ func readRules(path, name string) (def *internalv1.RuleFileDef, count int, err e
 		return nil, 0, err
 	}
 	defer f.Close()
-	text, err := datafile.Text(bufio.NewReaderSize(f, datafile.BufferBytes), datafile.Encoding{})
+	text, err := charset.NewReader(bufio.NewReaderSize(f, datafile.BufferBytes), charset.Encoding{})
 	var content []byte
 	if err == nil {
 		content, err = io.ReadAll(io.LimitReader(text, catalog.MaxRuleFileBytes+1))

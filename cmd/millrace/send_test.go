@@ -185,6 +185,7 @@ func TestSendCSVHeader(t *testing.T) {
 		"id,id\n":             `"id" appears twice`,
 		"id,\"name\n1,2\n":    "no field of",
 		"id,nme\n1,a\n":       `did you mean "name"?`,
+		"i\x00d\x00\n\x00":    "no byte order mark; specify the file's encoding, such as --encoding utf-16le",
 		"id,name\n1,Zo\xeb\n": "line 2: not UTF-8: byte 0xEB after \"1,Zo\"; specify the file's encoding, such as --encoding windows-1252",
 	} {
 		code, out, errs := n.millrace(t, in, "send", "table", "--format", "csv")

@@ -43,7 +43,7 @@ note names the flag that resolves the ambiguity. If the stream exists, --create 
 The input is CSV, JSON, Parquet, Avro or an xlsx workbook, and may be compressed with gzip, zstd or
 bzip2, or be in a ZIP archive. JSON may be one object per line, consecutive indented objects, an
 array, or an array inside an object. CSV has a header that names the columns, and its delimiter is a
-comma, semicolon, tab or |. The command detects UTF-8 and UTF-16; other encodings require --encoding.
+comma, semicolon, tab or |. Text that is not UTF-8 needs a byte order mark or --encoding.
 If a value for an existing stream is ambiguous, such as the date 01/02/2025, and no other value
 decides it, the command fails and names the flag that resolves the ambiguity.
 
@@ -143,7 +143,7 @@ const (
 // registerFileFlags adds the flags that say how the input is written.
 func (o *sendOptions) registerFileFlags(f *pflag.FlagSet) {
 	f.StringVar(&o.file.Format, "format", "", "format of text input: json, or csv with any delimiter (default: detected from the file's content and name)")
-	f.StringVar(&o.file.Encoding, "encoding", "", "character encoding of the input, such as windows-1252, latin1, cp850 or shift_jis (default: UTF-8, or UTF-16 if detected)")
+	f.StringVar(&o.file.Encoding, "encoding", "", "character encoding of the input, such as windows-1252, latin1, cp850 or shift_jis (default: UTF-8; a byte order mark takes precedence)")
 	f.StringVar(&o.file.Delimiter, "delimiter", "", "CSV field delimiter: comma, semicolon, tab, pipe or a single character (default: detected from the header)")
 	f.StringVar(&o.file.Quote, "quote", "", "quotation mark around CSV fields: double, single or none (default: double)")
 	f.StringSliceVar(&o.file.Columns, "columns", nil, "column names, in order, for a file without a header; an empty name skips that column")

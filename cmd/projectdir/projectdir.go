@@ -13,6 +13,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"github.com/millrace/millrace/internal/charset"
 	"github.com/millrace/millrace/record/datafile"
 	"github.com/millrace/millrace/sql/syntax"
 	"github.com/millrace/millrace/sql/token"
@@ -61,7 +62,7 @@ func ReadText(path string) (string, error) {
 	}
 	defer f.Close()
 	var content []byte
-	text, err := datafile.Text(bufio.NewReaderSize(f, datafile.BufferBytes), datafile.Encoding{})
+	text, err := charset.NewReader(bufio.NewReaderSize(f, datafile.BufferBytes), charset.Encoding{})
 	if err == nil {
 		content, err = io.ReadAll(io.LimitReader(text, maxFileBytes+1))
 	}

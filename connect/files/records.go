@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/millrace/millrace/connect"
+	"github.com/millrace/millrace/internal/charset"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/datafile"
@@ -42,7 +43,7 @@ type fileSpec struct {
 	name     string
 	columns  record.Schema // of the stream
 	raw      bool          // lines as they are
-	encoding datafile.Encoding
+	encoding charset.Encoding
 	dates    record.DateOrder // that the stream states
 	folders  []folderValue    // columns that the file's folders tell
 }
@@ -101,9 +102,9 @@ func newTextRecords(in io.Reader, spec fileSpec) (records, error) {
 	if err != nil {
 		return nil, err
 	}
-	text, err := datafile.Text(unpacked, spec.encoding)
+	text, err := charset.NewReader(unpacked, spec.encoding)
 	if err != nil {
-		return nil, err
+		return nil, adviseEncoding(err)
 	}
 	lines := datafile.NewLines(text, maxRecord)
 	if spec.raw {
@@ -115,12 +116,8 @@ func newTextRecords(in io.Reader, spec fileSpec) (records, error) {
 		return nil, err
 	}
 	if !spec.encoding.Stated() {
-		err := spec.encoding.CheckStart(lines, true)
-		if errors.Is(err, datafile.ErrEncoding) {
-			err = fmt.Errorf("%w; set the option encoding, such as windows-1252", err)
-		}
-		if err != nil {
-			return nil, err
+		if err := lines.CheckStart(spec.encoding, true); err != nil {
+			return nil, adviseEncoding(err)
 		}
 	}
 	if format == datafile.JSON {
@@ -174,9 +171,9 @@ func (r *textRecords) next() ([]byte, error) {
 	r.line = line
 	var bad *datafile.LineError
 	if err != nil && !errors.Is(err, io.EOF) && !errors.As(err, &bad) {
-		err = &brokenFile{err}
+		return value, &brokenFile{adviseEncoding(err)}
 	}
-	return value, err
+	return value, adviseEncoding(err)
 }
 
 func (r *textRecords) skip(n int64) error {
@@ -311,4 +308,15 @@ func newCSVRecords(lines *datafile.Lines, names *datafile.ColumnNames, spec file
 		}
 		return append(bytes.TrimSuffix(out, []byte{','}), '}'), line, nil
 	}}, nil
+}
+
+// adviseEncoding adds the remedy to the error of text that is not in its encoding.
+func adviseEncoding(err error) error {
+	if !errors.Is(err, charset.ErrInvalid) {
+		return err
+	}
+	if bad, ok := errors.AsType[*datafile.LineError](err); ok {
+		return &datafile.LineError{Err: adviseEncoding(bad.Err)}
+	}
+	return fmt.Errorf("%w; set the option encoding, such as %s", err, charset.Example(err))
 }

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/connect"
+	"github.com/millrace/millrace/internal/charset"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/datafile"
@@ -36,7 +37,7 @@ type source struct {
 	folder   string
 	match    string
 	every    time.Duration
-	encoding datafile.Encoding
+	encoding charset.Encoding
 
 	done    doneFiles
 	current place // in the file that is being read
@@ -57,7 +58,7 @@ func OpenSource(ctx context.Context, spec connect.SourceSpec, open Opener) (conn
 	o := spec.Options
 	s := &source{spec: spec, match: o.Text("match"), every: max(o.Duration("every"), 100*time.Millisecond)}
 	var err error
-	if s.encoding, err = datafile.FindEncoding(o.Text("encoding")); err != nil {
+	if s.encoding, err = charset.Find(o.Text("encoding")); err != nil {
 		return nil, &connect.OptionError{Option: "encoding", Message: err.Error()}
 	}
 	if s.store, s.folder, err = open(ctx, o, o.Text("path")); err != nil {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 
+	"github.com/millrace/millrace/internal/charset"
 	"github.com/millrace/millrace/record/jsonscan"
 )
 
@@ -13,7 +14,7 @@ import (
 // of the list that an object holds around them, as the answers of many services do.
 type Documents struct {
 	in    *Lines
-	enc   Encoding
+	enc   charset.Encoding
 	names *ColumnNames
 	check func(value []byte) error
 	scan  jsonscan.ValueScanner
@@ -35,7 +36,7 @@ type Documents struct {
 
 // NewDocuments returns a reader of in. names are those of the columns, by which it tells a record from an object around a list of records; if it is nil, every object is a record.
 // check returns an error for what isn't well-formed JSON, and is called once for each value that is returned without an error, just before.
-func NewDocuments(in *Lines, names *ColumnNames, enc Encoding, check func(value []byte) error) *Documents {
+func NewDocuments(in *Lines, names *ColumnNames, enc charset.Encoding, check func(value []byte) error) *Documents {
 	return &Documents{in: in, names: names, enc: enc, check: check, wrappers: names != nil}
 }
 
@@ -135,7 +136,7 @@ func orEOF(err error) error {
 
 // malformed is the error of a value that doesn't pass the check.
 func (d *Documents) malformed(value []byte, err error) error {
-	if why := d.enc.CheckText(value); why != nil {
+	if why := d.enc.Check(value); why != nil {
 		err = why
 	}
 	return &LineError{err}
@@ -363,7 +364,7 @@ func (d *Documents) fail(err error) error {
 	if readErr != nil && !errors.Is(readErr, errTooLong) && !isEOF(readErr) {
 		return readErr
 	}
-	if why := d.enc.CheckText(text); why != nil {
+	if why := d.enc.Check(text); why != nil {
 		err = why
 	}
 	d.indent, d.inline = indentation(text), false

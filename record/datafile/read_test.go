@@ -15,6 +15,8 @@ import (
 
 	"github.com/cockroachdb/datadriven"
 	"github.com/go-json-experiment/json/jsontext"
+
+	"github.com/millrace/millrace/internal/charset"
 )
 
 // columns are those of the stream that the samples are for.
@@ -49,7 +51,7 @@ func TestRead(t *testing.T) {
 				d.Fatalf(t, "unknown argument %s", arg.Key)
 			}
 		}
-		if o.Encoding, err = FindEncoding(encoding); err != nil {
+		if o.Encoding, err = charset.Find(encoding); err != nil {
 			return err.Error() + "\n"
 		}
 		out := readAll(bytes.NewReader(content), name, o)
@@ -75,7 +77,7 @@ func printRecords(out *strings.Builder, src io.Reader, name string, o RowOptions
 	if err != nil {
 		return err
 	}
-	text, err := Text(unpacked, o.Encoding)
+	text, err := charset.NewReader(unpacked, o.Encoding)
 	if err != nil {
 		return err
 	}
@@ -153,7 +155,7 @@ func FuzzRead(f *testing.F) {
 		}
 		most := 1
 		if unpacked, err := Unpack(bytes.NewReader(content)); err == nil {
-			if text, err := Text(unpacked, Encoding{}); err == nil {
+			if text, err := charset.NewReader(unpacked, charset.Encoding{}); err == nil {
 				all, _ := io.ReadAll(io.LimitReader(text, 1<<20))
 				most += bytes.Count(all, []byte{'\n'}) + bytes.Count(all, []byte{'\r'})
 			}

@@ -6,24 +6,26 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+
+	"github.com/millrace/millrace/internal/charset"
 )
 
 // RowOptions say how to read a file of rows. The zero value finds all out.
 type RowOptions struct {
-	Separator   byte     // 0: found by the row that names the columns
-	Columns     []string // the names of the file's columns, where no row has them; an empty one is left out
-	Skip        int      // lines at the beginning that are no rows
-	HeaderFirst bool     // the first row is the header, whatever its shape
-	Quote       byte     // 0 for a double quote
-	Whole       bool     // the file is there, and can be looked at before it is read
-	Encoding    Encoding // of the file, for messages
-	Repeats     bool     // the header may have a name twice
+	Separator   byte             // 0: found by the row that names the columns
+	Columns     []string         // the names of the file's columns, where no row has them; an empty one is left out
+	Skip        int              // lines at the beginning that are no rows
+	HeaderFirst bool             // the first row is the header, whatever its shape
+	Quote       byte             // 0 for a double quote
+	Whole       bool             // the file is there, and can be looked at before it is read
+	Encoding    charset.Encoding // of the file, for messages
+	Repeats     bool             // the header may have a name twice
 }
 
 // Rows reads text with separators: rows of fields under a header that names their columns.
 type Rows struct {
 	in      *Lines
-	enc     Encoding
+	enc     charset.Encoding
 	reader  fieldReader
 	header  header
 	Columns []HeaderColumn
@@ -236,7 +238,7 @@ func (r *Rows) split(line []byte) ([]Field, error) {
 	}
 	fields, err := r.reader.read(line, r.more)
 	if err == nil {
-		err = r.enc.CheckText(r.raw)
+		err = r.enc.Check(r.raw)
 	}
 	if err != nil {
 		return nil, err
@@ -337,7 +339,7 @@ func (r *Rows) explain(err error, line int64) error {
 		at := line + countLineEnds(before, false)
 		column := len(before) - max(bytes.LastIndexByte(before, '\n'), bytes.LastIndexByte(before, '\r'))
 		return badLine("malformed CSV: the quote that opens in line %d, column %d is not closed", at, column)
-	case errors.Is(err, ErrEncoding):
+	case errors.Is(err, charset.ErrInvalid):
 		return &LineError{err}
 	}
 	return badLine("malformed CSV: %s", err)

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"mime"
 	"net/http"
 	"slices"
 	"strings"
@@ -18,6 +19,7 @@ import (
 	"github.com/klauspost/compress/zlib"
 	"github.com/klauspost/compress/zstd"
 
+	"github.com/millrace/millrace/internal/charset"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/record/datafile"
 )
@@ -81,17 +83,39 @@ func (s *Server) fileBody(w http.ResponseWriter, r *http.Request, raw bool) (dat
 		if err != nil {
 			return nil, fault.Wrap(fault.Invalid, err, "the body cannot be read")
 		}
-		reusable = !content.Compressed // a decompressor may read ahead in another goroutine
-		if content.Binary != "" {
+		reusable = !content.Compressed                              // a decompressor may read ahead in another goroutine
+		if content.Binary != "" || raw || statedEncoding(r) != "" { // the parser of the format applies a stated encoding
 			return content, nil
 		}
-		return datafile.Text(content.Reader, datafile.Encoding{})
+		text, err := charset.NewReader(content.Reader, charset.Encoding{})
+		return text, adviseEncoding(err)
 	})
 	if reusable {
 		b.Reset(nil)
 		bodyReaders.Put(b)
 	}
 	return data, h, err
+}
+
+// statedEncoding returns the parameter encoding, or else the charset of Content-Type. It ignores a charset that is unknown or UTF-8, because clients
+// add those without knowing the content.
+func statedEncoding(r *http.Request) string {
+	if name := r.URL.Query().Get("encoding"); name != "" {
+		return name
+	}
+	_, params, _ := mime.ParseMediaType(r.Header.Get("Content-Type"))
+	if e, err := charset.Find(params["charset"]); err != nil || e.IsUTF8() {
+		return ""
+	}
+	return params["charset"]
+}
+
+// adviseEncoding adds the remedy to the error of a body that is not in its encoding.
+func adviseEncoding(err error) error {
+	if !errors.Is(err, charset.ErrInvalid) {
+		return err
+	}
+	return fault.New(fault.Invalid, "%v; specify the encoding, as in ?encoding=%s or the charset of Content-Type", err, charset.Example(err))
 }
 
 // snappyBody reads a body that is one snappy block, as Prometheus and Loki send it. Loki's clients may compress that block again with gzip or deflate.

@@ -2,7 +2,6 @@ package httpingest
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -43,10 +42,8 @@ func (s *Server) fileOptions(r *http.Request, data []byte) (o fileload.Options, 
 		TimeUnit: q.Get("time_unit"), Quote: q.Get("quote"), Sheet: q.Get("sheet"), Totals: q.Get("totals"), Null: q["null"]}
 	if datafile.BinaryFormat(data) != "" {
 		settings.Format = "" // an archive may contain any format
-	} else if _, params, _ := mime.ParseMediaType(r.Header.Get("Content-Type")); (datafile.Encoding{}).CheckText(data) == nil {
-		settings.Encoding = "" // fileBody has converted UTF-16
-	} else if !strings.EqualFold(params["charset"], "utf-8") {
-		settings.Encoding = cmp.Or(settings.Encoding, params["charset"])
+	} else {
+		settings.Encoding = statedEncoding(r)
 	}
 	if q.Has("columns") {
 		settings.Columns = strings.Split(q.Get("columns"), ",")

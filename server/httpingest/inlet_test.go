@@ -268,19 +268,28 @@ func TestFiles(t *testing.T) {
 	for name, c := range map[string]struct {
 		body, want string
 	}{
-		"with a mark":       {"\ufeff{\"a\":\"é\"}", `a <- {"a":"é"}`},
-		"UTF-16":            {utf16("{\"a\":\"é\"}\r\n"), `a <- {"a":"é"}`},
-		"gzip":              {packed.String(), `a <- {"a":"é"}`},
-		"an archive":        {"PK\x03\x04...", "the ZIP archive or workbook is damaged"},
-		"Parquet":           {"PAR1\x15...", "malformed Parquet"},
-		"another code page": {"{\"a\":1}\n{\"a\":\"\xe9\"}", "line 2: not UTF-8: byte 0xE9"},
-		"a named code page": {"{\"a\":\"\xe9\x80\"}", `a <- {"a":"é€"}`},
-		"NaN":               {`{"a":NaN,"b":"NaN"}`, `a <- {"a":"NaN","b":"NaN"}`},
-		"rows":              {"a\n1\n", "use millrace send for CSV"},
+		"with a mark":                   {"\ufeff{\"a\":\"é\"}", `a <- {"a":"é"}`},
+		"UTF-16":                        {utf16("{\"a\":\"é\"}\r\n"), `a <- {"a":"é"}`},
+		"gzip":                          {packed.String(), `a <- {"a":"é"}`},
+		"an archive":                    {"PK\x03\x04...", "the ZIP archive or workbook is damaged"},
+		"Parquet":                       {"PAR1\x15...", "malformed Parquet"},
+		"another code page":             {"{\"a\":1}\n{\"a\":\"\xe9\"}", "line 2: not UTF-8: byte 0xE9"},
+		"a named code page":             {"{\"a\":\"\xe9\x80\"}", `a <- {"a":"é€"}`},
+		"no mark":                       {utf16(`{"a":"é"}`)[2:], "specify the encoding, as in ?encoding=utf-16le"},
+		"?encoding=utf-16le":            {utf16(`{"a":"é"}`)[2:], `a <- {"a":"é"}`},
+		"?encoding=latin1":              {`{"a":"é"}`, `a <- {"a":"Ã©"}`},
+		"?encoding=cp850":               {utf16(`{"a":"é"}`), `a <- {"a":"é"}`},
+		"?encoding=klingon":             {`{"a":1}`, "unknown encoding"},
+		"?format=csv&encoding=utf-16le": {utf16("a\né\n")[2:], `a <- {"a":"é"}`},
+		"NaN":                           {`{"a":NaN,"b":"NaN"}`, `a <- {"a":"NaN","b":"NaN"}`},
+		"rows":                          {"a\n1\n", "use millrace send for CSV"},
 	} {
 		f, h := newFake(t, 1000)
 		w := httptest.NewRecorder()
 		r := httptest.NewRequest("POST", "/ingest/a", strings.NewReader(c.body))
+		if query, ok := strings.CutPrefix(name, "?"); ok {
+			r.URL.RawQuery = query
+		}
 		if name == "a named code page" {
 			r.Header.Set("Content-Type", "application/json; charset=windows-1252")
 		}

@@ -6,17 +6,15 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"mime"
 	"net/http"
 	"slices"
 	"strings"
-	"unicode/utf8"
 
 	"github.com/go-json-experiment/json/jsontext"
 
+	"github.com/millrace/millrace/internal/charset"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/record/autoschema"
-	"github.com/millrace/millrace/record/datafile"
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/record/jsonscan"
 )
@@ -45,6 +43,9 @@ func (s *Server) json(w http.ResponseWriter, r *http.Request) {
 	case raw:
 		b, err = lines(bytes.TrimPrefix(data, []byte("\ufeff"))) // files saved on Windows begin with it
 	default:
+		if data, err = toUTF8(data, statedEncoding(r)); err != nil {
+			break
+		}
 		if r.URL.Query().Get("nan") == "missing" {
 			data = nullForNaN(data, t)
 		}
@@ -111,7 +112,7 @@ func plainJSON(data []byte, contentType string) (out []byte, notNumbers bool, er
 	if begin := bytes.TrimLeft(data, " \t\r\n"); len(begin) == 0 || begin[0] != '{' && begin[0] != '[' {
 		return data, false, nil // nothing of this: reading it says so
 	}
-	if data, err = inUTF8(data, contentType); err != nil {
+	if err := checkLines(data, charset.Encoding{}); err != nil {
 		return nil, false, err
 	}
 	if bytes.Contains(data, []byte("NaN")) || bytes.Contains(data, []byte("Infinity")) {
@@ -120,38 +121,38 @@ func plainJSON(data []byte, contentType string) (out []byte, notNumbers bool, er
 	return data, notNumbers, nil
 }
 
-// inUTF8 returns a body as UTF-8. What isn't is read as Content-Type says: some senders name another encoding there than they use, but never for what is UTF-8 by chance.
-func inUTF8(data []byte, contentType string) ([]byte, error) {
-	if utf8.Valid(data) {
+// toUTF8 converts a body from the encoding with a name, unless the name is empty.
+func toUTF8(data []byte, encoding string) ([]byte, error) {
+	if encoding == "" {
 		return data, nil
 	}
-	_, params, _ := mime.ParseMediaType(contentType)
-	charset := params["charset"]
-	if strings.EqualFold(charset, "utf-8") { // as most say without knowing
-		charset = ""
+	e, err := charset.Find(encoding)
+	var text io.Reader
+	if err == nil {
+		text, err = charset.NewReader(bufio.NewReader(bytes.NewReader(data)), e)
 	}
-	e, err := datafile.FindEncoding(charset)
-	if err == nil && e.Stated() {
-		text, err := datafile.Text(bufio.NewReader(bytes.NewReader(data)), e)
-		if err == nil {
-			data, err = io.ReadAll(text)
-		}
-		if err == nil {
-			err = e.CheckText(data)
-		}
-		if err != nil {
-			return nil, fault.Wrap(fault.Invalid, err, "the body cannot be read")
-		}
-		return data, nil
+	if err == nil {
+		data, err = io.ReadAll(text)
+	}
+	if err != nil {
+		return nil, fault.Wrap(fault.Invalid, err, "the body cannot be read")
+	}
+	return data, checkLines(data, e)
+}
+
+// checkLines returns an error that names the first line of a body that was not valid in its encoding.
+func checkLines(data []byte, e charset.Encoding) error {
+	if e.Check(data) == nil {
+		return nil
 	}
 	line := 0
 	for text := range bytes.Lines(data) {
 		line++
-		if err := e.CheckText(text); err != nil {
-			return nil, fault.New(fault.Invalid, "line %d: %v; specify the encoding, as in Content-Type: application/json; charset=windows-1252", line, err)
+		if err := e.Check(text); err != nil {
+			return adviseEncoding(fmt.Errorf("line %d: %w", line, err))
 		}
 	}
-	return data, nil
+	return nil
 }
 
 // notIngest answers what is no request of json.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgproto3"
 
+	"github.com/millrace/millrace/internal/charset"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/datafile"
@@ -103,7 +104,7 @@ type copyInput struct {
 	rows   *record.Delta
 	max    int // bytes of a row
 	append func() error
-	code   *copyReader // of data that isn't UTF-8; nil: it is
+	code   *charset.Decoder // nil for UTF-8
 
 	forceNull, forceNotNull []bool // of the columns; nil: none
 
@@ -127,12 +128,12 @@ type copyInput struct {
 
 // begin finds out what the options name.
 func (in *copyInput) begin() error {
-	e, err := findCopyEncoding(in.st.Encoding)
+	e, err := charset.FindPostgreSQL(in.st.Encoding)
 	if err != nil {
 		return err
 	}
 	if in.st.Format != syntax.CopyBinary {
-		in.code = e.reader()
+		in.code = e.NewDecoder()
 	}
 	if in.forceNull, err = in.columns("FORCE_NULL", in.st.ForceNull); err != nil {
 		return err
@@ -162,7 +163,7 @@ func (in *copyInput) write(data []byte) (err error) {
 	}
 	if in.code == nil {
 		in.rest = append(in.rest, data...)
-	} else if in.rest, err = in.code.read(in.rest, data, false); err != nil {
+	} else if in.rest, err = in.code.Append(in.rest, data, false); err != nil {
 		return in.inData(err)
 	}
 	return in.take(false)
@@ -254,7 +255,7 @@ func (in *copyInput) textLine(row []byte) error {
 		return nil
 	}
 	if !utf8.Valid(row) || bytes.IndexByte(row, 0) >= 0 {
-		return in.wrong("22021", "invalid byte sequence for encoding \"UTF8\": %s", invalidBytes(row))
+		return in.wrong("22021", "invalid byte sequence for encoding \"UTF8\": %s; if the data is in another encoding, specify the option ENCODING", invalidBytes(row))
 	}
 	return in.fields(row)
 }
@@ -340,7 +341,7 @@ func utf8Length(b byte) int {
 // end takes what is left when the client has sent all.
 func (in *copyInput) end() (err error) {
 	if in.code != nil && !in.over {
-		if in.rest, err = in.code.read(in.rest, nil, true); err != nil {
+		if in.rest, err = in.code.Append(in.rest, nil, true); err != nil {
 			return in.inData(err)
 		}
 	}
@@ -455,6 +456,9 @@ func (in *copyInput) wrong(state, format string, args ...any) error {
 
 // inData says where an error of the data is.
 func (in *copyInput) inData(err error) error {
+	if errors.Is(err, charset.ErrInvalid) {
+		err = fault.SQL(fault.Invalid, "22P05", "%v; check the option ENCODING", err)
+	}
 	var f *fault.Error
 	if !errors.As(err, &f) {
 		return err

@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgproto3"
 
+	"github.com/millrace/millrace/internal/charset"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/record"
@@ -36,7 +37,7 @@ func (c *conn) runCopy(ctx context.Context, st *syntax.Copy) (string, error) {
 	default:
 		return "", fault.SQL(fault.Unsupported, "0A000", "COPY (query) supports only SELECT and SUBSCRIBE")
 	}
-	code, err := findCopyEncoding(st.Encoding)
+	code, err := charset.FindPostgreSQL(st.Encoding)
 	if err != nil {
 		return "", err
 	}
@@ -76,7 +77,7 @@ type copyOutput struct {
 	st      *syntax.Copy
 	streams bool
 	cols    []column
-	code    copyEncoding
+	code    charset.Encoding
 	forced  []bool // columns that are always in quotes; nil: none
 	data    []byte // of the next message
 	text    []byte // of a field
@@ -174,10 +175,10 @@ func (o *copyOutput) row(d *record.Delta, i int) error {
 // line ends a line and sends it in the encoding that was asked for.
 func (o *copyOutput) line() error {
 	o.data = append(o.data, '\n')
-	if o.code.code != nil {
-		data, err := o.code.code.NewEncoder().Bytes(o.data)
+	if !o.code.IsUTF8() {
+		data, err := o.code.Encode(o.data)
 		if err != nil {
-			return fault.SQL(fault.Invalid, "22P05", "a character of row %d has no equivalent in encoding %q", o.rows, o.code.name)
+			return fault.SQL(fault.Invalid, "22P05", "a character of row %d has no equivalent in encoding %q", o.rows, o.code)
 		}
 		o.data = data
 	}

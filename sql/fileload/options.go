@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/millrace/millrace/internal/charset"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/record/datafile"
@@ -49,7 +50,7 @@ type Options struct {
 	Progress *atomic.Int64
 
 	format   datafile.Format
-	encoding datafile.Encoding
+	encoding charset.Encoding
 	rows     datafile.RowOptions
 	sheet    string
 	null     []string
@@ -83,7 +84,7 @@ func (s Settings) Options(spell func(name, value string) string) (Options, error
 	if o.format, ok = formatNames[s.Format]; !ok {
 		return invalid("format", s.Format, "use json or csv; Parquet, Avro and xlsx are always detected")
 	}
-	if o.encoding, err = datafile.FindEncoding(s.Encoding); err != nil {
+	if o.encoding, err = charset.Find(s.Encoding); err != nil {
 		return invalid("encoding", s.Encoding, err.Error())
 	}
 	if o.rows.Separator, ok = delimiterNames[s.Delimiter]; !ok {

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/millrace/millrace/internal/charset"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
@@ -132,7 +133,7 @@ func (in *inference) observe(p *part) (err error) {
 // malformed counts a malformed line. It returns an error if the line shows that the whole file is misread.
 func (in *inference) malformed(p *part, cause error) error {
 	in.Malformed++
-	fatal := errors.Is(cause, datafile.ErrTooManyFields) || errors.Is(cause, datafile.ErrEncoding) && !in.o.encoding.Stated()
+	fatal := errors.Is(cause, datafile.ErrTooManyFields) || errors.Is(cause, charset.ErrInvalid) && !in.o.encoding.Stated()
 	if !fatal && in.firstError != nil && (in.Records > 0 || in.Malformed < maxMalformedStart) {
 		return nil
 	}

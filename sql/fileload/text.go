@@ -10,6 +10,7 @@ import (
 	"slices"
 	"unicode/utf8"
 
+	"github.com/millrace/millrace/internal/charset"
 	"github.com/millrace/millrace/record/datafile"
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/record/infer"
@@ -17,9 +18,9 @@ import (
 
 // text reads CSV or JSON.
 func (w *walker) text(s source, plain io.Reader, compressed bool) error {
-	text, err := datafile.Text(bufio.NewReader(plain), w.o.encoding)
+	text, err := charset.NewReader(bufio.NewReader(plain), w.o.encoding)
 	if err != nil {
-		return err
+		return w.adviseEncoding(err)
 	}
 	if compressed || s.Size > chunkBytes {
 		ahead := newReadAhead(w.ctx, text)
@@ -42,7 +43,7 @@ func (w *walker) text(s source, plain io.Reader, compressed bool) error {
 		}
 	}
 	if !w.o.encoding.Stated() {
-		if err := w.o.encoding.CheckStart(in, !s.IsPipe()); err != nil {
+		if err := in.CheckStart(w.o.encoding, !s.IsPipe()); err != nil {
 			return w.adviseEncoding(err)
 		}
 	}
@@ -62,13 +63,13 @@ func (w *walker) text(s source, plain io.Reader, compressed bool) error {
 
 // adviseEncoding adds the remedy to the error of text that is not in its encoding.
 func (w *walker) adviseEncoding(err error) error {
-	if err == nil || !errors.Is(err, datafile.ErrEncoding) {
+	if err == nil || !errors.Is(err, charset.ErrInvalid) {
 		return err
 	}
 	if bad, ok := errors.AsType[*datafile.LineError](err); ok {
 		return &datafile.LineError{Err: w.adviseEncoding(bad.Err)}
 	}
-	return fmt.Errorf("%w; specify the file's encoding, such as %s (or utf-8 to skip only the invalid lines)", err, w.o.option("encoding", "windows-1252"))
+	return fmt.Errorf("%w; specify the file's encoding, such as %s (or utf-8 to skip only the invalid lines)", err, w.o.option("encoding", charset.Example(err)))
 }
 
 // adviseHeader adds the remedy to the error of a table whose first row is data.

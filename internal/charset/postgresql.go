@@ -1,8 +1,6 @@
-package pgwire
+package charset
 
 import (
-	"errors"
-	"fmt"
 	"strings"
 	"unicode"
 	"unicode/utf8"
@@ -13,19 +11,15 @@ import (
 	"golang.org/x/text/encoding/korean"
 	"golang.org/x/text/encoding/simplifiedchinese"
 	"golang.org/x/text/encoding/traditionalchinese"
-	"golang.org/x/text/transform"
 
 	"github.com/millrace/millrace/internal/fault"
 )
 
-// copyEncoding is an encoding as PostgreSQL names it. code is nil for those that aren't converted.
-type copyEncoding struct {
-	name string
-	code encoding.Encoding
-}
-
-// copyEncodings are PostgreSQL's encodings by their names without signs and in lower case.
-var copyEncodings = map[string]copyEncoding{
+// postgresEncodings are PostgreSQL's encodings, by their names in lower case and without punctuation.
+var postgresEncodings = map[string]struct {
+	name  string
+	codec encoding.Encoding
+}{
 	"utf8": {"UTF8", nil}, "unicode": {"UTF8", nil}, "sqlascii": {"SQL_ASCII", nil},
 	"latin1": {"LATIN1", charmap.ISO8859_1}, "iso88591": {"LATIN1", charmap.ISO8859_1},
 	"latin2": {"LATIN2", charmap.ISO8859_2}, "iso88592": {"LATIN2", charmap.ISO8859_2},
@@ -61,13 +55,14 @@ var copyEncodings = map[string]copyEncoding{
 	"big5":    {"BIG5", traditionalchinese.Big5}, "win950": {"BIG5", traditionalchinese.Big5}, "windows950": {"BIG5", traditionalchinese.Big5},
 }
 
-// unknownCopyEncodings are those that PostgreSQL has besides.
-var unknownCopyEncodings = map[string]bool{"euctw": true, "eucjis2004": true, "johab": true, "muleinternal": true, "shiftjis2004": true}
+// unsupportedByCopy are the other encodings of PostgreSQL.
+var unsupportedByCopy = map[string]bool{"euctw": true, "eucjis2004": true, "johab": true, "muleinternal": true, "shiftjis2004": true}
 
-// findCopyEncoding returns the encoding of COPY's option; "" is that of the connection.
-func findCopyEncoding(name string) (copyEncoding, error) {
+// FindPostgreSQL returns the encoding for the option of COPY, whose names and errors are those of PostgreSQL. Some names differ in meaning from
+// those of Find: LATIN1 is ISO 8859-1, and UNICODE is UTF-8.
+func FindPostgreSQL(name string) (Encoding, error) {
 	if name == "" {
-		return copyEncoding{name: "UTF8"}, nil
+		return Encoding{}, nil
 	}
 	plain := strings.Map(func(r rune) rune {
 		if r < utf8.RuneSelf && (unicode.IsLetter(r) || unicode.IsDigit(r)) {
@@ -75,75 +70,12 @@ func findCopyEncoding(name string) (copyEncoding, error) {
 		}
 		return -1
 	}, name)
-	if e, ok := copyEncodings[plain]; ok {
-		return e, nil
+	if e, ok := postgresEncodings[plain]; ok {
+		// PostgreSQL accepts control characters, but the code pages of Windows have none in that range.
+		return Encoding{name: e.name, codec: e.codec, allowsC1: !strings.HasPrefix(e.name, "WIN")}, nil
 	}
-	if unknownCopyEncodings[plain] {
-		return copyEncoding{}, fault.SQL(fault.Unsupported, "0A000", "encoding %q is not supported in COPY; convert the file to UTF8", name)
+	if unsupportedByCopy[plain] {
+		return Encoding{}, fault.SQL(fault.Unsupported, "0A000", "encoding %q is not supported in COPY; convert the file to UTF8", name)
 	}
-	return copyEncoding{}, fault.SQL(fault.Invalid, "22023", `argument to option "encoding" must be a valid encoding name`)
-}
-
-// reader returns a converter of data in the encoding to UTF-8; nil: there is nothing to convert.
-func (e copyEncoding) reader() *copyReader {
-	if e.code == nil {
-		return nil
-	}
-	return &copyReader{enc: e, t: e.code.NewDecoder().Transformer}
-}
-
-// copyReader converts data that comes in pieces.
-type copyReader struct {
-	enc  copyEncoding
-	t    transform.Transformer
-	rest []byte // of a character that is incomplete
-}
-
-// read appends data to dst, in UTF-8. last: no more follows. What isn't in the encoding is an error, as in PostgreSQL.
-func (r *copyReader) read(dst, data []byte, last bool) ([]byte, error) {
-	data = append(r.rest, data...)
-	var buf [4096]byte
-	for {
-		out, used, err := r.t.Transform(buf[:], data, last)
-		if bad := r.enc.firstBad(buf[:out]); bad >= 0 {
-			return dst, fault.SQL(fault.Invalid, "22P05", "a character after %q is not valid in encoding %q", lastText(append(dst, buf[:bad]...)), r.enc.name)
-		}
-		dst = append(dst, buf[:out]...)
-		data = data[used:]
-		if errors.Is(err, transform.ErrShortDst) {
-			continue
-		}
-		if err != nil && !errors.Is(err, transform.ErrShortSrc) {
-			return dst, fmt.Errorf("encoding %s: %w", r.enc.name, err)
-		}
-		r.rest = append([]byte(nil), data...)
-		return dst, nil
-	}
-}
-
-// firstBad returns where the first character stands that means that the byte has none: U+FFFD, and controls that the code pages of Windows
-// don't have. -1: all are good.
-func (e copyEncoding) firstBad(text []byte) int {
-	windows := strings.HasPrefix(e.name, "WIN")
-	for i := 0; i < len(text); {
-		if text[i] < utf8.RuneSelf {
-			i++
-			continue
-		}
-		r, n := utf8.DecodeRune(text[i:])
-		if r == utf8.RuneError || windows && r < 0xa0 {
-			return i
-		}
-		i += n
-	}
-	return -1
-}
-
-// lastText is the end of a text, for an error.
-func lastText(text []byte) string {
-	from := max(0, len(text)-20)
-	for from < len(text) && !utf8.RuneStart(text[from]) {
-		from++
-	}
-	return string(text[from:])
+	return Encoding{}, fault.SQL(fault.Invalid, "22023", `argument to option "encoding" must be a valid encoding name`)
 }
