@@ -213,3 +213,12 @@ func TestRegion(t *testing.T) {
 		}
 	}
 }
+
+// TestMetadataHosts only classifies addresses, and connects to none.
+func TestMetadataHosts(t *testing.T) {
+	for host, want := range map[string]bool{"169.254.169.254": true, "169.254.170.23": true, "fd00:ec2::254": true, "sts.example": false, "192.0.2.1": false} {
+		if isMetadataHost(host) != want {
+			t.Errorf("%s: want %t", host, want)
+		}
+	}
+}
