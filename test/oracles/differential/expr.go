@@ -118,7 +118,15 @@ func (g *gen) cast(t record.Type, in []column, depth int) ex {
 	} else if f == record.BigInt && t == record.Boolean {
 		pg = "int::boolean"
 	}
-	return ex{text: text{"(" + a.ours + ")::" + t.String(), "(" + a.pg + ")::" + pg}, inexact: a.inexact, event: a.event}
+	out := ex{text: text{"(" + a.ours + ")::" + t.String(), "(" + a.pg + ")::" + pg}, inexact: a.inexact, event: a.event}
+	if f == record.Numeric && t == record.Double { // 0.01 is no binary fraction, so PostgreSQL's sum of such values depends on their order
+		if g.rough {
+			out.inexact = true
+		} else {
+			out.text = format("(round(%s * 1024) / 1024)", out.text)
+		}
+	}
+	return out
 }
 
 func safeCast(f, t record.Type) bool {
