@@ -266,7 +266,11 @@ func (p probedTarget) ChangesAfter(ctx context.Context, tick ids.Tick, fn func(i
 }
 
 func (p probedTarget) Points(ctx context.Context, tick ids.Tick, keys [][]byte) (*record.Delta, error) {
-	return p.t.points(ctx, tick, keys)
+	stored, err := p.t.plan.Codec.StoredKeys(keys)
+	if err != nil {
+		return nil, err
+	}
+	return p.t.points(ctx, tick, stored)
 }
 
 func (p probedTarget) Among(ctx context.Context, tick ids.Tick, columns []int, values [][]byte, fn func(*record.Delta) error) error {

@@ -27,7 +27,7 @@ type Request struct {
 type Partition interface {
 	// ChangesAfter passes a bounded part of the output deltas after a tick to fn, and reports whether those are all.
 	ChangesAfter(ctx context.Context, tick ids.Tick, fn func(ids.Tick, *record.Delta) error) (all bool, err error)
-	// Points returns the rows with some keys as of a recent tick.
+	// Points returns the rows with some keys, which encode all columns of the plan's key, as of a recent tick.
 	Points(ctx context.Context, tick ids.Tick, keys [][]byte) (*record.Delta, error)
 	// Among passes the rows as of a recent tick to fn whose columns, which lead an index, have one of some values.
 	Among(ctx context.Context, tick ids.Tick, columns []int, values [][]byte, fn func(*record.Delta) error) error

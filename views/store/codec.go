@@ -180,6 +180,33 @@ func (c *Codec) AppendKey(out []byte, values []record.Value) ([]byte, error) {
 		}
 		out = record.AppendOrderedValue(out, values[i])
 	}
+	if len(c.key) < len(c.named) && c.grouped.contradicts(c.named, values) {
+		out = append(out, noValue)
+	}
+	return out, nil
+}
+
+// noValue begins no ordered encoding, so a key that ends with it finds no row.
+const noValue = 0
+
+// StoredKeys converts keys from the ordered encoding of the columns of plan.Key to that of AppendKey.
+func (c *Codec) StoredKeys(named [][]byte) ([][]byte, error) {
+	if slices.Equal(c.key, c.named) {
+		return named, nil
+	}
+	out, values, rows := make([][]byte, len(named)), make([]record.Value, len(c.named)), c.newRows()
+	for k, key := range named {
+		var err error
+		for i, col := range c.named {
+			if key, err = record.DecodeOrdered(key, &rows.Cols[col]); err != nil {
+				return nil, err
+			}
+			values[i] = rows.Cols[col].Value(k)
+		}
+		if out[k], err = c.Key(values); err != nil {
+			return nil, err
+		}
+	}
 	return out, nil
 }
 

@@ -1,6 +1,9 @@
 package store
 
 import (
+	"bytes"
+	"slices"
+
 	"github.com/millrace/millrace/dataflow/aggregate"
 	"github.com/millrace/millrace/dataflow/number"
 	"github.com/millrace/millrace/plan"
@@ -27,6 +30,31 @@ func groupedRows(p *plan.Plan) *groupedPlan {
 
 // prefix is what the keys of groups begin with in the operators' state.
 func (g *groupedPlan) prefix() []byte { return []byte{byte(g.Op)} }
+
+// contradicts reports whether no row can have the values in the first of the columns. The stored key omits a column that derives from another one, such
+// as window_end, so a read by key has to check it here.
+func (g *groupedPlan) contradicts(columns []int, values []record.Value) bool {
+	for i, given := range values {
+		derived := g.Cols[columns[i]]
+		if derived.Col >= len(g.Key) {
+			continue
+		}
+		from := slices.Index(columns[:len(values)], g.Key[derived.Col])
+		if from < 0 || from == i {
+			continue
+		}
+		want := values[from]
+		if derived.Shift != 0 && !want.Null {
+			at, err := number.AddInterval(want.Int, record.Interval{Micros: derived.Shift}, 1)
+			want.Int, want.Null = at, err != nil
+		}
+		var a, b [16]byte
+		if !bytes.Equal(record.AppendOrderedValue(a[:0], want), record.AppendOrderedValue(b[:0], given)) {
+			return true
+		}
+	}
+	return false
+}
 
 // groupedReader reads rows from the entries of groups. Not safe for concurrent use.
 type groupedReader struct {

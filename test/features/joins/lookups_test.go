@@ -108,3 +108,30 @@ func TestLookupsOfLaggingViewsOnOtherNodes(t *testing.T) {
 	write()
 	check()
 }
+
+// The stored key of these views omits a column that derives from another one.
+func TestLookupByDerivedKeyColumn(t *testing.T) {
+	n := process.Start(t, "--partitions", "2")
+	n.SQL("CREATE STREAM s (k INT, at TIMESTAMPTZ); CREATE STREAM asked (k INT, s TIMESTAMPTZ, e TIMESTAMPTZ)")
+	for i, groups := range []string{"s, e, k", "k, e, s"} {
+		windows, joined := fmt.Sprint("windows", i), fmt.Sprint("joined", i)
+		query := "SELECT a.*, w.n FROM asked a LEFT JOIN " + windows + " w USING (k, s, e)"
+		n.SQL("CREATE MATERIALIZED VIEW %s AS SELECT window_start AS s, window_end AS e, k, count(*) AS n FROM TUMBLE(s, at, INTERVAL '1 minute') GROUP BY %s", windows, groups)
+		add := func() {
+			n.SQL("INSERT INTO s SELECT mod(i, 7), '2026-01-01Z'::timestamptz + i * INTERVAL '5 seconds' FROM generate_series(0, 5000) i")
+			n.SQL("INSERT INTO asked SELECT i, '2026-01-01Z', '2026-01-01Z'::timestamptz + m * INTERVAL '1 minute' FROM generate_series(0, 8) i, generate_series(0, 2) m")
+		}
+		add()
+		n.SQL("SELECT count(*) FROM %s", windows)
+		n.SQL("CREATE MATERIALIZED VIEW %s AS %s", joined, query)
+		expectPlan(t, n, joined, lookedUp)
+		expectRows(t, n, joined, query)
+		add()
+		expectRows(t, n, joined, query)
+		for end, want := range map[string]int{"00:00": 0, "00:01": 1, "00:02": 0} {
+			if rows := n.SQL("SELECT * FROM %s WHERE k = 1 AND s = '2026-01-01Z' AND e = '2026-01-01 %sZ'", windows, end); len(rows) != want {
+				t.Errorf("the window of %s that ends at %s is %v", windows, end, rows)
+			}
+		}
+	}
+}
