@@ -64,8 +64,10 @@ func (d *Durability) HoldBack() (release func()) {
 // them is released.
 func (d *Durability) makeDurable() {
 	inv := d.all.Load()
+	// A follower must sync in every case in which heldBack makes the primary wait for it. It may have no group of its own that would cause a sync.
 	syncs := func(id ids.StreamID) bool {
-		return inv.views[id] != nil && (erasing(d.latest.Load()) || retains(d.inputs, inv.views[id]))
+		v := inv.views[id]
+		return v != nil && (v.switching.Load() || erasing(d.latest.Load()) || retains(d.inputs, v))
 	}
 	if !slices.ContainsFunc(inv.groups, (*group).heldBack) && !d.ship.Follower().HasUnsynced(syncs) {
 		return
