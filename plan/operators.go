@@ -171,6 +171,9 @@ type Join struct {
 	// LeftExpire and RightExpire let a side's rows be forgotten: no later row of the other side can match them. Columns are of that side's input.
 	LeftExpire  *Expire `json:"left_expire,omitempty"`
 	RightExpire *Expire `json:"right_expire,omitempty"`
+	// Chained says that an input is itself an interval join, whose distance is not part of these delays. The join is then correct only with its
+	// Hold, so a release without holds must not run it.
+	Chained bool `json:"chained,omitempty"`
 	// LeftLate and RightLate are for append-only sides whose late rows cannot be dropped earlier, because the rows of a view have no watermark of
 	// their own. A row is dropped and counted late if it has expired in this sense when it arrives, since its matches may have been forgotten. The
 	// join then applies the horizon only in ticks in which it receives rows, and at the end of a backfill.

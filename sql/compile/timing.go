@@ -72,5 +72,6 @@ func keepState(op *plan.Op) {
 		op.Window.Expire, op.Window.Trim = nil, nil
 	case op.Join != nil:
 		op.Join.LeftExpire, op.Join.RightExpire, op.Join.LeftLate, op.Join.RightLate = nil, nil, nil, nil
+		op.Join.Chained = false
 	}
 }

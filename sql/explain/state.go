@@ -210,6 +210,9 @@ func (x *explainer) join(op *plan.Op, ins []record.Schema) {
 		return
 	}
 	side("the right", j.RightAppendOnly, j.RightUnique, j.RightExpire, j.RightWhile, right)
+	if j.Chained {
+		x.line(2, "rows are kept longer by the intervals of the joins below")
+	}
 	if j.LeftLate != nil || j.RightLate != nil {
 		x.line(2, "a row whose matches have been discarded is dropped as late")
 	}

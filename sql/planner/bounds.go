@@ -52,17 +52,21 @@ func (a *rewriter) bounds(r *tree.Rel) []bound {
 	case tree.RelOver:
 		return keepBounds(a.bounds(r.In[0]), slices.Concat(r.Over.Keys, a.forwardOrder(r.Over)))
 	case tree.RelShared:
-		var out []bound
-		for _, b := range a.bounds(r.Shared.Def.Rel) {
-			if i := slices.Index(r.Shared.Def.Cols, b.col); i >= 0 && b.drop == nil {
-				out = append(out, bound{col: r.Shared.Cols[i], slack: b.slack})
-			}
-		}
-		return out
+		return sharedBounds(r.Shared, a.bounds(r.Shared.Def.Rel))
 	case tree.RelJoin:
 		return a.joinBounds(r)
 	}
 	return nil
+}
+
+// sharedBounds maps the bounds of a shared query to the columns of one of its uses.
+func sharedBounds(use *tree.SharedRel, bounds []bound) (out []bound) {
+	for _, b := range bounds {
+		if i := slices.Index(use.Def.Cols, b.col); i >= 0 && b.drop == nil {
+			out = append(out, bound{col: use.Cols[i], slack: b.slack})
+		}
+	}
+	return out
 }
 
 // forwardOrder returns the window bound by which window functions are ordered, if a change affects no row before it in that order.
@@ -204,6 +208,8 @@ type expiry struct {
 	drop  *tree.Rel // the stream of the other side whose late rows must be dropped for that
 	// late is set instead if the join itself drops the other side's rows that are behind this bound.
 	late *bound
+	// chained is set if the delay does not include how far the interval joins below can emit behind the watermark; see plan.Join.Chained.
+	chained bool
 }
 
 // sideExpiry finds when rows of a side (whose columns are mine, and which is bounded by own) can no longer meet a change
@@ -235,7 +241,45 @@ func (a *rewriter) sideExpiry(preds []*tree.Node, mine tree.IDSet, own, other []
 // joinExpiry finds when the rows of both sides of a join can be forgotten. Late rows are dropped for that only where
 // both sides can: else it is a join like any other, to which no row is late.
 func (a *rewriter) joinExpiry(r *tree.Rel, leftFinal, rightFinal bool) (left, right *expiry) {
-	lb, rb := a.bounds(r.In[0]), a.bounds(r.In[1])
+	if left, right = a.expiryBy(r, a.bounds(r.In[0]), a.bounds(r.In[1]), leftFinal, rightFinal); left != nil && right != nil {
+		return left, right
+	}
+	if l, m := a.expiryBy(r, a.chainBounds(r.In[0]), a.chainBounds(r.In[1]), leftFinal, rightFinal); l != nil && m != nil {
+		l.chained, m.chained = true, true
+		return l, m
+	}
+	return left, right
+}
+
+// chainBounds is bounds for the input of a join, and also passes the bounds of an interval join's inputs on. Their slack is too small by the
+// interval, which package timing adds as a hold.
+func (a *rewriter) chainBounds(r *tree.Rel) []bound {
+	switch {
+	case r.TTL != nil || a.ByTick:
+	case r.Kind == tree.RelFilter, r.Kind == tree.RelExtend, r.Kind == tree.RelUnnest:
+		return a.chainBounds(r.In[0])
+	case r.Kind == tree.RelShared:
+		return sharedBounds(r.Shared, a.chainBounds(r.Shared.Def.Rel))
+	case r.Kind == tree.RelJoin && r.Join != plan.JoinNotIn:
+		out, lb, rb := a.bounds(r), a.chainBounds(r.In[0]), a.chainBounds(r.In[1])
+		if left, right := a.expiryBy(r, lb, rb, a.AppendOnly(r.In[0]), a.AppendOnly(r.In[1])); left == nil || right == nil {
+			return out
+		}
+		// An outer join gives NULL to the times of a missing side, and a row without a time never expires.
+		if r.Join != plan.JoinRight && r.Join != plan.JoinFull {
+			out = append(out, lb...)
+		}
+		if r.Join == plan.JoinInner || r.Join == plan.JoinRight {
+			out = append(out, rb...)
+		}
+		// Dropping late rows of a stream now would change the results of the join below.
+		return slices.DeleteFunc(out, func(b bound) bool { return b.drop != nil })
+	}
+	return a.bounds(r)
+}
+
+// expiryBy is joinExpiry for given bounds of the sides.
+func (a *rewriter) expiryBy(r *tree.Rel, lb, rb []bound, leftFinal, rightFinal bool) (left, right *expiry) {
 	l, okLeft := a.sideExpiry(r.Preds, tree.SetOf(r.In[0].Outs()), lb, rb, leftFinal)
 	m, okRight := a.sideExpiry(r.Preds, tree.SetOf(r.In[1].Outs()), rb, lb, rightFinal)
 	both := okLeft && okRight

@@ -318,7 +318,7 @@ func (p *planner) joined(j *joinPlan, leftExpire, rightExpire *expiry) *stream {
 		Dense: p.a.joins != nil && j.kind != plan.JoinNotIn, // joins are planned by their costs only if all nodes know this encoding
 	}
 	if p.live && leftExpire != nil {
-		op.LeftExpire = &plan.Expire{Col: l.pos[leftExpire.col], Delay: leftExpire.delay}
+		op.LeftExpire, op.Chained = &plan.Expire{Col: l.pos[leftExpire.col], Delay: leftExpire.delay}, leftExpire.chained
 	}
 	if p.live && rightExpire != nil {
 		op.RightExpire = &plan.Expire{Col: r.pos[rightExpire.col], Delay: rightExpire.delay}

@@ -175,3 +175,67 @@ func TestWindowsFollowTheReplacementOfAJoin(t *testing.T) {
 	r.pass(5, "12:02")
 	r.Await("SELECT n FROM counts", "[[2]]")
 }
+
+func TestChainOfIntervalJoinsDiscardsState(t *testing.T) {
+	r := startRides(t)
+	r.SQL("CREATE STREAM payments (ride BIGINT, at TIMESTAMPTZ, WATERMARK FOR at AS at - INTERVAL '1 minute') WITH (partitions = 1, idle = '1 day')")
+	const (
+		afterStart = " payments p ON p.ride = s.ride AND p.at BETWEEN s.at AND s.at + INTERVAL '5 minutes'"
+		afterEnd   = " payments p ON p.ride = s.ride AND p.at BETWEEN e.at AND e.at + INTERVAL '1 hour'"
+	)
+	// The second join of the first three views must keep a payment until its ride can no longer end, which is long after its own interval.
+	views := []struct{ name, from, want string }{
+		{"prepaid", "starts s JOIN ends e ON " + within + " JOIN" + afterStart, "[[1]]"},
+		{"outer_joins", "starts s LEFT JOIN ends e ON " + within + " LEFT JOIN" + afterStart + " WHERE coalesce(e.ride + p.ride, 0) > 0", "[[1]]"},
+		{"subquery", "(" + ended + ") s JOIN" + afterStart, "[[1]]"},
+		{"postpaid", "starts s JOIN ends e ON " + within + " JOIN" + afterEnd, "[[2]]"},
+	}
+	for _, v := range views {
+		r.SQL("CREATE MATERIALIZED VIEW %s WITH (partitions = 1) AS SELECT s.ride FROM %s", v.name, v.from)
+		if plan := fmt.Sprint(r.SQL("EXPLAIN " + v.name)); strings.Count(plan, "is discarded once") != 4 {
+			t.Errorf("%s does not discard both sides of both joins:\n%s", v.name, plan)
+		}
+	}
+	pass := func(ride int, at string) {
+		r.pass(ride, at)
+		r.add("payments", ride, at)
+	}
+	// Both sides of the second join store these rides, but none has a match there, so they add nothing to the size of the views' rows.
+	const others = 5000
+	for stream, first := range map[string]int{"starts": 100, "ends": 100, "payments": 100 + others} {
+		r.SQL("INSERT INTO %s SELECT %d + i, '2026-03-01 10:00Z' FROM generate_series(1, %d) i", stream, first, others)
+	}
+	awaitState := func(what string, is func(bytes float64) bool) {
+		t.Helper()
+		for _, v := range views {
+			process.Eventually(t, func() error {
+				if size := r.ViewBytes(v.name); !is(size) {
+					return fmt.Errorf("%s has %.0f bytes of state %s", v.name, size, what)
+				}
+				return nil
+			})
+		}
+	}
+	awaitState("within the intervals", func(bytes float64) bool { return bytes > 10*others })
+	r.add("starts", 1, "10:00")
+	r.add("starts", 2, "10:00")
+	r.add("payments", 1, "10:01")
+	pass(11, "11:00")
+	pass(12, "11:58")
+	r.Restart()
+	r.add("ends", 1, "11:59")
+	r.add("ends", 2, "11:59")
+	pass(13, "12:57")
+	r.add("payments", 2, "12:58")
+	for _, v := range views {
+		r.Await("SELECT ride FROM "+v.name+" WHERE ride < 10", v.want)
+		r.verify(t, v.name)
+	}
+
+	pass(14, "20:00")
+	pass(15, "20:01")
+	awaitState("after all intervals have passed", func(bytes float64) bool { return bytes < others })
+	r.add("payments", 1, "12:00") // it is late, as in a single interval join
+	r.Await("SELECT ride FROM late_records('postpaid', 'payments')", "[[1]]")
+	r.Expect("SELECT ride FROM postpaid WHERE ride < 10", "[[2]]")
+}
