@@ -61,7 +61,7 @@ func (ex *Executor) Open(ctx context.Context, st *syntax.Trace) (run func(contex
 	}
 	ex.Reader.Seen = max(ex.Reader.Seen, layout.Tick)
 	return func(ctx context.Context, out result.Output) (string, error) {
-		return write(bound, &snapshot{ex, ex.Reader.LimitMemory(ctx), layout, map[uint64][]string{}}, lineage.Columns(st), out)
+		return write(bound, &snapshot{ex, ex.Reader.LimitMemory(ctx), layout, map[uint64][]string{}, map[uint64]bool{}}, lineage.Columns(st), out)
 	}, nil
 }
 
@@ -115,6 +115,7 @@ type snapshot struct {
 	ctx    context.Context
 	layout *reading.Layout
 	losses map[uint64][]string // by view
+	late   map[uint64]bool     // the results of JoinDropsLate, by view
 }
 
 func (s *snapshot) Tick() uint64 { return uint64(s.layout.Tick) }
@@ -128,6 +129,21 @@ func (s *snapshot) Query(p *plan.Plan, emit func(*record.Delta) error) error {
 		l.Late = new(atomic.Int64)
 	}
 	return s.Reader.Run(s.ctx, p, &l, emit)
+}
+
+func (s *snapshot) JoinDropsLate(view *sql.Object) bool {
+	drops, known := s.late[view.ID]
+	if known || !slices.ContainsFunc(view.Plan.Stages, func(stage plan.Stage) bool {
+		return slices.ContainsFunc(stage.Ops, func(op plan.Op) bool { return op.Join != nil && op.Join.LeftLate != nil })
+	}) {
+		return drops
+	}
+	c := s.Catalog.Snapshot()
+	census, def := s.Stats.CensusFor(s.ctx, c, view.ID), c.Views[ids.StreamID(view.ID)]
+	// The count of late rows does not include those of the views whose state this one has taken over.
+	totals := census.Views[view.ID]
+	s.late[view.ID] = totals == nil || census.Missing > 0 || totals.Late > 0 || def.GetInheritance() != nil || def.GetWidening() != nil
+	return s.late[view.ID]
 }
 
 func (s *snapshot) HasCurrentPlan(view *sql.Object) bool {

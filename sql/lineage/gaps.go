@@ -51,13 +51,16 @@ func (v *view) warnOfNothing(s selection) error {
 	return err
 }
 
-// warnOfHiddenRows names the rows that the view has read, and that the statement cannot read.
+// warnOfHiddenRows names the rows that the view and the statement do not both read.
 func (v *view) warnOfHiddenRows() {
 	for _, name := range v.filtered() {
 		v.s.warn("the result may be incomplete: row-level security limits the rows of %q", name)
 	}
 	if v.current {
 		v.s.warn("the result may be wrong where a joined row has changed: %q joins the rows that were current when a record arrived, and TRACE joins those of now", v.obj.Name)
+	}
+	if v.s.cluster.JoinDropsLate(v.obj) {
+		v.s.warn("the result may be wrong for late records: an interval join of %q drops a row whose matches it has discarded, and TRACE joins that row", v.obj.Name)
 	}
 }
 

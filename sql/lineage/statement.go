@@ -42,6 +42,8 @@ type Cluster interface {
 	Tick() uint64
 	// Losses says why the present input of a view may not produce its rows, as clauses of a warning. It covers the queries that have run.
 	Losses(view *sql.Object) []string
+	// JoinDropsLate reports whether an interval join of a view may have dropped rows that its query joins.
+	JoinDropsLate(view *sql.Object) bool
 	// HasCurrentPlan reports whether the text of a view still means what the view computes.
 	HasCurrentPlan(view *sql.Object) bool
 }

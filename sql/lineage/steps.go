@@ -125,6 +125,8 @@ func (a ascent) notStored(number int) fate {
 		return a.dropped(stepFilter, "its row is not that of an instance of the alert")
 	case a.withholds():
 		return fate{outcomePending, a.obj.Name, stepWatermark, "its row appears when the watermark has passed it"}
+	case a.s.cluster.JoinDropsLate(a.obj):
+		return fate{outcomeUnknown, a.obj.Name, stepLateness, "its row is missing, probably because it or its match arrived after an interval join had discarded the other"}
 	case a.current:
 		return fate{outcomeUnknown, a.obj.Name, stepJoin, "it was joined with a row that has changed since"}
 	case len(a.doubts())+len(a.filtered()) > 0:

@@ -43,3 +43,31 @@ func TestViewThatHasGainedAColumn(t *testing.T) {
 		expect(t, c, "TRACE "+view, "1", "")
 	}
 }
+
+func TestRowsThatAJoinOfViewsDropsAsLate(t *testing.T) {
+	t.Parallel()
+	c := connect(t, process.Start(t))
+	for _, name := range []string{"a", "b"} {
+		c.run("CREATE STREAM " + name + " (id BIGINT, k BIGINT, at TIMESTAMPTZ, WATERMARK FOR at AS at - INTERVAL '1 minute') WITH (partitions = 1, idle = '1 day')")
+		c.run("CREATE MATERIALIZED VIEW all_" + name + " AS SELECT * FROM " + name)
+	}
+	const join = " FROM all_a a JOIN all_b b ON b.k = a.k AND b.at BETWEEN a.at AND a.at + INTERVAL '1 hour'"
+	c.run("CREATE MATERIALIZED VIEW pairs AS SELECT a.k, b.id" + join)
+	c.run("CREATE MATERIALIZED VIEW keys AS SELECT DISTINCT a.k" + join)
+	add := func(k, at string) {
+		c.run("INSERT INTO a VALUES (" + k + "1, " + k + ", '2026-03-01 " + at + "Z')")
+		c.run("INSERT INTO b VALUES (" + k + "2, " + k + ", '2026-03-01 " + at + "Z')")
+	}
+	add("1", "10:00")
+	add("2", "15:00")
+	add("3", "15:01")
+	expect(t, c, "TRACE keys WHERE k = 1", "11 12", "")
+
+	const warning = "may be wrong for late records"
+	c.run("INSERT INTO b VALUES (13, 1, '2026-03-01 10:30Z')")
+	expectStep(t, c, "TRACE b WHERE id = 13 TO pairs", "unknown lateness")
+	expect(t, c, "TRACE keys WHERE k = 1", "11 12 13", warning)
+	if c.run("TRACE b WHERE id = 13 TO keys"); !strings.Contains(c.warnings, warning) {
+		t.Errorf("a late record is traced to the row of another one with the warnings %q", c.warnings)
+	}
+}
