@@ -14,6 +14,9 @@ import (
 // maxCountedGroups bounds the groups of one partition whose rows a recomputation counts.
 const maxCountedGroups = 100_000
 
+// lossAdvice ends the errors of a recomputation that would lose results.
+const lossAdvice = "CONTINUE AS cannot keep them in this change; to accept the loss, add WITH (allow_data_loss = true) at the end of the statement"
+
 // entryCopier writes the state entries of one operator.
 type entryCopier interface {
 	copy(key, value []byte) error
@@ -80,7 +83,8 @@ type Expected map[string]int64
 
 func (x Expected) add(group *entry, erased int64) error {
 	if len(x) == maxCountedGroups {
-		return fault.SQL(fault.Conflict, "55000", "some input has expired, and more than %d groups of a partition would have to be checked for it", maxCountedGroups)
+		return fault.SQL(fault.Conflict, "55000", "some input has expired, and more than %d groups of a partition would have to be checked for it; "+
+			"select fewer keys to keep their results; %s", maxCountedGroups, lossAdvice)
 	}
 	rows, err := aggregate.CountOfGroup(group.value)
 	x[string(group.key)] = rows - erased
@@ -99,7 +103,7 @@ func (x Expected) Check(state opstate.State) error {
 			return err
 		}
 		if rows < expected {
-			return fault.SQL(fault.Conflict, "55000", "some input of the selected keys has expired, so RECOMPUTE needs WITH (allow_data_loss = true) at its end")
+			return fault.SQL(fault.Conflict, "55000", "some input of the selected keys has expired, so their results cannot be computed again; %s", lossAdvice)
 		}
 	}
 	return nil

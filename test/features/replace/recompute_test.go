@@ -70,7 +70,7 @@ func TestRecomputeRefusesExpiredInput(t *testing.T) {
 	n.SQL("INSERT INTO ev VALUES ('a', 4, '2026-01-01 00:01:20Z'), ('b', 8, '2026-01-01 00:02Z'), ('b', 16, '2026-01-01 00:05Z'), ('b', 32, '2026-01-01 00:02Z')")
 	expectError(t, n, "ALTER MATERIALIZED VIEW minutes RECOMPUTE WHERE window_start >= '2026-01-01 00:01Z'", "55000", "up to 2026-01-01 00:01:10 UTC")
 	expectError(t, n, "ALTER MATERIALIZED VIEW minutes RECOMPUTE WHERE k = 'b'", "55000", "expired")
-	expectError(t, n, "ALTER MATERIALIZED VIEW sums RECOMPUTE WHERE k = 'a'", "55000", "expired")
+	expectError(t, n, "ALTER MATERIALIZED VIEW sums RECOMPUTE WHERE k = 'a'", "55000", "expired, so their results cannot be computed again; CONTINUE AS")
 	n.SQL("ALTER MATERIALIZED VIEW minutes RECOMPUTE WHERE window_start >= '2026-01-01 00:02Z'")
 	n.SQL("ALTER MATERIALIZED VIEW sums RECOMPUTE WHERE k = 'b'")
 	n.Expect(fmt.Sprintf(minuteRows, "minutes"), "[[a 0 1] [a 1 6] [b 2 40] [b 5 16]]")
