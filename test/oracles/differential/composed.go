@@ -35,6 +35,10 @@ func (t *timedRows) reached(time, marks, groups string) string {
 }
 
 // timedInput draws joins, subqueries and unions of punctual streams, and of views of such rows.
+//
+// It draws the left input first, then the operator, and then the right input if the operator has one. A seed's query depends on that order. The
+// cases follow the order of the weights, and the first weight is that of the interval join after the switch. Each case derives what is known of
+// its rows from that of its inputs.
 func (g *gen) timedInput(depth int) timedRows {
 	if depth == 0 {
 		r := g.relation(func(r *relation) bool { return r.rows != nil })
