@@ -72,6 +72,8 @@ type Result struct {
 	// Dropped lists the old columns that are missing, if nothing else is.
 	Reproduces bool
 	Dropped    []int
+	// DropsHidden is set if irreplaceable groups or aggregates are discarded, whether or not the old rows show them.
+	DropsHidden bool
 	// FiltersByAdded is set if a condition reads an aggregate that covers only later input, and therefore misjudges the old groups.
 	FiltersByAdded bool
 	// OtherInput is set if an operator continues with other input than it has had.

@@ -11,11 +11,18 @@ import (
 // A change is safe if the old rows could be computed again afterwards. The proof runs the old plan on paper: each of its operators must find its
 // output in what the new view stores, or compute it from inputs that do. Whatever no rule covers counts as lost.
 
-// reproduces returns Result.Reproduces and Result.Dropped.
-func (c *comparison) reproduces() (all bool, dropped []int) {
+// prove sets Reproduces, Dropped and DropsHidden.
+func (c *comparison) prove(r *Result) {
 	intact := c.fold(func(n *node, inputs bool) bool {
 		return n.old != nil || c.feeds[n] != nil || inputs && c.canRepeat(n)
 	})
+	available := c.availableOutputs(intact)
+	r.Reproduces, r.Dropped = c.reproduces(intact, available)
+	r.DropsHidden = slices.ContainsFunc(c.oldNodes, func(old *node) bool { return !available[old] && c.dropsGroups(old) })
+}
+
+// reproduces returns Result.Reproduces and Result.Dropped.
+func (c *comparison) reproduces(intact, available map[*node]bool) (all bool, dropped []int) {
 	copied := c.byName || c.open != nil
 	hasRows := copied || (c.output != nil || intact[c.last()]) && c.last().contains(c.was, make([]bool, len(c.was.cols)))
 	for i, t := range c.was.cols {
@@ -26,9 +33,14 @@ func (c *comparison) reproduces() (all bool, dropped []int) {
 	if hasRows && len(dropped) == 0 {
 		return true, nil
 	}
-	if copied { // the rows may be older than the state of the operators
-		return false, dropped
+	if !copied && available[c.oldNodes[len(c.oldNodes)-1]] { // copied rows may be older than the state of the operators
+		return true, nil
 	}
+	return false, dropped
+}
+
+// availableOutputs returns the old operators whose output could be computed after the change.
+func (c *comparison) availableOutputs(intact map[*node]bool) map[*node]bool {
 	stored, available := c.storedRelations(intact), map[*node]bool{}
 	for _, old := range c.oldNodes {
 		available[old] = c.canRepeat(old)
@@ -37,10 +49,26 @@ func (c *comparison) reproduces() (all bool, dropped []int) {
 		}
 		available[old] = available[old] || slices.ContainsFunc(stored, func(r relation) bool { return r.contains(old.relation, old.need) })
 	}
-	if available[c.oldNodes[len(c.oldNodes)-1]] {
-		return true, nil
+	return available
+}
+
+// dropsGroups reports whether an old operator is a grouping that forgets nothing, and the new view lacks some of its groups or aggregates. An
+// earlier change may have removed these from the view's rows without a permission, because they were stored.
+func (c *comparison) dropsGroups(old *node) bool {
+	op := grouping(old.op)
+	if op == nil || !old.hasState() || !aggregate.CanReplay(op) {
+		return false
 	}
-	return false, dropped
+	kept := slices.IndexFunc(c.nodes, func(n *node) bool { return n.old == old })
+	if kept < 0 || c.nodes[kept].groups != nil && c.nodes[kept].groups.Filter != nil {
+		return true
+	}
+	for i := range op.Aggregate.Aggs {
+		if !c.nodes[kept].impliesAggregate(i) {
+			return true
+		}
+	}
+	return false
 }
 
 // canRepeat reports whether an operator that starts again computes from the same inputs what it did in the old view.
@@ -101,14 +129,20 @@ func (n *node) withImpliedAggregates() relation {
 		return r
 	}
 	was := grouping(n.old.op).Aggregate
-	for i, g := range was.Aggs {
-		if countsRows(g) || slices.ContainsFunc(n.aggs, func(from int) bool {
-			return from >= 0 && n.old.states[from] == n.old.states[i] && was.Aggs[from].Cohort == g.Cohort
-		}) {
+	for i := range was.Aggs {
+		if n.impliesAggregate(i) {
 			r.cols = append(r.cols, n.old.cols[len(was.Keys)+i])
 		}
 	}
 	return r
+}
+
+// impliesAggregate reports whether an aggregate of the old grouping follows from the state that a kept one has of it.
+func (n *node) impliesAggregate(i int) bool {
+	was := grouping(n.old.op).Aggregate.Aggs
+	return countsRows(was[i]) || slices.ContainsFunc(n.aggs, func(from int) bool {
+		return from >= 0 && n.old.states[from] == n.old.states[i] && was[from].Cohort == was[i].Cohort
+	})
 }
 
 // keepsInput reports whether a join or a top-N of the new view has all earlier rows of an input.

@@ -50,7 +50,7 @@ func (c *comparison) result() *Result {
 	r.SameRows = c.byName || complete && c.faithful()[last] && last.rows.id() == c.was.rows.id()
 	r.SamePlace = c.byName && c.old.Plan.Placed == nil && c.next.Plan.Placed == nil || last.place.id() == c.was.place.id()
 	r.Columns, r.OnlyAddsColumns = c.columns(), c.onlyAddsColumns()
-	r.Reproduces, r.Dropped = c.reproduces()
+	c.prove(r)
 	r.FiltersByAdded = c.filtersByAdded()
 	return r
 }

@@ -98,6 +98,7 @@ func (ex *Executor) viewPlanner(ctx context.Context, st *syntax.CreateView) func
 		old, replaces := c.Lookup(st.Name)
 		replaces = replaces && st.Replace && old.Kind == syntax.ObjectView
 		view.SeparateAggregates = view.SeparateAggregates || replaces && compile.HasSeparateAggregates(old)
+		view.FilterAfterGrouping = view.FilterAfterGrouping || replaces && compile.FiltersAfterGrouping(old)
 		if view.Stamps = replaces && needsStamps(ex.catalog.Snapshot(), old); replaces && (old.Changelog != "" || len(ex.catalog.Snapshot().ReadersOf(old)) > 0) {
 			planned.plan, planned.depends, err = compile.PlanReplacement(&view, old, c, joins)
 		} else {

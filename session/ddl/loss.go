@@ -24,6 +24,10 @@ import (
 const ReasonDataLoss = "DATA_LOSS"
 
 // findLosses returns what the old view has that the new one lacks, and that cannot be computed again.
+//
+// The order of the steps matters. The first two losses do not depend on the view's history, so they precede every return. The switch then decides
+// the cases in which the history is lost or kept as a whole. Conversions come first there, because they have rules of their own. Only a view
+// that keeps part of its history reaches the checks of single inputs and columns. Hidden state comes last, since any other loss already covers it.
 func (o *outcome) findLosses(c *catalogcache.Snapshot) (losses []Loss) {
 	r := o.result
 	if r != nil && r.FiltersByAdded {
@@ -55,6 +59,9 @@ func (o *outcome) findLosses(c *catalogcache.Snapshot) (losses []Loss) {
 		if slices.Contains(r.Dropped, i) || slices.Contains(partial, column.Name) {
 			losses = append(losses, Loss{What: fmt.Sprintf("the values of column %q", column.Name)})
 		}
+	}
+	if len(losses) == 0 && r.DropsHidden {
+		losses = append(losses, Loss{What: "the groups or values that it stores but does not show"})
 	}
 	return losses
 }

@@ -37,6 +37,11 @@ func Replan(view *sql.Object, c sql.Catalog) (p *plan.Plan, dependsOn []uint64, 
 	return p, dependsOn, err
 }
 
+// FiltersAfterGrouping reports whether a view stores groups that a condition on their keys hides, which its next plan must keep.
+func FiltersAfterGrouping(view *sql.Object) bool {
+	return view.Plan != nil && slices.Contains(view.Plan.Notes, planner.NoteFilterAfterGrouping)
+}
+
 // HasSeparateAggregates reports whether a view has equal aggregates with different histories, which its next plan must not merge.
 func HasSeparateAggregates(view *sql.Object) bool {
 	return view.Plan != nil && slices.ContainsFunc(view.Plan.Stages, func(s plan.Stage) bool {
@@ -71,7 +76,7 @@ func ReplanWith(view *sql.Object, c sql.Catalog, joins *tree.JoinOptions) (p *pl
 	case *syntax.CreateView:
 		view.PinSource(st.Src)
 		st.Stamps = view.Plan != nil && view.Plan.Stamped()
-		st.SeparateAggregates = HasSeparateAggregates(view)
+		st.SeparateAggregates, st.FilterAfterGrouping = HasSeparateAggregates(view), FiltersAfterGrouping(view)
 		return planCosted(st, c, view.Columns, joins)
 	case *syntax.CreateAlert:
 		view.PinSource(st.Src)

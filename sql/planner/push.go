@@ -112,9 +112,12 @@ func (a *rewriter) pushExtend(r *tree.Rel, preds []*tree.Node) *tree.Rel {
 	return tree.Filter(r, stay...)
 }
 
+// NoteFilterAfterGrouping marks a plan to which tree.ViewOptions.FilterAfterGrouping has made a difference.
+const NoteFilterAfterGrouping = "conditions on the keys stay above the grouping, which also keeps the groups that they exclude"
+
 func (a *rewriter) pushAggregate(r *tree.Rel, preds []*tree.Node) *tree.Rel {
 	keys := tree.SetOf(r.Agg.Keys)
-	if r.In[0].Kind == tree.RelExpand || a.View.FilterAfterGrouping {
+	if r.In[0].Kind == tree.RelExpand {
 		keys = tree.IDSet{} // in grouping sets, a key is NULL where its set lacks it
 	}
 	down, stay := tree.Split(preds, func(p *tree.Node) bool {
@@ -129,6 +132,10 @@ func (a *rewriter) pushAggregate(r *tree.Rel, preds []*tree.Node) *tree.Rel {
 		})
 		return ok && !(windowed(r.In[0]) && a.usesWindow(p))
 	})
+	if a.View.FilterAfterGrouping && len(down) > 0 {
+		a.Note(NoteFilterAfterGrouping)
+		down, stay = nil, preds
+	}
 	r.In[0] = a.push(r.In[0], down)
 	return tree.Filter(r, stay...)
 }

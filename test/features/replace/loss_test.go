@@ -342,3 +342,31 @@ func TestEndOfRevertIsReported(t *testing.T) {
 		}
 	}
 }
+
+// The first change of each view hides a result but still stores it, which needs no permission. Later ones must not discard it.
+func TestHiddenResultsAreKept(t *testing.T) {
+	t.Parallel()
+	n := process.StartWithShortIntervals(t, "--partitions", "2")
+	const grouped, hidden = " FROM ev GROUP BY k", "stores but does not show"
+	n.SQL(`CREATE STREAM ev (k BIGINT, v BIGINT);
+		CREATE MATERIALIZED VIEW sums AS SELECT k, sum(v) AS total, max(v) AS most%s; CREATE MATERIALIZED VIEW keyed AS SELECT k, sum(v) AS total%[1]s;
+		INSERT INTO ev VALUES (1, 2), (1, 3), (2, 7); SELECT * FROM sums, keyed`, grouped)
+	n.SQL("TRUNCATE ev")
+
+	replaceView(n, "sums", "AS SELECT k, sum(v) AS total"+grouped+" HAVING max(v) > 5")
+	n.Expect("SELECT * FROM sums", "[[2 7]]")
+	expectLoss(t, n, "CREATE OR REPLACE MATERIALIZED VIEW sums AS SELECT k, sum(v) AS total"+grouped, hidden)
+	expectLoss(t, n, "ALTER MATERIALIZED VIEW sums CONTINUE AS SELECT k, sum(v) AS total"+grouped, hidden)
+	replaceView(n, "sums", allowLoss+"AS SELECT k, sum(v) AS total"+grouped)
+	n.SQL("ALTER MATERIALIZED VIEW sums REVERT")
+	replaceView(n, "sums", "AS SELECT k, sum(v) AS total, max(v) AS most"+grouped+" HAVING count(*) > 1")
+	replaceView(n, "sums", "AS SELECT k, sum(v) AS total, max(v) AS most"+grouped)
+	n.Expect("SELECT * FROM sums ORDER BY k", "[[1 5 3] [2 7 7]]")
+
+	// Later plans must not move a condition on the keys below the grouping, which would discard the groups that it hides.
+	n.SQL("ALTER MATERIALIZED VIEW keyed CONTINUE AS SELECT k, sum(v) AS total" + grouped + " HAVING k > 1")
+	replaceView(n, "keyed", "AS SELECT k, sum(v) AS total, count(*) AS n"+grouped+" HAVING k > 1")
+	n.Expect("ALTER MATERIALIZED VIEW keyed RENAME n TO records; SELECT * FROM keyed", "[[2 7 1]]")
+	n.SQL("ALTER MATERIALIZED VIEW keyed CONTINUE AS SELECT k, sum(v) AS total" + grouped)
+	n.Expect("SELECT * FROM keyed ORDER BY k", "[[1 5] [2 7]]")
+}
