@@ -135,6 +135,30 @@ func TestDoubling(t *testing.T) {
 	}
 }
 
+// Each of these subqueries reads the result of the ones before it several times.
+func TestManyDependentSubqueries(t *testing.T) {
+	m := memory{}
+	if _, err := m.run("CREATE TABLE t (a BIGINT PRIMARY KEY)"); err != nil {
+		t.Fatal(err)
+	}
+	for _, statement := range []string{"SELECT a", "CREATE MATERIALIZED VIEW v AS SELECT a"} {
+		explain := func(count int) error {
+			text := "EXPLAIN " + statement
+			for i := range count {
+				text += fmt.Sprintf(", (SELECT count(*) FROM t u WHERE u.a < t.a + %d) AS n%[1]d", i)
+			}
+			_, err := m.run(text + " FROM t")
+			return err
+		}
+		if err := explain(15); err != nil {
+			t.Errorf("%s with 15 subqueries: %v", statement, err)
+		}
+		if err := explain(40); stateOf(err) != syntax.StateTooDeep {
+			t.Errorf("%s with 40 subqueries: %v", statement, err)
+		}
+	}
+}
+
 // TestNodeSet: the values of an IN list are told apart without comparing each with all.
 func TestNodeSet(t *testing.T) {
 	set, x := tree.NodeSet{}, tree.Column(1, record.BigInt, 0)

@@ -19,8 +19,21 @@ type bound struct {
 	retained bool
 }
 
+// boundsSearch finds the bounds in a tree that does not change meanwhile. It examines a shared query only once, because each decorrelated subquery
+// doubles the paths to the queries below it.
+type boundsSearch struct {
+	*rewriter
+	plain, chained map[*tree.SharedDef][]bound
+}
+
+func (a *rewriter) searchBounds() *boundsSearch {
+	return &boundsSearch{a, map[*tree.SharedDef][]bound{}, map[*tree.SharedDef][]bound{}}
+}
+
 // bounds returns what is known of r's late changes.
-func (a *rewriter) bounds(r *tree.Rel) []bound {
+func (a *rewriter) bounds(r *tree.Rel) []bound { return a.searchBounds().bounds(r) }
+
+func (a *boundsSearch) bounds(r *tree.Rel) []bound {
 	switch {
 	case r.TTL != nil && r.TTL.Deduplicate:
 		return a.bounds(r.In[0])
@@ -52,18 +65,27 @@ func (a *rewriter) bounds(r *tree.Rel) []bound {
 	case tree.RelOver:
 		return keepBounds(a.bounds(r.In[0]), slices.Concat(r.Over.Keys, a.forwardOrder(r.Over)))
 	case tree.RelShared:
-		return sharedBounds(r.Shared, a.bounds(r.Shared.Def.Rel))
+		return sharedBounds(r.Shared, a.plain, a.bounds)
 	case tree.RelJoin:
 		return a.joinBounds(r)
 	}
 	return nil
 }
 
-// sharedBounds maps the bounds of a shared query to the columns of one of its uses.
-func sharedBounds(use *tree.SharedRel, bounds []bound) (out []bound) {
+// sharedBounds maps the bounds of a shared query to the columns of one of its uses. It calls find unless they are known.
+func sharedBounds(use *tree.SharedRel, known map[*tree.SharedDef][]bound, find func(*tree.Rel) []bound) (out []bound) {
+	bounds, ok := known[use.Def]
+	if !ok {
+		bounds = find(use.Def.Rel)
+		known[use.Def] = bounds
+	}
 	for _, b := range bounds {
-		if i := slices.Index(use.Def.Cols, b.col); i >= 0 && b.drop == nil {
-			out = append(out, bound{col: use.Cols[i], slack: b.slack})
+		i := slices.Index(use.Def.Cols, b.col)
+		if i < 0 || b.drop != nil {
+			continue
+		}
+		if mapped := (bound{col: use.Cols[i], slack: b.slack}); !slices.Contains(out, mapped) {
+			out = append(out, mapped)
 		}
 	}
 	return out
@@ -87,7 +109,7 @@ func keepBounds(in []bound, ids []int) []bound {
 	return slices.DeleteFunc(in, func(b bound) bool { return !slices.Contains(ids, b.col) })
 }
 
-func (a *rewriter) windowBounds(r *tree.Rel) []bound {
+func (a *boundsSearch) windowBounds(r *tree.Rel) []bound {
 	w := r.Window
 	if w.Kind == tree.WindowSession {
 		return nil
@@ -110,7 +132,7 @@ func (a *rewriter) windowBounds(r *tree.Rel) []bound {
 
 // joinBounds: a row of a join changes when a row of either side does, so a bound holds where both sides are bounded by
 // columns that the join makes equal.
-func (a *rewriter) joinBounds(r *tree.Rel) []bound {
+func (a *boundsSearch) joinBounds(r *tree.Rel) []bound {
 	left := a.bounds(r.In[0])
 	if tree.LeftOnly(r.Join) && r.Join != plan.JoinNotIn || r.Join == plan.JoinInner || r.Join == plan.JoinLeft {
 		right := a.bounds(r.In[1])
@@ -241,10 +263,11 @@ func (a *rewriter) sideExpiry(preds []*tree.Node, mine tree.IDSet, own, other []
 // joinExpiry finds when the rows of both sides of a join can be forgotten. Late rows are dropped for that only where
 // both sides can: else it is a join like any other, to which no row is late.
 func (a *rewriter) joinExpiry(r *tree.Rel, leftFinal, rightFinal bool) (left, right *expiry) {
-	if left, right = a.expiryBy(r, a.bounds(r.In[0]), a.bounds(r.In[1]), leftFinal, rightFinal); left != nil && right != nil {
+	search := a.searchBounds()
+	if left, right = a.expiryBy(r, search.bounds(r.In[0]), search.bounds(r.In[1]), leftFinal, rightFinal); left != nil && right != nil {
 		return left, right
 	}
-	if l, m := a.expiryBy(r, a.chainBounds(r.In[0]), a.chainBounds(r.In[1]), leftFinal, rightFinal); l != nil && m != nil {
+	if l, m := a.expiryBy(r, search.chainBounds(r.In[0]), search.chainBounds(r.In[1]), leftFinal, rightFinal); l != nil && m != nil {
 		l.chained, m.chained = true, true
 		return l, m
 	}
@@ -253,13 +276,13 @@ func (a *rewriter) joinExpiry(r *tree.Rel, leftFinal, rightFinal bool) (left, ri
 
 // chainBounds is bounds for the input of a join, and also passes the bounds of an interval join's inputs on. Their slack is too small by the
 // interval, which package timing adds as a hold.
-func (a *rewriter) chainBounds(r *tree.Rel) []bound {
+func (a *boundsSearch) chainBounds(r *tree.Rel) []bound {
 	switch {
 	case r.TTL != nil || a.ByTick:
 	case r.Kind == tree.RelFilter, r.Kind == tree.RelExtend, r.Kind == tree.RelUnnest:
 		return a.chainBounds(r.In[0])
 	case r.Kind == tree.RelShared:
-		return sharedBounds(r.Shared, a.chainBounds(r.Shared.Def.Rel))
+		return sharedBounds(r.Shared, a.chained, a.chainBounds)
 	case r.Kind == tree.RelJoin && r.Join != plan.JoinNotIn:
 		out, lb, rb := a.bounds(r), a.chainBounds(r.In[0]), a.chainBounds(r.In[1])
 		if left, right := a.expiryBy(r, lb, rb, a.AppendOnly(r.In[0]), a.AppendOnly(r.In[1])); left == nil || right == nil {

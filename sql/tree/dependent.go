@@ -3,8 +3,10 @@ package tree
 import (
 	"slices"
 
+	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/sql/syntax"
 )
 
 // Where decorrelation can't take out of a subquery what names columns of the outer query, the subquery is computed for all of
@@ -44,7 +46,10 @@ func (a *Analysis) apply(left, r *Rel, preds []*Node, to *applyRel) (*Rel, error
 	}
 	slices.Sort(outer)
 	d := &domain{a: a, outer: outer}
-	left = d.of(left)
+	if left = d.of(left); d.def.Size > maxDependent {
+		return nil, fault.SQL(fault.Invalid, syntax.StateTooDeep, "the query has too many correlated subqueries that are computed for each combination of "+
+			"outer values; about fifteen are possible, so split it into materialized views")
+	}
 	inside, ids, err := d.push(r)
 	if err != nil {
 		return nil, err

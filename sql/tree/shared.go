@@ -2,14 +2,14 @@ package tree
 
 import "slices"
 
-// size returns how many relations r's tree has, those of shared queries counted for each use; no more than a little above MaxShared.
+// size returns how many relations r's tree has, those of shared queries counted for each use; no more than twice maxDependent.
 func (r *Rel) size() int {
 	n := 1
 	if r.Kind == RelShared {
 		n += r.Shared.Def.Size
 	}
 	for _, in := range r.In {
-		n = min(n+in.size(), 2*MaxShared)
+		n = min(n+in.size(), 2*maxDependent)
 	}
 	return n
 }
@@ -17,6 +17,9 @@ func (r *Rel) size() int {
 // MaxShared bounds the tree of a query that is computed once. What is asked of such a tree is asked through each of its uses, so
 // that a chain of queries that use the one before twice would take for ever.
 const MaxShared = 1 << 16
+
+// maxDependent is the same bound for the outer query of a dependent join. Each such subquery multiplies its size, so this allows about fifteen.
+const maxDependent = 1 << 26
 
 // Stateful tells whether the tree has an operator that keeps rows.
 func (r *Rel) Stateful() bool {
