@@ -30,6 +30,9 @@ const ForwardedKey = "millrace-forwarded"
 // forwardQueue bounds the batches that wait for the stream to another node. Admission bounds their bytes.
 const forwardQueue = 256
 
+// answerWait is how long a live node that has left a partition may still answer the batches that it was sent.
+const answerWait = time.Second
+
 // appendJob is one batch on its way to its partition's primary. done is called once, from any goroutine.
 type appendJob struct {
 	stream    *millracev1.Stream
@@ -127,14 +130,18 @@ func (r *router) appendHere(job appendJob) {
 	})
 }
 
-// configure fails the batches that wait for a node that is no longer their primary, because it may never answer. Their outcome is unknown.
+// configure fails the batches that wait for a node that is no longer their primary, because it may never answer. Their outcome is unknown. A node that
+// is alive gets answerWait first: one that stops leaves the in-sync set right after its handover, and that news can overtake its answers.
 func (r *router) configure(c *catalogcache.Snapshot) {
 	r.mu.Lock()
 	forwards := slices.Collect(maps.Values(r.forwards))
 	r.mu.Unlock()
 	for _, f := range forwards {
-		for _, job := range f.stranded(c) {
-			job.done(nil, fault.New(fault.Unavailable, "partition %d has moved from node %s; retry", job.batch.Partition, c.Name(string(f.node))))
+		stranded := f.stranded(c)
+		if c.Members[f.node].GetState() == internalv1.MemberState_MEMBER_STATE_DEAD {
+			f.abandon(stranded, c)
+		} else if len(stranded) > 0 {
+			time.AfterFunc(answerWait, func() { f.abandon(stranded, c) })
 		}
 	}
 }
@@ -264,11 +271,7 @@ func (f *forward) receive(stream millracev1.Ingest_AppendStreamClient) error {
 		if err != nil {
 			return err
 		}
-		f.mu.Lock()
-		job, ok := f.pending[resp.RequestId]
-		delete(f.pending, resp.RequestId)
-		f.mu.Unlock()
-		switch {
+		switch job, ok := f.take(resp.RequestId); {
 		case !ok:
 		case resp.Error != nil:
 			job.done(nil, fault.FromStatus(status.FromProto(resp.Error)))
@@ -280,19 +283,36 @@ func (f *forward) receive(stream millracev1.Ingest_AppendStreamClient) error {
 	}
 }
 
-// stranded removes and returns the jobs whose partition has moved away from the stream's node. After a handover, that node is still in sync and
+// stranded returns the IDs of the jobs whose partition has moved away from the stream's node. After a handover, that node is still in sync and
 // answers them itself, so their outcome does not become unknown.
-func (f *forward) stranded(c *catalogcache.Snapshot) []appendJob {
+func (f *forward) stranded(c *catalogcache.Snapshot) []uint64 {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	var out []appendJob
+	var out []uint64
 	for id, job := range f.pending {
 		if _, ok := c.Primary(job.at); !ok || !slices.Contains(c.State.Partitions[job.at].InSync, string(f.node)) {
-			out = append(out, job)
-			delete(f.pending, id)
+			out = append(out, id)
 		}
 	}
 	return out
+}
+
+// abandon fails those of the stranded jobs that still have no answer.
+func (f *forward) abandon(stranded []uint64, c *catalogcache.Snapshot) {
+	for _, id := range stranded {
+		if job, ok := f.take(id); ok {
+			job.done(nil, fault.New(fault.Unavailable, "partition %d has moved from node %s; retry", job.batch.Partition, c.Name(string(f.node))))
+		}
+	}
+}
+
+// take removes a job from those that wait for an answer.
+func (f *forward) take(id uint64) (job appendJob, ok bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	job, ok = f.pending[id]
+	delete(f.pending, id)
+	return job, ok
 }
 
 // fail ends the stream and fails its jobs. The outcome of those that were sent is unknown.
