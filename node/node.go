@@ -348,6 +348,7 @@ func (n *Node) stop() {
 	n.scope.StopServing()
 	calls, cancel := context.WithTimeout(context.Background(), n.cfg.ShutdownTimeout)
 	n.servers.grpc.Drain(calls)
+	n.appender.AwaitForwarders(calls)
 	cancel()
 	n.servers.stopClients(&n.ports, n.cfg.ShutdownTimeout, n.log)
 	n.appender.Close()

@@ -4,6 +4,7 @@ import (
 	"context"
 	"iter"
 	"log/slog"
+	"sync/atomic"
 	"time"
 
 	"github.com/millrace/millrace/cluster/catalogcache"
@@ -13,6 +14,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/lifetime"
+	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/partition"
 	"github.com/millrace/millrace/partition/replica"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
@@ -98,11 +100,19 @@ type Appender struct {
 	batcher    *batcher
 	router     *router
 	compressor compressor
+
+	// open ends with Close. It outlasts Scope.Serving, so that the appends which a stopping node has accepted can follow its partitions.
+	open  context.Context
+	close context.CancelFunc
+
+	began       time.Time
+	forwardedAt atomic.Int64 // when another node last forwarded a batch, since began; 0: never
 }
 
 // New returns an Appender, which the caller must close.
 func New(d Deps) *Appender {
-	a := &Appender{Deps: d}
+	a := &Appender{Deps: d, began: time.Now()}
+	a.open, a.close = context.WithCancel(context.Background())
 	a.batcher = newBatcher(a)
 	a.router = &router{self: d.Self, host: d.Logs, peers: d.Peers, applied: d.Applied, tracer: d.Tracer, log: d.Log, refused: d.Refusals, maxStaleness: d.MaxStaleness, forwards: map[ids.NodeID]*forward{}}
 	return a
@@ -115,7 +125,24 @@ func (ap *Appender) Configure(c *catalogcache.Snapshot) {
 }
 
 // Close fails the appends that are being forwarded to other nodes, and waits for them.
-func (ap *Appender) Close() { ap.router.close() }
+func (ap *Appender) Close() {
+	ap.close()
+	ap.router.close()
+}
+
+// forwardQuiet is many times the pause after which a node forwards a refused batch again.
+const forwardQuiet = 250 * time.Millisecond
+
+// AwaitForwarders waits until the other nodes have stopped forwarding batches to this one, or ctx ends. They learn of a handover later than this
+// node, and the outcome of a batch is unknown to them if the connection closes before its refusal.
+func (ap *Appender) AwaitForwarders(ctx context.Context) {
+	for at := ap.forwardedAt.Load(); at != 0; at = ap.forwardedAt.Load() {
+		left := time.Duration(at) + forwardQuiet - time.Since(ap.began)
+		if left <= 0 || retry.Pause(ctx, left) != nil {
+			return
+		}
+	}
+}
 
 // Place sets the key of each record and groups the records by partition.
 func (ap *Appender) Place(def *millracev1.Stream, records []*millracev1.Record) (map[ids.PartitionID][]*millracev1.Record, error) {

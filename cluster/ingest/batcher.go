@@ -70,7 +70,7 @@ func (b *batcher) add(ctx context.Context, def *millracev1.Stream, records []*mi
 
 // place sets the key of each record and groups the records by partition, out of the given number.
 func (b *batcher) place(def *millracev1.Stream, records []*millracev1.Record, partitions int) (map[ids.PartitionID][]*millracev1.Record, error) {
-	def, err := b.appender.Avro.Admit(b.appender.Scope.Serving(), def, func(yield func([]byte) bool) {
+	def, err := b.appender.Avro.Admit(b.appender.open, def, func(yield func([]byte) bool) {
 		for _, r := range records {
 			if !yield(r.Value) {
 				return

@@ -140,7 +140,7 @@ func (l *lane) deliver(ctx context.Context, o *openBatch) {
 
 // resend puts a batch back at its place in the lane after a pause, during which it counts as in flight.
 func (l *lane) resend(o *openBatch, refusal error) {
-	if retry.Pause(l.queue.appender.Scope.Serving(), retry.Soon) != nil {
+	if retry.Pause(l.queue.appender.open, retry.Soon) != nil {
 		l.answered(o, nil, refusal)
 		return
 	}

@@ -99,7 +99,7 @@ func (q *queue) replay() {
 	refused := q.takeRefused()
 	var err error
 	if len(refused) > 0 {
-		err = q.appender.awaitWider(q.appender.Scope.Serving(), q.def, len(q.lanes))
+		err = q.appender.awaitWider(q.appender.open, q.def, len(q.lanes))
 	}
 	q.mu.Lock()
 	q.resize(max(len(q.lanes), q.appender.width(q.def)))

@@ -110,6 +110,7 @@ func (ap *Appender) receiveForwarded(ctx context.Context, stream Stream, inFligh
 		if err != nil {
 			return err
 		}
+		ap.forwardedAt.Store(int64(time.Since(ap.began)))
 		weight := min(requestBytes(req), ap.ConnInFlightBytes)
 		if err := inFlight.Acquire(ctx, weight); err != nil {
 			return fault.Wrap(fault.Canceled, err, "append stream")

@@ -104,7 +104,7 @@ func (ap *Appender) checkPlacement(def *millracev1.Stream, b *millracev1.Batch, 
 		b.Width = uint32(widths[0])
 		return nil
 	}
-	def, err = ap.Avro.Admit(ap.Scope.Serving(), def, func(yield func([]byte) bool) {
+	def, err = ap.Avro.Admit(ap.open, def, func(yield func([]byte) bool) {
 		for it := formats.NewIter(raw); it.Next() && yield(it.Value()); {
 		}
 	})
