@@ -17,6 +17,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record/formats"
+	"github.com/millrace/millrace/test/kit/poll"
 )
 
 // stored is one record as a fake cluster keeps it.
@@ -121,15 +122,10 @@ func (c *cluster) addStream(s *millracev1.Stream) {
 
 func (c *cluster) startNode(i int, addr string) *node {
 	var lis net.Listener
-	for deadline := time.Now().Add(60 * time.Second); ; { // a port just closed may take a moment to be free
-		var err error
-		if lis, err = net.Listen("tcp", addr); err == nil {
-			break
-		}
-		if time.Now().After(deadline) {
-			c.t.Fatal(err)
-		}
-	}
+	poll.Often.Require(c.t, func() (err error) { // a port just closed may take a moment to be free
+		lis, err = net.Listen("tcp", addr)
+		return err
+	})
 	n := &node{c: c, i: i, addr: lis.Addr().String(), done: make(chan struct{}), stopping: make(chan struct{})}
 	n.server = grpc.NewServer(grpc.MaxRecvMsgSize(16<<20), grpc.InitialWindowSize(4<<20), grpc.InitialConnWindowSize(16<<20),
 		grpc.ChainUnaryInterceptor(func(ctx context.Context, req any, _ *grpc.UnaryServerInfo, h grpc.UnaryHandler) (any, error) {

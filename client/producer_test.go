@@ -18,6 +18,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/leaks"
 	"github.com/millrace/millrace/ring"
+	"github.com/millrace/millrace/test/kit/poll"
 )
 
 var seedFlag = flag.Uint64("client.seed", 1, "seed of the random tests; 0: a new one")
@@ -376,11 +377,7 @@ func TestProducerSmallBuffer(t *testing.T) {
 // waitFor waits until cond holds; it fails the test when that takes long.
 func waitFor(t testing.TB, cond func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(60 * time.Second); !cond(); {
-		if time.Now().After(deadline) {
-			t.Error("waited too long")
-			return
-		}
-		time.Sleep(time.Millisecond)
+	if err := poll.Often.Run(poll.Condition("the condition", cond)); err != nil {
+		t.Error(err)
 	}
 }

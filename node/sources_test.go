@@ -397,5 +397,5 @@ func differs(got []string, want string) string {
 
 func eventually(t *testing.T, check func() string) {
 	t.Helper()
-	poll.Poller{Limit: poll.Timeout, Min: 5 * time.Millisecond, Max: 5 * time.Millisecond}.Require(t, poll.Complaint(check))
+	poll.Often.Require(t, poll.Complaint(check))
 }

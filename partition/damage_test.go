@@ -49,10 +49,8 @@ type damageRun struct {
 // check waits for a condition, and names it for TestDeliberateFaults.
 func (r *damageRun) check(name string, cond func() error) {
 	r.t.Helper()
-	for deadline := time.Now().Add(30 * time.Second); cond() != nil; time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			r.t.Fatalf("check [%s]: %v", name, cond())
-		}
+	if err := (poll.Poller{Limit: 30 * time.Second, Min: 5 * time.Millisecond, Max: 5 * time.Millisecond}).Run(cond); err != nil {
+		r.t.Fatalf("check [%s]: %v", name, err)
 	}
 }
 

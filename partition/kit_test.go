@@ -31,6 +31,7 @@ import (
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/storage"
+	"github.com/millrace/millrace/test/kit/poll"
 )
 
 // cluster is some hosts with a coordinator in memory, over file systems that can crash.
@@ -481,19 +482,15 @@ func (n *node) heard(err error) error {
 }
 
 // must appends at the primary until it is acknowledged.
-func (c *cluster) must(p ids.PartitionID, s ids.StreamID, b *millracev1.Batch) replica.AppendResult {
+func (c *cluster) must(p ids.PartitionID, s ids.StreamID, b *millracev1.Batch) (res replica.AppendResult) {
 	c.t.Helper()
-	deadline := time.Now().Add(60 * time.Second)
-	for {
-		res, err := c.primary(p).append(p, s, b, 0)
-		if err == nil {
-			return res
-		}
-		if time.Now().After(deadline) || !fault.Retryable(err) {
+	poll.Often.Require(c.t, func() (err error) {
+		if res, err = c.primary(p).append(p, s, b, 0); err != nil && !fault.Retryable(err) {
 			c.t.Fatalf("append: %v", err)
 		}
-		time.Sleep(time.Millisecond)
-	}
+		return err
+	})
+	return res
 }
 
 type readRecord struct {

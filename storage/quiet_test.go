@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/millrace/millrace/test/kit/poll"
 )
 
 // A state store shrinks after its keys have been deleted, although nothing is written afterwards.
@@ -31,9 +33,5 @@ func TestQuietStateStoreShrinks(t *testing.T) {
 	}
 	full := s.db.Metrics().Table.Local.LiveSize
 	change((*Batch).Delete)
-	for deadline := time.Now().Add(time.Minute); s.db.Metrics().Table.Local.LiveSize > full/10; time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("the tables still take %d of %d bytes", s.db.Metrics().Table.Local.LiveSize, full)
-		}
-	}
+	poll.Until(t, "the tables shrink to a tenth", func() bool { return s.db.Metrics().Table.Local.LiveSize <= full/10 })
 }

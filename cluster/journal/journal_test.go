@@ -9,7 +9,6 @@ import (
 	"math/rand/v2"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
@@ -174,18 +173,16 @@ func (f *fakeCluster) journal(t *testing.T, name string, snapshot int64) *Journa
 }
 
 // await returns the lead of a key once it is loaded.
-func await(t *testing.T, j *Journal) *Lead {
+func await(t *testing.T, j *Journal) (l *Lead) {
 	t.Helper()
-	for deadline := time.Now().Add(time.Minute); ; {
-		l, err := j.Lead("k")
-		if err == nil {
-			return l
-		}
-		if r := fault.ReasonOf(err); r != ReasonLoading && r != ReasonMoved || time.Now().After(deadline) {
+	poll.Often.Require(t, func() (err error) {
+		l, err = j.Lead("k")
+		if r := fault.ReasonOf(err); err != nil && r != ReasonLoading && r != ReasonMoved {
 			t.Fatal(err)
 		}
-		time.Sleep(time.Millisecond) // between two looks at a condition with a deadline
-	}
+		return err
+	})
+	return l
 }
 
 // TestFailovers appends at whichever node leads, through failovers and appends that fail or whose outcome is unknown. All that was acknowledged is what the

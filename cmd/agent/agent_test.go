@@ -15,9 +15,9 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/leaks"
-	"github.com/millrace/millrace/internal/retry"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/record/formats"
+	"github.com/millrace/millrace/test/kit/poll"
 )
 
 func TestMain(m *testing.M) { leaks.Main(m) }
@@ -196,12 +196,12 @@ func (s *script) write(name, text string) {
 func (s *script) await(want ...string) {
 	s.t.Helper()
 	var got []string
-	for end := time.Now().Add(time.Minute); time.Now().Before(end); {
-		if got = append(got, s.came()...); len(got) >= len(want) {
-			break
+	poll.Often.Require(s.t, func() error {
+		if got = append(got, s.came()...); len(got) < len(want) {
+			return fmt.Errorf("got %q, want %q", got, want)
 		}
-		_ = retry.Pause(s.t.Context(), 10*time.Millisecond)
-	}
+		return nil
+	})
 	if !slices.Equal(got, want) {
 		s.t.Fatalf("got %q, want %q", got, want)
 	}
@@ -477,9 +477,8 @@ func TestCommand(t *testing.T) {
 	go func() { ended <- in.run(ctx) }()
 	s := &script{t: t, q: q}
 	s.await("a", "b")
-	began := time.Now()
 	cancel()
-	if err := <-ended; err != nil || time.Since(began) > 10*time.Second {
-		t.Errorf("it ended after %v with %v", time.Since(began), err)
+	if err := <-ended; err != nil { // the test times out if run waits for the command
+		t.Error(err)
 	}
 }

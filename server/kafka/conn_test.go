@@ -21,6 +21,7 @@ import (
 	"github.com/millrace/millrace/internal/recordbatch"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
+	"github.com/millrace/millrace/test/kit/poll"
 )
 
 // converse sends bytes, says that there will be no more, and returns the answers, each without its length.
@@ -277,11 +278,7 @@ func TestSilentClient(t *testing.T) {
 // wait waits for a condition.
 func wait(t testing.TB, ok func() bool) {
 	t.Helper()
-	for end := time.Now().Add(time.Minute); !ok(); time.Sleep(time.Millisecond) { // between two looks
-		if time.Now().After(end) {
-			t.Fatal("it doesn't come")
-		}
-	}
+	poll.Until(t, "the condition", ok)
 }
 
 // TestTooMany: connections over the limit are closed at once, and the others go on.

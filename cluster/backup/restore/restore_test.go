@@ -15,7 +15,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/klauspost/compress/zstd"
 	"google.golang.org/grpc"
@@ -33,6 +32,7 @@ import (
 	"github.com/millrace/millrace/record/formats"
 	"github.com/millrace/millrace/storage"
 	"github.com/millrace/millrace/storage/objstore"
+	"github.com/millrace/millrace/test/kit/poll"
 )
 
 func TestMain(m *testing.M) { leaks.Main(m) }
@@ -111,16 +111,13 @@ func makeArchive(t *testing.T) (dir string, from backup.Store, m *internalv1.Bac
 	const tick = 2000
 	host.Tick(tick, st.Index)
 	host.Tick(tick+1, st.Index)
-	for end := time.Now().Add(time.Minute); ; {
+	poll.Until(t, "the tick closes", func() bool {
 		closed, err := archive.Closed(tick)
-		if err != nil || time.Now().After(end) {
-			t.Fatal("the tick doesn't close", err)
+		if err != nil {
+			t.Fatal(err)
 		}
-		if closed {
-			break
-		}
-		time.Sleep(time.Millisecond) // between two looks at a condition with a deadline
-	}
+		return closed
+	})
 	if err := archive.Cut(tick); err != nil {
 		t.Fatal(err)
 	}

@@ -17,6 +17,8 @@ import (
 	"github.com/prometheus/common/model"
 
 	"github.com/millrace/millrace/internal/leaks"
+
+	testpoll "github.com/millrace/millrace/test/kit/poll"
 )
 
 func TestMain(m *testing.M) { leaks.Main(m) }
@@ -35,16 +37,15 @@ func start(t *testing.T, c Config) *Source {
 // await waits for the targets of a source, and for an error that contains a text. No error is "<nil>".
 func await(t *testing.T, s *Source, want, wantErr string) {
 	t.Helper()
-	for deadline := time.Now().Add(time.Minute); ; time.Sleep(5 * time.Millisecond) {
+	testpoll.Often.Require(t, func() error {
 		err := s.Wait(t.Context())
 		targets, _ := s.Targets()
 		got := strings.NewReplacer("__meta_", "", `"`, "", "__address__=", "").Replace(fmt.Sprint(targets))
 		if got == want && strings.Contains(fmt.Sprint(err), wantErr) {
-			return
-		} else if time.Now().After(deadline) {
-			t.Fatalf("\n got: %s, %v\nwant: %s, %s", got, err, want, wantErr)
+			return nil
 		}
-	}
+		return fmt.Errorf("\n got: %s, %v\nwant: %s, %s", got, err, want, wantErr)
+	})
 }
 
 func TestDNS(t *testing.T) {

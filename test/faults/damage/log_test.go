@@ -194,11 +194,7 @@ func TestBadBatchOnSingleNode(t *testing.T) {
 	awaitLogResult(t, n, scanLog+" WHERE n = _offset", withoutSecond)
 	awaitLogResult(t, n, "SELECT count(*) FROM s", "[[900]]")
 
-	consumer, err := kgo.NewClient(kgo.SeedBrokers(n.Kafka), kgo.ConsumeTopics("s"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer consumer.Close()
+	consumer := process.Kafka(t, kgo.SeedBrokers(n.Kafka), kgo.ConsumeTopics("s"))
 	ctx, cancel := context.WithTimeout(t.Context(), process.Timeout)
 	defer cancel()
 	for count := 0; count < 900; {

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -281,9 +280,7 @@ func TestSalvageOfTheLastCopy(t *testing.T) {
 	if lost := storeLosses(t, out); !slices.Equal(lost["s"], []int{5}) {
 		t.Errorf("the lost offsets are %v", lost)
 	}
-	if out, err := exec.Command(last.Program, "cluster", "recover-majority", "--data", last.Dir, "--unsafe").CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
-	}
+	process.Output(t, last.Program, "cluster", "recover-majority", "--data", last.Dir, "--unsafe")
 	last.Restart()
 	for _, name := range []string{"n2", "n3"} {
 		process.Eventually(t, func() error {

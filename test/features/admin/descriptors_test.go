@@ -9,8 +9,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/jackc/pgx/v5/pgconn"
-
 	"github.com/millrace/millrace/test/kit/process"
 )
 
@@ -23,11 +21,7 @@ func TestIdleConnectionsLeaveDescriptors(t *testing.T) {
 	}
 	n.Program = limited
 	n.Restart()
-	session, err := pgconn.Connect(t.Context(), n.URL())
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer session.Close(t.Context())
+	session := process.Connect(t, n.URL()).PgConn
 	n.SQL("CREATE STREAM s (v TEXT)")
 	flood := func(address, greeting string) {
 		for range 1100 {

@@ -14,12 +14,7 @@ import (
 
 func kafkaClient(t *testing.T, n *process.Node, options ...kgo.Opt) *kgo.Client {
 	t.Helper()
-	c, err := kgo.NewClient(append(options, kgo.SeedBrokers(n.Kafka), kgo.RecordPartitioner(kgo.ManualPartitioner()))...)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(c.Close)
-	return c
+	return process.Kafka(t, append(options, kgo.SeedBrokers(n.Kafka), kgo.RecordPartitioner(kgo.ManualPartitioner()))...)
 }
 
 // produce appends ten records to a partition. Record i has the timestamp 2020-01-01 00:0i:00 UTC.
@@ -66,7 +61,7 @@ func TestResetOffsets(t *testing.T) {
 	const group, reset = "bill'ing.A", "ALTER CONSUMER GROUP 'bill''ing.A' RESET OFFSETS "
 
 	member, _ := consume(t, n, group, "orders", 10, login)
-	fails(t, root, reset+"TO EARLIEST", "55006")
+	process.At(t, root).Fails(reset+"TO EARLIEST", "55006", "")
 	member.Close()
 
 	expect(t, ann, reset+"TO EARLIEST", []string{"orders", "1", "10", "0"})
@@ -78,15 +73,15 @@ func TestResetOffsets(t *testing.T) {
 	expect(t, root, "SHOW READERS orders", []string{group, "consumer group", "3"})
 	expect(t, ann, "SHOW READERS orders")
 
-	fails(t, as(n, "bob"), reset+"TO EARLIEST", "42501")
-	fails(t, as(n, "watcher"), reset+"TO EARLIEST", "42501")
-	fails(t, ann, reset+"FOR TOPIC other TO EARLIEST", "42501")
-	fails(t, ann, reset+"FOR TOPIC orders PARTITION 2 TO EARLIEST", "22023")
-	fails(t, ann, reset+"FOR TOPIC missing TO EARLIEST", "42P01")
-	fails(t, ann, reset+"TO OFFSET -1", "42601")
-	fails(t, ann, "BEGIN; "+reset+"TO EARLIEST", "25001")
-	fails(t, ann, "SET default_transaction_read_only = on; "+reset+"TO EARLIEST", "25006")
-	fails(t, root, "ALTER CONSUMER GROUP nobody RESET OFFSETS TO EARLIEST", "42704")
+	process.At(t, as(n, "bob")).Fails(reset+"TO EARLIEST", "42501", "")
+	process.At(t, as(n, "watcher")).Fails(reset+"TO EARLIEST", "42501", "")
+	process.At(t, ann).Fails(reset+"FOR TOPIC other TO EARLIEST", "42501", "")
+	process.At(t, ann).Fails(reset+"FOR TOPIC orders PARTITION 2 TO EARLIEST", "22023", "")
+	process.At(t, ann).Fails(reset+"FOR TOPIC missing TO EARLIEST", "42P01", "")
+	process.At(t, ann).Fails(reset+"TO OFFSET -1", "42601", "")
+	process.At(t, ann).Fails("BEGIN; "+reset+"TO EARLIEST", "25001", "")
+	process.At(t, ann).Fails("SET default_transaction_read_only = on; "+reset+"TO EARLIEST", "25006", "")
+	process.At(t, root).Fails("ALTER CONSUMER GROUP nobody RESET OFFSETS TO EARLIEST", "42704", "")
 
 	n.Restart()
 	if _, first := consume(t, n, group, "orders", 1, login); first.Offset != 7 {

@@ -17,16 +17,6 @@ func expect(t *testing.T, url, sql string, want ...[]string) {
 	}
 }
 
-// fails fails unless a statement fails with a SQLSTATE, and returns the message.
-func fails(t *testing.T, url, sql, state string) string {
-	t.Helper()
-	_, err := process.Query(url, sql)
-	if process.SQLState(err) != state {
-		t.Errorf("%s: got %v, want SQLSTATE %s", sql, err, state)
-	}
-	return fmt.Sprint(err)
-}
-
 const password = "a long password"
 
 // as returns the URL with which a role logs in.

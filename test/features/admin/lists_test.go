@@ -61,8 +61,8 @@ func TestSubjectsPartitionsAndReaders(t *testing.T) {
 	if rows := n.Show("SHOW PARTITIONS prices"); len(rows) == 0 {
 		t.Error("a table has no partitions")
 	}
-	fails(t, n.URL(), "SHOW PARTITIONS priced", "42809")
-	fails(t, n.URL(), "SHOW READERS missing", "42P01")
+	n.Fails("SHOW PARTITIONS priced", "42809", "")
+	n.Fails("SHOW READERS missing", "42P01", "")
 	view := []string{"priced", "materialized view", process.Null}
 	expect(t, n.URL(), "SHOW READERS orders", view, []string{"plain", "view", process.Null}, []string{"decoded", "stream", process.Null})
 	expect(t, n.URL(), "SHOW READERS prices", view)
@@ -77,10 +77,10 @@ func TestSubjectsPartitionsAndReaders(t *testing.T) {
 	expect(t, ann, "SHOW SUBJECT 'orders-value'", []string{"1", "1", "AVRO", process.Null, `"int"`}, []string{"2", "2", "AVRO", process.Null, `"long"`})
 	expect(t, ann, "SHOW READERS orders")
 	expect(t, as(n, "watcher"), "SHOW SUBJECTS")
-	fails(t, ann, "SHOW SUBJECT 'secret-value'", "42501")
-	fails(t, root, "SHOW SUBJECT missing", "42704")
-	fails(t, bob, "SHOW PARTITIONS orders", "42501")
-	fails(t, bob, "SHOW READERS orders", "42501")
+	process.At(t, ann).Fails("SHOW SUBJECT 'secret-value'", "42501", "")
+	process.At(t, root).Fails("SHOW SUBJECT missing", "42704", "")
+	process.At(t, bob).Fails("SHOW PARTITIONS orders", "42501", "")
+	process.At(t, bob).Fails("SHOW READERS orders", "42501", "")
 }
 
 func TestReceivers(t *testing.T) {
@@ -108,10 +108,10 @@ func TestReceivers(t *testing.T) {
 		}
 	}
 	n.SQL("CREATE RECEIVER broken WITH (type = 'slack', url = '%s/broken/T0KEN')", target.URL)
-	if message := fails(t, n.URL(), "TEST RECEIVER broken", "58000"); !strings.Contains(message, "no such channel") || strings.Contains(message, "T0KEN") {
+	if message := process.At(t, n.URL()).Fails("TEST RECEIVER broken", "58000", ""); !strings.Contains(message, "no such channel") || strings.Contains(message, "T0KEN") {
 		t.Errorf("the error is %s", message)
 	}
-	fails(t, n.URL(), "TEST RECEIVER missing", "42704")
+	n.Fails("TEST RECEIVER missing", "42704", "")
 }
 
 func TestBackupHistory(t *testing.T) {
@@ -152,9 +152,7 @@ func TestBackupHistory(t *testing.T) {
 func TestCertificateExpiry(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "certs")
-	if out, err := exec.Command(process.Binary(t), "certs", dir).CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
-	}
+	process.Output(t, process.Binary(t), "certs", dir)
 	pair, err := tls.LoadX509KeyPair(filepath.Join(dir, "node.crt"), filepath.Join(dir, "node.key"))
 	if err != nil {
 		t.Fatal(err)

@@ -24,26 +24,26 @@ func TestStatementPrivileges(t *testing.T) {
 	expect(t, as(n, "bob"), "SHOW STATEMENTS")
 
 	cancel := "CANCEL STATEMENT '" + row[idColumn] + "'"
-	fails(t, as(n, "bob"), cancel, "42704")
-	fails(t, as(n, "watcher"), cancel, "42501")
-	fails(t, as(n, "root"), "CANCEL STATEMENT ''", "42704")
+	process.At(t, as(n, "bob")).Fails(cancel, "42704", "")
+	process.At(t, as(n, "watcher")).Fails(cancel, "42501", "")
+	process.At(t, as(n, "root")).Fails("CANCEL STATEMENT ''", "42704", "")
 	expect(t, as(n, "ann"), cancel)
 	if err := <-ended; process.SQLState(err) != "57014" || !strings.Contains(err.Error(), "user request") {
 		t.Errorf("the canceled statement ended with %v", err)
 	}
 	expect(t, as(n, "root"), "SHOW STATEMENTS")
-	fails(t, as(n, "root"), cancel, "42704")
+	process.At(t, as(n, "root")).Fails(cancel, "42704", "")
 
 	// Membership in a superuser's role does not allow canceling its statements.
 	expect(t, as(n, "root"), "GRANT root TO bob")
 	ended = background(as(n, "root"), "SELECT pg_sleep(101)")
 	cancel = "CANCEL STATEMENT '" + awaitStatement(t, as(n, "bob"), "SELECT pg_sleep(101)")[idColumn] + "'"
-	fails(t, as(n, "bob"), cancel, "42501")
+	process.At(t, as(n, "bob")).Fails(cancel, "42501", "")
 	expect(t, as(n, "root"), cancel)
 	<-ended
 
 	for _, sql := range []string{"SHOW BACKUPS", "TEST RECEIVER r", "ALTER CONSUMER GROUP g RESET OFFSETS TO LATEST"} {
-		fails(t, as(n, "ann"), sql, "42501")
+		process.At(t, as(n, "ann")).Fails(sql, "42501", "")
 	}
 }
 

@@ -29,13 +29,9 @@ import (
 // run runs the binary, checks its exit status, and returns its standard output and standard error.
 func run(t *testing.T, status int, args ...string) (stdout, stderr string) {
 	t.Helper()
-	var out, log bytes.Buffer
 	cmd := exec.CommandContext(t.Context(), process.Binary(t), args...)
-	cmd.Env, cmd.Stdout, cmd.Stderr = append(os.Environ(), "MILLRACE_PASSWORD=secret"), &out, &log
-	if err := cmd.Run(); cmd.ProcessState.ExitCode() != status {
-		t.Fatalf("millrace %s: %v, want exit status %d\n%s%s", strings.Join(args, " "), err, status, &out, &log)
-	}
-	return out.String(), log.String()
+	cmd.Env = append(os.Environ(), "MILLRACE_PASSWORD=secret")
+	return process.Run(t, status, cmd)
 }
 
 func contains(t *testing.T, text string, parts ...string) {

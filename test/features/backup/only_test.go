@@ -61,11 +61,7 @@ func TestRestoreOnly(t *testing.T) {
 	n.SQL("ALTER STREAM revived DROP COLUMN bad")
 
 	each(n, "CREATE STREAM topic (value BYTEA) WITH (format = 'raw')", "CREATE STREAM over_topic (id BIGINT) WITH (format = 'json', topic = 'topic')")
-	kafka, err := kgo.NewClient(kgo.SeedBrokers(n.Kafka))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer kafka.Close()
+	kafka := process.Kafka(t, kgo.SeedBrokers(n.Kafka))
 	if err := kafka.ProduceSync(t.Context(), &kgo.Record{Topic: "topic", Value: []byte("\x00\x00\x00\x00\x01{\"id\": 1}")}).FirstErr(); err != nil {
 		t.Fatal(err)
 	}

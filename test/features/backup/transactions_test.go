@@ -16,12 +16,7 @@ import (
 
 // transactionalProducer returns a Kafka client that produces to the partitions that its records name.
 func transactionalProducer(t *testing.T, n *process.Node, id string) *kgo.Client {
-	kafka, err := kgo.NewClient(kgo.SeedBrokers(n.Kafka), kgo.TransactionalID(id), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0))
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(kafka.Close)
-	return kafka
+	return process.Kafka(t, kgo.SeedBrokers(n.Kafka), kgo.TransactionalID(id), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0))
 }
 
 func produceTo(ctx context.Context, kafka *kgo.Client, partition int, transaction string) error {

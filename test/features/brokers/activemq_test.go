@@ -3,7 +3,6 @@ package brokers
 import (
 	"context"
 	"fmt"
-	"os/exec"
 	"testing"
 	"time"
 
@@ -81,9 +80,7 @@ func TestSystemActiveMQ(t *testing.T) {
 func TestSystemMapMessages(t *testing.T) {
 	systems.RequireAll(t)
 	server, node := systems.Start(t, "activemq"), process.Start(t)
-	if out, err := exec.Command("java", "-cp", server.Get("ACTIVEMQ_CLASSPATH"), "../../kit/systems/activemq/Maps.java", server.Get("ACTIVEMQ_OPENWIRE_URL")).CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
+	process.Output(t, "java", "-cp", server.Get("ACTIVEMQ_CLASSPATH"), "../../kit/systems/activemq/Maps.java", server.Get("ACTIVEMQ_OPENWIRE_URL"))
 	node.SQL("CREATE STREAM maps (n INT, grade TEXT) WITH (connector = 'activemq', url = '%s', queue = 'maps')", server.Get("ACTIVEMQ_URL"))
 	node.Await("SELECT count(*), count(DISTINCT n), max(grade) FROM maps", "[[20 20 A]]")
 }

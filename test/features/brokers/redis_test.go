@@ -5,11 +5,10 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/gomodule/redigo/redis"
 
-	"github.com/millrace/millrace/test/kit/process"
+	"github.com/millrace/millrace/test/kit/poll"
 	"github.com/millrace/millrace/test/kit/sinkcheck"
 	"github.com/millrace/millrace/test/kit/systems"
 )
@@ -22,10 +21,11 @@ func TestSystemRedis(t *testing.T) {
 		conn, err := redis.DialURL(server.Get("REDIS_URL"))
 		must(t, err)
 		defer conn.Close()
-		answer, err := conn.Do(command, args...)
-		for deadline := time.Now().Add(process.Timeout); strings.HasPrefix(fmt.Sprint(err), "LOADING") && time.Now().Before(deadline); time.Sleep(10 * time.Millisecond) {
+		var answer any
+		poll.Until(t, "Redis has loaded its data", func() bool {
 			answer, err = conn.Do(command, args...)
-		}
+			return !strings.HasPrefix(fmt.Sprint(err), "LOADING")
+		})
 		must(t, err)
 		return answer
 	}

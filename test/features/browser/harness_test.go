@@ -22,6 +22,7 @@ import (
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/connect/webhook"
 	"github.com/millrace/millrace/node"
+	"github.com/millrace/millrace/test/kit/poll"
 )
 
 // patience is how long anything is waited for, on a busy machine.
@@ -234,12 +235,11 @@ func js[T any](b *tab, expression string) T {
 // await waits until an expression is true, and fails with the page's text otherwise.
 func (b *tab) await(expression string) {
 	b.t.Helper()
-	deadline := time.Now().Add(patience)
-	for !js[bool](b, "(() => { try { return !!("+expression+") } catch { return false } })()") { // a page that is about to come has no body
-		if time.Now().After(deadline) {
-			b.t.Fatalf("%s: never true of %s:\n%s", expression, js[string](b, "location.href"), js[string](b, "document.body.innerText"))
-		}
-		time.Sleep(20 * time.Millisecond) // between two looks at a condition with a deadline
+	holds := poll.Condition(expression, func() bool {
+		return js[bool](b, "(() => { try { return !!("+expression+") } catch { return false } })()") // a page that is loading has no body
+	})
+	if err := (poll.Poller{Limit: patience, Min: 20 * time.Millisecond, Max: 20 * time.Millisecond}).Run(holds); err != nil {
+		b.t.Fatalf("%v on %s:\n%s", err, js[string](b, "location.href"), js[string](b, "document.body.innerText"))
 	}
 }
 

@@ -16,12 +16,7 @@ import (
 
 func kafkaClient(t *testing.T, n *process.Node, options ...kgo.Opt) *kgo.Client {
 	t.Helper()
-	c, err := kgo.NewClient(append(options, kgo.SeedBrokers(n.Kafka), kgo.RecordPartitioner(kgo.ManualPartitioner()))...)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(c.Close)
-	return c
+	return process.Kafka(t, append(options, kgo.SeedBrokers(n.Kafka), kgo.RecordPartitioner(kgo.ManualPartitioner()))...)
 }
 
 // produceOrders appends count orders to a partition of the topic orders. Their IDs start at first.

@@ -6,7 +6,6 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/url"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -233,9 +232,7 @@ func (p *pagesTest) backups(t *testing.T, b *tab) {
 	b.open("/backups")
 	b.shows("No backup has been recorded")
 	archive := filepath.Join(t.TempDir(), "archive")
-	if out, err := exec.Command(p.node.Program, "backup", archive, "--addr", p.node.GRPC).CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
-	}
+	process.Output(t, p.node.Program, "backup", archive, "--addr", p.node.GRPC)
 	b.awaitRow("*", "complete")
 	b.shows(archive)
 	p.check(b)

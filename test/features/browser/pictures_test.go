@@ -21,7 +21,6 @@ import (
 
 	"github.com/chromedp/chromedp"
 
-	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/test/kit/process"
 )
 
@@ -78,11 +77,7 @@ func startFlights(t *testing.T) *site {
 	target := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	t.Cleanup(target.Close)
 	demo := process.StartDemo(t, "--replay", "4m", "--keep")
-	db, err := client.Dial(t.Context(), []string{demo.Await(`sql --addr (\S+)\n`)})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { db.Close() })
+	db := process.Dial(t, []string{demo.Await(`sql --addr (\S+)\n`)})
 	s := &site{url: demo.HTTP(), db: db}
 	s.exec(t, "ALTER DASHBOARD flights SET (refresh = '10 seconds')", // a busy machine would slow it down, and show a notice
 		"CREATE TABLE hubs (origin TEXT PRIMARY KEY, city TEXT)",

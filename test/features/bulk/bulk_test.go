@@ -16,7 +16,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/internal/testsize"
 	"github.com/millrace/millrace/test/kit/process"
 	"github.com/millrace/millrace/test/kit/systems"
@@ -158,11 +157,7 @@ func TestSubscriberReceivesOneChange(t *testing.T) {
 	x.settled()
 	ctx, cancel := context.WithTimeout(t.Context(), 5*process.Timeout)
 	defer cancel()
-	c, err := client.Dial(ctx, []string{x.GRPC})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
+	c := process.Dial(t, []string{x.GRPC})
 	deleted := false
 	for change, err := range c.Subscribe(ctx, "total") {
 		if err != nil {
@@ -254,11 +249,7 @@ func TestKafkaTransactionLimit(t *testing.T) {
 	node.SQL("CREATE STREAM s (pad TEXT)")
 	node.SQL("CREATE MATERIALIZED VIEW n AS SELECT count(*) FROM s")
 	node.SQL("SELECT * FROM n")
-	c, err := kgo.NewClient(kgo.SeedBrokers(node.Kafka), kgo.TransactionalID("limit"), kgo.DefaultProduceTopic("s"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
+	c := process.Kafka(t, kgo.SeedBrokers(node.Kafka), kgo.TransactionalID("limit"), kgo.DefaultProduceTopic("s"))
 	value := []byte(`{"pad": "` + strings.Repeat("x", 512<<10) + `"}`)
 	transaction := func(records int) (err error) {
 		if err := c.BeginTransaction(); err != nil {

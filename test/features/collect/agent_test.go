@@ -17,7 +17,7 @@ func TestAgentIsolatesBadRecords(t *testing.T) {
 	events := tempFile(t, "a.json", `{"timestamp":"2025-12-26T10:00:00Z","msg":"nul \u0000","user":7}`+"\n")
 	a := startAgent(t, n, "[[file]]\npaths = [%q]\n[[file]]\npaths = [%q]\nformat = 'json'", text, events)
 	await(t, n, "SELECT message, attributes->>'user' FROM logs ORDER BY message", "after <NULL>; before <NULL>; nul \ufffd 7")
-	a.awaitOutput("--max-record")
+	a.AwaitOutput("--max-record")
 
 	// An invalid first line does not hold up the stream's creation, and a field that a declared stream does not show is reported.
 	n.SQL("CREATE STREAM declared (a BIGINT)")
@@ -26,7 +26,7 @@ func TestAgentIsolatesBadRecords(t *testing.T) {
 	await(t, n, "SELECT count(*) FROM dead_letters('late')", "1")
 	appendTo(t, late, `{"n":1}`+"\n")
 	await(t, n, "SELECT n FROM late", "1")
-	b.awaitOutput("a field has no column")
+	b.AwaitOutput("a field has no column")
 }
 
 func TestAgentBuffersWhileClusterIsDown(t *testing.T) {
@@ -43,9 +43,9 @@ func TestAgentBuffersWhileClusterIsDown(t *testing.T) {
 	fmt.Fprintln(conn, "from a socket")
 	conn.Close()
 	a.awaitBuffered("lines")
-	a.kill()
+	a.Kill()
 	n.Restart()
-	if out := run(t, n.Program, "agent", "check", "--config", a.config); !strings.Contains(out, filepath.Base(log)+": 1 files") {
+	if out := process.Output(t, n.Program, "agent", "check", "--config", a.config); !strings.Contains(out, filepath.Base(log)+": 1 files") {
 		t.Errorf("agent check printed:\n%s", out)
 	}
 	a.restart()

@@ -8,7 +8,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
 
 	"github.com/millrace/millrace/test/kit/ports"
@@ -45,82 +44,23 @@ func freePort(t *testing.T) int {
 	return port
 }
 
-func run(t *testing.T, name string, args ...string) string {
-	t.Helper()
-	out, err := exec.CommandContext(t.Context(), name, args...).CombinedOutput()
-	if err != nil {
-		t.Fatalf("%s %q: %v\n%s", name, args, err, out)
-	}
-	return string(out)
-}
-
-// daemon is a program that runs in the background until the test ends.
-type daemon struct {
-	t    *testing.T
-	args []string
-	log  string
-	cmd  *exec.Cmd
-}
-
-func startDaemon(t *testing.T, args ...string) *daemon {
-	d := &daemon{t: t, args: args, log: tempFile(t, "log", "")}
-	t.Cleanup(func() {
-		if d.kill(); t.Failed() {
-			out := d.output()
-			t.Logf("end of the output of %s:\n%s", args[0], out[max(0, len(out)-2000):])
-		}
-	})
-	d.restart()
-	return d
-}
-
-func (d *daemon) restart() {
-	d.kill()
-	log, err := os.OpenFile(d.log, os.O_WRONLY|os.O_APPEND, 0)
-	must(d.t, err)
-	defer log.Close()
-	d.cmd = exec.Command(d.args[0], d.args[1:]...)
-	d.cmd.Stdout, d.cmd.Stderr = log, log
-	d.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setpgid: true}
-	must(d.t, d.cmd.Start())
-}
-
-// kill kills the program and its children.
-func (d *daemon) kill() {
-	if d.cmd != nil {
-		_ = syscall.Kill(-d.cmd.Process.Pid, syscall.SIGKILL) // it may have exited already
-		_ = d.cmd.Wait()
-		d.cmd = nil
-	}
-}
-
-func (d *daemon) output() string {
-	out, err := os.ReadFile(d.log)
-	must(d.t, err)
-	return string(out)
-}
-
-func (d *daemon) awaitOutput(text string) {
-	d.t.Helper()
-	process.Eventually(d.t, func() error {
-		if !strings.Contains(d.output(), text) {
-			return fmt.Errorf("the output lacks %q", text)
-		}
-		return nil
-	})
-}
-
 // agent is a running millrace agent.
 type agent struct {
-	*daemon
+	*process.Program
+	t            *testing.T
 	config, data string
 }
 
 func startAgent(t *testing.T, n *process.Node, inputs string, args ...any) *agent {
-	a := &agent{data: t.TempDir()}
+	a := &agent{t: t, data: t.TempDir()}
 	a.config = tempFile(t, "agent.toml", fmt.Sprintf("addr = [%q]\ndata = %q\n", n.GRPC, a.data)+fmt.Sprintf(inputs, args...))
-	a.daemon = startDaemon(t, n.Program, "agent", "--config", a.config)
+	a.Program = process.Background(t, exec.Command(n.Program, "agent", "--config", a.config))
 	return a
+}
+
+func (a *agent) restart() {
+	a.Kill()
+	a.Program = process.Background(a.t, exec.Command(a.Cmd.Path, a.Cmd.Args[1:]...))
 }
 
 // awaitBuffered waits until the agent has written to its buffer for a stream.

@@ -2,6 +2,7 @@ package collect
 
 import (
 	"fmt"
+	"os/exec"
 	"strings"
 	"testing"
 
@@ -100,8 +101,8 @@ func TestShipperWithToken(t *testing.T) {
 	for _, line := range []string{"own a=1", "own b=2", "shared b=2"} {
 		post(t, n, "/write?u=shipper&p="+token, line, 204, "")
 	}
-	startDaemon(t, n.Program, "agent", "--config", tempFile(t, "agent.toml", fmt.Sprintf(
-		"addr = [%q]\ndata = %q\ntoken_file = %q\n[[command]]\nrun = 'echo from the agent'", n.GRPC, t.TempDir(), tempFile(t, "token", token))))
+	process.Background(t, exec.Command(n.Program, "agent", "--config", tempFile(t, "agent.toml", fmt.Sprintf(
+		"addr = [%q]\ndata = %q\ntoken_file = %q\n[[command]]\nrun = 'echo from the agent'", n.GRPC, t.TempDir(), tempFile(t, "token", token)))))
 	process.Eventually(t, func() error {
 		rows, err := process.Query("postgres://root:secret@"+n.PG+"/millrace?sslmode=disable",
 			"SELECT (SELECT max(b) FROM own), (SELECT max(extra->>'b') FROM shared), (SELECT max(message) FROM logs), (SELECT count(*) > 1 FROM logs)")

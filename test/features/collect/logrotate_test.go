@@ -69,11 +69,11 @@ func TestSystemLogrotate(t *testing.T) {
 		time.Sleep(time.Duration(random.IntN(600)) * time.Millisecond) // it varies where the rotation falls in the agent's cycle
 		switch random.IntN(5) {
 		case 0:
-			a.kill()
+			a.Kill()
 		case 1, 2:
 			a.restart()
 		}
-		run(t, "logrotate", "--force", "--state", configFile+".state", configFile)
+		process.Output(t, "logrotate", "--force", "--state", configFile+".state", configFile)
 		for _, l := range logs {
 			if l.name != "compressed" { // its file has been deleted
 				write(l)

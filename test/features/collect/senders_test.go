@@ -3,6 +3,7 @@ package collect
 import (
 	"fmt"
 	"net"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -18,7 +19,7 @@ func TestSystemRsyslog(t *testing.T) {
 	t.Parallel()
 	n, port, dir := process.Start(t), freePort(t), t.TempDir()
 	certs := filepath.Join(dir, "certs")
-	run(t, n.Program, "certs", certs, "--server", "--host", "localhost")
+	process.Output(t, n.Program, "certs", certs, "--server", "--host", "localhost")
 	startAgent(t, n, "[[syslog]]\nlisten = 'tls://127.0.0.1:%d'\ncerts = %q", port, certs)
 	process.Eventually(t, func() error {
 		conn, err := net.Dial("tcp", fmt.Sprint("127.0.0.1:", port))
@@ -39,7 +40,7 @@ ruleset(name="out") {
          StreamDriver="ossl" StreamDriverMode="1" StreamDriverAuthMode="x509/name" StreamDriverPermittedPeers="localhost" StreamDriver.CAFile=%[5]q)
 }
 `, dir, tempFile(t, "in.log", "a\ncaf\xe9\nd \"quoted\"\n"), httpPort, port, filepath.Join(certs, "ca.crt"))
-	startDaemon(t, "rsyslogd", "-n", "-i", filepath.Join(dir, "pid"), "-f", tempFile(t, "rsyslog.conf", config))
+	process.Background(t, exec.Command("rsyslogd", "-n", "-i", filepath.Join(dir, "pid"), "-f", tempFile(t, "rsyslog.conf", config)))
 	for _, stream := range []string{"system", "bulk", "logs"} {
 		await(t, n, "SELECT message FROM "+stream+" ORDER BY message", "a; caf\ufffd; d \"quoted\"")
 	}
@@ -49,7 +50,7 @@ func TestSystemOpenTelemetrySDK(t *testing.T) {
 	python := systems.Install(t, "senders")["OTEL_PYTHON"]
 	t.Parallel()
 	n := process.Start(t, "--max-record", "64KiB")
-	run(t, python, "testdata/telemetry.py", n.HTTP, n.GRPC)
+	process.Output(t, python, "testdata/telemetry.py", n.HTTP, n.GRPC)
 	await(t, n, "SELECT service, message FROM logs ORDER BY service, message", "grpc after; grpc before; http after; http before")
 	await(t, n, "SELECT service, name, attributes FROM traces ORDER BY service", `grpc checkout {"items": 3}; http checkout {"items": 3}`)
 	await(t, n, "SELECT name, min(value), count(DISTINCT service) FROM metrics WHERE labels->>'le' IS NULL GROUP BY name ORDER BY name",
@@ -67,8 +68,8 @@ remote_write:
   - {url: "http://%[1]s/api/v1/write", queue_config: {batch_send_deadline: 200ms}}
   - {url: "http://%[1]s/api/v1/write?stream=other", queue_config: {batch_send_deadline: 200ms}}
 `, n.HTTP)
-	startDaemon(t, "prometheus", "--config.file", tempFile(t, "prometheus.yml", config), "--storage.tsdb.path", t.TempDir(),
-		"--web.listen-address", fmt.Sprint("127.0.0.1:", freePort(t)))
+	process.Background(t, exec.Command("prometheus", "--config.file", tempFile(t, "prometheus.yml", config), "--storage.tsdb.path", t.TempDir(),
+		"--web.listen-address", fmt.Sprint("127.0.0.1:", freePort(t))))
 	for _, stream := range []string{"metrics", "other"} {
 		await(t, n, "SELECT DISTINCT labels->>'job' FROM "+stream+" WHERE name = 'up' AND value = 1", "node")
 	}
@@ -83,13 +84,13 @@ func TestSystemJournal(t *testing.T) {
 	log := func(message string) {
 		now := time.Now().UnixMicro()
 		entry := fmt.Sprintf("__REALTIME_TIMESTAMP=%d\n__MONOTONIC_TIMESTAMP=%[1]d\n_BOOT_ID=%s\nMESSAGE=%s\n\n", now, strings.Repeat("1", 32), message)
-		run(t, "/lib/systemd/systemd-journal-remote", "--output", filepath.Join(dir, "test.journal"), tempFile(t, "entry", entry))
+		process.Output(t, "/lib/systemd/systemd-journal-remote", "--output", filepath.Join(dir, "test.journal"), tempFile(t, "entry", entry))
 	}
 	log("history")
 	a := startAgent(t, n, "[[journal]]\ndirectory = %q\nfrom = 'end'", dir)
 	a.awaitBuffered("logs")
 	for _, want := range []string{"1", "1; 2"} {
-		a.kill()
+		a.Kill()
 		log(want[len(want)-1:])
 		a.restart()
 		await(t, n, "SELECT message FROM logs ORDER BY message", want)
@@ -102,12 +103,12 @@ func TestSystemMQTT(t *testing.T) {
 	t.Parallel()
 	n := process.Start(t)
 	publish := func(message string, args ...string) {
-		run(t, "mosquitto_pub", append([]string{"-L", url + "/sensors/a", "-q", "1", "-m", message}, args...)...)
+		process.Output(t, "mosquitto_pub", append([]string{"-L", url + "/sensors/a", "-q", "1", "-m", message}, args...)...)
 	}
 	publish("retained", "-r")
 	a := startAgent(t, n, "[[mqtt]]\nurl = %q\ntopics = ['sensors/#']", url)
 	await(t, n, "SELECT message FROM logs", "retained")
-	a.kill()
+	a.Kill()
 	publish("while down")
 	a.restart()
 	await(t, n, "SELECT count(*) FROM logs WHERE message = 'while down'", "1")

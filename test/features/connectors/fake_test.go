@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/millrace/millrace/connect"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/test/kit/poll"
 )
 
 // shelf is a system that only this test has. A password lets in, and each of its tables is known to Describe and Check.
@@ -34,20 +34,14 @@ var tables = map[string]connect.Description{
 // await waits until sinks have written these rows.
 func (s *shelf) await(t *testing.T, want string) {
 	t.Helper()
-	last := ""
-	for end := time.Now().Add(patience); time.Now().Before(end); {
+	poll.Often.Require(t, func() error {
 		s.mu.Lock()
-		last = fmt.Sprint(s.wrote)
-		s.mu.Unlock()
-		if last == want {
-			return
+		defer s.mu.Unlock()
+		if got := fmt.Sprint(s.wrote); got != want {
+			return fmt.Errorf("the target has %s, want %s", got, want)
 		}
-		select {
-		case <-t.Context().Done():
-		case <-time.After(20 * time.Millisecond):
-		}
-	}
-	t.Fatalf("the target has got %s, not %s", last, want)
+		return nil
+	})
 }
 
 func (s *shelf) connector() *connect.Connector {

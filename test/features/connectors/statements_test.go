@@ -23,6 +23,7 @@ import (
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/node"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/test/kit/poll"
 )
 
 // patience is how long anything is waited for, on a busy machine.
@@ -133,21 +134,16 @@ func TestTrouble(t *testing.T) {
 	}
 	eventually := func(what string, ask func() string, wanted ...string) {
 		t.Helper()
-		last := ""
-		for end := time.Now().Add(patience); time.Now().Before(end); {
-			last = ask()
-			if strings.Contains(last, password) {
-				t.Fatalf("the password is in %s: %s", what, last)
+		poll.Often.Require(t, func() error {
+			got := ask()
+			if strings.Contains(got, password) {
+				t.Fatalf("the password is in %s: %s", what, got)
 			}
-			if !slices.ContainsFunc(wanted, func(w string) bool { return !strings.Contains(last, w) }) {
-				return
+			if slices.ContainsFunc(wanted, func(w string) bool { return !strings.Contains(got, w) }) {
+				return fmt.Errorf("%s lacks one of %q:\n%s", what, wanted, got)
 			}
-			select {
-			case <-t.Context().Done():
-			case <-time.After(20 * time.Millisecond):
-			}
-		}
-		t.Fatalf("%s lacks one of %q:\n%s", what, wanted, last)
+			return nil
+		})
 	}
 	eventually("SHOW SINKS", func() string { return run(t, db, "SHOW SINKS") }, "out | shelf | people | running | n1")
 	eventually("/metrics", func() string { return get("/metrics") }, `millrace_connector_up{kind="sink",name="out"} 1`, `millrace_connector_up{kind="source",name="notes"} 1`)

@@ -24,11 +24,7 @@ func TestAgent(t *testing.T) {
 	defer log.Close()
 	const rounds, lines = 4, 20_000
 	for round := range rounds {
-		c := exec.Command(process.Binary(t), "agent", "--addr", s.GRPC, "--file", log.Name(), "--data", filepath.Join(dir, "agent"))
-		if err := c.Start(); err != nil {
-			t.Fatal(err)
-		}
-		defer c.Process.Kill()
+		agent := process.Background(t, exec.Command(process.Binary(t), "agent", "--addr", s.GRPC, "--file", log.Name(), "--data", filepath.Join(dir, "agent")))
 		for i := range lines {
 			fmt.Fprintf(log, "line %d of round %d\n", i, round)
 		}
@@ -39,8 +35,7 @@ func TestAgent(t *testing.T) {
 				}
 				return ""
 			})
-			c.Process.Kill()
-			c.Wait()
+			agent.Kill()
 		}
 	}
 	want := fmt.Sprintf("map[lines:%d n:%d]", rounds*lines, rounds*lines)
@@ -61,12 +56,7 @@ func TestAgentWidens(t *testing.T) {
 	if err := os.WriteFile(events, []byte(`{"at":"2026-12-22T10:00:00Z","n":1}`+"\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	c := exec.Command(process.Binary(t), "agent", "--addr", s.GRPC, "--file", events, "--format", "json", "--stream", "events", "--data", filepath.Join(dir, "agent"))
-	if err := c.Start(); err != nil {
-		t.Fatal(err)
-	}
-	defer c.Wait()
-	defer c.Process.Kill()
+	process.Background(t, exec.Command(process.Binary(t), "agent", "--addr", s.GRPC, "--file", events, "--format", "json", "--stream", "events", "--data", filepath.Join(dir, "agent")))
 	await := func(sql, want string) {
 		t.Helper()
 		eventuallyWithin(t, time.Minute, func() string {

@@ -15,7 +15,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
@@ -278,12 +277,7 @@ func TestSystemAlertmanager(t *testing.T) {
 	if err := os.WriteFile(config, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	am := exec.Command(binary, "--config.file="+config, "--storage.path="+filepath.Join(dir, "data"), "--web.listen-address="+at, "--cluster.listen-address=")
-	am.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	if err := am.Start(); err != nil {
-		t.Fatal(err)
-	}
-	defer func() { am.Process.Kill(); am.Wait() }()
+	process.Background(t, exec.Command(binary, "--config.file="+config, "--storage.path="+filepath.Join(dir, "data"), "--web.listen-address="+at, "--cluster.listen-address="))
 	s := serve(t, "manager")
 	sql(t, s.GRPC, `CREATE RECEIVER am WITH (type = 'alertmanager', url = 'http://`+at+`'); CREATE RECEIVER ops WITH (type = 'webhook', url = '`+own.URL+`');
 		CREATE TABLE latency (host TEXT PRIMARY KEY, p99 BIGINT);

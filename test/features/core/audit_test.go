@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -57,20 +56,17 @@ func TestAudit(t *testing.T) {
 	// What only this node knows is in the stream a second later, and before that it would be lost.
 	eventually := func(c *pgx.Conn, wanted []string) {
 		t.Helper()
-		var got []string
-		for end := time.Now().Add(30 * time.Second); time.Now().Before(end); time.Sleep(50 * time.Millisecond) {
+		process.Eventually(t, func() error {
 			rows, err := c.Query(t.Context(), "SELECT role || ' ' || action || ' ' || coalesce(object, '') || ' ' || outcome || ' ' || times FROM _audit WHERE outcome <> 'ok' OR object IN ('before', 'after')")
 			if err != nil {
-				continue // it isn't there yet
+				return err // the stream does not exist yet
 			}
-			if got, err = pgx.CollectRows(rows, pgx.RowTo[string]); err != nil {
-				t.Fatal(err)
+			got, err := pgx.CollectRows(rows, pgx.RowTo[string])
+			if slices.Sort(got); err == nil && !slices.Equal(got, wanted) {
+				err = fmt.Errorf("the audit has\n%s\nnot\n%s", strings.Join(got, "\n"), strings.Join(wanted, "\n"))
 			}
-			if slices.Sort(got); slices.Equal(got, wanted) {
-				return
-			}
-		}
-		t.Fatalf("the audit has\n%s\nnot\n%s", strings.Join(got, "\n"), strings.Join(wanted, "\n"))
+			return err
+		})
 	}
 	eventually(boss, []string{want[0], want[1], want[3]})
 	s.Kill()

@@ -31,7 +31,7 @@ func TestCutOff(t *testing.T) {
 	}
 	defer feed.Close()
 	send := exec.Command(process.Binary(t), "send", "s", "--addr", addrs, "--rate", "3000", "--timeout", "120s", "--json")
-	var out, errs lockedBuffer
+	var out, errs process.Buffer
 	send.Stdin, send.Stdout, send.Stderr = in, &out, &errs
 	send.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	if err := send.Start(); err != nil {

@@ -8,9 +8,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/millrace/millrace/internal/testsize"
+	millracev1 "github.com/millrace/millrace/proto/millrace/v1"
 	"github.com/millrace/millrace/test/kit/process"
 )
 
@@ -134,25 +134,19 @@ func TestDamagedFolder(t *testing.T) {
 }
 
 // healthy waits until the node has all its replicas in sync, or has ended.
-func healthy(t *testing.T, of, victim *process.Node) bool {
+func healthy(t *testing.T, of, victim *process.Node) (running bool) {
 	t.Helper()
-	deadline := time.Now().Add(stepTimeout)
-	for time.Now().Before(deadline) {
-		if victim.PID() == 0 {
-			return false
+	eventually(t, func() string {
+		if running = victim.PID() != 0; !running {
+			return ""
 		}
 		st := status(t, of.GRPC)
-		whole := len(st.Partitions) > 0 && st.Moves == 0
-		for _, p := range st.Partitions {
-			whole = whole && len(p.InSync) == 3
+		if len(st.Partitions) == 0 || st.Moves > 0 || slices.ContainsFunc(st.Partitions, func(p *millracev1.Partition) bool { return len(p.InSync) != 3 }) {
+			return fmt.Sprint("the replicas are not in sync, and the node is still running: ", st)
 		}
-		if whole {
-			return true
-		}
-		time.Sleep(50 * time.Millisecond) // between two looks at a condition with a deadline
-	}
-	t.Fatalf("the replicas don't get whole, and the node goes on: %s\n%s", fmt.Sprint(status(t, of.GRPC)), victim.LastLog())
-	return false
+		return ""
+	})
+	return running
 }
 
 // TestForeignFolder: a folder of another cluster, of a newer version, or of something else is refused and left alone.

@@ -210,11 +210,7 @@ func TestGrafana(t *testing.T) {
 
 // TestSystemGrafanaPostgres checks the expected results against PostgreSQL.
 func TestSystemGrafanaPostgres(t *testing.T) {
-	c, err := pgx.Connect(t.Context(), systems.Start(t, "postgresql").Get("POSTGRESQL_URL"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close(context.Background())
+	c := process.Pgx(t, systems.Start(t, "postgresql").Get("POSTGRESQL_URL"))
 	for _, s := range []string{
 		"SET TIME ZONE 'UTC'", "DROP TABLE IF EXISTS readings, per_minute",
 		"CREATE TABLE readings (host TEXT COLLATE \"C\", cpu DOUBLE PRECISION, seconds BIGINT, at TIMESTAMPTZ)",

@@ -9,7 +9,6 @@ import (
 	"os/exec"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -20,27 +19,8 @@ import (
 	"github.com/millrace/millrace/test/kit/process"
 )
 
-const (
-	startTimeout = 60 * time.Second // of a process, on a busy machine
-	stepTimeout  = 60 * time.Second // of anything else that is waited for
-)
-
-type lockedBuffer struct {
-	mu  sync.Mutex
-	buf bytes.Buffer
-}
-
-func (b *lockedBuffer) Write(p []byte) (int, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.buf.Write(p)
-}
-
-func (b *lockedBuffer) String() string {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.buf.String()
-}
+// stepTimeout bounds a wait.
+const stepTimeout = process.Timeout
 
 // serve starts a node, and checks the line with which it announces that it is ready.
 func serve(t *testing.T, name string, args ...string) *process.Node {

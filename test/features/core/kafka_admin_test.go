@@ -14,16 +14,13 @@ import (
 
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/record"
+	"github.com/millrace/millrace/test/kit/process"
 )
 
 // kafkaAdmin connects to a node as Kafka's tools do.
 func kafkaAdmin(t *testing.T, addr string) (*kadm.Client, *kgo.Client) {
 	t.Helper()
-	c, err := kgo.NewClient(kgo.SeedBrokers(addr), kgo.RecordPartitioner(kgo.ManualPartitioner()))
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(c.Close)
+	c := process.Kafka(t, kgo.SeedBrokers(addr), kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	return kadm.NewClient(c), c
 }
 
@@ -50,11 +47,7 @@ func TestKafkaAdmin(t *testing.T) {
 	ctx, cancel := context.WithTimeout(context.Background(), 3*stepTimeout)
 	defer cancel()
 	node := serve(t, "n1", "--partitions", "4")
-	c, err := client.Dial(ctx, []string{node.GRPC})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { c.Close() })
+	c := process.Dial(t, []string{node.GRPC})
 	k := &kafkaTools{ctx: ctx, session: c.Session()}
 	k.admin, k.kafka = kafkaAdmin(t, node.Kafka)
 	k.exec(t, "CREATE MATERIALIZED VIEW taken AS SELECT 1 AS one")

@@ -174,11 +174,7 @@ func TestKafkaGroup(t *testing.T) {
 	const topic = "orders"
 	sql(t, servers[0].GRPC, `CREATE STREAM orders (n BIGINT) WITH (format = 'json')`)
 
-	producer, err := kgo.NewClient(kgo.SeedBrokers(seeds...), kgo.DefaultProduceTopic(topic), kgo.RecordPartitioner(kgo.RoundRobinPartitioner()))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer producer.Close()
+	producer := process.Kafka(t, kgo.SeedBrokers(seeds...), kgo.DefaultProduceTopic(topic), kgo.RecordPartitioner(kgo.RoundRobinPartitioner()))
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
 	sent := make(chan int, 1)

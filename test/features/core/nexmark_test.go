@@ -103,11 +103,7 @@ func nexmarkDigest(ctx context.Context, c *pgx.Conn, query string) (string, erro
 func TestSystemNexmarkResults(t *testing.T) {
 	systems.RequireAll(t)
 	ctx := t.Context()
-	c, err := pgx.Connect(ctx, systems.Start(t, "postgresql").Get("POSTGRESQL_URL"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close(context.Background())
+	c := process.Pgx(t, systems.Start(t, "postgresql").Get("POSTGRESQL_URL"))
 	pgExec(t, c, "SET TIME ZONE 'UTC'; "+nexmarkFile(t, "../../oracles/nexmark/postgres/schema.sql"), pgx.QueryExecModeSimpleProtocol)
 	g, err := datagen.NewNexmark(datagen.All, int64(nexmarkEventRate), nil)
 	if err != nil {

@@ -1,7 +1,6 @@
 package core
 
 import (
-	"context"
 	"fmt"
 	"slices"
 	"sync"
@@ -16,12 +15,7 @@ import (
 // node, hear of exactly the rows that are there, in one order, and find each.
 func notificationsOfAll(t *testing.T, servers []*process.Node) {
 	connect := func(s *process.Node) *pgx.Conn {
-		c, err := pgx.Connect(t.Context(), "postgres://me@"+s.PG+"/x?sslmode=disable")
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { _ = c.Close(context.Background()) })
-		return c
+		return process.Pgx(t, "postgres://me@"+s.PG+"/x?sslmode=disable")
 	}
 	const each = 25
 	first := connect(servers[0])

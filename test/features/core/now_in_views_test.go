@@ -5,7 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/test/kit/process"
 )
 
@@ -15,11 +14,7 @@ func TestNowMoves(t *testing.T) {
 	first := serve(t, "n1")
 	servers := []*process.Node{first, serve(t, "n2", "--join", first.Gossip), serve(t, "n3", "--join", first.Gossip)}
 	waitInSync(t, first, 3)
-	c, err := client.Dial(t.Context(), []string{addresses(servers...)[0]})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
+	c := process.Dial(t, []string{addresses(servers...)[0]})
 	exec := func(text string) uint64 {
 		t.Helper()
 		res, err := c.Exec(t.Context(), text)

@@ -84,12 +84,7 @@ func TestPostgresSchemas(t *testing.T) {
 	s := serve(t, "a")
 	connect := func(options string) *pgx.Conn {
 		t.Helper()
-		c, err := pgx.Connect(t.Context(), "postgres://me@"+s.PG+"/flights?"+options)
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { c.Close(context.Background()) })
-		return c
+		return process.Pgx(t, "postgres://me@"+s.PG+"/flights?"+options)
 	}
 	one := func(c *pgx.Conn, q, want string) {
 		t.Helper()

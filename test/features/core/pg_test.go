@@ -25,12 +25,7 @@ import (
 // pgConnect connects to a node as a client of PostgreSQL.
 func pgConnect(t *testing.T, s *process.Node, options string) *pgx.Conn {
 	t.Helper()
-	c, err := pgx.Connect(t.Context(), "postgres://me@"+s.PG+"/flights"+options)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { c.Close(context.Background()) })
-	return c
+	return process.Pgx(t, "postgres://me@"+s.PG+"/flights"+options)
 }
 
 func pgExec(t *testing.T, c *pgx.Conn, sql string, args ...any) string {
@@ -477,17 +472,13 @@ func TestPostgresLimits(t *testing.T) {
 	for _, c := range all {
 		c.Close(t.Context())
 	}
-	deadline := time.Now().Add(60 * time.Second)
-	for { // a closed connection is gone a moment later
+	process.Eventually(t, func() error { // a closed connection is gone a moment later
 		again, err := pgx.Connect(t.Context(), "postgres://me@"+s.PG+"/x")
 		if err == nil {
 			again.Close(t.Context())
-			break
 		}
-		if time.Now().After(deadline) {
-			t.Fatal(err)
-		}
-	}
+		return err
+	})
 	sendGarbage(t, s.PG)
 	pgExec(t, c, "SELECT 1")
 	idle := make(chan error, 1)

@@ -34,23 +34,7 @@ func startPrometheus(t *testing.T, binary, dir string) prometheus {
 	quicker("prometheus.yml", regexp.MustCompile(`_interval: 15s`), "_interval: 1s")
 	quicker("millrace.rules.yml", regexp.MustCompile(`for: \d+m`), "for: 1s")
 	p := prometheus{addr: process.Address(t)}
-	log, err := os.Create(filepath.Join(dir, "log"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	cmd := exec.Command(binary, "--config.file="+filepath.Join(dir, "prometheus.yml"), "--storage.tsdb.path="+filepath.Join(dir, "data"), "--web.listen-address="+p.addr)
-	cmd.Stdout, cmd.Stderr = log, log
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		_ = cmd.Process.Kill()
-		_ = cmd.Wait()
-		log.Close()
-		if text, err := os.ReadFile(log.Name()); err == nil && t.Failed() {
-			t.Logf("Prometheus: %s", text)
-		}
-	})
+	process.Background(t, exec.Command(binary, "--config.file="+filepath.Join(dir, "prometheus.yml"), "--storage.tsdb.path="+filepath.Join(dir, "data"), "--web.listen-address="+p.addr))
 	return p
 }
 

@@ -23,11 +23,7 @@ func TestRecoverUnsafe(t *testing.T) {
 	}
 	waitInSync(t, servers[0], 1)
 	last := servers[3]
-	c, err := client.Dial(t.Context(), addresses(servers...))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
+	c := process.Dial(t, addresses(servers...))
 	sql(t, servers[0].GRPC, "CREATE STREAM s (k BIGINT) WITH (format = 'json', key = 'k')")
 	write := func(from int) {
 		t.Helper()

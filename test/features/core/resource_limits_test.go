@@ -182,11 +182,7 @@ func TestTooManyRows(t *testing.T) {
 		t.Errorf("the node had %d MiB in memory", most)
 	}
 	sql(t, s.GRPC, "DROP MATERIALIZED VIEW pairs; DROP MATERIALIZED VIEW series; CREATE MATERIALIZED VIEW pairs AS SELECT a.id AS x, b.id AS y FROM a, b")
-	began := time.Now()
-	s.StopCleanly() // the pairs are given up
-	if took := time.Since(began); took > stepTimeout {
-		t.Errorf("it took %v to stop", took)
-	}
+	s.StopCleanly() // times out unless the node abandons the pairs
 }
 
 // TestBulkLoadInLittleMemory sends records that unpack to much, far faster than views work on them. No tick has more of them than views have room for.

@@ -2,6 +2,7 @@ package core
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"io/fs"
 	"net/http"
@@ -9,7 +10,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
@@ -143,16 +143,13 @@ func tablesHaveNoSecret(t *testing.T, boss *pgx.Conn) {
 	for _, query := range []string{"SHOW RECEIVERS", "SHOW CREATE RECEIVER r", "SHOW CREATE RECEIVER chat", "SELECT * FROM pg_stat_activity", "SELECT * FROM pg_authid"} {
 		tells(t, query, table(query))
 	}
-	audit := ""
-	whole := func() bool { // the audit is written a moment later
-		return strings.Contains(audit, "app PASSWORD ***") && strings.Contains(audit, "the token is unknown")
-	}
-	for end := time.Now().Add(stepTimeout); !whole() && time.Now().Before(end); time.Sleep(50 * time.Millisecond) {
-		audit = table("SELECT * FROM _audit")
-	}
-	if tells(t, "the audit", audit); !whole() {
-		t.Errorf("the audit lacks what was done: %s", audit)
-	}
+	process.Eventually(t, func() error { // the audit log is written a moment later
+		audit := table("SELECT * FROM _audit")
+		if tells(t, "the audit", audit); !strings.Contains(audit, "app PASSWORD ***") || !strings.Contains(audit, "the token is unknown") {
+			return fmt.Errorf("the audit log lacks what was done: %s", audit)
+		}
+		return nil
+	})
 }
 
 func filesHaveNoPassword(t *testing.T, s *process.Node) {

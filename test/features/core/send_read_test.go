@@ -97,7 +97,7 @@ func sendTimeout(t *testing.T, s *process.Node) {
 	}
 	defer feed.Close()
 	cmd := exec.Command(process.Binary(t), "send", "slow", "--addr", at, "--timeout", "10s") // the first line needs some of it
-	var out, errs lockedBuffer
+	var out, errs process.Buffer
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = in, &out, &errs
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
@@ -295,7 +295,7 @@ func readOptions(t *testing.T, at string) {
 	}
 	// --follow goes on with what comes later, and begins at the end with --from end.
 	cmd := exec.Command(process.Binary(t), "read", "r", "--addr", at, "--from", "end", "--follow", "--limit", "2")
-	out := &lockedBuffer{}
+	out := &process.Buffer{}
 	cmd.Stdout = out
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)

@@ -7,17 +7,14 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/millrace/millrace/test/kit/process"
 )
 
 // serializable runs two transactions at once, each through another node: where no order of them explains what both have read, one fails.
 func serializable(t *testing.T, addresses []string) {
 	connect := func(i int) *pgx.Conn {
-		c, err := pgx.Connect(t.Context(), "postgres://me@"+addresses[i%len(addresses)]+"/x?sslmode=disable&default_query_exec_mode=simple_protocol")
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { _ = c.Close(t.Context()) })
-		return c
+		return process.Pgx(t, "postgres://me@"+addresses[i%len(addresses)]+"/x?sslmode=disable&default_query_exec_mode=simple_protocol")
 	}
 	sessions := []*pgx.Conn{connect(0), connect(1)}
 	run := func(i int, text string) string {

@@ -132,7 +132,7 @@ func notReadyBefore(t *testing.T, s *process.Node) {
 	cmd := exec.Command(process.Binary(t), "serve", "--data", filepath.Join(t.TempDir(), "w"), "--listen", "127.0.0.1:0", "--gossip", "127.0.0.1:0",
 		"--http", addr, "--join", process.Address(t))
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	var out lockedBuffer
+	var out process.Buffer
 	cmd.Stdout = &out
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)

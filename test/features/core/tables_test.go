@@ -9,7 +9,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -107,20 +106,13 @@ func TestTableStatementsExclude(t *testing.T) {
 			t.Errorf("key %d was inserted %d times", key, times)
 		}
 	}
-	deadline := time.Now().Add(60 * time.Second)
-	for {
+	process.Eventually(t, func() error {
 		got, err := one(t, nodes[0].GRPC, "SELECT n FROM counters WHERE name = 'x'")["n"].(json.Number).Int64()
-		if err != nil {
-			t.Fatal(err)
+		if n := int(got); err == nil && (n < added || n > added+unknown) {
+			err = fmt.Errorf("%d of 72 updates worked, %d may have, and the counter is at %d", added, unknown, n)
 		}
-		n := int(got)
-		if n >= added && n <= added+unknown {
-			break
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("%d of 72 updates worked, %d may have, and the counter is at %d", added, unknown, n)
-		}
-	}
+		return err
+	})
 	if added < 12 {
 		t.Errorf("only %d updates worked", added)
 	}

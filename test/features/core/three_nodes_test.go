@@ -98,7 +98,7 @@ func madeAnew(t *testing.T, servers []*process.Node) {
 type follower struct {
 	t    *testing.T
 	cmd  *exec.Cmd
-	errs lockedBuffer
+	errs process.Buffer
 	done chan struct{}
 
 	mu       sync.Mutex

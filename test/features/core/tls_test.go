@@ -15,6 +15,7 @@ import (
 	"github.com/millrace/millrace/internal/certs"
 	"github.com/millrace/millrace/internal/testsize"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
+	"github.com/millrace/millrace/test/kit/process"
 )
 
 // A cluster moves from plaintext to TLS by two rolling restarts, and a client that writes all the while sees no error. Then strangers are refused.
@@ -41,11 +42,7 @@ func TestMoveToTLS(t *testing.T) {
 	}
 	// roll restarts the nodes one by one, with more flags, while a client works.
 	roll := func(flags []string, options ...client.Option) *client.Client {
-		c, err := client.Dial(t.Context(), addrs, options...)
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { c.Close() })
+		c := process.Dial(t, addrs, options...)
 		for i, s := range nodes {
 			s.StopCleanly()
 			write(c)

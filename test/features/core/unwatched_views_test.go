@@ -18,12 +18,7 @@ func TestUnwatchedViews(t *testing.T) {
 		CREATE MATERIALIZED VIEW by_key AS SELECT k, count(*) AS n FROM events GROUP BY k;
 		CREATE MATERIALIZED VIEW unwatched AS SELECT sum(n)::bigint AS n FROM by_key`)
 	dial := func(s *process.Node) *client.Client { // each of its own, or it would ask for the ticks that it has seen
-		c, err := client.Dial(t.Context(), []string{s.GRPC})
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { c.Close() })
-		return c
+		return process.Dial(t, []string{s.GRPC})
 	}
 	subscriber, reader := dial(nodes[1]), dial(nodes[2])
 	producer, err := dial(nodes[0]).Producer(t.Context(), "events")

@@ -2,7 +2,6 @@ package dashboards
 
 import (
 	"fmt"
-	"os/exec"
 	"strings"
 	"testing"
 
@@ -124,9 +123,7 @@ func TestExportSurvivesImportRestartAndRestore(t *testing.T) {
 
 	archive, restored := t.TempDir(), process.New(t, "--partitions", "1")
 	for _, args := range [][]string{{"backup", archive, "--addr", n.GRPC}, {"restore", archive, "--data", restored.Dir}} {
-		if out, err := exec.Command(n.Program, args...).CombinedOutput(); err != nil {
-			t.Fatalf("%v: %v\n%s", args, err, out)
-		}
+		process.Output(t, n.Program, args...)
 	}
 	restored.Restart()
 	same("a restore", restored)

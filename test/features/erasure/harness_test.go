@@ -7,7 +7,6 @@ import (
 	"io/fs"
 	"maps"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -45,11 +44,7 @@ func startCluster(t *testing.T, count int, args ...string) (nodes []*process.Nod
 
 func run(t *testing.T, args ...string) string {
 	t.Helper()
-	out, err := exec.CommandContext(t.Context(), process.Binary(t), args...).CombinedOutput()
-	if err != nil {
-		t.Fatalf("%s: %v: %s", args, err, out)
-	}
-	return string(out)
+	return process.Output(t, process.Binary(t), args...)
 }
 
 // contains searches for a text, also in Zstandard frames and in the frames inside those.
@@ -123,10 +118,7 @@ func expectPlaces(t *testing.T, report map[string]string, want ...string) {
 }
 
 func kafka(t *testing.T, n *process.Node, options ...kgo.Opt) *kgo.Client {
-	c, err := kgo.NewClient(append(options, kgo.SeedBrokers(n.Kafka), kgo.FetchMaxWait(100*time.Millisecond))...)
-	must(t, err)
-	t.Cleanup(c.Close)
-	return c
+	return process.Kafka(t, append(options, kgo.SeedBrokers(n.Kafka), kgo.FetchMaxWait(100*time.Millisecond))...)
 }
 
 // consume returns at least some records of a topic as sorted lines, including those of aborted transactions.

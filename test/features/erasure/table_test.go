@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/jackc/pgx/v5"
+	"github.com/millrace/millrace/test/kit/process"
 )
 
 func TestTableWithHistory(t *testing.T) {
@@ -21,9 +21,7 @@ func TestTableWithHistory(t *testing.T) {
 	n.SQL("UPDATE t SET email = 'c' WHERE id = 'corrected'; DELETE FROM t WHERE id IN ('deleted', 'gone')")
 	before, records := n.SQL("SELECT now() FROM t")[0][0], read(t, n, "t")
 
-	conn, err := pgx.Connect(t.Context(), n.URL())
-	must(t, err)
-	defer conn.Close(t.Context())
+	conn := process.Pgx(t, n.URL())
 	if tag, err := conn.Exec(t.Context(), "ERASE FROM t WHERE t.email LIKE $1 OR email IS NULL", marker+"%"); err != nil || tag.String() != "ERASE 3" {
 		t.Fatal(tag, err)
 	}

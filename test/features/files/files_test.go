@@ -9,7 +9,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"reflect"
 	"strings"
 	"testing"
 	"time"
@@ -20,24 +19,10 @@ import (
 // run runs a command against the node, and returns its stdout.
 func run(t *testing.T, n *process.Node, stdin string, args ...string) string {
 	t.Helper()
-	var stderr bytes.Buffer
 	cmd := exec.CommandContext(t.Context(), n.Program, append(args, "--addr", n.GRPC)...)
-	cmd.Stdin, cmd.Stderr = strings.NewReader(stdin), &stderr
-	out, err := cmd.Output()
-	if err != nil {
-		t.Fatalf("%v: %v\n%s", args, err, &stderr)
-	}
-	return string(out)
-}
-
-func expect(t *testing.T, n *process.Node, query string, want [][]string) {
-	t.Helper()
-	process.Eventually(t, func() error {
-		if got, err := n.Try(query); err != nil || !reflect.DeepEqual(got, want) {
-			return fmt.Errorf("%s: %v, %v; want %v", query, got, err, want)
-		}
-		return nil
-	})
+	cmd.Stdin = strings.NewReader(stdin)
+	stdout, _ := process.Run(t, 0, cmd)
+	return stdout
 }
 
 func TestLoad(t *testing.T) {
@@ -54,7 +39,7 @@ func TestLoad(t *testing.T) {
 			t.Errorf("no event time in %q", out)
 		}
 		n.SQL("CREATE MATERIALIZED VIEW days AS SELECT window_start, count(*) AS n FROM TUMBLE(unsorted, created_at, INTERVAL '1 day') GROUP BY window_start, window_end")
-		expect(t, n, "SELECT sum(n) FROM days", [][]string{{"5000"}})
+		n.AwaitRows("SELECT sum(n) FROM days", []string{"5000"})
 	})
 
 	t.Run("send and ingest create the same stream", func(t *testing.T) {
@@ -75,9 +60,9 @@ func TestLoad(t *testing.T) {
 			if response.Body.Close(); response.StatusCode != http.StatusOK {
 				t.Fatalf("%s: %s", name, body)
 			}
-			expect(t, n, "SELECT (SELECT count(*) FROM "+sent+"), (SELECT count(*) FROM "+posted+")", [][]string{{"4", "2"}})
-			expect(t, n, "DESCRIBE "+posted, n.SQL("DESCRIBE %s", sent))
-			expect(t, n, "SELECT * FROM "+posted+" UNION ALL SELECT * FROM "+posted+" ORDER BY 1", n.SQL("SELECT * FROM %s ORDER BY 1", sent))
+			n.AwaitRows("SELECT (SELECT count(*) FROM "+sent+"), (SELECT count(*) FROM "+posted+")", []string{"4", "2"})
+			n.AwaitRows("DESCRIBE "+posted, n.SQL("DESCRIBE %s", sent)...)
+			n.AwaitRows("SELECT * FROM "+posted+" UNION ALL SELECT * FROM "+posted+" ORDER BY 1", n.SQL("SELECT * FROM %s ORDER BY 1", sent)...)
 		}
 	})
 
@@ -93,7 +78,7 @@ func TestLoad(t *testing.T) {
 
 	t.Run("a remark does not make its row the header", func(t *testing.T) {
 		run(t, n, "name,city,,\nann,rome,,\nbob,oslo,,\ncy,bern,moved,ask\ndi,graz,,\n", "send", "people", "--create")
-		expect(t, n, "SELECT count(name), count(city), min(column_3), min(column_4) FROM people", [][]string{{"4", "4", "moved", "ask"}})
+		n.AwaitRows("SELECT count(name), count(city), min(column_3), min(column_4) FROM people", []string{"4", "4", "moved", "ask"})
 	})
 
 	t.Run("skipping no line makes the first one the header", func(t *testing.T) {
@@ -104,7 +89,7 @@ func TestLoad(t *testing.T) {
 			t.Fatal(err)
 		}
 		response.Body.Close()
-		expect(t, n, "SELECT our_products FROM products JOIN wares USING (our_products) ORDER BY 1", [][]string{{"ink"}, {"pen"}})
+		n.AwaitRows("SELECT our_products FROM products JOIN wares USING (our_products) ORDER BY 1", []string{"ink"}, []string{"pen"})
 	})
 
 	t.Run("a directory needs a data file", func(t *testing.T) {
@@ -127,6 +112,6 @@ func TestLoad(t *testing.T) {
 		if want := "huge TEXT, text TEXT, day DATE, opens TIME, at TIMESTAMPTZ, doc JSONB, id UUID, "; !strings.Contains(out, want) {
 			t.Errorf("%q lacks %q", out, want)
 		}
-		expect(t, n, "SELECT * FROM result", n.SQL("%s", query))
+		n.AwaitRows("SELECT * FROM result", n.SQL("%s", query)...)
 	})
 }

@@ -65,12 +65,7 @@ func (c *cluster) client() *client.Client {
 	for _, n := range c.nodes {
 		addrs = append(addrs, n.GRPC)
 	}
-	cl, err := client.Dial(context.Background(), addrs)
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	c.t.Cleanup(func() { cl.Close() })
-	return cl
+	return process.Dial(c.t, addrs)
 }
 
 // settle waits until all nodes are alive, every partition has all its replicas in sync, and none is moving.

@@ -231,11 +231,7 @@ func TestWidenTableWithOpenTransaction(t *testing.T) {
 	c := startCluster(t, 1, 2)
 	c.SQL("CREATE TABLE t (id bigint PRIMARY KEY, n bigint)")
 	c.grow(8)
-	producer, err := kgo.NewClient(kgo.SeedBrokers(c.Kafka), kgo.TransactionalID("writer"), kgo.TransactionTimeout(process.Timeout), kgo.DefaultProduceTopic("t"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer producer.Close()
+	producer := process.Kafka(t, kgo.SeedBrokers(c.Kafka), kgo.TransactionalID("writer"), kgo.TransactionTimeout(process.Timeout), kgo.DefaultProduceTopic("t"))
 	var records []*kgo.Record
 	for id := range 20 {
 		records = append(records, kgo.KeyStringRecord(fmt.Sprint(id), fmt.Sprintf(`{"id":%d,"n":1}`, id)))

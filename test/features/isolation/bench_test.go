@@ -99,7 +99,7 @@ func measureCluster(t *testing.T, count int) {
 	}
 	n := nodes[0]
 	createRoles(n)
-	run(t, as(n, "bob"), functions)
+	process.At(t, as(n, "bob")).SQL("%s", functions)
 	good := newTenant(t, n)
 	good.measure(*period/2, func() {}) // warms up
 	calm := summarize(func() result { return good.measure(*period, func() {}).result() })
@@ -219,7 +219,7 @@ func (r result) misses(calm result) (out []string) {
 
 // carelessSeconds returns the CPU time that the careless role has used on all nodes.
 func carelessSeconds(t *testing.T, n *process.Node) (seconds float64) {
-	for _, row := range run(t, as(n, "root"), "SHOW USAGE") {
+	for _, row := range process.At(t, as(n, "root")).SQL("SHOW USAGE") {
 		if row[0] == "role" && row[1] == "bob" {
 			fmt.Sscan(row[5], &seconds)
 		}
@@ -230,7 +230,7 @@ func carelessSeconds(t *testing.T, n *process.Node) (seconds float64) {
 // start begins the workload, with 30,000 rows and 100 more ten times a second. The result ends it, and returns how long that took.
 func (w careless) start(t *testing.T, url string) (stop func() time.Duration) {
 	const insert = "INSERT INTO ev SELECT g, g %% 8, md5(g::text) || md5((g + 1)::text), now() FROM generate_series(%d, %d) g"
-	run(t, url, tables)
+	process.At(t, url).SQL("%s", tables)
 	steps := []string{fmt.Sprintf(insert, 1, 30_000)}
 	if w.sessions == 0 {
 		if steps = append(steps, "CREATE MATERIALIZED VIEW bad AS "+w.sql); !*backfill {
@@ -238,7 +238,7 @@ func (w careless) start(t *testing.T, url string) (stop func() time.Duration) {
 		}
 	}
 	for _, sql := range steps {
-		run(t, url, sql)
+		process.At(t, url).SQL("%s", sql)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	var all sync.WaitGroup
@@ -278,9 +278,9 @@ func (w careless) start(t *testing.T, url string) (stop func() time.Duration) {
 			}
 		}
 		// The second statement waits until the node has taken the view down.
-		run(t, url, "DROP MATERIALIZED VIEW IF EXISTS bad; CREATE MATERIALIZED VIEW probe AS SELECT count(*) FROM dim; SELECT * FROM probe")
+		process.At(t, url).SQL("DROP MATERIALIZED VIEW IF EXISTS bad; CREATE MATERIALIZED VIEW probe AS SELECT count(*) FROM dim; SELECT * FROM probe")
 		took := time.Since(began)
-		run(t, url, "DROP MATERIALIZED VIEW probe; DROP STREAM ev; DROP TABLE dim")
+		process.At(t, url).SQL("DROP MATERIALIZED VIEW probe; DROP STREAM ev; DROP TABLE dim")
 		for _, c := range sessions {
 			c.Conn().Close()
 		}
@@ -298,11 +298,11 @@ type tenant struct {
 }
 
 func newTenant(t *testing.T, n *process.Node) *tenant {
-	run(t, as(n, "ann"), `CREATE STREAM orders (shop BIGINT, amount BIGINT); CREATE STREAM levels (level BIGINT);
+	process.At(t, as(n, "ann")).SQL("%s", `CREATE STREAM orders (shop BIGINT, amount BIGINT); CREATE STREAM levels (level BIGINT);
 		CREATE MATERIALIZED VIEW totals AS SELECT shop, sum(amount) AS amount FROM orders GROUP BY shop;
 		CREATE ALERT high AS SELECT max(level) AS level FROM levels HAVING max(level) % 2 = 1`)
 	if *queue {
-		run(t, as(n, "ann"), "DROP MATERIALIZED VIEW totals; DROP ALERT high")
+		process.At(t, as(n, "ann")).SQL("DROP MATERIALIZED VIEW totals; DROP ALERT high")
 	}
 	g := &tenant{t: t, node: n}
 	g.connect()
@@ -310,11 +310,7 @@ func newTenant(t *testing.T, n *process.Node) *tenant {
 }
 
 func (g *tenant) connect() {
-	c, err := client.Dial(g.t.Context(), []string{g.node.GRPC}, client.WithLogin("ann", password), client.WithPlaintextLogin())
-	if err != nil {
-		g.t.Fatal(err)
-	}
-	g.t.Cleanup(func() { c.Close() })
+	c := process.Dial(g.t, []string{g.node.GRPC}, client.WithLogin("ann", password), client.WithPlaintextLogin())
 	g.client, g.reader, g.writer = c, connect(g.t, as(g.node, "ann")), connect(g.t, as(g.node, "ann"))
 }
 

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"reflect"
 	"regexp"
 	"slices"
 	"strconv"
@@ -34,26 +33,6 @@ func as(n *process.Node, role string) string {
 func createRoles(n *process.Node) {
 	n.SQL(`BEGIN; CREATE USER root SUPERUSER PASSWORD '%[1]s'; CREATE USER ann PASSWORD '%[1]s'; CREATE USER bob PASSWORD '%[1]s';
 		GRANT CREATE ON SCHEMA public TO ann, bob; GRANT pg_create_javascript TO ann, bob; COMMIT`, password)
-}
-
-func run(t testing.TB, url, sql string) [][]string {
-	t.Helper()
-	rows, err := process.Query(url, sql)
-	if err != nil {
-		t.Fatalf("%s: %v", sql, err)
-	}
-	return rows
-}
-
-// await waits until a query returns the rows.
-func await(t testing.TB, url, sql string, want ...[]string) {
-	t.Helper()
-	process.Eventually(t, func() error {
-		if got, err := process.Query(url, sql); err != nil || len(got)+len(want) > 0 && !reflect.DeepEqual(got, want) {
-			return fmt.Errorf("%s returns %q, %v; want %q", sql, got, err, want)
-		}
-		return nil
-	})
 }
 
 // awaitRow waits until a statement returns a row whose values, joined by "|", match a pattern.
@@ -87,25 +66,9 @@ func checkError(t testing.TB, err error, state, pattern string) {
 }
 
 // connection is a session that lasts until the test ends.
-type connection struct {
-	*pgconn.PgConn
-	notices []string
-}
+type connection struct{ *process.Session }
 
-func connect(t testing.TB, url string) *connection {
-	t.Helper()
-	c := &connection{}
-	cfg, err := pgconn.ParseConfig(url)
-	if err == nil {
-		cfg.OnNotice = func(_ *pgconn.PgConn, n *pgconn.Notice) { c.notices = append(c.notices, n.Message) }
-		c.PgConn, err = pgconn.ConnectConfig(t.Context(), cfg)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { c.Conn().Close() })
-	return c
-}
+func connect(t testing.TB, url string) *connection { return &connection{process.Connect(t, url)} }
 
 // try runs statements, and discards their rows.
 func (c *connection) try(sql string) error {

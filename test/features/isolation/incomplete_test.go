@@ -78,7 +78,7 @@ func TestAlertsOverIncompleteView(t *testing.T) {
 	n.SQL("INSERT INTO s SELECT 'busy', g FROM generate_series(3, 1000) g")
 	awaitRow(t, n.URL(), "SHOW VIEWS", `^excess\|incomplete\|`)
 	n.SQL("UPDATE quotas SET most = 500 WHERE k = 'busy'")
-	await(t, n.URL(), "SELECT _state FROM over", one("resolved"))
+	n.AwaitRows("SELECT _state FROM over", one("resolved"))
 	awaitRow(t, n.URL(), "SHOW ALERTS", `^over\|incomplete\|`)
 	p.await(t, map[string][]string{"busy": firing, "incomplete": firing})
 
@@ -87,12 +87,12 @@ func TestAlertsOverIncompleteView(t *testing.T) {
 	n.Restart()
 	n.SQL("INSERT INTO s VALUES ('calm', 1), ('calm', 2)")
 	p.await(t, map[string][]string{"busy": firing, "incomplete": firing, "calm": firing})
-	await(t, n.URL(), "SELECT count(*), count(resolved_at) FROM _alert_history WHERE alert = 'over'", one("2", "0"))
+	n.AwaitRows("SELECT count(*), count(resolved_at) FROM _alert_history WHERE alert = 'over'", one("2", "0"))
 
 	n.SQL("UPDATE quotas SET most = 5 WHERE k = 'calm'")
 	n.SQL("ALTER RESOURCE GROUP default RESET (memory_share); ALTER MATERIALIZED VIEW v REBUILD")
 	p.await(t, map[string][]string{"busy": firing, "incomplete": resolved, "calm": resolved})
-	await(t, n.URL(), `SELECT labels->>'k' FROM _alert_history WHERE alert = 'over' AND resolved_at IS NULL`, one("busy"))
+	n.AwaitRows(`SELECT labels->>'k' FROM _alert_history WHERE alert = 'over' AND resolved_at IS NULL`, one("busy"))
 }
 
 func TestSinksAndQueuesReportIncompleteInput(t *testing.T) {
@@ -113,8 +113,8 @@ func TestSinksAndQueuesReportIncompleteInput(t *testing.T) {
 	}
 	awaitRow(t, n.URL(), "SHOW SINKS", `^copy_after\|.*incomplete, because view "v"`)
 	worker := connect(t, n.URL())
-	if worker.run(t, "RECEIVE FROM jobs_after WAIT '1 minute'"); len(worker.notices) != 1 || !strings.Contains(worker.notices[0], "incomplete") {
-		t.Errorf("the worker's warnings are %q", worker.notices)
+	if worker.run(t, "RECEIVE FROM jobs_after WAIT '1 minute'"); len(worker.Notices) != 1 || !strings.Contains(worker.Notices[0].Message, "incomplete") {
+		t.Errorf("the worker's warnings are %v", worker.Notices)
 	}
 
 	n.SQL("ALTER RESOURCE GROUP default RESET (memory_share); ALTER MATERIALIZED VIEW v REBUILD")

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
-	"os/exec"
 	"strings"
 	"testing"
 
@@ -46,7 +45,7 @@ func TestLargeKeyIsSetAside(t *testing.T) {
 				t.Helper()
 				n.SQL("INSERT INTO s SELECT 'k' || g, %[1]d FROM generate_series(1, 20) g UNION ALL SELECT 'busy', %[1]d * 10000 + g FROM generate_series(1, %d) g", number, busyRows)
 				for _, sql := range []string{"SELECT n FROM sums ORDER BY busy", "SELECT sum(n) FROM v GROUP BY k = 'busy' ORDER BY k = 'busy'"} {
-					await(t, url, sql, one(fmt.Sprint(20*c.sumOf(number))), one(fmt.Sprint(c.sumOf(2))))
+					process.At(t, url).AwaitRows(sql, one(fmt.Sprint(20*c.sumOf(number))), one(fmt.Sprint(c.sumOf(2))))
 				}
 			}
 			round(1, 2)
@@ -59,7 +58,7 @@ func TestLargeKeyIsSetAside(t *testing.T) {
 
 			n.SQL("CREATE OR REPLACE MATERIALIZED VIEW v AS WITH s AS (SELECT * FROM s WHERE k <> 'busy') %s; ALTER MATERIALIZED VIEW v WAIT FOR REPLACEMENT", c.query)
 			awaitRow(t, url, "SHOW VIEWS", `^sums\|live\|`)
-			await(t, url, "SELECT n FROM sums", one(fmt.Sprint(20*c.sumOf(3))))
+			process.At(t, url).AwaitRows("SELECT n FROM sums", one(fmt.Sprint(20*c.sumOf(3))))
 		})
 	}
 }
@@ -74,13 +73,11 @@ func TestIncompleteViewNeverLooksComplete(t *testing.T) {
 	n.SQL("ALTER MATERIALIZED VIEW v RENAME TO w; ALTER STREAM s RENAME TO events")
 	n.SQL("INSERT INTO events VALUES ('calm', 2), ('busy', 1001)")
 	const all = "SELECT n FROM w ORDER BY k"
-	await(t, n.URL(), all, one("64"))
+	n.AwaitRows(all, one("64"))
 	awaitRow(t, n.URL(), "SHOW VIEWS", `^w\|incomplete\|`)
 
 	command := func(args ...string) {
-		if out, err := exec.Command(process.Binary(t), args...).CombinedOutput(); err != nil {
-			t.Fatalf("%v: %v\n%s", args, err, out)
-		}
+		process.Output(t, process.Binary(t), args...)
 	}
 	backup := "file://" + t.TempDir()
 	command("backup", backup, "--addr", n.GRPC)
@@ -89,12 +86,12 @@ func TestIncompleteViewNeverLooksComplete(t *testing.T) {
 	command("restore", backup, "--data", n.Dir)
 	n.Restart()
 	command("cluster", "grow", "--partitions", "6", "--addr", n.GRPC)
-	await(t, n.URL(), all, one("64"))
+	n.AwaitRows(all, one("64"))
 	fails(t, n.URL(), "ALTER MATERIALIZED VIEW w SET (partitions = 6)", "0A000", "")
 	awaitRow(t, n.URL(), "SHOW VIEWS", `^w\|incomplete\|`)
 
 	n.SQL("ERASE FROM events WHERE id > 3")
-	await(t, n.URL(), all, one("96"), one("64"))
+	n.AwaitRows(all, one("96"), one("64"))
 	awaitRow(t, n.URL(), "SHOW VIEWS", `^w\|live\|`)
 }
 
@@ -105,7 +102,7 @@ func TestKeyReturnsWhenItFits(t *testing.T) {
 	n.SQL("INSERT INTO s SELECT 'busy', g FROM generate_series(1, 1000) g UNION ALL SELECT 'calm', 1")
 	awaitRow(t, n.URL(), "SHOW VIEWS", `^v\|incomplete\|`)
 	n.SQL("ALTER RESOURCE GROUP default RESET (memory_share)")
-	await(t, n.URL(), "SELECT n FROM sizes ORDER BY k", one("1000"), one("1"))
+	n.AwaitRows("SELECT n FROM sizes ORDER BY k", one("1000"), one("1"))
 	awaitRow(t, n.URL(), "SHOW VIEWS", `^sizes\|live\|`)
 }
 
@@ -118,11 +115,7 @@ func TestSinksAndConsumersAreWarned(t *testing.T) {
 	n.SQL("INSERT INTO s SELECT 'busy', g FROM generate_series(1, 1000) g UNION ALL SELECT 'calm', 1")
 	awaitRow(t, n.URL(), "SHOW SINKS", `^copy\|.*incomplete, because view "v"`)
 
-	consumer, err := kgo.NewClient(kgo.SeedBrokers(n.Kafka), kgo.ConsumeTopics("v"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer consumer.Close()
+	consumer := process.Kafka(t, kgo.SeedBrokers(n.Kafka), kgo.ConsumeTopics("v"))
 	expect := func(key string, warned bool) {
 		t.Helper()
 		ctx, cancel := context.WithTimeout(t.Context(), process.Timeout)
@@ -139,7 +132,7 @@ func TestSinksAndConsumersAreWarned(t *testing.T) {
 	awaitRow(t, n.URL(), "SHOW PROBLEMS", `^view_incomplete\|v\|.*memory_share.*REBUILD`)
 	n.SQL("ALTER RESOURCE GROUP default RESET (memory_share); ALTER MATERIALIZED VIEW v REBUILD")
 	expect("busy", false)
-	await(t, n.URL(), "SELECT n FROM v ORDER BY k", one("32000"), one("32"))
+	n.AwaitRows("SELECT n FROM v ORDER BY k", one("32000"), one("32"))
 }
 
 func TestViewIsPausedIfAllKeysAreLarge(t *testing.T) {
@@ -148,7 +141,7 @@ func TestViewIsPausedIfAllKeysAreLarge(t *testing.T) {
 	n.SQL("INSERT INTO s SELECT k::text, g FROM generate_series(1, 700) g, generate_series(1, 4) k")
 	awaitRow(t, n.URL(), "SHOW PROBLEMS", `^view_failed\|v\|.*resumes automatically`)
 	n.SQL("ALTER RESOURCE GROUP default RESET (memory_share)")
-	await(t, n.URL(), "SELECT count(*) FROM v", one("2800"))
+	n.AwaitRows("SELECT count(*) FROM v", one("2800"))
 	awaitRow(t, n.URL(), "SHOW VIEWS", `^v\|live\|`)
 }
 
@@ -160,5 +153,5 @@ func TestLargeKeyOfTablePausesView(t *testing.T) {
 	n.SQL("INSERT INTO t SELECT g, 'busy' FROM generate_series(1, 2000) g")
 	awaitRow(t, n.URL(), "SHOW PROBLEMS", `^view_failed\|w\|.*resumes automatically`)
 	n.SQL("DELETE FROM t WHERE id > 2")
-	await(t, n.URL(), "SELECT n FROM w ORDER BY id", one("32"), one("64"))
+	n.AwaitRows("SELECT n FROM w ORDER BY id", one("32"), one("64"))
 }

@@ -59,7 +59,7 @@ func TestSpillingOnAllNodes(t *testing.T) {
 	process.StartWithShortIntervals(t, append([]string{"--name", "n2", "--join", n.Gossip}, spillingFlags...)...)
 	n.AwaitInSync(2)
 	testSpilling(t, n)
-	if plan := run(t, as(n, "root"), "EXPLAIN ANALYZE "+spillingQueries["full join"]); !strings.Contains(plan[0][0], "spread over 2 nodes") {
+	if plan := process.At(t, as(n, "root")).SQL("%s", "EXPLAIN ANALYZE "+spillingQueries["full join"]); !strings.Contains(plan[0][0], "spread over 2 nodes") {
 		t.Errorf("the plan is %s", plan)
 	}
 }
@@ -74,14 +74,14 @@ func testSpilling(t *testing.T, n *process.Node) {
 		FROM generate_series(1, 30000) g`)
 	createRoles(n)
 	root, ann, bob := as(n, "root"), as(n, "ann"), as(n, "bob")
-	run(t, root, "ALTER ROLE ann SET query_memory = '1MB'")
-	run(t, root, "CREATE RESOURCE GROUP small WITH (memory_share = 1); ALTER ROLE bob SET resource_group = 'small'")
-	await(t, root, "SELECT count(*) FROM ev", one("30000"))
+	process.At(t, root).SQL("ALTER ROLE ann SET query_memory = '1MB'")
+	process.At(t, root).SQL("CREATE RESOURCE GROUP small WITH (memory_share = 1); ALTER ROLE bob SET resource_group = 'small'")
+	process.At(t, root).AwaitRows("SELECT count(*) FROM ev", one("30000"))
 	for name, query := range spillingQueries {
 		t.Run(name, func(t *testing.T) {
-			want := sortedLines(run(t, root, query))
+			want := sortedLines(process.At(t, root).SQL("%s", query))
 			for _, limited := range []string{ann, bob} {
-				if got := sortedLines(run(t, limited, query)); len(want) == 0 || !slices.Equal(got, want) {
+				if got := sortedLines(process.At(t, limited).SQL("%s", query)); len(want) == 0 || !slices.Equal(got, want) {
 					t.Errorf("%s: the %d rows differ from the %d that were computed in memory", limited, len(got), len(want))
 				}
 			}

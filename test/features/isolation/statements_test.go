@@ -17,14 +17,14 @@ func TestFunctionResultsCountAsMemory(t *testing.T) {
 	n := process.Start(t, "--memory", "256MiB")
 	n.SQL("%s", functions+"; CREATE STREAM s (id BIGINT); INSERT INTO s SELECT g FROM generate_series(1, 60) g; GRANT SELECT ON s TO PUBLIC")
 	createRoles(n)
-	run(t, as(n, "root"), "ALTER ROLE ann SET query_memory = '10MB'")
+	process.At(t, as(n, "root")).SQL("ALTER ROLE ann SET query_memory = '10MB'")
 	watch := watchMemory(t, n, sampling)
 	fails(t, as(n, "ann"), "SELECT length(doubled(i)) FROM generate_series(1, 40) i", "53200", "query_memory")
-	await(t, as(n, "ann"), "SELECT length(doubled(i)) FROM generate_series(1, 10) i", one("1024"))
+	process.At(t, as(n, "ann")).AwaitRows("SELECT length(doubled(i)) FROM generate_series(1, 10) i", one("1024"))
 	// Rows that are passed on, or reduced at once, need not fit together.
-	await(t, as(n, "ann"), "SELECT count(DISTINCT md5(repeat(id::text, 500000))) FROM s", one("60"))
+	process.At(t, as(n, "ann")).AwaitRows("SELECT count(DISTINCT md5(repeat(id::text, 500000))) FROM s", one("60"))
 	connect(t, as(n, "ann")).run(t, "SELECT repeat(id::text, 1000000) FROM s")
-	await(t, as(n, "ann"), "SELECT hoard(400)", one("400"))
+	process.At(t, as(n, "ann")).AwaitRows("SELECT hoard(400)", one("400"))
 	watch.end(256<<20, "queries with large function results")
 }
 
@@ -55,10 +55,10 @@ func TestIdleCursorsGiveWay(t *testing.T) {
 
 	connect(t, as(n, "bob")).run(t, groupsQuery) // displaces one of them
 
-	for _, row := range run(t, root, "SHOW STATEMENTS") {
+	for _, row := range process.At(t, root).SQL("SHOW STATEMENTS") {
 		_, _ = process.Query(root, fmt.Sprintf("CANCEL STATEMENT '%s'", row[0])) // the displaced one may still have been listed
 	}
-	await(t, root, "SHOW STATEMENTS")
+	process.At(t, root).AwaitRows("SHOW STATEMENTS")
 	awaitRow(t, root, "SHOW USAGE", `^role\|ann\|ann\|default\|([^|]*\|){2}0\|`)
 	displaced := 0
 	for _, c := range sessions {
@@ -82,9 +82,9 @@ func TestGroupLimits(t *testing.T) {
 	fails(t, root, "ALTER ROLE ann SET resource_group = 'analysts'", "42704", "does not exist")
 	fails(t, root, "CREATE RESOURCE GROUP analysts WITH (cpu_weight = 0)", "22023", "cpu_weight")
 	fails(t, ann, "CREATE RESOURCE GROUP mine", "42501", "")
-	run(t, root, `CREATE RESOURCE GROUP analysts WITH (cpu_weight = 20, max_statements = 1, max_cursors = 1, max_subscriptions = 1);
+	process.At(t, root).SQL(`CREATE RESOURCE GROUP analysts WITH (cpu_weight = 20, max_statements = 1, max_cursors = 1, max_subscriptions = 1);
 		CREATE RESOURCE GROUP IF NOT EXISTS analysts; ALTER ROLE ann SET resource_group = 'analysts'`)
-	run(t, ann, "CREATE MATERIALIZED VIEW v AS SELECT count(*) FROM t")
+	process.At(t, ann).SQL("CREATE MATERIALIZED VIEW v AS SELECT count(*) FROM t")
 	awaitRow(t, root, "SHOW RESOURCE GROUPS", `^analysts\|20\|100\|<NULL>\|1\|1\|1\|<NULL>\|3600\|ann\|1$`)
 	for _, escape := range []string{"ALTER ROLE ann RESET resource_group", "ALTER MATERIALIZED VIEW v SET (resource_group = 'default')", "SHOW USAGE"} {
 		fails(t, ann, escape, "42501", "")
@@ -100,12 +100,12 @@ func TestGroupLimits(t *testing.T) {
 		ended := first.start(sql)
 		awaitRow(t, root, "SHOW STATEMENTS", `\|ann\|`)
 		fails(t, ann, sql, "53400", `resource group "analysts".*`+limit)
-		run(t, bob, "SELECT 1")
-		await(t, root, fmt.Sprintf("SELECT pg_terminate_backend(%d)", first.PID()), one("t"))
+		process.At(t, bob).SQL("SELECT 1")
+		process.At(t, root).AwaitRows(fmt.Sprintf("SELECT pg_terminate_backend(%d)", first.PID()), one("t"))
 		<-ended
-		await(t, root, "SHOW STATEMENTS")
+		process.At(t, root).AwaitRows("SHOW STATEMENTS")
 	}
-	run(t, root, "ALTER ROLE ann RESET resource_group; DROP RESOURCE GROUP analysts; DROP RESOURCE GROUP IF EXISTS analysts")
+	process.At(t, root).SQL("ALTER ROLE ann RESET resource_group; DROP RESOURCE GROUP analysts; DROP RESOURCE GROUP IF EXISTS analysts")
 }
 
 func TestNoRoleTakesAllSubscriptions(t *testing.T) {
@@ -147,20 +147,20 @@ func TestBackendsAcrossNodes(t *testing.T) {
 	createRoles(nodes[0])
 	root, bob := as(nodes[0], "root"), as(nodes[0], "bob")
 	// Until the node knows the roles, it accepts every connection, and closes it later.
-	await(t, as(nodes[1], "ann"), "SELECT rolname FROM pg_roles WHERE rolname = 'ann'", one("ann"))
+	process.At(t, as(nodes[1], "ann")).AwaitRows("SELECT rolname FROM pg_roles WHERE rolname = 'ann'", one("ann"))
 	c := connect(t, as(nodes[1], "ann"))
 	activity := fmt.Sprintf("SELECT usename, state, query, xact_start IS NOT NULL FROM pg_stat_activity WHERE pid = %d", c.PID())
 	ended := c.start("SELECT pg_sleep(1000)")
-	await(t, root, activity, one("ann", "active", "SELECT pg_sleep(1000)", "t"))
-	await(t, bob, activity, one("ann", process.Null, "<insufficient privilege>", "f"))
+	process.At(t, root).AwaitRows(activity, one("ann", "active", "SELECT pg_sleep(1000)", "t"))
+	process.At(t, bob).AwaitRows(activity, one("ann", process.Null, "<insufficient privilege>", "f"))
 	fails(t, bob, fmt.Sprintf("SELECT pg_cancel_backend(%d)", c.PID()), "42501", `role "ann"`)
-	await(t, root, fmt.Sprintf("SELECT pg_cancel_backend(%d), pg_cancel_backend(%d)", c.PID(), c.PID()+1_000_000), one("t", "f"))
+	process.At(t, root).AwaitRows(fmt.Sprintf("SELECT pg_cancel_backend(%d), pg_cancel_backend(%d)", c.PID(), c.PID()+1_000_000), one("t", "f"))
 	checkError(t, <-ended, "57014", "user request")
 
 	c.run(t, "BEGIN")
-	await(t, root, activity, one("ann", "idle in transaction", "BEGIN", "t"))
-	await(t, root, "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE state = 'idle in transaction' AND pid <> pg_backend_pid()", one("t"))
-	await(t, root, activity)
+	process.At(t, root).AwaitRows(activity, one("ann", "idle in transaction", "BEGIN", "t"))
+	process.At(t, root).AwaitRows("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE state = 'idle in transaction' AND pid <> pg_backend_pid()", one("t"))
+	process.At(t, root).AwaitRows(activity)
 	if err := c.try("SELECT 1"); err == nil {
 		t.Error("the connection is still open")
 	}
@@ -172,7 +172,7 @@ func TestReadsOfSlowViewTimeOut(t *testing.T) {
 	n := process.Start(t, "--partitions", "1")
 	n.SQL("%s", functions+`; CREATE TABLE b (id BIGINT PRIMARY KEY); CREATE MATERIALIZED VIEW slow AS SELECT id, spin(16000 + g) AS n FROM b, generate_series(1, id) g`)
 	n.SQL("INSERT INTO b VALUES (1)")
-	await(t, n.URL(), "SELECT count(*) FROM slow", one("1"))
+	n.AwaitRows("SELECT count(*) FROM slow", one("1"))
 	var readers []*connection
 	for range 3 {
 		c := connect(t, n.URL())
@@ -205,7 +205,7 @@ func TestJavaScriptStops(t *testing.T) {
 		ended = append(ended, connect(t, url).start("SET statement_timeout = '500ms'; SELECT sum(spin(n)) FROM b"))
 	}
 	n.SQL("INSERT INTO a VALUES (3)")
-	await(t, url, "SELECT * FROM good", one("3"))
+	process.At(t, url).AwaitRows("SELECT * FROM good", one("3"))
 	for _, e := range ended {
 		checkError(t, <-e, "57014", "statement timeout")
 	}

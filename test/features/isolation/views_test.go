@@ -7,7 +7,6 @@ import (
 	"iter"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -26,7 +25,7 @@ func TestPauseKeepsStateAndInput(t *testing.T) {
 	n.SQL(`CREATE STREAM s (k BIGINT) WITH (retention = '1 second'); CREATE TABLE names (k BIGINT PRIMARY KEY, name TEXT); INSERT INTO names VALUES (1, 'a');
 		CREATE MATERIALIZED VIEW v AS SELECT k, count(*) AS n FROM s GROUP BY k;
 		CREATE MATERIALIZED VIEW named AS SELECT name, n FROM v JOIN names USING (k); INSERT INTO s VALUES (1), (1)`)
-	await(t, url, "SELECT count(*) FROM s", one("0")) // only the state remembers these records now
+	process.At(t, url).AwaitRows("SELECT count(*) FROM s", one("0")) // only the state remembers these records now
 	n.SQL("ALTER MATERIALIZED VIEW v PAUSE; ALTER MATERIALIZED VIEW v PAUSE; INSERT INTO s VALUES (1); UPDATE names SET name = 'b'")
 
 	fails(t, url, "SELECT * FROM v", "55000", `view "v" is paused.*RESUME`)
@@ -38,9 +37,9 @@ func TestPauseKeepsStateAndInput(t *testing.T) {
 	n.Restart()
 	advice := awaitRow(t, url, "SHOW PROBLEMS", `^view_paused\|v\|`)[4]
 	n.SQL("%s", strings.TrimPrefix(advice, "run "))
-	await(t, url, "SELECT * FROM named", one("b", "3"))
-	await(t, url, "SELECT count(*) FROM s", one("0"))
-	await(t, url, "SHOW PROBLEMS")
+	process.At(t, url).AwaitRows("SELECT * FROM named", one("b", "3"))
+	process.At(t, url).AwaitRows("SELECT count(*) FROM s", one("0"))
+	process.At(t, url).AwaitRows("SHOW PROBLEMS")
 }
 
 func TestPausedAlertFiresWhenItResumes(t *testing.T) {
@@ -61,13 +60,13 @@ func TestPausedViewMovesWithItsPartitions(t *testing.T) {
 	first := process.StartWithShortIntervals(t, "--replicas", "1")
 	first.SQL(`CREATE STREAM s (k BIGINT) WITH (retention = '1 second'); CREATE MATERIALIZED VIEW v AS SELECT k, count(*) AS n FROM s GROUP BY k;
 		INSERT INTO s SELECT g % 100 FROM generate_series(1, 1000) g`)
-	await(t, first.URL(), "SELECT count(*) FROM s", one("0"))
+	first.AwaitRows("SELECT count(*) FROM s", one("0"))
 	first.SQL("ALTER MATERIALIZED VIEW v PAUSE; INSERT INTO s SELECT g FROM generate_series(0, 99) g")
 	second := process.StartWithShortIntervals(t, "--name", "n2", "--join", first.Gossip)
 	awaitRow(t, first.URL(), "SHOW PARTITIONS s", `\|n2\|`)
 	first.AwaitInSync(1)
 	second.SQL("ALTER MATERIALIZED VIEW v RESUME")
-	await(t, second.URL(), "SELECT count(*), min(n), max(n) FROM v", one("100", "11", "11"))
+	second.AwaitRows("SELECT count(*), min(n), max(n) FROM v", one("100", "11", "11"))
 }
 
 func TestHoldIsBounded(t *testing.T) {
@@ -83,11 +82,11 @@ func TestHoldIsBounded(t *testing.T) {
 		t.Errorf("the record that the view needs has been removed")
 	}
 	n.SQL("ALTER RESOURCE GROUP default SET (hold = '1 second')")
-	await(t, url, "SELECT count(*) FROM logs", one("0"))
+	process.At(t, url).AwaitRows("SELECT count(*) FROM logs", one("0"))
 	n.SQL("TRUNCATE logs; ALTER RESOURCE GROUP default RESET (hold); ALTER MATERIALIZED VIEW bad RESUME")
 	awaitRow(t, url, "SHOW VIEWS", `^bad\|failed\|`) // and not a sum of what is left
 	n.SQL("ALTER MATERIALIZED VIEW bad REBUILD; ALTER MATERIALIZED VIEW bad WAIT FOR REPLACEMENT; INSERT INTO logs VALUES (5)")
-	await(t, url, "SELECT * FROM bad", one("5"))
+	process.At(t, url).AwaitRows("SELECT * FROM bad", one("5"))
 }
 
 func TestViewResumesWhenItsMemoryIsRaised(t *testing.T) {
@@ -101,7 +100,7 @@ func TestViewResumesWhenItsMemoryIsRaised(t *testing.T) {
 	awaitRow(t, url, "SHOW VIEWS", `^v\|paused\|`)
 	fails(t, url, "DROP RESOURCE GROUP small", "2BP01", `view "v"`)
 	n.SQL("ALTER RESOURCE GROUP small SET (memory_share = 100)")
-	await(t, url, "SELECT count(*), max(length(path)) FROM v", one("800", "25600"))
+	process.At(t, url).AwaitRows("SELECT count(*), max(length(path)) FROM v", one("800", "25600"))
 }
 
 func TestPausedViewCanBeReplaced(t *testing.T) {
@@ -114,7 +113,7 @@ func TestPausedViewCanBeReplaced(t *testing.T) {
 	awaitRow(t, n.URL(), "SHOW PROBLEMS", `^view_failed\|bad\|.*is paused.*CREATE OR REPLACE`)
 	watch.end(256<<20, "a running string_agg")
 	n.SQL("CREATE OR REPLACE MATERIALIZED VIEW bad AS SELECT id, pad AS path FROM ev; ALTER MATERIALIZED VIEW bad WAIT FOR REPLACEMENT")
-	await(t, n.URL(), "SELECT count(*) FROM bad", one("30000"))
+	n.AwaitRows("SELECT count(*) FROM bad", one("30000"))
 }
 
 func TestViewRecoversFromCycle(t *testing.T) {
@@ -124,11 +123,11 @@ func TestViewRecoversFromCycle(t *testing.T) {
 		CREATE MATERIALIZED VIEW v AS WITH RECURSIVE up(id, boss) AS (SELECT id, boss FROM emp UNION ALL SELECT up.id, e.boss FROM up JOIN emp e ON e.id = up.boss)
 		SELECT id, count(boss) AS bosses FROM up GROUP BY id; CREATE MATERIALIZED VIEW deepest AS SELECT max(bosses) FROM v;
 		ALTER RESOURCE GROUP default SET (memory_share = 1)`) // it reaches this limit sooner than that of the iterations
-	await(t, n.URL(), "SELECT * FROM deepest", one("2"))
+	n.AwaitRows("SELECT * FROM deepest", one("2"))
 	n.SQL("UPDATE emp SET boss = 3 WHERE id = 1")
 	awaitRow(t, n.URL(), "SHOW VIEWS", `^v\|paused\|`)
 	n.SQL("UPDATE emp SET boss = NULL WHERE id = 1; INSERT INTO emp VALUES (4, 3)")
-	await(t, n.URL(), "SELECT * FROM deepest", one("3"))
+	n.AwaitRows("SELECT * FROM deepest", one("3"))
 }
 
 func TestBusyKeyIsSetAside(t *testing.T) {
@@ -147,14 +146,14 @@ func TestBusyKeyIsSetAside(t *testing.T) {
 	insert("calm", 1, 10102, 10103)
 	insert("calm", 900, 10104, 10104)
 	insert("later", 5, 50000, 50000)
-	await(t, url, "SELECT * FROM cards", one("calm", "1"))
+	process.At(t, url).AwaitRows("SELECT * FROM cards", one("calm", "1"))
 	for _, sql := range []string{
 		"SELECT * FROM cards WHERE card = 'calm'", "SELECT * FROM cards WHERE card = 'busy'", "SELECT sum(n) FROM cards",
 		"BEGIN; DECLARE c CURSOR FOR SELECT * FROM cards; FETCH 1 FROM c", "BEGIN; DECLARE c CURSOR FOR SUBSCRIBE TO cards; FETCH 1 FROM c",
 	} {
 		c := connect(t, url)
-		if c.run(t, sql); len(c.notices) != 1 || !strings.Contains(c.notices[0], `incomplete, because view "v"`) {
-			t.Errorf("%s: the reader was told %q", sql, c.notices)
+		if c.run(t, sql); len(c.Notices) != 1 || !strings.Contains(c.Notices[0].Message, `incomplete, because view "v"`) {
+			t.Errorf("%s: the reader was told %v", sql, c.Notices)
 		}
 	}
 	for name, warning := range map[string]string{"gRPC": firstChange(t, n, "cards").Warning, "HTTP": firstEvent(t, n, "cards?card=calm")} {
@@ -206,21 +205,19 @@ func TestPausedViewIsBackedUpAndWidened(t *testing.T) {
 	n.SQL(`CREATE STREAM s (k INT, x INT) WITH (retention = '1 second'); CREATE TABLE names (k INT PRIMARY KEY, x INT); INSERT INTO names VALUES (1, 10);
 		CREATE MATERIALIZED VIEW v AS SELECT k, sum(x) AS n FROM s GROUP BY k; CREATE MATERIALIZED VIEW w AS SELECT k, x FROM names;
 		CREATE MATERIALIZED VIEW top AS SELECT n, x FROM v JOIN w USING (k); INSERT INTO s VALUES (1, 1), (1, 2)`)
-	await(t, n.URL(), "SELECT count(*) FROM s", one("0")) // only the state remembers these records now
+	n.AwaitRows("SELECT count(*) FROM s", one("0")) // only the state remembers these records now
 	n.SQL("ALTER MATERIALIZED VIEW v PAUSE; ALTER MATERIALIZED VIEW w PAUSE; INSERT INTO s VALUES (1, 100); UPDATE names SET x = 11")
 
 	archive, restored := t.TempDir(), process.New(t)
 	for _, args := range [][]string{{"backup", archive, "--addr", n.GRPC}, {"restore", archive, "--data", restored.Dir}} {
-		if out, err := exec.Command(n.Program, args...).CombinedOutput(); err != nil {
-			t.Fatalf("%v: %v\n%s", args, err, out)
-		}
+		process.Output(t, n.Program, args...)
 	}
 	restored.Restart()
 	fails(t, restored.URL(), "SELECT * FROM top", "55000", "paused")
 	for _, n := range []*process.Node{n, restored} {
 		n.SQL("ALTER STREAM s ALTER x TYPE BIGINT")
 		n.SQL("INSERT INTO s VALUES (1, 5000000000); ALTER MATERIALIZED VIEW v RESUME; ALTER MATERIALIZED VIEW w RESUME")
-		await(t, n.URL(), "SELECT * FROM top", one("5000000103", "11"))
+		process.At(t, n.URL()).AwaitRows("SELECT * FROM top", one("5000000103", "11"))
 	}
 }
 
@@ -252,9 +249,9 @@ func TestDiskQuota(t *testing.T) {
 	records := feedUntilPaused(t, n, 1)
 	awaitRow(t, n.URL(), "SHOW PROBLEMS", `^view_failed\|bad\|.*disk_quota of 1 MiB.*ALTER RESOURCE GROUP small SET`)
 	awaitRow(t, n.URL(), "SHOW USAGE", `^view\|bad\|<NULL>\|small\|([^|]*\|){4}\d{7}`)
-	await(t, n.URL(), "SELECT * FROM good", one(fmt.Sprint(records)))
+	n.AwaitRows("SELECT * FROM good", one(fmt.Sprint(records)))
 	n.SQL("ALTER RESOURCE GROUP small SET (disk_quota = '1GB')")
-	await(t, n.URL(), "SELECT count(*) FROM bad", one(fmt.Sprint(1000*records)))
+	n.AwaitRows("SELECT count(*) FROM bad", one(fmt.Sprint(1000*records)))
 }
 
 func TestViewIsPausedBeforeTheDiskFills(t *testing.T) {
@@ -293,7 +290,7 @@ func TestViewThatCrashedTheNodeStaysPaused(t *testing.T) {
 		n.Restart()
 		awaitRow(t, n.URL(), "SHOW PROBLEMS", `^view_failed\|bad\|.*is paused: it may have crashed a node.*RESUME`)
 	}
-	await(t, n.URL(), "SELECT * FROM good", one("1"))
+	n.AwaitRows("SELECT * FROM good", one("1"))
 	n.SQL("ALTER MATERIALIZED VIEW bad RESUME")
 	awaitRow(t, n.URL(), "SHOW VIEWS", `^bad\|(live|backfilling)\||^bad\|paused\|.*too many rows in one tick`)
 }

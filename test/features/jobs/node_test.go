@@ -77,32 +77,17 @@ func (n *testNode) as(role string) *testNode {
 	return &other
 }
 
-func (n *testNode) connect(ctx context.Context) (*pgconn.PgConn, error) {
-	return pgconn.Connect(ctx, "postgres://"+n.user+n.at.PG+"/millrace?sslmode=disable")
+func (n *testNode) url() string {
+	return "postgres://" + n.user + n.at.PG + "/millrace?sslmode=disable"
 }
 
 // try runs statements on a new connection, and returns the rows of the last one, with their values separated by |.
 func (n *testNode) try(sql string) ([]string, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
-	defer cancel()
-	conn, err := n.connect(ctx)
+	rows, err := process.At(n.t, n.url()).Lines(sql)
 	if err != nil {
-		return nil, err
+		err = fmt.Errorf("%s: %w", sql, err)
 	}
-	defer conn.Close(ctx)
-	results, err := conn.Exec(ctx, sql).ReadAll()
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", sql, err)
-	}
-	var rows []string
-	for _, row := range results[len(results)-1].Rows {
-		values := make([]string, len(row))
-		for i, v := range row {
-			values[i] = string(v)
-		}
-		rows = append(rows, strings.Join(values, "|"))
-	}
-	return rows, nil
+	return rows, err
 }
 
 func (n *testNode) sql(sql string) []string {
@@ -172,7 +157,7 @@ type statement struct {
 
 func (n *testNode) begin(sql string) (*statement, error) {
 	ctx := n.t.Context()
-	conn, err := n.connect(ctx)
+	conn, err := pgconn.Connect(ctx, n.url())
 	if err != nil {
 		return nil, err
 	}
@@ -187,10 +172,7 @@ func (n *testNode) begin(sql string) (*statement, error) {
 
 func (n *testNode) client() *client.Client {
 	n.t.Helper()
-	c, err := client.Dial(n.t.Context(), []string{n.at.GRPC})
-	must(n.t, err)
-	n.t.Cleanup(func() { c.Close() })
-	return c
+	return process.Dial(n.t, []string{n.at.GRPC})
 }
 
 func (n *testNode) backUp() backup.Store {

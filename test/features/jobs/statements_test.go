@@ -180,7 +180,7 @@ func TestStatements(t *testing.T) {
 			text := strings.NewReplacer("$t", name).Replace
 			n.createTable(name)
 			n.sql(text("ALTER TABLE $t ADD CONSTRAINT $t_v UNIQUE (v), ADD FOREIGN KEY (n) REFERENCES $t (id)"))
-			conn, err := n.connect(t.Context())
+			conn, err := pgconn.Connect(t.Context(), n.url())
 			must(t, err)
 			defer conn.Close(t.Context())
 			must(t, conn.Exec(t.Context(), text("BEGIN; INSERT INTO $t (id, v, n) VALUES (8, '8', 8)")).Close())
@@ -198,7 +198,7 @@ func TestStatements(t *testing.T) {
 		} {
 			name := fmt.Sprint("copied", i)
 			n.createTable(name)
-			conn, err := n.connect(t.Context())
+			conn, err := pgconn.Connect(t.Context(), n.url())
 			must(t, err)
 			defer conn.Close(t.Context())
 			exchange := func(messages ...pgproto3.FrontendMessage) pgproto3.BackendMessage {

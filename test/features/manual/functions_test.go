@@ -129,11 +129,7 @@ func TestFunctionExamples(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), process.Timeout)
 	defer cancel()
 	// The examples share a session because currval and lastval depend on the nextval before them.
-	conn, err := pgconn.Connect(ctx, p.node.URL())
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer conn.Close(ctx)
+	conn := process.Connect(t, p.node.URL()).PgConn
 
 	lines, entries := readReference(t)
 	for _, e := range entries {

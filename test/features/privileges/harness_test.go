@@ -86,10 +86,7 @@ func (u *user) postgres() *pgconn.PgConn {
 
 func connect(t *testing.T, address string) *pgconn.PgConn {
 	t.Helper()
-	conn, err := pgconn.Connect(t.Context(), address)
-	must(t, err)
-	t.Cleanup(func() { conn.Close(context.Background()) })
-	return conn
+	return process.Connect(t, address).PgConn
 }
 
 // query returns the rows of the last statement, one on each line, with "|" between columns.
@@ -155,9 +152,7 @@ func explain(err error) string {
 func (u *user) grpc() *client.Client {
 	u.t.Helper()
 	if u.rpc == nil {
-		rpc, err := client.Dial(u.context(), []string{u.c.GRPC}, client.WithLogin(u.name, u.password))
-		must(u.t, err)
-		u.t.Cleanup(func() { rpc.Close() })
+		rpc := process.Dial(u.t, []string{u.c.GRPC}, client.WithLogin(u.name, u.password))
 		u.rpc = rpc
 	}
 	return u.rpc
@@ -165,10 +160,7 @@ func (u *user) grpc() *client.Client {
 
 func (u *user) kafka(options ...kgo.Opt) *kgo.Client {
 	u.t.Helper()
-	cl, err := kgo.NewClient(append(options, kgo.SeedBrokers(u.c.Kafka), kgo.ProducerLinger(0), kgo.SASL(plain.Auth{User: u.name, Pass: u.password}.AsMechanism()))...)
-	must(u.t, err)
-	u.t.Cleanup(cl.Close)
-	return cl
+	return process.Kafka(u.t, append(options, kgo.SeedBrokers(u.c.Kafka), kgo.ProducerLinger(0), kgo.SASL(plain.Auth{User: u.name, Pass: u.password}.AsMechanism()))...)
 }
 
 // http sends a request and returns the status and the body. A body that starts with "{" is sent as JSON, any other as a form.

@@ -71,9 +71,7 @@ func TestSubscribersSwitchTogether(t *testing.T) {
 	u.write("a.sql", `CREATE STREAM s (v BIGINT); CREATE TABLE t (v BIGINT); INSERT INTO s VALUES (1); INSERT INTO t VALUES (1);
 		CREATE MATERIALIZED VIEW a AS SELECT max(v) + 10 AS v FROM s; CREATE MATERIALIZED VIEW b AS SELECT max(v) + 10 AS v FROM t`)
 	u.run("apply")
-	c, err := client.Dial(t.Context(), []string{n.GRPC})
-	must(t, err)
-	defer c.Close()
+	c := process.Dial(t, []string{n.GRPC})
 	following := map[string]func() (*client.Change, error, bool){}
 	for _, view := range []string{"a", "b"} {
 		next, stop := iter.Pull2(c.Subscribe(t.Context(), view))

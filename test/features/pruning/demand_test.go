@@ -2,7 +2,6 @@ package pruning
 
 import (
 	"fmt"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -99,9 +98,7 @@ func TestFilesAreSealedOnce(t *testing.T) {
 	first.AwaitInSync(3)
 	archive, restored := filepath.Join(t.TempDir(), "archive"), process.New(t, "--pprof")
 	first.MustCommand("backup", archive)
-	if out, err := exec.Command(first.Program, "restore", archive, "--data", restored.Dir).CombinedOutput(); err != nil {
-		t.Fatalf("restore: %v\n%s", err, out)
-	}
+	process.Output(t, first.Program, "restore", archive, "--data", restored.Dir)
 	restored.Restart()
 	_, size := stored(first, "s")
 	for _, node := range []*process.Node{second, third, restored} {

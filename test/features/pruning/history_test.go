@@ -35,12 +35,7 @@ type history struct {
 func newHistory(t *testing.T, node *process.Node, rng *rand.Rand) *history {
 	h := &history{t: t, node: node, rng: rng, open: make([]bool, 2)}
 	client := func(opts ...kgo.Opt) *kgo.Client {
-		c, err := kgo.NewClient(append(opts, kgo.SeedBrokers(node.Kafka), kgo.DefaultProduceTopic("events"), kgo.RecordPartitioner(kgo.ManualPartitioner()))...)
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(c.Close)
-		return c
+		return process.Kafka(t, append(opts, kgo.SeedBrokers(node.Kafka), kgo.DefaultProduceTopic("events"), kgo.RecordPartitioner(kgo.ManualPartitioner()))...)
 	}
 	h.plain = client()
 	for i := range h.open {

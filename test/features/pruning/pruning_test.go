@@ -223,11 +223,7 @@ func TestReadsOnlyWhatIsNeeded(t *testing.T) {
 		}
 	}
 
-	conn, err := pgx.Connect(t.Context(), node.URL())
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer conn.Close(t.Context())
+	conn := process.Pgx(t, node.URL())
 	rows, _ := conn.Query(t.Context(), "EXPLAIN ANALYZE SELECT * FROM s WHERE _offset >= $1 AND at < $2", 5000, "2024-01-01 00:00:01Z")
 	lines, err := pgx.CollectRows(rows, pgx.RowTo[string])
 	if err != nil || !strings.Contains(fmt.Sprint(lines), "partitions: 0 read, 4 skipped") {

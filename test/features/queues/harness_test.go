@@ -42,9 +42,7 @@ type session struct {
 
 func connect(t *testing.T, url string) *session {
 	t.Helper()
-	conn, err := pgconn.Connect(t.Context(), url)
-	check(t, err)
-	t.Cleanup(func() { conn.Close(context.Background()) })
+	conn := process.Connect(t, url).PgConn
 	return &session{T: t, conn: conn, url: url}
 }
 
@@ -164,12 +162,6 @@ func output(t *testing.T, program string, args ...string) string {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*process.Timeout)
 	defer cancel()
-	var stderr strings.Builder
-	cmd := exec.CommandContext(ctx, program, args...)
-	cmd.Stderr = &stderr
-	out, err := cmd.Output()
-	if err != nil {
-		t.Fatalf("%s %.100q: %v\n%s%s", program, args, err, out, &stderr)
-	}
-	return string(out)
+	stdout, _ := process.Run(t, 0, exec.CommandContext(ctx, program, args...))
+	return stdout
 }

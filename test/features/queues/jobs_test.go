@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/millrace/millrace/client"
+	"github.com/millrace/millrace/test/kit/process"
 )
 
 func TestSelectedJobs(t *testing.T) {
@@ -274,9 +275,7 @@ func TestGoWorkerStops(t *testing.T) {
 	n := startCluster(t, 1)[0]
 	s := connect(t, n.URL())
 	s.do("CREATE STREAM s (id INT); CREATE QUEUE q ON s WITH (max_attempts = 1); INSERT INTO s VALUES (1)")
-	c, err := client.Dial(t.Context(), []string{n.GRPC})
-	check(t, err)
-	defer c.Close()
+	c := process.Dial(t, []string{n.GRPC})
 	ctx, stop := context.WithCancel(t.Context())
 	want := s.do("SELECT _job_id FROM queue_jobs('q')").String()
 	check(t, c.Work(ctx, client.Worker{Queue: "q", Concurrency: 2, Handle: func(ctx context.Context, j *client.Job) error {

@@ -32,10 +32,7 @@ func newBroker(t *testing.T, address string, options ...kgo.Opt) *broker {
 }
 
 func (b *broker) dial(options ...kgo.Opt) *kgo.Client {
-	c, err := kgo.NewClient(append(options, b.options...)...)
-	check(b, err)
-	b.Cleanup(c.Close)
-	return c
+	return process.Kafka(b, append(options, b.options...)...)
 }
 
 func (b *broker) expectCode(code int16, want error) {

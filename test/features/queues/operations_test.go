@@ -146,9 +146,7 @@ func TestBankSurvivesCrashes(t *testing.T) {
 	nodes[0].SQL(`CREATE TABLE accounts (id BIGINT PRIMARY KEY, balance BIGINT); INSERT INTO accounts SELECT generate_series(0, 49), 0;
 		CREATE SCHEMA bank; CREATE STREAM transfers (amount BIGINT); CREATE QUEUE bank.q ON transfers WITH (lock_timeout = '2 seconds', max_attempts = 100);
 		INSERT INTO transfers SELECT generate_series(1, %d)`, jobs)
-	c, err := client.Dial(t.Context(), []string{nodes[0].GRPC, nodes[1].GRPC, nodes[2].GRPC})
-	check(t, err)
-	defer c.Close()
+	c := process.Dial(t, []string{nodes[0].GRPC, nodes[1].GRPC, nodes[2].GRPC})
 	ctx, stop := context.WithCancel(t.Context())
 	var handled atomic.Int64
 	crash, ended := make(chan struct{}), make(chan error, 1)

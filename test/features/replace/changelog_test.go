@@ -14,10 +14,10 @@ import (
 func TestChangelog(t *testing.T) {
 	n := start(t)
 	const changes = "WITH c AS CHANGELOG FROM points SELECT * FROM c"
-	refused(t, n.URL(), changes, "42P01", "are not recorded")
-	refused(t, n.URL(), "CREATE VIEW v AS WITH c AS CHANGELOG FROM scores SELECT * FROM c", "42809", "requires a materialized view or table")
-	refused(t, n.URL(), "CREATE VIEW v AS WITH c AS CHANGELOG FROM points SELECT typo FROM c", "42703", "typo")
-	refused(t, n.URL(), "SELECT * FROM points_changelog", "42P01", "unknown")
+	n.Fails(changes, "42P01", "are not recorded")
+	n.Fails("CREATE VIEW v AS WITH c AS CHANGELOG FROM scores SELECT * FROM c", "42809", "requires a materialized view or table")
+	n.Fails("CREATE VIEW v AS WITH c AS CHANGELOG FROM points SELECT typo FROM c", "42703", "typo")
+	n.Fails("SELECT * FROM points_changelog", "42P01", "unknown")
 	n.Expect("SELECT max(points), min(team) AS changelog FROM points", "[[2 ants]]")
 
 	n.SQL("CREATE MATERIALIZED VIEW history AS " + changes)
@@ -38,10 +38,10 @@ func TestChangelog(t *testing.T) {
 	}
 
 	for _, statement := range []string{"INSERT INTO points_changelog (team) VALUES ('x')", "ALTER STREAM points_changelog ADD COLUMN x INT"} {
-		refused(t, n.URL(), statement, "42809", "is the changelog")
+		process.At(t, n.URL()).Fails(statement, "42809", "is the changelog")
 	}
 	n.SQL("DROP MATERIALIZED VIEW standings")
-	refused(t, n.URL(), "DROP MATERIALIZED VIEW renamed", "2BP01", "history")
+	n.Fails("DROP MATERIALIZED VIEW renamed", "2BP01", "history")
 	n.SQL("DROP MATERIALIZED VIEW history, later; DROP VIEW plain; DROP MATERIALIZED VIEW renamed")
 	n.Expect("SHOW SOURCES", "[]")
 }
@@ -61,8 +61,8 @@ func TestChangelogKeepsValues(t *testing.T) {
 	want := fmt.Sprint(n.SQL("SELECT *, 1 FROM t ORDER BY id"))
 	n.Await(`SELECT id, f, d, b, j, i, at, day, a, u, m, "Odd ""name", changelog_op FROM changes ORDER BY id`, want)
 
-	refused(t, n.URL(), "ALTER TABLE t DROP COLUMN f", "2BP01", "t_changelog")
-	refused(t, n.URL(), "ALTER TABLE t ALTER COLUMN u TYPE text", "2BP01", `column "u"`)
+	n.Fails("ALTER TABLE t DROP COLUMN f", "2BP01", "t_changelog")
+	n.Fails("ALTER TABLE t ALTER COLUMN u TYPE text", "2BP01", `column "u"`)
 	n.SQL("ALTER TABLE t ADD COLUMN extra INT DEFAULT 5; DELETE FROM t WHERE id = 4")
 	n.Await("SELECT id, changelog_op FROM changes WHERE _changelog_row_id > 6", "[[4 2]]")
 	n.SQL("ALTER TABLE t DROP COLUMN extra; DELETE FROM t WHERE id = 3")
@@ -74,13 +74,13 @@ func TestChangelogPrivileges(t *testing.T) {
 	n.SQL("CREATE ROLE root SUPERUSER LOGIN PASSWORD 'secret'")
 	const create = "CREATE MATERIALIZED VIEW mine AS WITH c AS CHANGELOG FROM points SELECT team FROM c"
 	as(t, n, "root", "CREATE ROLE ann LOGIN PASSWORD 'secret'; GRANT CREATE ON SCHEMA public TO ann")
-	refused(t, urlOf(n, "ann"), create, "42501", "points")
+	process.At(t, urlOf(n, "ann")).Fails(create, "42501", "points")
 	as(t, n, "root", "GRANT SELECT ON points TO ann")
 	as(t, n, "ann", create+"; SELECT * FROM mine")
-	refused(t, urlOf(n, "ann"), "TRUNCATE points_changelog", "42501", "points_changelog")
+	process.At(t, urlOf(n, "ann")).Fails("TRUNCATE points_changelog", "42501", "points_changelog")
 	as(t, n, "root", "REVOKE SELECT ON points FROM ann")
 	for _, relation := range []string{"mine", "points_changelog"} {
-		refused(t, urlOf(n, "ann"), "SELECT * FROM "+relation, "42501", "points")
+		process.At(t, urlOf(n, "ann")).Fails("SELECT * FROM "+relation, "42501", "points")
 	}
 }
 

@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -38,14 +37,6 @@ func start(t *testing.T, args ...string) *process.Node {
 	n.SQL(league)
 	n.Expect("SELECT * FROM standings ORDER BY 1", "[[ants 2] [bees 0]]")
 	return n
-}
-
-func refused(t *testing.T, url, statement, state, text string) {
-	t.Helper()
-	_, err := process.Query(url, statement)
-	if e := (*pgconn.PgError)(nil); !errors.As(err, &e) || e.Code != state || !strings.Contains(e.Message, text) {
-		t.Errorf("%s: got %v, want %s with %q", statement, err, state, text)
-	}
 }
 
 func urlOf(n *process.Node, role string) string {

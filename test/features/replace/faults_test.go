@@ -2,7 +2,6 @@ package replace
 
 import (
 	"fmt"
-	"os/exec"
 	"sync"
 	"testing"
 
@@ -84,9 +83,7 @@ func TestBackupDuringReplacement(t *testing.T) {
 	n := start(t)
 	run := func(args ...string) {
 		t.Helper()
-		if out, err := exec.Command(process.Binary(t), args...).CombinedOutput(); err != nil {
-			t.Fatalf("%v: %v\n%s", args, err, out)
-		}
+		process.Output(t, process.Binary(t), args...)
 	}
 	// The second replacement stays pending, because a dependent fails. The views from before the first one are still in the catalog too.
 	n.SQL(`CREATE FUNCTION fragile(n BIGINT) RETURNS BIGINT LANGUAGE javascript AS 'const a = []; while (n == 7) a.push(new Uint8Array(1e8)); return n';

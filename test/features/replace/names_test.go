@@ -38,7 +38,7 @@ func TestResumeAfterNameChanges(t *testing.T) {
 		}
 	}
 	for _, target := range []string{"i_v", "(SELECT v FROM i_v)", "plain"} {
-		refused(t, n.URL(), "SUBSCRIBE TO "+target+after, "72000", "subscribe again")
+		process.At(t, n.URL()).Fails("SUBSCRIBE TO "+target+after, "72000", "subscribe again")
 	}
 	for _, target := range []string{"i_old", "same"} {
 		subscribe(t, n, "SUBSCRIBE TO "+target+progress+after).expect(t, "[-1 1 1] [1 1 2]")

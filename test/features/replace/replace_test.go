@@ -37,11 +37,7 @@ func TestAllReadersSwitchAtOneTick(t *testing.T) {
 	for _, r := range readers {
 		r.next.expect(t, r.snapshot)
 	}
-	consumer, err := kgo.NewClient(kgo.SeedBrokers(n.Kafka), kgo.ConsumeTopics("standings"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer consumer.Close()
+	consumer := process.Kafka(t, kgo.SeedBrokers(n.Kafka), kgo.ConsumeTopics("standings"))
 	consume := func() *kgo.Record {
 		fetches := consumer.PollRecords(bounded(t), 1)
 		if err := fetches.Err(); err != nil {
@@ -96,7 +92,7 @@ func TestAddedColumns(t *testing.T) {
 
 	// The added column becomes a part of the key, which the sink cannot follow.
 	regroup := "CREATE OR REPLACE MATERIALIZED VIEW points AS SELECT team, sum(1) AS points, count(*) AS games, won FROM scores GROUP BY team, won"
-	refused(t, n.URL(), regroup, "2BP01", `sink "hook"`)
+	n.Fails(regroup, "2BP01", `sink "hook"`)
 	n.SQL("DROP SINK hook; INSERT INTO scores VALUES ('ants', false); %s", regroup+wait)
 	for _, view := range []string{"plain", "copied"} {
 		n.Expect("SELECT * FROM "+view+" WHERE team = 'ants'", "[[ants 1] [ants 1]]")
@@ -128,9 +124,9 @@ func TestDependentsKeepTheirProperties(t *testing.T) {
 	if after := describe(); after != before || !strings.Contains(after, "recent so far CREATE INDEX by_points") {
 		t.Errorf("before: %s\nafter: %s", before, after)
 	}
-	refused(t, urlOf(n, "bob"), "ALTER MATERIALIZED VIEW points CANCEL REPLACEMENT", "42501", "points")
+	process.At(t, urlOf(n, "bob")).Fails("ALTER MATERIALIZED VIEW points CANCEL REPLACEMENT", "42501", "points")
 	as(t, n, "root", "REVOKE SELECT ON fines FROM bob")
-	refused(t, urlOf(n, "root"), perWin(5), "42501", `"fined"`)
+	process.At(t, urlOf(n, "root")).Fails(perWin(5), "42501", `"fined"`)
 }
 
 func TestRefusals(t *testing.T) {
@@ -144,7 +140,7 @@ func TestRefusals(t *testing.T) {
 		{"points AS SELECT team, team AS points FROM scores", "42P16", "cannot change data type"},
 		{"points AS SELECT team, total AS points FROM standings", "42P17", "depends on it"},
 	} {
-		refused(t, n.URL(), "CREATE OR REPLACE MATERIALIZED VIEW "+c[0], c[1], c[2])
+		process.At(t, n.URL()).Fails("CREATE OR REPLACE MATERIALIZED VIEW "+c[0], c[1], c[2])
 	}
 	_, err := n.Try("CREATE OR REPLACE MATERIALIZED VIEW minutes AS SELECT min(at) AS window_start, max(at) AS window_end, count(*) AS n FROM visits")
 	if !strings.Contains(fmt.Sprint(err), `"closed" depends on it and could not be rebuilt`) {
@@ -160,7 +156,7 @@ func TestFailureAndCancellation(t *testing.T) {
 	n.SQL(`CREATE FUNCTION fragile(n BIGINT) RETURNS BIGINT LANGUAGE javascript AS 'const a = []; while (n == 7) a.push(new Uint8Array(1e8)); return n';
 		CREATE MATERIALIZED VIEW top AS SELECT team, fragile(total) AS total FROM standings;
 		CREATE MATERIALIZED VIEW leaf AS SELECT * FROM points`)
-	refused(t, n.URL(), perWin(7)+wait, "55000", `the new "top" has failed`)
+	n.Fails(perWin(7)+wait, "55000", `the new "top" has failed`)
 	process.Eventually(t, func() error {
 		if problems := fmt.Sprint(n.SQL("SHOW PROBLEMS")); !strings.Contains(problems, "ALTER MATERIALIZED VIEW points CANCEL REPLACEMENT") {
 			return fmt.Errorf("the failure is not reported: %s", problems)
@@ -175,7 +171,7 @@ func TestFailureAndCancellation(t *testing.T) {
 		"ALTER MATERIALIZED VIEW standings RENAME TO other",
 		"ALTER MATERIALIZED VIEW standings CANCEL REPLACEMENT",
 	} {
-		refused(t, n.URL(), statement, "55006", "standings")
+		process.At(t, n.URL()).Fails(statement, "55006", "standings")
 	}
 	if _, err := n.Try("SET statement_timeout = 200; CREATE OR REPLACE MATERIALIZED VIEW leaf AS SELECT team, 0::bigint AS points FROM points"); err == nil {
 		t.Error("a view was replaced while it was being rebuilt")
@@ -243,8 +239,8 @@ func TestIntegerColumns(t *testing.T) {
 		CREATE MATERIALIZED VIEW mid AS SELECT id, v AS plain, v + 1 AS computed, v::bigint AS wide FROM low;
 		CREATE MATERIALIZED VIEW top AS SELECT * FROM mid`)
 	const mid = "CREATE OR REPLACE MATERIALIZED VIEW mid AS SELECT id, %s AS plain, v AS computed, %s AS wide FROM low"
-	refused(t, n.URL(), fmt.Sprintf(mid, "v::bigint", "v::bigint"), "42P16", `"plain"`)
-	refused(t, n.URL(), fmt.Sprintf(mid, "v", "v"), "42P16", `"wide"`)
+	n.Fails(fmt.Sprintf(mid, "v::bigint", "v::bigint"), "42P16", `"plain"`)
+	n.Fails(fmt.Sprintf(mid, "v", "v"), "42P16", `"wide"`)
 	n.SQL(mid+"; ALTER MATERIALIZED VIEW mid WAIT FOR REPLACEMENT", "v * 10", "v::bigint")
 	const want = "[[1 50 5] [2 <NULL> 2000000000]]"
 	n.Expect("SELECT id, plain, computed FROM top ORDER BY 1", want)

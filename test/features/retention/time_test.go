@@ -7,14 +7,6 @@ import (
 	"github.com/millrace/millrace/test/kit/process"
 )
 
-// refused checks that a statement fails with an error that contains the given text.
-func refused(t *testing.T, n *process.Node, statement, want string) {
-	t.Helper()
-	if _, err := n.Try(statement); err == nil || !strings.Contains(err.Error(), want) {
-		t.Errorf("%s: error %v, want %q", statement, err, want)
-	}
-}
-
 // The window of a lone record appears without another record, also through a view above and after a crash.
 func TestMaxBehind(t *testing.T) {
 	t.Parallel()
@@ -37,7 +29,7 @@ func TestMaxBehind(t *testing.T) {
 	if got := text(n.SQL("SHOW CREATE STREAM s")); !strings.Contains(got, "max_behind = '00:00:01'") {
 		t.Errorf("SHOW CREATE: %s", got)
 	}
-	refused(t, n, "CREATE STREAM plain (v BIGINT) WITH (max_behind = '1 minute')", "has no WATERMARK")
+	n.Fails("CREATE STREAM plain (v BIGINT) WITH (max_behind = '1 minute')", "", "has no WATERMARK")
 }
 
 func TestComputedEventTime(t *testing.T) {
@@ -59,9 +51,9 @@ func TestComputedEventTime(t *testing.T) {
 	if got := text(n.SQL("SHOW CREATE STREAM csv_lines")); !strings.Contains(got, "GENERATED ALWAYS AS (left(line, 19)::timestamptz) STORED") {
 		t.Errorf("SHOW CREATE: %s", got)
 	}
-	refused(t, n, "INSERT INTO csv_lines (line) VALUES ('no time')", "22007")
-	refused(t, n, "INSERT INTO csv_lines (at) VALUES (now())", "428C9")
-	refused(t, n, "ALTER STREAM csv_lines DROP COLUMN line", "2BP01")
+	n.Fails("INSERT INTO csv_lines (line) VALUES ('no time')", "", "22007")
+	n.Fails("INSERT INTO csv_lines (at) VALUES (now())", "", "428C9")
+	n.Fails("ALTER STREAM csv_lines DROP COLUMN line", "", "2BP01")
 
 	n.SQL(`CREATE STREAM bytes WITH (format = 'raw');
 		INSERT INTO bytes VALUES ('2024-05-01 10:15:00 started'), ('no time');

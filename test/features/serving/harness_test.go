@@ -39,13 +39,7 @@ type client struct {
 }
 
 func connect(t *testing.T, n *process.Node) *client {
-	t.Helper()
-	conn, err := pgconn.Connect(t.Context(), n.URL())
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { conn.Close(t.Context()) })
-	return &client{t, conn, map[string]string{}}
+	return &client{t, process.Connect(t, n.URL()).PgConn, map[string]string{}}
 }
 
 // exec runs statements in the simple protocol, and fails the test after an error.

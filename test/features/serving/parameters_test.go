@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/jackc/pgx/v5/pgconn"
-
 	"github.com/millrace/millrace/test/kit/process"
 )
 
@@ -14,11 +12,7 @@ func TestExpressionsOfParameters(t *testing.T) {
 	n := process.Start(t)
 	n.SQL("CREATE TABLE t (k bigint PRIMARY KEY, name text)")
 	n.SQL("INSERT INTO t VALUES (3, 'ann'), (5, 'bob'), (7, 'a_n')")
-	conn, err := pgconn.Connect(t.Context(), n.URL())
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer conn.Close(t.Context())
+	conn := process.Connect(t, n.URL()).PgConn
 	for _, c := range []struct {
 		where, value string
 		rows         int

@@ -38,7 +38,7 @@ func BenchmarkFailover(b *testing.B) {
 		}
 		killed := time.Now()
 		east.kill()
-		backups.signal(syscall.SIGKILL)
+		backups.Stop(syscall.SIGKILL)
 
 		_, read := west.failOver(b, archive, followers)
 		rows, _ := strconv.Atoi(query(b, west[0], "SELECT sum(n) FROM per_account")[0][0])

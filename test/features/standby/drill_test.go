@@ -151,11 +151,11 @@ func TestDrill(t *testing.T) {
 	b.awaitTransfers(5)
 	east.kill()
 	stop()
-	backups.signal(syscall.SIGKILL)
+	backups.Stop(syscall.SIGKILL)
 
 	n := west[0]
-	contains(t, run(t, 1, "serve", "--data", n.Dir, "--listen", n.GRPC, "--gossip", n.Gossip, "--http", n.HTTP, "--pg", n.PG, "--kafka", n.Kafka).stderr.String(), "--backup ID --live")
-	contains(t, run(t, 1, "restore", archive, "--data", n.Dir, "--live").stderr.String(), "stop millrace restore --follow")
+	contains(t, run(t, 1, "serve", "--data", n.Dir, "--listen", n.GRPC, "--gossip", n.Gossip, "--http", n.HTTP, "--pg", n.PG, "--kafka", n.Kafka).Stderr.String(), "--backup ID --live")
+	contains(t, run(t, 1, "restore", archive, "--data", n.Dir, "--live").Stderr.String(), "stop millrace restore --follow")
 	newest, _ := west.failOver(t, archive, followers)
 	b.audit(west[1], newest.At)
 
@@ -169,7 +169,7 @@ func TestDrill(t *testing.T) {
 	stop()
 	stopped := b.awaitTransfers(0)
 	backups.awaitBackup(stopped)
-	backups.signal(syscall.SIGTERM)
+	backups.Stop(syscall.SIGTERM)
 	west.kill()
 	east.failOver(t, archive, followers)
 	b.audit(east[0], stopped)

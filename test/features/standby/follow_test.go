@@ -117,11 +117,7 @@ func TestFollowerUnderChanges(t *testing.T) {
 	} {
 		n.SQL("%s", sql)
 	}
-	kafka, err := kgo.NewClient(kgo.SeedBrokers(n.Kafka), kgo.TransactionalID("orders"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer kafka.Close()
+	kafka := process.Kafka(t, kgo.SeedBrokers(n.Kafka), kgo.TransactionalID("orders"))
 	backups, follower := source.backUp(t, archive), standby.restore(t, archive, "--follow")[0]
 	follower.awaitBackup(time.Time{})
 	changes := []func(step int){
@@ -152,10 +148,10 @@ func TestFollowerUnderChanges(t *testing.T) {
 			follower.awaitBackup(changed)
 			continue
 		}
-		follower.signal(syscall.SIGKILL)
+		follower.Stop(syscall.SIGKILL)
 		follower = standby.restore(t, archive, "--follow")[0]
 		time.Sleep(time.Duration(random.IntN(150)) * time.Millisecond) // chooses the moment of the kill
-		follower.signal(syscall.SIGKILL)
+		follower.Stop(syscall.SIGKILL)
 		follower = standby.restore(t, archive, "--follow")[0]
 	}
 	process.Eventually(t, func() error {
@@ -165,7 +161,7 @@ func TestFollowerUnderChanges(t *testing.T) {
 		return nil
 	})
 	follower.awaitBackup(now(n))
-	follower.signal(syscall.SIGKILL)
+	follower.Stop(syscall.SIGKILL)
 	endedBefore := endedTransactions(t, n)
 	// The last backup reuses the state, so the standby's views must replay the log.
 	process.Eventually(t, func() error {
@@ -175,9 +171,9 @@ func TestFollowerUnderChanges(t *testing.T) {
 		}
 		return nil
 	})
-	backups.signal(syscall.SIGKILL)
+	backups.Stop(syscall.SIGKILL)
 	if !slices.ContainsFunc(backups.reports(), func(r report) bool { return r.State == "some" }) {
-		t.Errorf("no backup has refreshed the state of only some views:\n%s", &backups.stdout)
+		t.Errorf("no backup has refreshed the state of only some views:\n%s", &backups.Stdout)
 	}
 	list := run(t, 0, "backup", "list", archive, "--json").reports()
 	last := list[len(list)-1]
@@ -185,7 +181,7 @@ func TestFollowerUnderChanges(t *testing.T) {
 	for limit := time.Duration(20+random.IntN(20)) * time.Millisecond; ; limit += limit / 4 {
 		finish := standby.restore(t, archive, "--backup", last.Backup, "--live")[0]
 		time.Sleep(limit)
-		if status := finish.signal(syscall.SIGKILL); status == 0 || strings.Contains(finish.stderr.String(), "is not empty") {
+		if status := finish.Stop(syscall.SIGKILL); status == 0 || strings.Contains(finish.Stderr.String(), "is not empty") {
 			break
 		} else if status > 0 {
 			t.Fatalf("the failover has exit status %d", status)
@@ -223,7 +219,7 @@ func TestFailoverToEarlierBackup(t *testing.T) {
 	source[0].SQL("INSERT INTO s VALUES (3)")
 	run(t, 0, "backup", archive, "--addr", source[0].GRPC)
 	follower.awaitBackup(earlier.At)
-	if status := follower.signal(syscall.SIGTERM); status != 0 {
+	if status := follower.Stop(syscall.SIGTERM); status != 0 {
 		t.Errorf("the follower has exit status %d", status)
 	}
 	run(t, 0, "restore", archive, "--data", standby[0].Dir, "--backup", earlier.Backup, "--live")
@@ -263,10 +259,10 @@ func TestArchiveOutage(t *testing.T) {
 
 	s3.Set(fakes3.Faults{Down: true})
 	source[0].SQL("INSERT INTO s VALUES (1)")
-	patient.awaitMessage("the continuous backup is behind")
-	follower.awaitMessage("the standby is behind")
-	interrupted.awaitMessage("is behind")
-	if status := interrupted.signal(syscall.SIGTERM); status != 1 {
+	patient.AwaitOutput("the continuous backup is behind")
+	follower.AwaitOutput("the standby is behind")
+	interrupted.AwaitOutput("is behind")
+	if status := interrupted.Stop(syscall.SIGTERM); status != 1 {
 		t.Errorf("a backup that is interrupted while it is behind has exit status %d", status)
 	}
 	resumed, inserted := time.Now(), now(source[0])
@@ -279,9 +275,9 @@ func TestArchiveOutage(t *testing.T) {
 		}
 		return nil
 	})
-	patient.signal(syscall.SIGKILL)
-	follower.signal(syscall.SIGKILL)
-	contains(t, run(t, 1, "restore", s3.URL(), "--data", standby[0].Dir, "--follow", "--max-lag", "1s").stderr.String(), "--max-lag 1s is exceeded")
+	patient.Stop(syscall.SIGKILL)
+	follower.Stop(syscall.SIGKILL)
+	contains(t, run(t, 1, "restore", s3.URL(), "--data", standby[0].Dir, "--follow", "--max-lag", "1s").Stderr.String(), "--max-lag 1s is exceeded")
 	standby.failOver(t, s3.URL(), nil)
 	if got := fmt.Sprint(query(t, standby[0], "SELECT n FROM s")); got != "[[1]]" {
 		t.Errorf("the standby has %s", got)
@@ -298,6 +294,6 @@ func TestUsage(t *testing.T) {
 		"replace --follow with --backup": {"restore", dir, "--data", dir, "--follow", "--live"},
 		"--cluster requires --follow":    {"restore", dir, "--data", dir, "--cluster", "c0ffee42"},
 	} {
-		contains(t, run(t, 2, args...).stderr.String(), message)
+		contains(t, run(t, 2, args...).Stderr.String(), message)
 	}
 }

@@ -2,14 +2,12 @@
 package standby_test
 
 import (
-	"bytes"
 	"encoding/json"
 	"fmt"
 	"os"
 	"os/exec"
 	"strconv"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -18,76 +16,27 @@ import (
 	"github.com/millrace/millrace/test/kit/process"
 )
 
-// output is what a running command has printed.
-type output struct {
-	mu   sync.Mutex
-	text bytes.Buffer
-}
-
-func (o *output) Write(p []byte) (int, error) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.text.Write(p)
-}
-
-func (o *output) String() string {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.text.String()
-}
-
 // command is a run of the binary. It is killed when the test ends.
 type command struct {
-	t              testing.TB
-	cmd            *exec.Cmd
-	stdout, stderr output
-	exited         chan struct{}
+	*process.Program
+	t testing.TB
 }
 
 func start(t testing.TB, args ...string) *command {
 	t.Helper()
-	c := &command{t: t, cmd: exec.Command(process.Binary(t), args...), exited: make(chan struct{})}
-	c.cmd.Env, c.cmd.Stdout, c.cmd.Stderr = append(os.Environ(), fakes3.Env()...), &c.stdout, &c.stderr
-	c.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	if err := c.cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	go func() {
-		_ = c.cmd.Wait() // wait reports the status
-		close(c.exited)
-	}()
-	t.Cleanup(func() {
-		if c.signal(syscall.SIGKILL); t.Failed() && c.stderr.String() != "" {
-			t.Logf("millrace %s:\n%s", strings.Join(args, " "), &c.stderr)
-		}
-	})
-	return c
+	cmd := exec.Command(process.Binary(t), args...)
+	cmd.Env = append(os.Environ(), fakes3.Env()...)
+	return &command{process.Background(t, cmd), t}
 }
 
 // run runs the binary to its end, and checks its exit status.
 func run(t testing.TB, status int, args ...string) *command {
 	t.Helper()
 	c := start(t, args...)
-	if got := c.wait(); got != status {
-		t.Fatalf("millrace %s: exit status %d, want %d\n%s", strings.Join(args, " "), got, status, &c.stdout)
+	if got := c.Wait(); got != status {
+		t.Fatalf("millrace %s: exit status %d, want %d\n%s", strings.Join(args, " "), got, status, &c.Stdout)
 	}
 	return c
-}
-
-func (c *command) wait() (status int) {
-	c.t.Helper()
-	select {
-	case <-c.exited:
-	case <-time.After(process.Timeout):
-		c.t.Fatalf("%s has not exited", c.cmd)
-	}
-	return c.cmd.ProcessState.ExitCode()
-}
-
-func (c *command) signal(s syscall.Signal) (status int) {
-	c.t.Helper()
-	_ = c.cmd.Process.Signal(s) // it may have exited
-	return c.wait()
 }
 
 // report is a line that backup or restore prints with --json.
@@ -100,7 +49,7 @@ type report struct {
 }
 
 func (c *command) reports() (all []report) {
-	for line := range strings.Lines(c.stdout.String()) {
+	for line := range strings.Lines(c.Stdout.String()) {
 		var r report
 		if json.Unmarshal([]byte(line), &r) == nil {
 			all = append(all, r)
@@ -113,30 +62,18 @@ func (c *command) reports() (all []report) {
 func (c *command) awaitBackup(after time.Time) (newest report) {
 	c.t.Helper()
 	process.Eventually(c.t, func() error {
-		select {
-		case <-c.exited:
-			c.t.Fatalf("%s has exited", c.cmd)
-		default:
+		if !c.Running() {
+			c.t.Fatalf("%s has exited", c.Cmd)
 		}
 		for _, r := range c.reports() {
 			newest = r
 		}
 		if !newest.At.After(after) {
-			return fmt.Errorf("%s has reported no backup after %v", c.cmd, after)
+			return fmt.Errorf("%s has reported no backup after %v", c.Cmd, after)
 		}
 		return nil
 	})
 	return newest
-}
-
-func (c *command) awaitMessage(text string) {
-	c.t.Helper()
-	process.Eventually(c.t, func() error {
-		if !strings.Contains(c.stderr.String(), text) {
-			return fmt.Errorf("%s has not printed %q", c.cmd, text)
-		}
-		return nil
-	})
 }
 
 // region is the nodes of a cluster.
@@ -213,12 +150,12 @@ func (r region) restore(t testing.TB, archive string, args ...string) (all []*co
 func (r region) failOver(t testing.TB, archive string, followers []*command) (newest report, read int64) {
 	t.Helper()
 	for _, f := range followers {
-		f.signal(syscall.SIGTERM)
+		f.Stop(syscall.SIGTERM)
 	}
 	list := run(t, 0, "backup", "list", archive, "--json").reports()
 	newest = list[len(list)-1]
 	for _, c := range r.restore(t, archive, "--backup", newest.Backup, "--live") {
-		if status := c.wait(); status != 0 {
+		if status := c.Wait(); status != 0 {
 			t.Fatalf("finishing the standby: exit status %d", status)
 		}
 		read += c.reports()[0].Bytes

@@ -33,7 +33,7 @@ func TestFailoverWithQueue(t *testing.T) {
 		return nil
 	})
 	source.kill()
-	backups.signal(syscall.SIGKILL)
+	backups.Stop(syscall.SIGKILL)
 	standby.failOver(t, archive, followers)
 	want := fmt.Sprint(query(t, standby[0], "SELECT n FROM s ORDER BY n"))
 	process.Eventually(t, func() error {

@@ -57,7 +57,7 @@ func TestFailoverWithTieredStorage(t *testing.T) {
 	records++
 	backups.awaitBackup(now(east[0]))
 	east.kill()
-	backups.signal(syscall.SIGKILL)
+	backups.Stop(syscall.SIGKILL)
 
 	west.failOver(t, s3.URL(), followers)
 	expect(west[0])

@@ -2,7 +2,6 @@ package strict
 
 import (
 	"bufio"
-	"context"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -29,10 +28,7 @@ func check(t testing.TB, err error) {
 // connect sets consistency in the connection's options.
 func connect(t testing.TB, url, consistency string) *pgx.Conn {
 	t.Helper()
-	conn, err := pgx.Connect(t.Context(), url+"&options=-c%20consistency%3D"+consistency)
-	check(t, err)
-	t.Cleanup(func() { conn.Close(context.Background()) })
-	return conn
+	return process.Pgx(t, url+"&options=-c%20consistency%3D"+consistency)
 }
 
 func expectError(t *testing.T, err error, want string) {
@@ -61,9 +57,7 @@ func TestEveryReadPath(t *testing.T) {
 	writer.SQL("CREATE STREAM s (k BIGINT, v BIGINT) WITH (format = 'json')")
 	writer.SQL("CREATE MATERIALIZED VIEW top AS SELECT k, max(v) AS v FROM s GROUP BY k")
 	conn := connect(t, reader.URL(), "strict")
-	grpc, err := client.Dial(ctx, []string{reader.GRPC}, client.WithoutDiscovery())
-	check(t, err)
-	defer grpc.Close()
+	grpc := process.Dial(t, []string{reader.GRPC}, client.WithoutDiscovery())
 
 	query := func(sql string, args ...any) func(int) string {
 		return func(int) string {
@@ -250,9 +244,7 @@ func TestRole(t *testing.T) {
 	n.SQL("CREATE TABLE t (k BIGINT PRIMARY KEY); INSERT INTO t VALUES (1)")
 	n.SQL("CREATE DASHBOARD d (PANEL keys AS (SELECT count(*) FROM t))")
 	n.SQL("CREATE ROLE app SUPERUSER LOGIN PASSWORD 'app'; ALTER ROLE app SET consistency = 'strict'")
-	grpc, err := client.Dial(ctx, []string{n.GRPC}, client.WithLogin("app", "app"))
-	check(t, err)
-	defer grpc.Close()
+	grpc := process.Dial(t, []string{n.GRPC}, client.WithLogin("app", "app"))
 	// get returns the first line of a response that has a text.
 	get := func(path, text string) string {
 		resp, err := http.Get("http://app:app@" + n.HTTP + path)

@@ -3,7 +3,6 @@ package targets
 import (
 	"fmt"
 	"math"
-	"os/exec"
 	"slices"
 	"strings"
 	"testing"
@@ -12,13 +11,6 @@ import (
 	"github.com/millrace/millrace/test/kit/sinkcheck"
 	"github.com/millrace/millrace/test/kit/systems"
 )
-
-func command(t *testing.T, args ...string) {
-	t.Helper()
-	if out, err := exec.CommandContext(t.Context(), process.Binary(t), args...).CombinedOutput(); err != nil {
-		t.Fatalf("%v: %v\n%s", args, err, out)
-	}
-}
 
 func awaitRows(t *testing.T, url, query, want string) {
 	t.Helper()
@@ -57,10 +49,10 @@ func TestSystemRestoreKeepsExpiredRows(t *testing.T) {
 	contains(t, verify(n, "SINK recent_sink"), "[0 0 0 0]")
 	contains(t, notices(t, n, "VERIFY SINK minutes_sink"), "the target has 2 rows that the view does not have")
 
-	command(t, "backup", archive, "--addr", n.GRPC)
+	process.Output(t, process.Binary(t), "backup", archive, "--addr", n.GRPC)
 	n.Kill()
 	n = process.New(t)
-	command(t, "restore", archive, "--live", "--data", n.Dir)
+	process.Output(t, process.Binary(t), "restore", archive, "--live", "--data", n.Dir)
 	n.Restart()
 	n.SQL("ALTER SINK recent_sink RESUME; ALTER SINK minutes_sink RESUME")
 	sinkcheck.CatchUp(t, n)

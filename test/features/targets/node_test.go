@@ -1,13 +1,13 @@
 package targets
 
 import (
-	"errors"
 	"fmt"
 	"strings"
 	"testing"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/millrace/millrace/test/kit/poll"
 	"github.com/millrace/millrace/test/kit/process"
 )
 
@@ -20,12 +20,7 @@ func must(t *testing.T, err error) {
 
 func await(t *testing.T, what string, done func() bool) {
 	t.Helper()
-	process.Eventually(t, func() error {
-		if !done() {
-			return errors.New("still waiting for " + what)
-		}
-		return nil
-	})
+	process.Eventually(t, poll.Condition(what, done))
 }
 
 func contains(t *testing.T, got any, want string) {

@@ -80,26 +80,18 @@ func settledRig(t *testing.T, mib int) *rig {
 // run runs the binary, checks its exit status, and returns its output.
 func (r *rig) run(status int, args ...string) string {
 	r.t.Helper()
-	var out, log bytes.Buffer
 	cmd := exec.CommandContext(r.t.Context(), r.Program, args...)
-	cmd.Env, cmd.Stdout, cmd.Stderr = append(os.Environ(), r.Env...), &out, &log
-	if err := cmd.Run(); cmd.ProcessState.ExitCode() != status {
-		r.t.Fatalf("millrace %s: %v, want exit status %d\n%.2000s%s", strings.Join(args, " "), err, status, &out, &log)
-	}
+	cmd.Env = append(os.Environ(), r.Env...)
+	stdout, stderr := process.Run(r.t, status, cmd)
 	if status != 0 {
-		return log.String()
+		return stderr
 	}
-	return out.String()
+	return stdout
 }
 
 func (r *rig) kafka(opts ...kgo.Opt) *kgo.Client {
-	c, err := kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(r.Kafka), kgo.DefaultProduceTopic("events"), kgo.RecordPartitioner(kgo.ManualPartitioner()),
+	return process.Kafka(r.t, append([]kgo.Opt{kgo.SeedBrokers(r.Kafka), kgo.DefaultProduceTopic("events"), kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ProducerBatchMaxBytes(100_000), kgo.MetadataMinAge(100 * time.Millisecond)}, opts...)...)
-	if err != nil {
-		r.t.Fatal(err)
-	}
-	r.t.Cleanup(c.Close)
-	return c
 }
 
 // value returns a record's value. It is stored in partition id%2 at offset id/2.

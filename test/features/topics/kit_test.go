@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -158,9 +157,7 @@ func (n *node) restore() *node {
 	n.t.Helper()
 	archive, restored := filepath.Join(n.t.TempDir(), "archive"), process.New(n.t)
 	for _, args := range [][]string{{"backup", archive, "--addr", n.GRPC}, {"restore", archive, "--data", restored.Dir}} {
-		if out, err := exec.Command(n.Program, args...).CombinedOutput(); err != nil {
-			n.t.Fatalf("%v: %v\n%s", args, err, out)
-		}
+		process.Output(n.t, n.Program, args...)
 	}
 	n.Kill()
 	restored.Restart()

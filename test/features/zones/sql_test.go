@@ -4,12 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
 	"time"
-
-	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/test/kit/process"
@@ -21,28 +20,16 @@ const (
 )
 
 // session is a connection that sets read_from in its options.
-type session struct{ conn *pgconn.PgConn }
+type session struct{ *process.Session }
 
 func connect(t *testing.T, n *process.Node) session {
-	conn, err := pgconn.Connect(t.Context(), n.URL()+"&options=-c%20read_from%3Dzone")
-	check(t, err)
-	t.Cleanup(func() { conn.Close(context.Background()) })
-	return session{conn}
+	return session{process.Connect(t, n.URL()+"&options=-c%20read_from%3Dzone")}
 }
 
 // text returns the rows of the last statement, with spaces between all values.
 func (s session) text(sql string) (string, error) {
-	results, err := s.conn.Exec(context.Background(), sql).ReadAll()
-	if err != nil {
-		return "", err
-	}
-	var values []string
-	for _, row := range results[len(results)-1].Rows {
-		for _, v := range row {
-			values = append(values, string(v))
-		}
-	}
-	return strings.Join(values, " "), nil
+	rows, err := s.Try(sql)
+	return strings.Join(slices.Concat(rows...), " "), err
 }
 
 // expect runs a statement until it succeeds, and fails unless the result is want.

@@ -72,10 +72,5 @@ func metrics(t *testing.T, n *process.Node) string {
 
 func (c cluster) kafka(t *testing.T, options ...kgo.Opt) *kgo.Client {
 	t.Helper()
-	client, err := kgo.NewClient(append(options, kgo.SeedBrokers(c[len(c)-1].Kafka), kgo.MetadataMinAge(100*time.Millisecond))...)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(client.Close)
-	return client
+	return process.Kafka(t, append(options, kgo.SeedBrokers(c[len(c)-1].Kafka), kgo.MetadataMinAge(100*time.Millisecond))...)
 }

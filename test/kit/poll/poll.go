@@ -11,6 +11,9 @@ import (
 // Timeout bounds a wait. It is generous because test machines are busy.
 const Timeout = 2 * time.Minute
 
+// Often suits a check within the test's own process.
+var Often = Poller{Timeout, time.Millisecond, 20 * time.Millisecond}
+
 // Poller repeats a check. The delay between two checks starts at Min and doubles up to Max.
 type Poller struct{ Limit, Min, Max time.Duration }
 
@@ -40,13 +43,18 @@ func (p Poller) Require(t testing.TB, check func() error) {
 // Until waits for a condition that is cheap to check, such as one on the test's own memory. what names the condition in the failure.
 func Until(t testing.TB, what string, holds func() bool) {
 	t.Helper()
+	Poller{Timeout, time.Millisecond, time.Millisecond}.Require(t, Condition(what, holds))
+}
+
+// Condition adapts a predicate. what names it in the failure.
+func Condition(what string, holds func() bool) func() error {
 	unmet := errors.New("still waiting for: " + what)
-	Poller{Timeout, time.Millisecond, time.Millisecond}.Require(t, func() error {
+	return func() error {
 		if holds() {
 			return nil
 		}
 		return unmet
-	})
+	}
 }
 
 // Complaint adapts a check that describes what is still wrong, and returns "" if nothing is.

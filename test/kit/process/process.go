@@ -1,5 +1,5 @@
 // Package process runs the millrace binary for black-box tests: single nodes, clusters and the demo. It sends them SQL and commands, and waits for
-// their results.
+// their results. It also provides the tests' clients, and runs other programs beside the nodes.
 package process
 
 import (
@@ -14,6 +14,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgconn"
+
 	"github.com/millrace/millrace/test/kit/faulty"
 	"github.com/millrace/millrace/test/kit/poll"
 	"github.com/millrace/millrace/test/kit/ports"
@@ -24,6 +26,8 @@ const Timeout = poll.Timeout
 
 // Node is a millrace process. It keeps its addresses and its data directory across restarts.
 type Node struct {
+	Statements // as admin, on a new connection each
+
 	Name                          string   // n1, unless New received --name
 	Program                       string   // the binary of the next start
 	Dir                           string   // the data directory
@@ -31,7 +35,6 @@ type Node struct {
 	Env                           []string // additional NAME=value settings
 	GRPC, Gossip, HTTP, PG, Kafka string   // host:port
 
-	t         testing.TB
 	log       string // the file with the standard error of all starts
 	lastStart int    // the offset in that file at which the last start begins
 	child     *Child // of the last start
@@ -52,7 +55,8 @@ func Address(t testing.TB) string {
 func New(t testing.TB, args ...string) *Node {
 	t.Helper()
 	home := t.TempDir()
-	n := &Node{Name: "n1", Program: Binary(t), Dir: filepath.Join(home, "data"), Args: args, t: t, log: filepath.Join(home, "log")}
+	n := &Node{Name: "n1", Program: Binary(t), Dir: filepath.Join(home, "data"), Args: args, log: filepath.Join(home, "log")}
+	n.Statements = Statements{t, func(sql string) (*pgconn.Result, error) { return query(n.URL(), sql) }}
 	if i := slices.Index(args, "--name"); i >= 0 {
 		n.Name = args[i+1]
 	}

@@ -1,10 +1,14 @@
 package process
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
+	"strings"
+	"testing"
 
 	"github.com/jackc/pgx/v5/pgconn"
 )
@@ -12,41 +16,65 @@ import (
 // URL returns the address for PostgreSQL clients.
 func (n *Node) URL() string { return "postgres://admin@" + n.PG + "/millrace?sslmode=disable" }
 
-// Null is the text by which Query represents NULL.
+// Null is the text by which rows represent NULL.
 const Null = "<NULL>"
 
-// Try runs statements on a new connection and returns the rows of the last one, in PostgreSQL's text format.
-func (n *Node) Try(sql string) ([][]string, error) { return Query(n.URL(), sql) }
+// Statements runs SQL over PostgreSQL's protocol, and checks the results. A text may have several statements, of which the last gives the result.
+// Nodes and sessions have these methods too.
+type Statements struct {
+	t    testing.TB
+	exec func(sql string) (*pgconn.Result, error)
+}
+
+// At runs each text on a new connection to any server that speaks PostgreSQL's protocol.
+func At(t testing.TB, url string) Statements {
+	return Statements{t, func(sql string) (*pgconn.Result, error) { return query(url, sql) }}
+}
+
+// Try returns the rows, in PostgreSQL's text format.
+func (s Statements) Try(sql string) ([][]string, error) { return texts(s.exec(sql)) }
+
+// Lines returns the rows as psql -At prints them: "|" separates the values, and NULL is empty.
+func (s Statements) Lines(sql string) (lines []string, err error) {
+	result, err := s.exec(sql)
+	if err != nil {
+		return nil, err
+	}
+	for _, row := range result.Rows {
+		lines = append(lines, string(bytes.Join(row, []byte("|"))))
+	}
+	return lines, nil
+}
 
 // SQL is like Try, but an error fails the test.
-func (n *Node) SQL(format string, args ...any) [][]string {
-	n.t.Helper()
+func (s Statements) SQL(format string, args ...any) [][]string {
+	s.t.Helper()
 	if len(args) > 0 {
 		format = fmt.Sprintf(format, args...)
 	}
-	rows, err := n.Try(format)
+	rows, err := s.Try(format)
 	if err != nil {
-		n.t.Fatalf("%s: %v", format, err)
+		s.t.Fatalf("%s: %v", format, err)
 	}
 	return rows
 }
 
 // Expect fails the test unless a query returns the given rows, in the form "[[1 a] [2 b]]".
-func (n *Node) Expect(query, want string) {
-	n.t.Helper()
-	if err := n.compare(query, want); err != nil {
-		n.t.Fatal(err)
+func (s Statements) Expect(query, want string) {
+	s.t.Helper()
+	if err := s.compare(query, want); err != nil {
+		s.t.Fatal(err)
 	}
 }
 
 // Await is like Expect, but repeats the query until it returns the rows.
-func (n *Node) Await(query, want string) {
-	n.t.Helper()
-	Eventually(n.t, func() error { return n.compare(query, want) })
+func (s Statements) Await(query, want string) {
+	s.t.Helper()
+	Eventually(s.t, func() error { return s.compare(query, want) })
 }
 
-func (n *Node) compare(query, want string) error {
-	rows, err := n.Try(query)
+func (s Statements) compare(query, want string) error {
+	rows, err := s.Try(query)
 	if err != nil {
 		return fmt.Errorf("%s: %w", query, err)
 	}
@@ -54,6 +82,29 @@ func (n *Node) compare(query, want string) error {
 		return fmt.Errorf("%s\nreturns %.2000s\nwant    %.2000s", query, got, want)
 	}
 	return nil
+}
+
+// AwaitRows is Await for rows whose values may contain spaces or brackets.
+func (s Statements) AwaitRows(query string, want ...[]string) {
+	s.t.Helper()
+	Eventually(s.t, func() error {
+		if got, err := s.Try(query); err != nil || !slices.EqualFunc(got, want, slices.Equal) {
+			return fmt.Errorf("%s\nreturns %q, %v\nwant    %q", query, got, err, want)
+		}
+		return nil
+	})
+}
+
+// Fails marks the test as failed unless a statement fails with a SQLSTATE, and with a message or hint that contains a text. An empty state accepts
+// any error of the server. It returns the message.
+func (s Statements) Fails(sql, state, text string) string {
+	s.t.Helper()
+	_, err := s.exec(sql)
+	e, ok := errors.AsType[*pgconn.PgError](err)
+	if !ok || state != "" && e.Code != state || !strings.Contains(e.Error()+" "+e.Hint, text) {
+		s.t.Errorf("%.300s: got %v, want an error %s with %q", sql, err, state, text)
+	}
+	return fmt.Sprint(err)
 }
 
 // SQLState returns the code of an error from a server that speaks PostgreSQL's protocol, and "" for any other error.
@@ -65,14 +116,15 @@ func SQLState(err error) string {
 }
 
 // Show runs a statement, such as SHOW SOURCES, and returns each row as a map from column names to values.
-func (n *Node) Show(sql string) []map[string]string {
-	n.t.Helper()
-	result, err := query(n.URL(), sql)
+func (s Statements) Show(sql string) []map[string]string {
+	s.t.Helper()
+	result, err := s.exec(sql)
+	values, err := texts(result, err)
 	if err != nil {
-		n.t.Fatalf("%s: %v", sql, err)
+		s.t.Fatalf("%s: %v", sql, err)
 	}
 	var rows []map[string]string
-	for _, row := range texts(result) {
+	for _, row := range values {
 		named := map[string]string{}
 		for i, value := range row {
 			named[result.FieldDescriptions[i].Name] = value
@@ -82,14 +134,8 @@ func (n *Node) Show(sql string) []map[string]string {
 	return rows
 }
 
-// Query runs statements on any server that speaks PostgreSQL's protocol, and returns the rows of the last one.
-func Query(url, sql string) ([][]string, error) {
-	result, err := query(url, sql)
-	if err != nil {
-		return nil, err
-	}
-	return texts(result), nil
-}
+// Query is Try on a new connection, for callers without a test.
+func Query(url, sql string) ([][]string, error) { return texts(query(url, sql)) }
 
 func query(url, sql string) (*pgconn.Result, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), Timeout)
@@ -99,6 +145,12 @@ func query(url, sql string) (*pgconn.Result, error) {
 		return nil, err
 	}
 	defer conn.Close(ctx)
+	return lastResult(conn, sql)
+}
+
+func lastResult(conn *pgconn.PgConn, sql string) (*pgconn.Result, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), Timeout)
+	defer cancel()
 	results, err := conn.Exec(ctx, sql).ReadAll()
 	if err != nil || len(results) == 0 {
 		return &pgconn.Result{}, err
@@ -106,7 +158,10 @@ func query(url, sql string) (*pgconn.Result, error) {
 	return results[len(results)-1], nil
 }
 
-func texts(result *pgconn.Result) [][]string {
+func texts(result *pgconn.Result, err error) ([][]string, error) {
+	if err != nil {
+		return nil, err
+	}
 	rows := make([][]string, len(result.Rows))
 	for i, row := range result.Rows {
 		for _, value := range row {
@@ -116,7 +171,7 @@ func texts(result *pgconn.Result) [][]string {
 			rows[i] = append(rows[i], string(value))
 		}
 	}
-	return rows
+	return rows, nil
 }
 
 // ViewBytes returns the stored size of a materialized view, as SHOW VIEWS reports it.

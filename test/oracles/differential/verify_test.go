@@ -23,11 +23,7 @@ func TestVerifyViewAcceptsTheCorpus(t *testing.T) {
 		t.Fatal(err)
 	}
 	node := process.Start(t, "--partitions", fmt.Sprint(processPartitions))
-	cl, err := client.Dial(t.Context(), []string{node.GRPC})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer cl.Close()
+	cl := process.Dial(t, []string{node.GRPC})
 	var checked, unchecked [2]int // with complete input, and after TRUNCATE
 	for i, path := range files[:testsize.Pick(8, len(files))] {
 		c, err := readCase(path)

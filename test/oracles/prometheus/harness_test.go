@@ -15,7 +15,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"testing"
 
 	"github.com/klauspost/compress/snappy"
@@ -230,17 +229,8 @@ func run(program string, args ...string) string {
 
 // launch starts a program, which runs until stop is called or the test ends.
 func launch(t testing.TB, program string, args ...string) (pid int, stop func()) {
-	cmd, out := exec.Command(program, args...), &bytes.Buffer{}
-	cmd.Stdout, cmd.Stderr = out, out
-	must(t, cmd.Start())
-	stop = sync.OnceFunc(func() {
-		_, _ = cmd.Process.Kill(), cmd.Wait()
-		if t.Failed() {
-			t.Logf("%s:\n%s", program, out.Bytes()[max(0, out.Len()-1500):])
-		}
-	})
-	t.Cleanup(stop)
-	return cmd.Process.Pid, stop
+	p := process.Background(t, exec.Command(program, args...))
+	return p.Cmd.Process.Pid, p.Kill
 }
 
 // startPrometheus runs a real Prometheus that also accepts remote writes and OTLP.

@@ -22,6 +22,7 @@ import (
 	"github.com/prometheus/prometheus/prompb"
 
 	"github.com/millrace/millrace/record/sample"
+	"github.com/millrace/millrace/test/kit/poll"
 	"github.com/millrace/millrace/test/kit/process"
 )
 
@@ -120,11 +121,7 @@ func TestSystemImportSurvivesInterruptions(t *testing.T) {
 	for i, signal := range []syscall.Signal{syscall.SIGKILL, syscall.SIGINT, syscall.SIGKILL, syscall.SIGKILL, syscall.SIGKILL, syscall.SIGKILL} {
 		before, cmd := saved(), importCommand(t, n, from, state)
 		must(t, cmd.Start())
-		for deadline := time.Now().Add(time.Minute); bytes.Equal(saved(), before); time.Sleep(time.Millisecond) {
-			if time.Now().After(deadline) {
-				t.Fatal("the import makes no progress")
-			}
-		}
+		poll.Until(t, "the import makes progress", func() bool { return !bytes.Equal(saved(), before) })
 		time.Sleep(time.Duration(i*i) * time.Millisecond) // so that the saved batches are unsent, in flight or acknowledged
 		must(t, cmd.Process.Signal(signal))
 		if cmd.Wait() == nil && i == 0 {

@@ -33,8 +33,8 @@ func TestInheritedState(t *testing.T) {
 			s.run(fmt.Sprintf("CREATE STREAM %s (%s); CREATE MATERIALIZED VIEW %s AS %s", stream, streamColumns, view, before))
 			s.run(fmt.Sprintf("INSERT INTO %s %s WHERE i %% 2 = 0", stream, rows))
 			s.run("TRUNCATE " + stream)
-			if s.run(fmt.Sprintf("CREATE OR REPLACE MATERIALIZED VIEW %s WITH (allow_data_loss = %v) AS %s", view, i < 2*len(groupings), after)); strings.Contains(fmt.Sprint(s.warnings), "removed rows") {
-				t.Fatal(s.warnings)
+			if s.run(fmt.Sprintf("CREATE OR REPLACE MATERIALIZED VIEW %s WITH (allow_data_loss = %v) AS %s", view, i < 2*len(groupings), after)); strings.Contains(fmt.Sprint(s.warnings()), "removed rows") {
+				t.Fatal(s.warnings())
 			}
 			s.run(fmt.Sprintf("ALTER MATERIALIZED VIEW %s WAIT FOR REPLACEMENT; INSERT INTO %s %s WHERE i %% 2 = 1", view, stream, rows))
 			s.run("SELECT count(*) FROM " + view) // only this session waits for its rows

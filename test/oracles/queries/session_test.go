@@ -1,55 +1,37 @@
 package queries
 
 import (
-	"bytes"
-	"context"
 	"fmt"
 	"strings"
 	"testing"
-
-	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/millrace/millrace/test/kit/process"
 )
 
 // session is a connection that collects its warnings.
 type session struct {
-	*pgconn.PgConn
-	t        *testing.T
-	warnings []string
+	*process.Session
+	t *testing.T
 }
 
-func connect(t *testing.T, n *process.Node) *session {
-	t.Helper()
-	s := &session{t: t}
-	cfg, err := pgconn.ParseConfig(n.URL())
-	if err == nil {
-		cfg.OnNotice = func(_ *pgconn.PgConn, notice *pgconn.Notice) {
-			if notice.Code == "01000" {
-				s.warnings = append(s.warnings, notice.Message)
-			}
+func connect(t *testing.T, n *process.Node) *session { return &session{process.Connect(t, n.URL()), t} }
+
+// warnings returns those of the last statements.
+func (s *session) warnings() (messages []string) {
+	for _, notice := range s.Notices {
+		if notice.Code == "01000" {
+			messages = append(messages, notice.Message)
 		}
-		s.PgConn, err = pgconn.ConnectConfig(t.Context(), cfg)
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { s.Close(context.Background()) })
-	return s
+	return messages
 }
 
 // run returns the rows of the last statement as "a|b; c|d".
 func (s *session) run(statements string) string {
 	s.t.Helper()
-	s.warnings = nil
-	results, err := s.Exec(s.t.Context(), statements).ReadAll()
+	rows, err := s.Lines(statements)
 	if err != nil {
 		s.t.Errorf("%.300s: %v", statements, err)
-		return ""
-	}
-	var rows []string
-	for _, row := range results[len(results)-1].Rows {
-		rows = append(rows, string(bytes.Join(row, []byte("|"))))
 	}
 	return strings.Join(rows, "; ")
 }
@@ -75,7 +57,7 @@ func (s *session) await(query, want string) {
 // warns checks that statements send a warning that contains a text, or none if that is empty.
 func (s *session) warns(statements, want string) {
 	s.t.Helper()
-	if s.run(statements); !strings.Contains(strings.Join(s.warnings, "\n"), want) || want == "" && s.warnings != nil {
-		s.t.Errorf("%s\nwarns %q, want %q", statements, s.warnings, want)
+	if s.run(statements); !strings.Contains(strings.Join(s.warnings(), "\n"), want) || want == "" && s.warnings() != nil {
+		s.t.Errorf("%s\nwarns %q, want %q", statements, s.warnings(), want)
 	}
 }

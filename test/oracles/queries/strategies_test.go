@@ -92,8 +92,8 @@ func (st strategy) result(t *testing.T, q query, zone string) (rows [][]string) 
 	}
 	if st.view {
 		s.run("CREATE MATERIALIZED VIEW v AS " + text)
-		if warned := strings.Contains(fmt.Sprint(s.warnings), "in UTC"); warned != (q.traits&zoned != 0 && zone != "UTC") {
-			t.Errorf("%s, in %s: the warnings are %q", st.name, zone, s.warnings)
+		if warned := strings.Contains(fmt.Sprint(s.warnings()), "in UTC"); warned != (q.traits&zoned != 0 && zone != "UTC") {
+			t.Errorf("%s, in %s: the warnings are %q", st.name, zone, s.warnings())
 		}
 		defer s.run("DROP MATERIALIZED VIEW v")
 		text = "SELECT * FROM v"

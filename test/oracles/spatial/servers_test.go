@@ -22,11 +22,7 @@ type database struct {
 
 func connect(t testing.TB, url string) *database {
 	t.Helper()
-	conn, err := pgconn.Connect(t.Context(), url)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { conn.Close(context.Background()) })
+	conn := process.Connect(t, url).PgConn
 	return &database{t, conn}
 }
 

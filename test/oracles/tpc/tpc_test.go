@@ -2,7 +2,6 @@ package tpc
 
 import (
 	"bytes"
-	"context"
 	"encoding/json"
 	"flag"
 	"fmt"
@@ -88,12 +87,7 @@ func (q *query) view() string {
 const copyRows = 20_000
 
 func connect(t *testing.T, n *process.Node) *pgconn.PgConn {
-	conn, err := pgconn.Connect(t.Context(), n.URL())
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { conn.Close(context.Background()) })
-	return conn
+	return process.Connect(t, n.URL()).PgConn
 }
 
 // load creates and fills the tables, and returns a connection to the node.
