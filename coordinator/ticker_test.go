@@ -69,8 +69,8 @@ func TestTicksFollowAppends(t *testing.T) {
 	nodes := startThree(t, nil)
 	leader, others := leaderOf(t, nodes)
 	n := others[0]
-	// A loaded machine may delay any one of them.
-	for try := 0; ; try++ {
+	// A busy machine can delay the ticks of any one attempt, but only the append can bring three of them within one quiet interval.
+	poll.Until(t, "three ticks follow an append at once", func() bool {
 		poll.Until(t, "ticks are at their quiet pace", func() bool {
 			l := leader.lead.Load()
 			l.mu.Lock()
@@ -82,15 +82,8 @@ func TestTicksFollowAppends(t *testing.T) {
 		n.appends.Add(1)
 		n.RequestTick()
 		poll.Until(t, "ticks come", func() bool { _, c := n.ticks.seen(); return c >= before+3 })
-		took := time.Since(began)
-		t.Logf("three ticks after %v", took)
-		if took < leader.cfg.Ticks.Quiet {
-			return
-		}
-		if try == 10 {
-			t.Fatalf("three ticks take %v: as slow as in quiet times", took)
-		}
-	}
+		return time.Since(began) < leader.cfg.Ticks.Quiet
+	})
 }
 
 // TestTicksOnDemand: while somebody subscribes, the leader hears of each tick that a node wants, however fast they come; a reader ends that for a while.
@@ -167,8 +160,8 @@ func TestBurstEndsLazyTick(t *testing.T) {
 	for _, n := range []*testNode{leader, others[0]} {
 		var appends, bytes atomic.Uint64
 		n.SetLoad(func() Load { return Load{Appends: appends.Add(1), AppendBytes: bytes.Load()} })
-		// A loaded machine may delay any one of them.
-		for try := 0; ; try++ {
+		// A busy machine can delay the tick of any one attempt.
+		poll.Until(t, "a burst ends a lazy tick", func() bool {
 			var before, next time.Time
 			poll.Until(t, "ticks are lazy", func() (lazy bool) { before, lazy = last(); return lazy })
 			poll.Until(t, "a tick comes", func() bool {
@@ -178,12 +171,7 @@ func TestBurstEndsLazyTick(t *testing.T) {
 				}
 				return next.After(before)
 			})
-			if next.Sub(before) < leader.cfg.Ticks.Lazy/4 {
-				break
-			}
-			if try == 30 {
-				t.Fatalf("the tick has waited for %v", next.Sub(before))
-			}
-		}
+			return next.Sub(before) < leader.cfg.Ticks.Lazy/4
+		})
 	}
 }
