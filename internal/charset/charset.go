@@ -67,6 +67,7 @@ func Find(name string) (Encoding, error) {
 	if digits, ok := strings.CutPrefix(plain, "win"); ok && len(digits) == 4 {
 		plain = "windows-" + digits
 	}
+	// The names of the WHATWG come first, because they decide what latin1 means. IANA adds the code pages of DOS and those that browsers refuse.
 	e, err := htmlindex.Get(plain)
 	if err != nil || e == encoding.Replacement {
 		if e, err = ianaindex.IANA.Encoding(plain); err != nil || e == nil {
