@@ -27,7 +27,7 @@ type output struct {
 	since      time.Time // when the target was loaded
 
 	base    bool     // the target is an earlier stage, and still has the rows of its backfill
-	partial bool     // those rows are only of the keys that it has computed again, and serve only the backfill of the same replacement
+	partial bool     // those rows lack what their readers inherit, and serve only the pending replacement; see inherit.Stage.PartialOutput
 	subTick ids.Tick // the last sub-tick with input; see source/bulk.go
 
 	readers  atomic.Pointer[[]*source.Source] // on this node

@@ -26,7 +26,7 @@ func (t *target) inherit(from *bequest) {
 	from.users.Add(1)
 	steps := &t.view.Inherits[t.plan.Index]
 	t.transfer, t.ops.inherits = &transfer{Transfer: inherit.NewTransfer(*steps, t.plan.Ops, from.old.Plan, from), from: from}, steps
-	t.transfer.Selection, t.ops.expected, t.output.partial = t.view.Selection, t.transfer.Expected, steps.Recomputes
+	t.transfer.Selection, t.ops.expected, t.output.partial = t.view.Selection, t.transfer.Expected, !t.plan.Last && steps.PartialOutput(t.plan.Ops)
 	t.transfer.LookedUp = t.lookedUp
 	t.transfer.At = inherit.Position{Partition: int(t.p), Width: t.view.Partitions, OldWidth: from.old.Partitions}
 	t.positions.cut = from.cutFor(t.plan, t.p, t.skips)

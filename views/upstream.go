@@ -13,7 +13,10 @@ func (t *target) Retained() source.Retained {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	whole := !t.output.partial || t.view.isHeir.Load()
-	return source.Retained{Backfilling: t.backfilling(), Floor: t.data.ChangesFloor(), Oldest: t.data.Floor(), Last: t.plan.Last, HasBackfill: t.output.base && whole}
+	return source.Retained{
+		Backfilling: t.backfilling(), Floor: t.data.ChangesFloor(), Oldest: t.data.Floor(), Last: t.plan.Last,
+		HasBackfill: t.output.base && whole, Partial: t.output.partial,
+	}
 }
 
 // LastOutput implements source.Upstream.

@@ -2,6 +2,7 @@ package inherit
 
 import (
 	"encoding/json"
+	"slices"
 
 	"github.com/millrace/millrace/plan"
 )
@@ -31,6 +32,15 @@ type Stage struct {
 // DiscardsOutput reports whether the output of the stage's backfill is not wanted.
 func (s *Stage) DiscardsOutput() bool {
 	return !s.Recomputes && s.Open == nil && (s.Output != nil || s.Silent)
+}
+
+// PartialOutput reports whether the output of the stage's backfill only supplements the state that its readers inherit. It then has only the
+// selected keys, or only the values of a split grouping's new aggregates. ops are the operators of the stage.
+func (s *Stage) PartialOutput(ops []plan.Op) bool {
+	return s.Recomputes || slices.ContainsFunc(s.Kept, func(k Kept) bool {
+		a := ops[k.Op].Aggregate
+		return a != nil && a.Phase == plan.AggDedup
+	})
 }
 
 // OpenWindows is a grouping whose groups expire, and the column of the old view that has their time.

@@ -252,9 +252,11 @@ type Attach struct {
 	Consumer    uint32                 `protobuf:"varint,11,opt,name=consumer,proto3" json:"consumer,omitempty"`                          // which of the source's readers: a leaf of a stage
 	MarksOnly   bool                   `protobuf:"varint,12,opt,name=marks_only,json=marksOnly,proto3" json:"marks_only,omitempty"`       // no rows are wanted, only positions
 	// No replica of the targets has state that needs less than this: what the source can have computed again, it shall.
-	LastResort    bool   `protobuf:"varint,13,opt,name=last_resort,json=lastResort,proto3" json:"last_resort,omitempty"`
-	InputView     uint64 `protobuf:"varint,150,opt,name=input_view,json=inputView,proto3" json:"input_view,omitempty"`       // the view that the source must read, if that is not the one in the plan
-	CreatedTick   uint64 `protobuf:"varint,151,opt,name=created_tick,json=createdTick,proto3" json:"created_tick,omitempty"` // of the view; a source of another incarnation refuses. Release 0.4.0 neither sets nor checks it.
+	LastResort  bool   `protobuf:"varint,13,opt,name=last_resort,json=lastResort,proto3" json:"last_resort,omitempty"`
+	InputView   uint64 `protobuf:"varint,150,opt,name=input_view,json=inputView,proto3" json:"input_view,omitempty"`       // the view that the source must read, if that is not the one in the plan
+	CreatedTick uint64 `protobuf:"varint,151,opt,name=created_tick,json=createdTick,proto3" json:"created_tick,omitempty"` // of the view; a source of another incarnation refuses. Release 0.4.0 neither sets nor checks it.
+	// The view is no pending replacement, so the targets inherit nothing. The source's node may not have applied the swap yet.
+	Swapped       bool `protobuf:"varint,152,opt,name=swapped,proto3" json:"swapped,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -392,6 +394,13 @@ func (x *Attach) GetCreatedTick() uint64 {
 		return x.CreatedTick
 	}
 	return 0
+}
+
+func (x *Attach) GetSwapped() bool {
+	if x != nil {
+		return x.Swapped
+	}
+	return false
 }
 
 type Credit struct {
@@ -1639,7 +1648,7 @@ const file_millrace_internal_v1_exchange_proto_rawDesc = "" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x03 \x01(\tR\tclusterId\x12%\n" +
-	"\x0einfers_silence\x18\x04 \x01(\bR\rinfersSilence\"\xc5\x03\n" +
+	"\x0einfers_silence\x18\x04 \x01(\bR\rinfersSilence\"\xe0\x03\n" +
 	"\x06Attach\x12\x12\n" +
 	"\x04feed\x18\x01 \x01(\x04R\x04feed\x12\x12\n" +
 	"\x04view\x18\x02 \x01(\x04R\x04view\x12\x16\n" +
@@ -1659,7 +1668,8 @@ const file_millrace_internal_v1_exchange_proto_rawDesc = "" +
 	"lastResort\x12\x1e\n" +
 	"\n" +
 	"input_view\x18\x96\x01 \x01(\x04R\tinputView\x12\"\n" +
-	"\fcreated_tick\x18\x97\x01 \x01(\x04R\vcreatedTick\"2\n" +
+	"\fcreated_tick\x18\x97\x01 \x01(\x04R\vcreatedTick\x12\x19\n" +
+	"\aswapped\x18\x98\x01 \x01(\bR\aswapped\"2\n" +
 	"\x06Credit\x12\x12\n" +
 	"\x04feed\x18\x01 \x01(\x04R\x04feed\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\"5\n" +

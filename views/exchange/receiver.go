@@ -292,7 +292,8 @@ func attachOf(f *Feed) *internalv1.Attach {
 		Feed: f.id, View: uint64(f.Input.Source.View.ID), Source: uint32(f.Partition), Epoch: uint64(f.From.epoch), Position: f.Request.Position.Proto(),
 		Window: uint64(f.Request.Window), Durable: uint64(f.Request.Durable),
 		SourceIndex: uint32(f.Input.Source.Index), Consumer: uint32(f.Request.Consumer), MarksOnly: f.Request.TimesOnly,
-		LastResort: f.Request.LastResort, InputView: f.Input.Source.SwitchedInput(), CreatedTick: uint64(f.Input.Source.View.Created),
+		LastResort: f.Request.LastResort, Swapped: f.Request.Swapped,
+		InputView: f.Input.Source.SwitchedInput(), CreatedTick: uint64(f.Input.Source.View.Created),
 	}
 	for _, t := range f.Request.Targets {
 		a.Targets = append(a.Targets, uint32(t))

@@ -258,7 +258,7 @@ func (o *sender) attach(a *internalv1.Attach) error {
 	}
 	req := source.Request{
 		Consumer: int(a.Consumer), Targets: targets, TimesOnly: a.MarksOnly, Position: progress.PositionOf(a.Position),
-		Window: int64(min(a.Window, maxWindow)), Durable: ids.Offset(a.Durable), LastResort: a.LastResort,
+		Window: int64(min(a.Window, maxWindow)), Durable: ids.Offset(a.Durable), LastResort: a.LastResort, Swapped: a.Swapped,
 	}
 	for _, x := range a.Stops {
 		req.Stops = append(req.Stops, ids.Offset(x))

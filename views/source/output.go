@@ -67,7 +67,7 @@ func (s *Source) serves(r *Reader) bool {
 	if !slices.Contains(s.seekers, r) {
 		return false // it came since, which woke the source again
 	}
-	ok, floor := s.retained.has(r.pos, s.view.Created)
+	ok, floor := s.retained.has(r.pos, s.view.Created, r.swapped)
 	if born := s.plan.From.View.Created; s.plan.SwitchedInput() != 0 && max(r.pos.Through, s.view.Created) < born { // the copy is younger than its reader
 		ok, floor = false, max(floor, born)
 	}
@@ -127,11 +127,14 @@ type Retained struct {
 	Oldest      ids.Tick // for the last stage, the earliest tick at which its rows can be read
 	Last        bool     // it is the last stage of its view
 	HasBackfill bool     // an earlier stage still has the output of its backfill
+	Partial     bool     // that output, whether retained or still to come, lacks what its readers inherit
 }
 
 // has tells whether that is all of the output after a position, for a reader that begins at created, and above which tick all is there.
-func (r Retained) has(pos progress.Position, created ids.Tick) (bool, ids.Tick) {
+func (r Retained) has(pos progress.Position, created ids.Tick, swapped bool) (bool, ids.Tick) {
 	switch {
+	case r.Partial && swapped && pos.Through < created:
+		return false, r.Floor
 	case r.Backfilling:
 		return true, 0
 	case pos.Through >= created:

@@ -19,6 +19,7 @@ type Reader struct {
 	durable  ids.Offset   // at attach
 
 	lastResort bool // what it needs and isn't retained is to be computed again
+	swapped    bool
 
 	// deliver takes a step and what it costs; it must not block. refused is called once when the source goes away, or can't
 	// give what the reader needs.
@@ -60,6 +61,7 @@ type Request struct {
 	Stops      []ids.Offset      // where chunks of the backfill must end, because a target resumes there
 	Durable    ids.Offset        // see Reader.SetDurable
 	LastResort bool              // input that is no longer retained is to be recomputed
+	Swapped    bool              // the view is no pending replacement, so its targets cannot use a partial backfill
 }
 
 // NewReader returns a reader that is not attached yet. deliver receives each step with its cost in bytes. refused is called once if the
@@ -67,7 +69,7 @@ type Request struct {
 func (s *Source) NewReader(req Request, deliver func(st *shuffle.Step, cost int64), refused func(Refusal)) *Reader {
 	r := &Reader{
 		source: s, consumer: req.Consumer, targets: req.Targets, want: make([]bool, s.view.Partitions), pos: req.Position, window: req.Window,
-		stops: req.Stops, durable: req.Durable, lastResort: req.LastResort, deliver: deliver, refused: refused,
+		stops: req.Stops, durable: req.Durable, lastResort: req.LastResort, swapped: req.Swapped, deliver: deliver, refused: refused,
 	}
 	for _, t := range req.Targets {
 		r.want[t] = !req.TimesOnly
