@@ -2,6 +2,7 @@ package record
 
 import (
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/millrace/millrace/internal/fault"
@@ -141,6 +142,18 @@ func ReadingVersion(def *millracev1.Reading) int {
 	return int(max(def.GetVersion(), ReadingExact))
 }
 
+// ReadsExactly reports whether records are decoded by the rules of ReadingExact. def may be nil.
+func ReadsExactly(def *millracev1.Reading) bool { return def.GetVersion() <= ReadingExact }
+
+// ParseReadingVersion parses the value of the option reading.
+func ParseReadingVersion(text string) (version int, ok bool) {
+	n, err := strconv.ParseUint(text, 10, 32)
+	return int(n), err == nil && n >= ReadingExact && n <= ReadingNewest
+}
+
+// ReadsByNewestRules reports whether records are decoded like those of a new stream.
+func ReadsByNewestRules(def *millracev1.Reading) bool { return ReadingVersion(def) == ReadingNewest }
+
 // NewestReading returns how the records of a new stream are read.
 func NewestReading() *millracev1.Reading {
 	return &millracev1.Reading{Version: ReadingLenient, AllValues: true}
@@ -164,7 +177,7 @@ func ReadingOf(s *millracev1.Stream) (*Reading, error) {
 	switch {
 	case !ok || !known:
 		return nil, fault.New(fault.Invalid, "stream %q has an unknown time_unit %q or date_order %q", s.Name, def.TimeUnit, def.DateOrder)
-	case def.GetVersion() >= ReadingLenient:
+	case !ReadsExactly(def):
 		return &Reading{Unit: unit, Order: order, older: !def.AllValues, flat: !def.Altitudes}, nil
 	case unit != UnitBySize || order != OrderByValue:
 		return nil, fault.New(fault.Invalid, "stream %q: time_unit and date_order need reading = %d", s.Name, ReadingLenient)

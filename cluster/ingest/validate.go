@@ -135,7 +135,7 @@ func (ap *Appender) checkPlacement(def *millracev1.Stream, b *millracev1.Batch, 
 // unknown.
 func knowsReading(def *millracev1.Stream, placedBy uint32) bool {
 	if placedBy == 0 {
-		return def.Reading.GetVersion() <= record.ReadingExact
+		return record.ReadsExactly(def.Reading)
 	}
 	schema := placedBy - 1
 	return schema == def.Schema || int(schema) >= len(def.Schemas) || proto.Equal(def.Schemas[schema].Reading, def.Reading)

@@ -139,7 +139,7 @@ func (sb *subjects) refreshAvro(ctx context.Context, cmd *internalv1.AlterColumn
 		return nil
 	}
 	def := proto.CloneOf(sb.catalog.Snapshot().LogOf(o.Stream))
-	if def.Reading = proto.CloneOf(cmp.Or(cmd.Reading, def.Reading)); def.Reading.Version <= record.ReadingExact {
+	if def.Reading = proto.CloneOf(cmp.Or(cmd.Reading, def.Reading)); record.ReadsExactly(def.Reading) {
 		return fault.SQL(fault.Invalid, "22023", "format avro needs reading = %d or higher", record.ReadingLenient)
 	}
 	if !applyToColumns(def, cmd.Changes) && subject == "" {

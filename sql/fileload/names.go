@@ -169,7 +169,7 @@ func (r *Reader) checkFields(value []byte, at infer.Position) {
 	if r.checked++; r.warnedFields || r.o.IgnoreUnknown || r.checked > namesFirst && r.checked%namesEach != 0 || value[0] != '{' {
 		return
 	}
-	lenient := r.def.Reading.GetVersion() >= record.ReadingLenient
+	lenient := !record.ReadsExactly(r.def.Reading)
 	var unknown []string
 	datafile.Members(value, func(name, _ []byte) bool {
 		_, known := r.index[string(name)]

@@ -63,8 +63,7 @@ func (s *Source) QuietAfter(o Option) (int64, error) {
 // minQuietAfter, in microseconds, is more than a healthy stream's records are under way.
 const minQuietAfter = 1_000_000
 
-// Reading returns how records are read that were read as old says, once the options are set; other options are passed over. Version 1 is nil, so that
-// older nodes know such a stream.
+// Reading returns how records are read that were read as old says, once the options are set; other options are passed over. Version 1 is nil.
 func (s *Source) Reading(old *millracev1.Reading, options []Option) (*millracev1.Reading, error) {
 	r := &millracev1.Reading{TimeUnit: old.GetTimeUnit(), DateOrder: old.GetDateOrder(), AvroReader: old.GetAvroReader(), AvroWriter: old.GetAvroWriter()}
 	r.Altitudes, r.ShortestReals = old.GetAltitudes(), old.GetShortestReals()
@@ -72,11 +71,10 @@ func (s *Source) Reading(old *millracev1.Reading, options []Option) (*millracev1
 	for _, o := range options {
 		switch o.Name {
 		case "reading":
-			n, err := strconv.ParseUint(o.Value, 10, 32)
-			if err != nil || n < record.ReadingExact || n > record.ReadingNewest {
+			var ok bool
+			if version, ok = record.ParseReadingVersion(o.Value); !ok {
 				return nil, s.Fail(o.ValueAt, StateParameter, "", "option reading must be a decoding rules version from %d to %d, not %q", record.ReadingExact, record.ReadingNewest, o.Value)
 			}
-			version = int(n)
 		case "time_unit":
 			unit, ok := record.ParseTimeUnit(o.Value)
 			if !ok {
@@ -91,8 +89,7 @@ func (s *Source) Reading(old *millracev1.Reading, options []Option) (*millracev1
 			r.DateOrder, at = order.String(), o.At
 		}
 	}
-	if version != record.ReadingExact {
-		record.SetReadingVersion(r, version)
+	if record.SetReadingVersion(r, version); !record.ReadsExactly(r) {
 		return r, nil
 	}
 	if at >= 0 && r.TimeUnit+r.DateOrder != "" {
@@ -103,8 +100,8 @@ func (s *Source) Reading(old *millracev1.Reading, options []Option) (*millracev1
 
 // ReadingText returns the options that make a stream's records be read as they are.
 func ReadingText(r *millracev1.Reading) (out []string) {
-	if v := record.ReadingVersion(r); v != record.ReadingNewest {
-		out = append(out, "reading = "+strconv.Itoa(v))
+	if !record.ReadsByNewestRules(r) {
+		out = append(out, "reading = "+strconv.Itoa(record.ReadingVersion(r)))
 	}
 	if r.GetTimeUnit() != "" {
 		out = append(out, "time_unit = "+LiteralText(r.TimeUnit))
