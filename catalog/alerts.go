@@ -44,9 +44,9 @@ func displaceBuiltInAlert(w *workingState, cmd header, res *internalv1.CommandRe
 		return
 	}
 	g, drop := depgraph.Of(w.st), dropSet{o.id: true}
-	if cmd.Version > release03 {
+	if cmd.has(displacedAlertsDropHiddenViews) {
 		addHiddenViews(w.st, cmd, g, drop)
-	} else { // earlier releases left its topic and the versions that it had replaced
+	} else { // its topic and the versions that it has replaced remain
 		drop.add(slices.DeleteFunc(g.Dependents(depgraph.Owns, o.id), func(n depgraph.Node) bool { return n.Class == depgraph.Lane || n.ReplacedBy != 0 }))
 	}
 	changed := w.changed

@@ -80,7 +80,7 @@ func followOwner(st *internalv1.ClusterState, priv *privileges, relation string)
 // privileges.
 func withChangeStreams(st *internalv1.ClusterState, cmd header, c *internalv1.ChangeGrants) []*internalv1.ObjectName {
 	all := slices.Clip(c.Objects)
-	if !c.Revoke || len(c.Columns) > 0 || cmd.Version <= release03 {
+	if !c.Revoke || len(c.Columns) > 0 || !cmd.has(changeStreamsFollowPrivileges) {
 		return all
 	}
 	for _, on := range c.Objects {

@@ -16,8 +16,7 @@ import (
 // columnEdit applies the changes of one ALTER statement.
 type columnEdit struct {
 	st      *internalv1.ClusterState // only read
-	tick    uint64
-	version uint32
+	cmd     header
 	of      object
 	stream  *millracev1.Stream
 	key     []string // a primary key that was added later
@@ -43,7 +42,7 @@ func (e *columnEdit) change(next *millracev1.Schema, ch *internalv1.ColumnChange
 			return fault.SQL(fault.Invalid, "22023", "%s %q has no WATERMARK", kindWord(e.of.kind), e.of.name)
 		}
 		if next.MaxAheadUs != set.SetMaxAheadUs {
-			next.MaxAheadUs, next.CreatedTick, e.changed = set.SetMaxAheadUs, e.tick, true
+			next.MaxAheadUs, next.CreatedTick, e.changed = set.SetMaxAheadUs, e.cmd.Tick, true
 		}
 		return nil
 	}
@@ -213,7 +212,7 @@ func (e *columnEdit) checkUnused(column string) error {
 		if n.Class == depgraph.ChangeStream {
 			return !slices.Contains(g.From(n.ID, depgraph.Changes)[0].Columns, column)
 		}
-		if n.ReplacedBy != 0 && e.version > release04 { // nothing reads its later ticks
+		if n.ReplacedBy != 0 && e.cmd.has(alteredColumnsPinPlans) { // nothing reads its later ticks
 			e.pins = true
 			return true
 		}

@@ -36,7 +36,7 @@ func alterColumns(w *workingState, cmd header, res *internalv1.CommandResult, c 
 		return err
 	}
 	old := w.st.Streams[at].Stream
-	e := &columnEdit{st: w.st, tick: cmd.Tick, version: cmd.Version, of: o, stream: old, key: addedKey(w.st.Streams[at]).GetColumns(), unaffected: unchangedViews(w.st, c.Unaffected)}
+	e := &columnEdit{st: w.st, cmd: cmd, of: o, stream: old, key: addedKey(w.st.Streams[at]).GetColumns(), unaffected: unchangedViews(w.st, c.Unaffected)}
 	next, err := alteredStream(w, cmd, e, c)
 	switch {
 	case err != nil:
@@ -53,7 +53,7 @@ func alterColumns(w *workingState, cmd header, res *internalv1.CommandResult, c 
 	before, def := depgraph.Of(w.st), editStream(w.st.Streams[at])
 	uniques := def.Uniques
 	def.Stream = next
-	if next.MaxAheadUs != old.MaxAheadUs && cmd.Version > release03 {
+	if next.MaxAheadUs != old.MaxAheadUs && cmd.has(maxAheadChangesAreRecorded) {
 		def.MaxAheadSince = w.st.NextObjectId
 	}
 	if err := followColumnChanges(w, cmd, res, def, old, c); err != nil {
@@ -110,7 +110,7 @@ func alteredStream(w *workingState, cmd header, e *columnEdit, c *internalv1.Alt
 		}
 		if c.Reading != nil {
 			e.changed, next.Reading = true, proto.CloneOf(c.Reading)
-			if c.Reading.Version <= record.ReadingExact {
+			if record.ReadsExactly(c.Reading) {
 				next.Reading = nil
 			}
 		}
@@ -119,7 +119,7 @@ func alteredStream(w *workingState, cmd header, e *columnEdit, c *internalv1.Alt
 		if e.of.kind == kindStream || !record.HasReal(old.Columns) {
 			shortenReals(cmd, next.Reading, next.Columns)
 		}
-		if e.pins && e.of.kind == kindStream && cmd.Version > release04 {
+		if e.pins && e.of.kind == kindStream && cmd.has(alteredColumnsPinPlans) {
 			next.CreatedTick = cmd.Tick
 			return pinPlans(w, cmd, old)
 		}
@@ -214,7 +214,7 @@ func renameInTexts(w *workingState, readers []*internalv1.ViewText) {
 func amendColumns(w *workingState, cmd header, at int, change func([]*millracev1.Column)) error {
 	old := w.st.Streams[at]
 	// While ALTER TABLE builds new rows, the current ones have other columns than the log.
-	if rows := RowsOf(w.st, old.Stream.Id); rows != nil && Pending(w.st, rows.Id) != nil && rows.Schema != old.Stream.Schema && cmd.Version > release03 {
+	if rows := RowsOf(w.st, old.Stream.Id); rows != nil && Pending(w.st, rows.Id) != nil && rows.Schema != old.Stream.Schema && cmd.has(rebuildsBlockAmendments) {
 		return beingReplaced(objectOf(rows), "change its sequences and types")
 	}
 	next, err := formats.NewSchema(old.Stream, func(s *millracev1.Schema) error {
@@ -310,14 +310,14 @@ func moveReaders(w *workingState, old object, to *internalv1.ViewDef) {
 
 // allowAltitudes lets the records of a new schema have altitudes in GeoJSON, once all nodes decode them.
 func allowAltitudes(cmd header, reading *millracev1.Reading, columns []*millracev1.Column) {
-	if cmd.Version > release03 && reading != nil && record.HasGeometry(columns) {
+	if cmd.has(geoJSONAltitudes) && reading != nil && record.HasGeometry(columns) {
 		reading.Altitudes = true
 	}
 }
 
 // shortenReals gives each REAL in the records of a new schema one value, once all nodes decode them that way.
 func shortenReals(cmd header, reading *millracev1.Reading, columns []*millracev1.Column) {
-	if cmd.Version > release05 && reading != nil && record.HasReal(columns) {
+	if cmd.has(shortestReals) && reading != nil && record.HasReal(columns) {
 		reading.ShortestReals = true
 	}
 }

@@ -69,7 +69,7 @@ func sinkIndex(st *internalv1.ClusterState, id uint64) int {
 func alterConnector(w *workingState, cmd header, res *internalv1.CommandResult, c *internalv1.AlterConnector) error {
 	o, err := objectToAlter(w.st, res, c.Name, c.Kind, c.IfExists)
 	// A source rebuilds its table's rows whenever the upstream columns change. The connector belongs to the log, which the rebuild keeps.
-	if fault.HasReason(err, ReasonBeingReplaced) && cmd.Version >= release04 {
+	if fault.HasReason(err, ReasonBeingReplaced) && cmd.has(connectorsChangeDuringRebuilds) {
 		err = nil
 	}
 	if err != nil || o.id == 0 {

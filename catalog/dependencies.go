@@ -67,7 +67,7 @@ func sessionOf(st *internalv1.ClusterState, n depgraph.Node) *internalv1.Session
 // they already had in the state before do not count, so that they can be repaired one at a time.
 func checkNamesResolve(st *internalv1.ClusterState, cmd header, before *depgraph.Graph, id uint64) error {
 	const kinds = depgraph.Nextval | depgraph.ColumnType
-	if cmd.Version <= release03 {
+	if !cmd.has(columnNamesMustResolve) {
 		return nil
 	}
 	g := depgraph.Of(st)

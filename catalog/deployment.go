@@ -250,7 +250,7 @@ func switchView(w *workingState, cmd header, res *internalv1.CommandResult, plan
 	}
 	def := w.editView(at)
 	def.DependsOn, def.CheckedReads = slices.Clone(depgraph.InputsOf(planned)), proto.CloneOf(planned).CheckedReads
-	if ReachedVersion19(w.st) { // the view was planned with the columns that earlier changes have added to its inputs
+	if stateHas(w.st, deploymentsUpdateReads) { // the view was planned with the columns that earlier changes have added to its inputs
 		def.Reads = proto.CloneOf(planned).Reads
 	}
 	if def.Replaces == def.Id {

@@ -83,14 +83,14 @@ func dropObjects(w *workingState, cmd header, res *internalv1.CommandResult, d *
 	return removeObjects(w, cmd, res, g, drop, d.Cascade)
 }
 
-// replacedViews lists the replaced views, each after those that it reads. Earlier releases used the order of IDs, which differs after a widening.
+// replacedViews lists the replaced views, each after those that it reads.
 func replacedViews(st *internalv1.ClusterState, cmd header, g *depgraph.Graph) (out []uint64) {
 	for _, v := range st.Views {
 		if v.ReplacedBy != 0 {
 			out = append(out, v.Id)
 		}
 	}
-	if cmd.Version <= release03 {
+	if !cmd.has(replacedViewsInInputOrder) {
 		return out
 	}
 	return slices.DeleteFunc(g.InputsFirst(out), func(id uint64) bool { return g.Node(id).ReplacedBy == 0 })
@@ -116,7 +116,7 @@ func checkNoDependents(g *depgraph.Graph, drop dropSet) error {
 // addHiddenViews adds to drop the hidden versions of its views, and the hidden views that lose an input. A replacement group that loses a member whose old
 // view stays could no longer switch as a whole, so it is dropped too.
 func addHiddenViews(st *internalv1.ClusterState, cmd header, g *depgraph.Graph, drop dropSet) {
-	if cmd.Version < release03 {
+	if !cmd.has(replacementGroups) {
 		drop.add(g.Dependents(depgraph.Version, drop.ids()...))
 		drop.add(g.Belongings(depgraph.Part, drop.ids()...))
 		return

@@ -87,7 +87,7 @@ func startErasure(w *workingState, cmd header, job *internalv1.Job, c *internalv
 	e := proto.CloneOf(c)
 	e.Job, e.Log, e.LogCreated, e.Name, e.LostTicks = job.Id, job.Object, def.CreatedTick, job.Name, w.st.LostTicks
 	e.Index, e.Tick, e.TimeUs, e.Erased = cmd.Index, cmd.Tick, int64(cmd.TimeUs), nil
-	if job.Irreversible = true; cmd.Version > release04 {
+	if job.Irreversible = true; cmd.has(erasuresNameTheirCluster) {
 		e.Cluster = w.st.ClusterId
 	}
 	if err := hideRecords(w.st, cmd, e, c.Erased); err != nil {

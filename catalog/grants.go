@@ -211,7 +211,7 @@ func setOwner(st *internalv1.ClusterState, priv *privileges, cmd header, c *inte
 		return err
 	}
 	transferOwnership(priv.entry(on.Class, on.Name), owner)
-	if on.Class == access.Relation && cmd.Version > release03 {
+	if on.Class == access.Relation && cmd.has(changeStreamsFollowPrivileges) {
 		followOwner(st, priv, on.Name)
 	}
 	return nil

@@ -26,7 +26,7 @@ func ChangesDefinition(k internalv1.Job_Kind) bool {
 
 // CheckUnchanging returns an error with ReasonBeingReplaced while a job changes the definition or the width of a stream or a table's log.
 func CheckUnchanging(st *internalv1.ClusterState, log uint64) error {
-	for _, job := range ActiveJobs(st) {
+	for _, job := range st.Jobs {
 		if job.Object == log && (ChangesDefinition(job.Kind) || job.Kind == internalv1.Job_KIND_WIDEN_TABLE) {
 			return errBusy(job)
 		}

@@ -7,16 +7,8 @@ import (
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
 
-// Some jobs have no plan. The progress of a replacement or a widening is part of the object's definition, where releases up to 0.3.0 also keep
-// it, so these jobs are implied by the definitions. A build is work that each node does by itself, and its job only waits for it.
-
-// ActiveJobs returns the jobs that the leader must run. A state of 0.3.0 or earlier records none, and its implied jobs have the ID 0.
-func ActiveJobs(st *internalv1.ClusterState) []*internalv1.Job {
-	if st.GetVersion() > release03 {
-		return st.Jobs
-	}
-	return impliedJobs(st)
-}
+// Some jobs have no plan. The progress of a replacement or a widening is part of the object's definition, so these jobs are implied by
+// the definitions. A build is work that each node does by itself, and its job only waits for it.
 
 // impliedJobs returns a job for each replacement and widening that is in progress.
 func impliedJobs(st *internalv1.ClusterState) (out []*internalv1.Job) {

@@ -250,7 +250,7 @@ func boundedError(e *internalv1.JobError) *internalv1.JobError {
 // reconcileJobs runs after each command that has changed the state old. It rejects the command if that interferes with a job. Otherwise it records
 // the jobs that the command implies, and finishes those that have nothing left to do. created is the object in the command's result.
 func reconcileJobs(w *workingState, cmd header, old *internalv1.ClusterState, command *internalv1.Command, created uint64) error {
-	if w.st.Version <= release03 || slices.Equal(w.st.Jobs, old.Jobs) && slices.Equal(w.st.Streams, old.Streams) && slices.Equal(w.st.Views, old.Views) &&
+	if !stateHas(w.st, recordedJobs) || slices.Equal(w.st.Jobs, old.Jobs) && slices.Equal(w.st.Streams, old.Streams) && slices.Equal(w.st.Views, old.Views) &&
 		slices.Equal(w.st.PlainViews, old.PlainViews) && slices.Equal(w.st.Sinks, old.Sinks) && slices.Equal(w.st.Functions, old.Functions) {
 		return nil
 	}

@@ -14,7 +14,7 @@ import (
 
 // hideFromEarlierCalls keeps a function that has just got its name out of the existing calls of that name.
 func hideFromEarlierCalls(w *workingState, cmd header, f *internalv1.FunctionDef) {
-	if cmd.Version <= release03 {
+	if !cmd.has(laterFunctionsAreHidden) {
 		return
 	}
 	calls := depgraph.CallPattern(w.st, f.Name)

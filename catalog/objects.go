@@ -166,9 +166,9 @@ func findObject(st *internalv1.ClusterState, name string) (found object, ok bool
 	return found, ok, count
 }
 
-// objectLimit returns the number of objects that the cluster may have. Commands of earlier releases are replayed with their lower limit.
+// objectLimit returns the number of objects that the cluster may have.
 func objectLimit(st *internalv1.ClusterState) int {
-	if ReachedVersion17(st) {
+	if stateHas(st, higherObjectLimit) {
 		return maxObjects
 	}
 	return previousMaxObjects

@@ -17,8 +17,8 @@ const maxPauseReason = 2048
 const MaxAsideKeys = 16
 
 // MayPause reports whether a view can be paused for a limit. Writers depend on a table, and a replacement that exceeds a limit is abandoned instead.
-func MayPause(st *internalv1.ClusterState, def *internalv1.ViewDef) bool {
-	return ReachedVersion18(st) && def.Table == 0 && def.Replaces == 0 && def.ReplacedBy == 0
+func MayPause(def *internalv1.ViewDef) bool {
+	return def.Table == 0 && def.Replaces == 0 && def.ReplacedBy == 0
 }
 
 // PausedByStatement reports whether a user has requested a pause. It may be nil.
@@ -122,7 +122,7 @@ func setAside(w *workingState, cmd header, at int, c *internalv1.ControlView) {
 // MaySetAside reports whether a view can continue without a key that has failed in an epoch. The primary of a later epoch may have computed the tick
 // with the key.
 func MaySetAside(st *internalv1.ClusterState, def *internalv1.ViewDef, key *internalv1.AsideKey, epoch uint64) bool {
-	return MayPause(st, def) && len(def.AsideKeys) < MaxAsideKeys && int(key.Partition) < len(st.Partitions) && st.Partitions[key.Partition].Epoch == epoch
+	return MayPause(def) && len(def.AsideKeys) < MaxAsideKeys && int(key.Partition) < len(st.Partitions) && st.Partitions[key.Partition].Epoch == epoch
 }
 
 // reloadView is editView for a change after which the nodes load the view again.

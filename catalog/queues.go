@@ -160,7 +160,7 @@ func Superseded(st *internalv1.ClusterState, queue *internalv1.QueueDef) (out []
 
 // dropSuperseded removes the subscriptions that a command or an upgrade has superseded. Their backlog would grow forever.
 func dropSuperseded(w *workingState, cmd header, before *internalv1.ClusterState) {
-	if cmd.Version <= release04 || before.Version > release04 && slices.Equal(before.Queues, w.st.Queues) {
+	if !cmd.has(supersededSubscriptionsAreDropped) || stateHas(before, supersededSubscriptionsAreDropped) && slices.Equal(before.Queues, w.st.Queues) {
 		return
 	}
 	groups, drop := map[string]bool{}, dropSet{}

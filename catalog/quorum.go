@@ -47,8 +47,8 @@ func forceMajority(w *workingState, cmd header, f *internalv1.ForceMajority) err
 	return nil
 }
 
-// KeepsHistory reports whether nodes record and compare the commands that they apply. Release 0.4.0 cannot read a snapshot with that record.
-func KeepsHistory(st *internalv1.ClusterState) bool { return st.GetVersion() > release04 }
+// KeepsHistory reports whether nodes record and compare the commands that they apply.
+func KeepsHistory(st *internalv1.ClusterState) bool { return stateHas(st, commandHistory) }
 
 // forcePartition forces the configuration of one partition.
 func forcePartition(w *workingState, cmd header, res *internalv1.CommandResult, f *internalv1.ForcePartition) error {
@@ -64,7 +64,7 @@ const maxForcedTicks = 1024
 
 // noteForcedRecovery records a tick from which logs may assign offsets a second time. A forced quorum has no leader that could stamp a tick.
 func noteForcedRecovery(w *workingState, cmd header) {
-	if w.st.Version > release04 {
+	if stateHas(w.st, forcedRecoveriesAreRecorded) {
 		ticks := append(slices.Clone(w.st.ForcedTicks), cmp.Or(cmd.Tick, cmd.TimeUs))
 		slices.Sort(ticks)
 		w.st.ForcedTicks = ticks[max(0, len(ticks)-maxForcedTicks):]

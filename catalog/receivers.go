@@ -60,7 +60,7 @@ func dropReceiver(w *workingState, cmd header, res *internalv1.CommandResult, c 
 		if n.ReplacedBy == 0 && !slices.Contains(users, quote(n.Name)) {
 			users = append(users, quote(n.Name))
 		}
-		if c.Cascade || n.ReplacedBy != 0 && cmd.Version >= release04 { // a replaced alert is invisible, so it must not block the DROP
+		if c.Cascade || n.ReplacedBy != 0 && cmd.has(replacedAlertsReleaseReceivers) { // a replaced alert is invisible, so it must not block the DROP
 			def := w.editView(viewIndex(w.st, n.ID)).Alert
 			def.Notify = without(def.Notify, c.Name)
 		}

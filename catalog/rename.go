@@ -90,7 +90,7 @@ func renameObject(w *workingState, cmd header, res *internalv1.CommandResult, c 
 			setStream(w, i, def)
 		}
 	}
-	if at := changelogIndex(w.st, o.id); at >= 0 && cmd.Version > release03 {
+	if at := changelogIndex(w.st, o.id); at >= 0 && cmd.has(formerNames) {
 		def := editStream(w.st.Streams[at])
 		noteRename(cmd, def, c.Name)
 		setStream(w, at, def)
@@ -104,7 +104,7 @@ const maxFormerNames = 8
 
 // noteRename records that a log has lost a name. Kafka clients number their batches and commit their offsets by name.
 func noteRename(cmd header, def *internalv1.StreamDef, from string) {
-	if cmd.Version > release03 {
+	if cmd.has(formerNames) {
 		names := append(without(def.FormerNames, from), from)
 		def.Renames, def.FormerNames = def.Renames+1, names[max(0, len(names)-maxFormerNames):]
 	}

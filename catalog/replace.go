@@ -184,7 +184,7 @@ func swapView(w *workingState, cmd header, c *internalv1.SwapView) error {
 	case def.ReplacementGroup != 0:
 		swapGroup(w, cmd, Group(w.st, def))
 		return nil
-	case objs[was].kind == kindTable && cmd.Version < release03:
+	case objs[was].kind == kindTable && !cmd.has(readersKeepOldRows):
 		moveReaders(w, objs[was], def)
 	case objs[was].kind == kindTable:
 		redirectReaders(w, w.st.Views[viewIndex(w.st, def.Replaces)], def)
@@ -212,7 +212,7 @@ func swapNames(w *workingState, cmd header, pending *internalv1.ViewDef) {
 		moveComments(def.Comments, RenamesOf(def))
 		def.RenamedColumn, def.RenamedPolicies = nil, nil
 	}
-	if cmd.Version >= release03 {
+	if cmd.has(swapsRecordLastTick) {
 		old.LastTick = cmd.Tick // in case all nodes stop before RecordSwap
 	}
 	moveChanges(w, old.Id, def.Id)

@@ -59,7 +59,7 @@ func Restore(r RestoreOptions) (*Restored, error) {
 	if err := r.check(st); err != nil {
 		return nil, err
 	}
-	out := &Restored{State: st, Peers: slices.Clone(r.Peers), FirstUnknown: ids.StreamID(st.NextObjectId), StaleNumbers: st.Version <= release03}
+	out := &Restored{State: st, Peers: slices.Clone(r.Peers), FirstUnknown: ids.StreamID(st.NextObjectId), StaleNumbers: !stateHas(st, backupsHaveReservedNumbers)}
 	// Kafka topic IDs are derived from the cluster ID, and consumer groups would lose their offsets if they changed.
 	if st.LastBroker > 0 && st.TopicsClusterId == "" {
 		st.TopicsClusterId = st.ClusterId

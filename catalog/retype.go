@@ -67,7 +67,7 @@ func widenChangeStream(w *workingState, cmd header, of uint64, columns []*millra
 
 // retypeReaders gives the views above a relation the declarations that the proposer has planned, and widens the change streams to match.
 func retypeReaders(w *workingState, cmd header, o object, columns []*millracev1.Column, r *internalv1.Retyping) error {
-	if cmd.Version <= release03 {
+	if !cmd.has(readersFollowWiderTypes) {
 		return nil
 	}
 	if r != nil && slices.ContainsFunc(Downstream(depgraph.Of(w.st), o.id), func(n depgraph.Node) bool { return n.ID >= r.NextObject }) {

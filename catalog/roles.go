@@ -36,7 +36,7 @@ func roleID(st *internalv1.ClusterState, acc *internalv1.Access, name string) (u
 		return r.Id, nil
 	}
 	if id := access.BuiltinRole(name); id != 0 {
-		if name == access.JavaScriptRole && !ReachedVersion17(st) { // earlier releases rejected the command, so its replay must
+		if name == access.JavaScriptRole && !stateHas(st, javaScriptRole) {
 			return id, RequireUpgrade(st, "role "+name)
 		}
 		return id, nil

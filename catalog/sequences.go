@@ -247,9 +247,11 @@ func detachSequence(w *workingState, cmd header, g *depgraph.Graph, s *internalv
 	return nil
 }
 
-// defaultsUsing returns the edges from column defaults to a sequence. Earlier releases overlooked a call from before CREATE SCHEMA had adopted the sequence.
+// defaultsUsing returns the edges from column defaults to a sequence.
 func defaultsUsing(st *internalv1.ClusterState, cmd header, g *depgraph.Graph, s *internalv1.SequenceDef) []depgraph.Edge {
-	return slices.DeleteFunc(g.To(s.Id, depgraph.Nextval), func(e depgraph.Edge) bool { return cmd.Version <= release03 && e.Name != nextvalOf(st, s.Name) })
+	return slices.DeleteFunc(g.To(s.Id, depgraph.Nextval), func(e depgraph.Edge) bool {
+		return !cmd.has(defaultsFollowAdoptedSequences) && e.Name != nextvalOf(st, s.Name)
+	})
 }
 
 // rewriteDefault replaces the call of nextval that an edge stands for. An empty call removes the whole default.

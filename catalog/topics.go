@@ -133,12 +133,12 @@ func addPartitions(w *workingState, cmd header, o object, def *internalv1.Stream
 	if s.Topic == nil {
 		s.Topic = &millracev1.Topic{Partitions: have, ClusterPartitions: have}
 	}
-	if cmd.Version > release02 { // earlier releases continued the formula of the first partitions
+	if cmd.has(topicExtents) {
 		s.Topic.Extents = ring.TopicOf(s.Topic).Widened(int(n), CurrentPartitions(w.st), ids.Tick(max(cmd.Tick, 1))).Extents
 	}
 	s.Topic.Partitions = n
 	// A view's plan depends on the set of lanes. Without extents, its watermark cannot tell when a partition was added.
-	timeless := cmd.Version <= release02
+	timeless := !cmd.has(topicExtents)
 	planned := lanesOf(s.Topic) > len(s.Topic.Lanes) || timeless && s.WatermarkColumn != ""
 	var aliases []uint64
 	for _, d := range w.st.Streams {

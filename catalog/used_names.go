@@ -39,7 +39,7 @@ func claimName(w *workingState, cmd header, name string, holder uint64) {
 }
 
 func setUsedName(w *workingState, name string, holder, tick uint64) {
-	if !ReachedVersion19(w.st) {
+	if !stateHas(w.st, usedNamesAreRecorded) {
 		return
 	}
 	kept := slices.DeleteFunc(slices.Clone(w.st.UsedNames), func(u *internalv1.UsedName) bool { return u.Name == name })

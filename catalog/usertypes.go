@@ -137,8 +137,8 @@ func enumOrderUser(st *internalv1.ClusterState, t *internalv1.TypeDef) string {
 func typeUsers(st *internalv1.ClusterState, g *depgraph.Graph, id uint64) (out []string) {
 	for _, e := range slices.CompactFunc(g.To(id, depgraph.ColumnType), func(a, b depgraph.Edge) bool { return a.Dependent == b.Dependent }) {
 		n := g.Node(e.Dependent)
-		// Replaced rows remain for a moment after DROP COLUMN, and do not need the type. Nodes of earlier releases count them.
-		if n.ReplacedBy != 0 && st.Version > release03 {
+		// Replaced rows remain for a moment after DROP COLUMN, and do not need the type.
+		if n.ReplacedBy != 0 && stateHas(st, replacedRowsReleaseTypes) {
 			continue
 		}
 		if n.Class != depgraph.TableLog { // its rows have the same columns

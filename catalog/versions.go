@@ -56,16 +56,17 @@ const ReasonOlderNode = "OLDER_NODE"
 // Upgraded reports whether every member runs this release, so that its features and formats may be used. Once true, it stays true.
 func Upgraded(st *internalv1.ClusterState) bool { return st.GetVersion() >= CurrentVersion }
 
-// ReachedVersion17 reports whether the cluster uses the rules and stored formats of 0.3.0. It is false only after a node has opened the data
-// directory of an earlier release: while it replays the Raft log, and until the first leader has raised the version. Components receive those states too.
-// Their ticks are not aligned, and their commands must have the same results as before.
+// AwaitsMigration reports whether a state is older than PreviousVersion. A node has such states after it has opened the data directory of an
+// earlier release, until the first leader has raised the version. Only the catalog and the coordinator may use them.
+func AwaitsMigration(st *internalv1.ClusterState) bool {
+	return st.ClusterId != "" && st.Version < PreviousVersion
+}
+
+// ReachedVersion17 reports whether the cluster uses the rules and stored formats of 0.3.0.
 func ReachedVersion17(st *internalv1.ClusterState) bool { return st.GetVersion() >= release03 }
 
 // ReachedVersion18 is ReachedVersion17 for the rules and stored formats of 0.4.0.
 func ReachedVersion18(st *internalv1.ClusterState) bool { return st.GetVersion() >= release04 }
-
-// ReachedVersion19 is ReachedVersion17 for the rules and stored formats of 0.5.0.
-func ReachedVersion19(st *internalv1.ClusterState) bool { return st.GetVersion() >= release05 }
 
 // RequireUpgrade returns an error that names the feature unless the cluster is Upgraded. The coordinator's method of the same name also names the
 // node that is not upgraded.

@@ -79,7 +79,7 @@ func createView(w *workingState, cmd header, res *internalv1.CommandResult, c *i
 	}
 	def := proto.CloneOf(c.Def)
 	def.Id, def.CreatedTick = id, cmd.Tick
-	if cmd.Version >= release03 {
+	if cmd.has(keylessPartitionByID) {
 		def.KeylessPartition = uint32(id % uint64(ViewWidth(w.st, def)))
 	}
 	w.st.Views = append(slices.Clip(w.st.Views), def)

@@ -73,14 +73,14 @@ func hasOrigin(st *internalv1.ClusterState, match func(*internalv1.ObjectAccess)
 // withoutDefaults follows newObject for one of the cluster's own relations. The cluster creates them when it first needs them, so the default
 // privileges of its first superuser would expose them or not depending on that moment.
 func withoutDefaults(w *workingState, cmd header, name string) {
-	if cmd.Version > release04 && cmd.By == 0 && len(relationEntry(w.st.Access, name).GetGrants()) > 0 {
+	if cmd.has(defaultGrantsAreWithheld) && cmd.By == 0 && len(relationEntry(w.st.Access, name).GetGrants()) > 0 {
 		w.privileges.entry(access.Relation, name).Grants = nil
 	}
 }
 
 // withholdDefaults follows newObject for a relation with rows.
 func withholdDefaults(st *internalv1.ClusterState, priv *privileges, cmd header, name string, inputs ...uint64) {
-	if o := relationEntry(st.Access, name); cmd.Version <= release04 || o == nil || len(allGrants(o)) == 0 {
+	if o := relationEntry(st.Access, name); !cmd.has(defaultGrantsAreWithheld) || o == nil || len(allGrants(o)) == 0 {
 		return
 	}
 	o := priv.entry(access.Relation, name)

@@ -221,7 +221,7 @@ func (c *Coordinator) Run(ctx context.Context) error {
 	}
 	loops, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
-	for _, loop := range []func(context.Context){c.states.run, c.ticks.run, c.watchState, c.watchLeader, c.watchLeadership, c.attachLoop, c.memberLoop, c.surveyLoop, c.stutter.run} {
+	for _, loop := range []func(context.Context){c.states.run, c.ticks.run, c.watchState, c.watchLeader, c.watchLeadership, c.attachLoop, c.memberLoop, c.surveyLoop, c.stutter.run, c.snapshotAfterRaise} {
 		wg.Go(func() { loop(loops) })
 	}
 	close(c.up)
@@ -414,7 +414,7 @@ func (c *Coordinator) AwaitTicks() (unseen ids.Tick) {
 }
 
 // AwaitOneTick is AwaitTicks for a caller that needs only the next tick, so later ticks keep their pace. It returns the newest tick, which the next
-// one closes. The request can be lost, and a leader of the previous release ignores it.
+// one closes. The request can be lost.
 func (c *Coordinator) AwaitOneTick() (open ids.Tick) {
 	open, _ = c.ticks.last()
 	if l := c.lead.Load(); l != nil {

@@ -168,6 +168,13 @@ func (f *tickFeed) last() (ids.Tick, time.Time) {
 	return f.newest.tick, f.at
 }
 
+// index returns the Raft index that is in effect at the newest tick, or 0 before the first tick.
+func (f *tickFeed) index() uint64 {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.newest.index
+}
+
 // unseen returns the newest tick that has to close for whoever reads to see all but what was appended in the last moments, if that may take a while;
 // 0: ticks come fast enough, or nothing is appended.
 func (f *tickFeed) unseen(now time.Time, moment time.Duration) ids.Tick {

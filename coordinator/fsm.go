@@ -27,6 +27,8 @@ type fsm struct {
 	lenientBelow atomic.Uint64
 	// changedAt is the index of the last entry that changed the state. It is stored after the state, and a snapshot leaves it as it is.
 	changedAt atomic.Uint64
+	// raised has capacity 1, and is signaled after a RaiseVersion has changed the state.
+	raised chan struct{}
 
 	mu     sync.Mutex
 	broken error         // an entry couldn't be decoded: nothing after it may be applied
@@ -34,7 +36,7 @@ type fsm struct {
 }
 
 func newFSM(fatal func(error)) *fsm {
-	f := &fsm{fatal: fatal, moved: make(chan struct{})}
+	f := &fsm{fatal: fatal, raised: make(chan struct{}, 1), moved: make(chan struct{})}
 	f.state.Store(catalog.EmptyState())
 	return f
 }
@@ -66,6 +68,9 @@ func (f *fsm) Apply(l *raft.Log) any {
 	}
 	if f.publish(st); st != old {
 		f.changedAt.Store(l.Index)
+		if cmd.GetRaiseVersion() != nil {
+			signal(f.raised)
+		}
 	}
 	return applied{result: res, err: err}
 }

@@ -29,6 +29,10 @@ func (c *Coordinator) memberLoop(ctx context.Context) {
 			return
 		}
 		c.rejoin()
+		if err := c.checkMigrated(); err != nil {
+			c.fail(err)
+			return
+		}
 	}
 }
 

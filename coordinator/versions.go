@@ -3,12 +3,16 @@ package coordinator
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"time"
+
+	"github.com/hashicorp/raft"
 
 	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/internal/retry"
 	"github.com/millrace/millrace/internal/version"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
@@ -132,6 +136,24 @@ func (c *Coordinator) raiseVersionTo(ctx context.Context, to uint32) error {
 	return nil
 }
 
+// snapshotAfterRaise takes a Raft snapshot after each rise of the cluster version, until ctx ends. Later starts then replay neither the commands of
+// an earlier release nor their migration.
+func (c *Coordinator) snapshotAfterRaise(ctx context.Context) {
+	backoff := retry.Backoff{Min: retryStep, Max: time.Minute}
+	for {
+		select {
+		case <-c.fsm.raised:
+		case <-ctx.Done():
+			return
+		}
+		// Raft refuses while a change of its voters is not applied yet. If the node stops first, its next start replays the command and tries again.
+		_ = retry.Do(ctx, backoff.Delay, func(int) (bool, error) {
+			err := c.answer(c.raft.Snapshot())
+			return err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot), err
+		})
+	}
+}
+
 // checkJoiner rejects a node whose release is too old for this cluster. The node exits with the message.
 func (l *leadership) checkJoiner(m *internalv1.Member) error {
 	peer, ok := l.c.findPeer(ids.NodeID(m.Id))
@@ -174,6 +196,18 @@ func (c *Coordinator) checkUpgradePath() error {
 		c.rejoin()
 	}
 	return c.checkPeerVersions()
+}
+
+// checkMigrated stops this node if the cluster is running on a state that the node's components cannot use. That happens under a leader of the
+// previous release, whose own upgrade is blocked by an unreachable member. The node would otherwise keep its partitions without serving them.
+func (c *Coordinator) checkMigrated() error {
+	ticked := c.ticks.index() // read before the state, which is then current if it has reached this index
+	if st := c.State(); ticked == 0 || st.Index < ticked || !catalog.AwaitsMigration(st) {
+		return nil
+	}
+	previous := catalog.ReleaseName(catalog.PreviousVersion)
+	return fault.New(fault.Conflict, "the cluster has not finished its upgrade to %s; start this node with version %s, and upgrade it when millrace cluster status "+
+		"shows cluster version %d", previous, previous, catalog.PreviousVersion).WithReason(catalog.ReasonOlderNode)
 }
 
 func unsupportedUpgrade(peer *internalv1.GossipMeta) error {

@@ -74,6 +74,28 @@ func TestClusterVersion(t *testing.T) {
 	if err := leader.checkFeatures(future); err != nil {
 		t.Errorf("a new feature after the upgrade: %v", err)
 	}
+	for _, n := range []*testNode{leader, other} {
+		poll.Until(t, n.name+" has a snapshot of the upgraded state", func() bool {
+			snap, err := (&snapshotStore{n.meta}).load()
+			if err != nil || snap == nil {
+				return false
+			}
+			st, err := catalog.DecodeState(snap.State)
+			return err == nil && catalog.Upgraded(st)
+		})
+	}
+}
+
+// A leader of the previous release has not finished its own upgrade, so it never gives a new node a state that its components can use.
+func TestNodeStopsInUnmigratedCluster(t *testing.T) {
+	t.Parallel()
+	leader := newTestNode(t, "n1", func(cfg *Config) { cfg.Version = catalog.PreviousVersion - 1 }).start()
+	leader.waitReady()
+	pretendRelease(t, leader, leader, catalog.PreviousVersion)
+	other := newTestNode(t, "n2", nil).start(leader)
+	if err := other.wait(); fault.ReasonOf(err) != catalog.ReasonOlderNode || !strings.Contains(err.Error(), "has not finished its upgrade to 0.5.0") {
+		t.Errorf("the node has ended with %v", err)
+	}
 }
 
 func TestNewerSnapshotIsRejected(t *testing.T) {

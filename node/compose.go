@@ -196,6 +196,11 @@ func (a trustedAppender) Append(ctx context.Context, req *millracev1.AppendReque
 
 // configure passes a cluster state to every component that depends on it. The coordinator calls it in Raft order, and it must not block.
 func (n *Node) configure(st *internalv1.ClusterState) {
+	// Components know only the current rules. They keep the empty state, and so leave their stored data alone, until the first leader has migrated
+	// the catalog. It does that before it issues a tick.
+	if catalog.AwaitsMigration(st) {
+		return
+	}
 	c, err := catalogcache.New(st, n.applied.Snapshot(), n.now)
 	if err != nil {
 		n.fail(fault.Wrap(fault.Corrupted, err, "catalog at Raft index %d", st.Index))
@@ -205,7 +210,7 @@ func (n *Node) configure(st *internalv1.ClusterState) {
 		n.fail(err)
 		return
 	}
-	if catalog.ReachedVersion19(st) {
+	if st.ClusterId != "" {
 		// A full disk must not stop the node. Until the mark is written, an earlier release stops at the Raft log instead.
 		if err := n.stores.log.MarkUpgraded(catalog.Upgraded(st)); err != nil {
 			n.log.Warn("could not record the new format in the data directory; retrying at the next catalog change", "error", err)

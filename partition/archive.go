@@ -202,7 +202,7 @@ type EntryWriter interface {
 func (a *Archive) Entries(ctx context.Context, id ids.PartitionID, from logformat.LSN, files bool, w EntryWriter) error {
 	p := a.parts[id]
 	x := &exporter{store: a.backups.store, rebuilt: a.backups.rebuilt, hd: p.hd}
-	if files && p.hd.logOf(0).Catalog.ShipsFiles {
+	if files {
 		x.sent = map[ids.StreamID]sentFile{}
 	}
 	from = max(from, p.first)

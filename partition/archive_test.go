@@ -99,7 +99,6 @@ func TestArchiveDuringTrim(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, 1, func(cfg *Config) { patient(cfg); cfg.RetentionInterval = 10 * time.Millisecond }).startAll()
 	n := c.nodes["n1"]
-	c.upgrade()
 	c.must(0, 1, batchtest.Native(0, 0, "kept"))
 	appendAndTrim := func() replica.AppendResult {
 		res := c.must(0, 2, batchtest.Native(0, 0, "removed"))

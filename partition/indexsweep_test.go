@@ -6,12 +6,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/testsize"
 	"github.com/millrace/millrace/partition/internal/batchtest"
 	"github.com/millrace/millrace/partition/logformat"
-	"github.com/millrace/millrace/partition/replica"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/test/kit/poll"
 )
@@ -47,20 +45,13 @@ func TestIndexBesideSmallTable(t *testing.T) {
 	}
 	c.must(0, 1, batchtest.Native(0, 0, "another row"))
 	primary := c.primary(0)
+	if got := primary.indexEntries(t); got < 2*batches {
+		t.Fatalf("the index has only %d entries before the batches are removed", got)
+	}
 	if _, err := primary.host.TrimTo(t.Context(), 0, 2, batches); err != nil {
 		t.Fatal(err)
 	}
 	primary.mu(func() { c.update(func(st *internalv1.ClusterState) { st.Streams = st.Streams[:2] }) })
-	primary.host.replicas.slot(0).Update(func(r *replica.Replica) {
-		if r.Retention().NextSweep() != nil {
-			t.Error("a sweep begins, although an older node could not copy an index with gaps")
-		}
-	})
-	if got := primary.indexEntries(t); got < 2*batches {
-		t.Fatalf("the index has only %d entries before the upgrade", got)
-	}
-
-	c.upgrade()
 	for _, id := range []ids.NodeID{"n1", "n2"} {
 		poll.Until(t, "a swept index on "+string(id), func() bool { return c.nodes[id].indexEntries(t) < few })
 	}
@@ -102,11 +93,4 @@ func TestIndexBesideSmallTable(t *testing.T) {
 		t.Errorf("the restored index has %d entries", got)
 	}
 	check(restored.nodes["n1"])
-}
-
-// upgrade publishes a state in which no node runs an older release.
-func (c *cluster) upgrade() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.update(func(st *internalv1.ClusterState) { st.Version = catalog.CurrentVersion })
 }

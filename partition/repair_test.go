@@ -23,10 +23,9 @@ import (
 	"github.com/millrace/millrace/test/kit/poll"
 )
 
-// newUncached returns an upgraded cluster of one partition that reads all batches from its disks.
+// newUncached returns a cluster of one partition that reads all batches from its disks.
 func newUncached(t *testing.T, nodes int) *cluster {
 	c := newCluster(t, nodes, 1, func(cfg *Config) { patient(cfg); cfg.CacheBytes, cfg.RetentionInterval = 0, 20*time.Millisecond })
-	upgraded(c)
 	return c
 }
 
@@ -157,7 +156,7 @@ func TestMarkersAreRegenerated(t *testing.T) {
 
 func TestRepairFromArchive(t *testing.T) {
 	t.Parallel()
-	c := newTiered(t, 1, func(cfg *Config) { cfg.Tiering.SealRecords = 4 }, upgraded)
+	c := newTiered(t, 1, func(cfg *Config) { cfg.Tiering.SealRecords = 4 })
 	n, want := c.primary(0), c.fillForSealing(120)
 	n.sealAll(240, 20)
 	poll.Until(t, "uploads", func() bool { l, _ := n.host.replicas.tieredLog(0, 1); return l.Archived > 100 })

@@ -15,7 +15,6 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 
-	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/dataflow/columnscan"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
@@ -31,8 +30,6 @@ import (
 	"github.com/millrace/millrace/storage"
 	"github.com/millrace/millrace/test/kit/poll"
 )
-
-func upgraded(c *cluster) { c.state.Version = catalog.CurrentVersion }
 
 // seal stores a column file without rows for a range of stream 1, which replaces at most some bytes of its batches.
 func seal(h *Host, from, end ids.Offset, maxBytes int) error {
@@ -153,7 +150,6 @@ func TestSealingLosesNothing(t *testing.T) {
 	t.Parallel()
 	const batches = 40
 	c := newCluster(t, 1, 1, func(cfg *Config) { patient(cfg); cfg.CacheBytes, cfg.RebuiltBytes = 0, 0 })
-	upgraded(c)
 	n, rng := c.startAll().nodes["n1"], rand.New(rand.NewPCG(firstSeed(), 4))
 	want, seen := c.fillForSealing(batches), map[logformat.Form]int{}
 	for range testsize.Pick(15, 300) {
@@ -211,7 +207,6 @@ func TestSealingLosesNothing(t *testing.T) {
 func TestSealedBatchesAreCopiedAndBackedUp(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 2, 1, func(cfg *Config) { patient(cfg); cfg.CacheBytes, cfg.RetentionInterval = 0, 5*time.Millisecond })
-	upgraded(c)
 	c.state.Partitions[0].Replicas, c.state.Partitions[0].InSync = []string{"n1"}, []string{"n1"}
 	n := c.startAll().nodes["n1"]
 	want := c.fillForSealing(20)
@@ -259,7 +254,6 @@ func TestSealedBatchesAreCopiedAndBackedUp(t *testing.T) {
 func TestCompactionRestoresSealedBatches(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 1, 1, func(cfg *Config) { patient(cfg); cfg.CacheBytes, cfg.RetentionInterval = 0, 5*time.Millisecond })
-	upgraded(c)
 	n := c.startAll().nodes["n1"]
 	for _, records := range [][]string{{"a=1", "b=1"}, {"c=1", "d=1"}, {"a=2", "e=1"}, {"f=1", "g=1"}} {
 		c.mustRecords(0, 1, keyed(-1, 0, records...))
@@ -276,7 +270,7 @@ func TestCompactionRestoresSealedBatches(t *testing.T) {
 
 func TestSegmentsHaveColumnFiles(t *testing.T) {
 	t.Parallel()
-	c := newTiered(t, 1, func(cfg *Config) { cfg.Tiering.SealRecords = 4 }, upgraded)
+	c := newTiered(t, 1, func(cfg *Config) { cfg.Tiering.SealRecords = 4 })
 	n := c.primary(0)
 	want := c.fillForSealing(120)
 	if files := c.files(); len(files) > 0 {
@@ -312,7 +306,7 @@ func TestSegmentsHaveColumnFiles(t *testing.T) {
 // A segment that was uploaded before its batches were sealed is recreated from their rebuilt payloads.
 func TestRepairOfSegmentAfterSealing(t *testing.T) {
 	t.Parallel()
-	c := newTiered(t, 1, nil, upgraded)
+	c := newTiered(t, 1, nil)
 	n := c.primary(0)
 	c.fill(100)
 	poll.Until(t, "uploads", func() bool { l, _ := n.host.replicas.tieredLog(0, 1); return l.Archived > 100 })

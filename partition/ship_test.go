@@ -30,7 +30,6 @@ func sealedPrimary(t *testing.T, step ids.Offset, limit *rate.Limiter) (c *clust
 		patient(cfg)
 		cfg.CacheBytes, cfg.RetentionInterval, cfg.FrameBytes, cfg.MaxBatchBytes, cfg.CopyLimit = 0, 5*time.Millisecond, 16<<10, 16<<10, limit
 	})
-	upgraded(c)
 	c.state.Partitions[0].Replicas, c.state.Partitions[0].InSync = []string{"n1"}, []string{"n1"}
 	want = c.startAll().fillForSealing(manyBatches)
 	c.nodes["n1"].sealAll(2*manyBatches, step)
@@ -135,7 +134,6 @@ func (n *node) fetch(after ids.Offset, change func(*NewFile)) (err error) {
 func TestFollowerFetchesFiles(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 2, 1, func(cfg *Config) { patient(cfg); cfg.CacheBytes, cfg.RebuiltBytes = 0, 0 })
-	upgraded(c)
 	want, primary, follower := c.startAll().fillForSealing(20), c.nodes["n1"], c.nodes["n2"]
 	primary.sealAll(40, 20)
 	follower.expectContents(want)

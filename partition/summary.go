@@ -42,7 +42,7 @@ type Summaries struct {
 }
 
 // Summaries returns the summaries of a stream. Call it before reading the batches from which summaries are built. It returns nil if
-// the log cannot have any now: it is not here, it is a compacted topic, or the cluster has a node of an earlier release.
+// the log cannot have any now: it is not here, or it is a compacted topic.
 func (fs *Files) Summaries(p ids.PartitionID, stream ids.StreamID) *Summaries {
 	hd := fs.replicas.slot(p)
 	if hd == nil {

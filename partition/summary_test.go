@@ -21,10 +21,6 @@ func TestSummariesFollowTheirBatches(t *testing.T) {
 		c.must(0, 1, batchtest.Native(0, 0, fmt.Sprint(i)))
 		c.must(0, 2, batchtest.Native(0, 0, fmt.Sprint(i)))
 	}
-	if n.host.Files().Summaries(0, 1) != nil {
-		t.Fatal("there are summaries, although an older node would not know their keys")
-	}
-	c.upgrade()
 	put := func(s *Summaries, end ids.Offset) {
 		s.Put([]StoredSummary{{End: end, Value: []byte("x")}})
 		s.Sync(t.Context())

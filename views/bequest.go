@@ -75,7 +75,7 @@ func (t *target) bequeath(tick ids.Tick) (*oldShard, error) {
 	if t.applied > tick || t.positions.cut.Tick > tick {
 		return nil, errTickPassed
 	}
-	options := shardOptions(&t.rt.cfg, t.rt.store, t.plan, t.p, true)
+	options := shardOptions(&t.rt.cfg, t.rt.store, t.plan, t.p)
 	return &oldShard{plan: t.plan, snap: t.rt.store.Snapshot(), options: options, cut: t.positions.cut}, nil
 }
 

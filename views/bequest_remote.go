@@ -138,7 +138,7 @@ func (s *succession) download(ctx context.Context, f bequestFetch, b *bequest) e
 		if !ok {
 			return fault.New(fault.Unavailable, "the positions of view %q do not fit its inputs", f.old.Name)
 		}
-		b.shards[plan.Index] = &oldShard{plan: plan, snap: s.store.Snapshot(), options: shardOptions(s.cfg, s.store, plan, f.p, true), cut: cut}
+		b.shards[plan.Index] = &oldShard{plan: plan, snap: s.store.Snapshot(), options: shardOptions(s.cfg, s.store, plan, f.p), cut: cut}
 	}
 	return nil
 }

@@ -194,7 +194,7 @@ func (c *testCluster) start(n *testNode) {
 	c.t.Helper()
 	store := c.open(n)
 	cfg := DefaultConfig()
-	cfg.NodeID, cfg.Workers = n.id, 2
+	cfg.NodeID, cfg.Workers, cfg.UnalignedTicks = n.id, 2, true
 	cfg.ShareWait, cfg.FlushInterval = 5*time.Millisecond, 20*time.Millisecond
 	cfg.RetryMin, cfg.RetryMax = time.Millisecond, 20*time.Millisecond
 	cfg.DurableInterval, cfg.deferPatience = c.durable, 20*time.Millisecond

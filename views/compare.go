@@ -51,7 +51,7 @@ func (rt *Runtime) digest(ctx context.Context, snap *storage.Snapshot, k shippin
 	if v := rt.all.Load().views[k.View]; v != nil {
 		for _, stage := range v.Targets {
 			if shipping.KeyOf(stage, k.Partition) == k {
-				return store.Digest(ctx, shardOptions(&rt.cfg, rt.store, stage, k.Partition, rt.reachedVersion17.Load()), snap, req)
+				return store.Digest(ctx, shardOptions(&rt.cfg, rt.store, stage, k.Partition), snap, req)
 			}
 		}
 	}

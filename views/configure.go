@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/retry"
@@ -26,7 +25,6 @@ func (rt *Runtime) Configure(st *internalv1.ClusterState) {
 	if rt.reg.stopped || st.PartitionCount == 0 {
 		return
 	}
-	rt.reachedVersion17.Store(catalog.ReachedVersion17(st))
 	rt.latest.Store(st)
 	if rt.reg.state != nil && st.Index != 0 && st.Index == rt.reg.state.Index {
 		return // only ticks or numbers were reserved: with thousands of views all that follows takes long
@@ -254,7 +252,7 @@ func (rt *Runtime) addViews(st *internalv1.ClusterState, before map[ids.StreamID
 func (rt *Runtime) addView(st *internalv1.ClusterState, def *internalv1.ViewDef, owners map[string]uint64, old *view) *view {
 	v, err := rt.compileView(def, rt.reg.streams, rt.reg.views, st)
 	v.assign(st, def, owners)
-	if err == nil && rt.quarantine != nil && catalog.ReachedVersion18(st) && def.Table == 0 && v.pause.def == nil && rt.quarantine.Suspects(v.ID) {
+	if err == nil && rt.quarantine != nil && def.Table == 0 && v.pause.def == nil && rt.quarantine.Suspects(v.ID) {
 		err = fault.New(fault.Conflict, "it may have crashed a node, whose log has the details").WithReason(ReasonCrashed)
 	}
 	if err != nil {

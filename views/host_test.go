@@ -108,7 +108,7 @@ func runWithHost(t *testing.T, st *internalv1.ClusterState, m *model, views []te
 		t.Fatal(err)
 	}
 	cfg := DefaultConfig()
-	cfg.NodeID, cfg.Workers = "n0", 2
+	cfg.NodeID, cfg.Workers, cfg.UnalignedTicks = "n0", 2, true
 	rt, err := New(cfg, Deps{Store: stateStore, Logs: hostLogs{host}, Peers: noPeers, Logger: quiet()})
 	if err != nil {
 		t.Fatal(err)

@@ -57,7 +57,7 @@ func (o *operators) compile(data *store.Partition, watch func(more int64) error)
 	number := (o.p + width - o.view.Keyless) % width
 	env := operator.Env{
 		Mode: dataflow.Live, State: data.State(), Partition: number, AppendOnly: o.plan.AppendOnly, Room: o.budget.Buffers(), Watch: watch,
-		Withhold: o.reachedVersion17.Load(), Meter: o.account.Meter, PartBytes: o.view.usage.PartBytes(), SetAside: o.view.Def.Incomplete != "", Keys: &o.keys,
+		Withhold: true, Meter: o.account.Meter, PartBytes: o.view.usage.PartBytes(), SetAside: o.view.Def.Incomplete != "", Keys: &o.keys,
 		Clock: func() int64 { return o.account.Meter().Elapsed() }, Probing: true, Holds: o.plan.Holds,
 	}
 	if o.inherits != nil {

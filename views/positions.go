@@ -24,7 +24,7 @@ import (
 // A flush with positions writes the shard's progress record. A flush without them writes a second, interim record, which supersedes
 // the other fields of the first. Any replica with a state thus has positions for it, whichever batches it has skipped.
 const (
-	// fewSources is the most sources for which every flush has the positions, in the format of earlier releases.
+	// fewSources is the most sources for which every flush has the positions.
 	fewSources = 16
 	// sourcesPerFlush is how many positions a target writes for each FlushInterval, on average.
 	sourcesPerFlush = 8
@@ -67,10 +67,8 @@ func progressKeys(k shipping.Key) (full, interim []byte) {
 	return full, append(slices.Clip(full), 'i')
 }
 
-// packs reports whether the target has many sources, and the cluster has reached version 17, which added the format for that.
-func (pt *positionTracker) packs() bool {
-	return len(pt.cut.Positions) > fewSources && pt.reachedVersion17.Load()
-}
+// packs reports whether the target has many sources, and therefore leaves their positions out of most flushes.
+func (pt *positionTracker) packs() bool { return len(pt.cut.Positions) > fewSources }
 
 // due reports whether a flush at the tick applied must include the positions. rowsIn is the target's total input, and g is its group.
 func (pt *positionTracker) due(now time.Time, applied ids.Tick, rowsIn int64, g *group) bool {

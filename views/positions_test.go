@@ -7,17 +7,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/internal/testsize"
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/storage"
 	"github.com/millrace/millrace/test/kit/poll"
 )
-
-func (c *testCluster) raiseVersion() {
-	c.change(func(st *internalv1.ClusterState) { st.Version = catalog.CurrentVersion })
-}
 
 // flushAll flushes every target as if one FlushInterval had passed, and returns how many left their positions out.
 func (c *testCluster) flushAll() (interim int) {
@@ -54,7 +49,7 @@ func (s countingStore) Commit(b *storage.Batch, sync bool) error {
 	return s.Store.Commit(b, sync)
 }
 
-// TestBytesPerFlush measures the batches of one stage, which are also what is shipped, before and after the upgrade of the cluster.
+// TestBytesPerFlush measures the batches of one stage, which are also what is shipped.
 func TestBytesPerFlush(t *testing.T) {
 	if testing.Short() {
 		t.Skip("256 partitions")
@@ -79,12 +74,10 @@ func TestBytesPerFlush(t *testing.T) {
 			}
 			return written.Load() / int64(flushes)
 		}
-		measure(2)
-		before := measure(2)
-		c.raiseVersion()
-		after := measure(32)
-		t.Logf("%3d partitions: %7d bytes per flush of the stage before the upgrade, %6d after", partitions, before, after)
-		perTarget[partitions] = after / int64(partitions)
+		measure(4)
+		perFlush := measure(32)
+		t.Logf("%3d partitions: %6d bytes per flush of the stage", partitions, perFlush)
+		perTarget[partitions] = perFlush / int64(partitions)
 		c.crash(c.nodes[0], rng)
 		c.fill(rng, 1, 1)
 		c.check(100, v, m, c.tick)
@@ -110,19 +103,12 @@ func TestWideRandom(t *testing.T) {
 				r.views = append(r.views, &runView{testView: v, id: id, model: c.createView(id, v, false)})
 			}
 			interim := 0
-			for round := range max(roundsOf(*roundsFlag)/2, 12) {
-				if round == 3 {
-					c.raiseVersion()
-				}
+			for range max(roundsOf(*roundsFlag)/2, 12) {
 				r.tick()
 				for _, v := range r.views {
 					c.check(v.id, v.testView, v.model, c.tick)
 				}
-				if n := c.flushAll(); round < 3 && n > 0 {
-					t.Fatalf("%d targets use the new format before the upgrade", n)
-				} else {
-					interim += n
-				}
+				interim += c.flushAll()
 				switch n := c.nodes[rng.IntN(len(c.nodes))]; rng.IntN(6) {
 				case 0:
 					c.crash(n, rng)
@@ -151,7 +137,7 @@ func TestInterimLowWater(t *testing.T) {
 	def := streamDef()
 	def.RetentionBytes = 1
 	c.change(func(st *internalv1.ClusterState) {
-		st.Version, st.Streams = catalog.CurrentVersion, []*internalv1.StreamDef{{Stream: def, CreatedTick: uint64(streamCreated)}}
+		st.Streams = []*internalv1.StreamDef{{Stream: def, CreatedTick: uint64(streamCreated)}}
 	})
 	rng, v := rand.New(rand.NewPCG(2, 1)), perKey()
 	m := c.createView(100, v, false)

@@ -34,8 +34,6 @@ type published struct {
 	switching atomic.Bool // some view reads one that is being widened
 	latest    atomic.Pointer[internalv1.ClusterState]
 	announced atomic.Pointer[internalv1.ClusterState] // by Announce; latest may be older
-	// reachedVersion17 is false while the runtime works on a state of 0.1.0 or 0.2.0, whose formats it then writes; see catalog.ReachedVersion17.
-	reachedVersion17 atomic.Bool
 }
 
 // primaryEpochs returns the partitions whose primary is here, with their epochs.

@@ -87,17 +87,12 @@ func TestRelay(t *testing.T) {
 	}
 	rng, v := rand.New(rand.NewPCG(1, 1)), perKey()
 	m := c.createView(100, v, false)
-	c.fill(rng, 3, 5)
-	c.check(100, v, m, c.tick)
-	if direct, _ := asked.count(); direct != nodes*(nodes-1) {
-		t.Fatalf("before the upgrade, %d streams ask for direct reports", direct)
-	}
-	c.raiseVersion()
 	// No tick closes meanwhile, because nodes bypass a relay that is slow to report one.
 	poll.Until(t, "all nodes use the relay", func() bool {
 		direct, relayed := asked.count()
 		return direct == nodes-1 && relayed == nodes-1
 	})
+	c.fill(rng, 3, 5)
 	c.append(2, c.tick+1000, randomEvents(rng, c.tick, 5))
 	c.closeTick(c.tick+1000, rng.Perm(nodes))
 	c.check(100, v, m, c.tick)

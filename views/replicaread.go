@@ -104,7 +104,7 @@ func (r *Reader) readShipped(ctx context.Context, id ids.StreamID, p ids.Partiti
 		return notHere
 	}
 	defer snap.Close()
-	at, err := store.ShippedAsOf(shardOptions(r.cfg, r.store, v.Last(), p, r.reachedVersion17.Load()), snap, floor, tick)
+	at, err := store.ShippedAsOf(shardOptions(r.cfg, r.store, v.Last(), p), snap, floor, tick)
 	if err != nil {
 		return err
 	}

@@ -113,7 +113,7 @@ func loadTarget(rt *Runtime, v *view, plan *graph.Target, p ids.PartitionID) (*t
 
 // begin sets a target's state to that of one that has nothing yet.
 func (t *target) begin(sources int) {
-	o := shardOptions(&t.rt.cfg, t.rt.store, t.plan, t.p, t.rt.reachedVersion17.Load())
+	o := shardOptions(&t.rt.cfg, t.rt.store, t.plan, t.p)
 	o.Watch, o.WatchState = t.ops.watch, t.ops.watchState
 	t.data = store.New(o)
 	t.ops.account = t.view.usage.NewAccount()
@@ -212,10 +212,10 @@ func shardRange(stage *graph.Target, p ids.PartitionID) (lo, hi []byte) {
 }
 
 // shardOptions describes what a shard stores, and where.
-func shardOptions(cfg *Config, in Store, stage *graph.Target, p ids.PartitionID, reachedVersion17 bool) store.Options {
+func shardOptions(cfg *Config, in Store, stage *graph.Target, p ids.PartitionID) store.Options {
 	return store.Options{
 		Store: in, Node: string(cfg.NodeID), Partition: p, Codec: stage.Codec, Last: stage.Last,
 		Prefix:    func(space byte) []byte { return shardPrefix(stage, p, space) },
-		ReadBytes: cfg.ReadBytes, RestBytes: cfg.RestBytes, UndoBytes: cfg.UndoBytes, CopiesTables: !reachedVersion17,
+		ReadBytes: cfg.ReadBytes, RestBytes: cfg.RestBytes, UndoBytes: cfg.UndoBytes,
 	}
 }

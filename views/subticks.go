@@ -21,9 +21,8 @@ func (r *Reader) HasSubTicks(id ids.StreamID) bool {
 	return v != nil && v.hasSubTicks()
 }
 
-// hasSubTicks is false before cluster version 17, because releases up to 0.2.0 issue any tick and write no bulk transactions.
 func (v *view) hasSubTicks() bool {
-	return v.rt.reachedVersion17.Load() && !v.rt.cfg.UnalignedTicks && slices.ContainsFunc(v.Streams, (*graph.Log).Compacted)
+	return !v.rt.cfg.UnalignedTicks && slices.ContainsFunc(v.Streams, (*graph.Log).Compacted)
 }
 
 // awaitWhole waits until the targets have reached minTick, and returns a tick for reading them that is not a sub-tick.

@@ -121,5 +121,5 @@ func relationOwners(st *internalv1.ClusterState) map[string]uint64 {
 func (v *view) assign(st *internalv1.ClusterState, def *internalv1.ViewDef, owners map[string]uint64) {
 	v.usage.Assign(def.Name, owners[def.Name], def.ResourceGroup)
 	v.history.Store(def.HistoryUs)
-	v.pauses.Store(catalog.MayPause(st, def))
+	v.pauses.Store(catalog.MayPause(def))
 }

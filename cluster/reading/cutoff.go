@@ -3,16 +3,11 @@ package reading
 import (
 	"time"
 
-	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/views/progress"
 )
-
-// ticksAreAligned reports whether the leader issues only multiples of progress.TickStep, so that every other tick is a sub-tick. It is false from
-// the start on a data directory of 0.1.0 or 0.2.0 until the leader raises the cluster version, and the node serves reads meanwhile.
-func ticksAreAligned(c *catalogcache.Snapshot) bool { return catalog.ReachedVersion17(c.State) }
 
 // readableHere finds the newest tick at which this node alone can read all inputs: from the logs of its replicas, and
 // from what was shipped to it of the views' state. That tick is the same for all inputs and partitions, and so is as
@@ -31,9 +26,7 @@ func (gw *Gateway) readableHere(inputs []Input, minTick ids.Tick, maxStaleness t
 			l.Tick = tick
 		}
 	}
-	if ticksAreAligned(gw.catalog()) {
-		l.Tick -= l.Tick % progress.TickStep
-	}
+	l.Tick -= l.Tick % progress.TickStep
 	if age := gw.applied.TickAge(l.Tick); age > maxStaleness {
 		return nil, fault.New(fault.Unavailable, "the newest tick that this node can read locally, %d, is %v old",
 			l.Tick, age.Round(100*time.Millisecond)).WithReason(catalogcache.ReasonTooStale)

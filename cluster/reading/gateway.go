@@ -249,10 +249,7 @@ func (gw *Gateway) tryReadable(ctx context.Context, inputs []Input, minTick ids.
 		return nil, fault.New(fault.Unavailable, "this node has not received the cluster state yet")
 	}
 	// The tick may also be used for other inputs, later in a transaction, so it must never be a sub-tick; see views.TickStep.
-	aligned := ticksAreAligned(c)
-	if aligned {
-		minTick = progress.WholeTick(minTick)
-	}
+	minTick = progress.WholeTick(minTick)
 	l := &Layout{nodes: map[ids.NodeID][]ids.PartitionID{}}
 	for _, p := range c.State.Partitions {
 		if p.Primary == "" {
@@ -283,9 +280,7 @@ func (gw *Gateway) tryReadable(ctx context.Context, inputs []Input, minTick ids.
 	if err != nil {
 		return nil, err
 	}
-	if aligned {
-		l.Tick -= l.Tick % progress.TickStep
-	}
+	l.Tick -= l.Tick % progress.TickStep
 	return l, nil
 }
 

@@ -18,6 +18,9 @@ import (
 	"github.com/millrace/millrace/record"
 )
 
+// Two ticks that are not sub-ticks.
+const closedTick, openTick = 7 * ids.TickStep, 9 * ids.TickStep
+
 // latePeer ends the first call at its deadline, and answers the next one.
 type latePeer struct {
 	grpc.ClientConnInterface
@@ -31,11 +34,11 @@ func (p *latePeer) Invoke(_ context.Context, _ string, _, reply any, _ ...grpc.C
 		return status.Error(codes.DeadlineExceeded, "stream terminated by RST_STREAM with error code: CANCEL")
 	}
 	resp := reply.(*internalv1.ProgressResponse)
-	resp.Partitions, resp.Tick = []uint32{0}, 7
+	resp.Partitions, resp.Tick = []uint32{0}, closedTick
 	return nil
 }
 
-// behindPeer has acknowledged something in tick 9, and has closed tick 7. Tick 9 closes when it is asked for, unless it is stuck.
+// behindPeer has acknowledged something in openTick, and has closed closedTick. openTick closes when it is asked for, unless it is stuck.
 type behindPeer struct {
 	grpc.ClientConnInterface
 	stuck bool
@@ -47,22 +50,22 @@ func (p *behindPeer) QueryConn(ids.NodeID) (grpc.ClientConnInterface, error) { r
 func (p *behindPeer) Invoke(ctx context.Context, _ string, args, reply any, _ ...grpc.CallOption) error {
 	p.calls++
 	resp := reply.(*internalv1.ProgressResponse)
-	resp.Partitions, resp.Tick, resp.UnclosedTick = []uint32{0}, 7, 9
-	if args.(*internalv1.ProgressRequest).MinTick < 9 {
+	resp.Partitions, resp.Tick, resp.UnclosedTick = []uint32{0}, closedTick, openTick
+	if args.(*internalv1.ProgressRequest).MinTick < openTick {
 		return nil
 	}
 	if p.stuck {
 		<-ctx.Done()
 		return status.FromContextError(ctx.Err()).Err()
 	}
-	resp.Tick, resp.UnclosedTick = 9, 0
+	resp.Tick, resp.UnclosedTick = openTick, 0
 	return nil
 }
 
 type steadyLeader struct{}
 
 func (steadyLeader) Barrier(context.Context) (uint64, error) { return 0, nil }
-func (steadyLeader) LastTick() (ids.Tick, time.Time)         { return 7, time.Now() }
+func (steadyLeader) LastTick() (ids.Tick, time.Time)         { return closedTick, time.Now() }
 func (steadyLeader) WantTick()                               {}
 
 // gatewayTo is that of a node that asks a peer, which leads the only partition.
@@ -75,7 +78,7 @@ func gatewayTo(p queryPeers) *Gateway {
 
 // TestSeesAcknowledged: a statement waits for the tick of what was acknowledged to others before it, but not for long.
 func TestSeesAcknowledged(t *testing.T) {
-	for stuck, want := range map[bool]ids.Tick{false: 9, true: 7} {
+	for stuck, want := range map[bool]ids.Tick{false: openTick, true: closedTick} {
 		peer := &behindPeer{stuck: stuck}
 		l, err := gatewayTo(peer).Readable(t.Context(), []Input{{}}, 0, 0, time.Minute)
 		if err != nil || l.Tick != want {
@@ -88,7 +91,7 @@ func TestSeesAcknowledged(t *testing.T) {
 func TestLateTry(t *testing.T) {
 	peer := &latePeer{}
 	l, err := gatewayTo(peer).Readable(t.Context(), []Input{{}}, 0, 0, time.Minute)
-	if err != nil || l.Tick != 7 || peer.calls != 2 {
+	if err != nil || l.Tick != closedTick || peer.calls != 2 {
 		t.Errorf("%+v, %v after %d calls", l, err, peer.calls)
 	}
 }

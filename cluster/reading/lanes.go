@@ -6,8 +6,7 @@ import (
 	"github.com/millrace/millrace/plan"
 )
 
-// The last stage forms the UNION ALL of scans, so a limit or a count above it has to be passed down to them. A gateway of 0.4.0 plans
-// the lanes of a stream in that way too.
+// The last stage forms the UNION ALL of scans, so a limit or a count above it has to be passed down to them.
 
 // aboveUnion returns the only operator that reads the union which a stage's rows enter, or nil if they go elsewhere.
 func aboveUnion(p *plan.Plan, stage int) *plan.Op {

@@ -28,7 +28,7 @@ type Env struct {
 	Partition ids.PartitionID
 	// AppendOnly promises that the stage retracts no rows. Its output is then not consolidated.
 	AppendOnly bool
-	// Withhold lets aggregates keep large results back until the end of a backfill. Older builds cannot continue from such state.
+	// Withhold lets aggregates keep large results back until the end of a backfill.
 	Withhold bool
 	// Holds has the hold of each operator of a view's stage; see package timing. It is nil if none has one.
 	Holds []plan.Hold

@@ -43,7 +43,6 @@ func NewCatalog(st *internalv1.ClusterState) *Catalog {
 		c.Streams[ids.StreamID(s.Stream.Id)] = s
 		c.NextID = max(c.NextID, ids.StreamID(s.Stream.Id)+1)
 	}
-	c.reachedVersion17, c.sealing, c.ShipsFiles = catalog.ReachedVersion17(st), catalog.ReachedVersion18(st), catalog.ReachedVersion19(st)
 	c.Cluster, c.Archive = st.ClusterId, st.Archive
 	c.insertOnly = insertOnlyTables(st)
 	c.definitions = definitionsOf(st, c.Streams)
@@ -57,13 +56,6 @@ type Catalog struct {
 	Streams map[ids.StreamID]*internalv1.StreamDef
 	NextID  ids.StreamID // IDs from here on may exist without this node's knowledge
 	target  int          // replicas a partition should have
-
-	// reachedVersion17 permits gaps in the index, and summaries. It is false from the start on a data directory of 0.1.0 or 0.2.0 until the
-	// leader raises the cluster version.
-	reachedVersion17 bool
-	sealing          bool // all nodes support column files
-	// ShipsFiles reports that all nodes can send and receive column files.
-	ShipsFiles bool
 
 	Cluster string
 	Archive *internalv1.ArchiveDef // nil: none
@@ -117,7 +109,7 @@ func (c *Catalog) Uploads(s ids.StreamID) bool {
 // streams. Compaction would keep changing the files of tables and compacted topics.
 func (c *Catalog) Seals(s ids.StreamID) bool {
 	def := c.Streams[s]
-	return c.sealing && def != nil && !def.Internal && def.Stream.Source == nil && len(def.Stream.PrimaryKey) == 0 &&
+	return def != nil && !def.Internal && def.Stream.Source == nil && len(def.Stream.PrimaryKey) == 0 &&
 		!catalog.IsCompactedTopic(c.Streams[c.LogOf(s)])
 }
 

@@ -20,7 +20,7 @@ type DerivedFiles struct {
 // CanSummarize reports whether summaries and column files of a log may be read and built now.
 func (df *DerivedFiles) CanSummarize(log ids.StreamID) bool {
 	st := df.log.streams[log]
-	return df.member.readable() == nil && df.log.cat.reachedVersion17 && st != nil && !catalog.IsCompactedTopic(df.log.cat.Streams[log]) && df.log.writes.done >= max(df.log.loadOp, st.rewrites.rewriteOp) &&
+	return df.member.readable() == nil && st != nil && !catalog.IsCompactedTopic(df.log.cat.Streams[log]) && df.log.writes.done >= max(df.log.loadOp, st.rewrites.rewriteOp) &&
 		!df.rewriter.HasErased(log) && !df.HasEarlyFile(log)
 }
 
@@ -58,7 +58,7 @@ func (df *DerivedFiles) TrimColumnFiles(stream ids.StreamID, end, stored ids.Off
 // deleteDerived returns the deletions of all summaries and column files of a log's batches.
 func deleteDerived(cat *Catalog, p ids.PartitionID, log ids.StreamID) (muts []logformat.Mutation) {
 	for stream := range cat.Streams {
-		if cat.reachedVersion17 && cat.LogOf(stream) == log {
+		if cat.LogOf(stream) == log {
 			muts = append(muts,
 				logformat.Mutation{Key: logformat.SummaryKey(p, stream, 0, 0), End: logformat.SummaryKey(p, stream+1, 0, 0)},
 				logformat.Mutation{Key: storage.ColumnFileKey(p, stream, 0), End: storage.ColumnFileKey(p, stream+1, 0)})

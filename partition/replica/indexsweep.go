@@ -51,7 +51,7 @@ func (st *streamLog) removedBelow() ids.Offset { return st.start }
 // NextSweep returns the next step of a sweep, or nil if there is nothing to do. Only one step may be under way.
 func (rt *Retention) NextSweep() *SweepJob {
 	g := &rt.log.garbage
-	if !rt.log.cat.reachedVersion17 || rt.member.role == RoleFailed || rt.log.writes.done < rt.log.loadOp {
+	if rt.member.role == RoleFailed || rt.log.writes.done < rt.log.loadOp {
 		return nil
 	}
 	// The first entry stays, because a reset reads the log's position from it.

@@ -114,7 +114,7 @@ func (pt *PeerTracker) NextCopy(p *Peer) (job CopyJob, ok bool) {
 	if pt.member.role != RolePrimary || pt.find(p.node) != p || p.mode != modeCopying || p.resetting || pt.windowFull(p) {
 		return job, false
 	}
-	job = CopyJob{From: p.next, Through: pt.log.durable, term: pt.log.hard.Term, probe: p.probe, Files: pt.log.cat.ShipsFiles && !p.counts()}
+	job = CopyJob{From: p.next, Through: pt.log.durable, term: pt.log.hard.Term, probe: p.probe, Files: !p.counts()}
 	if p.lost || p.next < pt.log.hard.First {
 		if p.counts() {
 			return job, false // it must not be reset; Elapse has it removed

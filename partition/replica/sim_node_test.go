@@ -142,7 +142,6 @@ func (n *simNode) learn() {
 		n.r.wipe()
 	}
 	n.r.log.cat = NewCatalog(st)
-	n.r.log.cat.reachedVersion17 = n.s.gaps != nil
 	n.r.configure(n.s.now, cfg)
 	if n.r.member.role == RolePrimary {
 		for _, p := range n.r.peers.all {

@@ -34,7 +34,7 @@ func (s *Service) Local(ctx context.Context, req *internalv1.EraseRequest) (*int
 		s.Views.ReleaseLogs()
 		primariesOnly := req.Action == internalv1.EraseRequest_ACTION_REWRITE_PRIMARIES
 		err := s.Logs.Eraser().Erase(ctx, req.Index, primariesOnly)
-		if err == nil && !primariesOnly && catalog.KeepsHistory(s.Applied.State()) { // 0.4.0 would not update the index after a rollback
+		if err == nil && !primariesOnly {
 			err = s.noteRewritten(req.Index)
 		}
 		return &internalv1.EraseResponse{}, err

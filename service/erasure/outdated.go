@@ -17,7 +17,7 @@ const rewrittenKey = "rewritten_index"
 // it uses st. Its logs have records that no mask hides any more, and its tables have rows whose deletions the other replicas have erased.
 // historyStart is a Raft index from which the cluster is known to have been upgraded.
 func (s *Service) CheckDirectory(st *internalv1.ClusterState, historyStart uint64) error {
-	if _, self := catalog.FindMember(st, string(s.Self)); self == nil || self.State == internalv1.MemberState_MEMBER_STATE_REMOVED || !catalog.KeepsHistory(st) {
+	if _, self := catalog.FindMember(st, string(s.Self)); self == nil || self.State == internalv1.MemberState_MEMBER_STATE_REMOVED {
 		return nil
 	}
 	rewritten, err := s.rewrittenIndex()

@@ -70,7 +70,7 @@ func (s search) each(ctx context.Context, columns []string, visit func(position,
 	}
 	s.from.Log = true
 	hidden, forced := []string{plan.ColPartition, plan.ColOffset}, len(s.state.ForcedTicks) > 0
-	if forced { // only upgraded clusters record that, and 0.4.0 cannot read the ticks of dead letters
+	if forced {
 		hidden = append(hidden, plan.ColTick)
 	}
 	return s.rows(ctx, slices.Concat(hidden, columns), func(row []record.Value) error {

@@ -73,7 +73,7 @@ func (s *Service) forFailures(c *catalogcache.Snapshot, failures []views.Failure
 			cmd := setAside(def, p.Reason)
 			cmd.Key, cmd.Epoch = proto.CloneOf(f.LargeKey.Key), uint64(f.LargeKey.Epoch)
 			out = append(out, cmd)
-		case p.Cause != 0 && catalog.MayPause(c.State, def):
+		case p.Cause != 0 && catalog.MayPause(def):
 			out = append(out, s.pause(def, p))
 		case time.Since(f.Since) >= cmp.Or(c.Hold(def), resource.DefaultHold):
 			p.Cause, p.Released = internalv1.ViewPause_CAUSE_FAILURE, s.holdExpired(c, def, time.Since(f.Since))

@@ -132,7 +132,7 @@ func (r *Runner) wanted(c *catalogcache.Snapshot) map[taskKey]*internalv1.Job {
 		return nil
 	}
 	out := map[taskKey]*internalv1.Job{}
-	for _, job := range catalog.ActiveJobs(c.State) {
+	for _, job := range c.State.Jobs {
 		if !catalog.RunsInSession(job) {
 			out[taskKey{job.Id, job.Object, job.Kind}] = job
 		}

@@ -331,13 +331,9 @@ func (l *receiver) receive(stream internalv1.Exchange_PullClient) error {
 			if f == nil {
 				continue
 			}
-			view := f.Input.Source.View
-			st, err := stepOf(s, view.Partitions)
+			st, err := stepOf(s, f.Input.Source.View.Partitions)
 			if err != nil {
 				return err
-			}
-			if st.Tick != 0 && max(st.Tick, f.Request.Position.Through) < view.Created { // release 0.4.0 does not check Attach.created_tick
-				return errRestarted(view)
 			}
 			f.consumer.Receive(f, st, s.Bytes)
 		}

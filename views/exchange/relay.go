@@ -5,7 +5,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/internal/ids"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 )
@@ -36,8 +35,8 @@ type reportRoutes struct {
 	direct    map[ids.NodeID]time.Time // the nodes for which the relay has lagged, and when it last did
 }
 
-// configure applies a cluster state. Releases before cluster version 17 cannot relay.
-func (r *reportRoutes) configure(partitions []*internalv1.PartitionConfig, reachedVersion17 bool) {
+// configure applies a cluster state.
+func (r *reportRoutes) configure(partitions []*internalv1.PartitionConfig) {
 	r.primaries, r.relay = r.primaries[:0], ""
 	nodes := map[ids.NodeID]time.Time{}
 	for _, p := range partitions {
@@ -49,7 +48,7 @@ func (r *reportRoutes) configure(partitions []*internalv1.PartitionConfig, reach
 		}
 	}
 	r.direct, r.leading = nodes, len(nodes)
-	if !reachedVersion17 || r.leading < relayNodes {
+	if r.leading < relayNodes {
 		r.relay = ""
 	}
 	r.relayed = append(r.relayed, make([]ids.Tick, max(len(partitions)-len(r.relayed), 0))...)
@@ -118,7 +117,7 @@ type router struct {
 func (r *router) configure(st *internalv1.ClusterState) int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.routes.configure(st.Partitions, catalog.ReachedVersion17(st)); r.routes.relay == "" {
+	if r.routes.configure(st.Partitions); r.routes.relay == "" {
 		return 0
 	}
 	return r.routes.leading

@@ -21,9 +21,9 @@ func TestReportRoutes(t *testing.T) {
 			t.Fatalf("%s: %v, want %v", when, got, want)
 		}
 	}
-	r.configure(partitions[:4], true)
+	r.configure(partitions[:4])
 	expect("with four nodes", reportsDirect, reportsDirect, reportsDirect)
-	r.configure(partitions, true)
+	r.configure(partitions)
 	r.heard("n4", 100, []uint32{0, 1, 2, 3, 4, 5, 7, 8, 9})
 	r.heard("n1", 100, []uint32{6})
 	r.check(100, now)

@@ -71,7 +71,7 @@ func newScaleSim(t *testing.T, nodes, partitions, objects int) *scaleSim {
 	for _, n := range s.nodes {
 		n.closed.Resize(partitions)
 		n.routes.self = n.id
-		n.routes.configure(configs, true)
+		n.routes.configure(configs)
 		for _, to := range s.nodes {
 			n.out[to] = &closedticks.Reporter{}
 		}

@@ -2,12 +2,11 @@ package store
 
 import "github.com/millrace/millrace/storage"
 
-// Releases up to 0.2.0 read a table from a second copy of its rows, in storage.SpaceRows. A partition that is loaded with Options.CopiesTables
-// maintains that copy. Any other deletes it.
+// Releases up to 0.2.0 stored a second copy of a table's rows, in storage.SpaceRows.
 
-// findObsoleteCopy makes the next Write delete a table's second copy, if there is one that is no longer maintained.
+// findObsoleteCopy makes the next Write delete a table's second copy, if there is one.
 func (p *Partition) findObsoleteCopy() error {
-	if p.o.Codec.upserted == nil || p.rows.copies {
+	if p.o.Codec.upserted == nil {
 		return nil
 	}
 	it, err := p.o.Store.Iter(storage.PrefixRange(p.rows.table.prefix))

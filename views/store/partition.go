@@ -42,9 +42,6 @@ type Options struct {
 	// UndoBytes bounds the encoded output deltas that a read takes back to reach an older tick.
 	UndoBytes int
 
-	// CopiesTables keeps a table readable by releases up to 0.2.0; see legacy.go.
-	CopiesTables bool
-
 	// Watch is called every few rows while a delta is applied; its error ends that. nil: nothing may end it.
 	Watch func(more int64) error
 	// WatchState is called with the growth of the state and rows in memory, and during long scans. Its error fails the access. It may be nil.
@@ -88,7 +85,6 @@ func (p *Partition) clear() {
 	p.rows = newRowStore(p.state, p.o.Prefix(storage.SpaceRows), p.o.Codec)
 	p.rows.watch, p.rows.texts, p.rows.placer = p.o.Watch, &p.texts, p.o.Store.Place
 	p.state.watch, p.rows.table.watch = p.o.WatchState, p.o.WatchState
-	p.rows.copies = p.o.CopiesTables && p.o.Codec.upserted != nil
 	p.deltas = deltaLog{prefix: p.o.Prefix(storage.SpaceDeltas), p: p.o.Partition, texts: &p.texts, placer: p.o.Store.Place}
 	if p.o.Codec.layout == appended {
 		p.deltas.rows = p.rows

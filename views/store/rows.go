@@ -22,8 +22,6 @@ type rowStore struct {
 	texts *texts
 	// reader reads the rows that state has; nil: it wasn't needed yet.
 	reader stateRows
-	// copies: table has a second copy of those rows; see legacy.go.
-	copies bool
 
 	// layout appended: blocks not yet written
 	pending      []rowBlock
@@ -101,7 +99,7 @@ func (r *rowStore) apply(tick ids.Tick, d *record.Delta, own bool) (kept TickDel
 		if err := r.indexKeyed(d); err != nil {
 			return kept, err
 		}
-		if _, ok := r.codec.inState(); ok && !r.copies {
+		if _, ok := r.codec.inState(); ok {
 			for i := range d.N {
 				r.count += d.Weight(i)
 			}

@@ -11,14 +11,22 @@ import (
 	"github.com/millrace/millrace/storage"
 )
 
-// TestTableCopy restarts a partition after each new row. The previous release's copy must have all rows before the upgrade, and none after it.
+// TestTableCopy restarts a partition after each new row. The first write must delete the second copy of the rows that release 0.2.0 has stored.
 func TestTableCopy(t *testing.T) {
 	schema := record.Schema{{Name: "id", Type: record.BigInt}}
 	state, codec, saved := memStore(t), NewCodec(plan.TableRows(1, "t", schema, []int{0})), &internalv1.TargetProgress{}
 	prefix := func(space byte) []byte { return storage.StateKey(1, 1, space, nil) }
 	var keys [][]byte
-	for i, copies := range []int{1, 2, 0, 0} {
-		p := New(Options{Store: state, Last: true, Codec: codec, Prefix: prefix, CopiesTables: copies > 0})
+	for i := range 3 {
+		if i == 1 {
+			b := state.NewBatch()
+			b.Set(append(prefix(storage.SpaceRows), keys[0]...), nil)
+			if err := state.Commit(b, false); err != nil {
+				t.Fatal(err)
+			}
+			b.Close()
+		}
+		p := New(Options{Store: state, Last: true, Codec: codec, Prefix: prefix})
 		p.SetLimit(1 << 20)
 		_, err := p.Restore(saved, 0)
 		tick, row := ids.Tick(i+1), record.NewDelta(schema, 1)
@@ -44,8 +52,8 @@ func TestTableCopy(t *testing.T) {
 		for ok := it.First(); ok; ok = it.Next() {
 			stored++
 		}
-		if err := it.Close(); err != nil || stored != copies {
-			t.Fatalf("tick %d: the copy has %d rows, want %d: %v", tick, stored, copies, err)
+		if err := it.Close(); err != nil || stored > 0 {
+			t.Fatalf("tick %d: the copy still has %d rows: %v", tick, stored, err)
 		}
 	}
 }
