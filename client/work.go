@@ -23,7 +23,7 @@ var ErrReject = errors.New("rejected")
 type Job struct {
 	Attempt int64 // the first is 1
 	Receipt string
-	// ID is the same for all attempts, so it can be the idempotency key for another system. A node of release 0.4.0 leaves it empty.
+	// ID is the same for all attempts, so it can be the idempotency key for another system.
 	ID string
 
 	row        Rows
@@ -67,8 +67,6 @@ const (
 	commitAttempts = 20
 	// recheckAfter is how long a handler runs before the worker reads lock_timeout again. It is a quarter of the lowest possible value.
 	recheckAfter = 25 * time.Millisecond
-	// plainFor is how long the worker does without RETURNING after a node of release 0.4.0 has refused it.
-	plainFor = time.Minute
 )
 
 // workLoop is a running Worker.
@@ -80,8 +78,6 @@ type workLoop struct {
 	mu     sync.Mutex // guards the following fields
 	lock   time.Duration
 	readAt time.Time // when the request for lock was sent
-
-	plainUntil time.Time // until then, receive does without RETURNING
 }
 
 // Work runs a worker until ctx ends, waits for its running handlers, and returns nil. Jobs that arrive meanwhile are released without using an
@@ -100,7 +96,8 @@ func (c *Client) Work(ctx context.Context, w Worker) (err error) {
 			return nil
 		}
 		jobs, err := loop.receive(lasting, min(cap(busy)-len(busy), maxReceive))
-		if ctx.Err() != nil && loop.giveBack(lasting, jobs) {
+		if ctx.Err() != nil && len(jobs) > 0 {
+			loop.giveBack(lasting, jobs)
 			return nil
 		}
 		for _, j := range jobs {
@@ -126,28 +123,19 @@ func (w *workLoop) report(err error) {
 	}
 }
 
-func isSerializationFailure(err error) bool { return hasSQLState(err, "40001") }
-
-func hasSQLState(err error, states ...string) bool {
+func isSerializationFailure(err error) bool {
 	f, ok := errors.AsType[*fault.Error](err)
-	return ok && slices.Contains(states, f.GetSQLState())
+	return ok && f.GetSQLState() == "40001"
 }
 
-// giveBack releases jobs without using an attempt, and reports whether it has. Release 0.4.0 cannot, so the caller then handles them.
-func (w *workLoop) giveBack(ctx context.Context, jobs []*Job) bool {
-	if len(jobs) == 0 {
-		return false
-	}
+// giveBack releases jobs without using an attempt.
+func (w *workLoop) giveBack(ctx context.Context, jobs []*Job) {
 	receipts := make([]string, len(jobs))
 	for i, j := range jobs {
 		receipts[i] = j.Receipt
 	}
 	_, err := w.client.Exec(ctx, "RELEASE $1 WITHOUT ATTEMPT", "{"+strings.Join(receipts, ",")+"}")
-	if hasSQLState(err, "42601", "0A000") {
-		return false
-	}
 	w.report(err) // the release may have taken effect, and otherwise the locks expire
-	return true
 }
 
 var lockOption = regexp.MustCompile(`\(max_attempts = \d+, lock_timeout = '([^']+)'`)
@@ -182,27 +170,16 @@ func (w *workLoop) receive(ctx context.Context, count int) (jobs []*Job, err err
 	if err != nil {
 		return nil, err
 	}
-	statement, plain := "RECEIVE $1 FROM "+w.name+" WAIT $2", time.Now().Before(w.plainUntil)
-	if !plain {
-		statement += " RETURNING *, _job_id"
-	}
-	rows, err := w.client.Query(ctx, statement, count, receiveWait)
-	if !plain && hasSQLState(err, "42601") {
-		w.plainUntil = time.Now().Add(plainFor)
-		return w.receive(ctx, count)
-	}
+	rows, err := w.client.Query(ctx, "RECEIVE $1 FROM "+w.name+" WAIT $2 RETURNING *, _job_id", count, receiveWait)
 	if err != nil {
 		return nil, err
 	}
 	defer rows.Close()
 	for rows.Next() {
-		own, id := len(rows.values)-2, "" // _attempt and _receipt follow the stream's columns
-		if !plain {
-			own, id = own-1, string(rows.values[own+1].Bytes)
-		}
+		own := len(rows.values) - 3 // _attempt, _receipt and _job_id follow the stream's columns
 		jobs = append(jobs, &Job{
-			ID: id, Attempt: rows.values[own].Int, Receipt: string(rows.values[own+1].Bytes), row: Rows{columns: rows.columns[:own], values: slices.Clone(rows.values[:own])},
-			received: time.Now(), lock: lock,
+			Attempt: rows.values[own].Int, Receipt: string(rows.values[own+1].Bytes), ID: string(rows.values[own+2].Bytes),
+			row: Rows{columns: rows.columns[:own], values: slices.Clone(rows.values[:own])}, received: time.Now(), lock: lock,
 		})
 	}
 	return jobs, rows.Err()

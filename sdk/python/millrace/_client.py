@@ -142,7 +142,7 @@ class BaseClient(ProcessLocal):
         return sent
 
     async def _sql(self, request: dict[str, object], idempotent: bool) -> Any:
-        if self._consistency:  # earlier releases reject the field
+        if self._consistency:
             request = request | {"consistency": self._consistency}
         body = encode(request | {"numbers": "string", "min_tick": self._tick})
         return await self._post("/sql?params=spread", body, {"Content-Type": "application/json"}, idempotent)

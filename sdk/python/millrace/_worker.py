@@ -25,8 +25,6 @@ _RECHECK_SECONDS = 0.025
 # The columns of RECEIVE for the fields of Job. Their aliases cannot be confused with the columns of a stream.
 _DETAILS = {"id": "_job_id", "arrived_at": "_time", "key": "_key", "headers": "_headers", "locked_until": "_locked_until"}
 _RETURNING = " RETURNING *, " + ", ".join(f'{column} AS "millrace.{name}"' for name, column in _DETAILS.items())
-# The errors of a cluster that has nodes of release 0.4.0, and how long the worker then does without RETURNING.
-_UNSUPPORTED, _UNSUPPORTED_SECONDS = ("42601", "0A000"), 60
 # How long a canceled worker tries to release a job.
 _RELEASE_SECONDS = 2
 
@@ -50,7 +48,7 @@ class Job:
     """One delivery of a job. The first attempt is 1.
 
     id is the same for all attempts, so it can be the idempotency key for another system. locked_until is the deadline at the delivery, which the
-    worker extends. A node of release 0.4.0 supplies only row and attempt.
+    worker extends.
     """
 
     row: Row
@@ -70,7 +68,6 @@ class _BaseWorker(ABC):
         self._queue = '"' + queue.replace('"', '""') + '"'
         self._stopped = threading.Event()
         self._lock_seconds = 0.0  # as last read
-        self._plain_until = 0.0  # until then, RECEIVE has no RETURNING
 
     @abstractmethod
     async def _query(self, sql: str) -> Result:
@@ -111,8 +108,10 @@ class _BaseWorker(ABC):
             while not (self._stopped.is_set() or self._canceled()):  # a handler may have suppressed the cancellation
                 lock_seconds = self._lock_seconds
                 try:
-                    for row in await self._receive():
-                        if not (self._stopped.is_set() and await self._give_back(row["_receipt"])):
+                    for row in await self._execute(f"RECEIVE FROM {self._queue} WAIT '1 second'{_RETURNING}"):
+                        if self._stopped.is_set():
+                            await self._give_back(row["_receipt"])
+                        else:
                             await self._process(row, lock_seconds)
                 except Error as error:
                     if not (error.temporary or error.repeatable or error.code == _TIMED_OUT or error.reason == "STALE_RECEIPT"):
@@ -121,26 +120,9 @@ class _BaseWorker(ABC):
         finally:
             self.stop()
 
-    async def _receive(self) -> Result:
-        statement = f"RECEIVE FROM {self._queue} WAIT '1 second'"
-        if time.monotonic() >= self._plain_until:
-            try:
-                return await self._execute(statement + _RETURNING)
-            except Error as error:
-                if error.code not in _UNSUPPORTED:
-                    raise
-                self._plain_until = time.monotonic() + _UNSUPPORTED_SECONDS
-        return await self._execute(statement)
-
-    async def _give_back(self, receipt: str, seconds: float = 0) -> bool:
-        """Releases a job without using an attempt, and returns False if the cluster cannot do that."""
-        try:
-            await self._execute("RELEASE $1 DELAY $2 WITHOUT ATTEMPT", receipt, f"{seconds:f} seconds")
-        except Error as error:
-            if error.code not in _UNSUPPORTED:
-                raise
-            return False
-        return True
+    async def _give_back(self, receipt: str, seconds: float = 0) -> None:
+        """Releases a job without using an attempt."""
+        await self._execute("RELEASE $1 DELAY $2 WITHOUT ATTEMPT", receipt, f"{seconds:f} seconds")
 
     async def _process(self, row: Row, lock_seconds: float) -> None:
         receipt, attempt = row.pop("_receipt"), row.pop("_attempt")
@@ -151,8 +133,7 @@ class _BaseWorker(ABC):
                 # After a commit, the receipt is stale, so a repetition changes nothing.
                 await self._commit([("ACKNOWLEDGE $1", [receipt]), *statements])
             except Postpone as request:
-                if not await self._give_back(receipt, request.seconds):
-                    await self._execute("RELEASE $1 DELAY $2", receipt, f"{request.seconds:f} seconds")
+                await self._give_back(receipt, request.seconds)
             except Reject as error:
                 await self._execute("REJECT $1 REASON $2", receipt, _reason(error))
             except (Exception, asyncio.CancelledError, BaseExceptionGroup) as error:

@@ -18,7 +18,7 @@ export class Postpone extends Error {
   }
 }
 
-/** One delivery of a job. The first attempt is 1. A node of release 0.4.0 supplies only row and attempt. */
+/** One delivery of a job. The first attempt is 1. */
 export interface Job<T = Row> {
   row: T;
   attempt: number;
@@ -46,8 +46,6 @@ const repeat = { idempotent: true };
 // The columns of RECEIVE for the fields of Job. Their aliases cannot be confused with the columns of a stream.
 const details = Object.entries({ id: "_job_id", arrivedAt: "_time", key: "_key", headers: "_headers", lockedUntil: "_locked_until" });
 const returning = ` RETURNING *, ${details.map(([field, column]) => `${column} AS "millrace.${field}"`).join(", ")}`;
-// How long the worker does without RETURNING after a node of release 0.4.0 has refused it.
-const unsupportedMs = 60_000;
 
 /**
  * Processes a queue's jobs, and extends their locks meanwhile. It finishes the running ones and resolves when the signal aborts.
@@ -64,24 +62,14 @@ export async function work<T = Row>(
   let lockSeconds = await readLockTimeout(client, name);
   const recheck = async (): Promise<number> => (lockSeconds = await readLockTimeout(client, name));
   let failure: unknown;
-  let plainUntil = 0;
-  const receive = async (): Promise<Row | undefined> => {
-    const statement = `RECEIVE FROM ${name} WAIT '1 second'`;
-    try {
-      if (performance.now() >= plainUntil) return (await client.execute(statement + returning, [], repeat)).rows[0];
-    } catch (error) {
-      if (!isUnsupported(error)) throw error;
-      plainUntil = performance.now() + unsupportedMs;
-    }
-    return (await client.execute(statement, [], repeat)).rows[0];
-  };
   const loop = async (): Promise<void> => {
     while (!signal?.aborted && !failure) {
       const known = lockSeconds;
       try {
-        const row = await receive();
-        if (!row || (signal?.aborted && (await giveBack(client, row._receipt, 0)))) continue;
-        await processJob(client, handle, row, keepLocked(client, row._receipt, known, recheck));
+        const [row] = (await client.execute(`RECEIVE FROM ${name} WAIT '1 second'${returning}`, [], repeat)).rows;
+        if (!row) continue;
+        if (signal?.aborted) await giveBack(client, row._receipt, 0);
+        else await processJob(client, handle, row, keepLocked(client, row._receipt, known, recheck));
       } catch (error) {
         const passing = error instanceof MillraceError && (error.temporary || error.repeatable || error.code === timedOut);
         if (passing || isStale(error)) client.warn(`queue ${name}: ${error}`);
@@ -97,19 +85,9 @@ function isStale(error: unknown): boolean {
   return error instanceof MillraceError && error.reason === "STALE_RECEIPT";
 }
 
-function isUnsupported(error: unknown): boolean {
-  return error instanceof MillraceError && (error.code === "42601" || error.code === "0A000");
-}
-
-/** Releases a job without using an attempt, and returns false if the cluster cannot do that. */
-async function giveBack(client: Connection, receipt: unknown, seconds: number): Promise<boolean> {
-  try {
-    await client.execute("RELEASE $1 DELAY $2 WITHOUT ATTEMPT", [receipt, `${seconds.toFixed(6)} seconds`], repeat);
-    return true;
-  } catch (error) {
-    if (isUnsupported(error)) return false;
-    throw error;
-  }
+/** Releases a job without using an attempt. */
+async function giveBack(client: Connection, receipt: unknown, seconds: number): Promise<void> {
+  await client.execute("RELEASE $1 DELAY $2 WITHOUT ATTEMPT", [receipt, `${seconds.toFixed(6)} seconds`], repeat);
 }
 
 function jobOf<T>(columns: Row, attempt: number): Job<T> {
@@ -158,7 +136,7 @@ async function processJob<T>(client: Connection, handle: Handler<T>, { _receipt,
   } catch (error) {
     if (isStale(error)) throw error;
     if (error instanceof Postpone) {
-      if (!(await giveBack(client, _receipt, error.seconds))) await client.execute("RELEASE $1 DELAY $2", [_receipt, `${error.seconds.toFixed(6)} seconds`], repeat);
+      await giveBack(client, _receipt, error.seconds);
       return;
     }
     const reason = String(error).replaceAll("\0", "").slice(0, 500);
