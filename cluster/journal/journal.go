@@ -152,6 +152,9 @@ func (j *Journal) streamOf(st *internalv1.ClusterState) ids.StreamID {
 	return 0
 }
 
+// Exists reports whether the journal's stream has been created.
+func (j *Journal) Exists() bool { return j.streamOf(j.cfg.State()) != 0 }
+
 // Partition returns the partition whose primary is the coordinator of a key (a group's or a transactional id), and that node; "" when nobody
 // leads it now. The first call in a cluster makes the stream; errors are those of proposing it.
 func (j *Journal) Partition(ctx context.Context, key string) (ids.PartitionID, ids.NodeID, error) {
@@ -172,7 +175,7 @@ func partitionOf(st *internalv1.ClusterState, key string) ids.PartitionID {
 
 // create makes the stream unless it is there.
 func (j *Journal) create(ctx context.Context) error {
-	if j.streamOf(j.cfg.State()) != 0 {
+	if j.Exists() {
 		return nil
 	}
 	return j.Create(ctx)
@@ -181,7 +184,7 @@ func (j *Journal) create(ctx context.Context) error {
 // Create proposes the stream, whether or not it is there. As any command, that gives the cluster's state the version that the stream needs.
 func (j *Journal) Create(ctx context.Context) error {
 	_, err := j.cfg.Propose(ctx, internaltable.CreateRaw(j.cfg.Stream, 0))
-	if err == nil && j.streamOf(j.cfg.State()) == 0 {
+	if err == nil && !j.Exists() {
 		err = fault.New(fault.Exists, "a user object named %q exists, but Kafka groups and transactions need this name for an internal stream; rename the object", j.cfg.Stream)
 	}
 	return err

@@ -151,9 +151,6 @@ func (gc *groupCoordinator) commit(ctx context.Context, name string, all []commi
 
 // PendOffsets implements txn.Offsets.
 func (gc *groupCoordinator) PendOffsets(ctx context.Context, req *kmsg.TxnOffsetCommitRequest) *kmsg.TxnOffsetCommitResponse {
-	if is, _ := gc.view.topics().ofSource(req.Group); is {
-		return gc.pendPositions(ctx, req)
-	}
 	resp := req.ResponseKind().(*kmsg.TxnOffsetCommitResponse)
 	var all []committing
 	topics, now := gc.view.topics(), gc.now()

@@ -10,7 +10,7 @@ import (
 const maxInside = 10_000
 
 // Dial returns a connection to this server that has no socket: for what nodes do by themselves, wherever the server listens. name tells in the log who
-// it is. It may do everything, and it alone may use the names that begin with ownPrefix, and write to a table that is read from another system.
+// it is. It may do everything, and it alone may use the names that begin with ownPrefix.
 func (s *Server) Dial(name string) (net.Conn, error) {
 	here, there := net.Pipe()
 	// Each has an address of its own, by which what it holds of the node's memory is counted.

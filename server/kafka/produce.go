@@ -165,11 +165,7 @@ func (p *produced) checkWritable(part *producedPart) error {
 	case t.view != 0: // only this protocol has a name for such a log
 		return fault.New(fault.Invalid, "topic %q is the changelog of a view and is read-only", t.name).WithReason("INVALID_TOPIC_EXCEPTION")
 	}
-	by := catalog.ClientProducer
-	if p.who.inside {
-		by = catalog.NodeProducer
-	}
-	if err := catalog.CheckAppend(t.of.state, t.def, by); err != nil {
+	if err := catalog.CheckAppend(t.of.state, t.def, catalog.ClientProducer); err != nil {
 		return fault.New(fault.Invalid, "%v", err).WithReason("INVALID_TOPIC_EXCEPTION")
 	}
 	return nil
@@ -225,17 +221,13 @@ func (p *produced) append(ctx context.Context, part *producedPart) (err error) {
 		return fault.New(fault.Invalid, "partition %d of %q: more than one record batch in a request", part.index, t.name).WithReason("INVALID_RECORD")
 	}
 	// The size is checked before the contents, so that an oversized batch is never decompressed.
-	limit := t.maxBatch
-	if p.who.inside { // max.message.bytes applies to clients, and not to the node's own sources
-		limit = p.s.view.maxBatch
-	}
 	if size := len(body) + recordbatch.FrameLen; size > p.s.view.maxBatch {
 		return fault.New(fault.TooLarge, "a batch of %d bytes exceeds the node's limit of %d bytes, which applies regardless of max.message.bytes", size, p.s.view.maxBatch)
-	} else if size > limit {
-		return fault.New(fault.TooLarge, "a batch of %d bytes is over the limit of topic %q, max.message.bytes=%d", size, t.name, limit)
+	} else if size > t.maxBatch {
+		return fault.New(fault.TooLarge, "a batch of %d bytes is over the limit of topic %q, max.message.bytes=%d", size, t.name, t.maxBatch)
 	}
 	// The contents are checked before the row guard decodes them, and this pins the Avro schemas that it needs.
-	head, width, err := p.s.checkBatch(ctx, t, int(part.index), body, p.who.inside)
+	head, width, err := p.s.checkBatch(ctx, t, int(part.index), body)
 	if err != nil {
 		return err
 	}

@@ -26,9 +26,8 @@ func (t *topic) configure(maxBatch int) {
 }
 
 // checkBatch rejects a batch that readers could not decode, because an append is permanent. Decompression can need much memory, so the number of concurrent
-// checks is limited. With placed, the keys are known to be in the right partition. For a table, width is the partition count by which the records were
-// placed.
-func (s *produceService) checkBatch(ctx context.Context, t *topic, i int, body []byte, placed bool) (head recordbatch.Head, width int, err error) {
+// checks is limited. For a table, width is the partition count by which the records were placed.
+func (s *produceService) checkBatch(ctx context.Context, t *topic, i int, body []byte) (head recordbatch.Head, width int, err error) {
 	select {
 	case s.checks <- struct{}{}:
 		defer func() { <-s.checks }()
@@ -36,7 +35,7 @@ func (s *produceService) checkBatch(ctx context.Context, t *topic, i int, body [
 		return head, 0, ctx.Err()
 	}
 	head, err = recordbatch.Check(body, t.keyed, recordbatch.MaxUnpackedBytes)
-	if err != nil || !t.table || placed {
+	if err != nil || !t.table {
 		return head, 0, err
 	}
 	if err = s.checkPlaces(t, i, body, t.partitions); err == nil {

@@ -15,9 +15,6 @@ import (
 // inspectRows authorizes the effect of a batch on a table; see package rowguard. It returns a batch only if that must be appended by insertRows.
 func (p *produced) inspectRows(part *producedPart, batch *partition.RecordBatch) (*rowguard.Batch, error) {
 	t := part.topic
-	if p.who.inside {
-		return nil, nil
-	}
 	def := t.def.Stream
 	if now := p.s.view.topics().byID[t.id]; def.Avro != nil && now != nil { // checkBatch has just pinned the batch's schemas
 		def = now.def.Stream
@@ -42,7 +39,7 @@ func (t *topic) isStream() bool { return t.view == 0 && len(t.def.GetStream().Ge
 // checkPolicies tests the records of a client under row-level security against the INSERT policies of a stream.
 func (p *produced) checkPolicies(ctx context.Context, part *producedPart, batch partition.RecordBatch) error {
 	t := part.topic
-	if p.who.inside || !p.s.view.Policy().RowSecurity(p.who.is.Identity, t.name) {
+	if !p.s.view.Policy().RowSecurity(p.who.is.Identity, t.name) {
 		return nil
 	}
 	err := p.s.appender.CheckPolicies(ctx, 0, t.def.Stream, batch.Body, formats.Meta{Partition: ids.PartitionID(part.index), Schema: t.def.Stream.Schema, Kafka: true})

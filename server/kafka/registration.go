@@ -29,8 +29,7 @@ type registration struct {
 	denied   atomic.Pointer[error] // why the last registration failed, or nil
 }
 
-// admit waits until the node is ready and has a broker ID. The first client triggers the registration, because a cluster with broker IDs cannot be downgraded
-// to a version without Kafka's protocol.
+// admit waits until the node is ready and has a broker ID. The first client triggers the registration.
 func (r *registration) admit(ctx context.Context) error {
 	if r.admitted.Load() {
 		return nil

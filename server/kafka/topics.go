@@ -205,3 +205,8 @@ func (t *topic) leader(i int) (broker, epoch int32) {
 	}
 	return -1, int32(c.Epoch)
 }
+
+// TopicID is the id by which Kafka's protocol knows a stream: not that of another one that gets its name later, and the same after a restore.
+func TopicID(st *internalv1.ClusterState, stream uint64) [16]byte {
+	return idOf(cmp.Or(st.TopicsClusterId, st.ClusterId), stream)
+}

@@ -6,7 +6,7 @@ import (
 	"github.com/millrace/millrace/connect"
 )
 
-// LegacyPositions reads the positions that release bf9dab99 stored as offsets of a consumer group.
+// LegacyPositions reads the positions that release 0.2.0 stored as offsets of a consumer group.
 type LegacyPositions interface {
 	// SourcePositions fences the stream's Kafka producer, aborts its open transaction, and returns the committed positions of a round.
 	SourcePositions(ctx context.Context, stream, round uint64) (map[string]string, error)
@@ -15,7 +15,7 @@ type LegacyPositions interface {
 // legacyCaptureSplit is the only split that a captured table had.
 const legacyCaptureSplit = "changes"
 
-// migrate copies the positions of a job that has not run since the upgrade into its first checkpoint. Such a job has one target.
+// migrate copies the positions of a job that has not run since release 0.2.0 into its first checkpoint. Such a job has one target.
 func (r *Runner) migrate(ctx context.Context, j *Job, at *checkpoint, changed changes) error {
 	def := j.Targets[0]
 	id, round := def.Stream.Id, def.Connector.GetRound()
