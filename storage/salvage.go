@@ -224,24 +224,6 @@ func copyOrAbandon(b *Batch, src *Store, key []byte, value pebble.LazyValue) err
 	return err
 }
 
-// findBadMetadata lists the damaged values in blob files that are not payloads. Only earlier releases have stored such values there.
-func (v *Salvage) findBadMetadata() error {
-	it, err := v.Store.db.NewIter(nil)
-	if err != nil {
-		return err
-	}
-	defer it.Close() // findBadTables reports the errors of tables
-	for ok := it.First(); ok; ok = it.Next() {
-		if value := it.LazyValue(); !mayLieApart(it.Key()) {
-			_, _, _ = value.Value(nil) // badBlobs records a failure
-		}
-	}
-	for _, name := range v.Store.disk.badBlobs.list() {
-		v.Losses = append(v.Losses, damage.Loss{Location: v.Store.disk.redundant.Location(name), Detail: "the metadata in the damaged parts of this blob file is lost"})
-	}
-	return nil
-}
-
 // firstReadable returns the first key after r.lo at which a seek succeeds, or r.hi. Pebble does not expose the boundaries of blocks, so this is an
 // exponential search over keys as numbers.
 func (s *Store) firstReadable(r keyRange) []byte {

@@ -6,10 +6,8 @@ import (
 	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/catalog/depgraph"
 	"github.com/millrace/millrace/internal/access"
-	"github.com/millrace/millrace/internal/ids"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/sql"
-	"github.com/millrace/millrace/sql/compile"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -48,40 +46,4 @@ func (c *Snapshot) ReadsAsOthers(dependsOn []uint64) bool {
 		_, ok := c.Definer(id)
 		return ok
 	})
-}
-
-// deriveReads plans the text of a materialized view or alert, and returns the privileges that this requires.
-func (c *Snapshot) deriveReads(v *internalv1.ViewDef) []*internalv1.CheckedRead {
-	var r ReadRecorder
-	// If the text can no longer be planned, the reads up to the error are checked in addition to the dependencies.
-	_, _, _ = compile.Replan(c.Objects[ids.StreamID(v.Id)], struct {
-		*Snapshot
-		*ReadRecorder
-	}{c, &r})
-	// The stored plan may read rows that ALTER TABLE has since replaced. Their ID stays valid as long as the view.
-	inputs := depgraph.InputsOf(v)
-	for _, read := range r.Reads {
-		if at := slices.IndexFunc(inputs, func(id uint64) bool { return c.Newest(id) == read.Object }); at >= 0 {
-			read.Object = inputs[at]
-		}
-	}
-	return r.Reads
-}
-
-// setCheckedReads derives the checked reads of the views whose definitions lack them, because an earlier release created them.
-func (c *Snapshot) setCheckedReads(prev *Snapshot) {
-	c.checkedReads = map[*internalv1.ViewDef][]*internalv1.CheckedRead{}
-	if len(c.State.PlainViews)+len(c.State.Functions) == 0 {
-		return
-	}
-	for _, v := range c.State.Views {
-		reads, known := v.CheckedReads, len(v.CheckedReads) > 0
-		if !known && prev != nil {
-			reads, known = prev.checkedReads[v]
-		}
-		if !known && c.ReadsPlainView(depgraph.InputsOf(v)) {
-			reads = c.deriveReads(v)
-		}
-		c.checkedReads[v] = reads
-	}
 }

@@ -2,7 +2,6 @@ package agent
 
 import (
 	"bytes"
-	"cmp"
 	"crypto/rand"
 	"fmt"
 	"path/filepath"
@@ -116,24 +115,6 @@ func (s *scan) judgeAge(c *candidate, t *tracked) verdict {
 		return readAll
 	}
 	return skipHistory
-}
-
-// missedByEarlierRelease reports whether a file was written after an earlier release began to follow the input. Those releases stored a position only
-// together with a line, and did not record their first scan.
-func (s *scan) missedByEarlierRelease(c *candidate, t *tracked) bool {
-	var input, log int64 // the earliest Since of the input, and of this log
-	for _, other := range s.legacy {
-		input = min(cmp.Or(input, other.Since), other.Since)
-		if other.Path == t.Path {
-			log = min(cmp.Or(log, other.Since), other.Since)
-		}
-	}
-	written := t.Modified
-	if !c.selected() && (log == 0 || filepath.Dir(c.path) != resolve(filepath.Dir(t.Path))) {
-		// They discarded the positions of rotated files behind symbolic links, so only a file that was created later is certainly unread.
-		written = cmp.Or(t.Born, t.Modified)
-	}
-	return input != 0 && written > cmp.Or(log, input)
 }
 
 // place sets the offset from which t is read. It returns false if that cannot be decided yet.

@@ -11,7 +11,7 @@ import (
 type tracked struct {
 	filePosition
 	key    string // in the queue
-	legacy bool   // an earlier release wrote the position, and no scan has confirmed it
+	legacy bool   // the position was migrated, and no scan has confirmed it; see legacy.go
 
 	src    *content // nil while the file is closed
 	cut    *cutter  // nil until reading starts

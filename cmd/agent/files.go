@@ -79,10 +79,7 @@ func newFiles(cfg FileInput, earlier []FileInput, host string, q lineQueue, log 
 		}
 		t := &tracked{key: key}
 		if strings.HasPrefix(key, fileKeyPrefix) && json.Unmarshal(stored, &t.filePosition) == nil && in.selects(t.Path) && !in.yields(t.Path) {
-			if t.legacy = t.Origin == ""; t.legacy {
-				t.ID, t.Origin = key, resolve(t.Path)
-				t.Location = t.Origin
-			}
+			t.migratePosition()
 			in.tracked[key] = t
 		}
 	}

@@ -39,10 +39,7 @@ type filePosition struct {
 	Copy      bool  `json:"copy,omitempty"`       // the file duplicates lines that were read from another file
 	FinalSize int64 `json:"final_size,omitempty"` // the size on disk of a compressed file that has been read to its end
 
-	// Earlier releases wrote these fields and no Origin, and used the file's ID as the key.
-	Head  mark  `json:"head,omitzero"`   // of the file's first bytes
-	Since int64 `json:"since,omitempty"` // when the file was first followed, in Unix nanoseconds
-	Done  bool  `json:"done,omitempty"`  // the file was renamed and had been idle
+	legacyPosition
 }
 
 // mark is a checksum of some bytes.
@@ -61,11 +58,7 @@ func (p *filePosition) identified() bool { return len(p.Prefix) > 0 || p.Head.Si
 // sharedPrefix compares the start of c with the position's. It returns the number of bytes compared, or 0 if they differ.
 func (p *filePosition) sharedPrefix(c *content) (int, error) {
 	if len(p.Prefix) == 0 {
-		head, err := c.readAt(make([]byte, p.Head.Size), 0)
-		if err != nil || markOf(head) != p.Head {
-			return 0, err
-		}
-		return len(head), nil
+		return p.sharedHead(c)
 	}
 	head, err := c.readAt(make([]byte, len(p.Prefix)), p.Start)
 	if err != nil || !bytes.HasPrefix(p.Prefix, head) {

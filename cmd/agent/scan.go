@@ -26,7 +26,7 @@ type scan struct {
 	began     time.Time
 	owners    map[string]*tracked   // by file ID
 	kin       map[string][]*tracked // by the family of Origin
-	legacy    []*tracked            // the positions of an earlier release
+	legacy    []*tracked            // see legacy.go
 	uncertain map[*tracked]bool     // the orphans that an unreadable file may continue
 }
 
@@ -184,12 +184,6 @@ func (s *scan) resume(t *tracked, c *candidate, src *content) {
 		return
 	}
 	s.attach(t, src)
-}
-
-// adoptedByMistake reports whether an earlier release took an independent log, such as app-2.log, for a rotated file of app.log.
-func (s *scan) adoptedByMistake(t *tracked, c *candidate) bool {
-	style, _ := rotationOf(t.Origin, c.path)
-	return style == infixed && !c.selected() && (t.Done || s.excluded(c, t.Path))
 }
 
 // excluded reports whether the configuration rules out a file that lies next to the log with a selected path.
@@ -364,11 +358,6 @@ func (s *scan) commit(ctx context.Context) {
 			urgent = func() {} // the queue writes at once when somebody waits; a repeated first scan would skip more lines
 		}
 	}
-	for _, t := range s.legacy {
-		if s.tracked[t.key] != nil {
-			t.legacy, t.Since, t.Done = false, 0, false
-			s.touch(t)
-		}
-	}
+	s.confirmLegacyPositions()
 	s.save(ctx, nil, urgent)
 }

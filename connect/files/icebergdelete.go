@@ -195,37 +195,3 @@ func (t *icebergTable) deletePositions(ctx context.Context, f *liveFile, older [
 	ch.added = append(ch.added, w.files...)
 	return err
 }
-
-// convertAtMost bounds the equality delete files that one commit converts.
-const convertAtMost = 5000
-
-// convertEqualityDeletes replaces the oldest equality delete files, which earlier releases wrote, with position deletes.
-func (t *icebergTable) convertEqualityDeletes(ctx context.Context, c *contents, ch *fileChanges) error {
-	keys := &keySet{key: t.key}
-	apply := func() error {
-		return t.deleteKeys(ctx, c, keys, func(f *liveFile, sequence int64) bool { return f.sequence < sequence }, ch)
-	}
-	for _, f := range c.equalities {
-		if !f.byKey {
-			continue
-		}
-		if len(ch.removed) == convertAtMost || len(ch.removed) > 0 && int64(len(keys.numbers))+f.records > mostKeys {
-			break
-		}
-		err := t.download(ctx, f, func(data io.ReaderAt) error {
-			return readRows(ctx, f, data, scalarColumns(t.key), func(_ int64, row parquet.Row) error {
-				if keys.put(row, f.sequence); len(keys.numbers) <= mostKeys {
-					return nil
-				}
-				err := apply() // the resulting delete files may overlap, which the format allows
-				keys = &keySet{key: t.key}
-				return err
-			})
-		})
-		if err != nil {
-			return err
-		}
-		ch.remove(f)
-	}
-	return apply()
-}

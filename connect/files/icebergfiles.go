@@ -194,7 +194,6 @@ func (t *tableFiles) writeManifest(ctx context.Context, m *tableMetadata, s *sna
 	if content != contentRows {
 		header["content"] = "deletes"
 	}
-	// The tag comes last, so that the previous release does not merge this manifest during a rolling upgrade. It would revive the deleted entries.
 	out.Path, out.Length, err = writeAvro(ctx, t, fmt.Sprintf("%s-m%d-%s.avro", uuid.NewString(), content, t.tag), manifestSchema(typ), header, entries)
 	return out, err
 }

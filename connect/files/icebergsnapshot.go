@@ -161,15 +161,6 @@ func (t *icebergTable) summary(ch *fileChanges, tick uint64) map[string]string {
 	return summary
 }
 
-// isLegacy reports whether an earlier release wrote a manifest for this sink. Such a file names no codec and has no tag, so it is always rewritten.
-func (t *icebergTable) isLegacy(m *tableMetadata, f manifest) bool {
-	if t.files.wrote(f.Path) {
-		return false
-	}
-	s := m.snapshot(f.Snapshot)
-	return s != nil && s.Summary[summaryID] == "" && s.Summary[summarySink] == t.name
-}
-
 // mergeable returns the URLs of this sink's small manifests, if there are enough of them.
 func (t *icebergTable) mergeable(m *tableMetadata, manifests []manifest) map[string]bool {
 	out, small := map[string]bool{}, map[int32][]string{}

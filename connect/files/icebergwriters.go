@@ -103,16 +103,6 @@ func (t *icebergTable) join(m *tableMetadata, u *tableUpdate) error {
 	return nil
 }
 
-// lastSinkName returns the name of the last sink that committed a snapshot.
-func lastSinkName(m *tableMetadata) string {
-	for _, s := range slices.Backward(m.Snapshots) {
-		if name := s.Summary[summarySink]; name != "" {
-			return name
-		}
-	}
-	return ""
-}
-
 // position returns the tick that the table's current snapshot reflects, and this sink's last snapshot in it. After a rollback, the tick is older than the property.
 func (t *icebergTable) position(m *tableMetadata) (tick uint64, snapshotID int64, err error) {
 	tick, snapshotID = uint64(t.number(m, propertyTick)), t.number(m, propertySnapshot)

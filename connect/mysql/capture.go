@@ -248,7 +248,7 @@ func (c *capture) Scan(ctx context.Context, each func(connect.Record) error) (fu
 	end, err := s.logEnd(ctx)
 	identity := s.identity()
 	return func(text string) bool {
-		p, _, err := parsePosition(text)
+		p, err := parsePosition(text)
 		return err == nil && p.server == identity && !p.before(end)
 	}, err
 }

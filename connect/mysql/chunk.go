@@ -138,21 +138,6 @@ func (o *origin) literal(value []byte, charset string) string {
 	return "'" + string(value) + "'" // dates, times, UUIDs and addresses contain no quotes
 }
 
-// legacyBounds converts the last key of a snapshot that release bf9dab99 started.
-func legacyBounds(key []*origin, values []string) (literals []string) {
-	if len(values) != len(key) {
-		return nil
-	}
-	for i, o := range key {
-		if o.Type == "binary" || o.Type == "varbinary" || o.Type == "blob" {
-			literals = append(literals, "X'"+values[i]+"'")
-		} else {
-			literals = append(literals, o.literal([]byte(values[i]), "utf8mb4"))
-		}
-	}
-	return literals
-}
-
 // whereAfter returns the condition for the rows after a key. The servers use no index for (a, b) > (1, 2).
 func whereAfter(key []*origin, after []string) string {
 	if len(after) != len(key)+len(digestMark(key)) {

@@ -68,17 +68,9 @@ func newFeed(table *connect.CapturedTable, upstream tableName, intake connect.Ta
 		f.state = tableState{Definition: f.state.Definition, Captured: f.state.Captured}
 		return f, nil
 	}
-	from, legacy, err := parsePosition(table.Position)
-	f.phase, f.from = waiting, from
-	if table.State != "" {
-		return f, err
-	}
-	f.state = tableState{Captured: columnNames(table.Columns), Altered: &alteration{}}
-	if !legacy.Whole {
-		f.state.Snapshot = &snapshotState{Legacy: legacy.After}
-	}
-	for _, id := range legacy.Prepared {
-		f.prepare(xaDigest(id), &preparedChanges{Applied: true})
+	from, err := parsePosition(table.Position)
+	if f.phase, f.from = waiting, from; err == nil && table.State == "" {
+		err = f.migrateState(table.Position, columnNames(table.Columns))
 	}
 	return f, err
 }

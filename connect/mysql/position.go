@@ -1,7 +1,6 @@
 package mysql
 
 import (
-	"encoding/json"
 	"fmt"
 	"strconv"
 	"strings"
@@ -54,45 +53,37 @@ func (p position) String() string {
 	return text
 }
 
-// legacyProgress holds the parts of a position of release bf9dab99 that now belong to a table's state.
-type legacyProgress struct {
-	At       string   `json:"at"`
-	After    []string `json:"after"`    // the last key of an unfinished snapshot
-	Whole    bool     `json:"whole"`    // the snapshot is complete
-	Prepared []string `json:"prepared"` // XA transactions whose changes were applied when they were prepared
+func errPosition(text string) error {
+	return fault.New(fault.Corrupted, "position %q is invalid", text)
 }
 
-// parsePosition also reads the positions of release bf9dab99: a GTID set, "file:offset@server", or a legacyProgress that contains either.
-func parsePosition(text string) (p position, legacy legacyProgress, err error) {
-	legacy = legacyProgress{At: text, Whole: true}
-	if strings.HasPrefix(text, "{") {
-		legacy = legacyProgress{}
-		if err = json.Unmarshal([]byte(text), &legacy); err != nil {
-			return p, legacy, fault.Wrap(fault.Corrupted, err, "position %q is invalid", text)
-		}
+// parsePosition is the inverse of position.String.
+func parsePosition(text string) (p position, err error) {
+	place, rest, current := strings.Cut(text, " created=")
+	if !current || isLegacyProgress(text) {
+		return parseLegacyPosition(text)
 	}
-	place, rest, current := strings.Cut(legacy.At, " created=")
-	at := strings.LastIndexByte(place, '@')
-	if at < 0 {
-		return position{gtids: place, hasGTIDs: true}, legacy, nil
-	}
-	colon := strings.LastIndexByte(place[:at], ':')
-	if p.offset, err = strconv.ParseUint(place[colon+1:at], 10, 64); err != nil || colon < 1 {
-		return p, legacy, fault.New(fault.Corrupted, "position %q is invalid", text)
-	}
-	p.file, p.server = place[:colon], place[at+1:]
-	if !current {
-		return p, legacy, nil
-	}
+	p, ok := parsePlace(place)
 	rest, prepared, _ := strings.Cut(rest, " xa=")
 	if prepared != "" {
 		p.prepared = strings.Split(prepared, ",")
 	}
 	rest, p.gtids, p.hasGTIDs = strings.Cut(rest, " gtids=")
 	created, err := strconv.ParseUint(rest, 10, 32)
-	if err != nil {
-		return p, legacy, fault.Wrap(fault.Corrupted, err, "position %q is invalid", text)
+	if !ok || err != nil {
+		return p, errPosition(text)
 	}
 	p.created = uint32(created)
-	return p, legacy, nil
+	return p, nil
+}
+
+// parsePlace parses "file:offset@server".
+func parsePlace(text string) (p position, ok bool) {
+	at := strings.LastIndexByte(text, '@')
+	colon := strings.LastIndexByte(text[:max(at, 0)], ':')
+	if colon < 1 {
+		return p, false
+	}
+	offset, err := strconv.ParseUint(text[colon+1:at], 10, 64)
+	return position{coordinates: coordinates{text[:colon], offset}, server: text[at+1:]}, err == nil
 }

@@ -19,20 +19,20 @@ import (
 func TestPositions(t *testing.T) {
 	const uuid = "3e11fa47-71ca-11e1-9e33-c80aa9429562"
 	for text, want := range map[string]position{
-		// Release bf9dab99 stored these.
+		// Release 0.2.0 stored these.
 		"0-1-22,1-2-5": {gtids: "0-1-22,1-2-5", hasGTIDs: true}, uuid + ":1-5": {gtids: uuid + ":1-5", hasGTIDs: true}, `{"at":"","whole":true}`: {hasGTIDs: true},
 		"a:b.000003:1540@" + uuid:              {coordinates: coordinates{"a:b.000003", 1540}, server: uuid},
 		`{"at":"b.000001:4@x=","after":["a"]}`: {coordinates: coordinates{"b.000001", 4}, server: "x="},
 
 		"b.000001:4@x= created=7 gtids= xa=a,b": {coordinates{"b.000001", 4}, "x=", 7, "", true, []string{"a", "b"}},
 	} {
-		got, _, err := parsePosition(text)
+		got, err := parsePosition(text)
 		if err != nil || !reflect.DeepEqual(got, want) || got.created != 0 && got.String() != text {
 			t.Errorf("%s is read as %#v, %v", text, got, err)
 		}
 	}
 	for _, text := range []string{"{", "x@y", "b.1:4@x created=no"} {
-		if _, _, err := parsePosition(text); err == nil {
+		if _, err := parsePosition(text); err == nil {
 			t.Errorf("%s is accepted", text)
 		}
 	}

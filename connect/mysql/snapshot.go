@@ -24,7 +24,7 @@ const (
 // snapshotState is the progress of an unfinished snapshot.
 type snapshotState struct {
 	After  []string `json:"after,omitempty"`  // see chunk
-	Legacy []string `json:"legacy,omitempty"` // the same in the format of release bf9dab99
+	Legacy []string `json:"legacy,omitempty"` // see legacyBounds
 }
 
 type changedKey struct {

@@ -75,7 +75,7 @@ func FuzzEffectsOf(f *testing.F) {
 		parseType(statement)
 		sessionOf([]byte(statement))
 		mappedTable([]byte(statement))
-		_, _, _ = parsePosition(statement)
+		_, _ = parsePosition(statement)
 	})
 }
 

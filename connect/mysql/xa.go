@@ -22,7 +22,7 @@ const (
 type preparedChanges struct {
 	Changes []change `json:"changes,omitempty"`
 	Unknown bool     `json:"unknown,omitempty"` // the changes were too large or not seen, so a commit requires a snapshot
-	Applied bool     `json:"applied,omitempty"` // release bf9dab99 applied the changes, so a rollback requires a snapshot
+	Applied bool     `json:"applied,omitempty"` // the table has the changes already, so a rollback requires a snapshot; see legacy.go
 }
 
 // xaDigest shortens an XA ID as the log spells it.

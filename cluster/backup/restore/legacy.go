@@ -16,6 +16,8 @@ import (
 	"github.com/millrace/millrace/record/formats"
 )
 
+// Backups of releases up to 0.3.0 can have counters that are behind their rows.
+
 // numberedLog decodes the numbered columns of a stream or table.
 type numberedLog struct {
 	columns []catalog.NumberedColumn
