@@ -51,7 +51,7 @@ func HasPartition(st *internalv1.ClusterState, s *millracev1.Stream, p ids.Parti
 	return ok
 }
 
-// StoredWidth returns the value of ViewDef.Partitions for a width. It is 0 for the original count, which the previous release understands.
+// StoredWidth returns the value of ViewDef.Partitions for a width. It is 0 for the original count.
 func StoredWidth(st *internalv1.ClusterState, width int) uint32 {
 	if width == OriginalPartitions(st) {
 		return 0

@@ -36,7 +36,7 @@ type Batch struct {
 	*millracev1.Batch
 	Keys   []uint64
 	Claims *replica.Claims // instead of keys and Write.Since
-	Kafka  bool            // see partition.AppendRequest; only in an upgraded cluster
+	Kafka  bool            // see partition.AppendRequest
 }
 
 // Result is where a transaction has come to.

@@ -25,7 +25,7 @@ type Job struct {
 	update  ids.Offset // see ledger.Delivery
 
 	State           ledger.State
-	Since, Deadline int64  // see ledger.Job; 0 from a node of release 0.4.0
+	Since, Deadline int64  // see ledger.Job
 	revision        uint64 // see ledger.Selection
 }
 

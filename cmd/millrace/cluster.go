@@ -136,11 +136,7 @@ func writeJSONLine(w io.Writer, v any) error {
 
 // writeStatus writes the status for people.
 func writeStatus(w io.Writer, d *millracev1.DescribeResponse) error {
-	fmt.Fprintf(w, "cluster %s   leader %s   tick %d", d.Cluster, orDash(d.Leader), d.Tick)
-	if d.ClusterVersion > 0 { // a node of an earlier release does not report it
-		fmt.Fprintf(w, "   cluster version %d", d.ClusterVersion)
-	}
-	fmt.Fprint(w, "\n\n")
+	fmt.Fprintf(w, "cluster %s   leader %s   tick %d   cluster version %d\n\n", d.Cluster, orDash(d.Leader), d.Tick, d.ClusterVersion)
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(t, "NODE\tSTATE\tZONE\tGRPC\tGOSSIP\tHTTP\tPG\tVOTER\tREPLICAS\tPRIMARIES\tVERSION")
 	for _, n := range d.Nodes {

@@ -217,9 +217,10 @@ func TestClusterStatus(t *testing.T) {
 		t.Errorf("\n got %s\nwant %s", out, want)
 	}
 	n.description = description()
+	n.description.ClusterVersion = 20
 	n.description.Moves = []*millracev1.Move{{Partition: 1, From: "n1", To: "n2", Phase: "copy", DoneBytes: 512, TotalBytes: 3 << 20, BytesPerSecond: 1 << 20}}
 	code, out, _ = n.millrace(t, "", "cluster", "status")
-	want = `cluster c-1   leader n1   tick 1700000000000001
+	want = `cluster c-1   leader n1   tick 1700000000000001   cluster version 20
 
 NODE  STATE  ZONE  GRPC         GOSSIP       HTTP         PG           VOTER  REPLICAS  PRIMARIES  VERSION
 n1    alive  -     127.0.0.1:1  127.0.0.1:2  127.0.0.1:3  127.0.0.1:8  yes    2         1          -

@@ -20,9 +20,6 @@ func (mon *Monitor) queueFacts(ctx context.Context, c *catalogcache.Snapshot) (o
 		if stream == nil {
 			continue
 		}
-		if retention := c.LogOf(stream.Stream).RetentionUs; q.Holds == "" && q.Def.Name != "" && retention > 0 && q.Oldest.Microseconds() > retention {
-			q.Holds = stream.Stream.Name // a node of release 0.4.0 does not report it
-		}
 		superseded := len(stream.Stream.PrimaryKey) > 0 || catalog.IsCompactedTopic(stream) // their logs lose old values all the time
 		out = append(out, health.Queue{
 			Name: q.Name, Source: q.Source, Error: q.Error, Holds: q.Holds,

@@ -60,10 +60,7 @@ func (ex *Executor) draftView(ctx context.Context, def *internalv1.ViewDef) (*in
 		return ex.draftReplacement(ctx, old, def, same)
 	}
 	if a := def.Alert; a != nil && !slices.Equal(o.Alert.Options(), catalogcache.AlertSettings(a).Options()) {
-		alter := &internalv1.AlterAlert{Name: def.Name, SetNotify: true, Notify: a.Notify, NotifyAll: a.NotifyAll, Severity: &a.Severity, Summary: &a.Summary}
-		if a.Records != old.Alert.Records { // the previous release does not know the field
-			alter.Records = &a.Records
-		}
+		alter := &internalv1.AlterAlert{Name: def.Name, SetNotify: true, Notify: a.Notify, NotifyAll: a.NotifyAll, Severity: &a.Severity, Summary: &a.Summary, Records: &a.Records}
 		return ex.tx.Propose(ctx, &internalv1.Command{Op: &internalv1.Command_AlterAlert{AlterAlert: alter}})
 	}
 	return &internalv1.CommandResult{}, nil

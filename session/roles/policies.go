@@ -66,7 +66,7 @@ func (ex *Executor) SetProtection(ctx context.Context, st *syntax.SetProtection,
 			return c.skipMissing(st.IfExists, errNoRelation(st.Name))
 		case st.AuditReads != nil: // an owner must not be able to hide its own reads
 			err = c.policy.Superuser(c.who, "READ AUDIT")
-		case now.GetWithheld() == nil && isOff(now.GetRowSecurity(), st.RowSecurity) && isOff(now.GetForceRowSecurity(), st.Force): // dumps have it, and it works during an upgrade
+		case now.GetWithheld() == nil && isOff(now.GetRowSecurity(), st.RowSecurity) && isOff(now.GetForceRowSecurity(), st.Force): // dumps have it
 			return nil
 		}
 		if err == nil && (st.RowSecurity != nil || st.Force != nil) {
