@@ -35,12 +35,9 @@ func (t *target) processHistory(w *work) (err error) {
 		t.positions.cut, w.Cut = *w.Cut, nil
 	}
 	if w.Finish {
-		t.ops.account.Free() // the pieces have ended
-		if t.transfer != nil {
-			if done, err := t.emitInherited(); !done { // the target is run again
-				return err
-			}
-			t.endTransfer()
+		t.ops.account.Free()                      // the pieces have ended
+		if done, err := t.sendLateRows(); !done { // the target is run again
+			return err
 		}
 		marks := operator.NoMarks
 		for _, s := range w.Steps {
@@ -52,15 +49,15 @@ func (t *target) processHistory(w *work) (err error) {
 		if err := t.endHistory(operator.PhaseLast, marks); err != nil || t.ops.frag.Backlog() {
 			return err
 		}
-		if err := t.resumeOperators(); err != nil {
+		if err := t.endTransfer(); err != nil {
 			return err
 		}
 		t.applied = created
 		t.positions.arrivals = 0 // the positions of a backfill do not cover the later steps that had arrived by then
 		t.data.EndHistory(created)
 		t.output.last.Store(uint64(created))
-		t.bulk.Store(false)
-		t.wantsCut.Store(true)
+		t.timer.soon.Store(true)
+		return t.phase.finish(phaseBackfilling)
 	}
 	return nil
 }

@@ -13,7 +13,6 @@ import (
 	"github.com/millrace/millrace/storage"
 	"github.com/millrace/millrace/views/exchange"
 	"github.com/millrace/millrace/views/graph"
-	"github.com/millrace/millrace/views/shipping"
 )
 
 // Configure brings the runtime in line with a new state of the cluster: views come and go, and so do the partitions
@@ -101,8 +100,9 @@ func (rt *Runtime) redo() {
 		}
 		g.mu.Unlock()
 		for _, t := range targets {
-			lost := t.redo.Load()
-			if !lost && !broken && !t.reload.Load() || g.view.failed.Load() != nil {
+			reload := t.reload.Load()
+			lost := reload&reloadEmpty != 0
+			if reload == 0 && !broken || g.view.failed.Load() != nil {
 				continue
 			}
 			again = true
@@ -395,35 +395,16 @@ func (rt *Runtime) startTargets(st *internalv1.ClusterState, v *view, ordered []
 			if rt.reg.targets[k] != nil || !rt.recovery.mayLoad(k) {
 				continue
 			}
-			if d := rt.repair.damageAt(v.ID, p); d != nil {
-				rt.recovery.holdDamaged(plan, p, d)
-				continue
-			}
-			if err := rt.ship.DiscardUnusable(shipping.KeyOf(plan, p), v.Created); err != nil {
-				rt.failView(v, err)
-				break
-			}
-			origin, from := rt.succession.originOf(v, plan, p)
-			if origin == otherReplica {
-				rt.recovery.hold(&heldTarget{plan: plan, p: p, oldest: v.oldestUsable(), lost: []lostInput{{reason: "it has results from an earlier definition or from records that are gone"}}})
-			}
-			if origin == otherReplica || origin == notYet {
-				continue
-			}
-			t, err := loadTarget(rt, v, plan, p)
+			t, err := missingTarget{rt, v, plan, p}.load()
 			if err != nil {
 				rt.failView(v, err)
 				break
 			}
-			if origin == oldView {
-				t.inherit(from)
-			}
-			if v.patch != nil && max(t.applied, v.Created) < v.Patched {
-				t.needsPatch.Store(true)
-				rt.succession.wake.notify()
-			}
-			if !rt.recovery.admit(st, t, first, rt.repair.discarded[viewPartition{v.ID, p}]) {
+			if t == nil || !rt.recovery.admit(st, t, first, rt.repair.discarded[viewPartition{v.ID, p}]) {
 				continue
+			}
+			if t.needsPatch() {
+				rt.succession.wake.notify()
 			}
 			t.usage.diskBytes.Store(t.data.StoredBytes())
 			rt.reg.targets[k] = t

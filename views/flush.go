@@ -35,7 +35,7 @@ func (t *target) settle(c *progress.Cut) error {
 	// Larger batches would overflow the buffer from which replicas are served.
 	t.timer.loading = t.data.Loading() && !t.writer.Followed()
 	old := t.timer.maxAge(t.backfilling())
-	t.wantsCut.Store(age > old/2 || total > cfg.DirtyBytes/2)
+	t.timer.soon.Store(age > old/2 || total > cfg.DirtyBytes/2)
 	if int64(dirty) > cfg.DirtyBytes/2 || (total > cfg.DirtyBytes || spent && total > cfg.DirtyBytes/2) && dirty > little ||
 		int64(t.data.PlacedBytes()) > cfg.DirtyBytes/2 || t.data.Overfull() || age > old {
 		t.ops.account.Begin(t.backfilling())

@@ -29,12 +29,13 @@ func (p *flushPacer) adjust(since time.Duration) {
 	p.delay.Store(int64(wait))
 }
 
-// flushTimer decides when one target's changes are old enough for a flush. target.mu guards it.
+// flushTimer decides when one target's changes are old enough for a flush. target.mu guards it, except for soon.
 type flushTimer struct {
 	pacer     *flushPacer
 	dirtyFrom time.Time     // of the oldest change that is not stored; zero if there is none
 	took      time.Duration // the duration of the last flush
 	loading   bool          // a table is being loaded, and is flushed as late as slowestFlushes allows
+	soon      atomic.Bool   // a flush is near, so the next work must come with its positions
 }
 
 // touch records a change that is not stored.

@@ -275,7 +275,7 @@ func (t *target) Progress() (done, last ids.Tick) {
 func (g *group) take(t *target) (work, bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return g.state.Take(t.at, t.wantsCut.Load())
+	return g.state.Take(t.at, t.timer.soon.Load())
 }
 
 // finished notes how far a target has come with its work, and tells whether there is more for it already. It returns a tick with new rows if it can be

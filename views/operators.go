@@ -31,8 +31,7 @@ type operators struct {
 	frag     *dataflow.Fragment // nil until the first work, and after dropScratch
 	opBase   []uint64           // rows out by operator, of fragments that were dropped
 	opTimes  []uint64           // nanoseconds of CPU time by operator
-	inherits *inherit.Stage     // set until the end of a backfill that has begun with the state of an old view
-	expected inherit.Expected   // what that backfill must find
+	transfer *inherit.Transfer  // set until the end of a backfill that has begun with the state of an old view
 
 	probes        []*probe.Join // of frag
 	probedThrough ids.Tick      // they have the right rows for the current work up to this tick
@@ -60,10 +59,10 @@ func (o *operators) compile(data *store.Partition, watch func(more int64) error)
 		Withhold: true, Meter: o.account.Meter, PartBytes: o.view.usage.PartBytes(), SetAside: o.view.Def.Incomplete != "", Keys: &o.keys,
 		Clock: func() int64 { return o.account.Meter().Elapsed() }, Probing: true, Holds: o.plan.Holds,
 	}
-	if o.inherits != nil {
-		o.inherits.Configure(&env)
+	if o.transfer != nil {
+		o.transfer.Configure(&env)
 	}
-	if o.view.Patch || o.inherits != nil && o.inherits.Recomputes {
+	if o.view.Patch || o.transfer != nil && o.transfer.Recomputes {
 		if err := o.view.Selection.Restrict(o.plan.Index, &env); err != nil {
 			return err
 		}

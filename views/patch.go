@@ -1,6 +1,7 @@
 package views
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -65,7 +66,7 @@ func (rt *Runtime) lostPatch(v *view, defs map[ids.StreamID]*internalv1.ViewDef)
 		return false
 	}
 	for _, t := range rt.reg.targets {
-		if t.view == v && t.needsPatch.Load() {
+		if t.view == v && t.needsPatch() {
 			return true
 		}
 	}
@@ -99,7 +100,7 @@ func (s *succession) surveyPatches(r *successionRound) {
 	}
 }
 
-func (t *target) awaitsPatch() bool { return t.needsPatch.Load() && t.patch.Load() == nil }
+func (t *target) awaitsPatch() bool { return t.needsPatch() && t.patch.Load() == nil }
 
 // deliverPatches gives the waiting targets their snapshots, and lets the groups continue that have all. It holds no lock of the runtime.
 func (s *succession) deliverPatches(r *successionRound) {
@@ -140,20 +141,23 @@ func (t *target) dropPatch() {
 
 // nextTick returns the lowest tick at which the target has work although it gets no rows.
 func (t *target) nextTick() ids.Tick {
-	if t.needsPatch.Load() {
+	if t.needsPatch() {
 		return min(t.ops.nextTick(), t.view.Patched)
 	}
 	return t.ops.nextTick()
 }
 
 // endPatchedTick ends the view's patched_tick, whose rows have been pushed, and returns the output. Called with mu held.
-func (t *target) endPatchedTick(marks operator.Marks) (*record.Delta, error) {
+func (t *target) endPatchedTick(marks operator.Marks) (_ *record.Delta, err error) {
 	patch, tick := t.patch.Load(), t.view.Patched
 	if patch == nil {
 		return nil, fault.New(fault.Internal, "view %q has reached tick %d without its patch", t.view.Name, tick)
 	}
-	defer t.dropPatch()
-	defer t.needsPatch.Store(false)
+	defer func() {
+		// The phase ends first, or the target would seem to await its patch again.
+		err = cmp.Or(err, t.phase.finish(phaseBeforePatch))
+		t.dropPatch()
+	}()
 	selection := patch.old.Selection
 	exchange := func() error {
 		t.rows.add(t.view, t.ops.frag.TakeCounts())

@@ -78,8 +78,8 @@ func (t *target) lookUpAhead(items []item, through ids.Tick) error {
 	return err
 }
 
-// lookedUp implements inherit.Transfer.LookedUp. Called with mu held.
-func (t *target) lookedUp(leaf int, rows *record.Delta) (ok bool, err error) {
+// HasMatches implements inherit.Receiver.
+func (t transferReceiver) HasMatches(leaf int, rows *record.Delta) (ok bool, err error) {
 	for _, j := range t.ops.probes {
 		if j.Left.Leaf == leaf && err == nil {
 			err = j.Want(rows)
@@ -89,7 +89,7 @@ func (t *target) lookedUp(leaf int, rows *record.Delta) (ok bool, err error) {
 	return err == nil && !slices.ContainsFunc(t.ops.probes, (*probe.Join).Waits), err
 }
 
-// lookUpInherited supplies the right rows that lookedUp has found missing.
+// lookUpInherited supplies the right rows that HasMatches has found missing.
 func (t *target) lookUpInherited() error {
 	t.mu.Lock()
 	joins := slices.DeleteFunc(slices.Clone(t.ops.probes), func(j *probe.Join) bool { return t.closed || !j.Waits() })
@@ -195,8 +195,7 @@ func (t *target) readProbed(req *probe.Request, fn func(*record.Delta) error) er
 // reader that has fallen too far behind.
 func (t *target) lookupFailed(j *probe.Join, err error) error {
 	if fault.HasReason(err, store.ReasonNotRetained) {
-		t.reload.Store(true)
-		t.rt.events.requestRepair()
+		t.requestReload(reloadStored)
 	}
 	if fault.KindOf(err) == fault.Deadline {
 		t.probing.timeouts++

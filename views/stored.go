@@ -69,8 +69,10 @@ func (t *target) describe() *internalv1.TargetProgress {
 // newViewAge is the age up to which a view that is loaded is taken to be starting for the first time.
 const newViewAge = 3 * time.Second
 
-// loadTarget makes a target from what the state store has of it; from nothing, if it has nothing.
-func loadTarget(rt *Runtime, v *view, plan *graph.Target, p ids.PartitionID) (*target, error) {
+// open returns the target with the state that some stored progress describes. If that is nil, it deletes whatever is stored, and the target
+// starts empty. With inherits, the caller must begin its transfer.
+func (m missingTarget) open(stored *internalv1.TargetProgress, inherits bool) (_ *target, err error) {
+	rt, v, plan, p := m.rt, m.view, m.plan, m.p
 	sources := len(plan.Inflows(p))
 	t := newTarget(rt, v, plan, p)
 	if t.output.since.Sub(time.UnixMicro(int64(max(v.Created, v.lastSetAside())))) > newViewAge { // after a restart, a failover, a move or a pause
@@ -78,35 +80,27 @@ func loadTarget(rt *Runtime, v *view, plan *graph.Target, p ids.PartitionID) (*t
 	}
 	t.Join(&v.tasks, true)
 	t.begin(sources)
-	m, err := storedProgress(rt.store, shipping.KeyOf(plan, p))
-	switch {
-	case err != nil:
-		err = fault.Wrap(fault.KindOf(err), err, "the stored progress of view %q in partition %d", v.Name, p)
-	case m == nil:
+	if stored == nil {
 		err = t.wipe(sources)
-	default:
-		anew := m.Created != 0 && ids.Tick(m.Created) != v.Created // it has begun anew while this node was down
-		if anew || !plan.ResumesBackfill() && ids.Tick(m.Done) < v.Created {
-			err = t.wipe(sources) // which pieces of its history it has can't be told
-		} else {
-			err = t.restore(m, sources)
-		}
+	} else {
+		err = t.restore(stored, sources)
 	}
 	if err != nil {
 		return nil, err
 	}
+	// The phase is set before the writer exists, through which shipping reaches the target.
+	t.phase.start(inherits, t.applied < v.Created, v.patch != nil && max(t.applied, v.Created) < v.Patched)
 	if err := t.syncIndexes(); err != nil {
 		return nil, err
 	}
 	t.loaded = t.positions.cut
-	stored, err := shipping.ReadMark(rt.store, shipping.KeyOf(plan, p))
+	mark, err := shipping.ReadMark(rt.store, shipping.KeyOf(plan, p))
 	if err != nil {
 		return nil, err
 	}
-	t.writer = rt.ship.NewWriter(shipping.KeyOf(plan, p), v.View, stored, t)
+	t.writer = rt.ship.NewWriter(shipping.KeyOf(plan, p), v.View, mark, t)
 	t.positions.writer = t.writer
 	t.positions.noteSaved()
-	t.bulk.Store(t.applied < v.Created)
 	t.loadCopy()
 	return t, nil
 }
@@ -128,7 +122,7 @@ func (t *target) standing() progress.Standing {
 	if !t.plan.UsesMarks() {
 		s.NextDue = progress.DueNever
 	}
-	if slices.ContainsFunc(t.plan.Ops, func(op plan.Op) bool { return op.Timed() }) || t.plan.MarksRiseByTime() || t.needsPatch.Load() {
+	if slices.ContainsFunc(t.plan.Ops, func(op plan.Op) bool { return op.Timed() }) || t.plan.MarksRiseByTime() || t.needsPatch() {
 		s.NextTick = 0
 	}
 	return s

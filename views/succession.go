@@ -5,14 +5,12 @@ import (
 	"errors"
 	"log/slog"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/millrace/millrace/catalog"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	internalv1 "github.com/millrace/millrace/proto/internalv1"
-	"github.com/millrace/millrace/views/graph"
 	"github.com/millrace/millrace/views/shipping"
 )
 
@@ -37,7 +35,7 @@ type succession struct {
 	wake   wakeup
 
 	fetches   chan []bequestFetch // for runFetches; unbuffered
-	transfers atomic.Int32        // the targets whose transfer is running
+	transfers runningTransfers
 
 	// guarded by registry.mu
 	heirs    []*view
@@ -81,35 +79,6 @@ func (s *succession) forget(k viewPartition) {
 		b.release()
 		delete(s.bequests, k)
 	}
-}
-
-// origin says from where a target that is about to be loaded gets its state.
-type origin int
-
-const (
-	ownState     origin = iota // from the store, or else from its inputs
-	oldView                    // from a bequest
-	notYet                     // from a bequest that is incomplete
-	otherReplica               // it has none, and cannot be computed from its inputs
-)
-
-// originOf decides from where a target gets its state. Called with registry.mu held.
-func (s *succession) originOf(v *view, plan *graph.Target, p ids.PartitionID) (origin, *bequest) {
-	if !v.isHeir.Load() && !v.Irreproducible {
-		return ownState, nil
-	}
-	m, err := storedProgress(s.store, shipping.KeyOf(plan, p))
-	if err != nil || m != nil && ids.Tick(m.Created) == v.Created && ids.Tick(m.Done) >= v.oldestUsable() { // loading reports the error
-		return ownState, nil
-	}
-	if !v.isHeir.Load() {
-		return otherReplica, nil
-	}
-	if b := s.bequests[viewPartition{v.ID, p}]; b != nil && b.complete() {
-		return oldView, b
-	}
-	s.wake.notify()
-	return notYet, nil
 }
 
 // run serves the heirs until ctx ends.
@@ -201,11 +170,11 @@ func (s *succession) surveyPartition(r *successionRound, v *view, p ids.Partitio
 	k, unloaded, unfinished := viewPartition{v.ID, p}, false, false
 	for _, plan := range v.Targets {
 		t := s.reg.targets[targetKey{v.ID, plan.Index, p}]
-		if t != nil && t.transferring.Load() {
+		if t != nil && t.phase.get() == phaseInheriting {
 			t.rt.sched.Wake(t) // it may have waited for its sources, a worker or disk space
 		}
 		// A target that has not finished its backfill may have to be loaded again.
-		unloaded, unfinished = unloaded || t == nil, unfinished || t == nil || t.bulk.Load()
+		unloaded, unfinished = unloaded || t == nil, unfinished || t == nil || t.backfilling()
 	}
 	old := s.reg.views[v.Predecessor]
 	shares := old != nil && v.Partitions > old.Partitions && old.Occupies(p)

@@ -122,7 +122,7 @@ func (r *Recovery) unprovenTargets() map[ids.PartitionID][]*target {
 
 // hasInput reports whether the target has finished its backfill, or all logs have confirmed that they have its records.
 func (t *target) hasInput() bool {
-	if done := !t.bulk.Load(); done || t.plan.Derived || t.group == nil {
+	if done := !t.backfilling(); done || t.plan.Derived || t.group == nil {
 		return done
 	}
 	return t.mayBegin()

@@ -54,24 +54,18 @@ type target struct {
 	timer     flushTimer
 	positions positionTracker
 	output    output
-	transfer  *transfer // nil unless it is taking over the state of an old view
+	inherited *bequest // the state of the old view, while ops.transfer reads it
 
 	probing probing
 
 	// accessed without mu
-	bulk         atomic.Bool // it is still backfilling
-	wantsCut     atomic.Bool // it will be flushed soon
-	redo         atomic.Bool // it must be computed again from its inputs
-	reload       atomic.Bool // it must be loaded again from its stored state
-	transferring atomic.Bool // transfer has work to do before the backfill
-	inTransfers  atomic.Bool // it counts in succession.transfers
-	shown        lastFigures
-
-	needsPatch atomic.Bool             // it has yet to end the view's tick Patched
-	patch      atomic.Pointer[bequest] // for that tick; set and released under mu
+	phase  phaseTracker
+	reload atomic.Uint32           // see requestReload
+	patch  atomic.Pointer[bequest] // the patch's state for the view's tick Patched; set and released under mu
+	shown  lastFigures
 }
 
-// newTarget returns a target without data; see loadTarget.
+// newTarget returns a target without data; see missingTarget.open.
 func newTarget(rt *Runtime, v *view, plan *graph.Target, p ids.PartitionID) *target {
 	pub := &rt.published
 	t := &target{
@@ -89,15 +83,12 @@ func newTarget(rt *Runtime, v *view, plan *graph.Target, p ids.PartitionID) *tar
 	return t
 }
 
-// backfilling reports whether the target has yet to finish its backfill. Called with mu held.
-func (t *target) backfilling() bool { return t.applied < t.view.Created }
-
 // Background implements task.
-func (t *target) Background() bool { return t.bulk.Load() }
+func (t *target) Background() bool { return t.backfilling() }
 
 // Run implements task: everything that is complete now.
 func (t *target) Run() bool {
-	if t.transferring.Load() {
+	if t.phase.get() == phaseInheriting {
 		return t.runTransfer()
 	}
 	if t.view.halted() {
@@ -322,7 +313,7 @@ func (t *target) endTick(tick ids.Tick, marks operator.Marks, items []item) (ope
 		return true, err
 	}
 	var out *record.Delta
-	patches := tick == t.view.Patched && t.needsPatch.Load()
+	patches := tick == t.view.Patched && t.needsPatch()
 	if patches {
 		out, err = t.endPatchedTick(marks)
 	} else {
@@ -425,7 +416,7 @@ func (t *target) letGo() {
 		return
 	}
 	t.closed = true
-	t.endTransfer()
+	t.releaseInherited()
 	t.dropPatch()
 	t.ops.free()
 	t.usage.free()

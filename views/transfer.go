@@ -3,68 +3,62 @@ package views
 import (
 	"errors"
 	"slices"
+	"sync"
 
+	"github.com/millrace/millrace/dataflow"
 	"github.com/millrace/millrace/dataflow/inherit"
 	"github.com/millrace/millrace/dataflow/operator"
+	"github.com/millrace/millrace/dataflow/opstate"
 	"github.com/millrace/millrace/internal/fault"
+	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/views/graph"
 	"github.com/millrace/millrace/views/probe"
 	"github.com/millrace/millrace/views/scheduler"
 )
 
-// A target of an heir first takes over the old view's state, and then runs an ordinary backfill of whatever input it still needs.
+// A target that inherits state runs an inherit.Transfer. The steps that precede the backfill's input make up phaseInheriting, and the others
+// follow at the end of the backfill. This file schedules the steps, and stores their results.
 
-// transfer is a target's progress in taking over the old view's state.
-type transfer struct {
-	*inherit.Transfer
-	from   *bequest
-	copied bool
-}
-
-// inherit makes a target that has just been loaded without state start from a bequest.
-func (t *target) inherit(from *bequest) {
+// beginTransfer makes a target that has just been opened without state start from the state of the old view.
+func (t *target) beginTransfer(from *bequest) {
 	from.users.Add(1)
-	steps := &t.view.Inherits[t.plan.Index]
-	t.transfer, t.ops.inherits = &transfer{Transfer: inherit.NewTransfer(*steps, t.plan.Ops, from.old.Plan, from), from: from}, steps
-	t.transfer.Selection, t.ops.expected, t.output.partial = t.view.Selection, t.transfer.Expected, !t.plan.Last && steps.PartialOutput(t.plan.Ops)
-	t.transfer.LookedUp = t.lookedUp
-	t.transfer.At = inherit.Position{Partition: int(t.p), Width: t.view.Partitions, OldWidth: from.old.Partitions}
+	x := inherit.NewTransfer(t.view.Inherits[t.plan.Index], t.plan.Ops, from.old.Plan, from)
+	x.Selection, x.At = t.view.Selection, inherit.Position{Partition: int(t.p), Width: t.view.Partitions, OldWidth: from.old.Partitions}
+	t.inherited, t.ops.transfer = from, x
 	t.positions.cut = from.cutFor(t.plan, t.p, t.skips)
 	t.loaded = t.positions.cut
-	t.output.base = t.output.base && !steps.Silent // a reader that needs the backfill's rows must not get some of them
+	// A reader that needs all rows of the backfill must not get only some of them.
+	t.output.base, t.output.partial = t.output.base && !x.Silent, !t.plan.Last && x.PartialOutput(t.plan.Ops)
 	t.data.BeginTransfer(t.ops.account.Meter().Trickle)
-	t.transferring.Store(true)
 }
 
 // skips reports whether the backfill ignores the rows of an input. Called with mu held.
 func (t *target) skips(in *graph.Input) bool {
-	return t.ops.inherits != nil && (in.Leaf < 0 || slices.Contains(t.ops.inherits.Skipped, in.Leaf))
+	return t.ops.transfer != nil && (in.Leaf < 0 || t.ops.transfer.Skips(in.Leaf))
 }
 
 // discardsBackfill reports whether the output of the backfill is not wanted. Called with mu held.
 func (t *target) discardsBackfill() bool {
-	return t.ops.inherits != nil && t.ops.inherits.DiscardsOutput()
+	return t.ops.transfer != nil && t.ops.transfer.DiscardsOutput()
 }
 
-// runTransfer does one step of the transfer, and reports whether the target has more to do. succession wakes a target that has to wait.
+// runTransfer does one step of phaseInheriting, and reports whether the target has more to do. succession wakes a target that has to wait.
 func (t *target) runTransfer() (more bool) {
+	// A transfer keeps its place between steps, so that few share the memory, and their flushes are large and rare.
+	running := &t.rt.succession.transfers
 	defer func() {
-		if !more || !t.transferring.Load() {
-			t.leaveTransfers()
+		if !more || t.phase.get() != phaseInheriting {
+			running.remove(t)
 		}
 	}()
 	if t.view.halted() || !t.mayBegin() { // nothing could be flushed
 		return false
 	}
-	// Beside steady light work, transfers leave half of the workers free. That work would otherwise wait for their steps. A transfer keeps its
-	// place between steps, so that few share the memory, and their flushes are large and rare.
-	running := &t.rt.succession.transfers
-	if !t.inTransfers.Swap(true) {
-		running.Add(1)
-	}
-	if int(running.Load()) > max(t.rt.cfg.Workers/2, 1) && t.view.usage.Shared() {
+	// Beside steady light work, transfers leave half of the workers free. That work would otherwise wait for their steps.
+	if running.add(t) > max(t.rt.cfg.Workers/2, 1) && t.view.usage.Shared() {
 		return false
 	}
+	// A lookup can take long, so it precedes the lock.
 	defer t.probing.account.Free()
 	if err := scheduler.Guard(t.rt.log, t.lookUpInherited); err != nil {
 		if !errors.Is(err, errPostponed) {
@@ -82,11 +76,11 @@ func (t *target) runTransfer() (more bool) {
 	if errors.Is(err, fault.Of(fault.Exhausted)) {
 		return false
 	}
-	copied := t.transfer.copied
+	before := t.ops.transfer.Phase()
 	if err == nil {
 		err = errors.Join(scheduler.Guard(t.rt.log, t.transferStep), t.data.Release())
 	}
-	if err == nil && (t.transfer.copied != copied || !t.transferring.Load()) {
+	if err == nil && t.ops.transfer.Phase() != before {
 		err = t.storeTransfer()
 	}
 	t.ops.account.EndTurn()
@@ -96,11 +90,23 @@ func (t *target) runTransfer() (more bool) {
 	return err == nil
 }
 
-// leaveTransfers frees the target's place among the running transfers, if it has one.
-func (t *target) leaveTransfers() {
-	if t.inTransfers.Swap(false) {
-		t.rt.succession.transfers.Add(-1)
+// transferStep takes one step, and ends phaseInheriting once the next one must follow the backfill's input. Called with mu held.
+func (t *target) transferStep() (err error) {
+	t.view.usage.BePatient() // the old view is in use meanwhile
+	t.ops.beginWork(t.view.Created)
+	defer func() { t.endWork(err) }()
+	t.timer.touch()
+	if err := t.ops.transfer.Step(transferReceiver{t}); err != nil {
+		return err
 	}
+	// Rows that wait for a lookup still need what is cached for them.
+	if !slices.ContainsFunc(t.ops.probes, (*probe.Join).Waits) {
+		t.trimProbeCache()
+	}
+	if t.ops.transfer.Phase() == inherit.SendingLateRows {
+		return t.phase.finish(phaseInheriting)
+	}
+	return nil
 }
 
 // storeTransfer flushes the end of the state or of the rows. A batch can ingest only one of them, and only during the backfill. A full disk
@@ -114,64 +120,81 @@ func (t *target) storeTransfer() error {
 	return nil
 }
 
-// transferStep copies some state, or passes on some rows. Called with mu held.
-func (t *target) transferStep() (err error) {
-	t.view.usage.BePatient() // the old view is in use meanwhile
-	t.ops.beginWork(t.view.Created)
-	defer func() { t.endWork(err) }()
-	t.timer.touch()
-	x := t.transfer
-	if !x.copied { // the operators read their state when they are built
-		x.copied, err = x.CopyState(t.data.State())
-		return err
-	}
-	if t.ops.frag == nil {
-		if err := t.ops.compile(t.data, t.watchOps); err != nil {
-			return err
+// sendLateRows takes one of the steps that follow the backfill's input, and reports whether none is left. Called with mu held.
+func (t *target) sendLateRows() (done bool, _ error) {
+	if x := t.ops.transfer; x != nil {
+		if err := x.Step(transferReceiver{t}); err != nil || x.Phase() != inherit.Done {
+			return false, err
 		}
+		t.releaseInherited()
 	}
-	done, err := t.emitInherited()
-	if t.transferring.Store(!done); !slices.ContainsFunc(t.ops.probes, (*probe.Join).Waits) {
-		t.trimProbeCache()
-	}
-	return err
+	return true, nil
 }
 
-// emitInherited passes on some rows of the old view; see inherit.Transfer.Emit. Called with mu held.
-func (t *target) emitInherited() (done bool, _ error) {
-	if err := t.syncIndexes(); err != nil {
-		return false, err
+// releaseInherited releases the old view's state, if the target still has it. Called with mu held.
+func (t *target) releaseInherited() {
+	if t.inherited == nil {
+		return
 	}
-	rows, done, err := t.transfer.Emit(t.ops.frag, t.data.State())
-	switch {
-	case err != nil || done:
-		return done, err
-	case rows == nil:
-		return false, t.endLoudly(operator.PhasePiece, operator.NoMarks)
-	}
-	t.rows.rowsOut += int64(rows.N)
-	return false, t.data.ApplyHistory(t.view.Created, rows)
+	_ = t.ops.transfer.Close() // the scan has reported its errors already
+	t.inherited.release()
+	t.inherited = nil
+	t.rt.succession.transfers.remove(t)
 }
 
-// endTransfer releases the old view's state. Called with mu held.
-func (t *target) endTransfer() {
-	if x := t.transfer; x != nil {
-		_ = x.Close() // the scan has reported its errors already
-		x.from.release()
-		t.transfer = nil
-		t.transferring.Store(false)
-		t.leaveTransfers()
-	}
-}
-
-// resumeOperators ends the suspension of the operators that were kept, at the end of the backfill. Called with mu held.
-func (t *target) resumeOperators() error {
-	if t.ops.inherits == nil {
+// endTransfer ends the suspension of the operators that were kept, at the end of the backfill. Called with mu held.
+func (t *target) endTransfer() error {
+	if t.ops.transfer == nil {
 		return nil
 	}
-	if err := t.ops.expected.Check(t.data.State()); err != nil {
+	if err := t.ops.transfer.Verify(t.data.State()); err != nil {
 		return err
 	}
-	t.ops.inherits, t.ops.expected, t.ops.opBase = nil, nil, t.ops.opRows()
+	t.ops.transfer, t.ops.opBase = nil, t.ops.opRows()
 	return t.ops.compile(t.data, t.watchOps)
+}
+
+// transferReceiver implements inherit.Receiver. Its methods are called with mu held.
+type transferReceiver struct{ *target }
+
+func (t transferReceiver) State() opstate.State { return t.data.State() }
+
+func (t transferReceiver) Fragment() (*dataflow.Fragment, error) {
+	if t.ops.frag == nil {
+		if err := t.ops.compile(t.data, t.watchOps); err != nil {
+			return nil, err
+		}
+	}
+	// Rows follow, and the entries of an index are written with them.
+	return t.ops.frag, t.syncIndexes()
+}
+
+func (t transferReceiver) EndPiece() error { return t.endLoudly(operator.PhasePiece, operator.NoMarks) }
+
+func (t transferReceiver) AddOutput(rows *record.Delta) error {
+	t.rows.rowsOut += int64(rows.N)
+	return t.data.ApplyHistory(t.view.Created, rows)
+}
+
+// runningTransfers has the targets that are taking steps in phaseInheriting. Its zero value is empty.
+type runningTransfers struct {
+	mu      sync.Mutex // after all other locks
+	targets map[*target]bool
+}
+
+// add adds a target unless it is present, and returns the number of targets.
+func (r *runningTransfers) add(t *target) int {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.targets == nil {
+		r.targets = map[*target]bool{}
+	}
+	r.targets[t] = true
+	return len(r.targets)
+}
+
+func (r *runningTransfers) remove(t *target) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	delete(r.targets, t)
 }

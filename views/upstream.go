@@ -32,10 +32,7 @@ func (t *target) Rows(tick ids.Tick) (*store.Scan, int64, error) {
 }
 
 // Recompute implements source.Upstream.
-func (t *target) Recompute() {
-	t.redo.Store(true)
-	t.rt.events.requestRepair()
-}
+func (t *target) Recompute() { t.requestReload(reloadEmpty) }
 
 // Changes returns some of the deltas in (after, upto], and whether that is all.
 func (t *target) Changes(after, upto ids.Tick, maxBytes int) ([]store.TickDelta, bool, error) {

@@ -72,16 +72,16 @@ func (t *Transfer) newOthersCopier(k *Kept, to opstate.State) (entryCopier, erro
 		case wanted, e.Content == opstate.Shared && t.ops[k.Op].Kind == plan.OpRetain:
 			return to.Set(e.key, e.value)
 		case selected.Counted && e.bare:
-			return t.Expected.add(e, c.Hashes[c.Hash(c.values, e.first)])
+			return t.expected.add(e, c.Hashes[c.Hash(c.values, e.first)])
 		}
 		return nil
 	}}, err
 }
 
-// Expected has the number of input rows that a recomputation must find for each selected group, by the key of its entry.
-type Expected map[string]int64
+// expectedRows has the number of input rows that a recomputation must find for each selected group, by the key of its entry.
+type expectedRows map[string]int64
 
-func (x Expected) add(group *entry, erased int64) error {
+func (x expectedRows) add(group *entry, erased int64) error {
 	if len(x) == maxCountedGroups {
 		return fault.SQL(fault.Conflict, "55000", "some input has expired, and more than %d groups of a partition would have to be checked for it; "+
 			"select fewer keys to keep their results; %s", maxCountedGroups, lossAdvice)
@@ -91,8 +91,8 @@ func (x Expected) add(group *entry, erased int64) error {
 	return err
 }
 
-// Check returns an error if a group has fewer rows than expected after the backfill.
-func (x Expected) Check(state opstate.State) error {
+// check returns an error if a group has fewer rows than expected after the backfill.
+func (x expectedRows) check(state opstate.State) error {
 	for key, expected := range x {
 		value, found, err := state.Get([]byte(key))
 		rows := int64(0)

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"slices"
 
+	"github.com/millrace/millrace/dataflow/operator"
 	"github.com/millrace/millrace/plan"
 )
 
@@ -41,6 +42,29 @@ func (s *Stage) PartialOutput(ops []plan.Op) bool {
 		a := ops[k.Op].Aggregate
 		return a != nil && a.Phase == plan.AggDedup
 	})
+}
+
+// Skips reports whether the backfill must not push the rows of a scan or an input.
+func (s *Stage) Skips(leaf int) bool { return slices.Contains(s.Skipped, leaf) }
+
+// Configure makes a fragment leave the operators alone that have their state already. It applies until the end of the backfill.
+func (s *Stage) Configure(env *operator.Env) {
+	if s.Recomputes {
+		return
+	}
+	env.Filling = map[int][]int{}
+	for _, k := range s.Kept {
+		if env.Filling[k.Op] = k.Fill; k.Fill == nil {
+			env.Suspended = append(env.Suspended, k.Op)
+		}
+	}
+	for _, f := range s.Feeds {
+		if len(f.NullKeys) > 0 {
+			env.Filters = append(env.Filters, operator.InputFilter{Op: f.Op, Pick: withNullKey(f.NullKeys)})
+		} else {
+			env.Suspended = append(env.Suspended, f.Op)
+		}
+	}
 }
 
 // OpenWindows is a grouping whose groups expire, and the column of the old view that has their time.

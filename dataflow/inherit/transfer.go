@@ -1,15 +1,9 @@
 package inherit
 
 import (
-	"slices"
-
 	"github.com/millrace/millrace/dataflow"
 	"github.com/millrace/millrace/dataflow/aggregate"
-	"github.com/millrace/millrace/dataflow/batch"
-	"github.com/millrace/millrace/dataflow/operator"
 	"github.com/millrace/millrace/dataflow/opstate"
-	"github.com/millrace/millrace/dataflow/timeindex"
-	"github.com/millrace/millrace/dataflow/ttl"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
 )
@@ -32,67 +26,101 @@ type Rows interface {
 	Close() error
 }
 
-// Transfer gives one stage in one partition its state. The caller calls CopyState until it is done, builds the stage's fragment with Configure,
-// and calls Emit until it is done. After the input of the backfill, it calls Emit until it is done again. A Transfer is not safe for
-// concurrent use, and must be closed.
+// Receiver is the stage of the new plan that a Transfer fills.
+type Receiver interface {
+	// State returns the state of the stage's operators.
+	State() opstate.State
+	// Fragment returns the stage's operators, and builds them with Stage.Configure if necessary. It is not called before the state is complete,
+	// because operators read their state when they are built.
+	Fragment() (*dataflow.Fragment, error)
+	// EndPiece ends the fragment's tick in operator.PhasePiece, and keeps the output unless Stage.DiscardsOutput.
+	EndPiece() error
+	// AddOutput adds rows to the stage's output. They are valid only during the call.
+	AddOutput(rows *record.Delta) error
+	// HasMatches reports whether a probing join has looked up the matches of some rows of a leaf. If not, the next step offers the rows again.
+	HasMatches(leaf int, rows *record.Delta) (bool, error)
+}
+
+// Phase is the work that the next step of a Transfer does. A transfer passes through all phases in this order.
+type Phase int
+
+const (
+	// CopyingState copies and converts the entries of the operators that are kept.
+	CopyingState Phase = iota
+	// SendingRows passes old rows and groups to the operators that start without state, and old rows to the output.
+	SendingRows
+	// SendingLateRows passes on the rows of the feeds with Feed.Late. The caller must push all input of the backfill before it takes a step in
+	// this phase.
+	SendingLateRows
+	// Done means that the Predecessor is no longer read. The caller ends the backfill in operator.PhaseLast, calls Verify, and builds the
+	// fragment again without Stage.Configure.
+	Done
+)
+
+// Transfer gives one stage in one partition its state, in steps of bounded size. It is not safe for concurrent use, and must be closed.
 type Transfer struct {
+	Stage
 	Selection *Selection // must be set with Stage.Recomputes
 	At        Position   // must be set for a wider copy
-	Expected  Expected   // is complete when the state has been copied
-	// LookedUp must be set with Feed.LooksUp. It reports whether the join has the matches of some rows. If not, the next Emit offers them again.
-	LookedUp func(leaf int, rows *record.Delta) (bool, error)
 
-	steps Stage
-	ops   []plan.Op
-	old   *plan.Plan
-	from  Predecessor
+	ops  []plan.Op
+	old  *plan.Plan
+	from Predecessor
 
-	copied int    // operators of steps.Kept
+	phase    Phase
+	expected expectedRows // is complete when the state has been copied
+
+	copied int    // operators of Kept
 	next   []byte // the key of the old state at which the copy continues; nil before an operator's first step
 
-	emitted int  // of the operators that Emit visits
-	late    bool // Emit has been done once
+	sent    int // the senders that have no more rows in this phase: first Kept, then Feeds, then Output
 	replay  *aggregate.Replay
 	rows    Rows
 	mapper  *mapper
 	wanted  picker        // of the old rows; nil: all
-	waiting *record.Delta // for LookedUp
+	waiting *record.Delta // rows whose matches the receiver has yet to look up
 }
 
 // NewTransfer returns the transfer for the operators of a stage.
 func NewTransfer(steps Stage, ops []plan.Op, old *plan.Plan, from Predecessor) *Transfer {
-	return &Transfer{Expected: Expected{}, steps: steps, ops: ops, old: old, from: from}
+	return &Transfer{Stage: steps, ops: ops, old: old, from: from, expected: expectedRows{}}
 }
 
-// Configure makes a fragment leave the operators alone that have their state already. It applies until the end of the backfill.
-func (s *Stage) Configure(env *operator.Env) {
-	if s.Recomputes {
-		return
+// Phase returns the current phase.
+func (t *Transfer) Phase() Phase { return t.phase }
+
+// Step does a bounded part of the current phase, or moves to the next one. It does nothing once the transfer is Done. The transfer cannot continue
+// after an error.
+func (t *Transfer) Step(to Receiver) error {
+	switch {
+	case t.phase == Done:
+		return nil
+	case t.phase != CopyingState:
+		return t.sendRows(to)
+	case t.copied < len(t.Kept):
+		return t.copyState(to.State())
 	}
-	env.Filling = map[int][]int{}
-	for _, k := range s.Kept {
-		if env.Filling[k.Op] = k.Fill; k.Fill == nil {
-			env.Suspended = append(env.Suspended, k.Op)
-		}
-	}
-	for _, f := range s.Feeds {
-		if len(f.NullKeys) > 0 {
-			env.Filters = append(env.Filters, operator.InputFilter{Op: f.Op, Pick: withNullKey(f.NullKeys)})
-		} else {
-			env.Suspended = append(env.Suspended, f.Op)
-		}
-	}
+	t.phase = SendingRows
+	return nil
 }
 
-// CopyState copies a bounded part of the old state, and reports whether all of it has been copied.
-func (t *Transfer) CopyState(to opstate.State) (done bool, err error) {
-	if t.copied == len(t.steps.Kept) {
-		return true, nil
+// RunUntil takes steps until the transfer has reached a phase. The receiver must always have the matches of its probing joins.
+func (t *Transfer) RunUntil(phase Phase, to Receiver) (err error) {
+	for t.phase < phase && err == nil {
+		err = t.Step(to)
 	}
-	k := &t.steps.Kept[t.copied]
+	return err
+}
+
+// Verify returns an error if the backfill of a recomputation has found fewer rows for a group than the old view had counted.
+func (t *Transfer) Verify(state opstate.State) error { return t.expected.check(state) }
+
+// copyState copies a bounded part of the state of the next operator in Kept.
+func (t *Transfer) copyState(to opstate.State) error {
+	k := &t.Kept[t.copied]
 	c, err := t.newCopier(k, to)
 	if err != nil {
-		return false, err
+		return err
 	}
 	prefix := []byte{byte(k.FromOp)}
 	if t.next == nil {
@@ -109,13 +137,13 @@ func (t *Transfer) CopyState(to opstate.State) (done bool, err error) {
 	if t.next == nil {
 		t.copied++
 	}
-	return false, err
+	return err
 }
 
 // newCopier returns nil if nothing of an operator's state is needed.
 func (t *Transfer) newCopier(k *Kept, to opstate.State) (entryCopier, error) {
 	switch {
-	case t.steps.Recomputes:
+	case t.Recomputes:
 		return t.newOthersCopier(k, to)
 	case k.Share != nil:
 		return t.newShareCopier(k, to)
@@ -123,126 +151,65 @@ func (t *Transfer) newCopier(k *Kept, to opstate.State) (entryCopier, error) {
 	return t.newConverter(k, to)
 }
 
-// converter implements entryCopier for an operator of another plan.
-type converter struct {
-	to     opstate.State
-	op     *plan.Op
-	index  byte
-	longer int64                 // the change of the operator's lifetime
-	groups *aggregate.Conversion // nil if it is no grouping
-	wanted *mapper               // for Kept.Groups
-	key    []byte
-
-	// for an operator that holds rows
-	mapper  *mapper
-	pending *record.Delta // old rows
-	times   []int64
-	held    timeindex.Rows
-}
-
-func (t *Transfer) newConverter(k *Kept, to opstate.State) (c *converter, err error) {
-	stage := t.old.Stages[k.FromStage].Ops
-	was, is := &stage[k.FromOp], &t.ops[k.Op]
-	c = &converter{to: to, op: is, index: byte(k.Op), longer: lifetime(is) - lifetime(was)}
-	switch {
-	case grouping(is) != nil:
-		c.groups, err = aggregate.NewConversion(grouping(was), grouping(is), k.Aggs)
-		if k.Groups != nil && err == nil {
-			c.wanted, err = newMapper(was.Schema[:len(grouping(was).Aggregate.Keys)], *k.Groups)
-		}
-	case k.Held != nil:
-		schema := stage[was.Inputs[0]].Schema
-		c.pending = record.NewDelta(schema, 0)
-		c.held = timeindex.NewRows(&operator.Builder{Env: operator.Env{State: to}, Index: c.index, In: &operator.Link{Schema: t.ops[is.Inputs[0]].Schema}}, timeindex.SpaceHeld)
-		c.mapper, err = newMapper(schema, Mapping{k.Held.Filter, append(slices.Clone(k.Held.Exprs), columnExpr(len(schema), record.BigInt))})
+// sendRows passes on a bounded part of the current sender's rows, or moves to the next sender or phase.
+func (t *Transfer) sendRows(to Receiver) error {
+	f, err := to.Fragment()
+	if err != nil {
+		return err
 	}
-	return c, err
-}
-
-// copy writes the new form of an old entry.
-func (c *converter) copy(key, value []byte) error {
-	if c.mapper != nil && len(key) > 1 && key[1] == timeindex.SpaceHeld {
-		if err := timeindex.DecodeRow(key, value, c.pending, batch.AllColumns(len(c.pending.Cols))); err != nil {
-			return err
-		}
-		c.times = append(c.times, timeindex.KeyTime(key))
-		return nil
-	}
-	if key = key[1:]; c.wanted != nil {
-		group, err := c.groups.Group(key)
-		if err == nil {
-			group, err = c.wanted.apply(group, nil)
-		}
-		if err != nil || group.N == 0 {
-			return err
-		}
-	}
-	if c.groups != nil {
-		var keep bool
-		var err error
-		if key, value, keep, err = c.groups.Convert(key, value); err != nil || !keep {
-			return err
-		}
-	}
-	c.key = append(append(c.key[:0], c.index), key...)
-	if c.longer != 0 {
-		ttl.Reschedule(c.op, c.key[1:], c.longer)
-	}
-	return c.to.Set(c.key, value)
-}
-
-// flush converts and stores the held rows that copy has collected.
-func (c *converter) flush() error {
-	if len(c.times) == 0 {
-		return nil
-	}
-	rows, err := c.mapper.apply(c.pending, c.times)
-	for i := 0; err == nil && i < rows.N; i++ {
-		err = c.held.Add(rows, i, rows.Cols[len(rows.Cols)-1].Ints[i])
-	}
-	return err
-}
-
-// Emit passes a bounded part of the rows that come from the old view to the fragment, whose tick the caller then ends. Rows of the new view itself
-// are returned instead, and are valid until the next call.
-func (t *Transfer) Emit(f *dataflow.Fragment, state opstate.State) (output *record.Delta, done bool, err error) {
 	var rows *record.Delta
-	to := -1
-	switch kept, feeds := t.steps.Kept, t.steps.Feeds; {
-	case t.emitted < len(kept):
-		if to = kept[t.emitted].Op; kept[t.emitted].Replay {
-			rows, err = t.nextGroups(to, state)
+	op, late := -1, t.phase == SendingLateRows
+	switch kept, feeds := t.Kept, t.Feeds; {
+	case t.sent < len(kept):
+		if op = kept[t.sent].Op; kept[t.sent].Replay {
+			rows, err = t.nextGroups(op, to.State())
 		}
-	case t.emitted < len(kept)+len(feeds):
-		feed := &feeds[t.emitted-len(kept)]
-		if to, rows, t.waiting = feed.Op, t.waiting, nil; rows == nil && feed.Late == t.late {
-			rows, err = t.nextRows(feed.Rows, feed.Stored, state)
+	case t.sent < len(kept)+len(feeds):
+		if feed := &feeds[t.sent-len(kept)]; feed.Late == late {
+			op = feed.Op
+			rows, err = t.nextFeedRows(feed, to)
 		}
-		if err == nil && rows != nil && len(feed.NullKeys) > 0 {
-			rows = withoutNullKey(rows, feed.NullKeys)
-		}
-		if err == nil && rows != nil && feed.LooksUp {
-			if ok, err := t.LookedUp(to, rows); !ok {
-				t.waiting = rows
-				return nil, false, err
-			}
-		}
-	case t.emitted == len(kept)+len(feeds) && t.steps.Output != nil && !t.late:
-		rows, err = t.nextRows(*t.steps.Output, nil, state)
+	case t.sent == len(kept)+len(feeds) && t.Output != nil && !late:
+		rows, err = t.nextRows(*t.Output, nil, to.State())
 	default:
-		t.emitted, t.late = len(kept), true
-		return nil, true, nil
+		// Only feeds can be late, so the next phase begins with them.
+		t.sent, t.phase = len(kept), t.phase+1
+		return nil
 	}
 	switch {
-	case err != nil:
-		return nil, false, err
+	case err != nil || t.waiting != nil:
 	case rows == nil:
-		t.emitted++
-		return nil, false, t.Close()
-	case to < 0:
-		return rows, false, nil
+		t.sent++
+		err = t.Close()
+	case op < 0:
+		return to.AddOutput(rows)
+	default:
+		err = f.Inject(op, rows)
 	}
-	return nil, false, f.Inject(to, rows)
+	if err != nil {
+		return err
+	}
+	return to.EndPiece()
+}
+
+// nextFeedRows returns some rows of a feed, or nil at its end. It also sets t.waiting if the receiver must first look up their matches.
+func (t *Transfer) nextFeedRows(feed *Feed, to Receiver) (rows *record.Delta, err error) {
+	if rows, t.waiting = t.waiting, nil; rows == nil {
+		rows, err = t.nextRows(feed.Rows, feed.Stored, to.State())
+	}
+	if err != nil || rows == nil {
+		return nil, err
+	}
+	if len(feed.NullKeys) > 0 {
+		rows = withoutNullKey(rows, feed.NullKeys)
+	}
+	if feed.LooksUp {
+		var ready bool
+		if ready, err = to.HasMatches(feed.Op, rows); !ready {
+			t.waiting = rows
+		}
+	}
+	return rows, err
 }
 
 func (t *Transfer) nextGroups(op int, state opstate.State) (_ *record.Delta, err error) {
@@ -297,51 +264,22 @@ func (t *Transfer) nextRows(m Mapping, stored *StoredInput, state opstate.State)
 // pickRows returns the picker for the old rows, or nil if all are wanted.
 func (t *Transfer) pickRows(state opstate.State) (picker, error) {
 	switch {
-	case t.steps.Open != nil:
-		return t.steps.Open.pickForgotten(t.ops, state)
-	case t.steps.Recomputes:
+	case t.Open != nil:
+		return t.Open.pickForgotten(t.ops, state)
+	case t.Recomputes:
 		c, err := t.Selection.newChooser(t.Selection.Rows)
 		return c.others, err
-	case t.steps.Share != nil:
-		return t.At.picker(t.steps.Share), nil
+	case t.Share != nil:
+		return t.At.picker(t.Share), nil
 	}
 	return nil, nil
 }
 
-// Close ends the scan that is in progress, if any.
+// Close ends the scan that is in progress, if any. It may be called more than once.
 func (t *Transfer) Close() (err error) {
 	if t.rows != nil {
 		err = t.rows.Close()
 	}
 	t.replay, t.rows, t.mapper, t.wanted = nil, nil, nil, nil
 	return err
-}
-
-// mapper runs a Mapping.
-type mapper struct {
-	fragment *dataflow.Fragment
-	in       record.Delta
-}
-
-func newMapper(from record.Schema, m Mapping) (*mapper, error) {
-	from = append(slices.Clone(from), record.Field{Type: record.BigInt})
-	ops := []plan.Op{{Kind: plan.OpInput, Input: &plan.Input{}, Schema: from}}
-	if m.Filter != nil {
-		ops = append(ops, plan.Op{Kind: plan.OpFilter, Inputs: []int{0}, Schema: from, Filter: &plan.Filter{Pred: *m.Filter}})
-	}
-	f, err := dataflow.New(append(ops, projection(len(ops)-1, m.Exprs)), operator.Env{Mode: dataflow.Live, AppendOnly: true})
-	return &mapper{fragment: f}, err
-}
-
-// apply returns the new rows, which are valid until the next call. extra has the values of the additional column, or is empty.
-func (m *mapper) apply(rows *record.Delta, extra []int64) (*record.Delta, error) {
-	if len(extra) == 0 {
-		extra = make([]int64, rows.N)
-	}
-	m.in.N, m.in.Weights = rows.N, rows.Weights
-	m.in.Cols = append(append(m.in.Cols[:0], rows.Cols...), record.Column{Type: record.BigInt, N: rows.N, Ints: extra})
-	if err := m.fragment.Push(0, &m.in); err != nil {
-		return nil, err
-	}
-	return m.fragment.EndTick(0, operator.NoMarks)
 }

@@ -2,27 +2,26 @@ package replay
 
 import (
 	"cmp"
-	"slices"
 
 	"github.com/millrace/millrace/dataflow"
 	"github.com/millrace/millrace/dataflow/inherit"
 	"github.com/millrace/millrace/dataflow/operator"
+	"github.com/millrace/millrace/dataflow/opstate"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/record"
 )
 
-// takeover gives a stage the state of the previous version, by the same steps as views/transfer.go.
-type takeover struct {
+// receiver is a stage that is taking over the state of the previous version. It implements inherit.Receiver.
+type receiver struct {
 	*stage
-	steps    *inherit.Stage
-	transfer *inherit.Transfer
-	tick     ids.Tick
-	output   *rowSet
+	steps  *inherit.Stage
+	tick   ids.Tick
+	output *rowSet
 }
 
 // wants reports whether the stage needs the rows of an input at present.
 func (t *stage) wants(leaf int) bool {
-	return t.view.previous == nil || !slices.Contains(t.view.steps[t.Index].Skipped, leaf)
+	return t.view.previous == nil || !t.view.steps[t.Index].Skips(leaf)
 }
 
 // hold keeps the rows of an input for the backfill of a version that waits.
@@ -35,11 +34,19 @@ func (t *stage) hold(leaf int, rows *record.Delta) error {
 
 // takeOver ends the last tick of the previous version, whose stages have all ended it.
 func (t *stage) takeOver(tick ids.Tick) (err error) {
-	old, steps := t.view.previous, &t.view.steps[t.Index]
-	x := &takeover{t, steps, inherit.NewTransfer(*steps, t.Ops, old.Plan, old), tick, t.replay.newRowSet(t.Schema)}
-	defer x.transfer.Close()
+	old := t.view.previous
+	x := &receiver{t, &t.view.steps[t.Index], tick, t.replay.newRowSet(t.Schema)}
 	defer x.output.free()
-	for _, step := range []func() error{x.copyState, x.emit, x.backfill, x.emit, x.finish, x.passOn} {
+	transfer := inherit.NewTransfer(*x.steps, t.Ops, old.Plan, old)
+	defer transfer.Close()
+	t.fragment = nil // it was built over empty state
+	for _, step := range []func() error{
+		func() error { return transfer.RunUntil(inherit.SendingLateRows, x) },
+		x.backfill,
+		func() error { return transfer.RunUntil(inherit.Done, x) },
+		x.finish,
+		x.passOn,
+	} {
 		if err := step(); err != nil {
 			return err
 		}
@@ -48,31 +55,23 @@ func (t *stage) takeOver(tick ids.Tick) (err error) {
 	return err
 }
 
-func (x *takeover) copyState() (err error) {
-	for done := false; !done; {
-		if done, err = x.transfer.CopyState(x.state); err != nil {
-			return err
-		}
+func (x *receiver) State() opstate.State { return x.state }
+
+func (x *receiver) Fragment() (_ *dataflow.Fragment, err error) {
+	if x.fragment == nil {
+		env := x.env()
+		x.steps.Configure(&env)
+		x.fragment, err = dataflow.New(x.Ops, env)
 	}
-	env := x.env()
-	x.steps.Configure(&env)
-	x.fragment, err = dataflow.New(x.Ops, env)
-	return err
+	return x.fragment, err
 }
 
-func (x *takeover) emit() (err error) {
-	for done := false; !done && err == nil; {
-		var rows *record.Delta
-		if rows, done, err = x.transfer.Emit(x.fragment, x.state); rows != nil {
-			err = x.collect(rows)
-		} else if !done && err == nil {
-			err = x.end(operator.PhasePiece, operator.NoMarks)
-		}
-	}
-	return err
-}
+func (x *receiver) EndPiece() error { return x.end(operator.PhasePiece, operator.NoMarks) }
 
-func (x *takeover) backfill() error {
+// HasMatches is always true, because the joins of a replay store their right rows.
+func (x *receiver) HasMatches(int, *record.Delta) (bool, error) { return true, nil }
+
+func (x *receiver) backfill() error {
 	for _, in := range x.Inputs {
 		held := x.held[in.Leaf]
 		if held == nil {
@@ -82,7 +81,7 @@ func (x *takeover) backfill() error {
 			if err := x.fragment.Push(in.Leaf, rows); err != nil {
 				return err
 			}
-			return x.end(operator.PhasePiece, operator.NoMarks)
+			return x.EndPiece()
 		})
 		if held.free(); err != nil {
 			return err
@@ -91,7 +90,7 @@ func (x *takeover) backfill() error {
 	return nil
 }
 
-func (x *takeover) finish() error {
+func (x *receiver) finish() error {
 	for {
 		if err := x.end(operator.PhaseLast, x.marks.At(x.tick)); err != nil || !x.fragment.Backlog() {
 			return err
@@ -100,7 +99,7 @@ func (x *takeover) finish() error {
 }
 
 // end ends a piece of the backfill, or its last step.
-func (x *takeover) end(phase operator.Phase, marks operator.Marks) error {
+func (x *receiver) end(phase operator.Phase, marks operator.Marks) error {
 	x.fragment.SetPhase(phase)
 	rows, err := x.fragment.EndTick(x.tick, marks)
 	if err != nil {
@@ -110,10 +109,10 @@ func (x *takeover) end(phase operator.Phase, marks operator.Marks) error {
 	if x.view.count(x.fragment); x.steps.DiscardsOutput() {
 		return nil
 	}
-	return x.collect(rows)
+	return x.AddOutput(rows)
 }
 
-func (x *takeover) collect(rows *record.Delta) error {
+func (x *receiver) AddOutput(rows *record.Delta) error {
 	if !x.Last {
 		return x.output.add(rows, 1)
 	}
@@ -122,7 +121,7 @@ func (x *takeover) collect(rows *record.Delta) error {
 }
 
 // passOn sends the output to the next stages. The last stage starts the version, and publishes how its rows differ from the previous ones.
-func (x *takeover) passOn() error {
+func (x *receiver) passOn() error {
 	if !x.Last {
 		return x.output.each(func(rows *record.Delta) error { return x.send(x.tick, rows) })
 	}
