@@ -39,6 +39,7 @@ func (t *target) processHistory(w *work) (err error) {
 		if done, err := t.sendLateRows(); !done { // the target is run again
 			return err
 		}
+		// Only the last step gets the watermark, because an earlier piece would close windows whose rows are still to come.
 		marks := operator.NoMarks
 		for _, s := range w.Steps {
 			if s.Tick <= created {

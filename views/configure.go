@@ -55,7 +55,7 @@ func (rt *Runtime) configureAll(st *internalv1.ClusterState) {
 	rt.reg.streams = graph.StreamsByID(st)
 	rt.addViews(st, rt.dropViews(st, rt.reg.streams))
 	rt.releaseSuspects()
-	rt.succession.configure(st, here)
+	rt.inheritance.configure(st, here)
 	rt.noteWidenings(st)
 	if first {
 		rt.dropOrphans()
@@ -196,7 +196,7 @@ func (rt *Runtime) dropViews(st *internalv1.ClusterState, streams map[ids.Stream
 func (rt *Runtime) takeDown(v *view, store bool) {
 	defer v.usage.Close()
 	if store {
-		defer time.AfterFunc(hurryPatience, v.usage.Close).Stop() // for all targets together
+		defer time.AfterFunc(stopTimeout, v.usage.Close).Stop() // for all targets together
 	} else {
 		v.usage.Close()
 	}
@@ -359,7 +359,7 @@ func (rt *Runtime) configureTargets(st *internalv1.ClusterState, here map[ids.Pa
 			leaving = append(leaving, t)
 		}
 	}
-	late := time.AfterFunc(hurryPatience, func() { // for all of them, or each would have that long after the one before
+	late := time.AfterFunc(stopTimeout, func() { // for all of them, or each would have that long after the one before
 		for _, t := range leaving {
 			t.ops.hurry.Store(true)
 		}
@@ -404,7 +404,7 @@ func (rt *Runtime) startTargets(st *internalv1.ClusterState, v *view, ordered []
 				continue
 			}
 			if t.needsPatch() {
-				rt.succession.wake.notify()
+				rt.inheritance.wake.notify()
 			}
 			t.usage.diskBytes.Store(t.data.StoredBytes())
 			rt.reg.targets[k] = t

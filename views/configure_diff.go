@@ -18,7 +18,7 @@ import (
 
 // diffTo returns the difference to a state, if configureDiff can apply it.
 func (rt *Runtime) diffTo(st *internalv1.ClusterState) (d catalog.Diff, ok bool) {
-	if d, ok = catalog.DiffOf(rt.reg.state, st); !ok || rt.reaped || len(rt.recovery.held) > 0 || rt.switching.Load() || len(rt.succession.heirs)+len(rt.succession.patched) > 0 {
+	if d, ok = catalog.DiffOf(rt.reg.state, st); !ok || rt.reaped || len(rt.recovery.held) > 0 || rt.switching.Load() || len(rt.inheritance.replacements)+len(rt.inheritance.patched) > 0 {
 		return d, false
 	}
 	// A new reader of a view that is being widened would have to be marked as switching.

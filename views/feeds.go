@@ -24,7 +24,7 @@ func (g *group) open(src int, from exchange.Endpoint, old *exchange.Feed) *excha
 		return nil
 	}
 	in := g.plan.Inputs[g.sources[src].Input]
-	req := source.Request{Consumer: in.Consumer, TimesOnly: in.Leaf < 0, Position: pos, Window: window, Durable: sub.durable, Swapped: !g.view.isHeir.Load()}
+	req := source.Request{Consumer: in.Consumer, TimesOnly: in.Leaf < 0, Position: pos, Window: window, Durable: sub.durable, Swapped: !g.view.inheriting.Load()}
 	for _, t := range g.targets {
 		req.LastResort = req.LastResort || t.lastResort && !g.state.Heard(src)
 		req.Targets = append(req.Targets, t.p)

@@ -25,8 +25,8 @@ type fence struct {
 	closed     ids.Tick
 }
 
-// layoutMark returns a hash that changes whenever the cluster or a stream gains partitions, a stream gets other time rules, or an heir or a patch gets
-// its tick. Several commands can have the same tick, so the hash covers each object.
+// layoutMark returns a hash that changes whenever the cluster or a stream gains partitions, a stream gets other time rules, or a patch or a
+// replacement that inherits state gets its tick. Several commands can have the same tick, so the hash covers each object.
 func layoutMark(st *internalv1.ClusterState) uint64 {
 	mark := uint64(st.PartitionCount)
 	add := func(object, tick uint64) { mark = maphash.Comparable(markSeed, [...]uint64{mark, object, tick}) }

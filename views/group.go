@@ -41,7 +41,7 @@ type group struct {
 	restsUntil atomic.Uint64
 
 	durableTick atomic.Uint64 // no replica would resume the targets from an earlier tick; updated only while heldBack
-	secured     atomic.Bool   // of an heir: a quorum of the replicas has the state that it has taken over; updated likewise
+	secured     atomic.Bool   // of a replacement: a quorum of the replicas has the state that it has taken over; updated likewise
 
 	passed atomic.Uint64 // the value of view.stopAt that the group may pass
 

@@ -42,7 +42,7 @@ func chooseSource(v *view, plan *graph.Target, stored *internalv1.TargetProgress
 	created, done := ids.Tick(stored.GetCreated()), ids.Tick(stored.GetDone())
 	complete := stored != nil && created == v.Created && done >= v.oldestUsable()
 	switch {
-	case !complete && v.isHeir.Load():
+	case !complete && v.inheriting.Load():
 		return fromOldView{}
 	case !complete && v.Irreproducible:
 		return fromReplica{}
@@ -77,9 +77,9 @@ func (fromInputs) load(m missingTarget) (*target, error) { return m.open(nil, fa
 type fromOldView struct{}
 
 func (fromOldView) load(m missingTarget) (*target, error) {
-	state := m.rt.succession.bequests[viewPartition{m.view.ID, m.p}]
+	state := m.rt.inheritance.states[viewPartition{m.view.ID, m.p}]
 	if state == nil || !state.complete() {
-		m.rt.succession.wake.notify()
+		m.rt.inheritance.wake.notify()
 		return nil, nil
 	}
 	t, err := m.open(nil, true)

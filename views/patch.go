@@ -20,7 +20,7 @@ import (
 // has a snapshot of the patch's target. It then exchanges the state and the rows of these keys at the end of the tick. DESIGN.md has the rules.
 
 // configurePatches connects the views with their patches. Called with registry.mu held, before any group can reach the tick of a new one.
-func (s *succession) configurePatches(st *internalv1.ClusterState) {
+func (s *inheritance) configurePatches(st *internalv1.ClusterState) {
 	for _, v := range s.patched {
 		v.patch = nil
 	}
@@ -86,7 +86,7 @@ func (v *view) oldestUsable() ids.Tick {
 type wantedPatch struct{ to, from *target }
 
 // surveyPatches finds the targets that wait for their patch. Called with registry.mu held.
-func (s *succession) surveyPatches(r *successionRound) {
+func (s *inheritance) surveyPatches(r *inheritanceRound) {
 	for _, g := range s.reg.groups {
 		if !g.awaitsPatch.Load() || g.view.patch == nil {
 			continue
@@ -103,20 +103,20 @@ func (s *succession) surveyPatches(r *successionRound) {
 func (t *target) awaitsPatch() bool { return t.needsPatch() && t.patch.Load() == nil }
 
 // deliverPatches gives the waiting targets their snapshots, and lets the groups continue that have all. It holds no lock of the runtime.
-func (s *succession) deliverPatches(r *successionRound) {
+func (s *inheritance) deliverPatches(r *inheritanceRound) {
 	for _, w := range r.patches {
 		tick := w.to.view.Patched
-		shard, err := w.from.bequeath(tick)
+		shard, err := w.from.snapshotAt(tick)
 		if err != nil && !errors.Is(err, fault.Of(fault.Exhausted)) {
 			s.loader.failView(w.from.view, err)
 		}
 		if shard == nil {
 			continue
 		}
-		b := newBequest(w.from.view.View, tick, w.to.p)
-		b.shards[shard.plan.Index] = shard
+		state := newInheritedState(w.from.view.View, tick, w.to.p)
+		state.shards[shard.plan.Index] = shard
 		w.to.mu.Lock()
-		if w.to.patch.Store(b); w.to.closed {
+		if w.to.patch.Store(state); w.to.closed {
 			w.to.dropPatch()
 		}
 		w.to.mu.Unlock()
@@ -134,8 +134,8 @@ func (s *succession) deliverPatches(r *successionRound) {
 
 // dropPatch releases the snapshot of the patch, if the target has one. Called with mu held.
 func (t *target) dropPatch() {
-	if b := t.patch.Swap(nil); b != nil {
-		b.release()
+	if state := t.patch.Swap(nil); state != nil {
+		state.release()
 	}
 }
 
@@ -226,7 +226,7 @@ func (t *target) retractSelected(selection *inherit.Selection, diff *inherit.Dif
 	return drain(context.Background(), scan, func(rows *record.Delta) error { return errors.Join(t.watchOps(0), diff.Retract(rows)) })
 }
 
-func addDifference(patch *bequest, diff *inherit.Difference) error {
+func addDifference(patch *inheritedState, diff *inherit.Difference) error {
 	scan, err := patch.scanRows()
 	if err != nil {
 		return err

@@ -69,8 +69,8 @@ func (u viewPartition) location() damage.Location {
 	return damage.Location{Kind: damage.ViewState, Object: u.view, Partition: u.p}
 }
 
-// scrubPatience bounds how long a scrub waits for the replacement of state that it has discarded. The repair continues afterwards.
-const scrubPatience = 15 * time.Second
+// scrubRepairTimeout bounds how long a scrub waits for the replacement of state that it has discarded. The repair continues afterwards.
+const scrubRepairTimeout = 15 * time.Second
 
 // Scrub verifies the state store on the disk, including the copies that this node has as a follower, and repairs what it can. It reports
 // damage to Deps.Damage, and returns an error only if it could not finish.
@@ -79,7 +79,7 @@ func (rp *Repairer) Scrub(ctx context.Context, pace damage.Pace) error {
 		return err
 	}
 	defer rp.wake.notify()
-	backoff, deadline := rp.backoff, time.Now().Add(scrubPatience)
+	backoff, deadline := rp.backoff, time.Now().Add(scrubRepairTimeout)
 	for r := (&repairRound{rp: rp, recheck: true}); ; r = (&repairRound{rp: rp}) {
 		if err := r.run(ctx); err != nil || !r.restoring || time.Now().After(deadline) {
 			return err
@@ -202,21 +202,21 @@ func (r *repairRound) repairRange(ctx context.Context, d *damagedRange, values [
 			return true, err
 		}
 	}
-	outlook, lost := r.assess(units, d.Cause)
-	if outlook == obtainable || outlook == unobtainable && r.giveUp { // the other copy may have damage that no read has found yet
+	overall, lost := r.assess(units, d.Cause)
+	if overall == obtainable || overall == unobtainable && r.giveUp { // the other copy may have damage that no read has found yet
 		r.verify = true
-		outlook, lost = r.assess(units, d.Cause)
+		overall, lost = r.assess(units, d.Cause)
 		r.verify = false
 	}
-	if d.irreparable.Store(outlook == unobtainable); outlook == undecided {
+	if d.irreparable.Store(overall == unobtainable); overall == undecided {
 		return false, nil
 	}
-	if through := damagedHistory(values); through > 0 && outlook == unobtainable {
+	if through := damagedHistory(values); through > 0 && overall == unobtainable {
 		again, err = r.salvageHistory(units[0], through)
 		r.recheck = r.recheck || again
 		return again, err
 	}
-	if outlook == obtainable || r.giveUp {
+	if overall == obtainable || r.giveUp {
 		if done, err := rp.store.Discard(ctx, d.DamagedRange); !done {
 			return true, err
 		}
@@ -240,17 +240,17 @@ func (r *repairRound) report(u viewPartition, cause error) {
 	r.rp.reported[u], r.open[u] = true, true
 }
 
-// assess reports damaged units to the registry. It returns the prospect of replacing all of them, and those that cannot be replaced.
-func (r *repairRound) assess(units []viewPartition, cause error) (outlook prospect, lost []viewPartition) {
+// assess reports damaged units to the registry. It returns whether all of them can be replaced, and lists those that cannot.
+func (r *repairRound) assess(units []viewPartition, cause error) (overall availability, lost []viewPartition) {
 	for _, u := range units {
 		r.report(u, cause)
-		own, state := r.prospectOf(u), damage.Repairing
-		if outlook = max(outlook, own); own == unobtainable {
+		own, state := r.availabilityOf(u), damage.Repairing
+		if overall = max(overall, own); own == unobtainable {
 			lost, state = append(lost, u), damage.Irreparable
 		}
 		r.rp.reports.Update(u.location(), state)
 	}
-	return outlook, lost
+	return overall, lost
 }
 
 // noteLost lists what it costs to give up some units, and closes their reports if the round has done so.
@@ -260,9 +260,9 @@ func (r *repairRound) noteLost(units []viewPartition) {
 		r.addLoss(u.location(), r.lossDetail(u.view))
 		for _, id := range slices.Sorted(maps.Keys(r.inv.withReaders(u.view))) {
 			switch at := (viewPartition{id, u.p}).location(); {
-			case r.restartProspect(input) != obtainable:
+			case r.availabilityByRestart(input) != obtainable:
 				r.addLoss(at, fmt.Sprintf("it reads %q, and shares its loss", input.Name))
-			case r.restartProspect(r.inv.views[id]) != obtainable:
+			case r.availabilityByRestart(r.inv.views[id]) != obtainable:
 				r.addLoss(at, fmt.Sprintf("it reads %q and must start again, so %s", input.Name, r.lossDetail(id)))
 			}
 		}
@@ -275,9 +275,9 @@ func (r *repairRound) noteLost(units []viewPartition) {
 
 func (r *repairRound) lossDetail(id ids.StreamID) string {
 	switch v := r.inv.views[id]; {
-	case r.restartProspect(v) == obtainable:
+	case r.availabilityByRestart(v) == obtainable:
 		return "its rows are recomputed without loss, but the views over it must start again"
-	case r.logProspect(v, false) == obtainable && !startsLate(v.View):
+	case r.availabilityFromLogs(v, false) == obtainable && !startsLate(v.View):
 		return "it is recomputed from the current rows of its inputs, without their earlier versions"
 	case v.Def.Alert != nil:
 		return "it fails if some of its input is no longer retained; in that case, drop the alert and create it again"
@@ -312,12 +312,12 @@ func (r *repairRound) resolveAside() error {
 	missing := r.units(func(id ids.StreamID, p ids.PartitionID) bool {
 		return r.inv.irreplaceable[id] && !r.restored(viewPartition{id, p})
 	})
-	outlook, lost := r.assess(missing, cause)
+	overall, lost := r.assess(missing, cause)
 	for _, a := range aside {
 		registry.Found(locate(a), cause)
 		state, outcome := damage.Repairing, damage.Repaired
 		// A store that belongs to other logs may have views that this catalog does not know, and no other replica has them.
-		if outlook == unobtainable || a.Mismatched && r.inv.alone {
+		if overall == unobtainable || a.Mismatched && r.inv.alone {
 			state, outcome = damage.Irreparable, damage.Removed
 			r.addLoss(locate(a), "this directory with unusable view state is deleted")
 		}
@@ -329,7 +329,7 @@ func (r *repairRound) resolveAside() error {
 		}
 		registry.Update(locate(a), state)
 	}
-	if outlook == unobtainable {
+	if overall == unobtainable {
 		r.noteLost(lost)
 	}
 	return nil
@@ -359,7 +359,7 @@ func (r *repairRound) followRepairs() {
 			state = damage.Removed
 		case r.restored(u):
 			state = damage.Repaired
-		case r.prospectOf(u) == unobtainable: // the other copy has turned out to be damaged too
+		case r.availabilityOf(u) == unobtainable: // the other copy has turned out to be damaged too
 			state = damage.Irreparable
 			r.noteLost([]viewPartition{u})
 		}

@@ -143,11 +143,11 @@ func TestCopyIsVerified(t *testing.T) {
 	c.removeValueFiles(c.nodes[2])
 	c.start(c.nodes[2])
 	rt := c.nodes[0].rt
-	prospectOf := func(verify bool) prospect {
-		return (&repairRound{rp: rt.repair, inv: rt.all.Load(), silent: map[ids.NodeID]bool{}, verify: verify}).prospectOf(viewPartition{100, 0})
+	availabilityOf := func(verify bool) availability {
+		return (&repairRound{rp: rt.repair, inv: rt.all.Load(), silent: map[ids.NodeID]bool{}, verify: verify}).availabilityOf(viewPartition{100, 0})
 	}
-	poll.Until(t, "the replica reports a copy", func() bool { return prospectOf(false) == obtainable })
-	if prospectOf(true) == obtainable {
+	poll.Until(t, "the replica reports a copy", func() bool { return availabilityOf(false) == obtainable })
+	if availabilityOf(true) == obtainable {
 		t.Error("a damaged copy has passed the verification")
 	}
 }

@@ -66,21 +66,21 @@ type Runtime struct {
 
 	// parts in this package
 	published
-	reg        registry
-	reader     *Reader
-	status     *Status
-	durability *Durability
-	recovery   *Recovery
-	repair     *Repairer
-	succession *succession
-	priority   *prioritizer
-	events     loopEvents
-	fence      fence
-	usage      stateMemory
-	pacer      flushPacer
-	restarts   restartQueue
-	indexer    wakeup    // of indexLoop
-	ranges     sync.Pool // of *record.Delta; see shuffle.Part.Rows
+	reg         registry
+	reader      *Reader
+	status      *Status
+	durability  *Durability
+	recovery    *Recovery
+	repair      *Repairer
+	inheritance *inheritance
+	priority    *prioritizer
+	events      loopEvents
+	fence       fence
+	usage       stateMemory
+	pacer       flushPacer
+	restarts    restartQueue
+	indexer     wakeup    // of indexLoop
+	ranges      sync.Pool // of *record.Delta; see shuffle.Part.Rows
 
 	// guarded by registry.mu
 	stored map[ids.PartitionID]bool // partitions that have, or may have, state here
@@ -178,9 +178,9 @@ func (rt *Runtime) createParts(d Deps) {
 	}
 	rt.recovery.needs.Store(&internalv1.ReplicaNeeds{})
 
-	rt.succession = &succession{
+	rt.inheritance = &inheritance{
 		reg: reg, loader: rt, cfg: &rt.cfg, store: d.Store, ship: rt.ship, log: rt.log, retry: d.RetryInheritance, wake: newWakeup(),
-		fetches: make(chan []bequestFetch), bequests: map[viewPartition]*bequest{},
+		fetches: make(chan []stateFetch), states: map[viewPartition]*inheritedState{},
 	}
 
 	rt.repair = &Repairer{
@@ -215,13 +215,13 @@ func (rt *Runtime) Run(ctx context.Context) error {
 	rt.tasks.Go(rt.indexLoop)
 	rt.tasks.Go(func() { rt.recovery.run(rt.ctx) })
 	rt.tasks.Go(func() { rt.repair.run(rt.ctx) })
-	rt.tasks.Go(func() { rt.succession.run(rt.ctx) })
-	rt.tasks.Go(func() { rt.succession.runFetches(rt.ctx) })
+	rt.tasks.Go(func() { rt.inheritance.run(rt.ctx) })
+	rt.tasks.Go(func() { rt.inheritance.runFetches(rt.ctx) })
 	keeper.Go(func() { rt.keepHouse(ctx) })
 	keeper.Go(func() {
 		<-ctx.Done() // not only once loop has ended: it may wait for Configure, and that for a tick
 		select {
-		case <-time.After(hurryPatience):
+		case <-time.After(stopTimeout):
 			rt.abort()
 		case <-idle:
 		}

@@ -69,7 +69,7 @@ func (s *Status) DetailedStats(detail, only ids.StreamID) []*internalv1.ViewStat
 	for i, v := range views {
 		out[i] = v.stats(targets[v.ID], sources[v.ID], v.ID == detail)
 		v.addWidening(out[i], targets[v.ID], v.ID == detail)
-		v.addSuccession(out[i], targets[v.ID], s.all.Load().primaries)
+		v.addInheritance(out[i], targets[v.ID], s.all.Load().primaries)
 		addHeld(out[i], s.all.Load().heldOf(v.ID))
 		if v.ID == detail {
 			v.addKept(out[i], targets[v.ID])

@@ -15,9 +15,9 @@ import (
 // A partition move ends with the removal of a replica, which deletes that replica's view state. If the state cannot be recomputed, the new
 // primary must have it on disk first. This file determines which replicas the leader has to keep until then.
 
-// takeoverPatience is how long a new primary waits for replicas that do not respond before it tries to recompute the state. They stay
+// takeoverTimeout is how long a new primary waits for replicas that do not respond before it tries to recompute the state. They stay
 // needed until that is known to succeed.
-const takeoverPatience = time.Minute
+const takeoverTimeout = time.Minute
 
 // namedViews bounds NeededReplica.Views.
 const namedViews = 16
@@ -71,7 +71,7 @@ func (r *Recovery) holdBeforeStart(st *internalv1.ClusterState, t *target, first
 			if discarded {
 				lost.reason = "its damaged copy is being replaced"
 			}
-			return &heldTarget{plan: t.plan, p: t.p, lost: []lostInput{lost}, replayAt: time.Now().Add(takeoverPatience), takeover: true, paused: t.view.pause.def != nil}
+			return &heldTarget{plan: t.plan, p: t.p, lost: []lostInput{lost}, replayAt: time.Now().Add(takeoverTimeout), takeover: true, paused: t.view.pause.def != nil}
 		}
 	}
 	if !first && t.view.addedAt == st.Index { // no replica has the state of a new view

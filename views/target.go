@@ -54,14 +54,14 @@ type target struct {
 	timer     flushTimer
 	positions positionTracker
 	output    output
-	inherited *bequest // the state of the old view, while ops.transfer reads it
+	inherited *inheritedState // the state of the old view, while ops.transfer reads it
 
 	probing probing
 
 	// accessed without mu
 	phase  phaseTracker
-	reload atomic.Uint32           // see requestReload
-	patch  atomic.Pointer[bequest] // the patch's state for the view's tick Patched; set and released under mu
+	reload atomic.Uint32                  // see requestReload
+	patch  atomic.Pointer[inheritedState] // the patch's state for the view's tick Patched; set and released under mu
 	shown  lastFigures
 }
 
@@ -375,15 +375,15 @@ func (t *target) pushEarly(tick ids.Tick, items []item) (err error) {
 	return t.push(items)
 }
 
-// hurryPatience is how long a tick that is being worked on may take once its target is to be stored and to end.
-const hurryPatience = 500 * time.Millisecond
+// stopTimeout is how long a tick that is being worked on may take once its target is to be stored and to end.
+const stopTimeout = 500 * time.Millisecond
 
 // lockToEnd locks mu of a target that is to end, and gives up a tick that takes long. What was stored before it remains then.
 func (t *target) lockToEnd() {
 	if t.mu.TryLock() {
 		return
 	}
-	late := time.AfterFunc(hurryPatience, func() { t.ops.hurry.Store(true) })
+	late := time.AfterFunc(stopTimeout, func() { t.ops.hurry.Store(true) })
 	t.mu.Lock()
 	late.Stop()
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/millrace/millrace/views/source"
 )
 
-// replicaPatience is how long a target waits for replicas that do not respond before it replays the archive.
-const replicaPatience = 10 * time.Second
+// archiveReplayDelay is how long a target waits for replicas that do not respond before it replays the archive.
+const archiveReplayDelay = 10 * time.Second
 
 // archiveReplay returns an optional heldTarget if a target that was just loaded would have to read archived records, while another replica may have newer
 // state. Only the logs that this node replicates are considered. Called with registry.mu held.
@@ -24,7 +24,7 @@ func (r *Recovery) archiveReplay(st *internalv1.ClusterState, t *target) *heldTa
 		}
 		// Any state that is further in this log is newer.
 		lost := lostInput{src: src, reason: fmt.Sprintf("the records of %q are in the archive", log.Stream.Name), Truncation: source.Truncation{Start: at + 1}}
-		return &heldTarget{plan: t.plan, p: t.p, lost: []lostInput{lost}, replayAt: time.Now().Add(replicaPatience)}
+		return &heldTarget{plan: t.plan, p: t.p, lost: []lostInput{lost}, replayAt: time.Now().Add(archiveReplayDelay)}
 	}
 	return nil
 }

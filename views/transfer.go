@@ -20,7 +20,7 @@ import (
 // follow at the end of the backfill. This file schedules the steps, and stores their results.
 
 // beginTransfer makes a target that has just been opened without state start from the state of the old view.
-func (t *target) beginTransfer(from *bequest) {
+func (t *target) beginTransfer(from *inheritedState) {
 	from.users.Add(1)
 	x := inherit.NewTransfer(t.view.Inherits[t.plan.Index], t.plan.Ops, from.old.Plan, from)
 	x.Selection, x.At = t.view.Selection, inherit.Position{Partition: int(t.p), Width: t.view.Partitions, OldWidth: from.old.Partitions}
@@ -42,10 +42,10 @@ func (t *target) discardsBackfill() bool {
 	return t.ops.transfer != nil && t.ops.transfer.DiscardsOutput()
 }
 
-// runTransfer does one step of phaseInheriting, and reports whether the target has more to do. succession wakes a target that has to wait.
+// runTransfer does one step of phaseInheriting, and reports whether the target has more to do. inheritance.run wakes a target that has to wait.
 func (t *target) runTransfer() (more bool) {
 	// A transfer keeps its place between steps, so that few share the memory, and their flushes are large and rare.
-	running := &t.rt.succession.transfers
+	running := &t.rt.inheritance.transfers
 	defer func() {
 		if !more || t.phase.get() != phaseInheriting {
 			running.remove(t)
@@ -139,7 +139,7 @@ func (t *target) releaseInherited() {
 	_ = t.ops.transfer.Close() // the scan has reported its errors already
 	t.inherited.release()
 	t.inherited = nil
-	t.rt.succession.transfers.remove(t)
+	t.rt.inheritance.transfers.remove(t)
 }
 
 // endTransfer ends the suspension of the operators that were kept, at the end of the backfill. Called with mu held.

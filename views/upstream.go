@@ -12,7 +12,7 @@ import (
 func (t *target) Retained() source.Retained {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	whole := !t.output.partial || t.view.isHeir.Load()
+	whole := !t.output.partial || t.view.inheriting.Load()
 	return source.Retained{
 		Backfilling: t.backfilling(), Floor: t.data.ChangesFloor(), Oldest: t.data.Floor(), Last: t.plan.Last,
 		HasBackfill: t.output.base && whole, Partial: t.output.partial,

@@ -33,10 +33,10 @@ type view struct {
 	switching atomic.Bool // a view that it reads is being widened, or its own swap or the end of its patch waits until its state is durable
 	patching  atomic.Bool // it is switching for the sake of a patch, for which a statement may wait
 
-	isHeir  atomic.Bool   // see catalog.IsHeir
-	stopAt  atomic.Uint64 // the created_tick of its heir, or 0; see succession.go
-	endsAt  atomic.Uint64 // of a patch: the last tick that it computes, or 0; see patch.go
-	history atomic.Int64  // ViewDef.HistoryUs, which can be altered
+	inheriting atomic.Bool   // see catalog.IsHeir
+	stopAt     atomic.Uint64 // the created_tick of its replacement, or 0; see inheritance.go
+	endsAt     atomic.Uint64 // of a patch: the last tick that it computes, or 0; see patch.go
+	history    atomic.Int64  // ViewDef.HistoryUs, which can be altered
 
 	usage   *memory.View
 	pause   pause

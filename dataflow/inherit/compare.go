@@ -124,13 +124,14 @@ type comparison struct {
 // operators of the new plan that are kept.
 func Compare(old, next *View, options Options) *Result {
 	m := &matcher{Options: options, oldPlan: old.Plan, old: describe(old, func(*node) {}), taken: map[*node]bool{}}
+	// Descriptions cannot pair aggregates whose input has changed, or that are equal but have different histories.
 	if m.Continue || slices.ContainsFunc(m.old, func(n *node) bool { return n.repeats }) {
-		m.findNamesakes(old, next)
+		m.pairColumnsByName(old, next)
 	}
 	c := &comparison{Options: options, old: old, next: next, was: m.old[len(m.old)-1].relation, nodes: describe(next, m.visit), oldNodes: m.old}
 	c.was.cols = c.was.cols[:len(old.Plan.Output)]
 	// Giving up an operator's state changes what is needed of its inputs, and what its readers receive.
-	for c.findSources(); c.dropUnreplayable() || c.dropUnfaithful(); c.findSources() {
+	for c.findSources(); c.dropUnreplayable() || c.dropInconsistent(); c.findSources() {
 	}
 	r := c.result()
 	r.Merges = m.merges
@@ -152,6 +153,7 @@ func (c *comparison) findSources() {
 		return inputs && (n.op.Scan == nil || !c.Incomplete(n.op.Scan.Object))
 	})
 	restores := allRows && !c.Continued && (!c.Continue || c.Retyped)
+	// Readers are visited before their inputs, because they decide whether the output of those is needed.
 	for _, n := range slices.Backward(c.nodes) {
 		if allRows && c.needed[n] && c.feeds[n] == nil && n.reload == nil && len(n.op.Inputs) > 0 && intact[n] && c.runsInTarget(n) && !c.probes(n) {
 			if m := derive(c.was, n.relation, len(n.cols), n.need); m != nil {
@@ -277,12 +279,12 @@ func (c *comparison) without(scans func(object uint64) bool) map[*node]bool {
 	})
 }
 
-// faithful returns the nodes whose later changes fit the rows that the old plan has computed for the same relation.
-func (c *comparison) faithful() map[*node]bool {
+// consistent returns the nodes whose later changes fit the rows that the old plan has computed for the same relation.
+func (c *comparison) consistent() map[*node]bool {
 	complete := c.without(c.Incomplete)
 	return c.fold(func(n *node, inputs bool) bool {
 		if n.hasState() && n.old == nil {
-			return inputs && complete[n] && !n.op.DependsOnHistory() && !c.Diverged && !n.borrowed
+			return inputs && complete[n] && !n.op.DependsOnHistory() && !c.Diverged && !n.describedAsOld
 		}
 		return inputs
 	})
@@ -302,15 +304,15 @@ func (c *comparison) dropUnreplayable() bool {
 	return false
 }
 
-// dropUnfaithful gives up the state of the first operator whose input may retract rows that the operator has never seen, or miss retractions.
-func (c *comparison) dropUnfaithful() bool {
-	faithful := c.faithful()
+// dropInconsistent gives up the state of the first operator whose input may retract rows that the operator has never seen, or miss retractions.
+func (c *comparison) dropInconsistent() bool {
+	consistent := c.consistent()
 	for _, n := range c.nodes {
 		if n.old == nil {
 			continue
 		}
 		appends := n.op.Aggregate != nil && n.op.Aggregate.AppendOnly
-		if slices.ContainsFunc(n.inputs, func(in *node) bool { return !faithful[in] && !(c.Continue && (appends || in.appends)) }) {
+		if slices.ContainsFunc(n.inputs, func(in *node) bool { return !consistent[in] && !(c.Continue && (appends || in.appends)) }) {
 			n.match = match{}
 			return true
 		}

@@ -33,8 +33,8 @@ type node struct {
 	empty   []bool   // of a grouping: the aggregate ignores all rows that exist at the tick of the transfer
 	repeats bool     // of a grouping: some of its aggregates are equal, but have different histories
 
-	match         // only in the new plan
-	borrowed bool // its description relies on its match
+	match               // only in the new plan
+	describedAsOld bool // its description relies on its match
 }
 
 // hasState reports whether the operator stores anything. The state of phase dedup counts as a part of that of its final phase; see split.go.

@@ -97,8 +97,8 @@ func (c *comparison) mayProbe(n *node) bool {
 	return !slices.ContainsFunc(n.inputs, func(in *node) bool { return c.feeds[in] != nil || c.partialFeeds[in] != nil })
 }
 
-// reloadShares returns the feeds from which a join of a wider copy builds its state, or nil, and the spread of its output. The first input comes last.
-func (n *node) reloadShares(ops []plan.Op, from []spread) (feeds []Feed, _ spread) {
+// reloadShares returns the feeds from which a join of a wider copy builds its state, or nil, and the distribution of its output. The first input comes last.
+func (n *node) reloadShares(ops []plan.Op, from []distribution) (feeds []Feed, _ distribution) {
 	from = slices.Clone(from)
 	for i, in := range slices.Backward(n.inputs) {
 		if n.op.Probe != nil && i == 1 {
@@ -106,19 +106,19 @@ func (n *node) reloadShares(ops []plan.Op, from []spread) (feeds []Feed, _ sprea
 		}
 		rows, stored := storedAsInput(ops, n, i)
 		if rows == nil {
-			return nil, spread{}
+			return nil, distribution{}
 		}
 		feed := storedFeed(n, i, in, rows)
 		feed.Late, feed.LooksUp, feed.Stored.Share = false, n.op.Probe != nil, &Share{Hashed: from[i].within(stored)}
 		switch kind := from[i].kind; {
 		case !in.readOnce, in.op.MultiJoin != nil, kind == unknown, kind == byHash && feed.Stored.Share.Hashed == nil:
-			return nil, spread{}
+			return nil, distribution{}
 		case kind == everywhere:
-			feed.Stored.Share, from[i] = nil, spread{kind: from[0].kind, columns: make([][]int, len(from[0].columns))}
+			feed.Stored.Share, from[i] = nil, distribution{kind: from[0].kind, columns: make([][]int, len(from[0].columns))}
 		}
 		feeds = append(feeds, *feed)
 	}
-	return feeds, n.spreadFrom(from)
+	return feeds, n.distributionFrom(from)
 }
 
 // storedAsInput returns the mapping that turns the stored rows of a join back into an input, or nil, and the stored columns. The join uses no others.

@@ -32,17 +32,17 @@ type matcher struct {
 	oldPlan *plan.Plan
 	old     []*node
 	taken   map[*node]bool
-	// namesakes has, for the keys and aggregates of the new plan, the old ones that are shown under the same name.
-	namesakes map[position]*term
+	// oldByName has, for the keys and aggregates of the new plan, the old ones that are shown under the same name.
+	oldByName map[position]*term
 	merges    bool              // see Result.Merges
 	shown     map[position]bool // the aggregates of the new plan from which an output column is computed
 }
 
-// findNamesakes compares the output columns of both plans that have the same name, and as many keys and aggregates.
-func (m *matcher) findNamesakes(old, next *View) {
+// pairColumnsByName compares the output columns of both plans that have the same name, and as many keys and aggregates.
+func (m *matcher) pairColumnsByName(old, next *View) {
 	nodes := describe(next, func(*node) {})
 	was, is := m.old[len(m.old)-1], nodes[len(nodes)-1]
-	m.namesakes, m.shown = map[position]*term{}, map[position]bool{}
+	m.oldByName, m.shown = map[position]*term{}, map[position]bool{}
 	sources, _ := lineage(nodes)
 	for i, f := range next.Plan.Output {
 		for _, s := range sources[i] {
@@ -65,10 +65,10 @@ func (m *matcher) findNamesakes(old, next *View) {
 				continue
 			}
 			p := position{t.of.stage, t.of.index, t.column}
-			if other := m.namesakes[p]; other != nil && other.id != old.id && (source{t.of, t.column}).aggregate() >= 0 {
+			if other := m.oldByName[p]; other != nil && other.id != old.id && (source{t.of, t.column}).aggregate() >= 0 {
 				m.merges = true
 			}
-			m.namesakes[p] = old
+			m.oldByName[p] = old
 		}
 	}
 }
@@ -111,7 +111,7 @@ func (m *matcher) try(n, old *node, sameInput bool) bool {
 		return false
 	}
 	if n.match = found; !sameInput && !n.holdsRows() {
-		n.rows, n.borrowed = old.rows, true // its readers see the old rows, and the changes to them
+		n.rows, n.describedAsOld = old.rows, true // its readers see the old rows, and the changes to them
 	}
 	return true
 }
@@ -192,9 +192,9 @@ func (m *matcher) tryGrouping(n *node, found *match) bool {
 
 func isWindowed(a *plan.Aggregate) bool { return a.Expire != nil || a.Panes != nil || a.Session != nil }
 
-// namesake returns the column of old that is shown under the same name as a column of n, or -1.
-func (m *matcher) namesake(n *node, column int, old *node) int {
-	if t := m.namesakes[position{n.stage, n.index, column}]; t != nil && t.of == old {
+// oldColumnByName returns the column of old that is shown under the same name as a column of n, or -1.
+func (m *matcher) oldColumnByName(n *node, column int, old *node) int {
+	if t := m.oldByName[position{n.stage, n.index, column}]; t != nil && t.of == old {
 		return t.column
 	}
 	return -1
@@ -213,7 +213,7 @@ func (m *matcher) pairKeys(n *node, found *match) (placement, bool) {
 			continue
 		}
 		// Windows of another size would be merged with the old ones that happen to begin at the same time.
-		if !m.Continue || !a.AppendOnly || key.typ.IsInstant() || key.typ != old.cols[k].typ || m.namesake(n, k, old) != k {
+		if !m.Continue || !a.AppendOnly || key.typ.IsInstant() || key.typ != old.cols[k].typ || m.oldColumnByName(n, k, old) != k {
 			return place, false
 		}
 		if at := indexOf(place.keys, key); at >= 0 {
@@ -271,7 +271,7 @@ func (m *matcher) pairAggregates(n *node, found *match) bool {
 func (m *matcher) sourceOf(n *node, i int, old *node) int {
 	a, was := grouping(n.op).Aggregate, grouping(old.op).Aggregate.Aggs
 	g, keys := a.Aggs[i], len(a.Keys)
-	if at := m.namesake(n, keys+i, old) - keys; at >= 0 && m.sameFunction(was[at], g) &&
+	if at := m.oldColumnByName(n, keys+i, old) - keys; at >= 0 && m.sameFunction(was[at], g) &&
 		(m.Continue && a.AppendOnly || old.states[at] == n.states[i]) {
 		return at
 	}

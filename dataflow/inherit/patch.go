@@ -20,7 +20,7 @@ func (s *Selection) Patch(p *plan.Plan, stage int, state opstate.State, patch Pr
 		if o.Stage != stage {
 			continue
 		}
-		entries, err := newSieve(ops, o.Op)
+		entries, err := newEntryFilter(ops, o.Op)
 		if err != nil {
 			return err
 		}
@@ -42,8 +42,8 @@ func (s *Selection) Patch(p *plan.Plan, stage int, state opstate.State, patch Pr
 }
 
 // deleteSelected also deletes the watermark of an EmitFinal. That then releases the rows which the patch holds only because its own is lower.
-func (s *Selection) deleteSelected(o Selected, entries *sieve, state opstate.State) error {
-	c, err := s.newChooser(o.Values)
+func (s *Selection) deleteSelected(o Selected, entries *entryFilter, state opstate.State) error {
+	c, err := s.newRowSelector(o.Values)
 	if err != nil {
 		return err
 	}
@@ -102,14 +102,14 @@ func (s *Selection) FixedKey(columns []int) []record.Value { return s.fixedValue
 
 // Difference collects the output of the tick at which a view is patched. It is not safe for concurrent use.
 type Difference struct {
-	rows  *chooser
+	rows  *rowSelector
 	sum   *batch.Consolidator
 	total *record.Delta
 }
 
 // NewDifference returns an empty difference.
 func (s *Selection) NewDifference(p *plan.Plan) (*Difference, error) {
-	c, err := s.newChooser(s.Rows)
+	c, err := s.newRowSelector(s.Rows)
 	return &Difference{rows: c, sum: batch.NewConsolidator(p.Output, true), total: record.NewDelta(p.Output, 0)}, err
 }
 
@@ -122,7 +122,7 @@ func (d *Difference) AddOthers(rows *record.Delta) error { return d.addSome(rows
 // Retract subtracts the rows that are selected.
 func (d *Difference) Retract(rows *record.Delta) error { return d.addSome(rows, d.rows.selected, -1) }
 
-func (d *Difference) addSome(rows *record.Delta, wanted picker, sign int64) error {
+func (d *Difference) addSome(rows *record.Delta, wanted rowPredicate, sign int64) error {
 	if rows.N == 0 {
 		return nil
 	}

@@ -47,7 +47,7 @@ func (c *comparison) result() *Result {
 		r.Diverged = r.Diverged || c.Diverged || c.byName || c.open != nil || c.old.Plan.Retention != c.next.Plan.Retention
 	}
 	complete := r.RowsKept || c.without(c.Incomplete)[last] && (!c.Diverged || c.without(func(uint64) bool { return true })[last])
-	r.SameRows = c.byName || complete && c.faithful()[last] && last.rows.id() == c.was.rows.id()
+	r.SameRows = c.byName || complete && c.consistent()[last] && last.rows.id() == c.was.rows.id()
 	r.SamePlace = c.byName && c.old.Plan.Placed == nil && c.next.Plan.Placed == nil || last.place.id() == c.was.place.id()
 	r.Columns, r.OnlyAddsColumns = c.columns(), c.onlyAddsColumns()
 	c.prove(r)

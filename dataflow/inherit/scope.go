@@ -55,25 +55,25 @@ type TimeBound struct {
 	Slack  int64
 }
 
-// floor is a TimeBound on its way down, with an expression over the output of a node.
-type floor struct {
+// pathBound is a TimeBound on its way down, with an expression over the output of a node.
+type pathBound struct {
 	TimeBound
 	expr plan.Expr
 }
 
-// walk is what is known of a node from the path that has led to it.
-type walk struct {
+// scopePath is what is known of a node from the path that has led to it.
+type scopePath struct {
 	values  []plan.Expr // over the node's output, unless stopped
 	stopped bool        // the rows are filtered above the node
 	whole   bool        // an operator above needs all rows
-	floors  []floor
+	bounds  []pathBound
 	Scan    // as far as it is known
 }
 
 // NewScope returns the scope for some output columns. The caller completes its Selection with SetWhere or Hashes.
 func NewScope(p *plan.Plan, columns []int) (*Scope, error) {
 	s := &Scope{Columns: columns, plan: p, readers: map[*node]int{}, shared: map[sharedVisit]bool{}}
-	nodes, w := nodesOf(p), walk{Scan: Scan{Counter: -1}}
+	nodes, w := nodesOf(p), scopePath{Scan: Scan{Counter: -1}}
 	for _, n := range nodes {
 		for _, in := range n.inputs {
 			s.readers[in]++
@@ -81,7 +81,7 @@ func NewScope(p *plan.Plan, columns []int) (*Scope, error) {
 	}
 	for i, c := range columns {
 		s.Rows = append(s.Rows, columnExpr(c, p.Output[c].Type))
-		w.floors = append(w.floors, floor{TimeBound{Value: i}, s.Rows[i]})
+		w.bounds = append(w.bounds, pathBound{TimeBound{Value: i}, s.Rows[i]})
 	}
 	w.values = s.Rows
 	s.descend(nodes[len(nodes)-1], nil, 0, w)
@@ -104,7 +104,7 @@ func (s *Scope) OmitsKeylessGroup() (bool, error) {
 		if a := s.plan.Stages[o.Stage].Ops[o.Op].Aggregate; a == nil || len(a.Keys) > 0 {
 			continue
 		}
-		c, err := s.newChooser(o.Values)
+		c, err := s.newRowSelector(o.Values)
 		if err != nil {
 			return false, err
 		}
@@ -149,7 +149,7 @@ func (s *Scope) AddKey(stage, op int, hash uint64) bool {
 }
 
 // descend visits a node, which is an input of a reader.
-func (s *Scope) descend(n, reader *node, input int, w walk) {
+func (s *Scope) descend(n, reader *node, input int, w scopePath) {
 	var below [][]plan.Expr // by input; nil for one that is not filtered
 	selected := false
 	if !w.stopped {
@@ -165,18 +165,18 @@ func (s *Scope) descend(n, reader *node, input int, w walk) {
 		if s.shared[visit] {
 			return
 		}
-		s.shared[visit], w.floors, w.Counter, w.chain = true, nil, -1, nil
+		s.shared[visit], w.bounds, w.Counter, w.chain = true, nil, -1, nil
 	}
 	if scan := n.op.Scan; scan != nil {
 		s.addScan(scan, w)
 	}
 	for i, in := range n.inputs {
 		next := w
-		if next.floors = floorsBelow(n, i, w.floors); !w.stopped {
+		if next.bounds = boundsBelow(n, i, w.bounds); !w.stopped {
 			next.values = below[i]
 		}
 		if isLookup(n.op) && i == 1 && !selected {
-			next.stopped, next.floors = true, nil
+			next.stopped, next.bounds = true, nil
 		}
 		s.descend(in, n, i, next)
 	}
@@ -242,8 +242,8 @@ func (s *Scope) stop(n, reader *node, input int, values []plan.Expr) {
 	}
 }
 
-// note adds a node to the walk.
-func (s *Scope) note(n *node, w *walk, selected bool) {
+// note adds a node to the path.
+func (s *Scope) note(n *node, w *scopePath, selected bool) {
 	switch a := n.op.Aggregate; {
 	case n.isDedup(): // only its final phase counts the rows
 		w.chain = nil
@@ -254,7 +254,7 @@ func (s *Scope) note(n *node, w *walk, selected bool) {
 	case isLookup(n.op):
 		w.chain, w.Counter = nil, -1
 	case n.hasState():
-		w.chain, w.Counter, w.floors, w.whole = nil, -1, nil, true
+		w.chain, w.Counter, w.bounds, w.whole = nil, -1, nil, true
 		if s.Whole = s.Whole || len(n.inputs) > 0; n.op.DependsOnHistory() && s.err == nil {
 			s.err = ErrOnHistory
 		}
@@ -265,13 +265,13 @@ func (s *Scope) note(n *node, w *walk, selected bool) {
 	}
 }
 
-func (s *Scope) addScan(scan *plan.Scan, w walk) {
+func (s *Scope) addScan(scan *plan.Scan, w scopePath) {
 	if slices.Contains(scan.Columns, plan.ColWatermark) {
 		if w.Counter = -1; w.whole && s.err == nil { // the late rows of all keys would be added
 			s.err = ErrOnHistory
 		}
 	}
-	for _, f := range w.floors {
+	for _, f := range w.bounds {
 		for f.expr.Kind == plan.ExprCall && (f.expr.Func == "date_trunc" || f.expr.Func == "date_bin") && f.expr.Args[1].Type == f.expr.Type {
 			f.expr = f.expr.Args[1]
 		}
@@ -283,9 +283,9 @@ func (s *Scope) addScan(scan *plan.Scan, w walk) {
 	s.Scans = append(s.Scans, w.Scan)
 }
 
-// floorsBelow returns the floors that hold for an input of a node.
-func floorsBelow(n *node, input int, floors []floor) (out []floor) {
-	for _, f := range floors {
+// boundsBelow returns the bounds that hold for an input of a node.
+func boundsBelow(n *node, input int, bounds []pathBound) (out []pathBound) {
+	for _, f := range bounds {
 		exprs, ok := []plan.Expr{f.expr}, true
 		switch time, size := windowOf(n.op); {
 		case n.op.Kind == plan.OpUnion:
@@ -302,7 +302,7 @@ func floorsBelow(n *node, input int, floors []floor) (out []floor) {
 			})
 		}
 		if ok {
-			out = append(out, floor{f.TimeBound, exprs[0]})
+			out = append(out, pathBound{f.TimeBound, exprs[0]})
 		}
 	}
 	return out

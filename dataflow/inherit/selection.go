@@ -72,7 +72,7 @@ func (s *Selection) Restrict(stage int, env *operator.Env) error {
 		if f.Stage != stage {
 			continue
 		}
-		c, err := s.newChooser(f.Values)
+		c, err := s.newRowSelector(f.Values)
 		if err != nil {
 			return err
 		}
@@ -84,8 +84,8 @@ func (s *Selection) Restrict(stage int, env *operator.Env) error {
 	return nil
 }
 
-// chooser applies a Selection to rows with certain columns. It is not safe for concurrent use.
-type chooser struct {
+// rowSelector applies a Selection to rows with certain columns. It is not safe for concurrent use.
+type rowSelector struct {
 	*Selection
 	columns  []int // that it reads
 	fragment *dataflow.Fragment
@@ -94,8 +94,8 @@ type chooser struct {
 	picked   []bool
 }
 
-func (s *Selection) newChooser(values []plan.Expr) (*chooser, error) {
-	c := &chooser{Selection: s}
+func (s *Selection) newRowSelector(values []plan.Expr) (*rowSelector, error) {
+	c := &rowSelector{Selection: s}
 	var in record.Schema
 	values = slices.Clone(values)
 	for i := range values { // an input may omit the columns that nothing reads
@@ -117,8 +117,8 @@ func (s *Selection) newChooser(values []plan.Expr) (*chooser, error) {
 	return c, err
 }
 
-// selected is a picker.
-func (c *chooser) selected(rows *record.Delta) (_ []bool, err error) {
+// selected is a rowPredicate.
+func (c *rowSelector) selected(rows *record.Delta) (_ []bool, err error) {
 	c.in.N, c.in.Cols = rows.N, c.in.Cols[:0]
 	for _, col := range c.columns {
 		c.in.Cols = append(c.in.Cols, rows.Cols[col])
@@ -142,7 +142,7 @@ func (c *chooser) selected(rows *record.Delta) (_ []bool, err error) {
 }
 
 // others is the opposite of selected.
-func (c *chooser) others(rows *record.Delta) ([]bool, error) {
+func (c *rowSelector) others(rows *record.Delta) ([]bool, error) {
 	picked, err := c.selected(rows)
 	for i := range picked {
 		picked[i] = !picked[i]

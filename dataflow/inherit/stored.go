@@ -116,8 +116,8 @@ func (m *matcher) tryReload(n, old *node) bool {
 	for c, null := range missing {
 		n.cols[c].isNull, found.changed = null, found.changed || null
 	}
-	if n.match, n.borrowed = found, found.changed; n.op.TopN != nil {
-		borrowTopRows(n, old)
+	if n.match, n.describedAsOld = found, found.changed; n.op.TopN != nil {
+		describeAsOldTopN(n, old)
 	}
 	return true
 }
@@ -136,9 +136,9 @@ func hasSameRows(n, old *node) bool {
 	return isHashJoin(old.op) && isHashJoin(n.op) && n.rows.id() == old.rows.id()
 }
 
-// borrowTopRows describes the output of a top-N by that of an old one, whose description includes all its columns.
-func borrowTopRows(n, old *node) {
-	n.rows, n.borrowed = old.rows, true
+// describeAsOldTopN describes the output of a top-N by that of an old one, whose description includes all its columns.
+func describeAsOldTopN(n, old *node) {
+	n.rows, n.describedAsOld = old.rows, true
 	for c, t := range n.inputs[0].cols {
 		if at := indexOf(old.inputs[0].cols, t); at >= 0 {
 			n.cols[c].id = old.cols[at].id

@@ -77,7 +77,7 @@ type Transfer struct {
 	replay  *aggregate.Replay
 	rows    Rows
 	mapper  *mapper
-	wanted  picker        // of the old rows; nil: all
+	wanted  rowPredicate  // of the old rows; nil: all
 	waiting *record.Delta // rows whose matches the receiver has yet to look up
 }
 
@@ -144,7 +144,7 @@ func (t *Transfer) copyState(to opstate.State) error {
 func (t *Transfer) newCopier(k *Kept, to opstate.State) (entryCopier, error) {
 	switch {
 	case t.Recomputes:
-		return t.newOthersCopier(k, to)
+		return t.newUnselectedCopier(k, to)
 	case k.Share != nil:
 		return t.newShareCopier(k, to)
 	}
@@ -226,7 +226,7 @@ func (t *Transfer) openRows(m Mapping, stored *StoredInput, state opstate.State)
 	schema := t.old.Output
 	if stored != nil {
 		if t.rows, schema, err = t.openStored(stored); stored.Share != nil {
-			t.wanted = t.At.picker(stored.Share)
+			t.wanted = t.At.inShare(stored.Share)
 		}
 	} else if t.wanted, err = t.pickRows(state); err == nil {
 		t.rows, err = t.from.OpenRows()
@@ -261,16 +261,16 @@ func (t *Transfer) nextRows(m Mapping, stored *StoredInput, state opstate.State)
 	return t.mapper.apply(rows.Gathered(indexes), kept)
 }
 
-// pickRows returns the picker for the old rows, or nil if all are wanted.
-func (t *Transfer) pickRows(state opstate.State) (picker, error) {
+// pickRows returns the rowPredicate for the old rows, or nil if all are wanted.
+func (t *Transfer) pickRows(state opstate.State) (rowPredicate, error) {
 	switch {
 	case t.Open != nil:
 		return t.Open.pickForgotten(t.ops, state)
 	case t.Recomputes:
-		c, err := t.Selection.newChooser(t.Selection.Rows)
+		c, err := t.Selection.newRowSelector(t.Selection.Rows)
 		return c.others, err
 	case t.Share != nil:
-		return t.At.picker(t.Share), nil
+		return t.At.inShare(t.Share), nil
 	}
 	return nil, nil
 }

@@ -23,8 +23,8 @@ type Share struct {
 // Position is the partition of a wider copy.
 type Position struct{ Partition, Width, OldWidth int }
 
-// picker returns the picker for a share.
-func (at Position) picker(share *Share) picker {
+// inShare returns the rowPredicate for a share.
+func (at Position) inShare(share *Share) rowPredicate {
 	var picked []bool
 	var key []byte
 	return func(rows *record.Delta) ([]bool, error) {
@@ -41,52 +41,52 @@ func (at Position) picker(share *Share) picker {
 	}
 }
 
-// spread says in which partitions the rows of a node are.
-type spread struct {
-	kind    spreadKind
+// distribution says in which partitions the rows of a node are.
+type distribution struct {
+	kind    distributionKind
 	columns [][]int // of byHash: for each column of the hashed key, the output columns that have it
 }
 
-type spreadKind int
+type distributionKind int
 
 const (
-	unknown    spreadKind = iota
-	byHash                // by the hash of a key
-	single                // in the keyless partition, which a widening does not move
-	anywhere              // a row is retracted only by the partition that has it
-	everywhere            // broadcast
+	unknown    distributionKind = iota
+	byHash                      // by the hash of a key
+	single                      // in the keyless partition, which a widening does not move
+	anywhere                    // a row is retracted only by the partition that has it
+	everywhere                  // broadcast
 )
 
 // Widen returns the steps by which a wider copy of a view takes over all its state, or nil if some of that cannot be divided. inputs returns the
 // plan of a view or table that the plan scans. With lostInput, the steps may give other rows, which the caller must detect: an outer join has not
 // stored those with a NULL key.
 func Widen(p *plan.Plan, inputs func(object uint64) *plan.Plan, lostInput bool) Steps {
-	steps, nodes, spreads := make(Steps, len(p.Stages)), nodesOf(p), map[*node]spread{}
+	steps, nodes, distributions := make(Steps, len(p.Stages)), nodesOf(p), map[*node]distribution{}
 	for _, n := range nodes {
-		s, from := &steps[n.stage], spreadsOf(n.inputs, spreads)
+		s, from := &steps[n.stage], distributionsOf(n.inputs, distributions)
 		switch s.Silent = n.stage != len(steps)-1; {
 		case n.op.Kind == plan.OpScan:
-			s.Skipped, spreads[n] = append(s.Skipped, n.index), spreadOfScan(n.op.Scan, inputs)
+			s.Skipped, distributions[n] = append(s.Skipped, n.index), distributionOfScan(n.op.Scan, inputs)
 		case n.op.Kind == plan.OpInput:
-			s.Skipped, spreads[n] = append(s.Skipped, n.index), spreadOfExchange(p.Stages[n.op.Input.Stage].Exchange, from[0])
+			s.Skipped, distributions[n] = append(s.Skipped, n.index), distributionOfExchange(p.Stages[n.op.Input.Stage].Exchange, from[0])
 		case !n.hasState() && !n.isDedup():
-			spreads[n] = n.spreadFrom(from)
+			distributions[n] = n.distributionFrom(from)
 		case n.op.MultiJoin != nil: // an entry can have rows of several partitions
 			feeds, out := n.reloadShares(p.Stages[n.stage].Ops, from)
 			if feeds == nil {
 				return nil
 			}
-			s.Feeds, spreads[n] = append(s.Feeds, feeds...), out
+			s.Feeds, distributions[n] = append(s.Feeds, feeds...), out
 		default:
 			share, out := n.shareOf(p.Stages[n.stage].Ops, from)
 			if share == nil {
 				return nil
 			}
-			s.Kept, spreads[n] = append(s.Kept, Kept{Op: n.index, FromStage: n.stage, FromOp: n.index, Share: share}), out
+			s.Kept, distributions[n] = append(s.Kept, Kept{Op: n.index, FromStage: n.stage, FromOp: n.index, Share: share}), out
 		}
 	}
 	last, top := &steps[len(steps)-1], nodes[len(nodes)-1]
-	if last.Share = shareOfRows(p, spreads[top]); last.Share != nil {
+	if last.Share = shareOfRows(p, distributions[top]); last.Share != nil {
 		last.Output = sameRows(p)
 		return steps
 	}
@@ -103,7 +103,7 @@ func Widen(p *plan.Plan, inputs func(object uint64) *plan.Plan, lostInput bool) 
 	case !lostInput || !isHashJoin(top.op) || top.op.HasTTL() || p.IsAppendOnly():
 		return nil
 	case top.op.Join != nil:
-		feeds, _ := top.reloadShares(p.Stages[top.stage].Ops, spreadsOf(top.inputs, spreads))
+		feeds, _ := top.reloadShares(p.Stages[top.stage].Ops, distributionsOf(top.inputs, distributions))
 		if feeds == nil {
 			return nil
 		}
@@ -112,27 +112,27 @@ func Widen(p *plan.Plan, inputs func(object uint64) *plan.Plan, lostInput bool) 
 	return steps
 }
 
-func spreadsOf(nodes []*node, all map[*node]spread) (out []spread) {
+func distributionsOf(nodes []*node, all map[*node]distribution) (out []distribution) {
 	for _, n := range nodes {
 		out = append(out, all[n])
 	}
 	return out
 }
 
-func spreadOfScan(scan *plan.Scan, inputs func(object uint64) *plan.Plan) spread {
+func distributionOfScan(scan *plan.Scan, inputs func(object uint64) *plan.Plan) distribution {
 	if scan.Kind == plan.ScanStream {
-		return spread{kind: anywhere}
+		return distribution{kind: anywhere}
 	}
 	input := inputs(scan.Object)
 	switch {
 	case input.Placed == nil && input.IsAppendOnly():
-		return spread{kind: anywhere}
+		return distribution{kind: anywhere}
 	case input.Placed == nil:
-		return spread{}
+		return distribution{}
 	case len(input.Placed.Cols) == 0:
-		return spread{kind: single}
+		return distribution{kind: single}
 	}
-	s := spread{kind: byHash, columns: make([][]int, len(input.Placed.Cols))}
+	s := distribution{kind: byHash, columns: make([][]int, len(input.Placed.Cols))}
 	for k, same := range input.Placed.Cols {
 		for c, name := range scan.Columns {
 			if slices.Contains(same, input.Output.Index(name)) {
@@ -143,34 +143,34 @@ func spreadOfScan(scan *plan.Scan, inputs func(object uint64) *plan.Plan) spread
 	return s
 }
 
-func spreadOfExchange(x *plan.Exchange, from spread) spread {
+func distributionOfExchange(x *plan.Exchange, from distribution) distribution {
 	switch {
 	case x.Local:
 		return from
 	case x.Broadcast:
-		return spread{kind: everywhere}
+		return distribution{kind: everywhere}
 	case len(x.Key) == 0:
-		return spread{kind: single}
+		return distribution{kind: single}
 	}
-	s := spread{kind: byHash}
+	s := distribution{kind: byHash}
 	for _, c := range x.Key {
 		s.columns = append(s.columns, []int{c})
 	}
 	return s
 }
 
-// spreadFrom returns the spread of a node that leaves the rows of its inputs in their partitions.
-func (n *node) spreadFrom(from []spread) spread {
-	out := spread{kind: from[0].kind, columns: make([][]int, len(from[0].columns))}
-	if slices.ContainsFunc(from, func(s spread) bool { return s.kind != out.kind || len(s.columns) != len(out.columns) }) {
+// distributionFrom returns the distribution of a node that leaves the rows of its inputs in their partitions.
+func (n *node) distributionFrom(from []distribution) distribution {
+	out := distribution{kind: from[0].kind, columns: make([][]int, len(from[0].columns))}
+	if slices.ContainsFunc(from, func(s distribution) bool { return s.kind != out.kind || len(s.columns) != len(out.columns) }) {
 		if n.appends {
-			return spread{kind: anywhere}
+			return distribution{kind: anywhere}
 		}
-		return spread{}
+		return distribution{}
 	}
 	for k := range out.columns {
 		for c := range n.op.Schema {
-			has := !slices.ContainsFunc(from, func(s spread) bool { return !slices.Contains(s.columns[k], c) })
+			has := !slices.ContainsFunc(from, func(s distribution) bool { return !slices.Contains(s.columns[k], c) })
 			if n.op.Kind != plan.OpUnion {
 				input, column, ok := n.origin(c)
 				has = ok && input < len(from) && slices.Contains(from[input].columns[k], column)
@@ -183,35 +183,35 @@ func (n *node) spreadFrom(from []spread) spread {
 	return out
 }
 
-// shareOf returns how the state of a node is divided, or nil, and the spread of its output.
-func (n *node) shareOf(ops []plan.Op, from []spread) (*Share, spread) {
-	if !slices.ContainsFunc(from, func(s spread) bool { return s.kind != single }) {
-		return &Share{}, spread{kind: single}
+// shareOf returns how the state of a node is divided, or nil, and the distribution of its output.
+func (n *node) shareOf(ops []plan.Op, from []distribution) (*Share, distribution) {
+	if !slices.ContainsFunc(from, func(s distribution) bool { return s.kind != single }) {
+		return &Share{}, distribution{kind: single}
 	}
 	layout, _, ok := layoutOf(ops, n.index)
 	if !ok {
-		return nil, spread{}
+		return nil, distribution{}
 	}
 	stays := from[0].kind == single || from[0].kind == anywhere
 	if len(from) == 2 && from[1].kind == everywhere {
 		if !stays && !isLookup(n.op) { // the left rows of one join key are stored together, wherever they belong
-			return nil, spread{}
+			return nil, distribution{}
 		}
-		return &Share{Broadcast: true}, n.spreadFrom(from[:1])
+		return &Share{Broadcast: true}, n.distributionFrom(from[:1])
 	}
-	if !slices.ContainsFunc(from, func(s spread) bool { return s.kind != byHash }) {
+	if !slices.ContainsFunc(from, func(s distribution) bool { return s.kind != byHash }) {
 		if hashed := from[0].within(layout.Keys[0]); hashed != nil {
-			return &Share{Hashed: hashed}, n.spreadFrom(from)
+			return &Share{Hashed: hashed}, n.distributionFrom(from)
 		}
 	}
 	if (n.holdsRows() || n.op.Kind == plan.OpReached) && (stays || n.inputs[0].appends) {
-		return &Share{}, spread{kind: anywhere}
+		return &Share{}, distribution{kind: anywhere}
 	}
-	return nil, spread{}
+	return nil, distribution{}
 }
 
 // within returns the positions of the hashed key in a list of columns, or nil if that lacks one.
-func (s spread) within(columns []int) (positions []int) {
+func (s distribution) within(columns []int) (positions []int) {
 	for _, same := range s.columns {
 		at := slices.IndexFunc(columns, func(c int) bool { return slices.Contains(same, c) })
 		if at < 0 {
@@ -223,7 +223,7 @@ func (s spread) within(columns []int) (positions []int) {
 }
 
 // shareOfRows returns how the rows of a view are divided, or nil.
-func shareOfRows(p *plan.Plan, s spread) *Share {
+func shareOfRows(p *plan.Plan, s distribution) *Share {
 	if hashed := s.within(batch.AllColumns(len(p.Output))); hashed != nil {
 		return &Share{Hashed: hashed}
 	}

@@ -49,8 +49,8 @@ func (c *comparison) windowColumn(n *node) int {
 	return indexOf(c.was.cols, n.cols[n.op.Aggregate.Expire.Col])
 }
 
-// pickForgotten returns the picker for the old rows whose groups are not in the new stage's state.
-func (w *OpenWindows) pickForgotten(ops []plan.Op, state opstate.State) (picker, error) {
+// pickForgotten returns the rowPredicate for the old rows whose groups are not in the new stage's state.
+func (w *OpenWindows) pickForgotten(ops []plan.Op, state opstate.State) (rowPredicate, error) {
 	expiry, err := timeindex.NewExpiry(state, []byte{byte(w.Op)}, ops[w.Op].Aggregate.Expire)
 	var picked []bool
 	return func(rows *record.Delta) ([]bool, error) {

@@ -118,7 +118,7 @@ func (f *comparedFollower) open(ctx context.Context, k Key) error {
 		return err
 	}
 	ctx, cancel := context.WithCancel(ctx) // the stream outlives this call, and ends with the caller's context
-	defer time.AfterFunc(fetchPatience, cancel).Stop()
+	defer time.AfterFunc(fetchTimeout, cancel).Stop()
 	if f.stream, err = internalv1.NewShippingClient(conn).Compare(ctx); err != nil {
 		return fault.FromGRPC(err)
 	}

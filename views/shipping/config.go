@@ -100,8 +100,8 @@ type Node interface {
 	ReplicaDurable()
 	// Damage returns a Corrupted error if the stored state of a shard is known to be damaged.
 	Damage(k Key) error
-	// Bequest returns the snapshot of a shard that is kept for a replacement with a created_tick. A Stale error means that it is gone.
-	Bequest(k Key, heir ids.StreamID, tick ids.Tick) (snap *storage.Snapshot, release func(), err error)
+	// InheritedShard returns the snapshot of a shard that is kept for a replacement with a created_tick. A Stale error means that it is gone.
+	InheritedShard(k Key, replacement ids.StreamID, tick ids.Tick) (snap *storage.Snapshot, release func(), err error)
 	// Irreplaceable reports whether a view's state may be impossible to recompute.
 	Irreplaceable(view ids.StreamID) bool
 }

@@ -27,7 +27,7 @@ func (x server) Fetch(req *internalv1.FetchRequest, stream internalv1.Shipping_F
 	case req.ClusterId != cluster || req.To != string(s.deps.Self):
 		return fault.New(fault.Invalid, "state replication: the request is for node %s of cluster %q, but this is node %s of cluster %q", req.To, req.ClusterId, s.deps.Self, cluster)
 	case req.Heir != 0:
-		return s.sendBequest(stream, k, req)
+		return s.sendInherited(stream, k, req)
 	case v == nil || uint64(v.Created) < req.Born:
 		return fault.New(fault.Conflict, "state replication: view %d is not known on this node yet", k.View)
 	case len(req.Key) > 0:
@@ -118,7 +118,7 @@ func (s *Shipper) sendChunk(stream internalv1.Shipping_FetchServer, m *internalv
 
 // awaitRate waits until the rate limit admits the next chunk. It sends empty messages meanwhile, because the receiver abandons a silent stream.
 func (s *Shipper) awaitRate(stream internalv1.Shipping_FetchServer) error {
-	const step = fetchPatience / 5
+	const step = fetchTimeout / 5
 	for left := s.pause(time.Now()); left > 0; left -= step {
 		if err := stream.Send(&internalv1.FetchResponse{}); err != nil {
 			return err
@@ -189,7 +189,7 @@ func (s *Shipper) Verify(r *Recovery, node ids.NodeID) error {
 func (s *Shipper) eachChunk(r *Recovery, node ids.NodeID, fn func(m Mark, changes []byte, restart bool) error) error {
 	ctx, cancel := context.WithCancel(s.ctx)
 	defer cancel()
-	stalled := time.AfterFunc(fetchPatience, cancel) // a chunk takes no longer
+	stalled := time.AfterFunc(fetchTimeout, cancel) // a chunk takes no longer
 	defer stalled.Stop()
 	stream, err := s.fetch(ctx, r, node, false, nil)
 	if err != nil {
@@ -200,7 +200,7 @@ func (s *Shipper) eachChunk(r *Recovery, node ids.NodeID, fn func(m Mark, change
 		return errors.Join(err, fault.New(fault.Unavailable, "node %s no longer has the requested state", node))
 	}
 	for restart := true; ; restart = false {
-		resp, err := s.nextChunk(stream, func() { stalled.Reset(fetchPatience) })
+		resp, err := s.nextChunk(stream, func() { stalled.Reset(fetchTimeout) })
 		if err != nil {
 			return err
 		}
@@ -218,13 +218,13 @@ func (s *Shipper) eachChunk(r *Recovery, node ids.NodeID, fn func(m Mark, change
 func (s *Shipper) FetchValue(v *graph.View, key []byte, node ids.NodeID) ([]byte, error) {
 	ctx, cancel := context.WithCancel(s.ctx)
 	defer cancel()
-	stalled := time.AfterFunc(fetchPatience, cancel)
+	stalled := time.AfterFunc(fetchTimeout, cancel)
 	defer stalled.Stop()
 	stream, err := s.fetch(ctx, &Recovery{Key: shardOf(key), View: v}, node, true, key) // release 0.4 sends only its mark
 	if err != nil {
 		return nil, err
 	}
-	resp, err := s.nextChunk(stream, func() { stalled.Reset(fetchPatience) })
+	resp, err := s.nextChunk(stream, func() { stalled.Reset(fetchTimeout) })
 	return resp.GetChanges(), err
 }
 
@@ -270,13 +270,13 @@ func (s *Shipper) storeChunk(r *Recovery, m Mark, changes []byte, restart bool) 
 	return r.Commit(b)
 }
 
-// fetchPatience is how long a replica may take to say what it has.
-const fetchPatience = 5 * time.Second
+// fetchTimeout is how long a replica may take to say what it has.
+const fetchTimeout = 5 * time.Second
 
 // Probe returns the mark of a replica's state, which is zero unless that state is usable. A Conflict error means that the node is
 // reachable but cannot answer yet.
 func (s *Shipper) Probe(r *Recovery, node ids.NodeID) (Mark, error) {
-	ctx, cancel := context.WithTimeout(s.ctx, fetchPatience)
+	ctx, cancel := context.WithTimeout(s.ctx, fetchTimeout)
 	defer cancel()
 	stream, err := s.fetch(ctx, r, node, true, nil)
 	if err != nil {

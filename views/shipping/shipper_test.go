@@ -58,7 +58,7 @@ func (p *pair) Fail(err error)          { p.t.Error(err) }
 
 func (p *pair) Irreplaceable(ids.StreamID) bool { return false }
 
-func (p *pair) Bequest(Key, ids.StreamID, ids.Tick) (*storage.Snapshot, func(), error) {
+func (p *pair) InheritedShard(Key, ids.StreamID, ids.Tick) (*storage.Snapshot, func(), error) {
 	return nil, nil, fault.Of(fault.Stale)
 }
 

@@ -13,9 +13,9 @@ import (
 
 // A new partition of a view's wider copy starts from the state of an old partition, whose primary may be another node.
 
-// sendBequest answers a FetchRequest with an heir.
-func (s *Shipper) sendBequest(stream internalv1.Shipping_FetchServer, k Key, req *internalv1.FetchRequest) error {
-	snap, release, err := s.deps.Node.Bequest(k, ids.StreamID(req.Heir), ids.Tick(req.Born))
+// sendInherited answers a FetchRequest that names a replacement.
+func (s *Shipper) sendInherited(stream internalv1.Shipping_FetchServer, k Key, req *internalv1.FetchRequest) error {
+	snap, release, err := s.deps.Node.InheritedShard(k, ids.StreamID(req.Heir), ids.Tick(req.Born))
 	if err != nil {
 		return err
 	}
@@ -23,12 +23,12 @@ func (s *Shipper) sendBequest(stream internalv1.Shipping_FetchServer, k Key, req
 	return s.sendShard(stream, k, snap, false, ids.PartitionID(req.HeirPartition))
 }
 
-// FetchBequest stores the shard that a node has kept for an heir under the keys of another partition, which the old view does not occupy. A
-// Stale error means that the node no longer has it. The caller must delete these keys, also after an error.
-func (s *Shipper) FetchBequest(ctx context.Context, from Key, heir *graph.View, node ids.NodeID, as ids.PartitionID) error {
+// FetchInherited stores the shard that a node has kept for a replacement under the keys of another partition, which the old view does not
+// occupy. A Stale error means that the node no longer has it. The caller must delete these keys, also after an error.
+func (s *Shipper) FetchInherited(ctx context.Context, from Key, replacement *graph.View, node ids.NodeID, as ids.PartitionID) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	stalled := time.AfterFunc(fetchPatience, cancel)
+	stalled := time.AfterFunc(fetchTimeout, cancel)
 	defer stalled.Stop()
 	conn, err := s.deps.Conn(node)
 	if err != nil {
@@ -36,13 +36,13 @@ func (s *Shipper) FetchBequest(ctx context.Context, from Key, heir *graph.View, 
 	}
 	stream, err := internalv1.NewShippingClient(conn).Fetch(ctx, &internalv1.FetchRequest{
 		ClusterId: s.deps.Node.ClusterID(), To: string(node), View: uint64(from.View), Partition: uint32(from.Partition), Stage: uint32(from.Stage),
-		Born: uint64(heir.Created), Heir: uint64(heir.ID), HeirPartition: uint32(as),
+		Born: uint64(replacement.Created), Heir: uint64(replacement.ID), HeirPartition: uint32(as),
 	})
 	if err != nil {
 		return fault.FromGRPC(err)
 	}
 	for {
-		resp, err := s.nextChunk(stream, func() { stalled.Reset(fetchPatience) })
+		resp, err := s.nextChunk(stream, func() { stalled.Reset(fetchTimeout) })
 		if err == nil {
 			err = s.storeChanges(Key{from.View, as, from.Stage}, resp.Changes)
 		}

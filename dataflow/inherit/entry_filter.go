@@ -12,11 +12,11 @@ import (
 	"github.com/millrace/millrace/record"
 )
 
-// picker reports for each row whether it is wanted. The result is valid until the next call.
-type picker func(*record.Delta) ([]bool, error)
+// rowPredicate reports for each row whether it is wanted. The result is valid until the next call.
+type rowPredicate func(*record.Delta) ([]bool, error)
 
-// sieve divides the state entries of an operator by their keys. It collects many entries, because conditions are evaluated by column.
-type sieve struct {
+// entryFilter divides the state entries of an operator by their keys. It collects many entries, because conditions are evaluated by column.
+type entryFilter struct {
 	layout  opstate.Layout
 	in      record.Schema
 	keys    *record.Delta // of the entries
@@ -24,7 +24,7 @@ type sieve struct {
 	entries []entry
 }
 
-// entry is an entry of an operator's state. Its keys are the rows from first up to end of sieve.keys.
+// entry is an entry of an operator's state. Its keys are the rows from first up to end of entryFilter.keys.
 type entry struct {
 	opstate.Space
 	key, value []byte
@@ -33,7 +33,7 @@ type entry struct {
 	block      *record.Delta // of HeldBlocks
 }
 
-func newSieve(ops []plan.Op, at int) (*sieve, error) {
+func newEntryFilter(ops []plan.Op, at int) (*entryFilter, error) {
 	layout, in, ok := layoutOf(ops, at)
 	if !ok {
 		return nil, operator.Defect("the state of operator %d (%s) is not divided by keys", at, ops[at].Kind)
@@ -42,11 +42,11 @@ func newSieve(ops []plan.Op, at int) (*sieve, error) {
 	for _, c := range layout.Keys[0] {
 		keys = append(keys, in[c])
 	}
-	return &sieve{layout: layout, in: in, keys: record.NewDelta(keys, 0), row: record.NewDelta(in, 1)}, nil
+	return &entryFilter{layout: layout, in: in, keys: record.NewDelta(keys, 0), row: record.NewDelta(in, 1)}, nil
 }
 
 // add collects a copy of an entry.
-func (s *sieve) add(key, value []byte) (err error) {
+func (s *entryFilter) add(key, value []byte) (err error) {
 	e, known := entry{key: bytes.Clone(key), value: bytes.Clone(value), first: s.keys.N}, false
 	if len(key) > 1 {
 		e.Space, known = s.layout.Spaces[key[1]]
@@ -76,7 +76,7 @@ func (s *sieve) add(key, value []byte) (err error) {
 	return err
 }
 
-func (s *sieve) addKey(encoded []byte, space opstate.Space) (bare bool, err error) {
+func (s *entryFilter) addKey(encoded []byte, space opstate.Space) (bare bool, err error) {
 	decode := record.DecodeOrdered
 	if space.Dense {
 		decode = dense.DecodeKey
@@ -88,7 +88,7 @@ func (s *sieve) addKey(encoded []byte, space opstate.Space) (bare bool, err erro
 	return len(encoded) == 0, err
 }
 
-func (s *sieve) addList(list []byte, space opstate.Space) (err error) {
+func (s *entryFilter) addList(list []byte, space opstate.Space) (err error) {
 	for len(list) > 0 && err == nil {
 		key, rest, ok := opstate.ReadBytes(list)
 		switch list = rest; {
@@ -104,7 +104,7 @@ func (s *sieve) addList(list []byte, space opstate.Space) (err error) {
 	return err
 }
 
-func (s *sieve) addRows(rows *record.Delta) {
+func (s *entryFilter) addRows(rows *record.Delta) {
 	for k, c := range s.layout.Keys[0] {
 		s.keys.Cols[k].AppendAll(&rows.Cols[c])
 	}
@@ -112,7 +112,7 @@ func (s *sieve) addRows(rows *record.Delta) {
 }
 
 // drain passes each collected entry to fn, and reports whether any of its keys is wanted. If only some are, it has lost the others.
-func (s *sieve) drain(wanted picker, fn func(e *entry, wanted bool) error) (err error) {
+func (s *entryFilter) drain(wanted rowPredicate, fn func(e *entry, wanted bool) error) (err error) {
 	var picked []bool
 	if s.keys.N > 0 {
 		picked, err = wanted(s.keys)

@@ -10,41 +10,41 @@ import (
 	"github.com/millrace/millrace/views/shipping"
 )
 
-// prospect says whether damaged state can be replaced. The prospect of several parts is the maximum of theirs.
-type prospect int
+// availability says whether damaged state can be replaced. The availability of several parts is the maximum of theirs.
+type availability int
 
 const (
-	obtainable prospect = iota
+	obtainable availability = iota
 	unobtainable
 	undecided // a replica or a log has not answered
 )
 
-// either returns the prospect of state for which one of two ways suffices.
-func either(a, b prospect) prospect {
+// either returns the availability of state for which one of two ways suffices.
+func either(a, b availability) availability {
 	if a == obtainable || b == obtainable {
 		return obtainable
 	}
 	return max(a, b)
 }
 
-// prospectOf determines whether the logs or another replica can provide the state of a view in a partition.
-func (r *repairRound) prospectOf(u viewPartition) prospect {
+// availabilityOf determines whether the logs or another replica can provide the state of a view in a partition.
+func (r *repairRound) availabilityOf(u viewPartition) availability {
 	v := r.inv.views[u.view]
 	if !r.inv.irreplaceable[v.ID] {
 		return obtainable
 	}
 	replay, restart, fetch := unobtainable, obtainable, obtainable
 	if len(v.Uses) == 0 && !v.Irreproducible {
-		replay = r.logProspect(v, true)
+		replay = r.availabilityFromLogs(v, true)
 	}
 	for id := range r.inv.withReaders(v.ID) {
-		restart = max(restart, r.restartProspect(r.inv.views[id]))
+		restart = max(restart, r.availabilityByRestart(r.inv.views[id]))
 	}
 	if either(replay, restart) == obtainable {
 		return obtainable
 	}
 	for _, plan := range v.Targets {
-		fetch = max(fetch, r.copyProspect(plan, u.p))
+		fetch = max(fetch, r.availabilityFromReplicas(plan, u.p))
 	}
 	return either(fetch, either(replay, restart))
 }
@@ -54,17 +54,17 @@ func startsLate(v *graph.View) bool {
 	return v.StartNow || v.Irreproducible || slices.ContainsFunc(v.Sources, func(s *graph.Source) bool { return s.InputView != 0 && s.From.View.Plan.Retention > 0 })
 }
 
-// restartProspect determines whether a view gets the same rows if it restarts at a new tick.
-func (r *repairRound) restartProspect(v *view) prospect {
+// availabilityByRestart determines whether a view gets the same rows if it restarts at a new tick.
+func (r *repairRound) availabilityByRestart(v *view) availability {
 	if startsLate(v.View) || needsInputHistory(v) {
 		return unobtainable
 	}
-	return r.logProspect(v, false)
+	return r.availabilityFromLogs(v, false)
 }
 
-// logProspect determines whether a view's logs have all records that they had when it was created. Compaction counts as a loss only for an
+// availabilityFromLogs determines whether a view's logs have all records that they had when it was created. Compaction counts as a loss only for an
 // exact replay. A log that may be trimmed, and that this node does not replicate, counts as trimmed.
-func (r *repairRound) logProspect(v *view, exact bool) (out prospect) {
+func (r *repairRound) availabilityFromLogs(v *view, exact bool) (out availability) {
 	for _, s := range v.Sources {
 		if s.Log == nil || s.Log.TimesOnly || !r.rp.inputs.MayTruncate(s.Log) || s.Log.Compacted() && !exact {
 			continue
@@ -81,8 +81,8 @@ func (r *repairRound) logProspect(v *view, exact bool) (out prospect) {
 	return out
 }
 
-// copyProspect asks the other replicas for a shard.
-func (r *repairRound) copyProspect(plan *graph.Target, p ids.PartitionID) prospect {
+// availabilityFromReplicas asks the other replicas for a shard.
+func (r *repairRound) availabilityFromReplicas(plan *graph.Target, p ids.PartitionID) availability {
 	usable := func(m shipping.Mark, has *internalv1.TargetProgress) bool {
 		return (&heldTarget{plan: plan, p: p}).usable(m, has) && r.rp.retainsInput(plan, p, has)
 	}

@@ -23,15 +23,15 @@ type entryCopier interface {
 	flush() error
 }
 
-// sievingCopier implements entryCopier.
-type sievingCopier struct {
-	*sieve
-	wanted picker
+// filteringCopier implements entryCopier.
+type filteringCopier struct {
+	*entryFilter
+	wanted rowPredicate
 	write  func(e *entry, wanted bool) error
 }
 
-func (c sievingCopier) copy(key, value []byte) error { return c.add(key, value) }
-func (c sievingCopier) flush() error                 { return c.drain(c.wanted, c.write) }
+func (c filteringCopier) copy(key, value []byte) error { return c.add(key, value) }
+func (c filteringCopier) flush() error                 { return c.drain(c.wanted, c.write) }
 
 // wholeCopier implements entryCopier for state that is not divided.
 type wholeCopier struct{ to opstate.State }
@@ -47,8 +47,8 @@ func (t *Transfer) newShareCopier(k *Kept, to opstate.State) (entryCopier, error
 	case !divided && !k.Share.Broadcast && !slices.Contains([]plan.OpKind{plan.OpEmitFinal, plan.OpRetain}, t.ops[k.Op].Kind):
 		return nil, nil
 	}
-	s, err := newSieve(t.ops, k.Op)
-	return sievingCopier{s, t.At.picker(k.Share), func(e *entry, wanted bool) error {
+	s, err := newEntryFilter(t.ops, k.Op)
+	return filteringCopier{s, t.At.inShare(k.Share), func(e *entry, wanted bool) error {
 		if wanted || e.Content == opstate.Shared || e.Right && k.Share.Broadcast {
 			return to.Set(e.key, e.value)
 		}
@@ -56,15 +56,15 @@ func (t *Transfer) newShareCopier(k *Kept, to opstate.State) (entryCopier, error
 	}}, err
 }
 
-// newOthersCopier returns the copier for a recomputation.
-func (t *Transfer) newOthersCopier(k *Kept, to opstate.State) (entryCopier, error) {
+// newUnselectedCopier returns the copier for a recomputation.
+func (t *Transfer) newUnselectedCopier(k *Kept, to opstate.State) (entryCopier, error) {
 	selected := t.Selection.Operators[slices.IndexFunc(t.Selection.Operators, func(o Selected) bool { return o.Stage == k.FromStage && o.Op == k.Op })]
-	c, err := t.Selection.newChooser(selected.Values)
+	c, err := t.Selection.newRowSelector(selected.Values)
 	if err != nil {
 		return nil, err
 	}
-	s, err := newSieve(t.ops, k.Op)
-	return sievingCopier{s, c.others, func(e *entry, wanted bool) error {
+	s, err := newEntryFilter(t.ops, k.Op)
+	return filteringCopier{s, c.others, func(e *entry, wanted bool) error {
 		switch {
 		case wanted && e.Content == opstate.AsideKey:
 			return fault.SQL(fault.Conflict, "55000", "the condition does not select all keys that are set aside")

@@ -13,41 +13,41 @@ import (
 	"github.com/millrace/millrace/views/store"
 )
 
-// bequest is the state of all stages of an old view in one partition, at the created_tick of its heir. It implements inherit.Predecessor, and is
-// immutable once it is complete.
-type bequest struct {
+// inheritedState is the state of a view in one partition at one tick, for another view to take over. A replacement needs all stages of the old
+// view, and a patched view one stage of its patch. It implements inherit.Predecessor, and is immutable once it is complete.
+type inheritedState struct {
 	old    *graph.View
 	tick   ids.Tick
 	p      ids.PartitionID
-	shards map[int]*oldShard // by stage
+	shards map[int]*shardSnapshot // by stage
 	users  atomic.Int32
 }
 
-// oldShard is the stored state of one target.
-type oldShard struct {
+// shardSnapshot is the stored state of one target.
+type shardSnapshot struct {
 	plan    *graph.Target
 	snap    *storage.Snapshot
 	options store.Options
 	cut     progress.Cut
 }
 
-func (s *oldShard) close() {
+func (s *shardSnapshot) close() {
 	_ = s.snap.Close() // fails only if the store is closed, which has released it
 }
 
-// newBequest returns an empty bequest, which the caller must release.
-func newBequest(old *graph.View, tick ids.Tick, p ids.PartitionID) *bequest {
-	b := &bequest{old: old, tick: tick, p: p, shards: map[int]*oldShard{}}
-	b.users.Store(1)
-	return b
+// newInheritedState returns a state without shards, which the caller must release.
+func newInheritedState(old *graph.View, tick ids.Tick, p ids.PartitionID) *inheritedState {
+	state := &inheritedState{old: old, tick: tick, p: p, shards: map[int]*shardSnapshot{}}
+	state.users.Store(1)
+	return state
 }
 
-func (b *bequest) complete() bool { return len(b.shards) == len(b.old.Targets) }
+func (state *inheritedState) complete() bool { return len(state.shards) == len(state.old.Targets) }
 
 // release closes the snapshots after their last user.
-func (b *bequest) release() {
-	if b.users.Add(-1) == 0 {
-		for _, s := range b.shards {
+func (state *inheritedState) release() {
+	if state.users.Add(-1) == 0 {
+		for _, s := range state.shards {
 			s.close()
 		}
 	}
@@ -56,8 +56,8 @@ func (b *bequest) release() {
 // errTickPassed means that a target no longer has its state as of a tick.
 var errTickPassed = errors.New("the view has passed the tick")
 
-// bequeath returns the target's state as of a tick, or nil if the target has yet to reach it.
-func (t *target) bequeath(tick ids.Tick) (*oldShard, error) {
+// snapshotAt returns the target's state as of a tick, or nil if the target has yet to reach it.
+func (t *target) snapshotAt(tick ids.Tick) (*shardSnapshot, error) {
 	switch done := t.done(); {
 	case done > tick:
 		return nil, errTickPassed
@@ -72,16 +72,17 @@ func (t *target) bequeath(tick ids.Tick) (*oldShard, error) {
 	if err := t.flush(); err != nil {
 		return nil, err
 	}
+	// The flush advances an idle target to its group's frontier.
 	if t.applied > tick || t.positions.cut.Tick > tick {
 		return nil, errTickPassed
 	}
 	options := shardOptions(&t.rt.cfg, t.rt.store, t.plan, t.p)
-	return &oldShard{plan: t.plan, snap: t.rt.store.Snapshot(), options: options, cut: t.positions.cut}, nil
+	return &shardSnapshot{plan: t.plan, snap: t.rt.store.Snapshot(), options: options, cut: t.positions.cut}, nil
 }
 
 // ScanState implements inherit.Predecessor.
-func (b *bequest) ScanState(stage int, lo, hi []byte, fn func(key, value []byte) (bool, error)) error {
-	s := b.shards[stage]
+func (state *inheritedState) ScanState(stage int, lo, hi []byte, fn func(key, value []byte) (bool, error)) error {
+	s := state.shards[stage]
 	prefix := len(s.options.Prefix(storage.SpaceState))
 	_, end := storage.PrefixRange(s.options.Prefix(storage.SpaceState))
 	if hi != nil {
@@ -104,17 +105,17 @@ func (b *bequest) ScanState(stage int, lo, hi []byte, fn func(key, value []byte)
 }
 
 // OpenRows implements inherit.Predecessor.
-func (b *bequest) OpenRows() (inherit.Rows, error) {
-	scan, err := b.scanRows()
+func (state *inheritedState) OpenRows() (inherit.Rows, error) {
+	scan, err := state.scanRows()
 	if err != nil {
 		return nil, err
 	}
 	return oldRows{scan}, nil
 }
 
-func (b *bequest) scanRows() (*store.Scan, error) {
-	s := b.shards[b.old.Last().Index]
-	at, err := store.ShippedAsOf(s.options, s.snap, b.tick, b.tick)
+func (state *inheritedState) scanRows() (*store.Scan, error) {
+	s := state.shards[state.old.Last().Index]
+	at, err := store.ShippedAsOf(s.options, s.snap, state.tick, state.tick)
 	if err != nil {
 		return nil, err
 	}
@@ -136,16 +137,16 @@ func (r oldRows) Next() (*record.Delta, []int64, error) {
 	return rows, r.Ticks, err
 }
 
-// cutFor returns the positions from which a target of the heir begins its backfill. The inputs whose rows it does not need begin where the old
-// view has stopped, so that their logs are not read, and need not be retained.
-func (b *bequest) cutFor(heir *graph.Target, p ids.PartitionID, skips func(*graph.Input) bool) progress.Cut {
+// cutFor returns the positions from which a target of the replacement begins its backfill. The inputs whose rows it does not need begin where
+// the old view has stopped, so that their logs are not read, and need not be retained.
+func (state *inheritedState) cutFor(replacement *graph.Target, p ids.PartitionID, skips func(*graph.Input) bool) progress.Cut {
 	type place struct {
 		stream ids.StreamID
 		p      ids.PartitionID
 	}
 	positions, watermarks := map[place]progress.Position{}, map[uint64]progress.WatermarkValue{}
-	for _, s := range b.shards {
-		inflows := s.plan.Inflows(b.p)
+	for _, s := range state.shards {
+		inflows := s.plan.Inflows(state.p)
 		for i, in := range inflows {
 			if l := s.plan.Inputs[in.Input].Source.Log; l != nil {
 				k, at := place{l.ID, in.Partition}, s.cut.Positions[i]
@@ -162,22 +163,22 @@ func (b *bequest) cutFor(heir *graph.Target, p ids.PartitionID, skips func(*grap
 			}
 		}
 	}
-	inflows := heir.Inflows(p)
+	inflows := replacement.Inflows(p)
 	cut := progress.Cut{Positions: make([]progress.Position, len(inflows))}
 	for i, f := range inflows {
-		switch in := heir.Inputs[f.Input]; {
-		case !skips(in) && in.Source.Log != nil && heir.View.Selection != nil:
+		switch in := replacement.Inputs[f.Input]; {
+		case !skips(in) && in.Source.Log != nil && replacement.View.Selection != nil:
 			// Later records must stay late for the windows that the kept state has forgotten, even if those that closed them are gone.
 			at := positions[place{in.Source.Log.ID, f.Partition}]
 			cut.Positions[i] = progress.Position{HasEvent: at.HasEvent, MaxEvent: at.MaxEvent}
 		case !skips(in):
 		case in.Source.Log == nil:
-			cut.Positions[i] = progress.DeltaPosition(b.tick, b.tick)
+			cut.Positions[i] = progress.DeltaPosition(state.tick, state.tick)
 		default:
 			cut.Positions[i] = positions[place{in.Source.Log.ID, f.Partition}]
 		}
 	}
-	if clock := heir.Clock(inflows); clock != nil {
+	if clock := replacement.Clock(inflows); clock != nil {
 		for i := range len(clock.Streams) + 1 {
 			cut.Watermarks = append(cut.Watermarks, watermarks[clock.WatermarkID(i)])
 		}
