@@ -35,8 +35,9 @@ func (t *target) processHistory(w *work) (err error) {
 		t.positions.cut, w.Cut = *w.Cut, nil
 	}
 	if w.Finish {
-		t.ops.account.Free()                      // the pieces have ended
-		if done, err := t.sendLateRows(); !done { // the target is run again
+		t.ops.account.Free() // the pieces have ended
+		// The target is run again for each step, so that it can store the rows in between.
+		if done, err := t.sendLateRows(); !done {
 			return err
 		}
 		// Only the last step gets the watermark, because an earlier piece would close windows whose rows are still to come.
