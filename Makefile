@@ -112,8 +112,8 @@ test-promql: # the tests of Prometheus's engine, over unsealed and sealed sample
 	$(GO) test -C test/oracles/prometheus/engine -vet=off $(TEST_TAGS) -count=1 .
 
 .PHONY: faults
-faults: # after a change of coordinator, partition, views/progress or a simulation: whether these find mistakes that are put in on purpose
-	$(GO) test -vet=off $(TEST_TAGS) -v -timeout 1h -run '^TestDeliberateFaults$$' ./coordinator ./partition ./partition/replica ./views/progress ./test/faults/simulation ./test/faults/chaos
+faults: # after a change of coordinator, partition, views/progress, dataflow/inherit or a simulation: whether these find mistakes that are put in on purpose
+	$(GO) test -vet=off $(TEST_TAGS) -v -timeout 1h -run '^TestDeliberateFaults$$' ./coordinator ./partition ./partition/replica ./views/progress ./dataflow/inherit ./test/faults/simulation ./test/faults/chaos
 
 .PHONY: simulate-scale
 simulate-scale: # messages, bytes and moves of 50 and 200 simulated nodes with 1,024 partitions; see docs/operations/capacity.md
