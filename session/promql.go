@@ -108,7 +108,7 @@ func (c promClient) Select(ctx context.Context, query string, values []record.Va
 		return "", nil, err
 	}
 	st := compile.WithValues(parsed[0], values).(*syntax.Select)
-	p, layout, err := c.s.reader.PlanRead(ctx, false, func(names sql.Catalog) (*plan.Plan, error) { return compile.PlanSelect(st, names) })
+	p, layout, err := c.s.reader.PlanRead(ctx, func(names sql.Catalog) (*plan.Plan, error) { return compile.PlanSelect(st, names) })
 	if err != nil {
 		return "", nil, err
 	}

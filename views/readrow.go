@@ -2,7 +2,6 @@ package views
 
 import (
 	"context"
-	"time"
 
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
@@ -33,29 +32,14 @@ func (r *Reader) ReadRow(ctx context.Context, view ids.StreamID, p ids.Partition
 	return t.rowAndUnlock(tick, key, nil)
 }
 
-// Peek holds the options of PeekRow.
-type Peek struct {
-	Patience time.Duration // how long to wait for a later tick that is being processed
-	Buffer   *record.Delta // memory for the row, which is empty or has been used with the same view; may be nil
-}
-
-// PeekRow is ReadRow without the wait. ok is false if ReadRow would wait or fail.
-func (r *Reader) PeekRow(view ids.StreamID, p ids.PartitionID, tick ids.Tick, values []record.Value, o Peek) (row Row, ok bool) {
+// PeekRow is ReadRow without the wait. ok is false if ReadRow would wait or fail. buffer is memory for the row, which is empty or has been used with
+// the same view. It may be nil.
+func (r *Reader) PeekRow(view ids.StreamID, p ids.PartitionID, tick ids.Tick, values []record.Value, buffer *record.Delta) (row Row, ok bool) {
 	t, key, err := r.findRow(view, p, tick, values)
-	if err != nil || !t.reached(tick) || t.view.failure() != nil {
+	if err != nil || !t.reached(tick) || t.view.failure() != nil || !t.mu.TryLock() {
 		return Row{}, false
 	}
-	if !t.mu.TryLock() {
-		if o.Patience == 0 {
-			return Row{}, false
-		}
-		ctx, cancel := context.WithTimeout(context.Background(), o.Patience)
-		defer cancel()
-		if t.lockToRead(ctx) != nil {
-			return Row{}, false
-		}
-	}
-	row, err = t.rowAndUnlock(tick, key, o.Buffer)
+	row, err = t.rowAndUnlock(tick, key, buffer)
 	return row, err == nil
 }
 

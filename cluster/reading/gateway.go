@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"log/slog"
 	"slices"
@@ -51,7 +50,7 @@ func InputsOf(p *plan.Plan) []Input {
 	return out
 }
 
-// Layout is which node is asked for which partitions, and the newest tick that all of them can be read at.
+// Layout is the tick at which a statement reads, with the node that it asks for each partition.
 type Layout struct {
 	Tick     ids.Tick
 	Alone    bool     // this node reads everything itself, as the others don't answer
@@ -68,8 +67,9 @@ type Layout struct {
 	Placement string // for a read within a zone, describes where the partitions are read
 	followers bool   // nodes includes followers
 
-	asNow   ids.Tick // not 0: rows count only if they are as they are now; see AsNow
-	unasked bool     // nobody has said that the nodes have the partitions, and answer
+	// MustSee, if not 0, makes a read fail unless its row is unchanged since Tick, and includes all writes up to MustSee; see ConfirmedSnapshot.
+	MustSee ids.Tick
+	unasked bool // nobody has said that the nodes have the partitions, and answer
 
 	work uint64 // the ID of the workers of a spread query
 
@@ -91,8 +91,8 @@ type noted interface {
 type Gateway struct {
 	self    ids.NodeID
 	applied *catalogcache.Applied
-	views   *views.Reader
-	host    *partition.Host
+	views   Views
+	host    Logs
 	peers   queryPeers
 	cfg     Limits
 	queries *Memory
@@ -108,101 +108,11 @@ type Gateway struct {
 
 	reached reachedTicks
 	zoned   zoneCounts
-	recent  recentLayouts
-	sought  recentLayouts // of views: the layouts that statements have begun to find
+	shared  sharedSnapshots
 	lookups lookupStreams
 }
 
 func (gw *Gateway) catalog() *catalogcache.Snapshot { return gw.applied.Current.Load() }
-
-// unseenPatience is how long a statement waits for what was appended just before it.
-const unseenPatience = 100 * time.Millisecond
-
-// Readable finds the newest tick at which all inputs can be read in all partitions, waiting until it is at least
-// minTick and no older than maxStaleness, and who is to be asked: a partition that works a view out again is behind for
-// a while. When the primaries don't answer for a while, it takes what this node can read alone
-// while that is younger than maxStaleness; and it doesn't wait where waiting is in vain: when no tick has come for so long.
-// What the primaries answer is also no older than wanted, unless that takes as long; what this node reads alone may be. Where ticks came slowly as nobody
-// read, it looks for one that has what was appended until now.
-func (gw *Gateway) Readable(ctx context.Context, inputs []Input, minTick, wanted ids.Tick, maxStaleness time.Duration) (*Layout, error) {
-	if resource.InBackground(ctx) { // ticks stay slow
-		return gw.readable(ctx, inputs, minTick, wanted, 0, maxStaleness)
-	}
-	return gw.readable(ctx, inputs, minTick, wanted, gw.awaits(), maxStaleness)
-}
-
-// readable is Readable after the leader has been notified. unseen is the tick that the notification has returned.
-func (gw *Gateway) readable(ctx context.Context, inputs []Input, minTick, wanted, unseen ids.Tick, maxStaleness time.Duration) (*Layout, error) {
-	begun := time.Now()
-	var alone error // why this node can't answer alone
-	var bulk error  // set while an input is applying a bulk transaction
-	// A replaced view has no newer tick to wait for, and its past does not become stale.
-	past := gw.readsReplaced(inputs)
-	if past {
-		unseen = 0
-	}
-	for waited := past || resource.InBackground(ctx); ; {
-		if time.Since(begun) >= catalogcache.StaleGrace || gw.applied.Fresh(catalogcache.StaleGrace) != nil {
-			var l *Layout
-			if l, alone = gw.readableHere(inputs, minTick, maxStaleness); alone == nil {
-				return l, nil
-			}
-			if stale := gw.applied.Fresh(maxStaleness); stale != nil {
-				return nil, fault.New(fault.Unavailable, "%v; %v", stale, alone).WithReason(catalogcache.ReasonTooStale)
-			}
-		}
-		if time.Since(begun) >= catalogcache.StaleGrace {
-			wanted = 0 // rather an older answer than none
-		}
-		least, patience := max(minTick, wanted), catalogcache.StaleGrace
-		newer := unseen > least
-		if newer {
-			least, patience = unseen, unseenPatience
-			if until, ok := ctx.Deadline(); ok {
-				patience = min(patience, time.Until(until)/4)
-			}
-		}
-		unseen = 0
-		try, cancel := context.WithTimeout(ctx, patience)
-		l, err := gw.tryReadable(try, inputs, least)
-		// gRPC may tell that the try's time is over a moment before its context does: it looks at the clock, when the other node ends the call.
-		late := (try.Err() != nil || fault.KindOf(err) == fault.Deadline) && ctx.Err() == nil
-		cancel()
-		if newer && late && err != nil {
-			waited = true
-			continue // rather an older answer than a late one
-		}
-		if err == nil && !waited && l.unclosed > l.Tick && l.unclosed-l.Tick < ids.Tick(catalogcache.StaleGrace.Microseconds()) { // else it is far behind
-			unseen, waited = l.unclosed, true
-			gw.applied.WantTick()
-			continue
-		}
-		if err == nil && !past {
-			if age := gw.applied.TickAge(l.Tick); age > maxStaleness {
-				err = fault.New(fault.Unavailable, "the newest tick that can be read in all partitions, %d, is %v old, more than max_staleness (%v)",
-					l.Tick, age.Round(time.Second), maxStaleness).WithReason(catalogcache.ReasonTooStale)
-			}
-		}
-		if err == nil {
-			l.maxStaleness = maxStaleness
-			return l, nil
-		}
-		timedOut := fault.KindOf(err) == fault.Deadline || try.Err() == context.DeadlineExceeded
-		if fault.HasReason(err, views.ReasonNotReadable) {
-			bulk = err
-		} else if !timedOut { // a try may be too short for an explanation
-			bulk = nil
-		}
-		if !fault.Retryable(err) && !late && bulk == nil || IsReplaced(err) {
-			return l, err
-		}
-		if werr := retry.Pause(ctx, retry.Soon); werr != nil && bulk != nil {
-			return nil, fault.New(fault.KindOfContext(ctx), "%v", bulk).WithReason(views.ReasonNotReadable)
-		} else if werr != nil {
-			return nil, notReadable(err, alone, minTick)
-		}
-	}
-}
 
 // Reached returns the newest tick at which the primaries can read an input now. Unlike Readable, it does not retry.
 func (gw *Gateway) Reached(ctx context.Context, in Input) (ids.Tick, error) {
@@ -211,24 +121,6 @@ func (gw *Gateway) Reached(ctx context.Context, in Input) (ids.Tick, error) {
 		return 0, err
 	}
 	return l.Tick, nil
-}
-
-// readsReplaced reports whether the only input is a replaced view as of a tick.
-func (gw *Gateway) readsReplaced(inputs []Input) bool {
-	return len(inputs) == 1 && inputs[0].AsOf != 0 && gw.catalog().Views[ids.StreamID(inputs[0].Object)].GetReplacedBy() != 0
-}
-
-// notReadable is the error of a statement whose time is over: err is what the last try of the primaries met, alone why this
-// node has no answer of its own, if it looked for one.
-func notReadable(err, alone error, minTick ids.Tick) error {
-	if fault.KindOf(err) == fault.Deadline || fault.KindOf(err) == fault.Canceled || errors.Is(err, context.DeadlineExceeded) {
-		err = errors.New("some of their primaries are not responding")
-	}
-	if alone != nil {
-		err = fmt.Errorf("%w; %w", err, alone)
-	}
-	return fault.Wrap(fault.Unavailable, err, "timed out waiting for tick %d or later to be readable in all partitions", minTick).
-		WithReason(views.ReasonNotReadable)
 }
 
 func (gw *Gateway) tryReadable(ctx context.Context, inputs []Input, minTick ids.Tick) (*Layout, error) {
@@ -344,7 +236,7 @@ func (gw *Gateway) Query(ctx context.Context, p *plan.Plan, l *Layout, emit func
 			return err
 		}
 	}
-	done, err := gw.lookUp(ctx, p, l, emit)
+	done, err := gw.queryLookup(ctx, p, l, emit)
 	if done {
 		return err
 	}
@@ -367,8 +259,8 @@ func (gw *Gateway) Query(ctx context.Context, p *plan.Plan, l *Layout, emit func
 				return lerr
 			}
 			switch {
-			case now.Alone && l.asNow != 0: // this node can't tell what others have changed since
-				return ErrNotAsNow
+			case now.Alone && l.MustSee != 0: // this node can't tell what others have changed since
+				return ErrRowChanged
 			case now.Alone && !l.unasked:
 				return err
 			}
@@ -523,8 +415,8 @@ func (gw *Gateway) gatherStages(ctx context.Context, p *plan.Plan, stages []int,
 			start(func() error {
 				return gw.whereverTheyAre(ctx, p, l, node, parts, func(node ids.NodeID, parts []ids.PartitionID, l *Layout) error {
 					if node == gw.self {
-						if l.asNow != 0 && !gw.local.asNow(&p.Stages[stage], parts, l) {
-							return ErrNotAsNow
+						if l.MustSee != 0 && !gw.local.stageUnchanged(&p.Stages[stage], parts, l) {
+							return ErrRowChanged
 						}
 						return gw.local.scan(ctx, p, stage, parts, l, locked)
 					}
@@ -585,7 +477,7 @@ func (gw *Gateway) scanThere(ctx context.Context, node ids.NodeID, parts []ids.P
 	role, statement := statementOf(ctx)
 	err = gw.askToScan(ctx, node, &internalv1.ScanRequest{
 		Plan: encoded, Partitions: PartitionNumbers(parts), Tick: uint64(l.Tick), Stage: uint32(s.stage), Analyze: l.Measure != nil, Superseded: s.left, TellMoved: l.moved != nil,
-		AsNow: uint64(l.asNow), Followers: l.followers, Role: role, Statement: statement, Work: l.work, Background: resource.InBackground(ctx),
+		AsNow: uint64(l.MustSee), Followers: l.followers, Role: role, Statement: statement, Work: l.work, Background: resource.InBackground(ctx),
 	}, l, s.schema, func(d *record.Delta) error {
 		began = true
 		return s.take(d)
@@ -614,7 +506,7 @@ func (gw *Gateway) askToScan(ctx context.Context, node ids.NodeID, req *internal
 			return fault.FromGRPC(err)
 		}
 		if first && req.AsNow != 0 && !resp.GetAsNow() {
-			return ErrNotAsNow
+			return ErrRowChanged
 		}
 		if err != nil {
 			return nil

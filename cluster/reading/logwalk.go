@@ -30,7 +30,7 @@ const ReasonArchived = "ONLY_IN_ARCHIVE"
 // of what it reads.
 type logWalk struct {
 	local *Partitions
-	host  *partition.Host
+	host  Logs
 	def   *millracev1.Stream
 	scan  *plan.Scan
 	p     ids.PartitionID

@@ -6,132 +6,140 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/cluster/catalogcache"
-	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
 	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/record"
 	"github.com/millrace/millrace/sql"
 	"github.com/millrace/millrace/sql/syntax"
-	"github.com/millrace/millrace/views"
 )
 
-// A lookup is a plan that reads one row of a table or view by its whole key. It runs without fragments, goroutines or buffering, which would cost
-// several times as much as the read. A lookup never retries: after a failed read, Query runs the plan in the general way.
+// A Lookup is the only fast path beside the general plan. It runs without fragments, goroutines or buffering, which would cost several times as much
+// as the read. Query compiles one for a single run, and a session keeps those of its repeated statements. A lookup never retries: after a failed
+// read, Query runs the plan in the general way.
 
 // errNoLookup means that the general path must read the row.
 var errNoLookup = errors.New("the row cannot be looked up")
 
-// lookUp runs p if it is a lookup. If done is false, nothing has been emitted, and err is nil unless the node did not respond in time.
-func (gw *Gateway) lookUp(ctx context.Context, p *plan.Plan, l *Layout, emit func(*record.Delta) error) (done bool, err error) {
-	if !isLookup(p) || p.Stages[0].Ops[0].Lenient {
+// RunLookup returns the result of a lookup for a key and the values of its parameters, or nil if it has no row. The result is valid until Release.
+// After an error, Query must run the plan, and retries or reports whatever has failed.
+func (gw *Gateway) RunLookup(ctx context.Context, r *Lookup, key, values []record.Value, l *Layout) (*record.Delta, error) {
+	c := gw.catalog()
+	// Only Query records the reads of a serializable transaction.
+	if r.scan.KeyPrefix = key; c.Objects[ids.StreamID(r.relation.ID)] != r.relation || l.Reads != nil || !l.allowsLookup(&r.scan) {
+		return nil, errNoLookup
+	}
+	if found, err := gw.fetchRow(ctx, c, r, l); !found {
+		return nil, err
+	}
+	return r.evaluate(values)
+}
+
+// queryLookup runs p if it is a lookup. If done is false, nothing has been emitted, and err is nil unless a node did not respond in time.
+func (gw *Gateway) queryLookup(ctx context.Context, p *plan.Plan, l *Layout, emit func(*record.Delta) error) (done bool, err error) {
+	if !isLookup(p) || !l.allowsLookup(p.Stages[0].Ops[0].Scan) {
 		return false, nil
 	}
-	c, leaf := gw.catalog(), &p.Stages[0].Ops[0]
-	o := c.Objects[ids.StreamID(leaf.Scan.Object)]
-	row, done, err := gw.lookUpRow(ctx, c, o, leaf, l)
-	if row == nil {
-		return done, err
+	c := gw.catalog()
+	r := compileLookup(c, p, l.Tick, nil)
+	if r == nil {
+		return false, nil
 	}
-	if row, err = evaluateRow(p, o, row, l.Tick); err != nil || row == nil {
+	switch found, err := gw.fetchRow(ctx, c, r, l); {
+	case errors.Is(err, errNoLookup):
+		return false, nil
+	case !found:
+		return !Elsewhere(err), err
+	}
+	row, err := r.evaluate(nil)
+	if row == nil {
 		return true, err
 	}
 	return true, emit(row)
 }
 
-// lookUpRow returns the row of o that the scan of a lookup reads, or nil. done and err are those of lookUp.
-func (gw *Gateway) lookUpRow(ctx context.Context, c *catalogcache.Snapshot, o *sql.Object, leaf *plan.Op, l *Layout) (row *record.Delta, done bool, err error) {
-	if l.Alone || l.followers || l.Measure != nil || l.System != nil || ctx.Err() != nil {
-		return nil, false, nil
-	}
-	if o == nil || !ofOneRow(leaf.Scan, o) || l.overlaid() && l.Own.Reader(leaf.Scan) != nil {
-		return nil, false, nil
-	}
-	try := ctx
-	if _, here := l.nodes[gw.self]; l.unasked && (!here || len(l.nodes) > 1) { // as in firstTry
-		var cancel context.CancelFunc
-		try, cancel = context.WithTimeout(ctx, catalogcache.StaleGrace)
-		defer cancel()
-	}
-	switch row, err = gw.fetchRow(try, c, o, leaf, l); {
-	case err == nil:
-		return row, true, nil
-	case NotAsNow(err):
-		return nil, true, err
-	case try.Err() != nil && ctx.Err() == nil:
-		return nil, false, fault.New(fault.Unavailable, "a node is not responding: %v", err)
-	}
-	return nil, false, nil
+// allowsLookup reports whether a scan needs nothing but the stored row from its primary.
+func (l *Layout) allowsLookup(scan *plan.Scan) bool {
+	return !l.Alone && !l.followers && l.Measure == nil && l.System == nil && !(l.overlaid() && l.Own.Reader(scan) != nil)
 }
 
-// fetchRow reads the row that a scan names from its partition's node. It returns nil if there is no such row.
-func (gw *Gateway) fetchRow(ctx context.Context, c *catalogcache.Snapshot, o *sql.Object, leaf *plan.Op, l *Layout) (*record.Delta, error) {
-	p, ok := partitionOfKey(c, o, leaf.Scan.KeyPrefix)
-	if !ok {
-		return nil, errNoLookup
-	}
-	switch node := l.nodeOf(p); node {
-	case "":
-		return nil, errNoLookup
-	case gw.self:
-		return gw.local.readRow(gw.local.waiting(ctx), c, o, leaf.Scan, p, l.Tick, l.asNow)
-	default:
-		return gw.askForRow(ctx, c, remoteRow{node, leaf.Scan, leaf.Schema, p, l.Tick, l.asNow}, true)
-	}
+// rowRequest names a row and the snapshot at which it is read.
+type rowRequest struct {
+	relation      *sql.Object
+	key           []record.Value
+	partition     ids.PartitionID
+	tick, mustSee ids.Tick // as in Layout
+	wait          bool     // for the tick or a lock; otherwise such a read fails
 }
 
-// rowReader reads a row of a local partition.
-type rowReader func(view ids.StreamID, p ids.PartitionID, tick ids.Tick, key []record.Value) (views.Row, error)
-
-// waiting returns a rowReader that waits for the tick until ctx ends.
-func (pr *Partitions) waiting(ctx context.Context) rowReader {
-	return func(view ids.StreamID, p ids.PartitionID, tick ids.Tick, key []record.Value) (views.Row, error) {
-		return pr.views.ReadRow(ctx, view, p, tick, key)
+// fetchRow reads the row with r's key into r.scanned.
+//
+// Errors: ErrRowChanged; errNoLookup; Unavailable if a node did not respond in time.
+func (gw *Gateway) fetchRow(ctx context.Context, c *catalogcache.Snapshot, r *Lookup, l *Layout) (found bool, err error) {
+	p, placed := partitionOfKey(c, r.relation, r.scan.KeyPrefix)
+	node := l.nodeOf(p)
+	if !placed || node == "" || ctx.Err() != nil {
+		return false, errNoLookup
 	}
+	req := rowRequest{relation: r.relation, key: r.scan.KeyPrefix, partition: p, tick: l.Tick, mustSee: l.MustSee}
+	// Most rows can be read at once. Such a read needs no timer, and can share a message with others.
+	if found, err = gw.fetchFrom(ctx, c, node, r, req); !errors.Is(err, errNoLookup) {
+		return found, err
+	}
+	req.wait = true
+	err = gw.firstTry(ctx, l, func(ctx context.Context) (err error) {
+		found, err = gw.fetchFrom(ctx, c, node, r, req)
+		return err
+	})
+	return found, err
 }
 
-// peek is a rowReader that never waits.
-func (pr *Partitions) peek(view ids.StreamID, p ids.PartitionID, tick ids.Tick, key []record.Value) (views.Row, error) {
-	if row, ok := pr.views.PeekRow(view, p, tick, key, views.Peek{}); ok {
-		return row, nil
-	}
-	return views.Row{}, errNoLookup
-}
-
-// readRow reads the row that a scan names from a local partition, with the scan's columns. heard is as in AsNow and ViewAsNow, or 0.
-func (pr *Partitions) readRow(read rowReader, c *catalogcache.Snapshot, o *sql.Object, scan *plan.Scan, p ids.PartitionID, tick, heard ids.Tick) (*record.Delta, error) {
-	isTable := o.Kind == syntax.ObjectTable
-	if heard != 0 && isTable && !pr.rowUnchanged(c, scan, p, tick, heard) {
-		return nil, ErrNotAsNow
-	}
-	found, err := read(ids.StreamID(o.ID), p, tick, scan.KeyPrefix)
-	if err == nil && heard != 0 && !isTable && !found.Current {
-		return nil, ErrNotAsNow
-	}
-	row := found.Values
-	if row == nil || err != nil {
-		return nil, err
-	}
-	if len(row.Cols) < len(o.Columns) {
-		return nil, errNoLookup
-	}
-	if slices.EqualFunc(scan.Columns, o.Columns, func(name string, f record.Field) bool { return name == f.Name }) {
-		row.Cols = row.Cols[:len(o.Columns)]
-		return row, nil
-	}
-	cols := make([]record.Column, len(scan.Columns))
-	for i, name := range scan.Columns {
-		at := o.Columns.Index(name)
-		if at < 0 {
-			return nil, errNoLookup
+// fetchFrom makes one attempt of fetchRow. It reports all errors but ErrRowChanged as errNoLookup.
+func (gw *Gateway) fetchFrom(ctx context.Context, c *catalogcache.Snapshot, node ids.NodeID, r *Lookup, req rowRequest) (found bool, err error) {
+	var row *record.Delta
+	if node != gw.self {
+		if row, err = gw.askForRow(ctx, node, req, r.scan.Columns, r.schema); row != nil {
+			r.scanned = append(r.scanned[:0], row.Cols...)
 		}
-		cols[i] = row.Cols[at]
+	} else if row, err = gw.local.readRow(ctx, c, req, &r.buffer); row != nil {
+		r.scanned = appendColumns(r.scanned[:0], row, r.stored)
 	}
-	row.Cols = cols
-	return row, nil
+	if err != nil && !RowChanged(err) {
+		return false, errNoLookup
+	}
+	return err == nil && row != nil, err
 }
 
-// rowUnchanged reports whether the row that a scan names in partition p is known not to have changed since a tick.
-func (pr *Partitions) rowUnchanged(c *catalogcache.Snapshot, scan *plan.Scan, p ids.PartitionID, tick, heard ids.Tick) bool {
-	at, log, width, key, ok := rowOf(c, scan)
-	return ok && at == p && pr.host.Unchanged(at, log, width, key, tick, heard)
+// readRow returns all columns of a row of a local partition, or nil if there is no such row. It may use buffer, which may be nil.
+func (pr *Partitions) readRow(ctx context.Context, c *catalogcache.Snapshot, req rowRequest, buffer *record.Delta) (*record.Delta, error) {
+	o := req.relation
+	isTable := o.Kind == syntax.ObjectTable
+	// A table's log knows of changes that its rows do not reflect yet.
+	if req.mustSee != 0 && isTable && !pr.rowUnchanged(c, req) {
+		return nil, ErrRowChanged
+	}
+	found, ok := pr.views.PeekRow(ids.StreamID(o.ID), req.partition, req.tick, req.key, buffer)
+	if !ok && !req.wait {
+		return nil, errNoLookup
+	} else if !ok {
+		var err error
+		if found, err = pr.views.ReadRow(ctx, ids.StreamID(o.ID), req.partition, req.tick, req.key); err != nil {
+			return nil, err
+		}
+	}
+	switch {
+	case req.mustSee != 0 && !isTable && !found.Current:
+		return nil, ErrRowChanged
+	case found.Values != nil && len(found.Values.Cols) < len(o.Columns):
+		return nil, errNoLookup
+	}
+	return found.Values, nil
+}
+
+// appendColumns appends the columns of row at some positions to cols.
+func appendColumns(cols []record.Column, row *record.Delta, positions []int) []record.Column {
+	cols = slices.Grow(cols, len(positions))
+	for _, at := range positions {
+		cols = append(cols, row.Cols[at])
+	}
+	return cols
 }

@@ -108,10 +108,10 @@ func (lb *lookupBatcher) awaitTurn() bool {
 }
 
 // answerBatch answers the first lookups of a batch, as many as fit into a message.
-func (pr *Partitions) answerBatch(batch []*internalv1.LookupRequest) *internalv1.LookupResponse {
+func (pr *Partitions) answerBatch(ctx context.Context, batch []*internalv1.LookupRequest) *internalv1.LookupResponse {
 	resp, size := &internalv1.LookupResponse{Batch: make([]*internalv1.LookupResponse, 0, len(batch))}, 0
 	for _, req := range batch {
-		one := pr.answerLookup(req, pr.peek)
+		one := pr.answerLookup(ctx, req, false)
 		if resp.Batch, size = append(resp.Batch, one), size+len(one.Row); size > maxLookupBytes {
 			break
 		}

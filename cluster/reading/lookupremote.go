@@ -8,10 +8,8 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/millrace/millrace/cluster/catalogcache"
 	"github.com/millrace/millrace/internal/fault"
 	"github.com/millrace/millrace/internal/ids"
-	"github.com/millrace/millrace/plan"
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/record"
 )
@@ -23,19 +21,10 @@ const (
 	maxIdleLookups = 64
 )
 
-// remoteRow holds the arguments of readRow for another node.
-type remoteRow struct {
-	node        ids.NodeID
-	scan        *plan.Scan
-	schema      record.Schema // of the scan
-	p           ids.PartitionID
-	tick, heard ids.Tick
-}
-
-// askForRow is readRow on another node. Unless wait is set, it fails if the row cannot be read at once.
-func (gw *Gateway) askForRow(ctx context.Context, c *catalogcache.Snapshot, r remoteRow, wait bool) (*record.Delta, error) {
-	key := &record.Delta{N: 1, Cols: make([]record.Column, len(r.scan.KeyPrefix))}
-	for i, v := range r.scan.KeyPrefix {
+// askForRow is readRow on another node. It returns the named columns, whose types are in schema.
+func (gw *Gateway) askForRow(ctx context.Context, node ids.NodeID, r rowRequest, columns []string, schema record.Schema) (*record.Delta, error) {
+	key := &record.Delta{N: 1, Cols: make([]record.Column, len(r.key))}
+	for i, v := range r.key {
 		key.Cols[i] = record.NewColumn(v.Type, 1)
 		key.Cols[i].AppendValue(v)
 	}
@@ -43,34 +32,33 @@ func (gw *Gateway) askForRow(ctx context.Context, c *catalogcache.Snapshot, r re
 		return nil, errNoLookup
 	}
 	req := &internalv1.LookupRequest{
-		View: r.scan.Object, Partition: uint32(r.p), Tick: uint64(r.tick), AsNow: uint64(r.heard), Key: record.MarshalDelta(nil, key), Columns: r.scan.Columns,
+		View: r.relation.ID, Partition: uint32(r.partition), Tick: uint64(r.tick), AsNow: uint64(r.mustSee), Key: record.MarshalDelta(nil, key), Columns: columns,
 	}
 	call := func(ctx context.Context, req *internalv1.LookupRequest) (*internalv1.LookupResponse, error) {
-		conn, err := gw.peers.QueryConn(r.node)
+		conn, err := gw.peers.QueryConn(node)
 		if err != nil {
 			return nil, err
 		}
-		return gw.lookups.call(ctx, r.node, conn, req)
+		return gw.lookups.call(ctx, node, conn, req)
 	}
 	var resp *internalv1.LookupResponse
 	var err error
-	if len(req.Key) <= maxBatchKeyBytes {
-		resp = gw.lookups.batcherOf(r.node).ask(ctx, req, call)
-	}
-	if wait && resp.GetOutcome() == internalv1.LookupResponse_OUTCOME_UNSPECIFIED {
+	if r.wait { // in a batch, it would delay the others
 		resp, err = call(ctx, req)
+	} else if len(req.Key) <= maxBatchKeyBytes {
+		resp = gw.lookups.batcherOf(node).ask(ctx, req, call)
 	}
 	switch {
 	case err != nil:
 		return nil, err
 	case resp.GetOutcome() == internalv1.LookupResponse_OUTCOME_CHANGED:
-		return nil, ErrNotAsNow
+		return nil, ErrRowChanged
 	case resp.GetOutcome() != internalv1.LookupResponse_OUTCOME_READ:
 		return nil, errNoLookup
 	case len(resp.Row) == 0:
 		return nil, nil
 	}
-	return record.UnmarshalDelta(resp.Row, r.schema)
+	return record.UnmarshalDelta(resp.Row, schema)
 }
 
 // ServeLookups answers another node's lookups until it closes the stream.
@@ -85,9 +73,9 @@ func (pr *Partitions) ServeLookups(stream internalv1.Query_LookupServer) error {
 		}
 		var resp *internalv1.LookupResponse
 		if len(req.Batch) > 0 {
-			resp = pr.answerBatch(req.Batch)
+			resp = pr.answerBatch(stream.Context(), req.Batch)
 		} else {
-			resp = pr.answerLookup(req, pr.waiting(stream.Context()))
+			resp = pr.answerLookup(stream.Context(), req, true)
 		}
 		if err := stream.Send(resp); err != nil {
 			return err
@@ -95,10 +83,10 @@ func (pr *Partitions) ServeLookups(stream internalv1.Query_LookupServer) error {
 	}
 }
 
-func (pr *Partitions) answerLookup(req *internalv1.LookupRequest, read rowReader) *internalv1.LookupResponse {
+func (pr *Partitions) answerLookup(ctx context.Context, req *internalv1.LookupRequest, wait bool) *internalv1.LookupResponse {
 	resp := &internalv1.LookupResponse{}
-	switch row, err := pr.requestedRow(req, read); {
-	case NotAsNow(err):
+	switch row, err := pr.requestedRow(ctx, req, wait); {
+	case RowChanged(err):
 		resp.Outcome = internalv1.LookupResponse_OUTCOME_CHANGED
 	case err != nil: // the caller's Scan reports it
 	case row == nil:
@@ -109,7 +97,7 @@ func (pr *Partitions) answerLookup(req *internalv1.LookupRequest, read rowReader
 	return resp
 }
 
-func (pr *Partitions) requestedRow(req *internalv1.LookupRequest, read rowReader) (*record.Delta, error) {
+func (pr *Partitions) requestedRow(ctx context.Context, req *internalv1.LookupRequest, wait bool) (*record.Delta, error) {
 	c := pr.catalog()
 	o := c.Objects[ids.StreamID(req.View)]
 	if o == nil || len(o.Key) == 0 || int(req.Partition) >= c.Partitions() {
@@ -120,14 +108,19 @@ func (pr *Partitions) requestedRow(req *internalv1.LookupRequest, read rowReader
 		schema[i] = o.Columns[col]
 	}
 	key, err := record.UnmarshalDelta(req.Key, schema)
-	if err != nil || key.N != 1 {
+	columns, known := positionsOf(req.Columns, o)
+	if err != nil || key.N != 1 || !known {
 		return nil, errNoLookup
 	}
-	scan := &plan.Scan{Kind: plan.ScanView, Object: req.View, Columns: req.Columns, KeyPrefix: make([]record.Value, len(schema))}
+	r := rowRequest{relation: o, partition: ids.PartitionID(req.Partition), tick: ids.Tick(req.Tick), mustSee: ids.Tick(req.AsNow), wait: wait}
 	for i := range schema {
-		scan.KeyPrefix[i] = key.Cols[i].Value(0)
+		r.key = append(r.key, key.Cols[i].Value(0))
 	}
-	return pr.readRow(read, c, o, scan, ids.PartitionID(req.Partition), ids.Tick(req.Tick), ids.Tick(req.AsNow))
+	row, err := pr.readRow(ctx, c, r, nil)
+	if row != nil {
+		row.Cols = appendColumns(nil, row, columns)
+	}
+	return row, err
 }
 
 // lookupStreams keeps streams to other nodes for reuse, because opening one costs more than a lookup. A stream carries one request at a time.

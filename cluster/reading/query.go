@@ -47,8 +47,8 @@ const aMoment = 40 * time.Millisecond
 type Partitions struct {
 	self       ids.NodeID
 	applied    *catalogcache.Applied
-	views      *views.Reader
-	host       *partition.Host
+	views      Views
+	host       Logs
 	queries    *Memory
 	spill      *Spill
 	log        *slog.Logger
@@ -89,7 +89,7 @@ func (pr *Partitions) Progress(ctx context.Context, req *internalv1.ProgressRequ
 	defer func() { resp.PartitionCount = pr.grownCount() }()
 	for _, p := range parts {
 		resp.Partitions = append(resp.Partitions, uint32(p))
-		resp.UnclosedTick = max(resp.UnclosedTick, uint64(pr.host.Unclosed(p, aMoment-viewLayoutReuse)))
+		resp.UnclosedTick = max(resp.UnclosedTick, uint64(pr.host.Unclosed(p, aMoment-viewSnapshotReuse)))
 	}
 	if req.View {
 		done, err := pr.beginRead(ctx, object, parts, ids.Tick(req.MinTick))
@@ -178,9 +178,9 @@ func (pr *Partitions) Serve(req *internalv1.ScanRequest, stream internalv1.Query
 	if req.TellMoved {
 		l.moved = &movedPartitions{}
 	}
-	if l.asNow = ids.Tick(req.AsNow); l.asNow != 0 {
-		if !pr.asNow(&p.Stages[req.Stage], parts, l) {
-			return ErrNotAsNow
+	if l.MustSee = ids.Tick(req.AsNow); l.MustSee != 0 {
+		if !pr.stageUnchanged(&p.Stages[req.Stage], parts, l) {
+			return ErrRowChanged
 		}
 		if err := stream.Send(&internalv1.ScanResponse{AsNow: true}); err != nil {
 			return err

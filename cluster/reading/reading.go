@@ -12,10 +12,8 @@ import (
 	"github.com/millrace/millrace/cluster/derived"
 	"github.com/millrace/millrace/dataflow/columnscan"
 	"github.com/millrace/millrace/internal/ids"
-	"github.com/millrace/millrace/partition"
 	"github.com/millrace/millrace/proto/internalv1"
 	"github.com/millrace/millrace/record/formats"
-	"github.com/millrace/millrace/views"
 )
 
 // Limits are the settings of reads.
@@ -33,8 +31,8 @@ type Limits struct {
 type Deps struct {
 	Self    ids.NodeID
 	Applied *catalogcache.Applied
-	Views   *views.Reader
-	Logs    *partition.Host
+	Views   Views
+	Logs    Logs
 	Peers   queryPeers
 	Limits  Limits
 	Memory  *Memory

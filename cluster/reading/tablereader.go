@@ -71,10 +71,10 @@ func (r *TableReader) Layout(ctx context.Context, table *sql.Object, least, want
 	return l, gw.applied.Fresh(gw.cfg.MaxStaleness)
 }
 
-// RowLayout is Gateway.AsNow for the lookup of one row, which must include the writes up to least and those of this node. It returns nil if Layout
+// RowLayout is Gateway.ConfirmedSnapshot for the lookup of one row, which must include the writes up to least and those of this node. It returns nil if Layout
 // must be used.
 func (r *TableReader) RowLayout(ctx context.Context, table *sql.Object, least ids.Tick) *Layout {
-	return r.Gateway.AsNow(ctx, table, 0, max(least, r.Written.Newest(), 1))
+	return r.Gateway.ConfirmedSnapshot(ctx, table, 0, max(least, r.Written.Newest(), 1))
 }
 
 // FindKey looks up primary keys in a table, and returns the tick of the read and one record key that exists, or nil. keys has the columns of the

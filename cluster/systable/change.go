@@ -95,7 +95,7 @@ func (s *Store) attempt(ctx context.Context, table *sql.Object, m mutation, a *c
 
 	w, err := m.evaluate(ctx, s, table, l)
 	switch {
-	case a.lookUp && (reading.NotAsNow(err) || reading.Elsewhere(err)):
+	case a.lookUp && (reading.RowChanged(err) || reading.Elsewhere(err)):
 		return 0, changeNeedsSnapshot, nil
 	case reading.IsReplaced(err):
 		return 0, changeOutdated, nil

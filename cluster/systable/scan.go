@@ -49,7 +49,7 @@ func (s *Store) scan(ctx context.Context, name string, current bool, columns []s
 			if err := s.Applied.Sync(ctx); err != nil {
 				return err
 			}
-		case l != nil && attempt == 1 && (reading.NotAsNow(err) || reading.Elsewhere(err)): // the next attempt asks the primaries for a tick
+		case l != nil && attempt == 1 && (reading.RowChanged(err) || reading.Elsewhere(err)): // the next attempt asks the primaries for a tick
 		case !reading.TickExpired(err) || retry.Pause(ctx, retry.Soon) != nil:
 			return err
 		}

@@ -120,7 +120,7 @@ func (ex *Executor) SelectCurrent(ctx context.Context, q *syntax.Select, id uint
 	if err := reader.CatchUp(ctx); err != nil {
 		return err
 	}
-	p, l, err := reader.PlanRead(ctx, false, func(c sql.Catalog) (*plan.Plan, error) {
+	p, l, err := reader.PlanRead(ctx, func(c sql.Catalog) (*plan.Plan, error) {
 		if o, ok := sql.FindRelation(q.Src, c, q.From[0].NameAt, q.From[0].Name); !ok || o.Stream.GetId() != id {
 			return nil, fault.SQL(fault.Conflict, "40001", "%q was renamed or dropped concurrently; run the statement again", q.From[0].Name)
 		}

@@ -79,7 +79,7 @@ func (al *Alterer) firstRow(ctx context.Context, query string, asNode bool) (row
 		return nil, err
 	}
 	read := func() error {
-		p, l, err := al.reader.PlanRead(ctx, false, func(c sql.Catalog) (*plan.Plan, error) { return compile.PlanSelect(statements[0].(*syntax.Select), c) })
+		p, l, err := al.reader.PlanRead(ctx, func(c sql.Catalog) (*plan.Plan, error) { return compile.PlanSelect(statements[0].(*syntax.Select), c) })
 		if err != nil {
 			return err
 		}

@@ -74,7 +74,7 @@ func (ex *Executor) visible(ctx context.Context, q *internalv1.QueueDef, declare
 
 // query runs a query that names a queue or its dead-letter stream, unless those names have been given to other relations.
 func (ex *Executor) query(ctx context.Context, q *internalv1.QueueDef, query *syntax.Select, emit func(*record.Delta) error) error {
-	p, l, err := ex.Reader.PlanRead(ctx, false, func(c sql.Catalog) (*plan.Plan, error) {
+	p, l, err := ex.Reader.PlanRead(ctx, func(c sql.Catalog) (*plan.Plan, error) {
 		from := query.From[0]
 		if from.Kind == syntax.FromQueue {
 			if found, err := sql.FindQueue(c, from.Name); err == nil && found.ID != q.Id {

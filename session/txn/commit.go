@@ -155,7 +155,7 @@ func (c *tableCommit) check(ctx context.Context) error {
 	if err := c.wr.reader.CatchUp(ctx); err != nil {
 		return err
 	}
-	l, err := c.wr.reader.layoutFrom(ctx, c.tablePlan(), 0, c.wr.engine.gateway.ReadableAfterChange)
+	l, err := c.wr.reader.chooseSnapshot(ctx, snapshotRequest{plan: c.tablePlan(), purpose: forConflict})
 	if err != nil {
 		return err
 	}

@@ -172,7 +172,7 @@ func (wr *Writer) freshChecker(ctx context.Context, changes *changeSet) (k *cons
 			if err := wr.reader.CatchUp(ctx); err != nil {
 				return err
 			}
-			l, err := wr.reader.layoutSince(ctx, scanOf(t.table), 0)
+			l, err := wr.reader.chooseSnapshot(ctx, snapshotRequest{plan: scanOf(t.table), purpose: forCommit})
 			if err == nil {
 				k, err = wr.newChecker(l, changes, nil)
 			}

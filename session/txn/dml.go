@@ -31,7 +31,7 @@ import (
 func (wr *Writer) Change(ctx context.Context, st syntax.Statement, out result.Output) (string, error) {
 	memory := wr.engine.memory.Begin(ctx)
 	defer memory.End()
-	c, err := wr.changePoint(ctx, st, memory)
+	c, err := wr.changeCompiled(ctx, st, memory)
 	if c == nil && err == nil {
 		c, err = wr.runChange(ctx, func(c sql.Catalog) (*dml.Change, error) { return wr.engine.statements.PlanChange(st, c) }, nil, memory)
 	}
@@ -222,17 +222,6 @@ type write struct {
 // keyValue is the new record of a key. A nil value deletes the row.
 type keyValue struct {
 	key, value []byte
-}
-
-// optimisticLayout chooses a tick without waiting for other sessions' writes, because the commit detects a tick that is too old. For the same reason,
-// the first attempt at a batch of COPY need not wait until the table has applied the latest batches.
-func (c *changer) optimisticLayout(ctx context.Context, first bool) (*reading.Layout, error) {
-	rd := c.wr.reader
-	if from := c.wr.copyFrom; first && from != 0 && c.rules == nil && c.wr.tc.DefaultIsolation != Serializable {
-		defer func(seen ids.Tick) { rd.Seen = seen }(rd.Seen)
-		rd.Seen = from
-	}
-	return rd.layoutSince(ctx, c.readPlan(), 0)
 }
 
 // errOtherRules means that the table's columns or constraints changed after the statement was planned. Outside a transaction, the statement

@@ -92,7 +92,7 @@ func (c *changer) tryBulk(ctx context.Context) error {
 	if err := rd.CatchUp(ctx); err != nil {
 		return err
 	}
-	l, err := rd.layoutSince(ctx, c.readPlan(), 0)
+	l, err := rd.chooseSnapshot(ctx, snapshotRequest{plan: c.readPlan(), purpose: forCommit})
 	if err == nil {
 		w := &bulkWriter{c: c, bulk: bulk, l: l, rows: record.NewDelta(c.ch.Plan.Output, 0)}
 		c.changed = 0

@@ -11,21 +11,21 @@ import (
 
 // changeAttempt is what the earlier attempts of an autocommit statement have decided for the next one.
 type changeAttempt struct {
-	failures  int
-	singleRow bool // try the path for a single row first
-	current   bool // the read includes all writes that precede the statement
+	failures int
+	byKey    bool // a confirmed snapshot may be used
+	current  bool // the read includes all writes that precede the statement
 }
 
 // changeOutcome is how an attempt has ended.
 type changeOutcome uint8
 
 const (
-	changeFinished      changeOutcome = iota // it has committed, or failed permanently
-	changeNeedsSnapshot                      // the path for a single row cannot read the row here and now
-	changeOutdatedPlan                       // the table or its rules have changed since the statement was planned
-	changeLostInput                          // a partition has moved after it had returned rows, or the tick has expired
-	changeUnconfirmed                        // the result may come from an old read, and no conditional write would detect that
-	changeConflict                           // another writer has changed one of the rows
+	changeFinished     changeOutcome = iota // it has committed, or failed permanently
+	changeRowChanged                        // the primary has not confirmed the row, so the statement needs an ordinary snapshot
+	changeOutdatedPlan                      // the table or its rules have changed since the statement was planned
+	changeLostInput                         // a partition has moved after it had returned rows, or the tick has expired
+	changeUnconfirmed                       // the result may come from an old read, and no conditional write would detect that
+	changeConflict                          // another writer has changed one of the rows
 )
 
 // run evaluates and commits the statement, and repeats it until it has finished.
@@ -33,16 +33,16 @@ func (c *changer) run(ctx context.Context) error {
 	leave := func() {}
 	defer func() { leave() }()
 	defer c.wr.reader.changed.endStatement()
-	for a := (changeAttempt{singleRow: true, current: c.wr.reader.strict.horizon != nil && c.wr.copyFrom == 0}); ; {
+	for a := (changeAttempt{byKey: true, current: c.wr.reader.strict.horizon != nil && c.wr.copyFrom == 0}); ; {
 		outcome, err := c.attempt(ctx, &a)
-		if a.singleRow && (outcome == changeNeedsSnapshot || outcome == changeConflict) {
+		if a.byKey && (outcome == changeRowChanged || outcome == changeConflict) {
 			c.wr.reader.changed.found = true
 		}
 		switch outcome {
 		case changeFinished:
 			return err
-		case changeNeedsSnapshot:
-			a.singleRow = false
+		case changeRowChanged:
+			a.byKey = false
 			continue // this is not a failure
 		case changeOutdatedPlan:
 			err = c.replan(ctx)
@@ -53,7 +53,7 @@ func (c *changer) run(ctx context.Context) error {
 		case changeUnconfirmed:
 			a.current, err = true, c.wr.reader.CatchUp(ctx)
 		case changeConflict:
-			if a.singleRow = false; a.failures == 0 {
+			if a.byKey = false; a.failures == 0 {
 				// Statements that conflict take turns. Otherwise all but one would fail again.
 				endTurn, err := c.takeTurn(ctx)
 				if err != nil {
@@ -72,13 +72,16 @@ func (c *changer) run(ctx context.Context) error {
 
 // attempt reads at one tick, computes the new rows, and commits them on the condition that the old ones have not changed since.
 func (c *changer) attempt(ctx context.Context, a *changeAttempt) (_ changeOutcome, err error) {
-	var l *reading.Layout
-	if a.singleRow {
-		l = c.autocommitLayout(ctx)
+	r := snapshotRequest{plan: c.readPlan(), purpose: forCommit}
+	if a.byKey {
+		r.key = c.keyAccess()
 	}
-	if a.singleRow = l != nil; !a.singleRow {
-		l, err = c.optimisticLayout(ctx, a.failures == 0 && !a.current)
+	// The first attempt at a batch of COPY need not wait until the table has applied the latest batches, because the commit detects a repeated key.
+	if a.failures == 0 && !a.current && c.rules == nil && c.wr.tc.DefaultIsolation != Serializable {
+		r.seen = c.wr.copyFrom
 	}
+	l, err := c.wr.reader.chooseSnapshot(ctx, r)
+	a.byKey = l != nil && l.MustSee != 0
 	if reading.IsReplaced(err) {
 		return changeOutdatedPlan, nil
 	} else if err != nil {
@@ -87,15 +90,15 @@ func (c *changer) attempt(ctx context.Context, a *changeAttempt) (_ changeOutcom
 
 	writes, err := c.evaluateAutocommit(ctx, l)
 	switch {
-	case a.singleRow && (reading.NotAsNow(err) || reading.Elsewhere(err)):
-		return changeNeedsSnapshot, nil
+	case a.byKey && needsOrdinarySnapshot(err):
+		return changeRowChanged, nil
 	case reading.IsReplaced(err) || errors.Is(err, errOtherRules):
 		return changeOutdatedPlan, nil
 	case reading.Elsewhere(err) || reading.TickExpired(err) && a.failures < reading.MaxExpiredRetries:
 		return changeLostInput, err
 	case fault.Retryable(err) || errors.Is(err, errNeedsBulk):
 		return changeFinished, err
-	case !a.current && !a.singleRow && !c.confirms(writes, err): // before the next case: an old read can also cause an error, such as a duplicate key
+	case !a.current && !a.byKey && !c.confirms(writes, err): // before the next case: an old read can also cause an error, such as a duplicate key
 		return changeUnconfirmed, nil
 	case err != nil:
 		return changeFinished, err

@@ -82,23 +82,18 @@ func (c *changer) runInTransaction(ctx context.Context) error {
 	tx := &c.wr.tc.tx
 	picks := tx.tick == 0 || tx.mustSee != 0 // this statement chooses the transaction's tick
 	defer c.wr.reader.changed.endStatement()
-	for ofOne := true; ; ofOne = false {
-		l, err := (*reading.Layout)(nil), error(nil)
-		if ofOne {
-			l = c.transactionLayout(ctx)
-		}
-		if l == nil {
-			if l, err = c.wr.reader.Layout(ctx, c.readPlan()); err != nil {
-				return err
-			}
+	for key := c.keyAccess(); ; key = (keyAccess{}) { // only the first attempt reads by key
+		l, err := c.wr.reader.chooseSnapshot(ctx, snapshotRequest{plan: c.readPlan(), key: key})
+		if err != nil {
+			return err
 		}
 		writes, err := c.evaluateIn(ctx, l, tx.changes)
-		heard, confirmed := l.Heard(), c.confirms(writes, err)
+		confirmed := c.confirms(writes, err)
 		switch {
-		case heard != 0:
+		case l.MustSee != 0:
 			// Neither advancing the tick nor COMMIT validates a row that the statement leaves unchanged.
-			if reading.NotAsNow(err) || reading.Elsewhere(err) || err == nil && !confirmed {
-				c.wr.reader.changed.found = reading.NotAsNow(err)
+			if needsOrdinarySnapshot(err) || err == nil && !confirmed {
+				c.wr.reader.changed.found = reading.RowChanged(err)
 				continue
 			}
 		case reading.Elsewhere(err) && !reading.IsReplaced(err) && retry.Pause(ctx, retry.Soon) == nil:
@@ -125,12 +120,10 @@ func (c *changer) runInTransaction(ctx context.Context) error {
 	}
 }
 
-// buffer adds the changes that the statement has computed at a layout to the open transaction.
+// buffer adds the changes that the statement has computed at a snapshot to the open transaction.
 func (c *changer) buffer(ctx context.Context, l *reading.Layout, writes map[ids.PartitionID]*write) error {
 	tx := &c.wr.tc.tx
-	if heard := l.Heard(); heard != 0 && tx.tick == 0 {
-		tx.tick, tx.mustSee = l.Tick, heard
-	}
+	tx.adopt(l)
 	for _, w := range writes {
 		c.changed += w.rows
 		if err := c.returned.add(w.returned); err != nil {

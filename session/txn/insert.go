@@ -23,7 +23,7 @@ func (wr *Writer) Insert(ctx context.Context, st *syntax.Insert, out result.Outp
 	if err := wr.tc.Writable("INSERT"); err != nil {
 		return "", err
 	}
-	if t := wr.templateOf(ctx, st); t != nil && t.Change().Table.Kind == syntax.ObjectTable {
+	if t := wr.reader.templateOf(ctx, st); t != nil && t.Change().Table.Kind == syntax.ObjectTable {
 		return wr.Change(ctx, st, out)
 	}
 	ch, err := resolve.Plan(ctx, wr.names, func(c sql.Catalog) (*dml.Change, error) { return dml.PlanInsert(st, c) })

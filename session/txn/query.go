@@ -55,24 +55,29 @@ func (rd *Reader) querySystem(ctx context.Context, p *plan.Plan, l *reading.Layo
 	}, err
 }
 
+// Query runs a SELECT, and returns its command tag.
 func (rd *Reader) Query(ctx context.Context, st *syntax.Select, out result.Output) (string, error) {
 	if st.Lock != nil && rd.tc.tx.status == txOpen {
 		return rd.writer.LockingQuery(ctx, st, out)
 	}
-	if tag, err := rd.queryPoint(ctx, st, out); tag != "" {
-		return tag, err
+	confirmable := rd.tc.tx.status == txIdle // in a transaction, the read would have to be validated when the tick advances
+	if confirmable && st.Lock == nil {
+		tag, err := rd.queryCompiled(ctx, st, out)
+		if tag != "" {
+			return tag, err
+		}
+		confirmable = !needsOrdinarySnapshot(err)
 	}
 	watched := &result.Tracker{Output: out}
-	// This loop retries only expired ticks. Gateway.Query handles moved partitions, and PlanRead handles replaced views.
-	now := rd.tc.tx.status == txIdle // in a transaction, the read would have to be validated when the tick advances
+	// This loop retries only unconfirmed rows and expired ticks. Gateway.Query handles moved partitions, and planRead handles replaced views.
 	for try := 1; ; try++ {
-		run, err := rd.openQuery(ctx, st, false, now, try == 1) // after an expired tick, the primaries have a newer one
+		run, err := rd.openQuery(ctx, st, false, confirmable, try == 1) // after an expired tick, the primaries have a newer one
 		if err != nil {
 			return "", err
 		}
 		tag, err := run(ctx, watched)
-		if now && !watched.Started && (reading.NotAsNow(err) || reading.Elsewhere(err)) {
-			now = false
+		if confirmable && !watched.Started && needsOrdinarySnapshot(err) {
+			confirmable = false
 			continue
 		}
 		if !reading.TickExpired(err) || watched.Started || rd.tc.tx.tick > 0 || try == reading.MaxExpiredRetries || retry.Pause(ctx, retry.Soon) != nil {
@@ -86,10 +91,13 @@ func (rd *Reader) OpenQuery(ctx context.Context, st *syntax.Select, later bool) 
 	return rd.openQuery(ctx, st, later, false, true)
 }
 
-// openQuery is OpenQuery. With now, a lookup by primary key may use an already closed tick, and run can fail with reading.NotAsNow.
-// zone is as in planRead.
-func (rd *Reader) openQuery(ctx context.Context, st *syntax.Select, later, now, zone bool) (run func(context.Context, result.Output) (string, error), err error) {
-	p, l, err := rd.planRead(ctx, now, zone && st.Lock == nil, func(c sql.Catalog) (*plan.Plan, error) { return rd.engine.statements.PlanSelect(st, c) })
+// openQuery is OpenQuery. confirmable is as in planRead. With zone, the query obeys the setting read_from.
+func (rd *Reader) openQuery(ctx context.Context, st *syntax.Select, later, confirmable, zone bool) (run func(context.Context, result.Output) (string, error), err error) {
+	purpose := forStatement
+	if zone && st.Lock == nil {
+		purpose = forClient
+	}
+	p, l, err := rd.planRead(ctx, purpose, confirmable, func(c sql.Catalog) (*plan.Plan, error) { return rd.engine.statements.PlanSelect(st, c) })
 	if err != nil {
 		return nil, err
 	}

@@ -25,17 +25,16 @@ func (wr *Writer) LockingQuery(ctx context.Context, st *syntax.Select, out resul
 		return wr.lockFreeRows(ctx, st, out)
 	}
 	tag, err := wr.lockRows(ctx, st, out, true)
-	if reading.NotAsNow(err) {
+	if reading.RowChanged(err) {
 		return wr.lockRows(ctx, st, out, false)
 	}
 	return tag, err
 }
 
-// lockRows implements LockingQuery. With now, a lookup by primary key may use an already closed tick, and can fail with reading.NotAsNow before any
-// output.
-func (wr *Writer) lockRows(ctx context.Context, st *syntax.Select, out result.Output, now bool) (string, error) {
+// lockRows implements LockingQuery. confirmable is as in planRead.
+func (wr *Writer) lockRows(ctx context.Context, st *syntax.Select, out result.Output, confirmable bool) (string, error) {
 	var tables []compile.LockedTable
-	p, l, err := wr.reader.PlanRead(ctx, now, func(c sql.Catalog) (p *plan.Plan, err error) {
+	p, l, err := wr.reader.planRead(ctx, forStatement, confirmable, func(c sql.Catalog) (p *plan.Plan, err error) {
 		p, tables, err = compile.PlanLocked(st, c)
 		return p, err
 	})
@@ -82,15 +81,11 @@ func (wr *Writer) lockRows(ctx context.Context, st *syntax.Select, out result.Ou
 		}
 		return out.Rows(reading.Scaled(p.Output[:own], &record.Delta{N: d.N, Cols: d.Cols[:own], Weights: d.Weights}))
 	})
-	if heard := l.Heard(); heard != 0 {
-		if n == 0 && (err == nil || reading.Elsewhere(err)) { // a missing row could not be validated when the tick advances
-			return "", reading.ErrNotAsNow
-		}
-		if err == nil && wr.tc.tx.tick == 0 {
-			wr.tc.tx.tick, wr.tc.tx.mustSee = l.Tick, heard
-		}
+	if l.MustSee != 0 && n == 0 && (err == nil || reading.Elsewhere(err)) { // a missing row could not be validated when the tick advances
+		return "", reading.ErrRowChanged
 	}
 	if err == nil {
+		wr.tc.tx.adopt(l)
 		err = tell()
 	}
 	if err != nil {

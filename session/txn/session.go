@@ -15,7 +15,6 @@ import (
 	"github.com/millrace/millrace/session/resolve"
 	"github.com/millrace/millrace/session/result"
 	"github.com/millrace/millrace/sql"
-	"github.com/millrace/millrace/sql/plancache"
 	"github.com/millrace/millrace/sql/syntax"
 )
 
@@ -85,7 +84,7 @@ type Reader struct {
 
 	warning *reading.Layout // of the running statement's query, if that can have warnings
 
-	points map[*plancache.Template]*reading.PointRead // nil for a template of another kind of query
+	compiled compiledStatements // also has the Writer's
 
 	engine  *Engine
 	catalog *catalogcache.Applied
@@ -98,7 +97,6 @@ type Reader struct {
 // Writer runs the statements of a session that change rows.
 type Writer struct {
 	encoder tableEncoder
-	points  pointChanges
 	pace    commits.Pace
 
 	engine  *Engine

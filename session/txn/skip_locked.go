@@ -116,7 +116,7 @@ func (wr *Writer) rowRange(ctx context.Context, st *syntax.Select) (offset, limi
 
 func (wr *Writer) readCandidates(ctx context.Context, st *syntax.Select, memory *reading.Holding) (*candidates, error) {
 	var tables []compile.LockedTable
-	p, l, err := wr.reader.PlanRead(ctx, false, func(c sql.Catalog) (p *plan.Plan, err error) {
+	p, l, err := wr.reader.PlanRead(ctx, func(c sql.Catalog) (p *plan.Plan, err error) {
 		p, tables, err = compile.PlanLocked(st, c)
 		return p, err
 	})

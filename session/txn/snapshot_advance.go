@@ -27,9 +27,17 @@ type relationRead struct {
 	tick ids.Tick
 }
 
-// noteRead records the relations that a statement has read at a layout.
+// adopt makes the tick of a confirmed snapshot that of a transaction that has none yet. The caller must buffer the row that it has read, so that
+// checkAdvance and COMMIT validate it.
+func (tx *transaction) adopt(l *reading.Layout) {
+	if l.MustSee != 0 && tx.tick == 0 {
+		tx.tick, tx.mustSee = l.Tick, l.MustSee
+	}
+}
+
+// noteRead records the relations that a statement has read at a snapshot.
 func (tx *transaction) noteRead(p *plan.Plan, l *reading.Layout) {
-	if tx.status != txOpen || l.Heard() != 0 {
+	if tx.status != txOpen || l.MustSee != 0 {
 		return
 	}
 	for _, in := range reading.InputsOf(p) {
@@ -114,6 +122,24 @@ func (c *tableCommit) checkEarlierReads(ctx context.Context, l *reading.Layout, 
 	for i, r := range changes {
 		if at, there := found.At[r.key]; there && (!r.stored || prints.of(found.Rows, at) != r.before) {
 			return c.concurrentUpdate(rows, i)
+		}
+	}
+	return nil
+}
+
+// checkAdvance checks that the rows which the transaction has changed are the same at l's tick. The errors are those of COMMIT.
+func (wr *Writer) checkAdvance(ctx context.Context, l *reading.Layout, from ids.Tick) error {
+	for _, t := range wr.tc.tx.changes.tables {
+		c, err := wr.newTableCommit(t, from)
+		if err != nil {
+			return err
+		}
+		stored := *l
+		stored.Own, stored.Reads = nil, nil
+		if err := c.checkRows(ctx, &stored, t.rows); reading.IsReplaced(err) {
+			return reading.ReplacedInTransaction(t.table.Name)
+		} else if err != nil {
+			return err
 		}
 	}
 	return nil

@@ -14,7 +14,7 @@ import (
 )
 
 // With consistency = 'strict', a statement gets a horizon before it resolves any name. The horizon is a further lower bound wherever the statement
-// chooses a tick: in chooseTick, and in newestSeen for the paths that read one row.
+// chooses a tick: in awaitSnapshot, and in newestSeen for a confirmed snapshot.
 
 // strictState is what a Reader keeps for strict reads.
 type strictState struct {

@@ -29,7 +29,7 @@ const (
 type transaction struct {
 	status      txStatus
 	tick        ids.Tick // the tick of all reads; 0 before the first
-	mustSee     ids.Tick // if not 0, tick may be older than this tick, whose writes must be visible; see single_row.go
+	mustSee     ids.Tick // if not 0, tick may be older than this tick, whose writes must be visible; see snapshot.go
 	snapshots   snapshots
 	readOnly    bool
 	isolation   string

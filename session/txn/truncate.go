@@ -209,7 +209,7 @@ func (wr *Writer) describeTruncated(ctx context.Context, o *sql.Object, ends []u
 		return nil
 	}
 	err = wr.auth.AsNode(func() error {
-		p, l, err := wr.reader.PlanRead(ctx, false, func(c sql.Catalog) (*plan.Plan, error) { return compile.PlanSelect(query[0].(*syntax.Select), c) })
+		p, l, err := wr.reader.PlanRead(ctx, func(c sql.Catalog) (*plan.Plan, error) { return compile.PlanSelect(query[0].(*syntax.Select), c) })
 		if err != nil {
 			return err
 		}

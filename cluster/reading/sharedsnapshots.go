@@ -1,0 +1,159 @@
+package reading
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/millrace/millrace/cluster/catalogcache"
+	"github.com/millrace/millrace/internal/ids"
+	"github.com/millrace/millrace/sql"
+	"github.com/millrace/millrace/sql/syntax"
+)
+
+// Finding a snapshot costs more than reading one row, so the statements by key of all sessions share one for each table or view. Its age cannot make
+// a result stale, because each statement has its own row confirmed.
+
+const (
+	// tableSnapshotReuse is how long statements share the snapshot of a table.
+	tableSnapshotReuse = 4 * time.Millisecond
+	// viewSnapshotReuse is how long they share that of a view, from the moment at which Readable began. Readable waits for writes that are this much
+	// younger than aMoment, so that the last of these statements still sees all that it must.
+	viewSnapshotReuse = 15 * time.Millisecond
+	// maxSharedAge bounds the age of a shared tick. An older one belongs to a relation that lags, so many of its rows have changed since.
+	maxSharedAge = time.Second
+)
+
+// sharedSnapshots caches the last snapshot of each table or view. Relations whose IDs map to the same slot replace each other.
+type sharedSnapshots [64]snapshotSlot
+
+type snapshotSlot struct {
+	ready   atomic.Pointer[sharedSnapshot]
+	pending atomic.Pointer[sharedSnapshot] // of a view: the last one that a statement has begun to find
+}
+
+func (s *sharedSnapshots) slot(o *sql.Object) *snapshotSlot { return &s[o.ID%uint64(len(s))] }
+
+type sharedSnapshot struct {
+	catalog  *catalogcache.Snapshot
+	relation *sql.Object
+	expires  time.Time
+	snapshot *Layout       // must not be modified
+	found    chan struct{} // of a view: closed when snapshot has been set, or stays nil
+}
+
+// serves reports whether s, which may be nil, can be used for a relation now.
+func (s *sharedSnapshot) serves(c *catalogcache.Snapshot, o *sql.Object) bool {
+	return s != nil && s.catalog == c && s.relation == o && time.Until(s.expires) > 0
+}
+
+// sharedTableSnapshot returns a snapshot at a tick that this node's partitions of a table have reached, or nil.
+func (gw *Gateway) sharedTableSnapshot(ctx context.Context, table *sql.Object) *Layout {
+	c, slot := gw.catalog(), gw.shared.slot(table)
+	if s := slot.ready.Load(); s.serves(c, table) {
+		return s.snapshot
+	}
+	s := &sharedSnapshot{catalog: c, relation: table, expires: time.Now().Add(tableSnapshotReuse)}
+	tick := gw.localTick(ctx, table)
+	if tick == 0 {
+		return nil
+	}
+	if s.snapshot = gw.SnapshotAt(ctx, table, tick); s.snapshot != nil {
+		slot.ready.Store(s)
+	}
+	return s.snapshot
+}
+
+// ShareSnapshot returns the result of find, which calls Readable for a result of KeyedRelation. A view's row can depend on any write, so its tick
+// must come from all primaries. Other statements on the same view may therefore use that result.
+func (gw *Gateway) ShareSnapshot(view *sql.Object, find func() (*Layout, error)) (*Layout, error) {
+	if view.Kind == syntax.ObjectTable {
+		return find()
+	}
+	s := &sharedSnapshot{catalog: gw.catalog(), relation: view, expires: time.Now().Add(viewSnapshotReuse), found: make(chan struct{})}
+	defer close(s.found)
+	slot := gw.shared.slot(view)
+	slot.pending.Store(s)
+	l, err := find()
+	if err == nil && !l.Alone && gw.applied.TickAge(l.Tick) <= maxSharedAge-viewSnapshotReuse {
+		s.snapshot = &Layout{Tick: l.Tick, nodes: maps.Clone(l.nodes), unasked: true, maxStaleness: gw.cfg.MaxStaleness}
+		slot.ready.Store(s)
+	}
+	return l, err
+}
+
+// sharedViewSnapshot returns the snapshot from ShareSnapshot if it includes a tick, and otherwise nil.
+func (gw *Gateway) sharedViewSnapshot(view *sql.Object, mustSee ids.Tick) *Layout {
+	c, slot := gw.catalog(), gw.shared.slot(view)
+	s := slot.ready.Load()
+	if !s.serves(c, view) {
+		if s = slot.pending.Load(); !s.serves(c, view) {
+			return nil
+		}
+		// Without this wait, all concurrent lookups would call Readable.
+		select {
+		case <-s.found:
+		case <-time.After(time.Until(s.expires)): // the other statement may be waiting for a tick that this one does not need
+			return nil
+		}
+	}
+	if s.snapshot == nil || s.snapshot.Tick < mustSee {
+		return nil
+	}
+	return s.snapshot
+}
+
+// localTick returns a recent tick at which this node can read a table in all partitions that it leads. It returns 0 if there is none.
+func (gw *Gateway) localTick(ctx context.Context, table *sql.Object) ids.Tick {
+	c := gw.catalog()
+	if c.Views[ids.StreamID(table.ID)] == nil {
+		return 0
+	}
+	var parts []ids.PartitionID
+	for _, p := range c.State.Partitions {
+		if ids.NodeID(p.Primary) == gw.self {
+			parts = append(parts, ids.PartitionID(p.Id))
+		}
+	}
+	// A partition that has just moved here may have to rebuild its rows. Only Readable waits for that.
+	ctx, cancel := context.WithTimeout(ctx, apart)
+	defer cancel()
+	done, err := gw.views.BeginRead(ctx, ids.StreamID(table.ID), parts, 0)
+	if err != nil || len(done) == 0 {
+		return 0
+	}
+	tick := slices.Min(done)
+	if len(parts) < len(c.State.Partitions) {
+		tick = gw.reached.before(tick, time.Now())
+	}
+	if gw.applied.TickAge(tick) <= maxSharedAge {
+		return tick
+	}
+	return 0
+}
+
+// reachedTicks remembers the ticks that this node has reached. Other nodes may close a tick a moment later, so a shared snapshot uses an earlier one.
+type reachedTicks struct {
+	mu          sync.Mutex
+	older, last ids.Tick
+	at          time.Time // when last was reached
+}
+
+// apart is how long others may need to reach a tick after this node, while they have transactions that hold it back.
+const apart = 10 * time.Millisecond
+
+// before takes a tick that is reached now, and returns one that was reached a moment ago, or this one after a pause.
+func (r *reachedTicks) before(tick ids.Tick, now time.Time) ids.Tick {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	switch since := now.Sub(r.at); {
+	case since > 10*apart:
+		r.older, r.last, r.at = tick, tick, now
+	case since > apart:
+		r.older, r.last, r.at = r.last, max(r.last, tick), now
+	}
+	return r.older
+}
